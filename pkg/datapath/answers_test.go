@@ -21,8 +21,10 @@ func TestTunnelsEndWhileAnswersAreLost(t *testing.T) {
 		unwrapped := pod
 		unwrapped.Frontend = pod.Unwrapped()
 		want := model.NodeState{
-			VIPs: []netip.Addr{vip4}, Servers: []model.Server{pod, unwrapped},
-			Carriers: []model.Carrier{{Pod: netip.IPv4Unspecified(), End: end}},
+			VIPs: model.Serving(pod, unwrapped),
+			Shared: model.Shared{
+				Wrapped: []netip.Addr{end}, Carriers: []model.Carrier{{Pod: netip.IPv4Unspecified(), End: end}},
+			},
 		}
 		check := func(when string, lost bool) {
 			t.Helper()

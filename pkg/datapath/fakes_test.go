@@ -3,6 +3,7 @@ package datapath
 import (
 	"context"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -79,17 +80,9 @@ func server(addr netip.Addr, port uint16, backends ...string) model.Server {
 // standby returns the state of a node that is a candidate for both VIPs. holder returns the state
 // of the same node as holder of both VIPs.
 func standby() model.NodeState {
-	return model.NodeState{
-		VIPs: []netip.Addr{vip4, vip6},
-		Servers: []model.Server{
-			server(
-				vip4,
-				80,
-				"10.244.1.2:8080",
-				"10.244.2.2:8080",
-			), server(vip6, 80, "[fd00:244:1::2]:8080"),
-		},
-	}
+	return model.NodeState{VIPs: model.Serving(
+		server(vip4, 80, "10.244.1.2:8080", "10.244.2.2:8080"), server(vip6, 80, "[fd00:244:1::2]:8080"),
+	)}
 }
 
 func holder() model.NodeState {
@@ -97,6 +90,16 @@ func holder() model.NodeState {
 	state.Bindings = []model.Binding{
 		{Addr: vip4, Interface: "eth0"},
 		{Addr: vip6, Interface: "eth0"},
+	}
+	return state
+}
+
+// with returns a state with further or replaced servers.
+func with(state model.NodeState, servers ...model.Server) model.NodeState {
+	for _, server := range servers {
+		vip := state.VIPs.Find(server.Addr)
+		others := slices.DeleteFunc(slices.Clone(vip.Servers), func(s model.Server) bool { return s.Frontend == server.Frontend })
+		state.VIPs = state.VIPs.With(vip.WithServers(model.Sorted(append(others, server), model.CompareServers)))
 	}
 	return state
 }

@@ -76,7 +76,7 @@ func build(t *testing.T) *cluster {
 	c.holder.Serve(22, "sshd")
 	for i, vip := range vips {
 		addr := netip.MustParseAddr(vip)
-		c.state.VIPs = append(c.state.VIPs, addr)
+		c.state.VIPs = append(c.state.VIPs, &model.VIP{Addr: addr})
 		c.state.Bindings = append(c.state.Bindings, model.Binding{Addr: addr, Interface: "eth0"})
 		for _, proto := range []model.Protocol{model.TCP, model.UDP} {
 			server := model.Server{
@@ -92,11 +92,11 @@ func build(t *testing.T) *cluster {
 					},
 				)
 			}
-			c.state.Servers = append(c.state.Servers, server)
+			c.state.VIPs[i].Servers = append(c.state.VIPs[i].Servers, server)
 		}
 	}
 	t.Cleanup(func() {
-		c.holder.Do(func() error { _, err := isolated.Remove(c.path, c.state.VIPs); return err })
+		c.holder.Do(func() error { _, err := isolated.Remove(c.path, c.state.VIPs.Addrs()); return err })
 	})
 	c.open()
 	c.apply()

@@ -8,7 +8,6 @@ import (
 	"github.com/fairlead/fairlead/pkg/ipvs"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/netif"
-	"github.com/fairlead/fairlead/pkg/nft"
 )
 
 // Kernel holds the layers of the datapath, in the order in which a VIP comes up.
@@ -30,12 +29,12 @@ type Sysctls interface {
 // Table is the node's nftables table: see package nft.
 type Table interface {
 	Owned(context.Context) ([]netip.Addr, error)
-	Sync(context.Context, nft.State) (bool, error)
-	Apply(ctx context.Context, from, to nft.State) error
-	Check(context.Context, nft.State) error
+	Sync(context.Context, model.NodeState) (bool, error)
+	Apply(ctx context.Context, from, to model.NodeState) error
+	Check(context.Context, model.NodeState) error
 	Delete(context.Context) error
 	Intact() (bool, error)
-	Verify(context.Context, nft.State) (bool, error)
+	Verify(context.Context, model.NodeState) (bool, error)
 	Handshakes() (confirmed, repeated bool, err error)
 	Take(from map[netip.Addr][]netip.Addr) error
 	Divert([]netip.Addr) error

@@ -3,7 +3,6 @@ package datapath
 import (
 	"cmp"
 	"errors"
-	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -107,7 +106,7 @@ func (s *step) applyServers(have []model.Binding) {
 	changes, err := s.serverChanges()
 	if err != nil {
 		s.errs = append(s.errs, err)
-		for _, addr := range slices.Concat(s.want.VIPs, s.obsolete) {
+		for _, addr := range append(s.want.VIPs.Addrs(), s.obsolete...) {
 			s.outcome.Failed[addr] = err
 		}
 		return
@@ -116,19 +115,22 @@ func (s *step) applyServers(have []model.Binding) {
 	for _, vip := range s.byVIP(removed, have) {
 		s.applyVIP(vip, time.Time{})
 	}
-	left := map[model.Frontend][]model.Server{}
-	untilTakeovers, until := s.portions(have)
-	for _, vip := range s.byVIP(rest, have) {
-		switch {
-		case !s.settled: // nothing waits before the node has joined the election
-			maps.Copy(left, s.applyVIP(vip, time.Time{}))
-		case vip.takeover:
-			maps.Copy(left, s.applyVIP(vip, untilTakeovers))
-		default:
-			maps.Copy(left, s.applyVIP(vip, until))
+	untilTakeovers, untilOthers := s.portions(have)
+	turns := s.byVIP(rest, have)
+	s.waiting, s.stopped = map[netip.Addr]bool{}, time.Time{}
+	var postponed model.VIPs
+	for _, vip := range turns {
+		until := untilOthers
+		if !s.settled { // nothing waits before the node has joined the election
+			until = time.Time{}
+		} else if vip.takeover {
+			until = untilTakeovers
+		}
+		if left := s.applyVIP(vip, until); len(left) > 0 {
+			postponed = append(postponed, s.postpone(s.want.VIPs.Find(vip.addr), left))
 		}
 	}
-	s.postpone(left)
+	s.want.VIPs = s.want.VIPs.With(postponed...)
 	s.excludeRefused()
 }
 
@@ -208,14 +210,10 @@ func (s *step) writeServers(changes []ipvs.Change, until time.Time) (tried int, 
 	return tried, err
 }
 
-// postpone keeps servers as they are in the kernel until the next Apply, which follows at once.
-func (s *step) postpone(left map[model.Frontend][]model.Server) {
-	s.waiting, s.stopped = map[netip.Addr]bool{}, time.Time{}
-	if len(left) == 0 {
-		return
-	}
+// postpone returns a VIP with some servers as they are in the kernel. The next Apply follows at once.
+func (s *step) postpone(vip *model.VIP, left map[model.Frontend][]model.Server) *model.VIP {
 	var servers []model.Server
-	for _, server := range s.want.Servers {
+	for _, server := range vip.Servers {
 		current, postponed := left[server.Frontend]
 		if !postponed {
 			servers = append(servers, server)
@@ -226,8 +224,9 @@ func (s *step) postpone(left map[model.Frontend][]model.Server) {
 			s.waiting[server.Addr] = true
 		}
 	}
-	s.want.Servers, s.stopped = servers, time.Now()
+	s.stopped = time.Now()
 	s.reapplyAt(s.stopped)
+	return vip.WithServers(servers)
 }
 
 // canServe reports whether a VIP may be bound with the current server of a frontend: most of the

@@ -52,8 +52,8 @@ func TestSmallVIPDoesNotWaitForALargeVIP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, d := slowKernel()
 		want := holder()
-		small := want.Servers[1]
-		want.Servers = append(large(vip4, 1), small)
+		small := want.VIPs.Servers()[1]
+		want.VIPs = model.Serving(append(large(vip4, 1), small)...)
 		apply(t, d, model.NodeState{})
 		outcome := apply(t, d, want)
 		has, _, _ := f.servers.Server(small.Frontend)
@@ -64,7 +64,7 @@ func TestSmallVIPDoesNotWaitForALargeVIP(t *testing.T) {
 			t.Errorf("an Apply took %v", longest)
 		}
 		servers, _ := f.servers.Servers()
-		if !slices.EqualFunc(servers, want.Servers, model.Server.Equal) || len(f.bound(t)) != 2 {
+		if !slices.EqualFunc(servers, want.VIPs.Servers(), model.Server.Equal) || len(f.bound(t)) != 2 {
 			t.Errorf("in the end there are %d servers and %v is bound", len(servers), f.bound(t))
 		}
 	})
@@ -75,10 +75,10 @@ func TestTakeoverDoesNotWaitForALargeVIP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, d := slowKernel()
 		want := standby()
-		small := want.Servers[1]
-		want.Servers = append(large(vip4, 1), small)
+		small := want.VIPs.Servers()[1]
+		want.VIPs = model.Serving(append(large(vip4, 1), small)...)
 		finish(t, d, want)
-		want.Servers = append(large(vip4, 2), small)
+		want.VIPs = model.Serving(append(large(vip4, 2), small)...)
 		want.Bindings = holder().Bindings[1:]
 		started := time.Now()
 		if outcome := apply(t, d, want); len(outcome.Bound) != 1 || time.Since(started) > 3*portionBeside {
@@ -92,16 +92,17 @@ func TestTakeoverOfALargeVIPDoesNotWaitForItsChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, d := slowKernel()
 		want := standby()
-		want.Servers = append(large(vip4, 1), want.Servers[1])
+		want.VIPs = model.Serving(append(large(vip4, 1), want.VIPs.Servers()[1])...)
 		finish(t, d, want)
-		want.Servers = slices.Clone(want.Servers)
-		for i := range want.Servers[:10] { // every third pod is another
-			pods := slices.Clone(want.Servers[i].Backends)
+		servers := large(vip4, 1)
+		for i := range servers { // every third pod is another
+			pods := slices.Clone(servers[i].Backends)
 			for j := 0; j < len(pods); j += 3 {
 				pods[j].Addr = netip.AddrPortFrom(pods[j].Addr.Addr(), 9090)
 			}
-			want.Servers[i].Backends = pods
+			servers[i].Backends = pods
 		}
+		want = with(want, servers...)
 		want.Bindings = holder().Bindings[:1]
 		if outcome := apply(t, d, want); len(outcome.Bound) != 1 || outcome.ReapplyAfter == 0 {
 			t.Errorf("%v is bound, and the next Apply follows after %v", outcome.Bound, outcome.ReapplyAfter)
@@ -115,8 +116,8 @@ func TestVIPsThatChangeAllTheTimeGoLast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, d := slowKernel()
 		want := standby()
-		other := want.Servers[1]
-		want.Servers = append(large(vip4, 1), other)
+		other := want.VIPs.Servers()[1]
+		want.VIPs = model.Serving(append(large(vip4, 1), other)...)
 		finish(t, d, want)
 		for i := range 300 {
 			other.Backends = append(slices.Clip(other.Backends), model.Backend{
@@ -129,7 +130,7 @@ func TestVIPsThatChangeAllTheTimeGoLast(t *testing.T) {
 			for i := range busy {
 				busy[i].Backends = busy[i].Backends[:190-generation] // 10 ports × 10 writes, again and again
 			}
-			want.Servers = slices.Concat(busy, []model.Server{other})
+			want.VIPs = model.Serving(slices.Concat(busy, []model.Server{other})...)
 			apply(t, d, want)
 		}
 		if has, _, _ := f.servers.Server(other.Frontend); !has.Equal(other) {
@@ -143,9 +144,9 @@ func TestReleaseOfALargeVIPDoesNotDelayOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, d := slowKernel()
 		want := holder()
-		want.Servers = append(large(vip4, 1), want.Servers[1])
+		want.VIPs = model.Serving(append(large(vip4, 1), want.VIPs.Servers()[1])...)
 		finish(t, d, want)
-		f.connect(want.Servers...)
+		f.connect(want.VIPs.Servers()...)
 		want.Bindings = nil
 		if longest := finish(t, d, want); longest > 3*portionTime {
 			t.Errorf("an Apply took %v", longest)

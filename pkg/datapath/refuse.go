@@ -11,7 +11,6 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/ipvs"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/nft"
 )
 
 // The kernel may refuse the state of one VIP, for example an IPVS scheduler without its module, or
@@ -30,9 +29,9 @@ const (
 
 // refusal records that the kernel refused the state of one VIP.
 type refusal struct {
-	wanted model.NodeState // of the VIP
-	kept   []model.Server  // the VIP's IPVS services in the kernel
-	closed bool            // the VIP has no open port, and this node does not announce it
+	wanted *model.VIP
+	kept   *model.VIP // what the kernel has instead
+	closed bool       // the VIP has no open port, and this node does not announce it
 	err    error
 	wait   time.Duration
 	due    time.Time
@@ -41,7 +40,7 @@ type refusal struct {
 // retryRefused deletes the refusal of a VIP after the wait, or when the wanted state has changed.
 func (s *step) retryRefused() {
 	for vip, r := range s.refused {
-		if !reflect.DeepEqual(r.wanted, stateOf(&s.want, vip)) {
+		if !reflect.DeepEqual(r.wanted, s.want.VIPs.Find(vip)) {
 			delete(s.refused, vip)
 		} else if !time.Now().Before(r.due) {
 			delete(s.refused, vip)
@@ -50,36 +49,21 @@ func (s *step) retryRefused() {
 	}
 }
 
-// excludeRefused removes the refused VIPs from the wanted state. The kernel keeps the IPVS
-// services of the refused VIPs.
+// excludeRefused replaces the wanted states of the refused VIPs by what the kernel has.
 func (s *step) excludeRefused() {
 	if len(s.refused) == 0 {
 		return
 	}
-	refused := func(vip netip.Addr) bool { return s.refused[vip] != nil }
-	closed := func(vip netip.Addr) bool { return refused(vip) && s.refused[vip].closed }
-	want := &s.want
-	want.Servers = withoutVIPs(want.Servers, vipOfServer, refused)
-	want.SourceRanges = withoutVIPs(want.SourceRanges, vipOfRanges, closed)
-	want.Translations = withoutVIPs(want.Translations, vipOfTranslation, closed)
-	want.Receivers = withoutVIPs(want.Receivers, vipOfReceiver, closed)
-	want.Bindings = withoutVIPs(want.Bindings, vipOfBinding, closed)
-	want.Servers = slices.Clip(want.Servers)
+	var kept model.VIPs
 	for vip, r := range s.refused {
-		want.Servers = append(want.Servers, r.kept...)
+		kept = append(kept, r.kept)
 		s.outcome.Failed[vip] = r.err
 		s.reapplyAt(r.due)
 	}
-	want.Servers = model.Sorted(want.Servers, model.CompareServers)
-}
-
-// withoutVIPs returns a list without the items of some VIPs. It does not change the argument.
-func withoutVIPs[T any](list []T, vip func(T) netip.Addr, some func(netip.Addr) bool) []T {
-	drop := func(item T) bool { return some(vip(item)) }
-	if !slices.ContainsFunc(list, drop) {
-		return list
-	}
-	return slices.DeleteFunc(slices.Clone(list), drop)
+	s.want.VIPs = s.want.VIPs.With(kept...)
+	s.want.Bindings = slices.DeleteFunc(slices.Clone(s.want.Bindings), func(b model.Binding) bool {
+		return s.refused[b.Addr] != nil && s.refused[b.Addr].closed
+	})
 }
 
 // reapplyAt asks for the next Apply at this time or earlier.
@@ -91,7 +75,7 @@ func (s *step) reapplyAt(at time.Time) {
 }
 
 func (s *step) refuse(vip netip.Addr, r refusal) {
-	r.wanted = stateOf(&s.requested, vip)
+	r.wanted = s.requested.VIPs.Find(vip)
 	r.wait = min(max(firstWait, 2*s.lastWait[vip]), longestWait)
 	r.due = time.Now().Add(r.wait)
 	s.refused[vip] = &r
@@ -103,11 +87,16 @@ func (s *step) refuse(vip netip.Addr, r refusal) {
 // whole Apply fails if the VIP is no longer wanted or the services cannot be read.
 func (s *step) refuseServers(vip netip.Addr, changes []ipvs.Change, err error) {
 	s.outcome.Failed[vip] = err
+	want := s.want.VIPs.Find(vip)
+	if want == nil {
+		s.errs = append(s.errs, err)
+		return
+	}
 	var frontends []model.Frontend
 	for _, change := range changes {
 		frontends = append(frontends, change.Frontend)
 	}
-	for _, server := range stateOf(&s.want, vip).Servers {
+	for _, server := range want.Servers {
 		frontends = append(frontends, server.Frontend)
 	}
 	slices.SortFunc(frontends, model.Frontend.Compare)
@@ -122,25 +111,20 @@ func (s *step) refuseServers(vip netip.Addr, changes []ipvs.Change, err error) {
 			kept = append(kept, server)
 		}
 	}
-	if !model.Has(s.want.VIPs, vip) {
-		s.errs = append(s.errs, err)
-		return
-	}
-	s.refuse(vip, refusal{kept: kept, err: err})
+	s.refuse(vip, refusal{kept: want.WithServers(kept), err: err})
 }
 
 // refuseElements runs after a failed write of the nftables table. It finds the VIPs with refused
 // elements, and reports whether there are any. The search does not change the table, so the other
 // VIPs keep working.
 func (s *step) refuseElements(ctx context.Context) bool {
-	var changed []netip.Addr
+	var changed model.VIPs
 	for _, vip := range s.want.VIPs {
-		if s.applied == nil || s.trust[LayerNFTables] != trusted ||
-			!reflect.DeepEqual(stateOf(s.applied, vip), stateOf(&s.want, vip)) {
+		if s.applied == nil || s.trust[LayerNFTables] != trusted || s.applied.VIPs.Find(vip.Addr) != vip {
 			changed = append(changed, vip)
 		}
 	}
-	if len(changed) == 0 || s.kernel.Table.Check(ctx, nft.State{}) != nil {
+	if len(changed) == 0 || s.kernel.Table.Check(ctx, model.NodeState{}) != nil {
 		return false // the failure does not depend on a VIP
 	}
 	known := len(s.refused)
@@ -152,52 +136,17 @@ func (s *step) refuseElements(ctx context.Context) bool {
 }
 
 // searchRefused halves a list of VIPs until it has found the VIPs that nftables refuses.
-func (s *step) searchRefused(ctx context.Context, vips []netip.Addr) error {
-	some := &step{Datapath: s.Datapath, want: model.NodeState{VIPs: vips}}
-	for _, vip := range vips {
-		of := stateOf(&s.want, vip)
-		some.want.Servers = append(some.want.Servers, of.Servers...)
-		some.want.SourceRanges = append(some.want.SourceRanges, of.SourceRanges...)
-		some.want.Translations = append(some.want.Translations, of.Translations...)
-		some.want.Receivers = append(some.want.Receivers, of.Receivers...)
-	}
-	err := s.kernel.Table.Check(ctx, some.tableState(nil))
+func (s *step) searchRefused(ctx context.Context, vips model.VIPs) error {
+	err := s.kernel.Table.Check(ctx, model.NodeState{VIPs: vips})
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil:
 		return err // nftables is slow, which says nothing about a VIP
 	case len(vips) == 1:
-		s.refuse(vips[0], refusal{closed: true, err: err})
+		s.refuse(vips[0].Addr, refusal{kept: &model.VIP{Addr: vips[0].Addr}, closed: true, err: err})
 		return nil
 	}
 	half := len(vips) / 2
 	return errors.Join(s.searchRefused(ctx, vips[:half]), s.searchRefused(ctx, vips[half:]))
-}
-
-// stateOf returns the state of one VIP, without the address and the binding.
-func stateOf(state *model.NodeState, vip netip.Addr) model.NodeState {
-	return model.NodeState{
-		Servers:      itemsOf(vip, state.Servers, vipOfServer),
-		SourceRanges: itemsOf(vip, state.SourceRanges, vipOfRanges),
-		Translations: itemsOf(vip, state.Translations, vipOfTranslation),
-		Receivers:    itemsOf(vip, state.Receivers, vipOfReceiver),
-	}
-}
-
-func vipOfBinding(b model.Binding) netip.Addr         { return b.Addr }
-func vipOfServer(s model.Server) netip.Addr           { return s.Addr }
-func vipOfRanges(r model.SourceRanges) netip.Addr     { return r.Frontend.Addr }
-func vipOfTranslation(t model.Translation) netip.Addr { return t.VIP }
-func vipOfReceiver(r model.Receiver) netip.Addr       { return r.Addr }
-
-// itemsOf returns the items of one VIP from a list sorted by VIP, or nil.
-func itemsOf[T any](vip netip.Addr, list []T, addr func(T) netip.Addr) []T {
-	compare := func(item T, vip netip.Addr) int { return addr(item).Compare(vip) }
-	first, _ := slices.BinarySearchFunc(list, vip, compare)
-	last := first
-	for last < len(list) && addr(list[last]) == vip {
-		last++
-	}
-	return slices.Concat(list[first:last])
 }

@@ -3,7 +3,6 @@ package datapath
 import (
 	"context"
 	"errors"
-	"net/netip"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -28,7 +27,7 @@ func (l *lists) Servers() ([]model.Server, error) {
 // withMissingScheduler returns a holder's state. The kernel lacks the scheduler of vip4.
 func withMissingScheduler() model.NodeState {
 	state := holder()
-	state.Servers[0].Scheduler = model.Scheduler{Name: "lc"}
+	state.VIPs[0].Servers[0].Scheduler = model.Scheduler{Name: "lc"}
 	return state
 }
 
@@ -45,9 +44,8 @@ func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 		var failed time.Time
 		want := withMissingScheduler()
 		for started := time.Now(); time.Since(started) < 30*time.Minute; time.Sleep(time.Second) {
-			want.Servers = slices.Clone(want.Servers)
 			backend := []string{"[fd00:244:1::2]:8080", "[fd00:244:1::3]:8080"}[len(waits)%2]
-			want.Servers[1] = server(vip6, 80, backend)
+			want = with(want, server(vip6, 80, backend))
 			outcome, err := d.Apply(context.Background(), want, true)
 			if err != nil {
 				waits, failed = append(waits, time.Since(failed)), time.Now()
@@ -60,9 +58,9 @@ func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 					vip4,
 				)
 			}
-			has, _, _ := f.servers.Server(want.Servers[1].Frontend)
-			if !has.Equal(want.Servers[1]) {
-				t.Fatalf("the other VIP has %v, want %v", has, want.Servers[1])
+			has, _, _ := f.servers.Server(want.VIPs.Servers()[1].Frontend)
+			if !has.Equal(want.VIPs.Servers()[1]) {
+				t.Fatalf("the other VIP has %v, want %v", has, want.VIPs.Servers()[1])
 			}
 		}
 		growing := []time.Duration{1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300, 300}
@@ -77,8 +75,7 @@ func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 				servers.count, table.read)
 		}
 		f.servers.Lack()
-		want.Servers = slices.Clone(want.Servers)
-		want.Servers[0] = holder().Servers[0]
+		want = with(want, holder().VIPs.Servers()[0])
 		if outcome := apply(t, d, want); len(outcome.Bound) != 2 || len(outcome.Failed) != 0 {
 			t.Errorf("with another scheduler: bound %v, failed %v", outcome.Bound, outcome.Failed)
 		}
@@ -95,16 +92,16 @@ func TestBoundVIPKeepsItsServicesIfIPVSRefusesAChange(t *testing.T) {
 	more := withMissingScheduler()
 	ssh := server(vip4, 22, "10.244.1.2:2222")
 	ssh.Scheduler = model.Scheduler{Name: "lc"}
-	more.Servers = slices.Insert(more.Servers, 0, ssh)
+	more = with(more, ssh)
 	outcome, err := d.Apply(context.Background(), more, true)
 	if err == nil || len(outcome.Bound) != 2 {
 		t.Errorf("error %v, bound %v", err, outcome.Bound)
 	}
-	want := []model.Frontend{more.Servers[1].Frontend, more.Servers[2].Frontend}
-	if open := f.table.State().Frontends; !slices.Equal(open, want) {
+	want := []model.Frontend{more.VIPs.Servers()[1].Frontend, more.VIPs.Servers()[2].Frontend}
+	if open := f.table.Open(); !slices.Equal(open, want) {
 		t.Errorf("open ports are %v, want the ports with servers: %v", open, want)
 	}
-	if has, _, _ := f.servers.Server(more.Servers[1].Frontend); !has.Equal(holder().Servers[0]) {
+	if has, _, _ := f.servers.Server(more.VIPs.Servers()[1].Frontend); !has.Equal(holder().VIPs.Servers()[0]) {
 		t.Errorf("the VIP has server %v, want its old server", has)
 	}
 }
@@ -124,17 +121,17 @@ func TestOnlyTheVIPRefusedByNftablesIsClosed(t *testing.T) {
 					apply(t, d, *before)
 				}
 				impossible := errors.New("impossible element")
-				f.table.Refuse(func(state nft.State) error {
-					if len(state.SourceRanges) > 0 {
+				f.table.Refuse(func(state model.NodeState) error {
+					if vip := state.VIPs.Find(vip4); vip != nil && len(vip.SourceRanges) > 0 {
 						return impossible
 					}
 					return nil
 				})
 				want := holder()
-				want.SourceRanges = []model.SourceRanges{
-					{Frontend: want.Servers[0].Frontend, Networks: "10.0.0.0/8"},
+				want.VIPs[0].SourceRanges = []model.SourceRanges{
+					{Frontend: want.VIPs.Servers()[0].Frontend, Networks: "10.0.0.0/8"},
 				}
-				want.Servers[1] = server(vip6, 80, "[fd00:244:1::3]:8080")
+				want = with(want, server(vip6, 80, "[fd00:244:1::3]:8080"))
 				outcome, err := d.Apply(context.Background(), want, true)
 				refused := errors.Is(err, impossible) && errors.Is(outcome.Failed[vip4], impossible)
 				if !refused || len(outcome.Failed) != 1 {
@@ -146,10 +143,10 @@ func TestOnlyTheVIPRefusedByNftablesIsClosed(t *testing.T) {
 						outcome.Bound)
 				}
 				servers, _ := f.servers.Servers()
-				if len(servers) != 1 || !servers[0].Equal(want.Servers[1]) {
-					t.Errorf("IPVS has %v, want %v", servers, want.Servers[1])
+				if len(servers) != 1 || !servers[0].Equal(want.VIPs.Servers()[1]) {
+					t.Errorf("IPVS has %v, want %v", servers, want.VIPs.Servers()[1])
 				}
-				if table := f.table.State(); len(table.VIPs) != 2 || len(table.Frontends) != 1 {
+				if table := f.table.State(); len(table.VIPs) != 2 || len(f.table.Open()) != 1 {
 					t.Errorf("the table has %+v, want the refused VIP closed and recorded", table)
 				}
 				f.table.Refuse(nil)
@@ -190,14 +187,5 @@ func TestFailedBindCausesNoRereadOfOtherLayers(t *testing.T) {
 	if servers.count != 1 || table.read != 1 {
 		t.Errorf("the IPVS services were read %d times, the table %d times, want once each",
 			servers.count, table.read)
-	}
-}
-
-func TestStateOfOneVIPIsExtracted(t *testing.T) {
-	list := []model.Server{server(vip4, 80), server(vip4, 81), server(vip6, 80)}
-	for vip, want := range map[netip.Addr]int{vip4: 2, vip6: 1, foreign: 0} {
-		if got := stateOf(&model.NodeState{Servers: list}, vip).Servers; len(got) != want {
-			t.Errorf("%s has %v, want %d servers", vip, got, want)
-		}
 	}
 }

@@ -59,7 +59,7 @@ func (s *step) updateReleases(have []model.Binding) {
 			s.holding[binding.Addr] = true
 		}
 	}
-	if !s.bindingsUnchanged || !sameList(s.want.Routed, s.applied.Routed) {
+	if !s.bindingsUnchanged || !slices.Equal(s.want.Routed, s.applied.Routed) {
 		s.trackHolding(now)
 	}
 	s.forgetConnections(now)
@@ -94,7 +94,7 @@ func (s *step) trackHolding(now time.Time) {
 // releaseRecorded adds the recorded VIPs that the node may have lost while no speaker ran. The
 // kernel knows whether the VIPs have connections.
 func (s *step) releaseRecorded(now time.Time) {
-	for i, addr := range s.record {
+	for i, addr := range s.record.Addrs() {
 		if _, leaves := s.released[addr]; !leaves && !s.holding[addr] {
 			s.released[addr] = departure{
 				due: now.Add(time.Duration(1+i/forgottenAtOnce) * forgetAfter),
@@ -106,34 +106,20 @@ func (s *step) releaseRecorded(now time.Time) {
 // forgetConnections removes the backends of released VIPs from the wanted state while the kernel
 // forgets the connections.
 func (s *step) forgetConnections(now time.Time) {
-	due, forgotten := map[netip.Addr]bool{}, map[netip.Addr]bool{}
+	var forgetting model.VIPs
 	for addr, departure := range s.released {
-		switch {
+		switch vip := s.want.VIPs.Find(addr); {
 		case now.Before(departure.due):
-		case departure.until.IsZero():
-			due[addr] = true
-		case now.Before(departure.until):
-			forgotten[addr] = true
+		case vip != nil && now.Before(departure.until):
+			forgetting = append(forgetting, withoutForgettable(vip))
+		case vip != nil && departure.until.IsZero() && s.hasForgettable(vip):
+			forgetting = append(forgetting, withoutForgettable(vip))
+			s.emptied = append(s.emptied, addr)
 		default:
 			delete(s.released, addr)
 		}
 	}
-	if len(due)+len(forgotten) == 0 {
-		return
-	}
-	forgettable := s.nodeAddressBackends()
-	connected := s.connectedVIPs(due, forgettable)
-	for addr := range due {
-		if !connected[addr] {
-			delete(s.released, addr)
-			continue
-		}
-		forgotten[addr] = true
-		s.emptied = append(s.emptied, addr)
-	}
-	if len(forgotten) > 0 {
-		s.want.Servers = withoutBackends(s.want.Servers, forgotten, forgettable)
-	}
+	s.want.VIPs = s.want.VIPs.With(forgetting...)
 }
 
 // scheduleForgetting sets when the VIPs that lost backends in this Apply get them back. It also
@@ -158,66 +144,41 @@ func (s *step) scheduleForgetting() {
 	}
 }
 
-// nodeAddressBackends returns a function that reports whether a backend sees a node's address. The
-// other backends see the address of the VIP or of the client. Connections through tunnels to pods
-// count, too: they continue through the next holder, and this node may get their port again.
-func (s *step) nodeAddressBackends() func(model.Frontend, model.Backend) bool {
-	translated := model.SetOf(s.want.Translations)
-	return func(f model.Frontend, b model.Backend) bool {
-		if f.Mark != 0 {
-			return b.Forwarding == model.Tunnel
-		}
-		fromVIP := model.Translation{
-			VIP:     f.Addr,
-			Proto:   f.Proto,
-			Backend: b.Addr,
-			Source:  model.FromVIP,
-		}
-		return b.Forwarding == model.Masquerade && !translated[fromVIP]
+// isForgettable reports whether a backend sees a node's address. The other backends see the address
+// of the VIP or of the client. Connections through tunnels to pods count, too: they continue through
+// the next holder, and this node may get their port again.
+func isForgettable(vip *model.VIP, f model.Frontend, b model.Backend) bool {
+	if f.Mark != 0 {
+		return b.Forwarding == model.Tunnel
 	}
+	_, seesVIP := slices.BinarySearchFunc(vip.Translations,
+		model.Translation{VIP: f.Addr, Proto: f.Proto, Backend: b.Addr, Source: model.FromVIP},
+		model.Translation.Compare)
+	return b.Forwarding == model.Masquerade && !seesVIP
 }
 
-// connectedVIPs returns the VIPs for which the kernel has, or may have, connections to matching
-// backends. Counting connections costs a fraction of forgetting them.
-func (s *step) connectedVIPs(
-	vips map[netip.Addr]bool,
-	match func(model.Frontend, model.Backend) bool,
-) map[netip.Addr]bool {
-	found := map[netip.Addr]bool{}
-	for _, server := range s.want.Servers {
-		if !vips[server.Addr] || found[server.Addr] {
-			continue
-		}
+// hasForgettable reports whether the kernel has, or may have, connections of a VIP to forget. Counting
+// connections costs a fraction of forgetting them.
+func (s *step) hasForgettable(vip *model.VIP) bool {
+	return slices.ContainsFunc(vip.Servers, func(server model.Server) bool {
 		counts, err := s.kernel.Servers.Connections(server.Frontend)
 		if err != nil {
 			s.errs = append(s.errs, err)
 		}
-		found[server.Addr] = err != nil ||
-			slices.ContainsFunc(server.Backends, func(b model.Backend) bool {
-				return counts[b.Addr] > 0 && match(server.Frontend, b)
-			})
-	}
-	return found
+		return err != nil || slices.ContainsFunc(server.Backends, func(b model.Backend) bool {
+			return counts[b.Addr] > 0 && isForgettable(vip, server.Frontend, b)
+		})
+	})
 }
 
-// withoutBackends returns the servers without the matching backends of some VIPs.
-func withoutBackends(
-	servers []model.Server,
-	vips map[netip.Addr]bool,
-	match func(model.Frontend, model.Backend) bool,
-) []model.Server {
-	servers = slices.Clone(servers)
+// withoutForgettable returns a VIP without the backends whose connections the kernel should forget.
+func withoutForgettable(vip *model.VIP) *model.VIP {
+	servers := slices.Clone(vip.Servers)
 	for i, server := range servers {
-		if vips[server.Addr] {
-			servers[i].Backends = slices.DeleteFunc(
-				slices.Clone(server.Backends),
-				func(b model.Backend) bool {
-					return match(server.Frontend, b)
-				},
-			)
-		}
+		servers[i].Backends = slices.DeleteFunc(slices.Clone(server.Backends),
+			func(b model.Backend) bool { return isForgettable(vip, server.Frontend, b) })
 	}
-	return servers
+	return vip.WithServers(servers)
 }
 
 // Divert redirects existing connections of the node and its pods to newly bound VIPs. Until now

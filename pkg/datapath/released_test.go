@@ -42,8 +42,8 @@ func (f *fakes) connect(servers ...model.Server) {
 func mixed(state model.NodeState) model.NodeState {
 	vips := server(vip4, 80, "10.87.1.1:80", "10.87.1.2:80", "10.244.1.2:80")
 	vips.Backends[1].Forwarding = model.Direct
-	state.Servers[0] = vips
-	state.Translations = []model.Translation{
+	state.VIPs[0].Servers[0] = vips
+	state.VIPs[0].Translations = []model.Translation{
 		{VIP: vip4, Proto: model.TCP, Backend: vips.Backends[0].Addr, Source: model.FromVIP},
 	}
 	return state
@@ -56,7 +56,7 @@ func TestConnectionsOfAReleasedVIPAreForgotten(t *testing.T) {
 		f := newFakes(nft.NewFake())
 		d := f.datapath()
 		apply(t, d, mixed(holder()))
-		f.connect(mixed(holder()).Servers...)
+		f.connect(mixed(holder()).VIPs.Servers()...)
 		outcome := apply(t, d, mixed(standby()))
 		if four, six := f.count(t, vip4), f.count(t, vip6); four != 3 || six != 1 ||
 			outcome.ReapplyAfter != forgetAfter {
@@ -108,7 +108,7 @@ func TestReacquiredVIPHasItsBackendsAtOnce(t *testing.T) {
 		f := newFakes(nft.NewFake())
 		d := f.datapath()
 		apply(t, d, holder())
-		f.connect(holder().Servers...)
+		f.connect(holder().VIPs.Servers()...)
 		time.Sleep(apply(t, d, standby()).ReapplyAfter)
 		apply(t, d, standby())
 		apply(t, d, holder())
@@ -125,7 +125,7 @@ func TestConnectionsOfAnExpiredVIPAreForgotten(t *testing.T) {
 		f := newFakes(nft.NewFake())
 		d := f.datapath()
 		apply(t, d, holder())
-		f.connect(holder().Servers...)
+		f.connect(holder().VIPs.Servers()...)
 		f.addresses.Unbind(holder().Bindings)
 		d.Doubt(LayerAddresses)
 		time.Sleep(apply(t, d, standby()).ReapplyAfter)
@@ -143,7 +143,7 @@ func TestReleasedVIPWithoutConnectionsCausesNoWrites(t *testing.T) {
 		f := newFakes(nft.NewFake())
 		d := f.datapath()
 		apply(t, d, mixed(holder()))
-		goesOn := mixed(holder()).Servers[0]
+		goesOn := mixed(holder()).VIPs.Servers()[0]
 		goesOn.Backends = goesOn.Backends[:2]
 		f.connect(goesOn)
 		time.Sleep(apply(t, d, mixed(standby())).ReapplyAfter)
@@ -165,7 +165,7 @@ func TestConnectionsOfAVIPExpiredWithoutASpeakerAreForgotten(t *testing.T) {
 		f := newFakes(nft.NewFake())
 		apply(t, f.datapath(), holder())
 		f.addresses.Unbind(holder().Bindings)
-		f.connect(holder().Servers[0])
+		f.connect(holder().VIPs.Servers()[0])
 		d := f.datapath()
 		outcome := apply(t, d, standby())
 		if outcome.ReapplyAfter != forgetAfter || outcome.Writes != 0 {
@@ -196,12 +196,11 @@ func TestConnectionsOfManyEarlierVIPsAreForgottenInBatches(t *testing.T) {
 		var many model.NodeState
 		addr := netip.MustParseAddr("10.87.240.0")
 		for ; len(many.VIPs) < 2*forgottenAtOnce; addr = addr.Next() {
-			many.VIPs = append(many.VIPs, addr)
-			many.Servers = append(many.Servers, server(addr, 80, "10.244.1.2:8080"))
+			many.VIPs = append(many.VIPs, model.Serving(server(addr, 80, "10.244.1.2:8080"))...)
 		}
 		apply(t, f.datapath(), many)
-		f.connect(many.Servers...)
-		first, last := many.VIPs[0], many.VIPs[len(many.VIPs)-1]
+		f.connect(many.VIPs.Servers()...)
+		first, last := many.VIPs[0].Addr, many.VIPs[len(many.VIPs)-1].Addr
 		d := f.datapath()
 		apply(t, d, many)
 		for lot, want := range [][2]int{{0, 1}, {0, 0}} {

@@ -31,7 +31,7 @@ func (r *routed) serves(addr netip.Addr) bool { return model.Has(r.placed, addr)
 
 // dropRouted removes the unwanted VIPs from the node, before the lower layers forget them.
 func (s *step) dropRouted() {
-	if s.settled && (s.trust[LayerAddresses] != trusted || !sameList(s.placed, s.want.Routed)) {
+	if s.settled && (s.trust[LayerAddresses] != trusted || !slices.Equal(s.placed, s.want.Routed)) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.placeRouted(s.want.Routed, 0)
@@ -51,7 +51,7 @@ func (s *step) addRouted() {
 	if slices.ContainsFunc(vips, fails) {
 		vips = slices.DeleteFunc(slices.Clone(vips), fails)
 	}
-	if s.trust[LayerAddresses] != trusted || !sameList(s.placed, vips) {
+	if s.trust[LayerAddresses] != trusted || !slices.Equal(s.placed, vips) {
 		for _, vip := range vips {
 			if !s.serves(vip) {
 				s.newlyBound = append(s.newlyBound, vip)

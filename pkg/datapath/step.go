@@ -80,7 +80,7 @@ func (s *step) readBound() ([]model.Binding, error) {
 	bound := s.bound
 	s.mu.Unlock()
 	s.bindingsUnchanged = s.settled && s.trust[LayerAddresses] == trusted &&
-		sameList(s.want.Bindings, s.applied.Bindings) &&
+		slices.Equal(s.want.Bindings, s.applied.Bindings) &&
 		len(bound) == len(s.want.Bindings)
 	if s.bindingsUnchanged {
 		return bound, nil
@@ -102,8 +102,7 @@ func (s *step) readRecord(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("read which VIPs are ours: %w", err)
 		}
-		s.record = append([]netip.Addr{}, owned...)
-		slices.SortFunc(s.record, netip.Addr.Compare)
+		s.record = model.Closed(owned...)
 	}
 	changed, err := s.applySysctls()
 	s.outcome.Writes += len(changed)
@@ -114,7 +113,7 @@ func (s *step) readRecord(ctx context.Context) error {
 // owned reports whether Fairlead may change an address or the servers of an address. The address of
 // an obsolete server with our mark is unspecified.
 func (s *step) owned(addr netip.Addr) bool {
-	return addr.IsUnspecified() || model.Has(s.record, addr) || model.Has(s.want.VIPs, addr)
+	return addr.IsUnspecified() || s.record.Find(addr) != nil || s.want.VIPs.Find(addr) != nil
 }
 
 // withdraw stops the announcements of unwanted VIPs, and then unbinds the VIPs.
@@ -142,11 +141,6 @@ func (s *step) withdraw(have []model.Binding) {
 		slices.DeleteFunc(unbind, func(b model.Binding) bool { return failed[b.Addr] != nil }),
 	)
 }
-
-// sameList reports whether two lists have the same content.
-func sameList[T comparable](a, b []T) bool { return model.Same(a, b) || slices.Equal(a, b) }
-
-func compareServer(s model.Server, f model.Frontend) int { return s.Compare(f) }
 
 // intersect lists the wanted bindings that exist.
 func intersect(want, have []model.Binding) []model.Binding {

@@ -23,8 +23,12 @@ func (s *step) unwrap() {
 			want.ends = append(want.ends, carrier.End)
 		}
 	}
-	for i := range s.want.Servers {
-		if f := s.want.Servers[i].Frontend; f.Mark != 0 {
+	for _, vip := range s.want.VIPs {
+		for i := range vip.Servers {
+			f := &vip.Servers[i].Frontend
+			if f.Mark == 0 {
+				continue
+			}
 			want.sctp = want.sctp || f.Proto == model.SCTP
 			if len(want.ends) > 0 {
 				want.vips = append(want.vips, f.Addr)

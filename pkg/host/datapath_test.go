@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/netip"
 	"os/exec"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -35,7 +34,7 @@ type network struct {
 	client, director *netnstest.Space
 	backends         []*netnstest.Space
 	table            *nft.Table
-	state            nft.State
+	state            model.NodeState
 	servers          []model.Server
 	frozen           atomic.Bool // the director's speaker announces nothing
 }
@@ -64,7 +63,6 @@ func build(t *testing.T) *network {
 
 	for i, vip := range vips {
 		addr := netip.MustParseAddr(vip)
-		n.state.VIPs = append(n.state.VIPs, addr)
 		for _, proto := range []model.Protocol{model.TCP, model.UDP} {
 			f := model.Frontend{Addr: addr, Port: 80, Proto: proto}
 			s := model.Server{Frontend: f, Scheduler: model.Scheduler{Name: "rr"}}
@@ -75,9 +73,9 @@ func build(t *testing.T) *network {
 					})
 			}
 			n.servers = append(n.servers, s)
-			n.state.Frontends = append(n.state.Frontends, f)
 		}
 	}
+	n.state.VIPs = model.Serving(n.servers...)
 	n.director.Do(n.bringUp)
 	return n
 }
@@ -113,7 +111,7 @@ func (n *network) bringUp() error {
 		have = append(have, model.Interface{Name: i.Name, Prefixes: i.Prefixes})
 	}
 	var bindings []model.Binding
-	for _, vip := range n.state.VIPs {
+	for _, vip := range n.state.VIPs.Addrs() {
 		name, err := plan.Interface(have, vip, nil)
 		if err != nil {
 			return err
@@ -225,8 +223,7 @@ func TestKernelVIPIsNeverABackendOfAnotherVIP(t *testing.T) {
 		if received() == 0 {
 			t.Errorf("%s got no datagram before it became a VIP", other)
 		}
-		n.state.VIPs = append(n.state.VIPs, addr)
-		slices.SortFunc(n.state.VIPs, netip.Addr.Compare)
+		n.state.VIPs = n.state.VIPs.With(&model.VIP{Addr: addr})
 		n.director.Do(func() error { _, err := n.table.Sync(t.Context(), n.state); return err })
 		if count := received(); count > 0 {
 			t.Errorf("VIP %s got %d datagrams for VIP %s", other, count, vips[i])

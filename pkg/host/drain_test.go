@@ -61,10 +61,10 @@ func (n *network) listen(serve func(conn net.Conn, backend string)) {
 			for j := range s.Backends {
 				s.Backends[j].Addr = netip.AddrPortFrom(s.Backends[j].Addr.Addr(), 8081)
 			}
-			n.servers, n.state.Frontends = append(n.servers, s),
-				append(n.state.Frontends, s.Frontend)
+			n.servers = append(n.servers, s)
 		}
 	}
+	n.state.VIPs = model.Serving(n.servers...)
 	n.director.Do(func() error {
 		if _, err := n.table.Sync(n.t.Context(), n.state); err != nil {
 			return err

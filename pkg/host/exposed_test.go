@@ -1,8 +1,9 @@
 package host_test
 
 import (
-	"slices"
 	"testing"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // A ConfigMap may map an address to nothing but the programs of the node.
@@ -14,7 +15,10 @@ func TestKernelExposedVIPReachesOtherPrograms(t *testing.T) {
 		}
 	}
 	from := n.state
-	n.state.Exposed = slices.Clone(n.state.VIPs)
+	n.state.VIPs = model.Serving(n.servers...)
+	for _, vip := range n.state.VIPs {
+		vip.Exposed = true
+	}
 	n.director.Do(func() error { return n.table.Apply(t.Context(), from, n.state) })
 	for _, vip := range vips {
 		if name, _, err := n.client.Ask("tcp", "", vip, 22); err != nil || name != "director" {

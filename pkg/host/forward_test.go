@@ -14,7 +14,8 @@ import (
 )
 
 // receive gives a backend the VIPs and closes their other ports.
-func receive(t *testing.T, backend *netnstest.Space, receivers []model.Receiver, state nft.State) {
+func receive(t *testing.T, backend *netnstest.Space, state model.NodeState) {
+	receivers := state.VIPs.Receivers()
 	backend.Do(func() error {
 		table, err := nft.New("")
 		if err != nil {
@@ -64,7 +65,6 @@ func TestKernelDirectAndTunnelBackendsSeeTheClient(t *testing.T) {
 			}
 			vip := netip.MustParseAddr(test.vip)
 			f := model.Frontend{Addr: vip, Port: 80, Proto: model.TCP}
-			n.state = nft.State{VIPs: []netip.Addr{vip}, Frontends: []model.Frontend{f}}
 			server := model.Server{Frontend: f, Scheduler: model.Scheduler{Name: "rr"}}
 			var forbid []func() // the director to send wrapped packets
 			for i, text := range test.backends {
@@ -75,22 +75,22 @@ func TestKernelDirectAndTunnelBackendsSeeTheClient(t *testing.T) {
 					backend.Do(func() error { return hostPort(vip, 80, 8081) })
 				}
 				backend.Serve(22, "sshd")
-				receiver, state := model.Receiver{Frontend: f}, n.state
-				state.Received = []model.Frontend{f}
+				receiver, state := model.Receiver{Frontend: f}, model.NodeState{}
 				if test.forwarding == model.Tunnel {
-					receiver.Wrapped, state.Tunnelled = addr, []model.Frontend{f}
+					receiver.Wrapped = addr
 					state.Wrapped = []netip.Addr{addr}
 					state.Senders = []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fd00::1")}
 				}
-				receive(t, backend, []model.Receiver{receiver}, state)
+				state.VIPs = model.VIPs{{Addr: vip, Receivers: []model.Receiver{receiver}}}
+				receive(t, backend, state)
 				state.Senders = nil
-				forbid = append(forbid, func() { receive(t, backend, []model.Receiver{receiver}, state) })
+				forbid = append(forbid, func() { receive(t, backend, state) })
 				server.Backends = append(server.Backends,
 					model.Backend{
 						Addr: netip.AddrPortFrom(addr, 80), Weight: 1, Forwarding: test.forwarding,
 					})
 			}
-			n.servers = []model.Server{server}
+			n.servers, n.state.VIPs = []model.Server{server}, model.Serving(server)
 			n.director.Do(n.bringUp)
 			client := clients[0]
 			if vip.Is6() {

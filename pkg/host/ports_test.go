@@ -3,7 +3,6 @@ package host_test
 import (
 	"net"
 	"net/netip"
-	"slices"
 	"testing"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/fairlead/fairlead/pkg/host/netnstest"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // translated returns the connections to port 80 of VIPs, with the translation by the director.
@@ -24,7 +24,7 @@ func (n *network) translated() (flows []*netlink.ConntrackFlow) {
 			}
 			for _, flow := range all {
 				if vip, ok := netip.AddrFromSlice(flow.Forward.DstIP); ok &&
-					flow.Forward.DstPort == 80 && slices.Contains(n.state.VIPs, vip.Unmap()) {
+					flow.Forward.DstPort == 80 && n.state.VIPs.Find(vip.Unmap()) != nil {
 					flows = append(flows, flow)
 				}
 			}
@@ -66,9 +66,8 @@ func TestKernelNewHolderAvoidsPortsOfEarlierTranslations(t *testing.T) {
 	n.backends[0].Address("eth0", "10.0.0.101/24", "fd00::101/64")
 	from := n.state
 	for _, vip := range elsewhere {
-		n.state.VIPs = append(slices.Clone(n.state.VIPs), netip.MustParseAddr(vip))
+		n.state.VIPs = n.state.VIPs.With(&model.VIP{Addr: netip.MustParseAddr(vip)})
 	}
-	slices.SortFunc(n.state.VIPs, netip.Addr.Compare)
 	n.director.Do(func() error { return n.table.Apply(t.Context(), from, n.state) })
 	const asked, other = 41000, 42000
 	for i, vip := range vips {

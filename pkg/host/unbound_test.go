@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/fairlead/fairlead/pkg/host/netnstest"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/nft"
 )
 
@@ -20,9 +21,9 @@ func TestKernelPacketsDoNotLoopBetweenNodes(t *testing.T) {
 	nodes := []*netnstest.Space{
 		lan.Host("10.0.0.1/24", "fd00::1/64"), lan.Host("10.0.0.2/24", "fd00::2/64"),
 	}
-	var state nft.State
+	var state model.NodeState
 	for _, vip := range vips {
-		state.VIPs = append(state.VIPs, netip.MustParseAddr(vip))
+		state.VIPs = append(state.VIPs, &model.VIP{Addr: netip.MustParseAddr(vip)})
 	}
 	macs := make([]net.HardwareAddr, len(nodes))
 	for i, node := range nodes {

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"iter"
 	"net/netip"
 	"slices"
@@ -23,6 +24,18 @@ func Pairs[T any](a, b []T, compare func(a, b T) int) iter.Seq2[[]T, []T] {
 				fromB, b = b[:1], b[1:]
 			}
 			if !yield(fromA, fromB) {
+				return
+			}
+		}
+	}
+}
+
+// Changes returns the items that differ between two sorted lists. The first item of a pair is zero if
+// the item is new, and the second is zero if the item is gone.
+func Changes[T comparable](before, now []T, compare func(a, b T) int) iter.Seq2[T, T] {
+	return func(yield func(T, T) bool) {
+		for old, current := range Pairs(before, now, compare) {
+			if !slices.Equal(old, current) && !yield(cmp.Or(old...), cmp.Or(current...)) {
 				return
 			}
 		}

@@ -1,6 +1,9 @@
 package model
 
-import "hash/fnv"
+import (
+	"hash/fnv"
+	"slices"
+)
 
 // With forwarding Transparent a frontend has up to three IPVS services with the same pods. IPVS finds
 // the first by the address of the VIP, and the others by the mark of a packet:
@@ -51,21 +54,25 @@ func (m Mark) IsOurs() bool { return m&ownerMask == markOwner }
 func (m Mark) IsUnwrapped() bool { return m.IsOurs() && m&unwrapped != 0 }
 
 // SeparateMarks gives each frontend marks of its own. Marks are hashes, so two frontends may have
-// begun with the same ones. The servers are sorted.
-func SeparateMarks(servers []Server) {
+// begun with the same ones. The list then gets a changed copy of the second frontend's VIP.
+func (l VIPs) SeparateMarks() {
 	owners := map[Mark]Frontend{}
-	for i := range servers {
-		f := &servers[i].Frontend
-		if f.Mark == 0 {
-			continue
-		}
-		for {
-			owner, taken := owners[f.Mark&^unwrapped]
-			if !taken || owner == f.ByAddress() {
-				break
+	for v, vip := range l {
+		for i := range vip.Servers {
+			f := vip.Servers[i].Frontend
+			if f.Mark == 0 {
+				continue
 			}
-			f.Mark = markOwner | (f.Mark+2)&^ownerMask
+			for {
+				owner, taken := owners[f.Mark&^unwrapped]
+				if !taken || owner == f.ByAddress() {
+					break
+				}
+				f.Mark = markOwner | (f.Mark+2)&^ownerMask
+				l[v] = vip.WithServers(slices.Clone(l[v].Servers))
+				l[v].Servers[i].Frontend = f
+			}
+			owners[f.Mark&^unwrapped] = f.ByAddress()
 		}
-		owners[f.Mark&^unwrapped] = f.ByAddress()
 	}
 }

@@ -139,6 +139,11 @@ func (s Server) Equal(other Server) bool {
 		slices.Equal(s.Backends, other.Backends))
 }
 
+// TakesConnections reports whether any backend gets new connections.
+func (s Server) TakesConnections() bool {
+	return slices.ContainsFunc(s.Backends, func(b Backend) bool { return b.Weight > 0 })
+}
+
 // SameService reports whether both servers have the same service. Backends may differ.
 func (s Server) SameService(other Server) bool {
 	return s.Frontend == other.Frontend && s.Scheduler == other.Scheduler &&
@@ -208,42 +213,6 @@ type Carrier struct{ Pod, End netip.Addr }
 // Compare orders carriers by pod.
 func (c Carrier) Compare(other Carrier) int {
 	return cmp.Or(c.Pod.Compare(other.Pod), c.End.Compare(other.End))
-}
-
-// NodeState is the desired kernel state of a node. The lists are sorted and contain no duplicates.
-type NodeState struct {
-	// VIPs are the VIPs that the node may hold. Ports without a server are closed, and forwarded
-	// traffic is translated.
-	VIPs []netip.Addr
-	// Exposed are the VIPs whose ports without a server are open to other programs of the holder.
-	Exposed []netip.Addr
-	// Servers are programmed on the holder and on all standbys.
-	Servers []Server
-	// SourceRanges restrict access to frontends. A frontend without a range is open to everybody.
-	SourceRanges []SourceRanges
-	// Barred are the restricted frontends that the node's own processes may not use.
-	Barred []Frontend
-	// Translations are for backends that must not see the node's address.
-	Translations []Translation
-	// Inside lists networks whose connections always get the node's address as source, even if the
-	// backend is FromClient. Otherwise the replies would not return through IPVS on the node.
-	// Connections of backends to their own VIP are translated, too.
-	Inside []netip.Prefix
-	// Receivers are the frontends that the node serves as a backend. The VIPs exist on the node
-	// but are not announced.
-	Receivers []Receiver
-	// Senders are the addresses of all nodes if the node receives wrapped packets. Packets of
-	// other senders are dropped.
-	Senders []netip.Addr
-	// Carriers say where the pods of other nodes are, for frontends that are Outside. Uplinks are the
-	// interfaces of clients outside the cluster.
-	Carriers []Carrier
-	Uplinks  []string
-	// Bindings are the VIPs that the node holds. The node binds and announces them.
-	Bindings []Binding
-	// Routed are the VIPs that routers send to this node and to others. The VIPs exist on the node,
-	// and no neighbour learns of them.
-	Routed []netip.Addr
 }
 
 // Interface is a network interface that can carry VIPs, with its directly connected networks.

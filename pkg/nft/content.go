@@ -1,9 +1,11 @@
 package nft
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -58,23 +60,64 @@ func (c clients) rule(chain string) rule {
 	return rule{chain, fmt.Sprintf("%s { %s } accept", saddr, c.networks), "source ranges"}
 }
 
-// content is the part of the table that depends on the State.
+// content is the part of the table that depends on the state.
 type content struct {
 	elements []element          // sorted, without duplicates
 	ranges   map[string]clients // by the chain of the source ranges
 }
 
-func contentOf(s State) (content, error) {
+func contentOf(s model.NodeState) (content, error) {
 	elements, err := elementsOf(s)
 	return content{elements, rangesOf(s)}, err
 }
 
+// changing returns the contents of the table for two states, without the unchanged VIPs. If source
+// ranges differ, their lists are complete, because many VIPs may share a list.
+func changing(from, to model.NodeState) (old, wanted content, err error) {
+	var before, now model.NodeState
+	var none model.VIP
+	for was, is := range to.VIPs.Since(from.VIPs) {
+		before.VIPs, now.VIPs = appendIfSet(before.VIPs, was), appendIfSet(now.VIPs, is)
+		if old.ranges == nil &&
+			!slices.Equal(cmp.Or(was, &none).SourceRanges, cmp.Or(is, &none).SourceRanges) {
+			old.ranges, wanted.ranges = rangesOf(from), rangesOf(to)
+		}
+	}
+	if !reflect.DeepEqual(from.Shared, to.Shared) {
+		before.Shared, now.Shared = from.Shared, to.Shared
+		before.Carriers, now.Carriers = nil, nil // one for each pod, and few change
+		for was, is := range model.Changes(from.Carriers, to.Carriers, model.Carrier.Compare) {
+			before.Carriers, now.Carriers = appendIfSet(before.Carriers, was), appendIfSet(now.Carriers, is)
+		}
+	}
+	if old.elements, err = elementsOf(before); err == nil {
+		wanted.elements, err = elementsOf(now)
+	}
+	return old, wanted, err
+}
+
+func appendIfSet[T comparable](list []T, item T) []T {
+	var zero T
+	if item == zero {
+		return list
+	}
+	return append(list, item)
+}
+
+// Equal reports whether two states need the same table.
+func Equal(a, b model.NodeState) bool {
+	old, wanted, err := changing(a, b)
+	return err == nil && wanted.minus(old).size() == 0
+}
+
 // rangesOf returns the source ranges of each chain.
-func rangesOf(s State) map[string]clients {
+func rangesOf(s model.NodeState) map[string]clients {
 	chains := map[string]clients{}
 	name := rangesNames()
-	for _, r := range s.SourceRanges {
-		chains[name(r.Networks)] = clients{r.Networks, r.Frontend.Addr.Is4()}
+	for _, vip := range s.VIPs {
+		for _, r := range vip.SourceRanges {
+			chains[name(r.Networks)] = clients{r.Networks, vip.Addr.Is4()}
+		}
 	}
 	return chains
 }

@@ -72,65 +72,98 @@ func (e element) nft() *knftables.Element {
 }
 
 // elementsOf returns the elements of all sets for a state, sorted and without duplicates.
-func elementsOf(s State) ([]element, error) {
-	for _, f := range s.Frontends {
-		if protocols[f.Proto] == 0 {
-			return nil, fmt.Errorf("frontend %s has protocol %q: only TCP, UDP and SCTP are supported",
-				netip.AddrPortFrom(f.Addr, f.Port), f.Proto)
+func elementsOf(s model.NodeState) ([]element, error) {
+	elements := appendShared(make([]element, 0, 2*len(s.VIPs)), s.Shared)
+	for _, vip := range s.VIPs {
+		for _, f := range openPorts(vip) {
+			if protocols[f.Proto] == 0 {
+				return nil, fmt.Errorf("frontend %s has protocol %q: only TCP, UDP and SCTP are supported",
+					netip.AddrPortFrom(f.Addr, f.Port), f.Proto)
+			}
+			elements = append(elements, frontendElement(f, services4, services6))
+		}
+		elements = appendTranslations(appendForwarding(appendAccess(elements, vip), vip), vip)
+	}
+	slices.SortFunc(elements, element.compare)
+	return slices.Compact(elements), nil
+}
+
+// openPorts returns the frontends of a VIP that clients may reach.
+func openPorts(vip *model.VIP) (open []model.Frontend) {
+	for _, server := range vip.Servers {
+		if server.Mark == 0 {
+			open = append(open, server.Frontend)
 		}
 	}
-	elements := make([]element, 0, len(s.VIPs)+len(s.Frontends)+2*len(s.SourceRanges))
+	for _, receiver := range vip.Receivers {
+		open = append(open, receiver.Frontend)
+	}
+	return open
+}
+
+// appendAccess adds the elements that record a VIP, and say who may connect.
+func appendAccess(elements []element, vip *model.VIP) []element {
+	elements = append(elements, addressElement(vip.Addr, vips4, vips6))
+	if vip.Addr.Is6() {
+		elements = append(elements, element{set: asked, addr: vip.Addr})
+	}
+	if vip.Exposed {
+		elements = append(elements, addressElement(vip.Addr, exposed4, exposed6))
+	}
 	name := rangesNames()
-	for _, r := range s.SourceRanges {
+	for _, r := range vip.SourceRanges {
 		source := frontendElement(r.Frontend, sources4, sources6)
 		source.value = "jump " + name(r.Networks)
 		elements = append(elements, frontendElement(r.Frontend, restricted4, restricted6), source)
 	}
-	for _, group := range []struct {
-		frontends  []model.Frontend
-		set4, set6 string
-	}{{s.Barred, barred4, barred6}, {s.Received, received4, received6},
-		{s.Received, sockets4, sockets6}, {s.Sockets, sockets4, sockets6},
-		{s.Frontends, services4, services6}, {s.Tunnelled, tunnelled4, tunnelled6}} {
-		for _, f := range group.frontends {
-			elements = append(elements, frontendElement(f, group.set4, group.set6))
+	for _, f := range vip.Barred {
+		elements = append(elements, frontendElement(f, barred4, barred6))
+	}
+	return elements
+}
+
+// appendForwarding adds the elements for frontends that do more than masquerade. Packets that keep the
+// VIP may reach sockets of this node. TCP in tunnels gets smaller segments. A server with a mark gets
+// packets only while a backend takes new connections; otherwise IPVS finds the server by address.
+func appendForwarding(elements []element, vip *model.VIP) []element {
+	keepsVIP := func(b model.Backend) bool { return b.Forwarding != model.Masquerade }
+	for _, server := range vip.Servers {
+		f := server.Frontend
+		if f.Mark == 0 {
+			if slices.ContainsFunc(server.Backends, keepsVIP) {
+				elements = append(elements, frontendElement(f, sockets4, sockets6))
+			}
+			continue
+		}
+		mark := frontendElement(f, unwrapped4, unwrapped6)
+		if !f.Mark.IsUnwrapped() {
+			mark = frontendElement(f, outside4, outside6)
+			elements = append(elements, frontendElement(f, tunnelled4, tunnelled6))
+		}
+		if mark.value = fmt.Sprint(uint32(f.Mark)); server.TakesConnections() {
+			elements = append(elements, mark)
 		}
 	}
-	for _, group := range []struct {
-		addrs      []netip.Addr
-		set4, set6 string
-	}{
-		{s.Senders, senders4, senders6}, {s.VIPs, vips4, vips6}, {s.Exposed, exposed4, exposed6},
-		{s.Wrapped, wrapped4, wrapped6},
-	} {
-		for _, addr := range group.addrs {
-			elements = append(elements, element{set: byFamily(addr, group.set4, group.set6),
-				addr: addr})
+	for _, r := range vip.Receivers {
+		elements = append(elements, frontendElement(r.Frontend, received4, received6),
+			frontendElement(r.Frontend, sockets4, sockets6))
+		if r.Wrapped.IsValid() {
+			elements = append(elements, frontendElement(r.Frontend, tunnelled4, tunnelled6))
 		}
 	}
-	for _, vip := range s.VIPs {
-		if vip.Is6() {
-			elements = append(elements, element{set: asked, addr: vip})
-		}
-	}
-	elements = appendTunnels(appendTranslations(elements, s), s)
-	// already sorted if there are no source ranges
-	if !slices.IsSortedFunc(elements, element.compare) {
-		slices.SortFunc(elements, element.compare)
-	}
-	return slices.Compact(elements), nil
+	return elements
 }
 
 // appendTranslations adds the elements that choose the source address for a backend. If a backend
 // of a VIP has two sources, the VIP takes precedence, because answers to the VIP always reach the
 // holder.
-func appendTranslations(elements []element, s State) []element {
+func appendTranslations(elements []element, vip *model.VIP) []element {
 	seen := map[element]bool{}
 	for _, source := range []struct {
 		model.Source
 		chains [2]string
 	}{{model.FromVIP, fromVIP}, {model.FromClient, fromClient}} {
-		for _, t := range s.Translations {
+		for _, t := range vip.Translations {
 			if t.Source != source.Source {
 				continue
 			}
@@ -148,25 +181,22 @@ func appendTranslations(elements []element, s State) []element {
 			}
 		}
 	}
+	return elements
+}
+
+// appendShared adds the elements that belong to no single VIP.
+func appendShared(elements []element, s model.Shared) []element {
 	for _, is4 := range []bool{true, false} {
 		for _, network := range model.Merge(s.Inside, is4) {
 			elements = append(elements, element{set: byFamily(network.Addr(), inside4, inside6),
 				network: network})
 		}
 	}
-	return elements
-}
-
-// appendTunnels adds the elements for pods that see clients outside the cluster.
-func appendTunnels(elements []element, s State) []element {
-	for _, f := range s.Marked {
-		set4, set6 := outside4, outside6
-		if f.Mark.IsUnwrapped() {
-			set4, set6 = unwrapped4, unwrapped6
-		}
-		e := frontendElement(f, set4, set6)
-		e.value = fmt.Sprint(uint32(f.Mark))
-		elements = append(elements, e)
+	for _, addr := range s.Wrapped {
+		elements = append(elements, addressElement(addr, wrapped4, wrapped6))
+	}
+	for _, addr := range s.Senders {
+		elements = append(elements, addressElement(addr, senders4, senders6))
 	}
 	for _, c := range s.Carriers {
 		elements = append(elements, element{set: byFamily(c.Pod, carriers4, carriers6), addr: c.Pod,
@@ -190,6 +220,10 @@ func frontendElement(f model.Frontend, set4, set6 string) element {
 	return element{
 		set: byFamily(f.Addr, set4, set6), addr: f.Addr, proto: protocols[f.Proto], port: f.Port,
 	}
+}
+
+func addressElement(addr netip.Addr, set4, set6 string) element {
+	return element{set: byFamily(addr, set4, set6), addr: addr}
 }
 
 func byFamily(addr netip.Addr, set4, set6 string) string {

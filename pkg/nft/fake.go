@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // Fake simulates a Table in memory for tests.
@@ -13,11 +15,11 @@ type Fake struct {
 	mu     sync.Mutex
 	exists bool
 	have   []element
-	state  State
+	state  model.NodeState
 	synced bool
 	writes int
 	err    error
-	refuse func(State) error
+	refuse func(model.NodeState) error
 
 	diverted []netip.Addr
 	repeated bool
@@ -25,7 +27,7 @@ type Fake struct {
 }
 
 // NewFake returns a host without the table, or with a table of the given state.
-func NewFake(state ...State) *Fake {
+func NewFake(state ...model.NodeState) *Fake {
 	f := &Fake{taken: map[netip.Addr][]netip.Addr{}}
 	for _, s := range state {
 		f.exists, f.state = true, s
@@ -43,20 +45,20 @@ func (f *Fake) FailWith(err error) {
 
 // Refuse sets a function that can return an error for a state. The kernel then refuses the state.
 // nil removes the function.
-func (f *Fake) Refuse(refuse func(State) error) {
+func (f *Fake) Refuse(refuse func(model.NodeState) error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.refuse = refuse
 }
 
 // Check behaves like Table.Check.
-func (f *Fake) Check(_ context.Context, state State) error {
+func (f *Fake) Check(_ context.Context, state model.NodeState) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.check(state)
 }
 
-func (f *Fake) check(state State) error {
+func (f *Fake) check(state model.NodeState) error {
 	if f.err != nil || f.refuse == nil {
 		return f.err
 	}
@@ -64,10 +66,18 @@ func (f *Fake) check(state State) error {
 }
 
 // State returns the last written state.
-func (f *Fake) State() State {
+func (f *Fake) State() model.NodeState {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.state
+}
+
+// Open returns the open ports.
+func (f *Fake) Open() (open []model.Frontend) {
+	for _, vip := range f.State().VIPs {
+		open = append(open, openPorts(vip)...)
+	}
+	return open
 }
 
 // Writes returns the number of transactions since the last call of Writes.
@@ -83,7 +93,7 @@ func (f *Fake) Writes() int {
 func (f *Fake) Vanish() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.exists, f.have, f.state = false, nil, State{}
+	f.exists, f.have, f.state = false, nil, model.NodeState{}
 }
 
 // Intact behaves like Table.Intact.
@@ -94,7 +104,7 @@ func (f *Fake) Intact() (bool, error) {
 }
 
 // Verify behaves like Table.Verify.
-func (f *Fake) Verify(_ context.Context, want State) (bool, error) {
+func (f *Fake) Verify(_ context.Context, want model.NodeState) (bool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	wanted, err := elementsOf(want)
@@ -116,7 +126,7 @@ func (f *Fake) Owned(context.Context) ([]netip.Addr, error) {
 }
 
 // Sync behaves like Table.Sync.
-func (f *Fake) Sync(_ context.Context, want State) (changed bool, err error) {
+func (f *Fake) Sync(_ context.Context, want model.NodeState) (changed bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	changed, err = f.write(want)
@@ -125,14 +135,14 @@ func (f *Fake) Sync(_ context.Context, want State) (changed bool, err error) {
 }
 
 // Apply behaves like Table.Apply.
-func (f *Fake) Apply(_ context.Context, _, to State) error {
+func (f *Fake) Apply(_ context.Context, _, to model.NodeState) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	_, err := f.write(to)
 	return err
 }
 
-func (f *Fake) write(want State) (changed bool, err error) {
+func (f *Fake) write(want model.NodeState) (changed bool, err error) {
 	wanted, err := elementsOf(want)
 	if err != nil {
 		return false, err
@@ -202,6 +212,6 @@ func (f *Fake) Delete(context.Context) error {
 	if f.exists {
 		f.writes++
 	}
-	f.exists, f.synced, f.have, f.state = false, false, nil, State{}
+	f.exists, f.synced, f.have, f.state = false, false, nil, model.NodeState{}
 	return nil
 }

@@ -26,18 +26,16 @@ func (f flow) untranslated() bool {
 
 // untranslatedToVIPs matches the connections that IPVS forwards for VIPs of a state without the
 // necessary translation of the source.
-func untranslatedToVIPs(state State) func(flow) bool {
-	vips := model.SetOf(state.VIPs)
-	unchanged := model.SetOf(state.Translations)
+func untranslatedToVIPs(state model.NodeState) func(flow) bool {
 	return func(f flow) bool {
-		vip := f.dst.Addr()
-		if !vips[vip] || f.replySrc.Addr() == vip || !f.untranslated() {
+		vip := state.VIPs.Find(f.dst.Addr())
+		if vip == nil || f.replySrc.Addr() == vip.Addr || !f.untranslated() {
 			return false
 		}
 		for proto, number := range protocols {
 			if number == f.proto {
-				return !unchanged[model.Translation{VIP: vip, Backend: f.replySrc, Proto: proto,
-					Source: model.FromClient}]
+				return !slices.Contains(vip.Translations, model.Translation{VIP: vip.Addr,
+					Backend: f.replySrc, Proto: proto, Source: model.FromClient})
 			}
 		}
 		return false

@@ -25,13 +25,10 @@ func seen(proto uint8, client, vip, backend, source string) flow {
 
 func TestConnectionsWithoutTranslationAreFound(t *testing.T) {
 	const syn, established = 1, 3
-	state := State{
-		VIPs: addrs("10.0.0.100", "fd00::100"),
-		Translations: []model.Translation{
-			translation("10.0.0.100", "10.244.1.2:8080", model.TCP, model.FromClient),
-			translation("fd00::100", "[fd00:1::1]:53", model.UDP, model.FromVIP),
-		},
-	}
+	state := model.NodeState{VIPs: model.VIPs{
+		{Addr: web4.Addr, Translations: []model.Translation{translation("10.0.0.100", "10.244.1.2:8080", model.TCP, model.FromClient)}},
+		{Addr: web6.Addr, Translations: []model.Translation{translation("fd00::100", "[fd00:1::1]:53", model.UDP, model.FromVIP)}},
+	}}
 	for name, test := range map[string]struct {
 		flow  flow
 		state uint8 // of a TCP connection

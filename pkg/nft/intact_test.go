@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/fairlead/fairlead/pkg/host/netnstest"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // fakeMarks simulates a kernel whose rules other programs can change.
@@ -77,7 +78,7 @@ func TestKernelIntactDetectsForeignChanges(t *testing.T) {
 			if test.command != nil {
 				nft(t, test.command...)
 			} else if err := table.Apply(t.Context(), example,
-				State{VIPs: addrs("10.0.0.101")}); err != nil {
+				model.NodeState{VIPs: model.Closed(addrs("10.0.0.101")...)}); err != nil {
 				t.Fatal(err)
 			}
 			if intact, err := table.Intact(); intact != test.intact || err != nil {
@@ -109,7 +110,7 @@ func TestKernelIntactDetectsAReplacedTable(t *testing.T) {
 
 func TestKernelVerifyReadsTheTableOnlyAfterForeignChanges(t *testing.T) {
 	table, count := realTable(t)
-	verify := func(when string, state State, want, reads bool) {
+	verify := func(when string, state model.NodeState, want, reads bool) {
 		t.Helper()
 		count.reads = 0
 		if got, err := table.Verify(t.Context(), state); got != want || err != nil {
@@ -123,7 +124,7 @@ func TestKernelVerifyReadsTheTableOnlyAfterForeignChanges(t *testing.T) {
 	synced(t, table, example)
 	verify("after the first Sync", example, true, false)
 	less := example
-	less.Frontends = less.Frontends[:2]
+	less.VIPs = example.VIPs.With(example.VIPs[0].WithServers(nil))
 	if err := table.Apply(t.Context(), example, less); err != nil {
 		t.Fatal(err)
 	}

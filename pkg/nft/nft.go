@@ -36,7 +36,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/netip"
 	"slices"
 
 	"sigs.k8s.io/knftables"
@@ -46,40 +45,6 @@ import (
 
 // DefaultTable is the name of the table of a speaker.
 const DefaultTable = "fairlead"
-
-// State is the wanted content of the table.
-type State struct {
-	VIPs      []netip.Addr     // owned VIPs; all ports except the frontends are closed
-	Frontends []model.Frontend // the open ports
-	// Exposed are VIPs with all ports open, for other programs of this host.
-	Exposed []netip.Addr
-	// SourceRanges restrict frontends to client networks of the same address family. A frontend
-	// without source ranges is open to all clients.
-	SourceRanges []model.SourceRanges
-	// Barred are restricted frontends that processes of this host may not use. Connections of these
-	// processes have the VIP as source address.
-	Barred []model.Frontend
-	// Translations are the backends that see another source address than the node's. Inside are
-	// networks of clients that are always translated to the node's address.
-	Translations []model.Translation
-	Inside       []netip.Prefix
-	// Received are open frontends that this node serves as a backend. Tunnelled are the received
-	// frontends whose packets arrive through a tunnel. Their TCP connections get a smaller segment
-	// size to leave room for the tunnel header.
-	Received, Tunnelled []model.Frontend
-	// Sockets are the frontends that this node balances, perhaps to its own sockets. Otherwise packets
-	// to frontends are for IPVS alone.
-	Sockets []model.Frontend
-	// Wrapped are the addresses of this node that receive tunnelled packets. Only Senders may send
-	// tunnelled packets.
-	Wrapped, Senders []netip.Addr
-	// Marked are the frontends whose packets get a mark for IPVS: see model.Frontend.Outside. Only
-	// packets from Uplinks count as packets from outside the cluster. Carriers say where the pods of
-	// other nodes are.
-	Marked   []model.Frontend
-	Carriers []model.Carrier
-	Uplinks  []string
-}
 
 // Table is the table of a network namespace. The program nft (1.0.6 or later) builds the table and
 // makes large changes. VIPs, ports, backends and source ranges come and go by netlink. Only one
@@ -95,7 +60,7 @@ func New(name string) (*Table, error) {
 		return nil, err
 	}
 	t := &Table{opened}
-	if err := t.Check(context.Background(), State{}); err != nil {
+	if err := t.Check(context.Background(), model.NodeState{}); err != nil {
 		return nil, fmt.Errorf("the kernel refuses a rule that Fairlead needs: %w (needed: "+
 			"nf_tables with NAT, conntrack and fib: modules nft_masq, nft_ct, nft_fib_inet)", err)
 	}
@@ -103,7 +68,7 @@ func New(name string) (*Table, error) {
 }
 
 // Check asks nft and the kernel to validate a new table for the state. It changes nothing.
-func (t *Table) Check(ctx context.Context, state State) error {
+func (t *Table) Check(ctx context.Context, state model.NodeState) error {
 	wanted, err := contentOf(state)
 	if err != nil {
 		return err
@@ -118,7 +83,7 @@ func (t *Table) Check(ctx context.Context, state State) error {
 // change was necessary. If anything except the elements of the sets is wrong, the same transaction
 // replaces the whole table. Sync then removes the conntrack entries of connections that began
 // without the rules: see flows.go.
-func (t *Table) Sync(ctx context.Context, want State) (changed bool, err error) {
+func (t *Table) Sync(ctx context.Context, want model.NodeState) (changed bool, err error) {
 	wanted, err := contentOf(want)
 	if err != nil {
 		return false, err
@@ -143,7 +108,7 @@ func (t *Table) Sync(ctx context.Context, want State) (changed bool, err error) 
 // the table only if another program changed a rule of the namespace since then. Verify may run in
 // any thread and at the same time as other methods, but the result is meaningless while Sync or
 // Apply runs.
-func (t *Table) Verify(_ context.Context, want State) (bool, error) {
+func (t *Table) Verify(_ context.Context, want model.NodeState) (bool, error) {
 	return t.verify(func() (bool, error) {
 		wanted, err := contentOf(want)
 		if err != nil {
@@ -157,7 +122,7 @@ func (t *Table) Verify(_ context.Context, want State) (bool, error) {
 // Apply changes the table from an old to a new state. A single transaction contains only the
 // differences. The lists of both states must be sorted and without duplicates. Apply assumes that
 // the table has the old state. If Apply fails, call Sync.
-func (t *Table) Apply(ctx context.Context, from, to State) error {
+func (t *Table) Apply(ctx context.Context, from, to model.NodeState) error {
 	old, wanted, err := changing(from, to)
 	if err != nil {
 		return err
@@ -181,7 +146,7 @@ func (t *Table) read() (have content, intact bool, err error) {
 	return have, intact, err
 }
 
-// objects are the sets and maps whose elements depend on the State.
+// objects are the sets and maps whose elements depend on the state.
 var objects = func() (out []object) {
 	for _, set := range sets {
 		out = append(out, newObject(set.Name, cmp.Or(set.Type, "ipv6_addr"), slices.Contains(set.Flags,

@@ -16,15 +16,6 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-var _ = []interface {
-	Owned(context.Context) ([]netip.Addr, error)
-	Sync(context.Context, State) (bool, error)
-	Apply(ctx context.Context, from, to State) error
-	Delete(context.Context) error
-	Intact() (bool, error)
-	Verify(context.Context, State) (bool, error)
-}{(*Table)(nil), (*Fake)(nil)}
-
 var compareAddrs = cmp.Options{cmpopts.EquateComparable(netip.Addr{}, netip.Prefix{}),
 	cmpopts.EquateEmpty()}
 
@@ -56,28 +47,48 @@ var (
 	sctp6      = frontend("[fd00::100]:36412", model.SCTP)
 )
 
-var example = State{
-	VIPs:      addrs("10.0.0.100", "fd00::100"),
-	Frontends: []model.Frontend{dns4, web4, web6, sctp6},
-	SourceRanges: append(from(web4, "192.0.2.0/24", "198.51.100.7/32"),
-		from(web6, "2001:db8::/32")...),
-	Translations: []model.Translation{
-		translation("10.0.0.100", "10.0.0.1:80", model.TCP, model.FromVIP),
-		translation("fd00::100", "[fd00:1::1]:53", model.UDP, model.FromClient),
-	},
-	Inside: []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16"),
-		netip.MustParsePrefix("fd00:1::1/128")},
-	Received: []model.Frontend{web4, web6}, Tunnelled: []model.Frontend{web6},
-	Sockets: []model.Frontend{dns4},
+// servers returns a server with one backend for each frontend.
+func servers(forwarding model.Forwarding, frontends ...model.Frontend) (out []model.Server) {
+	for _, f := range frontends {
+		out = append(out, model.Server{Frontend: f, Backends: []model.Backend{{Weight: 1, Forwarding: forwarding}}})
+	}
+	return out
+}
+
+// restricted returns the state of open frontends with source ranges.
+func restricted(ranges ...model.SourceRanges) (state model.NodeState) {
+	var all []model.Server
+	for _, r := range ranges {
+		all = append(all, servers(model.Direct, r.Frontend)...)
+	}
+	state.VIPs = model.Serving(all...)
+	for _, r := range ranges {
+		vip := state.VIPs.Find(r.Frontend.Addr)
+		vip.SourceRanges = append(vip.SourceRanges, r)
+	}
+	return state
+}
+
+var example = model.NodeState{VIPs: model.VIPs{{
+	Addr: web4.Addr, Servers: servers(model.Direct, dns4, web4.Outside(), web4.Unwrapped()),
+	Receivers:    []model.Receiver{{Frontend: web4}},
+	SourceRanges: from(web4, "192.0.2.0/24", "198.51.100.7/32"),
+	Translations: []model.Translation{translation("10.0.0.100", "10.0.0.1:80", model.TCP, model.FromVIP)},
+}, {
+	Addr: web6.Addr, Servers: servers(model.Masquerade, web6.Outside(), sctp6),
+	Receivers:    []model.Receiver{{Frontend: web6, Wrapped: netip.MustParseAddr("fd00::2")}},
+	SourceRanges: from(web6, "2001:db8::/32"),
+	Translations: []model.Translation{translation("fd00::100", "[fd00:1::1]:53", model.UDP, model.FromClient)},
+}}, Shared: model.Shared{
+	Inside:  []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16"), netip.MustParsePrefix("fd00:1::1/128")},
 	Wrapped: addrs("fd00::2"), Senders: addrs("fd00::1", "fd00::2"),
-	Marked: []model.Frontend{web4.Outside(), web4.Unwrapped(), web6.Outside()},
 	Carriers: []model.Carrier{
 		{Pod: netip.IPv4Unspecified(), End: netip.MustParseAddr("10.0.0.1")},
 		{Pod: netip.MustParseAddr("10.244.2.2"), End: netip.MustParseAddr("10.0.0.2")},
 		{Pod: netip.MustParseAddr("fd00:1::1"), End: netip.MustParseAddr("fd00::2")},
 	},
 	Uplinks: []string{"bond0.100", "eth0"},
-}
+}}
 
 func translation(vip, backend string, proto model.Protocol, source model.Source) model.Translation {
 	return model.Translation{VIP: netip.MustParseAddr(vip),
@@ -114,7 +125,7 @@ func newFake() (*Table, *counting, *knftables.Fake) {
 		guard: guard{marks: &fakeMarks{}}, forget: forget}}, count, fake
 }
 
-func synced(t testing.TB, table *Table, want State) bool {
+func synced(t testing.TB, table *Table, want model.NodeState) bool {
 	t.Helper()
 	changed, err := table.Sync(t.Context(), want)
 	if err != nil {
@@ -147,7 +158,7 @@ func TestSyncWritesTheSets(t *testing.T) {
 		"services6 { fd00::100 . 6 . 80 }", "services6 { fd00::100 . 132 . 36412 }",
 		"sockets4 { 10.0.0.100 . 6 . 80 }", "sockets4 { 10.0.0.100 . 17 . 53 }",
 		"sockets6 { fd00::100 . 6 . 80 }",
-		"tunnelled6 { fd00::100 . 6 . 80 }",
+		"tunnelled4 { 10.0.0.100 . 6 . 80 }", "tunnelled6 { fd00::100 . 6 . 80 }",
 		"uplinks { bond0.100 }", "uplinks { eth0 }",
 		"vips4 { 10.0.0.100 }", "vips6 { fd00::100 }",
 		"wrapped6 { fd00::2 }",
@@ -175,11 +186,12 @@ func TestSyncWritesTheSets(t *testing.T) {
 }
 
 func TestBackendWithTwoSourcesSeesTheVIP(t *testing.T) {
-	state := State{Translations: []model.Translation{
+	vip := &model.VIP{Addr: web4.Addr, Translations: []model.Translation{
 		translation("10.0.0.100", "10.0.0.1:80", model.TCP, model.FromClient),
 		translation("10.0.0.100", "10.0.0.1:80", model.TCP, model.FromVIP),
 		translation("10.0.0.100", "10.0.0.1:80", model.UDP, model.FromClient),
 	}}
+	state := model.NodeState{VIPs: model.VIPs{vip}}
 	elements, err := elementsOf(state)
 	elements = slices.DeleteFunc(elements, func(e element) bool { return e.set != translations4 })
 	if err != nil || len(elements) != 2 || elements[0].value != "jump fromvip4" ||
@@ -188,7 +200,7 @@ func TestBackendWithTwoSourcesSeesTheVIP(t *testing.T) {
 	}
 	table, _, fake := newFake()
 	synced(t, table, state)
-	state.Translations = state.Translations[:1] // another verdict under the same key
+	vip.Translations = vip.Translations[:1] // another verdict under the same key
 	if !synced(t, table, state) ||
 		!strings.Contains(fake.Dump(), "10.0.0.1 . 6 . 80 : jump fromclient4") {
 		t.Errorf("the table has\n%s", fake.Dump())
@@ -200,14 +212,12 @@ func TestBackendWithTwoSourcesSeesTheVIP(t *testing.T) {
 func TestSourceRangesAreStoredOnceForAllFrontends(t *testing.T) {
 	table, count, fake := newFake()
 	one := benchRanges(250)
-	many := one
-	many.Frontends, many.SourceRanges = nil, nil
+	var ranges []model.SourceRanges
 	for port := range uint16(250) {
-		f := model.Frontend{Addr: web4.Addr, Port: 1000 + port, Proto: model.TCP}
-		many.Frontends = append(many.Frontends, f)
-		many.SourceRanges = append(many.SourceRanges,
-			model.SourceRanges{Frontend: f, Networks: one.SourceRanges[0].Networks})
+		ranges = append(ranges, one.VIPs[0].SourceRanges[0])
+		ranges[port].Frontend.Port = 1000 + port
 	}
+	many := restricted(ranges...)
 	chains := func() int {
 		return strings.Count(fake.Dump(), "add rule inet fairlead "+rangesPrefix)
 	}
@@ -218,14 +228,12 @@ func TestSourceRangesAreStoredOnceForAllFrontends(t *testing.T) {
 	if chains() != 1 {
 		t.Errorf("%d chains of source ranges for one list", chains())
 	}
-	few := many
-	few.SourceRanges = many.SourceRanges[:249]
-	few.SourceRanges = append(slices.Clone(few.SourceRanges),
-		from(many.Frontends[249], "10.0.0.0/8")...)
+	ranges[249].Networks = "10.0.0.0/8"
+	few := restricted(ranges...)
 	for _, step := range []struct {
-		from, to State
+		from, to model.NodeState
 		want     int
-	}{{many, few, 2}, {few, many, 1}, {many, State{}, 0}} {
+	}{{many, few, 2}, {few, many, 1}, {many, model.NodeState{}, 0}} {
 		if err := table.Apply(t.Context(), step.from, step.to); err != nil ||
 			chains() != step.want {
 			t.Errorf("%d chains of source ranges, want %d; error %v", chains(), step.want, err)
@@ -265,7 +273,7 @@ func TestOwnedReturnsTheVIPsInTheTable(t *testing.T) {
 		t.Errorf("without a table Owned returns %v", got)
 	}
 	synced(t, table, example)
-	if diff := cmp.Diff(example.VIPs, owned(), compareAddrs); diff != "" {
+	if diff := cmp.Diff(example.VIPs.Addrs(), owned(), compareAddrs); diff != "" {
 		t.Errorf("owned (-want +got):\n%s", diff)
 	}
 	for range 2 {
@@ -339,11 +347,11 @@ func TestSyncRestoresAnAlteredTable(t *testing.T) {
 
 func TestApplyFailsOnAnUnexpectedTable(t *testing.T) {
 	table, _, _ := newFake()
-	if err := table.Apply(t.Context(), State{}, example); err == nil {
+	if err := table.Apply(t.Context(), model.NodeState{}, example); err == nil {
 		t.Error("Apply without a table succeeded")
 	}
-	synced(t, table, State{})
-	if err := table.Apply(t.Context(), example, State{}); err == nil {
+	synced(t, table, model.NodeState{})
+	if err := table.Apply(t.Context(), example, model.NodeState{}); err == nil {
 		t.Error("Apply removed missing elements without an error")
 	}
 }
@@ -351,7 +359,7 @@ func TestApplyFailsOnAnUnexpectedTable(t *testing.T) {
 func TestFrontendWithAnUnknownProtocolIsRefused(t *testing.T) {
 	table, count, _ := newFake()
 	_, err := table.Sync(t.Context(),
-		State{Frontends: []model.Frontend{{Addr: web4.Addr, Port: 80, Proto: "ICMP"}}})
+		model.NodeState{VIPs: model.Serving(model.Server{Frontend: frontend("10.0.0.100:80", "ICMP")})})
 	if err == nil || !strings.Contains(err.Error(), `10.0.0.100:80 has protocol "ICMP"`) ||
 		count.runs != 0 {
 		t.Errorf("error %v after %d transactions", err, count.runs)
@@ -382,11 +390,11 @@ func TestTheFakeBehavesLikeATable(t *testing.T) {
 		t.Errorf("the second time: changed %v, error %v", changed, err)
 	}
 	owned, _ := fake.Owned(t.Context())
-	if diff := cmp.Diff(example.VIPs, owned, compareAddrs); diff != "" {
+	if diff := cmp.Diff(example.VIPs.Addrs(), owned, compareAddrs); diff != "" {
 		t.Errorf("owned (-want +got):\n%s", diff)
 	}
 	fake.FailWith(errors.New("no luck"))
-	if err := fake.Apply(t.Context(), example, State{}); err == nil || fake.Writes() != 0 {
+	if err := fake.Apply(t.Context(), example, model.NodeState{}); err == nil || fake.Writes() != 0 {
 		t.Errorf("Apply with a simulated failure: error %v", err)
 	}
 }

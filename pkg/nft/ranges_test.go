@@ -30,15 +30,11 @@ func TestKernelSourceRangesAdmitOnlyTheirClients(t *testing.T) {
 		vip := netip.AddrPortFrom(netip.MustParseAddr(test.vip), 53)
 		assign(t, addrs(slices.Concat([]string{test.vip}, test.closed, test.admitted)...))
 		f := frontend(vip.String(), model.UDP)
-		open := State{
-			VIPs: addrs(test.vip), Frontends: []model.Frontend{f}, Sockets: []model.Frontend{f},
-		}
+		open := model.NodeState{VIPs: model.Serving(servers(model.Direct, f)...)}
 		synced(t, table, open)
-		restricted := open
-		restricted.SourceRanges = from(f, test.ranges...)
 		program := table.nft
 		table.nft = nil
-		if err := table.Apply(t.Context(), open, restricted); err != nil {
+		if err := table.Apply(t.Context(), open, restricted(from(f, test.ranges...)...)); err != nil {
 			t.Fatal(err)
 		}
 		table.nft = program

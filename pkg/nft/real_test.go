@@ -64,7 +64,7 @@ func TestKernelTableIsReadBackAsWritten(t *testing.T) {
 	}
 	want, _ := contentOf(example)
 	for _, e := range want.elements {
-		if !contains(have.elements, e) {
+		if !slices.Contains(have.elements, e) {
 			t.Errorf("missing: %v", e)
 		}
 	}
@@ -76,7 +76,7 @@ func TestKernelTableIsReadBackAsWritten(t *testing.T) {
 		t.Error("an unchanged state caused a transaction")
 	}
 	owned, err := table.Owned(t.Context())
-	if diff := cmp.Diff(example.VIPs, owned, compareAddrs); diff != "" || err != nil {
+	if diff := cmp.Diff(example.VIPs.Addrs(), owned, compareAddrs); diff != "" || err != nil {
 		t.Errorf("error %v, owned (-want +got):\n%s", err, diff)
 	}
 }
@@ -84,22 +84,18 @@ func TestKernelTableIsReadBackAsWritten(t *testing.T) {
 // TestKernelNetlinkChangesMatchThoseOfNft changes elements by netlink. The table must then look
 // like a table from nft, and netlink must read the elements that nft lists.
 func TestKernelNetlinkChangesMatchThoseOfNft(t *testing.T) {
-	without := example
-	without.VIPs, without.Frontends, without.Translations = nil, nil, nil
-	without.Received, without.Tunnelled, without.Wrapped, without.Senders = nil, nil, nil, nil
-	without.SourceRanges, without.Marked, without.Carriers, without.Uplinks = nil, nil, nil, nil
-	other := without
-	other.VIPs = addrs("10.0.0.7", "fd00::7")
-	other.Frontends = []model.Frontend{frontend("10.0.0.7:65535", model.SCTP), sctp6}
-	other.SourceRanges = append(from(web4, "10.0.1.0/24", "10.0.2.0/24", "240.0.0.0/4"),
-		from(web6, "::/0")...)
-	other.Translations = []model.Translation{
+	without := model.NodeState{Shared: model.Shared{Inside: example.Inside}}
+	other := restricted(append(from(web4, "10.0.1.0/24", "10.0.2.0/24", "240.0.0.0/4"), from(web6, "::/0")...)...)
+	other.Shared = without.Shared
+	other.VIPs = other.VIPs.With(model.Serving(servers(model.Masquerade,
+		frontend("10.0.0.7:65535", model.SCTP), frontend("[fd00::7]:36412", model.SCTP))...)...)
+	other.VIPs.Find(web4.Addr).Translations = []model.Translation{
 		translation("10.0.0.100", "10.0.0.1:80", model.TCP, model.FromClient),
 		translation("10.0.0.100", "10.0.0.2:80", model.UDP, model.FromVIP),
 	}
 	table, _ := realTable(t)
 	program, kernel := table.nft, table.kernel
-	for _, test := range []struct{ from, to State }{
+	for _, test := range []struct{ from, to model.NodeState }{
 		{without, example}, {example, other}, {other, without},
 	} {
 		synced(t, table, test.from)
@@ -137,15 +133,6 @@ func sortedElements(ruleset string) []string {
 	})
 	slices.Sort(words)
 	return words
-}
-
-func contains(all []element, e element) bool {
-	for _, other := range all {
-		if other == e {
-			return true
-		}
-	}
-	return false
 }
 
 func TestKernelDeletesOnlyItsOwnTable(t *testing.T) {
@@ -199,10 +186,10 @@ func TestKernelSyncRestoresAnAlteredTable(t *testing.T) {
 func TestKernelAcceptsAnySourceRanges(t *testing.T) {
 	table, _ := realTable(t)
 	random := rand.New(rand.NewPCG(7, 8))
-	var last State
+	var last model.NodeState
 	synced(t, table, last)
 	for round := range 25 {
-		want := randomState(random)
+		want := randomState(random, last)
 		if err := table.Apply(t.Context(), last, want); err != nil {
 			t.Fatalf("round %d: %v", round, err)
 		}
@@ -213,8 +200,7 @@ func TestKernelAcceptsAnySourceRanges(t *testing.T) {
 	}
 	for _, sources := range [][]string{{"10.0.0.0/8"}, {"10.1.0.0/16", "10.2.0.0/16"},
 		{"0.0.0.0/0"}, {"10.1.0.0/17", "10.1.128.0/17"}, {"10.0.0.0/15"}} {
-		want := State{VIPs: example.VIPs, Frontends: example.Frontends,
-			SourceRanges: from(web4, sources...)}
+		want := restricted(from(web4, sources...)...)
 		if err := table.Apply(t.Context(), last, want); err != nil {
 			t.Fatalf("sources %v: %v", sources, err)
 		}
@@ -229,28 +215,28 @@ func TestKernelFailedApplyChangesNothing(t *testing.T) {
 	table, _ := realTable(t)
 	synced(t, table, example)
 	before := nft(t, "list", "ruleset")
-	wrong := State{VIPs: addrs("10.9.9.9")}
-	if err := table.Apply(t.Context(), wrong, State{VIPs: addrs("10.0.0.200")}); err == nil ||
+	wrong := model.NodeState{VIPs: model.Closed(addrs("10.9.9.9")...)}
+	if err := table.Apply(t.Context(), wrong, model.NodeState{VIPs: model.Closed(addrs("10.0.0.200")...)}); err == nil ||
 		!errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("error %v", err)
 	}
 	if diff := cmp.Diff(before, nft(t, "list", "ruleset")); diff != "" {
 		t.Errorf("ruleset (-want +got):\n%s", diff)
 	}
-	if err := table.Apply(t.Context(), example, State{}); err != nil {
+	if err := table.Apply(t.Context(), example, model.NodeState{}); err != nil {
 		t.Errorf("after an Apply that failed: %v", err)
 	}
-	if synced(t, table, State{}) {
+	if synced(t, table, model.NodeState{}) {
 		t.Error("Apply left Sync something to do")
 	}
 }
 
-func benchState(n int) State {
-	var s State
+func benchState(n int) model.NodeState {
+	var s model.NodeState
 	for i := range n {
 		vip := netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)})
-		s.VIPs = append(s.VIPs, vip)
-		s.Frontends = append(s.Frontends, model.Frontend{Addr: vip, Port: 80, Proto: model.TCP})
+		f := model.Frontend{Addr: vip, Port: 80, Proto: model.TCP}
+		s.VIPs = append(s.VIPs, &model.VIP{Addr: vip, Servers: servers(model.Masquerade, f)})
 	}
 	return s
 }
@@ -270,28 +256,23 @@ func BenchmarkElements(b *testing.B) {
 }
 
 // benchRanges returns a restricted frontend with n networks that cannot be merged.
-func benchRanges(n int) State { return benchRangesFrom(0, n) }
+func benchRanges(n int) model.NodeState { return benchRangesFrom(0, n) }
 
-func benchRangesFrom(first, n int) State {
+func benchRangesFrom(first, n int) model.NodeState {
 	var networks []netip.Prefix
 	for i := first; i < first+n; i++ {
 		networks = append(networks, netip.PrefixFrom(netip.AddrFrom4([4]byte{20, byte(i >> 8),
 			byte(i), 0}), 25))
 	}
-	return State{
-		VIPs: addrs("10.0.0.100"), Frontends: []model.Frontend{web4},
-		SourceRanges: []model.SourceRanges{{Frontend: web4, Networks: model.NetworksOf(networks,
-			true)}},
-	}
+	return restricted(model.SourceRanges{Frontend: web4, Networks: model.NetworksOf(networks, true)})
 }
 
 // benchLists returns n restricted frontends of n VIPs, with 300 separate networks per frontend.
-func benchLists(n int) State {
+func benchLists(n int) model.NodeState {
 	s := benchState(n)
-	for i, f := range s.Frontends {
-		s.SourceRanges = append(s.SourceRanges,
-			model.SourceRanges{Frontend: f,
-				Networks: benchRangesFrom(i, 300).SourceRanges[0].Networks})
+	for i, vip := range s.VIPs {
+		vip.SourceRanges = benchRangesFrom(i, 300).VIPs[0].SourceRanges
+		vip.SourceRanges[0].Frontend.Addr = vip.Addr
 	}
 	return s
 }
@@ -301,7 +282,7 @@ func benchLists(n int) State {
 func BenchmarkKernel(b *testing.B) {
 	for _, what := range []struct {
 		name  string
-		state func(int) State
+		state func(int) model.NodeState
 	}{{"frontends", benchState}, {"prefixes", benchRanges}} {
 		for _, n := range []int{1000, 10000} {
 			benchKernel(b, fmt.Sprintf("%s=%d", what.name, n), what.state(n), what.state(n-1))
@@ -310,7 +291,10 @@ func BenchmarkKernel(b *testing.B) {
 	benchKernel(b, "lists=100", benchLists(100), benchLists(99))
 }
 
-func benchKernel(b *testing.B, name string, s, less State) {
+func benchKernel(b *testing.B, name string, s, less model.NodeState) {
+	if len(less.VIPs) < len(s.VIPs) {
+		less.VIPs = s.VIPs[:len(less.VIPs)] // unchanged VIPs are the same pointers
+	}
 	b.Run("cold/"+name, func(b *testing.B) {
 		table, _ := realTable(b)
 		b.ReportAllocs()
@@ -349,7 +333,7 @@ func benchKernel(b *testing.B, name string, s, less State) {
 // another system maintains.
 func BenchmarkKernelExchange(b *testing.B) {
 	table, _ := realTable(b)
-	states := [2]State{benchRanges(3000), benchRangesFrom(3000, 3000)}
+	states := [2]model.NodeState{benchRanges(3000), benchRangesFrom(3000, 3000)}
 	synced(b, table, states[0])
 	for i := 0; b.Loop(); i++ {
 		if err := table.Apply(b.Context(), states[i%2], states[(i+1)%2]); err != nil {
@@ -363,7 +347,7 @@ func BenchmarkKernelExchange(b *testing.B) {
 func TestKernelElementsOfATakenVIPExpire(t *testing.T) {
 	table, _ := realTable(t)
 	vips := []netip.Addr{netip.MustParseAddr("10.0.0.100"), netip.MustParseAddr("fd00::100")}
-	state := State{VIPs: vips}
+	state := model.NodeState{VIPs: model.Closed(vips...)}
 	if _, err := table.Sync(t.Context(), state); err != nil {
 		t.Fatal(err)
 	}

@@ -249,15 +249,15 @@ func TestKindsOfBackends(t *testing.T) {
 			}
 			result := planForNode1(nil, test.machines, test.vip, frontend)
 			if problem := fmt.Sprint(part(result, test.vip).Problem); test.problem != "" {
-				if !strings.Contains(problem, test.problem) || len(result.State.Servers) != 0 {
-					t.Errorf("problem %q with servers %v, want %q and none", problem, result.State.Servers, test.problem)
+				if !strings.Contains(problem, test.problem) || len(result.State.VIPs.Servers()) != 0 {
+					t.Errorf("problem %q with servers %v, want %q and none", problem, result.State.VIPs.Servers(), test.problem)
 				}
 				return
 			}
-			if len(problems(result)) > 0 || len(result.State.Servers) != 1 {
-				t.Fatalf("problems %v, servers %v", problems(result), result.State.Servers)
+			if len(problems(result)) > 0 || len(result.State.VIPs.Servers()) != 1 {
+				t.Fatalf("problems %v, servers %v", problems(result), result.State.VIPs.Servers())
 			}
-			if diff := cmp.Diff(test.want, lines(result.State.Servers[0].Backends)); diff != "" {
+			if diff := cmp.Diff(test.want, lines(result.State.VIPs.Servers()[0].Backends)); diff != "" {
 				t.Errorf("backends (-want +got):\n%s", diff)
 			}
 			if count := part(result, test.vip).Backends.String(); count != test.count {
@@ -285,7 +285,7 @@ func TestStandbyHasTheSameBackendsAsTheHolder(t *testing.T) {
 	for _, held := range []bool{false, true} {
 		snapshot.Held = map[string]bool{"10.87.2.10": held}
 		result := Node(snapshot)
-		for _, server := range result.State.Servers {
+		for _, server := range result.State.VIPs.Servers() {
 			if diff := cmp.Diff(want, lines(server.Backends)); diff != "" {
 				t.Errorf("held %v, port %d (-want +got):\n%s", held, server.Port, diff)
 			}
@@ -306,8 +306,8 @@ func TestSchedulersAreTranslatedForIPVS(t *testing.T) {
 		frontend := web()
 		frontend.Scheduler = name
 		result := planForNode1(nil, nil, "10.87.2.10", frontend)
-		if len(problems(result)) > 0 || len(result.State.Servers) != 1 || result.State.Servers[0].Scheduler != want {
-			t.Errorf("scheduler %q gives %v, problems %v; want %v", name, result.State.Servers, problems(result), want)
+		if len(problems(result)) > 0 || len(result.State.VIPs.Servers()) != 1 || result.State.VIPs.Servers()[0].Scheduler != want {
+			t.Errorf("scheduler %q gives %v, problems %v; want %v", name, result.State.VIPs.Servers(), problems(result), want)
 		}
 	}
 }
@@ -316,8 +316,8 @@ func TestUnknownSchedulerClosesOnlyItsFrontend(t *testing.T) {
 	bad, good := web(), web()
 	bad.Port, bad.Scheduler = 443, "fastest"
 	result := planForNode1(nil, nil, "10.87.2.10", good, bad)
-	if len(result.State.Servers) != 1 || result.State.Servers[0].Port != 80 {
-		t.Errorf("servers %v, want that of port 80", result.State.Servers)
+	if len(result.State.VIPs.Servers()) != 1 || result.State.VIPs.Servers()[0].Port != 80 {
+		t.Errorf("servers %v, want that of port 80", result.State.VIPs.Servers())
 	}
 	want := `VIP 10.87.2.10: port 443/TCP stays closed: scheduler "fastest" is not one of mh, sh, rr`
 	if problem := fmt.Sprint(part(result, "10.87.2.10").Problem); !strings.HasPrefix(problem, want) {

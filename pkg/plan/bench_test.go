@@ -67,8 +67,8 @@ func BenchmarkPlanner(b *testing.B) {
 			for b.Loop() {
 				turn++
 				planner.Candidates(snapshot.VIPs, snapshot.Machines, snapshot.Slices)
-				if result := planner.Node(snapshot); len(result.State.Servers) != n {
-					b.Fatalf("%d servers", len(result.State.Servers))
+				if result := planner.Node(snapshot); len(result.State.VIPs) != n {
+					b.Fatalf("%d VIPs", len(result.State.VIPs))
 				}
 			}
 		})
@@ -82,8 +82,8 @@ func BenchmarkNode(b *testing.B) {
 			snapshot := benchSnapshot(n)
 			b.ReportAllocs()
 			for b.Loop() {
-				if result := Node(snapshot); len(result.State.Servers) != n {
-					b.Fatalf("%d servers", len(result.State.Servers))
+				if result := Node(snapshot); len(result.State.VIPs) != n {
+					b.Fatalf("%d VIPs", len(result.State.VIPs))
 				}
 			}
 		})

@@ -68,7 +68,7 @@ func TestWeightsFollowHealthChecks(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			result := planForNode1(downAt(test.down...), test.machines, "10.87.2.10", ingress)
-			if diff := cmp.Diff(test.want, lines(result.State.Servers[0].Backends)); diff != "" {
+			if diff := cmp.Diff(test.want, lines(result.State.VIPs.Servers()[0].Backends)); diff != "" {
 				t.Errorf("backends (-want +got):\n%s", diff)
 			}
 			if count := part(result, "10.87.2.10").Backends.String(); count != test.count {
@@ -92,7 +92,7 @@ func TestFrontendsFailOpenIndependently(t *testing.T) {
 	result := planForNode1(downAt("10.87.0.1:80", "10.87.0.2:80", "10.87.0.1:443"),
 		[]Machine{machine("n1"), machine("n2")}, "10.87.2.10", http, https)
 	want := [][]string{{"10.87.0.1:80 1", "10.87.0.2:80 1"}, {"10.87.0.1:443 0", "10.87.0.2:443 1"}}
-	for i, server := range result.State.Servers {
+	for i, server := range result.State.VIPs.Servers() {
 		if diff := cmp.Diff(want[i], lines(server.Backends)); diff != "" {
 			t.Errorf("backends of port %d (-want +got):\n%s", server.Port, diff)
 		}
@@ -167,9 +167,9 @@ func TestHealthCheckTargets(t *testing.T) {
 			if test.protocol == corev1.ProtocolUDP {
 				backends = 2 // UDP flows have left the terminating backend
 			}
-			if len(result.State.Servers) != 1 || len(result.State.Servers[0].Backends) != backends {
+			if len(result.State.VIPs.Servers()) != 1 || len(result.State.VIPs.Servers()[0].Backends) != backends {
 				t.Errorf("servers %v: an invalid check must not close the port",
-					result.State.Servers)
+					result.State.VIPs.Servers())
 			}
 		})
 	}

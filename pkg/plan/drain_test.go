@@ -40,7 +40,7 @@ func (p past) apply(s *Snapshot) {
 		for _, text := range p.backends {
 			server.Backends = append(server.Backends, model.Backend{Addr: netip.MustParseAddrPort(text), Weight: 1})
 		}
-		s.Previous = []model.Server{server}
+		s.Previous = model.Serving(server)
 	}
 	s.DrainProgress = func(d Drain) (time.Duration, bool) { return p.since, slices.Contains(p.empty, d.Backend.String()) }
 }
@@ -114,10 +114,10 @@ func TestUnreadyAndRemovedBackendsDrain(t *testing.T) {
 			}
 			test.past.apply(&snapshot)
 			result := Node(snapshot)
-			if len(result.State.Servers) != 1 {
-				t.Fatalf("servers %v, problems %v", result.State.Servers, problems(result))
+			if len(result.State.VIPs.Servers()) != 1 {
+				t.Fatalf("servers %v, problems %v", result.State.VIPs.Servers(), problems(result))
 			}
-			if diff := cmp.Diff(test.want, lines(result.State.Servers[0].Backends)); diff != "" {
+			if diff := cmp.Diff(test.want, lines(result.State.VIPs.Servers()[0].Backends)); diff != "" {
 				t.Errorf("backends (-want +got):\n%s", diff)
 			}
 			if result.ReplanAfter != test.again {
@@ -162,14 +162,14 @@ func TestPersistentlyFailedBackendIsRemoved(t *testing.T) {
 			test.past.apply(&snapshot)
 			downAt("10.87.0.1:1936")(&snapshot)
 			result := Node(snapshot)
-			if diff := cmp.Diff(test.want, lines(result.State.Servers[0].Backends)); diff != "" || result.ReplanAfter != test.again {
+			if diff := cmp.Diff(test.want, lines(result.State.VIPs.Servers()[0].Backends)); diff != "" || result.ReplanAfter != test.again {
 				t.Errorf("next plan in %v, want %v; backends (-want +got):\n%s", result.ReplanAfter,
 					test.again, diff)
 			}
 			// If both backends are down, both get connections: to try is better than to refuse.
 			downAt("10.87.0.1:1936", "10.87.0.2:1936")(&snapshot)
 			result = Node(snapshot)
-			if diff := cmp.Diff([]string{"10.87.0.1:80 1", "10.87.0.2:80 1"}, lines(result.State.Servers[0].Backends)); diff != "" {
+			if diff := cmp.Diff([]string{"10.87.0.1:80 1", "10.87.0.2:80 1"}, lines(result.State.VIPs.Servers()[0].Backends)); diff != "" {
 				t.Errorf("backends if all are down (-want +got):\n%s", diff)
 			}
 		})
@@ -203,12 +203,12 @@ func TestOnlyReadyBackendsHaveAWeightInRandomHistories(t *testing.T) {
 				DrainProgress: func(Drain) (time.Duration, bool) { return 0, ended },
 			}
 			if known {
-				snapshot.Previous = []model.Server{{Frontend: only(snapshot), Backends: had}}
+				snapshot.Previous = model.Serving(model.Server{Frontend: only(snapshot), Backends: had})
 			}
-			got := Node(snapshot).State.Servers[0].Backends
+			got := Node(snapshot).State.VIPs.Servers()[0].Backends
 			before := had
 			had, known = got, true
-			if again := Node(snapshot).State.Servers[0].Backends; !slices.Equal(again, got) {
+			if again := Node(snapshot).State.VIPs.Servers()[0].Backends; !slices.Equal(again, got) {
 				t.Fatalf("seed %d: a second plan changes %v to %v", seed, got, again)
 			}
 			ready := 0
@@ -302,7 +302,7 @@ func TestARenamedPortKeepsItsBackends(t *testing.T) {
 				Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice { return test.slices },
 			}
 			past{backends: had}.apply(&snapshot)
-			if diff := cmp.Diff(test.want, lines(Node(snapshot).State.Servers[0].Backends)); diff != "" {
+			if diff := cmp.Diff(test.want, lines(Node(snapshot).State.VIPs.Servers()[0].Backends)); diff != "" {
 				t.Errorf("backends (-want +got):\n%s", diff)
 			}
 		})

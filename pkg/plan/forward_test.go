@@ -29,7 +29,7 @@ func planForNode(node string, held bool, v *v1alpha1.VIP, pods ...endpoint) Resu
 
 // forwards describes the backends of all servers with weight and forwarding.
 func forwards(result Result) (out []string) {
-	for _, server := range result.State.Servers {
+	for _, server := range result.State.VIPs.Servers() {
 		for _, b := range server.Backends {
 			out = append(out, fmt.Sprintf("%s %d %s", b.Addr, b.Weight, b.Forwarding))
 		}
@@ -102,17 +102,17 @@ func TestBackendNodeReceivesAVIPWithoutBalancingIt(t *testing.T) {
 	v := vip("10.87.2.10", forwarded(v1alpha1.ForwardTunnel, nodes))
 	key := model.Frontend{Addr: netip.MustParseAddr("10.87.2.10"), Port: 80, Proto: model.TCP}
 	standby := planForNode("n1", false, v)
-	if want := []model.Receiver{{Frontend: key, Wrapped: netip.MustParseAddr("10.87.0.1")}}; !slices.Equal(standby.State.Receivers, want) || len(standby.State.Servers) != 0 {
-		t.Errorf("a backend has servers %v and receives %v, want only %v", standby.State.Servers, standby.State.Receivers, want)
+	if want := []model.Receiver{{Frontend: key, Wrapped: netip.MustParseAddr("10.87.0.1")}}; !slices.Equal(standby.State.VIPs.Receivers(), want) || len(standby.State.VIPs.Servers()) != 0 {
+		t.Errorf("a backend has servers %v and receives %v, want only %v", standby.State.VIPs.Servers(), standby.State.VIPs.Receivers(), want)
 	}
 	if got := standby.State.Senders; len(got) != 6 || !slices.Contains(got, netip.MustParseAddr("10.87.0.3")) {
 		t.Errorf("wrapped packets may come from %v, want the two IPv4 addresses of each node", got)
 	}
-	if holder := planForNode("n1", true, v); len(holder.State.Receivers) != 0 || len(forwards(holder)) != 3 {
-		t.Errorf("the holder receives %v and forwards to %v, want nothing and all 3", holder.State.Receivers, forwards(holder))
+	if holder := planForNode("n1", true, v); len(holder.State.VIPs.Receivers()) != 0 || len(forwards(holder)) != 3 {
+		t.Errorf("the holder receives %v and forwards to %v, want nothing and all 3", holder.State.VIPs.Receivers(), forwards(holder))
 	}
-	if other := planForNode("n4", false, v); len(other.State.Receivers) != 0 || len(forwards(other)) != 3 {
-		t.Errorf("a standby that is no backend receives %v and forwards to %v, want nothing and all 3", other.State.Receivers, forwards(other))
+	if other := planForNode("n4", false, v); len(other.State.VIPs.Receivers()) != 0 || len(forwards(other)) != 3 {
+		t.Errorf("a standby that is no backend receives %v and forwards to %v, want nothing and all 3", other.State.VIPs.Receivers(), forwards(other))
 	}
 }
 
@@ -130,10 +130,10 @@ func TestIsolatedVIPsAreMasqueraded(t *testing.T) {
 func TestNodeLevelBackendsSeeTheVIPAsSource(t *testing.T) {
 	for address, want := range map[string]int{"10.87.2.10": 3, "192.0.2.10": 0} { // the second is in no network of the node
 		result := planForNode("n1", true, vip(address, forwarded("", nodes)))
-		if len(result.State.Translations) != want {
-			t.Errorf("%s: translations %v, want %d", address, result.State.Translations, want)
+		if len(result.State.VIPs[0].Translations) != want {
+			t.Errorf("%s: translations %v, want %d", address, result.State.VIPs[0].Translations, want)
 		}
-		for _, translation := range result.State.Translations {
+		for _, translation := range result.State.VIPs[0].Translations {
 			if translation.Source != model.FromVIP {
 				t.Errorf("%s: source %v", address, translation.Source)
 			}
@@ -148,10 +148,10 @@ func TestBackendWeightsAndConnectionLimits(t *testing.T) {
 	v6 := vip("fd87::2:10", forwarded("", &v1alpha1.Backends{
 		Kind: v1alpha1.BackendStatic, Addresses: []string{"fd00::1", "fd00::2"}, Weights: map[string]v1alpha1.Weight{"FD00:0::1": 2},
 	}))
-	if got := lines(planForNode("n1", true, v6).State.Servers[0].Backends); !slices.Equal(got, []string{"[fd00::1]:80 2", "[fd00::2]:80 1"}) {
+	if got := lines(planForNode("n1", true, v6).State.VIPs.Servers()[0].Backends); !slices.Equal(got, []string{"[fd00::1]:80 2", "[fd00::2]:80 1"}) {
 		t.Errorf("backends %v", got)
 	}
-	for _, b := range planForNode("n1", true, vip("10.87.2.10", forwarded("", backends))).State.Servers[0].Backends {
+	for _, b := range planForNode("n1", true, vip("10.87.2.10", forwarded("", backends))).State.VIPs.Servers()[0].Backends {
 		want := map[string]uint16{"10.87.0.1": 3, "10.87.0.2": 0, "10.87.0.3": 5}[b.Addr.Addr().String()]
 		if b.Weight != want || b.MaxConnections != 100 {
 			t.Errorf("backend %v, want weight %d and 100 connections at most", b, want)
@@ -163,7 +163,7 @@ func TestSessionAffinitySetsSchedulerAndPersistence(t *testing.T) {
 	for scheduler, want := range map[v1alpha1.Scheduler]model.Scheduler{"": model.Maglev, "mh": model.Maglev, "rr": {Name: "rr"}} {
 		f := web()
 		f.AffinitySeconds, f.Scheduler = 600, scheduler
-		server := planForNode("n1", true, vip("10.87.2.10", f)).State.Servers[0]
+		server := planForNode("n1", true, vip("10.87.2.10", f)).State.VIPs.Servers()[0]
 		if server.Scheduler != want || server.Persistence != 600 {
 			t.Errorf("scheduler %q: %v for %d s, want %v for 600 s", scheduler, server.Scheduler, server.Persistence, want)
 		}
@@ -181,13 +181,13 @@ func TestLocalTrafficPolicyUsesOnlyPodsOfTheNode(t *testing.T) {
 	}
 	addr := netip.MustParseAddr("10.87.2.10")
 	want := []model.Translation{{VIP: addr, Proto: model.TCP, Backend: netip.MustParseAddrPort("10.244.1.2:80"), Source: model.FromClient}}
-	if !slices.Equal(result.State.Translations, want) {
-		t.Errorf("translations %v, want %v", result.State.Translations, want)
+	if !slices.Equal(result.State.VIPs[0].Translations, want) {
+		t.Errorf("translations %v, want %v", result.State.VIPs[0].Translations, want)
 	}
 
 	for _, held := range []bool{false, true} {
-		if without := planForNode("n3", held, v, pods...); len(without.State.Servers) != 1 || len(forwards(without)) != 0 {
-			t.Errorf("a node without pods, holder %v, balances %v, want a server that refuses", held, without.State.Servers)
+		if without := planForNode("n3", held, v, pods...); len(without.State.VIPs.Servers()) != 1 || len(forwards(without)) != 0 {
+			t.Errorf("a node without pods, holder %v, balances %v, want a server that refuses", held, without.State.VIPs.Servers())
 		}
 	}
 

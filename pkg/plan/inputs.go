@@ -2,7 +2,6 @@ package plan
 
 import (
 	"errors"
-	"net/netip"
 	"reflect"
 	"slices"
 
@@ -19,7 +18,7 @@ type inputs struct {
 	held, routed bool
 	services     []service
 	usesMachines bool
-	previous     []model.Server // of the VIP before this plan, sorted by frontend
+	previous     *model.VIP // before this plan; may be nil
 }
 
 // service is a Service with its EndpointSlices.
@@ -28,7 +27,7 @@ type service struct {
 	slices []*discoveryv1.EndpointSlice
 }
 
-func inputsOf(s *Snapshot, vip *v1alpha1.VIP, previous []model.Server) inputs {
+func inputsOf(s *Snapshot, vip *v1alpha1.VIP, previous *model.VIP) inputs {
 	in := inputs{
 		vip: vip, held: s.Held[vip.Name], routed: s.Routed[vip.Name],
 		services: servicesOf(vip, s.Slices, usesEndpoints), previous: previous,
@@ -61,7 +60,9 @@ func (in *inputs) hasEndpointsOf(
 // plan plans the VIP. The plan sees endpoints, machines and previous servers only if the inputs
 // list them. A test of the plan fails if an input is missing.
 func (in *inputs) plan(s Snapshot) *Part {
-	s.Slices, s.Previous = in.endpoints, in.previous
+	if s.Slices, s.Previous = in.endpoints, nil; in.previous != nil {
+		s.Previous = model.VIPs{in.previous}
+	}
 	if !in.usesMachines {
 		s.Machines = nil
 	}
@@ -103,22 +104,6 @@ func servicesOf(
 		}
 	}
 	return out
-}
-
-// serversOf returns the servers of a VIP from a list that is sorted by frontend.
-func serversOf(vip *v1alpha1.VIP, servers []model.Server) []model.Server {
-	addr, err := netip.ParseAddr(vip.Spec.Address)
-	if err != nil {
-		return nil
-	}
-	first, _ := slices.BinarySearchFunc(servers, addr,
-		func(s model.Server, addr netip.Addr) int { return s.Addr.Compare(addr) })
-	servers = servers[first:]
-	end := slices.IndexFunc(servers, func(s model.Server) bool { return s.Addr != addr })
-	if end < 0 {
-		return servers
-	}
-	return servers[:end]
 }
 
 // cache keeps the last result for each VIP, with the inputs of the result.

@@ -22,7 +22,7 @@ func TestIsolatedDatapathHasItsOwnNodeAsBackend(t *testing.T) {
 	nodes.Port, nodes.Backends = 81, &v1alpha1.Backends{Kind: v1alpha1.BackendNodes}
 	result := planForIsolatedNode1(nodePorts, nodes)
 	for i, want := range [][]string{{"10.87.0.1:30080 1", "10.87.0.2:30080 1"}, {"10.87.0.1:81 1", "10.87.0.2:81 1"}} {
-		if got := lines(result.State.Servers[i].Backends); !slices.Equal(got, want) {
+		if got := lines(result.State.VIPs.Servers()[i].Backends); !slices.Equal(got, want) {
 			t.Errorf("backends %v, want %v", got, want)
 		}
 	}
@@ -42,7 +42,7 @@ func TestSourceRangesOfTheNodeAdmitTheIsolatedLink(t *testing.T) {
 	} {
 		frontend := web()
 		frontend.SourceRanges = test.ranges
-		got := slices.ContainsFunc(planForIsolatedNode1(frontend).State.SourceRanges, func(r model.SourceRanges) bool {
+		got := slices.ContainsFunc(planForIsolatedNode1(frontend).State.VIPs[0].SourceRanges, func(r model.SourceRanges) bool {
 			return strings.Contains(string(r.Networks), link)
 		})
 		if got != test.want {

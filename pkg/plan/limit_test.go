@@ -93,9 +93,9 @@ func TestDrainsOfManyUpdatesHaveALimit(t *testing.T) {
 			pods = append(pods, endpoint{address: m.addr.Addr().String()})
 		}
 		all = []*discoveryv1.EndpointSlice{endpointSlice(discoveryv1.AddressTypeIPv4, "http", 8080, pods...)}
-		snapshot.Previous = planner.Node(snapshot).State.Servers
+		snapshot.Previous = planner.Node(snapshot).State.VIPs
 	}
-	for _, server := range snapshot.Previous {
+	for _, server := range snapshot.Previous.Servers() {
 		if len(server.Backends) != 2*maxBackends/len(frontends) {
 			t.Errorf("port %d has %d backends", server.Port, len(server.Backends))
 		}

@@ -32,14 +32,14 @@ func TestAHolderWithoutPodsServesUntilTheVIPMoves(t *testing.T) {
 		if got := forwards(result); !slices.Equal(got, want) {
 			t.Errorf("the holder balances %v, want %v", got, want)
 		}
-		if len(result.State.Translations) > 0 {
+		if len(result.State.VIPs[0].Translations) > 0 {
 			t.Errorf("pods of other nodes see the client: their answers would not come back")
 		}
-		snapshot.Previous = result.State.Servers
+		snapshot.Previous = result.State.VIPs
 		snapshot.VIPs = []*v1alpha1.VIP{vip("10.87.2.10", local)}
 	}
 	snapshot.Held = nil
-	for _, server := range Node(snapshot).State.Servers {
+	for _, server := range Node(snapshot).State.VIPs.Servers() {
 		for _, backend := range server.Backends {
 			if backend.Weight > 0 {
 				t.Errorf("after the VIP has moved, %v still gets connections", backend.Addr)

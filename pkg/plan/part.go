@@ -17,8 +17,8 @@ import (
 // Part is the plan of one VIP.
 type Part struct {
 	VIP string // the name of the VIP object
-	// State is the VIP's share of the node's state. State.VIPs is empty if the address is invalid.
-	State    model.NodeState
+	// State is nil if the address is invalid. An unchanged state is the same pointer as before.
+	State    *model.VIP
 	Backends Count
 	// Unserved lists the Services and ports without a ready backend, as the status of a VIP does.
 	Unserved string
@@ -32,6 +32,9 @@ type Part struct {
 	// Problem says why this node leaves out all or part of the VIP.
 	Problem error
 
+	shared            model.Shared // what the VIP needs of the node, in any order
+	bindOn            string       // where the node binds the VIP; empty on a standby
+	routed            bool
 	draining, overdue []Drain
 	replanAfter       time.Duration
 }
@@ -44,6 +47,9 @@ type Local struct {
 	Pods    int
 }
 
+// address returns the address of the VIP, which may be invalid.
+func (p *Part) address() netip.Addr { return cmp.Or(p.State, &model.VIP{}).Addr }
+
 // isOutdated reports whether time or a changed health check may change the part. drained says that
 // drains may have ended.
 func (p *Part) isOutdated(changedTargets map[netip.AddrPort]bool, drained bool) bool {
@@ -53,82 +59,75 @@ func (p *Part) isOutdated(changedTargets map[netip.AddrPort]bool, drained bool) 
 		}))
 }
 
-// Changes returns the parts that differ between two results, sorted by VIP. The first part of a
-// pair is nil if the VIP is new, and the second is nil if the VIP is gone. Equal parts of a Planner
-// are the same object, so the comparison is fast.
+// Changes returns the parts that differ between two results, sorted by VIP: see model.Changes.
 func Changes(before, now []*Part) iter.Seq2[*Part, *Part] {
-	byVIP := func(a, b *Part) int { return strings.Compare(a.VIP, b.VIP) }
-	return func(yield func(*Part, *Part) bool) {
-		for old, current := range model.Pairs(before, now, byVIP) {
-			if !slices.Equal(old, current) && !yield(cmp.Or(old...), cmp.Or(current...)) {
-				return
-			}
-		}
-	}
+	return model.Changes(before, now, func(a, b *Part) int { return strings.Compare(a.VIP, b.VIP) })
 }
 
-// with returns the result for new parts. order has the indexes of the parts, sorted by address.
-// Unchanged lists are reused.
+// with returns the result for new parts. order has the indexes of the valid parts, sorted by address.
 func (r *Result) with(parts []*Part, order []int) Result {
-	out := Result{Parts: parts}
-	j := joining{before: &r.State, now: &out.State}
+	out := Result{Parts: parts, State: model.NodeState{
+		VIPs: make(model.VIPs, 0, len(order)), Shared: r.State.Shared,
+		Bindings: make([]model.Binding, 0, len(r.State.Bindings)),
+	}}
+	state := &out.State
 	for _, index := range order {
 		part := parts[index]
-		j.parts = append(j.parts, &part.State)
+		state.VIPs = append(state.VIPs, part.State)
+		if part.bindOn != "" {
+			state.Bindings = append(state.Bindings,
+				model.Binding{Addr: part.State.Addr, Interface: part.bindOn})
+		}
+		if part.routed {
+			state.Routed = append(state.Routed, part.State.Addr)
+		}
 		out.Draining = append(out.Draining, part.draining...)
 		out.Overdue = append(out.Overdue, part.overdue...)
 		out.ReplanAfter = earlier(out.ReplanAfter, part.replanAfter)
 	}
-	for old, current := range Changes(r.Parts, parts) {
-		old, current = cmp.Or(old, &Part{}), cmp.Or(current, &Part{})
-		j.changed = append(j.changed, [2]*model.NodeState{&old.State, &current.State})
-	}
-	join(j, func(s *model.NodeState) *[]netip.Addr { return &s.VIPs }, netip.Addr.Compare)
-	join(j, func(s *model.NodeState) *[]netip.Addr { return &s.Exposed }, netip.Addr.Compare)
-	join(j, func(s *model.NodeState) *[]netip.Addr { return &s.Routed }, netip.Addr.Compare)
-	join(j, func(s *model.NodeState) *[]netip.Addr { return &s.Senders }, netip.Addr.Compare)
-	join(j, func(s *model.NodeState) *[]netip.Prefix { return &s.Inside }, netip.Prefix.Compare)
-	join(j, func(s *model.NodeState) *[]string { return &s.Uplinks }, strings.Compare)
-	join(j, func(s *model.NodeState) *[]model.Frontend { return &s.Barred }, model.Frontend.Compare)
-	join(j, func(s *model.NodeState) *[]model.Carrier { return &s.Carriers }, model.Carrier.Compare)
-	join(j, func(s *model.NodeState) *[]model.Translation { return &s.Translations },
-		model.Translation.Compare)
-	join(j, func(s *model.NodeState) *[]model.SourceRanges { return &s.SourceRanges },
-		func(a, b model.SourceRanges) int { return a.Frontend.Compare(b.Frontend) })
-	join(j, func(s *model.NodeState) *[]model.Receiver { return &s.Receivers },
-		func(a, b model.Receiver) int { return a.Compare(b.Frontend) })
-	join(j, func(s *model.NodeState) *[]model.Binding { return &s.Bindings }, model.Binding.Compare)
-	join(j, func(s *model.NodeState) *[]model.Server { return &s.Servers }, model.CompareServers)
-	if !model.Same(out.State.Servers, r.State.Servers) {
-		model.SeparateMarks(out.State.Servers)
+	state.VIPs.SeparateMarks()
+	for old, now := range Changes(r.Parts, parts) {
+		if !reflect.DeepEqual(cmp.Or(old, &Part{}).shared, cmp.Or(now, &Part{}).shared) {
+			state.Shared = sharedBy(parts)
+			break
+		}
 	}
 	return out
 }
 
-// joining has the states from which join makes the state of the node.
-type joining struct {
-	parts       []*model.NodeState    // of all VIPs, sorted by address
-	changed     [][2]*model.NodeState // of the VIPs that changed, before and now
-	before, now *model.NodeState      // of the node
+// sharedBy returns what any part needs of the node. So a shared item ends with its last VIP.
+func sharedBy(parts []*Part) model.Shared {
+	return model.Shared{
+		Inside:   union(parts, func(p *Part) []netip.Prefix { return p.shared.Inside }, netip.Prefix.Compare),
+		Wrapped:  union(parts, func(p *Part) []netip.Addr { return p.shared.Wrapped }, netip.Addr.Compare),
+		Senders:  union(parts, func(p *Part) []netip.Addr { return p.shared.Senders }, netip.Addr.Compare),
+		Carriers: union(parts, func(p *Part) []model.Carrier { return p.shared.Carriers }, model.Carrier.Compare),
+		Uplinks:  union(parts, func(p *Part) []string { return p.shared.Uplinks }, strings.Compare),
+	}
 }
 
-// join joins one list of all parts. Several VIPs may list the same networks, nodes and pods, so join
-// removes duplicates. If the list is equal in all changed parts, join reuses the old result.
-func join[T any](j joining, list func(*model.NodeState) *[]T, compare func(a, b T) int) {
-	if !slices.ContainsFunc(j.changed, func(part [2]*model.NodeState) bool {
-		return !reflect.DeepEqual(*list(part[0]), *list(part[1]))
-	}) {
-		*list(j.now) = *list(j.before)
-		return
+// union joins one list of all parts. Most parts list the same nodes as an earlier part.
+func union[T comparable](parts []*Part, list func(*Part) []T, compare func(a, b T) int) (all []T) {
+	var last []T
+	for _, part := range parts {
+		if next := list(part); len(next) > 0 && !slices.Equal(last, next) {
+			all, last = append(all, next...), next
+		}
 	}
-	joined := make([]T, 0, len(*list(j.before)))
-	for _, part := range j.parts {
-		joined = append(joined, *list(part)...)
-	}
-	slices.SortStableFunc(joined, compare)
-	*list(j.now) = slices.CompactFunc(joined, func(a, b T) bool { return compare(a, b) == 0 })
+	return ordered(all, compare)
 }
 
-func sameServers(a, b []model.Server) bool {
-	return model.Same(a, b) || slices.EqualFunc(a, b, model.Server.Equal)
+// orderLists sorts the lists of a VIP, and removes duplicates.
+func orderLists(vip *model.VIP) {
+	vip.Servers = ordered(vip.Servers, model.CompareServers)
+	vip.Receivers = ordered(vip.Receivers, func(a, b model.Receiver) int { return a.Compare(b.Frontend) })
+	vip.SourceRanges = ordered(vip.SourceRanges,
+		func(a, b model.SourceRanges) int { return a.Frontend.Compare(b.Frontend) })
+	vip.Barred = ordered(vip.Barred, model.Frontend.Compare)
+	vip.Translations = ordered(vip.Translations, model.Translation.Compare)
+}
+
+func ordered[T any](list []T, compare func(a, b T) int) []T {
+	slices.SortStableFunc(list, compare)
+	return slices.CompactFunc(list, func(a, b T) bool { return compare(a, b) == 0 })
 }

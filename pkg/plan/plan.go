@@ -41,8 +41,8 @@ type Snapshot struct {
 	Held, Routed map[string]bool
 	// Down contains the targets with a failed health check.
 	Down map[model.Target]bool
-	// Previous lists the servers of this node before this plan, sorted by frontend.
-	Previous []model.Server
+	// Previous has the servers of this node before this plan.
+	Previous model.VIPs
 	// DrainProgress returns for how long a backend has got no new connections, and whether the
 	// backend's last connection has ended. Without this function every drain starts now.
 	DrainProgress func(Drain) (since time.Duration, empty bool)
@@ -85,12 +85,8 @@ func Node(snapshot Snapshot) Result { return new(Planner).Node(snapshot) }
 // previousBackends returns the backends of a frontend before this plan, sorted. The second result
 // is false if this node did not have the frontend.
 func (s *Snapshot) previousBackends(frontend model.Frontend) ([]model.Backend, bool) {
-	i, found := slices.BinarySearchFunc(s.Previous, frontend,
-		func(s model.Server, f model.Frontend) int { return s.Compare(f) })
-	if !found {
-		return nil, false
-	}
-	return s.Previous[i].Backends, true
+	server, found := s.Previous.Find(frontend.Addr).Server(frontend)
+	return server.Backends, found
 }
 
 // plan fills in the part of a VIP. The error names what the part leaves out.
@@ -99,9 +95,9 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 	if err != nil {
 		return fmt.Errorf("VIP %s: %w: delete the object", vip.Name, err)
 	}
-	p.State.VIPs = append(p.State.VIPs, addr)
-	if slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts }) {
-		p.State.Exposed = []netip.Addr{addr}
+	p.State = &model.VIP{
+		Addr:    addr,
+		Exposed: slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts }),
 	}
 	var problems portProblems
 	served := make([]bool, len(vip.Spec.Frontends))
@@ -128,23 +124,16 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 		served[i] = planned.isServed()
 		planned.addTo(p)
 	}
-	if len(p.State.Uplinks) > 0 {
-		p.State.Uplinks = append(p.State.Uplinks, vip.Spec.Interfaces...)
+	if len(p.shared.Uplinks) > 0 {
+		p.shared.Uplinks = append(p.shared.Uplinks, vip.Spec.Interfaces...)
 	}
 	p.Checked = distinct(p.Checked)
 	p.Unserved = unserved(vip.Spec.Frontends, served)
-	slices.SortFunc(p.State.Servers, model.CompareServers) // as Snapshot.Previous
+	orderLists(p.State)
 	errs := problems.errors(vip.Name)
-	if snapshot.Routed[vip.Name] {
-		p.State.Routed = []netip.Addr{addr}
-	}
-	if snapshot.Held[vip.Name] {
-		name, err := Interface(snapshot.Interfaces, addr, vip.Spec.Interfaces)
-		if err != nil {
-			errs = append(errs, err)
-		} else {
-			p.State.Bindings = append(p.State.Bindings, model.Binding{Addr: addr, Interface: name})
-		}
+	if p.routed = snapshot.Routed[vip.Name]; snapshot.Held[vip.Name] {
+		p.bindOn, err = Interface(snapshot.Interfaces, addr, vip.Spec.Interfaces)
+		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
 }
@@ -154,6 +143,7 @@ type frontendPlan struct {
 	server       model.Server
 	routed       bool            // connections enter through all nodes
 	receiver     *model.Receiver // set if this node is a backend and the holder balances
+	end          netip.Addr      // where this node takes tunnelled packets, if at all
 	senders      []netip.Addr    // nodes that may send tunnelled packets to this node
 	transparent  *transparent    // set if pods of all nodes see the client
 	translations []model.Translation
@@ -186,23 +176,25 @@ func (f frontendPlan) addTo(p *Part) {
 		p.Shortfalls = append(p.Shortfalls, *f.shortfall)
 	}
 	p.Checked = append(p.Checked, f.checked...)
-	state := &p.State
+	if f.end.IsValid() {
+		p.shared.Wrapped = append(p.shared.Wrapped, f.end)
+		p.shared.Senders = append(p.shared.Senders, f.senders...)
+	}
+	state := p.State
 	state.SourceRanges = append(state.SourceRanges, f.ranges...)
 	if f.barred {
 		state.Barred = append(state.Barred, f.server.Frontend)
 	}
 	if f.receiver != nil {
 		state.Receivers = append(state.Receivers, *f.receiver)
-		state.Senders = append(state.Senders, f.senders...)
 		return
 	}
 	state.Servers = append(state.Servers, f.server)
 	if f.transparent != nil {
-		f.transparent.addTo(state)
-		state.Senders = append(state.Senders, f.senders...)
+		f.transparent.addTo(p)
 	}
 	state.Translations = append(state.Translations, f.translations...)
-	state.Inside = append(state.Inside, f.inside...)
+	p.shared.Inside = append(p.shared.Inside, f.inside...)
 	p.draining, p.overdue = append(p.draining, f.draining...), append(p.overdue, f.overdue...)
 	p.replanAfter = earlier(p.replanAfter, f.replanAfter)
 }
@@ -257,14 +249,11 @@ func (s *Snapshot) planFrontend(
 		source := s.source(frontend, addr)
 		out.translations = translations(key, out.server.Backends, source)
 		out.inside = s.podNetworks(addr, source)
-	case !s.Held[vip]:
+	case !s.Held[vip] && !s.Routed[vip]: // otherwise this node balances
 		if out.receiver = s.receiver(key, forwarding, members); out.receiver != nil &&
 			out.receiver.Wrapped.IsValid() {
-			out.senders = s.senders(out.receiver.Wrapped)
+			out.end, out.senders = out.receiver.Wrapped, s.senders(out.receiver.Wrapped)
 		}
-	}
-	if s.Routed[vip] && out.receiver != nil {
-		out.receiver, out.senders = nil, nil // this node balances, too
 	}
 	return out, nil
 }

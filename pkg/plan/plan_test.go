@@ -88,9 +88,9 @@ func TestPlanPreparesAllVIPsAndBindsHeldVIPs(t *testing.T) {
 		Interfaces: []model.Interface{eth0},
 		Held:       map[string]bool{"10.87.2.11": true},
 	})
-	if len(result.State.VIPs) != 3 || len(result.State.Servers) != 3 {
+	if len(result.State.VIPs) != 3 || len(result.State.VIPs.Servers()) != 3 {
 		t.Errorf("the plan has VIPs %v and %d servers, want all 3", result.State.VIPs,
-			len(result.State.Servers))
+			len(result.State.VIPs.Servers()))
 	}
 	want := []model.Binding{{Addr: netip.MustParseAddr("10.87.2.11"), Interface: "eth0"}}
 	if !slices.Equal(result.State.Bindings, want) {
@@ -130,8 +130,8 @@ func TestVIPWithAnotherAddressThanItsNameIsNotServed(t *testing.T) {
 	if err := part(result, thief.Name).Problem; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("problem %v, want %q", err, want)
 	}
-	if len(result.State.VIPs) != 0 || len(result.State.Servers) != 0 {
-		t.Errorf("VIPs %v and servers %v, want none", result.State.VIPs, result.State.Servers)
+	if len(result.State.VIPs) != 0 || len(result.State.VIPs.Servers()) != 0 {
+		t.Errorf("VIPs %v and servers %v, want none", result.State.VIPs, result.State.VIPs.Servers())
 	}
 	machines := []Machine{{Name: "n1", Ready: true, Interfaces: []model.Interface{}}}
 	if candidacy := Candidates(thief, machines, nil); !strings.Contains(candidacy.String(), want) {
@@ -149,8 +149,8 @@ func TestFrontendWithInvalidSourceRangesStaysClosed(t *testing.T) {
 			VIPs:   []*v1alpha1.VIP{vip("10.87.2.10", bad)},
 			Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice { return nil },
 		})
-		if len(result.State.Servers) != 0 || part(result, "10.87.2.10").Problem == nil {
-			t.Errorf("%s: servers %v, problem %v; want a closed port", name, result.State.Servers, problems(result))
+		if len(result.State.VIPs.Servers()) != 0 || part(result, "10.87.2.10").Problem == nil {
+			t.Errorf("%s: servers %v, problem %v; want a closed port", name, result.State.VIPs.Servers(), problems(result))
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 // ready to use. Only one goroutine may use a Planner at a time.
 //
 // Later results share the memory of snapshots and results, so the caller must not change either. An
-// unchanged list is the same slice as before, see model.Same.
+// unchanged VIP is the same pointer as before.
 type Planner struct {
 	node     nodeSettings
 	machines []Machine
@@ -26,7 +26,7 @@ type Planner struct {
 	down     map[model.Target]bool
 	round    int
 	parts    cache[*Part]
-	order    []int // of the parts, by address: lists that are built in this order sort fast
+	order    []int // of the valid parts, by address
 	result   Result
 
 	candidateMachines []Machine
@@ -50,29 +50,34 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 		!reflect.DeepEqual(p.routed, snapshot.Routed)
 	changedTargets := changedTargets(p.down, snapshot.Down)
 	drained := snapshot.DrainRound == 0 || p.round != snapshot.DrainRound
-	asPlanned := model.Same(p.result.State.Servers, snapshot.Previous)
+	asPlanned := slices.Equal(p.result.State.VIPs, snapshot.Previous)
 	p.node, p.machines, p.held, p.down = node, snapshot.Machines, snapshot.Held, snapshot.Down
 	p.round, p.routed = snapshot.DrainRound, snapshot.Routed
 
-	previous := func(vip *v1alpha1.VIP, last *Part) []model.Server {
+	previous := func(vip *v1alpha1.VIP, last *Part) *model.VIP {
 		if last != nil && asPlanned {
-			return last.State.Servers // the same servers, without a search
+			return last.State // without a search
 		}
-		return serversOf(vip, snapshot.Previous)
+		addr, _ := addressOf(vip) // an invalid address has no state
+		return snapshot.Previous.Find(addr)
 	}
 	parts := p.parts.update(snapshot.VIPs, func(in *inputs, vip *v1alpha1.VIP, last *Part) bool {
 		return !nodeChanged && (!machinesChanged || !in.usesMachines) &&
 			(!heldChanged || in.held == snapshot.Held[vip.Name] &&
 				in.routed == snapshot.Routed[vip.Name]) &&
 			!last.isOutdated(changedTargets, drained) && in.hasSpecOf(vip) &&
-			in.hasEndpointsOf(snapshot.Slices) && sameServers(in.previous, previous(vip, last))
+			in.hasEndpointsOf(snapshot.Slices) && in.previous == previous(vip, last)
 	}, func(vip *v1alpha1.VIP, last *Part) (inputs, *Part) {
 		in := inputsOf(&snapshot, vip, previous(vip, last))
-		return in, in.plan(snapshot)
+		part := in.plan(snapshot)
+		if last != nil && reflect.DeepEqual(last.State, part.State) {
+			part.State = last.State
+		}
+		return in, part
 	})
 
 	if !model.Same(p.result.Parts, parts) {
-		sameVIP := func(a, b *Part) bool { return a.VIP == b.VIP }
+		sameVIP := func(a, b *Part) bool { return a == b || a.VIP == b.VIP && a.address() == b.address() }
 		if !slices.EqualFunc(p.result.Parts, parts, sameVIP) {
 			p.order = byAddress(parts)
 		}
@@ -109,14 +114,12 @@ func changedTargets(before, now map[model.Target]bool) map[netip.AddrPort]bool {
 	return changed
 }
 
-// byAddress returns the indexes of the parts, sorted by the address of the VIP.
-func byAddress(parts []*Part) []int {
-	order := make([]int, len(parts))
-	for i := range parts {
-		order[i] = i
+// byAddress returns the index of one part for each valid address, sorted by address.
+func byAddress(parts []*Part) (order []int) {
+	for i, part := range parts {
+		if part.State != nil {
+			order = append(order, i)
+		}
 	}
-	slices.SortStableFunc(order, func(a, b int) int {
-		return slices.CompareFunc(parts[a].State.VIPs, parts[b].State.VIPs, netip.Addr.Compare)
-	})
-	return order
+	return ordered(order, func(a, b int) int { return parts[a].State.Compare(parts[b].State) })
 }

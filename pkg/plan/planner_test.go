@@ -204,17 +204,17 @@ func TestPlannerReturnsTheSameResultsAsAFreshPlan(t *testing.T) {
 			}
 			checkChanges(t, before.Parts, got.Parts)
 			before = got
-			if h.Previous = got.State.Servers; h.IntN(4) == 0 { // as a speaker that was restarted reads it
-				h.Previous = slices.Clone(h.Previous)
+			if h.Previous = got.State.VIPs; h.IntN(4) == 0 { // as a speaker that was restarted reads it
+				h.Previous = model.Serving(h.Previous.Servers()...)
 			}
 		}
 	}
 }
 
 func written(result Result) string {
-	var parts []Part
+	var parts []any
 	for _, part := range result.Parts {
-		parts = append(parts, *part)
+		parts = append(parts, *part, fmt.Sprint(part.State))
 	}
 	return fmt.Sprint(result.State, parts)
 }
@@ -251,7 +251,7 @@ func TestUnchangedListsAreTheSameSlice(t *testing.T) {
 	snapshot.VIPs = slices.Clone(snapshot.VIPs)
 	snapshot.VIPs[7] = snapshot.VIPs[7].DeepCopy()
 	snapshot.Machines = slices.Clone(snapshot.Machines)
-	if second := planner.Node(snapshot); !model.Same(first.Parts, second.Parts) || !model.Same(first.State.Servers, second.State.Servers) {
+	if second := planner.Node(snapshot); !model.Same(first.Parts, second.Parts) || !slices.Equal(first.State.VIPs, second.State.VIPs) {
 		t.Error("an unchanged snapshot gives new slices of parts or servers")
 	}
 	if !model.Same(candidates, planner.Candidates(snapshot.VIPs, snapshot.Machines, snapshot.Slices)) {
@@ -265,11 +265,12 @@ func TestUnchangedListsAreTheSameSlice(t *testing.T) {
 		return original(service)
 	}
 	third := planner.Node(snapshot)
-	if model.Same(first.State.Servers, third.State.Servers) || len(third.State.Servers) != 100 {
-		t.Errorf("%d servers, want 100, in a new slice", len(third.State.Servers))
+	if changed := maps.Collect(third.State.VIPs.Since(first.State.VIPs)); len(changed) != 1 {
+		t.Errorf("changed backends of one VIP give %d new states", len(changed))
 	}
-	if !model.Same(first.State.VIPs, third.State.VIPs) || !model.Same(first.State.Bindings, third.State.Bindings) {
-		t.Error("changed backends of one VIP give new slices of VIPs or bindings")
+	snapshot.Held = map[string]bool{snapshot.VIPs[3].Name: !snapshot.Held[snapshot.VIPs[3].Name]}
+	if moved := planner.Node(snapshot); slices.Equal(moved.Parts, third.Parts) || !slices.Equal(moved.State.VIPs, third.State.VIPs) {
+		t.Error("a move must give new parts with the same states")
 	}
 }
 
@@ -314,7 +315,7 @@ func TestPlannerWithoutVIPsAcceptsChangedMachines(t *testing.T) {
 	h.VIPs = nil
 	h.Machines = append([]Machine(nil), h.Machines[:2]...)
 	for range 2 {
-		if result := planner.Node(h.Snapshot); len(result.State.Servers) != 0 || len(result.Parts) != 0 {
+		if result := planner.Node(h.Snapshot); len(result.State.VIPs.Servers()) != 0 || len(result.Parts) != 0 {
 			t.Errorf("planned %+v without VIPs", result.State)
 		}
 		h.Machines = append([]Machine(nil), h.Machines[:1]...)

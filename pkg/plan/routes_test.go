@@ -49,7 +49,7 @@ func TestARoutedVIPIsOnNoInterfaceOfTheLAN(t *testing.T) {
 	}
 	var planner Planner
 	state := planner.Node(snapshot).State
-	if len(state.Routed) != 1 || len(state.Bindings) != 0 || len(state.Servers) != 1 {
+	if len(state.Routed) != 1 || len(state.Bindings) != 0 || len(state.VIPs.Servers()) != 1 {
 		t.Errorf("state %+v, want a routed VIP with a server", state)
 	}
 	snapshot.Routed = nil

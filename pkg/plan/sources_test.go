@@ -41,14 +41,14 @@ func TestSourceRangesTreatANodeAndItsPodsAlike(t *testing.T) {
 					Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice { return nil },
 				}).State
 				var got []string
-				for _, r := range state.SourceRanges {
+				for _, r := range state.VIPs[0].SourceRanges {
 					got = append(got, strings.Split(string(r.Networks), ", ")...)
 				}
 				slices.Sort(got)
 				if want := slices.Sorted(slices.Values(test.want)); !slices.Equal(got, want) {
 					t.Errorf("node %s admits %v, want %v", node, got, want)
 				}
-				if barred := len(state.Barred) == 1; barred != slices.Contains(test.barred, node) {
+				if barred := len(state.VIPs[0].Barred) == 1; barred != slices.Contains(test.barred, node) {
 					t.Errorf("node %s is barred: %v", node, barred)
 				}
 			}

@@ -24,10 +24,10 @@ type transparent struct {
 	carriers []model.Carrier
 }
 
-func (t *transparent) addTo(state *model.NodeState) {
-	state.Servers = append(state.Servers, t.services...)
-	state.Uplinks = append(state.Uplinks, t.uplinks...)
-	state.Carriers = append(state.Carriers, t.carriers...)
+func (t *transparent) addTo(p *Part) {
+	p.State.Servers = append(p.State.Servers, t.services...)
+	p.shared.Uplinks = append(p.shared.Uplinks, t.uplinks...)
+	p.shared.Carriers = append(p.shared.Carriers, t.carriers...)
 }
 
 // isTransparent reports whether pods of all nodes shall see the client. With externalTrafficPolicy
@@ -94,7 +94,7 @@ func (f *frontendPlan) showClients(s *Snapshot, members []member) {
 			"VIP's family: add one, or use forwarding Masquerade", s.Node)
 		return
 	}
-	f.senders = s.senders(own)
+	f.end, f.senders = own, s.senders(own)
 	out.carriers = append(out.carriers, model.Carrier{Pod: unspecified(own.Is4()), End: own})
 	if out.services = []model.Server{outside}; len(unwrapped.Backends) > 0 {
 		out.services = append(out.services, unwrapped)

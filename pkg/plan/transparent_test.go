@@ -65,7 +65,7 @@ func TestAllNodesKnowTheSamePods(t *testing.T) {
 	if got, want := fmt.Sprint(result.State.Carriers), "[{0.0.0.0 10.87.0.2} {10.244.1.2 10.87.0.1} {10.244.1.3 10.87.0.1}]"; got != want {
 		t.Errorf("carriers %s, want %s", got, want)
 	}
-	for _, translation := range result.State.Translations {
+	for _, translation := range result.State.VIPs[0].Translations {
 		if translation.Backend.String() != "10.244.2.2:8080" || translation.Source != model.FromClient {
 			t.Errorf("translation %v, want only the node's own pod to see the client", translation)
 		}
@@ -103,8 +103,8 @@ func TestTransparentMayBeImpossibleOrNeedless(t *testing.T) {
 		if all := problems(result); len(all) > 0 {
 			problem = all[0].Error()
 		}
-		if problem != test.problem || len(result.State.Servers) != 1 || len(result.State.Carriers) != 0 {
-			t.Errorf("%s: problem %q, servers %v, carriers %v", name, problem, result.State.Servers, result.State.Carriers)
+		if problem != test.problem || len(result.State.VIPs.Servers()) != 1 || len(result.State.Carriers) != 0 {
+			t.Errorf("%s: problem %q, servers %v, carriers %v", name, problem, result.State.VIPs.Servers(), result.State.Carriers)
 		}
 	}
 }
@@ -112,13 +112,13 @@ func TestTransparentMayBeImpossibleOrNeedless(t *testing.T) {
 // TestAffinityNeedsNoPersistenceOfMarkedServices matters because IPVS would keep the port of the VIP.
 func TestAffinityNeedsNoPersistenceOfMarkedServices(t *testing.T) {
 	result := planTransparent("n1", func(f *v1alpha1.Frontend) { f.AffinitySeconds = 120 })
-	for _, server := range result.State.Servers {
+	for _, server := range result.State.VIPs.Servers() {
 		if persists := server.Persistence > 0; persists != (server.Mark == 0) || server.Scheduler != model.Maglev {
 			t.Errorf("mark %x: persistence %d, scheduler %v", server.Mark, server.Persistence, server.Scheduler)
 		}
 	}
-	if len(result.State.Servers) != 3 {
-		t.Errorf("servers %v", result.State.Servers)
+	if len(result.State.VIPs.Servers()) != 3 {
+		t.Errorf("servers %v", result.State.VIPs.Servers())
 	}
 }
 

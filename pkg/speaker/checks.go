@@ -93,7 +93,7 @@ func (c *checks) count(part *plan.Part, by int, changed map[model.Target]bool) {
 func (c *checks) report(vips []*v1alpha1.VIP, bound []model.Binding, result plan.Result) {
 	var announced []*plan.Part
 	for _, part := range result.Parts {
-		if len(part.Checked)+len(part.Shortfalls) > 0 && model.Binds(bound, part.State.VIPs[0]) {
+		if len(part.Checked)+len(part.Shortfalls) > 0 && model.Binds(bound, part.State.Addr) {
 			announced = append(announced, part)
 		}
 	}

@@ -154,9 +154,6 @@ func (c *conflicts) admit(vips []*v1alpha1.VIP, bindings []model.Binding) ([]mod
 	if ask {
 		wake(c.wakeUp)
 	}
-	if len(admitted) == len(bindings) {
-		return bindings, nil // the same slice: see model.Same
-	}
 	return admitted, nil
 }
 

@@ -23,6 +23,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	fairleadfake "github.com/fairlead/fairlead/pkg/generated/clientset/versioned/fake"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/nft"
 )
 
@@ -36,7 +37,7 @@ type cluster struct {
 
 // startSpeaker runs the speaker of n1 until the test ends. The cluster has one VIP for each
 // address in vips. table is the nftables table of an earlier speaker.
-func startSpeaker(t *testing.T, table nft.State, own []netip.Addr, vips ...netip.Addr) *cluster {
+func startSpeaker(t *testing.T, table model.NodeState, own []netip.Addr, vips ...netip.Addr) *cluster {
 	var core, ours []apiruntime.Object
 	for _, node := range []string{"1", "2"} {
 		core = append(
@@ -98,7 +99,7 @@ func (c *cluster) eventually(held []netip.Addr, refused map[netip.Addr]string) {
 		if bound := addressesOf(c.kernel.bound(c.T)); !slices.Equal(bound, held) {
 			wrong = append(wrong, fmt.Sprintf("bound are %v", bound))
 		}
-		if closed := c.kernel.table.State().VIPs; !slices.Equal(closed, held) {
+		if closed := c.kernel.table.State().VIPs.Addrs(); !slices.Equal(closed, held) {
 			wrong = append(wrong, fmt.Sprintf("ports are closed of %v", closed))
 		}
 		for addr, node := range refused {
@@ -139,7 +140,7 @@ func TestVIPWithANodeAddressIsRefused(t *testing.T) {
 	), netip.MustParseAddr(
 		"10.87.0.100",
 	)
-	left := nft.State{VIPs: []netip.Addr{n1, n2, controlPlane}} // left by an older speaker
+	left := model.NodeState{VIPs: model.Closed(n1, n2, controlPlane)} // left by an older speaker
 	own := []netip.Addr{n1, controlPlane}
 	c := startSpeaker(t, left, own, n1, n2, controlPlane, vip4)
 	c.eventually([]netip.Addr{vip4}, map[netip.Addr]string{n1: "n1", n2: "n2", controlPlane: "n1"})
