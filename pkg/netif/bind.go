@@ -16,7 +16,7 @@ import (
 
 // Bind adds VIPs to their interfaces for a lifetime, or sets the lifetime of existing VIPs. Bind
 // returns the failures. The lifetime is rounded up to whole seconds, at least 1 s, because the
-// kernel counts in seconds. Hundreds of VIPs need only two writes.
+// kernel counts in seconds. Hundreds of VIPs need only a few writes.
 //
 // The addresses are deprecated (preferred_lft 0), so that the kernel never chooses an IPv6 VIP as
 // source address. For IPv4 see order.go. The addresses skip duplicate address detection, because the detection would delay the

@@ -296,6 +296,20 @@ func TestKernelWatchReportsChangesButNoRefreshes(t *testing.T) {
 	}
 }
 
+// The kernel answers with an error for each VIP without a neighbour entry, and for each that is gone.
+func TestKernelHundredsOfAnswersDoNotOverflow(t *testing.T) {
+	k := real(t)
+	var vips []model.Binding
+	for i := range 600 {
+		vips = append(vips, model.Binding{Interface: "eth0", Addr: netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)})})
+	}
+	for _, failed := range []map[netip.Addr]error{k.Unbind(vips), k.Bind(vips, time.Minute)} {
+		for _, err := range failed {
+			t.Fatalf("%d VIPs failed: %v", len(failed), err)
+		}
+	}
+}
+
 func BenchmarkKernelRefresh(b *testing.B) {
 	for _, n := range []int{1000} {
 		b.Run(fmt.Sprintf("bindings=%d", n), func(b *testing.B) {

@@ -21,9 +21,9 @@ type placed struct {
 	index int
 }
 
-// writesAtOnce is the number of addresses in one datagram. 256 addresses need 18 kB and fit into
-// the send buffer of a socket.
-const writesAtOnce = 256
+// writesAtOnce is the number of addresses in one datagram. The kernel may answer each with an error,
+// which takes about 1 kB of the socket's 208 kB. A full socket loses the answers to later writes, too.
+const writesAtOnce = 64
 
 // newWrites opens the socket for write.
 func newWrites() (*nl.NetlinkSocket, error) {
