@@ -264,8 +264,8 @@ func (s *sim) bind(h *simHost, vip string) {
 	if s.setup.broken.fenceless {
 		right = time.Hour
 	}
-	if right > 0 {
-		h.bound[vip] = s.now + max(right.Truncate(time.Second), time.Second)
+	if whole := right.Truncate(time.Second); right > 0 {
+		h.bound[vip] = s.now + max(whole, min(whole+time.Second, 2*time.Second))
 	}
 }
 
