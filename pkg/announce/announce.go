@@ -164,12 +164,24 @@ func (a *Announcer) Run(ctx context.Context) {
 		case <-a.wake:
 		case <-timer.C:
 		}
+		started := time.Now()
 		a.processSightings()
 		if next, any := a.sendDue(ctx); any {
 			timer.Reset(time.Until(next))
 		}
+		time.Sleep(min(pauseFactor*time.Since(started), pauseMost))
 	}
 }
+
+// After each batch Run pauses for pauseFactor times the time of the batch, and for pauseMost at most.
+// Each batch reads all interfaces of the node. While hundreds of VIPs move, each packet of the other
+// holder would otherwise cause a batch. Repetitions and probes end a batch after batchMost. On a busy
+// node they would never end, and would keep the speaker from sightings and from its heartbeat.
+const (
+	batchMost   = 5 * time.Millisecond
+	pauseFactor = 20
+	pauseMost   = 10 * time.Millisecond
+)
 
 func (a *Announcer) close() {
 	a.mu.Lock()
@@ -181,24 +193,28 @@ func (a *Announcer) close() {
 	a.sessions = nil
 }
 
-// sendDue sends all due packets and returns the time of the next one, or false if nothing is
+// sendDue sends a batch of due packets and returns the time of the next one, or false if nothing is
 // scheduled. Every interface's socket is checked once per call.
 func (a *Announcer) sendDue(ctx context.Context) (next time.Time, any bool) {
 	checked := map[string]error{}
-	for ctx.Err() == nil {
-		if next, more := a.sendOne(checked); !more {
+	for until := time.Now().Add(batchMost); ctx.Err() == nil; {
+		if next, more := a.sendOne(checked, until); !more {
 			return next, !next.IsZero()
 		}
 	}
 	return time.Time{}, false
 }
 
-// sendOne announces the first due binding, or else sends the next due probe. If nothing is due, it
-// returns false and the time of the next packet (zero if there is none).
-func (a *Announcer) sendOne(checked map[string]error) (next time.Time, more bool) {
+// sendOne announces the first due binding, or else sends the next due probe. After until it sends
+// only first announcements. If it sent nothing, it returns false and the time of the next packet (zero
+// if there is none).
+func (a *Announcer) sendOne(checked map[string]error, until time.Time) (next time.Time, more bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := time.Now()
+	if now.After(until) && !a.schedule.next().Equal(dueFirst) {
+		return a.nextTime(), false
+	}
 	b, ok := a.schedule.due(now)
 	if !ok {
 		if a.sendProbe(now, checked) {
