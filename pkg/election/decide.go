@@ -146,9 +146,13 @@ func (d *decider) scheduleRenewal() {
 		every = d.timing.RenewEvery
 	}
 	if d.peerHasAPI() && d.out.Unconfirmed {
-		// The API server is back. A request from the time of the outage would get no answer.
+		// The API server answers others, so the connection of the renewal may be dead. But this node may
+		// also be slow, so each attempt gets as much time as the attempts before.
 		every = d.timing.AskEvery
-		d.out.AbortRenewal = d.now >= d.view.AttemptedAt.Add(every)
+		spent := d.view.AttemptedAt.Sub(d.view.RenewedAt) - d.timing.RenewEvery
+		abort := d.view.AttemptedAt.Add(max(every, spent))
+		d.out.AbortRenewal = d.now >= abort
+		d.wakeAt(abort)
 	}
 	at := d.view.AttemptedAt.Add(every)
 	d.out.Renew = d.now >= at || len(d.out.HandOverAtOnce) > 0

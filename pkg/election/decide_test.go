@@ -178,6 +178,14 @@ func TestDecide(t *testing.T) {
 			change: func(v *View) { v.Reach = map[string]Reach{"b": quiet, "c": answering} },
 			want:   outcome{Hold: "[10.0.0.1]"},
 		},
+		"one search is enough for a slow peer whose heartbeat is late": {
+			change: func(v *View) {
+				slow := quiet
+				slow.Slowest, v.Peers["b"] = 3*time.Second, stale(v.Peers["b"], 97*second)
+				v.Reach, v.Searches = map[string]Reach{"b": slow, "c": answering}, gone
+			},
+			want: outcome{Hold: "[10.0.0.1]", Revoke: "[b 20]"},
+		},
 		"an answer for the VIPs of a peer may take as long as the last answers of the peer": {
 			change: func(v *View) {
 				slow := quiet

@@ -40,8 +40,11 @@ func (s *State) observe(now Instant, lease *coordinationv1.Lease) {
 	if ok && lease.Labels[LabelLease] == KindHolder {
 		seen := readHolderLease(lease)
 		seen.Holder, seen.Seen = s.successions.holder(vip, seen), now
+		// After a takeover, hundreds of Leases only record the successor that every speaker knows.
+		last := s.view.Leases[vip]
+		records := last.Recorded != last.Holder && seen.Recorded == last.Holder && seen.Holder == last.Holder
 		s.view.Leases[vip] = seen
-		s.signals.Decide = true
+		s.signals.Decide = s.signals.Decide || !records
 		return
 	}
 	switch node, ok := strings.CutPrefix(lease.Name, heartbeatPrefix); {

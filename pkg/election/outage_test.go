@@ -47,3 +47,15 @@ func TestReconnectsAfterAnOutageUnlessTheWatchContinues(t *testing.T) {
 		})
 	}
 }
+
+// A busy node needs longer for a renewal than its peers need to say that the API server answers.
+func TestEachAttemptOfALateRenewalGetsMoreTime(t *testing.T) {
+	for attempted, abort := range map[Instant]bool{100 * second: true, 102 * second: false} {
+		now, view := attempted+second, scene()
+		view.Policy, view.AttemptedAt, view.RightUntil = Hold, attempted, now+second
+		view.Reach = map[string]Reach{"b": {HeardAt: now, SaidAt: now, News: News{HasAPI: true}}}
+		if got := Decide(now, DefaultTiming(), view).AbortRenewal; got != abort {
+			t.Errorf("the attempt at %v is given up after a second: %v, want %v", time.Duration(attempted), got, abort)
+		}
+	}
+}

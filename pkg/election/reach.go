@@ -77,11 +77,12 @@ type Search struct {
 
 // goneFrom returns when a silent peer was gone from the LAN: nobody answered for its VIPs for long
 // enough. If the peer answered slowly lately, the network may be slow, and the speaker searches up to
-// three times.
+// three times. One search is enough if the heartbeat is late as well, as that of a frozen speaker.
 func (d *decider) goneFrom(node string) Instant {
 	search, reach := d.view.Searches[node], d.view.Reach[node]
+	late := search.FreeAt >= d.view.Peers[node].VersionSeen.Add(d.timing.LateAfter)
 	if search.FreeAt == 0 || search.FreeFrom < max(reach.UnansweredAt, d.connectedAt()) ||
-		search.FreeAt.Sub(search.FreeFrom) < min(2*reach.Slowest, 2*d.timing.SearchEvery) {
+		!late && search.FreeAt.Sub(search.FreeFrom) < min(2*reach.Slowest, 2*d.timing.SearchEvery) {
 		return never
 	}
 	return search.FreeAt

@@ -33,9 +33,9 @@ func (e *Elector) RightUntil() Instant {
 	return e.state.status.RightUntil
 }
 
-// Busy reports whether holder Leases are being written now. Other requests should wait.
+// Busy reports whether the node takes VIPs over now. Other requests should wait.
 func (e *Elector) Busy() (busy bool) {
-	e.update(func(now Instant) { busy = e.state.writingHolders(now) })
+	e.update(func(now Instant) { busy = e.state.takingOver(now) })
 	return busy
 }
 

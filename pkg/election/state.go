@@ -32,6 +32,8 @@ type State struct {
 	signs        map[string]Sign // of the peers at the last decision
 	apiWanted    bool            // see CheckAPI
 
+	// announcingUntil is when the node will have announced many VIPs that came at once.
+	announcingUntil Instant
 	// nextSelf is the speaker's identity after a handover at once, while the answer is missing.
 	nextSelf Identity
 	// successorHeard is when the node first heard the successor announce a VIP, by VIP.
@@ -113,6 +115,9 @@ func (s *State) Next(now Instant) Step {
 	s.forgetHandedOver(now)
 	decision := Decide(now, s.timing, s.view)
 	s.logEndOfRight(now, decision)
+	if len(decision.Hold) > len(s.status.Hold)+s.timing.HandOverSingly {
+		s.announcingUntil = now.Add(s.timing.HandOverMax)
+	}
 	s.setHeld(decision)
 	if !maps.Equal(s.aliveNodes, decision.Alive) {
 		s.aliveNodes, s.signals.StatusChanged = decision.Alive, true

@@ -77,8 +77,9 @@ func (s *State) silentFor(now Instant) map[string]time.Duration {
 	return silent
 }
 
-// writingHolders reports whether holder Leases are being written, or were a moment ago.
-func (s *State) writingHolders(now Instant) bool {
+// takingOver reports whether holder Leases are being written or were a moment ago, or whether the node
+// still announces many new VIPs.
+func (s *State) takingOver(now Instant) bool {
 	last := s.requests.lastHolderWrite
-	return s.requests.holderWrites > 0 || last > 0 && now < last.Add(writeLull)
+	return now < s.announcingUntil || s.requests.holderWrites > 0 || last > 0 && now < last.Add(writeLull)
 }
