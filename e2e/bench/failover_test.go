@@ -26,11 +26,14 @@ var (
 	failoverNodes     = []string{"n1", "n2", "n3"}
 	keepalivedNodes   = []string{"n4", "n5"}
 	failoverServer    = "router"
-	nodesOfFailover   = 7
 	keepalivedAddress = netip.MustParseAddr("10.87.240.9") // the first address
 )
 
 const failoverPort = 8080 // of the server
+
+// Every node has a speaker, and all share the lab's processor. A smaller lab leaves out other load
+// balancers.
+const nodesWithKeepalived, nodesWithAll = 5, 7
 
 // failoverRuns returns how often each failure happens.
 func failoverRuns(b *testing.B) int { return scenario.EnvNumber(b, "FAIRLEAD_RUNS", 5) }
@@ -118,15 +121,17 @@ type contender interface {
 // HTTP server, and IPVS with masquerading. keepalived sends adverts every second. Its nodes have
 // equal priorities, so that an address stays where it is, as with Fairlead.
 func BenchmarkFailover(b *testing.B) {
-	s := connectForFailover(b)
+	s, nodes := connectForFailover(b)
 	s.TemporaryPool(b, scenario.OnNodes(failoverNodes...))
 	s.Serve(b, failoverServer, fmt.Sprintf("http:%d", failoverPort))
 	vip := newVIPContender(b, s)
 	contenders := []contender{vip}
-	if _, err := exec.LookPath("keepalived"); err == nil {
+	if _, err := exec.LookPath("keepalived"); err == nil && nodes >= nodesWithKeepalived {
 		contenders = append(contenders, newKeepalivedContender(b, s, 1, false))
 	}
-	contenders = append(contenders, newBalancerContender(b, s))
+	if nodes >= nodesWithAll {
+		contenders = append(contenders, newBalancerContender(b, s))
+	}
 	for _, c := range contenders {
 		s.WaitForAnswer(b, "client", c.addresses()[0], 80)
 	}
@@ -149,16 +154,16 @@ func BenchmarkFailover(b *testing.B) {
 	}
 }
 
-// connectForFailover skips the benchmark in a lab of another size.
-func connectForFailover(b *testing.B) *scenario.Scenario {
+// connectForFailover also returns the number of nodes.
+func connectForFailover(b *testing.B) (*scenario.Scenario, int) {
 	b.Helper()
 	s, ctx := connect(b)
 	have, err := s.Nodes(ctx)
 	must(b, err)
-	if len(have) != nodesOfFailover {
-		b.Skipf("needs %d nodes: run make bench-failover or make bench-many", nodesOfFailover)
+	if os.Getenv("FAIRLEAD_RUNS") == "" || len(have) < len(failoverNodes) {
+		b.Skip("needs FAIRLEAD_RUNS and three nodes: run make bench-failover or make bench-many")
 	}
-	return s
+	return s, len(have)
 }
 
 // tally is what clients saw of a load balancer.

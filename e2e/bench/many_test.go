@@ -45,10 +45,10 @@ func BenchmarkFailoverOfMany(b *testing.B) {
 	if os.Getenv(vipsVariable) == "" {
 		b.Skipf("%s is not set: run make bench-many", vipsVariable)
 	}
-	s := connectForFailover(b)
+	s, nodes := connectForFailover(b)
 	vips := newManyVIPs(b, s)
 	contenders := []contender{vips}
-	if _, err := exec.LookPath("keepalived"); err == nil {
+	if _, err := exec.LookPath("keepalived"); err == nil && nodes >= nodesWithKeepalived {
 		s.Serve(b, failoverServer, manyListens(len(vips.addrs))...)
 		contenders = append(contenders, newKeepalivedContender(b, s, len(vips.addrs), true))
 	}
