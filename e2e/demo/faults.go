@@ -70,7 +70,7 @@ func (p *clusterDemo) showHolders(ctx context.Context) error {
 	return nil
 }
 
-// killSpeaker kills the speaker of the first VIP's holder and does not restart it.
+// killSpeaker kills the speaker of the first VIP's holder, and restarts it after the takeover.
 func (p *clusterDemo) killSpeaker(ctx context.Context) error {
 	node, err := p.Holder(ctx, p.vips[0], "")
 	if err != nil {
@@ -81,7 +81,10 @@ func (p *clusterDemo) killSpeaker(ctx context.Context) error {
 		return err
 	}
 	p.story.figure("killed_speaker_ms", gap)
-	return p.Fault(ctx, cluster.StartSpeaker, node)
+	if err := p.Fault(ctx, cluster.StartSpeaker, node); err != nil {
+		return err
+	}
+	return scenario.Until(ctx, func() error { return p.CheckHeartbeat(ctx, node) })
 }
 
 // holders is a table of the VIPs without the long names of IPv6 addresses.
