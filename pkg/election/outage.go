@@ -60,7 +60,8 @@ func (d *decider) askPeers() {
 // holder that answers. So a slow API server has more time. Two exceptions make the right longer, and
 // end when the node hears another host announce the VIP (View.Contested):
 //
-//   - If a peer has the API server, the speaker serves until its successor does, for HoldFor.
+//   - If a peer has the API server, the speaker serves until its successor does, for HoldFor. The same
+//     applies if most speakers answer and cannot tell yet, because they are busy, too.
 //   - Of two speakers one continues alone if the other is silent, because the API server often
 //     fails together with a node.
 func (d *decider) extendRight() Instant {
@@ -92,7 +93,7 @@ func (d *decider) extendRight() Instant {
 		return next
 	}
 	slow := d.view.RenewedAt.Add(d.timing.TSelf + (d.timing.TTake-d.timing.TSelf)*9/10)
-	if d.peerHasAPI() {
+	if d.peerHasAPI() || reached >= enough {
 		return max(slow, min(next, d.view.RenewedAt.Add(d.timing.HoldFor)))
 	}
 	return slow

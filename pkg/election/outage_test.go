@@ -59,3 +59,17 @@ func TestEachAttemptOfALateRenewalGetsMoreTime(t *testing.T) {
 		}
 	}
 }
+
+func TestHolderServesWhileMostSpeakersCannotTellOfTheAPIServer(t *testing.T) {
+	for _, test := range []struct {
+		now   Instant
+		peer  Reach
+		holds bool
+	}{{104 * second, answering, true}, {104 * second, quiet, false}, {109 * second, answering, false}} {
+		view := scene()
+		view.Policy, view.RightUntil, view.Reach = Hold, test.now+1, map[string]Reach{"b": test.peer, "c": quiet}
+		if until := Decide(test.now, DefaultTiming(), view).RightUntil; until > view.RightUntil != test.holds {
+			t.Errorf("%+v: the right lasts until %v", test, time.Duration(until))
+		}
+	}
+}
