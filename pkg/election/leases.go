@@ -59,6 +59,8 @@ type Info struct {
 	Unreached []string
 	// Sessions are the node's BGP sessions.
 	Sessions []model.Session
+	// Gossips says that the speaker is of the first release, and knows no signs of life.
+	Gossips bool
 }
 
 type wireInfo struct {
@@ -69,12 +71,13 @@ type wireInfo struct {
 	Obstacle   string                    `json:"obstacle,omitempty"`
 	Unfit      []string                  `json:"unfit,omitempty"`
 	Sessions   []model.Session           `json:"bgp,omitempty"`
+	Signs      bool                      `json:"signsOfLife,omitempty"`
 }
 
 func (i Info) encode() string {
 	wire := wireInfo{
 		Interfaces: map[string][]netip.Prefix{}, Addresses: i.Addresses, Ends: i.Ends,
-		Obstacle: i.Obstacle, Unfit: i.Unfit,
+		Obstacle: i.Obstacle, Unfit: i.Unfit, Sessions: i.Sessions, Signs: !i.Gossips,
 	}
 	for _, item := range i.Interfaces {
 		wire.Interfaces[item.Name] = item.Prefixes
@@ -85,7 +88,6 @@ func (i Info) encode() string {
 			wire.MACs[item.Name] = item.MAC
 		}
 	}
-	wire.Sessions = i.Sessions
 	text, err := json.Marshal(wire)
 	if err != nil {
 		return "{}" // strings and prefixes always have a JSON form
@@ -100,13 +102,12 @@ func decodeInfo(text string) (Info, error) {
 	}
 	info := Info{
 		Interfaces: []model.Interface{}, Addresses: wire.Addresses, Ends: wire.Ends,
-		Obstacle: wire.Obstacle, Unfit: wire.Unfit,
+		Obstacle: wire.Obstacle, Unfit: wire.Unfit, Sessions: wire.Sessions, Gossips: !wire.Signs,
 	}
 	for name, prefixes := range wire.Interfaces {
 		info.Interfaces = append(info.Interfaces,
 			model.Interface{Name: name, Prefixes: prefixes, MAC: wire.MACs[name]})
 	}
-	info.Sessions = wire.Sessions
 	return info, nil
 }
 

@@ -32,6 +32,8 @@ type State struct {
 	signs        map[string]Sign // of the peers at the last decision
 	apiWanted    bool            // see CheckAPI
 
+	// previousEnded is when the previous process of the node had ended at the latest: see joinsAt.
+	previousEnded Instant
 	// announcingUntil is when the node will have announced many VIPs that came at once.
 	announcingUntil Instant
 	// nextSelf is the speaker's identity after a handover at once, while the answer is missing.
@@ -111,6 +113,9 @@ func (s *State) TakeSignals() Signals {
 func (s *State) Next(now Instant) Step {
 	if !s.participates {
 		return Step{Wake: now.Add(s.timing.RenewEvery)}
+	}
+	if joins := s.joinsAt(now); now < joins {
+		return Step{Wake: joins}
 	}
 	s.forgetHandedOver(now)
 	decision := Decide(now, s.timing, s.view)
