@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -226,7 +227,9 @@ func (t *tally) add(b *testing.B, s *scenario.Scenario, c contender, failure fai
 		"%d of %d requests failed %v (longest pause of the probe %.0f ms)",
 		failure.name, run+1, c, from, to, seen.LongestGapMS, seen.Failed, seen.Sent, seen.Why,
 		seen.LongestPauseMS)
-	t.gaps = append(t.gaps, time.Duration(seen.LongestGapMS*float64(time.Millisecond)))
+	gap := time.Duration(seen.LongestGapMS * float64(time.Millisecond))
+	recordStrike(b, failure.name, gap)
+	t.gaps = append(t.gaps, gap)
 	t.sent, t.failed = t.sent+seen.Sent, t.failed+seen.Failed
 	if from != to {
 		t.moved++
@@ -236,6 +239,19 @@ func (t *tally) add(b *testing.B, s *scenario.Scenario, c contender, failure fai
 // progress prints the result of a run at once. The log of a benchmark shows only ten lines.
 func progress(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, format+"\n", args...)
+}
+
+// recordStrike appends a figure of one strike to the file FAIRLEAD_STRIKES, for beside.sh.
+func recordStrike(b *testing.B, figure string, took time.Duration) {
+	b.Helper()
+	path := os.Getenv("FAIRLEAD_STRIKES")
+	if path == "" {
+		return
+	}
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	must(b, err)
+	_, err = fmt.Fprintf(file, "%s\t%d\n", figure, took.Milliseconds())
+	must(b, errors.Join(err, file.Close()))
 }
 
 // vipContender is Fairlead with one VIP.

@@ -100,6 +100,8 @@ func (t *manyTally) add(
 	sample, all := failMany(b, s, c, failure)
 	progress("%s %d, %s: longest times without an answer %v, last announcement after %v",
 		failure.name, run+1, c, sample, longest(all))
+	recordStrike(b, failure.name+": without an answer", longest(sample))
+	recordStrike(b, failure.name+": last announcement", longest(all))
 	t.runs++
 	t.gaps, t.announced = append(t.gaps, sample...), append(t.announced, all...)
 }

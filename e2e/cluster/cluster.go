@@ -156,6 +156,9 @@ const (
 	// target.
 	KillController  FaultKind = "kill-controller"
 	StartController FaultKind = "start-controller"
+	// Upgrade installs today's product in a lab that began with a release. A speaker becomes today's
+	// at its next start.
+	Upgrade FaultKind = "upgrade"
 )
 
 // Process is a program of the cluster or of the product.

@@ -54,6 +54,7 @@ var clusterFaults = []struct {
 	{cluster.QuickStore, "End slow-store"},
 	{cluster.KillController, "Kill the controller replica that leads"},
 	{cluster.StartController, "Start all stopped controller replicas"},
+	{cluster.Upgrade, "Install today's product over --release; a speaker changes at its next start"},
 }
 
 func faultCommand() *cobra.Command {

@@ -21,7 +21,7 @@ type runFlags struct {
 	families, proxy, product string
 	proxyArgs                []string
 	manifests, kernel, kube  string
-	memory                   string
+	memory, release          string
 	keepLogs, quiet          bool
 }
 
@@ -38,6 +38,8 @@ func (f *runFlags) add(command *cobra.Command) {
 		"product to install: fairlead or none")
 	flags.StringVar(&f.manifests, "manifests", "",
 		"kustomization to install (default manifests of this module)")
+	flags.StringVar(&f.release, "release", "",
+		"directory from e2e/release.sh to install instead, until lab fault upgrade")
 	flags.BoolVar(&f.keepLogs, "keep-logs", false, "keep the logs of a successful run, too")
 	flags.StringVar(&f.kube, "kubernetes", "",
 		"directory of Kubernetes' programs (default that of e2e/kubernetes/get.sh)")
@@ -118,7 +120,7 @@ func (f *runFlags) run(command, env []string) error {
 		Lab: self, Root: root, Kernel: f.kernel, Kubernetes: f.kube, Memory: f.memory,
 		Nodes: f.nodes, Families: families,
 		Proxy: proxy, ProxyArgs: f.proxyArgs, Product: f.product, Manifests: f.manifests,
-		Programs: filepath.Dir(self),
+		Programs: filepath.Dir(self), Release: f.release,
 		KeepLogs: f.keepLogs, Progress: progress(f.quiet), Command: command, Env: env,
 	}
 	if err := config.Validate(); err != nil {

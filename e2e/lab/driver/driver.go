@@ -49,7 +49,9 @@ type Config struct {
 	Product            string
 	// Manifests is a kustomization. Programs is the directory with the product's programs.
 	Manifests, Programs string
-	KeepLogs            bool
+	// Release is a directory with manifests and bin to install instead, until the fault upgrade.
+	Release  string
+	KeepLogs bool
 	// Progress receives a line for each step.
 	Progress io.Writer
 	Command  []string
@@ -84,6 +86,8 @@ type Driver struct {
 	// died is closed when the connection to the agent is lost.
 	died      chan struct{}
 	etcd, api *service
+	// today is what the fault upgrade installs. It is nil unless the lab runs a release.
+	today *installation
 	// resumeStore ends the slowdown of etcd. It is nil while etcd is not slowed down.
 	resumeStore func() error
 

@@ -34,6 +34,7 @@ func (d *Driver) fault(ctx context.Context, kind cluster.FaultKind, target strin
 		cluster.APIUp:           d.apiUp,
 		cluster.SlowStore:       d.slowStore,
 		cluster.QuickStore:      d.quickStore,
+		cluster.Upgrade:         d.upgrade,
 		cluster.KillController:  d.killController,
 		cluster.StartController: func(context.Context) error { return start(d.controllers) },
 	}
