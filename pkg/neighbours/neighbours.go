@@ -88,17 +88,19 @@ func (n *Neighbours) Run(ctx context.Context) error {
 	logger, complaint := klog.FromContext(ctx), ""
 	for ctx.Err() == nil {
 		own := n.readAddresses()
-		if own.IsValid() {
-			err := n.serve(ctx, own)
-			if err != nil && err.Error() != complaint {
-				complaint = err.Error()
-				logger.Error(err, "Cannot listen to other speakers, will retry; until then only "+
-					"Leases reveal dead speakers", "address", own, "port", n.config.Port)
-			}
-			if err == nil {
-				complaint = ""
-				continue
-			}
+		if !own.IsValid() {
+			n.sleep(ctx, askEvery) // a starting speaker gets the Nodes in a moment
+			continue
+		}
+		err := n.serve(ctx, own)
+		if err == nil {
+			complaint = ""
+			continue
+		}
+		if err.Error() != complaint {
+			complaint = err.Error()
+			logger.Error(err, "Cannot listen to other speakers, will retry; until then only "+
+				"Leases reveal dead speakers", "address", own, "port", n.config.Port)
 		}
 		n.sleep(ctx, openEvery)
 	}
@@ -168,7 +170,7 @@ func (n *Neighbours) readAddresses() netip.Addr {
 			continue
 		}
 		if peers[addr] = n.peers[addr]; peers[addr] == nil || peers[addr].name != name {
-			peers[addr] = newPeer(name, n.config.Clock())
+			peers[addr] = newPeer(name, n.config.Clock(), time.Duration(len(addresses))*askSpread)
 		}
 	}
 	n.peers = peers

@@ -109,7 +109,7 @@ var peerAddr = netip.MustParseAddr("192.0.2.2")
 func newPlace() *place {
 	p := &place{now: 1}
 	p.Neighbours = New(Config{Clock: func() election.Instant { return p.now }, Notify: func() { p.news++ }})
-	p.peer = newPeer("b", p.now)
+	p.peer = newPeer("b", p.now, askSpread)
 	p.peers[peerAddr] = p.peer
 	return p
 }
@@ -174,6 +174,42 @@ func TestSilenceCountsFromTheFirstUnansweredQuestion(t *testing.T) {
 	p.answer(peerAddr, 0, nil)
 	if p.peer.doubted || p.news != 2 {
 		t.Errorf("an answer after silence is no news: %d", p.news)
+	}
+}
+
+func TestOnlyAPeerThatWasNotAwayCountsAsSlow(t *testing.T) {
+	p := newPlace()
+	first := p.peer.ask(p.now, false)
+	p.now = p.now.Add(awayAfter)
+	p.peer.ask(p.now, false)
+	p.answer(peerAddr, 300*time.Millisecond, func(m *message) { m.Nonce = first.Nonce })
+	p.answer(peerAddr, 0, nil)
+	if slowest := p.peer.reach.Slowest; slowest != 0 {
+		t.Errorf("questions that waited for the peer make it slow by %v", slowest)
+	}
+	p.peer.ask(p.now, false)
+	if p.answer(peerAddr, 300*time.Millisecond, nil); p.peer.reach.Slowest != 300*time.Millisecond {
+		t.Errorf("an answer after 300 ms makes the peer slow by %v", p.peer.reach.Slowest)
+	}
+	p.now = p.now.Add(slownessHalves)
+	p.peer.ask(p.now, false)
+	if p.answer(peerAddr, 0, nil); p.peer.reach.Slowest != 150*time.Millisecond {
+		t.Errorf("%v later the peer is slow by %v, want 150 ms", slownessHalves, p.peer.reach.Slowest)
+	}
+}
+
+func TestASilentPeerThatAsksIsAskedSoon(t *testing.T) {
+	p, question := newPlace(), Datagram{From: peerAddr, Data: message{Nonce: 1}.encode()}
+	asked := p.now
+	p.peer.ask(asked, false)
+	p.peer.dueAt = asked.Add(askOthers)
+	if p.receive(question); p.peer.dueAt != asked.Add(askAgain) || p.peer.reach.HeardAt > 0 {
+		t.Errorf("asked again after %v, with %+v", p.peer.dueAt.Sub(asked), p.peer.reach)
+	}
+	p.answer(peerAddr, 0, nil)
+	p.peer.dueAt = asked.Add(askOthers)
+	if p.receive(question); p.peer.dueAt != asked.Add(askOthers) {
+		t.Errorf("a peer that answers is asked again after %v", p.peer.dueAt.Sub(asked))
 	}
 }
 

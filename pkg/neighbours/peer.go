@@ -2,6 +2,7 @@ package neighbours
 
 import (
 	"encoding/json"
+	"math"
 	"math/rand/v2"
 	"net/netip"
 	"time"
@@ -18,9 +19,11 @@ const (
 	// refusalLasts is how long a refusal counts. A kernel sends six refusals at once, and then one
 	// a second (icmp_ratelimit).
 	refusalLasts = 3 * time.Second
-	// forgetSlowness is the share of Reach.Slowest that is left after each faster answer. With ten
-	// answers a second, half of it is forgotten in 3.4 s.
-	forgetSlowness = 0.98
+	// slownessHalves is the time in which faster answers halve Reach.Slowest.
+	slownessHalves = 3400 * time.Millisecond
+	// awayAfter is the silence after which a peer was away, and not slow. Questions wait in a frozen
+	// process, or for the peer's MAC address. Their late answers say nothing about the next answer.
+	awayAfter = 1500 * time.Millisecond
 )
 
 // message is a question, or the answer to a question.
@@ -48,7 +51,8 @@ type peer struct {
 	reach     election.Reach
 	dueAt     election.Instant // of the next question
 	refusedAt election.Instant
-	doubted   bool // the peer was silent at the last look
+	backAt    election.Instant // when the peer last answered after it was away
+	doubted   bool             // the peer was silent at the last look
 	questions [remembered]question
 	asked     int // questions so far
 }
@@ -58,9 +62,21 @@ type question struct {
 	at    election.Instant
 }
 
-// newPeer returns a peer that nobody has asked. The first questions are spread over askOthers.
-func newPeer(name string, now election.Instant) *peer {
-	return &peer{name: name, dueAt: now.Add(rand.N(askOthers))}
+// newPeer returns a peer that nobody has asked. The first question comes within spread.
+func newPeer(name string, now election.Instant, spread time.Duration) *peer {
+	return &peer{name: name, dueAt: now.Add(rand.N(spread))}
+}
+
+// showedUp handles a question of the peer, and reports whether the next question to the peer comes
+// earlier. A question is easy to forge, and so no sign of life. But a peer that starts or returns
+// should count at once, because the next failure may come soon.
+func (p *peer) showedUp(now election.Instant) bool {
+	if p.reach.UnansweredAt == 0 || p.reach.HeardAt > 0 && !p.doubted {
+		return false
+	}
+	last := p.questions[(p.asked-1)%remembered].at
+	p.dueAt = min(p.dueAt, last.Add(askAgain))
+	return true
 }
 
 // ask returns the next question.
@@ -116,8 +132,14 @@ func (p *peer) answered(now election.Instant, m message) (news bool) {
 		}
 		r := &p.reach
 		news = p.doubted || r.HeardAt == 0 || r.Refused
+		if p.silentFor(now) > awayAfter {
+			p.backAt = now
+		}
+		left := math.Exp2(-float64(now.Sub(r.HeardAt)) / float64(slownessHalves))
+		if r.Slowest = time.Duration(float64(r.Slowest) * left); q.at >= p.backAt {
+			r.Slowest = max(r.Slowest, now.Sub(q.at))
+		}
 		p.doubted, r.HeardAt, r.UnansweredAt, r.Refused = false, now, 0, false
-		r.Slowest = max(now.Sub(q.at), time.Duration(float64(r.Slowest)*forgetSlowness))
 		if q.at > r.SaidAt {
 			news = news || r.News != m.News
 			r.News, r.SaidAt = m.News, q.at
@@ -144,6 +166,8 @@ func (n *Neighbours) receive(d Datagram) {
 			p.reach.Refused, p.refusedAt = true, now
 		case m.Answer:
 			news = p.answered(now, m)
+		case p.showedUp(now):
+			n.wakeUp()
 		}
 	}
 	n.mu.Unlock()
