@@ -81,6 +81,7 @@ func (s *State) endEpoch(now Instant) {
 		"by", cause[annotationRevokedBy], "reason", cause[AnnotationReason])
 	s.view.Registered, s.view.RevokedAt = false, now
 	s.view.Self.Epoch, s.nextSelf = "", Identity{}
+	clear(s.view.HandedOver) // or the next epoch would bind these VIPs again
 	s.signals.Revoked = true
 	s.setHeld(Decision{})
 	s.renewAtOnce()

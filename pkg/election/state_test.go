@@ -93,6 +93,35 @@ func TestRevokedSpeakerCannotTakeAVIPFromItsSuccessor(t *testing.T) {
 	}
 }
 
+// TestRevokedSpeakerDoesNotBindALeavingVIPAgain: a node without a carrier tries to hand its VIP over,
+// and is revoked. In its next epoch the node would answer for the VIP beside the successor.
+func TestRevokedSpeakerDoesNotBindALeavingVIPAgain(t *testing.T) {
+	const vip = "10.0.0.1"
+	s, store := newState("a", DefaultTiming()), &leaseStore{leases: map[string]*coordinationv1.Lease{}}
+	s.SetInfo(Info{})
+	s.SetVIPs(second, []VIP{{Name: vip, Candidates: []string{"b"}}}, Status{Settled: true})
+	heartbeat, err := complete(s, second, s.renew(second, nil), store)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.writeHolder(second, Move{VIP: vip, To: Identity{"b", "1"}}) // the request gets lost
+	if s.Next(second); len(s.status.Leaving) != 1 {
+		t.Fatalf("the node serves %v during the handover", s.status.Leaving)
+	}
+	revoked := heartbeat.DeepCopy()
+	clearHolder(revoked, "b", "a test")
+	if revoked, err = store.do(&Request{Verb: Write, Lease: revoked}); err != nil {
+		t.Fatal(err)
+	}
+	s.LeaseChanged(2*second, revoked)
+	if _, err := complete(s, 2*second, s.renew(2*second, nil), store); err != nil {
+		t.Fatal(err)
+	}
+	if s.Next(2 * second); len(s.status.Hold) > 0 {
+		t.Errorf("in its next epoch the node holds %v", s.status.Hold)
+	}
+}
+
 // TestLastSpeakerLeavesNoHolderLease stops a speaker without a successor for its VIP. The speaker
 // first gives the VIP up, and then deletes the Lease while its right lasts.
 func TestLastSpeakerLeavesNoHolderLease(t *testing.T) {
