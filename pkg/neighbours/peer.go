@@ -70,7 +70,7 @@ func newPeer(name string, now election.Instant, spread time.Duration) *peer {
 // showedUp handles a question of the peer, and reports whether the next question to the peer comes
 // earlier. A question is easy to forge, and so no sign of life. But a peer that starts or returns
 // should count at once, because the next failure may come soon.
-func (p *peer) showedUp(now election.Instant) bool {
+func (p *peer) showedUp() bool {
 	if p.reach.UnansweredAt == 0 || p.reach.HeardAt > 0 && !p.doubted {
 		return false
 	}
@@ -166,7 +166,7 @@ func (n *Neighbours) receive(d Datagram) {
 			p.reach.Refused, p.refusedAt = true, now
 		case m.Answer:
 			news = p.answered(now, m)
-		case p.showedUp(now):
+		case p.showedUp():
 			n.wakeUp()
 		}
 	}
