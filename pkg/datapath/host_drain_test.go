@@ -1,4 +1,4 @@
-package host_test
+package datapath_test
 
 import (
 	"errors"
@@ -18,7 +18,7 @@ import (
 // patience bounds every wait for the kernel.
 const patience = time.Minute
 
-// weigh sets the weight of the director's backends whose addresses end in one of the suffixes.
+// weigh sets the weight of the holder's backends whose addresses end in one of the suffixes.
 func (n *network) weigh(weight uint16, suffixes ...string) {
 	for i := range n.servers {
 		backends := slices.Clone(n.servers[i].Backends)
@@ -30,7 +30,7 @@ func (n *network) weigh(weight uint16, suffixes ...string) {
 		}
 		n.servers[i].Backends = backends
 	}
-	n.director.Do(n.balance)
+	n.apply()
 }
 
 // listen serves TCP connections at port 8081 of the backends, and the VIPs' port 81 leads there.
@@ -64,18 +64,12 @@ func (n *network) listen(serve func(conn net.Conn, backend string)) {
 			n.servers = append(n.servers, s)
 		}
 	}
-	n.state.VIPs = model.Serving(n.servers...)
-	n.director.Do(func() error {
-		if _, err := n.table.Sync(n.t.Context(), n.state); err != nil {
-			return err
-		}
-		return n.balance()
-	})
+	n.apply()
 }
 
 // If all backends are closed or there are none, clients must get an error instead of silence.
 func TestKernelClientsAreRefusedWithoutABackend(t *testing.T) {
-	n := build(t)
+	n := buildHost(t)
 	refused := func(what string) {
 		t.Helper()
 		for i, vip := range vips {
@@ -103,14 +97,14 @@ func TestKernelClientsAreRefusedWithoutABackend(t *testing.T) {
 	for i := range n.servers {
 		n.servers[i].Backends = nil
 	}
-	n.director.Do(n.balance)
+	n.apply()
 	refused("without backends")
 }
 
-// flows returns the director's conntrack entries for port 80 of a VIP: see netnstest.Flows.
+// flows returns the holder's conntrack entries for port 80 of a VIP: see netnstest.Flows.
 func (n *network) flows(vip string) (found []string) {
 	n.t.Helper()
-	n.director.Do(func() error {
+	n.holder.Do(func() error {
 		all, err := netnstest.Flows()
 		for _, flow := range all {
 			if strings.HasPrefix(flow, net.JoinHostPort(vip, "80")+" ") {
@@ -126,7 +120,7 @@ func (n *network) flows(vip string) (found []string) {
 // (vs.expire_nodest_conn and vs.conntrack). Otherwise the entry would keep directing the flow's
 // packets.
 func TestKernelRemovedBackendLosesItsConntrackEntries(t *testing.T) {
-	n := build(t)
+	n := buildHost(t)
 	for i, vip := range vips {
 		for range 2 {
 			if _, _, err := n.client.Ask("udp", clients[i], vip, 80); err != nil {
@@ -144,7 +138,7 @@ func TestKernelRemovedBackendLosesItsConntrackEntries(t *testing.T) {
 					return b.Addr.String() == removed
 				})
 		}
-		n.director.Do(n.balance)
+		n.apply()
 		netnstest.Eventually(t, "the end of the removed backend's flow of "+vip, patience,
 			func() bool {
 				return !strings.Contains(strings.Join(n.flows(vip), ","), removed)

@@ -1,4 +1,4 @@
-package host_test
+package datapath_test
 
 import (
 	"errors"
@@ -8,7 +8,6 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/host/netnstest"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/nft"
 )
 
 // After a failure, two nodes may each think that the other node holds the VIP, because of old
@@ -21,30 +20,11 @@ func TestKernelPacketsDoNotLoopBetweenNodes(t *testing.T) {
 	nodes := []*netnstest.Space{
 		lan.Host("10.0.0.1/24", "fd00::1/64"), lan.Host("10.0.0.2/24", "fd00::2/64"),
 	}
-	var state model.NodeState
-	for _, vip := range vips {
-		state.VIPs = append(state.VIPs, &model.VIP{Addr: netip.MustParseAddr(vip)})
-	}
+	state := model.NodeState{VIPs: model.Closed(netip.MustParseAddr(vips[0]), netip.MustParseAddr(vips[1]))}
 	macs := make([]net.HardwareAddr, len(nodes))
-	for i, node := range nodes {
-		node.Do(func() (err error) {
-			if macs[i], err = netnstest.MAC("eth0", nil); err != nil {
-				return err
-			}
-			for _, sysctl := range []string{
-				"net/ipv4/ip_forward", "net/ipv6/conf/all/forwarding",
-			} {
-				if err := netnstest.Sysctl(sysctl, "1"); err != nil {
-					return err
-				}
-			}
-			table, err := nft.New("")
-			if err != nil {
-				return err
-			}
-			_, err = table.Sync(t.Context(), state)
-			return err
-		})
+	for i, space := range nodes {
+		space.Do(func() (err error) { macs[i], err = netnstest.MAC("eth0", nil); return err })
+		newNode(t, space).apply(state)
 	}
 	for _, vip := range vips {
 		client.Learn(vip, macs[0])

@@ -1,4 +1,4 @@
-package host_test
+package datapath_test
 
 import (
 	"io"
@@ -12,10 +12,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/host/netnstest"
 )
 
-// states are those that the director's IPVS gives the connections to port 81.
+// states are those that the holder's IPVS gives the connections to port 81.
 func (n *network) states() (found []string) {
 	n.t.Helper()
-	n.director.Do(func() error {
+	n.holder.Do(func() error {
 		table, err := os.ReadFile("/proc/thread-self/net/ip_vs_conn")
 		for line := range strings.Lines(string(table)) {
 			// Pro FromIP FPrt ToIP TPrt DestIP DPrt State Expires
@@ -32,7 +32,7 @@ func (n *network) states() (found []string) {
 // client's FIN. The backend gets the FIN all the same, and the connection ends when the backend
 // closes its side, too.
 func TestKernelAHalfClosedConnectionStaysEstablished(t *testing.T) {
-	n := build(t)
+	n := buildHost(t)
 	closed, answer := make(chan struct{}), make(chan struct{})
 	n.listen(func(conn net.Conn, _ string) {
 		if _, err := io.Copy(io.Discard, conn); err != nil {
@@ -44,7 +44,7 @@ func TestKernelAHalfClosedConnectionStaysEstablished(t *testing.T) {
 	})
 	var conns []net.Conn
 	for _, vip := range vips {
-		for _, from := range []*netnstest.Space{n.client, n.director} {
+		for _, from := range []*netnstest.Space{n.client, n.holder} {
 			from.Do(func() error {
 				conn, err := net.DialTimeout("tcp", net.JoinHostPort(vip, "81"), patience)
 				if err == nil {

@@ -1,8 +1,9 @@
-package host_test
+package datapath_test
 
 import (
 	"net"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -13,10 +14,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// translated returns the connections to port 80 of VIPs, with the translation by the director.
+// translated returns the connections to port 80 of VIPs, with the translation by the holder.
 func (n *network) translated() (flows []*netlink.ConntrackFlow) {
 	n.t.Helper()
-	n.director.Do(func() error {
+	n.holder.Do(func() error {
 		for _, family := range []netlink.InetFamily{unix.AF_INET, unix.AF_INET6} {
 			all, err := netlink.ConntrackTableList(netlink.ConntrackTable, family)
 			if err != nil {
@@ -24,7 +25,7 @@ func (n *network) translated() (flows []*netlink.ConntrackFlow) {
 			}
 			for _, flow := range all {
 				if vip, ok := netip.AddrFromSlice(flow.Forward.DstIP); ok &&
-					flow.Forward.DstPort == 80 && n.state.VIPs.Find(vip.Unmap()) != nil {
+					flow.Forward.DstPort == 80 && slices.Contains(vips, vip.Unmap().String()) {
 					flows = append(flows, flow)
 				}
 			}
@@ -61,18 +62,15 @@ func sendFrom(t *testing.T, space *netnstest.Space, proto, from, to string) {
 // The previous holder may take answers to its old translated ports for its own. The new holder
 // must therefore avoid these ports, and no others.
 func TestKernelNewHolderAvoidsPortsOfEarlierTranslations(t *testing.T) {
-	n := build(t)
+	n := buildHost(t)
 	elsewhere := []string{"10.0.0.101", "fd00::101"}
 	n.backends[0].Address("eth0", "10.0.0.101/24", "fd00::101/64")
-	from := n.state
-	for _, vip := range elsewhere {
-		n.state.VIPs = n.state.VIPs.With(&model.VIP{Addr: netip.MustParseAddr(vip)})
-	}
-	n.director.Do(func() error { return n.table.Apply(t.Context(), from, n.state) })
+	n.closed = model.Closed(netip.MustParseAddr(elsewhere[0]), netip.MustParseAddr(elsewhere[1]))
+	n.apply()
 	const asked, other = 41000, 42000
 	for i, vip := range vips {
 		for _, proto := range []string{"tcp", "udp"} {
-			sendFrom(t, n.director, proto, netip.AddrPortFrom(netip.MustParseAddr(directors[i]),
+			sendFrom(t, n.holder, proto, netip.AddrPortFrom(netip.MustParseAddr(holders[i]),
 				asked).String(), net.JoinHostPort(elsewhere[i], "8080"))
 			for _, port := range []uint16{asked, other} {
 				sendFrom(t, n.client, proto, netip.AddrPortFrom(netip.MustParseAddr(clients[i]),

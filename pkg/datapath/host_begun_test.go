@@ -1,8 +1,7 @@
-package host_test
+package datapath_test
 
 import (
 	"fmt"
-	"os/exec"
 	"testing"
 
 	"github.com/fairlead/fairlead/pkg/host/netnstest"
@@ -11,20 +10,16 @@ import (
 // Without the table, conntrack remembers that the first packet was not translated. The client
 // would then retry forever.
 func TestKernelConnectionAttemptSurvivesAMissingTable(t *testing.T) {
-	n := build(t)
-	run := func(command ...string) {
-		t.Helper()
-		n.director.Do(func() error { return exec.Command("nft", command...).Run() })
-	}
-	run("add table inet other; add chain inet other pre { type filter hook prerouting priority " +
-		"0; }; add rule inet other pre ct state invalid drop")
+	n := buildHost(t)
+	run(t, n.holder, "", "nft", "add table inet other; add chain inet other pre { type filter hook "+
+		"prerouting priority 0; }; add rule inet other pre ct state invalid drop")
 	for i, vip := range vips {
-		run("delete", "table", "inet", "fairlead")
+		run(t, n.holder, "", "nft", "delete table inet fairlead")
 		ended := make(chan error, 1)
 		n.client.Go(func() {
 			name, seen, err := n.client.Ask("tcp", clients[i], vip, 80)
-			if err == nil && seen != directors[i] {
-				err = fmt.Errorf("%s saw %s, want the director, %s", name, seen, directors[i])
+			if err == nil && seen != holders[i] {
+				err = fmt.Errorf("%s saw %s, want the holder, %s", name, seen, holders[i])
 			}
 			ended <- err
 		})
@@ -34,10 +29,7 @@ func TestKernelConnectionAttemptSurvivesAMissingTable(t *testing.T) {
 		if len(ended) > 0 {
 			t.Fatalf("%s: the connection attempt ended without the table: %v", vip, <-ended)
 		}
-		n.director.Do(func() error {
-			_, err := n.table.Sync(t.Context(), n.state)
-			return err
-		})
+		n.apply()
 		if err := <-ended; err != nil {
 			t.Errorf("%s: %v", vip, err)
 		}

@@ -1,0 +1,241 @@
+package datapath_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/announce"
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/host"
+	"github.com/fairlead/fairlead/pkg/host/netnstest"
+	"github.com/fairlead/fairlead/pkg/ipvs"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/netif"
+	"github.com/fairlead/fairlead/pkg/nft"
+)
+
+// network has a client, a holder with a host datapath, and two backends on one LAN.
+type network struct {
+	t              *testing.T
+	client, holder *netnstest.Space
+	backends       []*netnstest.Space
+	node           *node
+	servers        []model.Server
+	closed         model.VIPs // further VIPs, which the holder does not hold
+}
+
+// node is a host with a host datapath.
+type node struct {
+	*datapath.Datapath
+	space *netnstest.Space
+	right atomic.Int64 // a time.Duration
+}
+
+func newNode(t *testing.T, space *netnstest.Space) *node {
+	t.Helper()
+	n := &node{space: space}
+	n.right.Store(int64(time.Hour))
+	right := func() time.Duration { return time.Duration(n.right.Load()) }
+	announcer := announce.New(announce.Config{
+		Allowed: func(netip.Addr) bool { return right() > 0 },
+		OnError: func(b model.Binding, err error) { t.Errorf("announce %v: %v", b, err) },
+	})
+	space.Do(func() error {
+		sysctls := &host.Sysctls{}
+		table, noTable := nft.New("")
+		servers, noServers := ipvs.New(ipvs.Config{})
+		addresses, noAddresses := netif.New(sysctls.AnswerIPv6)
+		if err := errors.Join(noTable, noServers, noAddresses); err != nil {
+			return err
+		}
+		t.Cleanup(func() { servers.Close(); addresses.Close() })
+		n.Datapath = datapath.New(datapath.Kernel{
+			Sysctls: sysctls, Table: table, Servers: servers, Addresses: addresses, Announcer: announcer,
+		}, right, func(netip.Addr) []netip.Addr { return nil })
+		return nil
+	})
+	space.Go(func() { announcer.Run(t.Context()) })
+	return n
+}
+
+// apply makes the kernel match a state. It compares all layers, and so repairs them.
+func (n *node) apply(state model.NodeState) (out datapath.Outcome) {
+	n.space.Do(func() (err error) {
+		n.Doubt(datapath.Layers...)
+		out, err = n.Apply(context.Background(), state, true)
+		return err
+	})
+	return out
+}
+
+// buildHost creates the network. Both VIPs have a TCP and a UDP server with both backends.
+func buildHost(t *testing.T) *network {
+	t.Helper()
+	n := newNetwork(t)
+	n.holder.Serve(22, "holder")
+	for i, backend := range n.backends {
+		backend.Serve(8080, fmt.Sprintf("b%d", i+1))
+	}
+	for i, vip := range vips {
+		for _, proto := range []model.Protocol{model.TCP, model.UDP} {
+			f := model.Frontend{Addr: netip.MustParseAddr(vip), Port: 80, Proto: proto}
+			s := model.Server{Frontend: f, Scheduler: model.Scheduler{Name: "rr"}}
+			for _, b := range [][]string{{"10.0.0.21", "10.0.0.22"}, {"fd00::21", "fd00::22"}}[i] {
+				s.Backends = append(s.Backends,
+					model.Backend{Addr: netip.AddrPortFrom(netip.MustParseAddr(b), 8080), Weight: 1})
+			}
+			n.servers = append(n.servers, s)
+		}
+	}
+	n.apply()
+	return n
+}
+
+func newNetwork(t *testing.T) *network {
+	t.Helper()
+	lan := netnstest.NewLAN(t)
+	n := &network{
+		t: t, client: lan.Host("10.0.0.10/24", "fd00::10/64"), holder: lan.Host("10.0.0.1/24", "fd00::1/64"),
+		backends: []*netnstest.Space{
+			lan.Host("10.0.0.21/24", "fd00::21/64"), lan.Host("10.0.0.22/24", "fd00::22/64"),
+		},
+	}
+	n.node = newNode(t, n.holder)
+	return n
+}
+
+// state returns the state of a node that holds the VIPs of the servers.
+func (n *network) state() model.NodeState {
+	state := model.NodeState{VIPs: model.Serving(n.servers...)}
+	for _, vip := range state.VIPs {
+		state.Bindings = append(state.Bindings, model.Binding{Addr: vip.Addr, Interface: "eth0"})
+	}
+	state.VIPs = state.VIPs.With(n.closed...)
+	return state
+}
+
+func (n *network) apply() { n.node.apply(n.state()) }
+
+// The kernel removes the VIPs of a frozen speaker. The node must then stop answering for the VIPs.
+func TestKernelVIPsStopAnsweringAfterTheirLifetime(t *testing.T) {
+	n := buildHost(t)
+	for i, vip := range vips {
+		n.client.Forget()
+		if err := ping(n.client, i == 1, vip); err != nil {
+			t.Errorf("ping %s: %v", vip, err)
+		}
+	}
+	n.node.right.Store(int64(time.Second))
+	n.holder.Do(func() error { _, _, err := n.node.Refresh(); return err })
+	n.node.right.Store(0)
+	for i, vip := range vips {
+		netnstest.Eventually(t, "the kernel removes "+vip, 20*time.Second, func() (gone bool) {
+			n.holder.Do(func() error {
+				_, _, _, found, err := netnstest.Lifetimes(vip + []string{"/32", "/128"}[i])
+				gone = !found
+				return err
+			})
+			return gone
+		})
+		n.client.Forget()
+		if err := ping(n.client, i == 1, vip); err == nil {
+			t.Errorf("%s answers after its lifetime", vip)
+		}
+		if mac := n.client.Neighbour(vip); mac != nil {
+			t.Errorf("%s is at %s after its lifetime", vip, mac)
+		}
+	}
+}
+
+// Two VIPs that are each other's backends would send a packet back and forth.
+func TestKernelVIPIsNeverABackendOfAnotherVIP(t *testing.T) {
+	n := buildHost(t)
+	for i, other := range []string{"10.0.0.101", "fd00::101"} {
+		addr := netip.MustParseAddr(other)
+		n.backends[0].Address("eth0", netip.PrefixFrom(addr, addr.BitLen()).String())
+		var conn net.PacketConn
+		n.backends[0].Do(func() (err error) {
+			conn, err = net.ListenPacket("udp", net.JoinHostPort(other, "9999"))
+			return err
+		})
+		defer conn.Close()
+		for j := range n.servers {
+			if n.servers[j].Addr == netip.MustParseAddr(vips[i]) {
+				n.servers[j].Backends = []model.Backend{{Addr: netip.AddrPortFrom(addr, 9999), Weight: 1}}
+			}
+		}
+		n.apply()
+		received := func() (count int) {
+			_, _, _ = n.client.AskBriefly("udp", "", vips[i], 80)
+			check(t, conn.SetReadDeadline(time.Now().Add(time.Second)))
+			for {
+				if _, _, err := conn.ReadFrom(make([]byte, 100)); err != nil {
+					return count
+				}
+				count++
+			}
+		}
+		if received() == 0 {
+			t.Errorf("%s got no datagram before it became a VIP", other)
+		}
+		n.closed = append(n.closed, &model.VIP{Addr: addr})
+		n.apply()
+		if count := received(); count > 0 {
+			t.Errorf("VIP %s got %d datagrams for VIP %s", other, count, vips[i])
+		}
+	}
+}
+
+// The port of a NodePort or a host port may equal the port of a frontend.
+func TestKernelNodePortRulesDoNotAffectVIPs(t *testing.T) {
+	n := buildHost(t)
+	for i, vip := range vips {
+		run(t, n.holder, fmt.Sprintf(`table inet others {
+			chain pre { type nat hook prerouting priority dstnat; fib daddr type local meta l4proto { 6, 17 } th dport 80 dnat %s to %s; }
+		}`, []string{"ip", "ip6"}[i], []string{"10.0.0.99:80", "[fd00::99]:80"}[i]), "nft", "-f", "-")
+		for _, proto := range []string{"tcp", "udp"} {
+			if _, _, err := n.client.Ask(proto, "", vip, 80); err != nil {
+				t.Errorf("%s port 80 of VIP %s: %v", proto, vip, err)
+			}
+			if name, _, err := n.client.AskBriefly(proto, "", holders[i], 80); err == nil {
+				t.Errorf("%s port 80 of the node itself, translated to a missing host: %s "+
+					"answered", proto, name)
+			}
+		}
+		run(t, n.holder, "", "nft", "delete table inet others")
+	}
+}
+
+// ping sends an echo request and waits for the reply.
+func ping(s *netnstest.Space, ipv6 bool, to string) error {
+	return s.Try(func() error {
+		network, request := "ip4:icmp", []byte{8, 0, 0xf7, 0xff, 0, 0, 0, 0} // with its checksum
+		if ipv6 {
+			// The kernel computes it
+			network, request = "ip6:ipv6-icmp", []byte{128, 0, 0, 0, 0, 0, 0, 0}
+		}
+		conn, err := net.Dial(network, to)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		_ = conn.SetDeadline(time.Now().Add(time.Second))
+		if _, err := conn.Write(request); err != nil {
+			return err
+		}
+		reply := make([]byte, 100)
+		for {
+			// Read would return the IPv4 header too.
+			if _, _, err := conn.(*net.IPConn).ReadFrom(reply); err != nil || reply[0] == 0 ||
+				reply[0] == 129 {
+				return err
+			}
+		}
+	})
+}
