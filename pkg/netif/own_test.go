@@ -33,7 +33,9 @@ func state(t *testing.T) (lines []string) {
 		netlink.RT_FILTER_TABLE)
 	check(t, err)
 	for _, r := range routes {
-		lines = append(lines, r.String())
+		if r.Dst == nil || !r.Dst.IP.IsLinkLocalUnicast() {
+			lines = append(lines, r.String())
+		}
 	}
 	slices.Sort(lines)
 	return lines
@@ -56,6 +58,12 @@ func TestKernelKeepsTheNodesOwnAddresses(t *testing.T) {
 	check(t, err)
 	check(t, netlink.RouteAdd(&netlink.Route{LinkIndex: eth0.Attrs().Index, Dst: everywhere,
 		Gw: subnet("10.0.0.254/24").IP, Src: subnet("10.0.0.1/24").IP}))
+	for _, addr := range []string{"fd00::1", "fd00::50"} { // the kernel adds these routes a moment later
+		netnstest.Eventually(t, "the local route of "+addr, time.Minute, func() bool {
+			routes, err := netlink.RouteGet(net.ParseIP(addr))
+			return err == nil && routes[0].Type == unix.RTN_LOCAL
+		})
+	}
 	before := state(t)
 
 	want := []netip.Addr{}
