@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -74,6 +75,14 @@ func EnvNumber(t testing.TB, variable string, byDefault int) int {
 		t.Fatalf("%s is %q, want a number from 1 on", variable, text)
 	}
 	return n
+}
+
+// EnvDuration is like EnvNumber, for a duration such as 5m.
+func EnvDuration(t testing.TB, variable string, byDefault time.Duration) time.Duration {
+	t.Helper()
+	d, err := time.ParseDuration(cmp.Or(os.Getenv(variable), byDefault.String()))
+	Must(t, err)
+	return d
 }
 
 // HostAddress returns the IPv4 or the IPv6 address of a node, a pod or another host.

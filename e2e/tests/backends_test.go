@@ -1,9 +1,11 @@
 package tests
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
@@ -61,27 +63,31 @@ func wantBackends(t *testing.T, s *scenario.Scenario, addr netip.Addr, want stri
 	}))
 }
 
-// answeringServers waits for an answer, then sends 24 requests, each on a new connection. Every
-// request must be answered. It returns the names of the servers.
+// askOften sends requests, each on a new connection, and returns the answers: the name of the server,
+// and the client's address as the server saw it.
+func askOften(
+	ctx context.Context, s *scenario.Scenario, host string, addr netip.Addr, count int,
+) (servers, clients map[string]bool, err error) {
+	ask := []string{"curl", "-sS", "--fail-early", "--max-time", "5", "--header", "Connection: close"}
+	out, err := s.Output(ctx, host, append(ask, slices.Repeat([]string{scenario.URL(addr, 80)}, count)...)...)
+	servers, clients = map[string]bool{}, map[string]bool{}
+	for line := range strings.Lines(out) {
+		name, seen, _ := strings.Cut(strings.TrimSpace(line), " ")
+		servers[name], clients[seen] = true, true
+	}
+	return servers, clients, err
+}
+
+// answeringServers waits for an answer, then sends 24 requests. Every request must be answered. It
+// returns the names of the servers.
 func answeringServers(
 	t *testing.T, s *scenario.Scenario, host string, addr netip.Addr,
 ) map[string]bool {
 	t.Helper()
 	s.WaitForAnswer(t, host, addr, 80)
-	ask := []string{
-		"curl", "-sS", "--fail-early", "--max-time", "5", "--header", "Connection: close",
-	}
-	for range 24 {
-		ask = append(ask, scenario.URL(addr, 80))
-	}
-	out, err := s.Output(t.Context(), host, ask...)
+	servers, _, err := askOften(t.Context(), s, host, addr, 24)
 	if err != nil {
 		t.Errorf("requests to VIP %s from %s: %v", addr, host, err)
-	}
-	servers := map[string]bool{}
-	for line := range strings.Lines(out) {
-		name, _, _ := strings.Cut(line, " ")
-		servers[name] = true
 	}
 	return servers
 }

@@ -2,27 +2,14 @@ package tests
 
 import (
 	"context"
-	"os"
 	"strconv"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/fairlead/fairlead/e2e/cluster"
+	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/election"
 )
-
-// busyTime returns how long the machine is busy: 4 times TTake, unless FAIRLEAD_BUSY is set.
-func busyTime(t *testing.T) time.Duration {
-	t.Helper()
-	text := os.Getenv("FAIRLEAD_BUSY")
-	if text == "" {
-		return 4 * election.DefaultTiming().TTake
-	}
-	d, err := time.ParseDuration(text)
-	must(t, err)
-	return d
-}
 
 // TestABusyMachineMovesNothing runs ten busy programs for each processor of the nodes. The speakers
 // answer late, but nobody is dead, and every kernel serves.
@@ -37,7 +24,7 @@ func TestABusyMachineMovesNothing(t *testing.T) {
 	must(t, err)
 	strictCheck(t, func() error {
 		w := startWatch(t, s, addresses)
-		busy, stop := context.WithTimeout(ctx, busyTime(t))
+		busy, stop := context.WithTimeout(ctx, scenario.EnvDuration(t, "FAIRLEAD_BUSY", 4*election.DefaultTiming().TTake))
 		defer stop()
 		var work sync.WaitGroup
 		for range 10 * processors {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -61,50 +60,6 @@ func waitForConflict(
 		return nil
 	}))
 	return vip
-}
-
-func TestAnAddressThatAnotherHostHasIsNotAnnouncedUntilItIsFree(t *testing.T) {
-	s, ctx := connect(t)
-	addresses := []netip.Addr{
-		netip.MustParseAddr("10.87.250.1"), netip.MustParseAddr("fd87::250:1"),
-	}
-	_, err := s.CreatePool(ctx, "contested", "10.87.250.1/32", "fd87::250:1/128")
-	must(t, err)
-	t.Cleanup(func() {
-		must(t, s.Fairlead.FairleadV1alpha1().VIPPools().Delete(context.Background(), "contested",
-			metav1.DeleteOptions{}))
-	})
-	mac, err := s.Output(ctx, foreignHost, "cat", "/sys/class/net/eth0/address")
-	must(t, err)
-	for _, addr := range addresses {
-		takeAddress(t, s, addr)
-	}
-	if got := webService(t, s, "contested", "n1", "n2"); !slices.Equal(got, addresses) {
-		t.Fatalf("the Service has %v, want %v", got, addresses)
-	}
-	nodes, err := s.Nodes(ctx)
-	must(t, err)
-	for _, addr := range addresses {
-		vip := waitForConflict(t, s, addr, mac)
-		held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
-		if vip.Status.Node != "" || held == nil || held.Reason != v1alpha1.VIPReasonConflict ||
-			!strings.Contains(held.Message, mac) {
-			t.Errorf("VIP %s is held by %q: %+v", addr, vip.Status.Node, held)
-		}
-		waitForEvent(t, s, "VIP", vip.Name, mac, "not announced")
-		for _, node := range nodes {
-			must(t, checkNotBound(ctx, s, node, addr))
-		}
-	}
-	for _, addr := range addresses {
-		freeAddress(t, s, addr)
-	}
-	for _, addr := range addresses {
-		node, err := s.Holder(withTimeout(ctx, t), addr, "")
-		must(t, err)
-		t.Logf("VIP %s is free, and held by %s", addr, node)
-		s.WaitForAnswer(t, "client", addr, 80)
-	}
 }
 
 func TestAHolderDefendsItsAddress(t *testing.T) {

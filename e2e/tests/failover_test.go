@@ -69,67 +69,12 @@ func serviceWithRemotePod(t testing.TB, s *scenario.Scenario, name string) []net
 	return addresses
 }
 
-func TestAnotherNodeTakesOverWhenASpeakerIsKilled(t *testing.T) {
-	s, ctx := connect(t)
-	s.TemporaryPool(t)
-	for _, addr := range webService(t, s, "killed", "n1", "n2") {
-		s.WaitForAnswer(t, "client", addr, 80)
-		node, _ := failHolder(t, s, cluster.KillSpeaker, addr)
-		must(t, scenario.Until(withTimeout(ctx, t), func() error {
-			return checkNotBound(ctx, s, node, addr)
-		}))
-		must(t, s.Fault(ctx, cluster.StartSpeaker, node))
-	}
-}
-
 func checkNotBound(ctx context.Context, s *scenario.Scenario, node string, addr netip.Addr) error {
 	traces, err := scenario.Traces(ctx, s.Cluster, node, addr)
 	if err == nil && slices.Contains(traces, "address "+addr.String()) {
 		err = fmt.Errorf("node %s still has address %s", node, addr)
 	}
 	return err
-}
-
-func TestAnotherNodeTakesOverWhenAMachineLosesPower(t *testing.T) {
-	s, ctx := connect(t)
-	addr := serviceWithRemotePod(t, s, "powerless")[0]
-	node, _ := failHolder(t, s, cluster.PowerOff, addr)
-	must(t, s.Fault(ctx, cluster.PowerOn, node))
-	holder, err := s.Holder(withTimeout(ctx, t), addr, node)
-	must(t, err)
-	t.Logf("after power-on of node %s, the VIP stays on node %s", node, holder)
-	s.WaitForAnswer(t, "client", addr, 80)
-}
-
-// TestAFrozenSpeakerLosesItsAddress freezes a speaker, so that the kernel removes the address.
-// After the thaw, the speaker must not bind the address again.
-func TestAFrozenSpeakerLosesItsAddress(t *testing.T) {
-	s, ctx := connect(t)
-	addr := serviceWithRemotePod(t, s, "frozen")[0]
-	node, _ := failHolder(t, s, cluster.FreezeSpeaker, addr)
-	must(t, scenario.Until(withTimeout(ctx, t), func() error {
-		return checkNotBound(ctx, s, node, addr)
-	}))
-	must(t, s.Fault(ctx, cluster.ThawSpeaker, node))
-	must(t, scenario.Until(withTimeout(ctx, t), func() error {
-		return s.CheckHeartbeat(ctx, node)
-	}))
-	must(t, checkNotBound(ctx, s, node, addr))
-	s.WaitForAnswer(t, "client", addr, 80)
-}
-
-func TestANodeCutFromTheAPIGivesItsAddressUp(t *testing.T) {
-	s, ctx := connect(t)
-	addr := serviceWithRemotePod(t, s, "cut")[0]
-	node, _ := failHolder(t, s, cluster.CutAPI, addr)
-	must(t, scenario.Until(withTimeout(ctx, t), func() error {
-		return checkNotBound(ctx, s, node, addr)
-	}))
-	must(t, s.Fault(ctx, cluster.Heal, node))
-	must(t, scenario.Until(withTimeout(ctx, t), func() error {
-		return s.CheckHeartbeat(ctx, node)
-	}))
-	s.WaitForAnswer(t, "client", addr, 80)
 }
 
 // TestAKilledSpeakerThatComesBackLeavesOneHolder starts a killed speaker at once. The speaker
@@ -169,18 +114,9 @@ func checkOneHolder(ctx context.Context, s *scenario.Scenario, addr netip.Addr) 
 	return err
 }
 
-func TestANewServiceWorksWithoutTheFirstController(t *testing.T) {
-	s, ctx := connect(t)
-	s.TemporaryPool(t)
-	must(t, s.Fault(ctx, cluster.KillController, ""))
-	t.Cleanup(func() { must(t, s.Fault(context.Background(), cluster.StartController, "")) })
-	// The other replica leads after the Lease of the dead replica has expired.
-	for _, addr := range webService(t, s, "leaderless", "n1") {
-		s.WaitForAnswer(t, "client", addr, 80)
-	}
-}
-
-func TestAServiceDeletedWhileNoControllerRunsLeavesNothing(t *testing.T) {
+// TestAnotherControllerTakesOver kills the leading controller. The other replica must release the
+// addresses of a Service that was deleted meanwhile, and serve a new Service.
+func TestAnotherControllerTakesOver(t *testing.T) {
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
 	_, err := s.CreateService(ctx, scenario.Service("orphan"))
@@ -188,10 +124,13 @@ func TestAServiceDeletedWhileNoControllerRunsLeavesNothing(t *testing.T) {
 	addresses, err := s.Addresses(withTimeout(ctx, t), "orphan", 2)
 	must(t, err)
 	must(t, s.Fault(ctx, cluster.KillController, ""))
+	t.Cleanup(func() { must(t, s.Fault(context.Background(), cluster.StartController, "")) })
 	must(t, s.Core.CoreV1().Services(scenario.Namespace).Delete(ctx, "orphan",
 		metav1.DeleteOptions{}))
-	must(t, s.Fault(ctx, cluster.StartController, ""))
 	must(t, s.Gone(withTimeout(ctx, t), addresses...))
+	for _, addr := range webService(t, s, "leaderless", "n1") {
+		s.WaitForAnswer(t, "client", addr, 80)
+	}
 }
 
 // TestConnectionsOutliveAnEmptiedIPVSTable empties the IPVS table, as kube-proxy does when it starts. The

@@ -13,40 +13,28 @@ import (
 	"github.com/fairlead/fairlead/e2e/scenario"
 )
 
-// TestANodeThatIsOutOfReachLosesItsAddress cuts the holder off from the clients, from the other
-// speakers or from the API server.
-func TestANodeThatIsOutOfReachLosesItsAddress(t *testing.T) {
+// TestAFailedHolderLosesItsAddress has a case for every way in which a holder fails. The node must
+// lose the address, and must not take the address back after the repair.
+func TestAFailedHolderLosesItsAddress(t *testing.T) {
 	s, ctx := connect(t)
-	for i, test := range []struct {
-		name   string
-		faults []cluster.FaultKind
-	}{
-		{
-			"the node is cut off from the LAN, but not from the API server",
-			[]cluster.FaultKind{cluster.CutLAN},
-		},
-		{
-			"the node is cut off from the LAN and the API server", []cluster.FaultKind{
-				cluster.CutLAN, cluster.CutAPI,
-			},
-		},
-		{"the node cannot send to the LAN", []cluster.FaultKind{cluster.CutSending}},
-		{"the node cannot receive from the LAN", []cluster.FaultKind{cluster.CutReceiving}},
-		{"the cable of the node is unplugged", []cluster.FaultKind{cluster.CutCarrier}},
+	addresses := serviceWithRemotePod(t, s, "failing")
+	for i, faults := range [][]cluster.FaultKind{
+		{cluster.KillSpeaker}, {cluster.KillSpeaker}, // one for each family
+		{cluster.PowerOff}, {cluster.FreezeSpeaker}, {cluster.CutAPI},
+		{cluster.CutLAN}, {cluster.CutLAN, cluster.CutAPI},
+		{cluster.CutSending}, {cluster.CutReceiving}, {cluster.CutCarrier},
 	} {
-		t.Run(test.name, func(t *testing.T) {
-			addr := serviceWithRemotePod(t, s, fmt.Sprintf("unheard-%d", i))[i%2]
-			node, _ := failHolder(t, s, test.faults[0], addr, test.faults[1:]...)
-			must(t, scenario.Until(withTimeout(ctx, t), func() error {
-				return checkNotBound(ctx, s, node, addr)
-			}))
+		addr := addresses[i%2]
+		t.Run(fmt.Sprint(faults, familyName(addr)), func(t *testing.T) {
+			ctx := withTimeout(ctx, t)
+			node, _ := failHolder(t, s, faults[0], addr, faults[1:]...)
+			if faults[0] != cluster.PowerOff {
+				must(t, scenario.Until(ctx, func() error { return checkNotBound(ctx, s, node, addr) }))
+			}
 			must(t, s.Fault(ctx, cluster.Heal, node))
-			must(t, scenario.Until(withTimeout(ctx, t), func() error {
-				return s.CheckHeartbeat(ctx, node)
-			}))
-			must(t, scenario.Until(withTimeout(ctx, t), func() error {
-				return checkOneHolder(ctx, s, addr)
-			}))
+			must(t, scenario.Until(ctx, func() error { return s.CheckHeartbeat(ctx, node) }))
+			must(t, scenario.Until(ctx, func() error { return checkOneHolder(ctx, s, addr) }))
+			must(t, checkNotBound(ctx, s, node, addr))
 			s.WaitForAnswer(t, "client", addr, 80)
 		})
 	}

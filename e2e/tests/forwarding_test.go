@@ -27,15 +27,16 @@ var ingressNodes = v1alpha1.Backends{
 func wantClientSeen(t *testing.T, s *scenario.Scenario, host string, addr netip.Addr) {
 	t.Helper()
 	own := s.HostAddress(t, host, addr.Is4())
-	servers := map[string]bool{}
-	for range 24 {
-		name, seen, _ := strings.Cut(s.WaitForAnswer(t, host, addr, 80), " ")
-		servers[name] = true
-		if seen != own.String() {
-			t.Errorf("VIP %s asked by %s: %s saw the client as %s, want %s", addr, host, name,
-				seen, own)
+	s.WaitForAnswer(t, host, addr, 80)
+	var servers map[string]bool
+	must(t, scenario.Until(withTimeout(t.Context(), t), func() (err error) {
+		var clients map[string]bool
+		servers, clients, err = askOften(t.Context(), s, host, addr, 24)
+		if delete(clients, own.String()); len(clients) > 0 {
+			t.Errorf("VIP %s asked by %s: servers saw the client as %v, want %s", addr, host, clients, own)
 		}
-	}
+		return err
+	}))
 	if !servers["n1"] || !servers["n2"] {
 		t.Errorf("24 requests to VIP %s from %s were answered by %v, not by both nodes", addr,
 			host, servers)
@@ -257,19 +258,7 @@ func TestANodeAndItsPodsMayUseTheSamePort(t *testing.T) {
 	must(t, err)
 	t.Cleanup(func() { must(t, s.DeletePod(context.Background(), "ports")) })
 	for i, addr := range addresses {
-		must(t, s.MoveTo(ctx, addr, "n1"))
-		must(t, scenario.Until(withTimeout(ctx, t), func() error {
-			vip, err := s.VIP(ctx, addr)
-			if err != nil {
-				return err
-			}
-			bound, err := s.Output(ctx, "n2", "ip", "addr", "show", "to", addr.String())
-			if err == nil && (vip.Status.Node != "n1" || bound != "") {
-				err = fmt.Errorf("VIP %s is on node %q, and n2 has %q", addr, vip.Status.Node,
-					bound)
-			}
-			return err
-		}))
+		moveTo(t, s, addr, "n1")
 		lost := 0
 		for port := 40000 + 100*i; port < 40020+100*i; port++ {
 			for _, host := range []string{"ports", "n2"} {

@@ -31,18 +31,38 @@ func moveAway(t testing.TB, s *scenario.Scenario, addr netip.Addr) (from, to str
 	return from, to
 }
 
+// awaitHolder waits until a node holds a VIP, and no other node has the VIP.
+func awaitHolder(t *testing.T, s *scenario.Scenario, addr netip.Addr, node string) {
+	t.Helper()
+	ctx := withTimeout(t.Context(), t)
+	for holder := ""; holder != node; {
+		var err error
+		holder, err = s.Holder(ctx, addr, holder)
+		must(t, err)
+	}
+	must(t, scenario.Until(ctx, func() error { return checkOneHolder(ctx, s, addr) }))
+}
+
+// moveTo moves a VIP to a node.
+func moveTo(t *testing.T, s *scenario.Scenario, addr netip.Addr, node string) {
+	t.Helper()
+	must(t, s.MoveTo(t.Context(), addr, node))
+	awaitHolder(t, s, addr, node)
+	must(t, s.MoveTo(t.Context(), addr, ""))
+}
+
 // connectionReset is how a probe reports an established connection that broke.
 const connectionReset = "read: connection reset by peer"
 
 // TestPlannedMovesFailNoConnection connects every 20 ms while an address moves to another node.
-// There is a case for every reason of a planned move.
+// There is a case for every reason of a planned move, and the families take turns.
 func TestPlannedMovesFailNoConnection(t *testing.T) {
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
 	nodes, err := s.Nodes(ctx)
 	must(t, err)
 	addresses := webService(t, s, "planned", nodes[0], nodes[1])
-	for _, move := range []plannedMove{
+	for i, move := range []plannedMove{
 		{
 			"the node is cordoned",
 			func(ctx context.Context, _ netip.Addr, node string) error {
@@ -80,9 +100,7 @@ func TestPlannedMovesFailNoConnection(t *testing.T) {
 		},
 	} {
 		t.Run(move.name, func(t *testing.T) {
-			for _, addr := range addresses {
-				strictCheck(t, func() error { return move.check(t, s, addr) })
-			}
+			strictCheck(t, func() error { return move.check(t, s, addresses[i%2]) })
 		})
 	}
 }

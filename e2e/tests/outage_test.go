@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"testing"
 	"time"
@@ -18,19 +17,6 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/source"
 )
-
-// outageTime returns how long the API server is away: 5 times TTake, unless FAIRLEAD_OUTAGE is
-// set.
-func outageTime(t *testing.T) time.Duration {
-	t.Helper()
-	text := os.Getenv("FAIRLEAD_OUTAGE")
-	if text == "" {
-		return 5 * election.DefaultTiming().TTake
-	}
-	d, err := time.ParseDuration(text)
-	must(t, err)
-	return d
-}
 
 // TestAnOutageOfTheAPIServerMovesNothing stops the API server. All addresses must answer during
 // the outage, and must not move.
@@ -60,47 +46,43 @@ func TestAnOutageOfTheAPIServerMovesNothing(t *testing.T) {
 // no speaker can revoke the epoch. After the thaw, the holder serves the VIP again with the
 // consent of the other speakers.
 func TestAFrozenHolderKeepsItsVIPInAnOutage(t *testing.T) {
+	const holder = "n1"
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
-	for _, addr := range webService(t, s, "still", "n1", "n2") {
-		t.Run(familyName(addr), func(t *testing.T) {
-			s.WaitForAnswer(t, "client", addr, 80) // speakers cannot learn of backends later
-			holder, err := s.Holder(withTimeout(ctx, t), addr, "")
-			must(t, err)
-			t.Cleanup(func() {
-				must(t, s.Fault(context.Background(), cluster.APIUp, ""))
-				must(t, s.Fault(context.Background(), cluster.ThawSpeaker, holder))
-			})
-			must(t, s.Fault(ctx, cluster.APIDown, ""))
-			// By now, the holder depends on the consent of the other speakers.
-			time.Sleep(2 * election.DefaultTiming().TTake)
-			s.WaitForAnswer(t, "client", addr, 80)
-			probe, err := s.Probe(ctx, "client", cluster.ProbeOptions{},
-				fmt.Sprintf("http://%s/", netip.AddrPortFrom(addr, 80)))
-			must(t, err)
-			must(t, s.Fault(ctx, cluster.FreezeSpeaker, holder))
-			up := func(want bool) func() error {
-				return func() error {
-					if err := probe.Up(); (err == nil) != want {
-						return fmt.Errorf("VIP %s answers: %v, want %v", addr, err == nil, want)
-					}
-					return nil
-				}
-			}
-			must(t, scenario.Until(withTimeout(ctx, t), up(false)))
-			must(t, s.Fault(ctx, cluster.ThawSpeaker, holder))
-			must(t, scenario.Until(withTimeout(ctx, t), up(true)))
-			_, err = probe.Stop()
-			must(t, err)
-			must(t, s.Fault(ctx, cluster.APIUp, ""))
-			time.Sleep(2 * election.DefaultTiming().TTake)
-			now, err := s.Holder(withTimeout(ctx, t), addr, "")
-			must(t, err)
-			if now != holder {
-				t.Errorf("VIP %s was held by %s, and is held by %s", addr, holder, now)
-			}
-		})
+	addresses := webService(t, s, "still", "n1", "n2")
+	held := map[netip.Addr]string{}
+	for _, addr := range addresses {
+		moveTo(t, s, addr, holder)
+		held[addr] = holder
+		s.WaitForAnswer(t, "client", addr, 80) // speakers cannot learn of backends later
 	}
+	t.Cleanup(func() {
+		must(t, s.Fault(context.Background(), cluster.APIUp, ""))
+		must(t, s.Fault(context.Background(), cluster.ThawSpeaker, holder))
+	})
+	answer := func(want bool) {
+		t.Helper()
+		for _, addr := range addresses {
+			must(t, scenario.Until(withTimeout(ctx, t), func() error {
+				_, err := s.Output(ctx, "client", "curl", "-s", "--max-time", "1", scenario.URL(addr, 80))
+				if (err == nil) != want {
+					return fmt.Errorf("VIP %s answers: %v, want %v", addr, err == nil, want)
+				}
+				return nil
+			}))
+		}
+	}
+	must(t, s.Fault(ctx, cluster.APIDown, ""))
+	// By now, the holder depends on the consent of the other speakers.
+	time.Sleep(2 * election.DefaultTiming().TTake)
+	answer(true)
+	must(t, s.Fault(ctx, cluster.FreezeSpeaker, holder))
+	answer(false)
+	must(t, s.Fault(ctx, cluster.ThawSpeaker, holder))
+	answer(true)
+	must(t, s.Fault(ctx, cluster.APIUp, ""))
+	time.Sleep(2 * election.DefaultTiming().TTake)
+	must(t, checkHolders(t, s, held))
 }
 
 // stopAPIServer stops the API server for a while.
@@ -109,7 +91,7 @@ func stopAPIServer(t *testing.T, s *scenario.Scenario, addresses []netip.Addr) e
 	ctx := t.Context()
 	w := startWatch(t, s, addresses)
 	must(t, s.Fault(ctx, cluster.APIDown, ""))
-	time.Sleep(outageTime(t))
+	time.Sleep(scenario.EnvDuration(t, "FAIRLEAD_OUTAGE", 5*election.DefaultTiming().TTake))
 	must(t, s.Fault(context.WithoutCancel(ctx), cluster.APIUp, ""))
 	// By now a node would have taken a VIP that seemed free.
 	time.Sleep(2 * election.DefaultTiming().TTake)

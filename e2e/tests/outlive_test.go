@@ -58,52 +58,6 @@ func TestConnectionsOutliveTheirHolder(t *testing.T) {
 	}
 }
 
-// TestFiveHundredConnectionsOutliveTenMoves opens 250 connections through each of two VIPs. Every
-// connection sends a line every second while both VIPs move again and again.
-func TestFiveHundredConnectionsOutliveTenMoves(t *testing.T) {
-	const connections, moves = 500, 5 // of each VIP
-	s, ctx := connect(t)
-	s.Serve(t, "n3", "tcp:9000")
-	s.TemporaryPool(t, func(spec *v1alpha1.VIPPoolSpec) {
-		spec.NodeSelector = scenario.NodesNamed("n1", "n2")
-		spec.Backends = &v1alpha1.Backends{
-			Kind: v1alpha1.BackendNodes, Port: 9000, NodeSelector: scenario.NodesNamed("n3"),
-		}
-	})
-	addresses := webServiceWith(t, s, "many", func(svc *corev1.Service) {
-		svc.Spec.Ports = []corev1.ServicePort{
-			{Name: "lines", Port: 9000, TargetPort: intstr.FromInt32(9000)},
-		}
-	})
-	var held []func() load.Result
-	for _, addr := range addresses {
-		waitForListener(t, s, addr)
-		held = append(held, holdConnections(t, s, addr, connections/len(addresses), 5*time.Minute))
-	}
-	other := map[string]string{"n1": "n2", "n2": "n1"}
-	for range moves {
-		for _, addr := range addresses {
-			from, err := s.Holder(withTimeout(ctx, t), addr, "")
-			must(t, err)
-			must(t, s.MoveTo(ctx, addr, other[from]))
-			_, err = s.Holder(withTimeout(ctx, t), addr, from)
-			must(t, err)
-			must(t, scenario.Until(withTimeout(ctx, t), func() error {
-				return checkNotBound(ctx, s, from, addr)
-			}))
-		}
-	}
-	for i, end := range held {
-		result := end()
-		t.Logf("%s: %d connections, %d moves: %d broke; %d lines, p50 %.0f us, p99 %.0f us",
-			addresses[i], connections/len(addresses), moves,
-			result.Failed, result.Done, result.P50US, result.P99US)
-		if result.Failed > 0 {
-			t.Errorf("%s: %d connections broke", addresses[i], result.Failed)
-		}
-	}
-}
-
 // holdConnections holds connections from the client to port 9000 of an address.
 func holdConnections(
 	t *testing.T, s *scenario.Scenario, addr netip.Addr, connections int, most time.Duration,

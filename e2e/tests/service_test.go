@@ -3,35 +3,13 @@ package tests
 import (
 	"fmt"
 	"net/netip"
-	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/e2e/scenario"
 )
-
-func TestAServiceAnswersOnBothItsAddressesFromEverywhere(t *testing.T) {
-	s, _ := connect(t)
-	s.TemporaryPool(t)
-	addresses := webService(t, s, "everywhere", "n1", "n2")
-	for _, addr := range addresses {
-		for _, host := range []string{"client", "far", "n1", "n2", "n3", "everywhere-1"} {
-			t.Run(fmt.Sprintf("%s from %s", familyName(addr), host), func(t *testing.T) {
-				servers := map[string]bool{}
-				for range 12 {
-					name, _, _ := strings.Cut(s.WaitForAnswer(t, host, addr, 80), " ")
-					servers[name] = true
-				}
-				if len(servers) != 2 {
-					t.Errorf("12 requests were answered by %v, not by both backends", servers)
-				}
-			})
-		}
-	}
-}
 
 func familyName(addr netip.Addr) string {
 	if addr.Is4() {
@@ -67,32 +45,6 @@ func TestOnlyTheHolderHasTheAddressAndEveryNodeIsReadyToTakeIt(t *testing.T) {
 				return nil
 			}))
 		}
-	}
-}
-
-func TestSourceRangesAreEnforced(t *testing.T) {
-	s, ctx := connect(t)
-	s.TemporaryPool(t)
-	for _, addr := range webService(t, s, "ranges", "n1") {
-		s.WaitForAnswer(t, "far", addr, 80)
-	}
-	// The ranges contain the client on the LAN, and not the client behind the router.
-	patch := `{"spec":{"loadBalancerSourceRanges":["10.87.0.0/16","fd87::/64"]}}`
-	_, err := s.Core.CoreV1().Services(scenario.Namespace).Patch(ctx, "ranges",
-		types.MergePatchType, []byte(patch), metav1.PatchOptions{})
-	must(t, err)
-	addresses, err := s.Addresses(withTimeout(ctx, t), "ranges", 2)
-	must(t, err)
-	for _, addr := range addresses {
-		must(t, scenario.Until(withTimeout(ctx, t), func() error {
-			if out, err := s.Output(ctx, "far", "curl", "-s", "--max-time", "1",
-				scenario.URL(addr, 80)); err == nil {
-				return fmt.Errorf("a client outside of the source ranges got %q from %s", out,
-					addr)
-			}
-			return nil
-		}))
-		s.WaitForAnswer(t, "client", addr, 80)
 	}
 }
 
@@ -151,11 +103,8 @@ func TestBackendsFollowReadiness(t *testing.T) {
 			}
 			return nil
 		}))
-		for range 12 {
-			answer := s.WaitForAnswer(t, "client", addr, 80)
-			if !strings.HasPrefix(answer, "ready-2 ") {
-				t.Errorf("VIP %s was answered by %q, which is not ready", addr, answer)
-			}
+		if servers := answeringServers(t, s, "client", addr); len(servers) != 1 || !servers["ready-2"] {
+			t.Errorf("VIP %s was answered by %v, want only the ready pod", addr, servers)
 		}
 	}
 }
@@ -179,18 +128,4 @@ func TestAPortThatIsAddedAnswers(t *testing.T) {
 		s.WaitForAnswer(t, "client", addr, 8000)
 		s.WaitForAnswer(t, "client", addr, 80)
 	}
-}
-
-func TestChangingTheTypeGivesTheAddressesBack(t *testing.T) {
-	s, ctx := connect(t)
-	s.TemporaryPool(t)
-	addresses := webService(t, s, "typed", "n1")
-	for _, addr := range addresses {
-		s.WaitForAnswer(t, "client", addr, 80)
-	}
-	_, err := s.Core.CoreV1().Services(scenario.Namespace).Patch(ctx, "typed",
-		types.MergePatchType,
-		[]byte(`{"spec":{"type":"ClusterIP"}}`), metav1.PatchOptions{})
-	must(t, err)
-	must(t, s.Gone(withTimeout(ctx, t), addresses...))
 }

@@ -106,7 +106,7 @@ func TestAClosedCheckPortEndsNewConnections(t *testing.T) {
 	checked := s.Serve(t, "n3", "tcp:1936")
 	text := strings.Replace(fmt.Sprintf(lbFile, vip), "[10.87.0.3], port: 8081}",
 		"[10.87.0.2, 10.87.0.3], port: 8081}\n    scheduler: rr\n"+
-			"    healthCheck: {type: TCP, port: 1936}", 1)
+			"    healthCheck: {type: TCP, port: 1936, intervalSeconds: 1}", 1)
 	s.BalanceDuring(t, "n1", "/run/lb.yaml", text)
 	url := scenario.URL(vip, 80)
 	waitForServers(t, s, "client", url, "n2", "n3")

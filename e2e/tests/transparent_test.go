@@ -2,6 +2,7 @@ package tests
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
@@ -37,13 +38,11 @@ func waitUntilClientSeen(
 	t.Helper()
 	own := s.HostAddress(t, host, addr.Is4()).String()
 	must(t, scenario.Until(withTimeout(t.Context(), t), func() error {
-		servers := map[string]int{}
-		for range 12 * pods {
-			name, seen, _ := strings.Cut(s.WaitForAnswer(t, host, addr, 80), " ")
-			if servers[name]++; seen != own {
-				return fmt.Errorf("VIP %s asked by %s: %s saw the client as %s, want %s", addr, host,
-					name, seen, own)
-			}
+		s.WaitForAnswer(t, host, addr, 80)
+		servers, clients, err := askOften(t.Context(), s, host, addr, 12*pods)
+		if delete(clients, own); err != nil || len(clients) > 0 {
+			return errors.Join(err,
+				fmt.Errorf("VIP %s asked by %s: pods saw the client as %v, want %s", addr, host, clients, own))
 		}
 		if len(servers) < pods {
 			return fmt.Errorf("requests to VIP %s from %s were answered by %v, not by %d pods", addr,
@@ -79,11 +78,8 @@ func TestPodsSeeTheirClients(t *testing.T) {
 		}
 		// Nodes and pods reach the VIP, too, and a pod may reach itself.
 		for _, host := range []string{"n1", "n2", "n3", "sees-1", "sees-2", "sees-3"} {
-			for range 12 {
-				if _, err := s.Output(ctx, host, "curl", "-sS", "--max-time", "3",
-					scenario.URL(addr, 80)); err != nil {
-					t.Errorf("VIP %s is not answered on %s: %v", addr, host, err)
-				}
+			if _, _, err := askOften(ctx, s, host, addr, 12); err != nil {
+				t.Errorf("VIP %s is not answered on %s: %v", addr, host, err)
 			}
 		}
 	}
@@ -302,13 +298,7 @@ func countBroken(
 	must(t, err)
 	held := map[v1alpha1.Forwarding]func() load.Result{}
 	for way, addr := range addresses {
-		must(t, s.MoveTo(ctx, addr, node))
-		must(t, scenario.Until(withTimeout(ctx, t), func() error {
-			if holder, err := s.Holder(ctx, addr, ""); err != nil || holder != node {
-				return fmt.Errorf("VIP %s is on %s, not on %s: %w", addr, holder, node, err)
-			}
-			return nil
-		}))
+		moveTo(t, s, addr, node)
 		waitForListener(t, s, addr)
 		held[way] = holdConnections(t, s, addr, connections, time.Minute)
 	}

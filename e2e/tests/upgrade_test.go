@@ -25,10 +25,7 @@ func TestAnUpgradeFromTheLastRelease(t *testing.T) {
 	addresses := slices.Concat(webService(t, s, "one", "n1", "n2"), webService(t, s, "two", "n2", "n3"))
 	spread := func() {
 		for i, addr := range addresses {
-			node := []string{"n1", "n2", "n3"}[i%3]
-			must(t, s.MoveTo(ctx, addr, node))
-			awaitHolder(t, s, addr, node)
-			must(t, s.MoveTo(ctx, addr, ""))
+			moveTo(t, s, addr, everyNode[i%3])
 		}
 	}
 	undisturbed := func(change func()) {
@@ -65,16 +62,4 @@ func TestAnUpgradeFromTheLastRelease(t *testing.T) {
 	for _, addr := range webService(t, s, "three", "n3") {
 		s.WaitForAnswer(t, "client", addr, 80)
 	}
-}
-
-// awaitHolder waits until a node holds a VIP, and no other node has the VIP.
-func awaitHolder(t *testing.T, s *scenario.Scenario, addr netip.Addr, node string) {
-	t.Helper()
-	ctx := withTimeout(t.Context(), t)
-	for holder := ""; holder != node; {
-		var err error
-		holder, err = s.Holder(ctx, addr, holder)
-		must(t, err)
-	}
-	must(t, scenario.Until(ctx, func() error { return checkOneHolder(ctx, s, addr) }))
 }
