@@ -92,36 +92,31 @@ func TestANodeThatComesBackLateRemovesItsAddresses(t *testing.T) {
 	if isIsolated(t, s) {
 		t.Skip("an isolated datapath does not keep addresses")
 	}
+	const node, successor = "n1", "n2"
 	addresses := serviceWithRemotePod(t, s, "late")
 	for _, addr := range addresses {
-		node, _ := failHolder(t, s, cluster.FreezeSpeaker, addr, cluster.CutLAN, cluster.CutAPI)
-		must(t, scenario.Until(withTimeout(ctx, t), func() error {
-			return checkNotBound(ctx, s, node, addr)
-		}))
-		command := []string{ // like an address that a speaker binds
-			"ip", "addr", "add", netip.PrefixFrom(addr, addr.BitLen()).String(), "dev", "eth0",
-			"valid_lft", "3600", "preferred_lft", "0", "noprefixroute",
-		}
+		moveTo(t, s, addr, node)
+	}
+	failHolder(t, s, cluster.FreezeSpeaker, addresses[0], cluster.CutLAN, cluster.CutAPI)
+	held := map[netip.Addr]string{}
+	for _, addr := range addresses {
+		awaitHolder(t, s, addr, successor)
+		held[addr] = successor
+	}
+	for _, addr := range addresses {
+		device := "dev eth0" // like an address that a speaker binds
 		if addr.Is6() {
-			command = append(command, "nodad")
+			device = "dev lo nodad"
 		}
-		_, err := s.Output(ctx, node, command...)
+		_, err := s.Output(ctx, node, "sh", "-c", fmt.Sprintf(
+			"ip addr add %s %s valid_lft 3600 preferred_lft 0 noprefixroute", addr, device))
 		must(t, err)
-		time.Sleep(20 * time.Second) // longer than any speaker waits for the node
-		holder, err := s.Holder(withTimeout(ctx, t), addr, node)
-		must(t, err)
-		must(t, s.Fault(ctx, cluster.Heal, node)) // the speaker finds its heartbeat long expired
-		must(t, scenario.Until(withTimeout(ctx, t), func() error {
-			return checkNotBound(ctx, s, node, addr)
-		}))
-		must(t, scenario.Until(withTimeout(ctx, t), func() error {
-			return s.CheckHeartbeat(ctx, node)
-		}))
-		if now, err := s.Holder(withTimeout(ctx, t), addr, ""); err != nil || now != holder {
-			t.Errorf("VIP %s was held by %s, and is held by %s after node %s came back: %v", addr,
-				holder, now, node, err)
-		}
-		must(t, checkOneHolder(ctx, s, addr))
+	}
+	time.Sleep(20 * time.Second)              // longer than any speaker waits for the node
+	must(t, s.Fault(ctx, cluster.Heal, node)) // the speaker finds its heartbeat long expired
+	must(t, scenario.Until(withTimeout(ctx, t), func() error { return s.CheckHeartbeat(ctx, node) }))
+	must(t, checkHolders(t, s, held))
+	for _, addr := range addresses {
 		s.WaitForAnswer(t, "client", addr, 80)
 	}
 }

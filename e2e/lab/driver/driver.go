@@ -84,8 +84,8 @@ type Driver struct {
 	plane      *control.Plane
 	kube       kubernetes.Interface
 	// died is closed when the connection to the agent is lost.
-	died      chan struct{}
-	etcd, api *service
+	died               chan struct{}
+	etcd, api, manager *service
 	// today is what the fault upgrade installs. It is nil unless the lab runs a release.
 	today *installation
 	// resumeStore ends the slowdown of etcd. It is nil while etcd is not slowed down.

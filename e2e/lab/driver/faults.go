@@ -123,11 +123,16 @@ func start(services []*service) error {
 	return err
 }
 
+// apiUp also restarts kube-controller-manager, which ends in a real cluster when it loses its Lease.
+// Otherwise its watches would pause for up to a minute.
 func (d *Driver) apiUp(ctx context.Context) error {
-	if err := d.api.run(); err != nil {
+	if state, _, _ := d.api.status(); state != stopped {
+		return d.awaitAPI(ctx)
+	}
+	if err := errors.Join(d.api.run(), d.awaitAPI(ctx)); err != nil {
 		return err
 	}
-	return d.awaitAPI(ctx)
+	return d.manager.restart()
 }
 
 // killController kills the leading controller replica. The holder identity of the Lease contains
