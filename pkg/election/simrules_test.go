@@ -8,10 +8,12 @@ import (
 )
 
 func TestNoTwoNodesHaveTheRightToAnnounceOneVIP(t *testing.T) {
+	t.Parallel()
 	playAll(t, setup{policy: Release, slow: 20}, oneAnnounces, allHeld, freezes, losesAPI, losesLAN, heals, isCordoned, apiAway)
 }
 
 func TestSimulationDetectsABrokenProtocol(t *testing.T) {
+	t.Parallel()
 	atRandom := func(kinds ...faultKind) func(uint64) []fault {
 		return func(seed uint64) []fault { return schedule(seed, 4, simFaults, kinds...) }
 	}
@@ -64,6 +66,7 @@ func TestSimulationDetectsABrokenProtocol(t *testing.T) {
 // when the old holder hears the new holder. The new holder announces the VIP every half minute at
 // least.
 func TestOverlapOfTwoHoldersIsBounded(t *testing.T) {
+	t.Parallel()
 	longest := time.Duration(0)
 	end := func(s *sim) error { longest = max(longest, s.overlap); return allHeld(s) }
 	playAll(t, setup{policy: Hold, signs: true, slow: 20}, overlapBounded, end, freezes, isKilled, losesAPI, losesLAN, heals, isCordoned, apiAway)
@@ -71,6 +74,7 @@ func TestOverlapOfTwoHoldersIsBounded(t *testing.T) {
 }
 
 func TestOverlapInASplitNetworkIsBounded(t *testing.T) {
+	t.Parallel()
 	playAll(t, setup{policy: Hold, signs: true, split: true}, overlapBounded, allHeld, losesAPI, heals)
 }
 
@@ -87,6 +91,7 @@ func behindAFirewall(seed uint64) (out []fault) {
 }
 
 func TestACutOffHolderStopsWhenItHearsTheOtherOfTwoSpeakers(t *testing.T) {
+	t.Parallel()
 	for seed := range runs(t) {
 		s := newSim(seed, setup{nodes: 2, vips: 4, policy: Hold, signs: true})
 		s.play(behindAFirewall(seed))
@@ -103,6 +108,7 @@ func TestACutOffHolderStopsWhenItHearsTheOtherOfTwoSpeakers(t *testing.T) {
 // either node was revoked. Neither signs of life nor the policy Hold may change the rule, even if
 // nodes die during a handover and messages take long.
 func TestTwoUnrevokedNodesNeverAnnounceOneVIP(t *testing.T) {
+	t.Parallel()
 	for _, policy := range []Policy{Hold, Release} {
 		playAll(t, setup{policy: policy, signs: true, slow: 4}, oneUnrevokedNodeAnnounces, allHeld, freezes, isKilled, losesAPI, losesLAN, heals, isCordoned, apiAway)
 	}
@@ -118,17 +124,20 @@ func TestTwoUnrevokedNodesNeverAnnounceOneVIP(t *testing.T) {
 // TestNoVIPStaysOutOfReach lets peers lose a node that still reaches the API server. The VIPs of
 // the node must go to nodes within reach, and stay there as long as most nodes are within reach.
 func TestNoVIPStaysOutOfReach(t *testing.T) {
+	t.Parallel()
 	playAll(t, setup{policy: Hold, signs: true, slow: 20}, withinReach, allHeld, losesLAN, heals)
 }
 
 // TestACutOffSpeakerRevokesNobody cuts speakers off from their peers, but not from the API server.
 func TestACutOffSpeakerRevokesNobody(t *testing.T) {
+	t.Parallel()
 	playAll(t, setup{policy: Hold, signs: true}, soundUnrevoked, allHeld, losesLAN, heals)
 }
 
 // TestAStarvedSpeakerKeepsItsVIPs takes the processor from speakers, again and again. Their kernels
 // serve all the time. A speaker of an older release answers no questions, and keeps its VIPs too.
 func TestAStarvedSpeakerKeepsItsVIPs(t *testing.T) {
+	t.Parallel()
 	for old := range 2 {
 		playAll(t, setup{policy: Hold, signs: true, old: old}, unmoved, allHeld, isStarved)
 	}
@@ -146,6 +155,7 @@ func killOneByOne(seed uint64) (out []fault) {
 // TestAKilledSpeakerLeavesNoGap: the others take the VIPs of a killed speaker before its kernel
 // removes the VIPs.
 func TestAKilledSpeakerLeavesNoGap(t *testing.T) {
+	t.Parallel()
 	for seed := range runs(t) {
 		s := newSim(seed, setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, signs: true})
 		s.play(killOneByOne(seed))
@@ -161,6 +171,7 @@ func TestAKilledSpeakerLeavesNoGap(t *testing.T) {
 // TestAPIServerOutageMovesNoVIP has no further fault. Every VIP must stay on its node all the time,
 // without a second holder.
 func TestAPIServerOutageMovesNoVIP(t *testing.T) {
+	t.Parallel()
 	still := func(s *sim) func() error { return both(both(oneAnnounces(s), alwaysServed(s)), unmoved(s)) }
 	playAll(t, setup{policy: Hold, signs: true}, still, allHeld, apiAway)
 }
@@ -169,6 +180,7 @@ func TestAPIServerOutageMovesNoVIP(t *testing.T) {
 // after the other freezes for longer than its right lasts. No node takes the VIPs of a frozen node.
 // The frozen node has its VIPs back soon after the thaw.
 func TestThawedNodeAnnouncesItsVIPsAgainDuringAnAPIOutage(t *testing.T) {
+	t.Parallel()
 	const back = 2 * time.Second
 	for seed := range runs(t) {
 		s := newSim(seed, setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, signs: true})
@@ -201,6 +213,7 @@ func TestThawedNodeAnnouncesItsVIPsAgainDuringAnAPIOutage(t *testing.T) {
 // TestPlannedMovesLeaveNoGap only cordons nodes. At every moment every VIP must be bound on a
 // node, and announced by one node at most.
 func TestPlannedMovesLeaveNoGap(t *testing.T) {
+	t.Parallel()
 	moved := 0
 	served := func(s *sim) func() error { return both(oneAnnounces(s), alwaysServed(s)) }
 	count := func(s *sim) error { moved += s.takeovers; return allHeld(s) }
