@@ -46,7 +46,8 @@ func parse(args []string) (*options, error) {
 		"also serve Services of type LoadBalancer without a spec.loadBalancerClass")
 	flags.BoolVar(&o.rules.Foreign, "foreign-annotations", true,
 		"understand the Service annotations of MetalLB (metallb.io/address-pool, "+
-			"loadBalancerIPs, allow-shared-ip) and kube-vip (kube-vip.io/loadbalancerIPs)")
+			"loadBalancerIPs, allow-shared-ip), kube-vip (kube-vip.io/loadbalancerIPs) and Cilium "+
+			"(lbipam.cilium.io/ips, sharing-key, sharing-cross-namespace)")
 	flags.BoolVar(&o.rules.ForeignSharing, "metallb-sharing-across-namespaces", false,
 		"let Services of different namespaces share an address if metallb.io/allow-shared-ip "+
 			"is equal, like MetalLB; by default, only Services of one namespace can share")

@@ -822,7 +822,8 @@ spec:
                   outside the cluster uses the address (set after the first conflict). Served: every Service
                   has a ready backend (set once a Service had none). Covered: a pool contains the address (set
                   once no pool does). Mapped: the VIP serves everything that ConfigMaps map to the VIP. Bound:
-                  a reservation has its address.
+                  a reservation has its address. Forwarded: exists only while a port is not forwarded as its
+                  settings say.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.

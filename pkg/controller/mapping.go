@@ -124,6 +124,7 @@ func (c *Controller) mapAddress(
 	for _, text := range conflicts {
 		problems = append(problems, where+text)
 	}
+	problems = append(problems, c.mappedNotices(m, vip)...)
 	condition := metav1.Condition{Type: v1alpha1.VIPMapped, Status: metav1.ConditionTrue,
 		Reason:  v1alpha1.VIPReasonMapped,
 		Message: "the VIP serves all entries of ConfigMaps for its address"}
@@ -133,6 +134,20 @@ func (c *Controller) mapAddress(
 	}
 	_, err = c.writeCondition(ctx, r, vip, condition)
 	return problems, err
+}
+
+// mappedNotices names the annotations and settings of mapped Services that have no effect.
+func (c *Controller) mappedNotices(m *source.Mapping, vip *v1alpha1.VIP) (problems []string) {
+	for _, target := range m.Targets {
+		svc, exists := c.service(target.Service.String())
+		if !exists {
+			continue
+		}
+		for _, text := range append(remarksOn(target.Service, vip), c.config.Rules.MappedNotices(svc)...) {
+			problems = append(problems, fmt.Sprintf("key %q: Service %s: %s", target.Key, target.Service, text))
+		}
+	}
+	return problems
 }
 
 // unusable says why no client could connect to an address. The result is "" if clients can.

@@ -2,13 +2,17 @@ package controller
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/ipam"
+	"github.com/fairlead/fairlead/pkg/kube"
+	nodeplan "github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/printable"
 	"github.com/fairlead/fairlead/pkg/source"
 )
@@ -74,12 +78,14 @@ func (c *Controller) conditionFor(
 	asked := request.RequireAll || request.Pool != "" || len(request.Addresses) > 0 ||
 		len(vips) == 0
 	text := ipam.Messages(failures)
+	failed := strings.Join(append([]string{text}, request.Notices...), "; ")
+	problems = slices.Concat(problems, request.Notices)
 	switch has := withPools(vips); {
 	case request.RequireAll && len(vips) < len(request.Families):
 		return c.serviceCondition(metav1.ConditionFalse, ReasonFailed,
-			"RequireDualStack asks for all families or none: "+text)
+			"RequireDualStack asks for all families or none: "+failed)
 	case len(vips) == 0:
-		return c.serviceCondition(metav1.ConditionFalse, ReasonFailed, text)
+		return c.serviceCondition(metav1.ConditionFalse, ReasonFailed, failed)
 	case text != "" && asked:
 		problems = append([]string{text}, problems...)
 		fallthrough
@@ -93,6 +99,16 @@ func (c *Controller) conditionFor(
 		return c.serviceCondition(metav1.ConditionTrue, ReasonAllocated, has)
 	}
 }
+
+// remarksOn returns what the speakers of some VIPs remark about the forwarding of a Service.
+func remarksOn(service types.NamespacedName, vips ...*v1alpha1.VIP) (out []string) {
+	for _, vip := range vips {
+		out = append(out, nodeplan.RemarksOn(kube.Remarks(vip), service)...)
+	}
+	return slices.Compact(out) // both families may have the same remark
+}
+
+func sameRemarks(old, vip *v1alpha1.VIP) bool { return kube.Remarks(old) == kube.Remarks(vip) }
 
 func withPools(vips []*v1alpha1.VIP) string {
 	parts := make([]string, len(vips))

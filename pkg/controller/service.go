@@ -72,6 +72,9 @@ func (c *Controller) serve(ctx context.Context, svc *corev1.Service, own []*v1al
 			err)
 	}
 	c.metrics.allocations.WithLabelValues(ipam.ResultInvalid, "").Inc()
+	for _, notice := range c.config.Rules.Notices(svc) { // a misspelt key may be the cause
+		err = fmt.Errorf("%w; %s", err, notice)
+	}
 	if len(own) == 0 {
 		c.allocator.Withdraw(ipam.Service(keyOf(svc)))
 		return c.publish(ctx, svc, svc.Status.LoadBalancer.Ingress, c.invalidCondition(err), nil)
@@ -150,6 +153,7 @@ func (c *Controller) settle(
 	if rival != "" {
 		problems = append(problems, rival)
 	}
+	problems = append(problems, remarksOn(keyOf(svc), vips...)...)
 	condition := c.conditionFor(request, vips, failures, problems)
 	if err := c.publish(ctx, svc, entries, condition, p.surplus); err != nil {
 		return err

@@ -168,7 +168,8 @@ func (c *Controller) serviceChanged(old, svc *corev1.Service) {
 		len(c.vipsOf(ipam.Service(key))) > 0 {
 		c.serviceQueue.Add(key)
 	}
-	if old == nil || !equality.Semantic.DeepEqual(old.Spec, svc.Spec) {
+	if old == nil || !equality.Semantic.DeepEqual(old.Spec, svc.Spec) ||
+		!maps.Equal(old.Annotations, svc.Annotations) || !maps.Equal(old.Labels, svc.Labels) {
 		c.enqueueMapsOf(key)
 	}
 }
@@ -219,7 +220,7 @@ func (c *Controller) vipChanged(old, vip *v1alpha1.VIP) {
 		c.enqueueServedBy(vip)
 	}
 	if old != nil && equality.Semantic.DeepEqual(old.Spec, vip.Spec) &&
-		old.DeletionTimestamp == vip.DeletionTimestamp {
+		old.DeletionTimestamp == vip.DeletionTimestamp && sameRemarks(old, vip) {
 		if !sameConditions(old, vip) || vip.Spec.FreedAt != nil {
 			c.vipQueue.Add(vip.Name)
 		}

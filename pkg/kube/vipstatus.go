@@ -30,6 +30,9 @@ type VIPReport struct {
 	Conflict string
 	// Unserved lists the Services and ports without a ready backend, as in the status.
 	Unserved string
+	// Remarks is the message of the condition Forwarded. It is empty if all ports are forwarded as
+	// their settings say.
+	Remarks string
 }
 
 // WriteVIPStatus updates the status of a VIP to match the report, and writes nothing if the status
@@ -91,6 +94,9 @@ func writeVIPStatus(
 	if setServed(&status.Conditions, vip.Generation, report) {
 		changed = true
 	}
+	if setForwarded(&status.Conditions, vip.Generation, report.Remarks) {
+		changed = true
+	}
 	old := vip.Status
 	if !changed && old.Node == status.Node && old.Interface == status.Interface &&
 		old.Services == status.Services && old.Unserved == status.Unserved &&
@@ -149,4 +155,24 @@ func setServed(conditions *[]metav1.Condition, generation int64, report VIPRepor
 		condition.Message = "every port has a ready backend"
 	}
 	return meta.SetStatusCondition(conditions, condition)
+}
+
+// setForwarded sets or removes the condition Forwarded.
+func setForwarded(conditions *[]metav1.Condition, generation int64, remarks string) (changed bool) {
+	if remarks == "" {
+		return meta.RemoveStatusCondition(conditions, v1alpha1.VIPForwarded)
+	}
+	return meta.SetStatusCondition(conditions, metav1.Condition{
+		Type: v1alpha1.VIPForwarded, Status: metav1.ConditionFalse,
+		Reason: v1alpha1.VIPReasonNotAsWished, Message: printable.Line(remarks),
+		ObservedGeneration: generation,
+	})
+}
+
+// Remarks returns the VIPReport.Remarks in the status of a VIP.
+func Remarks(vip *v1alpha1.VIP) string {
+	if condition := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPForwarded); condition != nil {
+		return condition.Message
+	}
+	return ""
 }

@@ -68,3 +68,21 @@ func TestStatusUpdateKeepsNewerConditions(t *testing.T) {
 		t.Errorf("after the VIP was replaced: error %v, status %+v", err, written.Status)
 	}
 }
+
+func TestRemarksAreInTheStatusOnlyWhileTheyApply(t *testing.T) {
+	vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.1"}}
+	client := fake.NewSimpleClientset(vip)
+	for _, remarks := range []string{"Service default/web: port 80/TCP is masqueraded", ""} {
+		err := WriteVIPStatus(t.Context(), client, vip, VIPReport{Node: "n1", Remarks: remarks})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if vip, err = client.FairleadV1alpha1().VIPs().Get(t.Context(), vip.Name, metav1.GetOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		has := meta.IsStatusConditionFalse(vip.Status.Conditions, v1alpha1.VIPForwarded)
+		if Remarks(vip) != remarks || has != (remarks != "") {
+			t.Errorf("conditions %+v, want the remarks %q", vip.Status.Conditions, remarks)
+		}
+	}
+}

@@ -22,6 +22,8 @@ type Part struct {
 	Backends Count
 	// Unserved lists the Services and ports without a ready backend, as the status of a VIP does.
 	Unserved string
+	// Remarks say which Services are not forwarded as their settings say, and why: see RemarksOn.
+	Remarks string
 	// Checked lists the backends with a health check, in the order of the frontends, without
 	// duplicates.
 	Checked []CheckedBackend

@@ -100,6 +100,7 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 		Exposed: slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts }),
 	}
 	var problems portProblems
+	var forOwners remarks
 	served := make([]bool, len(vip.Spec.Frontends))
 	ports := map[types.NamespacedName]int{}
 	for i := range vip.Spec.Frontends {
@@ -120,6 +121,7 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 		}
 		problems.add("the backends of %s are not checked", frontend, planned.checkProblem)
 		problems.add("%s is masqueraded", frontend, planned.forwardingProblem)
+		forOwners.add("%s is masqueraded", frontend, planned.forwardingProblem)
 		problems.add("%s lacks backends", frontend, planned.limitProblem)
 		served[i] = planned.isServed()
 		planned.addTo(p)
@@ -128,7 +130,7 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 		p.shared.Uplinks = append(p.shared.Uplinks, vip.Spec.Interfaces...)
 	}
 	p.Checked = distinct(p.Checked)
-	p.Unserved = unserved(vip.Spec.Frontends, served)
+	p.Unserved, p.Remarks = unserved(vip.Spec.Frontends, served), forOwners.String()
 	orderLists(p.State)
 	errs := problems.errors(vip.Name)
 	if p.routed = snapshot.Routed[vip.Name]; snapshot.Held[vip.Name] {

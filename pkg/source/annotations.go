@@ -30,8 +30,8 @@ const (
 	AnnotationAllocated = v1alpha1.GroupName + "/allocated-addresses"
 )
 
-// Annotations of other load balancers. Fairlead reads them if Rules.Foreign is set. MetalLB
-// renamed the annotations in version 0.13.10, and both names are supported.
+// Annotations of other load balancers. Fairlead reads them if Rules.Foreign is set. MetalLB and
+// Cilium renamed their annotations, and both names are supported.
 const (
 	metalLBAddresses    = "metallb.io/loadBalancerIPs"
 	metalLBPool         = "metallb.io/address-pool"
@@ -40,41 +40,100 @@ const (
 	metalLBOldPool      = "metallb.universe.tf/address-pool"
 	metalLBOldShareKey  = "metallb.universe.tf/allow-shared-ip"
 	kubeVIPAddresses    = "kube-vip.io/loadbalancerIPs"
+	ciliumAddresses     = "lbipam.cilium.io/ips"
+	ciliumShareKey      = "lbipam.cilium.io/sharing-key"
+	ciliumNamespaces    = "lbipam.cilium.io/sharing-cross-namespace"
+	ciliumOldAddresses  = "io.cilium/lb-ipam-ips"
+	ciliumOldShareKey   = "io.cilium/lb-ipam-sharing-key"
+	ciliumOldNamespaces = "io.cilium/lb-ipam-sharing-cross-namespace"
 )
+
+// specAddress is the field of a Service that requests an address without an annotation.
+const specAddress = "spec.loadBalancerIP"
+
+// Each list has the fields that request the same thing. The first field with a value applies.
+var (
+	addressFields = []string{AnnotationAddresses, metalLBAddresses, metalLBOldAddresses,
+		kubeVIPAddresses, specAddress, ciliumAddresses, ciliumOldAddresses}
+	poolFields     = []string{AnnotationPool, metalLBPool, metalLBOldPool}
+	shareKeyFields = []string{AnnotationShareKey, metalLBShareKey, metalLBOldShareKey,
+		ciliumShareKey, ciliumOldShareKey}
+	namespaceFields = []string{AnnotationShareNamespaces, ciliumNamespaces, ciliumOldNamespaces}
+)
+
+// foreignKeys are the annotations that Rules.Foreign enables.
+var foreignKeys = slices.DeleteFunc(
+	slices.Concat(addressFields, poolFields, shareKeyFields, namespaceFields),
+	func(name string) bool { return name == specAddress || slices.Contains(ownKeys, name) })
+
+// ownKeyFor returns Fairlead's annotation for one of foreignKeys.
+func ownKeyFor(name string) string {
+	for _, fields := range [][]string{poolFields, shareKeyFields, namespaceFields} {
+		if slices.Contains(fields, name) {
+			return fields[0]
+		}
+	}
+	return AnnotationAddresses
+}
 
 // fieldValue is a value of a Service, with the name of its field.
 type fieldValue struct{ value, field string }
 
-// requestFields are the values that a Service requests with annotations. Without an annotation for
-// addresses, spec.loadBalancerIP applies.
+// from reports whether one of some annotations has the value.
+func (f fieldValue) from(names ...string) bool {
+	return slices.Contains(names, strings.TrimPrefix(f.field, "annotation "))
+}
+
+// requestFields are the values that a Service requests.
 type requestFields struct {
 	addresses, pool, shareKey, shareNamespaces fieldValue
+	// notices name the values that do not apply.
+	notices []string
 }
 
 // annotations reads the requested values. Fairlead's own annotations take precedence over the
 // annotations of other load balancers.
-func (r Rules) annotations(svc *corev1.Service) requestFields {
-	first := func(names ...string) fieldValue {
-		for i, name := range names {
-			if text := strings.TrimSpace(svc.Annotations[name]); text != "" &&
-				(i == 0 || r.Foreign) {
-				return fieldValue{text, "annotation " + name}
+func (r Rules) annotations(svc *corev1.Service) (f requestFields) {
+	first := func(names []string) (found fieldValue) {
+		for _, name := range names {
+			v := fieldValue{annotation(svc, name), "annotation " + name}
+			if name == specAddress {
+				v = fieldValue{strings.TrimSpace(svc.Spec.LoadBalancerIP), name}
+			}
+			switch {
+			case v.value == "" || !r.Foreign && slices.Contains(foreignKeys, name):
+			case found.value == "":
+				found = v
+			case !hasAll(found.value, v.value):
+				f.notice(v, "has no effect", found.field+" takes precedence; remove one of the two")
 			}
 		}
-		return fieldValue{}
+		return found
 	}
-	fields := requestFields{
-		addresses: first(AnnotationAddresses, metalLBAddresses, metalLBOldAddresses,
-			kubeVIPAddresses),
-		pool:            first(AnnotationPool, metalLBPool, metalLBOldPool),
-		shareKey:        first(AnnotationShareKey, metalLBShareKey, metalLBOldShareKey),
-		shareNamespaces: first(AnnotationShareNamespaces),
+	f.addresses, f.pool = first(addressFields), first(poolFields)
+	f.shareKey, f.shareNamespaces = first(shareKeyFields), first(namespaceFields)
+	f.adaptCilium(svc)
+	return f
+}
+
+func (f *requestFields) notice(v fieldValue, problem, remedy string) {
+	f.notices = append(f.notices, (&Error{v.field, v.value, problem, remedy}).Error())
+}
+
+// items splits a list at its commas.
+func items(list string) (out []string) {
+	for item := range strings.SplitSeq(list, ",") {
+		if item = strings.TrimSpace(item); item != "" {
+			out = append(out, item)
+		}
 	}
-	if text := strings.TrimSpace(svc.Spec.LoadBalancerIP); fields.addresses.value == "" &&
-		text != "" {
-		fields.addresses = fieldValue{text, "spec.loadBalancerIP"}
-	}
-	return fields
+	return out
+}
+
+// hasAll reports whether a list has all items of another list.
+func hasAll(list, other string) bool {
+	have := items(list)
+	return !slices.ContainsFunc(items(other), func(item string) bool { return !slices.Contains(have, item) })
 }
 
 // share returns the conditions under which the Service shares its addresses. MetalLB's key applies
@@ -90,13 +149,9 @@ func (f requestFields) share(svc *corev1.Service, foreignSharing bool) (*v1alpha
 		}
 		return nil, nil
 	}
-	share := &v1alpha1.Share{Key: f.shareKey.value, Backends: localBackends(svc)}
-	for name := range strings.SplitSeq(f.shareNamespaces.value, ",") {
-		if name = strings.TrimSpace(name); name != "" {
-			share.Namespaces = append(share.Namespaces, name)
-		}
-	}
-	if foreignSharing && !strings.HasSuffix(f.shareKey.field, AnnotationShareKey) {
+	share := &v1alpha1.Share{Key: f.shareKey.value, Backends: localBackends(svc),
+		Namespaces: items(f.shareNamespaces.value)}
+	if foreignSharing && f.shareKey.from(metalLBShareKey, metalLBOldShareKey) {
 		share.Namespaces = []string{everyNamespace}
 	}
 	slices.Sort(share.Namespaces)

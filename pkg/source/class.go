@@ -11,7 +11,7 @@ type Rules struct {
 	Class string
 	// Classless adds the Services of type LoadBalancer without a class.
 	Classless bool
-	// Foreign enables the annotations of MetalLB and kube-vip, with their original meaning.
+	// Foreign enables the annotations of MetalLB, kube-vip and Cilium, with their original meaning.
 	Foreign bool
 	// ForeignSharing allows Services of different namespaces to share addresses with MetalLB's
 	// annotation, as MetalLB does.

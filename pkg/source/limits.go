@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -35,20 +34,25 @@ const (
 	shownValue = 200
 )
 
-// prefixes are the prefixes of the annotations that Fairlead reads, including the annotations of
-// Rules.Foreign.
-var prefixes = []string{v1alpha1.GroupName + "/", "metallb.io/", "metallb.universe.tf/",
-	"kube-vip.io/"}
-
 // annotationRefused holds the error of checkSize for a Service that Trim cut. It exists only in
 // memory.
 const annotationRefused = v1alpha1.GroupName + "/refused"
 
-// Trim removes from a Service what Fairlead does not read. If the Service is too large to process,
-// Trim keeps only the error for its owner.
+// Trim removes from a Service what Fairlead neither reads nor names in a notice. If the Service is
+// too large to process, Trim keeps only the error for its owner.
 func Trim(svc *corev1.Service) {
 	delete(svc.Annotations, annotationRefused) // nobody may write it
-	maps.DeleteFunc(svc.Annotations, func(name, _ string) bool { return !isRead(name) })
+	noticed := 0
+	for _, name := range slices.Sorted(maps.Keys(svc.Annotations)) {
+		switch {
+		case isRead(name):
+		case noticed <= maxNotices && remedyFor(name) != "":
+			svc.Annotations[name] = "" // a notice needs only the name
+			noticed++
+		default:
+			delete(svc.Annotations, name)
+		}
+	}
 	err := checkSize(svc)
 	if err == nil {
 		return
@@ -68,9 +72,8 @@ func Trim(svc *corev1.Service) {
 
 // isRead reports whether Fairlead may read an annotation.
 func isRead(name string) bool {
-	return slices.ContainsFunc(prefixes, func(prefix string) bool {
-		return strings.HasPrefix(name, prefix)
-	})
+	return name == AnnotationAllocated || slices.Contains(ownKeys, name) ||
+		slices.Contains(foreignKeys, name)
 }
 
 func textOf(values map[string]string) (size int) {

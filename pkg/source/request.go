@@ -36,6 +36,8 @@ type Request struct {
 	Share *v1alpha1.Share
 	// Invalid says why the request is an earlier one: the Service has an invalid value since.
 	Invalid error
+	// Notices name the values of the Service that have no effect, each with a remedy.
+	Notices []string
 
 	earlier map[corev1.IPFamily][]v1alpha1.Frontend // instead of ports and settings
 
@@ -74,6 +76,7 @@ func (r Rules) Request(svc *corev1.Service) (Request, error) {
 		Families:  families(svc),
 		Pool:      fields.pool.value,
 		PoolField: fields.pool.field,
+		Notices:   append(fields.notices, r.Notices(svc)...),
 		ports:     svc.Spec.Ports,
 	}
 	if p := svc.Spec.IPFamilyPolicy; p != nil && *p == corev1.IPFamilyPolicyRequireDualStack {

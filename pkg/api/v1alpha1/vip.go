@@ -269,7 +269,8 @@ type VIPStatus struct {
 	// outside the cluster uses the address (set after the first conflict). Served: every Service
 	// has a ready backend (set once a Service had none). Covered: a pool contains the address (set
 	// once no pool does). Mapped: the VIP serves everything that ConfigMaps map to the VIP. Bound:
-	// a reservation has its address.
+	// a reservation has its address. Forwarded: exists only while a port is not forwarded as its
+	// settings say.
 	// +listType=map
 	// +listMapKey=type
 	// +optional
@@ -288,12 +289,13 @@ const (
 
 // Condition types of a VIP.
 const (
-	VIPHeld     = "Held"
-	VIPConflict = "AddressConflict"
-	VIPServed   = "Served"
-	VIPCovered  = "Covered"
-	VIPMapped   = "Mapped"
-	VIPBound    = "Bound"
+	VIPHeld      = "Held"
+	VIPConflict  = "AddressConflict"
+	VIPServed    = "Served"
+	VIPCovered   = "Covered"
+	VIPMapped    = "Mapped"
+	VIPBound     = "Bound"
+	VIPForwarded = "Forwarded"
 )
 
 // Reasons of the conditions of a VIP.
@@ -316,6 +318,7 @@ const (
 	VIPReasonNotMapped   = "NotAsMapped"
 	VIPReasonBound       = "AddressReserved"
 	VIPReasonUnbound     = "AllocationFailed"
+	VIPReasonNotAsWished = "NotAsWished"
 )
 
 // LabelManagedBy with the value ManagedBy marks the VIPs that the controller created and may

@@ -1,0 +1,96 @@
+package controller
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/source"
+)
+
+func withForeign(c *Config) { c.Rules.Foreign = true }
+
+// remark writes the condition Forwarded of a VIP, as its speaker does. "" removes the condition.
+func (w *world) remark(name, text string) {
+	w.Helper()
+	vips := w.fairlead.FairleadV1alpha1().VIPs()
+	w.eventually("status of "+name, func() string {
+		vip, err := vips.Get(w.ctx, name, metav1.GetOptions{})
+		if err != nil {
+			return err.Error()
+		}
+		if meta.RemoveStatusCondition(&vip.Status.Conditions, v1alpha1.VIPForwarded); text != "" {
+			meta.SetStatusCondition(&vip.Status.Conditions, metav1.Condition{
+				Type: v1alpha1.VIPForwarded, Status: metav1.ConditionFalse, Message: text})
+		}
+		_, err = vips.UpdateStatus(w.ctx, vip, metav1.UpdateOptions{})
+		return errText(err)
+	})
+}
+
+func TestAServiceKeepsItsAddressIfCiliumsCannotBeHad(t *testing.T) {
+	w := newWorld(t)
+	w.pool("a", time.Hour, "192.0.2.0/28")
+	_, stop := w.start() // reads no annotation of Cilium
+	w.create(service("owner", "IPv4", annotated(source.AnnotationAddresses, "192.0.2.9")))
+	w.wantIngress("owner", "192.0.2.9")
+	pinned := []string{"192.0.2.9", "198.51.100.1", "2001:db8::1", "nonsense", "192.0.2.10"}
+	for i, list := range pinned {
+		w.create(service(fmt.Sprint("s", i), "IPv4", annotated("lbipam.cilium.io/ips", list)))
+		w.wantIngress(fmt.Sprint("s", i), fmt.Sprint("192.0.2.", i))
+	}
+	stop()
+	w.start(withForeign)
+	w.wantIngress("s4", "192.0.2.10")
+	for i, list := range pinned[:4] {
+		w.wantCondition(fmt.Sprint("s", i), "True NotAsWished", "lbipam.cilium.io/ips", list,
+			fmt.Sprint("keeps 192.0.2.", i))
+	}
+	w.wantVIPs("192.0.2.0=s0 192.0.2.1=s1 192.0.2.10=s4 192.0.2.2=s2 192.0.2.3=s3 192.0.2.9=owner")
+}
+
+func TestTheConditionNamesAnnotationsWithoutEffect(t *testing.T) {
+	w := newWorld(t)
+	w.start(withForeign)
+	w.create(service("svc", "IPv4", annotated("fairlead.dev/pol", "a")))
+	w.wantCondition("svc", "False AllocationFailed", "did you mean fairlead.dev/pool?")
+	w.pool("a", time.Hour, "192.0.2.0/30")
+	w.wantCondition("svc", "True NotAsWished", "did you mean fairlead.dev/pool?", "keeps 192.0.2.0")
+	w.edit("svc", annotated(source.AnnotationScheduler, "none"))
+	w.wantCondition("svc", "is not a valid value", "did you mean fairlead.dev/pool?")
+	w.edit("svc", func(svc *corev1.Service) { svc.Annotations = nil })
+	w.wantCondition("svc", "True Allocated")
+}
+
+func TestTheConditionRepeatsTheRemarksOfTheSpeaker(t *testing.T) {
+	w := newWorld(t)
+	w.pool("a", time.Hour, "192.0.2.0/30")
+	w.start()
+	w.create(service("svc", "IPv4"))
+	w.wantIngress("svc", "192.0.2.0")
+	w.quiet()
+	w.remark("192.0.2.0", "Service other/svc: a secret; Service default/svc: port 80/TCP is masqueraded")
+	w.wantCondition("svc", "True NotAsWished: port 80/TCP is masqueraded; the Service keeps 192.0.2.0")
+	w.remark("192.0.2.0", "")
+	w.wantCondition("svc", "True Allocated")
+}
+
+func TestAConfigMapNamesSettingsOfItsServicesWithoutEffect(t *testing.T) {
+	w := newWorld(t)
+	w.start(mapped)
+	w.create(service("web", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
+	w.configMap("192.0.2.50", "default/web:DR")
+	w.wantMapped("192.0.2.50=web:80")
+	w.quiet()
+	w.remark("192.0.2.50", "Service default/web: port 80/TCP is masqueraded")
+	w.wantEvent(ReasonBadEntry, `key "192.0.2.50": Service default/web: port 80/TCP is masqueraded`)
+	w.quiet()
+	w.edit("web", annotated("fairlead.dev/sheduler", "rr"))
+	w.wantEvent(ReasonBadEntry, "did you mean fairlead.dev/scheduler?")
+	w.wantMapped("192.0.2.50=web:80")
+}

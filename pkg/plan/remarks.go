@@ -1,0 +1,58 @@
+package plan
+
+import (
+	"fmt"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+const (
+	// remarkStart begins each remark. The name of a Service and a colon follow.
+	remarkStart = "; Service "
+	// maxRemarks is half of what the API server allows for the message of a condition, in bytes.
+	maxRemarks = 16 << 10
+)
+
+// remarks tell the owners of Services where the forwarding differs from the settings. Only speakers
+// know that, and speakers do not write Services. So the remarks travel to the controller as the
+// message of the VIP's condition Forwarded.
+type remarks struct {
+	text string
+	said map[remarkKey]bool
+}
+
+type remarkKey struct {
+	service types.NamespacedName
+	effect  string
+}
+
+// add notes a problem, unless the cause is nil. The effect has %s for the port. Of the ports of a
+// Service with the same effect, only the first gets a remark.
+func (r *remarks) add(effect string, frontend *v1alpha1.Frontend, cause error) {
+	key := remarkKey{serviceOf(frontend), effect}
+	if cause == nil || r.said[key] || len(r.text) > maxRemarks {
+		return
+	}
+	if r.said == nil {
+		r.said = map[remarkKey]bool{}
+	}
+	r.said[key] = true
+	port := fmt.Sprintf("port %d/%s", frontend.Port, frontend.Protocol)
+	r.text += fmt.Sprintf("%s%s: "+effect+": %v", remarkStart, key.service, port, cause)
+}
+
+func (r *remarks) String() string { return strings.TrimPrefix(r.text, "; ") }
+
+// RemarksOn returns the remarks about one Service from Part.Remarks. The result says nothing about
+// the other Services of the VIP.
+func RemarksOn(all string, service types.NamespacedName) (out []string) {
+	for remark := range strings.SplitSeq("; "+all, remarkStart) {
+		if text, ok := strings.CutPrefix(remark, service.String()+": "); ok {
+			out = append(out, text)
+		}
+	}
+	return out
+}

@@ -1,0 +1,32 @@
+package plan
+
+import (
+	"strings"
+	"testing"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+func TestEachServiceOfAVIPLearnsOnlyAboutItsOwnForwarding(t *testing.T) {
+	frontend := func(name string, port int32, forwarding v1alpha1.Forwarding) v1alpha1.Frontend {
+		f := forwarded(forwarding, nil)
+		f.Service.Name, f.Port, f.Scheduler = name, port, "rr"
+		return f
+	}
+	v := vip("10.87.2.10", frontend("web", 80, v1alpha1.ForwardDirect),
+		frontend("web", 81, v1alpha1.ForwardDirect), frontend("web-2", 82, v1alpha1.ForwardTransparent),
+		frontend("fine", 83, v1alpha1.ForwardMasquerade))
+	all := part(planForNode("n1", true, v, endpoint{address: "10.244.2.2", node: "n2"}), v.Name).Remarks
+	for name, want := range map[string]string{
+		"web":   "port 80/TCP is masqueraded: forwarding Direct needs backends that have the VIP",
+		"web-2": "port 82/TCP is masqueraded: forwarding Transparent needs scheduler mh",
+		"fine":  "",
+	} {
+		got := strings.Join(RemarksOn(all, types.NamespacedName{Namespace: "default", Name: name}), "; ")
+		if !strings.HasPrefix(got, want) || strings.Count(got, "masqueraded") != strings.Count(want, "masqueraded") {
+			t.Errorf("%s: %q, want only %q", name, got, want)
+		}
+	}
+}
