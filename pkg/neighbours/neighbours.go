@@ -216,17 +216,30 @@ func (n *Neighbours) Reach() map[string]election.Reach {
 	return out
 }
 
+// othersEvery returns the time between two questions to a peer that answers and is not watched. The
+// caller holds mu.
+func (n *Neighbours) othersEvery() time.Duration {
+	return max(askOthers, time.Duration(len(n.peers))*askSpread)
+}
+
 // ask sends all questions that are due, and returns the time until the next question.
 func (n *Neighbours) ask(ctx context.Context, socket *Socket) time.Duration {
+	questions, next := n.due()
+	for addr, question := range questions {
+		n.send(ctx, socket, addr, question)
+	}
+	return next.Sub(n.config.Clock())
+}
+
+// due returns the questions to send now, and when to look again.
+func (n *Neighbours) due() (questions map[netip.Addr]message, next election.Instant) {
 	now, news := n.config.Clock(), false
-	next := now.Add(askEvery)
-	questions := map[netip.Addr]message{}
+	questions, next = map[netip.Addr]message{}, now.Add(askEvery)
 	n.mu.Lock()
-	others := max(askOthers, time.Duration(len(n.peers))*askSpread)
 	for addr, p := range n.peers {
 		if now >= p.dueAt || n.askAll {
 			questions[addr] = p.ask(now, n.lacksAPI)
-			p.dueAt = now.Add(p.pause(now, n.watched[p.name], others))
+			p.dueAt = now.Add(p.pause(now, n.watched[p.name], n.othersEvery()))
 		}
 		next = min(next, p.dueAt)
 		news = p.look(now) || news
@@ -236,10 +249,7 @@ func (n *Neighbours) ask(ctx context.Context, socket *Socket) time.Duration {
 	if news {
 		n.config.Notify()
 	}
-	for addr, question := range questions {
-		n.send(ctx, socket, addr, question)
-	}
-	return next.Sub(n.config.Clock())
+	return questions, next
 }
 
 // send sends a message. Errors are only logged for the curious: silence tells the same.

@@ -213,6 +213,42 @@ func TestASilentPeerThatAsksIsAskedSoon(t *testing.T) {
 	}
 }
 
+// questionsIn counts the questions to each peer in a period. The peers answer at once, or not at all.
+func (p *place) questionsIn(period time.Duration, answer bool) map[netip.Addr]int {
+	counts := map[netip.Addr]int{}
+	for end := p.now.Add(period); p.now < end; {
+		questions, next := p.due()
+		for addr, question := range questions {
+			if counts[addr]++; answer {
+				p.receive(Datagram{From: addr, Data: message{Nonce: question.Nonce, Answer: true}.encode()})
+			}
+		}
+		p.now = next
+	}
+	return counts
+}
+
+func TestOnlyWatchedPeersAreAskedOften(t *testing.T) {
+	for peers, want := range map[int]int{2: 10, 100: 10, 1000: 2} { // questions to a peer in 10 s
+		p := newPlace()
+		other := peerAddr
+		for i := range peers - 1 {
+			other = other.Next()
+			p.peers[other] = newPeer(fmt.Sprint("n", i), p.now, askSpread)
+		}
+		p.Watch([]string{"b"})
+		p.questionsIn(time.Second, true)
+		counts := p.questionsIn(10*time.Second, true)
+		if counts[peerAddr] != 100 || counts[other] != want {
+			t.Errorf("%d peers: %d questions in 10 s to a watched peer and %d to another, want 100 and %d",
+				peers, counts[peerAddr], counts[other], want)
+		}
+		if got := p.questionsIn(p.othersEvery()+time.Second, false)[other]; got < 10 {
+			t.Errorf("%d peers: only %d questions to a peer that stopped answering", peers, got)
+		}
+	}
+}
+
 func TestRefusalsCountForSomeSeconds(t *testing.T) {
 	p := newPlace()
 	p.receive(Datagram{From: peerAddr, Refused: true})

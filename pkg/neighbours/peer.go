@@ -98,7 +98,7 @@ func (p *peer) silentFor(now election.Instant) time.Duration {
 	return now.Sub(p.reach.UnansweredAt)
 }
 
-// pause returns the time until the next question.
+// pause returns the time until the next question if the last question gets no answer.
 func (p *peer) pause(now election.Instant, watched bool, others time.Duration) time.Duration {
 	silent := p.silentFor(now)
 	switch {
@@ -166,6 +166,9 @@ func (n *Neighbours) receive(d Datagram) {
 			p.reach.Refused, p.refusedAt = true, now
 		case m.Answer:
 			news = p.answered(now, m)
+			if !n.watched[name] && p.reach.UnansweredAt == 0 { // the question needs no repetition
+				p.dueAt = p.reach.SaidAt.Add(n.othersEvery())
+			}
 		case p.showedUp():
 			n.wakeUp()
 		}
