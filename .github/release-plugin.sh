@@ -25,7 +25,8 @@ for platform in linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64;
   CGO_ENABLED=0 GOOS=$os GOARCH=$arch go build -trimpath \
     -ldflags "-s -w -X github.com/fairlead/fairlead/pkg/version.release=$version" -o "$work/$program" ./cmd/kubectl-fairlead
   cp LICENSE "$work"
-  tar -C "$work" -czf "dist/$archive" "$program" LICENSE
+  CGO_ENABLED=0 GOOS=$os GOARCH=$arch .github/licenses.sh "$work/licenses" ./cmd/kubectl-fairlead
+  tar -C "$work" -czf "dist/$archive" "$program" LICENSE licenses
   rm -r "$work"
   cat >> dist/fairlead.yaml <<END
     - selector: {matchLabels: {os: $os, arch: $arch}}

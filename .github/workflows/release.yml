@@ -1,4 +1,5 @@
 # A tag vX.Y.Z publishes the image, the chart, install.yaml, the plugin of kubectl and the lab's kernel.
+# A tag with a suffix, such as v0.2.0-rc.1, is a pre-release.
 name: release
 on:
   push:
@@ -21,7 +22,9 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
         with:
-          go-version-file: go.mod
+          # go.mod names the oldest release of Go that works, not the one with all fixes.
+          go-version: 1.26.x
+          check-latest: true
       - name: Log in to the registry
         run: |
           echo "$GH_TOKEN" | docker login ghcr.io -u "$GITHUB_ACTOR" --password-stdin
@@ -42,7 +45,23 @@ jobs:
           helm package charts/fairlead --version "${VERSION#v}" --app-version "$VERSION" -d dist
           helm push dist/fairlead-*.tgz "oci://${REGISTRY%/*}/charts"
           .github/release-plugin.sh "$VERSION" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$VERSION"
+      # New packages are private, and a workflow cannot change that.
+      - name: Everybody can pull the image and the chart
+        if: ${{ !github.event.repository.private }}
+        run: |
+          host=${REGISTRY%%/*} image=${REGISTRY#*/} status=0
+          for package in "$image" "${image%/*}/charts/fairlead"; do
+            token=$(curl -s "https://$host/token?scope=repository:$package:pull" | jq -r .token)
+            curl -fs -o /dev/null -H "Authorization: Bearer $token" "https://$host/v2/$package/tags/list" && continue
+            echo "::error::$host/$package is private: make it public in the package's settings, and run this job again"
+            status=1
+          done
+          exit "$status"
       - name: Kernel of the lab, for the first make demo
         run: docker run --rm -v "$PWD:/src:ro" -v "$PWD/dist:/dist" debian:bookworm /src/e2e/kernel/release.sh /dist
       - name: Release
-        run: gh release create "$VERSION" --repo "$GITHUB_REPOSITORY" --verify-tag --generate-notes dist/*
+        env:
+          PRERELEASE: ${{ contains(github.ref_name, '-') }}
+        run: |
+          gh release create "$VERSION" --repo "$GITHUB_REPOSITORY" --verify-tag --generate-notes \
+            --prerelease="$PRERELEASE" dist/*
