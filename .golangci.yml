@@ -37,7 +37,7 @@ linters:
         nft:
           files: ["**/pkg/**", "!**/pkg/nft/**"]
           deny:
-            - {pkg: sigs.k8s.io/knftables, desc: only pkg/nft talks to nftables}
+            - {pkg: github.com/google/nftables, desc: only pkg/nft talks to nftables}
     forbidigo:
       forbid:
         - pattern: ^(klog\.(Info|Error|Warning|Fatal|Exit).*)$

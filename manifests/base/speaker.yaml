@@ -80,7 +80,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            # The limit below, less what nft and the kernel take for the node's tables. Go collects garbage more often near it.
+            # The limit below, less what the kernel takes for the node's tables. Go collects garbage more often near it.
             - name: GOMEMLIMIT
               value: 768MiB
           ports:

@@ -121,11 +121,7 @@ func (c *cluster) open() {
 			Inside: space.Do, Sysctls: &host.Sysctls{Side: host.Inside, Link: isolated.InsideLink},
 			OutsideSysctls: hosts, VIPs: c.joint, Link: isolated.HostLink,
 		}
-		if parts.OutsideTable, err = nft.NewOutside(nft.OutsideConfig{
-			Link: isolated.HostLink, Inside4: isolated.Inside4.Addr(),
-			Inside6: isolated.Inside6.Addr(),
-			Beat:    isolated.Beat, BeatMax: isolated.BeatMax, Mark: isolated.Mark,
-		}); err != nil {
+		if parts.OutsideTable, err = nft.NewOutside(isolated.Inside4.Addr(), isolated.Inside6.Addr()); err != nil {
 			return err
 		}
 		if err := space.Do(func() (err error) {

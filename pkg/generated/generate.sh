@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Generates the deep copies, CRDs, clients, listers and informers of pkg/api: run by make generate.
+# Generates the deep copies, CRDs, clients, listers and informers of pkg/api, and the compiled rules of pkg/nft:
+# run by make generate.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 module=github.com/fairlead/fairlead
@@ -10,6 +11,8 @@ gen() { local name=$1; shift; go run "k8s.io/code-generator/cmd/$name@$code_gene
 
 go run $controller_gen object:headerFile=$header paths=./pkg/api/...
 go run $controller_gen crd paths=./pkg/api/... output:crd:dir=manifests/crds
+
+go generate ./pkg/nft
 
 rm -rf pkg/generated/{clientset,listers,informers}
 gen client-gen --clientset-name versioned --input-base "" --input $module/pkg/api/v1alpha1 \

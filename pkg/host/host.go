@@ -93,8 +93,7 @@ func Check(cfg Config) []Finding {
 			What: "nftables",
 			Why: "to close unused ports of VIPs and to translate the source of " +
 				"forwarded packets",
-			Remedy: "run a kernel with nf_tables (CONFIG_NF_TABLES_INET), with the program nft " +
-				"in the image",
+			Remedy: "run a kernel with nf_tables (CONFIG_NF_TABLES_INET)",
 		}))
 	return append(findings, checkIPv6(proc))
 }

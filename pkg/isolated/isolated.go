@@ -8,7 +8,7 @@
 // the VIP.
 //
 // The package owns the namespace, the links fl-h and fl-d with everything on them, all routes
-// through fl-h, the routing rules of Mark, and the proxy neighbour entries that the caller names.
+// through fl-h, the address Host6, the routing rules of Mark, and the proxy neighbour entries that the caller names.
 // It touches nothing else on the host.
 //
 // # The fence
@@ -43,6 +43,7 @@ const DefaultPath = "/run/fairlead/netns"
 // Addresses of the link. All of them are in model.IsolatedHosts. The IPv4 addresses are link-local
 // (RFC 3927). The IPv6 addresses are unique local ones (RFC 4193), because the source address of
 // packets that leave the namespace needs at least the scope of the destination (RFC 6724, rule 2).
+// Host6 is on lo: on fl-h, Calico would take it for the node's address.
 var (
 	Host4   = netip.MustParsePrefix("169.254.74.73/30")
 	Inside4 = netip.MustParsePrefix("169.254.74.74/30")
@@ -58,12 +59,15 @@ var Fence = netip.MustParsePrefix("169.254.74.77/32")
 // of seconds, at most BeatMax.
 var Beat = Host6.Addr()
 
-// Mark is the bit in conntrack and packet marks that leads replies back into the namespace if the
-// backend saw the client's address. MarkTable is the routing table for marked packets.
+// Mark is the packet mark that leads replies back into the namespace if the backend saw the client's
+// address, within model.RouteMask. MarkTable is the routing table for marked packets.
 const (
-	Mark      = 0x2000
+	Mark      = 0xfa000074
 	MarkTable = 7473
 )
+
+// oldMark is the bit that commits 1c6cc59 and fffd278 use for Mark. The CNI plugin portmap uses it, too.
+const oldMark = 0x2000
 
 // markPriority is the priority of the routing rule. It comes after the rule for the host's own
 // addresses (0).

@@ -11,6 +11,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // Kernel manages the link between the host and the namespace, and the VIPs that are reachable
@@ -98,14 +100,14 @@ func (k *Kernel) ensureLink() error {
 			return fmt.Errorf("link %s disappeared right after it was created", HostLink)
 		}
 	}
-	loopback, err := k.inside.LinkByName("lo")
+	lo, err := k.inside.LinkByName("lo")
 	if err != nil {
 		return fmt.Errorf("find lo in network namespace %s: %w", k.space.path, err)
 	}
 	k.links = linkIndices{
-		host: host.Attrs().Index, inside: inside.Attrs().Index, loopback: loopback.Attrs().Index,
+		host: host.Attrs().Index, inside: inside.Attrs().Index, loopback: lo.Attrs().Index,
 	}
-	if err := errors.Join(setUp(k.inside, loopback), setUp(k.inside, inside),
+	if err := errors.Join(setUp(k.inside, lo), setUp(k.inside, inside),
 		setUp(k.host, host)); err != nil {
 		return err
 	}
@@ -167,6 +169,12 @@ func setUp(handle *netlink.Handle, link netlink.Link) error {
 	return nil
 }
 
+// loopback is the host's lo, which has hostAddress6.
+var (
+	loopback     = &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: 1, Name: "lo"}}
+	hostAddress6 = &netlink.Addr{IPNet: hostNet(Host6.Addr()), Flags: unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE}
+)
+
 // setAddresses sets the addresses of both ends and the default routes of the namespace.
 func (k *Kernel) setAddresses(host, inside netlink.Link) error {
 	addresses := []struct {
@@ -176,7 +184,7 @@ func (k *Kernel) setAddresses(host, inside netlink.Link) error {
 	}{
 		{k.host, host, &netlink.Addr{IPNet: ipNet(Host4)}},
 		{k.inside, inside, &netlink.Addr{IPNet: ipNet(Inside4)}},
-		{k.host, host, &netlink.Addr{IPNet: ipNet(Host6), Flags: unix.IFA_F_NODAD}},
+		{k.host, loopback, hostAddress6},
 		{k.inside, inside, &netlink.Addr{IPNet: ipNet(Inside6), Flags: unix.IFA_F_NODAD}},
 	}
 	for _, a := range addresses {
@@ -185,6 +193,11 @@ func (k *Kernel) setAddresses(host, inside netlink.Link) error {
 				a.addr.IPNet, a.link.Attrs().Name, err)
 		}
 	}
+	toInside := &netlink.Route{LinkIndex: host.Attrs().Index, Dst: hostNet(Inside6.Addr())}
+	if err := k.host.RouteReplace(toInside); isSerious(err, toInside.Dst.IP) {
+		return fmt.Errorf("route %s to link %s: %w", Inside6.Addr(), HostLink, err)
+	}
+	_ = k.host.AddrDel(host, &netlink.Addr{IPNet: ipNet(Host6)}) // earlier releases have it there
 	if err := errors.Join(addPermanentNeighbours(k.host, host, inside, Inside4, Inside6),
 		addPermanentNeighbours(k.inside, inside, host, Host4, Host6)); err != nil {
 		return err
@@ -227,23 +240,32 @@ func (k *Kernel) routeMarkedPackets() error {
 			Protocol: protocol,
 		})
 		if err == nil {
-			err = k.host.RuleAdd(markRule(gateway.To4() == nil))
+			err = k.host.RuleAdd(markRule(gateway.To4() == nil, Mark, uint32(model.RouteMask)))
 		}
 		if isSerious(err, gateway) && !errors.Is(err, unix.EEXIST) {
-			return fmt.Errorf("route packets with mark %#x to %s: %w", Mark, gateway, err)
+			return fmt.Errorf("route packets with mark %#x to %s: %w", uint32(Mark), gateway, err)
 		}
 	}
 	return nil
 }
 
-func markRule(is6 bool) *netlink.Rule {
+// DropOldRules removes the routing rules of earlier releases. Call it when the host's table has the rules
+// of this release.
+func (k *Kernel) DropOldRules() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, is6 := range []bool{false, true} {
+		_ = k.host.RuleDel(markRule(is6, oldMark, oldMark)) // mostly there is none
+	}
+}
+
+func markRule(is6 bool, mark, mask uint32) *netlink.Rule {
 	rule := netlink.NewRule()
 	rule.Family = netlink.FAMILY_V4
 	if is6 {
 		rule.Family = netlink.FAMILY_V6
 	}
-	mask := uint32(Mark)
-	rule.Mark, rule.Mask, rule.Table, rule.Priority = Mark, &mask, MarkTable, markPriority
+	rule.Mark, rule.Mask, rule.Table, rule.Priority = mark, &mask, MarkTable, markPriority
 	return rule
 }
 

@@ -190,7 +190,7 @@ func TestKernelRemoveKeepsForeignEntries(t *testing.T) {
 	removed, err := Remove(path, []netip.Addr{vip.Addr})
 	mustSucceed(t, err)
 	want := []string{
-		"proxy neighbour entry of 10.0.0.100", "link fl-h with its routes",
+		"proxy neighbour entry of 10.0.0.100", "link fl-h with its routes", "address fd5b:27e6:74d3::1",
 		"network namespace " + path,
 	}
 	if !slices.Equal(removed, want) {

@@ -8,6 +8,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // Present reports whether the host has remains of an isolated datapath, apart from its nftables
@@ -66,11 +68,15 @@ func Remove(path string, ours []netip.Addr) (removed []string, err error) {
 		}
 	}
 	failures = append(failures, err)
+	k.DropOldRules()
+	if handle.AddrDel(loopback, hostAddress6) == nil { // else there is none
+		removed = append(removed, "address "+Host6.Addr().String())
+	}
 	for _, is6 := range []bool{false, true} {
-		if err := ignoreMissing(handle.RuleDel(markRule(is6))); err != nil &&
+		if err := ignoreMissing(handle.RuleDel(markRule(is6, Mark, uint32(model.RouteMask)))); err != nil &&
 			!isIPv6Disabled(err) {
 			failures = append(failures,
-				fmt.Errorf("remove the routing rule of mark %#x: %w", Mark, err))
+				fmt.Errorf("remove the routing rule of mark %#x: %w", uint32(Mark), err))
 		}
 	}
 	if err := errors.Join(failures...); err != nil {

@@ -47,11 +47,14 @@ func (f Frontend) ByAddress() Frontend {
 	return f
 }
 
-// IsOurs reports whether a mark is one of Fairlead's.
+// IsOurs reports whether a mark may be one of Fairlead's.
 func (m Mark) IsOurs() bool { return m&ownerMask == markOwner }
 
 // IsUnwrapped reports whether a mark is for packets that arrived through a tunnel.
 func (m Mark) IsUnwrapped() bool { return m.IsOurs() && m&unwrapped != 0 }
+
+// Outside returns the mark of the same frontend for clients outside the cluster.
+func (m Mark) Outside() Mark { return m &^ unwrapped }
 
 // SeparateMarks gives each frontend marks of its own. Marks are hashes, so two frontends may have
 // begun with the same ones. The list then gets a changed copy of the second frontend's VIP.
@@ -64,7 +67,7 @@ func (l VIPs) SeparateMarks() {
 				continue
 			}
 			for {
-				owner, taken := owners[f.Mark&^unwrapped]
+				owner, taken := owners[f.Mark.Outside()]
 				if !taken || owner == f.ByAddress() {
 					break
 				}
@@ -72,7 +75,7 @@ func (l VIPs) SeparateMarks() {
 				l[v] = vip.WithServers(slices.Clone(l[v].Servers))
 				l[v].Servers[i].Frontend = f
 			}
-			owners[f.Mark&^unwrapped] = f.ByAddress()
+			owners[f.Mark.Outside()] = f.ByAddress()
 		}
 	}
 }

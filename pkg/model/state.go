@@ -50,6 +50,15 @@ type Shared struct {
 	// interfaces of clients outside the cluster.
 	Carriers []Carrier
 	Uplinks  []string
+	// Pods are the backends that are pods of this node. Their first packets take the loop: see LoopOut.
+	Pods []netip.Addr
+
+	// The datapath fills in the remaining fields from the kernel.
+
+	// Origins has the address from which this node reaches each of Pods.
+	Origins map[netip.Addr]netip.Addr
+	// PodLinks are the interfaces of pods. For source ranges these pods count as this node.
+	PodLinks []string
 }
 
 // Compare orders VIPs by address.

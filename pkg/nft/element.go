@@ -2,15 +2,46 @@ package nft
 
 import (
 	"cmp"
+	"encoding/binary"
 	"fmt"
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 
-	"sigs.k8s.io/knftables"
-
 	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Names of the sets and maps, for IPv4 and IPv6. The files in the directory rules explain them.
+const (
+	vips4, vips6, asked          = "vips4", "vips6", "asked6"
+	exposed4, exposed6           = "exposed4", "exposed6"
+	services4, services6         = "services4", "services6"
+	restricted4, restricted6     = "restricted4", "restricted6"
+	sources4, sources6           = "sources4", "sources6"
+	barred4, barred6             = "barred4", "barred6"
+	translations4, translations6 = "translations4", "translations6"
+	backends4, backends6         = "backends4", "backends6"
+	inside4, inside6             = "inside4", "inside6"
+	received4, received6         = "received4", "received6"
+	sockets4, sockets6           = "sockets4", "sockets6"
+	taken4, taken6               = "taken4", "taken6"
+	wrapped4, wrapped6           = "wrapped4", "wrapped6"
+	senders4, senders6           = "senders4", "senders6"
+	tunnelled4, tunnelled6       = "tunnelled4", "tunnelled6"
+	outside4, outside6           = "outside4", "outside6"
+	unwrapped4, unwrapped6       = "unwrapped4", "unwrapped6"
+	carriers4, carriers6         = "carriers4", "carriers6"
+	pods4, pods6                 = "pods4", "pods6"
+	origins4, origins6           = "origins4", "origins6"
+	pairs4, pairs6               = "pairs4", "pairs6"
+	podLinks, uplinks            = "podlinks", "uplinks"
+	usedMarks, handshakes        = "marks", "handshakes"
+)
+
+// Chains that translate the source, for IPv4 and IPv6.
+var (
+	fromVIP    = [2]string{"fromvip4", "fromvip6"}
+	fromClient = [2]string{"fromclient4", "fromclient6"}
 )
 
 // element is an element of a set or map. Fields that the set does not have are zero.
@@ -41,34 +72,6 @@ func (e element) compare(other element) int {
 		order = e.network.Compare(other.network)
 	}
 	return order
-}
-
-// nft converts the element for knftables.
-func (e element) nft() *knftables.Element {
-	switch e.set {
-	case asked: // has no type for nft
-		return &knftables.Element{Set: e.set, Key: []string{fmt.Sprintf("0x%x", e.addr.AsSlice())}}
-	case uplinks:
-		return &knftables.Element{Set: e.set, Key: []string{textOf(e.addr.AsSlice())}}
-	}
-	out := &knftables.Element{}
-	for _, addr := range []netip.Addr{e.addr, e.backend} {
-		if addr.IsValid() {
-			out.Key = append(out.Key, addr.String())
-		}
-	}
-	if e.proto != 0 {
-		out.Key = append(out.Key, strconv.Itoa(int(e.proto)), strconv.Itoa(int(e.port)))
-	}
-	if e.network.IsValid() {
-		out.Key = append(out.Key, e.network.String())
-	}
-	if e.value != "" {
-		out.Map, out.Value = e.set, []string{e.value}
-	} else {
-		out.Set = e.set
-	}
-	return out
 }
 
 // elementsOf returns the elements of all sets for a state, sorted and without duplicates.
@@ -135,6 +138,7 @@ func appendForwarding(elements []element, vip *model.VIP) []element {
 			}
 			continue
 		}
+		elements = append(elements, element{set: usedMarks, addr: markKey(f.Mark)})
 		mark := frontendElement(f, unwrapped4, unwrapped6)
 		if !f.Mark.IsUnwrapped() {
 			mark = frontendElement(f, outside4, outside6)
@@ -198,14 +202,35 @@ func appendShared(elements []element, s model.Shared) []element {
 	for _, addr := range s.Senders {
 		elements = append(elements, addressElement(addr, senders4, senders6))
 	}
-	for _, c := range s.Carriers {
+	for _, c := range onePerPod(s.Carriers) {
 		elements = append(elements, element{set: byFamily(c.Pod, carriers4, carriers6), addr: c.Pod,
 			value: c.End.String()})
 	}
 	for _, name := range s.Uplinks {
 		elements = append(elements, element{set: uplinks, addr: linkKey(name)})
 	}
+	for _, name := range s.PodLinks {
+		elements = append(elements, element{set: podLinks, addr: linkKey(name)})
+	}
+	for _, pod := range s.Pods {
+		elements = append(elements, addressElement(pod, pods4, pods6))
+		if origin, known := s.Origins[pod]; known {
+			elements = append(elements,
+				element{set: byFamily(pod, origins4, origins6), addr: pod, value: origin.String()},
+				element{set: byFamily(pod, pairs4, pairs6), addr: pod, backend: origin})
+		}
+	}
 	return elements
+}
+
+// onePerPod leaves out further nodes of a pod. The kernel would refuse the whole transaction.
+func onePerPod(carriers []model.Carrier) []model.Carrier {
+	return slices.CompactFunc(slices.Clone(carriers), func(a, b model.Carrier) bool { return a.Pod == b.Pod })
+}
+
+// markKey returns a mark in the form of an address: both have 4 bytes.
+func markKey(mark model.Mark) netip.Addr {
+	return netip.AddrFrom4([4]byte(binary.NativeEndian.AppendUint32(nil, uint32(mark))))
 }
 
 // linkKey returns the name of an interface in the form of an address: both have 16 bytes.

@@ -1,98 +1,16 @@
 package nft
 
 import (
-	"context"
 	"encoding/binary"
-	"encoding/hex"
-	"io/fs"
 	"net/netip"
 	"slices"
-	"strconv"
-	"strings"
 	"testing"
 
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
-	"sigs.k8s.io/knftables"
-
-	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// listed does the work of kernel with the program nft, or with a fake of nft, instead of netlink.
-type listed struct{ knftables.Interface }
-
-func (l listed) rules() ([]*knftables.Rule, error) {
-	rules, err := l.ListRules(context.Background(), "")
-	if knftables.IsNotFound(err) {
-		return nil, nil
-	}
-	return rules, err
-}
-
-func (l listed) elements(of object) (out []element, err error) {
-	kind := "set"
-	if of.values != "" {
-		kind = "map"
-	}
-	listed, err := l.ListElements(context.Background(), kind, of.name)
-	if knftables.IsNotFound(err) {
-		return nil, fs.ErrNotExist
-	}
-	for _, item := range listed {
-		e := element{set: of.name, value: strings.Join(item.Value, " ")}
-		for i, field := range of.fields {
-			if readField(&e, field, item.Key[i], of.networks) != nil {
-				return nil, errForeign
-			}
-		}
-		out = append(out, e)
-	}
-	return out, err
-}
-
-// readField reads a field as nft prints the field: known protocols by name, and single addresses
-// without /32.
-func readField(e *element, field, text string, network bool) (err error) {
-	switch {
-	case field == "inet_proto":
-		if e.proto = protocols[model.Protocol(strings.ToUpper(text))]; e.proto == 0 {
-			var number uint64
-			number, err = strconv.ParseUint(text, 10, 8)
-			e.proto = uint8(number)
-		}
-	case field == "inet_service":
-		var port uint64
-		port, err = strconv.ParseUint(text, 10, 16)
-		e.port = uint16(port)
-	case field == "ifname":
-		e.addr = linkKey(text)
-	case strings.HasPrefix(text, "0x"): // a neighbour solicitation's target
-		var bytes []byte
-		bytes, err = hex.DecodeString(strings.TrimPrefix(text, "0x"))
-		e.addr, _ = netip.AddrFromSlice(bytes)
-	case network && strings.Contains(text, "/"):
-		e.network, err = netip.ParsePrefix(text)
-	case network:
-		var addr netip.Addr
-		addr, err = netip.ParseAddr(text)
-		e.network = netip.PrefixFrom(addr, addr.BitLen())
-	case e.addr.IsValid():
-		e.backend, err = netip.ParseAddr(text)
-	default:
-		e.addr, err = netip.ParseAddr(text)
-	}
-	return err
-}
-
-func (l listed) change(d difference) error {
-	tx := l.NewTransaction()
-	d.addTo(tx)
-	return l.Run(context.Background(), tx)
-}
-
-func objectOf(name string) object {
-	return objects[slices.IndexFunc(objects, func(o object) bool { return o.name == name })]
-}
+var objects = slices.DeleteFunc(slices.Clone(mainLayout.objects), func(o object) bool { return o.timed })
 
 // attributesOf returns the attributes of an element as the kernel lists them.
 func attributesOf(t testing.TB, key []byte) []byte {
@@ -115,15 +33,15 @@ func TestElementKeysAreDecodedAsEncoded(t *testing.T) {
 	}
 	for _, e := range elements {
 		if e.network.IsValid() {
-			continue // nft writes networks
+			continue // see bordersOf
 		}
 		attributes := attributesOf(t, e.key())
-		got, _, ok := objectOf(e.set).parse(attributes)
+		got, _, ok := mainLayout.named(e.set)[0].parse(attributes)
 		if e.value = ""; !ok || got != e {
 			t.Errorf("%v is decoded as %v, valid %v", e, got, ok)
 		}
 		for _, key := range [][]byte{nil, e.key()[:len(e.key())-4], append(e.key(), 0, 0, 0, 0)} {
-			if got, _, ok := objectOf(e.set).parse(attributesOf(t, key)); ok {
+			if got, _, ok := mainLayout.named(e.set)[0].parse(attributesOf(t, key)); ok {
 				t.Errorf("set %s: the invalid key %x is decoded as %v", e.set, key, got)
 			}
 		}
@@ -138,7 +56,7 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, set uint8, attributes []byte) {
 		of := objects[int(set)%len(objects)]
 		e, _, ok := of.parse(attributes)
-		if !ok || slices.Contains(of.fields, "inet_proto") && e.proto == 0 {
+		if !ok || slices.Contains(of.fields, protocolField) && e.proto == 0 {
 			return
 		}
 		e.value = ""

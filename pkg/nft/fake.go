@@ -125,6 +125,14 @@ func (f *Fake) Owned(context.Context) ([]netip.Addr, error) {
 	return owned, nil
 }
 
+// Marks behaves like Table.Marks.
+func (f *Fake) Marks() (marks []model.Mark, err error) {
+	for _, server := range f.State().VIPs.Servers() {
+		marks = appendIfSet(marks, server.Mark)
+	}
+	return marks, nil
+}
+
 // Sync behaves like Table.Sync.
 func (f *Fake) Sync(_ context.Context, want model.NodeState) (changed bool, err error) {
 	f.mu.Lock()

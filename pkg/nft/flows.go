@@ -43,7 +43,7 @@ func untranslatedToVIPs(state model.NodeState) func(flow) bool {
 }
 
 // Take records the VIPs that this node takes over, with the last holders' addresses. A last holder
-// may still have the VIP, and would keep the answers of its own backends. So for takenFor, new
+// may still have the VIP, and would keep the answers of its own backends. So for four seconds, new
 // connections to these backends have this node's address as source, not the VIP.
 func (t *Table) Take(from map[netip.Addr][]netip.Addr) error {
 	var elements []element
@@ -58,7 +58,7 @@ func (t *Table) Take(from map[netip.Addr][]netip.Addr) error {
 	slices.SortFunc(elements, element.compare)
 	elements = slices.Compact(elements)
 	return t.change(func() (bool, error) {
-		return true, t.failed("change", t.kernel.change(difference{adds: elements}))
+		return true, t.failed("change", t.kernel.change(t.layout, difference{adds: elements}, commit))
 	})
 }
 
@@ -77,7 +77,6 @@ func unbalanced(vips []netip.Addr) func(flow) bool {
 
 // leaking matches connections that left the namespace of an isolated datapath with an address that
 // is unknown outside.
-func (c OutsideConfig) leaking(f flow) bool {
-	source := f.src.Addr()
-	return (source == c.Inside4 || source == c.Inside6) && f.untranslated()
+func (o *Outside) leaking(f flow) bool {
+	return slices.Contains(o.inside, f.src.Addr()) && f.untranslated()
 }

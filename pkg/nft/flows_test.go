@@ -81,7 +81,7 @@ func TestLeakedConnectionsAreFound(t *testing.T) {
 			"10.244.2.2:53", "10.0.0.1"),
 			false},
 	} {
-		if got := outsideConfig.leaking(test.flow); got != test.want {
+		if got := (&Outside{inside: inside}).leaking(test.flow); got != test.want {
 			t.Errorf("%s: found %v, want %v", name, got, test.want)
 		}
 	}

@@ -4,12 +4,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
-	"slices"
-	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-	"sigs.k8s.io/knftables"
 
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -31,14 +28,11 @@ func TestRandomHistoriesEndInTheSameTable(t *testing.T) {
 		last = want
 		fresh, _, other := newFake()
 		synced(t, fresh, want)
-		if diff := cmp.Diff(sortedLines(other), sortedLines(fake)); diff != "" {
+		if diff := cmp.Diff(other.lines(), fake.lines()); diff != "" {
 			t.Fatalf("round %d, table (-want +got):\n%s", round, diff)
 		}
 	}
 }
-
-// sortedLines returns the sorted lines of the table. The order of additions does not matter.
-func sortedLines(fake *knftables.Fake) []string { return slices.Sorted(strings.Lines(fake.Dump())) }
 
 // randomState keeps, replaces or removes each VIP of a state.
 func randomState(random *rand.Rand, last model.NodeState) (s model.NodeState) {
@@ -51,6 +45,9 @@ func randomState(random *rand.Rand, last model.NodeState) (s model.NodeState) {
 		if node := byte(random.IntN(3)); node > 0 {
 			s.Inside = append(s.Inside, netip.PrefixFrom(pod, 24))
 			s.Carriers = append(s.Carriers, model.Carrier{Pod: pod, End: netip.AddrFrom4([4]byte{10, 9, 0, node})})
+		}
+		if random.IntN(4) == 0 {
+			s.Pods = append(s.Pods, pod.Next())
 		}
 	}
 	return s

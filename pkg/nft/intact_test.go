@@ -98,9 +98,8 @@ func TestKernelIntactDetectsAReplacedTable(t *testing.T) {
 	table, _ := realTable(t)
 	synced(t, table, example)
 	before := table.last.shape
-	tx := table.nft.NewTransaction()
-	rebuild(tx)
-	if err := table.nft.Run(t.Context(), tx); err != nil {
+	same, _ := contentOf(example)
+	if err := table.build(same, commit); err != nil {
 		t.Fatal(err)
 	}
 	if intact, err := table.Intact(); intact || err != nil {
@@ -153,7 +152,7 @@ func TestKernelVerifyReadsTheTableOnlyAfterForeignChanges(t *testing.T) {
 
 func TestKernelVerifyDetectsChangesOfTheOutsideTable(t *testing.T) {
 	netnstest.Enter(t)
-	o, err := NewOutside(outsideConfig)
+	o, err := NewOutside(inside...)
 	if err != nil {
 		t.Fatal(err)
 	}

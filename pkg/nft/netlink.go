@@ -7,26 +7,21 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
-	"github.com/google/nftables"
-	"github.com/google/nftables/expr"
 	"github.com/google/nftables/userdata"
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
-	"sigs.k8s.io/knftables"
 )
 
-// kernel reads a table and changes its elements by netlink. The program nft would need more time
-// to start than the kernel needs for the change. Only nft knows the language of rules.
+// kernel reads and changes a table by netlink.
 type kernel struct {
-	table   string
-	writer  *nftables.Conn
-	mu      sync.Mutex // held from a request until its last answer
-	queries *netlink.Conn
+	table    string
+	writes   *netlink.Conn
+	capacity int        // of the buffer of writes, in bytes
+	mu       sync.Mutex // held from a request until its last answer
+	queries  *netlink.Conn
 }
 
 // openKernel opens sockets for an inet table in the calling thread's namespace.
@@ -35,13 +30,16 @@ func openKernel(table string) (*kernel, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open a netlink socket for nftables: %w", err)
 	}
-	writer, err := nftables.New(nftables.AsLasting())
+	writes, err := netlink.Dial(unix.NETLINK_NETFILTER, nil)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open a netlink socket for nftables: %w", err),
 			queries.Close())
 	}
-	return &kernel{table: table, writer: writer, queries: queries}, nil
+	_ = writes.SetOption(netlink.CapAcknowledge, true) // otherwise each error repeats its request
+	return &kernel{table: table, writes: writes, capacity: 64 << 10, queries: queries}, nil
 }
+
+func (k *kernel) close() { _, _ = k.writes.Close(), k.queries.Close() }
 
 // text is a string attribute of a request.
 type text struct {
@@ -100,23 +98,34 @@ func (k *kernel) exchange(request netlink.Message) ([]netlink.Message, error) {
 	return nil, err
 }
 
-// rules returns the chain and the comment of each rule. Without the table the result is empty.
-func (k *kernel) rules() (rules []*knftables.Rule, err error) {
-	err = k.query(unix.NFT_MSG_GETRULE, unix.NFPROTO_INET, netlink.Dump, func(attributes []byte) {
-		r := &knftables.Rule{}
-		eachAttribute(attributes, func(kind uint16, value []byte) {
-			switch kind {
-			case unix.NFTA_RULE_CHAIN:
-				r.Chain = textOf(value)
-			case unix.NFTA_RULE_USERDATA:
-				if comment, found := userdata.GetString(value, userdata.TypeComment); found {
-					r.Comment = &comment
-				}
-			}
-		})
-		rules = append(rules, r)
+// rules returns the comments of the rules of each chain. Without the table the result is empty.
+func (k *kernel) rules() (map[string][]string, error) {
+	rules := map[string][]string{}
+	err := k.query(unix.NFT_MSG_GETRULE, unix.NFPROTO_INET, netlink.Dump, func(attributes []byte) {
+		chain := textOf(attribute(attributes, unix.NFTA_RULE_CHAIN))
+		rules[chain] = append(rules[chain], commentOf(attributes))
 	}, text{unix.NFTA_RULE_TABLE, k.table})
 	return rules, err
+}
+
+// commentOf returns the comment of a rule.
+func commentOf(attributes []byte) string {
+	comment, _ := userdata.GetString(attribute(attributes, unix.NFTA_RULE_USERDATA), userdata.TypeComment)
+	return comment
+}
+
+// attribute returns the value of an attribute, or nil. Several kinds lead into nested attributes.
+func attribute(attributes []byte, kinds ...uint16) []byte {
+	for _, wanted := range kinds {
+		var found []byte
+		eachAttribute(attributes, func(kind uint16, value []byte) {
+			if kind == wanted {
+				found = value
+			}
+		})
+		attributes = found
+	}
+	return attributes
 }
 
 // elements returns the elements of a set or map, in any order. The error is errForeign if this
@@ -174,16 +183,16 @@ func (o object) parse(attributes []byte) (e element, flags uint32, ok bool) {
 		}
 	})
 	for _, field := range o.fields {
-		size := sizes[field]
+		size := field.size()
 		if len(key) < size {
 			return e, flags, false
 		}
 		value := key[:size]
 		key = key[size:]
 		switch field {
-		case "inet_proto":
+		case protocolField:
 			e.proto = value[0]
-		case "inet_service":
+		case portField:
 			e.port = binary.BigEndian.Uint16(value)
 		default:
 			if addr, _ := netip.AddrFromSlice(value); e.addr.IsValid() {
@@ -195,10 +204,6 @@ func (o object) parse(attributes []byte) (e element, flags uint32, ok bool) {
 	}
 	return e, flags, len(key) == 0
 }
-
-// sizes are the lengths of the fields of keys in bytes, with padding.
-var sizes = map[string]int{"ipv4_addr": 4, "ipv6_addr": 16, "inet_proto": 4, "inet_service": 4,
-	"ifname": 16, "ct_status": 4}
 
 // key returns the key of an element of a set without networks, as parse reads it.
 func (e element) key() []byte {
@@ -213,9 +218,9 @@ func (e element) key() []byte {
 // valueOf returns the value of a map's element as the package writes it.
 func (o object) valueOf(data []byte) string {
 	switch o.values {
-	case "verdict":
+	case verdictField:
 		return verdictOf(data)
-	case "mark":
+	case markField:
 		if len(data) == 4 {
 			return fmt.Sprint(binary.NativeEndian.Uint32(data))
 		}
@@ -259,110 +264,6 @@ func networkFrom(start netip.Addr, borders []netip.Addr) (network netip.Prefix, 
 		}
 	}
 	return network, network.Contains(last)
-}
-
-// change makes a difference in one transaction.
-func (k *kernel) change(d difference) error {
-	err := k.queue(d)
-	if err == nil {
-		err = k.writer.Flush()
-	}
-	if err != nil {
-		// Requests or answers may be left. Later transactions open sockets of their own.
-		err = errors.Join(err, k.writer.CloseLasting())
-		k.writer = &nftables.Conn{}
-	}
-	return err
-}
-
-// queue adds the requests for a difference to the next transaction.
-func (k *kernel) queue(d difference) error {
-	table := &nftables.Table{Name: k.table, Family: nftables.TableFamilyINet}
-	for chain, clients := range d.newRanges {
-		if err := k.addRanges(table, chain, clients); err != nil {
-			return err
-		}
-	}
-	for _, part := range []struct {
-		elements []element
-		request  func(*nftables.Set, []nftables.SetElement) error
-	}{{d.deletes, k.writer.SetDeleteElements}, {d.adds, k.writer.SetAddElements}} {
-		for rest := part.elements; len(rest) > 0; {
-			set := &nftables.Set{Name: rest[0].set, Table: table}
-			var elements []nftables.SetElement
-			for len(rest) > 0 && rest[0].set == set.Name {
-				elements, rest = append(elements, rest[0].netlink()), rest[1:]
-			}
-			if err := part.request(set, elements); err != nil {
-				return err
-			}
-		}
-	}
-	for chain := range d.oldRanges {
-		k.writer.DelChain(&nftables.Chain{Name: chain, Table: table})
-	}
-	return nil
-}
-
-// addRanges adds a chain of source ranges with its rule. See clients.rule for the rule's text.
-func (k *kernel) addRanges(table *nftables.Table, name string, c clients) error {
-	set := &nftables.Set{Table: table, Anonymous: true, Constant: true, Interval: true,
-		KeyType: nftables.TypeIP6Addr}
-	family, offset := byte(unix.NFPROTO_IPV6), uint32(8) // of the source address in the header
-	if c.ipv4 {
-		set.KeyType, family, offset = nftables.TypeIPAddr, unix.NFPROTO_IPV4, 12
-	}
-	var borders []nftables.SetElement
-	for text := range strings.SplitSeq(string(c.networks), ", ") {
-		network, err := netip.ParsePrefix(text)
-		if err != nil {
-			return err
-		}
-		last := network.Addr().AsSlice()
-		for bit := network.Bits(); bit < 8*len(last); bit++ {
-			last[bit/8] |= 0x80 >> (bit % 8)
-		}
-		start, n := network.Addr().AsSlice(), len(borders)
-		if n > 0 && bytes.Equal(borders[n-1].Key, start) {
-			// Adjacent networks become one interval, as nft writes them.
-			borders = borders[:n-1]
-		} else {
-			borders = append(borders, nftables.SetElement{Key: start})
-		}
-		if end, _ := netip.AddrFromSlice(last); end.Next().IsValid() {
-			borders = append(borders,
-				nftables.SetElement{Key: end.Next().AsSlice(), IntervalEnd: true})
-		}
-	}
-	if err := k.writer.AddSet(set, borders); err != nil {
-		return err
-	}
-	k.writer.AddRule(&nftables.Rule{
-		Table: table, Chain: k.writer.AddChain(&nftables.Chain{Name: name, Table: table}),
-		UserData: userdata.AppendString(nil, userdata.TypeComment, c.rule(name).comment()),
-		Exprs: []expr.Any{
-			&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1},
-			&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{family}},
-			&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset,
-				Len: set.KeyType.Bytes},
-			&expr.Lookup{SourceRegister: 1, SetName: set.Name, SetID: set.ID},
-			&expr.Verdict{Kind: expr.VerdictAccept},
-		},
-	})
-	return nil
-}
-
-// netlink converts the element for package nftables.
-func (e element) netlink() nftables.SetElement {
-	out := nftables.SetElement{Key: e.key()}
-	if chain, jumps := strings.CutPrefix(e.value, "jump "); jumps {
-		out.VerdictData = &expr.Verdict{Kind: expr.VerdictJump, Chain: chain}
-	} else if mark, err := strconv.ParseUint(e.value, 0, 32); err == nil {
-		out.Val = binary.NativeEndian.AppendUint32(nil, uint32(mark))
-	} else if addr, err := netip.ParseAddr(e.value); err == nil {
-		out.Val = addr.AsSlice()
-	}
-	return out
 }
 
 func textOf(value []byte) string { return string(bytes.TrimRight(value, "\x00")) }

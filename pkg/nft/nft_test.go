@@ -1,7 +1,6 @@
 package nft
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
-	"sigs.k8s.io/knftables"
 
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -87,42 +85,14 @@ var example = model.NodeState{VIPs: model.VIPs{{
 		{Pod: netip.MustParseAddr("10.244.2.2"), End: netip.MustParseAddr("10.0.0.2")},
 		{Pod: netip.MustParseAddr("fd00:1::1"), End: netip.MustParseAddr("fd00::2")},
 	},
-	Uplinks: []string{"bond0.100", "eth0"},
+	Uplinks: []string{"bond0.100", "eth0"}, PodLinks: []string{"cali1"},
+	Pods:    addrs("10.244.1.2", "fd00:1::2"),
+	Origins: map[netip.Addr]netip.Addr{netip.MustParseAddr("10.244.1.2"): netip.MustParseAddr("10.244.1.1")},
 }}
 
 func translation(vip, backend string, proto model.Protocol, source model.Source) model.Translation {
 	return model.Translation{VIP: netip.MustParseAddr(vip),
 		Backend: netip.MustParseAddrPort(backend), Proto: proto, Source: source}
-}
-
-// counting counts the transactions, and how often the table was read.
-type counting struct {
-	knftables.Interface
-	direct
-	runs, reads int
-}
-
-func (c *counting) rules() ([]*knftables.Rule, error) {
-	c.reads++
-	return c.direct.rules()
-}
-
-func (c *counting) change(d difference) error {
-	c.runs++
-	return c.direct.change(d)
-}
-
-func (c *counting) Run(ctx context.Context, tx *knftables.Transaction) error {
-	c.runs++
-	return c.Interface.Run(ctx, tx)
-}
-
-func newFake() (*Table, *counting, *knftables.Fake) {
-	fake := knftables.NewFake(knftables.InetFamily, DefaultTable)
-	count := &counting{Interface: fake, direct: listed{fake}}
-	forget := func(func(flow) bool) error { return nil }
-	return &Table{&table{name: DefaultTable, nft: count, kernel: count,
-		guard: guard{marks: &fakeMarks{}}, forget: forget}}, count, fake
 }
 
 func synced(t testing.TB, table *Table, want model.NodeState) bool {
@@ -140,48 +110,67 @@ func TestSyncWritesTheSets(t *testing.T) {
 		t.Error("the first Sync changed nothing")
 	}
 	ranges4, ranges6 := rangesName("192.0.2.0/24, 198.51.100.7/32"), rangesName("2001:db8::/32")
-	var elements []string
-	for line := range strings.Lines(fake.Dump()) {
-		if e, ok := strings.CutPrefix(strings.TrimSpace(line), "add element inet fairlead "); ok {
-			elements = append(elements, e)
-		}
-	}
 	want := []string{
-		"asked6 { 0xfd000000000000000000000000000100 }",
-		"backends6 { fd00::100 . fd00:1::1 }",
-		"inside4 { 10.244.0.0/16 }", "inside6 { fd00:1::1/128 }",
-		"received4 { 10.0.0.100 . 6 . 80 }", "received6 { fd00::100 . 6 . 80 }",
-		"restricted4 { 10.0.0.100 . 6 . 80 }",
-		"restricted6 { fd00::100 . 6 . 80 }",
-		"senders6 { fd00::1 }", "senders6 { fd00::2 }",
-		"services4 { 10.0.0.100 . 6 . 80 }", "services4 { 10.0.0.100 . 17 . 53 }",
-		"services6 { fd00::100 . 6 . 80 }", "services6 { fd00::100 . 132 . 36412 }",
-		"sockets4 { 10.0.0.100 . 6 . 80 }", "sockets4 { 10.0.0.100 . 17 . 53 }",
-		"sockets6 { fd00::100 . 6 . 80 }",
-		"tunnelled4 { 10.0.0.100 . 6 . 80 }", "tunnelled6 { fd00::100 . 6 . 80 }",
-		"uplinks { bond0.100 }", "uplinks { eth0 }",
-		"vips4 { 10.0.0.100 }", "vips6 { fd00::100 }",
-		"wrapped6 { fd00::2 }",
-		"carriers4 { 0.0.0.0 : 10.0.0.1 }", "carriers4 { 10.244.2.2 : 10.0.0.2 }",
-		"carriers6 { fd00:1::1 : fd00::2 }",
-		fmt.Sprintf("outside4 { 10.0.0.100 . 6 . 80 : %d }", web4.Outside().Mark),
-		fmt.Sprintf("outside6 { fd00::100 . 6 . 80 : %d }", web6.Outside().Mark),
-		"sources4 { 10.0.0.100 . 6 . 80 : jump " + ranges4 + " }",
-		"sources6 { fd00::100 . 6 . 80 : jump " + ranges6 + " }",
-		"translations4 { 10.0.0.100 . 10.0.0.1 . 6 . 80 : jump fromvip4 }",
-		"translations6 { fd00::100 . fd00:1::1 . 17 . 53 : jump fromclient6 }",
-		fmt.Sprintf("unwrapped4 { 10.0.0.100 . 6 . 80 : %d }", web4.Unwrapped().Mark),
+		"asked6 fd00::100",
+		"backends6 fd00::100 fd00:1::1",
+		"carriers4 0.0.0.0 : 10.0.0.1", "carriers4 10.244.2.2 : 10.0.0.2", "carriers6 fd00:1::1 : fd00::2",
+		"chain " + ranges4 + " 192.0.2.0/24, 198.51.100.7/32", "chain " + ranges6 + " 2001:db8::/32",
+		"inside4 10.244.0.0/16", "inside6 fd00:1::1/128",
+		fmt.Sprint("marks ", markKey(web4.Outside().Mark)), fmt.Sprint("marks ", markKey(web4.Unwrapped().Mark)),
+		fmt.Sprint("marks ", markKey(web6.Outside().Mark)),
+		"origins4 10.244.1.2 : 10.244.1.1",
+		fmt.Sprint("outside4 10.0.0.100 6 80 : ", web4.Outside().Mark),
+		fmt.Sprint("outside6 fd00::100 6 80 : ", web6.Outside().Mark),
+		"pairs4 10.244.1.2 10.244.1.1",
+		"part loop", "part transparent", "part tunnels",
+		"podlinks cali1", "pods4 10.244.1.2", "pods6 fd00:1::2",
+		"received4 10.0.0.100 6 80", "received6 fd00::100 6 80",
+		"restricted4 10.0.0.100 6 80", "restricted6 fd00::100 6 80",
+		"senders6 fd00::1", "senders6 fd00::2",
+		"services4 10.0.0.100 6 80", "services4 10.0.0.100 17 53",
+		"services6 fd00::100 6 80", "services6 fd00::100 132 36412",
+		"sockets4 10.0.0.100 6 80", "sockets4 10.0.0.100 17 53", "sockets6 fd00::100 6 80",
+		"sources4 10.0.0.100 6 80 : jump " + ranges4, "sources6 fd00::100 6 80 : jump " + ranges6,
+		"translations4 10.0.0.100 10.0.0.1 6 80 : jump fromvip4",
+		"translations6 fd00::100 fd00:1::1 17 53 : jump fromclient6",
+		"tunnelled4 10.0.0.100 6 80", "tunnelled6 fd00::100 6 80",
+		fmt.Sprint("unwrapped4 10.0.0.100 6 80 : ", web4.Unwrapped().Mark),
+		"uplinks bond0.100", "uplinks eth0",
+		"vips4 10.0.0.100", "vips6 fd00::100",
+		"wrapped6 fd00::2",
 	}
-	if diff := cmp.Diff(want, elements); diff != "" {
-		t.Errorf("elements (-want +got):\n%s", diff)
+	if diff := cmp.Diff(slices.Sorted(slices.Values(want)), fake.lines()); diff != "" {
+		t.Errorf("table (-want +got):\n%s", diff)
 	}
-	for _, rule := range []string{
-		ranges4 + " ip saddr { 192.0.2.0/24, 198.51.100.7/32 } accept",
-		ranges6 + " ip6 saddr { 2001:db8::/32 } accept",
-	} {
-		if !strings.Contains(fake.Dump(), "add rule inet fairlead "+rule) {
-			t.Errorf("the table lacks rule %q", rule)
+}
+
+func TestPodWithTwoNodesDoesNotFailTheTable(t *testing.T) {
+	table, _, fake := newFake()
+	pod := netip.MustParseAddr("10.244.2.2")
+	on := func(nodes ...string) (s model.NodeState) {
+		for _, node := range addrs(nodes...) {
+			s.Carriers = append(s.Carriers, model.Carrier{Pod: pod, End: node})
 		}
+		return s
+	}
+	states := []model.NodeState{on("10.0.0.2"), on("10.0.0.2", "10.0.0.3"), on("10.0.0.2")}
+	synced(t, table, states[0])
+	for i, state := range states[1:] {
+		if err := table.Apply(t.Context(), states[i], state); err != nil ||
+			!slices.Contains(fake.lines(), "carriers4 10.244.2.2 : 10.0.0.2") {
+			t.Errorf("error %v, table %q", err, fake.lines())
+		}
+	}
+}
+
+func TestMarksAreOnRecord(t *testing.T) {
+	table, _, _ := newFake()
+	synced(t, table, example)
+	marks, err := table.Marks()
+	slices.Sort(marks)
+	want := []model.Mark{web4.Outside().Mark, web4.Unwrapped().Mark, web6.Outside().Mark}
+	if slices.Sort(want); !slices.Equal(slices.Compact(marks), want) || err != nil {
+		t.Errorf("marks %x, want %x; error %v", marks, want, err)
 	}
 }
 
@@ -202,8 +191,8 @@ func TestBackendWithTwoSourcesSeesTheVIP(t *testing.T) {
 	synced(t, table, state)
 	vip.Translations = vip.Translations[:1] // another verdict under the same key
 	if !synced(t, table, state) ||
-		!strings.Contains(fake.Dump(), "10.0.0.1 . 6 . 80 : jump fromclient4") {
-		t.Errorf("the table has\n%s", fake.Dump())
+		!slices.Contains(fake.lines(), "translations4 10.0.0.100 10.0.0.1 6 80 : jump fromclient4") {
+		t.Errorf("the table has %q", fake.lines())
 	}
 }
 
@@ -218,9 +207,7 @@ func TestSourceRangesAreStoredOnceForAllFrontends(t *testing.T) {
 		ranges[port].Frontend.Port = 1000 + port
 	}
 	many := restricted(ranges...)
-	chains := func() int {
-		return strings.Count(fake.Dump(), "add rule inet fairlead "+rangesPrefix)
-	}
+	chains := func() int { return len(fake.ranges) }
 	synced(t, table, one)
 	if err := table.Apply(t.Context(), one, many); err != nil {
 		t.Fatal(err)
@@ -283,65 +270,6 @@ func TestOwnedReturnsTheVIPsInTheTable(t *testing.T) {
 	}
 	if got := owned(); len(got) != 0 {
 		t.Errorf("after Delete Owned returns %v", got)
-	}
-}
-
-func TestSyncRestoresAnAlteredTable(t *testing.T) {
-	closed := func(c string) *knftables.Rule { return &knftables.Rule{Chain: c, Rule: "drop"} }
-	tests := map[string]func(*knftables.Transaction){
-		"a rule was added": func(tx *knftables.Transaction) { tx.Add(closed("vip4")) },
-		"a chain was flushed": func(tx *knftables.Transaction) {
-			tx.Flush(&knftables.Chain{Name: "postrouting"})
-		},
-		"a chain was added": func(tx *knftables.Transaction) {
-			tx.Add(&knftables.Chain{Name: "new"})
-			tx.Add(closed("new"))
-		},
-		"the table was gone": func(tx *knftables.Transaction) { tx.Delete(&knftables.Table{}) },
-		"a set was flushed": func(tx *knftables.Transaction) {
-			tx.Flush(&knftables.Set{Name: "services4"})
-		},
-		"an element was added": func(tx *knftables.Transaction) {
-			tx.Add(&knftables.Element{Set: "vips4", Key: []string{"10.0.0.9"}})
-		},
-		"a range was added": func(tx *knftables.Transaction) {
-			tx.Add(&knftables.Element{Set: "inside4", Key: []string{"10.0.0.1-10.0.0.5"}})
-		},
-		"source ranges were flushed": func(tx *knftables.Transaction) {
-			tx.Flush(&knftables.Chain{Name: rangesName("2001:db8::/32")})
-		},
-		"a rule was added to source ranges": func(tx *knftables.Transaction) {
-			tx.Add(&knftables.Rule{Chain: rangesName("2001:db8::/32"), Rule: "accept"})
-		},
-		"rules of another version": func(tx *knftables.Transaction) {
-			tx.Flush(&knftables.Chain{Name: "prerouting"})
-			for _, r := range rules {
-				if r.chain == "prerouting" {
-					tx.Add(&knftables.Rule{Chain: r.chain, Rule: r.text,
-						Comment: knftables.PtrTo(strings.Replace(r.comment(), version, "00000000",
-							1))})
-				}
-			}
-		},
-	}
-	for name, alter := range tests {
-		t.Run(name, func(t *testing.T) {
-			table, count, fake := newFake()
-			synced(t, table, example)
-			good := fake.Dump()
-			tx := table.nft.NewTransaction()
-			alter(tx)
-			if err := fake.Run(t.Context(), tx); err != nil {
-				t.Fatal(err)
-			}
-			count.runs = 0
-			if !synced(t, table, example) || count.runs != 1 {
-				t.Errorf("%d transactions, want 1", count.runs)
-			}
-			if diff := cmp.Diff(good, fake.Dump()); diff != "" {
-				t.Errorf("table (-want +got):\n%s", diff)
-			}
-		})
 	}
 }
 

@@ -3,7 +3,6 @@ package nft
 import (
 	"net"
 	"net/netip"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -11,15 +10,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/host/netnstest"
 )
 
-var outsideConfig = OutsideConfig{
-	Link: "fl-x", Inside4: netip.MustParseAddr("169.254.1.2"),
-	Inside6: netip.MustParseAddr("fd01::2"),
-	Beat:    netip.MustParseAddr("::1"), BeatMax: 3, Mark: 0x2000,
-}
+var inside = addrs("169.254.1.2", "fd01::2")
 
 func TestKernelOutsideTableRecordsTheVIPs(t *testing.T) {
 	netnstest.Enter(t)
-	o, err := NewOutside(outsideConfig)
+	o, err := NewOutside(inside...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,15 +70,16 @@ func TestKernelOutsideTableRecordsTheVIPs(t *testing.T) {
 // The sender gets EPERM.
 func TestKernelBeatDatagramSetsTheFenceTimeout(t *testing.T) {
 	netnstest.Enter(t)
-	o, err := NewOutside(outsideConfig)
+	o, err := NewOutside(inside...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := o.Sync(t.Context(), nil); err != nil {
 		t.Fatal(err)
 	}
+	assign(t, addrs("fd5b:27e6:74d3::1"))
 	send := func(port string) error {
-		conn, err := net.Dial("udp", "[::1]:"+port)
+		conn, err := net.Dial("udp", "[fd5b:27e6:74d3::1]:"+port)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -91,10 +87,10 @@ func TestKernelBeatDatagramSetsTheFenceTimeout(t *testing.T) {
 		_, err = conn.Write([]byte{0})
 		return err
 	}
-	if err := send("9"); err != nil {
+	if err := send("11"); err != nil {
 		t.Errorf("a datagram to another port: %v", err)
 	}
-	if set := nft(t, "list", "set", "inet", OutsideTable, live); strings.Contains(set, "expires") {
+	if set := nft(t, "list", "set", "inet", OutsideTable, "live"); strings.Contains(set, "expires") {
 		t.Errorf("the fence is open before the first datagram: %s", set)
 	}
 	for _, seconds := range []string{"1", "3"} {
@@ -102,25 +98,8 @@ func TestKernelBeatDatagramSetsTheFenceTimeout(t *testing.T) {
 			t.Error("no rule rejected the datagram")
 		}
 	}
-	if set := nft(t, "list", "set", "inet", OutsideTable, live); !strings.Contains(set,
+	if set := nft(t, "list", "set", "inet", OutsideTable, "live"); !strings.Contains(set,
 		"expires 2s") && !strings.Contains(set, "expires 3s") {
 		t.Errorf("the fence is not open for 3 s: %s", set)
-	}
-}
-
-func TestKernelDroppingChainsAreFound(t *testing.T) {
-	netnstest.Enter(t)
-	command := exec.Command("nft", "-f", "-")
-	command.Stdin = strings.NewReader(`table ip filter {
-		chain FORWARD { type filter hook forward priority 0; policy drop; iifname "fl-h" accept; }
-		chain INPUT { type filter hook input priority 0; policy drop; }
-	}`)
-	if out, err := command.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	found, err := Droppers(t.Context(), "forward")
-	if err != nil || len(found) != 1 || found[0].String() != "table ip filter, chain FORWARD" ||
-		!found[0].Names("fl-h") || found[0].Names("fl-x") {
-		t.Errorf("found %v, error %v", found, err)
 	}
 }

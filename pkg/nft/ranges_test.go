@@ -14,7 +14,7 @@ import (
 )
 
 // TestKernelSourceRangesAdmitOnlyTheirClients sends a datagram from the first and last address of
-// each network, and from the addresses beside. The lists are written by netlink.
+// each network, and from the addresses beside.
 func TestKernelSourceRangesAdmitOnlyTheirClients(t *testing.T) {
 	table, _ := realTable(t)
 	for _, test := range []struct {
@@ -32,12 +32,9 @@ func TestKernelSourceRangesAdmitOnlyTheirClients(t *testing.T) {
 		f := frontend(vip.String(), model.UDP)
 		open := model.NodeState{VIPs: model.Serving(servers(model.Direct, f)...)}
 		synced(t, table, open)
-		program := table.nft
-		table.nft = nil
 		if err := table.Apply(t.Context(), open, restricted(from(f, test.ranges...)...)); err != nil {
 			t.Fatal(err)
 		}
-		table.nft = program
 		server, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(vip))
 		if err != nil {
 			t.Fatal(err)

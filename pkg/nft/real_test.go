@@ -26,8 +26,8 @@ func realTable(t testing.TB) (*Table, *counting) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	count := &counting{Interface: table.nft, direct: table.kernel}
-	table.nft, table.kernel = count, count
+	count := &counting{direct: table.kernel}
+	table.kernel = count
 	return table, count
 }
 
@@ -81,46 +81,69 @@ func TestKernelTableIsReadBackAsWritten(t *testing.T) {
 	}
 }
 
-// TestKernelNetlinkChangesMatchThoseOfNft changes elements by netlink. The table must then look
-// like a table from nft, and netlink must read the elements that nft lists.
-func TestKernelNetlinkChangesMatchThoseOfNft(t *testing.T) {
+// The compiled rules must be those of the texts, as the host's nft reads both.
+func TestKernelCompiledRulesAreThoseOfTheTexts(t *testing.T) {
+	table, _ := realTable(t)
+	outside, err := NewOutside()
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := content{parts: partsOf(example.Shared)}
+	if err := errors.Join(table.build(all, commit), outside.build(content{}, commit)); err != nil {
+		t.Fatal(err)
+	}
+	compiled := regexp.MustCompile(` \(rules \w+\)|\n\tcomment .*`).ReplaceAllString(ruleset(t), "")
+	nft(t, "flush ruleset")
+	for _, l := range []*layout{mainLayout, outsideLayout} {
+		for _, p := range l.parts {
+			nft(t, "-f", "rules/"+p.name+".nft")
+		}
+	}
+	if diff := cmp.Diff(ruleset(t), compiled); diff != "" {
+		t.Errorf("ruleset (-text +compiled):\n%s", diff)
+	}
+}
+
+// nft must list the elements as they are meant.
+func TestKernelElementsAreReadableForNft(t *testing.T) {
+	table, _ := realTable(t)
+	synced(t, table, example)
+	listed := strings.Join(strings.Fields(ruleset(t)), " ")
+	for _, want := range []string{
+		"10.0.0.100 . udp . 53", "fd00::100 . sctp . 36412", "{ 10.244.0.0/16 }", `"bond0.100"`,
+		"10.244.2.2 : 10.0.0.2", "10.0.0.100 . 10.0.0.1 . tcp . 80 : jump fromvip4",
+		fmt.Sprintf("10.0.0.100 . tcp . 80 : %#x", uint32(web4.Outside().Mark)),
+		"ip saddr { 192.0.2.0/24, 198.51.100.7 } accept", "ip6 saddr 2001:db8::/32 accept",
+	} {
+		if !strings.Contains(listed, want) {
+			t.Errorf("nft does not list %q:\n%s", want, listed)
+		}
+	}
+}
+
+func TestKernelChangedTableEqualsANewOne(t *testing.T) {
 	without := model.NodeState{Shared: model.Shared{Inside: example.Inside}}
 	other := restricted(append(from(web4, "10.0.1.0/24", "10.0.2.0/24", "240.0.0.0/4"), from(web6, "::/0")...)...)
-	other.Shared = without.Shared
-	other.VIPs = other.VIPs.With(model.Serving(servers(model.Masquerade,
-		frontend("10.0.0.7:65535", model.SCTP), frontend("[fd00::7]:36412", model.SCTP))...)...)
-	other.VIPs.Find(web4.Addr).Translations = []model.Translation{
-		translation("10.0.0.100", "10.0.0.1:80", model.TCP, model.FromClient),
-		translation("10.0.0.100", "10.0.0.2:80", model.UDP, model.FromVIP),
-	}
+	other.Inside = []netip.Prefix{netip.MustParsePrefix("10.244.0.0/24"), netip.MustParsePrefix("10.244.1.0/25")}
 	table, _ := realTable(t)
-	program, kernel := table.nft, table.kernel
 	for _, test := range []struct{ from, to model.NodeState }{
-		{without, example}, {example, other}, {other, without},
+		{without, example}, {example, other}, {other, without}, {without, benchState(3000)},
+		{benchState(3000), benchRanges(3000)},
 	} {
 		synced(t, table, test.from)
-		table.nft = nil
 		if err := table.Apply(t.Context(), test.from, test.to); err != nil {
 			t.Fatal(err)
 		}
-		table.nft = program
-		for _, object := range objects {
-			got, err := kernel.elements(object)
-			want, failed := listed{program}.elements(object)
-			slices.SortFunc(got, element.compare)
-			slices.SortFunc(want, element.compare)
-			if !slices.Equal(got, want) || err != nil || failed != nil {
-				t.Errorf("%s: got %v (%v), nft lists %v (%v)", object.name, got, err, want, failed)
-			}
+		if synced(t, table, test.to) {
+			t.Error("Apply left Sync something to do")
 		}
 		changed := ruleset(t)
 		if err := table.Delete(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		synced(t, table, test.to)
-		if diff := cmp.Diff(sortedElements(ruleset(t)),
-			sortedElements(changed)); diff != "" {
-			t.Errorf("ruleset (-by nft +by netlink):\n%s", diff)
+		if diff := cmp.Diff(sortedElements(ruleset(t)), sortedElements(changed)); diff != "" {
+			t.Errorf("ruleset (-new +changed):\n%s", diff)
 		}
 	}
 }
@@ -161,6 +184,10 @@ func TestKernelSyncRestoresAnAlteredTable(t *testing.T) {
 		"source ranges were flushed": "flush chain inet fairlead " + rangesName("2001:db8::/32"),
 		"a rule was added to source ranges": "insert rule inet fairlead " +
 			rangesName("2001:db8::/32") + " accept",
+		"an optional chain was flushed": "flush chain inet fairlead loop-first",
+		"a chain was added":             "add chain inet fairlead new; add rule inet fairlead new drop",
+		"a rule of another version": "flush chain inet fairlead lowports; add rule inet fairlead lowports " +
+			`masquerade comment "forwarded by IPVS (rules 00000000)"`,
 		"the table was deleted":               "delete table inet fairlead",
 		"everything was flushed":              "flush ruleset",
 		"all rules of the table were flushed": "flush table inet fairlead",
@@ -277,7 +304,7 @@ func benchLists(n int) model.NodeState {
 	return s
 }
 
-// BenchmarkKernel measures nft and the kernel: writing the whole table, a restart without changes,
+// BenchmarkKernel measures the package and the kernel: writing the whole table, a restart without changes,
 // and a single change. The table has many frontends, or many source ranges of one frontend.
 func BenchmarkKernel(b *testing.B) {
 	for _, what := range []struct {

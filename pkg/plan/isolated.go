@@ -2,6 +2,7 @@ package plan
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -12,6 +13,15 @@ func (s *Snapshot) isolatedHost(vip netip.Addr) (out []netip.Prefix) {
 	for _, prefix := range model.IsolatedHosts {
 		if s.Isolated && prefix.Addr().Is4() == vip.Is4() {
 			out = append(out, prefix)
+		}
+	}
+	// For IPv6 the link has no address on the host, and the kernel may choose any address of the node.
+	if i := slices.IndexFunc(s.Machines, func(m Machine) bool { return m.Name == s.Node }); s.Isolated &&
+		vip.Is6() && i >= 0 {
+		for _, addr := range slices.Concat(s.Machines[i].Addresses, s.Machines[i].Own) {
+			if addr.Is6() {
+				out = append(out, netip.PrefixFrom(addr, addr.BitLen()))
+			}
 		}
 	}
 	return out

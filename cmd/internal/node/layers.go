@@ -78,10 +78,7 @@ func (l *Layers) checks() host.Config {
 }
 
 func newOutside() (*nft.Outside, error) {
-	return nft.NewOutside(nft.OutsideConfig{
-		Link: isolated.HostLink, Inside4: isolated.Inside4.Addr(), Inside6: isolated.Inside6.Addr(),
-		Beat: isolated.Beat, BeatMax: isolated.BeatMax, Mark: isolated.Mark,
-	})
+	return nft.NewOutside(isolated.Inside4.Addr(), isolated.Inside6.Addr())
 }
 
 func (l *Layers) open() (err error) {

@@ -1,0 +1,28 @@
+package model
+
+import "net/netip"
+
+// Network plugins enforce NetworkPolicies in the forward hook, and IPVS sends packets by the output hook.
+// So the first packets of a connection to a pod of this node take a loop through a pair of veths, and are
+// then forwarded to the pod. pkg/nft/rules/loop.nft has the rules, with the same names and marks.
+
+// The ends of the loop. Network plugins and network managers ignore names that begin with veth.
+const (
+	LoopOut = "veth-fl-out"
+	LoopIn  = "veth-fl-in"
+)
+
+// Marks by which the kernel finds routes, and the bits that count. The other bits belong to kube-proxy and
+// to network plugins.
+const (
+	LoopLeaves  Mark = 0xfa000071 // leads into the loop
+	LoopReturns Mark = 0xfa000073 // a packet from the loop
+	RouteMask   Mark = 0xff0000ff
+)
+
+// Loop describes the pods whose first packets take the loop.
+type Loop struct {
+	Pods []netip.Addr
+	// Origins has the address from which the node reaches a pod, if there is a route.
+	Origins map[netip.Addr]netip.Addr
+}
