@@ -198,6 +198,25 @@ func (f *Fake) Unwrap(vips, _ []netip.Addr) (changed int, err error) {
 	return 1, nil
 }
 
+// ReleaseTunnels behaves like Kernel.ReleaseTunnels on a node without tunnel devices.
+func (f *Fake) ReleaseTunnels() (changed int, err error) { return 0, nil }
+
+// Loop behaves like Kernel.Loop on a node without routes to its pods. A failure of the binding of the
+// first pod on model.LoopOut is a failure of the loop.
+func (f *Fake) Loop(pods []netip.Addr) (loop model.Loop, changed int, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(pods) > 0 && f.fail != nil {
+		if err := f.fail(model.Binding{Addr: pods[0], Interface: model.LoopOut}); err != nil {
+			return model.Loop{}, 0, err
+		}
+	}
+	return model.Loop{Pods: pods}, 0, nil
+}
+
+// PodLinks behaves like Kernel.PodLinks on a node without pods.
+func (f *Fake) PodLinks() ([]string, error) { return nil, nil }
+
 // Unwrapped returns the VIPs of the last call of Unwrap.
 func (f *Fake) Unwrapped() []netip.Addr {
 	f.mu.Lock()

@@ -101,7 +101,7 @@ func (k *Kernel) addresses() ([]netlink.Addr, error) {
 }
 
 // Interfaces returns the interfaces of the namespace, sorted by name, without the loopback
-// interface and Fairlead's dummy devices.
+// interface and Fairlead's own devices.
 func (k *Kernel) Interfaces() ([]Interface, error) {
 	links, err := k.links()
 	if err != nil {
@@ -120,7 +120,7 @@ func (k *Kernel) Interfaces() ([]Interface, error) {
 	interfaces := make([]Interface, 0, len(links))
 	for _, l := range links {
 		a := l.Attrs()
-		if a.Flags&net.FlagLoopback != 0 || isDummy(a.Name) {
+		if a.Flags&net.FlagLoopback != 0 || isOurs(a.Name) {
 			continue
 		}
 		on := prefixes[a.Index]
@@ -181,7 +181,7 @@ func (k *Kernel) Bound() ([]model.Binding, error) {
 	for _, a := range addresses {
 		p, ok := prefixOf(a.IPNet)
 		name, exists := names[a.LinkIndex]
-		if !ok || !exists || isDummy(name) || p.Addr().IsLinkLocalUnicast() ||
+		if !ok || !exists || isOurs(name) || p.Addr().IsLinkLocalUnicast() ||
 			!looksBound(a) {
 			continue
 		}

@@ -2,9 +2,9 @@
 // interfaces.
 //
 // The package owns the /32 and /128 addresses that the caller owns, their neighbour entries, and
-// Fairlead's dummy devices with all their addresses. The package touches no address with a
-// shorter prefix, no route, and no neighbour entry of other addresses. The package also brings up
-// tunnel devices, and changes no other device.
+// Fairlead's own devices with their addresses, routes and routing rules. The package touches no other
+// address, no other route, and no neighbour entry of other addresses. The package also brings tunnel
+// devices up and down again, and changes no other device.
 //
 // The package does not promise that a VIP stays on an interface. Every address has a lifetime.
 // After the lifetime the kernel removes the address within a second, so the VIPs of a killed or

@@ -32,13 +32,13 @@ func (k *Kernel) Own() ([]netip.Addr, error) {
 	}
 	ours := map[int]bool{}
 	for _, l := range links {
-		ours[l.Attrs().Index] = isDummy(l.Attrs().Name) || l.Attrs().Name == serviceDevice
+		ours[l.Attrs().Index] = isOurs(l.Attrs().Name) || l.Attrs().Name == serviceDevice
 	}
 	own := []netip.Addr{}
 	for _, a := range addresses {
 		p, ok := prefixOf(a.IPNet)
 		addr := p.Addr()
-		if !ok || ours[a.LinkIndex] || looksBound(a) || addr == placeholder || addr.IsLoopback() ||
+		if !ok || ours[a.LinkIndex] || looksBound(a) || addr == oldPlaceholder || addr.IsLoopback() ||
 			addr.IsLinkLocalUnicast() {
 			continue
 		}

@@ -32,7 +32,7 @@ func TestKernelReceivedVIPIsNotListedAsBound(t *testing.T) {
 	}{
 		{nil, 0, nil},
 		// also brings up a tunnel device
-		{[]model.Receiver{receiver("10.9.9.9", ""), receiver("fd09::9", "fd00::1")}, 4,
+		{[]model.Receiver{receiver("10.9.9.9", ""), receiver("fd09::9", "fd00::1")}, 3,
 			[]string{"10.9.9.9/32", "fd09::9/128"}},
 		{[]model.Receiver{receiver("10.9.9.9", ""), receiver("fd09::9", "fd00::1")}, 0,
 			[]string{"10.9.9.9/32", "fd09::9/128"}},

@@ -22,8 +22,8 @@ const (
 	resubscribeAfter = time.Second
 )
 
-// Watch calls notify after links or addresses have changed. Watch also calls notify at the start
-// and after every loss of the subscription, because changes may have been missed. The caller
+// Watch calls notify after links, addresses or routing rules have changed. It also does at the
+// start and after every loss of the subscription, because changes may have been missed. The caller
 // should then list the interfaces again. Several changes in a row cause one call. The removal of a
 // VIP counts as a change, but a refresh does not. Watch returns when the context ends. Watch must
 // run in the namespace of the Kernel.
@@ -43,7 +43,8 @@ func (k *Kernel) Watch(ctx context.Context, notify func()) {
 // watchOnce subscribes to changes and reports them until the subscription ends.
 func watchOnce(ctx context.Context, notify func()) {
 	conn, err := netlink.Dial(unix.NETLINK_ROUTE, &netlink.Config{
-		Groups: unix.RTMGRP_LINK | unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR,
+		Groups: unix.RTMGRP_LINK | unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR |
+			unix.RTMGRP_IPV4_RULE | 1<<(unix.RTNLGRP_IPV6_RULE-1),
 	})
 	if err != nil {
 		return

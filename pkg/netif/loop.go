@@ -1,0 +1,177 @@
+package netif
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// loopPriority is the priority of the routing rules of the loop.
+const loopPriority = 76
+
+// loopRoutes lead packets with a mark to an end of the loop. No packet takes the second route: it is
+// for firewalls that look up the route back to the source of a packet from the loop.
+var loopRoutes = []struct {
+	mark   model.Mark
+	table  int
+	device string
+}{{model.LoopLeaves, 7476, model.LoopOut}, {model.LoopReturns, 7477, model.LoopIn}}
+
+// loopMAC is the address of both ends. A device without ARP sends to its own address.
+var loopMAC = net.HardwareAddr{0x02, 0xfa, 0, 0, 0x74, 0x76}
+
+// Loop makes the loop for pods of this node: see model.LoopOut. The result lacks addresses of the node
+// itself, and the pods of an address family that failed. Without pods the loop does not exist.
+func (k *Kernel) Loop(pods []netip.Addr) (loop model.Loop, changed int, err error) {
+	loop = k.findOrigins(pods)
+	if len(loop.Pods) == 0 {
+		changed, err = k.removeLoop()
+		return model.Loop{}, changed, err
+	}
+	if changed, err = k.addLoop(); err != nil {
+		return model.Loop{}, changed, err
+	}
+	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
+		inFamily := func(pod netip.Addr) bool { return family(pod) == ipFamily }
+		if !slices.ContainsFunc(loop.Pods, inFamily) {
+			continue
+		}
+		made, failure := k.routeLoop(ipFamily)
+		if changed += made; failure != nil {
+			loop.Pods, err = slices.DeleteFunc(loop.Pods, inFamily), failure
+		}
+	}
+	return loop, changed, err
+}
+
+func (k *Kernel) findOrigins(pods []netip.Addr) model.Loop {
+	loop := model.Loop{Origins: map[netip.Addr]netip.Addr{}}
+	for _, pod := range pods {
+		routes, _ := k.handle.RouteGet(pod.AsSlice()) // the pod may have no route yet
+		if len(routes) > 0 {
+			if routes[0].Type == unix.RTN_LOCAL {
+				continue // on the host's network, where no NetworkPolicy applies
+			}
+			if origin, ok := netip.AddrFromSlice(routes[0].Src); ok {
+				loop.Origins[pod] = origin.Unmap()
+			}
+		}
+		loop.Pods = append(loop.Pods, pod)
+	}
+	return loop
+}
+
+// CanLoop reports an error if the kernel cannot make the devices of the loop. It adds and deletes a pair.
+func (k *Kernel) CanLoop() error {
+	if _, err := k.link(model.LoopOut); err == nil {
+		return nil
+	}
+	trial := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "veth-fl-try0"}, PeerName: "veth-fl-try1"}
+	if err := k.handle.LinkAdd(trial); err != nil && !errors.Is(err, unix.EEXIST) {
+		return noVeth(err)
+	}
+	return k.handle.LinkDel(trial)
+}
+
+func noVeth(err error) error {
+	return fmt.Errorf("add the devices %s and %s: %w: run modprobe veth on the node", model.LoopOut,
+		model.LoopIn, err)
+}
+
+func (k *Kernel) addLoop() (changed int, err error) {
+	if _, err := k.link(model.LoopOut); errors.As(err, &netlink.LinkNotFoundError{}) {
+		const mtu = 65535 // the pod's link limits the size of packets
+		if err := k.handle.LinkAdd(&netlink.Veth{
+			LinkAttrs: netlink.LinkAttrs{Name: model.LoopOut, MTU: mtu, HardwareAddr: loopMAC},
+			PeerName:  model.LoopIn, PeerMTU: mtu, PeerHardwareAddr: loopMAC,
+		}); err != nil {
+			return 0, noVeth(err)
+		}
+		changed++
+	}
+	// The end that comes up last has a carrier at once, and can send.
+	for _, name := range []string{model.LoopIn, model.LoopOut} {
+		link, err := k.link(name)
+		if err == nil && link.Attrs().RawFlags&(unix.IFF_UP|unix.IFF_NOARP) != unix.IFF_UP|unix.IFF_NOARP {
+			changed++
+			err = errors.Join(k.handle.LinkSetARPOff(link), k.handle.LinkSetUp(link))
+		}
+		if err == nil && name == model.LoopIn {
+			var numbered int
+			numbered, err = k.ensureIPv4(link)
+			changed += numbered
+		}
+		if err != nil {
+			return changed, fmt.Errorf("bring up device %s: %w", name, err)
+		}
+	}
+	return changed, nil
+}
+
+func loopRule(family int, mark model.Mark, table int) *netlink.Rule {
+	rule, mask := netlink.NewRule(), uint32(model.RouteMask)
+	rule.Family, rule.Priority, rule.Table = family, loopPriority, table
+	rule.Mark, rule.Mask, rule.IifName = uint32(mark), &mask, "lo"
+	rule.Protocol = unix.RTPROT_KERNEL // systemd-networkd removes other rules
+	return rule
+}
+
+func (k *Kernel) routeLoop(family int) (changed int, err error) {
+	all := &net.IPNet{IP: net.IPv6zero, Mask: net.CIDRMask(0, 128)}
+	if family == unix.AF_INET {
+		all = &net.IPNet{IP: net.IPv4zero.To4(), Mask: net.CIDRMask(0, 32)}
+	}
+	for _, r := range loopRoutes {
+		link, err := k.link(r.device)
+		if err != nil {
+			return changed, fmt.Errorf("find device %s: %w", r.device, err)
+		}
+		for _, err := range []error{
+			k.handle.RouteAdd(&netlink.Route{LinkIndex: link.Attrs().Index, Dst: all, Table: r.table}),
+			k.handle.RuleAdd(loopRule(family, r.mark, r.table)),
+		} {
+			if err == nil {
+				changed++
+			} else if !errors.Is(err, unix.EEXIST) {
+				return changed, fmt.Errorf("route %s to device %s by table %d: %w: the kernel needs policy "+
+					"routing, and new devices need the pods' address families", all, r.device, r.table, err)
+			}
+		}
+	}
+	return changed, nil
+}
+
+// removeLoop removes the rules, and the devices with their routes.
+func (k *Kernel) removeLoop() (changed int, err error) {
+	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
+		for _, r := range loopRoutes {
+			if k.handle.RuleDel(loopRule(family, r.mark, r.table)) == nil { // else there is none
+				changed++
+			}
+		}
+	}
+	removed, err := k.deleteLink(model.LoopOut)
+	return changed + removed, err
+}
+
+// deleteLink deletes a device, if it exists.
+func (k *Kernel) deleteLink(name string) (changed int, err error) {
+	link, err := k.link(name)
+	if errors.As(err, &netlink.LinkNotFoundError{}) {
+		return 0, nil
+	}
+	if err == nil {
+		err = k.handle.LinkDel(link)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("delete device %s: %w", name, err)
+	}
+	return 1, nil
+}

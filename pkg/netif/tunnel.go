@@ -1,0 +1,168 @@
+package netif
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// The kernel's loose reverse path filter accepts packets from a device without an IPv4 address only if
+// all filters are off (fib_frontend.c, last_resort). So such a device gets a placeholder. Placeholders are
+// link-local, so no program takes one for the node's address. They also record whether Fairlead brought
+// the device up.
+var (
+	placeholder       = netip.AddrFrom4([4]byte{169, 254, 74, 80})
+	placeholderRaised = netip.AddrFrom4([4]byte{169, 254, 74, 81})
+	// oldPlaceholder is that of commits 1c6cc59 and fffd278.
+	oldPlaceholder = netip.AddrFrom4([4]byte{192, 0, 0, 8})
+)
+
+// tunnelFor returns the device that unwraps a VIP's packets at an outer address: the fallback
+// device of the tunnel type. The device accepts packets from all senders. The kernel creates the
+// device when it loads the tunnel module.
+func tunnelFor(vip, outer netip.Addr) string {
+	switch {
+	case outer.Is6():
+		return "ip6tnl0"
+	case vip.Is4():
+		return "tunl0"
+	default:
+		return "sit0"
+	}
+}
+
+// tunnelLink returns a tunnel device. If the device is missing, tunnelLink adds the device, and the
+// kernel loads the module.
+func (k *Kernel) tunnelLink(name string) (netlink.Link, error) {
+	link, err := k.link(name)
+	if !errors.As(err, &netlink.LinkNotFoundError{}) {
+		return link, err
+	}
+	attrs := netlink.LinkAttrs{Name: name}
+	module := "ipip"
+	var add netlink.Link = &netlink.Iptun{LinkAttrs: attrs}
+	switch name {
+	case "ip6tnl0":
+		add, module = &netlink.Ip6tnl{LinkAttrs: attrs}, "ip6_tunnel"
+	case "sit0":
+		add, module = &netlink.Sittun{LinkAttrs: attrs}, "sit"
+	}
+	refused := k.handle.LinkAdd(add) // also if another program has added the device
+	if link, err = k.link(name); err != nil {
+		return nil, fmt.Errorf("%w: run modprobe %s on the node", cmp.Or(refused, err), module)
+	}
+	return link, nil
+}
+
+// tunnel brings up a tunnel device.
+func (k *Kernel) tunnel(name string) (changed int, err error) {
+	link, err := k.tunnelLink(name)
+	if err != nil {
+		return 0, fmt.Errorf("device %s for tunnelled packets: %w", name, err)
+	}
+	if link.Attrs().RawFlags&unix.IFF_UP == 0 {
+		if err := errors.Join(k.addPlaceholder(link, placeholderRaised), k.handle.LinkSetUp(link)); err != nil {
+			return 0, fmt.Errorf("bring up device %s for tunnelled packets: %w", name, err)
+		}
+		changed++
+	}
+	numbered, err := k.ensureIPv4(link)
+	return changed + numbered, err
+}
+
+// ensureIPv4 adds a placeholder to a device without an IPv4 address. From a device that Fairlead brought
+// up, it removes the addresses that programs could take for the node's.
+func (k *Kernel) ensureIPv4(link netlink.Link) (changed int, err error) {
+	have, err := k.sortAddresses(link)
+	switch {
+	case err != nil:
+		return 0, err
+	case have.raised && len(have.misleading) > 0:
+		return 1, errors.Join(k.addPlaceholder(link, placeholderRaised), k.removeAll(link, have.misleading))
+	case len(have.placeholders) == 0 && !slices.ContainsFunc(have.foreign, netip.Addr.Is4):
+		return 1, k.addPlaceholder(link, placeholder)
+	}
+	return 0, nil
+}
+
+// ReleaseTunnels removes the placeholders from the tunnel devices. A device that Fairlead brought up goes
+// down, because it would unwrap packets of all senders. It stays up if another program has given it an
+// address since.
+func (k *Kernel) ReleaseTunnels() (changed int, err error) {
+	for _, name := range []string{"tunl0", "ip6tnl0", "sit0"} {
+		link, missing := k.link(name)
+		if missing != nil {
+			continue
+		}
+		have, failure := k.sortAddresses(link)
+		if failure == nil && (have.raised || len(have.placeholders) > 0) {
+			changed++
+			if have.raised && len(have.foreign) == 0 {
+				failure = k.handle.LinkSetDown(link)
+			}
+			if have.raised {
+				have.placeholders = append(have.placeholders, have.misleading...)
+			}
+			failure = errors.Join(failure, k.removeAll(link, have.placeholders))
+		}
+		if failure != nil {
+			err = errors.Join(err, fmt.Errorf("release device %s: %w", name, failure))
+		}
+	}
+	return changed, err
+}
+
+// deviceAddresses are the addresses of a device that may have placeholders.
+type deviceAddresses struct {
+	placeholders []netlink.Addr
+	// misleading are oldPlaceholder, and the IPv4-compatible addresses that the kernel gives sit0.
+	misleading []netlink.Addr
+	foreign    []netip.Addr
+	raised     bool
+}
+
+var compatible = netip.MustParsePrefix("::/96")
+
+func (k *Kernel) sortAddresses(link netlink.Link) (have deviceAddresses, err error) {
+	all, err := dump(func() ([]netlink.Addr, error) { return k.handle.AddrList(link, netlink.FAMILY_ALL) })
+	for _, a := range all {
+		p, _ := prefixOf(a.IPNet)
+		switch addr := p.Addr(); {
+		case addr == placeholder || addr == placeholderRaised:
+			have.placeholders, have.raised = append(have.placeholders, a), have.raised || addr == placeholderRaised
+		case addr == oldPlaceholder && a.Scope == unix.RT_SCOPE_HOST:
+			have.misleading, have.raised = append(have.misleading, a), true
+		case compatible.Contains(addr):
+			have.misleading = append(have.misleading, a)
+		case addr.Is4() || !addr.IsLinkLocalUnicast():
+			have.foreign = append(have.foreign, addr)
+		}
+	}
+	return have, err
+}
+
+func (k *Kernel) addPlaceholder(link netlink.Link, which netip.Addr) error {
+	addr := address(model.Binding{Addr: which})
+	addr.Scope, addr.Flags = unix.RT_SCOPE_HOST, unix.IFA_F_NOPREFIXROUTE
+	if err := k.handle.AddrAdd(link, addr); err != nil && !errors.Is(err, unix.EEXIST) {
+		return fmt.Errorf("add %s to %s: %w", which, link.Attrs().Name, err)
+	}
+	return nil
+}
+
+func (k *Kernel) removeAll(link netlink.Link, addresses []netlink.Addr) (err error) {
+	for _, a := range addresses {
+		if failure := k.handle.AddrDel(link, &netlink.Addr{IPNet: a.IPNet}); failure != nil &&
+			!errors.Is(failure, unix.EADDRNOTAVAIL) {
+			err = errors.Join(err, fmt.Errorf("remove %s from %s: %w", a.IP, link.Attrs().Name, failure))
+		}
+	}
+	return err
+}
