@@ -29,6 +29,7 @@ type Sysctls interface {
 // Table is the node's nftables table: see package nft.
 type Table interface {
 	Owned(context.Context) ([]netip.Addr, error)
+	Marks() ([]model.Mark, error)
 	Sync(context.Context, model.NodeState) (bool, error)
 	Apply(ctx context.Context, from, to model.NodeState) error
 	Check(context.Context, model.NodeState) error
@@ -60,6 +61,9 @@ type Addresses interface {
 	Unbind([]model.Binding) map[netip.Addr]error
 	Receive([]model.Receiver) (int, error)
 	Unwrap(vips, ends []netip.Addr) (int, error)
+	ReleaseTunnels() (int, error)
+	Loop(pods []netip.Addr) (model.Loop, int, error)
+	PodLinks() ([]string, error)
 }
 
 // Announcer announces VIPs to the neighbours and listens to them: see package announce.

@@ -45,6 +45,7 @@ func (s *step) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	s.preparePods(ctx)
 	s.addReceivers()
 	s.dropRouted()
 	s.withdraw(have)
@@ -102,7 +103,11 @@ func (s *step) readRecord(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("read which VIPs are ours: %w", err)
 		}
-		s.record = model.Closed(owned...)
+		used, err := s.kernel.Table.Marks()
+		if err != nil {
+			return fmt.Errorf("read which marks are ours: %w", err)
+		}
+		s.record, s.marks = model.Closed(owned...), marksOf(used...)
 	}
 	changed, err := s.applySysctls()
 	s.outcome.Writes += len(changed)

@@ -50,10 +50,29 @@ func (s *step) unwrap() {
 		if want.err == nil && len(want.vips) > 0 {
 			want.err = s.answers.problem()
 		}
+		if len(s.want.Wrapped) == 0 && s.settled && !s.sendsTunnels() {
+			made, err := s.kernel.Addresses.ReleaseTunnels()
+			if s.outcome.Writes += made; err != nil {
+				s.vipErrs = append(s.vipErrs, err)
+			}
+		}
 		if want.err != nil {
 			want.ends = nil
 		}
 		*last = want
 	}
 	s.outcome.Ends, s.outcome.Unwrapping = last.ends, last.err
+}
+
+// sendsTunnels reports whether a backend gets its packets in a tunnel. This node may then have been such a
+// backend a moment ago, and the last holder may still send packets here.
+func (s *step) sendsTunnels() bool {
+	for _, vip := range s.want.VIPs {
+		for _, server := range vip.Servers {
+			if slices.ContainsFunc(server.Backends, func(b model.Backend) bool { return b.Forwarding == model.Tunnel }) {
+				return true
+			}
+		}
+	}
+	return false
 }

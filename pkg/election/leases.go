@@ -52,6 +52,8 @@ type Info struct {
 	Ends []netip.Addr
 	// Obstacle says why the node takes no packets in tunnels, if a VIP needs it.
 	Obstacle string
+	// Bypass says why packets to pods of the node do not pass the forward hook.
+	Bypass string
 	// Unfit names the VIPs the node could not program, in order.
 	Unfit []string
 	// Unreached names the VIPs whose backends all fail their checks from this node, in order.
@@ -69,6 +71,7 @@ type wireInfo struct {
 	Addresses  []netip.Addr              `json:"addresses,omitempty"`
 	Ends       []netip.Addr              `json:"ends,omitempty"`
 	Obstacle   string                    `json:"obstacle,omitempty"`
+	Bypass     string                    `json:"bypass,omitempty"`
 	Unfit      []string                  `json:"unfit,omitempty"`
 	Sessions   []model.Session           `json:"bgp,omitempty"`
 	Signs      bool                      `json:"signsOfLife,omitempty"`
@@ -76,7 +79,7 @@ type wireInfo struct {
 
 func (i Info) encode() string {
 	wire := wireInfo{
-		Interfaces: map[string][]netip.Prefix{}, Addresses: i.Addresses, Ends: i.Ends,
+		Interfaces: map[string][]netip.Prefix{}, Addresses: i.Addresses, Ends: i.Ends, Bypass: i.Bypass,
 		Obstacle: i.Obstacle, Unfit: i.Unfit, Sessions: i.Sessions, Signs: !i.Gossips,
 	}
 	for _, item := range i.Interfaces {
@@ -101,7 +104,7 @@ func decodeInfo(text string) (Info, error) {
 		return Info{}, fmt.Errorf("read annotation %s: %w", annotationSpeaker, err)
 	}
 	info := Info{
-		Interfaces: []model.Interface{}, Addresses: wire.Addresses, Ends: wire.Ends,
+		Interfaces: []model.Interface{}, Addresses: wire.Addresses, Ends: wire.Ends, Bypass: wire.Bypass,
 		Obstacle: wire.Obstacle, Unfit: wire.Unfit, Sessions: wire.Sessions, Gossips: !wire.Signs,
 	}
 	for name, prefixes := range wire.Interfaces {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // receiverSettings are for a node that has VIPs as a backend but does not announce them
@@ -29,11 +31,17 @@ var tunnelSettings = []setting{
 	},
 }
 
+// loopSettings let packets return through the loop to pods of this node: see model.LoopOut.
+var loopSettings = []setting{
+	{"ipv4/conf/" + model.LoopIn + "/rp_filter", "2", "packets in the loop have the address of a client", ""},
+	{"ipv4/conf/" + model.LoopIn + "/accept_local", "1", "packets in the loop may be masqueraded", ""},
+}
+
 // Receive sets the sysctls of a node that has VIPs as a backend. Clients' packets reach the node
 // through the holder or a tunnel, and replies go directly to the client. Receive returns the names
 // of changed sysctls, like Apply.
 func (s *Sysctls) Receive() (changed []string, err error) {
-	return s.setAll(slices.Concat(receiverSettings, s.tunnelSettings()))
+	return s.setAll(slices.Concat(receiverSettings, s.existing(tunnelSettings)))
 }
 
 // Unwrap sets the sysctls for pods that see their clients, and returns the changes like Receive. tunnels
@@ -49,14 +57,14 @@ func (s *Sysctls) Unwrap(tunnels, sctp bool) (changed []string, err error) {
 	}
 	settings := []setting{sloppy}
 	if tunnels {
-		settings = append(settings, s.tunnelSettings()...)
+		settings = append(settings, s.existing(tunnelSettings)...)
 	}
 	return s.setAll(settings)
 }
 
-// tunnelSettings returns the settings of the tunnel devices that exist.
-func (s *Sysctls) tunnelSettings() []setting {
-	return slices.DeleteFunc(slices.Clone(tunnelSettings), func(setting setting) bool {
+// existing returns the settings of the devices that exist.
+func (s *Sysctls) existing(settings []setting) []setting {
+	return slices.DeleteFunc(slices.Clone(settings), func(setting setting) bool {
 		_, err := s.read(setting.path)
 		return errors.Is(err, fs.ErrNotExist)
 	})

@@ -112,7 +112,7 @@ func (s *Sysctls) settingsOfSide() []setting {
 			conf(s.Link+"/send_redirects", "0", outbound),
 		})
 	default:
-		return slices.Clone(settings)
+		return slices.Concat(settings, s.existing(loopSettings))
 	}
 }
 

@@ -31,6 +31,8 @@ type Machine struct {
 	Ends []netip.Addr
 	// Obstacle says why the node takes no packets in tunnels. It is empty for an older speaker.
 	Obstacle string
+	// Bypass is the Snapshot.Bypass of the node.
+	Bypass string
 	// PodNetworks of the node, if Kubernetes assigns the addresses of pods.
 	PodNetworks []netip.Prefix
 	// Ready is true if the node's condition Ready is True.

@@ -104,6 +104,7 @@ func sharedBy(parts []*Part) model.Shared {
 		Wrapped:  union(parts, func(p *Part) []netip.Addr { return p.shared.Wrapped }, netip.Addr.Compare),
 		Senders:  union(parts, func(p *Part) []netip.Addr { return p.shared.Senders }, netip.Addr.Compare),
 		Carriers: union(parts, func(p *Part) []model.Carrier { return p.shared.Carriers }, model.Carrier.Compare),
+		Pods:     union(parts, func(p *Part) []netip.Addr { return p.shared.Pods }, netip.Addr.Compare),
 		Uplinks:  union(parts, func(p *Part) []string { return p.shared.Uplinks }, strings.Compare),
 	}
 }

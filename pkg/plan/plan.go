@@ -34,6 +34,8 @@ type Snapshot struct {
 	Isolated bool
 	// SkipsNetfilter is true if the network plugin sends packets of pods past netfilter.
 	SkipsNetfilter bool
+	// Bypass says why packets to pods of this node do not pass the forward hook.
+	Bypass string
 	// Interfaces of this node.
 	Interfaces []model.Interface
 	// Held contains the names of the VIPs for which this node is the holder. Routed contains the
@@ -122,6 +124,8 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 		problems.add("the backends of %s are not checked", frontend, planned.checkProblem)
 		problems.add("%s is masqueraded", frontend, planned.forwardingProblem)
 		forOwners.add("%s is masqueraded", frontend, planned.forwardingProblem)
+		problems.add(unjudged, frontend, planned.bypassProblem)
+		forOwners.add(unjudged, frontend, planned.bypassProblem)
 		problems.add("%s lacks backends", frontend, planned.limitProblem)
 		served[i] = planned.isServed()
 		planned.addTo(p)
@@ -150,6 +154,7 @@ type frontendPlan struct {
 	transparent  *transparent    // set if pods of all nodes see the client
 	translations []model.Translation
 	inside       []netip.Prefix
+	pods         []netip.Addr         // of this node
 	ranges       []model.SourceRanges // empty: every client may connect
 	barred       bool                 // the source ranges exclude this node's own processes
 	count        Count
@@ -161,6 +166,7 @@ type frontendPlan struct {
 
 	checkProblem      error // why the backends have no health check
 	forwardingProblem error // why packets are masqueraded although the pool asks for another way
+	bypassProblem     error // why NetworkPolicies may not apply
 	limitProblem      error // why backends are missing
 }
 
@@ -197,6 +203,7 @@ func (f frontendPlan) addTo(p *Part) {
 	}
 	state.Translations = append(state.Translations, f.translations...)
 	p.shared.Inside = append(p.shared.Inside, f.inside...)
+	p.shared.Pods = append(p.shared.Pods, f.pods...)
 	p.draining, p.overdue = append(p.draining, f.draining...), append(p.overdue, f.overdue...)
 	p.replanAfter = earlier(p.replanAfter, f.replanAfter)
 }
@@ -257,6 +264,8 @@ func (s *Snapshot) planFrontend(
 			out.end, out.senders = out.receiver.Wrapped, s.senders(out.receiver.Wrapped)
 		}
 	}
+	out.pods = s.ownPods(frontend, members, out.server.Backends)
+	out.bypassProblem = out.policyProblem(s, members)
 	return out, nil
 }
 

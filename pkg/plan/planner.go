@@ -38,12 +38,15 @@ type nodeSettings struct {
 	name       string
 	isolated   bool
 	skips      bool
+	bypass     string
 	interfaces []model.Interface
 }
 
 // Node plans the state of the node that took the snapshot.
 func (p *Planner) Node(snapshot Snapshot) Result {
-	node := nodeSettings{snapshot.Node, snapshot.Isolated, snapshot.SkipsNetfilter, snapshot.Interfaces}
+	node := nodeSettings{
+		snapshot.Node, snapshot.Isolated, snapshot.SkipsNetfilter, snapshot.Bypass, snapshot.Interfaces,
+	}
 	nodeChanged := !reflect.DeepEqual(p.node, node)
 	machinesChanged := !reflect.DeepEqual(p.machines, snapshot.Machines)
 	heldChanged := !reflect.DeepEqual(p.held, snapshot.Held) ||

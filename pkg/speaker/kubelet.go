@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
@@ -14,28 +15,44 @@ import (
 	"github.com/fairlead/fairlead/pkg/source"
 )
 
-// warnOfKubelet makes an event if kubelet would take a VIP for the node's address. IPv6 VIPs are
-// on lo. Kubelet without --node-ip takes the newest address of lo if the interface with the
+// warnOfKubelet makes an event if kubelet or Calico would take a VIP for the node's address. IPv6 VIPs
+// are on lo. Kubelet without --node-ip takes the newest address of lo if the interface with the
 // default route has no address.
 func (s *Speaker) warnOfKubelet(bound []model.Binding) {
 	if s.config.Isolated {
 		return // VIPs of an isolated datapath are on no interface
 	}
 	mistaken := mistakenVIP(bound, utilnet.ResolveBindAddress)
+	message := fmt.Sprintf("kubelet and kubeadm on node %s would take this VIP for the node's address: "+
+		"start kubelet with --node-ip, and kubeadm with an advertiseAddress", s.config.Node)
+	if alone := aloneBesideCalico(bound, s.interfaces); !mistaken.IsValid() && alone.Addr.IsValid() {
+		mistaken, message = alone.Addr, fmt.Sprintf("Calico on node %s may take this VIP for the node's address, "+
+			"because interface %s has no IPv4 network: give the interface an address, or set Calico's "+
+			"IP_AUTODETECTION_METHOD=kubernetes-internal-ip", s.config.Node, alone.Interface)
+	}
 	if mistaken == s.mistakenVIP {
 		return
 	}
 	s.mistakenVIP = mistaken
 	if vip := s.cluster.VIP(source.VIPName(mistaken)); mistaken.IsValid() && vip != nil {
-		s.config.Recorder.Event(
-			vip,
-			corev1.EventTypeWarning,
-			v1alpha1.VIPReasonMistaken,
-			fmt.Sprintf("kubelet and kubeadm on node %s "+
-				"would take this VIP for the node's address: start kubelet with --node-ip, and "+
-				"kubeadm with an advertiseAddress", s.config.Node),
-		)
+		s.config.Recorder.Event(vip, corev1.EventTypeWarning, v1alpha1.VIPReasonMistaken, message)
 	}
+}
+
+// aloneBesideCalico returns an IPv4 VIP on an interface without an IPv4 network, if the node has pods of
+// Calico. Calico takes the first address of the newest interface that has one.
+func aloneBesideCalico(bound []model.Binding, interfaces []model.Interface) model.Binding {
+	calico, bare := false, map[string]bool{}
+	for _, item := range interfaces {
+		calico = calico || strings.HasPrefix(item.Name, "cali")
+		bare[item.Name] = !slices.ContainsFunc(item.Prefixes, func(p netip.Prefix) bool { return p.Addr().Is4() })
+	}
+	for _, binding := range bound {
+		if calico && binding.Addr.Is4() && bare[binding.Interface] {
+			return binding
+		}
+	}
+	return model.Binding{}
 }
 
 // mistakenVIP returns the VIP that kubelet would take for the node's address, or an invalid

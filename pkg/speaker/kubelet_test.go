@@ -5,6 +5,8 @@ import (
 	"net"
 	"net/netip"
 	"testing"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 func TestVIPThatKubeletWouldReportAsNodeAddressIsFound(t *testing.T) {
@@ -24,6 +26,17 @@ func TestVIPThatKubeletWouldReportAsNodeAddressIsFound(t *testing.T) {
 		})
 		if got != c.want {
 			t.Errorf("%s: found %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestCalicoWouldTakeAVIPOnAnInterfaceWithoutANetwork(t *testing.T) {
+	lan := model.Interface{Name: "eth0", Prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}}
+	alone := model.Binding{Addr: netip.MustParseAddr("192.0.2.1"), Interface: "vlan7"}
+	bound := []model.Binding{{Addr: netip.MustParseAddr("10.0.0.9"), Interface: "eth0"}, alone}
+	for pod, want := range map[string]model.Binding{"cali1234": alone, "veth1234": {}} {
+		if got := aloneBesideCalico(bound, []model.Interface{lan, {Name: pod}, {Name: "vlan7"}}); got != want {
+			t.Errorf("beside %s: %v, want %v", pod, got, want)
 		}
 	}
 }

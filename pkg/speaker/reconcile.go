@@ -186,7 +186,9 @@ func (s *Speaker) sendNodeInfo(vips []*v1alpha1.VIP, outcome datapath.Outcome) {
 	} else if s.skipsNetfilter.Load() {
 		obstacle = plan.ErrSkipsNetfilter.Error()
 	}
+	s.noteBypass(outcome.Bypass)
 	s.elector.SetInfo(election.Info{
+		Bypass:     s.derived.bypass,
 		Sessions:   s.routing.sessions(),
 		Obstacle:   obstacle,
 		Interfaces: s.derived.published.update(vips, s.interfaces),

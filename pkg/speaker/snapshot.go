@@ -32,7 +32,8 @@ type derived struct {
 
 	infoSent bool
 	bound    []model.Binding
-	failed   bool // a VIP had failed
+	failed   bool   // a VIP had failed
+	bypass   string // see datapath.Outcome
 }
 
 // facts are what the speaker knows about nodes. The comments of Speaker and election.Status explain
@@ -61,7 +62,7 @@ func (s *Speaker) machines(status election.Status) []plan.Machine {
 			own = s.own
 		} else if info, alive := status.Speakers[node.Name]; alive {
 			machine.Interfaces, machine.Unfit = info.Interfaces, info.Unfit
-			machine.Obstacle = info.Obstacle
+			machine.Obstacle, machine.Bypass = info.Obstacle, info.Bypass
 		}
 		machine.Ends = status.Reported[node.Name].Ends
 		kube.Own(&machine, node, own)
@@ -89,8 +90,8 @@ func (s *Speaker) snapshot(
 		VIPs: vips, Slices: s.cluster.EndpointSlices, Node: s.config.Node, Machines: machines,
 		Interfaces: s.interfaces, Held: held, Routed: routed,
 		Down: s.checks.checker.Down(), Previous: s.drains.planned, DrainProgress: s.drains.progress,
-		DrainRound: s.drains.nextRound(),
-		Isolated:   s.config.Isolated, SkipsNetfilter: s.skipsNetfilter.Load(),
+		DrainRound: s.drains.nextRound(), Bypass: s.derived.bypass,
+		Isolated: s.config.Isolated, SkipsNetfilter: s.skipsNetfilter.Load(),
 	}
 }
 

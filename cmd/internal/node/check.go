@@ -125,6 +125,9 @@ func (l *Layers) neighbours(ctx context.Context) []host.Finding {
 	if !l.node.Isolated() {
 		findings = append(findings, inputFirewall(ctx), tunnels())
 	}
+	if !l.node.standalone() {
+		findings = append(findings, l.policies(ctx))
+	}
 	return append(findings, returnPaths(), l.kubeProxy())
 }
 

@@ -9,15 +9,21 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/ipvs"
 	"github.com/fairlead/fairlead/pkg/isolated"
-	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/netif"
 	"github.com/fairlead/fairlead/pkg/nft"
 )
 
 // removeFromHost removes the state of speakers in host placement.
 func removeFromHost(ctx context.Context, node *Node) (removed []string, err error) {
-	if there, err := nft.Exists(ctx, node.Table); !there || err != nil {
-		return nil, err // without the record no state is known to be Fairlead's
+	addresses, err := netif.New(nil)
+	if err != nil {
+		return nil, err
+	}
+	defer addresses.Close()
+	if there, err := nft.Exists(ctx, node.Table); err != nil {
+		return nil, err
+	} else if !there { // without the record no other state is known to be Fairlead's
+		return datapath.RemoveDevices(node.addresses(addresses))
 	}
 	table, err := nft.New(node.Table)
 	if err != nil {
@@ -28,11 +34,6 @@ func removeFromHost(ctx context.Context, node *Node) (removed []string, err erro
 		return nil, err
 	}
 	defer servers.Close()
-	addresses, err := netif.New(nil)
-	if err != nil {
-		return nil, err
-	}
-	defer addresses.Close()
 	removed, err = datapath.Cleanup(ctx, table, servers, node.addresses(addresses))
 	if err == nil {
 		removed = append(removed, "nftables table inet "+cmp.Or(node.Table, nft.DefaultTable))
@@ -47,20 +48,6 @@ func removeFromHost(ctx context.Context, node *Node) (removed []string, err erro
 	}
 	return removed, errors.Join(err, errShared)
 }
-
-// addresses returns the interfaces for a datapath. The device "fairlead" belongs to the speaker, so
-// fairlead-lb leaves the device alone, and has another one for VIPs by BGP.
-func (n *Node) addresses(kernel *netif.Kernel) datapath.Addresses {
-	if n.standalone() {
-		kernel.RoutedName = netif.StandaloneRouted
-		return withoutReceivers{kernel}
-	}
-	return kernel
-}
-
-type withoutReceivers struct{ *netif.Kernel }
-
-func (withoutReceivers) Receive([]model.Receiver) (int, error) { return 0, nil }
 
 // removeIsolated removes the state of speakers in isolated placement. The table goes last, because
 // the table records the rest. A table without a datapath would stop the host from answering for

@@ -11,7 +11,7 @@ import (
 )
 
 // modules lists the kernel modules of the datapath.
-var modules = []string{"ip_vs", "ip_vs_mh", "nf_conntrack", "nf_tables"}
+var modules = []string{"ip_vs", "ip_vs_mh", "nf_conntrack", "nf_tables", "veth"}
 
 // Prepare loads kernel modules and, for an isolated datapath, creates its namespace. Prepare never
 // fails: the speaker reports missing requirements, with the remedy.

@@ -1,0 +1,170 @@
+package datapath_test
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/host/netnstest"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+var (
+	podAddresses = []string{"10.1.0.2", "fd01::2"}
+	podGateways  = []string{"10.1.0.1", "fd01::1"}
+)
+
+// withPod gives the holder a pod, which is the only backend of both VIPs.
+func withPod(t *testing.T, source model.Source) (*network, model.NodeState) {
+	n := newNetwork(t)
+	n.holder.Behind("pod0", podGateways, "10.1.0.2/24", "fd01::2/64").Serve(8080, "pod")
+	for i, vip := range vips {
+		for _, proto := range []model.Protocol{model.TCP, model.UDP} {
+			n.servers = append(n.servers, model.Server{
+				Frontend:  model.Frontend{Addr: netip.MustParseAddr(vip), Port: 80, Proto: proto},
+				Scheduler: model.Scheduler{Name: "rr"},
+				Backends: []model.Backend{
+					{Addr: netip.AddrPortFrom(netip.MustParseAddr(podAddresses[i]), 8080), Weight: 1},
+				},
+			})
+		}
+	}
+	state := n.state()
+	for _, vip := range state.VIPs {
+		state.Pods = append(state.Pods, vip.Servers[0].Backends[0].Addr.Addr())
+		for _, s := range vip.Servers {
+			vip.Translations = append(vip.Translations,
+				model.Translation{VIP: vip.Addr, Proto: s.Proto, Backend: s.Backends[0].Addr, Source: source})
+		}
+	}
+	return n, state
+}
+
+// The firewall has the habits of firewalld: a strict reverse path filter, and a forward chain that passes
+// only translated connections. Its second chain is a policy that admits one client.
+const firewallAndPolicy = `table inet others {
+	chain pre { type filter hook prerouting priority 10; meta l4proto != 58 fib saddr . mark . iif oif missing drop; }
+	chain wall { type filter hook forward priority 10; policy drop; ct state established accept; meta mark 0 ct status dnat accept; }
+	chain policy4 { type filter hook forward priority 0; ct state new oifname "pod0" ip saddr != 10.0.0.10 drop; }
+	chain policy6 { type filter hook forward priority 0; ct state new oifname "pod0" ip6 saddr != fd00::10 drop; }
+	chain port { type filter hook forward priority 0; oifname "pod0" meta l4proto { 6, 17 } th dport != 8080 drop; }
+	chain post { type nat hook postrouting priority 100; oifname "pod0" masquerade random; }
+}`
+
+func TestKernelPoliciesInTheForwardHookSeeTheClient(t *testing.T) {
+	netnstest.Require(t)
+	for name, test := range map[string]struct {
+		source model.Source
+		seen   []string
+	}{"the pod sees the client": {model.FromClient, clients}, "masqueraded": {model.FromNode, podGateways}} {
+		t.Run(name, func(t *testing.T) {
+			n, state := withPod(t, test.source)
+			n.holder.Do(func() error { return netnstest.Sysctl("net/ipv4/conf/all/rp_filter", "1") })
+			run(t, n.holder, firewallAndPolicy, "nft", "-f", "-")
+			if out := n.node.apply(state); out.Bypass != nil {
+				t.Fatal(out.Bypass)
+			}
+			if out := n.node.apply(state); out.Writes > 0 {
+				t.Errorf("%d writes for an unchanged state", out.Writes)
+			}
+			for i, vip := range vips {
+				for _, proto := range []string{"tcp", "udp"} {
+					if _, seen, err := n.client.Ask(proto, "", vip, 80); err != nil || seen != test.seen[i] {
+						t.Errorf("%s to %s: the pod saw %q, want %s; error %v", proto, vip, seen, test.seen[i], err)
+					}
+					if name, _, err := n.backends[0].AskBriefly(proto, "", vip, 80); err == nil {
+						t.Errorf("%s to %s: %s answered a forbidden client", proto, vip, name)
+					}
+				}
+			}
+			askWithoutChecksum(t, n.client, vips[0])
+		})
+	}
+}
+
+// askWithoutChecksum sends a datagram with the checksum 0, which means none.
+func askWithoutChecksum(t *testing.T, client *netnstest.Space, vip string) {
+	var conn *net.UDPConn
+	client.Do(func() (err error) {
+		conn, err = net.DialUDP("udp", nil, &net.UDPAddr{IP: net.ParseIP(vip), Port: 80})
+		return err
+	})
+	defer conn.Close()
+	raw, err := conn.SyscallConn()
+	check(t, err)
+	check(t, raw.Control(func(fd uintptr) { check(t, unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_NO_CHECK, 1)) }))
+	check(t, conn.SetDeadline(time.Now().Add(patience)))
+	if _, err = conn.Write([]byte("?\n")); err == nil {
+		_, err = conn.Read(make([]byte, 100))
+	}
+	if err != nil {
+		t.Errorf("a datagram without a checksum: %v", err)
+	}
+}
+
+func TestKernelPodsAnswerWhileTheLoopIsBroken(t *testing.T) {
+	n, state := withPod(t, model.FromNode)
+	n.node.apply(state)
+	for _, damage := range []string{"ip rule del priority 76", "ip link del " + model.LoopOut} {
+		run(t, n.holder, "", "sh", "-c", damage)
+		if _, _, err := n.client.Ask("tcp", "", vips[0], 80); err != nil {
+			t.Errorf("after %s: %v", damage, err)
+		}
+		if out := n.node.apply(state); out.Writes == 0 || out.Bypass != nil {
+			t.Errorf("after %s: %d repairs, bypass %v", damage, out.Writes, out.Bypass)
+		}
+	}
+}
+
+// Cilium and Calico have marks that begin like Fairlead's.
+func TestKernelMarksAndRulesExistOnlyForVIPs(t *testing.T) {
+	n, plain := withPod(t, model.FromNode)
+	pods := plain.Pods
+	plain.Pods = nil
+	transparent := model.NodeState{Bindings: plain.Bindings, Shared: model.Shared{
+		Pods: pods, Carriers: []model.Carrier{{Pod: netip.IPv4Unspecified(), End: netip.MustParseAddr(holders[0])}},
+	}}
+	outside := n.servers[0]
+	outside.Frontend = outside.Outside()
+	transparent.VIPs = model.Serving(append(n.servers, outside)...)
+	n.backends[0].Serve(9000, "other")
+	run(t, n.holder, "", "ipvsadm", "-A", "-f", fmt.Sprint(0xfa120400), "-s", "rr")
+	for _, mark := range []model.Mark{0xfa120500, outside.Mark + 2} {
+		run(t, n.holder, fmt.Sprintf(`flush ruleset; table inet others {
+			chain first { type filter hook output priority -400; tcp dport 9000 meta mark set %d; }
+			chain last { type filter hook postrouting priority 400; tcp dport 9000 meta mark != %[1]d drop; }
+		}`, mark), "nft", "-f", "-")
+		for _, state := range []model.NodeState{transparent, plain} {
+			n.node.apply(state)
+			if _, _, err := n.holder.Ask("tcp", "", "10.0.0.21", 9000); err != nil {
+				t.Errorf("a packet with mark %#x lost it: %v", mark, err)
+			}
+		}
+	}
+	left := output(t, n.holder, "nft list table inet fairlead; ip rule; ip -6 rule; ip link")
+	for _, word := range []string{"meta mark", "fwmark", "tunl0\"", "veth-fl", "notrack"} {
+		if strings.Contains(left, word) {
+			t.Errorf("no VIP needs %q:\n%s", word, left)
+		}
+	}
+	if services := output(t, n.holder, "ipvsadm -Ln"); strings.Count(services, "FWM") != 1 ||
+		!strings.Contains(services, fmt.Sprint(0xfa120400-1<<32)) {
+		t.Errorf("only the foreign service with a mark should be left:\n%s", services)
+	}
+}
+
+func output(t *testing.T, host *netnstest.Space, script string) (text string) {
+	t.Helper()
+	host.Do(func() error {
+		out, err := exec.Command("sh", "-c", script).CombinedOutput()
+		text = string(out)
+		return err
+	})
+	return text
+}

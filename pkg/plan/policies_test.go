@@ -1,0 +1,49 @@
+package plan
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+func TestPodsOfThisNodeTakeTheLoopOrTheirServiceIsTold(t *testing.T) {
+	here := []netip.Addr{netip.MustParseAddr("10.244.1.2")}
+	slice := endpointSlice(discoveryv1.AddressTypeIPv4, "http", 8080, endpoint{address: "10.244.1.2", node: "n1"},
+		endpoint{address: "10.244.1.3", node: "n1", ready: ptr(false)}, endpoint{address: "10.244.2.2", node: "n2"})
+	for name, test := range map[string]struct {
+		change func(*Snapshot, *v1alpha1.Frontend)
+		pods   []netip.Addr
+		remark string
+	}{
+		"all is well": {func(*Snapshot, *v1alpha1.Frontend) {}, here, ""},
+		"isolated":    {func(s *Snapshot, _ *v1alpha1.Frontend) { s.Isolated = true }, nil, ""},
+		"this node has no loop": {func(s *Snapshot, _ *v1alpha1.Frontend) { s.Bypass = "run modprobe veth" }, here,
+			"NetworkPolicies may not apply to port 80/TCP: node n1 sends"},
+		"another node has none, and forwards masqueraded packets": {
+			func(s *Snapshot, _ *v1alpha1.Frontend) { s.Machines[1].Bypass = "run modprobe veth" }, here, ""},
+		"another node has none, and unwraps packets": {func(s *Snapshot, f *v1alpha1.Frontend) {
+			s.Machines[1].Bypass, f.Forwarding = "run modprobe veth", v1alpha1.ForwardTransparent
+		}, here, "NetworkPolicies may not apply to port 80/TCP: node n2 sends"},
+	} {
+		frontend := web()
+		snapshot := Snapshot{
+			Node: "n1", Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice {
+				return []*discoveryv1.EndpointSlice{slice}
+			},
+			Machines: []Machine{{Name: "n1", Addresses: []netip.Addr{netip.MustParseAddr("10.87.0.1")}}, {Name: "n2"}},
+		}
+		test.change(&snapshot, &frontend)
+		snapshot.VIPs = []*v1alpha1.VIP{vip("10.87.100.1", frontend)}
+		result := Node(snapshot)
+		if remarks := result.Parts[0].Remarks; !slices.Equal(result.State.Pods, test.pods) ||
+			!strings.Contains(remarks, test.remark) || (remarks == "") != (test.remark == "") {
+			t.Errorf("%s: pods %v, want %v; remarks %q, want %q", name, result.State.Pods, test.pods, remarks, test.remark)
+		}
+	}
+}
