@@ -1,11 +1,14 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that the lab runs on, if any is missing.
 # Usage: packages.sh SET...   sets: lab (commands on a node), kernel (to build the UML kernel),
-# bench (what the benchmarks compare with), kind (for make e2e-kind-offline)
+# plugin and firewall (for these flags of lab run), bench (what the benchmarks compare with), kind (for make e2e-kind-offline)
 set -euo pipefail
 
 lab=(iproute2 iputils-ping iptables nftables ipset ipvsadm conntrack kmod procps curl openssl tcpdump ca-certificates frr)
 kernel=(flex bison bc libelf-dev libssl-dev gcc make xz-utils python3)
+plugin=(containernetworking-plugins ethtool)
+# Only what ufw and firewalld need. firewall/get.sh unpacks the firewalls themselves.
+firewall=(python3 python3-dbus python3-gi python3-nftables gir1.2-glib-2.0 dbus)
 bench=(keepalived haproxy)
 kind=(docker.io mmdebstrap)
 
@@ -14,9 +17,11 @@ for set in "$@"; do
   case $set in
     lab) want+=("${lab[@]}") ;;
     kernel) want+=("${kernel[@]}") ;;
+    plugin) want+=("${plugin[@]}") ;;
+    firewall) want+=("${firewall[@]}") ;;
     bench) want+=("${bench[@]}") ;;
     kind) want+=("${kind[@]}") ;;
-    *) echo "packages.sh: no set of packages is named $set (lab, kernel, bench, kind)" >&2; exit 2 ;;
+    *) echo "packages.sh: no set of packages is named $set (lab, kernel, plugin, firewall, bench, kind)" >&2; exit 2 ;;
   esac
 done
 

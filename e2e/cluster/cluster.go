@@ -93,7 +93,23 @@ type Host struct {
 	Addresses []netip.Addr `json:"addresses"`
 	// Off is true while a node is powered off.
 	Off bool `json:"off,omitempty"`
+	// Plugin and Firewall name the real neighbours on a node of the lab.
+	Plugin   string `json:"plugin,omitempty"`
+	Firewall string `json:"firewall,omitempty"`
 }
+
+// The network plugins and firewalls that the lab can run.
+const (
+	Flannel = "flannel"
+	// K3s is flannel with the network policies of K3s.
+	K3s       = "k3s"
+	UFW       = "ufw"
+	Firewalld = "firewalld"
+)
+
+// FirewallRules is a file on each node with a firewall. It has the rules of nftables from the boot, before
+// any program but the firewall ran.
+const FirewallRules = "/run/firewall-at-boot.nft"
 
 // Pod is a server with its own network behind a node.
 type Pod struct {

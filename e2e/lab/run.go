@@ -19,9 +19,9 @@ import (
 type runFlags struct {
 	nodes                    int
 	families, proxy, product string
-	proxyArgs                []string
+	proxyArgs, firewalls     []string
 	manifests, kernel, kube  string
-	memory, release          string
+	memory, release, plugin  string
 	keepLogs, quiet          bool
 }
 
@@ -34,6 +34,11 @@ func (f *runFlags) add(command *cobra.Command) {
 			"a list with commas is for the first nodes, and its last mode for all others")
 	flags.StringArrayVar(&f.proxyArgs, "kube-proxy-arg", nil,
 		"additional flag for kube-proxy, such as --ipvs-strict-arp (repeatable)")
+	flags.StringVar(&f.plugin, "plugin", driver.None,
+		"network plugin: flannel, k3s (flannel with network policies) or none (plain routes)")
+	flags.StringSliceVar(&f.firewalls, "firewall", []string{driver.None},
+		"firewall of the nodes: ufw, firewalld or none; "+
+			"a list with commas is for the first nodes, and its last entry for all others")
 	flags.StringVar(&f.product, "product", driver.ProductFairlead,
 		"product to install: fairlead or none")
 	flags.StringVar(&f.manifests, "manifests", "",
@@ -120,8 +125,11 @@ func (f *runFlags) run(command, env []string) error {
 		Lab: self, Root: root, Kernel: f.kernel, Kubernetes: f.kube, Memory: f.memory,
 		Nodes: f.nodes, Families: families,
 		Proxy: proxy, ProxyArgs: f.proxyArgs, Product: f.product, Manifests: f.manifests,
-		Programs: filepath.Dir(self), Release: f.release,
+		Programs: filepath.Dir(self), Release: f.release, Firewalls: f.firewalls,
 		KeepLogs: f.keepLogs, Progress: progress(f.quiet), Command: command, Env: env,
+	}
+	if f.plugin != driver.None {
+		config.Plugin = f.plugin
 	}
 	if err := config.Validate(); err != nil {
 		return usageError{err}

@@ -30,6 +30,9 @@ const (
 	ProductNone     = "none"
 )
 
+// None is the entry of Config.Firewalls for a node without a firewall.
+const None = "none"
+
 // HostKernel is the value of Config.Kernel that selects the running kernel.
 const HostKernel = "host"
 
@@ -47,6 +50,10 @@ type Config struct {
 	Proxy              control.ProxyModes
 	ProxyArgs          []string
 	Product            string
+	// Plugin is the network plugin. If empty, the lab routes between the pods.
+	Plugin string
+	// Firewalls has the firewalls of the first nodes. The last entry is for all other nodes.
+	Firewalls []string
 	// Manifests is a kustomization. Programs is the directory with the product's programs.
 	Manifests, Programs string
 	// Release is a directory with manifests and bin to install instead, until the fault upgrade.
@@ -68,6 +75,13 @@ func (c Config) Validate() error {
 		return fmt.Errorf("%d nodes: want 1 to %d", c.Nodes, topology.MaxNodes)
 	case c.Product != ProductFairlead && c.Product != ProductNone:
 		return fmt.Errorf("product %q: want %s or %s", c.Product, ProductFairlead, ProductNone)
+	case c.hasPlugin() && c.Plugin != cluster.Flannel && c.Plugin != cluster.K3s:
+		return fmt.Errorf("plugin %q: want %s, %s or %s", c.Plugin, cluster.Flannel, cluster.K3s, None)
+	}
+	for _, firewall := range c.Firewalls {
+		if firewall != cluster.UFW && firewall != cluster.Firewalld && firewall != None {
+			return fmt.Errorf("firewall %q: want %s, %s or %s", firewall, cluster.UFW, cluster.Firewalld, None)
+		}
 	}
 	return nil
 }
@@ -86,6 +100,8 @@ type Driver struct {
 	// died is closed when the connection to the agent is lost.
 	died               chan struct{}
 	etcd, api, manager *service
+	// plugin is the path of the network plugin, and firewalls is the directory with the firewalls' files.
+	plugin, firewalls string
 	// today is what the fault upgrade installs. It is nil unless the lab runs a release.
 	today *installation
 	// resumeStore ends the slowdown of etcd. It is nil while etcd is not slowed down.
@@ -121,6 +137,7 @@ type node struct {
 	noAPI, noCarrier bool
 	cuts             map[cluster.FaultKind]bool // from the LAN
 	services         []*service
+	plugin           *service // one of the services, or nil
 }
 
 // Run creates a lab, runs the command in it, removes the lab and returns the command's exit

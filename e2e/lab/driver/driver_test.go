@@ -23,6 +23,8 @@ func TestInvalidConfigIsRefused(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"no command":       func(c *Config) { c.Command = nil },
 		"no nodes":         func(c *Config) { c.Nodes = 0 },
+		"unknown plugin":   func(c *Config) { c.Plugin = "calico" },
+		"unknown firewall": func(c *Config) { c.Firewalls = []string{"ufw", "pf"} },
 		"too many nodes":   func(c *Config) { c.Nodes = topology.MaxNodes + 1 },
 		"unknown product":  func(c *Config) { c.Product = "other" },
 		"an empty product": func(c *Config) { c.Product = "" },
@@ -174,5 +176,14 @@ func TestOutputIsLimited(t *testing.T) {
 	}
 	if len(l.String()) != maxOutput {
 		t.Errorf("%d bytes of the output remain", len(l.String()))
+	}
+}
+
+func TestTheLastFirewallIsForAllOtherNodes(t *testing.T) {
+	config := Config{Firewalls: []string{"ufw", None, "firewalld"}}
+	for i, want := range []string{"ufw", "", "firewalld", "firewalld"} {
+		if got := config.firewallOf(i + 1); got != want {
+			t.Errorf("node %d has the firewall %q, want %q", i+1, got, want)
+		}
 	}
 }

@@ -198,19 +198,22 @@ func (d *Driver) powerOn(ctx context.Context, n *node) error {
 	if !n.off {
 		return fmt.Errorf("node %s is on", n.name)
 	}
-	if err := d.addNode(ctx, n.index); err != nil {
+	if err := d.addNode(ctx, n); err != nil {
 		return err
 	}
 	d.mu.Lock()
 	n.off = false
 	d.mu.Unlock()
 	err := start(n.services)
+	if n.plugin != nil {
+		err = errors.Join(err, d.awaitPlugin(ctx, n))
+	}
 	for _, p := range d.podsOf(n) {
 		if plugged := d.createPodHost(ctx, p); plugged != nil {
 			err = errors.Join(err, plugged)
 			continue
 		}
-		err = errors.Join(err, p.service.run())
+		err = errors.Join(err, p.service.run(), d.plugPod(ctx, p))
 	}
 	return err
 }

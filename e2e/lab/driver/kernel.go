@@ -46,6 +46,21 @@ func preflight(ctx context.Context, root string, progress io.Writer) error {
 	return nil
 }
 
+// loadBridgeFilter loads the module br_netfilter, which flannel needs. The module would send the
+// packets of the machine's own bridges through its firewall, so that is switched off again.
+func loadBridgeFilter(ctx context.Context) error {
+	if exists("/proc/sys/net/bridge") {
+		return nil
+	}
+	const script = "modprobe br_netfilter && " +
+		"for file in /proc/sys/net/bridge/bridge-nf-call-*; do echo 0 >$file; done"
+	if out, err := exec.CommandContext(ctx, "sh", "-c", script).CombinedOutput(); err != nil {
+		return fmt.Errorf("load br_netfilter: %w: %s: boot a guest with --kernel $(e2e/kernel/get.sh)",
+			err, bytes.TrimSpace(out))
+	}
+	return nil
+}
+
 // chooseKernel returns HostKernel or the path of a guest's kernel.
 func (d *Driver) chooseKernel(ctx context.Context) (string, error) {
 	return chooseKernel(ctx, d.config.Kernel, d.config.Root, d.config.Progress)

@@ -20,6 +20,8 @@ func (d *Driver) createNode(ctx context.Context, i int) error {
 	object := &corev1.Node{ObjectMeta: metav1.ObjectMeta{
 		Name:   name,
 		Labels: map[string]string{corev1.LabelHostname: name, corev1.LabelOSStable: "linux"},
+		// A kubelet sets this annotation, and flannel panics on a Node without any.
+		Annotations: map[string]string{"volumes.kubernetes.io/controller-managed-attach-detach": "true"},
 	}}
 	for _, cidr := range f.PodCIDRs(i) {
 		object.Spec.PodCIDRs = append(object.Spec.PodCIDRs, cidr.String())
@@ -67,21 +69,40 @@ func (d *Driver) nodeNumbers() []int {
 // addNodes creates the hosts of all nodes.
 func (d *Driver) addNodes(ctx context.Context) error {
 	for _, i := range d.nodeNumbers() {
-		if err := d.addNode(ctx, i); err != nil {
+		n := &node{name: topology.Node(i), index: i, cuts: map[cluster.FaultKind]bool{}}
+		if err := d.addNode(ctx, n); err != nil {
 			return err
 		}
 		d.mu.Lock()
-		d.nodes = append(d.nodes, &node{
-			name: topology.Node(i), index: i, cuts: map[cluster.FaultKind]bool{},
-		})
+		d.nodes = append(d.nodes, n)
 		d.mu.Unlock()
 	}
 	return nil
 }
 
-// addNode creates the host of a node and configures it like a network plugin: pods reach addresses
-// outside the cluster with the node's address.
-func (d *Driver) addNode(ctx context.Context, i int) error {
+// addNode creates the host of a node and starts its firewall.
+func (d *Driver) addNode(ctx context.Context, n *node) error {
+	add := d.addRoutingHost
+	if d.config.hasPlugin() {
+		add = d.addBareHost
+	}
+	if err := add(ctx, n.index); err != nil {
+		return err
+	}
+	return d.startFirewall(ctx, n)
+}
+
+// addBareHost creates the host of node i for a real plugin.
+func (d *Driver) addBareHost(ctx context.Context, i int) error {
+	if err := d.remote.Add(ctx, d.config.Families.BareNodeHost(i)); err != nil {
+		return err
+	}
+	return d.useRealFrames(ctx, topology.Node(i))
+}
+
+// addRoutingHost creates the host of node i and configures it like a network plugin: pods reach
+// addresses outside the cluster with the node's address.
+func (d *Driver) addRoutingHost(ctx context.Context, i int) error {
 	f := d.config.Families
 	if err := d.remote.Add(ctx, f.NodeHost(i, d.nodeNumbers())); err != nil {
 		return err

@@ -71,6 +71,9 @@ func (d *Driver) addPod(ctx context.Context, spec cluster.Pod) (cluster.Pod, err
 		err = d.awaitServer(ctx, p)
 	}
 	if err == nil {
+		err = d.plugPod(ctx, p)
+	}
+	if err == nil {
 		err = d.createPod(ctx, p, listens)
 	}
 	if err != nil {
@@ -82,9 +85,13 @@ func (d *Driver) addPod(ctx context.Context, spec cluster.Pod) (cluster.Pod, err
 	return p.Pod, nil
 }
 
-// createPodHost creates the pod's host and the node's end of the link.
+// createPodHost creates the pod's host and the node's end of the link. With a real plugin the
+// host has no link until plugPod.
 func (d *Driver) createPodHost(ctx context.Context, p *pod) error {
 	f := d.config.Families
+	if d.config.hasPlugin() {
+		return d.remote.Add(ctx, topology.BarePodHost(p.Name))
+	}
 	if err := d.remote.Add(ctx, f.PodHost(p.Name, p.node.index, p.number)); err != nil {
 		return err
 	}
@@ -138,6 +145,11 @@ func (d *Driver) createPod(ctx context.Context, p *pod, listens []serve.Listen) 
 		created.Status.PodIPs = append(created.Status.PodIPs, corev1.PodIP{IP: address.String()})
 	}
 	created.Status.PodIP = created.Status.PodIPs[0].IP
+	// K3s's policies find the pods of a node by this address.
+	for _, address := range topology.Addresses(d.config.Families.NodeAddresses(p.node.index)) {
+		created.Status.HostIPs = append(created.Status.HostIPs, corev1.HostIP{IP: address.String()})
+	}
+	created.Status.HostIP = created.Status.HostIPs[0].IP
 	created.Status.Conditions = conditions(true)
 	if _, err := pods.UpdateStatus(ctx, created, metav1.UpdateOptions{}); err != nil {
 		return fmt.Errorf("update status of Pod %s/%s: %w", p.Namespace, p.Name, err)

@@ -19,8 +19,8 @@ const secondPart = "second"
 
 // addSecond starts an independent second cluster on the LAN. Its control plane runs on the same
 // host with other ports, and its nodes continue the numbering. It uses the same manifests, but no
-// kube-proxy, because VIPs do not need it. The second cluster has its own driver and socket and
-// shares the machines.
+// kube-proxy, because VIPs do not need it, and no plugin or firewall. The second cluster has its own
+// driver and socket and shares the machines.
 func (d *Driver) addSecond(ctx context.Context, nodes int) (at cluster.SecondCluster, err error) {
 	d.change.Lock()
 	defer d.change.Unlock()
@@ -33,6 +33,7 @@ func (d *Driver) addSecond(ctx context.Context, nodes int) (at cluster.SecondClu
 		x: counts{nodes: d.config.Nodes, controllers: len(d.controllers)},
 	}
 	second.config.Nodes, second.config.Progress = nodes, nil
+	second.config.Plugin, second.config.Firewalls = "", nil
 	if second.dir, err = d.dir.newPart(secondPart); err != nil {
 		return at, err
 	}

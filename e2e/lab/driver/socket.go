@@ -95,7 +95,8 @@ func (d *Driver) hosts() []cluster.Host {
 	}
 	for _, n := range d.nodes {
 		add(n.name, cluster.RoleNode, topology.Addresses(f.NodeAddresses(n.index)))
-		hosts[len(hosts)-1].Off = n.off
+		host := &hosts[len(hosts)-1]
+		host.Off, host.Plugin, host.Firewall = n.off, d.config.Plugin, d.config.firewallOf(n.index)
 	}
 	router := append(hostAddresses(f.RouterHost()), networkAddresses(f.RouterFarNetwork())...)
 	add(topology.Client, cluster.RoleClient, hostAddresses(f.ClientHost()))

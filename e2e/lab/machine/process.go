@@ -54,8 +54,9 @@ func (m *Machine) start(
 	if len(command.Argv) == 0 {
 		return nil, errors.New("no command is given")
 	}
-	path, err := lookPath(command)
-	if err != nil {
+	var path string
+	// A host may have mounted programs that the machine lacks.
+	if err := s.do(func() (err error) { path, err = lookPath(command); return err }); err != nil {
 		return nil, err
 	}
 	cmd := &exec.Cmd{

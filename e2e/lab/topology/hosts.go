@@ -3,6 +3,7 @@ package topology
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"github.com/fairlead/fairlead/e2e/lab/machine"
 )
@@ -69,6 +70,20 @@ func (f Families) NodeHost(i int, nodes []int) machine.Host {
 		}
 	}
 	return machine.Host{Name: Node(i), Private: true, Network: network}
+}
+
+// BareNodeHost returns node i for a real network plugin. The node has no routes to pods, and checks
+// the senders of packets loosely, as systemd sets it.
+func (f Families) BareNodeHost(i int) machine.Host {
+	host := f.NodeHost(i, nil)
+	host.Network.Sysctls = append(slices.Clone(host.Network.Sysctls),
+		machine.Sysctl{Path: "net/ipv4/conf/default/rp_filter", Value: "2"})
+	return host
+}
+
+// BarePodHost returns the host of a pod without a link, for a real network plugin.
+func BarePodHost(name string) machine.Host {
+	return machine.Host{Name: name, Private: true, Network: machine.Network{Sysctls: sysctls}}
 }
 
 // ClientHost returns the client on the LAN.

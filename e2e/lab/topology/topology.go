@@ -83,6 +83,9 @@ func (f Families) ClusterCIDRs() []netip.Prefix {
 // LAN returns the network of the nodes.
 func (f Families) LAN() []netip.Prefix { return f.prefixes("10.87.0.0/16", "fd87::/64") }
 
+// NodeNet returns the part of the LAN that has all nodes and no other host.
+func (f Families) NodeNet() []netip.Prefix { return f.prefixes("10.87.0.0/24", "fd87::/116") }
+
 // FarNet returns the network behind the router.
 func (f Families) FarNet() []netip.Prefix { return f.prefixes("10.88.0.0/24", "fd88::/64") }
 

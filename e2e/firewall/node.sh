@@ -1,0 +1,38 @@
+#!/bin/sh
+# The lab runs this on a node at each boot. It gives the node the files of a firewall, and starts ufw.
+# firewalld is a daemon, which the lab starts afterwards.
+# Usage: node.sh ufw|firewalld FILES STATE NODES PODS SERVICES
+#   FILES is from get.sh. STATE keeps the firewall's configuration while the node is off.
+#   The others are networks, with spaces between families. The firewall admits them and keeps all other defaults.
+set -eu
+firewall=$1 files=$2 state=$3 nodes=$4 pods=$5 services=$6
+[ -n "${FAIRLEAD_LAB_NODE:-}" ] || { echo "node.sh is for nodes of the lab: run lab run --firewall $firewall" >&2; exit 2; }
+
+# Mounts of a node are private.
+for dir in /usr /etc; do mount -t overlay -o "lowerdir=$files$dir:$dir" overlay $dir; done
+mount -t tmpfs tmpfs /var/log
+first=
+[ -d "$state" ] || { first=yes; cp -a "$files/etc/$firewall" "$state"; }
+mount --bind "$state" "/etc/$firewall"
+
+case $firewall in
+  ufw)
+    if [ -z "$first" ]; then exec /usr/lib/ufw/ufw-init start; fi
+    for network in $nodes $pods; do ufw allow from "$network"; done
+    # ufw forwards nothing by default. flannel adds these rules by itself.
+    [ -n "${FAIRLEAD_LAB_PLUGIN:-}" ] || for network in $pods; do
+      ufw route allow from "$network"
+      ufw route allow to "$network"
+    done
+    ufw --force enable
+    ;;
+  firewalld)
+    mkdir -p /run/dbus /etc/firewalld/zones
+    [ -z "$first" ] || {
+      echo '<zone target="ACCEPT">'
+      for network in $nodes $pods $services; do echo "  <source address=\"$network\"/>"; done
+      echo '  <forward/>'
+      echo '</zone>'
+    } >/etc/firewalld/zones/trusted.xml
+    ;;
+esac

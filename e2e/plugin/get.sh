@@ -1,0 +1,9 @@
+#!/usr/bin/env bash
+# Builds the network plugin of the lab, installs the CNI programs, and prints the path of the plugin.
+set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+out=$(cd "$here/../.." && pwd)/bin/lab-plugin
+"$here/../packages.sh" plugin
+[ -e "$out" ] || echo "compiling flannel and the network policies of K3s" >&2
+CGO_ENABLED=0 go -C "$here" build -buildvcs=false -o "$out" . >&2
+echo "$out"
