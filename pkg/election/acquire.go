@@ -13,13 +13,14 @@ func (d *decider) placeVIPs() {
 	if !d.view.Registered {
 		return
 	}
+	d.isStranded = d.stranded()
 	place := newPlacement(d.view.VIPs, d.working, d.unreachable)
 	var free, moving []VIP
 	for _, vip := range d.view.VIPs {
 		node, held := d.holderOf(vip.Name)
 		own := held && node == d.view.Self.Node
 		switch {
-		case own && (d.mustLeave(vip) || d.mustMove(vip)):
+		case own && (d.mustLeave(vip) || d.mustMove(vip) || d.isStranded):
 			moving = append(moving, vip)
 		case own && (d.isHandedOver(vip) || d.isGivenUp(vip)):
 			// This VIP was to leave and stays after all. The result of the last write is unknown,

@@ -37,6 +37,7 @@ type decider struct {
 	revokeRanks map[string]int     // by holder: see revokeRank
 	moving      map[string]bool    // VIPs of the node that another node should have
 	holderDied  bool               // a peer that holds VIPs is dead
+	isStranded  bool               // the result of stranded
 	out         Decision
 	wake        Instant
 }
@@ -76,8 +77,11 @@ func (d *decider) findRight() {
 // hasRight reports whether the node may announce its VIPs now.
 func (d *decider) hasRight() bool { return d.view.Registered && d.now < d.out.RightUntil }
 
-// confirmed reports whether the node's right rests on its own renewal.
-func (d *decider) confirmed() bool { return d.hasRight() && !d.out.Unconfirmed }
+// confirmed reports whether the node's own renewal gives the right now. The policy Hold may have
+// extended the right as well: with a slow API server every renewal is late.
+func (d *decider) confirmed() bool {
+	return d.view.Registered && d.now < d.view.RenewedAt.Add(d.timing.TSelf)
+}
 
 // listHeld lists the VIPs to hold.
 func (d *decider) listHeld() {
@@ -145,12 +149,13 @@ func (d *decider) scheduleRenewal() {
 	if unsettled || len(d.out.Acquire) > 0 || d.holderDied {
 		every = d.timing.RenewEvery
 	}
-	if d.peerHasAPI() && d.out.Unconfirmed {
+	if d.peerHasAPI() && d.out.Unconfirmed && d.view.lacksAPI(d.now, d.timing, d.renewEvery()) {
 		// The API server answers others, so the connection of the renewal may be dead. But this node may
-		// also be slow, so each attempt gets as much time as the attempts before.
+		// also be slow, and an abort costs a new connection. So each attempt gets as much time as the
+		// attempts before, and twice the time of the last successful renewal.
 		every = d.timing.AskEvery
 		spent := d.view.AttemptedAt.Sub(d.view.RenewedAt) - d.timing.RenewEvery
-		abort := d.view.AttemptedAt.Add(max(every, spent))
+		abort := d.view.AttemptedAt.Add(max(every, spent, 2*d.view.RenewalTook))
 		d.out.AbortRenewal = d.now >= abort
 		d.wakeAt(abort)
 	}

@@ -17,6 +17,14 @@ func (d *decider) mustMove(vip VIP) bool {
 		d.working[to] && !d.unreachable[to] && d.view.Peers[to].Epoch != ""
 }
 
+// stranded reports whether the node has lost its right, and no peer will take its VIPs: its renewals
+// reach the API server, so its heartbeat lives, but the answers come too late.
+func (d *decider) stranded() bool {
+	lost := d.view.LostAt
+	return !d.hasRight() && lost > d.view.RenewedAt.Add(d.timing.TTake) &&
+		d.now < lost.Add(d.timing.TTake) && d.peerHasAPI()
+}
+
 // handOver hands a VIP of the node over to the next candidate, if there is one.
 func (d *decider) handOver(vip VIP, place *placement) {
 	others, cause := vip, vip.LeaveReason
@@ -28,13 +36,15 @@ func (d *decider) handOver(vip VIP, place *placement) {
 		others.Candidates, cause = []string{vip.MoveTo}, "it was to move to "+vip.MoveTo
 	case d.view.Stopping:
 		cause = "its speaker ended"
+	case d.isStranded:
+		cause = "the API server answers its speaker too slowly"
 	}
 	order := place.assign(others)
 	if len(order) == 0 {
 		return
 	}
 	d.moving[vip.Name] = true
-	if d.confirmed() {
+	if d.confirmed() || d.isStranded {
 		reason := fmt.Sprintf("node %s handed it over: %s", d.view.Self.Node, cause)
 		to := d.view.Peers[order[0]].Identity
 		d.out.HandOver = append(d.out.HandOver, Move{VIP: vip.Name, To: to, Reason: reason})

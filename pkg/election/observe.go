@@ -66,7 +66,9 @@ func (s *State) observeOwn(now Instant, heartbeat *coordinationv1.Lease) {
 	}
 	if s.view.Registered && self != s.view.Self {
 		s.endEpoch(now)
+		return
 	}
+	s.view.WrittenAt = now
 }
 
 // endEpoch ends the speaker's right to all VIPs, because its epoch was revoked. The next renewal

@@ -99,7 +99,7 @@ func (s *State) renewed(now, started Instant, self Identity, written *coordinati
 	// The successions of the node's earlier epochs count before the speaker acquires anything.
 	s.readSuccessions(now, self.Node, own)
 	s.view.Self, s.view.Registered, s.nextSelf = self, true, Identity{}
-	s.view.RenewedAt = started
+	s.view.RenewedAt, s.view.RenewalTook = started, now.Sub(started)
 	clear(s.view.Contested)
 	return nil
 }

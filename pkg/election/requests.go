@@ -129,6 +129,9 @@ func (s *State) finish(now Instant, request *Request, err error) {
 		}
 	case key == keyRenew || key == keyCheck || strings.HasPrefix(key, heartbeatPrefix):
 		s.view.FailedAt = max(s.view.FailedAt, request.started)
+		if key == keyRenew && s.view.WrittenAt > request.started {
+			s.view.LostAt = now
+		}
 	}
 	if isHolderLease(request.key) {
 		s.requests.holderWrites--

@@ -29,6 +29,7 @@ type sim struct {
 	calm   time.Duration // no fault strikes from then on
 	struck time.Duration // when the last fault struck
 
+	aborted   int           // renewals that were given up before their limit
 	takeovers int           // VIPs that changed hands
 	overlap   time.Duration // the longest time in which two nodes announced a VIP
 	firewall  bool          // drops all questions between speakers
@@ -73,6 +74,7 @@ type simNode struct {
 	synced      bool // the process has read all Leases
 	cut, lanCut bool
 	cordoned    bool
+	lag         time.Duration // that each request to the API server takes in addition
 	starvedAt   time.Duration
 	renewal     *call
 	inbox       []delivery // what the watch will bring, in order
@@ -203,6 +205,9 @@ func (s *sim) step(n *simNode) {
 		s.askPeers(n, step)
 	}
 	if step.AbortRenewal && n.renewal != nil {
+		if !n.renewal.over {
+			s.aborted++
+		}
 		s.giveUp(n, n.renewal)
 	}
 	for _, request := range step.Requests {

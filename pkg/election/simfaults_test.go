@@ -21,6 +21,7 @@ const (
 	isStarved    faultKind = "gets no processor for a second"
 	isKilled     faultKind = "has its speaker killed, or started again"
 	losesAPI     faultKind = "is cut from the API server, or no more"
+	isSlow       faultKind = "waits up to 4 s for each answer of the API server"
 	losesLAN     faultKind = "is cut from the other nodes, or no more"
 	heals        faultKind = "is well"
 	isCordoned   faultKind = "is cordoned, or no more"
@@ -91,6 +92,8 @@ func (s *sim) strike(f fault) {
 		}
 	case losesAPI:
 		n.cut = !n.cut
+	case isSlow:
+		n.lag = time.Duration(s.rng.Int64N(int64(4 * time.Second)))
 	case losesLAN:
 		n.lanCut = !n.lanCut
 	case heals:
@@ -127,7 +130,7 @@ func (s *sim) heal(n *simNode) {
 		s.begin(n)
 		s.learnCandidates()
 	}
-	n.down, n.cut, n.lanCut = false, false, false
+	n.down, n.cut, n.lanCut, n.lag = false, false, false, 0
 }
 
 // shrink removes every fault that the failure does not need.

@@ -82,7 +82,7 @@ func (s *sim) send(n *simNode, c *call) {
 		s.await(n, c)
 		return
 	}
-	s.after(s.delay(), func() {
+	s.after(s.delay()+n.lag/2, func() {
 		if c.state != n.state {
 			return // the API server gives up what a process asked whose successor runs already
 		}
@@ -101,7 +101,7 @@ func (s *sim) send(n *simNode, c *call) {
 			}
 			s.publish(before, lease, s.clock(n))
 		}
-		s.after(s.delay(), func() {
+		s.after(s.delay()+n.lag/2, func() {
 			if !n.cut && !s.apiOut {
 				s.answer(n, c, request, lease, err)
 			}

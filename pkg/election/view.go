@@ -79,6 +79,11 @@ type View struct {
 	// AttemptedAt is the start of the last renewal. RenewedAt is the start of the last successful
 	// renewal.
 	AttemptedAt, RenewedAt Instant
+	// RenewalTook is how long the answer to the last successful renewal took.
+	RenewalTook time.Duration
+	// WrittenAt is when the watch last showed a renewal that had no answer yet. LostAt is when the
+	// speaker last gave up a renewal although the watch showed one meanwhile. 0: never.
+	WrittenAt, LostAt Instant
 	// RenewedAsHolder says that the last renewal is valid for as short a time as a holder's.
 	RenewedAsHolder bool
 	// FailedAt is the start of the last request without an answer from the API server, and ReachedAt

@@ -1,0 +1,76 @@
+package election
+
+import (
+	"testing"
+	"time"
+)
+
+// slowed returns three speakers with one VIP. From now on the API server answers the holder late, and
+// if all is set, the other speakers too.
+func slowed(t *testing.T, seed uint64, lag time.Duration, all bool) (s *sim, holder *simNode) {
+	t.Helper()
+	s = newSim(seed, setup{nodes: 3, vips: 1, policy: Hold, signs: true})
+	s.playFor(t, begun, oneAnnounces(s))
+	holder = s.announcing(s.vips[0])[0]
+	for _, n := range s.nodes {
+		if all || n == holder {
+			n.lag = lag
+		}
+	}
+	return s, holder
+}
+
+func (s *sim) playFor(t *testing.T, period time.Duration, check func() error) {
+	t.Helper()
+	if err := s.run(s.now+period, check); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestADrainMovesTheVIPAlthoughEveryRenewalIsLate(t *testing.T) {
+	t.Parallel()
+	for _, lag := range []time.Duration{600 * time.Millisecond, 1400 * time.Millisecond, 2200 * time.Millisecond} {
+		for seed := range runs(t) {
+			s, holder := slowed(t, seed/2, lag, seed%2 == 0)
+			served := both(oneAnnounces(s), alwaysServed(s))
+			s.playFor(t, 10*time.Second, served)
+			holder.cordoned = true
+			s.learnCandidates()
+			s.playFor(t, 15*time.Second, served)
+			if now := s.announcing(s.vips[0]); len(now) != 1 || now[0] == holder {
+				t.Fatalf("seed %d, answers after %v: 15 s after the drain of %s, %v announce the VIP", seed, lag,
+					holder.name, names(now))
+			}
+		}
+	}
+}
+
+// Each abort closes a connection, and the next handshake is more work for a busy API server.
+func TestASlowHolderStopsAbortingItsRenewals(t *testing.T) {
+	t.Parallel()
+	for seed := range runs(t) {
+		s, _ := slowed(t, seed, 900*time.Millisecond, false)
+		s.playFor(t, 10*time.Second, alwaysServed(s))
+		s.aborted = 0
+		if s.playFor(t, 20*time.Second, alwaysServed(s)); s.aborted > 0 {
+			t.Fatalf("seed %d: %d renewals were aborted in 20 s", seed, s.aborted)
+		}
+	}
+}
+
+func TestAHolderWhoseRenewalsAreWrittenButAnsweredTooLateHandsOver(t *testing.T) {
+	t.Parallel()
+	for seed := range runs(t) {
+		s, holder := slowed(t, seed, 3600*time.Millisecond, false)
+		s.playFor(t, 20*time.Second, oneAnnounces(s))
+		if now := s.announcing(s.vips[0]); len(now) != 1 || now[0] == holder {
+			t.Fatalf("seed %d: 20 s after %s became slow, %v announce the VIP", seed, holder.name, names(now))
+		}
+	}
+}
+
+func TestSlowAnswersGiveNoVIPTwoUnrevokedHolders(t *testing.T) {
+	t.Parallel()
+	playAll(t, setup{policy: Hold, signs: true}, oneUnrevokedNodeAnnounces, allHeld,
+		isSlow, isSlow, isCordoned, isWanted, isKilled, heals)
+}
