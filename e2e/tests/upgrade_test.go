@@ -5,11 +5,16 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election"
 )
 
@@ -23,6 +28,7 @@ func TestAnUpgradeFromTheLastRelease(t *testing.T) {
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
 	addresses := slices.Concat(webService(t, s, "one", "n1", "n2"), webService(t, s, "two", "n2", "n3"))
+	others := servicesWithDevices(t, s)
 	spread := func() {
 		for i, addr := range addresses {
 			moveTo(t, s, addr, everyNode[i%3])
@@ -31,9 +37,20 @@ func TestAnUpgradeFromTheLastRelease(t *testing.T) {
 	undisturbed := func(change func()) {
 		t.Helper()
 		w := startWatch(t, s, addresses)
+		probe, err := s.Probe(ctx, "far", cluster.ProbeOptions{Every: 100 * time.Millisecond,
+			Timeout: 10 * time.Second}, scenario.URLs(others)...)
+		must(t, err)
+		must(t, scenario.Until(withTimeout(ctx, t), probe.Up))
 		change()
 		time.Sleep(election.DefaultTiming().RestartGrace + 5*time.Second) // nobody waits longer
 		must(t, w.stop())
+		summaries, err := probe.Stop()
+		must(t, err)
+		for _, seen := range summaries {
+			if seen.Failed > 0 {
+				t.Errorf("requests failed: %+v", seen)
+			}
+		}
 	}
 	replace := func(node string) {
 		must(t, s.Fault(ctx, cluster.StopSpeaker, node))
@@ -50,6 +67,10 @@ func TestAnUpgradeFromTheLastRelease(t *testing.T) {
 
 	spread()
 	undisturbed(func() { must(t, s.Fault(ctx, cluster.Upgrade, "")); replace("n1") })
+	if all, err := s.Output(ctx, "n1", "ip", "-br", "address"); err != nil || !strings.Contains(all, "dummy-fl-back") ||
+		strings.Contains(all, "fairlead") || strings.Contains(all, "192.0.0.8") {
+		t.Errorf("n1 must have today's devices only; error %v:\n%s", err, all)
+	}
 	kill(addresses[0]) // an old speaker takes over from the new one
 	drainOld(true)     // old speakers hand over to the new one
 	for _, addr := range addresses {
@@ -57,9 +78,37 @@ func TestAnUpgradeFromTheLastRelease(t *testing.T) {
 	}
 	drainOld(false)
 	spread() // the new speaker hands over to old ones
+	for _, addr := range others {
+		s.WaitForAnswer(t, "far", addr, 80)
+	}
 	undisturbed(func() { replace("n2") })
 	kill(addresses[2]) // a new speaker takes over from the last old one
 	for _, addr := range webService(t, s, "three", "n3") {
 		s.WaitForAnswer(t, "client", addr, 80)
 	}
+}
+
+// servicesWithDevices returns VIPs for which n1 and n2 need devices: with forwarding Tunnel, and by BGP with
+// forwarding Transparent if the release has BGP.
+func servicesWithDevices(t *testing.T, s *scenario.Scenario) []netip.Addr {
+	t.Helper()
+	for _, node := range []string{"n1", "n2"} {
+		s.Serve(t, node, "http:80")
+	}
+	pool := s.TemporaryPool(t, scenario.OnNodes("n3"), func(spec *v1alpha1.VIPPoolSpec) {
+		spec.Backends, spec.Forwarding, spec.AutoAssign = ingressNodes.DeepCopy(), v1alpha1.ForwardTunnel, new(false)
+	})
+	addresses := webServiceWith(t, s, "tunnel", forwardedBy(v1alpha1.ForwardTunnel, pool))
+	if _, err := s.Fairlead.FairleadV1alpha1().BGPPeers().List(t.Context(), metav1.ListOptions{}); apierrors.IsNotFound(err) {
+		return addresses
+	}
+	s.Edge(t, nil)
+	router := s.RouteDuring(t, "router", routerConfig(t))
+	routed := webService(t, s, "routed", "n1", "n2")
+	must(t, router.WaitForHops(withTimeout(t.Context(), t), 3, routed...))
+	must(t, s.ChangePool(t.Context(), "edge", func(spec *v1alpha1.VIPPoolSpec) { spec.AutoAssign = new(false) }))
+	for _, addr := range routed {
+		waitUntilClientSeen(t, s, "far", addr, 2)
+	}
+	return append(addresses, routed...)
 }
