@@ -116,3 +116,25 @@ func hostPort(t *testing.T, backend *netnstest.Space, vip netip.Addr, port, to i
 		"priority dstnat\n"+
 		"fib daddr type local tcp dport %d dnat %s to %s:%d\n}\n}\n", port, family, addr, to), "nft", "-f", "-")
 }
+
+// The client is no node, and has tunnels to a backend that takes Fairlead's tunnels.
+func TestKernelTunnelsOfOtherProgramsGoOn(t *testing.T) {
+	n, vip := newNetwork(t), netip.MustParseAddr(vips[0])
+	n.forwardTo(vip, model.Tunnel, []string{"10.0.0.21", "10.0.0.22"})
+	for i, backend := range []string{"10.0.0.21", "10.0.0.22"} {
+		run(t, n.client, "", "sh", "-ec", fmt.Sprintf("ip link add to%d up type ipip local 10.0.0.10 remote %s; "+
+			"ip route add 10.8.%[1]d.1 dev to%[1]d", i, backend))
+		n.backends[i].Address("lo", fmt.Sprintf("10.8.%d.1/32", i))
+	}
+	run(t, n.backends[0], "", "sh", "-ec", "ip link add theirs up type ipip local 10.0.0.21 remote 10.0.0.10")
+	if _, _, err := n.client.Ask("tcp", "10.0.0.10", "10.8.0.1", 22); err != nil {
+		t.Errorf("another program's tunnel: %v", err)
+	}
+	if name, _, err := n.client.AskBriefly("tcp", "10.0.0.10", "10.8.1.1", 22); err == nil {
+		t.Errorf("%s answered through a device that only Fairlead brought up", name)
+	}
+	run(t, n.client, "", "ip", "route", "add", vips[0], "dev", "to1")
+	if name, _, err := n.client.AskBriefly("tcp", "10.0.0.10", vips[0], 80); err == nil {
+		t.Errorf("%s answered a packet for the VIP that a stranger had wrapped", name)
+	}
+}

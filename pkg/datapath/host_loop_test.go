@@ -88,6 +88,25 @@ func TestKernelPoliciesInTheForwardHookSeeTheClient(t *testing.T) {
 	}
 }
 
+func TestKernelPodsWithoutAKnownNodeTakeTheLoop(t *testing.T) {
+	n, state := withPod(t, model.FromClient)
+	// Like most network plugins, this one gives the pod's link no network.
+	run(t, n.holder, "", "sh", "-ec", `ip address flush dev pod0 scope global; ip address add 10.1.0.1/32 dev pod0
+		ip address add fd01::1/128 dev pod0 nodad; ip route add 10.1.0.2 dev pod0; ip route add fd01::2 dev pod0`)
+	run(t, n.holder, firewallAndPolicy, "nft", "-f", "-")
+	n.holder.Gateway("10.0.0.254")
+	state.Pods = []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()}
+	n.node.apply(state)
+	for _, vip := range vips {
+		if _, _, err := n.client.Ask("tcp", "", vip, 80); err != nil {
+			t.Errorf("%s: %v", vip, err)
+		}
+		if name, _, err := n.backends[0].AskBriefly("tcp", "", vip, 80); err == nil {
+			t.Errorf("%s: %s answered a forbidden client", vip, name)
+		}
+	}
+}
+
 // askWithoutChecksum sends a datagram with the checksum 0, which means none.
 func askWithoutChecksum(t *testing.T, client *netnstest.Space, vip string) {
 	var conn *net.UDPConn

@@ -61,6 +61,7 @@ type Addresses interface {
 	Unbind([]model.Binding) map[netip.Addr]error
 	Receive([]model.Receiver) (int, error)
 	Unwrap(vips, ends []netip.Addr) (int, error)
+	OwnTunnels() []string
 	ReleaseTunnels() (int, error)
 	Loop(pods []netip.Addr) (model.Loop, int, error)
 	PodLinks() ([]string, error)

@@ -16,42 +16,58 @@ type localPods struct {
 	bypass   error // why the loop lacks some of the wanted pods
 	accepted bool  // the kernel knows the rules of the loop
 
-	restricted bool // a VIP has source ranges
 	links      []string
+	linksKnown bool
 }
 
 // preparePods makes the loop for the pods of this node, and adds to the wanted state what only the kernel
 // knows about them. If the loop fails, IPVS sends to the pods directly.
 func (s *step) preparePods(ctx context.Context) {
-	known, doubted := &s.localPods, s.trust[LayerAddresses] != trusted
-	if doubted || !slices.Equal(known.wanted, s.want.Pods) {
-		known.wanted = s.want.Pods
-		known.loop, known.bypass = s.makeLoop(ctx)
+	pods, known := s.want.Pods, &s.localPods
+	restricted := slices.ContainsFunc(s.want.VIPs, func(vip *model.VIP) bool { return len(vip.SourceRanges) > 0 })
+	links := s.podLinks(restricted || slices.ContainsFunc(pods, netip.Addr.IsUnspecified))
+	if len(links) == 0 && slices.ContainsFunc(pods, netip.Addr.IsUnspecified) {
+		pods = slices.DeleteFunc(slices.Clone(pods), netip.Addr.IsUnspecified)
+	}
+	if s.trust[LayerAddresses] != trusted || !slices.Equal(known.wanted, pods) {
+		known.wanted = pods
+		known.loop, known.bypass = s.makeLoop(ctx, pods)
 	}
 	s.want.Pods, s.want.Origins, s.outcome.Bypass = known.loop.Pods, known.loop.Origins, known.bypass
-
-	restricted := slices.ContainsFunc(s.want.VIPs, func(vip *model.VIP) bool { return len(vip.SourceRanges) > 0 })
-	if !restricted {
-		known.restricted, known.links = false, nil
-		return
+	if restricted {
+		s.want.PodLinks = links
 	}
-	if doubted || !known.restricted {
-		links, err := s.kernel.Addresses.PodLinks()
-		if known.restricted, known.links = err == nil, links; err != nil {
-			s.vipErrs = append(s.vipErrs, err)
-		}
-	}
-	// Clients arrive where VIPs are bound, even if the interface has no network.
-	s.want.PodLinks = slices.Clone(known.links)
-	for i, b := range s.want.Bindings {
-		if i == 0 || b.Interface != s.want.Bindings[i-1].Interface {
-			s.want.PodLinks = slices.DeleteFunc(s.want.PodLinks, func(name string) bool { return name == b.Interface })
-		}
+	if slices.ContainsFunc(s.want.Pods, netip.Addr.IsUnspecified) {
+		s.want.LoopLinks = links
 	}
 }
 
-func (s *step) makeLoop(ctx context.Context) (model.Loop, error) {
-	pods := s.want.Pods
+// podLinks returns the interfaces of pods, if they are needed.
+func (s *step) podLinks(needed bool) []string {
+	known := &s.localPods
+	if !needed {
+		known.linksKnown = false
+		return nil
+	}
+	if s.trust[LayerAddresses] != trusted || !known.linksKnown {
+		links, err := s.kernel.Addresses.PodLinks()
+		if known.linksKnown = err == nil; err != nil {
+			s.vipErrs = append(s.vipErrs, err)
+		} else {
+			known.links = links
+		}
+	}
+	// Clients arrive where VIPs are bound, even if the interface has no network.
+	links := slices.Clone(known.links)
+	for i, b := range s.want.Bindings {
+		if i == 0 || b.Interface != s.want.Bindings[i-1].Interface {
+			links = slices.DeleteFunc(links, func(name string) bool { return name == b.Interface })
+		}
+	}
+	return links
+}
+
+func (s *step) makeLoop(ctx context.Context, pods []netip.Addr) (model.Loop, error) {
 	var refused error
 	if len(pods) > 0 && !s.localPods.accepted {
 		if refused = CheckLoop(ctx, s.kernel.Table); refused != nil {

@@ -46,6 +46,7 @@ func (s *step) run(ctx context.Context) error {
 		return err
 	}
 	s.preparePods(ctx)
+	s.guardTunnels()
 	s.addReceivers()
 	s.dropRouted()
 	s.withdraw(have)

@@ -14,6 +14,16 @@ type arrivals struct {
 	err        error
 }
 
+// guardTunnels adds the tunnel devices that are up only for VIPs to the wanted state.
+func (s *step) guardTunnels() {
+	if len(s.want.Wrapped) == 0 {
+		s.guarded = nil
+	} else if s.guarded == nil || s.trust[LayerAddresses] != trusted {
+		s.guarded = s.kernel.Addresses.OwnTunnels()
+	}
+	s.want.Guarded = s.guarded
+}
+
 // unwrap lets this node take packets that other nodes send through tunnels to its pods. A failure
 // concerns no VIP: the other nodes then masquerade connections to these pods.
 func (s *step) unwrap() {

@@ -51,6 +51,7 @@ type Shared struct {
 	Carriers []Carrier
 	Uplinks  []string
 	// Pods are the backends that are pods of this node. Their first packets take the loop: see LoopOut.
+	// The unspecified address stands for any pod that an EndpointSlice may name without its node.
 	Pods []netip.Addr
 
 	// The datapath fills in the remaining fields from the kernel.
@@ -59,6 +60,10 @@ type Shared struct {
 	Origins map[netip.Addr]netip.Addr
 	// PodLinks are the interfaces of pods. For source ranges these pods count as this node.
 	PodLinks []string
+	// LoopLinks are the interfaces of pods, if Pods has the unspecified address.
+	LoopLinks []string
+	// Guarded are the tunnel devices that no other program uses.
+	Guarded []string
 }
 
 // Compare orders VIPs by address.

@@ -201,6 +201,9 @@ func (f *Fake) Unwrap(vips, _ []netip.Addr) (changed int, err error) {
 // ReleaseTunnels behaves like Kernel.ReleaseTunnels on a node without tunnel devices.
 func (f *Fake) ReleaseTunnels() (changed int, err error) { return 0, nil }
 
+// OwnTunnels behaves like Kernel.OwnTunnels.
+func (f *Fake) OwnTunnels() []string { return tunnelNames }
+
 // Loop behaves like Kernel.Loop on a node without routes to its pods. A failure of the binding of the
 // first pod on model.LoopOut is a failure of the loop.
 func (f *Fake) Loop(pods []netip.Addr) (loop model.Loop, changed int, err error) {

@@ -55,7 +55,7 @@ func (k *Kernel) findOrigins(pods []netip.Addr) model.Loop {
 	loop := model.Loop{Origins: map[netip.Addr]netip.Addr{}}
 	for _, pod := range pods {
 		routes, _ := k.handle.RouteGet(pod.AsSlice()) // the pod may have no route yet
-		if len(routes) > 0 {
+		if len(routes) > 0 && !pod.IsUnspecified() {
 			if routes[0].Type == unix.RTN_LOCAL {
 				continue // on the host's network, where no NetworkPolicy applies
 			}

@@ -24,6 +24,8 @@ var (
 	oldPlaceholder = netip.AddrFrom4([4]byte{192, 0, 0, 8})
 )
 
+var tunnelNames = []string{"tunl0", "ip6tnl0", "sit0"}
+
 // tunnelFor returns the device that unwraps a VIP's packets at an outer address: the fallback
 // device of the tunnel type. The device accepts packets from all senders. The kernel creates the
 // device when it loads the tunnel module.
@@ -96,7 +98,7 @@ func (k *Kernel) ensureIPv4(link netlink.Link) (changed int, err error) {
 // down, because it would unwrap packets of all senders. It stays up if another program has given it an
 // address since.
 func (k *Kernel) ReleaseTunnels() (changed int, err error) {
-	for _, name := range []string{"tunl0", "ip6tnl0", "sit0"} {
+	for _, name := range tunnelNames {
 		link, missing := k.link(name)
 		if missing != nil {
 			continue
@@ -117,6 +119,19 @@ func (k *Kernel) ReleaseTunnels() (changed int, err error) {
 		}
 	}
 	return changed, err
+}
+
+// OwnTunnels returns the tunnel devices that no other program uses. They are missing or down, or Fairlead
+// brought them up and no program has given them an address.
+func (k *Kernel) OwnTunnels() []string {
+	return slices.DeleteFunc(slices.Clone(tunnelNames), func(name string) bool {
+		link, err := k.link(name)
+		if err != nil || link.Attrs().RawFlags&unix.IFF_UP == 0 {
+			return false
+		}
+		have, err := k.sortAddresses(link)
+		return err != nil || !have.raised || len(have.foreign) > 0
+	})
 }
 
 // deviceAddresses are the addresses of a device that may have placeholders.

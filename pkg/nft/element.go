@@ -25,7 +25,7 @@ const (
 	received4, received6         = "received4", "received6"
 	sockets4, sockets6           = "sockets4", "sockets6"
 	taken4, taken6               = "taken4", "taken6"
-	wrapped4, wrapped6           = "wrapped4", "wrapped6"
+	inner4, guarded, anyPod      = "inner4", "guarded", "anypod"
 	senders4, senders6           = "senders4", "senders6"
 	tunnelled4, tunnelled6       = "tunnelled4", "tunnelled6"
 	outside4, outside6           = "outside4", "outside6"
@@ -106,10 +106,7 @@ func openPorts(vip *model.VIP) (open []model.Frontend) {
 
 // appendAccess adds the elements that record a VIP, and say who may connect.
 func appendAccess(elements []element, vip *model.VIP) []element {
-	elements = append(elements, addressElement(vip.Addr, vips4, vips6))
-	if vip.Addr.Is6() {
-		elements = append(elements, element{set: asked, addr: vip.Addr})
-	}
+	elements = append(elements, addressElement(vip.Addr, vips4, vips6), addressElement(vip.Addr, inner4, asked))
 	if vip.Exposed {
 		elements = append(elements, addressElement(vip.Addr, exposed4, exposed6))
 	}
@@ -196,9 +193,6 @@ func appendShared(elements []element, s model.Shared) []element {
 				network: network})
 		}
 	}
-	for _, addr := range s.Wrapped {
-		elements = append(elements, addressElement(addr, wrapped4, wrapped6))
-	}
 	for _, addr := range s.Senders {
 		elements = append(elements, addressElement(addr, senders4, senders6))
 	}
@@ -206,11 +200,11 @@ func appendShared(elements []element, s model.Shared) []element {
 		elements = append(elements, element{set: byFamily(c.Pod, carriers4, carriers6), addr: c.Pod,
 			value: c.End.String()})
 	}
-	for _, name := range s.Uplinks {
-		elements = append(elements, element{set: uplinks, addr: linkKey(name)})
-	}
-	for _, name := range s.PodLinks {
-		elements = append(elements, element{set: podLinks, addr: linkKey(name)})
+	links := map[string][]string{uplinks: s.Uplinks, podLinks: s.PodLinks, guarded: s.Guarded, anyPod: s.LoopLinks}
+	for set, names := range links {
+		for _, name := range names {
+			elements = append(elements, element{set: set, addr: linkKey(name)})
+		}
 	}
 	for _, pod := range s.Pods {
 		elements = append(elements, addressElement(pod, pods4, pods6))

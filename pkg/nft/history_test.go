@@ -81,7 +81,7 @@ func randomVIP(random *rand.Rand, addr netip.Addr) *model.VIP {
 func TestOnlyElementsOfTheChangedVIPAreCompared(t *testing.T) {
 	all := benchLists(10)
 	have, want, err := changing(all, model.NodeState{VIPs: all.VIPs[1:9]})
-	if err != nil || len(have.elements) != 8 || len(want.elements) != 0 { // vips4, services4, restricted4, sources4
-		t.Errorf("%v and %v are compared, want four elements of each removed VIP: %v", have.elements, want.elements, err)
+	if err != nil || len(have.elements) != 10 || len(want.elements) != 0 { // vips4, inner4, services4, restricted4, sources4
+		t.Errorf("%v and %v are compared, want five elements of each removed VIP: %v", have.elements, want.elements, err)
 	}
 }

@@ -134,7 +134,7 @@ type object struct {
 type field uint32
 
 const (
-	numberField   field = 4 // only for the target of a neighbour solicitation
+	numberField   field = 4 // an address that nft knows only by its place in a packet
 	ipv4Field     field = 7
 	ipv6Field     field = 8
 	protocolField field = 12
@@ -146,7 +146,7 @@ const (
 
 // size returns the length of a field in bytes, with padding.
 func (f field) size() int {
-	if f == numberField || f == ipv6Field || f == linkField {
+	if f == ipv6Field || f == linkField {
 		return 16
 	}
 	return 4
@@ -160,6 +160,9 @@ func objectOf(attributes []byte, flags uint64) object {
 	}
 	for key := numberOf(attribute(attributes, unix.NFTA_SET_KEY_TYPE)); key != 0; key >>= 6 {
 		o.fields = slices.Insert(o.fields, 0, field(key&0x3f))
+	}
+	if o.fields[0] == numberField && numberOf(attribute(attributes, unix.NFTA_SET_KEY_LEN)) == 16 {
+		o.fields[0] = ipv6Field
 	}
 	return o
 }

@@ -137,7 +137,7 @@ func TestSyncWritesTheSets(t *testing.T) {
 		fmt.Sprint("unwrapped4 10.0.0.100 6 80 : ", web4.Unwrapped().Mark),
 		"uplinks bond0.100", "uplinks eth0",
 		"vips4 10.0.0.100", "vips6 fd00::100",
-		"wrapped6 fd00::2",
+		"inner4 10.0.0.100",
 	}
 	if diff := cmp.Diff(slices.Sorted(slices.Values(want)), fake.lines()); diff != "" {
 		t.Errorf("table (-want +got):\n%s", diff)

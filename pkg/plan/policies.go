@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 
+	discoveryv1 "k8s.io/api/discovery/v1"
+
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -19,6 +21,10 @@ func (s *Snapshot) ownPods(
 ) (pods []netip.Addr) {
 	if s.Isolated || !onPods(frontend) {
 		return nil
+	}
+	byHand := func(slice *discoveryv1.EndpointSlice) bool { return !isTrusted(slice) }
+	if len(backends) > 0 && slices.ContainsFunc(s.Slices(serviceOf(frontend)), byHand) {
+		pods = append(pods, unspecified(backends[0].Addr.Addr().Is4()))
 	}
 	for _, m := range members {
 		if m.node != s.Node || m.node == "" {

@@ -23,6 +23,8 @@ func TestPodsOfThisNodeTakeTheLoopOrTheirServiceIsTold(t *testing.T) {
 	}{
 		"all is well": {func(*Snapshot, *v1alpha1.Frontend) {}, here, ""},
 		"isolated":    {func(s *Snapshot, _ *v1alpha1.Frontend) { s.Isolated = true }, nil, ""},
+		"written by hand": {func(*Snapshot, *v1alpha1.Frontend) { slice.Labels = nil },
+			append([]netip.Addr{netip.IPv4Unspecified()}, here...), ""},
 		"this node has no loop": {func(s *Snapshot, _ *v1alpha1.Frontend) { s.Bypass = "run modprobe veth" }, here,
 			"NetworkPolicies may not apply to port 80/TCP: node n1 sends"},
 		"another node has none, and forwards masqueraded packets": {
@@ -32,6 +34,7 @@ func TestPodsOfThisNodeTakeTheLoopOrTheirServiceIsTold(t *testing.T) {
 		}, here, "NetworkPolicies may not apply to port 80/TCP: node n2 sends"},
 	} {
 		frontend := web()
+		slice.Labels = map[string]string{discoveryv1.LabelManagedBy: endpointSliceController}
 		snapshot := Snapshot{
 			Node: "n1", Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice {
 				return []*discoveryv1.EndpointSlice{slice}
