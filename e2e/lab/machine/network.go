@@ -207,7 +207,8 @@ func deleteVeths() error {
 		if link.Type() != "veth" {
 			continue
 		}
-		if err := netlink.LinkDel(link); err != nil {
+		// If both ends are here, the second has gone with the first.
+		if err := netlink.LinkDel(link); err != nil && !errors.Is(err, unix.ENODEV) {
 			return fmt.Errorf("delete link %s: %w", link.Attrs().Name, err)
 		}
 	}
