@@ -16,13 +16,13 @@ const convertLong = `Reads resources of other load balancers and writes Fairlead
 kubectl apply.
 
 The command reads the given files, or standard input if there are none or for "-".
-Files contain YAML or JSON documents, each an object or a list, as written by
-kubectl get -o yaml. The command does not contact a cluster and changes nothing.
-It converts
+Files contain YAML documents or JSON values, each an object or a list, as written by
+kubectl get -o yaml, and have 16 MiB at most. The command does not contact a cluster
+and changes nothing. It converts
 
   MetalLB                  IPAddressPool, L2Advertisement, BGPAdvertisement, BGPPeer, Community,
                            AddressPool, the ConfigMap before v0.13
-  kube-vip                 the ConfigMap kubevip of the cloud provider, the DaemonSet with BGP
+  kube-vip                 the ConfigMap kubevip of the cloud provider, the DaemonSet or Pod
   Cilium                   CiliumLoadBalancerIPPool, CiliumL2AnnouncementPolicy, CiliumBGP…
   PureLB                   ServiceGroup, LBNodeAgent
   inwinSTACK ipam          Pool, IP
@@ -33,8 +33,8 @@ addresses with Services become the ConfigMap fairlead-system/fairlead-vips. Conv
 resources of a load balancer together, because an L2Advertisement contains settings of
 pools.
 
-Settings without an equivalent, and settings that need your attention, are listed on
-standard error with object, field, value and remedy.
+Every field that is not converted, and every setting that needs your attention, is
+listed on standard error with object, field, value and remedy. Passwords are not shown.
 The exit status is 1, and nothing is written, if an input is invalid or contains nothing
 to convert.`
 
@@ -71,12 +71,16 @@ func runConvert(cmd *cobra.Command, files []string) error {
 		files = []string{"-"}
 	}
 	var inputs []convert.Input
+	size := 0
 	for _, file := range files {
+		if size > convert.Limit.MiB<<20 {
+			break // Convert refuses what was read
+		}
 		input, err := readInput(cmd.InOrStdin(), file)
 		if err != nil {
 			return err
 		}
-		inputs = append(inputs, input)
+		inputs, size = append(inputs, input), size+len(input.YAML)
 	}
 	result, err := convert.Convert(inputs...)
 	if err != nil {
@@ -102,19 +106,24 @@ func runConvert(cmd *cobra.Command, files []string) error {
 const stdin = "standard input"
 
 func readInput(in io.Reader, file string) (convert.Input, error) {
+	name := stdin
 	if file != "-" {
-		text, err := os.ReadFile(file) // the error names the file
-		return convert.Input{Name: file, YAML: text}, err
+		opened, err := os.Open(file)
+		if err != nil {
+			return convert.Input{}, err // the error names the file
+		}
+		defer func() { _ = opened.Close() }() // nothing was written
+		name, in = file, opened
 	}
-	text, err := io.ReadAll(in)
+	text, err := convert.Limit.Load(in)
 	if err != nil {
-		return convert.Input{}, fmt.Errorf("read %s: %w", stdin, err)
+		return convert.Input{}, fmt.Errorf("read %s: %w", name, err)
 	}
-	if len(text) == 0 {
+	if len(text) == 0 && file == "-" {
 		return convert.Input{},
 			errors.New("standard input is empty: pipe kubectl get -o yaml into it, or name files")
 	}
-	return convert.Input{Name: stdin, YAML: text}, nil
+	return convert.Input{Name: name, YAML: text}, nil
 }
 
 func names(inputs []convert.Input) []string {

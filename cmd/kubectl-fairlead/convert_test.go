@@ -45,7 +45,8 @@ func TestConvert(t *testing.T) {
 			name: "invalid router", in: peer, notes: "is not an AS number",
 			failed: "nothing to convert in standard input",
 		},
-		{name: "invalid document after a valid one", in: pool + "---\na: [", failed: "document 2"},
+		{name: "invalid document after a valid one", in: pool + "---\na: [", failed: "standard input: line 6"},
+		{name: "endless file", args: []string{"/dev/zero", "/dev/zero"}, failed: "at most 16 MiB"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			cmd := command(&connection{})

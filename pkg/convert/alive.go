@@ -167,7 +167,7 @@ type alive struct {
 // note adds a note once for the whole file.
 func (a *alive) note(format string, args ...any) {
 	note := strings.Map(printable, a.File+": "+fmt.Sprintf(format, args...))
-	if !slices.Contains(a.notes, note) {
+	if len(a.notes) < maxErrors && !slices.Contains(a.notes, note) {
 		a.notes = append(a.notes, note)
 	}
 }

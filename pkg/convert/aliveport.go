@@ -56,6 +56,8 @@ type portReader struct {
 	retries, retryAfter int32
 	// weight of every server. keepalived compares the sum with the quorum.
 	weight int32
+	// forChecks are the keywords that were read and concern only checks.
+	forChecks []string
 }
 
 // port converts a port. Missing settings get keepalived's defaults.
@@ -70,8 +72,8 @@ func (a *alive) port(path string, ips []string, in alivePort) lbFrontend {
 	r.read(path+".raw_check", in.RawCheck, r.realServer)
 	a.losesConnections = a.losesConnections || out.Scheduler != "mh" && out.Scheduler != "sh"
 	if r.check.Type == "" {
-		if len(r.check.LastResort) > 0 {
-			a.note("sorry_server has no effect on a port without a check")
+		for _, keyword := range r.forChecks {
+			a.note("%s has no effect on a port without a check", keyword)
 		}
 		return out
 	}
@@ -118,12 +120,22 @@ func hidden(text source.Text) string {
 
 // each interprets the statements of a block.
 func (r *portReader) each(block []statement, interpret func(statement)) {
+	last := map[string]int{}
+	// A check inherits the settings beside it, also those that follow it.
+	isCheck := func(s statement) bool { return checkers[s.keyword].kind != "" }
+	block = slices.Concat(slices.DeleteFunc(slices.Clone(block), isCheck),
+		slices.DeleteFunc(slices.Clone(block), func(s statement) bool { return !isCheck(s) }))
+	for i, s := range block {
+		last[s.keyword] = i
+	}
 	for i, s := range block {
 		if s.braces && valuesOf[s.keyword][1] > 0 && impossible[s.keyword] == "" {
 			r.fail(s, "has a block, but needs a value: remove the braces")
 		}
-		again := slices.ContainsFunc(block[i+1:], func(o statement) bool { return o.keyword == s.keyword })
-		if again && len(s.values) > 0 {
+		if slices.Contains(forChecks, s.keyword) {
+			r.forChecks = append(r.forChecks, s.keyword)
+		}
+		if last[s.keyword] > i && len(s.values) > 0 {
 			r.note("%s %s has no effect: the same setting follows", s.keyword, strings.Join(s.values, " "))
 		}
 		interpret(s)
@@ -229,8 +241,9 @@ func (r *portReader) realServer(s statement) {
 	if isHTTP(checker.kind) && r.check.ExpectedCodes == nil {
 		r.check.ExpectedCodes = []string{"200-299"}
 	}
-	if !isHTTP(checker.kind) {
-		r.check.Host = "" // virtualhost of the virtual server is for HTTP only
+	if !isHTTP(checker.kind) && r.check.Host != "" {
+		r.check.Host = ""
+		r.note("virtualhost has no effect on %s", s.keyword)
 	}
 }
 

@@ -33,6 +33,10 @@ var valuesOf = map[string][2]int{
 	"SMTP_CHECK": {}, "DNS_CHECK": {}, "BFD_CHECK": {}, "PING_CHECK": {}, "FILE_CHECK": {},
 }
 
+// forChecks are the keywords outside a check that have an effect only with a check.
+var forChecks = []string{"sorry_server", "quorum", "delay_loop", "connect_timeout", "retry", "nb_get_retry",
+	"delay_before_retry", "virtualhost", "inhibit_on_failure"}
+
 // optional matches the values that may be missing: numbers, truth values, and the types of tunnels.
 var optional = regexp.MustCompile(
 	`^([0-9].*|yes|no|on|off|true|false|type|ipip|gre|gue|port|nocsum|csum|remcsum)$`)

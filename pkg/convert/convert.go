@@ -1,9 +1,7 @@
 package convert
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -11,8 +9,10 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/yamlfile"
 )
 
 // Result contains the converted objects and the notes.
@@ -38,10 +38,10 @@ func (r Result) Empty() bool {
 type balancer struct {
 	// name is appended to pool names that several load balancers use.
 	name string
-	owns func(object) bool
+	owns func(*object) bool
 	// convert receives all objects of the load balancer at once, because some objects refer to
 	// others.
-	convert func(*collector, []object)
+	convert func(*collector, []*object)
 }
 
 var balancers = []balancer{
@@ -56,30 +56,32 @@ var balancers = []balancer{
 // Convert converts all inputs together, because objects may refer to other inputs. Invalid input
 // causes an error and an empty Result. Valid input without an equivalent causes a Note.
 func Convert(inputs ...Input) (Result, error) {
-	var objects []object
+	c := &collector{
+		reader: yamlfile.Reader{Limit: Limit}, notes: map[Note]bool{},
+		poolNames: names{}, reservationNames: names{}, peerNames: names{},
+	}
+	var objects []*object
 	for _, input := range inputs {
-		found, err := readObjects(input)
+		found, err := c.read(input)
 		if err != nil {
 			return Result{}, err
 		}
 		objects = append(objects, found...)
 	}
-	c := &collector{
-		poolNames: map[string]bool{}, reservationNames: map[string]bool{}, peerNames: map[string]bool{},
-	}
-	objects = c.removeDuplicates(objects)
+	objects = removeDuplicates(objects)
 	for _, b := range balancers {
-		var own []object
-		objects = slices.DeleteFunc(objects, func(o object) bool {
+		var own []*object
+		objects = slices.DeleteFunc(objects, func(o *object) bool {
 			if b.owns(o) {
 				own = append(own, o)
 				return true
 			}
 			return false
 		})
-		if len(own) > 0 {
-			c.balancer = b.name
-			b.convert(c, own)
+		c.balancer = b.name
+		b.convert(c, own)
+		for _, o := range own {
+			o.noteRest()
 		}
 	}
 	if len(c.invalid) > 0 {
@@ -92,94 +94,81 @@ func Convert(inputs ...Input) (Result, error) {
 
 // collector collects the result.
 type collector struct {
+	reader yamlfile.Reader
 	result Result
+	notes  map[Note]bool
 	// balancer is the name of the load balancer whose objects are being converted.
 	balancer string
 	// poolNames, reservationNames and peerNames are already in use.
-	poolNames, reservationNames, peerNames map[string]bool
+	poolNames, reservationNames, peerNames names
 	// invalid contains errors of objects that do not match their kind.
 	invalid []error
 }
 
-func (c *collector) note(o object, field, value, problem, remedy string) {
-	c.result.Notes = append(c.result.Notes, Note{o.String(), field, value, problem, remedy})
+// add adds a note once.
+func (c *collector) add(note Note) {
+	if !c.notes[note] {
+		c.notes[note], c.result.Notes = true, append(c.result.Notes, note)
+	}
+}
+
+// noteRest reports the unused fields of an object, without those that are no settings.
+func (o *object) noteRest() {
+	ignoreFieldsOf[metav1.TypeMeta](o.node)
+	ignoreFieldsOf[metav1.ObjectMeta](o.peek("metadata"))
+	o.peek("status").ignore()
+	o.noteUnused()
 }
 
 // removeDuplicates removes repeated objects, for example if two files contain the same object.
-func (c *collector) removeDuplicates(objects []object) []object {
+func removeDuplicates(objects []*object) []*object {
 	type key struct{ group, kind, namespace, name string }
-	seen := map[key]object{}
-	return slices.DeleteFunc(objects, func(o object) bool {
-		k := key{o.group(), o.Kind, o.Metadata.Namespace, o.Metadata.Name}
+	seen := map[key]*object{}
+	return slices.DeleteFunc(objects, func(o *object) bool {
+		k := key{o.group(), o.Kind, o.Namespace, o.Name}
 		first, again := seen[k]
 		if !again {
 			seen[k] = o
 			return false
 		}
-		if !bytes.Equal(first.Spec, o.Spec) || !bytes.Equal(first.Data, o.Data) {
-			c.note(o, "", "", "appears twice in the input",
-				"the first one is converted; remove the other")
+		if !first.peek("spec").equal(o.peek("spec")) || !first.peek("data").equal(o.peek("data")) {
+			o.remark("appears twice in the input", "the first one is converted; remove the other")
 		}
 		return true
 	})
 }
 
-// noteUnknown adds one note for each unsupported kind.
-func (c *collector) noteUnknown(objects []object) {
-	count := map[string]int{}
+// noteUnknown reports the objects that are not converted: the fields of those that belong to a load
+// balancer, and the names of the others, by kind.
+func (c *collector) noteUnknown(objects []*object) {
+	byKind := map[string][]string{}
 	for _, o := range objects {
-		count[o.Kind]++
-	}
-	for _, kind := range slices.Sorted(maps.Keys(count)) {
-		problem := "not converted: kind " + kind
-		if n := count[kind]; n > 1 {
-			problem += fmt.Sprintf(" (%d objects)", n)
-		}
-		c.result.Notes = append(c.result.Notes, Note{Problem: problem})
-	}
-}
-
-// noteUnknownFields adds a note for every field that is set but not known.
-func (c *collector) noteUnknownFields(
-	o object, path string, text json.RawMessage, known ...string,
-) {
-	var fields map[string]json.RawMessage
-	if json.Unmarshal(text, &fields) != nil {
-		return // decode reports the error
-	}
-	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		value := string(fields[name])
-		if slices.Contains(known, name) ||
-			slices.Contains([]string{"null", `""`, "false", "0", "[]", "{}"}, value) {
+		balances := slices.Contains([]string{groupMetalLB, groupPureLB, groupInwinSTACK}, o.group()) ||
+			o.group() == groupCilium && strings.Contains(o.Kind, "BGP")
+		if balances && o.peek("spec").isSet() {
+			o.noteRest()
 			continue
 		}
-		c.note(o, path+"."+name, strings.Trim(value, `"`), "is not converted",
-			"kubectl explain vippools.spec and bgppeers.spec list all settings")
+		byKind[o.Kind] = append(byKind[o.Kind], strings.TrimPrefix(o.String(), o.Kind+"/"))
+	}
+	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
+		const most = 5
+		names := byKind[kind]
+		if len(names) > most {
+			names = append(names[:most], fmt.Sprintf("and %d more", len(names)-most))
+		}
+		c.add(Note{Problem: fmt.Sprintf("not converted: kind %s (%s)", kind, strings.Join(names, ", "))})
 	}
 }
 
-// fail records an invalid object. The conversion then fails, because a cluster contains no invalid
-// objects.
-func (c *collector) fail(o object, path string, err error) {
-	c.invalid = append(c.invalid, fmt.Errorf("read %s: %s: %w", o, path, err))
-}
-
-// decode decodes a part of an object. On an error, the conversion fails and ok is false.
-func decode[T any](c *collector, o object, path string, text json.RawMessage) (value T, ok bool) {
-	if len(text) == 0 {
-		return value, true
-	}
-	if err := json.Unmarshal(text, &value); err != nil {
-		c.fail(o, path, err)
-		return value, false
-	}
-	return value, true
+// ofKind returns the objects of a kind in the order of the input.
+func ofKind(objects []*object, kind string) []*object {
+	return slices.DeleteFunc(slices.Clone(objects), func(o *object) bool { return o.Kind != kind })
 }
 
 // sortedByName makes the result independent of the order of the input.
-func sortedByName(objects []object) []object {
-	return slices.SortedStableFunc(slices.Values(objects), func(a, b object) int {
-		return cmp.Or(cmp.Compare(a.Metadata.Name, b.Metadata.Name),
-			cmp.Compare(a.Metadata.Namespace, b.Metadata.Namespace))
+func sortedByName(objects []*object) []*object {
+	return slices.SortedStableFunc(slices.Values(objects), func(a, b *object) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Namespace, b.Namespace))
 	})
 }

@@ -4,7 +4,10 @@
 // cluster.
 //
 // The package is pure: text in, objects and notes out. It has one file for each load balancer with
-// the meaning of its fields. Restrictions are never dropped. If a setting has no exact equivalent,
-// the result is more restrictive or leaves the object out, and a note says so. Converted pools may
-// share addresses; a note reports the overlap.
+// the meaning of its fields. These files read the input through nodes, which record their use, and
+// every field that nobody used gets a note. So a field that a load balancer adds later gets one, too.
+//
+// No restriction is dropped in silence. If a restriction has no exact equivalent, the result is more
+// restrictive or leaves the object out. Where Fairlead cannot be that narrow, a note says what becomes
+// wider. Converted pools may share addresses; a note reports the overlap.
 package convert

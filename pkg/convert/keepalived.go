@@ -1,10 +1,8 @@
 package convert
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -42,31 +40,18 @@ func keepalivedAddress(key string) (addr netip.Addr, iface string, ok bool) {
 	return addr, iface, err == nil && addr.Zone() == "" && !addr.Is4In6()
 }
 
-func ownsKeepalived(o object) bool {
-	if !isConfigMap(o) {
-		return false
-	}
-	var data map[string]json.RawMessage
-	if json.Unmarshal(o.Data, &data) != nil {
-		return false
-	}
-	for key := range data {
-		if _, _, ok := keepalivedAddress(key); ok {
-			return true
-		}
-	}
-	return false
+func ownsKeepalived(o *object) bool {
+	return o.hasKey(func(key string) bool {
+		_, _, ok := keepalivedAddress(key)
+		return ok
+	})
 }
 
-func convertKeepalived(c *collector, objects []object) {
+func convertKeepalived(c *collector, objects []*object) {
 	lines := map[string][]string{}
 	for _, o := range objects {
-		data, ok := decode[map[string]string](c, o, "data", o.Data)
-		if !ok {
-			continue
-		}
-		for _, key := range slices.Sorted(maps.Keys(data)) {
-			c.keepalivedEntry(o, key, data[key], lines)
+		for _, field := range o.get("data").fields() {
+			keepalivedEntry(field, lines)
 		}
 	}
 	if len(lines) == 0 {
@@ -79,7 +64,7 @@ func convertKeepalived(c *collector, objects []object) {
 	}
 	balances := false
 	for name, services := range lines {
-		c.result.Map.Data[name] = strings.Join(services, "\n")
+		c.result.Map.Data[name] = strings.Join(unique(services), "\n")
 		balances = balances || len(services) > 0
 	}
 	if balances {
@@ -104,24 +89,25 @@ func (c *collector) noteBalancing() {
 }
 
 // keepalivedEntry adds an address and its Services to lines.
-func (c *collector) keepalivedEntry(o object, key, value string, lines map[string][]string) {
-	field := "data." + key
-	addr, iface, ok := keepalivedAddress(key)
+func keepalivedEntry(field *node, lines map[string][]string) {
+	addr, iface, ok := keepalivedAddress(field.name)
 	if !ok {
-		c.note(o, field, value, "is not an address",
+		field.note("is not an address",
 			"the entry is left out; write IPv4 (192.0.2.10), or IPv6 with - instead of :")
 		return
 	}
 	if iface != "" {
-		c.note(o, field, iface, "names an interface, but Fairlead sets interfaces per pool",
+		field.noteValue(iface, "names an interface, but Fairlead sets interfaces per pool",
 			"add it to spec.interfaces of the pool with the address")
 	}
 	name := source.VIPName(addr)
-	entries := strings.FieldsFunc(value, func(r rune) bool { return r == '\n' || r == ',' })
+	entries := strings.FieldsFunc(field.text(), func(r rune) bool { return r == '\n' || r == ',' })
 	entries = slices.DeleteFunc(entries, func(entry string) bool {
 		return strings.TrimSpace(entry) == ""
 	})
 	if len(entries) == 0 {
+		field.note("names no Service, so all ports of the address are open to programs of the nodes",
+			"remove the key, unless such programs use the address")
 		if _, ok := lines[name]; !ok {
 			lines[name] = nil // an address without a Service
 		}
@@ -131,21 +117,21 @@ func (c *collector) keepalivedEntry(o object, key, value string, lines map[strin
 		entry = strings.TrimSpace(entry)
 		method, err := checkEntry(entry)
 		if err != nil {
-			c.note(o, field, entry, err.Error(),
+			field.noteValue(entry, err.Error(),
 				"the line is left out; write namespace/service, or namespace/service:NAT")
 			continue
 		}
 		switch method {
 		case "DR":
-			c.note(o, field, entry, "requests DR",
+			field.noteValue(entry, "requests DR",
 				"used for pods on the host network that listen on the Service port; other pods "+
 					"use NAT")
 		case "PROXY":
-			c.note(o, field, entry, "requests PROXY, which Fairlead does not support",
+			field.noteValue(entry, "requests PROXY, which Fairlead does not support",
 				"the Service gets no connections; write :NAT if its pods do not need the PROXY "+
 					"protocol")
 		}
-		lines[name] = unique(append(lines[name], entry))
+		lines[name] = append(lines[name], entry)
 	}
 }
 

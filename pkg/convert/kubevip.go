@@ -1,12 +1,10 @@
 package convert
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
@@ -28,92 +26,72 @@ const (
 	kubeVIPDHCP = "0.0.0.0/32"
 )
 
-func ownsKubeVIP(o object) bool {
-	if o.Kind == "DaemonSet" || o.Kind == "Pod" {
-		return len(kubeVIPSettings(o)) > 0
-	}
-	if !isConfigMap(o) {
-		return false
-	}
-	var data map[string]json.RawMessage
-	if json.Unmarshal(o.Data, &data) != nil {
-		return false
-	}
-	if o.Metadata.Name == "kubevip" && o.Metadata.Namespace == "kube-system" {
-		return true
-	}
+func ownsKubeVIP(o *object) bool {
 	// The name of the ConfigMap is configurable.
-	for key := range data {
-		if strings.HasPrefix(key, kubeVIPCIDR) || strings.HasPrefix(key, kubeVIPRange) {
-			return true
-		}
-	}
-	return false
+	return kubeVIPContainer(o) != nil || o.isConfigMap() && o.Name == "kubevip" && o.Namespace == "kube-system" ||
+		o.hasKey(func(key string) bool {
+			return strings.HasPrefix(key, kubeVIPCIDR) || strings.HasPrefix(key, kubeVIPRange)
+		})
 }
 
 // kubeVIP converts one ConfigMap.
 type kubeVIP struct {
 	*collector
-	from     object
-	data     map[string]string
-	announce []v1alpha1.Announcement
+	from *object
+	data map[string]*node
+	// pods announce the addresses. They may be nil.
+	pods *kubeVIPPods
 }
 
-func convertKubeVIP(c *collector, objects []object) {
-	var announce []v1alpha1.Announcement
+func convertKubeVIP(c *collector, objects []*object) {
+	var first *kubeVIPPods
 	for _, o := range objects {
-		if !isConfigMap(o) {
-			announce = c.kubeVIPRouters(o)
-		}
-	}
-	for _, o := range objects {
-		if !isConfigMap(o) {
+		if o.isConfigMap() {
 			continue
 		}
-		if data, ok := decode[map[string]string](c, o, "data", o.Data); ok {
-			(&kubeVIP{c, o, data, announce}).convert()
+		switch pods := readKubeVIPPods(o); {
+		case !pods.convert():
+		case first == nil:
+			first = pods
+		default:
+			o.remark("announces Services, too", "the pools get the settings of "+first.from.String())
 		}
+	}
+	for _, o := range ofKind(objects, "ConfigMap") {
+		(&kubeVIP{c, o, map[string]*node{}, first}).convert()
+	}
+	if first != nil && !first.hasPool {
+		first.noteNoPool()
 	}
 }
 
 func (k *kubeVIP) convert() {
 	namespaces := map[string]bool{}
-	for _, key := range slices.Sorted(maps.Keys(k.data)) {
-		value := k.data[key]
-		switch {
+	for _, entry := range k.from.get("data").fields() {
+		switch key := entry.name; {
 		case strings.HasPrefix(key, kubeVIPCIDR), strings.HasPrefix(key, kubeVIPRange):
 			_, namespace, _ := strings.Cut(key, "-")
 			namespaces[namespace] = true
-		case strings.HasPrefix(key, kubeVIPShare):
-			if share, err := strconv.ParseBool(value); err == nil && share {
-				k.note(k.from, "data."+key, "",
-					"lets all Services share addresses, but in Fairlead each Service must agree",
-					"set the annotation metallb.io/allow-shared-ip to the same value on Services "+
-						"that may share an address")
-			}
+		case strings.HasPrefix(key, kubeVIPShare) && isOn(entry):
+			entry.noteValue("", "lets all Services share addresses, but in Fairlead each Service must agree",
+				"set the annotation metallb.io/allow-shared-ip to the same value on Services "+
+					"that may share an address")
 		case key == kubeVIPSearchOrder:
-			if value == "desc" {
-				k.note(k.from, "data."+key, value, "has no equivalent",
-					"Fairlead assigns the lowest free address")
-			}
-		case key == kubeVIPSkipEnds, strings.HasPrefix(key, kubeVIPInterface):
-		default:
-			k.note(k.from, "data."+key, value, "is not converted",
-				"Fairlead has no equivalent setting")
+			entry.noEquivalent("Fairlead assigns the lowest free address", "asc")
 		}
+		k.data[entry.name] = entry
 	}
-	var converted []string
+	converted := map[string]bool{}
 	// The global pool comes last, because kube-vip uses it last.
 	for _, namespace := range slices.Sorted(maps.Keys(namespaces)) {
 		if namespace != kubeVIPGlobal && k.pool(namespace) {
-			converted = append(converted, namespace)
+			converted[namespace] = true
 		}
 	}
 	if namespaces[kubeVIPGlobal] && k.pool(kubeVIPGlobal) && len(converted) > 0 {
-		k.note(k.from, "data."+k.addressKey(kubeVIPGlobal), "",
-			"is not used by kube-vip for namespaces with their own "+
-				"addresses ("+strings.Join(converted,
-				", ")+"), but Fairlead uses it when these addresses run out",
+		k.data[k.addressKey(kubeVIPGlobal)].noteValue("",
+			fmt.Sprintf("is not used by kube-vip for namespaces with their own addresses (%s), but Fairlead "+
+				"uses it when these addresses run out", strings.Join(slices.Sorted(maps.Keys(converted)), ", ")),
 			"to prevent this, exclude these namespaces in spec.namespaceSelectors of the pool")
 	}
 	k.noteInterfaces(converted)
@@ -138,37 +116,35 @@ func (k *kubeVIP) addressKey(namespace string) string {
 // pool converts the addresses of a namespace, or the global addresses.
 func (k *kubeVIP) pool(namespace string) bool {
 	key := k.addressKey(namespace)
-	if unread := kubeVIPRange + namespace; key != unread && k.data[unread] != "" {
-		k.note(k.from, "data."+unread, k.data[unread],
-			"is ignored by kube-vip, because a CIDR takes precedence",
+	if unread := k.data[kubeVIPRange+namespace]; unread != nil && unread.name != key && unread.isSet() {
+		unread.note("is ignored by kube-vip, because a CIDR takes precedence",
 			"the addresses are left out; add them to a pool to use them")
 	}
 	if key == "" {
 		return false
 	}
-	value := k.data[key]
-	if value == kubeVIPDHCP {
-		k.note(k.from, "data."+key, value, "leaves the addresses to DHCP, which has no equivalent",
+	entry := k.data[key]
+	if entry.text() == kubeVIPDHCP {
+		entry.note("leaves the addresses to DHCP, which has no equivalent",
 			"create a VIPPool with addresses that the DHCP server does not assign")
 		return false
 	}
-	d := poolDraft{from: k.from, name: k.from.Metadata.Name + "-" + namespace, path: "data",
-		addresses: strings.Split(value, ","), addressField: key, excludeField: key,
-		limitField: key}
-	if k.data[kubeVIPSkipEnds] == "true" {
+	d := poolDraft{from: entry, name: k.from.Name + "-" + namespace, addresses: strings.Split(entry.value, ","),
+		addressField: entry, excludeField: entry, limits: []*node{entry}}
+	if skip := k.data[kubeVIPSkipEnds]; skip != nil && isOn(skip) {
 		d.exclude = firstAndLast(d.addresses)
 	}
 	if namespace != kubeVIPGlobal {
 		d.spec = v1alpha1.VIPPoolSpec{Namespaces: []string{namespace}}
 	}
-	d.spec.Announce = k.announce
-	for _, name := range []string{
-		k.data[kubeVIPInterface+namespace], k.data[kubeVIPInterface+kubeVIPGlobal],
-	} {
-		if name != "" {
-			d.spec.Interfaces = []string{name}
+	for _, name := range []*node{k.data[kubeVIPInterface+namespace], k.data[kubeVIPInterface+kubeVIPGlobal]} {
+		if name != nil && name.isSet() {
+			d.spec.Interfaces = interfaceNames(name)
 			break
 		}
+	}
+	if k.pods != nil {
+		k.pods.announce(&d)
 	}
 	_, ok := k.addPool(d)
 	return ok
@@ -191,14 +167,13 @@ func firstAndLast(cidrs []string) []string {
 }
 
 // noteInterfaces reports interfaces of namespaces without a separate pool.
-func (k *kubeVIP) noteInterfaces(converted []string) {
-	for _, key := range slices.Sorted(maps.Keys(k.data)) {
-		namespace, ok := strings.CutPrefix(key, kubeVIPInterface)
-		if ok && namespace != kubeVIPGlobal && !slices.Contains(converted, namespace) {
-			k.note(k.from, "data."+key, k.data[key],
-				"belongs to a namespace without a separate pool",
+func (k *kubeVIP) noteInterfaces(converted map[string]bool) {
+	for _, entry := range k.from.get("data").fields() {
+		namespace, ok := strings.CutPrefix(entry.name, kubeVIPInterface)
+		if ok && namespace != kubeVIPGlobal && !converted[namespace] {
+			entry.note("belongs to a namespace without a separate pool",
 				fmt.Sprintf("create a pool with spec.namespaces [%s] and spec.interfaces [%s]",
-					namespace, k.data[key]))
+					namespace, entry.value))
 		}
 	}
 }

@@ -2,106 +2,67 @@ package convert
 
 import (
 	"fmt"
+	"net/netip"
 	"strconv"
 	"strings"
-	"time"
-
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
-	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// kubeVIPSettings returns the variables of kube-vip's container in a Pod or DaemonSet, or nil if it
-// is another program.
-func kubeVIPSettings(o object) map[string]string {
-	spec, ok := decode[struct {
-		Containers []corev1.Container
-		Template   struct {
-			Spec struct{ Containers []corev1.Container }
-		}
-	}](&collector{}, o, "spec", o.Spec)
-	if !ok {
-		return nil
-	}
-	for _, container := range append(spec.Containers, spec.Template.Spec.Containers...) {
-		settings := map[string]string{}
-		for _, variable := range container.Env {
-			settings[variable.Name] = variable.Value
-		}
-		_, arp := settings["vip_arp"]
-		if _, bgp := settings["bgp_enable"]; arp || bgp {
-			return settings
-		}
-	}
-	return nil
-}
-
-// kubeVIPRouters converts the routers of kube-vip, and returns the ways in which it announces
-// addresses.
-func (c *collector) kubeVIPRouters(o object) []v1alpha1.Announcement {
-	settings := kubeVIPSettings(o)
-	isOn := func(name string) bool {
-		on, err := strconv.ParseBool(settings[name])
-		return err == nil && on
-	}
-	if !isOn("bgp_enable") {
-		return nil // Fairlead's default, the LAN
-	}
-	number := func(text string) int64 {
-		n, err := strconv.ParseInt(text, 10, 64)
-		if err != nil {
-			return -1 // is refused with a note
-		}
-		return n
-	}
+// routers converts the routers of kube-vip.
+func (k *kubeVIPPods) routers() {
+	c := k.from.to
 	d := peerDraft{
-		from: o, path: "env", localField: "bgp_as", holdField: "bgp_hold_time",
-		localASN: number(settings["bgp_as"]), nodes: kubeVIPNodes(o),
+		localASN: k.setting("bgp_as", "localAS"), hold: k.setting("bgp_hold_time", "bgpHoldTimer"),
+		keepalive: k.setting("bgp_keepalive_interval", "bgpKeepAliveInterval"),
 	}
-	if text := settings["bgp_hold_time"]; text != "" {
-		d.hold = time.Duration(number(text)) * time.Second
-	}
-	add := func(field, address, asn, password string) {
+	d.keepalive.ignore("10")
+	d.nodes, d.limits = k.nodes()
+	k.setting("bgp_multihop", "multihop").ignore() // sessions of Fairlead always cross routers
+	k.setting("bgp_sourceif", "sourceIF").noEquivalent(remedySource)
+	k.setting("bgp_sourceip", "sourceIP").noEquivalent(remedySource)
+	k.setting("bgp_routerid", "bgpRouterID").noEquivalent(remedyID)
+	k.env.get("bgp_routerinterface").noEquivalent(remedyID)
+	add := func() {
 		d.name = fmt.Sprintf("kube-vip-%d", len(c.result.Peers)+1)
-		d.router, d.asn, d.routerField, d.asnField, d.password = address, number(asn), field, field, ""
-		if password != "" {
-			d.password = field
-		}
 		c.addPeer(d)
 	}
-	if address := settings["bgp_peeraddress"]; address != "" {
-		add("bgp_peeraddress", address, settings["bgp_peeras"], settings["bgp_peerpass"])
+	if d.router = k.setting("bgp_peeraddress", "peerAddress"); d.router.isSet() {
+		d.asn, d.password = k.setting("bgp_peeras", "peerAS"), k.setting("bgp_peerpass", "peerPass")
+		add()
 	}
-	for entry := range strings.SplitSeq(settings["bgp_peers"], ",") {
-		if entry == "" {
-			continue
+	list := k.setting("bgp_peers", "bgppeers")
+	for i, text := range strings.Split(list.text(), ",") {
+		entry := &node{parent: list, name: index(i)}
+		if text = strings.TrimSpace(text); text != "" && readKubeVIPPeer(entry, text, &d) {
+			add()
 		}
-		var address, rest string // of ADDRESS:AS:PASSWORD:MULTIHOP
-		if end := strings.Index(entry, "]:"); end > 0 {
-			address, rest = strings.Trim(entry[:end], "["), entry[end+2:]
-		} else {
-			address, rest, _ = strings.Cut(entry, ":")
-		}
-		asn, rest, _ := strings.Cut(rest, ":")
-		password, _, _ := strings.Cut(rest, ":")
-		add("bgp_peers", address, asn, password)
 	}
-	if isOn("vip_arp") {
-		return []v1alpha1.Announcement{v1alpha1.AnnounceLAN, v1alpha1.AnnounceBGP}
-	}
-	return []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
 }
 
-// kubeVIPNodes returns the selector of the nodes on which kube-vip runs, or nil.
-func kubeVIPNodes(o object) *metav1.LabelSelector {
-	spec, _ := decode[struct {
-		Template struct {
-			Spec struct{ NodeSelector map[string]string }
-		}
-	}](&collector{}, o, "spec", o.Spec)
-	if len(spec.Template.Spec.NodeSelector) == 0 {
-		return nil
+// readKubeVIPPeer reads ADDRESS:AS:PASSWORD:MULTIHOP:PORT:MPBGP:BFD, of which the last five may be
+// missing. A password with a comma or a colon spills into other fields, so notes show only numbers.
+func readKubeVIPPeer(entry *node, text string, d *peerDraft) bool {
+	address, rest, _ := strings.Cut(text, ":")
+	if end := strings.Index(text, "]:"); end > 0 {
+		address, rest = strings.Trim(text[:end], "["), text[end+2:]
 	}
-	return &metav1.LabelSelector{MatchLabels: spec.Template.Spec.NodeSelector}
+	fields := make([]string, 7)
+	copy(fields, strings.SplitN(rest, ":", len(fields)))
+	if _, err := netip.ParseAddr(address); err != nil {
+		entry.noteValue("", "does not begin with an IP address",
+			"the router is left out; write 192.0.2.1:AS or [2001:db8::1]:AS")
+		return false
+	}
+	d.router, d.asn = entry.add("address", address), entry.add("AS", fields[0])
+	d.password = entry.add("password", fields[1])
+	if port, err := strconv.ParseUint(fields[3], 10, 16); err == nil && port != 179 {
+		entry.add("port", fields[3]).noteValue(fields[3], "has no equivalent", remedyPort)
+	}
+	if fields[4]+fields[6] != "" {
+		entry.noteValue("", "has settings for next hops, or unknown ones", "they are not converted")
+	}
+	on, times, _ := strings.Cut(fields[5], ";")
+	if d.bfd = isOn(entry.add("BFD", on)); d.bfd && times != "300;300;3" && strings.Trim(times, ";") != "" {
+		entry.peek("BFD").noteValue(times, "has no equivalent", remedyBFD)
+	}
+	return true
 }

@@ -1,8 +1,6 @@
 package convert
 
 import (
-	"encoding/json"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -17,90 +15,110 @@ const groupMetalLB = "metallb.io"
 var kindsMetalLB = []string{"IPAddressPool", "AddressPool", "L2Advertisement",
 	"BGPPeer", "BGPAdvertisement", "BFDProfile", "Community"}
 
-func ownsMetalLB(o object) bool {
+func ownsMetalLB(o *object) bool {
 	return o.group() == groupMetalLB && slices.Contains(kindsMetalLB, o.Kind) || isMetalLBConfig(o)
-}
-
-// metallbPool is an IPAddressPool (metallb.io/v1beta1).
-type metallbPool struct {
-	Addresses         []string           `json:"addresses"`
-	AutoAssign        *bool              `json:"autoAssign"`
-	AvoidBuggyIPs     bool               `json:"avoidBuggyIPs"`
-	ServiceAllocation *metallbAllocation `json:"serviceAllocation"`
-	// Protocol exists only in AddressPool, the predecessor.
-	Protocol string `json:"protocol"`
-
-	communities []string // of a pool in the ConfigMap
-}
-
-type metallbAllocation struct {
-	Priority           int                    `json:"priority"`
-	Namespaces         []string               `json:"namespaces"`
-	NamespaceSelectors []metav1.LabelSelector `json:"namespaceSelectors"`
-	ServiceSelectors   []metav1.LabelSelector `json:"serviceSelectors"`
 }
 
 // metallb holds the state of one conversion.
 type metallb struct {
 	*collector
-	l2         []l2Advertisement
-	bgp        []bgpAdvertisement
-	advertised bool              // the input has advertisements, so pools without one get a note
-	named      map[string]string // BGP communities by name
-	priority   map[int]int32
+	l2, bgp []*metallbAdvertisement
+	// complete says that the input has more than pools, so a pool without an advertisement gets a note.
+	complete bool
+	named    map[string]string // BGP communities by name
+	priority map[int64]int32
 }
 
-func convertMetalLB(c *collector, objects []object) {
+// metallbAdvertisement is an L2Advertisement or a BGPAdvertisement (metallb.io/v1beta1).
+type metallbAdvertisement struct {
+	advertisement
+	// pools and poolSelectors choose the pools. Without both the advertisement is for all pools.
+	pools         []*node
+	poolSelectors []metav1.LabelSelector
+	// peers names the routers. Without a name the advertisement is for all routers.
+	peers *node
+}
+
+func convertMetalLB(c *collector, objects []*object) {
 	m := &metallb{collector: c, named: map[string]string{}}
-	for _, o := range objects {
-		if o.Kind == "Community" {
-			m.readCommunities(o)
+	sorted := sortedByName(objects)
+	for _, o := range ofKind(objects, "Community") {
+		for _, community := range o.get("spec.communities").items() {
+			m.named[community.get("name").text()] = community.get("value").text()
 		}
 	}
-	pools := map[string]metallbPool{} // by object
-	var priorities []int
-	for _, o := range sortedByName(objects) {
-		switch o.Kind {
-		case "IPAddressPool":
-			spec, ok := decode[metallbPool](c, o, "spec", o.Spec)
-			if !ok {
-				continue
-			}
-			pools[o.String()] = spec
-			if a := spec.ServiceAllocation; a != nil {
-				priorities = append(priorities, a.Priority)
-			}
-		case "L2Advertisement":
-			m.advertised = true
-			m.readL2(o)
-		case "BGPAdvertisement":
-			m.advertised = true
-			m.readBGP(o)
-		case "BGPPeer":
-			m.peer(o)
-		case "BFDProfile":
-			c.note(o, "", "", "is not converted", "with bfd: true, a node sends a packet every 300 ms, and "+
-				"three missing packets count; a slower router decides")
-		}
+	for _, o := range ofKind(sorted, "L2Advertisement") {
+		a := readAdvertisement(o.get("spec"))
+		a.interfaceField = o.get("spec.interfaces")
+		a.interfaces, a.limits = interfaceNames(a.interfaceField.items()...), append(a.limits, a.interfaceField)
+		m.l2 = append(m.l2, a)
 	}
-	m.priority = convertPriorities(priorities)
+	for _, o := range ofKind(sorted, "BGPAdvertisement") {
+		m.readBGP(o.get("spec"))
+	}
+	for _, o := range ofKind(sorted, "BFDProfile") {
+		o.get("spec").note("is not converted", remedyBFD)
+	}
+	peers, pools := ofKind(sorted, "BGPPeer"), ofKind(objects, "IPAddressPool")
+	m.peers(peers)
+	m.complete, m.priority = len(m.l2)+len(m.bgp)+len(peers) > 0, convertPriorities(pools)
 	for _, o := range objects {
 		switch o.Kind {
 		case "IPAddressPool":
-			if spec, ok := pools[o.String()]; ok {
-				m.pool(o, spec)
-			}
+			m.pool(o)
 		case "AddressPool":
-			if spec, ok := decode[metallbPool](c, o, "spec", o.Spec); ok {
-				m.convertOldPool(o, "spec", o.Metadata.Name, spec)
-				c.noteUnknownFields(o, "spec", o.Spec, "protocol", "addresses", "autoAssign",
-					"avoidBuggyIPs")
-			}
+			m.oldPool(o.get("spec"), o.Name)
 		case "ConfigMap":
-			m.config(o)
+			m.config(o.get("data." + metallbKey))
 		}
 	}
-	m.noteMissing(objects)
+	m.noteMissing(pools)
+}
+
+// readAdvertisement reads the pools, the Services and the nodes of an advertisement of any kind.
+func readAdvertisement(spec *node) *metallbAdvertisement {
+	pools, poolSelectors := spec.get("ipAddressPools"), spec.get("ipAddressPoolSelectors")
+	nodes, services := spec.get("nodeSelectors"), spec.get("serviceSelectors")
+	pools.texts()
+	return &metallbAdvertisement{
+		advertisement: advertisement{
+			nodes: validSelectors(nodes.items()...), nodeField: nodes,
+			services: choiceOf(validSelectors(services.items()...)), serviceField: services,
+			limits: []*node{pools, poolSelectors, nodes, services},
+		},
+		pools: pools.items(), poolSelectors: validSelectors(poolSelectors.items()...),
+	}
+}
+
+// advertisementsOf returns the advertisements that apply to a pool.
+func advertisementsOf(pool *object, all []*metallbAdvertisement) (out []*advertisement) {
+	labels := pool.labels()
+	for _, a := range all {
+		if len(a.pools)+len(a.poolSelectors) == 0 ||
+			slices.ContainsFunc(a.pools, func(name *node) bool { return name.value == pool.Name }) ||
+			slices.ContainsFunc(a.poolSelectors, func(s metav1.LabelSelector) bool {
+				return matches(s, labels)
+			}) {
+			out = append(out, &a.advertisement)
+		}
+	}
+	return out
+}
+
+// noteMissing reports pools that an advertisement names but the input lacks.
+func (m *metallb) noteMissing(pools []*object) {
+	known := map[string]bool{}
+	for _, o := range pools {
+		known[o.Name] = true
+	}
+	for _, a := range slices.Concat(m.l2, m.bgp) {
+		for _, name := range a.pools {
+			if !known[name.value] {
+				name.note("is not in the input", "convert it together with the IPAddressPool")
+			}
+		}
+		noteUnusedAdvertisements(&a.advertisement)
+	}
 }
 
 // priorityStep leaves room for new pools between two priorities.
@@ -108,11 +126,16 @@ const priorityStep = 10
 
 // convertPriorities maps MetalLB's priorities to Fairlead's. In MetalLB the lowest number comes
 // first and 0 (unset) last; in Fairlead the highest number comes first.
-func convertPriorities(priorities []int) map[int]int32 {
-	set := slices.DeleteFunc(slices.Clone(priorities), func(p int) bool { return p <= 0 })
+func convertPriorities(pools []*object) map[int64]int32 {
+	var set []int64
+	for _, o := range pools {
+		if p := o.get("spec.serviceAllocation.priority").number(); p > 0 {
+			set = append(set, p)
+		}
+	}
 	slices.Sort(set)
 	set = slices.Compact(set)
-	out := map[int]int32{}
+	out := map[int64]int32{}
 	for i, p := range set {
 		out[p] = int32(min((len(set)-i)*priorityStep, maxPriority))
 	}
@@ -122,73 +145,59 @@ func convertPriorities(priorities []int) map[int]int32 {
 // maxPriority is the limit in the schema of VIPPool.
 const maxPriority = 1_000_000
 
-// pool converts an IPAddressPool together with its advertisements.
-func (m *metallb) pool(o object, spec metallbPool) {
-	d := poolDraft{from: o, name: o.Metadata.Name, path: "spec", addresses: spec.Addresses,
-		addressField: "addresses", limitField: "serviceAllocation",
-		spec: v1alpha1.VIPPoolSpec{
-			AvoidBuggyIPs: spec.AvoidBuggyIPs, AutoAssign: falseOrNil(spec.AutoAssign),
-		}}
-	m.convertAllocation(o, d.spec.AutoAssign, spec.ServiceAllocation, &d.spec)
-	m.convertAdvertisements(o, &d.spec)
-	m.addPool(d)
-	m.noteUnknownFields(o, "spec", o.Spec, "addresses", "autoAssign", "avoidBuggyIPs",
-		"serviceAllocation")
+// metallbPool reads what the pools of all versions have.
+func metallbPool(spec *node, name string) poolDraft {
+	addresses, autoAssign := spec.get("addresses"), spec.get("autoAssign")
+	d := poolDraft{
+		from: spec, name: name, addresses: addresses.texts(), addressField: addresses,
+		limits: []*node{autoAssign}, spec: v1alpha1.VIPPoolSpec{AvoidBuggyIPs: spec.get("avoidBuggyIPs").flag()},
+	}
+	if !autoAssign.flag() && autoAssign.isSet() {
+		d.spec.AutoAssign = new(bool)
+	}
+	return d
 }
 
-// convertAllocation converts the field serviceAllocation.
-func (m *metallb) convertAllocation(
-	o object, autoAssign *bool, from *metallbAllocation, to *v1alpha1.VIPPoolSpec,
-) {
-	if from == nil {
-		return
+// pool converts an IPAddressPool together with its advertisements.
+func (m *metallb) pool(o *object) {
+	d := metallbPool(o.get("spec"), o.Name)
+	m.allocation(o.get("spec.serviceAllocation"), &d)
+	if !d.announce(advertisementsOf(o, m.l2), advertisementsOf(o, m.bgp)) && m.complete {
+		o.remark("has no advertisement in the input, so MetalLB does not announce it",
+			"Fairlead will announce it on the LAN; set spec.announce, or remove the pool if you do not want that")
 	}
-	const path = "spec.serviceAllocation"
-	if from.Priority < 0 {
-		m.note(o, path+".priority", fmt.Sprint(from.Priority),
-			"is negative, and MetalLB defines no order for negative values",
+	m.addPool(d)
+}
+
+// allocation converts the field serviceAllocation.
+func (m *metallb) allocation(from *node, d *poolDraft) {
+	d.limits = slices.Insert(d.limits, 0, from)
+	priority := from.get("priority")
+	if priority.number() < 0 {
+		priority.note("is negative, and MetalLB defines no order for negative values",
 			"set spec.priority of the pool; the highest priority comes first")
 	}
-	to.Priority = m.priority[from.Priority]
-	to.Namespaces = from.Namespaces
-	to.NamespaceSelectors = from.NamespaceSelectors
-	to.ServiceSelectors = from.ServiceSelectors
-	if autoAssign == nil &&
-		len(from.Namespaces)+len(from.NamespaceSelectors)+len(from.ServiceSelectors) == 0 {
-		// MetalLB assigns addresses of the pool only to selected Services, and the pool selects
-		// none.
-		to.AutoAssign = new(bool)
-		m.note(o, path, "", "selects no Services, so MetalLB uses the pool only on request",
+	d.spec.Priority = m.priority[priority.number()]
+	d.spec.Namespaces = from.get("namespaces").texts()
+	d.spec.NamespaceSelectors = selectorsOf(from.get("namespaceSelectors"))
+	d.services = choiceOf(selectorsOf(from.get("serviceSelectors")))
+	if from.exists() && from.unclear() == nil && d.spec.AutoAssign == nil &&
+		len(d.spec.Namespaces)+len(d.spec.NamespaceSelectors)+len(d.services) == 0 {
+		d.spec.AutoAssign = new(bool)
+		from.noteValue("", "selects no Services, so MetalLB uses the pool only on request",
 			"the pool gets autoAssign: false; remove this if every Service may use the pool")
 	}
-	var text struct {
-		ServiceAllocation json.RawMessage `json:"serviceAllocation"`
-	}
-	if json.Unmarshal(o.Spec, &text) == nil {
-		m.noteUnknownFields(o, path, text.ServiceAllocation, "priority", "namespaces",
-			"namespaceSelectors", "serviceSelectors")
-	}
 }
 
-// convertOldPool converts an AddressPool or a pool of the ConfigMap. Both contain their own
-// announcement settings.
-func (m *metallb) convertOldPool(o object, path, name string, spec metallbPool) {
-	d := poolDraft{from: o, name: name, path: path, addresses: spec.Addresses,
-		addressField: "addresses",
-		spec: v1alpha1.VIPPoolSpec{
-			AvoidBuggyIPs: spec.AvoidBuggyIPs, AutoAssign: falseOrNil(spec.AutoAssign),
-		}}
-	if strings.EqualFold(spec.Protocol, "bgp") {
+// oldPool converts an AddressPool or a pool of the ConfigMap. Both contain their own announcement
+// settings.
+func (m *metallb) oldPool(spec *node, name string) {
+	d, protocol := metallbPool(spec, name), spec.get("protocol")
+	if protocol.ignore("layer2", "bgp"); strings.EqualFold(protocol.value, "bgp") {
 		d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
-		d.spec.Communities = m.communities(o, path, spec.communities, m.named)
+		for _, a := range spec.get("bgpAdvertisements").items() {
+			d.spec.Communities = unique(append(d.spec.Communities, m.attributes(a)...))
+		}
 	}
 	m.addPool(d)
-}
-
-// falseOrNil omits the default value of a VIPPool field.
-func falseOrNil(b *bool) *bool {
-	if b == nil || *b {
-		return nil
-	}
-	return b
 }

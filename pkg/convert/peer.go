@@ -3,6 +3,7 @@ package convert
 import (
 	"fmt"
 	"net/netip"
+	"strconv"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -17,73 +18,102 @@ const (
 	maxHoldSeconds = 3600
 )
 
-// peerDraft is a router with the values of its source.
-type peerDraft struct {
-	from object
-	name string
-	// path is the common path of the source fields in notes. The other fields are names below path.
-	path                                         string
-	localField, asnField, routerField, holdField string
+// Remedies for settings of sessions that several load balancers have.
+const (
+	remedyPort   = "let the router listen on port 179"
+	remedySource = "the route to the router decides the source address; let the router accept this address"
+	remedyID     = "each node has its own identifier"
+	remedyTime   = "sessions of Fairlead have a fixed time for this (docs/bgp.md)"
+	remedyBFD    = "with bfd: true, a node sends a packet every 300 ms, and three missing packets count; " +
+		"a slower router decides"
+	remedyPreference  = "set communities of the pool, and let the routers choose by them"
+	remedyAggregation = "nodes announce each address separately; aggregate on the routers"
+)
 
-	localASN, asn int64 // 0: not set
-	router        string
-	gateways      bool          // the routers are the default gateways of the nodes, and router is not set
-	hold          time.Duration // 0: not set
-	bfd           bool
-	nodes         *metav1.LabelSelector
-	password      string // the field with a password, if there is one
+// peerDraft is a router with the fields of its source. Fields that the source lacks are missing nodes.
+type peerDraft struct {
+	name                                             string
+	localASN, asn, router, hold, keepalive, password *node
+	// gateways says that the routers are the default gateways of the nodes.
+	gateways, bfd bool
+	// nodes select the nodes that open sessions. limits are their places in the source.
+	nodes  []metav1.LabelSelector
+	limits []*node
 }
 
 // addPeer validates a draft and adds the BGPPeer. An invalid router is left out, with a note.
-func (c *collector) addPeer(d peerDraft) {
-	leave := func(field, value, problem string) {
-		c.note(d.from, d.path+"."+field, value, problem, "the router is left out; correct it")
+func (c *collector) addPeer(d peerDraft) (ok bool) {
+	hold := d.hold.duration()
+	if d.keepalive.isSet() && !d.keepalive.used && d.keepalive.duration()*3 != hold {
+		d.keepalive.note("has no equivalent", "nodes send three messages within holdSeconds")
 	}
-	if d.localASN < 1 || d.localASN > maxASN {
-		leave(d.localField, fmt.Sprint(d.localASN), "is not an AS number")
-		return
+	d.password.ignore() // it gets its note below, if the router is converted
+	spec, ok := d.spec()
+	if !ok || !understood(d.limits, "router "+d.name) {
+		return false
 	}
-	if d.asn < 0 || d.asn > maxASN {
-		leave(d.asnField, fmt.Sprint(d.asn), "is not an AS number")
-		return
-	}
-	router, err := netip.ParseAddr(d.router)
-	if !d.gateways && (err != nil || router.Zone() != "") {
-		leave(d.routerField, d.router, "is not an IP address")
-		return
+	var exact bool
+	if spec.NodeSelector, exact = anyOf(d.nodes); !exact {
+		d.limits[0].noteValue("", "cannot be combined into one selector",
+			"the BGPPeer uses the first selector; create a BGPPeer for each of the others")
 	}
 	name, problem := c.uniqueName(c.peerNames, d.name)
 	if problem != "" {
-		c.note(d.from, "", d.name, problem, fmt.Sprintf("the BGPPeer is named %s", name))
+		d.router.object().noteValue(d.name, problem, "the BGPPeer is named "+name)
 	}
-	peer := v1alpha1.BGPPeer{
-		TypeMeta: metav1.TypeMeta{
-			APIVersion: v1alpha1.SchemeGroupVersion.String(), Kind: "BGPPeer",
-		},
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec: v1alpha1.BGPPeerSpec{
-			LocalASN: v1alpha1.ASN(d.localASN), BFD: d.bfd, NodeSelector: d.nodes,
-		},
-	}
-	if !d.gateways {
-		peer.Spec.Addresses = []v1alpha1.RouterAddress{v1alpha1.RouterAddress(router.String())}
-	}
-	if d.asn != 0 {
-		asn := v1alpha1.ASN(d.asn)
-		peer.Spec.ASN = &asn
-	}
-	if d.hold != 0 {
-		seconds := min(max(int32(d.hold/time.Second), minHoldSeconds), maxHoldSeconds)
-		peer.Spec.HoldSeconds = seconds
-		if time.Duration(seconds)*time.Second != d.hold {
-			c.note(d.from, d.path+"."+d.holdField, d.hold.String(), "is not possible",
-				fmt.Sprintf("the BGPPeer has %d seconds", seconds))
+	if hold != 0 {
+		spec.HoldSeconds = int32(min(max(hold/time.Second, minHoldSeconds), maxHoldSeconds))
+		if time.Duration(spec.HoldSeconds)*time.Second != hold {
+			d.hold.note("is not possible", fmt.Sprintf("the BGPPeer has %d seconds", spec.HoldSeconds))
 		}
 	}
-	if d.password != "" {
-		c.note(d.from, d.path+"."+d.password, "", "is in another place in Fairlead",
+	if d.password.isSet() {
+		d.password.noteValue("", "is in another place in Fairlead",
 			"kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal="+name+
 				"=PASSWORD, with all BGPPeers in one command")
 	}
-	c.result.Peers = append(c.result.Peers, peer)
+	c.result.Peers = append(c.result.Peers, v1alpha1.BGPPeer{
+		TypeMeta:   metav1.TypeMeta{APIVersion: v1alpha1.SchemeGroupVersion.String(), Kind: "BGPPeer"},
+		ObjectMeta: metav1.ObjectMeta{Name: name},
+		Spec:       spec,
+	})
+	return true
+}
+
+// spec converts the AS numbers and the address. The first invalid one gets a note.
+func (d peerDraft) spec() (spec v1alpha1.BGPPeerSpec, ok bool) {
+	const leftOut = "the router is left out; correct it"
+	local, localProblem := asnOf(d.localASN)
+	asn, problem := asnOf(d.asn)
+	anyASN := !d.asn.isSet() || d.asn.value == "0"
+	router, err := netip.ParseAddr(d.router.text())
+	switch {
+	case localProblem != "":
+		d.localASN.note(localProblem, leftOut)
+	case problem != "" && !anyASN:
+		d.asn.note(problem, leftOut)
+	case !d.gateways && (err != nil || router.Zone() != ""):
+		d.router.note("is not an IP address", leftOut)
+	default:
+		ok = true
+	}
+	spec = v1alpha1.BGPPeerSpec{LocalASN: local, BFD: d.bfd}
+	if !anyASN {
+		spec.ASN = &asn
+	}
+	if !d.gateways {
+		spec.Addresses = []v1alpha1.RouterAddress{v1alpha1.RouterAddress(router.Unmap().String())}
+	}
+	return spec, ok
+}
+
+func asnOf(n *node) (asn v1alpha1.ASN, problem string) {
+	number, err := strconv.ParseInt(n.text(), 10, 64)
+	switch {
+	case err != nil || number < 1 || number > maxASN:
+		return 0, "is not an AS number"
+	case number == 23456 || number == 65535:
+		return 0, "is a reserved AS number (RFC 6793, RFC 7300)"
+	}
+	return v1alpha1.ASN(number), ""
 }

@@ -21,6 +21,7 @@ const (
 	maxSelectors     = 16
 	maxInterfaces    = 16
 	maxInterfaceName = 15
+	maxCommunities   = 16
 )
 
 // labelNamespace is set on every namespace and contains its name (KEP-2161).
@@ -28,47 +29,47 @@ const labelNamespace = "kubernetes.io/metadata.name"
 
 // poolDraft is a pool with the values of its source.
 type poolDraft struct {
-	from object
+	// from is the part of the source that describes the pool.
+	from *node
 	name string
-	// path is the common path of the source fields in notes, for example "spec".
-	path string
-	// addresses and exclude have the notation of the source. addressField and excludeField are the
-	// names of the source fields.
+	// addresses and exclude have the notation of the source. addressField and excludeField are their
+	// places there.
 	addresses, exclude         []string
-	addressField, excludeField string
-	// limitField is the source field that restricts the use of the addresses.
-	limitField string
+	addressField, excludeField *node
+	// limits are the fields that restrict the pool. The first one restricts who gets an address.
+	limits []*node
+	// services are the Services that get an address.
+	services choice
 	// spec contains the settings that are already converted.
 	spec v1alpha1.VIPPoolSpec
 }
-
-func (d poolDraft) field(name string) string { return d.path + "." + name }
 
 // addPool validates a draft and adds the pool. If the name is invalid or in use, the pool gets a
 // new name. If the pool would be less restricted than the source, addPool leaves the pool out and
 // adds a note, and ok is false.
 func (c *collector) addPool(d poolDraft) (name string, ok bool) {
-	spec := d.spec
-	spec.Addresses = c.ranges(d, d.addressField, d.addresses)
-	spec.Exclude = c.ranges(d, d.excludeField, d.exclude)
-	spec.Interfaces = c.interfaces(d)
-	spec.Namespaces = unique(spec.Namespaces)
+	spec, o := d.spec, d.from.object()
+	spec.Addresses = ranges(d.addressField, d.addresses)
+	spec.Exclude = ranges(d.excludeField, d.exclude)
+	spec.Namespaces, spec.ServiceSelectors = unique(spec.Namespaces), d.services.selectors()
+	if !understood(d.limits, "pool "+d.name) {
+		return "", false
+	}
 	if len(spec.Addresses) == 0 {
-		c.note(d.from, d.field(d.addressField), "", "has no usable address",
-			"the pool is left out")
+		d.addressField.noteValue("", "has no usable address", "the pool is left out")
 		return "", false
 	}
 	if problem := checkListSizes(spec); problem != "" {
-		c.note(d.from, d.path, "", problem, "the pool is left out; split it into several pools")
+		d.from.noteValue("", problem, "the pool is left out; split it into several pools")
 		return "", false
 	}
 	if err := checkLimits(spec); err != nil {
-		c.note(d.from, d.field(d.limitField), "", err.Error(), "the pool is left out; correct it")
+		d.limits[0].noteValue("", err.Error(), "the pool is left out; correct it")
 		return "", false
 	}
 	name, problem := c.uniqueName(c.poolNames, d.name)
 	if problem != "" {
-		c.note(d.from, "", d.name, problem,
+		o.noteValue(d.name, problem,
 			fmt.Sprintf("the pool is named %s; Services that request it need the new name", name))
 	}
 	c.result.Pools = append(c.result.Pools, v1alpha1.VIPPool{
@@ -82,21 +83,18 @@ func (c *collector) addPool(d poolDraft) (name string, ok bool) {
 }
 
 // ranges parses addresses and adds a note for every invalid address.
-func (c *collector) ranges(d poolDraft, field string, texts []string) []v1alpha1.AddressRange {
+func ranges(field *node, texts []string) []v1alpha1.AddressRange {
 	var ranges []pool.Range
 	var out []v1alpha1.AddressRange
 	for _, text := range texts {
 		r, err := pool.ParseRange(maskNetwork(text))
 		if problem := (*pool.ParseError)(nil); errors.As(err, &problem) {
-			c.note(d.from, d.field(field), text, problem.Problem, problem.Remedy)
+			field.noteValue(text, problem.Problem, problem.Remedy)
 			continue
 		}
-		ranges = append(ranges, r)
-		if entry := v1alpha1.AddressRange(formatRange(text, r)); !slices.Contains(out, entry) {
-			out = append(out, entry)
-		}
+		ranges, out = append(ranges, r), append(out, v1alpha1.AddressRange(formatRange(text, r)))
 	}
-	if len(out) <= maxRanges {
+	if out = unique(out); len(out) <= maxRanges {
 		return out
 	}
 	// Merge adjacent ranges to stay below the limit.
@@ -125,16 +123,15 @@ func formatRange(text string, r pool.Range) string {
 	return r.String()
 }
 
-// interfaces returns the interface names that are valid on Linux.
-func (c *collector) interfaces(d poolDraft) []string {
-	var out []string
-	for _, name := range d.spec.Interfaces {
-		if name == "" || len(name) > maxInterfaceName {
-			c.note(d.from, d.field("interfaces"), name, "is not a valid interface name",
+// interfaceNames returns the names of interfaces that are valid on Linux.
+func interfaceNames(fields ...*node) (out []string) {
+	for _, field := range fields {
+		if name := field.text(); name == "" || len(name) > maxInterfaceName {
+			field.note("is not a valid interface name",
 				fmt.Sprintf("the interface is left out; use 1 to %d characters", maxInterfaceName))
-			continue
+		} else {
+			out = append(out, name)
 		}
-		out = append(out, name)
 	}
 	return out
 }
@@ -152,6 +149,7 @@ func checkListSizes(spec v1alpha1.VIPPoolSpec) string {
 		{"namespace selectors", len(spec.NamespaceSelectors), maxSelectors},
 		{"service selectors", len(spec.ServiceSelectors), maxSelectors},
 		{"interfaces", len(spec.Interfaces), maxInterfaces},
+		{"communities", len(spec.Communities), maxCommunities},
 	} {
 		if list.size > list.max {
 			return fmt.Sprintf("has %d %s, but a pool may have only %d",
@@ -177,32 +175,36 @@ func checkLimits(spec v1alpha1.VIPPoolSpec) error {
 }
 
 // unique removes duplicates, because the API server treats the lists as sets.
-func unique(values []string) []string {
-	var out []string
+func unique[T comparable](values []T) (out []T) {
+	seen := map[T]bool{}
 	for _, v := range values {
-		if !slices.Contains(out, v) {
-			out = append(out, v)
+		if !seen[v] {
+			seen[v], out = true, append(out, v)
 		}
 	}
 	return out
 }
 
+// names counts how often each name was wanted.
+type names map[string]int
+
 // uniqueName returns a valid and unused name, and reserves it. If the name differs from want,
 // problem says why.
-func (c *collector) uniqueName(taken map[string]bool, want string) (name, problem string) {
+func (c *collector) uniqueName(taken names, want string) (name, problem string) {
 	name = objectName(want)
 	switch {
 	case name != want:
 		problem = "is not a valid object name"
-	case taken[name]:
+	case taken[name] > 0:
 		problem = "is already used by another object"
 	}
-	for i, base := 1, name; taken[name]; i++ {
-		if name = base + "-" + c.balancer; i > 1 {
-			name = fmt.Sprintf("%s-%s-%d", base, c.balancer, i)
+	for base := name + "-" + c.balancer; taken[name] > 0; {
+		if name = base; taken[base] > 0 {
+			taken[base]++
+			name = fmt.Sprintf("%s-%d", base, taken[base])
 		}
 	}
-	taken[name] = true
+	taken[name]++
 	return name, problem
 }
 
@@ -231,22 +233,32 @@ func objectName(name string) string {
 
 // noteOverlaps reports common addresses of pools. Fairlead uses only the older pool for them.
 func (c *collector) noteOverlaps() {
-	sets := make([]pool.Set, len(c.result.Pools))
+	type part struct {
+		pool.Range
+		index int // of the pool
+	}
+	var parts []part
 	for i, p := range c.result.Pools {
-		specs := make([]string, len(p.Spec.Addresses))
-		for j, entry := range p.Spec.Addresses {
-			specs[j] = string(entry)
+		for _, entry := range p.Spec.Addresses {
+			r, _ := pool.ParseRange(string(entry)) // the ranges are valid
+			parts = append(parts, part{r, i})
 		}
-		sets[i], _ = pool.Parse(specs) // the ranges are valid
-		for j := range i {
-			if shared, overlap := pool.Overlap(sets[i], sets[j]); overlap {
-				c.result.Notes = append(c.result.Notes,
-					Note{"VIPPool/" + p.Name, "spec.addresses", shared.Common.String(),
-						fmt.Sprintf("is also in pool %s, and Fairlead uses only the older pool "+
-							"for "+
-							"shared addresses", c.result.Pools[j].Name),
-						"remove the addresses from one of the pools"})
-			}
+	}
+	slices.SortStableFunc(parts, func(a, b part) int { return a.First.Compare(b.First) })
+	var furthest part
+	noted := map[[2]int]bool{}
+	for _, p := range parts {
+		pair := [2]int{min(p.index, furthest.index), max(p.index, furthest.index)}
+		if !furthest.Last.Less(p.First) && pair[0] != pair[1] && !noted[pair] {
+			shared, _ := pool.Overlap(pool.NewSet(p.Range), pool.NewSet(furthest.Range))
+			noted[pair] = true
+			c.add(Note{"VIPPool/" + c.result.Pools[pair[1]].Name, "spec.addresses", shared.Common.String(),
+				fmt.Sprintf("is also in pool %s, and Fairlead uses only the older pool for shared addresses",
+					c.result.Pools[pair[0]].Name),
+				"remove the addresses from one of the pools"})
+		}
+		if furthest.Last.Less(p.Last) {
+			furthest = p
 		}
 	}
 }

@@ -1,49 +1,38 @@
 package convert
 
 import (
-	"bufio"
-	"bytes"
-	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
+	"slices"
 	"strings"
 
-	utilyaml "k8s.io/apimachinery/pkg/util/yaml"
-	"sigs.k8s.io/yaml"
+	goyaml "go.yaml.in/yaml/v3"
 
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/yamlfile"
 )
+
+// Limit is the limit of all inputs together, with the files in their ConfigMaps. An object from kubectl
+// get has about 50 values, so the limit has room for 20,000.
+var Limit = yamlfile.Limit{MiB: 16, Values: 1_000_000}
 
 // Input is a text to convert.
 type Input struct {
 	// Name identifies the text in errors, for example by its file name.
 	Name string
-	// YAML contains documents, each with an object or a list of objects.
+	// YAML contains documents or JSON values, each with an object or a list of objects.
 	YAML []byte
 }
 
-// object contains the common fields of all objects, and the rest as undecoded JSON.
+// object is an object of the input.
 type object struct {
-	APIVersion string   `json:"apiVersion"`
-	Kind       string   `json:"kind"`
-	Metadata   metadata `json:"metadata"`
+	*node
+	to *collector
 
-	Spec   json.RawMessage   `json:"spec"`
-	Status json.RawMessage   `json:"status"`
-	Data   json.RawMessage   `json:"data"`
-	Items  []json.RawMessage `json:"items"`
-}
-
-type metadata struct {
-	Name      string            `json:"name"`
-	Namespace string            `json:"namespace"`
-	Labels    map[string]string `json:"labels"`
+	APIVersion, Kind, Name, Namespace string
 }
 
 // group returns the object's API group. It is empty for the core group.
-func (o object) group() string {
+func (o *object) group() string {
 	group, _, versioned := strings.Cut(o.APIVersion, "/")
 	if !versioned {
 		return ""
@@ -52,67 +41,105 @@ func (o object) group() string {
 }
 
 // String returns kind/namespace/name, or kind/name.
-func (o object) String() string {
-	if o.Metadata.Namespace == "" {
-		return o.Kind + "/" + o.Metadata.Name
+func (o *object) String() string {
+	if o.Namespace == "" {
+		return o.Kind + "/" + o.Name
 	}
-	return o.Kind + "/" + o.Metadata.Namespace + "/" + o.Metadata.Name
+	return o.Kind + "/" + o.Namespace + "/" + o.Name
 }
 
-// readObjects returns all objects of an input, including the items of lists. An error names the
-// document.
-func readObjects(input Input) ([]object, error) {
-	var objects []object
-	input.YAML = source.ToUTF8(input.YAML) // PowerShell writes output to files as UTF-16
-	documents := utilyaml.NewYAMLReader(bufio.NewReader(bytes.NewReader(input.YAML)))
-	for number := 1; ; number++ {
-		document, err := documents.Read()
-		if errors.Is(err, io.EOF) {
-			return objects, nil
-		}
-		if err == nil {
-			document, err = yaml.YAMLToJSONStrict(document)
-		}
-		if err != nil {
-			err = cmp.Or(source.ExplainYAML(input.YAML), err)
-		}
-		var found []object
-		if err == nil {
-			found, err = listObjects(document, object{})
-		}
-		if err != nil {
-			return nil, fmt.Errorf("read %s, document %d: %w", input.Name, number, err)
-		}
-		objects = append(objects, found...)
-	}
+// remark adds a note about the object as a whole.
+func (o *object) remark(problem, remedy string) { o.noteValue("", problem, remedy) }
+
+func (o *object) labels() map[string]string { return labelsOf(o.get("metadata.labels")) }
+
+func (o *object) isConfigMap() bool { return o.Kind == "ConfigMap" && o.group() == "" }
+
+// hasKey reports whether the object is a ConfigMap with such a key.
+func (o *object) hasKey(such func(string) bool) bool {
+	return o.isConfigMap() &&
+		slices.ContainsFunc(o.peek("data").parts, func(entry *node) bool { return such(entry.name) })
 }
 
-// listObjects decodes an object, or the items of a list. API servers omit the kind of the items,
-// so listObjects takes the kind from the list.
-func listObjects(text json.RawMessage, list object) ([]object, error) {
-	if bytes.Equal(bytes.TrimSpace(text), []byte("null")) {
-		return nil, nil
+// read returns all objects of an input, including the items of lists.
+func (c *collector) read(input Input) (objects []*object, err error) {
+	documents, err := c.reader.Read(input.YAML)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", input.Name, err)
 	}
-	var o object
-	if err := json.Unmarshal(text, &o); err != nil {
-		return nil, fmt.Errorf("not a Kubernetes object: %w", err)
+	for _, document := range documents {
+		root, err := newNode(nil, "", document)
+		if err != nil {
+			return nil, fmt.Errorf("read %s: %w", input.Name, err)
+		}
+		if objects, err = c.appendObjects(objects, root, &object{}); err != nil {
+			return nil, fmt.Errorf("read %s: line %d: %w", input.Name, document.Line, err)
+		}
 	}
+	return objects, nil
+}
+
+// appendObjects appends an object, or the items of a list. API servers omit the kind of the items, so
+// appendObjects takes the kind from the list.
+func (c *collector) appendObjects(objects []*object, n *node, list *object) (_ []*object, err error) {
+	o := &object{
+		node: n, to: c, APIVersion: n.peek("apiVersion").value, Kind: n.peek("kind").value,
+		Name: n.peek("metadata").peek("name").value, Namespace: n.peek("metadata").peek("namespace").value,
+	}
+	n.parent, n.owner = nil, o
 	if o.Kind == "" && o.APIVersion == "" {
 		o.Kind, o.APIVersion = strings.TrimSuffix(list.Kind, "List"), list.APIVersion
 	}
-	if o.Kind == "" {
+	items := n.peek("items")
+	switch {
+	case !n.exists():
+		return objects, nil
+	case n.kind == goyaml.SequenceNode: // as jq writes the items
+		items = n
+	case n.kind != goyaml.MappingNode:
+		return nil, errors.New("not a Kubernetes object: write fields (name: value)")
+	case o.Kind == "":
 		return nil, errors.New("not a Kubernetes object: the kind is missing")
+	case !strings.HasSuffix(o.Kind, "List") || items.kind != goyaml.SequenceNode:
+		return append(objects, o), nil
 	}
-	if !strings.HasSuffix(o.Kind, "List") {
-		return []object{o}, nil
-	}
-	var objects []object
-	for i, item := range o.Items {
-		found, err := listObjects(item, o)
-		if err != nil {
+	for i, item := range items.parts {
+		if objects, err = c.appendObjects(objects, item, o); err != nil {
 			return nil, fmt.Errorf("items[%d]: %w", i, err)
 		}
-		objects = append(objects, found...)
 	}
 	return objects, nil
+}
+
+// embed replaces a text in YAML by its content. Several documents become a list.
+func (c *collector) embed(n *node) error {
+	documents, err := c.reader.Read([]byte(n.value))
+	if err != nil {
+		return err
+	}
+	content := &goyaml.Node{Kind: goyaml.SequenceNode, Content: documents}
+	if len(documents) == 1 {
+		content = documents[0]
+	}
+	read, err := newNode(nil, "", content)
+	if err != nil {
+		return err
+	}
+	n.kind, n.value, n.parts = read.kind, read.value, read.parts
+	for _, part := range n.parts {
+		part.parent = n
+	}
+	return nil
+}
+
+// equal reports whether two nodes have the same values.
+func (n *node) equal(other *node) bool {
+	if n.kind != other.kind || n.value != other.value {
+		return false
+	}
+	mine, theirs := n.parts, other.parts
+	if n.kind == goyaml.MappingNode {
+		mine, theirs = n.fields(), other.fields()
+	}
+	return slices.EqualFunc(mine, theirs, func(a, b *node) bool { return a.name == b.name && a.equal(b) })
 }

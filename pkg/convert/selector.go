@@ -6,11 +6,58 @@ import (
 	"slices"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 )
 
 // requirements are the requirements of a label selector. An object must meet all requirements. The
 // list is sorted and without duplicates, so that equal selectors compare equal.
 type requirements []metav1.LabelSelectorRequirement
+
+func labelsOf(n *node) map[string]string {
+	out := map[string]string{}
+	for _, label := range n.fields() {
+		out[label.name] = label.text()
+	}
+	return out
+}
+
+// selectorOf reads a label selector. What it does not know stays unused, see understood.
+func selectorOf(n *node) metav1.LabelSelector {
+	out := metav1.LabelSelector{MatchLabels: labelsOf(n.get("matchLabels"))}
+	for _, r := range n.get("matchExpressions").items() {
+		out.MatchExpressions = append(out.MatchExpressions, metav1.LabelSelectorRequirement{
+			Key: r.get("key").text(), Operator: metav1.LabelSelectorOperator(r.get("operator").text()),
+			Values: r.get("values").texts(),
+		})
+	}
+	return out
+}
+
+func selectorsOf(list *node) (out []metav1.LabelSelector) {
+	for _, item := range list.items() {
+		out = append(out, selectorOf(item))
+	}
+	return out
+}
+
+// validSelectors reads selectors. An invalid one fails the conversion, and is missing in the result.
+func validSelectors(nodes ...*node) (out []metav1.LabelSelector) {
+	for _, n := range nodes {
+		selector := selectorOf(n)
+		if _, err := metav1.LabelSelectorAsSelector(&selector); err != nil {
+			n.fail(err)
+		} else {
+			out = append(out, selector)
+		}
+	}
+	return out
+}
+
+// matches reports whether a valid selector selects these labels.
+func matches(selector metav1.LabelSelector, set map[string]string) bool {
+	parsed, err := metav1.LabelSelectorAsSelector(&selector)
+	return err == nil && parsed.Matches(labels.Set(set))
+}
 
 func requirementsOf(selector metav1.LabelSelector) requirements {
 	var out requirements
@@ -30,9 +77,7 @@ func requirementsOf(selector metav1.LabelSelector) requirements {
 	return slices.CompactFunc(out, equalRequirement)
 }
 
-func sortedSet(
-	values []string,
-) []string {
+func sortedSet(values []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(values)))
 }
 
@@ -48,8 +93,55 @@ func (t requirements) without(others requirements) requirements {
 }
 
 // implies reports whether every object that meets t also meets others. implies recognises only the
-// simple case: t contains all requirements of others.
-func (t requirements) implies(others requirements) bool { return len(others.without(t)) == 0 }
+// simple case: each requirement of others follows from a single one of t.
+func (t requirements) implies(others requirements) bool {
+	return !slices.ContainsFunc(others, func(other metav1.LabelSelectorRequirement) bool {
+		return !slices.ContainsFunc(t, func(r metav1.LabelSelectorRequirement) bool { return follows(other, r) })
+	})
+}
+
+// follows reports whether every object that meets from also meets r.
+func follows(r, from metav1.LabelSelectorRequirement) bool {
+	if r.Key != from.Key {
+		return false
+	}
+	switch in := from.Operator == metav1.LabelSelectorOpIn; {
+	case in && r.Operator == metav1.LabelSelectorOpIn:
+		return subset(from.Values, r.Values)
+	case in && r.Operator == metav1.LabelSelectorOpNotIn:
+		return !slices.ContainsFunc(from.Values, func(v string) bool { return slices.Contains(r.Values, v) })
+	case in:
+		return r.Operator == metav1.LabelSelectorOpExists
+	}
+	return equalRequirement(r, from)
+}
+
+func subset(values, of []string) bool {
+	return !slices.ContainsFunc(values, func(v string) bool { return !slices.Contains(of, v) })
+}
+
+// opposites are the operators that select all other objects.
+var opposites = map[metav1.LabelSelectorOperator]metav1.LabelSelectorOperator{
+	metav1.LabelSelectorOpIn: metav1.LabelSelectorOpNotIn, metav1.LabelSelectorOpNotIn: metav1.LabelSelectorOpIn,
+	metav1.LabelSelectorOpExists:       metav1.LabelSelectorOpDoesNotExist,
+	metav1.LabelSelectorOpDoesNotExist: metav1.LabelSelectorOpExists,
+}
+
+// and returns the requirements of both. If no object can meet both, ok is false.
+func (t requirements) and(other requirements) (both requirements, ok bool) {
+	both = slices.Clone(t)
+	for _, r := range other {
+		if !t.implies(requirements{r}) {
+			both = append(both, r)
+		}
+	}
+	for _, r := range both {
+		if r.Operator = opposites[r.Operator]; r.Operator != "" && both.implies(requirements{r}) {
+			return nil, false
+		}
+	}
+	return requirementsOf(metav1.LabelSelector{MatchExpressions: both}), true
+}
 
 // union returns a selector for all objects of t and of other. The bool is false unless both differ
 // only in the values of a single In requirement.
@@ -86,13 +178,7 @@ func (t requirements) selector() *metav1.LabelSelector {
 // anyOf combines alternative selectors into a single selector; nil matches everything. Without an
 // equivalent selector, the result is the first selector, and exact is false.
 func anyOf(selectors []metav1.LabelSelector) (selector *metav1.LabelSelector, exact bool) {
-	var all []requirements
-	for _, s := range selectors {
-		all = append(all, requirementsOf(s))
-	}
-	for merged := true; merged; {
-		all, merged = mergeOne(all)
-	}
+	all := choiceOf(selectors).merged()
 	if len(all) == 0 {
 		return nil, true
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -77,9 +78,9 @@ var fileSchema = sync.OnceValue(func() *schema {
 	vip.Required = []string{"address"}
 	vip.Properties["hosts"] = list
 	// Names appear in lists that are separated by commas.
-	vip.Properties["name"] = &schema{Type: "string", Pattern: `^[^\s,/]{1,63}$`}
+	vip.Properties["name"] = &schema{Type: "string", Pattern: regexp.MustCompile(`^[^\s,/]{1,63}$`)}
 	// The kernel allows 15 characters (IFNAMSIZ in linux/if.h).
-	vip.Properties["interfaces"].Items = &schema{Type: "string", Pattern: `^[^\s/]{1,15}$`}
+	vip.Properties["interfaces"].Items = &schema{Type: "string", Pattern: regexp.MustCompile(`^[^\s/]{1,15}$`)}
 
 	vip.Properties["frontends"].whenEmpty = "all ports of the VIP are closed. List the open ports, " +
 		"or remove the field to open all ports of the host"
@@ -136,8 +137,8 @@ func ParseHostFile(name string, data []byte) (*HostFile, error) {
 	return parseHostFile(&Problems{File: name}, data)
 }
 
-// CheckConverted checks an lb.yaml that was made from the file of p. Errors name the fields of that
-// file: place returns the path there of a field of lb.yaml.
+// CheckConverted checks an lb.yaml that was made from the file of p. Errors and notes name the fields
+// of that file: place returns the path there of a field of lb.yaml.
 func (p *Problems) CheckConverted(lb []byte, place func(path string) string) {
 	_, _ = parseHostFile(&Problems{original: p, place: place}, lb) // p has the errors
 }
@@ -162,7 +163,13 @@ func parseHostFile(p *Problems, data []byte) (*HostFile, error) {
 	if len(vips) == 0 {
 		p.Add("", "the file has no VIP: add vips, or controlPlane")
 	}
+	if addresses := countAddresses(file.Hosts); addresses*len(vips) > maxOrder {
+		p.Add("", "the file has %d addresses of hosts and %d VIPs, and their product may be at most %d: "+
+			"split hosts and VIPs into several files", addresses, len(vips), maxOrder)
+		return nil, p.Err()
+	}
 	file.checkVIPs(p, vips)
+	p.noteVIPs(vips, len(file.Peers) > 0)
 	for i, vip := range vips {
 		object := vip.object()
 		file.VIPs = append(file.VIPs, object)
@@ -176,6 +183,16 @@ func parseHostFile(p *Problems, data []byte) (*HostFile, error) {
 	slices.SortFunc(file.VIPs, func(a, b *v1alpha1.VIP) int { return cmp.Compare(a.Name, b.Name) })
 	file.Notes = p.Notes
 	return file, nil
+}
+
+// maxOrder limits the entries of HostFile.Order, which lists the hosts for each VIP: to about 100 MB.
+const maxOrder = 4_000_000
+
+func countAddresses(hosts []Host) (count int) {
+	for _, host := range hosts {
+		count += len(host.Addresses)
+	}
+	return count
 }
 
 // object returns the VIP as speakers read it. A VIP without the field frontends opens all its ports

@@ -142,7 +142,7 @@ vips:
 			path + `healthCheck.lastResort[0]: "[2001:db8::80]:80" is not an address of family IPv4 with a port: write one, or remove it`,
 		}},
 		{"nested aliases", "a: &a [x, x, x, x, x, x, x, x, x]\n" + nestedAliases(7), []string{
-			"lb.yaml: the file is too large: write at most 4 MiB, with the values of YAML aliases",
+			"lb.yaml: the file is too large: write at most 500000 values, with those of YAML aliases",
 		}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -27,6 +27,13 @@ vips:
     healthCheck: {port: 1936, expectedCodes: ["200"], type: HTTPS, verifyCertificate: true}
 `
 
+// jsonVIP returns a VIP of plainFile as a JSON value.
+func jsonVIP(last string) string {
+	return `{"vips": [{"address": "192.0.2.` + last + `", "name": "8", "frontends": [{"port": 80,
+		"backends": {"addresses": ["192.0.2.20"]},
+		"healthCheck": {"port": 1936, "expectedCodes": ["200"], "type": "HTTPS", "verifyCertificate": true}}]}]}`
+}
+
 // utf16File returns a text as Windows saves "Unicode".
 func utf16File(text string) string {
 	var b strings.Builder
@@ -52,11 +59,14 @@ func TestAFileMeansTheSameInAllFormsOfYAML(t *testing.T) {
 		"empty documents":                "---\n---\n" + plainFile + "...\n---\n# end\n",
 		"a second document":              first + "---\nvips:\n- address: 192.0.2.101\n" + second,
 		"a second document after an end": first + "...\n---\nvips:\n- address: 192.0.2.101\n" + second,
-		"numbers in quotes":              replace("port: 80", `port: "80"`, "1936", "'1936'"),
-		"texts without quotes":           replace(`"200"`, "200", `"8"`, "8"),
-		"words of YAML 1.1":              replace("true", "yes"),
-		"lower case":                     replace("HTTPS", "https"),
-		"tabs behind colons":             replace("port: 80", "port:\t80"),
+		"a stream of JSON":               `{"hosts": ["192.0.2.1", "192.0.2.2"]}` + jsonVIP("100") + "\n" + jsonVIP("101"),
+		"a document that merges the first": "&all\nhosts: [192.0.2.1, 192.0.2.2]\n---\n<<: *all\nhosts: []\n" +
+			strings.SplitN(plainFile, "\n", 2)[1],
+		"numbers in quotes":    replace("port: 80", `port: "80"`, "1936", "'1936'"),
+		"texts without quotes": replace(`"200"`, "200", `"8"`, "8"),
+		"words of YAML 1.1":    replace("true", "yes"),
+		"lower case":           replace("HTTPS", "https"),
+		"tabs behind colons":   replace("port: 80", "port:\t80"),
 		"a merge key": strings.Replace(first, "- address", "- &web\n  address", 1) +
 			"- address: 192.0.2.101\n  <<: *web\n",
 		"a list of merge keys": strings.Replace(first, "- address", "- &web\n  address", 1) +
@@ -135,7 +145,16 @@ func TestEmptyFieldsOpenNothing(t *testing.T) {
 		opens      bool
 		notes      []string
 	}{
-		{"without the field frontends all ports are open", start, true, nil},
+		{"without the field frontends all ports are open", start + "#  frontends: []\n- address: 192.0.2.101\n", true, []string{
+			"lb.yaml, line 3: vips[0].frontends: the field is missing: all ports of 192.0.2.100 and 1 more are open to the servers of the host. To close the others, list the open ports",
+		}},
+		{"routers and communities without announce", start + `  communities: ["64512:100"]
+  frontends: [{port: 80, backends: {addresses: [192.0.2.20]}}]
+bgp: [{localASN: 64512}]
+`, false, []string{
+			"lb.yaml, line 4: vips[0].communities: the field has no effect on 192.0.2.100: add announce: [BGP]",
+			"lb.yaml, line 6: bgp: the routers learn no VIP: add announce: [BGP] to their VIPs",
+		}},
 		{"frontends with comments only", start + "  frontends:\n#  - port: 80\n", false, []string{
 			"lb.yaml, line 4: vips[0].frontends: the field is empty: all ports of the VIP are closed. List the open ports, or remove the field to open all ports of the host",
 		}},

@@ -66,6 +66,10 @@ func (p *Problems) AddAt(line int, path, format string, args ...any) {
 
 // note adds a note about a part of the file.
 func (p *Problems) note(path, format string, args ...any) {
+	if p.original != nil {
+		p.original.note(p.placeOf(path), format, args...)
+		return
+	}
 	p.Notes = append(p.Notes, p.say(p.lineOf(path), path, format, args...))
 }
 

@@ -13,6 +13,8 @@ import (
 	"unicode/utf8"
 
 	goyaml "go.yaml.in/yaml/v3"
+
+	"github.com/fairlead/fairlead/pkg/yamlfile"
 )
 
 // schema is the part of OpenAPI v3 that our CustomResourceDefinitions use, without CEL rules.
@@ -24,7 +26,7 @@ type schema struct {
 	Required             []string           `json:"required"`
 	Enum                 []string           `json:"enum"`
 	Default              any                `json:"default"`
-	Pattern              string             `json:"pattern"`
+	Pattern              *regexp.Regexp     `json:"pattern"`
 	Minimum              *float64           `json:"minimum"`
 	Maximum              *float64           `json:"maximum"`
 	MinLength            *int               `json:"minLength"`
@@ -107,9 +109,7 @@ func (s *schema) check(p *Problems, path string, node *goyaml.Node) any {
 	if path != "" {
 		p.lines[path] = node.Line
 	}
-	if node.Kind == goyaml.AliasNode {
-		node = node.Alias
-	}
+	node = yamlfile.Resolve(node)
 	switch {
 	case s.Type == "":
 		return true // every value is possible, and nobody reads it
@@ -123,8 +123,10 @@ func (s *schema) check(p *Problems, path string, node *goyaml.Node) any {
 		return s.checkText(p, path, node)
 	case s.Type == "integer" && node.Kind == goyaml.ScalarNode:
 		return s.checkNumber(p, path, node.Value)
-	case s.Type == "boolean" && truth[strings.ToLower(node.Value)] != nil:
-		return truth[strings.ToLower(node.Value)]
+	case s.Type == "boolean":
+		if value, ok := yamlfile.Truth(node.Value); ok {
+			return value
+		}
 	}
 	forms := map[string]string{
 		"object": "write fields (name: value)", "array": "write a list: [ENTRY, ENTRY]",
@@ -139,33 +141,29 @@ func (s *schema) check(p *Problems, path string, node *goyaml.Node) any {
 	return nil
 }
 
-// truth are the words of YAML 1.1 for true and false.
-var truth = map[string]any{"true": true, "yes": true, "on": true, "false": false, "no": false,
-	"off": false}
-
 func (s *schema) checkObject(p *Problems, path string, object *goyaml.Node) any {
 	out := map[string]any{}
 	for _, f := range p.fieldsOf(path, object) {
-		at, property := dot(path, f.name), cmp.Or(s.Properties[f.name], s.AdditionalProperties)
-		p.lines[at] = f.line
+		at, property := dot(path, f.Name), cmp.Or(s.Properties[f.Name], s.AdditionalProperties)
+		p.lines[at] = f.Line
 		switch {
-		case property != nil && isNull(f.value) && property.expectsFields:
-			out[f.name] = property.checkObject(p, at, &goyaml.Node{})
-		case property != nil && isNull(f.value):
+		case property != nil && yamlfile.IsNull(f.Value) && property.expectsFields:
+			out[f.Name] = property.checkObject(p, at, &goyaml.Node{})
+		case property != nil && yamlfile.IsNull(f.Value):
 			property.checkEmpty(p, at)
 			if property.Type == "array" {
-				out[f.name] = []any{}
+				out[f.Name] = []any{}
 			}
 		case property != nil:
-			out[f.name] = property.check(p, at, f.value)
-		case slices.Contains(s.clusterOnly, f.name):
+			out[f.Name] = property.check(p, at, f.Value)
+		case slices.Contains(s.clusterOnly, f.Name):
 			p.Add(at, "the field is about objects of a cluster, which a file does not have: "+
 				"remove the field")
-		case lookalike(f.name) != "":
-			p.Add(at, "the name contains %s", lookalike(f.name))
+		case yamlfile.Lookalike(f.Name) != "":
+			p.Add(at, "the name contains %s", yamlfile.Lookalike(f.Name))
 		default:
 			p.Add(at, "the field is unknown: %s",
-				Suggest(f.name, slices.Sorted(maps.Keys(s.Properties))))
+				Suggest(f.Name, slices.Sorted(maps.Keys(s.Properties))))
 		}
 	}
 	for name, property := range s.Properties {
@@ -224,14 +222,13 @@ func (s *schema) checkText(p *Problems, path string, node *goyaml.Node) any {
 		return s.Enum[i]
 	}
 	switch {
-	case node.Style&quoted == 0 && lookalike(text) != "" || strings.Contains(text, notUTF8):
-		p.Add(path, "%s contains %s", excerpt(text), lookalike(text))
+	case node.Style&quoted == 0 && yamlfile.Lookalike(text) != "" || strings.Contains(text, yamlfile.NotUTF8):
+		p.Add(path, "%s contains %s", excerpt(text), yamlfile.Lookalike(text))
 	case len(s.Enum) > 0:
 		p.Add(path, "%s is not possible: use one of %s", excerpt(text), strings.Join(s.Enum, ", "))
 	case s.MaxLength != nil && length > *s.MaxLength:
 		p.Add(path, "%s has %d characters: write at most %d", excerpt(text), length, *s.MaxLength)
-	case s.MinLength != nil && length < *s.MinLength,
-		s.Pattern != "" && !regexp.MustCompile(s.Pattern).MatchString(text):
+	case s.MinLength != nil && length < *s.MinLength, s.Pattern != nil && !s.Pattern.MatchString(text):
 		p.Add(path, "%s does not have the right form: write for example %s", excerpt(text),
 			examples[name])
 	}

@@ -34,7 +34,7 @@ const checkFileEvery = time.Second
 type Content struct {
 	*source.HostFile
 	Path string
-	// Notes name the settings of an alive.yaml without effect.
+	// Notes name the settings without effect, or with another than people may expect.
 	Notes []string
 	// Digest is equal on two hosts if their files mean the same. Interfaces do not count, because
 	// hosts may name them differently.
@@ -56,16 +56,27 @@ func Find(paths []string) (string, error) {
 
 // Read reads an lb.yaml or an alive.yaml. The error lists all mistakes.
 func Read(path string) (*Content, error) {
-	raw, err := os.ReadFile(path)
+	raw, err := load(path)
 	if err != nil {
 		return nil, fmt.Errorf("read the VIPs: %w", err)
 	}
 	return parse(path, raw)
 }
 
+// load reads a file, but no more than is needed to refuse it for its size.
+func load(path string) ([]byte, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = file.Close() }() // nothing was written
+	return source.FileLimit.Load(file)
+}
+
 func parse(path string, raw []byte) (*Content, error) {
 	content, name, text := &Content{Path: path, raw: raw}, filepath.Base(path), raw
-	if convert.IsAlive(raw) {
+	isAlive := convert.IsAlive(raw)
+	if isAlive {
 		converted, notes, err := convert.Alive(name, raw)
 		if err != nil {
 			return nil, err
@@ -80,7 +91,9 @@ func parse(path string, raw []byte) (*Content, error) {
 		return nil, fmt.Errorf("%s: vips: the file has %d VIPs, and at most %d are possible: give the "+
 			"other VIPs to other hosts, with a file of their own", name, count, lan.MostVIPs)
 	}
-	content.Notes = append(content.Notes, content.HostFile.Notes...)
+	if !isAlive { // Alive has these notes, with the lines of its file
+		content.Notes = content.HostFile.Notes
+	}
 	if content.Digest, err = digest(*content.HostFile); err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
@@ -115,7 +128,7 @@ func Follow(ctx context.Context, last *Content, reload <-chan os.Signal, use fun
 			logger.Info("Reading the file again, because of a signal")
 			seen = nil
 		}
-		raw, err := os.ReadFile(last.Path)
+		raw, err := load(last.Path)
 		if err != nil {
 			raw = []byte(err.Error()) // an editor may be replacing the file
 		}

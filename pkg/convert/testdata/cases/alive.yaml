@@ -167,6 +167,8 @@
       hosts: [192.0.2.2, 192.0.2.1]
     - address: 2001:db8::9
       hosts: ['2001:db8::2']
+  notes:
+  - 'alive.yaml, line 2: instances[0].ipvs.ports: the field is missing: all ports of 192.0.2.118 and 2 more are open to the servers of the host. To close the others, list the open ports'
 - name: a setting that is written twice
   alive: |
     instances:
@@ -191,3 +193,30 @@
         healthCheck: {type: TCP, port: 1936, intervalSeconds: 60, timeoutSeconds: 5, retrySeconds: 1, rise: 1, fall: 2, removeAfterSeconds: 0}
   notes:
   - 'alive.yaml: connect_port 81 has no effect: the same setting follows'
+- name: settings behind a check, and without one
+  alive: |
+    instances:
+    - vip: {vip: 192.0.2.118, peer: [192.0.2.1]}
+      ipvs:
+        ips: [192.0.2.20]
+        ports:
+        - {port: 80, raw_check: "TCP_CHECK { connect_timeout 3 } connect_timeout 9 retry 4 virtualhost shop"}
+        - {port: 81, virtual_server_config: "delay_loop 5 quorum 2"}
+  want: |
+    # Converted from alive.yaml. Every host needs the same file.
+    # With "scheduler: mh", the default, connections survive when a VIP moves.
+    hosts: [192.0.2.1]
+    vips:
+    - address: 192.0.2.118
+      frontends:
+      - port: 80
+        scheduler: wlc
+        backends: {kind: Static, addresses: [192.0.2.20]}
+        healthCheck: {type: TCP, intervalSeconds: 60, timeoutSeconds: 3, retrySeconds: 1, rise: 1, fall: 5, removeAfterSeconds: 0}
+      - port: 81
+        scheduler: wlc
+        backends: {kind: Static, addresses: [192.0.2.20]}
+  notes:
+  - 'alive.yaml: virtualhost has no effect on TCP_CHECK'
+  - 'alive.yaml: delay_loop has no effect on a port without a check'
+  - 'alive.yaml: quorum has no effect on a port without a check'

@@ -27,7 +27,7 @@
       - advertisementType: PodCIDR
       - advertisementType: Service
         service: {addresses: [LoadBalancerIP]}
-        selector: {matchExpressions: [{key: x, operator: NotIn, values: [never]}]}
+        selector: {matchExpressions: [{key: x, operator: NotIn, values: [never-used-value]}]}
         attributes: {communities: {standard: ["64512:100"], wellKnown: [no-export]}}
     ---
     apiVersion: cilium.io/v2
@@ -85,8 +85,10 @@
         matchLabels:
           rack: a
   notes:
-  - 'CiliumBGPAdvertisement/services: spec.advertisements[0].advertisementType "PodCIDR" announces pod networks, which Fairlead does not: a router accepts one session from a node: leave this router to Cilium, with the pools, or use another one for Fairlead'
-  - 'CiliumBGPClusterConfig/fabric: spec.bgpInstances[0].peers[0].peerConfigRef is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=tor1=PASSWORD, with all BGPPeers in one command'
+  - 'CiliumBGPAdvertisement/services: spec.advertisements[0].advertisementType "PodCIDR" announces networks of pods or nodes, which Fairlead does not: a router accepts one session from a node: leave this router to Cilium, with the pools, or use another one for Fairlead'
+  - 'CiliumBGPClusterConfig/fabric: the input does not say which advertisements the routers get, so they get all pools: convert it together with CiliumBGPAdvertisements, and the families that select them'
+  - 'CiliumBGPPeerConfig/tor: spec.authSecretRef is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=tor1=PASSWORD, with all BGPPeers in one command'
+  - 'CiliumBGPClusterConfig/fabric: spec.bgpInstances[0].peers[1].autoDiscovery.defaultGateway.addressFamily "ipv6" has no equivalent: a node takes its gateways for IPv6 only if it has none for IPv4; set spec.addresses'
 - name: Cilium on the LAN
   input: |
     apiVersion: cilium.io/v2alpha1
@@ -122,8 +124,8 @@
         matchLabels:
           edge: "yes"
   notes:
-  - 'CiliumL2AnnouncementPolicy/lan: spec.interfaces "^ens[0-9]+" is a pattern, and Fairlead takes names: list the interfaces in spec.interfaces of the pools, or none: the interface in the network of the address is the default'
-  - 'CiliumLoadBalancerIPPool/one: spec.serviceSelector "web" selects Services by name: the pool is left out; create a VIPPool with autoAssign: false, and set the annotation fairlead.dev/pool on these Services'
+  - 'CiliumL2AnnouncementPolicy/lan: spec.interfaces[1] "^ens[0-9]+" is a pattern, and Fairlead takes names: list the interfaces in spec.interfaces of the pools, or none: the interface in the network of the address is the default'
+  - 'CiliumLoadBalancerIPPool/one: spec.serviceSelector "web" selects Services by name: pool one is left out; create a VIPPool with autoAssign: false, and set the annotation fairlead.dev/pool on these Services'
 - name: Cilium before v1.16
   input: |
     apiVersion: cilium.io/v2alpha1
@@ -133,7 +135,7 @@
       virtualRouters:
       - localASN: 64512
         exportPodCIDR: false
-        serviceSelector: {matchExpressions: [{key: x, operator: NotIn, values: [never]}]}
+        serviceSelector: {matchExpressions: [{key: x, operator: NotIn, values: [never-used-value]}]}
         neighbors: [{peerAddress: 10.0.1.1/32, peerASN: 64513}]
     ---
     apiVersion: cilium.io/v2alpha1

@@ -117,6 +117,26 @@
       addresses:
       - 192.0.2.0/28
   notes:
-  - 'not converted: kind ConfigMap'
-  - 'not converted: kind IPAddressPool'
-  - 'not converted: kind Service (2 objects)'
+  - 'not converted: kind ConfigMap (kube-root-ca.crt)'
+  - 'not converted: kind IPAddressPool (c)'
+  - 'not converted: kind Service (a, b)'
+- name: a stream of JSON, and a list without a kind
+  input: |
+    {"apiVersion":"metallb.io/v1beta1","kind":"IPAddressPool","metadata":{"name":"a"},"spec":{"addresses":["192.0.2.0/28"]}}
+    [{"apiVersion":"metallb.io/v1beta1","kind":"IPAddressPool","metadata":{"name":"b"},"spec":{"addresses":["192.0.2.16/28"]}}]
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: a
+    spec:
+      addresses:
+      - 192.0.2.0/28
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: b
+    spec:
+      addresses:
+      - 192.0.2.16/28

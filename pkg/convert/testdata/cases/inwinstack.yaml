@@ -132,8 +132,8 @@
       address: 192.0.2.7
       pool: test
   notes:
+  - 'IP/shop/has: spec.markNamespaceRefresh "true" requests an annotation with the address on the namespace, which has no equivalent: read spec.address of the VIP'
   - 'IP/shop/has: spec.mac "00:00:5e:00:53:01" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
-  - 'IP/shop/has: spec requests an annotation with the address on the namespace, which has no equivalent: read spec.address of the VIP'
 - name: reservations get unique names
   input: |
     apiVersion: inwinstack.com/v1

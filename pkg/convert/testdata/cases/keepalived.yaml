@@ -22,6 +22,7 @@
       name: fairlead-vips
       namespace: fairlead-system
   notes:
+  - 'ConfigMap/default/vip-configmap: data.10.4.0.52 names no Service, so all ports of the address are open to programs of the nodes: remove the key, unless such programs use the address'
   - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip sends a client to the same pod for 1800 s (persistence_timeout), and Fairlead does not: set sessionAffinity: ClientIP in Services that need it'
   - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip uses the scheduler wlc, and Fairlead mh: to keep wlc, set spec.scheduler of the VIPPool, but connections then end when a VIP moves'
   - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip checks pods by TCP (TCP_CHECK), and Fairlead trusts the readiness that Kubernetes reports: to check pods as well, set spec.healthCheck of the VIPPool'

@@ -130,10 +130,10 @@
       - dev
   notes:
   - 'ConfigMap/kube-system/my-provider: data.allow-share-dev lets all Services share addresses, but in Fairlead each Service must agree: set the annotation metallb.io/allow-shared-ip to the same value on Services that may share an address'
-  - 'ConfigMap/kube-system/my-provider: data.config-x "other" is not converted: Fairlead has no equivalent setting'
   - 'ConfigMap/kube-system/my-provider: data.search-order "desc" has no equivalent: Fairlead assigns the lowest free address'
   - 'ConfigMap/kube-system/my-provider: data.cidr-global "0.0.0.0/32" leaves the addresses to DHCP, which has no equivalent: create a VIPPool with addresses that the DHCP server does not assign'
   - 'ConfigMap/kube-system/my-provider: data.interface-test "eth7" belongs to a namespace without a separate pool: create a pool with spec.namespaces [test] and spec.interfaces [eth7]'
+  - 'ConfigMap/kube-system/my-provider: data.config-x "other" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
 - name: kube-vip by BGP
   input: |
     apiVersion: apps/v1
@@ -165,6 +165,9 @@
       - 198.51.100.0/28
       announce:
       - BGP
+      nodeSelector:
+        matchLabels:
+          edge: "yes"
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: BGPPeer
@@ -192,4 +195,4 @@
         matchLabels:
           edge: "yes"
   notes:
-  - 'DaemonSet/kube-system/kube-vip-ds: env.bgp_peers is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=kube-vip-2=PASSWORD, with all BGPPeers in one command'
+  - 'DaemonSet/kube-system/kube-vip-ds: env.bgp_peers[1].password is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=kube-vip-2=PASSWORD, with all BGPPeers in one command'

@@ -75,7 +75,7 @@
       addresses:
       - 198.51.100.0/28
   notes:
-  - 'IPAddressPool/metallb-system/wan: has no advertisement in the input, so MetalLB does not announce it: Fairlead will announce it; remove the pool if you do not want that'
+  - 'IPAddressPool/metallb-system/wan: has no advertisement in the input, so MetalLB does not announce it: Fairlead will announce it on the LAN; set spec.announce, or remove the pool if you do not want that'
 - name: advertisements for single nodes become one selector
   input: |
     apiVersion: metallb.io/v1beta1
@@ -274,9 +274,9 @@
         matchLabels:
           role: edge
   notes:
-  - 'IPAddressPool/metallb-system/wan: spec.interfaces "eth1,eth2,an-interface-name-that-is-long" lists several interfaces, and MetalLB answers on all of them: Fairlead uses the first one that exists on the node; list the best interface first'
-  - 'IPAddressPool/metallb-system/wan: spec.interfaces "an-interface-name-that-is-long" is not a valid interface name: the interface is left out; use 1 to 15 characters'
-  - 'L2Advertisement/metallb-system/l2-3: spec.ipAddressPools "old" is not in the input: convert it together with the IPAddressPool'
+  - 'L2Advertisement/metallb-system/l2-4: spec.interfaces[1] "an-interface-name-that-is-long" is not a valid interface name: the interface is left out; use 1 to 15 characters'
+  - 'L2Advertisement/metallb-system/l2-3: spec.interfaces "eth1,eth2" are several interfaces, and all of them answer: Fairlead uses the first one that exists on the node; list the best interface first'
+  - 'L2Advertisement/metallb-system/l2-3: spec.ipAddressPools[1] "old" is not in the input: convert it together with the IPAddressPool'
 - name: advertisements with different nodes and interfaces use the first one
   input: |
     apiVersion: metallb.io/v1beta1
@@ -325,4 +325,4 @@
         matchLabels:
           role: edge
   notes:
-  - 'IPAddressPool/metallb-system/lan: has L2Advertisements that differ in nodes and interfaces (l2-1, l2-2): the pool uses the settings of l2-1; create a pool for each of the others'
+  - 'IPAddressPool/metallb-system/lan: has L2Advertisements that differ in two of nodes, interfaces and Services (l2-1, l2-2): the pool uses the settings of l2-1; create a pool for each of the others'

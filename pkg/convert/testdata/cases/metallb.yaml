@@ -141,9 +141,9 @@
   - 'IPAddressPool/metallb-system/lan: spec.addresses "192.0.2.300/24" is not a CIDR: write a CIDR (192.0.2.0/28, 2001:db8::/120), a range (192.0.2.10-192.0.2.20), or one address (192.0.2.10)'
   - 'IPAddressPool/metallb-system/lan: spec.addresses "192.0.2.9-192.0.2.1" ends before it begins: write 192.0.2.1-192.0.2.9'
   - 'IPAddressPool/metallb-system/lan: spec.addresses "224.0.0.0/24" holds addresses of 224.0.0.0/4, which is multicast (RFC 5771): leave them out: nobody could connect to them'
-  - 'IPAddressPool/metallb-system/lan: spec.brandNew "{\"x\":1}" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
   - 'IPAddressPool/metallb-system/none: spec.addresses "lan" holds "lan", which is not an IP address: write a CIDR (192.0.2.0/28, 2001:db8::/120), a range (192.0.2.10-192.0.2.20), or one address (192.0.2.10)'
   - 'IPAddressPool/metallb-system/none: spec.addresses has no usable address: the pool is left out'
+  - 'IPAddressPool/metallb-system/lan: spec.brandNew "{x: 1}" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
 - name: pool with an invalid restriction is left out
   input: |
     apiVersion: metallb.io/v1beta1
@@ -203,7 +203,7 @@
     apiVersion: metallb.io/v1beta1
     kind: BGPAdvertisement
     metadata: {name: all, namespace: metallb-system}
-    spec: {communities: [near, "large:64512:1:2", far], localPref: 200, aggregationLength: 32, peers: [router]}
+    spec: {communities: [near, "large:64512:1:2", far], localPref: 200, aggregationLength: 32, peers: [router, wrong]}
     ---
     apiVersion: metallb.io/v1beta1
     kind: L2Advertisement
@@ -271,14 +271,12 @@
           - b
   notes:
   - 'BGPAdvertisement/metallb-system/all: spec.localPref "200" has no equivalent: set communities of the pool, and let the routers choose by them'
-  - 'BGPAdvertisement/metallb-system/all: spec.peers "router" has no equivalent: all routers learn the pool; let a router refuse what it should not have'
-  - 'BFDProfile/metallb-system/fast: is not converted: with bfd: true, a node sends a packet every 300 ms, and three missing packets count; a slower router decides'
-  - 'BGPPeer/metallb-system/router: spec.sourceAddress "10.0.0.2" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'BGPAdvertisement/metallb-system/all: spec.communities[2] "far" is not a community, and the input has no Community with this name: the community is left out; write two numbers up to 65535, or add the Community'
+  - 'BFDProfile/metallb-system/fast: spec is not converted: with bfd: true, a node sends a packet every 300 ms, and three missing packets count; a slower router decides'
+  - 'BGPPeer/metallb-system/router: spec.sourceAddress "10.0.0.2" has no equivalent: the route to the router decides the source address; let the router accept this address'
   - 'BGPPeer/metallb-system/router: spec.passwordSecret is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=router=PASSWORD, with all BGPPeers in one command'
   - 'BGPPeer/metallb-system/wrong: spec.peerAddress "router.example" is not an IP address: the router is left out; correct it'
-  - 'IPAddressPool/metallb-system/lan: spec "far" is not a community, and the input has no Community with this name: the community is left out; convert it together with the Community'
-  - 'IPAddressPool/metallb-system/other: spec "far" is not a community, and the input has no Community with this name: the community is left out; convert it together with the Community'
-  - 'not converted: kind ServiceL2Status'
+  - 'not converted: kind ServiceL2Status (metallb-system/l2-x)'
   - 'VIPPool/other: spec.addresses "192.0.2.8/29" is also in pool lan, and Fairlead uses only the older pool for shared addresses: remove the addresses from one of the pools'
 - name: AddressPool of earlier versions
   input: |
@@ -311,7 +309,7 @@
       announce:
       - BGP
   notes:
-  - 'AddressPool/metallb-system/wan: spec.bgpAdvertisements "[{\"localPref\":100}]" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'AddressPool/metallb-system/wan: spec.bgpAdvertisements[0].localPref "100" has no equivalent: set communities of the pool, and let the routers choose by them'
 - name: MetalLB ConfigMap
   input: |
     apiVersion: v1
@@ -363,5 +361,5 @@
       asn: 64500
       localASN: 64501
   notes:
-  - 'ConfigMap/metallb-system/config: data.config address-pools[1].bgp-advertisements.localpref "100" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'ConfigMap/metallb-system/config: data.config.address-pools[1].bgp-advertisements[0].localpref "100" has no equivalent: set communities of the pool, and let the routers choose by them'
   - 'ConfigMap/metallb-system/config: "My Pool" is not a valid object name: the pool is named my-pool; Services that request it need the new name'

@@ -38,7 +38,7 @@
       - 2001:db8:1::/124
       autoAssign: false
   notes:
-  - 'ServiceGroup/purelb/edge: spec.local.aggregation "/24" has no equivalent: Fairlead binds each VIP as a single address'
+  - 'ServiceGroup/purelb/edge: spec.local.v4pools[0].aggregation "/24" has no equivalent: Fairlead binds each VIP as a single address'
   - 'ServiceGroup/purelb/edge: is selected by the annotation purelb.io/service-group: edge: set the annotation on these Services to fairlead.dev/pool: edge'
 - name: PureLB fields before dual stack
   input: |
@@ -84,15 +84,28 @@
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
     metadata:
+      name: routed
+    spec:
+      addresses:
+      - 203.0.113.0/24
+      announce:
+      - BGP
+      namespaces:
+      - shop
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
       name: default
     spec:
       addresses:
       - 192.0.2.0/28
   notes:
-  - 'ServiceGroup/purelb-system/routed: spec.remote has no equivalent: its addresses are announced by routing; create a VIPPool with addresses of a network of the nodes'
-  - 'ServiceGroup/purelb/box: spec.netbox has no equivalent: NetBox manages its addresses; create a VIPPool with the addresses for this cluster'
-  - 'LBNodeAgent/purelb/default: spec.local.localint "eth1" is a setting of pools in Fairlead: add the interfaces to spec.interfaces of the pools'
-  - 'LBNodeAgent/purelb/other: spec.local.interfaces "[eth2]" is a setting of pools in Fairlead: add them to spec.interfaces of the pools, unless the interface with the VIP''s network is right'
+  - 'ServiceGroup/purelb-system/routed: spec.namespaces "[shop]" does not exclude other namespaces in PureLB: Fairlead uses the pool only for these namespaces; add other namespaces to its spec.namespaces'
+  - 'ServiceGroup/purelb-system/routed: spec.remote is announced by a routing program, whose routers the input lacks: the pool gets announce: [BGP]; create a BGPPeer for the routers'
+  - 'ServiceGroup/purelb/box: spec.netbox "{url: https://netbox.example, tenant: t}" has no equivalent: NetBox manages its addresses; create a VIPPool with the addresses for this cluster'
+  - 'LBNodeAgent/purelb/default: spec.local.localint "eth1" is a setting of pools in Fairlead: add the interfaces to spec.interfaces of the pools, unless the interface with the VIP''s network is right'
+  - 'LBNodeAgent/purelb/other: spec.local.interfaces "[eth2]" is a setting of pools in Fairlead: add the interfaces to spec.interfaces of the pools, unless the interface with the VIP''s network is right'
 - name: PureLB group with namespaces
   input: |
     apiVersion: purelb.io/v2
@@ -125,4 +138,28 @@
       namespaces:
       - blog
   notes:
-  - 'ServiceGroup/purelb/blog: spec.namespaces "blog" does not exclude other namespaces in PureLB: Fairlead uses the pool only for these namespaces; add other namespaces to its spec.namespaces'
+  - 'ServiceGroup/purelb/blog: spec.namespaces "[blog]" does not exclude other namespaces in PureLB: Fairlead uses the pool only for these namespaces; add other namespaces to its spec.namespaces'
+- name: the nodes of the agents limit the pools
+  input: |
+    apiVersion: purelb.io/v2
+    kind: ServiceGroup
+    metadata: {name: default}
+    spec: {local: {v4pools: [{pool: 192.0.2.0/28, aggregation: /32}], multiPool: false}}
+    ---
+    apiVersion: purelb.io/v2
+    kind: LBNodeAgent
+    metadata: {name: default}
+    spec: {nodeSelector: {matchLabels: {role: edge}}, local: {dummyInterface: kube-lb0, garpConfig: {enabled: false}}}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: default
+    spec:
+      addresses:
+      - 192.0.2.0/28
+      nodeSelector:
+        matchLabels:
+          role: edge
+  notes:
+  - 'LBNodeAgent/default: spec.local.garpConfig "{enabled: false}" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'

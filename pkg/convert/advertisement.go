@@ -1,0 +1,227 @@
+package convert
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// advertisement allows some nodes to announce some Services, on the LAN or by BGP. A node may do
+// everything that at least one advertisement allows. An empty list means no restriction.
+type advertisement struct {
+	nodes       []metav1.LabelSelector
+	services    choice
+	interfaces  []string
+	communities []v1alpha1.Community
+	// nodeField, serviceField and interfaceField are the places in the source.
+	nodeField, serviceField, interfaceField *node
+	// limits are all fields that restrict the advertisement.
+	limits []*node
+	// used says that the advertisement applies to a pool.
+	used bool
+}
+
+func (a *advertisement) object() *object { return a.serviceField.object() }
+
+// includes reports whether a allows everything that other allows.
+func (a *advertisement) includes(other *advertisement) bool {
+	if len(a.interfaces) > 0 && (len(other.interfaces) == 0 || !subset(other.interfaces, a.interfaces)) {
+		return false
+	}
+	return choiceOf(a.nodes).covers(choiceOf(other.nodes)) && a.services.covers(other.services) &&
+		len(unique(slices.Concat(a.communities, other.communities))) == len(a.communities)
+}
+
+// way is all advertisements of a pool on the LAN, or all by BGP.
+type way struct {
+	all []*advertisement
+	// services are the Services of the pool that one of the advertisements chooses.
+	services choice
+}
+
+// wayOf returns the advertisements that apply to Services of the pool, without those that others include.
+func (d *poolDraft) wayOf(advertisements []*advertisement) (w way) {
+	var chosen choice
+	for _, a := range advertisements {
+		if _, ok := d.services.and(a.services); !ok {
+			continue
+		}
+		a.used, d.limits, chosen = true, append(d.limits, a.limits...), append(chosen, a.services.each()...)
+		if !slices.ContainsFunc(w.all, func(b *advertisement) bool { return b.includes(a) }) {
+			w.all = append(slices.DeleteFunc(w.all, a.includes), a)
+		}
+	}
+	w.services, _ = d.services.and(chosen.merged())
+	return w
+}
+
+// nodes returns the nodes of all advertisements.
+func (w way) nodes() (nodes []metav1.LabelSelector) {
+	for _, a := range w.all {
+		if len(a.nodes) == 0 {
+			return nil
+		}
+		nodes = append(nodes, a.nodes...)
+	}
+	return nodes
+}
+
+// announce converts the advertisements of a pool, and reports whether it has one. Fairlead announces all
+// addresses of a pool in the same ways, so the pool gives addresses only to the Services that may be
+// announced in these ways.
+func (d *poolDraft) announce(onLAN, byBGP []*advertisement) bool {
+	lan, bgp := d.wayOf(onLAN), d.wayOf(byBGP)
+	if len(lan.all) > 0 && len(bgp.all) > 0 {
+		lan, bgp = d.reconcile(lan, bgp)
+	}
+	for _, a := range slices.Concat(lan.all, bgp.all) {
+		if !a.services.covers(d.services) && (len(lan.all) > 0 && !lan.services.covers(d.services) ||
+			len(bgp.all) > 0 && !bgp.services.covers(d.services)) {
+			a.serviceField.note("chooses among the Services, and Fairlead announces all addresses of a pool",
+				"pool "+d.name+" gives no address to other Services; create another pool for them")
+		}
+	}
+	if len(bgp.all) > 0 {
+		d.services, d.spec.Announce = bgp.services, []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
+		d.byBGP(bgp)
+	}
+	if len(lan.all) > 0 {
+		if d.services = lan.services; len(bgp.all) > 0 {
+			d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceLAN, v1alpha1.AnnounceBGP}
+		}
+		d.onLAN(lan)
+	}
+	return len(lan.all)+len(bgp.all) > 0
+}
+
+// reconcile makes both ways agree on Services and nodes, or drops one.
+func (d *poolDraft) reconcile(lan, bgp way) (way, way) {
+	o := d.from.object()
+	both, possible := lan.services.and(bgp.services)
+	switch {
+	case bgp.all[0].nodeField != nil && !choiceOf(lan.nodes()).merged().same(choiceOf(bgp.nodes()).merged()):
+		o.remark("has BGPAdvertisements and L2Advertisements for different nodes",
+			"the pool is announced on the LAN alone; create another pool for BGP")
+	case possible && lan.services.withoutExceptions().same(bgp.services.withoutExceptions()):
+		return way{lan.all, both}, way{bgp.all, both}
+	case bgp.services.covers(lan.services):
+		o.remark("has only some Services on the LAN, and more by BGP",
+			"the pool is announced by BGP alone; create another pool for the LAN")
+		return way{}, bgp
+	default:
+		o.remark("has other Services by BGP than on the LAN",
+			"the pool is announced on the LAN alone; create another pool for BGP")
+	}
+	return lan, way{}
+}
+
+func (d *poolDraft) byBGP(w way) {
+	for _, a := range w.all {
+		d.spec.Communities = unique(append(d.spec.Communities, a.communities...))
+	}
+	if w.differs(func(a *advertisement) any { return a.services }) &&
+		w.differs(func(a *advertisement) any { return []any{a.nodes, a.communities} }) {
+		d.from.object().remark("has advertisements whose Services differ in nodes or communities ("+w.names()+")",
+			"all Services of the pool get the nodes and communities of all; create a pool for each")
+	}
+	d.selectNodes(w.all[0].nodeField, w.nodes())
+}
+
+func (d *poolDraft) onLAN(w way) {
+	o, first := d.from.object(), w.all[0]
+	differences := 0
+	for _, part := range []func(*advertisement) any{
+		func(a *advertisement) any { return a.nodes },
+		func(a *advertisement) any { return sortedSet(a.interfaces) },
+		func(a *advertisement) any { return a.services },
+	} {
+		if w.differs(part) {
+			differences++
+		}
+	}
+	if differences > 1 {
+		o.remark(fmt.Sprintf("has %ss that differ in two of nodes, interfaces and Services (%s)",
+			first.object().Kind, w.names()),
+			fmt.Sprintf("the pool uses the settings of %s; create a pool for each of the others",
+				first.object().Name))
+		w.all = w.all[:1]
+		if services, ok := d.services.and(first.services); ok {
+			d.services = services
+		}
+	}
+	for _, a := range w.all {
+		d.spec.Interfaces = unique(append(d.spec.Interfaces, a.interfaces...))
+	}
+	if len(d.spec.Interfaces) > 1 {
+		first.interfaceField.noteValue(strings.Join(d.spec.Interfaces, ","),
+			"are several interfaces, and all of them answer",
+			"Fairlead uses the first one that exists on the node; list the best interface first")
+	}
+	d.selectNodes(first.nodeField, w.nodes())
+}
+
+func (w way) differs(part func(*advertisement) any) bool {
+	return slices.ContainsFunc(w.all, func(a *advertisement) bool {
+		return !reflect.DeepEqual(part(a), part(w.all[0]))
+	})
+}
+
+func (w way) names() string {
+	var names []string
+	for _, a := range w.all {
+		names = append(names, a.object().Name)
+	}
+	return strings.Join(unique(names), ", ")
+}
+
+// selectNodes limits the pool to the nodes that match one of the selectors.
+func (d *poolDraft) selectNodes(field *node, selectors []metav1.LabelSelector) {
+	var exact bool
+	if d.spec.NodeSelector, exact = anyOf(selectors); !exact {
+		field.noteValue("", "cannot be combined into one selector for pool "+d.name,
+			"the pool uses the first selector; give all these nodes a common label and select it "+
+				"in spec.nodeSelector")
+	}
+}
+
+// noteUnusedAdvertisements reports the advertisements without a pool.
+func noteUnusedAdvertisements(all ...*advertisement) {
+	for _, a := range all {
+		if !a.used {
+			a.serviceField.parent.note("applies to no pool of the input", "convert it together with its pools")
+		}
+	}
+}
+
+// communitiesOf reads communities, and replaces their names by numbers. A community that is neither gets
+// a note.
+func communitiesOf(named map[string]string, fields ...*node) (out []v1alpha1.Community) {
+	for _, field := range fields {
+		value, isName := named[field.text()]
+		if !isName {
+			value = field.value
+		}
+		if number, err := strconv.ParseUint(value, 10, 32); err == nil {
+			value = fmt.Sprintf("%d:%d", number>>16, number&0xffff)
+		}
+		value = strings.TrimPrefix(value, "large:")
+		numbers := strings.Split(value, ":")
+		bits := map[int]int{2: 16, 3: 32}[len(numbers)]
+		if bits == 0 || slices.ContainsFunc(numbers, func(text string) bool {
+			_, err := strconv.ParseUint(text, 10, bits)
+			return err != nil
+		}) {
+			field.note("is not a community, and the input has no Community with this name",
+				"the community is left out; write two numbers up to 65535, or add the Community")
+			continue
+		}
+		out = append(out, v1alpha1.Community(value))
+	}
+	return unique(out)
+}

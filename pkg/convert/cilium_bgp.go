@@ -1,0 +1,261 @@
+package convert
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// ciliumRouter is a converted router.
+type ciliumRouter struct {
+	from  *node
+	nodes choice
+	// learns are the advertisements that Cilium sends to the router, by family. Without the objects that
+	// say so, learns is nil.
+	learns map[string][]*advertisement
+}
+
+// readBGP converts the routers, and keeps the advertisements that a router gets.
+func (c *cilium) readBGP(objects []*object) {
+	for _, o := range ofKind(objects, "CiliumBGPAdvertisement") {
+		for _, entry := range o.get("spec.advertisements").items() {
+			c.advertisement(entry)
+		}
+	}
+	configs, hasFamilies := map[string]*object{}, false
+	for _, o := range ofKind(objects, "CiliumBGPPeerConfig") {
+		configs[o.Name], hasFamilies = o, hasFamilies || o.get("spec.families").isSet()
+	}
+	clusters := ofKind(objects, "CiliumBGPClusterConfig")
+	complete := hasFamilies && len(ofKind(objects, "CiliumBGPAdvertisement")) > 0
+	for _, o := range clusters {
+		for _, instance := range o.get("spec.bgpInstances").items() {
+			instance.get("name").ignore()
+			for _, peer := range instance.get("peers").items() {
+				c.peer(instance, peer, configs, complete)
+			}
+		}
+	}
+	if len(clusters) > 0 {
+		c.bgp = slices.DeleteFunc(c.bgp, c.reachesNobody)
+	}
+	for _, o := range ofKind(objects, "CiliumBGPPeeringPolicy") {
+		for i, router := range o.get("spec.virtualRouters").items() {
+			c.virtualRouter(router, fmt.Sprintf("%s-%d", o.Name, i))
+		}
+	}
+}
+
+func (c *cilium) reachesNobody(a *advertisement) bool {
+	for _, router := range c.routers {
+		if router.learns == nil || slices.Contains(router.learns["ipv4"], a) ||
+			slices.Contains(router.learns["ipv6"], a) {
+			return false
+		}
+	}
+	a.serviceField.parent.note("is sent to no router of the result", "the advertisement is left out")
+	return true
+}
+
+// notePods says what becomes of the other routes that Cilium announces in the same sessions.
+func notePods(field *node) {
+	field.note("announces networks of pods or nodes, which Fairlead does not",
+		"a router accepts one session from a node: leave this router to Cilium, with the pools, or use "+
+			"another one for Fairlead")
+}
+
+// announcesLoadBalancers reads a list of kinds of addresses.
+func announcesLoadBalancers(kinds *node) bool {
+	for _, kind := range kinds.items() {
+		kind.noEquivalent("Fairlead announces only the addresses of its pools", "LoadBalancerIP")
+	}
+	return slices.Contains(kinds.texts(), "LoadBalancerIP")
+}
+
+// wellKnown are the numbers of communities with names (RFC 1997, RFC 3765, RFC 7999, RFC 8326).
+var wellKnown = map[string]string{
+	"no-export": "65535:65281", "no-advertise": "65535:65282", "no-export-subconfed": "65535:65283",
+	"no-peer": "65535:65284", "blackhole": "65535:666", "planned-shut": "65535:0",
+}
+
+func (c *cilium) advertisement(entry *node) {
+	if kind := entry.get("advertisementType"); kind.text() != "Service" {
+		entry.ignore()
+		notePods(kind)
+		return
+	}
+	if !announcesLoadBalancers(entry.get("service.addresses")) {
+		return
+	}
+	selector := entry.get("selector")
+	if !selector.exists() {
+		selector.note("is missing, so Cilium announces no Service", "the advertisement is left out")
+		return
+	}
+	a, named := ciliumServices(selector), entry.get("attributes.communities")
+	a.communities = communitiesOf(wellKnown, slices.Concat(
+		named.get("standard").items(), named.get("large").items(), named.get("wellKnown").items())...)
+	entry.get("attributes.localPreference").noEquivalent(remedyPreference)
+	entry.get("service.aggregationLengthIPv4").noEquivalent(remedyAggregation, "32")
+	entry.get("service.aggregationLengthIPv6").noEquivalent(remedyAggregation, "128")
+	c.bgp = append(c.bgp, a)
+}
+
+// peer converts a router of a CiliumBGPClusterConfig. complete says that the input has advertisements,
+// and families that select them.
+func (c *cilium) peer(instance, peer *node, configs map[string]*object, complete bool) {
+	name, reference := peer.get("name").text(), peer.get("peerConfigRef")
+	reference.get("group").ignore(groupCilium)
+	reference.get("kind").ignore("CiliumBGPPeerConfig")
+	config := &node{parent: reference}
+	if o := configs[reference.get("name").text()]; o != nil {
+		config = o.get("spec")
+	}
+	router := ciliumRouter{from: peer}
+	switch {
+	case reference.isSet() && config.parent == reference:
+		reference.get("name").note("is not in the input, so the router gets all pools",
+			"convert it together with the CiliumBGPPeerConfig")
+	case !complete:
+		c.add(Note{Object: peer.object().String(),
+			Problem: "the input does not say which advertisements the routers get, so they get all pools",
+			Remedy:  "convert it together with CiliumBGPAdvertisements, and the families that select them"})
+	default:
+		router.learns = c.learns(config.get("families"))
+		if len(router.learns) == 0 {
+			peer.ignore()
+			peer.noteValue(name, "gets no advertisement of Services (families of its CiliumBGPPeerConfig)",
+				"the router is left out, because in Fairlead it would learn all pools")
+			return
+		}
+	}
+	d := ciliumSession(config, config.get("timers"), config.get("transport"))
+	d.name, d.localASN = name, instance.get("localASN")
+	d.asn, d.router = peer.get("peerASN"), peer.get("peerAddress")
+	if discovery := peer.get("autoDiscovery"); !d.router.isSet() && discovery.exists() {
+		d.gateways = true
+		discovery.get("mode").ignore("DefaultGateway")
+		discovery.get("defaultGateway.addressFamily").noEquivalent(
+			"a node takes its gateways for IPv6 only if it has none for IPv4; set spec.addresses", "ipv4")
+	}
+	config.get("ebgpMultihop").ignore() // sessions of Fairlead always cross routers
+	config.get("transport.sourceInterface").noEquivalent(remedySource)
+	peer.get("localAddress").noEquivalent(remedySource)
+	if enabled := config.get("bfd.enabled"); !enabled.flag() && enabled.isSet() {
+		config.get("bfd").ignore()
+	} else if d.bfd = enabled.flag(); d.bfd {
+		config.get("bfd.transmitIntervalMilliseconds").noEquivalent(remedyBFD, "300")
+		config.get("bfd.receiveIntervalMilliseconds").noEquivalent(remedyBFD, "300")
+		config.get("bfd.detectionMultiplier").noEquivalent(remedyBFD, "3")
+	}
+	c.addRouter(d, router)
+}
+
+// learns returns the advertisements that the families of a CiliumBGPPeerConfig select.
+func (c *cilium) learns(families *node) map[string][]*advertisement {
+	out := map[string][]*advertisement{}
+	for _, family := range families.items() {
+		afi, field := family.get("afi"), family.get("advertisements")
+		if afi.value != "ipv4" && afi.value != "ipv6" || family.get("safi").value != "unicast" {
+			continue
+		}
+		afi.ignore()
+		family.get("safi").ignore()
+		for _, selector := range validSelectors(field) {
+			for _, a := range c.bgp {
+				if field.exists() && field.unclear() == nil && matches(selector, a.object().labels()) {
+					out[afi.value] = append(out[afi.value], a)
+				}
+			}
+		}
+	}
+	return out
+}
+
+// ciliumSession reads the settings of a session. Before v1.16 the three nodes are one.
+func ciliumSession(session, timers, transport *node) peerDraft {
+	timers.get("connectRetryTimeSeconds").noEquivalent(remedyTime, "120")
+	timers.get("keepAliveTimeSeconds").ignore("30")
+	transport.get("peerPort").noEquivalent(remedyPort, "179")
+	session.get("gracefulRestart.enabled").ignore() // sessions of Fairlead always restart gracefully
+	session.get("gracefulRestart.restartTimeSeconds").noEquivalent(remedyTime, "120")
+	return peerDraft{
+		hold: timers.get("holdTimeSeconds"), keepalive: timers.get("keepAliveTimeSeconds"),
+		password: session.get("authSecretRef"),
+	}
+}
+
+func (c *cilium) addRouter(d peerDraft, router ciliumRouter) {
+	nodes := router.from.object().get("spec.nodeSelector")
+	d.nodes, d.limits = validSelectors(nodes), []*node{nodes}
+	if router.nodes = choiceOf(d.nodes); c.addPeer(d) {
+		c.routers = append(c.routers, router)
+	}
+}
+
+// virtualRouter converts a part of a CiliumBGPPeeringPolicy, the resource before v1.16.
+func (c *cilium) virtualRouter(from *node, name string) {
+	if pods := from.get("exportPodCIDR"); pods.flag() {
+		notePods(pods)
+	}
+	selector, kinds := from.get("serviceSelector"), from.get("serviceAdvertisements")
+	if !selector.exists() || kinds.isSet() && !announcesLoadBalancers(kinds) {
+		from.get("localASN").ignore()
+		from.get("neighbors").note("get no address of a load balancer (serviceSelector)",
+			"the routers are left out, because in Fairlead they would learn all pools")
+		return
+	}
+	a := ciliumServices(selector)
+	c.bgp = append(c.bgp, a)
+	learns := map[string][]*advertisement{"ipv4": {a}, "ipv6": {a}}
+	for i, neighbor := range from.get("neighbors").items() {
+		d := ciliumSession(neighbor, neighbor, neighbor)
+		d.name, d.localASN = fmt.Sprintf("%s-%d", name, i), from.get("localASN")
+		d.asn, d.router = neighbor.get("peerASN"), neighbor.get("peerAddress")
+		d.router.value, _, _ = strings.Cut(d.router.value, "/")
+		neighbor.get("eBGPMultihopTTL").ignore()
+		c.addRouter(d, ciliumRouter{from: neighbor, learns: learns})
+	}
+}
+
+// noteRouters reports the routers that learn more from Fairlead than from Cilium, or from fewer nodes.
+func (c *cilium) noteRouters(pools []v1alpha1.VIPPool) {
+	for _, p := range pools {
+		if !slices.Contains(p.Spec.Announce, v1alpha1.AnnounceBGP) {
+			continue
+		}
+		for _, router := range c.routers {
+			if family := c.lacks(router, p); family != "" {
+				peer := router.from
+				c.add(Note{peer.object().String(), peer.path(), peer.peek("peerAddress").value,
+					"does not get all advertisements for " + family + ", and in Fairlead it learns all pools",
+					"let the router refuse what it should not have, or remove its BGPPeer"})
+			}
+			if nodes := p.Spec.NodeSelector; nodes != nil &&
+				!(choice{requirementsOf(*nodes)}).covers(router.nodes) {
+				c.add(Note{Object: "VIPPool/" + p.Name, Field: "spec.nodeSelector",
+					Problem: "comes from a CiliumL2AnnouncementPolicy, and in Fairlead it limits BGP, too",
+					Remedy:  "remove it if all nodes with a session shall announce the pool"})
+			}
+		}
+	}
+}
+
+// lacks returns a family of the pool for which the router does not get all advertisements, or "".
+func (c *cilium) lacks(router ciliumRouter, p v1alpha1.VIPPool) string {
+	for _, addresses := range p.Spec.Addresses {
+		family := "ipv4"
+		if strings.Contains(string(addresses), ":") {
+			family = "ipv6"
+		}
+		for _, a := range c.bgp {
+			if router.learns != nil && a.used && !slices.ContainsFunc(router.learns[family],
+				func(got *advertisement) bool { return got.includes(a) }) {
+				return family
+			}
+		}
+	}
+	return ""
+}

@@ -1,0 +1,262 @@
+package convert
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+
+	goyaml "go.yaml.in/yaml/v3"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// kubeVIPPods is a DaemonSet or a Pod of kube-vip.
+type kubeVIPPods struct {
+	from *object
+	pod  *node
+	// env and args have the variables and the flags as fields.
+	env, args *node
+	// hasPool says that the input has addresses for the pods.
+	hasPool bool
+}
+
+// kubeVIPContainer returns kube-vip's container in a Pod or DaemonSet, or nil if it is another program.
+func kubeVIPContainer(o *object) *node {
+	pod := o.peek("spec")
+	if o.Kind == "DaemonSet" {
+		pod = pod.peek("template").peek("spec")
+	} else if o.Kind != "Pod" {
+		return nil
+	}
+	switches := []string{"vip_arp", "bgp_enable", "cp_enable", "svc_enable"}
+	for _, container := range pod.peek("containers").parts {
+		image := container.peek("image").value
+		image, _, _ = strings.Cut(image[strings.LastIndex(image, "/")+1:], ":")
+		if image == "kube-vip" || slices.ContainsFunc(container.peek("env").parts, func(variable *node) bool {
+			return slices.Contains(switches, variable.peek("name").value)
+		}) {
+			return container
+		}
+	}
+	return nil
+}
+
+// readKubeVIPPods reads the settings, and ignores what only makes the pods run.
+func readKubeVIPPods(o *object) *kubeVIPPods {
+	container := kubeVIPContainer(o)
+	k := &kubeVIPPods{from: o, pod: container.parent.parent}
+	if o.Kind == "DaemonSet" {
+		ignoreFieldsOf[appsv1.DaemonSetSpec](o.get("spec"), "template")
+		o.get("spec.template.metadata").ignore()
+	}
+	ignoreFieldsOf[corev1.PodSpec](k.pod, "containers", "nodeSelector", "affinity")
+	ignoreFieldsOf[corev1.Container](container, "command", "args", "env", "envFrom")
+	for _, other := range container.parent.parts {
+		if other != container {
+			other.noteValue(other.peek("name").value, "is another container", "it is not converted")
+		}
+	}
+	// Notes name a variable as env.NAME, and a flag as args.--NAME.
+	k.env, k.args = o.add("env", ""), o.add("args", "")
+	k.env.kind, k.args.kind = goyaml.MappingNode, goyaml.MappingNode
+	k.readVariables(container.get("env").items())
+	k.readFlags(slices.Concat(container.get("command").items(), container.get("args").items()))
+	return k
+}
+
+func (k *kubeVIPPods) readVariables(variables []*node) {
+	last := map[string]*node{}
+	for _, variable := range variables {
+		name := variable.get("name").text()
+		if earlier := last[name]; earlier != nil {
+			earlier.name += " (replaced by a later one)"
+		}
+		last[name] = k.env.add(name, variable.get("value").text())
+		from := variable.get("valueFrom")
+		// Speakers know the name and the address of their node.
+		if from.ignore(); from.isSet() && name != "vip_nodename" && name != "bgp_routerid" {
+			last[name].noteValue("", "has its value in another place (valueFrom)",
+				"the value is not converted; write it into the input, unless it is a password")
+		}
+	}
+}
+
+// readFlags reads --NAME, --NAME=VALUE and --NAME VALUE.
+func (k *kubeVIPPods) readFlags(words []*node) {
+	for i := 0; i < len(words); i++ {
+		word := words[i].text()
+		if word == "manager" || i == 0 && strings.HasSuffix(word, "kube-vip") {
+			continue
+		}
+		name, value, hasValue := strings.Cut(word, "=")
+		if !strings.HasPrefix(name, "-") || strings.ContainsAny(name, " \n") {
+			k.args.add(index(i), word)
+			continue
+		}
+		if !hasValue {
+			value = "true"
+			if i+1 < len(words) && words[i+1].value != "manager" &&
+				(!strings.HasPrefix(words[i+1].value, "-") || secretName.MatchString(name)) {
+				i++
+				value = words[i].text()
+			}
+		}
+		k.args.add(name, value)
+	}
+}
+
+// setting returns a variable, or else its flag. In kube-vip a variable replaces the flag.
+func (k *kubeVIPPods) setting(variable, flag string) *node {
+	n, given := k.env.get(variable), k.args.get("--"+flag)
+	if given.isSet() && !n.isSet() {
+		return given
+	}
+	return n
+}
+
+// isOn reads a truth value as kube-vip does. Other texts stay unused.
+func isOn(n *node) bool {
+	on, err := strconv.ParseBool(n.value)
+	n.used = n.used || err == nil
+	return on
+}
+
+// kubeVIPUsual are the settings that concern only kube-vip's own election, logs and metrics, and the
+// defaults of its generated manifests and of its chart. See node.ignore for the values.
+var kubeVIPUsual = map[string][]string{
+	"vip_leaderelection": nil, "svc_election": nil, "vip_leasename": nil, "svc_leasename": nil,
+	"cp_namespace": nil, "vip_nodename": nil, "vip_loglevel": nil, "prometheus_server": nil,
+	"--leaderElection": nil, "--servicesElection": nil, "--inCluster": nil,
+	"--prometheusHTTPServer": nil, "--log": nil,
+
+	"vip_leaseduration": {"5", "15"}, "vip_renewdeadline": {"3", "10"}, "vip_retryperiod": {"1", "2"},
+	"vip_cidr": {"32", "128", "32,128"}, "vip_subnet": {"32", "/32", "128", "/128", "32,128"},
+	"dns_mode": {"first"}, "dhcp_mode": {"ipv4"}, "port": {"6443"}, "lb_port": {"6443"},
+	"lb_fwdmethod": {"local"}, "bgp_as": {"65000"}, "bgp_peeras": {"65000"},
+}
+
+// convert converts the routers, and reports whether the pods announce Services.
+func (k *kubeVIPPods) convert() bool {
+	for _, setting := range slices.Concat(k.env.parts, k.args.parts) {
+		if values, usual := kubeVIPUsual[setting.name]; usual {
+			setting.ignore(values...)
+		}
+		if !setting.isSecret() {
+			setting.ignore("false") // the default of every switch
+		}
+	}
+	services, controlPlane := k.setting("svc_enable", "services"), k.setting("cp_enable", "controlplane")
+	if isOn(controlPlane) {
+		k.noteControlPlane(controlPlane)
+	}
+	if !isOn(services) && (services.isSet() || isOn(controlPlane)) {
+		k.setting("vip_arp", "arp").ignore()
+		k.setting("vip_interface", "interface").ignore()
+		k.pod.get("nodeSelector").ignore()
+		k.pod.get("affinity").ignore()
+		k.from.remark("announces no Services, because svc_enable is not true", "its settings are left out")
+		return false
+	}
+	if k.byBGP() {
+		k.routers()
+	}
+	return true
+}
+
+func (k *kubeVIPPods) byBGP() bool { return isOn(k.setting("bgp_enable", "bgp")) }
+
+func (k *kubeVIPPods) noteControlPlane(enabled *node) {
+	field := enabled
+	for _, address := range []*node{k.setting("vip_address", "vip"), k.setting("address", "address")} {
+		if address.isSet() {
+			field = address
+		}
+	}
+	remedy := "it is not converted. Keep kube-vip for it, with svc_enable: false, or first move it to " +
+		"fairlead-lb (docs/standalone.md)"
+	if k.byBGP() {
+		remedy += ". A router accepts one session from a node, so kube-vip and Fairlead cannot both use " +
+			"BGP there"
+	}
+	field.note("is the address of the API server (cp_enable), which ends with kube-vip", remedy)
+}
+
+// Labels of control planes. The first one replaced the second in Kubernetes 1.20.
+const (
+	labelControlPlane = "node-role.kubernetes.io/control-plane"
+	labelMaster       = "node-role.kubernetes.io/master"
+)
+
+// nodes returns the selectors of the nodes on which kube-vip runs, and their places.
+func (k *kubeVIPPods) nodes() (selectors []metav1.LabelSelector, limits []*node) {
+	labels := k.pod.get("nodeSelector")
+	required := k.pod.get("affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution")
+	// Label selectors cannot compare numbers. Such terms stay unused, as matchFields does.
+	selectors = validSelectors(slices.DeleteFunc(slices.Clone(required.get("nodeSelectorTerms").items()),
+		func(term *node) bool {
+			return slices.ContainsFunc(term.peek("matchExpressions").parts, func(r *node) bool {
+				return slices.Contains([]string{"Gt", "Lt"}, r.peek("operator").value)
+			})
+		})...)
+	hasLabel := func(key string) func(metav1.LabelSelector) bool {
+		return func(s metav1.LabelSelector) bool {
+			return requirementsOf(s).implies(requirements{{Key: key, Operator: metav1.LabelSelectorOpExists}})
+		}
+	}
+	if len(selectors) == 2 && slices.ContainsFunc(selectors, hasLabel(labelControlPlane)) {
+		selectors = slices.DeleteFunc(selectors, func(s metav1.LabelSelector) bool {
+			return hasLabel(labelMaster)(s) && !hasLabel(labelControlPlane)(s)
+		})
+	}
+	if len(selectors) == 0 {
+		selectors = []metav1.LabelSelector{{}}
+	}
+	for i := range selectors {
+		selectors[i].MatchLabels = labelsOf(labels)
+	}
+	for _, label := range []string{labelControlPlane, labelMaster} {
+		if slices.ContainsFunc(selectors, hasLabel(label)) {
+			k.from.remark("runs on control planes, so the result selects nodes by the label "+label,
+				"with kubeadm these nodes announce nothing; remove their label "+
+					"node.kubernetes.io/exclude-from-external-load-balancers, or the selectors")
+		}
+	}
+	if k.from.Kind == "Pod" {
+		k.from.remark("does not say on which other nodes kube-vip runs", "set spec.nodeSelector of the result")
+	}
+	return selectors, []*node{required, labels}
+}
+
+// announce gives a pool the ways, the nodes and the interface of the pods.
+func (k *kubeVIPPods) announce(d *poolDraft) {
+	k.hasPool = true
+	selectors, limits := k.nodes()
+	d.selectNodes(limits[0], selectors)
+	d.limits = append(d.limits, limits...)
+	onLAN := isOn(k.setting("vip_arp", "arp"))
+	if k.byBGP() {
+		if d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}; onLAN {
+			d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceLAN, v1alpha1.AnnounceBGP}
+		}
+	}
+	own, common := k.setting("vip_servicesinterface", "serviceInterface"), k.setting("vip_interface", "interface")
+	// Without ARP the interface only carries the addresses, and Fairlead has a device for that.
+	if name := cmp.Or(own.text(), common.text()); name != "" && onLAN && d.spec.Interfaces == nil {
+		if !own.isSet() {
+			own = common
+		}
+		d.spec.Interfaces = interfaceNames(own)
+	}
+}
+
+func (k *kubeVIPPods) noteNoPool() {
+	remedy := "convert it together with the ConfigMap kubevip, or create a VIPPool"
+	if k.setting("vip_arp", "arp").ignore(); k.byBGP() {
+		remedy += " with announce: [BGP]"
+	}
+	k.from.remark("announces Services, but the input has no addresses for them", remedy)
+}

@@ -1,0 +1,250 @@
+- name: a router without advertisements is left out, and the pool excludes what is not announced
+  input: |
+    apiVersion: cilium.io/v2
+    kind: CiliumLoadBalancerIPPool
+    metadata: {name: edge}
+    spec: {blocks: [{cidr: 198.51.100.0/26}]}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPClusterConfig
+    metadata: {name: all}
+    spec:
+      bgpInstances:
+      - name: one
+        localASN: 64512
+        peers:
+        - {name: isp, peerASN: 64513, peerAddress: 192.0.2.1, peerConfigRef: {name: isp}}
+        - {name: core, peerASN: 64513, peerAddress: 192.0.2.2, peerConfigRef: {name: core}}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPPeerConfig
+    metadata: {name: isp}
+    spec:
+      families: [{afi: ipv4, safi: unicast, advertisements: {matchExpressions: [{key: to, operator: In, values: [nothing]}]}}]
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPPeerConfig
+    metadata: {name: core}
+    spec:
+      bfd: {enabled: true, detectionMultiplier: 5}
+      transport: {peerPort: 1179, sourceInterface: lo}
+      families: [{afi: ipv4, safi: unicast, advertisements: {matchExpressions: [{key: to, operator: In, values: [core]}]}}]
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPAdvertisement
+    metadata: {name: core, labels: {to: core}}
+    spec:
+      advertisements:
+      - advertisementType: Service
+        service: {addresses: [LoadBalancerIP]}
+        selector: {matchExpressions: [{key: private, operator: NotIn, values: ["true"]}]}
+        attributes: {communities: {standard: ["4259840100"]}}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPAdvertisement
+    metadata: {name: unused, labels: {to: unused}}
+    spec:
+      advertisements:
+      - advertisementType: Service
+        service: {addresses: [LoadBalancerIP]}
+        selector: {}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: edge
+    spec:
+      addresses:
+      - 198.51.100.0/26
+      announce:
+      - BGP
+      communities:
+      - 65000:100
+      serviceSelectors:
+      - matchExpressions:
+        - key: private
+          operator: NotIn
+          values:
+          - "true"
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: core
+    spec:
+      addresses:
+      - 192.0.2.2
+      asn: 64513
+      bfd: true
+      localASN: 64512
+  notes:
+  - 'CiliumBGPClusterConfig/all: spec.bgpInstances[0].peers[0] "isp" gets no advertisement of Services (families of its CiliumBGPPeerConfig): the router is left out, because in Fairlead it would learn all pools'
+  - 'CiliumBGPPeerConfig/core: spec.transport.peerPort "1179" has no equivalent: let the router listen on port 179'
+  - 'CiliumBGPPeerConfig/core: spec.transport.sourceInterface "lo" has no equivalent: the route to the router decides the source address; let the router accept this address'
+  - 'CiliumBGPPeerConfig/core: spec.bfd.detectionMultiplier "5" has no equivalent: with bfd: true, a node sends a packet every 300 ms, and three missing packets count; a slower router decides'
+  - 'CiliumBGPAdvertisement/unused: spec.advertisements[0] "{advertisementType: Service, service: {addresses: [LoadBalancerIP]}}" is sent to no router of the result: the advertisement is left out'
+  - 'CiliumBGPAdvertisement/core: spec.advertisements[0].selector "{matchExpressions: [{key: private, operator: NotIn, values: [true]}]}" chooses among the Services, and Fairlead announces all addresses of a pool: pool edge gives no address to other Services; create another pool for them'
+- name: a router that gets a part of the Services or families has a note
+  input: |
+    apiVersion: cilium.io/v2
+    kind: CiliumLoadBalancerIPPool
+    metadata: {name: edge}
+    spec: {blocks: [{cidr: 198.51.100.0/26}]}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumLoadBalancerIPPool
+    metadata: {name: six}
+    spec: {blocks: [{cidr: "2001:db8::/120"}]}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPClusterConfig
+    metadata: {name: all}
+    spec:
+      bgpInstances:
+      - name: one
+        localASN: 64512
+        peers:
+        - {name: isp, peerASN: 64513, peerAddress: 192.0.2.1, peerConfigRef: {name: isp}}
+        - {name: core, peerASN: 64513, peerAddress: 192.0.2.2, peerConfigRef: {name: core}}
+        - {name: unknown, peerASN: 64513, peerAddress: 192.0.2.3, peerConfigRef: {name: unknown}}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPPeerConfig
+    metadata: {name: isp}
+    spec:
+      families: [{afi: ipv4, safi: unicast, advertisements: {matchExpressions: [{key: to, operator: In, values: [public]}]}}]
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPPeerConfig
+    metadata: {name: core}
+    spec:
+      families: [{afi: ipv4, safi: unicast, advertisements: {matchExpressions: [{key: to, operator: In, values: [all]}]}}]
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPAdvertisement
+    metadata: {name: public, labels: {to: public}}
+    spec:
+      advertisements:
+      - advertisementType: Service
+        service: {addresses: [LoadBalancerIP]}
+        selector: {matchLabels: {public: "true"}}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPAdvertisement
+    metadata: {name: all, labels: {to: all}}
+    spec:
+      advertisements:
+      - advertisementType: Service
+        service: {addresses: [LoadBalancerIP]}
+        selector: {}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: edge
+    spec:
+      addresses:
+      - 198.51.100.0/26
+      announce:
+      - BGP
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: six
+    spec:
+      addresses:
+      - 2001:db8::/120
+      announce:
+      - BGP
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: isp
+    spec:
+      addresses:
+      - 192.0.2.1
+      asn: 64513
+      localASN: 64512
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: core
+    spec:
+      addresses:
+      - 192.0.2.2
+      asn: 64513
+      localASN: 64512
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: unknown
+    spec:
+      addresses:
+      - 192.0.2.3
+      asn: 64513
+      localASN: 64512
+  notes:
+  - 'CiliumBGPClusterConfig/all: spec.bgpInstances[0].peers[2].peerConfigRef.name "unknown" is not in the input, so the router gets all pools: convert it together with the CiliumBGPPeerConfig'
+  - 'CiliumBGPClusterConfig/all: spec.bgpInstances[0].peers[0] "192.0.2.1" does not get all advertisements for ipv4, and in Fairlead it learns all pools: let the router refuse what it should not have, or remove its BGPPeer'
+  - 'CiliumBGPClusterConfig/all: spec.bgpInstances[0].peers[0] "192.0.2.1" does not get all advertisements for ipv6, and in Fairlead it learns all pools: let the router refuse what it should not have, or remove its BGPPeer'
+  - 'CiliumBGPClusterConfig/all: spec.bgpInstances[0].peers[1] "192.0.2.2" does not get all advertisements for ipv6, and in Fairlead it learns all pools: let the router refuse what it should not have, or remove its BGPPeer'
+- name: defaults of the API server have no note
+  input: |
+    apiVersion: cilium.io/v2
+    kind: CiliumLoadBalancerIPPool
+    metadata: {name: edge}
+    spec: {blocks: [{cidr: 198.51.100.0/26}], disabled: false}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPClusterConfig
+    metadata: {name: all}
+    spec:
+      bgpInstances:
+      - name: one
+        localASN: 64512
+        peers:
+        - {name: tor, peerASN: 64513, peerAddress: 192.0.2.1, peerConfigRef: {name: tor, group: cilium.io, kind: CiliumBGPPeerConfig}}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPPeerConfig
+    metadata: {name: tor}
+    spec:
+      ebgpMultihop: 1
+      gracefulRestart: {enabled: false, restartTimeSeconds: 120}
+      timers: {connectRetryTimeSeconds: 120, holdTimeSeconds: 90, keepAliveTimeSeconds: 30}
+      transport: {peerPort: 179}
+      families: [{afi: ipv4, safi: unicast, advertisements: {matchExpressions: [{key: to, operator: In, values: [all]}]}}]
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPAdvertisement
+    metadata: {name: all, labels: {to: all}}
+    spec:
+      advertisements:
+      - advertisementType: Service
+        service: {addresses: [LoadBalancerIP]}
+        selector: {matchExpressions: [{key: somekey, operator: NotIn, values: [never-used-value]}]}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: edge
+    spec:
+      addresses:
+      - 198.51.100.0/26
+      announce:
+      - BGP
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: tor
+    spec:
+      addresses:
+      - 192.0.2.1
+      asn: 64513
+      holdSeconds: 90
+      localASN: 64512

@@ -1,0 +1,185 @@
+- name: each pool gets the way of its Services
+  input: |
+    apiVersion: cilium.io/v2
+    kind: CiliumLoadBalancerIPPool
+    metadata: {name: blue}
+    spec: {blocks: [{cidr: 198.51.100.0/28}], serviceSelector: {matchLabels: {color: blue}}}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumLoadBalancerIPPool
+    metadata: {name: red}
+    spec: {blocks: [{cidr: 198.51.100.16/28}], serviceSelector: {matchLabels: {color: red}}}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumL2AnnouncementPolicy
+    metadata: {name: red}
+    spec: {loadBalancerIPs: true, externalIPs: true, serviceSelector: {matchLabels: {color: red}}}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPAdvertisement
+    metadata: {name: blue, labels: {to: blue}}
+    spec:
+      advertisements:
+      - advertisementType: Service
+        service: {addresses: [LoadBalancerIP]}
+        selector: {matchLabels: {color: blue}}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: blue
+    spec:
+      addresses:
+      - 198.51.100.0/28
+      announce:
+      - BGP
+      serviceSelectors:
+      - matchLabels:
+          color: blue
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: red
+    spec:
+      addresses:
+      - 198.51.100.16/28
+      serviceSelectors:
+      - matchLabels:
+          color: red
+  notes:
+  - 'CiliumL2AnnouncementPolicy/red: spec.externalIPs "true" has no equivalent: Fairlead does not announce spec.externalIPs of Services; ask for these addresses with the annotation fairlead.dev/addresses'
+- name: an exception of one way applies to both
+  input: |
+    apiVersion: cilium.io/v2
+    kind: CiliumLoadBalancerIPPool
+    metadata: {name: edge}
+    spec: {blocks: [{cidr: 198.51.100.0/26}]}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumL2AnnouncementPolicy
+    metadata: {name: lan}
+    spec: {loadBalancerIPs: true, nodeSelector: {matchLabels: {edge: "yes"}}}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPClusterConfig
+    metadata: {name: all}
+    spec:
+      bgpInstances:
+      - name: one
+        localASN: 64512
+        peers:
+        - {name: tor, peerASN: 64513, peerAddress: 192.0.2.1, peerConfigRef: {name: tor}}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPPeerConfig
+    metadata: {name: tor}
+    spec:
+      families: [{afi: ipv4, safi: unicast, advertisements: {matchExpressions: [{key: to, operator: In, values: [all]}]}}]
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPAdvertisement
+    metadata: {name: all, labels: {to: all}}
+    spec:
+      advertisements:
+      - advertisementType: Service
+        service: {addresses: [LoadBalancerIP]}
+        selector: {matchExpressions: [{key: io.kubernetes.service.namespace, operator: NotIn, values: [bank]}]}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: edge
+    spec:
+      addresses:
+      - 198.51.100.0/26
+      announce:
+      - LAN
+      - BGP
+      namespaceSelectors:
+      - matchExpressions:
+        - key: kubernetes.io/metadata.name
+          operator: NotIn
+          values:
+          - bank
+      nodeSelector:
+        matchLabels:
+          edge: "yes"
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: tor
+    spec:
+      addresses:
+      - 192.0.2.1
+      asn: 64513
+      localASN: 64512
+  notes:
+  - 'CiliumBGPAdvertisement/all: spec.advertisements[0].selector "{matchExpressions: [{key: io.kubernetes.service.namespace, operator: NotIn, valu…" chooses among the Services, and Fairlead announces all addresses of a pool: pool edge gives no address to other Services; create another pool for them'
+  - 'VIPPool/edge: spec.nodeSelector comes from a CiliumL2AnnouncementPolicy, and in Fairlead it limits BGP, too: remove it if all nodes with a session shall announce the pool'
+- name: other Services by BGP than on the LAN
+  input: |
+    apiVersion: cilium.io/v2
+    kind: CiliumLoadBalancerIPPool
+    metadata: {name: edge}
+    spec: {blocks: [{cidr: 198.51.100.0/26}]}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumL2AnnouncementPolicy
+    metadata: {name: lan}
+    spec: {loadBalancerIPs: true}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPAdvertisement
+    metadata: {name: public, labels: {to: public}}
+    spec:
+      advertisements:
+      - advertisementType: Service
+        service: {addresses: [LoadBalancerIP]}
+        selector: {matchLabels: {public: "true"}}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: edge
+    spec:
+      addresses:
+      - 198.51.100.0/26
+  notes:
+  - 'CiliumLoadBalancerIPPool/edge: has other Services by BGP than on the LAN: the pool is announced on the LAN alone; create another pool for BGP'
+- name: objects that announce nothing, and a kind that is not converted
+  input: |
+    apiVersion: cilium.io/v2
+    kind: CiliumLoadBalancerIPPool
+    metadata: {name: edge}
+    spec: {blocks: [{cidr: 198.51.100.0/26}]}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumL2AnnouncementPolicy
+    metadata: {name: off}
+    spec: {interfaces: [eth0]}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPAdvertisement
+    metadata: {name: none}
+    spec: {advertisements: [{advertisementType: Service, service: {addresses: [ClusterIP, LoadBalancerIP]}}]}
+    ---
+    apiVersion: cilium.io/v2
+    kind: CiliumBGPNodeConfigOverride
+    metadata: {name: n1}
+    spec: {bgpInstances: [{name: one, routerID: 192.0.2.9}]}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: edge
+    spec:
+      addresses:
+      - 198.51.100.0/26
+  notes:
+  - 'CiliumL2AnnouncementPolicy/off: spec "{interfaces: [eth0]}" announces no addresses of load balancers, because loadBalancerIPs is not true: the policy is left out'
+  - 'CiliumBGPAdvertisement/none: spec.advertisements[0].service.addresses[0] "ClusterIP" has no equivalent: Fairlead announces only the addresses of its pools'
+  - 'CiliumBGPAdvertisement/none: spec.advertisements[0].selector is missing, so Cilium announces no Service: the advertisement is left out'
+  - 'CiliumLoadBalancerIPPool/edge: is not announced by any object of the input: the pool is announced on the LAN; convert it together with CiliumBGPAdvertisements and CiliumL2AnnouncementPolicies'
+  - 'CiliumBGPNodeConfigOverride/n1: spec "{bgpInstances: [{name: one, routerID: 192.0.2.9}]}" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'

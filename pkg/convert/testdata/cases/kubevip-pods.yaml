@@ -1,0 +1,229 @@
+- name: the generated DaemonSet for control planes
+  input: |
+    apiVersion: v1
+    kind: ConfigMap
+    metadata: {name: kubevip}
+    data: {range-global: 192.0.2.40-192.0.2.60}
+    ---
+    apiVersion: apps/v1
+    kind: DaemonSet
+    metadata: {name: kube-vip-ds}
+    spec:
+      selector: {matchLabels: {name: kube-vip-ds}}
+      updateStrategy: {type: RollingUpdate}
+      template:
+        metadata: {labels: {name: kube-vip-ds}}
+        spec:
+          affinity:
+            nodeAffinity:
+              requiredDuringSchedulingIgnoredDuringExecution:
+                nodeSelectorTerms:
+                - matchExpressions: [{key: node-role.kubernetes.io/master, operator: Exists}]
+                - matchExpressions: [{key: node-role.kubernetes.io/control-plane, operator: Exists}]
+          hostNetwork: true
+          tolerations: [{effect: NoSchedule, operator: Exists}]
+          containers:
+          - name: kube-vip
+            args: [manager]
+            securityContext: {capabilities: {add: [NET_ADMIN]}}
+            env:
+            - {name: vip_arp, value: "false"}
+            - {name: vip_interface, value: lo}
+            - {name: vip_nodename, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: vip_cidr, value: "32"}
+            - {name: port, value: "6443"}
+            - {name: cp_enable, value: "true"}
+            - {name: svc_enable, value: "true"}
+            - {name: address, value: 192.0.2.100}
+            - {name: bgp_enable, value: "true"}
+            - {name: bgp_as, value: "64512"}
+            - {name: bgp_peeraddress}
+            - {name: bgp_peeras, value: "65000"}
+            - {name: bgp_sourceif, value: lo}
+            - {name: bgp_peers, value: "192.0.2.1:64513:hunter2:false:1179::true;100;100;3,192.0.2.2:64513"}
+            - {name: enable_upnp, value: "true"}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: kubevip-global
+    spec:
+      addresses:
+      - 192.0.2.40-192.0.2.60
+      announce:
+      - BGP
+      nodeSelector:
+        matchExpressions:
+        - key: node-role.kubernetes.io/control-plane
+          operator: Exists
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: kube-vip-1
+    spec:
+      addresses:
+      - 192.0.2.1
+      asn: 64513
+      bfd: true
+      localASN: 64512
+      nodeSelector:
+        matchExpressions:
+        - key: node-role.kubernetes.io/control-plane
+          operator: Exists
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: kube-vip-2
+    spec:
+      addresses:
+      - 192.0.2.2
+      asn: 64513
+      localASN: 64512
+      nodeSelector:
+        matchExpressions:
+        - key: node-role.kubernetes.io/control-plane
+          operator: Exists
+  notes:
+  - 'DaemonSet/kube-vip-ds: env.address "192.0.2.100" is the address of the API server (cp_enable), which ends with kube-vip: it is not converted. Keep kube-vip for it, with svc_enable: false, or first move it to fairlead-lb (docs/standalone.md). A router accepts one session from a node, so kube-vip and Fairlead cannot both use BGP there'
+  - 'DaemonSet/kube-vip-ds: runs on control planes, so the result selects nodes by the label node-role.kubernetes.io/control-plane: with kubeadm these nodes announce nothing; remove their label node.kubernetes.io/exclude-from-external-load-balancers, or the selectors'
+  - 'DaemonSet/kube-vip-ds: env.bgp_sourceif "lo" has no equivalent: the route to the router decides the source address; let the router accept this address'
+  - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].port "1179" has no equivalent: let the router listen on port 179'
+  - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].BFD "100;100;3" has no equivalent: with bfd: true, a node sends a packet every 300 ms, and three missing packets count; a slower router decides'
+  - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].password is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=kube-vip-1=PASSWORD, with all BGPPeers in one command'
+  - 'DaemonSet/kube-vip-ds: env.enable_upnp "true" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+- name: flags count as variables do
+  input: |
+    apiVersion: v1
+    kind: ConfigMap
+    metadata: {name: kubevip}
+    data: {range-global: 192.0.2.40-192.0.2.60}
+    ---
+    apiVersion: apps/v1
+    kind: DaemonSet
+    metadata: {name: flags}
+    spec:
+      template:
+        spec:
+          nodeSelector: {edge: "yes"}
+          containers:
+          - name: kube-vip
+            image: ghcr.io/kube-vip/kube-vip:v1.0.0
+            args: [manager, --arp, --services, --interface, eth0, --serviceInterface=eth1, --peerPass, -hunter2, --tableID=7]
+            envFrom: [{configMapRef: {name: more}}]
+          - {name: sidecar}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: kubevip-global
+    spec:
+      addresses:
+      - 192.0.2.40-192.0.2.60
+      interfaces:
+      - eth1
+      nodeSelector:
+        matchLabels:
+          edge: "yes"
+  notes:
+  - 'DaemonSet/flags: spec.template.spec.containers[1] "sidecar" is another container: it is not converted'
+  - 'DaemonSet/flags: spec.template.spec.containers[0].envFrom "[{configMapRef: {name: more}}]" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'DaemonSet/flags: args.--peerPass "(hidden)" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'DaemonSet/flags: args.--tableID "7" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+- name: pods for the control plane alone say nothing about pools
+  input: |
+    apiVersion: v1
+    kind: ConfigMap
+    metadata: {name: kubevip}
+    data: {range-global: 192.0.2.40-192.0.2.60}
+    ---
+    apiVersion: apps/v1
+    kind: DaemonSet
+    metadata: {name: control}
+    spec:
+      template:
+        spec:
+          nodeSelector: {edge: "yes"}
+          containers:
+          - name: kube-vip
+            image: ghcr.io/kube-vip/kube-vip:v1.0.0
+            env:
+            - {name: cp_enable, value: "true"}
+            - {name: vip_address, value: 192.0.2.100}
+            - {name: bgp_enable, value: "true"}
+            - {name: bgp_peers, value: "192.0.2.1:64513:hunter2:false"}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: kubevip-global
+    spec:
+      addresses:
+      - 192.0.2.40-192.0.2.60
+  notes:
+  - 'DaemonSet/control: env.vip_address "192.0.2.100" is the address of the API server (cp_enable), which ends with kube-vip: it is not converted. Keep kube-vip for it, with svc_enable: false, or first move it to fairlead-lb (docs/standalone.md). A router accepts one session from a node, so kube-vip and Fairlead cannot both use BGP there'
+  - 'DaemonSet/control: announces no Services, because svc_enable is not true: its settings are left out'
+  - 'DaemonSet/control: env.bgp_peers "(hidden)" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+- name: passwords in odd places are not shown
+  input: |
+    apiVersion: apps/v1
+    kind: DaemonSet
+    metadata: {name: odd}
+    spec:
+      template:
+        spec:
+          containers:
+          - name: kube-vip
+            image: ghcr.io/kube-vip/kube-vip:v1.0.0
+            command: [sh, -c, "kube-vip manager --peerPass hunter2"]
+            env:
+            - {name: bgp_enable, value: "true"}
+            - {name: bgp_as, value: "64512"}
+            - {name: bgp_peers, value: "192.0.2.1:64513:a,hunter2:false,2001:db8::1:64513:hunter2"}
+            - {name: routers, value: "192.0.2.2:64513:hunter2:false"}
+            - {name: https_proxy, value: "http://user:hunter2@proxy.example"}
+            - {name: bgp_hold_time, valueFrom: {secretKeyRef: {name: bgp, key: hold}}}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: kube-vip-1
+    spec:
+      addresses:
+      - 192.0.2.1
+      asn: 64513
+      localASN: 64512
+  notes:
+  - 'DaemonSet/odd: env.bgp_hold_time has its value in another place (valueFrom): the value is not converted; write it into the input, unless it is a password'
+  - 'DaemonSet/odd: env.bgp_peers[0].password is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=kube-vip-1=PASSWORD, with all BGPPeers in one command'
+  - 'DaemonSet/odd: env.bgp_peers[1] does not begin with an IP address: the router is left out; write 192.0.2.1:AS or [2001:db8::1]:AS'
+  - 'DaemonSet/odd: env.bgp_peers[2] does not begin with an IP address: the router is left out; write 192.0.2.1:AS or [2001:db8::1]:AS'
+  - 'DaemonSet/odd: announces Services, but the input has no addresses for them: convert it together with the ConfigMap kubevip, or create a VIPPool with announce: [BGP]'
+  - 'DaemonSet/odd: env.routers "(hidden)" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'DaemonSet/odd: env.https_proxy "(hidden)" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'DaemonSet/odd: args[0] "sh" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'DaemonSet/odd: args.-c "(hidden)" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+- name: nodes that no selector can express
+  input: |
+    apiVersion: v1
+    kind: ConfigMap
+    metadata: {name: kubevip}
+    data: {range-global: 192.0.2.40-192.0.2.60}
+    ---
+    apiVersion: apps/v1
+    kind: DaemonSet
+    metadata: {name: named}
+    spec:
+      template:
+        spec:
+          affinity:
+            nodeAffinity:
+              requiredDuringSchedulingIgnoredDuringExecution:
+                nodeSelectorTerms: [{matchFields: [{key: metadata.name, operator: In, values: [n1]}]}]
+          containers:
+          - name: kube-vip
+            image: ghcr.io/kube-vip/kube-vip:v1.0.0
+            env: [{name: vip_arp, value: "true"}]
+  notes:
+  - 'DaemonSet/named: spec.template.spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[0].matchFields "[{key: metadata.name, operator: In, values: [n1]}]" is a limit that cannot be converted: pool kubevip-global is left out; correct or remove the field'

@@ -1,0 +1,251 @@
+- name: a pool with a misspelt limit is left out
+  input: |
+    apiVersion: metallb.io/v1beta1
+    kind: IPAddressPool
+    metadata: {name: a}
+    spec: {addresses: [192.0.2.0/28], serviceAllocation: {namespaceSelectors: [{matchLabel: {team: bank}}]}}
+    ---
+    apiVersion: metallb.io/v1beta1
+    kind: IPAddressPool
+    metadata: {name: b}
+    spec: {addresses: [192.0.2.16/28], serviceAlocation: {namespaces: [bank]}}
+    ---
+    apiVersion: metallb.io/v1beta1
+    kind: IPAddressPool
+    metadata: {name: c}
+    spec: {addresses: [192.0.2.32/28], autoAsign: false}
+    ---
+    apiVersion: metallb.io/v1beta1
+    kind: IPAddressPool
+    metadata: {name: d}
+    spec: {addresses: [192.0.2.48/28]}
+    ---
+    apiVersion: metallb.io/v1beta1
+    kind: IPAddressPool
+    metadata: {name: good}
+    spec: {addresses: [192.0.2.64/28], avoidBugyIPs: true}
+    ---
+    apiVersion: metallb.io/v1beta1
+    kind: L2Advertisement
+    metadata: {name: d}
+    spec: {ipAddressPools: [d], nodeSelector: [{matchLabels: {rack: a}}]}
+    ---
+    apiVersion: metallb.io/v1beta1
+    kind: L2Advertisement
+    metadata: {name: rest}
+    spec: {ipAddressPools: [a, b, c, good]}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: good
+    spec:
+      addresses:
+      - 192.0.2.64/28
+  notes:
+  - 'IPAddressPool/a: spec.serviceAllocation.namespaceSelectors[0].matchLabel "{team: bank}" is a limit that cannot be converted: pool a is left out; did you mean matchLabels?'
+  - 'IPAddressPool/b: spec.serviceAlocation "{namespaces: [bank]}" is a limit that cannot be converted: pool b is left out; did you mean serviceAllocation?'
+  - 'IPAddressPool/c: spec.autoAsign "false" is a limit that cannot be converted: pool c is left out; did you mean autoAssign?'
+  - 'L2Advertisement/d: spec.nodeSelector "[{matchLabels: {rack: a}}]" is a limit that cannot be converted: pool d is left out; did you mean nodeSelectors?'
+  - 'IPAddressPool/good: spec.avoidBugyIPs "true" is not converted: did you mean avoidBuggyIPs?'
+- name: Services of an advertisement limit the pool, and localASN is what the router sees
+  input: |
+    apiVersion: metallb.io/v1beta1
+    kind: IPAddressPool
+    metadata: {name: edge}
+    spec: {addresses: [192.0.2.16/28], serviceAllocation: {serviceSelectors: [{matchLabels: {team: a}}]}}
+    ---
+    apiVersion: metallb.io/v1beta1
+    kind: BGPAdvertisement
+    metadata: {name: public}
+    spec: {serviceSelectors: [{matchLabels: {public: "true"}}]}
+    ---
+    apiVersion: metallb.io/v1beta1
+    kind: BGPPeer
+    metadata: {name: isp}
+    spec: {myASN: 64512, localASN: 65010, peerASN: 64513, peerAddress: 192.0.2.1, peerPort: 179, disableMP: false}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: edge
+    spec:
+      addresses:
+      - 192.0.2.16/28
+      announce:
+      - BGP
+      serviceSelectors:
+      - matchLabels:
+          public: "true"
+          team: a
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: isp
+    spec:
+      addresses:
+      - 192.0.2.1
+      asn: 64513
+      localASN: 65010
+  notes:
+  - 'BGPAdvertisement/public: spec.serviceSelectors "[{matchLabels: {public: true}}]" chooses among the Services, and Fairlead announces all addresses of a pool: pool edge gives no address to other Services; create another pool for them'
+- name: routers that must not learn everything
+  input: |
+    apiVersion: metallb.io/v1beta1
+    kind: IPAddressPool
+    metadata: {name: edge}
+    spec: {addresses: [192.0.2.16/28]}
+    ---
+    apiVersion: metallb.io/v1beta1
+    kind: BGPAdvertisement
+    metadata: {name: a}
+    spec: {peers: [a, vrf, typo, reserved]}
+    ---
+    apiVersion: metallb.io/v1beta1
+    kind: BGPAdvertisement
+    metadata: {name: b}
+    spec: {peers: [b], ipAddressPools: [edge], communities: ["70000:1"]}
+    ---
+    apiVersion: metallb.io/v1beta1
+    kind: BGPPeer
+    metadata: {name: a}
+    spec: {myASN: 64512, peerAddress: 192.0.2.1, dynamicASN: internal, password: hunter2}
+    ---
+    apiVersion: metallb.io/v1beta1
+    kind: BGPPeer
+    metadata: {name: b}
+    spec: {myASN: 64512, peerAddress: 192.0.2.2, pasword: hunter2}
+    ---
+    apiVersion: metallb.io/v1beta1
+    kind: BGPPeer
+    metadata: {name: none}
+    spec: {myASN: 64512, peerAddress: 192.0.2.3}
+    ---
+    apiVersion: metallb.io/v1beta1
+    kind: BGPPeer
+    metadata: {name: vrf}
+    spec: {myASN: 64512, peerAddress: 192.0.2.4, vrf: red, password: hunter2}
+    ---
+    apiVersion: metallb.io/v1beta1
+    kind: BGPPeer
+    metadata: {name: typo}
+    spec: {myASN: 64512, peerAddress: 192.0.2.5, nodeSelectors: [{labels: {rack: a}}]}
+    ---
+    apiVersion: metallb.io/v1beta1
+    kind: BGPPeer
+    metadata: {name: reserved}
+    spec: {myASN: 65535, peerAddress: 192.0.2.6}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: edge
+    spec:
+      addresses:
+      - 192.0.2.16/28
+      announce:
+      - BGP
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: a
+    spec:
+      addresses:
+      - 192.0.2.1
+      asn: 64512
+      localASN: 64512
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: b
+    spec:
+      addresses:
+      - 192.0.2.2
+      localASN: 64512
+  notes:
+  - 'BGPAdvertisement/b: spec.communities[0] "70000:1" is not a community, and the input has no Community with this name: the community is left out; write two numbers up to 65535, or add the Community'
+  - 'BGPPeer/a: spec.password is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=a=PASSWORD, with all BGPPeers in one command'
+  - 'BGPPeer/none: is in spec.peers of no BGPAdvertisement, so the router learns no address: the router is left out, because in Fairlead it would learn all pools'
+  - 'BGPPeer/reserved: spec.myASN "65535" is a reserved AS number (RFC 6793, RFC 7300): the router is left out; correct it'
+  - 'BGPPeer/typo: spec.nodeSelectors[0].labels "{rack: a}" is a limit that cannot be converted: router typo is left out; correct or remove the field'
+  - 'BGPPeer/vrf: spec.vrf "red" has no equivalent: the router is left out, because its sessions would use another network'
+  - 'BGPAdvertisement/a: spec.peers "[a, vrf, typo, reserved]" has no equivalent: all routers learn the pool; let a router refuse what it should not have'
+  - 'BGPAdvertisement/b: spec.peers "[b]" has no equivalent: all routers learn the pool; let a router refuse what it should not have'
+  - 'BGPPeer/b: spec.pasword "(hidden)" is not converted: did you mean password?'
+- name: routers without an advertisement
+  input: |
+    apiVersion: metallb.io/v1beta1
+    kind: IPAddressPool
+    metadata: {name: edge}
+    spec: {addresses: [192.0.2.16/28]}
+    ---
+    apiVersion: metallb.io/v1beta1
+    kind: BGPPeer
+    metadata: {name: tor}
+    spec: {myASN: 64512, peerAddress: 192.0.2.1}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: edge
+    spec:
+      addresses:
+      - 192.0.2.16/28
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: tor
+    spec:
+      addresses:
+      - 192.0.2.1
+      localASN: 64512
+  notes:
+  - 'IPAddressPool/edge: has no advertisement in the input, so MetalLB does not announce it: Fairlead will announce it on the LAN; set spec.announce, or remove the pool if you do not want that'
+- name: all keys and documents of the ConfigMap count
+  input: |
+    apiVersion: v1
+    kind: ConfigMap
+    metadata: {name: config}
+    data:
+      config: |
+        address-pools: [&pool {name: a, protocol: layer2, addresses: [192.0.2.0/28]}]
+        ---
+        address-pools: [{<<: *pool, name: b, addresses: [192.0.2.16/28]}]
+        peers: [{my-asn: 64512, peer-address: 192.0.2.1, hold-time: 30s, peer-port: 1179, password: hunter2}]
+      config.old: |
+        peers:
+        - password: hunter2
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: a
+    spec:
+      addresses:
+      - 192.0.2.0/28
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: b
+    spec:
+      addresses:
+      - 192.0.2.16/28
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: router-1
+    spec:
+      addresses:
+      - 192.0.2.1
+      holdSeconds: 30
+      localASN: 64512
+  notes:
+  - 'ConfigMap/config: data.config[1].peers[0].peer-port "1179" has no equivalent: let the router listen on port 179'
+  - 'ConfigMap/config: data.config[1].peers[0].password is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=router-1=PASSWORD, with all BGPPeers in one command'
+  - 'ConfigMap/config: data.config.old "(hidden)" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'

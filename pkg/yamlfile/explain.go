@@ -1,0 +1,72 @@
+package yamlfile
+
+import (
+	"bytes"
+	"regexp"
+	"sort"
+	"strings"
+
+	goyaml "go.yaml.in/yaml/v3"
+)
+
+// explain finds the line and the cause of a mistake in YAML. The parser names the line where the
+// block with the mistake begins. The mistake is in the first line after which the parser gives the
+// same message, whatever follows.
+func explain(data []byte, err error) (line int, cause string) {
+	lines := bytes.SplitAfter(data, []byte("\n"))
+	line = 1 + sort.Search(len(lines)-1, func(i int) bool {
+		found := eachYAML(bytes.Join(lines[:i+1], nil), func(*goyaml.Node) error { return nil })
+		return found != nil && found.Error() == err.Error()
+	})
+	if tab.Match(lines[line-1]) {
+		return line, "a tab indents the line: indent with spaces"
+	}
+	for i := line; i > 0; i-- {
+		if name := Lookalike(string(comment.ReplaceAll(lines[i-1], nil))); name != "" {
+			return i, "the line contains " + name
+		}
+	}
+	switch cause = yamlPrefix.ReplaceAllString(err.Error(), ""); {
+	case strings.HasPrefix(cause, "unknown anchor"): // the name may be a password
+		return line, "a value begins with *, but is no alias: write it in quotes, or add the anchor"
+	case strings.HasSuffix(cause, "<document start>"):
+		return line, "the text goes on after the end of a document: write --- between documents"
+	}
+	return line, cause
+}
+
+var (
+	// yamlPrefix is the beginning of the parser's messages.
+	yamlPrefix = regexp.MustCompile(`^yaml: (line \d+: )?`)
+	tab        = regexp.MustCompile(`^[ -]*\t`)
+	comment    = regexp.MustCompile(`(^|\s)#.*`)
+)
+
+// lookalikes are characters that web pages, word processors and chats put into copied text.
+var lookalikes = map[rune]string{
+	'\u00A0': "a no-break space (U+00A0), which looks like a space: type a space instead",
+	'\u202F': "a narrow no-break space (U+202F), which looks like a space: type a space instead",
+	'\u3000': "an ideographic space (U+3000), which looks like a space: type a space instead",
+	'\u200B': "a zero width space (U+200B), which nobody sees: type the line again",
+	'\u2060': "a word joiner (U+2060), which nobody sees: type the line again",
+	'\uFEFF': "a byte order mark (U+FEFF), which nobody sees: type the line again",
+	'\uFFFD': "a character that is not UTF-8: save the file as UTF-8",
+	'\u201C': "a typographic quote (U+201C): type \" instead",
+	'\u201D': "a typographic quote (U+201D): type \" instead",
+	'\u201E': "a typographic quote (U+201E): type \" instead",
+	'\u2018': "a typographic quote (U+2018): type ' instead",
+	'\u2019': "a typographic quote (U+2019): type ' instead",
+	'`':      "a backquote, with which Markdown marks code: remove it",
+	'\uFF1A': "a full-width colon (U+FF1A): type : instead",
+}
+
+// Lookalike names the first character of a text that people take for another character, with the
+// remedy.
+func Lookalike(text string) string {
+	for _, r := range text {
+		if name := lookalikes[r]; name != "" {
+			return name
+		}
+	}
+	return ""
+}

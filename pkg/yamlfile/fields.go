@@ -1,0 +1,84 @@
+package yamlfile
+
+import (
+	"fmt"
+	"strings"
+
+	goyaml "go.yaml.in/yaml/v3"
+)
+
+// Field is a part of an object.
+type Field struct {
+	Name string
+	Line int
+	// Value may be an alias.
+	Value *goyaml.Node
+}
+
+// Fields returns the fields of an object in the order of the file. Fields of the object replace merged
+// fields of the same name (<<: *other). Fields calls report for a name that is written twice, and for a
+// merge key without fields.
+func Fields(object *goyaml.Node, report func(f Field, cause string)) (fields []Field) {
+	var merged []Field
+	lines := map[string]int{} // of the fields
+	add := func(f Field) (isNew bool) {
+		if _, known := lines[f.Name]; known {
+			return false
+		}
+		lines[f.Name], fields = f.Line, append(fields, f)
+		return true
+	}
+	for i := 0; i+1 < len(object.Content); i += 2 {
+		key := object.Content[i]
+		f := Field{Resolve(key).Value, key.Line, object.Content[i+1]}
+		if key.Tag == "!!merge" {
+			merged = append(merged, mergedFields(f, report)...)
+		} else if !add(f) {
+			report(f, fmt.Sprintf("the field is also in line %d: remove one", lines[f.Name]))
+		}
+	}
+	for _, f := range merged {
+		add(f)
+	}
+	return fields
+}
+
+// mergedFields returns the fields of the object, or of the list of objects, behind a merge key.
+func mergedFields(key Field, report func(Field, string)) (fields []Field) {
+	switch value := Resolve(key.Value); value.Kind {
+	case goyaml.MappingNode:
+		return Fields(value, report)
+	case goyaml.SequenceNode:
+		for _, key.Value = range value.Content {
+			fields = append(fields, mergedFields(key, report)...)
+		}
+	default:
+		report(key, "the value has no fields: name an object, for example <<: *web")
+	}
+	return fields
+}
+
+// Resolve returns the value that an alias stands for, and any other node as it is.
+func Resolve(node *goyaml.Node) *goyaml.Node {
+	if node.Alias != nil {
+		return node.Alias
+	}
+	return node
+}
+
+// IsNull reports whether a node has no value.
+func IsNull(node *goyaml.Node) bool {
+	node = Resolve(node)
+	return node.Kind == goyaml.ScalarNode && node.ShortTag() == "!!null"
+}
+
+// Truth reads the words of YAML 1.1 for true and false.
+func Truth(word string) (value, ok bool) {
+	switch strings.ToLower(word) {
+	case "true", "yes", "on":
+		return true, true
+	case "false", "no", "off":
+		return false, true
+	}
+	return false, false
+}

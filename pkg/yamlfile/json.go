@@ -1,0 +1,83 @@
+package yamlfile
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+
+	goyaml "go.yaml.in/yaml/v3"
+)
+
+// eachJSON calls use for each value of a stream, as jq and several calls of kubectl write it. YAML would
+// need --- between the values. If the text is no such stream, use is not called.
+func eachJSON(data []byte, use func(*goyaml.Node) error) (isJSON bool, err error) {
+	values := 0
+	for decoder := json.NewDecoder(bytes.NewReader(data)); ; values++ {
+		rest := bytes.TrimLeft(data[decoder.InputOffset():], " \t\n")
+		if len(rest) == 0 {
+			break
+		}
+		if rest[0] != '{' && rest[0] != '[' {
+			return false, nil
+		}
+		if err := decoder.Decode(&json.RawMessage{}); err != nil && values == 0 {
+			return false, nil //nolint:nilerr // YAML has braces, too
+		} else if err != nil {
+			return true, &Error{1 + bytes.Count(data[:len(data)-len(rest)], []byte("\n")),
+				"the value that begins here is not valid JSON: " + err.Error()}
+		}
+	}
+	s := &stream{Decoder: json.NewDecoder(bytes.NewReader(data)), data: data, line: 1}
+	s.UseNumber()
+	for range values {
+		node, err := s.value()
+		if err == nil {
+			err = use(node)
+		}
+		if err != nil {
+			return true, err
+		}
+	}
+	return true, nil
+}
+
+// stream reads valid JSON.
+type stream struct {
+	*json.Decoder
+	data []byte
+	// line is the number of the line at offset.
+	line   int
+	offset int64
+}
+
+// value returns the node that YAML would give for the next value.
+func (s *stream) value() (*goyaml.Node, error) {
+	token, err := s.Token()
+	if err != nil {
+		return nil, err
+	}
+	s.line += bytes.Count(s.data[s.offset:s.InputOffset()], []byte("\n"))
+	s.offset = s.InputOffset()
+	node := &goyaml.Node{Kind: goyaml.ScalarNode, Line: s.line}
+	switch token := token.(type) {
+	case nil:
+		node.Value = "null"
+	case string:
+		node.Value, node.Tag, node.Style = token, "!!str", goyaml.DoubleQuotedStyle
+	case json.Delim:
+		if node.Kind = goyaml.SequenceNode; token == '{' {
+			node.Kind = goyaml.MappingNode
+		}
+		for s.More() {
+			part, err := s.value()
+			if err != nil {
+				return nil, err
+			}
+			node.Content = append(node.Content, part)
+		}
+		_, err = s.Token() // the closing bracket
+	default:
+		node.Value = fmt.Sprint(token)
+	}
+	return node, err
+}
