@@ -1,6 +1,7 @@
 package announce
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,7 +38,7 @@ type probeSession struct {
 	index     int // of the next binding to probe
 	nextAt    time.Time
 	found     map[netip.Addr]model.Sighting
-	failed    map[string]error // by interface
+	failed    map[model.Binding]error
 	err       error
 	done      chan struct{}
 }
@@ -47,7 +48,8 @@ func newProbeSession(bindings []model.Binding) *probeSession {
 	s := &probeSession{
 		bindings: slices.Clone(bindings), requested: make(map[model.Binding]bool, len(bindings)),
 		nextAt: time.Now(),
-		found:  map[netip.Addr]model.Sighting{}, failed: map[string]error{}, done: make(chan struct{}),
+		found:  map[netip.Addr]model.Sighting{}, failed: map[model.Binding]error{},
+		done: make(chan struct{}),
 	}
 	for _, b := range bindings {
 		s.requested[b] = true
@@ -57,8 +59,8 @@ func newProbeSession(bindings []model.Binding) *probeSession {
 
 // Probe asks on the LAN for other users of the bindings' addresses, and returns the hosts found.
 // It takes about 140 ms. A host that probes for the same address at the same time counts as a user
-// (RFC 5227, section 2.1.1; RFC 4862, section 5.4.3). Probing claims nothing. The error names
-// interfaces without working probes; results for other interfaces are valid. Run must be running.
+// (RFC 5227, section 2.1.1; RFC 4862, section 5.4.3). Probing claims nothing. If some probes cannot
+// be sent, the error has model.Failures, and the other results are valid. Run must be running.
 func (a *Announcer) Probe(
 	ctx context.Context, bindings []model.Binding,
 ) (map[netip.Addr]model.Sighting, error) {
@@ -97,7 +99,7 @@ func (a *Announcer) sendProbe(now time.Time, checked map[string]error) bool {
 			err = a.link.probe(b)
 		}
 		if err != nil {
-			s.failed[b.Interface] = err
+			s.failed[b] = err
 		}
 		s.advance(now)
 		return true
@@ -133,10 +135,13 @@ func (s *probeSession) isOver(now time.Time) bool {
 }
 
 func (s *probeSession) finish(err error) {
-	for _, failure := range s.failed {
-		err = errors.Join(err, failure)
+	failures := model.Failures{}
+	for _, b := range s.bindings {
+		if failure := s.failed[b]; failure != nil {
+			failures[b.Addr] = failure
+		}
 	}
-	if s.err = err; err != nil {
+	if err = cmp.Or(err, failures.Err()); err != nil {
 		s.err = fmt.Errorf("probe addresses: %w", err)
 	}
 	close(s.done)

@@ -1,6 +1,8 @@
 package datapath
 
 import (
+	"errors"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -18,12 +20,17 @@ const (
 	RoutedLifetime = 40 * time.Second
 	// routedRefresh is how often Refresh prolongs the lifetimes.
 	routedRefresh = 5 * time.Second
+	// routedRetry is the time between attempts at an address that the kernel refused.
+	routedRetry = 5 * time.Second
 )
 
 // routed records the VIPs that routers may send to this node.
 type routed struct {
 	placed    []netip.Addr // sorted, on the dummy device
 	refreshed time.Time
+	// unplaced are the VIPs whose address the kernel refused, and retry is the time of the next attempt.
+	unplaced model.Failures
+	retry    time.Time
 }
 
 // serves reports whether the node has an address as a routed VIP.
@@ -31,10 +38,15 @@ func (r *routed) serves(addr netip.Addr) bool { return model.Has(r.placed, addr)
 
 // dropRouted removes the unwanted VIPs from the node, before the lower layers forget them.
 func (s *step) dropRouted() {
-	if s.settled && (s.trust[LayerAddresses] != trusted || !slices.Equal(s.placed, s.want.Routed)) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.placeRouted(s.want.Routed, 0)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	unwanted := func(vip netip.Addr) bool { return !model.Has(s.want.Routed, vip) }
+	if s.settled && (s.trust[LayerAddresses] != trusted ||
+		!slices.Equal(s.placed, s.want.Routed) && slices.ContainsFunc(s.placed, unwanted)) {
+		changed, err := s.kernel.Addresses.Route(s.want.Routed, 0)
+		s.outcome.Writes += changed
+		s.placed = slices.DeleteFunc(slices.Clone(s.placed), unwanted)
+		s.routingFailed(err)
 	}
 	s.outcome.Routed = s.placed // even if a lower layer fails
 }
@@ -46,42 +58,72 @@ func (s *step) addRouted() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !time.Now().Before(s.retry) {
+		s.unplaced = nil
+	}
 	vips := s.want.Routed
-	fails := func(vip netip.Addr) bool { return s.outcome.Failed[vip] != nil || s.waiting[vip] }
+	fails := func(vip netip.Addr) bool {
+		return s.outcome.Failed[vip] != nil || s.waiting[vip] || s.unplaced[vip] != nil
+	}
 	if slices.ContainsFunc(vips, fails) {
 		vips = slices.DeleteFunc(slices.Clone(vips), fails)
 	}
 	if s.trust[LayerAddresses] != trusted || !slices.Equal(s.placed, vips) {
-		for _, vip := range vips {
-			if !s.serves(vip) {
-				s.newlyBound = append(s.newlyBound, vip)
-			}
-		}
-		if s.placeRouted(vips, RoutedLifetime); len(vips) > 0 {
-			changed, err := s.kernel.Sysctls.Receive()
-			if s.outcome.Writes += len(changed); err != nil {
-				s.vipErrs = append(s.vipErrs, err)
-			}
-		}
+		s.placeRouted(vips)
 	}
-	s.outcome.Routed = s.placed
+	if len(s.unplaced) > 0 {
+		s.reapplyAt(s.retry)
+	}
+	s.outcome.Routed, s.outcome.Unplaced = s.placed, s.unplaced
 }
 
-// placeRouted changes the VIPs on the dummy device. The caller holds mu.
-func (s *step) placeRouted(vips []netip.Addr, lifetime time.Duration) {
-	changed, err := s.kernel.Addresses.Route(vips, lifetime)
+// placeRouted puts exactly some VIPs on the dummy device. The caller holds mu.
+func (s *step) placeRouted(vips []netip.Addr) {
+	before := s.placed
+	changed, err := s.prolongRouted(vips)
 	s.outcome.Writes += changed
-	switch {
-	case err != nil:
+	if s.routingFailed(err); err != nil {
+		s.placed = nil // no route without the address
+	}
+	for _, vip := range s.placed {
+		if !model.Has(before, vip) {
+			s.newlyBound = append(s.newlyBound, vip)
+		}
+	}
+	if len(s.placed) > 0 {
+		changed, err := s.kernel.Sysctls.Receive()
+		if s.outcome.Writes += len(changed); err != nil {
+			s.vipErrs = append(s.vipErrs, err)
+		}
+	}
+}
+
+func (s *step) routingFailed(err error) {
+	if err != nil {
 		s.vipErrs = append(s.vipErrs, err)
 		s.Doubt(LayerAddresses)
-		s.placed = nil // no route without the address
-	case lifetime > 0:
-		s.placed, s.refreshed = vips, time.Now()
-	default:
-		s.placed = slices.DeleteFunc(slices.Clone(s.placed),
-			func(vip netip.Addr) bool { return !model.Has(vips, vip) })
 	}
+}
+
+// prolongRouted gives VIPs a new lifetime, and records which ones the kernel took. An address that
+// the kernel refuses is no error. The caller holds mu.
+func (d *Datapath) prolongRouted(vips []netip.Addr) (changed int, err error) {
+	d.refreshed = time.Now()
+	changed, err = d.kernel.Addresses.Route(vips, RoutedLifetime)
+	failures, some := errors.AsType[model.Failures](err)
+	if err != nil && !some {
+		return changed, err
+	}
+	if d.placed = vips; some {
+		d.placed = slices.DeleteFunc(slices.Clone(vips),
+			func(vip netip.Addr) bool { return failures[vip] != nil })
+		maps.Copy(failures, d.unplaced) // an Outcome has the old map
+		if len(d.unplaced) == 0 {
+			d.retry = time.Now().Add(routedRetry)
+		}
+		d.unplaced = failures
+	}
+	return changed, nil
 }
 
 // refreshRouted prolongs the lifetimes, and restores VIPs that another program removed. The caller
@@ -90,14 +132,9 @@ func (d *Datapath) refreshRouted() (Repairs, error) {
 	if len(d.placed) == 0 || time.Since(d.refreshed) < routedRefresh {
 		return nil, nil
 	}
-	restored, err := d.kernel.Addresses.Route(d.placed, RoutedLifetime)
-	if err != nil {
+	restored, err := d.prolongRouted(d.placed)
+	if err != nil || restored == 0 {
 		return nil, err
 	}
-	d.refreshed = time.Now()
-	repairs := Repairs{}
-	if restored > 0 {
-		repairs[LayerAddresses] = Repair{Count: restored, Example: "VIPs that routers send here"}
-	}
-	return repairs, nil
+	return Repairs{LayerAddresses: {Count: restored, Example: "VIPs that routers send here"}}, nil
 }

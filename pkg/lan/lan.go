@@ -130,13 +130,13 @@ func (e *Elector) ask(ctx context.Context, vips []string) {
 	defer cancel()
 	users, err := e.config.Probe(limited, vips)
 	if err != nil && ctx.Err() == nil {
-		klog.FromContext(ctx).Error(err, "Cannot ask on the LAN for VIPs, will retry", "vip",
-			addressOf(vips[0]), "vips", len(vips))
+		klog.FromContext(ctx).Error(err, "Cannot ask on the LAN for VIPs, will retry")
 	}
 	e.update(func(now election.Instant) {
 		for _, vip := range vips {
 			user, found := users[vip]
-			used := found && !e.state.isCompetitor(now, user) || err != nil
+			addr, _ := source.ParseVIPName(vip) // the file has only addresses
+			used := found && !e.state.isCompetitor(now, user) || model.FailureOf(err, addr) != nil
 			e.state.answered(now, vip, used, user.MAC)
 		}
 	})

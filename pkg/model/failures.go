@@ -20,12 +20,12 @@ func (f Failures) Err() error {
 
 func (f Failures) Error() string { return errors.Join(f.Unwrap()...).Error() }
 
-// Unwrap returns the errors in the order of their addresses.
+// Unwrap returns the errors in the order of their addresses. Neighbours with one text count once.
 func (f Failures) Unwrap() (all []error) {
 	for _, addr := range slices.SortedFunc(maps.Keys(f), netip.Addr.Compare) {
 		all = append(all, f[addr])
 	}
-	return all
+	return slices.CompactFunc(all, func(a, b error) bool { return a.Error() == b.Error() })
 }
 
 // FailureOf returns the part of an error that concerns an address: its entry if the error has

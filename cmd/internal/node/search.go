@@ -11,7 +11,7 @@ import (
 )
 
 // Search asks on the LAN for VIPs, and returns the hosts that answer. find returns a VIP by name, or
-// nil.
+// nil. If only some VIPs cannot be asked for, the error is model.Failures.
 func (l *Layers) Search(
 	ctx context.Context, announcer datapath.Announcer, find func(string) *v1alpha1.VIP, vips []string,
 ) (map[string]model.Sighting, error) {
@@ -24,6 +24,7 @@ func (l *Layers) Search(
 		interfaces = append(interfaces, model.Interface{Name: item.Name, Prefixes: item.Prefixes})
 	}
 	names, bindings := map[netip.Addr]string{}, []model.Binding(nil)
+	failures := model.Failures{}
 	for _, name := range vips {
 		vip := find(name)
 		if vip == nil {
@@ -35,7 +36,8 @@ func (l *Layers) Search(
 		}
 		device, err := plan.Interface(interfaces, addr, vip.Spec.Interfaces)
 		if err != nil {
-			return nil, err
+			failures[addr] = err
+			continue
 		}
 		names[addr], bindings = name, append(bindings, model.Binding{Addr: addr, Interface: device})
 	}
@@ -44,5 +46,10 @@ func (l *Layers) Search(
 	for addr, sighting := range sightings {
 		users[names[addr]] = sighting
 	}
-	return users, err
+	for addr := range names {
+		if err := model.FailureOf(err, addr); err != nil {
+			failures[addr] = err
+		}
+	}
+	return users, failures.Err()
 }
