@@ -31,7 +31,8 @@ const (
 type member struct {
 	addr      netip.AddrPort
 	readiness readiness
-	node      string // the backend itself, or the node of the pod; empty if unknown
+	node      string                     // the backend itself, or the node of the pod; empty if unknown
+	slice     *discoveryv1.EndpointSlice // that lists the pod
 }
 
 // members lists the possible backends of a frontend, sorted by address.
@@ -201,6 +202,7 @@ func endpoints(
 			}
 			m := member{
 				addr: netip.AddrPortFrom(addr, port), readiness: readinessOf(endpoint.Conditions),
+				slice: slice,
 			}
 			if endpoint.NodeName != nil {
 				m.node = *endpoint.NodeName
@@ -291,10 +293,21 @@ func hasProtocol(port discoveryv1.EndpointPort, protocol corev1.Protocol) bool {
 	return *port.Protocol == protocol
 }
 
-// deduplicate sorts members by address, and keeps the best readiness of each address.
+// deduplicate sorts members by address, and keeps the best readiness of each address. Of equal
+// members, Kubernetes knows the node best.
 func deduplicate(members []member) []member {
+	byHand := func(m member) int {
+		if m.isByKubernetes() {
+			return 0
+		}
+		return 1
+	}
 	slices.SortFunc(members, func(a, b member) int {
-		return cmp.Or(a.addr.Compare(b.addr), cmp.Compare(a.readiness, b.readiness))
+		if order := a.addr.Compare(b.addr); order != 0 {
+			return order
+		}
+		return cmp.Or(cmp.Compare(a.readiness, b.readiness), cmp.Compare(byHand(a), byHand(b)),
+			cmp.Compare(a.node, b.node))
 	})
 	return slices.CompactFunc(members, func(a, b member) bool { return a.addr == b.addr })
 }

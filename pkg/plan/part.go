@@ -35,6 +35,7 @@ type Part struct {
 	Problem error
 
 	shared            model.Shared // what the VIP needs of the node, in any order
+	places            []place      // sorted
 	bindOn            string       // where the node binds the VIP; empty on a standby
 	routed            bool
 	draining, overdue []Drain

@@ -51,6 +51,8 @@ type Snapshot struct {
 	// DrainRound changes when DrainProgress may have other answers. A Planner then plans the VIPs
 	// with draining backends again. 0 means that the answers may always be others.
 	DrainRound int
+
+	disputed map[netip.Addr]string // see disputes
 }
 
 // Result is the plan of a node.
@@ -133,7 +135,7 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 	if len(p.shared.Uplinks) > 0 {
 		p.shared.Uplinks = append(p.shared.Uplinks, vip.Spec.Interfaces...)
 	}
-	p.Checked = distinct(p.Checked)
+	p.Checked, p.places = distinct(p.Checked), ordered(p.places, place.compare)
 	p.Unserved, p.Remarks = unserved(vip.Spec.Frontends, served), forOwners.String()
 	orderLists(p.State)
 	errs := problems.errors(vip.Name)
@@ -154,7 +156,8 @@ type frontendPlan struct {
 	transparent  *transparent    // set if pods of all nodes see the client
 	translations []model.Translation
 	inside       []netip.Prefix
-	pods         []netip.Addr         // of this node
+	pods         []netip.Addr // of this node
+	places       []place
 	ranges       []model.SourceRanges // empty: every client may connect
 	barred       bool                 // the source ranges exclude this node's own processes
 	count        Count
@@ -184,6 +187,7 @@ func (f frontendPlan) addTo(p *Part) {
 		p.Shortfalls = append(p.Shortfalls, *f.shortfall)
 	}
 	p.Checked = append(p.Checked, f.checked...)
+	p.places = append(p.places, f.places...)
 	if f.end.IsValid() {
 		p.shared.Wrapped = append(p.shared.Wrapped, f.end)
 		p.shared.Senders = append(p.shared.Senders, f.senders...)
@@ -248,7 +252,7 @@ func (s *Snapshot) planFrontend(
 		return frontendPlan{}, err
 	}
 	forwarding, err := s.forwarding(frontend, members, scheduler)
-	out.forwardingProblem = err
+	out.forwardingProblem, out.places = err, tunnelEnds(members, forwarding)
 	applySettings(out.server.Backends, members, frontend, forwarding)
 	fitWeights(out.server.Backends, scheduler)
 	switch {

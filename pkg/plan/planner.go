@@ -25,6 +25,7 @@ type Planner struct {
 	routed   map[string]bool
 	down     map[model.Target]bool
 	round    int
+	disputed map[netip.Addr]string
 	parts    cache[*Part]
 	order    []int // of the valid parts, by address
 	result   Result
@@ -56,6 +57,7 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 	asPlanned := slices.Equal(p.result.State.VIPs, snapshot.Previous)
 	p.node, p.machines, p.held, p.down = node, snapshot.Machines, snapshot.Held, snapshot.Down
 	p.round, p.routed = snapshot.DrainRound, snapshot.Routed
+	snapshot.disputed = p.disputed
 
 	previous := func(vip *v1alpha1.VIP, last *Part) *model.VIP {
 		if last != nil && asPlanned {
@@ -71,15 +73,11 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 			!last.isOutdated(changedTargets, drained) && in.hasSpecOf(vip) &&
 			in.hasEndpointsOf(snapshot.Slices) && in.previous == previous(vip, last)
 	}, func(vip *v1alpha1.VIP, last *Part) (inputs, *Part) {
-		in := inputsOf(&snapshot, vip, previous(vip, last))
-		part := in.plan(snapshot)
-		if last != nil && reflect.DeepEqual(last.State, part.State) {
-			part.State = last.State
-		}
-		return in, part
+		return planVIP(&snapshot, vip, previous(vip, last), last)
 	})
 
 	if !model.Same(p.result.Parts, parts) {
+		parts = p.settleDisputes(snapshot, parts)
 		sameVIP := func(a, b *Part) bool { return a == b || a.VIP == b.VIP && a.address() == b.address() }
 		if !slices.EqualFunc(p.result.Parts, parts, sameVIP) {
 			p.order = byAddress(parts)
@@ -87,6 +85,16 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 		p.result = p.result.with(parts, p.order)
 	}
 	return p.result
+}
+
+// planVIP plans one VIP. last is its last part, or nil.
+func planVIP(snapshot *Snapshot, vip *v1alpha1.VIP, previous *model.VIP, last *Part) (inputs, *Part) {
+	in := inputsOf(snapshot, vip, previous)
+	part := in.plan(*snapshot)
+	if last != nil && reflect.DeepEqual(last.State, part.State) {
+		part.State = last.State
+	}
+	return in, part
 }
 
 // Candidates returns the candidates of each VIP.

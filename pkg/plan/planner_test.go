@@ -173,7 +173,7 @@ func (h *history) verdicts() map[model.Target]bool {
 // planned compares errors by their text, and treats nil and empty lists alike.
 var planned = cmp.Options{
 	cmp.Transformer("text", func(err error) string { return fmt.Sprint(err) }),
-	cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{}, netip.Prefix{}), cmpopts.EquateEmpty(), cmp.AllowUnexported(Part{}),
+	cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{}, netip.Prefix{}), cmpopts.EquateEmpty(), cmp.AllowUnexported(Part{}, place{}),
 }
 
 // TestPlannerReturnsTheSameResultsAsAFreshPlan plays random histories. After each change the

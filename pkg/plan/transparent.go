@@ -65,7 +65,7 @@ func (f *frontendPlan) showClients(s *Snapshot, members []member) {
 	outside.Backends, unwrapped.Backends = slices.Clone(f.server.Backends), nil
 	for i, backend := range outside.Backends {
 		pod := backend.Addr.Addr()
-		machine := s.machineOf(backend.Addr, members)
+		machine := f.locate(s, backend.Addr, members)
 		if machine == nil {
 			continue
 		}
@@ -100,27 +100,6 @@ func (f *frontendPlan) showClients(s *Snapshot, members []member) {
 		out.services = append(out.services, unwrapped)
 	}
 	f.transparent = out
-}
-
-// machineOf returns the node of a pod, and nil if it is unknown. A pod that left its Service is no
-// member, but its address may tell the node.
-func (s *Snapshot) machineOf(pod netip.AddrPort, members []member) *Machine {
-	name := ""
-	if i, found := slices.BinarySearchFunc(members, pod, func(m member, addr netip.AddrPort) int {
-		return m.addr.Compare(addr)
-	}); found {
-		name = members[i].node
-	}
-	i := slices.IndexFunc(s.Machines, func(m Machine) bool {
-		return name != "" && m.Name == name || name == "" &&
-			slices.ContainsFunc(m.PodNetworks, func(p netip.Prefix) bool {
-				return p.Contains(pod.Addr())
-			})
-	})
-	if i < 0 {
-		return nil
-	}
-	return &s.Machines[i]
 }
 
 // ownEnd returns this node's address for packets in tunnels. Nodes whose Node object lists no
