@@ -1,8 +1,8 @@
 package bgp
 
 import (
+	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -38,39 +38,39 @@ type form struct {
 // routers with the node's own AS number see the preference.
 const preference = 100
 
-func (s *Speaker) formOf(peers map[netip.Addr]Peer) form {
+func (s *Speaker) formOf(peers []Peer) form {
 	f := form{node: s.node, same4: true, same6: true}
-	for _, router := range slices.SortedFunc(maps.Keys(peers), netip.Addr.Compare) {
-		f.same4, f.same6 = f.same4 && router.Is4(), f.same6 && router.Is6()
-		if peer := peers[router]; f.asn == 0 && !s.log.internal(peer) {
+	for _, peer := range peers {
+		f.same4, f.same6 = f.same4 && peer.Router.Is4(), f.same6 && peer.Router.Is6()
+		if f.asn == 0 && !s.log.internal(peer) {
 			f.asn = peer.LocalASN
 		}
 	}
 	return f
 }
 
-// setRoutes announces and withdraws routes.
-func (s *Speaker) setRoutes(peers map[netip.Addr]Peer, routes []Route) error {
+// setRoutes announces and withdraws routes. A route that cannot be announced is withheld.
+func (s *Speaker) setRoutes(peers []Peer, routes []Route) error {
 	form := s.formOf(peers)
 	wanted := make(map[netip.Addr]Route, len(routes))
+	s.withheld = map[netip.Addr]error{}
 	var changed, gone []*apiutil.Path
 	for _, route := range routes {
+		if last, there := s.routes[route.VIP]; !there || last != route || s.form != form {
+			path, err := form.path(route)
+			if err != nil {
+				s.withheld[route.VIP] = err
+				continue
+			}
+			changed = append(changed, path)
+		}
 		wanted[route.VIP] = route
-		if last, there := s.routes[route.VIP]; there && last == route && s.form == form {
-			continue
-		}
-		path, err := form.path(route)
-		if err != nil {
-			return err
-		}
-		changed = append(changed, path)
 	}
 	for vip, route := range s.routes {
-		if _, stays := wanted[vip]; !stays {
-			path, err := s.form.path(route)
-			if err != nil {
-				return err
-			}
+		if _, stays := wanted[vip]; stays {
+			continue
+		}
+		if path, err := s.form.path(route); err == nil { // as when the route was announced
 			gone = append(gone, path)
 		}
 	}
@@ -88,6 +88,17 @@ func (s *Speaker) setRoutes(peers map[netip.Addr]Peer, routes []Route) error {
 	return nil
 }
 
+// Withheld returns the reason for each route of the last call of Set that is not announced.
+func (s *Speaker) Withheld() map[netip.Addr]error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.withheld
+}
+
+// errNoNextHop is the reason for a route of a family in which the node has no address.
+var errNoNextHop = errors.New("the node has no address of the VIP's family, to which routers could " +
+	"send packets: add one to the interface that leads to the routers")
+
 // path returns the route as a /32 or /128.
 func (f form) path(route Route) (*apiutil.Path, error) {
 	family, hop, same := bgp.RF_IPv4_UC, f.node.IPv4, f.same4
@@ -100,8 +111,7 @@ func (f form) path(route Route) (*apiutil.Path, error) {
 	case same:
 		hop = netip.IPv6Unspecified()
 	case !hop.IsValid():
-		return nil, fmt.Errorf("announce %s: the node has no address of this family, to which "+
-			"routers could send packets", route.VIP)
+		return nil, errNoNextHop
 	}
 	nlri, err := bgp.NewIPAddrPrefix(netip.PrefixFrom(route.VIP, route.VIP.BitLen()))
 	if err != nil {

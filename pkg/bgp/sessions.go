@@ -25,6 +25,8 @@ type Session struct {
 	Since time.Time
 	// Problem says why there is no session. It is empty if the session is established.
 	Problem string
+	// NoIPv4 and NoIPv6 say that the router takes no routes of the family in an established session.
+	NoIPv4, NoIPv6 bool
 }
 
 // Connecting is the Problem of a session during the first attempt to open it.
@@ -61,10 +63,20 @@ func (s *sessions) keep(routers []netip.Addr) {
 	}
 }
 
+// forget forgets the session with a router.
+func (s *sessions) forget(router netip.Addr) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.all, router)
+}
+
 // opening records the first attempt to open a session.
 func (s *sessions) opening(peer Peer, node Node) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if known := s.all[peer.Router]; known != nil && known.peer == peer {
+		return // an earlier attempt failed
+	}
 	s.all[peer.Router] = &session{
 		Session: Session{Router: peer.Router, Since: time.Now(), Problem: Connecting},
 		peer:    peer, node: node, internal: peer.ASN == peer.LocalASN,
@@ -108,6 +120,7 @@ func (s *sessions) changed(state apiutil.PeerState, at time.Time) {
 		}
 		known.Since, known.Problem = at, ""
 		known.internal = state.PeerASN == known.peer.LocalASN
+		known.NoIPv4, known.NoIPv6 = !takes(state, bgp.RF_IPv4_UC), !takes(state, bgp.RF_IPv6_UC)
 		s.klog.Info("The BGP session is established", "router", known.Router, "asn", state.PeerASN)
 	case state.AdminState == api.PeerState_ADMIN_STATE_PFX_CT:
 		known.Problem = fmt.Sprintf("the router sends more than %d routes: let it send none to "+
@@ -119,6 +132,18 @@ func (s *sessions) changed(state apiutil.PeerState, at time.Time) {
 		return
 	}
 	s.notify()
+}
+
+// takes reports whether a router takes routes of a family (RFC 4760, section 8). A router that names
+// no family knows only IPv4.
+func takes(state apiutil.PeerState, family bgp.Family) bool {
+	var families []bgp.Family
+	for _, capability := range state.RemoteCap {
+		if named, ok := capability.(*bgp.CapMultiProtocol); ok {
+			families = append(families, named.CapValue)
+		}
+	}
+	return slices.Contains(families, family) || len(families) == 0 && family == bgp.RF_IPv4_UC
 }
 
 // ended says why an established session ended.

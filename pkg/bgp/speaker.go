@@ -66,6 +66,8 @@ type Speaker struct {
 	peers  map[netip.Addr]Peer
 	routes map[netip.Addr]Route
 	form   form // in which the routes were announced
+	// withheld has the routes that cannot be announced. Each call of Set makes a new map.
+	withheld map[netip.Addr]error
 }
 
 // New returns a Speaker without sessions. notify is called after a session came up or ended, and
@@ -76,7 +78,8 @@ func New(logger klog.Logger, notify func()) *Speaker {
 
 // Set opens and closes sessions, and announces and withdraws routes, until exactly the given ones
 // are left. A call without a change does nothing. The routers get the routes in the order of
-// announcement, but Set does not wait for the routers.
+// announcement, but Set does not wait for the routers. A route or a peer that cannot work fails alone:
+// see Withheld and Sessions. Where peers differ in what routes should look like, the first one counts.
 func (s *Speaker) Set(node Node, peers []Peer, routes []Route) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -100,7 +103,7 @@ func (s *Speaker) Set(node Node, peers []Peer, routes []Route) error {
 	}
 	// A new session begins with all routes. A router that kept the routes of an earlier process
 	// forgets what is missing.
-	err := s.setRoutes(wanted, routes)
+	err := s.setRoutes(peers, routes)
 	return errors.Join(err, s.setPeers(wanted))
 }
 
@@ -133,7 +136,7 @@ func (s *Speaker) stop() error {
 		return nil
 	}
 	s.server.Stop()
-	s.server, s.peers, s.routes = nil, nil, nil
+	s.server, s.peers, s.routes, s.withheld = nil, nil, nil, nil
 	s.log.keep(nil)
 	return nil
 }
@@ -171,6 +174,7 @@ func (s *Speaker) setPeers(wanted map[netip.Addr]Peer) error {
 			continue
 		}
 		delete(s.peers, router)
+		s.log.forget(router)
 	}
 	for router, peer := range wanted {
 		if _, there := s.peers[router]; there {
@@ -179,7 +183,9 @@ func (s *Speaker) setPeers(wanted map[netip.Addr]Peer) error {
 		s.log.opening(peer, s.node)
 		if err := s.server.AddPeer(context.Background(),
 			&api.AddPeerRequest{Peer: peer.config()}); err != nil {
-			failures = append(failures, fmt.Errorf("open a session with %s: %w", router, err))
+			s.log.failed(router, func(*session) string {
+				return fmt.Sprintf("the session cannot be opened: %v: correct the BGPPeer", err)
+			})
 			continue
 		}
 		s.peers[router] = peer

@@ -1,0 +1,51 @@
+package bgp
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/osrg/gobgp/v4/api"
+)
+
+func TestARouteWithoutANextHopFailsAlone(t *testing.T) {
+	r, s := newRouter(t, 64513, nil), newTestSpeaker(t)
+	peers, other := []Peer{r.peer()}, vip4.Next()
+	must(t, s.Set(testNode, peers, []Route{{VIP: vip4}, {VIP: vip6}}))
+	r.has(t, "198.51.100.1/32 path 64512 by 127.0.0.1", "2001:db8:1::1/128 path 64512 by 2001:db8::2")
+
+	without := Node{ID: testNode.ID, IPv4: testNode.IPv4}
+	must(t, s.Set(without, peers, []Route{{VIP: vip6}, {VIP: other, Rank: 1}}))
+	r.has(t, "198.51.100.2/32 path 64512 64512 by 127.0.0.1")
+	if withheld := s.Withheld(); len(withheld) != 1 || !errors.Is(withheld[vip6], errNoNextHop) {
+		t.Errorf("withheld are %v, want only %s", withheld, vip6)
+	}
+
+	must(t, s.Set(testNode, peers, []Route{{VIP: vip6}}))
+	r.has(t, "2001:db8:1::1/128 path 64512 by 2001:db8::2")
+	if withheld := s.Withheld(); len(withheld) > 0 {
+		t.Errorf("%v are still withheld", withheld)
+	}
+}
+
+// TestALaterPeerChangesNoPath matters because a router refuses a path with its own AS number.
+func TestALaterPeerChangesNoPath(t *testing.T) {
+	r, s := newRouter(t, 64513, nil), newTestSpeaker(t)
+	swapped := Peer{Router: netip.MustParseAddr("127.0.0.0"), Port: r.port, LocalASN: 64513, Hold: 9 * time.Second}
+	must(t, s.Set(testNode, []Peer{r.peer(), swapped}, []Route{{VIP: vip4, Rank: 1}}))
+	r.has(t, "198.51.100.1/32 path 64512 64512 by 127.0.0.1")
+}
+
+func TestASessionNamesTheFamilyThatTheRouterLacks(t *testing.T) {
+	r := newRouter(t, 64513, func(neighbour *api.Peer) { neighbour.AfiSafis = neighbour.AfiSafis[:1] })
+	s := newTestSpeaker(t)
+	must(t, s.Set(testNode, []Peer{r.peer()}, nil))
+	eventually(t, func() error {
+		if got := s.Sessions()[0]; got.Problem != "" || got.NoIPv4 || !got.NoIPv6 {
+			return fmt.Errorf("session %+v, want one for IPv4 alone", got)
+		}
+		return nil
+	})
+}
