@@ -31,14 +31,14 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		Ping:    lan.Ping,
 		Metrics: lan.NewMetrics(registry),
 	})
-	b.router = bgp.New(logger, func() { b.speaker.Notify() })
 	b.speaker = speaker.New(speaker.Config{
 		Node: b.name, Cluster: b.cluster, Elector: b.elector, Recorder: recorder{logger},
 		Kernel:          b.layers.Kernel(announcer),
 		WatchInterfaces: b.layers.Host.Watch,
 		InputDroppers:   b.layers.InputDroppers(),
 		BGP: &speaker.BGP{
-			Peers: &b.peers, Router: b.router, Gateways: b.layers.Host.Gateways,
+			Peers: &b.peers, Router: bgp.New(logger, func() { b.speaker.Notify() }),
+			Gateways: b.layers.Host.Gateways,
 		},
 		TakesNodeAddresses: true,
 		KeepVIPs:           func(context.Context) bool { return b.keepsVIPs() },
@@ -98,5 +98,5 @@ func (r recorder) Event(object runtime.Object, kind, reason, message string) {
 	if vip, isVIP := object.(*v1alpha1.VIP); isVIP {
 		name = vip.Spec.Address
 	}
-	r.Info(message, "reason", reason, "severity", kind, "object", name)
+	r.Info(ofHosts.Replace(message), "reason", reason, "severity", kind, "object", name)
 }

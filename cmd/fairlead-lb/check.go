@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +22,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/host"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/netif"
+	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
@@ -59,7 +61,7 @@ checks only the file.`,
 			}
 			fmt.Fprintln(w)
 			findings := node.Survey(cmd.Context(), config.host(), schedulers(content))
-			return node.Report(w, append(findings, this, certificates(cmd.Context(), content)))
+			return node.Report(w, append(findings, this, freeAddresses(content), certificates(cmd.Context(), content)))
 		},
 	}
 	command.Flags().BoolVar(&fileOnly, "file-only", false, "check only the file, not this host")
@@ -93,6 +95,46 @@ func thisHost(content *standalone.Content) host.Finding {
 		finding.State = host.NeedsYou
 		finding.Detail = fmt.Sprintf("%s lists no address of this host", content.Path)
 		finding.Remedy = fmt.Sprintf("add one of %v to hosts", own)
+	}
+	return finding
+}
+
+// freeAddresses checks whether a VIP has the address of a network or of a router of this host.
+func freeAddresses(content *standalone.Content) host.Finding {
+	finding := host.Finding{
+		What: "addresses", State: host.OK, Why: "no VIP may have the address of a network or of a router",
+	}
+	interfaces, err := netif.New(nil)
+	if err != nil {
+		finding.State, finding.Detail = host.Note, err.Error()
+		return finding
+	}
+	defer interfaces.Close()
+	found, err := interfaces.Interfaces()
+	gateways, errGateways := interfaces.Gateways()
+	if err := errors.Join(err, errGateways); err != nil {
+		finding.State, finding.Detail = host.Note, err.Error()
+		return finding
+	}
+	name, _ := os.Hostname() // only for the message
+	this := plan.Machine{Name: name, Gateways: gateways}
+	for _, item := range found {
+		if item.Up {
+			this.Interfaces = append(this.Interfaces, model.Interface{Prefixes: item.Prefixes})
+		}
+	}
+	var owners plan.OwnAddresses
+	owners.See([]plan.Machine{this}, content.Peers, time.Now())
+	var taken []string
+	for _, vip := range content.VIPs {
+		addr := netip.MustParseAddr(vip.Spec.Address)
+		if owner, owned := owners.Owner(addr); owned && !owner.Admits(vip) {
+			taken = append(taken, fmt.Sprintf("%s is %s", addr, ofHosts.Replace(owner.Describe(addr))))
+		}
+	}
+	if len(taken) > 0 {
+		finding.State, finding.Detail = host.NeedsYou, strings.Join(taken, "; ")
+		finding.Remedy = "use another address for the VIP in " + content.Path
 	}
 	return finding
 }

@@ -16,7 +16,6 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/cmd/internal/node"
-	"github.com/fairlead/fairlead/pkg/bgp"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/lan"
 	"github.com/fairlead/fairlead/pkg/source"
@@ -67,7 +66,6 @@ type balancer struct {
 	elector *lan.Elector
 	speaker *speaker.Speaker
 	peers   standalone.Peers
-	router  *bgp.Speaker
 	file    atomic.Pointer[standalone.Content] // in force
 	invalid atomic.Bool                        // the file has changed and has errors
 	own     []netip.Addr

@@ -46,6 +46,11 @@ func statusCommand(config *Config) *cobra.Command {
 	return command
 }
 
+// ofHosts adapts the messages of a speaker, which are about the nodes and BGPPeers of a cluster.
+var ofHosts = strings.NewReplacer("no node ", "no host ", " of node ", " of host ", "the nodes", "the hosts",
+	"the node ", "the host ", "BGPPeer ", "", ", or limit them by spec.nodeSelector", "",
+	" (kubectl fairlead router-config)", "")
+
 // status describes the VIPs and hosts for the commands of this host.
 func (b *balancer) status() standalone.Status {
 	file := b.file.Load()
@@ -60,11 +65,12 @@ func (b *balancer) status() standalone.Status {
 			item.Seconds = election.BootTime().Sub(since).Seconds()
 		}
 		if report := b.cluster.Report(vip.Name); item.Holder == "" && report.Message != "" {
-			// Reports of a speaker are about the nodes of a cluster.
-			item.Why = strings.Replace(report.Message, "no node can", "no host can", 1)
+			item.Why = ofHosts.Replace(report.Message)
 		}
-		if !vip.Spec.OnLAN() {
-			item.Holder, item.Why = v1alpha1.BGPNode, b.routes()
+		if refusal := b.speaker.Refusal(vip.Name); refusal != "" {
+			item.Holder, item.Why = "", ofHosts.Replace(refusal)
+		} else if !vip.Spec.OnLAN() {
+			item.Holder, item.Why = v1alpha1.BGPNode, b.routes(vip)
 		}
 		status.VIPs = append(status.VIPs, item)
 	}
@@ -82,24 +88,14 @@ func (b *balancer) status() standalone.Status {
 	return status
 }
 
-// routes says to which routers this host announces the VIPs by BGP, or why to none.
-func (b *balancer) routes() string {
-	var routers, problems []string
-	for _, session := range b.router.Sessions() {
-		if session.Problem == "" {
-			routers = append(routers, session.Router.String())
-		} else {
-			problems = append(problems,
-				fmt.Sprintf("no session with %s: %s", session.Router, session.Problem))
-		}
+// routes says to which routers this host announces a VIP by BGP, and why not to others.
+func (b *balancer) routes(vip *v1alpha1.VIP) string {
+	routers, problems := b.speaker.Route(vip)
+	problems = ofHosts.Replace(problems)
+	if len(routers) == 0 {
+		return cmp.Or(problems, "this host has no router: list addresses in bgp, or add a default route")
 	}
-	switch {
-	case len(routers) > 0:
-		return "this host announces it to " + strings.Join(routers, ", ")
-	case len(problems) > 0:
-		return strings.Join(problems, "; ")
-	}
-	return "this host has no router: list addresses in bgp, or add a default route"
+	return strings.TrimSuffix("this host announces it to "+strings.Join(routers, ", ")+"; "+problems, "; ")
 }
 
 func humanDuration(seconds float64) string {

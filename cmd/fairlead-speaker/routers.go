@@ -1,6 +1,11 @@
 package main
 
 import (
+	"cmp"
+	"net"
+	"net/netip"
+	"net/url"
+
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/cmd/internal/node"
@@ -15,6 +20,18 @@ func newBGP(
 ) *speaker.BGP {
 	return &speaker.BGP{
 		Peers:  kube.NewPeers(clients, config.Namespace, notify),
-		Router: bgp.New(logger, notify), Gateways: layers.Host.Gateways,
+		Router: bgp.New(logger, notify), Gateways: layers.Host.Gateways, APIServer: apiAddress(config.Kube),
 	}
+}
+
+// apiAddress returns where the speaker reaches the API server. The result is invalid for a host name.
+func apiAddress(client kube.ClientConfig) (address netip.AddrPort) {
+	config, err := client.RESTConfig()
+	if err != nil {
+		return address
+	}
+	if server, err := url.Parse(config.Host); err == nil {
+		address, _ = netip.ParseAddrPort(net.JoinHostPort(server.Hostname(), cmp.Or(server.Port(), "443")))
+	}
+	return address
 }

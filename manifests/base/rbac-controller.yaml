@@ -40,6 +40,10 @@ rules:
     resources: [endpointslices]
     resourceNames: [kubernetes]
     verbs: [get]
+  # Nor the address of a router.
+  - apiGroups: [fairlead.dev]
+    resources: [bgppeers]
+    verbs: [list, watch]
   - apiGroups: [fairlead.dev]
     resources: [vippools]
     verbs: [list, watch]

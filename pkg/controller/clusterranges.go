@@ -119,6 +119,7 @@ func (c *Controller) readRanges(ctx context.Context) error {
 func (c *Controller) followRanges(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, itemTimeout)
 	defer cancel()
+	c.nodes.awaitPeers(ctx)
 	if err := c.readRanges(ctx); err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot find out which addresses the cluster itself uses, "+
 			"will retry: does ClusterRole fairlead-controller belong to this release?")

@@ -15,22 +15,30 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/client-go/informers"
 	corelisters "k8s.io/client-go/listers/core/v1"
+	"k8s.io/client-go/tools/cache"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election"
+	listers "github.com/fairlead/fairlead/pkg/generated/listers/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/ipam"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model"
 	nodeplan "github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/source"
 )
 
-// nodeAddresses finds the addresses that belong to nodes and to their networks, from Node objects
-// and from the heartbeats of speakers. One goroutine may call look at a time.
+// nodeAddresses finds the addresses that belong to nodes, to their networks and to their routers, from
+// Node objects, BGPPeers and the heartbeats of speakers. One goroutine may call look at a time.
 type nodeAddresses struct {
 	nodes      corelisters.NodeLister
+	peers      listers.BGPPeerLister
+	peersRead  cache.InformerSynced
 	factory    informers.SharedInformerFactory
 	heartbeats func(name string) (*coordinationv1.Lease, bool)
 	own        nodeplan.OwnAddresses
 	networks   []netip.Prefix // around the addresses of Node objects
+	// gateways counts the nodes that report each default gateway.
+	gateways map[netip.Addr]int
 }
 
 // nodesDelay collects several changes of nodes. A speaker could write its heartbeat all the time.
@@ -72,16 +80,47 @@ func (c *Controller) watchNodes() error {
 		},
 		gone: func(*coordinationv1.Lease) { look() },
 	})
+	if err != nil {
+		return err
+	}
 	c.synced = append(c.synced, ofNodes.HasSynced, ofLeases.HasSynced)
+	return c.watchPeers(look)
+}
+
+// watchPeers makes the informer of BGPPeers. The controller does not need it to be ready: a cluster may
+// lack the definition of BGPPeers, or the right to read them, for a while after an upgrade.
+func (c *Controller) watchPeers(look func()) error {
+	peers := c.ourInformers.Fairlead().V1alpha1().BGPPeers()
+	c.nodes.peers, c.nodes.peersRead = peers.Lister(), peers.Informer().HasSynced
+	_, err := peers.Informer().AddEventHandler(handler[*v1alpha1.BGPPeer]{
+		changed: func(old, peer *v1alpha1.BGPPeer) {
+			if old == nil || !slices.Equal(old.Spec.Addresses, peer.Spec.Addresses) {
+				c.poolQueue.Add(poolItem{nodes: true}) // a pool may come from the same file
+			}
+		},
+		gone: func(*v1alpha1.BGPPeer) { look() },
+	})
 	return err
+}
+
+// peersWait is how long the first allocation waits for the BGPPeers.
+const peersWait = 3 * time.Second
+
+// awaitPeers waits a moment until the BGPPeers are known.
+func (n *nodeAddresses) awaitPeers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, peersWait)
+	defer cancel()
+	cache.WaitForCacheSync(ctx.Done(), n.peersRead)
 }
 
 // look returns the owner of each address. Unless recheck is 0, the caller looks again after that
 // time.
 func (n *nodeAddresses) look(
-	nodes []*corev1.Node, now time.Time,
+	nodes []*corev1.Node, peers []*v1alpha1.BGPPeer, now time.Time,
 ) (owners map[netip.Addr]nodeplan.Owner, recheck time.Duration) {
 	slices.SortFunc(nodes, func(a, b *corev1.Node) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(peers, func(a, b *v1alpha1.BGPPeer) int { return strings.Compare(a.Name, b.Name) })
+	n.gateways = map[netip.Addr]int{}
 	machines := make([]nodeplan.Machine, 0, len(nodes))
 	for _, node := range nodes {
 		machine, info := nodeplan.Machine{Name: node.Name}, election.Info{}
@@ -90,19 +129,25 @@ func (n *nodeAddresses) look(
 				info = heartbeat.Info
 			}
 		}
-		machine.Interfaces = info.Interfaces
+		machine.Interfaces, machine.Gateways = info.Interfaces, info.Gateways
+		for gateway := range model.SetOf(info.Gateways) {
+			n.gateways[gateway]++
+		}
 		kube.Own(&machine, node, info.Addresses)
 		machines = append(machines, machine)
 	}
 	n.networks = networksOf(nodes, machines)
-	_, recheck = n.own.See(machines, now)
+	_, recheck = n.own.See(machines, peers, now)
 	return n.own.All(), recheck
 }
 
-// vouch lists the owned addresses for which Node objects speak: the addresses of nodes, and those
-// that a network around such an address has for itself. The token of one speaker is enough to report
-// any other address.
-func vouch(nodes []*corev1.Node, owners map[netip.Addr]nodeplan.Owner) map[netip.Addr]bool {
+// vouch lists the owned addresses for which more than one speaker's report speaks: the addresses in
+// Node objects and BGPPeers, those that a network around a node's address has for itself, and the
+// gateways of two nodes or of the only node. The token of one speaker is enough to report any other
+// address.
+func (n *nodeAddresses) vouch(
+	nodes []*corev1.Node, owners map[netip.Addr]nodeplan.Owner,
+) map[netip.Addr]bool {
 	byNode, vouched := map[string][]netip.Addr{}, map[netip.Addr]bool{}
 	for _, node := range nodes {
 		byNode[node.Name] = kube.NodeAddresses(node)
@@ -111,7 +156,8 @@ func vouch(nodes []*corev1.Node, owners map[netip.Addr]nodeplan.Owner) map[netip
 		}
 	}
 	for addr, owner := range owners {
-		if owner.Network.IsValid() && slices.ContainsFunc(byNode[owner.Node], owner.Network.Contains) {
+		if owner.Peer != "" || owner.Gateway && n.gateways[addr] >= min(2, len(nodes)) ||
+			owner.Network.IsValid() && slices.ContainsFunc(byNode[owner.Node], owner.Network.Contains) {
 			vouched[addr] = true
 		}
 	}
@@ -124,8 +170,12 @@ func (c *Controller) followNodes(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("list Nodes from the cache: %w", err)
 	}
+	peers, err := c.nodes.peers.List(labels.Everything())
+	if err != nil {
+		return fmt.Errorf("list BGPPeers from the cache: %w", err)
+	}
 	networks := c.nodes.networks
-	owners, recheck := c.nodes.look(nodes, c.config.Now())
+	owners, recheck := c.nodes.look(nodes, peers, c.config.Now())
 	if !slices.Equal(networks, c.nodes.networks) {
 		if err := c.queuePoolStatuses(); err != nil {
 			return fmt.Errorf("list VIPPools from the cache: %w", err)
@@ -140,7 +190,7 @@ func (c *Controller) followNodes(ctx context.Context) error {
 			ranges = append(ranges, ipam.ClusterRange{Network: network, Use: "pods"})
 		}
 	}
-	changed, pooled := c.allocator.SetOwners(owners, vouch(nodes, owners))
+	changed, pooled := c.allocator.SetOwners(owners, c.nodes.vouch(nodes, owners))
 	if c.allocator.SetRanges(ranges) {
 		c.rebuild(ctx)
 	} else if pooled {

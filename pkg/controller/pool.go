@@ -169,7 +169,7 @@ func readyCondition(p ipam.PoolStatus) (status metav1.ConditionStatus, reason, m
 // families with a free address.
 func fullFamilies(p ipam.PoolStatus) (full, free []string) {
 	if len(p.Usage) == 0 && p.Excluded != "" {
-		return []string{"all addresses belong to nodes or networks"}, nil
+		return []string{"all addresses belong to nodes, networks or routers"}, nil
 	}
 	for _, family := range []pool.Family{pool.IPv4, pool.IPv6} {
 		if u, ok := p.Usage[family]; ok && u.Available.Sign() == 0 {

@@ -61,6 +61,12 @@ type Info struct {
 	Unreached []string
 	// Sessions are the node's BGP sessions.
 	Sessions []model.Session
+	// Withheld are the routes that the node does not announce in its sessions.
+	Withheld []model.Withheld
+	// Occupants are the machines that the node found at addresses of VIPs by BGP.
+	Occupants []model.Occupant
+	// Gateways are the node's default gateways.
+	Gateways []netip.Addr
 	// Gossips says that the speaker is of the first release, and knows no signs of life.
 	Gossips bool
 }
@@ -74,6 +80,9 @@ type wireInfo struct {
 	Bypass     string                    `json:"bypass,omitempty"`
 	Unfit      []string                  `json:"unfit,omitempty"`
 	Sessions   []model.Session           `json:"bgp,omitempty"`
+	Withheld   []model.Withheld          `json:"withheld,omitempty"`
+	Occupants  []model.Occupant          `json:"occupants,omitempty"`
+	Gateways   []netip.Addr              `json:"gateways,omitempty"`
 	Signs      bool                      `json:"signsOfLife,omitempty"`
 }
 
@@ -81,6 +90,7 @@ func (i Info) encode() string {
 	wire := wireInfo{
 		Interfaces: map[string][]netip.Prefix{}, Addresses: i.Addresses, Ends: i.Ends, Bypass: i.Bypass,
 		Obstacle: i.Obstacle, Unfit: i.Unfit, Sessions: i.Sessions, Signs: !i.Gossips,
+		Withheld: i.Withheld, Occupants: i.Occupants, Gateways: i.Gateways,
 	}
 	for _, item := range i.Interfaces {
 		wire.Interfaces[item.Name] = item.Prefixes
@@ -106,6 +116,7 @@ func decodeInfo(text string) (Info, error) {
 	info := Info{
 		Interfaces: []model.Interface{}, Addresses: wire.Addresses, Ends: wire.Ends, Bypass: wire.Bypass,
 		Obstacle: wire.Obstacle, Unfit: wire.Unfit, Sessions: wire.Sessions, Gossips: !wire.Signs,
+		Withheld: wire.Withheld, Occupants: wire.Occupants, Gateways: wire.Gateways,
 	}
 	for name, prefixes := range wire.Interfaces {
 		info.Interfaces = append(info.Interfaces,

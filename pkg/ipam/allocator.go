@@ -21,7 +21,7 @@ type Allocator struct {
 	mu         sync.Mutex
 	pools      []*vipPool                    // in the order in which Allocate tries them
 	owners     map[netip.Addr]nodeplan.Owner // nodes and networks whose addresses no Service gets
-	vouched    map[netip.Addr]bool           // owned addresses that Node objects list
+	vouched    map[netip.Addr]bool           // owned addresses that need not rest on one speaker's word
 	ranges     []ClusterRange
 	namespaces map[string]map[string]string // labels by namespace
 	vips       map[netip.Addr]*v1alpha1.VIP // the newest known versions: never written

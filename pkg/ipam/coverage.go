@@ -11,7 +11,8 @@ import (
 // Coverage says whether a pool covers an address in use.
 type Coverage struct {
 	Covered bool
-	// Reassign says to replace an uncovered address, by spec.reclaim of the pool.
+	// Reassign says to replace an uncovered address, by spec.reclaim of the pool, or because the
+	// address cannot work.
 	Reassign bool
 	// Message says why the address is not covered.
 	Message string
@@ -25,7 +26,11 @@ func (a *Allocator) CoverageOf(addr netip.Addr, named string, r *Request) Covera
 	defer a.mu.Unlock()
 	owner, owned := a.owners[addr]
 	owned = owned && a.vouched[addr]
-	ofNode := owned && !owner.Network.IsValid()
+	ofNode := owned && owner.IsNode()
+	if owned && owner.IsRouter() { // unlike a node, a router never gives the address up
+		return Coverage{Reassign: true, Message: fmt.Sprintf("%s is %s, and no node announces it: ask for "+
+			"another address", addr, owner.Describe(addr))}
+	}
 	var from, foreign *vipPool
 	for _, p := range a.pools {
 		if p.name() == named {

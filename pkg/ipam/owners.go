@@ -10,12 +10,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/pool"
 )
 
-// SetOwners replaces the nodes and networks that own addresses. The result lists the addresses that
+// SetOwners replaces the owners of addresses. The result lists the addresses that
 // got another owner or lost their owner, and says whether a pool or a VIP has such an address. Then
 // the caller must call SetPools.
 //
-// The addresses in vouched are those of Node objects. A speaker alone may report any address, so its
-// report takes no address from a Service.
+// The addresses in vouched are confirmed by more than one speaker's report. A speaker alone may report
+// any address, so its report takes no address from a Service.
 func (a *Allocator) SetOwners(
 	owners map[netip.Addr]nodeplan.Owner, vouched map[netip.Addr]bool,
 ) (changed []netip.Addr, pooled bool) {
@@ -44,12 +44,13 @@ func (a *Allocator) SetOwners(
 	return changed, pooled
 }
 
-// DescribeOwner names the node, the network or the use of the cluster that an address belongs to; ""
-// if Services may have the address.
+// DescribeOwner names the node, the network, the router or the use of the cluster that an address
+// belongs to; "" if a ConfigMap may map the address. It may map a gateway, because some nodes may be
+// the router of others: speakers decide.
 func (a *Allocator) DescribeOwner(addr netip.Addr) string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if owner, owned := a.owners[addr]; owned {
+	if owner, owned := a.owners[addr]; owned && !owner.Gateway {
 		return fmt.Sprintf("%s is %s: use another address", addr, owner.Describe(addr))
 	}
 	if use := a.describeRange(addr); use != "" {
@@ -58,7 +59,7 @@ func (a *Allocator) DescribeOwner(addr netip.Addr) string {
 	return ""
 }
 
-// excludeOwned removes from a pool the addresses that belong to nodes and networks.
+// excludeOwned removes from a pool the addresses that belong to nodes, networks and routers.
 func (p *vipPool) excludeOwned(owners map[netip.Addr]nodeplan.Owner) {
 	var owned []pool.Range
 	for addr := range owners {

@@ -15,4 +15,12 @@ type Session struct {
 	Since time.Time `json:"since"`
 	// Problem says why there is no session. It is empty if the session is established.
 	Problem string `json:"problem,omitempty"`
+	// NoIPv4 and NoIPv6 say that the router takes no routes of the family in this session.
+	NoIPv4 bool `json:"noIPv4,omitempty"`
+	NoIPv6 bool `json:"noIPv6,omitempty"`
+}
+
+// Carries reports whether the router gets the route of a VIP in this session.
+func (s Session) Carries(vip netip.Addr) bool {
+	return s.Problem == "" && (vip.Is4() && !s.NoIPv4 || vip.Is6() && !s.NoIPv6)
 }

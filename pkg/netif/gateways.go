@@ -10,9 +10,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Gateways returns the default gateways of the namespace, sorted: those for IPv4, or those for IPv6
-// if there is no default route for IPv4. A link-local address has its interface as zone.
+// Gateways returns the default gateways of the namespace, sorted. A link-local address has its
+// interface as zone.
 func (k *Kernel) Gateways() ([]netip.Addr, error) {
+	var gateways []netip.Addr
 	for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
 		routes, err := dump(func() ([]netlink.Route, error) {
 			return k.handle.RouteListFiltered(family, &netlink.Route{Table: unix.RT_TABLE_MAIN},
@@ -21,7 +22,6 @@ func (k *Kernel) Gateways() ([]netip.Addr, error) {
 		if err != nil {
 			return nil, fmt.Errorf("list the routes: %w", err)
 		}
-		var gateways []netip.Addr
 		for _, route := range routes {
 			if p, ok := prefixOf(route.Dst); ok && p.Bits() > 0 {
 				continue
@@ -43,10 +43,7 @@ func (k *Kernel) Gateways() ([]netip.Addr, error) {
 				gateways = append(gateways, addr)
 			}
 		}
-		if len(gateways) > 0 {
-			slices.SortFunc(gateways, netip.Addr.Compare)
-			return slices.Compact(gateways), nil
-		}
 	}
-	return nil, nil
+	slices.SortFunc(gateways, netip.Addr.Compare)
+	return slices.Compact(gateways), nil
 }

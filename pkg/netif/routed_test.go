@@ -73,7 +73,7 @@ func TestKernelGatewaysAreThoseOfDefaultRoutes(t *testing.T) {
 	expect("fe80::1%eth0")
 	run(t, "ip", "route", "add", "10.7.0.0/16", "via", "10.0.0.7")
 	run(t, "ip", "route", "add", "default", "nexthop", "via", "10.0.0.9", "nexthop", "via", "10.0.0.8")
-	expect("10.0.0.8", "10.0.0.9")
+	expect("10.0.0.8", "10.0.0.9", "fe80::1%eth0")
 }
 
 // run runs a command in the namespace of the test.

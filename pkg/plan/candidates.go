@@ -26,6 +26,8 @@ type Machine struct {
 	// Own lists the addresses that the node's speaker found on the node, without VIPs. Named lists
 	// the addresses that only the Node object lists.
 	Own, Named []netip.Addr
+	// Gateways are the default gateways that the node's speaker found.
+	Gateways []netip.Addr
 	// Ends are the addresses at which the node takes packets in tunnels for its pods, at most one
 	// for each address family.
 	Ends []netip.Addr

@@ -3,8 +3,10 @@ package plan
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -13,21 +15,47 @@ import (
 // seconds. A node that is down keeps its addresses, because its last report stays.
 const ownLasts = 20 * time.Second
 
-// Owner is the node or the network that an address belongs to. No Service may get an owned address.
+// Owner is the node, the network or the router that an address belongs to. No Service may get an
+// owned address.
 type Owner struct {
-	// Node has the address, or an interface in Network.
+	// Node has the address, or an interface in Network, or the address as its Gateway.
 	Node string
 	// Network is set if the address belongs to a network: its network, broadcast or anycast
 	// address.
 	Network netip.Prefix
+	// Gateway says that the address is a default gateway.
+	Gateway bool
+	// Peer is the BGPPeer that names the address as a router.
+	Peer string
 
-	named bool // only a Node object lists the address, and no speaker reports it
+	named bool // only a Node object or a BGPPeer lists the address, and no speaker reports it
+}
+
+// IsNode reports whether a node itself has the address.
+func (o Owner) IsNode() bool { return !o.Network.IsValid() && !o.IsRouter() }
+
+// IsRouter reports whether a router of the nodes has the address.
+func (o Owner) IsRouter() bool { return o.Gateway || o.Peer != "" }
+
+// Admits reports whether a VIP may have the owner's address nevertheless. The holder of a VIP with all
+// ports open may be the gateway of other nodes. It finds any other gateway by its probe.
+func (o Owner) Admits(vip *v1alpha1.VIP) bool {
+	return o.Gateway && !vip.Spec.ByBGP() && IsExposed(vip)
+}
+
+// IsExposed reports whether the ports of a VIP are open to other programs of the node.
+func IsExposed(vip *v1alpha1.VIP) bool {
+	return slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts })
 }
 
 // Describe says what an address is to its owner.
 func (o Owner) Describe(addr netip.Addr) string {
 	switch {
-	case !o.Network.IsValid():
+	case o.Peer != "":
+		return "a router of BGPPeer " + o.Peer
+	case o.Gateway:
+		return "the default gateway of node " + o.Node
+	case o.IsNode():
 		return "an address of node " + o.Node
 	case addr.Is6():
 		return fmt.Sprintf("the subnet-router anycast address of network %s", o.Network)
@@ -38,10 +66,11 @@ func (o Owner) Describe(addr netip.Addr) string {
 	}
 }
 
-// OwnAddresses lists the addresses that belong to nodes and to the networks of nodes. The zero
-// value is an empty list.
+// OwnAddresses lists the addresses that belong to nodes, to their networks and to their routers.
+// The zero value is an empty list.
 type OwnAddresses struct {
 	machines []Machine
+	peers    []*v1alpha1.BGPPeer
 	owners   map[netip.Addr]Owner
 	lost     map[netip.Addr]time.Time // since when no speaker reports an address
 	again    time.Time                // when the first lost address leaves the list, or zero
@@ -49,11 +78,13 @@ type OwnAddresses struct {
 
 // See updates the list, and reports whether the owner of any address changed. Unless again is 0,
 // the caller calls See again after that time even if no node changed.
-func (o *OwnAddresses) See(machines []Machine, now time.Time) (changed bool, again time.Duration) {
+func (o *OwnAddresses) See(
+	machines []Machine, peers []*v1alpha1.BGPPeer, now time.Time,
+) (changed bool, again time.Duration) {
 	expired := !o.again.IsZero() && !now.Before(o.again)
-	if o.owners == nil || expired || !model.Same(o.machines, machines) {
-		o.machines = machines
-		changed = o.compare(ownersOf(machines), now)
+	if o.owners == nil || expired || !model.Same(o.machines, machines) || !slices.Equal(o.peers, peers) {
+		o.machines, o.peers = machines, peers
+		changed = o.compare(ownersOf(machines, peers), now)
 	}
 	if o.again.IsZero() {
 		return changed, 0
@@ -93,8 +124,7 @@ func (o *OwnAddresses) compare(found map[netip.Addr]Owner, now time.Time) (chang
 	return changed
 }
 
-// Owner returns the owner of an address, and false if the address belongs to no node and no
-// network.
+// Owner returns the owner of an address, and false if the address has no owner.
 func (o *OwnAddresses) Owner(addr netip.Addr) (Owner, bool) {
 	owner, owned := o.owners[addr]
 	return owner, owned
@@ -105,7 +135,7 @@ func (o *OwnAddresses) All() map[netip.Addr]Owner { return o.owners }
 
 // ownersOf lists the owner of each address. If several nodes have one address, the first node is
 // the owner.
-func ownersOf(machines []Machine) map[netip.Addr]Owner {
+func ownersOf(machines []Machine, peers []*v1alpha1.BGPPeer) map[netip.Addr]Owner {
 	owners := map[netip.Addr]Owner{}
 	record := func(addr netip.Addr, owner Owner) {
 		if _, known := owners[addr]; !known {
@@ -122,7 +152,17 @@ func ownersOf(machines []Machine) map[netip.Addr]Owner {
 			record(addr, Owner{Node: machine.Name, named: true})
 		}
 	}
+	for _, peer := range peers {
+		for _, text := range peer.Spec.Addresses {
+			if router, err := RouterOf(text); err == nil {
+				record(router, Owner{Peer: peer.Name, named: true})
+			}
+		}
+	}
 	for _, machine := range machines {
+		for _, addr := range machine.Gateways {
+			record(addr, Owner{Node: machine.Name, Gateway: true})
+		}
 		for _, item := range machine.Interfaces {
 			for _, network := range item.Prefixes {
 				for _, addr := range networkAddresses(network) {

@@ -29,7 +29,7 @@ func TestNetworkAndBroadcastAddressesAreNotFree(t *testing.T) {
 	} {
 		var own OwnAddresses
 		prefix := netip.MustParsePrefix(network)
-		own.See([]Machine{{Name: "n1", Interfaces: []model.Interface{{Name: "eth0", Prefixes: []netip.Prefix{prefix}}}}}, time.Now())
+		own.See([]Machine{{Name: "n1", Interfaces: []model.Interface{{Name: "eth0", Prefixes: []netip.Prefix{prefix}}}}}, nil, time.Now())
 		for text, what := range want {
 			addr := netip.MustParseAddr(text)
 			found, owned := own.Owner(addr)
@@ -45,7 +45,7 @@ func TestAddressMovingBetweenNodesIsNeverFree(t *testing.T) {
 	var own OwnAddresses
 	see := func(wantChanged bool, machines ...Machine) (again time.Duration) {
 		t.Helper()
-		changed, again := own.See(machines, now)
+		changed, again := own.See(machines, nil, now)
 		if changed != wantChanged {
 			t.Errorf("changed %v, want %v", changed, wantChanged)
 		}

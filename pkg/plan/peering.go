@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"net/netip"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -20,6 +21,16 @@ func PeersWith(peer *v1alpha1.BGPPeer, nodeLabels map[string]string) (bool, erro
 		return false, fmt.Errorf("spec.nodeSelector cannot be read: %w", err)
 	}
 	return selector.Matches(labels.Set(nodeLabels)), nil
+}
+
+// RouterOf reads an entry of spec.addresses of a BGPPeer.
+func RouterOf(text v1alpha1.RouterAddress) (netip.Addr, error) {
+	router, err := netip.ParseAddr(string(text))
+	if err != nil {
+		return netip.Addr{}, fmt.Errorf("spec.addresses: %q is not an IP address: write the address of a "+
+			"router", text)
+	}
+	return router.Unmap(), nil
 }
 
 // PeerStatus counts the sessions of a BGPPeer. sessions has the sessions of each node with a living
@@ -81,6 +92,29 @@ func (g *grouped) String() string {
 		texts[i] = shorten(g.nodes[problem], ", ") + ": " + problem
 	}
 	return shorten(texts, "; ")
+}
+
+// RoutersFor returns the routers that get the route of a VIP from a node. reason says why routers with
+// a session do not get it.
+func RoutersFor(
+	vip netip.Addr, sessions []model.Session, withheld []model.Withheld,
+) (routers []string, reason string) {
+	if reason := model.WhyWithheld(withheld, vip); reason != "" {
+		return nil, reason
+	}
+	var others []string
+	for _, session := range sessions {
+		if session.Carries(vip) {
+			routers = append(routers, session.Router.String())
+		} else if session.Problem == "" {
+			others = append(others, session.Router.String())
+		}
+	}
+	if len(others) > 0 {
+		reason = fmt.Sprintf("router %s takes no routes of the VIP's family: activate the family for the "+
+			"nodes there (kubectl fairlead router-config)", shorten(others, ", "))
+	}
+	return routers, reason
 }
 
 // Describe says why there is no session.

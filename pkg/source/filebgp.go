@@ -1,6 +1,8 @@
 package source
 
 import (
+	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -27,10 +29,17 @@ func peerSchema() *schema {
 func (p *Problems) peers(entries []filePeer) ([]*v1alpha1.BGPPeer, map[string]string) {
 	var peers []*v1alpha1.BGPPeer
 	passwords := map[string]string{}
+	named := map[netip.Addr]string{} // the invalid address stands for the default gateways
 	for i, entry := range entries {
 		path := at("bgp", i)
-		for j, router := range entry.Addresses {
-			p.address(at(path+".addresses", j), string(router))
+		for j, text := range entry.Addresses {
+			place := at(path+".addresses", j)
+			if router := p.address(place, string(text)); router.IsValid() {
+				p.nameOnce(named, place, router, router.String()+" is")
+			}
+		}
+		if len(entry.Addresses) == 0 {
+			p.nameOnce(named, path, netip.Addr{}, "the default gateways are")
 		}
 		p.asn(path+".localASN", &entry.LocalASN)
 		p.asn(path+".asn", entry.ASN)
@@ -39,6 +48,16 @@ func (p *Problems) peers(entries []filePeer) ([]*v1alpha1.BGPPeer, map[string]st
 		passwords[path] = entry.Password
 	}
 	return peers, passwords
+}
+
+// nameOnce records the place of a router, or notes that an earlier place has the router.
+func (p *Problems) nameOnce(named map[netip.Addr]string, path string, router netip.Addr, subject string) {
+	if first := named[router]; first != "" {
+		p.note(path, "%s also in %s, and a router takes one session from a host: remove one of the two",
+			subject, first)
+		return
+	}
+	named[router] = path
 }
 
 // asn checks what the schema of an AS number says in CEL.
@@ -54,6 +73,15 @@ func (f *HostFile) checkRoutes(p *Problems, vip fileVIP, object *v1alpha1.VIP) {
 	if object.Spec.ByBGP() && len(f.Peers) == 0 {
 		p.Add(vip.path+".announce", "BGP needs routers: add bgp: [{localASN: 64512}] at the top, with the "+
 			"AS number of the hosts")
+	}
+	for _, peer := range f.Peers {
+		if slices.ContainsFunc(peer.Spec.Addresses, func(text v1alpha1.RouterAddress) bool {
+			router, err := netip.ParseAddr(string(text))
+			return err == nil && router == vip.addr
+		}) {
+			p.note(vip.addressPath, "%s is a router of %s, so no host takes it: choose an address that no "+
+				"machine has", vip.addr, peer.Name)
+		}
 	}
 	if !object.Spec.OnLAN() && len(vip.Hosts) > 0 {
 		p.Add(vip.path+".hosts", "all hosts announce a VIP by BGP: remove the field")

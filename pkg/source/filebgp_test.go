@@ -47,3 +47,21 @@ func TestMistakesAboutRoutersHaveRemedies(t *testing.T) {
 		}
 	}
 }
+
+// TestAMistakeAboutOneRouterLeavesTheFileValid matters because the other VIPs and sessions can work.
+func TestAMistakeAboutOneRouterLeavesTheFileValid(t *testing.T) {
+	for _, test := range []struct{ old, new, want string }{
+		{"secret}]", "secret}, {localASN: 64521, addresses: [192.0.2.254]}]",
+			"bgp[1].addresses[0]: 192.0.2.254 is also in bgp[0].addresses[0]"},
+		{"secret}]", "secret}, {localASN: 1}, {localASN: 2}]", "bgp[2]: the default gateways are also in bgp[1]"},
+		{"198.51.100.1", "192.0.2.254", "vips[0].address: 192.0.2.254 is a router of bgp[0], so no host takes it"},
+	} {
+		file, err := ParseHostFile("lb.yaml", []byte(strings.Replace(hostsWithRouter, test.old, test.new, 1)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(file.Notes) != 1 || !strings.Contains(file.Notes[0], test.want) {
+			t.Errorf("with %s: notes %q, want %s", test.new, file.Notes, test.want)
+		}
+	}
+}

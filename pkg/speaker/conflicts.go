@@ -59,6 +59,7 @@ type conflicts struct {
 	renewed    map[string]time.Time     // last heartbeat of each other node
 	releasedAt map[netip.Addr]time.Time // when this node last released an address
 	probed     bool                     // the elector asks on the LAN before it takes a VIP
+	occupied   int                      // VIPs by BGP whose address another host uses
 }
 
 func newConflicts(config Config, notify func()) *conflicts {
@@ -103,6 +104,13 @@ func (c *conflicts) foreign(mac string) bool {
 		}
 	}
 	return true
+}
+
+// isForeign is foreign for a caller without the lock.
+func (c *conflicts) isForeign(mac string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.foreign(mac)
 }
 
 // rival reports whether a host that answers for an address prevents the binding of the VIP. A

@@ -158,9 +158,16 @@ func (c *conflicts) expireRivals(now time.Time) (some bool) {
 	return some
 }
 
+// countOccupied passes the number of VIPs by BGP whose address another host uses, for the metric.
+func (c *conflicts) countOccupied(n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.occupied = n
+}
+
 // updateMetric sets the number of contested addresses. The caller holds the lock.
 func (c *conflicts) updateMetric() {
-	n := 0
+	n := c.occupied
 	for _, state := range c.addresses {
 		if len(state.rivals) > 0 {
 			n++

@@ -3,6 +3,7 @@ package speaker
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -13,11 +14,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// ownAddresses refuses VIPs whose address belongs to a node. The controller gives no Service an
-// address of a node. But the VIP may come from an older controller or from a person, or the node
-// may have got the address later.
+// ownAddresses refuses VIPs whose address belongs to a node or to a router of the nodes. The controller
+// gives no Service such an address. But the VIP may come from an older controller or from a person, or
+// the owner may have got the address later.
 type ownAddresses struct {
-	nodes plan.OwnAddresses
+	config Config
+	nodes  plan.OwnAddresses
 
 	vips         []*v1alpha1.VIP // the last argument of admit
 	admitted     []*v1alpha1.VIP // the last result of admit
@@ -27,34 +29,40 @@ type ownAddresses struct {
 
 // refusal is a VIP that no node may program, with the reason.
 type refusal struct {
-	vip     *v1alpha1.VIP
-	message string
+	vip             *v1alpha1.VIP
+	reason, message string
 }
 
-// vips lists the VIPs that nodes may program. VIPs with the address of a node are excluded.
+// vips lists the VIPs that this node may program.
 func (s *Speaker) vips(machines []plan.Machine) []*v1alpha1.VIP {
-	if s.config.TakesNodeAddresses {
-		return s.cluster.VIPs()
-	}
-	return s.ownAddresses.admit(s.cluster.VIPs(), machines, time.Now())
+	return s.occupants.without(s.unowned(machines))
+}
+
+// unowned lists the VIPs whose address belongs to no node and no router.
+func (s *Speaker) unowned(machines []plan.Machine) []*v1alpha1.VIP {
+	return s.ownAddresses.admit(s.cluster.VIPs(), machines, s.routing.listPeers(), time.Now())
+}
+
+// refusals lists the VIPs that vips left out for a reason to report.
+func (s *Speaker) refusals() []refusal {
+	return slices.Concat(s.ownAddresses.refused, s.occupants.refused)
 }
 
 // admit removes the refused VIPs from a list. If nothing changed, admit returns the same slice as
 // before.
 func (o *ownAddresses) admit(
-	vips []*v1alpha1.VIP,
-	machines []plan.Machine,
-	now time.Time,
+	vips []*v1alpha1.VIP, machines []plan.Machine, peers []*v1alpha1.BGPPeer, now time.Time,
 ) []*v1alpha1.VIP {
-	changed, recheckAfter := o.nodes.See(machines, now)
+	changed, recheckAfter := o.nodes.See(machines, peers, now)
 	o.recheckAfter = recheckAfter
 	if !changed && o.admitted != nil && model.Same(o.vips, vips) {
 		return o.admitted
 	}
 	o.vips, o.admitted, o.refused = vips, make([]*v1alpha1.VIP, 0, len(vips)), nil
 	for _, vip := range vips {
-		if message := o.refuse(vip); message != "" {
-			o.refused = append(o.refused, refusal{vip, message})
+		if owner := o.ownerOf(vip); owner != "" {
+			o.refused = append(o.refused, refusal{vip, v1alpha1.VIPReasonNodeAddress, fmt.Sprintf(
+				"no node announces %s, which is %s: use another address for the VIP", vip.Spec.Address, owner)})
 		} else {
 			o.admitted = append(o.admitted, vip)
 		}
@@ -62,18 +70,33 @@ func (o *ownAddresses) admit(
 	return o.admitted
 }
 
-// refuse returns the reason why no node may program a VIP, or "" for an admitted VIP.
-func (o *ownAddresses) refuse(vip *v1alpha1.VIP) string {
+// ownerOf describes the owner that keeps all nodes from a VIP, or returns "".
+func (o *ownAddresses) ownerOf(vip *v1alpha1.VIP) string {
 	addr, err := netip.ParseAddr(vip.Spec.Address)
 	if err != nil {
 		return ""
 	}
 	owner, owned := o.nodes.Owner(addr)
-	if !owned || owner.Network.IsValid() {
+	switch {
+	case o.hidesAPIServer(vip, addr):
+		return "the address of the API server"
+	case !owned, owner.Admits(vip), owner.IsNode() && o.config.TakesNodeAddresses:
 		return ""
+	case owner.Network.IsValid() && !o.config.TakesNodeAddresses:
+		return "" // the controller avoids it, and a wrong netmask on one node must not end a VIP
 	}
-	return fmt.Sprintf("no node announces %s, which is %s: use another address for the VIP", addr,
-		owner.Describe(addr))
+	return owner.Describe(addr)
+}
+
+// hidesAPIServer reports whether a VIP by BGP has the address of the API server without serving its port.
+// No probe finds an API server in another network, and no speaker would learn that the VIP was deleted.
+func (o *ownAddresses) hidesAPIServer(vip *v1alpha1.VIP, addr netip.Addr) bool {
+	if o.config.BGP == nil || o.config.BGP.APIServer.Addr() != addr || !vip.Spec.ByBGP() {
+		return false
+	}
+	return !plan.IsExposed(vip) && !slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
+		return f.Port == int32(o.config.BGP.APIServer.Port())
+	})
 }
 
 // refuse reports the refused VIPs if this speaker reports for all nodes. The caller holds mu.
@@ -92,8 +115,11 @@ func (r *reporter) refuse(refused []refusal, reports bool) {
 		}
 		report := kube.VIPReport{
 			Services: services(vip),
-			Reason:   v1alpha1.VIPReasonNodeAddress,
+			Reason:   refusal.reason,
 			Message:  refusal.message,
+		}
+		if refusal.reason == v1alpha1.VIPReasonConflict {
+			report.Conflict = refusal.message
 		}
 		r.reports[vip.Name], r.refused[vip.Name] = report, refusal.message
 		if before[vip.Name] != refusal.message {

@@ -1,30 +1,25 @@
 package speaker
 
 import (
-	"cmp"
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/fnv"
 	"net/netip"
 	"slices"
-	"sync"
 	"time"
-
-	corev1 "k8s.io/api/core/v1"
-	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/bgp"
-	"github.com/fairlead/fairlead/pkg/datapath"
-	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// gatewaysEvery is how often the speaker reads the default gateways.
-const gatewaysEvery = 10 * time.Second
+// claim is a session that a BGPPeer asks for.
+type claim struct {
+	name string // of the BGPPeer
+	bgp.Peer
+}
 
 // findPeers finds the routers of this node.
 func (r *routing) findPeers(
@@ -38,10 +33,10 @@ func (r *routing) findPeers(
 		return // the Node object is missing for a moment
 	}
 	faults := r.faults
-	r.peers, r.names, r.faults = nil, map[netip.Addr]string{}, nil
-	fail := func(peer *v1alpha1.BGPPeer, router netip.Addr, problem string) {
+	r.faults = nil
+	fail := func(peer string, router netip.Addr, problem string) {
 		fault := model.Session{
-			Peer: peer.Name, Router: router, Problem: problem, Since: time.Now().UTC().Truncate(time.Second),
+			Peer: peer, Router: router, Problem: problem, Since: time.Now().UTC().Truncate(time.Second),
 		}
 		for _, last := range faults {
 			if last.Peer == fault.Peer && last.Router == router && last.Problem == problem {
@@ -50,58 +45,86 @@ func (r *routing) findPeers(
 		}
 		r.faults = append(r.faults, fault)
 	}
-	for _, peer := range r.bgp.Peers.List() {
+	var claims []claim
+	for _, peer := range slices.SortedStableFunc(slices.Values(r.listPeers()), olderPeer) {
 		if applies, err := plan.PeersWith(peer, machines[i].Labels); !applies || err != nil {
 			continue // the status of the BGPPeer has the error
 		}
 		routers, err := r.routers(peer)
 		if err != nil {
-			fail(peer, netip.Addr{}, err.Error())
+			fail(peer.Name, netip.Addr{}, err.Error())
 		}
 		for _, router := range routers {
-			if other := r.names[router]; other != "" {
-				fail(peer, router, fmt.Sprintf("BGPPeer %s already asks for this session: remove the "+
-					"router from one of the two, or limit them by spec.nodeSelector", other))
-				continue
-			}
-			r.names[router] = peer.Name
-			r.peers = append(r.peers, r.peerOf(peer, router, interfaces))
+			claims = append(claims, claim{peer.Name, r.peerOf(peer, router, interfaces)})
 		}
 	}
+	winners, losers := r.withoutRivals(claims)
+	r.peers, r.names = nil, map[netip.Addr]string{}
+	for _, c := range winners {
+		r.names[c.Router], r.peers = c.name, append(r.peers, c.Peer)
+	}
+	for _, c := range losers {
+		if other := r.names[c.Router]; other != c.name {
+			fail(c.name, c.Router, fmt.Sprintf("BGPPeer %s already asks for this session: remove the "+
+				"router from one of the two, or limit them by spec.nodeSelector", other))
+		}
+	}
+	id := r.node.ID
 	r.node = nodeOf(machines[i], r.peers, interfaces, own)
+	if slices.Contains(own, id) {
+		r.node.ID = id // another identifier would end all sessions
+	}
 }
 
-// routers returns the routers of this node that a BGPPeer names.
-func (r *routing) routers(peer *v1alpha1.BGPPeer) ([]netip.Addr, error) {
-	var routers []netip.Addr
+// listPeers returns the BGPPeers.
+func (r *routing) listPeers() []*v1alpha1.BGPPeer {
+	if r.bgp.Router == nil {
+		return nil
+	}
+	return r.bgp.Peers.List()
+}
+
+func olderPeer(a, b *v1alpha1.BGPPeer) int {
+	return a.CreationTimestamp.Compare(b.CreationTimestamp.Time)
+}
+
+// withoutRivals splits claims into one for each router and the others. The first claim wins, unless
+// another is for exactly the established session. So neither a changed BGPPeer nor an entry that was
+// inserted into a file ends a working session.
+func (r *routing) withoutRivals(claims []claim) (winners, losers []claim) {
+	working := map[netip.Addr]bool{}
+	for _, session := range r.bgp.Router.Sessions() {
+		working[session.Router] = session.Problem == ""
+	}
+	works := func(c claim) bool { return working[c.Router] && slices.Contains(r.peers, c.Peer) }
+	for _, c := range claims {
+		taken := slices.ContainsFunc(winners, func(w claim) bool { return w.Router == c.Router })
+		if taken || !works(c) &&
+			slices.ContainsFunc(claims, func(o claim) bool { return o.Router == c.Router && works(o) }) {
+			losers = append(losers, c)
+		} else {
+			winners = append(winners, c)
+		}
+	}
+	return winners, losers
+}
+
+// routers returns the routers of this node that a BGPPeer names. An error concerns only other entries.
+func (r *routing) routers(peer *v1alpha1.BGPPeer) (routers []netip.Addr, err error) {
+	if len(peer.Spec.Addresses) == 0 {
+		if routers, err = r.gateways.routers(); err == nil && len(routers) == 0 {
+			err = errors.New("the node has no default gateway: list the routers in spec.addresses")
+		}
+		return routers, err
+	}
 	for _, text := range peer.Spec.Addresses {
-		router, err := netip.ParseAddr(string(text))
-		if err != nil {
-			return nil, fmt.Errorf("spec.addresses: %q is not an IP address: write the address of a "+
-				"router", text)
+		if router, invalid := plan.RouterOf(text); invalid == nil {
+			routers = append(routers, router)
+		} else {
+			err = invalid
 		}
-		routers = append(routers, router)
 	}
-	if len(routers) > 0 {
-		return routers, nil
-	}
-	gateways, err := r.readGateways()
-	if err == nil && len(gateways) == 0 {
-		err = errors.New("the node has no default gateway: list the routers in spec.addresses")
-	}
-	return gateways, err
-}
-
-// readGateways returns the default gateways, which are at most gatewaysEvery old.
-func (r *routing) readGateways() ([]netip.Addr, error) {
-	if time.Since(r.read) >= gatewaysEvery {
-		gateways, err := r.bgp.Gateways()
-		if err != nil {
-			return nil, err
-		}
-		r.gateways, r.read = gateways, time.Now()
-	}
-	return r.gateways, nil
+	return routers, err
 }
 
 // isNear reports whether a router is on a link of the node. A node may have an address without a
@@ -110,7 +133,7 @@ func (r *routing) isNear(router netip.Addr, interfaces []model.Interface) bool {
 	if router.IsLinkLocalUnicast() || len(around(interfaces, router)) > 0 {
 		return true
 	}
-	gateways, err := r.readGateways()
+	gateways, err := r.gateways.list()
 	return err == nil && slices.Contains(gateways, router)
 }
 
@@ -143,23 +166,24 @@ func around(interfaces []model.Interface, addr netip.Addr) (networks []netip.Pre
 	return networks
 }
 
-// nodeOf returns the node's addresses for the routers. The best address is on the interface to a
-// router. Of several addresses there, the one that Kubernetes knows comes first.
+// nodeOf returns the node's addresses for the routers. The best address is on the interface to the
+// first possible router, so that a later BGPPeer changes nothing. Of several addresses there, the one
+// that Kubernetes knows comes first.
 func nodeOf(
 	machine plan.Machine, peers []bgp.Peer, interfaces []model.Interface, own []netip.Addr,
 ) bgp.Node {
-	var near []netip.Prefix
+	var places [][]netip.Prefix
 	for _, peer := range peers {
-		near = append(near, around(interfaces, peer.Router)...)
+		places = append(places, around(interfaces, peer.Router))
 	}
-	isNear := func(addr netip.Addr) bool {
-		return slices.ContainsFunc(near, func(p netip.Prefix) bool { return p.Contains(addr) })
-	}
-	isAny := func(netip.Addr) bool { return true }
+	places = append(places, []netip.Prefix{
+		netip.PrefixFrom(netip.IPv4Unspecified(), 0), netip.PrefixFrom(netip.IPv6Unspecified(), 0),
+	})
 	choose := func(is4 bool) netip.Addr {
-		for _, fits := range []func(netip.Addr) bool{isNear, isAny} {
+		for _, networks := range places {
 			for _, addr := range slices.Concat(machine.Addresses, own) {
-				if addr.Is4() == is4 && fits(addr) {
+				if addr.Is4() == is4 &&
+					slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(addr) }) {
 					return addr
 				}
 			}
@@ -173,162 +197,4 @@ func nodeOf(
 		node.ID = netip.AddrFrom4([4]byte(binary.BigEndian.AppendUint32(nil, hash.Sum32()|1)))
 	}
 	return node
-}
-
-// tell makes events about sessions that came up or ended.
-func (r *routing) tell() {
-	if r.bgp.Router == nil {
-		return
-	}
-	peers := r.bgp.Peers.List()
-	now := map[netip.Addr]bgp.Session{}
-	for _, session := range r.bgp.Router.Sessions() {
-		now[session.Router] = session
-		last, known := r.told[session.Router]
-		if known && last.Problem == session.Problem || session.Problem == bgp.Connecting {
-			continue
-		}
-		i := slices.IndexFunc(peers, func(p *v1alpha1.BGPPeer) bool {
-			return p.Name == r.names[session.Router]
-		})
-		if i < 0 {
-			continue
-		}
-		if session.Problem == "" {
-			r.config.Recorder.Event(peers[i], corev1.EventTypeNormal, v1alpha1.BGPReasonEstablished,
-				fmt.Sprintf("node %s has a session with %s", r.config.Node, session.Router))
-		} else {
-			r.config.Recorder.Event(peers[i], corev1.EventTypeWarning, v1alpha1.BGPReasonDown,
-				fmt.Sprintf("node %s has no session with %s: %s", r.config.Node, session.Router,
-					session.Problem))
-		}
-	}
-	r.told = now
-}
-
-// sessionsOf returns the sessions of all living nodes.
-func (r *routing) sessionsOf(status election.Status) map[string][]model.Session {
-	all := make(map[string][]model.Session, len(status.Speakers))
-	for node, info := range status.Speakers {
-		all[node] = info.Sessions
-	}
-	all[r.config.Node] = r.sessions()
-	return all
-}
-
-// peerReports are the statuses of BGPPeers to write in the background.
-type peerReports struct {
-	wakeUp chan struct{}
-	mu     sync.Mutex
-	wanted map[*v1alpha1.BGPPeer]v1alpha1.BGPPeerStatus
-}
-
-func newPeerReports() *peerReports { return &peerReports{wakeUp: make(chan struct{}, 1)} }
-
-// reportPeers queues the statuses of the BGPPeers.
-func (r *routing) reportPeers(machines []plan.Machine, sessions map[string][]model.Session) {
-	if r.bgp.Router == nil {
-		return
-	}
-	wanted := map[*v1alpha1.BGPPeer]v1alpha1.BGPPeerStatus{}
-	for _, peer := range r.bgp.Peers.List() {
-		if status := plan.PeerStatus(peer, machines, sessions); status != peer.Status {
-			wanted[peer] = status
-		}
-	}
-	r.report.mu.Lock()
-	r.report.wanted = wanted
-	r.report.mu.Unlock()
-	if len(wanted) > 0 {
-		wake(r.report.wakeUp)
-	}
-}
-
-// run watches the BGPPeers and writes their statuses until the context ends.
-func (r *routing) run(ctx context.Context) {
-	if r.bgp.Router == nil {
-		return
-	}
-	var work sync.WaitGroup
-	defer work.Wait()
-	work.Go(func() {
-		if err := r.bgp.Peers.Run(ctx); err != nil && ctx.Err() == nil {
-			klog.FromContext(ctx).Error(err, "No VIP is announced by BGP")
-		}
-	})
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-r.report.wakeUp:
-		}
-		r.report.mu.Lock()
-		wanted := r.report.wanted
-		r.report.mu.Unlock()
-		for peer, status := range wanted {
-			if err := r.bgp.Peers.WriteStatus(ctx, peer, status); err != nil && ctx.Err() == nil {
-				klog.FromContext(ctx).Error(err, "Will retry")
-				time.AfterFunc(retryAfter, func() { wake(r.report.wakeUp) })
-			}
-		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(retryAfter): // sessions come in groups
-		}
-	}
-}
-
-// noSessionAfter is how long all sessions must be missing until the VIPs count as unreachable. A
-// restarted speaker needs a moment.
-const noSessionAfter = 10 * time.Second
-
-// reportRouting reports the sessions of all nodes if this speaker is the first. The result says why
-// no router knows any VIP by BGP, or is empty.
-func (s *Speaker) reportRouting(
-	first bool, machines []plan.Machine, status election.Status,
-) string {
-	switch {
-	case !first:
-		return ""
-	case s.config.Isolated:
-		return "isolated datapaths serve no VIP by BGP: run the speakers with --placement=host"
-	case s.routing.bgp.Router == nil:
-		return ""
-	case len(s.routing.bgp.Peers.List()) == 0:
-		return "no router knows it: create a BGPPeer (see docs/bgp.md)"
-	}
-	sessions := s.routing.sessionsOf(status)
-	s.routing.reportPeers(machines, sessions)
-	for _, of := range sessions {
-		for _, session := range of {
-			if session.Problem == "" || time.Since(session.Since) < noSessionAfter {
-				return ""
-			}
-		}
-	}
-	return "no router knows it, because no node has a BGP session: see kubectl get bgppeers"
-}
-
-// routeProblem says why no node announces a VIP by BGP.
-func routeProblem(candidacy plan.Candidacy) string {
-	if len(candidacy.Ranks) > 0 {
-		return ""
-	}
-	return "no node can announce it: " + cmp.Or(candidacy.String(), "the cluster has no nodes")
-}
-
-// reportedHere lists the VIPs whose backends this speaker reports, sorted by address: the VIPs that
-// the node holds, and VIPs by BGP if this speaker reports for all nodes.
-func (s *Speaker) reportedHere(outcome datapath.Outcome) []model.Binding {
-	if !s.reporter.first || len(outcome.Routed) == 0 {
-		return outcome.Bound
-	}
-	all := slices.Clone(outcome.Bound)
-	for _, vip := range outcome.Routed {
-		if !model.Binds(outcome.Bound, vip) {
-			all = append(all, model.Binding{Addr: vip})
-		}
-	}
-	slices.SortFunc(all, model.Binding.Compare)
-	return all
 }

@@ -29,10 +29,13 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	}
 	status := s.elector.Status()
 	machines := s.machines(status)
+	s.conflicts.updateNodes(status)
+	settled := s.vet(machines, status)
 	vips := s.vips(machines)
 	candidates := s.planner.Candidates(vips, machines, s.cluster.EndpointSlices)
 	s.sendCandidates(vips, candidates, status)
 	s.startHeartbeat(status)
+	status.Settled = settled
 	if err := s.drains.load(); err != nil {
 		return err
 	}
@@ -41,7 +44,6 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	s.replanAfter = result.ReplanAfter
 	s.replanIn(s.ownAddresses.recheckAfter)
 	s.replanIn(look)
-	s.conflicts.updateNodes(status)
 	admitted, err := s.conflicts.admit(vips, result.State.Bindings)
 	if err != nil {
 		return err
@@ -54,7 +56,7 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	outcome, err := s.datapath.Apply(ctx, result.State, status.Settled)
 	wake(s.divertNow)
 	s.replanIn(outcome.ReapplyAfter)
-	s.announceRoutes(ctx, outcome.Routed, status)
+	s.announceRoutes(ctx, outcome, status)
 	if outcome.Writes > 0 {
 		klog.FromContext(ctx).V(2).Info("Changed kernel state", "writes", outcome.Writes, "held",
 			len(outcome.Bound), "took", time.Since(started))
@@ -86,6 +88,7 @@ func (s *Speaker) startHeartbeat(status election.Status) {
 	s.elector.SetInfo(election.Info{
 		Addresses: s.own[:min(len(s.own), publishedAddresses)],
 		Ends:      status.Reported[s.config.Node].Ends,
+		Gateways:  s.routing.gateways.published(),
 	})
 }
 
@@ -140,10 +143,10 @@ func (s *Speaker) sendCandidates(
 ) {
 	k := &s.derived
 	if k.settled == status.Settled && model.Same(k.candidates, candidates) &&
-		model.Same(k.vips, vips) {
+		model.Same(k.vips, vips) && model.Same(k.refused, s.ownAddresses.refused) {
 		return
 	}
-	k.settled, k.candidates, k.vips = status.Settled, candidates, vips
+	k.settled, k.candidates, k.vips, k.refused = status.Settled, candidates, vips, s.ownAddresses.refused
 	out := make([]election.VIP, 0, len(vips))
 	for i, vip := range vips {
 		if !vip.Spec.OnLAN() {
@@ -154,6 +157,13 @@ func (s *Speaker) sendCandidates(
 			LeaveReason: candidates[i].Excluded[s.config.Node],
 			MoveTo:      vip.Annotations[v1alpha1.AnnotationMoveTo],
 		})
+	}
+	if s.config.TakesNodeAddresses { // the elector knows all listed VIPs
+		for _, refusal := range k.refused {
+			if refusal.vip.Spec.OnLAN() {
+				out = append(out, election.VIP{Name: refusal.vip.Name, LeaveReason: refusal.message})
+			}
+		}
 	}
 	s.elector.SetVIPs(out, status)
 }
@@ -187,9 +197,14 @@ func (s *Speaker) sendNodeInfo(vips []*v1alpha1.VIP, outcome datapath.Outcome) {
 		obstacle = plan.ErrSkipsNetfilter.Error()
 	}
 	s.noteBypass(outcome.Bypass)
+	routes := &routeState{s.refusals(), s.routing.sessions(), s.routing.publishWithheld()}
+	s.routeState.Store(routes)
 	s.elector.SetInfo(election.Info{
 		Bypass:     s.derived.bypass,
-		Sessions:   s.routing.sessions(),
+		Sessions:   routes.sessions,
+		Withheld:   routes.withheld,
+		Occupants:  s.occupants.published(),
+		Gateways:   s.routing.gateways.published(),
 		Obstacle:   obstacle,
 		Interfaces: s.derived.published.update(vips, s.interfaces),
 		Addresses:  s.own[:min(len(s.own), publishedAddresses)], Unfit: s.unfit, Ends: outcome.Ends,

@@ -13,6 +13,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/bgp"
+	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
@@ -48,15 +49,17 @@ type Peers interface {
 type Router interface {
 	Set(bgp.Node, []bgp.Peer, []bgp.Route) error
 	Sessions() []bgp.Session
+	Withheld() map[netip.Addr]error
 }
 
 // BGP connects a speaker with routers.
 type BGP struct {
 	Peers  Peers
 	Router Router
-	// Gateways lists the default gateways of the node: those for IPv4, or those for IPv6 if there
-	// are none.
+	// Gateways lists the default gateways of the node, sorted.
 	Gateways func() ([]netip.Addr, error)
+	// APIServer is where the speaker reaches the API server. Optional.
+	APIServer netip.AddrPort
 }
 
 // routing announces VIPs by BGP. All nodes that may serve a VIP announce the VIP, so no election is
@@ -67,6 +70,7 @@ type routing struct {
 
 	vips       []*v1alpha1.VIP // arguments of the last call of serve
 	candidates []plan.Candidacy
+	barred     map[string]bool      // VIPs whose address another machine may have
 	served     map[string]bool      // VIPs that the kernel must serve for routers
 	leaving    map[string]time.Time // served VIPs without a route, and when the kernel may forget them
 	routes     []bgp.Route          // of all served VIPs but the leaving ones, sorted by address
@@ -74,8 +78,10 @@ type routing struct {
 	kernel   []netip.Addr // VIPs that the kernel served at the last announcement, sorted
 	waiting  time.Time    // since when the first sessions wait for the kernel
 	open     bool         // the first sessions were opened
-	gateways []netip.Addr
-	read     time.Time // when gateways were read
+	gateways *gateways
+
+	// refused has the routes whose VIPs the kernel refused, and withheld all that are not announced.
+	refused, withheld map[netip.Addr]error
 
 	node   bgp.Node
 	peers  []bgp.Peer
@@ -89,7 +95,10 @@ type routing struct {
 func newRouting(config Config) *routing {
 	r := &routing{
 		config: config, leaving: map[string]time.Time{}, told: map[netip.Addr]bgp.Session{},
-		report: newPeerReports(),
+		report: newPeerReports(), gateways: &gateways{},
+	}
+	if config.BGP != nil {
+		r.gateways.read = config.BGP.Gateways
 	}
 	if config.BGP != nil && !config.Isolated {
 		r.bgp = *config.BGP
@@ -102,15 +111,19 @@ func (s *Speaker) planRoutes(
 	vips []*v1alpha1.VIP, machines []plan.Machine, candidates []plan.Candidacy, now time.Time,
 ) (names map[string]bool, again time.Duration) {
 	s.routing.findPeers(machines, s.interfaces, s.own)
+	if barred := s.occupants.barred; !maps.Equal(s.routing.barred, barred) {
+		s.routing.barred, s.routing.candidates = barred, nil
+	}
 	return s.routing.serve(vips, candidates, now)
 }
 
 // announceRoutes announces the VIPs that the kernel serves, after the speaker has seen the cluster.
 func (s *Speaker) announceRoutes(
-	ctx context.Context, kernel []netip.Addr, status election.Status,
+	ctx context.Context, outcome datapath.Outcome, status election.Status,
 ) {
-	if status.Settled {
-		s.routing.announce(ctx, kernel, cutOff(status))
+	if s.routed = outcome.Routed; status.Settled {
+		s.routing.noteFailures(outcome)
+		s.routing.announce(ctx, outcome.Routed, cutOff(status))
 	}
 }
 
@@ -135,7 +148,7 @@ func (r *routing) serve(
 		addr, err := netip.ParseAddr(vip.Spec.Address)
 		switch until, leaves := r.leaving[vip.Name]; {
 		case err != nil:
-		case announces:
+		case announces && !r.barred[vip.Name]:
 			served[vip.Name] = true
 			delete(r.leaving, vip.Name)
 			routes = append(routes,
@@ -178,7 +191,7 @@ func (r *routing) announce(ctx context.Context, kernel []netip.Addr, worse int) 
 		if r.waiting.IsZero() {
 			r.waiting = time.Now()
 		}
-		if len(kernel) < len(r.routes) && time.Since(r.waiting) < firstRoutes {
+		if len(kernel)+len(r.refused) < len(r.routes) && time.Since(r.waiting) < firstRoutes {
 			return
 		}
 		r.open = true
@@ -194,7 +207,8 @@ func (r *routing) announce(ctx context.Context, kernel []netip.Addr, worse int) 
 	if err := r.bgp.Router.Set(r.node, r.peers, routes); err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot announce all VIPs by BGP, will retry")
 	}
-	r.config.Metrics.routed(len(routes), r.sessions())
+	r.noteWithheld()
+	r.config.Metrics.routed(len(routes)-len(r.bgp.Router.Withheld()), r.sessions())
 }
 
 // retain withdraws the routes that the kernel is about to forget.
@@ -247,7 +261,7 @@ func (r *routing) sessions() []model.Session {
 		if name := r.names[session.Router]; name != "" {
 			out = append(out, model.Session{
 				Peer: name, Router: session.Router, Since: session.Since.UTC().Truncate(time.Second),
-				Problem: session.Problem,
+				Problem: session.Problem, NoIPv4: session.NoIPv4, NoIPv6: session.NoIPv6,
 			})
 		}
 	}

@@ -26,7 +26,10 @@ type fakeRouter struct {
 	peers    []bgp.Peer
 	routes   []bgp.Route
 	sessions []bgp.Session
+	withheld map[netip.Addr]error
 }
+
+func (f *fakeRouter) Withheld() map[netip.Addr]error { return f.withheld }
 
 func (f *fakeRouter) Set(node bgp.Node, peers []bgp.Peer, routes []bgp.Route) error {
 	f.node, f.peers, f.routes = node, peers, routes

@@ -27,6 +27,7 @@ type derived struct {
 	settled    bool
 	vips       []*v1alpha1.VIP
 	candidates []plan.Candidacy
+	refused    []refusal
 
 	published published
 
@@ -41,7 +42,7 @@ type derived struct {
 type facts struct {
 	nodes              []*corev1.Node
 	speakers, reported map[string]election.Info
-	own                []netip.Addr
+	own, gateways      []netip.Addr
 	interfaces         []model.Interface
 	unfit              []string
 }
@@ -49,7 +50,8 @@ type facts struct {
 // machines combines the Node objects with the heartbeats of their speakers.
 func (s *Speaker) machines(status election.Status) []plan.Machine {
 	k, now := &s.derived, facts{
-		s.cluster.Nodes(), status.Speakers, status.Reported, s.own, s.interfaces, s.unfit,
+		s.cluster.Nodes(), status.Speakers, status.Reported, s.own, s.routing.gateways.published(),
+		s.interfaces, s.unfit,
 	}
 	if k.machines != nil && reflect.DeepEqual(k.facts, now) {
 		return k.machines
@@ -57,8 +59,9 @@ func (s *Speaker) machines(status election.Status) []plan.Machine {
 	machines := make([]plan.Machine, 0, len(now.nodes))
 	for _, node := range now.nodes {
 		machine, own := kube.Machine(node), status.Reported[node.Name].Addresses
+		machine.Gateways = status.Reported[node.Name].Gateways
 		if node.Name == s.config.Node {
-			machine.Interfaces, machine.Unfit = s.interfaces, s.unfit
+			machine.Interfaces, machine.Unfit, machine.Gateways = s.interfaces, s.unfit, now.gateways
 			own = s.own
 		} else if info, alive := status.Speakers[node.Name]; alive {
 			machine.Interfaces, machine.Unfit = info.Interfaces, info.Unfit

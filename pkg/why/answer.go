@@ -40,6 +40,8 @@ type Answer struct {
 	// sessions of nodes that could announce the VIP.
 	Announced []Announcer `json:"announced,omitempty"`
 	Unrouted  []Exclusion `json:"unrouted,omitempty"`
+	// Withheld lists the nodes that do not announce the VIP to some router although they have a session.
+	Withheld []Exclusion `json:"withheld,omitempty"`
 
 	// Next lists the candidates except the holder, in the order of succession.
 	Next []Candidate `json:"next,omitempty"`
@@ -53,8 +55,9 @@ type Answer struct {
 	Events []Event  `json:"events,omitempty"`
 	Unread []string `json:"unread,omitempty"`
 
-	now    metav1.Time
-	routed bool // nodes announce the VIP by BGP alone
+	now     metav1.Time
+	routed  bool   // nodes announce the VIP by BGP alone
+	refusal string // why no node announces the VIP by BGP although nodes could
 }
 
 // Problem is a condition that reports a problem.

@@ -4,12 +4,16 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
@@ -41,28 +45,58 @@ func (c *Cluster) routes(a *Answer, vip *v1alpha1.VIP) {
 			}
 		}
 	}
+	addr, err := netip.ParseAddr(vip.Spec.Address)
+	if a.refusal = c.refusal(vip, addr); err != nil || a.refusal != "" {
+		return
+	}
 	for _, node := range slices.Sorted(maps.Keys(candidacy.Ranks)) {
-		announcer, missing := Announcer{Node: node}, []string(nil)
-		for _, session := range c.facts.Heartbeats[node].Info.Sessions {
-			if session.Problem == "" {
-				announcer.Routers = append(announcer.Routers, session.Router.String())
-				continue
+		info := c.facts.Heartbeats[node].Info
+		routers, withheld := plan.RoutersFor(addr, info.Sessions, info.Withheld)
+		announcer, missing := Announcer{Node: node, Routers: routers}, []string(nil)
+		for _, session := range info.Sessions {
+			if session.Problem != "" {
+				missing = append(missing, fmt.Sprintf("%s, for %s", plan.Describe(session),
+					duration.HumanDuration(max(0, c.facts.Now.Sub(session.Since)))))
 			}
-			missing = append(missing, fmt.Sprintf("%s, for %s", plan.Describe(session),
-				duration.HumanDuration(max(0, c.facts.Now.Sub(session.Since)))))
 		}
 		if candidacy.Ranks[node] > 0 {
 			announcer.Reserve = candidacy.Excluded[node]
 		}
-		if len(announcer.Routers) > 0 {
+		if len(routers) > 0 {
 			a.Announced = append(a.Announced, announcer)
-		} else if len(missing) == 0 {
+		}
+		if withheld != "" {
+			a.Withheld = append(a.Withheld, Exclusion{node, withheld})
+		}
+		if len(info.Sessions) == 0 {
 			missing = []string{"no BGPPeer applies to the node"}
 		}
 		if len(missing) > 0 {
 			a.Unrouted = append(a.Unrouted, Exclusion{node, strings.Join(missing, "; ")})
 		}
 	}
+}
+
+// refusal says why no node announces a VIP by BGP although nodes could, or returns "".
+func (c *Cluster) refusal(vip *v1alpha1.VIP, addr netip.Addr) string {
+	const occupied = "another host uses the address"
+	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
+	switch {
+	case held == nil:
+	case held.Status == metav1.ConditionTrue:
+		return ""
+	case held.Reason == v1alpha1.VIPReasonNodeAddress:
+		return "the address belongs to the cluster or to its network"
+	case held.Reason == v1alpha1.VIPReasonConflict:
+		return occupied
+	}
+	for node := range c.live {
+		if slices.ContainsFunc(c.facts.Heartbeats[node].Info.Occupants,
+			func(o model.Occupant) bool { return o.VIP == addr }) {
+			return occupied
+		}
+	}
+	return ""
 }
 
 // routedSummary is the summary of a VIP that is announced by BGP alone.
@@ -75,8 +109,14 @@ func routedSummary(a *Answer, status *v1alpha1.VIPStatus) (healthy bool, text st
 		announced = "one node announces it by BGP"
 	}
 	switch {
+	case a.refusal != "":
+		return false, fmt.Sprintf("%s does not answer: no node announces it, because %s.", a.Address,
+			a.refusal)
 	case count == 0:
 		return false, a.Address + " does not answer: no router knows it, because no node announces it."
+	case meta.IsStatusConditionTrue(status.Conditions, v1alpha1.VIPConflict):
+		return false, fmt.Sprintf("%s answers only some clients: %s, but another host uses the address too.",
+			a.Address, announced)
 	case err != nil || all == 0:
 		return false, fmt.Sprintf("%s does not answer: %s, but it has no backends.", a.Address, announced)
 	case ready == 0:

@@ -31,6 +31,7 @@ func (a Answer) Write(w io.Writer) error {
 		{"Held by", singleLine(a.heldBy())},
 		{"Announced", mapLines(a.Announced, Announcer.String)},
 		{"No session", mapLines(a.Unrouted, Exclusion.String)},
+		{"No route", mapLines(a.Withheld, Exclusion.String)},
 		{"Moved", singleLine(a.moved())},
 		{"Move to", singleLine(a.moveTo())},
 		{a.nextTitle(), singleLine(a.next())},

@@ -1,0 +1,126 @@
+package tests
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// nowhere fails if one of some hosts has one of some addresses.
+func nowhere(t *testing.T, s *scenario.Scenario, hosts []string, addresses ...netip.Addr) {
+	t.Helper()
+	for _, host := range hosts {
+		out, err := s.Output(t.Context(), host, "ip", "-o", "address")
+		must(t, err)
+		for _, addr := range addresses {
+			if strings.Contains(out, " "+addr.String()+"/") {
+				t.Errorf("%s has the address %s:\n%s", host, addr, out)
+			}
+		}
+	}
+}
+
+// TestMistakesBesideBGPCostNoOtherService has a node with IPv6 switched off for new devices, a second
+// BGPPeer for the router, and a pool with the addresses of the router, the gateway and a machine.
+func TestMistakesBesideBGPCostNoOtherService(t *testing.T) {
+	s, ctx := connect(t)
+	nodes := []string{"n1", "n2", "n3"}
+	switchOff := func(ctx context.Context, value string) {
+		_, err := s.Output(ctx, "n2", "sysctl", "-w", "net.ipv6.conf.default.disable_ipv6="+value)
+		must(t, err)
+	}
+	switchOff(ctx, "1")
+	t.Cleanup(func() { switchOff(context.Background(), "0") })
+	s.Edge(t, nil)
+	router := s.RouteDuring(t, "router", routerConfig(t))
+	good := webService(t, s, "good", "n1")
+	must(t, router.WaitForHops(withTimeout(ctx, t), 3, good[0]))
+	must(t, router.WaitForHops(withTimeout(ctx, t), 2, good[1]))
+	must(t, scenario.Until(withTimeout(ctx, t), func() error {
+		out, _, _ := runPlugin(ctx, t, "why", good[1].String())
+		if strings.Contains(out, "n2 to ") || !strings.Contains(out, "No route:   n2: ") {
+			return errors.New("why does not say that n2 has no route:\n" + out)
+		}
+		return nil
+	}))
+
+	routerAddress, gateway := s.HostAddress(t, "router", true), netip.MustParseAddr("10.87.255.254")
+	s.PeerWith(t, "core", func(spec *v1alpha1.BGPPeerSpec) {
+		spec.LocalASN, spec.Addresses = 64521, []v1alpha1.RouterAddress{v1alpha1.RouterAddress(routerAddress.String())}
+	})
+	waitForSessions(t, s, "core", "0/3", "BGPPeer fabric already asks")
+
+	machine := []netip.Addr{netip.MustParseAddr("10.87.255.253"), netip.MustParseAddr("fd87::255:253")}
+	for _, addr := range machine {
+		takeAddress(t, s, addr)
+		t.Cleanup(func() { freeAddress(t, s, addr) })
+	}
+	mac, err := s.Output(ctx, foreignHost, "cat", "/sys/class/net/eth0/address")
+	must(t, err)
+	s.NamedPool(t, "oops", func(pool *v1alpha1.VIPPool) {
+		pool.Spec.Announce, pool.Spec.AutoAssign = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}, new(false)
+	}, routerAddress.String(), gateway.String(), machine[0].String(), machine[1].String(), "fd87::ffff")
+	given := webServiceWith(t, s, "oops", func(service *corev1.Service) {
+		service.Annotations = map[string]string{"fairlead.dev/pool": "oops"}
+	}, "n1")
+	if fmt.Sprint(given) != fmt.Sprint(machine) {
+		t.Fatalf("the Service has %v, want the only addresses of no router, %v", given, machine)
+	}
+	for _, addr := range machine {
+		if vip := waitForConflict(t, s, addr, mac); vip.Status.Node != "" {
+			t.Errorf("the status of %s names node %s", addr, vip.Status.Node)
+		}
+	}
+	nowhere(t, s, nodes, machine...)
+	waitForSessions(t, s, "fabric", "3/3", "")
+	must(t, router.WaitForHops(withTimeout(ctx, t), 3, good[0]))
+	s.WaitForAnswer(t, "far", good[0], 80)
+}
+
+// mistakesFile has VIPs with the addresses of the router, the gateway, a machine and the network. Only
+// the last VIP is right.
+const mistakesFile = `hosts: [10.87.0.1, 10.87.0.2]
+bgp:
+- {localASN: 64512, addresses: [10.87.254.1]}
+- {localASN: 64521, addresses: [10.87.254.1]}
+vips:
+- {address: 10.87.254.1, announce: [BGP]}
+- {address: 10.87.255.254, announce: [LAN, BGP]}
+- {address: 10.87.1.1, announce: [BGP]}
+- {address: 10.87.255.255}
+- {address: 10.87.120.20, announce: [LAN, BGP]}
+`
+
+func TestHostsTakeNoAddressOfOthers(t *testing.T) {
+	s, ctx := connect(t)
+	router := s.RouteDuring(t, "router", routerOfHosts)
+	hosts := []string{"n1", "n2"}
+	for _, host := range hosts {
+		s.BalanceDuring(t, host, "/run/mistakes.yaml", mistakesFile)
+	}
+	good := netip.MustParseAddr("10.87.120.20")
+	must(t, router.WaitForHops(withTimeout(ctx, t), 2, good))
+	reasons := map[string]string{
+		"10.87.254.1": "a router of bgp[0]", "10.87.255.254": "the default gateway of host",
+		"10.87.1.1": "another host uses address 10.87.1.1", "10.87.255.255": "the broadcast address",
+	}
+	for address, reason := range reasons {
+		for _, host := range hosts {
+			must(t, scenario.Until(withTimeout(ctx, t), func() error {
+				if out := balancerStatus(t, s, host); !strings.Contains(out, reason) {
+					return fmt.Errorf("the status of %s lacks %q:\n%s", host, reason, out)
+				}
+				return nil
+			}))
+		}
+		nowhere(t, s, hosts, netip.MustParseAddr(address))
+	}
+}

@@ -1,0 +1,63 @@
+package plan
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Links knows the networks in which nodes can ask for an address by ARP or neighbour discovery.
+type Links struct {
+	node    string
+	own     []model.Interface       // of the node
+	first   map[netip.Prefix]string // the first node by name in each network
+	lengths []int                   // of the networks
+}
+
+// LinksOf returns the links of all nodes with a living speaker, as one of the nodes sees them.
+func LinksOf(machines []Machine, node string) Links {
+	l := Links{node: node, first: map[netip.Prefix]string{}}
+	for _, machine := range machines {
+		for _, item := range machine.Interfaces {
+			if item.MAC == "" {
+				continue // a tunnel
+			}
+			if machine.Name == node {
+				l.own = append(l.own, item)
+			}
+			for _, network := range item.Prefixes {
+				if first, known := l.first[network]; !known || machine.Name < first {
+					l.first[network] = machine.Name
+				}
+				if !slices.Contains(l.lengths, network.Bits()) {
+					l.lengths = append(l.lengths, network.Bits())
+				}
+			}
+		}
+	}
+	return l
+}
+
+// Around returns the node's interface on the link of a VIP, and the first node by name on that link.
+// Both may be empty.
+func (l Links) Around(addr netip.Addr, vip *v1alpha1.VIP) (iface, first string) {
+	for _, bits := range l.lengths {
+		network, _ := addr.Prefix(bits) // a length of the other family gives no known network
+		if node, known := l.first[network]; known && (first == "" || node < first) {
+			first = node
+		}
+	}
+	var named []string
+	if vip.Spec.OnLAN() {
+		named = vip.Spec.Interfaces
+	}
+	if first != "" || len(named) > 0 {
+		iface, _ = Interface(l.own, addr, named) // the node may be elsewhere
+	}
+	if first == "" && iface != "" {
+		first = l.node
+	}
+	return iface, first
+}

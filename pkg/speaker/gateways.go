@@ -1,0 +1,75 @@
+package speaker
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// gatewaysEvery is how often the speaker reads the default gateways. It reads all routes for that,
+	// so a host with very many routes pauses for gatewaysPause times as long as a reading takes.
+	gatewaysEvery = 10 * time.Second
+	gatewaysPause = 100
+	// publishedGateways limits the gateways in a heartbeat.
+	publishedGateways = 16
+)
+
+// gateways follows the node's default gateways.
+type gateways struct {
+	read func() ([]netip.Addr, error) // nil: there are none
+
+	mu    sync.Mutex
+	known bool
+	all   []netip.Addr
+	err   error // of the last reading, if none has worked yet
+}
+
+// list returns the gateways of both families, sorted. Only the first call asks the kernel.
+func (g *gateways) list() ([]netip.Addr, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.known && g.read != nil {
+		g.all, g.err = g.read()
+		g.known = true
+	}
+	return g.all, g.err
+}
+
+// routers returns the gateways for IPv4, or those for IPv6 if there are none.
+func (g *gateways) routers() ([]netip.Addr, error) {
+	all, err := g.list()
+	if i := slices.IndexFunc(all, netip.Addr.Is6); i > 0 {
+		all = all[:i]
+	}
+	return all, err
+}
+
+// published returns the gateways that a pool could contain.
+func (g *gateways) published() []netip.Addr {
+	all, _ := g.list() // a BGPPeer that needs the gateways reports the error
+	all = slices.DeleteFunc(slices.Clone(all), netip.Addr.IsLinkLocalUnicast)
+	return all[:min(len(all), publishedGateways)]
+}
+
+// run reads the gateways until the context ends, and calls notify after a change.
+func (g *gateways) run(ctx context.Context, notify func()) {
+	for pause := gatewaysEvery; g.read != nil; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+		started := time.Now()
+		all, err := g.read()
+		pause = max(gatewaysEvery, gatewaysPause*time.Since(started))
+		g.mu.Lock()
+		if err == nil && (g.err != nil || !slices.Equal(g.all, all)) {
+			g.all, g.err = all, nil
+			notify()
+		}
+		g.mu.Unlock()
+	}
+}

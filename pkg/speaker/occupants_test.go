@@ -1,0 +1,199 @@
+package speaker
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/announce"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+const machineMAC, nodeMAC = "02:00:00:00:00:99", "02:00:00:00:00:02"
+
+// oneVIP is a cluster with one VIP.
+type oneVIP struct {
+	Cluster
+	vip *v1alpha1.VIP
+}
+
+func (c oneVIP) VIP(string) *v1alpha1.VIP { return c.vip }
+
+// racks has the nodes n1 and n2 in the network of a VIP, and n3 in another network.
+type racks struct {
+	*testing.T
+	now      time.Time
+	vips     []*v1alpha1.VIP
+	machines []plan.Machine
+	nodes    []*occupants
+	links    []*announce.Fake
+	infos    map[string]election.Info
+}
+
+func newRacks(t *testing.T, vip *v1alpha1.VIP) *racks {
+	r := &racks{T: t, now: time.Now(), vips: []*v1alpha1.VIP{vip}, infos: map[string]election.Info{}}
+	for i, network := range []string{"10.87.0.0/16", "10.87.0.0/16", "10.88.0.0/16"} {
+		name, link := []string{"n1", "n2", "n3"}[i], announce.NewFake(announce.Config{})
+		r.machines = append(r.machines, plan.Machine{Name: name, Interfaces: []model.Interface{
+			{Name: "eth0", MAC: nodeMAC, Prefixes: []netip.Prefix{netip.MustParsePrefix(network)}},
+		}})
+		o := newOccupants(Config{
+			Node: name, Cluster: oneVIP{vip: vip}, Recorder: &eventLog{}, Metrics: newMetrics(),
+			Kernel: datapath.Kernel{Announcer: link},
+		}, func(mac string) bool { return mac != nodeMAC }, func() {})
+		o.began = r.now.Add(-time.Hour)
+		r.nodes, r.links = append(r.nodes, o), append(r.links, link)
+	}
+	return r
+}
+
+// answers lets a host answer for the VIP, or none if mac is empty.
+func (r *racks) answers(mac string, asking bool) {
+	for _, link := range r.links[:2] {
+		if link.Free(vip4); mac != "" {
+			link.Use(model.Sighting{Addr: vip4, MAC: mac, Asking: asking})
+		}
+	}
+}
+
+// play lets time pass, and returns the nodes that served the VIP at any moment and at the end.
+func (r *racks) play(d time.Duration) (ever, last string) {
+	var all, serving []string
+	for end := r.now.Add(d); r.now.Before(end); r.now = r.now.Add(time.Second / 2) {
+		serving = nil
+		for _, o := range slices.Backward(r.nodes) {
+			o.track(r.vips, r.machines, nil)
+			o.update(r.infos, &plan.OwnAddresses{}, r.now)
+			r.infos[o.config.Node] = election.Info{Occupants: o.published()}
+			if !o.barred[r.vips[0].Name] {
+				serving = slices.Insert(serving, 0, o.config.Node)
+			}
+			o.probe(r.Context(), r.now)
+		}
+		all = append(all, serving...)
+	}
+	slices.Sort(all)
+	return strings.Join(slices.Compact(all), " "), strings.Join(serving, " ")
+}
+
+func (r *racks) probes() (counts []int) {
+	for _, link := range r.links {
+		counts = append(counts, len(link.Probed()))
+	}
+	return counts
+}
+
+func TestNoNodeTakesTheAddressOfAMachineByBGP(t *testing.T) {
+	r := newRacks(t, routedVIP(vip4))
+	r.answers(machineMAC, false)
+	if ever, _ := r.play(5 * time.Second); ever != "" {
+		t.Errorf("%s served the address of a machine", ever)
+	}
+	for _, o := range r.nodes {
+		if len(o.refused) != 1 || !strings.Contains(o.refused[0].message, "host "+machineMAC+" uses it (heard on eth0 of node n1)") ||
+			len(o.without(r.vips)) > 0 {
+			t.Errorf("%s refuses %v, and programs %v", o.config.Node, o.refused, o.without(r.vips))
+		}
+	}
+	r.probes()
+	if ever, _ := r.play(time.Minute); ever != "" {
+		t.Errorf("%s served the address later", ever)
+	}
+	if counts := r.probes(); counts[0] < 4 || counts[0] > 6 || counts[1]+counts[2] > 0 {
+		t.Errorf("probes of each node in a minute: %v, want only the first node to go on", counts)
+	}
+
+	// Nodes outside the network keep their verdict while no node can look.
+	all, infos := r.nodes, r.infos
+	machines := r.machines
+	r.nodes, r.machines, r.infos = all[2:], machines[2:], map[string]election.Info{}
+	if ever, _ := r.play(time.Minute); ever != "" {
+		t.Errorf("%s served the address without news", ever)
+	}
+	r.nodes, r.machines, r.infos = all, machines, infos
+
+	r.answers("", false)
+	if _, last := r.play(30 * time.Second); last != "n1 n2 n3" {
+		t.Errorf("after the machine left, %q serve the VIP", last)
+	}
+}
+
+func TestOnlyAForeignAnswerIsAnOccupant(t *testing.T) {
+	for name, host := range map[string]struct {
+		mac    string
+		asking bool
+	}{"nobody": {}, "the holder on the LAN": {nodeMAC, false}, "a host that asks": {machineMAC, true}} {
+		r := newRacks(t, routedVIP(vip4))
+		r.answers(host.mac, host.asking)
+		if _, last := r.play(time.Second); last != "n1 n2" {
+			t.Errorf("%s: %q serve the VIP after their probes", name, last)
+		}
+		if _, last := r.play(reportWait); last != "n1 n2 n3" {
+			t.Errorf("%s: %q serve the VIP in the end", name, last)
+		}
+	}
+}
+
+func TestAServedVIPStaysAndReportsALaterMachine(t *testing.T) {
+	vip := routedVIP(vip4)
+	vip.Status.Conditions = []metav1.Condition{{Type: v1alpha1.VIPHeld, Status: metav1.ConditionTrue}}
+	r := newRacks(t, vip)
+	if _, last := r.play(time.Second / 2); last != "n1 n2 n3" || slices.Max(r.probes()) > 0 {
+		t.Errorf("new speakers do not serve the VIP at once: %q", last)
+	}
+	r.answers(machineMAC, false)
+	if _, last := r.play(watchEvery + 2*time.Second); last != "n1 n2 n3" {
+		t.Errorf("only %q still serve the VIP", last)
+	}
+	if text := r.nodes[2].messages[vip4]; !strings.Contains(text, machineMAC) || !strings.Contains(text, "stays announced") {
+		t.Errorf("the report is %q", text)
+	}
+}
+
+func TestANodeYieldsToAReportThatComesLate(t *testing.T) {
+	r := newRacks(t, routedVIP(vip4))
+	r.play(reportWait + time.Second)
+	r.infos["n4"] = election.Info{Occupants: []model.Occupant{{VIP: vip4, MAC: machineMAC}}}
+	if _, last := r.play(time.Second); last != "" {
+		t.Errorf("%s still serve the VIP", last)
+	}
+}
+
+// TestAVIPWithBothWaysStaysInTheElection matters because its holder probes, and reports the conflict.
+func TestAVIPWithBothWaysStaysInTheElection(t *testing.T) {
+	vip := routedVIP(vip4)
+	vip.Spec.Announce = append(vip.Spec.Announce, v1alpha1.AnnounceLAN)
+	r := newRacks(t, vip)
+	r.answers(machineMAC, false)
+	if ever, _ := r.play(5 * time.Second); ever != "" || len(r.nodes[0].without(r.vips)) != 1 {
+		t.Errorf("%q have a route, and the election knows %v", ever, r.nodes[0].without(r.vips))
+	}
+}
+
+func TestANewSpeakerKeepsVIPsWhileItProbes(t *testing.T) {
+	r := newRacks(t, routedVIP(vip4))
+	o := r.nodes[0]
+	o.began = time.Time{}
+	o.track(r.vips, r.machines, nil)
+	if starting := o.update(nil, &plan.OwnAddresses{}, r.now); !starting || len(o.barred) > 0 {
+		t.Errorf("starting %t, barred %v", starting, o.barred)
+	}
+	if o.probe(t.Context(), r.now); o.update(nil, &plan.OwnAddresses{}, r.now) {
+		t.Error("the speaker still waits after its probe")
+	}
+}
+
+func TestAVIPInNoNetworkOfTheNodesNeedsNoProbe(t *testing.T) {
+	r := newRacks(t, routedVIP(netip.MustParseAddr("198.51.100.1")))
+	if _, last := r.play(time.Second / 2); last != "n1 n2 n3" || slices.Max(r.probes()) > 0 {
+		t.Errorf("%q serve the VIP at once", last)
+	}
+}

@@ -1,0 +1,136 @@
+package speaker
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/bgp"
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// mistyped returns a BGPPeer with another AS number, which is younger than those of bgpPeer.
+func mistyped(name string, addresses ...v1alpha1.RouterAddress) *v1alpha1.BGPPeer {
+	peer := bgpPeer(name, addresses...)
+	peer.Spec.LocalASN, peer.CreationTimestamp = 64521, metav1.Now()
+	return peer
+}
+
+func wantSession(t *testing.T, r *routing, winner, loser string) {
+	t.Helper()
+	if len(r.peers) != 1 || r.peers[0].LocalASN != 64512 || len(r.faults) != 1 || r.faults[0].Peer != loser ||
+		!strings.Contains(r.faults[0].Problem, "BGPPeer "+winner+" already asks") {
+		t.Errorf("sessions %+v and faults %+v, want the session of %s", r.peers, r.faults, winner)
+	}
+}
+
+func TestAYoungerBGPPeerDisplacesNoOlderOne(t *testing.T) {
+	for _, spelling := range []v1alpha1.RouterAddress{"10.87.254.1", "::ffff:10.87.254.1"} {
+		r, _, _ := testRouting(mistyped("core", spelling), bgpPeer("fabric", "10.87.254.1"))
+		wantSession(t, r, "fabric", "core")
+	}
+}
+
+// TestAnEstablishedSessionStays is for an older BGPPeer that changes, and for a file, which has no ages.
+func TestAnEstablishedSessionStays(t *testing.T) {
+	working, earlier := bgpPeer("fabric", "10.87.254.1"), mistyped("core", "10.87.254.1")
+	earlier.CreationTimestamp = working.CreationTimestamp
+	r, router, _ := testRouting(working)
+	router.sessions = []bgp.Session{{Router: router1}}
+	r.bgp.Peers = &fakePeers{[]*v1alpha1.BGPPeer{earlier, working}}
+	r.findPeers([]plan.Machine{thisNode}, rack, nil)
+	wantSession(t, r, "fabric", "core")
+}
+
+func TestAYoungerBGPPeerInAnotherNetworkChangesNoAddress(t *testing.T) {
+	r, _, _ := testRouting(bgpPeer("fabric", "10.87.254.1"))
+	before := r.node
+	interfaces := append([]model.Interface{{Name: "eth1", Prefixes: []netip.Prefix{netip.MustParsePrefix("172.16.0.0/24")}}}, rack...)
+	r.bgp.Peers = &fakePeers{[]*v1alpha1.BGPPeer{mistyped("core", "172.16.0.254"), bgpPeer("fabric", "10.87.254.1")}}
+	if r.findPeers([]plan.Machine{thisNode}, interfaces, thisNode.Addresses); r.node != before {
+		t.Errorf("the node is %+v, and was %+v", r.node, before)
+	}
+	r.bgp.Peers = &fakePeers{[]*v1alpha1.BGPPeer{mistyped("core", "172.16.0.254")}}
+	if r.findPeers([]plan.Machine{thisNode}, interfaces, thisNode.Addresses); r.node.ID != before.ID {
+		t.Errorf("the identifier changed to %s, which ends all sessions", r.node.ID)
+	}
+}
+
+func TestAnInvalidRouterFailsAlone(t *testing.T) {
+	r, _, _ := testRouting(bgpPeer("fabric", ":::", "10.87.254.1"))
+	if len(r.peers) != 1 || len(r.faults) != 1 || !strings.Contains(r.faults[0].Problem, `":::" is not an IP address`) {
+		t.Errorf("sessions %+v, faults %+v", r.peers, r.faults)
+	}
+}
+
+func TestWithheldRoutesArePublishedAndDelayNoOther(t *testing.T) {
+	for _, count := range []int{1, publishedWithheld + 1} {
+		r, router, _ := testRouting(bgpPeer("fabric", "10.87.254.1"))
+		vips, unplaced := []*v1alpha1.VIP{routedVIP(vip4)}, model.Failures{}
+		for addr := vip6; len(unplaced) < count; addr = addr.Next() {
+			vips, unplaced[addr] = append(vips, routedVIP(addr)), errors.New("IPv6 is disabled")
+		}
+		candidacy := plan.Candidacy{Ranks: map[string]int{"n1": 0}}
+		candidates := make([]plan.Candidacy, len(vips))
+		for i := range candidates {
+			candidates[i] = candidacy
+		}
+		r.serve(vips, candidates, time.Now())
+		r.noteFailures(datapath.Outcome{Unplaced: unplaced})
+		if r.announce(t.Context(), []netip.Addr{vip4}, 0); len(router.routes) != 1 {
+			t.Errorf("routes %v, want the one for IPv4 at once", router.routes)
+		}
+		info := election.Info{Withheld: r.publishWithheld(), Sessions: []model.Session{{Router: router1}}}
+		speakers := map[string]election.Info{"n1": info}
+		if len(info.Withheld) != 1 || routeProblem(vip4, candidacy, speakers) != "" ||
+			routeProblem(vip6, candidacy, speakers) != "no node announces it: n1: IPv6 is disabled" {
+			t.Errorf("of %d routes: withheld %v, problem %q", count, info.Withheld, routeProblem(vip6, candidacy, speakers))
+		}
+	}
+}
+
+func TestAddressesOfRoutersAndNetworksAreRefused(t *testing.T) {
+	machine := thisNode
+	machine.Own, machine.Gateways = machine.Addresses, []netip.Addr{router2}
+	lan, both := []v1alpha1.Announcement(nil), []v1alpha1.Announcement{v1alpha1.AnnounceLAN, v1alpha1.AnnounceBGP}
+	for _, test := range []struct {
+		address      string
+		ways         []v1alpha1.Announcement
+		port         int32 // 0: all ports are open
+		listed       bool  // as by fairlead-lb
+		owner, about string
+	}{
+		{"10.87.254.1", both, 80, false, "a router of BGPPeer fabric", ""},
+		{"10.87.254.1", lan, 0, true, "a router of BGPPeer fabric", ""},
+		{"10.87.254.2", lan, 80, false, "the default gateway of node n1", ""},
+		{"10.87.254.2", both, 0, true, "the default gateway of node n1", ""},
+		{"10.87.254.2", lan, 0, true, "", "its holder may be the gateway"},
+		{"10.87.255.255", lan, 80, true, "the broadcast address of network 10.87.0.0/16", ""},
+		{"10.87.0.0", both, 80, true, "the network address of network 10.87.0.0/16", ""},
+		{"fd87::", lan, 0, true, "the subnet-router anycast address of network fd87::/64", ""},
+		{"10.87.0.1", lan, 80, true, "", "keepalived will stop"},
+		{"192.0.2.1", both, 80, false, "the address of the API server", ""},
+		{"192.0.2.1", both, 6443, false, "", "the VIP is for the API server"},
+	} {
+		vip := routedVIP(netip.MustParseAddr(test.address))
+		vip.Spec.Announce, vip.Spec.Frontends = test.ways, []v1alpha1.Frontend{{Port: test.port}}
+		vip.Spec.Owners = []v1alpha1.Owner{{OpenPorts: test.port == 0}}
+		o := ownAddresses{config: Config{
+			TakesNodeAddresses: test.listed, BGP: &BGP{APIServer: netip.MustParseAddrPort("192.0.2.1:6443")},
+		}}
+		admitted := o.admit([]*v1alpha1.VIP{vip}, []plan.Machine{machine},
+			[]*v1alpha1.BGPPeer{bgpPeer("fabric", "10.87.254.1")}, time.Now())
+		if (len(admitted) == 1) != (test.owner == "") || !strings.Contains(fmt.Sprint(o.refused), test.owner) {
+			t.Errorf("%+v: refused %v", test, o.refused)
+		}
+	}
+}

@@ -1,0 +1,170 @@
+package speaker
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/bgp"
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// tell makes events about sessions that came up or ended.
+func (r *routing) tell() {
+	if r.bgp.Router == nil {
+		return
+	}
+	peers := r.bgp.Peers.List()
+	now := map[netip.Addr]bgp.Session{}
+	for _, session := range r.bgp.Router.Sessions() {
+		now[session.Router] = session
+		last, known := r.told[session.Router]
+		if known && last.Problem == session.Problem || session.Problem == bgp.Connecting {
+			continue
+		}
+		i := slices.IndexFunc(peers, func(p *v1alpha1.BGPPeer) bool {
+			return p.Name == r.names[session.Router]
+		})
+		if i < 0 {
+			continue
+		}
+		if session.Problem == "" {
+			r.config.Recorder.Event(peers[i], corev1.EventTypeNormal, v1alpha1.BGPReasonEstablished,
+				fmt.Sprintf("node %s has a session with %s", r.config.Node, session.Router))
+		} else {
+			r.config.Recorder.Event(peers[i], corev1.EventTypeWarning, v1alpha1.BGPReasonDown,
+				fmt.Sprintf("node %s has no session with %s: %s", r.config.Node, session.Router,
+					session.Problem))
+		}
+	}
+	r.told = now
+}
+
+// sessionsOf returns the sessions of all living nodes.
+func (r *routing) sessionsOf(status election.Status) map[string][]model.Session {
+	all := make(map[string][]model.Session, len(status.Speakers))
+	for node, info := range status.Speakers {
+		all[node] = info.Sessions
+	}
+	all[r.config.Node] = r.sessions()
+	return all
+}
+
+// peerReports are the statuses of BGPPeers to write in the background.
+type peerReports struct {
+	wakeUp chan struct{}
+	mu     sync.Mutex
+	wanted map[*v1alpha1.BGPPeer]v1alpha1.BGPPeerStatus
+}
+
+func newPeerReports() *peerReports { return &peerReports{wakeUp: make(chan struct{}, 1)} }
+
+// reportPeers queues the statuses of the BGPPeers.
+func (r *routing) reportPeers(machines []plan.Machine, sessions map[string][]model.Session) {
+	if r.bgp.Router == nil {
+		return
+	}
+	wanted := map[*v1alpha1.BGPPeer]v1alpha1.BGPPeerStatus{}
+	for _, peer := range r.bgp.Peers.List() {
+		if status := plan.PeerStatus(peer, machines, sessions); status != peer.Status {
+			wanted[peer] = status
+		}
+	}
+	r.report.mu.Lock()
+	r.report.wanted = wanted
+	r.report.mu.Unlock()
+	if len(wanted) > 0 {
+		wake(r.report.wakeUp)
+	}
+}
+
+// run watches the BGPPeers and writes their statuses until the context ends.
+func (r *routing) run(ctx context.Context) {
+	if r.bgp.Router == nil {
+		return
+	}
+	var work sync.WaitGroup
+	defer work.Wait()
+	work.Go(func() {
+		if err := r.bgp.Peers.Run(ctx); err != nil && ctx.Err() == nil {
+			klog.FromContext(ctx).Error(err, "No VIP is announced by BGP")
+		}
+	})
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.report.wakeUp:
+		}
+		r.report.mu.Lock()
+		wanted := r.report.wanted
+		r.report.mu.Unlock()
+		for peer, status := range wanted {
+			if err := r.bgp.Peers.WriteStatus(ctx, peer, status); err != nil && ctx.Err() == nil {
+				klog.FromContext(ctx).Error(err, "Will retry")
+				time.AfterFunc(retryAfter, func() { wake(r.report.wakeUp) })
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(retryAfter): // sessions come in groups
+		}
+	}
+}
+
+// noSessionAfter is how long all sessions must be missing until the VIPs count as unreachable. A
+// restarted speaker needs a moment.
+const noSessionAfter = 10 * time.Second
+
+// reportRouting reports the sessions of all nodes if this speaker is the first. The result says why
+// no router knows any VIP by BGP, or is empty.
+func (s *Speaker) reportRouting(
+	first bool, machines []plan.Machine, status election.Status,
+) string {
+	switch {
+	case !first:
+		return ""
+	case s.config.Isolated:
+		return "isolated datapaths serve no VIP by BGP: run the speakers with --placement=host"
+	case s.routing.bgp.Router == nil:
+		return ""
+	case len(s.routing.bgp.Peers.List()) == 0:
+		return "no router knows it: create a BGPPeer (see docs/bgp.md)"
+	}
+	sessions := s.routing.sessionsOf(status)
+	s.routing.reportPeers(machines, sessions)
+	for _, of := range sessions {
+		for _, session := range of {
+			if session.Problem == "" || time.Since(session.Since) < noSessionAfter {
+				return ""
+			}
+		}
+	}
+	return "no router knows it, because no node has a BGP session: see kubectl get bgppeers"
+}
+
+// reportedHere lists the VIPs whose backends this speaker reports, sorted by address: the VIPs that
+// the node holds, and VIPs by BGP if this speaker reports for all nodes.
+func (s *Speaker) reportedHere(outcome datapath.Outcome) []model.Binding {
+	if !s.reporter.first || len(outcome.Routed) == 0 {
+		return outcome.Bound
+	}
+	all := slices.Clone(outcome.Bound)
+	for _, vip := range outcome.Routed {
+		if !model.Binds(outcome.Bound, vip) {
+			all = append(all, model.Binding{Addr: vip})
+		}
+	}
+	slices.SortFunc(all, model.Binding.Compare)
+	return all
+}

@@ -1,0 +1,57 @@
+package why
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+func TestOnlyAnnouncedRoutesAreListed(t *testing.T) {
+	addr := netip.MustParseAddr("192.0.2.10")
+	refused := func(reason string) func(*v1alpha1.VIP, *election.Info) {
+		return func(vip *v1alpha1.VIP, _ *election.Info) {
+			vip.Status.Conditions[0].Status, vip.Status.Conditions[0].Reason = metav1.ConditionFalse, reason
+		}
+	}
+	for name, test := range map[string]struct {
+		change      func(vip *v1alpha1.VIP, n2 *election.Info)
+		nodes, text string
+	}{
+		"all is well": {func(*v1alpha1.VIP, *election.Info) {}, "n2 n3 n4", "answers: 3 nodes"},
+		"the route is withheld": {func(_ *v1alpha1.VIP, n2 *election.Info) {
+			n2.Withheld = []model.Withheld{{VIP: addr, Reason: "no next hop"}}
+		}, "n3 n4", "No route:   n2: no next hop"},
+		"its family is withheld": {func(_ *v1alpha1.VIP, n2 *election.Info) {
+			n2.Withheld = []model.Withheld{{VIP: netip.IPv4Unspecified(), Reason: "no next hop"}}
+		}, "n3 n4", "No route:   n2: no next hop"},
+		"the other family is withheld": {func(_ *v1alpha1.VIP, n2 *election.Info) {
+			n2.Withheld = []model.Withheld{{VIP: netip.IPv6Unspecified(), Reason: "no next hop"}}
+		}, "n2 n3 n4", "answers: 3 nodes"},
+		"the router lacks the family": {func(_ *v1alpha1.VIP, n2 *election.Info) { n2.Sessions[0].NoIPv4 = true },
+			"n3 n4", "n2: router 192.0.2.1 takes no routes of the VIP's family"},
+		"a router has the address":  {refused(v1alpha1.VIPReasonNodeAddress), "", "belongs to the cluster or to its network"},
+		"a machine has the address": {refused(v1alpha1.VIPReasonConflict), "", "because another host uses the address"},
+	} {
+		facts := testFacts()
+		vip := facts.VIPs[0]
+		vip.Spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
+		for node, heartbeat := range facts.Heartbeats {
+			heartbeat.Info.Sessions = []model.Session{{Peer: "fabric", Router: netip.MustParseAddr("192.0.2.1")}}
+			if node == "n2" {
+				test.change(vip, &heartbeat.Info)
+			}
+			facts.Heartbeats[node] = heartbeat
+		}
+		answer := New(facts).Explain(vip)
+		nodes := strings.Join(mapLines(answer.Announced, func(a Announcer) string { return a.Node }), " ")
+		if text := answerText(t, answer); nodes != test.nodes || !strings.Contains(text, test.text) {
+			t.Errorf("%s: want the nodes %q and %q in\n%s", name, test.nodes, test.text, text)
+		}
+	}
+}
