@@ -107,7 +107,7 @@ func (n *network) await(client, vip string) {
 }
 
 // hostPort forwards a port of the second backend to another port, like the CNI plugin portmap.
-func hostPort(t *testing.T, backend *netnstest.Space, vip netip.Addr, port, to int) {
+func hostPort(t testing.TB, backend *netnstest.Space, vip netip.Addr, port, to int) {
 	family, addr := "ip", "10.0.0.22"
 	if vip.Is6() {
 		family, addr = "ip6", "[fd00::22]"

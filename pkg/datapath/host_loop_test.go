@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -21,7 +20,7 @@ var (
 )
 
 // withPod gives the holder a pod, which is the only backend of both VIPs.
-func withPod(t *testing.T, source model.Source) (*network, model.NodeState) {
+func withPod(t testing.TB, source model.Source) (*network, model.NodeState) {
 	n := newNetwork(t)
 	n.holder.Behind("pod0", podGateways, "10.1.0.2/24", "fd01::2/64").Serve(8080, "pod")
 	for i, vip := range vips {
@@ -166,24 +165,46 @@ func TestKernelMarksAndRulesExistOnlyForVIPs(t *testing.T) {
 			}
 		}
 	}
-	left := output(t, n.holder, "nft list table inet fairlead; ip rule; ip -6 rule; ip link")
+	left := run(t, n.holder, "", "sh", "-c", "nft list table inet fairlead; ip rule; ip -6 rule; ip link")
 	for _, word := range []string{"meta mark", "fwmark", "tunl0\"", "veth-fl", "notrack"} {
 		if strings.Contains(left, word) {
 			t.Errorf("no VIP needs %q:\n%s", word, left)
 		}
 	}
-	if services := output(t, n.holder, "ipvsadm -Ln"); strings.Count(services, "FWM") != 1 ||
+	if services := run(t, n.holder, "", "ipvsadm", "-Ln"); strings.Count(services, "FWM") != 1 ||
 		!strings.Contains(services, fmt.Sprint(0xfa120400-1<<32)) {
 		t.Errorf("only the foreign service with a mark should be left:\n%s", services)
 	}
 }
 
-func output(t *testing.T, host *netnstest.Space, script string) (text string) {
-	t.Helper()
-	host.Do(func() error {
-		out, err := exec.Command("sh", "-c", script).CombinedOutput()
-		text = string(out)
-		return err
-	})
-	return text
+// BenchmarkKernelLoop compares the rates of new connections to a pod of the holder, with and without the loop,
+// in alternating rounds. The client closes each connection at once.
+func BenchmarkKernelLoop(b *testing.B) {
+	var networks [2]*network
+	for i := range networks {
+		n, state := withPod(b, model.FromNode)
+		if networks[i] = n; i == 0 {
+			state.Pods = nil
+		}
+		n.node.apply(state)
+		_, _, err := n.client.Ask("tcp", "", vips[0], 80)
+		check(b, err)
+	}
+	var took [2]time.Duration
+	for b.Loop() {
+		for i, n := range networks {
+			n.client.Do(func() error {
+				defer func(start time.Time) { took[i] += time.Since(start) }(time.Now())
+				for range 50 {
+					conn, err := net.Dial("tcp", vips[0]+":80")
+					if err != nil {
+						return err
+					}
+					conn.Close()
+				}
+				return nil
+			})
+		}
+	}
+	b.ReportMetric(took[0].Seconds()/took[1].Seconds(), "loop/direct")
 }

@@ -22,7 +22,7 @@ import (
 
 // network has a client, a holder with a host datapath, and two backends on one LAN.
 type network struct {
-	t              *testing.T
+	t              testing.TB
 	client, holder *netnstest.Space
 	backends       []*netnstest.Space
 	node           *node
@@ -37,7 +37,7 @@ type node struct {
 	right atomic.Int64 // a time.Duration
 }
 
-func newNode(t *testing.T, space *netnstest.Space) *node {
+func newNode(t testing.TB, space *netnstest.Space) *node {
 	t.Helper()
 	n := &node{space: space}
 	n.right.Store(int64(time.Hour))
@@ -97,7 +97,7 @@ func buildHost(t *testing.T) *network {
 	return n
 }
 
-func newNetwork(t *testing.T) *network {
+func newNetwork(t testing.TB) *network {
 	t.Helper()
 	lan := netnstest.NewLAN(t)
 	n := &network{

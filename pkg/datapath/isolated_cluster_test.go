@@ -46,7 +46,7 @@ type cluster struct {
 	seen chan model.Sighting
 }
 
-func check(t *testing.T, err error) {
+func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -183,7 +183,7 @@ func (c *cluster) keepRefreshing() (die func()) {
 }
 
 // run runs a program on a host.
-func run(t *testing.T, s *netnstest.Space, stdin string, argv ...string) string {
+func run(t testing.TB, s *netnstest.Space, stdin string, argv ...string) string {
 	t.Helper()
 	var out []byte
 	s.Do(func() (err error) {

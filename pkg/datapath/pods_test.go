@@ -1,0 +1,39 @@
+package datapath
+
+import (
+	"errors"
+	"net/netip"
+	"testing"
+
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/nft"
+)
+
+func TestVIPsServeAndTellWhileTheLoopCannotBeHad(t *testing.T) {
+	lacking := errors.New("not supported")
+	for name, lack := range map[string]func(*fakes){
+		"no conntrack zones": func(f *fakes) {
+			f.table.Refuse(func(s model.NodeState) error { return map[bool]error{true: lacking}[len(s.Pods) > 0] })
+		},
+		"no veth": func(f *fakes) {
+			f.addresses.FailOn(func(b model.Binding) error {
+				return map[bool]error{true: lacking}[b.Interface == model.LoopOut]
+			})
+		},
+	} {
+		f, want := newFakes(nft.NewFake()), holder()
+		want.Pods = []netip.Addr{netip.MustParseAddr("10.244.1.2")}
+		lack(f)
+		d := f.datapath()
+		if out := apply(t, d, want); !errors.Is(out.Bypass, lacking) || len(out.Bound) != 2 ||
+			len(f.table.State().Pods) > 0 {
+			t.Errorf("%s: bypass %v, bound %v, pods in the table %v", name, out.Bypass, out.Bound, f.table.State().Pods)
+		}
+		f.table.Refuse(nil)
+		f.addresses.FailOn(nil)
+		d.Doubt(LayerAddresses)
+		if out := apply(t, d, want); out.Bypass != nil || len(f.table.State().Pods) != 1 {
+			t.Errorf("%s, mended: bypass %v, pods in the table %v", name, out.Bypass, f.table.State().Pods)
+		}
+	}
+}
