@@ -35,7 +35,8 @@ holder() {
 }
 vip_node() { kubectl get vip "$ip4" -o 'jsonpath={.status.node}'; }
 named() { [ -n "$(vip_node)" ]; }
-moved() { named && [ "$(vip_node)" != "$1" ]; }
+# One kubectl for each look: on a single processor it competes with the API server.
+moved() { local node; node=$(vip_node) && [ -n "$node" ] && [ "$node" != "$1" ]; }
 
 # traces CONTAINER prints the addresses, IPVS services and nftables tables of Fairlead.
 traces() {
@@ -45,6 +46,15 @@ traces() {
     nft list tables | grep fairlead" || true
 }
 clean() { [ -z "$(traces "$1")" ]; }
+
+begin "The files that the image has besides programs"
+files=$(docker create "$image")
+for file in /etc/ssl/certs/ca-certificates.crt /var/lib/dpkg/status /usr/share/doc/libkmod2/copyright \
+  /usr/share/common-licenses/GPL-2 /usr/local/share/licenses/k8s.io/client-go/LICENSE; do
+  [ "$(docker cp "$files:$file" - | tar -xO | wc -c)" -gt 0 ] || fail "the image lacks $file"
+done
+docker rm "$files" >/dev/null
+say "it has certificate authorities, licences and a list of packages"
 
 begin "A pool of kind's network, and a Service with an address of each family"
 ip4=$(free4 "$(subnets kind | grep -F .)")
