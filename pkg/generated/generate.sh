@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Generates the deep copies, CRDs, clients, listers and informers of pkg/api, and the compiled rules of pkg/nft:
-# run by make generate.
+# Generates the deep copies, CRDs, clients, listers and informers of pkg/api, the compiled rules of pkg/nft,
+# and the chart's copy of the manifests: run by make generate.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 module=github.com/fairlead/fairlead
@@ -11,6 +11,7 @@ gen() { local name=$1; shift; go run "k8s.io/code-generator/cmd/$name@$code_gene
 
 go run $controller_gen object:headerFile=$header paths=./pkg/api/...
 go run $controller_gen crd paths=./pkg/api/... output:crd:dir=manifests/crds
+charts/copy-manifests.sh
 
 go generate ./pkg/nft
 

@@ -7,13 +7,11 @@
 {{- if .Capabilities.APIVersions.Has "security.openshift.io/v1" }}{{ $directories = append $directories "openshift" }}{{ end }}
 {{- range $directories }}
 {{- range $path, $_ := $.Files.Glob (printf "manifests/%s/*.yaml" .) }}
-{{- if not (has (base $path) (list "kustomization.yaml" "namespace.yaml")) }}
 {{- range splitList "\n---\n" ($.Files.Get $path) }}
 {{- $object := replace "fairlead-system" $.Release.Namespace . | fromYaml }}
 {{- include "fairlead.adapt" (dict "root" $ "object" $object) }}
 ---
 {{ toYaml $object }}
-{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -1,0 +1,66 @@
+# What speakers may write into Leases. A role cannot say it: the token of any one node could take all VIPs, or stop the controller.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: fairlead-speaker-leases
+  labels:
+    app.kubernetes.io/name: fairlead
+    app.kubernetes.io/component: speaker
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [coordination.k8s.io]
+        apiVersions: ["*"]
+        operations: [CREATE, UPDATE, DELETE]
+        resources: [leases]
+  matchConditions:
+    - name: by-a-speaker
+      expression: request.userInfo.username == 'system:serviceaccount:' + request.namespace + ':fairlead-speaker'
+  variables:
+    # The API server knows it from the token, which is bound to the speaker's pod.
+    - name: node
+      expression: >-
+        has(request.userInfo.extra) && 'authentication.kubernetes.io/node-name' in request.userInfo.extra
+        ? request.userInfo.extra['authentication.kubernetes.io/node-name'][0] : ''
+    - name: name
+      expression: "request.operation == 'DELETE' ? oldObject.metadata.name : object.metadata.name"
+    - name: annotations
+      expression: "request.operation != 'DELETE' && has(object.metadata.annotations) ? object.metadata.annotations : {}"
+    # "node/epoch" of who holds the Lease after the write; empty for nobody.
+    - name: holder
+      expression: "request.operation != 'DELETE' && has(object.spec.holderIdentity) ? object.spec.holderIdentity : ''"
+  validations:
+    - expression: variables.node != ''
+      message: >-
+        the token of this speaker names no node; speakers need a token that is bound to their pod, and
+        an API server with the feature gate ServiceAccountTokenPodNodeInfo, which is on by default
+    - expression: variables.name.startsWith('speaker-') || variables.name.startsWith('vip-')
+      message: speakers write only heartbeats (speaker-NODE) and holder Leases (vip-NAME)
+    # A speaker renews the heartbeat of its own node. To revoke another's it empties that, and signs.
+    - expression: |-
+        !variables.name.startsWith('speaker-')
+        || (variables.name == 'speaker-' + variables.node
+            ? variables.holder == '' || variables.holder.startsWith(variables.node + '/')
+            : request.operation == 'UPDATE' && variables.holder == ''
+              && 'fairlead.dev/revoked-by' in variables.annotations
+              && variables.annotations['fairlead.dev/revoked-by'] == variables.node)
+      messageExpression: >-
+        'the speaker of node ' + variables.node + ' may revoke heartbeat ' + variables.name
+        + ' in its own name, and neither renew, create nor delete it'
+    - expression: |-
+        !variables.name.startsWith('vip-') || request.operation == 'DELETE'
+        || ('fairlead.dev/written-by' in variables.annotations
+            && variables.annotations['fairlead.dev/written-by'].startsWith(variables.node + '/'))
+      messageExpression: "'the speaker of node ' + variables.node + ' must sign holder Lease ' + variables.name + ' with its own name'"
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: fairlead-speaker-leases
+  labels:
+    app.kubernetes.io/name: fairlead
+    app.kubernetes.io/component: speaker
+spec:
+  policyName: fairlead-speaker-leases
+  validationActions: [Deny]

@@ -1,0 +1,1029 @@
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    controller-gen.kubebuilder.io/version: v0.23.0
+  name: vippools.fairlead.dev
+spec:
+  group: fairlead.dev
+  names:
+    kind: VIPPool
+    listKind: VIPPoolList
+    plural: vippools
+    singular: vippool
+  scope: Cluster
+  versions:
+  - additionalPrinterColumns:
+    - description: IPv4 addresses in the pool
+      jsonPath: .status.ipv4.capacity
+      name: IPv4
+      type: string
+    - description: IPv4 addresses in use
+      jsonPath: .status.ipv4.allocated
+      name: Used4
+      type: string
+    - description: IPv4 addresses available
+      jsonPath: .status.ipv4.available
+      name: Free4
+      type: string
+    - description: IPv6 addresses in the pool
+      jsonPath: .status.ipv6.capacity
+      name: IPv6
+      type: string
+    - description: IPv6 addresses in use
+      jsonPath: .status.ipv6.allocated
+      name: Used6
+      type: string
+    - description: IPv6 addresses available
+      jsonPath: .status.ipv6.available
+      name: Free6
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      priority: 1
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: |-
+          VIPPool is a set of addresses for Services of type LoadBalancer, with the settings of the
+          addresses.
+        properties:
+          apiVersion:
+            description: |-
+              APIVersion defines the versioned schema of this representation of an object.
+              Servers should convert recognized schemas to the latest internal value, and
+              may reject unrecognized values.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
+            type: string
+          kind:
+            description: |-
+              Kind is a string value representing the REST resource this object represents.
+              Servers may infer this from the endpoint the client submits requests to.
+              Cannot be updated.
+              In CamelCase.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#types-kinds
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: |-
+              VIPPoolSpec lists the addresses of the pool, the Services that can get an address, and the nodes
+              that can hold a VIP.
+            properties:
+              addresses:
+                description: |-
+                  addresses of the pool, of one family or both. An entry is a CIDR ("192.0.2.0/28",
+                  "2001:db8::/120"), an inclusive range ("192.0.2.10-192.0.2.20"), or a single address
+                  ("192.0.2.10"). Services can get every address of a CIDR, including the first and the last,
+                  but no address that belongs to a node, to a node's network (the network, broadcast and
+                  subnet-router anycast addresses), or to the networks of ClusterIPs and pods.
+                items:
+                  description: AddressRange is a CIDR, an inclusive range "first-last",
+                    or a single address.
+                  maxLength: 91
+                  minLength: 2
+                  type: string
+                  x-kubernetes-validations:
+                  - messageExpression: self + ' must be a CIDR (192.0.2.0/28), a range
+                      of two addresses of one family (192.0.2.10-192.0.2.20), or a
+                      single address (192.0.2.10)'
+                    rule: self.matches('^((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])(/([12]?[0-9]|3[0-2])|-((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9]))?$')
+                      || self.matches('^[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,8}(/(12[0-8]|1[01][0-9]|[1-9]?[0-9])|-[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,8})?$')
+                maxItems: 256
+                minItems: 1
+                type: array
+                x-kubernetes-list-type: set
+              announce:
+                description: |-
+                  announce lists the ways in which clients find the VIPs of this pool. LAN: one node holds a VIP,
+                  and answers ARP and neighbour discovery. BGP: all nodes announce a route to the routers of the
+                  BGPPeers, and the routers spread the connections over the nodes. With both, a VIP answers in
+                  both ways, for a change from one to the other without an outage. If empty, LAN is used.
+                items:
+                  description: Announcement is a way in which clients find a VIP.
+                  enum:
+                  - LAN
+                  - BGP
+                  type: string
+                maxItems: 2
+                type: array
+                x-kubernetes-list-type: set
+              autoAssign:
+                default: true
+                description: |-
+                  autoAssign allows the pool to serve Services that request neither a pool nor an address. If
+                  false, a Service gets an address of this pool only with the annotation fairlead.dev/pool or
+                  fairlead.dev/addresses.
+                type: boolean
+              avoidBuggyIPs:
+                description: |-
+                  avoidBuggyIPs removes the IPv4 addresses that end in .0 or .255, because some network
+                  equipment mistakes them for network and broadcast addresses.
+                type: boolean
+              avoidGatewayIPs:
+                description: |-
+                  avoidGatewayIPs removes the IPv4 addresses that end in .1 or .254, because routers often
+                  have such an address.
+                type: boolean
+              backends:
+                description: |-
+                  backends that take the connections to VIPs of this pool. If empty, the pods of the Services
+                  take the connections.
+                properties:
+                  addresses:
+                    description: addresses of the backends of kind Static. A frontend
+                      uses the addresses of its VIP's family.
+                    items:
+                      maxLength: 45
+                      minLength: 2
+                      pattern: ^[0-9A-Fa-f:.]+$
+                      type: string
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-list-type: set
+                  kind:
+                    default: Pods
+                    description: |-
+                      kind of the backends. Pods: the endpoints of the Service. NodePort: the nodes, at the
+                      Service's nodePort. Nodes: the nodes, at the given port, where a server outside the Service
+                      listens, for example an ingress proxy on the host network. Static: the listed addresses, at
+                      the given port. The kinds Nodes and Static ignore the Service's selector, so the Service
+                      needs no pods.
+                    enum:
+                    - Pods
+                    - NodePort
+                    - Nodes
+                    - Static
+                    type: string
+                  maxConnections:
+                    description: |-
+                      maxConnections limits the connections of each backend. A backend at the limit gets no new
+                      connections until a quarter of its connections have ended (see the upper threshold in
+                      ipvsadm(8)). If empty, there is no limit.
+                    format: int32
+                    minimum: 1
+                    type: integer
+                  nodeSelector:
+                    description: |-
+                      nodeSelector limits the nodes of the kinds NodePort and Nodes. If empty, Nodes uses every
+                      node, and NodePort uses every node without the label
+                      node.kubernetes.io/exclude-from-external-load-balancers.
+                    properties:
+                      matchExpressions:
+                        description: matchExpressions is a list of label selector
+                          requirements. The requirements are ANDed.
+                        items:
+                          description: |-
+                            A label selector requirement is a selector that contains values, a key, and an operator that
+                            relates the key and values.
+                          properties:
+                            key:
+                              description: key is the label key that the selector
+                                applies to.
+                              type: string
+                            operator:
+                              description: |-
+                                operator represents a key's relationship to a set of values.
+                                Valid operators are In, NotIn, Exists and DoesNotExist.
+                              type: string
+                            values:
+                              description: |-
+                                values is an array of string values. If the operator is In or NotIn,
+                                the values array must be non-empty. If the operator is Exists or DoesNotExist,
+                                the values array must be empty. This array is replaced during a strategic
+                                merge patch.
+                              items:
+                                type: string
+                              type: array
+                              x-kubernetes-list-type: atomic
+                          required:
+                          - key
+                          - operator
+                          type: object
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      matchLabels:
+                        additionalProperties:
+                          type: string
+                        description: |-
+                          matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
+                          map is equivalent to an element of matchExpressions, whose key field is "key", the
+                          operator is "In", and the values array contains only "value". The requirements are ANDed.
+                        type: object
+                    type: object
+                    x-kubernetes-map-type: atomic
+                  port:
+                    description: |-
+                      port of the backends of the kinds Nodes and Static. If empty, the port of the frontend is
+                      used.
+                    format: int32
+                    maximum: 65535
+                    minimum: 1
+                    type: integer
+                  weights:
+                    additionalProperties:
+                      description: Weight is a backend's share of the connections,
+                        relative to the other backends.
+                      format: int32
+                      maximum: 1000
+                      minimum: 0
+                      type: integer
+                    description: |-
+                      weights of the backends. The keys are node names for the kinds NodePort and Nodes, and
+                      addresses for the kind Static. A backend gets connections in proportion to its weight. A
+                      backend with weight 0 keeps its connections but gets no new connections. Unlisted backends
+                      have weight 1. The schedulers rr, lc and dh ignore all weights except 0.
+                    maxProperties: 256
+                    type: object
+                type: object
+                x-kubernetes-validations:
+                - message: each entry of addresses must be an IP address (192.0.2.20,
+                    2001:db8::20)
+                  rule: '!has(self.addresses) || self.addresses.all(a, a.matches(''^(((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])|[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,8})$''))'
+                - message: 'kind Static needs addresses: list the backends there'
+                  rule: self.kind != 'Static' || has(self.addresses) && size(self.addresses)
+                    > 0
+                - message: 'addresses are for kind Static: set kind to Static, or
+                    remove addresses'
+                  rule: self.kind == 'Static' || !has(self.addresses) || size(self.addresses)
+                    == 0
+                - message: 'nodeSelector is for the kinds NodePort and Nodes: set
+                    kind to one of them, or remove nodeSelector'
+                  rule: '!has(self.nodeSelector) || self.kind == ''NodePort'' || self.kind
+                    == ''Nodes'''
+                - message: 'weights are for the kinds NodePort, Nodes and Static:
+                    all pods have the same weight, remove weights'
+                  rule: '!has(self.weights) || size(self.weights) == 0 || self.kind
+                    != ''Pods'''
+                - message: 'port is for the kinds Nodes and Static: Pods and NodePort
+                    use the port of the Service, remove port'
+                  rule: '!has(self.port) || self.kind == ''Nodes'' || self.kind ==
+                    ''Static'''
+              communities:
+                description: communities are attached to the BGP routes of this pool.
+                items:
+                  description: |-
+                    Community is a BGP community ("64512:100", RFC 1997) or a large community ("64512:1:100", RFC
+                    8092).
+                  maxLength: 32
+                  type: string
+                  x-kubernetes-validations:
+                  - messageExpression: self + ' must be two numbers up to 65535 (64512:100),
+                      or three numbers up to 4294967295 (64512:1:100)'
+                    rule: 'self.matches(''^[0-9]{1,5}:[0-9]{1,5}$'') ? self.split('':'').all(n,
+                      int(n) < 65536) : self.matches(''^[0-9]{1,10}:[0-9]{1,10}:[0-9]{1,10}$'')
+                      && self.split('':'').all(n, int(n) < 4294967296)'
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: set
+              drainSeconds:
+                description: |-
+                  drainSeconds is the time for which a draining backend keeps its established connections. A
+                  backend drains if it terminates, is no longer ready, or no longer belongs to the Service or
+                  to the list of backends. The speaker removes the backend when the last connection ends, or
+                  after drainSeconds. 0 removes a draining backend at once. If empty, a pod keeps its
+                  connections for as long as the pod lives, and any other backend for 300 seconds. Pods that
+                  no longer exist, and UDP and SCTP backends, are always removed at once.
+                format: int32
+                maximum: 3600
+                minimum: 0
+                type: integer
+              exclude:
+                description: |-
+                  exclude removes addresses from the pool, in the same notation as addresses. Services never
+                  get an excluded address, even on request.
+                items:
+                  description: AddressRange is a CIDR, an inclusive range "first-last",
+                    or a single address.
+                  maxLength: 91
+                  minLength: 2
+                  type: string
+                  x-kubernetes-validations:
+                  - messageExpression: self + ' must be a CIDR (192.0.2.0/28), a range
+                      of two addresses of one family (192.0.2.10-192.0.2.20), or a
+                      single address (192.0.2.10)'
+                    rule: self.matches('^((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])(/([12]?[0-9]|3[0-2])|-((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9]))?$')
+                      || self.matches('^[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,8}(/(12[0-8]|1[01][0-9]|[1-9]?[0-9])|-[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,8})?$')
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: set
+              forwarding:
+                description: |-
+                  forwarding is the way in which packets travel to the backends. If empty, Masquerade is used,
+                  and Transparent for pods of a pool with BGP in announce.
+                  With the other ways the backends see the client's address, the client gets the answer
+                  directly, not through the holder of the VIP, and connections continue when the VIP moves.
+                  Transparent is for pods. Direct and Tunnel need backends that are nodes (the kinds Nodes and
+                  Static, and pods on the host network) and that listen on the port of the Service. For other
+                  backends the speaker uses Masquerade, and an event of the VIP states the reason.
+                enum:
+                - Masquerade
+                - Transparent
+                - Direct
+                - Tunnel
+                type: string
+              healthCheck:
+                description: healthCheck of the backends. If empty, only the readiness
+                  that Kubernetes reports decides.
+                properties:
+                  bodyContains:
+                    description: |-
+                      bodyContains is a text that must appear in the first 64 KiB of the response body. The
+                      comparison is case-sensitive. If empty, only the status code decides.
+                    maxLength: 1024
+                    minLength: 1
+                    type: string
+                  caBundle:
+                    description: |-
+                      caBundle contains the PEM certificates of the authorities that verifyCertificate trusts. If
+                      empty, the authorities of the speaker's system are used.
+                    maxLength: 16384
+                    pattern: ^\s*-----BEGIN CERTIFICATE-----
+                    type: string
+                  expectedCodes:
+                    description: |-
+                      expectedCodes are the HTTP status codes of a healthy backend. An entry is a code ("204") or
+                      an inclusive range ("200-399"). If empty, 200-399 is used. Redirects are not followed.
+                    items:
+                      description: StatusCodes is an HTTP status code, or an inclusive
+                        range of status codes.
+                      maxLength: 7
+                      pattern: ^[1-5][0-9]{2}(-[1-5][0-9]{2})?$
+                      type: string
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: set
+                  expectedReply:
+                    description: |-
+                      expectedReply must appear somewhere in the reply to a UDP check, in base64. If empty, any
+                      reply counts as success, and so does silence unless an ICMP error arrives within half a
+                      second. Hosts limit their ICMP errors (Linux sends about one per second to each peer). Set
+                      expectedReply if many ports of one host are checked, because a missing ICMP error then
+                      proves little.
+                    format: byte
+                    maxLength: 2048
+                    type: string
+                  fall:
+                    default: 3
+                    description: |-
+                      fall is the number of consecutive failed checks that turn a healthy backend unhealthy. A new
+                      backend counts as healthy until its first check, and the result of the first check applies at
+                      once.
+                    format: int32
+                    maximum: 100
+                    minimum: 1
+                    type: integer
+                  grpcService:
+                    description: |-
+                      grpcService is the name of the service whose status a GRPC check requests. If empty, the
+                      check requests the status of the whole server.
+                    maxLength: 253
+                    pattern: ^[!-~]*$
+                    type: string
+                  host:
+                    description: |-
+                      host is the Host header of the GET request, and for HTTPS also the server name in the TLS
+                      handshake. If empty, the header contains the address of the backend, and the handshake names
+                      no server.
+                    maxLength: 253
+                    pattern: ^[0-9A-Za-z._:\[\]-]+$
+                    type: string
+                  intervalSeconds:
+                    default: 5
+                    description: |-
+                      intervalSeconds is the time between the starts of two checks. The speaker varies the interval
+                      randomly by up to a tenth, so that the checks of many nodes do not synchronise. A check
+                      longer than the interval delays the next check.
+                    format: int32
+                    maximum: 3600
+                    minimum: 1
+                    type: integer
+                  lastResort:
+                    description: |-
+                      lastResort lists backends that get the connections while fewer than quorum backends are
+                      healthy, for example a server with an error page (sorry_server in keepalived). An entry is
+                      address:port, with IPv6 addresses in brackets. A frontend uses the entries of its VIP's
+                      family. The backends in lastResort are not checked.
+                    items:
+                      maxLength: 47
+                      minLength: 4
+                      pattern: ^([0-9.]+|\[[0-9A-Fa-f:.]+\]):[1-9][0-9]{0,4}$
+                      type: string
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: set
+                  path:
+                    description: path of the GET request, optionally with a query.
+                      If empty, the path is "/".
+                    maxLength: 1024
+                    pattern: ^/[!-~]*$
+                    type: string
+                  payload:
+                    description: |-
+                      payload is the content of the datagram of a UDP check, in base64. If empty, the datagram is
+                      empty.
+                    format: byte
+                    maxLength: 2048
+                    type: string
+                  port:
+                    description: |-
+                      port of the backend to check. If empty, the check uses the port that takes the connections.
+                      Then type UDP checks only UDP frontends, and the other types check only TCP frontends,
+                      because a server need not listen on the same port with both protocols.
+                    format: int32
+                    maximum: 65535
+                    minimum: 1
+                    type: integer
+                  quorum:
+                    default: 1
+                    description: |-
+                      quorum is the number of a frontend's backends that must be healthy. With fewer healthy
+                      backends, connections go to lastResort. If lastResort is empty, whenAllFail decides, as if
+                      all backends had failed.
+                    format: int32
+                    maximum: 1000
+                    minimum: 1
+                    type: integer
+                  removeAfterSeconds:
+                    default: 60
+                    description: |-
+                      removeAfterSeconds is the time for which a failed backend keeps its established connections.
+                      After that time the speaker removes the backend from IPVS. The connections then break, and
+                      the clients connect to another backend. 0 removes a failed backend at once, as keepalived
+                      does by default. A large value behaves like keepalived's inhibit_on_failure. UDP and SCTP
+                      backends are always removed at once, because a client would otherwise stay with the failed
+                      backend for as long as the client sends.
+                    format: int32
+                    maximum: 86400
+                    minimum: 0
+                    type: integer
+                  retrySeconds:
+                    description: |-
+                      retrySeconds is the time until the next check after a result that contradicts the state of
+                      the backend. A short time shows sooner whether a healthy backend is really down. If empty,
+                      the next check waits for the interval.
+                    format: int32
+                    maximum: 3600
+                    minimum: 1
+                    type: integer
+                  rise:
+                    default: 2
+                    description: rise is the number of consecutive successful checks
+                      that turn a failed backend healthy.
+                    format: int32
+                    maximum: 100
+                    minimum: 1
+                    type: integer
+                  timeoutSeconds:
+                    default: 2
+                    description: timeoutSeconds is the time after which an unanswered
+                      check has failed.
+                    format: int32
+                    maximum: 60
+                    minimum: 1
+                    type: integer
+                  type:
+                    default: TCP
+                    description: |-
+                      type of the check. TCP succeeds if a connection can be opened. HTTP and HTTPS succeed if a
+                      GET request returns an expected status code. UDP succeeds if the backend answers a datagram,
+                      or at least does not refuse it. GRPC succeeds if the backend's health service
+                      (grpc.health.v1, without TLS) returns SERVING.
+                    enum:
+                    - TCP
+                    - HTTP
+                    - HTTPS
+                    - UDP
+                    - GRPC
+                    type: string
+                  verifyCertificate:
+                    description: |-
+                      verifyCertificate makes an HTTPS check fail if the certificate is not valid for the host
+                      field (or for the backend's address if host is empty). The certificate must be signed by an
+                      authority in caBundle, or by an authority of the speaker's system if caBundle is empty. The
+                      default is false, as in keepalived, because a check only tests whether the backend answers.
+                    type: boolean
+                  whenAllFail:
+                    default: Open
+                    description: |-
+                      whenAllFail decides what happens to connections if fewer than quorum backends are healthy and
+                      lastResort is empty. Open sends connections to all backends as if there were no health check,
+                      because an attempt is better than refusing all clients. Closed refuses all clients with an
+                      ICMP error (port unreachable).
+                    enum:
+                    - Open
+                    - Closed
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: 'a range of expectedCodes must not end before it begins:
+                    write it as 200-399'
+                  rule: '!has(self.expectedCodes) || self.expectedCodes.all(c, size(c)
+                    == 3 || c.substring(0, 3) <= c.substring(4, 7))'
+                - message: each entry of lastResort must be an IP address with a port
+                    (192.0.2.80:8080, [2001:db8::80]:8080)
+                  rule: '!has(self.lastResort) || self.lastResort.all(a, a.matches(''^(((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])|[[][0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,8}[]]):'')
+                    && int(a.substring(a.lastIndexOf('':'') + 1)) < 65536)'
+                - message: 'lastResort must not name loopback, link-local, multicast
+                    or unspecified addresses: use the address of a server'
+                  rule: '!has(self.lastResort) || self.lastResort.all(a, !a.matches(''^((0|127|169[.]254|22[4-9]|23[0-9])[.]|255[.]255[.]255[.]255:|[[]([0:]*1?[]]|[0:]*:[Ff]{4}:|[Ff][Ff]..:|[Ff][Ee][89ABab].:))''))'
+                - message: 'path, host, expectedCodes and bodyContains are for the
+                    types HTTP and HTTPS: set type to one of them, or remove these
+                    fields'
+                  rule: self.type.startsWith('HTTP') || !has(self.path) && !has(self.host)
+                - message: 'path, host, expectedCodes and bodyContains are for the
+                    types HTTP and HTTPS: set type to one of them, or remove these
+                    fields'
+                  rule: self.type.startsWith('HTTP') || !has(self.expectedCodes) &&
+                    !has(self.bodyContains)
+                - message: 'verifyCertificate is for type HTTPS: set type to HTTPS,
+                    or remove verifyCertificate'
+                  rule: self.type == 'HTTPS' || !has(self.verifyCertificate) || !self.verifyCertificate
+                - message: 'caBundle is only used to verify certificates: set verifyCertificate
+                    to true, or remove caBundle'
+                  rule: '!has(self.caBundle) || has(self.verifyCertificate) && self.verifyCertificate'
+                - message: 'payload and expectedReply are for type UDP: set type to
+                    UDP, or remove these fields'
+                  rule: self.type == 'UDP' || !has(self.payload) && !has(self.expectedReply)
+                - message: 'grpcService is for type GRPC: set type to GRPC, or remove
+                    grpcService'
+                  rule: self.type == 'GRPC' || !has(self.grpcService)
+              interfaces:
+                description: |-
+                  interfaces of a node on which VIPs of this pool can be bound. The speaker uses the first
+                  interface in the list that the node has. If empty, the speaker uses the interface with an
+                  address in the same network as the VIP.
+                items:
+                  maxLength: 15
+                  minLength: 1
+                  type: string
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: atomic
+              maxAddressesPerNamespace:
+                description: |-
+                  maxAddressesPerNamespace is the maximum number of addresses of each family that the Services
+                  of one namespace can have from this pool. Freed addresses that the controller still keeps for
+                  the namespace count too. 0 means no limit.
+                format: int32
+                minimum: 0
+                type: integer
+              maxPorts:
+                default: 100
+                description: |-
+                  maxPorts is the maximum number of ports of a Service that gets an address of this pool. With
+                  the scheduler mh, every port takes 32 KiB of kernel memory on every node. A Service that
+                  later exceeds the limit keeps its earlier ports.
+                format: int32
+                maximum: 2000
+                minimum: 1
+                type: integer
+              maxSourceRanges:
+                default: 250
+                description: |-
+                  maxSourceRanges is the maximum number of spec.loadBalancerSourceRanges of a Service that gets
+                  an address of this pool. A Service that later exceeds the limit keeps its earlier source
+                  ranges.
+                format: int32
+                maximum: 4000
+                minimum: 1
+                type: integer
+              namespaceSelectors:
+                description: |-
+                  namespaceSelectors allow namespaces by their labels. A namespace needs to match only one
+                  selector. Every namespace has the label kubernetes.io/metadata.name.
+                items:
+                  description: |-
+                    A label selector is a label query over a set of resources. The result of matchLabels and
+                    matchExpressions are ANDed. An empty label selector matches all objects. A null
+                    label selector matches no objects.
+                  properties:
+                    matchExpressions:
+                      description: matchExpressions is a list of label selector requirements.
+                        The requirements are ANDed.
+                      items:
+                        description: |-
+                          A label selector requirement is a selector that contains values, a key, and an operator that
+                          relates the key and values.
+                        properties:
+                          key:
+                            description: key is the label key that the selector applies
+                              to.
+                            type: string
+                          operator:
+                            description: |-
+                              operator represents a key's relationship to a set of values.
+                              Valid operators are In, NotIn, Exists and DoesNotExist.
+                            type: string
+                          values:
+                            description: |-
+                              values is an array of string values. If the operator is In or NotIn,
+                              the values array must be non-empty. If the operator is Exists or DoesNotExist,
+                              the values array must be empty. This array is replaced during a strategic
+                              merge patch.
+                            items:
+                              type: string
+                            type: array
+                            x-kubernetes-list-type: atomic
+                        required:
+                        - key
+                        - operator
+                        type: object
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    matchLabels:
+                      additionalProperties:
+                        type: string
+                      description: |-
+                        matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
+                        map is equivalent to an element of matchExpressions, whose key field is "key", the
+                        operator is "In", and the values array contains only "value". The requirements are ANDed.
+                      type: object
+                  type: object
+                  x-kubernetes-map-type: atomic
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: atomic
+              namespaces:
+                description: |-
+                  namespaces whose Services can get addresses of this pool, by name. If namespaceSelectors is
+                  also set, a namespace must be listed here or match one of the selectors. If both are empty,
+                  all namespaces are allowed.
+                items:
+                  maxLength: 63
+                  minLength: 1
+                  type: string
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: set
+              nodeSelector:
+                description: nodeSelector limits the nodes that can hold VIPs of this
+                  pool. If empty, all nodes can.
+                properties:
+                  matchExpressions:
+                    description: matchExpressions is a list of label selector requirements.
+                      The requirements are ANDed.
+                    items:
+                      description: |-
+                        A label selector requirement is a selector that contains values, a key, and an operator that
+                        relates the key and values.
+                      properties:
+                        key:
+                          description: key is the label key that the selector applies
+                            to.
+                          type: string
+                        operator:
+                          description: |-
+                            operator represents a key's relationship to a set of values.
+                            Valid operators are In, NotIn, Exists and DoesNotExist.
+                          type: string
+                        values:
+                          description: |-
+                            values is an array of string values. If the operator is In or NotIn,
+                            the values array must be non-empty. If the operator is Exists or DoesNotExist,
+                            the values array must be empty. This array is replaced during a strategic
+                            merge patch.
+                          items:
+                            type: string
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - key
+                      - operator
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  matchLabels:
+                    additionalProperties:
+                      type: string
+                    description: |-
+                      matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
+                      map is equivalent to an element of matchExpressions, whose key field is "key", the
+                      operator is "In", and the values array contains only "value". The requirements are ANDed.
+                    type: object
+                type: object
+                x-kubernetes-map-type: atomic
+              preferredNodes:
+                description: |-
+                  preferredNodes make some candidates preferred holders of the VIPs of this pool. A VIP goes to
+                  a candidate with the highest sum of matching weights. A VIP stays with its present holder
+                  while the holder can keep the VIP, unless an administrator rebalances the VIPs.
+                items:
+                  description: PreferredNodes gives a weight to some nodes.
+                  properties:
+                    nodeSelector:
+                      description: nodeSelector selects the nodes.
+                      properties:
+                        matchExpressions:
+                          description: matchExpressions is a list of label selector
+                            requirements. The requirements are ANDed.
+                          items:
+                            description: |-
+                              A label selector requirement is a selector that contains values, a key, and an operator that
+                              relates the key and values.
+                            properties:
+                              key:
+                                description: key is the label key that the selector
+                                  applies to.
+                                type: string
+                              operator:
+                                description: |-
+                                  operator represents a key's relationship to a set of values.
+                                  Valid operators are In, NotIn, Exists and DoesNotExist.
+                                type: string
+                              values:
+                                description: |-
+                                  values is an array of string values. If the operator is In or NotIn,
+                                  the values array must be non-empty. If the operator is Exists or DoesNotExist,
+                                  the values array must be empty. This array is replaced during a strategic
+                                  merge patch.
+                                items:
+                                  type: string
+                                type: array
+                                x-kubernetes-list-type: atomic
+                            required:
+                            - key
+                            - operator
+                            type: object
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        matchLabels:
+                          additionalProperties:
+                            type: string
+                          description: |-
+                            matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
+                            map is equivalent to an element of matchExpressions, whose key field is "key", the
+                            operator is "In", and the values array contains only "value". The requirements are ANDed.
+                          type: object
+                      type: object
+                      x-kubernetes-map-type: atomic
+                    weight:
+                      description: weight of the nodes.
+                      format: int32
+                      maximum: 100
+                      minimum: 1
+                      type: integer
+                  required:
+                  - nodeSelector
+                  - weight
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: atomic
+              priority:
+                description: |-
+                  priority orders the pools for Services that do not name a pool: the pool with the highest
+                  number is used first. Among pools of equal priority, a pool for some Services comes before a
+                  pool for all Services. Next comes a pool with all address families that the Service needs,
+                  then the first pool by name.
+                format: int32
+                maximum: 1000000
+                minimum: -1000000
+                type: integer
+              reclaim:
+                default: Retain
+                description: |-
+                  reclaim decides what happens to the address of a Service if no pool covers the address any
+                  more. This happens if the address was removed from the pool, if the pool is being deleted, or
+                  if the limits of the pool now exclude the Service. Retain: the Service keeps its address and
+                  gets a warning. Reassign: the Service gets another address if one is available.
+                enum:
+                - Retain
+                - Reassign
+                type: string
+              reuseDelaySeconds:
+                default: 300
+                description: |-
+                  reuseDelaySeconds is the time for which the controller keeps a freed address for the
+                  namespace of its last Service, because DNS and firewalls still direct clients to the
+                  address. Services of other namespaces wait until the time ends, even if the pool is full. 0
+                  means no delay.
+                format: int32
+                maximum: 86400
+                minimum: 0
+                type: integer
+              scheduler:
+                description: |-
+                  scheduler that chooses the backend of a new connection (see ipvsadm(8)). If empty, mh is
+                  used. mh hashes the source address and port, so every node chooses the same backend. sh
+                  hashes only the source address, so a client keeps its backend. The nodes need the kernel
+                  module ip_vs_NAME.
+                enum:
+                - rr
+                - wrr
+                - lc
+                - wlc
+                - lblc
+                - lblcr
+                - dh
+                - sh
+                - sed
+                - nq
+                - fo
+                - ovf
+                - mh
+                type: string
+              serviceBackends:
+                description: |-
+                  serviceBackends are the kinds of backends that a Service can choose with the annotation
+                  fairlead.dev/backend. If empty, a Service can choose Pods and NodePort. Nodes allows
+                  everybody who can create a Service to open any port of the nodes to the network. If the
+                  pool's own backends are of kind Nodes and have no port, Services can use only the ports 80
+                  and 443 of the nodes, unless Nodes is listed here.
+                items:
+                  description: BackendKind is the kind of a frontend's backends.
+                  enum:
+                  - Pods
+                  - NodePort
+                  - Nodes
+                  - Static
+                  type: string
+                maxItems: 3
+                type: array
+                x-kubernetes-list-type: set
+              serviceSelectors:
+                description: |-
+                  serviceSelectors allow Services by their labels, in addition to the limits of namespaces and
+                  namespaceSelectors. A Service needs to match only one selector. If empty, all Services are
+                  allowed.
+                items:
+                  description: |-
+                    A label selector is a label query over a set of resources. The result of matchLabels and
+                    matchExpressions are ANDed. An empty label selector matches all objects. A null
+                    label selector matches no objects.
+                  properties:
+                    matchExpressions:
+                      description: matchExpressions is a list of label selector requirements.
+                        The requirements are ANDed.
+                      items:
+                        description: |-
+                          A label selector requirement is a selector that contains values, a key, and an operator that
+                          relates the key and values.
+                        properties:
+                          key:
+                            description: key is the label key that the selector applies
+                              to.
+                            type: string
+                          operator:
+                            description: |-
+                              operator represents a key's relationship to a set of values.
+                              Valid operators are In, NotIn, Exists and DoesNotExist.
+                            type: string
+                          values:
+                            description: |-
+                              values is an array of string values. If the operator is In or NotIn,
+                              the values array must be non-empty. If the operator is Exists or DoesNotExist,
+                              the values array must be empty. This array is replaced during a strategic
+                              merge patch.
+                            items:
+                              type: string
+                            type: array
+                            x-kubernetes-list-type: atomic
+                        required:
+                        - key
+                        - operator
+                        type: object
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    matchLabels:
+                      additionalProperties:
+                        type: string
+                      description: |-
+                        matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
+                        map is equivalent to an element of matchExpressions, whose key field is "key", the
+                        operator is "In", and the values array contains only "value". The requirements are ANDed.
+                      type: object
+                  type: object
+                  x-kubernetes-map-type: atomic
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: atomic
+              untrustedTenants:
+                description: |-
+                  untrustedTenants is the switch for a pool whose Services belong to tenants who do not trust
+                  each other. The backends of a VIP then come only from EndpointSlices that Kubernetes wrote
+                  for the selector of the Service, and each target gets a limited rate of health checks.
+                type: boolean
+            required:
+            - addresses
+            type: object
+          status:
+            description: VIPPoolStatus reports how many addresses of the pool are
+              in use.
+            properties:
+              conditions:
+                description: |-
+                  conditions of the pool. Ready: Services can get addresses. Overlap: an older pool contains
+                  some of the same addresses. Exhausted: all addresses of a family are in use.
+                items:
+                  description: Condition contains details for one aspect of the current
+                    state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: |-
+                        lastTransitionTime is the last time the condition transitioned from one status to another.
+                        This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: |-
+                        message is a human readable message indicating details about the transition.
+                        This may be an empty string.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: |-
+                        observedGeneration represents the .metadata.generation that the condition was set based upon.
+                        For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
+                        with respect to the current state of the instance.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: |-
+                        reason contains a programmatic identifier indicating the reason for the condition's last transition.
+                        Producers of specific condition types may define expected values and meanings for this field,
+                        and whether the values are considered a guaranteed API.
+                        The value should be a CamelCase string.
+                        This field may not be empty.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      maxLength: 316
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              ipv4:
+                description: |-
+                  FamilyUsage counts the addresses of one family. The counts are decimal strings, because an IPv6
+                  pool can contain more than 2^63 addresses.
+                properties:
+                  allocated:
+                    description: allocated is the number of addresses in use.
+                    type: string
+                  available:
+                    description: available is the number of free addresses.
+                    type: string
+                  capacity:
+                    description: capacity is the number of addresses in the pool.
+                    type: string
+                required:
+                - allocated
+                - available
+                - capacity
+                type: object
+              ipv6:
+                description: |-
+                  FamilyUsage counts the addresses of one family. The counts are decimal strings, because an IPv6
+                  pool can contain more than 2^63 addresses.
+                properties:
+                  allocated:
+                    description: allocated is the number of addresses in use.
+                    type: string
+                  available:
+                    description: available is the number of free addresses.
+                    type: string
+                  capacity:
+                    description: capacity is the number of addresses in the pool.
+                    type: string
+                required:
+                - allocated
+                - available
+                - capacity
+                type: object
+            type: object
+        required:
+        - spec
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
