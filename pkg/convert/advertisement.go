@@ -194,7 +194,9 @@ func (d *poolDraft) selectNodes(field *node, selectors []metav1.LabelSelector) {
 func noteUnusedAdvertisements(all ...*advertisement) {
 	for _, a := range all {
 		if !a.used {
-			a.serviceField.parent.note("applies to no pool of the input", "convert it together with its pools")
+			o := a.object()
+			o.to.add(Note{o.String(), a.serviceField.parent.path(), "", "applies to no pool of the input",
+				"convert it together with its pools"})
 		}
 	}
 }

@@ -159,6 +159,8 @@ type alive struct {
 	file  lbFile
 	hosts [][]netip.Addr
 	notes []string
+	// backends counts the servers of all ports.
+	backends int
 	// losesConnections says that a scheduler of the file does not choose the same backend on every
 	// host.
 	losesConnections bool
@@ -171,6 +173,9 @@ func (a *alive) note(format string, args ...any) {
 		a.notes = append(a.notes, note)
 	}
 }
+
+// maxHosts bounds the time for comparing each address with all hosts.
+const maxHosts = 2000
 
 // unusableName matches the characters that the name of a VIP in lb.yaml must not contain.
 var unusableName = regexp.MustCompile(`[\s,/]+`)
@@ -190,6 +195,10 @@ func (a *alive) instance(path string, in aliveInstance) {
 		if addr := a.address(fmt.Sprintf("%s.vip.peer[%d]", path, i), text); addr.IsValid() {
 			a.addHost(addr)
 		}
+		if len(a.hosts) > maxHosts {
+			a.Add(path+".vip.peer", "the file has more than %d hosts: split it into several files", maxHosts)
+			break
+		}
 	}
 	if in.IPVS != nil {
 		if len(in.IPVS.IPs) == 0 || len(in.IPVS.Ports) == 0 {
@@ -198,6 +207,11 @@ func (a *alive) instance(path string, in aliveInstance) {
 		}
 		for i, text := range in.IPVS.IPs {
 			a.address(fmt.Sprintf("%s.ipvs.ips[%d]", path, i), text)
+		}
+		// lb.yaml repeats the servers for each port.
+		if a.backends += len(in.IPVS.IPs) * len(in.IPVS.Ports); a.backends > source.FileLimit.Values {
+			a.Add(path+".ipvs", "the ports of the file have more than %d servers together: remove some",
+				source.FileLimit.Values)
 		}
 		for i, port := range in.IPVS.Ports {
 			vip.Frontends = append(vip.Frontends,

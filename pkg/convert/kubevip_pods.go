@@ -259,4 +259,9 @@ func (k *kubeVIPPods) noteNoPool() {
 		remedy += " with announce: [BGP]"
 	}
 	k.from.remark("announces Services, but the input has no addresses for them", remedy)
+	for _, field := range []*node{k.pod.get("nodeSelector"), k.pod.get("affinity.nodeAffinity")} {
+		if field.isSet() && !k.byBGP() { // BGPPeers have the nodes
+			field.note("limits the nodes, and there is no pool to limit", "set spec.nodeSelector of your VIPPool")
+		}
+	}
 }

@@ -23,7 +23,7 @@ const (
 	remedyPort   = "let the router listen on port 179"
 	remedySource = "the route to the router decides the source address; let the router accept this address"
 	remedyID     = "each node has its own identifier"
-	remedyTime   = "sessions of Fairlead have a fixed time for this (docs/bgp.md)"
+	remedyTime   = "sessions of Fairlead have a fixed time for this"
 	remedyBFD    = "with bfd: true, a node sends a packet every 300 ms, and three missing packets count; " +
 		"a slower router decides"
 	remedyPreference  = "set communities of the pool, and let the routers choose by them"

@@ -256,6 +256,7 @@ const controlPlanePort = 6443
 // controlPlane returns the VIPs in front of the API servers of the hosts. Each entry is an address
 // with an optional port. Entries with the same address are ports of one VIP.
 func (p *Problems) controlPlane(entries []string) (vips []fileVIP) {
+	index := map[netip.Addr]int{}
 	for i, entry := range entries {
 		path := at("controlPlane", i)
 		port := int32(controlPlanePort)
@@ -269,9 +270,9 @@ func (p *Problems) controlPlane(entries []string) (vips []fileVIP) {
 			}
 		}
 		addr := p.address(path, entry)
-		n := slices.IndexFunc(vips, func(v fileVIP) bool { return v.addr == addr })
-		if n < 0 {
-			n = len(vips)
+		n, known := index[addr]
+		if !known {
+			n, index[addr] = len(vips), len(vips)
 			vips = append(vips,
 				fileVIP{Name: "control-plane", path: path, addressPath: path, addr: addr})
 		}

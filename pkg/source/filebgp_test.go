@@ -60,7 +60,8 @@ func TestAMistakeAboutOneRouterLeavesTheFileValid(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if len(file.Notes) != 1 || !strings.Contains(file.Notes[0], test.want) {
+		// The other note is about the open ports.
+		if len(file.Notes) != 2 || !strings.Contains(strings.Join(file.Notes, "\n"), test.want) {
 			t.Errorf("with %s: notes %q, want %s", test.new, file.Notes, test.want)
 		}
 	}

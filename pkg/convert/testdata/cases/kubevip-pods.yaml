@@ -227,3 +227,15 @@
             env: [{name: vip_arp, value: "true"}]
   notes:
   - 'DaemonSet/named: spec.template.spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[0].matchFields "[{key: metadata.name, operator: In, values: [n1]}]" is a limit that cannot be converted: pool kubevip-global is left out; correct or remove the field'
+- name: a limit on nodes without a pool
+  input: |
+    apiVersion: v1
+    kind: Pod
+    metadata: {name: kube-vip}
+    spec:
+      nodeSelector: {edge: "yes"}
+      containers: [{env: [{name: vip_arp, value: "true"}, {name: bgp_peerpass, vaule: hunter2}]}]
+  notes:
+  - 'Pod/kube-vip: announces Services, but the input has no addresses for them: convert it together with the ConfigMap kubevip, or create a VIPPool'
+  - 'Pod/kube-vip: spec.nodeSelector "{edge: yes}" limits the nodes, and there is no pool to limit: set spec.nodeSelector of your VIPPool'
+  - 'Pod/kube-vip: spec.containers[0].env[1].vaule "(hidden)" is not converted: did you mean value?'
