@@ -126,7 +126,7 @@ func isOn(n *node) bool {
 }
 
 // kubeVIPUsual are the settings that concern only kube-vip's own election, logs and metrics, and the
-// defaults of its generated manifests and of its chart. See node.ignore for the values.
+// defaults of its generated manifests. See node.ignore for the values.
 var kubeVIPUsual = map[string][]string{
 	"vip_leaderelection": nil, "svc_election": nil, "vip_leasename": nil, "svc_leasename": nil,
 	"cp_namespace": nil, "vip_nodename": nil, "vip_loglevel": nil, "prometheus_server": nil,
