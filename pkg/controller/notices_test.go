@@ -94,3 +94,21 @@ func TestAConfigMapNamesSettingsOfItsServicesWithoutEffect(t *testing.T) {
 	w.wantEvent(ReasonBadEntry, "did you mean fairlead.dev/scheduler?")
 	w.wantMapped("192.0.2.50=web:80")
 }
+
+func TestServicesKeepTheirAddressesIfTheirExchangeCannotEnd(t *testing.T) {
+	w := newWorld(t)
+	w.pool("a", time.Hour, "192.0.2.1-192.0.2.1")
+	w.pool("b", time.Hour, "192.0.2.2-192.0.2.2")
+	_, stop := w.start()
+	w.create(service("bound", "IPv4", annotated(source.AnnotationPool, "a"),
+		annotated("lbipam.cilium.io/ips", "192.0.2.2")))
+	w.wantIngress("bound", "192.0.2.1")
+	w.create(service("free", "IPv4", annotated("lbipam.cilium.io/ips", "192.0.2.1")))
+	w.wantIngress("free", "192.0.2.2")
+	stop()
+	w.start(withForeign)
+	w.wantCondition("bound", "True NotAsWished", "keeps 192.0.2.1")
+	w.wantCondition("free", "True NotAsWished", "keeps 192.0.2.2")
+	w.quiet()
+	w.wantVIPs("192.0.2.1=bound 192.0.2.2=free")
+}

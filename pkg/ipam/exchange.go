@@ -15,7 +15,7 @@ func (a *Allocator) Deadlocked(service Requester) (families []pool.Family) {
 	defer a.mu.Unlock()
 	if first := a.waitingOf[service]; first != nil {
 		for i := range first.Addresses {
-			if a.waitsForItself(service, &first.Addresses[i]) {
+			if a.waitsForItself(first, &first.Addresses[i]) {
 				families = append(families, first.Addresses[i].Family)
 			}
 		}
@@ -23,13 +23,14 @@ func (a *Allocator) Deadlocked(service Requester) (families []pool.Family) {
 	return families
 }
 
-// waitsForItself follows the addresses from their users to the addresses that the users wait for.
-func (a *Allocator) waitsForItself(service Requester, want *AddressRequest) bool {
-	seen := map[netip.Addr]bool{}
+// waitsForItself follows the addresses from their users to the addresses that the users wait for. The
+// exchange needs pools that give each Service the address that it waits for.
+func (a *Allocator) waitsForItself(r *Request, want *AddressRequest) bool {
+	service, seen := r.Requester, map[netip.Addr]bool{}
 	for want != nil && want.Replaces && want.Address.IsValid() && !seen[want.Address] {
 		seen[want.Address] = true
 		vip := a.vips[want.Address]
-		if vip == nil {
+		if _, refused := a.poolOfRequested(r, want); vip == nil || refused != nil {
 			return false
 		}
 		users := RequestersOf(vip)
@@ -46,7 +47,7 @@ func (a *Allocator) waitsForItself(service Requester, want *AddressRequest) bool
 			at := slices.IndexFunc(next.Addresses,
 				func(w AddressRequest) bool { return w.Family == family })
 			if at >= 0 {
-				want = &next.Addresses[at]
+				r, want = next, &next.Addresses[at]
 			}
 		}
 	}
