@@ -54,7 +54,8 @@ func (c *Cluster) routes(a *Answer, vip *v1alpha1.VIP) {
 		routers, withheld := plan.RoutersFor(addr, info.Sessions, info.Withheld)
 		announcer, missing := Announcer{Node: node, Routers: routers}, []string(nil)
 		for _, session := range info.Sessions {
-			if session.Problem != "" {
+			// A second BGPPeer for the router costs the VIP nothing.
+			if session.Problem != "" && !slices.Contains(routers, session.Router.String()) {
 				missing = append(missing, fmt.Sprintf("%s, for %s", plan.Describe(session),
 					duration.HumanDuration(max(0, c.facts.Now.Sub(session.Since)))))
 			}
