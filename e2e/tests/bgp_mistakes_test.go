@@ -28,8 +28,9 @@ func nowhere(t *testing.T, s *scenario.Scenario, hosts []string, addresses ...ne
 	}
 }
 
-// TestMistakesBesideBGPCostNoOtherService has a node with IPv6 switched off for new devices, a second
-// BGPPeer for the router, and a pool with the addresses of the router, the gateway and a machine.
+// TestMistakesBesideBGPCostNoOtherService has a node with IPv6 switched off for new devices, further
+// BGPPeers for both addresses of the router, and a pool with the addresses of the router, the gateway and
+// a machine.
 func TestMistakesBesideBGPCostNoOtherService(t *testing.T) {
 	s, ctx := connect(t)
 	nodes := []string{"n1", "n2", "n3"}
@@ -57,6 +58,8 @@ func TestMistakesBesideBGPCostNoOtherService(t *testing.T) {
 		spec.LocalASN, spec.Addresses = 64521, []v1alpha1.RouterAddress{v1alpha1.RouterAddress(routerAddress.String())}
 	})
 	waitForSessions(t, s, "core", "0/3", "BGPPeer fabric already asks")
+	s.PeerWith(t, "twin", func(spec *v1alpha1.BGPPeerSpec) { spec.Addresses = []v1alpha1.RouterAddress{"10.88.0.1"} })
+	waitForSessions(t, s, "twin", "0/3", "n1, n2, n3: no session with 10.88.0.1: it is another address of router")
 
 	machine := []netip.Addr{netip.MustParseAddr("10.87.255.253"), netip.MustParseAddr("fd87::255:253")}
 	for _, addr := range machine {

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"github.com/osrg/gobgp/v4/api"
+	"github.com/osrg/gobgp/v4/pkg/apiutil"
+	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
+	"k8s.io/klog/v2"
 )
 
 func TestARouteWithoutANextHopFailsAlone(t *testing.T) {
@@ -48,4 +51,41 @@ func TestASessionNamesTheFamilyThatTheRouterLacks(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestASecondAddressOfARouterYields(t *testing.T) {
+	first, twin := Peer{Router: vip4}, Peer{Router: vip4.Next()}
+	s := New(klog.Background(), func() {})
+	state := func(peer Peer, now bgp.FSMState) {
+		s.log.changed(apiutil.PeerState{NeighborAddress: peer.Router, SessionState: now, RouterID: loopback}, time.Now())
+	}
+	expect := func(when string, want int, peers ...Peer) {
+		t.Helper()
+		if s.findTwins(peers); len(s.twins) != want || want > 0 && s.twins[twin] != first {
+			t.Errorf("%s: twins %v, want %d", when, s.twins, want)
+		}
+	}
+	collide := func(peer Peer) {
+		s.log.failed(peer.Router, func(s *session) string {
+			return s.rejected(bgp.BGP_ERROR_CEASE, bgp.BGP_ERROR_SUB_CONNECTION_COLLISION_RESOLUTION)
+		})
+	}
+	s.log.opening(first, testNode)
+	s.log.opening(twin, testNode)
+	state(first, bgp.BGP_FSM_ESTABLISHED)
+	collide(twin)
+	expect("the collision ended no session", 0, first, twin)
+	state(first, bgp.BGP_FSM_IDLE)
+	expect("it ended the first session", 1, first, twin)
+	expect("the first peer is gone", 0, twin)
+
+	s.log.opening(twin, testNode)
+	state(twin, bgp.BGP_FSM_ESTABLISHED)
+	state(twin, bgp.BGP_FSM_IDLE)
+	expect("a router with two links restarts", 0, first, twin)
+	collide(first)
+	state(twin, bgp.BGP_FSM_ESTABLISHED)
+	expect("the twin has the routes", 0, first, twin)
+	state(twin, bgp.BGP_FSM_IDLE)
+	expect("the twin has lost the session", 1, first, twin)
 }

@@ -46,6 +46,10 @@ type session struct {
 	peer     Peer
 	node     Node
 	internal bool // the router has the node's AS number
+	// id is the router's BGP identifier in the last session.
+	id netip.Addr
+	// when the router last reported a collision, and when the last established session ended
+	collidedAt, endedAt time.Time
 }
 
 func newSessions(logger klog.Logger, notify func()) *sessions {
@@ -120,13 +124,14 @@ func (s *sessions) changed(state apiutil.PeerState, at time.Time) {
 		}
 		known.Since, known.Problem = at, ""
 		known.internal = state.PeerASN == known.peer.LocalASN
+		known.id = state.RouterID
 		known.NoIPv4, known.NoIPv6 = !takes(state, bgp.RF_IPv4_UC), !takes(state, bgp.RF_IPv6_UC)
 		s.klog.Info("The BGP session is established", "router", known.Router, "asn", state.PeerASN)
 	case state.AdminState == api.PeerState_ADMIN_STATE_PFX_CT:
 		known.Problem = fmt.Sprintf("the router sends more than %d routes: let it send none to "+
 			"the nodes; the next attempt follows in a minute", routesMost)
 	case wasUp:
-		known.Since, known.Problem = at, known.ended(state)
+		known.Since, known.endedAt, known.Problem = at, at, known.ended(state)
 		s.klog.Info("The BGP session ended", "router", known.Router, "reason", known.Problem)
 	default:
 		return
@@ -282,6 +287,10 @@ func (s *session) rejects(code, subcode uint8) string {
 
 // rejected explains a NOTIFICATION of the router during the first messages.
 func (s *session) rejected(code, subcode uint8) string {
+	if code == bgp.BGP_ERROR_CEASE && subcode == bgp.BGP_ERROR_SUB_CONNECTION_COLLISION_RESOLUTION {
+		s.collidedAt = time.Now()
+		return collision
+	}
 	if code == bgp.BGP_ERROR_OPEN_MESSAGE_ERROR && subcode == bgp.BGP_ERROR_SUB_BAD_PEER_AS {
 		return fmt.Sprintf("the router refuses the session: its neighbour %s must have AS number "+
 			"%d, and must not be shut down", s.address(), s.peer.LocalASN)

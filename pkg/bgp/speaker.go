@@ -64,6 +64,7 @@ type Speaker struct {
 	server *server.BgpServer // nil without peers
 	node   Node
 	peers  map[netip.Addr]Peer
+	twins  map[Peer]Peer // see findTwins
 	routes map[netip.Addr]Route
 	form   form // in which the routes were announced
 	// withheld has the routes that cannot be announced. Each call of Set makes a new map.
@@ -73,7 +74,7 @@ type Speaker struct {
 // New returns a Speaker without sessions. notify is called after a session came up or ended, and
 // must not block.
 func New(logger klog.Logger, notify func()) *Speaker {
-	return &Speaker{logger: logger, log: newSessions(logger, notify)}
+	return &Speaker{logger: logger, log: newSessions(logger, notify), twins: map[Peer]Peer{}}
 }
 
 // Set opens and closes sessions, and announces and withdraws routes, until exactly the given ones
@@ -97,6 +98,7 @@ func (s *Speaker) Set(node Node, peers []Peer, routes []Route) error {
 		}
 	}
 	s.node = node
+	s.findTwins(peers)
 	wanted := make(map[netip.Addr]Peer, len(peers))
 	for _, peer := range peers {
 		wanted[peer.Router] = peer
@@ -165,7 +167,7 @@ func (s *Speaker) setPeers(wanted map[netip.Addr]Peer) error {
 	s.log.keep(slices.Collect(maps.Keys(wanted)))
 	var failures []error
 	for router, peer := range s.peers {
-		if wanted[router] == peer {
+		if _, twin := s.twins[peer]; wanted[router] == peer && !twin {
 			continue
 		}
 		if err := s.server.DeletePeer(context.Background(),
@@ -181,6 +183,10 @@ func (s *Speaker) setPeers(wanted map[netip.Addr]Peer) error {
 			continue
 		}
 		s.log.opening(peer, s.node)
+		if first, twin := s.twins[peer]; twin {
+			s.log.failed(router, func(*session) string { return twinProblem(first) })
+			continue
+		}
 		if err := s.server.AddPeer(context.Background(),
 			&api.AddPeerRequest{Peer: peer.config()}); err != nil {
 			s.log.failed(router, func(*session) string {
