@@ -61,7 +61,8 @@ checks only the file.`,
 			}
 			fmt.Fprintln(w)
 			findings := node.Survey(cmd.Context(), config.host(), schedulers(content))
-			return node.Report(w, append(findings, this, freeAddresses(content), certificates(cmd.Context(), content)))
+			findings = append(findings, this, freeAddresses(content), certificates(cmd.Context(), content))
+			return node.Report(w, findings)
 		},
 	}
 	command.Flags().BoolVar(&fileOnly, "file-only", false, "check only the file, not this host")
