@@ -206,6 +206,7 @@ func TestNeighbourFlannel(t *testing.T) {
 			}
 		}
 	})
+	t.Run("K3s judges VIPs like NodePorts", w.wantPoliciesEnforced)
 	t.Run("pods reach each other", w.wantPodsConnected)
 	t.Run("pods reach each other after cleanup", func(t *testing.T) {
 		for _, node := range w.nodes {

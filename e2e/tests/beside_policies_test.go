@@ -116,14 +116,10 @@ func (w *site) judged(t *testing.T, client, nodes bool) servedBy {
 	return want
 }
 
-// TestNeighbourK3sJudgesVIPsLikeNodePorts asks each VIP and kube-proxy's NodePorts under the same
-// NetworkPolicy.
-func TestNeighbourK3sJudgesVIPsLikeNodePorts(t *testing.T) {
-	s, _ := connect(t)
+// wantPoliciesEnforced asks the VIPs on n1 and kube-proxy's NodePorts under the same NetworkPolicy.
+func (w *site) wantPoliciesEnforced(t *testing.T) {
+	s := w.Scenario
 	nodesWith(t, s, "--plugin k3s", func(host cluster.Host) bool { return host.Plugin == cluster.K3s })
-	s.TemporaryPool(t)
-	w := newSite(t, s, masqueradeWay, localWay, transparentWay)
-	w.moveTo(t, "n1")
 	t.Run("a policy admits one client", func(t *testing.T) {
 		w.admit(t, "10.88.0.0/24", "fd88::/64")
 		wantServed(t, s, "far", w.judged(t, true, false))
