@@ -256,7 +256,8 @@ func TestNeighbourFlannelStartsAgain(t *testing.T) {
 	pid := processes[slices.IndexFunc(processes, func(p cluster.Process) bool { return p.Name == plugin })].PID
 	// flannel writes the subnet file after it has published the address.
 	must(t, s.Exec(withTimeout(ctx, t), "n1", cluster.Stdio{}, "sh", "-c",
-		"rm $1 && kill -9 $0 && until test -e $1; do sleep 0.5; done", strconv.Itoa(pid), "/run/flannel/subnet.env"))
+		"rm $1 && kill -9 $0 && until test -e $1; do sleep 0.5; done",
+		strconv.Itoa(pid), "/run/flannel/subnet.env"))
 	node, err := s.Core.CoreV1().Nodes().Get(ctx, "n1", metav1.GetOptions{})
 	must(t, err)
 	for _, vip := range w.vips[masqueradeWay] {

@@ -77,8 +77,9 @@ func (d *Driver) startFirewalld(ctx context.Context, n *node) error {
 			"test -S /run/dbus/system_bus_socket"},
 		// Each firewall-cmd --state would take a second of processor time from the daemon.
 		{[]string{"firewalld", "--nofork", "--nopid", "--log-target", "console"},
-			"dbus-send --system --print-reply --dest=org.fedoraproject.FirewallD1 /org/fedoraproject/FirewallD1 " +
-				"org.freedesktop.DBus.Properties.Get string:org.fedoraproject.FirewallD1 string:state | grep RUNNING"},
+			"dbus-send --system --print-reply --dest=org.fedoraproject.FirewallD1 " +
+				"/org/fedoraproject/FirewallD1 org.freedesktop.DBus.Properties.Get " +
+				"string:org.fedoraproject.FirewallD1 string:state | grep RUNNING"},
 	} {
 		name := daemon.argv[0] + "-" + n.name
 		var err error
