@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -62,7 +63,11 @@ func TestStatusAsJSON(t *testing.T) {
 	control := standalone.Control{Status: func() standalone.Status { return want }}
 	served := make(chan error)
 	go func() { served <- control.Serve(t.Context(), dir) }()
-	for _, err := os.Stat(dir + "/socket"); err != nil; _, err = os.Stat(dir + "/socket") {
+	for { // the file exists a moment before the socket listens
+		if conn, err := net.Dial("unix", dir+"/socket"); err == nil {
+			conn.Close()
+			break
+		}
 		select {
 		case err := <-served:
 			t.Fatal(err)
