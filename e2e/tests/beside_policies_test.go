@@ -93,9 +93,11 @@ func (w *site) judged(t *testing.T, client, nodes bool) servedBy {
 	want := servedBy{}
 	add := func(admitted bool, node string, urls ...string) {
 		for _, url := range urls {
-			if want[url] = want[url]; admitted {
-				want[url] = append(want[url], sitePod(node))
+			pods := want[url]
+			if admitted {
+				pods = append(pods, sitePod(node))
 			}
+			want[url] = pods // a URL that nobody serves is asked, too
 		}
 	}
 	for _, node := range w.nodes {

@@ -83,9 +83,9 @@ func TestKernelDevicesOfEarlierReleasesAreReplaced(t *testing.T) {
 	check(t, err)
 	all := ip(t, "-br address")
 	for word, want := range map[string]bool{
-		"fairlead ": false, "fairlead-bgp": false, "192.0.0.8": false, "fairlead-lb": true, "10.9.9.9": true,
+		"fairlead": false, "fairlead-bgp": false, "192.0.0.8/32": false, "fairlead-lb": true, "10.9.9.9/32": true,
 	} {
-		if strings.Contains(all, word) != want {
+		if slices.Contains(strings.Fields(all), word) != want {
 			t.Errorf("%q exists: %v, in\n%s", word, !want, all)
 		}
 	}

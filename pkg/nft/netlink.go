@@ -217,13 +217,11 @@ func (e element) key() []byte {
 
 // valueOf returns the value of a map's element as the package writes it.
 func (o object) valueOf(data []byte) string {
-	switch o.values {
-	case verdictField:
+	switch {
+	case o.values == verdictField:
 		return verdictOf(data)
-	case markField:
-		if len(data) == 4 {
-			return fmt.Sprint(binary.NativeEndian.Uint32(data))
-		}
+	case o.values == markField && len(data) == 4:
+		return fmt.Sprint(binary.NativeEndian.Uint32(data))
 	}
 	addr, _ := netip.AddrFromSlice(data)
 	return addr.String()

@@ -12,7 +12,7 @@ import (
 )
 
 // unjudged is the effect of a policyProblem on a port.
-const unjudged = "NetworkPolicies may not apply to %s"
+const unjudged = "NetworkPolicies may not apply to %s, nor to other ports of the same pods"
 
 // ownPods returns the backends that are pods of this node: see model.Shared.Pods. The host of an isolated
 // datapath forwards all packets anyway.

@@ -180,11 +180,12 @@ func (o *occupants) occupantOf(w *watched, other report) string {
 	if other.node != "" && other.node < o.config.Node || w.found.MAC != "" && !o.foreign(w.found.MAC) {
 		w.found = model.Occupant{}
 	}
-	if w.found.MAC != "" {
+	switch {
+	case w.found.MAC != "":
 		other = report{w.found, o.config.Node}
-	} else if other.node != "" {
+	case other.node != "":
 		w.probed, w.due = false, time.Time{}
-	} else {
+	default:
 		return ""
 	}
 	return fmt.Sprintf("host %s uses it (heard on %s of node %s)", other.MAC, other.Interface, other.node)
