@@ -113,7 +113,7 @@ func TestAVIPWithoutACandidateSaysWhy(t *testing.T) {
 		for _, condition := range vip.Status.Conditions {
 			if condition.Reason == v1alpha1.VIPReasonNoCandidate &&
 				strings.Contains(condition.Message,
-					"n1: no interface is in the network of 192.0.2.0") {
+					"n1, n2, n3: no interface is in the network of 192.0.2.0") {
 				return nil
 			}
 		}
