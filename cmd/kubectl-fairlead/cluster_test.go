@@ -133,6 +133,8 @@ func (f *fakeCluster) vip(t *testing.T, name string) *v1alpha1.VIP {
 }
 
 func TestWhy(t *testing.T) {
+	// The first fake cluster reads the schemas of Kubernetes. On a busy machine its heartbeats expire meanwhile.
+	_, _, _ = newFakeCluster().run(t, "why", "192.0.2.10")
 	forbidden := func(resource string) func(*fakeCluster) {
 		return func(f *fakeCluster) {
 			deny := func(clienttesting.Action) (bool, runtime.Object, error) {

@@ -3,6 +3,7 @@ package tests
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -105,6 +106,8 @@ func TestAVIPWithoutACandidateSaysWhy(t *testing.T) {
 	})
 	addresses, err := s.Addresses(withTimeout(ctx, t), "remote", 1)
 	must(t, err)
+	// Nodes with the same interfaces share a reason, and earlier tests may have left n1 more interfaces.
+	reason := regexp.MustCompile(`n1(, n\d)*: no interface is in the network of 192\.0\.2\.0`)
 	must(t, scenario.Until(withTimeout(ctx, t), func() error {
 		vip, err := s.VIP(ctx, addresses[0])
 		if err != nil {
@@ -112,8 +115,7 @@ func TestAVIPWithoutACandidateSaysWhy(t *testing.T) {
 		}
 		for _, condition := range vip.Status.Conditions {
 			if condition.Reason == v1alpha1.VIPReasonNoCandidate &&
-				strings.Contains(condition.Message,
-					"n1, n2, n3: no interface is in the network of 192.0.2.0") {
+				reason.MatchString(condition.Message) {
 				return nil
 			}
 		}
