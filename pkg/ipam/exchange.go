@@ -30,10 +30,14 @@ func (a *Allocator) waitsForItself(r *Request, want *AddressRequest) bool {
 	for want != nil && want.Replaces && want.Address.IsValid() && !seen[want.Address] {
 		seen[want.Address] = true
 		vip := a.vips[want.Address]
-		if _, refused := a.poolOfRequested(r, want); vip == nil || refused != nil {
+		if vip == nil {
 			return false
 		}
+		// A Service that must leave the very address that it asks for waits for nobody else.
 		users := RequestersOf(vip)
+		if _, refused := a.poolOfRequested(r, want); refused != nil && !slices.Contains(users, r.Requester) {
+			return false
+		}
 		if len(users) != 1 || users[0].Kind != KindService ||
 			users[0].Namespace != service.Namespace {
 			return false
