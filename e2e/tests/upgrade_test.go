@@ -37,6 +37,9 @@ func TestAnUpgradeFromTheLastRelease(t *testing.T) {
 	undisturbed := func(change func()) {
 		t.Helper()
 		w := startWatch(t, s, addresses)
+		for _, addr := range others {
+			s.WaitForAnswer(t, "far", addr, 80)
+		}
 		probe, err := s.Probe(ctx, "far", cluster.ProbeOptions{Every: 100 * time.Millisecond,
 			Timeout: 10 * time.Second}, scenario.URLs(others)...)
 		must(t, err)
@@ -78,9 +81,6 @@ func TestAnUpgradeFromTheLastRelease(t *testing.T) {
 	}
 	drainOld(false)
 	spread() // the new speaker hands over to old ones
-	for _, addr := range others {
-		s.WaitForAnswer(t, "far", addr, 80)
-	}
 	undisturbed(func() { replace("n2") })
 	kill(addresses[2]) // a new speaker takes over from the last old one
 	for _, addr := range webService(t, s, "three", "n3") {
