@@ -50,6 +50,9 @@ type Info struct {
 	// Ends are the addresses at which the node takes packets in tunnels for its pods. Older speakers
 	// list no ends.
 	Ends []netip.Addr
+	// KeepEnds takes Ends from the last heartbeat. The kernel unwraps packets without a speaker, and a new
+	// speaker may renew before its watch has shown that heartbeat.
+	KeepEnds bool
 	// Obstacle says why the node takes no packets in tunnels, if a VIP needs it.
 	Obstacle string
 	// Bypass says why packets to pods of the node do not pass the forward hook.

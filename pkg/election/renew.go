@@ -43,6 +43,11 @@ func (s *State) writeHeartbeat(
 	if !s.view.Registered {
 		self.Epoch = continuedEpoch(self.Node, last)
 	}
+	if info.KeepEnds && last != nil {
+		if heartbeat, err := ReadHeartbeat(self.Node, last); err == nil {
+			info.Ends = heartbeat.Info.Ends
+		}
+	}
 	if s.view.Stopping {
 		info = Info{} // The node is no candidate any more.
 	}

@@ -224,7 +224,7 @@ func (s *State) SetVIPs(now Instant, vips []VIP, from Status) {
 // SetInfo sets the description of the node for the peers. The first call makes the speaker take
 // part.
 func (s *State) SetInfo(info Info) {
-	if s.participates && s.info.encode() == info.encode() {
+	if s.participates && s.info.KeepEnds == info.KeepEnds && s.info.encode() == info.encode() {
 		return
 	}
 	s.info, s.participates = info, true

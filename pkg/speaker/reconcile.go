@@ -34,7 +34,7 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	vips := s.vips(machines)
 	candidates := s.planner.Candidates(vips, machines, s.cluster.EndpointSlices)
 	s.sendCandidates(vips, candidates, status)
-	s.startHeartbeat(status)
+	s.startHeartbeat()
 	status.Settled = settled
 	if err := s.drains.load(); err != nil {
 		return err
@@ -80,14 +80,14 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 // startHeartbeat starts the heartbeat in the first reconcile, so that VIPs of an earlier process stay
 // on the node. The heartbeat has no interfaces yet, so other speakers give the node no new VIPs until
 // the datapath works.
-func (s *Speaker) startHeartbeat(status election.Status) {
+func (s *Speaker) startHeartbeat() {
 	if s.heartbeatStarted {
 		return
 	}
 	s.heartbeatStarted = true
 	s.elector.SetInfo(election.Info{
 		Addresses: s.own[:min(len(s.own), publishedAddresses)],
-		Ends:      status.Reported[s.config.Node].Ends,
+		KeepEnds:  true,
 		Gateways:  s.routing.gateways.published(),
 	})
 }
