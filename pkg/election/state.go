@@ -130,6 +130,7 @@ func (s *State) Next(now Instant) Step {
 	if s.view.Registered && !s.status.Settled {
 		s.status.Settled, s.signals.StatusChanged = true, true
 	}
+	s.status.Joining = !s.status.Settled
 	if decision.AskPeers {
 		s.view.AskedAt = now
 	}

@@ -15,6 +15,8 @@ type Status struct {
 	// Settled is true after the speaker has joined the election. Before, Hold is empty because the
 	// holders are unknown.
 	Settled bool
+	// Joining is true from the first attempt at a heartbeat until Settled.
+	Joining bool
 	// Speakers are the infos of all living speakers by node, including this speaker.
 	Speakers map[string]Info
 	// Reported are the last infos of all speakers by node. The speaker may be dead: the node keeps

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/election"
@@ -14,6 +15,13 @@ import (
 // nodes wait for the speaker. If the speaker does not return, another node takes over in this
 // time.
 const extraLifetime = 2 * time.Second
+
+// finishJoining waits for the answer to the speaker's first heartbeat. That heartbeat withdraws the
+// predecessor's request to wait for a next speaker, and only a speaker that has joined can ask again.
+func (s *Speaker) finishJoining(ctx context.Context) {
+	joined := func(context.Context) (bool, error) { return !s.elector.Status().Joining, nil }
+	_ = wait.PollUntilContextTimeout(ctx, coalesceFor, joinLimit, true, joined) // shutDown logs the outcome
+}
 
 // keepsVIPs reports whether the VIPs stay on the node when the speaker stops. The VIPs also stay
 // if the speaker does not know the VIPs of its predecessor yet.

@@ -6,8 +6,10 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	corefake "k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
@@ -39,19 +41,7 @@ func TestSpeakerWithoutAPIServerKeepsBoundVIPs(t *testing.T) {
 			return false, nil, nil
 		},
 	)
-	speaker := newMember(t, Config{
-		Kernel: datapath.Kernel{
-			Sysctls:   f.sysctls,
-			Table:     f.table,
-			Servers:   f.servers,
-			Addresses: f.addresses,
-			Announcer: f.announcer,
-		},
-		WatchInterfaces: func(ctx context.Context, _ func()) { <-ctx.Done() },
-	}, &kube.Clients{
-		Core:     corefake.NewSimpleClientset(),
-		Fairlead: fairleadfake.NewSimpleClientset(),
-	}, leases, election.DefaultTiming())
+	speaker := memberOn(t, f, leases)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- speaker.Run(ctx) }()
@@ -67,4 +57,43 @@ func TestSpeakerWithoutAPIServerKeepsBoundVIPs(t *testing.T) {
 	if did := f.addresses.Writes(); len(did) != 0 || !slices.Equal(f.bound(t), holder().Bindings) {
 		t.Errorf("the speaker changed %v; bound are %v", did, f.bound(t))
 	}
+}
+
+// memberOn returns a speaker with a fake kernel in an empty cluster.
+func memberOn(t *testing.T, f *fakes, leases *corefake.Clientset) *Speaker {
+	t.Helper()
+	return newMember(t, Config{
+		Kernel: datapath.Kernel{
+			Sysctls:   f.sysctls,
+			Table:     f.table,
+			Servers:   f.servers,
+			Addresses: f.addresses,
+			Announcer: f.announcer,
+		},
+		WatchInterfaces: func(ctx context.Context, _ func()) { <-ctx.Done() },
+	}, &kube.Clients{
+		Core:     corefake.NewSimpleClientset(),
+		Fairlead: fairleadfake.NewSimpleClientset(),
+	}, leases, election.DefaultTiming())
+}
+
+// TestSpeakerThatStopsDuringItsFirstHeartbeatEndsItInOrder stops a speaker while the API server writes
+// its heartbeat. If the speaker left this heartbeat behind, the peers would take it for killed.
+func TestSpeakerThatStopsDuringItsFirstHeartbeatEndsItInOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		leases := corefake.NewSimpleClientset()
+		leases.PrependReactor("create", "leases", func(clienttesting.Action) (bool, runtime.Object, error) {
+			cancel()
+			time.Sleep(300 * time.Millisecond)
+			return false, nil, nil
+		})
+		if err := memberOn(t, newFakes(nft.NewFake()), leases).Run(ctx); err != nil {
+			t.Error(err)
+		}
+		left, err := leases.CoordinationV1().Leases("fairlead-system").List(t.Context(), metav1.ListOptions{})
+		if err != nil || len(left.Items) > 0 {
+			t.Errorf("a speaker without VIPs left the Leases %v, error %v", left, err)
+		}
+	})
 }
