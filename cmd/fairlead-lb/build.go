@@ -17,6 +17,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/source"
 	"github.com/fairlead/fairlead/pkg/speaker"
+	"github.com/fairlead/fairlead/pkg/toobig"
 )
 
 // build makes the elector and the speaker.
@@ -32,7 +33,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		Metrics: lan.NewMetrics(registry),
 	})
 	b.speaker = speaker.New(speaker.Config{
-		Node: b.name, Cluster: b.cluster, Elector: b.elector, Recorder: recorder{logger},
+		Node: b.name, Cluster: b.cluster, Elector: b.elector, Recorder: recorder{logger}, Relay: toobig.New(),
 		Kernel:          b.layers.Kernel(announcer),
 		WatchInterfaces: b.layers.Host.Watch,
 		InputDroppers:   b.layers.InputDroppers(),

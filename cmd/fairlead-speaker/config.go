@@ -21,6 +21,7 @@ type Config struct {
 	OnAPIOutage    string
 	OnStop         string
 	GossipPort     int
+	TrustTunnels   bool
 	Host           node.Node
 }
 
@@ -73,6 +74,8 @@ func (c *Config) AddFlags(flags *pflag.FlagSet) {
 		"UDP port on which speakers ask each other for signs of life, the same on all nodes; "+
 			"0 turns the questions off, and speakers detect failures only through Leases",
 	)
+	flags.BoolVar(&c.TrustTunnels, "no-tunnel-trial", false,
+		"take packets in tunnels without trying them: if something drops them, connections hang")
 	kube.AddRetiredFlags(flags)
 	c.Host.AddFlags(flags)
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"net/netip"
 
 	corev1 "k8s.io/api/core/v1"
@@ -11,14 +12,15 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/neighbours"
+	"github.com/fairlead/fairlead/pkg/tunnel"
 )
 
 // connect lets the elector ask the speakers of other nodes for signs of life, and ask on the LAN for
-// the VIPs of a silent node. The result is nil if --gossip-port is 0. elector may be nil until the
-// result runs.
+// the VIPs of a silent node. The result is nil if --gossip-port is 0. elector and trials may be nil
+// until the result runs.
 func connect(
 	config Config, cluster *kube.Cluster, layers *node.Layers, announcer datapath.Announcer,
-	settings *election.Config, elector **election.Elector,
+	settings *election.Config, elector **election.Elector, trials **tunnel.Trials,
 ) *neighbours.Neighbours {
 	if config.GossipPort == 0 {
 		return nil
@@ -29,6 +31,11 @@ func connect(
 		News:      func(peer string) election.News { return (*elector).News(peer) },
 		Asked:     func() { (*elector).CheckAPI() },
 		Notify:    func() { (*elector).Decide() },
+		Told: func(peer string, note json.RawMessage) {
+			if *trials != nil {
+				(*trials).Told(peer, note)
+			}
+		},
 	})
 	settings.Neighbours = peers
 	settings.Search = func(ctx context.Context, vips []string) (bool, error) {

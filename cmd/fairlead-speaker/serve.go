@@ -13,6 +13,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/neighbours"
 	"github.com/fairlead/fairlead/pkg/speaker"
+	"github.com/fairlead/fairlead/pkg/toobig"
+	"github.com/fairlead/fairlead/pkg/tunnel"
 )
 
 // cleanupTimeout limits the removal of all state. The release of the VIPs and the removal together
@@ -25,6 +27,7 @@ func serve(ctx context.Context, config Config) error {
 	logger := klog.FromContext(ctx).WithValues("node", config.Node)
 	ctx = klog.NewContext(ctx, logger)
 	installation := &kube.Installation{}
+	defer config.Host.RecordTrials(nil)
 	if err := work(ctx, config, installation); err != nil || !installation.Removed() {
 		return err
 	}
@@ -63,6 +66,7 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		return err
 	}
 	var elector *election.Elector
+	var trials *tunnel.Trials
 	announcer, settings := node.NewAnnouncer(logger, &agent), election.Config{
 		Node: config.Node, Namespace: config.Namespace, Client: leaseClients.Core,
 		Timing: election.DefaultTiming(), Policy: election.Policy(config.OnAPIOutage),
@@ -71,10 +75,10 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		Clock:     election.BootTime, Notify: notify,
 		Transform: kube.StripManagedFields, Metrics: election.NewMetrics(registry),
 	}
-	peers := connect(config, cluster, layers, announcer, &settings, &elector)
-	elector = election.New(settings)
-	agentConfig := speaker.Config{
-		Node: config.Node, Cluster: cluster, Elector: elector, Recorder: recorder,
+	peers := connect(config, cluster, layers, announcer, &settings, &elector, &trials)
+	elector, trials = election.New(settings), newTrials(config, layers, peers, &agent)
+	agent = speaker.New(speaker.Config{
+		Node: config.Node, Cluster: cluster, Elector: elector, Recorder: recorder, Trials: trials, Relay: toobig.New(),
 		Kernel:          layers.Kernel(announcer),
 		Isolated:        config.Host.Isolated(),
 		SkipsNetfilter:  skipsNetfilter(clients),
@@ -86,8 +90,7 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		},
 		Metrics: speaker.NewMetrics(registry),
 		Removed: installation.Removed,
-	}
-	agent = speaker.New(agentConfig)
+	})
 	watchInstallation := func(ctx context.Context) error {
 		return installation.Watch(ctx, clients.Core, config.Namespace)
 	}

@@ -151,37 +151,3 @@ func TestANodeWithoutTunnelsMasquerades(t *testing.T) {
 	restore()
 	waitUntilClientSeen(t, s, "client", addr, 2)
 }
-
-// TestLostAnswersEndTunnels drops packets with a VIP as source on the way from n3, which does not hold
-// the VIP. The holder then masquerades connections to the pod there.
-func TestLostAnswersEndTunnels(t *testing.T) {
-	s, ctx := connect(t)
-	skipIfIsolated(t, s)
-	s.TemporaryPool(t, transparent, scenario.OnNodes("n1"))
-	addr := webService(t, s, "unheard", "n3")[0]
-	must(t, s.Exec(ctx, "n3", cluster.Stdio{}, "sh", "-ec", "nft add table inet strict; "+
-		"nft 'add chain inet strict out { type filter hook postrouting priority 300; }'; "+
-		"nft add rule inet strict out ip saddr "+addr.String()+" drop"))
-	// restart makes the speaker of n3 forget whether clients got answers.
-	restart := func(ctx context.Context) {
-		must(t, s.Fault(ctx, cluster.StopSpeaker, "n3"))
-		must(t, s.Exec(ctx, "n3", cluster.Stdio{}, "nft", "flush", "set", "inet", "fairlead", "handshakes"))
-		must(t, s.Fault(ctx, cluster.StartSpeaker, "n3"))
-		must(t, scenario.Until(withTimeout(ctx, t), func() error { return s.CheckHeartbeat(ctx, "n3") }))
-	}
-	t.Cleanup(func() {
-		must(t, s.Exec(context.Background(), "n3", cluster.Stdio{}, "nft", "delete", "table", "inet", "strict"))
-		restart(context.Background())
-	})
-	restart(ctx)
-	want := "unheard-1 " + s.HostAddress(t, "n1", true).String()
-	must(t, scenario.Until(withTimeout(ctx, t), func() error {
-		answer, err := s.Output(ctx, "client", "curl", "-sS", "--max-time", "4", scenario.URL(addr, 80))
-		if err == nil && answer != want {
-			err = fmt.Errorf("VIP %s answers %q, want %q", addr, answer, want)
-		}
-		return err
-	}))
-	waitForEvent(t, s, "VIP", source.VIPName(addr), "pods of node n3 see this node as their client",
-		"drops packets with the VIP as source")
-}

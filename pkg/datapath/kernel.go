@@ -36,7 +36,6 @@ type Table interface {
 	Delete(context.Context) error
 	Intact() (bool, error)
 	Verify(context.Context, model.NodeState) (bool, error)
-	Handshakes() (confirmed, repeated bool, err error)
 	Take(from map[netip.Addr][]netip.Addr) error
 	Divert([]netip.Addr) error
 }
@@ -62,6 +61,8 @@ type Addresses interface {
 	Receive([]model.Receiver) (int, error)
 	Unwrap(vips, ends []netip.Addr) (int, error)
 	OwnTunnels() []string
+	OtherTunnels() bool
+	PassOn([]model.Binding) (int, error)
 	ReleaseTunnels() (int, error)
 	Loop(pods []netip.Addr) (model.Loop, int, error)
 	PodLinks() ([]string, error)

@@ -67,6 +67,7 @@ func (s *step) run(ctx context.Context) error {
 		}
 		s.errs = append(s.errs, err)
 	}
+	s.passOn()
 	s.bind(have)
 	s.addRouted()
 	s.applyReceivers()
@@ -146,6 +147,18 @@ func (s *step) withdraw(have []model.Binding) {
 	s.kernel.Announcer.Ask(
 		slices.DeleteFunc(unbind, func(b model.Binding) bool { return failed[b.Addr] != nil }),
 	)
+}
+
+// passOn sets the routes to the holders of VIPs outside the node's networks. A failure concerns no VIP.
+func (s *step) passOn() {
+	if !s.settled || s.trust[LayerAddresses] == trusted && slices.Equal(s.passed, s.want.Passed) {
+		return
+	}
+	changed, err := s.kernel.Addresses.PassOn(s.want.Passed)
+	s.passed = s.want.Passed
+	if s.outcome.Writes += changed; err != nil {
+		s.vipErrs = append(s.vipErrs, err)
+	}
 }
 
 // intersect lists the wanted bindings that exist.

@@ -14,14 +14,14 @@ type arrivals struct {
 	err        error
 }
 
-// guardTunnels adds the tunnel devices that are up only for VIPs to the wanted state.
+// guardTunnels adds to the wanted state whose the tunnel devices are.
 func (s *step) guardTunnels() {
 	if len(s.want.Wrapped) == 0 {
-		s.guarded = nil
+		s.guarded, s.others = nil, false
 	} else if s.guarded == nil || s.trust[LayerAddresses] != trusted {
-		s.guarded = s.kernel.Addresses.OwnTunnels()
+		s.guarded, s.others = s.kernel.Addresses.OwnTunnels(), s.kernel.Addresses.OtherTunnels()
 	}
-	s.want.Guarded = s.guarded
+	s.want.Guarded, s.want.OtherTunnels = s.guarded, s.others
 }
 
 // unwrap lets this node take packets that other nodes send through tunnels to its pods. A failure
@@ -56,9 +56,6 @@ func (s *step) unwrap() {
 			var changed []string
 			changed, want.err = s.kernel.Sysctls.Unwrap(len(want.ends) > 0, want.sctp)
 			s.outcome.Writes += len(changed)
-		}
-		if want.err == nil && len(want.vips) > 0 {
-			want.err = s.answers.problem()
 		}
 		if len(s.want.Wrapped) == 0 && s.settled && !s.sendsTunnels() {
 			made, err := s.kernel.Addresses.ReleaseTunnels()

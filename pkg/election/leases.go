@@ -50,9 +50,13 @@ type Info struct {
 	// Ends are the addresses at which the node takes packets in tunnels for its pods. Older speakers
 	// list no ends.
 	Ends []netip.Addr
-	// KeepEnds takes Ends from the last heartbeat. The kernel unwraps packets without a speaker, and a new
-	// speaker may renew before its watch has shown that heartbeat.
-	KeepEnds bool
+	// Closures say for which frontends the trials of the node's tunnels fail.
+	Closures model.Closures
+	// Untried4 and Untried6 take the Ends and Closures of a family from the last heartbeat. The kernel
+	// unwraps packets without a speaker, so they hold until a trial of the new speaker has a result.
+	Untried4, Untried6 bool
+	// Tries says that the speaker takes part in the trials of other nodes.
+	Tries bool
 	// Obstacle says why the node takes no packets in tunnels, if a VIP needs it.
 	Obstacle string
 	// Bypass says why packets to pods of the node do not pass the forward hook.
@@ -80,6 +84,8 @@ type wireInfo struct {
 	Addresses  []netip.Addr              `json:"addresses,omitempty"`
 	Ends       []netip.Addr              `json:"ends,omitempty"`
 	Obstacle   string                    `json:"obstacle,omitempty"`
+	Closures   model.Closures            `json:"closures,omitempty"`
+	Tries      bool                      `json:"tries,omitempty"`
 	Bypass     string                    `json:"bypass,omitempty"`
 	Unfit      []string                  `json:"unfit,omitempty"`
 	Sessions   []model.Session           `json:"bgp,omitempty"`
@@ -93,7 +99,7 @@ func (i Info) encode() string {
 	wire := wireInfo{
 		Interfaces: map[string][]netip.Prefix{}, Addresses: i.Addresses, Ends: i.Ends, Bypass: i.Bypass,
 		Obstacle: i.Obstacle, Unfit: i.Unfit, Sessions: i.Sessions, Signs: !i.Gossips,
-		Withheld: i.Withheld, Occupants: i.Occupants, Gateways: i.Gateways,
+		Withheld: i.Withheld, Occupants: i.Occupants, Gateways: i.Gateways, Closures: i.Closures, Tries: i.Tries,
 	}
 	for _, item := range i.Interfaces {
 		wire.Interfaces[item.Name] = item.Prefixes
@@ -120,6 +126,7 @@ func decodeInfo(text string) (Info, error) {
 		Interfaces: []model.Interface{}, Addresses: wire.Addresses, Ends: wire.Ends, Bypass: wire.Bypass,
 		Obstacle: wire.Obstacle, Unfit: wire.Unfit, Sessions: wire.Sessions, Gossips: !wire.Signs,
 		Withheld: wire.Withheld, Occupants: wire.Occupants, Gateways: wire.Gateways,
+		Closures: wire.Closures, Tries: wire.Tries,
 	}
 	for name, prefixes := range wire.Interfaces {
 		info.Interfaces = append(info.Interfaces,

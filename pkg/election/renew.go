@@ -3,6 +3,8 @@ package election
 import (
 	"errors"
 	"fmt"
+	"net/netip"
+	"slices"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -35,18 +37,13 @@ func (s *State) renew(started Instant, handOver []Move) *Request {
 func (s *State) writeHeartbeat(
 	started Instant, last *coordinationv1.Lease, handOver []Move,
 ) *Request {
-	self, info, lifetime := s.view.Self, s.info, s.timing.IdleExpiry
+	self, info, lifetime := s.view.Self, s.infoAfter(last), s.timing.IdleExpiry
 	succession := s.succeedSelf(started, handOver)
 	if len(succession.Successors) > 0 {
 		self = s.nextSelf
 	}
 	if !s.view.Registered {
 		self.Epoch = continuedEpoch(self.Node, last)
-	}
-	if info.KeepEnds && last != nil {
-		if heartbeat, err := ReadHeartbeat(self.Node, last); err == nil {
-			info.Ends = heartbeat.Info.Ends
-		}
 	}
 	if s.view.Stopping {
 		info = Info{} // The node is no candidate any more.
@@ -73,6 +70,30 @@ func (s *State) writeHeartbeat(
 		return nil, s.renewed(now, started, self, written)
 	}
 	return &Request{Verb: Write, Lease: lease, answered: answered}
+}
+
+// infoAfter returns the info for the next heartbeat, with what the last heartbeat said about tunnels that
+// are still untried. last may be nil.
+func (s *State) infoAfter(last *coordinationv1.Lease) Info {
+	info := s.info
+	if last == nil || !info.Untried4 && !info.Untried6 {
+		return info
+	}
+	before, _ := decodeInfo(last.Annotations[annotationSpeaker]) // a damaged heartbeat says nothing
+	untried := map[bool]bool{false: info.Untried4, true: info.Untried6}
+	info.Ends, info.Closures = slices.Clone(info.Ends), slices.Clone(info.Closures)
+	for _, end := range before.Ends {
+		if untried[end.Is6()] {
+			info.Ends = append(info.Ends, end)
+		}
+	}
+	for _, closure := range before.Closures {
+		if untried[closure.IPv6] {
+			info.Closures = append(info.Closures, closure)
+		}
+	}
+	slices.SortFunc(info.Ends, netip.Addr.Compare)
+	return info
 }
 
 // continuedEpoch returns the epoch of a starting speaker. The speaker continues the epoch of the
@@ -144,7 +165,7 @@ func (s *State) announceRestart() (*Request, error) {
 	write := func(last *coordinationv1.Lease) *Request {
 		lease := last.DeepCopy()
 		now := metav1.NewMicroTime(s.wallClock())
-		fillHeartbeat(lease, self, s.info, s.timing.RestartGrace, now)
+		fillHeartbeat(lease, self, s.infoAfter(last), s.timing.RestartGrace, now)
 		markRestarting(lease, s.timing.RestartGrace)
 		return &Request{Verb: Write, Lease: lease, answered: lastAnswer}
 	}

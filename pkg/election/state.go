@@ -225,7 +225,8 @@ func (s *State) SetVIPs(now Instant, vips []VIP, from Status) {
 // SetInfo sets the description of the node for the peers. The first call makes the speaker take
 // part.
 func (s *State) SetInfo(info Info) {
-	if s.participates && s.info.KeepEnds == info.KeepEnds && s.info.encode() == info.encode() {
+	if s.participates && s.info.Untried4 == info.Untried4 && s.info.Untried6 == info.Untried6 &&
+		s.info.encode() == info.encode() {
 		return
 	}
 	s.info, s.participates = info, true

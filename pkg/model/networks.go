@@ -20,6 +20,16 @@ func NetworksOf(prefixes []netip.Prefix, ipv4 bool) Networks {
 	return Networks(strings.Join(list, ", "))
 }
 
+// Prefixes returns the networks in order.
+func (n Networks) Prefixes() (prefixes []netip.Prefix) {
+	for text := range strings.SplitSeq(string(n), ", ") {
+		if prefix, err := netip.ParsePrefix(text); err == nil { // an empty set has one empty text
+			prefixes = append(prefixes, prefix)
+		}
+	}
+	return prefixes
+}
+
 // Merge returns the fewest prefixes of one address family that cover the same addresses. No
 // prefixes overlap, because nft would refuse an overlap. Two halves of a prefix become one.
 func Merge(prefixes []netip.Prefix, ipv4 bool) []netip.Prefix {

@@ -17,6 +17,9 @@ type NodeState struct {
 	// Routed are the VIPs that routers send to this node and to others. The VIPs exist on the node,
 	// and no neighbour learns of them.
 	Routed []netip.Addr
+	// Passed are VIPs of other nodes that are in no network of their interface. The node needs a route to
+	// pass packets on to the holder.
+	Passed []Binding
 }
 
 // VIP is the state of one VIP in nftables and IPVS. Nobody changes a VIP that is in a NodeState. So
@@ -53,6 +56,12 @@ type Shared struct {
 	// Pods are the backends that are pods of this node. Their first packets take the loop: see LoopOut.
 	// The unspecified address stands for any pod that an EndpointSlice may name without its node.
 	Pods []netip.Addr
+	// Wraps says that the node sends packets through tunnels to other nodes with forwarding Tunnel.
+	Wraps bool
+	// Multipath says that routers send a VIP to this node and to others.
+	Multipath bool
+	// Sizes come from the trials of tunnels.
+	Sizes Sizes
 
 	// The datapath fills in the remaining fields from the kernel.
 
@@ -64,6 +73,8 @@ type Shared struct {
 	LoopLinks []string
 	// Guarded are the tunnel devices that no other program uses.
 	Guarded []string
+	// OtherTunnels says that other programs have tunnel devices which may take the packets for VIPs.
+	OtherTunnels bool
 }
 
 // Compare orders VIPs by address.

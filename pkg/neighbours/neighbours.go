@@ -13,6 +13,7 @@ package neighbours
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/netip"
 	"sync"
@@ -43,6 +44,8 @@ type Config struct {
 	// Notify is called after Reach has changed in a way that may need a decision. It must not
 	// block, and any goroutine may call it.
 	Notify func()
+	// Told gets what a peer has passed to Tell. It must not block.
+	Told func(peer string, note json.RawMessage)
 }
 
 const (
@@ -68,12 +71,13 @@ type Neighbours struct {
 	config Config
 	wake   chan struct{} // has an element when questions may be due
 
-	mu       sync.Mutex
-	socket   *Socket // nil while nothing is bound
-	peers    map[netip.Addr]*peer
-	watched  map[string]bool
-	askAll   bool // ask all peers now
-	lacksAPI bool // the next questions say that the API server does not answer this speaker
+	mu        sync.Mutex
+	socket    *Socket // nil while nothing is bound
+	peers     map[netip.Addr]*peer
+	addresses map[string]netip.Addr // of the nodes
+	watched   map[string]bool
+	askAll    bool // ask all peers now
+	lacksAPI  bool // the next questions say that the API server does not answer this speaker
 }
 
 // New returns Neighbours that have not sent anything yet.
@@ -173,7 +177,7 @@ func (n *Neighbours) readAddresses() netip.Addr {
 			peers[addr] = newPeer(name, n.config.Clock(), time.Duration(len(addresses))*askSpread)
 		}
 	}
-	n.peers = peers
+	n.peers, n.addresses = peers, addresses
 	return own
 }
 
@@ -197,6 +201,17 @@ func (n *Neighbours) AskAll(lacksAPI bool) {
 	n.askAll, n.lacksAPI = true, lacksAPI
 	n.mu.Unlock()
 	n.wakeUp()
+}
+
+// Tell sends a note to the speaker of a node, once. Older speakers ignore it.
+func (n *Neighbours) Tell(node string, note json.RawMessage) {
+	n.mu.Lock()
+	socket, to := n.socket, n.addresses[node]
+	n.mu.Unlock()
+	if socket != nil && to.IsValid() {
+		// The caller notices a lost note by the missing answer.
+		_ = socket.Send(netip.AddrPortFrom(to, uint16(n.config.Port)), message{Note: note}.encode())
+	}
 }
 
 // Reach returns what is known about the peers by now, by node.

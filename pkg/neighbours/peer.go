@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	// version is the version of the messages. Speakers ignore other versions.
-	version = 1
+	// version is the version of questions and answers, and noteVersion that of notes. Speakers ignore
+	// other versions.
+	version, noteVersion = 1, 2
 	// remembered is the number of stored questions for each peer. With askAgain they last for more
 	// than insist.
 	remembered = 64
@@ -26,7 +27,7 @@ const (
 	awayAfter = 1500 * time.Millisecond
 )
 
-// message is a question, or the answer to a question.
+// message is a question, the answer to a question, or a note.
 type message struct {
 	Version int `json:"version"`
 	// Nonce is the random number of the question.
@@ -34,13 +35,16 @@ type message struct {
 	Answer bool   `json:"answer,omitempty"`
 	// LacksAPI of a question asks the peer to find out whether it reaches the API server.
 	election.News
+	Note json.RawMessage `json:"note,omitempty"`
 }
 
 func (m message) encode() []byte {
-	m.Version = version
+	if m.Version = version; m.Note != nil {
+		m.Version = noteVersion
+	}
 	data, err := json.Marshal(m)
 	if err != nil {
-		return nil // impossible: a message has only numbers, flags and a text
+		return nil // only for a note that is no JSON
 	}
 	return data
 }
@@ -153,6 +157,9 @@ func (p *peer) answered(now election.Instant, m message) (news bool) {
 func (n *Neighbours) receive(d Datagram) {
 	var m message
 	if !d.Refused && (json.Unmarshal(d.Data, &m) != nil || m.Version != version) {
+		if m.Version == noteVersion {
+			n.receiveNote(d.From, m.Note)
+		}
 		return // the sender has another version
 	}
 	now, news, name := n.config.Clock(), false, ""
@@ -186,4 +193,13 @@ func (n *Neighbours) receive(d Datagram) {
 	answer := message{Nonce: m.Nonce, Answer: true, News: n.config.News(name)}
 	// A lost answer is nothing new: the peer asks again.
 	_ = socket.Send(netip.AddrPortFrom(d.From, uint16(n.config.Port)), answer.encode())
+}
+
+func (n *Neighbours) receiveNote(from netip.Addr, note json.RawMessage) {
+	n.mu.Lock()
+	p := n.peers[from]
+	n.mu.Unlock()
+	if p != nil {
+		n.config.Told(p.name, note)
+	}
 }

@@ -204,6 +204,12 @@ func (f *Fake) ReleaseTunnels() (changed int, err error) { return 0, nil }
 // OwnTunnels behaves like Kernel.OwnTunnels.
 func (f *Fake) OwnTunnels() []string { return tunnelNames }
 
+// OtherTunnels behaves like Kernel.OtherTunnels on a node without tunnel devices.
+func (f *Fake) OtherTunnels() bool { return false }
+
+// PassOn behaves like Kernel.PassOn on a node without the interfaces.
+func (f *Fake) PassOn([]model.Binding) (changed int, err error) { return 0, nil }
+
 // Loop behaves like Kernel.Loop on a node without routes to its pods. A failure of the binding of the
 // first pod on model.LoopOut is a failure of the loop.
 func (f *Fake) Loop(pods []netip.Addr) (loop model.Loop, changed int, err error) {

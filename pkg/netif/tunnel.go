@@ -134,6 +134,14 @@ func (k *Kernel) OwnTunnels() []string {
 	})
 }
 
+// OtherTunnels reports whether another program has a tunnel device for IP in IP, such as flannel.ipip.
+func (k *Kernel) OtherTunnels() bool {
+	links, _ := k.links() // a trial notices lost packets
+	return slices.ContainsFunc(links, func(link netlink.Link) bool {
+		return (link.Type() == "ipip" || link.Type() == "ip6tnl") && !slices.Contains(tunnelNames, link.Attrs().Name)
+	})
+}
+
 // deviceAddresses are the addresses of a device that may have placeholders.
 type deviceAddresses struct {
 	placeholders []netlink.Addr

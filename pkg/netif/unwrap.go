@@ -2,8 +2,6 @@ package netif
 
 import (
 	"errors"
-	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 
@@ -41,59 +39,17 @@ func (k *Kernel) unwrapFamily(is4 bool, vips []netip.Addr) (changed int, err err
 	if !is4 {
 		name, family = "ip6tnl0", netlink.FAMILY_V6
 	}
-	rule := netlink.NewRule()
-	rule.Family, rule.IifName, rule.Table, rule.Priority = family, name, unwrapTable, unwrapPriority
+	var from []string
+	var routes []netlink.Route
 	if len(vips) > 0 {
 		if changed, err = k.tunnel(name); err != nil {
 			return changed, err
 		}
-		if err = k.handle.RuleAdd(rule); err == nil {
-			changed++
-		} else if !errors.Is(err, unix.EEXIST) {
-			return changed, fmt.Errorf("add a routing rule for packets from %s: %w", name, err)
-		}
-	} else if k.handle.RuleDel(rule) == nil { // else there is none
-		changed++
-	}
-	made, err := k.routeLocally(family, vips)
-	return changed + made, err
-}
-
-// routeLocally sets the routes of unwrapTable.
-func (k *Kernel) routeLocally(family int, vips []netip.Addr) (changed int, err error) {
-	routes, err := dump(func() ([]netlink.Route, error) {
-		return k.handle.RouteListFiltered(family, &netlink.Route{Table: unwrapTable},
-			netlink.RT_FILTER_TABLE)
-	})
-	if err != nil {
-		if len(vips) == 0 {
-			return 0, nil // a node without IPv6
-		}
-		return 0, fmt.Errorf("list the routes of packets from tunnels: %w", err)
-	}
-	existing := map[netip.Addr]bool{}
-	var failures []error
-	for _, route := range routes {
-		to, ok := prefixOf(route.Dst)
-		if ok && slices.Contains(vips, to.Addr()) {
-			existing[to.Addr()] = true
-			continue
-		}
-		changed++
-		failures = append(failures, k.handle.RouteDel(&route))
+		from = []string{name}
 	}
 	for _, vip := range vips {
-		if existing[vip] {
-			continue
-		}
-		changed++
-		bits := vip.BitLen()
-		if err := k.handle.RouteReplace(&netlink.Route{
-			LinkIndex: loopback, Table: unwrapTable, Type: unix.RTN_LOCAL, Scope: unix.RT_SCOPE_HOST,
-			Dst: &net.IPNet{IP: vip.AsSlice(), Mask: net.CIDRMask(bits, bits)},
-		}); err != nil {
-			failures = append(failures, fmt.Errorf("take packets to %s from tunnels: %w", vip, err))
-		}
+		routes = append(routes, hostRoute(vip, loopback, unix.RT_SCOPE_HOST, unix.RTN_LOCAL))
 	}
-	return changed, errors.Join(failures...)
+	made, err := k.setTable(family, unwrapTable, unwrapPriority, from, routes)
+	return changed + made, err
 }

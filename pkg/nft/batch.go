@@ -276,6 +276,9 @@ func (entry entry) encode(e *netlink.AttributeEncoder) {
 				e.Int32(unix.NFTA_VERDICT_CODE, unix.NFT_JUMP)
 				e.String(unix.NFTA_VERDICT_CHAIN, chain)
 			})
+		} else if text, isSize := strings.CutPrefix(entry.value, sizePrefix); isSize {
+			size, _ := strconv.ParseUint(text, 10, 16) // appendSizes has written it
+			e.Uint16(unix.NFTA_DATA_VALUE, uint16(size))
 		} else if mark, err := strconv.ParseUint(entry.value, 10, 32); err == nil {
 			e.Bytes(unix.NFTA_DATA_VALUE, binary.NativeEndian.AppendUint32(nil, uint32(mark)))
 		} else if addr, err := netip.ParseAddr(entry.value); err == nil {

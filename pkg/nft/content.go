@@ -18,14 +18,22 @@ type content struct {
 
 // partsOf returns the optional parts of the table that a state needs.
 func partsOf(s model.Shared) (parts []string) {
-	if len(s.Wrapped)+len(s.Carriers) > 0 {
-		parts = append(parts, "tunnels")
-	}
-	if len(s.Carriers) > 0 {
-		parts = append(parts, "transparent")
-	}
-	if len(s.Pods) > 0 {
-		parts = append(parts, "loop")
+	tunnels := len(s.Wrapped)+len(s.Carriers) > 0
+	for _, part := range []struct {
+		name   string
+		needed bool
+	}{
+		{"tunnels", tunnels},
+		{"transparent", len(s.Carriers) > 0},
+		{"trial", tunnels || s.Wraps},
+		{"beside", tunnels && s.OtherTunnels},
+		{"oversize", tunnels && s.Sizes.Split > 0},
+		{"routed", s.Multipath},
+		{"loop", len(s.Pods) > 0},
+	} {
+		if part.needed {
+			parts = append(parts, part.name)
+		}
 	}
 	return parts
 }

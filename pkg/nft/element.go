@@ -35,7 +35,9 @@ const (
 	origins4, origins6           = "origins4", "origins6"
 	pairs4, pairs6               = "pairs4", "pairs6"
 	podLinks, uplinks            = "podlinks", "uplinks"
-	usedMarks, handshakes        = "marks", "handshakes"
+	onesided4, onesided6         = "onesided4", "onesided6"
+	segment4, segment6           = "segment4", "segment6"
+	usedMarks, fitting           = "marks", "fitting"
 )
 
 // Chains that translate the source, for IPv4 and IPv6.
@@ -52,7 +54,7 @@ type element struct {
 	proto   uint8
 	port    uint16
 	network netip.Prefix
-	value   string // only for elements of maps: a verdict, an address or a mark
+	value   string // only for elements of maps: a verdict, an address, a mark or a size
 }
 
 // protocols contains the IANA protocol numbers.
@@ -131,7 +133,8 @@ func appendForwarding(elements []element, vip *model.VIP) []element {
 		f := server.Frontend
 		if f.Mark == 0 {
 			if slices.ContainsFunc(server.Backends, keepsVIP) {
-				elements = append(elements, frontendElement(f, sockets4, sockets6))
+				elements = append(elements, frontendElement(f, sockets4, sockets6),
+					frontendElement(f, onesided4, onesided6))
 			}
 			continue
 		}
@@ -139,7 +142,8 @@ func appendForwarding(elements []element, vip *model.VIP) []element {
 		mark := frontendElement(f, unwrapped4, unwrapped6)
 		if !f.Mark.IsUnwrapped() {
 			mark = frontendElement(f, outside4, outside6)
-			elements = append(elements, frontendElement(f, tunnelled4, tunnelled6))
+			elements = append(elements, frontendElement(f, tunnelled4, tunnelled6),
+				frontendElement(f, onesided4, onesided6))
 		}
 		if mark.value = fmt.Sprint(uint32(f.Mark)); server.TakesConnections() {
 			elements = append(elements, mark)
@@ -214,8 +218,27 @@ func appendShared(elements []element, s model.Shared) []element {
 				element{set: byFamily(pod, pairs4, pairs6), addr: pod, backend: origin})
 		}
 	}
+	return appendSizes(elements, s)
+}
+
+// appendSizes adds the elements that limit the packets in tunnels. A segment leaves room for the longest
+// header of a tunnel (IPv6, 40 bytes), and for the IP and TCP headers of its own packet.
+func appendSizes(elements []element, s model.Shared) []element {
+	segment := func(set string, key netip.Addr, mtu, headers int) element {
+		return element{set: set, addr: key, value: fmt.Sprint(sizePrefix, cmp.Or(mtu, model.EthernetMTU)-40-headers)}
+	}
+	if len(s.Wrapped) > 0 {
+		elements = append(elements, segment(segment4, netip.IPv4Unspecified(), s.Sizes.MTU4, 40),
+			segment(segment6, netip.IPv6Unspecified(), s.Sizes.MTU6, 60))
+	}
+	for length := 1240; length < s.Sizes.Split; length += 8 {
+		elements = append(elements, element{set: fitting, addr: netip.AddrFrom4([4]byte{byte(length >> 8), byte(length)})})
+	}
 	return elements
 }
+
+// sizePrefix begins the value of an element that is a number of two bytes.
+const sizePrefix = "size "
 
 // onePerPod leaves out further nodes of a pod. The kernel would refuse the whole transaction.
 func onePerPod(carriers []model.Carrier) []model.Carrier {

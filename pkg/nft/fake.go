@@ -22,7 +22,6 @@ type Fake struct {
 	refuse func(model.NodeState) error
 
 	diverted []netip.Addr
-	repeated bool
 	taken    map[netip.Addr][]netip.Addr
 }
 
@@ -164,20 +163,6 @@ func (f *Fake) write(want model.NodeState) (changed bool, err error) {
 	f.exists, f.have, f.state = true, wanted, want
 	f.writes++
 	return true, nil
-}
-
-// Repeat makes Handshakes report that a client repeats its SYN, and that no client confirms an answer.
-func (f *Fake) Repeat(repeated bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.repeated = repeated
-}
-
-// Handshakes behaves like Table.Handshakes.
-func (f *Fake) Handshakes() (confirmed, repeated bool, err error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return !f.repeated, f.repeated, nil
 }
 
 // Take records the VIPs with the addresses of their last holders.

@@ -34,6 +34,8 @@ func (m *memory) elements(of object) ([]element, error) {
 	return slices.DeleteFunc(slices.Clone(m.content.elements), func(e element) bool { return e.set != of.name }), nil
 }
 
+func (m *memory) contains(string, []byte) (bool, error) { return false, nil }
+
 func (m *memory) change(_ *layout, d difference, how outcome) error {
 	next := memory{exists: d.replace, content: content{ranges: map[string]clients{}}}
 	if !d.replace && !d.remove {

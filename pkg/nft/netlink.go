@@ -63,6 +63,13 @@ func (k *kernel) query(
 	if err != nil {
 		return err
 	}
+	return k.ask(message, family, flags, visit, attributes)
+}
+
+// ask is like query, with encoded attributes.
+func (k *kernel) ask(
+	message uint16, family byte, flags netlink.HeaderFlags, visit func([]byte), attributes []byte,
+) error {
 	answers, err := k.exchange(netlink.Message{
 		Header: netlink.Header{Type: netlink.HeaderType(unix.NFNL_SUBSYS_NFTABLES<<8 | message),
 			Flags: netlink.Request | flags},
@@ -163,6 +170,24 @@ func (k *kernel) elements(of object) (elements []element, err error) {
 	return elements, cmp.Or(failed, err)
 }
 
+// contains reports whether a set has a key. A missing set has none.
+func (k *kernel) contains(set string, key []byte) (bool, error) {
+	e := netlink.NewAttributeEncoder()
+	e.String(unix.NFTA_SET_ELEM_LIST_TABLE, k.table)
+	e.String(unix.NFTA_SET_ELEM_LIST_SET, set)
+	nest(e, unix.NFTA_SET_ELEM_LIST_ELEMENTS, func(e *netlink.AttributeEncoder) {
+		nest(e, unix.NFTA_LIST_ELEM, entry{key: key}.encode)
+	})
+	attributes, err := e.Encode()
+	if err == nil {
+		err = k.ask(unix.NFT_MSG_GETSETELEM, unix.NFPROTO_INET, 0, func([]byte) {}, attributes)
+	}
+	if errors.Is(err, unix.ENOENT) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
 // errForeign reports an element that this package would not have written.
 var errForeign = errors.New("the set has an element that was not written by Fairlead")
 
@@ -222,6 +247,8 @@ func (o object) valueOf(data []byte) string {
 		return verdictOf(data)
 	case o.values == markField && len(data) == 4:
 		return fmt.Sprint(binary.NativeEndian.Uint32(data))
+	case o.values == numberField:
+		return fmt.Sprint(sizePrefix, numberOf(data))
 	}
 	addr, _ := netip.AddrFromSlice(data)
 	return addr.String()

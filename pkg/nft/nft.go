@@ -42,7 +42,7 @@ import (
 const DefaultTable = "fairlead"
 
 // Table is the table of a network namespace. Only one goroutine may use a Table at a time, except for
-// Intact, Verify, Handshakes and Divert. Sync and Divert must be called in a thread of the namespace.
+// Intact, Verify, Passed and Divert. Sync and Divert must be called in a thread of the namespace.
 type Table struct{ *table }
 
 // New checks that nftables works, and asks the kernel to validate the basic rules without applying
@@ -121,16 +121,8 @@ func (t *Table) Marks() (marks []model.Mark, err error) {
 	return marks, err
 }
 
-// Handshakes reports whether clients have confirmed answers to packets from tunnels within the last ten
-// seconds, and whether a client has repeated its SYN after an answer.
-func (t *Table) Handshakes() (confirmed, repeated bool, err error) {
-	found, err := t.kernel.elements(t.layout.named(handshakes)[0])
-	for _, e := range found {
-		if e.addr.IsUnspecified() {
-			repeated = true
-		} else {
-			confirmed = true
-		}
-	}
-	return confirmed, repeated, err
+// Passed reports whether the packet of a trial has passed a step lately. The packet has a random number.
+func (t *Table) Passed(step model.Step, number uint32) (bool, error) {
+	passed, err := t.kernel.contains("trial-"+string(step), binary.BigEndian.AppendUint32(nil, number))
+	return passed, t.failed("read", err)
 }

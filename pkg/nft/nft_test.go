@@ -86,8 +86,9 @@ var example = model.NodeState{VIPs: model.VIPs{{
 		{Pod: netip.MustParseAddr("fd00:1::1"), End: netip.MustParseAddr("fd00::2")},
 	},
 	Uplinks: []string{"bond0.100", "eth0"}, PodLinks: []string{"cali1"},
-	Pods:    addrs("10.244.1.2", "fd00:1::2"),
-	Origins: map[netip.Addr]netip.Addr{netip.MustParseAddr("10.244.1.2"): netip.MustParseAddr("10.244.1.1")},
+	Pods:      addrs("10.244.1.2", "fd00:1::2"),
+	Origins:   map[netip.Addr]netip.Addr{netip.MustParseAddr("10.244.1.2"): netip.MustParseAddr("10.244.1.1")},
+	Multipath: true, OtherTunnels: true, Sizes: model.Sizes{MTU6: 1450, Split: 1256},
 }}
 
 func translation(vip, backend string, proto model.Protocol, source model.Source) model.Translation {
@@ -122,7 +123,9 @@ func TestSyncWritesTheSets(t *testing.T) {
 		fmt.Sprint("outside4 10.0.0.100 6 80 : ", web4.Outside().Mark),
 		fmt.Sprint("outside6 fd00::100 6 80 : ", web6.Outside().Mark),
 		"pairs4 10.244.1.2 10.244.1.1",
-		"part loop", "part transparent", "part tunnels",
+		"part loop", "part transparent", "part tunnels", "part trial", "part beside", "part oversize", "part routed",
+		"onesided4 10.0.0.100 17 53", "onesided4 10.0.0.100 6 80", "onesided6 fd00::100 6 80",
+		"segment4 0.0.0.0 : size 1420", "segment6 :: : size 1350", "fitting 4.216.0.0", "fitting 4.224.0.0",
 		"podlinks cali1", "pods4 10.244.1.2", "pods6 fd00:1::2",
 		"received4 10.0.0.100 6 80", "received6 fd00::100 6 80",
 		"restricted4 10.0.0.100 6 80", "restricted6 fd00::100 6 80",

@@ -54,10 +54,7 @@ func (o *Outside) Verify(_ context.Context, want []netip.Addr) (bool, error) {
 // recordOf returns the content of the table for a list of VIPs.
 func recordOf(vips []netip.Addr) (c content) {
 	for _, addr := range vips {
-		c.elements = append(c.elements, element{set: byFamily(addr, vips4, vips6), addr: addr})
-		if addr.Is6() {
-			c.elements = append(c.elements, element{set: asked, addr: addr})
-		}
+		c.elements = append(c.elements, addressElement(addr, vips4, vips6), addressElement(addr, inner4, asked))
 	}
 	slices.SortFunc(c.elements, element.compare)
 	return c

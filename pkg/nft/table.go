@@ -23,6 +23,7 @@ type table struct {
 type direct interface {
 	rules() (map[string][]string, error)
 	elements(object) ([]element, error)
+	contains(set string, key []byte) (bool, error)
 	change(*layout, difference, outcome) error
 }
 

@@ -33,6 +33,8 @@ type Machine struct {
 	Ends []netip.Addr
 	// Obstacle says why the node takes no packets in tunnels. It is empty for an older speaker.
 	Obstacle string
+	// Closures say for which frontends the trials of the node's tunnels fail.
+	Closures model.Closures
 	// Bypass is the Snapshot.Bypass of the node.
 	Bypass string
 	// PodNetworks of the node, if Kubernetes assigns the addresses of pods.

@@ -99,13 +99,42 @@ func (s *Snapshot) hasAddress(addr netip.Addr) bool {
 // the holder, and may then send tunnelled packets to this node.
 func (s *Snapshot) senders(end netip.Addr) (out []netip.Addr) {
 	for _, machine := range s.Machines {
-		for _, addr := range slices.Concat(machine.Addresses, machine.Ends) {
-			if addr.Is4() == end.Is4() && !slices.Contains(out, addr) {
+		for _, addr := range slices.Concat(machine.Addresses, machine.Ends, []netip.Addr{machine.Address(end.Is4())}) {
+			if addr.IsValid() && addr.Is4() == end.Is4() && !slices.Contains(out, addr) {
 				out = append(out, addr)
 			}
 		}
 	}
 	return out
+}
+
+// avoidClosures masquerades connections to the nodes whose tunnels fail their trials.
+func (f *frontendPlan) avoidClosures(s *Snapshot) {
+	f.wraps = true
+	for _, machine := range s.Machines {
+		closed := machine.Closures.Of(f.server.Frontend)
+		if closed == "" || machine.Name == s.Node {
+			continue
+		}
+		for i, backend := range f.server.Backends {
+			if slices.Contains(machine.Addresses, backend.Addr.Addr()) {
+				f.server.Backends[i].Forwarding = model.Masquerade
+				f.forwardingProblem = fmt.Errorf("node %s sees this node as its client, because it takes no "+
+					"packets in tunnels: %s", machine.Name, closed)
+			}
+		}
+	}
+}
+
+// passesOn returns the interface through which a standby reaches the holder of a VIP, if the VIP is in
+// no network there. Otherwise the node has a route anyway.
+func (s *Snapshot) passesOn(vip *v1alpha1.VIP, addr netip.Addr) string {
+	if len(vip.Spec.Interfaces) == 0 || !vip.Spec.OnLAN() ||
+		slices.ContainsFunc(s.Interfaces, func(item model.Interface) bool { return inNetworkOf(item, addr) }) {
+		return ""
+	}
+	name, _ := Interface(s.Interfaces, addr, vip.Spec.Interfaces) // the node may lack it
+	return name
 }
 
 // source chooses the source address for packets to the backends of a frontend. Nodes and listed

@@ -37,6 +37,7 @@ type Part struct {
 	shared            model.Shared // what the VIP needs of the node, in any order
 	places            []place      // sorted
 	bindOn            string       // where the node binds the VIP; empty on a standby
+	passOn            string       // see model.NodeState.Passed
 	routed            bool
 	draining, overdue []Drain
 	replanAfter       time.Duration
@@ -81,6 +82,9 @@ func (r *Result) with(parts []*Part, order []int) Result {
 			state.Bindings = append(state.Bindings,
 				model.Binding{Addr: part.State.Addr, Interface: part.bindOn})
 		}
+		if part.passOn != "" {
+			state.Passed = append(state.Passed, model.Binding{Addr: part.State.Addr, Interface: part.passOn})
+		}
 		if part.routed {
 			state.Routed = append(state.Routed, part.State.Addr)
 		}
@@ -95,6 +99,7 @@ func (r *Result) with(parts []*Part, order []int) Result {
 			break
 		}
 	}
+	state.Multipath = len(state.Routed) > 0
 	return out
 }
 
@@ -107,6 +112,7 @@ func sharedBy(parts []*Part) model.Shared {
 		Carriers: union(parts, func(p *Part) []model.Carrier { return p.shared.Carriers }, model.Carrier.Compare),
 		Pods:     union(parts, func(p *Part) []netip.Addr { return p.shared.Pods }, netip.Addr.Compare),
 		Uplinks:  union(parts, func(p *Part) []string { return p.shared.Uplinks }, strings.Compare),
+		Wraps:    slices.ContainsFunc(parts, func(p *Part) bool { return p.shared.Wraps }),
 	}
 }
 

@@ -38,6 +38,8 @@ type Snapshot struct {
 	Bypass string
 	// Interfaces of this node.
 	Interfaces []model.Interface
+	// Routers are addresses in the networks where this node meets its gateways and BGP routers.
+	Routers []netip.Addr
 	// Held contains the names of the VIPs for which this node is the holder. Routed contains the
 	// names of the VIPs that routers send to this node and to others.
 	Held, Routed map[string]bool
@@ -142,6 +144,8 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 	if p.routed = snapshot.Routed[vip.Name]; snapshot.Held[vip.Name] {
 		p.bindOn, err = Interface(snapshot.Interfaces, addr, vip.Spec.Interfaces)
 		errs = append(errs, err)
+	} else {
+		p.passOn = snapshot.passesOn(vip, addr)
 	}
 	return errors.Join(errs...)
 }
@@ -153,6 +157,7 @@ type frontendPlan struct {
 	receiver     *model.Receiver // set if this node is a backend and the holder balances
 	end          netip.Addr      // where this node takes tunnelled packets, if at all
 	senders      []netip.Addr    // nodes that may send tunnelled packets to this node
+	wraps        bool            // backends get their packets in tunnels
 	transparent  *transparent    // set if pods of all nodes see the client
 	translations []model.Translation
 	inside       []netip.Prefix
@@ -202,6 +207,7 @@ func (f frontendPlan) addTo(p *Part) {
 		return
 	}
 	state.Servers = append(state.Servers, f.server)
+	p.shared.Wraps = p.shared.Wraps || f.wraps
 	if f.transparent != nil {
 		f.transparent.addTo(p)
 	}
@@ -267,6 +273,9 @@ func (s *Snapshot) planFrontend(
 			out.receiver.Wrapped.IsValid() {
 			out.end, out.senders = out.receiver.Wrapped, s.senders(out.receiver.Wrapped)
 		}
+	}
+	if forwarding == model.Tunnel && out.receiver == nil {
+		out.avoidClosures(s)
 	}
 	out.pods = s.ownPods(frontend, members, out.server.Backends)
 	out.bypassProblem = out.policyProblem(s, members)

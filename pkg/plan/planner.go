@@ -41,12 +41,14 @@ type nodeSettings struct {
 	skips      bool
 	bypass     string
 	interfaces []model.Interface
+	routers    []netip.Addr
 }
 
 // Node plans the state of the node that took the snapshot.
 func (p *Planner) Node(snapshot Snapshot) Result {
 	node := nodeSettings{
 		snapshot.Node, snapshot.Isolated, snapshot.SkipsNetfilter, snapshot.Bypass, snapshot.Interfaces,
+		snapshot.Routers,
 	}
 	nodeChanged := !reflect.DeepEqual(p.node, node)
 	machinesChanged := !reflect.DeepEqual(p.machines, snapshot.Machines)

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -69,16 +70,21 @@ func (f *frontendPlan) showClients(s *Snapshot, members []member) {
 		if machine == nil {
 			continue
 		}
+		closed := machine.Closures.Of(key)
 		if machine.Name == s.Node {
+			if closed != "" && f.routed {
+				f.forwardingProblem = fmt.Errorf("pods of node %s see other nodes as their client, "+
+					"because their node takes no packets in tunnels: %s", machine.Name, closed)
+			}
 			backend.MaxConnections = 0 // the sender of the packet counts
 			unwrapped.Backends = append(unwrapped.Backends, backend)
 			continue
 		}
 		end := firstOf(machine.Ends, key.Addr.Is4())
-		if !own.IsValid() || !end.IsValid() {
-			if machine.Obstacle != "" {
+		if !own.IsValid() || !end.IsValid() || closed != "" {
+			if why := cmp.Or(machine.Obstacle, closed); why != "" {
 				f.forwardingProblem = fmt.Errorf("pods of node %s see this node as their client, "+
-					"because their node takes no packets in tunnels: %s", machine.Name, machine.Obstacle)
+					"because their node takes no packets in tunnels: %s", machine.Name, why)
 			}
 			continue
 		}
@@ -102,14 +108,19 @@ func (f *frontendPlan) showClients(s *Snapshot, members []member) {
 	f.transparent = out
 }
 
-// ownEnd returns this node's address for packets in tunnels. Nodes whose Node object lists no
-// address of the family may still have one.
+// ownEnd returns this node's address for packets in tunnels.
 func (s *Snapshot) ownEnd(is4 bool) netip.Addr {
 	i := slices.IndexFunc(s.Machines, func(m Machine) bool { return m.Name == s.Node })
 	if i < 0 {
 		return netip.Addr{}
 	}
-	return firstOf(slices.Concat(s.Machines[i].Addresses, s.Machines[i].Own), is4)
+	return s.Machines[i].Address(is4)
+}
+
+// Address returns the address of a node for packets from and to other nodes. A node whose Node object
+// lists no address of the family may still have one.
+func (m *Machine) Address(is4 bool) netip.Addr {
+	return cmp.Or(firstOf(m.Addresses, is4), firstOf(m.Own, is4))
 }
 
 func unspecified(is4 bool) netip.Addr {
@@ -130,15 +141,19 @@ func firstOf(addresses []netip.Addr, is4 bool) netip.Addr {
 }
 
 // uplinks returns the interfaces through which clients outside the cluster reach a VIP: the
-// interfaces with the network of the VIP or of this node.
+// interfaces with the network of the VIP, of this node, or of a router.
 func (s *Snapshot) uplinks(vip netip.Addr) (names []string) {
-	own := s.ownEnd(vip.Is4())
+	known := append([]netip.Addr{vip, s.ownEnd(vip.Is4())}, s.Routers...)
 	for _, item := range s.Interfaces {
-		if slices.ContainsFunc(item.Prefixes, func(p netip.Prefix) bool {
-			return p.Contains(vip) || own.IsValid() && p.Contains(own)
+		if slices.ContainsFunc(known, func(addr netip.Addr) bool {
+			return addr.Zone() == item.Name || inNetworkOf(item, addr)
 		}) {
 			names = append(names, item.Name)
 		}
 	}
 	return names
+}
+
+func inNetworkOf(item model.Interface, addr netip.Addr) bool {
+	return slices.ContainsFunc(item.Prefixes, func(p netip.Prefix) bool { return p.Contains(addr) })
 }

@@ -130,3 +130,29 @@ func TestPodsBehindAPluginThatSkipsNetfilterAreMasqueraded(t *testing.T) {
 		t.Errorf("forwarding %v, error %v", forwarding, err)
 	}
 }
+
+func TestOnlyTheClosedFrontendsOfANodeAreMasqueraded(t *testing.T) {
+	for closed, tunnels := range map[string]int{"10.87.2.10:80/TCP": 0, "10.87.2.10:80/UDP": 1} {
+		result := planPods("n1", forwarded(v1alpha1.ForwardTransparent, nil), machine("n1"), machine("n2", func(m *Machine) {
+			m.Ends, m.Closures = m.Addresses, model.Closures{{Frontends: []string{closed}, Why: "a firewall"}}
+		}))
+		if got := len(result.State.Carriers) - 1; got != tunnels || len(problems(result)) != 1-tunnels {
+			t.Errorf("with %s closed, %d pods get tunnels, and the problems are %v", closed, got, problems(result))
+		}
+	}
+}
+
+func TestTheNetworksOfRoutersAreUplinks(t *testing.T) {
+	network := func(name, prefix string) model.Interface {
+		return model.Interface{Name: name, Prefixes: []netip.Prefix{netip.MustParsePrefix(prefix)}}
+	}
+	s := Snapshot{
+		Interfaces: []model.Interface{
+			network("cni0", "10.244.1.0/24"), network("eth0.100", "10.99.0.0/24"), {Name: "eth1"}, {Name: "eth2"},
+		},
+		Routers: []netip.Addr{netip.MustParseAddr("10.99.0.254"), netip.MustParseAddr("fe80::1%eth1")},
+	}
+	if got := s.uplinks(netip.MustParseAddr("198.51.100.1")); !slices.Equal(got, []string{"eth0.100", "eth1"}) {
+		t.Errorf("uplinks %v", got)
+	}
+}

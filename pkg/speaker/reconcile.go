@@ -48,7 +48,7 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	result.State.Bindings = admitted
+	result.State.Bindings, result.State.Sizes = admitted, s.tunnelSizes()
 	s.publishHeld(result.State.Bindings, status.Leaving)
 	s.routing.retain(ctx, result.State.Routed, cutOff(status))
 
@@ -69,6 +69,7 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	s.ports.update(result)
 	s.repairs.report(ctx, outcome.Repairs)
 	s.routing.tell()
+	s.shareOutcome(outcome, &others{s.config.Node, s.elector, vips, candidates, machines, status.Speakers}, settled)
 	s.sendNodeInfo(vips, outcome)
 	s.report(vips, machines, status, candidates, result, outcome)
 	s.checks.report(vips, s.reportedHere(outcome), result)
@@ -87,8 +88,8 @@ func (s *Speaker) startHeartbeat() {
 	s.heartbeatStarted = true
 	s.elector.SetInfo(election.Info{
 		Addresses: s.own[:min(len(s.own), publishedAddresses)],
-		KeepEnds:  true,
-		Gateways:  s.routing.gateways.published(),
+		Untried4:  true, Untried6: true, Tries: s.config.Trials != nil && s.config.Trials.Tries(),
+		Gateways: s.routing.gateways.published(),
 	})
 }
 
@@ -190,24 +191,19 @@ func (s *Speaker) sendNodeInfo(vips []*v1alpha1.VIP, outcome datapath.Outcome) {
 		s.elector.SetBound(names)
 		s.warnOfKubelet(outcome.Bound)
 	}
-	obstacle := ""
-	if outcome.Unwrapping != nil {
-		obstacle = outcome.Unwrapping.Error()
-	} else if s.skipsNetfilter.Load() {
-		obstacle = plan.ErrSkipsNetfilter.Error()
-	}
 	s.noteBypass(outcome.Bypass)
 	routes := &routeState{s.refusals(), s.routing.sessions(), s.routing.publishWithheld()}
 	s.routeState.Store(routes)
-	s.elector.SetInfo(election.Info{
+	info := election.Info{
 		Bypass:     s.derived.bypass,
 		Sessions:   routes.sessions,
 		Withheld:   routes.withheld,
 		Occupants:  s.occupants.published(),
 		Gateways:   s.routing.gateways.published(),
-		Obstacle:   obstacle,
 		Interfaces: s.derived.published.update(vips, s.interfaces),
-		Addresses:  s.own[:min(len(s.own), publishedAddresses)], Unfit: s.unfit, Ends: outcome.Ends,
+		Addresses:  s.own[:min(len(s.own), publishedAddresses)], Unfit: s.unfit,
 		Unreached: slices.Sorted(maps.Keys(s.checks.unreached)),
-	})
+	}
+	s.describeTunnels(&info, outcome)
+	s.elector.SetInfo(info)
 }

@@ -142,9 +142,6 @@ func (s *Speaker) watchKernel(ctx context.Context) {
 			s.datapath.Doubt(datapath.Layers...)
 			s.Notify()
 		}
-		if s.datapath.CheckAnswers() {
-			s.Notify()
-		}
 	}
 }
 

@@ -67,7 +67,10 @@ func (s *Speaker) machines(status election.Status) []plan.Machine {
 			machine.Interfaces, machine.Unfit = info.Interfaces, info.Unfit
 			machine.Obstacle, machine.Bypass = info.Obstacle, info.Bypass
 		}
-		machine.Ends = status.Reported[node.Name].Ends
+		machine.Ends, machine.Closures = status.Reported[node.Name].Ends, status.Reported[node.Name].Closures
+		if node.Name == s.config.Node {
+			machine.Closures = status.Speakers[node.Name].Closures
+		}
 		kube.Own(&machine, node, own)
 		machines = append(machines, machine)
 	}
@@ -91,7 +94,7 @@ func (s *Speaker) snapshot(
 ) plan.Snapshot {
 	return plan.Snapshot{
 		VIPs: vips, Slices: s.cluster.EndpointSlices, Node: s.config.Node, Machines: machines,
-		Interfaces: s.interfaces, Held: held, Routed: routed,
+		Interfaces: s.interfaces, Routers: s.routers(), Held: held, Routed: routed,
 		Down: s.checks.checker.Down(), Previous: s.drains.planned, DrainProgress: s.drains.progress,
 		DrainRound: s.drains.nextRound(), Bypass: s.derived.bypass,
 		Isolated: s.config.Isolated, SkipsNetfilter: s.skipsNetfilter.Load(),

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -13,6 +14,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // Answer describes the state of one VIP.
@@ -151,16 +153,21 @@ func (c *Cluster) FailingSpeakers() (out []Exclusion) {
 	return out
 }
 
-// untunnelled lists the nodes whose pods do not see the clients of a VIP, although they should.
+// untunnelled lists the nodes whose backends do not see the clients of a VIP, although they should.
 func (c *Cluster) untunnelled(vip *v1alpha1.VIP) (out []Exclusion) {
-	if !slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
-		return f.Forwarding == v1alpha1.ForwardTransparent
-	}) {
-		return nil
-	}
+	addr, _ := netip.ParseAddr(vip.Spec.Address) // an invalid address has no closure
 	for _, node := range slices.Sorted(maps.Keys(c.live)) {
-		if obstacle := c.facts.Heartbeats[node].Info.Obstacle; obstacle != "" {
-			out = append(out, Exclusion{node, "its pods do not see clients: " + obstacle})
+		info, reason := c.facts.Heartbeats[node].Info, ""
+		for _, f := range vip.Spec.Frontends {
+			closed := info.Closures.Of(model.Frontend{Addr: addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)})
+			if why := cmp.Or(info.Obstacle, closed); why != "" && f.Forwarding == v1alpha1.ForwardTransparent {
+				reason = "its pods do not see clients: " + why
+			} else if closed != "" && f.Forwarding == v1alpha1.ForwardTunnel {
+				reason = "it does not see clients: " + closed
+			}
+		}
+		if reason != "" {
+			out = append(out, Exclusion{node, reason})
 		}
 	}
 	return out

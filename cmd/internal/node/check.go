@@ -126,7 +126,7 @@ func (l *Layers) neighbours(ctx context.Context) []host.Finding {
 		findings = append(findings, inputFirewall(ctx), tunnels())
 	}
 	if !l.node.standalone() {
-		findings = append(findings, l.policies(ctx))
+		findings = append(append(findings, l.node.trials()...), l.policies(ctx))
 	}
 	return append(findings, returnPaths(), l.kubeProxy())
 }

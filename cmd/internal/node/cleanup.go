@@ -86,6 +86,8 @@ func Cleanup(ctx context.Context, node *Node) error {
 	removals := []func(context.Context, *Node) ([]string, error){removeIsolated, removeFromHost}
 	if node.standalone() {
 		removals = removals[1:]
+	} else {
+		node.RecordTrials(nil)
 	}
 	for _, remove := range removals {
 		removed, err := remove(ctx, node)

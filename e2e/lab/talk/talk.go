@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"os"
 	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/fairlead/fairlead/e2e/lab/serve"
@@ -64,12 +65,24 @@ func (t Target) dial(ctx context.Context, from uint16) (conn, error) {
 	if t.protocol == "udp" {
 		dialer.LocalAddr, err = net.ResolveUDPAddr("udp", local)
 	} else {
+		dialer.Control = sharePort
 		dialer.LocalAddr, err = net.ResolveTCPAddr("tcp", local)
 	}
 	if err != nil {
 		return nil, err
 	}
 	return dialer.DialContext(ctx, t.protocol, t.to.String())
+}
+
+// sharePort lets connections to different targets have the same source port.
+func sharePort(_, _ string, raw syscall.RawConn) (err error) {
+	failed := raw.Control(func(fd uintptr) {
+		err = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1)
+	})
+	if failed != nil {
+		return failed
+	}
+	return err
 }
 
 // Run writes the server's first line, and the answer to each line of in, until in ends. UDP has no

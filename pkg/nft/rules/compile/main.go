@@ -26,7 +26,7 @@ const version = "v1.0.6"
 
 // tables names the texts of each table. The first text is the part that is always there.
 var tables = map[string][]string{
-	"fairlead": {"base", "tunnels", "transparent", "loop"},
+	"fairlead": {"base", "tunnels", "transparent", "trial", "beside", "oversize", "routed", "loop"},
 	"outside":  {"outside"},
 }
 

@@ -1,0 +1,137 @@
+package netif
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Way returns the MTU and the source address of the route to another host. The MTU is 0 without such a
+// route, and for an address of this node.
+func (k *Kernel) Way(to netip.Addr) (mtu int, source netip.Addr) {
+	routes, err := k.handle.RouteGet(to.AsSlice())
+	if err != nil || len(routes) == 0 || routes[0].Type != unix.RTN_UNICAST {
+		return 0, netip.Addr{}
+	}
+	link, err := k.handle.LinkByIndex(routes[0].LinkIndex)
+	if err != nil {
+		return 0, netip.Addr{}
+	}
+	source, _ = netip.AddrFromSlice(routes[0].Src)
+	return min(cmp.Or(routes[0].MTU, link.Attrs().MTU), link.Attrs().MTU), source.Unmap()
+}
+
+// passPriority is the priority of the routing rules of PassOn.
+const passPriority = 78
+
+// PassOn sends packets for VIPs that arrive at the interface of a VIP back through this interface, to the
+// holder. Otherwise they would return to the router. The result is the number of changes.
+func (k *Kernel) PassOn(vips []model.Binding) (changed int, err error) {
+	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
+		var routes []netlink.Route
+		var names []string
+		for _, vip := range vips {
+			if family(vip.Addr) != ipFamily {
+				continue
+			}
+			if link, err := k.link(vip.Interface); err == nil { // else no packet arrives there
+				routes = append(routes, hostRoute(vip.Addr, link.Attrs().Index, unix.RT_SCOPE_LINK, unix.RTN_UNICAST))
+				names = append(names, vip.Interface)
+			}
+		}
+		made, failure := k.setTable(ipFamily, k.passTable(), passPriority, names, routes)
+		changed, err = changed+made, errors.Join(err, failure)
+	}
+	if err != nil {
+		err = fmt.Errorf("pass packets on to the holders of VIPs: %w", err)
+	}
+	return changed, err
+}
+
+// passTable returns the routing table of PassOn. Two programs on one node need two tables.
+func (k *Kernel) passTable() int {
+	if k.RoutedName == DefaultRouted {
+		return 7478
+	}
+	return 7479
+}
+
+func hostRoute(to netip.Addr, link int, scope netlink.Scope, kind int) netlink.Route {
+	return netlink.Route{
+		LinkIndex: link, Scope: scope, Type: kind,
+		Dst: &net.IPNet{IP: to.AsSlice(), Mask: net.CIDRMask(to.BitLen(), to.BitLen())},
+	}
+}
+
+// setTable sets the routes of a table of Fairlead, and the interfaces whose packets use the table. Rules
+// and routes have the kernel as their origin, because systemd-networkd removes others.
+func (k *Kernel) setTable(family, table, priority int, from []string, routes []netlink.Route) (changed int, err error) {
+	have, err := dump(func() ([]netlink.Route, error) {
+		return k.handle.RouteListFiltered(family, &netlink.Route{Table: table}, netlink.RT_FILTER_TABLE)
+	})
+	if err != nil {
+		if len(routes) == 0 {
+			return 0, nil // a node without IPv6
+		}
+		return 0, fmt.Errorf("list routing table %d: %w", table, err)
+	}
+	others := map[string]netlink.Route{}
+	for _, route := range have {
+		others[route.Dst.String()] = route
+	}
+	for _, route := range routes {
+		route.Table, route.Protocol = table, unix.RTPROT_KERNEL
+		old := others[route.Dst.String()]
+		if delete(others, route.Dst.String()); old.LinkIndex == route.LinkIndex && old.Protocol == route.Protocol {
+			continue
+		}
+		changed++
+		if failure := k.handle.RouteReplace(&route); failure != nil {
+			err = errors.Join(err, fmt.Errorf("add %s to routing table %d: %w", route.Dst, table, failure))
+		}
+	}
+	for _, route := range others {
+		changed++
+		err = errors.Join(err, k.handle.RouteDel(&route))
+	}
+	made, failure := k.setRules(family, table, priority, from)
+	return changed + made, errors.Join(err, failure)
+}
+
+// setRules sets the interfaces whose packets use a table.
+func (k *Kernel) setRules(family, table, priority int, from []string) (changed int, err error) {
+	have, err := dump(func() ([]netlink.Rule, error) {
+		return k.handle.RuleListFiltered(family, &netlink.Rule{Table: table}, netlink.RT_FILTER_TABLE)
+	})
+	if err != nil && len(from) == 0 {
+		return 0, nil // a kernel without policy routing
+	}
+	rule := func(name string, protocol uint8) *netlink.Rule {
+		r := netlink.NewRule()
+		r.Family, r.Table, r.Priority, r.IifName, r.Protocol = family, table, priority, name, protocol
+		return r
+	}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(from))) {
+		if failure := k.handle.RuleAdd(rule(name, unix.RTPROT_KERNEL)); failure == nil {
+			changed++
+		} else if !errors.Is(failure, unix.EEXIST) {
+			err = errors.Join(err, fmt.Errorf("add a routing rule for packets from %s: %w", name, failure))
+		}
+	}
+	for _, old := range have {
+		// A rule of commit fffd278 has no origin. It comes first, so the kernel removes that one.
+		if old.Priority == priority && (!slices.Contains(from, old.IifName) || old.Protocol != unix.RTPROT_KERNEL) {
+			changed++
+			err = errors.Join(err, k.handle.RuleDel(rule(old.IifName, old.Protocol)))
+		}
+	}
+	return changed, err
+}

@@ -1,0 +1,145 @@
+package speaker
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/source"
+)
+
+// others is what one reconcile knew about the other nodes, for the packages tunnel and toobig. Nobody
+// changes its lists.
+type others struct {
+	self       string
+	elector    Elector
+	vips       []*v1alpha1.VIP
+	candidates []plan.Candidacy
+	machines   []plan.Machine // sorted by name
+	speakers   map[string]election.Info
+}
+
+// Entries implements tunnel.Cluster.
+func (o *others) Entries(vip netip.Addr) []string {
+	holders := o.elector.Holders(source.VIPName(vip))
+	return append(o.routes(vip), holders[:min(len(holders), 1)]...)
+}
+
+// routes returns the nodes that announce a VIP by BGP.
+func (o *others) routes(vip netip.Addr) []string {
+	i, found := slices.BinarySearchFunc(o.vips, source.VIPName(vip),
+		func(v *v1alpha1.VIP, name string) int { return strings.Compare(v.Name, name) })
+	if !found {
+		return nil
+	}
+	return slices.Collect(maps.Keys(o.candidates[i].Ranks))
+}
+
+// Partners implements tunnel.Cluster.
+func (o *others) Partners() (nodes []string) {
+	for _, machine := range o.machines {
+		if machine.Name != o.self && o.speakers[machine.Name].Tries {
+			nodes = append(nodes, machine.Name)
+		}
+	}
+	return nodes
+}
+
+func (o *others) machine(node string) *plan.Machine {
+	i, found := slices.BinarySearchFunc(o.machines, node,
+		func(m plan.Machine, name string) int { return strings.Compare(m.Name, name) })
+	if !found {
+		return &plan.Machine{}
+	}
+	return &o.machines[i]
+}
+
+// Addresses implements tunnel.Cluster.
+func (o *others) Addresses(node string) []netip.Addr {
+	machine := o.machine(node)
+	return slices.Concat(machine.Addresses, machine.Own)
+}
+
+// LivedSince implements tunnel.Cluster.
+func (o *others) LivedSince(node string, within time.Duration) bool {
+	silent, known := o.elector.Status().SilentFor[node]
+	return known && silent < within
+}
+
+// Announcers implements toobig.Nodes.
+func (o *others) Announcers(vip netip.Addr) (addresses []netip.Addr) {
+	for _, node := range o.routes(vip) {
+		if addr := o.machine(node).Address(vip.Is4()); node != o.self && addr.IsValid() {
+			addresses = append(addresses, addr)
+		}
+	}
+	return addresses
+}
+
+// IsNode implements toobig.Nodes.
+func (o *others) IsNode(addr netip.Addr) bool {
+	return slices.ContainsFunc(o.machines, func(m plan.Machine) bool {
+		return slices.Contains(m.Addresses, addr) || slices.Contains(m.Own, addr)
+	})
+}
+
+// shareOutcome tells the trials of tunnels and the relay of ICMP errors what the kernel has now.
+func (s *Speaker) shareOutcome(outcome datapath.Outcome, known *others, settled bool) {
+	if s.config.Relay != nil && len(outcome.Routed) > 0 {
+		s.config.Relay.Set(known)
+	}
+	if table := outcome.Table; s.config.Trials != nil && settled {
+		if outcome.Unwrapping != nil {
+			table.Wrapped, table.Wraps = nil, true // the node can still be a partner
+		}
+		s.config.Trials.Set(table, known)
+	}
+}
+
+// tunnelSizes returns what the trials know about the size of packets.
+func (s *Speaker) tunnelSizes() model.Sizes {
+	if s.config.Trials == nil {
+		return model.Sizes{}
+	}
+	return s.config.Trials.Result().Sizes
+}
+
+// describeTunnels fills in where the node takes packets in tunnels, and why not.
+func (s *Speaker) describeTunnels(info *election.Info, outcome datapath.Outcome) {
+	if outcome.Unwrapping != nil {
+		info.Obstacle = outcome.Unwrapping.Error()
+	} else if s.skipsNetfilter.Load() {
+		info.Obstacle = plan.ErrSkipsNetfilter.Error()
+	}
+	if info.Ends = outcome.Ends; s.config.Trials == nil {
+		return
+	}
+	result := s.config.Trials.Result()
+	info.Tries, info.Closures = s.config.Trials.Tries(), result.Closures
+	info.Ends = slices.DeleteFunc(slices.Clone(info.Ends), func(end netip.Addr) bool { return !result.Open(end) })
+	for _, end := range outcome.Table.Wrapped {
+		untried := outcome.Unwrapping == nil && !result.Tried(end)
+		info.Untried4, info.Untried6 = info.Untried4 || untried && end.Is4(), info.Untried6 || untried && end.Is6()
+	}
+}
+
+// DoubtKernel makes the speaker read and repair the node's devices, addresses and routes.
+func (s *Speaker) DoubtKernel() { s.interfacesUpdated() }
+
+// routers returns addresses in the networks where the node meets its routers, sorted.
+func (s *Speaker) routers() []netip.Addr {
+	gateways, _ := s.routing.gateways.list() // a BGPPeer that needs the gateways reports the error
+	routers := slices.Clone(gateways)
+	for _, session := range s.routing.sessions() {
+		routers = append(routers, session.Router)
+	}
+	slices.SortFunc(routers, netip.Addr.Compare)
+	return slices.Compact(routers)
+}
