@@ -113,7 +113,7 @@ func TestKernelElementsAreReadableForNft(t *testing.T) {
 		"10.0.0.100 . udp . 53", "fd00::100 . sctp . 36412", "{ 10.244.0.0/16 }", `"bond0.100"`,
 		"10.244.2.2 : 10.0.0.2", "10.0.0.100 . 10.0.0.1 . tcp . 80 : jump fromvip4",
 		fmt.Sprintf("10.0.0.100 . tcp . 80 : %#x", uint32(web4.Outside().Mark)),
-		"ip saddr { 192.0.2.0/24, 198.51.100.7 } accept", "ip6 saddr 2001:db8::/32 accept",
+		"ip saddr { 192.0.2.0/24, 198.51.100.7 } accept", "ip6 saddr 2001:db8::/32 accept", "0.0.0.0 : 1420",
 	} {
 		if !strings.Contains(listed, want) {
 			t.Errorf("nft does not list %q:\n%s", want, listed)
