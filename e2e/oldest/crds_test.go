@@ -130,11 +130,25 @@ func TestRules(t *testing.T) {
 			"23456", "65535",
 		}, "are reserved"},
 		{"bgppeers", "a", "localASN: 64512, addresses: ['{}']", []string{
-			"192.0.2.1", "2001:db8::1",
+			"192.0.2.1", "2001:db8::1", "fe80::1", "fe80::1%eth0", "FE80::a:b:c:d%bond0.100",
 		}, ""},
 		{"bgppeers", "a", "localASN: 64512, addresses: ['{}']", []string{
 			"192.0.2.0/24", "router.example", "192.0.2.300", "192.0.2.1:179",
+			"192.0.2.1%eth0", "2001:db8::1%eth0", "fe80::1%", "fe80::1%a b", "fe80::1%0123456789abcdef",
 		}, badRouter},
+		{"bgppeers", "a", "localASN: 64512, {}", []string{
+			"sourceAddress: 192.0.2.11", "sourceAddress: '2001:db8::11', addresses: ['2001:db8::1']",
+			"sourceInterface: lo, addresses: [192.0.2.1, '2001:db8::1']",
+		}, ""},
+		{"bgppeers", "a", "localASN: 64512, sourceAddress: '{}'", []string{
+			"eth0", "192.0.2.0/24", "fe80::2%eth0",
+		}, "must be an IP address of a node"},
+		{"bgppeers", "a", "localASN: 64512, sourceAddress: 192.0.2.11, {}", []string{
+			"sourceInterface: lo",
+		}, "remove one of the two"},
+		{"bgppeers", "a", "localASN: 64512, sourceAddress: 192.0.2.11, addresses: [{}]", []string{
+			"'2001:db8::1'", "192.0.2.1, 'fe80::1%eth0'",
+		}, "must be of one family"},
 	} {
 		for _, value := range test.values {
 			spec := strings.ReplaceAll(test.spec, "{}", value)

@@ -23,6 +23,14 @@ spec:
       jsonPath: .status.sessions
       name: Sessions
       type: string
+    - description: Routes that the nodes have sent
+      jsonPath: .status.routes
+      name: Routes
+      type: string
+    - description: Sessions whose BFD is up / all sessions
+      jsonPath: .status.bfd
+      name: BFD
+      type: string
     - description: The first sessions that do not work, with the reason
       jsonPath: .status.problem
       name: Problem
@@ -63,17 +71,20 @@ spec:
               addresses:
                 description: |-
                   addresses of the routers. If empty, the default gateways of each node are its routers: those
-                  for IPv4, or those for IPv6 if the node has no default gateway for IPv4.
+                  for IPv4, or those for IPv6 if the node has no default gateway for IPv4. A link-local
+                  address names the interface of the nodes that leads to the router: fe80::1%eth0.
                 items:
-                  description: RouterAddress is the address of a router.
-                  maxLength: 45
+                  description: RouterAddress is the address of a router. A link-local
+                    address may name an interface.
+                  maxLength: 61
                   minLength: 2
                   type: string
                   x-kubernetes-validations:
                   - messageExpression: self + ' must be the IP address of a router
-                      (192.0.2.1, 2001:db8::1)'
+                      (192.0.2.1, 2001:db8::1), or a link-local one with the interface
+                      of the nodes (fe80::1%eth0)'
                     rule: self.matches('^((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])$')
-                      || self.matches('^[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,8}$')
+                      || self.matches('^[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,8}$') || self.matches('^[Ff][Ee][89ABab][0-9A-Fa-f](:[0-9A-Fa-f]*){2,7}%[^[:space:]/%:]{1,15}$')
                 maxItems: 16
                 type: array
                 x-kubernetes-list-type: set
@@ -93,6 +104,12 @@ spec:
                 description: |-
                   bfd detects a dead node or router within a second (3 packets, one every 300 ms). The routers
                   need BFD, too.
+                type: boolean
+              gracefulRestart:
+                description: |-
+                  gracefulRestart asks the routers to keep the routes of a node for 30 seconds while its speaker
+                  restarts (RFC 4724). Switch it off for routers that also keep the routes after BFD has lost
+                  the node. If empty, it is on.
                 type: boolean
               holdSeconds:
                 default: 9
@@ -162,15 +179,48 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-map-type: atomic
+              sourceAddress:
+                description: |-
+                  sourceAddress is the address from which the sessions come. Only one node has this address, so
+                  select this node with nodeSelector. If empty, the node's route to the router decides.
+                maxLength: 45
+                type: string
+                x-kubernetes-validations:
+                - messageExpression: self + ' must be an IP address of a node (192.0.2.11,
+                    2001:db8::11); for the addresses of several nodes use sourceInterface'
+                  rule: self.matches('^((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])$')
+                    || self.matches('^[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,8}$')
+              sourceInterface:
+                description: |-
+                  sourceInterface is the interface of each node from whose address the sessions come, for
+                  example lo with an address that the routers reach by several links.
+                pattern: ^[^\s/]{1,15}$
+                type: string
             required:
             - localASN
             type: object
+            x-kubernetes-validations:
+            - message: 'sourceAddress and sourceInterface both choose the address
+                from which sessions come: remove one of the two'
+              rule: '!has(self.sourceAddress) || !has(self.sourceInterface)'
+            - message: 'sourceAddress and all addresses must be of one family: create
+                a BGPPeer for each family'
+              rule: '!has(self.sourceAddress) || !has(self.addresses) || self.addresses.all(a,
+                a.contains('':'') == self.sourceAddress.contains('':''))'
           status:
             description: BGPPeerStatus describes the sessions of all nodes.
             properties:
+              bfd:
+                description: bfd counts the sessions whose BFD is up, as "up/all".
+                  It is empty without spec.bfd.
+                type: string
               problem:
                 description: problem names the first sessions that are not established,
                   with the reason.
+                type: string
+              routes:
+                description: routes counts the routes that the nodes have sent to
+                  the routers.
                 type: string
               sessions:
                 description: sessions counts the sessions, as "established/all".

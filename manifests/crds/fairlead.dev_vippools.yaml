@@ -101,6 +101,26 @@ spec:
                 minItems: 1
                 type: array
                 x-kubernetes-list-type: set
+              aggregate:
+                description: |-
+                  aggregate announces networks instead of single addresses. A VIP keeps a route of its own if
+                  its network has addresses outside spec.addresses, or addresses of a network of the nodes.
+                properties:
+                  ipv4Length:
+                    description: |-
+                      ipv4Length is the prefix length of the routes for IPv4, such as 24. If 0, each address has a
+                      route of its own.
+                    format: int32
+                    maximum: 32
+                    minimum: 0
+                    type: integer
+                  ipv6Length:
+                    description: ipv6Length is the same for IPv6, such as 64.
+                    format: int32
+                    maximum: 128
+                    minimum: 0
+                    type: integer
+                type: object
               announce:
                 description: |-
                   announce lists the ways in which clients find the VIPs of this pool. LAN: one node holds a VIP,
@@ -267,6 +287,17 @@ spec:
                     use the port of the Service, remove port'
                   rule: '!has(self.port) || self.kind == ''Nodes'' || self.kind ==
                     ''Static'''
+              bgpPeers:
+                description: |-
+                  bgpPeers are the names of the BGPPeers whose routers learn the VIPs of this pool. If empty, all
+                  routers do.
+                items:
+                  maxLength: 253
+                  minLength: 1
+                  type: string
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: set
               communities:
                 description: communities are attached to the BGP routes of this pool.
                 items:
@@ -911,6 +942,11 @@ spec:
                   untrustedTenants is the switch for a pool whose Services belong to tenants who do not trust
                   each other. The backends of a VIP then come only from EndpointSlices that Kubernetes wrote
                   for the selector of the Service, and each target gets a limited rate of health checks.
+                type: boolean
+              withdrawWithoutBackends:
+                description: |-
+                  withdrawWithoutBackends withdraws the BGP route of a VIP while the VIP has no ready backend, so
+                  that routers send its clients to another site with the same address.
                 type: boolean
             required:
             - addresses

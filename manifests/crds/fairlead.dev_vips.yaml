@@ -93,6 +93,25 @@ spec:
                     || self.matches('^((0|[1-9a-f][0-9a-f]{0,3})?:){2,7}(0|[1-9a-f][0-9a-f]{0,3})?$')
                 - message: 'an address cannot be changed: create another VIP'
                   rule: self == oldSelf || oldSelf == ''
+              aggregate:
+                description: aggregate announces the network around the VIP instead
+                  of the single address, as in the pool.
+                properties:
+                  ipv4Length:
+                    description: |-
+                      ipv4Length is the prefix length of the routes for IPv4, such as 24. If 0, each address has a
+                      route of its own.
+                    format: int32
+                    maximum: 32
+                    minimum: 0
+                    type: integer
+                  ipv6Length:
+                    description: ipv6Length is the same for IPv6, such as 64.
+                    format: int32
+                    maximum: 128
+                    minimum: 0
+                    type: integer
+                type: object
               announce:
                 description: announce lists the ways in which clients find the VIP,
                   as in the pool.
@@ -103,6 +122,16 @@ spec:
                   - BGP
                   type: string
                 maxItems: 2
+                type: array
+                x-kubernetes-list-type: set
+              bgpPeers:
+                description: bgpPeers whose routers learn the VIP, as in the pool.
+                  If empty, all routers do.
+                items:
+                  maxLength: 253
+                  minLength: 1
+                  type: string
+                maxItems: 256
                 type: array
                 x-kubernetes-list-type: set
               communities:
@@ -806,6 +835,10 @@ spec:
                 description: |-
                   untrustedTenants says that the Services of the VIP belong to tenants who do not trust each
                   other, as in the pool.
+                type: boolean
+              withdrawWithoutBackends:
+                description: withdrawWithoutBackends withdraws the BGP route while
+                  no backend is ready, as in the pool.
                 type: boolean
             type: object
           status:

@@ -1,6 +1,7 @@
 package v1alpha1
 
 import (
+	"net/netip"
 	"slices"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -18,6 +19,8 @@ import (
 // +kubebuilder:subresource:status
 // +kubebuilder:printcolumn:name="ASN",type=integer,JSONPath=`.spec.localASN`,description="AS number of the nodes"
 // +kubebuilder:printcolumn:name="Sessions",type=string,JSONPath=`.status.sessions`,description="Sessions that work / all sessions"
+// +kubebuilder:printcolumn:name="Routes",type=string,JSONPath=`.status.routes`,description="Routes that the nodes have sent"
+// +kubebuilder:printcolumn:name="BFD",type=string,JSONPath=`.status.bfd`,description="Sessions whose BFD is up / all sessions"
 // +kubebuilder:printcolumn:name="Problem",type=string,JSONPath=`.status.problem`,description="The first sessions that do not work, with the reason"
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 type BGPPeer struct {
@@ -31,12 +34,16 @@ type BGPPeer struct {
 
 // BGPPeerSpec describes the sessions between nodes and routers. Each node opens the sessions. One
 // session carries the IPv4 and the IPv6 VIPs.
+//
+// +kubebuilder:validation:XValidation:rule="!has(self.sourceAddress) || !has(self.sourceInterface)",message="sourceAddress and sourceInterface both choose the address from which sessions come: remove one of the two"
+// +kubebuilder:validation:XValidation:rule="!has(self.sourceAddress) || !has(self.addresses) || self.addresses.all(a, a.contains(':') == self.sourceAddress.contains(':'))",message="sourceAddress and all addresses must be of one family: create a BGPPeer for each family"
 type BGPPeerSpec struct {
 	// localASN is the AS number of the nodes.
 	LocalASN ASN `json:"localASN"`
 
 	// addresses of the routers. If empty, the default gateways of each node are its routers: those
-	// for IPv4, or those for IPv6 if the node has no default gateway for IPv4.
+	// for IPv4, or those for IPv6 if the node has no default gateway for IPv4. A link-local
+	// address names the interface of the nodes that leads to the router: fe80::1%eth0.
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=set
 	// +optional
@@ -50,6 +57,25 @@ type BGPPeerSpec struct {
 	// empty, all nodes do.
 	// +optional
 	NodeSelector *metav1.LabelSelector `json:"nodeSelector,omitempty"`
+
+	// sourceAddress is the address from which the sessions come. Only one node has this address, so
+	// select this node with nodeSelector. If empty, the node's route to the router decides.
+	// +kubebuilder:validation:MaxLength=45
+	// +kubebuilder:validation:XValidation:rule="self.matches('^((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])$') || self.matches('^[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,8}$')",messageExpression="self + ' must be an IP address of a node (192.0.2.11, 2001:db8::11); for the addresses of several nodes use sourceInterface'"
+	// +optional
+	SourceAddress string `json:"sourceAddress,omitempty"`
+
+	// sourceInterface is the interface of each node from whose address the sessions come, for
+	// example lo with an address that the routers reach by several links.
+	// +kubebuilder:validation:Pattern=`^[^\s/]{1,15}$`
+	// +optional
+	SourceInterface string `json:"sourceInterface,omitempty"`
+
+	// gracefulRestart asks the routers to keep the routes of a node for 30 seconds while its speaker
+	// restarts (RFC 4724). Switch it off for routers that also keep the routes after BFD has lost
+	// the node. If empty, it is on.
+	// +optional
+	GracefulRestart *bool `json:"gracefulRestart,omitempty"`
 
 	// bfd detects a dead node or router within a second (3 packets, one every 300 ms). The routers
 	// need BFD, too.
@@ -76,11 +102,11 @@ const DefaultHoldSeconds = 9
 // +kubebuilder:validation:XValidation:rule="self != 23456 && self != 65535",message="23456 and 65535 are reserved (RFC 6793, RFC 7300): use the AS number of your nodes or routers, or a private one (64512 to 65534)"
 type ASN int64
 
-// RouterAddress is the address of a router.
+// RouterAddress is the address of a router. A link-local address may name an interface.
 //
 // +kubebuilder:validation:MinLength=2
-// +kubebuilder:validation:MaxLength=45
-// +kubebuilder:validation:XValidation:rule="self.matches('^((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])$') || self.matches('^[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,8}$')",messageExpression="self + ' must be the IP address of a router (192.0.2.1, 2001:db8::1)'"
+// +kubebuilder:validation:MaxLength=61
+// +kubebuilder:validation:XValidation:rule="self.matches('^((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])$') || self.matches('^[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,8}$') || self.matches('^[Ff][Ee][89ABab][0-9A-Fa-f](:[0-9A-Fa-f]*){2,7}%[^[:space:]/%:]{1,15}$')",messageExpression="self + ' must be the IP address of a router (192.0.2.1, 2001:db8::1), or a link-local one with the interface of the nodes (fe80::1%eth0)'"
 type RouterAddress string
 
 // Announcement is a way in which clients find a VIP.
@@ -103,6 +129,37 @@ const (
 // +kubebuilder:validation:XValidation:rule="self.matches('^[0-9]{1,5}:[0-9]{1,5}$') ? self.split(':').all(n, int(n) < 65536) : self.matches('^[0-9]{1,10}:[0-9]{1,10}:[0-9]{1,10}$') && self.split(':').all(n, int(n) < 4294967296)",messageExpression="self + ' must be two numbers up to 65535 (64512:100), or three numbers up to 4294967295 (64512:1:100)'"
 type Community string
 
+// Aggregate lets nodes announce the network around a VIP instead of its single address. All VIPs of
+// a network share one route.
+type Aggregate struct {
+	// ipv4Length is the prefix length of the routes for IPv4, such as 24. If 0, each address has a
+	// route of its own.
+	// +kubebuilder:validation:Minimum=0
+	// +kubebuilder:validation:Maximum=32
+	// +optional
+	IPv4Length int32 `json:"ipv4Length,omitempty"`
+	// ipv6Length is the same for IPv6, such as 64.
+	// +kubebuilder:validation:Minimum=0
+	// +kubebuilder:validation:Maximum=128
+	// +optional
+	IPv6Length int32 `json:"ipv6Length,omitempty"`
+}
+
+// Around returns the network that is announced for an address. Without an aggregate or a length for
+// the family, that is the single address.
+func (a *Aggregate) Around(addr netip.Addr) netip.Prefix {
+	length := 0
+	if a != nil && addr.Is4() {
+		length = int(a.IPv4Length)
+	} else if a != nil {
+		length = int(a.IPv6Length)
+	}
+	if length <= 0 || length > addr.BitLen() {
+		length = addr.BitLen()
+	}
+	return netip.PrefixFrom(addr, length).Masked()
+}
+
 // ByBGP reports whether nodes announce the VIP by BGP.
 func (s *VIPSpec) ByBGP() bool { return slices.Contains(s.Announce, AnnounceBGP) }
 
@@ -116,6 +173,12 @@ type BGPPeerStatus struct {
 	// sessions counts the sessions, as "established/all".
 	// +optional
 	Sessions string `json:"sessions,omitempty"`
+	// routes counts the routes that the nodes have sent to the routers.
+	// +optional
+	Routes string `json:"routes,omitempty"`
+	// bfd counts the sessions whose BFD is up, as "up/all". It is empty without spec.bfd.
+	// +optional
+	BFD string `json:"bfd,omitempty"`
 	// problem names the first sessions that are not established, with the reason.
 	// +optional
 	Problem string `json:"problem,omitempty"`

@@ -93,6 +93,22 @@ type VIPSpec struct {
 	// +optional
 	Communities []Community `json:"communities,omitempty"`
 
+	// bgpPeers whose routers learn the VIP, as in the pool. If empty, all routers do.
+	// +kubebuilder:validation:MaxItems=256
+	// +kubebuilder:validation:items:MinLength=1
+	// +kubebuilder:validation:items:MaxLength=253
+	// +listType=set
+	// +optional
+	BGPPeers []string `json:"bgpPeers,omitempty"`
+
+	// aggregate announces the network around the VIP instead of the single address, as in the pool.
+	// +optional
+	Aggregate *Aggregate `json:"aggregate,omitempty"`
+
+	// withdrawWithoutBackends withdraws the BGP route while no backend is ready, as in the pool.
+	// +optional
+	WithdrawWithoutBackends bool `json:"withdrawWithoutBackends,omitempty"`
+
 	// interfaces of a node on which the VIP may be bound, as in the pool.
 	// +listType=atomic
 	// +optional

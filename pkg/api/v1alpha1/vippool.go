@@ -123,6 +123,25 @@ type VIPPoolSpec struct {
 	// +optional
 	Communities []Community `json:"communities,omitempty"`
 
+	// bgpPeers are the names of the BGPPeers whose routers learn the VIPs of this pool. If empty, all
+	// routers do.
+	// +kubebuilder:validation:MaxItems=256
+	// +kubebuilder:validation:items:MinLength=1
+	// +kubebuilder:validation:items:MaxLength=253
+	// +listType=set
+	// +optional
+	BGPPeers []string `json:"bgpPeers,omitempty"`
+
+	// aggregate announces networks instead of single addresses. A VIP keeps a route of its own if
+	// its network has addresses outside spec.addresses, or addresses of a network of the nodes.
+	// +optional
+	Aggregate *Aggregate `json:"aggregate,omitempty"`
+
+	// withdrawWithoutBackends withdraws the BGP route of a VIP while the VIP has no ready backend, so
+	// that routers send its clients to another site with the same address.
+	// +optional
+	WithdrawWithoutBackends bool `json:"withdrawWithoutBackends,omitempty"`
+
 	// interfaces of a node on which VIPs of this pool can be bound. The speaker uses the first
 	// interface in the list that the node has. If empty, the speaker uses the interface with an
 	// address in the same network as the VIP.
