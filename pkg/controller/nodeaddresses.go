@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -36,9 +37,17 @@ type nodeAddresses struct {
 	factory    informers.SharedInformerFactory
 	heartbeats func(name string) (*coordinationv1.Lease, bool)
 	own        nodeplan.OwnAddresses
-	networks   []netip.Prefix // around the addresses of Node objects
+	networks   atomic.Pointer[[]netip.Prefix]
 	// gateways counts the nodes that report each default gateway.
 	gateways map[netip.Addr]int
+}
+
+// knownNetworks returns the networks around the addresses of Node objects. Any goroutine may call it.
+func (n *nodeAddresses) knownNetworks() []netip.Prefix {
+	if networks := n.networks.Load(); networks != nil {
+		return *networks
+	}
+	return nil
 }
 
 // nodesDelay collects several changes of nodes. A speaker could write its heartbeat all the time.
@@ -97,8 +106,14 @@ func (c *Controller) watchPeers(look func()) error {
 			if old == nil || !slices.Equal(old.Spec.Addresses, peer.Spec.Addresses) {
 				c.poolQueue.Add(poolItem{nodes: true}) // a pool may come from the same file
 			}
+			if old == nil {
+				c.queuePoolsOf(peer)
+			}
 		},
-		gone: func(*v1alpha1.BGPPeer) { look() },
+		gone: func(peer *v1alpha1.BGPPeer) {
+			look()
+			c.queuePoolsOf(peer)
+		},
 	})
 	return err
 }
@@ -136,7 +151,7 @@ func (n *nodeAddresses) look(
 		kube.Own(&machine, node, info.Addresses)
 		machines = append(machines, machine)
 	}
-	n.networks = networksOf(nodes, machines)
+	n.networks.Store(new(networksOf(nodes, machines)))
 	_, recheck = n.own.See(machines, peers, now)
 	return n.own.All(), recheck
 }
@@ -174,13 +189,8 @@ func (c *Controller) followNodes(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("list BGPPeers from the cache: %w", err)
 	}
-	networks := c.nodes.networks
+	networks := c.nodes.knownNetworks()
 	owners, recheck := c.nodes.look(nodes, peers, c.config.Now())
-	if !slices.Equal(networks, c.nodes.networks) {
-		if err := c.queuePoolStatuses(); err != nil {
-			return fmt.Errorf("list VIPPools from the cache: %w", err)
-		}
-	}
 	if recheck > 0 {
 		c.poolQueue.AddAfter(poolItem{nodes: true}, recheck)
 	}
@@ -191,7 +201,7 @@ func (c *Controller) followNodes(ctx context.Context) error {
 		}
 	}
 	changed, pooled := c.allocator.SetOwners(owners, c.nodes.vouch(nodes, owners))
-	if c.allocator.SetRanges(ranges) {
+	if c.allocator.SetRanges(ranges) || !slices.Equal(networks, c.nodes.knownNetworks()) {
 		c.rebuild(ctx)
 	} else if pooled {
 		c.readPools(ctx)

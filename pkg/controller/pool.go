@@ -114,7 +114,7 @@ func (c *Controller) fillStatus(p ipam.PoolStatus, object *v1alpha1.VIPPool) {
 	if p.Excluded != "" {
 		message += "; " + p.Excluded
 	}
-	if problem := unreached(object, c.nodes.networks); problem != "" {
+	for _, problem := range c.routingProblems(object) {
 		message += "; " + problem
 	}
 	set(v1alpha1.PoolReady, status, reason, clip(message))

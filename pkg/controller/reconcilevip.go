@@ -34,7 +34,7 @@ func (c *Controller) reconcileVIP(ctx context.Context, name string) error {
 	}
 	if !servesServices(vip) {
 		spec := *vip.Spec.DeepCopy()
-		fromPool(&spec, c.allocator.PoolOf(addr, spec.Pool), isManaged(vip))
+		fromPool(&spec, c.allocator.PoolOf(addr, spec.Pool), isManaged(vip), c.nodes.knownNetworks())
 		if !equality.Semantic.DeepEqual(spec, vip.Spec) {
 			changed := vip.DeepCopy()
 			changed.Spec = spec

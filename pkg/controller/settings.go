@@ -3,6 +3,7 @@ package controller
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"slices"
 
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -12,14 +13,16 @@ import (
 )
 
 // fromPool copies the settings of a pool to a VIP. If a user created the VIP, fromPool keeps the
-// nodes and interfaces that the user chose.
-func fromPool(spec *v1alpha1.VIPSpec, pool *v1alpha1.VIPPool, managed bool) {
+// nodes and interfaces that the user chose. networks are those of the nodes.
+func fromPool(spec *v1alpha1.VIPSpec, pool *v1alpha1.VIPPool, managed bool, networks []netip.Prefix) {
 	if pool == nil {
 		return
 	}
 	settings := pool.Spec.DeepCopy()
 	spec.Pool, spec.UntrustedTenants = pool.Name, settings.UntrustedTenants
 	spec.Announce, spec.Communities = settings.Announce, settings.Communities
+	spec.BGPPeers, spec.WithdrawWithoutBackends = settings.BGPPeers, settings.WithdrawWithoutBackends
+	spec.Aggregate = aggregateOf(settings, spec.Address, networks)
 	if managed || spec.Interfaces == nil {
 		spec.Interfaces = settings.Interfaces
 	}

@@ -66,7 +66,7 @@ func TestVIPsFollowTheSwitchForUntrustedTenants(t *testing.T) {
 		var spec v1alpha1.VIPSpec
 		for _, on := range []bool{true, false} {
 			pool.Spec.UntrustedTenants = on
-			if fromPool(&spec, pool, managed); spec.UntrustedTenants != on {
+			if fromPool(&spec, pool, managed, nil); spec.UntrustedTenants != on {
 				t.Errorf("managed %t: the VIP has untrustedTenants %t, its pool %t", managed, spec.UntrustedTenants, on)
 			}
 		}

@@ -82,7 +82,7 @@ func (c *Controller) specFor(
 		spec.Namespace = t.namespace
 	}
 	p := c.allocator.PoolOf(addr, vip.Spec.Pool)
-	fromPool(&spec, p, isManaged(vip))
+	fromPool(&spec, p, isManaged(vip), c.nodes.knownNetworks())
 	var old, others []v1alpha1.Frontend
 	for _, f := range spec.Frontends {
 		if t.owns(f) {

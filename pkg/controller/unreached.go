@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/kube"
@@ -52,13 +51,4 @@ func unreached(object *v1alpha1.VIPPool, networks []netip.Prefix) string {
 		}
 	}
 	return ""
-}
-
-// queuePoolStatuses queues every pool after the networks of the nodes changed.
-func (c *Controller) queuePoolStatuses() error {
-	objects, err := c.poolLister.List(labels.Everything())
-	for _, object := range objects {
-		c.poolQueue.Add(poolItem{name: object.Name})
-	}
-	return err
 }
