@@ -52,6 +52,9 @@ type fileVIP struct {
 	Frontends   []v1alpha1.Frontend     `json:"frontends"`
 	Announce    []v1alpha1.Announcement `json:"announce"`
 	Communities []v1alpha1.Community    `json:"communities"`
+	BGPPeers    []string                `json:"bgpPeers"`
+	Aggregate   *v1alpha1.Aggregate     `json:"aggregate"`
+	Withdraw    bool                    `json:"withdrawWithoutBackends"`
 
 	path, addressPath string   // in the file
 	entries           []string // the paths of the frontends, for the VIP of a control plane
@@ -66,6 +69,12 @@ func (v *fileVIP) frontendPath(index int) string {
 	return at(v.path+".frontends", index)
 }
 
+// namePattern is the form of names. They appear in lists that are separated by commas.
+var namePattern = regexp.MustCompile(`^[^\s,/]{1,63}$`)
+
+// interfacePattern is the form of interfaces. The kernel allows 15 characters (IFNAMSIZ in linux/if.h).
+var interfacePattern = regexp.MustCompile(`^[^\s/]{1,15}$`)
+
 // fileSchema describes lb.yaml. VIPs have the fields of VIP objects, with the same defaults.
 var fileSchema = sync.OnceValue(func() *schema {
 	number := func(n float64) *float64 { return &n }
@@ -77,10 +86,8 @@ var fileSchema = sync.OnceValue(func() *schema {
 		"preferredNodes")
 	vip.Required = []string{"address"}
 	vip.Properties["hosts"] = list
-	// Names appear in lists that are separated by commas.
-	vip.Properties["name"] = &schema{Type: "string", Pattern: regexp.MustCompile(`^[^\s,/]{1,63}$`)}
-	// The kernel allows 15 characters (IFNAMSIZ in linux/if.h).
-	vip.Properties["interfaces"].Items = &schema{Type: "string", Pattern: regexp.MustCompile(`^[^\s/]{1,15}$`)}
+	vip.Properties["name"] = &schema{Type: "string", Pattern: namePattern}
+	vip.Properties["interfaces"].Items = &schema{Type: "string", Pattern: interfacePattern}
 
 	vip.Properties["frontends"].whenEmpty = "all ports of the VIP are closed. List the open ports, " +
 		"or remove the field to open all ports of the host"
@@ -152,7 +159,7 @@ func parseHostFile(p *Problems, data []byte) (*HostFile, error) {
 	}
 	p.read(data, fileSchema(), &content)
 	file := &HostFile{Hosts: p.hosts(content.Hosts), Order: map[string][]netip.Addr{}}
-	file.Peers, file.Passwords = p.peers(content.BGP)
+	file.Peers, file.Passwords = p.peers(content.BGP, len(file.Hosts))
 	vips := p.controlPlane(content.ControlPlane)
 	for i, vip := range content.VIPs {
 		vip.path = at("vips", i)
@@ -203,7 +210,8 @@ func (v *fileVIP) object() *v1alpha1.VIP {
 		ObjectMeta: metav1.ObjectMeta{Name: VIPName(v.addr)},
 		Spec: v1alpha1.VIPSpec{
 			Address: v.addr.String(), Interfaces: v.Interfaces, Frontends: v.Frontends,
-			Announce: v.Announce, Communities: v.Communities,
+			Announce: v.Announce, Communities: v.Communities, BGPPeers: v.BGPPeers,
+			Aggregate: v.Aggregate, WithdrawWithoutBackends: v.Withdraw,
 		},
 	}
 	for i := range vip.Spec.Frontends {

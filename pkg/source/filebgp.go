@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -12,9 +13,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// filePeer is an entry of bgp: the settings of a BGPPeer, and the password of its sessions.
+// filePeer is an entry of bgp: the settings of a BGPPeer, its name, and the password of its sessions.
 type filePeer struct {
 	v1alpha1.BGPPeerSpec
+	Name     string `json:"name"`
 	Password string `json:"password"`
 }
 
@@ -22,11 +24,12 @@ func peerSchema() *schema {
 	peer := specSchema(manifests.BGPPeers)
 	peer.onlyInClusters("nodeSelector")
 	peer.Properties["password"] = &schema{Type: "string"}
+	peer.Properties["name"] = &schema{Type: "string", Pattern: namePattern}
 	return peer
 }
 
-// peers returns a BGPPeer for each entry of bgp, with the place in the file as its name.
-func (p *Problems) peers(entries []filePeer) ([]*v1alpha1.BGPPeer, map[string]string) {
+// peers returns a BGPPeer for each entry of bgp. An entry without a name is named after its place.
+func (p *Problems) peers(entries []filePeer, hosts int) ([]*v1alpha1.BGPPeer, map[string]string) {
 	var peers []*v1alpha1.BGPPeer
 	passwords := map[string]string{}
 	named := map[netip.Addr]string{} // the invalid address stands for the default gateways
@@ -34,7 +37,7 @@ func (p *Problems) peers(entries []filePeer) ([]*v1alpha1.BGPPeer, map[string]st
 		path := at("bgp", i)
 		for j, text := range entry.Addresses {
 			place := at(path+".addresses", j)
-			if router := p.address(place, string(text)); router.IsValid() {
+			if router := p.router(place, string(text)); router.IsValid() {
 				p.nameOnce(named, place, router, router.String()+" is")
 			}
 		}
@@ -43,11 +46,51 @@ func (p *Problems) peers(entries []filePeer) ([]*v1alpha1.BGPPeer, map[string]st
 		}
 		p.asn(path+".localASN", &entry.LocalASN)
 		p.asn(path+".asn", entry.ASN)
+		p.checkSource(path, entry, hosts)
+		name := cmp.Or(entry.Name, path)
+		if _, taken := passwords[name]; taken {
+			p.Add(path+".name", "%s is the name of an earlier entry: choose another", excerpt(name))
+		}
 		peers = append(peers,
-			&v1alpha1.BGPPeer{ObjectMeta: metav1.ObjectMeta{Name: path}, Spec: entry.BGPPeerSpec})
-		passwords[path] = entry.Password
+			&v1alpha1.BGPPeer{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: entry.BGPPeerSpec})
+		passwords[name] = entry.Password
 	}
 	return peers, passwords
+}
+
+// router reads the address of a router, which may be link-local.
+func (p *Problems) router(path, text string) netip.Addr {
+	addr, err := netip.ParseAddr(text)
+	if err != nil || !addr.IsLinkLocalUnicast() || addr.Unmap().Is4() {
+		return p.address(path, text)
+	}
+	if !interfacePattern.MatchString(addr.Zone()) {
+		p.Add(path, "%s is link-local: add the interface that leads to the router, as in %s%%eth0",
+			excerpt(text), addr.WithZone(""))
+	}
+	return addr
+}
+
+// checkSource checks what the schema of a BGPPeer says in CEL about the source of sessions.
+func (p *Problems) checkSource(path string, entry filePeer, hosts int) {
+	if entry.SourceAddress == "" {
+		return
+	}
+	path += ".sourceAddress"
+	source := p.address(path, entry.SourceAddress)
+	switch {
+	case !source.IsValid():
+	case entry.SourceInterface != "":
+		p.Add(path, "%s and sourceInterface both choose the address from which sessions come: remove one "+
+			"of the two", source)
+	case slices.ContainsFunc(entry.Addresses, func(router v1alpha1.RouterAddress) bool {
+		return strings.Contains(string(router), ":") != source.Is6()
+	}):
+		p.Add(path, "%s and all addresses must be of one family: write an entry for each family", source)
+	case hosts > 1:
+		p.note(path, "only one host has %s, and the others get no session: if all hosts have this file, "+
+			"use sourceInterface", source)
+	}
 }
 
 // nameOnce records the place of a router, or notes that an earlier place has the router.
@@ -86,6 +129,8 @@ func (f *HostFile) checkRoutes(p *Problems, vip fileVIP, object *v1alpha1.VIP) {
 	if !object.Spec.OnLAN() && len(vip.Hosts) > 0 {
 		p.Add(vip.path+".hosts", "all hosts announce a VIP by BGP: remove the field")
 	}
+	f.checkPeersOf(p, vip)
+	f.checkAggregate(p, vip)
 	for i, community := range vip.Communities {
 		numbers := strings.Split(string(community), ":")
 		bits, valid := 16, len(numbers) == 2 || len(numbers) == 3
@@ -100,5 +145,37 @@ func (f *HostFile) checkRoutes(p *Problems, vip fileVIP, object *v1alpha1.VIP) {
 			p.Add(at(vip.path+".communities", i), "%s must be two numbers up to 65535 (64512:100), or "+
 				"three numbers up to 4294967295 (64512:1:100)", excerpt(string(community)))
 		}
+	}
+}
+
+// checkPeersOf checks that the routers of a VIP exist.
+func (f *HostFile) checkPeersOf(p *Problems, vip fileVIP) {
+	for i, name := range vip.BGPPeers {
+		if _, exists := f.Passwords[name]; !exists {
+			p.Add(at(vip.path+".bgpPeers", i), "%s is not the name of an entry of bgp: correct it, or add the "+
+				"field name to the entry", excerpt(name))
+		}
+	}
+}
+
+// checkAggregate refuses a route that would attract the packets for a host or a router.
+func (f *HostFile) checkAggregate(p *Problems, vip fileVIP) {
+	route := vip.Aggregate.Around(vip.addr)
+	if !route.IsValid() || route.IsSingleIP() {
+		return
+	}
+	var machines []netip.Addr
+	for _, host := range f.Hosts {
+		machines = append(machines, host.Addresses...)
+	}
+	for _, peer := range f.Peers {
+		for _, text := range peer.Spec.Addresses {
+			router, _ := netip.ParseAddr(string(text)) // no route contains an invalid address
+			machines = append(machines, router)
+		}
+	}
+	if i := slices.IndexFunc(machines, route.Contains); i >= 0 {
+		p.Add(vip.path+".aggregate", "%s contains %s, the address of a host or router: raise the length, or "+
+			"take a VIP of another network", route, machines[i])
 	}
 }

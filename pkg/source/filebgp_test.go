@@ -31,6 +31,32 @@ func TestAHostFileMayNameRouters(t *testing.T) {
 	}
 }
 
+func TestAHostFileHasTheSettingsOfPoolsAndBGPPeers(t *testing.T) {
+	file, err := ParseHostFile("lb.yaml", []byte(`hosts: [192.0.2.1]
+bgp:
+- {name: core, localASN: 64512, addresses: ["fe80::1%eth0"], gracefulRestart: false, password: secret}
+- {localASN: 64512, addresses: [192.0.2.254], sourceInterface: lo}
+vips:
+- address: 198.51.100.1
+  announce: [BGP]
+  bgpPeers: [core]
+  aggregate: {ipv4Length: 24}
+  withdrawWithoutBackends: true
+  frontends: [{port: 80, backends: {addresses: [192.0.2.9]}}]
+`))
+	if err != nil || len(file.Notes) > 0 {
+		t.Fatal(err, file)
+	}
+	if core := file.Peers[0]; core.Name != "core" || *core.Spec.GracefulRestart || file.Passwords["core"] != "secret" ||
+		file.Peers[1].Spec.SourceInterface != "lo" || file.Peers[1].Spec.GracefulRestart != nil {
+		t.Errorf("routers %+v, passwords %v", file.Peers, file.Passwords)
+	}
+	if spec := file.VIPs[0].Spec; len(spec.BGPPeers) != 1 || spec.Aggregate.IPv4Length != 24 ||
+		!spec.WithdrawWithoutBackends {
+		t.Errorf("the VIP is %+v", spec)
+	}
+}
+
 func TestMistakesAboutRoutersHaveRemedies(t *testing.T) {
 	for _, test := range []struct{ old, new, want string }{
 		{"localASN: 64512", "localASN: 65535", "line 2: bgp[0].localASN: 65535 is reserved"},
@@ -39,6 +65,16 @@ func TestMistakesAboutRoutersHaveRemedies(t *testing.T) {
 		{"password: secret", "nodeSelector: {}", "line 2: bgp[0].nodeSelector: the field is about objects of a cluster"},
 		{`"64512:100"`, "no-export", `line 4: vips[0].communities[0]: "no-export" must be two numbers`},
 		{"announce: [BGP]", "announce: [BGP], hosts: [192.0.2.1]", "line 4: vips[0].hosts: all hosts announce a VIP by BGP"},
+		{"192.0.2.254", "'fe80::1'", `bgp[0].addresses[0]: "fe80::1" is link-local: add the interface`},
+		{"192.0.2.254", "'2001:db8::1%eth0'", "write a unicast address without a zone"},
+		{"password: secret", "sourceAddress: eth0", `bgp[0].sourceAddress: "eth0" is not an IP address`},
+		{"password: secret", "sourceAddress: '2001:db8::1'", "2001:db8::1 and all addresses must be of one family"},
+		{"password: secret", "sourceAddress: 192.0.2.1, sourceInterface: lo", "remove one of the two"},
+		{"password: secret", "sourceInterface: 192.0.2.0/24", "write for example lo"},
+		{"password: secret", "name: a}, {localASN: 1, name: a", `bgp[1].name: "a" is the name of an earlier entry`},
+		{"[BGP]", "[BGP], bgpPeers: [core]", `vips[0].bgpPeers[0]: "core" is not the name of an entry of bgp`},
+		{"[BGP]", "[BGP], aggregate: {ipv4Length: 33}", "write a whole number from 0 to 32"},
+		{"[BGP]", "[BGP], aggregate: {ipv4Length: 4}", "vips[0].aggregate: 192.0.0.0/4 contains 192.0.2.1"},
 		{"bgp: [{localASN: 64512, addresses: [192.0.2.254], password: secret}]", "", "line 4: vips[0].announce: BGP needs routers"},
 	} {
 		_, err := ParseHostFile("lb.yaml", []byte(strings.Replace(hostsWithRouter, test.old, test.new, 1)))
@@ -54,6 +90,9 @@ func TestAMistakeAboutOneRouterLeavesTheFileValid(t *testing.T) {
 		{"secret}]", "secret}, {localASN: 64521, addresses: [192.0.2.254]}]",
 			"bgp[1].addresses[0]: 192.0.2.254 is also in bgp[0].addresses[0]"},
 		{"secret}]", "secret}, {localASN: 1}, {localASN: 2}]", "bgp[2]: the default gateways are also in bgp[1]"},
+		{"password: secret", "sourceAddress: 192.0.2.1", "only one host has 192.0.2.1"},
+		{"192.0.2.100", "192.0.2.100, aggregate: {}", "vips[1].aggregate: the field has no effect on 192.0.2.100"},
+		{"[BGP]", "[BGP], withdrawWithoutBackends: true", "there are no backends for 198.51.100.1"},
 		{"198.51.100.1", "192.0.2.254", "vips[0].address: 192.0.2.254 is a router of bgp[0], so no host takes it"},
 	} {
 		file, err := ParseHostFile("lb.yaml", []byte(strings.Replace(hostsWithRouter, test.old, test.new, 1)))

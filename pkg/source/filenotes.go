@@ -15,9 +15,22 @@ func (p *Problems) noteVIPs(vips []fileVIP, hasRouters bool) {
 		p.note(vip.path+".frontends", "the field is missing: all ports of %s are open to the servers of the "+
 			"host. To close the others, list the open ports", which)
 	}
-	unused := func(vip fileVIP) bool { return len(vip.Communities) > 0 && !byBGP(vip) }
-	if vip, which := firstOf(vips, unused); vip != nil {
-		p.note(vip.path+".communities", "the field has no effect on %s: add announce: [BGP]", which)
+	for _, field := range []struct {
+		name  string
+		isSet func(fileVIP) bool
+	}{
+		{"communities", func(v fileVIP) bool { return len(v.Communities) > 0 }},
+		{"bgpPeers", func(v fileVIP) bool { return len(v.BGPPeers) > 0 }},
+		{"aggregate", func(v fileVIP) bool { return v.Aggregate != nil }},
+		{"withdrawWithoutBackends", func(v fileVIP) bool { return v.Withdraw }},
+	} {
+		if vip, which := firstOf(vips, func(v fileVIP) bool { return field.isSet(v) && !byBGP(v) }); vip != nil {
+			p.note(vip.path+"."+field.name, "the field has no effect on %s: add announce: [BGP]", which)
+		}
+	}
+	if vip, which := firstOf(vips, func(v fileVIP) bool { return v.Withdraw && len(v.Frontends) == 0 }); vip != nil {
+		p.note(vip.path+".withdrawWithoutBackends", "there are no backends for %s: add frontends with "+
+			"backends and a healthCheck", which)
 	}
 	if hasRouters && !slices.ContainsFunc(vips, byBGP) {
 		p.note("bgp", "the routers learn no VIP: add announce: [BGP] to their VIPs")

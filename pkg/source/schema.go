@@ -50,7 +50,7 @@ var examples = map[string]string{
 	"addresses": "192.0.2.20", "bodyContains": `"status":"UP"`, "expectedCodes": `"200-399"`,
 	"caBundle": "-----BEGIN CERTIFICATE-----", "grpcService": "shop.Cart", "interfaces": "eth0",
 	"host": "www.example.com", "lastResort": `"192.0.2.80:8080"`, "name": "shop, without spaces, commas and slashes",
-	"path": "/healthz",
+	"path": "/healthz", "sourceInterface": "lo", "bgpPeers": "core",
 }
 
 // schemaOf describes the values that json.Unmarshal reads into a Go type.
