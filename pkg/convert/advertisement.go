@@ -19,6 +19,7 @@ type advertisement struct {
 	services    choice
 	interfaces  []string
 	communities []v1alpha1.Community
+	aggregate   v1alpha1.Aggregate
 	// nodeField, serviceField and interfaceField are the places in the source.
 	nodeField, serviceField, interfaceField *node
 	// limits are all fields that restrict the advertisement.
@@ -77,6 +78,10 @@ func (w way) nodes() (nodes []metav1.LabelSelector) {
 // announced in these ways.
 func (d *poolDraft) announce(onLAN, byBGP []*advertisement) bool {
 	lan, bgp := d.wayOf(onLAN), d.wayOf(byBGP)
+	d.routes = slices.DeleteFunc(slices.Clone(byBGP), func(a *advertisement) bool {
+		_, applies := d.services.and(a.services)
+		return !applies
+	})
 	if len(lan.all) > 0 && len(bgp.all) > 0 {
 		lan, bgp = d.reconcile(lan, bgp)
 	}
@@ -122,9 +127,7 @@ func (d *poolDraft) reconcile(lan, bgp way) (way, way) {
 }
 
 func (d *poolDraft) byBGP(w way) {
-	for _, a := range w.all {
-		d.spec.Communities = unique(append(d.spec.Communities, a.communities...))
-	}
+	d.spec.Communities = w.communities()
 	if w.differs(func(a *advertisement) any { return a.services }) &&
 		w.differs(func(a *advertisement) any { return []any{a.nodes, a.communities} }) {
 		d.from.object().remark("has advertisements whose Services differ in nodes or communities ("+w.names()+")",

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
 const groupCilium = "cilium.io"
@@ -20,7 +22,7 @@ func ownsCilium(o *object) bool {
 	return o.group() == groupCilium && slices.Contains([]string{
 		"CiliumLoadBalancerIPPool", "CiliumL2AnnouncementPolicy", "CiliumBGPAdvertisement",
 		"CiliumBGPClusterConfig", "CiliumBGPPeerConfig", "CiliumBGPPeeringPolicy",
-	}, o.Kind)
+	}, o.Kind) || o.isConfigMap() && o.Name == "cilium-config"
 }
 
 // cilium converts the objects of Cilium. Its advertisements choose Services, not pools.
@@ -28,6 +30,8 @@ type cilium struct {
 	*collector
 	lan, bgp []*advertisement
 	routers  []ciliumRouter
+	// withdraws says that Cilium announces no Service without endpoints.
+	withdraws bool
 }
 
 func convertCilium(all *collector, objects []*object) {
@@ -36,13 +40,18 @@ func convertCilium(all *collector, objects []*object) {
 	for _, o := range ofKind(objects, "CiliumL2AnnouncementPolicy") {
 		c.policy(o.get("spec"))
 	}
+	for _, o := range ofKind(objects, "ConfigMap") {
+		routable := o.get("data.enable-no-service-endpoints-routable")
+		c.withdraws = !routable.flag() && routable.isSet()
+		o.get("data").ignore() // the settings of the network plugin, which stays
+	}
 	c.readBGP(objects)
 	first := len(c.result.Pools)
 	for _, o := range ofKind(objects, "CiliumLoadBalancerIPPool") {
 		c.pool(o)
 	}
 	noteUnusedAdvertisements(slices.Concat(c.lan, c.bgp)...)
-	c.noteRouters(c.result.Pools[first:])
+	c.noteNodes(c.result.Pools[first:])
 }
 
 // ciliumAll is the value by which the documentation of Cilium selects all Services: NotIn this value.
@@ -113,8 +122,11 @@ func (c *cilium) pool(o *object) {
 			"the pool is announced on the LAN; convert it together with CiliumBGPAdvertisements and "+
 				"CiliumL2AnnouncementPolicies")
 	}
-	if d.splitNamespaces() {
-		c.addPool(d)
+	d.spec.WithdrawWithoutBackends = c.withdraws && slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP)
+	for _, part := range c.byFamily(d) {
+		if part.route(c.routersFor(strings.Join(part.addresses, ",")), false); part.splitNamespaces() {
+			c.addPool(part)
+		}
 	}
 }
 

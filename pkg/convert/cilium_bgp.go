@@ -11,6 +11,7 @@ import (
 // ciliumRouter is a converted router.
 type ciliumRouter struct {
 	from  *node
+	name  string
 	nodes choice
 	// learns are the advertisements that Cilium sends to the router, by family. Without the objects that
 	// say so, learns is nil.
@@ -98,8 +99,7 @@ func (c *cilium) advertisement(entry *node) {
 	a.communities = communitiesOf(wellKnown, slices.Concat(
 		named.get("standard").items(), named.get("large").items(), named.get("wellKnown").items())...)
 	entry.get("attributes.localPreference").noEquivalent(remedyPreference)
-	entry.get("service.aggregationLengthIPv4").noEquivalent(remedyAggregation, "32")
-	entry.get("service.aggregationLengthIPv6").noEquivalent(remedyAggregation, "128")
+	a.aggregate = aggregateOf(entry.get("service.aggregationLengthIPv4"), entry.get("service.aggregationLengthIPv6"))
 	c.bgp = append(c.bgp, a)
 }
 
@@ -127,7 +127,7 @@ func (c *cilium) peer(instance, peer *node, configs map[string]*object, complete
 		if len(router.learns) == 0 {
 			peer.ignore()
 			peer.noteValue(name, "gets no advertisement of Services (families of its CiliumBGPPeerConfig)",
-				"the router is left out, because in Fairlead it would learn all pools")
+				"the router is left out")
 			return
 		}
 	}
@@ -141,8 +141,7 @@ func (c *cilium) peer(instance, peer *node, configs map[string]*object, complete
 			"a node takes its gateways for IPv6 only if it has none for IPv4; set spec.addresses", "ipv4")
 	}
 	config.get("ebgpMultihop").ignore() // sessions of Fairlead always cross routers
-	config.get("transport.sourceInterface").noEquivalent(remedySource)
-	peer.get("localAddress").noEquivalent(remedySource)
+	d.source, d.sourceInterface = peer.get("localAddress"), config.get("transport.sourceInterface")
 	if enabled := config.get("bfd.enabled"); !enabled.flag() && enabled.isSet() {
 		config.get("bfd").ignore()
 	} else if d.bfd = enabled.flag(); d.bfd {
@@ -179,18 +178,18 @@ func ciliumSession(session, timers, transport *node) peerDraft {
 	timers.get("connectRetryTimeSeconds").noEquivalent(remedyTime, "120")
 	timers.get("keepAliveTimeSeconds").ignore("30")
 	transport.get("peerPort").noEquivalent(remedyPort, "179")
-	session.get("gracefulRestart.enabled").ignore() // sessions of Fairlead always restart gracefully
 	session.get("gracefulRestart.restartTimeSeconds").noEquivalent(remedyTime, "120")
 	return peerDraft{
 		hold: timers.get("holdTimeSeconds"), keepalive: timers.get("keepAliveTimeSeconds"),
-		password: session.get("authSecretRef"),
+		password: session.get("authSecretRef"), graceful: session.get("gracefulRestart.enabled"),
 	}
 }
 
 func (c *cilium) addRouter(d peerDraft, router ciliumRouter) {
 	nodes := router.from.object().get("spec.nodeSelector")
 	d.nodes, d.limits = validSelectors(nodes), []*node{nodes}
-	if router.nodes = choiceOf(d.nodes); c.addPeer(d) {
+	if name, ok := c.addPeer(d); ok {
+		router.name, router.nodes = name, choiceOf(d.nodes)
 		c.routers = append(c.routers, router)
 	}
 }
@@ -204,7 +203,7 @@ func (c *cilium) virtualRouter(from *node, name string) {
 	if !selector.exists() || kinds.isSet() && !announcesLoadBalancers(kinds) {
 		from.get("localASN").ignore()
 		from.get("neighbors").note("get no address of a load balancer (serviceSelector)",
-			"the routers are left out, because in Fairlead they would learn all pools")
+			"the routers are left out")
 		return
 	}
 	a := ciliumServices(selector)
@@ -220,42 +219,48 @@ func (c *cilium) virtualRouter(from *node, name string) {
 	}
 }
 
-// noteRouters reports the routers that learn more from Fairlead than from Cilium, or from fewer nodes.
-func (c *cilium) noteRouters(pools []v1alpha1.VIPPool) {
+// noteNodes reports the pools that fewer nodes announce by BGP than with Cilium.
+func (c *cilium) noteNodes(pools []v1alpha1.VIPPool) {
 	for _, p := range pools {
-		if !slices.Contains(p.Spec.Announce, v1alpha1.AnnounceBGP) {
-			continue
-		}
-		for _, router := range c.routers {
-			if family := c.lacks(router, p); family != "" {
-				peer := router.from
-				c.add(Note{peer.object().String(), peer.path(), peer.peek("peerAddress").value,
-					"does not get all advertisements for " + family + ", and in Fairlead it learns all pools",
-					"let the router refuse what it should not have, or remove its BGPPeer"})
-			}
-			if nodes := p.Spec.NodeSelector; nodes != nil &&
-				!(choice{requirementsOf(*nodes)}).covers(router.nodes) {
-				c.add(Note{Object: "VIPPool/" + p.Name, Field: "spec.nodeSelector",
-					Problem: "comes from a CiliumL2AnnouncementPolicy, and in Fairlead it limits BGP, too",
-					Remedy:  "remove it if all nodes with a session shall announce the pool"})
-			}
+		if nodes := p.Spec.NodeSelector; nodes != nil && slices.Contains(p.Spec.Announce, v1alpha1.AnnounceBGP) &&
+			slices.ContainsFunc(c.routers, func(router ciliumRouter) bool {
+				return !(choice{requirementsOf(*nodes)}).covers(router.nodes)
+			}) {
+			c.add(Note{Object: "VIPPool/" + p.Name, Field: "spec.nodeSelector",
+				Problem: "comes from a CiliumL2AnnouncementPolicy, and in Fairlead it limits BGP, too",
+				Remedy:  "remove it if all nodes with a session shall announce the pool"})
 		}
 	}
 }
 
-// lacks returns a family of the pool for which the router does not get all advertisements, or "".
-func (c *cilium) lacks(router ciliumRouter, p v1alpha1.VIPPool) string {
-	for _, addresses := range p.Spec.Addresses {
-		family := "ipv4"
-		if strings.Contains(string(addresses), ":") {
-			family = "ipv6"
-		}
-		for _, a := range c.bgp {
-			if router.learns != nil && a.used && !slices.ContainsFunc(router.learns[family],
-				func(got *advertisement) bool { return got.includes(a) }) {
-				return family
-			}
-		}
+// routersFor returns the routers with the advertisements that they get for the family of an address.
+func (c *cilium) routersFor(address string) (out []router) {
+	family := "ipv4"
+	if isIPv6(address) {
+		family = "ipv6"
 	}
-	return ""
+	for _, r := range c.routers {
+		out = append(out, router{r.name, r.nodes, func(a *advertisement) bool {
+			return r.learns == nil || slices.Contains(r.learns[family], a)
+		}})
+	}
+	return out
+}
+
+// byFamily returns a pool, or a pool for each family if a router gets other advertisements for IPv6 than
+// for IPv4.
+func (c *cilium) byFamily(d poolDraft) []poolDraft {
+	if !slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP) || !slices.ContainsFunc(d.addresses, isIPv4) ||
+		!slices.ContainsFunc(d.addresses, isIPv6) || !slices.ContainsFunc(c.routers, func(r ciliumRouter) bool {
+		return slices.ContainsFunc(d.routes, func(a *advertisement) bool {
+			return slices.Contains(r.learns["ipv4"], a) != slices.Contains(r.learns["ipv6"], a)
+		})
+	}) {
+		return []poolDraft{d}
+	}
+	six := d
+	six.name, six.addresses, six.exclude = d.name+"-ipv6", slices.DeleteFunc(slices.Clone(d.addresses), isIPv4), nil
+	d.addresses = slices.DeleteFunc(d.addresses, isIPv6)
+	d.from.object().remark("has other routers for IPv6 than for IPv4", "its IPv6 addresses are in pool "+six.name)
+	return []poolDraft{d, six}
 }

@@ -69,6 +69,7 @@ func Convert(inputs ...Input) (Result, error) {
 		objects = append(objects, found...)
 	}
 	objects = removeDuplicates(objects)
+	var shares []share
 	for _, b := range balancers {
 		var own []*object
 		objects = slices.DeleteFunc(objects, func(o *object) bool {
@@ -79,7 +80,9 @@ func Convert(inputs ...Input) (Result, error) {
 			return false
 		})
 		c.balancer = b.name
+		pools, peers := len(c.result.Pools), len(c.result.Peers)
 		b.convert(c, own)
+		shares = append(shares, share{[2]int{pools, len(c.result.Pools)}, [2]int{peers, len(c.result.Peers)}})
 		for _, o := range own {
 			o.noteRest()
 		}
@@ -87,6 +90,7 @@ func Convert(inputs ...Input) (Result, error) {
 	if len(c.invalid) > 0 {
 		return Result{}, errors.Join(c.invalid...)
 	}
+	c.keepRoutersApart(shares)
 	c.noteUnknown(objects)
 	c.noteOverlaps()
 	return c.result, nil

@@ -17,8 +17,7 @@ func (k *kubeVIPPods) routers() {
 	d.keepalive.ignore("10")
 	d.nodes, d.limits = k.nodes()
 	k.setting("bgp_multihop", "multihop").ignore() // sessions of Fairlead always cross routers
-	k.setting("bgp_sourceif", "sourceIF").noEquivalent(remedySource)
-	k.setting("bgp_sourceip", "sourceIP").noEquivalent(remedySource)
+	d.source, d.sourceInterface = k.setting("bgp_sourceip", "sourceIP"), k.setting("bgp_sourceif", "sourceIF")
 	k.setting("bgp_routerid", "bgpRouterID").noEquivalent(remedyID)
 	k.env.get("bgp_routerinterface").noEquivalent(remedyID)
 	add := func() {

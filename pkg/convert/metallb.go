@@ -23,6 +23,7 @@ func ownsMetalLB(o *object) bool {
 type metallb struct {
 	*collector
 	l2, bgp []*metallbAdvertisement
+	routers []router
 	// complete says that the input has more than pools, so a pool without an advertisement gets a note.
 	complete bool
 	named    map[string]string // BGP communities by name
@@ -166,6 +167,7 @@ func (m *metallb) pool(o *object) {
 		o.remark("has no advertisement in the input, so MetalLB does not announce it",
 			"Fairlead will announce it on the LAN; set spec.announce, or remove the pool if you do not want that")
 	}
+	m.route(&d)
 	m.addPool(d)
 }
 
@@ -195,8 +197,13 @@ func (m *metallb) oldPool(spec *node, name string) {
 	d, protocol := metallbPool(spec, name), spec.get("protocol")
 	if protocol.ignore("layer2", "bgp"); strings.EqualFold(protocol.value, "bgp") {
 		d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
-		for _, a := range spec.get("bgpAdvertisements").items() {
-			d.spec.Communities = unique(append(d.spec.Communities, m.attributes(a)...))
+		for _, entry := range spec.get("bgpAdvertisements").items() {
+			d.routes = append(d.routes, &advertisement{})
+			m.attributes(entry, d.routes[len(d.routes)-1])
+		}
+		d.spec.Communities, d.spec.WithdrawWithoutBackends = way{all: d.routes}.communities(), true
+		if len(d.routes) > 0 {
+			d.aggregate(d.routes)
 		}
 	}
 	m.addPool(d)

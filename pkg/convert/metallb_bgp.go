@@ -8,60 +8,82 @@ import (
 
 func (m *metallb) readBGP(spec *node) {
 	a := readAdvertisement(spec)
-	a.communities, a.peers = m.attributes(spec), spec.get("peers")
+	m.attributes(spec, &a.advertisement)
+	a.peers = spec.get("peers")
 	a.peers.texts()
 	a.limits = append(a.limits, a.peers)
 	m.bgp = append(m.bgp, a)
 }
 
-// attributes reads the attributes of routes, and returns the communities.
-func (m *metallb) attributes(from *node) []v1alpha1.Community {
-	from.get("aggregationLength").noEquivalent(remedyAggregation, "32")
-	from.get("aggregationLengthV6").noEquivalent(remedyAggregation, "128")
+// attributes reads the attributes of routes.
+func (m *metallb) attributes(from *node, a *advertisement) {
+	a.aggregate = aggregateOf(from.get("aggregationLength"), from.get("aggregationLengthV6"))
 	from.get("localPref").noEquivalent(remedyPreference, "0")
-	return communitiesOf(m.named, from.get("communities").items()...)
+	a.communities = communitiesOf(m.named, from.get("communities").items()...)
 }
 
-func (a *metallbAdvertisement) reaches(peer *object) bool {
+// reaches reports whether the advertisement is for a BGPPeer.
+func (a *metallbAdvertisement) reaches(peer string) bool {
 	return len(a.peers.parts) == 0 ||
-		slices.ContainsFunc(a.peers.parts, func(name *node) bool { return name.value == peer.Name })
+		slices.ContainsFunc(a.peers.parts, func(name *node) bool { return name.value == peer })
 }
 
-// peers converts the BGPPeers. In Fairlead every router learns all pools, so a router that learns
-// nothing is left out.
+// peers converts the BGPPeers. A router that learns nothing is left out. Pools keep the names of routers
+// that the result lacks, because their BGPPeers may come later.
 func (m *metallb) peers(all []*object) {
-	var converted []*object
+	converted := map[string]bool{}
+	add := func(peer, name string, nodes choice) {
+		gets := map[*advertisement]bool{}
+		for _, a := range m.bgp {
+			gets[&a.advertisement] = a.reaches(peer)
+		}
+		converted[peer] = true
+		m.routers = append(m.routers, router{name, nodes, func(a *advertisement) bool { return gets[a] }})
+	}
 	for _, o := range all {
-		learns := slices.ContainsFunc(m.bgp, func(a *metallbAdvertisement) bool { return a.reaches(o) })
+		learns := slices.ContainsFunc(m.bgp, func(a *metallbAdvertisement) bool { return a.reaches(o.Name) })
 		if len(m.bgp) > 0 && !learns {
 			o.get("spec").ignore()
 			o.remark("is in spec.peers of no BGPAdvertisement, so the router learns no address",
-				"the router is left out, because in Fairlead it would learn all pools")
-		} else if m.peer(o.get("spec"), o.Name) {
-			converted = append(converted, o)
+				"the router is left out")
+		} else if name, ok := m.peer(o.get("spec"), o.Name); ok {
+			add(o.Name, name, choiceOf(validSelectors(o.get("spec.nodeSelectors").items()...)))
 		}
 	}
 	for _, a := range m.bgp {
-		if a.peers.isSet() &&
-			(len(all) == 0 || slices.ContainsFunc(converted, func(o *object) bool { return !a.reaches(o) })) {
-			a.peers.note("has no equivalent",
-				"all routers learn the pool; let a router refuse what it should not have")
+		for _, peer := range a.peers.parts {
+			if !converted[peer.value] {
+				name, _ := m.uniqueName(m.peerNames, peer.value)
+				add(peer.value, name, nil)
+				peer.note("is not a router of the result", "pools have "+name+" in spec.bgpPeers; create "+
+					"this BGPPeer, or remove the name")
+			}
 		}
 	}
 }
 
+// route gives a pool its routers. MetalLB announces an address only while it has a ready endpoint.
+func (m *metallb) route(d *poolDraft) {
+	forAll := slices.ContainsFunc(m.bgp, func(a *metallbAdvertisement) bool {
+		return len(a.peers.parts) == 0 && slices.Contains(d.routes, &a.advertisement)
+	})
+	d.route(m.routers, !forAll)
+	d.spec.WithdrawWithoutBackends = slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP)
+}
+
 // peer converts a router: the spec of a BGPPeer, or an entry of the ConfigMap.
-func (m *metallb) peer(spec *node, name string) bool {
+func (m *metallb) peer(spec *node, name string) (string, bool) {
 	nodes := spec.get("nodeSelectors")
 	d := peerDraft{
 		name: name, localASN: spec.get("myASN"), asn: spec.get("peerASN"), router: spec.get("peerAddress"),
 		hold: spec.get("holdTime"), keepalive: spec.get("keepaliveTime"), password: spec.get("password"),
 		bfd: spec.get("bfdProfile").text() != "", nodes: validSelectors(nodes.items()...), limits: []*node{nodes},
+		source: spec.get("sourceAddress"), graceful: spec.get("enableGracefulRestart"),
 	}
 	if vrf := spec.get("vrf"); vrf.isSet() {
 		spec.ignore()
 		vrf.note("has no equivalent", "the router is left out, because its sessions would use another network")
-		return false
+		return "", false
 	}
 	dynamic := spec.get("dynamicASN")
 	if dynamic.ignore("internal"); dynamic.used {
@@ -78,13 +100,11 @@ func (m *metallb) peer(spec *node, name string) bool {
 	}
 	d.keepalive.ignore("0s")
 	spec.get("peerPort").noEquivalent(remedyPort, "179", "0")
-	spec.get("sourceAddress").noEquivalent(remedySource)
 	spec.get("connectTime").noEquivalent(remedyTime)
 	spec.get("routerID").noEquivalent(remedyID)
-	spec.get("interface").noEquivalent("Fairlead needs the address of the router")
-	// Sessions of Fairlead always cross routers, restart gracefully, and carry both families.
+	spec.get("interface").noEquivalent("Fairlead needs the address of the router, such as fe80::1%eth0")
+	// Sessions of Fairlead always cross routers, and carry both families.
 	spec.get("ebgpMultiHop").ignore()
-	spec.get("enableGracefulRestart").ignore()
 	spec.get("dualStackAddressFamily").ignore()
 	spec.get("disableMP").ignore("false")
 	return m.addPeer(d)

@@ -3,6 +3,7 @@ package convert
 import (
 	"fmt"
 	"net/netip"
+	"regexp"
 	"strconv"
 	"time"
 
@@ -20,20 +21,21 @@ const (
 
 // Remedies for settings of sessions that several load balancers have.
 const (
-	remedyPort   = "let the router listen on port 179"
-	remedySource = "the route to the router decides the source address; let the router accept this address"
-	remedyID     = "each node has its own identifier"
-	remedyTime   = "sessions of Fairlead have a fixed time for this"
-	remedyBFD    = "with bfd: true, a node sends a packet every 300 ms, and three missing packets count; " +
+	remedyPort = "let the router listen on port 179"
+	remedyID   = "each node has its own identifier"
+	remedyTime = "sessions of Fairlead have a fixed time for this"
+	remedyBFD  = "with bfd: true, a node sends a packet every 300 ms, and three missing packets count; " +
 		"a slower router decides"
-	remedyPreference  = "set communities of the pool, and let the routers choose by them"
-	remedyAggregation = "nodes announce each address separately; aggregate on the routers"
+	remedyPreference = "set communities of the pool, and let the routers choose by them"
 )
 
 // peerDraft is a router with the fields of its source. Fields that the source lacks are missing nodes.
 type peerDraft struct {
 	name                                             string
 	localASN, asn, router, hold, keepalive, password *node
+	// source is an address, sourceInterface an interface, and graceful switches graceful restart on. They
+	// may be nil.
+	source, sourceInterface, graceful *node
 	// gateways says that the routers are the default gateways of the nodes.
 	gateways, bfd bool
 	// nodes select the nodes that open sessions. limits are their places in the source.
@@ -42,7 +44,7 @@ type peerDraft struct {
 }
 
 // addPeer validates a draft and adds the BGPPeer. An invalid router is left out, with a note.
-func (c *collector) addPeer(d peerDraft) (ok bool) {
+func (c *collector) addPeer(d peerDraft) (name string, ok bool) {
 	hold := d.hold.duration()
 	if d.keepalive.isSet() && !d.keepalive.used && d.keepalive.duration()*3 != hold {
 		d.keepalive.note("has no equivalent", "nodes send three messages within holdSeconds")
@@ -50,7 +52,12 @@ func (c *collector) addPeer(d peerDraft) (ok bool) {
 	d.password.ignore() // it gets its note below, if the router is converted
 	spec, ok := d.spec()
 	if !ok || !understood(d.limits, "router "+d.name) {
-		return false
+		return "", false
+	}
+	d.setSource(&spec)
+	// Graceful restart is off by default in the sources. Beside BFD it may keep the routes of a dead node.
+	if d.graceful != nil && !d.graceful.flag() && (d.graceful.isSet() || d.bfd) {
+		spec.GracefulRestart = new(false)
 	}
 	var exact bool
 	if spec.NodeSelector, exact = anyOf(d.nodes); !exact {
@@ -77,8 +84,34 @@ func (c *collector) addPeer(d peerDraft) (ok bool) {
 		ObjectMeta: metav1.ObjectMeta{Name: name},
 		Spec:       spec,
 	})
-	return true
+	return name, true
 }
+
+// setSource converts the source of the sessions.
+func (d peerDraft) setSource(spec *v1alpha1.BGPPeerSpec) {
+	const leftOut = "the route to the router decides the source address; correct it"
+	if d.source != nil && d.source.isSet() {
+		source, err := netip.ParseAddr(d.source.text())
+		if source = source.Unmap(); err != nil || source.Zone() != "" ||
+			!d.gateways && source.Is6() != isIPv6(string(spec.Addresses[0])) {
+			d.source.note("is not an IP address of the family of router "+d.name, leftOut)
+		} else {
+			spec.SourceAddress = source.String()
+		}
+	}
+	switch field := d.sourceInterface; {
+	case field == nil || !field.isSet():
+	case spec.SourceAddress != "":
+		field.note("is set beside a source address", "the BGPPeer has the address")
+	case !interfaceName.MatchString(field.text()):
+		field.note("is not a valid interface name", leftOut)
+	default:
+		spec.SourceInterface = field.value
+	}
+}
+
+// interfaceName is the form of the interfaces of a BGPPeer.
+var interfaceName = regexp.MustCompile(`^[^\s/%:]{1,15}$`)
 
 // spec converts the AS numbers and the address. The first invalid one gets a note.
 func (d peerDraft) spec() (spec v1alpha1.BGPPeerSpec, ok bool) {
@@ -92,8 +125,11 @@ func (d peerDraft) spec() (spec v1alpha1.BGPPeerSpec, ok bool) {
 		d.localASN.note(localProblem, leftOut)
 	case problem != "" && !anyASN:
 		d.asn.note(problem, leftOut)
-	case !d.gateways && (err != nil || router.Zone() != ""):
+	case !d.gateways && err != nil:
 		d.router.note("is not an IP address", leftOut)
+	case router.Zone() != "" &&
+		(router.Is4In6() || !router.IsLinkLocalUnicast() || !interfaceName.MatchString(router.Zone())):
+		d.router.note("is not a link-local address with an interface", leftOut)
 	default:
 		ok = true
 	}

@@ -22,6 +22,7 @@ const (
 	maxInterfaces    = 16
 	maxInterfaceName = 15
 	maxCommunities   = 16
+	maxPeers         = 256
 )
 
 // labelNamespace is set on every namespace and contains its name (KEP-2161).
@@ -40,6 +41,8 @@ type poolDraft struct {
 	limits []*node
 	// services are the Services that get an address.
 	services choice
+	// routes are the advertisements by BGP that apply to the pool.
+	routes []*advertisement
 	// spec contains the settings that are already converted.
 	spec v1alpha1.VIPPoolSpec
 }
@@ -150,6 +153,7 @@ func checkListSizes(spec v1alpha1.VIPPoolSpec) string {
 		{"service selectors", len(spec.ServiceSelectors), maxSelectors},
 		{"interfaces", len(spec.Interfaces), maxInterfaces},
 		{"communities", len(spec.Communities), maxCommunities},
+		{"routers", len(spec.BGPPeers), maxPeers},
 	} {
 		if list.size > list.max {
 			return fmt.Sprintf("has %d %s, but a pool may have only %d",

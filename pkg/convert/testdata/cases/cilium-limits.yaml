@@ -76,15 +76,16 @@
       - 192.0.2.2
       asn: 64513
       bfd: true
+      gracefulRestart: false
       localASN: 64512
+      sourceInterface: lo
   notes:
-  - 'CiliumBGPClusterConfig/all: spec.bgpInstances[0].peers[0] "isp" gets no advertisement of Services (families of its CiliumBGPPeerConfig): the router is left out, because in Fairlead it would learn all pools'
+  - 'CiliumBGPClusterConfig/all: spec.bgpInstances[0].peers[0] "isp" gets no advertisement of Services (families of its CiliumBGPPeerConfig): the router is left out'
   - 'CiliumBGPPeerConfig/core: spec.transport.peerPort "1179" has no equivalent: let the router listen on port 179'
-  - 'CiliumBGPPeerConfig/core: spec.transport.sourceInterface "lo" has no equivalent: the route to the router decides the source address; let the router accept this address'
   - 'CiliumBGPPeerConfig/core: spec.bfd.detectionMultiplier "5" has no equivalent: with bfd: true, a node sends a packet every 300 ms, and three missing packets count; a slower router decides'
   - 'CiliumBGPAdvertisement/unused: spec.advertisements[0] "{advertisementType: Service, service: {addresses: [LoadBalancerIP]}}" is sent to no router of the result: the advertisement is left out'
   - 'CiliumBGPAdvertisement/core: spec.advertisements[0].selector "{matchExpressions: [{key: private, operator: NotIn, values: [true]}]}" chooses among the Services, and Fairlead announces all addresses of a pool: pool edge gives no address to other Services; create another pool for them'
-- name: a router that gets a part of the Services or families has a note
+- name: a router that gets a part of the Services or families does not get the pool
   input: |
     apiVersion: cilium.io/v2
     kind: CiliumLoadBalancerIPPool
@@ -147,6 +148,9 @@
       - 198.51.100.0/26
       announce:
       - BGP
+      bgpPeers:
+      - core
+      - unknown
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -157,6 +161,8 @@
       - 2001:db8::/120
       announce:
       - BGP
+      bgpPeers:
+      - unknown
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: BGPPeer
@@ -189,9 +195,7 @@
       localASN: 64512
   notes:
   - 'CiliumBGPClusterConfig/all: spec.bgpInstances[0].peers[2].peerConfigRef.name "unknown" is not in the input, so the router gets all pools: convert it together with the CiliumBGPPeerConfig'
-  - 'CiliumBGPClusterConfig/all: spec.bgpInstances[0].peers[0] "192.0.2.1" does not get all advertisements for ipv4, and in Fairlead it learns all pools: let the router refuse what it should not have, or remove its BGPPeer'
-  - 'CiliumBGPClusterConfig/all: spec.bgpInstances[0].peers[0] "192.0.2.1" does not get all advertisements for ipv6, and in Fairlead it learns all pools: let the router refuse what it should not have, or remove its BGPPeer'
-  - 'CiliumBGPClusterConfig/all: spec.bgpInstances[0].peers[1] "192.0.2.2" does not get all advertisements for ipv6, and in Fairlead it learns all pools: let the router refuse what it should not have, or remove its BGPPeer'
+  - 'CiliumLoadBalancerIPPool/edge: is announced to router isp only for some Services, nodes or aggregation lengths: this router does not learn pool edge; create another pool with the router in spec.bgpPeers'
 - name: defaults of the API server have no note
   input: |
     apiVersion: cilium.io/v2
@@ -246,5 +250,6 @@
       addresses:
       - 192.0.2.1
       asn: 64513
+      gracefulRestart: false
       holdSeconds: 90
       localASN: 64512

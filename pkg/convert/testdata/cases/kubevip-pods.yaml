@@ -71,6 +71,7 @@
         matchExpressions:
         - key: node-role.kubernetes.io/control-plane
           operator: Exists
+      sourceInterface: lo
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: BGPPeer
@@ -85,10 +86,10 @@
         matchExpressions:
         - key: node-role.kubernetes.io/control-plane
           operator: Exists
+      sourceInterface: lo
   notes:
   - 'DaemonSet/kube-vip-ds: env.address "192.0.2.100" is the address of the API server (cp_enable), which ends with kube-vip: it is not converted. Keep kube-vip for it, with svc_enable: false, or first move it to fairlead-lb (docs/standalone.md). A router accepts one session from a node, so kube-vip and Fairlead cannot both use BGP there'
   - 'DaemonSet/kube-vip-ds: runs on control planes, so the result selects nodes by the label node-role.kubernetes.io/control-plane: with kubeadm these nodes announce nothing; remove their label node.kubernetes.io/exclude-from-external-load-balancers, or the selectors'
-  - 'DaemonSet/kube-vip-ds: env.bgp_sourceif "lo" has no equivalent: the route to the router decides the source address; let the router accept this address'
   - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].port "1179" has no equivalent: let the router listen on port 179'
   - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].BFD "100;100;3" has no equivalent: with bfd: true, a node sends a packet every 300 ms, and three missing packets count; a slower router decides'
   - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].password is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=kube-vip-1=PASSWORD, with all BGPPeers in one command'

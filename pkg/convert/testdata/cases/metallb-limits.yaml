@@ -78,6 +78,7 @@
       - matchLabels:
           public: "true"
           team: a
+      withdrawWithoutBackends: true
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: BGPPeer
@@ -146,6 +147,13 @@
       - 192.0.2.16/28
       announce:
       - BGP
+      bgpPeers:
+      - a
+      - b
+      - vrf
+      - typo
+      - reserved
+      withdrawWithoutBackends: true
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: BGPPeer
@@ -168,12 +176,13 @@
   notes:
   - 'BGPAdvertisement/b: spec.communities[0] "70000:1" is not a community, and the input has no Community with this name: the community is left out; write two numbers up to 65535, or add the Community'
   - 'BGPPeer/a: spec.password is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=a=PASSWORD, with all BGPPeers in one command'
-  - 'BGPPeer/none: is in spec.peers of no BGPAdvertisement, so the router learns no address: the router is left out, because in Fairlead it would learn all pools'
+  - 'BGPPeer/none: is in spec.peers of no BGPAdvertisement, so the router learns no address: the router is left out'
   - 'BGPPeer/reserved: spec.myASN "65535" is a reserved AS number (RFC 6793, RFC 7300): the router is left out; correct it'
   - 'BGPPeer/typo: spec.nodeSelectors[0].labels "{rack: a}" is a limit that cannot be converted: router typo is left out; correct or remove the field'
   - 'BGPPeer/vrf: spec.vrf "red" has no equivalent: the router is left out, because its sessions would use another network'
-  - 'BGPAdvertisement/a: spec.peers "[a, vrf, typo, reserved]" has no equivalent: all routers learn the pool; let a router refuse what it should not have'
-  - 'BGPAdvertisement/b: spec.peers "[b]" has no equivalent: all routers learn the pool; let a router refuse what it should not have'
+  - 'BGPAdvertisement/a: spec.peers[1] "vrf" is not a router of the result: pools have vrf in spec.bgpPeers; create this BGPPeer, or remove the name'
+  - 'BGPAdvertisement/a: spec.peers[2] "typo" is not a router of the result: pools have typo in spec.bgpPeers; create this BGPPeer, or remove the name'
+  - 'BGPAdvertisement/a: spec.peers[3] "reserved" is not a router of the result: pools have reserved in spec.bgpPeers; create this BGPPeer, or remove the name'
   - 'BGPPeer/b: spec.pasword "(hidden)" is not converted: did you mean password?'
 - name: routers without an advertisement
   input: |

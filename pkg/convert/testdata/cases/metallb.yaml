@@ -234,9 +234,13 @@
       announce:
       - LAN
       - BGP
+      bgpPeers:
+      - router
+      - wrong
       communities:
       - 64512:100
       - "64512:1:2"
+      withdrawWithoutBackends: true
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -247,9 +251,13 @@
       - 192.0.2.8-192.0.2.20
       announce:
       - BGP
+      bgpPeers:
+      - router
+      - wrong
       communities:
       - 64512:100
       - "64512:1:2"
+      withdrawWithoutBackends: true
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: BGPPeer
@@ -260,6 +268,7 @@
       - 10.0.0.1
       asn: 64513
       bfd: true
+      gracefulRestart: false
       holdSeconds: 90
       localASN: 64512
       nodeSelector:
@@ -269,13 +278,14 @@
           values:
           - a
           - b
+      sourceAddress: 10.0.0.2
   notes:
   - 'BGPAdvertisement/metallb-system/all: spec.localPref "200" has no equivalent: set communities of the pool, and let the routers choose by them'
   - 'BGPAdvertisement/metallb-system/all: spec.communities[2] "far" is not a community, and the input has no Community with this name: the community is left out; write two numbers up to 65535, or add the Community'
   - 'BFDProfile/metallb-system/fast: spec is not converted: with bfd: true, a node sends a packet every 300 ms, and three missing packets count; a slower router decides'
-  - 'BGPPeer/metallb-system/router: spec.sourceAddress "10.0.0.2" has no equivalent: the route to the router decides the source address; let the router accept this address'
   - 'BGPPeer/metallb-system/router: spec.passwordSecret is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=router=PASSWORD, with all BGPPeers in one command'
   - 'BGPPeer/metallb-system/wrong: spec.peerAddress "router.example" is not an IP address: the router is left out; correct it'
+  - 'BGPAdvertisement/metallb-system/all: spec.peers[1] "wrong" is not a router of the result: pools have wrong in spec.bgpPeers; create this BGPPeer, or remove the name'
   - 'not converted: kind ServiceL2Status (metallb-system/l2-x)'
   - 'VIPPool/other: spec.addresses "192.0.2.8/29" is also in pool lan, and Fairlead uses only the older pool for shared addresses: remove the addresses from one of the pools'
 - name: AddressPool of earlier versions
@@ -308,6 +318,7 @@
       - 198.51.100.0/28
       announce:
       - BGP
+      withdrawWithoutBackends: true
   notes:
   - 'AddressPool/metallb-system/wan: spec.bgpAdvertisements[0].localPref "100" has no equivalent: set communities of the pool, and let the routers choose by them'
 - name: MetalLB ConfigMap
@@ -350,6 +361,7 @@
       - BGP
       autoAssign: false
       avoidBuggyIPs: true
+      withdrawWithoutBackends: true
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: BGPPeer

@@ -1,0 +1,149 @@
+package convert
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// router is a BGPPeer of the result.
+type router struct {
+	name  string
+	nodes choice
+	// gets reports whether the source sends an advertisement to the router.
+	gets func(*advertisement) bool
+}
+
+// aggregateOf reads the lengths of routes. 0 stands for single addresses.
+func aggregateOf(ipv4, ipv6 *node) v1alpha1.Aggregate {
+	read := func(field *node, bits int64) int32 {
+		length := field.number()
+		if field.isSet() && (length < 1 || length > bits) {
+			field.note(fmt.Sprintf("is not a length from 1 to %d", bits), "nodes announce each address separately")
+			return 0
+		}
+		return int32(length % bits)
+	}
+	return v1alpha1.Aggregate{IPv4Length: read(ipv4, 32), IPv6Length: read(ipv6, 128)}
+}
+
+func isIPv6(address string) bool { return strings.Contains(address, ":") }
+func isIPv4(address string) bool { return !isIPv6(address) }
+
+// lengthsOf returns the lengths of an advertisement for the families of the pool.
+func (d *poolDraft) lengthsOf(a *advertisement) (out v1alpha1.Aggregate) {
+	if slices.ContainsFunc(d.addresses, isIPv4) {
+		out.IPv4Length = a.aggregate.IPv4Length
+	}
+	if slices.ContainsFunc(d.addresses, isIPv6) {
+		out.IPv6Length = a.aggregate.IPv6Length
+	}
+	return out
+}
+
+// aggregate gives the pool the narrowest routes of its advertisements, and returns their lengths.
+func (d *poolDraft) aggregate(all []*advertisement) v1alpha1.Aggregate {
+	narrower := func(a, b int32) int32 {
+		if min(a, b) == 0 {
+			return 0
+		}
+		return max(a, b)
+	}
+	lengths := d.lengthsOf(all[0])
+	for _, a := range all[1:] {
+		other := d.lengthsOf(a)
+		if other != d.lengthsOf(all[0]) {
+			d.from.object().remark("has advertisements with different aggregation lengths",
+				"pool "+d.name+" has only the narrowest routes; aggregate these on the routers")
+		}
+		lengths.IPv4Length = narrower(lengths.IPv4Length, other.IPv4Length)
+		lengths.IPv6Length = narrower(lengths.IPv6Length, other.IPv6Length)
+	}
+	if lengths != (v1alpha1.Aggregate{}) {
+		d.spec.Aggregate = &lengths
+	}
+	return lengths
+}
+
+// route sets the routes of a pool by BGP, and the routers that learn them. All addresses of a pool have
+// the same routers, so a router that got only a part of the pool does not get the pool. If named is
+// false, the list is left out where it would have all routers.
+func (d *poolDraft) route(routers []router, named bool) {
+	if !slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP) {
+		return
+	}
+	o, lengths := d.from.object(), d.aggregate(d.routes)
+	for _, r := range routers {
+		own := slices.DeleteFunc(slices.Clone(d.routes), func(a *advertisement) bool { return !r.gets(a) })
+		switch {
+		case len(own) == 0:
+		case len(own) == len(d.routes) || d.isWithin(own, lengths, r.nodes):
+			d.spec.BGPPeers = append(d.spec.BGPPeers, r.name)
+			if len(way{all: own}.communities()) < len(d.spec.Communities) {
+				o.remark("has other communities for router "+r.name+" than for others",
+					"all routers of pool "+d.name+" get all its communities")
+			}
+		default:
+			o.remark("is announced to router "+r.name+" only for some Services, nodes or aggregation lengths",
+				"this router does not learn pool "+d.name+"; create another pool with the router in spec.bgpPeers")
+		}
+	}
+	switch {
+	case len(d.spec.BGPPeers) == len(routers) && !named:
+		d.spec.BGPPeers = nil
+	case len(d.spec.BGPPeers) == 0:
+		nobody := "nobody"
+		for slices.ContainsFunc(routers, func(r router) bool { return r.name == nobody }) {
+			nobody += "-else"
+		}
+		d.spec.BGPPeers = []string{nobody}
+		o.remark("has no router that gets all of pool "+d.name,
+			"Services keep their addresses, and no router learns them; replace "+nobody+" in spec.bgpPeers")
+	}
+}
+
+// isWithin reports whether some advertisements allow all that the pool would send to a router from the
+// nodes that have a session with it.
+func (d *poolDraft) isWithin(own []*advertisement, lengths v1alpha1.Aggregate, nodes choice) bool {
+	if selector := d.spec.NodeSelector; selector != nil {
+		var some bool
+		if nodes, some = nodes.and(choice{requirementsOf(*selector)}); !some {
+			return true
+		}
+	}
+	var services choice
+	own = slices.DeleteFunc(slices.Clone(own), func(a *advertisement) bool { return d.lengthsOf(a) != lengths })
+	for _, a := range own {
+		services = append(services, a.services.each()...)
+	}
+	return len(own) > 0 && services.merged().covers(d.services) &&
+		choiceOf(way{all: own}.nodes()).merged().covers(nodes)
+}
+
+// communities returns the communities of all advertisements.
+func (w way) communities() (out []v1alpha1.Community) {
+	for _, a := range w.all {
+		out = append(out, a.communities...)
+	}
+	return unique(out)
+}
+
+// share is the part of the result that comes from one load balancer.
+type share struct{ pools, peers [2]int }
+
+// keepRoutersApart keeps the pools of each load balancer from the routers of the others.
+func (c *collector) keepRoutersApart(shares []share) {
+	for _, s := range shares {
+		var names []string
+		for _, peer := range c.result.Peers[s.peers[0]:s.peers[1]] {
+			names = append(names, peer.Name)
+		}
+		for i := s.pools[0]; i < s.pools[1] && len(names) < len(c.result.Peers) && len(names) <= maxPeers; i++ {
+			if spec := &c.result.Pools[i].Spec; spec.BGPPeers == nil && slices.Contains(spec.Announce, v1alpha1.AnnounceBGP) {
+				spec.BGPPeers = names
+			}
+		}
+	}
+}

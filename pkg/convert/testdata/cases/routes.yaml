@@ -1,0 +1,274 @@
+- name: MetalLB's pools keep their routers and the lengths of their routes
+  input: |
+    {apiVersion: metallb.io/v1beta1, kind: IPAddressPool, metadata: {name: public}, spec: {addresses: [198.51.100.0/24, "2001:db8::/64"]}}
+    ---
+    {apiVersion: metallb.io/v1beta1, kind: IPAddressPool, metadata: {name: private}, spec: {addresses: [10.9.0.0/24]}}
+    ---
+    {apiVersion: metallb.io/v1beta1, kind: BGPAdvertisement, metadata: {name: public}, spec: {ipAddressPools: [public], aggregationLength: 24, aggregationLengthV6: 64}}
+    ---
+    {apiVersion: metallb.io/v1beta1, kind: BGPAdvertisement, metadata: {name: private}, spec: {ipAddressPools: [private], peers: [core], aggregationLength: 32, aggregationLengthV6: 64}}
+    ---
+    {apiVersion: metallb.io/v1beta2, kind: BGPPeer, metadata: {name: core}, spec: {myASN: 64512, peerAddress: 192.0.2.1, sourceAddress: 192.0.2.11, enableGracefulRestart: false}}
+    ---
+    {apiVersion: metallb.io/v1beta2, kind: BGPPeer, metadata: {name: isp}, spec: {myASN: 64512, peerAddress: "fe80::1%eth1", bfdProfile: fast, enableGracefulRestart: true}}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: public
+    spec:
+      addresses:
+      - 198.51.100.0/24
+      - 2001:db8::/64
+      aggregate:
+        ipv4Length: 24
+        ipv6Length: 64
+      announce:
+      - BGP
+      withdrawWithoutBackends: true
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: private
+    spec:
+      addresses:
+      - 10.9.0.0/24
+      announce:
+      - BGP
+      bgpPeers:
+      - core
+      withdrawWithoutBackends: true
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: core
+    spec:
+      addresses:
+      - 192.0.2.1
+      gracefulRestart: false
+      localASN: 64512
+      sourceAddress: 192.0.2.11
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: isp
+    spec:
+      addresses:
+      - fe80::1%eth1
+      bfd: true
+      localASN: 64512
+- name: a router that got only the aggregate does not get single addresses
+  input: |
+    {apiVersion: metallb.io/v1beta1, kind: IPAddressPool, metadata: {name: edge}, spec: {addresses: [198.51.100.0/24]}}
+    ---
+    {apiVersion: metallb.io/v1beta1, kind: BGPAdvertisement, metadata: {name: near}, spec: {peers: [core]}}
+    ---
+    {apiVersion: metallb.io/v1beta1, kind: BGPAdvertisement, metadata: {name: far}, spec: {peers: [isp], aggregationLength: 24}}
+    ---
+    {apiVersion: metallb.io/v1beta2, kind: BGPPeer, metadata: {name: core}, spec: {myASN: 64512, peerAddress: 192.0.2.1, sourceAddress: "2001:db8::11"}}
+    ---
+    {apiVersion: metallb.io/v1beta2, kind: BGPPeer, metadata: {name: isp}, spec: {myASN: 64512, peerAddress: 192.0.2.2}}
+    ---
+    {apiVersion: metallb.io/v1beta2, kind: BGPPeer, metadata: {name: zoned}, spec: {myASN: 64512, peerAddress: "2001:db8::1%eth0"}}
+    ---
+    {apiVersion: metallb.io/v1beta1, kind: BGPAdvertisement, metadata: {name: zoned}, spec: {ipAddressPools: [other], peers: [zoned], aggregationLength: 33}}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: edge
+    spec:
+      addresses:
+      - 198.51.100.0/24
+      announce:
+      - BGP
+      bgpPeers:
+      - core
+      withdrawWithoutBackends: true
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: core
+    spec:
+      addresses:
+      - 192.0.2.1
+      localASN: 64512
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: isp
+    spec:
+      addresses:
+      - 192.0.2.2
+      localASN: 64512
+  notes:
+  - 'BGPAdvertisement/zoned: spec.aggregationLength "33" is not a length from 1 to 32: nodes announce each address separately'
+  - 'BGPPeer/core: spec.sourceAddress "2001:db8::11" is not an IP address of the family of router core: the route to the router decides the source address; correct it'
+  - 'BGPPeer/zoned: spec.peerAddress "2001:db8::1%eth0" is not a link-local address with an interface: the router is left out; correct it'
+  - 'BGPAdvertisement/zoned: spec.peers[0] "zoned" is not a router of the result: pools have zoned in spec.bgpPeers; create this BGPPeer, or remove the name'
+  - 'IPAddressPool/edge: has advertisements with different aggregation lengths: pool edge has only the narrowest routes; aggregate these on the routers'
+  - 'IPAddressPool/edge: is announced to router isp only for some Services, nodes or aggregation lengths: this router does not learn pool edge; create another pool with the router in spec.bgpPeers'
+  - 'BGPAdvertisement/zoned: spec.ipAddressPools[0] "other" is not in the input: convert it together with the IPAddressPool'
+  - 'BGPAdvertisement/zoned: spec applies to no pool of the input: convert it together with its pools'
+- name: a router does not get the routes of nodes that kept them from it
+  input: |
+    {apiVersion: metallb.io/v1beta1, kind: IPAddressPool, metadata: {name: edge}, spec: {addresses: [198.51.100.0/24]}}
+    ---
+    {apiVersion: metallb.io/v1beta1, kind: BGPAdvertisement, metadata: {name: a}, spec: {peers: [a], nodeSelectors: [{matchLabels: {rack: a}}]}}
+    ---
+    {apiVersion: metallb.io/v1beta1, kind: BGPAdvertisement, metadata: {name: b}, spec: {peers: [b], nodeSelectors: [{matchLabels: {rack: b}}]}}
+    ---
+    {apiVersion: metallb.io/v1beta2, kind: BGPPeer, metadata: {name: a}, spec: {myASN: 64512, peerAddress: 192.0.2.1, nodeSelectors: [{matchLabels: {rack: a}}]}}
+    ---
+    {apiVersion: metallb.io/v1beta2, kind: BGPPeer, metadata: {name: b}, spec: {myASN: 64512, peerAddress: 192.0.2.2}}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: edge
+    spec:
+      addresses:
+      - 198.51.100.0/24
+      announce:
+      - BGP
+      bgpPeers:
+      - a
+      nodeSelector:
+        matchExpressions:
+        - key: rack
+          operator: In
+          values:
+          - a
+          - b
+      withdrawWithoutBackends: true
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: a
+    spec:
+      addresses:
+      - 192.0.2.1
+      localASN: 64512
+      nodeSelector:
+        matchLabels:
+          rack: a
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: b
+    spec:
+      addresses:
+      - 192.0.2.2
+      localASN: 64512
+  notes:
+  - 'IPAddressPool/edge: is announced to router b only for some Services, nodes or aggregation lengths: this router does not learn pool edge; create another pool with the router in spec.bgpPeers'
+- name: a pool of Cilium is split if only one family has a router
+  input: |
+    {apiVersion: cilium.io/v2, kind: CiliumLoadBalancerIPPool, metadata: {name: edge}, spec: {blocks: [{cidr: 198.51.100.0/24}, {cidr: "2001:db8::/64"}]}}
+    ---
+    {apiVersion: cilium.io/v2, kind: CiliumBGPClusterConfig, metadata: {name: all}, spec: {bgpInstances: [{name: one, localASN: 64512, peers: [{name: tor, peerAddress: "fe80::1%eth0", peerConfigRef: {name: tor}}]}]}}
+    ---
+    {apiVersion: cilium.io/v2, kind: CiliumBGPPeerConfig, metadata: {name: tor}, spec: {gracefulRestart: {enabled: true}, families: [{afi: ipv4, safi: unicast, advertisements: {}}]}}
+    ---
+    {apiVersion: cilium.io/v2, kind: CiliumBGPAdvertisement, metadata: {name: all}, spec: {advertisements: [{advertisementType: Service, service: {addresses: [LoadBalancerIP], aggregationLengthIPv4: 24}, selector: {}}]}}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: edge
+    spec:
+      addresses:
+      - 198.51.100.0/24
+      aggregate:
+        ipv4Length: 24
+      announce:
+      - BGP
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: edge-ipv6
+    spec:
+      addresses:
+      - 2001:db8::/64
+      announce:
+      - BGP
+      bgpPeers:
+      - nobody
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: tor
+    spec:
+      addresses:
+      - fe80::1%eth0
+      localASN: 64512
+  notes:
+  - 'CiliumLoadBalancerIPPool/edge: has other routers for IPv6 than for IPv4: its IPv6 addresses are in pool edge-ipv6'
+  - 'CiliumLoadBalancerIPPool/edge: has no router that gets all of pool edge-ipv6: Services keep their addresses, and no router learns them; replace nobody in spec.bgpPeers'
+- name: two load balancers keep their own routers
+  input: |
+    {apiVersion: v1, kind: ConfigMap, metadata: {name: config}, data: {config: "{peers: [{my-asn: 64512, peer-address: 192.0.2.1, source-address: 192.0.2.11}], address-pools: [{name: old, protocol: bgp, addresses: [198.51.100.0/24], bgp-advertisements: [{aggregation-length: 24}]}]}"}}
+    ---
+    {apiVersion: v1, kind: ConfigMap, metadata: {name: kubevip}, data: {cidr-global: 203.0.113.0/24}}
+    ---
+    apiVersion: apps/v1
+    kind: DaemonSet
+    metadata: {name: kube-vip}
+    spec: {template: {spec: {containers: [{image: kube-vip, args: [--bgp, --services, --localAS=64512, --sourceIP=192.0.2.12, "--bgppeers=192.0.2.2:64513"]}]}}}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: old
+    spec:
+      addresses:
+      - 198.51.100.0/24
+      aggregate:
+        ipv4Length: 24
+      announce:
+      - BGP
+      bgpPeers:
+      - router-1
+      withdrawWithoutBackends: true
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: VIPPool
+    metadata:
+      name: kubevip-global
+    spec:
+      addresses:
+      - 203.0.113.0/24
+      announce:
+      - BGP
+      bgpPeers:
+      - kube-vip-2
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: router-1
+    spec:
+      addresses:
+      - 192.0.2.1
+      localASN: 64512
+      sourceAddress: 192.0.2.11
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: kube-vip-2
+    spec:
+      addresses:
+      - 192.0.2.2
+      asn: 64513
+      localASN: 64512
+      sourceAddress: 192.0.2.12
