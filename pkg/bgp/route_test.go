@@ -57,7 +57,7 @@ func TestASecondAddressOfARouterYields(t *testing.T) {
 	first, twin := Peer{Router: vip4}, Peer{Router: vip4.Next()}
 	s := New(klog.Background(), func() {})
 	state := func(peer Peer, now bgp.FSMState) {
-		s.log.changed(apiutil.PeerState{NeighborAddress: peer.Router, SessionState: now, RouterID: loopback}, time.Now())
+		s.log.changed(apiutil.Peer{State: apiutil.PeerState{NeighborAddress: peer.Router, SessionState: now, RouterID: loopback}}, time.Now())
 	}
 	expect := func(when string, want int, peers ...Peer) {
 		t.Helper()
@@ -70,8 +70,8 @@ func TestASecondAddressOfARouterYields(t *testing.T) {
 			return s.rejected(bgp.BGP_ERROR_CEASE, bgp.BGP_ERROR_SUB_CONNECTION_COLLISION_RESOLUTION)
 		})
 	}
-	s.log.opening(first, testNode)
-	s.log.opening(twin, testNode)
+	s.log.opening(first)
+	s.log.opening(twin)
 	state(first, bgp.BGP_FSM_ESTABLISHED)
 	collide(twin)
 	expect("the collision ended no session", 0, first, twin)
@@ -79,7 +79,7 @@ func TestASecondAddressOfARouterYields(t *testing.T) {
 	expect("it ended the first session", 1, first, twin)
 	expect("the first peer is gone", 0, twin)
 
-	s.log.opening(twin, testNode)
+	s.log.opening(twin)
 	state(twin, bgp.BGP_FSM_ESTABLISHED)
 	state(twin, bgp.BGP_FSM_IDLE)
 	expect("a router with two links restarts", 0, first, twin)

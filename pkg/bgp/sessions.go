@@ -21,6 +21,9 @@ import (
 // Session is the state of a session with a router.
 type Session struct {
 	Router netip.Addr
+	// Local is the node's address in the session, or in the next attempt to open it. It is invalid if
+	// the node has no route to the router.
+	Local netip.Addr
 	// Since is when the session came up, ended, or was first tried.
 	Since time.Time
 	// Problem says why there is no session. It is empty if the session is established.
@@ -44,7 +47,6 @@ type sessions struct {
 type session struct {
 	Session
 	peer     Peer
-	node     Node
 	internal bool // the router has the node's AS number
 	// id is the router's BGP identifier in the last session.
 	id netip.Addr
@@ -75,15 +77,27 @@ func (s *sessions) forget(router netip.Addr) {
 }
 
 // opening records the first attempt to open a session.
-func (s *sessions) opening(peer Peer, node Node) {
+func (s *sessions) opening(peer Peer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if known := s.all[peer.Router]; known != nil && known.peer == peer {
 		return // an earlier attempt failed
 	}
 	s.all[peer.Router] = &session{
-		Session: Session{Router: peer.Router, Since: time.Now(), Problem: Connecting},
-		peer:    peer, node: node, internal: peer.ASN == peer.LocalASN,
+		Session: Session{Router: peer.Router, Since: time.Now(), Local: peer.local(), Problem: Connecting},
+		peer:    peer, internal: peer.ASN == peer.LocalASN,
+	}
+}
+
+// locate finds the node's address for each session that is not established. Routes and addresses may
+// have changed since the last attempt.
+func (s *sessions) locate() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, known := range s.all {
+		if known.Problem != "" {
+			known.Local = known.peer.local()
+		}
 	}
 }
 
@@ -109,7 +123,8 @@ func (s *sessions) list() []Session {
 }
 
 // changed handles a new state of a session.
-func (s *sessions) changed(state apiutil.PeerState, at time.Time) {
+func (s *sessions) changed(peer apiutil.Peer, at time.Time) {
+	state := peer.State
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	known := s.all[state.NeighborAddress]
@@ -124,7 +139,7 @@ func (s *sessions) changed(state apiutil.PeerState, at time.Time) {
 		}
 		known.Since, known.Problem = at, ""
 		known.internal = state.PeerASN == known.peer.LocalASN
-		known.id = state.RouterID
+		known.id, known.Local = state.RouterID, peer.Transport.LocalAddress.Unmap().WithZone("")
 		known.NoIPv4, known.NoIPv6 = !takes(state, bgp.RF_IPv4_UC), !takes(state, bgp.RF_IPv6_UC)
 		s.klog.Info("The BGP session is established", "router", known.Router, "asn", state.PeerASN)
 	case state.AdminState == api.PeerState_ADMIN_STATE_PFX_CT:
@@ -264,7 +279,7 @@ func (s *session) closed() string {
 			"another address of the router in spec.addresses"
 	}
 	return fmt.Sprintf("the router closed the connection: configure a neighbour %s there, with AS "+
-		"number %d", s.address(), s.peer.LocalASN)
+		"number %d", s.Local, s.peer.LocalASN)
 }
 
 // rejects explains a NOTIFICATION of this node during the first messages.
@@ -293,15 +308,7 @@ func (s *session) rejected(code, subcode uint8) string {
 	}
 	if code == bgp.BGP_ERROR_OPEN_MESSAGE_ERROR && subcode == bgp.BGP_ERROR_SUB_BAD_PEER_AS {
 		return fmt.Sprintf("the router refuses the session: its neighbour %s must have AS number "+
-			"%d, and must not be shut down", s.address(), s.peer.LocalASN)
+			"%d, and must not be shut down", s.Local, s.peer.LocalASN)
 	}
 	return "the router refuses the session: " + bgp.NewNotificationErrorCode(code, subcode).String()
-}
-
-// address returns the node's address that the router sees, in most networks.
-func (s *session) address() netip.Addr {
-	if s.peer.Router.Is4() {
-		return s.node.IPv4
-	}
-	return s.node.IPv6
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/osrg/gobgp/v4/api"
 	"github.com/osrg/gobgp/v4/pkg/apiutil"
+	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
 	"github.com/osrg/gobgp/v4/pkg/server"
 	"k8s.io/klog/v2"
 )
@@ -53,6 +55,17 @@ type Peer struct {
 	// BFD also detects a dead router by packets every 300 ms. Near says that the router is on a
 	// link of the node (RFC 5881), and not behind another router (RFC 5883).
 	BFD, Near bool
+}
+
+// local returns the address from which the kernel would reach the router. No packet is sent.
+func (p Peer) local() netip.Addr {
+	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(p.Router, bgp.BGP_PORT)))
+	if err != nil {
+		return netip.Addr{}
+	}
+	defer func() { _ = conn.Close() }()
+	local, _ := conn.LocalAddr().(*net.UDPAddr)
+	return local.AddrPort().Addr().Unmap().WithZone("")
 }
 
 // Speaker keeps sessions with routers. Several goroutines may call its methods.
@@ -98,6 +111,7 @@ func (s *Speaker) Set(node Node, peers []Peer, routes []Route) error {
 		}
 	}
 	s.node = node
+	s.log.locate()
 	s.findTwins(peers)
 	wanted := make(map[netip.Addr]Peer, len(peers))
 	for _, peer := range peers {
@@ -182,7 +196,7 @@ func (s *Speaker) setPeers(wanted map[netip.Addr]Peer) error {
 		if _, there := s.peers[router]; there {
 			continue
 		}
-		s.log.opening(peer, s.node)
+		s.log.opening(peer)
 		if first, twin := s.twins[peer]; twin {
 			s.log.failed(router, func(*session) string { return twinProblem(first) })
 			continue
@@ -244,7 +258,7 @@ func (s *Speaker) peerChanged(event *apiutil.WatchEventMessage_PeerEvent, at tim
 	if event.Type != apiutil.PEER_EVENT_STATE {
 		return
 	}
-	s.log.changed(event.Peer.State, at)
+	s.log.changed(event.Peer, at)
 	if event.Peer.State.AdminState == api.PeerState_ADMIN_STATE_PFX_CT {
 		time.AfterFunc(time.Minute, func() { s.retry(event.Peer.State.NeighborAddress) })
 	}

@@ -161,7 +161,7 @@ func TestRoutesOfBothFamiliesReachARouter(t *testing.T) {
 		"198.51.100.1/32 path 64512 by 127.0.0.1 {Communities: 64512:100} "+
 			"{LargeCommunity: [ 64512:1:100]}",
 		"2001:db8:1::1/128 path 64512 by 2001:db8::2")
-	if got := s.Sessions(); len(got) != 1 || got[0].Problem != "" || got[0].Since.IsZero() {
+	if got := s.Sessions(); len(got) != 1 || got[0].Problem != "" || got[0].Since.IsZero() || got[0].Local != loopback {
 		t.Errorf("sessions %v, want one without a problem", got)
 	}
 	must(t, s.Set(testNode, peers, []Route{{VIP: vip4, Rank: 2}}))
@@ -241,9 +241,9 @@ func TestMissingSessionsHaveAReason(t *testing.T) {
 	}{
 		"nobody listens": {func() Peer { return (&router{port: portOf(free)}).peer() }, "connection refused"},
 		"no such neighbour": {func() Peer { return (&router{port: portOf(closing)}).peer() },
-			"the router closed the connection: configure a neighbour 192.0.2.2 there, with AS number 64512"},
+			"the router closed the connection: configure a neighbour 127.0.0.1 there, with AS number 64512"},
 		"the router expects another AS number": {func() Peer { return newRouter(t, 64513, expects(64999)).peer() },
-			"the router refuses the session: its neighbour 192.0.2.2 must have AS number 64512"},
+			"the router refuses the session: its neighbour 127.0.0.1 must have AS number 64512"},
 		"the router has another AS number": {func() Peer {
 			peer := newRouter(t, 64513, nil).peer()
 			peer.ASN = 64999

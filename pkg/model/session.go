@@ -11,6 +11,9 @@ type Session struct {
 	Peer string `json:"peer"`
 	// Router is invalid if the node does not know the address of a router.
 	Router netip.Addr `json:"router,omitzero"`
+	// Local is the node's address in the session, or in the next attempt to open it. It has no zone, and
+	// is invalid if the node has no route to the router, or an older speaker.
+	Local netip.Addr `json:"local,omitzero"`
 	// Since is when the session came up, ended, or was first tried.
 	Since time.Time `json:"since"`
 	// Problem says why there is no session. It is empty if the session is established.

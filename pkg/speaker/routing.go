@@ -261,7 +261,7 @@ func (r *routing) sessions() []model.Session {
 		if name := r.names[session.Router]; name != "" {
 			out = append(out, model.Session{
 				Peer: name, Router: session.Router, Since: session.Since.UTC().Truncate(time.Second),
-				Problem: session.Problem, NoIPv4: session.NoIPv4, NoIPv6: session.NoIPv6,
+				Local: session.Local, Problem: session.Problem, NoIPv4: session.NoIPv4, NoIPv6: session.NoIPv6,
 			})
 		}
 	}
