@@ -88,8 +88,8 @@ func (p *Problems) checkSource(path string, entry filePeer, hosts int) {
 	}):
 		p.Add(path, "%s and all addresses must be of one family: write an entry for each family", source)
 	case hosts > 1:
-		p.note(path, "only one host has %s, and the others get no session: if all hosts have this file, "+
-			"use sourceInterface", source)
+		p.note(path, "only one host has %s: write its own address into the file of each host, or use "+
+			"sourceInterface", source)
 	}
 }
 

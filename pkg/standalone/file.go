@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -36,8 +37,8 @@ type Content struct {
 	Path string
 	// Notes name the settings without effect, or with another than people may expect.
 	Notes []string
-	// Digest is equal on two hosts if their files mean the same. Interfaces do not count, because
-	// hosts may name them differently.
+	// Digest is equal on two hosts if their files mean the same. Interfaces and the sources of sessions
+	// do not count, because each host has its own.
 	Digest string
 
 	raw []byte
@@ -106,7 +107,16 @@ func digest(file source.HostFile) (string, error) {
 		vips[i] = vip.DeepCopy()
 		vips[i].Spec.Interfaces = nil
 	}
-	file.VIPs = vips
+	file.VIPs, file.Peers = vips, slices.Clone(file.Peers)
+	for i, peer := range file.Peers {
+		file.Peers[i] = peer.DeepCopy()
+		spec := &file.Peers[i].Spec
+		spec.SourceAddress, spec.SourceInterface = "", ""
+		for j, router := range spec.Addresses {
+			address, _, _ := strings.Cut(string(router), "%")
+			spec.Addresses[j] = v1alpha1.RouterAddress(address)
+		}
+	}
 	meaning, err := json.Marshal(file)
 	sum := sha256.Sum256(meaning)
 	return hex.EncodeToString(sum[:4]), err

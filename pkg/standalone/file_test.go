@@ -45,6 +45,25 @@ func TestHostsMayNameTheirInterfacesDifferently(t *testing.T) {
 	}
 }
 
+func TestHostsMayHaveTheirOwnEndsOfSessions(t *testing.T) {
+	const file = `hosts: [192.0.2.1, 192.0.2.2]
+bgp:
+- {localASN: 1, addresses: ["fe80::1%eth0"], sourceInterface: eth0}
+- {localASN: 1, addresses: [192.0.2.254], sourceAddress: 10.0.0.1}
+vips: [{address: 198.51.100.1, announce: [BGP]}]
+`
+	first := read(t, file)
+	if other := read(t, strings.NewReplacer("eth0", "ens3", "10.0.0.1", "10.0.0.2").Replace(file)); other.Digest != first.Digest {
+		t.Error("files that differ in the ends of their sessions count as different")
+	}
+	if other := read(t, strings.Replace(file, "fe80::1", "fe80::2", 1)); other.Digest == first.Digest {
+		t.Error("files that differ in a router count as equal")
+	}
+	if got := first.Peers[0].Spec; got.Addresses[0] != "fe80::1%eth0" || got.SourceInterface != "eth0" {
+		t.Errorf("the first entry is %+v", got)
+	}
+}
+
 func TestErrorsNameTheFileThatPeopleWrote(t *testing.T) {
 	for text, want := range map[string]string{
 		alive + "instances: []\n": "alive.yaml, line 3: instances: the field is also in line 1: remove one",
