@@ -1,201 +1,206 @@
 package main
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/kube"
-	"github.com/fairlead/fairlead/pkg/plan"
-	ranges "github.com/fairlead/fairlead/pkg/pool"
+	"github.com/fairlead/fairlead/pkg/printable"
+	"github.com/fairlead/fairlead/pkg/why"
 )
 
 const routerLong = `Prints the configuration that a router needs for the sessions with the nodes: a
 neighbour for each node, the addresses that the nodes may announce, and multipath. The
 format is that of FRR. Cisco, Arista and other routers have almost the same commands.
 
-The router sends no routes to the nodes, and accepts only addresses of the pools that are
-announced by BGP. So run the command again after you changed these pools or the nodes.`
+The router sends no routes to the nodes, and accepts only addresses of the pools that it
+shall learn. So run the command again after you changed these pools or the nodes, and give
+the result to the router again. Sessions and routes that stay are not interrupted.`
+
+const routerExample = `  kubectl fairlead router-config --asn 64513
+  kubectl fairlead router-config rack-a
+  ssh router vtysh -c "'show running-config'" | kubectl fairlead router-config rack-a --running -`
+
+// routerOptions are the argument and the flags of router-config.
+type routerOptions struct {
+	peer, router, link, running string
+	asn                         uint32
+}
 
 func routerCommand(conn *connection) *cobra.Command {
-	var asn uint32
+	var o routerOptions
 	cmd := &cobra.Command{
 		Use:     "router-config [BGPPEER]",
 		Short:   "Prints the configuration that a router needs for VIPs by BGP",
 		Long:    routerLong,
-		Example: "  kubectl fairlead router-config --asn 64513\n  kubectl fairlead router-config rack-a",
+		Example: routerExample,
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := conn.connect(); err != nil {
 				return err
 			}
-			return printRouterConfig(cmd.Context(), cmd.OutOrStdout(), conn, strings.Join(args, ""), asn)
+			o.peer = strings.Join(args, "")
+			return o.print(cmd, conn)
 		},
 	}
-	conn.addFlags(cmd.Flags())
-	cmd.Flags().Uint32Var(&asn, "asn", 0,
-		"AS number of the router; if 0, spec.asn of the BGPPeer is used")
+	flags := cmd.Flags()
+	conn.addFlags(flags)
+	flags.Uint32Var(&o.asn, "asn", 0, "AS number of the router; if 0, spec.asn of the BGPPeer is used")
+	flags.StringVar(&o.router, "router", "", "address of the router, if the nodes reach their routers in "+
+		"different ways; if empty, the result is for all routers")
+	flags.StringVar(&o.link, "interface", "", "interface of the router that leads to the nodes, for "+
+		"sessions between link-local addresses")
+	flags.StringVar(&o.running, "running", "", "file with the router's present configuration, or - for "+
+		"standard input; the result then removes the nodes and prefix lists that are gone")
 	return cmd
 }
 
-func printRouterConfig(
-	ctx context.Context, out io.Writer, conn *connection, name string, asn uint32,
-) error {
-	api := conn.clients.Fairlead.FairleadV1alpha1()
-	peers, err := api.BGPPeers().List(ctx, metav1.ListOptions{})
-	if apierrors.IsNotFound(err) {
-		return fmt.Errorf("this cluster has no resource BGPPeer: install this version of Fairlead, "+
-			"with its definitions: %w", err)
-	}
+func (o routerOptions) print(cmd *cobra.Command, conn *connection) error {
+	running, err := readRunning(o.running, cmd.InOrStdin())
 	if err != nil {
-		return fmt.Errorf("read BGPPeers: %w", err)
+		return err
 	}
-	pools, err := api.VIPPools().List(ctx, metav1.ListOptions{})
-	if err != nil {
-		return fmt.Errorf("read VIPPools: %w", err)
-	}
-	nodes, err := conn.clients.Core.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
-	if err != nil {
+	var facts why.Facts
+	if err := conn.readNodes(cmd.Context(), &facts); err != nil {
 		return fmt.Errorf("read Nodes: %w", err)
 	}
-	found := false
-	for i := range peers.Items {
-		peer := &peers.Items[i]
-		if name != "" && peer.Name != name {
-			continue
-		}
-		number := asn
-		if number == 0 && peer.Spec.ASN != nil {
-			number = uint32(*peer.Spec.ASN)
-		}
-		if number == 0 {
-			return fmt.Errorf("BGPPeer %s accepts routers with any AS number: name the AS number of "+
-				"the router, for example --asn=64513", peer.Name)
-		}
-		config, err := routerConfig(peer, number, nodes.Items, pools.Items)
-		if err != nil {
-			return err
-		}
-		found = true
-		fmt.Fprint(out, config)
+	if err := conn.readLeases(cmd.Context(), &facts); err != nil {
+		facts.Unread = append(facts.Unread, err.Error()+": the neighbours are the addresses of the Node objects")
 	}
-	if !found {
-		return fmt.Errorf("there is no BGPPeer %s: create one (docs/bgp.md), or look at kubectl get "+
-			"bgppeers", name)
+	configs, err := o.configs(cmd.Context(), conn, facts)
+	if err != nil {
+		return err
+	}
+	doubts, paths, mixed := facts.Unread, 0, false
+	for _, config := range configs {
+		doubts, paths = append(doubts, config.doubts()...), paths+len(config.neighbours)
+		mixed = mixed || config.peer.Spec.LocalASN != configs[0].peer.Spec.LocalASN
+	}
+	if running != "" && len(doubts) > 0 { // a neighbour that works might be among the removed ones
+		running, doubts = "", append(doubts, "--running: until then the result removes nothing")
+	}
+	fmt.Fprint(cmd.OutOrStdout(), frrHead)
+	for _, config := range configs {
+		config.paths, config.mixed, config.running = paths, mixed, running
+		fmt.Fprint(cmd.OutOrStdout(), config)
+	}
+	for _, doubt := range doubts {
+		fmt.Fprintln(cmd.ErrOrStderr(), printable.Line(doubt))
 	}
 	return nil
 }
 
-// routerConfig returns the configuration of a router for one BGPPeer.
-func routerConfig(
-	peer *v1alpha1.BGPPeer, asn uint32, nodes []corev1.Node, pools []v1alpha1.VIPPool,
-) (string, error) {
-	var b strings.Builder
-	group := "fairlead-" + peer.Name
-	fmt.Fprintf(&b, "! BGPPeer %s: its nodes have AS number %d\n", peer.Name, peer.Spec.LocalASN)
-	writePrefixLists(&b, group, pools)
-	fmt.Fprintf(&b, "route-map %s-out deny 10\nexit\n!\nrouter bgp %d\n", group, asn)
-	line := func(format string, args ...any) { fmt.Fprintf(&b, " neighbor "+format+"\n", args...) }
-	line("%s peer-group", group)
-	line("%s remote-as %d", group, peer.Spec.LocalASN)
-	hold := cmp.Or(peer.Spec.HoldSeconds, v1alpha1.DefaultHoldSeconds)
-	line("%s timers %d %d", group, max(hold/3, 1), hold)
-	if peer.Spec.BFD {
-		line("%s bfd", group)
+// runningMost limits the configuration of a router.
+const runningMost = 64 << 20
+
+// readRunning reads the file of the flag --running.
+func readRunning(name string, in io.Reader) (string, error) {
+	if name == "" {
+		return "", nil
 	}
-	fmt.Fprintf(&b, " ! If Secret %s has a password for the BGPPeer:\n", kube.BGPSecret)
-	fmt.Fprintf(&b, " ! neighbor %s password PASSWORD\n", group)
-	for i := range nodes {
-		applies, err := plan.PeersWith(peer, nodes[i].Labels)
+	if name != "-" {
+		file, err := os.Open(name)
 		if err != nil {
-			return "", fmt.Errorf("BGPPeer %s: %w", peer.Name, err)
+			return "", fmt.Errorf("--running: %w", err)
 		}
-		if addr := sessionAddress(peer, &nodes[i]); applies && addr.IsValid() {
-			fmt.Fprintf(&b, " ! node %s\n", nodes[i].Name)
-			line("%s peer-group %s", addr, group)
-		}
+		defer func() { _ = file.Close() }()
+		in = file
 	}
-	for _, family := range []string{"ipv4", "ipv6"} {
-		fmt.Fprintf(&b, " !\n address-family %s unicast\n", family)
-		for _, setting := range []string{
-			"activate", "prefix-list " + group + " in", "route-map " + group + "-out out",
-		} {
-			fmt.Fprintf(&b, "  neighbor %s %s\n", group, setting)
-		}
-		b.WriteString("  maximum-paths 32\n  maximum-paths ibgp 32\n exit-address-family\n")
+	text, err := io.ReadAll(io.LimitReader(in, runningMost))
+	if err == nil && !strings.Contains("\n"+string(text), "\nrouter bgp ") {
+		err = errors.New("no line begins with router bgp: give the output of show running-config")
 	}
-	b.WriteString("exit\n!\n")
-	return b.String(), nil
+	if err != nil {
+		return "", fmt.Errorf("--running %s: %w", name, err)
+	}
+	return string(text), nil
 }
 
-// sessionAddress returns the address from which a node opens its sessions, in most networks.
-func sessionAddress(peer *v1alpha1.BGPPeer, node *corev1.Node) netip.Addr {
-	addresses := kube.NodeAddresses(node)
-	is4 := slices.ContainsFunc(addresses, netip.Addr.Is4)
-	if len(peer.Spec.Addresses) > 0 {
-		is4 = !strings.Contains(string(peer.Spec.Addresses[0]), ":")
+// configs returns a configuration for each BGPPeer that the options select.
+func (o routerOptions) configs(ctx context.Context, conn *connection, facts why.Facts) (out []frr, err error) {
+	router, err := netip.ParseAddr(o.router)
+	if err != nil && o.router != "" {
+		return nil, fmt.Errorf("--router %q is not an IP address: write the address of the router", o.router)
 	}
-	if i := slices.IndexFunc(addresses, func(a netip.Addr) bool { return a.Is4() == is4 }); i >= 0 {
-		return addresses[i]
+	peers, pools, err := readRouting(ctx, conn)
+	if err != nil {
+		return nil, err
 	}
-	return netip.Addr{}
-}
-
-// writePrefixLists writes the lists of the addresses that nodes may announce.
-func writePrefixLists(b *strings.Builder, name string, pools []v1alpha1.VIPPool) {
-	lists := map[bool][]netip.Prefix{}
-	for _, p := range pools {
-		if !slices.Contains(p.Spec.Announce, v1alpha1.AnnounceBGP) {
+	peers = slices.DeleteFunc(peers, func(peer v1alpha1.BGPPeer) bool { return o.peer != "" && peer.Name != o.peer })
+	if len(peers) == 0 {
+		return nil, fmt.Errorf("there is no BGPPeer %s: create one (docs/bgp.md), or look at kubectl get "+
+			"bgppeers", o.peer)
+	}
+	for i := range peers {
+		config := frr{peer: &peers[i], asn: o.asn, pools: pools, link: o.link}
+		if config.neighbours, err = neighboursOf(config.peer, facts, router); err != nil {
+			return nil, err
+		}
+		if router.IsValid() && len(config.neighbours) == 0 {
 			continue
 		}
-		for _, entry := range p.Spec.Addresses {
-			if r, err := ranges.ParseRange(string(entry)); err == nil {
-				lists[r.First.Is4()] = append(lists[r.First.Is4()], prefixesOf(r)...)
-			}
+		if config.asn == 0 && config.peer.Spec.ASN == nil {
+			return nil, fmt.Errorf("BGPPeer %s accepts routers with any AS number: name the AS number of "+
+				"the router, for example --asn=64513", config.peer.Name)
+		} else if config.asn == 0 {
+			config.asn = uint32(*config.peer.Spec.ASN)
 		}
+		out = append(out, config)
 	}
-	for _, is4 := range []bool{true, false} {
-		command := "ipv6"
-		if is4 {
-			command = "ip"
-		}
-		if len(lists[is4]) == 0 {
-			fmt.Fprintf(b, "%s prefix-list %s deny any\n", command, name)
-		}
-		for _, prefix := range lists[is4] {
-			length := ""
-			if bits := prefix.Addr().BitLen(); prefix.Bits() < bits {
-				length = fmt.Sprintf(" ge %d", bits)
-			}
-			fmt.Fprintf(b, "%s prefix-list %s permit %s%s\n", command, name, prefix, length)
-		}
+	if len(out) == 0 {
+		return nil, fmt.Errorf("--router: no node has the router %s: compare it with spec.addresses of the "+
+			"BGPPeers, or with the default gateways of the nodes", router)
 	}
+	return out, nil
 }
 
-// prefixesOf returns the fewest networks that cover exactly a range.
-func prefixesOf(r ranges.Range) (out []netip.Prefix) {
-	for first := r.First; first.IsValid() && !r.Last.Less(first); {
-		bits := first.BitLen()
-		end := first
-		for bits > 0 {
-			wider, err := ranges.ParseRange(netip.PrefixFrom(first, bits-1).Masked().String())
-			if err != nil || wider.First != first || r.Last.Less(wider.Last) {
-				break
-			}
-			bits, end = bits-1, wider.Last
+func readRouting(ctx context.Context, conn *connection) ([]v1alpha1.BGPPeer, []v1alpha1.VIPPool, error) {
+	api := conn.clients.Fairlead.FairleadV1alpha1()
+	peers, err := api.BGPPeers().List(ctx, metav1.ListOptions{})
+	if apierrors.IsNotFound(err) {
+		return nil, nil, fmt.Errorf("this cluster has no resource BGPPeer: install this version of Fairlead, "+
+			"with its definitions: %w", err)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("read BGPPeers: %w", err)
+	}
+	pools, err := api.VIPPools().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, nil, fmt.Errorf("read VIPPools: %w", err)
+	}
+	return peers.Items, pools.Items, nil
+}
+
+// doubts says why the configuration may not work. Each kind names its first node.
+func (f frr) doubts() (out []string) {
+	far := map[netip.Addr]bool{}
+	for _, kind := range []struct {
+		applies func(neighbour) bool
+		text    string
+	}{
+		{func(n neighbour) bool { return !n.addr.IsValid() }, "has not told from which address its sessions " +
+			"come: look at kubectl get bgppeers, and run the command again"},
+		{func(n neighbour) bool { return n.addr.Is6() && n.addr.IsLinkLocalUnicast() && f.link == "" },
+			"has a link-local address: name the router's interface to the nodes with --interface"},
+		{func(n neighbour) bool {
+			before, seen := far[n.addr]
+			far[n.addr] = n.far
+			return seen && before != n.far && f.peer.Spec.BFD
+		}, "is on a link of only some routers, and BFD differs for them: choose a router with --router"},
+	} {
+		if i := slices.IndexFunc(f.neighbours, kind.applies); i >= 0 {
+			out = append(out, fmt.Sprintf("BGPPeer %s: node %s %s", f.peer.Name, f.neighbours[i].node, kind.text))
 		}
-		out = append(out, netip.PrefixFrom(first, bits))
-		first = end.Next()
 	}
 	return out
 }

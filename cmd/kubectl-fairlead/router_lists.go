@@ -1,0 +1,93 @@
+package main
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	ranges "github.com/fairlead/fairlead/pkg/pool"
+)
+
+// prefixLists returns the lists of the routes that the nodes of a BGPPeer may announce, and their name.
+// The name follows from the content. So a router changes from complete old lists to complete new ones,
+// and no entry of the old lists counts any more.
+func prefixLists(peer *v1alpha1.BGPPeer, pools []v1alpha1.VIPPool) (name, text string) {
+	entries := map[string][]string{}
+	for _, p := range pools {
+		if !slices.Contains(p.Spec.Announce, v1alpha1.AnnounceBGP) ||
+			len(p.Spec.BGPPeers) > 0 && !slices.Contains(p.Spec.BGPPeers, peer.Name) {
+			continue
+		}
+		for _, prefix := range networksOf(&p) {
+			command := "ipv6"
+			if prefix.Addr().Is4() {
+				command = "ip"
+			}
+			// A VIP may have a single route in spite of an aggregate.
+			for _, length := range []int{prefix.Addr().BitLen(), p.Spec.Aggregate.Around(prefix.Addr()).Bits()} {
+				if length >= prefix.Bits() {
+					entries[command] = append(entries[command], "permit "+routesIn(prefix, length))
+				}
+			}
+		}
+	}
+	var b strings.Builder
+	for _, command := range []string{"ip", "ipv6"} {
+		list := slices.Compact(slices.Sorted(slices.Values(entries[command])))
+		if len(list) == 0 {
+			list = []string{"deny any"}
+		}
+		for i, entry := range list {
+			fmt.Fprintf(&b, "%s prefix-list NAME seq %d %s\n", command, 5*(i+1), entry)
+		}
+	}
+	sum := sha256.Sum256([]byte(b.String()))
+	name = fmt.Sprintf("%s-%x", groupOf(peer), sum[:4])
+	return name, strings.ReplaceAll(b.String(), "NAME", name)
+}
+
+// routesIn describes the routes of one length within a network.
+func routesIn(network netip.Prefix, length int) string {
+	switch length {
+	case network.Bits():
+		return network.String()
+	case network.Addr().BitLen():
+		return fmt.Sprintf("%s ge %d", network, length)
+	}
+	return fmt.Sprintf("%s ge %d le %[2]d", network, length)
+}
+
+// networksOf returns the fewest networks that cover exactly the valid addresses of a pool.
+func networksOf(p *v1alpha1.VIPPool) (out []netip.Prefix) {
+	var all []ranges.Range
+	for _, entry := range p.Spec.Addresses {
+		if r, err := ranges.ParseRange(string(entry)); err == nil {
+			all = append(all, r)
+		}
+	}
+	for _, r := range ranges.NewSet(all...).Ranges() {
+		out = append(out, prefixesOf(r)...)
+	}
+	return out
+}
+
+// prefixesOf returns the fewest networks that cover exactly a range.
+func prefixesOf(r ranges.Range) (out []netip.Prefix) {
+	for first := r.First; first.IsValid() && !r.Last.Less(first); {
+		bits := first.BitLen()
+		end := first
+		for bits > 0 {
+			wider, err := ranges.ParseRange(netip.PrefixFrom(first, bits-1).Masked().String())
+			if err != nil || wider.First != first || r.Last.Less(wider.Last) {
+				break
+			}
+			bits, end = bits-1, wider.Last
+		}
+		out = append(out, netip.PrefixFrom(first, bits))
+		first = end.Next()
+	}
+	return out
+}
