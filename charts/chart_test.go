@@ -227,6 +227,9 @@ func TestChartValuesReachTheObjects(t *testing.T) {
 		{"speaker: {seLinuxType: spc_t}", speaker, []any{"spec", "template", "spec", "securityContext", "seLinuxOptions", "type"}, "spc_t"},
 		{"imagePullSecrets: [{name: s}]", speaker, []any{"spec", "template", "spec", "imagePullSecrets", 0, "name"}, "s"},
 		{"pools: {lan: {addresses: [192.0.2.1]}}", "VIPPool <nil>/lan", []any{"spec", "addresses", 0}, "192.0.2.1"},
+		{"pools: {edge: {addresses: [192.0.2.0/24], aggregate: {ipv4Length: 24}}}", "VIPPool <nil>/edge", []any{"spec", "aggregate", "ipv4Length"}, "24"},
+		{"bgpPeers: {core: {localASN: 4200000000, gracefulRestart: false}}", "BGPPeer <nil>/core", []any{"spec", "gracefulRestart"}, "false"},
+		{"bgpPeers: {core: {localASN: 64512}}", "BGPPeer <nil>/core", []any{"spec", "localASN"}, "64512"},
 		{"podDisruptionBudget: true", "PodDisruptionBudget fairlead-system/fairlead-controller", []any{"spec", "maxUnavailable"}, "1"},
 		{"networkPolicy: true", "NetworkPolicy fairlead-system/fairlead-controller", []any{"spec", "ingress", 0, "ports", 0, "port"}, "metrics"},
 		{"monitoring: {podMonitor: true, labels: {release: p}}", "PodMonitor fairlead-system/fairlead", []any{"metadata", "labels", "release"}, "p"},
@@ -234,7 +237,7 @@ func TestChartValuesReachTheObjects(t *testing.T) {
 		{"monitoring: {dashboard: true}", "ConfigMap fairlead-system/fairlead-dashboard", []any{"data", "fairlead.json"}, `"title": "Fairlead"`},
 	} {
 		t.Run(test.values, func(t *testing.T) {
-			o := mustRender(t, test.values, "fairlead.dev/v1alpha1/VIPPool")[test.object]
+			o := mustRender(t, test.values, "fairlead.dev/v1alpha1/VIPPool", "fairlead.dev/v1alpha1/BGPPeer")[test.object]
 			if got := fmt.Sprint(at(o, test.path...)); !strings.Contains(got, test.want) {
 				t.Errorf("%v of %s is %s, want %s", test.path, test.object, got, test.want)
 			}
@@ -264,6 +267,7 @@ func TestInvalidChartValuesAreRefused(t *testing.T) {
 		"image: a/b:c\nplacement: elsewhere":     "placement",
 		"image: a/b:c\nspeakr: {}":               "speakr",
 		"image: a/b:c\npools: {lan: {range: a}}": "addresses",
+		"image: a/b:c\nbgpPeers: {a: {asn: 1}}":  "localASN",
 	} {
 		if _, _, err := render(t, values); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%q: %v, want %q", values, err, says)
@@ -277,6 +281,10 @@ func TestChartCreatesPoolsOnlyAfterTheirCRD(t *testing.T) {
 	if err != nil || objects["VIPPool <nil>/lan"] != nil || !strings.Contains(notes, "helm upgrade") {
 		t.Errorf("the first installation has pools, or no note about them: error %v; notes:\n%s",
 			err, notes)
+	}
+	objects, notes, err = render(t, "image: "+image+"\nbgpPeers: {core: {localASN: 64512}}")
+	if err != nil || objects["BGPPeer <nil>/core"] != nil || !strings.Contains(notes, "helm upgrade") {
+		t.Errorf("the first installation has BGPPeers, or no note about them: error %v; notes:\n%s", err, notes)
 	}
 }
 

@@ -13,6 +13,8 @@ placement: host
 
 # VIPPools by name, each with its spec: {lan: {addresses: [192.0.2.10-192.0.2.50]}}. See NOTES after the first installation.
 pools: {}
+# BGPPeers by name, each with its spec: {fabric: {localASN: 64512}}.
+bgpPeers: {}
 
 controller:
   replicas: 2

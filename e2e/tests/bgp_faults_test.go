@@ -6,186 +6,236 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"slices"
+	"strings"
 	"testing"
 	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// noticed is what a client behind the router notices of an event.
-type noticed struct{ failed, sent int }
-
-// watchFar sends requests from the client behind the router during an event, and until all
-// addresses answer again.
-func watchFar(
-	t *testing.T, s *scenario.Scenario, addresses []netip.Addr, event func(context.Context) error,
-) noticed {
-	t.Helper()
-	return watchFrom(t, s, "far", addresses, event)
+// routedService is a Service by BGP with a client behind the router. The nodes are equal, so n3 has all
+// faults.
+type routedService struct {
+	*scenario.Scenario
+	router    *scenario.Router
+	config    string
+	addresses []netip.Addr
 }
 
-// watchFrom is like watchFar, for any host.
-func watchFrom(
-	t *testing.T, s *scenario.Scenario, host string, addresses []netip.Addr, event func(context.Context) error,
-) (out noticed) {
-	t.Helper()
-	ctx := withTimeout(t.Context(), t)
-	probe, err := s.Probe(ctx, host, cluster.ProbeOptions{}, scenario.URLs(addresses)...)
-	must(t, err)
-	must(t, scenario.Until(ctx, probe.Up))
-	must(t, event(ctx))
-	time.Sleep(time.Second) // long enough for a lost request to time out
-	must(t, scenario.Until(ctx, probe.Up))
-	summaries, err := probe.Stop()
-	must(t, err)
-	for _, summary := range summaries {
-		out.failed, out.sent = out.failed+summary.Failed, out.sent+summary.Sent
-		t.Logf("%s: %d of %d requests failed, within %.0f ms from %s: %v", summary.URL,
-			summary.Failed, summary.Sent, summary.FailedForMS, summary.FirstFailed, summary.Why)
-	}
-	return out
-}
+// patientPeer keeps a busy machine from ending sessions.
+func patientPeer(spec *v1alpha1.BGPPeerSpec) { spec.HoldSeconds = 60 }
 
-// expectNothing fails if a client noticed an event that clients must not notice. A machine that is
-// busy with other work loses requests, so single requests count only on a quiet machine.
-func expectNothing(t *testing.T, seen noticed) {
+// serveRouted starts the router, and a Service with a pod on each of the nodes.
+func serveRouted(t *testing.T, name string, change func(*v1alpha1.BGPPeerSpec), nodes ...string) routedService {
 	t.Helper()
-	if seen.failed > seen.sent/2 || seen.failed > 0 && os.Getenv(strictVariable) != "" {
-		t.Errorf("%d of %d requests failed", seen.failed, seen.sent)
-	}
-}
-
-// TestWhatClientsOfARoutedAddressNotice has a row of the table in docs/bgp.md in each subtest. The
-// nodes are equal, so n3 has all faults.
-func TestWhatClientsOfARoutedAddressNotice(t *testing.T) {
 	s, ctx := connect(t)
-	s.Edge(t, nil)
-	config := routerConfig(t)
-	router := s.RouteDuring(t, "router", config)
-	addresses := webService(t, s, "row", "n1", "n2")
-	hops := func(ctx context.Context, count int) error {
-		return router.WaitForHops(ctx, count, addresses...)
+	s.Edge(t, change)
+	r := routedService{Scenario: s, config: routerConfig(t)}
+	r.router = s.RouteDuring(t, "router", r.config)
+	dropUnrouted(t, s, "router")
+	r.addresses = allProtocolsService(t, s, name, nodes...)
+	must(t, r.hops(withTimeout(ctx, t), 3))
+	for _, addr := range r.addresses {
+		waitUntilClientSeen(t, s, "far", addr, len(nodes))
 	}
-	must(t, hops(withTimeout(ctx, t), 3))
-	fault := func(kind cluster.FaultKind) func(context.Context) error {
-		return func(ctx context.Context) error { return s.Fault(ctx, kind, "n3") }
-	}
-	// steady fails if the router changes a route during a time.
-	steady := func(ctx context.Context, during time.Duration) error {
-		for until := time.Now().Add(during); time.Now().Before(until); time.Sleep(50 * time.Millisecond) {
-			for _, addr := range addresses {
-				if found, err := router.Hops(ctx, addr); err != nil || len(found) != 3 {
-					return errors.Join(fmt.Errorf("the router sends %s to %v", addr, found), err)
-				}
+	awaitAll(t, s, "far", r.urls())
+	return r
+}
+
+// dropUnrouted lets a router drop packets for VIPs without a route. After an ICMP error a client would not
+// try again.
+func dropUnrouted(t *testing.T, s *scenario.Scenario, host string) {
+	t.Helper()
+	_, err := s.Output(t.Context(), host, "sh", "-ec", `ip link add sink up type dummy
+ip route add 198.51.100.0/24 dev sink metric 9000; ip route add fd51::/64 dev sink metric 9000`)
+	must(t, err)
+	t.Cleanup(func() {
+		must(t, s.Exec(context.Background(), host, cluster.Stdio{}, "ip", "link", "delete", "sink"))
+	})
+}
+
+func (r routedService) urls() []string {
+	return slices.Concat(scenario.URLs(r.addresses), udpURLs(r.addresses))
+}
+
+func (r routedService) hops(ctx context.Context, count int) error {
+	return r.router.WaitForHops(ctx, count, r.addresses...)
+}
+
+// steady fails if the router changes a route during a time.
+func (r routedService) steady(ctx context.Context, during time.Duration) error {
+	for until := time.Now().Add(during); time.Now().Before(until); time.Sleep(200 * time.Millisecond) {
+		for _, addr := range r.addresses {
+			if found, err := r.router.Hops(ctx, addr); err != nil || len(found) != 3 {
+				return errors.Join(fmt.Errorf("the router sends %s to %v", addr, found), err)
 			}
 		}
-		return nil
 	}
+	return nil
+}
 
-	t.Run("node cordoned and uncordoned", func(t *testing.T) {
-		expectNothing(t, watchFar(t, s, addresses, func(ctx context.Context) error {
-			return errors.Join(s.Cordon(ctx, "n3", true), hops(ctx, 2), s.Cordon(ctx, "n3", false),
-				hops(ctx, 3))
+// event is what happens in a row of the table. It may check the established connections on its way.
+type event func(ctx context.Context, open *crowd) error
+
+// nothing fails if an event loses one request or datagram, or breaks one connection.
+func (r routedService) nothing(happen event) func(*testing.T) {
+	return func(t *testing.T) {
+		open := openCrowd(t, r.Scenario, "far", 20, r.addresses...)
+		expectNothing(t, watchURLs(t, r.Scenario, "far", r.urls(), patience, func(ctx context.Context) error {
+			return errors.Join(happen(ctx, open), open.intact())
 		}))
-	})
-	t.Run("all nodes cordoned", func(t *testing.T) {
-		expectNothing(t, watchFar(t, s, addresses, func(ctx context.Context) error {
-			for i, node := range []string{"n1", "n2", "n3"} {
-				if err := errors.Join(s.Cordon(ctx, node, true), hops(ctx, []int{2, 1, 3}[i])); err != nil {
-					return err
-				}
-			}
-			for _, node := range []string{"n1", "n2", "n3"} {
-				if err := s.Cordon(ctx, node, false); err != nil {
-					return err
-				}
-			}
-			return hops(ctx, 3)
-		}))
-	})
-	t.Run("speaker killed, back after 5 s", func(t *testing.T) {
-		expectNothing(t, watchFar(t, s, addresses, func(ctx context.Context) error {
-			return errors.Join(fault(cluster.KillSpeaker)(ctx), steady(ctx, 5*time.Second),
-				fault(cluster.StartSpeaker)(ctx), steady(ctx, 8*time.Second))
-		}))
-	})
-	t.Run("speaker upgraded", func(t *testing.T) {
-		expectNothing(t, watchFar(t, s, addresses, func(ctx context.Context) error {
-			return errors.Join(fault(cluster.StopSpeaker)(ctx), steady(ctx, time.Second),
-				fault(cluster.StartSpeaker)(ctx), steady(ctx, 8*time.Second))
-		}))
-	})
-	t.Run("API server away", func(t *testing.T) {
-		expectNothing(t, watchFar(t, s, addresses, func(ctx context.Context) error {
-			return errors.Join(s.Fault(ctx, cluster.APIDown, ""), steady(ctx, 15*time.Second),
-				s.Fault(ctx, cluster.APIUp, ""))
-		}))
-		waitForSessions(t, s, "fabric", "3/3", "")
-	})
-	t.Run("node cut off from the cluster only", func(t *testing.T) {
-		// The node reaches neither the API server nor another node, but the router.
-		const cut = `nft -f - <<END
+	}
+}
+
+// waits fails if an event loses one request by TCP, or breaks one connection. On a quiet machine it also
+// fails if packets are lost for too long.
+func (r routedService) waits(most time.Duration, happen event) func(*testing.T) {
+	return func(t *testing.T) {
+		open := openCrowd(t, r.Scenario, "far", 20, r.addresses...)
+		patiently := func(context.Context) error {
+			expectNothing(t, watchURLs(t, r.Scenario, "far", scenario.URLs(r.addresses), scenario.Timeout,
+				func(ctx context.Context) error { return errors.Join(happen(ctx, open), open.intact()) }))
+			return nil
+		}
+		if os.Getenv(strictVariable) == "" {
+			must(t, patiently(t.Context()))
+		} else if seen := watchURLs(t, r.Scenario, "far", udpURLs(r.addresses), 2*time.Second, patiently); seen.outage > most {
+			t.Errorf("datagrams were lost for %v, want at most %v", seen.outage, most)
+		}
+	}
+}
+
+// TestWhatClientsOfARoutedAddressNotice has the rows of the table in docs/bgp.md that say "nothing".
+func TestWhatClientsOfARoutedAddressNotice(t *testing.T) {
+	r := serveRouted(t, "row", patientPeer, everyNode...)
+	t.Run("node cordoned and uncordoned", r.nothing(func(ctx context.Context, open *crowd) error {
+		return errors.Join(r.Cordon(ctx, "n3", true), r.hops(ctx, 2), open.intact(),
+			r.Cordon(ctx, "n3", false), r.hops(ctx, 3))
+	}))
+	t.Run("all nodes cordoned", r.nothing(func(ctx context.Context, open *crowd) (err error) {
+		for i, node := range everyNode {
+			err = errors.Join(err, r.Cordon(ctx, node, true), r.hops(ctx, []int{2, 1, 3}[i]), open.intact())
+		}
+		for i, node := range everyNode {
+			err = errors.Join(err, r.Cordon(ctx, node, false), r.hops(ctx, i+1))
+		}
+		return err
+	}))
+	t.Run("speaker killed, back after 5 s", r.nothing(func(ctx context.Context, open *crowd) error {
+		return errors.Join(r.Fault(ctx, cluster.KillSpeaker, "n3"), r.steady(ctx, 5*time.Second), open.intact(),
+			r.Fault(ctx, cluster.StartSpeaker, "n3"), r.steady(ctx, 8*time.Second))
+	}))
+	t.Run("speaker upgraded", r.nothing(func(ctx context.Context, open *crowd) error {
+		return errors.Join(r.Fault(ctx, cluster.StopSpeaker, "n3"), r.steady(ctx, time.Second), open.intact(),
+			r.Fault(ctx, cluster.StartSpeaker, "n3"), r.steady(ctx, 8*time.Second))
+	}))
+	t.Run("API server away", r.nothing(func(ctx context.Context, open *crowd) error {
+		return errors.Join(r.Fault(ctx, cluster.APIDown, ""), r.steady(ctx, 15*time.Second), open.intact(),
+			r.Fault(ctx, cluster.APIUp, ""))
+	}))
+	waitForSessions(t, r.Scenario, "fabric", "3/3", "")
+	t.Run("speaker does not come back", r.nothing(func(ctx context.Context, open *crowd) error {
+		return errors.Join(r.Fault(ctx, cluster.KillSpeaker, "n3"), r.hops(ctx, 2), open.intact(),
+			r.Fault(ctx, cluster.StartSpeaker, "n3"), r.hops(ctx, 3))
+	}))
+}
+
+// cutScript separates a node from the API server, the other nodes and their pods, but not from the router.
+const cutScript = `nft -f - <<END
+define four = { 10.87.0.1, 10.87.0.2, 10.244.1.0/24, 10.244.2.0/24, 172.30.0.0/16 }
+define six = { fd87::1, fd87::2, fd00:244:1::/64, fd00:244:2::/64, fd30::/16 }
 table inet cut {
-  chain in { type filter hook input priority -300;
-    ip saddr { 10.87.0.1, 10.87.0.2, 172.30.0.0/16 } drop
-    ip6 saddr { fd87::1, fd87::2, fd30::/16 } drop; }
+  chain in { type filter hook prerouting priority -500; ip saddr \$four drop; ip6 saddr \$six drop; }
+  chain out { type filter hook postrouting priority 500; ip daddr \$four drop; ip6 daddr \$six drop; }
 }
 END`
-		watchFar(t, s, addresses, func(ctx context.Context) error {
-			_, err := s.Output(ctx, "n3", "sh", "-c", cut)
-			if err = errors.Join(err, hops(ctx, 2)); err != nil {
-				return err
+
+// TestClientsOfARoutedAddressWaitForAnotherWay has the rows of the table in docs/bgp.md in which packets
+// are lost for a time.
+func TestClientsOfARoutedAddressWaitForAnotherWay(t *testing.T) {
+	r := serveRouted(t, "waits", func(spec *v1alpha1.BGPPeerSpec) { spec.HoldSeconds = 10 }, "n1", "n2")
+	t.Run("BGPPeer changed", r.waits(2*time.Second, func(ctx context.Context, _ *crowd) error {
+		_, err := r.Fairlead.FairleadV1alpha1().BGPPeers().Patch(ctx, "fabric", types.MergePatchType,
+			[]byte(`{"spec":{"holdSeconds":9}}`), metav1.PatchOptions{})
+		return errors.Join(err, scenario.Until(ctx, func() error {
+			out, err := r.router.Show(ctx, "show bgp neighbors")
+			if count := strings.Count(out, "Hold time is 9"); err == nil && count != 3 {
+				err = fmt.Errorf("%d sessions have the new hold time, want 3", count)
 			}
-			_, err = s.Output(ctx, "n3", "nft", "delete", "table", "inet", "cut")
-			return errors.Join(err, hops(ctx, 3))
-		})
-	})
-	t.Run("router restarted", func(t *testing.T) {
-		must(t, router.Stop(withTimeout(ctx, t)))
-		_, err := s.Route(withTimeout(ctx, t), "router", config)
-		must(t, err)
-		must(t, hops(withTimeout(ctx, t), 3))
-		for _, addr := range addresses {
-			s.WaitForAnswer(t, "far", addr, 80)
-		}
-	})
-	t.Run("speaker does not come back", func(t *testing.T) {
-		expectNothing(t, watchFar(t, s, addresses, func(ctx context.Context) error {
-			return errors.Join(fault(cluster.KillSpeaker)(ctx), hops(ctx, 2))
-		}))
-		must(t, fault(cluster.StartSpeaker)(withTimeout(ctx, t)))
-		must(t, hops(withTimeout(ctx, t), 3))
-	})
-	t.Run("node loses power", func(t *testing.T) {
-		watchFar(t, s, addresses, func(ctx context.Context) error {
-			return errors.Join(fault(cluster.PowerOff)(ctx), hops(ctx, 2))
-		})
-		must(t, fault(cluster.PowerOn)(withTimeout(ctx, t)))
-		must(t, hops(withTimeout(ctx, t), 3))
-	})
+			return err
+		}), r.hops(ctx, 3))
+	}))
+	t.Run("router restarted", r.waits(10*time.Second, func(ctx context.Context, _ *crowd) error {
+		err := errors.Join(r.router.Stop(ctx), r.hops(ctx, 0))
+		_, errStart := r.Route(ctx, "router", r.config)
+		return errors.Join(err, errStart, r.hops(ctx, 3))
+	}))
+	t.Run("node cut off from the cluster only", r.waits(14*time.Second, func(ctx context.Context, open *crowd) error {
+		return errors.Join(r.Exec(ctx, "n3", cluster.Stdio{}, "sh", "-c", cutScript), r.hops(ctx, 2), open.intact(),
+			r.Exec(ctx, "n3", cluster.Stdio{}, "nft", "delete", "table", "inet", "cut"), r.hops(ctx, 3))
+	}))
+	t.Run("node loses power", r.waits(10*time.Second, func(ctx context.Context, _ *crowd) error {
+		return errors.Join(r.Fault(ctx, cluster.PowerOff, "n3"), r.hops(ctx, 2))
+	}))
+	t.Run("node added", r.nothing(func(ctx context.Context, _ *crowd) error {
+		return errors.Join(r.Fault(ctx, cluster.PowerOn, "n3"), r.hops(ctx, 3))
+	}))
 }
 
 // TestBFDNoticesADeadNode long before the hold time is over.
 func TestBFDNoticesADeadNode(t *testing.T) {
-	s, ctx := connect(t)
-	s.Edge(t, func(spec *v1alpha1.BGPPeerSpec) {
+	r := serveRouted(t, "bfd", func(spec *v1alpha1.BGPPeerSpec) {
 		spec.BFD, spec.HoldSeconds = true, 600 // so that the router learns it from BFD alone
-	})
-	router := s.RouteDuring(t, "router", routerConfig(t))
-	addresses := webService(t, s, "bfd", "n1", "n2")
-	must(t, router.WaitForHops(withTimeout(ctx, t), 3, addresses...))
-	must(t, router.WaitForBFD(withTimeout(ctx, t), 3))
-	var took time.Duration
-	watchFar(t, s, addresses, func(ctx context.Context) error {
-		started := time.Now()
-		err := s.Fault(ctx, cluster.PowerOff, "n3")
-		err = errors.Join(err, router.WaitForHops(ctx, 2, addresses...))
-		took = time.Since(started)
-		return err
-	})
-	t.Logf("the router's kernel forgot the node after %d ms", took.Milliseconds())
-	must(t, s.Fault(withTimeout(ctx, t), cluster.PowerOn, "n3"))
-	must(t, router.WaitForHops(withTimeout(ctx, t), 3, addresses...))
+	}, "n1", "n2")
+	must(t, r.router.WaitForBFD(withTimeout(t.Context(), t), 3))
+	t.Run("node loses power", r.waits(1500*time.Millisecond, func(ctx context.Context, _ *crowd) error {
+		return errors.Join(r.Fault(ctx, cluster.PowerOff, "n3"), r.hops(ctx, 2))
+	}))
+	must(t, r.Fault(withTimeout(t.Context(), t), cluster.PowerOn, "n3"))
+	must(t, r.hops(withTimeout(t.Context(), t), 3))
+}
+
+// TestACordonAfterPodsWereAdded breaks only older connections: those that the router sends to another node,
+// and that the scheduler would now give to a new pod.
+func TestACordonAfterPodsWereAdded(t *testing.T) {
+	r := serveRouted(t, "grows", patientPeer, "n1", "n2")
+	ctx := withTimeout(t.Context(), t)
+	older := openCrowd(t, r.Scenario, "far", 60, r.addresses...)
+	for i, node := range []string{"n1", "n2"} {
+		name := fmt.Sprintf("grows-%d", i+3)
+		_, err := r.AddPod(ctx, cluster.Pod{
+			Name: name, Namespace: scenario.Namespace, Node: node, Labels: map[string]string{"app": "grows"},
+			Listen: []string{"http:8080", "tcp:9000", "udp:9000"},
+		})
+		must(t, err)
+		t.Cleanup(func() { must(t, r.DeletePod(context.Background(), name)) })
+	}
+	for _, addr := range r.addresses {
+		for _, node := range everyNode {
+			must(t, scenario.Until(ctx, func() error {
+				server, _, err := scenario.ReadServer(ctx, r.Cluster, node, netip.AddrPortFrom(addr, 9000))
+				if err == nil && len(server.Weights) != 4 {
+					err = fmt.Errorf("%s has %s for %s, want 4 pods", node, server, addr)
+				}
+				return err
+			}))
+		}
+	}
+	must(t, older.intact())
+	t.Cleanup(func() { must(t, r.Cordon(context.Background(), "n3", false)) })
+	t.Run("newer connections", r.nothing(func(ctx context.Context, _ *crowd) error {
+		return errors.Join(r.Cordon(ctx, "n3", true), r.hops(ctx, 2))
+	}))
+	broken, err := older.brokenServers()
+	must(t, err)
+	t.Logf("%d of %d older connections broke", len(broken), len(older.first))
+	if len(broken) > len(older.first)/2 {
+		t.Error("more older connections broke than the new pods have as their share")
+	}
 }

@@ -9,3 +9,13 @@ metadata:
 spec: {{- toYaml $spec | nindent 2 }}
 {{- end }}
 {{- end }}
+{{- if .Capabilities.APIVersions.Has "fairlead.dev/v1alpha1/BGPPeer" }}
+{{- range $name, $spec := .Values.bgpPeers }}
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: BGPPeer
+metadata:
+  name: {{ $name }}
+spec: {{- toYaml $spec | nindent 2 }}
+{{- end }}
+{{- end }}

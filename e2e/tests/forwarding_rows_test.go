@@ -1,0 +1,205 @@
+package tests
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/fairlead/fairlead/e2e/cluster"
+	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/source"
+)
+
+// Whom a backend takes for the client.
+const (
+	seesNode = iota // the holder, or the node of the NodePort
+	seesClient
+	seesVIP
+)
+
+// forwardingRow is a row of the table of forwardings in docs/backends.md.
+type forwardingRow struct {
+	name       string
+	forwarding v1alpha1.Forwarding
+	backends   *v1alpha1.Backends
+	sees       int
+	// goesOn is the beginning of the names of the servers whose connections outlive a move.
+	goesOn string
+	// waits says that a move loses packets for backends on the two holders.
+	waits bool
+}
+
+// Values of goesOn.
+const (
+	everyServer = ""
+	noServer    = "no server"
+)
+
+// TestEachForwardingKeepsItsPromises moves a VIP of each row from n1 to n2.
+func TestEachForwardingKeepsItsPromises(t *testing.T) {
+	s, ctx := connect(t)
+	skipIfIsolated(t, s)
+	listen := []string{"tcp:9000", "udp:9000"}
+	for _, node := range everyNode {
+		s.Serve(t, node, listen...)
+		_, err := s.AddPod(ctx, cluster.Pod{
+			Name: "rows-" + node, Namespace: scenario.Namespace, Node: node,
+			Labels: map[string]string{"app": "rows"}, Listen: listen,
+		})
+		must(t, err)
+		t.Cleanup(func() { must(t, s.DeletePod(context.Background(), "rows-"+node)) })
+	}
+	s.Serve(t, "client", listen...)
+	nodes := func(kind v1alpha1.BackendKind, names ...string) *v1alpha1.Backends {
+		out := &v1alpha1.Backends{Kind: kind, NodeSelector: scenario.NodesNamed(names...)}
+		if kind == v1alpha1.BackendNodes {
+			out.Port = 9000
+		}
+		return out
+	}
+	static := &v1alpha1.Backends{Kind: v1alpha1.BackendStatic, Port: 9000, Addresses: []string{
+		s.HostAddress(t, "client", true).String(), s.HostAddress(t, "client", false).String(),
+	}}
+	masquerade, all := v1alpha1.ForwardMasquerade, nodes(v1alpha1.BackendNodes, everyNode...)
+	rows := []forwardingRow{
+		{"pods", masquerade, nil, seesNode, noServer, false},
+		{"local", masquerade, nil, seesClient, noServer, false},
+		{"nodeport", masquerade, nodes(v1alpha1.BackendNodePort, "n3"), seesNode, everyServer, false},
+		{"nodeport-of-holders", masquerade, nodes(v1alpha1.BackendNodePort, everyNode...), seesNode, noServer, true},
+		{"nodes", masquerade, nodes(v1alpha1.BackendNodes, "n3"), seesVIP, everyServer, false},
+		{"nodes-with-holders", masquerade, all, seesVIP, "n3", true},
+		{"static", masquerade, static, seesVIP, everyServer, false},
+		{"transparent", v1alpha1.ForwardTransparent, nil, seesClient, everyServer, false},
+		{"direct", v1alpha1.ForwardDirect, all, seesClient, everyServer, false},
+		{"tunnel", v1alpha1.ForwardTunnel, all, seesClient, everyServer, false},
+	}
+	if os.Getenv(strictVariable) == "" {
+		moveRows(t, s, rows...)
+		return
+	}
+	for _, row := range rows { // each gets more requests
+		t.Run(row.name, func(t *testing.T) { moveRows(t, s, row) })
+	}
+}
+
+// moveRows moves the VIPs of some rows together, while a client sends requests and has connections.
+func moveRows(t *testing.T, s *scenario.Scenario, rows ...forwardingRow) {
+	t.Helper()
+	var all []netip.Addr
+	addresses, open := map[string][]netip.Addr{}, map[string]*crowd{}
+	for _, row := range rows {
+		addresses[row.name] = row.expose(t, s)
+		all = append(all, addresses[row.name]...)
+	}
+	move := func(ctx context.Context, node string) {
+		for _, addr := range all {
+			must(t, s.MoveTo(ctx, addr, node))
+		}
+		for _, addr := range all {
+			awaitHolder(t, s, addr, node)
+		}
+	}
+	move(t.Context(), "n1")
+	urls := tcpURLs(all)
+	if os.Getenv(strictVariable) != "" { // a holder that stalls loses its VIPs, and datagrams
+		urls = append(urls, udpURLs(all)...)
+	}
+	awaitAll(t, s, "far", urls)
+	for _, row := range rows {
+		must(t, scenario.Until(withTimeout(t.Context(), t), func() error {
+			open[row.name] = openCrowd(t, s, "far", 15, addresses[row.name]...)
+			return row.checkSeen(t, s, open[row.name].first, addresses[row.name])
+		}))
+	}
+	seen := watchURLs(t, s, "far", urls, patience, func(ctx context.Context) error {
+		move(ctx, "n2")
+		return nil
+	})
+	for _, row := range rows {
+		row.checkMove(t, open[row.name], addresses[row.name], seen)
+	}
+}
+
+func tcpURLs(addresses []netip.Addr) (urls []string) {
+	for _, addr := range addresses {
+		urls = append(urls, "tcp://"+netip.AddrPortFrom(addr, 9000).String())
+	}
+	return urls
+}
+
+// expose creates the pool and the Service of a row.
+func (row forwardingRow) expose(t *testing.T, s *scenario.Scenario) []netip.Addr {
+	t.Helper()
+	pool := s.TemporaryPool(t, scenario.OnNodes("n1", "n2"), func(spec *v1alpha1.VIPPoolSpec) {
+		spec.Forwarding, spec.Backends = row.forwarding, row.backends
+	})
+	return exposePods(t, s, scenario.Service("row-"+row.name, func(svc *corev1.Service) {
+		svc.Annotations = map[string]string{source.AnnotationPool: pool}
+		svc.Spec.Selector, svc.Spec.Ports = map[string]string{"app": "rows"}, nil
+		for _, protocol := range []corev1.Protocol{corev1.ProtocolTCP, corev1.ProtocolUDP} {
+			svc.Spec.Ports = append(svc.Spec.Ports, corev1.ServicePort{
+				Name: strings.ToLower(string(protocol)), Protocol: protocol, Port: 9000, TargetPort: intstr.FromInt32(9000),
+			})
+		}
+		if row.name == "local" {
+			svc.Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
+		}
+	}), 2, 0)
+}
+
+// checkSeen checks whom the servers took for the client while n1 was the holder.
+func (row forwardingRow) checkSeen(t *testing.T, s *scenario.Scenario, answers []string, vips []netip.Addr) error {
+	t.Helper()
+	clients := []netip.Addr{s.HostAddress(t, "far", true), s.HostAddress(t, "far", false)}
+	for _, answer := range answers {
+		server, text, _ := strings.Cut(answer, " ")
+		addr, err := netip.ParseAddr(text)
+		got, want := seesNode, row.sees
+		if slices.Contains(clients, addr) {
+			got = seesClient
+		} else if slices.Contains(vips, addr) {
+			got = seesVIP
+		}
+		if server == "n1" {
+			want = seesClient // a server of the holder itself
+		}
+		if err != nil || got != want {
+			return fmt.Errorf("%s: server %s takes %q for the client of %v", row.name, server, text, vips)
+		}
+	}
+	return nil
+}
+
+// checkMove checks what a move did to connections and requests.
+func (row forwardingRow) checkMove(t *testing.T, open *crowd, vips []netip.Addr, seen noticed) {
+	t.Helper()
+	servers, err := open.brokenServers()
+	must(t, err)
+	t.Logf("%s: %d of %d connections broke", row.name, len(servers), len(open.first))
+	if slices.ContainsFunc(servers, func(server string) bool { return strings.HasPrefix(server, row.goesOn) }) {
+		t.Errorf("%s: connections to %v broke", row.name, servers)
+	}
+	for _, url := range tcpURLs(vips) {
+		for reason, count := range seen.byURL[url].Why {
+			established := strings.HasPrefix(reason, "read: ") || strings.HasSuffix(reason, "reset by peer")
+			if row.goesOn == everyServer || !established {
+				t.Errorf("%s: %d requests to %s failed: %s", row.name, count, url, reason)
+			}
+		}
+	}
+	for _, url := range udpURLs(vips) {
+		if summary := seen.byURL[url]; summary.Failed > 0 && row.goesOn == everyServer ||
+			summary.Failed > 2 && !row.waits || summary.FailedForMS > 4000 {
+			t.Errorf("%s: %d datagrams to %s were lost within %.0f ms", row.name, summary.Failed, url,
+				summary.FailedForMS)
+		}
+	}
+}
