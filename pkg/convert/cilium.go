@@ -21,7 +21,7 @@ const (
 func ownsCilium(o *object) bool {
 	return o.group() == groupCilium && slices.Contains([]string{
 		"CiliumLoadBalancerIPPool", "CiliumL2AnnouncementPolicy", "CiliumBGPAdvertisement",
-		"CiliumBGPClusterConfig", "CiliumBGPPeerConfig", "CiliumBGPPeeringPolicy",
+		"CiliumBGPClusterConfig", "CiliumBGPPeerConfig", "CiliumBGPPeeringPolicy", "CiliumBGPNodeConfigOverride",
 	}, o.Kind) || o.isConfigMap() && o.Name == "cilium-config"
 }
 
@@ -30,6 +30,7 @@ type cilium struct {
 	*collector
 	lan, bgp []*advertisement
 	routers  []ciliumRouter
+	sources  map[ciliumPeer][]*node
 	// withdraws says that Cilium announces no Service without endpoints.
 	withdraws bool
 }

@@ -29,6 +29,7 @@ func (c *cilium) readBGP(objects []*object) {
 	for _, o := range ofKind(objects, "CiliumBGPPeerConfig") {
 		configs[o.Name], hasFamilies = o, hasFamilies || o.get("spec.families").isSet()
 	}
+	c.sources = ciliumSources(objects)
 	clusters := ofKind(objects, "CiliumBGPClusterConfig")
 	complete := hasFamilies && len(ofKind(objects, "CiliumBGPAdvertisement")) > 0
 	for _, o := range clusters {
@@ -149,7 +150,7 @@ func (c *cilium) peer(instance, peer *node, configs map[string]*object, complete
 		config.get("bfd.receiveIntervalMilliseconds").noEquivalent(remedyBFD, "300")
 		config.get("bfd.detectionMultiplier").noEquivalent(remedyBFD, "3")
 	}
-	c.addRouter(d, router)
+	c.addRouter(d, router, c.sources[ciliumPeer{instance.get("name").value, name}]...)
 }
 
 // learns returns the advertisements that the families of a CiliumBGPPeerConfig select.
@@ -185,12 +186,14 @@ func ciliumSession(session, timers, transport *node) peerDraft {
 	}
 }
 
-func (c *cilium) addRouter(d peerDraft, router ciliumRouter) {
+func (c *cilium) addRouter(d peerDraft, router ciliumRouter, sources ...*node) {
 	nodes := router.from.object().get("spec.nodeSelector")
 	d.nodes, d.limits = validSelectors(nodes), []*node{nodes}
-	if name, ok := c.addPeer(d); ok {
-		router.name, router.nodes = name, choiceOf(d.nodes)
-		c.routers = append(c.routers, router)
+	for _, part := range d.bySource(sources) {
+		if name, ok := c.addPeer(part); ok {
+			router.name, router.nodes = name, choiceOf(part.nodes)
+			c.routers = append(c.routers, router)
+		}
 	}
 }
 

@@ -148,7 +148,7 @@
       - 198.51.100.0/26
   notes:
   - 'CiliumLoadBalancerIPPool/edge: has other Services by BGP than on the LAN: the pool is announced on the LAN alone; create another pool for BGP'
-- name: objects that announce nothing, and a kind that is not converted
+- name: objects that announce nothing
   input: |
     apiVersion: cilium.io/v2
     kind: CiliumLoadBalancerIPPool
@@ -181,5 +181,5 @@
   - 'CiliumL2AnnouncementPolicy/off: spec "{interfaces: [eth0]}" announces no addresses of load balancers, because loadBalancerIPs is not true: the policy is left out'
   - 'CiliumBGPAdvertisement/none: spec.advertisements[0].service.addresses[0] "ClusterIP" has no equivalent: Fairlead announces only the addresses of its pools'
   - 'CiliumBGPAdvertisement/none: spec.advertisements[0].selector is missing, so Cilium announces no Service: the advertisement is left out'
+  - 'CiliumBGPNodeConfigOverride/n1: spec.bgpInstances[0].routerID "192.0.2.9" has no equivalent: each node has its own identifier'
   - 'CiliumLoadBalancerIPPool/edge: is not announced by any object of the input: the pool is announced on the LAN; convert it together with CiliumBGPAdvertisements and CiliumL2AnnouncementPolicies'
-  - 'CiliumBGPNodeConfigOverride/n1: spec "{bgpInstances: [{name: one, routerID: 192.0.2.9}]}" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'

@@ -272,3 +272,42 @@
       asn: 64513
       localASN: 64512
       sourceAddress: 192.0.2.12
+- name: a node of Cilium with its own source address gets a BGPPeer
+  input: |
+    {apiVersion: cilium.io/v2, kind: CiliumBGPClusterConfig, metadata: {name: all}, spec: {nodeSelector: {matchLabels: {rack: a}}, bgpInstances: [{name: one, localASN: 64512, peers: [{name: tor, peerAddress: 192.0.2.1}]}]}}
+    ---
+    {apiVersion: cilium.io/v2, kind: CiliumBGPNodeConfigOverride, metadata: {name: n1}, spec: {bgpInstances: [{name: one, peers: [{name: tor, localAddress: 10.0.0.1}, {name: gone, localAddress: 10.0.0.2}]}]}}
+  want: |
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: tor
+    spec:
+      addresses:
+      - 192.0.2.1
+      localASN: 64512
+      nodeSelector:
+        matchExpressions:
+        - key: kubernetes.io/hostname
+          operator: NotIn
+          values:
+          - n1
+        matchLabels:
+          rack: a
+    ---
+    apiVersion: fairlead.dev/v1alpha1
+    kind: BGPPeer
+    metadata:
+      name: tor-n1
+    spec:
+      addresses:
+      - 192.0.2.1
+      localASN: 64512
+      nodeSelector:
+        matchLabels:
+          kubernetes.io/hostname: n1
+          rack: a
+      sourceAddress: 10.0.0.1
+  notes:
+  - 'CiliumBGPClusterConfig/all: the input does not say which advertisements the routers get, so they get all pools: convert it together with CiliumBGPAdvertisements, and the families that select them'
+  - 'CiliumBGPNodeConfigOverride/n1: spec.bgpInstances[0].peers[1].localAddress "10.0.0.2" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'

@@ -1,0 +1,57 @@
+package convert
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// ciliumPeer names a router of a CiliumBGPClusterConfig.
+type ciliumPeer struct{ instance, name string }
+
+// ciliumSources returns the source addresses of CiliumBGPNodeConfigOverrides. Each object is named after
+// its node.
+func ciliumSources(objects []*object) map[ciliumPeer][]*node {
+	sources := map[ciliumPeer][]*node{}
+	for _, o := range ofKind(objects, "CiliumBGPNodeConfigOverride") {
+		for _, instance := range o.get("spec.bgpInstances").items() {
+			name := instance.get("name").text()
+			instance.get("routerID").noEquivalent(remedyID)
+			for _, peer := range instance.get("peers").items() {
+				key := ciliumPeer{name, peer.get("name").text()}
+				if source := peer.get("localAddress"); source.isSet() {
+					sources[key] = append(sources[key], source)
+				}
+			}
+		}
+	}
+	return sources
+}
+
+// bySource returns a router for the nodes without a source address, and one for each node that has one.
+func (d peerDraft) bySource(sources []*node) []peerDraft {
+	if len(sources) == 0 {
+		return []peerDraft{d}
+	}
+	only := func(operator metav1.LabelSelectorOperator, names ...string) peerDraft {
+		var selector metav1.LabelSelector
+		if len(d.nodes) > 0 { // Cilium has one selector
+			selector = *d.nodes[0].DeepCopy()
+		}
+		selector.MatchExpressions = append(selector.MatchExpressions,
+			metav1.LabelSelectorRequirement{Key: corev1.LabelHostname, Operator: operator, Values: names})
+		out := d
+		out.nodes = []metav1.LabelSelector{selector}
+		return out
+	}
+	var names []string
+	var drafts []peerDraft
+	for _, source := range sources {
+		name := source.object().Name
+		own := only(metav1.LabelSelectorOpIn, name)
+		own.name, own.source, own.sourceInterface = d.name+"-"+name, source, nil
+		names, drafts = append(names, name), append(drafts, own)
+	}
+	return slices.Insert(drafts, 0, only(metav1.LabelSelectorOpNotIn, names...))
+}
