@@ -6,8 +6,6 @@ import (
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
-	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
 const groupCilium = "cilium.io"
@@ -123,9 +121,11 @@ func (c *cilium) pool(o *object) {
 			"the pool is announced on the LAN; convert it together with CiliumBGPAdvertisements and "+
 				"CiliumL2AnnouncementPolicies")
 	}
-	d.spec.WithdrawWithoutBackends = c.withdraws && slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP)
 	for _, part := range c.byFamily(d) {
-		if part.route(c.routersFor(strings.Join(part.addresses, ",")), false); part.splitNamespaces() {
+		if part.route(c.routersFor(strings.Join(part.addresses, ",")), false); c.withdraws {
+			part.withdraw()
+		}
+		if part.splitNamespaces() {
 			c.addPool(part)
 		}
 	}

@@ -201,10 +201,10 @@ func (m *metallb) oldPool(spec *node, name string) {
 			d.routes = append(d.routes, &advertisement{})
 			m.attributes(entry, d.routes[len(d.routes)-1])
 		}
-		d.spec.Communities, d.spec.WithdrawWithoutBackends = way{all: d.routes}.communities(), true
-		if len(d.routes) > 0 {
+		if d.spec.Communities = (way{all: d.routes}).communities(); len(d.routes) > 0 {
 			d.aggregate(d.routes)
 		}
+		d.withdraw()
 	}
 	m.addPool(d)
 }

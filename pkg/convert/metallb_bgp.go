@@ -2,8 +2,6 @@ package convert
 
 import (
 	"slices"
-
-	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
 func (m *metallb) readBGP(spec *node) {
@@ -68,7 +66,7 @@ func (m *metallb) route(d *poolDraft) {
 		return len(a.peers.parts) == 0 && slices.Contains(d.routes, &a.advertisement)
 	})
 	d.route(m.routers, !forAll)
-	d.spec.WithdrawWithoutBackends = slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP)
+	d.withdraw()
 }
 
 // peer converts a router: the spec of a BGPPeer, or an entry of the ConfigMap.

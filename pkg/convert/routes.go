@@ -104,6 +104,17 @@ func (d *poolDraft) route(routers []router, named bool) {
 	}
 }
 
+// withdraw lets a pool by BGP have no route without backends. Nodes would then announce single addresses
+// beside an aggregate, which the source does not.
+func (d *poolDraft) withdraw() {
+	if d.spec.Aggregate != nil {
+		d.from.object().remark("withdraws the aggregate of pool "+d.name+" while no Service has an endpoint",
+			"the aggregate stays; set spec.withdrawWithoutBackends if the routers may also get single addresses")
+		return
+	}
+	d.spec.WithdrawWithoutBackends = slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP)
+}
+
 // isWithin reports whether some advertisements allow all that the pool would send to a router from the
 // nodes that have a session with it.
 func (d *poolDraft) isWithin(own []*advertisement, lengths v1alpha1.Aggregate, nodes choice) bool {

@@ -25,7 +25,6 @@
         ipv6Length: 64
       announce:
       - BGP
-      withdrawWithoutBackends: true
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -60,6 +59,8 @@
       - fe80::1%eth1
       bfd: true
       localASN: 64512
+  notes:
+  - 'IPAddressPool/public: withdraws the aggregate of pool public while no Service has an endpoint: the aggregate stays; set spec.withdrawWithoutBackends if the routers may also get single addresses'
 - name: a router that got only the aggregate does not get single addresses
   input: |
     {apiVersion: metallb.io/v1beta1, kind: IPAddressPool, metadata: {name: edge}, spec: {addresses: [198.51.100.0/24]}}
@@ -238,7 +239,6 @@
       - BGP
       bgpPeers:
       - router-1
-      withdrawWithoutBackends: true
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -272,6 +272,8 @@
       asn: 64513
       localASN: 64512
       sourceAddress: 192.0.2.12
+  notes:
+  - 'ConfigMap/config: withdraws the aggregate of pool old while no Service has an endpoint: the aggregate stays; set spec.withdrawWithoutBackends if the routers may also get single addresses'
 - name: a node of Cilium with its own source address gets a BGPPeer
   input: |
     {apiVersion: cilium.io/v2, kind: CiliumBGPClusterConfig, metadata: {name: all}, spec: {nodeSelector: {matchLabels: {rack: a}}, bgpInstances: [{name: one, localASN: 64512, peers: [{name: tor, peerAddress: 192.0.2.1}]}]}}
