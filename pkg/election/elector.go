@@ -59,6 +59,7 @@ type Elector struct {
 
 	mu           sync.Mutex
 	state        *State
+	read         bool // the watch has shown all Leases
 	abortRenewal context.CancelFunc
 }
 
@@ -102,6 +103,7 @@ func (e *Elector) Run(ctx context.Context) error {
 	if !cache.WaitForCacheSync(ctx.Done(), registration.HasSynced) {
 		return ctx.Err()
 	}
+	e.update(func(Instant) { e.read, e.state.signals.StatusChanged = true, true })
 	for ctx.Err() == nil {
 		started := time.Now()
 		pause := e.step(ctx)

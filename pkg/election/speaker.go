@@ -15,6 +15,7 @@ func (e *Elector) Status() (status Status) {
 	e.update(func(now Instant) {
 		e.state.SetReach(reach)
 		status = e.state.Status(now)
+		status.Unread = !e.read
 	})
 	return status
 }

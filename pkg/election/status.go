@@ -17,6 +17,8 @@ type Status struct {
 	Settled bool
 	// Joining is true from the first attempt at a heartbeat until Settled.
 	Joining bool
+	// Unread is true until the Leases have been read. Before, the status lacks the other speakers.
+	Unread bool
 	// Speakers are the infos of all living speakers by node, including this speaker.
 	Speakers map[string]Info
 	// Reported are the last infos of all speakers by node. The speaker may be dead: the node keeps

@@ -28,6 +28,9 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 		return err
 	}
 	status := s.elector.Status()
+	if status.Unread {
+		return nil // a plan without the other nodes would take the tunnels from an earlier speaker's VIPs
+	}
 	machines := s.machines(status)
 	s.conflicts.updateNodes(status)
 	settled := s.vet(machines, status)
