@@ -119,7 +119,7 @@ func TestAHostHasTheSettingsOfPoolsAndBGPPeers(t *testing.T) {
 			return err
 		}))
 	}
-	wantRoutes(near, "198.51.100.96/28")
+	wantRoutes(near, "198.51.100.96/28\n198.51.100.100")
 	wantRoutes(other, "198.51.100.200")
 	s.WaitForAnswer(t, "far", netip.MustParseAddr("198.51.100.100"), 80)
 	for router, want := range map[*scenario.Router]bool{near: false, other: true} {
@@ -131,5 +131,5 @@ func TestAHostHasTheSettingsOfPoolsAndBGPPeers(t *testing.T) {
 	server.Stop()
 	wantRoutes(near, "")
 	s.Serve(t, "n3", "http:8080")
-	wantRoutes(near, "198.51.100.96/28")
+	wantRoutes(near, "198.51.100.96/28\n198.51.100.100")
 }

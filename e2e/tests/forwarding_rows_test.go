@@ -2,6 +2,7 @@ package tests
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -99,15 +100,7 @@ func moveRows(t *testing.T, s *scenario.Scenario, rows ...forwardingRow) {
 		addresses[row.name] = row.expose(t, s)
 		all = append(all, addresses[row.name]...)
 	}
-	move := func(ctx context.Context, node string) {
-		for _, addr := range all {
-			must(t, s.MoveTo(ctx, addr, node))
-		}
-		for _, addr := range all {
-			awaitHolder(t, s, addr, node)
-		}
-	}
-	move(t.Context(), "n1")
+	must(t, moveAll(withTimeout(t.Context(), t), s, all, "n1"))
 	urls := tcpURLs(all)
 	if os.Getenv(strictVariable) != "" { // a holder that stalls loses its VIPs, and datagrams
 		urls = append(urls, udpURLs(all)...)
@@ -120,12 +113,32 @@ func moveRows(t *testing.T, s *scenario.Scenario, rows ...forwardingRow) {
 		}))
 	}
 	seen := watchURLs(t, s, "far", urls, patience, func(ctx context.Context) error {
-		move(ctx, "n2")
-		return nil
+		return moveAll(ctx, s, all, "n2")
 	})
 	for _, row := range rows {
 		row.checkMove(t, open[row.name], addresses[row.name], seen)
 	}
+}
+
+// moveAll moves VIPs to n1 or n2, and waits until the other node no longer has them. A backend has a VIP on
+// another device than a holder.
+func moveAll(ctx context.Context, s *scenario.Scenario, addresses []netip.Addr, node string) error {
+	for _, addr := range addresses {
+		if err := s.MoveTo(ctx, addr, node); err != nil {
+			return err
+		}
+	}
+	return scenario.Until(ctx, func() error {
+		for _, host := range []string{node, otherNode(node)} {
+			out, err := s.Output(ctx, host, "sh", "-c", "ip -o addr show dev eth0; ip -o addr show dev lo")
+			for _, addr := range addresses {
+				if has := strings.Contains(out, " "+addr.String()+"/"); err != nil || has != (host == node) {
+					return errors.Join(err, fmt.Errorf("VIP %s is on %s: %t", addr, host, has))
+				}
+			}
+		}
+		return nil
+	})
 }
 
 func tcpURLs(addresses []netip.Addr) (urls []string) {
