@@ -3,7 +3,6 @@ package tests
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/netip"
 	"strings"
 	"testing"
@@ -40,23 +39,28 @@ func TestAPoolMovesFromTheLANToBGP(t *testing.T) {
 		return router.WaitForHops(ctx, count, addresses...)
 	}
 	lan, bgp := v1alpha1.AnnounceLAN, v1alpha1.AnnounceBGP
-	awaitAll(t, s, "far", scenario.URLs(addresses))
-	seen := watchFar(t, s, addresses, func(ctx context.Context) error {
-		return errors.Join(hops(ctx, 0),
-			announceBy(ctx, s, "edge", lan, bgp), hops(ctx, 3),
-			announceBy(ctx, s, "edge", bgp), notOnLAN(ctx, s, addresses),
-			announceBy(ctx, s, "edge", lan, bgp), holders(ctx, s, addresses),
-			announceBy(ctx, s, "edge", lan), hops(ctx, 0))
-	})
-	// The default forwarding changes with the way, which may break a request in flight.
-	strictCheck(t, func() error {
-		if seen.broken > 0 {
-			return fmt.Errorf("%d requests broke", seen.broken)
+	thereAndBack := func(ctx context.Context, afterStep func()) error {
+		for _, step := range []func() error{
+			func() error { return hops(ctx, 0) },
+			func() error { return errors.Join(announceBy(ctx, s, "edge", lan, bgp), hops(ctx, 3)) },
+			func() error { return errors.Join(announceBy(ctx, s, "edge", bgp), notOnLAN(ctx, s, addresses)) },
+			func() error { return errors.Join(announceBy(ctx, s, "edge", lan, bgp), holders(ctx, s, addresses)) },
+			func() error { return errors.Join(announceBy(ctx, s, "edge", lan), hops(ctx, 0)) },
+		} {
+			if err := step(); err != nil {
+				return err
+			}
+			afterStep()
 		}
 		return nil
-	})
-	seen.failed -= seen.broken
-	expectNothing(t, seen)
+	}
+	// The default forwarding changes with the way, which may break a request in flight.
+	must(t, thereAndBack(withTimeout(ctx, t), func() { awaitAll(t, s, "far", scenario.URLs(addresses)) }))
+	must(t, s.ChangePool(ctx, "edge", transparent))
+	for _, addr := range addresses {
+		waitUntilClientSeen(t, s, "far", addr, 2)
+	}
+	expectNothing(t, watchFar(t, s, addresses, func(ctx context.Context) error { return thereAndBack(ctx, func() {}) }))
 }
 
 // notOnLAN waits until no node holds the VIPs on the LAN.

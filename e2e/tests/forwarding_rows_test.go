@@ -200,16 +200,18 @@ func (row forwardingRow) checkMove(t *testing.T, open *crowd, vips []netip.Addr,
 	if slices.ContainsFunc(servers, func(server string) bool { return strings.HasPrefix(server, row.goesOn) }) {
 		t.Errorf("%s: connections to %v broke", row.name, servers)
 	}
+	// A masqueraded answer that is on its way to the old holder is lost, and this client sends nothing more.
+	lossless := row.forwarding != v1alpha1.ForwardMasquerade
 	for _, url := range tcpURLs(vips) {
 		for reason, count := range seen.byURL[url].Why {
 			established := strings.HasPrefix(reason, "read: ") || strings.HasSuffix(reason, "reset by peer")
-			if row.goesOn == everyServer || !established {
+			if lossless || !established || count > 2 && !row.waits && os.Getenv(strictVariable) != "" {
 				t.Errorf("%s: %d requests to %s failed: %s", row.name, count, url, reason)
 			}
 		}
 	}
 	for _, url := range udpURLs(vips) {
-		if summary := seen.byURL[url]; summary.Failed > 0 && row.goesOn == everyServer ||
+		if summary := seen.byURL[url]; summary.Failed > 0 && lossless ||
 			summary.Failed > 2 && !row.waits || summary.FailedForMS > 4000 {
 			t.Errorf("%s: %d datagrams to %s were lost within %.0f ms", row.name, summary.Failed, url,
 				summary.FailedForMS)

@@ -22,8 +22,6 @@ const patience = 25 * time.Second
 // noticed is what a client notices of an event.
 type noticed struct {
 	failed, sent int
-	// broken counts the failed requests that had a connection.
-	broken int
 	// outage is the longest time from the first to the last failed request to a URL.
 	outage time.Duration
 	byURL  map[string]cluster.ProbeSummary
@@ -77,7 +75,6 @@ func watchURLs(
 	for _, summary := range summaries {
 		out.byURL[summary.URL] = summary
 		out.failed, out.sent = out.failed+summary.Failed, out.sent+summary.Sent
-		out.broken += summary.Why[connectionReset]
 		out.outage = max(out.outage, time.Duration(summary.FailedForMS)*time.Millisecond)
 		t.Logf("%s: %d of %d requests failed, within %.0f ms from %s: %v", summary.URL,
 			summary.Failed, summary.Sent, summary.FailedForMS, summary.FirstFailed, summary.Why)
