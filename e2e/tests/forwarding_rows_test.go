@@ -211,8 +211,8 @@ func (row forwardingRow) checkMove(t *testing.T, open *crowd, vips []netip.Addr,
 		}
 	}
 	for _, url := range udpURLs(vips) {
-		if summary := seen.byURL[url]; summary.Failed > 0 && lossless ||
-			summary.Failed > 2 && !row.waits || summary.FailedForMS > 4000 {
+		if summary := seen.byURL[url]; summary.Failed > 0 && row.forwarding == v1alpha1.ForwardTransparent ||
+			summary.FailedForMS > 200 && !row.waits || summary.FailedForMS > 4000 {
 			t.Errorf("%s: %d datagrams to %s were lost within %.0f ms", row.name, summary.Failed, url,
 				summary.FailedForMS)
 		}
