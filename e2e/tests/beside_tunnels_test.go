@@ -7,6 +7,8 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // tunnelRemedies turn what check says about a trial into a script, for each firewall.
@@ -24,42 +26,37 @@ var tunnelRemedies = map[string]struct {
 	},
 }
 
-// TestNeighbourTunnels has ufw or firewalld on all nodes, opened for the VIPs. ufw drops unwrapped packets of
-// both families, and firewalld those of IPv6. The test follows the remedies of check.
+// TestNeighbourTunnels has ufw or firewalld on all nodes, opened for the VIPs. ufw still drops unwrapped
+// packets of IPv4, and firewalld those of IPv6. The test follows the remedy of check.
 func TestNeighbourTunnels(t *testing.T) {
-	s, _ := connect(t)
+	s, ctx := connect(t)
 	nodes := nodesWith(t, s, "--firewall", hasFirewall)
-	s.TemporaryPool(t, transparent, scenario.OnNodes("n1"))
-	addresses := webService(t, s, "walled", "n2")
+	s.TemporaryPool(t, scenario.OnNodes("n1"))
+	opened := webService(t, s, "opened")
 	for _, node := range nodes {
-		followRemedy(t, s, node, addresses)
+		followRemedy(t, s, node, opened)
 	}
-	for _, addr := range addresses {
-		seen := "n1"
-		if nodes[1].Firewall == cluster.Firewalld && addr.Is4() {
-			seen = "far"
-		}
-		waitUntilSeenAs(t, s, addr, map[string]string{"walled-1": seen})
+	must(t, s.AddWebPods(ctx, "walled", "n2"))
+	addresses := exposePods(t, s, scenario.Service("walled",
+		annotate(source.AnnotationForwarding, string(v1alpha1.ForwardTransparent))), 2, 1)
+	dropped, passed := addresses[0], addresses[1]
+	if nodes[1].Firewall == cluster.Firewalld {
+		dropped, passed = passed, dropped
 	}
-	remedy, script := tunnelRemedies[nodes[1].Firewall], ""
-	for _, addr := range addresses {
-		if nodes[1].Firewall == cluster.UFW || addr.Is6() {
-			waitForWhy(withTimeout(t.Context(), t), t, addr.String(), "n2: its pods do not see clients")
-		}
+	waitUntilSeenAs(t, s, passed, map[string]string{"walled-1": "far"})
+	waitForWhy(withTimeout(ctx, t), t, dropped.String(), "n2: its pods do not see clients")
+	if _, _, err := askOften(ctx, s, "far", dropped, 12); err != nil {
+		t.Errorf("VIP %s is not masqueraded: %v", dropped, err)
 	}
-	checked := strings.Join(strings.Fields(runSpeaker(t, s, "n2", "check")), " ")
-	for _, match := range remedy.says.FindAllStringSubmatchIndex(checked, -1) {
-		line := string(remedy.says.ExpandString(nil, remedy.script, checked, match))
-		vip := addresses[0]
-		if strings.Contains(line, "ip6tnl0") {
-			vip = addresses[len(addresses)-1]
-		}
-		script += strings.ReplaceAll(line, "NETWORK", vip.String())
+	remedy, checked := tunnelRemedies[nodes[1].Firewall], runSpeaker(t, s, "n2", "check")
+	match := remedy.says.FindStringSubmatchIndex(checked)
+	if match == nil {
+		t.Fatalf("check names no remedy:\n%s", checked)
 	}
-	if out, err := s.Output(withTimeout(t.Context(), t), "n2", "sh", "-ec", script); err != nil || script == "" {
-		t.Fatalf("the remedy %q fails: %v %s\ncheck says: %s", script, err, out, checked)
+	script := string(remedy.says.ExpandString(nil, remedy.script, checked, match))
+	if out, err := s.Output(withTimeout(ctx, t), "n2", "sh", "-ec",
+		strings.ReplaceAll(script, "NETWORK", dropped.String())); err != nil {
+		t.Fatalf("%s: %v %s", script, err, out)
 	}
-	for _, addr := range addresses {
-		waitUntilSeenAs(t, s, addr, map[string]string{"walled-1": "far"})
-	}
+	waitUntilSeenAs(t, s, dropped, map[string]string{"walled-1": "far"})
 }

@@ -138,7 +138,7 @@ func (s *Speaker) routers() []netip.Addr {
 	gateways, _ := s.routing.gateways.list() // a BGPPeer that needs the gateways reports the error
 	routers := slices.Clone(gateways)
 	for _, session := range s.routing.sessions() {
-		routers = append(routers, session.Router)
+		routers = append(routers, session.Router, session.Local)
 	}
 	slices.SortFunc(routers, netip.Addr.Compare)
 	return slices.Compact(routers)
