@@ -204,6 +204,7 @@ func TestBFDNoticesADeadNode(t *testing.T) {
 // TestACordonAfterPodsWereAdded breaks only older connections: those that the router sends to another node,
 // and that the scheduler would now give to a new pod.
 func TestACordonAfterPodsWereAdded(t *testing.T) {
+	skipUnlessQuiet(t)
 	r := serveRouted(t, "grows", patientPeer, "n1", "n2")
 	ctx := withTimeout(t.Context(), t)
 	older := openCrowd(t, r.Scenario, "far", 60, r.addresses...)
