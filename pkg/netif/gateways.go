@@ -8,12 +8,18 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Gateways returns the default gateways of the namespace, sorted. A link-local address has its
-// interface as zone.
+// Gateways returns the addresses of all DefaultGateways, sorted.
 func (k *Kernel) Gateways() ([]netip.Addr, error) {
-	var gateways []netip.Addr
+	gateways, err := k.DefaultGateways()
+	return model.GatewayAddrs(gateways), err
+}
+
+// DefaultGateways returns the next hops of the namespace's default routes, sorted by address.
+func (k *Kernel) DefaultGateways() (gateways []model.Gateway, err error) {
 	for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
 		routes, err := dump(func() ([]netlink.Route, error) {
 			return k.handle.RouteListFiltered(family, &netlink.Route{Table: unix.RT_TABLE_MAIN},
@@ -22,28 +28,58 @@ func (k *Kernel) Gateways() ([]netip.Addr, error) {
 		if err != nil {
 			return nil, fmt.Errorf("list the routes: %w", err)
 		}
+		routes = slices.DeleteFunc(routes, func(route netlink.Route) bool {
+			p, ok := prefixOf(route.Dst)
+			return ok && p.Bits() > 0 || route.Flags&unix.RTNH_F_DEAD != 0
+		})
 		for _, route := range routes {
-			if p, ok := prefixOf(route.Dst); ok && p.Bits() > 0 {
-				continue
-			}
+			backup := slices.ContainsFunc(routes, func(r netlink.Route) bool { return r.Priority < route.Priority })
 			for _, hop := range append(route.MultiPath,
-				&netlink.NexthopInfo{Gw: route.Gw, LinkIndex: route.LinkIndex}) {
-				addr, ok := netip.AddrFromSlice(hop.Gw)
-				if !ok {
-					continue
+				&netlink.NexthopInfo{Gw: route.Gw, Via: route.Via, LinkIndex: route.LinkIndex}) {
+				if gateway, ok := gatewayOf(hop); ok {
+					gateway.ForIPv6, gateway.Backup = family == netlink.FAMILY_V6, backup
+					gateways = append(gateways, gateway)
 				}
-				addr = addr.Unmap()
-				if addr.IsLinkLocalUnicast() {
-					link, err := net.InterfaceByIndex(hop.LinkIndex)
-					if err != nil {
-						continue // the interface is gone, and its routes with it
-					}
-					addr = addr.WithZone(link.Name)
-				}
-				gateways = append(gateways, addr)
 			}
 		}
 	}
-	slices.SortFunc(gateways, netip.Addr.Compare)
-	return slices.Compact(gateways), nil
+	slices.SortStableFunc(gateways, func(a, b model.Gateway) int { return a.Addr.Compare(b.Addr) })
+	return gateways, nil
+}
+
+func gatewayOf(hop *netlink.NexthopInfo) (gateway model.Gateway, ok bool) {
+	ip := hop.Gw
+	if via, mixed := hop.Via.(*netlink.Via); mixed { // an IPv6 gateway for IPv4
+		ip = via.Addr
+	}
+	addr, ok := netip.AddrFromSlice(ip)
+	if !ok {
+		return gateway, false
+	}
+	link, err := net.InterfaceByIndex(hop.LinkIndex)
+	if err != nil {
+		return gateway, false // the interface is gone, and its routes with it
+	}
+	if addr = addr.Unmap(); addr.IsLinkLocalUnicast() {
+		addr = addr.WithZone(link.Name)
+	}
+	return model.Gateway{Addr: addr, Interface: link.Name}, true
+}
+
+// AddressesOf returns the addresses of an interface, in the kernel's order.
+func (k *Kernel) AddressesOf(name string) (all []netip.Addr, err error) {
+	link, err := k.link(name)
+	if err != nil {
+		return nil, err
+	}
+	addresses, err := dump(func() ([]netlink.Addr, error) { return k.handle.AddrList(link, netlink.FAMILY_ALL) })
+	if err != nil {
+		return nil, fmt.Errorf("list the addresses of %s: %w", name, err)
+	}
+	for _, a := range addresses {
+		if p, ok := prefixOf(a.IPNet); ok {
+			all = append(all, p.Addr())
+		}
+	}
+	return all, nil
 }

@@ -14,10 +14,12 @@ import (
 
 // Route gives the VIPs that routers send to this node a lifetime, and removes all others. With
 // lifetime 0 Route only removes. The result is the number of VIPs that were added or removed.
-// Without VIPs the device does not exist. If only some VIPs fail, the error is model.Failures.
+// Without VIPs the device does not exist, nor any rule of Discard.
+// If only some VIPs fail, the error is model.Failures.
 func (k *Kernel) Route(vips []netip.Addr, lifetime time.Duration) (changed int, err error) {
 	if len(vips) == 0 {
-		return k.deleteDummy(k.RoutedName)
+		changed, err = k.deleteDummy(k.RoutedName)
+		return changed, cmp.Or(err, k.Discard(nil, nil))
 	}
 	link, err := k.dummy(k.RoutedName, lifetime > 0)
 	if link == nil {

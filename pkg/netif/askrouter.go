@@ -1,0 +1,107 @@
+package netif
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// askHops lets a packet of LacksRoute reach a node through two layers of routers, and little more.
+	askHops = 6
+	// askProtocol is for experiments (RFC 3692). Nodes drop it.
+	askProtocol = 253
+	askTimeout  = 500 * time.Millisecond
+)
+
+// LacksRoute hands a router on a link one packet for a VIP, and reports whether ICMP says that there is no
+// route, or that the packet went far away. Silence proves nothing. from is an address of this node.
+func (k *Kernel) LacksRoute(name string, router, from, vip netip.Addr) (bool, error) {
+	hop, err := k.neighbour(name, router)
+	if err != nil {
+		return false, err
+	}
+	network, protocol := "ip4:1", uint16(unix.ETH_P_IP)
+	if vip.Is6() {
+		network, protocol = "ip6:58", unix.ETH_P_IPV6
+	}
+	hop.Protocol = binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, protocol))
+	icmp, err := net.ListenIP(network, &net.IPAddr{IP: from.AsSlice()})
+	if err != nil {
+		return false, fmt.Errorf("listen for ICMP: %w", err)
+	}
+	defer func() { _ = icmp.Close() }()
+	// The node has the VIP itself, so the packet must pass by its routes.
+	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return false, fmt.Errorf("open a packet socket: %w", err)
+	}
+	defer func() { _ = unix.Close(fd) }()
+	packet, addresses := askingPacket(from, vip)
+	err = errors.Join(unix.Sendto(fd, packet, 0, hop), icmp.SetReadDeadline(time.Now().Add(askTimeout)))
+	for buffer := make([]byte, 256); err == nil; {
+		var n int
+		if n, _, err = icmp.ReadFrom(buffer); err == nil && bytes.Contains(buffer[:n], addresses) &&
+			saysNoRoute(vip.Is4(), buffer[0], buffer[1]) {
+			return true, nil
+		}
+	}
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return false, nil
+	}
+	return false, fmt.Errorf("ask %s for %s: %w", router, vip, err)
+}
+
+// neighbour returns the link-layer address of a host with which the node has a connection.
+func (k *Kernel) neighbour(name string, addr netip.Addr) (*unix.SockaddrLinklayer, error) {
+	link, err := k.link(name)
+	if err != nil {
+		return nil, err
+	}
+	all, err := dump(func() ([]netlink.Neigh, error) {
+		return k.handle.NeighList(link.Attrs().Index, netlink.FAMILY_ALL)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list the neighbours on %s: %w", name, err)
+	}
+	i := slices.IndexFunc(all, func(n netlink.Neigh) bool { return n.IP.Equal(addr.AsSlice()) })
+	if i < 0 || len(all[i].HardwareAddr) == 0 {
+		return nil, fmt.Errorf("%s is no neighbour on %s", addr, name)
+	}
+	hop := &unix.SockaddrLinklayer{Ifindex: link.Attrs().Index}
+	hop.Halen = uint8(copy(hop.Addr[:], all[i].HardwareAddr))
+	return hop, nil
+}
+
+// askingPacket returns a packet with the 8 bytes of data that ICMP quotes, and its two addresses.
+func askingPacket(from, to netip.Addr) (packet, addresses []byte) {
+	addresses, data := append(from.AsSlice(), to.AsSlice()...), make([]byte, 8)
+	if to.Is6() {
+		return slices.Concat([]byte{0x60, 0, 0, 0, 0, 8, askProtocol, askHops}, addresses, data), addresses
+	}
+	packet = slices.Concat([]byte{0x45, 0, 0, 28, 0, 0, 0x40, 0, askHops, askProtocol, 0, 0}, addresses, data)
+	var sum uint32 // RFC 1071
+	for word := range slices.Chunk(packet, 2) {
+		sum += uint32(binary.BigEndian.Uint16(word))
+	}
+	binary.BigEndian.PutUint16(packet[10:], ^uint16((sum-1)%0xffff+1))
+	return packet, addresses
+}
+
+// saysNoRoute knows "time exceeded", and those kinds of "unreachable" that are about routes, not about
+// firewalls (RFC 792, RFC 4443).
+func saysNoRoute(is4 bool, kind, code byte) bool {
+	if is4 {
+		return kind == 11 || kind == 3 && code <= 1
+	}
+	return kind == 3 || kind == 1 && code == 0
+}

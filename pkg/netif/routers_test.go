@@ -1,0 +1,54 @@
+package netif
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+)
+
+// uplink makes the interface up0 with 10.99.0.1/24.
+func uplink(t *testing.T) {
+	t.Helper()
+	ip(t, "link add up0 up type dummy")
+	ip(t, "address add 10.99.0.1/24 dev up0")
+}
+
+func TestKernelTellsBackupGateways(t *testing.T) {
+	k := real(t)
+	uplink(t)
+	ip(t, "-4 route add default via inet6 fe80::1 dev up0 metric 100")
+	ip(t, "route add default via 10.99.0.253 metric 500")
+	ip(t, "route add default via fe80::2 dev up0 metric 1024")
+	gateways, err := k.DefaultGateways()
+	check(t, err)
+	const want = "[{10.99.0.253 up0 false true} {fe80::1%up0 up0 false false} {fe80::2%up0 up0 true false}]"
+	if got := fmt.Sprint(gateways); got != want {
+		t.Errorf("gateways %s, want %s", got, want)
+	}
+}
+
+func TestKernelDiscardsOnlyWhatItWasLastTold(t *testing.T) {
+	k := real(t)
+	uplink(t)
+	ip(t, fmt.Sprint("rule add to 203.0.113.0/24 iif up0 blackhole priority ", discardPriority))
+	expect := func(want ...string) {
+		t.Helper()
+		rules := ip(t, "rule") + ip(t, "-6 rule")
+		for _, network := range want {
+			if !strings.Contains(rules, network+" iif up0 blackhole") || strings.Count(rules, "blackhole") != len(want) {
+				t.Errorf("want rules for %v in\n%s", want, rules)
+			}
+		}
+	}
+	networks := []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24"), netip.MustParsePrefix("fd51::/64")}
+	for range 2 {
+		check(t, k.Discard(networks, []string{"up0"}))
+		expect("203.0.113.0/24", "198.51.100.0/24", "fd51::/64")
+	}
+	check(t, k.Discard(networks[1:], []string{"up0"}))
+	expect("203.0.113.0/24", "fd51::/64")
+	_, err := k.Route(nil, 0)
+	check(t, err)
+	expect("203.0.113.0/24")
+}
