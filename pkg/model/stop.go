@@ -1,0 +1,14 @@
+package model
+
+// Stop is the reason why a speaker is told to stop.
+type Stop int
+
+// The reasons.
+const (
+	// StopUnknown may be either of the others.
+	StopUnknown Stop = iota
+	// StopReplaced means that the node goes on, and gets a new speaker.
+	StopReplaced
+	// StopShutdown means that the node shuts down.
+	StopShutdown
+)
