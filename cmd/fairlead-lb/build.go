@@ -39,7 +39,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		InputDroppers:   b.layers.InputDroppers(),
 		BGP: &speaker.BGP{
 			Peers: &b.peers, Router: bgp.New(logger, func() { b.speaker.Notify() }),
-			Gateways: b.layers.Host.Gateways,
+			Network: b.layers.Host,
 		},
 		TakesNodeAddresses: true,
 		KeepVIPs:           func(context.Context) bool { return b.keepsVIPs() },

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"net"
 	"net/netip"
 	"net/url"
@@ -11,6 +12,7 @@ import (
 	"github.com/fairlead/fairlead/cmd/internal/node"
 	"github.com/fairlead/fairlead/pkg/bgp"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/speaker"
 )
 
@@ -20,7 +22,10 @@ func newBGP(
 ) *speaker.BGP {
 	return &speaker.BGP{
 		Peers:  kube.NewPeers(clients, config.Namespace, notify),
-		Router: bgp.New(logger, notify), Gateways: layers.Host.Gateways, APIServer: apiAddress(config.Kube),
+		Router: bgp.New(logger, notify), Network: layers.Host, APIServer: apiAddress(config.Kube),
+		WhyStopped: func(ctx context.Context) model.Stop {
+			return kube.WhyStopped(ctx, clients.Core, config.Namespace, config.Node)
+		},
 	}
 }
 

@@ -52,7 +52,7 @@ func (c *connection) facts(ctx context.Context) (why.Facts, error) {
 		}
 		facts.VIPs = append(facts.VIPs, vip)
 		local = local || slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
-			return f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
+			return f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal || vip.Spec.WithdrawWithoutBackends
 		})
 	}
 	slices.SortFunc(facts.VIPs, func(a, b *v1alpha1.VIP) int {

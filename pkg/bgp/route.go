@@ -1,6 +1,7 @@
 package bgp
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -12,66 +13,63 @@ import (
 	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
 )
 
-// Route is a VIP that the node announces.
+// Route is a VIP that the node announces, or a network of VIPs.
 type Route struct {
 	VIP netip.Addr
+	// Bits is the length of the network that begins at VIP. 0 means the VIP alone.
+	Bits int
 	// Rank says how much worse than others the node is. Routers use the nodes with the lowest rank
 	// alone.
 	Rank int
 	// Communities go with the route, separated by commas: "64512:100,64512:1:100".
 	Communities string
+	// Only lists the routers that get the route, separated by commas. Empty: all routers.
+	Only string
 }
 
-// form is what all routes have in common.
-type form struct {
-	node Node
-	// same4 and same6 say that all routers have the family. The next hop of a route of this family
-	// is then the address from which the node opened the session. So each router gets an address
-	// that it reaches.
-	same4, same6 bool
-	// asn lengthens the AS path of routes with a rank. It is 0 if all routers have the node's own AS
-	// number: they would take the longer path for a loop, and look at the local preference instead.
-	asn uint32
+func (r Route) prefix() netip.Prefix { return netip.PrefixFrom(r.VIP, cmp.Or(r.Bits, r.VIP.BitLen())) }
+
+func (r Route) isFor(router netip.Addr) bool {
+	return r.Only == "" || slices.Contains(strings.Split(r.Only, ","), router.String())
 }
 
-// preference is the local preference of a route without a rank (a default of all routers). Only
-// routers with the node's own AS number see the preference.
-const preference = 100
-
-func (s *Speaker) formOf(peers []Peer) form {
-	f := form{node: s.node, same4: true, same6: true}
-	for _, peer := range peers {
-		f.same4, f.same6 = f.same4 && peer.Router.Is4(), f.same6 && peer.Router.Is6()
-		if f.asn == 0 && !s.log.internal(peer) {
-			f.asn = peer.LocalASN
-		}
+// setRoutes announces and withdraws routes. A route that cannot be announced is withheld. retag says
+// that the routers may be others than before.
+func (s *Speaker) setRoutes(routes []Route, retag bool) error {
+	hasHop := map[bool]bool{}
+	for _, e := range s.exports {
+		hasHop[true], hasHop[false] = hasHop[true] || e.hop4.IsValid(), hasHop[false] || e.hop6.IsValid()
 	}
-	return f
-}
-
-// setRoutes announces and withdraws routes. A route that cannot be announced is withheld.
-func (s *Speaker) setRoutes(peers []Peer, routes []Route) error {
-	form := s.formOf(peers)
-	wanted := make(map[netip.Addr]Route, len(routes))
+	wanted := make(map[netip.Prefix]Route, len(routes))
 	s.withheld = map[netip.Addr]error{}
 	var changed, gone []*apiutil.Path
 	for _, route := range routes {
-		if last, there := s.routes[route.VIP]; !there || last != route || s.form != form {
-			path, err := form.path(route)
+		if !hasHop[route.VIP.Is4()] {
+			s.withheld[route.VIP] = errNoNextHop
+			continue
+		}
+		if s.routes[route.prefix()] != route || retag && route.Only != "" {
+			path, err := route.path(s.exports)
 			if err != nil {
 				s.withheld[route.VIP] = err
 				continue
 			}
 			changed = append(changed, path)
 		}
-		wanted[route.VIP] = route
+		wanted[route.prefix()] = route
 	}
-	for vip, route := range s.routes {
-		if _, stays := wanted[vip]; stays {
+	for prefix, route := range s.routes {
+		if _, stays := wanted[prefix]; stays {
 			continue
 		}
-		if path, err := s.form.path(route); err == nil { // as when the route was announced
+		if path, err := route.path(nil); err == nil { // as when the route was announced
 			gone = append(gone, path)
+		}
+	}
+	// New routes come first, because they may replace others: an aggregate its VIPs.
+	if len(changed) > 0 {
+		if _, err := s.server.AddPath(apiutil.AddPathRequest{Paths: changed}); err != nil {
+			return fmt.Errorf("announce %d routes: %w", len(changed), err)
 		}
 	}
 	if len(gone) > 0 {
@@ -79,13 +77,23 @@ func (s *Speaker) setRoutes(peers []Peer, routes []Route) error {
 			return fmt.Errorf("withdraw %d routes: %w", len(gone), err)
 		}
 	}
-	if len(changed) > 0 {
-		if _, err := s.server.AddPath(apiutil.AddPathRequest{Paths: changed}); err != nil {
-			return fmt.Errorf("announce %d routes: %w", len(changed), err)
-		}
+	if s.routes = wanted; retag || len(changed)+len(gone) > 0 {
+		s.countWanted()
 	}
-	s.routes, s.form = wanted, form
 	return nil
+}
+
+func (s *Speaker) countWanted() {
+	s.wanted = make(map[netip.Addr]tally, len(s.exports))
+	for router := range s.exports {
+		count := tally{}
+		for _, route := range s.routes {
+			if route.isFor(router) {
+				count[route.VIP.Is4()]++
+			}
+		}
+		s.wanted[router] = count
+	}
 }
 
 // Withheld returns the reason for each route of the last call of Set that is not announced.
@@ -99,46 +107,36 @@ func (s *Speaker) Withheld() map[netip.Addr]error {
 var errNoNextHop = errors.New("the node has no address of the VIP's family, to which routers could " +
 	"send packets: add one to the interface that leads to the routers")
 
-// path returns the route as a /32 or /128.
-func (f form) path(route Route) (*apiutil.Path, error) {
-	family, hop, same := bgp.RF_IPv4_UC, f.node.IPv4, f.same4
-	if route.VIP.Is6() {
-		family, hop, same = bgp.RF_IPv6_UC, f.node.IPv6, f.same6
-	}
-	switch {
-	case same && route.VIP.Is4():
-		hop = netip.IPv4Unspecified()
-	case same:
-		hop = netip.IPv6Unspecified()
-	case !hop.IsValid():
-		return nil, errNoNextHop
-	}
-	nlri, err := bgp.NewIPAddrPrefix(netip.PrefixFrom(route.VIP, route.VIP.BitLen()))
+// path returns the route as the export policy expects it.
+func (r Route) path(exports map[netip.Addr]export) (*apiutil.Path, error) {
+	nlri, err := bgp.NewIPAddrPrefix(r.prefix())
 	if err != nil {
-		return nil, fmt.Errorf("announce %s: %w", route.VIP, err)
+		return nil, fmt.Errorf("announce %s: %w", r.prefix(), err)
 	}
 	var next bgp.PathAttributeInterface
-	if route.VIP.Is4() {
-		next, err = bgp.NewPathAttributeNextHop(hop)
+	family := bgp.RF_IPv4_UC
+	if r.VIP.Is4() {
+		next, err = bgp.NewPathAttributeNextHop(netip.IPv4Unspecified())
 	} else {
-		next, err = bgp.NewPathAttributeMpReachNLRI(family, []bgp.PathNLRI{{NLRI: nlri}}, hop)
+		family = bgp.RF_IPv6_UC
+		next, err = bgp.NewPathAttributeMpReachNLRI(family, []bgp.PathNLRI{{NLRI: nlri}}, netip.IPv6Unspecified())
 	}
 	if err != nil {
-		return nil, fmt.Errorf("announce %s by next hop %s: %w", route.VIP, hop, err)
+		return nil, fmt.Errorf("announce %s: %w", r.prefix(), err)
 	}
-	attributes := []bgp.PathAttributeInterface{
+	attributes := append(communities(r.Communities),
 		bgp.NewPathAttributeOrigin(bgp.BGP_ORIGIN_ATTR_TYPE_IGP), next,
-		bgp.NewPathAttributeLocalPref(uint32(preference - route.Rank)),
+		bgp.NewPathAttributeLocalPref(uint32(preference-min(r.Rank, rankMost))))
+	var tags []bgp.ExtendedCommunityInterface
+	for router, e := range exports {
+		if !r.isFor(router) {
+			tags = append(tags, bgp.NewTwoOctetAsSpecificExtended(bgp.EC_SUBTYPE_ROUTE_TARGET, tagASN, e.tag, true))
+		}
 	}
-	if route.Rank > 0 && f.asn != 0 {
-		path := slices.Repeat([]uint32{f.asn}, route.Rank)
-		attributes = append(attributes, bgp.NewPathAttributeAsPath([]bgp.AsPathParamInterface{
-			bgp.NewAs4PathParam(bgp.BGP_ASPATH_ATTR_TYPE_SEQ, path),
-		}))
+	if tags != nil {
+		attributes = append(attributes, bgp.NewPathAttributeExtendedCommunities(tags))
 	}
-	return &apiutil.Path{
-		Family: family, Nlri: nlri, Attrs: append(attributes, communities(route.Communities)...),
-	}, nil
+	return &apiutil.Path{Family: family, Nlri: nlri, Attrs: attributes}, nil
 }
 
 // communities returns the attributes for communities. Anything else in the text is left out: the

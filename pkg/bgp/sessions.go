@@ -28,8 +28,16 @@ type Session struct {
 	Since time.Time
 	// Problem says why there is no session. It is empty if the session is established.
 	Problem string
-	// NoIPv4 and NoIPv6 say that the router takes no routes of the family in an established session.
-	NoIPv4, NoIPv6 bool
+	// NoIPv4 and NoIPv6 say that the router gets no routes of the family in an established session.
+	// NoHop says that it would take them, and that the node has no next hop for it.
+	NoIPv4, NoIPv6, NoHop bool
+	// Sent counts the routes that the node has sent, and Wanted those that are meant for the router.
+	// Pending says that routes are missing which the session could carry.
+	Sent, Wanted int
+	Pending      bool
+	// BFDProblem says why BFD is not up in an established session. It is empty while BFD starts.
+	BFDUp      bool
+	BFDProblem string
 }
 
 // Connecting is the Problem of a session during the first attempt to open it.
@@ -46,12 +54,15 @@ type sessions struct {
 
 type session struct {
 	Session
-	peer     Peer
-	internal bool // the router has the node's AS number
+	peer   Peer
+	offers offers
 	// id is the router's BGP identifier in the last session.
 	id netip.Addr
 	// when the router last reported a collision, and when the last established session ended
 	collidedAt, endedAt time.Time
+	// connectedAt is when the node sent a first message that has no answer yet, or zero.
+	connectedAt time.Time
+	bfdSince    time.Time // when BFD was last up, or switched off
 }
 
 func newSessions(logger klog.Logger, notify func()) *sessions {
@@ -85,30 +96,8 @@ func (s *sessions) opening(peer Peer) {
 	}
 	s.all[peer.Router] = &session{
 		Session: Session{Router: peer.Router, Since: time.Now(), Local: peer.local(), Problem: Connecting},
-		peer:    peer, internal: peer.ASN == peer.LocalASN,
+		peer:    peer,
 	}
-}
-
-// locate finds the node's address for each session that is not established. Routes and addresses may
-// have changed since the last attempt.
-func (s *sessions) locate() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, known := range s.all {
-		if known.Problem != "" {
-			known.Local = known.peer.local()
-		}
-	}
-}
-
-// internal reports whether a router has the node's AS number, as far as is known.
-func (s *sessions) internal(peer Peer) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if known := s.all[peer.Router]; known != nil && known.peer == peer {
-		return known.internal
-	}
-	return peer.ASN == peer.LocalASN
 }
 
 func (s *sessions) list() []Session {
@@ -137,10 +126,10 @@ func (s *sessions) changed(peer apiutil.Peer, at time.Time) {
 		if wasUp {
 			return
 		}
-		known.Since, known.Problem = at, ""
-		known.internal = state.PeerASN == known.peer.LocalASN
+		known.Since, known.Problem, known.connectedAt = at, "", time.Time{}
 		known.id, known.Local = state.RouterID, peer.Transport.LocalAddress.Unmap().WithZone("")
-		known.NoIPv4, known.NoIPv6 = !takes(state, bgp.RF_IPv4_UC), !takes(state, bgp.RF_IPv6_UC)
+		known.offers, known.Pending = offersOf(state), true // until the next look
+		known.NoIPv4, known.NoIPv6 = !known.offers.ipv4, !known.offers.ipv6
 		s.klog.Info("The BGP session is established", "router", known.Router, "asn", state.PeerASN)
 	case state.AdminState == api.PeerState_ADMIN_STATE_PFX_CT:
 		known.Problem = fmt.Sprintf("the router sends more than %d routes: let it send none to "+
@@ -154,16 +143,29 @@ func (s *sessions) changed(peer apiutil.Peer, at time.Time) {
 	s.notify()
 }
 
-// takes reports whether a router takes routes of a family (RFC 4760, section 8). A router that names
-// no family knows only IPv4.
-func takes(state apiutil.PeerState, family bgp.Family) bool {
-	var families []bgp.Family
+// offers are the capabilities of a router.
+type offers struct {
+	ipv4, ipv6 bool // it takes routes of the family (RFC 4760, section 8)
+	mixedHops  bool // it takes IPv6 next hops for IPv4 (RFC 8950)
+	restart    bool // it keeps routes during a restart (RFC 4724)
+}
+
+// offersOf reads the capabilities of a router. A router that names no family knows only IPv4.
+func offersOf(state apiutil.PeerState) (o offers) {
+	named := false
 	for _, capability := range state.RemoteCap {
-		if named, ok := capability.(*bgp.CapMultiProtocol); ok {
-			families = append(families, named.CapValue)
+		switch c := capability.(type) {
+		case *bgp.CapMultiProtocol:
+			named = true
+			o.ipv4, o.ipv6 = o.ipv4 || c.CapValue == bgp.RF_IPv4_UC, o.ipv6 || c.CapValue == bgp.RF_IPv6_UC
+		case *bgp.CapExtendedNexthop:
+			o.mixedHops = true
+		case *bgp.CapGracefulRestart:
+			o.restart = true
 		}
 	}
-	return slices.Contains(families, family) || len(families) == 0 && family == bgp.RF_IPv4_UC
+	o.ipv4 = o.ipv4 || !named
+	return o
 }
 
 // ended says why an established session ended.
@@ -192,6 +194,7 @@ func (s *sessions) failed(router netip.Addr, explain func(*session) string) {
 	if known == nil || known.Problem == "" {
 		return
 	}
+	known.connectedAt = time.Time{}
 	if problem := explain(known); problem != "" && problem != known.Problem {
 		known.Problem = problem
 		s.klog.Info("There is no BGP session", "router", router, "reason", problem)
@@ -237,11 +240,15 @@ func (l *listener) Handle(_ context.Context, record slog.Record) error {
 		return found
 	}
 	switch {
+	case record.Message == "sync finished" || record.Message == "Set state to UP":
+		l.notify() // the first routes are sent, or BFD is up
 	case !l.router.IsValid():
 		if record.Level >= slog.LevelWarn {
 			l.klog.Info("Message of the BGP library", "message", record.Message,
 				"error", cmp.Or(attribute("Error").String(), attribute("Err").String()))
 		}
+	case record.Message == "outgoing connection established":
+		l.connected(l.router)
 	case record.Message == "failed to connect":
 		l.failed(l.router, func(s *session) string { return s.refused(attribute("Error").String()) })
 	case record.Message == "outgoing connection IO error":
@@ -275,7 +282,8 @@ func (s *session) refused(text string) string {
 // closed explains a connection that the router closed without a message.
 func (s *session) closed() string {
 	if s.peer.Router.IsLinkLocalUnicast() {
-		return "the router closed the connection, because it comes from a link-local address: list " +
+		return "the router closed the connection, because it comes from a link-local address: " +
+			fmt.Sprintf("configure a neighbour %s with its interface there, or list ", s.Local) +
 			"another address of the router in spec.addresses"
 	}
 	return fmt.Sprintf("the router closed the connection: configure a neighbour %s there, with AS "+

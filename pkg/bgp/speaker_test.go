@@ -1,6 +1,7 @@
 package bgp
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -32,23 +33,29 @@ var (
 // router is a gobgp that takes the part of a router.
 type router struct {
 	*server.BgpServer
+	addr netip.Addr
 	port uint16
 }
 
 // newRouter starts a router with AS number 64513 on loopback. change may modify its neighbour.
 func newRouter(t *testing.T, asn uint32, change func(*api.Peer)) *router {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	return newRouterAt(t, loopback, asn, change)
+}
+
+func newRouterAt(t *testing.T, addr netip.Addr, asn uint32, change func(*api.Peer)) *router {
+	t.Helper()
+	listener, err := net.Listen("tcp", netip.AddrPortFrom(addr, 0).String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	port := listener.Addr().(*net.TCPAddr).Port
 	listener.Close()
-	r := &router{BgpServer: server.NewBgpServer(), port: uint16(port)}
+	r := &router{BgpServer: server.NewBgpServer(), addr: addr, port: uint16(port)}
 	go r.Serve()
 	t.Cleanup(r.Stop)
 	must(t, r.StartBgp(t.Context(), &api.StartBgpRequest{Global: &api.Global{
-		Asn: asn, RouterId: "192.0.2.1", ListenPort: int32(port), ListenAddresses: []string{"127.0.0.1"},
+		Asn: asn, RouterId: "192.0.2.1", ListenPort: int32(port), ListenAddresses: []string{addr.String()},
 	}}))
 	neighbour := &api.Peer{
 		Conf:            &api.PeerConf{NeighborAddress: "127.0.0.1", PeerAsn: 64512},
@@ -99,7 +106,8 @@ func describe(prefix bgp.NLRI, path *apiutil.Path) string {
 			text += " path " + bgp.AsPathString(a)
 		case *bgp.PathAttributeLocalPref:
 			text += fmt.Sprintf(" preference %d", a.Value)
-		case *bgp.PathAttributeCommunities, *bgp.PathAttributeLargeCommunities:
+		case *bgp.PathAttributeCommunities, *bgp.PathAttributeLargeCommunities,
+			*bgp.PathAttributeExtendedCommunities:
 			text += " " + attribute.String()
 		}
 	}
@@ -121,7 +129,7 @@ func newTestSpeaker(t *testing.T) *Speaker {
 }
 
 func (r *router) peer() Peer {
-	return Peer{Router: loopback, Port: r.port, LocalASN: 64512, Hold: 9 * time.Second}
+	return Peer{Router: cmp.Or(r.addr, loopback), Port: r.port, LocalASN: 64512, Hold: 9 * time.Second}
 }
 
 func eventually(t *testing.T, check func() error) {
@@ -186,7 +194,7 @@ func TestARouterOfTheSameASPrefersOtherNodesByPreference(t *testing.T) {
 
 func TestNoRouteOfARouterIsAccepted(t *testing.T) {
 	r, s := newRouter(t, 64513, nil), newTestSpeaker(t)
-	foreign, err := form{node: testNode}.path(Route{VIP: netip.MustParseAddr("203.0.113.1")})
+	foreign, err := Route{VIP: netip.MustParseAddr("203.0.113.1")}.path(nil)
 	must(t, err)
 	_, err = r.AddPath(apiutil.AddPathRequest{Paths: []*apiutil.Path{foreign}})
 	must(t, err)

@@ -154,7 +154,7 @@ func (p *Peers) WriteStatus(
 		return nil
 	}
 	patch, err := json.Marshal(map[string]any{"status": map[string]any{
-		"sessions": status.Sessions, "problem": status.Problem,
+		"sessions": status.Sessions, "problem": status.Problem, "routes": status.Routes, "bfd": status.BFD,
 	}})
 	if err != nil {
 		return fmt.Errorf("encode the status of BGPPeer %s: %w", peer.Name, err)

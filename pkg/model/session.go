@@ -21,9 +21,21 @@ type Session struct {
 	// NoIPv4 and NoIPv6 say that the router takes no routes of the family in this session.
 	NoIPv4 bool `json:"noIPv4,omitempty"`
 	NoIPv6 bool `json:"noIPv6,omitempty"`
+	// NoHop says that the router would take these routes, and that the node has no next hop for it.
+	NoHop bool `json:"noHop,omitempty"`
+	// Sent counts the routes that the node has sent, and Wanted those that are meant for the router.
+	// Older speakers do not count. Pending says that routes are missing which the session could carry.
+	Sent    int  `json:"sent,omitempty"`
+	Wanted  int  `json:"wanted,omitempty"`
+	Pending bool `json:"pending,omitempty"`
+	// Unused lists VIPs whose routes the router has got and does not use. One node of each router looks.
+	Unused []netip.Addr `json:"unused,omitempty"`
+	// BFDProblem says why BFD is not up in an established session. It is empty while BFD starts.
+	BFDUp      bool   `json:"bfdUp,omitempty"`
+	BFDProblem string `json:"bfdProblem,omitempty"`
 }
 
-// Carries reports whether the router gets the route of a VIP in this session.
+// Carries reports whether the router has got the route of a VIP in this session.
 func (s Session) Carries(vip netip.Addr) bool {
-	return s.Problem == "" && (vip.Is4() && !s.NoIPv4 || vip.Is6() && !s.NoIPv6)
+	return s.Problem == "" && !s.Pending && (vip.Is4() && !s.NoIPv4 || vip.Is6() && !s.NoIPv6)
 }

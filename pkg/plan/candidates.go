@@ -65,6 +65,8 @@ type Candidacy struct {
 	// use the nodes with the lowest rank alone. If the VIP is announced by BGP alone, the VIP has no
 	// candidates, and Excluded also has the reason for each node with a rank above 0.
 	Ranks map[string]int
+	// Relays lack only a pod to announce the VIP by BGP. They pass its packets on to pods of other nodes.
+	Relays []string
 }
 
 // String lists the reasons why nodes are not candidates. Nodes with the same reason share an entry.
@@ -98,13 +100,11 @@ func Candidates(
 	out := Candidacy{Excluded: map[string]string{}}
 	localNodes := localServices(vip, trustedOnly(vip, endpoints))
 	if vip.Spec.ByBGP() {
-		var excluded map[string]string
-		var lacksPods bool
-		out.Ranks, excluded, lacksPods = announcers(vip, machines, localNodes)
+		routed := announcers(vip, machines, localNodes, isIdle(vip, trustedOnly(vip, endpoints)))
 		if !vip.Spec.OnLAN() {
-			out.Excluded, out.LacksPods = excluded, lacksPods
-			return out
+			return routed
 		}
+		out.Ranks, out.Relays = routed.Ranks, routed.Relays
 	}
 	var ready, evacuated, unready []string
 	for _, machine := range machines {

@@ -53,15 +53,20 @@ func nodesWithPods(all []*discoveryv1.EndpointSlice) map[string]bool {
 // untilMoved returns the settings by which the holder serves a frontend. A change of
 // externalTrafficPolicy to Local moves the VIP away from a holder without pods of the Service.
 // Until the VIP has moved, the holder keeps the policy Cluster: otherwise the holder would refuse
-// new connections.
+// new connections. A node without pods keeps this policy for a VIP by BGP, as kube-proxy does for the
+// node's own clients.
 func (s *Snapshot) untilMoved(
-	key model.Frontend, frontend *v1alpha1.Frontend,
+	key model.Frontend, frontend *v1alpha1.Frontend, routed bool,
 ) *v1alpha1.Frontend {
 	if !needsLocalPods(frontend) || nodesWithPods(s.Slices(serviceOf(frontend)))[s.Node] {
 		return frontend
 	}
 	everywhere := frontend.DeepCopy()
 	everywhere.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyCluster
+	if routed {
+		everywhere.Forwarding = v1alpha1.ForwardMasquerade // the nodes of the pods expect no tunnel
+		return everywhere
+	}
 	previous, _ := s.previousBackends(key)
 	members, err := s.members(key.Addr, everywhere)
 	served := func(m member) bool {

@@ -3,6 +3,7 @@ package plan
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -38,7 +39,7 @@ func RouterOf(text v1alpha1.RouterAddress) (netip.Addr, error) {
 func PeerStatus(
 	peer *v1alpha1.BGPPeer, machines []Machine, sessions map[string][]model.Session,
 ) v1alpha1.BGPPeerStatus {
-	up, all := 0, 0
+	var up, all, bfd, sent, wanted int
 	problems := grouped{nodes: map[string][]string{}}
 	for _, machine := range machines {
 		applies, err := PeersWith(peer, machine.Labels)
@@ -56,16 +57,30 @@ func PeerStatus(
 			known = true
 			if all++; session.Problem == "" {
 				up++
-				continue
 			}
-			problems.add(machine.Name, Describe(session))
+			if session.Problem == "" && session.BFDUp {
+				bfd++
+			}
+			sent, wanted = sent+session.Sent, wanted+session.Wanted
+			if problem := Describe(session); problem != "" {
+				problems.add(machine.Name, problem)
+			}
+			if len(session.Unused) > 0 {
+				problems.add(machine.Name, DescribeUnused(session.Router, session.Unused[0].String()))
+			}
 		}
 		if !known {
 			all++
 			problems.add(machine.Name, "the speaker has not opened a session")
 		}
 	}
-	status := v1alpha1.BGPPeerStatus{Sessions: fmt.Sprintf("%d/%d", up, all), Problem: problems.String()}
+	status := v1alpha1.BGPPeerStatus{
+		Sessions: fmt.Sprintf("%d/%d", up, all), Routes: fmt.Sprintf("%d/%d", sent, wanted),
+		Problem: problems.String(),
+	}
+	if peer.Spec.BFD {
+		status.BFD = fmt.Sprintf("%d/%d", bfd, all)
+	}
 	if all == 0 {
 		status.Problem = "spec.nodeSelector matches no node: compare it with kubectl get nodes --show-labels"
 	}
@@ -94,32 +109,62 @@ func (g *grouped) String() string {
 	return shorten(texts, "; ")
 }
 
-// RoutersFor returns the routers that get the route of a VIP from a node. reason says why routers with
-// a session do not get it.
+// ReasonPending says that a session is established, and has not carried the routes yet.
+const ReasonPending = "the node has not sent its routes yet: it waits for its routers, for 5 s at most"
+
+// SessionsOf returns the sessions of some BGPPeers, or all if there are no names.
+func SessionsOf(peers []string, sessions []model.Session) []model.Session {
+	if len(peers) == 0 {
+		return sessions
+	}
+	return slices.DeleteFunc(slices.Clone(sessions),
+		func(s model.Session) bool { return !slices.Contains(peers, s.Peer) })
+}
+
+// RoutersFor returns the routers that have got the route of a VIP from a node. peers is spec.bgpPeers of the
+// VIP. reason says why routers with a session have not got it.
 func RoutersFor(
-	vip netip.Addr, sessions []model.Session, withheld []model.Withheld,
+	vip netip.Addr, peers []string, sessions []model.Session, withheld []model.Withheld,
 ) (routers []string, reason string) {
 	if reason := model.WhyWithheld(withheld, vip); reason != "" {
 		return nil, reason
 	}
-	var others []string
-	for _, session := range sessions {
-		if session.Carries(vip) {
+	wanted := SessionsOf(peers, sessions)
+	if len(wanted) == 0 && len(sessions) > 0 {
+		return nil, fmt.Sprintf("no BGPPeer in spec.bgpPeers of the pool (%s) applies to the node: compare "+
+			"the names with kubectl get bgppeers", shorten(peers, ", "))
+	}
+	var reasons []string
+	for _, session := range wanted {
+		switch {
+		case session.Carries(vip):
 			routers = append(routers, session.Router.String())
-		} else if session.Problem == "" {
-			others = append(others, session.Router.String())
+		case session.Problem != "":
+		case vip.Is4() && !session.NoIPv4 || vip.Is6() && !session.NoIPv6:
+			reasons = append(reasons, ReasonPending)
+		case session.NoHop:
+			reasons = append(reasons, fmt.Sprintf("the node has no address of the VIP's family for router %s: "+
+				"add one to the interface that leads there", session.Router))
+		default:
+			reasons = append(reasons, fmt.Sprintf("router %s takes no routes of the VIP's family: activate the "+
+				"family for the nodes there (kubectl fairlead router-config)", session.Router))
 		}
 	}
-	if len(others) > 0 {
-		reason = fmt.Sprintf("router %s takes no routes of the VIP's family: activate the family for the "+
-			"nodes there (kubectl fairlead router-config)", shorten(others, ", "))
-	}
-	return routers, reason
+	return routers, shorten(slices.Compact(reasons), "; ")
 }
 
-// Describe says why there is no session.
+// DescribeUnused says that a router does not use the route of a VIP.
+func DescribeUnused(router netip.Addr, vip string) string {
+	return fmt.Sprintf("router %s has got the route of %s, and sends packets for it to no node: let its "+
+		"filter admit the pool (kubectl fairlead router-config), unless it should prefer another site", router, vip)
+}
+
+// Describe says why there is no session, or no BFD in the session. Without a problem it returns "".
 func Describe(session model.Session) string {
-	if !session.Router.IsValid() {
+	switch {
+	case session.Problem == "" && session.BFDProblem != "":
+		return fmt.Sprintf("no BFD with %s: %s", session.Router, session.BFDProblem)
+	case session.Problem == "" || !session.Router.IsValid():
 		return session.Problem
 	}
 	return fmt.Sprintf("no session with %s: %s", session.Router, session.Problem)

@@ -232,7 +232,7 @@ func (s *Snapshot) planFrontend(
 ) (frontendPlan, error) {
 	key := keyOf(addr, frontend)
 	if s.Held[vip] || s.Routed[vip] {
-		frontend = s.untilMoved(key, frontend)
+		frontend = s.untilMoved(key, frontend, s.Routed[vip])
 	}
 	scheduler, errScheduler := schedulerOf(frontend)
 	ranges, barred, errRanges := s.sourceRanges(key, frontend.SourceRanges)

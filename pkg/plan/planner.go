@@ -109,7 +109,7 @@ func (p *Planner) Candidates(
 	return p.candidates.update(vips, func(in *inputs, vip *v1alpha1.VIP, _ Candidacy) bool {
 		return !machinesChanged && in.hasSpecOf(vip) && in.hasEndpointsOf(endpoints)
 	}, func(vip *v1alpha1.VIP, _ Candidacy) (inputs, Candidacy) {
-		in := inputs{vip: vip, services: servicesOf(vip, endpoints, needsLocalPods)}
+		in := inputs{vip: vip, services: servicesOf(vip, endpoints, decidesCandidates(vip))}
 		return in, Candidates(vip, machines, endpoints)
 	})
 }

@@ -1,9 +1,13 @@
 package plan
 
 import (
+	"slices"
+
+	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // Ranks of nodes that announce a VIP by BGP. Routers use the nodes with the lowest rank alone.
@@ -13,31 +17,85 @@ const (
 	rankUnready   = 2
 	// RankCutOff is the rank of a node that may lack the rest of the cluster.
 	RankCutOff = 3
+	// RankStopping is added by a speaker that stops, and whose node may stop too.
+	RankStopping = 3
 )
+
+// ReasonNoBackend says why a node does not announce a VIP.
+const ReasonNoBackend = "no backend is ready (withdrawWithoutBackends)"
 
 // announcers finds the nodes that announce a VIP by BGP, with their ranks. All nodes do that may
 // serve the VIP, so no two nodes have to agree. The VIP needs no interface with its network.
 func announcers(
-	vip *v1alpha1.VIP, machines []Machine, localNodes map[types.NamespacedName]map[string]bool,
-) (ranks map[string]int, excluded map[string]string, lacksPods bool) {
-	ranks, excluded = map[string]int{}, map[string]string{}
+	vip *v1alpha1.VIP, machines []Machine, localNodes map[types.NamespacedName]map[string]bool, idle bool,
+) Candidacy {
+	out := Candidacy{Ranks: map[string]int{}, Excluded: map[string]string{}}
 	for _, machine := range machines {
-		reason := servingProblem(vip, machine)
-		if reason == "" {
-			if service := serviceWithoutPods(localNodes, machine.Name); service != "" {
-				reason, lacksPods = reasonNoPod(service), true
-			}
-		}
-		switch {
-		case reason != "":
-			excluded[machine.Name] = reason
+		name := machine.Name
+		// Connections to the pods of one node cannot continue through another. The route goes with the
+		// last pod, so a drain needs no worse rank.
+		machine.Cordoned = machine.Cordoned && len(localNodes) == 0
+		switch problem, service := servingProblem(vip, machine), serviceWithoutPods(localNodes, name); {
+		case problem != "":
+			out.Excluded[name] = problem
+		case service != "":
+			out.Excluded[name], out.LacksPods = reasonNoPod(service), true
+			out.Relays = append(out.Relays, name)
+		case idle:
+			out.Excluded[name] = ReasonNoBackend
 		case !machine.Ready:
-			ranks[machine.Name], excluded[machine.Name] = rankUnready, reasonUnready
+			out.Ranks[name], out.Excluded[name] = rankUnready, reasonUnready
 		case evacuationReason(machine) != "":
-			ranks[machine.Name], excluded[machine.Name] = rankEvacuated, evacuationReason(machine)
+			out.Ranks[name], out.Excluded[name] = rankEvacuated, evacuationReason(machine)
 		default:
-			ranks[machine.Name] = rankReady
+			out.Ranks[name] = rankReady
 		}
 	}
-	return ranks, excluded, lacksPods
+	if len(out.Ranks) == 0 {
+		out.Relays = nil // another site may have the address
+	}
+	return out
+}
+
+// Serves reports whether a node takes packets for a VIP by BGP, with or without a route.
+func (c Candidacy) Serves(node string) bool {
+	_, announces := c.Ranks[node]
+	return announces || slices.Contains(c.Relays, node)
+}
+
+// isIdle reports whether a VIP gets no route because no pod serves. Only its speaker knows whether health
+// checks leave a node a backend: see Part.HasBackends.
+func isIdle(vip *v1alpha1.VIP, endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice) bool {
+	serves := func(e discoveryv1.Endpoint) bool { return readinessOf(e.Conditions) != notServing }
+	return vip.Spec.WithdrawWithoutBackends &&
+		!slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
+			return !onPods(&f) || slices.ContainsFunc(endpoints(serviceOf(&f)),
+				func(s *discoveryv1.EndpointSlice) bool { return slices.ContainsFunc(s.Endpoints, serves) })
+		})
+}
+
+// decidesCandidates returns a filter for the frontends of a VIP whose endpoints decide its candidates.
+func decidesCandidates(vip *v1alpha1.VIP) func(*v1alpha1.Frontend) bool {
+	if vip.Spec.WithdrawWithoutBackends {
+		return onPods
+	}
+	return needsLocalPods
+}
+
+// HasBackends reports whether a port of the VIP has ready backends, and as many as its quorum.
+func (p *Part) HasBackends() bool {
+	ready := p.Backends.Ready
+	for _, shortfall := range p.Shortfalls {
+		ready -= shortfall.Count.Ready
+	}
+	return ready > 0
+}
+
+// ContinuesElsewhere reports whether the settings of a VIP let its connections continue through other nodes.
+func ContinuesElsewhere(vip *v1alpha1.VIP) bool {
+	return !slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
+		scheduler, err := schedulerOf(&f)
+		return err != nil || scheduler.Name != model.MaglevByPort.Name || needsLocalPods(&f) ||
+			f.Forwarding == "" || f.Forwarding == v1alpha1.ForwardMasquerade
+	})
 }

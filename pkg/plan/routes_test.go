@@ -8,7 +8,10 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
@@ -70,7 +73,7 @@ func TestStatusOfABGPPeerNamesMissingSessions(t *testing.T) {
 		"n1": {{Peer: "fabric", Router: router, Since: time.Now()}, {Peer: "other", Router: router, Problem: "x"}},
 		"n2": {{Peer: "fabric", Router: router, Problem: "connection refused"}},
 	}
-	want := v1alpha1.BGPPeerStatus{Sessions: "1/4", Problem: "n2: no session with 10.87.0.1: connection refused; " +
+	want := v1alpha1.BGPPeerStatus{Sessions: "1/4", Routes: "0/0", Problem: "n2: no session with 10.87.0.1: connection refused; " +
 		"n3, n5: the speaker has not opened a session"}
 	if got := PeerStatus(peer, machines, sessions); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
@@ -78,5 +81,89 @@ func TestStatusOfABGPPeerNamesMissingSessions(t *testing.T) {
 	peer.Spec.NodeSelector.MatchLabels["rack"] = "b"
 	if got := PeerStatus(peer, machines, sessions); got.Sessions != "0/0" || !strings.Contains(got.Problem, "matches no node") {
 		t.Errorf("status of a peer without nodes: %+v", got)
+	}
+}
+
+// onN1 lists one pod on node n1.
+func onN1(types.NamespacedName) []*discoveryv1.EndpointSlice {
+	return []*discoveryv1.EndpointSlice{endpointSlice(discoveryv1.AddressTypeIPv4, "http", 80,
+		endpoint{address: "10.244.1.2", node: "n1"})}
+}
+
+func routedVIP(frontend v1alpha1.Frontend) *v1alpha1.VIP {
+	frontend.Forwarding = v1alpha1.ForwardTransparent
+	routed := vip("198.51.100.1", frontend)
+	routed.Spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
+	return routed
+}
+
+func TestALocalServiceKeepsItsRouteInACordonAndAllNodesServeIt(t *testing.T) {
+	local := web()
+	local.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
+	routed := routedVIP(local)
+	machines := []Machine{
+		machine("n1", speaks, func(m *Machine) { m.Cordoned = true }), machine("n2", speaks),
+		machine("n3", speaks, labelled(labelExclude)),
+	}
+	got := Candidates(routed, machines, onN1)
+	if !maps.Equal(got.Ranks, map[string]int{"n1": rankReady}) || !got.Serves("n2") || got.Serves("n3") {
+		t.Errorf("candidacy %+v", got)
+	}
+	result := Node(Snapshot{
+		Node: "n2", Machines: machines, VIPs: []*v1alpha1.VIP{routed}, Slices: onN1,
+		Routed: map[string]bool{routed.Name: true},
+	})
+	if got := forwards(result); !slices.Equal(got, []string{"10.244.1.2:80 1 masquerade"}) ||
+		len(result.State.VIPs[0].Translations) > 0 {
+		t.Errorf("a node without pods forwards %v, and translates %v", got, result.State.VIPs[0].Translations)
+	}
+	if Candidates(routed, machines, noEndpoints).Serves("n2") {
+		t.Error("without any pod a node keeps its clients from another site")
+	}
+	machines[0].Labels[v1alpha1.LabelMaintenance] = ""
+	if got := Candidates(routed, machines, onN1).Ranks["n1"]; got != rankEvacuated {
+		t.Errorf("a node in maintenance has rank %d", got)
+	}
+}
+
+func TestARouteGoesWithTheLastPodOnlyOnRequest(t *testing.T) {
+	for withdraw, want := range map[bool]int{false: 1, true: 0} {
+		var planner Planner
+		vips, machines := []*v1alpha1.VIP{routedVIP(web())}, []Machine{machine("n1", speaks)}
+		vips[0].Spec.WithdrawWithoutBackends = withdraw
+		with, without := planner.Candidates(vips, machines, onN1)[0], planner.Candidates(vips, machines, noEndpoints)[0]
+		if len(with.Ranks) != 1 || len(without.Ranks) != want {
+			t.Errorf("withdraw: %t: ranks %v with a pod, and %v without", withdraw, with.Ranks, without.Ranks)
+		}
+	}
+}
+
+func TestAnAggregateTakesNoPacketsOfNodes(t *testing.T) {
+	inLAN, outside := routedVIP(web()), routedVIP(web())
+	inLAN.Name, inLAN.Spec.Address = "10.87.2.10", "10.87.2.10"
+	inLAN.Spec.Aggregate, outside.Spec.Aggregate = &v1alpha1.Aggregate{IPv4Length: 24}, &v1alpha1.Aggregate{IPv4Length: 24}
+	vips, machines := []*v1alpha1.VIP{inLAN, outside}, []Machine{machine("n1", speaks)}
+	shapes := Shapes(vips, machines, nil)
+	if got := shapes[0]; !got.Single || got.Aggregate.IsValid() || got.Problem == nil {
+		t.Errorf("a VIP in the network of a node has the shape %+v", got)
+	}
+	if got := shapes[1]; got.Single || got.Aggregate.String() != "198.51.100.0/24" {
+		t.Errorf("a VIP outside has the shape %+v", got)
+	}
+	if machines[0].Unfit = []string{outside.Name}; !Shapes(vips, machines, nil)[1].Single {
+		t.Error("a VIP that a node could not program has only the aggregate, which leads to this node too")
+	}
+}
+
+func TestStatusOfABGPPeerCountsRoutesAndBFD(t *testing.T) {
+	peer := &v1alpha1.BGPPeer{ObjectMeta: metav1.ObjectMeta{Name: "fabric"}, Spec: v1alpha1.BGPPeerSpec{BFD: true}}
+	router := eth0.Prefixes[0].Addr().Next()
+	got := PeerStatus(peer, []Machine{machine("n1"), machine("n2")}, map[string][]model.Session{
+		"n1": {{Peer: "fabric", Router: router, Sent: 2, Wanted: 2, BFDUp: true}},
+		"n2": {{Peer: "fabric", Router: router, Sent: 1, Wanted: 2, BFDProblem: "no answer"}},
+	})
+	want := v1alpha1.BGPPeerStatus{Sessions: "2/2", Routes: "3/4", BFD: "1/2", Problem: "n2: no BFD with 10.87.0.1: no answer"}
+	if got != want {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 const (
@@ -19,16 +21,16 @@ const (
 
 // gateways follows the node's default gateways.
 type gateways struct {
-	read func() ([]netip.Addr, error) // nil: there are none
+	read func() ([]model.Gateway, error) // nil: there are none
 
 	mu    sync.Mutex
 	known bool
-	all   []netip.Addr
+	all   []model.Gateway
 	err   error // of the last reading, if none has worked yet
 }
 
 // list returns the gateways of both families, sorted. Only the first call asks the kernel.
-func (g *gateways) list() ([]netip.Addr, error) {
+func (g *gateways) list() ([]model.Gateway, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.known && g.read != nil {
@@ -38,19 +40,18 @@ func (g *gateways) list() ([]netip.Addr, error) {
 	return g.all, g.err
 }
 
-// routers returns the gateways for IPv4, or those for IPv6 if there are none.
+// routers returns the gateways for IPv4, or those for IPv6 if there are none. A backup is no router.
 func (g *gateways) routers() ([]netip.Addr, error) {
 	all, err := g.list()
-	if i := slices.IndexFunc(all, netip.Addr.Is6); i > 0 {
-		all = all[:i]
-	}
-	return all, err
+	ipv4 := slices.ContainsFunc(all, func(g model.Gateway) bool { return !g.Backup && !g.ForIPv6 })
+	return model.GatewayAddrs(slices.DeleteFunc(slices.Clone(all),
+		func(g model.Gateway) bool { return g.Backup || g.ForIPv6 == ipv4 })), err
 }
 
 // published returns the gateways that a pool could contain.
 func (g *gateways) published() []netip.Addr {
-	all, _ := g.list() // a BGPPeer that needs the gateways reports the error
-	all = slices.DeleteFunc(slices.Clone(all), netip.Addr.IsLinkLocalUnicast)
+	gateways, _ := g.list() // a BGPPeer that needs the gateways reports the error
+	all := slices.DeleteFunc(model.GatewayAddrs(gateways), netip.Addr.IsLinkLocalUnicast)
 	return all[:min(len(all), publishedGateways)]
 }
 

@@ -1,6 +1,7 @@
 package speaker
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -17,7 +18,7 @@ import (
 
 // claim is a session that a BGPPeer asks for.
 type claim struct {
-	name string // of the BGPPeer
+	name, sourceInterface string // of the BGPPeer
 	bgp.Peer
 }
 
@@ -45,20 +46,8 @@ func (r *routing) findPeers(
 		}
 		r.faults = append(r.faults, fault)
 	}
-	var claims []claim
-	for _, peer := range slices.SortedStableFunc(slices.Values(r.listPeers()), olderPeer) {
-		if applies, err := plan.PeersWith(peer, machines[i].Labels); !applies || err != nil {
-			continue // the status of the BGPPeer has the error
-		}
-		routers, err := r.routers(peer)
-		if err != nil {
-			fail(peer.Name, netip.Addr{}, err.Error())
-		}
-		for _, router := range routers {
-			claims = append(claims, claim{peer.Name, r.peerOf(peer, router, interfaces)})
-		}
-	}
-	winners, losers := r.withoutRivals(claims)
+	r.addresses.update(own, machines[i].Addresses)
+	winners, losers := r.withoutRivals(r.claims(machines[i], interfaces, fail))
 	r.peers, r.names = nil, map[netip.Addr]string{}
 	for _, c := range winners {
 		r.names[c.Router], r.peers = c.name, append(r.peers, c.Peer)
@@ -74,6 +63,30 @@ func (r *routing) findPeers(
 	if slices.Contains(own, id) {
 		r.node.ID = id // another identifier would end all sessions
 	}
+	r.findLinks(winners, interfaces)
+}
+
+// claims lists the sessions that BGPPeers ask of this node, those of older BGPPeers first.
+func (r *routing) claims(
+	machine plan.Machine, interfaces []model.Interface, fail func(peer string, router netip.Addr, problem string),
+) (claims []claim) {
+	for _, peer := range slices.SortedStableFunc(slices.Values(r.listPeers()), olderPeer) {
+		if applies, err := plan.PeersWith(peer, machine.Labels); !applies || err != nil {
+			continue // the status of the BGPPeer has the error
+		}
+		routers, err := r.routers(peer)
+		if err != nil {
+			fail(peer.Name, netip.Addr{}, err.Error())
+		}
+		for _, router := range routers {
+			if c, err := r.claimOf(peer, router, interfaces); err != nil {
+				fail(peer.Name, router, err.Error())
+			} else {
+				claims = append(claims, c)
+			}
+		}
+	}
+	return claims
 }
 
 // listPeers returns the BGPPeers.
@@ -127,33 +140,25 @@ func (r *routing) routers(peer *v1alpha1.BGPPeer) (routers []netip.Addr, err err
 	return routers, err
 }
 
-// isNear reports whether a router is on a link of the node. A node may have an address without a
-// network, and only its default gateway on the link.
-func (r *routing) isNear(router netip.Addr, interfaces []model.Interface) bool {
-	if router.IsLinkLocalUnicast() || len(around(interfaces, router)) > 0 {
-		return true
-	}
-	gateways, err := r.gateways.list()
-	return err == nil && slices.Contains(gateways, router)
-}
-
-// peerOf returns the settings of a session.
-func (r *routing) peerOf(
+// claimOf returns the settings of a session.
+func (r *routing) claimOf(
 	peer *v1alpha1.BGPPeer, router netip.Addr, interfaces []model.Interface,
-) bgp.Peer {
-	hold := peer.Spec.HoldSeconds
-	if hold == 0 {
-		hold = v1alpha1.DefaultHoldSeconds
+) (claim, error) {
+	spec := peer.Spec
+	source, err := r.addresses.sourceOf(spec, router)
+	link := r.linkOf(router, interfaces)
+	near := router.IsLinkLocalUnicast() ||
+		link != "" && (!source.IsValid() || slices.Contains(r.addresses.of(link), source))
+	out := claim{name: peer.Name, sourceInterface: spec.SourceInterface, Peer: bgp.Peer{
+		Router: router, Source: source, LocalASN: uint32(spec.LocalASN), BFD: spec.BFD, Near: near,
+		Password:  r.bgp.Peers.Password(peer.Name),
+		Hold:      time.Duration(cmp.Or(spec.HoldSeconds, v1alpha1.DefaultHoldSeconds)) * time.Second,
+		NoRestart: spec.GracefulRestart != nil && !*spec.GracefulRestart,
+	}}
+	if spec.ASN != nil {
+		out.ASN = uint32(*spec.ASN)
 	}
-	out := bgp.Peer{
-		Router: router, LocalASN: uint32(peer.Spec.LocalASN), BFD: peer.Spec.BFD,
-		Password: r.bgp.Peers.Password(peer.Name), Hold: time.Duration(hold) * time.Second,
-		Near: r.isNear(router, interfaces),
-	}
-	if peer.Spec.ASN != nil {
-		out.ASN = uint32(*peer.Spec.ASN)
-	}
-	return out
+	return out, err
 }
 
 // around returns the networks of the interfaces that have an address on their link.
@@ -192,9 +197,18 @@ func nodeOf(
 	}
 	node := bgp.Node{IPv4: choose(true), IPv6: choose(false)}
 	if node.ID = node.IPv4; !node.ID.IsValid() {
-		hash := fnv.New32a()
-		hash.Write([]byte(machine.Name)) // never fails
-		node.ID = netip.AddrFrom4([4]byte(binary.BigEndian.AppendUint32(nil, hash.Sum32()|1)))
+		node.ID = hashedID(machine.Name)
 	}
 	return node
+}
+
+// hashedID returns a BGP identifier for a node without IPv4. Some routers take only a unicast address.
+func hashedID(name string) netip.Addr {
+	hash := fnv.New32a()
+	hash.Write([]byte(name)) // never fails
+	id := [4]byte(binary.BigEndian.AppendUint32(nil, hash.Sum32()|1))
+	if id[0] == 0 || id[0] == 127 || id[0] >= 224 {
+		id[0] ^= 64
+	}
+	return netip.AddrFrom4(id)
 }

@@ -56,7 +56,8 @@ func TestAYoungerBGPPeerInAnotherNetworkChangesNoAddress(t *testing.T) {
 	before := r.node
 	interfaces := append([]model.Interface{{Name: "eth1", Prefixes: []netip.Prefix{netip.MustParsePrefix("172.16.0.0/24")}}}, rack...)
 	r.bgp.Peers = &fakePeers{[]*v1alpha1.BGPPeer{mistyped("core", "172.16.0.254"), bgpPeer("fabric", "10.87.254.1")}}
-	if r.findPeers([]plan.Machine{thisNode}, interfaces, thisNode.Addresses); r.node != before {
+	if r.findPeers([]plan.Machine{thisNode}, interfaces, thisNode.Addresses); r.node.ID != before.ID ||
+		r.node.IPv4 != before.IPv4 || r.node.IPv6 != before.IPv6 {
 		t.Errorf("the node is %+v, and was %+v", r.node, before)
 	}
 	r.bgp.Peers = &fakePeers{[]*v1alpha1.BGPPeer{mistyped("core", "172.16.0.254")}}
@@ -91,9 +92,9 @@ func TestWithheldRoutesArePublishedAndDelayNoOther(t *testing.T) {
 		}
 		info := election.Info{Withheld: r.publishWithheld(), Sessions: []model.Session{{Router: router1}}}
 		speakers := map[string]election.Info{"n1": info}
-		if len(info.Withheld) != 1 || routeProblem(vip4, candidacy, speakers) != "" ||
-			routeProblem(vip6, candidacy, speakers) != "no node announces it: n1: IPv6 is disabled" {
-			t.Errorf("of %d routes: withheld %v, problem %q", count, info.Withheld, routeProblem(vip6, candidacy, speakers))
+		if len(info.Withheld) != 1 || routeProblem(vip4, nil, candidacy, speakers) != "" ||
+			routeProblem(vip6, nil, candidacy, speakers) != "no node announces it: n1: IPv6 is disabled" {
+			t.Errorf("of %d routes: withheld %v, problem %q", count, info.Withheld, routeProblem(vip6, nil, candidacy, speakers))
 		}
 	}
 }

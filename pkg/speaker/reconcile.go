@@ -59,7 +59,7 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	outcome, err := s.datapath.Apply(ctx, result.State, status.Settled)
 	wake(s.divertNow)
 	s.replanIn(outcome.ReapplyAfter)
-	s.announceRoutes(ctx, outcome, status)
+	s.announceRoutes(ctx, result.Parts, outcome, status)
 	if outcome.Writes > 0 {
 		klog.FromContext(ctx).V(2).Info("Changed kernel state", "writes", outcome.Writes, "held",
 			len(outcome.Bound), "took", time.Since(started))

@@ -1,7 +1,6 @@
 package speaker
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"net/netip"
@@ -50,14 +49,24 @@ type Router interface {
 	Set(bgp.Node, []bgp.Peer, []bgp.Route) error
 	Sessions() []bgp.Session
 	Withheld() map[netip.Addr]error
+	Hurry(context.Context) error
+}
+
+// Network is what routes need of the node's kernel: see netif.Kernel.
+type Network interface {
+	DefaultGateways() ([]model.Gateway, error)
+	AddressesOf(name string) ([]netip.Addr, error)
+	Discard(networks []netip.Prefix, interfaces []string) error
+	LacksRoute(link string, router, from, vip netip.Addr) (bool, error)
 }
 
 // BGP connects a speaker with routers.
 type BGP struct {
-	Peers  Peers
-	Router Router
-	// Gateways lists the default gateways of the node, sorted.
-	Gateways func() ([]netip.Addr, error)
+	Peers   Peers
+	Router  Router
+	Network Network
+	// WhyStopped tells a reboot from a new speaker. Optional.
+	WhyStopped func(context.Context) model.Stop
 	// APIServer is where the speaker reaches the API server. Optional.
 	APIServer netip.AddrPort
 }
@@ -70,26 +79,37 @@ type routing struct {
 
 	vips       []*v1alpha1.VIP // arguments of the last call of serve
 	candidates []plan.Candidacy
+	machines   []plan.Machine
+	outdated   bool                 // something else that serve uses has changed
+	idle       map[string]bool      // VIPs that get no route for lack of backends
+	warned     map[string]bool      // problems of aggregates
 	barred     map[string]bool      // VIPs whose address another machine may have
 	served     map[string]bool      // VIPs that the kernel must serve for routers
 	leaving    map[string]time.Time // served VIPs without a route, and when the kernel may forget them
-	routes     []bgp.Route          // of all served VIPs but the leaving ones, sorted by address
+	routes     []route              // sorted by address
 
-	kernel   []netip.Addr // VIPs that the kernel served at the last announcement, sorted
-	waiting  time.Time    // since when the first sessions wait for the kernel
-	open     bool         // the first sessions were opened
-	gateways *gateways
+	kernel    []netip.Addr // VIPs that the kernel served at the last announcement, sorted
+	worse     int          // at the last announcement
+	discarded discarded
+	waiting   time.Time // since when the first sessions wait for the kernel
+	open      bool      // the first sessions were opened
+	gateways  *gateways
 
 	// refused has the routes whose VIPs the kernel refused, and withheld all that are not announced.
 	refused, withheld map[netip.Addr]error
 
-	node   bgp.Node
-	peers  []bgp.Peer
-	names  map[netip.Addr]string // BGPPeer of each router
-	faults []model.Session       // sessions that cannot be opened
+	addresses addressBook
+	near      map[netip.Addr]string // the interface of each router on a link of the node
+	links     []string              // interfaces on which packets of routers arrive, sorted
+	node      bgp.Node
+	peers     []bgp.Peer
+	names     map[netip.Addr]string // BGPPeer of each router
+	faults    []model.Session       // sessions that cannot be opened
 
-	told   map[netip.Addr]bgp.Session // sessions at the last event
-	report *peerReports
+	told       map[netip.Addr]bgp.Session // sessions at the last event
+	report     *peerReports
+	counts     counts
+	acceptance acceptance
 }
 
 func newRouting(config Config) *routing {
@@ -98,7 +118,7 @@ func newRouting(config Config) *routing {
 		report: newPeerReports(), gateways: &gateways{},
 	}
 	if config.BGP != nil {
-		r.gateways.read = config.BGP.Gateways
+		r.gateways.read, r.addresses.network = config.BGP.Network.DefaultGateways, config.BGP.Network
 	}
 	if config.BGP != nil && !config.Isolated {
 		r.bgp = *config.BGP
@@ -110,25 +130,31 @@ func newRouting(config Config) *routing {
 func (s *Speaker) planRoutes(
 	vips []*v1alpha1.VIP, machines []plan.Machine, candidates []plan.Candidacy, now time.Time,
 ) (names map[string]bool, again time.Duration) {
-	s.routing.findPeers(machines, s.interfaces, s.own)
-	if barred := s.occupants.barred; !maps.Equal(s.routing.barred, barred) {
-		s.routing.barred, s.routing.candidates = barred, nil
-	}
-	return s.routing.serve(vips, candidates, now)
+	r, peers := s.routing, s.routing.peers
+	r.findPeers(machines, s.interfaces, s.own)
+	aggregates := len(r.discarded.networks)+len(r.warned) > 0
+	r.outdated = r.outdated || !maps.Equal(r.barred, s.occupants.barred) ||
+		aggregates && (!model.Same(r.machines, machines) || !slices.Equal(peers, r.peers))
+	r.barred, r.machines = s.occupants.barred, machines
+	return r.serve(vips, candidates, now)
 }
 
 // announceRoutes announces the VIPs that the kernel serves, after the speaker has seen the cluster.
 func (s *Speaker) announceRoutes(
-	ctx context.Context, outcome datapath.Outcome, status election.Status,
+	ctx context.Context, parts []*plan.Part, outcome datapath.Outcome, status election.Status,
 ) {
+	if s.routing.noteBackends(parts) {
+		s.Notify()
+	}
 	if s.routed = outcome.Routed; status.Settled {
 		s.routing.noteFailures(outcome)
 		s.routing.announce(ctx, outcome.Routed, cutOff(status))
+		s.routing.askRouters(status.Speakers)
 	}
 }
 
 // serve returns the names of the VIPs that the kernel must serve for routers, and when to call it
-// again. A VIP that this node no longer announces stays for a moment.
+// again. A VIP that this node may no longer serve stays for a moment.
 func (r *routing) serve(
 	vips []*v1alpha1.VIP, candidates []plan.Candidacy, now time.Time,
 ) (names map[string]bool, again time.Duration) {
@@ -138,21 +164,27 @@ func (r *routing) serve(
 	if r.open {
 		again = lookEvery
 	}
-	if len(r.leaving) == 0 && model.Same(r.vips, vips) && model.Same(r.candidates, candidates) {
+	if !r.outdated && len(r.leaving) == 0 && model.Same(r.vips, vips) && model.Same(r.candidates, candidates) {
 		return r.served, again
 	}
-	r.vips, r.candidates = vips, candidates
-	served, routes := map[string]bool{}, []bgp.Route(nil)
+	r.vips, r.candidates, r.outdated = vips, candidates, false
+	served, routes, shapes := map[string]bool{}, []route(nil), plan.Shapes(vips, r.machines, r.listPeers())
+	r.warnOfShapes(shapes)
 	for i, vip := range vips {
 		rank, announces := candidates[i].Ranks[r.config.Node]
 		addr, err := netip.ParseAddr(vip.Spec.Address)
+		admitted := err == nil && !r.barred[vip.Name]
+		if admitted && announces {
+			routes = append(routes, route{
+				Route: bgp.Route{VIP: addr, Rank: rank, Communities: join(vip.Spec.Communities)},
+				Shape: shapes[i], vip: vip,
+				alone: len(candidates[i].Ranks) == 1 && !vip.Spec.WithdrawWithoutBackends,
+			})
+		}
 		switch until, leaves := r.leaving[vip.Name]; {
-		case err != nil:
-		case announces && !r.barred[vip.Name]:
+		case admitted && candidates[i].Serves(r.config.Node) && !r.idle[vip.Name]:
 			served[vip.Name] = true
 			delete(r.leaving, vip.Name)
-			routes = append(routes,
-				bgp.Route{VIP: addr, Rank: rank, Communities: join(vip.Spec.Communities)})
 		case !leaves && r.served[vip.Name]:
 			served[vip.Name], r.leaving[vip.Name] = true, now.Add(afterglow)
 		case now.Before(until):
@@ -166,7 +198,7 @@ func (r *routing) serve(
 			again = left
 		}
 	}
-	slices.SortFunc(routes, func(a, b bgp.Route) int { return a.VIP.Compare(b.VIP) })
+	slices.SortFunc(routes, func(a, b route) int { return a.VIP.Compare(b.VIP) })
 	if r.routes = routes; !maps.Equal(r.served, served) {
 		r.served = served
 	}
@@ -188,22 +220,17 @@ func (r *routing) announce(ctx context.Context, kernel []netip.Addr, worse int) 
 		return
 	}
 	if !r.open {
+		awaited := func(route route) bool { return !model.Has(kernel, route.VIP) && r.refused[route.VIP] == nil }
 		if r.waiting.IsZero() {
 			r.waiting = time.Now()
 		}
-		if len(kernel)+len(r.refused) < len(r.routes) && time.Since(r.waiting) < firstRoutes {
+		if slices.ContainsFunc(r.routes, awaited) && time.Since(r.waiting) < firstRoutes {
 			return
 		}
 		r.open = true
 	}
-	r.kernel = kernel
-	routes := make([]bgp.Route, 0, len(r.routes))
-	for _, route := range r.routes {
-		if model.Has(kernel, route.VIP) {
-			route.Rank += worse
-			routes = append(routes, route)
-		}
-	}
+	r.kernel, r.worse = kernel, worse
+	routes := r.compose(kernel, worse)
 	if err := r.bgp.Router.Set(r.node, r.peers, routes); err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot announce all VIPs by BGP, will retry")
 	}
@@ -249,24 +276,4 @@ func cutOff(status election.Status) int {
 		return plan.RankCutOff
 	}
 	return 0
-}
-
-// sessions returns the state of all sessions that BGPPeers ask for, sorted by BGPPeer.
-func (r *routing) sessions() []model.Session {
-	if r.bgp.Router == nil || len(r.peers)+len(r.faults) == 0 {
-		return nil
-	}
-	out := slices.Clone(r.faults)
-	for _, session := range r.bgp.Router.Sessions() {
-		if name := r.names[session.Router]; name != "" {
-			out = append(out, model.Session{
-				Peer: name, Router: session.Router, Since: session.Since.UTC().Truncate(time.Second),
-				Local: session.Local, Problem: session.Problem, NoIPv4: session.NoIPv4, NoIPv6: session.NoIPv6,
-			})
-		}
-	}
-	slices.SortFunc(out, func(a, b model.Session) int {
-		return cmp.Or(cmp.Compare(a.Peer, b.Peer), a.Router.Compare(b.Router))
-	})
-	return out
 }

@@ -2,6 +2,7 @@ package speaker
 
 import (
 	"context"
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -27,6 +28,31 @@ type fakeRouter struct {
 	routes   []bgp.Route
 	sessions []bgp.Session
 	withheld map[netip.Addr]error
+	hurried  bool
+}
+
+func (f *fakeRouter) Hurry(context.Context) error { f.hurried = true; return nil }
+
+// fakeNetwork is the kernel of a node, and the routes that its routers lack.
+type fakeNetwork struct {
+	gateways  []model.Gateway
+	addresses map[string][]netip.Addr
+	discarded string
+	lacking   []netip.Addr
+	asked     int
+}
+
+func (f *fakeNetwork) DefaultGateways() ([]model.Gateway, error)     { return f.gateways, nil }
+func (f *fakeNetwork) AddressesOf(name string) ([]netip.Addr, error) { return f.addresses[name], nil }
+
+func (f *fakeNetwork) Discard(networks []netip.Prefix, interfaces []string) error {
+	f.discarded = fmt.Sprint(networks, interfaces)
+	return nil
+}
+
+func (f *fakeNetwork) LacksRoute(_ string, _, _, vip netip.Addr) (bool, error) {
+	f.asked++
+	return slices.Contains(f.lacking, vip), nil
 }
 
 func (f *fakeRouter) Withheld() map[netip.Addr]error { return f.withheld }
@@ -81,10 +107,13 @@ func testRouting(peers ...*v1alpha1.BGPPeer) (*routing, *fakeRouter, *eventLog) 
 	r := newRouting(Config{
 		Node: "n1", Metrics: newMetrics(), Recorder: log, BGP: &BGP{
 			Peers: &fakePeers{peers}, Router: router,
-			Gateways: func() ([]netip.Addr, error) { return []netip.Addr{router2}, nil },
+			Network: &fakeNetwork{
+				gateways:  []model.Gateway{{Addr: router2, Interface: "eth0"}},
+				addresses: map[string][]netip.Addr{"lo": thisNode.Addresses[:1], "eth0": thisNode.Addresses[1:]},
+			},
 		},
 	})
-	r.findPeers([]plan.Machine{thisNode}, rack, nil)
+	r.findPeers([]plan.Machine{thisNode}, rack, thisNode.Addresses)
 	return r, router, log
 }
 
@@ -165,8 +194,8 @@ func TestADefaultGatewayIsNear(t *testing.T) {
 	r, _, _ := testRouting()
 	alone := []model.Interface{{Name: "eth0", Prefixes: []netip.Prefix{netip.MustParsePrefix("10.87.0.1/32")}}}
 	for router, want := range map[netip.Addr]bool{router1: false, router2: true} {
-		if got := r.isNear(router, alone); got != want {
-			t.Errorf("%s is near: %t, want %t", router, got, want)
+		if got, _ := r.claimOf(bgpPeer("fabric"), router, alone); got.Near != want {
+			t.Errorf("%s is near: %t, want %t", router, got.Near, want)
 		}
 	}
 }

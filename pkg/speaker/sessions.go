@@ -1,6 +1,7 @@
 package speaker
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -18,6 +19,53 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
+
+// countsPause is the time between two changes of the counts of routes in a heartbeat, for each node of the
+// cluster. Each change costs a write, and an event for all speakers.
+const countsPause = 10 * time.Millisecond
+
+// counts has the sessions at the last change of the published counts.
+type counts struct {
+	at       time.Time
+	sessions []bgp.Session
+}
+
+// counted returns the sessions. Their counts of routes may be some seconds old if nothing else changed.
+func (r *routing) counted() []bgp.Session {
+	now := r.bgp.Router.Sessions()
+	recent := time.Since(r.counts.at) < time.Duration(len(r.machines))*countsPause
+	if !slices.EqualFunc(r.counts.sessions, now, func(a, b bgp.Session) bool {
+		if recent {
+			a.Sent, a.Wanted = b.Sent, b.Wanted
+		}
+		return a == b
+	}) {
+		r.counts = counts{time.Now(), now}
+	}
+	return r.counts.sessions
+}
+
+// sessions returns the state of all sessions that BGPPeers ask for, sorted by BGPPeer.
+func (r *routing) sessions() []model.Session {
+	if r.bgp.Router == nil || len(r.peers)+len(r.faults) == 0 {
+		return nil
+	}
+	out := slices.Clone(r.faults)
+	for _, s := range r.counted() {
+		if name := r.names[s.Router]; name != "" {
+			out = append(out, model.Session{
+				Peer: name, Router: s.Router, Local: s.Local, Since: s.Since.UTC().Truncate(time.Second),
+				Problem: s.Problem, NoIPv4: s.NoIPv4, NoIPv6: s.NoIPv6, NoHop: s.NoHop,
+				Sent: s.Sent, Wanted: s.Wanted, Pending: s.Pending, BFDUp: s.BFDUp, BFDProblem: s.BFDProblem,
+				Unused: r.acceptance.unused(s.Router),
+			})
+		}
+	}
+	slices.SortFunc(out, func(a, b model.Session) int {
+		return cmp.Or(cmp.Compare(a.Peer, b.Peer), a.Router.Compare(b.Router))
+	})
+	return out
+}
 
 // tell makes events about sessions that came up or ended.
 func (r *routing) tell() {
@@ -88,13 +136,14 @@ func (r *routing) reportPeers(machines []plan.Machine, sessions map[string][]mod
 	}
 }
 
-// run watches the BGPPeers and writes their statuses until the context ends.
-func (r *routing) run(ctx context.Context) {
+// run watches the BGPPeers, writes their statuses and asks the routers until the context ends.
+func (r *routing) run(ctx context.Context, notify func()) {
 	if r.bgp.Router == nil {
 		return
 	}
 	var work sync.WaitGroup
 	defer work.Wait()
+	work.Go(func() { r.acceptance.run(ctx, r.bgp.Network, notify) })
 	work.Go(func() {
 		if err := r.bgp.Peers.Run(ctx); err != nil && ctx.Err() == nil {
 			klog.FromContext(ctx).Error(err, "No VIP is announced by BGP")

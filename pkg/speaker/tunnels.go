@@ -136,7 +136,7 @@ func (s *Speaker) DoubtKernel() { s.interfacesUpdated() }
 // routers returns addresses in the networks where the node meets its routers, sorted.
 func (s *Speaker) routers() []netip.Addr {
 	gateways, _ := s.routing.gateways.list() // a BGPPeer that needs the gateways reports the error
-	routers := slices.Clone(gateways)
+	routers := model.GatewayAddrs(gateways)
 	for _, session := range s.routing.sessions() {
 		routers = append(routers, session.Router, session.Local)
 	}

@@ -23,10 +23,10 @@ const publishedWithheld = 32
 // errNotProgrammed stands for an error of the kernel, which may be too long for a heartbeat.
 var errNotProgrammed = errors.New("its speaker could not program the VIP: see the events of the VIP")
 
-// noteFailures records the routes whose VIPs the kernel refused.
+// noteFailures records the routes whose VIPs the kernel refused, or that lack backends.
 func (r *routing) noteFailures(outcome datapath.Outcome) {
 	r.refused = map[netip.Addr]error{}
-	if len(outcome.Failed)+len(outcome.Unplaced) == 0 {
+	if len(outcome.Failed)+len(outcome.Unplaced)+len(r.idle) == 0 {
 		return
 	}
 	for _, route := range r.routes {
@@ -34,6 +34,8 @@ func (r *routing) noteFailures(outcome datapath.Outcome) {
 			r.refused[route.VIP] = err
 		} else if outcome.Failed[route.VIP] != nil {
 			r.refused[route.VIP] = errNotProgrammed
+		} else if r.idle[route.vip.Name] {
+			r.refused[route.VIP] = errNoBackend
 		}
 	}
 }
@@ -42,7 +44,15 @@ func (r *routing) noteFailures(outcome datapath.Outcome) {
 func (r *routing) noteWithheld() {
 	r.withheld = map[netip.Addr]error{}
 	maps.Copy(r.withheld, r.refused)
-	maps.Copy(r.withheld, r.bgp.Router.Withheld())
+	unsent := r.bgp.Router.Withheld()
+	if len(unsent) == 0 {
+		return
+	}
+	for _, route := range r.routes {
+		if err := cmp.Or(unsent[route.VIP], unsent[route.Aggregate.Addr()]); err != nil {
+			r.withheld[route.VIP] = err
+		}
+	}
 }
 
 // publishWithheld lists the withheld routes for the heartbeat.
@@ -71,14 +81,18 @@ func (r *routing) publishWithheld() (all []model.Withheld) {
 }
 
 // routeProblem says why no node announces a VIP by BGP, apart from missing sessions.
-func routeProblem(vip netip.Addr, candidacy plan.Candidacy, speakers map[string]election.Info) string {
+func routeProblem(
+	vip netip.Addr, peers []string, candidacy plan.Candidacy, speakers map[string]election.Info,
+) string {
 	if len(candidacy.Ranks) == 0 {
 		return "no node can announce it: " + cmp.Or(candidacy.String(), "the cluster has no nodes")
 	}
 	reasons := plan.Candidacy{Excluded: map[string]string{}}
 	for node := range candidacy.Ranks {
-		routers, reason := plan.RoutersFor(vip, speakers[node].Sessions, speakers[node].Withheld)
-		if len(routers) > 0 {
+		sessions := speakers[node].Sessions
+		routers, reason := plan.RoutersFor(vip, peers, sessions, speakers[node].Withheld)
+		// The first routes of a session follow within seconds.
+		if len(routers) > 0 || reason == plan.ReasonPending {
 			return ""
 		}
 		if reason != "" {
@@ -116,11 +130,14 @@ func (s *Speaker) Route(vip *v1alpha1.VIP) (routers []string, problems string) {
 	if err != nil {
 		return nil, err.Error()
 	}
-	routers, reason := plan.RoutersFor(addr, state.sessions, state.withheld)
+	routers, reason := plan.RoutersFor(addr, vip.Spec.BGPPeers, state.sessions, state.withheld)
 	texts := []string{reason}
-	for _, session := range state.sessions {
-		if session.Problem != "" {
-			texts = append(texts, fmt.Sprintf("%s: %s", session.Peer, plan.Describe(session)))
+	for _, session := range plan.SessionsOf(vip.Spec.BGPPeers, state.sessions) {
+		if problem := plan.Describe(session); problem != "" {
+			texts = append(texts, fmt.Sprintf("%s: %s", session.Peer, problem))
+		}
+		if slices.Contains(session.Unused, addr) {
+			texts = append(texts, plan.DescribeUnused(session.Router, vip.Spec.Address))
 		}
 	}
 	return routers, strings.Join(slices.DeleteFunc(texts, func(t string) bool { return t == "" }), "; ")

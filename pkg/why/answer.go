@@ -42,7 +42,8 @@ type Answer struct {
 	// sessions of nodes that could announce the VIP.
 	Announced []Announcer `json:"announced,omitempty"`
 	Unrouted  []Exclusion `json:"unrouted,omitempty"`
-	// Withheld lists the nodes that do not announce the VIP to some router although they have a session.
+	// Withheld lists the nodes that do not announce the VIP to some router although they have a session,
+	// or that found a router which does not use the route.
 	Withheld []Exclusion `json:"withheld,omitempty"`
 
 	// Next lists the candidates except the holder, in the order of succession.
@@ -59,6 +60,7 @@ type Answer struct {
 
 	now     metav1.Time
 	routed  bool   // nodes announce the VIP by BGP alone
+	unused  bool   // no router uses the route that it has got
 	refusal string // why no node announces the VIP by BGP although nodes could
 }
 

@@ -125,7 +125,8 @@ func (c *Cluster) checkFacts(vip *v1alpha1.VIP) error {
 	local := slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
 		return f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
 	})
-	if c.facts.Nodes == nil || c.facts.Heartbeats == nil || local && c.facts.Slices == nil {
+	if c.facts.Nodes == nil || c.facts.Heartbeats == nil ||
+		(local || vip.Spec.WithdrawWithoutBackends) && c.facts.Slices == nil {
 		return errMissingFacts
 	}
 	return nil

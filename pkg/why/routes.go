@@ -23,6 +23,8 @@ type Announcer struct {
 	Routers []string `json:"routers"`
 	// Reserve says why routers use other nodes, as long as there are any.
 	Reserve string `json:"reserve,omitempty"`
+	// Problems of its sessions do not keep the route from the routers.
+	Problems []string `json:"problems,omitempty"`
 }
 
 func (a Announcer) String() string {
@@ -30,7 +32,7 @@ func (a Announcer) String() string {
 	if a.Reserve != "" {
 		text += fmt.Sprintf(" (only if no other node is left: %s)", a.Reserve)
 	}
-	return text
+	return strings.Join(append([]string{text}, a.Problems...), "; ")
 }
 
 // routes finds the nodes that announce a VIP by BGP, and why other nodes do not.
@@ -51,9 +53,12 @@ func (c *Cluster) routes(a *Answer, vip *v1alpha1.VIP) {
 	}
 	for _, node := range slices.Sorted(maps.Keys(candidacy.Ranks)) {
 		info := c.facts.Heartbeats[node].Info
-		routers, withheld := plan.RoutersFor(addr, info.Sessions, info.Withheld)
+		routers, withheld := plan.RoutersFor(addr, vip.Spec.BGPPeers, info.Sessions, info.Withheld)
 		announcer, missing := Announcer{Node: node, Routers: routers}, []string(nil)
-		for _, session := range info.Sessions {
+		for _, session := range plan.SessionsOf(vip.Spec.BGPPeers, info.Sessions) {
+			if session.Problem == "" && session.BFDProblem != "" {
+				announcer.Problems = append(announcer.Problems, plan.Describe(session))
+			}
 			// A second BGPPeer for the router costs the VIP nothing.
 			if session.Problem != "" && !slices.Contains(routers, session.Router.String()) {
 				missing = append(missing, fmt.Sprintf("%s, for %s", plan.Describe(session),
@@ -76,6 +81,23 @@ func (c *Cluster) routes(a *Answer, vip *v1alpha1.VIP) {
 			a.Unrouted = append(a.Unrouted, Exclusion{node, strings.Join(missing, "; ")})
 		}
 	}
+	c.unusedRoutes(a, addr)
+}
+
+// unusedRoutes finds the routers that do not use the route of a VIP.
+func (c *Cluster) unusedRoutes(a *Answer, vip netip.Addr) {
+	unused := map[string]bool{}
+	for _, node := range slices.Sorted(maps.Keys(c.live)) {
+		for _, session := range c.facts.Heartbeats[node].Info.Sessions {
+			if slices.Contains(session.Unused, vip) {
+				unused[session.Router.String()] = true
+				a.Withheld = append(a.Withheld, Exclusion{node, plan.DescribeUnused(session.Router, a.Address)})
+			}
+		}
+	}
+	a.unused = !slices.ContainsFunc(a.Announced, func(announcer Announcer) bool {
+		return slices.ContainsFunc(announcer.Routers, func(router string) bool { return !unused[router] })
+	})
 }
 
 // refusal says why no node announces a VIP by BGP although nodes could, or returns "".
@@ -115,6 +137,8 @@ func routedSummary(a *Answer, status *v1alpha1.VIPStatus) (healthy bool, text st
 			a.refusal)
 	case count == 0:
 		return false, a.Address + " does not answer: no router knows it, because no node announces it."
+	case a.unused:
+		return false, fmt.Sprintf("%s does not answer here: %s, but no router uses the route.", a.Address, announced)
 	case meta.IsStatusConditionTrue(status.Conditions, v1alpha1.VIPConflict):
 		return false, fmt.Sprintf("%s answers only some clients: %s, but another host uses the address too.",
 			a.Address, announced)
@@ -124,6 +148,6 @@ func routedSummary(a *Answer, status *v1alpha1.VIPStatus) (healthy bool, text st
 		return false, fmt.Sprintf("%s does not answer: %s, but none of its %d backends is ready.",
 			a.Address, announced, all)
 	}
-	return true, fmt.Sprintf("%s answers: %s, and %d of %d backends are ready.", a.Address, announced,
-		ready, all)
+	return true, fmt.Sprintf("%s answers if the routers use its route: %s, and %d of %d backends are ready.",
+		a.Address, announced, ready, all)
 }

@@ -23,7 +23,7 @@ func TestOnlyAnnouncedRoutesAreListed(t *testing.T) {
 		change      func(vip *v1alpha1.VIP, n2 *election.Info)
 		nodes, text string
 	}{
-		"all is well": {func(*v1alpha1.VIP, *election.Info) {}, "n2 n3 n4", "answers: 3 nodes"},
+		"all is well": {func(*v1alpha1.VIP, *election.Info) {}, "n2 n3 n4", "use its route: 3 nodes"},
 		"the route is withheld": {func(_ *v1alpha1.VIP, n2 *election.Info) {
 			n2.Withheld = []model.Withheld{{VIP: addr, Reason: "no next hop"}}
 		}, "n3 n4", "No route:   n2: no next hop"},
@@ -32,9 +32,19 @@ func TestOnlyAnnouncedRoutesAreListed(t *testing.T) {
 		}, "n3 n4", "No route:   n2: no next hop"},
 		"the other family is withheld": {func(_ *v1alpha1.VIP, n2 *election.Info) {
 			n2.Withheld = []model.Withheld{{VIP: netip.IPv6Unspecified(), Reason: "no next hop"}}
-		}, "n2 n3 n4", "answers: 3 nodes"},
+		}, "n2 n3 n4", "use its route: 3 nodes"},
 		"the router lacks the family": {func(_ *v1alpha1.VIP, n2 *election.Info) { n2.Sessions[0].NoIPv4 = true },
 			"n3 n4", "n2: router 192.0.2.1 takes no routes of the VIP's family"},
+		"the routes are not sent yet": {func(_ *v1alpha1.VIP, n2 *election.Info) { n2.Sessions[0].Pending = true },
+			"n3 n4", "n2: the node has not sent its routes yet"},
+		"the pool is for another router": {func(vip *v1alpha1.VIP, n2 *election.Info) {
+			vip.Spec.BGPPeers, n2.Sessions[0].Peer = []string{"isp"}, "isp"
+		}, "n2", "n3: no BGPPeer in spec.bgpPeers of the pool (isp) applies to the node"},
+		"BFD is down": {func(_ *v1alpha1.VIP, n2 *election.Info) { n2.Sessions[0].BFDProblem = "no answer" },
+			"n2 n3 n4", "n2 to 192.0.2.1; no BFD with 192.0.2.1: no answer"},
+		"the router does not use the route": {func(_ *v1alpha1.VIP, n2 *election.Info) {
+			n2.Sessions[0].Unused = []netip.Addr{addr}
+		}, "n2 n3 n4", "does not answer here: 3 nodes announce it by BGP, but no router uses the route"},
 		"a router has the address":  {refused(v1alpha1.VIPReasonNodeAddress), "", "belongs to the cluster or to its network"},
 		"a machine has the address": {refused(v1alpha1.VIPReasonConflict), "", "because another host uses the address"},
 	} {

@@ -151,7 +151,7 @@ Moved:      from n1 to n2, 8m ago: node n1 answers nobody
 Candidates: n4 (the node is cordoned)
 `
 
-const wantRouted = `192.0.2.10 answers: 2 nodes announce it by BGP, and 3 of 3 backends are ready.
+const wantRouted = `192.0.2.10 answers if the routers use its route: 2 nodes announce it by BGP, and 3 of 3 backends are ready.
 
 Services:   shop/web
 Pool:       lan

@@ -1,0 +1,104 @@
+package bgp
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/osrg/gobgp/v4/api"
+)
+
+const (
+	// bfdLookEvery is how often the speaker looks for another BFD program.
+	bfdLookEvery = 2 * time.Second
+	// bfdRest is how long the ports must be free until the speaker takes them back. The other program
+	// may only restart.
+	bfdRest = time.Minute
+	// bfdStart is how long BFD may take to come up after the session. Until then both ends send one
+	// packet in a second.
+	bfdStart = 5 * time.Second
+)
+
+// Reasons why BFD is not up.
+const (
+	bfdTaken = "another program of the node has the ports of BFD (UDP 3784, 4784), and keeps its packets: " +
+		"stop it, or set bfd to false"
+	bfdSilent = "the router does not answer: switch BFD on for this neighbour there (kubectl fairlead " +
+		"router-config), open UDP ports 3784 and 4784 of the node, or set bfd to false"
+)
+
+// bfdPorts follows whether another program of the node speaks BFD. gobgp and FRR both let others share
+// their ports, and the kernel then gives all packets to one of them, without an error.
+type bfdPorts struct {
+	foreign      func() bool // another program has a port now
+	taken        bool
+	looked, seen time.Time
+}
+
+// yieldBFD switches BFD off while another program has its ports, and on afterwards. The BGP sessions stay.
+func (s *Speaker) yieldBFD(peers []Peer, now time.Time) error {
+	b := &s.bfd
+	if now.Sub(b.looked) < bfdLookEvery || !slices.ContainsFunc(peers, func(p Peer) bool { return p.BFD }) {
+		return nil
+	}
+	if b.looked = now; b.foreign() {
+		b.seen = now
+	}
+	taken := now.Sub(b.seen) < bfdRest
+	if taken == b.taken {
+		return nil
+	}
+	b.taken = taken
+	var failures []error
+	for _, peer := range s.peers {
+		if !peer.BFD {
+			continue
+		}
+		if _, err := s.server.UpdatePeer(context.Background(),
+			&api.UpdatePeerRequest{Peer: s.config(peer)}); err != nil {
+			failures = append(failures, fmt.Errorf("switch BFD with %s: %w", peer.Router, err))
+		}
+	}
+	return errors.Join(failures...)
+}
+
+// foreignBFD reports whether another process has a socket at a port of BFD.
+func foreignBFD() bool { return foreignSocket(3784, 4784) }
+
+// foreignSocket reports whether another process has a UDP socket at one of some ports. A socket that
+// this process closes meanwhile is missing in the second list.
+func foreignSocket(ports ...uint16) bool {
+	sockets := udpSockets(ports)
+	if len(sockets) == 0 {
+		return false
+	}
+	files, _ := filepath.Glob("/proc/self/fd/*") // the pattern is valid
+	for _, file := range files {
+		target, _ := os.Readlink(file) // a file that is closed by now has none
+		sockets = slices.DeleteFunc(sockets, func(socket string) bool { return socket == target })
+	}
+	return len(sockets) > 0 &&
+		slices.ContainsFunc(udpSockets(ports), func(s string) bool { return slices.Contains(sockets, s) })
+}
+
+// udpSockets lists the sockets at some ports, as links in /proc name them (proc_net(5)).
+func udpSockets(ports []uint16) (sockets []string) {
+	const local, inode = 1, 9 // columns
+	for _, file := range []string{"/proc/net/udp", "/proc/net/udp6"} {
+		table, _ := os.ReadFile(file) // a kernel without IPv6 has only one
+		for _, port := range ports {
+			suffix := fmt.Sprintf(":%04X", port)
+			for line := range strings.Lines(string(table)) {
+				if fields := strings.Fields(line); len(fields) > inode && strings.HasSuffix(fields[local], suffix) {
+					sockets = append(sockets, "socket:["+fields[inode]+"]")
+				}
+			}
+		}
+	}
+	return sockets
+}

@@ -1,0 +1,104 @@
+package bgp
+
+import (
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/osrg/gobgp/v4/api"
+	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
+)
+
+// Peer is a router.
+type Peer struct {
+	// Router has its interface as zone if it is a link-local address.
+	Router netip.Addr
+	// Port is the TCP port of the router. 0 means 179.
+	Port uint16
+	// Source is the node's address in the session. If it is invalid, the kernel chooses one.
+	Source netip.Addr
+	// LocalASN is the AS number of the node.
+	LocalASN uint32
+	// ASN is the AS number that the router must have. 0 accepts any.
+	ASN uint32
+	// Password authenticates the session (RFC 2385). Empty: no authentication.
+	Password string
+	// Hold is the time after which a silent router counts as dead.
+	Hold time.Duration
+	// BFD also detects a dead router by packets every 300 ms. Near says that both ends of the session
+	// are on one link (RFC 5881), and not behind another router (RFC 5883).
+	BFD, Near bool
+	// NoRestart switches graceful restart off: the router forgets the routes with the session.
+	NoRestart bool
+}
+
+// local returns the address from which the node would reach the router. No packet is sent.
+func (p Peer) local() netip.Addr {
+	if p.Source.IsValid() {
+		return p.Source
+	}
+	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(p.Router, bgp.BGP_PORT)))
+	if err != nil {
+		return netip.Addr{}
+	}
+	defer func() { _ = conn.Close() }()
+	local, _ := conn.LocalAddr().(*net.UDPAddr)
+	return local.AddrPort().Addr().Unmap().WithZone("")
+}
+
+// config returns the settings of a session for both families.
+func (s *Speaker) config(p Peer) *api.Peer {
+	hold, restart := uint64(p.Hold/time.Second), RestartTime
+	if s.hurried {
+		restart = min(restart, p.Hold)
+	}
+	peer := &api.Peer{
+		Conf: &api.PeerConf{
+			NeighborAddress: p.Router.String(), PeerAsn: p.ASN, LocalAsn: p.LocalASN,
+			AuthPassword: p.Password,
+		},
+		Timers: &api.Timers{Config: &api.TimersConfig{
+			HoldTime: hold, KeepaliveInterval: max(hold/3, 1),
+			ConnectRetry: 2, IdleHoldTimeAfterReset: 1,
+		}},
+		Transport: &api.Transport{RemotePort: uint32(p.Port)},
+		// The router may be many hops away. Only routers of other AS numbers need the setting.
+		EbgpMultihop: &api.EbgpMultihop{Enabled: true, MultihopTtl: 255},
+	}
+	if p.Source.IsValid() {
+		peer.Transport.LocalAddress = p.Source.String()
+	}
+	if !p.NoRestart {
+		peer.GracefulRestart = &api.GracefulRestart{
+			Enabled: true, RestartTime: uint32(restart / time.Second),
+			DeferralTime: uint32(endOfRIBTime / time.Second), LocalRestarting: true,
+		}
+	}
+	for _, is4 := range families {
+		peer.AfiSafis = append(peer.AfiSafis, &api.AfiSafi{
+			Config: &api.AfiSafiConfig{Family: familyOf(is4), Enabled: true},
+			MpGracefulRestart: &api.MpGracefulRestart{
+				Config: &api.MpGracefulRestartConfig{Enabled: !p.NoRestart},
+			},
+			PrefixLimits: &api.PrefixLimit{Family: familyOf(is4), MaxPrefixes: routesMost},
+		})
+	}
+	if p.BFD && !s.bfd.taken {
+		const interval = 300_000 // µs
+		peer.Bfd = &api.BfdPeerConfig{
+			Enabled: true, DesiredMinimumTxInterval: interval, RequiredMinimumReceive: interval,
+			DetectionMultiplier: 3, Multihop: !p.Near,
+		}
+	}
+	return peer
+}
+
+// families has the answers to "is it IPv4?".
+var families = [...]bool{true, false}
+
+func familyOf(is4 bool) *api.Family {
+	if is4 {
+		return &api.Family{Afi: api.Family_AFI_IP, Safi: api.Family_SAFI_UNICAST}
+	}
+	return &api.Family{Afi: api.Family_AFI_IP6, Safi: api.Family_SAFI_UNICAST}
+}

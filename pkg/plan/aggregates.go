@@ -1,0 +1,89 @@
+package plan
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// Shape says by which routes a VIP is announced.
+type Shape struct {
+	// Aggregate is the route for a network around the VIP. It is invalid if there is none.
+	Aggregate netip.Prefix
+	// Single says that the VIP has a route of its own. Routers prefer it to the aggregate.
+	Single bool
+	// Problem says why the VIP lacks the aggregate that its pool asks for.
+	Problem error
+}
+
+// Shapes returns the shape of each VIP. An aggregate brings packets for all its VIPs to each node that
+// announces one of them. So a VIP also has a route of its own if not all these nodes should get its packets.
+func Shapes(vips []*v1alpha1.VIP, machines []Machine, peers []*v1alpha1.BGPPeer) []Shape {
+	shapes, pools := make([]Shape, len(vips)), map[netip.Prefix][]string{}
+	problems := map[netip.Prefix]error{}
+	for i, vip := range vips {
+		if vip.Spec.Aggregate == nil || !vip.Spec.ByBGP() {
+			continue
+		}
+		addr, err := addressOf(vip)
+		network := vip.Spec.Aggregate.Around(addr)
+		if err != nil || network.IsSingleIP() {
+			continue
+		}
+		if _, known := problems[network]; !known {
+			problems[network] = aggregateProblem(network, machines, peers)
+		}
+		if shapes[i].Problem = problems[network]; shapes[i].Problem == nil {
+			shapes[i].Aggregate = network
+			if !slices.Contains(pools[network], vip.Spec.Pool) {
+				pools[network] = append(pools[network], vip.Spec.Pool)
+			}
+		}
+	}
+	unfit := map[string]bool{}
+	for _, machine := range machines {
+		for _, name := range machine.Unfit {
+			unfit[name] = true
+		}
+	}
+	for i, vip := range vips {
+		shapes[i].Single = len(pools[shapes[i].Aggregate]) != 1 || unfit[vip.Name] ||
+			vip.Spec.WithdrawWithoutBackends || hasLocalPods(vip)
+	}
+	return shapes
+}
+
+func hasLocalPods(vip *v1alpha1.VIP) bool {
+	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return needsLocalPods(&f) })
+}
+
+// aggregateProblem says whose packets the route for a network would take away.
+func aggregateProblem(network netip.Prefix, machines []Machine, peers []*v1alpha1.BGPPeer) error {
+	problem := func(format string, args ...any) error {
+		return fmt.Errorf("spec.aggregate of the pool: network %s %s, so each VIP has a route of its own: "+
+			"choose a longer prefix or other addresses", network, fmt.Sprintf(format, args...))
+	}
+	for _, machine := range machines {
+		networks := slices.Clone(machine.PodNetworks)
+		for _, item := range machine.Interfaces {
+			networks = append(networks, item.Prefixes...)
+		}
+		if i := slices.IndexFunc(networks, network.Overlaps); i >= 0 {
+			return problem("overlaps network %s of node %s", networks[i], machine.Name)
+		}
+		addresses := slices.Concat(machine.Addresses, machine.Own, machine.Gateways)
+		if i := slices.IndexFunc(addresses, network.Contains); i >= 0 {
+			return problem("contains %s, an address or a gateway of node %s", addresses[i], machine.Name)
+		}
+	}
+	for _, peer := range peers {
+		for _, text := range peer.Spec.Addresses {
+			if router, err := RouterOf(text); err == nil && network.Contains(router) {
+				return problem("contains %s, a router of BGPPeer %s", router, peer.Name)
+			}
+		}
+	}
+	return nil
+}

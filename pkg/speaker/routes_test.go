@@ -1,0 +1,185 @@
+package speaker
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/bgp"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// edgeVIP returns VIP 198.51.100.N, whose connections continue through other nodes.
+func edgeVIP(n byte, changes ...func(*v1alpha1.VIPSpec)) *v1alpha1.VIP {
+	vip := routedVIP(netip.AddrFrom4([4]byte{198, 51, 100, n}))
+	vip.Spec.Communities, vip.Spec.Frontends = nil, []v1alpha1.Frontend{{Forwarding: v1alpha1.ForwardTransparent}}
+	for _, change := range changes {
+		change(&vip.Spec)
+	}
+	return vip
+}
+
+func aggregated(spec *v1alpha1.VIPSpec) { spec.Aggregate = &v1alpha1.Aggregate{IPv4Length: 24} }
+
+func withLocalPods(spec *v1alpha1.VIPSpec) {
+	spec.Frontends[0].ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
+}
+
+// announceAll lets this node and another one announce VIPs.
+func announceAll(t *testing.T, r *routing, vips ...*v1alpha1.VIP) {
+	var kernel []netip.Addr
+	for _, vip := range vips {
+		kernel = append(kernel, netip.MustParseAddr(vip.Spec.Address))
+	}
+	r.serve(vips, slices.Repeat([]plan.Candidacy{{Ranks: map[string]int{"n1": 0, "n2": 0}}}, len(vips)), time.Now())
+	r.announce(t.Context(), kernel, 0)
+}
+
+// String lists the routes as "LAST BYTE/BITS rank RANK ROUTERS".
+func (f *fakeRouter) String() string {
+	var texts []string
+	for _, route := range f.routes {
+		texts = append(texts,
+			strings.TrimSpace(fmt.Sprintf(".%d/%d rank %d %s", route.VIP.As4()[3], route.Bits, route.Rank, route.Only)))
+	}
+	return strings.Join(texts, "; ")
+}
+
+func TestPoolsChooseRoutersAndAggregates(t *testing.T) {
+	to := func(peer string) func(*v1alpha1.VIPSpec) {
+		return func(spec *v1alpha1.VIPSpec) { spec.Pool, spec.BGPPeers = peer, []string{peer} }
+	}
+	for want, vips := range map[string][]*v1alpha1.VIP{
+		".1/0 rank 0 10.87.254.2; .3/0 rank 0": {edgeVIP(1, to("b")), edgeVIP(2, to("nobody")), edgeVIP(3)},
+		".0/24 rank 0":                         {edgeVIP(1, aggregated), edgeVIP(2, aggregated)},
+		".2/0 rank 0; .0/24 rank 0":            {edgeVIP(1, aggregated), edgeVIP(2, aggregated, withLocalPods)},
+		".1/0 rank 0 10.87.254.1; .2/0 rank 0 10.87.254.2; .0/24 rank 0 10.87.254.1,10.87.254.2": {
+			edgeVIP(1, aggregated, to("a")), edgeVIP(2, aggregated, to("b")),
+		},
+	} {
+		r, router, _ := testRouting(bgpPeer("a", "10.87.254.1"), bgpPeer("b"))
+		announceAll(t, r, vips...)
+		discarded := r.bgp.Network.(*fakeNetwork).discarded
+		if router.String() != want || strings.Contains(want, "/24") != (discarded == "[198.51.100.0/24] [eth0]") {
+			t.Errorf("routes %q, want %q; discarded: %s", router, want, discarded)
+		}
+	}
+}
+
+func TestAnAggregateAroundARouterIsNotAnnounced(t *testing.T) {
+	r, router, log := testRouting(bgpPeer("fabric", "198.51.100.254"))
+	announceAll(t, r, edgeVIP(1, aggregated), edgeVIP(2, aggregated))
+	if router.String() != ".1/0 rank 0; .2/0 rank 0" || len(log.events) != 1 ||
+		!strings.Contains(log.events[0], "198.51.100.0/24 contains 198.51.100.254, a router of BGPPeer fabric") {
+		t.Errorf("routes %q, events %q", router, log.events)
+	}
+}
+
+func TestARouteGoesWithTheLastHealthyBackend(t *testing.T) {
+	r, router, _ := testRouting(bgpPeer("fabric"))
+	vips := []*v1alpha1.VIP{edgeVIP(1, func(spec *v1alpha1.VIPSpec) { spec.WithdrawWithoutBackends = true }), edgeVIP(2)}
+	announceAll(t, r, vips...)
+	for ready, want := range []string{".2/0 rank 0", ".1/0 rank 0; .2/0 rank 0"} {
+		r.noteBackends([]*plan.Part{{Backends: plan.Count{Ready: ready, All: 1}}, {}})
+		if announceAll(t, r, vips...); router.String() != want {
+			t.Errorf("%d ready: routes %q, want %q", ready, router, want)
+		}
+	}
+}
+
+func TestAStoppingSpeakerPreparesItsRoutes(t *testing.T) {
+	for name, test := range map[string]struct {
+		cause   model.Stop
+		bfd     bool
+		want    string
+		hurried bool
+	}{
+		"it is replaced":           {model.StopReplaced, true, ".1/0 rank 0; .2/0 rank 0", false},
+		"the node shuts down":      {model.StopShutdown, false, "", false},
+		"it cannot tell":           {model.StopUnknown, false, ".1/0 rank 0; .2/0 rank 0", true},
+		"it cannot tell, with BFD": {model.StopUnknown, true, ".1/0 rank 3; .2/0 rank 0", true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r, router, _ := testRouting(bgpPeer("fabric"))
+			router.sessions = []bgp.Session{{Router: router2, BFDUp: test.bfd}}
+			r.bgp.WhyStopped = func(context.Context) model.Stop { return test.cause }
+			announceAll(t, r, edgeVIP(1), edgeVIP(2, withLocalPods))
+			if r.depart(t.Context(), nil); router.String() != test.want || router.hurried != test.hurried {
+				t.Errorf("%s: routes %q, hurried: %t", name, router, router.hurried)
+			}
+		})
+	}
+}
+
+func TestASessionComesFromTheSourceOfItsBGPPeer(t *testing.T) {
+	for _, test := range []struct{ router, address, link, want string }{
+		{"10.87.254.1", "10.87.0.1", "", "10.87.0.1 near"},
+		{"10.87.254.1", "", "lo", "172.16.0.1 far"},
+		{"fd87::fe", "", "eth0", "fd87::1 near"},
+		{"fe80::1%eth0", "", "eth0", "invalid IP near"},
+		{"fe80::1", "", "", "write fe80::1%eth0"},
+		{"10.87.254.1", "10.87.0.2", "", "the node does not have 10.87.0.2"},
+		{"10.87.254.1", "fd87::1", "", "no address of the router's family"},
+		{"fd87::fe", "", "lo", "no interface lo with an address of the router's family"},
+	} {
+		peer := bgpPeer("fabric", v1alpha1.RouterAddress(test.router))
+		peer.Spec.SourceAddress, peer.Spec.SourceInterface = test.address, test.link
+		r, _, _ := testRouting(peer)
+		got := fmt.Sprint(r.faults)
+		for _, p := range r.peers {
+			got = fmt.Sprint(p.Source, " ", map[bool]string{true: "near", false: "far"}[p.Near])
+		}
+		if !strings.Contains(got, test.want) {
+			t.Errorf("%+v: got %s", test, got)
+		}
+	}
+}
+
+func TestABackupGatewayIsNoRouterAndNoVIP(t *testing.T) {
+	six := model.Gateway{Addr: netip.MustParseAddr("fd87::fe"), ForIPv6: true}
+	g := gateways{known: true, all: []model.Gateway{{Addr: router1}, {Addr: router2, Backup: true}, six}}
+	if routers, _ := g.routers(); !slices.Equal(routers, []netip.Addr{router1}) || len(g.published()) != 3 {
+		t.Errorf("routers %v, published %v", routers, g.published())
+	}
+}
+
+func TestAHashedIdentifierIsAUnicastAddress(t *testing.T) {
+	for i := range 2000 {
+		if id := hashedID(fmt.Sprint("node-", i)); id.As4()[0] == 0 || id.As4()[0] >= 224 || id.IsLoopback() {
+			t.Fatalf("node-%d has the identifier %s", i, id)
+		}
+	}
+}
+
+func TestOneNodeFindsTheRoutesThatARouterDoesNotUse(t *testing.T) {
+	r, router, _ := testRouting(bgpPeer("fabric", "10.87.254.1"))
+	router.sessions = []bgp.Session{{Router: router1, Sent: 2}}
+	network, now := r.bgp.Network.(*fakeNetwork), time.Now()
+	network.lacking = []netip.Addr{netip.MustParseAddr("198.51.100.2")}
+	announceAll(t, r, edgeVIP(1), edgeVIP(2))
+	expect := func(asked int, speakers map[string]election.Info) {
+		t.Helper()
+		r.askRouters(speakers)
+		for range 10 {
+			r.acceptance.ask(t.Context(), network, now)
+		}
+		if got := r.sessions()[0].Unused; !slices.Equal(got, network.lacking) || network.asked != asked {
+			t.Errorf("unused are %v after %d packets, want %v after %d", got, network.asked, network.lacking, asked)
+		}
+	}
+	expect(2*answersAlike, nil)
+	network.lacking, now = nil, now.Add(askLackingAgain)
+	expect(3*answersAlike, nil)
+	now = now.Add(askOthersAgain)
+	expect(3*answersAlike, map[string]election.Info{"n0": {Sessions: r.sessions()}})
+}
