@@ -1,0 +1,61 @@
+package tests
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/fairlead/fairlead/e2e/cluster"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/bgp"
+)
+
+// TestRoutersForgetARebootingNodeSoon stops a speaker that has no pod, and so cannot tell whether its node
+// goes on.
+func TestRoutersForgetARebootingNodeSoon(t *testing.T) {
+	s, ctx := connect(t)
+	skipIfIsolated(t, s)
+	s.Edge(t, func(spec *v1alpha1.BGPPeerSpec) { spec.BFD, spec.HoldSeconds = true, 6 })
+	router := s.RouteDuring(t, "router", unfilteredRouter(anyNode, "neighbor nodes bfd"))
+	shared, local := webService(t, s, "shared", "n1"), webServiceWith(t, s, "own", onlyLocalPods, "n1", "n3")
+	must(t, router.WaitForHops(withTimeout(ctx, t), 3, shared...))
+	must(t, router.WaitForHops(withTimeout(ctx, t), 2, local...))
+	must(t, router.WaitForBFD(withTimeout(ctx, t), 3))
+
+	must(t, s.Fault(withTimeout(ctx, t), cluster.StopSpeaker, "n3"))
+	t.Cleanup(func() { must(t, s.Fault(withTimeout(context.Background(), t), cluster.StartSpeaker, "n3")) })
+	soon, cancel := context.WithTimeout(ctx, bgp.RestartTime-5*time.Second)
+	defer cancel()
+	must(t, router.WaitForHops(soon, 2, shared...))
+	must(t, router.WaitForHops(soon, 1, local...))
+}
+
+// TestALinkLocalRouterAndItsBFD has a router without BFD at first, and a node with a BFD program at last.
+func TestALinkLocalRouterAndItsBFD(t *testing.T) {
+	s, ctx := connect(t)
+	skipIfIsolated(t, s)
+	linkLocal := func(host string) string {
+		out, err := s.Output(ctx, host, "sh", "-c", "ip -6 -o address show dev eth0 scope link | grep -o 'fe80[^/]*'")
+		must(t, err)
+		return strings.TrimSpace(out)
+	}
+	var neighbours []string
+	for _, node := range []string{"n1", "n2", "n3"} {
+		neighbour := "neighbor " + linkLocal(node)
+		neighbours = append(neighbours, neighbour+" peer-group nodes", neighbour+" interface eth0")
+	}
+	router := s.RouteDuring(t, "router", unfilteredRouter(neighbours...))
+	s.Edge(t, func(spec *v1alpha1.BGPPeerSpec) {
+		spec.Addresses, spec.BFD = []v1alpha1.RouterAddress{v1alpha1.RouterAddress(linkLocal("router") + "%eth0")}, true
+	})
+	addresses := webService(t, s, "link", "n1")
+	must(t, router.WaitForHops(withTimeout(ctx, t), 3, addresses...))
+	for _, addr := range addresses {
+		s.WaitForAnswer(t, "far", addr, 80)
+	}
+	waitForSessions(t, s, "fabric", "3/3", "n1, n2, n3: no BFD with")
+	s.RouteDuring(t, "n2", "")
+	waitForSessions(t, s, "fabric", "3/3", "another program of the node has the ports of BFD")
+	waitForOutput(t, s, "n2", "ss -Hlunp 'sport = 3784' | grep -vc bfdd", "0")
+}
