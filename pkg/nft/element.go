@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -36,7 +38,7 @@ const (
 	pairs4, pairs6               = "pairs4", "pairs6"
 	podLinks, uplinks            = "podlinks", "uplinks"
 	onesided4, onesided6         = "onesided4", "onesided6"
-	segment4, segment6           = "segment4", "segment6"
+	segments                     = "segments"
 	usedMarks, fitting           = "marks", "fitting"
 )
 
@@ -51,7 +53,7 @@ type element struct {
 	set     string
 	addr    netip.Addr
 	backend netip.Addr
-	proto   uint8
+	proto   uint8 // without an address: the address family
 	port    uint16
 	network netip.Prefix
 	value   string // only for elements of maps: a verdict, an address, a mark or a size
@@ -224,12 +226,12 @@ func appendShared(elements []element, s model.Shared) []element {
 // appendSizes adds the elements that limit the packets in tunnels. A segment leaves room for the longest
 // header of a tunnel (IPv6, 40 bytes), and for the IP and TCP headers of its own packet.
 func appendSizes(elements []element, s model.Shared) []element {
-	segment := func(set string, key netip.Addr, mtu, headers int) element {
-		return element{set: set, addr: key, value: fmt.Sprint(sizePrefix, cmp.Or(mtu, model.EthernetMTU)-40-headers)}
+	segment := func(family uint8, mtu, headers int) element {
+		return element{set: segments, proto: family, value: fmt.Sprint(sizePrefix, cmp.Or(mtu, model.EthernetMTU)-40-headers)}
 	}
 	if len(s.Wrapped) > 0 {
-		elements = append(elements, segment(segment4, netip.IPv4Unspecified(), s.Sizes.MTU4, 40),
-			segment(segment6, netip.IPv6Unspecified(), s.Sizes.MTU6, 60))
+		elements = append(elements, segment(unix.NFPROTO_IPV4, s.Sizes.MTU4, 40),
+			segment(unix.NFPROTO_IPV6, s.Sizes.MTU6, 60))
 	}
 	for length := 1240; length < s.Sizes.Split; length += 8 {
 		elements = append(elements, element{set: fitting, addr: netip.AddrFrom4([4]byte{byte(length >> 8), byte(length)})})

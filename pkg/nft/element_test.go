@@ -40,7 +40,7 @@ func TestElementKeysAreDecodedAsEncoded(t *testing.T) {
 		if e.value = ""; !ok || got != e {
 			t.Errorf("%v is decoded as %v, valid %v", e, got, ok)
 		}
-		for _, key := range [][]byte{nil, e.key()[:len(e.key())-4], append(e.key(), 0, 0, 0, 0)} {
+		for _, key := range [][]byte{nil, e.key()[:max(len(e.key())-4, 0)], append(e.key(), 0, 0, 0, 0)} {
 			if got, _, ok := mainLayout.named(e.set)[0].parse(attributesOf(t, key)); ok {
 				t.Errorf("set %s: the invalid key %x is decoded as %v", e.set, key, got)
 			}

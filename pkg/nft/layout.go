@@ -134,6 +134,7 @@ type object struct {
 type field uint32
 
 const (
+	familyField   field = 2
 	numberField   field = 4 // an address that nft knows only by its place in a packet
 	ipv4Field     field = 7
 	ipv6Field     field = 8
@@ -148,6 +149,9 @@ const (
 func (f field) size() int {
 	if f == ipv6Field || f == linkField {
 		return 16
+	}
+	if f == familyField { // never in a concatenation
+		return 1
 	}
 	return 4
 }

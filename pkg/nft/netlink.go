@@ -215,7 +215,7 @@ func (o object) parse(attributes []byte) (e element, flags uint32, ok bool) {
 		value := key[:size]
 		key = key[size:]
 		switch field {
-		case protocolField:
+		case protocolField, familyField:
 			e.proto = value[0]
 		case portField:
 			e.port = binary.BigEndian.Uint16(value)
@@ -232,6 +232,9 @@ func (o object) parse(attributes []byte) (e element, flags uint32, ok bool) {
 
 // key returns the key of an element of a set without networks, as parse reads it.
 func (e element) key() []byte {
+	if !e.addr.IsValid() {
+		return []byte{e.proto}
+	}
 	key := append(e.addr.AsSlice(), e.backend.AsSlice()...)
 	if e.proto != 0 {
 		key = append(key, e.proto, 0, 0, 0)
