@@ -65,6 +65,10 @@ rules:
     resources: [daemonsets]
     resourceNames: [fairlead-speaker]
     verbs: [list, watch]
+  # Whether a stopping speaker is being replaced, or its node shuts down.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [list]
   # The passwords of BGP sessions.
   - apiGroups: [""]
     resources: [secrets]
