@@ -57,9 +57,7 @@ func (s *Sysctls) Unwrap(tunnels, sctp bool) (changed []string, err error) {
 	}
 	settings := []setting{sloppy}
 	if tunnels {
-		settings = append(append(settings, s.existing(tunnelSettings)...), setting{
-			"ipv4/vs/pmtu_disc", "0", "packets that do not fit a tunnel are split, also for clients without ICMP", noIPVS,
-		})
+		settings = append(settings, s.existing(tunnelSettings)...)
 	}
 	return s.setAll(settings)
 }
