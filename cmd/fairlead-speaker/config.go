@@ -71,8 +71,8 @@ func (c *Config) AddFlags(flags *pflag.FlagSet) {
 		&c.GossipPort,
 		"gossip-port",
 		7475,
-		"UDP port on which speakers ask each other for signs of life, the same on all nodes; "+
-			"0 turns the questions off, and speakers detect failures only through Leases",
+		"UDP port on which speakers ask each other for signs of life and for trials of tunnels, the same on all "+
+			"nodes; 0 turns both off: speakers detect failures only through Leases, and use tunnels untried",
 	)
 	flags.BoolVar(&c.TrustTunnels, "no-tunnel-trial", false,
 		"take packets in tunnels without trying them: if something drops them, connections hang")

@@ -10,8 +10,9 @@ import (
 	"github.com/osrg/gobgp/v4/api"
 )
 
-// gobgp has one path for each route, and an export policy turns it into the path for each router. The
-// path has its rank as local preference, no next hop, and a tag for each router that must not get it.
+// gobgp stores one path for each route. An export policy derives each router's path from the stored path.
+// The stored path has the route's rank as local preference, and no next hop. The stored path also has a tag
+// for each router that must not get the route.
 
 const (
 	// preference is the local preference of a route without a rank (a default of all routers). Only

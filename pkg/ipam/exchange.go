@@ -7,9 +7,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/pool"
 )
 
-// Deadlocked lists the families in which a Service waits for itself. This happens if Services of one
-// namespace ask for each other's addresses, because a Service keeps its old address until it has the
-// new one. If this Service gives up its old address, the other Services can move.
+// Deadlocked lists the families in which a Service waits for itself. A Service keeps its old address until
+// the Service has the new address. So Services of one namespace block each other if they ask for each
+// other's addresses. The other Services can move after this Service gives up its old address.
 func (a *Allocator) Deadlocked(service Requester) (families []pool.Family) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

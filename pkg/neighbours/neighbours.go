@@ -4,7 +4,7 @@
 // Speakers and fairlead-lb share Socket. A Socket shows whether a datagram passed a router, and whether
 // a host refused a datagram because no program listens there. Only speakers use Neighbours, which asks
 // the other speakers questions and reports who answers. The package decides nothing about VIPs: see
-// package election.
+// package election. Neighbours also carries the notes of package tunnel between two speakers.
 //
 // Nothing is signed. An answer repeats the random number of its question, so only a host that sees
 // the question can forge the answer. On a switched LAN a host sees foreign questions only by false ARP or

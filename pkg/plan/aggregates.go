@@ -18,8 +18,8 @@ type Shape struct {
 	Problem error
 }
 
-// Shapes returns the shape of each VIP. An aggregate brings packets for all its VIPs to each node that
-// announces one of them. So a VIP also has a route of its own if not all these nodes should get its packets.
+// Shapes returns the shape of each VIP. A node that announces an aggregate gets packets for all VIPs in the
+// aggregate. Some of these nodes may be wrong for a VIP. Such a VIP also gets a route of its own.
 func Shapes(vips []*v1alpha1.VIP, machines []Machine, peers []*v1alpha1.BGPPeer) []Shape {
 	shapes, pools := make([]Shape, len(vips)), map[netip.Prefix][]string{}
 	problems := map[netip.Prefix]error{}

@@ -15,8 +15,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/source"
 )
 
-// others is what one reconcile knew about the other nodes, for the packages tunnel and toobig. Nobody
-// changes its lists.
+// others describes the other nodes at the time of one reconcile. The packages tunnel and toobig read the
+// description from their own goroutines, so the lists must not change.
 type others struct {
 	self       string
 	elector    Elector

@@ -1,11 +1,13 @@
 // Package tunnel finds out whether packets in tunnels reach this node, and how large they may be.
 //
-// A node asks a node that sends it such packets, its partner, for a trial. The partner wraps a first packet
-// of a made-up client for each of some frontends, in full size. The kernel here records how far each
-// packet comes, and drops it right before IPVS (pkg/nft/rules/trial.nft). This node sends a packet with the
-// VIP as source, and the partner's kernel records its arrival. A trial counts only if the partner says that
-// it has sent the packets, so a slow node loses nothing. Each node has one trial of each address family at
-// a time, however large the cluster is.
+// A trial needs a partner: another node that sends packets in tunnels to this node. The partner sends one
+// packet of full size for each frontend of the trial. Each packet looks like the first packet of a client.
+// This node's kernel records how far the packet comes, and drops the packet right before IPVS
+// (pkg/nft/rules/trial.nft). This node also sends an answer with the VIP as source. The partner's kernel
+// records the arrival of the answer.
+//
+// A trial counts only if the partner confirms that the packets were sent. So a slow node keeps its tunnels.
+// A node runs one trial at a time for each address family, however large the cluster is.
 //
 // The package also splits IPv6 datagrams that leave a tunnel too large for a pod.
 package tunnel
