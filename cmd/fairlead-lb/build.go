@@ -15,6 +15,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/lan"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/reason"
 	"github.com/fairlead/fairlead/pkg/source"
 	"github.com/fairlead/fairlead/pkg/speaker"
 	"github.com/fairlead/fairlead/pkg/toobig"
@@ -88,8 +89,8 @@ func (b *balancer) inherit(ctx context.Context) error {
 // recorder writes events to the log.
 type recorder struct{ klog.Logger }
 
-func (r recorder) Event(object runtime.Object, kind, reason, message string) {
-	if reason == v1alpha1.VIPReasonAnnounced {
+func (r recorder) Event(object runtime.Object, kind, code, message string) {
+	if code == v1alpha1.VIPReasonAnnounced {
 		return // the elector says why this host has the VIP
 	}
 	name := ""
@@ -99,5 +100,5 @@ func (r recorder) Event(object runtime.Object, kind, reason, message string) {
 	if vip, isVIP := object.(*v1alpha1.VIP); isVIP {
 		name = vip.Spec.Address
 	}
-	r.Info(ofHosts.Replace(message), "reason", reason, "severity", kind, "object", name)
+	r.Info(reason.ForHosts(message), "reason", code, "severity", kind, "object", name)
 }

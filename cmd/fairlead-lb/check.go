@@ -23,6 +23,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/netif"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/reason"
 	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
@@ -130,7 +131,7 @@ func freeAddresses(content *standalone.Content) host.Finding {
 	for _, vip := range content.VIPs {
 		addr := netip.MustParseAddr(vip.Spec.Address)
 		if owner, owned := owners.Owner(addr); owned && !owner.Admits(vip) {
-			taken = append(taken, fmt.Sprintf("%s is %s", addr, ofHosts.Replace(owner.Describe(addr))))
+			taken = append(taken, fmt.Sprintf("%s is %s", addr, reason.ForHosts(owner.Describe(addr))))
 		}
 	}
 	if len(taken) > 0 {

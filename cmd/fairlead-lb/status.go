@@ -17,6 +17,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/reason"
 	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
@@ -46,11 +47,6 @@ func statusCommand(config *Config) *cobra.Command {
 	return command
 }
 
-// ofHosts adapts the messages of a speaker, which are about the nodes and BGPPeers of a cluster.
-var ofHosts = strings.NewReplacer("no node ", "no host ", " of node ", " of host ", "the nodes", "the hosts",
-	"the node ", "the host ", "BGPPeer ", "", ", or limit them by spec.nodeSelector", "",
-	" (kubectl fairlead router-config)", "")
-
 // status describes the VIPs and hosts for the commands of this host.
 func (b *balancer) status() standalone.Status {
 	file := b.file.Load()
@@ -65,10 +61,10 @@ func (b *balancer) status() standalone.Status {
 			item.Seconds = election.BootTime().Sub(since).Seconds()
 		}
 		if report := b.cluster.Report(vip.Name); item.Holder == "" && report.Message != "" {
-			item.Why = ofHosts.Replace(report.Message)
+			item.Why = reason.ForHosts(report.Message)
 		}
 		if refusal := b.speaker.Refusal(vip.Name); refusal != "" {
-			item.Holder, item.Why = "", ofHosts.Replace(refusal)
+			item.Holder, item.Why = "", reason.ForHosts(refusal)
 		} else if !vip.Spec.OnLAN() {
 			item.Holder, item.Why = v1alpha1.BGPNode, b.routes(vip)
 		}
@@ -91,7 +87,7 @@ func (b *balancer) status() standalone.Status {
 // routes says to which routers this host announces a VIP by BGP, and why not to others.
 func (b *balancer) routes(vip *v1alpha1.VIP) string {
 	routers, problems := b.speaker.Route(vip)
-	problems = ofHosts.Replace(problems)
+	problems = reason.ForHosts(problems)
 	if len(routers) == 0 {
 		return cmp.Or(problems, "this host has no router: list addresses in bgp, or add a default route")
 	}

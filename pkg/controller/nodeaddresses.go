@@ -138,18 +138,16 @@ func (n *nodeAddresses) look(
 	n.gateways = map[netip.Addr]int{}
 	machines := make([]nodeplan.Machine, 0, len(nodes))
 	for _, node := range nodes {
-		machine, info := nodeplan.Machine{Name: node.Name}, election.Info{}
+		var info election.Info
 		if lease, exists := n.heartbeats(election.HeartbeatName(node.Name)); exists {
 			if heartbeat, err := election.ReadHeartbeat(node.Name, lease); err == nil {
 				info = heartbeat.Info
 			}
 		}
-		machine.Interfaces, machine.Gateways = info.Interfaces, info.Gateways
 		for gateway := range model.SetOf(info.Gateways) {
 			n.gateways[gateway]++
 		}
-		kube.Own(&machine, node, info.Addresses)
-		machines = append(machines, machine)
+		machines = append(machines, kube.Machine(node, info.Machine(true)))
 	}
 	n.networks.Store(new(networksOf(nodes, machines)))
 	_, recheck = n.own.See(machines, peers, now)

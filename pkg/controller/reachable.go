@@ -1,8 +1,8 @@
 package controller
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -10,22 +10,17 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 // ServiceReachable is the type of a condition that a Service has only while something keeps clients
 // from it: status False, with the cause and the remedy.
 const ServiceReachable = v1alpha1.GroupName + "/Reachable"
 
-const (
-	// ReasonReachable (event) says that clients reach the Service again.
-	ReasonReachable = "Reachable"
-	// ReasonNotAnnounced says that no speaker has announced an address of the Service.
-	ReasonNotAnnounced = "NotAnnounced"
-)
+// ReasonReachable (event) says that clients reach the Service again.
+const ReasonReachable = "Reachable"
 
 const (
 	// faultDelay is how long the conditions of VIPs must stay the same before the Service repeats
@@ -35,13 +30,11 @@ const (
 	announceDelay = 30 * time.Second
 )
 
-// fault keeps clients from a Service.
-type fault struct{ reason, message string }
-
 // reportFaults makes the condition Reachable of a Service match its VIPs.
 func (c *Controller) reportFaults(ctx context.Context, svc *corev1.Service) error {
 	key := keyOf(svc)
-	var faults []fault
+	var code string
+	var faults []string
 	vips := c.vipsBy(indexServed, key.String()) // including those of ConfigMaps
 	for _, vip := range vips {
 		found, wait := c.faultOf(vip, svc)
@@ -49,8 +42,8 @@ func (c *Controller) reportFaults(ctx context.Context, svc *corev1.Service) erro
 			c.serviceQueue.AddAfter(key, wait)
 			return nil
 		}
-		if found != nil {
-			faults = append(faults, *found)
+		if found.Found() {
+			code, faults = cmp.Or(code, found.Reason.Code), append(faults, found.About(vip.Spec.Address))
 		}
 	}
 	shown := meta.FindStatusCondition(svc.Status.Conditions, ServiceReachable)
@@ -70,13 +63,9 @@ func (c *Controller) reportFaults(ctx context.Context, svc *corev1.Service) erro
 		}
 		return nil
 	}
-	messages := make([]string, len(faults))
-	for i, f := range faults {
-		messages[i] = f.message
-	}
 	condition := metav1.Condition{
-		Type: ServiceReachable, Status: metav1.ConditionFalse, Reason: faults[0].reason,
-		Message:            clip(strings.Join(messages, "; ")),
+		Type: ServiceReachable, Status: metav1.ConditionFalse, Reason: code,
+		Message:            clip(strings.Join(faults, "; ")),
 		LastTransitionTime: metav1.NewTime(c.config.Now()),
 	}
 	conditions := slices.Clone(svc.Status.Conditions)
@@ -91,20 +80,14 @@ func (c *Controller) reportFaults(ctx context.Context, svc *corev1.Service) erro
 }
 
 // faultOf finds what keeps clients from a Service at a VIP. With wait > 0 it is too early to say.
-func (c *Controller) faultOf(
-	vip *v1alpha1.VIP, svc *corev1.Service,
-) (found *fault, wait time.Duration) {
+func (c *Controller) faultOf(vip *v1alpha1.VIP, svc *corev1.Service) (found reason.Finding, wait time.Duration) {
 	now := c.config.Now()
 	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
 	if held != nil && held.Reason == v1alpha1.VIPReasonFreed {
-		return nil, 0 // the status is older than the Service's use of the address
+		return found, 0 // the status is older than the Service's use of the address
 	}
-	if held == nil {
-		if left := vip.CreationTimestamp.Add(announceDelay).Sub(now); left > 0 {
-			return nil, min(left, announceDelay)
-		}
-		return &fault{ReasonNotAnnounced, fmt.Sprintf("no speaker has announced %s: look whether "+
-			"the pods of DaemonSet fairlead-speaker run", vip.Spec.Address)}, 0
+	if left := vip.CreationTimestamp.Add(announceDelay).Sub(now); held == nil && left > 0 {
+		return found, min(left, announceDelay)
 	}
 	for _, kind := range []string{v1alpha1.VIPHeld, v1alpha1.VIPConflict, v1alpha1.VIPServed} {
 		condition := meta.FindStatusCondition(vip.Status.Conditions, kind)
@@ -114,75 +97,10 @@ func (c *Controller) faultOf(
 		// A node's clock may be wrong: then the condition counts at once.
 		if left := condition.LastTransitionTime.Add(faultDelay).Sub(now); left > 0 &&
 			left <= faultDelay {
-			return nil, left
+			return found, left
 		}
 	}
-	return faultNow(vip, held, svc), 0
-}
-
-// faultNow describes the worst fault of a VIP, or returns nil.
-func faultNow(vip *v1alpha1.VIP, held *metav1.Condition, svc *corev1.Service) *fault {
-	addr, conflict := vip.Spec.Address, meta.FindStatusCondition(vip.Status.Conditions,
-		v1alpha1.VIPConflict)
-	const settle = "take the address from that host, or add it to spec.exclude of the VIPPool"
-	switch {
-	case held.Status == metav1.ConditionFalse && held.Reason == v1alpha1.VIPReasonNoLocalPod:
-		return &fault{held.Reason, fmt.Sprintf("%s does not answer: spec.externalTrafficPolicy "+
-			"is Local, and no node that could hold the address has a ready pod of the Service; "+
-			"start a pod on such a node, or set the policy to Cluster", addr)}
-	case held.Status == metav1.ConditionFalse && held.Reason == v1alpha1.VIPReasonConflict:
-		return &fault{held.Reason, fmt.Sprintf("%s reaches another host: %s; %s", addr,
-			held.Message, settle)}
-	case held.Status == metav1.ConditionFalse:
-		return &fault{held.Reason, fmt.Sprintf("%s does not answer: %s", addr, held.Message)}
-	case conflict != nil && conflict.Status == metav1.ConditionTrue:
-		return &fault{conflict.Reason, fmt.Sprintf("%s reaches another host for some "+
-			"clients: %s; %s", addr, conflict.Message, settle)}
-	}
-	ports, unserved := unservedPorts(vip, keyOf(svc))
-	if !unserved {
-		return nil
-	}
-	return &fault{v1alpha1.VIPReasonNoBackend, fmt.Sprintf("%s refuses connections%s: "+
-		"no backend is ready; %s", addr, ports, backendRemedy(vip, svc, ports != ""))}
-}
-
-// unservedPorts reports whether a VIP has no ready backend for a Service, and for which ports; ""
-// means all ports.
-func unservedPorts(vip *v1alpha1.VIP, service types.NamespacedName) (ports string, unserved bool) {
-	for entry := range strings.SplitSeq(vip.Status.Unserved, ",") {
-		name, listed, some := strings.Cut(entry, " ")
-		if name != service.String() {
-			continue
-		}
-		if some {
-			return " to port " + strings.ReplaceAll(listed, " ", ", "), true
-		}
-		return "", true
-	}
-	return "", false
-}
-
-// backendRemedy says how a Service gets a ready backend.
-func backendRemedy(vip *v1alpha1.VIP, svc *corev1.Service, somePorts bool) string {
-	for _, f := range vip.Spec.Frontends {
-		if keyOfReference(f.Service) == keyOf(svc) && f.Backends != nil && f.Backends.Kind != "" &&
-			f.Backends.Kind != v1alpha1.BackendPods {
-			return fmt.Sprintf("look at the health check and at the backends of kind %s that the "+
-				"VIPPool or the annotations of the Service name", f.Backends.Kind)
-		}
-	}
-	switch {
-	case somePorts:
-		return "correct spec.ports[].targetPort, which the ready pods do not have"
-	case len(svc.Spec.Selector) == 0:
-		return fmt.Sprintf("the Service has no spec.selector: add one, or create an "+
-			"EndpointSlice with label %s=%s",
-			"kubernetes.io/service-name", svc.Name)
-	default:
-		return fmt.Sprintf("start pods with spec.selector %q, or correct the selector",
-			labels.FormatLabels(svc.Spec.Selector))
-	}
+	return reason.Judge(vip, svc), 0
 }
 
 // sameFaults reports whether two states of a VIP say the same about what keeps clients from it.

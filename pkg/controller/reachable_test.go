@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 // speakerReports writes the status of a VIP as a speaker does. Its conditions changed at a time.
@@ -60,8 +61,8 @@ var (
 	unserved = metav1.Condition{Type: v1alpha1.VIPServed, Status: metav1.ConditionFalse, Reason: v1alpha1.VIPReasonNoBackend}
 )
 
-func notHeld(reason, message string) metav1.Condition {
-	return metav1.Condition{Type: v1alpha1.VIPHeld, Status: metav1.ConditionFalse, Reason: reason, Message: message}
+func notHeld(code, message string) metav1.Condition {
+	return metav1.Condition{Type: v1alpha1.VIPHeld, Status: metav1.ConditionFalse, Reason: code, Message: message}
 }
 
 func TestReachableConditionNamesTheFault(t *testing.T) {
@@ -84,9 +85,9 @@ func TestReachableConditionNamesTheFault(t *testing.T) {
 		{"no selector and no endpoints", service("web", "IPv4"), "default/web", []metav1.Condition{held, unserved},
 			[]string{"no spec.selector", "kubernetes.io/service-name=web"}},
 		{"no pod has the port", service("web", "IPv4"), "default/web 9000/UDP", []metav1.Condition{held, unserved},
-			[]string{"to port 9000/UDP", "targetPort"}},
+			[]string{"for port 9000/UDP", "targetPort"}},
 		{"another host uses the address", service("web", "IPv4"), "",
-			[]metav1.Condition{held, {Type: v1alpha1.VIPConflict, Status: metav1.ConditionTrue, Reason: v1alpha1.VIPReasonConflict, Message: "host 02:00:00:00:00:99 uses it"}},
+			[]metav1.Condition{held, {Type: v1alpha1.VIPConflict, Status: metav1.ConditionTrue, Reason: v1alpha1.VIPReasonConflict, Message: reason.Contested.For("192.0.2.0", "host 02:00:00:00:00:99 uses it").String()}},
 			[]string{"AddressConflict", "host 02:00:00:00:00:99", "spec.exclude"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

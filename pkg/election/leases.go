@@ -1,9 +1,6 @@
 package election
 
 import (
-	"encoding/json"
-	"fmt"
-	"net/netip"
 	"strconv"
 	"strings"
 	"time"
@@ -12,7 +9,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // Labels and annotations of Leases. The holderIdentity is NODE/EPOCH.
@@ -40,100 +36,6 @@ const (
 	heartbeatPrefix = "speaker-"
 	holderPrefix    = "vip-"
 )
-
-// Info describes a speaker's node to the peers, in an annotation of the heartbeat.
-type Info struct {
-	// Interfaces that can carry VIPs.
-	Interfaces []model.Interface
-	// Addresses are the node's own addresses, in order. Older speakers list no addresses.
-	Addresses []netip.Addr
-	// Ends are the addresses at which the node takes packets in tunnels for its pods. Older speakers
-	// list no ends.
-	Ends []netip.Addr
-	// Closures say for which frontends the trials of the node's tunnels fail.
-	Closures model.Closures
-	// Untried4 and Untried6 take the Ends and Closures of a family from the last heartbeat. The kernel
-	// unwraps packets without a speaker, so they hold until a trial of the new speaker has a result.
-	Untried4, Untried6 bool
-	// Tries says that the speaker takes part in the trials of other nodes.
-	Tries bool
-	// Obstacle says why the node takes no packets in tunnels, if a VIP needs it.
-	Obstacle string
-	// Bypass says why packets to pods of the node do not pass the forward hook.
-	Bypass string
-	// Unfit names the VIPs the node could not program, in order.
-	Unfit []string
-	// Unreached names the VIPs whose backends all fail their checks from this node, in order.
-	// Heartbeats do not contain Unreached.
-	Unreached []string
-	// Sessions are the node's BGP sessions.
-	Sessions []model.Session
-	// Withheld are the routes that the node does not announce in its sessions.
-	Withheld []model.Withheld
-	// Occupants are the machines that the node found at addresses of VIPs by BGP.
-	Occupants []model.Occupant
-	// Gateways are the node's default gateways.
-	Gateways []netip.Addr
-	// Gossips says that the speaker is of the first release, and knows no signs of life.
-	Gossips bool
-}
-
-type wireInfo struct {
-	Interfaces map[string][]netip.Prefix `json:"interfaces"`
-	MACs       map[string]string         `json:"macs,omitempty"` // by interface
-	Addresses  []netip.Addr              `json:"addresses,omitempty"`
-	Ends       []netip.Addr              `json:"ends,omitempty"`
-	Obstacle   string                    `json:"obstacle,omitempty"`
-	Closures   model.Closures            `json:"closures,omitempty"`
-	Tries      bool                      `json:"tries,omitempty"`
-	Bypass     string                    `json:"bypass,omitempty"`
-	Unfit      []string                  `json:"unfit,omitempty"`
-	Sessions   []model.Session           `json:"bgp,omitempty"`
-	Withheld   []model.Withheld          `json:"withheld,omitempty"`
-	Occupants  []model.Occupant          `json:"occupants,omitempty"`
-	Gateways   []netip.Addr              `json:"gateways,omitempty"`
-	Signs      bool                      `json:"signsOfLife,omitempty"`
-}
-
-func (i Info) encode() string {
-	wire := wireInfo{
-		Interfaces: map[string][]netip.Prefix{}, Addresses: i.Addresses, Ends: i.Ends, Bypass: i.Bypass,
-		Obstacle: i.Obstacle, Unfit: i.Unfit, Sessions: i.Sessions, Signs: !i.Gossips,
-		Withheld: i.Withheld, Occupants: i.Occupants, Gateways: i.Gateways, Closures: i.Closures, Tries: i.Tries,
-	}
-	for _, item := range i.Interfaces {
-		wire.Interfaces[item.Name] = item.Prefixes
-		if item.MAC != "" {
-			if wire.MACs == nil {
-				wire.MACs = map[string]string{}
-			}
-			wire.MACs[item.Name] = item.MAC
-		}
-	}
-	text, err := json.Marshal(wire)
-	if err != nil {
-		return "{}" // strings and prefixes always have a JSON form
-	}
-	return string(text)
-}
-
-func decodeInfo(text string) (Info, error) {
-	var wire wireInfo
-	if err := json.Unmarshal([]byte(text), &wire); err != nil {
-		return Info{}, fmt.Errorf("read annotation %s: %w", annotationSpeaker, err)
-	}
-	info := Info{
-		Interfaces: []model.Interface{}, Addresses: wire.Addresses, Ends: wire.Ends, Bypass: wire.Bypass,
-		Obstacle: wire.Obstacle, Unfit: wire.Unfit, Sessions: wire.Sessions, Gossips: !wire.Signs,
-		Withheld: wire.Withheld, Occupants: wire.Occupants, Gateways: wire.Gateways,
-		Closures: wire.Closures, Tries: wire.Tries,
-	}
-	for name, prefixes := range wire.Interfaces {
-		info.Interfaces = append(info.Interfaces,
-			model.Interface{Name: name, Prefixes: prefixes, MAC: wire.MACs[name]})
-	}
-	return info, nil
-}
 
 // HeartbeatName is the name of the heartbeat Lease of a node's speaker.
 func HeartbeatName(node string) string { return heartbeatPrefix + node }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -22,7 +21,6 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/generated/informers/externalversions"
-	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/source"
 )
 
@@ -265,47 +263,4 @@ func isRelevant(old, now any) bool {
 			(before.DeletionTimestamp == nil) != (now.DeletionTimestamp == nil)
 	}
 	return true
-}
-
-// Machine returns the properties of a node that its Node object describes. Interfaces and
-// unfitness are reported by the speaker.
-func Machine(node *corev1.Node) plan.Machine {
-	return plan.Machine{
-		Name: node.Name, Labels: node.Labels, Ready: NodeReady(node),
-		Cordoned:  node.Spec.Unschedulable,
-		Addresses: NodeAddresses(node), PodNetworks: PodNetworks(node),
-	}
-}
-
-// NodeReady reports whether the Node's Ready condition is True.
-func NodeReady(node *corev1.Node) bool {
-	for _, condition := range node.Status.Conditions {
-		if condition.Type == corev1.NodeReady {
-			return condition.Status == corev1.ConditionTrue
-		}
-	}
-	return false
-}
-
-// PodNetworks returns the pod networks of a node, if Kubernetes assigns them.
-func PodNetworks(node *corev1.Node) (out []netip.Prefix) {
-	for _, cidr := range node.Spec.PodCIDRs {
-		if prefix, err := netip.ParsePrefix(cidr); err == nil {
-			out = append(out, prefix.Masked())
-		}
-	}
-	return out
-}
-
-// NodeAddresses returns the addresses of a node, internal addresses first.
-func NodeAddresses(node *corev1.Node) []netip.Addr {
-	var out []netip.Addr
-	for _, kind := range []corev1.NodeAddressType{corev1.NodeInternalIP, corev1.NodeExternalIP} {
-		for _, address := range node.Status.Addresses {
-			if addr, err := netip.ParseAddr(address.Address); err == nil && address.Type == kind {
-				out = append(out, addr)
-			}
-		}
-	}
-	return out
 }

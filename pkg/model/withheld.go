@@ -1,8 +1,11 @@
 package model
 
-import "net/netip"
+import (
+	"fmt"
+	"net/netip"
+)
 
-// Withheld is a route that a node should announce by BGP, and does not.
+// Withheld is a VIP that a node should serve or announce, and does not.
 type Withheld struct {
 	// VIP is unspecified if the node announces no route of this family.
 	VIP    netip.Addr `json:"vip"`
@@ -24,4 +27,9 @@ type Occupant struct {
 	VIP       netip.Addr `json:"vip"`
 	MAC       string     `json:"mac"`
 	Interface string     `json:"interface"`
+}
+
+// Describe names the machine, and the node that found it.
+func (o Occupant) Describe(node string) string {
+	return fmt.Sprintf("host %s uses it (heard on %s of node %s)", o.MAC, o.Interface, node)
 }

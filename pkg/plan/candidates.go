@@ -14,6 +14,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 // Machine has the properties of a node that decide which VIPs the node may hold, and whether the
@@ -48,6 +49,8 @@ type Machine struct {
 	Interfaces []model.Interface
 	// Unfit names the VIPs that the node failed to program.
 	Unfit []string
+	// Causes says why, for some of Unfit.
+	Causes []model.Withheld
 }
 
 // Candidacy tells which nodes may hold a VIP, and why the other nodes may not.
@@ -55,7 +58,7 @@ type Candidacy struct {
 	// Nodes lists the candidates, sorted by name.
 	Nodes []string
 	// Excluded has the reason for each node that is not a candidate.
-	Excluded map[string]string
+	Excluded map[string]reason.Finding
 	// LacksPods says that a node could hold the VIP if a Service with externalTrafficPolicy Local
 	// had a ready pod there.
 	LacksPods bool
@@ -69,21 +72,14 @@ type Candidacy struct {
 	Relays []string
 }
 
-// String lists the reasons why nodes are not candidates. Nodes with the same reason share an entry.
+// String lists the reasons why nodes are not candidates, with their remedies. Nodes with the same reason
+// share an entry.
 func (c Candidacy) String() string {
-	var reasons []string
-	nodes := map[string][]string{}
+	reasons := grouped{nodes: map[string][]string{}}
 	for _, name := range slices.Sorted(maps.Keys(c.Excluded)) {
-		reason := c.Excluded[name]
-		if nodes[reason] == nil {
-			reasons = append(reasons, reason)
-		}
-		nodes[reason] = append(nodes[reason], name)
+		reasons.add(name, c.Excluded[name].String())
 	}
-	for i, reason := range reasons {
-		reasons[i] = shorten(nodes[reason], ", ") + ": " + reason
-	}
-	return shorten(reasons, "; ")
+	return reasons.String()
 }
 
 // labelExclude is the label that keeps a node out of every external load balancer (KEP-1143).
@@ -97,7 +93,7 @@ func Candidates(
 	vip *v1alpha1.VIP, machines []Machine,
 	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
-	out := Candidacy{Excluded: map[string]string{}}
+	out := Candidacy{Excluded: map[string]reason.Finding{}}
 	localNodes := localServices(vip, trustedOnly(vip, endpoints))
 	if vip.Spec.ByBGP() {
 		routed := announcers(vip, machines, localNodes, isIdle(vip, trustedOnly(vip, endpoints)))
@@ -108,17 +104,17 @@ func Candidates(
 	}
 	var ready, evacuated, unready []string
 	for _, machine := range machines {
-		if reason := exclusionReason(vip, machine); reason != "" {
-			out.Excluded[machine.Name] = reason
+		if found := exclusionReason(vip, machine); found.Found() {
+			out.Excluded[machine.Name] = found
 		} else if service := serviceWithoutPods(localNodes, machine.Name); service != "" {
-			out.Excluded[machine.Name] = reasonNoPod(service)
+			out.Excluded[machine.Name] = reason.NoPodThere.For(service)
 			out.LacksPods = true
 		} else if !machine.Ready {
 			unready = append(unready, machine.Name)
-			out.Excluded[machine.Name] = reasonUnready
-		} else if reason := evacuationReason(machine); reason != "" {
+			out.Excluded[machine.Name] = reason.NotReady.For()
+		} else if found := evacuationReason(machine); found.Found() {
 			evacuated = append(evacuated, machine.Name)
-			out.Excluded[machine.Name] = reason
+			out.Excluded[machine.Name] = found
 		} else {
 			ready = append(ready, machine.Name)
 		}
@@ -133,21 +129,15 @@ func Candidates(
 	return out
 }
 
-const reasonUnready = "the node is not Ready"
-
-func reasonNoPod(service string) string {
-	return "no ready pod of Service " + service + " runs there (externalTrafficPolicy Local)"
-}
-
-// evacuationReason returns why an operator wants a node to be empty, or "".
-func evacuationReason(machine Machine) string {
+// evacuationReason finds why an operator wants a node to be empty.
+func evacuationReason(machine Machine) reason.Finding {
 	if _, maintenance := machine.Labels[v1alpha1.LabelMaintenance]; maintenance {
-		return "label " + v1alpha1.LabelMaintenance
+		return reason.Excluded.For(v1alpha1.LabelMaintenance)
 	}
 	if machine.Cordoned {
-		return "the node is cordoned"
+		return reason.Cordoned.For()
 	}
-	return ""
+	return reason.Finding{}
 }
 
 // preferenceWeights returns the weights of the nodes that a VIP prefers, and nil if the VIP prefers
@@ -173,44 +163,46 @@ func preferenceWeights(vip *v1alpha1.VIP, machines []Machine) map[string]int {
 	return out
 }
 
-// exclusionReason returns why a node must not hold a VIP, or "".
-func exclusionReason(vip *v1alpha1.VIP, machine Machine) string {
-	if reason := servingProblem(vip, machine); reason != "" {
-		return reason
+// exclusionReason finds why a node must not hold a VIP.
+func exclusionReason(vip *v1alpha1.VIP, machine Machine) reason.Finding {
+	if found := servingProblem(vip, machine); found.Found() {
+		return found
 	}
 	addr, err := addressOf(vip)
 	if err == nil {
 		_, err = Interface(machine.Interfaces, addr, vip.Spec.Interfaces)
 	}
 	if err != nil {
-		return err.Error()
+		return reason.Misplaced.For(err)
 	}
-	return ""
+	return reason.Finding{}
 }
 
-// servingProblem returns why a node cannot serve a VIP, whatever its networks are, or "".
-func servingProblem(vip *v1alpha1.VIP, machine Machine) string {
+// servingProblem finds why a node cannot serve a VIP, whatever its networks are.
+func servingProblem(vip *v1alpha1.VIP, machine Machine) reason.Finding {
 	if machine.Interfaces == nil {
-		return "no speaker runs there"
+		return reason.NoSpeaker.For()
 	}
 	if _, excluded := machine.Labels[labelExclude]; excluded {
-		return "label " + labelExclude
+		return reason.Excluded.For(labelExclude)
 	}
 	if selector := vip.Spec.NodeSelector; selector != nil {
 		parsed, err := metav1.LabelSelectorAsSelector(selector)
 		if err != nil {
-			return fmt.Sprintf("spec.nodeSelector of VIPPool %s cannot be read: %v",
-				vip.Spec.Pool, err)
+			return reason.BadSelector.For(vip.Spec.Pool, err)
 		}
 		if !parsed.Matches(labels.Set(machine.Labels)) {
-			return fmt.Sprintf("spec.nodeSelector of VIPPool %s does not match its labels",
-				vip.Spec.Pool)
+			return reason.Unselected.For(vip.Spec.Pool)
 		}
 	}
-	if slices.Contains(machine.Unfit, vip.Name) {
-		return "its speaker could not program the VIP: see the events of the VIP"
+	if !slices.Contains(machine.Unfit, vip.Name) {
+		return reason.Finding{}
 	}
-	return ""
+	addr, _ := addressOf(vip) // an invalid address has no cause
+	if cause := model.WhyWithheld(machine.Causes, addr); cause != "" {
+		return reason.Unfit.As(cause)
+	}
+	return reason.Unfit.For()
 }
 
 // addressOf returns the address of a VIP. A VIP that is named after an address must have the same

@@ -8,6 +8,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 // Ranks of nodes that announce a VIP by BGP. Routers use the nodes with the lowest rank alone.
@@ -21,31 +22,28 @@ const (
 	RankStopping = 3
 )
 
-// ReasonNoBackend says why a node does not announce a VIP.
-const ReasonNoBackend = "no backend is ready (withdrawWithoutBackends)"
-
 // announcers finds the nodes that announce a VIP by BGP, with their ranks. All nodes do that may
 // serve the VIP, so no two nodes have to agree. The VIP needs no interface with its network.
 func announcers(
 	vip *v1alpha1.VIP, machines []Machine, localNodes map[types.NamespacedName]map[string]bool, idle bool,
 ) Candidacy {
-	out := Candidacy{Ranks: map[string]int{}, Excluded: map[string]string{}}
+	out := Candidacy{Ranks: map[string]int{}, Excluded: map[string]reason.Finding{}}
 	for _, machine := range machines {
 		name := machine.Name
 		// Connections to the pods of one node cannot continue through another. The route goes with the
 		// last pod, so a drain needs no worse rank.
 		machine.Cordoned = machine.Cordoned && len(localNodes) == 0
 		switch problem, service := servingProblem(vip, machine), serviceWithoutPods(localNodes, name); {
-		case problem != "":
+		case problem.Found():
 			out.Excluded[name] = problem
 		case service != "":
-			out.Excluded[name], out.LacksPods = reasonNoPod(service), true
+			out.Excluded[name], out.LacksPods = reason.NoPodThere.For(service), true
 			out.Relays = append(out.Relays, name)
 		case idle:
-			out.Excluded[name] = ReasonNoBackend
+			out.Excluded[name] = reason.Idle.For()
 		case !machine.Ready:
-			out.Ranks[name], out.Excluded[name] = rankUnready, reasonUnready
-		case evacuationReason(machine) != "":
+			out.Ranks[name], out.Excluded[name] = rankUnready, reason.NotReady.For()
+		case evacuationReason(machine).Found():
 			out.Ranks[name], out.Excluded[name] = rankEvacuated, evacuationReason(machine)
 		default:
 			out.Ranks[name] = rankReady

@@ -12,6 +12,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 const (
@@ -65,17 +66,11 @@ func (state *contested) message(node string) string {
 	if more := len(hosts) - rivalsNamed; more > 0 {
 		hosts = append(hosts[:rivalsNamed], fmt.Sprintf("%d more", more))
 	}
-	status := "the VIP is not announced until the address is free"
+	kind := reason.Taken
 	if state.free {
-		status = "the VIP is announced and defended, but some clients may reach the other host"
+		kind = reason.Contested
 	}
-	return fmt.Sprintf(
-		"another host uses address %s: %s; %s. Remove the address from that host, or "+
-			"exclude it from the pool (VIPPool spec.exclude)",
-		state.binding.Addr,
-		strings.Join(hosts, ", "),
-		status,
-	)
+	return kind.For(state.binding.Addr, strings.Join(hosts, ", ")).String()
 }
 
 // message names the rivals for an address, and the remedy. Without rivals the text is empty.
@@ -133,9 +128,9 @@ func (c *conflicts) removeRival(state *contested, mac string) {
 		fmt.Sprintf("node %s: host %s does not use the address any more", c.config.Node, mac))
 }
 
-func (c *conflicts) event(state *contested, kind, reason, message string) {
+func (c *conflicts) event(state *contested, kind, code, message string) {
 	if state.vip != nil {
-		c.config.Recorder.Event(state.vip, kind, reason, message)
+		c.config.Recorder.Event(state.vip, kind, code, message)
 	}
 }
 

@@ -2,7 +2,6 @@ package speaker
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -17,6 +16,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 const (
@@ -188,7 +188,7 @@ func (o *occupants) occupantOf(w *watched, other report) string {
 	default:
 		return ""
 	}
-	return fmt.Sprintf("host %s uses it (heard on %s of node %s)", other.MAC, other.Interface, other.node)
+	return other.Describe(other.node)
 }
 
 // decide lets the node serve a VIP, or stop to serve it.
@@ -232,12 +232,11 @@ func (o *occupants) schedule(w *watched, reported bool, now time.Time) bool {
 }
 
 func (w *watched) message() string {
-	status := "the VIP is not announced until the address is free"
+	kind := reason.Occupied
 	if w.served {
-		status = "the VIP stays announced by BGP, and the nodes do not reach the other host"
+		kind = reason.Shadowed
 	}
-	return fmt.Sprintf("another host uses address %s: %s; %s. Remove the address from that host, or "+
-		"use an address outside the networks of the nodes", w.vip.Spec.Address, w.occupant, status)
+	return kind.For(w.vip.Spec.Address, w.occupant).String()
 }
 
 // without removes the barred VIPs that no node holds, so that no rule stands between the node and the

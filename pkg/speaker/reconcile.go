@@ -158,7 +158,7 @@ func (s *Speaker) sendCandidates(
 		}
 		out = append(out, election.VIP{
 			Name: vip.Name, Candidates: candidates[i].Nodes, Weights: candidates[i].Weights,
-			LeaveReason: candidates[i].Excluded[s.config.Node],
+			LeaveReason: candidates[i].Excluded[s.config.Node].Sentence,
 			MoveTo:      vip.Annotations[v1alpha1.AnnotationMoveTo],
 		})
 	}

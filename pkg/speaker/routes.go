@@ -16,6 +16,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/bgp"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 // route is a VIP that this node should announce.
@@ -26,7 +27,7 @@ type route struct {
 	alone bool // no other node announces the VIP, and the pool tells of no other site
 }
 
-var errNoBackend = errors.New(plan.ReasonNoBackend)
+var errNoBackend = errors.New(reason.Idle.Sentence)
 
 // noteBackends records the VIPs that get no route for lack of healthy backends, and reports whether these
 // are others than before. parts has the plan of each VIP of the last call of serve.

@@ -58,21 +58,15 @@ func (s *Speaker) machines(status election.Status) []plan.Machine {
 	}
 	machines := make([]plan.Machine, 0, len(now.nodes))
 	for _, node := range now.nodes {
-		machine, own := kube.Machine(node), status.Reported[node.Name].Addresses
-		machine.Gateways = status.Reported[node.Name].Gateways
-		if node.Name == s.config.Node {
-			machine.Interfaces, machine.Unfit, machine.Gateways = s.interfaces, s.unfit, now.gateways
-			own = s.own
-		} else if info, alive := status.Speakers[node.Name]; alive {
-			machine.Interfaces, machine.Unfit = info.Interfaces, info.Unfit
-			machine.Obstacle, machine.Bypass = info.Obstacle, info.Bypass
+		_, alive := status.Speakers[node.Name]
+		told := status.Reported[node.Name].Machine(alive)
+		if node.Name == s.config.Node { // the heartbeat may be late, and lists only some interfaces
+			told = plan.Machine{
+				Interfaces: s.interfaces, Unfit: s.unfit, Gateways: now.gateways, Own: s.own,
+				Ends: told.Ends, Closures: status.Speakers[node.Name].Closures,
+			}
 		}
-		machine.Ends, machine.Closures = status.Reported[node.Name].Ends, status.Reported[node.Name].Closures
-		if node.Name == s.config.Node {
-			machine.Closures = status.Speakers[node.Name].Closures
-		}
-		kube.Own(&machine, node, own)
-		machines = append(machines, machine)
+		machines = append(machines, kube.Machine(node, told))
 	}
 	k.facts, k.machines = now, machines
 	return machines

@@ -14,6 +14,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 // publishedWithheld limits the withheld routes of each family in a heartbeat. If more are withheld, the
@@ -21,7 +22,7 @@ import (
 const publishedWithheld = 32
 
 // errNotProgrammed stands for an error of the kernel, which may be too long for a heartbeat.
-var errNotProgrammed = errors.New("its speaker could not program the VIP: see the events of the VIP")
+var errNotProgrammed = errors.New(reason.Unfit.For().String())
 
 // noteFailures records the routes whose VIPs the kernel refused, or that lack backends.
 func (r *routing) noteFailures(outcome datapath.Outcome) {
@@ -87,16 +88,16 @@ func routeProblem(
 	if len(candidacy.Ranks) == 0 {
 		return "no node can announce it: " + cmp.Or(candidacy.String(), "the cluster has no nodes")
 	}
-	reasons := plan.Candidacy{Excluded: map[string]string{}}
+	reasons := plan.Candidacy{Excluded: map[string]reason.Finding{}}
 	for node := range candidacy.Ranks {
 		sessions := speakers[node].Sessions
-		routers, reason := plan.RoutersFor(vip, peers, sessions, speakers[node].Withheld)
+		routers, why := plan.RoutersFor(vip, peers, sessions, speakers[node].Withheld)
 		// The first routes of a session follow within seconds.
-		if len(routers) > 0 || reason == plan.ReasonPending {
+		if len(routers) > 0 || why == plan.ReasonPending {
 			return ""
 		}
-		if reason != "" {
-			reasons.Excluded[node] = reason
+		if why != "" {
+			reasons.Excluded[node] = reason.NoRoute.As(why)
 		}
 	}
 	if len(reasons.Excluded) == 0 {

@@ -9,12 +9,12 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 // Answer describes the state of one VIP.
@@ -59,9 +59,9 @@ type Answer struct {
 	Unread []string `json:"unread,omitempty"`
 
 	now     metav1.Time
-	routed  bool   // nodes announce the VIP by BGP alone
-	unused  bool   // no router uses the route that it has got
-	refusal string // why no node announces the VIP by BGP although nodes could
+	routed  bool           // nodes announce the VIP by BGP alone
+	unused  bool           // no router uses the route that it has got
+	refusal reason.Finding // why no node announces the VIP by BGP although nodes could
 }
 
 // Problem is a condition that reports a problem.
@@ -111,7 +111,10 @@ type Event struct {
 const lastEvents = 5
 
 // Explain describes the state of a VIP.
-func (c *Cluster) Explain(vip *v1alpha1.VIP) Answer {
+func (c *Cluster) Explain(vip *v1alpha1.VIP) Answer { return c.ExplainFor(vip, nil) }
+
+// ExplainFor describes the state of a VIP for one of its Services: see reason.Judge.
+func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer {
 	a := Answer{
 		VIP: vip.Name, Address: vip.Spec.Address, Pool: vip.Spec.Pool,
 		Backends: vip.Status.Backends,
@@ -137,10 +140,9 @@ func (c *Cluster) Explain(vip *v1alpha1.VIP) Answer {
 		}
 	}
 	a.Speakers = append(c.FailingSpeakers(), c.untunnelled(vip)...)
-	if a.routed {
-		a.Healthy, a.Summary = routedSummary(&a, &vip.Status)
-	} else {
-		a.Healthy, a.Summary = c.summary(vip)
+	found := c.judge(&a, vip, service)
+	if a.Healthy, a.Summary = !found.Found(), a.sound(); found.Found() {
+		a.Summary = found.About(a.Address) + "."
 	}
 	return a
 }
@@ -159,17 +161,17 @@ func (c *Cluster) FailingSpeakers() (out []Exclusion) {
 func (c *Cluster) untunnelled(vip *v1alpha1.VIP) (out []Exclusion) {
 	addr, _ := netip.ParseAddr(vip.Spec.Address) // an invalid address has no closure
 	for _, node := range slices.Sorted(maps.Keys(c.live)) {
-		info, reason := c.facts.Heartbeats[node].Info, ""
+		info, text := c.facts.Heartbeats[node].Info, ""
 		for _, f := range vip.Spec.Frontends {
 			closed := info.Closures.Of(model.Frontend{Addr: addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)})
 			if why := cmp.Or(info.Obstacle, closed); why != "" && f.Forwarding == v1alpha1.ForwardTransparent {
-				reason = "its pods do not see clients: " + why
+				text = "its pods do not see clients: " + why
 			} else if closed != "" && f.Forwarding == v1alpha1.ForwardTunnel {
-				reason = "it does not see clients: " + closed
+				text = "it does not see clients: " + closed
 			}
 		}
-		if reason != "" {
-			out = append(out, Exclusion{node, reason})
+		if text != "" {
+			out = append(out, Exclusion{node, text})
 		}
 	}
 	return out
@@ -179,15 +181,15 @@ func (c *Cluster) untunnelled(vip *v1alpha1.VIP) (out []Exclusion) {
 func (c *Cluster) candidacy(a *Answer, vip *v1alpha1.VIP) {
 	candidacy := c.candidates[vip.Name]
 	for _, node := range election.TakeoverOrder(c.vips, c.holders, c.live, vip.Name) {
-		obstacle := candidacy.Excluded[node]
+		obstacle := candidacy.Excluded[node].Sentence
 		if obstacle == "" && c.facts.Heartbeats[node].Restarting {
 			obstacle = c.speakerProblem(node)
 		}
 		a.Next = append(a.Next, Candidate{node, obstacle})
 	}
 	for _, node := range slices.Sorted(maps.Keys(candidacy.Excluded)) {
-		if reason := c.exclusionReason(vip, node); reason != "" {
-			a.Excluded = append(a.Excluded, Exclusion{node, reason})
+		if text := c.exclusionReason(vip, node); text != "" {
+			a.Excluded = append(a.Excluded, Exclusion{node, text})
 		}
 	}
 	a.Preferred = candidacy.Weights
@@ -196,37 +198,35 @@ func (c *Cluster) candidacy(a *Answer, vip *v1alpha1.VIP) {
 	}
 }
 
-// summary returns whether a VIP answers, and a sentence with the result.
-func (c *Cluster) summary(vip *v1alpha1.VIP) (healthy bool, text string) {
-	addr, node := vip.Spec.Address, c.holders[vip.Name]
-	conflict := meta.IsStatusConditionTrue(vip.Status.Conditions, v1alpha1.VIPConflict)
-	var ready, all int
-	_, err := fmt.Sscanf(vip.Status.Backends, "%d/%d", &ready, &all)
+// judge finds what keeps clients from a VIP. The Leases are newer than the status, so they come first.
+func (c *Cluster) judge(a *Answer, vip *v1alpha1.VIP, service *corev1.Service) reason.Finding {
+	last, found := vip.Status.Node, reason.Judge(vip, service)
+	explained := last == "" && found.Reason != reason.NotAnnounced
 	switch {
-	case node == "" && vip.Status.Node != "" && c.speakerProblem(vip.Status.Node) != "":
-		return false, fmt.Sprintf("%s does not answer: no node holds it. Last holder %s: %s.",
-			addr, vip.Status.Node, c.speakerProblem(vip.Status.Node))
-	case node == "":
-		return false, addr + " does not answer: no node holds it."
-	case meta.IsStatusConditionFalse(vip.Status.Conditions, v1alpha1.VIPHeld) && conflict:
-		return false, fmt.Sprintf("%s does not answer: node %s is the holder but does not "+
-			"announce the address, "+
-			"because another host uses it.", addr, node)
-	case vip.Status.Node == "":
-		return false, fmt.Sprintf("%s does not answer yet: node %s is the holder but has not "+
-			"announced the address yet.", addr, node)
-	case conflict:
-		return false, fmt.Sprintf("%s answers only some clients: node %s holds it, but another "+
-			"host uses the address too.", addr, node)
-	case err != nil || all == 0:
-		return false, fmt.Sprintf("%s does not answer: node %s holds it, but it has no backends.",
-			addr, node)
-	case ready == 0:
-		return false, fmt.Sprintf("%s does not answer: node %s holds it, but none of its %d "+
-			"backends is ready.", addr, node, all)
+	case a.routed && a.refusal.Found():
+		return a.refusal
+	case a.routed && len(a.Announced) == 0 && !explained:
+		return reason.NoRoute.For()
+	case a.routed && len(a.Announced) > 0 && a.unused:
+		return reason.RouteUnused.For(a.announcers())
+	case a.routed:
+	case a.Node == "" && last != "" && c.speakerProblem(last) != "":
+		return reason.HolderLost.For(last, c.speakerProblem(last))
+	case a.Node == "" && !explained:
+		return reason.NoHolder.For()
+	case a.Node != "" && last == "" && found.Reason != reason.Taken:
+		return reason.NotYet.For(a.Node)
 	}
-	return true, fmt.Sprintf("%s answers: node %s holds it, and %d of %d backends are ready.",
-		addr, node, ready, all)
+	return found
+}
+
+// sound is the summary of a VIP without a problem.
+func (a *Answer) sound() string {
+	backends := strings.Replace(a.Backends, "/", " of ", 1) + " backends are ready."
+	if a.routed {
+		return fmt.Sprintf("%s answers if the routers use its route: %s, and %s", a.Address, a.announcers(), backends)
+	}
+	return fmt.Sprintf("%s answers: node %s holds it, and %s", a.Address, a.Node, backends)
 }
 
 func problems(vip *v1alpha1.VIP) (out []Problem) {

@@ -19,6 +19,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 // Facts holds the data read from a cluster. A nil field could not be read; Unread then contains
@@ -64,12 +65,7 @@ func New(facts Facts) *Cluster {
 	}
 	machines := make([]plan.Machine, 0, len(facts.Nodes))
 	for _, node := range facts.Nodes {
-		machine := kube.Machine(node)
-		if c.live[node.Name] {
-			info := facts.Heartbeats[node.Name].Info
-			machine.Interfaces, machine.Unfit = info.Interfaces, info.Unfit
-		}
-		machines = append(machines, machine)
+		machines = append(machines, kube.Machine(node, facts.Heartbeats[node.Name].Info.Machine(c.live[node.Name])))
 	}
 	for _, vip := range facts.VIPs {
 		c.recordHolder(vip)
@@ -139,7 +135,7 @@ func (c *Cluster) speakerProblem(node string) string {
 	since, silent := heartbeat.Overdue(c.facts.Now)
 	switch {
 	case !found:
-		return "no speaker runs there"
+		return reason.NoSpeaker.Sentence
 	case heartbeat.Identity.Epoch == "":
 		return fmt.Sprintf("node %s revoked its speaker, which has not recovered yet: %s",
 			heartbeat.RevokedBy, heartbeat.RevokedReason)
@@ -158,14 +154,14 @@ func (c *Cluster) exclusionReason(vip *v1alpha1.VIP, node string) string {
 	if slices.Contains(candidacy.Nodes, node) {
 		return ""
 	}
-	reason, exists := candidacy.Excluded[node]
+	found, exists := candidacy.Excluded[node]
 	switch {
 	case !exists:
 		return "the node does not exist"
 	case !c.live[node]:
 		return c.speakerProblem(node)
 	}
-	return reason
+	return found.Sentence
 }
 
 // CheckMove returns an error with the reason if a VIP cannot move to a node now.

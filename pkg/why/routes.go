@@ -9,12 +9,11 @@ import (
 	"strings"
 
 	"k8s.io/apimachinery/pkg/api/meta"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 // Announcer is a node that announces the VIP to routers by BGP.
@@ -42,13 +41,13 @@ func (c *Cluster) routes(a *Answer, vip *v1alpha1.VIP) {
 	if a.routed {
 		for _, node := range slices.Sorted(maps.Keys(candidacy.Excluded)) {
 			if _, announces := candidacy.Ranks[node]; !announces {
-				reason := cmp.Or(c.speakerProblem(node), candidacy.Excluded[node])
-				a.Excluded = append(a.Excluded, Exclusion{node, reason})
+				text := cmp.Or(c.speakerProblem(node), candidacy.Excluded[node].Sentence)
+				a.Excluded = append(a.Excluded, Exclusion{node, text})
 			}
 		}
 	}
 	addr, err := netip.ParseAddr(vip.Spec.Address)
-	if a.refusal = c.refusal(vip, addr); err != nil || a.refusal != "" {
+	if a.refusal = c.refusal(vip, addr); err != nil || a.refusal.Found() {
 		return
 	}
 	for _, node := range slices.Sorted(maps.Keys(candidacy.Ranks)) {
@@ -66,7 +65,7 @@ func (c *Cluster) routes(a *Answer, vip *v1alpha1.VIP) {
 			}
 		}
 		if candidacy.Ranks[node] > 0 {
-			announcer.Reserve = candidacy.Excluded[node]
+			announcer.Reserve = candidacy.Excluded[node].Sentence
 		}
 		if len(routers) > 0 {
 			a.Announced = append(a.Announced, announcer)
@@ -100,54 +99,28 @@ func (c *Cluster) unusedRoutes(a *Answer, vip netip.Addr) {
 	})
 }
 
-// refusal says why no node announces a VIP by BGP although nodes could, or returns "".
-func (c *Cluster) refusal(vip *v1alpha1.VIP, addr netip.Addr) string {
-	const occupied = "another host uses the address"
-	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
-	switch {
-	case held == nil:
-	case held.Status == metav1.ConditionTrue:
-		return ""
-	case held.Reason == v1alpha1.VIPReasonNodeAddress:
-		return "the address belongs to the cluster or to its network"
-	case held.Reason == v1alpha1.VIPReasonConflict:
-		return occupied
+// refusal finds why no node announces a VIP by BGP although nodes could.
+func (c *Cluster) refusal(vip *v1alpha1.VIP, addr netip.Addr) reason.Finding {
+	if found := reason.Judge(vip, nil); found.Reason == reason.NodeAddress || found.Reason == reason.Taken {
+		return found
 	}
-	for node := range c.live {
-		if slices.ContainsFunc(c.facts.Heartbeats[node].Info.Occupants,
-			func(o model.Occupant) bool { return o.VIP == addr }) {
-			return occupied
+	if meta.IsStatusConditionTrue(vip.Status.Conditions, v1alpha1.VIPHeld) {
+		return reason.Finding{}
+	}
+	for _, node := range slices.Sorted(maps.Keys(c.live)) {
+		for _, occupant := range c.facts.Heartbeats[node].Info.Occupants {
+			if occupant.VIP == addr {
+				return reason.Occupied.For(addr, occupant.Describe(node))
+			}
 		}
 	}
-	return ""
+	return reason.Finding{}
 }
 
-// routedSummary is the summary of a VIP that is announced by BGP alone.
-func routedSummary(a *Answer, status *v1alpha1.VIPStatus) (healthy bool, text string) {
-	var ready, all int
-	_, err := fmt.Sscanf(status.Backends, "%d/%d", &ready, &all)
-	count := len(a.Announced)
-	announced := fmt.Sprintf("%d nodes announce it by BGP", count)
-	if count == 1 {
-		announced = "one node announces it by BGP"
+// announcers counts the nodes that announce a VIP by BGP, in words.
+func (a *Answer) announcers() string {
+	if len(a.Announced) == 1 {
+		return "one node announces it by BGP"
 	}
-	switch {
-	case a.refusal != "":
-		return false, fmt.Sprintf("%s does not answer: no node announces it, because %s.", a.Address,
-			a.refusal)
-	case count == 0:
-		return false, a.Address + " does not answer: no router knows it, because no node announces it."
-	case a.unused:
-		return false, fmt.Sprintf("%s does not answer here: %s, but no router uses the route.", a.Address, announced)
-	case meta.IsStatusConditionTrue(status.Conditions, v1alpha1.VIPConflict):
-		return false, fmt.Sprintf("%s answers only some clients: %s, but another host uses the address too.",
-			a.Address, announced)
-	case err != nil || all == 0:
-		return false, fmt.Sprintf("%s does not answer: %s, but it has no backends.", a.Address, announced)
-	case ready == 0:
-		return false, fmt.Sprintf("%s does not answer: %s, but none of its %d backends is ready.",
-			a.Address, announced, all)
-	}
-	return true, fmt.Sprintf("%s answers if the routers use its route: %s, and %d of %d backends are ready.",
-		a.Address, announced, ready, all)
+	return fmt.Sprintf("%d nodes announce it by BGP", len(a.Announced))
 }

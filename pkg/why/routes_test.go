@@ -17,6 +17,7 @@ func TestOnlyAnnouncedRoutesAreListed(t *testing.T) {
 	refused := func(reason string) func(*v1alpha1.VIP, *election.Info) {
 		return func(vip *v1alpha1.VIP, _ *election.Info) {
 			vip.Status.Conditions[0].Status, vip.Status.Conditions[0].Reason = metav1.ConditionFalse, reason
+			vip.Status.Conditions[0].Message = "the message"
 		}
 	}
 	for name, test := range map[string]struct {
@@ -45,8 +46,8 @@ func TestOnlyAnnouncedRoutesAreListed(t *testing.T) {
 		"the router does not use the route": {func(_ *v1alpha1.VIP, n2 *election.Info) {
 			n2.Sessions[0].Unused = []netip.Addr{addr}
 		}, "n2 n3 n4", "does not answer here: 3 nodes announce it by BGP, but no router uses the route"},
-		"a router has the address":  {refused(v1alpha1.VIPReasonNodeAddress), "", "belongs to the cluster or to its network"},
-		"a machine has the address": {refused(v1alpha1.VIPReasonConflict), "", "because another host uses the address"},
+		"a router has the address":  {refused(v1alpha1.VIPReasonNodeAddress), "", "does not answer: the message"},
+		"a machine has the address": {refused(v1alpha1.VIPReasonConflict), "", "reaches another host"},
 	} {
 		facts := testFacts()
 		vip := facts.VIPs[0]

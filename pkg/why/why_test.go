@@ -123,7 +123,7 @@ Excluded:   n1: node n2 revoked its speaker, which has not recovered yet: node n
 Events:     8m ago  Announced: node n2 announces it on eth0
 `
 
-const wantConflict = `192.0.2.10 answers only some clients: node n2 holds it, but another host uses the address too.
+const wantConflict = `192.0.2.10 reaches another host for some clients: 02:00:00:00:00:99 has it.
 
 Problems:   AddressConflict, for 5s: 02:00:00:00:00:99 has it
 Services:   shop/web
@@ -234,19 +234,17 @@ func TestExplainDescribesTheStateOfAVIP(t *testing.T) {
 					Node: "n2", Epoch: "before",
 				}}
 			}},
-		{name: "no backend is ready", want: "192.0.2.10 does not answer: node n2 holds it, but " +
-			"none of its 2 backends is ready.",
+		{name: "no backend is ready", want: "192.0.2.10 refuses connections: no backend is ready",
 			change: func(f *Facts) { f.VIPs[0].Status.Backends = "0/2" }},
 		{name: "VIP without backends",
-			want:   "192.0.2.10 does not answer: node n2 holds it, but it has no backends.",
+			want:   "192.0.2.10 refuses connections: no backend is ready",
 			change: func(f *Facts) { f.VIPs[0].Status.Backends = "" }},
 		{name: "another host used the address first",
-			want: "192.0.2.10 does not answer: node n2 is the holder but does not announce the " +
-				"address", change: func(f *Facts) {
+			want: "192.0.2.10 reaches another host: a host has it.", change: func(f *Facts) {
 				f.VIPs[0].Status = v1alpha1.VIPStatus{Conditions: []metav1.Condition{
 					{
 						Type: v1alpha1.VIPHeld, Status: metav1.ConditionFalse,
-						Reason: v1alpha1.VIPReasonConflict,
+						Reason: v1alpha1.VIPReasonConflict, Message: "a host has it",
 					},
 					{
 						Type: v1alpha1.VIPConflict, Status: metav1.ConditionTrue,

@@ -1,0 +1,96 @@
+package election
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// Info describes a speaker's node to the peers, as JSON in an annotation of the heartbeat. Each change
+// costs a write, and an event for all speakers. Older speakers leave out what they do not know.
+type Info struct {
+	// Interfaces that can carry VIPs.
+	Interfaces []model.Interface `json:"-"`
+	// Addresses are the node's own addresses, in order.
+	Addresses []netip.Addr `json:"addresses,omitempty"`
+	// Ends are the addresses at which the node takes packets in tunnels for its pods.
+	Ends []netip.Addr `json:"ends,omitempty"`
+	// Closures say for which frontends the trials of the node's tunnels fail.
+	Closures model.Closures `json:"closures,omitempty"`
+	// Untried4 and Untried6 take the Ends and Closures of a family from the last heartbeat. The kernel
+	// unwraps packets without a speaker, so they hold until a trial of the new speaker has a result.
+	Untried4, Untried6 bool `json:"-"`
+	// Tries says that the speaker takes part in the trials of other nodes.
+	Tries bool `json:"tries,omitempty"`
+	// Obstacle says why the node takes no packets in tunnels, if a VIP needs it.
+	Obstacle string `json:"obstacle,omitempty"`
+	// Bypass says why packets to pods of the node do not pass the forward hook.
+	Bypass string `json:"bypass,omitempty"`
+	// Unfit names the VIPs that the node cannot serve, in order. Causes says why, for the first few.
+	Unfit  []string         `json:"unfit,omitempty"`
+	Causes []model.Withheld `json:"causes,omitempty"`
+	// Unreached names the VIPs whose backends all fail their checks from this node, in order.
+	Unreached []string `json:"-"`
+	// Sessions are the node's BGP sessions.
+	Sessions []model.Session `json:"bgp,omitempty"`
+	// Withheld are the routes that the node does not announce in its sessions.
+	Withheld []model.Withheld `json:"withheld,omitempty"`
+	// Occupants are the machines that the node found at addresses of VIPs by BGP.
+	Occupants []model.Occupant `json:"occupants,omitempty"`
+	// Gateways are the node's default gateways.
+	Gateways []netip.Addr `json:"gateways,omitempty"`
+	// Gossips says that the speaker is of the first release, and knows no signs of life.
+	Gossips bool `json:"-"`
+}
+
+// Machine returns the part of a plan.Machine that a speaker tells. kube.Machine adds the rest. Addresses
+// and tunnels outlive the speaker, and a node without a speaker holds no VIP.
+func (i Info) Machine(alive bool) plan.Machine {
+	machine := plan.Machine{Own: i.Addresses, Gateways: i.Gateways, Ends: i.Ends, Closures: i.Closures}
+	if alive {
+		machine.Interfaces, machine.Unfit, machine.Causes = i.Interfaces, i.Unfit, i.Causes
+		machine.Obstacle, machine.Bypass = i.Obstacle, i.Bypass
+	}
+	return machine
+}
+
+// wireInfo adds the fields that have another form in a heartbeat.
+type wireInfo struct {
+	Networks map[string][]netip.Prefix `json:"interfaces"`     // by interface
+	MACs     map[string]string         `json:"macs,omitempty"` // by interface
+	Info
+	Signs bool `json:"signsOfLife,omitempty"`
+}
+
+func (i Info) encode() string {
+	wire := wireInfo{Networks: map[string][]netip.Prefix{}, MACs: map[string]string{}, Info: i, Signs: !i.Gossips}
+	for _, item := range i.Interfaces {
+		if wire.Networks[item.Name] = item.Prefixes; item.MAC != "" {
+			wire.MACs[item.Name] = item.MAC
+		}
+	}
+	text, err := json.Marshal(wire)
+	if err != nil {
+		return "{}" // strings and prefixes always have a JSON form
+	}
+	return string(text)
+}
+
+func decodeInfo(text string) (Info, error) {
+	var wire wireInfo
+	if err := json.Unmarshal([]byte(text), &wire); err != nil {
+		return Info{}, fmt.Errorf("read annotation %s: %w", annotationSpeaker, err)
+	}
+	info := wire.Info
+	info.Interfaces, info.Gossips = []model.Interface{}, !wire.Signs
+	for _, name := range slices.Sorted(maps.Keys(wire.Networks)) {
+		info.Interfaces = append(info.Interfaces,
+			model.Interface{Name: name, Prefixes: wire.Networks[name], MAC: wire.MACs[name]})
+	}
+	return info, nil
+}

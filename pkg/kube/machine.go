@@ -1,0 +1,60 @@
+package kube
+
+import (
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// Machine adds the properties of a Node object to what the node's speaker told: see
+// election.Info.Machine.
+func Machine(node *corev1.Node, told plan.Machine) plan.Machine {
+	machine := told
+	machine.Name, machine.Labels, machine.Ready = node.Name, node.Labels, NodeReady(node)
+	machine.Cordoned, machine.Addresses, machine.PodNetworks = node.Spec.Unschedulable, NodeAddresses(node), PodNetworks(node)
+	for _, named := range node.Status.Addresses {
+		addr, err := netip.ParseAddr(named.Address)
+		// kubelet reads the internal address from an interface, and may read a VIP there.
+		isVIP := named.Type == corev1.NodeInternalIP && len(told.Own) > 0
+		if err == nil && !isVIP && !slices.Contains(told.Own, addr) {
+			machine.Named = append(machine.Named, addr)
+		}
+	}
+	return machine
+}
+
+// NodeReady reports whether the Node's Ready condition is True.
+func NodeReady(node *corev1.Node) bool {
+	for _, condition := range node.Status.Conditions {
+		if condition.Type == corev1.NodeReady {
+			return condition.Status == corev1.ConditionTrue
+		}
+	}
+	return false
+}
+
+// PodNetworks returns the pod networks of a node, if Kubernetes assigns them.
+func PodNetworks(node *corev1.Node) (out []netip.Prefix) {
+	for _, cidr := range node.Spec.PodCIDRs {
+		if prefix, err := netip.ParsePrefix(cidr); err == nil {
+			out = append(out, prefix.Masked())
+		}
+	}
+	return out
+}
+
+// NodeAddresses returns the addresses of a node, internal addresses first.
+func NodeAddresses(node *corev1.Node) []netip.Addr {
+	var out []netip.Addr
+	for _, kind := range []corev1.NodeAddressType{corev1.NodeInternalIP, corev1.NodeExternalIP} {
+		for _, address := range node.Status.Addresses {
+			if addr, err := netip.ParseAddr(address.Address); err == nil && address.Type == kind {
+				out = append(out, addr)
+			}
+		}
+	}
+	return out
+}

@@ -1,0 +1,83 @@
+package reason
+
+import (
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// reported has the reason for each code with which speakers report a VIP that no node announces.
+var reported = map[string]*Reason{
+	NoCandidate.Code: NoCandidate, NoRoute.Code: NoRoute, NodeAddress.Code: NodeAddress, Taken.Code: Taken,
+}
+
+// Judge returns the worst thing that keeps clients from a Service at a VIP, according to the status of
+// the VIP. Without a Service it judges the address, which serves while any backend is ready. A Service
+// that has only namespace and name gets a less exact remedy.
+func Judge(vip *v1alpha1.VIP, service *corev1.Service) Finding {
+	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
+	switch {
+	case held == nil && vip.Status.Node != "", held != nil && held.Status == metav1.ConditionTrue:
+		return judgeAnnounced(vip, service)
+	case held == nil || held.Reason == v1alpha1.VIPReasonFreed:
+		return NotAnnounced.For()
+	case held.Reason == NoLocalPod.Code:
+		return NoLocalPod.For() // the message may name Services of other tenants
+	case reported[held.Reason] != nil:
+		return reported[held.Reason].As(held.Message)
+	}
+	return (&Reason{Code: held.Reason, Effect: silent}).As(held.Message) // of a newer speaker
+}
+
+func judgeAnnounced(vip *v1alpha1.VIP, service *corev1.Service) Finding {
+	switch conflict := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPConflict); {
+	case conflict != nil && conflict.Status == metav1.ConditionTrue:
+		return Contested.As(conflict.Message)
+	case service != nil:
+		return unserved(vip, service)
+	case vip.Status.Backends == "" || strings.HasPrefix(vip.Status.Backends, "0/"):
+		return NoBackend.For("")
+	}
+	return Finding{}
+}
+
+// unserved says which ports of a Service have no ready backend at a VIP, and how they get one.
+func unserved(vip *v1alpha1.VIP, service *corev1.Service) Finding {
+	for entry := range strings.SplitSeq(vip.Status.Unserved, ",") {
+		name, ports, some := strings.Cut(entry, " ")
+		if name != service.Namespace+"/"+service.Name {
+			continue
+		}
+		if some {
+			ports = " for port " + strings.ReplaceAll(ports, " ", ", ")
+		}
+		switch kind := backendKind(vip, service); {
+		case kind != "":
+			return NoServer.For(ports, kind)
+		case some:
+			return NoTargetPort.For(ports)
+		case len(service.Spec.Selector) > 0:
+			return NoPod.For(ports, labels.FormatLabels(service.Spec.Selector))
+		case service.Spec.Type != "" || len(service.Spec.Ports) > 0:
+			return NoSelector.For(ports, service.Name)
+		}
+		return NoBackend.For(ports)
+	}
+	return Finding{}
+}
+
+// backendKind returns the kind of a Service's backends, unless all of them are pods.
+func backendKind(vip *v1alpha1.VIP, service *corev1.Service) v1alpha1.BackendKind {
+	for _, f := range vip.Spec.Frontends {
+		if f.Service.Namespace == service.Namespace && f.Service.Name == service.Name && f.Backends != nil &&
+			f.Backends.Kind != "" && f.Backends.Kind != v1alpha1.BackendPods {
+			return f.Backends.Kind
+		}
+	}
+	return ""
+}

@@ -1,0 +1,109 @@
+package reason
+
+import "github.com/fairlead/fairlead/pkg/api/v1alpha1"
+
+// The effects on clients.
+const (
+	announced = "is announced"
+	silent    = "does not answer"
+	refusing  = "refuses connections"
+)
+
+// Codes that only Services have.
+const codeNotAnnounced = "NotAnnounced"
+
+const excludeFromPool = "exclude it from the pool (VIPPool spec.exclude)"
+
+// A VIP without a problem.
+var (
+	Announced = &Reason{v1alpha1.VIPReasonAnnounced, announced, "node %s announces it on %s", ""}
+	Routed    = &Reason{v1alpha1.VIPReasonAnnounced, announced,
+		"its nodes announce it by BGP (kubectl fairlead why lists them)", ""}
+)
+
+// Why no node announces a VIP.
+var (
+	NotAnnounced = &Reason{codeNotAnnounced, silent, "no speaker has announced it",
+		"look whether the pods of DaemonSet fairlead-speaker run"}
+	NoHolder   = &Reason{codeNotAnnounced, silent, "no node holds it", ""}
+	HolderLost = &Reason{codeNotAnnounced, silent, "no node holds it. Last holder %s: %s", ""}
+	NotYet     = &Reason{codeNotAnnounced, silent + " yet",
+		"node %s is the holder but has not announced the address yet", ""}
+	// The detail of NoCandidate and NoAnnouncer lists the nodes, each with its reason and remedy.
+	NoCandidate = &Reason{v1alpha1.VIPReasonNoCandidate, silent, "no node can hold it: %s", ""}
+	NoAnnouncer = &Reason{v1alpha1.VIPReasonNoRoute, silent, "no node can announce it: %s", ""}
+	NoLocalPod  = &Reason{v1alpha1.VIPReasonNoLocalPod, silent,
+		"spec.externalTrafficPolicy is Local, and no node that could hold the address has a ready pod of the Service",
+		"start a pod on such a node, or set the policy to Cluster"}
+	NodeAddress = &Reason{v1alpha1.VIPReasonNodeAddress, silent, "no node announces %s, which is %s",
+		"use another address for the VIP"}
+)
+
+// Why no router knows a VIP by BGP.
+var (
+	NoPeer    = &Reason{v1alpha1.VIPReasonNoRoute, silent, "no router knows it", "create a BGPPeer (see docs/bgp.md)"}
+	NoSession = &Reason{v1alpha1.VIPReasonNoRoute, silent, "no router knows it, because no node has a BGP session",
+		"see kubectl get bgppeers"}
+	NoRoute     = &Reason{v1alpha1.VIPReasonNoRoute, silent, "no router knows it, because no node announces it", ""}
+	AllWithhold = &Reason{v1alpha1.VIPReasonNoRoute, silent, "no node announces it: %s", ""}
+	Isolated    = &Reason{v1alpha1.VIPReasonNoRoute, silent, "isolated datapaths serve no VIP by BGP",
+		"run the speakers with --placement=host"}
+	RouteUnused = &Reason{v1alpha1.VIPReasonNoRoute, silent + " here", "%s, but no router uses the route",
+		"let the router's filter admit the pool (kubectl fairlead router-config)"}
+)
+
+// Another host has the address. The details are the address, and the hosts.
+var (
+	Taken = &Reason{v1alpha1.VIPReasonConflict, "reaches another host",
+		"another host uses address %s: %s; the VIP is not announced until the address is free",
+		"remove the address from that host, or " + excludeFromPool}
+	Contested = &Reason{v1alpha1.VIPReasonConflict, "reaches another host for some clients",
+		"another host uses address %s: %s; the VIP is announced and defended, but some clients may reach the other host",
+		Taken.Remedy}
+	Occupied = &Reason{v1alpha1.VIPReasonConflict, Taken.Effect, Taken.Sentence,
+		"remove the address from that host, or use an address outside the networks of the nodes"}
+	Shadowed = &Reason{v1alpha1.VIPReasonConflict, Contested.Effect,
+		"another host uses address %s: %s; the VIP stays announced by BGP, and the nodes do not reach the other host",
+		Occupied.Remedy}
+)
+
+// A VIP is announced, and has no ready backend. The first detail names the ports, unless all are meant.
+var (
+	NoBackend = &Reason{v1alpha1.VIPReasonNoBackend, refusing, "no backend is ready%s",
+		"look at the pods of the Service, and at the health check"}
+	NoPod = &Reason{v1alpha1.VIPReasonNoBackend, refusing, NoBackend.Sentence,
+		"start pods with spec.selector %q, or correct the selector"}
+	NoSelector = &Reason{v1alpha1.VIPReasonNoBackend, refusing, NoBackend.Sentence,
+		"the Service has no spec.selector: add one, or create an EndpointSlice with label kubernetes.io/service-name=%s"}
+	NoTargetPort = &Reason{v1alpha1.VIPReasonNoBackend, refusing, NoBackend.Sentence,
+		"correct spec.ports[].targetPort, which the ready pods do not have"}
+	NoServer = &Reason{v1alpha1.VIPReasonNoBackend, refusing, NoBackend.Sentence,
+		"look at the health check and at the backends of kind %s that the VIPPool or the annotations of the Service name"}
+)
+
+// Why a node does not hold a VIP, or announces it only if no other node is left. These reasons are
+// details of others, and have no code.
+var (
+	NoSpeaker = &Reason{Sentence: "no speaker runs there",
+		Remedy: "look at the node's pod of DaemonSet fairlead-speaker"}
+	Excluded    = &Reason{Sentence: "label %s", Remedy: "remove the label"}
+	Unselected  = &Reason{Sentence: "spec.nodeSelector of VIPPool %s does not match its labels", Remedy: "label the node"}
+	BadSelector = &Reason{Sentence: "spec.nodeSelector of VIPPool %s cannot be read: %v", Remedy: "correct the selector"}
+	NotReady    = &Reason{Sentence: "the node is not Ready", Remedy: "see kubectl describe node"}
+	Cordoned    = &Reason{Sentence: "the node is cordoned", Remedy: "end that by kubectl uncordon"}
+	NoPodThere  = &Reason{Sentence: "no ready pod of Service %s runs there (externalTrafficPolicy Local)",
+		Remedy: "start one"}
+	Idle = &Reason{Sentence: "no backend is ready (withdrawWithoutBackends)",
+		Remedy: "look at the pods and their health checks"}
+	// The detail of Misplaced is an error that has its remedy.
+	Misplaced = &Reason{Sentence: "%v"}
+)
+
+// What only the node knows. Its heartbeat tells the others, in the words of the finding.
+var (
+	// The detail of Refused is the kernel's error, which has its remedy.
+	Refused = &Reason{Code: v1alpha1.VIPReasonFailed, Sentence: "its speaker could not program the VIP: %v"}
+	// Unfit stands for any of these reasons if the heartbeat has no room for it, or is of an older speaker.
+	Unfit = &Reason{Code: v1alpha1.VIPReasonFailed, Sentence: "its speaker could not program the VIP",
+		Remedy: "see the events of the VIP"}
+)
