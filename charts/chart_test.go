@@ -223,6 +223,8 @@ func TestChartValuesReachTheObjects(t *testing.T) {
 		{"speaker: {tolerations: []}", speaker, []any{"spec", "template", "spec", "tolerations", 0, "operator"}, "Exists"},
 		{"speaker: {tolerations: [{key: a}]}", speaker, []any{"spec", "template", "spec", "tolerations"}, "[map[key:a]]"},
 		{"speaker: {extraArgs: [--on-stop=HandOver]}", speaker, []any{"spec", "template", "spec", "containers", 0, "args"}, "--on-stop=HandOver"},
+		{"monitoring: {traffic: backends}", speaker, []any{"spec", "template", "spec", "containers", 0, "args"}, "--traffic-metrics=backends"},
+		{"monitoring: {traffic: off}", speaker, []any{"spec", "template", "spec", "containers", 0, "args"}, "--traffic-metrics=off"},
 		{"speaker: {modulesAtBoot: true}", speaker, []any{"spec", "template", "spec", "initContainers"}, "<nil>"},
 		{"speaker: {seLinuxType: spc_t}", speaker, []any{"spec", "template", "spec", "securityContext", "seLinuxOptions", "type"}, "spc_t"},
 		{"imagePullSecrets: [{name: s}]", speaker, []any{"spec", "template", "spec", "imagePullSecrets", 0, "name"}, "s"},

@@ -42,6 +42,7 @@ podDisruptionBudget: false
 networkPolicy: false
 
 monitoring:
+  traffic: services   # metrics of traffic for each port of a Service; backends: also for each backend; or "off"
   podMonitor: false   # these two need the Prometheus operator
   rules: false
   dashboard: false    # a ConfigMap for the sidecar of Grafana

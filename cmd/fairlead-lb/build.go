@@ -46,6 +46,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		KeepVIPs:           func(context.Context) bool { return b.keepsVIPs() },
 		Metrics:            speaker.NewMetrics(registry),
 	})
+	b.meter = b.layers.Meter(b.speaker, config.Traffic, registry, logger)
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_lb_file_valid",
 		Help: "1, or 0 if the file with the VIPs changed and has errors.",

@@ -21,12 +21,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/source"
 	"github.com/fairlead/fairlead/pkg/speaker"
 	"github.com/fairlead/fairlead/pkg/standalone"
+	"github.com/fairlead/fairlead/pkg/traffic"
 )
 
 // Config holds the flags.
 type Config struct {
 	File           string
 	MetricsAddress string
+	Traffic        node.TrafficMetrics
 	Port           int
 	Node           node.Node
 }
@@ -35,6 +37,7 @@ func (c *Config) addFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&c.MetricsAddress, "metrics-address", ":7474",
 		"host:port of /metrics, /healthz and /readyz; without a host fairlead-lb listens on the addresses "+
 			"of this host in the file and on loopback")
+	c.Traffic.AddFlag(flags)
 	flags.IntVar(&c.Port, "port", 7476, "UDP port on which the hosts find the holder of each VIP, the "+
 		"same on all hosts")
 }
@@ -65,6 +68,7 @@ type balancer struct {
 	cluster *standalone.Cluster
 	elector *lan.Elector
 	speaker *speaker.Speaker
+	meter   *traffic.Meter
 	peers   standalone.Peers
 	file    atomic.Pointer[standalone.Content] // in force
 	invalid atomic.Bool                        // the file has changed and has errors

@@ -17,6 +17,7 @@ type Config struct {
 	Node           string
 	Namespace      string
 	MetricsAddress string
+	Traffic        node.TrafficMetrics
 	NodeIPs        []string
 	OnAPIOutage    string
 	OnStop         string
@@ -76,6 +77,7 @@ func (c *Config) AddFlags(flags *pflag.FlagSet) {
 	)
 	flags.BoolVar(&c.TrustTunnels, "no-tunnel-trial", false,
 		"take packets in tunnels without trying them: if something drops them, connections hang")
+	c.Traffic.AddFlag(flags)
 	kube.AddRetiredFlags(flags)
 	c.Host.AddFlags(flags)
 }

@@ -91,6 +91,7 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		Metrics: speaker.NewMetrics(registry),
 		Removed: installation.Removed,
 	})
+	layers.Meter(agent, config.Traffic, registry, logger)
 	watchInstallation := func(ctx context.Context) error {
 		return installation.Watch(ctx, clients.Core, config.Namespace)
 	}

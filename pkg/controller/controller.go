@@ -83,6 +83,9 @@ func New(config Config) (*Controller, error) {
 	if err := c.watch(); err != nil {
 		return nil, fmt.Errorf("set up informers: %w", err)
 	}
+	if err := config.Registry.Register(newUnheldCollector(c.vipIndex)); err != nil {
+		return nil, fmt.Errorf("register metrics: %w", err)
+	}
 	return c, nil
 }
 

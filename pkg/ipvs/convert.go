@@ -125,7 +125,7 @@ func Named(have, want []model.Server) []model.Server {
 	names := map[model.Frontend]model.Frontend{}
 	for i := range want {
 		if f := want[i].Frontend; f.Mark != 0 {
-			names[model.Frontend{Addr: nobody(f.Addr.Is4()), Mark: f.Mark}] = f
+			names[Key(f)] = f
 		}
 	}
 	named := slices.Clone(have)

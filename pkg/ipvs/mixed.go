@@ -27,20 +27,28 @@ func openHandle(namespace string) (handle, error) {
 	if err != nil {
 		return nil, err
 	}
+	socket, err := openSocket(namespace)
+	if err != nil {
+		library.Close()
+		return nil, err
+	}
+	return &mixedHandle{Handle: library, socket: socket}, nil
+}
+
+// openSocket opens a socket for generic netlink, in the same namespace as openHandle.
+func openSocket(namespace string) (_ *nl.SocketHandle, err error) {
 	ns := netns.None()
 	if namespace != "" {
 		if ns, err = netns.GetFromPath(namespace); err != nil {
-			library.Close()
 			return nil, err
 		}
 		defer func() { _ = ns.Close() }() // opened only for reading
 	}
 	socket, err := nl.SubscribeAt(ns, netns.None(), unix.NETLINK_GENERIC)
 	if err != nil {
-		library.Close()
 		return nil, err
 	}
-	return &mixedHandle{Handle: library, socket: &nl.SocketHandle{Socket: socket}}, nil
+	return &nl.SocketHandle{Socket: socket}, nil
 }
 
 func (h *mixedHandle) Close() {

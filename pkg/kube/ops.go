@@ -60,7 +60,7 @@ func ListenOps(config OpsConfig) (*Ops, error) {
 		ops.listeners = append(ops.listeners, Bounded(listener))
 	}
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", promhttp.HandlerFor(config.Gatherer, promhttp.HandlerOpts{}))
+	mux.Handle("GET /metrics", promhttp.HandlerFor(config.Gatherer, promhttp.HandlerOpts{CoalesceGather: true}))
 	mux.Handle("GET /healthz", probe(config.Live))
 	mux.Handle("GET /readyz", probe(config.Ready))
 	ops.server = NewServer(mux)

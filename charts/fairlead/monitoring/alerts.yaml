@@ -8,6 +8,14 @@ groups:
         annotations:
           summary: No speaker answers Prometheus
           description: "Without speakers no VIP answers. See kubectl get pods in the namespace of Fairlead."
+      - alert: FairleadVIPWithoutHolder
+        # NoLocalPod is a Service with externalTrafficPolicy Local and without a pod, which its owner may want.
+        expr: max by (vip) (fairlead_vip_without_holder{reason!="NoLocalPod"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node announces {{ $labels.vip }}"
+          description: "Clients get no answer. kubectl fairlead why {{ $labels.vip }} names the reason."
       - alert: FairleadNoLeader
         expr: (max(fairlead_controller_leader) or vector(0)) < 1
         for: 5m

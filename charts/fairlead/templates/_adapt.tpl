@@ -40,6 +40,11 @@
   {{- range $pod.volumes -}}{{- if ne .name "modules" -}}{{- $volumes = append $volumes . -}}{{- end -}}{{- end -}}
   {{- $_ := set $pod "volumes" $volumes -}}
 {{- end -}}
+{{- /* YAML reads a bare off as false. The value is missing after helm upgrade --reuse-values. */ -}}
+{{- $traffic := dig "traffic" "services" .root.Values.monitoring | default "off" -}}
+{{- if ne $traffic "services" -}}
+  {{- include "fairlead.flag" (dict "container" (first $pod.containers) "name" "traffic-metrics" "value" $traffic) -}}
+{{- end -}}
 {{- with .root.Values.speaker.seLinuxType | default (.root.Capabilities.APIVersions.Has "security.openshift.io/v1" | ternary "spc_t" "") -}}
   {{- $_ := set $pod "securityContext" (merge (dict "seLinuxOptions" (dict "type" .)) ($pod.securityContext | default dict)) -}}
 {{- end -}}

@@ -1,0 +1,180 @@
+package ipvs
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Counters is what IPVS has counted for a service or a backend since it was added. In is from clients,
+// and Out is from backends. Bytes include the IP headers.
+type Counters struct{ Connections, PacketsIn, PacketsOut, BytesIn, BytesOut uint64 }
+
+// CountEvery is how often the kernel's estimator brings the counters up to date (ip_vs_est.c).
+const CountEvery = 2 * time.Second
+
+// Counter reads counters through a socket of its own, so a Kernel never waits for it. It does not use
+// the library, whose counters of connections and packets have only 32 bits. One goroutine may use it.
+type Counter struct {
+	family uint16
+	socket *nl.SocketHandle
+}
+
+// Further commands and attributes of linux/ip_vs.h.
+const (
+	cmdGetService, cmdGetDest = 4, 8
+
+	attrServiceMark, attrServiceStats64, attrDestStats64 = 5, 12, 12
+
+	attrConnections, attrPacketsIn, attrPacketsOut, attrBytesIn, attrBytesOut = 1, 2, 3, 4, 5
+)
+
+// OpenCounter opens the counters of a network namespace: see Config.Namespace.
+func OpenCounter(namespace string) (*Counter, error) {
+	family, err := netlink.GenlFamilyGet("IPVS")
+	if err != nil {
+		return nil, fmt.Errorf("look up IPVS in generic netlink: %w", err)
+	}
+	socket, err := openSocket(namespace)
+	if err != nil {
+		return nil, fmt.Errorf("open a netlink socket for the counters of IPVS: %w", err)
+	}
+	timeout := unix.NsecToTimeval(int64(defaultDeadline))
+	if err := socket.Socket.SetReceiveTimeout(&timeout); err != nil {
+		socket.Close()
+		return nil, fmt.Errorf("limit the wait for the counters of IPVS: %w", err)
+	}
+	return &Counter{family: family.ID, socket: socket}, nil
+}
+
+// Close closes the socket.
+func (c *Counter) Close() { c.socket.Close() }
+
+// Key returns a frontend as the kernel knows it: a service with a mark has neither address nor port.
+func Key(f model.Frontend) model.Frontend {
+	if f.Mark != 0 {
+		return model.Frontend{Addr: nobody(f.Addr.Is4()), Mark: f.Mark}
+	}
+	return f
+}
+
+// Services returns the counters of all services, by Key. The kernel answers in portions, and takes
+// changes between them. So a service may be missing if others are removed meanwhile.
+func (c *Counter) Services() (map[model.Frontend]Counters, error) {
+	all := map[model.Frontend]Counters{}
+	err := c.dump(cmdGetService, nil, func(a attributes) {
+		is4 := a.number(attrServiceFamily) == unix.AF_INET
+		at := a.addrPort(attrServiceAddress, attrServicePort, is4)
+		f := model.Frontend{
+			Addr: at.Addr(), Port: at.Port(), Proto: protocolNames[uint16(a.number(attrServiceProtocol))],
+		}
+		if mark := model.Mark(a.number(attrServiceMark)); mark != 0 {
+			f = model.Frontend{Addr: nobody(is4), Mark: mark}
+		}
+		all[f] = countersOf(a[attrServiceStats64])
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read the counters of IPVS services: %w", err)
+	}
+	return all, nil
+}
+
+// Backends returns the counters of the backends of a service. A missing service has none.
+func (c *Counter) Backends(f model.Frontend) (map[netip.AddrPort]Counters, error) {
+	service := nl.NewRtAttr(attrService|unix.NLA_F_NESTED, nil)
+	service.AddRtAttr(attrServiceFamily, nl.Uint16Attr(addressFamily(f.Addr)))
+	if f.Mark != 0 {
+		service.AddRtAttr(attrServiceMark, nl.Uint32Attr(uint32(f.Mark)))
+	} else {
+		service.AddRtAttr(attrServiceProtocol, nl.Uint16Attr(protocols[f.Proto]))
+		service.AddRtAttr(attrServiceAddress, f.Addr.AsSlice())
+		service.AddRtAttr(attrServicePort, bigEndian(f.Port))
+	}
+	all := map[netip.AddrPort]Counters{}
+	err := c.dump(cmdGetDest, service, func(a attributes) {
+		is4 := a.number(attrDestFamily) == unix.AF_INET
+		all[a.addrPort(attrDestAddress, attrDestPort, is4)] = countersOf(a[attrDestStats64])
+	})
+	if err != nil && !errors.Is(err, unix.ESRCH) {
+		return nil, fmt.Errorf("read the counters of the backends of IPVS service %s: %w", frontend(f), err)
+	}
+	return all, nil
+}
+
+// dump calls each with the attributes of every service or destination in the answer to a command.
+func (c *Counter) dump(command uint8, about *nl.RtAttr, each func(attributes)) error {
+	request := nl.NewNetlinkRequest(int(c.family), unix.NLM_F_DUMP)
+	request.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_GENERIC: c.socket}
+	request.AddData(&nl.Genlmsg{Command: command, Version: 1})
+	if about != nil {
+		request.AddData(about)
+	}
+	err := request.ExecuteIter(unix.NETLINK_GENERIC, 0, func(message []byte) bool {
+		top := parseAttributes(message[min(len(message), nl.SizeofGenlmsg):])
+		if command == cmdGetService {
+			each(parseAttributes(top[attrService]))
+		} else {
+			each(parseAttributes(top[attrDest]))
+		}
+		return true
+	})
+	if errors.Is(err, nl.ErrDumpInterrupted) {
+		return nil // see Services
+	}
+	return err
+}
+
+// attributes are the values of netlink attributes by type. Later types are of no interest.
+type attributes [attrServiceStats64 + 1][]byte
+
+func parseAttributes(data []byte) (a attributes) {
+	list, _ := nl.ParseRouteAttr(data) // unreadable attributes are missing
+	for _, item := range list {
+		if kind := int(item.Attr.Type & nl.NLA_TYPE_MASK); kind < len(a) {
+			a[kind] = item.Value
+		}
+	}
+	return a
+}
+
+// number returns an attribute of any size, or 0 if it is missing.
+func (a *attributes) number(kind int) uint64 {
+	switch value := a[kind]; len(value) {
+	case 2:
+		return uint64(binary.NativeEndian.Uint16(value))
+	case 4:
+		return uint64(binary.NativeEndian.Uint32(value))
+	case 8:
+		return binary.NativeEndian.Uint64(value)
+	}
+	return 0
+}
+
+// addrPort joins two attributes. The kernel sends 16 bytes for an address of either family.
+func (a *attributes) addrPort(address, port int, is4 bool) netip.AddrPort {
+	if len(a[address]) != 16 || len(a[port]) != 2 {
+		return netip.AddrPort{}
+	}
+	addr := netip.AddrFrom16([16]byte(a[address]))
+	if is4 {
+		addr = netip.AddrFrom4([4]byte(a[address]))
+	}
+	return netip.AddrPortFrom(addr, binary.BigEndian.Uint16(a[port]))
+}
+
+func countersOf(stats []byte) Counters {
+	a := parseAttributes(stats)
+	return Counters{
+		Connections: a.number(attrConnections),
+		PacketsIn:   a.number(attrPacketsIn), PacketsOut: a.number(attrPacketsOut),
+		BytesIn: a.number(attrBytesIn), BytesOut: a.number(attrBytesOut),
+	}
+}

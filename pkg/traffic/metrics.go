@@ -1,0 +1,87 @@
+package traffic
+
+import (
+	"strconv"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"k8s.io/klog/v2"
+)
+
+// collector exports the active rows of a Meter.
+type collector struct {
+	meter          *Meter
+	logger         klog.Logger
+	ports, backend descriptions
+}
+
+type descriptions struct{ connections, packets, bytes *prometheus.Desc }
+
+// NewCollector returns the metrics of a Meter. Prometheus gives every series the namespace of the speaker, so
+// the labels of the Service have other names.
+func NewCollector(meter *Meter, logger klog.Logger) prometheus.Collector {
+	return &collector{meter: meter, logger: logger, ports: descriptions{
+		prometheus.NewDesc("fairlead_service_connections_total",
+			"New connections to a port of a VIP through this node.",
+			[]string{"service_namespace", "service_name", "vip", "port", "protocol"}, nil),
+		prometheus.NewDesc("fairlead_service_packets_total",
+			"Packets of a port of a VIP, by direction: in (from clients) or out (answers).",
+			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "direction"}, nil),
+		prometheus.NewDesc("fairlead_service_bytes_total",
+			"Bytes of a port of a VIP with IP headers, by direction: in (from clients) or out (answers).",
+			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "direction"}, nil),
+	}, backend: descriptions{
+		prometheus.NewDesc("fairlead_backend_connections_total",
+			"New connections to a backend through this node. Only with --traffic-metrics=backends.",
+			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "backend"}, nil),
+		prometheus.NewDesc("fairlead_backend_packets_total",
+			"Packets of a backend, by direction. Only with --traffic-metrics=backends.",
+			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "backend", "direction"}, nil),
+		prometheus.NewDesc("fairlead_backend_bytes_total",
+			"Bytes of a backend with IP headers, by direction. Only with --traffic-metrics=backends.",
+			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "backend", "direction"}, nil),
+	}}
+}
+
+// Describe implements prometheus.Collector.
+func (c *collector) Describe(out chan<- *prometheus.Desc) {
+	for _, d := range []descriptions{c.ports, c.backend} {
+		out <- d.connections
+		out <- d.packets
+		out <- d.bytes
+	}
+}
+
+// Collect implements prometheus.Collector. A failure does not cost the scrape its other metrics.
+func (c *collector) Collect(out chan<- prometheus.Metric) {
+	reading, err := c.meter.Read()
+	if err != nil {
+		c.logger.Error(err, "Cannot read the traffic, the metrics lack it")
+	}
+	send := func(desc *prometheus.Desc, value uint64, labels ...string) {
+		// The only error is a name that is no UTF-8, and JSON has none.
+		if metric, err := prometheus.NewConstMetric(desc, prometheus.CounterValue, float64(value), labels...); err == nil {
+			out <- metric
+		}
+	}
+	for _, row := range reading.Rows {
+		if !row.Active {
+			continue
+		}
+		d, f := c.ports, row.Frontend
+		labels := []string{
+			row.Service.Namespace, row.Service.Name, f.Addr.String(), strconv.Itoa(int(f.Port)), string(f.Proto),
+		}
+		if row.Backend.IsValid() {
+			d, labels = c.backend, append(labels, row.Backend.String())
+		}
+		send(d.connections, row.Connections, labels...)
+		labels = append(labels, "in")
+		send(d.packets, row.PacketsIn, labels...)
+		send(d.bytes, row.BytesIn, labels...)
+		if !row.OneWay {
+			labels[len(labels)-1] = "out"
+			send(d.packets, row.PacketsOut, labels...)
+			send(d.bytes, row.BytesOut, labels...)
+		}
+	}
+}
