@@ -34,9 +34,8 @@ type options struct {
 	configMaps     []controller.ConfigMapSource
 }
 
-// parse reads the flags, sets defaults, and validates the result.
-func parse(args []string) (*options, error) {
-	o := &options{client: kube.ClientConfig{UserAgent: component}}
+// flags returns the flags that set the options.
+func (o *options) flags() *pflag.FlagSet {
 	flags := pflag.NewFlagSet(component, pflag.ContinueOnError)
 	flags.SortFlags = false
 	o.client.AddFlags(flags)
@@ -71,6 +70,13 @@ func parse(args []string) (*options, error) {
 	flags.StringVar(&o.identity, "leader-election-identity", "",
 		"name of this replica in the Lease; by default the host's name with a random suffix")
 	kube.AddLogFlags(flags)
+	return flags
+}
+
+// parse reads the flags, sets defaults, and validates the result.
+func parse(args []string) (*options, error) {
+	o := &options{client: kube.ClientConfig{UserAgent: component}}
+	flags := o.flags()
 	showVersion := flags.Bool("version", false, "print the version and exit")
 	if err := flags.Parse(args); err != nil {
 		return nil, err

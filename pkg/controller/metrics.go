@@ -25,7 +25,9 @@ func newMetrics(
 	m := &metrics{
 		allocations: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_controller_allocations_total",
-			Help: "Attempts to allocate an address, by result and family.",
+			Help: "Attempts to allocate an address, by family and result: allocated, exhausted, " +
+				"limited (maxAddressesPerNamespace), no_pool, not_in_pool, taken, owned (by a node or " +
+				"network) or invalid.",
 		}, []string{"result", "family"}),
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "fairlead_controller_reconcile_duration_seconds",
@@ -52,7 +54,7 @@ func newMetrics(
 	} {
 		errs = append(errs, registry.Register(c))
 	}
-	queues, err := kube.NewQueueMetrics(registry, "fairlead_controller")
+	queues, err := kube.NewQueueMetrics(registry)
 	m.queues = queues
 	return m, errors.Join(append(errs, err)...)
 }

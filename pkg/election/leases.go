@@ -13,7 +13,7 @@ import (
 
 // Labels and annotations of Leases. The holderIdentity is NODE/EPOCH.
 const (
-	// LabelLease marks the Leases of speakers. The value is KindHeartbeat or KindHolder.
+	// LabelLease marks the Leases of speakers. The value is heartbeat or holder.
 	LabelLease    = v1alpha1.GroupName + "/lease"
 	KindHeartbeat = "heartbeat"
 	KindHolder    = "holder"
@@ -23,10 +23,13 @@ const (
 	// AnnotationPrevious is the node that held a VIP before.
 	AnnotationPrevious = v1alpha1.GroupName + "/previous-holder"
 
-	annotationSpeaker   = v1alpha1.GroupName + "/speaker" // an Info
+	// annotationSpeaker describes the speaker's node to the other speakers.
+	annotationSpeaker = v1alpha1.GroupName + "/speaker"
+	// annotationRevokedBy names the speaker that last revoked this heartbeat.
 	annotationRevokedBy = v1alpha1.GroupName + "/revoked-by"
-	annotationRevoked   = v1alpha1.GroupName + "/revoked-epoch"
-	// annotationSuccessors names the successors for the VIPs of revoked epochs: see Succession.
+	// annotationRevoked is the epoch that was revoked last.
+	annotationRevoked = v1alpha1.GroupName + "/revoked-epoch"
+	// annotationSuccessors names the successors for the VIPs of revoked epochs.
 	annotationSuccessors = v1alpha1.GroupName + "/successors"
 	// annotationAuthor is the identity of the speaker that wrote a holder Lease.
 	annotationAuthor = v1alpha1.GroupName + "/written-by"

@@ -14,7 +14,7 @@ import (
 
 func TestOpsServesProbesAndMetrics(t *testing.T) {
 	registry := prometheus.NewRegistry()
-	metrics, err := NewQueueMetrics(registry, "test")
+	metrics, err := NewQueueMetrics(registry)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func TestOpsServesProbesAndMetrics(t *testing.T) {
 	get("/readyz", http.StatusServiceUnavailable, "caches are not filled")
 	ready = nil
 	get("/readyz", http.StatusOK, "ok")
-	get("/metrics", http.StatusOK, `test_queue_depth{queue="things"} 1`)
+	get("/metrics", http.StatusOK, `fairlead_controller_queue_depth{queue="things"} 1`)
 	if _, err := ListenOps(OpsConfig{Address: ops.Addr().String(), Gatherer: registry}); err ==
 		nil || !strings.Contains(err.Error(), "--metrics-address") {
 		t.Errorf("listening on an address in use: %v", err)

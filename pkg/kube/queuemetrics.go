@@ -19,37 +19,40 @@ var _ workqueue.MetricsProvider = (*QueueMetrics)(nil)
 // slow API server).
 func queueBuckets() []float64 { return prometheus.ExponentialBuckets(1e-5, 10, 7) }
 
-// NewQueueMetrics registers metrics named <prefix>_queue_…, for example
-// fairlead_controller_queue_depth.
-func NewQueueMetrics(registry prometheus.Registerer, prefix string) (*QueueMetrics, error) {
+// NewQueueMetrics registers the metrics of the controller's queues.
+func NewQueueMetrics(registry prometheus.Registerer) (*QueueMetrics, error) {
 	label := []string{"queue"}
-	gauge := func(name, help string) *prometheus.GaugeVec {
-		return prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: prefix + "_queue_" + name, Help: help,
-		}, label)
-	}
-	counter := func(name, help string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: prefix + "_queue_" + name, Help: help,
-		}, label)
-	}
-	histogram := func(name, help string) *prometheus.HistogramVec {
-		opts := prometheus.HistogramOpts{
-			Name: prefix + "_queue_" + name, Help: help, Buckets: queueBuckets(),
-		}
-		return prometheus.NewHistogramVec(opts, label)
-	}
 	m := &QueueMetrics{
-		depth: gauge("depth", "Number of items waiting in the queue."),
-		unfinished: gauge("unfinished_work_seconds",
-			"Total seconds spent so far on items in progress."),
-		longest: gauge("longest_running_processor_seconds",
-			"Seconds spent so far on the longest-running item in progress."),
-		adds:    counter("adds_total", "Items added to the queue."),
-		retries: counter("retries_total", "Items added again after an error."),
-		latency: histogram("wait_duration_seconds",
-			"Seconds that an item waited in the queue."),
-		work: histogram("work_duration_seconds", "Seconds that processing an item took."),
+		depth: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "fairlead_controller_queue_depth",
+			Help: "Number of items waiting in the queue.",
+		}, label),
+		unfinished: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "fairlead_controller_queue_unfinished_work_seconds",
+			Help: "Total seconds spent so far on items in progress.",
+		}, label),
+		longest: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "fairlead_controller_queue_longest_running_processor_seconds",
+			Help: "Seconds spent so far on the longest-running item in progress.",
+		}, label),
+		adds: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "fairlead_controller_queue_adds_total",
+			Help: "Items added to the queue.",
+		}, label),
+		retries: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "fairlead_controller_queue_retries_total",
+			Help: "Items added again after an error.",
+		}, label),
+		latency: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name:    "fairlead_controller_queue_wait_duration_seconds",
+			Help:    "Seconds that an item waited in the queue.",
+			Buckets: queueBuckets(),
+		}, label),
+		work: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name:    "fairlead_controller_queue_work_duration_seconds",
+			Help:    "Seconds that processing an item took.",
+			Buckets: queueBuckets(),
+		}, label),
 	}
 	for _, c := range []prometheus.Collector{
 		m.depth, m.unfinished, m.longest, m.adds, m.retries, m.latency, m.work,

@@ -30,22 +30,22 @@ const (
 	AnnotationAllocated = v1alpha1.GroupName + "/allocated-addresses"
 )
 
-// Annotations of other load balancers. Fairlead reads them if Rules.Foreign is set. MetalLB and
-// Cilium renamed their annotations, and both names are supported.
+// Annotations of other load balancers, which count unless `--foreign-annotations=false`. MetalLB and
+// Cilium renamed their annotations, and both names work.
 const (
-	metalLBAddresses    = "metallb.io/loadBalancerIPs"
-	metalLBPool         = "metallb.io/address-pool"
-	metalLBShareKey     = "metallb.io/allow-shared-ip"
-	metalLBOldAddresses = "metallb.universe.tf/loadBalancerIPs"
-	metalLBOldPool      = "metallb.universe.tf/address-pool"
-	metalLBOldShareKey  = "metallb.universe.tf/allow-shared-ip"
-	kubeVIPAddresses    = "kube-vip.io/loadbalancerIPs"
-	ciliumAddresses     = "lbipam.cilium.io/ips"
-	ciliumShareKey      = "lbipam.cilium.io/sharing-key"
-	ciliumNamespaces    = "lbipam.cilium.io/sharing-cross-namespace"
-	ciliumOldAddresses  = "io.cilium/lb-ipam-ips"
-	ciliumOldShareKey   = "io.cilium/lb-ipam-sharing-key"
-	ciliumOldNamespaces = "io.cilium/lb-ipam-sharing-cross-namespace"
+	metalLBAddresses    = "metallb.io/loadBalancerIPs"                // like AnnotationAddresses
+	metalLBPool         = "metallb.io/address-pool"                   // like AnnotationPool
+	metalLBShareKey     = "metallb.io/allow-shared-ip"                // like AnnotationShareKey
+	metalLBOldAddresses = "metallb.universe.tf/loadBalancerIPs"       // like AnnotationAddresses
+	metalLBOldPool      = "metallb.universe.tf/address-pool"          // like AnnotationPool
+	metalLBOldShareKey  = "metallb.universe.tf/allow-shared-ip"       // like AnnotationShareKey
+	kubeVIPAddresses    = "kube-vip.io/loadbalancerIPs"               // like AnnotationAddresses
+	ciliumAddresses     = "lbipam.cilium.io/ips"                      // like AnnotationAddresses
+	ciliumShareKey      = "lbipam.cilium.io/sharing-key"              // like AnnotationShareKey
+	ciliumNamespaces    = "lbipam.cilium.io/sharing-cross-namespace"  // like AnnotationShareNamespaces
+	ciliumOldAddresses  = "io.cilium/lb-ipam-ips"                     // like AnnotationAddresses
+	ciliumOldShareKey   = "io.cilium/lb-ipam-sharing-key"             // like AnnotationShareKey
+	ciliumOldNamespaces = "io.cilium/lb-ipam-sharing-cross-namespace" // like AnnotationShareNamespaces
 )
 
 // specAddress is the field of a Service that requests an address without an annotation.

@@ -1,0 +1,182 @@
+package reference
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+const top = "../../.."
+
+var (
+	ownKey      = regexp.MustCompile(`^fairlead\.dev/[\w.-]+$`)
+	word        = regexp.MustCompile(`\w+`)
+	metricName  = regexp.MustCompile(`^fairlead_\w*[a-z0-9]$`)
+	constructor = regexp.MustCompile(`^prometheus\.New(Counter|Gauge|Histogram|Summary|Untyped|Desc)`)
+)
+
+// TestReferenceHasAllAnnotations lists the constants that begin with fairlead.dev/, and the keys of
+// other programs in blocks of annotations. The comment of a block is the title of its table.
+func TestReferenceHasAllAnnotations(t *testing.T) {
+	blocks, keys := map[string]string{}, map[string]string{}
+	inspect(t, func(node ast.Node, at token.Position) bool {
+		if expr, ok := node.(ast.Expr); ok && ownKey.MatchString(text(expr)) {
+			t.Errorf("%s: make %s a constant with a comment", at, text(expr))
+		}
+		block, ok := node.(*ast.GenDecl)
+		if !ok || block.Tok != token.CONST {
+			return true
+		}
+		for _, spec := range block.Specs {
+			spec := spec.(*ast.ValueSpec)
+			title, comment := block.Doc.Text(), spec.Doc.Text()+spec.Comment.Text()
+			if !block.Lparen.IsValid() {
+				title, comment = "Other names.\n", title
+			}
+			for i, value := range spec.Values {
+				key := text(value)
+				foreign := strings.HasPrefix(title, "Annotations") && strings.Contains(key, "/")
+				if !ownKey.MatchString(key) && !foreign || strings.Contains(comment, "only in memory") {
+					continue
+				}
+				if comment == "" {
+					t.Errorf("%s: give %s a comment", at, key)
+				}
+				keys[spec.Names[i].Name] = "`" + key + "`"
+				blocks[title] += row("`"+key+"`", strings.TrimPrefix(comment, spec.Names[i].Name))
+			}
+		}
+		return false
+	})
+	page := ""
+	for _, title := range slices.Sorted(maps.Keys(blocks)) {
+		page += "\n" + title + table("name", "meaning") + blocks[title]
+	}
+	// Comments call a key by the name of its constant.
+	check(t, top, "Annotations and labels", word.ReplaceAllStringFunc(page, func(name string) string {
+		if key, ok := keys[name]; ok {
+			return key
+		}
+		return name
+	}))
+}
+
+// TestReferenceHasAllMetrics lists the calls of Prometheus' constructors. The texts in the
+// arguments of each are the name, the help and the labels.
+func TestReferenceHasAllMetrics(t *testing.T) {
+	var rows []string
+	variables := map[string]ast.Expr{}
+	inspect(t, func(node ast.Node, at token.Position) bool {
+		switch n := node.(type) {
+		case *ast.ValueSpec:
+			for i, value := range n.Values {
+				variables[n.Names[i].Name] = value
+			}
+		case *ast.AssignStmt:
+			if name, ok := n.Lhs[0].(*ast.Ident); ok && n.Tok == token.DEFINE {
+				variables[name.Name] = n.Rhs[0]
+			}
+		case *ast.CallExpr:
+			match := constructor.FindStringSubmatch(types.ExprString(n.Fun))
+			if match == nil {
+				break
+			}
+			var all []string
+			for _, arg := range n.Args {
+				if name, ok := arg.(*ast.Ident); ok && variables[name.Name] != nil {
+					arg = variables[name.Name]
+				}
+				all = append(all, texts(arg)...)
+			}
+			if len(all) < 2 || !metricName.MatchString(all[0]) {
+				t.Errorf("%s: write the whole name of the metric and its help into the call", at)
+				break
+			}
+			rows = append(rows, metricRow(strings.ToLower(match[1]), all[0], all[1], all[2:]))
+		}
+		return true
+	})
+	slices.Sort(rows)
+	check(t, top, "Metrics", table("metric", "type", "meaning")+strings.Join(slices.Compact(rows), ""))
+}
+
+func metricRow(kind, name, help string, labels []string) string {
+	if kind == "desc" { // the collector has the type, and by convention the name tells it
+		kind = "gauge"
+		if strings.HasSuffix(name, "_total") {
+			kind = "counter"
+		}
+	}
+	if len(labels) > 0 {
+		name += "{" + strings.Join(labels, ",") + "}"
+	}
+	return row("`"+name+"`", kind, help)
+}
+
+// inspect visits the syntax of the product, without tests.
+func inspect(t *testing.T, visit func(ast.Node, token.Position) bool) {
+	t.Helper()
+	files := token.NewFileSet()
+	for _, dir := range []string{"/cmd", "/pkg"} {
+		err := filepath.WalkDir(top+dir, func(path string, _ fs.DirEntry, err error) error {
+			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
+				return err
+			}
+			file, err := parser.ParseFile(files, path, nil, parser.ParseComments)
+			if err == nil {
+				ast.Inspect(file, func(n ast.Node) bool { return n != nil && visit(n, files.Position(n.Pos())) })
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// text returns the value of a sum of string literals and GroupName. Other parts count as "?".
+func text(expr ast.Expr) string {
+	switch e := expr.(type) {
+	case *ast.BasicLit:
+		if value, err := strconv.Unquote(e.Value); err == nil {
+			return value
+		}
+	case *ast.BinaryExpr:
+		return text(e.X) + text(e.Y)
+	case *ast.SelectorExpr:
+		return text(e.Sel)
+	case *ast.Ident:
+		if e.Name == "GroupName" {
+			return v1alpha1.GroupName
+		}
+	}
+	return "?"
+}
+
+// texts returns the strings in an expression, except those in functions.
+func texts(expr ast.Expr) (out []string) {
+	ast.Inspect(expr, func(node ast.Node) bool {
+		switch n := node.(type) {
+		case *ast.BasicLit, *ast.BinaryExpr:
+			if value := text(n.(ast.Expr)); strings.Trim(value, "?") != "" {
+				out = append(out, value)
+			}
+			return false
+		case *ast.FuncLit:
+			return false
+		}
+		return true
+	})
+	return out
+}
