@@ -93,6 +93,7 @@ func serve(ctx context.Context, o *options) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return ops.Run(ctx) })
 	group.Go(func() error { return c.Run(ctx) })
+	group.Go(func() error { kube.SweepQueries(ctx, clients); return nil })
 	klog.FromContext(ctx).Info("Started", "metrics", ops.Addr().String(), "class", o.rules.Class,
 		"classless", o.rules.Classless, "configMaps", o.configMaps)
 	return group.Wait()

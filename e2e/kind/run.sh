@@ -105,7 +105,7 @@ for node in $nodes; do
   within 60 clean "$node" || fail "$node still has $(traces "$node")"
 done
 say "no node has an address, an IPVS service or an nftables table of Fairlead"
-kubectl delete crd bgppeers.fairlead.dev vippools.fairlead.dev vips.fairlead.dev --timeout=1m >/dev/null ||
+kubectl delete crd bgppeers.fairlead.dev nodequeries.fairlead.dev vippools.fairlead.dev vips.fairlead.dev --timeout=1m >/dev/null ||
   fail "the CustomResourceDefinitions cannot be deleted"
 kubectl delete namespace fairlead-system --timeout=2m >/dev/null ||
   fail "the namespace cannot be deleted"

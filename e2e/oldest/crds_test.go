@@ -41,7 +41,7 @@ func definition(t *testing.T, resource string) *apiextensions.CustomResourceDefi
 
 // TestDefinitionsAreAccepted includes the limits on the cost of validation rules.
 func TestDefinitionsAreAccepted(t *testing.T) {
-	for _, resource := range []string{"vippools", "vips", "bgppeers"} {
+	for _, resource := range []string{"vippools", "vips", "bgppeers", "nodequeries"} {
 		problems := validation.ValidateCustomResourceDefinition(
 			t.Context(), definition(t, resource))
 		for _, problem := range problems {

@@ -5,6 +5,7 @@ resources:
   - ../crds
   - rbac-controller.yaml
   - rbac-speaker.yaml
+  - rbac-on-call.yaml
   - policy-speaker.yaml
   - policy-endpointslices.yaml
   - flow.yaml

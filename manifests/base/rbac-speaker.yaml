@@ -22,6 +22,13 @@ rules:
   - apiGroups: [fairlead.dev]
     resources: [bgppeers/status]
     verbs: [patch]
+  # Questions of kubectl fairlead, and the answers.
+  - apiGroups: [fairlead.dev]
+    resources: [nodequeries]
+    verbs: [list, watch]
+  - apiGroups: [fairlead.dev]
+    resources: [nodequeries/status]
+    verbs: [patch]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [get, list, watch]

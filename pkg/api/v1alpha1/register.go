@@ -26,7 +26,7 @@ func Resource(resource string) schema.GroupResource {
 
 func addKnownTypes(scheme *runtime.Scheme) error {
 	scheme.AddKnownTypes(SchemeGroupVersion, &VIPPool{}, &VIPPoolList{}, &VIP{}, &VIPList{},
-		&BGPPeer{}, &BGPPeerList{})
+		&BGPPeer{}, &BGPPeerList{}, &NodeQuery{}, &NodeQueryList{})
 	metav1.AddToGroupVersion(scheme, SchemeGroupVersion)
 	return nil
 }

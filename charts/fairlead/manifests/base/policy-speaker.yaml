@@ -64,3 +64,39 @@ metadata:
 spec:
   policyName: fairlead-speaker-leases
   validationActions: [Deny]
+---
+# A speaker answers only the questions to its own node.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: fairlead-speaker-queries
+  labels:
+    app.kubernetes.io/name: fairlead
+    app.kubernetes.io/component: speaker
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [fairlead.dev]
+        apiVersions: ["*"]
+        operations: [UPDATE]
+        resources: [nodequeries/status]
+  matchConditions:
+    - name: by-a-speaker
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:fairlead-speaker$')
+  validations:
+    - expression: >-
+        has(request.userInfo.extra) && 'authentication.kubernetes.io/node-name' in request.userInfo.extra
+        && request.userInfo.extra['authentication.kubernetes.io/node-name'][0] == oldObject.spec.node
+      message: a speaker answers only NodeQueries for the node in its token
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: fairlead-speaker-queries
+  labels:
+    app.kubernetes.io/name: fairlead
+    app.kubernetes.io/component: speaker
+spec:
+  policyName: fairlead-speaker-queries
+  validationActions: [Deny]

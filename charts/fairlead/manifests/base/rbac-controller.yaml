@@ -59,6 +59,10 @@ rules:
   - apiGroups: [fairlead.dev]
     resources: [vips/status]
     verbs: [update]
+  # Questions to speakers that kubectl fairlead left behind.
+  - apiGroups: [fairlead.dev]
+    resources: [nodequeries]
+    verbs: [list, delete]
   # Say what was done and why something could not be; patch: count an event that repeats.
   - apiGroups: [""]
     resources: [events]

@@ -39,6 +39,8 @@ func (f *sharedInformerFactory) ForResource(resource schema.GroupVersionResource
 	// Group=fairlead.dev, Version=v1alpha1
 	case v1alpha1.SchemeGroupVersion.WithResource("bgppeers"):
 		return &genericInformer{resource: resource.GroupResource(), informer: f.Fairlead().V1alpha1().BGPPeers().Informer()}, nil
+	case v1alpha1.SchemeGroupVersion.WithResource("nodequeries"):
+		return &genericInformer{resource: resource.GroupResource(), informer: f.Fairlead().V1alpha1().NodeQueries().Informer()}, nil
 	case v1alpha1.SchemeGroupVersion.WithResource("vips"):
 		return &genericInformer{resource: resource.GroupResource(), informer: f.Fairlead().V1alpha1().VIPs().Informer()}, nil
 	case v1alpha1.SchemeGroupVersion.WithResource("vippools"):

@@ -6,6 +6,10 @@ package v1alpha1
 // BGPPeerLister.
 type BGPPeerListerExpansion interface{}
 
+// NodeQueryListerExpansion allows custom methods to be added to
+// NodeQueryLister.
+type NodeQueryListerExpansion interface{}
+
 // VIPListerExpansion allows custom methods to be added to
 // VIPLister.
 type VIPListerExpansion interface{}

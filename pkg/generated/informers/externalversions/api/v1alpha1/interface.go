@@ -10,6 +10,8 @@ import (
 type Interface interface {
 	// BGPPeers returns a BGPPeerInformer.
 	BGPPeers() TypedBGPPeerInformer
+	// NodeQueries returns a NodeQueryInformer.
+	NodeQueries() TypedNodeQueryInformer
 	// VIPs returns a VIPInformer.
 	VIPs() TypedVIPInformer
 	// VIPPools returns a VIPPoolInformer.
@@ -30,6 +32,11 @@ func New(f internalinterfaces.SharedInformerFactory, namespace string, tweakList
 // BGPPeers returns a TypedBGPPeerInformer.
 func (v *version) BGPPeers() TypedBGPPeerInformer {
 	return &bGPPeerInformer{factory: v.factory, tweakListOptions: v.tweakListOptions}
+}
+
+// NodeQueries returns a TypedNodeQueryInformer.
+func (v *version) NodeQueries() TypedNodeQueryInformer {
+	return &nodeQueryInformer{factory: v.factory, tweakListOptions: v.tweakListOptions}
 }
 
 // VIPs returns a TypedVIPInformer.

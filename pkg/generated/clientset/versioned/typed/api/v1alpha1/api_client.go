@@ -13,6 +13,7 @@ import (
 type FairleadV1alpha1Interface interface {
 	RESTClient() rest.Interface
 	BGPPeersGetter
+	NodeQueriesGetter
 	VIPsGetter
 	VIPPoolsGetter
 }
@@ -24,6 +25,10 @@ type FairleadV1alpha1Client struct {
 
 func (c *FairleadV1alpha1Client) BGPPeers() BGPPeerInterface {
 	return newBGPPeers(c)
+}
+
+func (c *FairleadV1alpha1Client) NodeQueries() NodeQueryInterface {
+	return newNodeQueries(c)
 }
 
 func (c *FairleadV1alpha1Client) VIPs() VIPInterface {

@@ -16,6 +16,10 @@ func (c *FakeFairleadV1alpha1) BGPPeers() v1alpha1.BGPPeerInterface {
 	return newFakeBGPPeers(c)
 }
 
+func (c *FakeFairleadV1alpha1) NodeQueries() v1alpha1.NodeQueryInterface {
+	return newFakeNodeQueries(c)
+}
+
 func (c *FakeFairleadV1alpha1) VIPs() v1alpha1.VIPInterface {
 	return newFakeVIPs(c)
 }
