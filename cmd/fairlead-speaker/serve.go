@@ -92,10 +92,10 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		Removed: installation.Removed,
 	})
 	layers.Meter(agent, config.Traffic, registry, logger)
-	watchInstallation := func(ctx context.Context) error {
-		return installation.Watch(ctx, clients.Core, config.Namespace)
-	}
-	return runAgent(ctx, config, registry, agent, watchInstallation, peers)
+	topics := (&respondent{config: config, layers: layers, agent: agent}).topics()
+	return runAgent(ctx, config, registry, agent, peers,
+		func(ctx context.Context) error { return installation.Watch(ctx, clients.Core, config.Namespace) },
+		func(ctx context.Context) error { return topics.Answer(ctx, clients, config.Node) })
 }
 
 // skipsNetfilter returns a function that reports whether the node's network plugin sends packets of pods
@@ -109,10 +109,11 @@ func skipsNetfilter(clients *kube.Clients) func(context.Context) (bool, error) {
 	}
 }
 
-// runAgent serves metrics and runs the agent until the context ends. peers may be nil.
+// runAgent serves metrics and runs the agent until the context ends. The watches run as long as the agent.
+// peers may be nil.
 func runAgent(
 	ctx context.Context, config Config, registry *prometheus.Registry, agent *speaker.Speaker,
-	watchInstallation func(context.Context) error, peers *neighbours.Neighbours,
+	peers *neighbours.Neighbours, watches ...func(context.Context) error,
 ) error {
 	// All speakers of a node listen on the same address. So a second speaker fails here, and
 	// cannot disturb the first speaker.
@@ -128,7 +129,9 @@ func runAgent(
 	group.Go(func() error { return ops.Run(ctx) })
 	watching, stop := context.WithCancel(context.WithoutCancel(ctx)) // until agent.Run returns
 	defer stop()
-	group.Go(func() error { return watchInstallation(watching) })
+	for _, watch := range watches {
+		group.Go(func() error { return watch(watching) })
+	}
 	if peers != nil {
 		// If the speaker stopped answering earlier, other nodes would take over its VIPs.
 		group.Go(func() error { return peers.Run(watching) })

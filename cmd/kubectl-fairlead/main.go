@@ -71,5 +71,6 @@ func command(conn *connection) *cobra.Command {
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.AddCommand(whyCommand(conn), moveCommand(conn), rebalanceCommand(conn), routerCommand(conn),
 		convertCommand())
+	root.AddCommand(reportCommand(conn))
 	return root
 }

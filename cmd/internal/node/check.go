@@ -18,6 +18,11 @@ import (
 // Check prepares this node like a program that serves, and prints the findings. more adds findings
 // of the program.
 func Check(ctx context.Context, node *Node, more ...func(*Layers) host.Finding) error {
+	return Report(os.Stdout, Findings(ctx, node, more...))
+}
+
+// Findings returns what Check prints.
+func Findings(ctx context.Context, node *Node, more ...func(*Layers) host.Finding) []host.Finding {
 	l := &Layers{node: node}
 	defer l.Close()
 	findings := host.Check(l.checks())
@@ -30,7 +35,7 @@ func Check(ctx context.Context, node *Node, more ...func(*Layers) host.Finding) 
 	for _, find := range more {
 		findings = append(findings, find(l))
 	}
-	return Report(os.Stdout, findings)
+	return findings
 }
 
 // optional lists the schedulers for pools besides the default scheduler (ipvsadm(8)).

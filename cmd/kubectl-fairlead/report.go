@@ -1,0 +1,89 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fairlead/fairlead/pkg/report"
+)
+
+const reportLong = `Writes one archive for a bug report: Fairlead's objects, the Nodes, the Services with
+their EndpointSlices, events, the logs of controllers and speakers, and of each node its
+table of VIPs and the result of fairlead-speaker check.
+
+The command reads no Secret. It removes the values of environment variables and of foreign
+annotations, the payloads of health checks, the queries of URLs, and whatever else looks like
+a password. Names and addresses stay: look into the archive before you publish it.
+
+What cannot be read is listed, also in the archive, and does not stop the rest. The exit status
+is 0 if the archive was written, and 2 if not.`
+
+// logLines is how many lines of a log a report has by default.
+const logLines = 5000
+
+func reportCommand(conn *connection) *cobra.Command {
+	var output, file string
+	gatherer := &gatherer{connection: conn}
+	cmd := &cobra.Command{
+		Use:     "report",
+		Short:   "Writes one archive for a bug report, without Secrets and passwords",
+		Long:    reportLong,
+		Example: "  kubectl fairlead report\n  kubectl fairlead report --nodes node-1,node-2 --file bug.tar.gz",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := checkOutput(output); err != nil {
+				return err
+			}
+			if gatherer.lines < 1 {
+				return fmt.Errorf("--log-lines=%d: must be at least 1, for example %d", gatherer.lines, logLines)
+			}
+			if file == "" {
+				file = "fairlead-report-" + time.Now().UTC().Format("20060102-150405") + ".tar.gz"
+			}
+			return runReport(cmd, gatherer, file, output)
+		},
+	}
+	conn.addFlags(cmd.Flags())
+	cmd.Flags().StringVarP(&output, "output", "o", "", "json or yaml, for the list of contents; empty for text")
+	cmd.Flags().StringVarP(&file, "file", "f", "", "new file for the archive; if empty, fairlead-report-TIME.tar.gz")
+	cmd.Flags().StringSliceVar(&gatherer.only, "nodes", nil,
+		"comma-separated nodes whose speakers' logs, tables and checks the archive gets; if empty, all")
+	cmd.Flags().Int64Var(&gatherer.lines, "log-lines", logLines, "how many of the last lines of each log")
+	return cmd
+}
+
+func runReport(cmd *cobra.Command, g *gatherer, name, output string) error {
+	if err := g.connect(); err != nil {
+		return err
+	}
+	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return fmt.Errorf("create the archive: %w: name a new file with --file", err)
+	}
+	g.archive = report.New(file, time.Now())
+	err = g.gather(cmd.Context())
+	contents, errArchive := g.archive.Close()
+	if err := errors.Join(err, errArchive, file.Close()); err != nil {
+		return errors.Join(err, os.Remove(name))
+	}
+	if output != "" {
+		return encode(cmd.OutOrStdout(), struct {
+			Archive string `json:"archive"`
+			report.Contents
+		}{name, contents}, output)
+	}
+	fmt.Fprintf(cmd.OutOrStdout(), "Wrote %s with %d files. It has names and addresses: look into it before "+
+		"you publish it.\n", name, len(contents.Files))
+	const shown = 10
+	for _, line := range contents.Unread[:min(len(contents.Unread), shown)] {
+		fmt.Fprintln(cmd.OutOrStdout(), "Not read:", line)
+	}
+	if more := len(contents.Unread) - shown; more > 0 {
+		fmt.Fprintf(cmd.OutOrStdout(), "Not read: %d more, see unread.txt in the archive\n", more)
+	}
+	return nil
+}
