@@ -140,7 +140,7 @@ func setConflict(
 }
 
 // setServed sets or clears the condition Served. It does not add the condition to a VIP whose
-// Services always had a ready backend. A VIP that no node holds keeps its condition.
+// Services always had a ready backend. A report without a count of backends changes nothing.
 func setServed(conditions *[]metav1.Condition, generation int64, report VIPReport) (changed bool) {
 	condition := metav1.Condition{
 		Type: v1alpha1.VIPServed, Status: metav1.ConditionFalse,
@@ -148,7 +148,7 @@ func setServed(conditions *[]metav1.Condition, generation int64, report VIPRepor
 		ObservedGeneration: generation,
 	}
 	if report.Unserved == "" {
-		if report.Node == "" || meta.FindStatusCondition(*conditions, v1alpha1.VIPServed) == nil {
+		if report.Backends == "" || meta.FindStatusCondition(*conditions, v1alpha1.VIPServed) == nil {
 			return false
 		}
 		condition.Status, condition.Reason = metav1.ConditionTrue, v1alpha1.VIPReasonServed

@@ -1,6 +1,8 @@
 package reason
 
 import (
+	"cmp"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -41,7 +43,7 @@ func judgeAnnounced(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 	case service != nil:
 		return unserved(vip, service)
 	case vip.Status.Backends == "" || strings.HasPrefix(vip.Status.Backends, "0/"):
-		return NoBackend.For("")
+		return cmp.Or(failedChecks(vip, vip.Spec.Frontends), NoBackend).For("")
 	}
 	return Finding{}
 }
@@ -56,7 +58,12 @@ func unserved(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 		if some {
 			ports = " for port " + strings.ReplaceAll(ports, " ", ", ")
 		}
-		switch kind := backendKind(vip, service); {
+		frontends := slices.DeleteFunc(slices.Clone(vip.Spec.Frontends), func(f v1alpha1.Frontend) bool {
+			return f.Service.Namespace != service.Namespace || f.Service.Name != service.Name
+		})
+		switch failed, kind := failedChecks(vip, frontends), backendKind(frontends); {
+		case failed != nil && !some:
+			return failed.For(ports)
 		case kind != "":
 			return NoServer.For(ports, kind)
 		case some:
@@ -71,11 +78,22 @@ func unserved(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 	return Finding{}
 }
 
-// backendKind returns the kind of a Service's backends, unless all of them are pods.
-func backendKind(vip *v1alpha1.VIP, service *corev1.Service) v1alpha1.BackendKind {
-	for _, f := range vip.Spec.Frontends {
-		if f.Service.Namespace == service.Namespace && f.Service.Name == service.Name && f.Backends != nil &&
-			f.Backends.Kind != "" && f.Backends.Kind != v1alpha1.BackendPods {
+// failedChecks returns the reason for frontends that have backends and a health check, or nil.
+func failedChecks(vip *v1alpha1.VIP, frontends []v1alpha1.Frontend) *Reason {
+	i := slices.IndexFunc(frontends, func(f v1alpha1.Frontend) bool { return f.HealthCheck != nil })
+	switch {
+	case i < 0 || strings.HasSuffix(vip.Status.Backends, "/0"):
+		return nil
+	case frontends[i].HealthCheck.WhenAllFail == v1alpha1.FailClosed:
+		return AllClosed
+	}
+	return AllDown
+}
+
+// backendKind returns the kind of some frontends' backends, unless all of them are pods.
+func backendKind(frontends []v1alpha1.Frontend) v1alpha1.BackendKind {
+	for _, f := range frontends {
+		if f.Backends != nil && f.Backends.Kind != "" && f.Backends.Kind != v1alpha1.BackendPods {
 			return f.Backends.Kind
 		}
 	}

@@ -77,7 +77,11 @@ var (
 		"the Service has no spec.selector: add one, or create an EndpointSlice with label kubernetes.io/service-name=%s"}
 	NoTargetPort = &Reason{v1alpha1.VIPReasonNoBackend, refusing, NoBackend.Sentence,
 		"correct spec.ports[].targetPort, which the ready pods do not have"}
-	NoServer = &Reason{v1alpha1.VIPReasonNoBackend, refusing, NoBackend.Sentence,
+	// With whenAllFail Open, connections go to backends that fail their checks.
+	AllDown = &Reason{v1alpha1.VIPReasonNoBackend, "may not answer", "no backend is ready and passes its health check%s",
+		"look at the backends, and at the events of the VIP, which name each failed check"}
+	AllClosed = &Reason{v1alpha1.VIPReasonNoBackend, refusing, AllDown.Sentence, AllDown.Remedy}
+	NoServer  = &Reason{v1alpha1.VIPReasonNoBackend, refusing, NoBackend.Sentence,
 		"look at the health check and at the backends of kind %s that the VIPPool or the annotations of the Service name"}
 )
 
