@@ -89,9 +89,14 @@ func (m *monitor) receive(name string, frame []byte) {
 		return
 	}
 	mac, asking := senderOf(frame)
+	m.note(sightingKey{binding: b, mac: mac, asking: asking})
+}
+
+// note keeps a sighting of a watched address for the goroutine of Run.
+func (m *monitor) note(key sightingKey) {
 	m.mu.Lock()
-	if len(m.pending) < maxPending {
-		m.pending[sightingKey{binding: b, mac: mac, asking: asking}] = time.Now()
+	if m.watched[key.binding] > 0 && len(m.pending) < maxPending {
+		m.pending[key] = time.Now()
 	}
 	m.mu.Unlock()
 	m.wakeUp()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/leaderelection"
@@ -20,17 +19,21 @@ var errLost = errors.New("lost the leader election's Lease")
 // workers before it releases the Lease. So the next leader starts after the last write of this
 // leader.
 func (c *Controller) lead(ctx context.Context) error {
-	var working sync.Once // runs the work, or prevents it if ctx ends before the election
+	working := make(chan struct{}, 1) // full while the work runs, and after ctx has ended
 	leading, stopLeading := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopLeading()
 	elector, err := c.elector(leaderelection.LeaderCallbacks{
 		OnStartedLeading: func(elected context.Context) {
-			working.Do(func() {
-				both, stop := context.WithCancel(elected)
-				defer stop()
-				defer context.AfterFunc(ctx, stop)()
-				c.work(both)
-			})
+			select {
+			case working <- struct{}{}:
+				defer func() { <-working }()
+			default:
+				return
+			}
+			both, stop := context.WithCancel(elected)
+			defer stop()
+			defer context.AfterFunc(ctx, stop)()
+			c.work(both)
 		},
 		OnStoppedLeading: func() {},
 		OnNewLeader: func(identity string) {
@@ -51,7 +54,7 @@ func (c *Controller) lead(ctx context.Context) error {
 	case <-elected:
 		err = errLost
 	}
-	working.Do(func() {}) // waits for the end of the work, or prevents its start
+	working <- struct{}{} // waits for the end of the work, or prevents its start
 	stopLeading()
 	<-elected
 	return err

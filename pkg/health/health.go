@@ -50,6 +50,8 @@ type Config struct {
 	// MaxChecks limits the number of concurrent checks. 0 derives the limit from the file
 	// descriptors of the process, see maxChecks.
 	MaxChecks int
+	// Probe replaces the connection to a target. Nil outside tests.
+	Probe func(context.Context, model.Target) error
 }
 
 // Verdict is the result of the past checks of a target.
@@ -80,8 +82,11 @@ type Checker struct {
 
 // New returns a Checker without targets.
 func New(config Config) *Checker {
+	if config.Probe == nil {
+		config.Probe = new(prober).probe
+	}
 	return &Checker{
-		config: config, probe: new(prober).probe, wake: make(chan struct{}, 1),
+		config: config, probe: config.Probe, wake: make(chan struct{}, 1),
 		states: map[model.Target]*state{},
 		slots: slots{limit: cmp.Or(config.MaxChecks, maxChecks()),
 			networks: map[netip.Prefix]*network{}},

@@ -25,7 +25,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Config configures Neighbours. All fields are required.
+// Config configures Neighbours. All fields but Listen are required.
 type Config struct {
 	// Node is the name of this node.
 	Node string
@@ -46,6 +46,16 @@ type Config struct {
 	Notify func()
 	// Told gets what a peer has passed to Tell. It must not block.
 	Told func(peer string, note json.RawMessage)
+	// Listen replaces the function Listen. Nil outside tests.
+	Listen func(context.Context, netip.AddrPort, func(Datagram)) (Conn, error)
+}
+
+// Conn has the methods of a Socket.
+type Conn interface {
+	Run()
+	CatchUp()
+	Send(to netip.AddrPort, data []byte) error
+	Close() error
 }
 
 const (
@@ -72,7 +82,7 @@ type Neighbours struct {
 	wake   chan struct{} // has an element when questions may be due
 
 	mu        sync.Mutex
-	socket    *Socket // nil while nothing is bound
+	socket    Conn // nil while nothing is bound
 	peers     map[netip.Addr]*peer
 	addresses map[string]netip.Addr // of the nodes
 	watched   map[string]bool
@@ -82,6 +92,11 @@ type Neighbours struct {
 
 // New returns Neighbours that have not sent anything yet.
 func New(config Config) *Neighbours {
+	if config.Listen == nil {
+		config.Listen = func(ctx context.Context, at netip.AddrPort, handle func(Datagram)) (Conn, error) {
+			return Listen(ctx, at, handle)
+		}
+	}
 	return &Neighbours{
 		config: config, wake: make(chan struct{}, 1), peers: map[netip.Addr]*peer{},
 	}
@@ -114,7 +129,7 @@ func (n *Neighbours) Run(ctx context.Context) error {
 // serve asks and answers until the context ends or the node's address changes.
 func (n *Neighbours) serve(ctx context.Context, own netip.Addr) error {
 	at := netip.AddrPortFrom(own, uint16(n.config.Port))
-	socket, err := Listen(ctx, at, n.receive)
+	socket, err := n.config.Listen(ctx, at, n.receive)
 	if err != nil {
 		return fmt.Errorf("listen on %s by UDP: %w", at, err)
 	}
@@ -155,7 +170,7 @@ func (n *Neighbours) wakeUp() {
 	}
 }
 
-func (n *Neighbours) setSocket(socket *Socket) {
+func (n *Neighbours) setSocket(socket Conn) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.socket = socket
@@ -238,7 +253,7 @@ func (n *Neighbours) othersEvery() time.Duration {
 }
 
 // ask sends all questions that are due, and returns the time until the next question.
-func (n *Neighbours) ask(ctx context.Context, socket *Socket) time.Duration {
+func (n *Neighbours) ask(ctx context.Context, socket Conn) time.Duration {
 	questions, next := n.due()
 	for addr, question := range questions {
 		n.send(ctx, socket, addr, question)
@@ -268,7 +283,7 @@ func (n *Neighbours) due() (questions map[netip.Addr]message, next election.Inst
 }
 
 // send sends a message. Errors are only logged for the curious: silence tells the same.
-func (n *Neighbours) send(ctx context.Context, socket *Socket, to netip.Addr, m message) {
+func (n *Neighbours) send(ctx context.Context, socket Conn, to netip.Addr, m message) {
 	err := socket.Send(netip.AddrPortFrom(to, uint16(n.config.Port)), m.encode())
 	if err != nil {
 		klog.FromContext(ctx).V(4).Info("Cannot send to a speaker", "to", to, "problem", err.Error())

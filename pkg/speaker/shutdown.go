@@ -61,7 +61,7 @@ func (s *Speaker) shutDown(ctx context.Context, stays bool) {
 		s.withdraw(ctx)
 		return
 	}
-	left := until.Sub(election.BootTime())
+	left := until.Sub(s.config.Clock())
 	if err := s.datapath.ExtendLifetimes(held, left+extraLifetime); err != nil {
 		logger.Error(err,
 			"Cannot prolong the lifetime of VIPs, which may end before the next speaker starts")

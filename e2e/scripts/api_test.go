@@ -1,0 +1,207 @@
+package scripts
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
+
+	"github.com/fairlead/fairlead/pkg/generated/clientset/versioned"
+	"github.com/fairlead/fairlead/pkg/kube"
+)
+
+// kinds has the apiVersion and the kind of each resource.
+var kinds = map[string][2]string{
+	"nodes": {"v1", "Node"}, "namespaces": {"v1", "Namespace"}, "services": {"v1", "Service"}, "pods": {"v1", "Pod"},
+	"configmaps": {"v1", "ConfigMap"}, "secrets": {"v1", "Secret"},
+	"endpointslices": {"discovery.k8s.io/v1", "EndpointSlice"}, "leases": {"coordination.k8s.io/v1", "Lease"},
+	"servicecidrs": {"networking.k8s.io/v1", "ServiceCIDR"},
+	"vips":         {"fairlead.dev/v1alpha1", "VIP"}, "vippools": {"fairlead.dev/v1alpha1", "VIPPool"},
+	"bgppeers": {"fairlead.dev/v1alpha1", "BGPPeer"},
+}
+
+// apiDelay is the time of a request on its way to the API server.
+const apiDelay = 2 * time.Millisecond
+
+// clients returns real clients whose requests reach the store.
+func (p *process) clients() *kube.Clients {
+	config := &rest.Config{Host: "http://api.invalid", QPS: -1}
+	config.ContentType = "application/json"
+	client := &http.Client{Transport: p}
+	return &kube.Clients{
+		Core:     must(kubernetes.NewForConfigAndClient(config, client)),
+		Fairlead: must(versioned.NewForConfigAndClient(config, client)),
+	}
+}
+
+// reachesAPI reports whether packets pass between the process and the API server. The caller holds mu.
+func (p *process) reachesAPI() bool {
+	return !p.apiDown && (p.node == nil || !p.node.isCut("api", "lan", "carrier", "in", "out"))
+}
+
+// RoundTrip serves a request. While the way is cut, the request and its answer wait.
+func (p *process) RoundTrip(r *http.Request) (*http.Response, error) {
+	ctx, body := r.Context(), []byte(nil)
+	if r.Body != nil {
+		body = must(io.ReadAll(r.Body))
+	}
+	delay := apiDelay
+	p.locked(func() {
+		if r.Method != http.MethodGet {
+			delay += p.writeDelay
+		}
+	})
+	if err := errors.Join(sleep(ctx, delay), p.await(ctx, p.reachesAPI)); err != nil {
+		return nil, err
+	}
+	response := &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"application/json"}}}
+	k, subresource := parsePath(r.URL.Path)
+	if kinds[k.resource][0] != "" && r.URL.Query().Get("watch") == "true" {
+		response.Body = p.watch(ctx, k, r.URL.Query())
+		return response, nil
+	}
+	answer, err := p.serve(r, k, subresource, p.skewed(body))
+	if failure, failed := errors.AsType[*apierrors.StatusError](err); failed {
+		status := failure.Status()
+		status.APIVersion, status.Kind = "v1", "Status"
+		response.StatusCode, answer = int(status.Code), status
+	}
+	response.Body = io.NopCloser(bytes.NewReader(must(json.Marshal(answer))))
+	return response, p.await(ctx, p.reachesAPI)
+}
+
+// skewed gives a Lease the times of the node's wall clock.
+func (p *process) skewed(body []byte) []byte {
+	var skew time.Duration
+	if p.node != nil {
+		p.locked(func() { skew = p.node.skew })
+	}
+	lease := &object{}
+	if skew == 0 || lease.UnmarshalJSON(body) != nil || lease.GetKind() != "Lease" {
+		return body
+	}
+	for _, field := range []string{"renewTime", "acquireTime"} {
+		check(unstructured.SetNestedField(lease.Object, time.Now().Add(skew).UTC().Format(metav1.RFC3339Micro), "spec", field))
+	}
+	return must(json.Marshal(lease))
+}
+
+func parsePath(path string) (k key, subresource string) {
+	words := strings.Split(path, "/")
+	words = words[slices.IndexFunc(words, func(word string) bool { return strings.HasPrefix(word, "v1") })+1:]
+	if len(words) > 2 && words[0] == "namespaces" {
+		k.namespace, words = words[1], words[2:]
+	}
+	words = append(words, "", "")
+	k.resource, k.name = words[0], words[1]
+	return k, words[2]
+}
+
+func (p *process) serve(r *http.Request, k key, subresource string, body []byte) (any, error) {
+	switch {
+	case kinds[k.resource][0] == "":
+		return nil, apierrors.NewBadRequest("the scripts do not know the resource " + k.resource)
+	case r.Method == http.MethodGet && k.name == "":
+		all, version := p.store.list(k)
+		list := emptyOf(k, "List", version)
+		list.Object["items"] = slices.DeleteFunc(all, func(o *object) bool { return !selects(r.URL.Query(), o) })
+		return list.Object, nil
+	case r.Method == http.MethodGet:
+		return p.store.get(k)
+	case r.Method == http.MethodPost:
+		o := &object{}
+		check(o.UnmarshalJSON(body))
+		delete(o.Object, "status")
+		k.name = o.GetName()
+		return p.store.create(k, o)
+	case r.Method == http.MethodDelete:
+		var options metav1.DeleteOptions
+		check(json.Unmarshal(body, &options))
+		return p.store.delete(k, options.Preconditions)
+	case subresource == "status":
+		return p.store.update(k, body, r.Method == http.MethodPatch, onlyStatus)
+	}
+	return p.store.update(k, body, r.Method == http.MethodPatch, allButStatus)
+}
+
+func emptyOf(k key, suffix string, version int) *object {
+	o := &object{Object: map[string]any{"apiVersion": kinds[k.resource][0], "kind": kinds[k.resource][1] + suffix}}
+	o.SetResourceVersion(strconv.Itoa(version))
+	return o
+}
+
+func selects(query url.Values, o *object) bool {
+	node, _, _ := unstructured.NestedString(o.Object, "spec", "nodeName")
+	return must(labels.Parse(query.Get("labelSelector"))).Matches(labels.Set(o.GetLabels())) &&
+		must(fields.ParseSelector(query.Get("fieldSelector"))).Matches(
+			fields.Set{"metadata.name": o.GetName(), "spec.nodeName": node})
+}
+
+// stream is the body of a watch.
+type stream struct {
+	bytes.Buffer
+	fill func() error // waits for events, and writes them
+	stop func()
+}
+
+func (s *stream) add(kind watch.EventType, o *object) {
+	check(json.NewEncoder(&s.Buffer).Encode(map[string]any{"type": kind, "object": o}))
+}
+
+func (s *stream) Read(data []byte) (int, error) {
+	for s.Len() == 0 {
+		if s.fill() != nil {
+			return 0, io.EOF
+		}
+	}
+	return s.Buffer.Read(data)
+}
+
+func (s *stream) Close() error {
+	s.stop()
+	return nil
+}
+
+func (p *process) watch(ctx context.Context, k key, query url.Values) *stream {
+	ctx, stop := context.WithCancel(ctx)
+	s := &stream{stop: stop}
+	version, _ := strconv.Atoi(query.Get("resourceVersion"))
+	if query.Get("sendInitialEvents") == "true" {
+		var all []*object
+		all, version = p.store.list(k)
+		for _, o := range slices.DeleteFunc(all, func(o *object) bool { return !selects(query, o) }) {
+			s.add(watch.Added, o)
+		}
+		end := emptyOf(k, "", version)
+		end.SetAnnotations(map[string]string{metav1.InitialEventsAnnotationKey: "true"})
+		s.add(watch.Bookmark, end)
+	}
+	s.fill = func() error {
+		if err := p.await(ctx, func() bool { return p.reachesAPI() && len(p.store.since(version)) > 0 }); err != nil {
+			return err
+		}
+		for _, c := range p.store.since(version) {
+			if version++; k.covers(c.key) && selects(query, c.object) {
+				s.add(c.kind, c.object)
+			}
+		}
+		return nil
+	}
+	return s
+}

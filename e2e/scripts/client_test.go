@@ -1,0 +1,123 @@
+package scripts
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// lockTime is how long a neighbour ignores announcements after one that it believed
+// (net.ipv4.neigh.default.locktime).
+const lockTime = time.Second
+
+// client is a host on the LAN. It never asks again for an address that it knows, so it follows a VIP only
+// by announcements. The world's mu guards it.
+type client struct {
+	neighbours map[netip.Addr]neighbour
+	// gaps has the time without an answer of each frontend that the client asks. overlaps has the time
+	// with two holders of each address.
+	gaps     map[model.Frontend]*spell
+	overlaps map[netip.Addr]*spell
+}
+
+type neighbour struct {
+	mac string
+	at  time.Time
+}
+
+// spell measures how long something goes wrong without a break.
+type spell struct {
+	now, longest time.Duration
+	why          string // of the longest
+}
+
+func (s *spell) note(problem error) {
+	if problem == nil {
+		s.now = 0
+	} else if s.now += step; s.now > s.longest {
+		s.longest, s.why = s.now, fmt.Sprintf("until %s, %v", time.Now().Format("04:05.00"), problem)
+	}
+}
+
+func newClient() client {
+	return client{map[netip.Addr]neighbour{}, map[model.Frontend]*spell{}, map[netip.Addr]*spell{}}
+}
+
+func (c *client) learn(addr netip.Addr, mac string) {
+	if known, exists := c.neighbours[addr]; exists && known.mac != mac && time.Since(known.at) >= lockTime {
+		c.neighbours[addr] = neighbour{mac, time.Now()}
+	}
+}
+
+// look lets kernels and the router follow the clock, and then tries the VIPs. The caller holds mu.
+func (w *world) look() {
+	holders := map[netip.Addr][]string{}
+	for _, n := range w.nodes {
+		if w.router.follow(n); n.kernel == nil {
+			continue
+		}
+		n.kernel.expire()
+		for _, b := range must(n.kernel.addresses.Bound()) {
+			if holders[b.Addr] = append(holders[b.Addr], n.name); w.client.overlaps[b.Addr] == nil {
+				w.client.overlaps[b.Addr] = &spell{}
+			}
+		}
+	}
+	for addr, overlap := range w.client.overlaps {
+		if len(holders[addr]) > 1 {
+			overlap.note(fmt.Errorf("%v have it", holders[addr]))
+		} else {
+			overlap.note(nil)
+		}
+	}
+	for frontend, gap := range w.client.gaps {
+		gap.note(w.request(frontend))
+	}
+}
+
+// request returns why a new connection may fail. With several ways, each of them must serve.
+func (w *world) request(f model.Frontend) error {
+	if !slices.ContainsFunc(lanNetworks, func(p netip.Prefix) bool { return p.Contains(f.Addr) }) {
+		ways, err := w.ways(f.Addr), error(nil)
+		for _, n := range ways {
+			err = errors.Join(err, n.serves(f))
+		}
+		if len(ways) == 0 {
+			return errors.New("the router has no route")
+		}
+		return err
+	}
+	known, exists := w.client.neighbours[f.Addr]
+	for _, n := range w.nodes {
+		if !exists && n.has(f.Addr) && n.sends() && n.receives() {
+			known, exists = neighbour{n.mac, time.Now()}, true
+			w.client.neighbours[f.Addr] = known
+		}
+		if n.mac == known.mac {
+			return n.serves(f)
+		}
+	}
+	return errors.New("no node answers for the address")
+}
+
+// serves returns why the node's kernel sends a new connection to no backend.
+func (n *node) serves(f model.Frontend) error {
+	if !n.sends() || !n.receives() {
+		return fmt.Errorf("packets do not reach %s and return", n.name)
+	}
+	server, _, _ := n.kernel.servers.Server(f)
+	state := n.kernel.table.State()
+	switch {
+	case !n.has(f.Addr) && !model.Has(n.kernel.addresses.Routed(), f.Addr):
+		return fmt.Errorf("%s lacks the address", n.name)
+	case !slices.Contains(n.kernel.table.Open(), f):
+		return fmt.Errorf("%s has the port closed", n.name)
+	case !server.TakesConnections() && !state.VIPs.Find(f.Addr).Receives(f):
+		return fmt.Errorf("%s has no backend", n.name)
+	}
+	return nil
+}

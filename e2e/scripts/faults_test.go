@@ -1,0 +1,181 @@
+package scripts
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/ipvs"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+func (w *world) nodeNamed(name string) (*node, error) {
+	if i := slices.IndexFunc(w.nodes, func(n *node) bool { return n.name == name }); i >= 0 {
+		return w.nodes[i], nil
+	}
+	return nil, fmt.Errorf("there is no node %s", name)
+}
+
+// onNode makes a command whose first argument is a node.
+func (p *play) onNode(usage string, run func(n *node, args []string) error) command {
+	return silently("NODE"+usage, func(args []string) error {
+		n, err := p.nodeNamed(args[0])
+		if err != nil {
+			return err
+		}
+		return run(n, args[1:])
+	})
+}
+
+// altering makes a command that only changes a node's fields.
+func (p *play) altering(usage string, change func(n *node, args []string)) command {
+	return p.onNode(usage, func(n *node, args []string) error {
+		p.alter(func() { change(n, args) })
+		return nil
+	})
+}
+
+func oneOf(word string, words ...string) error {
+	if !slices.Contains(words, word) {
+		return fmt.Errorf("%q: write one of %v", word, words)
+	}
+	return nil
+}
+
+func (p *play) faultCommands() map[string]command {
+	all := map[string]command{
+		"kill":     p.onNode("", func(n *node, _ []string) error { n.kill(); return nil }),
+		"stop":     p.onNode(" [shutdown]", p.stopSpeaker),
+		"start":    p.onNode(" [Release]", p.startSpeaker),
+		"freeze":   p.altering("", func(n *node, _ []string) { n.speaker.frozen = true }),
+		"thaw":     p.altering("", func(n *node, _ []string) { n.speaker.frozen = false }),
+		"poweroff": p.onNode("", p.powerOff),
+		"cut":      p.onNode(" WAY", p.cut),
+		"heal":     p.altering("", func(n *node, _ []string) { n.cuts, n.drops = nil, ""; n.kernel.addresses.SetInterfaces(n.link()) }),
+		"drop":     p.altering(" STEP", func(n *node, args []string) { n.drops = model.Step(args[0]) }),
+		"skew":     p.altering(" TIME", func(n *node, args []string) { n.skew = must(time.ParseDuration(args[0])) }),
+		"lack":     p.altering(" [SCHEDULER...]", func(n *node, args []string) { n.lacks = args; n.kernel.servers.Lack(args...) }),
+		"damage":   p.onNode(" LAYER", damage),
+		"connections": p.altering(" FRONTEND BACKEND COUNT", func(n *node, args []string) {
+			n.kernel.servers.Connect(must(parseFrontend(args[0])), netip.MustParseAddrPort(args[1]), must(strconv.Atoi(args[2])))
+		}),
+	}
+	maps.Copy(all, p.outsideCommands())
+	return all
+}
+
+// outsideCommands are faults of anything but a node.
+func (p *play) outsideCommands() map[string]command {
+	altering := func(usage string, change func(args []string) error) command {
+		return silently(usage, func(args []string) (err error) {
+			p.alter(func() { err = change(args) })
+			return err
+		})
+	}
+	return map[string]command{
+		"api": altering("STATE [TIME]", func(args []string) (err error) {
+			if p.apiDown, p.writeDelay = args[0] == "down", 0; args[0] == "slow" {
+				p.writeDelay, err = time.ParseDuration(args[len(args)-1])
+			}
+			return errors.Join(err, oneOf(args[0], "up", "down", "slow"))
+		}),
+		"router": altering("STATE", func(args []string) error {
+			p.router.down, p.router.refuses = args[0] == "down", args[0] == "refuses"
+			return oneOf(args[0], "up", "down", "refuses")
+		}),
+		"lose": altering("SHARE DELAY", func(args []string) error {
+			p.loss, p.jitter = must(strconv.ParseFloat(args[0], 64)), must(time.ParseDuration(args[1]))
+			return nil
+		}),
+		"stranger": altering("[ADDRESS...]", func(args []string) error {
+			p.strangers = addressSet(args)
+			return nil
+		}),
+		"silent": altering("[ADDRESS...]", func(args []string) error {
+			p.silent = addressSet(args)
+			return nil
+		}),
+		"kill-controller": silently("", func([]string) error {
+			p.controllers[slices.IndexFunc(p.controllers, (*process).runs)].kill()
+			return nil
+		}),
+	}
+}
+
+func addressSet(texts []string) map[netip.Addr]bool {
+	set := map[netip.Addr]bool{}
+	for _, text := range texts {
+		set[netip.MustParseAddr(text)] = true
+	}
+	return set
+}
+
+const podFormat = `{apiVersion: v1, kind: Pod, spec: {nodeName: %[1]s}, status: {phase: Running}, metadata: {
+  name: speaker-%[1]s, namespace: fairlead-system, deletionTimestamp: %[2]s,
+  ownerReferences: [{kind: DaemonSet, name: fairlead-speaker, controller: true}]}}`
+
+// stopSpeaker sends SIGTERM, and waits as kubelet does. The pod is being deleted unless the node shuts down.
+func (p *play) stopSpeaker(n *node, args []string) error {
+	deleted := time.Now().UTC().Format(`"` + time.RFC3339 + `"`)
+	if len(args) > 0 {
+		deleted = "null"
+	}
+	if err := p.put(fmt.Appendf(nil, podFormat, n.name, deleted)); err != nil {
+		return err
+	}
+	n.speaker.stop()
+	for end := time.Now().Add(30 * time.Second); n.speaker.runs(); p.pass(step) {
+		if time.Now().After(end) {
+			return errors.New("the speaker has not ended within its grace period")
+		}
+	}
+	return nil
+}
+
+func (p *play) startSpeaker(n *node, args []string) error {
+	if n.speaker.runs() {
+		return fmt.Errorf("the speaker of %s still runs", n.name)
+	}
+	p.alter(func() {
+		if n.kernel == nil {
+			n.kernel = newKernel(n)
+		}
+	})
+	n.start(election.Policy(append(args, string(election.Hold))[0]))
+	return nil
+}
+
+func (p *play) powerOff(n *node, _ []string) error {
+	p.alter(func() { n.cuts = []string{"lan"} }) // the router hears no end of the session
+	n.kill()
+	p.alter(func() { n.kernel, n.cuts = nil, nil })
+	return nil
+}
+
+func (p *play) cut(n *node, args []string) error {
+	p.alter(func() {
+		n.cuts = append(n.cuts, args[0])
+		n.kernel.addresses.SetInterfaces(n.link())
+	})
+	return oneOf(args[0], "api", "lan", "carrier", "in", "out", "port")
+}
+
+// damage plays another program of the node.
+func damage(n *node, args []string) (err error) {
+	switch k := n.kernel; args[0] {
+	case "nft":
+		k.table.Vanish()
+	case "addresses":
+		k.addresses.Expire(must(k.addresses.Bound())...)
+	case "ipvs":
+		for _, frontend := range must(k.servers.Frontends()) {
+			must(k.servers.Apply([]ipvs.Change{{Op: ipvs.DeleteServer, Frontend: frontend}}))
+		}
+	}
+	return oneOf(args[0], "nft", "addresses", "ipvs")
+}

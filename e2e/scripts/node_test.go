@@ -1,0 +1,207 @@
+package scripts
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/ipvs"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/netif"
+	"github.com/fairlead/fairlead/pkg/nft"
+)
+
+const lanInterface = "eth0"
+
+var lanNetworks = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24"), netip.MustParsePrefix("2001:db8::/64")}
+
+// node is a machine. Node nK has the addresses 192.0.2.K and 2001:db8::K, and its pods are in
+// 10.244.K.0/24 and fd00:244:K::/64. The world's mu guards the fields that change.
+type node struct {
+	*world
+	name   string
+	number int
+	own    []netip.Addr
+	mac    string
+
+	kernel  *kernel  // nil: the node has no power
+	speaker *program // the last one
+	cuts    []string
+	skew    time.Duration // of the wall clock
+	drops   model.Step    // packets in tunnels do not come this far
+	lacks   []string      // schedulers
+}
+
+func newNode(w *world, name string) (*node, error) {
+	number, err := strconv.Atoi(strings.TrimPrefix(name, "n"))
+	if err != nil || number < 1 || number > 9 {
+		return nil, fmt.Errorf("node %q: write n1 to n9", name)
+	}
+	return &node{
+		world: w, name: name, number: number, mac: fmt.Sprintf("02:00:00:00:00:%02d", number),
+		own: []netip.Addr{netip.MustParseAddr(fmt.Sprint("192.0.2.", number)), netip.MustParseAddr(fmt.Sprint("2001:db8::", number))},
+	}, nil
+}
+
+func (n *node) isCut(ways ...string) bool {
+	return n.kernel == nil || slices.ContainsFunc(n.cuts, func(cut string) bool { return slices.Contains(ways, cut) })
+}
+
+func (n *node) sends() bool    { return !n.isCut("lan", "carrier", "out") }
+func (n *node) receives() bool { return !n.isCut("lan", "carrier", "in") }
+
+// has reports whether the node's kernel answers ARP or NDP for a VIP.
+func (n *node) has(vip netip.Addr) bool {
+	return n.kernel != nil && model.Binds(must(n.kernel.addresses.Bound()), vip)
+}
+
+func (n *node) link() netif.Interface {
+	return netif.Interface{
+		Name: lanInterface, Up: !slices.Contains(n.cuts, "carrier"), MAC: must(net.ParseMAC(n.mac)),
+		Prefixes: lanNetworks,
+	}
+}
+
+// kill ends the node's speaker without a word. The node goes on with a copy of its kernel, so that the
+// goroutines of the process change nothing while they end.
+func (n *node) kill() {
+	if p := n.speaker; p != nil {
+		n.locked(func() {
+			if !p.dead {
+				p.dead, n.kernel = true, n.kernel.clone(n)
+				n.router.lose(n)
+			}
+		})
+		p.kill()
+	}
+}
+
+// kernel is the state of a node that outlives its speaker. Unlike the fakes, it ends lifetimes.
+type kernel struct {
+	table     *nft.Fake
+	servers   *ipvs.Fake
+	addresses *netif.Fake
+
+	mu          sync.Mutex
+	until       map[model.Binding]time.Time
+	routedUntil time.Time
+}
+
+func newKernel(n *node) *kernel {
+	k := &kernel{
+		table: nft.NewFake(), servers: ipvs.NewFake(), addresses: netif.NewFake(n.link()),
+		until: map[model.Binding]time.Time{},
+	}
+	k.addresses.SetOwn(n.own...)
+	k.servers.Lack(n.lacks...)
+	return k
+}
+
+func (k *kernel) clone(n *node) *kernel {
+	c := newKernel(n)
+	if len(k.table.List().Parts) > 0 {
+		c.table = nft.NewFake(k.table.State())
+	}
+	c.servers = ipvs.NewFake(must(k.servers.Servers())...)
+	c.servers.Lack(n.lacks...)
+	bound := must(k.addresses.Bound())
+	c.addresses.Bind(bound, time.Second)
+	must(c.addresses.Route(k.addresses.Routed(), time.Second))
+	must(c.addresses.Receive(k.addresses.Receivers()))
+	must(c.addresses.Unwrap(k.addresses.Unwrapped(), nil))
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, b := range bound {
+		c.until[b] = k.until[b]
+	}
+	c.routedUntil = k.routedUntil
+	return c
+}
+
+// expire removes the addresses whose lifetime has ended.
+func (k *kernel) expire() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for b, until := range k.until {
+		if !time.Now().Before(until) {
+			delete(k.until, b)
+			k.addresses.Expire(b)
+		}
+	}
+	if !time.Now().Before(k.routedUntil) {
+		must(k.addresses.Route(nil, 0))
+	}
+}
+
+// timed is a process's way to the addresses of a kernel. A frozen process prolongs no lifetime.
+type timed struct {
+	*netif.Fake
+	kernel  *kernel
+	process *process
+}
+
+func (t timed) prolong(bindings []model.Binding, lifetime time.Duration) {
+	t.kernel.mu.Lock()
+	defer t.kernel.mu.Unlock()
+	for _, b := range bindings {
+		t.kernel.until[b] = time.Now().Add(t.Lifetime(b))
+	}
+	if bindings == nil && lifetime > 0 {
+		t.kernel.routedUntil = time.Now().Add(lifetime)
+	}
+}
+
+func (t timed) Bind(bindings []model.Binding, lifetime time.Duration) map[netip.Addr]error {
+	if !t.process.runs() {
+		return nil
+	}
+	defer t.prolong(bindings, 0)
+	return t.Fake.Bind(bindings, lifetime)
+}
+
+func (t timed) Refresh(bindings []model.Binding, lifetime time.Duration) error {
+	if !t.process.runs() {
+		return nil
+	}
+	defer t.prolong(bindings, 0)
+	return t.Fake.Refresh(bindings, lifetime)
+}
+
+func (t timed) Route(vips []netip.Addr, lifetime time.Duration) (int, error) {
+	if !t.process.runs() {
+		return 0, nil
+	}
+	t.prolong(nil, lifetime)
+	return t.Fake.Route(vips, lifetime)
+}
+
+// DefaultGateways, AddressesOf, Discard and LacksRoute make a node a speaker.Network.
+func (n *node) DefaultGateways() ([]model.Gateway, error) {
+	return []model.Gateway{{Addr: routerAddress, Interface: lanInterface}}, nil
+}
+
+func (n *node) AddressesOf(string) ([]netip.Addr, error) { return n.own, nil }
+
+func (n *node) Discard([]netip.Prefix, []string) error { return nil }
+
+func (n *node) LacksRoute(_ string, _, _, _ netip.Addr) (lacks bool, err error) {
+	n.locked(func() { lacks = n.router.refuses })
+	return lacks, nil
+}
+
+// probe is a connection of a health check.
+func (w *world) probe(ctx context.Context, target model.Target) error {
+	silent := false
+	if w.locked(func() { silent = w.silent[target.Addr.Addr()] }); !silent {
+		return nil
+	}
+	_ = sleep(ctx, 2*time.Second)
+	return errors.New("no answer")
+}

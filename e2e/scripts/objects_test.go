@@ -1,0 +1,195 @@
+package scripts
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"sigs.k8s.io/yaml"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
+)
+
+// settleTime lets all speakers join the election, and hear each other.
+const settleTime = 3 * time.Second
+
+func (p *play) objectCommands() map[string]command {
+	return map[string]command{
+		"nodes":  silently("NODE...", p.addNodes),
+		"apply":  silently("FILE...", p.apply),
+		"patch":  silently("RESOURCE NAME YAML", func(args []string) error { return p.patch(keyOf(args[0], args[1]), args[2]) }),
+		"delete": silently("RESOURCE NAME", func(args []string) error { _, err := p.store.delete(keyOf(args[0], args[1]), nil); return err }),
+		"pods":   silently("SERVICE [POD...]", p.setPods),
+	}
+}
+
+// keyOf returns the key of NAME or NAMESPACE/NAME.
+func keyOf(resource, name string) key {
+	k := key{resource: strings.ToLower(resource) + "s", name: name}
+	if namespace, name, qualified := strings.Cut(name, "/"); qualified {
+		k.namespace, k.name = namespace, name
+	} else if slices.Contains([]string{"services", "endpointslices", "configmaps"}, k.resource) {
+		k.namespace = "default"
+	}
+	return k
+}
+
+// strict returns an error if an object has a field that its type lacks.
+func strict(o *object) error {
+	types := runtime.NewScheme()
+	check(errors.Join(corev1.AddToScheme(types), discoveryv1.AddToScheme(types), v1alpha1.AddToScheme(types)))
+	typed, err := types.New(o.GroupVersionKind())
+	if err != nil {
+		return err
+	}
+	return runtime.DefaultUnstructuredConverter.FromUnstructuredWithValidation(o.Object, typed, true)
+}
+
+func (p *play) patch(k key, text string) error {
+	data, err := yaml.YAMLToJSON([]byte("{" + text + "}"))
+	if err != nil {
+		return err
+	}
+	o, err := p.store.update(k, data, true, everything)
+	if err != nil {
+		return err
+	}
+	return strict(o)
+}
+
+// put creates an object, or merges it into the existing one.
+func (p *play) put(text []byte) error {
+	o := &object{}
+	data, err := yaml.YAMLToJSON(text)
+	if err := errors.Join(err, o.UnmarshalJSON(data)); err != nil {
+		return err
+	}
+	k := keyOf(o.GetKind(), strings.TrimPrefix(o.GetNamespace()+"/"+o.GetName(), "/"))
+	if _, err = p.store.get(k); err == nil {
+		_, err = p.store.update(k, data, true, everything)
+	} else {
+		_, err = p.store.create(k, o)
+	}
+	return errors.Join(err, strict(o))
+}
+
+// apply puts the objects of sections, or of files in testdata/common.
+func (p *play) apply(names []string) (err error) {
+	for i, name := range names {
+		if i > 0 {
+			p.pass(100 * time.Millisecond) // as between two commands of kubectl
+		}
+		text, missing := os.ReadFile(filepath.Join("testdata", "common", name))
+		for _, f := range p.archive.Files {
+			if f.Name == name {
+				text, missing, p.shown[name] = f.Data, nil, 1
+			}
+		}
+		if missing != nil {
+			return missing
+		}
+		for document := range strings.SplitSeq(string(text), "\n---\n") {
+			err = errors.Join(err, p.put([]byte(document)))
+		}
+	}
+	return err
+}
+
+const nodeFormat = `{apiVersion: v1, kind: Node, metadata: {name: %[1]s, labels: {kubernetes.io/hostname: %[1]s}},
+  spec: {podCIDRs: [10.244.%[2]d.0/24, "fd00:244:%[2]d::/64"]},
+  status: {conditions: [{type: Ready, status: "True"}],
+    addresses: [{type: InternalIP, address: %[3]s}, {type: InternalIP, address: "%[4]s"}]}}`
+
+// addNodes boots nodes with a speaker each, and the first time also two controllers.
+func (p *play) addNodes(names []string) error {
+	if len(p.controllers) == 0 {
+		for _, name := range []string{"default", "shop", namespace} {
+			check(p.put(fmt.Appendf(nil, "{apiVersion: v1, kind: Namespace, metadata: {name: %s}}", name)))
+		}
+		p.startController()
+		p.pass(time.Second)
+		p.startController()
+	}
+	for _, name := range names {
+		n, err := newNode(p.world, name)
+		if err != nil {
+			return err
+		}
+		check(p.put(fmt.Appendf(nil, nodeFormat, name, n.number, n.own[0], n.own[1])))
+		p.locked(func() { p.nodes, n.kernel = append(p.nodes, n), newKernel(n) })
+		n.start(election.Hold)
+	}
+	p.pass(settleTime)
+	return nil
+}
+
+// setPods writes the EndpointSlices of a Service. The Ith pod of the list on node nK has the addresses
+// 10.244.K.I and fd00:244:K::I, plus 10 for each Service before it, and listens at the target ports.
+func (p *play) setPods(args []string) error {
+	k := keyOf("service", args[0])
+	stored, err := p.store.get(k)
+	if err != nil {
+		return err
+	}
+	service := convert[corev1.Service](stored)
+	if !slices.Contains(p.services, k) {
+		p.services = append(p.services, k)
+	}
+	before := slices.Index(p.services, k)
+	for _, family := range service.Spec.IPFamilies {
+		slice := discoveryv1.EndpointSlice{
+			TypeMeta:    metav1.TypeMeta{APIVersion: "discovery.k8s.io/v1", Kind: "EndpointSlice"},
+			AddressType: discoveryv1.AddressType(family), Endpoints: []discoveryv1.Endpoint{},
+		}
+		slice.Namespace, slice.Name = k.namespace, k.name+"-"+strings.ToLower(string(family))
+		slice.Labels = map[string]string{
+			discoveryv1.LabelServiceName: k.name, discoveryv1.LabelManagedBy: "endpointslice-controller.k8s.io",
+		}
+		for _, port := range service.Spec.Ports {
+			slice.Ports = append(slice.Ports, discoveryv1.EndpointPort{Name: &port.Name, Protocol: &port.Protocol, Port: &port.TargetPort.IntVal})
+		}
+		counts := map[string]int{}
+		for _, pod := range args[1:] {
+			name, state, _ := strings.Cut(pod, ":")
+			if !slices.Contains([]string{"", "unready", "terminating"}, state) {
+				return fmt.Errorf("pod %q: write NODE, NODE:unready or NODE:terminating", pod)
+			}
+			counts[name]++
+			format := map[corev1.IPFamily]string{corev1.IPv4Protocol: "10.244.%s.%d", corev1.IPv6Protocol: "fd00:244:%s::%d"}[family]
+			slice.Endpoints = append(slice.Endpoints, discoveryv1.Endpoint{
+				Addresses: []string{netip.MustParseAddr(fmt.Sprintf(format, name[1:], 10*before+counts[name])).String()}, NodeName: &name,
+				Conditions: discoveryv1.EndpointConditions{
+					Ready: new(state == ""), Serving: new(state != "unready"), Terminating: new(state == "terminating"),
+				},
+			})
+		}
+		err = errors.Join(err, p.put(must(json.Marshal(slice))))
+	}
+	return err
+}
+
+func convert[T any](o *object) *T {
+	typed := new(T)
+	check(runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, typed))
+	return typed
+}
+
+// all returns the objects of a resource, in the order of their names.
+func all[T any](w *world, resource string) (typed []*T) {
+	objects, _ := w.store.list(key{resource: resource})
+	for _, o := range objects {
+		typed = append(typed, convert[T](o))
+	}
+	return typed
+}

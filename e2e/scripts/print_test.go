@@ -1,0 +1,224 @@
+package scripts
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/why"
+)
+
+// print returns the state of the cluster or of a node as text.
+func (p *play) print(args []string) (string, error) {
+	var out strings.Builder
+	ofCluster := map[string]func(*strings.Builder){
+		"conditions": p.printConditions, "events": p.printEvents, "routes": p.printRoutes, "writes": p.printWrites,
+		"why": func(out *strings.Builder) { p.printWhy(out, args[len(args)-1]) },
+	}
+	if write := ofCluster[args[0]]; write != nil {
+		write(&out)
+		return out.String(), nil
+	}
+	n, err := p.nodeNamed(args[0])
+	if err != nil {
+		return "", fmt.Errorf("%w: write a node, or one of %v", err, slices.Sorted(maps.Keys(ofCluster)))
+	}
+	ofNode := map[string]func(*strings.Builder){
+		"ipvs": n.printIPVS, "addresses": n.printAddresses, "ruleset": n.printRuleset, "metrics": n.printMetrics,
+		"nft": func(out *strings.Builder) { out.WriteString(n.kernel.table.List().String()) },
+	}
+	for _, what := range args[1:] {
+		if err := oneOf(what, slices.Sorted(maps.Keys(ofNode))...); err != nil {
+			return "", err
+		}
+		ofNode[what](&out)
+	}
+	return out.String(), nil
+}
+
+func (n *node) printIPVS(out *strings.Builder) {
+	for _, s := range must(n.kernel.servers.Servers()) {
+		fmt.Fprint(out, s.Name(), " ", s.Scheduler.Name)
+		note(out, " flags %#x", s.Scheduler.Flags)
+		note(out, " persistent %d s", s.Persistence)
+		note(out, " by mark %#x", uint32(s.Mark))
+		for _, b := range s.Backends {
+			fmt.Fprintf(out, "\n  -> %s %s weight %d", b.Addr, b.Forwarding, b.Weight)
+			note(out, " at most %d", b.MaxConnections)
+		}
+		fmt.Fprintln(out)
+	}
+}
+
+// note prints a value unless it is zero.
+func note[T comparable](out *strings.Builder, format string, value T) {
+	if value != *new(T) {
+		fmt.Fprintf(out, format, value)
+	}
+}
+
+func (n *node) printAddresses(out *strings.Builder) {
+	addresses := n.kernel.addresses
+	for _, b := range must(addresses.Bound()) {
+		fmt.Fprintln(out, b.Addr, "is bound on", b.Interface)
+	}
+	for _, addr := range addresses.Routed() {
+		fmt.Fprintln(out, addr, "is local for routers")
+	}
+	for _, addr := range addresses.Unwrapped() {
+		fmt.Fprintln(out, addr, "is local for packets from tunnels")
+	}
+	for _, r := range addresses.Receivers() {
+		fmt.Fprint(out, r.Name(), " is local for servers of the node")
+		note(out, ", through tunnels to %s", r.Wrapped)
+		fmt.Fprintln(out)
+	}
+}
+
+var (
+	commentLine = regexp.MustCompile(`(?m)^\s*(#.*)?\n`)
+	ruleComment = regexp.MustCompile(`(\s*\\\n)?\s*comment "[^"]*"`)
+	setLine     = regexp.MustCompile(`(?m)^\t(?:set|map) (\w+) \{.*\}$`)
+)
+
+// printRuleset prints the whole table: the files of rules that apply, with the elements of their sets.
+func (n *node) printRuleset(out *strings.Builder) {
+	listing := n.kernel.table.List()
+	fmt.Fprintln(out, "table inet fairlead {")
+	for _, part := range listing.Parts {
+		text := string(must(os.ReadFile("../../pkg/nft/rules/" + part + ".nft")))
+		text = ruleComment.ReplaceAllString(commentLine.ReplaceAllString(text, ""), "")
+		text = setLine.ReplaceAllStringFunc(text, func(line string) string {
+			if elements := listing.Elements[setLine.FindStringSubmatch(line)[1]]; len(elements) > 0 {
+				return strings.TrimSuffix(line, " }") + "\n\t\telements = { " + strings.Join(elements, ", ") + " } }"
+			}
+			return line
+		})
+		fmt.Fprintf(out, "\t# %s.nft\n%s", part, strings.TrimSuffix(strings.TrimPrefix(text, "table inet fairlead {\n"), "}\n"))
+	}
+	for _, name := range slices.Sorted(maps.Keys(listing.Ranges)) {
+		fmt.Fprintf(out, "\tchain %s {\n\t\t%s\n\t}\n", name, listing.Ranges[name])
+	}
+	fmt.Fprintln(out, "}")
+}
+
+// printMetrics prints the gauges and counters.
+func (n *node) printMetrics(out *strings.Builder) {
+	for _, family := range must(n.speaker.registry.Gather()) {
+		for _, m := range family.GetMetric() {
+			if m.GetHistogram() != nil {
+				continue
+			}
+			fmt.Fprint(out, family.GetName())
+			for _, label := range m.GetLabel() {
+				fmt.Fprint(out, " ", label.GetValue())
+			}
+			fmt.Fprintln(out, "", m.GetGauge().GetValue()+m.GetCounter().GetValue())
+		}
+	}
+}
+
+func (w *world) printConditions(out *strings.Builder) {
+	conditions := func(all []metav1.Condition) {
+		fmt.Fprintln(out)
+		for _, c := range slices.SortedFunc(slices.Values(all), func(a, b metav1.Condition) int { return cmp.Compare(a.Type, b.Type) }) {
+			fmt.Fprintf(out, "  %s=%s %s: %s\n", strings.TrimPrefix(c.Type, v1alpha1.GroupName+"/"), c.Status, c.Reason, c.Message)
+		}
+	}
+	for _, service := range all[corev1.Service](w, "services") {
+		fmt.Fprintf(out, "Service %s/%s", service.Namespace, service.Name)
+		for _, ingress := range service.Status.LoadBalancer.Ingress {
+			fmt.Fprintf(out, " %s (%s)", ingress.IP, *ingress.IPMode)
+		}
+		conditions(service.Status.Conditions)
+	}
+	for _, vip := range all[v1alpha1.VIP](w, "vips") {
+		fmt.Fprint(out, "VIP ", vip.Spec.Address)
+		note(out, " node %s", vip.Status.Node)
+		note(out, " backends %s", vip.Status.Backends)
+		conditions(vip.Status.Conditions)
+	}
+	for _, peer := range all[v1alpha1.BGPPeer](w, "bgppeers") {
+		fmt.Fprintf(out, "BGPPeer %s sessions %s routes %s", peer.Name, peer.Status.Sessions, peer.Status.Routes)
+		note(out, ": %s", peer.Status.Problem)
+		fmt.Fprintln(out)
+	}
+}
+
+// printEvents prints the events since the last time, sorted.
+func (p *play) printEvents(out *strings.Builder) {
+	p.locked(func() {
+		for _, event := range slices.Sorted(slices.Values(p.events[p.told:])) {
+			fmt.Fprintln(out, event)
+		}
+		p.told = len(p.events)
+	})
+}
+
+// printWrites counts the writes to the API server since the last time, apart from Leases.
+func (p *play) printWrites(out *strings.Builder) {
+	counts := map[string]int{}
+	for _, c := range p.store.since(p.written) {
+		if p.written++; c.resource != "leases" {
+			counts[c.resource]++
+		}
+	}
+	for _, resource := range slices.Sorted(maps.Keys(counts)) {
+		fmt.Fprintln(out, resource, counts[resource])
+	}
+}
+
+func (w *world) printRoutes(out *strings.Builder) {
+	w.locked(func() {
+		for _, n := range w.nodes {
+			for _, route := range w.router.peers[n.number].routes {
+				fmt.Fprint(out, prefixOf(route), " via ", n.name)
+				note(out, " rank %d", route.Rank)
+				note(out, " communities %s", route.Communities)
+				fmt.Fprintln(out)
+			}
+		}
+	})
+}
+
+// printWhy prints the verdict of kubectl fairlead why for each VIP of a Service.
+func (w *world) printWhy(out *strings.Builder, name string) {
+	facts := why.Facts{
+		VIPs: all[v1alpha1.VIP](w, "vips"), Nodes: all[corev1.Node](w, "nodes"), Now: time.Now(),
+		Heartbeats: map[string]election.Heartbeat{}, HolderLeases: map[string]election.Holding{},
+		Slices: map[types.NamespacedName][]*discoveryv1.EndpointSlice{},
+	}
+	for _, slice := range all[discoveryv1.EndpointSlice](w, "endpointslices") {
+		service := types.NamespacedName{Namespace: slice.Namespace, Name: slice.Labels[discoveryv1.LabelServiceName]}
+		facts.Slices[service] = append(facts.Slices[service], slice)
+	}
+	leases, successions := all[coordinationv1.Lease](w, "leases"), election.Successions{}
+	for _, lease := range leases { // heartbeats sort before the Leases of VIPs
+		if node, is := strings.CutPrefix(lease.Name, election.HeartbeatName("")); is {
+			facts.Heartbeats[node] = must(election.ReadHeartbeat(node, lease))
+			check(successions.Read(node, lease))
+		} else if vip, is := strings.CutPrefix(lease.Name, election.HolderLeaseName("")); is {
+			facts.HolderLeases[vip] = election.ReadHolder(lease, successions)
+		}
+	}
+	service, cluster := convert[corev1.Service](must(w.store.get(keyOf("service", name)))), why.New(facts)
+	for _, vip := range facts.VIPs {
+		if slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return f.Service.Name == service.Name }) {
+			answer := cluster.ExplainFor(vip, service)
+			fmt.Fprintf(out, "healthy=%t %s\n", answer.Healthy, answer.Summary)
+		}
+	}
+}

@@ -1,0 +1,150 @@
+package scripts
+
+import (
+	"cmp"
+	"context"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/bgp"
+)
+
+var routerAddress = netip.MustParseAddr("192.0.2.254")
+
+const (
+	// routeDelay is how long the router takes to follow a change of routes.
+	routeDelay = 100 * time.Millisecond
+	// bfdTime is how long BFD takes to notice a dead node.
+	bfdTime = 900 * time.Millisecond
+)
+
+// router is the gateway of the LAN. It stands in for package bgp and a real router, whose sessions only
+// the lab has. The world's mu guards it.
+type router struct {
+	down    bool
+	refuses bool // its filter admits no route
+	peers   [10]peering
+}
+
+// peering is the router's view of one node.
+type peering struct {
+	session *session // nil: the speaker has ended
+	settled bgp.Peer
+	up      bool
+	since   time.Time
+	routes  []bgp.Route
+	until   time.Time // when the router forgets the routes unless it hears the node
+}
+
+// session is a speaker.Router with at most one router.
+type session struct {
+	*process
+	notify  func()
+	peer    bgp.Peer
+	wanted  []bgp.Route
+	due     time.Time // when the router has the wanted routes
+	hurried bool
+}
+
+func (s *session) Set(_ bgp.Node, peers []bgp.Peer, routes []bgp.Route) error {
+	s.locked(func() {
+		if s.dead {
+			return
+		}
+		s.router.peers[s.node.number].session = s
+		if peer := cmp.Or(peers...); peer != s.peer || !slices.Equal(s.wanted, routes) {
+			if s.peer, s.wanted = peer, routes; s.due.IsZero() {
+				s.due = time.Now().Add(routeDelay)
+			}
+		}
+	})
+	return nil
+}
+
+func (s *session) Sessions() (all []bgp.Session) {
+	s.locked(func() {
+		if !s.peer.Router.IsValid() {
+			return
+		}
+		p := s.router.peers[s.node.number]
+		one := bgp.Session{Router: s.peer.Router, Local: s.node.own[0], Since: p.since, Wanted: len(s.wanted)}
+		switch {
+		case p.up:
+			one.Sent, one.BFDUp = len(s.wanted), s.peer.BFD
+		case s.router.down:
+			one.Problem = "connection refused"
+		default:
+			one.Problem = bgp.Connecting
+		}
+		all = append(all, one)
+	})
+	return all
+}
+
+func (s *session) Withheld() map[netip.Addr]error { return nil }
+
+func (s *session) Hurry(context.Context) error {
+	s.locked(func() { s.hurried = true })
+	return nil
+}
+
+// lose handles the end of a speaker. The router keeps its routes for a graceful restart.
+func (r *router) lose(n *node) {
+	p := &r.peers[n.number]
+	if s := p.session; s != nil && p.up && n.sends() {
+		if p.until = time.Now().Add(bgp.RestartTime); s.peer.NoRestart {
+			p.until = time.Now()
+		} else if s.hurried {
+			p.until = time.Now().Add(s.peer.Hold)
+		}
+	}
+	p.session, p.up = nil, false
+}
+
+// follow lets the router hear a node, or forget its routes.
+func (r *router) follow(n *node) {
+	p, now := &r.peers[n.number], time.Now()
+	s := p.session
+	heard := s != nil && !s.frozen && !r.down && s.peer.Router == routerAddress && n.sends() && n.receives()
+	was := p.up
+	switch {
+	case heard && p.up && p.settled != s.peer: // other settings need a new session
+		p.up, p.routes, s.due = false, nil, now.Add(routeDelay)
+	case heard && !now.Before(s.due):
+		p.up, p.settled, p.routes, s.due = true, s.peer, s.wanted, time.Time{}
+		fallthrough
+	case heard && p.up:
+		if p.until = now.Add(s.peer.Hold); s.peer.BFD {
+			p.until = now.Add(bfdTime)
+		}
+	case r.down || s != nil && p.up && !s.peer.Router.IsValid() || !now.Before(p.until):
+		p.up, p.routes = false, nil
+	}
+	if s != nil && (p.up != was || p.since.IsZero()) {
+		p.since = now
+		s.notify()
+	}
+}
+
+// ways returns the nodes to which the router sends packets for an address: those with the longest prefix
+// and the shortest path.
+func (w *world) ways(addr netip.Addr) (best []*node) {
+	worth := -1
+	for _, n := range w.nodes {
+		for _, route := range w.router.peers[n.number].routes {
+			network := prefixOf(route)
+			if value := 100*network.Bits() - route.Rank; network.Contains(addr) && !w.router.refuses && value >= worth {
+				if value > worth {
+					worth, best = value, nil
+				}
+				best = append(best, n)
+			}
+		}
+	}
+	return best
+}
+
+func prefixOf(route bgp.Route) netip.Prefix {
+	return netip.PrefixFrom(route.VIP, cmp.Or(route.Bits, route.VIP.BitLen()))
+}

@@ -1,0 +1,155 @@
+package scripts
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"golang.org/x/tools/txtar"
+	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
+	"k8s.io/klog/v2"
+	"k8s.io/klog/v2/textlogger"
+	"rsc.io/script"
+)
+
+var update = flag.Bool("update", false, "write what the command show prints into the scripts")
+
+// logs has the logs of the running script's processes. The election uses the global logger, so scripts run
+// one after the other.
+var logs struct {
+	sync.Mutex
+	bytes.Buffer
+}
+
+type logWriter struct{}
+
+func (logWriter) Write(data []byte) (int, error) {
+	logs.Lock()
+	defer logs.Unlock()
+	return logs.Write(data)
+}
+
+func TestMain(m *testing.M) {
+	klog.SetLoggerWithOptions(textlogger.NewLogger(textlogger.NewConfig(textlogger.Output(logWriter{}))),
+		klog.ContextualLogger(true))
+	// The second handler sleeps until a time of the real clock.
+	utilruntime.ErrorHandlers = utilruntime.ErrorHandlers[:1]
+	m.Run()
+}
+
+// play is one run of a script.
+type play struct {
+	*world
+	archive       *txtar.Archive
+	shown         map[string]int // how often each section was compared
+	services      []key          // in the order in which they got pods
+	told, written int            // how many events and writes were printed
+}
+
+func TestScripts(t *testing.T) {
+	files := must(filepath.Glob("testdata/*.txtar"))
+	if len(files) == 0 {
+		t.Fatal("testdata has no scripts")
+	}
+	for _, file := range files {
+		t.Run(strings.TrimSuffix(filepath.Base(file), ".txtar"), func(t *testing.T) {
+			logs.Reset()
+			synctest.Test(t, func(t *testing.T) { run(t, file) })
+		})
+	}
+}
+
+func run(t *testing.T, file string) {
+	p := &play{world: newWorld(t.Context()), archive: must(txtar.ParseFile(file)), shown: map[string]int{}}
+	engine := &script.Engine{Cmds: map[string]script.Cmd{"stdout": script.Stdout()}, Quiet: !testing.Verbose()}
+	for name, c := range p.commands() {
+		engine.Cmds[name] = script.Command(script.CmdUsage{Args: c.usage},
+			func(_ *script.State, args ...string) (script.WaitFunc, error) {
+				if len(args) < c.least() {
+					return nil, script.ErrUsage
+				}
+				out, err := c.run(args)
+				if synctest.Wait(); out == "" && name != "print" {
+					return nil, err
+				}
+				return func(*script.State) (string, string, error) { return out, "", err }, nil
+			})
+	}
+	var steps strings.Builder
+	state := must(script.NewState(t.Context(), ".", []string{}))
+	err := engine.Execute(state, file, bufio.NewReader(bytes.NewReader(p.archive.Comment)), &steps)
+	if err == nil {
+		err = p.unexplained()
+	}
+	logs.Lock()
+	text := logs.String()
+	logs.Unlock()
+	if p.end(); err != nil {
+		t.Errorf("%v\n\n%s\nThe logs:\n%s", err, &steps, text)
+	} else if testing.Verbose() {
+		t.Log("\n" + steps.String())
+	}
+	if *update {
+		check(os.WriteFile(file, txtar.Format(p.archive), 0o644))
+	}
+}
+
+// command is a word of the scripts. In usage, optional arguments are in brackets.
+type command struct {
+	usage string
+	run   func(args []string) (stdout string, err error)
+}
+
+func (c command) least() int {
+	required, _, _ := strings.Cut(c.usage, "[")
+	return len(strings.Fields(required))
+}
+
+// silently makes a command that prints nothing.
+func silently(usage string, run func(args []string) error) command {
+	return command{usage, func(args []string) (string, error) { return "", run(args) }}
+}
+
+func (p *play) commands() map[string]command {
+	all := p.objectCommands()
+	maps.Copy(all, p.faultCommands())
+	maps.Copy(all, p.checkCommands())
+	return all
+}
+
+// unexplained returns what went wrong although the script did not expect it.
+func (p *play) unexplained() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	errs := append([]error{p.takeGaps(0, 0), p.takeOverlaps(0, 0)}, p.failures...)
+	for _, event := range p.events {
+		if strings.Contains(event, "%!") {
+			errs = append(errs, fmt.Errorf("a reason got the wrong details: %s", event))
+		}
+	}
+	sections := map[string]int{}
+	for _, f := range p.archive.Files {
+		if sections[f.Name]++; sections[f.Name] > p.shown[f.Name] {
+			errs = append(errs, fmt.Errorf("no command uses the section %q", f.Name))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func TestREADMEListsEachCommand(t *testing.T) {
+	readme := string(must(os.ReadFile("README.md")))
+	for name, c := range (&play{}).commands() {
+		if usage := strings.TrimSpace(name + " " + c.usage); !strings.Contains(readme, "`"+usage+"`") {
+			t.Errorf("README.md lacks `%s`", usage)
+		}
+	}
+}

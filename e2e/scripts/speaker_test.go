@@ -1,0 +1,145 @@
+package scripts
+
+import (
+	"context"
+	"encoding/json"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/fairlead/fairlead/pkg/announce"
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/host"
+	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/neighbours"
+	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/speaker"
+	"github.com/fairlead/fairlead/pkg/tunnel"
+)
+
+const speakerPort = 7475
+
+// program is a speaker, put together as in cmd/fairlead-speaker.
+type program struct {
+	*process
+	agent     *speaker.Speaker
+	cluster   *kube.Cluster
+	elector   *election.Elector
+	announcer *announce.Announcer
+	peers     *neighbours.Neighbours
+	trials    *tunnel.Trials
+	registry  *prometheus.Registry
+	socket    *socket // guarded by mu
+}
+
+// clock is the node's clock since boot. Each node has another.
+func (n *node) clock() election.Instant {
+	return election.Instant(time.Since(time.Date(2000, 1, 1-n.number, 0, 0, 0, 0, time.UTC)))
+}
+
+// start starts a speaker.
+func (n *node) start(policy election.Policy) {
+	process, ctx := n.spawn(n.name, n)
+	p := &program{process: process, registry: prometheus.NewRegistry()}
+	clients, notify := p.clients(), func() { p.agent.Notify() }
+	p.cluster = must(kube.NewCluster(clients, notify))
+	p.announcer = announce.NewOnWire(announce.Config{
+		Allowed: func(addr netip.Addr) bool { return p.agent.MayAnnounce(addr) },
+		Seen:    func(s model.Sighting) { p.agent.HandleSighting(s) },
+	}, p.sendFrame)
+	p.connect(notify)
+	p.elector = election.New(election.Config{
+		Node: n.name, Namespace: namespace, Client: clients.Core, Timing: election.DefaultTiming(), Policy: policy,
+		Clock: n.clock, Notify: notify, Neighbours: freezable{p.peers, process}, Search: p.search,
+		Metrics: election.NewMetrics(p.registry),
+	})
+	k := n.kernel
+	p.agent = speaker.New(speaker.Config{
+		Node: n.name, Cluster: p.cluster, Elector: p.elector, Recorder: p, Trials: p.trials,
+		Kernel: datapath.Kernel{
+			Sysctls: host.NewFake(), Table: k.table, Servers: k.servers, Addresses: timed{k.addresses, k, process},
+			Announcer: p.announcer,
+		},
+		WatchInterfaces: k.addresses.Watch, Clock: n.clock, Probe: n.probe, Metrics: speaker.NewMetrics(p.registry),
+		BGP: &speaker.BGP{
+			Peers: kube.NewPeers(clients, namespace, notify), Router: &session{process: process, notify: notify}, Network: n,
+			WhyStopped: func(ctx context.Context) model.Stop { return kube.WhyStopped(ctx, clients.Core, namespace, n.name) },
+		},
+		KeepVIPs: func(ctx context.Context) bool { return !p.cluster.InMaintenance(ctx, n.name) },
+		Removed:  func() bool { return !p.runs() },
+	})
+	n.locked(func() { n.speaker = p })
+	answering, stop := context.WithCancel(context.WithoutCancel(ctx))
+	n.running.Go(func() { p.ended(p.peers.Run(answering)) })
+	n.running.Go(func() {
+		defer stop()
+		if p.ended(p.agent.Run(ctx)); p.runs() {
+			n.kill()
+		}
+	})
+}
+
+// connect makes the signs of life and the trials of tunnels.
+func (p *program) connect(notify func()) {
+	n := p.node
+	p.peers = neighbours.New(neighbours.Config{
+		Node: n.name, Port: speakerPort, Clock: n.clock, Listen: p.listen,
+		Addresses: func() map[string]netip.Addr {
+			all := map[string]netip.Addr{}
+			for _, node := range p.cluster.Nodes() {
+				all[node.Name] = kube.NodeAddresses(node)[0]
+			}
+			return all
+		},
+		News:   func(peer string) election.News { return p.elector.News(peer) },
+		Asked:  func() { p.elector.CheckAPI() },
+		Notify: func() { p.elector.Decide() },
+		Told:   func(peer string, note json.RawMessage) { p.trials.Told(peer, note) },
+	})
+	steps := []model.Step{model.Arrived, model.Unwrapped, model.Routed, model.Admitted, model.Answered}
+	p.trials = tunnel.New(tunnel.Config{
+		Node: n.name, Port: speakerPort, Tell: p.peers.Tell, Send: func([]byte) error { return nil },
+		Passed: func(at model.Step, _ uint32) (passed bool, err error) {
+			n.locked(func() {
+				passed = n.drops == "" || slices.Index(steps, at) < slices.Index(steps, n.drops) ||
+					at == model.Answered && n.drops != at // an answer belongs to the trial of another node
+			})
+			return passed, nil
+		},
+		Way: func(to netip.Addr) (int, netip.Addr) {
+			if i := slices.IndexFunc(lanNetworks, func(p netip.Prefix) bool { return p.Contains(to) }); i >= 0 {
+				return model.EthernetMTU, n.own[i]
+			}
+			return 0, netip.Addr{}
+		},
+		Changed: notify, Failed: func() { p.agent.DoubtKernel() },
+	})
+}
+
+// search asks on the LAN for the VIPs of a silent holder.
+func (p *program) search(ctx context.Context, vips []string) (answered bool, err error) {
+	var bindings []model.Binding
+	for _, name := range vips {
+		bindings = append(bindings, model.Binding{Addr: must(source.ParseVIPName(name)), Interface: lanInterface})
+	}
+	users, err := p.announcer.Probe(ctx, bindings)
+	for _, user := range users {
+		answered = answered || !user.Asking
+	}
+	return answered, err
+}
+
+// freezable holds a frozen process before its next decision and its next reconcile.
+type freezable struct {
+	*neighbours.Neighbours
+	process *process
+}
+
+func (f freezable) Reach() map[string]election.Reach {
+	f.process.thawed()
+	return f.Neighbours.Reach()
+}

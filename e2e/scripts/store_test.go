@@ -1,0 +1,227 @@
+package scripts
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	jsonpatch "gopkg.in/evanphx/json-patch.v4"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/watch"
+	"sigs.k8s.io/yaml"
+)
+
+type object = unstructured.Unstructured
+
+// key names an object. Without a name it stands for all objects of a resource.
+type key struct{ resource, namespace, name string }
+
+func (k key) covers(other key) bool {
+	return k.resource == other.resource && (k.namespace == "" || k.namespace == other.namespace) &&
+		(k.name == "" || k.name == other.name)
+}
+
+// change is an entry of the store's history. Its index is one less than its resourceVersion.
+type change struct {
+	key
+	kind   watch.EventType
+	object *object
+}
+
+// store is the memory of the API server: versions, conflicts, generations, the subresource status, and the
+// defaults of the CRDs. Stored objects never change.
+type store struct {
+	notify func()
+
+	mu      sync.Mutex
+	objects map[key]*object
+	history []change
+}
+
+// part is what a write may change.
+type part int
+
+const (
+	allButStatus part = iota
+	onlyStatus
+	everything // for scripts, which also play kubelet
+)
+
+func (s *store) get(k key) (*object, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.objects[k] == nil {
+		return nil, apierrors.NewNotFound(schema.GroupResource{Resource: k.resource}, k.name)
+	}
+	return s.objects[k], nil
+}
+
+// list returns objects in the order of their names, and the version of the store.
+func (s *store) list(k key) (found []*object, version int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for other, o := range s.objects {
+		if k.covers(other) {
+			found = append(found, o)
+		}
+	}
+	slices.SortFunc(found, func(a, b *object) int { return strings.Compare(a.GetName(), b.GetName()) })
+	return found, len(s.history)
+}
+
+func (s *store) since(version int) []change {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.history[version:]
+}
+
+func (s *store) create(k key, o *object) (*object, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.objects[k] != nil {
+		return nil, apierrors.NewAlreadyExists(schema.GroupResource{Resource: k.resource}, k.name)
+	}
+	o.SetUID(types.UID(fmt.Sprint("uid-", len(s.history))))
+	o.SetCreationTimestamp(metav1.Now())
+	o.SetGeneration(1)
+	o.SetNamespace(k.namespace)
+	fillDefaults(o.Object, schemas()[k.resource])
+	return s.record(k, watch.Added, o), nil
+}
+
+// update replaces an object, or merges a patch into it.
+func (s *store) update(k key, data []byte, merge bool, may part) (*object, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	old, o, group := s.objects[k], &object{}, schema.GroupResource{Resource: k.resource}
+	if old == nil {
+		return nil, apierrors.NewNotFound(group, k.name)
+	}
+	var err error
+	if merge {
+		data, err = jsonpatch.MergePatch(must(json.Marshal(old)), data)
+	}
+	if err := errors.Join(err, o.UnmarshalJSON(data)); err != nil {
+		return nil, apierrors.NewBadRequest(err.Error())
+	}
+	if o.GetResourceVersion() != old.GetResourceVersion() || o.GetUID() != old.GetUID() {
+		return nil, apierrors.NewConflict(group, k.name, errors.New("the object has been modified"))
+	}
+	status := o.Object["status"]
+	if may == onlyStatus {
+		o = old.DeepCopy()
+	} else if may == allButStatus {
+		status = old.Object["status"]
+	}
+	if o.Object["status"] = status; status == nil {
+		delete(o.Object, "status")
+	}
+	if fillDefaults(o.Object, schemas()[k.resource]); !reflect.DeepEqual(old.Object["spec"], o.Object["spec"]) {
+		o.SetGeneration(old.GetGeneration() + 1)
+	}
+	if reflect.DeepEqual(old, o) {
+		return old, nil
+	}
+	return s.record(k, watch.Modified, o), nil
+}
+
+func (s *store) delete(k key, only *metav1.Preconditions) (*object, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch old, group := s.objects[k], (schema.GroupResource{Resource: k.resource}); {
+	case old == nil:
+		return nil, apierrors.NewNotFound(group, k.name)
+	case only != nil && (only.UID != nil && *only.UID != old.GetUID() ||
+		only.ResourceVersion != nil && *only.ResourceVersion != old.GetResourceVersion()):
+		return nil, apierrors.NewConflict(group, k.name, errors.New("a precondition failed"))
+	default:
+		return s.record(k, watch.Deleted, old.DeepCopy()), nil
+	}
+}
+
+func (s *store) record(k key, kind watch.EventType, o *object) *object {
+	o.SetResourceVersion(strconv.Itoa(len(s.history) + 1))
+	if s.objects[k], s.history = o, append(s.history, change{k, kind, o}); kind == watch.Deleted {
+		delete(s.objects, k)
+	}
+	s.notify()
+	return o
+}
+
+// shape is the part of an OpenAPI schema that has the defaults.
+type shape struct {
+	Default    any
+	Properties map[string]*shape
+	Items      *shape
+}
+
+// serviceShape has the defaults of Kubernetes that Fairlead reads.
+const serviceShape = `properties: {spec: {properties: {
+  ipFamilies: {default: [IPv4]}, ipFamilyPolicy: {default: SingleStack}, sessionAffinity: {default: None},
+  externalTrafficPolicy: {default: Cluster}, ports: {items: {properties: {protocol: {default: TCP}}}}}}}`
+
+// schemas returns the shapes of the CRDs that users install, and of Services, by resource.
+var schemas = sync.OnceValue(func() map[string]*shape {
+	all := map[string]*shape{"services": {}}
+	check(yaml.Unmarshal([]byte(serviceShape), all["services"]))
+	for _, file := range must(filepath.Glob("../../manifests/crds/fairlead.dev_*.yaml")) {
+		var crd struct {
+			Spec struct {
+				Names    struct{ Plural string }
+				Versions []struct {
+					Schema struct{ OpenAPIV3Schema *shape }
+				}
+			}
+		}
+		check(yaml.Unmarshal(must(os.ReadFile(file)), &crd))
+		all[crd.Spec.Names.Plural] = crd.Spec.Versions[0].Schema.OpenAPIV3Schema
+	}
+	if all["vips"] == nil {
+		panic(fmt.Sprint("no CRD of VIPs among ", slices.Collect(maps.Keys(all))))
+	}
+	return all
+})
+
+func fillDefaults(value any, s *shape) {
+	if s == nil {
+		return
+	}
+	switch value := value.(type) {
+	case []any:
+		for _, item := range value {
+			fillDefaults(item, s.Items)
+		}
+	case map[string]any:
+		for name, property := range s.Properties {
+			if number, is := property.Default.(float64); is && value[name] == nil {
+				value[name] = int64(number)
+			} else if value[name] == nil && property.Default != nil {
+				value[name] = property.Default
+			}
+			fillDefaults(value[name], property)
+		}
+	}
+}
+
+func must[T any](value T, err error) T {
+	check(err)
+	return value
+}
+
+func check(err error) {
+	if err != nil {
+		panic(err)
+	}
+}

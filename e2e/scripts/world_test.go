@@ -1,0 +1,203 @@
+package scripts
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/controller"
+	"github.com/fairlead/fairlead/pkg/source"
+)
+
+const namespace = "fairlead-system"
+
+// world is the cluster of one script, with its network and its client.
+type world struct {
+	ctx     context.Context
+	store   *store
+	running sync.WaitGroup
+	changed atomic.Pointer[chan struct{}] // closed at the next change of the store or of a fault
+
+	mu          sync.Mutex
+	nodes       []*node
+	controllers []*process
+	events      []string
+	failures    []error // of processes
+	apiDown     bool
+	writeDelay  time.Duration
+	loss        float64       // the share of lost packets on the LAN
+	jitter      time.Duration // the longest delay of a packet
+	random      *rand.Rand
+	strangers   map[netip.Addr]bool // addresses of another host on the LAN
+	silent      map[netip.Addr]bool // backends that do not answer
+	router      router
+	client      client
+}
+
+func newWorld(ctx context.Context) *world {
+	w := &world{
+		ctx: ctx, random: rand.New(rand.NewPCG(1, 2)), strangers: map[netip.Addr]bool{}, silent: map[netip.Addr]bool{},
+		client: newClient(),
+	}
+	w.store = &store{notify: w.notify, objects: map[key]*object{}}
+	w.changed.Store(new(make(chan struct{})))
+	return w
+}
+
+func (w *world) notify() { close(*w.changed.Swap(new(make(chan struct{})))) }
+
+func (w *world) locked(f func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	f()
+}
+
+// alter changes a fault, and wakes all who wait.
+func (w *world) alter(f func()) {
+	w.locked(f)
+	w.notify()
+}
+
+// end kills all processes.
+func (w *world) end() {
+	for _, n := range w.nodes {
+		n.kill()
+	}
+	for _, c := range w.controllers {
+		c.kill()
+	}
+	w.running.Wait()
+}
+
+// process is a speaker or a controller. The world's mu guards its flags.
+type process struct {
+	*world
+	node         *node // nil for a controller
+	name         string
+	stop         context.CancelFunc // like SIGTERM
+	frozen, dead bool
+}
+
+var errDead = errors.New("the process has ended")
+
+// spawn returns a new process and its context.
+func (w *world) spawn(name string, n *node) (*process, context.Context) {
+	ctx, stop := context.WithCancel(klog.NewContext(w.ctx, klog.Background().WithName(name)))
+	return &process{world: w, node: n, name: name, stop: stop}, ctx
+}
+
+// kill ends all effects of a process at once. Its goroutines end later.
+func (p *process) kill() {
+	p.alter(func() { p.dead = true })
+	p.stop()
+}
+
+// runs reports whether the process has effects.
+func (p *process) runs() (runs bool) {
+	p.locked(func() { runs = !p.frozen && !p.dead })
+	return runs
+}
+
+// await waits until the process runs and a condition holds. The caller must hold no mutex, because the
+// virtual clock stands still while a goroutine waits for one.
+func (p *process) await(ctx context.Context, condition func() bool) error {
+	for {
+		changed, dead, ready := *p.changed.Load(), false, false
+		p.locked(func() { dead, ready = p.dead, !p.frozen && condition() })
+		switch {
+		case dead:
+			return errDead
+		case ready:
+			return ctx.Err()
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-changed:
+		}
+	}
+}
+
+// thawed returns when the process is not frozen.
+func (p *process) thawed() { _ = p.await(context.Background(), func() bool { return true }) }
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(d):
+		return nil
+	}
+}
+
+// ended records the result of a process that nobody killed.
+func (p *process) ended(err error) {
+	p.locked(func() {
+		if err != nil && !p.dead {
+			p.failures = append(p.failures, fmt.Errorf("%s ended: %w", p.name, err))
+		}
+	})
+}
+
+// Event records an event.
+func (p *process) Event(about runtime.Object, kind, reason, message string) {
+	p.locked(func() {
+		if !p.dead {
+			p.events = append(p.events, fmt.Sprintf("%s: %s %s: %s", must(meta.Accessor(about)).GetName(), kind, reason, message))
+		}
+	})
+}
+
+func (p *process) Eventf(about runtime.Object, kind, reason, format string, args ...any) {
+	p.Event(about, kind, reason, fmt.Sprintf(format, args...))
+}
+
+func (p *process) AnnotatedEventf(about runtime.Object, _ map[string]string, kind, reason, format string, args ...any) {
+	p.Eventf(about, kind, reason, format, args...)
+}
+
+// startController starts a replica of the controller, which also reads the ConfigMap default/vips.
+func (w *world) startController() {
+	p, ctx := w.spawn(fmt.Sprint("controller-", len(w.controllers)+1), nil)
+	clients := p.clients()
+	c := must(controller.New(controller.Config{
+		Core: clients.Core, Fairlead: clients.Fairlead, Recorder: p, Registry: prometheus.NewRegistry(),
+		Rules: source.Rules{Class: source.DefaultClass, Classless: true}, SpeakerNamespace: namespace,
+		ConfigMaps: []controller.ConfigMapSource{{Namespace: "default", Name: "vips"}},
+		Election:   &controller.Election{Client: clients.Core, Namespace: namespace, Name: "fairlead-controller", Identity: p.name},
+	}))
+	w.controllers = append(w.controllers, p)
+	w.running.Go(func() {
+		err := c.Run(ctx)
+		if err != nil && p.runs() { // a leader that loses the API server ends, and kubelet starts it again
+			p.kill()
+		}
+	})
+}
+
+// step is the time between two looks of the client.
+const step = 10 * time.Millisecond
+
+// pass lets time pass. The client looks whenever all goroutines rest.
+func (w *world) pass(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); {
+		time.Sleep(step)
+		synctest.Wait()
+		w.locked(w.look)
+		if !slices.ContainsFunc(w.controllers, (*process).runs) {
+			w.startController()
+		}
+	}
+}
