@@ -138,6 +138,7 @@ func TestBackendsThatAreNodePortsAnswer(t *testing.T) {
 }
 
 func TestBackendsThatAreNodesFollowTheirHealthPort(t *testing.T) {
+	soakOnly(t, "waits for many health checks")
 	s, _ := connect(t)
 	s.TemporaryPool(t, func(spec *v1alpha1.VIPPoolSpec) {
 		spec.Backends = &v1alpha1.Backends{

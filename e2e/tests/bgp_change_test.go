@@ -91,6 +91,7 @@ func holders(ctx context.Context, s *scenario.Scenario, addresses []netip.Addr) 
 
 // TestMissingSessionsAreExplained at the BGPPeer that is wrong, while the others go on.
 func TestMissingSessionsAreExplained(t *testing.T) {
+	soakOnly(t, "waits for sessions to fail")
 	s, ctx := connect(t)
 	s.Edge(t, nil)
 	router := s.RouteDuring(t, "router", routerConfig(t))

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -103,11 +102,19 @@ func (r routedService) waits(most time.Duration, happen event) func(*testing.T) 
 				func(ctx context.Context) error { return errors.Join(happen(ctx, open), open.intact()) }))
 			return nil
 		}
-		if os.Getenv(strictVariable) == "" {
+		if !strict() {
 			must(t, patiently(t.Context()))
 		} else if seen := watchURLs(t, r.Scenario, "far", udpURLs(r.addresses), 2*time.Second, patiently); seen.outage > most {
 			t.Errorf("datagrams were lost for %v, want at most %v", seen.outage, most)
 		}
+	}
+}
+
+// long leaves a row to make soak.
+func long(row func(*testing.T)) func(*testing.T) {
+	return func(t *testing.T) {
+		soakOnly(t, "waits for the timers of a router")
+		row(t)
 	}
 }
 
@@ -127,23 +134,23 @@ func TestWhatClientsOfARoutedAddressNotice(t *testing.T) {
 		}
 		return err
 	}))
-	t.Run("speaker killed, back after 5 s", r.nothing(func(ctx context.Context, open *crowd) error {
+	t.Run("speaker killed, back after 5 s", long(r.nothing(func(ctx context.Context, open *crowd) error {
 		return errors.Join(r.Fault(ctx, cluster.KillSpeaker, "n3"), r.steady(ctx, 5*time.Second), open.intact(),
 			r.Fault(ctx, cluster.StartSpeaker, "n3"), r.steady(ctx, 8*time.Second))
-	}))
+	})))
 	t.Run("speaker upgraded", r.nothing(func(ctx context.Context, open *crowd) error {
 		return errors.Join(r.Fault(ctx, cluster.StopSpeaker, "n3"), r.steady(ctx, time.Second), open.intact(),
 			r.Fault(ctx, cluster.StartSpeaker, "n3"), r.steady(ctx, 8*time.Second))
 	}))
-	t.Run("API server away", r.nothing(func(ctx context.Context, open *crowd) error {
+	t.Run("API server away", long(r.nothing(func(ctx context.Context, open *crowd) error {
 		return errors.Join(r.Fault(ctx, cluster.APIDown, ""), r.steady(ctx, 15*time.Second), open.intact(),
 			r.Fault(ctx, cluster.APIUp, ""))
-	}))
+	})))
 	waitForSessions(t, r.Scenario, "fabric", "3/3", "")
-	t.Run("speaker does not come back", r.nothing(func(ctx context.Context, open *crowd) error {
+	t.Run("speaker does not come back", long(r.nothing(func(ctx context.Context, open *crowd) error {
 		return errors.Join(r.Fault(ctx, cluster.KillSpeaker, "n3"), r.hops(ctx, 2), open.intact(),
 			r.Fault(ctx, cluster.StartSpeaker, "n3"), r.hops(ctx, 3))
-	}))
+	})))
 }
 
 // cutScript separates a node from the API server, the other nodes and their pods, but not from the router.
@@ -159,6 +166,7 @@ END`
 // TestClientsOfARoutedAddressWaitForAnotherWay has the rows of the table in docs/bgp.md in which packets
 // are lost for a time.
 func TestClientsOfARoutedAddressWaitForAnotherWay(t *testing.T) {
+	soakOnly(t, "waits for hold times, and measures losses")
 	r := serveRouted(t, "waits", func(spec *v1alpha1.BGPPeerSpec) { spec.HoldSeconds = 10 }, "n1", "n2")
 	t.Run("BGPPeer changed", r.waits(2*time.Second, func(ctx context.Context, _ *crowd) error {
 		_, err := r.Fairlead.FairleadV1alpha1().BGPPeers().Patch(ctx, "fabric", types.MergePatchType,

@@ -86,6 +86,7 @@ func TestTwoRouters(t *testing.T) {
 	})
 
 	t.Run("each of them is the default gateway of its nodes", func(t *testing.T) {
+		soakOnly(t, "builds another network")
 		for _, rack := range racks {
 			rack.separate(t, s)
 		}

@@ -122,8 +122,9 @@ type routerPlace struct {
 }
 
 // TestTheConfigurationFitsTheRoutersPlace pastes it twice into an empty router. All sessions, their BFD and
-// their routes must come up. The rarer places are left to make soak.
+// their routes must come up.
 func TestTheConfigurationFitsTheRoutersPlace(t *testing.T) {
+	soakOnly(t, "starts a router for each place")
 	s, _ := connect(t)
 	s.NamedPool(t, "edge", func(pool *v1alpha1.VIPPool) {
 		pool.Spec.Announce, pool.Spec.BGPPeers = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}, []string{"place"}
@@ -140,11 +141,9 @@ func TestTheConfigurationFitsTheRoutersPlace(t *testing.T) {
 				"ip link delete second", "router", "n1", "n2", "n3")
 		}},
 		{"link-local", "router", "fe80::254%eth0", "", []string{"--interface", "eth0"}, func(t *testing.T) {
-			skipUnlessQuiet(t)
 			onHosts(t, s, "ip addr add fe80::$1/64 dev eth0 nodad", "ip addr delete fe80::$1/64 dev eth0", "router")
 		}},
 		{"reached from loopback addresses", "router", "10.87.254.1", "lo", nil, func(t *testing.T) {
-			skipUnlessQuiet(t)
 			onHosts(t, s, "ip addr add 10.98.0.$1/32 dev lo", "ip addr delete 10.98.0.$1/32 dev lo", everyNode...)
 			onHosts(t, s, "for n in 1 2 3; do ip route add 10.98.0.$n via 10.87.0.$n; done",
 				"ip route flush root 10.98.0.0/24", "router")

@@ -66,6 +66,7 @@ func TestRoutesFollowServicesAndPools(t *testing.T) {
 		}
 	})
 	t.Run("why names a router that does not use a route", func(t *testing.T) {
+		soakOnly(t, "waits for a trial of the route")
 		_, err := router.Show(ctx, "configure terminal", "ipv6 prefix-list none deny any",
 			fmt.Sprint("router bgp ", routerASN), "address-family ipv6 unicast", "neighbor nodes prefix-list none in",
 			"end", "clear bgp *")

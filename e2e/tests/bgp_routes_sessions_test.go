@@ -14,6 +14,7 @@ import (
 // TestRoutersForgetARebootingNodeSoon stops a speaker that has no pod, and so cannot tell whether its node
 // goes on.
 func TestRoutersForgetARebootingNodeSoon(t *testing.T) {
+	soakOnly(t, "waits for a router to forget routes")
 	s, ctx := connect(t)
 	skipIfIsolated(t, s)
 	s.Edge(t, func(spec *v1alpha1.BGPPeerSpec) { spec.BFD, spec.HoldSeconds = true, 6 })
@@ -33,6 +34,7 @@ func TestRoutersForgetARebootingNodeSoon(t *testing.T) {
 
 // TestALinkLocalRouterAndItsBFD has a router without BFD at first, and a node with a BFD program at last.
 func TestALinkLocalRouterAndItsBFD(t *testing.T) {
+	soakOnly(t, "starts a router again and again")
 	s, ctx := connect(t)
 	skipIfIsolated(t, s)
 	linkLocal := func(host string) string {

@@ -22,7 +22,7 @@ func TestABusyMachineMovesNothing(t *testing.T) {
 	must(t, err)
 	processors, err := strconv.Atoi(text)
 	must(t, err)
-	strictCheck(t, func() error {
+	flawless(t, func() error {
 		w := startWatch(t, s, addresses)
 		busy, stop := context.WithTimeout(ctx, scenario.EnvDuration(t, "FAIRLEAD_BUSY", 4*election.DefaultTiming().TTake))
 		defer stop()

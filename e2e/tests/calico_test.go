@@ -103,6 +103,7 @@ func TestImitatedCalicoFindsTheNodesOwnAddress(t *testing.T) {
 
 // Calico enforces NetworkPolicies only in the forward hook. The policy here admits only far.
 func TestImitatedCalicoEnforcesItsPolicies(t *testing.T) {
+	soakOnly(t, "make test has the real policies of K3s")
 	s, ctx := connect(t)
 	pool := s.TemporaryPool(t, scenario.OnNodes("n1"))
 	addresses := slices.Concat(
@@ -161,6 +162,7 @@ func foreignPodAddresses(node string) []string {
 // Calico gives pods addresses outside spec.podCIDRs, and may or may not masquerade their packets. n1 is the
 // holder.
 func TestImitatedCalicoPodsMeetTheSameSourceRangesOnAllNodes(t *testing.T) {
+	soakOnly(t, "waits for many requests to time out")
 	s, ctx := connect(t)
 	skipIfIsolated(t, s)
 	s.TemporaryPool(t, scenario.OnNodes("n1"))

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -75,7 +74,7 @@ func wantOpenOnNode(
 
 // TestAPortScanFindsOnlyTheFrontends scans the VIPs of a node. Programs that listen on all
 // addresses, such as sshd and the kubelet, must be open at the address of the node and closed at
-// the VIP. The same is true of the NodePorts of other Services.
+// the VIP. The same is true of the NodePorts of other Services. make soak scans all TCP ports.
 func TestAPortScanFindsOnlyTheFrontends(t *testing.T) {
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
@@ -88,7 +87,10 @@ func TestAPortScanFindsOnlyTheFrontends(t *testing.T) {
 		metav1.GetOptions{})
 	must(t, err)
 	nodePort := uint16(other.Spec.Ports[0].NodePort)
-	listening := map[string]bool{}
+	listening, ports := map[string]bool{}, joinPorts([]uint16{kubelet, nodePort})+",1-1024,7470-7479,8080,9000"
+	if strict() {
+		ports = "1-65535"
+	}
 	for _, addr := range addresses {
 		s.WaitForAnswer(t, "client", addr, 80)
 		holder, err := s.Holder(withTimeout(ctx, t), addr, "")
@@ -102,8 +104,8 @@ func TestAPortScanFindsOnlyTheFrontends(t *testing.T) {
 		wantOpenOnNode(t, s, holder, own, nodePort)
 
 		started := time.Now()
-		found := scanPorts(t, s, addr)
-		t.Logf("VIP %s: of 65535 TCP ports %v are open, %d refused, %d silent, in %v", addr,
+		found := scanPorts(t, s, addr, "--ports", ports)
+		t.Logf("VIP %s: of the TCP ports %s, %v are open, %d refused, %d silent, in %v", addr, ports,
 			found.Open, found.Refused, found.Silent,
 			time.Since(started).Round(100*time.Millisecond))
 		// An open port may answer too late among tens of thousands of connections. So this scan
@@ -118,10 +120,13 @@ func TestAPortScanFindsOnlyTheFrontends(t *testing.T) {
 			joinPorts(want)); !slices.Equal(found.Open, want) {
 			t.Errorf("open TCP ports %v of VIP %s, want %v", found.Open, addr, want)
 		}
-		found = scanPorts(t, s, addr, "--timeout", patient, "--protocol", "udp",
-			"--ports", joinPorts([]uint16{53, 123, 161, 9000, datagrams, nodePort}))
-		if want := []uint16{9000}; !slices.Equal(found.Open, want) {
-			t.Errorf("open UDP ports %v of VIP %s, want %v", found.Open, addr, want)
+		// A patient scan of closed ports would wait for the whole timeout.
+		closed := joinPorts([]uint16{53, 123, 161, datagrams, nodePort})
+		if found = scanPorts(t, s, addr, "--protocol", "udp", "--ports", closed); len(found.Open) > 0 {
+			t.Errorf("open UDP ports %v of VIP %s, want only 9000", found.Open, addr)
+		}
+		if found = scanPorts(t, s, addr, "--timeout", patient, "--protocol", "udp", "--ports", "9000"); len(found.Open) != 1 {
+			t.Errorf("UDP port 9000 of VIP %s is not open", addr)
 		}
 		if _, err := s.Output(ctx, "client", "ping", "-c", "2", "-W", "2",
 			addr.String()); err != nil {
@@ -188,9 +193,9 @@ func TestAChangeOfSourceRangesLeavesNoMomentOpen(t *testing.T) {
 		}))
 	}
 	// Times 8 and two families; more would leave the guest no processor beside nft.
-	count := byte(63)
-	if os.Getenv(strictVariable) != "" {
-		count = 200
+	count, changes := byte(63), 2
+	if strict() {
+		count, changes = 200, 10
 	}
 	client := []string{"10.87.1.1/32", "fd87::1:1/128"}
 	router := []string{"10.87.254.1/32", "fd87::fe:1/128"}
@@ -201,15 +206,27 @@ func TestAChangeOfSourceRangesLeavesNoMomentOpen(t *testing.T) {
 	wantReach("router", false)
 	wantReach("client", true)
 
-	inside, err := s.Probe(ctx, "client", cluster.ProbeOptions{Timeout: 5 * time.Second},
-		scenario.URLs(addresses)...)
+	flawless(t, func() error {
+		return probeBothSides(t, s, addresses, func() {
+			for i := range changes {
+				setSourceRanges(t, s, "changing", [][]string{wide, narrow}[i%2])
+				wantReach("router", i%2 == 0)
+			}
+		})
+	})
+}
+
+// probeBothSides sends requests during an action. The client behind the router must get no answer. The
+// error says whether the client on the LAN lost a request.
+func probeBothSides(t *testing.T, s *scenario.Scenario, addresses []netip.Addr, action func()) (failed error) {
+	t.Helper()
+	urls := scenario.URLs(addresses)
+	inside, err := s.Probe(t.Context(), "client", cluster.ProbeOptions{Timeout: 5 * time.Second}, urls...)
 	must(t, err)
-	outside, err := s.Probe(ctx, "far", cluster.ProbeOptions{}, scenario.URLs(addresses)...)
+	outside, err := s.Probe(t.Context(), "far", cluster.ProbeOptions{}, urls...)
 	must(t, err)
-	for i := range 10 {
-		setSourceRanges(t, s, "changing", [][]string{wide, narrow}[i%2])
-		wantReach("router", i%2 == 0)
-	}
+	must(t, scenario.Until(withTimeout(t.Context(), t), inside.Up))
+	action()
 	summaries, err := outside.Stop()
 	must(t, err)
 	for _, seen := range summaries {
@@ -220,12 +237,8 @@ func TestAChangeOfSourceRangesLeavesNoMomentOpen(t *testing.T) {
 	}
 	summaries, err = inside.Stop()
 	must(t, err)
-	strictCheck(t, func() (failed error) {
-		for _, seen := range summaries {
-			t.Logf("%s: with %d source ranges, then with %d: %d of %d requests failed", seen.URL,
-				len(narrow), len(wide), seen.Failed, seen.Sent)
-			failed = errors.Join(failed, checkProbe(seen))
-		}
-		return failed
-	})
+	for _, seen := range summaries {
+		failed = errors.Join(failed, checkProbe(seen))
+	}
+	return failed
 }

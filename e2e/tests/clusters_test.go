@@ -222,9 +222,10 @@ func checkNoConflict(ctx context.Context, s *scenario.Scenario, addr netip.Addr)
 // TestTwoClustersWithOnePoolDoNotFight creates a Service in both clusters. The pools of both
 // clusters have only the same two addresses.
 func TestTwoClustersWithOnePoolDoNotFight(t *testing.T) {
+	soakOnly(t, "waits for repeated probes")
 	addresses, first, second := startRivals(t)
 	first.addService(t, addresses)
-	strictCheck(t, func() error {
+	flawless(t, func() error {
 		w := startWatch(t, first.Scenario, addresses)
 		first.wantOnlyAnnouncer(t, addresses, func() {
 			second.addService(t, addresses)
@@ -260,6 +261,7 @@ func TestTwoClustersWithOnePoolDoNotFight(t *testing.T) {
 // TestAClusterThatWasGoneFindsItsAddressesTaken kills all speakers of a cluster, so that the other
 // cluster takes the addresses.
 func TestAClusterThatWasGoneFindsItsAddressesTaken(t *testing.T) {
+	soakOnly(t, "waits for repeated probes")
 	addresses, first, second := startRivals(t)
 	first.addService(t, addresses)
 	for _, addr := range addresses {

@@ -63,6 +63,7 @@ func waitForConflict(
 }
 
 func TestAHolderDefendsItsAddress(t *testing.T) {
+	soakOnly(t, "waits for the refresh of announcements")
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
 	mac, err := s.Output(ctx, foreignHost, "cat", "/sys/class/net/eth0/address")

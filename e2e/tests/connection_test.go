@@ -11,8 +11,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/fairlead/fairlead/e2e/cluster"
+	"github.com/fairlead/fairlead/e2e/lab/load"
 	"github.com/fairlead/fairlead/e2e/scenario"
 )
 
@@ -98,4 +100,23 @@ func (c *connection) mustAsk() string {
 	server, err := c.ask()
 	must(c.t, err)
 	return server
+}
+
+// holdConnections holds connections from the client to port 9000 of an address.
+func holdConnections(
+	t *testing.T, s *scenario.Scenario, addr netip.Addr, connections int, most time.Duration,
+) (end func() load.Result) {
+	t.Helper()
+	return s.HoldConnections(t, "client", netip.AddrPortFrom(addr, 9000), connections, most)
+}
+
+// waitForListener waits until port 9000 of an address answers a line.
+func waitForListener(t *testing.T, s *scenario.Scenario, addr netip.Addr) {
+	t.Helper()
+	ctx := withTimeout(t.Context(), t)
+	must(t, scenario.Until(ctx, func() error {
+		_, err := s.Output(ctx, "client", "bash", "-c",
+			fmt.Sprintf("timeout 1 bash -c 'exec 3<>/dev/tcp/%s/9000; echo >&3; read <&3'", addr))
+		return err
+	}))
 }

@@ -22,6 +22,8 @@ type damage struct {
 	name string
 	// byProxy is true if the program is kube-proxy.
 	byProxy bool
+	// like names a similar damage. make test does only that one.
+	like string
 	// run does the damage on a node.
 	run func(context.Context, *combination, string) error
 	// cleanUp repairs the damage to other programs. It may be nil.
@@ -40,12 +42,12 @@ var damages = []damage{
 		run: runShell("ipvsadm -C; " + foreignServers),
 	},
 	{
-		name: "delete table inet fairlead", layer: "nftables",
+		name: "delete table inet fairlead", like: "nft flush ruleset", layer: "nftables",
 		list: "nft list table inet fairlead 2>/dev/null || true", event: "inet fairlead",
 		run: runShell("nft delete table inet fairlead 2>/dev/null || true"),
 	},
 	{
-		name: "flush table inet fairlead", layer: "nftables",
+		name: "flush table inet fairlead", like: "nft flush ruleset", layer: "nftables",
 		list: "nft list table inet fairlead 2>/dev/null || true", event: "inet fairlead",
 		run: runShell("nft flush table inet fairlead 2>/dev/null || true"),
 	},
@@ -82,7 +84,7 @@ var damages = []damage{
 	{
 		// In nftables mode, kube-proxy empties the IPVS table at its start, if modprobe ip_vs
 		// succeeds.
-		name: "kube-proxy restarts", byProxy: true, layer: "ipvs", list: "ipvsadm -Ln",
+		name: "kube-proxy restarts", like: "ipvsadm -C", byProxy: true, layer: "ipvs", list: "ipvsadm -Ln",
 		event:     "when it starts in nftables mode",
 		proxyMode: "--proxy-mode=nftables",
 		run: func(ctx context.Context, c *combination, node string) error {
@@ -91,7 +93,7 @@ var damages = []damage{
 	},
 	{
 		// In ipvs mode, a sync of kube-proxy deletes the IPVS services of other programs.
-		name: "kube-proxy syncs", byProxy: true,
+		name: "kube-proxy syncs", like: "ipvsadm -C", byProxy: true,
 		run: func(ctx context.Context, c *combination, node string) error {
 			name := "sync-" + node
 			service := scenario.Service(name, func(service *corev1.Service) {
@@ -121,6 +123,9 @@ const repairLimit = 5 * time.Second
 // checkRepair damages the holders while a client sends requests. It waits until the kernel state
 // is as before, and until the speakers have reported the repair.
 func (c *combination) checkRepair(t *testing.T, d damage) {
+	if d.like != "" {
+		soakOnly(t, "make test has "+d.like)
+	}
 	ctx := withTimeout(t.Context(), t)
 	before := c.kernelState(t)
 	repairsBefore, mustReport := map[string]int{}, map[string]bool{}
@@ -148,10 +153,13 @@ func (c *combination) checkRepair(t *testing.T, d damage) {
 	must(t, running.Wait())
 	c.waitForRepair(ctx, t, probe, before)
 	c.stopProbe(t, d, probe)
-	for addr, node := range holders { // on a slow machine, a VIP may move during a repair
-		if now, err := c.Holder(ctx, addr, ""); err != nil || now != node {
-			t.Logf("VIP %s moved from %s to %s during the repair (error %v)", addr, node, now, err)
-			// A speaker does not bind a VIP that has moved away.
+	for addr, node := range holders {
+		now, err := c.Holder(ctx, addr, "")
+		must(t, err)
+		if now != node && strict() { // a slow machine may move it
+			t.Errorf("VIP %s moved from %s to %s during the repair", addr, node, now)
+		}
+		if now != node { // a speaker does not bind a VIP that has moved away
 			mustReport[node] = mustReport[node] && d.layer != "addresses"
 		}
 	}

@@ -84,15 +84,9 @@ func TestAKilledSpeakerThatComesBackLeavesOneHolder(t *testing.T) {
 	addr := serviceWithRemotePod(t, s, "restarted")[0]
 	node, err := s.Holder(withTimeout(ctx, t), addr, "")
 	must(t, err)
-	probe, err := s.Probe(ctx, "client", cluster.ProbeOptions{}, scenario.URL(addr, 80))
-	must(t, err)
 	must(t, s.Fault(ctx, cluster.KillSpeaker, node))
 	must(t, s.Fault(ctx, cluster.StartSpeaker, node))
-	time.Sleep(2 * election.DefaultTiming().TTake) // by now another node would have taken the VIP
-	summaries, err := probe.Stop()
-	must(t, err)
-	t.Logf("longest time without an answer %.0f ms, %d of %d requests answered",
-		summaries[0].LongestGapMS, summaries[0].Answered, summaries[0].Sent)
+	time.Sleep(2 * election.DefaultTiming().TTake) // by now the kernel has removed what the first process bound
 	must(t, scenario.Until(withTimeout(ctx, t), func() error {
 		return checkOneHolder(ctx, s, addr)
 	}))
@@ -117,6 +111,7 @@ func checkOneHolder(ctx context.Context, s *scenario.Scenario, addr netip.Addr) 
 // TestAnotherControllerTakesOver kills the leading controller. The other replica must release the
 // addresses of a Service that was deleted meanwhile, and serve a new Service.
 func TestAnotherControllerTakesOver(t *testing.T) {
+	soakOnly(t, "waits for the Lease of the controller to expire")
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
 	_, err := s.CreateService(ctx, scenario.Service("orphan"))
@@ -139,7 +134,11 @@ func TestConnectionsOutliveAnEmptiedIPVSTable(t *testing.T) {
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
 	const connections, mayBreak = 40, 4 // of a busy machine; all would break in the end
-	for _, addr := range linesService(t, s, "emptied", v1alpha1.ForwardMasquerade, "n1", "n2") {
+	addresses := linesService(t, s, "emptied", v1alpha1.ForwardMasquerade, "n1", "n2")
+	if !strict() {
+		addresses = addresses[:1] // each family takes long
+	}
+	for _, addr := range addresses {
 		waitForListener(t, s, addr)
 		node, err := s.Holder(withTimeout(ctx, t), addr, "")
 		must(t, err)

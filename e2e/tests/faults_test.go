@@ -11,39 +11,58 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/election"
 )
 
-// TestAFailedHolderLosesItsAddress has a case for every way in which a holder fails. The node must
-// lose the address, and must not take the address back after the repair.
+// TestAFailedHolderLosesItsAddress has a case for every way in which a holder fails. A standby must
+// answer soon. The node must lose the address, and must not take the address back after the repair.
 func TestAFailedHolderLosesItsAddress(t *testing.T) {
-	s, ctx := connect(t)
+	s, _ := connect(t)
 	addresses := serviceWithRemotePod(t, s, "failing")
+	var repaired time.Time
 	for i, faults := range [][]cluster.FaultKind{
-		{cluster.KillSpeaker}, {cluster.KillSpeaker}, // one for each family
-		{cluster.PowerOff}, {cluster.FreezeSpeaker}, {cluster.CutAPI},
-		{cluster.CutLAN}, {cluster.CutLAN, cluster.CutAPI},
+		{cluster.PowerOff}, {cluster.KillSpeaker}, {cluster.FreezeSpeaker},
+		{cluster.PowerOff}, {cluster.KillSpeaker}, {cluster.FreezeSpeaker}, // for the other family
+		{cluster.CutAPI}, {cluster.CutLAN}, {cluster.CutLAN, cluster.CutAPI},
 		{cluster.CutSending}, {cluster.CutReceiving}, {cluster.CutCarrier},
 	} {
 		addr := addresses[i%2]
 		t.Run(fmt.Sprint(faults, familyName(addr)), func(t *testing.T) {
-			ctx := withTimeout(ctx, t)
-			node, _ := failHolder(t, s, faults[0], addr, faults[1:]...)
-			if faults[0] != cluster.PowerOff {
-				must(t, scenario.Until(ctx, func() error { return checkNotBound(ctx, s, node, addr) }))
+			if i >= 3 {
+				soakOnly(t, "make test has three faults")
 			}
-			must(t, s.Fault(ctx, cluster.Heal, node))
-			must(t, scenario.Until(ctx, func() error { return s.CheckHeartbeat(ctx, node) }))
-			must(t, scenario.Until(ctx, func() error { return checkOneHolder(ctx, s, addr) }))
-			must(t, checkNotBound(ctx, s, node, addr))
-			s.WaitForAnswer(t, "client", addr, 80)
+			flawless(t, func() error {
+				// A node that returns counts as cut off for so long, and is the only standby.
+				time.Sleep(time.Until(repaired.Add(election.DefaultTiming().TTake)))
+				seen := failAndRepair(t, s, addr, faults)
+				repaired = time.Now()
+				return checkGap(seen, takeover)
+			})
 		})
 	}
+}
+
+// failAndRepair lets the holder of an address fail and return. It returns what a client saw of the failure.
+func failAndRepair(t *testing.T, s *scenario.Scenario, addr netip.Addr, faults []cluster.FaultKind) cluster.ProbeSummary {
+	t.Helper()
+	ctx := withTimeout(t.Context(), t)
+	node, seen := failHolder(t, s, faults[0], addr, faults[1:]...)
+	if faults[0] != cluster.PowerOff {
+		must(t, scenario.Until(ctx, func() error { return checkNotBound(ctx, s, node, addr) }))
+	}
+	must(t, s.Fault(ctx, cluster.Heal, node))
+	must(t, scenario.Until(ctx, func() error { return s.CheckHeartbeat(ctx, node) }))
+	must(t, scenario.Until(ctx, func() error { return checkOneHolder(ctx, s, addr) }))
+	must(t, checkNotBound(ctx, s, node, addr))
+	s.WaitForAnswer(t, "client", addr, 80)
+	return seen
 }
 
 // TestANodeThatWasAwayIsAStandbyAtOnce cuts off a standby for 40 s. After such a pause, TCP takes
 // half a minute to send old data again (RFC 6298, section 5.5). A takeover must not wait for the
 // old data.
 func TestANodeThatWasAwayIsAStandbyAtOnce(t *testing.T) {
+	soakOnly(t, "waits for the pauses of TCP to grow")
 	s, ctx := connect(t)
 	nodes, err := s.Nodes(ctx)
 	must(t, err)
@@ -88,6 +107,7 @@ func checkRenewed(ctx context.Context, s *scenario.Scenario, node string, after 
 // TestANodeThatComesBackLateRemovesItsAddresses imitates a machine that stood still for a long time.
 // The kernel of such a machine still has the VIPs, so the test binds the VIPs on the old holder again.
 func TestANodeThatComesBackLateRemovesItsAddresses(t *testing.T) {
+	soakOnly(t, "waits until no speaker waits for the node")
 	s, ctx := connect(t)
 	if isIsolated(t, s) {
 		t.Skip("an isolated datapath does not keep addresses")
@@ -127,7 +147,7 @@ func TestASlowStoreMovesNothing(t *testing.T) {
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
 	addresses := webService(t, s, "slow-store", "n1", "n2")
-	strictCheck(t, func() error {
+	flawless(t, func() error {
 		w := startWatch(t, s, addresses)
 		must(t, s.Fault(ctx, cluster.SlowStore, ""))
 		defer func() { must(t, s.Fault(context.WithoutCancel(ctx), cluster.QuickStore, "")) }()
@@ -155,7 +175,7 @@ func TestClocksThatJumpMoveNothing(t *testing.T) {
 			fmt.Sprintf("date --set=@$(($(date +%%s) + %d))", hours*3600))
 		must(t, err)
 	}
-	strictCheck(t, func() error {
+	flawless(t, func() error {
 		w := startWatch(t, s, addresses)
 		shiftClocks(3)
 		time.Sleep(8 * time.Second)

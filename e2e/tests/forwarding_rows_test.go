@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -82,7 +81,7 @@ func TestEachForwardingKeepsItsPromises(t *testing.T) {
 		{"direct", v1alpha1.ForwardDirect, all, seesClient, everyServer, false},
 		{"tunnel", v1alpha1.ForwardTunnel, all, seesClient, everyServer, false},
 	}
-	if os.Getenv(strictVariable) == "" {
+	if !strict() {
 		moveRows(t, s, rows...)
 		return
 	}
@@ -102,7 +101,7 @@ func moveRows(t *testing.T, s *scenario.Scenario, rows ...forwardingRow) {
 	}
 	must(t, moveAll(withTimeout(t.Context(), t), s, all, "n1"))
 	urls := tcpURLs(all)
-	if os.Getenv(strictVariable) != "" { // a holder that stalls loses its VIPs, and datagrams
+	if strict() { // a holder that stalls loses its VIPs, and datagrams
 		urls = append(urls, udpURLs(all)...)
 	}
 	awaitAll(t, s, "far", urls)
@@ -205,7 +204,7 @@ func (row forwardingRow) checkMove(t *testing.T, open *crowd, vips []netip.Addr,
 	for _, url := range tcpURLs(vips) {
 		for reason, count := range seen.byURL[url].Why {
 			established := strings.HasPrefix(reason, "read: ") || strings.HasSuffix(reason, "reset by peer")
-			if lossless || !established || count > 2 && !row.waits && os.Getenv(strictVariable) != "" {
+			if lossless || !established || count > 2 && !row.waits && strict() {
 				t.Errorf("%s: %d requests to %s failed: %s", row.name, count, url, reason)
 			}
 		}

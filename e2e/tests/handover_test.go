@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"testing"
 	"time"
@@ -100,7 +99,10 @@ func TestPlannedMovesFailNoConnection(t *testing.T) {
 		},
 	} {
 		t.Run(move.name, func(t *testing.T) {
-			strictCheck(t, func() error { return move.check(t, s, addresses[i%2]) })
+			if i%3 != 0 { // these stay: a running speaker with IPv4, and one that stops with IPv6
+				soakOnly(t, "make test has two reasons for a move")
+			}
+			flawless(t, func() error { return move.check(t, s, addresses[i%2]) })
 		})
 	}
 }
@@ -112,7 +114,8 @@ type plannedMove struct {
 	begin, end func(ctx context.Context, addr netip.Addr, node string) error
 }
 
-// check moves a VIP while a client sends requests. It returns an error if a connection failed.
+// check moves a VIP while a client sends requests. It returns an error if a connection failed or
+// waited.
 func (m plannedMove) check(t *testing.T, s *scenario.Scenario, addr netip.Addr) error {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
@@ -144,7 +147,7 @@ func (m plannedMove) check(t *testing.T, s *scenario.Scenario, addr netip.Addr) 
 	if broken := seen.Why[connectionReset]; seen.Failed > broken || broken > 2 {
 		return checkProbe(seen)
 	}
-	return nil
+	return checkGap(seen, noGap)
 }
 
 // stopSpeaker returns a function that announces a reason on the Node object and stops the speaker.
@@ -173,7 +176,14 @@ func TestAReplacedSpeakerLeavesNoGap(t *testing.T) {
 	nodes, err := s.Nodes(ctx)
 	must(t, err)
 	addresses := webService(t, s, "replaced", nodes[0], nodes[1])
-	strictCheck(t, func() error { return replaceSpeakers(t, s, nodes, addresses) })
+	flawless(t, func() error {
+		if strict() {
+			return replaceSpeakers(t, s, nodes, addresses)
+		}
+		holder, err := s.Holder(withTimeout(ctx, t), addresses[0], "")
+		must(t, err)
+		return replaceSpeakers(t, s, []string{holder}, addresses)
+	})
 }
 
 // replaceSpeakers replaces the speakers one after another.
@@ -183,6 +193,7 @@ func replaceSpeakers(
 	t.Helper()
 	ctx := t.Context()
 	w := startWatch(t, s, addresses)
+	w.gap = noGap
 	for _, node := range nodes {
 		must(t, s.Fault(ctx, cluster.StopSpeaker, node))
 		// The others wait less for a speaker that did not announce its restart.
@@ -196,6 +207,7 @@ func replaceSpeakers(
 // TestASpeakerThatIsReplacedTwiceInARowLeavesNoGap stops a speaker again right after its start.
 // The bound addresses must remain until the third process starts.
 func TestASpeakerThatIsReplacedTwiceInARowLeavesNoGap(t *testing.T) {
+	soakOnly(t, "waits for the grace of a restart to end")
 	s, ctx := connect(t)
 	addr := serviceWithRemotePod(t, s, "replaced-twice")[0]
 	node, err := s.Holder(withTimeout(ctx, t), addr, "")
@@ -239,6 +251,7 @@ type watch struct {
 	*scenario.Scenario
 	held  map[netip.Addr]string
 	probe *cluster.Probe
+	gap   time.Duration // if set, the longest time without an answer: see checkGap
 }
 
 // startWatch waits until the addresses answer, and starts a watch.
@@ -271,6 +284,9 @@ func (w *watch) stop() (failed error) {
 		w.Logf("%s: longest time without an answer %.0f ms, %d of %d requests failed", seen.URL,
 			seen.LongestGapMS, seen.Failed, seen.Sent)
 		failed = errors.Join(failed, checkProbe(seen))
+		if w.gap > 0 {
+			failed = errors.Join(failed, checkGap(seen, w.gap))
+		}
 	}
 	return errors.Join(failed, checkHolders(w.T, w.Scenario, w.held))
 }
@@ -298,27 +314,4 @@ func checkHolders(t *testing.T, s *scenario.Scenario, held map[netip.Addr]string
 		must(t, scenario.Until(ctx, func() error { return checkOneHolder(ctx, s, addr) }))
 	}
 	return moved
-}
-
-// strictVariable is the environment variable that makes strictCheck strict.
-const strictVariable = "FAIRLEAD_STRICT"
-
-// skipUnlessQuiet skips a test whose promise only a quiet machine can check: see strictCheck.
-func skipUnlessQuiet(t *testing.T) {
-	t.Helper()
-	if os.Getenv(strictVariable) == "" {
-		t.Skip("needs a quiet machine: run make soak")
-	}
-}
-
-// strictCheck performs a check that needs a quiet machine: no request may fail, and no VIP may
-// move. A shared machine sometimes stops for seconds, and the check fails without a fault of
-// Fairlead. So make test logs the error, and make soak fails.
-func strictCheck(t *testing.T, check func() error) {
-	t.Helper()
-	if err := check(); err != nil && os.Getenv(strictVariable) != "" {
-		t.Error(err)
-	} else if err != nil {
-		t.Logf("this error counts only in make soak: %v", err)
-	}
 }

@@ -147,6 +147,7 @@ func checkedByGRPC(far map[bool]netip.Addr) func(*v1alpha1.VIPPoolSpec) {
 }
 
 func TestBackendsThatFailByGRPCAreRemovedAndReplaced(t *testing.T) {
+	soakOnly(t, "waits for many health checks")
 	s, ctx := connect(t)
 	far := map[bool]netip.Addr{
 		true: s.HostAddress(t, "far", true), false: s.HostAddress(t, "far", false),

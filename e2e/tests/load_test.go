@@ -29,7 +29,7 @@ func TestMovesBesideLoadFromEverywhere(t *testing.T) {
 	moves := scenario.EnvNumber(t, "FAIRLEAD_MOVES", len(c.nodes))
 	for _, addr := range c.addresses {
 		t.Run(familyName(addr), func(t *testing.T) {
-			strictCheck(t, func() error {
+			flawless(t, func() error {
 				probes := c.probeFromEverywhere(t, addr)
 				for range moves {
 					ctx := withTimeout(t.Context(), t)

@@ -115,7 +115,7 @@ func (c *combination) checkClients(t *testing.T) {
 				}
 				_, err := c.probePorts(ctx, clients[kind], settle, addr)
 				must(t, err)
-				if !c.proxyDeletesServices() && os.Getenv(strictVariable) != "" {
+				if !c.proxyDeletesServices() && strict() {
 					must(t, c.checkPorts(ctx, clients[kind], addr))
 					return
 				}

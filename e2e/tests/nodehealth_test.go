@@ -18,6 +18,7 @@ import (
 // with externalTrafficPolicy Local. Load balancers outside of the cluster ask the same at the
 // healthCheckNodePort. kube-proxy serves the port. On a node without kube-proxy, the speaker does.
 func TestHealthCheckNodePortReportsLocalPods(t *testing.T) {
+	soakOnly(t, "waits for kube-proxy to leave and take a port")
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
 	webServiceWith(t, s, "told", func(svc *corev1.Service) {

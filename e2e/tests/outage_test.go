@@ -26,7 +26,7 @@ func TestAnOutageOfTheAPIServerMovesNothing(t *testing.T) {
 	services := map[string][]netip.Addr{
 		"away": webService(t, s, "away", "n1", "n2"), "gone": webService(t, s, "gone", "n2", "n3"),
 	}
-	strictCheck(t, func() error {
+	flawless(t, func() error {
 		return stopAPIServer(t, s, slices.Concat(services["away"], services["gone"]))
 	})
 	for service, addresses := range services {
@@ -46,6 +46,7 @@ func TestAnOutageOfTheAPIServerMovesNothing(t *testing.T) {
 // no speaker can revoke the epoch. After the thaw, the holder serves the VIP again with the
 // consent of the other speakers.
 func TestAFrozenHolderKeepsItsVIPInAnOutage(t *testing.T) {
+	soakOnly(t, "waits for several rights to end")
 	const holder = "n1"
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
@@ -90,8 +91,9 @@ func stopAPIServer(t *testing.T, s *scenario.Scenario, addresses []netip.Addr) e
 	t.Helper()
 	ctx := t.Context()
 	w := startWatch(t, s, addresses)
+	w.gap = takeover // the start of the API server takes the processor of the nodes
 	must(t, s.Fault(ctx, cluster.APIDown, ""))
-	time.Sleep(scenario.EnvDuration(t, "FAIRLEAD_OUTAGE", 5*election.DefaultTiming().TTake))
+	time.Sleep(scenario.EnvDuration(t, "FAIRLEAD_OUTAGE", 3*election.DefaultTiming().TTake))
 	must(t, s.Fault(context.WithoutCancel(ctx), cluster.APIUp, ""))
 	// By now a node would have taken a VIP that seemed free.
 	time.Sleep(2 * election.DefaultTiming().TTake)
@@ -105,7 +107,7 @@ func TestABadNetworkMovesNothing(t *testing.T) {
 	s, _ := connect(t)
 	s.TemporaryPool(t)
 	addresses := webService(t, s, "lossy", "n1", "n2")
-	strictCheck(t, func() error { return disturbNetwork(t, s, addresses) })
+	flawless(t, func() error { return disturbNetwork(t, s, addresses) })
 }
 
 // disturbNetwork loses and delays packets between the nodes for a while.

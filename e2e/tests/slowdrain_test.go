@@ -10,6 +10,7 @@ import (
 
 // TestADrainMovesTheVIPWhileTheStoreIsSlow: every renewal of a heartbeat takes up to 2 s, and so is late.
 func TestADrainMovesTheVIPWhileTheStoreIsSlow(t *testing.T) {
+	soakOnly(t, "waits for a slow store")
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
 	addr := webService(t, s, "slow-drain", "n1")[0]

@@ -17,6 +17,7 @@ import (
 // TestTheAddressOfAnotherMachineIsLeftAlone lists the address of a machine that serves none of the
 // VIP's ports. The other VIP has no ports at all.
 func TestTheAddressOfAnotherMachineIsLeftAlone(t *testing.T) {
+	soakOnly(t, "waits longer than for a dead host")
 	s, ctx := connect(t)
 	vips := []netip.Addr{
 		netip.MustParseAddr("10.87.120.11"), netip.MustParseAddr("fd87::120:11"),
@@ -55,6 +56,7 @@ func TestTheAddressOfAnotherMachineIsLeftAlone(t *testing.T) {
 // other, but not from the client. After the repair, the client may know the MAC address of the host
 // that releases the VIP.
 func TestClientsFollowTheHolderAfterASplitLANHeals(t *testing.T) {
+	soakOnly(t, "waits for a client to ask again")
 	s, ctx := connect(t)
 	vip := netip.MustParseAddr("10.87.120.12")
 	s.Serve(t, "n3", "http:8081")

@@ -1,10 +1,10 @@
 package tests
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -18,6 +18,7 @@ import (
 // TestAFrozenHostLosesItsVIP stops the holder's process for longer than its right to the VIP lasts.
 // The process must not take the VIP back from the other host when it goes on.
 func TestAFrozenHostLosesItsVIP(t *testing.T) {
+	soakOnly(t, "waits for a right to end")
 	s, ctx := connect(t)
 	vip := netip.MustParseAddr("10.87.120.5")
 	s.Serve(t, "n3", "http:8081")
@@ -74,24 +75,25 @@ func TestAnotherHostIsAddedByAnEdit(t *testing.T) {
 	s.Serve(t, "n3", "http:8081")
 	const path = "/run/lb.yaml"
 	both := fmt.Sprintf(lbFile, vip)
-	s.BalanceDuring(t, "n1", path, strings.Replace(both, "10.87.0.1, 10.87.0.2", "10.87.0.1", 1))
-	s.WaitForAnswer(t, "client", vip, 80)
-
-	probe, err := s.Probe(ctx, "client", cluster.ProbeOptions{}, scenario.URL(vip, 80))
-	must(t, err)
-	must(t, s.Exec(ctx, "n1", cluster.Stdio{In: strings.NewReader(both)}, "tee", path))
-	s.BalanceDuring(t, "n2", path, both)
-	must(t, scenario.Until(withTimeout(ctx, t), func() error {
-		_, err := s.Output(ctx, "n1", "fairlead-lb", "move", vip.String(), "n2")
-		return err
-	}))
-	waitForVIP(t, s, vip, "n2", []string{"n1", "n2"})
-	summaries, err := probe.Stop()
-	must(t, err)
-	t.Logf("while a host was added and the VIP moved: %+v", summaries[0])
-	if os.Getenv(strictVariable) != "" && summaries[0].Failed > 0 {
-		t.Errorf("%d of %d requests failed", summaries[0].Failed, summaries[0].Sent)
-	}
+	flawless(t, func() error {
+		first := s.BalanceDuring(t, "n1", path, strings.Replace(both, "10.87.0.1, 10.87.0.2", "10.87.0.1", 1))
+		s.WaitForAnswer(t, "client", vip, 80)
+		var second *scenario.Balancer
+		seen := s.ProbeDuring(t, vip, func(ctx context.Context) error {
+			must(t, s.Exec(ctx, "n1", cluster.Stdio{In: strings.NewReader(both)}, "tee", path))
+			second = s.BalanceDuring(t, "n2", path, both)
+			must(t, scenario.Until(ctx, func() error {
+				_, err := s.Output(ctx, "n1", "fairlead-lb", "move", vip.String(), "n2")
+				return err
+			}))
+			waitForVIP(t, s, vip, "n2", []string{"n1", "n2"})
+			return nil
+		})
+		for _, balancer := range []*scenario.Balancer{first, second} {
+			must(t, balancer.End(withTimeout(ctx, t), syscall.SIGTERM))
+		}
+		return checkProbe(seen)
+	})
 }
 
 // TestAClosedCheckPortEndsNewConnections closes the port of the health check on one of two
@@ -137,6 +139,7 @@ func TestAFrozenAPIServerGetsNoConnections(t *testing.T) {
 // TestAHostThatOnlySendsOrOnlyReceivesServesNobody breaks one direction of the holder's link. The
 // other host must serve the VIP, and one host must have the VIP after the repair.
 func TestAHostThatOnlySendsOrOnlyReceivesServesNobody(t *testing.T) {
+	soakOnly(t, "waits for clients to ask again")
 	s, ctx := connect(t)
 	vip := netip.MustParseAddr("10.87.120.10")
 	s.Serve(t, "n3", "http:8081")
@@ -147,8 +150,12 @@ func TestAHostThatOnlySendsOrOnlyReceivesServesNobody(t *testing.T) {
 	for _, fault := range []cluster.FaultKind{cluster.CutSending, cluster.CutReceiving} {
 		s.WaitForAnswer(t, "client", vip, 80)
 		holder := findHolder(t, s, vip, hosts...)
-		must(t, s.Fault(ctx, fault, holder))
-		s.WaitForAnswer(t, "client", vip, 80)
+		seen := s.ProbeDuring(t, vip, func(ctx context.Context) error {
+			must(t, s.Fault(ctx, fault, holder))
+			s.WaitForAnswer(t, "client", vip, 80)
+			return nil
+		})
+		t.Logf("%s: longest time without an answer %.0f ms", fault, seen.LongestGapMS)
 		must(t, s.Fault(ctx, cluster.Heal, holder))
 		findHolder(t, s, vip, hosts...)
 	}

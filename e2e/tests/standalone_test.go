@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -104,8 +103,7 @@ func TestTwoHostsServeAnAliveYAML(t *testing.T) {
 	for _, summary := range summaries {
 		t.Logf("while fairlead-lb ended: %+v", summary)
 		// Backends behind the last holder must answer, although it still has the VIP.
-		if strict := os.Getenv(strictVariable) != ""; summary.Failed*10 > summary.Sent ||
-			strict && summary.Failed > 0 {
+		if summary.Failed*10 > summary.Sent || strict() && summary.Failed > 0 {
 			t.Errorf("%s: %d of %d requests failed", summary.URL, summary.Failed, summary.Sent)
 		}
 	}
@@ -229,8 +227,8 @@ func TestAVIPOfKeepalivedMovesWhenKeepalivedEnds(t *testing.T) {
 	t.Logf("status:\n%s", balancerStatus(t, s, "n2"))
 }
 
-// TestASplitLANHealsToOneHolder cuts the holder from the LAN, so that each side has the VIP. After
-// the repair, only one host has the VIP.
+// TestASplitLANHealsToOneHolder cuts the holder from the LAN, so that each side has the VIP. The
+// other host must answer soon. After the repair, only one host has the VIP.
 func TestASplitLANHealsToOneHolder(t *testing.T) {
 	s, ctx := connect(t)
 	vip := netip.MustParseAddr("10.87.120.4")
@@ -240,12 +238,21 @@ func TestASplitLANHealsToOneHolder(t *testing.T) {
 		s.BalanceDuring(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
 	}
 	s.WaitForAnswer(t, "client", vip, 80)
-	holder := findHolder(t, s, vip, hosts...)
-	other := hosts[1-slices.Index(hosts, holder)]
-	must(t, s.Fault(ctx, cluster.CutLAN, holder))
-	waitForVIP(t, s, vip, other, []string{other})
-	s.WaitForAnswer(t, "client", vip, 80)
-	must(t, s.Fault(ctx, cluster.Heal, holder))
-	findHolder(t, s, vip, hosts...)
-	s.WaitForAnswer(t, "client", vip, 80)
+	flawless(t, func() error {
+		for _, host := range hosts {
+			waitForOutput(t, s, host, "fairlead-lb status", "the same")
+		}
+		holder := findHolder(t, s, vip, hosts...)
+		other := hosts[1-slices.Index(hosts, holder)]
+		seen := s.ProbeDuring(t, vip, func(ctx context.Context) error {
+			must(t, s.Fault(ctx, cluster.CutLAN, holder))
+			waitForVIP(t, s, vip, other, []string{other})
+			return nil
+		})
+		must(t, s.Fault(ctx, cluster.Heal, holder))
+		findHolder(t, s, vip, hosts...)
+		s.WaitForAnswer(t, "client", vip, 80)
+		t.Logf("longest time without an answer %.0f ms", seen.LongestGapMS)
+		return checkGap(seen, takeover)
+	})
 }

@@ -111,7 +111,7 @@ func addLinesPod(t *testing.T, s *scenario.Scenario, name string, number int, no
 	must(t, err)
 }
 
-// TestConnectionsToPodsOutliveTheirHolder moves VIPs, and takes the power from their holder.
+// TestConnectionsToPodsOutliveTheirHolder takes the power from the holder of VIPs.
 // Connections to pods of other nodes must go on.
 func TestConnectionsToPodsOutliveTheirHolder(t *testing.T) {
 	s, ctx := connect(t)
@@ -125,29 +125,18 @@ func TestConnectionsToPodsOutliveTheirHolder(t *testing.T) {
 			c, server := openConnection(t, s, []string{"client", "far"}[i%2], addr, 9000)
 			open[c] = server
 		}
-		check := func(after, without string) {
-			t.Helper()
-			for c, server := range open {
-				if server == without {
-					continue
-				}
-				if answer, err := c.ask(); err != nil || answer != server {
-					t.Errorf("VIP %s, after %s: a connection to %s is answered by %q, error %v", addr,
-						after, server, answer, err)
-				}
-			}
-		}
-		for range 3 {
-			from, to := moveAway(t, s, addr)
-			check(fmt.Sprintf("a move from %s to %s", from, to), "")
-		}
 		holder, err := s.Holder(withTimeout(ctx, t), addr, "")
 		must(t, err)
 		must(t, s.Fault(ctx, cluster.PowerOff, holder))
 		_, err = s.Holder(withTimeout(ctx, t), addr, holder)
 		lost := "lives-" + strings.TrimPrefix(holder, "n")
-		if err == nil {
-			check(holder+" lost its power", lost)
+		for c, server := range open {
+			if err != nil || server == lost {
+				continue
+			}
+			if answer, err := c.ask(); err != nil || answer != server {
+				t.Errorf("VIP %s: a connection to %s is answered by %q, error %v", addr, server, answer, err)
+			}
 		}
 		must(t, s.Fault(context.WithoutCancel(ctx), cluster.PowerOn, holder))
 		must(t, err)

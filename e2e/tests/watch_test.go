@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -41,7 +40,7 @@ func watchFrom(
 ) noticed {
 	t.Helper()
 	timeout := patience
-	if os.Getenv(strictVariable) != "" {
+	if strict() {
 		timeout = 900 * time.Millisecond
 	}
 	return watchURLs(t, s, host, scenario.URLs(addresses), timeout, event)

@@ -90,6 +90,7 @@ func TestWhyAndMove(t *testing.T) {
 // TestRebalanceSpreadsVIPs gathers the VIPs on one node. They stay there when the other nodes are
 // back, until kubectl fairlead rebalance moves them.
 func TestRebalanceSpreadsVIPs(t *testing.T) {
+	soakOnly(t, "waits for many moves")
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
 	nodes, err := s.Nodes(ctx)

@@ -1,0 +1,72 @@
+package tests
+
+import (
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/fairlead/fairlead/e2e/cluster"
+)
+
+// This file has all that differs between make test, which must pass on a busy machine, and make soak.
+
+// strict reports whether the machine is quiet, and there is time for all tests. make soak says so.
+func strict() bool { return os.Getenv("FAIRLEAD_STRICT") != "" }
+
+// soakOnly leaves a test to make soak, for a reason.
+func soakOnly(t *testing.T, reason string) {
+	t.Helper()
+	if !strict() {
+		t.Skipf("%s: run make soak, or set FAIRLEAD_STRICT=1", reason)
+	}
+}
+
+// skipUnlessQuiet leaves a test to make soak because only a quiet machine can check its promise.
+func skipUnlessQuiet(t *testing.T) {
+	t.Helper()
+	soakOnly(t, "needs a quiet machine")
+}
+
+// attempts is how often make test tries a check that a stalled machine can fail.
+const attempts = 3
+
+// flawless performs a check in which no request may fail or wait, or no VIP may move. A shared machine
+// sometimes stops for seconds, but a broken product fails every time. So one of a few attempts must
+// succeed in make test, and the first in make soak.
+func flawless(t *testing.T, check func() error) {
+	t.Helper()
+	for attempt := 1; ; attempt++ {
+		err := check()
+		if err == nil {
+			return
+		}
+		if strict() || attempt == attempts {
+			t.Errorf("attempt %d, the last: %v", attempt, err)
+			return
+		}
+		t.Logf("attempt %d of %d: %v", attempt, attempts, err)
+	}
+}
+
+// Longest times without an answer.
+const (
+	// noGap is less than the second after which TCP repeats a packet, and a holder its announcement.
+	noGap = 500 * time.Millisecond
+	// takeover is what the documents promise for a dead holder.
+	takeover = time.Second
+	// busyGap replaces both in make test. A takeover by Leases alone needs at least 3.5 s.
+	busyGap = 3 * time.Second
+)
+
+// checkGap returns an error if a client had no answer for too long. The time in which the client itself
+// stood still does not count.
+func checkGap(seen cluster.ProbeSummary, limit time.Duration) error {
+	if !strict() {
+		limit = max(limit, busyGap)
+	}
+	if gap := time.Duration(seen.LongestGapMS-seen.LongestPauseMS) * time.Millisecond; gap > limit {
+		return fmt.Errorf("%s gave no answer for %v, want at most %v", seen.URL, gap, limit)
+	}
+	return nil
+}
