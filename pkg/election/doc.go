@@ -13,6 +13,7 @@
 //
 // Two features trade safety for availability. Both can be turned off. Speakers ask each
 // other for signs of life, and revoke a silent holder at once if nobody answers for its VIPs on the
-// LAN. If the holder still lives and is only cut off, two nodes may announce a VIP for up to TSelf. Under the policy Hold, a holder keeps its VIPs while
-// the API server answers neither this holder nor the peers within its reach.
+// LAN. Under the policy Hold, a holder keeps its VIPs while the API server answers neither this
+// holder nor the peers within its reach. With either feature a revoked holder may announce a VIP
+// beside its successor: "Two holders" in docs/concepts.md has the bounds.
 package election

@@ -31,7 +31,7 @@ type sim struct {
 
 	aborted   int           // renewals that were given up before their limit
 	takeovers int           // VIPs that changed hands
-	overlap   time.Duration // the longest time in which two nodes announced a VIP
+	overlap   time.Duration // the longest time in which an old holder announced a VIP beside another node
 	firewall  bool          // drops all questions between speakers
 }
 
@@ -83,6 +83,7 @@ type simNode struct {
 	hold        map[string]bool          // the VIPs that the node has until its right ends
 	leaving     map[string]bool
 	since       map[string]time.Duration // when the node began to announce each VIP
+	lately      lately
 }
 
 type event struct {
@@ -129,6 +130,7 @@ func (s *sim) begin(n *simNode) {
 	n.state = NewState(n.name, s.timing, s.setup.policy, func() time.Time { return time.Time{}.Add(s.now) }, klog.Logger{})
 	n.state.SetInfo(Info{})
 	n.down, n.ended, n.synced, n.renewal, n.inbox = false, false, false, nil, nil
+	n.lately = lately{heard: map[string]Instant{}}
 	n.reach, n.asked, n.since = map[string]Reach{}, map[string]time.Duration{}, map[string]time.Duration{}
 	s.list(n)
 }
@@ -185,6 +187,7 @@ func (s *sim) tick(n *simNode) {
 
 func (s *sim) step(n *simNode) {
 	s.overhear(n)
+	s.noteOutage(n)
 	if s.setup.signs && !n.old {
 		n.state.SetReach(s.breakReach(n))
 	}
@@ -223,19 +226,24 @@ func setOfNames(names []string) map[string]bool {
 	return set
 }
 
-// overhear tells a node the announcements of other nodes on the LAN: for some seconds after they
-// began, and every half minute.
+// A holder announces a VIP for some seconds after it began, and then at intervals: see package announce.
+const burst, refresh = 4400 * time.Millisecond, 30 * time.Second
+
+// overhear tells a node the announcements of other nodes on the LAN.
 func (s *sim) overhear(n *simNode) {
-	const burst, refresh = 4400 * time.Millisecond, 30 * time.Second
-	if s.setup.split || s.setup.broken.announcementsUnheard {
+	if s.setup.split || n.lanCut {
 		return
 	}
-	for _, vip := range s.vips {
-		for _, other := range s.announcing(vip) {
-			if began, known := other.since[vip]; other != n && known && !other.down && !other.lanCut && !n.lanCut {
-				if age := s.now - began; age < burst || age%refresh < time.Second {
-					n.state.HeardAnnouncement(s.clock(n), vip)
-				}
+	for _, other := range s.nodes {
+		if other == n || other.down || other.lanCut {
+			continue
+		}
+		for vip, began := range other.since {
+			if age := s.now - began; age >= burst && age%refresh >= time.Second || !s.announces(other, vip) {
+				continue
+			}
+			if n.lately.heard[vip] = s.clock(n); !s.setup.broken.announcementsUnheard {
+				n.state.HeardAnnouncement(s.clock(n), vip)
 			}
 		}
 	}

@@ -31,11 +31,26 @@ func runs(t *testing.T) uint64 {
 	return count
 }
 
-// playAll plays schedules with some kinds of faults. The first schedule that fails is shrunk to the
-// necessary faults.
-func playAll(t *testing.T, with setup, check func(*sim) func() error, end func(*sim) error, kinds ...faultKind) {
+// seeds returns the seeds of as many schedules as a test plays.
+func seeds(t *testing.T) (out []uint64) {
 	t.Helper()
 	for seed := range runs(t) {
+		out = append(out, seed)
+	}
+	return out
+}
+
+// playAll plays schedules with some kinds of faults.
+func playAll(t *testing.T, with setup, check func(*sim) func() error, end func(*sim) error, kinds ...faultKind) {
+	t.Helper()
+	playSeeds(t, seeds(t), with, check, end, kinds...)
+}
+
+// playSeeds plays the schedules of some seeds. The first schedule that fails is shrunk to the necessary
+// faults.
+func playSeeds(t *testing.T, seeds []uint64, with setup, check func(*sim) func() error, end func(*sim) error, kinds ...faultKind) {
+	t.Helper()
+	for _, seed := range seeds {
 		with.nodes, with.vips = 2+int(seed%4), 4
 		once := func(faults []fault) error {
 			s := newSim(seed, with)
@@ -125,43 +140,6 @@ func allHeld(s *sim) error {
 		}
 	}
 	return errors.Join(wrong...)
-}
-
-// overlapBounded fails when two nodes announce the same VIP for long. Nodes without a LAN do not
-// count, because no client reaches both. Neither does an outage of all speakers while the network of
-// the VIPs is split: the old holder cannot tell whether its successor ever learnt of the VIP.
-func overlapBounded(s *sim) func() error {
-	type pair struct{ vip, one, other string }
-	var since map[pair]time.Duration
-	return func() error {
-		before := since
-		if since = nil; s.setup.split && s.isOutageOfAll() {
-			return nil
-		}
-		since = map[pair]time.Duration{}
-		for _, vip := range s.vips {
-			nodes := slices.DeleteFunc(s.announcing(vip), func(n *simNode) bool { return n.lanCut })
-			for i, one := range nodes {
-				for _, other := range nodes[:i] {
-					p := pair{vip, one.name, other.name}
-					since[p] = cmp.Or(before[p], s.now)
-				}
-			}
-		}
-		for p, began := range since {
-			s.overlap = max(s.overlap, s.now-began)
-			// HoldFor counts on the clock of the old holder, which may be slow.
-			if limit := s.timing.HoldFor * 5 / 4; s.now-began > limit {
-				return fmt.Errorf("%s and %s have announced %s for more than %v", p.one, p.other, p.vip, limit)
-			}
-		}
-		return nil
-	}
-}
-
-// isOutageOfAll reports whether no node reaches the API server.
-func (s *sim) isOutageOfAll() bool {
-	return s.apiOut || !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return !n.cut })
 }
 
 // withinReach fails when a VIP stays on unreachable nodes while most nodes are within reach.

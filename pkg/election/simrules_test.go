@@ -60,24 +60,6 @@ func TestSimulationDetectsABrokenProtocol(t *testing.T) {
 	}
 }
 
-// TestOverlapOfTwoHoldersIsBounded: with signs of life and the policy Hold, two nodes may announce
-// the same VIP while a node is cut off from the API server or from its peers. The overlap ends when
-// the right of the old holder ends, when a peer tells the old holder that the API server answers, or
-// when the old holder hears the new holder. The new holder announces the VIP every half minute at
-// least.
-func TestOverlapOfTwoHoldersIsBounded(t *testing.T) {
-	t.Parallel()
-	longest := time.Duration(0)
-	end := func(s *sim) error { longest = max(longest, s.overlap); return allHeld(s) }
-	playAll(t, setup{policy: Hold, signs: true, slow: 20}, overlapBounded, end, freezes, isKilled, losesAPI, losesLAN, heals, isCordoned, apiAway)
-	t.Logf("longest overlap %v", longest)
-}
-
-func TestOverlapInASplitNetworkIsBounded(t *testing.T) {
-	t.Parallel()
-	playAll(t, setup{policy: Hold, signs: true, split: true}, overlapBounded, allHeld, losesAPI, heals)
-}
-
 // behindAFirewall returns faults: one of two speakers is cut off from the API server while a
 // firewall drops all questions. For the speaker, the other speaker may have died together with the
 // API server. Only the announcements of the other speaker tell that it lives.

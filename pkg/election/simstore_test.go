@@ -219,24 +219,28 @@ func (s *sim) deliver(n *simNode) {
 	}
 }
 
-// serving returns the nodes that have a VIP bound now. The kernel of a frozen node keeps the VIP
-// until the node's right ends on the node's own clock.
-func (s *sim) serving(vip string) (nodes []*simNode) {
+// serves reports whether a node has a VIP bound now. The kernel of a frozen node keeps the VIP
+// until the node's right ends on the node's own clock. The last decision of a node is a moment old:
+// the node releases a VIP as soon as the node sees a new holder.
+func (s *sim) serves(n *simNode, vip string) bool {
+	view := &n.state.view
+	return n.hold[vip] && s.clock(n) < view.RightUntil && view.Registered &&
+		(n.leaving[vip] || view.Leases[vip].Holder == view.Self)
+}
+
+// announces reports whether a node has a VIP bound, and may announce the VIP.
+func (s *sim) announces(n *simNode, vip string) bool { return s.serves(n, vip) && !n.leaving[vip] }
+
+func (s *sim) serving(vip string) []*simNode    { return s.nodesThat(s.serves, vip) }
+func (s *sim) announcing(vip string) []*simNode { return s.nodesThat(s.announces, vip) }
+
+func (s *sim) nodesThat(do func(*simNode, string) bool, vip string) (nodes []*simNode) {
 	for _, n := range s.nodes {
-		view := &n.state.view
-		// The last decision of a node is a moment old. The node releases a VIP as soon as the node
-		// sees a new holder.
-		current := view.Leases[vip].Holder == view.Self || n.leaving[vip]
-		if s.clock(n) < view.RightUntil && view.Registered && n.hold[vip] && current {
+		if do(n, vip) {
 			nodes = append(nodes, n)
 		}
 	}
 	return nodes
-}
-
-// announcing returns the nodes that have a VIP bound, and may announce the VIP.
-func (s *sim) announcing(vip string) []*simNode {
-	return slices.DeleteFunc(s.serving(vip), func(n *simNode) bool { return n.leaving[vip] })
 }
 
 func names(nodes []*simNode) (out []string) {
