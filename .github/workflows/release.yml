@@ -1,4 +1,5 @@
-# A tag vX.Y.Z publishes the image, the chart, install.yaml, the plugin of kubectl and the lab's kernel.
+# A tag vX.Y.Z publishes the image, the chart, install.yaml, the plugin of kubectl and the lab's kernel,
+# after the jobs of soak.yml have passed.
 # A tag with a suffix, such as v0.2.0-rc.1, is a pre-release.
 name: release
 on:
@@ -6,7 +7,12 @@ on:
     tags: ["v[0-9]+.[0-9]+.[0-9]+*"]
 permissions: {}
 jobs:
+  soak:
+    uses: ./.github/workflows/soak.yml
+    permissions:
+      contents: read
   release:
+    needs: soak
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     permissions:
