@@ -60,11 +60,9 @@ func (b *balancer) status() standalone.Status {
 		if item.Holder, since = b.elector.Holder(vip.Name); since > 0 {
 			item.Seconds = election.BootTime().Sub(since).Seconds()
 		}
-		if report := b.cluster.Report(vip.Name); item.Holder == "" && report.Message != "" {
-			item.Why = reason.ForHosts(report.Message)
-		}
-		if refusal := b.speaker.Refusal(vip.Name); refusal != "" {
-			item.Holder, item.Why = "", reason.ForHosts(refusal)
+		verdict, refused := b.speaker.Verdict(vip.Name)
+		if refused || item.Holder == "" && verdict.Found() && vip.Spec.OnLAN() {
+			item.Holder, item.Why = "", reason.ForHosts(verdict.String())
 		} else if !vip.Spec.OnLAN() {
 			item.Holder, item.Why = v1alpha1.BGPNode, b.routes(vip)
 		}

@@ -31,7 +31,7 @@ type Planner struct {
 	result   Result
 
 	candidateMachines []Machine
-	candidates        cache[Candidacy]
+	candidates        cache[*Candidacy]
 }
 
 // nodeSettings are the settings of this node that affect the plans of all VIPs.
@@ -99,18 +99,18 @@ func planVIP(snapshot *Snapshot, vip *v1alpha1.VIP, previous *model.VIP, last *P
 	return in, part
 }
 
-// Candidates returns the candidates of each VIP.
+// Candidates returns the candidates of each VIP. An unchanged result is the same pointer as before.
 func (p *Planner) Candidates(
 	vips []*v1alpha1.VIP, machines []Machine,
 	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
-) []Candidacy {
+) []*Candidacy {
 	machinesChanged := !reflect.DeepEqual(p.candidateMachines, machines)
 	p.candidateMachines = machines
-	return p.candidates.update(vips, func(in *inputs, vip *v1alpha1.VIP, _ Candidacy) bool {
+	return p.candidates.update(vips, func(in *inputs, vip *v1alpha1.VIP, _ *Candidacy) bool {
 		return !machinesChanged && in.hasSpecOf(vip) && in.hasEndpointsOf(endpoints)
-	}, func(vip *v1alpha1.VIP, _ Candidacy) (inputs, Candidacy) {
+	}, func(vip *v1alpha1.VIP, _ *Candidacy) (inputs, *Candidacy) {
 		in := inputs{vip: vip, services: servicesOf(vip, endpoints, decidesCandidates(vip))}
-		return in, Candidates(vip, machines, endpoints)
+		return in, new(Candidates(vip, machines, endpoints))
 	})
 }
 

@@ -192,9 +192,9 @@ func TestPlannerReturnsTheSameResultsAsAFreshPlan(t *testing.T) {
 			if diff := cmp.Diff(want, got, planned); diff != "" {
 				t.Fatalf("history %d, step %d (%s): (-want +got)\n%s", seed, step, change, diff)
 			}
-			var candidates []Candidacy
+			var candidates []*Candidacy
 			for _, vip := range h.VIPs {
-				candidates = append(candidates, Candidates(vip, h.Machines, h.Slices))
+				candidates = append(candidates, new(Candidates(vip, h.Machines, h.Slices)))
 			}
 			if diff := cmp.Diff(candidates, planner.Candidates(h.VIPs, h.Machines, h.Slices), planned); diff != "" {
 				t.Fatalf("history %d, step %d (%s): candidates (-want +got)\n%s", seed, step, change, diff)

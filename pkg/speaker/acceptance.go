@@ -54,11 +54,11 @@ func (r *routing) askRouters(speakers map[string]election.Info) {
 			continue
 		}
 		sessions, own := []model.Session{session}, r.addresses.of(link)
-		for _, route := range r.routes {
-			i := slices.IndexFunc(own, func(a netip.Addr) bool { return a.Is4() == route.VIP.Is4() })
-			if i >= 0 && session.Carries(route.VIP) && r.withheld[route.VIP] == nil &&
-				model.Has(r.kernel, route.VIP) && len(plan.SessionsOf(route.vip.Spec.BGPPeers, sessions)) > 0 {
-				questions = append(questions, question{link, session.Router, own[i], route.VIP, session.Since})
+		for v := range r.routes() {
+			i := slices.IndexFunc(own, func(a netip.Addr) bool { return a.Is4() == v.addr.Is4() })
+			if i >= 0 && session.Carries(v.addr) && v.route.withheld == "" && v.routed &&
+				len(plan.SessionsOf(v.vip.Spec.BGPPeers, sessions)) > 0 {
+				questions = append(questions, question{link, session.Router, own[i], v.addr, session.Since})
 			}
 		}
 	}

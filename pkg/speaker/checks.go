@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
-	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -28,112 +27,52 @@ type Checker interface {
 type checks struct {
 	checker  Checker
 	recorder Recorder
-	metrics  *Metrics
-
-	parts       []*plan.Part         // parts of the last plan, whose backends are checked
-	targets     map[model.Target]int // number of backends for each target
-	down, short int                  // down counts backends, short counts frontends
-	unreached   map[string]bool      // VIPs whose backends all fail their checks
-	reported    []*plan.Part         // VIPs with checks at the last report, if announced here
+	targets  map[model.Target]int // number of backends for each target
 }
 
 func newChecks(config Config, checker Checker) *checks {
-	return &checks{
-		checker:  checker,
-		recorder: config.Recorder,
-		metrics:  config.Metrics,
-		targets:  map[model.Target]int{}, unreached: map[string]bool{},
-	}
+	return &checks{checker: checker, recorder: config.Recorder, targets: map[model.Target]int{}}
 }
 
-// update starts and stops health checks according to the plan.
-func (c *checks) update(result plan.Result) {
-	changed := map[model.Target]bool{}
-	for before, now := range plan.Changes(c.parts, result.Parts) {
-		c.count(before, -1, changed)
-		c.count(now, 1, changed)
+// update starts and stops health checks according to the changed plans.
+func (c *checks) update(changed changes) {
+	wanted := map[model.Target]bool{}
+	count := func(part *plan.Part, by int) {
+		for _, item := range part.Checked {
+			c.targets[item.Target] += by
+			wanted[item.Target] = true
+		}
 	}
-	c.parts = result.Parts
-	for target := range changed {
-		if changed[target] = c.targets[target] > 0; !changed[target] {
+	for _, change := range changed {
+		if change.was.part != change.now.part {
+			count(change.was.planned(), -1)
+			count(change.now.planned(), 1)
+		}
+	}
+	for target := range wanted {
+		if wanted[target] = c.targets[target] > 0; !wanted[target] {
 			delete(c.targets, target)
 		}
 	}
-	if len(changed) > 0 {
-		c.checker.Change(changed)
-	}
-	c.metrics.down.Set(float64(c.down))
-	c.metrics.short.Set(float64(c.short))
-}
-
-// count adds or removes the checks of one VIP, and notes the targets in changed.
-func (c *checks) count(part *plan.Part, by int, changed map[model.Target]bool) {
-	if part == nil {
-		return
-	}
-	for _, item := range part.Checked {
-		c.targets[item.Target] += by
-		changed[item.Target] = true
-		if item.Down {
-			c.down += by
-		}
-	}
-	c.short += by * len(part.Shortfalls)
-	isUp := func(b plan.CheckedBackend) bool { return !b.Down }
-	if by > 0 && len(part.Checked) > 0 && !slices.ContainsFunc(part.Checked, isUp) {
-		c.unreached[part.VIP] = true
-	} else {
-		delete(c.unreached, part.VIP)
+	if len(wanted) > 0 {
+		c.checker.Change(wanted)
 	}
 }
 
 // report makes events about the VIPs that the node announces: a backend went down or came back, or
 // a frontend lost or regained its quorum. A new holder reports all backends that are down, because
 // the last holder may have failed before reporting.
-func (c *checks) report(vips []*v1alpha1.VIP, bound []model.Binding, result plan.Result) {
-	var announced []*plan.Part
-	for _, part := range result.Parts {
-		if len(part.Checked)+len(part.Shortfalls) > 0 && model.Binds(bound, part.State.Addr) {
-			announced = append(announced, part)
+func (c *checks) report(changed changes) {
+	for _, change := range changed {
+		before, now := noPart, change.now.planned()
+		if change.was.tellsBackends {
+			before = change.was.planned()
+		}
+		if change.now.tellsBackends && before != now && len(now.Checked)+len(now.Shortfalls) > 0 {
+			c.reportBackends(change.now.vip, before.Checked, now.Checked)
+			c.reportQuorums(change.now.vip, before.Shortfalls, now.Shortfalls)
 		}
 	}
-	for before, now := range plan.Changes(c.reported, announced) {
-		if now == nil {
-			continue
-		}
-		if before == nil {
-			before = &plan.Part{}
-		}
-		if i, found := slices.BinarySearchFunc(vips, now.VIP, byName); found {
-			c.reportBackends(vips[i], before.Checked, now.Checked)
-			c.reportQuorums(vips[i], before.Shortfalls, now.Shortfalls)
-		}
-	}
-	c.reported = announced
-}
-
-func byName(vip *v1alpha1.VIP, name string) int { return cmp.Compare(vip.Name, name) }
-
-// Backends describes the backends of a VIP from the view of this node: "ready/all", with the
-// reason for the first backend that is down. The result is empty for an unknown VIP.
-func (s *Speaker) Backends(vip string) string {
-	parts := s.parts.Load()
-	if parts == nil {
-		return ""
-	}
-	i, known := slices.BinarySearchFunc(*parts, vip,
-		func(p *plan.Part, name string) int { return cmp.Compare(p.VIP, name) })
-	if !known {
-		return ""
-	}
-	part := (*parts)[i]
-	for _, item := range part.Checked {
-		if item.Down {
-			return fmt.Sprintf("%s: %s: %s", part.Backends, describeBackend(item),
-				s.checks.checker.Verdict(item.Target).Reason)
-		}
-	}
-	return part.Backends.String()
 }
 
 // reportBackends makes the events about the backends of one VIP.

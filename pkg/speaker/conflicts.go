@@ -59,7 +59,6 @@ type conflicts struct {
 	renewed    map[string]time.Time     // last heartbeat of each other node
 	releasedAt map[netip.Addr]time.Time // when this node last released an address
 	probed     bool                     // the elector asks on the LAN before it takes a VIP
-	occupied   int                      // VIPs by BGP whose address another host uses
 }
 
 func newConflicts(config Config, notify func()) *conflicts {
@@ -143,10 +142,8 @@ func (c *conflicts) admit(vips []*v1alpha1.VIP, bindings []model.Binding) ([]mod
 	defer c.mu.Unlock()
 	maps.Copy(c.addresses, added)
 	admitted := make([]model.Binding, 0, len(bindings))
-	wanted := make(map[netip.Addr]bool, len(bindings))
 	ask := false
 	for _, b := range bindings {
-		wanted[b.Addr] = true
 		state := c.addresses[b.Addr]
 		if state.binding != b { // the VIP moved to another interface, with other hosts
 			state.binding, state.probing, state.nextProbe = b, false, time.Time{}
@@ -157,8 +154,7 @@ func (c *conflicts) admit(vips []*v1alpha1.VIP, bindings []model.Binding) ([]mod
 			state.nextProbe, ask = time.Now(), true
 		}
 	}
-	c.dropUnwanted(wanted)
-	c.updateMetric()
+	c.dropUnwanted(bindings)
 	if ask {
 		wake(c.wakeUp)
 	}
@@ -167,12 +163,15 @@ func (c *conflicts) admit(vips []*v1alpha1.VIP, bindings []model.Binding) ([]mod
 
 // dropUnwanted forgets unwanted addresses, and records the time of their release. The caller holds
 // the lock.
-func (c *conflicts) dropUnwanted(wanted map[netip.Addr]bool) {
+func (c *conflicts) dropUnwanted(wanted []model.Binding) {
 	now := time.Now()
 	maps.DeleteFunc(c.releasedAt,
 		func(_ netip.Addr, at time.Time) bool { return now.Sub(at) >= recentlyHeld })
+	if len(c.addresses) == len(wanted) {
+		return
+	}
 	for addr, state := range c.addresses {
-		if wanted[addr] {
+		if model.Binds(wanted, addr) {
 			continue
 		}
 		if state.free {
@@ -300,7 +299,6 @@ func (c *conflicts) probe(ctx context.Context, bindings []model.Binding) {
 			c.removeRival(state, mac)
 		}
 	}
-	c.updateMetric()
 }
 
 func nextProbeTime() time.Time { return time.Now().Add(probeInterval + rand.N(probeJitter)) }
@@ -334,7 +332,6 @@ func (c *conflicts) handleSighting(sighting model.Sighting) {
 		state.free, state.probesNeeded, state.nextProbe = false, freeProbes, nextProbeTime()
 	}
 	if c.addRival(state, sighting) || yields {
-		c.updateMetric()
 		c.notify()
 	}
 	// The kernel or the announcer answers probes of other hosts.

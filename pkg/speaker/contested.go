@@ -42,26 +42,14 @@ type rival struct {
 	claims bool // false: the host has only probed the address
 }
 
-func (state *contested) message(node string) string {
-	if len(state.rivals) == 0 {
-		return ""
-	}
+func (state *contested) finding(node string) reason.Finding {
 	var hosts []string
 	for _, mac := range slices.Sorted(maps.Keys(state.rivals)) {
 		use := "asks for it"
 		if state.rivals[mac].claims {
 			use = "uses it"
 		}
-		hosts = append(
-			hosts,
-			fmt.Sprintf(
-				"host %s %s (heard on %s of node %s)",
-				mac,
-				use,
-				state.rivals[mac].iface,
-				node,
-			),
-		)
+		hosts = append(hosts, fmt.Sprintf("host %s %s (heard on %s of node %s)", mac, use, state.rivals[mac].iface, node))
 	}
 	if more := len(hosts) - rivalsNamed; more > 0 {
 		hosts = append(hosts[:rivalsNamed], fmt.Sprintf("%d more", more))
@@ -70,32 +58,22 @@ func (state *contested) message(node string) string {
 	if state.free {
 		kind = reason.Contested
 	}
-	return kind.For(state.binding.Addr, strings.Join(hosts, ", ")).String()
+	return kind.For(state.binding.Addr, strings.Join(hosts, ", "))
 }
 
-// message names the rivals for an address, and the remedy. Without rivals the text is empty.
-// refused says that the speaker does not bind the address because of the rivals.
-func (c *conflicts) message(addr netip.Addr) (text string, refused bool) {
+// findings names the rivals of each address that has any.
+func (c *conflicts) findings() (all map[netip.Addr]reason.Finding) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	state := c.addresses[addr]
-	if state == nil {
-		return "", false
-	}
-	text = state.message(c.config.Node)
-	return text, text != "" && !state.free
-}
-
-// hasRivals reports whether any address has a rival.
-func (c *conflicts) hasRivals() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, state := range c.addresses {
+	for addr, state := range c.addresses {
 		if len(state.rivals) > 0 {
-			return true
+			if all == nil {
+				all = map[netip.Addr]reason.Finding{}
+			}
+			all[addr] = state.finding(c.config.Node)
 		}
 	}
-	return false
+	return all
 }
 
 // addRival remembers a foreign host and makes an event if the host is new. news says that the
@@ -117,7 +95,7 @@ func (c *conflicts) addRival(state *contested, sighting model.Sighting) (news bo
 	}
 	c.config.Metrics.conflicts.Inc()
 	c.event(state, corev1.EventTypeWarning, v1alpha1.VIPReasonConflict,
-		state.message(c.config.Node))
+		state.finding(c.config.Node).String())
 	return true
 }
 
@@ -147,26 +125,5 @@ func (c *conflicts) expireRivals(now time.Time) (some bool) {
 			}
 		}
 	}
-	if some {
-		c.updateMetric()
-	}
 	return some
-}
-
-// countOccupied passes the number of VIPs by BGP whose address another host uses, for the metric.
-func (c *conflicts) countOccupied(n int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.occupied = n
-}
-
-// updateMetric sets the number of contested addresses. The caller holds the lock.
-func (c *conflicts) updateMetric() {
-	n := c.occupied
-	for _, state := range c.addresses {
-		if len(state.rivals) > 0 {
-			n++
-		}
-	}
-	c.config.Metrics.contested.Set(float64(n))
 }

@@ -18,7 +18,7 @@ const hurryTimeout = 6 * time.Second
 
 // depart prepares the routes for a stop that leaves the VIPs in the kernel. Routers keep the routes of an
 // ended process whatever BFD says. That is right for a speaker that is replaced, and wrong for a reboot.
-func (r *routing) depart(ctx context.Context, parts *[]*plan.Part) {
+func (r *routing) depart(ctx context.Context) {
 	if !r.announces() || len(r.peers) == 0 {
 		return
 	}
@@ -33,7 +33,7 @@ func (r *routing) depart(ctx context.Context, parts *[]*plan.Part) {
 		r.withdraw(ctx)
 	case model.StopUnknown:
 		logger.Info("Preparing the BGP routes for a new speaker and for a reboot")
-		if err := r.stepBack(ctx, parts); err != nil {
+		if err := r.stepBack(ctx); err != nil {
 			logger.Error(err, "Routers may send packets to this node after a reboot", "for", bgp.RestartTime)
 		}
 	}
@@ -42,30 +42,24 @@ func (r *routing) depart(ctx context.Context, parts *[]*plan.Part) {
 // stepBack does what suits both a new speaker and a reboot: routers shall keep the routes no longer than
 // their hold time. BFD would notice a loss of power sooner than a new speaker starts. So with BFD routers
 // shall prefer other nodes at once, where connections continue there.
-func (r *routing) stepBack(ctx context.Context, parts *[]*plan.Part) error {
+func (r *routing) stepBack(ctx context.Context) error {
 	bfd := slices.ContainsFunc(r.bgp.Router.Sessions(), func(s bgp.Session) bool { return s.BFDUp })
-	masqueraded := map[string]bool{}
-	if parts != nil {
-		for _, part := range *parts {
-			masqueraded[part.VIP] = part.Remarks != ""
-		}
-	}
-	moves := func(r route) bool { return bfd && plan.ContinuesElsewhere(r.vip) && !masqueraded[r.vip.Name] }
+	moves := func(v *row) bool { return bfd && plan.ContinuesElsewhere(v.vip) && v.planned().Remarks == "" }
 	fixed := map[netip.Prefix]bool{} // aggregates that must stay for one of their VIPs
-	for _, route := range r.routes {
-		fixed[route.Aggregate] = fixed[route.Aggregate] || !route.Single && !moves(route)
+	for v := range r.routes() {
+		fixed[v.route.Aggregate] = fixed[v.route.Aggregate] || !v.route.Single && !moves(v)
 	}
 	stay, move := false, false
-	for i, route := range r.routes {
+	for v := range r.routes() {
 		switch {
-		case route.alone && !route.Aggregate.IsValid(): // routers have no other node
-		case moves(route) && !fixed[route.Aggregate]:
-			r.routes[i].Rank, move = route.Rank+plan.RankStopping, true
+		case v.route.alone && !v.route.Aggregate.IsValid(): // routers have no other node
+		case moves(v) && !fixed[v.route.Aggregate]:
+			v.route.rank, move = v.route.rank+plan.RankStopping, true
 		default:
 			stay = true
 		}
 	}
-	r.announce(ctx, r.kernel, r.worse)
+	r.announce(ctx, r.worse)
 	if stay {
 		ctx, cancel := context.WithTimeout(ctx, hurryTimeout)
 		defer cancel()

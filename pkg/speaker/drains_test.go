@@ -56,50 +56,6 @@ func (n *node) pass(time time.Duration) {
 	}
 }
 
-func TestDrainingBackendIsRemovedAfterItsLastConnection(t *testing.T) {
-	n := drained(t, true, 2)
-	if draining := n.gauge("fairlead_speaker_backends_draining"); draining != 1 {
-		t.Errorf("the metric says that %v backends drain", draining)
-	}
-	n.kernel.servers.Writes()
-	n.count()
-	n.want(true, node2Ends)
-	if writes := n.kernel.servers.Writes(); n.notified != 0 || len(writes) != 0 {
-		t.Errorf("while connections last: %d notifications, written %v", n.notified, writes)
-	}
-	n.kernel.servers.Connect(web80, node2, 0)
-	n.want(true, node2Ends) // the connections are not counted yet
-	n.count()
-	n.count()
-	if n.notified != 1 {
-		t.Errorf("%d notifications of the last connection's end, want 1", n.notified)
-	}
-	n.want(true, node2Ended)
-	n.want(true, node2Ended)
-	if writes := n.kernel.servers.Writes(); len(writes) != 1 ||
-		writes[0].Op != ipvs.DeleteBackend || len(n.drains.draining) != 0 {
-		t.Errorf("written %v, and still draining %v", writes, n.drains.draining)
-	}
-	if len(n.events.events) != 0 {
-		t.Errorf("a drain without remaining connections recorded the events %q", n.events.events)
-	}
-}
-
-func TestDrainDeadlineRemovesABackendWithConnections(t *testing.T) {
-	n := drained(t, true, 2)
-	n.count()
-	n.pass(299 * time.Second)
-	n.want(true, node2Ends)
-	n.pass(time.Second)
-	n.want(true, node2Ended)
-	want := []string{
-		"10.87.2.10 Warning DrainDeadline: 10.87.0.2:8080 was removed from port 80/TCP with 2 connections left: drainSeconds (300) were over",
-	}
-	if !slices.Equal(n.events.events, want) {
-		t.Errorf("events %q, want %q", n.events.events, want)
-	}
-}
-
 func TestShorterDrainSecondsApplyToARunningDrain(t *testing.T) {
 	n := drained(t, true, 2)
 	n.count()

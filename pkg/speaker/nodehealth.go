@@ -60,10 +60,10 @@ func newNodeHealth() *nodeHealth {
 }
 
 // update takes the ports and pod counts from the plan.
-func (h *nodeHealth) update(result plan.Result) {
+func (h *nodeHealth) update(rows []*row) {
 	want := map[int32]plan.Local{}
-	for _, part := range result.Parts {
-		for _, local := range part.Local {
+	for _, r := range rows {
+		for _, local := range r.planned().Local {
 			if _, known := want[local.Port]; !known {
 				want[local.Port] = local
 			}

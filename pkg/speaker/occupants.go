@@ -43,14 +43,9 @@ type occupants struct {
 	wakeUp  chan struct{}         // buffered: a probe is due
 
 	// The reconcile goroutine uses these fields.
-	vips     []*v1alpha1.VIP // arguments of the last call of track
-	machines []plan.Machine
 	links    plan.Links
-	began    time.Time       // of the first call of update
-	barred   map[string]bool // VIPs that get no route, by name
-	refused  []refusal       // the barred VIPs with an occupant, unless a holder reports it
-	messages map[netip.Addr]string
-	from, to []*v1alpha1.VIP // argument and result of the last call of without
+	began    time.Time                     // of the first call of fill
+	findings map[netip.Addr]reason.Finding // for VIPs without a holder that reports the conflict
 
 	mu      sync.Mutex
 	watched map[netip.Addr]*watched
@@ -76,44 +71,53 @@ type watched struct {
 func newOccupants(config Config, foreign func(string) bool, notify func()) *occupants {
 	return &occupants{
 		config: config, notify: notify, foreign: foreign, wakeUp: make(chan struct{}, 1),
-		watched: map[netip.Addr]*watched{},
+		watched: map[netip.Addr]*watched{}, findings: map[netip.Addr]reason.Finding{},
 	}
 }
 
-// track finds the VIPs to watch. routed are the VIPs that the kernel serves. The caller holds mu.
-func (o *occupants) track(vips []*v1alpha1.VIP, machines []plan.Machine, routed []netip.Addr) {
-	if !model.Same(o.machines, machines) {
-		o.links = plan.LinksOf(machines, o.config.Node)
-	} else if model.Same(o.vips, vips) {
-		return
+// fill fills the column barred. owners has the addresses of nodes. starting says that a new speaker does not
+// know yet which VIPs of its predecessor may stay.
+func (o *occupants) fill(
+	t *table, nodes *nodes, speakers map[string]election.Info, owners *plan.OwnAddresses, now time.Time,
+) (starting bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if nodes.changed {
+		o.links = plan.LinksOf(nodes.machines, o.config.Node)
 	}
-	o.vips, o.machines = vips, machines
+	if nodes.changed || t.differs(func(was, now *row) bool { return was.vip != now.vip || was.refusal != now.refusal }) {
+		o.track(t)
+	}
+	starting = o.update(speakers, owners, now)
+	for _, r := range t.all() {
+		w := o.watched[r.addr]
+		r.barred = w != nil && !w.served && !starting
+	}
+	return starting
+}
+
+// track finds the VIPs to watch. The caller holds mu.
+func (o *occupants) track(t *table) {
 	before := o.watched
 	o.watched = map[netip.Addr]*watched{}
-	for _, vip := range vips {
-		if !vip.Spec.ByBGP() {
+	for _, r := range t.all() {
+		vip, addr := r.vip, r.addr
+		if !vip.Spec.ByBGP() || r.refusal.Found() || !addr.IsValid() {
 			continue
 		}
-		addr, err := netip.ParseAddr(vip.Spec.Address)
 		iface, first := o.links.Around(addr, vip)
 		w := before[addr]
-		if err != nil || first == "" && (w == nil || w.occupant == "" || w.served) {
+		if first == "" && (w == nil || w.occupant == "" || w.served) {
 			continue
 		}
 		if w == nil {
-			w = &watched{served: model.Has(routed, addr) || o.isAnnounced(vip.Name)}
+			w = &watched{served: r.routed || meta.IsStatusConditionTrue(vip.Status.Conditions, v1alpha1.VIPHeld)}
 		}
 		if w.iface != iface {
 			w.due, w.probed, w.found = time.Time{}, false, model.Occupant{}
 		}
 		w.vip, w.iface, w.first, o.watched[addr] = vip, iface, first, w
 	}
-}
-
-// isAnnounced reports whether the cluster serves a VIP, according to its status.
-func (o *occupants) isAnnounced(name string) bool {
-	vip := o.config.Cluster.VIP(name)
-	return vip != nil && meta.IsStatusConditionTrue(vip.Status.Conditions, v1alpha1.VIPHeld)
 }
 
 // report is an occupant with the node that found it.
@@ -135,16 +139,15 @@ func reportsOf(speakers map[string]election.Info, self string) map[netip.Addr]re
 	return reports
 }
 
-// update decides which VIPs this node may serve. owners has the addresses of nodes. starting says that
-// a new speaker does not know yet which VIPs of its predecessor may stay.
+// update decides which VIPs this node may serve: see fill. The caller holds mu.
 func (o *occupants) update(
 	speakers map[string]election.Info, owners *plan.OwnAddresses, now time.Time,
 ) (starting bool) {
 	if o.began.IsZero() {
 		o.began = now
 	}
-	barred, reports := map[string]bool{}, reportsOf(speakers, o.config.Node)
-	o.refused, o.messages = nil, map[netip.Addr]string{}
+	reports := reportsOf(speakers, o.config.Node)
+	clear(o.findings)
 	for addr, w := range o.watched {
 		occupant := o.occupantOf(w, reports[addr])
 		if owner, owned := owners.Owner(addr); owned && owner.IsNode() {
@@ -155,22 +158,9 @@ func (o *occupants) update(
 			wake(o.wakeUp)
 		}
 		if w.occupant != "" && !w.vip.Spec.OnLAN() {
-			o.messages[addr] = w.message()
+			o.findings[addr] = w.finding()
 		}
-		if w.served {
-			continue
-		}
-		barred[w.vip.Name] = true
-		starting = starting || w.occupant == "" && now.Sub(o.began) < startWait
-		if message := o.messages[addr]; message != "" {
-			o.refused = append(o.refused, refusal{w.vip, v1alpha1.VIPReasonConflict, message})
-		}
-	}
-	if starting {
-		barred, o.refused = nil, nil
-	}
-	if !maps.Equal(o.barred, barred) {
-		o.barred, o.from = barred, nil
+		starting = starting || !w.served && w.occupant == "" && now.Sub(o.began) < startWait
 	}
 	return starting
 }
@@ -201,7 +191,7 @@ func (o *occupants) decide(w *watched, occupant string, now time.Time) {
 		if isNew && w.found.MAC != "" && !w.vip.Spec.OnLAN() {
 			o.config.Metrics.conflicts.Inc()
 			if w.served { // otherwise the refusal makes the event
-				o.config.Recorder.Event(w.vip, corev1.EventTypeWarning, v1alpha1.VIPReasonConflict, w.message())
+				o.config.Recorder.Event(w.vip, corev1.EventTypeWarning, v1alpha1.VIPReasonConflict, w.finding().String())
 			}
 		}
 	case w.served:
@@ -231,25 +221,12 @@ func (o *occupants) schedule(w *watched, reported bool, now time.Time) bool {
 	return false
 }
 
-func (w *watched) message() string {
+func (w *watched) finding() reason.Finding {
 	kind := reason.Occupied
 	if w.served {
 		kind = reason.Shadowed
 	}
-	return kind.For(w.vip.Spec.Address, w.occupant).String()
-}
-
-// without removes the barred VIPs that no node holds, so that no rule stands between the node and the
-// occupant. If nothing changed, without returns the same slice as before.
-func (o *occupants) without(vips []*v1alpha1.VIP) []*v1alpha1.VIP {
-	if len(o.barred) == 0 {
-		return vips
-	}
-	if o.from == nil || !model.Same(o.from, vips) {
-		o.from, o.to = vips, slices.DeleteFunc(slices.Clone(vips),
-			func(vip *v1alpha1.VIP) bool { return o.barred[vip.Name] && !vip.Spec.OnLAN() })
-	}
-	return o.to
+	return kind.For(w.vip.Spec.Address, w.occupant)
 }
 
 // published lists the occupants that this node found, for the heartbeat.
@@ -324,19 +301,4 @@ func (o *occupants) probe(ctx context.Context, now time.Time) (ended bool) {
 		w.probed = true
 	}
 	return true
-}
-
-// vet finds the VIPs by BGP that this node must not serve. The result says whether the speaker knows
-// enough to remove VIPs from the kernel and to open sessions.
-func (s *Speaker) vet(machines []plan.Machine, status election.Status) (settled bool) {
-	if !status.Settled || s.routing.bgp.Router == nil {
-		return status.Settled
-	}
-	o, vips := s.occupants, s.unowned(machines)
-	o.mu.Lock()
-	o.track(vips, machines, s.routed)
-	starting := o.update(status.Speakers, &s.ownAddresses.nodes, time.Now())
-	o.mu.Unlock()
-	s.conflicts.countOccupied(len(o.messages))
-	return !starting
 }

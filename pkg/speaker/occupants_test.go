@@ -19,14 +19,6 @@ import (
 
 const machineMAC, nodeMAC = "02:00:00:00:00:99", "02:00:00:00:00:02"
 
-// oneVIP is a cluster with one VIP.
-type oneVIP struct {
-	Cluster
-	vip *v1alpha1.VIP
-}
-
-func (c oneVIP) VIP(string) *v1alpha1.VIP { return c.vip }
-
 // racks has the nodes n1 and n2 in the network of a VIP, and n3 in another network.
 type racks struct {
 	*testing.T
@@ -36,20 +28,21 @@ type racks struct {
 	nodes    []*occupants
 	links    []*announce.Fake
 	infos    map[string]election.Info
+	tables   map[*occupants]*table
 }
 
 func newRacks(t *testing.T, vip *v1alpha1.VIP) *racks {
-	r := &racks{T: t, now: time.Now(), vips: []*v1alpha1.VIP{vip}, infos: map[string]election.Info{}}
+	r := &racks{T: t, now: time.Now(), vips: []*v1alpha1.VIP{vip}, infos: map[string]election.Info{}, tables: map[*occupants]*table{}}
 	for i, network := range []string{"10.87.0.0/16", "10.87.0.0/16", "10.88.0.0/16"} {
 		name, link := []string{"n1", "n2", "n3"}[i], announce.NewFake(announce.Config{})
 		r.machines = append(r.machines, plan.Machine{Name: name, Interfaces: []model.Interface{
 			{Name: "eth0", MAC: nodeMAC, Prefixes: []netip.Prefix{netip.MustParsePrefix(network)}},
 		}})
 		o := newOccupants(Config{
-			Node: name, Cluster: oneVIP{vip: vip}, Recorder: &eventLog{}, Metrics: newMetrics(),
+			Node: name, Recorder: &eventLog{}, Metrics: newMetrics(),
 			Kernel: datapath.Kernel{Announcer: link},
 		}, func(mac string) bool { return mac != nodeMAC }, func() {})
-		o.began = r.now.Add(-time.Hour)
+		o.began, r.tables[o] = r.now.Add(-time.Hour), &table{}
 		r.nodes, r.links = append(r.nodes, o), append(r.links, link)
 	}
 	return r
@@ -64,16 +57,23 @@ func (r *racks) answers(mac string, asking bool) {
 	}
 }
 
+// fill runs a node's step of a reconcile.
+func (r *racks) fill(o *occupants) (starting bool) {
+	r.tables[o].begin(r.vips)
+	return o.fill(r.tables[o], &nodes{machines: r.machines, changed: true}, r.infos, &plan.OwnAddresses{}, r.now)
+}
+
+func (r *racks) row(o *occupants) *row { return &r.tables[o].rows[0] }
+
 // play lets time pass, and returns the nodes that served the VIP at any moment and at the end.
 func (r *racks) play(d time.Duration) (ever, last string) {
 	var all, serving []string
 	for end := r.now.Add(d); r.now.Before(end); r.now = r.now.Add(time.Second / 2) {
 		serving = nil
 		for _, o := range slices.Backward(r.nodes) {
-			o.track(r.vips, r.machines, nil)
-			o.update(r.infos, &plan.OwnAddresses{}, r.now)
+			r.fill(o)
 			r.infos[o.config.Node] = election.Info{Occupants: o.published()}
-			if !o.barred[r.vips[0].Name] {
+			if !r.row(o).barred {
 				serving = slices.Insert(serving, 0, o.config.Node)
 			}
 			o.probe(r.Context(), r.now)
@@ -98,9 +98,9 @@ func TestNoNodeTakesTheAddressOfAMachineByBGP(t *testing.T) {
 		t.Errorf("%s served the address of a machine", ever)
 	}
 	for _, o := range r.nodes {
-		if len(o.refused) != 1 || !strings.Contains(o.refused[0].message, "host "+machineMAC+" uses it (heard on eth0 of node n1)") ||
-			len(o.without(r.vips)) > 0 {
-			t.Errorf("%s refuses %v, and programs %v", o.config.Node, o.refused, o.without(r.vips))
+		if found := o.findings[vip4]; r.row(o).admitted() ||
+			!strings.Contains(found.Sentence, "host "+machineMAC+" uses it (heard on eth0 of node n1)") {
+			t.Errorf("%s found %q, and programs the VIP: %t", o.config.Node, found, r.row(o).admitted())
 		}
 	}
 	r.probes()
@@ -153,7 +153,7 @@ func TestAServedVIPStaysAndReportsALaterMachine(t *testing.T) {
 	if _, last := r.play(watchEvery + 2*time.Second); last != "n1 n2 n3" {
 		t.Errorf("only %q still serve the VIP", last)
 	}
-	if text := r.nodes[2].messages[vip4]; !strings.Contains(text, machineMAC) || !strings.Contains(text, "stays announced") {
+	if text := r.nodes[2].findings[vip4].String(); !strings.Contains(text, machineMAC) || !strings.Contains(text, "stays announced") {
 		t.Errorf("the report is %q", text)
 	}
 }
@@ -173,8 +173,8 @@ func TestAVIPWithBothWaysStaysInTheElection(t *testing.T) {
 	vip.Spec.Announce = append(vip.Spec.Announce, v1alpha1.AnnounceLAN)
 	r := newRacks(t, vip)
 	r.answers(machineMAC, false)
-	if ever, _ := r.play(5 * time.Second); ever != "" || len(r.nodes[0].without(r.vips)) != 1 {
-		t.Errorf("%q have a route, and the election knows %v", ever, r.nodes[0].without(r.vips))
+	if ever, _ := r.play(5 * time.Second); ever != "" || !r.row(r.nodes[0]).admitted() {
+		t.Errorf("%q have a route, or the election does not know the VIP", ever)
 	}
 }
 
@@ -182,11 +182,10 @@ func TestANewSpeakerKeepsVIPsWhileItProbes(t *testing.T) {
 	r := newRacks(t, routedVIP(vip4))
 	o := r.nodes[0]
 	o.began = time.Time{}
-	o.track(r.vips, r.machines, nil)
-	if starting := o.update(nil, &plan.OwnAddresses{}, r.now); !starting || len(o.barred) > 0 {
-		t.Errorf("starting %t, barred %v", starting, o.barred)
+	if starting := r.fill(o); !starting || r.row(o).barred {
+		t.Errorf("starting %t, barred %t", starting, r.row(o).barred)
 	}
-	if o.probe(t.Context(), r.now); o.update(nil, &plan.OwnAddresses{}, r.now) {
+	if o.probe(t.Context(), r.now); r.fill(o) {
 		t.Error("the speaker still waits after its probe")
 	}
 }

@@ -1,17 +1,13 @@
 package speaker
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/kube"
-	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 // ownAddresses refuses VIPs whose address belongs to a node or to a router of the nodes. The controller
@@ -20,60 +16,26 @@ import (
 type ownAddresses struct {
 	config Config
 	nodes  plan.OwnAddresses
-
-	vips         []*v1alpha1.VIP // the last argument of admit
-	admitted     []*v1alpha1.VIP // the last result of admit
-	refused      []refusal
-	recheckAfter time.Duration // when to call admit again even if nothing changed; 0: never
 }
 
-// refusal is a VIP that no node may program, with the reason.
-type refusal struct {
-	vip             *v1alpha1.VIP
-	reason, message string
-}
-
-// vips lists the VIPs that this node may program.
-func (s *Speaker) vips(machines []plan.Machine) []*v1alpha1.VIP {
-	return s.occupants.without(s.unowned(machines))
-}
-
-// unowned lists the VIPs whose address belongs to no node and no router.
-func (s *Speaker) unowned(machines []plan.Machine) []*v1alpha1.VIP {
-	return s.ownAddresses.admit(s.cluster.VIPs(), machines, s.routing.listPeers(), time.Now())
-}
-
-// refusals lists the VIPs that vips left out for a reason to report.
-func (s *Speaker) refusals() []refusal {
-	return slices.Concat(s.ownAddresses.refused, s.occupants.refused)
-}
-
-// admit removes the refused VIPs from a list. If nothing changed, admit returns the same slice as
-// before.
-func (o *ownAddresses) admit(
-	vips []*v1alpha1.VIP, machines []plan.Machine, peers []*v1alpha1.BGPPeer, now time.Time,
-) []*v1alpha1.VIP {
-	changed, recheckAfter := o.nodes.See(machines, peers, now)
-	o.recheckAfter = recheckAfter
-	if !changed && o.admitted != nil && model.Same(o.vips, vips) {
-		return o.admitted
-	}
-	o.vips, o.admitted, o.refused = vips, make([]*v1alpha1.VIP, 0, len(vips)), nil
-	for _, vip := range vips {
-		if owner := o.ownerOf(vip); owner != "" {
-			o.refused = append(o.refused, refusal{vip, v1alpha1.VIPReasonNodeAddress, fmt.Sprintf(
-				"no node announces %s, which is %s: use another address for the VIP", vip.Spec.Address, owner)})
-		} else {
-			o.admitted = append(o.admitted, vip)
+// fill fills the column refusal, and returns when to call it again even if nothing changed, or 0.
+func (o *ownAddresses) fill(t *table, machines []plan.Machine, peers []*v1alpha1.BGPPeer, now time.Time) time.Duration {
+	changed, again := o.nodes.See(machines, peers, now)
+	for was, r := range t.all() {
+		if !changed && !t.redo && was.vip == r.vip {
+			continue
+		}
+		r.refusal = reason.Finding{}
+		if owner := o.ownerOf(r.vip, r.addr); owner != "" {
+			r.refusal = reason.NodeAddress.For(r.vip.Spec.Address, owner)
 		}
 	}
-	return o.admitted
+	return again
 }
 
 // ownerOf describes the owner that keeps all nodes from a VIP, or returns "".
-func (o *ownAddresses) ownerOf(vip *v1alpha1.VIP) string {
-	addr, err := netip.ParseAddr(vip.Spec.Address)
-	if err != nil {
+func (o *ownAddresses) ownerOf(vip *v1alpha1.VIP, addr netip.Addr) string {
+	if !addr.IsValid() {
 		return ""
 	}
 	owner, owned := o.nodes.Owner(addr)
@@ -97,41 +59,4 @@ func (o *ownAddresses) hidesAPIServer(vip *v1alpha1.VIP, addr netip.Addr) bool {
 	return !plan.IsExposed(vip) && !slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
 		return f.Port == int32(o.config.BGP.APIServer.Port())
 	})
-}
-
-// refuse reports the refused VIPs if this speaker reports for all nodes. The caller holds mu.
-func (r *reporter) refuse(refused []refusal, reports bool) {
-	if len(refused) == 0 && len(r.refused) == 0 {
-		return
-	}
-	before := r.refused
-	r.refused = make(map[string]string, len(refused))
-	for _, refusal := range refused {
-		vip := refusal.vip
-		delete(r.views, vip.Name) // so that a VIP that is admitted again is reported again
-		delete(r.reports, vip.Name)
-		if !reports {
-			continue
-		}
-		report := kube.VIPReport{
-			Services: services(vip),
-			Reason:   refusal.reason,
-			Message:  refusal.message,
-		}
-		if refusal.reason == v1alpha1.VIPReasonConflict {
-			report.Conflict = refusal.message
-		}
-		r.reports[vip.Name], r.refused[vip.Name] = report, refusal.message
-		if before[vip.Name] != refusal.message {
-			r.config.Recorder.Event(vip, corev1.EventTypeWarning, report.Reason, report.Message)
-			r.pending[vip.Name] = true
-		} else if !statusMatches(vip, report) {
-			r.pending[vip.Name] = true
-		}
-	}
-	for name := range before {
-		if r.refused[name] == "" && r.views[name] == (vipView{}) {
-			delete(r.reports, name) // the VIP is gone
-		}
-	}
 }

@@ -2,8 +2,8 @@ package speaker
 
 import (
 	"errors"
-	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,6 +16,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 // mistyped returns a BGPPeer with another AS number, which is younger than those of bgpPeer.
@@ -80,21 +81,20 @@ func TestWithheldRoutesArePublishedAndDelayNoOther(t *testing.T) {
 		for addr := vip6; len(unplaced) < count; addr = addr.Next() {
 			vips, unplaced[addr] = append(vips, routedVIP(addr)), errors.New("IPv6 is disabled")
 		}
-		candidacy := plan.Candidacy{Ranks: map[string]int{"n1": 0}}
-		candidates := make([]plan.Candidacy, len(vips))
-		for i := range candidates {
-			candidates[i] = candidacy
-		}
-		r.serve(vips, candidates, time.Now())
-		r.noteFailures(datapath.Outcome{Unplaced: unplaced})
-		if r.announce(t.Context(), []netip.Addr{vip4}, 0); len(router.routes) != 1 {
+		slices.SortFunc(vips, func(a, b *v1alpha1.VIP) int { return strings.Compare(a.Name, b.Name) })
+		planAll(r, vips...)
+		four, six := &r.table.rows[0], &r.table.rows[1]
+		four.routed = true
+		r.fillBlocked(datapath.Outcome{Unplaced: unplaced})
+		if r.announce(t.Context(), 0); len(router.routes) != 1 {
 			t.Errorf("routes %v, want the one for IPv4 at once", router.routes)
 		}
-		info := election.Info{Withheld: r.publishWithheld(), Sessions: []model.Session{{Router: router1}}}
+		r.table.commit(func(*row) {})
+		info := election.Info{Withheld: withheldOf(r.table.published()), Sessions: []model.Session{{Router: router1}}}
 		speakers := map[string]election.Info{"n1": info}
-		if len(info.Withheld) != 1 || routeProblem(vip4, nil, candidacy, speakers) != "" ||
-			routeProblem(vip6, nil, candidacy, speakers) != "no node announces it: n1: IPv6 is disabled" {
-			t.Errorf("of %d routes: withheld %v, problem %q", count, info.Withheld, routeProblem(vip6, nil, candidacy, speakers))
+		if got := judgeRouted(six, reason.Finding{}, speakers).String(); len(info.Withheld) != 1 ||
+			judgeRouted(four, reason.Finding{}, speakers).Reason != reason.Routed || got != "no node announces it: n1: IPv6 is disabled" {
+			t.Errorf("of %d routes: withheld %v, problem %q", count, info.Withheld, got)
 		}
 	}
 }
@@ -128,10 +128,11 @@ func TestAddressesOfRoutersAndNetworksAreRefused(t *testing.T) {
 		o := ownAddresses{config: Config{
 			TakesNodeAddresses: test.listed, BGP: &BGP{APIServer: netip.MustParseAddrPort("192.0.2.1:6443")},
 		}}
-		admitted := o.admit([]*v1alpha1.VIP{vip}, []plan.Machine{machine},
-			[]*v1alpha1.BGPPeer{bgpPeer("fabric", "10.87.254.1")}, time.Now())
-		if (len(admitted) == 1) != (test.owner == "") || !strings.Contains(fmt.Sprint(o.refused), test.owner) {
-			t.Errorf("%+v: refused %v", test, o.refused)
+		var rows table
+		rows.begin([]*v1alpha1.VIP{vip})
+		o.fill(&rows, []plan.Machine{machine}, []*v1alpha1.BGPPeer{bgpPeer("fabric", "10.87.254.1")}, time.Now())
+		if r := rows.rows[0]; r.admitted() != (test.owner == "") || !strings.Contains(r.refusal.Sentence, test.owner) {
+			t.Errorf("%+v: refused: %v", test, r.refusal)
 		}
 	}
 }

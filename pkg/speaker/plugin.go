@@ -25,16 +25,3 @@ func (s *Speaker) readPlugin(ctx context.Context) {
 	}
 	s.skipsNetfilter.Store(skips)
 }
-
-// noteBypass keeps the reason why the plugin may not see packets to pods of this node. A change needs
-// another plan, which tells the owners of the Services.
-func (s *Speaker) noteBypass(reason error) {
-	bypass := ""
-	if reason != nil {
-		bypass = reason.Error()
-	}
-	if bypass != s.derived.bypass {
-		s.derived.bypass = bypass
-		s.Notify()
-	}
-}

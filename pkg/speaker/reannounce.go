@@ -16,9 +16,9 @@ func (s *Speaker) reannounce(now []model.Interface) {
 		if known {
 			continue
 		}
-		for _, binding := range s.derived.bound {
-			if binding.Interface == item.Name {
-				s.config.Kernel.Announcer.Repeat(binding)
+		for _, r := range s.table.all() {
+			if r.bound == item.Name {
+				s.config.Kernel.Announcer.Repeat(model.Binding{Addr: r.addr, Interface: r.bound})
 			}
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/fairlead/fairlead/pkg/announce"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -35,7 +36,8 @@ func TestVIPsAreAnnouncedAgainAfterAMACAddressChange(t *testing.T) {
 				config:     Config{Kernel: datapath.Kernel{Announcer: announcer}},
 				interfaces: test.before,
 			}
-			s.derived.bound = bound
+			s.table.begin([]*v1alpha1.VIP{routedVIP(vip4), routedVIP(vip6)})
+			s.table.rows[0].bound, s.table.rows[1].bound = "eth0", "eth1"
 			s.reannounce(test.now)
 			if got := announcer.Repeated(); !slices.Equal(got, test.want) {
 				t.Errorf("announced again are %v, want %v", got, test.want)

@@ -2,7 +2,6 @@ package speaker
 
 import (
 	"context"
-	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -14,16 +13,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
 
-// reconcile plans the node's state from the current cluster and applies the plan once. Only
-// datapath.Apply changes the kernel. The calls before Apply read the kernel, and the calls after
-// Apply report the outcome.
+// reconcile fills the table from the current cluster, and applies the plan once. Only datapath.Apply
+// changes the kernel.
 func (s *Speaker) reconcile(ctx context.Context) error {
-	started := time.Now()
-
-	// Plan: read the kernel and the cluster, and tell the election about the VIPs.
+	started, t := time.Now(), &s.table
 	if err := s.readInterfaces(); err != nil {
 		return err
 	}
@@ -31,69 +27,99 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	if status.Unread {
 		return nil // a plan without the other nodes would take the tunnels from an earlier speaker's VIPs
 	}
-	machines := s.machines(status)
-	s.conflicts.updateNodes(status)
-	settled := s.vet(machines, status)
-	vips := s.vips(machines)
-	candidates := s.planner.Candidates(vips, machines, s.cluster.EndpointSlices)
-	s.sendCandidates(vips, candidates, status)
+
+	// Which VIPs may this node program, who may hold them, and who does?
+	s.replanAfter = 0
+	settled, vips := s.admit(status), t.admitted()
+	fillAdmitted(t, s.planner.Candidates(vips, s.nodes.machines, s.cluster.EndpointSlices),
+		func(r *row, candidacy *plan.Candidacy) { r.candidacy = candidacy })
+	s.sendCandidates(status)
 	s.startHeartbeat()
 	status.Settled = settled
 	if err := s.drains.load(); err != nil {
 		return err
 	}
-	routed, look := s.planRoutes(vips, machines, candidates, started)
-	result := s.planner.Node(s.snapshot(vips, machines, s.heldSet(status), routed))
-	s.replanAfter = result.ReplanAfter
-	s.replanIn(s.ownAddresses.recheckAfter)
-	s.replanIn(look)
+	s.replanIn(s.routing.plan(&s.nodes, s.interfaces, s.own, started))
+
+	// What should the kernel have?
+	result := s.planner.Node(s.snapshot(vips))
+	fillAdmitted(t, result.Parts, func(r *row, part *plan.Part) { r.part = part })
+	s.replanIn(result.ReplanAfter)
 	admitted, err := s.conflicts.admit(vips, result.State.Bindings)
 	if err != nil {
 		return err
 	}
 	result.State.Bindings, result.State.Sizes = admitted, s.tunnelSizes()
 	s.publishHeld(result.State.Bindings, status.Leaving)
-	s.routing.retain(ctx, result.State.Routed, cutOff(status))
+	s.routing.retain(ctx, cutOff(status))
 
-	// Apply: change the kernel.
+	// What has it got?
 	outcome, err := s.datapath.Apply(ctx, result.State, status.Settled)
 	wake(s.divertNow)
 	s.replanIn(outcome.ReapplyAfter)
-	s.announceRoutes(ctx, result.Parts, outcome, status)
+	s.fillKernel(outcome)
+	s.announceRoutes(ctx, outcome, status)
 	if outcome.Writes > 0 {
 		klog.FromContext(ctx).V(2).Info("Changed kernel state", "writes", outcome.Writes, "held",
 			len(outcome.Bound), "took", time.Since(started))
 	}
-
-	// Report: tell the checks, the other speakers and the API server.
-	s.parts.Store(&result.Parts)
 	s.drains.update(vips, outcome.Bound, result)
-	s.checks.update(result)
-	s.ports.update(result)
-	s.repairs.report(ctx, outcome.Repairs)
-	s.routing.tell()
-	s.shareOutcome(outcome, &others{s.config.Node, s.elector, vips, candidates, machines, status.Speakers}, settled)
-	s.sendNodeInfo(vips, outcome)
-	s.report(vips, machines, status, candidates, result, outcome)
-	s.checks.report(vips, s.reportedHere(outcome), result)
-	s.config.Metrics.reconciled(time.Since(started), outcome, result, err)
+	s.tell(ctx, outcome, status)
+	s.config.Metrics.reconciled(time.Since(started), outcome, err)
 	s.ready.Store(status.Settled)
 	return err
 }
 
-// startHeartbeat starts the heartbeat in the first reconcile, so that VIPs of an earlier process stay
-// on the node. The heartbeat has no interfaces yet, so other speakers give the node no new VIPs until
-// the datapath works.
-func (s *Speaker) startHeartbeat() {
-	if s.heartbeatStarted {
-		return
+// admit begins the table, and fills the columns that depend on no plan. The result says whether the
+// speaker knows enough to remove VIPs from the kernel and to open sessions.
+func (s *Speaker) admit(status election.Status) (settled bool) {
+	t := &s.table
+	t.begin(s.cluster.VIPs())
+	t.redo, s.settled = t.redo || s.settled != status.Settled, status.Settled
+	s.readNodes(status)
+	s.conflicts.updateNodes(status)
+	s.replanIn(s.ownAddresses.fill(t, s.nodes.machines, s.routing.listPeers(), time.Now()))
+	s.holdings.fill(t, status)
+	if !status.Settled || s.routing.bgp.Router == nil {
+		return status.Settled
 	}
-	s.heartbeatStarted = true
-	s.elector.SetInfo(election.Info{
-		Addresses: s.own[:min(len(s.own), publishedAddresses)],
-		Untried4:  true, Untried6: true, Tries: s.config.Trials != nil && s.config.Trials.Tries(),
-		Gateways: s.routing.gateways.published(),
+	return !s.occupants.fill(t, &s.nodes, status.Speakers, &s.ownAddresses.nodes, time.Now())
+}
+
+// fillKernel fills the columns of the kernel, and that of conflicts.
+func (s *Speaker) fillKernel(outcome datapath.Outcome) {
+	t, rivals := &s.table, s.conflicts.findings()
+	fillByAddress(t, outcome.Routed, func(addr netip.Addr) netip.Addr { return addr },
+		func(r *row, addr netip.Addr) { r.routed = addr.IsValid() })
+	fillByAddress(t, outcome.Bound, func(b model.Binding) netip.Addr { return b.Addr }, func(r *row, b model.Binding) {
+		r.bound, r.failure, r.unfit = b.Interface, "", reason.Finding{}
+		if err := outcome.Failed[r.addr]; err != nil {
+			if r.failure = err.Error(); r.bound == "" {
+				r.unfit = reason.Refused.For(err)
+			}
+		}
+		if r.conflict = rivals[r.addr]; !r.conflict.Found() {
+			r.conflict = s.occupants.findings[r.addr]
+		}
 	})
+}
+
+// tell commits the table, and passes the changed rows to the checks, the other speakers, the API server
+// and the metrics.
+func (s *Speaker) tell(ctx context.Context, outcome datapath.Outcome, status election.Status) {
+	redo := s.table.redo
+	changed := s.table.commit(s.judge(status))
+	s.checks.update(changed)
+	if changed.touch(func(was, now *row) bool { return was.part != now.part }) {
+		s.ports.update(s.table.published())
+	}
+	s.repairs.report(ctx, outcome.Repairs)
+	s.routing.tell()
+	s.shareOutcome(outcome, &others{s.config.Node, s.elector, &s.table, s.nodes.machines, status.Speakers}, status.Settled)
+	s.sendHeartbeat(changed, redo, outcome)
+	s.reporter.report(changed)
+	s.checks.report(changed)
+	s.config.Metrics.count(changed)
 }
 
 // replanIn asks for another reconcile after a time, unless one is planned earlier. 0 means never.
@@ -103,110 +129,46 @@ func (s *Speaker) replanIn(after time.Duration) {
 	}
 }
 
-func (s *Speaker) readInterfaces() error {
-	if !s.interfacesChanged.Swap(false) {
-		return nil
-	}
-	found, err := s.config.Kernel.Addresses.Interfaces()
-	if err != nil {
-		s.interfacesChanged.Store(true)
-		return err
-	}
-	own, err := s.config.Kernel.Addresses.Own()
-	if err != nil {
-		s.interfacesChanged.Store(true)
-		return err
-	}
-	bound, err := s.config.Kernel.Addresses.Bound()
-	if err != nil {
-		s.interfacesChanged.Store(true)
-		return err
-	}
-	if foreign := s.datapath.Foreign(bound); len(foreign) > 0 {
-		own = append(own, foreign...)
-		slices.SortFunc(own, netip.Addr.Compare)
-	}
-	interfaces := []model.Interface{}
-	for _, item := range found {
-		if item.Up {
-			interfaces = append(interfaces,
-				model.Interface{Name: item.Name, Prefixes: item.Prefixes, MAC: item.MAC.String()})
-		}
-	}
-	s.reannounce(interfaces)
-	s.interfaces, s.own = interfaces, own
-	s.datapath.Doubt(datapath.LayerAddresses)
-	return nil
-}
-
 // sendCandidates passes the VIPs and their candidates to the election.
-func (s *Speaker) sendCandidates(
-	vips []*v1alpha1.VIP,
-	candidates []plan.Candidacy,
-	status election.Status,
-) {
-	k := &s.derived
-	if k.settled == status.Settled && model.Same(k.candidates, candidates) &&
-		model.Same(k.vips, vips) && model.Same(k.refused, s.ownAddresses.refused) {
+func (s *Speaker) sendCandidates(status election.Status) {
+	if !s.table.differs(func(was, now *row) bool {
+		return was.vip != now.vip || was.candidacy != now.candidacy || was.refusal != now.refusal
+	}) {
 		return
 	}
-	k.settled, k.candidates, k.vips, k.refused = status.Settled, candidates, vips, s.ownAddresses.refused
-	out := make([]election.VIP, 0, len(vips))
-	for i, vip := range vips {
-		if !vip.Spec.OnLAN() {
-			continue // all nodes announce the VIP
-		}
-		out = append(out, election.VIP{
-			Name: vip.Name, Candidates: candidates[i].Nodes, Weights: candidates[i].Weights,
-			LeaveReason: candidates[i].Excluded[s.config.Node].Sentence,
-			MoveTo:      vip.Annotations[v1alpha1.AnnotationMoveTo],
-		})
-	}
-	if s.config.TakesNodeAddresses { // the elector knows all listed VIPs
-		for _, refusal := range k.refused {
-			if refusal.vip.Spec.OnLAN() {
-				out = append(out, election.VIP{Name: refusal.vip.Name, LeaveReason: refusal.message})
-			}
+	out := make([]election.VIP, 0, len(s.table.rows))
+	for _, r := range s.table.all() {
+		switch {
+		case !r.vip.Spec.OnLAN(): // all nodes announce the VIP
+		case r.admitted():
+			out = append(out, election.VIP{
+				Name: r.vip.Name, Candidates: r.candidacy.Nodes, Weights: r.candidacy.Weights,
+				LeaveReason: r.candidacy.Excluded[s.config.Node].Sentence,
+				MoveTo:      r.vip.Annotations[v1alpha1.AnnotationMoveTo],
+			})
+		case s.config.TakesNodeAddresses: // the elector knows all listed VIPs
+			out = append(out, election.VIP{Name: r.vip.Name, LeaveReason: r.refusal.String()})
 		}
 	}
 	s.elector.SetVIPs(out, status)
 }
 
-// sendNodeInfo tells the other speakers about the node after an Apply: the interfaces, the
-// addresses, and the VIPs that the node cannot serve.
-func (s *Speaker) sendNodeInfo(vips []*v1alpha1.VIP, outcome datapath.Outcome) {
-	if k := &s.derived; !k.infoSent || !model.Same(k.bound, outcome.Bound) || k.failed ||
-		len(outcome.Failed) > 0 {
-		k.infoSent, k.bound, k.failed = true, outcome.Bound, len(outcome.Failed) > 0
-		names, unfit := make(map[string]bool, len(outcome.Bound)), []string(nil)
-		for _, binding := range outcome.Bound {
-			names[source.VIPName(binding.Addr)] = true
-		}
-		for addr := range outcome.Failed {
-			if name := source.VIPName(addr); !names[name] && s.cluster.VIP(name) != nil {
-				unfit = append(unfit, name)
-			}
-		}
-		if slices.Sort(unfit); !slices.Equal(s.unfit, unfit) {
-			s.unfit = unfit
-			s.Notify()
-		}
-		s.elector.SetBound(names)
-		s.warnOfKubelet(outcome.Bound)
+// holdings are the VIPs that the election gave to this node.
+type holdings struct {
+	hold, leaving []string
+	held          map[string]bool
+}
+
+// fill fills the columns held and leaving.
+func (h *holdings) fill(t *table, status election.Status) {
+	changed := h.held == nil || !slices.Equal(h.hold, status.Hold) || !slices.Equal(h.leaving, status.Leaving)
+	if changed {
+		*h = holdings{status.Hold, status.Leaving, model.SetOf(status.Hold)}
 	}
-	s.noteBypass(outcome.Bypass)
-	routes := &routeState{s.refusals(), s.routing.sessions(), s.routing.publishWithheld()}
-	s.routeState.Store(routes)
-	info := election.Info{
-		Bypass:     s.derived.bypass,
-		Sessions:   routes.sessions,
-		Withheld:   routes.withheld,
-		Occupants:  s.occupants.published(),
-		Gateways:   s.routing.gateways.published(),
-		Interfaces: s.derived.published.update(vips, s.interfaces),
-		Addresses:  s.own[:min(len(s.own), publishedAddresses)], Unfit: s.unfit,
-		Unreached: slices.Sorted(maps.Keys(s.checks.unreached)),
+	leaving := model.SetOf(status.Leaving)
+	for was, r := range t.all() {
+		if changed || was == noRow {
+			r.held, r.leaving = h.held[r.vip.Name], leaving[r.vip.Name]
+		}
 	}
-	s.describeTunnels(&info, outcome)
-	s.elector.SetInfo(info)
 }

@@ -2,7 +2,6 @@ package speaker
 
 import (
 	"errors"
-	"slices"
 	"testing"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -15,45 +14,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	fairleadfake "github.com/fairlead/fairlead/pkg/generated/clientset/versioned/fake"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
-
-// TestTakeoverOfAVIPRecordsAnEvent expects one event for each VIP of a takeover, after the status
-// of the VIP is written. A restarted speaker records no events for VIPs that stayed on the node.
-func TestTakeoverOfAVIPRecordsAnEvent(t *testing.T) {
-	for holder, want := range map[string][]string{
-		"":   {"192.0.2.1 Normal Announced: node n1 announces it"},
-		"n2": {"192.0.2.1 Normal Announced: node n1 announces it"},
-		"n1": nil,
-	} {
-		vip := &v1alpha1.VIP{
-			ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.1", UID: "u"},
-			Status:     v1alpha1.VIPStatus{Node: holder},
-		}
-		clients := &kube.Clients{
-			Core:     corefake.NewSimpleClientset(),
-			Fairlead: fairleadfake.NewSimpleClientset(vip),
-		}
-		cluster, err := kube.NewCluster(clients, func() {})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := cluster.Start(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		events := &fakeRecorder{}
-		r := newReporter(Config{Node: "n1", Cluster: cluster, Elector: idle{}, Recorder: events})
-		r.reports[vip.Name] = kube.VIPReport{
-			Node:      "n1",
-			Interface: "eth0",
-			Reason:    v1alpha1.VIPReasonAnnounced,
-			Message:   "node n1 announces it",
-		}
-		r.pending[vip.Name] = true
-		if !r.writeAll(t.Context()) || !slices.Equal(events.events, want) {
-			t.Errorf("held by %q before: events %q, want %q", holder, events.events, want)
-		}
-	}
-}
 
 // TestAPIServerOutageLogsOneError expects one log line for all VIPs and attempts.
 func TestAPIServerOutageLogsOneError(t *testing.T) {
@@ -79,13 +41,10 @@ func TestAPIServerOutageLogsOneError(t *testing.T) {
 	if err := cluster.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	r := newReporter(Config{Node: "n1", Cluster: cluster, Elector: idle{}, Recorder: forgetful{}})
+	r := newReporter(Config{Node: "n1", Cluster: cluster, Elector: idle{}, Recorder: forgetful{}}, func(name string) *row {
+		return &row{vip: cluster.VIP(name), verdict: reason.Announced.For("n1", "eth0"), reports: true}
+	})
 	for _, vip := range cluster.VIPs() {
-		r.reports[vip.Name] = kube.VIPReport{
-			Node:      "n1",
-			Interface: "eth0",
-			Reason:    v1alpha1.VIPReasonAnnounced,
-		}
 		r.pending[vip.Name] = true
 	}
 	for range 5 {

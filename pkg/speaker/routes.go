@@ -2,7 +2,6 @@ package speaker
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -14,52 +13,22 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/bgp"
-	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
-	"github.com/fairlead/fairlead/pkg/reason"
 )
 
-// route is a VIP that this node should announce.
-type route struct {
-	bgp.Route // for the single address, to all routers
-	plan.Shape
-	vip   *v1alpha1.VIP
-	alone bool // no other node announces the VIP, and the pool tells of no other site
-}
-
-var errNoBackend = errors.New(reason.Idle.Sentence)
-
-// noteBackends records the VIPs that get no route for lack of healthy backends, and reports whether these
-// are others than before. parts has the plan of each VIP of the last call of serve.
-func (r *routing) noteBackends(parts []*plan.Part) (changed bool) {
-	idle := map[string]bool{}
-	for i, vip := range r.vips {
-		if !vip.Spec.WithdrawWithoutBackends {
-			continue
-		}
-		if _, announces := r.candidates[i].Ranks[r.config.Node]; announces && !parts[i].HasBackends() {
-			idle[vip.Name] = true
-		}
-	}
-	if changed = !maps.Equal(r.idle, idle); changed {
-		r.idle, r.outdated = idle, true
-	}
-	return changed
-}
-
 // compose returns the routes for the VIPs that the kernel serves.
-func (r *routing) compose(kernel []netip.Addr, worse int) []bgp.Route {
-	routes, aggregates := make([]bgp.Route, 0, len(r.routes)), map[netip.Prefix]bgp.Route{}
-	for _, route := range r.routes {
-		only, some := r.routersOf(route.vip)
-		if !some || r.idle[route.vip.Name] || !model.Has(kernel, route.VIP) {
+func (r *routing) compose(worse int) (routes []bgp.Route) {
+	aggregates := map[netip.Prefix]bgp.Route{}
+	for v := range r.routes() {
+		only, some := r.routersOf(v.vip)
+		if !some || v.route.idle || !v.routed {
 			continue
 		}
-		single := route.Route
-		if single.Rank, single.Only = single.Rank+worse, only; route.Aggregate.IsValid() {
-			aggregates[route.Aggregate] = merge(aggregates[route.Aggregate], single)
+		single := bgp.Route{VIP: v.addr, Rank: v.route.rank + worse, Communities: v.route.communities, Only: only}
+		if network := v.route.Aggregate; network.IsValid() {
+			aggregates[network] = merge(aggregates[network], single)
 		}
-		if route.Single {
+		if v.route.Single {
 			routes = append(routes, single)
 		}
 	}
@@ -125,27 +94,31 @@ func (r *routing) discard(networks []netip.Prefix) {
 	}
 	err := r.bgp.Network.Discard(networks, r.links)
 	r.discarded = discarded{networks, r.links, time.Now(), err}
-	if i := slices.IndexFunc(r.routes, func(r route) bool { return r.Aggregate.IsValid() }); i >= 0 &&
-		err != nil && last.err == nil {
-		r.warn(r.routes[i].vip, fmt.Errorf("packets for unused addresses of the aggregate go back to the "+
+	if v := r.anyRoute(func(v *row) bool { return v.route.Aggregate.IsValid() }); v != nil && err != nil && last.err == nil {
+		r.warn(v.vip, fmt.Errorf("packets for unused addresses of the aggregate go back to the "+
 			"router: %w: remove spec.aggregate from the pool", err))
 	}
 }
 
-// warnOfShapes makes one event for each aggregate that cannot be announced.
-func (r *routing) warnOfShapes(shapes []plan.Shape) {
+// fillShapes fills the aggregates, and makes one event for each that cannot be announced.
+func (r *routing) fillShapes(machines []plan.Machine) {
+	var rows []*row
+	var vips []*v1alpha1.VIP
 	warned := map[string]bool{}
-	for i, shape := range shapes {
-		if shape.Problem == nil {
-			continue
+	for was, v := range r.table.all() {
+		if was.route.Problem != nil {
+			warned[was.route.Problem.Error()] = true
 		}
-		text := shape.Problem.Error()
-		if !r.warned[text] && !warned[text] {
-			r.warn(r.vips[i], shape.Problem)
+		if v.candidacy != nil && v.candidacy.Ranks != nil {
+			rows, vips = append(rows, v), append(vips, v.vip)
 		}
-		warned[text] = true
 	}
-	r.warned = warned
+	for i, shape := range plan.Shapes(vips, machines, r.listPeers()) {
+		if rows[i].route.Shape = shape; shape.Problem != nil && !warned[shape.Problem.Error()] {
+			warned[shape.Problem.Error()] = true
+			r.warn(vips[i], shape.Problem)
+		}
+	}
 }
 
 func (r *routing) warn(vip *v1alpha1.VIP, problem error) {

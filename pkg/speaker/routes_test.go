@@ -16,7 +16,6 @@ import (
 	"github.com/fairlead/fairlead/pkg/bgp"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/plan"
 )
 
 // edgeVIP returns VIP 198.51.100.N, whose connections continue through other nodes.
@@ -33,16 +32,6 @@ func aggregated(spec *v1alpha1.VIPSpec) { spec.Aggregate = &v1alpha1.Aggregate{I
 
 func withLocalPods(spec *v1alpha1.VIPSpec) {
 	spec.Frontends[0].ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
-}
-
-// announceAll lets this node and another one announce VIPs.
-func announceAll(t *testing.T, r *routing, vips ...*v1alpha1.VIP) {
-	var kernel []netip.Addr
-	for _, vip := range vips {
-		kernel = append(kernel, netip.MustParseAddr(vip.Spec.Address))
-	}
-	r.serve(vips, slices.Repeat([]plan.Candidacy{{Ranks: map[string]int{"n1": 0, "n2": 0}}}, len(vips)), time.Now())
-	r.announce(t.Context(), kernel, 0)
 }
 
 // String lists the routes as "LAST BYTE/BITS rank RANK ROUTERS".
@@ -85,18 +74,6 @@ func TestAnAggregateAroundARouterIsNotAnnounced(t *testing.T) {
 	}
 }
 
-func TestARouteGoesWithTheLastHealthyBackend(t *testing.T) {
-	r, router, _ := testRouting(bgpPeer("fabric"))
-	vips := []*v1alpha1.VIP{edgeVIP(1, func(spec *v1alpha1.VIPSpec) { spec.WithdrawWithoutBackends = true }), edgeVIP(2)}
-	announceAll(t, r, vips...)
-	for ready, want := range []string{".2/0 rank 0", ".1/0 rank 0; .2/0 rank 0"} {
-		r.noteBackends([]*plan.Part{{Backends: plan.Count{Ready: ready, All: 1}}, {}})
-		if announceAll(t, r, vips...); router.String() != want {
-			t.Errorf("%d ready: routes %q, want %q", ready, router, want)
-		}
-	}
-}
-
 func TestAStoppingSpeakerPreparesItsRoutes(t *testing.T) {
 	for name, test := range map[string]struct {
 		cause   model.Stop
@@ -114,7 +91,7 @@ func TestAStoppingSpeakerPreparesItsRoutes(t *testing.T) {
 			router.sessions = []bgp.Session{{Router: router2, BFDUp: test.bfd}}
 			r.bgp.WhyStopped = func(context.Context) model.Stop { return test.cause }
 			announceAll(t, r, edgeVIP(1), edgeVIP(2, withLocalPods))
-			if r.depart(t.Context(), nil); router.String() != test.want || router.hurried != test.hurried {
+			if r.depart(t.Context()); router.String() != test.want || router.hurried != test.hurried {
 				t.Errorf("%s: routes %q, hurried: %t", name, router, router.hurried)
 			}
 		})

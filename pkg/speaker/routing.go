@@ -2,7 +2,7 @@ package speaker
 
 import (
 	"context"
-	"maps"
+	"iter"
 	"net/netip"
 	"slices"
 	"strings"
@@ -77,26 +77,15 @@ type routing struct {
 	config Config
 	bgp    BGP // empty: no VIP is announced by BGP
 
-	vips       []*v1alpha1.VIP // arguments of the last call of serve
-	candidates []plan.Candidacy
-	machines   []plan.Machine
-	outdated   bool                 // something else that serve uses has changed
-	idle       map[string]bool      // VIPs that get no route for lack of backends
-	warned     map[string]bool      // problems of aggregates
-	barred     map[string]bool      // VIPs whose address another machine may have
-	served     map[string]bool      // VIPs that the kernel must serve for routers
-	leaving    map[string]time.Time // served VIPs without a route, and when the kernel may forget them
-	routes     []route              // sorted by address
+	table  *table
+	served map[string]bool // the column, for the plan
+	nodes  int             // in the cluster
 
-	kernel    []netip.Addr // VIPs that the kernel served at the last announcement, sorted
-	worse     int          // at the last announcement
+	worse     int // at the last announcement
 	discarded discarded
 	waiting   time.Time // since when the first sessions wait for the kernel
 	open      bool      // the first sessions were opened
 	gateways  *gateways
-
-	// refused has the routes whose VIPs the kernel refused, and withheld all that are not announced.
-	refused, withheld map[netip.Addr]error
 
 	addresses addressBook
 	near      map[netip.Addr]string // the interface of each router on a link of the node
@@ -112,9 +101,9 @@ type routing struct {
 	acceptance acceptance
 }
 
-func newRouting(config Config) *routing {
+func newRouting(config Config, t *table) *routing {
 	r := &routing{
-		config: config, leaving: map[string]time.Time{}, told: map[netip.Addr]bgp.Session{},
+		config: config, table: t, told: map[netip.Addr]bgp.Session{},
 		report: newPeerReports(), gateways: &gateways{},
 	}
 	if config.BGP != nil {
@@ -126,83 +115,96 @@ func newRouting(config Config) *routing {
 	return r
 }
 
-// planRoutes finds the routers, and the VIPs that the kernel must serve for them: see serve.
-func (s *Speaker) planRoutes(
-	vips []*v1alpha1.VIP, machines []plan.Machine, candidates []plan.Candidacy, now time.Time,
-) (names map[string]bool, again time.Duration) {
-	r, peers := s.routing, s.routing.peers
-	r.findPeers(machines, s.interfaces, s.own)
-	aggregates := len(r.discarded.networks)+len(r.warned) > 0
-	r.outdated = r.outdated || !maps.Equal(r.barred, s.occupants.barred) ||
-		aggregates && (!model.Same(r.machines, machines) || !slices.Equal(peers, r.peers))
-	r.barred, r.machines = s.occupants.barred, machines
-	return r.serve(vips, candidates, now)
-}
-
-// announceRoutes announces the VIPs that the kernel serves, after the speaker has seen the cluster.
-func (s *Speaker) announceRoutes(
-	ctx context.Context, parts []*plan.Part, outcome datapath.Outcome, status election.Status,
-) {
-	if s.routing.noteBackends(parts) {
-		s.Notify()
-	}
-	if s.routed = outcome.Routed; status.Settled {
-		s.routing.noteFailures(outcome)
-		s.routing.announce(ctx, outcome.Routed, cutOff(status))
-		s.routing.askRouters(status.Speakers)
+// routes yields the rows of the VIPs that this node should announce.
+func (r *routing) routes() iter.Seq[*row] {
+	return func(yield func(*row) bool) {
+		for _, v := range r.table.all() {
+			if v.route.wanted && !yield(v) {
+				return
+			}
+		}
 	}
 }
 
-// serve returns the names of the VIPs that the kernel must serve for routers, and when to call it
-// again. A VIP that this node may no longer serve stays for a moment.
-func (r *routing) serve(
-	vips []*v1alpha1.VIP, candidates []plan.Candidacy, now time.Time,
-) (names map[string]bool, again time.Duration) {
+// anyRoute returns the first route that has a property, or nil.
+func (r *routing) anyRoute(has func(*row) bool) *row {
+	for v := range r.routes() {
+		if has(v) {
+			return v
+		}
+	}
+	return nil
+}
+
+// plan finds the routers, and fills the columns of routes that come before the plan. The result says when to
+// call it again.
+func (r *routing) plan(nodes *nodes, interfaces []model.Interface, own []netip.Addr, now time.Time) (again time.Duration) {
 	if r.bgp.Router == nil {
-		return nil, 0
+		return 0
 	}
-	if r.open {
+	peers := r.peers
+	r.findPeers(nodes.machines, interfaces, own)
+	if r.nodes = len(nodes.machines); r.open {
 		again = lookEvery
 	}
-	if !r.outdated && len(r.leaving) == 0 && model.Same(r.vips, vips) && model.Same(r.candidates, candidates) {
-		return r.served, again
-	}
-	r.vips, r.candidates, r.outdated = vips, candidates, false
-	served, routes, shapes := map[string]bool{}, []route(nil), plan.Shapes(vips, r.machines, r.listPeers())
-	r.warnOfShapes(shapes)
-	for i, vip := range vips {
-		rank, announces := candidates[i].Ranks[r.config.Node]
-		addr, err := netip.ParseAddr(vip.Spec.Address)
-		admitted := err == nil && !r.barred[vip.Name]
-		if admitted && announces {
-			routes = append(routes, route{
-				Route: bgp.Route{VIP: addr, Rank: rank, Communities: join(vip.Spec.Communities)},
-				Shape: shapes[i], vip: vip,
-				alone: len(candidates[i].Ranks) == 1 && !vip.Spec.WithdrawWithoutBackends,
-			})
+	for was, v := range r.table.all() {
+		if v.candidacy == nil || v.candidacy.Ranks == nil && !v.route.served {
+			v.route = route{}
+			continue
 		}
-		switch until, leaves := r.leaving[vip.Name]; {
-		case admitted && candidates[i].Serves(r.config.Node) && !r.idle[vip.Name]:
-			served[vip.Name] = true
-			delete(r.leaving, vip.Name)
-		case !leaves && r.served[vip.Name]:
-			served[vip.Name], r.leaving[vip.Name] = true, now.Add(afterglow)
-		case now.Before(until):
-			served[vip.Name] = true
+		if r.fillRoute(v, now); was.vip != v.vip || !was.route.wanted {
+			v.route.communities = join(v.vip.Spec.Communities)
 		}
-	}
-	for name, until := range r.leaving {
-		if !served[name] {
-			delete(r.leaving, name)
-		} else if left := max(until.Sub(now), time.Millisecond); again == 0 || left < again {
+		if left := v.route.servedUntil.Sub(now); left > 0 && (again == 0 || left < again) {
 			again = left
 		}
 	}
-	slices.SortFunc(routes, func(a, b route) int { return a.VIP.Compare(b.VIP) })
-	if r.routes = routes; !maps.Equal(r.served, served) {
-		r.served = served
+	if nodes.changed || !slices.Equal(peers, r.peers) ||
+		r.table.differs(func(was, now *row) bool { return was.vip != now.vip || was.candidacy != now.candidacy }) {
+		r.fillShapes(nodes.machines)
 	}
-	return r.served, again
+	if r.table.differs(func(was, now *row) bool { return was.route.served != now.route.served }) {
+		r.served = map[string]bool{}
+		for _, v := range r.table.all() {
+			if v.route.served {
+				r.served[v.vip.Name] = true
+			}
+		}
+	}
+	return again
+}
+
+// fillRoute decides whether the node announces a VIP, and whether its kernel serves the VIP for routers. A VIP
+// that the node may no longer serve stays for a moment.
+func (r *routing) fillRoute(v *row, now time.Time) {
+	route, admitted := &v.route, v.addr.IsValid() && !v.barred
+	route.rank, route.wanted = v.candidacy.Ranks[r.config.Node]
+	route.alone = len(v.candidacy.Ranks) == 1 && !v.vip.Spec.WithdrawWithoutBackends
+	if route.wanted = route.wanted && admitted; !route.wanted {
+		route.idle, route.blocked, route.withheld = false, "", ""
+	}
+	switch {
+	case admitted && v.candidacy.Serves(r.config.Node) && !route.idle:
+		route.served, route.servedUntil = true, time.Time{}
+	case route.served && route.servedUntil.IsZero():
+		route.servedUntil = now.Add(afterglow)
+	case !now.Before(route.servedUntil):
+		route.served, route.servedUntil = false, time.Time{}
+	}
+}
+
+// announceRoutes announces the VIPs that the kernel serves, after the speaker has seen the cluster.
+func (s *Speaker) announceRoutes(ctx context.Context, outcome datapath.Outcome, status election.Status) {
+	if s.routing.bgp.Router == nil {
+		return
+	}
+	if s.routing.fillBlocked(outcome) {
+		s.Notify()
+	}
+	if status.Settled {
+		s.routing.announce(ctx, cutOff(status))
+		s.routing.askRouters(status.Speakers)
+	}
 }
 
 func join(communities []v1alpha1.Community) string {
@@ -215,34 +217,33 @@ func join(communities []v1alpha1.Community) string {
 
 // announce announces exactly the VIPs that the kernel serves. worse is added to the rank of all
 // routes.
-func (r *routing) announce(ctx context.Context, kernel []netip.Addr, worse int) {
+func (r *routing) announce(ctx context.Context, worse int) {
 	if r.bgp.Router == nil || !r.open && len(r.peers) == 0 {
 		return
 	}
 	if !r.open {
-		awaited := func(route route) bool { return !model.Has(kernel, route.VIP) && r.refused[route.VIP] == nil }
+		awaited := func(v *row) bool { return !v.routed && v.route.blocked == "" }
 		if r.waiting.IsZero() {
 			r.waiting = time.Now()
 		}
-		if slices.ContainsFunc(r.routes, awaited) && time.Since(r.waiting) < firstRoutes {
+		if r.anyRoute(awaited) != nil && time.Since(r.waiting) < firstRoutes {
 			return
 		}
 		r.open = true
 	}
-	r.kernel, r.worse = kernel, worse
-	routes := r.compose(kernel, worse)
+	r.worse = worse
+	routes := r.compose(worse)
 	if err := r.bgp.Router.Set(r.node, r.peers, routes); err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot announce all VIPs by BGP, will retry")
 	}
-	r.noteWithheld()
+	r.fillWithheld()
 	r.config.Metrics.routed(len(routes)-len(r.bgp.Router.Withheld()), r.sessions())
 }
 
 // retain withdraws the routes that the kernel is about to forget.
-func (r *routing) retain(ctx context.Context, planned []netip.Addr, worse int) {
-	if r.open && !slices.Equal(r.kernel, planned) {
-		r.announce(ctx, slices.DeleteFunc(slices.Clone(r.kernel),
-			func(vip netip.Addr) bool { return !model.Has(planned, vip) }), worse)
+func (r *routing) retain(ctx context.Context, worse int) {
+	if r.open && r.table.differs(func(was, now *row) bool { return was.routed && !now.route.served }) {
+		r.announce(ctx, worse)
 	}
 }
 
@@ -261,7 +262,9 @@ func (r *routing) withdraw(ctx context.Context) {
 }
 
 // announces reports whether the node has announced VIPs by BGP.
-func (r *routing) announces() bool { return r.open && len(r.routes) > 0 }
+func (r *routing) announces() bool {
+	return r.open && r.anyRoute(func(*row) bool { return true }) != nil
+}
 
 // cutOff returns the rank of a node that may lack the rest of the cluster, and 0 for any other. If
 // most nodes are really dead, the others have the same rank, and routers use all of them.

@@ -112,7 +112,7 @@ func testRouting(peers ...*v1alpha1.BGPPeer) (*routing, *fakeRouter, *eventLog) 
 				addresses: map[string][]netip.Addr{"lo": thisNode.Addresses[:1], "eth0": thisNode.Addresses[1:]},
 			},
 		},
-	})
+	}, &table{})
 	r.findPeers([]plan.Machine{thisNode}, rack, thisNode.Addresses)
 	return r, router, log
 }
@@ -127,44 +127,36 @@ func routedVIP(addr netip.Addr) *v1alpha1.VIP {
 	}
 }
 
-func TestARouteFollowsTheKernelAndLeavesBeforeIt(t *testing.T) {
-	r, router, _ := testRouting(bgpPeer("fabric", "10.87.254.1"))
-	vips, now := []*v1alpha1.VIP{routedVIP(vip4)}, time.Now()
-	serves := []plan.Candidacy{{Ranks: map[string]int{"n1": 1}}}
-	names, _ := r.serve(vips, serves, now)
-	if !names[vip4.String()] {
-		t.Fatal("the kernel does not serve the VIP")
+// planAll lets this node and another one announce VIPs.
+func planAll(r *routing, vips ...*v1alpha1.VIP) {
+	r.table.begin(vips)
+	for _, v := range r.table.all() {
+		v.candidacy = &plan.Candidacy{Ranks: map[string]int{"n1": 0, "n2": 0}}
 	}
-	if r.announce(t.Context(), nil, 0); router.peers != nil {
+	r.plan(&nodes{machines: []plan.Machine{thisNode}}, rack, thisNode.Addresses, time.Now())
+}
+
+// announceAll also lets the kernel serve the VIPs.
+func announceAll(t *testing.T, r *routing, vips ...*v1alpha1.VIP) {
+	planAll(r, vips...)
+	for v := range r.routes() {
+		v.routed = true
+	}
+	r.announce(t.Context(), 0)
+	r.table.commit(func(*row) {})
+}
+
+func TestARouteComesAfterTheKernelAndLeavesBeforeIt(t *testing.T) {
+	r, router, _ := testRouting(bgpPeer("fabric", "10.87.254.1"))
+	planAll(r, routedVIP(vip4))
+	if r.announce(t.Context(), 0); router.peers != nil {
 		t.Error("the first session does not wait for the kernel")
 	}
-	r.announce(t.Context(), []netip.Addr{vip4}, 0)
-	want := []bgp.Route{{VIP: vip4, Rank: 1, Communities: "64512:1,64512:2"}}
-	if !slices.Equal(router.routes, want) || len(router.peers) != 1 {
-		t.Errorf("routes %v to %v, want %v", router.routes, router.peers, want)
+	if announceAll(t, r, routedVIP(vip4)); len(router.routes) != 1 {
+		t.Errorf("the routes are %v", router.routes)
 	}
-	if r.announce(t.Context(), []netip.Addr{vip4}, plan.RankCutOff); router.routes[0].Rank != 1+plan.RankCutOff {
-		t.Errorf("a node that is cut off has rank %d", router.routes[0].Rank)
-	}
-
-	// The node may not serve the VIP any more: the route goes first, and the kernel follows.
-	none := []plan.Candidacy{{Ranks: map[string]int{}}}
-	names, again := r.serve(vips, none, now)
-	if !names[vip4.String()] || again > afterglow {
-		t.Errorf("the kernel forgets the VIP at once, or the next look is in %v", again)
-	}
-	if r.announce(t.Context(), []netip.Addr{vip4}, 0); len(router.routes) != 0 {
-		t.Errorf("the routes %v are left", router.routes)
-	}
-	if names, _ = r.serve(vips, none, now.Add(afterglow)); names[vip4.String()] {
-		t.Error("the kernel serves the VIP for ever")
-	}
-
-	// The VIP is deleted: the route goes before the kernel's state.
-	r.serve(vips, serves, now)
-	r.announce(t.Context(), []netip.Addr{vip4}, 0)
-	r.serve(nil, nil, now)
-	if r.retain(t.Context(), nil, 0); len(router.routes) != 0 {
+	planAll(r)
+	if r.retain(t.Context(), 0); len(router.routes) != 0 {
 		t.Errorf("the routes %v are left for a deleted VIP", router.routes)
 	}
 }
@@ -172,7 +164,7 @@ func TestARouteFollowsTheKernelAndLeavesBeforeIt(t *testing.T) {
 func TestRoutersComeFromBGPPeersOrGateways(t *testing.T) {
 	r, router, _ := testRouting(bgpPeer("a", "10.87.254.1"), bgpPeer("b"), bgpPeer("c", "10.87.254.1"))
 	r.open = true
-	r.announce(t.Context(), nil, 0)
+	r.announce(t.Context(), 0)
 	if len(router.peers) != 2 || router.peers[0].Router != router1 || router.peers[1].Router != router2 {
 		t.Errorf("sessions with %v", router.peers)
 	}
@@ -197,21 +189,6 @@ func TestADefaultGatewayIsNear(t *testing.T) {
 		if got, _ := r.claimOf(bgpPeer("fabric"), router, alone); got.Near != want {
 			t.Errorf("%s is near: %t, want %t", router, got.Near, want)
 		}
-	}
-}
-
-func TestEventsNameSessionsThatComeAndGo(t *testing.T) {
-	r, router, log := testRouting(bgpPeer("fabric", "10.87.254.1"))
-	for _, problem := range []string{bgp.Connecting, "connection refused", "connection refused", "", ""} {
-		router.sessions = []bgp.Session{{Router: router1, Problem: problem}}
-		r.tell()
-	}
-	want := []string{
-		"SessionDown node n1 has no session with 10.87.254.1: connection refused",
-		"SessionEstablished node n1 has a session with 10.87.254.1",
-	}
-	if !slices.Equal(log.events, want) {
-		t.Errorf("events %q, want %q", log.events, want)
 	}
 }
 

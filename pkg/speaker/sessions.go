@@ -14,10 +14,10 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/bgp"
-	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 // countsPause is the time between two changes of the counts of routes in a heartbeat, for each node of the
@@ -33,7 +33,7 @@ type counts struct {
 // counted returns the sessions. Their counts of routes may be some seconds old if nothing else changed.
 func (r *routing) counted() []bgp.Session {
 	now := r.bgp.Router.Sessions()
-	recent := time.Since(r.counts.at) < time.Duration(len(r.machines))*countsPause
+	recent := time.Since(r.counts.at) < time.Duration(r.nodes)*countsPause
 	if !slices.EqualFunc(r.counts.sessions, now, func(a, b bgp.Session) bool {
 		if recent {
 			a.Sent, a.Wanted = b.Sent, b.Wanted
@@ -175,45 +175,24 @@ func (r *routing) run(ctx context.Context, notify func()) {
 // restarted speaker needs a moment.
 const noSessionAfter = 10 * time.Second
 
-// reportRouting reports the sessions of all nodes if this speaker is the first. The result says why
-// no router knows any VIP by BGP, or is empty.
-func (s *Speaker) reportRouting(
-	first bool, machines []plan.Machine, status election.Status,
-) string {
+// reportRouting reports the sessions of all nodes. The result says why no router knows any VIP by BGP.
+func (s *Speaker) reportRouting(status election.Status) reason.Finding {
 	switch {
-	case !first:
-		return ""
 	case s.config.Isolated:
-		return "isolated datapaths serve no VIP by BGP: run the speakers with --placement=host"
+		return reason.Isolated.For()
 	case s.routing.bgp.Router == nil:
-		return ""
+		return reason.Finding{}
 	case len(s.routing.bgp.Peers.List()) == 0:
-		return "no router knows it: create a BGPPeer (see docs/bgp.md)"
+		return reason.NoPeer.For()
 	}
 	sessions := s.routing.sessionsOf(status)
-	s.routing.reportPeers(machines, sessions)
+	s.routing.reportPeers(s.nodes.machines, sessions)
 	for _, of := range sessions {
 		for _, session := range of {
 			if session.Problem == "" || time.Since(session.Since) < noSessionAfter {
-				return ""
+				return reason.Finding{}
 			}
 		}
 	}
-	return "no router knows it, because no node has a BGP session: see kubectl get bgppeers"
-}
-
-// reportedHere lists the VIPs whose backends this speaker reports, sorted by address: the VIPs that
-// the node holds, and VIPs by BGP if this speaker reports for all nodes.
-func (s *Speaker) reportedHere(outcome datapath.Outcome) []model.Binding {
-	if !s.reporter.first || len(outcome.Routed) == 0 {
-		return outcome.Bound
-	}
-	all := slices.Clone(outcome.Bound)
-	for _, vip := range outcome.Routed {
-		if !model.Binds(outcome.Bound, vip) {
-			all = append(all, model.Binding{Addr: vip})
-		}
-	}
-	slices.SortFunc(all, model.Binding.Compare)
-	return all
+	return reason.NoSession.For()
 }

@@ -48,9 +48,8 @@ func (s *Speaker) shutDown(ctx context.Context, stays bool) {
 	}
 	// Compute the VIPs from the plan: soon after its start, the speaker may not have applied
 	// anything yet.
-	machines := s.machines(status)
-	held := plan.Node(
-		s.snapshot(s.vips(machines), machines, s.heldSet(status), s.routing.served)).State.Bindings
+	s.admit(status)
+	held := plan.Node(s.snapshot(s.table.admitted())).State.Bindings
 	// The write to the API server may take longer than the current lifetimes.
 	if err := s.datapath.ExtendLifetimes(held, withdrawTimeout); err != nil {
 		logger.Error(err, "Cannot prolong the lifetime of VIPs")
@@ -77,8 +76,9 @@ func (s *Speaker) withdraw(ctx context.Context) {
 	logger := klog.FromContext(ctx)
 	s.announceable.Store(nil)
 	s.routing.withdraw(ctx)
-	machines := s.machines(election.Status{})
-	result := plan.Node(s.snapshot(s.vips(machines), machines, nil, nil))
+	s.admit(election.Status{})
+	s.routing.served = nil
+	result := plan.Node(s.snapshot(s.table.admitted()))
 	if _, err := s.datapath.Apply(ctx, result.State, true); err != nil {
 		logger.Error(err,
 			"Cannot withdraw all VIPs, the kernel removes the rest when their lifetimes end")

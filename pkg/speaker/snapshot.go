@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model"
@@ -15,82 +16,87 @@ import (
 	"github.com/fairlead/fairlead/pkg/source"
 )
 
-// derived caches values that were computed from the watched objects and the election's status,
-// together with the inputs. Unchanged inputs give the same slices again: see model.Same.
-type derived struct {
+// nodes is what the speaker knows about all nodes.
+type nodes struct {
 	facts    facts
-	machines []plan.Machine // from facts
-
-	hold []string
-	held map[string]bool
-
-	settled    bool
-	vips       []*v1alpha1.VIP
-	candidates []plan.Candidacy
-	refused    []refusal
-
-	published published
-
-	infoSent bool
-	bound    []model.Binding
-	failed   bool   // a VIP had failed
-	bypass   string // see datapath.Outcome
+	machines []plan.Machine // from facts, sorted by name
+	changed  bool           // in this reconcile
 }
 
-// facts are what the speaker knows about nodes. The comments of Speaker and election.Status explain
-// them.
+// facts are the inputs of the machines. election.Status explains speakers and reported.
 type facts struct {
 	nodes              []*corev1.Node
 	speakers, reported map[string]election.Info
-	own, gateways      []netip.Addr
-	interfaces         []model.Interface
-	unfit              []string
+	self               plan.Machine // the heartbeat may be late, and lists only some interfaces
 }
 
-// machines combines the Node objects with the heartbeats of their speakers.
-func (s *Speaker) machines(status election.Status) []plan.Machine {
-	k, now := &s.derived, facts{
-		s.cluster.Nodes(), status.Speakers, status.Reported, s.own, s.routing.gateways.published(),
-		s.interfaces, s.unfit,
+// readNodes combines the Node objects with the heartbeats of their speakers.
+func (s *Speaker) readNodes(status election.Status) {
+	n, now := &s.nodes, facts{s.cluster.Nodes(), status.Speakers, status.Reported, plan.Machine{
+		Interfaces: s.interfaces, Own: s.own, Gateways: s.routing.gateways.published(),
+		Unfit: s.info.Unfit, Causes: s.info.Causes,
+		Ends: status.Reported[s.config.Node].Ends, Closures: status.Speakers[s.config.Node].Closures,
+	}}
+	if n.changed = s.table.redo || !reflect.DeepEqual(n.facts, now); !n.changed {
+		return
 	}
-	if k.machines != nil && reflect.DeepEqual(k.facts, now) {
-		return k.machines
-	}
-	machines := make([]plan.Machine, 0, len(now.nodes))
+	n.facts, n.machines = now, make([]plan.Machine, 0, len(now.nodes))
 	for _, node := range now.nodes {
 		_, alive := status.Speakers[node.Name]
 		told := status.Reported[node.Name].Machine(alive)
-		if node.Name == s.config.Node { // the heartbeat may be late, and lists only some interfaces
-			told = plan.Machine{
-				Interfaces: s.interfaces, Unfit: s.unfit, Gateways: now.gateways, Own: s.own,
-				Ends: told.Ends, Closures: status.Speakers[node.Name].Closures,
-			}
+		if node.Name == s.config.Node {
+			told = now.self
 		}
-		machines = append(machines, kube.Machine(node, told))
+		n.machines = append(n.machines, kube.Machine(node, told))
 	}
-	k.facts, k.machines = now, machines
-	return machines
 }
 
-// heldSet returns the names of the VIPs that this node may have bound.
-func (s *Speaker) heldSet(status election.Status) map[string]bool {
-	if k := &s.derived; k.held == nil || !slices.Equal(status.Hold, k.hold) {
-		k.hold, k.held = status.Hold, model.SetOf(status.Hold)
+// readInterfaces reads the node's interfaces and its own addresses, if they may have changed.
+func (s *Speaker) readInterfaces() (err error) {
+	if !s.interfacesChanged.Swap(false) {
+		return nil
 	}
-	return s.derived.held
+	defer func() {
+		if err != nil {
+			s.interfacesChanged.Store(true)
+		}
+	}()
+	found, err := s.config.Kernel.Addresses.Interfaces()
+	if err != nil {
+		return err
+	}
+	own, err := s.config.Kernel.Addresses.Own()
+	if err != nil {
+		return err
+	}
+	bound, err := s.config.Kernel.Addresses.Bound()
+	if err != nil {
+		return err
+	}
+	if foreign := s.datapath.Foreign(bound); len(foreign) > 0 {
+		own = append(own, foreign...)
+		slices.SortFunc(own, netip.Addr.Compare)
+	}
+	interfaces := []model.Interface{}
+	for _, item := range found {
+		if item.Up {
+			interfaces = append(interfaces,
+				model.Interface{Name: item.Name, Prefixes: item.Prefixes, MAC: item.MAC.String()})
+		}
+	}
+	s.reannounce(interfaces)
+	s.interfaces, s.own = interfaces, own
+	s.datapath.Doubt(datapath.LayerAddresses)
+	return nil
 }
 
 // snapshot returns the input of the plan.
-func (s *Speaker) snapshot(
-	vips []*v1alpha1.VIP,
-	machines []plan.Machine,
-	held, routed map[string]bool,
-) plan.Snapshot {
+func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 	return plan.Snapshot{
-		VIPs: vips, Slices: s.cluster.EndpointSlices, Node: s.config.Node, Machines: machines,
-		Interfaces: s.interfaces, Routers: s.routers(), Held: held, Routed: routed,
+		VIPs: vips, Slices: s.cluster.EndpointSlices, Node: s.config.Node, Machines: s.nodes.machines,
+		Interfaces: s.interfaces, Routers: s.routers(), Held: s.holdings.held, Routed: s.routing.served,
 		Down: s.checks.checker.Down(), Previous: s.drains.planned, DrainProgress: s.drains.progress,
-		DrainRound: s.drains.nextRound(), Bypass: s.derived.bypass,
+		DrainRound: s.drains.nextRound(), Bypass: s.info.Bypass,
 		Isolated: s.config.Isolated, SkipsNetfilter: s.skipsNetfilter.Load(),
 	}
 }
@@ -99,7 +105,7 @@ func (s *Speaker) snapshot(
 func (s *Speaker) lastHolders(vip netip.Addr) (addresses []netip.Addr) {
 	for _, node := range s.elector.Holders(source.VIPName(vip)) {
 		if node != s.config.Node {
-			addresses = append(addresses, s.derived.facts.reported[node].Addresses...)
+			addresses = append(addresses, s.nodes.facts.reported[node].Addresses...)
 		}
 	}
 	return addresses

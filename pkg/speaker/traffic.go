@@ -7,28 +7,20 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/source"
 	"github.com/fairlead/fairlead/pkg/traffic"
 )
 
 // Ports lists the ports of the last plan. Any goroutine may call it, and no reconcile waits for it.
 func (s *Speaker) Ports() (ports []traffic.Port) {
-	parts, held := s.parts.Load(), s.announceable.Load()
-	if parts == nil {
-		return nil
+	rows := slices.DeleteFunc(slices.Clone(s.table.published()), func(r *row) bool { return r.planned().State == nil })
+	slices.SortFunc(rows, func(a, b *row) int { return a.addr.Compare(b.addr) })
+	states := make(model.VIPs, len(rows))
+	for i, r := range rows {
+		states[i] = r.part.State
 	}
-	var states model.VIPs
-	for _, part := range *parts {
-		if part.State != nil {
-			states = append(states, part.State)
-		}
-	}
-	slices.SortFunc(states, (*model.VIP).Compare)
 	states.SeparateMarks()
-	for _, state := range states {
-		if vip := s.cluster.VIP(source.VIPName(state.Addr)); vip != nil {
-			ports = append(ports, portsOf(vip, state, held != nil && held.addrs[state.Addr])...)
-		}
+	for i, r := range rows {
+		ports = append(ports, portsOf(r.vip, states[i], r.bound != "" && !r.leaving)...)
 	}
 	return ports
 }

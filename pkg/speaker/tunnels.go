@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
@@ -18,12 +17,11 @@ import (
 // others describes the other nodes at the time of one reconcile. The packages tunnel and toobig read the
 // description from their own goroutines, so the lists must not change.
 type others struct {
-	self       string
-	elector    Elector
-	vips       []*v1alpha1.VIP
-	candidates []plan.Candidacy
-	machines   []plan.Machine // sorted by name
-	speakers   map[string]election.Info
+	self     string
+	elector  Elector
+	table    *table
+	machines []plan.Machine // sorted by name
+	speakers map[string]election.Info
 }
 
 // Entries implements tunnel.Cluster.
@@ -34,12 +32,10 @@ func (o *others) Entries(vip netip.Addr) []string {
 
 // routes returns the nodes that announce a VIP by BGP.
 func (o *others) routes(vip netip.Addr) []string {
-	i, found := slices.BinarySearchFunc(o.vips, source.VIPName(vip),
-		func(v *v1alpha1.VIP, name string) int { return strings.Compare(v.Name, name) })
-	if !found {
-		return nil
+	if candidacy := o.table.find(source.VIPName(vip)).candidacy; candidacy != nil {
+		return slices.Collect(maps.Keys(candidacy.Ranks))
 	}
-	return slices.Collect(maps.Keys(o.candidates[i].Ranks))
+	return nil
 }
 
 // Partners implements tunnel.Cluster.

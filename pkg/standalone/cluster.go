@@ -23,15 +23,14 @@ import (
 type Cluster struct {
 	host string // name of this host
 
-	mu      sync.Mutex
-	vips    []*v1alpha1.VIP
-	nodes   []*corev1.Node
-	reports map[string]kube.VIPReport
+	mu    sync.Mutex
+	vips  []*v1alpha1.VIP
+	nodes []*corev1.Node
 }
 
 // NewCluster returns a Cluster without VIPs. host is the name of this host.
 func NewCluster(host string) *Cluster {
-	return &Cluster{host: host, reports: map[string]kube.VIPReport{}}
+	return &Cluster{host: host}
 }
 
 // Set replaces the content. own are the addresses of this host. Set reports whether anything
@@ -124,18 +123,5 @@ func (c *Cluster) Nodes() []*corev1.Node {
 // EndpointSlices returns nothing: a file lists backends by address.
 func (c *Cluster) EndpointSlices(types.NamespacedName) []*discoveryv1.EndpointSlice { return nil }
 
-// WriteVIPStatus keeps a report for Report.
-func (c *Cluster) WriteVIPStatus(_ context.Context, vip *v1alpha1.VIP, report kube.VIPReport) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.reports[vip.Name] = report
-	return nil
-}
-
-// Report returns the speaker's last report about a VIP. The speaker reports the VIPs of this host,
-// and the VIPs that no host can have.
-func (c *Cluster) Report(vip string) kube.VIPReport {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.reports[vip]
-}
+// WriteVIPStatus does nothing: fairlead-lb status reads the speaker's table.
+func (c *Cluster) WriteVIPStatus(context.Context, *v1alpha1.VIP, kube.VIPReport) error { return nil }

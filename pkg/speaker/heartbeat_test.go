@@ -4,10 +4,13 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 func TestHeartbeatListsTheInterfacesThatCanHoldAVIP(t *testing.T) {
@@ -25,9 +28,9 @@ func TestHeartbeatListsTheInterfacesThatCanHoldAVIP(t *testing.T) {
 	}
 	add("docker0", "172.17.0.0/16")
 	add("eth0", "192.0.2.0/24")
-	vips := []*v1alpha1.VIP{
-		{Spec: v1alpha1.VIPSpec{Address: "192.0.2.10"}},
-		{Spec: v1alpha1.VIPSpec{Address: "198.51.100.1", Interfaces: []string{"eth9", "bond0"}}},
+	vips := []*row{
+		{vip: &v1alpha1.VIP{}, addr: netip.MustParseAddr("192.0.2.10")},
+		{vip: &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Interfaces: []string{"eth9", "bond0"}}}},
 	}
 	names := func(interfaces []model.Interface) (out []string) {
 		for _, item := range interfaces {
@@ -35,13 +38,9 @@ func TestHeartbeatListsTheInterfacesThatCanHoldAVIP(t *testing.T) {
 		}
 		return out
 	}
-	var p published
-	got := p.update(vips, interfaces)
+	got := interfacesFor(vips, interfaces)
 	if want := []string{"bond0", "docker0", "eth0"}; !slices.Equal(names(got), want) {
 		t.Errorf("interfaces %v, want %v", names(got), want)
-	}
-	if again := p.update(vips, interfaces); !model.Same(got, again) {
-		t.Error("the list changed without a reason")
 	}
 
 	interfaces = nil
@@ -49,8 +48,16 @@ func TestHeartbeatListsTheInterfacesThatCanHoldAVIP(t *testing.T) {
 		add(fmt.Sprintf("br%03d", i), fmt.Sprintf("10.%d.0.0/16", i))
 	}
 	add("eth0", "192.0.2.0/24")
-	if got := names(p.update(vips, interfaces)); len(got) != publishedInterfaces || got[0] != "eth0" {
+	if got := names(interfacesFor(vips, interfaces)); len(got) != publishedInterfaces || got[0] != "eth0" {
 		t.Errorf("%d interfaces, the first is %s; want %d with the interface of the VIP first",
 			len(got), got[0], publishedInterfaces)
+	}
+}
+
+func TestHeartbeatLimitsTheCausesButNamesAllUnfitVIPs(t *testing.T) {
+	rows := slices.Repeat([]*row{{vip: routedVIP(vip4), addr: vip4, unfit: reason.Refused.For(strings.Repeat("ü", 1000))}}, 100)
+	unfit, causes, _ := findingsOf(rows)
+	if len(unfit) != 100 || len(causes) != publishedCauses || len(causes[0].Reason) > causeBytes || !utf8.ValidString(causes[0].Reason) {
+		t.Errorf("%d unfit VIPs, and the causes %q", len(unfit), causes)
 	}
 }

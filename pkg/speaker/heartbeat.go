@@ -1,0 +1,127 @@
+package speaker
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/source"
+)
+
+// A heartbeat is written every second and goes to every speaker. Network plugins make an interface
+// for each pod, and egress gateways have hundreds of addresses. So a heartbeat lists the interfaces
+// that matter to other nodes, and has a limit for its lists. 64 interfaces and 256 addresses need
+// about 12 kB.
+const (
+	publishedInterfaces = 64
+	publishedAddresses  = 256
+	publishedCauses     = 8
+	causeBytes          = 400
+)
+
+// startHeartbeat starts the heartbeat in the first reconcile, so that VIPs of an earlier process stay
+// on the node. The heartbeat has no interfaces yet, so other speakers give the node no new VIPs until
+// the datapath works.
+func (s *Speaker) startHeartbeat() {
+	if s.heartbeatStarted {
+		return
+	}
+	s.heartbeatStarted = true
+	s.elector.SetInfo(election.Info{
+		Addresses: s.own[:min(len(s.own), publishedAddresses)],
+		Untried4:  true, Untried6: true, Tries: s.config.Trials != nil && s.config.Trials.Tries(),
+		Gateways: s.routing.gateways.published(),
+	})
+}
+
+// sendHeartbeat tells the election and the other speakers about the node after an Apply. A list of the
+// last heartbeat stays unless its column has changed, or redo is set.
+func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Outcome) {
+	last, rows := s.info, s.table.published()
+	if redo || changed.touch(func(was, now *row) bool { return was.bound != now.bound }) {
+		names := make(map[string]bool, len(outcome.Bound))
+		for _, binding := range outcome.Bound {
+			names[source.VIPName(binding.Addr)] = true
+		}
+		s.elector.SetBound(names)
+		s.warnOfKubelet(outcome.Bound)
+	}
+	info := election.Info{
+		Interfaces: last.Interfaces, Unfit: last.Unfit, Causes: last.Causes, Unreached: last.Unreached,
+		Withheld: last.Withheld, Addresses: s.own[:min(len(s.own), publishedAddresses)],
+		Sessions: s.routing.sessions(), Occupants: s.occupants.published(), Gateways: s.routing.gateways.published(),
+	}
+	if s.nodes.changed || changed.touch(func(was, now *row) bool { return was.vip != now.vip }) {
+		info.Interfaces = interfacesFor(rows, s.interfaces)
+	}
+	if changed.touch(func(was, now *row) bool { return was.unfit != now.unfit || was.unreached() != now.unreached() }) {
+		info.Unfit, info.Causes, info.Unreached = findingsOf(rows)
+	}
+	if changed.touch(func(was, now *row) bool { return was.route != now.route }) {
+		info.Withheld = withheldOf(rows)
+	}
+	if outcome.Bypass != nil {
+		info.Bypass = outcome.Bypass.Error()
+	}
+	s.describeTunnels(&info, outcome)
+	if info.Bypass != last.Bypass || !slices.Equal(info.Unfit, last.Unfit) || !slices.Equal(info.Causes, last.Causes) {
+		s.Notify() // the next plan needs them
+	}
+	s.info = info
+	s.sessions.Store(new(info.Sessions))
+	s.elector.SetInfo(info)
+}
+
+// unreached reports whether all backends of the VIP fail their checks from this node.
+func (r *row) unreached() bool {
+	checked := r.planned().Checked
+	return len(checked) > 0 && !slices.ContainsFunc(checked, func(b plan.CheckedBackend) bool { return !b.Down })
+}
+
+// findingsOf lists what only this node knows about its VIPs: see election.Info.
+func findingsOf(rows []*row) (unfit []string, causes []model.Withheld, unreached []string) {
+	for _, r := range rows {
+		if r.unreached() {
+			unreached = append(unreached, r.vip.Name)
+		}
+		if !r.unfit.Found() {
+			continue
+		}
+		if unfit = append(unfit, r.vip.Name); len(causes) < publishedCauses {
+			text := r.unfit.String()
+			causes = append(causes, model.Withheld{VIP: r.addr, Reason: strings.ToValidUTF8(text[:min(len(text), causeBytes)], "")})
+		}
+	}
+	return unfit, causes, unreached
+}
+
+// interfacesFor returns the interfaces that can hold a VIP: interfaces that a VIP names, and interfaces
+// with a network. If there are too many, the interfaces of existing VIPs come first.
+func interfacesFor(rows []*row, interfaces []model.Interface) []model.Interface {
+	named := map[string]bool{}
+	for _, r := range rows {
+		for _, name := range r.vip.Spec.Interfaces {
+			named[name] = true
+		}
+	}
+	all := slices.DeleteFunc(slices.Clone(interfaces),
+		func(item model.Interface) bool { return !named[item.Name] && len(item.Prefixes) == 0 })
+	if len(all) <= publishedInterfaces {
+		return all
+	}
+	var used, others []model.Interface
+	for _, item := range all {
+		if named[item.Name] || slices.ContainsFunc(rows, func(r *row) bool {
+			return slices.ContainsFunc(item.Prefixes, func(network netip.Prefix) bool { return network.Contains(r.addr) })
+		}) {
+			used = append(used, item)
+		} else {
+			others = append(others, item)
+		}
+	}
+	return append(used, others...)[:publishedInterfaces]
+}

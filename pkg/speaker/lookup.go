@@ -1,0 +1,154 @@
+package speaker
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/printable"
+	"github.com/fairlead/fairlead/pkg/reason"
+)
+
+// This file reads the table of the last reconcile. Any goroutine may call its methods, and no reconcile
+// waits for them.
+
+// Verdict says whether a VIP is announced, and why not. It is empty if only another node can tell.
+// refused says that no node may serve the VIP.
+func (s *Speaker) Verdict(vip string) (verdict reason.Finding, refused bool) {
+	r := s.table.find(vip)
+	return r.verdict, r.verdict.Found() && !r.admitted()
+}
+
+// Backends describes the backends of a VIP from the view of this node: "ready/all", with the
+// reason for the first backend that is down. The result is empty for an unknown VIP.
+func (s *Speaker) Backends(vip string) string {
+	part := s.table.find(vip).part
+	if part == nil {
+		return ""
+	}
+	for _, item := range part.Checked {
+		if item.Down {
+			return fmt.Sprintf("%s: %s: %s", part.Backends, describeBackend(item),
+				s.checks.checker.Verdict(item.Target).Reason)
+		}
+	}
+	return part.Backends.String()
+}
+
+// Route returns the routers to which this node announces a VIP, and what keeps the route from others.
+func (s *Speaker) Route(vip *v1alpha1.VIP) (routers []string, problems string) {
+	r, sessions := s.table.find(vip.Name), *cmp.Or(s.sessions.Load(), new([]model.Session))
+	routers, why := plan.RoutersFor(r.addr, vip.Spec.BGPPeers, sessions,
+		[]model.Withheld{{VIP: r.addr, Reason: cmp.Or(r.unfit.String(), r.route.withheld)}})
+	if r == noRow {
+		routers, why = nil, plan.ReasonPending
+	}
+	texts := []string{why}
+	for _, session := range plan.SessionsOf(vip.Spec.BGPPeers, sessions) {
+		if problem := plan.Describe(session); problem != "" {
+			texts = append(texts, fmt.Sprintf("%s: %s", session.Peer, problem))
+		}
+		if slices.Contains(session.Unused, r.addr) {
+			texts = append(texts, plan.DescribeUnused(session.Router, vip.Spec.Address))
+		}
+	}
+	return routers, strings.Join(slices.DeleteFunc(texts, func(t string) bool { return t == "" }), "; ")
+}
+
+// WriteTable prints what this node does with each VIP.
+func (s *Speaker) WriteTable(w io.Writer) error {
+	out := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(out, "VIP\tCANDIDATES\tROLE\tBACKENDS\tKERNEL\tROUTE\tVERDICT")
+	for _, r := range s.table.published() {
+		backends := ""
+		if r.part != nil {
+			backends = r.part.Backends.String()
+		}
+		cells := []string{r.vip.Spec.Address, r.candidates(), r.role(s.config.Node), backends, r.kernel(), r.route.String(), r.outcome()}
+		for i, cell := range cells {
+			cells[i] = cmp.Or(printable.Line(cell), "-")
+		}
+		fmt.Fprintln(out, strings.Join(cells, "\t"))
+	}
+	return out.Flush()
+}
+
+// namedCandidates limits the nodes in a row of the printed table.
+const namedCandidates = 4
+
+func (r *row) candidates() string {
+	if r.candidacy == nil {
+		return ""
+	}
+	nodes := r.candidacy.Nodes
+	if !r.vip.Spec.OnLAN() {
+		nodes = slices.Sorted(maps.Keys(r.candidacy.Ranks))
+	}
+	if more := len(nodes) - namedCandidates; more > 0 {
+		return fmt.Sprintf("%s,+%d", strings.Join(nodes[:namedCandidates], ","), more)
+	}
+	return strings.Join(nodes, ",")
+}
+
+func (r *row) role(node string) string {
+	switch {
+	case r.leaving:
+		return "leaving"
+	case r.held:
+		return "holder"
+	case r.route.wanted:
+		return "announcer"
+	case r.candidacy != nil && slices.Contains(r.candidacy.Nodes, node):
+		return "standby"
+	}
+	return ""
+}
+
+func (r *row) kernel() string {
+	switch {
+	case r.bound != "":
+		return "bound"
+	case r.routed:
+		return "routed"
+	case r.failure != "":
+		return "refused"
+	case r.planned().State != nil:
+		return "tables"
+	}
+	return ""
+}
+
+func (r route) String() string {
+	switch {
+	case !r.wanted:
+		return ""
+	case r.withheld != "":
+		return "withheld"
+	case !r.Single:
+		return fmt.Sprintf("rank %d in %s", r.rank, r.Aggregate)
+	}
+	return fmt.Sprintf("rank %d", r.rank)
+}
+
+// outcome has the verdict, a conflict beside it, and the node's own problem.
+func (r *row) outcome() string {
+	var texts []string
+	for _, found := range slices.Compact([]reason.Finding{r.verdict, r.conflict}) {
+		if found.Found() && found.Reason.Code == v1alpha1.VIPReasonAnnounced {
+			texts = append(texts, found.Reason.Code)
+		} else if found.Found() {
+			texts = append(texts, found.Reason.Code+": "+found.String())
+		}
+	}
+	if warning := r.warning(); warning != "" {
+		texts = append(texts, v1alpha1.VIPReasonFailed+": "+warning)
+	}
+	return strings.Join(texts, "; ")
+}

@@ -1,0 +1,53 @@
+package speaker
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"testing"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// The parts that read the changes keep sums and counts, so one lost change would stay wrong for ever. Some
+// reconciles end before their commit.
+func TestTheChangesOfATableAddUpToItsRows(t *testing.T) {
+	random, cluster, seen := rand.New(rand.NewPCG(1, 2)), map[string]*v1alpha1.VIP{}, map[string]*row{}
+	var rows table
+	for step := range 5000 {
+		vip := routedVIP(netip.AddrFrom4([4]byte{192, 0, 2, byte(random.IntN(12))}))
+		if cluster[vip.Name] = vip; random.IntN(3) == 0 {
+			delete(cluster, vip.Name)
+		}
+		var vips []*v1alpha1.VIP
+		for _, name := range slices.Sorted(maps.Keys(cluster)) {
+			vips = append(vips, cluster[name])
+		}
+		if rows.begin(vips); len(vips) > 0 {
+			rows.rows[random.IntN(len(vips))].failure = fmt.Sprint(random.IntN(2))
+		}
+		if random.IntN(4) == 0 {
+			continue
+		}
+		for _, c := range rows.commit(func(r *row) { r.reports = r.failure == "1" }) {
+			if c.was != noRow && seen[c.was.vip.Name] != c.was || c.was == noRow && c.now != noRow && seen[c.now.vip.Name] != nil {
+				t.Fatalf("step %d: the change %+v to %+v does not follow the last one", step, c.was, c.now)
+			}
+			if c.now != noRow {
+				seen[c.now.vip.Name] = c.now
+			} else if c.was != noRow {
+				delete(seen, c.was.vip.Name)
+			}
+		}
+		for _, vip := range vips {
+			if r := rows.find(vip.Name); r != seen[vip.Name] || r.vip != vip || r.addr.String() != vip.Name || r.reports != (r.failure == "1") {
+				t.Fatalf("step %d: the row is %+v, and the changes gave %+v", step, r, seen[vip.Name])
+			}
+		}
+		if len(seen) != len(vips) || !slices.IsSortedFunc(rows.byAddress, func(a, b *row) int { return a.addr.Compare(b.addr) }) {
+			t.Fatalf("step %d: %d rows for %d VIPs, or the wrong order", step, len(seen), len(vips))
+		}
+	}
+}

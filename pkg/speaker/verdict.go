@@ -1,0 +1,122 @@
+package speaker
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/reason"
+)
+
+// office is what a speaker does for all nodes. The live speaker whose node name sorts first reports the
+// VIPs by BGP, and those that no node can hold.
+type office struct {
+	first   bool
+	noRoute reason.Finding // why no router knows any VIP
+}
+
+// judge returns the function that fills the last columns of a row. If the verdicts of all rows may
+// have changed, it tells the table.
+func (s *Speaker) judge(status election.Status) func(*row) {
+	now := office{first: status.Settled && slices.Min(slices.Collect(maps.Keys(status.Speakers))) == s.config.Node}
+	if now.first {
+		now.noRoute = s.reportRouting(status)
+	}
+	s.table.redo, s.office = s.table.redo || s.office != now || now.first && s.nodes.changed, now
+	return func(r *row) {
+		r.verdict, r.reports = reason.Finding{}, now.first
+		switch {
+		case !r.admitted():
+			// A host of fairlead-lb has only its own log.
+			r.verdict, r.reports = cmp.Or(r.refusal, r.conflict), now.first || s.config.TakesNodeAddresses
+		case r.part.State == nil: // an event has the problem
+		case !r.vip.Spec.OnLAN():
+			if now.first {
+				r.verdict = judgeRouted(r, now.noRoute, status.Speakers)
+			}
+		case len(r.candidacy.Nodes) == 0: // a holder is about to give the VIP up, and its report might come last
+			r.verdict = nobody(reason.NoCandidate, r.candidacy)
+		case r.bound != "" && !r.leaving: // the next holder reports a leaving VIP
+			r.verdict, r.reports = reason.Announced.For(s.config.Node, r.bound), true
+		case r.conflict.Reason == reason.Taken:
+			r.verdict, r.reports = r.conflict, true
+		}
+		r.reports, r.tellsBackends = r.reports && r.verdict.Found(), r.bound != "" || now.first && r.routed
+	}
+}
+
+// nobody is the verdict on a VIP for which all nodes are excluded.
+func nobody(kind *reason.Reason, candidacy *plan.Candidacy) reason.Finding {
+	found := kind.For(cmp.Or(candidacy.String(), "the cluster has no nodes"))
+	if candidacy.LacksPods {
+		return reason.NoLocalPod.As(found.String())
+	}
+	return found
+}
+
+// judgeRouted returns the verdict on a VIP by BGP alone. noRoute concerns all such VIPs.
+func judgeRouted(r *row, noRoute reason.Finding, speakers map[string]election.Info) reason.Finding {
+	switch {
+	case len(r.candidacy.Ranks) == 0:
+		return nobody(reason.NoAnnouncer, r.candidacy)
+	case noRoute.Found():
+		return noRoute
+	}
+	withheld := plan.Candidacy{Excluded: map[string]reason.Finding{}}
+	for node := range r.candidacy.Ranks {
+		routers, why := plan.RoutersFor(r.addr, r.vip.Spec.BGPPeers, speakers[node].Sessions, speakers[node].Withheld)
+		if len(routers) > 0 || why == plan.ReasonPending { // the first routes of a session follow within seconds
+			return reason.Routed.For()
+		}
+		if why != "" {
+			withheld.Excluded[node] = reason.NoRoute.As(why)
+		}
+	}
+	if len(withheld.Excluded) == 0 {
+		return reason.Routed.For()
+	}
+	return reason.AllWithhold.For(withheld.String())
+}
+
+// status returns the status of a VIP for which a node reports.
+func (r *row) status(node string) kube.VIPReport {
+	if !r.reports {
+		return kube.VIPReport{}
+	}
+	report := kube.VIPReport{
+		Services: services(r.vip), Reason: r.verdict.Reason.Code, Message: r.verdict.String(), Conflict: r.conflict.String(),
+	}
+	if r.part != nil {
+		report.Backends, report.Unserved, report.Remarks = r.part.Backends.String(), r.part.Unserved, r.part.Remarks
+	}
+	switch r.verdict.Reason {
+	case reason.Announced:
+		report.Node, report.Interface = node, r.bound
+	case reason.Routed:
+		report.Node = v1alpha1.BGPNode
+	}
+	return report
+}
+
+// warning says what keeps the node from serving all of a VIP, or is empty.
+func (r *row) warning() string {
+	if problem := r.planned().Problem; problem != nil {
+		return problem.Error()
+	}
+	return cmp.Or(r.failure, r.route.withheld, r.unfit.String())
+}
+
+// services lists the Services of a VIP's frontends without duplicates.
+func services(vip *v1alpha1.VIP) string {
+	var names []string
+	for _, frontend := range vip.Spec.Frontends {
+		names = append(names, frontend.Service.Namespace+"/"+frontend.Service.Name)
+	}
+	slices.Sort(names)
+	return strings.Join(slices.Compact(names), ",")
+}
