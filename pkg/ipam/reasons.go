@@ -84,6 +84,9 @@ func (a *Allocator) describePool(p *vipPool, r *Request) string {
 		}
 		facts = append(facts, r.String())
 	}
+	if len(facts) == 0 && p.usable() {
+		facts = append(facts, "has only excluded addresses: see its condition Ready")
+	}
 	if !p.autoAssign() {
 		facts = append(facts, "autoAssign false")
 	}
