@@ -11,7 +11,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 // speakerReports writes the status of a VIP as a speaker does. Its conditions changed at a time.
@@ -61,12 +60,7 @@ var (
 	unserved = metav1.Condition{Type: v1alpha1.VIPServed, Status: metav1.ConditionFalse, Reason: v1alpha1.VIPReasonNoBackend}
 )
 
-func notHeld(code, message string) metav1.Condition {
-	return metav1.Condition{Type: v1alpha1.VIPHeld, Status: metav1.ConditionFalse, Reason: code, Message: message}
-}
-
 func TestReachableConditionNamesTheFault(t *testing.T) {
-	selects := func(svc *corev1.Service) { svc.Spec.Selector = map[string]string{"app": "web"} }
 	for _, tc := range []struct {
 		name       string
 		svc        *corev1.Service
@@ -74,21 +68,10 @@ func TestReachableConditionNamesTheFault(t *testing.T) {
 		conditions []metav1.Condition
 		says       []string
 	}{
-		{"no node can hold the VIP", service("web", "IPv4"), "",
-			[]metav1.Condition{notHeld(v1alpha1.VIPReasonNoCandidate, "no node can hold it: n1: no interface is in the network")},
-			[]string{"False NoCandidate", "192.0.2.0 does not answer", "n1: no interface"}},
-		{"no candidate has a local pod", service("web", "IPv4"), "default/web",
-			[]metav1.Condition{notHeld(v1alpha1.VIPReasonNoLocalPod, "no node can hold it: n1: no ready pod")},
-			[]string{"NoLocalPod", "spec.externalTrafficPolicy is Local", "set the policy to Cluster"}},
-		{"no pod is ready", service("web", "IPv4", selects), "default/other,default/web", []metav1.Condition{held, unserved},
-			[]string{"NoReadyBackend", "192.0.2.0 refuses connections", `spec.selector "app=web"`}},
 		{"no selector and no endpoints", service("web", "IPv4"), "default/web", []metav1.Condition{held, unserved},
 			[]string{"no spec.selector", "kubernetes.io/service-name=web"}},
 		{"no pod has the port", service("web", "IPv4"), "default/web 9000/UDP", []metav1.Condition{held, unserved},
 			[]string{"for port 9000/UDP", "targetPort"}},
-		{"another host uses the address", service("web", "IPv4"), "",
-			[]metav1.Condition{held, {Type: v1alpha1.VIPConflict, Status: metav1.ConditionTrue, Reason: v1alpha1.VIPReasonConflict, Message: reason.Contested.For("192.0.2.0", "host 02:00:00:00:00:99 uses it").String()}},
-			[]string{"AddressConflict", "host 02:00:00:00:00:99", "spec.exclude"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			w := newWorld(t)

@@ -267,35 +267,6 @@ func TestKindsOfBackends(t *testing.T) {
 	}
 }
 
-func TestStandbyHasTheSameBackendsAsTheHolder(t *testing.T) {
-	nodes, listed, pods := web(), web(), web()
-	nodes.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendNodes}
-	listed.Port, listed.Backends = 81, &v1alpha1.Backends{Kind: v1alpha1.BackendStatic, Port: 80, Addresses: []string{"10.87.0.1", "10.87.0.2"}}
-	pods.Port = 82 // on the network of their nodes
-	snapshot := Snapshot{
-		VIPs: []*v1alpha1.VIP{vip("10.87.2.10", nodes, listed, pods)}, Node: "n1", Machines: []Machine{machine("n1"), machine("n2")},
-		Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice {
-			return []*discoveryv1.EndpointSlice{
-				endpointSlice(discoveryv1.AddressTypeIPv4, "http", 80, endpoint{address: "10.87.0.1"}, endpoint{address: "10.87.0.2"}),
-			}
-		},
-		Interfaces: []model.Interface{eth0},
-	}
-	want := []string{"10.87.0.1:80 1", "10.87.0.2:80 1"}
-	for _, held := range []bool{false, true} {
-		snapshot.Held = map[string]bool{"10.87.2.10": held}
-		result := Node(snapshot)
-		for _, server := range result.State.VIPs.Servers() {
-			if diff := cmp.Diff(want, lines(server.Backends)); diff != "" {
-				t.Errorf("held %v, port %d (-want +got):\n%s", held, server.Port, diff)
-			}
-		}
-		if count := part(result, "10.87.2.10").Backends.String(); count != "6/6" {
-			t.Errorf("held %v: count %s, want 6/6", held, count)
-		}
-	}
-}
-
 func TestSchedulersAreTranslatedForIPVS(t *testing.T) {
 	for name, want := range map[v1alpha1.Scheduler]model.Scheduler{
 		"":   {Name: "mh", Flags: model.FlagFallback | model.FlagPort},

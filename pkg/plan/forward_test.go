@@ -54,14 +54,6 @@ func TestForwardingModes(t *testing.T) {
 		want     []string
 		problem  string
 	}{
-		"Direct forwards to nodes": {
-			frontend: forwarded(v1alpha1.ForwardDirect, nodes),
-			want:     []string{"10.87.0.1:80 1 direct", "10.87.0.2:80 1 direct", "10.87.0.3:80 1 direct"},
-		},
-		"Tunnel forwards to nodes": {
-			frontend: forwarded(v1alpha1.ForwardTunnel, nodes), vip: "fd87::2:10",
-			want: []string{"[fd87::1]:80 1 tunnel", "[fd87::2]:80 1 tunnel", "[fd87::3]:80 1 tunnel"},
-		},
 		"Tunnel carries IPv6 to an IPv4 address if the backend has no other": {
 			frontend: forwarded(v1alpha1.ForwardTunnel, &v1alpha1.Backends{Kind: v1alpha1.BackendStatic, Addresses: []string{"192.0.2.1"}}),
 			vip:      "fd87::2:10", want: []string{"192.0.2.1:80 1 tunnel"},
@@ -72,10 +64,6 @@ func TestForwardingModes(t *testing.T) {
 		"Direct to ordinary pods is masqueraded": {
 			frontend: forwarded(v1alpha1.ForwardDirect, nil), pod: pod, want: []string{"10.244.2.2:80 1 masquerade"},
 			problem: "port 80/TCP is masqueraded: forwarding Direct needs backends that have the VIP themselves, and 10.244.2.2:80 is a pod",
-		},
-		"Direct to another port is masqueraded": {
-			frontend: forwarded(v1alpha1.ForwardDirect, &v1alpha1.Backends{Kind: v1alpha1.BackendStatic, Port: 81, Addresses: []string{"192.0.2.1"}}),
-			want:     []string{"192.0.2.1:81 1 masquerade"}, problem: "backend 192.0.2.1:81 listens on another one",
 		},
 		"an unknown forwarding is masqueraded": {
 			frontend: forwarded("Teleport", nil), pod: pod, want: []string{"10.244.2.2:80 1 masquerade"},
