@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net/netip"
 
+	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/cmd/internal/node"
@@ -12,6 +13,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/neighbours"
+	"github.com/fairlead/fairlead/pkg/speaker"
 	"github.com/fairlead/fairlead/pkg/tunnel"
 )
 
@@ -48,6 +50,19 @@ func connect(
 		return false, err
 	}
 	return peers
+}
+
+// newSigns returns nil if peers is nil.
+func newSigns(
+	config Config, peers *neighbours.Neighbours, elector *election.Elector, notify func(),
+	registry prometheus.Registerer,
+) *speaker.Signs {
+	if peers == nil {
+		return nil
+	}
+	return speaker.NewSigns(speaker.SignsConfig{
+		Port: config.GossipPort, Reach: peers.Reach, Status: elector.Status, Clock: election.BootTime, Notify: notify,
+	}, registry)
 }
 
 // peerAddresses returns an address for each node, in the family of the first address of node self.

@@ -15,6 +15,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker"
 	"github.com/fairlead/fairlead/pkg/toobig"
 	"github.com/fairlead/fairlead/pkg/tunnel"
+	"github.com/fairlead/fairlead/pkg/version"
 )
 
 // cleanupTimeout limits the removal of all state. The release of the VIPs and the removal together
@@ -89,7 +90,8 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 			return config.OnStop != onStopHandOver && !cluster.InMaintenance(ctx, config.Node)
 		},
 		Metrics: speaker.NewMetrics(registry),
-		Removed: installation.Removed,
+		Removed: installation.Removed, Version: version.String(),
+		Signs: newSigns(config, peers, elector, notify, registry),
 	})
 	layers.Meter(agent, config.Traffic, registry, logger)
 	topics := (&respondent{config: config, layers: layers, agent: agent}).topics()

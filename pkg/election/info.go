@@ -44,6 +44,15 @@ type Info struct {
 	Occupants []model.Occupant `json:"occupants,omitempty"`
 	// Gateways are the node's default gateways.
 	Gateways []netip.Addr `json:"gateways,omitempty"`
+	// Version is the release of the speaker. It is empty until the speaker has programmed its node.
+	Version string `json:"version,omitempty"`
+	// Firewalls names the first chains of the node that drop packets unless a rule accepts them.
+	Firewalls []string `json:"firewalls,omitempty"`
+	// SignsPort is the UDP port of the signs of life; 0: none.
+	SignsPort int `json:"signsPort,omitempty"`
+	// UnheardCount counts the living speakers that send this one no signs of life. Unheard names the first.
+	UnheardCount int      `json:"unheardCount,omitempty"`
+	Unheard      []string `json:"unheard,omitempty"`
 	// Gossips says that the speaker is of the first release, and knows no signs of life.
 	Gossips bool `json:"-"`
 }

@@ -111,3 +111,14 @@ var (
 	Unfit = &Reason{Code: v1alpha1.VIPReasonFailed, Sentence: "its speaker could not program the VIP",
 		Remedy: "see the events of the VIP"}
 )
+
+// What may harm the VIPs of a node, although the node serves them.
+var (
+	Unheard = &Reason{Sentence: "it gets no signs of life from %[1]s, so a failover takes seconds longer",
+		Remedy: "open UDP port %[2]d between the nodes, and give all speakers the same --gossip-port"}
+	Firewall = &Reason{Sentence: "its firewall (%s) drops packets that no rule accepts",
+		Remedy: "a rule must accept packets to the VIPs, which kubectl fairlead test finds out"}
+	Bypassed = &Reason{Sentence: "the network plugin may enforce no NetworkPolicy for its pods: %s"}
+	OffLink  = &Reason{Sentence: "the address is in no network of %s, so only clients with a route to this link reach it",
+		Remedy: "give the router such a route, or take addresses of the nodes' network"}
+)

@@ -2,6 +2,8 @@ package speaker
 
 import (
 	"context"
+	"slices"
+	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
@@ -18,27 +20,45 @@ const reasonInputFirewall = "InputFirewall"
 type firewalls struct {
 	// nil: no chain can drop packets before IPVS
 	droppers func(context.Context) ([]nft.Dropper, error)
-	reported map[string]bool
+	reported atomic.Pointer[[]string]
 }
 
-// report makes an event for every new chain.
-func (f *firewalls) report(ctx context.Context, node *corev1.Node, recorder Recorder) {
+// publishedChains limits the chains in a heartbeat. A firewall has one for each address family.
+const publishedChains = 2
+
+// chains returns the chains of the last report. Any goroutine may call it.
+func (f *firewalls) chains() []string {
+	if names := f.reported.Load(); names != nil {
+		return *names
+	}
+	return nil
+}
+
+// published returns the chains for the heartbeat.
+func (f *firewalls) published() []string {
+	names := f.chains()
+	return names[:min(len(names), publishedChains)]
+}
+
+// report makes an event for every new chain, and reports whether the chains have changed.
+func (f *firewalls) report(ctx context.Context, node *corev1.Node, recorder Recorder) bool {
 	if f.droppers == nil {
-		return
+		return false
 	}
 	droppers, err := f.droppers(ctx)
 	if err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot read the firewall chains of this node")
-		return
+		return false
 	}
-	reported := make(map[string]bool, len(droppers))
+	before, names := f.chains(), []string(nil)
 	for _, dropper := range droppers {
 		name := dropper.String()
-		if reported[name] = true; !f.reported[name] {
+		if names = append(names, name); !slices.Contains(before, name) {
 			recorder.Event(node, corev1.EventTypeWarning, reasonInputFirewall, "node "+node.Name+
 				": the firewall in "+name+" drops packets that no rule accepts. VIPs on this node answer only "+
 				"if a rule accepts their packets: "+dropper.AcceptVIPs())
 		}
 	}
-	f.reported = reported
+	f.reported.Store(&names)
+	return !slices.Equal(before, names)
 }

@@ -22,7 +22,7 @@ func TestFirewallThatMayBlockVIPsIsReportedOnce(t *testing.T) {
 	}{{nil, 0}, {[]nft.Dropper{ufw}, 1}, {[]nft.Dropper{ufw}, 1}, {nil, 1}, {[]nft.Dropper{ufw}, 2}} {
 		found = step.droppers
 		f.report(t.Context(), node, events)
-		if len(events.events) != step.events {
+		if len(events.events) != step.events || len(f.published()) != len(found) {
 			t.Fatalf("with %v there are events %q, want %d", found, events.events, step.events)
 		}
 	}

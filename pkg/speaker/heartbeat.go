@@ -67,6 +67,10 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	if outcome.Bypass != nil {
 		info.Bypass = outcome.Bypass.Error()
 	}
+	info.Version, info.Firewalls = s.config.Version, s.firewalls.published()
+	if s.config.Signs != nil {
+		s.config.Signs.Describe(&info)
+	}
 	s.describeTunnels(&info, outcome)
 	if info.Bypass != last.Bypass || !slices.Equal(info.Unfit, last.Unfit) || !slices.Equal(info.Causes, last.Causes) {
 		s.Notify() // the next plan needs them

@@ -153,7 +153,9 @@ func (s *Speaker) resync(ctx context.Context) {
 	s.readPlugin(ctx)
 	s.Notify()
 	s.doubtLayer(s.datapath.Compare(ctx))
-	s.firewalls.report(ctx, s.repairs.node(), s.config.Recorder)
+	if s.firewalls.report(ctx, s.repairs.node(), s.config.Recorder) {
+		s.Notify()
+	}
 }
 
 // doubtLayer makes the next Apply read and repair a damaged layer. "" has no effect. A program

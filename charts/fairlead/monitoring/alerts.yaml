@@ -69,6 +69,14 @@ groups:
         annotations:
           summary: "{{ $labels.pod }} cannot program its node"
           description: "Its log and the events of VIPs say what the kernel refuses."
+      - alert: FairleadSignsOfLifeBlocked
+        # One closed node makes all others miss it, so there is one alert for the cluster.
+        expr: count(fairlead_speaker_unheard_peers > 0) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} speakers get no signs of life from some living speakers"
+          description: "A failover takes seconds longer. Open UDP port 7475 between the nodes that kubectl fairlead status names."
       - alert: FairleadNodeIsChanged
         expr: sum by (pod, layer) (increase(fairlead_speaker_repairs_total[10m])) > 5
         for: 30m
