@@ -48,6 +48,10 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 	})
 	b.meter = b.layers.Meter(b.speaker, config.Traffic, registry, logger)
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "fairlead_lb_vips_without_holder",
+		Help: "VIPs of the file that no host has, or that this host announces by BGP to no router.",
+	}, func() float64 { return float64(len(withoutHolder(b.status()))) }))
+	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_lb_file_valid",
 		Help: "1, or 0 if the file with the VIPs changed and has errors.",
 	}, func() float64 {

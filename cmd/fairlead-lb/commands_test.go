@@ -59,6 +59,7 @@ func TestStatusAsJSON(t *testing.T) {
 	defer func() { _ = os.RemoveAll(dir) }()
 	want := standalone.Status{File: "/etc/fairlead/lb.yaml", Valid: true, VIPs: []standalone.VIPStatus{{
 		Address: "192.0.2.100", Holder: "lb1", Seconds: 90, Backends: "2/3",
+		Traffic: []standalone.PortTraffic{{Port: 80, Protocol: "TCP", BytesIn: 12_345}},
 	}}, Hosts: []standalone.HostStatus{{Name: "lb1", This: true}}}
 	control := standalone.Control{Status: func() standalone.Status { return want }}
 	served := make(chan error)
@@ -88,11 +89,23 @@ func TestStatusAsJSON(t *testing.T) {
 		got.VIPs[0].Holder != "lb1" || got.VIPs[0].Seconds != 90 {
 		t.Errorf("error %v, output %s", err, out)
 	}
-	if out, err := run(t, "status", "--state-dir", dir); err != nil || !strings.Contains(out, "90s") {
+	if out, err := run(t, "status", "--state-dir", dir); err != nil || !strings.Contains(out, "90s") ||
+		!strings.Contains(out, "12.3k") {
 		t.Errorf("as a table: error %v, output %s", err, out)
 	}
 	if _, err := run(t, "status", "-o", "yaml", "--state-dir", dir); err == nil {
 		t.Error("-o yaml is no error")
+	}
+}
+
+func TestStatusFailsWhileAVIPIsNotAnnounced(t *testing.T) {
+	held := standalone.VIPStatus{Address: "192.0.2.1", Holder: "lb1"}
+	for _, bad := range []standalone.VIPStatus{{}, {Holder: "BGP", Unrouted: true}} {
+		bad.Address, bad.Why = "192.0.2.2", "the cause"
+		err := unheld(standalone.Status{VIPs: []standalone.VIPStatus{held, bad}})
+		if err == nil || err.Error() != "1 of 2 VIPs are not announced; 192.0.2.2: the cause" {
+			t.Errorf("%+v: %v", bad, err)
+		}
 	}
 }
 

@@ -162,7 +162,7 @@ func (b *balancer) run(
 	working, stop := context.WithCancel(context.WithoutCancel(ctx)) // until the VIPs are handed over
 	defer stop()
 	group.Go(func() error { return ops.Run(working) })
-	control := standalone.Control{Status: b.status, Move: b.move}
+	control := standalone.Control{Status: b.statusWithTraffic, Move: b.move}
 	group.Go(func() error { return control.Serve(working, config.Node.StateDir) })
 	group.Go(func() error { standalone.Follow(working, file, reload, b.use); return nil })
 	group.Go(func() error {

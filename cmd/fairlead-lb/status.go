@@ -25,8 +25,12 @@ func statusCommand(config *Config) *cobra.Command {
 	var output string
 	command := &cobra.Command{
 		Use:   "status",
-		Short: "Prints which host has each VIP and why, and which hosts are heard",
-		Args:  cobra.NoArgs,
+		Short: "Prints which host has each VIP and why, which hosts are heard, and the traffic",
+		Long: `Prints which host has each VIP and why, which hosts are heard, and the traffic that this host
+has counted for each port.
+
+The exit status is 1 while no host has a VIP, or while this host announces a VIP by BGP to no router.`,
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if output != "table" && output != "json" {
 				return fmt.Errorf("--output is %q: write table or json", output)
@@ -36,15 +40,32 @@ func statusCommand(config *Config) *cobra.Command {
 				return err
 			}
 			if output == "table" {
-				return writeStatus(cmd.OutOrStdout(), status)
+				err = writeStatus(cmd.OutOrStdout(), status)
+			} else {
+				encoder := json.NewEncoder(cmd.OutOrStdout())
+				encoder.SetIndent("", "  ")
+				err = encoder.Encode(status)
 			}
-			encoder := json.NewEncoder(cmd.OutOrStdout())
-			encoder.SetIndent("", "  ")
-			return encoder.Encode(status)
+			return cmp.Or(err, unheld(status))
 		},
 	}
 	command.Flags().StringVarP(&output, "output", "o", "table", "form of the output: table or json")
 	return command
+}
+
+// withoutHolder returns the VIPs that no host has, or that this host announces to no router.
+func withoutHolder(status standalone.Status) []standalone.VIPStatus {
+	return slices.DeleteFunc(slices.Clone(status.VIPs),
+		func(vip standalone.VIPStatus) bool { return vip.Holder != "" && !vip.Unrouted })
+}
+
+// unheld returns an error if a VIP has no holder.
+func unheld(status standalone.Status) error {
+	bad := withoutHolder(status)
+	if len(bad) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%d of %d VIPs are not announced; %s: %s", len(bad), len(status.VIPs), bad[0].Address, bad[0].Why)
 }
 
 // status describes the VIPs and hosts for the commands of this host.
@@ -64,7 +85,8 @@ func (b *balancer) status() standalone.Status {
 		if refused || item.Holder == "" && verdict.Found() && vip.Spec.OnLAN() {
 			item.Holder, item.Why = "", reason.ForHosts(verdict.String())
 		} else if !vip.Spec.OnLAN() {
-			item.Holder, item.Why = v1alpha1.BGPNode, b.routes(vip)
+			item.Holder = v1alpha1.BGPNode
+			item.Why, item.Unrouted = b.routes(vip)
 		}
 		status.VIPs = append(status.VIPs, item)
 	}
@@ -83,13 +105,13 @@ func (b *balancer) status() standalone.Status {
 }
 
 // routes says to which routers this host announces a VIP by BGP, and why not to others.
-func (b *balancer) routes(vip *v1alpha1.VIP) string {
+func (b *balancer) routes(vip *v1alpha1.VIP) (text string, unrouted bool) {
 	routers, problems := b.speaker.Route(vip)
 	problems = reason.ForHosts(problems)
 	if len(routers) == 0 {
-		return cmp.Or(problems, "this host has no router: list addresses in bgp, or add a default route")
+		return cmp.Or(problems, "this host has no router: list addresses in bgp, or add a default route"), true
 	}
-	return strings.TrimSuffix("this host announces it to "+strings.Join(routers, ", ")+"; "+problems, "; ")
+	return strings.TrimSuffix("this host announces it to "+strings.Join(routers, ", ")+"; "+problems, "; "), false
 }
 
 func humanDuration(seconds float64) string {
@@ -129,6 +151,9 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", host.Name, host.Address, heard, file)
 	}
 	if err := table.Flush(); err != nil {
+		return err
+	}
+	if err := writeTraffic(w, status); err != nil {
 		return err
 	}
 	if !status.Valid {

@@ -99,8 +99,11 @@ func (b *balancerDemo) showStatus(ctx context.Context) error {
 		return err
 	}
 	for _, command := range []string{"fairlead-lb status", "ipvsadm -Ln"} {
-		output, err := b.Output(ctx, host, "sh", "-c", command)
-		if err != nil {
+		var output string // the status fails until the other address has a holder, too
+		if err := scenario.Until(ctx, func() (err error) {
+			output, err = b.Output(ctx, host, "sh", "-c", command)
+			return err
+		}); err != nil {
 			return err
 		}
 		b.story.show("lab exec "+host+" "+command, output)

@@ -15,12 +15,12 @@ import (
 	"github.com/fairlead/fairlead/e2e/scenario"
 )
 
-// balancerStatus returns the output of fairlead-lb status on a host.
+// balancerStatus returns the output of fairlead-lb status on a host, also while a VIP has no holder.
 func balancerStatus(t testing.TB, s *scenario.Scenario, host string) string {
 	t.Helper()
 	var out string
 	must(t, scenario.Until(withTimeout(t.Context(), t), func() (err error) {
-		out, err = s.Output(t.Context(), host, "fairlead-lb", "status")
+		out, err = s.Output(t.Context(), host, "sh", "-c", "fairlead-lb status 2>&1 | grep -v '^fairlead-lb: '")
 		return err
 	}))
 	return out

@@ -25,6 +25,8 @@ type Status struct {
 	Valid bool         `json:"valid"`
 	VIPs  []VIPStatus  `json:"vips"`
 	Hosts []HostStatus `json:"hosts"`
+	// TrafficError says why the VIPs lack their traffic.
+	TrafficError string `json:"trafficError,omitempty"`
 }
 
 // VIPStatus describes one VIP.
@@ -38,6 +40,23 @@ type VIPStatus struct {
 	Why     string  `json:"why"`
 	// Backends counts the backends, as "ready/all", with the reason of the first that is down.
 	Backends string `json:"backends"`
+	// Unrouted says that this host announces a VIP by BGP to no router.
+	Unrouted bool `json:"unrouted,omitempty"`
+	// Traffic lists the ports that this host serves, or that had traffic here.
+	Traffic []PortTraffic `json:"traffic,omitempty"`
+}
+
+// PortTraffic is what this host has counted for a port. In is from clients, and Out is to clients.
+type PortTraffic struct {
+	Port        uint16 `json:"port"`
+	Protocol    string `json:"protocol"`
+	Connections uint64 `json:"connections"`
+	PacketsIn   uint64 `json:"packetsIn"`
+	PacketsOut  uint64 `json:"packetsOut"`
+	BytesIn     uint64 `json:"bytesIn"`
+	BytesOut    uint64 `json:"bytesOut"`
+	// OneWay says that backends answer the clients directly, so that Out is unknown.
+	OneWay bool `json:"oneWay,omitempty"`
 }
 
 // HostStatus describes one host.
