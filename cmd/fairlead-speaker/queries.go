@@ -7,8 +7,10 @@ import (
 	"github.com/fairlead/fairlead/cmd/internal/node"
 	"github.com/fairlead/fairlead/pkg/host"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/report"
 	"github.com/fairlead/fairlead/pkg/speaker"
+	"github.com/fairlead/fairlead/pkg/traffic"
 	"github.com/fairlead/fairlead/pkg/version"
 )
 
@@ -17,12 +19,16 @@ type respondent struct {
 	config Config
 	layers *node.Layers
 	agent  *speaker.Speaker
+	meter  *traffic.Meter
 
 	checking sync.Mutex // two checks would remove each other's trial objects from the kernel
 }
 
 func (r *respondent) topics() kube.Topics {
 	return kube.Topics{
+		model.TopicTraffic: kube.Topic(func(ctx context.Context, _ struct{}) ([]model.Rate, error) {
+			return r.meter.Rates(ctx)
+		}),
 		report.Topic: kube.Topic(r.report),
 	}
 }

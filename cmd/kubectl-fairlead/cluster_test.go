@@ -154,29 +154,29 @@ func TestWhy(t *testing.T) {
 		failed string   // part of the error
 	}{
 		{name: "VIP by address", args: []string{"192.0.2.10"},
-			parts: []string{"192.0.2.10 answers", "Next:       n2\n",
+			parts: []string{"192.0.2.10 is announced", "Next:       n2\n",
 				"n3: label fairlead.dev/maintenance",
 				"Announced: node n1"}},
 		{
 			name: "VIP by address in another notation", args: []string{"2001:DB8:0::10"},
-			parts: []string{"2001:db8::10 answers"},
+			parts: []string{"2001:db8::10 is announced"},
 		},
 		{
 			name: "VIP by IPv4-mapped IPv6 address", args: []string{"::ffff:192.0.2.10"},
-			parts: []string{"192.0.2.10 answers"},
+			parts: []string{"192.0.2.10 is announced"},
 		},
-		{name: "VIP by name", args: []string{other6}, parts: []string{"2001:db8::10 answers"}},
+		{name: "VIP by name", args: []string{other6}, parts: []string{"2001:db8::10 is announced"}},
 		{
 			name: "VIP by name of its reservation", args: []string{"shop"},
-			parts: []string{"192.0.2.10 answers"},
+			parts: []string{"192.0.2.10 is announced"},
 		},
 		{
 			name: "VIPs of a Service", args: []string{"shop/web"},
-			parts: []string{"192.0.2.10 answers", "\n\n2001:db8::10 answers"},
+			parts: []string{"192.0.2.10 is announced", "\n\n2001:db8::10 is announced"},
 		},
 		{
 			name: "Service in the namespace of the kubeconfig context", args: []string{"web"},
-			parts: []string{"192.0.2.10 answers", "2001:db8::10 answers"},
+			parts: []string{"192.0.2.10 is announced", "2001:db8::10 is announced"},
 		},
 		{
 			name: "JSON output", args: []string{"192.0.2.10", "-o", "json"},
@@ -187,14 +187,14 @@ func TestWhy(t *testing.T) {
 			parts: []string{"- address: 192.0.2.10\n"},
 		},
 		{name: "one of two VIPs is unhealthy", args: []string{"shop/web"}, status: statusUnhealthy,
-			parts: []string{"192.0.2.10 does not answer", "2001:db8::10 answers"},
+			parts: []string{"192.0.2.10 does not answer", "2001:db8::10 is announced"},
 			change: func(f *fakeCluster) {
 				_ = f.core.CoordinationV1().Leases("fairlead-system").Delete(context.Background(),
 					"vip-192.0.2.10", metav1.DeleteOptions{})
 			}},
 		{name: "Leases are forbidden", args: []string{"192.0.2.10"}, change: forbidden("leases"),
 			parts: []string{
-				"192.0.2.10 answers", "Not read:   leases",
+				"192.0.2.10 is announced", "Not read:   leases",
 				"the holder is taken from the VIP's status",
 			}},
 		{

@@ -32,7 +32,7 @@ func (c *connection) resolve(ctx context.Context, arg string) (why.Facts, []stri
 	if err != nil {
 		return why.Facts{}, nil, err
 	}
-	names, err := c.findVIPs(ctx, facts, arg)
+	names, _, err := c.findVIPs(ctx, facts, arg)
 	return facts, names, err
 }
 
@@ -40,11 +40,37 @@ func (c *connection) resolve(ctx context.Context, arg string) (why.Facts, []stri
 // are noted in Unread.
 func (c *connection) facts(ctx context.Context) (why.Facts, error) {
 	facts := why.Facts{Events: map[string][]corev1.Event{}}
-	vips, err := c.clients.Fairlead.FairleadV1alpha1().VIPs().List(ctx, metav1.ListOptions{})
+	local, err := c.readVIPs(ctx, &facts)
 	if err != nil {
 		return facts, fmt.Errorf("read VIPs: %w", err)
 	}
-	local := false
+	noteUnread(&facts, c.readNodes(ctx, &facts), "candidates and excluded nodes are not shown")
+	facts.Now = c.now() // heartbeats must not age while later requests take their time
+	noteUnread(&facts, c.readLeases(ctx, &facts),
+		"the holder is taken from the VIP's status; moves, speakers and other nodes are not shown")
+	if facts.Heartbeats != nil && len(facts.Heartbeats) == 0 {
+		facts.Unread = append(facts.Unread, fmt.Sprintf("namespace %s has no Lease of a speaker: "+
+			"if Fairlead runs in another namespace, set --system-namespace", c.systemNamespace))
+	}
+	if local {
+		noteUnread(&facts, c.readSlices(ctx, &facts),
+			"other nodes are not shown for Services with externalTrafficPolicy Local")
+	}
+	return facts, nil
+}
+
+func noteUnread(facts *why.Facts, err error, consequence string) {
+	if err != nil {
+		facts.Unread = append(facts.Unread, fmt.Sprintf("%v: %s", err, consequence))
+	}
+}
+
+// readVIPs also reports whether EndpointSlices decide the candidates of any VIP.
+func (c *connection) readVIPs(ctx context.Context, facts *why.Facts) (local bool, err error) {
+	vips, err := c.clients.Fairlead.FairleadV1alpha1().VIPs().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return false, err
+	}
 	for i := range vips.Items {
 		vip := &vips.Items[i]
 		if _, err := source.ParseVIPName(vip.Name); err != nil || vip.DeletionTimestamp != nil {
@@ -58,20 +84,33 @@ func (c *connection) facts(ctx context.Context) (why.Facts, error) {
 	slices.SortFunc(facts.VIPs, func(a, b *v1alpha1.VIP) int {
 		return cmp.Compare(a.Name, b.Name)
 	})
-	noteUnread := func(err error, consequence string) {
-		if err != nil {
-			facts.Unread = append(facts.Unread, fmt.Sprintf("%v: %s", err, consequence))
-		}
+	return local, nil
+}
+
+func (c *connection) readPools(ctx context.Context, facts *why.Facts) error {
+	list, err := c.clients.Fairlead.FairleadV1alpha1().VIPPools().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return err
 	}
-	noteUnread(c.readNodes(ctx, &facts), "candidates and excluded nodes are not shown")
-	noteUnread(c.readLeases(ctx, &facts),
-		"the holder is taken from the VIP's status; moves, speakers and other nodes are not shown")
-	if local {
-		noteUnread(c.readSlices(ctx, &facts),
-			"other nodes are not shown for Services with externalTrafficPolicy Local")
+	facts.Pools = make(map[string]*v1alpha1.VIPPool, len(list.Items))
+	for i := range list.Items {
+		facts.Pools[list.Items[i].Name] = &list.Items[i]
 	}
-	facts.Now = c.now()
-	return facts, nil
+	return nil
+}
+
+// readNodeEvents reads what speakers have said about their Nodes.
+func (c *connection) readNodeEvents(ctx context.Context, facts *why.Facts) error {
+	list, err := c.clients.Core.CoreV1().Events(metav1.NamespaceDefault).List(ctx,
+		metav1.ListOptions{FieldSelector: "involvedObject.kind=Node,source=fairlead-speaker"})
+	if err != nil {
+		return err
+	}
+	facts.NodeEvents = map[string][]corev1.Event{}
+	for _, event := range list.Items {
+		facts.NodeEvents[event.InvolvedObject.Name] = append(facts.NodeEvents[event.InvolvedObject.Name], event)
+	}
+	return nil
 }
 
 func (c *connection) readNodes(ctx context.Context, facts *why.Facts) error {
@@ -115,10 +154,6 @@ func (c *connection) readLeases(ctx context.Context, facts *why.Facts) error {
 			facts.HolderLeases[vip] = election.ReadHolder(lease, successions)
 		}
 	}
-	if len(facts.Heartbeats) == 0 {
-		facts.Unread = append(facts.Unread, fmt.Sprintf("namespace %s has no Lease of a speaker: "+
-			"if Fairlead runs in another namespace, set --system-namespace", c.systemNamespace))
-	}
 	return nil
 }
 
@@ -139,7 +174,7 @@ func (c *connection) readSlices(ctx context.Context, facts *why.Facts) error {
 	return nil
 }
 
-// readEvents reads the events of VIPs. Events of cluster-scoped objects are in the default
+// readEvents reads the events of VIPs and nodes. Events of cluster-scoped objects are in the default
 // namespace.
 func (c *connection) readEvents(ctx context.Context, facts *why.Facts, vips []string) {
 	for _, vip := range vips {
@@ -149,23 +184,25 @@ func (c *connection) readEvents(ctx context.Context, facts *why.Facts, vips []st
 		list, err := c.clients.Core.CoreV1().Events(metav1.NamespaceDefault).List(ctx,
 			metav1.ListOptions{FieldSelector: selector})
 		if err != nil {
-			facts.Unread = append(facts.Unread,
-				fmt.Sprintf("%v: recent events are not shown", err))
+			noteUnread(facts, err, "recent events are not shown")
 			return
 		}
 		facts.Events[vip] = list.Items
 	}
+	noteUnread(facts, c.readNodeEvents(ctx, facts), "repairs on the nodes are not shown")
 }
 
 // findVIPs returns the names of the VIPs that arg stands for: an address in any notation, the name
-// of a VIP or of a reservation, or a Service. A Service stands for all its VIPs.
-func (c *connection) findVIPs(ctx context.Context, facts why.Facts, arg string) ([]string, error) {
-	exists := func(name string) ([]string, error) {
+// of a VIP or of a reservation, or a Service. A Service stands for all its VIPs, and is returned too.
+func (c *connection) findVIPs(
+	ctx context.Context, facts why.Facts, arg string,
+) (names []string, service types.NamespacedName, err error) {
+	exists := func(name string) ([]string, types.NamespacedName, error) {
 		if !slices.ContainsFunc(facts.VIPs,
 			func(vip *v1alpha1.VIP) bool { return vip.Name == name }) {
-			return nil, fmt.Errorf("there is no VIP %s: kubectl get vips lists all VIPs", arg)
+			return nil, service, fmt.Errorf("there is no VIP %s: kubectl get vips lists all VIPs", arg)
 		}
-		return []string{name}, nil
+		return []string{name}, service, nil
 	}
 	if addr, err := netip.ParseAddr(arg); err == nil {
 		return exists(source.VIPName(addr.Unmap()))
@@ -182,7 +219,6 @@ func (c *connection) findVIPs(ctx context.Context, facts why.Facts, arg string) 
 			return exists(source.VIPName(addr))
 		}
 	}
-	var names []string
 	for _, vip := range facts.VIPs {
 		if slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
 			return f.Service.Namespace == namespace && f.Service.Name == name
@@ -191,9 +227,9 @@ func (c *connection) findVIPs(ctx context.Context, facts why.Facts, arg string) 
 		}
 	}
 	if len(names) > 0 {
-		return names, nil
+		return names, types.NamespacedName{Namespace: namespace, Name: name}, nil
 	}
-	return nil, c.explainMissingVIP(ctx, namespace, name)
+	return nil, service, c.explainMissingVIP(ctx, namespace, name)
 }
 
 // reservedAddr returns the address of a reservation, or an empty string if there is no such

@@ -69,6 +69,7 @@ func command(conn *connection) *cobra.Command {
 	}
 	// kubectl has its own completion mechanism for plugins.
 	root.CompletionOptions.DisableDefaultCmd = true
+	root.AddCommand(statusCommand(conn), topCommand(conn))
 	root.AddCommand(whyCommand(conn), moveCommand(conn), rebalanceCommand(conn), routerCommand(conn),
 		convertCommand())
 	root.AddCommand(reportCommand(conn))

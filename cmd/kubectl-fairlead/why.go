@@ -1,25 +1,29 @@
 package main
 
 import (
-	"encoding/json"
+	"context"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
-	"sigs.k8s.io/yaml"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/why"
 )
 
-const whyLong = `Shows whether a VIP answers, which node holds it and since when, why the VIP
+const whyLong = `Shows whether a VIP is announced, which node holds it and since when, why the VIP
 moved there, which nodes come next if the holder fails, and why other nodes are excluded. The output
-also contains problems, address conflicts, requested moves, failed or restarting
-speakers, and recent events.
+also contains the ports with their forwarding and source ranges, what is known against the holder's
+node and the pool, address conflicts, requested moves, failed or restarting speakers, and recent
+events. The command sends no packet: kubectl fairlead test finds out whether the VIP answers.
 
 Give the VIP as an address in any notation, as the name of the VIP or of a reservation,
-or as a Service with all its VIPs. The command reads VIPs, Nodes, Events, the speakers'
-Leases and, for Services with externalTrafficPolicy Local, EndpointSlices. It uses your
-own rights; objects that you may not read are listed under "Not read".
+or as a Service with all its VIPs. On a shared address, only the given Service counts. The
+command reads VIPs, VIPPools, Nodes, Events, the Service, the speakers' Leases and, for Services
+with externalTrafficPolicy Local, EndpointSlices. It uses your own rights; objects that you may
+not read are listed under "Not read".
 
 The exit status is 0 if all VIPs are held and healthy, 1 if a VIP is not (no holder, no
 ready backend, an address conflict, a Service without a VIP), and 2 if the state is
@@ -39,8 +43,8 @@ func whyCommand(conn *connection) *cobra.Command {
 		Example: whyExample,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if output != "" && output != "json" && output != "yaml" {
-				return fmt.Errorf("--output=%s: must be json or yaml", output)
+			if err := checkOutput(output); err != nil {
+				return err
 			}
 			return runWhy(cmd, conn, args[0], output)
 		},
@@ -52,15 +56,24 @@ func whyCommand(conn *connection) *cobra.Command {
 
 func runWhy(cmd *cobra.Command, conn *connection, arg, output string) error {
 	ctx := cmd.Context()
-	facts, names, err := conn.resolve(ctx, arg)
+	if err := conn.connect(); err != nil {
+		return err
+	}
+	facts, err := conn.facts(ctx)
 	if err != nil {
 		return err
 	}
+	names, asked, err := conn.findVIPs(ctx, facts, arg)
+	if err != nil {
+		return err
+	}
+	service := conn.readService(ctx, &facts, asked)
+	noteUnread(&facts, conn.readPools(ctx, &facts), "the conditions of the pool are not shown")
 	conn.readEvents(ctx, &facts, names)
 	cluster, healthy := why.New(facts), true
 	var answers []why.Answer
 	for _, name := range names {
-		answer := cluster.Explain(cluster.VIP(name))
+		answer := cluster.ExplainFor(cluster.VIP(name), service)
 		answers, healthy = append(answers, answer), healthy && answer.Healthy
 	}
 	if err := write(cmd.OutOrStdout(), answers, output); err != nil {
@@ -85,13 +98,18 @@ func write(w io.Writer, answers []why.Answer, output string) error {
 		}
 		return nil
 	}
-	text, err := json.MarshalIndent(map[string]any{"vips": answers}, "", "  ")
-	if err == nil && output == "yaml" {
-		text, err = yaml.JSONToYAML(text)
+	return encode(w, map[string]any{"vips": answers}, output)
+}
+
+// readService returns nil for an empty name. A Service that cannot be read has only its name.
+func (c *connection) readService(ctx context.Context, facts *why.Facts, name types.NamespacedName) *corev1.Service {
+	if name.Name == "" {
+		return nil
 	}
+	service, err := c.clients.Core.CoreV1().Services(name.Namespace).Get(ctx, name.Name, metav1.GetOptions{})
 	if err != nil {
-		return fmt.Errorf("encode the answer: %w", err)
+		noteUnread(facts, err, "target ports are not shown")
+		return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: name.Namespace, Name: name.Name}}
 	}
-	_, err = fmt.Fprintln(w, string(text))
-	return err
+	return service
 }

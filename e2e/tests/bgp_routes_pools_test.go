@@ -79,7 +79,7 @@ func TestRoutesFollowServicesAndPools(t *testing.T) {
 			}
 			return nil
 		}))
-		waitForWhy(withTimeout(ctx, t), t, shared[0].String(), "answers if the routers use its route: 3 nodes")
+		waitForWhy(withTimeout(ctx, t), t, shared[0].String(), "is announced: 3 nodes announce it by BGP")
 		_, err = router.Show(ctx, "configure terminal", "ipv6 prefix-list none seq 1 permit any", "end", "clear bgp *")
 		must(t, err)
 	})

@@ -57,7 +57,7 @@ func TestCommandsOfTheDocumentation(t *testing.T) {
 					runCommands(withTimeout(ctx, t), t, string(commands))
 				}
 				s.WaitForAnswer(t, "client", addr, 80)
-				waitForWhy(withTimeout(ctx, t), t, "default/web", addr.String()+" answers")
+				waitForWhy(withTimeout(ctx, t), t, "default/web", addr.String()+" is announced")
 			}
 		})
 	}

@@ -62,7 +62,7 @@ func TestWhyAndMove(t *testing.T) {
 		must(t, s.Maintain(ctx, maintained, true))
 		t.Cleanup(func() { must(t, s.Maintain(context.Background(), maintained, false)) })
 
-		waitForWhy(ctx, t, addr.String(), addr.String()+" answers: node "+from+
+		waitForWhy(ctx, t, addr.String(), addr.String()+" is announced: node "+from+
 			" holds it, and 2 of 2 backends are ready.\n",
 			"Services:   default/asked\n", "Held by:    "+from+" on ", "Next:       "+to+"\n",
 			maintained+": label "+v1alpha1.LabelMaintenance+"\n", "node "+from+" announces it")

@@ -49,6 +49,15 @@ func ReadHeartbeat(node string, lease *coordinationv1.Lease) (Heartbeat, error) 
 	return out, err
 }
 
+// LivingHolder returns the holder of any Lease, or "" if the holder has missed its renewals.
+func LivingHolder(lease *coordinationv1.Lease, now time.Time) string {
+	holder, seconds := lease.Spec.HolderIdentity, lease.Spec.LeaseDurationSeconds
+	if holder == nil || seconds == nil || now.After(lastWrite(lease).Add(time.Duration(*seconds)*time.Second+readSlack)) {
+		return ""
+	}
+	return *holder
+}
+
 // lastWrite returns when a Lease was last written. The API server records this time for each
 // writer, by its own clock.
 func lastWrite(lease *coordinationv1.Lease) (last time.Time) {

@@ -127,7 +127,7 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 		}
 		problems.add("the backends of %s are not checked", frontend, planned.checkProblem)
 		problems.add("%s is masqueraded", frontend, planned.forwardingProblem)
-		forOwners.add("%s is masqueraded", frontend, planned.forwardingProblem)
+		forOwners.add(masqueraded, frontend, planned.forwardingProblem)
 		problems.add(unjudged, frontend, planned.bypassProblem)
 		forOwners.add(unjudged, frontend, planned.bypassProblem)
 		problems.add("%s lacks backends", frontend, planned.limitProblem)

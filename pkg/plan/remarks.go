@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -12,6 +13,8 @@ import (
 const (
 	// remarkStart begins each remark. The name of a Service and a colon follow.
 	remarkStart = "; Service "
+	// masqueraded is the effect of a forwarding that does not work.
+	masqueraded = "%s is masqueraded"
 	// maxRemarks is half of what the API server allows for the message of a condition, in bytes.
 	maxRemarks = 16 << 10
 )
@@ -40,8 +43,17 @@ func (r *remarks) add(effect string, frontend *v1alpha1.Frontend, cause error) {
 		r.said = map[remarkKey]bool{}
 	}
 	r.said[key] = true
-	port := fmt.Sprintf("port %d/%s", frontend.Port, frontend.Protocol)
-	r.text += fmt.Sprintf("%s%s: "+effect+": %v", remarkStart, key.service, port, cause)
+	r.text += fmt.Sprintf("%s%s: %s: %v", remarkStart, key.service, effectOn(effect, frontend), cause)
+}
+
+func effectOn(effect string, frontend *v1alpha1.Frontend) string {
+	return fmt.Sprintf(effect, fmt.Sprintf("port %d/%s", frontend.Port, frontend.Protocol))
+}
+
+// IsMasqueraded reports whether Part.Remarks say that connections to a frontend are masqueraded.
+func IsMasqueraded(all string, frontend *v1alpha1.Frontend) bool {
+	return slices.ContainsFunc(RemarksOn(all, serviceOf(frontend)),
+		func(remark string) bool { return strings.HasPrefix(remark, effectOn(masqueraded, frontend)) })
 }
 
 func (r *remarks) String() string { return strings.TrimPrefix(r.text, "; ") }

@@ -91,10 +91,13 @@ type tallyKey struct {
 func New(config Config) *Meter { return &Meter{config: config} }
 
 // Read returns a fresh reading, which callers must not change. Callers at the same time share one.
-func (m *Meter) Read() (Reading, error) {
+func (m *Meter) Read() (Reading, error) { return m.read(freshFor) }
+
+// read returns the last reading if it is younger than an age, or else a new one.
+func (m *Meter) read(age time.Duration) (Reading, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if time.Since(m.endedAt) < freshFor {
+	if time.Since(m.endedAt) < age {
 		return m.last, nil
 	}
 	counter, err := m.config.Open()

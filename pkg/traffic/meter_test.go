@@ -156,3 +156,23 @@ func TestReadersShareOneDump(t *testing.T) {
 		}
 	})
 }
+
+func TestRatesCountOnlyTheWindow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(true, web)
+		n.count(web, 100, 100, 100)
+		go func() {
+			time.Sleep(time.Second)
+			n.meter.mu.Lock()
+			defer n.meter.mu.Unlock()
+			n.count(web, 104, 120, 110)
+		}()
+		want := model.Rate{Frontend: web.Name(), Connections: 1, PacketsIn: 5, PacketsOut: 2.5, BytesIn: 500, BytesOut: 250}
+		if rates, err := n.meter.Rates(t.Context()); err != nil || !slices.Equal(rates, []model.Rate{want}) {
+			t.Errorf("%+v, error %v", rates, err)
+		}
+		if rates, err := n.meter.Rates(t.Context()); err != nil || len(rates) > 0 {
+			t.Errorf("without traffic: %+v, error %v", rates, err)
+		}
+	})
+}

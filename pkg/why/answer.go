@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -13,7 +12,6 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election"
-	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/reason"
 )
 
@@ -22,7 +20,7 @@ type Answer struct {
 	VIP     string `json:"vip"`
 	Address string `json:"address"`
 	// Healthy is true if a node holds the VIP, a backend is ready, and no other host uses the
-	// address.
+	// address. If a Service was asked for, each of its ports needs a ready backend.
 	Healthy bool   `json:"healthy"`
 	Summary string `json:"summary"`
 
@@ -31,6 +29,11 @@ type Answer struct {
 	Backends string   `json:"backends,omitempty"` // ready/total
 	// Problems are the conditions that report a problem.
 	Problems []Problem `json:"problems,omitempty"`
+	Ports    []Port    `json:"ports,omitempty"`
+	// PoolConditions are the conditions of the pool that report a problem or have a remark.
+	PoolConditions []Problem `json:"poolConditions,omitempty"`
+	// NodeNotes say what may harm the VIP on the nodes that announce it.
+	NodeNotes Notes `json:"nodeNotes,omitempty"`
 
 	Node      string       `json:"node,omitempty"`
 	Interface string       `json:"interface,omitempty"`
@@ -59,6 +62,7 @@ type Answer struct {
 	Unread []string `json:"unread,omitempty"`
 
 	now     metav1.Time
+	subject string         // the Service to test
 	routed  bool           // nodes announce the VIP by BGP alone
 	unused  bool           // no router uses the route that it has got
 	refusal reason.Finding // why no node announces the VIP by BGP although nodes could
@@ -136,10 +140,17 @@ func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer 
 			c.candidacy(&a, vip)
 		}
 		if vip.Spec.ByBGP() {
-			c.routes(&a, vip)
+			c.routes(&a, vip, c.candidates[vip.Name])
 		}
 	}
 	a.Speakers = append(c.FailingSpeakers(), c.untunnelled(vip)...)
+	if service != nil {
+		a.subject = service.Namespace + "/" + service.Name
+	} else if len(a.Services) > 0 {
+		a.subject = a.Services[0]
+	}
+	a.Ports, a.NodeNotes = c.ports(vip, service), c.nodeNotes(&a)
+	a.PoolConditions = poolConditions(c.facts.Pools[vip.Spec.Pool])
 	found := c.judge(&a, vip, service)
 	if a.Healthy, a.Summary = !found.Found(), a.sound(); found.Found() {
 		a.Summary = found.About(a.Address) + "."
@@ -159,15 +170,13 @@ func (c *Cluster) FailingSpeakers() (out []Exclusion) {
 
 // untunnelled lists the nodes whose backends do not see the clients of a VIP, although they should.
 func (c *Cluster) untunnelled(vip *v1alpha1.VIP) (out []Exclusion) {
-	addr, _ := netip.ParseAddr(vip.Spec.Address) // an invalid address has no closure
-	for _, node := range slices.Sorted(maps.Keys(c.live)) {
-		info, text := c.facts.Heartbeats[node].Info, ""
+	for _, node := range c.liveNodes() {
+		text := ""
 		for _, f := range vip.Spec.Frontends {
-			closed := info.Closures.Of(model.Frontend{Addr: addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)})
-			if why := cmp.Or(info.Obstacle, closed); why != "" && f.Forwarding == v1alpha1.ForwardTransparent {
+			if why := c.closure(node, vip, &f); why != "" && f.Forwarding == v1alpha1.ForwardTransparent {
 				text = "its pods do not see clients: " + why
-			} else if closed != "" && f.Forwarding == v1alpha1.ForwardTunnel {
-				text = "it does not see clients: " + closed
+			} else if why != "" {
+				text = "it does not see clients: " + why
 			}
 		}
 		if text != "" {
@@ -209,7 +218,7 @@ func (c *Cluster) judge(a *Answer, vip *v1alpha1.VIP, service *corev1.Service) r
 		return reason.NoRoute.For()
 	case a.routed && len(a.Announced) > 0 && a.unused:
 		return reason.RouteUnused.For(a.announcers())
-	case a.routed:
+	case !vip.Spec.OnLAN():
 	case a.Node == "" && last != "" && c.speakerProblem(last) != "":
 		return reason.HolderLost.For(last, c.speakerProblem(last))
 	case a.Node == "" && !explained:
@@ -220,13 +229,18 @@ func (c *Cluster) judge(a *Answer, vip *v1alpha1.VIP, service *corev1.Service) r
 	return found
 }
 
-// sound is the summary of a VIP without a problem.
+// sound is the summary of a VIP without a problem. Nobody has seen that the VIP answers.
 func (a *Answer) sound() string {
-	backends := strings.Replace(a.Backends, "/", " of ", 1) + " backends are ready."
-	if a.routed {
-		return fmt.Sprintf("%s answers if the routers use its route: %s, and %s", a.Address, a.announcers(), backends)
+	backends, nodes := strings.Replace(a.Backends, "/", " of ", 1)+" backends", "node "+a.Node+" holds it"
+	if len(a.Services) > 1 {
+		backends += " of its " + count(len(a.Services), "Service")
 	}
-	return fmt.Sprintf("%s answers: node %s holds it, and %s", a.Address, a.Node, backends)
+	if a.routed {
+		nodes = a.announcers()
+	} else if a.Node == "" { // the Leases could not be read
+		nodes = "its nodes announce it by BGP"
+	}
+	return fmt.Sprintf("%s %s: %s, and %s are ready.", a.Address, reason.Announced.Effect, nodes, backends)
 }
 
 func problems(vip *v1alpha1.VIP) (out []Problem) {

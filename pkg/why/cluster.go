@@ -1,6 +1,6 @@
-// Package why explains which node holds a VIP, for what reason, and which nodes could take over.
-// The package uses the same computations as the speakers, on data that users of the cluster may
-// read. The package only computes, and does not guess about missing data.
+// Package why explains which node holds a VIP, for what reason, and which nodes could take over. It
+// also judges a whole installation. The package uses the same computations as the speakers, on data
+// that users of the cluster may read. It sends no packet, so it never knows whether clients get answers.
 package why
 
 import (
@@ -33,8 +33,10 @@ type Facts struct {
 	HolderLeases map[string]election.Holding
 	// Slices are stored by Service. Services with externalTrafficPolicy Local must be included.
 	Slices map[types.NamespacedName][]*discoveryv1.EndpointSlice
-	// Events are stored by VIP.
-	Events map[string][]corev1.Event
+	// Events are stored by VIP, and the speakers' NodeEvents by node.
+	Events, NodeEvents map[string][]corev1.Event
+	// Pools are stored by name.
+	Pools map[string]*v1alpha1.VIPPool
 	// Now is the time on the API server's clock.
 	Now    time.Time
 	Unread []string
@@ -42,15 +44,30 @@ type Facts struct {
 
 // Cluster is the state derived from Facts.
 type Cluster struct {
-	facts      Facts
-	live       map[string]bool
-	holders    map[string]string // live holders by VIP
+	facts    Facts
+	live     map[string]bool
+	holders  map[string]string // live holders by VIP
+	machines []plan.Machine
+	// Only New fills in the rest.
 	candidates map[string]plan.Candidacy
 	vips       []election.VIP
 }
 
 // New determines the live speakers, and the holder and the candidates of every VIP.
 func New(facts Facts) *Cluster {
+	c := newCluster(facts)
+	for _, vip := range facts.VIPs {
+		candidacy := plan.Candidates(vip, c.machines, c.endpoints)
+		c.candidates[vip.Name] = candidacy
+		c.vips = append(c.vips, election.VIP{
+			Name: vip.Name, Candidates: candidacy.Nodes, Weights: candidacy.Weights,
+		})
+	}
+	return c
+}
+
+// newCluster determines the live speakers and the holders.
+func newCluster(facts Facts) *Cluster {
 	c := &Cluster{
 		facts: facts, live: map[string]bool{}, holders: map[string]string{},
 		candidates: map[string]plan.Candidacy{},
@@ -60,22 +77,17 @@ func New(facts Facts) *Cluster {
 			c.live[node] = true
 		}
 	}
-	endpoints := func(service types.NamespacedName) []*discoveryv1.EndpointSlice {
-		return facts.Slices[service]
-	}
-	machines := make([]plan.Machine, 0, len(facts.Nodes))
 	for _, node := range facts.Nodes {
-		machines = append(machines, kube.Machine(node, facts.Heartbeats[node.Name].Info.Machine(c.live[node.Name])))
+		c.machines = append(c.machines, kube.Machine(node, facts.Heartbeats[node.Name].Info.Machine(c.live[node.Name])))
 	}
 	for _, vip := range facts.VIPs {
 		c.recordHolder(vip)
-		candidacy := plan.Candidates(vip, machines, endpoints)
-		c.candidates[vip.Name] = candidacy
-		c.vips = append(c.vips, election.VIP{
-			Name: vip.Name, Candidates: candidacy.Nodes, Weights: candidacy.Weights,
-		})
 	}
 	return c
+}
+
+func (c *Cluster) endpoints(service types.NamespacedName) []*discoveryv1.EndpointSlice {
+	return c.facts.Slices[service]
 }
 
 // recordHolder records the holder of a VIP. Like the election, recordHolder uses the holder Lease.

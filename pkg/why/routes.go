@@ -35,8 +35,7 @@ func (a Announcer) String() string {
 }
 
 // routes finds the nodes that announce a VIP by BGP, and why other nodes do not.
-func (c *Cluster) routes(a *Answer, vip *v1alpha1.VIP) {
-	candidacy := c.candidates[vip.Name]
+func (c *Cluster) routes(a *Answer, vip *v1alpha1.VIP, candidacy plan.Candidacy) {
 	a.routed = !vip.Spec.OnLAN()
 	if a.routed {
 		for _, node := range slices.Sorted(maps.Keys(candidacy.Excluded)) {

@@ -24,7 +24,7 @@ func TestOnlyAnnouncedRoutesAreListed(t *testing.T) {
 		change      func(vip *v1alpha1.VIP, n2 *election.Info)
 		nodes, text string
 	}{
-		"all is well": {func(*v1alpha1.VIP, *election.Info) {}, "n2 n3 n4", "use its route: 3 nodes"},
+		"all is well": {func(*v1alpha1.VIP, *election.Info) {}, "n2 n3 n4", "is announced: 3 nodes"},
 		"the route is withheld": {func(_ *v1alpha1.VIP, n2 *election.Info) {
 			n2.Withheld = []model.Withheld{{VIP: addr, Reason: "no next hop"}}
 		}, "n3 n4", "No route:   n2: no next hop"},
@@ -33,7 +33,7 @@ func TestOnlyAnnouncedRoutesAreListed(t *testing.T) {
 		}, "n3 n4", "No route:   n2: no next hop"},
 		"the other family is withheld": {func(_ *v1alpha1.VIP, n2 *election.Info) {
 			n2.Withheld = []model.Withheld{{VIP: netip.IPv6Unspecified(), Reason: "no next hop"}}
-		}, "n2 n3 n4", "use its route: 3 nodes"},
+		}, "n2 n3 n4", "is announced: 3 nodes"},
 		"the router lacks the family": {func(_ *v1alpha1.VIP, n2 *election.Info) { n2.Sessions[0].NoIPv4 = true },
 			"n3 n4", "n2: router 192.0.2.1 takes no routes of the VIP's family"},
 		"the routes are not sent yet": {func(_ *v1alpha1.VIP, n2 *election.Info) { n2.Sessions[0].Pending = true },

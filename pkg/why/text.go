@@ -26,10 +26,12 @@ func (a Answer) Write(w io.Writer) error {
 			return fmt.Sprintf("%s, for %s: %s", p.Reason, a.ago(p.Since), p.Message)
 		})},
 		{"Services", singleLine(strings.Join(a.Services, ", "))},
-		{"Pool", singleLine(a.Pool)},
+		{"Ports", mapLines(a.Ports, Port.String)},
+		{"Pool", append(singleLine(a.Pool), mapLines(a.PoolConditions, func(p Problem) string { return p.Message })...)},
 		{"Backends", singleLine(a.backends())},
 		{"Held by", singleLine(a.heldBy())},
 		{"Announced", mapLines(a.Announced, Announcer.String)},
+		{"Node", mapLines(a.NodeNotes, Note.String)},
 		{"No session", mapLines(a.Unrouted, Exclusion.String)},
 		{"No route", mapLines(a.Withheld, Exclusion.String)},
 		{"Moved", singleLine(a.moved())},
@@ -46,15 +48,35 @@ func (a Answer) Write(w io.Writer) error {
 			return fmt.Sprintf("%s ago  %s: %s%s", a.ago(e.At), e.Reason, e.Message, times)
 		})},
 		{"Not read", a.Unread},
+		{"Try it", singleLine(a.hint())},
 	} {
 		title := section.title + ":"
-		for _, line := range section.lines {
+		for _, line := range shorten(section.lines, sectionLines, "-o json") {
 			fmt.Fprintf(&b, "%-12s%s\n", title, printable.Line(line))
 			title = ""
 		}
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
+}
+
+// sectionLines limits the lines of a topic, which may have one for each of a thousand nodes.
+const sectionLines = 20
+
+// shorten replaces the end of a long list by a line that names the flag for the whole list.
+func shorten(lines []string, most int, flag string) []string {
+	if len(lines) <= most+1 {
+		return lines
+	}
+	return append(lines[:most:most], fmt.Sprintf("%d more: see %s", len(lines)-most, flag))
+}
+
+// hint names the command that sends packets.
+func (a Answer) hint() string {
+	if a.subject == "" {
+		return ""
+	}
+	return "kubectl fairlead test " + a.subject + " (this command sent no packet)"
 }
 
 func (e Exclusion) String() string { return e.Node + ": " + e.Reason }
@@ -90,7 +112,7 @@ func (a Answer) backends() string {
 
 func (a Answer) heldBy() string {
 	switch {
-	case a.routed:
+	case a.routed, a.Node == "" && a.Healthy:
 		return ""
 	case a.Node == "":
 		return "nobody"
@@ -145,12 +167,12 @@ func (a Answer) next() string {
 		}
 		return "nobody"
 	}
-	return strings.Join(mapLines(a.Next, func(c Candidate) string {
+	return strings.Join(shorten(mapLines(a.Next, func(c Candidate) string {
 		if c.Obstacle != "" {
 			return fmt.Sprintf("%s (%s)", c.Node, c.Obstacle)
 		}
 		return c.Node
-	}), ", then ")
+	}), sectionLines, "-o json"), ", then ")
 }
 
 func (a Answer) preferred() string {

@@ -2,7 +2,6 @@ package why
 
 import (
 	"net/netip"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -108,9 +107,11 @@ func answerText(t *testing.T, answer Answer) string {
 	return out.String()
 }
 
-const wantHeld = `192.0.2.10 answers: node n2 holds it, and 3 of 3 backends are ready.
+const wantHeld = `192.0.2.10 is announced: node n2 holds it, and 3 of 3 backends are ready.
 
 Services:   shop/web
+Ports:      80/TCP to shop/web, by Masquerade
+            443/TCP to shop/web, by Masquerade
 Pool:       lan
 Backends:   3/3 ready
 Held by:    n2 on eth0, for 8m
@@ -121,12 +122,15 @@ Excluded:   n1: node n2 revoked its speaker, which has not recovered yet: node n
             n4: the node is cordoned
             n5: no speaker runs there
 Events:     8m ago  Announced: node n2 announces it on eth0
+Try it:     kubectl fairlead test shop/web (this command sent no packet)
 `
 
 const wantConflict = `192.0.2.10 reaches another host for some clients: 02:00:00:00:00:99 has it.
 
 Problems:   AddressConflict, for 5s: 02:00:00:00:00:99 has it
 Services:   shop/web
+Ports:      80/TCP to shop/web, by Masquerade
+            443/TCP to shop/web, by Masquerade
 Pool:       lan
 Backends:   3/3 ready
 Held by:    n2 on eth0, for 8m
@@ -139,11 +143,14 @@ Excluded:   n1: node n2 revoked its speaker, which has not recovered yet: node n
             n5: no speaker runs there
 Speakers:   n3: its speaker is being replaced, and the other speakers wait for it
 Events:     8m ago  Announced: node n2 announces it on eth0
+Try it:     kubectl fairlead test shop/web (this command sent no packet)
 `
 
 const wantAlone = `192.0.2.10 does not answer: no node holds it. Last holder n2: its speaker has not renewed its heartbeat for 20s.
 
 Services:   shop/web
+Ports:      80/TCP to shop/web, by Masquerade
+            443/TCP to shop/web, by Masquerade
 Pool:       lan
 Backends:   3/3 ready
 Held by:    nobody
@@ -151,9 +158,11 @@ Moved:      from n1 to n2, 8m ago: node n1 answers nobody
 Candidates: n4 (the node is cordoned)
 `
 
-const wantRouted = `192.0.2.10 answers if the routers use its route: 2 nodes announce it by BGP, and 3 of 3 backends are ready.
+const wantRouted = `192.0.2.10 is announced: 2 nodes announce it by BGP, and 3 of 3 backends are ready.
 
 Services:   shop/web
+Ports:      80/TCP to shop/web, by Masquerade
+            443/TCP to shop/web, by Masquerade
 Pool:       lan
 Backends:   3/3 ready
 Announced:  n3 to 192.0.2.254
@@ -162,16 +171,20 @@ No session: n2: no session with 192.0.2.254: connection refused, for 5m
 Excluded:   n1: node n2 revoked its speaker, which has not recovered yet: node n1 answers nobody
             n5: no speaker runs there
 Events:     8m ago  Announced: node n2 announces it on eth0
+Try it:     kubectl fairlead test shop/web (this command sent no packet)
 `
 
-const wantUnread = `192.0.2.10 answers: node n2 holds it, and 3 of 3 backends are ready.
+const wantUnread = `192.0.2.10 is announced: node n2 holds it, and 3 of 3 backends are ready.
 
 Services:   shop/web
+Ports:      80/TCP to shop/web, by Masquerade
+            443/TCP to shop/web, by Masquerade
 Pool:       lan
 Backends:   3/3 ready
 Held by:    n2 on eth0, for 8m
 Events:     8m ago  Announced: node n2 announces it on eth0
 Not read:   leases is forbidden
+Try it:     kubectl fairlead test shop/web (this command sent no packet)
 `
 
 func TestExplainDescribesTheStateOfAVIP(t *testing.T) {
@@ -216,8 +229,9 @@ func TestExplainDescribesTheStateOfAVIP(t *testing.T) {
 				}
 			}},
 		{name: "pods of a node do not see clients", healthy: true, whole: true,
-			want: strings.Replace(wantHeld, "Events:", "Speakers:   n3: its pods do not see clients: run "+
-				"modprobe ipip\nEvents:", 1),
+			want: strings.NewReplacer("Events:", "Speakers:   n3: its pods do not see clients: run modprobe ipip\nEvents:",
+				"443/TCP to shop/web, by Masquerade", "443/TCP to shop/web, by Transparent (by Masquerade to n3)",
+			).Replace(wantHeld),
 			change: func(f *Facts) {
 				f.VIPs[0].Spec.Frontends[1].Forwarding = v1alpha1.ForwardTransparent
 				heartbeat := f.Heartbeats["n3"]
@@ -282,115 +296,7 @@ func TestExplainShowsTheLastEvents(t *testing.T) {
 	facts.Events["192.0.2.10"] = all
 	got := answerText(t, New(facts).Explain(facts.VIPs[0]))
 	if !strings.Contains(got, "Events:     5m ago  BackendDown: b\n") ||
-		!strings.HasSuffix(got, "60s ago  BackendDown: f (5 times)\n") {
+		!strings.Contains(got, "60s ago  BackendDown: f (5 times)\nTry it:") {
 		t.Error(got)
-	}
-}
-
-func TestCheckMove(t *testing.T) {
-	for _, tc := range []struct {
-		name, to string
-		change   func(*Facts)
-		refusal  string
-	}{
-		{name: "move to a candidate", to: "n3"},
-		{name: "move to the current holder", to: "n2"},
-		{
-			name: "move to a cordoned node", to: "n4",
-			refusal: "node n4 may not hold 192.0.2.10: the node is cordoned",
-		},
-		{
-			name: "move to a node with a failed speaker", to: "n1",
-			refusal: "node n2 revoked its speaker",
-		},
-		{name: "move to a node without a speaker", to: "n5", refusal: "no speaker runs there"},
-		{name: "move to a missing node", to: "n6", refusal: "the node does not exist"},
-		{name: "move to a node whose speaker restarts", to: "n3",
-			refusal: "try again when it is back", change: func(f *Facts) {
-				heartbeat := f.Heartbeats["n3"]
-				heartbeat.Restarting = true
-				f.Heartbeats["n3"] = heartbeat
-			}},
-		{name: "VIP without a holder", to: "n3", refusal: "no node holds 192.0.2.10",
-			change: func(f *Facts) {
-				delete(f.HolderLeases, "192.0.2.10")
-			}},
-		{name: "another move is pending", to: "n3",
-			refusal: "kubectl annotate vip 192.0.2.10 fairlead.dev/move-to-",
-			change: func(f *Facts) {
-				f.VIPs[0].Annotations = map[string]string{v1alpha1.AnnotationMoveTo: "n4"}
-			}},
-		{name: "Nodes could not be read", to: "n3",
-			refusal: "cannot determine the candidates: this needs all Nodes",
-			change: func(f *Facts) {
-				f.Nodes = nil
-			}},
-		{name: "EndpointSlices could not be read", to: "n3", refusal: "EndpointSlices",
-			change: func(f *Facts) {
-				f.Slices, f.VIPs[0].Spec.Frontends[0].ExternalTrafficPolicy = nil,
-					corev1.ServiceExternalTrafficPolicyLocal
-			}},
-		{name: "no local pod for externalTrafficPolicy Local", to: "n3",
-			refusal: "no ready pod of Service shop/web runs there",
-			change: func(f *Facts) {
-				f.VIPs[0].Spec.Frontends[0].ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
-			}},
-	} {
-		t.Run(tc.name, func(t *testing.T) {
-			facts := testFacts()
-			if tc.change != nil {
-				tc.change(&facts)
-			}
-			err := New(facts).CheckMove(facts.VIPs[0], tc.to)
-			if (err != nil) != (tc.refusal != "") || err != nil &&
-				!strings.Contains(err.Error(), tc.refusal) {
-				t.Errorf("%v, want %q", err, tc.refusal)
-			}
-		})
-	}
-}
-
-func TestRebalanceRespectsPoolsAndPendingMoves(t *testing.T) {
-	facts := testFacts()
-	for i, name := range []string{"192.0.2.11", "192.0.2.12", "192.0.2.13"} {
-		vip := facts.VIPs[0].DeepCopy()
-		vip.Name, vip.Spec.Address, vip.Spec.PreferredNodes = name, name, nil
-		if i == 2 {
-			vip.Spec.Pool = "dmz"
-		}
-		facts.VIPs = append(facts.VIPs, vip)
-		facts.HolderLeases[name] = facts.HolderLeases["192.0.2.10"]
-	}
-	moves := func(pool string) (out []string) {
-		t.Helper()
-		all, err := New(facts).Rebalance(pool)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, move := range all {
-			out = append(out, move.VIP+" "+move.To.Node)
-		}
-		return out
-	}
-	if got := moves(""); len(got) != 2 || got[0] != "192.0.2.10 n3" {
-		t.Errorf("rebalance all pools: %v", got)
-	}
-	if got := moves("dmz"); !slices.Equal(got, []string{"192.0.2.13 n3"}) {
-		t.Errorf("rebalance one pool: %v", got)
-	}
-	facts.VIPs[0].Annotations = map[string]string{v1alpha1.AnnotationMoveTo: "n2"}
-	if got := moves(""); len(got) != 2 || slices.Contains(got, "192.0.2.10 n3") {
-		t.Errorf("rebalance with a pending move: %v", got)
-	}
-	if _, err := New(facts).Rebalance("lam"); err == nil ||
-		!strings.Contains(err.Error(), `VIPPool "lam"`) {
-		t.Errorf("rebalance a pool without VIPs: %v", err)
-	}
-	heartbeat := facts.Heartbeats["n3"]
-	heartbeat.Restarting = true
-	facts.Heartbeats["n3"] = heartbeat
-	if _, err := New(facts).Rebalance(""); err == nil ||
-		!strings.Contains(err.Error(), "node n3 is being replaced") {
-		t.Errorf("rebalance while a speaker restarts: %v", err)
 	}
 }

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime"
+	clienttesting "k8s.io/client-go/testing"
+)
+
+func TestStatusWaitsAndTellsByItsExitStatus(t *testing.T) {
+	forbidden := apierrors.NewForbidden(corev1.Resource("pods"), "", errors.New("no"))
+	undefined := apierrors.NewNotFound(corev1.Resource("vips"), "")
+	for name, test := range map[string]struct {
+		resource string
+		err      error
+		failures int
+		args     []string
+		status   int
+		took     time.Duration
+		text     string
+	}{
+		"all is well":         {args: []string{"-o", "json"}, text: `"healthy": true`},
+		"nothing is there":    {"vips", undefined, 1, nil, statusUnhealthy, 0, "Fairlead is not installed"},
+		"a right is missing":  {"pods", forbidden, 9, []string{"--wait"}, statusError, 0, "pods is forbidden: no: the roles"},
+		"Fairlead comes late": {"vips", undefined, 2, []string{"--wait"}, 0, 2 * lookEvery, "reports no problem"},
+		"the server is late":  {"services", errors.New("refused"), 1, []string{"--wait"}, 0, lookEvery, "reports no problem"},
+		"Fairlead never comes": {"vips", undefined, 99, []string{"--wait", "--timeout=3s"}, statusUnhealthy,
+			3 * time.Second, "not installed"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeCluster()
+			if err := errors.Join(f.core.Tracker().Add(lease("fairlead-controller", "", "c1")),
+				f.core.Tracker().Delete(corev1.SchemeGroupVersion.WithResource("services"), "shop", "poor")); err != nil {
+				t.Fatal(err)
+			}
+			fail := func(clienttesting.Action) (bool, runtime.Object, error) {
+				test.failures--
+				return test.failures >= 0, nil, test.err
+			}
+			f.core.PrependReactor("list", test.resource, fail)
+			f.fairlead.PrependReactor("list", test.resource, fail)
+			started := time.Now()
+			out, status, err := f.run(t, append([]string{"status"}, test.args...)...)
+			if took := time.Since(started); status != test.status || took != test.took || !strings.Contains(out, test.text) {
+				t.Errorf("%s: status %d after %s, error %v, output\n%s", name, status, took, err, out)
+			}
+		})
+	}
+}

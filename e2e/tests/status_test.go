@@ -1,0 +1,104 @@
+package tests
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/why"
+)
+
+// TestTrafficAndStatus counts 30 connections, measures more, and closes the port of the signs of life.
+func TestTrafficAndStatus(t *testing.T) {
+	s, _ := connect(t)
+	tunnels := "no Service needs any"
+	if isIsolated(t, s) {
+		s.TemporaryPool(t)
+	} else {
+		s.TemporaryPool(t, transparent)
+		tunnels = "open to 3 nodes"
+	}
+	addr := webService(t, s, "counted", "n1", "n2", "n3")[0]
+	waitForStatus(t, "", tunnels, "3 of 3 work", "3 of 3 speakers miss no peer")
+	waitForWhy(withTimeout(t.Context(), t), t, "default/counted", "3 of 3 backends are ready")
+
+	waitForConnections(t, s, addr, 0)
+	_, _, err := askOften(t.Context(), s, "client", addr, 30)
+	must(t, err)
+	waitForConnections(t, s, addr, 30)
+	s.ProbeDuring(t, addr, func(ctx context.Context) error {
+		return scenario.Until(ctx, func() error {
+			var top why.Top
+			out, _, err := runPlugin(ctx, t, "top", addr.String(), "-o", "json")
+			if err = errors.Join(err, json.Unmarshal([]byte(out), &top)); err == nil &&
+				(len(top.Ports) != 1 || top.Ports[0].Connections == 0 || top.Ports[0].BytesOut == 0) {
+				err = errors.New("top shows no traffic")
+			}
+			return err
+		})
+	})
+
+	const wall = "add table inet wall; add chain inet wall in { type filter hook input priority 0; }; " +
+		"add rule inet wall in udp dport 7475 drop"
+	open := changeHost(t, s, "n2", "nft '"+wall+"'", "nft delete table inet wall")
+	waitForStatus(t, "Signs of life", "n2: it gets no signs of life from any other node", "open UDP port 7475")
+	if count := readMetric(t, s, "n2", "fairlead_speaker_unheard_peers"); count != 2 {
+		t.Errorf("the metric of n2 misses %d peers, want 2", count)
+	}
+	open()
+	waitForStatus(t, "", "3 of 3 speakers miss no peer")
+}
+
+// waitForStatus waits until kubectl fairlead status has some texts, and a problem in one part or in none.
+func waitForStatus(t *testing.T, troubled string, texts ...string) {
+	t.Helper()
+	ctx := withTimeout(t.Context(), t)
+	must(t, scenario.Until(ctx, func() error {
+		var status why.Status
+		out, _, failed := runPlugin(ctx, t, "status", "-o", "json")
+		if err := json.Unmarshal([]byte(out), &status); err != nil {
+			return errors.Join(failed, err)
+		}
+		var text strings.Builder
+		must(t, status.Write(&text, true))
+		if (failed != nil) != (troubled != "") || troubled != "" && !slices.Contains(status.Troubled(), troubled) ||
+			slices.ContainsFunc(texts, func(part string) bool { return !strings.Contains(text.String(), part) }) {
+			return fmt.Errorf("want a problem of %q, and %q, in\n%s", troubled, texts, &text)
+		}
+		return nil
+	}))
+}
+
+// waitForConnections waits until the metrics of all nodes have counted a number of connections to a VIP.
+func waitForConnections(t *testing.T, s *scenario.Scenario, addr netip.Addr, want int) {
+	t.Helper()
+	ctx := withTimeout(t.Context(), t)
+	must(t, scenario.Until(ctx, func() error {
+		sum, series := 0, 0
+		for _, node := range []string{"n1", "n2", "n3"} {
+			text, err := s.Output(ctx, node, "curl", "-s", "http://localhost:7473/metrics")
+			if err != nil {
+				return err
+			}
+			for line := range strings.Lines(text) {
+				name, value, _ := strings.Cut(strings.TrimSpace(line), " ")
+				if strings.HasPrefix(name, "fairlead_service_connections_total") && strings.Contains(name, `"`+addr.String()+`"`) {
+					count, err := strconv.Atoi(value)
+					must(t, err)
+					sum, series = sum+count, series+1
+				}
+			}
+		}
+		if sum != want || series == 0 || want == 0 && series > 1 {
+			return fmt.Errorf("%d series count %d connections, want %d; standbys have no series", series, sum, want)
+		}
+		return nil
+	}))
+}

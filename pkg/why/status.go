@@ -1,0 +1,172 @@
+package why
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/printable"
+)
+
+// Installation holds what a Status needs beside the Facts. A nil list could not be read.
+type Installation struct {
+	Namespace string
+	// Undefined lists the resources of Fairlead that the API server does not know.
+	Undefined []string
+	// Deployments, DaemonSets and Pods are those of Fairlead.
+	Deployments []appsv1.Deployment
+	DaemonSets  []appsv1.DaemonSet
+	Pods        []corev1.Pod
+	// Leader is the Lease of the controllers. It is empty if there is none.
+	Leader   *coordinationv1.Lease
+	Peers    []v1alpha1.BGPPeer
+	Services []corev1.Service
+	// Plugin is the version of the asking program.
+	Plugin string
+}
+
+// Status describes a whole installation.
+type Status struct {
+	// Healthy is true if everything could be read, and no part has a problem.
+	Healthy bool     `json:"healthy"`
+	Summary string   `json:"summary"`
+	Parts   []Part   `json:"parts"`
+	Unread  []string `json:"unread,omitempty"`
+}
+
+// State is the verdict on a Part.
+type State string
+
+// The states. A part is unknown if something could not be read, and no problem was found.
+const (
+	StateOK      State = "ok"
+	StateProblem State = "problem"
+	StateUnknown State = "unknown"
+)
+
+// Part is one topic of a Status.
+type Part struct {
+	Name    string `json:"name"`
+	State   State  `json:"state"`
+	Summary string `json:"summary"`
+	// Problems make the status unhealthy. Notes do not.
+	Problems Notes `json:"problems,omitempty"`
+	Notes    Notes `json:"notes,omitempty"`
+}
+
+// partServices is the name of the part that may take the most lines.
+const partServices = "Services"
+
+// Survey judges an installation.
+func Survey(facts Facts, in Installation) Status {
+	c := newCluster(facts)
+	s := Status{Unread: facts.Unread}
+	leases := facts.Heartbeats != nil
+	for _, topic := range []struct {
+		name  string
+		known bool
+		fill  func(*Part, *Installation)
+	}{
+		{"Controllers", in.Leader != nil && in.Deployments != nil, c.controllers},
+		{"Speakers", leases && facts.Nodes != nil && in.DaemonSets != nil, c.speakers},
+		{"Versions", leases, c.versions},
+		{"Pools", facts.Pools != nil, c.pools},
+		{"BGP sessions", leases && in.Peers != nil, c.sessions},
+		{"Signs of life", leases, c.signs},
+		{"Tunnels", leases && facts.VIPs != nil, c.tunnels},
+		{partServices, in.Services != nil && facts.VIPs != nil, c.services},
+	} {
+		part := Part{Name: topic.name, State: StateUnknown, Summary: "not read"}
+		if topic.known {
+			part.State = StateOK
+			if topic.fill(&part, &in); len(part.Problems) > 0 {
+				part.State = StateProblem
+			}
+		}
+		s.Parts = append(s.Parts, part)
+	}
+	s.summarize(&in)
+	return s
+}
+
+// Troubled returns the names of the parts with a problem.
+func (s *Status) Troubled() (names []string) {
+	for _, part := range s.Parts {
+		if part.State == StateProblem {
+			names = append(names, part.Name)
+		}
+	}
+	return names
+}
+
+func (s *Status) summarize(in *Installation) {
+	switch troubled := s.Troubled(); {
+	case slices.Contains(in.Undefined, "vips") && in.Deployments != nil && len(in.Deployments)+len(in.DaemonSets) == 0:
+		s.Summary = "Fairlead is not installed in this cluster: see docs/install.md."
+	case len(troubled) > 0:
+		s.Summary = "Fairlead has problems: " + strings.Join(troubled, ", ") + "."
+	case len(s.Unread) > 0:
+		s.Summary = "Fairlead's state is unknown: some objects could not be read."
+	default:
+		s.Healthy, s.Summary = true, "Fairlead reports no problem."
+	}
+}
+
+// Limits of the text, so that it fits on a screen.
+const (
+	partLines    = 3
+	serviceLines = 10
+	lineLength   = 400
+)
+
+// Write writes the status as text. Without all, it shortens long lists and messages.
+func (s *Status) Write(w io.Writer, all bool) error {
+	var b strings.Builder
+	b.WriteString(s.Summary + "\n\n")
+	for _, part := range s.Parts {
+		fmt.Fprintf(&b, "%-15s%-9s%s\n", part.Name, part.State, printable.Line(part.Summary))
+		lines := slices.Concat(part.Problems.lines("! ", all), part.Notes.lines("note: ", all))
+		switch {
+		case all:
+		case part.Name == partServices:
+			lines = shorten(lines, serviceLines, "--all")
+		default:
+			lines = shorten(lines, partLines, "--all")
+		}
+		for _, line := range lines {
+			fmt.Fprintf(&b, "  %s\n", printable.Line(line))
+		}
+	}
+	for _, line := range s.Unread {
+		fmt.Fprintf(&b, "Not read: %s\n", printable.Line(line))
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}
+
+func (l Notes) lines(prefix string, all bool) []string {
+	return mapLines(l, func(n Note) string {
+		text := n.String()
+		switch {
+		case all && len(n.Objects) > 0:
+			text = strings.Join(n.Objects, ", ") + ": " + n.Message
+		case !all && len(text) > lineLength:
+			text = strings.ToValidUTF8(text[:lineLength], "") + "… (see --all)"
+		}
+		return prefix + text
+	})
+}
+
+// count returns a number with its noun.
+func count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}

@@ -1,0 +1,125 @@
+package why
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/reason"
+	"github.com/fairlead/fairlead/pkg/source"
+)
+
+// conditionAllocated is the condition by which the controller reports on the addresses of a Service.
+const conditionAllocated = v1alpha1.GroupName + "/Allocated"
+
+const unseen = "no controller has looked at it yet"
+
+func (c *Cluster) pools(p *Part, _ *Installation) {
+	var texts []string
+	for _, name := range slices.Sorted(maps.Keys(c.facts.Pools)) {
+		pool := c.facts.Pools[name]
+		var usage []string
+		for i, family := range []*v1alpha1.FamilyUsage{pool.Status.IPv4, pool.Status.IPv6} {
+			if family != nil {
+				usage = append(usage, fmt.Sprintf("%s of %s IPv%d", family.Allocated, family.Capacity, 4+2*i))
+			}
+		}
+		if texts = append(texts, name); len(usage) > 0 {
+			texts[len(texts)-1] += " (" + strings.Join(usage, " and ") + " in use)"
+		}
+		switch ready := meta.FindStatusCondition(pool.Status.Conditions, v1alpha1.PoolReady); {
+		case ready == nil || ready.ObservedGeneration < pool.Generation:
+			p.Problems.add(name, unseen)
+		case ready.Reason == v1alpha1.PoolReasonExhausted: // a problem only of a Service that waits
+			p.Notes.add(name, "the pool is full: "+ready.Message)
+		case ready.Status != metav1.ConditionTrue:
+			p.Problems.add(name, ready.Message)
+		case len(poolConditions(pool)) > 0:
+			p.Notes.add(name, ready.Message)
+		}
+	}
+	if p.Summary = some(texts[:min(len(texts), partLines)], len(texts)); len(texts) == 0 {
+		p.Summary = "none"
+		p.Notes.add("", "create a VIPPool, from which Services get their addresses")
+	}
+}
+
+func (c *Cluster) services(p *Part, in *Installation) {
+	vips := map[string][]*v1alpha1.VIP{}
+	for _, vip := range c.facts.VIPs {
+		for _, name := range services(vip) {
+			vips[name] = append(vips[name], vip)
+		}
+		c.addressProblems(p, vip)
+	}
+	classless, err := strconv.ParseBool(in.controllerFlag("--classless", "true"))
+	rules := source.Rules{Class: in.controllerFlag("--load-balancer-class", source.DefaultClass), Classless: classless || err != nil}
+	all, troubled := 0, 0
+	for i := range in.Services {
+		service := &in.Services[i]
+		name := service.Namespace + "/" + service.Name
+		if len(vips[name]) == 0 && !rules.Ours(service) {
+			continue
+		}
+		problems := c.serviceProblems(service, vips[name])
+		if all++; len(problems) > 0 {
+			troubled++
+		}
+		for _, problem := range problems {
+			p.Problems.add(name, problem)
+		}
+	}
+	if p.Summary = fmt.Sprintf("%d of %d are announced without a problem", all-troubled, all); all == 0 {
+		p.Summary = "none"
+	}
+}
+
+// serviceProblems says why a Service has no address, is not served, or is served otherwise than it asks.
+func (c *Cluster) serviceProblems(service *corev1.Service, vips []*v1alpha1.VIP) (out []string) {
+	switch allocated := meta.FindStatusCondition(service.Status.Conditions, conditionAllocated); {
+	case allocated != nil && allocated.Status != metav1.ConditionTrue:
+		out = append(out, "it has no address: "+allocated.Message)
+	case allocated != nil && allocated.Reason == v1alpha1.VIPReasonNotAsWished:
+		out = append(out, allocated.Message)
+	case len(vips) == 0:
+		out = append(out, "it has no address: "+unseen)
+	}
+	for _, vip := range vips {
+		if found := c.verdict(vip, service); found.Found() {
+			out = append(out, found.About(vip.Spec.Address))
+		}
+	}
+	return out
+}
+
+// addressProblems notes the problems of a VIP that no Service shows.
+func (c *Cluster) addressProblems(p *Part, vip *v1alpha1.VIP) {
+	name := "VIP " + vip.Spec.Address
+	for _, problem := range problems(vip) {
+		if problem.Condition == v1alpha1.VIPMapped {
+			p.Problems.add(name, problem.Message)
+		}
+	}
+	if len(vip.Spec.Frontends) == 0 && vip.Spec.InUse() {
+		if found := c.verdict(vip, nil); found.Found() && found.Reason != reason.NoBackend {
+			p.Problems.add(name, found.About("it"))
+		}
+	}
+}
+
+// verdict is the finding of ExplainFor. It keeps no candidates, which are large with many nodes and VIPs.
+func (c *Cluster) verdict(vip *v1alpha1.VIP, service *corev1.Service) reason.Finding {
+	a := Answer{Address: vip.Spec.Address, Node: c.holders[vip.Name]}
+	if !vip.Spec.OnLAN() && c.checkFacts(vip) == nil {
+		c.routes(&a, vip, plan.Candidates(vip, c.machines, c.endpoints))
+	}
+	return c.judge(&a, vip, service)
+}
