@@ -134,11 +134,7 @@ func TestConnectionsOutliveAnEmptiedIPVSTable(t *testing.T) {
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
 	const connections, mayBreak = 40, 4 // of a busy machine; all would break in the end
-	addresses := linesService(t, s, "emptied", v1alpha1.ForwardMasquerade, "n1", "n2")
-	if !strict() {
-		addresses = addresses[:1] // each family takes long
-	}
-	for _, addr := range addresses {
+	for _, addr := range linesService(t, s, "emptied", v1alpha1.ForwardMasquerade, "n1", "n2") {
 		waitForListener(t, s, addr)
 		node, err := s.Holder(withTimeout(ctx, t), addr, "")
 		must(t, err)

@@ -139,7 +139,7 @@ func TestAFrozenAPIServerGetsNoConnections(t *testing.T) {
 // TestAHostThatOnlySendsOrOnlyReceivesServesNobody breaks one direction of the holder's link. The
 // other host must serve the VIP, and one host must have the VIP after the repair.
 func TestAHostThatOnlySendsOrOnlyReceivesServesNobody(t *testing.T) {
-	soakOnly(t, "waits for clients to ask again")
+	soakOnly(t, "waits for the entry of a neighbour to expire")
 	s, ctx := connect(t)
 	vip := netip.MustParseAddr("10.87.120.10")
 	s.Serve(t, "n3", "http:8081")
@@ -147,6 +147,9 @@ func TestAHostThatOnlySendsOrOnlyReceivesServesNobody(t *testing.T) {
 	for _, host := range hosts {
 		s.BalanceDuring(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
 	}
+	// A holder that only sends claims the VIP until it has forgotten the MAC address of the other host.
+	// Linux needs up to 53 s: base_reachable_time, delay_first_probe_time and three probes.
+	limits := map[cluster.FaultKind]time.Duration{cluster.CutSending: takeover, cluster.CutReceiving: time.Minute}
 	for _, fault := range []cluster.FaultKind{cluster.CutSending, cluster.CutReceiving} {
 		s.WaitForAnswer(t, "client", vip, 80)
 		holder := findHolder(t, s, vip, hosts...)
@@ -155,7 +158,9 @@ func TestAHostThatOnlySendsOrOnlyReceivesServesNobody(t *testing.T) {
 			s.WaitForAnswer(t, "client", vip, 80)
 			return nil
 		})
-		t.Logf("%s: longest time without an answer %.0f ms", fault, seen.LongestGapMS)
+		if err := checkGap(seen, limits[fault]); err != nil {
+			t.Errorf("%s: %v", fault, err)
+		}
 		must(t, s.Fault(ctx, cluster.Heal, holder))
 		findHolder(t, s, vip, hosts...)
 	}
