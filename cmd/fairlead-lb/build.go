@@ -47,6 +47,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		Metrics:            speaker.NewMetrics(registry),
 	})
 	b.meter = b.layers.Meter(b.speaker, config.Traffic, registry, logger)
+	b.prober = b.layers.Prober(b.speaker, announcer)
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_lb_vips_without_holder",
 		Help: "VIPs of the file that no host has, or that this host announces by BGP to no router.",

@@ -43,7 +43,7 @@ and INT the VIPs move to other hosts before the program ends.`,
 	root.PersistentFlags().StringVar(&config.Node.ProcSysNet, "proc-sys-net", "/proc/sys/net",
 		"writable mount of the host's /proc/sys/net (the mount of a container is read-only)")
 	kube.AddLogFlags(root.PersistentFlags())
-	root.AddCommand(statusCommand(&config), moveCommand(&config), checkCommand(&config),
+	root.AddCommand(statusCommand(&config), testCommand(&config), moveCommand(&config), checkCommand(&config),
 		cleanupCommand(&config), prepareCommand(&config), convertCommand(), manifestCommand(),
 		unitCommand(), manCommand())
 	return root

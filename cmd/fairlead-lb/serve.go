@@ -18,6 +18,7 @@ import (
 	"github.com/fairlead/fairlead/cmd/internal/node"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/lan"
+	"github.com/fairlead/fairlead/pkg/probe"
 	"github.com/fairlead/fairlead/pkg/source"
 	"github.com/fairlead/fairlead/pkg/speaker"
 	"github.com/fairlead/fairlead/pkg/standalone"
@@ -69,6 +70,7 @@ type balancer struct {
 	elector *lan.Elector
 	speaker *speaker.Speaker
 	meter   *traffic.Meter
+	prober  *probe.Node
 	peers   standalone.Peers
 	file    atomic.Pointer[standalone.Content] // in force
 	invalid atomic.Bool                        // the file has changed and has errors
@@ -162,7 +164,7 @@ func (b *balancer) run(
 	working, stop := context.WithCancel(context.WithoutCancel(ctx)) // until the VIPs are handed over
 	defer stop()
 	group.Go(func() error { return ops.Run(working) })
-	control := standalone.Control{Status: b.statusWithTraffic, Move: b.move}
+	control := standalone.Control{Status: b.statusWithTraffic, Move: b.move, Test: b.test}
 	group.Go(func() error { return control.Serve(working, config.Node.StateDir) })
 	group.Go(func() error { standalone.Follow(working, file, reload, b.use); return nil })
 	group.Go(func() error {

@@ -173,22 +173,30 @@ func move(ctx context.Context, w io.Writer, stateDir string, args []string) erro
 }
 
 // move moves a VIP. The user names the VIP by its address.
-func (b *balancer) move(vip, host string) error {
-	file := b.file.Load()
-	addr, err := netip.ParseAddr(vip)
+func (b *balancer) move(address, host string) error {
+	vip, err := findVIP(b.file.Load(), address)
 	if err != nil {
-		return fmt.Errorf("%q is no IP address: name a VIP of %s", vip, file.Path)
+		return err
+	}
+	if !vip.Spec.OnLAN() {
+		return fmt.Errorf("all hosts announce %s by BGP, so there is nothing to move: stop "+
+			"fairlead-lb on the host that shall get no connections", vip.Spec.Address)
+	}
+	return b.elector.Move(vip.Name, host)
+}
+
+// findVIP returns the VIP of a file that has an address.
+func findVIP(file *standalone.Content, address string) (*v1alpha1.VIP, error) {
+	addr, err := netip.ParseAddr(address)
+	if err != nil {
+		return nil, fmt.Errorf("%q is no IP address: name a VIP of %s", address, file.Path)
 	}
 	var known []string
 	for _, item := range file.VIPs {
 		if item.Spec.Address == addr.String() {
-			if !item.Spec.OnLAN() {
-				return fmt.Errorf("all hosts announce %s by BGP, so there is nothing to move: stop "+
-					"fairlead-lb on the host that shall get no connections", addr)
-			}
-			return b.elector.Move(item.Name, host)
+			return item, nil
 		}
 		known = append(known, item.Spec.Address)
 	}
-	return fmt.Errorf("%s is no VIP of %s: name one of %s", addr, file.Path, strings.Join(known, ", "))
+	return nil, fmt.Errorf("%s is no VIP of %s: name one of %s", addr, file.Path, strings.Join(known, ", "))
 }

@@ -93,8 +93,10 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		Removed: installation.Removed, Version: version.String(),
 		Signs: newSigns(config, peers, elector, notify, registry),
 	})
-	meter := layers.Meter(agent, config.Traffic, registry, logger)
-	topics := (&respondent{meter: meter, config: config, layers: layers, agent: agent}).topics()
+	topics := (&respondent{
+		config: config, agent: agent,
+		meter: layers.Meter(agent, config.Traffic, registry, logger), prober: layers.Prober(agent, announcer),
+	}).topics()
 	return runAgent(ctx, config, registry, agent, peers,
 		func(ctx context.Context) error { return installation.Watch(ctx, clients.Core, config.Namespace) },
 		func(ctx context.Context) error { return topics.Answer(ctx, clients, config.Node) })

@@ -72,6 +72,6 @@ func command(conn *connection) *cobra.Command {
 	root.AddCommand(statusCommand(conn), topCommand(conn))
 	root.AddCommand(whyCommand(conn), moveCommand(conn), rebalanceCommand(conn), routerCommand(conn),
 		convertCommand())
-	root.AddCommand(reportCommand(conn))
+	root.AddCommand(testCommand(conn), reportCommand(conn))
 	return root
 }

@@ -37,6 +37,14 @@ func (p *prober) probe(ctx context.Context, target model.Target) error {
 	return fmt.Errorf("%w: health check type %q is unknown", ErrNotMade, target.Check.Type)
 }
 
+// Once runs one check now. The error wraps the kernel's error, ErrNoAnswer or ErrNotMade, unless the backend
+// gave a wrong answer.
+func Once(ctx context.Context, target model.Target) error {
+	ctx, cancel := context.WithTimeout(ctx, target.Check.Timeout)
+	defer cancel()
+	return new(prober).probe(ctx, target)
+}
+
 // checkTCP succeeds if the backend accepts a connection.
 func checkTCP(ctx context.Context, target model.Target) error {
 	conn, err := dial(ctx, target.Addr)
@@ -68,6 +76,9 @@ func (f failure) Error() string { return string(f) }
 // about the backend.
 var ErrNotMade = errors.New("this node could not run the check")
 
+// ErrNoAnswer marks the error of a check that reached its timeout.
+var ErrNoAnswer = errors.New("no answer")
+
 // localErrnos are the errors of a node without free file descriptors, memory or local ports
 // (connect(2), socket(2)).
 var localErrnos = []syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM,
@@ -88,7 +99,7 @@ func explain(ctx context.Context, target model.Target, operation string, err err
 		return fmt.Errorf("%s: %w: %w", operation, ErrNotMade, errno)
 	case errors.Is(ctx.Err(), context.DeadlineExceeded),
 		errors.As(err, &timeout) && timeout.Timeout():
-		return fmt.Errorf("%s: no answer within %v", operation, target.Check.Timeout)
+		return fmt.Errorf("%s: %w within %v", operation, ErrNoAnswer, target.Check.Timeout)
 	case errors.As(err, &errno):
 		return fmt.Errorf("%s: %w", operation, errno)
 	case errors.Is(err, io.EOF):

@@ -78,7 +78,8 @@ func Ask[T any](
 	})
 	switch {
 	case apierrors.IsForbidden(err):
-		return nil, fmt.Errorf("ask the speakers: %w: ClusterRole fairlead-on-call has the right", err)
+		return nil, fmt.Errorf("ask the speakers: %w: you need create, watch and deletecollection, as in "+
+			"ClusterRole fairlead-on-call", err)
 	case apierrors.IsNotFound(err):
 		return nil, errors.New("ask the speakers: the cluster has no resource nodequeries." + v1alpha1.GroupName +
 			": upgrade Fairlead, with its CustomResourceDefinitions")

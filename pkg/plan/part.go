@@ -51,6 +51,9 @@ type Local struct {
 	Pods    int
 }
 
+// Serves reports whether the node is the holder of the VIP, or takes its packets from routers.
+func (p *Part) Serves() bool { return p.bindOn != "" || p.routed }
+
 // address returns the address of the VIP, which may be invalid.
 func (p *Part) address() netip.Addr { return cmp.Or(p.State, &model.VIP{}).Addr }
 

@@ -10,7 +10,7 @@ import (
 const removed = "REMOVED"
 
 // secretWords are parts of the names of things that may be secret.
-const secretWords = `passw|secret|token|credential|api[_-]?key|authoriz|cookie|payload`
+const secretWords = `passw|secret|token|credential|api[_-]?key|authoriz|cookie|payload|expectedReply|bodyContains`
 
 // shortestSecret is the length from which a removed value is searched in other texts.
 const shortestSecret = 6

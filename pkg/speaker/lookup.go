@@ -19,6 +19,12 @@ import (
 // This file reads the table of the last reconcile. Any goroutine may call its methods, and no reconcile
 // waits for them.
 
+// VIPs returns the VIPs of the cluster, sorted by name.
+func (s *Speaker) VIPs() []*v1alpha1.VIP { return s.cluster.VIPs() }
+
+// Part returns the plan of a VIP, or nil.
+func (s *Speaker) Part(vip string) *plan.Part { return s.table.find(vip).part }
+
 // Verdict says whether a VIP is announced, and why not. It is empty if only another node can tell.
 // refused says that no node may serve the VIP.
 func (s *Speaker) Verdict(vip string) (verdict reason.Finding, refused bool) {

@@ -12,8 +12,11 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
+
+	"github.com/fairlead/fairlead/pkg/probe"
 )
 
 // Status is the knowledge of fairlead-lb about the VIPs and the hosts. Programs read it as JSON:
@@ -81,14 +84,19 @@ type Control struct {
 	Status func() Status
 	// Move moves a VIP to another host. An empty name leaves the choice to the program.
 	Move func(vip, host string) error
+	// Test tries the ways to a VIP, or without one to all VIPs. With connect it also connects to them.
+	Test func(ctx context.Context, vip string, connect bool) (probe.Result, error)
 }
 
-// controlTimeout limits a request.
-const controlTimeout = 5 * time.Second
+// controlTimeout limits a request, and testTimeout a test.
+const (
+	controlTimeout = 5 * time.Second
+	testTimeout    = 9 * time.Second
+)
 
 func socketPath(stateDir string) string { return filepath.Join(stateDir, "socket") }
 
-// Serve answers Ask and Move on a socket in a directory until the context ends.
+// Serve answers AskStatus, AskMove and AskTest on a socket in a directory until the context ends.
 func (c *Control) Serve(ctx context.Context, stateDir string) error {
 	if err := os.MkdirAll(stateDir, 0o755); err != nil {
 		return fmt.Errorf("make the directory for the state: %w; choose another with --state-dir", err)
@@ -113,6 +121,7 @@ func (c *Control) Serve(ctx context.Context, stateDir string) error {
 			http.Error(w, err.Error(), http.StatusConflict)
 		}
 	})
+	mux.HandleFunc("POST /test", c.serveTest)
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: controlTimeout}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })() // there are no requests to save
 	if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
@@ -121,9 +130,33 @@ func (c *Control) Serve(ctx context.Context, stateDir string) error {
 	return nil
 }
 
+func (c *Control) serveTest(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), controlTimeout)
+	defer cancel()
+	result, err := c.Test(ctx, r.FormValue("vip"), r.FormValue("connect") == "true")
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusConflict)
+		return
+	}
+	_ = json.NewEncoder(w).Encode(result) // the asking process may be gone
+}
+
+// AskTest asks the fairlead-lb of this host for a test: see Control.
+func AskTest(ctx context.Context, stateDir, vip string, connect bool) (result probe.Result, err error) {
+	answer, err := request(ctx, stateDir, http.MethodPost, "/test",
+		url.Values{"vip": {vip}, "connect": {strconv.FormatBool(connect)}}, testTimeout)
+	if err != nil {
+		return result, err
+	}
+	if err := json.Unmarshal(answer, &result); err != nil {
+		return result, fmt.Errorf("read the answer of fairlead-lb: %w", err)
+	}
+	return result, nil
+}
+
 // AskStatus asks the fairlead-lb of this host for its status.
 func AskStatus(ctx context.Context, stateDir string) (status Status, err error) {
-	answer, err := request(ctx, stateDir, http.MethodGet, "/status", nil)
+	answer, err := request(ctx, stateDir, http.MethodGet, "/status", nil, controlTimeout)
 	if err != nil {
 		return status, err
 	}
@@ -136,14 +169,14 @@ func AskStatus(ctx context.Context, stateDir string) (status Status, err error) 
 // AskMove asks the fairlead-lb of this host to move a VIP.
 func AskMove(ctx context.Context, stateDir, vip, host string) error {
 	_, err := request(ctx, stateDir, http.MethodPost, "/move",
-		url.Values{"vip": {vip}, "host": {host}})
+		url.Values{"vip": {vip}, "host": {host}}, controlTimeout)
 	return err
 }
 
 func request(
-	ctx context.Context, stateDir, method, path string, form url.Values,
+	ctx context.Context, stateDir, method, path string, form url.Values, timeout time.Duration,
 ) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	asked, err := http.NewRequestWithContext(ctx, method, "http://fairlead-lb"+path,
 		strings.NewReader(form.Encode()))
@@ -166,6 +199,9 @@ func request(
 	answer, err := io.ReadAll(response.Body)
 	if err != nil {
 		return nil, fmt.Errorf("read the answer of fairlead-lb: %w", err)
+	}
+	if response.StatusCode == http.StatusNotFound {
+		return nil, errors.New("the running fairlead-lb is of an older release, and lacks this command: restart it")
 	}
 	if response.StatusCode != http.StatusOK {
 		return nil, errors.New(strings.TrimSpace(string(answer)))

@@ -61,6 +61,9 @@ type Answer struct {
 	Events []Event  `json:"events,omitempty"`
 	Unread []string `json:"unread,omitempty"`
 
+	// Verdict is the finding behind Summary.
+	Verdict reason.Finding `json:"-"`
+
 	now     metav1.Time
 	subject string         // the Service to test
 	routed  bool           // nodes announce the VIP by BGP alone
@@ -152,6 +155,7 @@ func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer 
 	a.Ports, a.NodeNotes = c.ports(vip, service), c.nodeNotes(&a)
 	a.PoolConditions = poolConditions(c.facts.Pools[vip.Spec.Pool])
 	found := c.judge(&a, vip, service)
+	a.Verdict = found
 	if a.Healthy, a.Summary = !found.Found(), a.sound(); found.Found() {
 		a.Summary = found.About(a.Address) + "."
 	}

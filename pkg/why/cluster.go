@@ -120,6 +120,15 @@ func (c *Cluster) VIP(name string) *v1alpha1.VIP {
 	return c.facts.VIPs[i]
 }
 
+// Speakers returns what the living speakers tell about their nodes.
+func (c *Cluster) Speakers() map[string]election.Info {
+	speakers := make(map[string]election.Info, len(c.live))
+	for node := range c.live {
+		speakers[node] = c.facts.Heartbeats[node].Info
+	}
+	return speakers
+}
+
 // Holder returns the holder of a VIP, or an empty string.
 func (c *Cluster) Holder(vip string) string { return c.holders[vip] }
 

@@ -1,0 +1,138 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+	"regexp"
+	"strings"
+	"sync"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/probe"
+	"github.com/fairlead/fairlead/pkg/reason"
+	"github.com/fairlead/fairlead/pkg/standalone"
+)
+
+func testCommand(config *Config) *cobra.Command {
+	var output string
+	var noConnect bool
+	command := &cobra.Command{
+		Use:   "test [VIP]",
+		Short: "Tries the way to a VIP, or to all VIPs, step by step; exits with status 1 if a step is broken",
+		Long: `Tries the way to a VIP, or to all VIPs, for each port: a connection from this host; who answers ARP
+or NDP, or which routers were sent the route; the firewall and the tables of this host, if it has
+the VIP; and each backend. The first broken step of a port has its cause and remedy.
+
+The exit status is 0 if no step is broken, and 1 if a step is, or if nothing could be seen.`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if output != "table" && output != "json" {
+				return fmt.Errorf("--output is %q: write table or json", output)
+			}
+			result, err := standalone.AskTest(cmd.Context(), config.Node.StateDir, append(args, "")[0], !noConnect)
+			if err != nil {
+				return err
+			}
+			if output == "table" {
+				err = result.Write(cmd.OutOrStdout())
+			} else {
+				encoder := json.NewEncoder(cmd.OutOrStdout())
+				encoder.SetIndent("", "  ")
+				err = encoder.Encode(result)
+			}
+			if err == nil && !result.Healthy {
+				err = errors.New("the test has not passed")
+			}
+			return err
+		},
+	}
+	command.Flags().StringVarP(&output, "output", "o", "table", "form of the output: table or json")
+	command.Flags().BoolVar(&noConnect, "no-connect", false, "do not connect to the VIP from this host, because it is no client")
+	return command
+}
+
+// test tries the ways to the VIP with an address, or to all VIPs.
+func (b *balancer) test(ctx context.Context, address string, connect bool) (probe.Result, error) {
+	file := b.file.Load()
+	vips := file.VIPs
+	if address != "" {
+		vip, err := findVIP(file, address)
+		if err != nil {
+			return probe.Result{}, err
+		}
+		vips = []*v1alpha1.VIP{vip}
+	}
+	own := probe.Findings{VIPs: map[string]*probe.VIPFindings{}}
+	facts := probe.Facts{Subject: address, Findings: map[string]probe.Findings{b.name: own}, Failures: map[string]error{}}
+	answers, errs := make([]probe.Findings, len(vips)), make([]error, len(vips))
+	var work sync.WaitGroup
+	for i, vip := range vips {
+		question := probe.Question{VIP: vip.Name, Standby: true}
+		way := b.wayTo(vip)
+		way.Frontends, _ = question.Frontends(vip)
+		if facts.Ways = append(facts.Ways, way); way.Holder != "" && way.Holder != b.name {
+			facts.Failures[way.Holder] = errors.New("it has the VIP: run fairlead-lb test there")
+		}
+		if connect {
+			work.Go(func() { way.Call(ctx, netip.AddrPort{}) })
+		}
+		work.Go(func() { answers[i], errs[i] = b.prober.Answer(ctx, question) })
+	}
+	work.Wait()
+	for i, vip := range vips {
+		own.VIPs[vip.Name] = answers[i].VIPs[vip.Name]
+	}
+	return forHosts(probe.Judge(facts)), errors.Join(errs...)
+}
+
+// wayTo returns who announces a VIP, as far as this host knows.
+func (b *balancer) wayTo(vip *v1alpha1.VIP) *probe.Way {
+	way := &probe.Way{VIP: vip}
+	verdict, refused := b.speaker.Verdict(vip.Name)
+	if routers, _ := b.speaker.Route(vip); vip.Spec.ByBGP() && len(routers) > 0 && !refused {
+		way.Announcers = []string{b.name}
+	}
+	if !refused {
+		way.Holder, _ = b.elector.Holder(vip.Name)
+	}
+	switch {
+	case refused, vip.Spec.OnLAN() && way.Holder == "" && verdict.Found():
+		way.Verdict = verdict
+	case vip.Spec.OnLAN() && way.Holder == "":
+		way.Verdict = reason.NoHolder.As(b.elector.Why(vip.Name))
+	case vip.Spec.ByBGP() && len(way.Announcers) == 0:
+		text, _ := b.routes(vip)
+		way.Verdict = reason.NoRoute.As(text)
+	}
+	return way
+}
+
+// forHosts adapts the words of a result, which are about the nodes and Services of a cluster.
+func forHosts(result probe.Result) probe.Result {
+	words := strings.NewReplacer("fairlead-speaker", "fairlead-lb", "its speaker", "fairlead-lb",
+		"the speaker's", "the", "the speaker", "fairlead-lb", "no speaker makes trials", "nobody makes trials",
+		"kubectl fairlead status", "fairlead-lb status", "kubectl fairlead why", "fairlead-lb status",
+		"kubectl get bgppeers has the sessions of all nodes", "see fairlead-lb status",
+		"spec.loadBalancerSourceRanges", "sourceRanges", "spec.announce", "announce", ", NetworkPolicies", "",
+		" that the VIPPool or the annotations of the Service name", " in the file")
+	for i := range result.Paths {
+		result.Paths[i].Service = ""
+		for k := range result.Paths[i].Steps {
+			step := &result.Paths[i].Steps[k]
+			for _, text := range []*string{&step.Seen, &step.Cause, &step.Remedy} {
+				*text = word.ReplaceAllStringFunc(words.Replace(reason.ForHosts(*text)), func(match string) string {
+					return strings.Replace(match, "node", "host", 1)
+				})
+			}
+		}
+	}
+	return result
+}
+
+// word matches the word node, but not a name such as node-1.
+var word = regexp.MustCompile(`\bnode(s|'s|s')?( |$)`)

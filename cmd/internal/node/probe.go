@@ -1,0 +1,128 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/isolated"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/nft"
+	"github.com/fairlead/fairlead/pkg/probe"
+)
+
+// Prober returns what answers the questions of the command test about this node.
+func (l *Layers) Prober(speaker probe.Speaker, announcer datapath.Announcer) *probe.Node {
+	return probe.NewNode(speaker, probed{l, announcer})
+}
+
+// probed implements probe.Kernel.
+type probed struct {
+	*Layers
+	announcer datapath.Announcer
+}
+
+func (p probed) Interfaces() (interfaces []model.Interface, err error) {
+	found, err := p.Host.Interfaces()
+	for _, item := range found {
+		if item.Up && item.Name != isolated.HostLink {
+			interfaces = append(interfaces, model.Interface{Name: item.Name, Prefixes: item.Prefixes, MAC: item.MAC.String()})
+		}
+	}
+	return interfaces, err
+}
+
+func (p probed) Ask(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.Sighting, error) {
+	return p.announcer.Probe(ctx, bindings)
+}
+
+func (p probed) Gateways() []model.Gateway {
+	gateways, _ := p.Host.DefaultGateways() // then none is asked
+	return gateways
+}
+
+func (p probed) LacksRoute(link string, router, vip netip.Addr) bool {
+	own, _ := p.Host.AddressesOf(link) // without an address the router cannot answer
+	i := slices.IndexFunc(own, func(a netip.Addr) bool { return a.Is4() == vip.Is4() && a.IsGlobalUnicast() && a != vip })
+	if i < 0 {
+		return false
+	}
+	lacks, _ := p.Host.LacksRoute(link, router, own[i], vip) // an error proves as little as silence
+	return lacks
+}
+
+func (p probed) Server(frontend model.Frontend) (model.Server, error) {
+	server, found, err := p.servers.Server(frontend)
+	if err != nil {
+		return server, err
+	} else if !found {
+		return server, errors.New("IPVS has no service for the port")
+	}
+	if open, err := p.table.Opens(frontend); err != nil {
+		return server, err
+	} else if !open {
+		return server, errors.New("the port is not open in nftables")
+	}
+	if !p.node.Isolated() && lacksAddress(frontend.Addr) {
+		return server, errors.New("no interface has the address")
+	}
+	return server, nil
+}
+
+// lacksAddress reports whether the kernel refuses a socket at an address.
+func lacksAddress(addr netip.Addr) bool {
+	socket, err := net.ListenUDP("udp", &net.UDPAddr{IP: addr.AsSlice()})
+	if err == nil {
+		_ = socket.Close() // nothing was sent
+	}
+	return errors.Is(err, syscall.EADDRNOTAVAIL)
+}
+
+func (p probed) Screen(link string, clients map[model.Frontend][]netip.Addr) map[model.Frontend]probe.Firewall {
+	packet := nft.Packet{In: link}
+	if item, err := net.InterfaceByName(link); err == nil {
+		packet.Index = item.Index
+	}
+	if p.node.Isolated() {
+		packet.Out = isolated.HostLink
+	}
+	firewalls, err := nft.OpenFirewalls(p.node.Table)
+	if err == nil {
+		defer firewalls.Close()
+	}
+	results := make(map[model.Frontend]probe.Firewall, len(clients))
+	for packet.To = range clients {
+		var found nft.Screening
+		if err == nil {
+			found, err = firewalls.Screen(packet, clients[packet.To])
+		}
+		switch {
+		case err != nil:
+			results[packet.To] = probe.Firewall{Unread: err.Error()}
+		case found.Chain.Table != "":
+			results[packet.To] = probe.Firewall{
+				Chain: found.Chain.String(), Remedy: opening(found.Chain, packet),
+				Dropped: found.Dropped, Selective: found.Selective,
+			}
+		}
+	}
+	return results
+}
+
+// opening returns how a chain admits a packet.
+func opening(chain nft.Dropper, packet nft.Packet) string {
+	if packet.Out != "" {
+		return fmt.Sprintf("let the chain accept packets from and to interface %s (fairlead-speaker check has the rules)", packet.Out)
+	}
+	remedy := strings.ReplaceAll(chain.AcceptVIPs(), "NETWORK", packet.To.Addr.String())
+	if packet.To.Addr.Is6() {
+		remedy = strings.NewReplacer(" ip daddr", " ip6 daddr", "family=ipv4", "family=ipv6").Replace(remedy)
+	}
+	return strings.Replace(remedy, " (or family=ipv6)", "", 1)
+}

@@ -1,0 +1,150 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	clienttesting "k8s.io/client-go/testing"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/probe"
+	"github.com/fairlead/fairlead/pkg/report"
+)
+
+// speak starts the speakers of some nodes. On n1 the only backend of shop/web has an outcome.
+func (f *fakeCluster) speak(t *testing.T, outcome probe.Outcome, nodes ...string) {
+	for _, node := range nodes {
+		saw := &probe.VIPFindings{Asked: true, MAC: "02:01"}
+		if node == "n1" {
+			saw = &probe.VIPFindings{Serves: true, Network: netip.MustParsePrefix("192.0.2.0/24"),
+				Ports: map[string]*probe.PortFindings{"80/TCP": {Backends: []probe.Backend{
+					{Addr: netip.MustParseAddrPort("10.1.0.1:8080"), Outcome: outcome},
+				}}}}
+		}
+		go kube.Topics{
+			probe.Topic: kube.Topic(func(context.Context, probe.Question) (probe.Findings, error) {
+				return probe.Findings{VIPs: map[string]*probe.VIPFindings{"192.0.2.10": saw, other6: saw}}, nil
+			}),
+			report.Topic: kube.Topic(func(context.Context, any) (report.Node, error) {
+				return report.Node{Files: map[string]string{"../check.txt": "ok"}}, nil
+			}),
+		}.Answer(t.Context(), &kube.Clients{Fairlead: f.fairlead}, node)
+	}
+	synctest.Wait()
+}
+
+func forbidding(action clienttesting.Action) (bool, runtime.Object, error) {
+	return true, nil, apierrors.NewForbidden(action.GetResource().GroupResource(), "", errors.New("no right"))
+}
+
+func TestTestEndsInTimeWithTheStatusOfWhatItSaw(t *testing.T) {
+	all := []string{"n1", "n2", "n3"}
+	for name, test := range map[string]struct {
+		arg      string
+		outcome  probe.Outcome
+		speakers []string
+		status   int
+		want     string
+	}{
+		"a sound Service":           {"web", probe.Answered, all, 0, "shop/web [2001:db8::10]:80/TCP\n"},
+		"a reservation":             {"shop", probe.Answered, all, 0, "10.1.0.1:8080 answers n1"},
+		"a wrong port":              {"shop/web", probe.Refused, all, 1, "no pod listens on port 8080"},
+		"a dead neighbour":          {"192.0.2.10", probe.Answered, all[:1], 0, "untried  ARP"},
+		"a dead holder":             {"web", "", all[1:], 2, "node n1: its speaker did not answer"},
+		"a Service without address": {"poor", "", all, 1, "VIPPool lan is exhausted"},
+		"a missing right":           {"web", "", nil, 2, "nodequeries.fairlead.dev is forbidden"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f, started := newFakeCluster(), time.Now()
+			if f.speak(t, test.outcome, test.speakers...); test.speakers == nil {
+				f.fairlead.PrependReactor("create", "nodequeries", forbidding)
+			}
+			out, status, err := f.run(t, "test", test.arg, "--no-connect")
+			if took := time.Since(started); status != test.status || !strings.Contains(out, test.want) || took >= 10*time.Second {
+				t.Errorf("%s: status %d after %v, want %d and %q; error %v\n%s", name, status, took, test.status, test.want, err, out)
+			}
+		})
+	}
+}
+
+func TestTestAsksFewOfManyNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeCluster()
+		for i := range 100 {
+			name := fmt.Sprint("m", i)
+			f.core.Tracker().Add(lease(election.HeartbeatName(name), election.KindHeartbeat, name+"/e"))
+		}
+		out, _, _ := f.run(t, "test", "web", "--no-connect", "-o", "json")
+		var result probe.Result
+		if err := json.Unmarshal([]byte(out), &result); err != nil || len(result.Paths) != 2 {
+			t.Errorf("error %v for\n%s", err, out)
+		}
+		asked, err := f.fairlead.Tracker().List(v1alpha1.SchemeGroupVersion.WithResource("nodequeries"),
+			v1alpha1.SchemeGroupVersion.WithKind("NodeQuery"), "")
+		if err != nil || len(asked.(*v1alpha1.NodeQueryList).Items) != 1+askedNeighbours {
+			t.Errorf("questions %v, want one to the holder and to each of two neighbours; error %v", asked, err)
+		}
+	})
+}
+
+func TestReportHasWhatCanBeReadAndListsTheRest(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "report.tar.gz")
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeCluster()
+		f.speak(t, "", "n1", "n2")
+		f.core.PrependReactor("list", "events", forbidding)
+		f.core.Tracker().Add(speakerPod())
+		out, status, err := f.run(t, "report", "--file", file, "-o", "json")
+		var contents report.Contents
+		if err := errors.Join(err, json.Unmarshal([]byte(out), &contents)); err != nil || status != 0 {
+			t.Fatalf("status %d, error %v\n%s", status, err, out)
+		}
+		for _, name := range []string{"objects/vips.yaml", "nodes/n2/check.txt", "logs/speaker-a/speaker.log",
+			"logs/speaker-a/speaker.previous.log", "unread.txt"} {
+			if !slices.Contains(contents.Files, name) {
+				t.Errorf("%s is missing in %q", name, contents.Files)
+			}
+		}
+		if len(contents.Unread) != 2 || !strings.Contains(out, "events is forbidden") || !strings.Contains(out, "node n3") ||
+			strings.Contains(out, "sidecar") {
+			t.Errorf("the contents are %s", out)
+		}
+		if slices.ContainsFunc(f.core.Actions(), func(a clienttesting.Action) bool { return a.GetResource().Resource == "secrets" }) {
+			t.Error("the report reads Secrets")
+		}
+		if _, status, _ := f.run(t, "report", "--file", file); status != statusError {
+			t.Errorf("a report over an existing file ends with status %d", status)
+		}
+	})
+	if info, err := os.Stat(file); err != nil || info.Size() == 0 || info.Mode().Perm()&0o077 != 0 {
+		t.Errorf("the archive is %v; error %v", info, err)
+	}
+}
+
+// speakerPod has a foreign container, and a speaker that has been restarted.
+func speakerPod() *corev1.Pod {
+	return &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "fairlead-system", Name: "speaker-a",
+			Labels: map[string]string{"app.kubernetes.io/name": "fairlead"}},
+		Spec: corev1.PodSpec{Containers: []corev1.Container{
+			{Name: "speaker", Command: []string{"fairlead-speaker"}}, {Name: "sidecar"},
+		}},
+		Status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{Name: "speaker", RestartCount: 1}}},
+	}
+}

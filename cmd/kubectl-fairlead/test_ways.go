@@ -1,0 +1,145 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/probe"
+	"github.com/fairlead/fairlead/pkg/why"
+)
+
+const (
+	// askedAnnouncers is how many of the nodes that announce a VIP by BGP are asked. With
+	// externalTrafficPolicy Local each has other backends, so more are asked.
+	askedAnnouncers      = 5
+	askedLocalAnnouncers = 50
+	// askedNeighbours is how many nodes ask for a VIP by ARP or NDP.
+	askedNeighbours = 2
+)
+
+// wayTo returns the way to a VIP, and the nodes to ask. A node that serves comes first.
+func (t *tester) wayTo(cluster *why.Cluster, vip *v1alpha1.VIP) (way *probe.Way, asked []string) {
+	var service *corev1.Service
+	if namespace, name, named := strings.Cut(t.question.Service, "/"); named {
+		if service = t.seen.Services[t.question.Service].Object; service == nil {
+			service = &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}
+		}
+	}
+	answer := cluster.ExplainFor(vip, service)
+	way = &probe.Way{VIP: vip, Verdict: answer.Verdict}
+	way.Frontends, _ = t.question.Frontends(vip)
+	if answer.Node != "" && vip.Status.Node != "" {
+		way.Holder = answer.Node
+		asked = append([]string{way.Holder}, t.neighbours(vip, answer)...)
+	}
+	for _, announcer := range answer.Announced {
+		way.Announcers = append(way.Announcers, announcer.Node)
+	}
+	if vip.Spec.ByBGP() && len(t.nodes) > 0 {
+		return way, append(asked, t.nodes...)
+	}
+	most, announcers := askedAnnouncers, slices.Clone(way.Announcers)
+	if slices.ContainsFunc(way.Frontends, func(f *v1alpha1.Frontend) bool {
+		return f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
+	}) {
+		most = askedLocalAnnouncers
+	}
+	if len(announcers) == 0 { // nodes without a session serve, too
+		for _, unrouted := range slices.Concat(answer.Unrouted, answer.Withheld) {
+			announcers = append(announcers, unrouted.Node)
+		}
+	}
+	rand.Shuffle(len(announcers), func(a, b int) { announcers[a], announcers[b] = announcers[b], announcers[a] })
+	return way, append(asked, announcers[:min(len(announcers), most)]...)
+}
+
+// neighbours returns nodes that can ask for a VIP on its LAN, the next candidates first.
+func (t *tester) neighbours(vip *v1alpha1.VIP, answer why.Answer) (nodes []string) {
+	addr, _ := netip.ParseAddr(vip.Spec.Address) // the API server has checked it
+	var others []string
+	for _, next := range answer.Next {
+		others = append(others, next.Node)
+	}
+	for i, node := range append(others, slices.Sorted(maps.Keys(t.seen.Speakers))...) {
+		named := vip.Spec.Interfaces
+		if i >= len(others) {
+			named = nil // the interface of that name may be on another LAN
+		}
+		if _, err := plan.Interface(t.seen.Speakers[node].Interfaces, addr, named); err == nil &&
+			node != answer.Node && !slices.Contains(nodes, node) && len(nodes) < askedNeighbours {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
+}
+
+// readServices reads the Services of the selected frontends, and their EndpointSlices.
+func (t *tester) readServices(ctx context.Context, cluster *why.Cluster, names []string) {
+	t.seen.Services = map[string]probe.Service{}
+	for _, name := range names {
+		frontends, _ := t.question.Frontends(cluster.VIP(name))
+		for _, f := range frontends {
+			if _, known := t.seen.Services[probe.ServiceOf(f)]; known {
+				continue
+			}
+			service, err := t.readBackends(ctx, f.Service.Namespace, f.Service.Name)
+			if t.seen.Services[probe.ServiceOf(f)] = service; err != nil {
+				t.seen.Unread = append(t.seen.Unread, err.Error()+": backends lack the names of their pods, or the "+
+					"reason why there are none")
+			}
+		}
+	}
+}
+
+func (t *tester) readBackends(ctx context.Context, namespace, name string) (service probe.Service, err error) {
+	list, err := t.clients.Core.DiscoveryV1().EndpointSlices(namespace).List(ctx,
+		metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + "=" + name})
+	if err != nil {
+		return service, err
+	}
+	var pod *corev1.ObjectReference
+	for i, slice := range list.Items {
+		service.Slices = append(service.Slices, &list.Items[i])
+		if len(slice.Endpoints) > 0 && slice.Endpoints[0].TargetRef != nil {
+			pod = slice.Endpoints[0].TargetRef
+		}
+	}
+	if pod != nil {
+		service.PodPorts = t.declaredPorts(ctx, namespace, pod.Name)
+	}
+	object, err := t.clients.Core.CoreV1().Services(namespace).Get(ctx, name, metav1.GetOptions{})
+	if err == nil {
+		service.Object = object
+	}
+	return service, err
+}
+
+// declaredPorts lists the ports of a pod's containers. They are only a hint, so the right to read pods may be missing.
+func (t *tester) declaredPorts(ctx context.Context, namespace, name string) string {
+	const most = 8
+	pod, err := t.clients.Core.CoreV1().Pods(namespace).Get(ctx, name, metav1.GetOptions{})
+	if err != nil {
+		return ""
+	}
+	var ports []string
+	for _, container := range pod.Spec.Containers {
+		for _, port := range container.Ports {
+			ports = append(ports, strings.TrimPrefix(fmt.Sprintf("%s=%d/%s", port.Name, port.ContainerPort, port.Protocol), "="))
+		}
+	}
+	if len(ports) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("pod %s declares %s", name, strings.Join(ports[:min(len(ports), most)], ", "))
+}

@@ -1,0 +1,242 @@
+package probe
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/reason"
+)
+
+// scene has the facts of a sound Service with two pods. Node n1 holds its VIP, and n2 has asked for it.
+type scene struct {
+	Facts
+	way             *Way
+	frontend        *v1alpha1.Frontend
+	call            *Call
+	holder, witness *VIPFindings
+	port            *PortFindings
+	slice           *discoveryv1.EndpointSlice
+}
+
+func newScene() *scene {
+	vip := vipWith(frontend("web", 80, "TCP"))
+	s := &scene{frontend: &vip.Spec.Frontends[0], slice: sliceOf(1, 2), witness: &VIPFindings{Asked: true, MAC: "02:01"}}
+	s.way = &Way{VIP: vip, Frontends: []*v1alpha1.Frontend{s.frontend}, Holder: "n1",
+		Calls: []Call{{From: netip.MustParseAddr("172.16.0.9"), Outcome: Answered}}}
+	s.call, s.port = &s.way.Calls[0], &PortFindings{Active: 2, Backends: []Backend{
+		{Addr: netip.MustParseAddrPort("10.1.0.1:8080"), Outcome: Answered},
+		{Addr: netip.MustParseAddrPort("10.1.0.2:8080"), Outcome: Answered},
+	}}
+	s.holder = &VIPFindings{Serves: true, Asked: true, Interface: "eth0", Network: netip.MustParsePrefix("192.0.2.0/24"),
+		Ports: map[string]*PortFindings{"80/TCP": s.port}}
+	service := &corev1.Service{Spec: corev1.ServiceSpec{Selector: map[string]string{"app": "web"},
+		Ports: []corev1.ServicePort{{Protocol: "TCP", TargetPort: intstr.FromString("htpp")}}}}
+	s.Facts = Facts{
+		Ways: []*Way{s.way}, Failures: map[string]error{},
+		Services: map[string]Service{"shop/web": {Object: service, Slices: []*discoveryv1.EndpointSlice{s.slice}}},
+		Speakers: map[string]election.Info{"n1": {Interfaces: []model.Interface{{MAC: "02:01"}}}, "n2": {}},
+		Findings: map[string]Findings{
+			"n1": {VIPs: map[string]*VIPFindings{testVIP: s.holder}},
+			"n2": {VIPs: map[string]*VIPFindings{testVIP: s.witness}},
+		},
+	}
+	return s
+}
+
+func (s *scene) silent() { s.call.Outcome, s.call.Detail = Unreached, "no answer" }
+
+func (s *scene) routed() {
+	s.way.VIP.Spec.Announce, s.way.Holder, s.way.Announcers = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}, "", []string{"n1"}
+	s.holder.Network, s.holder.Routers = netip.Prefix{}, []string{"10.9.0.1"}
+}
+
+func (s *scene) holderIsMute() {
+	delete(s.Findings, "n1")
+	s.Failures["n1"] = errors.New("its speaker did not answer")
+}
+
+func (s *scene) firewall(selective bool, dropped ...netip.Addr) {
+	s.port.Firewall = Firewall{Chain: "chain in", Remedy: "open it", Dropped: dropped, Selective: selective}
+}
+
+func (s *scene) clients() []netip.Addr { return clientsOf(addressOf(s.way.VIP), s.frontend) }
+
+// cases have the steps that are not ok, and a part of the text.
+var cases = map[string]struct {
+	change      func(*scene)
+	steps, text string
+}{
+	"a sound Service":        {func(*scene) {}, "", "pod web-2 (10.1.0.2:8080) answers n1"},
+	"a sound Service by BGP": {(*scene).routed, "", "n1 sent the route to 10.9.0.1"},
+
+	"a caller without a route": {func(s *scene) { *s.call = Call{Detail: "it has no route"} },
+		"untried this machine", "No step is broken. Untried: this machine."},
+	"a caller far from the nodes": {func(s *scene) { s.silent(); s.call.Stranger = true },
+		"untried this machine", "does not reach the nodes either"},
+	"a caller outside the source ranges": {func(s *scene) { s.silent(); s.frontend.SourceRanges = []string{"10.78.0.0/16"} },
+		"broken this machine", "172.16.0.9 is outside the source ranges of the port (10.78.0.0/16)"},
+	"a caller that gets no answer": {(*scene).silent, "broken this machine", "between this machine and the nodes"},
+	"an address in another network": {func(s *scene) { s.silent(); s.holder.Network = netip.Prefix{} },
+		"failed this machine, broken routers", "in no network of eth0"},
+	"an address that the gateway does not know": {func(s *scene) {
+		*s.call, s.holder.Network, s.holder.Unrouted = Call{}, netip.Prefix{}, "10.9.0.1"
+	}, "untried this machine, broken routers", "gateway 10.9.0.1 says that it has no route"},
+	"an address in another network, and a caller far away": {func(s *scene) {
+		s.silent()
+		s.call.Stranger, s.holder.Network = true, netip.Prefix{}
+	}, "untried this machine, warning routers", "only clients with a route"},
+	"an address in another network that is routed": {func(s *scene) { s.holder.Network = netip.Prefix{} }, "", ""},
+
+	"no holder": {func(s *scene) {
+		s.silent()
+		s.way.Holder, s.way.Verdict, s.Findings = "", reason.NoLocalPod.For(), nil
+	}, "failed this machine, broken ARP, untried firewall, untried tables, untried backend", "set the policy to Cluster"},
+	"another host answers":               {func(s *scene) { s.witness.MAC = "02:66" }, "broken ARP", "another host (02:66)"},
+	"only the holder hears another host": {func(s *scene) { s.holder.MAC = "02:66" }, "broken ARP", "another host (02:66)"},
+	"a switch drops ARP": {func(s *scene) { s.silent(); s.witness.MAC = "" },
+		"failed this machine, broken ARP", "port security"},
+	"a holder without neighbours": {func(s *scene) { delete(s.Findings, "n2") }, "untried ARP", ""},
+
+	"a router refuses the route": {func(s *scene) { s.routed(); s.silent(); s.holder.Lacking = s.holder.Routers },
+		"failed this machine, broken routers", "filter admit the pool"},
+	"an address by BGP in the nodes' network": {func(s *scene) { s.routed(); s.holder.Network = netip.MustParsePrefix("192.0.2.0/24") },
+		"broken routers", "add LAN to spec.announce"},
+	"hundreds of announcers": {func(s *scene) {
+		s.routed()
+		for i := range 300 {
+			s.way.Announcers = append(s.way.Announcers, fmt.Sprint("m", i))
+		}
+	}, "untried other nodes", "m0, m1, m2 and 297 more: not asked"},
+
+	"a firewall that admits only the caller's network": {func(s *scene) { s.firewall(false, s.clients()...) },
+		"broken firewall", "open it"},
+	"a firewall that admits chosen clients": {func(s *scene) { s.firewall(true, s.clients()...) }, "", "chosen clients"},
+	"a firewall that has not chosen the caller": {func(s *scene) { s.silent(); s.firewall(true, s.call.From) },
+		"failed this machine, broken firewall", "drops packets of 172.16.0.9"},
+	"a firewall that admits the LAN": {func(s *scene) { s.firewall(false, s.clients()[0]) }, "warning firewall", "some clients"},
+	"a firewall with unknown rules":  {func(s *scene) { s.firewall(false) }, "untried firewall", "cannot follow"},
+	"an empty IPVS":                  {func(s *scene) { s.port.Missing = "IPVS has no service" }, "broken tables", "IPVS has no service"},
+
+	"tunnels pass their trials": {func(s *scene) {
+		s.frontend.Forwarding, s.port.Backends[1].Tunnel = v1alpha1.ForwardTransparent, true
+		s.Speakers["n2"] = election.Info{Tries: true, Ends: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}
+	}, "", "to n2: the last trials have passed"},
+	"tunnels without trials": {func(s *scene) { s.port.Backends[1].Tunnel = true }, "untried tunnel", "to n2"},
+	"a firewall drops tunnels": {func(s *scene) {
+		s.frontend.Forwarding = v1alpha1.ForwardTransparent
+		s.Speakers["n2"] = election.Info{Closures: model.Closures{{Why: "a firewall drops them: admit protocol 4"}}}
+	}, "broken tunnel", "admit protocol 4"},
+	"another Service has closed tunnels": {func(s *scene) {
+		s.Speakers["n2"] = election.Info{Closures: model.Closures{{Why: "a firewall drops them"}}}
+	}, "", ""},
+
+	"a wrong targetPort": {func(s *scene) {
+		s.call.Outcome, s.port.Backends[0].Outcome, s.port.Backends[1].Outcome = Refused, Refused, Refused
+	}, "failed this machine, broken backend, broken backend", "no pod listens on port 8080, to which targetPort"},
+	"a misspelt targetPort": {func(s *scene) { s.port.Backends, s.slice.Ports = nil, nil }, "broken backend", `named "htpp"`},
+	"no pod":                {func(s *scene) { s.port.Backends, s.slice.Endpoints = nil, nil }, "broken backend", `"app=web"`},
+	"no ready pod": {func(s *scene) {
+		s.port.Backends, s.slice.Endpoints = nil, s.slice.Endpoints[:1]
+		s.slice.Endpoints[0].Conditions.Ready = new(false)
+	}, "broken backend", "no pod is ready: web-1"},
+	"one pod does not listen": {func(s *scene) { s.port.Backends[1].Outcome = Refused }, "broken backend", "pod web-2 is ready and"},
+	"one pod is cut off":      {func(s *scene) { s.port.Backends[1].Outcome = Unreached }, "broken backend", "n1 does not reach pod web-2"},
+	"a check keeps one pod out": {func(s *scene) { s.port.Backends[1].Outcome, s.port.Backends[1].Out = Refused, true },
+		"warning backend", "it gets no connections"},
+	"a server that listens only on the VIP": {func(s *scene) { s.port.Backends[1].Outcome, s.port.Backends[1].HasVIP = Refused, true },
+		"warning backend", "listens only on the VIP"},
+	"a problem that only the status has": {func(s *scene) { s.way.Verdict = reason.Contested.For(testVIP, "02:66") },
+		"broken status", "02:66"},
+
+	"an older speaker": {(*scene).holderIsMute, "untried firewall, untried tables, untried backend", "No step is broken"},
+	"an older speaker, and a caller without a route": {func(s *scene) { s.holderIsMute(); *s.call = Call{} },
+		"untried this machine, untried firewall, untried tables, untried backend", "Unknown: nothing was seen"},
+	"port 7475 is closed": {func(s *scene) {
+		s.Speakers["n2"] = election.Info{SignsPort: 7475, Unheard: []string{"n1"}, UnheardCount: 1}
+	}, "warning signs of life", "open UDP port 7475"},
+	"port 7475 is closed between other nodes": {func(s *scene) {
+		s.Speakers["n3"] = election.Info{SignsPort: 7475, Unheard: []string{"n4"}, UnheardCount: 1}
+	}, "", ""},
+}
+
+func textOf(t *testing.T, result Result) string {
+	t.Helper()
+	var text strings.Builder
+	if err := result.Write(&text); err != nil {
+		t.Fatal(err)
+	}
+	return text.String()
+}
+
+func TestJudgeNamesTheBrokenStep(t *testing.T) {
+	for name, test := range cases {
+		s := newScene()
+		test.change(s)
+		result := Judge(s.Facts)
+		var steps []string
+		for _, step := range result.Paths[0].Steps {
+			if step.State != OK {
+				steps = append(steps, fmt.Sprint(step.State, " ", step.Name))
+			}
+			if (step.State == Broken || step.State == Warning) != (step.Cause != "" && step.Remedy != "") {
+				t.Errorf("%s: cause and remedy do not fit the state: %+v", name, step)
+			}
+		}
+		text, broken := textOf(t, result), strings.Contains(test.steps, "broken")
+		if got := strings.Join(steps, ", "); got != test.steps || !strings.Contains(text, test.text) ||
+			strings.Contains(text, "%!") || result.Broken != broken ||
+			result.Healthy != (!broken && !strings.HasPrefix(test.text, "Unknown")) {
+			t.Errorf("%s: healthy %v, want steps %q and %q in\n%s", name, result.Healthy, test.steps, test.text, text)
+		}
+	}
+}
+
+func TestTextOfHundredsOfPodsFitsAScreen(t *testing.T) {
+	s := newScene()
+	*s.slice, s.port.Backends = *sliceOf(1, 500), nil
+	s.slice.Endpoints[499].TargetRef.Name = "last\n\x1b[2J"
+	for _, endpoint := range s.slice.Endpoints {
+		s.port.Backends = append(s.port.Backends, Backend{Addr: netip.MustParseAddrPort(endpoint.Addresses[0] + ":8080"), Outcome: Answered})
+	}
+	s.port.Backends[499].Outcome = Refused
+	text := textOf(t, Judge(s.Facts))
+	if strings.Count(text, "\n") > 24 || !strings.Contains(text, `pod last; \u001b[2J is ready`) || !strings.Contains(text, "491 more") {
+		t.Errorf("the text is\n%s", text)
+	}
+}
+
+func TestCallTriesEachPortThatCanBeTried(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	// The port of a connection is taken, and nobody listens there.
+	conn, err := net.Dial("tcp", listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	open, closed := int32(listener.Addr().(*net.TCPAddr).Port), int32(conn.LocalAddr().(*net.TCPAddr).Port)
+	vip := vipWith(frontend("web", open, "TCP"), frontend("web", closed, "TCP"), frontend("web", open, "UDP"))
+	vip.Spec.Address = "127.0.0.1"
+	way := &Way{VIP: vip}
+	way.Frontends, _ = Question{}.Frontends(vip)
+	way.Call(t.Context(), netip.AddrPort{})
+	for i, want := range []Outcome{Answered, Refused, NotTried} {
+		if got := way.Calls[i]; got.Outcome != want || !got.From.IsLoopback() {
+			t.Errorf("port %s: %+v, want %q", portOf(way.Frontends[i]), got, want)
+		}
+	}
+}

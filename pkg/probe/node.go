@@ -1,0 +1,297 @@
+package probe
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+const (
+	// maxVIPs limits the VIPs of one question, and so the packets to neighbours and routers.
+	maxVIPs = 32
+	// askTimes is how often a node asks its neighbours for a VIP. A busy host answers late.
+	askTimes = 4
+	// repairTime is what a speaker gets to bring its plan into the kernel, or to repair it.
+	repairTime = time.Second
+)
+
+// Speaker is the running speaker of a node. Several goroutines call the methods.
+type Speaker interface {
+	// VIPs returns all VIPs.
+	VIPs() []*v1alpha1.VIP
+	// Part returns the last plan of a VIP, or nil.
+	Part(vip string) *plan.Part
+	// Route returns the routers that were sent the route of a VIP, and what keeps it from others.
+	Route(vip *v1alpha1.VIP) (routers []string, problems string)
+}
+
+// Kernel reads the state of a node, and asks its neighbours. Several goroutines call the methods.
+type Kernel interface {
+	Interfaces() ([]model.Interface, error)
+	// Ask returns the hosts that answer for addresses by ARP or NDP.
+	Ask(context.Context, []model.Binding) (map[netip.Addr]model.Sighting, error)
+	// Gateways returns the default gateways.
+	Gateways() []model.Gateway
+	// LacksRoute reports whether a router says that it has no route for a VIP.
+	LacksRoute(link string, router, vip netip.Addr) bool
+	// Screen tells what the firewalls do with packets of clients that arrive on an interface.
+	Screen(link string, clients map[model.Frontend][]netip.Addr) map[model.Frontend]Firewall
+	// Server returns the IPVS service of a frontend. The error names what the kernel lacks for the frontend.
+	Server(model.Frontend) (model.Server, error)
+}
+
+// Node answers questions about one node.
+type Node struct {
+	speaker Speaker
+	kernel  Kernel
+	tries   *tries
+}
+
+// NewNode returns a Node. All its questions share one limit of connections.
+func NewNode(speaker Speaker, kernel Kernel) *Node {
+	return &Node{speaker: speaker, kernel: kernel, tries: newTries()}
+}
+
+// Answer tries the node's part of the way, within five seconds.
+func (n *Node) Answer(ctx context.Context, q Question) (Findings, error) {
+	if q.Service == "" && q.VIP == "" {
+		return Findings{}, errors.New("the question names neither a Service nor a VIP")
+	}
+	interfaces, err := n.kernel.Interfaces()
+	if err != nil {
+		return Findings{}, err
+	}
+	findings := Findings{VIPs: map[string]*VIPFindings{}}
+	var work sync.WaitGroup
+	for _, vip := range n.speaker.VIPs() {
+		frontends, selected := q.Frontends(vip)
+		if !selected || len(findings.VIPs) == maxVIPs {
+			continue
+		}
+		look := &look{
+			Node: n, question: q, vip: vip, addr: addressOf(vip), frontends: frontends, interfaces: interfaces,
+			found: &VIPFindings{Ports: map[string]*PortFindings{}},
+		}
+		findings.VIPs[vip.Name] = look.found
+		look.start(ctx, &work)
+	}
+	work.Wait()
+	return findings, nil
+}
+
+// look is the work for one VIP. Each of its goroutines writes other fields of found.
+type look struct {
+	*Node
+	question   Question
+	vip        *v1alpha1.VIP
+	addr       netip.Addr
+	frontends  []*v1alpha1.Frontend
+	interfaces []model.Interface
+	found      *VIPFindings
+}
+
+func (l *look) start(ctx context.Context, work *sync.WaitGroup) {
+	part := l.speaker.Part(l.vip.Name)
+	l.found.Serves = part != nil && part.Serves()
+	link, network := l.linkOf(l.addr)
+	if l.vip.Spec.OnLAN() {
+		link, _ = plan.Interface(l.interfaces, l.addr, l.vip.Spec.Interfaces) // the node may be elsewhere
+		work.Go(func() { l.askNeighbours(ctx, link) })
+	}
+	l.found.Interface, l.found.Network = link, network
+	if l.vip.Spec.ByBGP() && l.found.Serves {
+		l.found.Routers, l.found.RouteProblem = l.speaker.Route(l.vip)
+		work.Go(l.askRouters)
+	} else if l.found.Serves && !network.IsValid() {
+		work.Go(l.askGateway)
+	}
+	if part == nil || !l.found.Serves && !l.question.Standby {
+		return
+	}
+	for _, f := range l.frontends {
+		port := &PortFindings{
+			Remarks: plan.RemarksOn(part.Remarks, types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name}),
+		}
+		l.found.Ports[portOf(f)] = port
+		work.Go(func() { port.Backends = l.tries.backends(ctx, part, keyOf(l.addr, f), f.HealthCheck) })
+		work.Go(func() { l.readTables(ctx, keyOf(l.addr, f), port) })
+	}
+	work.Go(l.screen)
+}
+
+// linkOf returns the interface that has the network of an address.
+func (l *look) linkOf(addr netip.Addr) (string, netip.Prefix) {
+	for _, item := range l.interfaces {
+		if i := slices.IndexFunc(item.Prefixes, func(p netip.Prefix) bool { return p.Contains(addr) }); i >= 0 {
+			return item.Name, item.Prefixes[i].Masked()
+		}
+	}
+	return addr.Zone(), netip.Prefix{}
+}
+
+// askNeighbours asks who has the VIP. The holder hears only other hosts, so it asks once.
+func (l *look) askNeighbours(ctx context.Context, link string) {
+	for i := 0; i < askTimes && link != ""; i++ {
+		hosts, err := l.kernel.Ask(ctx, []model.Binding{{Addr: l.addr, Interface: link}})
+		if err != nil {
+			return
+		}
+		if l.found.Asked = true; !hosts[l.addr].Asking {
+			l.found.MAC = hosts[l.addr].MAC
+		}
+		if l.found.MAC != "" || l.found.Serves {
+			return
+		}
+	}
+}
+
+// askRouters asks the routers on the node's links whether they use the route.
+func (l *look) askRouters() {
+	lacking := slices.Clone(l.found.Routers)
+	var work sync.WaitGroup
+	for i, name := range lacking {
+		work.Go(func() {
+			router, _ := netip.ParseAddr(name) // an invalid address has no link
+			if link, _ := l.linkOf(router); link == "" || !l.lacksRoute(link, router) {
+				lacking[i] = ""
+			}
+		})
+	}
+	work.Wait()
+	l.found.Lacking = slices.DeleteFunc(lacking, func(name string) bool { return name == "" })
+}
+
+// askGateway asks the gateway on the VIP's link whether it has a route to the VIP.
+func (l *look) askGateway() {
+	for _, gateway := range l.kernel.Gateways() {
+		if gateway.Interface == l.found.Interface && gateway.ForIPv6 == l.addr.Is6() && !gateway.Backup {
+			if l.lacksRoute(gateway.Interface, gateway.Addr) {
+				l.found.Unrouted = gateway.Addr.String()
+			}
+			return
+		}
+	}
+}
+
+// lacksRoute asks again if a router says no, because a router needs a moment for a new route.
+func (l *look) lacksRoute(link string, router netip.Addr) bool {
+	if !l.kernel.LacksRoute(link, router, l.addr) {
+		return false
+	}
+	time.Sleep(repairTime)
+	return l.kernel.LacksRoute(link, router, l.addr)
+}
+
+// readTables compares the kernel with the plan. Only a difference that lasts counts.
+func (l *look) readTables(ctx context.Context, key model.Frontend, port *PortFindings) {
+	if l.compare(key, port); port.Unplanned+port.Missing == "" {
+		return
+	}
+	select {
+	case <-ctx.Done():
+	case <-time.After(repairTime):
+		l.compare(key, port)
+	}
+}
+
+func (l *look) compare(key model.Frontend, port *PortFindings) {
+	port.Unplanned, port.Missing, port.Active = "", "", 0
+	part := l.speaker.Part(l.vip.Name)
+	if part == nil {
+		part = &plan.Part{}
+	}
+	planned, found := part.State.Server(key)
+	switch {
+	case !found && part.State.Receives(key), !l.found.Serves:
+		return
+	case !found && part.Problem != nil:
+		port.Unplanned = part.Problem.Error()
+		return
+	case !found:
+		port.Unplanned = "the speaker has not planned the port yet"
+		return
+	}
+	server, err := l.kernel.Server(key)
+	for _, backend := range server.Backends {
+		if backend.Weight > 0 {
+			port.Active++
+		}
+	}
+	if err != nil {
+		port.Missing = err.Error()
+	} else if planned.TakesConnections() && port.Active == 0 {
+		port.Missing = "IPVS has none of the backends"
+	}
+}
+
+// entrance returns the interface on which packets of clients arrive, or "" if there may be several.
+func (l *look) entrance() string {
+	if l.vip.Spec.OnLAN() {
+		return l.found.Interface
+	}
+	var links []string
+	for _, name := range l.found.Routers {
+		router, _ := netip.ParseAddr(name) // an invalid address has no link
+		link, _ := l.linkOf(router)
+		links = append(links, link)
+	}
+	if links = slices.Compact(links); len(links) != 1 {
+		return ""
+	}
+	return links[0]
+}
+
+// screen follows packets of clients through the node's firewalls.
+func (l *look) screen() {
+	clients := map[model.Frontend][]netip.Addr{}
+	for _, f := range l.frontends {
+		clients[keyOf(l.addr, f)] = clientsOf(l.addr, f)
+		for _, caller := range l.question.Callers[:min(len(l.question.Callers), maxVIPs)] {
+			if caller.Is4() == l.addr.Is4() && caller.IsValid() {
+				clients[keyOf(l.addr, f)] = append(clients[keyOf(l.addr, f)], caller)
+			}
+		}
+	}
+	firewalls := l.kernel.Screen(l.entrance(), clients)
+	for _, f := range l.frontends {
+		l.found.Ports[portOf(f)].Firewall = firewalls[keyOf(l.addr, f)]
+	}
+}
+
+// clientsOf returns addresses that stand for the clients of a frontend: one of each of the first source ranges,
+// or else one of a foreign network (RFC 5737, RFC 3849), and one of the VIP's own network.
+func clientsOf(vip netip.Addr, f *v1alpha1.Frontend) (clients []netip.Addr) {
+	const most = 8
+	for _, network := range rangesOf(vip, f) {
+		switch {
+		case len(clients) == most || network.Bits() == 0:
+		case network.IsSingleIP():
+			clients = append(clients, network.Addr())
+		default:
+			clients = append(clients, network.Addr().Next())
+		}
+	}
+	if len(clients) > 0 {
+		return clients
+	}
+	return []netip.Addr{netip.MustParseAddr(map[bool]string{true: "203.0.113.77", false: "2001:db8:7777::77"}[vip.Is4()]), vip}
+}
+
+// rangesOf returns the source ranges of a frontend in the family of its VIP.
+func rangesOf(vip netip.Addr, f *v1alpha1.Frontend) (ranges []netip.Prefix) {
+	for _, text := range f.SourceRanges {
+		if network, err := netip.ParsePrefix(text); err == nil && network.Addr().Is4() == vip.Is4() {
+			ranges = append(ranges, network.Masked())
+		}
+	}
+	return ranges
+}
