@@ -89,9 +89,8 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		KeepVIPs: func(ctx context.Context) bool {
 			return config.OnStop != onStopHandOver && !cluster.InMaintenance(ctx, config.Node)
 		},
-		Metrics: speaker.NewMetrics(registry),
+		Metrics: speaker.NewMetrics(registry), Signs: newSigns(config, peers, elector, notify, registry),
 		Removed: installation.Removed, Version: version.String(),
-		Signs: newSigns(config, peers, elector, notify, registry),
 	})
 	topics := (&respondent{
 		config: config, agent: agent,

@@ -53,12 +53,12 @@ func (c *Cluster) pools(p *Part, _ *Installation) {
 }
 
 func (c *Cluster) services(p *Part, in *Installation) {
-	vips := map[string][]*v1alpha1.VIP{}
+	vips, routes := map[string][]*v1alpha1.VIP{}, c.routing()
 	for _, vip := range c.facts.VIPs {
 		for _, name := range services(vip) {
 			vips[name] = append(vips[name], vip)
 		}
-		c.addressProblems(p, vip)
+		c.addressProblems(p, vip, routes)
 	}
 	classless, err := strconv.ParseBool(in.controllerFlag("--classless", "true"))
 	rules := source.Rules{Class: in.controllerFlag("--load-balancer-class", source.DefaultClass), Classless: classless || err != nil}
@@ -69,7 +69,7 @@ func (c *Cluster) services(p *Part, in *Installation) {
 		if len(vips[name]) == 0 && !rules.Ours(service) {
 			continue
 		}
-		problems := c.serviceProblems(service, vips[name])
+		problems := c.serviceProblems(service, vips[name], routes)
 		if all++; len(problems) > 0 {
 			troubled++
 		}
@@ -83,7 +83,7 @@ func (c *Cluster) services(p *Part, in *Installation) {
 }
 
 // serviceProblems says why a Service has no address, is not served, or is served otherwise than it asks.
-func (c *Cluster) serviceProblems(service *corev1.Service, vips []*v1alpha1.VIP) (out []string) {
+func (c *Cluster) serviceProblems(service *corev1.Service, vips []*v1alpha1.VIP, routes routing) (out []string) {
 	switch allocated := meta.FindStatusCondition(service.Status.Conditions, conditionAllocated); {
 	case allocated != nil && allocated.Status != metav1.ConditionTrue:
 		out = append(out, "it has no address: "+allocated.Message)
@@ -93,7 +93,7 @@ func (c *Cluster) serviceProblems(service *corev1.Service, vips []*v1alpha1.VIP)
 		out = append(out, "it has no address: "+unseen)
 	}
 	for _, vip := range vips {
-		if found := c.verdict(vip, service); found.Found() {
+		if found := c.verdict(vip, service, routes); found.Found() {
 			out = append(out, found.About(vip.Spec.Address))
 		}
 	}
@@ -101,7 +101,7 @@ func (c *Cluster) serviceProblems(service *corev1.Service, vips []*v1alpha1.VIP)
 }
 
 // addressProblems notes the problems of a VIP that no Service shows.
-func (c *Cluster) addressProblems(p *Part, vip *v1alpha1.VIP) {
+func (c *Cluster) addressProblems(p *Part, vip *v1alpha1.VIP, routes routing) {
 	name := "VIP " + vip.Spec.Address
 	for _, problem := range problems(vip) {
 		if problem.Condition == v1alpha1.VIPMapped {
@@ -109,17 +109,41 @@ func (c *Cluster) addressProblems(p *Part, vip *v1alpha1.VIP) {
 		}
 	}
 	if len(vip.Spec.Frontends) == 0 && vip.Spec.InUse() {
-		if found := c.verdict(vip, nil); found.Found() && found.Reason != reason.NoBackend {
+		if found := c.verdict(vip, nil, routes); found.Found() && found.Reason != reason.NoBackend {
 			p.Problems.add(name, found.About("it"))
 		}
 	}
 }
 
-// verdict is the finding of ExplainFor. It keeps no candidates, which are large with many nodes and VIPs.
-func (c *Cluster) verdict(vip *v1alpha1.VIP, service *corev1.Service) reason.Finding {
+// routing is what the heartbeats say about all routes.
+type routing struct {
+	established bool            // at least one session
+	unused      map[string]bool // by address: a router does not use the route
+}
+
+func (c *Cluster) routing() routing {
+	r := routing{unused: map[string]bool{}}
+	for node := range c.live {
+		for _, session := range c.facts.Heartbeats[node].Info.Sessions {
+			r.established = r.established || session.Problem == ""
+			for _, addr := range session.Unused {
+				r.unused[addr.String()] = true
+			}
+		}
+	}
+	return r
+}
+
+// verdict is the finding of ExplainFor. The routes of one VIP take a look at each node, so the status of a VIP
+// by BGP counts unless a heartbeat contradicts it.
+func (c *Cluster) verdict(vip *v1alpha1.VIP, service *corev1.Service, routes routing) reason.Finding {
 	a := Answer{Address: vip.Spec.Address, Node: c.holders[vip.Name]}
-	if !vip.Spec.OnLAN() && c.checkFacts(vip) == nil {
+	switch {
+	case vip.Spec.OnLAN() || c.checkFacts(vip) != nil:
+	case routes.unused[a.Address]:
 		c.routes(&a, vip, plan.Candidates(vip, c.machines, c.endpoints))
+	case !routes.established:
+		a.routed = true // and nobody announces it
 	}
 	return c.judge(&a, vip, service)
 }

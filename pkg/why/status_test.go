@@ -151,6 +151,12 @@ var statusCases = map[string]struct {
 	"a VIP by BGP has no route": {func(f *Facts, _ *Installation) {
 		f.VIPs[0].Spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
 	}, "Services", "no router knows it"},
+	"a router does not use a route": {func(f *Facts, _ *Installation) {
+		f.VIPs[0].Spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
+		f.tell(func(i *election.Info) {
+			i.Sessions = []model.Session{{Router: netip.MustParseAddr("192.0.2.1"), Unused: []netip.Addr{netip.MustParseAddr("192.0.2.10")}}}
+		}, "n1")
+	}, "BGP sessions Services", "shop/web: 192.0.2.10 does not answer here"},
 	"a Service waits": {func(_ *Facts, in *Installation) {
 		in.Services = append(in.Services, waitingService(nil,
 			metav1.Condition{Type: conditionAllocated, Status: metav1.ConditionFalse, Message: "exhausted"}))

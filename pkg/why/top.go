@@ -15,6 +15,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/printable"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 // Top is the traffic of some ports, summed over the nodes.
@@ -24,8 +25,8 @@ type Top struct {
 	Missing Notes    `json:"missing,omitempty"`
 	Unread  []string `json:"unread,omitempty"`
 
-	nodes map[string]bool
-	index map[string]int // of Ports, by frontend
+	nodes map[string]bool // false: no speaker to ask
+	index map[string]int  // of Ports, by frontend
 }
 
 // PortTraffic is the traffic of one port of a Service at one VIP.
@@ -62,11 +63,15 @@ func NewTop(facts Facts, chosen func(*v1alpha1.VIP, v1alpha1.ServiceReference) b
 	return t
 }
 
-// ask notes nodes that may count traffic, unless they have no speaker.
+// ask notes nodes that may count traffic. A kernel unwraps packets without its speaker.
 func (t *Top) ask(c *Cluster, nodes ...string) {
 	for _, node := range nodes {
-		if c.live[node] || c.facts.Heartbeats == nil && node != "" {
-			t.nodes[node] = true
+		if _, known := t.nodes[node]; known || node == "" {
+			continue
+		}
+		t.nodes[node] = c.live[node] || c.facts.Heartbeats == nil
+		if !t.nodes[node] && len(c.facts.Heartbeats[node].Info.Ends) > 0 {
+			t.Missing.add(node, reason.NoSpeaker.Sentence)
 		}
 	}
 }
@@ -104,7 +109,9 @@ func (c *Cluster) allNodes() []string {
 }
 
 // Nodes returns the nodes to ask, sorted.
-func (t *Top) Nodes() []string { return slices.Sorted(maps.Keys(t.nodes)) }
+func (t *Top) Nodes() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(t.nodes)), func(node string) bool { return !t.nodes[node] })
+}
 
 // Add adds the answer of a node.
 func (t *Top) Add(node string, rates []model.Rate, err error) {

@@ -2,6 +2,7 @@ package why
 
 import (
 	"errors"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -35,6 +37,16 @@ func TestTopAsksOnlyNodesThatCount(t *testing.T) {
 		if got := NewTop(facts, everyPort).Nodes(); !slices.Equal(got, test.want) {
 			t.Errorf("%s: %v, want %v", name, got, test.want)
 		}
+	}
+}
+
+func TestTopMissesANodeThatUnwrapsWithoutItsSpeaker(t *testing.T) {
+	facts := testFacts()
+	facts.forward(v1alpha1.ForwardTransparent, "")
+	facts.Slices = nil // any node may have pods
+	facts.tell(func(i *election.Info) { i.Ends = []netip.Addr{netip.MustParseAddr("192.0.2.1")} }, "n1")
+	if missing := NewTop(facts, everyPort).Missing; len(missing) != 1 || missing[0].String() != "n1: no speaker runs there" {
+		t.Errorf("missing: %v", missing)
 	}
 }
 
