@@ -3,6 +3,7 @@ package scripts
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"io"
@@ -13,13 +14,17 @@ import (
 	"strings"
 	"time"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/serializer/protobuf"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/rest"
 
 	"github.com/fairlead/fairlead/pkg/generated/clientset/versioned"
@@ -73,7 +78,9 @@ func (p *process) RoundTrip(r *http.Request) (*http.Response, error) {
 	response := &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"application/json"}}}
 	k, subresource := parsePath(r.URL.Path)
 	if kinds[k.resource][0] != "" && r.URL.Query().Get("watch") == "true" {
-		response.Body = p.watch(ctx, k, r.URL.Query())
+		if response.Body = p.watch(ctx, k, r.URL.Query()); k.resource == "leases" {
+			response.Header.Set("Content-Type", runtime.ContentTypeProtobuf+";stream=watch")
+		}
 		return response, nil
 	}
 	answer, err := p.serve(r, k, subresource, p.skewed(body))
@@ -120,7 +127,7 @@ func (p *process) serve(r *http.Request, k key, subresource string, body []byte)
 	case r.Method == http.MethodGet && k.name == "":
 		all, version := p.store.list(k)
 		list := emptyOf(k, "List", version)
-		list.Object["items"] = slices.DeleteFunc(all, func(o *object) bool { return !selects(r.URL.Query(), o) })
+		list.Object["items"] = slices.DeleteFunc(all, excluding(r.URL.Query()))
 		return list.Object, nil
 	case r.Method == http.MethodGet:
 		return p.store.get(k)
@@ -146,11 +153,14 @@ func emptyOf(k key, suffix string, version int) *object {
 	return o
 }
 
-func selects(query url.Values, o *object) bool {
-	node, _, _ := unstructured.NestedString(o.Object, "spec", "nodeName")
-	return must(labels.Parse(query.Get("labelSelector"))).Matches(labels.Set(o.GetLabels())) &&
-		must(fields.ParseSelector(query.Get("fieldSelector"))).Matches(
-			fields.Set{"metadata.name": o.GetName(), "spec.nodeName": node})
+// excluding returns a function that reports whether the selectors of a request leave an object out.
+func excluding(query url.Values) func(*object) bool {
+	byLabel, byField := must(labels.Parse(query.Get("labelSelector"))), must(fields.ParseSelector(query.Get("fieldSelector")))
+	return func(o *object) bool {
+		node, _, _ := unstructured.NestedString(o.Object, "spec", "nodeName")
+		return !byLabel.Matches(labels.Set(o.GetLabels())) ||
+			!byField.Matches(fields.Set{"metadata.name": o.GetName(), "spec.nodeName": node})
+	}
 }
 
 // stream is the body of a watch.
@@ -160,8 +170,14 @@ type stream struct {
 	stop func()
 }
 
-func (s *stream) add(kind watch.EventType, o *object) {
-	check(json.NewEncoder(&s.Buffer).Encode(map[string]any{"type": kind, "object": o}))
+// encodeEvent returns an event of a watch. Most events are of Leases, and protobuf makes them much faster.
+func encodeEvent(kind watch.EventType, o *object) []byte {
+	if o.GetKind() != "Lease" {
+		return must(json.Marshal(map[string]any{"type": kind, "object": o}))
+	}
+	raw := must(runtime.Encode(protobuf.NewSerializer(scheme.Scheme, scheme.Scheme), convert[coordinationv1.Lease](o)))
+	event := must((&metav1.WatchEvent{Type: string(kind), Object: runtime.RawExtension{Raw: raw}}).Marshal())
+	return append(binary.BigEndian.AppendUint32(nil, uint32(len(event))), event...)
 }
 
 func (s *stream) Read(data []byte) (int, error) {
@@ -180,25 +196,25 @@ func (s *stream) Close() error {
 
 func (p *process) watch(ctx context.Context, k key, query url.Values) *stream {
 	ctx, stop := context.WithCancel(ctx)
-	s := &stream{stop: stop}
+	s, excludes := &stream{stop: stop}, excluding(query)
 	version, _ := strconv.Atoi(query.Get("resourceVersion"))
 	if query.Get("sendInitialEvents") == "true" {
 		var all []*object
 		all, version = p.store.list(k)
-		for _, o := range slices.DeleteFunc(all, func(o *object) bool { return !selects(query, o) }) {
-			s.add(watch.Added, o)
+		for _, o := range slices.DeleteFunc(all, excludes) {
+			s.Write(encodeEvent(watch.Added, o))
 		}
 		end := emptyOf(k, "", version)
 		end.SetAnnotations(map[string]string{metav1.InitialEventsAnnotationKey: "true"})
-		s.add(watch.Bookmark, end)
+		s.Write(encodeEvent(watch.Bookmark, end))
 	}
 	s.fill = func() error {
 		if err := p.await(ctx, func() bool { return p.reachesAPI() && len(p.store.since(version)) > 0 }); err != nil {
 			return err
 		}
 		for _, c := range p.store.since(version) {
-			if version++; k.covers(c.key) && selects(query, c.object) {
-				s.add(c.kind, c.object)
+			if version++; k.covers(c.key) && !excludes(c.object) {
+				s.Write(c.event())
 			}
 		}
 		return nil

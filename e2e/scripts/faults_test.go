@@ -101,6 +101,8 @@ func (p *play) outsideCommands() map[string]command {
 			return nil
 		}),
 		"kill-controller": silently("", func([]string) error {
+			p.startController()
+			p.pass(time.Second)
 			p.controllers[slices.IndexFunc(p.controllers, (*process).runs)].kill()
 			return nil
 		}),

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -45,11 +46,15 @@ func keyOf(resource, name string) key {
 	return k
 }
 
-// strict returns an error if an object has a field that its type lacks.
-func strict(o *object) error {
+var knownTypes = sync.OnceValue(func() *runtime.Scheme {
 	types := runtime.NewScheme()
 	check(errors.Join(corev1.AddToScheme(types), discoveryv1.AddToScheme(types), v1alpha1.AddToScheme(types)))
-	typed, err := types.New(o.GroupVersionKind())
+	return types
+})
+
+// strict returns an error if an object has a field that its type lacks.
+func strict(o *object) error {
+	typed, err := knownTypes().New(o.GroupVersionKind())
 	if err != nil {
 		return err
 	}
@@ -111,14 +116,12 @@ const nodeFormat = `{apiVersion: v1, kind: Node, metadata: {name: %[1]s, labels:
   status: {conditions: [{type: Ready, status: "True"}],
     addresses: [{type: InternalIP, address: %[3]s}, {type: InternalIP, address: "%[4]s"}]}}`
 
-// addNodes boots nodes with a speaker each, and the first time also two controllers.
+// addNodes boots nodes with a speaker each, and the first time also a controller.
 func (p *play) addNodes(names []string) error {
 	if len(p.controllers) == 0 {
 		for _, name := range []string{"default", "shop", namespace} {
 			check(p.put(fmt.Appendf(nil, "{apiVersion: v1, kind: Namespace, metadata: {name: %s}}", name)))
 		}
-		p.startController()
-		p.pass(time.Second)
 		p.startController()
 	}
 	for _, name := range names {

@@ -92,6 +92,7 @@ func (n *node) printAddresses(out *strings.Builder) {
 var (
 	commentLine = regexp.MustCompile(`(?m)^\s*(#.*)?\n`)
 	ruleComment = regexp.MustCompile(`(\s*\\\n)?\s*comment "[^"]*"`)
+	clockTime   = regexp.MustCompile(`\d\d:\d\d:\d\d UTC`)
 	setLine     = regexp.MustCompile(`(?m)^\t(?:set|map) (\w+) \{.*\}$`)
 )
 
@@ -136,7 +137,8 @@ func (w *world) printConditions(out *strings.Builder) {
 	conditions := func(all []metav1.Condition) {
 		fmt.Fprintln(out)
 		for _, c := range slices.SortedFunc(slices.Values(all), func(a, b metav1.Condition) int { return cmp.Compare(a.Type, b.Type) }) {
-			fmt.Fprintf(out, "  %s=%s %s: %s\n", strings.TrimPrefix(c.Type, v1alpha1.GroupName+"/"), c.Status, c.Reason, c.Message)
+			fmt.Fprintf(out, "  %s=%s %s: %s\n", strings.TrimPrefix(c.Type, v1alpha1.GroupName+"/"), c.Status, c.Reason,
+				clockTime.ReplaceAllString(c.Message, "TIME"))
 		}
 	}
 	for _, service := range all[corev1.Service](w, "services") {

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"testing"
@@ -43,6 +44,7 @@ func TestMain(m *testing.M) {
 		klog.ContextualLogger(true))
 	// The second handler sleeps until a time of the real clock.
 	utilruntime.ErrorHandlers = utilruntime.ErrorHandlers[:1]
+	debug.SetGCPercent(800) // the heap is small, and most of it is garbage
 	m.Run()
 }
 

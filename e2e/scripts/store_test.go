@@ -36,8 +36,8 @@ func (k key) covers(other key) bool {
 // change is an entry of the store's history. Its index is one less than its resourceVersion.
 type change struct {
 	key
-	kind   watch.EventType
 	object *object
+	event  func() []byte // for watches
 }
 
 // store is the memory of the API server: versions, conflicts, generations, the subresource status, and the
@@ -153,7 +153,8 @@ func (s *store) delete(k key, only *metav1.Preconditions) (*object, error) {
 
 func (s *store) record(k key, kind watch.EventType, o *object) *object {
 	o.SetResourceVersion(strconv.Itoa(len(s.history) + 1))
-	if s.objects[k], s.history = o, append(s.history, change{k, kind, o}); kind == watch.Deleted {
+	event := sync.OnceValue(func() []byte { return encodeEvent(kind, o) })
+	if s.objects[k], s.history = o, append(s.history, change{k, o, event}); kind == watch.Deleted {
 		delete(s.objects, k)
 	}
 	s.notify()

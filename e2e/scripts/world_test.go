@@ -180,10 +180,8 @@ func (w *world) startController() {
 	}))
 	w.controllers = append(w.controllers, p)
 	w.running.Go(func() {
-		err := c.Run(ctx)
-		if err != nil && p.runs() { // a leader that loses the API server ends, and kubelet starts it again
-			p.kill()
-		}
+		_ = c.Run(ctx) // a leader ends when it loses the API server, and pass starts the next as kubelet would
+		p.kill()
 	})
 }
 
