@@ -138,7 +138,7 @@ func (d *decider) giveUpVIPs() {
 		if _, ok := d.view.Leases[vip.Name]; ok {
 			known++
 		}
-		if d.mustLeave(vip) && !d.moving[vip.Name] && d.isHolder(vip.Name) {
+		if d.isHolder(vip.Name) && d.mustLeave(vip) && !d.moving[vip.Name] {
 			d.out.GiveUp = append(d.out.GiveUp, vip.Name)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 // findLiving finds the living speakers, and whether most speakers answer this speaker.
 func (d *decider) findLiving() {
-	d.alive, d.working = map[string]bool{}, map[string]bool{}
+	d.alive, d.working = make(map[string]bool, len(d.view.Peers)+1), make(map[string]bool, len(d.view.Peers)+1)
 	known, answering := 0, 0
 	for node, peer := range d.view.Peers {
 		if !peer.stands() || d.now >= d.heartbeatExpiry(peer) || !d.hasAnswered(peer) {
@@ -63,19 +63,15 @@ const watchersPerHolder = 3
 // watchHolders lists the holders whose silence the node should notice at once, because the node
 // would be among the first to revoke such a holder.
 func (d *decider) watchHolders() {
-	first := map[string][]string{} // the candidates of a holder's first VIP, by holder
+	first := make(map[string][]string, len(d.holders))
 	for _, vip := range d.view.VIPs {
 		if node := d.view.Leases[vip.Name].Holder.Node; node != "" && first[node] == nil {
 			first[node] = vip.Candidates
 		}
 	}
-	d.revokeRanks = map[string]int{}
-	for node := range d.view.Peers {
-		if _, holds := d.holders[node]; !holds {
-			continue
-		}
-		d.revokeRanks[node] = d.revokeRank(node, first[node])
-		if d.alive[node] && d.revokeRanks[node] < watchersPerHolder {
+	d.nearNodes = first
+	for node := range d.holders {
+		if node != d.view.Self.Node && d.alive[node] && d.revokeRank(node, watchersPerHolder) < watchersPerHolder {
 			d.out.WatchPeers = append(d.out.WatchPeers, node)
 		}
 	}
@@ -84,23 +80,32 @@ func (d *decider) watchHolders() {
 
 // revokeRank returns the node's place in the order in which speakers revoke a holder. The candidates
 // of the holder's VIPs come first, because they are on the same LAN. Unreachable nodes have no place.
-func (d *decider) revokeRank(holder string, candidates []string) int {
-	isNear := model.SetOf(candidates)
-	var near, far []string
-	for node := range d.working {
-		switch {
-		case node == holder || d.unreachable[node] && node != d.view.Self.Node:
-		case isNear[node]:
-			near = append(near, node)
-		default:
-			far = append(far, node)
-		}
+// The count ends at most, and so takes a few steps for most holders, however large the cluster is.
+func (d *decider) revokeRank(holder string, most int) (rank int) {
+	self, near, prefix := d.view.Self.Node, d.nearNodes[holder], fnv(fnvOffset, holder+"\x00")
+	own := mix(fnv(prefix, self))
+	outranks := func(node string) bool { // as in rankedNodes; a speaker that stops comes last
+		score := mix(fnv(prefix, node))
+		return score > own || score == own && node < self || d.view.Stopping
 	}
-	order := slices.Concat(rankedNodes(holder, near), rankedNodes(holder, far))
-	if rank := slices.Index(order, d.view.Self.Node); rank >= 0 {
+	full := func(node string) bool {
+		if node != holder && node != self && d.working[node] && !d.unreachable[node] {
+			rank++
+		}
+		return rank >= most
+	}
+	if slices.ContainsFunc(near, func(node string) bool { return outranks(node) && full(node) }) ||
+		!d.view.Stopping && slices.Contains(near, self) ||
+		slices.ContainsFunc(near, func(node string) bool { return !outranks(node) && full(node) }) {
 		return rank
 	}
-	return len(order) // this speaker stops
+	isNear := model.SetOf(near)
+	for node := range d.working {
+		if !isNear[node] && outranks(node) && full(node) {
+			break
+		}
+	}
+	return rank
 }
 
 // findUnreachable returns the nodes that should get no VIP as long as other nodes can hold the
@@ -210,7 +215,7 @@ func (d *decider) revokeDeadHolders() {
 		}
 		d.holderDied = true
 		death, reason := d.deadFrom(peer)
-		at := death.Add(time.Duration(d.revokeRanks[node]) * d.timing.RevokeDelay)
+		at := death.Add(time.Duration(d.revokeRank(node, len(d.working))) * d.timing.RevokeDelay)
 		if expiry := d.heartbeatExpiry(peer); at < expiry && !d.replaceable(peer.Identity) {
 			at = expiry
 		}

@@ -28,16 +28,16 @@ type decider struct {
 	now         Instant
 	timing      Timing
 	view        View
-	holders     map[string]Instant // when the newest holder Lease of each holder was seen
-	majority    bool               // most peers answer the speaker, of those that ever did
-	heardAt     Instant            // the last answer of an undoubted peer; never without several peers
-	alive       map[string]bool    // nodes whose speakers live, including this one
-	working     map[string]bool    // living speakers without those that restart
-	unreachable map[string]bool    // nodes that should get no VIP: see findUnreachable
-	revokeRanks map[string]int     // by holder: see revokeRank
-	moving      map[string]bool    // VIPs of the node that another node should have
-	holderDied  bool               // a peer that holds VIPs is dead
-	isStranded  bool               // the result of stranded
+	holders     map[string]Instant  // when the newest holder Lease of each holder was seen
+	majority    bool                // most peers answer the speaker, of those that ever did
+	heardAt     Instant             // the last answer of an undoubted peer; never without several peers
+	alive       map[string]bool     // nodes whose speakers live, including this one
+	working     map[string]bool     // living speakers without those that restart
+	unreachable map[string]bool     // nodes that should get no VIP: see findUnreachable
+	nearNodes   map[string][]string // by holder: the candidates of its first VIP
+	moving      map[string]bool     // VIPs of the node that another node should have
+	holderDied  bool                // a peer that holds VIPs is dead
+	isStranded  bool                // the result of stranded
 	out         Decision
 	wake        Instant
 }

@@ -35,6 +35,7 @@ func (s *State) observe(now Instant, lease *coordinationv1.Lease) {
 	if s.Knows(lease) || versionNumber(lease.ResourceVersion) <= s.deletedVersions[lease.Name] {
 		return
 	}
+	before := s.leases[lease.Name]
 	s.leases[lease.Name] = lease
 	vip, ok := strings.CutPrefix(lease.Name, holderPrefix)
 	if ok && lease.Labels[LabelLease] == KindHolder {
@@ -52,7 +53,8 @@ func (s *State) observe(now Instant, lease *coordinationv1.Lease) {
 	case node == s.view.Self.Node:
 		s.observeOwn(now, lease)
 	default:
-		s.observePeer(now, node, lease)
+		s.observePeer(now, node, lease,
+			before != nil && before.Annotations[annotationSpeaker] == lease.Annotations[annotationSpeaker])
 	}
 }
 
@@ -91,7 +93,7 @@ func (s *State) endEpoch(now Instant) {
 
 // observePeer handles the heartbeat of a peer. A mere renewal needs no decision, because it only
 // delays the moment at which the peer counts as dead.
-func (s *State) observePeer(now Instant, node string, heartbeat *coordinationv1.Lease) {
+func (s *State) observePeer(now Instant, node string, heartbeat *coordinationv1.Lease, sameInfo bool) {
 	last, known := s.view.Peers[node]
 	epoch := parseIdentity(heartbeat.Spec.HolderIdentity).Epoch
 	peer := Peer{
@@ -101,7 +103,7 @@ func (s *State) observePeer(now Instant, node string, heartbeat *coordinationv1.
 		Grace:         restartGrace(heartbeat),
 		Version:       heartbeat.ResourceVersion, VersionSeen: now, EpochSeen: now,
 	}
-	returned := known && now.Sub(last.VersionSeen) > s.timing.TTake
+	returned := known && now.Sub(last.VersionSeen) > s.timing.TTake && !s.aliveNodes[node] // idle peers renew rarely
 	if known && last.Epoch == peer.Epoch && last.Version != "" {
 		if restarted := last.Grace > 0 && peer.Grace == 0; !restarted {
 			peer.EpochSeen = last.EpochSeen
@@ -111,14 +113,15 @@ func (s *State) observePeer(now Instant, node string, heartbeat *coordinationv1.
 		}
 	}
 	s.view.Peers[node] = peer
-	info, err := decodeInfo(heartbeat.Annotations[annotationSpeaker])
-	if err != nil {
-		delete(s.peerInfos, node)
-		return
+	if _, decoded := s.peerInfos[node]; !sameInfo || !decoded {
+		info, err := decodeInfo(heartbeat.Annotations[annotationSpeaker])
+		if err != nil {
+			delete(s.peerInfos, node)
+			return
+		}
+		s.peerInfos[node] = info
 	}
-	changed := !known || last.Epoch != peer.Epoch || last.Version == "" ||
-		s.peerInfos[node].encode() != info.encode()
-	s.peerInfos[node] = info
+	changed := !known || last.Epoch != peer.Epoch || last.Version == "" || !sameInfo
 	s.signals.StatusChanged = s.signals.StatusChanged || changed
 	s.signals.Decide = s.signals.Decide || changed || returned || last.Grace != peer.Grace
 }

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // Identity is one epoch of a node's speaker, as in holderIdentity of a Lease. The zero Identity
@@ -62,7 +64,8 @@ type VIP struct {
 // equal compares all fields except Seen.
 func (v VIP) equal(o VIP) bool {
 	return v.Name == o.Name && v.MoveTo == o.MoveTo && v.LeaveReason == o.LeaveReason &&
-		slices.Equal(v.Candidates, o.Candidates) && maps.Equal(v.Weights, o.Weights)
+		(model.Same(v.Candidates, o.Candidates) || slices.Equal(v.Candidates, o.Candidates)) &&
+		maps.Equal(v.Weights, o.Weights)
 }
 
 // View contains the knowledge on which a speaker bases its decisions.

@@ -272,3 +272,19 @@ func FuzzDatagrams(f *testing.F) {
 		}
 	})
 }
+
+func TestWhetherAPeerHasTheAPIServerIsNewsOnlyInAnOutage(t *testing.T) {
+	for lacksAPI, want := range map[bool]int{false: 0, true: 10} {
+		p, now, news := newPeer("b", 0, time.Second), election.Instant(time.Second), 0
+		for i := range 11 {
+			now = now.Add(time.Second)
+			question := p.ask(now, lacksAPI && i%2 == 0)
+			if p.answered(now, message{Nonce: question.Nonce, News: election.News{HasAPI: i%2 == 0}}) && i > 0 {
+				news++
+			}
+		}
+		if news != want {
+			t.Errorf("this speaker lacks the API server: %t: %d of 10 changes are news, want %d", lacksAPI, news, want)
+		}
+	}
+}

@@ -20,6 +20,8 @@ const (
 	// refusalLasts is how long a refusal counts. A kernel sends six refusals at once, and then one
 	// a second (icmp_ratelimit).
 	refusalLasts = 3 * time.Second
+	// lackLasts is longer than the time between two questions of a speaker without the API server.
+	lackLasts = 3 * time.Second
 	// slownessHalves is the time in which faster answers halve Reach.Slowest.
 	slownessHalves = 3400 * time.Millisecond
 	// awayAfter is the silence after which a peer was away, and not slow. Questions wait in a frozen
@@ -55,6 +57,7 @@ type peer struct {
 	reach     election.Reach
 	dueAt     election.Instant // of the next question
 	refusedAt election.Instant
+	lacksTill election.Instant // until when this speaker counts as one without the API server
 	backAt    election.Instant // when the peer last answered after it was away
 	doubted   bool             // the peer was silent at the last look
 	questions [remembered]question
@@ -88,6 +91,9 @@ func (p *peer) ask(now election.Instant, lacksAPI bool) message {
 	q := question{nonce: rand.Uint64(), at: now}
 	p.questions[p.asked%remembered] = q
 	p.asked++
+	if lacksAPI {
+		p.lacksTill = now.Add(lackLasts)
+	}
 	if p.reach.UnansweredAt == 0 {
 		p.reach.UnansweredAt = now
 	}
@@ -145,7 +151,8 @@ func (p *peer) answered(now election.Instant, m message) (news bool) {
 		}
 		p.doubted, r.HeardAt, r.UnansweredAt, r.Refused = false, now, 0, false
 		if q.at > r.SaidAt {
-			news = news || r.News != m.News
+			// An idle peer has the API server for a moment after each renewal. That matters only in an outage.
+			news = news || r.News != m.News && (now < p.lacksTill || r.LacksAPI || m.LacksAPI)
 			r.News, r.SaidAt = m.News, q.at
 		}
 		return news

@@ -1,0 +1,100 @@
+package election
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"slices"
+	"testing"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+)
+
+func TestARankIsThePlaceAmongTheCandidatesAndThenTheOthers(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for round := range 2000 {
+		d := decider{
+			view:    View{Self: Identity{Node: "n0"}, Stopping: random.IntN(8) == 0},
+			working: map[string]bool{}, unreachable: map[string]bool{}, nearNodes: map[string][]string{},
+		}
+		holder, near, far := fmt.Sprint("n", 1+random.IntN(20)), []string(nil), []string(nil)
+		for i := range 12 {
+			node, isNear := fmt.Sprint("n", i), random.IntN(2) == 0
+			if isNear {
+				d.nearNodes[holder] = append(d.nearNodes[holder], node)
+			}
+			if i == 0 && d.view.Stopping || i > 0 && random.IntN(5) == 0 {
+				continue
+			}
+			switch d.working[node], d.unreachable[node] = true, random.IntN(5) == 0; {
+			case node == holder || d.unreachable[node] && i > 0:
+			case isNear:
+				near = append(near, node)
+			default:
+				far = append(far, node)
+			}
+		}
+		order := append(slices.Concat(rankedNodes(holder, near), rankedNodes(holder, far)), "n0")
+		for _, most := range []int{watchersPerHolder, 100} {
+			if got, want := d.revokeRank(holder, most), min(slices.Index(order, "n0"), most); got != want {
+				t.Fatalf("round %d: rank %d of at most %d, want %d in %v", round, got, most, want, order)
+			}
+		}
+	}
+}
+
+func TestADecisionGrowsWithTheHoldersNotWithTheirSquare(t *testing.T) {
+	cost := func(holders int) uint64 {
+		var before, after runtime.MemStats
+		view := crowd(holders, holders, holders)
+		runtime.ReadMemStats(&before)
+		Decide(100*second, DefaultTiming(), view)
+		runtime.ReadMemStats(&after)
+		return after.TotalAlloc - before.TotalAlloc
+	}
+	if few, many := cost(100), cost(1000); many > 30*few {
+		t.Errorf("a decision allocates %d bytes with 100 holders, and %d with 1,000", few, many)
+	}
+}
+
+func TestARenewalOfALivingPeerCausesNoDecision(t *testing.T) {
+	store, timing := &leaseStore{leases: map[string]*coordinationv1.Lease{}}, DefaultTiming()
+	s, peer, now := newState("a", timing), newState("b", timing), second
+	s.SetInfo(Info{})
+	renew := func(after time.Duration) Signals {
+		now = now.Add(after)
+		s.Next(now)
+		s.TakeSignals()
+		lease, err := complete(peer, now, peer.renew(now, nil), store)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.LeaseChanged(now, lease)
+		return s.TakeSignals()
+	}
+	renew(0)
+	for range 10 {
+		if got := renew(timing.IdleRenewEvery); got.Decide || got.StatusChanged {
+			t.Fatalf("a renewal of an idle peer gives %+v", got)
+		}
+	}
+	if !renew(timing.IdleExpiry).Decide {
+		t.Error("a peer that counted as dead returns without a decision")
+	}
+	if peer.SetInfo(Info{Unfit: []string{"v"}}); !renew(time.Second).StatusChanged || len(s.Status(now).Reported["b"].Unfit) != 1 {
+		t.Error("the news of a peer are lost")
+	}
+}
+
+// BenchmarkDecideAmongManyHolders measures one decision at rest, with one VIP on each node.
+func BenchmarkDecideAmongManyHolders(b *testing.B) {
+	for _, speakers := range []int{10, 100, 1000} {
+		b.Run(fmt.Sprint("speakers=", speakers), func(b *testing.B) {
+			view := crowd(speakers, speakers, speakers)
+			for b.Loop() {
+				Decide(100*second, DefaultTiming(), view)
+			}
+		})
+	}
+}
