@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -93,6 +94,13 @@ func Candidates(
 	vip *v1alpha1.VIP, machines []Machine,
 	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
+	return candidates(vip, machines, networksOf(machines), endpoints)
+}
+
+func candidates(
+	vip *v1alpha1.VIP, machines []Machine, networks networks,
+	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
+) Candidacy {
 	out := Candidacy{Excluded: map[string]reason.Finding{}}
 	localNodes := localServices(vip, trustedOnly(vip, endpoints))
 	if vip.Spec.ByBGP() {
@@ -104,7 +112,7 @@ func Candidates(
 	}
 	var ready, evacuated, unready []string
 	for _, machine := range machines {
-		if found := exclusionReason(vip, machine); found.Found() {
+		if found := exclusionReason(vip, machine, networks); found.Found() {
 			out.Excluded[machine.Name] = found
 		} else if service := serviceWithoutPods(localNodes, machine.Name); service != "" {
 			out.Excluded[machine.Name] = reason.NoPodThere.For(service)
@@ -164,13 +172,16 @@ func preferenceWeights(vip *v1alpha1.VIP, machines []Machine) map[string]int {
 }
 
 // exclusionReason finds why a node must not hold a VIP.
-func exclusionReason(vip *v1alpha1.VIP, machine Machine) reason.Finding {
+func exclusionReason(vip *v1alpha1.VIP, machine Machine, networks networks) reason.Finding {
 	if found := servingProblem(vip, machine); found.Found() {
 		return found
 	}
 	addr, err := addressOf(vip)
 	if err == nil {
 		_, err = Interface(machine.Interfaces, addr, vip.Spec.Interfaces)
+	}
+	if missing, is := errors.AsType[*NoInterfaceError](err); is {
+		missing.Network = networks.around(addr)
 	}
 	if err != nil {
 		return reason.Misplaced.For(err)
@@ -223,6 +234,7 @@ func addressOf(vip *v1alpha1.VIP) (netip.Addr, error) {
 // NoInterfaceError means that a node has no interface for a VIP.
 type NoInterfaceError struct {
 	VIP        netip.Addr
+	Network    netip.Prefix      // of the VIP on other nodes, if any
 	Allowed    []string          // by the pool; empty: every interface
 	Interfaces []model.Interface // of the node
 }
@@ -233,9 +245,13 @@ func (e *NoInterfaceError) Error() string {
 			"others (there are %s)",
 			strings.Join(e.Allowed, ", "), listInterfaces(e.Interfaces))
 	}
-	return fmt.Sprintf("no interface is in the network of %s (there are %s): add an address "+
+	place := "of " + e.VIP.String()
+	if e.Network.IsValid() {
+		place = e.Network.String()
+	}
+	return fmt.Sprintf("no interface is in the network %s (there are %s): add an address "+
 		"there, or name an interface in the setting interfaces",
-		e.VIP, listInterfaces(e.Interfaces))
+		place, listInterfaces(e.Interfaces))
 }
 
 // listed limits the items of a list in a message. A cluster may have hundreds of nodes, and a node

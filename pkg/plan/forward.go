@@ -64,9 +64,7 @@ func (s *Snapshot) canHaveVIP(frontend *v1alpha1.Frontend, m member) bool {
 	if !onPods(frontend) {
 		return frontend.Backends.Kind != v1alpha1.BackendNodePort
 	}
-	return slices.ContainsFunc(s.Machines, func(machine Machine) bool {
-		return machine.Name == m.node && slices.Contains(machine.Addresses, m.addr.Addr())
-	})
+	return s.directory.has(m.node, m.addr.Addr())
 }
 
 // receiver returns this node's role as a backend of a frontend, and nil if this node is no backend.
@@ -76,7 +74,7 @@ func (s *Snapshot) receiver(
 	key model.Frontend, forwarding model.Forwarding, members []member,
 ) *model.Receiver {
 	i := slices.IndexFunc(members, func(m member) bool {
-		return m.readiness != notServing && s.hasAddress(m.addr.Addr())
+		return m.readiness != notServing && s.directory.has(s.Node, m.addr.Addr())
 	})
 	if i < 0 {
 		return nil
@@ -88,30 +86,10 @@ func (s *Snapshot) receiver(
 	return &receiver
 }
 
-// hasAddress reports whether this node has an address.
-func (s *Snapshot) hasAddress(addr netip.Addr) bool {
-	return slices.ContainsFunc(s.Machines, func(m Machine) bool {
-		return m.Name == s.Node && slices.Contains(m.Addresses, addr)
-	})
-}
-
-// senders returns the addresses of all nodes in the family of a tunnel's end. Any node may become
-// the holder, and may then send tunnelled packets to this node.
-func (s *Snapshot) senders(end netip.Addr) (out []netip.Addr) {
-	for _, machine := range s.Machines {
-		for _, addr := range slices.Concat(machine.Addresses, machine.Ends, []netip.Addr{machine.Address(end.Is4())}) {
-			if addr.IsValid() && addr.Is4() == end.Is4() && !slices.Contains(out, addr) {
-				out = append(out, addr)
-			}
-		}
-	}
-	return out
-}
-
 // avoidClosures masquerades connections to the nodes whose tunnels fail their trials.
 func (f *frontendPlan) avoidClosures(s *Snapshot) {
 	f.wraps = true
-	for _, machine := range s.Machines {
+	for _, machine := range s.directory.closed {
 		closed := machine.Closures.Of(f.server.Frontend)
 		if closed == "" || machine.Name == s.Node {
 			continue
@@ -171,23 +149,6 @@ func translations(
 		}
 	}
 	return out
-}
-
-// podNetworks returns the pod networks of the cluster if backends see the client's address. A pod
-// on this node answers other pods directly, and the answer bypasses IPVS on this node. The result
-// applies to all VIPs, so it must not contain a network that a Service chose.
-func (s *Snapshot) podNetworks(vip netip.Addr, source model.Source) (out []netip.Prefix) {
-	if source != model.FromClient {
-		return nil
-	}
-	for _, machine := range s.Machines {
-		for _, network := range machine.PodNetworks {
-			if network.Addr().Is4() == vip.Is4() {
-				out = append(out, network)
-			}
-		}
-	}
-	return append(out, s.isolatedHost(vip)...)
 }
 
 // applySettings sets the forwarding, weight and connection limit of the backends that are members.

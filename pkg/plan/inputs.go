@@ -18,6 +18,7 @@ type inputs struct {
 	held, routed bool
 	services     []service
 	usesMachines bool
+	choosesNodes bool       // the backends are nodes, so their labels and their state count
 	previous     *model.VIP // before this plan; may be nil
 }
 
@@ -34,6 +35,7 @@ func inputsOf(s *Snapshot, vip *v1alpha1.VIP, previous *model.VIP) inputs {
 	}
 	for i := range vip.Spec.Frontends {
 		in.usesMachines = in.usesMachines || usesMachines(&vip.Spec.Frontends[i])
+		in.choosesNodes = in.choosesNodes || !onPods(&vip.Spec.Frontends[i])
 	}
 	return in
 }
@@ -64,7 +66,7 @@ func (in *inputs) plan(s Snapshot) *Part {
 		s.Previous = model.VIPs{in.previous}
 	}
 	if !in.usesMachines {
-		s.Machines = nil
+		s.Machines, s.directory = nil, directory{}
 	}
 	part := &Part{VIP: in.vip.Name}
 	part.Problem = errors.Join(part.plan(&s, in.vip), in.ignored())
@@ -84,6 +86,12 @@ func (in *inputs) endpoints(name types.NamespacedName) []*discoveryv1.EndpointSl
 func usesMachines(frontend *v1alpha1.Frontend) bool {
 	return !onPods(frontend) || isLocal(frontend) || len(frontend.SourceRanges) > 0 ||
 		frontend.Forwarding != "" && frontend.Forwarding != v1alpha1.ForwardMasquerade
+}
+
+// sameWays reports whether two states of a node are the same for packets to its pods.
+func sameWays(a, b Machine) bool {
+	a.Labels, a.Ready, a.Cordoned, a.Unfit, a.Causes = b.Labels, b.Ready, b.Cordoned, b.Unfit, b.Causes
+	return reflect.DeepEqual(a, b)
 }
 
 // usesEndpoints reports whether the plan of a frontend uses the endpoints of its Service.
@@ -107,18 +115,18 @@ func servicesOf(
 }
 
 // cache keeps the last result for each VIP, with the inputs of the result.
-type cache[T any] struct {
+type cache[T comparable] struct {
 	entries []entry[T] // sorted by the name of the VIP
 	results []T        // of entries
 }
 
-type entry[T any] struct {
+type entry[T comparable] struct {
 	inputs inputs
 	result T
 }
 
 // update returns the results for a list of VIPs. A result is computed if the VIP is new, or if
-// isCurrent returns false. If no result changed, update returns the same slice as before.
+// isCurrent returns false. compute returns last for an equal result. If no result changed, update returns the same slice as before.
 func (c *cache[T]) update(
 	vips []*v1alpha1.VIP, isCurrent func(in *inputs, vip *v1alpha1.VIP, last T) bool,
 	compute func(vip *v1alpha1.VIP, last T) (inputs, T),
@@ -132,7 +140,7 @@ func (c *cache[T]) update(
 		}
 		in, result := compute(vip, last.result)
 		last.inputs = in
-		if !reflect.DeepEqual(last.result, result) {
+		if last.result != result {
 			last.result, changed = result, true
 		}
 	}

@@ -34,7 +34,8 @@ type Part struct {
 	// Problem says why this node leaves out all or part of the VIP.
 	Problem error
 
-	shared            model.Shared // what the VIP needs of the node, in any order
+	shared            model.Shared // what the VIP needs of the node, in any order, without lists of all nodes
+	showsClient       bool         // some backends see the client
 	places            []place      // sorted
 	bindOn            string       // where the node binds the VIP; empty on a standby
 	passOn            string       // see model.NodeState.Passed
@@ -72,7 +73,7 @@ func Changes(before, now []*Part) iter.Seq2[*Part, *Part] {
 }
 
 // with returns the result for new parts. order has the indexes of the valid parts, sorted by address.
-func (r *Result) with(parts []*Part, order []int) Result {
+func (r *Result) with(s *Snapshot, waysChanged bool, parts []*Part, order []int) Result {
 	out := Result{Parts: parts, State: model.NodeState{
 		VIPs: make(model.VIPs, 0, len(order)), Shared: r.State.Shared,
 		Bindings: make([]model.Binding, 0, len(r.State.Bindings)),
@@ -96,22 +97,31 @@ func (r *Result) with(parts []*Part, order []int) Result {
 		out.ReplanAfter = earlier(out.ReplanAfter, part.replanAfter)
 	}
 	state.VIPs.SeparateMarks()
+	changed := waysChanged
 	for old, now := range Changes(r.Parts, parts) {
-		if !reflect.DeepEqual(cmp.Or(old, &Part{}).shared, cmp.Or(now, &Part{}).shared) {
-			state.Shared = sharedBy(parts)
+		old, now := cmp.Or(old, &Part{}), cmp.Or(now, &Part{})
+		if changed = changed || old.showsClient != now.showsClient || !reflect.DeepEqual(old.shared, now.shared); changed {
 			break
 		}
+	}
+	if changed {
+		state.Shared = s.sharedBy(parts)
 	}
 	state.Multipath = len(state.Routed) > 0
 	return out
 }
 
 // sharedBy returns what any part needs of the node. So a shared item ends with its last VIP.
-func sharedBy(parts []*Part) model.Shared {
+func (s *Snapshot) sharedBy(parts []*Part) model.Shared {
+	var shown families
+	for _, part := range parts {
+		if part.showsClient {
+			shown.add(part.address())
+		}
+	}
+	wrapped := union(parts, func(p *Part) []netip.Addr { return p.shared.Wrapped }, netip.Addr.Compare)
 	return model.Shared{
-		Inside:   union(parts, func(p *Part) []netip.Prefix { return p.shared.Inside }, netip.Prefix.Compare),
-		Wrapped:  union(parts, func(p *Part) []netip.Addr { return p.shared.Wrapped }, netip.Addr.Compare),
-		Senders:  union(parts, func(p *Part) []netip.Addr { return p.shared.Senders }, netip.Addr.Compare),
+		Inside: s.podNetworks(shown), Wrapped: wrapped, Senders: s.senders(wrapped),
 		Carriers: union(parts, func(p *Part) []model.Carrier { return p.shared.Carriers }, model.Carrier.Compare),
 		Pods:     union(parts, func(p *Part) []netip.Addr { return p.shared.Pods }, netip.Addr.Compare),
 		Uplinks:  union(parts, func(p *Part) []string { return p.shared.Uplinks }, strings.Compare),
@@ -119,7 +129,7 @@ func sharedBy(parts []*Part) model.Shared {
 	}
 }
 
-// union joins one list of all parts. Most parts list the same nodes as an earlier part.
+// union joins one list of all parts. Many parts have the same list as the part before.
 func union[T comparable](parts []*Part, list func(*Part) []T, compare func(a, b T) int) (all []T) {
 	var last []T
 	for _, part := range parts {

@@ -45,13 +45,15 @@ func (f *frontendPlan) locate(s *Snapshot, pod netip.AddrPort, members []member)
 		m = members[i]
 	}
 	addr := pod.Addr()
-	i := slices.IndexFunc(s.Machines, func(machine Machine) bool {
-		return m.node != "" && machine.Name == m.node || m.node == "" && machine.hasPodNetwork(addr)
-	})
-	if i < 0 {
+	machine := s.directory.byName[m.node]
+	for i := 0; m.node == "" && machine == nil && i < len(s.Machines); i++ {
+		if s.Machines[i].hasPodNetwork(addr) {
+			machine = &s.Machines[i]
+		}
+	}
+	if machine == nil {
 		return nil
 	}
-	machine := &s.Machines[i]
 	node, disputed := s.disputed[addr]
 	wrong := disputed && node != machine.Name
 	if !m.isByKubernetes() && s.isOtherNode(addr, machine.Name) {
@@ -78,8 +80,8 @@ func (m *Machine) hasPodNetwork(pod netip.Addr) bool {
 
 // isOtherNode reports whether an address belongs to a node other than the named one.
 func (s *Snapshot) isOtherNode(addr netip.Addr, node string) bool {
-	i := slices.IndexFunc(s.Machines, func(m Machine) bool { return slices.Contains(m.Addresses, addr) })
-	return i >= 0 && s.Machines[i].Name != node
+	owner := s.directory.byAddress[addr]
+	return owner != nil && owner.Name != node
 }
 
 func evidence(m member, machine *Machine, pod netip.Addr) (sum int) {

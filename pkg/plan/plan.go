@@ -54,7 +54,8 @@ type Snapshot struct {
 	// with draining backends again. 0 means that the answers may always be others.
 	DrainRound int
 
-	disputed map[netip.Addr]string // see disputes
+	disputed  map[netip.Addr]string // see disputes
+	directory directory             // of Machines
 }
 
 // Result is the plan of a node.
@@ -156,11 +157,10 @@ type frontendPlan struct {
 	routed       bool            // connections enter through all nodes
 	receiver     *model.Receiver // set if this node is a backend and the holder balances
 	end          netip.Addr      // where this node takes tunnelled packets, if at all
-	senders      []netip.Addr    // nodes that may send tunnelled packets to this node
 	wraps        bool            // backends get their packets in tunnels
 	transparent  *transparent    // set if pods of all nodes see the client
 	translations []model.Translation
-	inside       []netip.Prefix
+	showsClient  bool         // some backends see the client
 	pods         []netip.Addr // of this node
 	places       []place
 	ranges       []model.SourceRanges // empty: every client may connect
@@ -195,7 +195,6 @@ func (f frontendPlan) addTo(p *Part) {
 	p.places = append(p.places, f.places...)
 	if f.end.IsValid() {
 		p.shared.Wrapped = append(p.shared.Wrapped, f.end)
-		p.shared.Senders = append(p.shared.Senders, f.senders...)
 	}
 	state := p.State
 	state.SourceRanges = append(state.SourceRanges, f.ranges...)
@@ -212,7 +211,7 @@ func (f frontendPlan) addTo(p *Part) {
 		f.transparent.addTo(p)
 	}
 	state.Translations = append(state.Translations, f.translations...)
-	p.shared.Inside = append(p.shared.Inside, f.inside...)
+	p.showsClient = p.showsClient || f.showsClient
 	p.shared.Pods = append(p.shared.Pods, f.pods...)
 	p.draining, p.overdue = append(p.draining, f.draining...), append(p.overdue, f.overdue...)
 	p.replanAfter = earlier(p.replanAfter, f.replanAfter)
@@ -267,11 +266,10 @@ func (s *Snapshot) planFrontend(
 	case forwarding == model.Masquerade:
 		source := s.source(frontend, addr)
 		out.translations = translations(key, out.server.Backends, source)
-		out.inside = s.podNetworks(addr, source)
+		out.showsClient = source == model.FromClient
 	case !s.Held[vip] && !s.Routed[vip]: // otherwise this node balances
-		if out.receiver = s.receiver(key, forwarding, members); out.receiver != nil &&
-			out.receiver.Wrapped.IsValid() {
-			out.end, out.senders = out.receiver.Wrapped, s.senders(out.receiver.Wrapped)
+		if out.receiver = s.receiver(key, forwarding, members); out.receiver != nil {
+			out.end = out.receiver.Wrapped
 		}
 	}
 	if forwarding == model.Tunnel && out.receiver == nil {

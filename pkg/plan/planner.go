@@ -19,19 +19,21 @@ import (
 // Later results share the memory of snapshots and results, so the caller must not change either. An
 // unchanged VIP is the same pointer as before.
 type Planner struct {
-	node     nodeSettings
-	machines []Machine
-	held     map[string]bool
-	routed   map[string]bool
-	down     map[model.Target]bool
-	round    int
-	disputed map[netip.Addr]string
-	parts    cache[*Part]
-	order    []int // of the valid parts, by address
-	result   Result
+	node      nodeSettings
+	machines  []Machine
+	directory directory
+	held      map[string]bool
+	routed    map[string]bool
+	down      map[model.Target]bool
+	round     int
+	disputed  map[netip.Addr]string
+	parts     cache[*Part]
+	order     []int // of the valid parts, by address
+	result    Result
 
 	candidateMachines []Machine
 	candidates        cache[*Candidacy]
+	alike             alike
 }
 
 // nodeSettings are the settings of this node that affect the plans of all VIPs.
@@ -52,6 +54,7 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 	}
 	nodeChanged := !reflect.DeepEqual(p.node, node)
 	machinesChanged := !reflect.DeepEqual(p.machines, snapshot.Machines)
+	waysChanged := machinesChanged && !slices.EqualFunc(p.machines, snapshot.Machines, sameWays)
 	heldChanged := !reflect.DeepEqual(p.held, snapshot.Held) ||
 		!reflect.DeepEqual(p.routed, snapshot.Routed)
 	changedTargets := changedTargets(p.down, snapshot.Down)
@@ -59,7 +62,10 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 	asPlanned := slices.Equal(p.result.State.VIPs, snapshot.Previous)
 	p.node, p.machines, p.held, p.down = node, snapshot.Machines, snapshot.Held, snapshot.Down
 	p.round, p.routed = snapshot.DrainRound, snapshot.Routed
-	snapshot.disputed = p.disputed
+	if machinesChanged {
+		p.directory = directoryOf(snapshot.Machines)
+	}
+	snapshot.disputed, snapshot.directory = p.disputed, p.directory
 
 	previous := func(vip *v1alpha1.VIP, last *Part) *model.VIP {
 		if last != nil && asPlanned {
@@ -69,7 +75,7 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 		return snapshot.Previous.Find(addr)
 	}
 	parts := p.parts.update(snapshot.VIPs, func(in *inputs, vip *v1alpha1.VIP, last *Part) bool {
-		return !nodeChanged && (!machinesChanged || !in.usesMachines) &&
+		return !nodeChanged && (!waysChanged || !in.usesMachines) && (!machinesChanged || !in.choosesNodes) &&
 			(!heldChanged || in.held == snapshot.Held[vip.Name] &&
 				in.routed == snapshot.Routed[vip.Name]) &&
 			!last.isOutdated(changedTargets, drained) && in.hasSpecOf(vip) &&
@@ -78,13 +84,13 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 		return planVIP(&snapshot, vip, previous(vip, last), last)
 	})
 
-	if !model.Same(p.result.Parts, parts) {
+	if waysChanged || nodeChanged || !model.Same(p.result.Parts, parts) {
 		parts = p.settleDisputes(snapshot, parts)
 		sameVIP := func(a, b *Part) bool { return a == b || a.VIP == b.VIP && a.address() == b.address() }
 		if !slices.EqualFunc(p.result.Parts, parts, sameVIP) {
 			p.order = byAddress(parts)
 		}
-		p.result = p.result.with(parts, p.order)
+		p.result = p.result.with(&snapshot, waysChanged || nodeChanged, parts, p.order)
 	}
 	return p.result
 }
@@ -96,7 +102,7 @@ func planVIP(snapshot *Snapshot, vip *v1alpha1.VIP, previous *model.VIP, last *P
 	if last != nil && reflect.DeepEqual(last.State, part.State) {
 		part.State = last.State
 	}
-	return in, part
+	return in, unlessEqual(last, part)
 }
 
 // Candidates returns the candidates of each VIP. An unchanged result is the same pointer as before.
@@ -104,13 +110,19 @@ func (p *Planner) Candidates(
 	vips []*v1alpha1.VIP, machines []Machine,
 	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) []*Candidacy {
-	machinesChanged := !reflect.DeepEqual(p.candidateMachines, machines)
-	p.candidateMachines = machines
+	machinesChanged := p.alike.results == nil || !reflect.DeepEqual(p.candidateMachines, machines)
+	if p.candidateMachines = machines; machinesChanged {
+		p.alike.reset(machines)
+	}
 	return p.candidates.update(vips, func(in *inputs, vip *v1alpha1.VIP, _ *Candidacy) bool {
 		return !machinesChanged && in.hasSpecOf(vip) && in.hasEndpointsOf(endpoints)
-	}, func(vip *v1alpha1.VIP, _ *Candidacy) (inputs, *Candidacy) {
+	}, func(vip *v1alpha1.VIP, last *Candidacy) (inputs, *Candidacy) {
 		in := inputs{vip: vip, services: servicesOf(vip, endpoints, decidesCandidates(vip))}
-		return in, new(Candidates(vip, machines, endpoints))
+		compute := func() Candidacy { return candidates(vip, machines, p.alike.networks, endpoints) }
+		if key := p.alike.key(vip); key != "" && len(in.services) == 0 {
+			return in, p.alike.share(key, compute)
+		}
+		return in, unlessEqual(last, new(compute()))
 	})
 }
 

@@ -125,7 +125,7 @@ func (h *history) change() string {
 	case 5:
 		h.Machines = slices.Clone(h.Machines)
 		h.Machines[h.IntN(3)] = machine(fmt.Sprintf("n%d", 1+h.IntN(3)), h.interfaces, func(m *Machine) {
-			if m.Ready = h.IntN(2) == 0; m.Ready {
+			if m.Ready = h.IntN(2) == 0; h.IntN(2) == 0 {
 				m.Ends = m.Addresses
 			}
 		})

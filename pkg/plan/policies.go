@@ -48,8 +48,8 @@ func (f *frontendPlan) policyProblem(s *Snapshot, members []member) error {
 	if f.transparent == nil && !f.routed {
 		return nil
 	}
-	for _, machine := range s.Machines {
-		if machine.Bypass != "" && slices.ContainsFunc(members, func(m member) bool { return m.node == machine.Name }) {
+	for _, machine := range s.directory.bypassing {
+		if slices.ContainsFunc(members, func(m member) bool { return m.node == machine.Name }) {
 			return fmt.Errorf(effect, machine.Name, machine.Bypass)
 		}
 	}

@@ -94,13 +94,13 @@ func (f *frontendPlan) showClients(s *Snapshot, members []member) {
 		}
 	}
 	f.translations = translations(key, unwrapped.Backends, model.FromClient)
-	f.inside = s.podNetworks(key.Addr, model.FromClient)
+	f.showsClient = true
 	if !own.IsValid() {
 		f.forwardingProblem = fmt.Errorf("forwarding Transparent needs an address of node %s in the "+
 			"VIP's family: add one, or use forwarding Masquerade", s.Node)
 		return
 	}
-	f.end, f.senders = own, s.senders(own)
+	f.end = own
 	out.carriers = append(out.carriers, model.Carrier{Pod: unspecified(own.Is4()), End: own})
 	if out.services = []model.Server{outside}; len(unwrapped.Backends) > 0 {
 		out.services = append(out.services, unwrapped)
@@ -110,11 +110,7 @@ func (f *frontendPlan) showClients(s *Snapshot, members []member) {
 
 // ownEnd returns this node's address for packets in tunnels.
 func (s *Snapshot) ownEnd(is4 bool) netip.Addr {
-	i := slices.IndexFunc(s.Machines, func(m Machine) bool { return m.Name == s.Node })
-	if i < 0 {
-		return netip.Addr{}
-	}
-	return s.Machines[i].Address(is4)
+	return cmp.Or(s.directory.byName[s.Node], &Machine{}).Address(is4)
 }
 
 // Address returns the address of a node for packets from and to other nodes. A node whose Node object

@@ -1,0 +1,86 @@
+package plan
+
+import (
+	"net/netip"
+	"slices"
+)
+
+// directory finds nodes without a pass over all of them, which each frontend would repeat. The zero
+// value has no nodes.
+type directory struct {
+	byName    map[string]*Machine
+	byAddress map[netip.Addr]*Machine // the first with the address
+	// closed are the nodes with Closures, and bypassing those with a Bypass.
+	closed, bypassing []*Machine
+}
+
+func directoryOf(machines []Machine) directory {
+	d := directory{byName: make(map[string]*Machine, len(machines)), byAddress: map[netip.Addr]*Machine{}}
+	for i := range machines {
+		machine := &machines[i]
+		d.byName[machine.Name] = machine
+		for _, addr := range machine.Addresses {
+			if d.byAddress[addr] == nil {
+				d.byAddress[addr] = machine
+			}
+		}
+		if len(machine.Closures) > 0 {
+			d.closed = append(d.closed, machine)
+		}
+		if machine.Bypass != "" {
+			d.bypassing = append(d.bypassing, machine)
+		}
+	}
+	return d
+}
+
+// has reports whether a node has an address.
+func (d *directory) has(node string, addr netip.Addr) bool {
+	return d.byName[node] != nil && slices.Contains(d.byName[node].Addresses, addr)
+}
+
+// families is a set of address families.
+type families struct{ ipv4, ipv6 bool }
+
+func (f *families) add(addr netip.Addr) { f.ipv4, f.ipv6 = f.ipv4 || addr.Is4(), f.ipv6 || addr.Is6() }
+
+func (f families) has(addr netip.Addr) bool { return f.ipv4 && addr.Is4() || f.ipv6 && addr.Is6() }
+
+// senders returns the addresses of all nodes in the families of some ends of tunnels. Any node may become
+// the holder, and may then send tunnelled packets to this node.
+func (s *Snapshot) senders(ends []netip.Addr) (out []netip.Addr) {
+	var wanted families
+	for _, end := range ends {
+		wanted.add(end)
+	}
+	for i := range s.Machines {
+		m := &s.Machines[i]
+		for _, list := range [][]netip.Addr{m.Addresses, m.Ends, {m.Address(true), m.Address(false)}} {
+			for _, addr := range list {
+				if wanted.has(addr) {
+					out = append(out, addr)
+				}
+			}
+		}
+	}
+	return ordered(out, netip.Addr.Compare)
+}
+
+// podNetworks returns the pod networks of the cluster, for the families in which backends see the client's
+// address. A pod on this node answers other pods directly, and the answer bypasses IPVS on this node. The
+// result applies to all VIPs, so it must not contain a network that a Service chose.
+func (s *Snapshot) podNetworks(wanted families) (out []netip.Prefix) {
+	for i := range s.Machines {
+		for _, network := range s.Machines[i].PodNetworks {
+			if wanted.has(network.Addr()) {
+				out = append(out, network)
+			}
+		}
+	}
+	for _, family := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
+		if wanted.has(family) {
+			out = append(out, s.isolatedHost(family)...)
+		}
+	}
+	return ordered(out, netip.Prefix.Compare)
+}
