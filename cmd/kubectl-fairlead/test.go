@@ -24,6 +24,9 @@ A step is ok, broken, or untried. It has "failed" if a later step is the cause, 
 "warning" if clients get answers in spite of it. The first broken step of a port has
 its cause and remedy. The command takes less than 10 s.
 
+If the VIP is silent, this machine also tries port 7473 of a node that serves. A machine
+that reaches neither, or has no route, proves nothing: its step is untried.
+
 The speakers make the tries, and connect only to backends of the Service. To ask them
 you need the right to create NodeQueries, which ClusterRole fairlead-on-call has. Of many
 nodes that announce an address by BGP, some are asked.
@@ -134,6 +137,7 @@ func (t *tester) test(ctx context.Context, cluster *why.Cluster, read why.Facts,
 	var calls sync.WaitGroup
 	for _, name := range names {
 		way, asked := t.wayTo(cluster, cluster.VIP(name))
+		way.RoutesUnread = way.VIP.Spec.ByBGP() && !cluster.KnowsNodes(way.VIP)
 		t.seen.Ways, nodes = append(t.seen.Ways, way), append(nodes, asked...)
 		addr, _ := netip.ParseAddr(way.VIP.Spec.Address) // the API server has checked it
 		if t.noConnect {

@@ -27,6 +27,8 @@ type Info struct {
 	Untried4, Untried6 bool `json:"-"`
 	// Tries says that the speaker takes part in the trials of other nodes.
 	Tries bool `json:"tries,omitempty"`
+	// Trusting says that the speaker makes no trials of the tunnels to its own node.
+	Trusting bool `json:"trusting,omitempty"`
 	// Obstacle says why the node takes no packets in tunnels, if a VIP needs it.
 	Obstacle string `json:"obstacle,omitempty"`
 	// Bypass says why packets to pods of the node do not pass the forward hook.

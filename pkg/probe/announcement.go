@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/reason"
 )
 
@@ -70,6 +71,9 @@ func (j *judge) ownerOf(mac string) string {
 
 // routers judges which routers were sent the route, and whether they use it.
 func (j *judge) routers() Step {
+	if j.RoutesUnread {
+		return step(stepRouters, Untried, "the nodes that announce the address could not be read")
+	}
 	if len(j.Announcers) == 0 {
 		found := j.verdict()
 		if problem := j.routeProblem(); problem != "" && !j.Verdict.Found() {
@@ -106,8 +110,8 @@ func (j *judge) routers() Step {
 func (j *judge) sent() (routers, lacking []string) {
 	lacks := map[string]bool{}
 	for _, node := range j.Announcers {
-		for _, session := range j.Speakers[node].Sessions {
-			if peers := j.VIP.Spec.BGPPeers; session.Carries(j.addr) && (len(peers) == 0 || slices.Contains(peers, session.Peer)) {
+		for _, session := range plan.SessionsOf(j.VIP.Spec.BGPPeers, j.Speakers[node].Sessions) {
+			if session.Carries(j.addr) {
 				router := session.Router.String()
 				lacks[router] = lacks[router] || slices.Contains(session.Unused, j.addr)
 			}
@@ -127,11 +131,18 @@ func (j *judge) sent() (routers, lacking []string) {
 	return routers, slices.DeleteFunc(slices.Clone(routers), func(router string) bool { return !lacks[router] })
 }
 
-// routeProblem returns the first problem of a node that announces the route, or that serves without any.
+// routeProblem returns the first problem of a node that was asked, or else the first session that is down.
 func (j *judge) routeProblem() string {
 	for _, node := range j.serving {
 		if problem := j.saw[node].RouteProblem; problem != "" && (len(j.Announcers) == 0 || slices.Contains(j.Announcers, node)) {
 			return "node " + node + ": " + problem
+		}
+	}
+	for _, node := range slices.Sorted(maps.Keys(j.Speakers)) {
+		for _, session := range plan.SessionsOf(j.VIP.Spec.BGPPeers, j.Speakers[node].Sessions) {
+			if session.Problem != "" {
+				return "node " + node + ": " + plan.Describe(session)
+			}
 		}
 	}
 	return ""

@@ -1,11 +1,9 @@
 package probe
 
 import (
-	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/reason"
@@ -55,14 +53,14 @@ func (j *judge) path() Path {
 	if f := j.frontend; f != nil {
 		path.Service, path.Port, path.Protocol = ServiceOf(f), f.Port, string(f.Protocol)
 		path.Steps = slices.Concat(path.Steps, j.ofEachNode(stepFirewall, j.firewall),
-			j.ofEachNode(stepTables, j.tables), j.tunnel(), j.backends())
+			j.ofEachNode(stepTables, j.tables), j.tunnels(), j.backends())
 		path.Steps = slices.Insert(path.Steps, 0, j.caller(path.Steps))
 	}
 	path.Steps = append(path.Steps, j.signs()...)
 	return path
 }
 
-func (j *judge) isAnnounced() bool { return j.Holder != "" || len(j.Announcers) > 0 }
+func (j *judge) isAnnounced() bool { return j.Holder != "" || len(j.Announcers) > 0 || j.RoutesUnread }
 
 // unseen says why no node that serves has answered.
 func (j *judge) unseen() string {
@@ -149,7 +147,7 @@ func (j *judge) ofEachNode(name string, of func(node string, port *PortFindings)
 		if slices.ContainsFunc(unseen, func(node string) bool { return j.Failures[node] != nil }) {
 			why = j.unseen()
 		}
-		steps = append(steps, step("other nodes", Untried, "%s: %s", list(unseen), why))
+		steps = append(steps, step(stepOthers, Untried, "%s: %s", list(unseen), why))
 	}
 	return steps
 }
@@ -170,7 +168,7 @@ func (j *judge) firewall(node string, port *PortFindings) Step {
 		return step("", OK, "no rule of nftables drops the packets")
 	case len(wall.Dropped) == 0:
 		return step("", Untried, "%s drops packets that no rule accepts, and has rules that the test cannot follow", wall.Chain)
-	case all && !wall.Selective:
+	case all && !wall.Selective && (j.call.Outcome != Answered || len(j.frontend.SourceRanges) == 0):
 		return found(Broken, "clients")
 	case drops(j.call.From) && j.call.Outcome != Answered && j.call.Outcome != NotTried && !j.call.Stranger:
 		return found(Broken, j.call.From.String())
@@ -204,46 +202,4 @@ func (j *judge) signs() []Step {
 		}
 	}
 	return nil
-}
-
-// tunnel judges the tunnels to the backends by the trials that their nodes make all the time.
-func (j *judge) tunnel() (steps []Step) {
-	var open, closed, untried []string
-	var obstacle, remark string
-	wanted := j.frontend.Forwarding == v1alpha1.ForwardTunnel || j.frontend.Forwarding == v1alpha1.ForwardTransparent &&
-		j.frontend.ExternalTrafficPolicy != "Local"
-	for _, b := range j.tried() {
-		info := j.Speakers[b.node]
-		why := info.Closures.Of(keyOf(j.addr, j.frontend))
-		if j.frontend.Forwarding == v1alpha1.ForwardTransparent {
-			why = cmp.Or(info.Obstacle, why)
-		}
-		switch {
-		case wanted && why != "":
-			closed, obstacle = append(closed, b.node), cmp.Or(obstacle, why)
-		case b.tunnel && info.Tries && slices.ContainsFunc(info.Ends, func(end netip.Addr) bool { return end.Is4() == b.addr.Addr().Is4() }):
-			open = append(open, b.node)
-		case b.tunnel:
-			untried = append(untried, cmp.Or(b.node, b.addr.Addr().String()))
-		}
-	}
-	distinct := func(nodes []string) string { return list(slices.Compact(slices.Sorted(slices.Values(nodes)))) }
-	if len(closed) > 0 {
-		seen, remedy, _ := strings.Cut(obstacle, ": ")
-		return []Step{step(stepTunnel, Broken, "to %s: %s", distinct(closed), seen).
-			because(reason.TunnelClosed.For(distinct(closed), cmp.Or(remedy, "see fairlead-speaker check")))}
-	}
-	if len(open) > 0 {
-		steps = append(steps, step(stepTunnel, OK, "to %s: the last trials have passed", distinct(open)))
-	}
-	if len(untried) > 0 {
-		steps = append(steps, step(stepTunnel, Untried, "to %s: no speaker makes trials there", distinct(untried)))
-	}
-	for _, node := range j.serving {
-		remark = cmp.Or(remark, strings.Join(j.ports[node].Remarks, "; "))
-	}
-	if remark != "" {
-		steps = append(steps, step("forwarding", Warning, "differs from the settings").because(reason.NotAsWished.For(remark)))
-	}
-	return steps
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/reason"
 )
 
@@ -112,6 +113,14 @@ var cases = map[string]struct {
 		"failed this machine, broken routers", "filter admit the pool"},
 	"an address by BGP in the nodes' network": {func(s *scene) { s.routed(); s.holder.Network = netip.MustParsePrefix("192.0.2.0/24") },
 		"broken routers", "add LAN to spec.announce"},
+	"another node has no session": {func(s *scene) {
+		s.routed()
+		s.Speakers["n3"] = election.Info{Sessions: []model.Session{{Problem: "the router refuses"}}}
+	}, "warning routers", "node n3: the router refuses"},
+	"no right to read the announcers": {func(s *scene) {
+		s.routed()
+		s.way.Announcers, s.way.RoutesUnread, s.Findings = nil, true, nil
+	}, "untried routers, untried firewall, untried tables, untried backend", "could not be read"},
 	"hundreds of announcers": {func(s *scene) {
 		s.routed()
 		for i := range 300 {
@@ -132,7 +141,14 @@ var cases = map[string]struct {
 		s.frontend.Forwarding, s.port.Backends[1].Tunnel = v1alpha1.ForwardTransparent, true
 		s.Speakers["n2"] = election.Info{Tries: true, Ends: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}
 	}, "", "to n2: the last trials have passed"},
-	"tunnels without trials": {func(s *scene) { s.port.Backends[1].Tunnel = true }, "untried tunnel", "to n2"},
+	"tunnels without trials": {func(s *scene) {
+		s.port.Backends[1].Tunnel = true
+		s.Speakers["n2"] = election.Info{Tries: true, Trusting: true, Ends: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}
+	}, "untried tunnel", "to n2"},
+	"the network plugin rules tunnels out": {func(s *scene) {
+		s.frontend.Forwarding, s.port.Remarks = v1alpha1.ForwardTransparent, []string{"port 80/TCP is masqueraded"}
+		s.Speakers["n2"] = election.Info{Obstacle: plan.ErrSkipsNetfilter.Error()}
+	}, "warning forwarding", "is masqueraded"},
 	"a firewall drops tunnels": {func(s *scene) {
 		s.frontend.Forwarding = v1alpha1.ForwardTransparent
 		s.Speakers["n2"] = election.Info{Closures: model.Closures{{Why: "a firewall drops them: admit protocol 4"}}}
@@ -213,6 +229,13 @@ func TestTextOfHundredsOfPodsFitsAScreen(t *testing.T) {
 	text := textOf(t, Judge(s.Facts))
 	if strings.Count(text, "\n") > 24 || !strings.Contains(text, `pod last; \u001b[2J is ready`) || !strings.Contains(text, "491 more") {
 		t.Errorf("the text is\n%s", text)
+	}
+}
+
+func TestClientsComeFromTheSourceRanges(t *testing.T) {
+	f := &v1alpha1.Frontend{SourceRanges: []string{"10.0.0.0/16", "192.0.2.7/32", "2001:db8::/32", "192.0.2.8/31"}}
+	if got := fmt.Sprint(clientsOf(netip.MustParseAddr(testVIP), f)); got != "[10.0.128.0 192.0.2.7 192.0.2.9]" {
+		t.Errorf("the clients are %s", got)
 	}
 }
 

@@ -267,23 +267,27 @@ func (l *look) screen() {
 	}
 }
 
-// clientsOf returns addresses that stand for the clients of a frontend: one of each of the first source ranges,
-// or else one of a foreign network (RFC 5737, RFC 3849), and one of the VIP's own network.
+// clientsOf returns addresses that stand for the clients of a frontend: the middle of each of the first source
+// ranges, since nodes and routers are mostly at the ends. Without ranges it returns an address of a foreign
+// network (RFC 5737, RFC 3849), and one of the VIP's own network.
 func clientsOf(vip netip.Addr, f *v1alpha1.Frontend) (clients []netip.Addr) {
 	const most = 8
 	for _, network := range rangesOf(vip, f) {
-		switch {
-		case len(clients) == most || network.Bits() == 0:
-		case network.IsSingleIP():
-			clients = append(clients, network.Addr())
-		default:
-			clients = append(clients, network.Addr().Next())
+		bytes, bits := network.Addr().AsSlice(), network.Bits()
+		if !network.IsSingleIP() {
+			bytes[bits/8] |= 0x80 >> (bits % 8)
+		}
+		if middle, _ := netip.AddrFromSlice(bytes); bits > 0 && len(clients) < most {
+			clients = append(clients, middle)
 		}
 	}
-	if len(clients) > 0 {
+	switch {
+	case len(clients) > 0:
 		return clients
+	case vip.Is4():
+		return []netip.Addr{netip.MustParseAddr("203.0.113.77"), vip}
 	}
-	return []netip.Addr{netip.MustParseAddr(map[bool]string{true: "203.0.113.77", false: "2001:db8:7777::77"}[vip.Is4()]), vip}
+	return []netip.Addr{netip.MustParseAddr("2001:db8:7777::77"), vip}
 }
 
 // rangesOf returns the source ranges of a frontend in the family of its VIP.

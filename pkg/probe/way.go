@@ -38,6 +38,8 @@ type Way struct {
 	// Holder has the VIP on the LAN. Announcers have sent its route to routers.
 	Holder     string
 	Announcers []string
+	// RoutesUnread says that the announcers are unknown, for want of a right.
+	RoutesUnread bool
 	// Calls has one for each frontend. Nil: the caller has not tried.
 	Calls []Call
 }
@@ -66,14 +68,16 @@ const (
 
 // Names of steps.
 const (
-	stepCaller   = "this machine"
-	stepRouters  = "routers"
-	stepFirewall = "firewall"
-	stepTables   = "tables"
-	stepTunnel   = "tunnel"
-	stepBackend  = "backend"
-	stepSigns    = "signs of life"
-	stepStatus   = "status"
+	stepCaller     = "this machine"
+	stepRouters    = "routers"
+	stepFirewall   = "firewall"
+	stepTables     = "tables"
+	stepTunnel     = "tunnel"
+	stepForwarding = "forwarding"
+	stepOthers     = "other nodes"
+	stepBackend    = "backend"
+	stepSigns      = "signs of life"
+	stepStatus     = "status"
 )
 
 // Step is a part of the way. Programs read it as JSON: fields may be added, and keep their meaning.

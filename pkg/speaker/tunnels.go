@@ -118,7 +118,7 @@ func (s *Speaker) describeTunnels(info *election.Info, outcome datapath.Outcome)
 		return
 	}
 	result := s.config.Trials.Result()
-	info.Tries, info.Closures = s.config.Trials.Tries(), result.Closures
+	info.Tries, info.Trusting, info.Closures = s.config.Trials.Tries(), s.config.Trials.Trusting(), result.Closures
 	info.Ends = slices.DeleteFunc(slices.Clone(info.Ends), func(end netip.Addr) bool { return !result.Open(end) })
 	for _, end := range outcome.Table.Wrapped {
 		untried := outcome.Unwrapping == nil && !result.Tried(end)

@@ -136,6 +136,9 @@ func (t *Trials) Result() *Result { return t.result.Load() }
 // Tries reports whether this node is a partner in the trials of others.
 func (t *Trials) Tries() bool { return t.config.Tell != nil }
 
+// Trusting reports whether the tunnels to this node count as working without a trial.
+func (t *Trials) Trusting() bool { return t.config.Trusting }
+
 // Run works until the context ends.
 func (t *Trials) Run(ctx context.Context) {
 	var jobs sync.WaitGroup

@@ -137,6 +137,9 @@ var errMissingFacts = errors.New("cannot determine the candidates: this needs al
 	"speakers' Leases and, " +
 	"for Services with externalTrafficPolicy Local, EndpointSlices")
 
+// KnowsNodes reports whether the facts tell which nodes may serve a VIP.
+func (c *Cluster) KnowsNodes(vip *v1alpha1.VIP) bool { return c.checkFacts(vip) == nil }
+
 // checkFacts returns an error if data about the candidates of a VIP is missing.
 func (c *Cluster) checkFacts(vip *v1alpha1.VIP) error {
 	local := slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
