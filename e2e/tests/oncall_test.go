@@ -1,0 +1,121 @@
+package tests
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	rbacv1 "k8s.io/api/rbac/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/rest"
+
+	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/generated/clientset/versioned"
+)
+
+// onCall is a user with the roles fairlead-on-call, and no other rights.
+const onCall = "on-call"
+
+func bindOnCall(ctx context.Context, t *testing.T, s *scenario.Scenario) {
+	t.Helper()
+	name, subjects := metav1.ObjectMeta{Name: onCall}, []rbacv1.Subject{{Kind: rbacv1.UserKind, Name: onCall}}
+	everywhere, inSystem := s.Core.RbacV1().ClusterRoleBindings(), s.Core.RbacV1().RoleBindings(scenario.SystemNamespace)
+	_, err := everywhere.Create(ctx, &rbacv1.ClusterRoleBinding{ObjectMeta: name, Subjects: subjects,
+		RoleRef: rbacv1.RoleRef{Kind: "ClusterRole", Name: "fairlead-on-call"}}, metav1.CreateOptions{})
+	must(t, err)
+	t.Cleanup(func() { must(t, everywhere.Delete(context.Background(), onCall, metav1.DeleteOptions{})) })
+	_, err = inSystem.Create(ctx, &rbacv1.RoleBinding{ObjectMeta: name, Subjects: subjects,
+		RoleRef: rbacv1.RoleRef{Kind: "Role", Name: "fairlead-on-call"}}, metav1.CreateOptions{})
+	must(t, err)
+	t.Cleanup(func() { must(t, inSystem.Delete(context.Background(), onCall, metav1.DeleteOptions{})) })
+}
+
+// waitForTest waits until kubectl fairlead test fails or passes, and prints all parts.
+func waitForTest(t *testing.T, service string, passes bool, parts ...string) {
+	t.Helper()
+	ctx := withTimeout(t.Context(), t)
+	must(t, scenario.Until(ctx, func() error {
+		out, _, err := runPlugin(ctx, t, "test", service, "--as", onCall)
+		if (err == nil) != passes {
+			return fmt.Errorf("the test ends with error %w, and should pass: %v", err, passes)
+		}
+		for _, part := range parts {
+			if !strings.Contains(out, part) {
+				return fmt.Errorf("%q is missing", part)
+			}
+		}
+		return nil
+	}))
+}
+
+// TestOnCallFindsTheBrokenStep asks real speakers with the rights of a person on call.
+func TestOnCallFindsTheBrokenStep(t *testing.T) {
+	s, ctx := connect(t)
+	s.TemporaryPool(t)
+	bindOnCall(ctx, t, s)
+	addresses := webService(t, s, "tried", "n1", "n2")
+	waitForTest(t, "tried", true, "ok       ARP", "ok       NDP", "pod tried-2 (", "\nNo step is broken.\n")
+
+	holder, err := s.Holder(ctx, addresses[0], "")
+	must(t, err)
+	_, err = s.Output(ctx, holder, "nft", "table ip oncall { chain in { type filter hook input priority 0; ip daddr "+
+		addresses[0].String()+" tcp dport 80 reject; }; }")
+	must(t, err)
+	t.Cleanup(func() { s.Output(context.Background(), holder, "nft", "delete table ip oncall") })
+	waitForTest(t, "tried", false, "broken   firewall      "+holder+": table ip oncall, chain in drops")
+	_, err = s.Output(ctx, holder, "nft", "delete table ip oncall")
+	must(t, err)
+
+	_, err = s.Core.CoreV1().Services(scenario.Namespace).Patch(ctx, "tried", types.StrategicMergePatchType,
+		[]byte(`{"spec":{"ports":[{"port":80,"targetPort":81}]}}`), metav1.PatchOptions{})
+	must(t, err)
+	waitForTest(t, "tried", false, "broken   backend       pod tried-1 (", "no pod listens on port 81, to which targetPort")
+
+	must(t, scenario.Until(ctx, func() error {
+		archive := filepath.Join(t.TempDir(), "report.tar.gz")
+		if _, _, err := runPlugin(ctx, t, "report", "--as", onCall, "--nodes", "n3", "--file", archive); err != nil {
+			return err
+		}
+		out, err := exec.Command("tar", "-xzOf", archive, "--wildcards", "*/nodes/n3/*", "*/services.yaml").Output()
+		if err == nil && (!strings.Contains(string(out), "CAP_NET_ADMIN") || !strings.Contains(string(out), "targetPort: 81") ||
+			!strings.Contains(string(out), addresses[1].String()+" ")) {
+			err = fmt.Errorf("the report lacks the check or the table of n3, or the Service:\n%s", out)
+		}
+		return err
+	}))
+}
+
+// TestOnCallSpeakersAnswerOnlyForTheirNodes writes an answer in the name of two nodes.
+func TestOnCallSpeakersAnswerOnlyForTheirNodes(t *testing.T) {
+	s, ctx := connect(t)
+	config, err := s.Kubeconfig()
+	must(t, err)
+	queries := s.Fairlead.FairleadV1alpha1().NodeQueries()
+	for node, want := range map[string]string{"asked": "<nil>", "other": "only NodeQueries for the node in its token"} {
+		config.Impersonate = rest.ImpersonationConfig{
+			UserName: "system:serviceaccount:" + scenario.SystemNamespace + ":fairlead-speaker",
+			Extra:    map[string][]string{"authentication.kubernetes.io/node-name": {node}},
+		}
+		speaker, err := versioned.NewForConfig(config)
+		must(t, err)
+		must(t, scenario.Until(ctx, func() error { // the API server needs a moment for a new policy
+			query, err := queries.Create(ctx, &v1alpha1.NodeQuery{ObjectMeta: metav1.ObjectMeta{GenerateName: "policy-"},
+				Spec: v1alpha1.NodeQuerySpec{Node: "asked", Topic: "Test"}}, metav1.CreateOptions{})
+			if err != nil {
+				return err
+			}
+			defer queries.Delete(ctx, query.Name, metav1.DeleteOptions{})
+			_, err = speaker.FairleadV1alpha1().NodeQueries().Patch(ctx, query.Name, types.MergePatchType,
+				[]byte(`{"status":{"refusal":"no"}}`), metav1.PatchOptions{}, "status")
+			if !strings.Contains(fmt.Sprint(err), want) {
+				return fmt.Errorf("the speaker of node %s gets error %w, want %s", node, err, want)
+			}
+			return nil
+		}))
+	}
+}
