@@ -1,6 +1,8 @@
 // Command demo shows Fairlead in the lab. Run it with make demo. It creates a pool and a Service,
-// sends requests from a client, shows the holders of the addresses, kills a speaker, switches a
-// node off, and cleans up. The last line contains the measured times. With the argument lb, the
+// sends requests from a client, shows the holders of the addresses, finds a wrong targetPort, kills a
+// speaker, switches a node off, and cleans up.
+//
+// The last line contains the measured times. With the argument lb, the
 // demo shows fairlead-lb on two hosts without a cluster (make demo-lb), and with bgp one address
 // through all nodes (make demo-bgp). With --picture FILE, the demo also writes the moment without
 // power as a picture (make picture).
@@ -87,6 +89,7 @@ func (p *clusterDemo) steps() []step {
 		{"a pool of addresses, and a Service of type LoadBalancer", p.createService},
 		{"a client outside the cluster sends requests to both addresses", p.sendRequests},
 		{"the holders of the addresses, and the kernel tables of a holder", p.showHolders},
+		{"a wrong targetPort, and the command that finds it", p.findMistake},
 		{"the speaker of a holder is killed (SIGKILL)", p.killSpeaker},
 		{powerLoss, p.powerOff},
 		{"the Service is deleted", p.deleteService},

@@ -77,7 +77,7 @@ func kubectl(ctx context.Context, input string, args ...string) (string, error) 
 	}
 	command.Stdin, command.Stdout, command.Stderr = strings.NewReader(input), &out, &errs
 	if err := command.Run(); err != nil {
-		return "", fmt.Errorf("kubectl %s: %w: %s",
+		return out.String(), fmt.Errorf("kubectl %s: %w: %s",
 			strings.Join(args, " "), err, strings.TrimSpace(errs.String()))
 	}
 	return out.String(), nil
