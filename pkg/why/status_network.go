@@ -102,8 +102,14 @@ func (c *Cluster) tunnels(p *Part, _ *Installation) {
 			p.Problems.add(node, effect+closure.Why)
 		}
 	}
-	p.Summary = "no Service needs any"
-	if transparent || uses(v1alpha1.ForwardTunnel) || len(p.Problems) > 0 {
+	switch {
+	case open > 0 && transparent:
 		p.Summary = "open to " + count(open, "node")
+	case len(p.Problems) > 0:
+		p.Summary = "some are closed"
+	case transparent || uses(v1alpha1.ForwardTunnel): // heartbeats list only the tunnels to pods
+		p.Summary = "no node reports a failed trial"
+	default:
+		p.Summary = "no Service needs any"
 	}
 }

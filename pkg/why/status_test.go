@@ -142,6 +142,8 @@ var statusCases = map[string]struct {
 	"tunnels cannot work, and nobody needs them": {func(f *Facts, _ *Installation) {
 		f.tell(func(i *election.Info) { i.Obstacle = "no ipip" }, "n1")
 	}, "", "no Service needs any"},
+	"tunnels lead to nodes": {func(f *Facts, _ *Installation) { f.forward(v1alpha1.ForwardTunnel, "") },
+		"", "no node reports a failed trial"},
 	"tunnels cannot work": {func(f *Facts, _ *Installation) {
 		f.forward(v1alpha1.ForwardTransparent, "")
 		f.tell(func(i *election.Info) { i.Obstacle = "no ipip" }, "n1")
