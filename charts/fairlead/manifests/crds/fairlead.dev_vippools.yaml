@@ -941,7 +941,7 @@ spec:
                 description: |-
                   untrustedTenants is the switch for a pool whose Services belong to tenants who do not trust
                   each other. The backends of a VIP then come only from EndpointSlices that Kubernetes wrote
-                  for the selector of the Service, and each target gets a limited rate of health checks.
+                  for the selector of the Service.
                 type: boolean
               withdrawWithoutBackends:
                 description: |-
