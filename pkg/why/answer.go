@@ -117,10 +117,7 @@ type Event struct {
 // lastEvents is the maximum number of events in an answer.
 const lastEvents = 5
 
-// Explain describes the state of a VIP.
-func (c *Cluster) Explain(vip *v1alpha1.VIP) Answer { return c.ExplainFor(vip, nil) }
-
-// ExplainFor describes the state of a VIP for one of its Services: see reason.Judge.
+// ExplainFor describes the state of a VIP for one of its Services, or with nil for all: see reason.Judge.
 func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer {
 	a := Answer{
 		VIP: vip.Name, Address: vip.Spec.Address, Pool: vip.Spec.Pool,

@@ -269,7 +269,7 @@ func TestExplainDescribesTheStateOfAVIP(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			facts := testFacts()
 			tc.change(&facts)
-			answer := New(facts).Explain(facts.VIPs[0])
+			answer := New(facts).ExplainFor(facts.VIPs[0], nil)
 			got := answerText(t, answer)
 			if !tc.whole {
 				got = got[:min(len(got), len(tc.want))]
@@ -294,7 +294,7 @@ func TestExplainShowsTheLastEvents(t *testing.T) {
 		})
 	}
 	facts.Events["192.0.2.10"] = all
-	got := answerText(t, New(facts).Explain(facts.VIPs[0]))
+	got := answerText(t, New(facts).ExplainFor(facts.VIPs[0], nil))
 	if !strings.Contains(got, "Events:     5m ago  BackendDown: b\n") ||
 		!strings.Contains(got, "60s ago  BackendDown: f (5 times)\nTry it:") {
 		t.Error(got)
