@@ -2,8 +2,6 @@ package health
 
 import (
 	"net/netip"
-
-	"golang.org/x/sys/unix"
 )
 
 const (
@@ -18,11 +16,7 @@ const (
 // maxChecks returns the maximum number of concurrent checks. Each check needs a file descriptor,
 // and half of the descriptors stay free for other purposes.
 func maxChecks() int {
-	var files unix.Rlimit
-	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
-		return fewestChecks
-	}
-	return int(max(min(files.Cur/2, mostChecks), fewestChecks))
+	return int(max(min(openFilesLimit()/2, mostChecks), fewestChecks))
 }
 
 // slots limits the number of concurrent checks. In a network that does not answer, each check
