@@ -60,9 +60,12 @@ func TestASlowHolderStopsAbortingItsRenewals(t *testing.T) {
 
 func TestAHolderWhoseRenewalsAreWrittenButAnsweredTooLateHandsOver(t *testing.T) {
 	t.Parallel()
-	for seed := range runs(t) {
+	// With these seeds a peer finds the heartbeat expired first, and the watch tells the holder.
+	for _, seed := range append(seeds(t), 194, 1151) {
 		s, holder := slowed(t, seed, 3600*time.Millisecond, false)
-		s.playFor(t, 20*time.Second, oneAnnounces(s))
+		if s.playFor(t, 20*time.Second, overlapBounded(s)); s.overlap > 100*time.Millisecond {
+			t.Fatalf("seed %d: two nodes announced the VIP for %v, longer than the watch takes", seed, s.overlap)
+		}
 		if now := s.announcing(s.vips[0]); len(now) != 1 || now[0] == holder {
 			t.Fatalf("seed %d: 20 s after %s became slow, %v announce the VIP", seed, holder.name, names(now))
 		}
