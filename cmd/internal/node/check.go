@@ -29,6 +29,7 @@ func Findings(ctx context.Context, node *Node, more ...func(*Layers) host.Findin
 	if l.servers != nil {
 		findings = append(findings, l.schedulers()...)
 		findings = append(findings, idleTimeout(l.servers.RaiseIdleTimeout))
+		findings = append(findings, buckets(bucketFile)...)
 	}
 	findings = append(findings, l.sysctls()...)
 	findings = append(findings, l.neighbours(ctx)...)

@@ -10,12 +10,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/isolated"
 )
 
-// modules lists the kernel modules of the datapath.
-var modules = []string{"ip_vs", "ip_vs_mh", "nf_conntrack", "nf_tables", "veth"}
+// modules lists the kernel modules of the datapath, apart from ip_vs.
+var modules = []string{"ip_vs_mh", "nf_conntrack", "nf_tables", "veth"}
 
 // Prepare loads kernel modules and, for an isolated datapath, creates its namespace. Prepare never
 // fails: the speaker reports missing requirements, with the remedy.
 func Prepare(ctx context.Context, node *Node) {
+	loadIPVS(ctx)
 	// modprobe also fails for built-in modules, on nodes without a list of built-in modules.
 	_ = exec.CommandContext(ctx, "modprobe", append([]string{"--quiet", "--all"}, modules...)...).Run()
 	if node.Isolated() {

@@ -31,7 +31,7 @@ const bootTimeout = 60 * time.Second
 // HasIPVS reports whether the running kernel has IPVS. HasIPVS first tries to load the module.
 func HasIPVS(ctx context.Context) bool {
 	// The module does not exist if IPVS is built into the kernel. Only the file below counts.
-	_ = exec.CommandContext(ctx, "modprobe", "ip_vs").Run()
+	_ = exec.CommandContext(ctx, "modprobe", "ip_vs", "conn_tab_bits=20").Run()
 	_, err := os.Stat("/proc/net/ip_vs")
 	return err == nil
 }
@@ -65,6 +65,7 @@ func Boot(m *machine.Machine, host string, config Config) (wire.Process, error) 
 		"rootflags=/", "rw",
 		"vec0:transport=tap,ifname=" + Tap + ",depth=128,gro=1",
 		"console=tty0", "con=null", "con0=null,fd:1", "quiet", "seccomp=on", "panic=-1",
+		"ip_vs.conn_tab_bits=20", // as a speaker loads the module
 		"umid=guest", "uml_dir=" + config.Dir,
 		"init=" + config.Lab, "--", "agent", "--init", "--uplink", Uplink, "--families",
 		config.Families.String(),
