@@ -69,13 +69,23 @@ func unserved(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 		case some:
 			return NoTargetPort.For(ports)
 		case len(service.Spec.Selector) > 0:
-			return NoPod.For(ports, labels.FormatLabels(service.Spec.Selector))
+			return noPod(service)
 		case service.Spec.Type != "" || len(service.Spec.Ports) > 0:
 			return NoSelector.For(ports, service.Name)
 		}
 		return NoBackend.For(ports)
 	}
 	return Finding{}
+}
+
+// noPod is for a Service with a selector and without any backend. Pods that lack a named port are no
+// endpoints of that port, so the name may be wrong, too.
+func noPod(service *corev1.Service) Finding {
+	selector, ports := labels.FormatLabels(service.Spec.Selector), service.Spec.Ports
+	if len(ports) > 0 && !slices.ContainsFunc(ports, func(p corev1.ServicePort) bool { return p.TargetPort.StrVal == "" }) {
+		return NoPodOrPort.For("", selector, ports[0].TargetPort.StrVal)
+	}
+	return NoPod.For("", selector)
 }
 
 // failedChecks returns the reason for frontends that have backends and a health check, or nil.

@@ -73,6 +73,8 @@ var (
 		"look at the pods of the Service, and at the health check"}
 	NoPod = &Reason{v1alpha1.VIPReasonNoBackend, refusing, NoBackend.Sentence,
 		"start pods with spec.selector %q, or correct the selector"}
+	NoPodOrPort = &Reason{v1alpha1.VIPReasonNoBackend, refusing, NoBackend.Sentence,
+		"start pods with spec.selector %q and a port named %q, or correct the selector or spec.ports[].targetPort"}
 	NoSelector = &Reason{v1alpha1.VIPReasonNoBackend, refusing, NoBackend.Sentence,
 		"the Service has no spec.selector: add one, or create an EndpointSlice with label kubernetes.io/service-name=%s"}
 	NoTargetPort = &Reason{v1alpha1.VIPReasonNoBackend, refusing, NoBackend.Sentence,
