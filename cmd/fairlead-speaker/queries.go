@@ -16,28 +16,25 @@ import (
 	"github.com/fairlead/fairlead/pkg/version"
 )
 
-// respondent answers the questions of kubectl fairlead.
-type respondent struct {
-	config Config
-	agent  *speaker.Speaker
-	meter  *traffic.Meter
-	prober *probe.Node
-
-	checking sync.Mutex // two checks would remove each other's trial objects from the kernel
-}
-
-func (r *respondent) topics() kube.Topics {
+// newTopics returns the answers to the questions of kubectl fairlead.
+func newTopics(config Config, agent *speaker.Speaker, meter *traffic.Meter, prober *probe.Node) kube.Topics {
 	return kube.Topics{
 		model.TopicTraffic: kube.Topic(func(ctx context.Context, _ struct{}) ([]model.Rate, error) {
-			return r.meter.Rates(ctx)
+			return meter.Rates(ctx)
 		}),
-		probe.Topic:  kube.Topic(r.prober.Answer),
-		report.Topic: kube.Topic(r.report),
+		probe.Topic:  kube.Topic(prober.Answer),
+		report.Topic: kube.Topic((&reporter{config: config, agent: agent}).report),
 	}
 }
 
-// report describes the node for a bug report.
-func (r *respondent) report(ctx context.Context, _ struct{}) (report.Node, error) {
+// reporter describes the node for bug reports.
+type reporter struct {
+	config   Config
+	agent    *speaker.Speaker
+	checking sync.Mutex // two checks would remove each other's trial objects from the kernel
+}
+
+func (r *reporter) report(ctx context.Context, _ struct{}) (report.Node, error) {
 	r.checking.Lock()
 	defer r.checking.Unlock()
 	if err := ctx.Err(); err != nil {

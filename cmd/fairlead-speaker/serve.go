@@ -92,10 +92,7 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		Metrics: speaker.NewMetrics(registry), Signs: newSigns(config, peers, elector, notify, registry),
 		Removed: installation.Removed, Version: version.String(),
 	})
-	topics := (&respondent{
-		config: config, agent: agent,
-		meter: layers.Meter(agent, config.Traffic, registry, logger), prober: layers.Prober(agent, announcer),
-	}).topics()
+	topics := newTopics(config, agent, layers.Meter(agent, config.Traffic, registry, logger), layers.Prober(agent, announcer))
 	return runAgent(ctx, config, registry, agent, peers,
 		func(ctx context.Context) error { return installation.Watch(ctx, clients.Core, config.Namespace) },
 		func(ctx context.Context) error { return topics.Answer(ctx, clients, config.Node) })

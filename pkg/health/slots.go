@@ -1,8 +1,6 @@
 package health
 
-import (
-	"net/netip"
-)
+import "net/netip"
 
 const (
 	// mostChecks limits the memory of hanging checks, which need about 10 KiB each. Checks that get
