@@ -33,7 +33,8 @@ func (p *clusterDemo) findMistake(ctx context.Context) error {
 		if round.port == 80 {
 			p.story.show("kubectl fairlead test web", output)
 		} else {
-			p.story.show("kubectl fairlead test web | tail -1", output[strings.Index(output, round.want):])
+			_, rest, _ := strings.Cut(output, round.want)
+			p.story.show("kubectl fairlead test web | tail -1", round.want+rest)
 		}
 	}
 	return nil

@@ -120,9 +120,10 @@ func (s *store) update(k key, data []byte, merge bool, may part) (*object, error
 		return nil, apierrors.NewConflict(group, k.name, errors.New("the object has been modified"))
 	}
 	status := o.Object["status"]
-	if may == onlyStatus {
+	switch may {
+	case onlyStatus:
 		o = old.DeepCopy()
-	} else if may == allButStatus {
+	case allButStatus:
 		status = old.Object["status"]
 	}
 	if o.Object["status"] = status; status == nil {

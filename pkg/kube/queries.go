@@ -106,10 +106,10 @@ func (r *queryRound) run(ctx context.Context, nodes []string, take func(*v1alpha
 		return err
 	}
 	defer events.Stop()
-	created := make(chan error, 1)
-	go func() { created <- r.create(ctx, nodes); close(created) }()
+	created, ended := make(chan error, 1), make(chan struct{})
+	go func() { created <- r.create(ctx, nodes); close(ended) }()
 	defer func() {
-		<-created
+		<-ended
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tidyTimeout)
 		defer cancel()
 		_ = queries.DeleteCollection(ctx, metav1.DeleteOptions{}, own) // see SweepQueries

@@ -42,7 +42,7 @@ func (l *Notes) add(object, message string) {
 		i, *l = len(*l), append(*l, Note{Message: message})
 	}
 	if objects := (*l)[i].Objects; object != "" && (len(objects) == 0 || objects[len(objects)-1] != object) {
-		(*l)[i].Objects = append(objects, object)
+		(*l)[i].Objects = append((*l)[i].Objects, object)
 	}
 }
 
