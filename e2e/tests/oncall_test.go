@@ -68,6 +68,10 @@ func TestOnCallFindsTheBrokenStep(t *testing.T) {
 	must(t, err)
 	t.Cleanup(func() { s.Output(context.Background(), holder, "nft", "delete table ip oncall") })
 	waitForTest(t, "tried", false, "broken   firewall      "+holder+": table ip oncall, chain in drops")
+	_, err = s.Output(ctx, holder, "nft",
+		"flush table ip oncall; table ip oncall { chain on { type filter hook forward priority 0; policy drop; }; }")
+	must(t, err)
+	waitForTest(t, "tried", false, "broken   firewall      "+holder+": table ip oncall, chain on drops answers")
 	_, err = s.Output(ctx, holder, "nft", "delete table ip oncall")
 	must(t, err)
 

@@ -17,16 +17,33 @@ import (
 // Way returns the MTU and the source address of the route to another host. The MTU is 0 without such a
 // route, and for an address of this node.
 func (k *Kernel) Way(to netip.Addr) (mtu int, source netip.Addr) {
+	route, link := k.routeTo(to)
+	if link == nil {
+		return 0, netip.Addr{}
+	}
+	source, _ = netip.AddrFromSlice(route.Src)
+	return min(cmp.Or(route.MTU, link.Attrs().MTU), link.Attrs().MTU), source.Unmap()
+}
+
+// LinkTo returns the interface of the route to another host. It is empty without such a route, and for an
+// address of this node.
+func (k *Kernel) LinkTo(to netip.Addr) string {
+	if _, link := k.routeTo(to); link != nil {
+		return link.Attrs().Name
+	}
+	return ""
+}
+
+func (k *Kernel) routeTo(to netip.Addr) (netlink.Route, netlink.Link) {
 	routes, err := k.handle.RouteGet(to.AsSlice())
 	if err != nil || len(routes) == 0 || routes[0].Type != unix.RTN_UNICAST {
-		return 0, netip.Addr{}
+		return netlink.Route{}, nil
 	}
 	link, err := k.handle.LinkByIndex(routes[0].LinkIndex)
 	if err != nil {
-		return 0, netip.Addr{}
+		return netlink.Route{}, nil
 	}
-	source, _ = netip.AddrFromSlice(routes[0].Src)
-	return min(cmp.Or(routes[0].MTU, link.Attrs().MTU), link.Attrs().MTU), source.Unmap()
+	return routes[0], link
 }
 
 // passPriority is the priority of the routing rules of PassOn.

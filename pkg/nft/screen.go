@@ -13,7 +13,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Packet is the first packet of a client's connection to a frontend.
+// Packet is the first packet of a client's connection to a frontend, or the answer to it.
 type Packet struct {
 	To model.Frontend
 	// In is the interface on which the packet arrives, and Index its number. Both may be unknown.
@@ -21,8 +21,10 @@ type Packet struct {
 	Index int
 	// Out is the interface to which the node forwards the packet. Empty: the VIP is local.
 	Out string
+	// AnswerOf makes the packet the answer of a backend, which the node forwards. Out may then be unknown.
+	AnswerOf netip.AddrPort
 
-	from netip.Addr // invalid: any client
+	client netip.Addr // invalid: any client
 }
 
 // Screening tells what the firewalls of other programs do with a Packet.
@@ -62,7 +64,8 @@ type filterChain struct {
 var familyNames = map[byte]string{unix.NFPROTO_INET: "inet", unix.NFPROTO_IPV4: "ip", unix.NFPROTO_IPV6: "ip6"}
 
 const (
-	// ipvsPriority is where IPVS takes packets from the input hook (ip_vs_ops4).
+	// ipvsPriority is where IPVS takes packets from the input hook. It takes answers from the forward hook at
+	// the next priority (ip_vs_ops4).
 	ipvsPriority = 99
 	// maxJumps is NFT_JUMP_STACK_SIZE. maxRules bounds the work for a packet.
 	maxJumps = 16
@@ -108,7 +111,7 @@ func (f *Firewalls) Screen(packet Packet, clients []netip.Addr) (worst Screening
 		found := Screening{Chain: Dropper{Family: familyNames[chain.family], Table: chain.table, Chain: chain.name}}
 		unsure := false
 		for _, client := range clients {
-			packet.from = client
+			packet.client = client
 			ends := f.ends(chain, packet)
 			if ends == dropped {
 				found.Dropped = append(found.Dropped, client)
@@ -116,7 +119,7 @@ func (f *Firewalls) Screen(packet Packet, clients []netip.Addr) (worst Screening
 			unsure = unsure || closed && ends&dropped != 0
 		}
 		if len(found.Dropped) > len(worst.Dropped) {
-			packet.from = netip.Addr{}
+			packet.client = netip.Addr{}
 			ends := f.ends(chain, packet)
 			found.Selective = ends&acceptedByName != 0 || !closed && ends != dropped
 			worst = found
@@ -131,6 +134,9 @@ func (f *Firewalls) Screen(packet Packet, clients []netip.Addr) (worst Screening
 func (p Packet) passes(chain filterChain) bool {
 	if chain.family != unix.NFPROTO_INET && chain.family != p.family() {
 		return false
+	}
+	if p.AnswerOf.IsValid() {
+		return chain.hook == unix.NF_INET_FORWARD && chain.priority <= ipvsPriority
 	}
 	return chain.hook == unix.NF_INET_PRE_ROUTING || p.Out != "" && chain.hook == unix.NF_INET_FORWARD ||
 		p.Out == "" && chain.hook == unix.NF_INET_LOCAL_IN && chain.priority < ipvsPriority

@@ -14,15 +14,18 @@ import (
 // screened describes what the firewalls do with the packets of two clients to port 80 of 192.0.2.10.
 func screened(t *testing.T, out string) string {
 	t.Helper()
+	return fateOf(t, Packet{In: "eth0", Index: 7, Out: out})
+}
+
+func fateOf(t *testing.T, packet Packet) string {
+	t.Helper()
 	firewalls, err := OpenFirewalls("")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer firewalls.Close()
-	found, err := firewalls.Screen(Packet{
-		To: model.Frontend{Addr: netip.MustParseAddr("192.0.2.10"), Port: 80, Proto: model.TCP},
-		In: "eth0", Index: 7, Out: out,
-	}, []netip.Addr{netip.MustParseAddr("10.1.0.1"), netip.MustParseAddr("203.0.113.1")})
+	packet.To = model.Frontend{Addr: netip.MustParseAddr("192.0.2.10"), Port: 80, Proto: model.TCP}
+	found, err := firewalls.Screen(packet, []netip.Addr{netip.MustParseAddr("10.1.0.1"), netip.MustParseAddr("203.0.113.1")})
 	switch {
 	case err != nil:
 		t.Fatal(err)
@@ -100,6 +103,33 @@ func TestKernelPacketsAreFollowedThroughIptables(t *testing.T) {
 			t.Fatalf("%v: %s", err, out)
 		}
 		if got := screened(t, step.out); got != step.want {
+			t.Errorf("after %s: %s, want %s", step.rule, got, step.want)
+		}
+	}
+}
+
+func TestKernelAnswersAreFollowedThroughForwardChains(t *testing.T) {
+	const both = "drops [10.1.0.1 203.0.113.1]"
+	netnstest.Enter(t)
+	answer := Packet{In: "eth1", Out: "eth0", AnswerOf: netip.MustParseAddrPort("10.2.0.5:8080")}
+	for _, step := range []struct{ rule, want string }{
+		{"-P INPUT DROP", "passes"},
+		{"-P FORWARD DROP", both},
+		// The rules of Docker.
+		{"-A FORWARD -o docker0 -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT", both},
+		{"-A FORWARD -i docker0 ! -o docker0 -j ACCEPT", both},
+		{"-A FORWARD -m conntrack --ctstate NEW -j ACCEPT", both},
+		{"-A FORWARD -d 10.2.0.0/16 -j ACCEPT", both},
+		{"-A FORWARD -m conntrack --ctstate SNAT -j ACCEPT", "unsure"},
+		{"-I FORWARD -s 10.2.0.0/16 -j ACCEPT", "passes"},
+		{"-I FORWARD -p tcp -m tcp --syn -j DROP", "passes"},
+		{"-I FORWARD -p tcp -m tcp --sport 8080 -j DROP", both},
+		{"-I FORWARD -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT", "passes"},
+	} {
+		if out, err := exec.Command("iptables-nft", strings.Fields(step.rule)...).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		if got := fateOf(t, answer); got != step.want {
 			t.Errorf("after %s: %s, want %s", step.rule, got, step.want)
 		}
 	}

@@ -14,15 +14,18 @@ const (
 	verdictDrop    = 0
 	verdictAccept  = 1
 	verdictUnknown = 3 // as NF_QUEUE: a program decides
+	stateAnswered  = 2
 	stateNew       = 8
+	statesOfNAT    = 0xc0 // of iptables: SNAT and DNAT
 	flagSYN        = 2
+	flagACK        = 16
 )
 
 // cell is a byte of a packet or of a register.
 type cell struct {
 	value       byte
 	known       bool
-	destination bool // part of the address or the port of the frontend
+	destination bool // part of the address or the port of the frontend, or of the backend that answers
 }
 
 func cells(destination bool, values ...byte) (out []cell) {
@@ -36,9 +39,22 @@ func (p Packet) family() byte {
 	return map[bool]byte{true: unix.NFPROTO_IPV4, false: unix.NFPROTO_IPV6}[p.To.Addr.Is4()]
 }
 
+// stage returns the packet's state in conntrack, and its flags if it is TCP.
+func (p Packet) stage() (state uint16, flags byte) {
+	if p.AnswerOf.IsValid() {
+		return stateAnswered, flagSYN | flagACK
+	}
+	return stateNew, flagSYN
+}
+
 // header returns the IP header or the transport header.
 func (p Packet) header(base uint64) []cell {
 	header, protocol := make([]cell, 40), protocols[p.To.Proto]
+	from, to := cells(false, p.client.AsSlice()...), cells(true, p.To.Addr.AsSlice()...)
+	port, portAt := p.To.Port, 2
+	if p.AnswerOf.IsValid() {
+		from, to, port, portAt = cells(true, p.AnswerOf.Addr().AsSlice()...), from, p.AnswerOf.Port(), 0
+	}
 	switch base {
 	case unix.NFT_PAYLOAD_NETWORK_HEADER:
 		next, source := 6, 8
@@ -46,12 +62,12 @@ func (p Packet) header(base uint64) []cell {
 			next, source = 9, 12
 		}
 		copy(header[next:], cells(false, protocol))
-		copy(header[source:], cells(false, p.from.AsSlice()...))
-		copy(header[source+p.To.Addr.BitLen()/8:], cells(true, p.To.Addr.AsSlice()...))
+		copy(header[source:], from)
+		copy(header[source+p.To.Addr.BitLen()/8:], to)
 	case unix.NFT_PAYLOAD_TRANSPORT_HEADER:
-		copy(header[2:], cells(true, byte(p.To.Port>>8), byte(p.To.Port)))
-		if protocol == unix.IPPROTO_TCP {
-			copy(header[13:], cells(false, flagSYN))
+		copy(header[portAt:], cells(true, byte(port>>8), byte(port)))
+		if _, flags := p.stage(); protocol == unix.IPPROTO_TCP {
+			copy(header[13:], cells(false, flags))
 		}
 	}
 	return header
@@ -72,6 +88,17 @@ func (p Packet) meta(key uint64) []byte {
 		return append([]byte(p.In), make([]byte, unix.IFNAMSIZ)...)[:unix.IFNAMSIZ]
 	case key == unix.NFT_META_OIFNAME && p.Out != "":
 		return append([]byte(p.Out), make([]byte, unix.IFNAMSIZ)...)[:unix.IFNAMSIZ]
+	}
+	return nil
+}
+
+// tracked returns the value of a key of the expression ct, or nil.
+func (p Packet) tracked(key uint64) []byte {
+	switch state, _ := p.stage(); {
+	case key == unix.NFT_CT_STATE:
+		return binary.NativeEndian.AppendUint32(nil, uint32(state))
+	case key == unix.NFT_CT_STATUS && state == stateNew:
+		return make([]byte, 4)
 	}
 	return nil
 }
@@ -104,10 +131,7 @@ func (r *foreignRule) evaluate(_ uint16, expression []byte) {
 	case "meta":
 		r.store(number(unix.NFTA_META_DREG), cells(false, r.packet.meta(number(unix.NFTA_META_KEY))...))
 	case "ct":
-		state := map[uint64][]byte{
-			unix.NFT_CT_STATE: binary.NativeEndian.AppendUint32(nil, stateNew), unix.NFT_CT_STATUS: make([]byte, 4),
-		}
-		r.store(number(unix.NFTA_CT_DREG), cells(false, state[number(unix.NFTA_CT_KEY)]...))
+		r.store(number(unix.NFTA_CT_DREG), cells(false, r.packet.tracked(number(unix.NFTA_CT_KEY))...))
 	case "bitwise":
 		mask, xor := value(unix.NFTA_BITWISE_MASK), value(unix.NFTA_BITWISE_XOR)
 		result := slices.Clone(r.load(number(unix.NFTA_BITWISE_SREG), min(len(mask), len(xor))))
@@ -215,29 +239,38 @@ func (r *foreignRule) lookup(data []byte) {
 
 // match evaluates the most common matches of iptables.
 func (r *foreignRule) match(name string, revision uint32, data []byte) {
-	ports := func(source, destination [2]uint16, plain bool) {
+	state, flags := r.packet.stage()
+	ports := func(client, server [2]uint16, plain bool) {
+		port := r.packet.To.Port
+		if state == stateAnswered {
+			client, server, port = server, client, r.packet.AnswerOf.Port()
+		}
 		if !plain {
 			r.unsure = true
 			return
 		}
-		r.fails = r.packet.To.Port < destination[0] || r.packet.To.Port > destination[1]
-		r.unsure = r.unsure || source != [2]uint16{0, 0xffff}
-		r.named = r.named || destination != [2]uint16{0, 0xffff}
+		r.fails = port < server[0] || port > server[1]
+		r.unsure = r.unsure || client != [2]uint16{0, 0xffff}
+		r.named = r.named || server != [2]uint16{0, 0xffff}
 	}
 	info, _ := xt.Unmarshal(name, xt.TableFamily(r.packet.family()), revision, data) // nil is unknown
 	switch info := info.(type) {
 	case *xt.Comment:
 	case *xt.AddrTypeV1:
-		plain := info.Source == 0 && info.Flags == 0 && r.packet.Out == ""
+		plain := info.Source == 0 && info.Flags == 0 && r.packet.Out == "" && state == stateNew
 		r.fails, r.unsure = plain && info.Dest&uint16(xt.AddrTypeLocal) == 0, r.unsure || !plain
 	case *xt.Tcp:
 		ports(info.SrcPorts, info.DstPorts, info.InvFlags == 0 && info.Option == 0)
-		r.fails = r.fails || info.InvFlags == 0 && flagSYN&info.FlagsMask != info.FlagsCmp
+		r.fails = r.fails || info.InvFlags == 0 && flags&info.FlagsMask != info.FlagsCmp
 	case *xt.Udp:
 		ports(info.SrcPorts, info.DstPorts, info.InvFlags == 0)
 	case *xt.ConntrackMtinfo3:
+		if state == stateAnswered && info.StateMask&statesOfNAT != 0 && info.StateMask&state == 0 {
+			r.unsure = true
+			return
+		}
 		r.fails = info.MatchFlags&uint16(xt.ConntrackState) != 0 &&
-			(info.StateMask&stateNew != 0) == (info.InvertFlags&uint16(xt.ConntrackState) != 0)
+			(info.StateMask&state != 0) == (info.InvertFlags&uint16(xt.ConntrackState) != 0)
 		r.unsure = r.unsure || info.MatchFlags&^uint16(xt.ConntrackState|xt.ConntrackStateAlias) != 0
 	default:
 		r.fails, r.unsure = name == "rt", true // clients send no routing header

@@ -40,6 +40,16 @@ func (d Dropper) AcceptVIPs() string {
 		"configuration of the firewall (ufw allow to NETWORK)", d.Family, d.Table, d.Chain, address)
 }
 
+// AcceptAnswers returns the remedy for a chain of the forward hook that drops answers of backends.
+func (d Dropper) AcceptAnswers() string {
+	command := fmt.Sprintf("nft insert rule %s %s %s ct state established,related accept", d.Family, d.Table, d.Chain)
+	if program := map[string]string{"ip": "iptables", "ip6": "ip6tables"}[d.Family]; program != "" && d.Chain == "FORWARD" {
+		command = program + " -I FORWARD -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT"
+	}
+	return "let the chain accept established connections: " + command + ", and add the same rule to the " +
+		"configuration of the firewall"
+}
+
 // Exists reports whether the calling thread's network namespace has the table inet NAME. The default
 // name is DefaultTable.
 func Exists(_ context.Context, name string) (bool, error) {

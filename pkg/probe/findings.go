@@ -83,6 +83,8 @@ type VIPFindings struct {
 // PortFindings are what a node saw of one frontend.
 type PortFindings struct {
 	Firewall Firewall `json:"firewall"`
+	// Answers names a chain that drops answers of the backends.
+	Answers Firewall `json:"answers,omitzero"`
 	// Unplanned says why the node's plan lacks the frontend, and Missing what the kernel lacks of the plan.
 	Unplanned string `json:"unplanned,omitempty"`
 	Missing   string `json:"missing,omitempty"`

@@ -164,6 +164,8 @@ func (j *judge) firewall(node string, port *PortFindings) Step {
 	switch {
 	case wall.Unread != "":
 		return step("", Untried, "%s", wall.Unread)
+	case (!all || wall.Selective) && port.Answers.Chain != "":
+		return j.droppedAnswers(node, port.Answers)
 	case wall.Chain == "":
 		return step("", OK, "no rule of nftables drops the packets")
 	case len(wall.Dropped) == 0:
@@ -176,6 +178,17 @@ func (j *judge) firewall(node string, port *PortFindings) Step {
 		return step("", OK, "%s admits chosen clients", wall.Chain)
 	}
 	return found(Warning, "some clients")
+}
+
+// droppedAnswers only warns if the caller got an answer through the node. A caller with the VIP as its own
+// address is on that node, and its answers are not forwarded.
+func (j *judge) droppedAnswers(node string, wall Firewall) Step {
+	state := Broken
+	if j.call.Outcome == Answered && j.call.From != j.addr {
+		state = Warning
+	}
+	return step("", state, "%s drops answers of the backends", wall.Chain).
+		because(reason.AnswersDropped.For(node, wall.Chain, wall.Remedy))
 }
 
 func (j *judge) tables(node string, port *PortFindings) Step {

@@ -130,6 +130,14 @@ var cases = map[string]struct {
 
 	"a firewall that admits only the caller's network": {func(s *scene) { s.firewall(false, s.clients()...) },
 		"broken firewall", "open it"},
+	"a firewall that drops answers": {func(s *scene) { s.silent(); s.port.Answers = Firewall{Chain: "chain on", Remedy: "open it"} },
+		"failed this machine, broken firewall", "drops answers of the backends in chain on"},
+	"an answer that passes in spite of the rules": {func(s *scene) {
+		s.port.Answers = Firewall{Chain: "chain on", Remedy: "open it"}
+	}, "warning firewall", "drops answers"},
+	"an answer to the holder itself": {func(s *scene) {
+		s.call.From, s.port.Answers = addressOf(s.way.VIP), Firewall{Chain: "chain on", Remedy: "open it"}
+	}, "broken firewall", "drops answers"},
 	"a firewall that admits chosen clients": {func(s *scene) { s.firewall(true, s.clients()...) }, "", "chosen clients"},
 	"a firewall that has not chosen the caller": {func(s *scene) { s.silent(); s.firewall(true, s.call.From) },
 		"failed this machine, broken firewall", "drops packets of 172.16.0.9"},

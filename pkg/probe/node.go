@@ -45,6 +45,8 @@ type Kernel interface {
 	LacksRoute(link string, router, vip netip.Addr) bool
 	// Screen tells what the firewalls do with packets of clients that arrive on an interface.
 	Screen(link string, clients map[model.Frontend][]netip.Addr) map[model.Frontend]Firewall
+	// ScreenAnswers returns a chain that surely drops the answers of a backend to all clients, if there is one.
+	ScreenAnswers(link string, to model.Frontend, backends []netip.AddrPort, clients []netip.Addr) Firewall
 	// Server returns the IPVS service of a frontend. The error names what the kernel lacks for the frontend.
 	Server(model.Frontend) (model.Server, error)
 }
@@ -125,7 +127,7 @@ func (l *look) start(ctx context.Context, work *sync.WaitGroup) {
 		work.Go(func() { port.Backends = l.tries.backends(ctx, part, keyOf(l.addr, f), f.HealthCheck) })
 		work.Go(func() { l.readTables(ctx, keyOf(l.addr, f), port) })
 	}
-	work.Go(l.screen)
+	work.Go(func() { l.screen(part) })
 }
 
 // linkOf returns the interface that has the network of an address.
@@ -231,71 +233,4 @@ func (l *look) compare(key model.Frontend, port *PortFindings) {
 	} else if planned.TakesConnections() && port.Active == 0 {
 		port.Missing = "IPVS has none of the backends"
 	}
-}
-
-// entrance returns the interface on which packets of clients arrive, or "" if there may be several.
-func (l *look) entrance() string {
-	if l.vip.Spec.OnLAN() {
-		return l.found.Interface
-	}
-	var links []string
-	for _, name := range l.found.Routers {
-		router, _ := netip.ParseAddr(name) // an invalid address has no link
-		link, _ := l.linkOf(router)
-		links = append(links, link)
-	}
-	if links = slices.Compact(links); len(links) != 1 {
-		return ""
-	}
-	return links[0]
-}
-
-// screen follows packets of clients through the node's firewalls.
-func (l *look) screen() {
-	clients := map[model.Frontend][]netip.Addr{}
-	for _, f := range l.frontends {
-		clients[keyOf(l.addr, f)] = clientsOf(l.addr, f)
-		for _, caller := range l.question.Callers[:min(len(l.question.Callers), maxVIPs)] {
-			if caller.Is4() == l.addr.Is4() && caller.IsValid() {
-				clients[keyOf(l.addr, f)] = append(clients[keyOf(l.addr, f)], caller)
-			}
-		}
-	}
-	firewalls := l.kernel.Screen(l.entrance(), clients)
-	for _, f := range l.frontends {
-		l.found.Ports[portOf(f)].Firewall = firewalls[keyOf(l.addr, f)]
-	}
-}
-
-// clientsOf returns addresses that stand for the clients of a frontend: the middle of each of the first source
-// ranges, since nodes and routers are mostly at the ends. Without ranges it returns an address of a foreign
-// network (RFC 5737, RFC 3849), and one of the VIP's own network.
-func clientsOf(vip netip.Addr, f *v1alpha1.Frontend) (clients []netip.Addr) {
-	const most = 8
-	for _, network := range rangesOf(vip, f) {
-		bytes, bits := network.Addr().AsSlice(), network.Bits()
-		if !network.IsSingleIP() {
-			bytes[bits/8] |= 0x80 >> (bits % 8)
-		}
-		if middle, _ := netip.AddrFromSlice(bytes); bits > 0 && len(clients) < most {
-			clients = append(clients, middle)
-		}
-	}
-	switch {
-	case len(clients) > 0:
-		return clients
-	case vip.Is4():
-		return []netip.Addr{netip.MustParseAddr("203.0.113.77"), vip}
-	}
-	return []netip.Addr{netip.MustParseAddr("2001:db8:7777::77"), vip}
-}
-
-// rangesOf returns the source ranges of a frontend in the family of its VIP.
-func rangesOf(vip netip.Addr, f *v1alpha1.Frontend) (ranges []netip.Prefix) {
-	for _, text := range f.SourceRanges {
-		if network, err := netip.ParsePrefix(text); err == nil && network.Addr().Is4() == vip.Is4() {
-			ranges = append(ranges, network.Masked())
-		}
-	}
-	return ranges
 }

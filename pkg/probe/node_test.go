@@ -90,6 +90,10 @@ func (f *fakeNode) Screen(string, map[model.Frontend][]netip.Addr) map[model.Fro
 	return nil
 }
 
+func (f *fakeNode) ScreenAnswers(string, model.Frontend, []netip.AddrPort, []netip.Addr) Firewall {
+	return Firewall{}
+}
+
 func (f *fakeNode) Server(key model.Frontend) (model.Server, error) {
 	if time.Now().Before(f.repaired) {
 		return model.Server{}, errors.New("IPVS has no service")

@@ -30,10 +30,11 @@ var (
 
 // The node that serves.
 var (
-	FirewallDrops = &Reason{Sentence: "the firewall of node %s drops packets of %s to the VIP in %s", Remedy: "%s"}
-	Unplanned     = &Reason{Sentence: "%s", Remedy: "correct the settings of the port"}
-	NotAsWished   = &Reason{Sentence: "%s", Remedy: "follow that advice, or set the forwarding that is in force"}
-	KernelLacks   = &Reason{Sentence: "the kernel of node %s lacks what its speaker has planned",
+	FirewallDrops  = &Reason{Sentence: "the firewall of node %s drops packets of %s to the VIP in %s", Remedy: "%s"}
+	AnswersDropped = &Reason{Sentence: "the firewall of node %s drops answers of the backends in %s", Remedy: "%s"}
+	Unplanned      = &Reason{Sentence: "%s", Remedy: "correct the settings of the port"}
+	NotAsWished    = &Reason{Sentence: "%s", Remedy: "follow that advice, or set the forwarding that is in force"}
+	KernelLacks    = &Reason{Sentence: "the kernel of node %s lacks what its speaker has planned",
 		Remedy: "read the speaker's log, and look for a program that removes IPVS services or nftables rules " +
 			"(fairlead-speaker check)"}
 	TunnelClosed = &Reason{Sentence: "tunnels to %s fail, so connections to the backends there are masqueraded: " +

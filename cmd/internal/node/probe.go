@@ -115,6 +115,31 @@ func (p probed) Screen(link string, clients map[model.Frontend][]netip.Addr) map
 	return results
 }
 
+func (p probed) ScreenAnswers(link string, to model.Frontend, backends []netip.AddrPort, clients []netip.Addr) probe.Firewall {
+	if p.node.Isolated() {
+		return probe.Firewall{} // the host forwards both directions, and Screen has seen the chains
+	}
+	firewalls, err := nft.OpenFirewalls(p.node.Table)
+	if err != nil {
+		return probe.Firewall{} // Screen reports the error
+	}
+	defer firewalls.Close()
+	for _, backend := range backends {
+		packet := nft.Packet{To: to, In: p.Host.LinkTo(backend.Addr()), Out: link, AnswerOf: backend}
+		if packet.In == "" {
+			continue // the node does not forward its own answers
+		}
+		if found, err := firewalls.Screen(packet, clients); err == nil && len(found.Dropped) == len(clients) {
+			remedy := found.Chain.AcceptAnswers()
+			if !p.node.standalone() {
+				remedy += "; the chain must also pass new connections to the networks of pods"
+			}
+			return probe.Firewall{Chain: found.Chain.String(), Remedy: remedy, Dropped: found.Dropped}
+		}
+	}
+	return probe.Firewall{}
+}
+
 // opening returns how a chain admits a packet.
 func opening(chain nft.Dropper, packet nft.Packet) string {
 	if packet.Out != "" {
