@@ -25,7 +25,7 @@ var (
 var (
 	NotAnnounced = &Reason{codeNotAnnounced, silent, "no speaker has announced it",
 		"look whether the pods of DaemonSet fairlead-speaker run"}
-	NoHolder   = &Reason{codeNotAnnounced, silent, "no node holds it", ""}
+	NoHolder   = &Reason{codeNotAnnounced, silent, "no node holds it", "kubectl fairlead status shows whether the speakers work"}
 	HolderLost = &Reason{codeNotAnnounced, silent, "no node holds it. Last holder %s: %s", ""}
 	NotYet     = &Reason{codeNotAnnounced, silent + " yet",
 		"node %s is the holder but has not announced the address yet", ""}

@@ -243,7 +243,8 @@ func TestExplainDescribesTheStateOfAVIP(t *testing.T) {
 				f.Heartbeats, f.HolderLeases, f.Unread = nil, nil, []string{"leases is forbidden"}
 			}},
 		{name: "holder Lease of an old epoch",
-			want: "192.0.2.10 does not answer: no node holds it.\n", change: func(f *Facts) {
+			want: "192.0.2.10 does not answer: no node holds it: kubectl fairlead status shows whether the speakers work.\n",
+			change: func(f *Facts) {
 				f.HolderLeases["192.0.2.10"] = election.Holding{Holder: election.Identity{
 					Node: "n2", Epoch: "before",
 				}}
