@@ -121,6 +121,7 @@ func (s *store) update(k key, data []byte, merge bool, may part) (*object, error
 	}
 	status := o.Object["status"]
 	switch may {
+	case everything:
 	case onlyStatus:
 		o = old.DeepCopy()
 	case allButStatus:
