@@ -1,8 +1,8 @@
 // Package health checks whether backends answer.
 //
 // The package owns the goroutines that run the checks and the connections that the checks open, in
-// the network namespace of the process. It does not know the purpose of a backend and changes no
-// other state. The caller that reads a Verdict decides what to do.
+// the network namespace of the process. The package changes no other state.
+// The caller reads each Verdict, and decides what to do with the backend.
 //
 // The package does not promise that a verdict is newer than the Interval and Timeout of its check.
 // If more checks are due than Config.MaxChecks allows, some checks start late, first those of

@@ -23,8 +23,8 @@ func (a *Allocator) Deadlocked(service Requester) (families []pool.Family) {
 	return families
 }
 
-// waitsForItself follows the addresses from their users to the addresses that the users wait for. The
-// exchange needs pools that give each Service the address that it waits for.
+// waitsForItself follows a chain: a Service waits for an address, and the user of that address waits for the
+// next address. The chain counts only if the pools would give each Service the address that the Service wants.
 func (a *Allocator) waitsForItself(r *Request, want *AddressRequest) bool {
 	service, seen := r.Requester, map[netip.Addr]bool{}
 	for want != nil && want.Replaces && want.Address.IsValid() && !seen[want.Address] {
