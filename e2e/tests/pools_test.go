@@ -100,11 +100,19 @@ func waitForDeletion(t *testing.T, s *scenario.Scenario, pool string) {
 // requests to an address.
 func TestARenamedPoolLosesNoRequest(t *testing.T) {
 	s, ctx := connect(t)
+	// Of two pools that were created in the same second, the first name counts as the older one.
+	const before, after = "first", "second"
 	createPool := func(name string) {
 		_, err := s.CreatePool(ctx, name, "10.87.101.0/28", "fd87::101:0/124")
 		must(t, err)
+		t.Cleanup(func() {
+			err := s.Fairlead.FairleadV1alpha1().VIPPools().Delete(context.Background(), name, metav1.DeleteOptions{})
+			if !apierrors.IsNotFound(err) {
+				must(t, err)
+			}
+		})
 	}
-	createPool("before")
+	createPool(before)
 	addresses := webService(t, s, "renamed", "n1")
 	for _, addr := range addresses {
 		s.WaitForAnswer(t, "client", addr, 80)
@@ -113,15 +121,11 @@ func TestARenamedPoolLosesNoRequest(t *testing.T) {
 		scenario.URLs(addresses)...)
 	must(t, err)
 	must(t, scenario.Until(withTimeout(ctx, t), probe.Up))
-	createPool("after")
-	waitForPool(t, s, "after", v1alpha1.PoolReasonOverlap)
-	must(t, s.Fairlead.FairleadV1alpha1().VIPPools().Delete(ctx, "before", metav1.DeleteOptions{}))
-	waitForDeletion(t, s, "before")
-	t.Cleanup(func() {
-		must(t, s.Fairlead.FairleadV1alpha1().VIPPools().Delete(context.Background(), "after",
-			metav1.DeleteOptions{}))
-	})
-	wantService(t, s, "renamed", fmt.Sprintf(`has %s from VIPPool "after"`, addresses[0]))
+	createPool(after)
+	waitForPool(t, s, after, v1alpha1.PoolReasonOverlap)
+	must(t, s.Fairlead.FairleadV1alpha1().VIPPools().Delete(ctx, before, metav1.DeleteOptions{}))
+	waitForDeletion(t, s, before)
+	wantService(t, s, "renamed", fmt.Sprintf("has %s from VIPPool %q", addresses[0], after))
 	seen, err := probe.Stop()
 	must(t, err)
 	for _, summary := range seen {
