@@ -165,7 +165,8 @@ type Frontend struct {
 	// +optional
 	Share *Share `json:"share,omitempty"`
 	// sourceRanges are the networks whose clients may connect, as CIDRs of the VIP's family. If
-	// empty, all clients may connect.
+	// empty, all clients may connect. With proxyProtocol the controller adds the entry
+	// "only-with-proxy-protocol", for which older speakers keep the port closed.
 	// +listType=atomic
 	// +optional
 	SourceRanges []string `json:"sourceRanges,omitempty"`
@@ -179,6 +180,9 @@ type Frontend struct {
 	// forwarding of packets to the backends, as in the pool.
 	// +optional
 	Forwarding Forwarding `json:"forwarding,omitempty"`
+	// proxyProtocol is the version of the header that tells backends the client, as in the pool.
+	// +optional
+	ProxyProtocol ProxyProtocol `json:"proxyProtocol,omitempty"`
 	// externalTrafficPolicy of the Service. With Local, only nodes with a ready pod of the Service
 	// can hold the VIP. The holder sends connections only to its own pods, and the pods see the
 	// client's address. The policy applies only to backends of kind Pods.

@@ -187,6 +187,13 @@ type VIPPoolSpec struct {
 	// +optional
 	Forwarding Forwarding `json:"forwarding,omitempty"`
 
+	// proxyProtocol makes each connection to a TCP port begin with a header of the PROXY protocol, which
+	// tells the backend the client's address. The backends must expect the header, and the nodes need
+	// the relay (DaemonSet fairlead-relay). Such ports are masqueraded, whatever forwarding says. If
+	// empty, backends get no header.
+	// +optional
+	ProxyProtocol ProxyProtocol `json:"proxyProtocol,omitempty"`
+
 	// serviceBackends are the kinds of backends that a Service can choose with the annotation
 	// fairlead.dev/backend. If empty, a Service can choose Pods and NodePort. Nodes allows
 	// everybody who can create a Service to open any port of the nodes to the network. If the

@@ -819,6 +819,16 @@ spec:
                 maximum: 1000000
                 minimum: -1000000
                 type: integer
+              proxyProtocol:
+                description: |-
+                  proxyProtocol makes each connection to a TCP port begin with a header of the PROXY protocol, which
+                  tells the backend the client's address. The backends must expect the header, and the nodes need
+                  the relay (DaemonSet fairlead-relay). Such ports are masqueraded, whatever forwarding says. If
+                  empty, backends get no header.
+                enum:
+                - v1
+                - v2
+                type: string
               reclaim:
                 default: Retain
                 description: |-

@@ -585,6 +585,13 @@ spec:
                       - UDP
                       - SCTP
                       type: string
+                    proxyProtocol:
+                      description: proxyProtocol is the version of the header that
+                        tells backends the client, as in the pool.
+                      enum:
+                      - v1
+                      - v2
+                      type: string
                     scheduler:
                       description: scheduler that chooses the backend of a new connection,
                         as in the pool.
@@ -648,7 +655,8 @@ spec:
                     sourceRanges:
                       description: |-
                         sourceRanges are the networks whose clients may connect, as CIDRs of the VIP's family. If
-                        empty, all clients may connect.
+                        empty, all clients may connect. With proxyProtocol the controller adds the entry
+                        "only-with-proxy-protocol", for which older speakers keep the port closed.
                       items:
                         type: string
                       type: array
