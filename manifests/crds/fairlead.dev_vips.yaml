@@ -339,6 +339,7 @@ spec:
                       - Transparent
                       - Direct
                       - Tunnel
+                      - ServiceProxy
                       type: string
                     healthCheck:
                       description: healthCheck of the backends, as in the pool.

@@ -100,8 +100,9 @@ var fileSchema = sync.OnceValue(func() *schema {
 	affinity.Minimum, affinity.Maximum = number(0), number(86400)
 
 	forwarding := frontend.Properties["forwarding"]
+	forwarding.clusterOnly = []string{string(v1alpha1.ForwardServiceProxy)}
 	forwarding.Enum = slices.DeleteFunc(forwarding.Enum, func(way string) bool {
-		return way == string(v1alpha1.ForwardTransparent) // is for pods
+		return way == string(v1alpha1.ForwardTransparent) || way == string(v1alpha1.ForwardServiceProxy) // are for pods
 	})
 
 	frontend.Properties["sourceRanges"].whenEmpty = "all clients may connect"

@@ -109,6 +109,10 @@ vips:
 		{"backends of a cluster", frontend("backends: {kind: Pods}"), []string{
 			path + `backends.kind: "Pods" is not possible: use one of Static, Nodes`,
 		}},
+		{"forwarding by the service proxy", frontend("forwarding: ServiceProxy, " + servers), []string{
+			path + `forwarding: "ServiceProxy" needs the Services of a cluster, which a file does not have: ` +
+				`use one of Masquerade, Direct, Tunnel`,
+		}},
 		{"forwarding to pods", frontend("forwarding: Transparent, " + servers), []string{
 			path + `forwarding: "Transparent" is not possible: use one of Masquerade, Direct, Tunnel`,
 		}},

@@ -37,7 +37,7 @@ type schema struct {
 	// Rules are the CEL rules. Only their messages are read.
 	Rules []struct{ Message string } `json:"x-kubernetes-validations"`
 
-	// clusterOnly are fields that have no meaning in a file.
+	// clusterOnly are fields or values that have no meaning in a file.
 	clusterOnly []string
 	// whenEmpty says what a field without a value, or an empty list, means.
 	whenEmpty string
@@ -224,6 +224,9 @@ func (s *schema) checkText(p *Problems, path string, node *goyaml.Node) any {
 	switch {
 	case node.Style&quoted == 0 && yamlfile.Lookalike(text) != "" || strings.Contains(text, yamlfile.NotUTF8):
 		p.Add(path, "%s contains %s", excerpt(text), yamlfile.Lookalike(text))
+	case slices.Contains(s.clusterOnly, text):
+		p.Add(path, "%s needs the Services of a cluster, which a file does not have: use one of %s",
+			excerpt(text), strings.Join(s.Enum, ", "))
 	case len(s.Enum) > 0:
 		p.Add(path, "%s is not possible: use one of %s", excerpt(text), strings.Join(s.Enum, ", "))
 	case s.MaxLength != nil && length > *s.MaxLength:

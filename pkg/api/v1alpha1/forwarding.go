@@ -3,7 +3,7 @@ package v1alpha1
 // Forwarding is the way in which packets travel from the holder of a VIP to a backend. Forwarding
 // also decides which address the backend sees as the client.
 //
-// +kubebuilder:validation:Enum=Masquerade;Transparent;Direct;Tunnel
+// +kubebuilder:validation:Enum=Masquerade;Transparent;Direct;Tunnel;ServiceProxy
 type Forwarding string
 
 // The ways of forwarding.
@@ -26,4 +26,8 @@ const (
 	// 2003, RFC 2473, RFC 4213). The backend may therefore be in another network, and an IPv6 VIP
 	// may have backends with only an IPv4 address.
 	ForwardTunnel Forwarding = "Tunnel"
+	// ForwardServiceProxy leaves the balancing to the cluster's service proxy: kube-proxy, or what
+	// replaces it. Fairlead announces the VIP and closes its other ports. The status of the Service
+	// has ipMode VIP, so the service proxy of each node also takes the connections of its pods.
+	ForwardServiceProxy Forwarding = "ServiceProxy"
 )

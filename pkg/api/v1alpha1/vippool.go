@@ -184,8 +184,16 @@ type VIPPoolSpec struct {
 	// Transparent is for pods. Direct and Tunnel need backends that are nodes (the kinds Nodes and
 	// Static, and pods on the host network) and that listen on the port of the Service. For other
 	// backends the speaker uses Masquerade, and an event of the VIP states the reason.
+	// With ServiceProxy, Fairlead only announces the VIP, and kube-proxy or its replacement balances.
 	// +optional
 	Forwarding Forwarding `json:"forwarding,omitempty"`
+
+	// allowServiceProxy lets a Service choose ServiceProxy with the annotation
+	// fairlead.dev/forwarding. The service proxy then takes the connections of all pods to the
+	// Service's address, even if another host has that address. A pool whose own forwarding is
+	// ServiceProxy needs no such permission.
+	// +optional
+	AllowServiceProxy bool `json:"allowServiceProxy,omitempty"`
 
 	// proxyProtocol makes each connection to a TCP port begin with a header of the PROXY protocol, which
 	// tells the backend the client's address. The backends must expect the header, and the nodes need

@@ -121,6 +121,13 @@ spec:
                     minimum: 0
                     type: integer
                 type: object
+              allowServiceProxy:
+                description: |-
+                  allowServiceProxy lets a Service choose ServiceProxy with the annotation
+                  fairlead.dev/forwarding. The service proxy then takes the connections of all pods to the
+                  Service's address, even if another host has that address. A pool whose own forwarding is
+                  ServiceProxy needs no such permission.
+                type: boolean
               announce:
                 description: |-
                   announce lists the ways in which clients find the VIPs of this pool. LAN: one node holds a VIP,
@@ -355,11 +362,13 @@ spec:
                   Transparent is for pods. Direct and Tunnel need backends that are nodes (the kinds Nodes and
                   Static, and pods on the host network) and that listen on the port of the Service. For other
                   backends the speaker uses Masquerade, and an event of the VIP states the reason.
+                  With ServiceProxy, Fairlead only announces the VIP, and kube-proxy or its replacement balances.
                 enum:
                 - Masquerade
                 - Transparent
                 - Direct
                 - Tunnel
+                - ServiceProxy
                 type: string
               healthCheck:
                 description: healthCheck of the backends. If empty, only the readiness
