@@ -24,6 +24,7 @@ import (
 // testbed contains the servers of BenchmarkDatapath and the balancers in front of them.
 type testbed struct {
 	*scenario.Scenario
+	nodes    []string // of the backends
 	backends []addressPair
 	paths    [bothFamilies][]path
 	others   []string // cluster IPs of the other Services
@@ -72,8 +73,8 @@ const (
 
 func newTestbed(b *testing.B, s *scenario.Scenario) *testbed {
 	b.Helper()
-	c := &testbed{Scenario: s}
-	for _, node := range []string{nodeBackend1, nodeBackend2} {
+	c := &testbed{Scenario: s, nodes: []string{nodeBackend1, nodeBackend2}}
+	for _, node := range c.nodes {
 		s.Serve(b, node, fmt.Sprintf("tcp:%d", portLines), fmt.Sprintf("udp:%d", portLines),
 			fmt.Sprintf("chargen:%d", portBulk))
 		c.backends = append(c.backends, c.addressesOf(b, node))
@@ -128,7 +129,7 @@ func (c *testbed) removeFairlead(b *testing.B, node string) {
 
 // addService creates a Service for the servers. The servers are on the network of the nodes, and a
 // VIP may be on the same nodes. So the Service has no selector, and the benchmark writes the
-// endpoints. change modifies the Service before its creation.
+// endpoints. change modifies the Service before its creation, and may add a selector.
 func (c *testbed) addService(
 	ctx context.Context, name string, change func(*corev1.Service),
 ) (*corev1.Service, error) {
@@ -145,8 +146,8 @@ func (c *testbed) addService(
 		service.Spec.Selector, service.Spec.Ports = nil, ports
 		change(service)
 	}))
-	if err != nil {
-		return nil, err
+	if err != nil || service.Spec.Selector != nil {
+		return service, err
 	}
 	for _, family := range service.Spec.IPFamilies {
 		if err := c.addEndpoints(ctx, service, family); err != nil {
@@ -174,7 +175,7 @@ func (c *testbed) addEndpoints(
 			Name: &port.Name, Port: &port.Port, Protocol: &port.Protocol,
 		})
 	}
-	for i, node := range []string{nodeBackend1, nodeBackend2} {
+	for i, node := range c.nodes {
 		addr := c.backends[i][ipv4]
 		if of == corev1.IPv6Protocol {
 			addr = c.backends[i][ipv6]

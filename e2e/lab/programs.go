@@ -140,7 +140,9 @@ func loadCommand() *cobra.Command {
 	}
 	flags := command.Flags()
 	flags.StringVar(&measure, "measure", string(load.Connect),
-		"connect, request, datagram, transfer, flow or hold")
+		"connect, request, datagram, transfer, flow, kernel, open or hold")
+	flags.TextVar(&options.From, "from", netip.Addr{},
+		"for kernel and open: source address for the first target. Each further target has the next")
 	flags.IntVar(&options.Connections, "connections", 8, "number of parallel connections")
 	flags.DurationVar(&options.For, "for", time.Second,
 		"time for each target in a round")

@@ -13,6 +13,9 @@ import (
 // (net.core.netdev_max_backlog).
 const flowBatch = 64
 
+// firstPort is the lowest source port.
+const firstPort = 1024
+
 // flows creates TCP connections that end with the refusal of their first packet (RFC 9293, section
 // 3.5.2).
 type flows struct {
@@ -21,25 +24,27 @@ type flows struct {
 	target netip.AddrPort
 }
 
-func newFlows(target netip.AddrPort) (*flows, error) {
-	family, to := unix.AF_INET6, unix.Sockaddr(&unix.SockaddrInet6{Addr: target.Addr().As16()})
-	if target.Addr().Is4() {
-		family, to = unix.AF_INET, &unix.SockaddrInet4{Addr: target.Addr().As4()}
-	}
-	fd, err := unix.Socket(family, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_TCP)
+// newFlows opens a raw socket. If from is invalid, the kernel chooses the source.
+func newFlows(protocol int, from netip.Addr, target netip.AddrPort) (*flows, error) {
+	family, to := socketAddress(target.Addr())
+	fd, err := unix.Socket(family, unix.SOCK_RAW|unix.SOCK_CLOEXEC, protocol)
 	if err != nil {
 		return nil, fmt.Errorf("raw socket: %w", err)
 	}
 	f := &flows{fd: fd, target: target}
 	timeout := unix.NsecToTimeval(operationTimeout.Nanoseconds())
 	err = unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &timeout)
+	if err == nil && from.IsValid() {
+		_, source := socketAddress(from)
+		err = unix.Bind(fd, source)
+	}
 	if err == nil {
 		err = unix.Connect(fd, to)
 	}
 	if err == nil {
 		var name unix.Sockaddr
 		if name, err = unix.Getsockname(fd); err == nil {
-			f.source = netip.AddrPortFrom(addressOf(name), uint16(1024+rand.IntN(60000)))
+			f.source = netip.AddrPortFrom(addressOf(name), uint16(firstPort+rand.IntN(60000)))
 		}
 	}
 	if err != nil {
@@ -47,6 +52,13 @@ func newFlows(target netip.AddrPort) (*flows, error) {
 		return nil, fmt.Errorf("raw socket to %s: %w", target.Addr(), err)
 	}
 	return f, nil
+}
+
+func socketAddress(addr netip.Addr) (family int, name unix.Sockaddr) {
+	if addr.Is4() {
+		return unix.AF_INET, &unix.SockaddrInet4{Addr: addr.As4()}
+	}
+	return unix.AF_INET6, &unix.SockaddrInet6{Addr: addr.As16()}
 }
 
 func addressOf(name unix.Sockaddr) netip.Addr {
@@ -67,7 +79,7 @@ func (f *flows) batch() (int64, error) {
 		if _, err := unix.Write(f.fd, syn(f.source, f.target)); err != nil {
 			return 0, fmt.Errorf("send: %w", err)
 		}
-		f.source = netip.AddrPortFrom(f.source.Addr(), max(f.source.Port()+1, 1024))
+		f.nextPort()
 	}
 	var packet [256]byte
 	for refused := 0; refused < flowBatch; {
@@ -76,16 +88,24 @@ func (f *flows) batch() (int64, error) {
 			return 0, fmt.Errorf("%d of %d connections were not refused: %w",
 				flowBatch-refused, flowBatch, err)
 		}
-		header := packet[:n]
-		if f.target.Addr().Is4() {
-			// A raw socket of IPv6 leaves the IP header out (raw(7), RFC 3542, section 3)
-			header = payload(header)
-		}
-		if isReset(header, f.target.Port()) {
+		if f.isRefusal(packet[:n]) {
 			refused++
 		}
 	}
 	return flowBatch, nil
+}
+
+func (f *flows) nextPort() {
+	f.source = netip.AddrPortFrom(f.source.Addr(), max(f.source.Port()+1, firstPort))
+}
+
+// isRefusal reports whether a packet from the socket is a reset of the target.
+func (f *flows) isRefusal(packet []byte) bool {
+	if f.target.Addr().Is4() {
+		// A raw socket of IPv6 leaves the IP header out (raw(7), RFC 3542, section 3)
+		packet = payload(packet)
+	}
+	return isReset(packet, f.target.Port())
 }
 
 // Offsets in a TCP header without options (RFC 9293, section 3.1).
@@ -96,8 +116,7 @@ const (
 	protocolTCP = 6
 )
 
-// syn returns a TCP header with the SYN flag. Its checksum covers the addresses, the length and
-// the protocol, for IPv4 and IPv6 alike (RFC 9293, section 3.1; RFC 8200, section 8.1).
+// syn returns a TCP header with the SYN flag.
 func syn(source, target netip.AddrPort) []byte {
 	header := make([]byte, tcpHeader)
 	binary.BigEndian.PutUint16(header, source.Port())
@@ -105,17 +124,20 @@ func syn(source, target netip.AddrPort) []byte {
 	binary.BigEndian.PutUint32(header[4:], rand.Uint32())
 	header[12], header[13] = tcpHeader/4<<4, flagSYN
 	binary.BigEndian.PutUint16(header[14:], 64240)
-	sum := uint32(protocolTCP + tcpHeader)
-	for _, words := range [][]byte{source.Addr().AsSlice(), target.Addr().AsSlice(), header} {
+	binary.BigEndian.PutUint16(header[16:], checksum(protocolTCP, source.Addr(), target.Addr(), header))
+	return header
+}
+
+// checksum covers the addresses, the length and the protocol, for IPv4 and IPv6 alike (RFC 9293, section
+// 3.1; RFC 8200, section 8.1). It is never 0, which UDP reserves.
+func checksum(protocol int, source, target netip.Addr, header []byte) uint16 {
+	sum := uint32(protocol + len(header))
+	for _, words := range [][]byte{source.AsSlice(), target.AsSlice(), header} {
 		for i := 0; i < len(words); i += 2 {
 			sum += uint32(binary.BigEndian.Uint16(words[i:]))
 		}
 	}
-	for sum > 0xffff {
-		sum = sum>>16 + sum&0xffff
-	}
-	binary.BigEndian.PutUint16(header[16:], ^uint16(sum))
-	return header
+	return uint16(0xffff - sum%0xffff)
 }
 
 // payload returns the data after the header of an IPv4 packet.

@@ -42,6 +42,10 @@ const (
 	// Flow sends SYN packets to a closed port and waits for the refusals. No other program is
 	// involved, so it measures mostly the kernel's work for a new connection. It needs root.
 	Flow Measure = "flow"
+	// Kernel works like Flow, but a round is one burst of packets, and no system call counts: see burst.go.
+	Kernel Measure = "kernel"
+	// Open sends bursts of datagrams from new ports, to fill the tables of connections on their way.
+	Open Measure = "open"
 	// Hold works like Request with a pause after each line, to keep connections open but not busy.
 	// It counts broken connections as failures.
 	Hold Measure = "hold"
@@ -66,7 +70,11 @@ type Options struct {
 	For         time.Duration // each target, each round
 	Rounds      int
 	Size        int // of a line from the client, in bytes. 0 means an empty line
+	// From is the source address of Kernel and Open for the first target. Each further target has the next.
+	From netip.Addr
 }
+
+func (o Options) inBursts() bool { return o.Measure == Kernel || o.Measure == Open }
 
 // Result is the result of one target in one round.
 type Result struct {
@@ -77,7 +85,7 @@ type Result struct {
 	PerSecond float64 `json:"per_second"`
 	Failed    int     `json:"failed,omitempty"`
 	// P50US and P99US are percentiles of the time of an operation, in microseconds. They are
-	// missing for Transfer and Flow.
+	// missing for Transfer, Flow, Kernel and Open.
 	P50US float64 `json:"p50_us,omitempty"`
 	P99US float64 `json:"p99_us,omitempty"`
 }
@@ -85,14 +93,18 @@ type Result struct {
 // Validate returns an error for invalid options or targets.
 func (o Options) Validate(targets []netip.AddrPort) error {
 	switch {
-	case !slices.Contains([]Measure{Connect, Request, Datagram, Transfer, Flow, Hold}, o.Measure):
-		return fmt.Errorf("measure %q: want connect, request, datagram, transfer, flow or hold",
+	case !slices.Contains([]Measure{Connect, Request, Datagram, Transfer, Flow, Kernel, Open, Hold}, o.Measure):
+		return fmt.Errorf("measure %q: want connect, request, datagram, transfer, flow, kernel, open or hold",
 			o.Measure)
+	case o.inBursts() != o.From.IsValid():
+		return fmt.Errorf("measure %s: --from is needed with kernel and open, and only with them", o.Measure)
+	case o.inBursts() && (o.Rounds < 1 || o.Rounds > MaxBursts):
+		return fmt.Errorf("%d rounds of measure %s: want 1 to %d", o.Rounds, o.Measure, MaxBursts)
 	case o.Connections < 1 || o.Connections > MaxConnections:
 		return fmt.Errorf("%d connections: want 1 to %d", o.Connections, MaxConnections)
 	case o.Size < 0 || o.Size > MaxSize:
 		return fmt.Errorf("a line of %d bytes: want 0 to %d", o.Size, MaxSize)
-	case o.For <= 0 || o.Rounds < 1 || o.For*time.Duration(o.Rounds*len(targets)) > MaxTotal:
+	case !o.inBursts() && (o.For <= 0 || o.Rounds < 1 || o.For*time.Duration(o.Rounds*len(targets)) > MaxTotal):
 		return fmt.Errorf("%d rounds of %s for %d targets: want more than nothing, and %s at "+
 			"most in all", o.Rounds, o.For, len(targets), MaxTotal)
 	}
@@ -113,6 +125,18 @@ func (o Options) Validate(targets []netip.AddrPort) error {
 // all operations of a target fail. Every second round uses the reverse order, so that no target
 // always suffers from the same predecessor.
 func Run(ctx context.Context, options Options, targets []netip.AddrPort, w io.Writer) error {
+	take := turn(options.load)
+	if options.inBursts() {
+		burst, end, err := options.burstsFor(targets)
+		if err != nil {
+			return err
+		}
+		defer end()
+		// Writing between the bursts would wake other programs.
+		late := bufio.NewWriterSize(w, 1<<20)
+		defer func() { _ = late.Flush() }()
+		take, w = burst, late
+	}
 	output := json.NewEncoder(w)
 	targets = slices.Clone(targets)
 	for round := range options.Rounds {
@@ -120,7 +144,7 @@ func Run(ctx context.Context, options Options, targets []netip.AddrPort, w io.Wr
 			slices.Reverse(targets)
 		}
 		for _, target := range targets {
-			result, err := options.load(ctx, target)
+			result, err := take(ctx, target)
 			if err != nil {
 				return fmt.Errorf("load %s: %w", target, err)
 			}
@@ -132,6 +156,9 @@ func Run(ctx context.Context, options Options, targets []netip.AddrPort, w io.Wr
 	}
 	return nil
 }
+
+// turn loads a target in one round.
+type turn func(context.Context, netip.AddrPort) (Result, error)
 
 // worker handles one connection at a time. Its operation returns the number of operations or
 // bytes.
@@ -229,7 +256,7 @@ func (o Options) operation(
 		return func() (int64, error) { return 1, connect(ctx, target) }, func() {}, nil
 	}
 	if o.Measure == Flow {
-		flows, err := newFlows(target)
+		flows, err := newFlows(protocolTCP, netip.Addr{}, target)
 		if err != nil {
 			return nil, nil, err
 		}

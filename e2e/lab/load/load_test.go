@@ -91,11 +91,15 @@ func TestLoadIsLimitedToTheLabAndInTime(t *testing.T) {
 		change  func(*Options)
 		targets []netip.AddrPort
 	}{
-		"an unknown measure":   {func(o *Options) { o.Measure = "burn" }, target},
-		"no connection":        {func(o *Options) { o.Connections = 0 }, target},
-		"too many connections": {func(o *Options) { o.Connections = MaxConnections + 1 }, target},
-		"a load for too long":  {func(o *Options) { o.For = MaxTotal }, target},
-		"no rounds":            {func(o *Options) { o.Rounds = 0 }, target},
+		"an unknown measure":      {func(o *Options) { o.Measure = "burn" }, target},
+		"no connection":           {func(o *Options) { o.Connections = 0 }, target},
+		"too many connections":    {func(o *Options) { o.Connections = MaxConnections + 1 }, target},
+		"a load for too long":     {func(o *Options) { o.For = MaxTotal }, target},
+		"no rounds":               {func(o *Options) { o.Rounds = 0 }, target},
+		"bursts without a source": {func(o *Options) { o.Measure = Kernel }, target},
+		"more bursts than ports": {
+			func(o *Options) { o.Measure, o.From, o.Rounds = Open, target[0].Addr(), MaxBursts+1 }, target,
+		},
 		"an address outside of the lab": {
 			func(*Options) {}, []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:80")},
 		},

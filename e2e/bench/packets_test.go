@@ -1,0 +1,188 @@
+package bench
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/fairlead/fairlead/e2e/lab/load"
+	"github.com/fairlead/fairlead/e2e/scenario"
+)
+
+const (
+	burstRounds     = 400
+	idleConnections = 150_000
+	burstSize       = 64
+	unitFlows       = "flow/s"
+)
+
+// BenchmarkPackets measures the kernel's time for a new connection: a SYN from the client to a closed port,
+// and the refusal. The paths take turns with bursts of 64 connections, which last a millisecond or two. So
+// other programs spoil few rounds, and the median of the ratios within the rounds is reliable on a busy machine.
+//
+// The holder first has only a masquerading VIP. Then it has all kinds of VIPs, and a pod behind them, so
+// that its table has the rules for all of them. At last it has many idle connections.
+func BenchmarkPackets(b *testing.B) {
+	s, ctx := connect(b)
+	if nodes, err := s.Nodes(ctx); err != nil || len(nodes) != packetNodes {
+		b.Skipf("needs %d nodes: run make bench-packets", packetNodes)
+	}
+	c := newPacketbed(b, s)
+	masquerading := []duel{
+		{masquerade, c.byVIP(b, masquerade, farPod), c.byKubeProxy(b, farPod)},
+		{"no-vip", c.ends[holderPod], c.ends[plainPod]},
+		{"no-vip-no-candidate", c.ends[idlePod], c.ends[plainPod]},
+	}
+	c.compareBursts(b, "vips=masquerade", masquerading)
+	isolated, err := scenario.Isolated(b.Context(), s, nodeHolder)
+	if must(b, err); !isolated {
+		local := c.byKubeProxy(b, plainPod)
+		c.compareBursts(b, "vips=all", slices.Concat(masquerading, []duel{
+			{transparent, c.byVIP(b, transparent, farPod), masquerading[0].rival},
+			{"direct", c.byVIP(b, "direct", farHost), c.byKubeProxy(b, farHost)},
+			{"masquerade-own-pod", c.byVIP(b, masquerade, holderPod), local},
+			{"transparent-own-pod", c.byVIP(b, transparent, holderPod), local},
+		}))
+	}
+	b.Run(fmt.Sprintf("idle=%d", idleConnections), func(b *testing.B) { c.besideIdle(b, masquerading[0]) })
+}
+
+// duel is a way through Fairlead, and the same way through kube-proxy or a node without Fairlead.
+type duel struct {
+	name        string
+	ours, rival addressPair
+}
+
+func (c *packetbed) compareBursts(b *testing.B, name string, duels []duel) {
+	b.Helper()
+	for _, family := range []ipFamily{ipv4, ipv6} {
+		b.Run(name+"/family="+family.String(), func(b *testing.B) {
+			for _, d := range duels {
+				b.Run("path="+d.name, func(b *testing.B) {
+					for b.Loop() {
+						ours, rival := c.bursts(b, d, family)
+						reportBursts(b, ours, rival)
+					}
+				})
+			}
+		})
+	}
+}
+
+func reportBursts(b *testing.B, ours, rival []float64) {
+	b.ReportMetric(1e6/median(ours), "us")
+	b.ReportMetric(1e6/median(rival), "rival-us")
+	figures{unitFlows: ours}.reportRatio(b, figures{unitFlows: rival})
+}
+
+// bursts returns the rates of both ways, for the rounds in which all connections were refused.
+func (c *packetbed) bursts(b *testing.B, d duel, family ipFamily) (ours, rival []float64) {
+	b.Helper()
+	const warmUp = 5
+	targets := []netip.AddrPort{
+		netip.AddrPortFrom(d.ours[family], portClosed), netip.AddrPortFrom(d.rival[family], portClosed),
+	}
+	results := c.sendBursts(b, load.Kernel, warmUp+burstRounds, targets)
+	for round := range slices.Chunk(results[2*warmUp:], 2) {
+		if round[0].Target != targets[0].String() {
+			slices.Reverse(round)
+		}
+		if round[0].Failed+round[1].Failed == 0 {
+			ours, rival = append(ours, round[0].PerSecond), append(rival, round[1].PerSecond)
+		}
+	}
+	if len(ours) < burstRounds*9/10 {
+		b.Fatalf("only %d of %d rounds have all answers", len(ours), burstRounds)
+	}
+	return ours, rival
+}
+
+// sendBursts sends from new addresses of the client, so that no packet meets an old connection.
+func (c *packetbed) sendBursts(
+	b *testing.B, what load.Measure, rounds int, targets []netip.AddrPort,
+) (results []load.Result) {
+	b.Helper()
+	command := []string{"lab", "load", "--measure", string(what), "--rounds", strconv.Itoa(rounds),
+		"--from", c.newSources(b, targets).String()}
+	for _, target := range targets {
+		command = append(command, target.String())
+	}
+	text, err := c.Output(b.Context(), "client", command...)
+	must(b, err)
+	for line := range strings.Lines(text) {
+		var result load.Result
+		must(b, json.Unmarshal([]byte(line), &result))
+		results = append(results, result)
+	}
+	return results
+}
+
+// besideIdle measures a duel without and with idle connections through both ways. The figure "kept" is the
+// quotient of the two ratios.
+func (c *packetbed) besideIdle(b *testing.B, d duel) {
+	for b.Loop() {
+		c.awaitFewConnections(b)
+		before := medianRatio(c.bursts(b, d, ipv4))
+		c.openIdleConnections(b, d)
+		ours, rival := c.bursts(b, d, ipv4)
+		for _, node := range []string{nodeHolder, nodePlain} {
+			if n := c.connectionsOf(b, node); n < idleConnections {
+				b.Fatalf("conntrack of %s has only %d connections: raise net.netfilter.nf_conntrack_max", node, n)
+			}
+		}
+		reportBursts(b, ours, rival)
+		b.ReportMetric(medianRatio(ours, rival)/before, "kept")
+	}
+}
+
+func medianRatio(ours, rival []float64) float64 {
+	ratios := make([]float64, len(ours))
+	for i := range ours {
+		ratios[i] = ours[i] / rival[i]
+	}
+	return median(ratios)
+}
+
+// awaitFewConnections waits until the holder's IPVS has forgotten the connections of earlier bursts.
+func (c *packetbed) awaitFewConnections(b *testing.B) {
+	b.Helper()
+	ctx := withTimeout(b.Context(), b)
+	must(b, scenario.Until(ctx, func() error {
+		text, err := c.Output(ctx, nodeHolder, "sh", "-c", "sleep 2; "+scenario.Everywhere("ipvsadm -Ln")+
+			` | awk '$1 == "->" {n += $5 + $6} END {print n + 0}'`)
+		if n, _ := strconv.Atoi(text); n > idleConnections/100 {
+			return fmt.Errorf("IPVS has %d connections", n)
+		}
+		return err
+	}))
+}
+
+func (c *packetbed) openIdleConnections(b *testing.B, d duel) {
+	b.Helper()
+	// As on a machine with more than 4 GB. Only a guest lets the lab write these settings.
+	_, _ = c.Output(b.Context(), "fabric", "sh", "-c", "cd /proc/sys/net/netfilter && "+
+		"echo 262144 >nf_conntrack_buckets && echo 1048576 >nf_conntrack_max")
+	for _, node := range []string{nodeHolder, nodePlain} {
+		_, err := c.Output(b.Context(), node, "sh", "-c",
+			scenario.Everywhere("sysctl -qw net.netfilter.nf_conntrack_udp_timeout=300"))
+		must(b, err)
+	}
+	var targets []netip.AddrPort
+	for _, port := range portsIdle {
+		targets = append(targets, netip.AddrPortFrom(d.ours[ipv4], port), netip.AddrPortFrom(d.rival[ipv4], port))
+	}
+	c.sendBursts(b, load.Open, idleConnections/len(portsIdle)/burstSize+1, targets)
+}
+
+func (c *packetbed) connectionsOf(b *testing.B, node string) int {
+	b.Helper()
+	text, err := c.Output(b.Context(), node, "cat", "/proc/sys/net/netfilter/nf_conntrack_count")
+	must(b, err)
+	n, err := strconv.Atoi(text)
+	must(b, err)
+	return n
+}
