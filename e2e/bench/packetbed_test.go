@@ -12,14 +12,15 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // The nodes of BenchmarkPackets. All have kube-proxy in mode nftables, and a pod.
 const (
-	nodeFar     = "n1" // has the backends
+	nodeFar     = "n1" // has the backends, and is a standby
 	nodePlain   = "n2" // has no Fairlead, and balances by kube-proxy
-	nodeHolder  = "n3" // is the only candidate
+	nodeHolder  = "n3" // holds all VIPs
 	nodeIdle    = "n4" // has a speaker, and nothing to do with VIPs
 	packetNodes = 4
 
@@ -48,7 +49,9 @@ func newPacketbed(b *testing.B, s *scenario.Scenario) *packetbed {
 		balanced: parseAddresses("10.87.230.0", "fd87::230:0"), sources: parseAddresses("10.87.2.0", "fd87::2:0"),
 	}
 	c.removeFairlead(b, nodePlain)
-	c.pool = s.TemporaryPool(b, scenario.OnNodes(nodeHolder))
+	c.pool = s.TemporaryPool(b, scenario.OnNodes(nodeHolder, nodeFar), func(spec *v1alpha1.VIPPoolSpec) {
+		spec.PreferredNodes = []v1alpha1.PreferredNodes{{Weight: 100, NodeSelector: *scenario.NodesNamed(nodeHolder)}}
+	})
 	listen := fmt.Sprintf("tcp:%d", portLines)
 	s.Serve(b, farHost, listen)
 	c.nodes, c.backends = []string{farHost}, []addressPair{c.addressesOf(b, farHost)}
@@ -138,6 +141,11 @@ func (c *packetbed) byVIP(b *testing.B, forwarding, backend string) (to addressP
 	must(b, err)
 	if to = addressPair(vips); to[ipv4].Is6() {
 		to[ipv4], to[ipv6] = to[ipv6], to[ipv4]
+	}
+	for _, vip := range vips {
+		if holder, err := c.Holder(withTimeout(b.Context(), b), vip, ""); err != nil || holder != nodeHolder {
+			b.Fatalf("VIP %s is held by %s, want %s: %v", vip, holder, nodeHolder, err)
+		}
 	}
 	c.awaitAnswers(b, to, forwarding != masquerade)
 	return to

@@ -16,6 +16,8 @@ import (
 	"github.com/google/nftables/userdata"
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // outcome says what the kernel does with a valid transaction.
@@ -111,11 +113,7 @@ func (b *batch) addDifference(l *layout, d difference) {
 		b.add(unix.NFT_MSG_NEWTABLE, func(e *netlink.AttributeEncoder) { e.Bytes(tableUserdata, note(l.comment)) })
 		b.addCompiled(l, l.sets)
 	}
-	for i, p := range l.parts {
-		if i == 0 && d.replace || slices.Contains(d.newParts, p.name) {
-			b.addCompiled(l, p.messages)
-		}
-	}
+	unused := b.addParts(l, d)
 	for _, chain := range slices.Sorted(maps.Keys(d.newRanges)) {
 		b.addRanges(chain, l.stamp(rangesPurpose), d.newRanges[chain])
 	}
@@ -124,18 +122,38 @@ func (b *batch) addDifference(l *layout, d difference) {
 	}
 	b.addElements(unix.NFT_MSG_DELSETELEM, d.deletes)
 	b.addElements(unix.NFT_MSG_NEWSETELEM, d.adds)
-	old := slices.Collect(maps.Keys(d.oldRanges))
-	for _, p := range l.parts {
-		if slices.Contains(d.oldParts, p.name) {
-			old = append(old, p.chains...)
-		}
-	}
-	for _, chain := range old { // rules may jump to other old chains
+	for chain := range d.oldRanges {
 		b.addNamed(unix.NFT_MSG_DELRULE, unix.NFTA_RULE_CHAIN, chain)
+		unused = append(unused, chain)
 	}
-	for _, chain := range old {
+	for _, chain := range unused {
 		b.addNamed(unix.NFT_MSG_DELCHAIN, unix.NFTA_CHAIN_NAME, chain)
 	}
+}
+
+// addParts writes all rules anew if a part comes or goes, because parts share chains. The chains that stay
+// keep their hooks, so no packet slips through. It returns the chains that are left without rules.
+func (b *batch) addParts(l *layout, d difference) (unused []string) {
+	if len(d.newParts)+len(d.oldParts) == 0 {
+		return nil
+	}
+	before, wanted := chainsOf(l.among(d.keptParts, d.oldParts)), l.among(d.keptParts, d.newParts)
+	for _, chain := range before {
+		b.addNamed(unix.NFT_MSG_DELRULE, unix.NFTA_RULE_CHAIN, chain)
+	}
+	exists := model.SetOf(before)
+	for _, p := range wanted {
+		for i, chain := range p.chains {
+			if !exists[chain] {
+				exists[chain] = true
+				b.addCompiled(l, p.declared[i:i+1])
+			}
+		}
+	}
+	for _, p := range wanted {
+		b.addCompiled(l, p.messages)
+	}
+	return except(before, chainsOf(wanted))
 }
 
 // frame adds the begin or the end of the transaction.

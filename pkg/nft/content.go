@@ -13,11 +13,12 @@ import (
 type content struct {
 	elements []element          // sorted, without duplicates
 	ranges   map[string]clients // by the chain of the source ranges
-	parts    []string           // the optional parts of the layout, in its order
+	parts    []string           // of the layout, in its order
 }
 
-// partsOf returns the optional parts of the table that a state needs.
-func partsOf(s model.Shared) (parts []string) {
+// partsOf returns the parts of the table that a state needs. A node without VIPs needs none, so its packets
+// meet no hook.
+func partsOf(s model.NodeState) (parts []string) {
 	tunnels := len(s.Wrapped)+len(s.Carriers) > 0
 	for _, part := range []struct {
 		name   string
@@ -35,12 +36,20 @@ func partsOf(s model.Shared) (parts []string) {
 			parts = append(parts, part.name)
 		}
 	}
-	return parts
+	if len(parts)+len(s.VIPs) == 0 {
+		return nil
+	}
+	return withBasic(parts)
+}
+
+// withBasic adds the parts that all others need.
+func withBasic(parts []string) []string {
+	return slices.Concat([]string{"base"}, parts, []string{"hooks"})
 }
 
 func contentOf(s model.NodeState) (content, error) {
 	elements, err := elementsOf(s)
-	return content{elements, rangesOf(s), partsOf(s.Shared)}, err
+	return content{elements, rangesOf(s), partsOf(s)}, err
 }
 
 // changing returns the contents of the table for two states, without the unchanged VIPs. If source
@@ -55,9 +64,9 @@ func changing(from, to model.NodeState) (old, wanted content, err error) {
 			old.ranges, wanted.ranges = rangesOf(from), rangesOf(to)
 		}
 	}
+	old.parts, wanted.parts = partsOf(from), partsOf(to)
 	if !reflect.DeepEqual(from.Shared, to.Shared) {
 		before.Shared, now.Shared = from.Shared, to.Shared
-		old.parts, wanted.parts = partsOf(from.Shared), partsOf(to.Shared)
 		before.Carriers, now.Carriers = nil, nil // one for each pod, and few change
 		for was, is := range model.Changes(onePerPod(from.Carriers), onePerPod(to.Carriers),
 			model.Carrier.Compare) {
@@ -102,6 +111,7 @@ func rangesOf(s model.NodeState) map[string]clients {
 type difference struct {
 	remove    bool // delete the table
 	replace   bool // begin with a table that has only empty sets
+	keptParts []string
 	newParts  []string
 	newRanges map[string]clients
 	// emptied are the sets of networks that change. They get all their elements anew, because
@@ -124,6 +134,7 @@ func (c content) minus(have content) (d difference) {
 	}
 	d.newRanges, d.oldRanges = without(c.ranges, have.ranges), without(have.ranges, c.ranges)
 	d.newParts, d.oldParts = except(c.parts, have.parts), except(have.parts, c.parts)
+	d.keptParts = except(c.parts, d.newParts)
 	for old, wanted := range model.Pairs(have.elements, c.elements, element.compare) {
 		if len(old) == len(wanted) {
 			continue

@@ -140,12 +140,12 @@ func appendForwarding(elements []element, vip *model.VIP) []element {
 			}
 			continue
 		}
-		elements = append(elements, element{set: usedMarks, addr: markKey(f.Mark)})
+		elements = append(elements, element{set: usedMarks, addr: markKey(f.Mark)},
+			frontendElement(f, tunnelled4, tunnelled6))
 		mark := frontendElement(f, unwrapped4, unwrapped6)
 		if !f.Mark.IsUnwrapped() {
 			mark = frontendElement(f, outside4, outside6)
-			elements = append(elements, frontendElement(f, tunnelled4, tunnelled6),
-				frontendElement(f, onesided4, onesided6))
+			elements = append(elements, frontendElement(f, onesided4, onesided6))
 		}
 		if mark.value = fmt.Sprint(uint32(f.Mark)); server.TakesConnections() {
 			elements = append(elements, mark)

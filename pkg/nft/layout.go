@@ -4,6 +4,7 @@ import (
 	_ "embed"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,13 +32,14 @@ type layout struct {
 	version string
 	sets    []message // of all parts: a set without rules costs nothing
 	objects []object
-	parts   []*part // the first is always there
+	parts   []*part
 }
 
-// part is a group of chains that come and go together.
+// part is a group of rules that come and go together. Parts may share a chain, but each has one of its own.
 type part struct {
 	name     string
-	messages []message
+	declared []message // its chains
+	messages []message // its rules, and their anonymous sets
 	chains   []string
 	rules    map[string][]string // the comments of each chain's rules
 }
@@ -76,6 +78,8 @@ func (l *layout) add(m message) {
 		}
 	case unix.NFT_MSG_NEWCHAIN:
 		p.chains = append(p.chains, textOf(attribute(m.attributes, unix.NFTA_CHAIN_NAME)))
+		p.declared = append(p.declared, m)
+		return
 	case unix.NFT_MSG_NEWRULE:
 		chain := textOf(attribute(m.attributes, unix.NFTA_RULE_CHAIN))
 		p.rules[chain] = append(p.rules[chain], l.stamp(commentOf(m.attributes)))
@@ -93,31 +97,48 @@ func (l *layout) named(names ...string) []object {
 	return slices.DeleteFunc(slices.Clone(l.objects), func(o object) bool { return !slices.Contains(names, o.name) })
 }
 
+// among returns the parts that are in one of the lists, in the order of the layout.
+func (l *layout) among(lists ...[]string) []*part {
+	names := slices.Concat(lists...)
+	return slices.DeleteFunc(slices.Clone(l.parts), func(p *part) bool { return !slices.Contains(names, p.name) })
+}
+
+// chainsOf returns the chains of some parts, each once.
+func chainsOf(parts []*part) (chains []string) {
+	for _, p := range parts {
+		chains = append(chains, except(p.chains, chains)...)
+	}
+	return chains
+}
+
+// rulesOf returns the comments of each chain's rules in a table with some parts.
+func rulesOf(parts []*part) map[string][]string {
+	rules := map[string][]string{}
+	for _, p := range parts {
+		for chain, comments := range p.rules {
+			rules[chain] = append(rules[chain], comments...)
+		}
+	}
+	return rules
+}
+
 // recognize returns the parts and source ranges to which the rules of a table belong. intact is false
 // if a rule is missing, foreign, or in the wrong place.
 func (l *layout) recognize(rules map[string][]string) (have content, intact bool) {
-	have.ranges = map[string]clients{}
-	known := 0
-	for chain, comments := range rules {
-		if strings.HasPrefix(chain, rangesPrefix) && slices.Equal(comments, []string{l.stamp(rangesPurpose)}) {
-			have.ranges[chain] = clients{}
-			known++
-		}
-	}
 	for i, p := range l.parts {
-		complete := !slices.ContainsFunc(p.chains,
-			func(chain string) bool { return !slices.Equal(rules[chain], p.rules[chain]) })
-		switch {
-		case complete:
-			known += len(p.chains)
-			if i > 0 {
-				have.parts = append(have.parts, p.name)
-			}
-		case i == 0:
-			return content{}, false
+		own := except(p.chains, chainsOf(slices.Concat(l.parts[:i], l.parts[i+1:])))
+		if slices.ContainsFunc(own, func(chain string) bool { return len(rules[chain]) > 0 }) {
+			have.parts = append(have.parts, p.name)
 		}
 	}
-	return have, known == len(rules)
+	have.ranges = map[string]clients{}
+	expected := rulesOf(l.among(have.parts))
+	for chain := range rules {
+		if strings.HasPrefix(chain, rangesPrefix) {
+			have.ranges[chain], expected[chain] = clients{}, []string{l.stamp(rangesPurpose)}
+		}
+	}
+	return have, maps.EqualFunc(rules, expected, slices.Equal)
 }
 
 // object is a set or a map.

@@ -4,8 +4,11 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 func TestCompiledRulesBelongToTheTexts(t *testing.T) {
@@ -27,6 +30,33 @@ func TestCompiledRulesBelongToTheTexts(t *testing.T) {
 		}
 		if !strings.Contains(compiled, fmt.Sprintf("source %x\n", sha256.Sum256([]byte(source)))) {
 			t.Errorf("%s.nft or another text of its table has changed: run make generate", l.parts[0].name)
+		}
+	}
+}
+
+// recognize finds a part by the rules of such a chain.
+func TestEachPartHasAChainOfItsOwn(t *testing.T) {
+	for _, p := range mainLayout.parts {
+		have, intact := mainLayout.recognize(rulesOf([]*part{p}))
+		if !intact || !slices.Equal(have.parts, []string{p.name}) {
+			t.Errorf("%s.nft is taken for %v, intact: %v", p.name, have.parts, intact)
+		}
+	}
+}
+
+func TestKernelTablesWithoutVIPsHaveNoChains(t *testing.T) {
+	table, _ := realTable(t)
+	outside, err := NewOutside()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, state := range []model.NodeState{{}, example, {}} {
+		synced(t, table, state)
+		if _, err := outside.Sync(t.Context(), state.VIPs.Addrs()); err != nil {
+			t.Fatal(err)
+		}
+		if chains := nft(t, "list chains"); strings.Contains(chains, "chain") != (len(state.VIPs) > 0) {
+			t.Errorf("with %d VIPs there are these chains:\n%s", len(state.VIPs), chains)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package nft
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"maps"
@@ -19,7 +20,7 @@ type Listing struct {
 	Ranges map[string]string
 }
 
-// List returns the content of the table. A missing table has no parts.
+// List returns the content of the table. A table without VIPs has no parts.
 func (f *Fake) List() Listing {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -27,7 +28,7 @@ func (f *Fake) List() Listing {
 		return Listing{}
 	}
 	out := Listing{
-		Parts: append([]string{"base"}, partsOf(f.state.Shared)...), Elements: map[string][]string{},
+		Parts: partsOf(f.state), Elements: map[string][]string{},
 		Ranges: map[string]string{},
 	}
 	for _, e := range f.have {
@@ -42,7 +43,7 @@ func (f *Fake) List() Listing {
 
 // String has a line for the parts, and one for each set, map and chain.
 func (l Listing) String() string {
-	text := "parts: " + strings.Join(l.Parts, ", ") + "\n"
+	text := "parts: " + cmp.Or(strings.Join(l.Parts, ", "), "none") + "\n"
 	for _, name := range slices.Sorted(maps.Keys(l.Elements)) {
 		text += name + ": " + strings.Join(l.Elements[name], ", ") + "\n"
 	}

@@ -15,12 +15,7 @@ type memory struct {
 }
 
 func (m *memory) rules() (map[string][]string, error) {
-	rules := map[string][]string{}
-	for i, p := range mainLayout.parts {
-		if i == 0 && m.exists || slices.Contains(m.parts, p.name) {
-			maps.Copy(rules, p.rules)
-		}
-	}
+	rules := rulesOf(mainLayout.among(m.parts))
 	for chain := range m.ranges {
 		rules[chain] = []string{mainLayout.stamp(rangesPurpose)}
 	}

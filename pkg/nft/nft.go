@@ -25,7 +25,7 @@
 // packet to a VIP, the packet goes to a different address, and no NAT rule translated the packet.
 //
 // No rule changes a packet that does not belong to a VIP. The rules for tunnels, and all rules with
-// packet marks, exist only while a VIP needs them.
+// packet marks, exist only while a VIP needs them. A table without VIPs has no chains.
 package nft
 
 import (
@@ -60,11 +60,14 @@ func New(name string) (*Table, error) {
 	return t, nil
 }
 
-// Check asks the kernel to validate a new table for the state. It changes nothing.
+// Check asks the kernel to validate a new table for the state, with the basic rules at least. It changes nothing.
 func (t *Table) Check(_ context.Context, state model.NodeState) error {
 	wanted, err := contentOf(state)
 	if err != nil {
 		return err
+	}
+	if wanted.parts == nil {
+		wanted.parts = withBasic(nil)
 	}
 	return t.build(wanted, rehearse)
 }

@@ -123,6 +123,7 @@ func TestSyncWritesTheSets(t *testing.T) {
 		fmt.Sprint("outside4 10.0.0.100 6 80 : ", web4.Outside().Mark),
 		fmt.Sprint("outside6 fd00::100 6 80 : ", web6.Outside().Mark),
 		"pairs4 10.244.1.2 10.244.1.1",
+		"part base", "part hooks",
 		"part loop", "part transparent", "part tunnels", "part trial", "part beside", "part oversize", "part routed",
 		"onesided4 10.0.0.100 17 53", "onesided4 10.0.0.100 6 80", "onesided6 fd00::100 6 80",
 		"segments 2 0 : size 1420", "segments 10 0 : size 1350", "fitting 4.216.0.0", "fitting 4.224.0.0",

@@ -10,6 +10,9 @@ import (
 // OutsideTable is the name of the table on the host of an isolated datapath.
 const OutsideTable = "fairlead-outside"
 
+// outsideParts are the rules of that table while it has a VIP.
+var outsideParts = []string{"outside"}
+
 // Outside is the table "inet fairlead-outside" on the host of an isolated datapath. The table
 // translates the source of packets from the namespace of the datapath, because the addresses in
 // the namespace are unknown outside. The table also stops the host from answering for IPv6 VIPs
@@ -31,7 +34,7 @@ func NewOutside(inside ...netip.Addr) (*Outside, error) {
 
 // Check asks the kernel to validate all rules without applying them.
 func (o *Outside) Check(context.Context) error {
-	if err := o.build(content{}, rehearse); err != nil {
+	if err := o.build(content{parts: outsideParts}, rehearse); err != nil {
 		return fmt.Errorf("the kernel refuses a rule that isolated placement needs: %w (needed: "+
 			"CAP_NET_ADMIN, and nf_tables with NAT)", err)
 	}
@@ -54,6 +57,7 @@ func (o *Outside) Verify(_ context.Context, want []netip.Addr) (bool, error) {
 // recordOf returns the content of the table for a list of VIPs.
 func recordOf(vips []netip.Addr) (c content) {
 	for _, addr := range vips {
+		c.parts = outsideParts
 		c.elements = append(c.elements, addressElement(addr, vips4, vips6), addressElement(addr, inner4, asked))
 	}
 	slices.SortFunc(c.elements, element.compare)

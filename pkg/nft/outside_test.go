@@ -74,7 +74,7 @@ func TestKernelBeatDatagramSetsTheFenceTimeout(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := o.Sync(t.Context(), nil); err != nil {
+	if _, err := o.Sync(t.Context(), addrs("fd00::1")); err != nil {
 		t.Fatal(err)
 	}
 	assign(t, addrs("fd5b:27e6:74d3::1"))

@@ -88,8 +88,8 @@ func TestKernelCompiledRulesAreThoseOfTheTexts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	all := content{parts: partsOf(example.Shared)}
-	if err := errors.Join(table.build(all, commit), outside.build(content{}, commit)); err != nil {
+	all := content{parts: partsOf(example)}
+	if err := errors.Join(table.build(all, commit), outside.build(content{parts: outsideParts}, commit)); err != nil {
 		t.Fatal(err)
 	}
 	compiled := regexp.MustCompile(` \(rules \w+\)|\n\tcomment .*`).ReplaceAllString(ruleset(t), "")
@@ -110,6 +110,7 @@ func TestKernelChangedTableEqualsANewOne(t *testing.T) {
 	other.Inside = []netip.Prefix{netip.MustParsePrefix("10.244.0.0/24"), netip.MustParsePrefix("10.244.1.0/25")}
 	table, _ := realTable(t)
 	for _, test := range []struct{ from, to model.NodeState }{
+		{model.NodeState{}, example}, {example, without},
 		{without, example}, {example, other}, {other, without}, {without, benchState(3000)},
 		{benchState(3000), benchRanges(3000)},
 	} {

@@ -99,7 +99,7 @@ func (t *table) syncTo(want content, begun func(flow) bool) (changed bool, err e
 		if err != nil {
 			return false, err
 		}
-		if intact {
+		if intact && (have.parts != nil || want.parts == nil) { // else another program may have flushed it
 			return t.write(have, want)
 		}
 		if err := t.build(want, commit); err != nil {

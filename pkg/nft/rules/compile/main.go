@@ -24,9 +24,9 @@ import (
 // version is that of nft in Debian 12.
 const version = "v1.0.6"
 
-// tables names the texts of each table. The first text is the part that is always there.
+// tables names the texts of each table. The rules of a chain come in the order of the texts.
 var tables = map[string][]string{
-	"fairlead": {"base", "tunnels", "transparent", "trial", "beside", "oversize", "routed", "loop"},
+	"fairlead": {"base", "tunnels", "transparent", "trial", "beside", "oversize", "routed", "loop", "hooks"},
 	"outside":  {"outside"},
 }
 
