@@ -9,6 +9,7 @@ import (
 	"github.com/fairlead/fairlead/cmd/internal/node"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/plan"
 )
 
 // Config holds the flags of the speaker.
@@ -22,6 +23,7 @@ type Config struct {
 	OnAPIOutage    string
 	OnStop         string
 	GossipPort     int
+	Candidates     int
 	TrustTunnels   bool
 	Host           node.Node
 }
@@ -75,6 +77,9 @@ func (c *Config) AddFlags(flags *pflag.FlagSet) {
 		"UDP port on which speakers ask each other for signs of life and for trials of tunnels, the same on all "+
 			"nodes; 0 turns both off: speakers detect failures only through Leases, and use tunnels untried",
 	)
+	flags.IntVar(&c.Candidates, "candidates", 16,
+		"number of nodes that take part in the election for a pool, the same on all nodes; the other speakers rest. "+
+			"0 lets all speakers take part")
 	flags.BoolVar(&c.TrustTunnels, "no-tunnel-trial", false,
 		"take packets in tunnels without trying them: if something drops them, connections hang")
 	c.Traffic.AddFlag(flags)
@@ -101,6 +106,9 @@ func (c *Config) Validate() error {
 			"--gossip-port=%d: set it to 1 to 65535, for example 7475, or to 0 for none",
 			c.GossipPort,
 		)
+	}
+	if c.Candidates != 0 && c.Candidates < plan.Fewest {
+		return fmt.Errorf("--candidates=%d: set it to %d or more, for example 16, or to 0 for all nodes", c.Candidates, plan.Fewest)
 	}
 	if err := c.Host.Validate(); err != nil {
 		return err

@@ -73,7 +73,7 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		Timing: election.DefaultTiming(), Policy: election.Policy(config.OnAPIOutage),
 		// Without the watches the speaker would not know the inherited VIPs.
 		Reconnect: func() { clients.Reconnect(); leaseClients.Reconnect() },
-		Clock:     election.BootTime, Notify: notify,
+		Clock:     election.BootTime, Notify: notify, MayRest: config.Candidates > 0,
 		Transform: kube.StripManagedFields, Metrics: election.NewMetrics(registry),
 	}
 	peers := connect(config, cluster, layers, announcer, &settings, &elector, &trials)
@@ -90,7 +90,7 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 			return config.OnStop != onStopHandOver && !cluster.InMaintenance(ctx, config.Node)
 		},
 		Metrics: speaker.NewMetrics(registry), Signs: newSigns(config, peers, elector, notify, registry),
-		Removed: installation.Removed, Version: version.String(),
+		Removed: installation.Removed, Version: version.String(), Roll: speaker.RollOf(elector, config.Candidates),
 	})
 	topics := newTopics(config, agent, layers.Meter(agent, config.Traffic, registry, logger), layers.Prober(agent, announcer))
 	return runAgent(ctx, config, registry, agent, peers,

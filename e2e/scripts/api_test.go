@@ -27,6 +27,7 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/rest"
 
+	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/generated/clientset/versioned"
 	"github.com/fairlead/fairlead/pkg/kube"
 )
@@ -70,6 +71,7 @@ func (p *process) RoundTrip(r *http.Request) (*http.Response, error) {
 	p.locked(func() {
 		if r.Method != http.MethodGet {
 			delay += p.writeDelay
+			p.count("writes")
 		}
 	})
 	if err := errors.Join(sleep(ctx, delay), p.await(ctx, p.reachesAPI)); err != nil {
@@ -91,6 +93,13 @@ func (p *process) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	response.Body = io.NopCloser(bytes.NewReader(must(json.Marshal(answer))))
 	return response, p.await(ctx, p.reachesAPI)
+}
+
+// count notes a cost of a speaker. The caller holds mu.
+func (p *process) count(cost string) {
+	if p.node != nil {
+		p.node.costs[cost]++
+	}
 }
 
 // skewed gives a Lease the times of the node's wall clock.
@@ -215,6 +224,9 @@ func (p *process) watch(ctx context.Context, k key, query url.Values) *stream {
 		for _, c := range p.store.since(version) {
 			if version++; k.covers(c.key) && !excludes(c.object) {
 				s.Write(c.event())
+				if k.resource == "leases" && c.name != election.RosterName {
+					p.locked(func() { p.count("events of other Leases than the roster") })
+				}
 			}
 		}
 		return nil

@@ -88,6 +88,10 @@ func (p *play) outsideCommands() map[string]command {
 			p.router.down, p.router.refuses = args[0] == "down", args[0] == "refuses"
 			return oneOf(args[0], "up", "down", "refuses")
 		}),
+		"candidates": altering("NUMBER", func(args []string) (err error) {
+			p.candidates, err = strconv.Atoi(args[0])
+			return err
+		}),
 		"lose": altering("SHARE DELAY", func(args []string) error {
 			p.loss, p.jitter = must(strconv.ParseFloat(args[0], 64)), must(time.ParseDuration(args[1]))
 			return nil

@@ -1,6 +1,7 @@
 package scripts
 
 import (
+	"bytes"
 	"context"
 	"net/netip"
 	"slices"
@@ -108,6 +109,9 @@ func (s *socket) Close() error {
 func (s *socket) Send(to netip.AddrPort, data []byte) error {
 	s.thawed()
 	s.locked(func() {
+		if !bytes.Contains(data, []byte(`"note"`)) {
+			s.node.costs["signs of life"]++
+		}
 		i := slices.IndexFunc(s.nodes, func(n *node) bool { return n.own[0] == to.Addr() })
 		if i < 0 || s.dead || !s.node.sends() || s.node.isCut("port") {
 			return

@@ -34,9 +34,10 @@ type node struct {
 	kernel  *kernel  // nil: the node has no power
 	speaker *program // the last one
 	cuts    []string
-	skew    time.Duration // of the wall clock
-	drops   model.Step    // packets in tunnels do not come this far
-	lacks   []string      // schedulers
+	skew    time.Duration  // of the wall clock
+	drops   model.Step     // packets in tunnels do not come this far
+	lacks   []string       // schedulers
+	costs   map[string]int // see printCosts
 }
 
 func newNode(w *world, name string) (*node, error) {
@@ -45,7 +46,7 @@ func newNode(w *world, name string) (*node, error) {
 		return nil, fmt.Errorf("node %q: write n1 to n9", name)
 	}
 	return &node{
-		world: w, name: name, number: number, mac: fmt.Sprintf("02:00:00:00:00:%02d", number),
+		world: w, costs: map[string]int{}, name: name, number: number, mac: fmt.Sprintf("02:00:00:00:00:%02d", number),
 		own: []netip.Addr{netip.MustParseAddr(fmt.Sprint("192.0.2.", number)), netip.MustParseAddr(fmt.Sprint("2001:db8::", number))},
 	}, nil
 }
@@ -197,9 +198,13 @@ func (n *node) LacksRoute(_ string, _, _, _ netip.Addr) (lacks bool, err error) 
 }
 
 // probe is a connection of a health check.
-func (w *world) probe(ctx context.Context, target model.Target) error {
+func (p *process) probe(ctx context.Context, target model.Target) error {
 	silent := false
-	if w.locked(func() { silent = w.silent[target.Addr.Addr()] }); !silent {
+	p.locked(func() {
+		p.count("checks of " + target.Addr.String())
+		silent = p.silent[target.Addr.Addr()]
+	})
+	if !silent {
 		return nil
 	}
 	_ = sleep(ctx, 2*time.Second)

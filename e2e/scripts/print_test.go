@@ -26,7 +26,8 @@ func (p *play) print(args []string) (string, error) {
 	var out strings.Builder
 	ofCluster := map[string]func(*strings.Builder){
 		"conditions": p.printConditions, "events": p.printEvents, "routes": p.printRoutes, "writes": p.printWrites,
-		"why": func(out *strings.Builder) { p.printWhy(out, args[len(args)-1]) },
+		"speakers": p.printSpeakers,
+		"why":      func(out *strings.Builder) { p.printWhy(out, args[len(args)-1]) },
 	}
 	if write := ofCluster[args[0]]; write != nil {
 		write(&out)
@@ -38,8 +39,9 @@ func (p *play) print(args []string) (string, error) {
 	}
 	ofNode := map[string]func(*strings.Builder){
 		"ipvs": n.printIPVS, "addresses": n.printAddresses, "ruleset": n.printRuleset, "metrics": n.printMetrics,
-		"vips": func(out *strings.Builder) { check(n.speaker.agent.WriteTable(out)) },
-		"nft":  func(out *strings.Builder) { out.WriteString(n.kernel.table.List().String()) },
+		"costs": n.printCosts,
+		"vips":  func(out *strings.Builder) { check(n.speaker.agent.WriteTable(out)) },
+		"nft":   func(out *strings.Builder) { out.WriteString(n.kernel.table.List().String()) },
 	}
 	for _, what := range args[1:] {
 		if err := oneOf(what, slices.Sorted(maps.Keys(ofNode))...); err != nil {

@@ -55,16 +55,17 @@ func (n *node) start(policy election.Policy) {
 	p.elector = election.New(election.Config{
 		Node: n.name, Namespace: namespace, Client: clients.Core, Timing: election.DefaultTiming(), Policy: policy,
 		Clock: n.clock, Notify: notify, Neighbours: freezable{p.peers, process}, Search: p.search,
-		Metrics: election.NewMetrics(p.registry),
+		Metrics: election.NewMetrics(p.registry), MayRest: n.candidates > 0,
 	})
 	k := n.kernel
 	p.agent = speaker.New(speaker.Config{
 		Node: n.name, Cluster: p.cluster, Elector: p.elector, Recorder: p, Trials: p.trials,
+		Roll: speaker.RollOf(p.elector, n.candidates),
 		Kernel: datapath.Kernel{
 			Sysctls: host.NewFake(), Table: k.table, Servers: k.servers, Addresses: timed{k.addresses, k, process},
 			Announcer: p.announcer,
 		},
-		WatchInterfaces: k.addresses.Watch, Clock: n.clock, Probe: n.probe, Metrics: speaker.NewMetrics(p.registry),
+		WatchInterfaces: k.addresses.Watch, Clock: n.clock, Probe: p.probe, Metrics: speaker.NewMetrics(p.registry),
 		BGP: &speaker.BGP{
 			Peers: kube.NewPeers(clients, namespace, notify), Router: &session{process: process, notify: notify}, Network: n,
 			WhyStopped: func(ctx context.Context) model.Stop { return kube.WhyStopped(ctx, clients.Core, namespace, n.name) },

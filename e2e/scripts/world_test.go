@@ -35,6 +35,7 @@ type world struct {
 	controllers []*process
 	events      []string
 	failures    []error // of processes
+	candidates  int     // the flag of speakers that start
 	apiDown     bool
 	writeDelay  time.Duration
 	loss        float64       // the share of lost packets on the LAN
@@ -49,7 +50,7 @@ type world struct {
 func newWorld(ctx context.Context) *world {
 	w := &world{
 		ctx: ctx, random: rand.New(rand.NewPCG(1, 2)), strangers: map[netip.Addr]bool{}, silent: map[netip.Addr]bool{},
-		client: newClient(),
+		client: newClient(), candidates: 16,
 	}
 	w.store = &store{notify: w.notify, objects: map[key]*object{}}
 	w.changed.Store(new(make(chan struct{})))

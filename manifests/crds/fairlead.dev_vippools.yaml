@@ -616,6 +616,14 @@ spec:
                 format: int32
                 minimum: 0
                 type: integer
+              maxAnnouncers:
+                description: |-
+                  maxAnnouncers limits the number of nodes that announce a VIP by BGP. They are spread over zones, and
+                  another node replaces one that fails, is cordoned or loses its sessions. Without the field all nodes
+                  announce. A Service with externalTrafficPolicy Local is announced by all nodes with its pods.
+                format: int32
+                minimum: 1
+                type: integer
               maxPorts:
                 default: 100
                 description: |-

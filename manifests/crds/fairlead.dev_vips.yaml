@@ -679,6 +679,12 @@ spec:
                   type: string
                 type: array
                 x-kubernetes-list-type: atomic
+              maxAnnouncers:
+                description: maxAnnouncers limits the number of nodes that announce
+                  the VIP by BGP, as in the pool.
+                format: int32
+                minimum: 1
+                type: integer
               namespace:
                 description: |-
                   namespace whose Services may use the address. If empty, all Services that the pool serves may

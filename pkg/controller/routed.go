@@ -50,6 +50,7 @@ func settingsForBGP(spec *v1alpha1.VIPPoolSpec) string {
 	for name, isSet := range map[string]bool{
 		"spec.aggregate": spec.Aggregate != nil, "spec.bgpPeers": len(spec.BGPPeers) > 0,
 		"spec.communities":             len(spec.Communities) > 0,
+		"spec.maxAnnouncers":           spec.MaxAnnouncers > 0,
 		"spec.withdrawWithoutBackends": spec.WithdrawWithoutBackends,
 	} {
 		if isSet {

@@ -22,7 +22,7 @@ func fromPool(spec *v1alpha1.VIPSpec, pool *v1alpha1.VIPPool, managed bool, netw
 	spec.Pool, spec.UntrustedTenants = pool.Name, settings.UntrustedTenants
 	spec.Announce, spec.Communities = settings.Announce, settings.Communities
 	spec.BGPPeers, spec.WithdrawWithoutBackends = settings.BGPPeers, settings.WithdrawWithoutBackends
-	spec.Aggregate = aggregateOf(settings, spec.Address, networks)
+	spec.Aggregate, spec.MaxAnnouncers = aggregateOf(settings, spec.Address, networks), settings.MaxAnnouncers
 	if managed || spec.Interfaces == nil {
 		spec.Interfaces = settings.Interfaces
 	}

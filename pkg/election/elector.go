@@ -11,7 +11,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
-	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 	coordinationclient "k8s.io/client-go/kubernetes/typed/coordination/v1"
 	"k8s.io/client-go/tools/cache"
@@ -45,6 +44,8 @@ type Config struct {
 	Transform cache.TransformFunc
 	// Metrics may be nil.
 	Metrics *Metrics
+	// MayRest lets the speaker rest while the Roster does not call it.
+	MayRest bool
 }
 
 // Elector takes part in the election for one node. It feeds a State from a watch of Leases, and
@@ -60,6 +61,7 @@ type Elector struct {
 	mu           sync.Mutex
 	state        *State
 	read         bool // the watch has shown all Leases
+	skipsChanged bool // since the neighbours were told
 	abortRenewal context.CancelFunc
 }
 
@@ -72,39 +74,63 @@ const failureLogEvery = 10 * time.Second
 
 // New makes an Elector.
 func New(config Config) *Elector {
-	return &Elector{
+	e := &Elector{
 		config:   config,
 		leases:   config.Client.CoordinationV1().Leases(config.Namespace),
 		decide:   make(chan struct{}, 1),
 		failures: rate.Sometimes{Interval: failureLogEvery},
 		state:    NewState(config.Node, config.Timing, config.Policy, time.Now, klog.Background()),
 	}
+	if config.MayRest {
+		e.state.AllowRest()
+	}
+	return e
 }
 
-// Run takes part in the election until the context ends. The node then keeps its holder Leases:
-// see Resign.
+// Run takes part in the election, or rests, until the context ends. The node then keeps its holder
+// Leases: see Resign.
 func (e *Elector) Run(ctx context.Context) error {
-	onlyOurs := func(options *metav1.ListOptions) { options.LabelSelector = LabelLease }
-	factory := informers.NewSharedInformerFactoryWithOptions(e.config.Client, 0,
-		informers.WithNamespace(e.config.Namespace), informers.WithTweakListOptions(onlyOurs),
-		informers.WithTransform(e.config.Transform))
-	informer := factory.Coordination().V1().Leases().Informer()
-	registration, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc:    e.leaseChanged,
-		UpdateFunc: func(_, object any) { e.leaseChanged(object) },
-		DeleteFunc: e.leaseDeleted,
-	})
+	defer e.work.Wait()
+	if e.config.MayRest {
+		roster, err := e.watchRoster(ctx)
+		if err != nil {
+			return err
+		}
+		defer roster.stop()
+	}
+	for ctx.Err() == nil {
+		if e.rests() {
+			e.decideWhile(ctx, true)
+		} else if err := e.takePart(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// takePart watches the Leases and decides, until the speaker rests or the context ends.
+func (e *Elector) takePart(ctx context.Context) error {
+	watch, err := e.watch(ctx, metav1.ListOptions{LabelSelector: LabelLease}, e.state.LeaseChanged, e.state.LeaseDeleted)
 	if err != nil {
 		return err
 	}
-	watching, stop := context.WithCancel(context.WithoutCancel(ctx))
-	factory.StartWithContext(watching)
-	defer func() { stop(); factory.Shutdown() }()
-	if !cache.WaitForCacheSync(ctx.Done(), registration.HasSynced) {
-		return ctx.Err()
+	defer watch.stop()
+	if watch.await(ctx) {
+		e.update(func(Instant) { e.read, e.state.signals.StatusChanged = true, true })
+		e.decideWhile(ctx, false)
 	}
-	e.update(func(Instant) { e.read, e.state.signals.StatusChanged = true, true })
-	for ctx.Err() == nil {
+	return nil
+}
+
+func (e *Elector) rests() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.state.Rests()
+}
+
+// decideWhile makes decisions as long as the speaker rests, or as long as it does not.
+func (e *Elector) decideWhile(ctx context.Context, rests bool) {
+	for ctx.Err() == nil && e.rests() == rests {
 		started := time.Now()
 		pause := e.step(ctx)
 		// The watch needs the lock of step for each Lease. The pause gives the watch as much time
@@ -112,8 +138,6 @@ func (e *Elector) Run(ctx context.Context) error {
 		sleep(ctx, nil, min(time.Since(started), pauseMost))
 		sleep(ctx, e.decide, max(pause-time.Since(started), time.Millisecond))
 	}
-	e.work.Wait()
-	return nil
 }
 
 // sleep returns after a time, a signal or the end of the context.
@@ -132,6 +156,7 @@ func (e *Elector) update(change func(now Instant)) {
 	e.mu.Lock()
 	change(e.config.Clock())
 	signals := e.state.TakeSignals()
+	e.read, e.skipsChanged = e.read && !e.state.Rests(), e.skipsChanged || signals.RestingChanged
 	e.mu.Unlock()
 	if signals.StatusChanged {
 		e.config.Notify()
@@ -155,6 +180,7 @@ func (e *Elector) update(change func(now Instant)) {
 // event may make Run decide earlier.
 func (e *Elector) step(ctx context.Context) (pause time.Duration) {
 	var step Step
+	var skipped func(node string) bool
 	reach := e.reach()
 	e.update(func(now Instant) {
 		e.state.SetReach(reach)
@@ -163,8 +189,14 @@ func (e *Elector) step(ctx context.Context) (pause time.Duration) {
 		if step.AbortRenewal && e.abortRenewal != nil {
 			e.abortRenewal()
 		}
+		if e.skipsChanged || e.state.signals.RestingChanged {
+			skipped, e.skipsChanged, e.state.signals.RestingChanged = e.state.Skipped(), false, false
+		}
 	})
 	if e.config.Neighbours != nil {
+		if skipped != nil {
+			e.config.Neighbours.Skip(skipped)
+		}
 		e.config.Neighbours.Watch(step.WatchPeers)
 		if step.AskPeers {
 			e.config.Neighbours.AskAll(step.LacksAPI)
@@ -282,19 +314,4 @@ func (e *Elector) send(ctx context.Context, request *Request) (*coordinationv1.L
 		return nil, err
 	}
 	return lease, nil
-}
-
-func (e *Elector) leaseChanged(object any) {
-	if lease, ok := object.(*coordinationv1.Lease); ok {
-		e.update(func(now Instant) { e.state.LeaseChanged(now, lease) })
-	}
-}
-
-func (e *Elector) leaseDeleted(object any) {
-	if tombstone, ok := object.(cache.DeletedFinalStateUnknown); ok {
-		object = tombstone.Obj
-	}
-	if lease, ok := object.(*coordinationv1.Lease); ok {
-		e.update(func(now Instant) { e.state.LeaseDeleted(now, lease) })
-	}
 }

@@ -85,8 +85,9 @@ type told struct {
 	reach atomic.Pointer[map[string]Reach]
 }
 
-func (*told) Watch([]string) {}
-func (*told) AskAll(bool)    {}
+func (*told) Watch([]string)         {}
+func (*told) AskAll(bool)            {}
+func (*told) Skip(func(string) bool) {}
 
 func (t *told) Reach() map[string]Reach {
 	if reach := t.reach.Load(); reach != nil {

@@ -55,6 +55,11 @@ type Info struct {
 	// UnheardCount counts the living speakers that send this one no signs of life. Unheard names the first.
 	UnheardCount int      `json:"unheardCount,omitempty"`
 	Unheard      []string `json:"unheard,omitempty"`
+	// Follows says that the speaker follows the Roster. Spare and Resting are its states if it is not called.
+	// The election fills in all three.
+	Follows bool `json:"follows,omitempty"`
+	Spare   bool `json:"spare,omitempty"`
+	Resting bool `json:"resting,omitempty"`
 	// Gossips says that the speaker is of the first release, and knows no signs of life.
 	Gossips bool `json:"-"`
 }
@@ -63,7 +68,8 @@ type Info struct {
 // and tunnels outlive the speaker, and a node without a speaker holds no VIP.
 func (i Info) Machine(alive bool) plan.Machine {
 	machine := plan.Machine{Own: i.Addresses, Gateways: i.Gateways, Ends: i.Ends, Closures: i.Closures}
-	if alive {
+	if alive || i.Resting {
+		machine.Spare, machine.Resting, machine.Sessions = i.Spare, i.Resting, model.Established(i.Sessions)
 		machine.Interfaces, machine.Unfit, machine.Causes = i.Interfaces, i.Unfit, i.Causes
 		machine.Obstacle, machine.Bypass = i.Obstacle, i.Bypass
 	}

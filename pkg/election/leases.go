@@ -13,7 +13,7 @@ import (
 
 // Labels and annotations of Leases. The holderIdentity is NODE/EPOCH.
 const (
-	// LabelLease marks the Leases of speakers. The value is heartbeat or holder.
+	// LabelLease marks the Leases of speakers. The value is heartbeat, holder or roster.
 	LabelLease    = v1alpha1.GroupName + "/lease"
 	KindHeartbeat = "heartbeat"
 	KindHolder    = "holder"

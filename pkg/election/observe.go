@@ -8,6 +8,9 @@ import (
 
 // LeaseChanged handles a Lease from the watch. Its successions count from then on: see Succession.
 func (s *State) LeaseChanged(now Instant, lease *coordinationv1.Lease) {
+	if s.rest.rests {
+		return // the watch is about to end
+	}
 	s.watchedAt = now
 	if node, ok := strings.CutPrefix(lease.Name, heartbeatPrefix); ok {
 		if own := s.ownHeartbeat(); node == s.view.Self.Node && (own == nil ||
@@ -21,6 +24,9 @@ func (s *State) LeaseChanged(now Instant, lease *coordinationv1.Lease) {
 
 // LeaseDeleted handles a deletion from the watch. The watch brings no older version later.
 func (s *State) LeaseDeleted(now Instant, lease *coordinationv1.Lease) {
+	if s.rest.rests {
+		return
+	}
 	if node, ok := strings.CutPrefix(lease.Name, heartbeatPrefix); ok {
 		delete(s.successionsFrom, node)
 		s.replaceSuccessions(now, node, nil)
@@ -116,14 +122,23 @@ func (s *State) observePeer(now Instant, node string, heartbeat *coordinationv1.
 	if _, decoded := s.peerInfos[node]; !sameInfo || !decoded {
 		info, err := decodeInfo(heartbeat.Annotations[annotationSpeaker])
 		if err != nil {
+			s.setPeerInfo(node, Info{})
 			delete(s.peerInfos, node)
 			return
 		}
-		s.peerInfos[node] = info
+		s.setPeerInfo(node, info)
 	}
 	changed := !known || last.Epoch != peer.Epoch || last.Version == "" || !sameInfo
 	s.signals.StatusChanged = s.signals.StatusChanged || changed
 	s.signals.Decide = s.signals.Decide || changed || returned || last.Grace != peer.Grace
+}
+
+// setPeerInfo records the description of a peer. The silence of a resting peer means nothing.
+func (s *State) setPeerInfo(node string, info Info) {
+	s.signals.RestingChanged = s.signals.RestingChanged || s.peerInfos[node].Resting != info.Resting
+	if s.peerInfos[node] = info; info.Resting {
+		delete(s.renewalsSeen, node)
+	}
 }
 
 // observeDeletion handles the deletion of a Lease.
@@ -145,6 +160,10 @@ func (s *State) observeDeletion(now Instant, lease *coordinationv1.Lease) {
 		peer.Version, peer.VersionSeen = "", now
 		s.view.Peers[node] = peer
 		s.signals.StatusChanged = true
+		if info := s.peerInfos[node]; info.Resting {
+			info.Resting = false // its speaker has ended
+			s.setPeerInfo(node, info)
+		}
 	}
 }
 

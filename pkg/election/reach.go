@@ -13,6 +13,8 @@ type Neighbours interface {
 	Watch(nodes []string)
 	// AskAll asks all peers now. lacksAPI says that the API server does not answer this speaker.
 	AskAll(lacksAPI bool)
+	// Skip sets the nodes that get neither questions nor answers.
+	Skip(skipped func(node string) bool)
 	// Reach returns what is known about the peers by now, by node.
 	Reach() map[string]Reach
 }
@@ -172,6 +174,9 @@ const (
 func (d *decider) readSigns() {
 	d.out.Signs = make(map[string]Sign, len(d.view.Reach))
 	for node, reach := range d.view.Reach {
+		if d.now >= reach.unansweredFor(reach.patience(d.timing)/8) {
+			d.wakeAt(reach.silentFrom(d.timing))
+		}
 		_, holds := d.holders[node]
 		switch {
 		case reach.HeardAt == 0:
@@ -239,6 +244,15 @@ func (s *State) readSigns(signs map[string]Sign) {
 		case !last.isDead() && sign == Silent:
 			s.logger.Info("Peer is dead", "peer", node, "reason", "the node does not answer")
 		}
+	}
+	var silent []string
+	for node, sign := range signs {
+		if sign.isDead() {
+			silent = append(silent, node)
+		}
+	}
+	if slices.Sort(silent); !slices.Equal(s.status.Silent, silent) {
+		s.status.Silent, s.signals.StatusChanged = silent, true
 	}
 	s.signs, s.signals.Signs = signs, signs
 }

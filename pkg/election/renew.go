@@ -72,10 +72,17 @@ func (s *State) writeHeartbeat(
 	return &Request{Verb: Write, Lease: lease, answered: answered}
 }
 
+// describe returns the info of the node, with the speaker's part in the election.
+func (s *State) describe() Info {
+	info := s.info
+	info.Follows, info.Spare, info.Resting = s.rest.allowed, s.rest.spareSince > 0, s.rest.rests
+	return info
+}
+
 // infoAfter returns the info for the next heartbeat, with what the last heartbeat said about tunnels that
 // are still untried. last may be nil.
 func (s *State) infoAfter(last *coordinationv1.Lease) Info {
-	info := s.info
+	info := s.describe()
 	if last == nil || !info.Untried4 && !info.Untried6 {
 		return info
 	}

@@ -26,12 +26,14 @@ type sim struct {
 	vips   []string
 	apiOut bool
 	moveTo string        // the node that all VIPs are to move to, if any
+	roster *Roster       // that the speakers want
 	calm   time.Duration // no fault strikes from then on
 	struck time.Duration // when the last fault struck
 
 	aborted   int           // renewals that were given up before their limit
 	takeovers int           // VIPs that changed hands
 	overlap   time.Duration // the longest time in which an old holder announced a VIP beside another node
+	rests     int           // how often a speaker began to rest
 	firewall  bool          // drops all questions between speakers
 }
 
@@ -43,6 +45,7 @@ type setup struct {
 	split       bool // the network of the VIPs is split, so that no node hears another's announcements
 	old         int  // so many speakers have an older release, and answer no questions
 	slow        int  // one of so many messages takes up to 2 s while faults strike; 0: none
+	rosters     bool // the speakers follow a roster, unless they are old
 	broken      broken
 }
 
@@ -107,6 +110,9 @@ func newSim(seed uint64, with setup) *sim {
 	if seed%2 == 0 {
 		s.timing.HandOverSingly = 0 // there are few VIPs
 	}
+	if with.rosters && seed%2 == 1 {
+		s.timing.RestAfter = 0 // a VIP may be on its way to the node
+	}
 	for i := range with.vips {
 		s.vips = append(s.vips, fmt.Sprintf("10.0.0.%03d", i))
 	}
@@ -128,7 +134,9 @@ func newSim(seed uint64, with setup) *sim {
 // begin starts a process on a node.
 func (s *sim) begin(n *simNode) {
 	n.state = NewState(n.name, s.timing, s.setup.policy, func() time.Time { return time.Time{}.Add(s.now) }, klog.Logger{})
-	n.state.SetInfo(Info{})
+	if n.state.SetInfo(Info{}); s.setup.rosters && !n.old {
+		n.state.AllowRest()
+	}
 	n.down, n.ended, n.synced, n.renewal, n.inbox = false, false, false, nil, nil
 	n.lately = lately{heard: map[string]Instant{}}
 	n.reach, n.asked, n.since = map[string]Reach{}, map[string]time.Duration{}, map[string]time.Duration{}
@@ -151,9 +159,9 @@ func (s *sim) learnCandidates() {
 	for _, node := range s.nodes {
 		var vips []VIP
 		for _, vip := range s.vips {
-			vips = append(vips, VIP{Name: vip, Candidates: names, MoveTo: s.moveTo})
+			vips = append(vips, VIP{Name: vip, Candidates: names, MoveTo: s.moveTo, Weights: s.spareWeights()})
 		}
-		node.state.SetVIPs(s.clock(node), vips, Status{Settled: true})
+		node.state.SetVIPs(s.clock(node), vips, Status{Settled: true, Stint: node.state.rest.stint})
 	}
 }
 
@@ -193,7 +201,13 @@ func (s *sim) step(n *simNode) {
 	}
 	peers := n.state.view.Peers
 	n.state.view.Peers = s.breakPeers(n)
+	rested := n.state.Rests()
+	n.state.SetRoster(true, s.roster, Status{Roster: n.state.roster.current})
 	step := n.state.Next(s.clock(n))
+	if n.state.Rests() != rested {
+		s.changeStint(n)
+		return
+	}
 	n.state.view.Peers = peers
 	status := n.state.status
 	n.hold, n.leaving = setOfNames(status.Hold), setOfNames(status.Leaving)

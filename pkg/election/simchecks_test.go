@@ -99,11 +99,15 @@ func oneUnrevokedNodeAnnounces(s *sim) func() error {
 // epochsEndOnce fails when a node takes part again under an epoch after the node saw the epoch end.
 func epochsEndOnce(s *sim) func() error {
 	current, ended := map[string]Identity{}, map[Identity]bool{}
-	processes := map[*simNode]*State{}
+	type process struct {
+		state *State
+		stint int
+	}
+	processes := map[*simNode]process{}
 	return func() error {
 		for _, n := range s.nodes {
-			if processes[n] != n.state { // the next process continues the epoch
-				processes[n], current[n.name] = n.state, Identity{}
+			if now := (process{n.state, n.state.rest.stint}); processes[n] != now { // it may continue the epoch
+				processes[n], current[n.name] = now, Identity{}
 			}
 			self := n.state.view.Self
 			if !n.state.view.Registered {

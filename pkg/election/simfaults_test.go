@@ -26,6 +26,7 @@ const (
 	heals        faultKind = "is well"
 	isCordoned   faultKind = "is cordoned, or no more"
 	isWanted     faultKind = "is to get all VIPs, or no more"
+	isCalled     faultKind = "is dismissed from the roster, or called again"
 	isFirewalled faultKind = "a firewall drops the questions between speakers"
 	apiAway      faultKind = "the API server goes away"
 	apiReturns   faultKind = "the API server is back"
@@ -108,6 +109,8 @@ func (s *sim) strike(f fault) {
 			s.moveTo = n.name
 		}
 		s.learnCandidates()
+	case isCalled:
+		s.toggleCall(n)
 	case isFirewalled:
 		s.firewall = true
 	case apiAway:

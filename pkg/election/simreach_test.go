@@ -12,7 +12,12 @@ import (
 // askPeers sends questions to the peers: often to the watched and the silent ones, once a second to
 // the others, and to all if the decision says so.
 func (s *sim) askPeers(n *simNode, step Step) {
+	skipped := n.state.Skipped()
 	for _, other := range s.nodes {
+		if skipped(other.name) && n.state.rest.allowed {
+			delete(n.reach, other.name)
+			continue
+		}
 		reach := n.reach[other.name]
 		due := step.AskPeers || slices.Contains(step.WatchPeers, other.name) ||
 			reach.UnansweredAt > 0 || s.now-n.asked[other.name] >= time.Second
@@ -53,7 +58,7 @@ func (s *sim) question(n, other *simNode, asked Instant, lacksAPI bool) {
 	case other.lanCut || n.lanCut || s.firewall:
 	case other.ended || other.old:
 		answer(func(r *Reach) { r.Refused = !s.setup.broken.refusalsUnseen })
-	case !other.down:
+	case !other.down && !other.state.Rests():
 		if lacksAPI {
 			other.state.CheckAPI()
 		}

@@ -1,6 +1,7 @@
 package election
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -179,9 +180,12 @@ func (s *sim) publish(before, lease *coordinationv1.Lease, written Instant) {
 			if s.setup.broken.wallClocks {
 				now = written
 			}
-			if lease == nil {
+			switch {
+			case cmp.Or(lease, before).Name == RosterName:
+				n.state.RosterChanged(now, lease)
+			case lease == nil:
 				n.state.LeaseDeleted(now, before)
-			} else {
+			default:
 				n.state.LeaseChanged(now, lease)
 			}
 		}})
@@ -198,6 +202,9 @@ func (s *sim) list(n *simNode) {
 		case n.cut || s.apiOut || n.down:
 			s.list(n)
 		default:
+			if state.RosterChanged(s.clock(n), s.store.leases[RosterName]); state.rest.stint == 0 {
+				state.StartAtRest(s.store.leases[HeartbeatName(n.name)])
+			}
 			for _, name := range slices.Sorted(maps.Keys(s.store.leases)) {
 				state.LeaseChanged(s.clock(n), s.store.leases[name])
 			}

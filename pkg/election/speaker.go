@@ -15,7 +15,7 @@ func (e *Elector) Status() (status Status) {
 	e.update(func(now Instant) {
 		e.state.SetReach(reach)
 		status = e.state.Status(now)
-		status.Unread = !e.read
+		status.Unread = !e.read && !status.Resting
 	})
 	return status
 }
@@ -47,6 +47,11 @@ func (e *Elector) SetVIPs(vips []VIP, from Status) {
 
 // SetInfo calls State.SetInfo.
 func (e *Elector) SetInfo(info Info) { e.update(func(Instant) { e.state.SetInfo(info) }) }
+
+// SetRoster calls State.SetRoster.
+func (e *Elector) SetRoster(leads bool, wanted *Roster, from Status) {
+	e.update(func(Instant) { e.state.SetRoster(leads, wanted, from) })
+}
 
 // SetBound calls State.SetBound.
 func (e *Elector) SetBound(bound map[string]bool) {

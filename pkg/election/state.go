@@ -51,6 +51,8 @@ type State struct {
 	successionsFrom map[string]*coordinationv1.Lease // heartbeats with successions, by node
 
 	requests requests
+	roster   rosterState
+	rest     restState
 }
 
 // Signals list the actions that a change of a State requires.
@@ -59,6 +61,8 @@ type Signals struct {
 	Decide        bool // Next may return another step now
 	Reconnect     bool // connections to the API server may be dead
 	Revoked       bool // a peer revoked the speaker's epoch
+	// RestingChanged says that the speaker or a peer began or ended a rest: see Skipped.
+	RestingChanged bool
 	// Signs says how each peer appears, after a decision. Judged lists the changes: what some peers
 	// were, and what they are.
 	Signs  map[string]Sign
@@ -111,12 +115,16 @@ func (s *State) TakeSignals() Signals {
 
 // Next decides what the speaker does now.
 func (s *State) Next(now Instant) Step {
+	if s.rest.rests {
+		return s.nextAtRest(now)
+	}
 	if !s.participates {
 		return Step{Wake: now.Add(s.timing.RenewEvery)}
 	}
 	if joins := s.joinsAt(now); now < joins {
 		return Step{Wake: joins}
 	}
+	s.findSpare(now)
 	s.forgetHandedOver(now)
 	decision := Decide(now, s.timing, s.view)
 	s.logEndOfRight(now, decision)
@@ -147,6 +155,8 @@ func (s *State) Next(now Instant) Step {
 	s.startRequests(now, decision, &step)
 	s.checkAPI(now, &step)
 	s.checkWatch(now, &step)
+	s.keepRoster(now, &step)
+	s.restIfIdle(now, &step)
 	return step
 }
 
@@ -202,7 +212,7 @@ func (s *State) setHeld(decision Decision) {
 // first call with a settled status: without knowledge of its peers the speaker would take all
 // VIPs.
 func (s *State) SetVIPs(now Instant, vips []VIP, from Status) {
-	if from.Settled && !s.vipsKnown {
+	if from.Settled && from.Stint == s.rest.stint && !s.vipsKnown {
 		s.vipsKnown, s.signals.Decide = true, true
 	}
 	seen := make(map[string]Instant, len(s.view.VIPs))

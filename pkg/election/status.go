@@ -19,6 +19,12 @@ type Status struct {
 	Joining bool
 	// Unread is true until the Leases have been read. Before, the status lacks the other speakers.
 	Unread bool
+	// Resting says that the speaker takes no part, and knows only the Roster. Stint counts how often that
+	// has changed.
+	Resting bool
+	Stint   int
+	// Roster is nil if all speakers shall take part.
+	Roster *Roster
 	// Speakers are the infos of all living speakers by node, including this speaker.
 	Speakers map[string]Info
 	// Reported are the last infos of all speakers by node. The speaker may be dead: the node keeps
@@ -28,6 +34,8 @@ type Status struct {
 	// Dead speakers are included, except for speakers that were already dead when this speaker
 	// started.
 	SilentFor map[string]time.Duration
+	// Silent names the peers that have stopped answering, in order. A peer without VIPs counts as alive for longer.
+	Silent []string
 	// Probed says that the elector asked on the LAN before it took the VIPs in Hold. Then the
 	// caller need not ask again.
 	Probed bool
@@ -42,16 +50,20 @@ func (s *State) Status(now Instant) Status {
 			status.Speakers[node] = info
 		}
 	}
-	if own := s.ownHeartbeat(); own != nil && !s.view.Registered {
+	if own := s.ownHeartbeat(); own != nil && !s.view.Registered && s.rest.written == "" {
 		// An earlier speaker of this node wrote it. The kernel still unwraps packets.
 		if info, err := decodeInfo(own.Annotations[annotationSpeaker]); err == nil {
 			status.Reported[s.view.Self.Node] = info
 		}
 	}
 	if s.participates {
-		status.Speakers[s.view.Self.Node] = s.info
+		status.Speakers[s.view.Self.Node] = s.describe()
 	}
 	status.SilentFor = s.silentFor(now)
+	status.Resting, status.Stint, status.Roster = s.rest.rests, s.rest.stint, s.roster.current
+	if s.rest.rests {
+		s.describeMembers(now, &status)
+	}
 	return status
 }
 

@@ -60,6 +60,9 @@ type Timing struct {
 	// RestartGrace is how long peers wait for the next process of a speaker that announced its
 	// restart.
 	RestartGrace time.Duration
+	// RosterEvery is the time between renewals of the roster. RestAfter is how long a spare speaker holds
+	// nothing before it rests.
+	RosterEvery, RestAfter time.Duration
 }
 
 // Policy decides about the VIPs of a living holder that gets no answer from the API server.
@@ -94,5 +97,7 @@ func DefaultTiming() Timing {
 		HandOverSingly: 16, // as many as are written at once
 		HoldFor:        10 * time.Second,
 		RestartGrace:   30 * time.Second, // enough to replace a pod, with the pull of its image
+		RosterEvery:    15 * time.Second,
+		RestAfter:      10 * time.Second,
 	}
 }

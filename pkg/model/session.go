@@ -35,6 +35,22 @@ type Session struct {
 	BFDProblem string `json:"bfdProblem,omitempty"`
 }
 
+// Peering is an established session with the routers of a BGPPeer, and the families of its routes.
+type Peering struct {
+	Peer       string
+	IPv4, IPv6 bool
+}
+
+// Established returns the sessions that can carry routes.
+func Established(sessions []Session) (all []Peering) {
+	for _, s := range sessions {
+		if s.Problem == "" {
+			all = append(all, Peering{s.Peer, !s.NoIPv4, !s.NoIPv6})
+		}
+	}
+	return all
+}
+
 // Carries reports whether the router has got the route of a VIP in this session.
 func (s Session) Carries(vip netip.Addr) bool {
 	return s.Problem == "" && !s.Pending && (vip.Is4() && !s.NoIPv4 || vip.Is6() && !s.NoIPv6)

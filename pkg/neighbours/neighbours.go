@@ -15,6 +15,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/netip"
 	"sync"
 	"time"
@@ -82,9 +83,11 @@ type Neighbours struct {
 	wake   chan struct{} // has an element when questions may be due
 
 	mu        sync.Mutex
-	socket    Conn // nil while nothing is bound
-	peers     map[netip.Addr]*peer
+	socket    Conn                  // nil while nothing is bound
+	peers     map[netip.Addr]*peer  // without the skipped nodes
 	addresses map[string]netip.Addr // of the nodes
+	names     map[netip.Addr]string // of the other nodes
+	skipped   func(node string) bool
 	watched   map[string]bool
 	askAll    bool // ask all peers now
 	lacksAPI  bool // the next questions say that the API server does not answer this speaker
@@ -99,6 +102,7 @@ func New(config Config) *Neighbours {
 	}
 	return &Neighbours{
 		config: config, wake: make(chan struct{}, 1), peers: map[netip.Addr]*peer{},
+		skipped: func(string) bool { return false },
 	}
 }
 
@@ -183,17 +187,41 @@ func (n *Neighbours) readAddresses() netip.Addr {
 	own := addresses[n.config.Node].Unmap()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	peers := make(map[netip.Addr]*peer, len(addresses))
-	for name, addr := range addresses {
-		if addr = addr.Unmap(); name == n.config.Node || addr == own {
-			continue
+	if !maps.Equal(n.addresses, addresses) {
+		n.addresses, n.names = addresses, make(map[netip.Addr]string, len(addresses))
+		for name, addr := range addresses {
+			if addr = addr.Unmap(); name != n.config.Node && addr != own {
+				n.names[addr] = name
+			}
 		}
-		if peers[addr] = n.peers[addr]; peers[addr] == nil || peers[addr].name != name {
-			peers[addr] = newPeer(name, n.config.Clock(), time.Duration(len(addresses))*askSpread)
+		n.choosePeers()
+	}
+	return own
+}
+
+// choosePeers makes a peer of each node that is not skipped. The caller holds mu.
+func (n *Neighbours) choosePeers() {
+	peers := map[netip.Addr]*peer{}
+	for addr, name := range n.names {
+		if !n.skipped(name) {
+			peers[addr] = n.peers[addr]
 		}
 	}
-	n.peers, n.addresses = peers, addresses
-	return own
+	for addr, p := range peers {
+		if name := n.names[addr]; p == nil || p.name != name {
+			peers[addr] = newPeer(name, n.config.Clock(), time.Duration(len(peers)+1)*askSpread)
+		}
+	}
+	n.peers = peers
+}
+
+// Skip sets the nodes that get neither questions nor answers. Notes pass nevertheless.
+func (n *Neighbours) Skip(skipped func(node string) bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.skipped = skipped
+	n.choosePeers()
+	n.wakeUp()
 }
 
 // Watch sets the peers whose silence this speaker should notice at once.
@@ -266,6 +294,9 @@ func (n *Neighbours) due() (questions map[netip.Addr]message, next election.Inst
 	now, news := n.config.Clock(), false
 	questions, next = map[netip.Addr]message{}, now.Add(askEvery)
 	n.mu.Lock()
+	if len(n.peers) == 0 {
+		next = now.Add(openEvery)
+	}
 	for addr, p := range n.peers {
 		if now >= p.dueAt || n.askAll {
 			questions[addr] = p.ask(now, n.lacksAPI)

@@ -204,9 +204,9 @@ func (n *Neighbours) receive(d Datagram) {
 
 func (n *Neighbours) receiveNote(from netip.Addr, note json.RawMessage) {
 	n.mu.Lock()
-	p := n.peers[from]
+	name, known := n.names[from]
 	n.mu.Unlock()
-	if p != nil {
-		n.config.Told(p.name, note)
+	if known {
+		n.config.Told(name, note)
 	}
 }

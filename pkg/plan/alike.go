@@ -37,7 +37,17 @@ func (a *alike) key(vip *v1alpha1.VIP) string {
 	if err != nil || a.unfit[vip.Name] || namesAddress || spec.WithdrawWithoutBackends {
 		return ""
 	}
-	key, _ := json.Marshal([]any{spec.Pool, spec.Announce, spec.Interfaces, spec.NodeSelector, spec.PreferredNodes, network})
+	return a.settings(vip, addr)
+}
+
+// settings returns all that decides which nodes may serve a VIP, apart from pods and kernels.
+func (a *alike) settings(vip *v1alpha1.VIP, addr netip.Addr) string {
+	spec := &vip.Spec
+	all := []any{spec.Pool, spec.Announce, spec.Interfaces, spec.NodeSelector, spec.PreferredNodes, a.networks.around(addr)}
+	if spec.MaxAnnouncers > 0 {
+		all = append(all, spec.MaxAnnouncers, spec.BGPPeers, addr.Is4())
+	}
+	key, _ := json.Marshal(all)
 	return string(key)
 }
 

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -52,6 +53,11 @@ type Machine struct {
 	Unfit []string
 	// Causes says why, for some of Unfit.
 	Causes []model.Withheld
+	// Sessions are the node's established BGP sessions.
+	Sessions []model.Peering
+	// Spare and Resting say that the node is not called: see Call. A spare node is the last choice for a
+	// VIP. A resting node is no candidate, and counts as the others do once it is called.
+	Spare, Resting bool
 }
 
 // Candidacy tells which nodes may hold a VIP, and why the other nodes may not.
@@ -69,8 +75,24 @@ type Candidacy struct {
 	// use the nodes with the lowest rank alone. If the VIP is announced by BGP alone, the VIP has no
 	// candidates, and Excluded also has the reason for each node with a rank above 0.
 	Ranks map[string]int
-	// Relays lack only a pod to announce the VIP by BGP. They pass its packets on to pods of other nodes.
+	// Relays serve a VIP by BGP without a route: they lack a pod, or enough other nodes announce the VIP.
 	Relays []string
+}
+
+// Exists reports whether any node may hold a VIP on the LAN, or announces a VIP that is only routed.
+func (c Candidacy) Exists(vip *v1alpha1.VIP) bool {
+	return len(c.Nodes) > 0 || !vip.Spec.OnLAN() && len(c.Ranks) > 0
+}
+
+// Beats reports whether a VIP has candidates here, and none or only less preferred ones in another candidacy.
+func (c Candidacy) Beats(other *Candidacy, vip *v1alpha1.VIP) bool {
+	best := func(c *Candidacy) (weight int) {
+		for _, node := range c.Nodes {
+			weight = max(weight, c.Weights[node])
+		}
+		return weight
+	}
+	return c.Exists(vip) && (!other.Exists(vip) || best(&c) > best(other))
 }
 
 // String lists the reasons why nodes are not candidates, with their remedies. Nodes with the same reason
@@ -82,6 +104,9 @@ func (c Candidacy) String() string {
 	}
 	return reasons.String()
 }
+
+// SpareWeight is the weight of a spare node.
+const SpareWeight = -1
 
 // labelExclude is the label that keeps a node out of every external load balancer (KEP-1143).
 const labelExclude = "node.kubernetes.io/exclude-from-external-load-balancers"
@@ -117,6 +142,8 @@ func candidates(
 		} else if service := serviceWithoutPods(localNodes, machine.Name); service != "" {
 			out.Excluded[machine.Name] = reason.NoPodThere.For(service)
 			out.LacksPods = true
+		} else if machine.Resting {
+			out.Excluded[machine.Name] = restReason(machine)
 		} else if !machine.Ready {
 			unready = append(unready, machine.Name)
 			out.Excluded[machine.Name] = reason.NotReady.For()
@@ -134,7 +161,37 @@ func candidates(
 	}
 	slices.Sort(out.Nodes)
 	out.Weights = preferenceWeights(vip, machines)
+	out.demoteSpares(machines)
 	return out
+}
+
+// demoteSpares makes spare nodes the last choice, unless the pool prefers them to all others.
+func (c *Candidacy) demoteSpares(machines []Machine) {
+	var spares []string
+	best := 0
+	for i := range machines {
+		if name := machines[i].Name; machines[i].Spare {
+			spares = append(spares, name)
+		} else if c.Weights[name] > best && slices.Contains(c.Nodes, name) {
+			best = c.Weights[name]
+		}
+	}
+	if c.Weights == nil && len(spares) > 0 {
+		c.Weights = map[string]int{}
+	}
+	for _, name := range spares {
+		if c.Weights[name] <= best {
+			c.Weights[name] = SpareWeight
+		}
+	}
+}
+
+// restReason says why a resting node is no candidate. Only reason.Rests ends when the node is called.
+func restReason(machine Machine) reason.Finding {
+	if !machine.Ready {
+		return reason.NotReady.For()
+	}
+	return cmp.Or(evacuationReason(machine), reason.Rests.For())
 }
 
 // evacuationReason finds why an operator wants a node to be empty.
@@ -194,17 +251,8 @@ func servingProblem(vip *v1alpha1.VIP, machine Machine) reason.Finding {
 	if machine.Interfaces == nil {
 		return reason.NoSpeaker.For()
 	}
-	if _, excluded := machine.Labels[labelExclude]; excluded {
-		return reason.Excluded.For(labelExclude)
-	}
-	if selector := vip.Spec.NodeSelector; selector != nil {
-		parsed, err := metav1.LabelSelectorAsSelector(selector)
-		if err != nil {
-			return reason.BadSelector.For(vip.Spec.Pool, err)
-		}
-		if !parsed.Matches(labels.Set(machine.Labels)) {
-			return reason.Unselected.For(vip.Spec.Pool)
-		}
+	if found := labelProblem(vip, machine.Labels); found.Found() {
+		return found
 	}
 	if !slices.Contains(machine.Unfit, vip.Name) {
 		return reason.Finding{}
@@ -214,6 +262,23 @@ func servingProblem(vip *v1alpha1.VIP, machine Machine) reason.Finding {
 		return reason.Unfit.As(cause)
 	}
 	return reason.Unfit.For()
+}
+
+// labelProblem finds why the labels of a node keep it from serving a VIP.
+func labelProblem(vip *v1alpha1.VIP, set map[string]string) reason.Finding {
+	if _, excluded := set[labelExclude]; excluded {
+		return reason.Excluded.For(labelExclude)
+	}
+	if selector := vip.Spec.NodeSelector; selector != nil {
+		parsed, err := metav1.LabelSelectorAsSelector(selector)
+		if err != nil {
+			return reason.BadSelector.For(vip.Spec.Pool, err)
+		}
+		if !parsed.Matches(labels.Set(set)) {
+			return reason.Unselected.For(vip.Spec.Pool)
+		}
+	}
+	return reason.Finding{}
 }
 
 // addressOf returns the address of a VIP. A VIP that is named after an address must have the same

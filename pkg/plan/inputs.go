@@ -16,6 +16,7 @@ import (
 type inputs struct {
 	vip          *v1alpha1.VIP
 	held, routed bool
+	lean         bool
 	services     []service
 	usesMachines bool
 	choosesNodes bool       // the backends are nodes, so their labels and their state count
@@ -30,7 +31,7 @@ type service struct {
 
 func inputsOf(s *Snapshot, vip *v1alpha1.VIP, previous *model.VIP) inputs {
 	in := inputs{
-		vip: vip, held: s.Held[vip.Name], routed: s.Routed[vip.Name],
+		vip: vip, held: s.Held[vip.Name], routed: s.Routed[vip.Name], lean: s.isLean(vip),
 		services: servicesOf(vip, s.Slices, usesEndpoints), previous: previous,
 	}
 	for i := range vip.Spec.Frontends {
@@ -65,10 +66,10 @@ func (in *inputs) plan(s Snapshot) *Part {
 	if s.Slices, s.Previous = in.endpoints, nil; in.previous != nil {
 		s.Previous = model.VIPs{in.previous}
 	}
-	if !in.usesMachines {
+	if s.lean = in.lean; !in.usesMachines {
 		s.Machines, s.directory = nil, directory{}
 	}
-	part := &Part{VIP: in.vip.Name}
+	part := &Part{VIP: in.vip.Name, lean: in.lean}
 	part.Problem = errors.Join(part.plan(&s, in.vip), in.ignored())
 	return part
 }
@@ -91,6 +92,7 @@ func usesMachines(frontend *v1alpha1.Frontend) bool {
 // sameWays reports whether two states of a node are the same for packets to its pods.
 func sameWays(a, b Machine) bool {
 	a.Labels, a.Ready, a.Cordoned, a.Unfit, a.Causes = b.Labels, b.Ready, b.Cordoned, b.Unfit, b.Causes
+	a.Sessions, a.Spare, a.Resting = b.Sessions, b.Spare, b.Resting
 	return reflect.DeepEqual(a, b)
 }
 

@@ -39,7 +39,7 @@ type Part struct {
 	places            []place      // sorted
 	bindOn            string       // where the node binds the VIP; empty on a standby
 	passOn            string       // see model.NodeState.Passed
-	routed            bool
+	routed, lean      bool
 	draining, overdue []Drain
 	replanAfter       time.Duration
 }
@@ -81,7 +81,9 @@ func (r *Result) with(s *Snapshot, waysChanged bool, parts []*Part, order []int)
 	state := &out.State
 	for _, index := range order {
 		part := parts[index]
-		state.VIPs = append(state.VIPs, part.State)
+		if !s.Resting || part.routed || !part.IsBare() { // other nodes must know all VIPs: none may be a backend
+			state.VIPs = append(state.VIPs, part.State)
+		}
 		if part.bindOn != "" {
 			state.Bindings = append(state.Bindings,
 				model.Binding{Addr: part.State.Addr, Interface: part.bindOn})

@@ -43,6 +43,9 @@ type Snapshot struct {
 	// Held contains the names of the VIPs for which this node is the holder. Routed contains the
 	// names of the VIPs that routers send to this node and to others.
 	Held, Routed map[string]bool
+	// Resting says that the node takes no part in the election. Reports says that it writes the status of
+	// the VIPs by BGP. See lean.go.
+	Resting, Reports bool
 	// Down contains the targets with a failed health check.
 	Down map[model.Target]bool
 	// Previous has the servers of this node before this plan.
@@ -56,6 +59,7 @@ type Snapshot struct {
 
 	disputed  map[netip.Addr]string // see disputes
 	directory directory             // of Machines
+	lean      bool                  // for the VIP that is being planned
 }
 
 // Result is the plan of a node.
@@ -120,6 +124,9 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 			pods := localPods(snapshot.Slices(service), snapshot.Node)
 			p.Local = append(p.Local, Local{Port: port, Service: service, Pods: pods})
 		}
+		if snapshot.Resting && snapshot.lean && !snapshot.mayReceive(keyOf(addr, frontend), frontend) {
+			continue
+		}
 		planned, err := snapshot.planFrontend(vip.Name, addr, frontend,
 			ports[serviceOf(frontend)])
 		if err != nil {
@@ -155,6 +162,7 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 type frontendPlan struct {
 	server       model.Server
 	routed       bool            // connections enter through all nodes
+	unneeded     bool            // the kernel gets nothing
 	receiver     *model.Receiver // set if this node is a backend and the holder balances
 	end          netip.Addr      // where this node takes tunnelled packets, if at all
 	wraps        bool            // backends get their packets in tunnels
@@ -192,7 +200,9 @@ func (f frontendPlan) addTo(p *Part) {
 		p.Shortfalls = append(p.Shortfalls, *f.shortfall)
 	}
 	p.Checked = append(p.Checked, f.checked...)
-	p.places = append(p.places, f.places...)
+	if p.places = append(p.places, f.places...); f.unneeded {
+		return
+	}
 	if f.end.IsValid() {
 		p.shared.Wrapped = append(p.shared.Wrapped, f.end)
 	}
@@ -251,7 +261,9 @@ func (s *Snapshot) planFrontend(
 	if wanted {
 		port := uint16(frontend.HealthCheck.Port)
 		check = spread(check, port != 0, members, ports)
-		out.checked = s.checkedBackends(members, check, port)
+		if out.checked = s.checkedBackends(members, check, port); s.lean {
+			out.checked = s.ownChecks(frontend, members, out.checked)
+		}
 	}
 	if err := out.chooseBackends(s, frontend, members, placesFor(ports, scheduler)); err != nil {
 		return frontendPlan{}, err
@@ -274,6 +286,9 @@ func (s *Snapshot) planFrontend(
 	}
 	if forwarding == model.Tunnel && out.receiver == nil {
 		out.avoidClosures(s)
+	}
+	if s.lean {
+		out.keepOwn(s, members)
 	}
 	out.pods = s.ownPods(frontend, members, out.server.Backends)
 	out.bypassProblem = out.policyProblem(s, members)

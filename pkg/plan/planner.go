@@ -22,6 +22,7 @@ type Planner struct {
 	node      nodeSettings
 	machines  []Machine
 	directory directory
+	leanness  leanness
 	held      map[string]bool
 	routed    map[string]bool
 	down      map[model.Target]bool
@@ -40,6 +41,7 @@ type Planner struct {
 type nodeSettings struct {
 	name       string
 	isolated   bool
+	resting    bool
 	skips      bool
 	bypass     string
 	interfaces []model.Interface
@@ -49,7 +51,7 @@ type nodeSettings struct {
 // Node plans the state of the node that took the snapshot.
 func (p *Planner) Node(snapshot Snapshot) Result {
 	node := nodeSettings{
-		snapshot.Node, snapshot.Isolated, snapshot.SkipsNetfilter, snapshot.Bypass, snapshot.Interfaces,
+		snapshot.Node, snapshot.Isolated, snapshot.Resting, snapshot.SkipsNetfilter, snapshot.Bypass, snapshot.Interfaces,
 		snapshot.Routers,
 	}
 	nodeChanged := !reflect.DeepEqual(p.node, node)
@@ -66,6 +68,8 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 		p.directory = directoryOf(snapshot.Machines)
 	}
 	snapshot.disputed, snapshot.directory = p.disputed, p.directory
+	leanChanged := !reflect.DeepEqual(p.leanness, snapshot.leanness())
+	p.leanness = snapshot.leanness()
 
 	previous := func(vip *v1alpha1.VIP, last *Part) *model.VIP {
 		if last != nil && asPlanned {
@@ -78,6 +82,7 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 		return !nodeChanged && (!waysChanged || !in.usesMachines) && (!machinesChanged || !in.choosesNodes) &&
 			(!heldChanged || in.held == snapshot.Held[vip.Name] &&
 				in.routed == snapshot.Routed[vip.Name]) &&
+			(!leanChanged || in.lean == snapshot.isLean(vip)) &&
 			!last.isOutdated(changedTargets, drained) && in.hasSpecOf(vip) &&
 			in.hasEndpointsOf(snapshot.Slices) && in.previous == previous(vip, last)
 	}, func(vip *v1alpha1.VIP, last *Part) (inputs, *Part) {

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"maps"
 	"slices"
 
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -41,6 +42,8 @@ func announcers(
 			out.Relays = append(out.Relays, name)
 		case idle:
 			out.Excluded[name] = reason.Idle.For()
+		case machine.Resting:
+			out.Excluded[name] = restReason(machine)
 		case !machine.Ready:
 			out.Ranks[name], out.Excluded[name] = rankUnready, reason.NotReady.For()
 		case evacuationReason(machine).Found():
@@ -49,10 +52,64 @@ func announcers(
 			out.Ranks[name] = rankReady
 		}
 	}
+	if most := int(vip.Spec.MaxAnnouncers); most > 0 && len(out.Ranks) > most && len(localNodes) == 0 {
+		out.limitAnnouncers(vip, machines)
+	}
 	if len(out.Ranks) == 0 {
 		out.Relays = nil // another site may have the address
 	}
 	return out
+}
+
+// limitAnnouncers keeps as many announcers as the pool allows. The others serve without a route, so that no
+// packet is lost while routers change over.
+func (c *Candidacy) limitAnnouncers(vip *v1alpha1.VIP, machines []Machine) {
+	able := map[string]*Machine{}
+	for i := range machines {
+		if _, announces := c.Ranks[machines[i].Name]; announces {
+			able[machines[i].Name] = &machines[i]
+		}
+	}
+	weights := peeringWeights(vip, able)
+	for node := range weights {
+		weights[node] += unless(able[node].Spare)
+	}
+	if peered := len(weights); peered > 0 && peered < len(able) { // no zone is worth a node without a session
+		maps.DeleteFunc(able, func(node string, _ *Machine) bool { return weights[node] == 0 })
+	}
+	chosen := chooser{}.choose(able, weights, int(vip.Spec.MaxAnnouncers))
+	for _, node := range slices.Sorted(maps.Keys(c.Ranks)) {
+		if !slices.Contains(chosen, node) {
+			delete(c.Ranks, node)
+			c.Excluded[node], c.Relays = reason.Surplus.For(vip.Spec.Pool), append(c.Relays, node)
+		}
+	}
+}
+
+// peeringWeights gives a weight to the nodes with a session that could carry the route of a VIP.
+func peeringWeights(vip *v1alpha1.VIP, nodes map[string]*Machine) map[string]int {
+	addr, _ := addressOf(vip) // an invalid address has no route
+	weights := map[string]int{}
+	for name, machine := range nodes {
+		if slices.ContainsFunc(machine.Sessions, func(s model.Peering) bool {
+			return (len(vip.Spec.BGPPeers) == 0 || slices.Contains(vip.Spec.BGPPeers, s.Peer)) &&
+				(addr.Is4() && s.IPv4 || addr.Is6() && s.IPv6)
+		}) {
+			weights[name] = 1
+		}
+	}
+	return weights
+}
+
+// rankOf returns the rank of a node by its Node object.
+func rankOf(machine *Machine) int {
+	switch {
+	case !machine.Ready:
+		return rankUnready
+	case evacuationReason(*machine).Found():
+		return rankEvacuated
+	}
+	return rankReady
 }
 
 // Serves reports whether a node takes packets for a VIP by BGP, with or without a route.

@@ -101,6 +101,9 @@ var (
 		Remedy: "start one"}
 	Idle = &Reason{Sentence: "no backend is ready (withdrawWithoutBackends)",
 		Remedy: "look at the pods and their health checks"}
+	Rests   = &Reason{Sentence: "its speaker rests, and is called when the node is needed"}
+	Spare   = &Reason{Sentence: "it is not called, and rests when it holds nothing"}
+	Surplus = &Reason{Sentence: "spec.maxAnnouncers of VIPPool %s is reached"}
 	// The detail of Misplaced is an error that has its remedy.
 	Misplaced = &Reason{Sentence: "%v"}
 )

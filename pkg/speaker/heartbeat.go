@@ -72,7 +72,8 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 		s.config.Signs.Describe(&info)
 	}
 	s.describeTunnels(&info, outcome)
-	if info.Bypass != last.Bypass || !slices.Equal(info.Unfit, last.Unfit) || !slices.Equal(info.Causes, last.Causes) {
+	if info.Bypass != last.Bypass || !slices.Equal(info.Unfit, last.Unfit) || !slices.Equal(info.Causes, last.Causes) ||
+		!slices.Equal(model.Established(info.Sessions), model.Established(last.Sessions)) {
 		s.Notify() // the next plan needs them
 	}
 	s.info = info

@@ -74,7 +74,7 @@ func (s *Speaker) WriteTable(w io.Writer) error {
 	fmt.Fprintln(out, "VIP\tCANDIDATES\tROLE\tBACKENDS\tKERNEL\tROUTE\tVERDICT")
 	for _, r := range s.table.published() {
 		backends := ""
-		if r.part != nil {
+		if r.part != nil && r.candidacy != noCandidates {
 			backends = r.part.Backends.String()
 		}
 		cells := []string{r.vip.Spec.Address, r.candidates(), r.role(s.config.Node), backends, r.kernel(), r.route.String(), r.outcome()}
@@ -105,6 +105,8 @@ func (r *row) candidates() string {
 
 func (r *row) role(node string) string {
 	switch {
+	case r.candidacy == noCandidates:
+		return "rests"
 	case r.leaving:
 		return "leaving"
 	case r.held:
@@ -125,8 +127,10 @@ func (r *row) kernel() string {
 		return "routed"
 	case r.failure != "":
 		return "refused"
-	case r.planned().State != nil:
+	case r.planned().State != nil && !r.part.IsLean():
 		return "tables"
+	case r.planned().State != nil && !r.part.IsBare():
+		return "own pods"
 	}
 	return ""
 }

@@ -83,7 +83,9 @@ func (o *occupants) fill(
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if nodes.changed {
-		o.links = plan.LinksOf(nodes.machines, o.config.Node)
+		if o.links = (plan.Links{}); !nodes.facts.self.Resting {
+			o.links = plan.LinksOf(nodes.machines, o.config.Node)
+		}
 	}
 	if nodes.changed || t.differs(func(was, now *row) bool { return was.vip != now.vip || was.refusal != now.refusal }) {
 		o.track(t)

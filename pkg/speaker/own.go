@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/reason"
 )
@@ -19,7 +20,10 @@ type ownAddresses struct {
 }
 
 // fill fills the column refusal, and returns when to call it again even if nothing changed, or 0.
-func (o *ownAddresses) fill(t *table, machines []plan.Machine, peers []*v1alpha1.BGPPeer, now time.Time) time.Duration {
+// A resting speaker lacks the heartbeats, and passes the roster.
+func (o *ownAddresses) fill(
+	t *table, machines []plan.Machine, peers []*v1alpha1.BGPPeer, roster *election.Roster, now time.Time,
+) time.Duration {
 	changed, again := o.nodes.See(machines, peers, now)
 	for was, r := range t.all() {
 		if !changed && !t.redo && was.vip == r.vip {
@@ -28,6 +32,8 @@ func (o *ownAddresses) fill(t *table, machines []plan.Machine, peers []*v1alpha1
 		r.refusal = reason.Finding{}
 		if owner := o.ownerOf(r.vip, r.addr); owner != "" {
 			r.refusal = reason.NodeAddress.For(r.vip.Spec.Address, owner)
+		} else if roster != nil && slices.Contains(roster.Withheld, r.vip.Name) {
+			r.refusal = reason.NodeAddress.For(r.vip.Spec.Address, "an address of another machine")
 		}
 	}
 	return again

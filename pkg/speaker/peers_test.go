@@ -130,7 +130,7 @@ func TestAddressesOfRoutersAndNetworksAreRefused(t *testing.T) {
 		}}
 		var rows table
 		rows.begin([]*v1alpha1.VIP{vip})
-		o.fill(&rows, []plan.Machine{machine}, []*v1alpha1.BGPPeer{bgpPeer("fabric", "10.87.254.1")}, time.Now())
+		o.fill(&rows, []plan.Machine{machine}, []*v1alpha1.BGPPeer{bgpPeer("fabric", "10.87.254.1")}, nil, time.Now())
 		if r := rows.rows[0]; r.admitted() != (test.owner == "") || !strings.Contains(r.refusal.Sentence, test.owner) {
 			t.Errorf("%+v: refused: %v", test, r.refusal)
 		}

@@ -2,13 +2,13 @@ package speaker
 
 import (
 	"context"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
 
 	"k8s.io/klog/v2"
 
-	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
@@ -31,8 +31,7 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	// Which VIPs may this node program, who may hold them, and who does?
 	s.replanAfter = 0
 	settled, vips := s.admit(status), t.admitted()
-	fillAdmitted(t, s.planner.Candidates(vips, s.nodes.machines, s.cluster.EndpointSlices),
-		func(r *row, candidacy *plan.Candidacy) { r.candidacy = candidacy })
+	s.fillCandidates(vips, status, started)
 	s.sendCandidates(status)
 	s.startHeartbeat()
 	status.Settled = settled
@@ -70,15 +69,34 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	return err
 }
 
+// standing is the speaker's part in the election.
+type standing struct {
+	settled, resting bool // see election.Status
+	stint            int
+	first            bool             // see office
+	roster           *election.Roster // only while the speaker rests
+}
+
+func standingOf(status election.Status, node string) standing {
+	now := standing{settled: status.Settled, resting: status.Resting, stint: status.Stint}
+	if status.Resting {
+		now.roster = status.Roster
+	} else if status.Settled {
+		now.first = slices.Min(slices.Collect(maps.Keys(status.Speakers))) == node
+	}
+	return now
+}
+
 // admit begins the table, and fills the columns that depend on no plan. The result says whether the
 // speaker knows enough to remove VIPs from the kernel and to open sessions.
 func (s *Speaker) admit(status election.Status) (settled bool) {
 	t := &s.table
 	t.begin(s.cluster.VIPs())
-	t.redo, s.settled = t.redo || s.settled != status.Settled, status.Settled
+	now := standingOf(status, s.config.Node)
+	t.redo, s.standing = t.redo || s.standing != now, now
 	s.readNodes(status)
 	s.conflicts.updateNodes(status)
-	s.replanIn(s.ownAddresses.fill(t, s.nodes.machines, s.routing.listPeers(), time.Now()))
+	s.replanIn(s.ownAddresses.fill(t, s.nodes.machines, s.routing.listPeers(), now.roster, time.Now()))
 	s.holdings.fill(t, status)
 	if !status.Settled || s.routing.bgp.Router == nil {
 		return status.Settled
@@ -115,8 +133,10 @@ func (s *Speaker) tell(ctx context.Context, outcome datapath.Outcome, status ele
 	}
 	s.repairs.report(ctx, outcome.Repairs)
 	s.routing.tell()
-	s.shareOutcome(outcome, &others{s.config.Node, s.elector, &s.table, s.nodes.machines, status.Speakers}, status.Settled)
+	known := &others{s.config.Node, s.elector, s.cluster, &s.table, s.nodes.machines, status.Speakers}
+	s.shareOutcome(outcome, known, status.Settled)
 	s.sendHeartbeat(changed, redo, outcome)
+	s.roll.offer(s.nodes.machines, s.table.published(), status)
 	s.reporter.report(changed)
 	s.checks.report(changed)
 	s.config.Metrics.count(changed)
@@ -127,30 +147,6 @@ func (s *Speaker) replanIn(after time.Duration) {
 	if after > 0 && (s.replanAfter == 0 || after < s.replanAfter) {
 		s.replanAfter = after
 	}
-}
-
-// sendCandidates passes the VIPs and their candidates to the election.
-func (s *Speaker) sendCandidates(status election.Status) {
-	if !s.table.differs(func(was, now *row) bool {
-		return was.vip != now.vip || was.candidacy != now.candidacy || was.refusal != now.refusal
-	}) {
-		return
-	}
-	out := make([]election.VIP, 0, len(s.table.rows))
-	for _, r := range s.table.all() {
-		switch {
-		case !r.vip.Spec.OnLAN(): // all nodes announce the VIP
-		case r.admitted():
-			out = append(out, election.VIP{
-				Name: r.vip.Name, Candidates: r.candidacy.Nodes, Weights: r.candidacy.Weights,
-				LeaveReason: r.candidacy.Excluded[s.config.Node].Sentence,
-				MoveTo:      r.vip.Annotations[v1alpha1.AnnotationMoveTo],
-			})
-		case s.config.TakesNodeAddresses: // the elector knows all listed VIPs
-			out = append(out, election.VIP{Name: r.vip.Name, LeaveReason: r.refusal.String()})
-		}
-	}
-	s.elector.SetVIPs(out, status)
 }
 
 // holdings are the VIPs that the election gave to this node.

@@ -98,10 +98,13 @@ func (r *routing) tell() {
 	r.told = now
 }
 
-// sessionsOf returns the sessions of all living nodes.
+// sessionsOf returns the sessions of all living speakers, resting or not.
 func (r *routing) sessionsOf(status election.Status) map[string][]model.Session {
 	all := make(map[string][]model.Session, len(status.Speakers))
-	for node, info := range status.Speakers {
+	for node, info := range status.Reported {
+		if _, lives := status.Speakers[node]; !lives && !info.Resting {
+			continue
+		}
 		all[node] = info.Sessions
 	}
 	all[r.config.Node] = r.sessions()

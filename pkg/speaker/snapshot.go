@@ -20,22 +20,26 @@ import (
 type nodes struct {
 	facts    facts
 	machines []plan.Machine // from facts, sorted by name
-	changed  bool           // in this reconcile
+	// awake and resting divide the machines. Those without a speaker are awake.
+	awake, resting []plan.Machine
+	changed        bool // in this reconcile
 }
 
 // facts are the inputs of the machines. election.Status explains speakers and reported.
 type facts struct {
 	nodes              []*corev1.Node
 	speakers, reported map[string]election.Info
+	silent             []string
 	self               plan.Machine // the heartbeat may be late, and lists only some interfaces
 }
 
 // readNodes combines the Node objects with the heartbeats of their speakers.
 func (s *Speaker) readNodes(status election.Status) {
-	n, now := &s.nodes, facts{s.cluster.Nodes(), status.Speakers, status.Reported, plan.Machine{
+	n, now := &s.nodes, facts{s.cluster.Nodes(), status.Speakers, status.Reported, status.Silent, plan.Machine{
 		Interfaces: s.interfaces, Own: s.own, Gateways: s.routing.gateways.published(),
 		Unfit: s.info.Unfit, Causes: s.info.Causes,
 		Ends: status.Reported[s.config.Node].Ends, Closures: status.Speakers[s.config.Node].Closures,
+		Spare: status.Speakers[s.config.Node].Spare, Resting: status.Resting, Sessions: model.Established(s.info.Sessions),
 	}}
 	if n.changed = s.table.redo || !reflect.DeepEqual(n.facts, now); !n.changed {
 		return
@@ -46,8 +50,22 @@ func (s *Speaker) readNodes(status election.Status) {
 		told := status.Reported[node.Name].Machine(alive)
 		if node.Name == s.config.Node {
 			told = now.self
+		} else if _, silent := slices.BinarySearch(now.silent, node.Name); silent {
+			told.Sessions = nil // another node shall announce in its place
 		}
 		n.machines = append(n.machines, kube.Machine(node, told))
+	}
+	rests := func(m plan.Machine) bool { return m.Resting }
+	if n.awake, n.resting = n.machines, nil; !status.Resting && slices.ContainsFunc(n.machines, rests) {
+		n.awake = nil
+		for _, machine := range n.machines {
+			if machine.Resting {
+				machine.Resting = false // as it would be
+				n.resting = append(n.resting, machine)
+			} else {
+				n.awake = append(n.awake, machine)
+			}
+		}
 	}
 }
 
@@ -97,6 +115,7 @@ func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 		Interfaces: s.interfaces, Routers: s.routers(), Held: s.holdings.held, Routed: s.routing.served,
 		Down: s.checks.checker.Down(), Previous: s.drains.planned, DrainProgress: s.drains.progress,
 		DrainRound: s.drains.nextRound(), Bypass: s.info.Bypass,
+		Resting: s.standing.resting, Reports: s.standing.first,
 		Isolated: s.config.Isolated, SkipsNetfilter: s.skipsNetfilter.Load(),
 	}
 }

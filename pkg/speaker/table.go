@@ -27,6 +27,7 @@ type row struct {
 
 	// The election. candidacy and part are nil unless the VIP is admitted.
 	candidacy     *plan.Candidacy
+	awaits        waiting
 	held, leaving bool
 
 	route route

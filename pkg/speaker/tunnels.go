@@ -1,6 +1,7 @@
 package speaker
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -19,6 +20,7 @@ import (
 type others struct {
 	self     string
 	elector  Elector
+	cluster  Cluster
 	table    *table
 	machines []plan.Machine // sorted by name
 	speakers map[string]election.Info
@@ -27,6 +29,9 @@ type others struct {
 // Entries implements tunnel.Cluster.
 func (o *others) Entries(vip netip.Addr) []string {
 	holders := o.elector.Holders(source.VIPName(vip))
+	if row := o.table.find(source.VIPName(vip)); row.candidacy == noCandidates {
+		holders = []string{cmp.Or(o.cluster.VIP(row.vip.Name), row.vip).Status.Node} // a resting speaker has no Leases
+	}
 	return append(o.routes(vip), holders[:min(len(holders), 1)]...)
 }
 

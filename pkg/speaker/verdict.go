@@ -2,7 +2,6 @@ package speaker
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strings"
 
@@ -23,7 +22,7 @@ type office struct {
 // judge returns the function that fills the last columns of a row. If the verdicts of all rows may
 // have changed, it tells the table.
 func (s *Speaker) judge(status election.Status) func(*row) {
-	now := office{first: status.Settled && slices.Min(slices.Collect(maps.Keys(status.Speakers))) == s.config.Node}
+	now := office{first: s.standing.first}
 	if now.first {
 		now.noRoute = s.reportRouting(status)
 	}
@@ -35,6 +34,7 @@ func (s *Speaker) judge(status election.Status) func(*row) {
 			// A host of fairlead-lb has only its own log.
 			r.verdict, r.reports = cmp.Or(r.refusal, r.conflict), now.first || s.config.TakesNodeAddresses
 		case r.part.State == nil: // an event has the problem
+		case r.awaits.isNew && r.bound == "":
 		case !r.vip.Spec.OnLAN():
 			if now.first {
 				r.verdict = judgeRouted(r, now.noRoute, status.Speakers)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/reason"
 )
 
@@ -51,6 +52,8 @@ type Answer struct {
 
 	// Next lists the candidates except the holder, in the order of succession.
 	Next []Candidate `json:"next,omitempty"`
+	// Resting counts the nodes that could hold the VIP, and whose speakers rest until they are needed.
+	Resting int `json:"resting,omitempty"`
 	// Preferred holds the weights of preferred nodes.
 	Preferred map[string]int `json:"preferred,omitempty"`
 	// Excluded lists all other nodes with the reason.
@@ -194,15 +197,20 @@ func (c *Cluster) candidacy(a *Answer, vip *v1alpha1.VIP) {
 		obstacle := candidacy.Excluded[node].Sentence
 		if obstacle == "" && c.facts.Heartbeats[node].Restarting {
 			obstacle = c.speakerProblem(node)
+		} else if obstacle == "" && c.facts.Heartbeats[node].Info.Spare {
+			obstacle = reason.Spare.Sentence
 		}
 		a.Next = append(a.Next, Candidate{node, obstacle})
 	}
 	for _, node := range slices.Sorted(maps.Keys(candidacy.Excluded)) {
 		if text := c.exclusionReason(vip, node); text != "" {
 			a.Excluded = append(a.Excluded, Exclusion{node, text})
+		} else if candidacy.Excluded[node].Reason == reason.Rests {
+			a.Resting++
 		}
 	}
-	a.Preferred = candidacy.Weights
+	a.Preferred = maps.Clone(candidacy.Weights)
+	maps.DeleteFunc(a.Preferred, func(_ string, weight int) bool { return weight == plan.SpareWeight })
 	if node := vip.Annotations[v1alpha1.AnnotationMoveTo]; node != "" {
 		a.MoveTo = &MoveTo{Node: node, Refused: c.exclusionReason(vip, node)}
 	}

@@ -45,7 +45,7 @@ type Facts struct {
 // Cluster is the state derived from Facts.
 type Cluster struct {
 	facts    Facts
-	live     map[string]bool
+	live     map[string]bool   // also the resting speakers, unless their nodes are gone or not Ready
 	holders  map[string]string // live holders by VIP
 	machines []plan.Machine
 	// Only New fills in the rest.
@@ -56,9 +56,9 @@ type Cluster struct {
 // New determines the live speakers, and the holder and the candidates of every VIP.
 func New(facts Facts) *Cluster {
 	c := newCluster(facts)
-	for _, vip := range facts.VIPs {
-		candidacy := plan.Candidates(vip, c.machines, c.endpoints)
-		c.candidates[vip.Name] = candidacy
+	for i, candidacy := range new(plan.Planner).Candidates(facts.VIPs, c.machines, c.endpoints) {
+		vip := facts.VIPs[i]
+		c.candidates[vip.Name] = *candidacy
 		c.vips = append(c.vips, election.VIP{
 			Name: vip.Name, Candidates: candidacy.Nodes, Weights: candidacy.Weights,
 		})
@@ -78,6 +78,9 @@ func newCluster(facts Facts) *Cluster {
 		}
 	}
 	for _, node := range facts.Nodes {
+		if facts.Heartbeats[node.Name].Info.Resting && kube.NodeReady(node) {
+			c.live[node.Name] = true
+		}
 		c.machines = append(c.machines, kube.Machine(node, facts.Heartbeats[node.Name].Info.Machine(c.live[node.Name])))
 	}
 	for _, vip := range facts.VIPs {
@@ -160,6 +163,10 @@ func (c *Cluster) speakerProblem(node string) string {
 	switch {
 	case !found:
 		return reason.NoSpeaker.Sentence
+	case heartbeat.Info.Resting && (c.live[node] || c.facts.Nodes == nil):
+		return ""
+	case heartbeat.Info.Resting:
+		return "its speaker rested, and the node is not Ready or does not exist"
 	case heartbeat.Identity.Epoch == "":
 		return fmt.Sprintf("node %s revoked its speaker, which has not recovered yet: %s",
 			heartbeat.RevokedBy, heartbeat.RevokedReason)
@@ -172,7 +179,18 @@ func (c *Cluster) speakerProblem(node string) string {
 	return ""
 }
 
-// exclusionReason says why a node may not hold a VIP. For a candidate the result is empty.
+// resting counts the speakers that rest.
+func (c *Cluster) resting() (count int) {
+	for node := range c.live {
+		if c.facts.Heartbeats[node].Info.Resting {
+			count++
+		}
+	}
+	return count
+}
+
+// exclusionReason says why a node may not hold a VIP. The result is empty for a candidate, and for a node that
+// only rests.
 func (c *Cluster) exclusionReason(vip *v1alpha1.VIP, node string) string {
 	candidacy := c.candidates[vip.Name]
 	if slices.Contains(candidacy.Nodes, node) {
@@ -184,6 +202,8 @@ func (c *Cluster) exclusionReason(vip *v1alpha1.VIP, node string) string {
 		return "the node does not exist"
 	case !c.live[node]:
 		return c.speakerProblem(node)
+	case found.Reason == reason.Rests:
+		return ""
 	}
 	return found.Sentence
 }

@@ -85,7 +85,7 @@ func (c *Cluster) unheard(node string) string {
 		return ""
 	}
 	names := some(info.Unheard, info.UnheardCount)
-	if info.UnheardCount > 1 && info.UnheardCount >= len(c.live)-1 {
+	if info.UnheardCount > 1 && info.UnheardCount >= len(c.live)-c.resting()-1 {
 		names = "any other node"
 	}
 	return reason.Unheard.For(names, info.SignsPort).String()

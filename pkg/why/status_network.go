@@ -65,6 +65,7 @@ func (c *Cluster) signs(p *Part, _ *Installation) {
 	asking, content, port := 0, 0, 0
 	for _, node := range nodes {
 		switch info := c.facts.Heartbeats[node].Info; {
+		case info.Resting:
 		case info.Version == "":
 			p.Notes.add(node, "its speaker does not tell whether it gets signs of life")
 		case info.SignsPort == 0:

@@ -142,6 +142,9 @@ func (c *Cluster) speakers(p *Part, in *Installation) {
 		desired += int(d.Status.DesiredNumberScheduled)
 	}
 	p.Summary = fmt.Sprintf("%d of %d work", working, max(wanted, desired))
+	if resting := c.resting(); resting > 0 {
+		p.Summary += fmt.Sprintf("; %d of them rest, and are judged by their pods and Nodes", resting)
+	}
 	switch {
 	case wanted == 0 && len(in.DaemonSets) == 0:
 		p.Problems.add("", in.missing("DaemonSet fairlead-speaker"))

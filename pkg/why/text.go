@@ -37,6 +37,7 @@ func (a Answer) Write(w io.Writer) error {
 		{"Moved", singleLine(a.moved())},
 		{"Move to", singleLine(a.moveTo())},
 		{a.nextTitle(), singleLine(a.next())},
+		{"Resting", singleLine(a.resting())},
 		{"Preferred", singleLine(a.preferred())},
 		{"Excluded", mapLines(a.Excluded, Exclusion.String)},
 		{"Speakers", mapLines(a.failingSpeakers(), Exclusion.String)},
@@ -173,6 +174,13 @@ func (a Answer) next() string {
 		}
 		return c.Node
 	}), sectionLines, "-o json"), ", then ")
+}
+
+func (a Answer) resting() string {
+	if a.Resting == 0 {
+		return ""
+	}
+	return count(a.Resting, "more node") + ", to be called if candidates fail, or by kubectl fairlead move"
 }
 
 func (a Answer) preferred() string {

@@ -109,6 +109,11 @@ type VIPSpec struct {
 	// +optional
 	WithdrawWithoutBackends bool `json:"withdrawWithoutBackends,omitempty"`
 
+	// maxAnnouncers limits the number of nodes that announce the VIP by BGP, as in the pool.
+	// +kubebuilder:validation:Minimum=1
+	// +optional
+	MaxAnnouncers int32 `json:"maxAnnouncers,omitempty"`
+
 	// interfaces of a node on which the VIP may be bound, as in the pool.
 	// +listType=atomic
 	// +optional

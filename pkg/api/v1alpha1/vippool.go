@@ -142,6 +142,13 @@ type VIPPoolSpec struct {
 	// +optional
 	WithdrawWithoutBackends bool `json:"withdrawWithoutBackends,omitempty"`
 
+	// maxAnnouncers limits the number of nodes that announce a VIP by BGP. They are spread over zones, and
+	// another node replaces one that fails, is cordoned or loses its sessions. Without the field all nodes
+	// announce. A Service with externalTrafficPolicy Local is announced by all nodes with its pods.
+	// +kubebuilder:validation:Minimum=1
+	// +optional
+	MaxAnnouncers int32 `json:"maxAnnouncers,omitempty"`
+
 	// interfaces of a node on which VIPs of this pool can be bound. The speaker uses the first
 	// interface in the list that the node has. If empty, the speaker uses the interface with an
 	// address in the same network as the VIP.

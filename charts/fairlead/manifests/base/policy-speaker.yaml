@@ -35,8 +35,8 @@ spec:
       message: >-
         the token of this speaker names no node; speakers need a token that is bound to their pod, and
         an API server with the feature gate ServiceAccountTokenPodNodeInfo, which is on by default
-    - expression: variables.name.startsWith('speaker-') || variables.name.startsWith('vip-')
-      message: speakers write only heartbeats (speaker-NODE) and holder Leases (vip-NAME)
+    - expression: variables.name.startsWith('speaker-') || variables.name.startsWith('vip-') || variables.name == 'roster'
+      message: speakers write only heartbeats (speaker-NODE), holder Leases (vip-NAME) and the roster
     # A speaker renews the heartbeat of its own node. To revoke another's it empties that, and signs.
     - expression: |-
         !variables.name.startsWith('speaker-')
@@ -49,10 +49,10 @@ spec:
         'the speaker of node ' + variables.node + ' may revoke heartbeat ' + variables.name
         + ' in its own name, and neither renew, create nor delete it'
     - expression: |-
-        !variables.name.startsWith('vip-') || request.operation == 'DELETE'
+        variables.name.startsWith('speaker-') || request.operation == 'DELETE'
         || ('fairlead.dev/written-by' in variables.annotations
             && variables.annotations['fairlead.dev/written-by'].startsWith(variables.node + '/'))
-      messageExpression: "'the speaker of node ' + variables.node + ' must sign holder Lease ' + variables.name + ' with its own name'"
+      messageExpression: "'the speaker of node ' + variables.node + ' must sign Lease ' + variables.name + ' with its own name'"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

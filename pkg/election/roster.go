@@ -1,0 +1,165 @@
+package election
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+const (
+	// RosterName is the name of the Lease with the Roster, and its value of LabelLease.
+	RosterName = "roster"
+	// annotationRoster names the speakers that take part in the election.
+	annotationRoster = v1alpha1.GroupName + "/roster"
+	// rosterBytes limits a roster, which goes to every node. A cluster that needs more has none.
+	rosterBytes = 64 << 10
+	// rosterRetry is the pause after a write of the roster has failed.
+	rosterRetry = 5 * time.Second
+)
+
+// Roster says which speakers shall take part in the election. The others rest: see rest.go. Without a
+// roster all speakers take part. No right to a VIP depends on the roster, so speakers may see different ones.
+type Roster struct {
+	// Members are the nodes that are called or absent, or whose speakers live and do not rest.
+	Members map[string]Member `json:"members"`
+	// Withheld names the VIPs with the address of another machine. A resting speaker cannot find them.
+	Withheld []string `json:"withheld,omitempty"`
+}
+
+// Member is what a resting speaker needs to know about another node.
+type Member struct {
+	Called bool `json:"called,omitempty"`
+	// Absent says that the node was called and did not come. If its speaker lives after all, it takes part.
+	Absent bool `json:"absent,omitempty"`
+	Lives  bool `json:"lives,omitempty"`
+	// Tries is that of Info.
+	Tries bool `json:"tries,omitempty"`
+	// Addresses may send packets in tunnels, and are not in the Node object.
+	Addresses []netip.Addr `json:"addresses,omitempty"`
+}
+
+// Calls reports whether a node is called.
+func (r *Roster) Calls(node string) bool { return r == nil || r.Members[node].Called }
+
+// ReadRoster reads the Lease RosterName. The result is nil for a damaged one.
+func ReadRoster(lease *coordinationv1.Lease) *Roster {
+	var roster Roster
+	if json.Unmarshal([]byte(lease.Annotations[annotationRoster]), &roster) != nil || len(roster.Members) == 0 {
+		return nil
+	}
+	return &roster
+}
+
+// encode returns "" for no roster.
+func (r *Roster) encode() string {
+	text, err := json.Marshal(r)
+	if r == nil || err != nil || len(text) > rosterBytes {
+		return ""
+	}
+	return string(text)
+}
+
+// rosterState is the roster as the speaker knows it, and as the speaker wants it.
+type rosterState struct {
+	lease   *coordinationv1.Lease // nil: there is none
+	current *Roster               // the same pointer while the content is the same
+	seenAt  Instant               // of the version
+
+	// wanted follows from basis. The speaker writes it while it leads, and basis is current.
+	leads     bool
+	wanted    string
+	basis     *Roster
+	notBefore Instant
+}
+
+func (r *rosterState) text() string {
+	if r.lease == nil {
+		return ""
+	}
+	return r.lease.Annotations[annotationRoster]
+}
+
+// RosterChanged handles the Lease of the roster, or its deletion (nil).
+func (s *State) RosterChanged(now Instant, lease *coordinationv1.Lease) {
+	r := &s.roster
+	if lease != nil && r.lease != nil && lease.UID == r.lease.UID &&
+		versionNumber(lease.ResourceVersion) <= versionNumber(r.lease.ResourceVersion) {
+		return
+	}
+	before := r.text()
+	if r.lease, r.seenAt = lease, now; r.text() == before {
+		return
+	}
+	if r.current = nil; lease != nil {
+		r.current = ReadRoster(lease)
+	}
+	s.signals.Decide, s.signals.StatusChanged = true, true
+}
+
+// SetRoster makes the speaker write a roster, or delete it (nil). from is the status from which the caller
+// derived it. If leads is false, another speaker does that.
+func (s *State) SetRoster(leads bool, wanted *Roster, from Status) {
+	r := &s.roster
+	if text := wanted.encode(); r.leads != leads || r.wanted != text || r.basis != from.Roster {
+		r.leads, r.wanted, r.basis, s.signals.Decide = leads, text, from.Roster, true
+	}
+}
+
+// keepRoster writes the wanted roster, and renews the roster as a sign that somebody takes part. Speakers
+// that do not lead renew it later.
+func (s *State) keepRoster(now Instant, step *Step) {
+	r := &s.roster
+	if !s.rest.allowed || !s.view.Registered || s.view.Stopping || s.view.FailedAt > s.view.RenewedAt {
+		return
+	}
+	text, due := r.text(), r.seenAt.Add(s.timing.RosterEvery)
+	switch {
+	case r.leads && r.basis == r.current && r.wanted != text:
+		// An outage makes idle peers look dead until they have renewed their heartbeats.
+		if calm := s.view.ResumedAt.Add(s.timing.HoldFor); s.view.ResumedAt == 0 || now >= calm {
+			text, due = r.wanted, now
+		} else if step.Wake = min(step.Wake, calm); r.current == nil {
+			return
+		}
+	case r.current == nil:
+		return
+	case !r.leads:
+		due = due.Add(s.timing.RosterEvery / 3)
+	}
+	if due = max(due, r.notBefore); now < due {
+		step.Wake = min(step.Wake, due)
+		return
+	}
+	s.start(now, step, RosterName, func() *Request { return s.writeRoster(text) })
+}
+
+// writeRoster returns the request that writes a roster, or deletes it ("").
+func (s *State) writeRoster(text string) *Request {
+	last := s.roster.lease
+	answered := func(now Instant, written *coordinationv1.Lease, err error) (*Request, error) {
+		if err != nil && !errors.Is(err, ErrConflict) {
+			s.roster.notBefore = now.Add(rosterRetry)
+			return nil, fmt.Errorf("write the roster: %w", err)
+		}
+		if err == nil && s.roster.lease == last {
+			s.RosterChanged(now, written)
+		}
+		return nil, err
+	}
+	if text == "" {
+		return &Request{Verb: Delete, Lease: last, answered: answered}
+	}
+	lease := changed(last)
+	lease.Name = RosterName
+	setKind(lease, RosterName)
+	lease.Annotations[annotationRoster], lease.Annotations[annotationAuthor] = text, *s.view.Self.text()
+	lease.Spec.RenewTime = new(metav1.NewMicroTime(s.wallClock()))
+	return &Request{Verb: Write, Lease: lease, answered: answered}
+}

@@ -1,0 +1,122 @@
+package election
+
+import (
+	"errors"
+	"testing"
+	"time"
+)
+
+// toggleCall changes whether the roster calls a node. One node stays called.
+func (s *sim) toggleCall(n *simNode) {
+	next, anyCalled := &Roster{Members: map[string]Member{}}, false
+	for _, node := range s.nodes {
+		called := s.roster.Calls(node.name) != (node == n)
+		next.Members[node.name], anyCalled = Member{Called: called}, anyCalled || called
+	}
+	if anyCalled {
+		s.roster = next
+		s.learnCandidates()
+	}
+}
+
+// spareWeights returns the weights that package plan gives to the nodes that are not called.
+func (s *sim) spareWeights() map[string]int {
+	weights := map[string]int{}
+	for _, node := range s.nodes {
+		if !node.old && !s.roster.Calls(node.name) {
+			weights[node.name] = -1
+		}
+	}
+	return weights
+}
+
+// changeStint does what Elector does when a rest begins or ends.
+func (s *sim) changeStint(n *simNode) {
+	n.hold, n.leaving, n.reach = nil, nil, map[string]Reach{}
+	if n.state.Rests() {
+		s.rests++
+		return
+	}
+	n.synced, n.inbox = false, nil
+	s.list(n)
+	s.learnCandidates()
+}
+
+// playRosters plays schedules in which the roster changes, and fails if no speaker ever rested.
+func playRosters(t *testing.T, with setup, check func(*sim) func() error, kinds ...faultKind) {
+	t.Helper()
+	rests := 0
+	with.rosters = true
+	largest := seeds(t)
+	for i := range largest {
+		largest[i] += 2 // so that a short run has four and five nodes
+	}
+	playSeeds(t, largest, with, check, func(s *sim) error {
+		rests += s.rests
+		return allHeld(s)
+	}, append(kinds, isCalled, isCalled, isCalled)...)
+	if rests == 0 {
+		t.Error("no speaker rested")
+	}
+}
+
+func TestSimulatedRostersNeverGiveTwoHolders(t *testing.T) {
+	t.Parallel()
+	kinds := []faultKind{freezes, isKilled, losesAPI, isSlow, heals, isCordoned, isWanted, apiAway}
+	for old := range 2 {
+		playRosters(t, setup{policy: Release, old: old, slow: 20}, oneAnnounces, kinds...)
+		playRosters(t, setup{policy: Release, old: old, signs: true}, oneUnrevokedNodeAnnounces, append(kinds, losesLAN)...)
+	}
+}
+
+func TestSimulatedRostersMoveNothing(t *testing.T) {
+	t.Parallel()
+	for old := range 2 {
+		playRosters(t, setup{policy: Hold, old: old, signs: true},
+			func(s *sim) func() error { return both(alwaysServed(s), unmoved(s)) })
+	}
+}
+
+// restingFour returns a cluster of seven whose last four nodes rest, after a quiet start.
+func restingFour(t *testing.T) *sim {
+	t.Helper()
+	const called = 3
+	s := newSim(2, setup{nodes: 7, vips: 4, policy: Hold, signs: true, rosters: true})
+	for _, n := range s.nodes[called:] {
+		n.cordoned = true // so that it keeps no VIP from the start
+		s.toggleCall(n)
+	}
+	if err := s.run(40*time.Second, alwaysServed(s)); err != nil {
+		t.Fatal(err)
+	}
+	if s.rests != len(s.nodes)-called {
+		t.Fatalf("%d speakers rest, want %d", s.rests, len(s.nodes)-called)
+	}
+	s.takeovers = 0
+	s.strike(fault{kind: allAreWell})
+	return s
+}
+
+func TestSimulatedRestingSpeakersCountInNoMajority(t *testing.T) {
+	t.Parallel()
+	s := restingFour(t)
+	s.apiOut = true
+	if err := s.run(3*time.Minute, alwaysServed(s)); err != nil {
+		t.Fatal(err)
+	}
+	s.apiOut = false
+	if err := s.run(5*time.Minute, both(alwaysServed(s), unmoved(s))); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestSimulatedRestEndsWhenAllOthersHaveDied(t *testing.T) {
+	t.Parallel()
+	s := restingFour(t)
+	for _, n := range s.nodes[:3] {
+		n.down, n.ended = true, true
+	}
+	if err := errors.Join(s.run(s.now+70*time.Second, oneUnrevokedNodeAnnounces(s)), allHeld(s)); err != nil {
+		t.Fatalf("70 s after the last speaker that took part has died: %v", err)
+	}
+}

@@ -1,0 +1,77 @@
+package election
+
+import (
+	"context"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/informers"
+	"k8s.io/client-go/tools/cache"
+)
+
+// leaseWatch is a watch of some Leases.
+type leaseWatch struct {
+	synced cache.InformerSynced
+	// stop returns when no handler runs any more.
+	stop func()
+}
+
+// watch passes the selected Leases to changed and deleted, under the lock.
+func (e *Elector) watch(
+	ctx context.Context, selectors metav1.ListOptions, changed, deleted func(Instant, *coordinationv1.Lease),
+) (*leaseWatch, error) {
+	factory := informers.NewSharedInformerFactoryWithOptions(e.config.Client, 0,
+		informers.WithNamespace(e.config.Namespace), informers.WithTransform(e.config.Transform),
+		informers.WithTweakListOptions(func(options *metav1.ListOptions) {
+			options.LabelSelector, options.FieldSelector = selectors.LabelSelector, selectors.FieldSelector
+		}))
+	pass := func(object any, to func(Instant, *coordinationv1.Lease)) {
+		if tombstone, ok := object.(cache.DeletedFinalStateUnknown); ok {
+			object = tombstone.Obj
+		}
+		if lease, ok := object.(*coordinationv1.Lease); ok {
+			e.update(func(now Instant) { to(now, lease) })
+		}
+	}
+	registration, err := factory.Coordination().V1().Leases().Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{
+		AddFunc:    func(object any) { pass(object, changed) },
+		UpdateFunc: func(_, object any) { pass(object, changed) },
+		DeleteFunc: func(object any) { pass(object, deleted) },
+	})
+	if err != nil {
+		return nil, err
+	}
+	watching, stop := context.WithCancel(context.WithoutCancel(ctx))
+	factory.StartWithContext(watching)
+	return &leaseWatch{registration.HasSynced, func() { stop(); factory.Shutdown() }}, nil
+}
+
+// await reports whether the watch has shown all its Leases before the context ended.
+func (w *leaseWatch) await(ctx context.Context) bool {
+	for !w.synced() && ctx.Err() == nil {
+		sleep(ctx, nil, 5*awaitEvery) // client-go would look every 100 ms
+	}
+	return ctx.Err() == nil
+}
+
+// watchRoster returns when the roster is known, and the speaker rests if it may.
+func (e *Elector) watchRoster(ctx context.Context) (*leaseWatch, error) {
+	watch, err := e.watch(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + RosterName}, e.state.RosterChanged,
+		func(now Instant, _ *coordinationv1.Lease) { e.state.RosterChanged(now, nil) })
+	if err != nil {
+		return nil, err
+	}
+	called := true
+	if watch.await(ctx) {
+		e.update(func(Instant) { called = e.state.IsCalled() })
+	}
+	if called {
+		return watch, nil
+	}
+	limited, cancel := context.WithTimeout(ctx, e.config.Timing.TSelf)
+	defer cancel()
+	if own, err := e.send(limited, getLease(HeartbeatName(e.config.Node), nil)); err == nil { // else it rests later
+		e.update(func(Instant) { e.state.StartAtRest(own) })
+	}
+	return watch, nil
+}

@@ -1,0 +1,86 @@
+package speaker
+
+import (
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// A VIP waits for a resting node to be called and to come: at most keepFor with its last candidates, and
+// at most placeWithin without a first holder.
+const keepFor, placeWithin = comeWithin + 5*time.Second, 5 * time.Second
+
+// noCandidates is the candidacy of all VIPs for a resting speaker.
+var noCandidates = &plan.Candidacy{}
+
+// fillCandidates fills the column candidacy. Only nodes that take part are candidates. If a resting node would be
+// the only candidate, the old candidates stay meanwhile. A new VIP also waits for a node that its pool prefers.
+func (s *Speaker) fillCandidates(vips []*v1alpha1.VIP, status election.Status, now time.Time) {
+	if status.Resting {
+		for _, r := range s.table.all() {
+			if r.candidacy, r.awaits = nil, (waiting{}); r.admitted() {
+				r.candidacy = noCandidates
+			}
+		}
+		return
+	}
+	better := map[*plan.Candidacy]bool{} // many VIPs share a candidacy
+	restsBetter := func(vip *v1alpha1.VIP, next *plan.Candidacy) bool {
+		if _, known := better[next]; !known {
+			better[next] = (!next.Exists(vip) || len(vip.Spec.PreferredNodes) > 0) &&
+				plan.Candidates(vip, s.nodes.resting, s.cluster.EndpointSlices).Beats(next, vip)
+		}
+		return better[next]
+	}
+	fillAdmitted(&s.table, s.planner.Candidates(vips, s.nodes.awake, s.cluster.EndpointSlices), func(r *row, next *plan.Candidacy) {
+		switch {
+		case len(s.nodes.resting) == 0 || next == nil:
+			r.awaits = waiting{}
+		case !r.awaits.until.IsZero():
+		case r.candidacy == nil && r.vip.Status.Node == "":
+			r.awaits = waiting{now.Add(placeWithin), true}
+		case r.candidacy != nil && r.candidacy.Exists(r.vip) && !next.Exists(r.vip):
+			r.awaits = waiting{until: now.Add(keepFor)}
+		}
+		if !now.Before(r.awaits.until) || !r.awaits.isNew && next.Exists(r.vip) || !restsBetter(r.vip, next) {
+			r.awaits = waiting{}
+		}
+		if s.replanIn(r.awaits.until.Sub(now)); r.awaits.until.IsZero() || r.awaits.isNew {
+			r.candidacy = next
+		}
+	})
+}
+
+// waiting is the time for which a VIP waits for a resting node. The zero value does not wait.
+type waiting struct {
+	until time.Time
+	isNew bool // the VIP has no holder yet
+}
+
+// sendCandidates passes the VIPs and their candidates to the election.
+func (s *Speaker) sendCandidates(status election.Status) {
+	if !s.table.differs(func(was, now *row) bool {
+		return was.vip != now.vip || was.candidacy != now.candidacy || was.refusal != now.refusal || was.awaits != now.awaits
+	}) {
+		return
+	}
+	out := make([]election.VIP, 0, len(s.table.rows))
+	for _, r := range s.table.all() {
+		switch {
+		case !r.vip.Spec.OnLAN(): // all nodes announce the VIP
+		case r.awaits.isNew && !r.held:
+			out = append(out, election.VIP{Name: r.vip.Name})
+		case r.admitted():
+			out = append(out, election.VIP{
+				Name: r.vip.Name, Candidates: r.candidacy.Nodes, Weights: r.candidacy.Weights,
+				LeaveReason: r.candidacy.Excluded[s.config.Node].Sentence,
+				MoveTo:      r.vip.Annotations[v1alpha1.AnnotationMoveTo],
+			})
+		case s.config.TakesNodeAddresses: // the elector knows all listed VIPs
+			out = append(out, election.VIP{Name: r.vip.Name, LeaveReason: r.refusal.String()})
+		}
+	}
+	s.elector.SetVIPs(out, status)
+}
