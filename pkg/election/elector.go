@@ -130,6 +130,7 @@ func (e *Elector) rests() bool {
 
 // decideWhile makes decisions as long as the speaker rests, or as long as it does not.
 func (e *Elector) decideWhile(ctx context.Context, rests bool) {
+	e.config.Metrics.rests(rests)
 	for ctx.Err() == nil && e.rests() == rests {
 		started := time.Now()
 		pause := e.step(ctx)

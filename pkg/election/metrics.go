@@ -14,6 +14,7 @@ type Metrics struct {
 	peers       *prometheus.GaugeVec
 	verdicts    *prometheus.CounterVec
 	doubts      prometheus.Counter
+	resting     prometheus.Gauge
 }
 
 // NewMetrics registers the metrics.
@@ -22,7 +23,7 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 		writes: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_speaker_lease_writes_total",
 			Help: "Writes of Leases by result (ok, lost, error) and kind: renew, " +
-				"heartbeat (revokes a peer), holder, record (the holder after a revocation).",
+				"heartbeat (revokes a peer), holder, record (the holder after a revocation), roster.",
 		}, []string{"kind", "result"}),
 		revocations: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "fairlead_speaker_revoked_total",
@@ -42,6 +43,10 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 			Help: "False suspicions: a peer answered late. The network loses or delays packets, or " +
 				"a node lacks processor time.",
 		}),
+		resting: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "fairlead_speaker_resting",
+			Help: "1 while the speaker takes no part in the election, because enough other nodes can hold the VIPs.",
+		}),
 	}
 	for _, sign := range []Sign{Alive, Refused, Silent} {
 		m.peers.WithLabelValues(string(sign))
@@ -49,7 +54,7 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 	for _, sign := range []Sign{Refused, Silent} {
 		m.verdicts.WithLabelValues(string(sign))
 	}
-	registry.MustRegister(m.writes, m.revocations, m.peers, m.verdicts, m.doubts)
+	registry.MustRegister(m.writes, m.revocations, m.peers, m.verdicts, m.doubts, m.resting)
 	return m
 }
 
@@ -102,5 +107,16 @@ func (m *Metrics) judged(signs map[string]Sign, changes [][2]Sign) {
 		case !before.isDead() && after.isDead():
 			m.verdicts.WithLabelValues(string(after)).Inc()
 		}
+	}
+}
+
+// rests notes whether the speaker rests.
+func (m *Metrics) rests(rests bool) {
+	switch {
+	case m == nil:
+	case rests:
+		m.resting.Set(1)
+	default:
+		m.resting.Set(0)
 	}
 }

@@ -39,7 +39,7 @@ func (s *Speaker) fillCandidates(vips []*v1alpha1.VIP, status election.Status, n
 		case len(s.nodes.resting) == 0 || next == nil:
 			r.awaits = waiting{}
 		case !r.awaits.until.IsZero():
-		case r.candidacy == nil && r.vip.Status.Node == "":
+		case (r.candidacy == nil || r.candidacy == noCandidates) && r.vip.Status.Node == "":
 			r.awaits = waiting{now.Add(placeWithin), true}
 		case r.candidacy != nil && r.candidacy.Exists(r.vip) && !next.Exists(r.vip):
 			r.awaits = waiting{until: now.Add(keepFor)}

@@ -76,7 +76,7 @@ func (s *Speaker) withdraw(ctx context.Context) {
 	logger := klog.FromContext(ctx)
 	s.announceable.Store(nil)
 	s.routing.withdraw(ctx)
-	s.admit(election.Status{})
+	s.admit(election.Status{Resting: s.standing.resting, Roster: s.standing.roster})
 	s.routing.served = nil
 	result := plan.Node(s.snapshot(s.table.admitted()))
 	if _, err := s.datapath.Apply(ctx, result.State, true); err != nil {
