@@ -60,7 +60,11 @@ func (p *play) faultCommands() map[string]command {
 		"drop":     p.altering(" STEP", func(n *node, args []string) { n.drops = model.Step(args[0]) }),
 		"skew":     p.altering(" TIME", func(n *node, args []string) { n.skew = must(time.ParseDuration(args[0])) }),
 		"lack":     p.altering(" [SCHEDULER...]", func(n *node, args []string) { n.lacks = args; n.kernel.servers.Lack(args...) }),
-		"damage":   p.onNode(" LAYER", damage),
+		"own": p.altering(" ADDRESS", func(n *node, args []string) {
+			n.kernel.addresses.SetOwn(append(slices.Clone(n.own), netip.MustParseAddr(args[0]))...)
+			n.kernel.addresses.SetInterfaces(n.link())
+		}),
+		"damage": p.onNode(" LAYER", damage),
 		"connections": p.altering(" FRONTEND BACKEND COUNT", func(n *node, args []string) {
 			n.kernel.servers.Connect(must(parseFrontend(args[0])), netip.MustParseAddrPort(args[1]), must(strconv.Atoi(args[2])))
 		}),

@@ -12,7 +12,8 @@ import (
 )
 
 // A node that may not serve a VIP is lean for it. It keeps only what it needs as the node of a backend: the
-// VIP for packets that keep their addresses, and its own pods for packets in tunnels.
+// VIP for packets that keep their addresses, and its own pods for packets in tunnels. It also keeps source
+// ranges, by which it chooses the source address for its pods as clients.
 
 // leanness is what decides whether a node is lean for a VIP that it does not serve.
 type leanness struct {
@@ -34,11 +35,12 @@ func (s *Snapshot) isLean(vip *v1alpha1.VIP) bool {
 	return s.Resting || self != nil && (vip.Spec.OnLAN() || !s.Reports) && labelProblem(vip, self.Labels).Found()
 }
 
-// mayReceive reports whether the node may be a backend that gets packets with the VIP as destination. It
-// saves a resting node the plans of all other frontends.
-func (s *Snapshot) mayReceive(key model.Frontend, frontend *v1alpha1.Frontend) bool {
-	if frontend.Forwarding == "" || frontend.Forwarding == v1alpha1.ForwardMasquerade {
-		return false
+// mayConcern reports whether a lean node may need anything for a frontend. It saves a resting node the plans of
+// all other frontends.
+func (s *Snapshot) mayConcern(key model.Frontend, frontend *v1alpha1.Frontend) bool {
+	if restricted := len(frontend.ClientRanges()) > 0; restricted || frontend.Forwarding == "" ||
+		frontend.Forwarding == v1alpha1.ForwardMasquerade {
+		return restricted
 	}
 	_, had := s.previousBackends(key)
 	return had || !onPods(frontend) || slices.ContainsFunc(s.Slices(serviceOf(frontend)), func(slice *discoveryv1.EndpointSlice) bool {
@@ -80,7 +82,10 @@ func (f *frontendPlan) keepOwn(s *Snapshot, members []member) {
 		own = t.services[1].Backends
 	}
 	if f.transparent == nil || len(own) == 0 && !slices.ContainsFunc(members, func(m member) bool { return m.node == s.Node }) {
-		*f = frontendPlan{unneeded: true, count: f.count, shortfall: f.shortfall, places: f.places}
+		*f = frontendPlan{
+			unneeded: true, server: model.Server{Frontend: f.server.Frontend}, ranges: f.ranges, barred: f.barred,
+			count: f.count, shortfall: f.shortfall, places: f.places,
+		}
 		return
 	}
 	isOther := func(addr netip.AddrPort) bool {
@@ -101,5 +106,5 @@ func (p *Part) IsLean() bool { return p.lean }
 
 // IsBare reports whether a part needs nothing in the kernel.
 func (p *Part) IsBare() bool {
-	return len(p.State.Servers)+len(p.State.Receivers) == 0 && p.passOn == ""
+	return len(p.State.Servers)+len(p.State.Receivers)+len(p.State.SourceRanges) == 0 && p.passOn == ""
 }

@@ -124,7 +124,7 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 			pods := localPods(snapshot.Slices(service), snapshot.Node)
 			p.Local = append(p.Local, Local{Port: port, Service: service, Pods: pods})
 		}
-		if snapshot.Resting && snapshot.lean && !snapshot.mayReceive(keyOf(addr, frontend), frontend) {
+		if snapshot.Resting && snapshot.lean && !snapshot.mayConcern(keyOf(addr, frontend), frontend) {
 			continue
 		}
 		planned, err := snapshot.planFrontend(vip.Name, addr, frontend,
@@ -162,7 +162,7 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 type frontendPlan struct {
 	server       model.Server
 	routed       bool            // connections enter through all nodes
-	unneeded     bool            // the kernel gets nothing
+	unneeded     bool            // the kernel gets only the source ranges
 	receiver     *model.Receiver // set if this node is a backend and the holder balances
 	end          netip.Addr      // where this node takes tunnelled packets, if at all
 	wraps        bool            // backends get their packets in tunnels
@@ -200,9 +200,7 @@ func (f frontendPlan) addTo(p *Part) {
 		p.Shortfalls = append(p.Shortfalls, *f.shortfall)
 	}
 	p.Checked = append(p.Checked, f.checked...)
-	if p.places = append(p.places, f.places...); f.unneeded {
-		return
-	}
+	p.places = append(p.places, f.places...)
 	if f.end.IsValid() {
 		p.shared.Wrapped = append(p.shared.Wrapped, f.end)
 	}
@@ -210,6 +208,9 @@ func (f frontendPlan) addTo(p *Part) {
 	state.SourceRanges = append(state.SourceRanges, f.ranges...)
 	if f.barred {
 		state.Barred = append(state.Barred, f.server.Frontend)
+	}
+	if f.unneeded {
+		return
 	}
 	if f.receiver != nil {
 		state.Receivers = append(state.Receivers, *f.receiver)

@@ -34,7 +34,7 @@ func (s *Speaker) judge(status election.Status) func(*row) {
 			// A host of fairlead-lb has only its own log.
 			r.verdict, r.reports = cmp.Or(r.refusal, r.conflict), now.first || s.config.TakesNodeAddresses
 		case r.part.State == nil: // an event has the problem
-		case r.awaits.isNew && r.bound == "":
+		case r.awaits.isNew && r.bound == "", r.candidacy == noCandidates:
 		case !r.vip.Spec.OnLAN():
 			if now.first {
 				r.verdict = judgeRouted(r, now.noRoute, status.Speakers)
