@@ -39,6 +39,8 @@ type VIP struct {
 	Barred []Frontend
 	// Translations are for backends that must not see the node's address.
 	Translations []Translation
+	// Relayed are the frontends whose clients go to the relay.
+	Relayed []Relayed
 }
 
 // Shared is the state that several VIPs of a node may need.
@@ -60,6 +62,8 @@ type Shared struct {
 	Wraps bool
 	// Multipath says that routers send a VIP to this node and to others.
 	Multipath bool
+	// Relays says that a VIP has frontends whose clients go to the relay.
+	Relays bool
 	// Sizes come from the trials of tunnels.
 	Sizes Sizes
 
