@@ -45,7 +45,7 @@ and INT the VIPs move to other hosts before the program ends.`,
 	kube.AddLogFlags(root.PersistentFlags())
 	root.AddCommand(statusCommand(&config), testCommand(&config), moveCommand(&config), checkCommand(&config),
 		cleanupCommand(&config), prepareCommand(&config), convertCommand(), manifestCommand(),
-		unitCommand(), manCommand())
+		unitCommand(), manCommand(), node.RelayCommand())
 	return root
 }
 

@@ -25,6 +25,11 @@ var staticPod string
 //go:embed fairlead-lb.service
 var unit string
 
+// relayUnit runs the relay for the PROXY protocol.
+//
+//go:embed fairlead-relay.service
+var relayUnit string
+
 // placeholder is the image in staticPod.
 const placeholder = "registry.invalid/fairlead:devel"
 
@@ -49,16 +54,24 @@ func manifestCommand() *cobra.Command {
 }
 
 func unitCommand() *cobra.Command {
-	return &cobra.Command{
+	var ofRelay bool
+	command := &cobra.Command{
 		Use: "unit",
 		Short: "Prints the systemd unit for hosts without a container runtime: write it to " +
 			"/etc/systemd/system/fairlead-lb.service",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			_, err := io.WriteString(cmd.OutOrStdout(), unit)
+			text := unit
+			if ofRelay {
+				text = relayUnit
+			}
+			_, err := io.WriteString(cmd.OutOrStdout(), text)
 			return err
 		},
 	}
+	command.Flags().BoolVar(&ofRelay, "relay", false, "print the unit of the relay for the PROXY protocol instead: "+
+		"write it to /etc/systemd/system/fairlead-relay.service")
+	return command
 }
 
 func convertCommand() *cobra.Command {

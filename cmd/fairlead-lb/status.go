@@ -88,6 +88,9 @@ func (b *balancer) status() standalone.Status {
 			item.Holder = v1alpha1.BGPNode
 			item.Why, item.Unrouted = b.routes(vip)
 		}
+		if part := b.speaker.Part(vip.Name); part != nil {
+			item.NoRelay = reason.ForHosts(reason.ForLack(part.NoRelay).String())
+		}
 		status.VIPs = append(status.VIPs, item)
 	}
 	for _, host := range b.elector.Peers() {
@@ -155,6 +158,9 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 	}
 	if err := writeTraffic(w, status); err != nil {
 		return err
+	}
+	if i := slices.IndexFunc(status.VIPs, func(vip standalone.VIPStatus) bool { return vip.NoRelay != "" }); i >= 0 {
+		fmt.Fprintf(w, "\nThis host cannot serve all ports of %s: %s\n", status.VIPs[i].Address, status.VIPs[i].NoRelay)
 	}
 	if !status.Valid {
 		fmt.Fprintf(w, "\n%s has errors, and the last valid content is in force: run fairlead-lb check\n",

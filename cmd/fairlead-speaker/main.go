@@ -33,7 +33,7 @@ func command() *cobra.Command {
 	}
 	config.AddFlags(root.Flags())
 	kube.AddLogFlags(root.PersistentFlags())
-	root.AddCommand(prepareCommand(), checkCommand(), cleanupCommand())
+	root.AddCommand(prepareCommand(), checkCommand(), cleanupCommand(), node.RelayCommand())
 	return root
 }
 

@@ -169,7 +169,7 @@ func (g *gatherer) addLogs(ctx context.Context, pods []corev1.Pod) {
 	var group errgroup.Group
 	group.SetLimit(logsAtOnce)
 	for _, pod := range pods {
-		if pod.Labels["app.kubernetes.io/component"] == "speaker" && len(g.only) > 0 &&
+		if component := pod.Labels["app.kubernetes.io/component"]; (component == "speaker" || component == "relay") && len(g.only) > 0 &&
 			!slices.Contains(g.only, pod.Spec.NodeName) {
 			continue
 		}

@@ -116,6 +116,8 @@ func (n *node) serves(f model.Frontend) error {
 		return fmt.Errorf("%s lacks the address", n.name)
 	case !slices.Contains(n.kernel.table.Open(), f):
 		return fmt.Errorf("%s has the port closed", n.name)
+	case slices.ContainsFunc(state.VIPs.Find(f.Addr).Relayed, func(r model.Relayed) bool { return r.Frontend == f && r.Refused }):
+		return fmt.Errorf("%s refuses clients of the relay", n.name)
 	case !server.TakesConnections() && !state.VIPs.Find(f.Addr).Receives(f):
 		return fmt.Errorf("%s has no backend", n.name)
 	}

@@ -64,6 +64,7 @@ func (p *play) faultCommands() map[string]command {
 			n.kernel.addresses.SetOwn(append(slices.Clone(n.own), netip.MustParseAddr(args[0]))...)
 			n.kernel.addresses.SetInterfaces(n.link())
 		}),
+		"relay":  p.onNode(" [LACK]", setRelay),
 		"damage": p.onNode(" LAYER", damage),
 		"connections": p.altering(" FRONTEND BACKEND COUNT", func(n *node, args []string) {
 			n.kernel.servers.Connect(must(parseFrontend(args[0])), netip.MustParseAddrPort(args[1]), must(strconv.Atoi(args[2])))
@@ -173,6 +174,12 @@ func (p *play) cut(n *node, args []string) error {
 		n.kernel.addresses.SetInterfaces(n.link())
 	})
 	return oneOf(args[0], "api", "lan", "carrier", "in", "out", "port")
+}
+
+func setRelay(n *node, args []string) error {
+	n.relay.SetLack(model.RelayLack(append(args, "")[0]))
+	n.speaker.agent.Notify()
+	return nil
 }
 
 // damage plays another program of the node.

@@ -16,6 +16,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/netif"
 	"github.com/fairlead/fairlead/pkg/nft"
+	"github.com/fairlead/fairlead/pkg/relay"
 )
 
 const lanInterface = "eth0"
@@ -33,6 +34,7 @@ type node struct {
 
 	kernel  *kernel  // nil: the node has no power
 	speaker *program // the last one
+	relay   relay.Fake
 	cuts    []string
 	skew    time.Duration  // of the wall clock
 	drops   model.Step     // packets in tunnels do not come this far

@@ -60,7 +60,7 @@ func (n *node) start(policy election.Policy) {
 	k := n.kernel
 	p.agent = speaker.New(speaker.Config{
 		Node: n.name, Cluster: p.cluster, Elector: p.elector, Recorder: p, Trials: p.trials,
-		Roll: speaker.RollOf(p.elector, n.candidates),
+		Roll: speaker.RollOf(p.elector, n.candidates), ProxyRelay: &n.relay,
 		Kernel: datapath.Kernel{
 			Sysctls: host.NewFake(), Table: k.table, Servers: k.servers, Addresses: timed{k.addresses, k, process},
 			Announcer: p.announcer,

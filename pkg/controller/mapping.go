@@ -263,11 +263,6 @@ func (c *Controller) mappedFrontends(
 		case source.DescribeClosed(made, family) != "":
 			say("is closed: %s", source.DescribeClosed(made, family))
 		}
-		if target.Method == source.MethodPROXY {
-			say("is not served: the PROXY protocol is not available; remove :PROXY here, and " +
-				"from what the pods expect")
-			continue
-		}
 		for _, f := range made {
 			if other := slices.IndexFunc(frontends, func(o v1alpha1.Frontend) bool {
 				return clash([]v1alpha1.Frontend{o}, f)

@@ -151,11 +151,15 @@ func TestInvalidConfigMapEntriesAreReported(t *testing.T) {
 	w.wantEvent(`"nonsense" names no Service: write namespace/service`)
 	w.wantEvent(`key "203.0.113.500"`)
 	w.wantEvent(`key "127.0.0.1"`, "loopback")
-	w.wantEvent(`key "203.0.113.6"`, "PROXY protocol is not available")
 	w.wantEvent("has no IPv6 endpoints", "add IPv6 to its spec.ipFamilies")
 	// The frontends of an invalid line stay until the line is valid again.
-	w.wantMapped("2001:db8::7=nginx:80 203.0.113.5=nginx:80+other:81 203.0.113.6= 203.0.113.7=other:80+other:81")
+	w.wantMapped("2001:db8::7=nginx:80 203.0.113.5=nginx:80+other:81 203.0.113.6=other:80+other:81 203.0.113.7=other:80+other:81")
 	for _, vip := range w.vips() {
+		// Released speakers know no proxyProtocol, and keep a port closed whose source range is no CIDR.
+		if f := vip.Spec.Frontends; vip.Name == "203.0.113.6" &&
+			(f[0].ProxyProtocol != v1alpha1.ProxyV1 || len(f[0].SourceRanges) != 1 || f[0].SourceRanges[0] != v1alpha1.OnlyWithHeader) {
+			t.Errorf("%s is mapped with PROXY, but has the frontend %+v", vip.Name, f[0])
+		}
 		if f := vip.Spec.Frontends; vip.Name == "203.0.113.7" && f[0].Forwarding != v1alpha1.ForwardDirect {
 			t.Errorf("%s is mapped with DR, but its frontend has forwarding %q", vip.Name, f[0].Forwarding)
 		}

@@ -105,7 +105,7 @@ func (c *Controller) faultOf(vip *v1alpha1.VIP, svc *corev1.Service) (found reas
 
 // sameFaults reports whether two states of a VIP say the same about what keeps clients from it.
 func sameFaults(old, vip *v1alpha1.VIP) bool {
-	if old.Status.Unserved != vip.Status.Unserved {
+	if old.Status.Unserved != vip.Status.Unserved || !sameRemarks(old, vip) {
 		return false
 	}
 	for _, kind := range []string{v1alpha1.VIPHeld, v1alpha1.VIPConflict, v1alpha1.VIPServed} {

@@ -97,9 +97,13 @@ func (c *Controller) specFor(
 	}
 	for _, f := range t.frontends(corev1.IPFamily(pool.FamilyOf(addr))) {
 		f, problem := withSettings(f, p, previous)
+		f, ofHeader := withHeader(f, p, previous)
+		problem = cmp.Or(problem, ofHeader)
 		switch at := slices.IndexFunc(others, func(o v1alpha1.Frontend) bool {
 			return o.Port == f.Port && o.Protocol == f.Protocol
 		}); {
+		case relayClash(f, others) != "":
+			problem = relayClash(f, others)
 		case at < 0:
 			others = append(others, f)
 		case keyOfReference(others[at].Service) != keyOfReference(f.Service):

@@ -127,9 +127,8 @@ func keepalivedEntry(field *node, lines map[string][]string) {
 				"used for pods on the host network that listen on the Service port; other pods "+
 					"use NAT")
 		case "PROXY":
-			field.noteValue(entry, "requests PROXY, which Fairlead does not support",
-				"the Service gets no connections; write :NAT if its pods do not need the PROXY "+
-					"protocol")
+			field.noteValue(entry, "requests the PROXY protocol, which needs the relay",
+				"add it by kubectl apply -k manifests/relay, or by relay.enabled=true in the values of the chart")
 		}
 		lines[name] = append(lines[name], entry)
 	}

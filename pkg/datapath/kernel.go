@@ -23,6 +23,7 @@ type Kernel struct {
 type Sysctls interface {
 	Apply() ([]string, error)
 	Receive() ([]string, error)
+	Relay() ([]string, error)
 	Unwrap(tunnels, sctp bool) ([]string, error)
 }
 

@@ -48,6 +48,7 @@ func (s *step) run(ctx context.Context) error {
 	s.preparePods(ctx)
 	s.guardTunnels()
 	s.addReceivers()
+	s.prepareRelay()
 	s.dropRouted()
 	s.withdraw(have)
 	s.updateReleases(have)

@@ -33,6 +33,8 @@ type Info struct {
 	Obstacle string `json:"obstacle,omitempty"`
 	// Bypass says why packets to pods of the node do not pass the forward hook.
 	Bypass string `json:"bypass,omitempty"`
+	// NoRelay says why the node writes no headers of the PROXY protocol.
+	NoRelay model.RelayLack `json:"noRelay,omitempty"`
 	// Unfit names the VIPs that the node cannot serve, in order. Causes says why, for the first few.
 	Unfit  []string         `json:"unfit,omitempty"`
 	Causes []model.Withheld `json:"causes,omitempty"`
@@ -71,7 +73,7 @@ func (i Info) Machine(alive bool) plan.Machine {
 	if alive || i.Resting {
 		machine.Spare, machine.Resting, machine.Sessions = i.Spare, i.Resting, model.Established(i.Sessions)
 		machine.Interfaces, machine.Unfit, machine.Causes = i.Interfaces, i.Unfit, i.Causes
-		machine.Obstacle, machine.Bypass = i.Obstacle, i.Bypass
+		machine.Obstacle, machine.Bypass, machine.NoRelay = i.Obstacle, i.Bypass, i.NoRelay
 	}
 	return machine
 }
@@ -82,10 +84,13 @@ type wireInfo struct {
 	MACs     map[string]string         `json:"macs,omitempty"` // by interface
 	Info
 	Signs bool `json:"signsOfLife,omitempty"`
+	// Headers says that the speaker knows the PROXY protocol.
+	Headers bool `json:"headers,omitempty"`
 }
 
 func (i Info) encode() string {
 	wire := wireInfo{Networks: map[string][]netip.Prefix{}, MACs: map[string]string{}, Info: i, Signs: !i.Gossips}
+	wire.Headers = i.NoRelay != model.RelayUnknown
 	for _, item := range i.Interfaces {
 		if wire.Networks[item.Name] = item.Prefixes; item.MAC != "" {
 			wire.MACs[item.Name] = item.MAC
@@ -105,6 +110,9 @@ func decodeInfo(text string) (Info, error) {
 	}
 	info := wire.Info
 	info.Interfaces, info.Gossips = []model.Interface{}, !wire.Signs
+	if !wire.Headers {
+		info.NoRelay = model.RelayUnknown
+	}
 	for _, name := range slices.Sorted(maps.Keys(wire.Networks)) {
 		info.Interfaces = append(info.Interfaces,
 			model.Interface{Name: name, Prefixes: wire.Networks[name], MAC: wire.MACs[name]})

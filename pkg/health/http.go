@@ -101,7 +101,7 @@ func targetURL(target model.Target, path string) string {
 func transportTo(target model.Target) *http.Transport {
 	return &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			conn, err := dial(ctx, target.Addr)
+			conn, err := dial(ctx, target)
 			if err != nil {
 				return nil, err
 			}

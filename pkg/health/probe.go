@@ -47,7 +47,7 @@ func Once(ctx context.Context, target model.Target) error {
 
 // checkTCP succeeds if the backend accepts a connection.
 func checkTCP(ctx context.Context, target model.Target) error {
-	conn, err := dial(ctx, target.Addr)
+	conn, err := dial(ctx, target)
 	if err != nil {
 		return err
 	}
@@ -58,12 +58,16 @@ func checkTCP(ctx context.Context, target model.Target) error {
 // dial opens a connection that closes with a reset. HAProxy does the same with its checks.
 // Otherwise each check would occupy a port in TIME_WAIT for one minute and a conntrack entry for
 // two minutes, and a few hundred checks per second would exhaust both.
-func dial(ctx context.Context, addr netip.AddrPort) (*net.TCPConn, error) {
-	conn, err := new(net.Dialer).DialTCP(ctx, "tcp", netip.AddrPort{}, addr)
+func dial(ctx context.Context, target model.Target) (*net.TCPConn, error) {
+	conn, err := new(net.Dialer).DialTCP(ctx, "tcp", netip.AddrPort{}, target.Addr)
 	if err != nil {
 		return nil, err
 	}
 	_ = conn.SetLinger(0) // if this fails, the check still works
+	if err := writeHeader(conn, target.Check.Header); err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
 	return conn, nil
 }
 

@@ -27,6 +27,9 @@ func (f *Fake) Receive() ([]string, error) {
 	return nil, f.err
 }
 
+// Relay works like Sysctls.Relay.
+func (f *Fake) Relay() ([]string, error) { return f.Receive() }
+
 // Unwrap works like Sysctls.Unwrap.
 func (f *Fake) Unwrap(_, _ bool) ([]string, error) { return f.Receive() }
 

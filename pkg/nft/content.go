@@ -31,6 +31,7 @@ func partsOf(s model.NodeState) (parts []string) {
 		{"oversize", tunnels && s.Sizes.Split > 0},
 		{"routed", s.Multipath},
 		{"loop", len(s.Pods) > 0},
+		{"relay", s.Relays},
 	} {
 		if part.needed {
 			parts = append(parts, part.name)

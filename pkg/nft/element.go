@@ -90,6 +90,7 @@ func elementsOf(s model.NodeState) ([]element, error) {
 			elements = append(elements, frontendElement(f, services4, services6))
 		}
 		elements = appendTranslations(appendForwarding(appendAccess(elements, vip), vip), vip)
+		elements = appendRelayed(elements, vip)
 	}
 	slices.SortFunc(elements, element.compare)
 	return slices.Compact(elements), nil

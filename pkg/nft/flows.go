@@ -69,10 +69,10 @@ func (t *Table) Take(from map[netip.Addr][]netip.Addr) error {
 func (t *Table) Divert(vips []netip.Addr) error { return t.forget(unbalanced(vips)) }
 
 // unbalanced matches connections to VIPs without balancing by IPVS on this node: the answers come
-// from the VIP, not from a backend.
+// from the frontend, not from a backend or the relay.
 func unbalanced(vips []netip.Addr) func(flow) bool {
 	isVIP := model.SetOf(vips)
-	return func(f flow) bool { return isVIP[f.dst.Addr()] && f.replySrc.Addr() == f.dst.Addr() }
+	return func(f flow) bool { return isVIP[f.dst.Addr()] && f.replySrc == f.dst }
 }
 
 // leaking matches connections that left the namespace of an isolated datapath with an address that

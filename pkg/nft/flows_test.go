@@ -19,8 +19,9 @@ func seen(proto uint8, client, vip, backend, source string) flow {
 	at := func(addr string) netip.AddrPort {
 		return netip.AddrPortFrom(netip.MustParseAddr(addr), 0)
 	}
-	return flow{proto: proto, src: at(client), dst: at(vip),
-		replySrc: netip.MustParseAddrPort(backend), replyDst: at(source)}
+	to := netip.MustParseAddrPort(backend)
+	return flow{proto: proto, src: at(client), dst: netip.AddrPortFrom(netip.MustParseAddr(vip), to.Port()),
+		replySrc: to, replyDst: at(source)}
 }
 
 func TestConnectionsWithoutTranslationAreFound(t *testing.T) {

@@ -250,7 +250,7 @@ func (o object) valueOf(data []byte) string {
 		return verdictOf(data)
 	case o.values == markField && len(data) == 4:
 		return fmt.Sprint(binary.NativeEndian.Uint32(data))
-	case o.values == numberField:
+	case o.values == numberField || o.values == portField:
 		return fmt.Sprint(sizePrefix, numberOf(data))
 	}
 	addr, _ := netip.AddrFromSlice(data)

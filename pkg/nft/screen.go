@@ -16,6 +16,8 @@ import (
 // Packet is the first packet of a client's connection to a frontend, or the answer to it.
 type Packet struct {
 	To model.Frontend
+	// Header is set if the packet goes to the relay. Chains after prerouting see the relay's port.
+	Header model.Header
 	// In is the interface on which the packet arrives, and Index its number. Both may be unknown.
 	In    string
 	Index int
@@ -24,7 +26,8 @@ type Packet struct {
 	// AnswerOf makes the packet the answer of a backend, which the node forwards. Out may then be unknown.
 	AnswerOf netip.AddrPort
 
-	client netip.Addr // invalid: any client
+	client  netip.Addr // invalid: any client
+	relayed bool       // the port is the relay's by now
 }
 
 // Screening tells what the firewalls of other programs do with a Packet.
@@ -67,6 +70,8 @@ const (
 	// ipvsPriority is where IPVS takes packets from the input hook. It takes answers from the forward hook at
 	// the next priority (ip_vs_ops4).
 	ipvsPriority = 99
+	// natPriority is where all chains translate destinations (NF_IP_PRI_NAT_DST).
+	natPriority = -100
 	// maxJumps is NFT_JUMP_STACK_SIZE. maxRules bounds the work for a packet.
 	maxJumps = 16
 	maxRules = 100_000
@@ -106,6 +111,7 @@ func (f *Firewalls) Screen(packet Packet, clients []netip.Addr) (worst Screening
 		if !packet.passes(chain) {
 			continue
 		}
+		packet := packet.at(chain)
 		rules := f.read(chain.chainName)
 		closed := chain.drops || len(rules) > 0 && refusesAll(rules[len(rules)-1])
 		found := Screening{Chain: Dropper{Family: familyNames[chain.family], Table: chain.table, Chain: chain.name}}
@@ -130,7 +136,15 @@ func (f *Firewalls) Screen(packet Packet, clients []netip.Addr) (worst Screening
 	return worst, f.err
 }
 
-// passes reports whether the packet meets a chain before IPVS.
+// at returns the packet as a chain sees it.
+func (p Packet) at(chain filterChain) Packet {
+	if p.Header != 0 && (chain.hook != unix.NF_INET_PRE_ROUTING || chain.priority > natPriority) {
+		p.To.Port, p.relayed = p.Header.RelayPort(), true
+	}
+	return p
+}
+
+// passes reports whether the packet meets a chain before IPVS or the relay.
 func (p Packet) passes(chain filterChain) bool {
 	if chain.family != unix.NFPROTO_INET && chain.family != p.family() {
 		return false
@@ -139,7 +153,7 @@ func (p Packet) passes(chain filterChain) bool {
 		return chain.hook == unix.NF_INET_FORWARD && chain.priority <= ipvsPriority
 	}
 	return chain.hook == unix.NF_INET_PRE_ROUTING || p.Out != "" && chain.hook == unix.NF_INET_FORWARD ||
-		p.Out == "" && chain.hook == unix.NF_INET_LOCAL_IN && chain.priority < ipvsPriority
+		p.Out == "" && chain.hook == unix.NF_INET_LOCAL_IN && (chain.priority < ipvsPriority || p.Header != 0)
 }
 
 // fates is the set of the ends that a packet may have in a chain.

@@ -17,6 +17,8 @@ const (
 	stateAnswered  = 2
 	stateNew       = 8
 	statesOfNAT    = 0xc0 // of iptables: SNAT and DNAT
+	stateDNAT      = 0x80
+	statusDNAT     = 0x20
 	flagSYN        = 2
 	flagACK        = 16
 )
@@ -97,6 +99,8 @@ func (p Packet) tracked(key uint64) []byte {
 	switch state, _ := p.stage(); {
 	case key == unix.NFT_CT_STATE:
 		return binary.NativeEndian.AppendUint32(nil, uint32(state))
+	case key == unix.NFT_CT_STATUS && p.relayed:
+		return binary.NativeEndian.AppendUint32(nil, statusDNAT)
 	case key == unix.NFT_CT_STATUS && state == stateNew:
 		return make([]byte, 4)
 	}
@@ -268,6 +272,9 @@ func (r *foreignRule) match(name string, revision uint32, data []byte) {
 		if state == stateAnswered && info.StateMask&statesOfNAT != 0 && info.StateMask&state == 0 {
 			r.unsure = true
 			return
+		}
+		if r.packet.relayed {
+			state |= stateDNAT
 		}
 		r.fails = info.MatchFlags&uint16(xt.ConntrackState) != 0 &&
 			(info.StateMask&state != 0) == (info.InvertFlags&uint16(xt.ConntrackState) != 0)

@@ -47,7 +47,7 @@ func (a *alike) settings(vip *v1alpha1.VIP, addr netip.Addr) string {
 	if spec.MaxAnnouncers > 0 {
 		all = append(all, spec.MaxAnnouncers, spec.BGPPeers, addr.Is4())
 	}
-	key, _ := json.Marshal(all)
+	key, _ := json.Marshal(append(all, NeedsRelay(vip)))
 	return string(key)
 }
 

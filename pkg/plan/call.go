@@ -137,6 +137,9 @@ func (c *caller) callGroup(vip *v1alpha1.VIP) *group {
 	if vip.Spec.OnLAN() {
 		c.add(c.choose(g.eligible, g.weights, c.Size))
 	}
+	if NeedsRelay(vip) {
+		c.add(c.choose(withRelays(g.eligible), g.weights, Fewest))
+	}
 	if most := int(vip.Spec.MaxAnnouncers); vip.Spec.ByBGP() {
 		c.add(c.choose(routing, peeringWeights(vip, routing), max(c.Size, cmp.Or(most, math.MaxInt))))
 	}

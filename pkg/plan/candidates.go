@@ -40,6 +40,8 @@ type Machine struct {
 	Closures model.Closures
 	// Bypass is the Snapshot.Bypass of the node.
 	Bypass string
+	// NoRelay says why the node writes no headers of the PROXY protocol.
+	NoRelay model.RelayLack
 	// PodNetworks of the node, if Kubernetes assigns the addresses of pods.
 	PodNetworks []netip.Prefix
 	// Ready is true if the node's condition Ready is True.
@@ -77,6 +79,8 @@ type Candidacy struct {
 	Ranks map[string]int
 	// Relays serve a VIP by BGP without a route: they lack a pod, or enough other nodes announce the VIP.
 	Relays []string
+	// NoRelay says why none of these nodes writes the headers that the VIP needs.
+	NoRelay string
 }
 
 // Exists reports whether any node may hold a VIP on the LAN, or announces a VIP that is only routed.
@@ -123,6 +127,14 @@ func Candidates(
 }
 
 func candidates(
+	vip *v1alpha1.VIP, machines []Machine, networks networks,
+	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
+) Candidacy {
+	return preferringRelays(vip, machines,
+		func(some []Machine) Candidacy { return candidatesAmong(vip, some, networks, endpoints) })
+}
+
+func candidatesAmong(
 	vip *v1alpha1.VIP, machines []Machine, networks networks,
 	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {

@@ -25,6 +25,9 @@ func (s *Snapshot) checkedBackends(
 			continue
 		}
 		addr := netip.AddrPortFrom(m.addr.Addr(), cmp.Or(port, m.addr.Port()))
+		if check.Type.Transport() == model.TCP {
+			check.Header = s.headers[addr]
+		}
 		target := model.Target{Addr: addr, Check: check}
 		out = append(out, CheckedBackend{Backend: m.addr, Target: target, Down: s.Down[target]})
 	}

@@ -85,7 +85,7 @@ func (in *inputs) endpoints(name types.NamespacedName) []*discoveryv1.EndpointSl
 // usesMachines reports whether the plan of a frontend uses addresses, labels or pod networks of
 // nodes. Most frontends only masquerade connections to pods.
 func usesMachines(frontend *v1alpha1.Frontend) bool {
-	return !onPods(frontend) || isLocal(frontend) || len(frontend.SourceRanges) > 0 ||
+	return !onPods(frontend) || isLocal(frontend) || len(frontend.ClientRanges()) > 0 ||
 		frontend.Forwarding != "" && frontend.Forwarding != v1alpha1.ForwardMasquerade
 }
 
@@ -93,6 +93,7 @@ func usesMachines(frontend *v1alpha1.Frontend) bool {
 func sameWays(a, b Machine) bool {
 	a.Labels, a.Ready, a.Cordoned, a.Unfit, a.Causes = b.Labels, b.Ready, b.Cordoned, b.Unfit, b.Causes
 	a.Sessions, a.Spare, a.Resting = b.Sessions, b.Spare, b.Resting
+	a.NoRelay = b.NoRelay
 	return reflect.DeepEqual(a, b)
 }
 

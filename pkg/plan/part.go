@@ -31,6 +31,8 @@ type Part struct {
 	Shortfalls []Shortfall
 	// Local has the number of local pods for each healthCheckNodePort.
 	Local []Local
+	// NoRelay says why this node lacks the relay that the VIP needs.
+	NoRelay model.RelayLack
 	// Problem says why this node leaves out all or part of the VIP.
 	Problem error
 
@@ -128,6 +130,7 @@ func (s *Snapshot) sharedBy(parts []*Part) model.Shared {
 		Pods:     union(parts, func(p *Part) []netip.Addr { return p.shared.Pods }, netip.Addr.Compare),
 		Uplinks:  union(parts, func(p *Part) []string { return p.shared.Uplinks }, strings.Compare),
 		Wraps:    slices.ContainsFunc(parts, func(p *Part) bool { return p.shared.Wraps }),
+		Relays:   slices.ContainsFunc(parts, func(p *Part) bool { return p.shared.Relays }),
 	}
 }
 
@@ -149,6 +152,7 @@ func orderLists(vip *model.VIP) {
 	vip.SourceRanges = ordered(vip.SourceRanges,
 		func(a, b model.SourceRanges) int { return a.Frontend.Compare(b.Frontend) })
 	vip.Barred = ordered(vip.Barred, model.Frontend.Compare)
+	vip.Relayed = ordered(vip.Relayed, func(a, b model.Relayed) int { return a.Compare(b.Frontend) })
 	vip.Translations = ordered(vip.Translations, model.Translation.Compare)
 }
 

@@ -34,6 +34,8 @@ type Snapshot struct {
 	Isolated bool
 	// SkipsNetfilter is true if the network plugin sends packets of pods past netfilter.
 	SkipsNetfilter bool
+	// NoRelay says why this node lacks a relay for the PROXY protocol.
+	NoRelay model.RelayLack
 	// Bypass says why packets to pods of this node do not pass the forward hook.
 	Bypass string
 	// Interfaces of this node.
@@ -57,9 +59,10 @@ type Snapshot struct {
 	// with draining backends again. 0 means that the answers may always be others.
 	DrainRound int
 
-	disputed  map[netip.Addr]string // see disputes
-	directory directory             // of Machines
-	lean      bool                  // for the VIP that is being planned
+	disputed  map[netip.Addr]string           // see disputes
+	directory directory                       // of Machines
+	lean      bool                            // for the VIP that is being planned
+	headers   map[netip.AddrPort]model.Header // of the backends of that VIP
 }
 
 // Result is the plan of a node.
@@ -110,6 +113,9 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 		Addr:    addr,
 		Exposed: slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts }),
 	}
+	if snapshot.headers = snapshot.headersOf(vip, addr); snapshot.headers != nil {
+		p.NoRelay = snapshot.NoRelay
+	}
 	var problems portProblems
 	var forOwners remarks
 	served := make([]bool, len(vip.Spec.Frontends))
@@ -127,8 +133,7 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 		if snapshot.Resting && snapshot.lean && !snapshot.mayConcern(keyOf(addr, frontend), frontend) {
 			continue
 		}
-		planned, err := snapshot.planFrontend(vip.Name, addr, frontend,
-			ports[serviceOf(frontend)])
+		planned, err := snapshot.planPort(vip, addr, frontend, ports[serviceOf(frontend)], &forOwners)
 		if err != nil {
 			problems.add("%s stays closed", frontend, err)
 			continue
@@ -167,6 +172,7 @@ type frontendPlan struct {
 	end          netip.Addr      // where this node takes tunnelled packets, if at all
 	wraps        bool            // backends get their packets in tunnels
 	transparent  *transparent    // set if pods of all nodes see the client
+	relayed      model.Relayed   // has no header unless clients go to the relay
 	translations []model.Translation
 	showsClient  bool         // some backends see the client
 	pods         []netip.Addr // of this node
@@ -217,6 +223,9 @@ func (f frontendPlan) addTo(p *Part) {
 		return
 	}
 	state.Servers = append(state.Servers, f.server)
+	if f.relayed.Header != 0 {
+		state.Relayed, p.shared.Relays = append(state.Relayed, f.relayed), true
+	}
 	p.shared.Wraps = p.shared.Wraps || f.wraps
 	if f.transparent != nil {
 		f.transparent.addTo(p)

@@ -46,13 +46,14 @@ type nodeSettings struct {
 	bypass     string
 	interfaces []model.Interface
 	routers    []netip.Addr
+	noRelay    model.RelayLack
 }
 
 // Node plans the state of the node that took the snapshot.
 func (p *Planner) Node(snapshot Snapshot) Result {
 	node := nodeSettings{
 		snapshot.Node, snapshot.Isolated, snapshot.Resting, snapshot.SkipsNetfilter, snapshot.Bypass, snapshot.Interfaces,
-		snapshot.Routers,
+		snapshot.Routers, snapshot.NoRelay,
 	}
 	nodeChanged := !reflect.DeepEqual(p.node, node)
 	machinesChanged := !reflect.DeepEqual(p.machines, snapshot.Machines)

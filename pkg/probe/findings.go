@@ -88,6 +88,8 @@ type PortFindings struct {
 	// Unplanned says why the node's plan lacks the frontend, and Missing what the kernel lacks of the plan.
 	Unplanned string `json:"unplanned,omitempty"`
 	Missing   string `json:"missing,omitempty"`
+	// NoRelay says why the node lacks the relay that the VIP needs.
+	NoRelay model.RelayLack `json:"noRelay,omitempty"`
 	// Active counts the backends that get connections in the kernel.
 	Active int `json:"active,omitempty"`
 	// Remarks say where the forwarding differs from the settings of the Service.

@@ -37,7 +37,7 @@ func (l *look) screen(part *plan.Part) {
 			}
 		}
 	}
-	firewalls := l.kernel.Screen(l.entrance(), clients)
+	firewalls := l.kernel.Screen(l.entrance(), part.State, clients)
 	const mostPorts = 16 // each reads the forward chains anew
 	for i, f := range l.frontends {
 		key, port := keyOf(l.addr, f), l.found.Ports[portOf(f)]
@@ -51,6 +51,9 @@ func (l *look) screen(part *plan.Part) {
 // answeringThrough returns some backends whose answers to clients return through this node.
 func answeringThrough(part *plan.Part, key model.Frontend) (backends []netip.AddrPort) {
 	const most = 4
+	if part.State.HeaderOf(key) != 0 {
+		return nil // the relay gets the answers
+	}
 	server, _ := part.State.Server(key)
 	tunnelled := tunnelledOf(part, key)
 	for _, b := range server.Backends {
@@ -86,7 +89,7 @@ func clientsOf(vip netip.Addr, f *v1alpha1.Frontend) (clients []netip.Addr) {
 
 // rangesOf returns the source ranges of a frontend in the family of its VIP.
 func rangesOf(vip netip.Addr, f *v1alpha1.Frontend) (ranges []netip.Prefix) {
-	for _, text := range f.SourceRanges {
+	for _, text := range f.ClientRanges() {
 		if network, err := netip.ParsePrefix(text); err == nil && network.Addr().Is4() == vip.Is4() {
 			ranges = append(ranges, network.Masked())
 		}

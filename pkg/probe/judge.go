@@ -52,7 +52,7 @@ func (j *judge) path() Path {
 	}
 	if f := j.frontend; f != nil {
 		path.Service, path.Port, path.Protocol = ServiceOf(f), f.Port, string(f.Protocol)
-		path.Steps = slices.Concat(path.Steps, j.ofEachNode(stepFirewall, j.firewall),
+		path.Steps = slices.Concat(path.Steps, j.ofEachNode(stepFirewall, j.firewall), j.relay(),
 			j.ofEachNode(stepTables, j.tables), j.tunnels(), j.backends())
 		path.Steps = slices.Insert(path.Steps, 0, j.caller(path.Steps))
 	}
@@ -85,11 +85,13 @@ func (j *judge) caller(later []Step) Step {
 		untried.Seen = failed.Seen + ", and it does not reach the nodes either"
 	}
 	if len(ranges) > 0 {
-		untried.Seen += "; the port admits only " + list(j.frontend.SourceRanges)
+		untried.Seen += "; the port admits only " + list(j.frontend.ClientRanges())
 	}
 	switch {
 	case call.Outcome == Answered && !j.isAnnounced():
 		return step(stepCaller, Warning, "from %s: answered", call.From).because(reason.Impostor.For())
+	case call.Outcome == Answered && j.frontend.ProxyProtocol != "":
+		return step(stepCaller, OK, "from %s: the relay has answered", call.From)
 	case call.Outcome == Answered:
 		return step(stepCaller, OK, "from %s: answered", call.From)
 	case call.Outcome == NotTried:
@@ -102,7 +104,7 @@ func (j *judge) caller(later []Step) Step {
 	case call.From == j.addr && !j.isMasqueraded():
 		return step(stepCaller, Untried, "it has the VIP itself, so the backends cannot answer it")
 	case len(ranges) > 0 && !slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return p.Contains(call.From) }):
-		return failed.because(reason.OutsideRanges.For(call.From, list(j.frontend.SourceRanges)))
+		return failed.because(reason.OutsideRanges.For(call.From, list(j.frontend.ClientRanges())))
 	case len(j.serving) == 0:
 		return failed.because(reason.Unexplained.For(j.unseen()))
 	}
@@ -170,7 +172,7 @@ func (j *judge) firewall(node string, port *PortFindings) Step {
 		return step("", OK, "no rule of nftables drops the packets")
 	case len(wall.Dropped) == 0:
 		return step("", Untried, "%s drops packets that no rule accepts, and has rules that the test cannot follow", wall.Chain)
-	case all && !wall.Selective && (j.call.Outcome != Answered || len(j.frontend.SourceRanges) == 0):
+	case all && !wall.Selective && (j.call.Outcome != Answered || len(j.frontend.ClientRanges()) == 0):
 		return found(Broken, "clients")
 	case drops(j.call.From) && j.call.Outcome != Answered && j.call.Outcome != NotTried && !j.call.Stranger:
 		return found(Broken, j.call.From.String())

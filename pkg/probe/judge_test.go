@@ -81,6 +81,17 @@ var cases = map[string]struct {
 	"a sound Service":        {func(*scene) {}, "", "pod web-2 (10.1.0.2:8080) answers n1"},
 	"a sound Service by BGP": {(*scene).routed, "", "n1 sent the route to 10.9.0.1"},
 
+	"a port with a header": {func(s *scene) { s.frontend.ProxyProtocol = v1alpha1.ProxyV1 }, "", "listens on port 7477"},
+	"a holder without a relay": {func(s *scene) {
+		s.silent()
+		s.frontend.ProxyProtocol, s.port.NoRelay = v1alpha1.ProxyV1, model.RelayMissing
+	}, "failed this machine, broken relay", "manifests/relay"},
+	"a holder that knows no header": {func(s *scene) {
+		s.silent()
+		s.frontend.ProxyProtocol = v1alpha1.ProxyV1
+		s.Speakers["n1"] = election.Info{Interfaces: s.Speakers["n1"].Interfaces, NoRelay: model.RelayUnknown}
+	}, "failed this machine, broken relay", "finish the upgrade"},
+
 	"a caller without a route": {func(s *scene) { *s.call = Call{Detail: "it has no route"} },
 		"untried this machine", "No step is broken. Untried: this machine."},
 	"a caller far from the nodes": {func(s *scene) { s.silent(); s.call.Stranger = true },

@@ -43,8 +43,8 @@ type Kernel interface {
 	Gateways() []model.Gateway
 	// LacksRoute reports whether a router says that it has no route for a VIP.
 	LacksRoute(link string, router, vip netip.Addr) bool
-	// Screen tells what the firewalls do with packets of clients that arrive on an interface.
-	Screen(link string, clients map[model.Frontend][]netip.Addr) map[model.Frontend]Firewall
+	// Screen tells what the firewalls do with packets of clients that arrive on an interface. The VIP may be nil.
+	Screen(link string, vip *model.VIP, clients map[model.Frontend][]netip.Addr) map[model.Frontend]Firewall
 	// ScreenAnswers returns a chain that surely drops the answers of a backend to all clients, if there is one.
 	ScreenAnswers(link string, to model.Frontend, backends []netip.AddrPort, clients []netip.Addr) Firewall
 	// Server returns the IPVS service of a frontend. The error names what the kernel lacks for the frontend.
@@ -121,6 +121,7 @@ func (l *look) start(ctx context.Context, work *sync.WaitGroup) {
 	}
 	for _, f := range l.frontends {
 		port := &PortFindings{
+			NoRelay: part.NoRelay,
 			Remarks: plan.RemarksOn(part.Remarks, types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name}),
 		}
 		l.found.Ports[portOf(f)] = port

@@ -86,7 +86,7 @@ func (f *fakeNode) Ask(context.Context, []model.Binding) (map[netip.Addr]model.S
 	return map[netip.Addr]model.Sighting{netip.MustParseAddr(testVIP): {MAC: "02:00:00:00:00:02", Asking: !f.standby}}, nil
 }
 
-func (f *fakeNode) Screen(string, map[model.Frontend][]netip.Addr) map[model.Frontend]Firewall {
+func (f *fakeNode) Screen(string, *model.VIP, map[model.Frontend][]netip.Addr) map[model.Frontend]Firewall {
 	return nil
 }
 

@@ -64,7 +64,7 @@ func (t *tries) backends(ctx context.Context, part *plan.Part, key model.Fronten
 		case t.limit.Wait(turn) != nil:
 			b.Detail = fmt.Sprintf("a node tries %d backends a second", backendsPerSecond)
 		default:
-			work.Go(func() { b.Outcome, b.Detail = t.try(ctx, key.Proto, b.Addr, check) })
+			work.Go(func() { b.Outcome, b.Detail = t.try(ctx, key.Proto, b.Addr, part.State.HeaderOf(key), check) })
 		}
 	}
 	work.Wait()
@@ -103,11 +103,11 @@ func tunnelledOf(part *plan.Part, key model.Frontend) map[netip.AddrPort]bool {
 // try connects to a TCP backend, and makes the health check of any other. Silence gets a second try, because a
 // busy node may miss its deadline. A check that the speaker sees failing is repeated for its reason.
 func (t *tries) try(
-	ctx context.Context, proto model.Protocol, addr netip.AddrPort, checked plan.CheckedBackend,
+	ctx context.Context, proto model.Protocol, addr netip.AddrPort, header model.Header, checked plan.CheckedBackend,
 ) (Outcome, string) {
 	target := checked.Target
 	if proto == model.TCP {
-		target = model.Target{Addr: addr, Check: model.Check{Type: model.CheckTCP, Timeout: connectTimeout}}
+		target = model.Target{Addr: addr, Check: model.Check{Type: model.CheckTCP, Timeout: connectTimeout, Header: header}}
 	}
 	outcome, detail := t.once(ctx, target)
 	switch {

@@ -41,7 +41,9 @@ func judgeAnnounced(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 	case conflict != nil && conflict.Status == metav1.ConditionTrue:
 		return Contested.As(conflict.Message)
 	case service != nil:
-		return unserved(vip, service)
+		return cmp.Or(headerless(vip, service.Namespace+"/"+service.Name), unserved(vip, service))
+	case headerless(vip, "").Found():
+		return headerless(vip, "")
 	case vip.Status.Backends == "" || strings.HasPrefix(vip.Status.Backends, "0/"):
 		return cmp.Or(failedChecks(vip, vip.Spec.Frontends), NoBackend).For("")
 	}

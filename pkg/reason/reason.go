@@ -57,6 +57,7 @@ func (f Finding) About(address string) string {
 }
 
 // ForHosts adapts a text about nodes, pools and BGPPeers to the hosts and the file of fairlead-lb.
-var ForHosts = strings.NewReplacer("no node ", "no host ", " of node ", " of host ", "the nodes", "the hosts",
+var ForHosts = strings.NewReplacer(addRelay, addRelayOnHosts, lookAtRelay, "see systemctl status fairlead-relay",
+	"connections: node ", "connections: host ", "no node ", "no host ", " of node ", " of host ", "the nodes", "the hosts",
 	"the node ", "the host ", "BGPPeer ", "", ", or limit them by spec.nodeSelector", "",
 	" (kubectl fairlead router-config)", "", excludeFromPool, "use another address for the VIP").Replace

@@ -50,7 +50,7 @@ const (
 	MethodNAT     Method = "NAT"   // masquerading, for all endpoints
 	MethodDR      Method = "DR"    // direct server return, for endpoints with the address
 	MethodTUN     Method = "TUN"   // direct server return through a tunnel
-	MethodPROXY   Method = "PROXY" // a proxy that speaks the PROXY protocol
+	MethodPROXY   Method = "PROXY" // version 1 of the PROXY protocol
 )
 
 var methods = map[Method]v1alpha1.Forwarding{
@@ -198,7 +198,8 @@ func (t Target) Frontends(
 	}
 	ranges, errRanges := sourceRanges(svc)
 	template, errSettings := settings(svc)
-	if err := errors.Join(errRanges, errSettings); err != nil {
+	headers, errHeaders := headersOf(svc)
+	if err := errors.Join(errRanges, errSettings, errHeaders); err != nil {
 		return nil, err
 	}
 	template.Service = v1alpha1.ServiceReference{Namespace: svc.Namespace, Name: svc.Name}
@@ -206,5 +207,5 @@ func (t Target) Frontends(
 	if forwarding, ok := methods[t.Method]; ok {
 		template.Forwarding = forwarding
 	}
-	return frontends(template, svc.Spec.Ports), nil
+	return headers.mapped(t.Method).apply(frontends(template, svc.Spec.Ports)), nil
 }

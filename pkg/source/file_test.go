@@ -106,6 +106,15 @@ vips:
 			path + `healthCheck.verifyCertificate: "1" has the wrong type: write true or false`,
 			path + `backends: the field is missing: add it`,
 		}},
+		{"a header for UDP", frontend("protocol: UDP, proxyProtocol: v1, backends: {kind: Nodes}"), []string{
+			path + "proxyProtocol: v1 is for TCP, and the port has protocol UDP: remove the field",
+		}},
+		{"a header with direct return", frontend("forwarding: Direct, proxyProtocol: v2, backends: {kind: Nodes}"), []string{
+			path + "proxyProtocol: v2 needs forwarding Masquerade, not Direct: remove one of the two fields",
+		}},
+		{"a header with affinity", frontend("scheduler: sh, proxyProtocol: v2, backends: {kind: Nodes}"), []string{
+			path + "proxyProtocol: with v2 IPVS sees only one client, the relay: remove affinitySeconds, and use another scheduler than sh",
+		}},
 		{"backends of a cluster", frontend("backends: {kind: Pods}"), []string{
 			path + `backends.kind: "Pods" is not possible: use one of Static, Nodes`,
 		}},

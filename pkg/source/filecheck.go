@@ -57,6 +57,7 @@ func (f *HostFile) checkVIPs(p *Problems, vips []fileVIP) {
 				continue
 			}
 			f.checkFrontend(p, path, vip.addr, frontend)
+			p.checkHeader(path, frontend, vip.Frontends)
 			for j, text := range frontend.Backends.Addresses {
 				if addr, err := netip.ParseAddr(text); err == nil && paths[addr] != "" {
 					p.Add(at(path+".backends.addresses", j), "%s is a VIP: write the address of a "+

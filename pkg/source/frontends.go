@@ -78,7 +78,7 @@ func familyRanges(ranges []netip.Prefix, family corev1.IPFamily) (out []string) 
 // spec.loadBalancerSourceRanges of the Service has only networks of the other family; "" if clients
 // may connect.
 func DescribeClosed(frontends []v1alpha1.Frontend, family corev1.IPFamily) string {
-	if len(frontends) == 0 || len(frontends[0].SourceRanges) != 1 ||
+	if len(frontends) == 0 || len(frontends[0].ClientRanges()) != 1 ||
 		frontends[0].SourceRanges[0] != unmatchableRange(family) {
 		return ""
 	}

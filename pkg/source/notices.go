@@ -18,7 +18,7 @@ const maxNotices = 6
 // ownKeys are the annotations of Fairlead that people write on a Service.
 var ownKeys = []string{AnnotationAddresses, AnnotationPool, AnnotationShareKey,
 	AnnotationShareNamespaces, AnnotationBackend, AnnotationBackendPort, AnnotationBackendNodes,
-	AnnotationForwarding, AnnotationScheduler, AnnotationHealthCheck}
+	AnnotationForwarding, AnnotationScheduler, AnnotationHealthCheck, AnnotationProxyProtocol}
 
 // foreignDomains are the domains in the annotations of other load balancers. Subdomains count too.
 var foreignDomains = []string{
@@ -46,6 +46,7 @@ var counterparts = map[string]string{
 	"address-pool": AnnotationPool, "service-group": AnnotationPool, "external-ip-pool": AnnotationPool,
 	"allow-shared-ip": AnnotationShareKey, "sharing-key": AnnotationShareKey,
 	"sharing-cross-namespace": AnnotationShareNamespaces, "forwarding-mode": AnnotationForwarding,
+	"useproxyprotocolv2": AnnotationProxyProtocol, "proxy-protocol": AnnotationProxyProtocol,
 }
 
 // Notices names the annotations of a Service that are meant for a load balancer and have no effect,

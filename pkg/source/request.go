@@ -44,6 +44,7 @@ type Request struct {
 	ports        []corev1.ServicePort
 	settings     v1alpha1.Frontend
 	sourceRanges []netip.Prefix
+	headers      headers
 }
 
 // Error reports an invalid value of a Service. The text names the field, the value and the remedy.
@@ -86,11 +87,12 @@ func (r Rules) Request(svc *corev1.Service) (Request, error) {
 		return Request{}, &Error{"spec.ports", "", "has no port",
 			"add the ports that clients connect to"}
 	}
-	var errs [4]error
+	var errs [5]error
 	errs[0] = request.readAddresses(fields.addresses)
 	request.sourceRanges, errs[1] = sourceRanges(svc)
 	request.Share, errs[2] = fields.share(svc, r.ForeignSharing)
 	request.settings, errs[3] = settings(svc)
+	request.headers, errs[4] = headersOf(svc)
 	if err := errors.Join(errs[:]...); err != nil {
 		return Request{}, err
 	}
@@ -179,10 +181,10 @@ func (r Request) Size() (ports, sourceRanges int) { return len(r.ports), len(r.s
 // protocol.
 func (r Request) Frontends(family corev1.IPFamily) []v1alpha1.Frontend {
 	if r.Invalid != nil {
-		return slices.Clone(r.earlier[family])
+		return keepingHeaders(slices.Clone(r.earlier[family]))
 	}
 	template := r.settings
 	template.Service, template.Share, template.SourceRanges = r.Service, r.Share,
 		familyRanges(r.sourceRanges, family)
-	return frontends(template, r.ports)
+	return r.headers.apply(frontends(template, r.ports))
 }

@@ -67,7 +67,7 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	if outcome.Bypass != nil {
 		info.Bypass = outcome.Bypass.Error()
 	}
-	info.Version, info.Firewalls = s.config.Version, s.firewalls.published()
+	info.Version, info.Firewalls, info.NoRelay = s.config.Version, s.firewalls.published(), s.relay.lack
 	if s.config.Signs != nil {
 		s.config.Signs.Describe(&info)
 	}
@@ -81,10 +81,10 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	s.elector.SetInfo(info)
 }
 
-// unreached reports whether all backends of the VIP fail their checks from this node.
+// unreached reports whether all backends of the VIP fail their checks from this node, or need a relay that it lacks.
 func (r *row) unreached() bool {
 	checked := r.planned().Checked
-	return len(checked) > 0 && !slices.ContainsFunc(checked, func(b plan.CheckedBackend) bool { return !b.Down })
+	return r.planned().NoRelay != "" || len(checked) > 0 && !slices.ContainsFunc(checked, func(b plan.CheckedBackend) bool { return !b.Down })
 }
 
 // findingsOf lists what only this node knows about its VIPs: see election.Info.

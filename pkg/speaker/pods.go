@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"net"
 	"net/netip"
 	"slices"
 	"sync"
 	"syscall"
 	"time"
 
+	"github.com/fairlead/fairlead/pkg/health"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
@@ -30,16 +31,10 @@ const (
 
 // podAnswers reports whether a pod lives. A pod that refuses the connection also lives: many
 // servers close their port before their established connections end.
-func podAnswers(ctx context.Context, pod netip.AddrPort) bool {
-	ctx, cancel := context.WithTimeout(ctx, podTimeout)
-	defer cancel()
-	conn, err := new(net.Dialer).DialTCP(ctx, "tcp", netip.AddrPort{}, pod)
-	if err != nil {
-		return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET)
-	}
-	_ = conn.SetLinger(0) // leave nothing in TIME-WAIT
-	_ = conn.Close()      // the pod answered
-	return true
+func podAnswers(ctx context.Context, pod model.Target) bool {
+	pod.Check.Type, pod.Check.Timeout = model.CheckTCP, podTimeout
+	err := health.Once(ctx, pod)
+	return err == nil || errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET)
 }
 
 // watchPods regularly looks for dead pods among the unlisted pods that drain, until the context
@@ -81,13 +76,13 @@ func (d *drains) askPods(ctx context.Context) {
 }
 
 // unlistedPods returns one port of each unlisted pod that drains.
-func (d *drains) unlistedPods() map[netip.Addr]netip.AddrPort {
+func (d *drains) unlistedPods() map[netip.Addr]model.Target {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	pods := map[netip.Addr]netip.AddrPort{}
+	pods := map[netip.Addr]model.Target{}
 	for key, drain := range d.draining {
 		if drain.pod == plan.PodUnlisted && !drain.empty {
-			pods[key.backend.Addr()] = key.backend
+			pods[key.backend.Addr()] = model.Target{Addr: key.backend, Check: model.Check{Header: drain.header}}
 		}
 	}
 	return pods

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
@@ -41,11 +42,11 @@ func TestUnlistedPodDrainsWhileItAnswers(t *testing.T) {
 	listed := podDrain("10.244.1.4:8080", plan.PodListed)
 	d := drainPods(t, dead, alive, listed)
 	silent := false
-	d.podAnswers = func(_ context.Context, pod netip.AddrPort) bool {
-		if pod == listed.Backend {
+	d.podAnswers = func(_ context.Context, pod model.Target) bool {
+		if pod.Addr == listed.Backend {
 			t.Error("the speaker connects to a pod that Kubernetes lists")
 		}
-		return pod == alive.Backend || !silent
+		return pod.Addr == alive.Backend || !silent
 	}
 	for _, silent = range []bool{true, false, true} { // one answer between two silences
 		d.askPods(t.Context())
@@ -66,7 +67,7 @@ func TestPodThatRefusesConnectionsCountsAsAlive(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pod := netip.MustParseAddrPort(listener.Addr().String())
+	pod := model.Target{Addr: netip.MustParseAddrPort(listener.Addr().String())}
 	if !podAnswers(t.Context(), pod) {
 		t.Error("a pod that takes connections counts as silent")
 	}
@@ -101,7 +102,7 @@ func TestUnlistedPodIsAskedAtOnePort(t *testing.T) {
 	}
 	d := drainPods(t, ports...)
 	asked := 0
-	d.podAnswers = func(context.Context, netip.AddrPort) bool { asked++; return false }
+	d.podAnswers = func(context.Context, model.Target) bool { asked++; return false }
 	for range unansweredWhenDead {
 		d.askPods(t.Context())
 	}
@@ -118,7 +119,7 @@ func TestUnlistedPodIsAskedAtOnePort(t *testing.T) {
 // BenchmarkAskPods asks a thousand pods with ten ports each. The plan waits while they are noted.
 func BenchmarkAskPods(b *testing.B) {
 	d := &drains{notify: func() {}, draining: map[drainKey]*drain{}}
-	d.podAnswers = func(context.Context, netip.AddrPort) bool { return true }
+	d.podAnswers = func(context.Context, model.Target) bool { return true }
 	for pod := range 1000 {
 		addr := netip.AddrFrom4([4]byte{10, 244, byte(pod >> 8), byte(pod)})
 		for port := range uint16(10) {

@@ -94,6 +94,7 @@ func (s *Speaker) admit(status election.Status) (settled bool) {
 	t.begin(s.cluster.VIPs())
 	now := standingOf(status, s.config.Node)
 	t.redo, s.standing = t.redo || s.standing != now, now
+	s.readRelay()
 	s.readNodes(status)
 	s.conflicts.updateNodes(status)
 	s.replanIn(s.ownAddresses.fill(t, s.nodes.machines, s.routing.listPeers(), now.roster, time.Now()))

@@ -37,7 +37,7 @@ type facts struct {
 func (s *Speaker) readNodes(status election.Status) {
 	n, now := &s.nodes, facts{s.cluster.Nodes(), status.Speakers, status.Reported, status.Silent, plan.Machine{
 		Interfaces: s.interfaces, Own: s.own, Gateways: s.routing.gateways.published(),
-		Unfit: s.info.Unfit, Causes: s.info.Causes,
+		Unfit: s.info.Unfit, Causes: s.info.Causes, NoRelay: s.relay.against,
 		Ends: status.Reported[s.config.Node].Ends, Closures: status.Speakers[s.config.Node].Closures,
 		Spare: status.Speakers[s.config.Node].Spare, Resting: status.Resting, Sessions: model.Established(s.info.Sessions),
 	}}
@@ -114,7 +114,7 @@ func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 		VIPs: vips, Slices: s.cluster.EndpointSlices, Node: s.config.Node, Machines: s.nodes.machines,
 		Interfaces: s.interfaces, Routers: s.routers(), Held: s.holdings.held, Routed: s.routing.served,
 		Down: s.checks.checker.Down(), Previous: s.drains.planned, DrainProgress: s.drains.progress,
-		DrainRound: s.drains.nextRound(), Bypass: s.info.Bypass,
+		DrainRound: s.drains.nextRound(), Bypass: s.info.Bypass, NoRelay: s.relay.lack,
 		Resting: s.standing.resting, Reports: s.standing.first,
 		Isolated: s.config.Isolated, SkipsNetfilter: s.skipsNetfilter.Load(),
 	}

@@ -92,7 +92,7 @@ func (r *row) status(node string) kube.VIPReport {
 		Services: services(r.vip), Reason: r.verdict.Reason.Code, Message: r.verdict.String(), Conflict: r.conflict.String(),
 	}
 	if r.part != nil {
-		report.Backends, report.Unserved, report.Remarks = r.part.Backends.String(), r.part.Unserved, r.part.Remarks
+		report.Backends, report.Unserved, report.Remarks = r.part.Backends.String(), r.part.Unserved, r.remarks()
 	}
 	switch r.verdict.Reason {
 	case reason.Announced:
@@ -102,6 +102,9 @@ func (r *row) status(node string) kube.VIPReport {
 	}
 	return report
 }
+
+// remarks are for the owners of the Services: see plan.Part.
+func (r *row) remarks() string { return plan.RelayRemarks(r.planned().Remarks, r.vip, r.candidacy) }
 
 // warning says what keeps the node from serving all of a VIP, or is empty.
 func (r *row) warning() string {

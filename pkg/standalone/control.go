@@ -43,6 +43,8 @@ type VIPStatus struct {
 	Why     string  `json:"why"`
 	// Backends counts the backends, as "ready/all", with the reason of the first that is down.
 	Backends string `json:"backends"`
+	// NoRelay says why this host writes no headers of the PROXY protocol, although the VIP needs them.
+	NoRelay string `json:"noRelay,omitempty"`
 	// Unrouted says that this host announces a VIP by BGP to no router.
 	Unrouted bool `json:"unrouted,omitempty"`
 	// Traffic lists the ports that this host serves, or that had traffic here.

@@ -35,6 +35,8 @@ type Port struct {
 	// Local is externalTrafficPolicy Local.
 	Local        bool     `json:"local,omitempty"`
 	SourceRanges []string `json:"sourceRanges,omitempty"`
+	// ProxyProtocol is the version of the header that the backends get.
+	ProxyProtocol v1alpha1.ProxyProtocol `json:"proxyProtocol,omitempty"`
 	// Unserved says that no backend is ready.
 	Unserved bool `json:"unserved,omitempty"`
 }
@@ -58,6 +60,9 @@ func (p Port) String() string {
 	case len(p.MasqueradedOn) > 0:
 		text += " (by Masquerade to " + some(p.MasqueradedOn, len(p.MasqueradedOn)) + ")"
 	}
+	if p.ProxyProtocol != "" {
+		text += ", with the PROXY protocol " + string(p.ProxyProtocol)
+	}
 	if len(p.SourceRanges) > 0 {
 		text += "; only for clients in " + some(p.SourceRanges, len(p.SourceRanges))
 	}
@@ -78,7 +83,7 @@ func (c *Cluster) ports(vip *v1alpha1.VIP, service *corev1.Service) (out []Port)
 	for _, f := range vip.Spec.Frontends {
 		name := types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name}
 		p := Port{
-			Port: f.Port, Protocol: string(f.Protocol), Service: name.String(), SourceRanges: f.SourceRanges,
+			Port: f.Port, Protocol: string(f.Protocol), Service: name.String(), SourceRanges: f.ClientRanges(), ProxyProtocol: f.ProxyProtocol,
 			Backends:   cmp.Or(cmp.Or(f.Backends, &v1alpha1.Backends{}).Kind, v1alpha1.BackendPods),
 			Forwarding: cmp.Or(f.Forwarding, v1alpha1.ForwardMasquerade),
 		}

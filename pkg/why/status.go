@@ -80,8 +80,12 @@ func Survey(facts Facts, in Installation) Status {
 		{"BGP sessions", leases && in.Peers != nil, c.sessions},
 		{"Signs of life", leases, c.signs},
 		{"Tunnels", leases && facts.VIPs != nil, c.tunnels},
+		{partRelays, leases && facts.VIPs != nil, c.relays},
 		{partServices, in.Services != nil && facts.VIPs != nil, c.services},
 	} {
+		if topic.name == partRelays && !c.usesRelays(&in) {
+			continue
+		}
 		part := Part{Name: topic.name, State: StateUnknown, Summary: "not read"}
 		if topic.known {
 			part.State = StateOK

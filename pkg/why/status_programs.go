@@ -119,10 +119,10 @@ func (c *Cluster) speakers(p *Part, in *Installation) {
 			pods[pod.Spec.NodeName] = pod
 		}
 	}
-	wanted, working := 0, 0
+	wanted, working, daemons := 0, 0, slices.DeleteFunc(slices.Clone(in.DaemonSets), isRelay)
 	for _, node := range c.facts.Nodes {
 		if !c.live[node.Name] && pods[node.Name] == nil &&
-			!slices.ContainsFunc(in.DaemonSets, func(d appsv1.DaemonSet) bool { return surelyRunsOn(&d, node) }) {
+			!slices.ContainsFunc(daemons, func(d appsv1.DaemonSet) bool { return surelyRunsOn(&d, node) }) {
 			continue
 		}
 		wanted++
@@ -138,7 +138,7 @@ func (c *Cluster) speakers(p *Part, in *Installation) {
 		c.hazards(node.Name, &p.Notes)
 	}
 	desired := 0
-	for _, d := range in.DaemonSets {
+	for _, d := range daemons {
 		desired += int(d.Status.DesiredNumberScheduled)
 	}
 	p.Summary = fmt.Sprintf("%d of %d work", working, max(wanted, desired))
@@ -146,7 +146,7 @@ func (c *Cluster) speakers(p *Part, in *Installation) {
 		p.Summary += fmt.Sprintf("; %d of them rest, and are judged by their pods and Nodes", resting)
 	}
 	switch {
-	case wanted == 0 && len(in.DaemonSets) == 0:
+	case wanted == 0 && len(daemons) == 0:
 		p.Problems.add("", in.missing("DaemonSet fairlead-speaker"))
 	case wanted == 0 || wanted < desired:
 		p.Problems.add("", "pods of speakers are missing: see kubectl -n "+in.Namespace+" describe daemonset fairlead-speaker")

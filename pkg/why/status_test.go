@@ -94,6 +94,16 @@ var statusCases = map[string]struct {
 		in.Undefined, in.Leader = []string{"vips"}, &coordinationv1.Lease{}
 		in.Deployments, in.DaemonSets = in.Deployments[:0], in.DaemonSets[:0]
 	}, "Controllers Speakers", "Fairlead is not installed"},
+	"relays are no speakers": {func(_ *Facts, in *Installation) {
+		in.DaemonSets = append(in.DaemonSets, appsv1.DaemonSet{
+			ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{labelComponent: "relay"}},
+			Status:     appsv1.DaemonSetStatus{DesiredNumberScheduled: 4},
+		})
+	}, "", "no VIP needs the PROXY protocol"},
+	"a node lacks its relay": {func(f *Facts, _ *Installation) {
+		f.VIPs[0].Spec.Frontends[0].Protocol, f.VIPs[0].Spec.Frontends[0].ProxyProtocol = corev1.ProtocolTCP, v1alpha1.ProxyV2
+		f.tell(func(i *election.Info) { i.NoRelay = model.RelayMissing }, "n1")
+	}, "Relays", "3 of 4 speakers have a relay for the PROXY protocol\n  ! n1: no relay"},
 	"a CRD is missing": {func(_ *Facts, in *Installation) { in.Undefined = []string{"vippools"} },
 		"Controllers", "vippools.fairlead.dev: the cluster lacks"},
 	"no controller leads": {func(_ *Facts, in *Installation) { in.Leader.Spec.RenewTime.Time = before(time.Minute) },

@@ -84,7 +84,7 @@ func lacksAddress(addr netip.Addr) bool {
 	return errors.Is(err, syscall.EADDRNOTAVAIL)
 }
 
-func (p probed) Screen(link string, clients map[model.Frontend][]netip.Addr) map[model.Frontend]probe.Firewall {
+func (p probed) Screen(link string, vip *model.VIP, clients map[model.Frontend][]netip.Addr) map[model.Frontend]probe.Firewall {
 	packet := nft.Packet{In: link}
 	if item, err := net.InterfaceByName(link); err == nil {
 		packet.Index = item.Index
@@ -99,6 +99,7 @@ func (p probed) Screen(link string, clients map[model.Frontend][]netip.Addr) map
 	results := make(map[model.Frontend]probe.Firewall, len(clients))
 	for packet.To = range clients {
 		var found nft.Screening
+		packet.Header = vip.HeaderOf(packet.To)
 		if err == nil {
 			found, err = firewalls.Screen(packet, clients[packet.To])
 		}
@@ -148,6 +149,9 @@ func opening(chain nft.Dropper, packet nft.Packet) string {
 	remedy := strings.ReplaceAll(chain.AcceptVIPs(), "NETWORK", packet.To.Addr.String())
 	if packet.To.Addr.Is6() {
 		remedy = strings.NewReplacer(" ip daddr", " ip6 daddr", "family=ipv4", "family=ipv6").Replace(remedy)
+	}
+	if packet.Header != 0 {
+		remedy += fmt.Sprintf("; firewalls see the port of the relay, %d/TCP, instead of port %d", packet.Header.RelayPort(), packet.To.Port)
 	}
 	return strings.Replace(remedy, " (or family=ipv6)", "", 1)
 }

@@ -329,6 +329,7 @@ const (
 	VIPReasonNoCandidate = "NoCandidate"
 	VIPReasonNoLocalPod  = "NoLocalPod"
 	VIPReasonNoRoute     = "NoRoute"
+	VIPReasonNoRelay     = "NoRelay"
 	VIPReasonFailed      = "DatapathFailed"
 	VIPReasonFreed       = "Freed"
 	VIPReasonConflict    = "AddressConflict"

@@ -49,7 +49,7 @@
       namespace: fairlead-system
   notes:
   - 'ConfigMap/default/vip-configmap: data.10.4.0.50 "default/echoheaders:DR" requests DR: used for pods on the host network that listen on the Service port; other pods use NAT'
-  - 'ConfigMap/default/vip-configmap: data.10.4.0.51 "default/web:PROXY" requests PROXY, which Fairlead does not support: the Service gets no connections; write :NAT if its pods do not need the PROXY protocol'
+  - 'ConfigMap/default/vip-configmap: data.10.4.0.51 "default/web:PROXY" requests the PROXY protocol, which needs the relay: add it by kubectl apply -k manifests/relay, or by relay.enabled=true in the values of the chart'
   - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip sends a client to the same pod for 1800 s (persistence_timeout), and Fairlead does not: set sessionAffinity: ClientIP in Services that need it'
   - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip uses the scheduler wlc, and Fairlead mh: to keep wlc, set spec.scheduler of the VIPPool, but connections then end when a VIP moves'
   - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip checks pods by TCP (TCP_CHECK), and Fairlead trusts the readiness that Kubernetes reports: to check pods as well, set spec.healthCheck of the VIPPool'

@@ -1,0 +1,184 @@
+package plan
+
+import (
+	"errors"
+	"maps"
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/reason"
+)
+
+// rankNoRelay is added to the rank of a node without a relay. So routers prefer even a node that is not Ready.
+const rankNoRelay = rankUnready + 1
+
+// unsticky is the effect of the relay on a port with affinity.
+const unsticky = "%s keeps no client at one backend"
+
+var errOneClient = errors.New("behind the relay for the PROXY protocol IPVS sees only one client: remove " +
+	"sessionAffinity, and use another scheduler than sh")
+
+// HeaderOf returns the header that the relay writes for a frontend.
+func HeaderOf(frontend *v1alpha1.Frontend) model.Header {
+	if frontend.Protocol != corev1.ProtocolTCP {
+		return 0
+	}
+	return map[v1alpha1.ProxyProtocol]model.Header{v1alpha1.ProxyV1: 1, v1alpha1.ProxyV2: 2}[frontend.ProxyProtocol]
+}
+
+// NeedsRelay reports whether a frontend of a VIP needs the relay.
+func NeedsRelay(vip *v1alpha1.VIP) bool {
+	for i := range vip.Spec.Frontends {
+		if f := &vip.Spec.Frontends[i]; f.ProxyProtocol != "" && HeaderOf(f) != 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// TakesRelayPort reports whether a frontend has the port to which the clients of another are sent. IPVS would give
+// these clients to the wrong backends.
+func TakesRelayPort(frontend, relayed *v1alpha1.Frontend) bool {
+	return relayed.ProxyProtocol != "" && frontend.Protocol == corev1.ProtocolTCP &&
+		frontend.Port == int32(HeaderOf(relayed).RelayPort())
+}
+
+// RelayServices returns the frontends that need the relay.
+func RelayServices(vips []*v1alpha1.VIP) model.RelayServices {
+	services := model.RelayServices{}
+	for _, vip := range vips {
+		for i := range vip.Spec.Frontends {
+			if f := &vip.Spec.Frontends[i]; f.ProxyProtocol != "" && HeaderOf(f) != 0 {
+				addr, _ := addressOf(vip) // no client asks for an invalid address
+				services[netip.AddrPortFrom(addr, uint16(f.Port))] = serviceOf(f).String()
+			}
+		}
+	}
+	return services
+}
+
+// planPort plans a frontend, with the relay before it if its backends expect a header.
+func (s *Snapshot) planPort(
+	vip *v1alpha1.VIP, addr netip.Addr, frontend *v1alpha1.Frontend, ports int, forOwners *remarks,
+) (frontendPlan, error) {
+	if !frontend.NeedsHeader() {
+		return s.planFrontend(vip.Name, addr, frontend, ports)
+	}
+	header := HeaderOf(frontend)
+	var obstacle reason.Finding
+	if header == 0 {
+		obstacle = reason.NoVersion.For()
+	} else if slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return TakesRelayPort(&f, frontend) }) {
+		obstacle = reason.RelayPortTaken.For(header.RelayPort())
+	}
+	if obstacle.Found() {
+		err := errors.New(obstacle.String())
+		forOwners.add(reason.Headerless, frontend, err)
+		return frontendPlan{}, err
+	}
+	behind := behindRelay(frontend)
+	if behind.AffinitySeconds != frontend.AffinitySeconds || behind.Scheduler != frontend.Scheduler {
+		forOwners.add(unsticky, frontend, errOneClient)
+	}
+	out, err := s.planFrontend(vip.Name, addr, behind, ports)
+	// Backends see this node. Its own connections take no loop to its pods.
+	out.translations, out.showsClient, out.pods, out.bypassProblem = nil, false, nil, nil
+	out.relayed = model.Relayed{
+		Frontend: out.server.Frontend, Header: header, Refused: !s.NoRelay.Listens() || !out.server.TakesConnections(),
+	}
+	return out, err
+}
+
+// behindRelay returns the settings by which IPVS serves the relay, its only client.
+func behindRelay(frontend *v1alpha1.Frontend) *v1alpha1.Frontend {
+	behind := *frontend
+	behind.SourceRanges, behind.Forwarding, behind.AffinitySeconds = frontend.ClientRanges(), v1alpha1.ForwardMasquerade, 0
+	if string(behind.Scheduler) == model.SourceHash.Name {
+		behind.Scheduler = ""
+	}
+	return &behind
+}
+
+// headersOf returns the header that each backend of a VIP expects. A health check with a port of its own may be
+// aimed at a backend of any frontend.
+func (s *Snapshot) headersOf(vip *v1alpha1.VIP, addr netip.Addr) (headers map[netip.AddrPort]model.Header) {
+	if s.lean || !NeedsRelay(vip) {
+		return nil
+	}
+	headers = map[netip.AddrPort]model.Header{}
+	for i := range vip.Spec.Frontends {
+		if f := &vip.Spec.Frontends[i]; HeaderOf(f) != 0 {
+			f = s.untilMoved(keyOf(addr, f), behindRelay(f), s.Routed[vip.Name])
+			members, _ := s.members(addr, f) // planFrontend reports the error
+			for _, m := range members {
+				headers[m.addr] = HeaderOf(f)
+			}
+		}
+	}
+	return headers
+}
+
+// preferringRelays makes nodes without a relay the last choice for a VIP that needs one. If no node has one, the
+// VIP still serves its other ports. among returns the candidates among some nodes.
+func preferringRelays(vip *v1alpha1.VIP, machines []Machine, among func([]Machine) Candidacy) Candidacy {
+	out := among(machines)
+	lacks := func(m Machine) bool { return m.NoRelay != "" }
+	if !NeedsRelay(vip) || !slices.ContainsFunc(machines, lacks) {
+		return out
+	}
+	others := among(slices.DeleteFunc(slices.Clone(machines), lacks))
+	for _, machine := range machines {
+		_, announces := out.Ranks[machine.Name]
+		if !lacks(machine) || !announces && !slices.Contains(out.Nodes, machine.Name) {
+			continue
+		}
+		found := reason.ForLack(machine.NoRelay)
+		if announces {
+			out.Ranks[machine.Name] += rankNoRelay
+		}
+		if len(others.Nodes) > 0 || !vip.Spec.OnLAN() {
+			out.Excluded[machine.Name] = found
+		}
+		if len(others.Nodes)+len(others.Ranks) == 0 && out.NoRelay == "" && machine.NoRelay != model.RelayStopping {
+			out.NoRelay = reason.NoRelayAnywhere.For(machine.Name, found).String()
+		}
+	}
+	for node, rank := range others.Ranks { // with maxAnnouncers, other nodes take the places
+		if _, announces := out.Ranks[node]; !announces {
+			out.Ranks[node] = rank
+			delete(out.Excluded, node)
+		}
+	}
+	if len(others.Nodes) > 0 {
+		out.Nodes = others.Nodes
+	}
+	return out
+}
+
+// withRelays returns the nodes that lack no relay.
+func withRelays(nodes map[string]*Machine) map[string]*Machine {
+	nodes = maps.Clone(nodes)
+	maps.DeleteFunc(nodes, func(_ string, m *Machine) bool { return m.NoRelay != "" })
+	return nodes
+}
+
+// RelayRemarks adds to Part.Remarks that no node of a VIP has a relay. The candidacy may be nil.
+func RelayRemarks(all string, vip *v1alpha1.VIP, candidacy *Candidacy) string {
+	if candidacy == nil || candidacy.NoRelay == "" {
+		return all
+	}
+	var added remarks
+	if all != "" {
+		added.text = "; " + all
+	}
+	for i := range vip.Spec.Frontends {
+		if f := &vip.Spec.Frontends[i]; HeaderOf(f) != 0 {
+			added.add(reason.Headerless, f, errors.New(candidacy.NoRelay))
+		}
+	}
+	return added.String()
+}
