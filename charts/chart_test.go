@@ -139,10 +139,11 @@ func TestChartMatchesTheManifests(t *testing.T) {
 		"talos":     {values: "speaker: {modulesAtBoot: true}"},
 		"openshift": {kinds: []string{openshift}},
 		"tenants":   {values: "tenantPolicy: true"},
+		"relay":     {values: "relay: {enabled: true}"},
 	} {
 		t.Run(dir, func(t *testing.T) {
 			want, got := build(t, filepath.Join("manifests", dir)), mustRender(t, chart.values, chart.kinds...)
-			if dir == "tenants" { // a component, for use with the others
+			if dir == "tenants" || dir == "relay" { // for use with the others
 				maps.Copy(want, build(t, "manifests"))
 			}
 			delete(want, "Namespace <nil>/fairlead-system") // the chart installs into an existing namespace

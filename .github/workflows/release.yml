@@ -47,6 +47,7 @@ jobs:
         run: |
           mkdir -p dist
           make -s install.yaml && mv install.yaml dist
+          make -s install.yaml MANIFESTS=manifests/relay && mv install.yaml dist/relay.yaml
           sed -i "s|^image: .*|image: $IMAGE|" charts/fairlead/values.yaml
           helm package charts/fairlead --version "${VERSION#v}" --app-version "$VERSION" -d dist
           helm push dist/fairlead-*.tgz "oci://${REGISTRY%/*}/charts"

@@ -31,6 +31,12 @@ speaker:
   seLinuxType: ""     # spc_t where SELinux keeps containers from /run/fairlead of the node; set on OpenShift
   modulesAtBoot: false # true where nodes load ip_vs and ip_vs_mh at boot: on Talos no container may load them
 
+# Writes the headers of the PROXY protocol, on the nodes of the speakers. Needs placement host.
+relay:
+  enabled: false
+  resources: {}
+  extraArgs: []
+
 # Installs and updates the CustomResourceDefinitions. They stay when the release is uninstalled, and VIPs with them.
 crds: true
 

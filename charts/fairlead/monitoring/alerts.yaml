@@ -62,6 +62,20 @@ groups:
         annotations:
           summary: "{{ $labels.pod }} has no BGP session"
           description: "Its node gets no connections for VIPs by BGP. See kubectl get bgppeers for the reason."
+      - alert: FairleadNoRelay
+        expr: fairlead_relay_up == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The node of {{ $labels.pod }} has no relay for the PROXY protocol"
+          description: "Ports with a header take no connections through this node. See kubectl fairlead status."
+      - alert: FairleadRelayIsFull
+        expr: sum by (pod) (increase(fairlead_relay_failed_connections_total{reason!="backend"}[10m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The relay beside {{ $labels.pod }} resets connections for lack of room"
+          description: "The metric names the Service. Raise --max-connections of the relay, and its memory."
       - alert: FairleadDatapathFails
         expr: increase(fairlead_speaker_reconcile_failures_total[10m]) > 5
         for: 5m

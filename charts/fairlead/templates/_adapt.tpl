@@ -5,6 +5,10 @@
 {{- $_ := set .object.metadata "labels" (merge $labels (.object.metadata.labels | default dict)) -}}
 {{- if eq .object.kind "Deployment" -}}
   {{- include "fairlead.controller" . -}}
+{{- else if eq .object.metadata.name "fairlead-relay" -}}
+  {{- /* The relay runs wherever a speaker does. */ -}}
+  {{- $values := merge (pick .root.Values.speaker "nodeSelector" "tolerations") .root.Values.relay -}}
+  {{- include "fairlead.pod" (dict "root" .root "pod" .object.spec.template.spec "values" $values) -}}
 {{- else if eq .object.kind "DaemonSet" -}}
   {{- include "fairlead.speaker" . -}}
 {{- end -}}

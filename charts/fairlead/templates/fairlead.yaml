@@ -4,6 +4,7 @@
 {{- end }}
 {{- $directories := list "base" }}
 {{- if .Values.tenantPolicy }}{{ $directories = append $directories "tenants" }}{{ end }}
+{{- if dig "relay" "enabled" false .Values.AsMap }}{{ $directories = append $directories "relay" }}{{ end }}
 {{- if .Capabilities.APIVersions.Has "security.openshift.io/v1" }}{{ $directories = append $directories "openshift" }}{{ end }}
 {{- range $directories }}
 {{- range $path, $_ := $.Files.Glob (printf "manifests/%s/*.yaml" .) }}
