@@ -4,12 +4,12 @@
 # plugin and firewall (for these flags of lab run), bench (what the benchmarks compare with), kind (for make e2e-kind-offline)
 set -euo pipefail
 
-lab=(iproute2 iputils-ping iptables nftables ipset ipvsadm conntrack kmod procps curl openssl tcpdump ca-certificates frr)
+lab=(iproute2 iputils-ping iptables nftables ipset ipvsadm conntrack kmod procps curl openssl tcpdump ca-certificates frr nginx haproxy)
 kernel=(flex bison bc libelf-dev libssl-dev gcc make xz-utils python3)
 plugin=(containernetworking-plugins ethtool)
 # Only what ufw and firewalld need. firewall/get.sh unpacks the firewalls themselves.
 firewall=(python3 python3-dbus python3-gi python3-nftables gir1.2-glib-2.0 dbus)
-bench=(keepalived haproxy)
+bench=(keepalived)
 kind=(docker.io mmdebstrap)
 
 want=()
@@ -46,7 +46,7 @@ fi
 rm -f "$log"
 # Debian starts these at once and at every boot. The lab starts them in networks of its own.
 if [ -d /run/systemd/system ]; then
-  for service in frr keepalived haproxy; do
+  for service in frr keepalived haproxy nginx; do
     case " ${missing[*]} " in *" $service "*) systemctl disable --now "$service" || true ;; esac
   done
 fi

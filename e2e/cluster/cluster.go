@@ -137,6 +137,9 @@ const (
 	// FreezeSpeaker stops the speaker of a node with SIGSTOP, until ThawSpeaker.
 	FreezeSpeaker FaultKind = "freeze-speaker"
 	ThawSpeaker   FaultKind = "thaw-speaker"
+	// KillRelay and StopRelay end the relay of a node with SIGKILL and SIGTERM, until Heal.
+	KillRelay FaultKind = "kill-relay"
+	StopRelay FaultKind = "stop-relay"
 	// RestartKubeProxy stops kube-proxy on a node with SIGTERM and starts it again, like an
 	// upgrade.
 	RestartKubeProxy FaultKind = "restart-kube-proxy"

@@ -1,21 +1,21 @@
 #!/usr/bin/env bash
 # Installs Fairlead in a kind cluster. A container on kind's network then asks a Service while the
-# speakers are updated and while their node is drained. At the end the script uninstalls Fairlead, looks
+# speakers are updated and while their node is drained, and another through the relay. At the end the script uninstalls Fairlead, looks
 # for traces on the nodes, and deletes the cluster.
 # Usage: run.sh IMAGE   as for cluster.sh
 set -euo pipefail
 cd "$(dirname "$0")"
 . ./cluster.sh
-client=$cluster-client
+client=$cluster-client port=80
 
-answer() { docker exec "$client" curl -gsf -m 5 "http://$1/hostname"; }
+answer() { docker exec "$client" curl -gsf -m 5 "http://$1:$port/hostname"; }
 
 # during COMMAND... asks both addresses once a second while COMMAND runs. One curl does it: a process
 # for each request would leave no time for Kubernetes on a slow processor.
 during() {
   docker exec -d "$client" bash -c "
     for i in {1..20000}; do
-      printf 'url = http://%s/hostname\noutput = /dev/null\n' $ip4 [$ip6]
+      printf 'url = http://%s:$port/hostname\noutput = /dev/null\n' $ip4 [$ip6]
     done > /urls
     echo \$\$ > /pid
     exec stdbuf -oL curl -gsf -m 5 --http1.0 --rate 2/s -K /urls -w '%{exitcode} %{url} %{errormsg}\n' > /asked"
@@ -38,11 +38,12 @@ named() { [ -n "$(vip_node)" ]; }
 # One kubectl for each look: on a single processor it competes with the API server.
 moved() { local node; node=$(vip_node) && [ -n "$node" ] && [ "$node" != "$1" ]; }
 
-# traces CONTAINER prints the addresses, IPVS services and nftables tables of Fairlead.
+# traces CONTAINER prints the addresses, IPVS services, relays and nftables tables of Fairlead.
 traces() {
   docker exec "$1" bash -c "
     ip -o addr | grep -wF -e '$ip4' -e '$ip6'
     grep -E '^(TCP|UDP|SCTP)' /proc/net/ip_vs
+    grep @fairlead-relay /proc/net/unix
     nft list tables | grep fairlead" || true
 }
 clean() { [ -z "$(traces "$1")" ]; }
@@ -78,12 +79,12 @@ show get vips -o wide
 
 begin "A rolling update of the speakers"
 update() {
-  kubectl -n fairlead-system rollout restart daemonset/fairlead-speaker >/dev/null
-  kubectl -n fairlead-system rollout status daemonset/fairlead-speaker --timeout=10m >/dev/null ||
+  kubectl -n fairlead-system rollout restart "daemonset/fairlead-$1" >/dev/null
+  kubectl -n fairlead-system rollout status "daemonset/fairlead-$1" --timeout=10m >/dev/null ||
     fail "the update did not end within 10 minutes"
 }
 before=$(holder)
-during update
+during update speaker
 say "the VIP was on $before and is on $(holder)"
 
 begin "kubectl drain of the holder"
@@ -97,6 +98,26 @@ during drain
 kubectl uncordon "$before" >/dev/null
 say "the VIP was on $before and is on $(holder)"
 
+begin "The PROXY protocol"
+kubectl apply -f - <nginx.yaml >/dev/null
+kubectl annotate service nginx "fairlead.dev/addresses=$ip4,$ip6" >/dev/null
+kubectl rollout status deployment/nginx --timeout=5m >/dev/null || fail "nginx is not ready after 5 minutes"
+remedy() {
+  kubectl get service nginx -o 'jsonpath={.status.conditions[?(@.reason=="NoRelay")].message}' | grep -o 'helm upgrade [^;]*'
+}
+within 120 remedy >/dev/null || fail "the Service does not say how to add the relay"
+port=81 command=$(remedy)
+! answer "$ip4" || fail "http://$ip4:$port/ answers without a relay"
+say "\$ $command"
+(cd ../.. && $command --wait --timeout 10m >/dev/null) || fail "the command failed"
+for ip in "$ip4" "[$ip6]"; do
+  within 120 answer "$ip" >/dev/null || fail "http://$ip:$port/ does not answer within 2 minutes"
+  seen=$(docker exec "$client" curl -gsf -m 30 -w ' %{local_ip}' "http://$ip:$port/")
+  [ "${seen% *}" = "${seen#* }" ] || fail "nginx and the client name these addresses of the client: $seen"
+  say "nginx at $ip sees the client ${seen% *}"
+done
+during update relay
+
 begin "helm uninstall"
 [ -n "$(traces "$(container "$(holder)")")" ] || fail "the search for traces finds none while Fairlead runs"
 helm uninstall fairlead --namespace fairlead-system --wait --timeout 5m >/dev/null ||
@@ -104,7 +125,7 @@ helm uninstall fairlead --namespace fairlead-system --wait --timeout 5m >/dev/nu
 for node in $nodes; do
   within 60 clean "$node" || fail "$node still has $(traces "$node")"
 done
-say "no node has an address, an IPVS service or an nftables table of Fairlead"
+say "no node has an address, an IPVS service, a relay or an nftables table of Fairlead"
 kubectl delete crd bgppeers.fairlead.dev nodequeries.fairlead.dev vippools.fairlead.dev vips.fairlead.dev --timeout=1m >/dev/null ||
   fail "the CustomResourceDefinitions cannot be deleted"
 kubectl delete namespace fairlead-system --timeout=2m >/dev/null ||

@@ -23,7 +23,7 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata: {name: web}
+metadata: {name: web, annotations: {fairlead.dev/share-key: web}}
 spec:
   type: LoadBalancer
   ipFamilyPolicy: RequireDualStack

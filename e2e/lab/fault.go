@@ -22,6 +22,8 @@ var nodeFaults = []struct {
 	{cluster.StartSpeaker, "Start the node's speaker"},
 	{cluster.FreezeSpeaker, "Freeze the node's speaker with SIGSTOP, until thaw-speaker or heal"},
 	{cluster.ThawSpeaker, "Continue a frozen speaker"},
+	{cluster.KillRelay, "Kill the node's relay with SIGKILL, until heal"},
+	{cluster.StopRelay, "Stop the node's relay with SIGTERM, until heal"},
 	{cluster.RestartKubeProxy, "Restart the node's kube-proxy with SIGTERM"},
 	{
 		cluster.StopKubeProxy,

@@ -25,6 +25,9 @@ COPY agnhost /
 ENTRYPOINT ["/agnhost"]
 CMD ["pause"]
 
+FROM kubernetes AS nginx
+RUN apt-get update && apt-get install -y --no-install-recommends nginx && rm -rf /var/lib/apt/lists/*
+
 FROM scratch AS coredns
 COPY coredns /
 ENTRYPOINT ["/coredns"]

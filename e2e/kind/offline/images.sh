@@ -81,6 +81,8 @@ go -C "$here/../../conformance/dns" build -trimpath -ldflags -s -o "$context/cor
 stage() { build -f "$here/Dockerfile" --target "$1" -t "$2" "$context"; }
 agnhost=$(awk '$1 == "image:" { print $2 }' "$here/../web.yaml")
 stage agnhost "$agnhost"
+nginx=$(awk '$1 == "image:" { print $2 }' "$here/../nginx.yaml")
+stage nginx "$nginx"
 stage pause registry.k8s.io/pause:3.10
 version=$("$kubernetes/kubeadm" version -o short)
 names=()
@@ -92,6 +94,6 @@ for name in $("$kubernetes/kubeadm" config images list --kubernetes-version "$ve
   esac
   names+=("$name")
 done
-docker save -o "$context/images.tar" "$1" "$agnhost" registry.k8s.io/pause:3.10 "${names[@]}"
+docker save -o "$context/images.tar" "$1" "$agnhost" "$nginx" registry.k8s.io/pause:3.10 "${names[@]}"
 stage node kindest/node:offline
 echo "$disk"

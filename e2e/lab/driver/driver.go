@@ -119,6 +119,8 @@ type Driver struct {
 
 	// stopServer stops the server on the socket.
 	stopServer func()
+	// stopRelays ends followRelays.
+	stopRelays func()
 	// second is a second cluster on the LAN, if there is one. before counts the nodes and
 	// controllers of earlier clusters.
 	second *Driver
@@ -197,6 +199,9 @@ func (d *Driver) elapsed() string { return fmt.Sprintf("%.1f s", time.Since(d.be
 func (d *Driver) close() {
 	if d.stopServer != nil {
 		d.stopServer()
+	}
+	if d.stopRelays != nil {
+		d.stopRelays()
 	}
 	if d.second != nil {
 		d.second.close()

@@ -53,6 +53,8 @@ func (d *Driver) fault(ctx context.Context, kind cluster.FaultKind, target strin
 		cluster.StartSpeaker:     onSpeaker((*service).run),
 		cluster.FreezeSpeaker:    onSpeaker((*service).freeze),
 		cluster.ThawSpeaker:      onSpeaker((*service).thaw),
+		cluster.KillRelay:        onRelay(func(s *service) error { s.stop(syscall.SIGKILL, killGrace); return nil }),
+		cluster.StopRelay:        onRelay((*service).terminate),
 		cluster.RestartKubeProxy: onProxy((*service).restart),
 		cluster.StopKubeProxy:    onProxy((*service).terminate),
 		cluster.StartKubeProxy:   onProxy((*service).run),

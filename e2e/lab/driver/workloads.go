@@ -85,6 +85,7 @@ func (d *Driver) install(ctx context.Context) error {
 			return err
 		}
 	}
+	d.stopRelays = d.followRelays()
 	d.progress("product ready: %d controllers, %d speakers (%s)",
 		replicas, len(d.nodes), d.elapsed())
 	return nil

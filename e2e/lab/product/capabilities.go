@@ -1,6 +1,7 @@
 package product
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -36,6 +37,20 @@ func Confine(security *corev1.SecurityContext) []string {
 		argv = append(argv, "--no-new-privs")
 	}
 	return append(argv, "--")
+}
+
+func hasToken(pod corev1.PodSpec) bool {
+	return pod.AutomountServiceAccountToken == nil || *pod.AutomountServiceAccountToken
+}
+
+// asUser adds the pod's user to the result of Confine. A pod with a token stays root, who owns the kubeconfig.
+func asUser(pod corev1.PodSpec, confine []string) []string {
+	security := pod.SecurityContext
+	if hasToken(pod) || confine == nil || security == nil || security.RunAsUser == nil || security.RunAsGroup == nil {
+		return confine
+	}
+	return slices.Insert(confine, 1, fmt.Sprint("--reuid=", *security.RunAsUser), fmt.Sprint("--regid=", *security.RunAsGroup),
+		"--clear-groups")
 }
 
 // capabilities returns the capabilities of a container, sorted. all is true if it has every

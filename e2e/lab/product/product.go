@@ -19,6 +19,7 @@ const (
 	Namespace  = "fairlead-system"
 	Controller = "fairlead-controller"
 	Speaker    = "fairlead-speaker"
+	Relay      = "fairlead-relay"
 )
 
 // Instance is the pod that a process represents.
@@ -76,7 +77,7 @@ func New(
 			paths[volume.Name] = path
 		}
 	}
-	process.Argv = append(Confine(container.SecurityContext),
+	process.Argv = append(asUser(template.Spec, Confine(container.SecurityContext)),
 		files.Program(filepath.Base(command[0])))
 	for _, arg := range command[1:] {
 		arg = Expand(arg, variables)
@@ -93,7 +94,9 @@ func New(
 		}
 		process.Argv = append(process.Argv, arg)
 	}
-	process.Argv = append(process.Argv, "--kubeconfig="+files.Kubeconfig)
+	if hasToken(template.Spec) {
+		process.Argv = append(process.Argv, "--kubeconfig="+files.Kubeconfig)
+	}
 	return process, nil
 }
 
