@@ -17,7 +17,7 @@ import (
 const topLong = `Measures the traffic of each port of each Service for 4 seconds, and prints the rates,
 summed over the nodes that serve. The busiest port comes first. IN is from clients, and OUT is to
 clients. With forwarding Direct or Tunnel no node sees the answers, and OUT is "-". NODES got
-the packets of the clients.
+the packets of the clients. Ports with forwarding ServiceProxy are not counted.
 
 Without an argument or --namespace, the command shows all Services. It asks the speakers by
 NodeQueries: ClusterRole fairlead-on-call has the right.

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -22,6 +24,8 @@ type client struct {
 	// with two holders of each address.
 	gaps     map[model.Frontend]*spell
 	overlaps map[netip.Addr]*spell
+	// proxied has the time since which kube-proxy knows of a frontend.
+	proxied map[model.Frontend]time.Time
 }
 
 type neighbour struct {
@@ -44,7 +48,7 @@ func (s *spell) note(problem error) {
 }
 
 func newClient() client {
-	return client{map[netip.Addr]neighbour{}, map[model.Frontend]*spell{}, map[netip.Addr]*spell{}}
+	return client{map[netip.Addr]neighbour{}, map[model.Frontend]*spell{}, map[netip.Addr]*spell{}, map[model.Frontend]time.Time{}}
 }
 
 func (c *client) learn(addr netip.Addr, mac string) {
@@ -118,8 +122,28 @@ func (n *node) serves(f model.Frontend) error {
 		return fmt.Errorf("%s has the port closed", n.name)
 	case slices.ContainsFunc(state.VIPs.Find(f.Addr).Relayed, func(r model.Relayed) bool { return r.Frontend == f && r.Refused }):
 		return fmt.Errorf("%s refuses clients of the relay", n.name)
+	case n.proxies(f, state.VIPs.Find(f.Addr)):
 	case !server.TakesConnections() && !state.VIPs.Find(f.Addr).Receives(f):
 		return fmt.Errorf("%s has no backend", n.name)
 	}
 	return nil
+}
+
+// proxyLag is how long kube-proxy takes to follow a status (--iptables-min-sync-period).
+const proxyLag = time.Second
+
+// proxies reports whether the node's kube-proxy gets and takes a connection.
+func (n *node) proxies(f model.Frontend, vip *model.VIP) bool {
+	isProxied := func(entry corev1.LoadBalancerIngress) bool {
+		return entry.IP == f.Addr.String() && *entry.IPMode == corev1.LoadBalancerIPModeVIP
+	}
+	if !vip.Delegates(f) || !slices.ContainsFunc(all[corev1.Service](n.world, "services"),
+		func(s *corev1.Service) bool { return slices.ContainsFunc(s.Status.LoadBalancer.Ingress, isProxied) }) {
+		delete(n.client.proxied, f)
+		return false
+	}
+	if _, known := n.client.proxied[f]; !known {
+		n.client.proxied[f] = time.Now()
+	}
+	return time.Since(n.client.proxied[f]) >= proxyLag
 }

@@ -38,7 +38,7 @@ type node struct {
 	cuts    []string
 	skew    time.Duration  // of the wall clock
 	drops   model.Step     // packets in tunnels do not come this far
-	lacks   []string       // schedulers
+	lacks   []string       // schedulers, or ip_vs
 	costs   map[string]int // see printCosts
 }
 
@@ -70,6 +70,18 @@ func (n *node) link() netif.Interface {
 		Name: lanInterface, Up: !slices.Contains(n.cuts, "carrier"), MAC: must(net.ParseMAC(n.mac)),
 		Prefixes: lanNetworks,
 	}
+}
+
+// lack tells what the kernel lacks, as a speaker finds it out at its start and at each resync.
+func (n *node) lack() (lack model.Lack) {
+	n.locked(func() {
+		if slices.Contains(n.lacks, model.ModuleIPVS) {
+			lack.Module = model.ModuleIPVS
+		} else if slices.Contains(n.lacks, "mh") {
+			lack = model.Lack{Module: model.ModuleMaglev, Instead: "wrr"}
+		}
+	})
+	return lack
 }
 
 // kill ends the node's speaker without a word. The node goes on with a copy of its kernel, so that the

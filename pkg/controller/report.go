@@ -103,7 +103,9 @@ func (c *Controller) conditionFor(
 // remarksOn returns what the speakers of some VIPs remark about the forwarding of a Service.
 func remarksOn(service types.NamespacedName, vips ...*v1alpha1.VIP) (out []string) {
 	for _, vip := range vips {
-		out = append(out, nodeplan.RemarksOn(kube.Remarks(vip), service)...)
+		for _, remark := range nodeplan.RemarksOn(kube.Remarks(vip), service) {
+			out = append(out, forOlderSpeaker(remark))
+		}
 	}
 	return slices.Compact(out) // both families may have the same remark
 }

@@ -47,6 +47,24 @@ type dispute struct {
 type disputes struct {
 	mu        sync.Mutex
 	byService map[types.NamespacedName]*dispute
+	// delegated has the delegatedText that the controller published last, unless it is empty.
+	delegated sync.Map
+}
+
+// published records the status of a Service, to tell a change of the forwarding from an overwrite.
+func (d *disputes) published(service types.NamespacedName, entries []corev1.LoadBalancerIngress) {
+	if text := delegatedText(entries); text != "" {
+		d.delegated.Store(service, text)
+	} else {
+		d.delegated.Delete(service)
+	}
+}
+
+// changesMode reports whether the controller itself is about to change the ipMode of a Service.
+func (d *disputes) changesMode(service types.NamespacedName, entries []corev1.LoadBalancerIngress) bool {
+	last, _ := d.delegated.Load(service)
+	text, _ := last.(string)
+	return text != delegatedText(entries)
 }
 
 // of returns the dispute about a Service, which has no overwrites if there is no dispute.
@@ -65,7 +83,7 @@ func (d *disputes) of(service types.NamespacedName) *dispute {
 // written to the status of a Service.
 func overwritten(svc *corev1.Service, entries []corev1.LoadBalancerIngress) bool {
 	return len(entries) > 0 &&
-		svc.Annotations[source.AnnotationAllocated] == allocatedText(entries) &&
+		svc.Annotations[source.AnnotationAllocated] == allocatedText(svc, entries, false) &&
 		meta.FindStatusCondition(svc.Status.Conditions, ServiceAllocated) != nil &&
 		!equality.Semantic.DeepEqual(svc.Status.LoadBalancer.Ingress, entries)
 }
@@ -78,7 +96,7 @@ func (c *Controller) answerRival(
 ) (wait time.Duration, report string) {
 	now, key := c.config.Now(), keyOf(svc)
 	d := c.disputes.of(key)
-	if !overwritten(svc, entries) {
+	if !overwritten(svc, entries) || c.disputes.changesMode(key, entries) {
 		d.due = time.Time{}
 		if left := d.restored.Add(disputeEnd).Sub(now); left > 0 {
 			c.serviceQueue.AddAfter(key, left)

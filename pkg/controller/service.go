@@ -43,6 +43,7 @@ func (c *Controller) reconcileService(ctx context.Context, key types.NamespacedN
 		},
 		end: func(ctx context.Context, svc *corev1.Service, vips []*v1alpha1.VIP) error {
 			c.disputes.forget(key)
+			c.disputes.published(key, nil)
 			if svc == nil {
 				return nil
 			}
@@ -158,5 +159,6 @@ func (c *Controller) settle(
 	if err := c.publish(ctx, svc, entries, condition, p.surplus); err != nil {
 		return err
 	}
+	c.disputes.published(keyOf(svc), entries)
 	return c.release(ctx, t.requester, p.surplus)
 }

@@ -41,9 +41,12 @@ func withSettings(
 	frontend v1alpha1.Frontend, pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend,
 ) (v1alpha1.Frontend, string) {
 	problem := ""
+	if refusal := proxyRefusal(pool, previous); asksForProxy(frontend) && refusal != "" {
+		frontend.Forwarding, problem = "", refusal
+	}
 	if chosen := frontend.Backends; chosen != nil && !allowsKind(pool, chosen.Kind) {
 		if !sameBackends(pool, chosen) {
-			problem = whyNotChoose(pool, chosen)
+			problem = cmp.Or(problem, whyNotChoose(pool, chosen))
 		}
 		frontend.Backends = nil // use the backends of the pool
 	}

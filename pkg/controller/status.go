@@ -19,32 +19,31 @@ import (
 	"github.com/fairlead/fairlead/pkg/source"
 )
 
-// ingress returns the entries for the status of a Service. The ipMode Proxy (KEP-1860) keeps
-// kube-proxy from answering for the address itself. For a Service without an address, ingress
+// ingress returns the entries for the status of a Service. For a Service without an address, ingress
 // removes only the entries of Fairlead: entries of another load balancer stay, because Fairlead has
 // no address to replace them.
 func (c *Controller) ingress(
 	svc *corev1.Service, vips []*v1alpha1.VIP,
 ) []corev1.LoadBalancerIngress {
 	if len(vips) == 0 {
-		return slices.DeleteFunc(slices.Clone(svc.Status.LoadBalancer.Ingress), c.isFairleadEntry)
+		return slices.DeleteFunc(slices.Clone(svc.Status.LoadBalancer.Ingress),
+			func(entry corev1.LoadBalancerIngress) bool { return c.isFairleadEntry(svc, entry) })
 	}
-	proxy := corev1.LoadBalancerIPModeProxy
 	entries := make([]corev1.LoadBalancerIngress, 0, len(vips))
 	for _, vip := range vips {
-		entries = append(entries, corev1.LoadBalancerIngress{IP: vip.Spec.Address, IPMode: &proxy})
+		entries = append(entries, corev1.LoadBalancerIngress{IP: vip.Spec.Address, IPMode: new(ipMode(svc, vip))})
 	}
 	return entries
 }
 
-// isFairleadEntry reports whether Fairlead wrote an entry. Such an entry has the ipMode Proxy or an
-// address of a pool.
-func (c *Controller) isFairleadEntry(entry corev1.LoadBalancerIngress) bool {
+// isFairleadEntry reports whether Fairlead wrote an entry. Such an entry has the ipMode Proxy, an
+// address of a pool, or an address that the Service's annotation records.
+func (c *Controller) isFairleadEntry(svc *corev1.Service, entry corev1.LoadBalancerIngress) bool {
 	if entry.IPMode != nil && *entry.IPMode == corev1.LoadBalancerIPModeProxy {
 		return true
 	}
 	addr, err := netip.ParseAddr(entry.IP)
-	return err == nil && len(c.allocator.PoolsWith(addr)) > 0
+	return err == nil && (len(c.allocator.PoolsWith(addr)) > 0 || slices.Contains(allocatedBefore(svc), addr))
 }
 
 // withoutAddresses returns the entries of a Service's status without the addresses of VIPs.
@@ -78,7 +77,7 @@ func (c *Controller) publish(
 	allocated := recorded
 	if condition == nil {
 		allocated = ""
-	} else if text := allocatedText(entries); text != "" {
+	} else if text := allocatedText(svc, entries, condition.Status == metav1.ConditionTrue); text != "" {
 		allocated = text
 	}
 	if !moved && unchanged && allocated == recorded && (condition != nil || before == nil) {
@@ -135,11 +134,13 @@ func (c *Controller) patchStatus(
 	return nil
 }
 
-// allocatedText lists the addresses of a status that Fairlead wrote, for AnnotationAllocated.
-func allocatedText(entries []corev1.LoadBalancerIngress) string {
+// allocatedText lists the addresses of a status that Fairlead wrote, for AnnotationAllocated. all says
+// that Fairlead wrote all entries.
+func allocatedText(svc *corev1.Service, entries []corev1.LoadBalancerIngress, all bool) string {
 	var addrs []string
 	for _, entry := range entries {
-		if entry.IPMode != nil && *entry.IPMode == corev1.LoadBalancerIPModeProxy {
+		if all || entry.IPMode != nil && *entry.IPMode == corev1.LoadBalancerIPModeProxy ||
+			slices.Contains(strings.Split(svc.Annotations[source.AnnotationAllocated], ","), entry.IP) {
 			addrs = append(addrs, entry.IP)
 		}
 	}

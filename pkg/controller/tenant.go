@@ -95,28 +95,7 @@ func (c *Controller) specFor(
 	if vip.Spec.Pool == "" {
 		previous = nil // no setting came from a pool
 	}
-	for _, f := range t.frontends(corev1.IPFamily(pool.FamilyOf(addr))) {
-		f, problem := withSettings(f, p, previous)
-		f, ofHeader := withHeader(f, p, previous)
-		problem = cmp.Or(problem, ofHeader)
-		switch at := slices.IndexFunc(others, func(o v1alpha1.Frontend) bool {
-			return o.Port == f.Port && o.Protocol == f.Protocol
-		}); {
-		case relayClash(f, others) != "":
-			problem = relayClash(f, others)
-		case at < 0:
-			others = append(others, f)
-		case keyOfReference(others[at].Service) != keyOfReference(f.Service):
-			problem = fmt.Sprintf("port %s of %s is that of Service %s; "+
-				"use another port, or another address",
-				source.PortString(f), addr, keyOfReference(others[at].Service))
-		case ipam.RequesterOfFrontend(f).Kind == ipam.KindService: // mapped to its own address
-			others[at] = f
-		}
-		if problem != "" && !slices.Contains(conflicts, problem) {
-			conflicts = append(conflicts, problem)
-		}
-	}
+	others, conflicts = t.join(others, addr, p, previous)
 	if t.keepsOld {
 		others = slices.Concat(others, slices.DeleteFunc(old, func(f v1alpha1.Frontend) bool {
 			return clash(others, f)
@@ -134,4 +113,36 @@ func (c *Controller) specFor(
 		}
 	}
 	return spec, conflicts
+}
+
+// join adds the tenant's frontends to those of other tenants, with the settings of a pool. previous are
+// the tenant's frontends so far.
+func (t tenant) join(
+	others []v1alpha1.Frontend, addr netip.Addr, p *v1alpha1.VIPPool, previous []v1alpha1.Frontend,
+) (all []v1alpha1.Frontend, conflicts []string) {
+	crowded := false
+	for _, f := range t.frontends(corev1.IPFamily(pool.FamilyOf(addr))) {
+		f, problem := withSettings(f, p, previous)
+		f, ofHeader := withHeader(f, p, previous)
+		problem = cmp.Or(problem, ofHeader)
+		switch at := slices.IndexFunc(others, func(o v1alpha1.Frontend) bool {
+			return o.Port == f.Port && o.Protocol == f.Protocol
+		}); {
+		case relayClash(f, others) != "":
+			crowded, problem = true, relayClash(f, others)
+		case at < 0:
+			others = append(others, f)
+		case keyOfReference(others[at].Service) != keyOfReference(f.Service):
+			crowded = true
+			problem = fmt.Sprintf("port %s of %s is that of Service %s; "+
+				"use another port, or another address",
+				source.PortString(f), addr, keyOfReference(others[at].Service))
+		case ipam.RequesterOfFrontend(f).Kind == ipam.KindService: // mapped to its own address
+			others[at] = f
+		}
+		if problem != "" && !slices.Contains(conflicts, problem) {
+			conflicts = append(conflicts, problem)
+		}
+	}
+	return others, append(conflicts, settleDelegation(t, others, crowded)...)
 }

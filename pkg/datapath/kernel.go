@@ -17,6 +17,8 @@ type Kernel struct {
 	Servers   Servers
 	Addresses Addresses
 	Announcer Announcer
+	// Isolated says that Servers are not in the host's namespace.
+	Isolated bool
 }
 
 // Sysctls sets the node's network sysctls: see package host.
@@ -39,6 +41,7 @@ type Table interface {
 	Verify(context.Context, model.NodeState) (bool, error)
 	Take(from map[netip.Addr][]netip.Addr) error
 	Divert([]netip.Addr) error
+	Restart([]model.Frontend) error
 }
 
 // Servers manages the node's IPVS services: see package ipvs.

@@ -1,6 +1,7 @@
 package datapath
 
 import (
+	"errors"
 	"net/netip"
 	"slices"
 	"time"
@@ -182,15 +183,20 @@ func withoutForgettable(vip *model.VIP) *model.VIP {
 }
 
 // Divert redirects existing connections of the node and its pods to newly bound VIPs. Until now
-// the packets went to the last holder. Divert reads the whole conntrack table, so a call may take
-// long. Divert may run at the same time as Apply.
+// the packets went to the last holder. It also redirects the flows of frontends that went to the service
+// proxy or back. Divert reads the whole conntrack table, so a call may take long. Divert may run at
+// the same time as Apply.
 func (d *Datapath) Divert() error {
 	d.mu.Lock()
-	newlyBound := d.newlyBound
-	d.newlyBound = nil
+	newlyBound, switched := d.newlyBound, d.switched
+	d.newlyBound, d.switched = nil, nil
 	d.mu.Unlock()
-	if len(newlyBound) == 0 {
-		return nil
+	var err error
+	if len(newlyBound) > 0 {
+		err = d.kernel.Table.Divert(newlyBound)
 	}
-	return d.kernel.Table.Divert(newlyBound)
+	if len(switched) > 0 {
+		err = errors.Join(err, d.kernel.Table.Restart(switched))
+	}
+	return err
 }

@@ -23,6 +23,7 @@ type step struct {
 	errs     []error
 	vipErrs  []error // errors that concern single VIPs
 
+	before    model.VIPs                   // of the table, before this Apply
 	requested model.NodeState              // the argument of Apply
 	lastWait  map[netip.Addr]time.Duration // last wait of each refused VIP that is tried again now
 
@@ -45,6 +46,8 @@ func (s *step) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	s.muteProxyDevice()
+	s.handOver()
 	s.preparePods(ctx)
 	s.guardTunnels()
 	s.addReceivers()
@@ -68,6 +71,7 @@ func (s *step) run(ctx context.Context) error {
 		}
 		s.errs = append(s.errs, err)
 	}
+	s.noteSwitched()
 	s.passOn()
 	s.bind(have)
 	s.addRouted()

@@ -38,6 +38,8 @@ type Info struct {
 	// Unfit names the VIPs that the node cannot serve, in order. Causes says why, for the first few.
 	Unfit  []string         `json:"unfit,omitempty"`
 	Causes []model.Withheld `json:"causes,omitempty"`
+	// Lack is what the kernel lacks. The node is no candidate for the VIPs that need it.
+	Lack model.Lack `json:"lack,omitzero"`
 	// Unreached names the VIPs whose backends all fail their checks from this node, in order.
 	Unreached []string `json:"-"`
 	// Sessions are the node's BGP sessions.
@@ -74,6 +76,7 @@ func (i Info) Machine(alive bool) plan.Machine {
 		machine.Spare, machine.Resting, machine.Sessions = i.Spare, i.Resting, model.Established(i.Sessions)
 		machine.Interfaces, machine.Unfit, machine.Causes = i.Interfaces, i.Unfit, i.Causes
 		machine.Obstacle, machine.Bypass, machine.NoRelay = i.Obstacle, i.Bypass, i.NoRelay
+		machine.Lack = i.Lack
 	}
 	return machine
 }

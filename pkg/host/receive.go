@@ -59,7 +59,7 @@ func (s *Sysctls) Unwrap(tunnels, sctp bool) (changed []string, err error) {
 	if tunnels {
 		settings = append(settings, s.existing(tunnelSettings)...)
 	}
-	return s.setAll(settings)
+	return s.setAll(s.possible(settings))
 }
 
 // existing returns the settings of the devices that exist.

@@ -73,6 +73,8 @@ type Sysctls struct {
 	Link string
 	// Record is the file with the original values for Undo. If empty, nothing is recorded.
 	Record string
+	// NoIPVS leaves out the sysctls of IPVS, for a kernel that has none.
+	NoIPVS bool
 }
 
 // Side is one of the two network namespaces of an isolated datapath.
@@ -86,11 +88,16 @@ const (
 
 // requiredSettings returns all settings except those of IPv6 forwarding.
 func (s *Sysctls) requiredSettings() []setting {
-	required := s.settingsOfSide()
+	required := s.possible(s.settingsOfSide())
 	if found, err := s.read(halfClosed.path); err == nil && found != halfClosedDefault && found != halfClosed.value {
 		return required // an administrator chose another value
 	}
 	return append(required, halfClosed)
+}
+
+// possible removes the settings of IPVS from a list if the kernel has none.
+func (s *Sysctls) possible(settings []setting) []setting {
+	return slices.DeleteFunc(settings, func(setting setting) bool { return s.NoIPVS && setting.ifMissing == noIPVS })
 }
 
 // settingsOfSide returns the settings of the namespace's role.

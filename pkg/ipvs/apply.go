@@ -48,7 +48,13 @@ func (k *Kernel) apply(c Change) error {
 	}
 	switch c.Op {
 	case AddServer, EditServer, DeleteServer:
-		return explain(c, k.call(func(h handle) error { return writeService(h, c.Op, service) }))
+		err := explain(c, k.call(func(h handle) error { return writeService(h, c.Op, service) }))
+		if errors.Is(err, unix.ENOENT) {
+			if name := k.substitute(); name != "" {
+				return fmt.Errorf("%w (the kernel has scheduler %s)", err, name)
+			}
+		}
+		return err
 	case AddBackend, EditBackend, DeleteBackend:
 		if err := checkFamily(c.Frontend, c.Backend); err != nil {
 			return err

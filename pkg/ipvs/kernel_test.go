@@ -3,6 +3,7 @@ package ipvs
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -114,7 +115,7 @@ func TestApplyExplainsKernelErrors(t *testing.T) {
 			Backend: b}, unix.EEXIST, "", []string{"new destination", "set destination"}},
 		"a missing scheduler is named": {Change{Op: AddServer, Frontend: f,
 			Scheduler: model.Scheduler{Name: "ovf"}}, unix.ENOENT, "modprobe ip_vs_ovf",
-			[]string{"new service"}},
+			slices.Repeat([]string{"new service"}, 1+len(substitutes))},
 		"adding a backend without a server fails": {Change{Op: AddBackend, Frontend: f, Backend: b},
 			unix.ESRCH, "no such server", []string{"new destination"}},
 		"a missing capability is named": {Change{Op: AddServer, Frontend: f}, unix.EPERM,
@@ -178,7 +179,6 @@ func TestProbeErrorNamesTheCause(t *testing.T) {
 			want: ErrNoIPVS, says: "modprobe ip_vs"},
 		"no permission for IPVS": {write: unix.EPERM, want: ErrNotPermitted,
 			says: "CAP_NET_ADMIN"},
-		"no default scheduler":                 {write: unix.ENOENT, says: "load module ip_vs_mh"},
 		"a service of an earlier probe exists": {write: unix.EEXIST},
 		"the service of the probe disappears":  {read: unix.ESRCH, says: "read a service back"},
 		"the kernel is out of memory":          {write: unix.ENOMEM, says: "add a service"},
@@ -207,6 +207,29 @@ func TestProbeErrorNamesTheCause(t *testing.T) {
 				t.Errorf("the probe left its service: %v", s.writes)
 			}
 		})
+	}
+}
+
+func TestAKernelWithoutMaglevNamesAnotherScheduler(t *testing.T) {
+	s := newStub()
+	s.service = func(service *ipvs.Service) error {
+		if service.SchedName != "rr" {
+			return unix.ENOENT
+		}
+		return nil
+	}
+	s.read = func(x *ipvs.Service) (*ipvs.Service, error) { return x, nil }
+	k := kernelOver(time.Minute, s)
+	defer k.Close()
+	if err := k.probe(); err != nil {
+		t.Errorf("probe: %v", err)
+	}
+	if got, want := k.Lack(), (model.Lack{Module: "ip_vs_mh", Instead: "rr"}); got != want {
+		t.Errorf("the kernel lacks %+v, want %+v", got, want)
+	}
+	_, err := k.Apply([]Change{{Op: AddServer, Frontend: tcp("10.0.0.1:80"), Scheduler: model.Maglev}})
+	if err == nil || !strings.Contains(err.Error(), "the kernel has scheduler rr") {
+		t.Errorf("error %v, want one that names rr", err)
 	}
 }
 

@@ -19,7 +19,29 @@ const probeMark uint32 = 0x0fa17ead
 // the kernel's empty acknowledgement for success. Only reading a single service back reveals that
 // IPVS is missing.
 func (k *Kernel) probe() error {
-	return k.tryScheduler(model.MaglevByPort)
+	_, err := k.Lacking([]string{model.Maglev.Name}) // only IPVS can say that it lacks a scheduler
+	return err
+}
+
+// substitutes are the schedulers that suit most Services, best first.
+var substitutes = []string{"wrr", "rr", "wlc", "lc", "sh"}
+
+// Lack tells whether the kernel lacks the default scheduler, and which scheduler it has instead.
+func (k *Kernel) Lack() model.Lack {
+	if lacking, _ := k.Lacking([]string{model.Maglev.Name}); len(lacking) == 0 { // Apply reports other errors
+		return model.Lack{}
+	}
+	return model.Lack{Module: model.ModuleMaglev, Instead: k.substitute()}
+}
+
+// substitute returns a scheduler that the kernel has, or "".
+func (k *Kernel) substitute() string {
+	for _, name := range substitutes {
+		if k.tryScheduler(model.Scheduler{Name: name}) == nil {
+			return name
+		}
+	}
+	return ""
 }
 
 // Lacking returns the schedulers that the kernel does not have and cannot load.
@@ -58,13 +80,8 @@ func (k *Kernel) tryScheduler(scheduler model.Scheduler) error {
 		}
 		return nil
 	})
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, unix.ENOENT):
-		return fmt.Errorf("probe IPVS: this kernel has no IPVS scheduler %q: load module "+
-			"ip_vs_%s: %w", service.SchedName, service.SchedName, err)
-	default:
+	if err != nil {
 		return fmt.Errorf("probe IPVS: %w", err)
 	}
+	return nil
 }

@@ -26,13 +26,15 @@ type NodeState struct {
 // the same pointer means the same state, and each layer skips it.
 type VIP struct {
 	Addr netip.Addr
-	// Exposed opens all ports to other programs of the holder. Otherwise only the ports of Servers and
-	// Receivers are open.
+	// Exposed opens all ports to other programs of the holder. Otherwise only the ports of Servers,
+	// Receivers and Delegated are open.
 	Exposed bool
 	Servers []Server
 	// Receivers are the frontends that the node serves as a backend. The VIP exists on the node but is
 	// not announced.
 	Receivers []Receiver
+	// Delegated are the frontends whose connections the cluster's service proxy takes.
+	Delegated []Frontend
 	// SourceRanges restrict access to frontends. A frontend without a range is open to everybody.
 	SourceRanges []SourceRanges
 	// Barred are the restricted frontends that the node's own processes may not use.
@@ -64,6 +66,9 @@ type Shared struct {
 	Multipath bool
 	// Relays says that a VIP has frontends whose clients go to the relay.
 	Relays bool
+	// ProxyBound has the delegated frontends of the whole cluster if kube-proxy runs in ipvs mode. kube-proxy
+	// then gives every node their addresses, and makes IPVS services for them on the host.
+	ProxyBound []Frontend
 	// Sizes come from the trials of tunnels.
 	Sizes Sizes
 

@@ -14,9 +14,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// serviceDevice is the device to which kube-proxy in ipvs mode adds the addresses of Services. VIPs
-// may be among these addresses.
-const serviceDevice = "kube-ipvs0"
+// serviceDevices get the addresses of Services from kube-proxy in ipvs mode, and from the service proxy
+// of kube-router. VIPs may be among these addresses.
+var serviceDevices = []string{model.ProxyDevice, "kube-dummy-if"}
 
 // Own returns the sorted addresses that belong to the node itself: the addresses of all
 // interfaces, including addresses from other programs such as keepalived. Fairlead's VIPs,
@@ -32,7 +32,7 @@ func (k *Kernel) Own() ([]netip.Addr, error) {
 	}
 	ours := map[int]bool{}
 	for _, l := range links {
-		ours[l.Attrs().Index] = isOurs(l.Attrs().Name) || l.Attrs().Name == serviceDevice
+		ours[l.Attrs().Index] = isOurs(l.Attrs().Name) || slices.Contains(serviceDevices, l.Attrs().Name)
 	}
 	own := []netip.Addr{}
 	for _, a := range addresses {

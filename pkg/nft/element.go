@@ -106,7 +106,7 @@ func openPorts(vip *model.VIP) (open []model.Frontend) {
 	for _, receiver := range vip.Receivers {
 		open = append(open, receiver.Frontend)
 	}
-	return open
+	return append(open, vip.Delegated...)
 }
 
 // appendAccess adds the elements that record a VIP, and say who may connect.
@@ -151,6 +151,9 @@ func appendForwarding(elements []element, vip *model.VIP) []element {
 		if mark.value = fmt.Sprint(uint32(f.Mark)); server.TakesConnections() {
 			elements = append(elements, mark)
 		}
+	}
+	for _, f := range vip.Delegated { // the service proxy may translate them, and no socket may get them
+		elements = append(elements, frontendElement(f, received4, received6))
 	}
 	for _, r := range vip.Receivers {
 		elements = append(elements, frontendElement(r.Frontend, received4, received6),

@@ -21,8 +21,9 @@ type Fake struct {
 	err    error
 	refuse func(model.NodeState) error
 
-	diverted []netip.Addr
-	taken    map[netip.Addr][]netip.Addr
+	diverted  []netip.Addr
+	restarted []model.Frontend
+	taken     map[netip.Addr][]netip.Addr
 }
 
 // NewFake returns a host without the table, or with a table of the given state.
@@ -193,6 +194,21 @@ func (f *Fake) Diverted() []netip.Addr {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.diverted)
+}
+
+// Restart records the frontends.
+func (f *Fake) Restart(frontends []model.Frontend) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.restarted = append(f.restarted, frontends...)
+	return f.err
+}
+
+// Restarted returns the frontends of all calls of Restart.
+func (f *Fake) Restarted() []model.Frontend {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.restarted)
 }
 
 // Delete behaves like Table.Delete.

@@ -156,7 +156,7 @@ func TestKernelVerifyDetectsChangesOfTheOutsideTable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := addrs("10.0.0.1", "fd00::1")
+	want := model.Closed(addrs("10.0.0.1", "fd00::1")...)
 	if _, err := o.Sync(t.Context(), want); err != nil {
 		t.Fatal(err)
 	}

@@ -52,7 +52,7 @@ func TestKernelTablesWithoutVIPsHaveNoChains(t *testing.T) {
 	}
 	for _, state := range []model.NodeState{{}, example, {}} {
 		synced(t, table, state)
-		if _, err := outside.Sync(t.Context(), state.VIPs.Addrs()); err != nil {
+		if _, err := outside.Sync(t.Context(), state.VIPs); err != nil {
 			t.Fatal(err)
 		}
 		if chains := nft(t, "list chains"); strings.Contains(chains, "chain") != (len(state.VIPs) > 0) {

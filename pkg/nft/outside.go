@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // OutsideTable is the name of the table on the host of an isolated datapath.
@@ -45,20 +47,23 @@ func (o *Outside) Check(context.Context) error {
 // whether a change was necessary. If the rules are wrong, Sync replaces the table and removes
 // connections that began without the rules from conntrack. The host then answers for IPv6 VIPs
 // again after the next datagram.
-func (o *Outside) Sync(_ context.Context, want []netip.Addr) (changed bool, err error) {
+func (o *Outside) Sync(_ context.Context, want model.VIPs) (changed bool, err error) {
 	return o.syncTo(recordOf(want), o.leaking)
 }
 
 // Verify behaves like Table.Verify, with the VIPs that Sync wrote.
-func (o *Outside) Verify(_ context.Context, want []netip.Addr) (bool, error) {
+func (o *Outside) Verify(_ context.Context, want model.VIPs) (bool, error) {
 	return o.verify(func() (bool, error) { return o.has(recordOf(want)) })
 }
 
 // recordOf returns the content of the table for a list of VIPs.
-func recordOf(vips []netip.Addr) (c content) {
-	for _, addr := range vips {
+func recordOf(vips model.VIPs) (c content) {
+	for _, vip := range vips {
 		c.parts = outsideParts
-		c.elements = append(c.elements, addressElement(addr, vips4, vips6), addressElement(addr, inner4, asked))
+		c.elements = append(c.elements, addressElement(vip.Addr, vips4, vips6), addressElement(vip.Addr, inner4, asked))
+		for _, f := range vip.Delegated {
+			c.elements = append(c.elements, frontendElement(f, "delegated4", "delegated6"))
+		}
 	}
 	slices.SortFunc(c.elements, element.compare)
 	return c

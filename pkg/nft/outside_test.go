@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/fairlead/fairlead/pkg/host/netnstest"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 var inside = addrs("169.254.1.2", "fd01::2")
@@ -26,7 +27,7 @@ func TestKernelOutsideTableRecordsTheVIPs(t *testing.T) {
 	}
 	sync := func(want ...netip.Addr) bool {
 		t.Helper()
-		changed, err := o.Sync(t.Context(), want)
+		changed, err := o.Sync(t.Context(), model.Closed(want...))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -74,7 +75,7 @@ func TestKernelBeatDatagramSetsTheFenceTimeout(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := o.Sync(t.Context(), addrs("fd00::1")); err != nil {
+	if _, err := o.Sync(t.Context(), model.Closed(addrs("fd00::1")...)); err != nil {
 		t.Fatal(err)
 	}
 	assign(t, addrs("fd5b:27e6:74d3::1"))

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // alike shares one Candidacy among the VIPs with the same settings in the same network. So a changed
@@ -40,10 +41,11 @@ func (a *alike) key(vip *v1alpha1.VIP) string {
 	return a.settings(vip, addr)
 }
 
-// settings returns all that decides which nodes may serve a VIP, apart from pods and kernels.
+// settings returns all that decides which nodes may serve a VIP, apart from pods and refusals of kernels.
 func (a *alike) settings(vip *v1alpha1.VIP, addr netip.Addr) string {
 	spec := &vip.Spec
 	all := []any{spec.Pool, spec.Announce, spec.Interfaces, spec.NodeSelector, spec.PreferredNodes, a.networks.around(addr)}
+	all = append(all, needs(vip, model.ModuleIPVS), needs(vip, model.ModuleMaglev))
 	if spec.MaxAnnouncers > 0 {
 		all = append(all, spec.MaxAnnouncers, spec.BGPPeers, addr.Is4())
 	}

@@ -48,7 +48,7 @@ func (s *Snapshot) members(vip netip.Addr, frontend *v1alpha1.Frontend) ([]membe
 		all := s.Slices(serviceOf(frontend))
 		members := endpoints(all, vip, frontend.PortName, frontend.Protocol, previous)
 		members = slices.DeleteFunc(members, func(m member) bool {
-			return !s.isUnicast(m.addr.Addr())
+			return !s.isUnicast(m.addr.Addr()) || m.addr.Addr() == ciliumDummy
 		})
 		if isLocal(frontend) {
 			members = slices.DeleteFunc(members, func(m member) bool { return m.node != s.Node })

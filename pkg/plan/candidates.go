@@ -60,6 +60,8 @@ type Machine struct {
 	// Spare and Resting say that the node is not called: see Call. A spare node is the last choice for a
 	// VIP. A resting node is no candidate, and counts as the others do once it is called.
 	Spare, Resting bool
+	// Lack is what the node's kernel lacks.
+	Lack model.Lack
 }
 
 // Candidacy tells which nodes may hold a VIP, and why the other nodes may not.
@@ -264,6 +266,9 @@ func servingProblem(vip *v1alpha1.VIP, machine Machine) reason.Finding {
 		return reason.NoSpeaker.For()
 	}
 	if found := labelProblem(vip, machine.Labels); found.Found() {
+		return found
+	}
+	if found := lackFor(vip, machine.Lack); found.Found() {
 		return found
 	}
 	if !slices.Contains(machine.Unfit, vip.Name) {

@@ -18,7 +18,7 @@ func (s *Snapshot) forwarding(
 ) (model.Forwarding, error) {
 	var forwarding model.Forwarding
 	switch frontend.Forwarding {
-	case "", v1alpha1.ForwardMasquerade:
+	case "", v1alpha1.ForwardMasquerade, v1alpha1.ForwardServiceProxy: // see Frontend.IsDelegated
 		return model.Masquerade, nil
 	case v1alpha1.ForwardDirect:
 		forwarding = model.Direct
@@ -32,7 +32,7 @@ func (s *Snapshot) forwarding(
 		forwarding = model.Tunnel // for nodes; see below for pods
 	default:
 		return model.Masquerade, fmt.Errorf("forwarding %q is not one of Masquerade, Direct, "+
-			"Tunnel, Transparent: set it to one of them in the pool or by annotation fairlead.dev/forwarding",
+			"Tunnel, Transparent, ServiceProxy: set it to one of them in the pool or by annotation fairlead.dev/forwarding",
 			frontend.Forwarding)
 	}
 	if s.Isolated {

@@ -69,6 +69,7 @@ func (in *inputs) plan(s Snapshot) *Part {
 	if s.lean = in.lean; !in.usesMachines {
 		s.Machines, s.directory = nil, directory{}
 	}
+	s.distrusted = in.distrusted()
 	part := &Part{VIP: in.vip.Name, lean: in.lean}
 	part.Problem = errors.Join(part.plan(&s, in.vip), in.ignored())
 	return part
@@ -86,7 +87,7 @@ func (in *inputs) endpoints(name types.NamespacedName) []*discoveryv1.EndpointSl
 // nodes. Most frontends only masquerade connections to pods.
 func usesMachines(frontend *v1alpha1.Frontend) bool {
 	return !onPods(frontend) || isLocal(frontend) || len(frontend.ClientRanges()) > 0 ||
-		frontend.Forwarding != "" && frontend.Forwarding != v1alpha1.ForwardMasquerade
+		frontend.Forwarding != "" && frontend.Forwarding != v1alpha1.ForwardMasquerade && !frontend.IsDelegated()
 }
 
 // sameWays reports whether two states of a node are the same for packets to its pods.

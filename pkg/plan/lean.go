@@ -38,6 +38,9 @@ func (s *Snapshot) isLean(vip *v1alpha1.VIP) bool {
 // mayConcern reports whether a lean node may need anything for a frontend. It saves a resting node the plans of
 // all other frontends.
 func (s *Snapshot) mayConcern(key model.Frontend, frontend *v1alpha1.Frontend) bool {
+	if frontend.IsDelegated() {
+		return false // the service proxy applies the source ranges
+	}
 	if restricted := len(frontend.ClientRanges()) > 0; restricted || frontend.Forwarding == "" ||
 		frontend.Forwarding == v1alpha1.ForwardMasquerade {
 		return restricted

@@ -29,6 +29,8 @@ type Part struct {
 	Checked []CheckedBackend
 	// Shortfalls lists the frontends with fewer healthy backends than their quorum.
 	Shortfalls []Shortfall
+	// Delegated has the endpoints of the frontends that the service proxy balances.
+	Delegated []model.Server
 	// Local has the number of local pods for each healthCheckNodePort.
 	Local []Local
 	// NoRelay says why this node lacks the relay that the VIP needs.
@@ -151,6 +153,7 @@ func orderLists(vip *model.VIP) {
 	vip.Receivers = ordered(vip.Receivers, func(a, b model.Receiver) int { return a.Compare(b.Frontend) })
 	vip.SourceRanges = ordered(vip.SourceRanges,
 		func(a, b model.SourceRanges) int { return a.Frontend.Compare(b.Frontend) })
+	vip.Delegated = ordered(vip.Delegated, model.Frontend.Compare)
 	vip.Barred = ordered(vip.Barred, model.Frontend.Compare)
 	vip.Relayed = ordered(vip.Relayed, func(a, b model.Relayed) int { return a.Compare(b.Frontend) })
 	vip.Translations = ordered(vip.Translations, model.Translation.Compare)

@@ -36,6 +36,10 @@ type Snapshot struct {
 	SkipsNetfilter bool
 	// NoRelay says why this node lacks a relay for the PROXY protocol.
 	NoRelay model.RelayLack
+	// Lack is what the kernel lacks. The plan leaves out the frontends that need it.
+	Lack model.Lack
+	// ProxyUsesIPVS is true if kube-proxy runs in ipvs mode.
+	ProxyUsesIPVS bool
 	// Bypass says why packets to pods of this node do not pass the forward hook.
 	Bypass string
 	// Interfaces of this node.
@@ -59,10 +63,11 @@ type Snapshot struct {
 	// with draining backends again. 0 means that the answers may always be others.
 	DrainRound int
 
-	disputed  map[netip.Addr]string           // see disputes
-	directory directory                       // of Machines
-	lean      bool                            // for the VIP that is being planned
-	headers   map[netip.AddrPort]model.Header // of the backends of that VIP
+	disputed   map[netip.Addr]string           // see disputes
+	directory  directory                       // of Machines
+	lean       bool                            // for the VIP that is being planned
+	headers    map[netip.AddrPort]model.Header // of the backends of that VIP
+	distrusted map[types.NamespacedName]string // see inputs.distrusted
 }
 
 // Result is the plan of a node.
@@ -136,15 +141,19 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 		planned, err := snapshot.planPort(vip, addr, frontend, ports[serviceOf(frontend)], &forOwners)
 		if err != nil {
 			problems.add("%s stays closed", frontend, err)
+			forOwners.addClosed(frontend, err)
 			continue
 		}
-		problems.add("the backends of %s are not checked", frontend, planned.checkProblem)
-		problems.add("%s is masqueraded", frontend, planned.forwardingProblem)
-		forOwners.add(masqueraded, frontend, planned.forwardingProblem)
-		problems.add(unjudged, frontend, planned.bypassProblem)
-		forOwners.add(unjudged, frontend, planned.bypassProblem)
-		problems.add("%s lacks backends", frontend, planned.limitProblem)
+		planned.report(frontend, &problems, &forOwners)
+		forOwners.add(besideProxy, frontend, snapshot.sharingProblem(vip, frontend))
 		served[i] = planned.isServed()
+		if planned.receiver == nil && frontendNeeds(frontend, snapshot.Lack.Module) {
+			// The node is no candidate, and its heartbeat says why.
+			planned = frontendPlan{
+				server: planned.server, unneeded: true, ranges: planned.ranges, barred: planned.barred,
+				count: planned.count, places: planned.places,
+			}
+		}
 		planned.addTo(p)
 	}
 	if len(p.shared.Uplinks) > 0 {
@@ -166,6 +175,7 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 // frontendPlan is the plan of one frontend.
 type frontendPlan struct {
 	server       model.Server
+	delegated    bool            // the service proxy balances, so server is not for IPVS
 	routed       bool            // connections enter through all nodes
 	unneeded     bool            // the kernel gets only the source ranges
 	receiver     *model.Receiver // set if this node is a backend and the holder balances
@@ -189,6 +199,7 @@ type frontendPlan struct {
 	checkProblem      error // why the backends have no health check
 	forwardingProblem error // why packets are masqueraded although the pool asks for another way
 	bypassProblem     error // why NetworkPolicies may not apply
+	dummyProblem      error // why the only endpoint is no backend
 	limitProblem      error // why backends are missing
 }
 
@@ -222,7 +233,11 @@ func (f frontendPlan) addTo(p *Part) {
 		state.Receivers = append(state.Receivers, *f.receiver)
 		return
 	}
-	state.Servers = append(state.Servers, f.server)
+	if f.delegated {
+		state.Delegated, p.Delegated = append(state.Delegated, f.server.Frontend), append(p.Delegated, f.server)
+	} else {
+		state.Servers = append(state.Servers, f.server)
+	}
 	if f.relayed.Header != 0 {
 		state.Relayed, p.shared.Relays = append(state.Relayed, f.relayed), true
 	}
@@ -250,6 +265,9 @@ func (s *Snapshot) planFrontend(
 	vip string, addr netip.Addr, frontend *v1alpha1.Frontend, ports int,
 ) (frontendPlan, error) {
 	key := keyOf(addr, frontend)
+	if frontend.IsDelegated() {
+		return s.delegate(key, frontend)
+	}
 	if s.Held[vip] || s.Routed[vip] {
 		frontend = s.untilMoved(key, frontend, s.Routed[vip])
 	}
@@ -263,7 +281,7 @@ func (s *Snapshot) planFrontend(
 		server: model.Server{
 			Frontend: key, Scheduler: scheduler, Persistence: uint32(frontend.AffinitySeconds),
 		},
-		ranges: ranges, barred: barred, routed: s.Routed[vip],
+		ranges: ranges, barred: barred, routed: s.Routed[vip], dummyProblem: s.dummyProblem(frontend),
 	}
 	members, out.limitProblem = limited(members, ports, scheduler)
 	check, wanted, err := checkOf(frontend)

@@ -39,21 +39,23 @@ type Planner struct {
 
 // nodeSettings are the settings of this node that affect the plans of all VIPs.
 type nodeSettings struct {
-	name       string
-	isolated   bool
-	resting    bool
-	skips      bool
-	bypass     string
-	interfaces []model.Interface
-	routers    []netip.Addr
-	noRelay    model.RelayLack
+	name          string
+	isolated      bool
+	resting       bool
+	skips         bool
+	bypass        string
+	interfaces    []model.Interface
+	routers       []netip.Addr
+	noRelay       model.RelayLack
+	lack          model.Lack
+	proxyUsesIPVS bool
 }
 
 // Node plans the state of the node that took the snapshot.
 func (p *Planner) Node(snapshot Snapshot) Result {
 	node := nodeSettings{
 		snapshot.Node, snapshot.Isolated, snapshot.Resting, snapshot.SkipsNetfilter, snapshot.Bypass, snapshot.Interfaces,
-		snapshot.Routers, snapshot.NoRelay,
+		snapshot.Routers, snapshot.NoRelay, snapshot.Lack, snapshot.ProxyUsesIPVS,
 	}
 	nodeChanged := !reflect.DeepEqual(p.node, node)
 	machinesChanged := !reflect.DeepEqual(p.machines, snapshot.Machines)

@@ -68,3 +68,14 @@ func RemarksOn(all string, service types.NamespacedName) (out []string) {
 	}
 	return out
 }
+
+// report notes the problems of a frontend for the VIP's events, and those that its Service's owner can mend.
+func (f *frontendPlan) report(frontend *v1alpha1.Frontend, problems *portProblems, forOwners *remarks) {
+	problems.add("the backends of %s are not checked", frontend, f.checkProblem)
+	problems.add("%s is masqueraded", frontend, f.forwardingProblem)
+	forOwners.add(masqueraded, frontend, f.forwardingProblem)
+	problems.add(unjudged, frontend, f.bypassProblem)
+	forOwners.add(unjudged, frontend, f.bypassProblem)
+	problems.add("%s lacks backends", frontend, f.limitProblem)
+	forOwners.add(onlyDummy, frontend, f.dummyProblem)
+}

@@ -151,6 +151,6 @@ func ContinuesElsewhere(vip *v1alpha1.VIP) bool {
 	return !slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
 		scheduler, err := schedulerOf(&f)
 		return err != nil || scheduler.Name != model.MaglevByPort.Name || needsLocalPods(&f) ||
-			f.Forwarding == "" || f.Forwarding == v1alpha1.ForwardMasquerade
+			f.Forwarding == "" || f.Forwarding == v1alpha1.ForwardMasquerade || f.Forwarding == v1alpha1.ForwardServiceProxy
 	})
 }

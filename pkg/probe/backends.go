@@ -98,6 +98,9 @@ func (j *judge) slices() []*discoveryv1.EndpointSlice {
 // backends makes a step for each backend.
 func (j *judge) backends() (steps []Step) {
 	all := j.tried()
+	if len(all) == 0 && j.hasOnlyDummy() {
+		return j.dummy()
+	}
 	if len(all) == 0 {
 		if found, certain := j.whyNoBackend(); certain || len(j.serving) > 0 && j.ports[j.serving[0]].Unplanned == "" {
 			return []Step{step(stepBackend, Broken, "there is none").because(found)}

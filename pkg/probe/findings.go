@@ -2,7 +2,7 @@
 // fairlead-lb test. A Node tries its part of the way, Call tries the VIP from the caller's machine, and
 // Judge makes steps of what they saw.
 //
-// A Node connects only to backends in its own plan, and changes nothing. The package does not promise that
+// A Node connects only to backends and delegated frontends in its own plan, and changes nothing. The package does not promise that
 // other clients than the caller reach a VIP.
 package probe
 
@@ -92,6 +92,8 @@ type PortFindings struct {
 	NoRelay model.RelayLack `json:"noRelay,omitempty"`
 	// Active counts the backends that get connections in the kernel.
 	Active int `json:"active,omitempty"`
+	// Proxy is the node's own connection to the frontend, if the service proxy balances it.
+	Proxy *Backend `json:"proxy,omitempty"`
 	// Remarks say where the forwarding differs from the settings of the Service.
 	Remarks  []string  `json:"remarks,omitempty"`
 	Backends []Backend `json:"backends,omitempty"`

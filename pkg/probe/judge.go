@@ -53,7 +53,7 @@ func (j *judge) path() Path {
 	if f := j.frontend; f != nil {
 		path.Service, path.Port, path.Protocol = ServiceOf(f), f.Port, string(f.Protocol)
 		path.Steps = slices.Concat(path.Steps, j.ofEachNode(stepFirewall, j.firewall), j.relay(),
-			j.ofEachNode(stepTables, j.tables), j.tunnels(), j.backends())
+			j.ofEachNode(stepTables, j.tables), j.serviceProxy(), j.tunnels(), j.backends())
 		path.Steps = slices.Insert(path.Steps, 0, j.caller(path.Steps))
 	}
 	path.Steps = append(path.Steps, j.signs()...)
@@ -164,6 +164,8 @@ func (j *judge) firewall(node string, port *PortFindings) Step {
 			because(reason.FirewallDrops.For(node, whose, wall.Chain, wall.Remedy))
 	}
 	switch {
+	case port.Proxy != nil:
+		return step("", Untried, "the service proxy decides which rules its packets pass")
 	case wall.Unread != "":
 		return step("", Untried, "%s", wall.Unread)
 	case (!all || wall.Selective) && port.Answers.Chain != "":
@@ -199,6 +201,8 @@ func (j *judge) tables(node string, port *PortFindings) Step {
 		return step("", Broken, "the port is closed").because(reason.Unplanned.For(port.Unplanned))
 	case port.Missing != "":
 		return step("", Broken, "%s", port.Missing).because(reason.KernelLacks.For(node))
+	case port.Proxy != nil:
+		return step("", OK, "the port is open for the service proxy")
 	case port.Active == 1:
 		return step("", OK, "the port is open, and IPVS has 1 backend")
 	}

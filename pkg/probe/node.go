@@ -47,6 +47,8 @@ type Kernel interface {
 	Screen(link string, vip *model.VIP, clients map[model.Frontend][]netip.Addr) map[model.Frontend]Firewall
 	// ScreenAnswers returns a chain that surely drops the answers of a backend to all clients, if there is one.
 	ScreenAnswers(link string, to model.Frontend, backends []netip.AddrPort, clients []netip.Addr) Firewall
+	// Opens returns an error if the node lacks the address of a frontend, or has its port closed.
+	Opens(model.Frontend) error
 	// Server returns the IPVS service of a frontend. The error names what the kernel lacks for the frontend.
 	Server(model.Frontend) (model.Server, error)
 }
@@ -126,6 +128,9 @@ func (l *look) start(ctx context.Context, work *sync.WaitGroup) {
 		}
 		l.found.Ports[portOf(f)] = port
 		work.Go(func() { port.Backends = l.tries.backends(ctx, part, keyOf(l.addr, f), f.HealthCheck) })
+		if part.State.Delegates(keyOf(l.addr, f)) {
+			work.Go(func() { port.Proxy = l.tries.proxy(ctx, keyOf(l.addr, f)) })
+		}
 		work.Go(func() { l.readTables(ctx, keyOf(l.addr, f), port) })
 	}
 	work.Go(func() { l.screen(part) })
@@ -215,6 +220,11 @@ func (l *look) compare(key model.Frontend, port *PortFindings) {
 	planned, found := part.State.Server(key)
 	switch {
 	case !found && part.State.Receives(key), !l.found.Serves:
+		return
+	case part.State.Delegates(key):
+		if err := l.kernel.Opens(key); err != nil {
+			port.Missing = err.Error()
+		}
 		return
 	case !found && part.Problem != nil:
 		port.Unplanned = part.Problem.Error()

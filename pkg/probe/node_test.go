@@ -94,6 +94,13 @@ func (f *fakeNode) ScreenAnswers(string, model.Frontend, []netip.AddrPort, []net
 	return Firewall{}
 }
 
+func (f *fakeNode) Opens(model.Frontend) error {
+	if time.Now().Before(f.repaired) {
+		return errors.New("the port is not open in nftables")
+	}
+	return nil
+}
+
 func (f *fakeNode) Server(key model.Frontend) (model.Server, error) {
 	if time.Now().Before(f.repaired) {
 		return model.Server{}, errors.New("IPVS has no service")

@@ -41,7 +41,7 @@ func newTries() *tries {
 
 // backends tries the backends of a frontend that get connections, or would without their health check.
 func (t *tries) backends(ctx context.Context, part *plan.Part, key model.Frontend, spec *v1alpha1.HealthCheck) []Backend {
-	server, _ := part.State.Server(key)
+	server := serverOf(part, key)
 	checks, tunnelled := checksOf(part, key, spec), tunnelledOf(part, key)
 	var backends []Backend
 	for _, b := range server.Backends {

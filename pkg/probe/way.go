@@ -72,6 +72,7 @@ const (
 	stepRouters    = "routers"
 	stepFirewall   = "firewall"
 	stepTables     = "tables"
+	stepProxy      = "service proxy"
 	stepTunnel     = "tunnel"
 	stepForwarding = "forwarding"
 	stepOthers     = "other nodes"

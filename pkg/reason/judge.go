@@ -64,6 +64,8 @@ func unserved(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 			return f.Service.Namespace != service.Namespace || f.Service.Name != service.Name
 		})
 		switch failed, kind := failedChecks(vip, frontends), backendKind(frontends); {
+		case hasOnlyDummy(vip, name):
+			return OnlyDummy.For()
 		case failed != nil && !some:
 			return failed.For(ports)
 		case kind != "":
@@ -78,6 +80,14 @@ func unserved(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 		return NoBackend.For(ports)
 	}
 	return Finding{}
+}
+
+// hasOnlyDummy reports whether the holder has remarked that about a Service.
+func hasOnlyDummy(vip *v1alpha1.VIP, service string) bool {
+	remarks := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPForwarded)
+	return remarks != nil && slices.ContainsFunc(strings.Split("; "+remarks.Message, "; Service "), func(remark string) bool {
+		return strings.HasPrefix(remark, service+": ") && strings.Contains(remark, OnlyDummy.Sentence)
+	})
 }
 
 // noPod is for a Service with a selector and without any backend. Pods that lack a named port are no

@@ -77,6 +77,9 @@ var (
 		"start pods with spec.selector %q and a port named %q, or correct the selector or spec.ports[].targetPort"}
 	NoSelector = &Reason{v1alpha1.VIPReasonNoBackend, refusing, NoBackend.Sentence,
 		"the Service has no spec.selector: add one, or create an EndpointSlice with label kubernetes.io/service-name=%s"}
+	OnlyDummy = &Reason{v1alpha1.VIPReasonNoBackend, refusing,
+		"the only endpoint is the dummy of Cilium's Gateway or Ingress, whose connections only Cilium can take",
+		"set forwarding ServiceProxy in the pool, or allowServiceProxy there and annotation fairlead.dev/forwarding: ServiceProxy"}
 	NoTargetPort = &Reason{v1alpha1.VIPReasonNoBackend, refusing, NoBackend.Sentence,
 		"correct spec.ports[].targetPort, which the ready pods do not have"}
 	// With whenAllFail Open, connections go to backends that fail their checks.
@@ -104,6 +107,10 @@ var (
 	Rests   = &Reason{Sentence: "its speaker rests, and is called when the node is needed"}
 	Spare   = &Reason{Sentence: "it is not called, and rests when it holds nothing"}
 	Surplus = &Reason{Sentence: "spec.maxAnnouncers of VIPPool %s is reached"}
+	NoIPVS  = &Reason{Sentence: "its kernel has no IPVS",
+		Remedy: "set forwarding ServiceProxy in the pool, or load module ip_vs and restart the speaker"}
+	NoMaglev = &Reason{Sentence: "its kernel lacks the IPVS scheduler mh",
+		Remedy: "set %s in the pool, or load module ip_vs_mh"}
 	// The detail of Misplaced is an error that has its remedy.
 	Misplaced = &Reason{Sentence: "%v"}
 )

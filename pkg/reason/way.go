@@ -37,6 +37,8 @@ var (
 	KernelLacks    = &Reason{Sentence: "the kernel of node %s lacks what its speaker has planned",
 		Remedy: "read the speaker's log, and look for a program that removes IPVS services or nftables rules " +
 			"(fairlead-speaker check)"}
+	NoServiceProxy = &Reason{Sentence: "the forwarding is ServiceProxy, and no service proxy of node %[1]s takes the connections",
+		Remedy: "look at kube-proxy or its replacement on %[1]s, or choose another forwarding"}
 	TunnelClosed = &Reason{Sentence: "tunnels to %s fail, so connections to the backends there are masqueraded: " +
 		"clients get answers, but the backends do not see them", Remedy: "%s"}
 )

@@ -20,7 +20,7 @@ const (
 	// AnnotationBackendNodes is a label selector (role=ingress) for nodes of the kinds NodePort and
 	// Nodes.
 	AnnotationBackendNodes = v1alpha1.GroupName + "/backend-nodes"
-	// AnnotationForwarding is Masquerade, Direct, Tunnel or Transparent.
+	// AnnotationForwarding is Masquerade, Direct, Tunnel, Transparent or ServiceProxy.
 	AnnotationForwarding = v1alpha1.GroupName + "/forwarding"
 	// AnnotationScheduler is the name of an IPVS scheduler.
 	AnnotationScheduler = v1alpha1.GroupName + "/scheduler"
@@ -45,7 +45,7 @@ func settings(svc *corev1.Service) (v1alpha1.Frontend, error) {
 	out.Backends, errs[0] = backends(svc)
 	out.HealthCheck, errs[3] = healthCheck(svc)
 	out.Forwarding, errs[1] = oneOf(svc, AnnotationForwarding, v1alpha1.ForwardMasquerade,
-		v1alpha1.ForwardDirect, v1alpha1.ForwardTunnel, v1alpha1.ForwardTransparent)
+		v1alpha1.ForwardDirect, v1alpha1.ForwardTunnel, v1alpha1.ForwardTransparent, v1alpha1.ForwardServiceProxy)
 	out.Scheduler, errs[2] = oneOf(svc, AnnotationScheduler, v1alpha1.Schedulers...)
 	if svc.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal {
 		out.ExternalTrafficPolicy, out.HealthCheckNodePort = svc.Spec.ExternalTrafficPolicy,

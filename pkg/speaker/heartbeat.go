@@ -68,6 +68,7 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 		info.Bypass = outcome.Bypass.Error()
 	}
 	info.Version, info.Firewalls, info.NoRelay = s.config.Version, s.firewalls.published(), s.relay.lack
+	info.Lack = s.lack()
 	if s.config.Signs != nil {
 		s.config.Signs.Describe(&info)
 	}

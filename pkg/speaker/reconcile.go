@@ -49,6 +49,7 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 		return err
 	}
 	result.State.Bindings, result.State.Sizes = admitted, s.tunnelSizes()
+	result.State.ProxyBound = s.proxyBound()
 	s.publishHeld(result.State.Bindings, status.Leaving)
 	s.routing.retain(ctx, cutOff(status))
 

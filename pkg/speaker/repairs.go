@@ -2,7 +2,6 @@ package speaker
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -11,7 +10,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
-	"github.com/fairlead/fairlead/pkg/netif"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 const (
@@ -28,10 +27,6 @@ const (
 	// reasonRepaired is the reason of the events.
 	reasonRepaired = "Repaired"
 )
-
-// proxyInterface exists only if kube-proxy runs in ipvs mode (pkg/proxy/ipvs/proxier.go,
-// defaultDummyDevice).
-const proxyInterface = "kube-ipvs0"
 
 // remedies holds the event message for each layer: the damage and its known causes.
 var remedies = map[datapath.Layer]string{
@@ -50,7 +45,7 @@ var remedies = map[datapath.Layer]string{
 }
 
 // remedyProxy is the message for datapath.LayerIPVS if kube-proxy runs in ipvs mode.
-const remedyProxy = "kube-proxy in ipvs mode (interface " + proxyInterface + ") removes the IPVS " +
+const remedyProxy = "kube-proxy in ipvs mode (interface " + model.ProxyDevice + ") removes the IPVS " +
 	"services of VIPs at every sync. Fairlead restored them, but connections fail meanwhile. " +
 	"Pass the networks of the VIPs to kube-proxy as --ipvs-exclude-cidrs, and set " +
 	"--nodeport-addresses=primary (KubeProxyConfiguration: ipvs.excludeCIDRs, nodePortAddresses)"
@@ -103,8 +98,7 @@ func (b *repairReporter) eventDue(layer datapath.Layer) bool {
 func (b *repairReporter) remedy(layer datapath.Layer) string {
 	if layer == datapath.LayerIPVS {
 		interfaces, err := b.config.Kernel.Addresses.Interfaces()
-		isProxy := func(i netif.Interface) bool { return i.Name == proxyInterface }
-		if err == nil && slices.ContainsFunc(interfaces, isProxy) {
+		if err == nil && hasProxyDevice(interfaces) {
 			return remedyProxy
 		}
 	}
@@ -151,6 +145,7 @@ func (s *Speaker) resync(ctx context.Context) {
 	s.datapath.Doubt(datapath.LayerAddresses)
 	s.interfacesChanged.Store(true)
 	s.readPlugin(ctx)
+	s.readLack()
 	s.Notify()
 	s.doubtLayer(s.datapath.Compare(ctx))
 	if s.firewalls.report(ctx, s.repairs.node(), s.config.Recorder) {

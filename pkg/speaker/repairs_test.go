@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/netif"
 	"github.com/fairlead/fairlead/pkg/nft"
 )
@@ -48,7 +49,7 @@ func TestEveryRepairIsCountedAndEventsAreRateLimited(t *testing.T) {
 		if n := counted(t, registry, "ipvs"); n != 5 {
 			t.Errorf("the metric counts %v repairs of IPVS, want 5", n)
 		}
-		kernel.addresses = netif.NewFake(netif.Interface{Name: proxyInterface})
+		kernel.addresses = netif.NewFake(netif.Interface{Name: model.ProxyDevice})
 		b.config.Kernel.Addresses = kernel.addresses
 		time.Sleep(repairEventEvery) // synctest advances the clock
 		b.report(context.Background(), datapath.Repairs{datapath.LayerIPVS: {Count: 2}})

@@ -38,6 +38,7 @@ func (s *Speaker) readNodes(status election.Status) {
 	n, now := &s.nodes, facts{s.cluster.Nodes(), status.Speakers, status.Reported, status.Silent, plan.Machine{
 		Interfaces: s.interfaces, Own: s.own, Gateways: s.routing.gateways.published(),
 		Unfit: s.info.Unfit, Causes: s.info.Causes, NoRelay: s.relay.against,
+		Lack: s.lack(),
 		Ends: status.Reported[s.config.Node].Ends, Closures: status.Speakers[s.config.Node].Closures,
 		Spare: status.Speakers[s.config.Node].Spare, Resting: status.Resting, Sessions: model.Established(s.info.Sessions),
 	}}
@@ -103,7 +104,7 @@ func (s *Speaker) readInterfaces() (err error) {
 		}
 	}
 	s.reannounce(interfaces)
-	s.interfaces, s.own = interfaces, own
+	s.interfaces, s.own, s.proxyUsesIPVS = interfaces, own, hasProxyDevice(found)
 	s.datapath.Doubt(datapath.LayerAddresses)
 	return nil
 }
@@ -117,6 +118,7 @@ func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 		DrainRound: s.drains.nextRound(), Bypass: s.info.Bypass, NoRelay: s.relay.lack,
 		Resting: s.standing.resting, Reports: s.standing.first,
 		Isolated: s.config.Isolated, SkipsNetfilter: s.skipsNetfilter.Load(),
+		Lack: s.lack(), ProxyUsesIPVS: s.proxyUsesIPVS,
 	}
 }
 

@@ -118,6 +118,8 @@ func (s *Speaker) describeTunnels(info *election.Info, outcome datapath.Outcome)
 		info.Obstacle = outcome.Unwrapping.Error()
 	} else if s.skipsNetfilter.Load() {
 		info.Obstacle = plan.ErrSkipsNetfilter.Error()
+	} else if info.Lack.Module != "" {
+		info.Obstacle = "its kernel has no module " + info.Lack.Module + ": load the module"
 	}
 	if info.Ends = outcome.Ends; s.config.Trials == nil {
 		return

@@ -110,7 +110,7 @@ func (p *Port) settle(named, earlier bool, nodes int) {
 	closed := len(p.MasqueradedOn)
 	switch {
 	case p.Forwarding == v1alpha1.ForwardMasquerade, closed > 0 && closed < nodes:
-	case closed > 0 || named || earlier && p.Forwarding == v1alpha1.ForwardTransparent:
+	case closed > 0 || named || earlier && (p.Forwarding == v1alpha1.ForwardTransparent || p.Forwarding == v1alpha1.ForwardServiceProxy):
 		p.Forwarding, p.Wanted, p.MasqueradedOn = v1alpha1.ForwardMasquerade, p.Forwarding, nil
 	default:
 		p.Uncertain = earlier // Direct and Tunnel depend on the number of the port

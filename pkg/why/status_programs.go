@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/reason"
 )
 
@@ -136,6 +137,7 @@ func (c *Cluster) speakers(p *Part, in *Installation) {
 				count(len(info.Unfit), "VIP"), info.Unfit[0]))
 		}
 		c.hazards(node.Name, &p.Notes)
+		p.Notes.add(node.Name, plan.Lacking(c.facts.Heartbeats[node.Name].Info.Lack).String())
 	}
 	desired := 0
 	for _, d := range daemons {

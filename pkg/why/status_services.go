@@ -76,10 +76,22 @@ func (c *Cluster) services(p *Part, in *Installation) {
 		for _, problem := range problems {
 			p.Problems.add(name, problem)
 		}
+		if isDelegated(service, vips[name]) {
+			p.Notes.add(name, "the service proxy balances it, which kubectl fairlead test tries")
+		}
 	}
 	if p.Summary = fmt.Sprintf("%d of %d are announced without a problem", all-troubled, all); all == 0 {
 		p.Summary = "none"
 	}
+}
+
+// isDelegated reports whether Fairlead has left an address of a Service to the service proxy.
+func isDelegated(service *corev1.Service, vips []*v1alpha1.VIP) bool {
+	return slices.ContainsFunc(vips, func(vip *v1alpha1.VIP) bool {
+		return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
+			return f.IsDelegated() && f.Service.Namespace == service.Namespace && f.Service.Name == service.Name
+		})
+	})
 }
 
 // serviceProblems says why a Service has no address, is not served, or is served otherwise than it asks.

@@ -33,6 +33,8 @@ type Top struct {
 type PortTraffic struct {
 	Service string `json:"service"`
 	model.Rate
+	// Delegated says that the service proxy balances the port, so no speaker counts its traffic.
+	Delegated bool `json:"delegated,omitempty"`
 	// Nodes got packets from clients.
 	Nodes []string `json:"nodes,omitempty"`
 }
@@ -43,7 +45,7 @@ func NewTop(facts Facts, chosen func(*v1alpha1.VIP, v1alpha1.ServiceReference) b
 	t := &Top{Ports: []PortTraffic{}, Unread: facts.Unread, nodes: map[string]bool{}, index: map[string]int{}}
 	for _, vip := range facts.VIPs {
 		addr, _ := netip.ParseAddr(vip.Spec.Address) // the API server has checked it
-		before := len(t.Ports)
+		counted := false
 		for _, f := range vip.Spec.Frontends {
 			if !chosen(vip, f.Service) {
 				continue
@@ -51,12 +53,15 @@ func NewTop(facts Facts, chosen func(*v1alpha1.VIP, v1alpha1.ServiceReference) b
 			service := types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name}
 			name := model.Frontend{Addr: addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)}.Name()
 			t.index[name] = len(t.Ports)
-			t.Ports = append(t.Ports, PortTraffic{Service: service.String(), Rate: model.Rate{Frontend: name}})
+			t.Ports = append(t.Ports, PortTraffic{
+				Service: service.String(), Rate: model.Rate{Frontend: name}, Delegated: f.IsDelegated(),
+			})
+			counted = counted || !f.IsDelegated()
 			if f.Forwarding == v1alpha1.ForwardTransparent {
 				t.ask(c, c.nodesOfPods(service)...) // they count the answers
 			}
 		}
-		if len(t.Ports) > before {
+		if counted {
 			t.ask(c, c.entries(vip)...)
 		}
 	}
@@ -145,6 +150,10 @@ func (t *Top) Write(w io.Writer) error {
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(table, "SERVICE\tPORT\tCONNS/S\tPKTS/S IN\tPKTS/S OUT\tBYTES/S IN\tBYTES/S OUT\tNODES")
 	for _, p := range t.Ports {
+		if p.Delegated {
+			fmt.Fprintf(table, "%s\t%s\t-\t-\t-\t-\t-\tnot counted: ServiceProxy\n", printable.Line(p.Service), printable.Line(p.Frontend))
+			continue
+		}
 		packets, bytes := model.Amount(p.PacketsOut), model.Amount(p.BytesOut)
 		if p.OneWay {
 			packets, bytes = "-", "-"

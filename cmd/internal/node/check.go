@@ -11,6 +11,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/host"
 	"github.com/fairlead/fairlead/pkg/ipvs"
 	"github.com/fairlead/fairlead/pkg/isolated"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/netif"
 	"github.com/fairlead/fairlead/pkg/nft"
 )
@@ -25,9 +26,9 @@ func Check(ctx context.Context, node *Node, more ...func(*Layers) host.Finding) 
 func Findings(ctx context.Context, node *Node, more ...func(*Layers) host.Finding) []host.Finding {
 	l := &Layers{node: node}
 	defer l.Close()
-	findings := host.Check(l.checks())
+	findings := l.require()
 	if l.servers != nil {
-		findings = append(findings, l.schedulers()...)
+		findings = append(append(findings, l.defaultScheduler()...), l.schedulers()...)
 		findings = append(findings, idleTimeout(l.servers.RaiseIdleTimeout))
 		findings = append(findings, buckets(bucketFile)...)
 	}
@@ -91,7 +92,7 @@ func idleTimeout(read func() (time.Duration, error)) host.Finding {
 
 func (l *Layers) sysctls() []host.Finding {
 	if !l.node.Isolated() {
-		return l.node.sysctls("", "").Check()
+		return l.sysctlsOf("", "").Check()
 	}
 	if l.space == nil {
 		return nil // nothing to look at; that is a finding of its own
@@ -105,7 +106,7 @@ func (l *Layers) sysctls() []host.Finding {
 	}
 	findings := l.outsideSysctls().Check()
 	err := l.space.Do(func() error {
-		for _, finding := range l.node.sysctls(host.Inside, isolated.InsideLink).Check() {
+		for _, finding := range l.sysctlsOf(host.Inside, isolated.InsideLink).Check() {
 			finding.What += " (inside)"
 			findings = append(findings, finding)
 		}
@@ -266,10 +267,9 @@ func tunnels() host.Finding {
 	return finding
 }
 
-// kubeProxy looks for the device of kube-proxy in ipvs mode (pkg/proxy/ipvs of Kubernetes,
-// defaultDummyDevice).
+// kubeProxy looks for the device of kube-proxy in ipvs mode.
 func (l *Layers) kubeProxy() host.Finding {
-	const device = "kube-ipvs0"
+	const device = model.ProxyDevice
 	finding := host.Finding{
 		What:  "kube-proxy",
 		State: host.OK,
@@ -278,7 +278,7 @@ func (l *Layers) kubeProxy() host.Finding {
 	if _, err := os.Stat("/sys/class/net/" + device); err == nil && !l.node.Isolated() {
 		finding.State, finding.Detail = host.Note, "kube-proxy runs or ran in ipvs mode: interface "+device+" exists"
 		finding.Remedy = "add the addresses of the pools to ipvs.excludeCIDRs in kube-proxy's configuration, or run " +
-			"the speakers with --placement=isolated"
+			"the speakers with --placement=isolated; for forwarding ServiceProxy, set ipvs.strictARP if any node has no speaker"
 		if l.node.standalone() {
 			finding.Remedy = "add the VIPs to ipvs.excludeCIDRs in kube-proxy's configuration"
 		}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
-	"github.com/fairlead/fairlead/pkg/ipvs"
 	"github.com/fairlead/fairlead/pkg/isolated"
 	"github.com/fairlead/fairlead/pkg/netif"
 	"github.com/fairlead/fairlead/pkg/nft"
@@ -29,12 +28,12 @@ func removeFromHost(ctx context.Context, node *Node) (removed []string, err erro
 	if err != nil {
 		return nil, err
 	}
-	servers, err := ipvs.New(ipvs.Config{})
-	if err != nil {
+	l := &Layers{node: node}
+	defer l.Close()
+	if err := l.openIPVS(""); err != nil && !l.noIPVS {
 		return nil, err
 	}
-	defer servers.Close()
-	removed, err = datapath.Cleanup(ctx, table, servers, node.addresses(addresses))
+	removed, err = datapath.Cleanup(ctx, table, l.balancer(), node.addresses(addresses))
 	if err == nil {
 		removed = append(removed, "nftables table inet "+cmp.Or(node.Table, nft.DefaultTable))
 	}
@@ -43,8 +42,8 @@ func removeFromHost(ctx context.Context, node *Node) (removed []string, err erro
 		other = nft.DefaultTable
 	}
 	shared, errShared := nft.Exists(ctx, other)
-	if errShared == nil && !shared {
-		errShared = servers.ResetIdleTimeout()
+	if errShared == nil && !shared && !l.noIPVS {
+		errShared = l.servers.ResetIdleTimeout()
 	}
 	return removed, errors.Join(err, errShared)
 }

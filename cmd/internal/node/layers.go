@@ -20,8 +20,9 @@ import (
 type Layers struct {
 	node    *Node
 	Host    *netif.Kernel // the node's own interfaces
-	servers *ipvs.Kernel  // in the datapath's namespace
+	servers *ipvs.Kernel  // in the datapath's namespace; nil if the kernel has no IPVS
 	table   *nft.Table    // in the datapath's namespace
+	noIPVS  bool
 	// Only in isolated placement:
 	space   *isolated.Space
 	joint   *isolated.Kernel
@@ -32,7 +33,7 @@ type Layers struct {
 // lists all missing requirements.
 func Open(node *Node) (*Layers, error) {
 	out := &Layers{node: node}
-	findings := host.Check(out.checks())
+	findings := out.require()
 	if missing := host.Missing(findings); len(missing) > 0 {
 		out.Close()
 		return nil, errors.New("this host lacks what Fairlead needs:\n" + host.Render(missing))
@@ -48,7 +49,7 @@ func Open(node *Node) (*Layers, error) {
 func (l *Layers) checks() host.Config {
 	if !l.node.Isolated() {
 		return host.Config{
-			IPVS:     func() (err error) { l.servers, err = ipvs.New(ipvs.Config{}); return err },
+			IPVS:     func() error { return l.openIPVS("") },
 			NFTables: func() (err error) { l.table, err = nft.New(l.node.Table); return err },
 		}
 	}
@@ -61,7 +62,7 @@ func (l *Layers) checks() host.Config {
 			}
 			return !there, err
 		},
-		IPVS: func() (err error) { l.servers, err = ipvs.New(ipvs.Config{Namespace: l.node.space()}); return err },
+		IPVS: func() error { return l.openIPVS(l.node.space()) },
 		NFTables: func() (err error) {
 			if l.outside, err = newOutside(); err != nil {
 				return err
@@ -82,11 +83,13 @@ func newOutside() (*nft.Outside, error) {
 }
 
 func (l *Layers) open() (err error) {
-	if l.Host, err = netif.New(l.node.sysctls("", "").AnswerIPv6); err != nil {
+	if l.Host, err = netif.New(l.sysctlsOf("", "").AnswerIPv6); err != nil {
 		return fmt.Errorf("open the node's interfaces: %w", err)
 	}
-	if _, err := l.servers.RaiseIdleTimeout(); err != nil {
-		return err
+	if l.servers != nil {
+		if _, err := l.servers.RaiseIdleTimeout(); err != nil {
+			return err
+		}
 	}
 	if l.space != nil {
 		l.joint, err = isolated.New(l.space, l.outsideSysctls().Proxy)
@@ -95,21 +98,21 @@ func (l *Layers) open() (err error) {
 }
 
 func (l *Layers) outsideSysctls() *host.Sysctls {
-	return l.node.sysctls(host.Outside, isolated.HostLink)
+	return l.sysctlsOf(host.Outside, isolated.HostLink)
 }
 
 // Kernel returns the layers of the datapath.
 func (l *Layers) Kernel(announcer datapath.Announcer) datapath.Kernel {
 	if l.space == nil {
 		return datapath.Kernel{
-			Sysctls: l.node.sysctls("", ""), Table: l.table, Servers: l.servers,
+			Sysctls: l.sysctlsOf("", ""), Table: l.table, Servers: l.balancer(),
 			Addresses: l.node.addresses(l.Host),
 			Announcer: announcer,
 		}
 	}
 	return datapath.Isolated{
-		Inside: l.space.Do, Sysctls: l.node.sysctls(host.Inside, isolated.InsideLink),
-		Table: l.table, Servers: l.servers,
+		Inside: l.space.Do, Sysctls: l.sysctlsOf(host.Inside, isolated.InsideLink),
+		Table: l.table, Servers: l.balancer(),
 		OutsideSysctls: l.outsideSysctls(), OutsideTable: l.outside,
 		Host: l.Host, VIPs: l.joint, Link: isolated.HostLink,
 	}.Kernel(announcer)

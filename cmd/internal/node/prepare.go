@@ -22,7 +22,7 @@ func Prepare(ctx context.Context, node *Node) {
 	if node.Isolated() {
 		l := &Layers{node: node}
 		defer l.Close()
-		fmt.Print(host.Render(host.Check(l.checks()))) // creates the namespace
+		fmt.Print(host.Render(l.require())) // creates the namespace
 		return
 	}
 	// A speaker with a host datapath may not remove the namespace of an isolated datapath.

@@ -58,21 +58,25 @@ func (p probed) LacksRoute(link string, router, vip netip.Addr) bool {
 }
 
 func (p probed) Server(frontend model.Frontend) (model.Server, error) {
-	server, found, err := p.servers.Server(frontend)
+	server, found, err := p.balancer().Server(frontend)
 	if err != nil {
 		return server, err
 	} else if !found {
 		return server, errors.New("IPVS has no service for the port")
 	}
+	return server, p.Opens(frontend)
+}
+
+func (p probed) Opens(frontend model.Frontend) error {
 	if open, err := p.table.Opens(frontend); err != nil {
-		return server, err
+		return err
 	} else if !open {
-		return server, errors.New("the port is not open in nftables")
+		return errors.New("the port is not open in nftables")
 	}
 	if !p.node.Isolated() && lacksAddress(frontend.Addr) {
-		return server, errors.New("no interface has the address")
+		return errors.New("no interface has the address")
 	}
-	return server, nil
+	return nil
 }
 
 // lacksAddress reports whether the kernel refuses a socket at an address.

@@ -52,7 +52,12 @@ func (l *Layers) Meter(
 		namespace = l.node.space()
 	}
 	meter := traffic.New(traffic.Config{
-		Open:  func() (traffic.Counter, error) { return ipvs.OpenCounter(namespace) },
+		Open: func() (traffic.Counter, error) {
+			if l.noIPVS {
+				return ipvs.None{}, nil
+			}
+			return ipvs.OpenCounter(namespace)
+		},
 		Ports: agent.Ports, Backends: metrics == trafficBackends,
 	})
 	if metrics != trafficOff {

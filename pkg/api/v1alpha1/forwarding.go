@@ -31,3 +31,7 @@ const (
 	// has ipMode VIP, so the service proxy of each node also takes the connections of its pods.
 	ForwardServiceProxy Forwarding = "ServiceProxy"
 )
+
+// IsDelegated reports whether the service proxy takes the connections of a frontend. The service proxy
+// writes no header of the PROXY protocol.
+func (f *Frontend) IsDelegated() bool { return f.Forwarding == ForwardServiceProxy && !f.NeedsHeader() }

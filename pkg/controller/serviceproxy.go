@@ -1,0 +1,126 @@
+package controller
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/api/meta"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/ipam"
+	"github.com/fairlead/fairlead/pkg/source"
+)
+
+// With forwarding ServiceProxy the status of a Service has ipMode VIP. The service proxy then takes all ports
+// of the Service at this address, for all pods. So the forwarding needs the permission of the pool, and holds
+// for all ports of a Service or for none.
+
+func asksForProxy(f v1alpha1.Frontend) bool { return f.Forwarding == v1alpha1.ForwardServiceProxy }
+
+// proxyRefusal says why a Service may not choose ServiceProxy, or returns "". If the pool was deleted, a
+// Service keeps what it had.
+func proxyRefusal(pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) string {
+	const annotation = "annotation " + source.AnnotationForwarding + ` "ServiceProxy"`
+	switch {
+	case pool == nil && !slices.ContainsFunc(previous, asksForProxy):
+		return annotation + " is for addresses of a pool that allows it: make a VIPPool of the address with " +
+			"spec.allowServiceProxy"
+	case pool == nil || pool.Spec.AllowServiceProxy || pool.Spec.Forwarding == v1alpha1.ForwardServiceProxy:
+		return ""
+	}
+	return fmt.Sprintf("%s is not for Services of VIPPool %s: ask the administrator of the pool to set "+
+		"spec.allowServiceProxy; until then the forwarding of the pool applies", annotation, pool.Name)
+}
+
+// settleDelegation decides about the frontends of a tenant that ask for ServiceProxy, and changes them in
+// place. crowded says that another Service has a port of the tenant. The result names what has no effect.
+func settleDelegation(t tenant, frontends []v1alpha1.Frontend, crowded bool) (problems []string) {
+	needsHeader := slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool { return t.owns(f) && f.NeedsHeader() })
+	// Without its pool, a new port of a Service has no forwarding.
+	all := t.owner == nil && slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool { return t.owns(f) && asksForProxy(f) })
+	for i := range frontends {
+		f := &frontends[i]
+		if !t.owns(*f) || !all && !asksForProxy(*f) {
+			continue
+		}
+		f.Forwarding = v1alpha1.ForwardServiceProxy
+		var problem string
+		switch {
+		case f.ConfigMap != "":
+			problem = fmt.Sprintf("the service proxy knows no addresses of ConfigMaps: let Service %s ask for the "+
+				"address as one of type LoadBalancer", keyOfReference(f.Service))
+		case needsHeader:
+			problem = "the service proxy writes no header of the PROXY protocol: remove proxyProtocol, or choose Masquerade"
+		case crowded:
+			problem = "the service proxy would also take the port that another Service has: remove that port"
+		}
+		if problem != "" {
+			f.Forwarding, problem = v1alpha1.ForwardMasquerade, "forwarding ServiceProxy has no effect, and connections "+
+				"are masqueraded, because "+problem
+		} else if names := dropBalancing(f); len(names) > 0 {
+			problem = fmt.Sprintf("with forwarding ServiceProxy these settings of the pool or the annotations have no "+
+				"effect: %s; remove them, or choose another forwarding", strings.Join(names, ", "))
+		}
+		if problem != "" && !slices.Contains(problems, problem) {
+			problems = append(problems, problem)
+		}
+	}
+	return problems
+}
+
+// dropBalancing removes the settings of IPVS from a frontend, and returns their names.
+func dropBalancing(f *v1alpha1.Frontend) (names []string) {
+	toPods := f.Backends == nil || equality.Semantic.DeepEqual(*f.Backends, v1alpha1.Backends{Kind: v1alpha1.BackendPods})
+	for name, set := range map[string]bool{
+		"backends": !toPods, "drainSeconds": f.DrainSeconds != nil, "healthCheck": f.HealthCheck != nil,
+		"scheduler": f.Scheduler != "",
+	} {
+		if set {
+			names = append(names, name)
+		}
+	}
+	f.Backends, f.DrainSeconds, f.HealthCheck, f.Scheduler = nil, nil, nil, ""
+	slices.Sort(names)
+	return names
+}
+
+// ipMode returns the mode of a Service's address (KEP-1860). Proxy keeps the service proxy from answering for
+// the address. It must not answer for an address of another host, nor for a port of another Service.
+func ipMode(svc *corev1.Service, vip *v1alpha1.VIP) corev1.LoadBalancerIPMode {
+	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
+	if held != nil && (held.Reason == v1alpha1.VIPReasonConflict || held.Reason == v1alpha1.VIPReasonNodeAddress) {
+		return corev1.LoadBalancerIPModeProxy
+	}
+	mode := corev1.LoadBalancerIPModeProxy
+	for _, f := range vip.Spec.Frontends {
+		if ipam.RequesterOfFrontend(f) == ipam.Service(keyOf(svc)) && f.IsDelegated() {
+			mode = corev1.LoadBalancerIPModeVIP
+		} else if slices.ContainsFunc(svc.Spec.Ports,
+			func(p corev1.ServicePort) bool { return p.Port == f.Port && p.Protocol == f.Protocol }) {
+			return corev1.LoadBalancerIPModeProxy
+		}
+	}
+	return mode
+}
+
+// delegatedText lists the addresses of a status that the service proxy serves.
+func delegatedText(entries []corev1.LoadBalancerIngress) string {
+	var addrs []string
+	for _, entry := range entries {
+		if entry.IPMode != nil && *entry.IPMode == corev1.LoadBalancerIPModeVIP {
+			addrs = append(addrs, entry.IP)
+		}
+	}
+	return strings.Join(addrs, ",")
+}
+
+// forOlderSpeaker rewrites the remark of a speaker that does not know ServiceProxy. Its advice is wrong.
+func forOlderSpeaker(remark string) string {
+	if effect, _, older := strings.Cut(remark, `forwarding "ServiceProxy" is not one of`); older {
+		return effect + "the speaker of the holder is too old for forwarding ServiceProxy: upgrade it"
+	}
+	return remark
+}

@@ -1,0 +1,38 @@
+package controller
+
+import (
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/ipam"
+)
+
+func TestOnePortWithAHeaderKeepsAllPortsFromTheServiceProxy(t *testing.T) {
+	svc := &corev1.Service{}
+	svc.Namespace, svc.Name = "shop", "web"
+	own := v1alpha1.ServiceReference{Namespace: "shop", Name: "web"}
+	frontends := []v1alpha1.Frontend{
+		{Service: own, Port: 53, Protocol: corev1.ProtocolUDP, Forwarding: v1alpha1.ForwardServiceProxy},
+		{Service: own, Port: 80, Protocol: corev1.ProtocolTCP, Forwarding: v1alpha1.ForwardServiceProxy, ProxyProtocol: v1alpha1.ProxyV2},
+	}
+	problems := settleDelegation(tenant{requester: ipam.Service(types.NamespacedName{Namespace: "shop", Name: "web"})}, frontends, false)
+	if len(problems) != 1 || !strings.Contains(problems[0], "PROXY protocol") {
+		t.Errorf("problems %q, want one about the header", problems)
+	}
+	if mode := ipMode(svc, &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Frontends: frontends}}); mode != corev1.LoadBalancerIPModeProxy {
+		t.Errorf("ipMode is %s with frontends %+v", mode, frontends)
+	}
+}
+
+func TestTheRemarkOfAnOlderSpeakerAsksForAnUpgrade(t *testing.T) {
+	const remark = `port 80/TCP is masqueraded: forwarding "ServiceProxy" is not one of Masquerade, Direct, Tunnel, ` +
+		`Transparent: set it to one of them in the pool or by annotation fairlead.dev/forwarding`
+	const want = "port 80/TCP is masqueraded: the speaker of the holder is too old for forwarding ServiceProxy: upgrade it"
+	if got := forOlderSpeaker(remark); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -1,0 +1,94 @@
+package datapath
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// The service proxy takes the connections of a delegated frontend. Mostly it translates their destination
+// before IPVS could see them. kube-proxy in ipvs mode is different: it gives every node the VIP, and makes an
+// IPVS service of its own for the frontend.
+
+// handOverFor is how long the server of a frontend stays after the frontend was delegated. The service proxy
+// learns of the change later than the speaker, and IPVS gets the connections that it does not take yet.
+const handOverFor = 10 * time.Second
+
+// handOver adds the servers of recently delegated frontends to the wanted state.
+func (s *step) handOver() {
+	var kept model.VIPs
+	deadlines := map[netip.Addr]time.Time{}
+	for old, vip := range s.want.VIPs.Since(s.before) {
+		if old == nil || vip == nil || len(vip.Delegated) == 0 {
+			continue
+		}
+		servers := slices.DeleteFunc(slices.Clone(old.Servers), func(server model.Server) bool {
+			// kube-proxy in ipvs mode adopts the server. Backends of Direct and Tunnel no longer have the VIP.
+			return !vip.Delegates(server.Frontend) || s.isProxyServer(&s.want, server.Frontend) ||
+				slices.ContainsFunc(server.Backends, func(b model.Backend) bool { return b.Forwarding != model.Masquerade })
+		})
+		until, began := s.handingOver[vip.Addr]
+		if !began {
+			until = time.Now().Add(handOverFor)
+		}
+		if len(servers) == 0 || !time.Now().Before(until) {
+			continue
+		}
+		both := vip.WithServers(model.Sorted(append(servers, vip.Servers...), model.CompareServers))
+		both.Translations = slices.Compact(model.Sorted(slices.Concat(vip.Translations, old.Translations), model.Translation.Compare))
+		kept, deadlines[vip.Addr] = append(kept, both), until
+		s.reapplyAt(until)
+	}
+	if s.handingOver = deadlines; len(kept) > 0 {
+		s.want.VIPs = s.want.VIPs.With(kept...)
+		s.want.Pods = slices.Compact(model.Sorted(slices.Concat(s.want.Pods, s.table.Pods), netip.Addr.Compare))
+	}
+}
+
+// noteSwitched notes for Divert which frontends this Apply has left to the service proxy, or taken back.
+func (s *step) noteSwitched() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for old, vip := range s.want.VIPs.Since(s.before) {
+		if old == nil || vip == nil {
+			continue
+		}
+		for _, f := range slices.Compact(model.Sorted(slices.Concat(old.Delegated, vip.Delegated), model.Frontend.Compare)) {
+			_, had := old.Server(f)
+			if _, has := vip.Server(f); had != has {
+				s.switched = append(s.switched, f)
+			}
+		}
+	}
+}
+
+// isProxyServer reports whether the IPVS service of a frontend is kube-proxy's.
+func (d *Datapath) isProxyServer(state *model.NodeState, frontend model.Frontend) bool {
+	_, found := slices.BinarySearchFunc(state.ProxyBound, frontend, model.Frontend.Compare)
+	return found && !d.kernel.Isolated
+}
+
+// concernsProxy reports whether a change would remove an IPVS service of kube-proxy.
+func (s *step) concernsProxy(change serverChange) bool {
+	return len(change.want) == 0 && s.isProxyServer(&s.want, change.frontend)
+}
+
+// withoutProxy removes the IPVS services of kube-proxy from a list.
+func (d *Datapath) withoutProxy(servers []model.Server, state model.NodeState) []model.Server {
+	return slices.DeleteFunc(servers, func(server model.Server) bool { return d.isProxyServer(&state, server.Frontend) })
+}
+
+// muteProxyDevice keeps the node from answering ARP requests for the VIPs that kube-proxy has bound, as
+// kube-proxy's own setting strictARP does.
+func (s *step) muteProxyDevice() {
+	if len(s.want.ProxyBound) == 0 || s.trust[LayerAddresses] == trusted && len(s.applied.ProxyBound) > 0 {
+		return
+	}
+	changed, err := s.kernel.Sysctls.Receive()
+	if s.outcome.Writes += len(changed); err != nil {
+		s.vipErrs = append(s.vipErrs, err)
+		s.Doubt(LayerAddresses)
+	}
+}

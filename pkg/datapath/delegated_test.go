@@ -1,0 +1,76 @@
+package datapath
+
+import (
+	"net/netip"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/ipvs"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/nft"
+)
+
+var (
+	delegatedPort = model.Frontend{Addr: netip.MustParseAddr("192.0.2.77"), Port: 53, Proto: model.UDP}
+	delegatedPod  = model.Backend{Addr: netip.MustParseAddrPort("10.244.1.7:53"), Weight: 1}
+)
+
+func delegatedState() model.NodeState {
+	return model.NodeState{VIPs: model.VIPs{{Addr: delegatedPort.Addr, Delegated: []model.Frontend{delegatedPort}}}}
+}
+
+func TestFlowsRestartWhenIPVSLeavesOrTakesTheirPort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nft.NewFake())
+		d := f.datapath()
+		balanced := model.NodeState{VIPs: model.Serving(
+			model.Server{Frontend: delegatedPort, Scheduler: model.Maglev, Backends: []model.Backend{delegatedPod}})}
+		step := func(state model.NodeState, wantServer bool, wantRestarts int) {
+			t.Helper()
+			apply(t, d, state)
+			if err := d.Divert(); err != nil {
+				t.Fatal(err)
+			}
+			_, has, _ := f.servers.Server(delegatedPort)
+			if restarts := len(f.table.Restarted()); has != wantServer || restarts != wantRestarts {
+				t.Errorf("server %v and %d restarts, want %v and %d", has, restarts, wantServer, wantRestarts)
+			}
+			if !slices.Contains(f.table.Open(), delegatedPort) {
+				t.Error("the port is closed")
+			}
+		}
+		step(balanced, true, 0)
+		step(delegatedState(), true, 0)
+		time.Sleep(handOverFor - time.Millisecond)
+		step(delegatedState(), true, 0)
+		time.Sleep(time.Millisecond)
+		step(delegatedState(), false, 1)
+		step(balanced, true, 2)
+	})
+}
+
+func TestTheIPVSServiceOfKubeProxyStaysWhileItsPortIsDelegated(t *testing.T) {
+	proxied := model.Server{Frontend: delegatedPort, Scheduler: model.Scheduler{Name: "rr"}, Backends: []model.Backend{delegatedPod}}
+	f := newFakes(nft.NewFake())
+	f.servers = ipvs.NewFake(proxied)
+	d := f.datapath()
+	planned := delegatedState()
+	planned.ProxyBound = planned.VIPs.Delegated()
+	for _, state := range []model.NodeState{planned, {Shared: planned.Shared}, planned} { // the node rests in between
+		d.Doubt(Layers...)
+		apply(t, d, state)
+		if server, _, _ := f.servers.Server(delegatedPort); !server.Equal(proxied) {
+			t.Errorf("kube-proxy's service is %+v", server)
+		}
+		if damaged := d.Compare(t.Context()); damaged != "" {
+			t.Errorf("layer %s counts as damaged", damaged)
+		}
+	}
+	d.Doubt(Layers...)
+	apply(t, d, model.NodeState{})
+	if _, found, _ := f.servers.Server(delegatedPort); found {
+		t.Error("the service outlives its VIP, and kube-proxy with excludeCIDRs never removes it")
+	}
+}

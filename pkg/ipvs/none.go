@@ -1,0 +1,37 @@
+package ipvs
+
+import (
+	"net/netip"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// None stands for Kernel and Counter on a kernel without IPVS. It has no servers, and refuses all changes.
+type None struct{}
+
+// Servers returns none.
+func (None) Servers() ([]model.Server, error) { return nil, nil }
+
+// Frontends returns none.
+func (None) Frontends() ([]model.Frontend, error) { return nil, nil }
+
+// Server finds none.
+func (None) Server(model.Frontend) (model.Server, bool, error) { return model.Server{}, false, nil }
+
+// Connections counts none.
+func (None) Connections(model.Frontend) (map[netip.AddrPort]int, error) { return nil, nil }
+
+// Apply returns ErrNoIPVS.
+func (None) Apply([]Change) (int, error) { return 0, ErrNoIPVS }
+
+// Lack returns the module of IPVS.
+func (None) Lack() model.Lack { return model.Lack{Module: model.ModuleIPVS} }
+
+// Services counts none.
+func (None) Services() (map[model.Frontend]Counters, error) { return nil, nil }
+
+// Backends counts none.
+func (None) Backends(model.Frontend) (map[netip.AddrPort]Counters, error) { return nil, nil }
+
+// Close does nothing.
+func (None) Close() {}

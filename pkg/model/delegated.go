@@ -1,0 +1,24 @@
+package model
+
+import "slices"
+
+// ProxyDevice exists only if kube-proxy runs in ipvs mode (pkg/proxy/ipvs/proxier.go, defaultDummyDevice).
+// It has the addresses of Services.
+const ProxyDevice = "kube-ipvs0"
+
+// Delegates reports whether the service proxy takes the connections of a frontend. The VIP may be nil.
+func (v *VIP) Delegates(frontend Frontend) bool {
+	if v == nil {
+		return false
+	}
+	_, found := slices.BinarySearchFunc(v.Delegated, frontend, Frontend.Compare)
+	return found
+}
+
+// Delegated returns the delegated frontends of all VIPs, sorted.
+func (l VIPs) Delegated() (frontends []Frontend) {
+	for _, vip := range l {
+		frontends = append(frontends, vip.Delegated...)
+	}
+	return frontends
+}

@@ -1,0 +1,43 @@
+package speaker
+
+import (
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/netif"
+)
+
+// hasProxyDevice reports whether kube-proxy runs in ipvs mode.
+func hasProxyDevice(interfaces []netif.Interface) bool {
+	return slices.ContainsFunc(interfaces, func(i netif.Interface) bool { return i.Name == model.ProxyDevice })
+}
+
+// proxyBound returns model.Shared.ProxyBound. kube-proxy also binds the VIPs that this node does not plan.
+func (s *Speaker) proxyBound() (frontends []model.Frontend) {
+	if !s.proxyUsesIPVS {
+		return nil
+	}
+	for _, r := range s.table.all() {
+		for i := range r.vip.Spec.Frontends {
+			if f := &r.vip.Spec.Frontends[i]; f.IsDelegated() {
+				frontends = append(frontends, model.Frontend{Addr: r.addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)})
+			}
+		}
+	}
+	return model.Sorted(frontends, model.Frontend.Compare)
+}
+
+// readLack finds out what the kernel lacks. Somebody may have loaded a module since the last call.
+func (s *Speaker) readLack() {
+	if s.config.Lack != nil {
+		s.lacking.Store(new(s.config.Lack()))
+	}
+}
+
+// lack returns the last result of readLack.
+func (s *Speaker) lack() model.Lack {
+	if lack := s.lacking.Load(); lack != nil {
+		return *lack
+	}
+	return model.Lack{}
+}
