@@ -3,7 +3,7 @@
 # Fairlead, which docker has.
 # CONFIG: the configuration of kind without nodes. WORKERS: how many workers the cluster has (2).
 # NODE_IMAGE: the image of the nodes. PREPARE: a script to read when kind has made the cluster.
-# KEEP=1 keeps the cluster.
+# FAMILY=ipv4 leaves out IPv6. KEEP=1 keeps the cluster.
 image=$1
 cluster=fairlead-e2e
 KUBECONFIG=$(mktemp)
@@ -20,7 +20,7 @@ container() { kubectl get node "$1" -o 'jsonpath={.spec.providerID}' | sed 's|.*
 
 # config prints the configuration of kind. The workers are named n1, n2 and so on, as in the lab.
 config() {
-  cat "${CONFIG:-cluster.yaml}"
+  sed "s/ipFamily: dual/ipFamily: ${FAMILY:-dual}/" "${CONFIG:-cluster.yaml}"
   echo "nodes:"
   echo "- role: control-plane"
   for i in $(seq "${WORKERS:-2}"); do

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs Fairlead in a kind cluster. A container on kind's network then asks a Service while the
-# speakers are updated and while their node is drained, and another through the relay. At the end the script uninstalls Fairlead, looks
-# for traces on the nodes, and deletes the cluster.
+# forwarding changes, the speakers are updated and their node is drained, and another through the relay. At the
+# end the script uninstalls Fairlead, looks for traces on the nodes, and deletes the cluster.
 # Usage: run.sh IMAGE   as for cluster.sh
 set -euo pipefail
 cd "$(dirname "$0")"
@@ -76,6 +76,25 @@ for ip in "$ip4" "[$ip6]"; do
   say "http://$ip/ answers: $(answer "$ip")"
 done
 show get vips -o wide
+
+begin "kube-proxy balances, and then IPVS again"
+modes() { [ "$(kubectl get service web -o 'jsonpath={.status.loadBalancer.ingress[*].ipMode}')" = "$1 $1" ]; }
+# servers COUNT: the holder of the first address has as many IPVS services.
+servers() { [ "$(docker exec "$balancer" grep -c '^TCP' /proc/net/ip_vs)" = "$1" ]; }
+# forward FORWARDING IPMODE SERVERS
+forward() {
+  kubectl patch vippool kind --type merge --patch "spec: {forwarding: $1}" >/dev/null
+  within 120 modes "$2" || fail "with $1 the Service lacks ipMode $2 after 2 minutes"
+  within 120 servers "$3" || fail "with $1 $balancer does not have $3 IPVS services after 2 minutes"
+  for ip in "$ip4" "[$ip6]"; do
+    answer "$ip" >/dev/null || fail "with $1 http://$ip/ does not answer"
+  done
+  ! docker exec "$client" curl -sk -m 3 "https://$ip4:10250/" >/dev/null || fail "with $1 the kubelet answers at the VIP"
+  say "with $1 both addresses answer, and the kubelet's port is closed"
+}
+balancer=$(container "$(holder)")
+during forward ServiceProxy VIP 0
+during forward Masquerade Proxy 2
 
 begin "A rolling update of the speakers"
 update() {

@@ -22,6 +22,7 @@ type runFlags struct {
 	proxyArgs, firewalls     []string
 	manifests, kernel, kube  string
 	memory, release, plugin  string
+	without                  string
 	keepLogs, quiet          bool
 }
 
@@ -45,6 +46,7 @@ func (f *runFlags) add(command *cobra.Command) {
 		"kustomization to install (default manifests of this module)")
 	flags.StringVar(&f.release, "release", "",
 		"directory from e2e/release.sh to install instead, until lab fault upgrade")
+	flags.StringVar(&f.without, "without", "", "boot a guest whose kernel lacks a module: ip_vs or ip_vs_mh")
 	flags.BoolVar(&f.keepLogs, "keep-logs", false, "keep the logs of a successful run, too")
 	flags.StringVar(&f.kube, "kubernetes", "",
 		"directory of Kubernetes' programs (default that of e2e/kubernetes/get.sh)")
@@ -123,7 +125,7 @@ func (f *runFlags) run(command, env []string) error {
 	}
 	config := driver.Config{
 		Lab: self, Root: root, Kernel: f.kernel, Kubernetes: f.kube, Memory: f.memory,
-		Nodes: f.nodes, Families: families,
+		Nodes: f.nodes, Families: families, Without: f.without,
 		Proxy: proxy, ProxyArgs: f.proxyArgs, Product: f.product, Manifests: f.manifests,
 		Programs: filepath.Dir(self), Release: f.release, Firewalls: f.firewalls,
 		KeepLogs: f.keepLogs, Progress: progress(f.quiet), Command: command, Env: env,

@@ -114,8 +114,13 @@ func (s *Scenario) CreateService(
 }
 
 // Addresses waits until a Service has count addresses with ipMode Proxy, and returns them.
-func (s *Scenario) Addresses(
-	ctx context.Context, name string, count int,
+func (s *Scenario) Addresses(ctx context.Context, name string, count int) ([]netip.Addr, error) {
+	return s.AddressesIn(ctx, corev1.LoadBalancerIPModeProxy, name, count)
+}
+
+// AddressesIn is like Addresses, for any ipMode.
+func (s *Scenario) AddressesIn(
+	ctx context.Context, mode corev1.LoadBalancerIPMode, name string, count int,
 ) (addresses []netip.Addr, err error) {
 	err = Until(ctx, func() error {
 		service, err := s.Core.CoreV1().Services(Namespace).Get(ctx, name, metav1.GetOptions{})
@@ -128,8 +133,8 @@ func (s *Scenario) Addresses(
 			if err != nil {
 				return fmt.Errorf("status of Service %s: %w", name, err)
 			}
-			if ingress.IPMode == nil || *ingress.IPMode != corev1.LoadBalancerIPModeProxy {
-				return fmt.Errorf("status of Service %s: ipMode of %s is not Proxy", name, addr)
+			if ingress.IPMode == nil || *ingress.IPMode != mode {
+				return fmt.Errorf("status of Service %s: ipMode of %s is not %s", name, addr, mode)
 			}
 			addresses = append(addresses, addr)
 		}

@@ -5,17 +5,19 @@ template='{{range .items}}{{.spec.providerID}}{{range .spec.podCIDRs}} {{.}}{{en
 {{- range .status.addresses}}{{if eq .type "InternalIP"}} {{.address}}{{end}}{{end}}
 {{end}}'
 ranges=$(kubectl get nodes -o go-template="$template" </dev/null | sed 's|^[^ ]*/||')
-while read -r node pods4 pods6 _ _; do
+# A line has the node, its pod networks, and as many addresses.
+while read -r node pods4 pods6 _; do
   awk -v node="$node" '$1 != node {
-    print "ip route replace", $2, "via", $4
-    print "ip -6 route replace", $3, "via", $5
+    for (i = 2; i <= (NF + 1) / 2; i++) print "ip route replace", $i, "via", $(i + (NF - 1) / 2)
   }' <<<"$ranges" | docker exec -i "$node" sh -e
+  route6= range6=
+  [[ $pods6 != */* ]] || route6=', {"dst": "::/0"}' range6=", [{\"subnet\": \"$pods6\"}]"
   docker exec -i "$node" sh -c 'mkdir -p /etc/cni/net.d; cat > /etc/cni/net.d/10-ptp.conflist' <<END
 {"cniVersion": "0.3.1", "name": "ptp", "plugins": [
   {"type": "ptp", "ipMasq": false, "mtu": 1500, "ipam": {
     "type": "host-local", "dataDir": "/run/cni-ipam-state",
-    "routes": [{"dst": "0.0.0.0/0"}, {"dst": "::/0"}],
-    "ranges": [[{"subnet": "$pods4"}], [{"subnet": "$pods6"}]]}},
+    "routes": [{"dst": "0.0.0.0/0"}$route6],
+    "ranges": [[{"subnet": "$pods4"}]$range6]}},
   {"type": "portmap", "capabilities": {"portMappings": true}}]}
 END
 done <<<"$ranges"

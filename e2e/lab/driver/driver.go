@@ -44,12 +44,14 @@ type Config struct {
 	// is used if it has IPVS, otherwise a kernel is downloaded or built. Kubernetes is a directory
 	// with its programs. If empty, they are downloaded or built.
 	Kernel, Kubernetes string
-	Memory             string
-	Nodes              int
-	Families           topology.Families
-	Proxy              control.ProxyModes
-	ProxyArgs          []string
-	Product            string
+	// Without is a module that a guest's kernel does not start.
+	Without   string
+	Memory    string
+	Nodes     int
+	Families  topology.Families
+	Proxy     control.ProxyModes
+	ProxyArgs []string
+	Product   string
 	// Plugin is the network plugin. If empty, the lab routes between the pods.
 	Plugin string
 	// Firewalls has the firewalls of the first nodes. The last entry is for all other nodes.
@@ -73,6 +75,8 @@ func (c Config) Validate() error {
 		return errors.New("no COMMAND is given")
 	case c.Nodes < 1 || c.Nodes > topology.MaxNodes:
 		return fmt.Errorf("%d nodes: want 1 to %d", c.Nodes, topology.MaxNodes)
+	case c.Without != "" && c.Kernel == HostKernel:
+		return errors.New("--without needs a guest: remove --kernel host")
 	case c.Product != ProductFairlead && c.Product != ProductNone:
 		return fmt.Errorf("product %q: want %s or %s", c.Product, ProductFairlead, ProductNone)
 	case c.hasPlugin() && c.Plugin != cluster.Flannel && c.Plugin != cluster.K3s:

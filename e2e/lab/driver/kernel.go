@@ -63,6 +63,9 @@ func loadBridgeFilter(ctx context.Context) error {
 
 // chooseKernel returns HostKernel or the path of a guest's kernel.
 func (d *Driver) chooseKernel(ctx context.Context) (string, error) {
+	if d.config.Without != "" && d.config.Kernel == "" {
+		return get(ctx, d.config.Root, "kernel", d.config.Progress)
+	}
 	return chooseKernel(ctx, d.config.Kernel, d.config.Root, d.config.Progress)
 }
 
@@ -111,7 +114,7 @@ func (d *Driver) startAgent(ctx context.Context) error {
 		process, err = d.startNativeAgent()
 	} else {
 		process, err = startGuest(d.local, d.dir, guest.Config{
-			Kernel: d.config.Kernel, Memory: d.config.Memory, Families: d.config.Families,
+			Kernel: d.config.Kernel, Memory: d.config.Memory, Families: d.config.Families, Without: d.config.Without,
 		})
 	}
 	if err != nil {

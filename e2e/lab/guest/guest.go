@@ -42,6 +42,8 @@ type Config struct {
 	Kernel string
 	// Memory is the value of the kernel parameter mem=, such as 4096M.
 	Memory string
+	// Without is a module that the kernel does not start, such as ip_vs; empty means none.
+	Without string
 	// Disk is a file that becomes the block device /dev/ubda; empty means none.
 	Disk string
 	// Lab is the path of the lab program, without spaces.
@@ -73,6 +75,9 @@ func Boot(m *machine.Machine, host string, config Config) (wire.Process, error) 
 	if config.Disk != "" {
 		// The kernel takes its own arguments from before the dashes.
 		argv = slices.Insert(argv, 1, "ubda="+config.Disk)
+	}
+	if config.Without != "" {
+		argv = slices.Insert(argv, 1, "initcall_blacklist="+config.Without+"_init")
 	}
 	env := []string{"PATH=" + agent.Path, "HOME=" + config.Dir}
 	if _, err := os.Stat("/dev/shm"); err == nil {
