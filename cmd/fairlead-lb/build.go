@@ -36,7 +36,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 	b.speaker = speaker.New(speaker.Config{
 		Node: b.name, Cluster: b.cluster, Elector: b.elector, Recorder: recorder{logger}, Relay: toobig.New(),
 		Kernel:          b.layers.Kernel(announcer),
-		ProxyRelay:      speaker.NewProxyRelay("fairlead-lb", func() { b.speaker.Notify() }, registry),
+		ProxyRelay:      speaker.NewProxyRelay("fairlead-lb", func() { b.speaker.Notify() }, registry, config.Traffic.On()),
 		WatchInterfaces: b.layers.Host.Watch,
 		InputDroppers:   b.layers.InputDroppers(),
 		BGP: &speaker.BGP{

@@ -81,7 +81,7 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 	agent = speaker.New(speaker.Config{
 		Node: config.Node, Cluster: cluster, Elector: elector, Recorder: recorder, Trials: trials, Relay: toobig.New(),
 		Kernel:          layers.Kernel(announcer),
-		ProxyRelay:      speaker.NewProxyRelay("fairlead-speaker", notify, registry),
+		ProxyRelay:      speaker.NewProxyRelay("fairlead-speaker", notify, registry, config.Traffic.On()),
 		Lack:            layers.Lack,
 		Isolated:        config.Host.Isolated(),
 		SkipsNetfilter:  skipsNetfilter(clients),

@@ -155,7 +155,7 @@ func (p *proxied) showsClients(t *testing.T) {
 		}
 	}
 	p.wantInLog(t, "/check -") // nginx reads no request without a header
-	metric := `fairlead_relay_connections_total{service="default/proxied"}`
+	metric := `fairlead_relay_connections_total{service_name="proxied",service_namespace="default"}`
 	must(t, scenario.Until(withTimeout(t.Context(), t), func() error {
 		if count := readMetric(t, p.Scenario, "n1", metric); count < 10 {
 			return fmt.Errorf("%s is %d, want 10 or more", metric, count)

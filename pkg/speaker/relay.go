@@ -2,6 +2,7 @@ package speaker
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -65,15 +66,16 @@ func (s *Speaker) readRelay() {
 // a port for metrics.
 type relayMetrics struct {
 	watcher                     *relay.Watcher
+	byService                   bool
 	up, open, accepted, failure *prometheus.Desc
 }
 
 // NewProxyRelay returns the watcher of a program, and registers its metrics. They have no series while no VIP needs
-// the relay.
-func NewProxyRelay(program string, notify func(), registry prometheus.Registerer) *relay.Watcher {
-	service := []string{"service"}
+// the relay, and none for each Service unless byService is set.
+func NewProxyRelay(program string, notify func(), registry prometheus.Registerer, byService bool) *relay.Watcher {
+	service := []string{"service_namespace", "service_name"}
 	m := &relayMetrics{
-		watcher: relay.NewWatcher(program, notify),
+		watcher: relay.NewWatcher(program, notify), byService: byService,
 		up: prometheus.NewDesc("fairlead_relay_up",
 			"1 if this node has a relay for the PROXY protocol, 0 if it lacks one. Exists while a VIP needs it.", nil, nil),
 		open: prometheus.NewDesc("fairlead_relay_open_connections", "Connections in the relays of this node.", service, nil),
@@ -81,7 +83,7 @@ func NewProxyRelay(program string, notify func(), registry prometheus.Registerer
 			"Clients that reached the relays of this node.", service, nil),
 		failure: prometheus.NewDesc("fairlead_relay_failed_connections_total",
 			"Connections that a relay has reset, by reason: limit, stalled, backend or resources.",
-			[]string{"service", "reason"}, nil),
+			[]string{"service_namespace", "service_name", "reason"}, nil),
 	}
 	registry.MustRegister(m)
 	return m.watcher
@@ -104,12 +106,16 @@ func (m *relayMetrics) Collect(ch chan<- prometheus.Metric) {
 		up = 1
 	}
 	ch <- prometheus.MustNewConstMetric(m.up, prometheus.GaugeValue, up)
+	if !m.byService {
+		return
+	}
 	for service, counts := range all {
-		ch <- prometheus.MustNewConstMetric(m.open, prometheus.GaugeValue, float64(counts.Open), service)
-		ch <- prometheus.MustNewConstMetric(m.accepted, prometheus.CounterValue, float64(counts.Accepted), service)
+		namespace, name, _ := strings.Cut(service, "/")
+		ch <- prometheus.MustNewConstMetric(m.open, prometheus.GaugeValue, float64(counts.Open), namespace, name)
+		ch <- prometheus.MustNewConstMetric(m.accepted, prometheus.CounterValue, float64(counts.Accepted), namespace, name)
 		for _, failure := range relay.Failures {
 			ch <- prometheus.MustNewConstMetric(m.failure, prometheus.CounterValue, float64(counts.Failed[failure]),
-				service, string(failure))
+				namespace, name, string(failure))
 		}
 	}
 }

@@ -38,6 +38,9 @@ func (t *TrafficMetrics) Set(text string) error {
 	return nil
 }
 
+// On reports whether metrics may name Services.
+func (t *TrafficMetrics) On() bool { return *t != trafficOff }
+
 func (t *TrafficMetrics) String() string { return string(*t) }
 
 // Type implements pflag.Value.
