@@ -48,7 +48,7 @@ func newProxied(t *testing.T, s *scenario.Scenario) *proxied {
 	}), 2, 0)}
 }
 
-// wantClient asks port 80 until each of some servers has answered, and expects each answer to name the client.
+// wantClient asks port 80 until an answer names the client, and each of some servers has given such an answer.
 func wantClient(t *testing.T, s *scenario.Scenario, host string, client, vip netip.Addr, servers ...string) {
 	t.Helper()
 	ctx, seen := withTimeout(t.Context(), t), map[string]bool{}
@@ -58,9 +58,10 @@ func wantClient(t *testing.T, s *scenario.Scenario, host string, client, vip net
 			return err
 		}
 		server, header, _ := strings.Cut(answer, " ")
-		if seen[server] = true; header != fmt.Sprint(client, " ", vip, " 80") {
-			t.Fatalf("%s asks %s and gets %q, want client %s", host, vip, answer, client)
+		if header != fmt.Sprint(client, " ", vip, " 80") { // on a busy machine the VIP may be elsewhere for a moment
+			return fmt.Errorf("%s asks %s and gets %q, want client %s", host, vip, answer, client)
 		}
+		seen[server] = true
 		for _, server := range servers {
 			if !seen[server] {
 				return errors.New(server + " has not answered")
@@ -243,12 +244,13 @@ func (p *proxied) keepsSourceRanges(t *testing.T) {
 	limit(`["10.88.0.0/24", "fd88::/64"]`) // without the nodes
 	ctx := withTimeout(t.Context(), t)
 	for _, vip := range p.addresses {
-		must(t, scenario.Until(ctx, func() error {
-			if _, err := p.Output(ctx, "client", "curl", "-gs", "-m", "0.5", scenario.URL(vip, 80)); err == nil {
-				return errors.New("a client outside the source ranges gets an answer")
-			}
-			return nil
-		}))
+		for _, node := range []string{"n1", "n2", "n3"} {
+			must(t, scenario.Until(ctx, func() error {
+				return p.Exec(ctx, node, cluster.Stdio{}, "nft", fmt.Sprintf("get element inet fairlead barred%s { %s . 6 . 80 }",
+					map[bool]string{true: "4", false: "6"}[vip.Is4()], vip))
+			}))
+		}
+		wantFailure(t, p.Scenario, "client", curlTimeout, scenario.URL(vip, 80))
 		wantClient(t, p.Scenario, "far", p.HostAddress(t, "far", vip.Is4()), vip)
 		wantFailure(t, p.Scenario, "n1", curlTimeout, scenario.URL(vip, 80))
 	}

@@ -228,8 +228,8 @@ func TestAClientThatReadsNothingHoldsLittleAndLosesItsPlace(t *testing.T) {
 	client.SetReadBuffer(32 << 10)
 	backend.SetWriteBuffer(32 << 10)
 	sent, err := backend.Write(make([]byte, 32<<20))
-	if !errors.Is(err, syscall.ECONNRESET) || sent > 1<<20 {
-		t.Errorf("the backend has sent %d bytes, and then got %v; want 1 MiB at most, and a reset", sent, err)
+	if !errors.Is(err, syscall.ECONNRESET) || sent > 2<<20 {
+		t.Errorf("the backend has sent %d bytes, and then got %v; want 2 MiB at most with its own and the client's buffers, and a reset", sent, err)
 	}
 	eventually(t, "the reset is counted", func() bool { return w.Counts()["a/greedy"].Failed[Stalled] == 1 })
 	fmt.Fprintln(idle, "still here")

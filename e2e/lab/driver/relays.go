@@ -78,16 +78,20 @@ func (d *Driver) replaceRelay(ctx context.Context, n *node, daemons *appsv1.Daem
 
 // retire ends a relay when its successor, if it has one, has run for minReadySeconds.
 func (d *Driver) retire(ctx context.Context, old *service, successor *appsv1.DaemonSet) {
+	grace := stopGrace
 	if successor != nil {
+		grace = time.Duration(*successor.Spec.Template.Spec.TerminationGracePeriodSeconds) * time.Second
 		select {
 		case <-ctx.Done():
 		case <-time.After(time.Duration(successor.Spec.MinReadySeconds) * time.Second):
 		}
 	}
-	if ctx.Err() != nil {
-		old.stop(syscall.SIGKILL, killGrace)
+	old.mu.Lock()
+	if process := old.process; process != nil { // the lab does not wait for its connections
+		defer context.AfterFunc(ctx, func() { _ = process.Signal(syscall.SIGKILL) })()
 	}
-	old.stop(syscall.SIGTERM, stopGrace)
+	old.mu.Unlock()
+	old.stop(syscall.SIGTERM, grace)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.services = slices.DeleteFunc(slices.Clone(d.services), func(s *service) bool { return s == old })
