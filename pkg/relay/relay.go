@@ -53,6 +53,7 @@ type Relay struct {
 	place     place
 	listeners map[int]model.Header // by descriptor
 	shares    *shares
+	room      int64 // the connections that the limit of open files allows
 	// frontendOf returns the address and port that the client of a socket asked for.
 	frontendOf func(fd int, is4 bool) (netip.AddrPort, error)
 
@@ -77,10 +78,10 @@ func listen(config Config, where place, ports map[model.Header]uint16) (*Relay, 
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
 		return nil, fmt.Errorf("read the limit of open files: %w", err)
 	}
-	config.MaxConnections = int(min(uint64(config.MaxConnections), (max(files.Cur, spareFiles)-spareFiles)/2))
+	room := int64(min(uint64(config.MaxConnections), (max(files.Cur, spareFiles)-spareFiles)/2))
 	r := &Relay{
-		config: config, place: where, listeners: map[int]model.Header{}, shares: newShares(config.MaxConnections),
-		frontendOf: translatedFrom,
+		config: config, place: where, listeners: map[int]model.Header{}, shares: newShares(config.MaxConnections, room),
+		room: room, frontendOf: translatedFrom,
 	}
 	for header, port := range ports {
 		fd, err := listenOn(port)
@@ -111,7 +112,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		group.Go(func() error { return r.runLoop(working) })
 	}
 	group.Go(func() error { r.answerSpeakers(working, control); return nil })
-	logger.Info("Starting the relay", "maxConnections", r.config.MaxConnections)
+	logger.Info("Starting the relay", "maxConnections", r.room)
 	select {
 	case <-ctx.Done():
 		logger.Info("Stopping after the last connection", "connections", r.shares.open(), "within", r.config.DrainTimeout)

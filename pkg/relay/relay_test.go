@@ -218,6 +218,14 @@ func TestAServiceLeavesRoomForOthers(t *testing.T) {
 	h.connect(0, 2)
 }
 
+func TestDescriptorsAreSharedApartFromMemory(t *testing.T) {
+	s, frontend := newShares(1000, 4), netip.MustParseAddrPort("192.0.2.1:80")
+	own := s.admit(frontend)
+	if s.charge(own, 100) || s.admit(frontend) == nil || s.admit(frontend) != nil {
+		t.Errorf("with descriptors for 4 connections a Service has %+v, want 2 connections and room for slow ones", own)
+	}
+}
+
 func TestAClientThatReadsNothingHoldsLittleAndLosesItsPlace(t *testing.T) {
 	h := newHost(t)
 	r, _, _ := h.start(Config{MaxConnections: 16})

@@ -48,6 +48,8 @@ func (c Counts) equal(other Counts) bool {
 type shares struct {
 	mu   sync.Mutex
 	free int
+	// room is the number of further connections for which the process has descriptors. It is shared in the same way.
+	room int64
 	// services is by the speaker that has told it. A speaker and fairlead-lb may share a host.
 	services map[string]model.RelayServices
 	byName   map[string]*share
@@ -59,8 +61,8 @@ type share struct {
 	Counts
 }
 
-func newShares(slots int) *shares {
-	return &shares{free: slots, services: map[string]model.RelayServices{}, byName: map[string]*share{}}
+func newShares(slots int, room int64) *shares {
+	return &shares{free: slots, room: room, services: map[string]model.RelayServices{}, byName: map[string]*share{}}
 }
 
 // admit returns the share of a new connection, or nil. Until a speaker tells the Service, the VIP stands for it.
@@ -79,11 +81,11 @@ func (s *shares) admit(frontend netip.AddrPort) *share {
 		own = &share{Counts: Counts{Failed: map[Failure]int64{}}}
 		s.byName[name] = own
 	}
-	if own.Accepted++; own.slots >= s.free {
+	if own.Accepted++; own.slots >= s.free || own.Open >= s.room {
 		own.Failed[OverLimit]++
 		return nil
 	}
-	own.Open, own.slots, s.free = own.Open+1, own.slots+1, s.free-1
+	own.Open, own.slots, s.free, s.room = own.Open+1, own.slots+1, s.free-1, s.room-1
 	return own
 }
 
@@ -99,7 +101,7 @@ func (s *shares) charge(own *share, slots int) (exceeds bool) {
 func (s *shares) release(own *share, slots int, failure Failure) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	own.Open, own.slots, s.free = own.Open-1, own.slots-slots, s.free+slots
+	own.Open, own.slots, s.free, s.room = own.Open-1, own.slots-slots, s.free+slots, s.room+1
 	if failure != "" {
 		own.Failed[failure]++
 	}

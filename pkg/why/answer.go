@@ -234,6 +234,8 @@ func (c *Cluster) judge(a *Answer, vip *v1alpha1.VIP, service *corev1.Service) r
 		return reason.NoHolder.For()
 	case a.Node != "" && last == "" && found.Reason != reason.Taken:
 		return reason.NotYet.For(a.Node)
+	case found.Found() && c.knowsNoHeader(a.Node, vip, service):
+		return reason.NoHeader.As(reason.NoRelayAnywhere.For(a.Node, reason.RelayUnknown.For()).String())
 	}
 	return found
 }

@@ -5,7 +5,10 @@ import (
 	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/reason"
 )
@@ -18,6 +21,15 @@ func isRelay(d appsv1.DaemonSet) bool { return d.Labels[labelComponent] == "rela
 // usesRelays reports whether the relay is installed or needed.
 func (c *Cluster) usesRelays(in *Installation) bool {
 	return slices.ContainsFunc(in.DaemonSets, isRelay) || slices.ContainsFunc(c.facts.VIPs, plan.NeedsRelay)
+}
+
+// knowsNoHeader reports whether an older speaker keeps ports of a Service closed, or with nil of any Service. Its
+// status says that they lack backends.
+func (c *Cluster) knowsNoHeader(node string, vip *v1alpha1.VIP, service *corev1.Service) bool {
+	return c.facts.Heartbeats[node].Info.NoRelay == model.RelayUnknown &&
+		slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
+			return f.NeedsHeader() && (service == nil || f.Service.Namespace == service.Namespace && f.Service.Name == service.Name)
+		})
 }
 
 // relays judges the relays for the PROXY protocol. Speakers look for them only while a VIP needs one.
