@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/ipam"
@@ -17,9 +16,10 @@ func TestOnePortWithAHeaderKeepsAllPortsFromTheServiceProxy(t *testing.T) {
 	own := v1alpha1.ServiceReference{Namespace: "shop", Name: "web"}
 	frontends := []v1alpha1.Frontend{
 		{Service: own, Port: 53, Protocol: corev1.ProtocolUDP, Forwarding: v1alpha1.ForwardServiceProxy},
-		{Service: own, Port: 80, Protocol: corev1.ProtocolTCP, Forwarding: v1alpha1.ForwardServiceProxy, ProxyProtocol: v1alpha1.ProxyV2},
+		{Service: own, Port: 80, Protocol: corev1.ProtocolTCP, Forwarding: v1alpha1.ForwardServiceProxy},
 	}
-	problems := settleDelegation(tenant{requester: ipam.Service(types.NamespacedName{Namespace: "shop", Name: "web"})}, frontends, false)
+	frontends[1].ProxyProtocol = v1alpha1.ProxyV2
+	problems := settleDelegation(tenant{requester: ipam.Service(keyOf(svc))}, frontends, false)
 	if len(problems) != 1 || !strings.Contains(problems[0], "PROXY protocol") {
 		t.Errorf("problems %q, want one about the header", problems)
 	}

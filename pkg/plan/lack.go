@@ -44,3 +44,13 @@ func Lacking(lack model.Lack) reason.Finding {
 	}
 	return reason.NoMaglev.For("scheduler " + lack.Instead)
 }
+
+// withoutLack leaves out what the kernel cannot hold. The node is then no candidate, and its heartbeat says why.
+func (f frontendPlan) withoutLack(frontend *v1alpha1.Frontend, lack model.Lack) frontendPlan {
+	if f.receiver != nil || !frontendNeeds(frontend, lack.Module) {
+		return f
+	}
+	return frontendPlan{
+		server: f.server, unneeded: true, ranges: f.ranges, barred: f.barred, count: f.count, places: f.places,
+	}
+}

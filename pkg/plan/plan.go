@@ -147,14 +147,7 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 		planned.report(frontend, &problems, &forOwners)
 		forOwners.add(besideProxy, frontend, snapshot.sharingProblem(vip, frontend))
 		served[i] = planned.isServed()
-		if planned.receiver == nil && frontendNeeds(frontend, snapshot.Lack.Module) {
-			// The node is no candidate, and its heartbeat says why.
-			planned = frontendPlan{
-				server: planned.server, unneeded: true, ranges: planned.ranges, barred: planned.barred,
-				count: planned.count, places: planned.places,
-			}
-		}
-		planned.addTo(p)
+		planned.withoutLack(frontend, snapshot.Lack).addTo(p)
 	}
 	if len(p.shared.Uplinks) > 0 {
 		p.shared.Uplinks = append(p.shared.Uplinks, vip.Spec.Interfaces...)
@@ -265,9 +258,6 @@ func (s *Snapshot) planFrontend(
 	vip string, addr netip.Addr, frontend *v1alpha1.Frontend, ports int,
 ) (frontendPlan, error) {
 	key := keyOf(addr, frontend)
-	if frontend.IsDelegated() {
-		return s.delegate(key, frontend)
-	}
 	if s.Held[vip] || s.Routed[vip] {
 		frontend = s.untilMoved(key, frontend, s.Routed[vip])
 	}

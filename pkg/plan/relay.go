@@ -65,6 +65,9 @@ func RelayServices(vips []*v1alpha1.VIP) model.RelayServices {
 func (s *Snapshot) planPort(
 	vip *v1alpha1.VIP, addr netip.Addr, frontend *v1alpha1.Frontend, ports int, forOwners *remarks,
 ) (frontendPlan, error) {
+	if frontend.IsDelegated() {
+		return s.delegate(keyOf(addr, frontend), frontend)
+	}
 	if !frontend.NeedsHeader() {
 		return s.planFrontend(vip.Name, addr, frontend, ports)
 	}

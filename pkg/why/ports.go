@@ -108,9 +108,10 @@ func (c *Cluster) ports(vip *v1alpha1.VIP, service *corev1.Service) (out []Port)
 // the port, and earlier that it masquerades an earlier port of the Service.
 func (p *Port) settle(named, earlier bool, nodes int) {
 	closed := len(p.MasqueradedOn)
+	allPorts := p.Forwarding == v1alpha1.ForwardTransparent || p.Forwarding == v1alpha1.ForwardServiceProxy
 	switch {
 	case p.Forwarding == v1alpha1.ForwardMasquerade, closed > 0 && closed < nodes:
-	case closed > 0 || named || earlier && (p.Forwarding == v1alpha1.ForwardTransparent || p.Forwarding == v1alpha1.ForwardServiceProxy):
+	case closed > 0 || named || earlier && allPorts:
 		p.Forwarding, p.Wanted, p.MasqueradedOn = v1alpha1.ForwardMasquerade, p.Forwarding, nil
 	default:
 		p.Uncertain = earlier // Direct and Tunnel depend on the number of the port

@@ -151,7 +151,8 @@ func (t *Top) Write(w io.Writer) error {
 	fmt.Fprintln(table, "SERVICE\tPORT\tCONNS/S\tPKTS/S IN\tPKTS/S OUT\tBYTES/S IN\tBYTES/S OUT\tNODES")
 	for _, p := range t.Ports {
 		if p.Delegated {
-			fmt.Fprintf(table, "%s\t%s\t-\t-\t-\t-\t-\tnot counted: ServiceProxy\n", printable.Line(p.Service), printable.Line(p.Frontend))
+			fmt.Fprintf(table, "%s\t%s\t-\t-\t-\t-\t-\tnot counted: ServiceProxy\n",
+				printable.Line(p.Service), printable.Line(p.Frontend))
 			continue
 		}
 		packets, bytes := model.Amount(p.PacketsOut), model.Amount(p.BytesOut)
