@@ -22,13 +22,15 @@ const (
 	nodePlain   = "n2" // has no Fairlead, and balances by kube-proxy
 	nodeHolder  = "n3" // holds all VIPs
 	nodeIdle    = "n4" // has a speaker, and nothing to do with VIPs
-	packetNodes = 4
+	nodeThird   = "n5" // is a standby, because three speakers never rest
+	packetNodes = 5
 
 	transparent = "transparent"
 )
 
 // The backends are the pods of the nodes, and one node itself.
-const farPod, plainPod, holderPod, idlePod, farHost = "pod-n1", "pod-n2", "pod-n3", "pod-n4", nodeFar
+const farPod, plainPod, holderPod, idlePod, standbyPod = "pod-n1", "pod-n2", "pod-n3", "pod-n4", "pod-n5"
+const farHost = nodeFar
 
 // portsIdle take the idle connections. A node can masquerade some 64,000 connections to one port.
 var portsIdle = []uint16{83, 84, 85}
@@ -38,6 +40,7 @@ type packetbed struct {
 	*testbed
 	pool string
 	ends map[string]addressPair // by pod
+	made int                    // Services for kube-proxy
 	// The last addresses that kube-proxy and the client got.
 	balanced, sources addressPair
 }
@@ -49,13 +52,13 @@ func newPacketbed(b *testing.B, s *scenario.Scenario) *packetbed {
 		balanced: parseAddresses("10.87.230.0", "fd87::230:0"), sources: parseAddresses("10.87.2.0", "fd87::2:0"),
 	}
 	c.removeFairlead(b, nodePlain)
-	c.pool = s.TemporaryPool(b, scenario.OnNodes(nodeHolder, nodeFar), func(spec *v1alpha1.VIPPoolSpec) {
+	c.pool = s.TemporaryPool(b, scenario.OnNodes(nodeHolder, nodeFar, nodeThird), func(spec *v1alpha1.VIPPoolSpec) {
 		spec.PreferredNodes = []v1alpha1.PreferredNodes{{Weight: 100, NodeSelector: *scenario.NodesNamed(nodeHolder)}}
 	})
 	listen := fmt.Sprintf("tcp:%d", portLines)
 	s.Serve(b, farHost, listen)
 	c.nodes, c.backends = []string{farHost}, []addressPair{c.addressesOf(b, farHost)}
-	for _, node := range []string{nodeFar, nodePlain, nodeHolder, nodeIdle} {
+	for _, node := range []string{nodeFar, nodePlain, nodeHolder, nodeIdle, nodeThird} {
 		name := "pod-" + node
 		_, err := s.AddPod(b.Context(), cluster.Pod{
 			Name: name, Node: node, Listen: []string{listen}, Labels: map[string]string{"app": name},
@@ -116,7 +119,8 @@ func (c *packetbed) serviceFor(b *testing.B, name, backend string, change func(*
 // byKubeProxy returns addresses that kube-proxy of the node without Fairlead balances.
 func (c *packetbed) byKubeProxy(b *testing.B, backend string) addressPair {
 	b.Helper()
-	service := c.serviceFor(b, "kube-proxy", backend, func(service *corev1.Service) {
+	c.made++
+	service := c.serviceFor(b, fmt.Sprint("kube-proxy-", c.made), backend, func(service *corev1.Service) {
 		service.Spec.LoadBalancerClass = new("example.com/none")
 	})
 	for family, last := range c.balanced {
@@ -149,6 +153,32 @@ func (c *packetbed) byVIP(b *testing.B, forwarding, backend string) (to addressP
 	}
 	c.awaitAnswers(b, to, forwarding != masquerade)
 	return to
+}
+
+// awaitUntracked waits until the connections to VIPs skip conntrack on the holder.
+func (c *packetbed) awaitUntracked(b *testing.B, to addressPair) {
+	b.Helper()
+	ctx := withTimeout(b.Context(), b)
+	for family, set := range []string{"untracked4", "untracked6"} {
+		must(b, scenario.Until(ctx, func() error {
+			_, err := c.Output(ctx, nodeHolder, "sh", "-c", fmt.Sprintf(
+				"nft get element inet fairlead %s { %s . 6 . %d } || { sleep 2; false; }", set, to[family], portClosed))
+			return err
+		}))
+	}
+}
+
+// awaitRest waits until the speaker that is no candidate has removed its rules.
+func (c *packetbed) awaitRest(b *testing.B) {
+	b.Helper()
+	ctx := withTimeout(b.Context(), b)
+	must(b, scenario.Until(ctx, func() error {
+		rules, err := c.Output(ctx, nodeIdle, "sh", "-c", "sleep 1; nft list table inet fairlead")
+		if strings.Contains(rules, "hook") {
+			return fmt.Errorf("node %s still has chains with hooks", nodeIdle)
+		}
+		return err
+	}))
 }
 
 // awaitAnswers waits until a backend answers. A backend that shall see the client must name it: Fairlead

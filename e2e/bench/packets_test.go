@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/netip"
@@ -9,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/lab/load"
 	"github.com/fairlead/fairlead/e2e/scenario"
 )
@@ -24,31 +26,37 @@ const (
 // and the refusal. The paths take turns with bursts of 64 connections, which last a millisecond or two. So
 // other programs spoil few rounds, and the median of the ratios within the rounds is reliable on a busy machine.
 //
-// The holder first has only a masquerading VIP. Then it has all kinds of VIPs, and a pod behind them, so
-// that its table has the rules for all of them. At last it has many idle connections.
+// The holder gets one kind of VIP after the other, and with each its table gets more rules. At last it has many
+// idle connections, and then no rules.
 func BenchmarkPackets(b *testing.B) {
 	s, ctx := connect(b)
 	if nodes, err := s.Nodes(ctx); err != nil || len(nodes) != packetNodes {
 		b.Skipf("needs %d nodes: run make bench-packets", packetNodes)
 	}
 	c := newPacketbed(b, s)
-	masquerading := []duel{
+	duels := []duel{
 		{masquerade, c.byVIP(b, masquerade, farPod), c.byKubeProxy(b, farPod)},
 		{"no-vip", c.ends[holderPod], c.ends[plainPod]},
+		{"no-vip-standby", c.ends[standbyPod], c.ends[plainPod]},
 		{"no-vip-no-candidate", c.ends[idlePod], c.ends[plainPod]},
 	}
-	c.compareBursts(b, "vips=masquerade", masquerading)
+	c.awaitRest(b)
+	c.compareBursts(b, "with="+masquerade, duels)
 	isolated, err := scenario.Isolated(b.Context(), s, nodeHolder)
 	if must(b, err); !isolated {
-		local := c.byKubeProxy(b, plainPod)
-		c.compareBursts(b, "vips=all", slices.Concat(masquerading, []duel{
-			{transparent, c.byVIP(b, transparent, farPod), masquerading[0].rival},
-			{"direct", c.byVIP(b, "direct", farHost), c.byKubeProxy(b, farHost)},
-			{"masquerade-own-pod", c.byVIP(b, masquerade, holderPod), local},
-			{"transparent-own-pod", c.byVIP(b, transparent, holderPod), local},
-		}))
+		for _, next := range []struct{ forwarding, backend string }{{"direct", farHost}, {transparent, farPod}} {
+			d := duel{next.forwarding, c.byVIP(b, next.forwarding, next.backend), c.byKubeProxy(b, next.backend)}
+			c.awaitUntracked(b, d.ours)
+			duels = append(duels, d)
+			c.compareBursts(b, "with="+d.name, duels)
+		}
+		duels = append(duels, duel{"masquerade-own-pod", c.byVIP(b, masquerade, holderPod), c.byKubeProxy(b, plainPod)})
+		c.compareBursts(b, "with=own-pod", duels)
 	}
-	b.Run(fmt.Sprintf("idle=%d", idleConnections), func(b *testing.B) { c.besideIdle(b, masquerading[0]) })
+	b.Run(fmt.Sprintf("idle=%d", idleConnections), func(b *testing.B) { c.besideIdle(b, duels[0]) })
+	if !isolated {
+		b.Run("rules=none", func(b *testing.B) { c.withIPVSAlone(b, duels[1]) })
+	}
 }
 
 // duel is a way through Fairlead, and the same way through kube-proxy or a node without Fairlead.
@@ -145,6 +153,19 @@ func medianRatio(ours, rival []float64) float64 {
 		ratios[i] = ours[i] / rival[i]
 	}
 	return median(ratios)
+}
+
+// withIPVSAlone measures a duel after the holder has lost its speaker and its rules. IPVS keeps its
+// connections, and looks up every packet that the node forwards.
+func (c *packetbed) withIPVSAlone(b *testing.B, d duel) {
+	must(b, c.Fault(b.Context(), cluster.KillSpeaker, nodeHolder))
+	b.Cleanup(func() { must(b, c.Fault(context.Background(), cluster.StartSpeaker, nodeHolder)) })
+	_, err := c.Output(b.Context(), nodeHolder, "nft", "delete table inet fairlead")
+	must(b, err)
+	for b.Loop() {
+		ours, rival := c.bursts(b, d, ipv4)
+		reportBursts(b, ours, rival)
+	}
 }
 
 // awaitFewConnections waits until the holder's IPVS has forgotten the connections of earlier bursts.
