@@ -42,6 +42,8 @@ type Table interface {
 	Take(from map[netip.Addr][]netip.Addr) error
 	Divert([]netip.Addr) error
 	Restart([]model.Frontend) error
+	Watched() (bool, error)
+	Translated(model.Shared) (map[netip.AddrPort]bool, error)
 }
 
 // Servers manages the node's IPVS services: see package ipvs.

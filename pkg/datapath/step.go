@@ -56,6 +56,7 @@ func (s *step) run(ctx context.Context) error {
 	s.withdraw(have)
 	s.updateReleases(have)
 	s.findObsolete()
+	s.skipConntrack()
 	if err := s.applyTable(ctx, s.transitionTable(have)); err != nil {
 		if s.refuseElements(ctx) {
 			return s.run(ctx)

@@ -35,6 +35,9 @@ type VIP struct {
 	Receivers []Receiver
 	// Delegated are the frontends whose connections the cluster's service proxy takes.
 	Delegated []Frontend
+	// OneWay are the TCP frontends whose clients outside the cluster all go to other hosts unchanged. No
+	// answer to them passes this node.
+	OneWay []Frontend
 	// SourceRanges restrict access to frontends. A frontend without a range is open to everybody.
 	SourceRanges []SourceRanges
 	// Barred are the restricted frontends that the node's own processes may not use.
@@ -80,6 +83,8 @@ type Shared struct {
 	PodLinks []string
 	// LoopLinks are the interfaces of pods, if Pods has the unspecified address.
 	LoopLinks []string
+	// Untracked are the frontends of OneWay whose clients outside the cluster skip conntrack.
+	Untracked []Frontend
 	// Guarded are the tunnel devices that no other program uses.
 	Guarded []string
 	// OtherTunnels says that other programs have tunnel devices which may take the packets for VIPs.

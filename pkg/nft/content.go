@@ -24,6 +24,7 @@ func partsOf(s model.NodeState) (parts []string) {
 		name   string
 		needed bool
 	}{
+		{"ranges", slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.SourceRanges) > 0 })},
 		{"tunnels", tunnels},
 		{"transparent", len(s.Carriers) > 0},
 		{"trial", tunnels || s.Wraps},
@@ -32,6 +33,7 @@ func partsOf(s model.NodeState) (parts []string) {
 		{"routed", s.Multipath},
 		{"loop", len(s.Pods) > 0},
 		{"relay", s.Relays},
+		{"untracked", len(s.Untracked) > 0},
 	} {
 		if part.needed {
 			parts = append(parts, part.name)

@@ -224,7 +224,7 @@ func appendShared(elements []element, s model.Shared) []element {
 				element{set: byFamily(pod, pairs4, pairs6), addr: pod, backend: origin})
 		}
 	}
-	return appendSizes(elements, s)
+	return appendSizes(appendUntracked(elements, s.Untracked), s)
 }
 
 // appendSizes adds the elements that limit the packets in tunnels. A segment leaves room for the longest

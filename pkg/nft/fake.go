@@ -181,6 +181,12 @@ func (f *Fake) Taken() map[netip.Addr][]netip.Addr {
 	return maps.Clone(f.taken)
 }
 
+// Watched behaves like Table.Watched on a node without a firewall.
+func (f *Fake) Watched() (bool, error) { return false, nil }
+
+// Translated behaves like Table.Translated on a node without connections.
+func (f *Fake) Translated(model.Shared) (map[netip.AddrPort]bool, error) { return nil, nil }
+
 // Divert records the VIPs.
 func (f *Fake) Divert(vips []netip.Addr) error {
 	f.mu.Lock()

@@ -89,6 +89,7 @@ var example = model.NodeState{VIPs: model.VIPs{{
 	Pods:      addrs("10.244.1.2", "fd00:1::2"),
 	Origins:   map[netip.Addr]netip.Addr{netip.MustParseAddr("10.244.1.2"): netip.MustParseAddr("10.244.1.1")},
 	Multipath: true, Relays: true, OtherTunnels: true, Sizes: model.Sizes{MTU6: 1450, Split: 1256},
+	Untracked: []model.Frontend{web6},
 }}
 
 func translation(vip, backend string, proto model.Protocol, source model.Source) model.Translation {
@@ -123,8 +124,8 @@ func TestSyncWritesTheSets(t *testing.T) {
 		fmt.Sprint("outside4 10.0.0.100 6 80 : ", web4.Outside().Mark),
 		fmt.Sprint("outside6 fd00::100 6 80 : ", web6.Outside().Mark),
 		"pairs4 10.244.1.2 10.244.1.1",
-		"part base", "part hooks",
 		"part loop", "part transparent", "part tunnels", "part trial", "part beside", "part oversize", "part relay", "part routed",
+		"untracked6 fd00::100 6 80", "part untracked", "part base", "part ranges", "part hooks",
 		"onesided4 10.0.0.100 17 53", "onesided4 10.0.0.100 6 80", "onesided6 fd00::100 6 80",
 		"segments 2 0 : size 1420", "segments 10 0 : size 1350", "fitting 4.216.0.0", "fitting 4.224.0.0",
 		"podlinks cali1", "pods4 10.244.1.2", "pods6 fd00:1::2",

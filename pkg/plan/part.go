@@ -154,6 +154,7 @@ func orderLists(vip *model.VIP) {
 	vip.SourceRanges = ordered(vip.SourceRanges,
 		func(a, b model.SourceRanges) int { return a.Frontend.Compare(b.Frontend) })
 	vip.Delegated = ordered(vip.Delegated, model.Frontend.Compare)
+	vip.OneWay = ordered(vip.OneWay, model.Frontend.Compare)
 	vip.Barred = ordered(vip.Barred, model.Frontend.Compare)
 	vip.Relayed = ordered(vip.Relayed, func(a, b model.Relayed) int { return a.Compare(b.Frontend) })
 	vip.Translations = ordered(vip.Translations, model.Translation.Compare)

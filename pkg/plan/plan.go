@@ -178,6 +178,7 @@ type frontendPlan struct {
 	relayed      model.Relayed   // has no header unless clients go to the relay
 	translations []model.Translation
 	showsClient  bool         // some backends see the client
+	oneWay       []string     // the uplinks, if no answer to their clients passes this node
 	pods         []netip.Addr // of this node
 	places       []place
 	ranges       []model.SourceRanges // empty: every client may connect
@@ -237,6 +238,9 @@ func (f frontendPlan) addTo(p *Part) {
 	p.shared.Wraps = p.shared.Wraps || f.wraps
 	if f.transparent != nil {
 		f.transparent.addTo(p)
+	}
+	if len(f.oneWay) > 0 {
+		state.OneWay, p.shared.Uplinks = append(state.OneWay, f.server.Frontend), append(p.shared.Uplinks, f.oneWay...)
 	}
 	state.Translations = append(state.Translations, f.translations...)
 	p.showsClient = p.showsClient || f.showsClient
@@ -308,6 +312,7 @@ func (s *Snapshot) planFrontend(
 	if s.lean {
 		out.keepOwn(s, members)
 	}
+	out.findOneWay(s)
 	out.pods = s.ownPods(frontend, members, out.server.Backends)
 	out.bypassProblem = out.policyProblem(s, members)
 	return out, nil

@@ -23,7 +23,8 @@ func (s *Snapshot) ownPods(
 		return nil
 	}
 	byHand := func(slice *discoveryv1.EndpointSlice) bool { return !isTrusted(slice) }
-	if len(backends) > 0 && slices.ContainsFunc(s.Slices(serviceOf(frontend)), byHand) {
+	masqueraded := func(b model.Backend) bool { return b.Forwarding == model.Masquerade }
+	if slices.ContainsFunc(backends, masqueraded) && slices.ContainsFunc(s.Slices(serviceOf(frontend)), byHand) {
 		pods = append(pods, unspecified(backends[0].Addr.Addr().Is4()))
 	}
 	for _, m := range members {

@@ -142,6 +142,9 @@ func (s *Speaker) watchKernel(ctx context.Context) {
 // resync compares the whole kernel state with the plan. The slow reads happen outside the main
 // loop, so that no takeover has to wait.
 func (s *Speaker) resync(ctx context.Context) {
+	if err := s.datapath.Untrack(); err != nil {
+		klog.FromContext(ctx).Error(err, "All connections to VIPs pass conntrack")
+	}
 	s.datapath.Doubt(datapath.LayerAddresses)
 	s.interfacesChanged.Store(true)
 	s.readPlugin(ctx)

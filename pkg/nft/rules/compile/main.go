@@ -26,8 +26,11 @@ const version = "v1.0.6"
 
 // tables names the texts of each table. The rules of a chain come in the order of the texts.
 var tables = map[string][]string{
-	"fairlead": {"base", "tunnels", "transparent", "trial", "beside", "oversize", "routed", "loop", "relay", "hooks"},
-	"outside":  {"outside"},
+	"fairlead": {
+		"base", "ranges", "tunnels", "transparent", "trial", "beside", "oversize", "routed", "loop", "relay",
+		"untracked", "hooks",
+	},
+	"outside": {"outside"},
 }
 
 func main() {
