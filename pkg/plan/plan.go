@@ -278,15 +278,7 @@ func (s *Snapshot) planFrontend(
 		ranges: ranges, barred: barred, routed: s.Routed[vip], dummyProblem: s.dummyProblem(frontend),
 	}
 	members, out.limitProblem = limited(members, ports, scheduler)
-	check, wanted, err := checkOf(frontend)
-	out.checkProblem = err
-	if wanted {
-		port := uint16(frontend.HealthCheck.Port)
-		check = spread(check, port != 0, members, ports)
-		if out.checked = s.checkedBackends(members, check, port); s.lean {
-			out.checked = s.ownChecks(frontend, members, out.checked)
-		}
-	}
+	out.planChecks(s, frontend, members, ports)
 	if err := out.chooseBackends(s, frontend, members, placesFor(ports, scheduler)); err != nil {
 		return frontendPlan{}, err
 	}
@@ -316,6 +308,19 @@ func (s *Snapshot) planFrontend(
 	out.pods = s.ownPods(frontend, members, out.server.Backends)
 	out.bypassProblem = out.policyProblem(s, members)
 	return out, nil
+}
+
+// planChecks decides which backends this node checks.
+func (f *frontendPlan) planChecks(s *Snapshot, frontend *v1alpha1.Frontend, members []member, ports int) {
+	check, wanted, err := checkOf(frontend)
+	f.checkProblem = err
+	if wanted {
+		port := uint16(frontend.HealthCheck.Port)
+		check = spread(check, port != 0, members, ports)
+		if f.checked = s.checkedBackends(members, check, port); s.lean {
+			f.checked = s.ownChecks(frontend, members, f.checked)
+		}
+	}
 }
 
 // sourceRanges returns the ranges of the frontend's family, or none if every client may connect.
