@@ -74,6 +74,9 @@ func (e *Elector) HeardAnnouncement(vip, mac string) {
 // Busy is false, because an Elector sends no requests to an API server.
 func (e *Elector) Busy() bool { return false }
 
+// Claims returns nothing, because the elector itself asks on the LAN before it takes a VIP.
+func (e *Elector) Claims() []string { return nil }
+
 // HandOverAll moves all VIPs to peers. The handover is complete when Status holds no VIP. A VIP
 // without a possible successor stays.
 func (e *Elector) HandOverAll() { e.update(func(election.Instant) { e.state.stopping = true }) }

@@ -145,7 +145,7 @@ func (c *conflicts) admit(vips []*v1alpha1.VIP, bindings []model.Binding) ([]mod
 	ask := false
 	for _, b := range bindings {
 		state := c.addresses[b.Addr]
-		if state.binding != b { // the VIP moved to another interface, with other hosts
+		if state.claimedAt = (time.Time{}); state.binding != b { // the VIP moved to another interface, with other hosts
 			state.binding, state.probing, state.nextProbe = b, false, time.Time{}
 		}
 		if state.free {
@@ -171,7 +171,7 @@ func (c *conflicts) dropUnwanted(wanted []model.Binding) {
 		return
 	}
 	for addr, state := range c.addresses {
-		if model.Binds(wanted, addr) {
+		if model.Binds(wanted, addr) || state.isClaim() {
 			continue
 		}
 		if state.free {
@@ -197,8 +197,9 @@ func (c *conflicts) newAddresses(
 ) (map[netip.Addr]*contested, error) {
 	added := map[netip.Addr]*contested{}
 	c.mu.Lock()
+	c.dropOldClaims(time.Now())
 	for _, b := range bindings {
-		if c.addresses[b.Addr] == nil {
+		if state := c.addresses[b.Addr]; state == nil || state.isClaim() && state.binding != b {
 			added[b.Addr] = &contested{binding: b, rivals: map[string]*rival{}}
 		}
 	}
@@ -257,7 +258,7 @@ func (c *conflicts) dueProbes(now time.Time) (due []model.Binding) {
 	defer c.mu.Unlock()
 	for _, state := range c.addresses {
 		if !state.free && !state.probing && !state.nextProbe.IsZero() &&
-			!state.nextProbe.After(now) {
+			!state.nextProbe.After(now) && (!state.isClaim() || now.Sub(state.claimedAt) < claimLasts) {
 			state.probing = true
 			due = append(due, state.binding)
 		}

@@ -27,6 +27,7 @@ const (
 type contested struct {
 	binding      model.Binding
 	vip          *v1alpha1.VIP
+	claimedAt    time.Time         // when the node began to acquire the VIP; zero after it has got the VIP
 	free         bool              // this node may bind the address
 	foundFree    time.Time         // when a probe found the address free; zero: never probed
 	probing      bool              // a probe is running
@@ -66,7 +67,7 @@ func (c *conflicts) findings() (all map[netip.Addr]reason.Finding) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for addr, state := range c.addresses {
-		if len(state.rivals) > 0 {
+		if len(state.rivals) > 0 && !state.isClaim() {
 			if all == nil {
 				all = map[netip.Addr]reason.Finding{}
 			}

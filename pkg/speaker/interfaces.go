@@ -38,6 +38,8 @@ type Elector interface {
 	Status() election.Status
 	// SetVIPs passes the existing VIPs, with the Status from which the caller derived them.
 	SetVIPs(vips []election.VIP, from election.Status)
+	// Claims names the new VIPs that the node tries to acquire now, and that the speaker must probe.
+	Claims() []string
 	// SetInfo passes facts about this node for the other speakers.
 	SetInfo(info election.Info)
 	// SetBound passes the names of the bound VIPs.

@@ -39,3 +39,5 @@ func newMember(
 type idle struct{ Elector }
 
 func (idle) Busy() bool { return false }
+
+func (idle) Claims() []string { return nil }

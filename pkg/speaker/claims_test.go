@@ -1,0 +1,56 @@
+package speaker
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestProbeOfAClaimCountsOnlyWhileItIsFresh(t *testing.T) {
+	for wait, want := range map[time.Duration]int{claimLasts / 2: 1, claimLasts: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newLAN(t)
+			l.claim(l.vips[0], both[0])
+			if admitted, err := l.admit(l.vips, nil); err != nil || len(admitted) != 0 {
+				t.Fatalf("a node that holds nothing admitted %v, error %v", admitted, err)
+			}
+			later(wait)
+			if probed := l.kernel.announcer.Probed(); !slices.Equal(probed, both[:1]) {
+				t.Fatalf("probed %v, want the claimed VIP", probed)
+			}
+			if admitted, err := l.admit(l.vips, both[:1]); err != nil || len(admitted) != want {
+				t.Errorf("%v after the claim admitted %v, error %v", wait, admitted, err)
+			}
+		})
+	}
+}
+
+func TestClaimedAddressInUseIsNotBound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLAN(t)
+		l.kernel.announcer.Use(sighting(vip4, strangeMAC))
+		l.claim(l.vips[0], both[0])
+		synctest.Wait()
+		if found := l.findings(); len(found) != 0 {
+			t.Errorf("a node that holds nothing reports %v", found)
+		}
+		l.admits(vip6)
+		if text, refused := l.message(vip4); !refused {
+			t.Errorf("the holder does not report the other host: %q", text)
+		}
+	})
+}
+
+func TestProbeOfAClaimCountsOnlyOnItsInterface(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLAN(t)
+		elsewhere := both[0]
+		elsewhere.Interface = "eth1"
+		l.claim(l.vips[0], elsewhere)
+		synctest.Wait()
+		if admitted, err := l.admit(l.vips, both[:1]); err != nil || len(admitted) != 0 {
+			t.Errorf("admitted %v, error %v", admitted, err)
+		}
+	})
+}
