@@ -11,10 +11,10 @@ import (
 
 // localPods is what the kernel last said about the pods of this node.
 type localPods struct {
-	wanted   []netip.Addr // the argument of the last Loop
-	loop     model.Loop
-	bypass   error // why the loop lacks some of the wanted pods
-	accepted bool  // the kernel knows the rules of the loop
+	wanted  []netip.Addr // the argument of the last Loop
+	loop    model.Loop
+	bypass  error // why the loop lacks some of the wanted pods
+	refused bool  // the kernel did not know the rules of the loop
 
 	links      []string
 	linksKnown bool
@@ -69,11 +69,11 @@ func (s *step) podLinks(needed bool) []string {
 
 func (s *step) makeLoop(ctx context.Context, pods []netip.Addr) (model.Loop, error) {
 	var refused error
-	if len(pods) > 0 && !s.localPods.accepted {
+	if len(pods) > 0 && s.localPods.refused {
 		if refused = CheckLoop(ctx, s.kernel.Table); refused != nil {
 			pods = nil
 		}
-		s.localPods.accepted = refused == nil
+		s.localPods.refused = refused != nil
 	}
 	loop, made, err := s.kernel.Addresses.Loop(pods)
 	if s.outcome.Writes += made; made > 0 && len(loop.Pods) > 0 {
@@ -86,6 +86,18 @@ func (s *step) makeLoop(ctx context.Context, pods []netip.Addr) (model.Loop, err
 		return loop, refused
 	}
 	return loop, err
+}
+
+// refuseLoop runs after a failed write of the nftables table, and reports whether the rules of the loop
+// are the cause. A check before the first write would delay the first pod of every node.
+func (s *step) refuseLoop(ctx context.Context) bool {
+	known := &s.localPods
+	if len(s.want.Pods) == 0 || known.refused || CheckLoop(ctx, s.kernel.Table) == nil ||
+		s.kernel.Table.Check(ctx, model.NodeState{}) != nil {
+		return false
+	}
+	known.refused, known.wanted = true, nil
+	return true
 }
 
 // CheckLoop reports an error if the kernel refuses the rules of the loop: see model.LoopOut.

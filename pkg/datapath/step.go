@@ -58,7 +58,7 @@ func (s *step) run(ctx context.Context) error {
 	s.findObsolete()
 	s.skipConntrack()
 	if err := s.applyTable(ctx, s.transitionTable(have)); err != nil {
-		if s.refuseElements(ctx) {
+		if s.refuseLoop(ctx) || s.refuseElements(ctx) {
 			return s.run(ctx)
 		}
 		s.keepBound(have)
