@@ -4,10 +4,13 @@ import (
 	"context"
 	"encoding/binary"
 	"math"
+	"net/netip"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/mdlayher/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 )
@@ -16,6 +19,9 @@ const (
 	// settle is the time for which Watch collects changes before it calls notify. A link that comes
 	// up sends several changes in a row.
 	settle = 20 * time.Millisecond
+	// settleOwn is the same for changes that are probably Fairlead's own. Reading everything again
+	// would delay the VIP for which Fairlead made them.
+	settleOwn = 500 * time.Millisecond
 	// resubscribeAfter is the delay before Watch subscribes again after a lost or failed
 	// subscription. Until then Watch calls notify at the same interval. A caller that lists the
 	// interfaces on every call thus notices changes in time.
@@ -55,21 +61,52 @@ func watchOnce(ctx context.Context, notify func()) {
 		return
 	}
 	notify()
-	for {
-		if err = conn.SetReadDeadline(time.Time{}); err == nil {
-			_, err = conn.Receive()
-		}
-		if err != nil {
+	for due := (time.Time{}); conn.SetReadDeadline(due) == nil; {
+		messages, err := conn.Receive()
+		if os.IsTimeout(err) {
+			due = time.Time{}
+			notify()
+		} else if err != nil {
 			return
 		}
-		for err = conn.SetReadDeadline(time.Now().Add(settle)); err == nil; {
-			_, err = conn.Receive()
+		for _, m := range messages {
+			at := time.Now().Add(settle)
+			if looksLikeOwnWork(m) {
+				at = time.Now().Add(settleOwn)
+			}
+			if due.IsZero() || at.Before(due) {
+				due = at
+			}
 		}
-		if !os.IsTimeout(err) {
-			return
-		}
-		notify()
 	}
+}
+
+// looksLikeOwnWork reports whether a change is one that Fairlead makes for the first VIP: one of its
+// devices comes or comes up, or the node gets a routing rule or a link-local address.
+func looksLikeOwnWork(m netlink.Message) bool {
+	switch kind := m.Header.Type; {
+	case kind == unix.RTM_NEWADDR && len(m.Data) >= unix.SizeofIfAddrmsg:
+		addr, _ := netip.AddrFromSlice(attributeOf(m.Data[unix.SizeofIfAddrmsg:], unix.IFA_ADDRESS))
+		return addr.IsLinkLocalUnicast()
+	case kind == unix.RTM_NEWLINK && len(m.Data) >= unix.SizeofIfInfomsg:
+		name := unix.ByteSliceToString(attributeOf(m.Data[unix.SizeofIfInfomsg:], unix.IFLA_IFNAME))
+		link := nl.DeserializeIfInfomsg(m.Data)
+		wentDown := link.Change != math.MaxUint32 && link.Change&^link.Flags&unix.IFF_UP != 0
+		return !wentDown && (isOurs(name) || slices.Contains(tunnelNames, name))
+	default:
+		return kind == unix.RTM_NEWRULE
+	}
+}
+
+// attributeOf returns the value of an attribute, or nil.
+func attributeOf(attributes []byte, kind uint16) []byte {
+	decoder, err := netlink.NewAttributeDecoder(attributes)
+	for err == nil && decoder.Next() {
+		if decoder.Type() == kind {
+			return decoder.Bytes()
+		}
+	}
+	return nil
 }
 
 // withoutRefreshes makes the kernel keep refreshes of VIPs to itself: see looksBound. There may be
