@@ -30,6 +30,9 @@ const (
 	// tryEvery is the pause between two trials of a node with backends. A node without backends tries
 	// every idleEvery, so that the first backend finds a result.
 	tryEvery, idleEvery = 2 * time.Second, 30 * time.Second
+	// idleFirst is the pause before the first trial of a node without backends. The nodes are still
+	// programming the VIP that needs the tunnels, and a partner without the VIP sends nothing.
+	idleFirst = 500 * time.Millisecond
 	// hurryEvery is the pause while a family has no result, or its partners are silent.
 	hurryEvery = 100 * time.Millisecond
 )
@@ -154,11 +157,14 @@ func (t *Trials) follow(ctx context.Context, is6 bool) {
 	defer splitter.stop()
 	for ctx.Err() == nil {
 		w := t.work.Load()
-		if end, served := w.end(is6), w.hasBackends(is6); end != f.end || served && !f.served ||
-			!time.Now().Before(f.due) {
-			if end != f.end {
-				f = &family{end: end}
+		end, served := w.end(is6), w.hasBackends(is6)
+		if end != f.end {
+			waits := end.IsValid() && !f.end.IsValid()
+			if f = (&family{end: end}); waits {
+				f.due = time.Now().Add(idleFirst)
 			}
+		}
+		if served && !f.served || !time.Now().Before(f.due) {
 			pause := idleEvery
 			if end.IsValid() && !t.try(ctx, w, f) {
 				pause = hurryEvery

@@ -67,6 +67,28 @@ func TestNoTunnelIsOpenBeforeItsTrial(t *testing.T) {
 	})
 }
 
+func TestOnlyANodeWithoutBackendsWaitsWithItsFirstTrial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t, 3, 1, 1, faults{})
+		for _, name := range []string{"n002", "n003"} {
+			n.nodes[name].Set(model.NodeState{}, view{n, name})
+		}
+		time.Sleep(tryEvery)
+		served := n.nodes["n001"].work.Load().NodeState
+		served.Wrapped = addressesOf("n002")
+		n.nodes["n002"].Set(served, view{n, "n002"})
+		n.nodes["n003"].Set(model.NodeState{Shared: model.Shared{Wrapped: addressesOf("n003")}}, view{n, "n003"})
+		time.Sleep(hurryEvery)
+		if !n.nodes["n002"].Result().Tried4 || n.nodes["n003"].Result().Tried4 {
+			t.Errorf("results with a backend %+v, and without %+v", n.nodes["n002"].Result(), n.nodes["n003"].Result())
+		}
+		time.Sleep(idleFirst)
+		if !n.nodes["n003"].Result().Tried4 {
+			t.Error("the node without backends makes no trial")
+		}
+	})
+}
+
 func TestSlowNodesAndLostPacketsCloseNoTunnel(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for name, fault := range map[string]faults{
