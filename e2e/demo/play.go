@@ -88,6 +88,9 @@ func (p *clusterDemo) addPods(ctx context.Context) error {
 }
 
 func (p *clusterDemo) createService(ctx context.Context) error {
+	if err := awaitResource(ctx); err != nil {
+		return err
+	}
 	probe, err := p.Probe(ctx, "client", cluster.ProbeOptions{}, scenario.URLs(expected)...)
 	if err != nil {
 		return err
@@ -124,6 +127,25 @@ func (p *clusterDemo) createService(ctx context.Context) error {
 		return fmt.Errorf("the Service has addresses %v, not %v", p.vips, expected)
 	}
 	return p.story.kubectl(ctx, "get", "service", "web")
+}
+
+// newResource is how long after the installation of a CRD the API server delays the creation of each
+// object, by another 2 s (apiextensions-apiserver, customresource_handler.go, justCreated).
+const newResource = 2 * time.Second
+
+// awaitResource waits until the API server creates VIPs without a delay.
+func awaitResource(ctx context.Context) error {
+	text, err := kubectl(ctx, "", "get", "crd", "vips."+v1alpha1.GroupName, "-o",
+		`jsonpath={.status.conditions[?(@.type=="Established")].lastTransitionTime}`)
+	if err != nil {
+		return err
+	}
+	established, err := time.Parse(time.RFC3339, text)
+	if err != nil {
+		return fmt.Errorf("the CRD of VIPs is not established: %w", err)
+	}
+	time.Sleep(time.Until(established.Add(newResource)))
+	return nil
 }
 
 // firstAnswers waits until every URL of a probe has answered.
