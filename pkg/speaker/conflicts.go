@@ -52,6 +52,8 @@ type conflicts struct {
 	notify  func()
 	holders func(vip string) []string // the holder and the last holder of a VIP
 	wakeUp  chan struct{}             // buffered: a probe is due
+	// foundFree has an element after a probe has found an address free.
+	foundFree chan struct{}
 
 	mu         sync.Mutex
 	addresses  map[netip.Addr]*contested
@@ -64,7 +66,7 @@ type conflicts struct {
 func newConflicts(config Config, notify func()) *conflicts {
 	return &conflicts{
 		config: config, notify: notify, holders: func(string) []string { return nil },
-		wakeUp: make(chan struct{}, 1), addresses: map[netip.Addr]*contested{},
+		wakeUp: make(chan struct{}, 1), foundFree: make(chan struct{}, 1), addresses: map[netip.Addr]*contested{},
 		nodes: map[string][]string{}, renewed: map[string]time.Time{},
 		releasedAt: map[netip.Addr]time.Time{},
 	}
@@ -296,6 +298,7 @@ func (c *conflicts) probe(ctx context.Context, bindings []model.Binding) {
 			continue
 		}
 		state.free, state.foundFree = true, time.Now()
+		wake(c.foundFree)
 		for mac := range state.rivals {
 			c.removeRival(state, mac)
 		}
