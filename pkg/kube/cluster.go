@@ -12,7 +12,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
@@ -23,15 +22,6 @@ import (
 	"github.com/fairlead/fairlead/pkg/generated/informers/externalversions"
 	"github.com/fairlead/fairlead/pkg/source"
 )
-
-// StripManagedFields removes the managed fields. Only server-side apply needs them, and they are
-// about half of a small object.
-func StripManagedFields(object any) (any, error) {
-	if accessor, err := meta.Accessor(object); err == nil {
-		accessor.SetManagedFields(nil)
-	}
-	return object, nil
-}
 
 // Cluster watches the objects that a speaker needs: VIPs, EndpointSlices and Nodes. It also writes
 // the status of VIPs. Callers must not modify the returned objects.
@@ -221,27 +211,6 @@ func serviceOf(slice *discoveryv1.EndpointSlice) types.NamespacedName {
 	return types.NamespacedName{
 		Namespace: slice.Namespace, Name: slice.Labels[discoveryv1.LabelServiceName],
 	}
-}
-
-// stripUnusedFields removes fields that a speaker does not read. Images of Nodes and targets of
-// endpoints would need a lot of memory.
-func stripUnusedFields(object any) (any, error) {
-	switch object := object.(type) {
-	case *corev1.Node:
-		object.Annotations = nil
-		object.Spec = corev1.NodeSpec{
-			Unschedulable: object.Spec.Unschedulable, PodCIDRs: object.Spec.PodCIDRs,
-		}
-		object.Status = corev1.NodeStatus{
-			Conditions: object.Status.Conditions, Addresses: object.Status.Addresses,
-		}
-	case *discoveryv1.EndpointSlice:
-		object.Annotations = nil
-		for i := range object.Endpoints {
-			object.Endpoints[i].TargetRef, object.Endpoints[i].Hints = nil, nil
-		}
-	}
-	return StripManagedFields(object)
 }
 
 // isRelevant reports whether an update can affect a speaker. Most updates cannot, because the

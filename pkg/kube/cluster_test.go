@@ -21,7 +21,7 @@ func node(change ...func(*corev1.Node)) *corev1.Node {
 		},
 		Status: corev1.NodeStatus{
 			Conditions: []corev1.NodeCondition{{
-				Type: corev1.NodeReady, Status: corev1.ConditionTrue,
+				Type: corev1.NodeReady, Status: corev1.ConditionTrue, Message: "kubelet is posting ready status",
 			}},
 			Addresses: []corev1.NodeAddress{
 				{Type: corev1.NodeHostName, Address: "192.0.2.99"},
@@ -50,7 +50,7 @@ func TestNodesKeepOnlyFieldsThatASpeakerReads(t *testing.T) {
 	if !NodeReady(n) || n.Labels["rack"] != "1" {
 		t.Error("the condition or the labels were removed")
 	}
-	if n.Annotations != nil || n.Status.Images != nil {
+	if n.Annotations != nil || n.Status.Images != nil || n.Status.Conditions[0].Message != "" {
 		t.Error("unused fields were kept")
 	}
 }

@@ -1,0 +1,55 @@
+package kube
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// StripManagedFields removes the managed fields. Only server-side apply needs them, and they are
+// about half of a small object.
+func StripManagedFields(object any) (any, error) {
+	if accessor, err := meta.Accessor(object); err == nil {
+		accessor.SetManagedFields(nil)
+	}
+	return object, nil
+}
+
+// stripUnusedFields removes fields that a speaker does not read. Every node has all Nodes and all
+// EndpointSlices in its memory.
+func stripUnusedFields(object any) (any, error) {
+	switch object := object.(type) {
+	case *corev1.Node:
+		stripNode(object)
+	case *discoveryv1.EndpointSlice:
+		stripSlice(object)
+	}
+	return StripManagedFields(object)
+}
+
+func identity(of *metav1.ObjectMeta) metav1.ObjectMeta {
+	return metav1.ObjectMeta{
+		Name: of.Name, Namespace: of.Namespace, UID: of.UID, ResourceVersion: of.ResourceVersion, Labels: of.Labels,
+	}
+}
+
+func stripNode(node *corev1.Node) {
+	var conditions []corev1.NodeCondition
+	if NodeReady(node) {
+		conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
+	}
+	node.ObjectMeta = identity(&node.ObjectMeta)
+	node.Spec = corev1.NodeSpec{Unschedulable: node.Spec.Unschedulable, PodCIDRs: node.Spec.PodCIDRs}
+	node.Status = corev1.NodeStatus{Conditions: conditions, Addresses: node.Status.Addresses}
+}
+
+func stripSlice(slice *discoveryv1.EndpointSlice) {
+	slice.ObjectMeta = identity(&slice.ObjectMeta)
+	slice.Endpoints = slices.Clone(slice.Endpoints) // the decoder leaves up to half of the list empty
+	for i, e := range slice.Endpoints {
+		slice.Endpoints[i] = discoveryv1.Endpoint{Addresses: e.Addresses, Conditions: e.Conditions, NodeName: e.NodeName}
+	}
+}
