@@ -41,6 +41,7 @@ type State struct {
 	// successorHeard is when the node first heard the successor announce a VIP, by VIP.
 	successorHeard map[string]Instant
 	peerInfos      map[string]Info
+	reported       map[string]Info    // a copy of peerInfos that nobody changes; nil: outdated
 	renewalsSeen   map[string]Instant // of peers, by node
 
 	leases          map[string]*coordinationv1.Lease // the newest known versions, by name

@@ -28,7 +28,7 @@ type Status struct {
 	// Speakers are the infos of all living speakers by node, including this speaker.
 	Speakers map[string]Info
 	// Reported are the last infos of all speakers by node. The speaker may be dead: the node keeps
-	// its addresses, and its kernel unwraps packets without the speaker.
+	// its addresses, and its kernel unwraps packets without the speaker. The caller must not change the map.
 	Reported map[string]Info
 	// SilentFor is how long each peer gave no sign of life: no renewal, and no answer to a peer.
 	// Dead speakers are included, except for speakers that were already dead when this speaker
@@ -44,9 +44,14 @@ type Status struct {
 // Status returns the outcome of the election as of now.
 func (s *State) Status(now Instant) Status {
 	status := s.status
-	status.Speakers, status.Reported = map[string]Info{}, maps.Clone(s.peerInfos)
-	for node, info := range s.peerInfos {
-		if s.aliveNodes[node] {
+	if s.reported == nil {
+		s.reported = maps.Clone(s.peerInfos)
+	}
+	if status.Speakers, status.Reported = map[string]Info{}, s.reported; !s.view.Registered || s.rest.rests {
+		status.Reported = maps.Clone(s.reported) // it gets more entries below
+	}
+	for node, alive := range s.aliveNodes {
+		if info, known := s.peerInfos[node]; alive && known {
 			status.Speakers[node] = info
 		}
 	}
