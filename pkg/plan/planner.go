@@ -59,7 +59,10 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 	}
 	nodeChanged := !reflect.DeepEqual(p.node, node)
 	machinesChanged := !reflect.DeepEqual(p.machines, snapshot.Machines)
-	waysChanged := machinesChanged && !slices.EqualFunc(p.machines, snapshot.Machines, sameWays)
+	var moved moves
+	if machinesChanged {
+		moved = movesBetween(p.machines, snapshot.Machines, snapshot.Node)
+	}
 	heldChanged := !reflect.DeepEqual(p.held, snapshot.Held) ||
 		!reflect.DeepEqual(p.routed, snapshot.Routed)
 	changedTargets := changedTargets(p.down, snapshot.Down)
@@ -82,7 +85,7 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 		return snapshot.Previous.Find(addr)
 	}
 	parts := p.parts.update(snapshot.VIPs, func(in *inputs, vip *v1alpha1.VIP, last *Part) bool {
-		return !nodeChanged && (!waysChanged || !in.usesMachines) && (!machinesChanged || !in.choosesNodes) &&
+		return !nodeChanged && !moved.affect(in, last) && (!machinesChanged || !in.choosesNodes) &&
 			(!heldChanged || in.held == snapshot.Held[vip.Name] &&
 				in.routed == snapshot.Routed[vip.Name]) &&
 			(!leanChanged || in.lean == snapshot.isLean(vip)) &&
@@ -92,13 +95,13 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 		return planVIP(&snapshot, vip, previous(vip, last), last)
 	})
 
-	if waysChanged || nodeChanged || !model.Same(p.result.Parts, parts) {
+	if moved.any() || nodeChanged || !model.Same(p.result.Parts, parts) {
 		parts = p.settleDisputes(snapshot, parts)
 		sameVIP := func(a, b *Part) bool { return a == b || a.VIP == b.VIP && a.address() == b.address() }
 		if !slices.EqualFunc(p.result.Parts, parts, sameVIP) {
 			p.order = byAddress(parts)
 		}
-		p.result = p.result.with(&snapshot, waysChanged || nodeChanged, parts, p.order)
+		p.result = p.result.with(&snapshot, moved.any() || nodeChanged, parts, p.order)
 	}
 	return p.result
 }

@@ -20,8 +20,10 @@ func (s *Snapshot) wholeNodes(ranges []netip.Prefix) (more []netip.Prefix, admit
 			return r.Bits() <= network.Bits() && r.Contains(network.Addr())
 		})
 	}
-	for _, machine := range s.Machines {
-		var networks []netip.Prefix
+	var networks []netip.Prefix
+	for i := range s.Machines {
+		machine := &s.Machines[i]
+		networks = networks[:0]
 		for _, addr := range machine.Addresses {
 			networks = append(networks, netip.PrefixFrom(addr, addr.BitLen()))
 		}
