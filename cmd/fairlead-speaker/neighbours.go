@@ -6,7 +6,6 @@ import (
 	"net/netip"
 
 	"github.com/prometheus/client_golang/prometheus"
-	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/cmd/internal/node"
 	"github.com/fairlead/fairlead/pkg/datapath"
@@ -29,7 +28,7 @@ func connect(
 	}
 	peers := neighbours.New(neighbours.Config{
 		Node: config.Node, Port: config.GossipPort, Clock: settings.Clock,
-		Addresses: func() map[string]netip.Addr { return peerAddresses(cluster.Nodes(), config.Node) },
+		Addresses: func() map[string]netip.Addr { return kube.PeerAddresses(cluster.Nodes(), config.Node) },
 		News:      func(peer string) election.News { return (*elector).News(peer) },
 		Asked:     func() { (*elector).CheckAPI() },
 		Notify:    func() { (*elector).Decide() },
@@ -63,25 +62,4 @@ func newSigns(
 	return speaker.NewSigns(speaker.SignsConfig{
 		Port: config.GossipPort, Reach: peers.Reach, Status: elector.Status, Clock: election.BootTime, Notify: notify,
 	}, registry)
-}
-
-// peerAddresses returns an address for each node, in the family of the first address of node self.
-// Nodes without an address in the family are left out.
-func peerAddresses(nodes []*corev1.Node, self string) map[string]netip.Addr {
-	var own netip.Addr
-	for _, node := range nodes {
-		if addresses := kube.NodeAddresses(node); node.Name == self && len(addresses) > 0 {
-			own = addresses[0]
-		}
-	}
-	out := make(map[string]netip.Addr, len(nodes))
-	for _, node := range nodes {
-		for _, addr := range kube.NodeAddresses(node) {
-			if own.IsValid() && addr.Is4() == own.Is4() {
-				out[node.Name] = addr
-				break
-			}
-		}
-	}
-	return out
 }

@@ -4,7 +4,6 @@ package bench
 
 import (
 	"context"
-	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -53,20 +52,25 @@ func BenchmarkFirstAnswer(b *testing.B) {
 	for b.Loop() {
 		var took []time.Duration
 		for range 50 {
-			took = append(took, measureFirstAnswer(b, s, []netip.Addr{v4, v6}))
+			took = append(took, timeFirstAnswer(b, s, "first", v4, v6))
+			must(b, s.Core.CoreV1().Services(scenario.Namespace).Delete(ctx, "first", metav1.DeleteOptions{}))
+			must(b, s.Gone(withTimeout(ctx, b), v4, v6))
 			v4, v6 = v4.Next(), v6.Next()
 		}
 		reportDurations(b, took)
 	}
 }
 
-func measureFirstAnswer(b *testing.B, s *scenario.Scenario, addresses []netip.Addr) time.Duration {
+// timeFirstAnswer creates a Service for the pods "first", and returns the time until all its addresses answer.
+func timeFirstAnswer(b *testing.B, s *scenario.Scenario, name string, addresses ...netip.Addr) time.Duration {
 	b.Helper()
 	ctx := withTimeout(context.Background(), b)
 	probe, err := s.Probe(ctx, "client", cluster.ProbeOptions{Every: 50 * time.Millisecond},
 		scenario.URLs(addresses)...)
 	must(b, err)
-	for range addresses {
+	var requested []string
+	for _, addr := range addresses {
+		requested = append(requested, addr.String())
 		event, err := probe.Next(ctx) // the first event of a URL: the URL does not answer yet
 		must(b, err)
 		if event.Up {
@@ -74,9 +78,7 @@ func measureFirstAnswer(b *testing.B, s *scenario.Scenario, addresses []netip.Ad
 		}
 	}
 	service := scenario.Service("first", func(service *corev1.Service) {
-		service.Annotations = map[string]string{
-			source.AnnotationAddresses: fmt.Sprintf("%s,%s", addresses[0], addresses[1]),
-		}
+		service.Name, service.Annotations = name, map[string]string{source.AnnotationAddresses: strings.Join(requested, ",")}
 	})
 	started := time.Now()
 	_, err = s.CreateService(ctx, service)
@@ -92,9 +94,6 @@ func measureFirstAnswer(b *testing.B, s *scenario.Scenario, addresses []netip.Ad
 	took := time.Since(started)
 	_, err = probe.Stop()
 	must(b, err)
-	services := s.Core.CoreV1().Services(scenario.Namespace)
-	must(b, services.Delete(ctx, "first", metav1.DeleteOptions{}))
-	must(b, s.Gone(ctx, addresses...))
 	return took
 }
 

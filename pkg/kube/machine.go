@@ -58,3 +58,24 @@ func NodeAddresses(node *corev1.Node) []netip.Addr {
 	}
 	return out
 }
+
+// PeerAddresses returns an address for each node, in the family of the first address of node self.
+// Nodes without an address in the family are left out.
+func PeerAddresses(nodes []*corev1.Node, self string) map[string]netip.Addr {
+	var own netip.Addr
+	for _, node := range nodes {
+		if addresses := NodeAddresses(node); node.Name == self && len(addresses) > 0 {
+			own = addresses[0]
+		}
+	}
+	out := make(map[string]netip.Addr, len(nodes))
+	for _, node := range nodes {
+		for _, addr := range NodeAddresses(node) {
+			if own.IsValid() && addr.Is4() == own.Is4() {
+				out[node.Name] = addr
+				break
+			}
+		}
+	}
+	return out
+}
