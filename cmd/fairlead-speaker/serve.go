@@ -92,7 +92,7 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 			return config.OnStop != onStopHandOver && !cluster.InMaintenance(ctx, config.Node)
 		},
 		Metrics: speaker.NewMetrics(registry), Signs: newSigns(config, peers, elector, notify, registry),
-		Removed: installation.Removed, Version: version.String(), Roll: speaker.RollOf(elector, config.Candidates),
+		RestChanged: speaker.FitHeap, Removed: installation.Removed, Version: version.String(), Roll: speaker.RollOf(elector, config.Candidates),
 	})
 	topics := newTopics(config, agent, layers.Meter(agent, config.Traffic, registry, logger), layers.Prober(agent, announcer))
 	return runAgent(ctx, config, registry, agent, peers,

@@ -86,7 +86,7 @@ func run(args []string) error {
 	agent = speaker.New(speaker.Config{
 		Node: name, Cluster: cluster, Elector: elector, Recorder: recorder, Kernel: kernel,
 		Roll: speaker.RollOf(elector, candidates), Metrics: speaker.NewMetrics(registry),
-		WatchInterfaces: func(context.Context, func()) {},
+		WatchInterfaces: func(context.Context, func()) {}, RestChanged: speaker.FitHeap,
 	})
 	group.Go(func() error { wait.Until(forget, time.Minute, ctx.Done()); return nil })
 	for _, job := range []func(context.Context) error{ops.Run, peers.Run, agent.Run} {

@@ -30,6 +30,9 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 
 	// Which VIPs may this node program, who may hold them, and who does?
 	s.replanAfter = 0
+	if status.Resting != s.standing.resting && s.config.RestChanged != nil {
+		defer s.config.RestChanged(status.Resting)
+	}
 	settled, vips := s.admit(status), t.admitted()
 	s.fillCandidates(vips, status, started)
 	s.sendCandidates(status)
