@@ -7,6 +7,8 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
 // StripManagedFields removes the managed fields. Only server-side apply needs them, and they are
@@ -18,7 +20,7 @@ func StripManagedFields(object any) (any, error) {
 	return object, nil
 }
 
-// stripUnusedFields removes fields that a speaker does not read. Every node has all Nodes and all
+// stripUnusedFields removes fields that a speaker does not read. Every node has all Nodes, VIPs and
 // EndpointSlices in its memory.
 func stripUnusedFields(object any) (any, error) {
 	switch object := object.(type) {
@@ -26,6 +28,8 @@ func stripUnusedFields(object any) (any, error) {
 		stripNode(object)
 	case *discoveryv1.EndpointSlice:
 		stripSlice(object)
+	case *v1alpha1.VIP:
+		object.Labels, object.OwnerReferences = nil, nil
 	}
 	return StripManagedFields(object)
 }

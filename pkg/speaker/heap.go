@@ -7,7 +7,7 @@ import (
 
 // restingGCPercent is the garbage that a resting speaker tolerates, as a share of its live heap. It makes
 // little garbage, so collecting early costs little. Go's default of 100 would double the heap on most nodes.
-const restingGCPercent, defaultGCPercent = 25, 100
+const restingGCPercent, defaultGCPercent = 15, 100
 
 // FitHeap sets the garbage collector of the process for a rest, or for its end, unless GOGC is set. It is
 // the Config.RestChanged of a program with one speaker.
