@@ -102,7 +102,8 @@ spec:
             requests:
               # Its share of a node that is overloaded: a speaker that cannot renew its heartbeat for 4 s loses its VIPs.
               cpu: 100m
-              memory: 64Mi
+              # What a candidate takes among 1,000 nodes and 1,000 Services: see docs/performance.md.
+              memory: 128Mi
             # Several times what 10,000 frontends take: see docs/security.md.
             limits:
               memory: 1Gi
