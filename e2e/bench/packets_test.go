@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -24,7 +25,7 @@ const (
 
 // BenchmarkPackets measures the kernel's time for a new connection: a SYN from the client to a closed port,
 // and the refusal. The paths take turns with bursts of 64 connections, which last a millisecond or two. So
-// other programs spoil few rounds, and the median of the ratios within the rounds is reliable on a busy machine.
+// other programs leave many rounds alone. A figure is the median of the ratios within these rounds.
 //
 // The holder gets one kind of VIP after the other, and with each its table gets more rules. At last it has many
 // idle connections, and then no rules.
@@ -87,7 +88,8 @@ func reportBursts(b *testing.B, ours, rival []float64) {
 	figures{unitFlows: ours}.reportRatio(b, figures{unitFlows: rival})
 }
 
-// bursts returns the rates of both ways, for the rounds in which all connections were refused.
+// bursts returns the rates of both ways in the fastest quarter of the rounds. Other programs interrupt the
+// longer burst more often, so all rounds together would make the slower way look worse on a busy machine.
 func (c *packetbed) bursts(b *testing.B, d duel, family ipFamily) (ours, rival []float64) {
 	b.Helper()
 	const warmUp = 5
@@ -95,16 +97,23 @@ func (c *packetbed) bursts(b *testing.B, d duel, family ipFamily) (ours, rival [
 		netip.AddrPortFrom(d.ours[family], portClosed), netip.AddrPortFrom(d.rival[family], portClosed),
 	}
 	results := c.sendBursts(b, load.Kernel, warmUp+burstRounds, targets)
+	var rounds [][]load.Result
 	for round := range slices.Chunk(results[2*warmUp:], 2) {
 		if round[0].Target != targets[0].String() {
 			slices.Reverse(round)
 		}
 		if round[0].Failed+round[1].Failed == 0 {
-			ours, rival = append(ours, round[0].PerSecond), append(rival, round[1].PerSecond)
+			rounds = append(rounds, round)
 		}
 	}
-	if len(ours) < burstRounds*9/10 {
-		b.Fatalf("only %d of %d rounds have all answers", len(ours), burstRounds)
+	if len(rounds) < burstRounds*9/10 {
+		b.Fatalf("only %d of %d rounds have all answers", len(rounds), burstRounds)
+	}
+	slices.SortFunc(rounds, func(x, y []load.Result) int { // the product favours neither way
+		return cmp.Compare(y[0].PerSecond*y[1].PerSecond, x[0].PerSecond*x[1].PerSecond)
+	})
+	for _, round := range rounds[:burstRounds/4] {
+		ours, rival = append(ours, round[0].PerSecond), append(rival, round[1].PerSecond)
 	}
 	return ours, rival
 }
