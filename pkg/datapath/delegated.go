@@ -75,6 +75,17 @@ func (s *step) concernsProxy(change serverChange) bool {
 	return len(change.want) == 0 && s.isProxyServer(&s.want, change.frontend)
 }
 
+// leftByProxy returns the removals of kube-proxy's IPVS services for frontends that are gone. kube-proxy never
+// removes those in its excludeCIDRs.
+func (s *step) leftByProxy() (removals []serverChange) {
+	for was, is := range model.Changes(s.applied.ProxyBound, s.want.ProxyBound, model.Frontend.Compare) {
+		if _, wanted := s.want.VIPs.Find(was.Addr).Server(was); !is.Addr.IsValid() && !wanted && !s.kernel.Isolated {
+			removals = append(removals, serverChange{frontend: was})
+		}
+	}
+	return removals
+}
+
 // withoutProxy removes the IPVS services of kube-proxy from a list.
 func (d *Datapath) withoutProxy(servers []model.Server, state model.NodeState) []model.Server {
 	return slices.DeleteFunc(servers, func(server model.Server) bool { return d.isProxyServer(&state, server.Frontend) })

@@ -68,7 +68,6 @@ func TestTheIPVSServiceOfKubeProxyStaysWhileItsPortIsDelegated(t *testing.T) {
 			t.Errorf("layer %s counts as damaged", damaged)
 		}
 	}
-	d.Doubt(Layers...)
 	apply(t, d, model.NodeState{})
 	if _, found, _ := f.servers.Server(delegatedPort); found {
 		t.Error("the service outlives its VIP, and kube-proxy with excludeCIDRs never removes it")
