@@ -37,8 +37,9 @@ for forwarding in ${FORWARDINGS:-ServiceProxy Masquerade}; do
   kubectl patch vippool kind --type merge --patch "spec: {forwarding: $forwarding}" >/dev/null
   : >"$RESULTS"
   # Most of the time the tests wait. Five tests at once need no fast machine.
+  # Only the first of the five processes would count the workers itself.
   ginkgo --procs 5 --timeout 90m --label-filter 'Feature: containsAny LoadBalancer' "${@:3}" "$tests" \
-    -- --kubeconfig="$KUBECONFIG" --provider=local || status=$?
+    -- --kubeconfig="$KUBECONFIG" --provider=local --num-nodes=2 || status=$?
 
   begin "The results with $forwarding"
   sort "$RESULTS"
