@@ -59,6 +59,17 @@ func chooseForwarding(t *testing.T, s *scenario.Scenario, name string, forwardin
 	patchService(t, s, name, fmt.Sprintf(`{"metadata": {"annotations": {%q: %q}}}`, source.AnnotationForwarding, forwarding))
 }
 
+// waitUntilHeldBy waits for the status of a VIP. Beside kube-proxy in ipvs mode other nodes have the address, too.
+func waitUntilHeldBy(t *testing.T, s *scenario.Scenario, addr netip.Addr, node string) {
+	t.Helper()
+	ctx := withTimeout(t.Context(), t)
+	for holder := ""; holder != node; {
+		var err error
+		holder, err = s.Holder(ctx, addr, holder)
+		must(t, err)
+	}
+}
+
 // waitForOwnAddress waits until the pods see the address of a host.
 func waitForOwnAddress(t *testing.T, s *scenario.Scenario, host string, addr netip.Addr) {
 	t.Helper()
@@ -95,7 +106,8 @@ func TestServiceProxyServesOnlyItsPorts(t *testing.T) {
 	s.Serve(t, "n3", "http:80", "http:2222")
 	addresses := delegatedService(t, s, "proxied")
 	for _, addr := range addresses {
-		moveTo(t, s, addr, "n3")
+		must(t, s.MoveTo(ctx, addr, "n3"))
+		waitUntilHeldBy(t, s, addr, "n3")
 		for _, client := range []string{"client", "far", "n1", "n3", "proxied-n1"} {
 			if answer := s.WaitForAnswer(t, client, addr, 80); !strings.HasPrefix(answer, "proxied-") {
 				t.Errorf("VIP %s answers %s: %q, want a pod", addr, client, answer)
@@ -109,6 +121,9 @@ func TestServiceProxyServesOnlyItsPorts(t *testing.T) {
 	waitForTest(t, "default/proxied", true, "n3: it takes the node's connection to the port", "pod proxied-n2")
 	waitForWhy(withTimeout(ctx, t), t, "default/proxied", "by ServiceProxy")
 
+	for _, addr := range addresses {
+		must(t, s.MoveTo(ctx, addr, ""))
+	}
 	patchService(t, s, "proxied", `{"spec": {"externalTrafficPolicy": "Local",
 		"loadBalancerSourceRanges": ["10.87.1.1/32", "fd87::1:1/128"]}}`)
 	for _, addr := range addresses {
@@ -131,7 +146,7 @@ func TestServiceProxyIsMissed(t *testing.T) {
 	s.Serve(t, "n3", "http:80")
 	addresses := delegatedService(t, s, "missed")
 	for _, addr := range addresses {
-		awaitHolder(t, s, addr, "n3")
+		waitUntilHeldBy(t, s, addr, "n3")
 		if out, err := s.Output(ctx, "client", "curl", "-s", "--max-time", "0.5", scenario.URL(addr, 80)); err == nil {
 			t.Errorf("VIP %s answers without a service proxy: %q", addr, out)
 		}
