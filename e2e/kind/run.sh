@@ -122,7 +122,8 @@ kubectl apply -f - <nginx.yaml >/dev/null
 kubectl annotate service nginx "fairlead.dev/addresses=$ip4,$ip6" >/dev/null
 kubectl rollout status deployment/nginx --timeout=5m >/dev/null || fail "nginx is not ready after 5 minutes"
 remedy() {
-  kubectl get service nginx -o 'jsonpath={.status.conditions[?(@.reason=="NoRelay")].message}' | grep -o 'helm upgrade [^;]*'
+  kubectl get service nginx -o 'jsonpath={.status.conditions[?(@.reason=="NoRelay")].message}' |
+    grep -o 'helm upgrade [^;]*' | sort -u
 }
 within 120 remedy >/dev/null || fail "the Service does not say how to add the relay"
 port=81 command=$(remedy)

@@ -2,6 +2,7 @@ package tests
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -36,7 +37,7 @@ func TestRestingNodesServeTheirPodsAndWake(t *testing.T) {
 	must(t, scenario.Until(withTimeout(ctx, t), func() error {
 		out, failed, err := runPlugin(ctx, t, "test", "default/late")
 		if err != nil || !strings.Contains(out, "to n4: the last trials have passed") {
-			return fmt.Errorf("kubectl fairlead test: %v\n%s%s", err, out, failed)
+			return errors.Join(err, fmt.Errorf("kubectl fairlead test:\n%s%s", out, failed))
 		}
 		return nil
 	}))
@@ -76,7 +77,7 @@ func waitForRest(t *testing.T, s *scenario.Scenario, node string) {
 			return err
 		}
 		if heartbeat, err := election.ReadHeartbeat(node, lease); err != nil || !heartbeat.Info.Resting {
-			return fmt.Errorf("the speaker of %s does not rest (%v)", node, err)
+			return errors.Join(err, fmt.Errorf("the speaker of %s does not rest", node))
 		}
 		return nil
 	}))

@@ -114,11 +114,12 @@ func (s *Speaker) tunnelSizes() model.Sizes {
 
 // describeTunnels fills in where the node takes packets in tunnels, and why not.
 func (s *Speaker) describeTunnels(info *election.Info, outcome datapath.Outcome) {
-	if outcome.Unwrapping != nil {
+	switch {
+	case outcome.Unwrapping != nil:
 		info.Obstacle = outcome.Unwrapping.Error()
-	} else if s.skipsNetfilter.Load() {
+	case s.skipsNetfilter.Load():
 		info.Obstacle = plan.ErrSkipsNetfilter.Error()
-	} else if info.Lack.Module != "" {
+	case info.Lack.Module != "":
 		info.Obstacle = "its kernel has no module " + info.Lack.Module + ": load the module"
 	}
 	if info.Ends = outcome.Ends; s.config.Trials == nil {
