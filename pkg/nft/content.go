@@ -33,6 +33,7 @@ func partsOf(s model.NodeState) (parts []string) {
 		{"routed", s.Multipath},
 		{"loop", len(s.Pods) > 0},
 		{"relay", s.Relays},
+		{"delegated", slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.Delegated) > 0 })},
 		{"untracked", len(s.Untracked) > 0},
 	} {
 		if part.needed {

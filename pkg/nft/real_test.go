@@ -88,7 +88,10 @@ func TestKernelCompiledRulesAreThoseOfTheTexts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	all := content{parts: partsOf(example)}
+	var all content
+	for _, p := range mainLayout.parts {
+		all.parts = append(all.parts, p.name)
+	}
 	if err := errors.Join(table.build(all, commit), outside.build(content{parts: outsideParts}, commit)); err != nil {
 		t.Fatal(err)
 	}
