@@ -96,4 +96,6 @@ for name in $("$kubernetes/kubeadm" config images list --kubernetes-version "$ve
 done
 docker save -o "$context/images.tar" "$1" "$agnhost" "$nginx" registry.k8s.io/pause:3.10 "${names[@]}"
 stage node kindest/node:offline
+# Each change of Fairlead leaves an image of a node behind, and a cluster needs the room.
+docker image prune --force >&2
 echo "$disk"
