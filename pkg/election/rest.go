@@ -8,10 +8,14 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// A speaker that the roster does not call is spare: it keeps its VIPs, and gets others only if no other node
-// can have them. A spare speaker without VIPs rests. It ends its epoch, watches only the roster, and neither
-// asks nor answers its peers. So to the election it is a speaker that has ended, and it wakes as a new one.
-// Its heartbeat still describes the node, and is written when the description changes.
+// A speaker that the roster does not call is spare. A spare speaker keeps its VIPs, and is the last choice for
+// other VIPs.
+//
+// A spare speaker without VIPs rests. A resting speaker has ended its epoch, and watches only the roster. It
+// exchanges no signs of life. So the election treats a rest as the end of a speaker, and a wake as a start.
+//
+// The heartbeat of a resting speaker still describes the node. The speaker writes the heartbeat when the
+// description changes.
 
 // restingCheck is how often a resting speaker reads its heartbeat, in case somebody deleted it.
 const restingCheck = 10 * time.Minute
