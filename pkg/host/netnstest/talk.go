@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"sync/atomic"
 	"time"
 )
 
@@ -14,6 +15,10 @@ const (
 	// silence is how long to wait if no answer is expected. Packets to closed ports are dropped.
 	silence = time.Second
 )
+
+// asked counts the questions, so that each has a port of its own. The kernel may pick a port twice, and IPVS then
+// takes the backend of the earlier connection without asking its scheduler.
+var asked atomic.Int64
 
 // Serve answers TCP and UDP on a port of the host until the test ends. The answer contains name
 // and the client's address as the server sees it.
@@ -71,17 +76,14 @@ func (s *Space) ask(
 ) (name, seen string, err error) {
 	err = s.Try(func() error {
 		dialer := net.Dialer{Timeout: patience}
-		if from != "" {
-			local := net.JoinHostPort(from, "0")
-			var err error
-			if network == "tcp" {
-				dialer.LocalAddr, err = net.ResolveTCPAddr(network, local)
-			} else {
-				dialer.LocalAddr, err = net.ResolveUDPAddr(network, local)
-			}
-			if err != nil {
-				return err
-			}
+		local := net.JoinHostPort(from, fmt.Sprint(20000+asked.Add(1)%10000))
+		if network == "tcp" {
+			dialer.LocalAddr, err = net.ResolveTCPAddr(network, local)
+		} else {
+			dialer.LocalAddr, err = net.ResolveUDPAddr(network, local)
+		}
+		if err != nil {
+			return err
 		}
 		conn, err := dialer.Dial(network, net.JoinHostPort(to, fmt.Sprint(port)))
 		if err != nil {
