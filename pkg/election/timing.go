@@ -2,7 +2,7 @@ package election
 
 import "time"
 
-// Instant is a time on this machine's clock since boot, suspended time included (CLOCK_BOOTTIME).
+// Instant is a time on this machine's clock, suspended time included: see BootTime.
 // Instants of different machines cannot be compared.
 type Instant time.Duration
 
