@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
@@ -19,9 +20,11 @@ const (
 )
 
 // probeClaims asks on the LAN for the new VIPs that this node is about to acquire. So the probe does not
-// wait for the holder Lease and for the kernel.
-func (s *Speaker) probeClaims() {
-	if !s.table.differs(func(was, now *row) bool { return was == noRow && now.vip != nil && now.vip.Spec.OnLAN() }) {
+// wait for the holder Lease and for the kernel. Other nodes would take the probe for that of a stranger until
+// the heartbeat has this node's MAC addresses.
+func (s *Speaker) probeClaims(status election.Status) {
+	if len(status.Speakers[s.config.Node].Interfaces) == 0 ||
+		!s.table.differs(func(was, now *row) bool { return was == noRow && now.vip != nil && now.vip.Spec.OnLAN() }) {
 		return
 	}
 	claims := s.elector.Claims()

@@ -5,6 +5,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 func TestProbeOfAClaimCountsOnlyWhileItIsFresh(t *testing.T) {
@@ -51,6 +54,24 @@ func TestProbeOfAClaimCountsOnlyOnItsInterface(t *testing.T) {
 		synctest.Wait()
 		if admitted, err := l.admit(l.vips, both[:1]); err != nil || len(admitted) != 0 {
 			t.Errorf("admitted %v, error %v", admitted, err)
+		}
+	})
+}
+
+func TestANodeThatJoinsDuringTheProbeIsNoRival(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLAN(t)
+		asks := sighting(vip4, strangeMAC)
+		asks.Asking = true
+		l.kernel.announcer.Use(asks)
+		l.status = func() election.Status {
+			return election.Status{Speakers: map[string]election.Info{
+				"n3": {Interfaces: []model.Interface{{Name: "eth0", MAC: strangeMAC}}},
+			}}
+		}
+		l.admits(vip4, vip6)
+		if events := l.recordedEvents(); len(events) > 0 {
+			t.Errorf("events %v", events)
 		}
 	})
 }

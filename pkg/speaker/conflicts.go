@@ -51,7 +51,8 @@ type conflicts struct {
 	config  Config
 	notify  func()
 	holders func(vip string) []string // the holder and the last holder of a VIP
-	wakeUp  chan struct{}             // buffered: a probe is due
+	status  func() election.Status
+	wakeUp  chan struct{} // buffered: a probe is due
 	// foundFree has an element after a probe has found an address free.
 	foundFree chan struct{}
 
@@ -66,6 +67,7 @@ type conflicts struct {
 func newConflicts(config Config, notify func()) *conflicts {
 	return &conflicts{
 		config: config, notify: notify, holders: func(string) []string { return nil },
+		status: func() election.Status { return election.Status{} },
 		wakeUp: make(chan struct{}, 1), foundFree: make(chan struct{}, 1), addresses: map[netip.Addr]*contested{},
 		nodes: map[string][]string{}, renewed: map[string]time.Time{},
 		releasedAt: map[netip.Addr]time.Time{},
@@ -277,6 +279,9 @@ func (c *conflicts) probe(ctx context.Context, bindings []model.Binding) {
 	}
 	if err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot probe addresses, binding VIPs without a probe")
+	}
+	if len(found) > 0 {
+		c.updateNodes(c.status()) // a node may have joined during the probe
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

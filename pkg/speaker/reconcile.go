@@ -36,7 +36,7 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	settled, vips := s.admit(status), t.admitted()
 	s.fillCandidates(vips, status, started)
 	s.sendCandidates(status)
-	s.probeClaims()
+	s.probeClaims(status)
 	s.startHeartbeat()
 	status.Settled = settled
 	if err := s.drains.load(); err != nil {
