@@ -22,3 +22,11 @@ func (l VIPs) Delegated() (frontends []Frontend) {
 	}
 	return frontends
 }
+
+// Handed returns the delegated frontends that still have a server, because the service proxy may not be ready.
+func (l VIPs) Handed() []Frontend {
+	return slices.DeleteFunc(l.Delegated(), func(f Frontend) bool {
+		_, served := l.Find(f.Addr).Server(f)
+		return !served
+	})
+}

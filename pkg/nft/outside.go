@@ -65,6 +65,9 @@ func recordOf(vips model.VIPs) (c content) {
 			c.elements = append(c.elements, frontendElement(f, "delegated4", "delegated6"))
 		}
 	}
+	for _, f := range vips.Handed() {
+		c.elements = append(c.elements, frontendElement(f, "handed4", "handed6"))
+	}
 	slices.SortFunc(c.elements, element.compare)
 	return c
 }
