@@ -75,13 +75,43 @@ func (s *step) concernsProxy(change serverChange) bool {
 	return len(change.want) == 0 && s.isProxyServer(&s.want, change.frontend)
 }
 
-// leftByProxy returns the removals of kube-proxy's IPVS services for frontends that are gone. kube-proxy never
-// removes those in its excludeCIDRs.
-func (s *step) leftByProxy() (removals []serverChange) {
-	for was, is := range model.Changes(s.applied.ProxyBound, s.want.ProxyBound, model.Frontend.Compare) {
-		if _, wanted := s.want.VIPs.Find(was.Addr).Server(was); !is.Addr.IsValid() && !wanted && !s.kernel.Isolated {
-			removals = append(removals, serverChange{frontend: was})
+// leftovers are frontends that have left model.Shared.ProxyBound. kube-proxy never removes IPVS services in its
+// excludeCIDRs. If it lags behind the speaker, it even makes them again.
+type leftovers struct {
+	until map[model.Frontend]time.Time
+	next  time.Time // of the next sweep
+}
+
+const sweepEvery, sweepFor = 5 * time.Second, time.Minute
+
+// noteLeftovers notes the frontends that this Apply takes from kube-proxy.
+func (s *step) noteLeftovers() {
+	for was, is := range model.Changes(s.table.ProxyBound, s.want.ProxyBound, model.Frontend.Compare) {
+		if !is.Addr.IsValid() && !s.kernel.Isolated {
+			s.leftovers.until[was], s.leftovers.next = time.Now().Add(sweepFor), time.Now()
 		}
+	}
+	if len(s.leftovers.until) > 0 && s.trust[LayerIPVS] != trusted {
+		s.reapplyAt(time.Now().Add(sweepEvery))
+	}
+}
+
+// leftByProxy returns the removals of the leftovers that are due. If the node has an address that is no VIP any
+// more, kube-proxy still uses it, perhaps for another load balancer.
+func (s *step) leftByProxy() (removals []serverChange) {
+	l, now := &s.leftovers, time.Now()
+	if !now.Before(l.next) {
+		l.next = now.Add(sweepEvery)
+		for f, until := range l.until {
+			if _, wanted := s.want.VIPs.Find(f.Addr).Server(f); wanted || s.isProxyServer(&s.want, f) || now.After(until) {
+				delete(l.until, f)
+			} else if s.owned(f.Addr) || s.kernel.Addresses.LinkTo(f.Addr) != "" {
+				removals = append(removals, serverChange{frontend: f})
+			}
+		}
+	}
+	if len(l.until) > 0 {
+		s.reapplyAt(l.next)
 	}
 	return removals
 }

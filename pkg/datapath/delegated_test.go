@@ -73,3 +73,30 @@ func TestTheIPVSServiceOfKubeProxyStaysWhileItsPortIsDelegated(t *testing.T) {
 		t.Error("the service outlives its VIP, and kube-proxy with excludeCIDRs never removes it")
 	}
 }
+
+func TestAnIPVSServiceThatKubeProxyMakesLateIsRemoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		proxied := model.Server{Frontend: delegatedPort, Scheduler: model.Scheduler{Name: "rr"}}
+		f := newFakes(nft.NewFake())
+		d := f.datapath()
+		planned := delegatedState()
+		planned.ProxyBound = planned.VIPs.Delegated()
+		apply(t, d, planned)
+		wait := apply(t, d, model.NodeState{}).ReapplyAfter
+		if _, err := f.servers.Apply(ipvs.Diff([]model.Server{proxied}, nil, anyAddress)); err != nil {
+			t.Fatal(err)
+		}
+		for _, own := range [][]netip.Addr{{delegatedPort.Addr}, nil} { // kube-proxy's device has the address
+			f.addresses.SetOwn(own...)
+			time.Sleep(wait)
+			wait = apply(t, d, model.NodeState{}).ReapplyAfter
+			if _, found, _ := f.servers.Server(delegatedPort); found != (own != nil) {
+				t.Errorf("the node has the addresses %v, and the service: %v", own, found)
+			}
+		}
+		time.Sleep(sweepFor)
+		if wait = apply(t, d, model.NodeState{}).ReapplyAfter; wait != 0 {
+			t.Errorf("the next sweep comes after %v, want none", wait)
+		}
+	})
+}

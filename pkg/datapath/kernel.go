@@ -59,6 +59,7 @@ type Servers interface {
 type Addresses interface {
 	Interfaces() ([]netif.Interface, error)
 	Own() ([]netip.Addr, error)
+	LinkTo(netip.Addr) string
 	Bound() ([]model.Binding, error)
 	Bind([]model.Binding, time.Duration) map[netip.Addr]error
 	Refresh([]model.Binding, time.Duration) error

@@ -48,6 +48,7 @@ func (s *step) run(ctx context.Context) error {
 	}
 	s.muteProxyDevice()
 	s.handOver()
+	s.noteLeftovers()
 	s.preparePods(ctx)
 	s.guardTunnels()
 	s.addReceivers()

@@ -223,6 +223,14 @@ func (f *Fake) Loop(pods []netip.Addr) (loop model.Loop, changed int, err error)
 	return model.Loop{Pods: pods}, 0, nil
 }
 
+// LinkTo returns eth0, or nothing for an own address.
+func (f *Fake) LinkTo(to netip.Addr) string {
+	if own, _ := f.Own(); slices.Contains(own, to) { // Own never fails
+		return ""
+	}
+	return "eth0"
+}
+
 // PodLinks behaves like Kernel.PodLinks on a node without pods.
 func (f *Fake) PodLinks() ([]string, error) { return nil, nil }
 
