@@ -58,7 +58,7 @@ func (s *Speaker) readNodes(status election.Status) {
 	}
 	rests := func(m plan.Machine) bool { return m.Resting }
 	if n.awake, n.resting = n.machines, nil; !status.Resting && slices.ContainsFunc(n.machines, rests) {
-		n.awake = nil
+		n.awake, n.resting = nil, make([]plan.Machine, 0, len(n.machines))
 		for _, machine := range n.machines {
 			if machine.Resting {
 				machine.Resting = false // as it would be
