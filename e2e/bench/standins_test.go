@@ -109,7 +109,9 @@ func (i standIn) start(b *testing.B) {
 	b.Helper()
 	log, err := os.Create(filepath.Join(os.Getenv("FAIRLEAD_LAB_LOGS"), i.String()+".log"))
 	must(b, err)
-	command := exec.CommandContext(b.Context(), os.Getenv("FAIRLEAD_STANDIN"), i.String(), i.address().String())
+	// Stand-ins play other machines. So they stay on the first processor, and leave the last one to the lab's guest.
+	command := exec.CommandContext(b.Context(), "taskset", "--cpu-list", "0",
+		os.Getenv("FAIRLEAD_STANDIN"), i.String(), i.address().String())
 	// In a session of its own it shares its processor time with no build (sched(7), autogroup).
 	command.Stderr, command.SysProcAttr = log, &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 	must(b, command.Start())
