@@ -353,7 +353,7 @@ func (c *largeCluster) measureChangedNode(b *testing.B) {
 
 // firstAnswers creates Services, and returns the times until they answer.
 func (c *largeCluster) firstAnswers(b *testing.B) (took []time.Duration) {
-	for range 2*failoverRuns(b) + 1 {
+	for range 4*failoverRuns(b) + 1 {
 		c.lastVIP = c.lastVIP.Next()
 		name := "first-" + strings.ReplaceAll(c.lastVIP.String(), ".", "-")
 		took = append(took, timeFirstAnswer(b, c.Scenario, name, c.lastVIP))
