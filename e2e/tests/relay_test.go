@@ -257,7 +257,13 @@ func (p *proxied) keepsSourceRanges(t *testing.T) {
 }
 
 func (p *proxied) survivesUpdates(t *testing.T) {
+	flawless(t, func() error { return p.update(t) })
+}
+
+// update replaces all relays and the speaker of the holder, while a client asks and holds connections.
+func (p *proxied) update(t *testing.T) (failed error) {
 	ctx := withTimeout(t.Context(), t)
+	must(t, moveAll(ctx, p.Scenario, p.addresses, "n1"))
 	for _, vip := range p.addresses {
 		wantClient(t, p.Scenario, "client", p.HostAddress(t, "client", vip.Is4()), vip)
 	}
@@ -283,14 +289,15 @@ func (p *proxied) survivesUpdates(t *testing.T) {
 	must(t, p.Relays(ctx, 3))
 	summaries, err := probe.Stop()
 	must(t, err)
-	if p.holderSince(t) != moves && !strict() {
-		t.Skip("the machine was so busy that a VIP moved, which ends connections")
+	if p.holderSince(t) != moves {
+		return errors.New("a VIP moved, which ends connections")
 	}
 	for _, summary := range summaries {
 		if summary.Failed > 0 || summary.Answered == 0 || held.Failed > 0 {
-			t.Errorf("requests: %+v; open connections: %+v", summary, held)
+			failed = errors.Join(failed, fmt.Errorf("requests: %+v; open connections: %+v", summary, held))
 		}
 	}
+	return failed
 }
 
 // holderSince returns a text that changes when a VIP moves.
