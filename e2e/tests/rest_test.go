@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,9 +17,7 @@ import (
 // TestRestingNodesServeTheirPodsAndWake has a pool for three of five nodes, and pods on another one.
 func TestRestingNodesServeTheirPodsAndWake(t *testing.T) {
 	s, ctx := connect(t)
-	if nodes, err := s.Nodes(ctx); err != nil || len(nodes) < 5 {
-		t.Skip("needs five nodes: make test-rest")
-	}
+	skipUnlessFiveNodes(t, s)
 	skipIfIsolated(t, s)
 	pool := s.TemporaryPool(t, transparent, scenario.OnNodes("n1", "n2", "n3"))
 	addresses := webService(t, s, "early", "n2")
@@ -41,17 +41,80 @@ func TestRestingNodesServeTheirPodsAndWake(t *testing.T) {
 		}
 		return nil
 	}))
+	moveToRestingNodes(t, s, pool, addresses[0])
+	for _, addr := range late {
+		waitUntilClientSeen(t, s, "client", addr, 1)
+	}
+}
 
-	// The selector names only a resting node, and then another.
+// TestRestingIsolatedDatapathsWake moves a VIP to a node whose namespace has no servers.
+func TestRestingIsolatedDatapathsWake(t *testing.T) {
+	s, ctx := connect(t)
+	skipUnlessFiveNodes(t, s)
+	if isolated, err := scenario.Isolated(ctx, s, "n1"); !isolated || err != nil {
+		t.Skip("needs the isolated placement: make test-rest MANIFESTS=manifests/isolated", err)
+	}
+	pool := s.TemporaryPool(t, scenario.OnNodes("n1", "n2", "n3"))
+	addresses := webService(t, s, "early", "n4")
+	waitForRest(t, s, "n4")
+	waitForRest(t, s, "n5")
+	for _, addr := range addresses {
+		s.WaitForAnswer(t, "n5", addr, 80)
+	}
+	moveToRestingNodes(t, s, pool, addresses[0])
+}
+
+// TestRestrictedAnnouncersAreReplaced has a pool with maxAnnouncers, and cordons one of them.
+func TestRestrictedAnnouncersAreReplaced(t *testing.T) {
+	soakOnly(t, "a script has the routes")
+	s, ctx := connect(t)
+	skipUnlessFiveNodes(t, s)
+	skipIfIsolated(t, s)
+	s.Edge(t, nil)
+	router := s.RouteDuring(t, "router", routerConfig(t))
+	addresses := webService(t, s, "few", "n1", "n5")
+	must(t, router.WaitForHops(withTimeout(ctx, t), 5, addresses...))
+	must(t, s.ChangePool(ctx, "edge", func(spec *v1alpha1.VIPPoolSpec) { spec.MaxAnnouncers = 2 }))
+	must(t, router.WaitForHops(withTimeout(ctx, t), 2, addresses...))
+	before, err := router.Hops(ctx, addresses[0])
+	must(t, err)
+	for _, node := range []string{"n1", "n2", "n3", "n4", "n5"} {
+		if s.HostAddress(t, node, true).String() == before[0] {
+			t.Cleanup(func() { must(t, s.Cordon(context.Background(), node, false)) })
+			must(t, s.Cordon(ctx, node, true))
+		}
+	}
+	must(t, scenario.Until(withTimeout(ctx, t), func() error {
+		hops, err := router.Hops(ctx, addresses[0])
+		if err == nil && (len(hops) != 2 || slices.Contains(hops, before[0])) {
+			err = fmt.Errorf("the router has the next hops %v, and had %v", hops, before)
+		}
+		return err
+	}))
+	for _, addr := range addresses {
+		s.WaitForAnswer(t, "far", addr, 80)
+	}
+}
+
+func skipUnlessFiveNodes(t *testing.T, s *scenario.Scenario) {
+	t.Helper()
+	if nodes, err := s.Nodes(t.Context()); err != nil || len(nodes) < 5 {
+		t.Skip("needs five nodes: make test-rest")
+	}
+}
+
+// moveToRestingNodes lets the selector of a pool name only a resting node, while a client asks.
+func moveToRestingNodes(t *testing.T, s *scenario.Scenario, pool string, addr netip.Addr) {
+	t.Helper()
 	next := []string{"n5", "n4"}
 	flawless(t, func() error {
 		node := next[0]
 		next[0], next[1] = next[1], node
 
-		seen := s.ProbeDuring(t, addresses[0], func(ctx context.Context) error {
+		seen := s.ProbeDuring(t, addr, func(ctx context.Context) error {
 			must(t, s.ChangePool(ctx, pool, func(spec *v1alpha1.VIPPoolSpec) { spec.NodeSelector = scenario.NodesNamed(node) }))
 			return scenario.Until(ctx, func() error {
-				holder, err := s.Holder(ctx, addresses[0], "")
+				holder, err := s.Holder(ctx, addr, "")
 				if err == nil && holder != node {
 					err = fmt.Errorf("%s holds the VIP, want %s", holder, node)
 				}
@@ -63,9 +126,6 @@ func TestRestingNodesServeTheirPodsAndWake(t *testing.T) {
 		}
 		return nil
 	})
-	for _, addr := range late {
-		waitUntilClientSeen(t, s, "client", addr, 1)
-	}
 }
 
 func waitForRest(t *testing.T, s *scenario.Scenario, node string) {
