@@ -96,6 +96,20 @@ func waitForNoServer(t *testing.T, s *scenario.Scenario, node string, addr netip
 	}))
 }
 
+// waitForProxySets waits until kube-proxy has port 80 of some addresses in its sets, if it runs in ipvs mode. It fills
+// its sets in any order. From the set of addresses to the set of ports it rejects new connections.
+func waitForProxySets(t *testing.T, s *scenario.Scenario, node string, addresses []netip.Addr) {
+	t.Helper()
+	for _, addr := range addresses {
+		set := map[bool]string{true: "KUBE-LOAD-BALANCER", false: "KUBE-6-LOAD-BALANCER"}[addr.Is4()]
+		must(t, scenario.Until(withTimeout(t.Context(), t), func() error {
+			_, err := s.Output(t.Context(), node, "sh", "-c",
+				fmt.Sprintf("[ ! -e /proc/sys/net/ipv4/conf/kube-ipvs0 ] || ipset test %s %s,tcp:80 || { sleep 1; false; }", set, addr))
+			return err
+		}))
+	}
+}
+
 // TestServiceProxyServesOnlyItsPorts asks through a holder without pods, whose own servers listen on all its
 // addresses. One of them has the Service's port.
 func TestServiceProxyServesOnlyItsPorts(t *testing.T) {
@@ -203,6 +217,7 @@ func TestServiceProxyComesAndGoes(t *testing.T) {
 		time.Sleep(2 * time.Second) // the probe watches the change
 		if mode == corev1.LoadBalancerIPModeVIP {
 			waitForNoServer(t, s, "n3", addresses[0])
+			waitForProxySets(t, s, "n3", addresses)
 		}
 		must(t, scenario.Until(withTimeout(ctx, t), probe.Up))
 		summaries, err := probe.Stop()
