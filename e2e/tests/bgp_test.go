@@ -42,6 +42,19 @@ func waitForSessions(t *testing.T, s *scenario.Scenario, peer, sessions, problem
 	}))
 }
 
+// waitForBFD waits until the status of a BGPPeer counts sessions of BFD.
+func waitForBFD(t *testing.T, s *scenario.Scenario, peer, sessions string) {
+	t.Helper()
+	ctx := withTimeout(t.Context(), t)
+	must(t, scenario.Until(ctx, func() error {
+		found, err := s.Fairlead.FairleadV1alpha1().BGPPeers().Get(ctx, peer, metav1.GetOptions{})
+		if err == nil && found.Status.BFD != sessions {
+			err = fmt.Errorf("the status of BGPPeer %s is %+v, want BFD %s", peer, found.Status, sessions)
+		}
+		return err
+	}))
+}
+
 // TestOneAddressThroughAllNodes follows docs/bgp.md: two objects, and the configuration that the
 // plugin prints for the router.
 func TestOneAddressThroughAllNodes(t *testing.T) {
