@@ -57,7 +57,7 @@ func TestTwoRouters(t *testing.T) {
 		waitForSessions(t, s, "fabric", "6/6", "")
 		answer(t, 3, 3)
 		waitForBFD(t, s, "fabric", "6/6") // it comes up later than the sessions
-		dropUnrouted(t, s, "client") // on a busy machine BFD may lose the living router, too
+		dropUnrouted(t, s, "client")      // on a busy machine BFD may lose the living router, too
 		link := func(ctx context.Context, state string) error {
 			_, err := s.Output(ctx, "fabric", "ip", "link", "set", "lan-router", state)
 			return err

@@ -122,8 +122,16 @@ func TestConnectionsToPodsOutliveTheirHolder(t *testing.T) {
 		waitForListener(t, s, addr)
 		open := map[*connection]string{}
 		for i := range 12 {
-			c, server := openConnection(t, s, []string{"client", "far"}[i%2], addr, 9000)
-			open[c] = server
+			client := []string{"client", "far"}[i%2]
+			// Until a tunnel has passed its trial, connections are masqueraded and end with their holder.
+			must(t, scenario.Until(withTimeout(ctx, t), func() error {
+				c, server := openConnection(t, s, client, addr, 9000)
+				if own := s.HostAddress(t, client, addr.Is4()); !scenario.Mentions(c.answer.Text(), own) {
+					return fmt.Errorf("VIP %s answers %q, and the client is %s", addr, c.answer.Text(), own)
+				}
+				open[c] = server
+				return nil
+			}))
 		}
 		holder, err := s.Holder(withTimeout(ctx, t), addr, "")
 		must(t, err)
