@@ -28,7 +28,7 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 		return nil // a plan without the other nodes would take the tunnels from an earlier speaker's VIPs
 	}
 
-	// Which VIPs may this node program, who may hold them, and who does?
+	// Which VIPs may this node program? Which nodes may hold each VIP, and which node holds it?
 	s.replanAfter = 0
 	if status.Resting != s.standing.resting && s.config.RestChanged != nil {
 		defer s.config.RestChanged(status.Resting)
