@@ -8,7 +8,7 @@ body:
     validations: {required: true}
   - type: textarea
     attributes:
-      label: Output of `kubectl fairlead why NAMESPACE/SERVICE`, or of `kubectl describe service` and `kubectl get vips -o wide`
+      label: Output of `kubectl fairlead why NAMESPACE/SERVICE`, or of `kubectl describe service` and `kubectl get vips.fairlead.dev -o wide`
       render: text
     validations: {required: true}
   - type: textarea

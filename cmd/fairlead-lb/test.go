@@ -117,7 +117,7 @@ func forHosts(result probe.Result) probe.Result {
 	words := strings.NewReplacer("fairlead-speaker", "fairlead-lb", "its speaker", "fairlead-lb",
 		"the speaker's", "the", "the speaker", "fairlead-lb", "no speaker makes trials", "nobody makes trials",
 		"kubectl fairlead status", "fairlead-lb status", "kubectl fairlead why", "fairlead-lb status",
-		"kubectl get bgppeers has the sessions of all nodes", "see fairlead-lb status",
+		"kubectl get bgppeers.fairlead.dev has the sessions of all nodes", "see fairlead-lb status",
 		"spec.loadBalancerSourceRanges", "sourceRanges", "spec.announce", "announce", ", NetworkPolicies", "",
 		" that the VIPPool or the annotations of the Service name", " in the file")
 	for i := range result.Paths {

@@ -200,7 +200,7 @@ func (c *connection) findVIPs(
 	exists := func(name string) ([]string, types.NamespacedName, error) {
 		if !slices.ContainsFunc(facts.VIPs,
 			func(vip *v1alpha1.VIP) bool { return vip.Name == name }) {
-			return nil, service, fmt.Errorf("there is no VIP %s: kubectl get vips lists all VIPs", arg)
+			return nil, service, fmt.Errorf("there is no VIP %s: kubectl get vips.fairlead.dev lists all VIPs", arg)
 		}
 		return []string{name}, service, nil
 	}

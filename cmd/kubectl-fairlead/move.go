@@ -213,6 +213,6 @@ func (m *mover) cancelRequest(ctx context.Context, name, node string) error {
 		return nil
 	}
 	return fmt.Errorf("VIP %s still has annotation %s=%s and moves to this node whenever "+
-		"possible: remove the annotation with kubectl annotate vip %s %s-: %w",
+		"possible: remove the annotation with kubectl annotate vips.fairlead.dev %s %s-: %w",
 		name, v1alpha1.AnnotationMoveTo, node, name, v1alpha1.AnnotationMoveTo, err)
 }

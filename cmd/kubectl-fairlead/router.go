@@ -139,7 +139,7 @@ func (o routerOptions) configs(ctx context.Context, conn *connection, facts why.
 	peers = slices.DeleteFunc(peers, func(peer v1alpha1.BGPPeer) bool { return o.peer != "" && peer.Name != o.peer })
 	if len(peers) == 0 {
 		return nil, fmt.Errorf("there is no BGPPeer %s: create one (docs/bgp.md), or look at kubectl get "+
-			"bgppeers", o.peer)
+			"bgppeers.fairlead.dev", o.peer)
 	}
 	for i := range peers {
 		config := frr{peer: &peers[i], asn: o.asn, pools: pools, link: o.link}
@@ -189,7 +189,7 @@ func (f frr) doubts() (out []string) {
 		text    string
 	}{
 		{func(n neighbour) bool { return !n.addr.IsValid() }, "has not told from which address its sessions " +
-			"come: look at kubectl get bgppeers, and run the command again"},
+			"come: look at kubectl get bgppeers.fairlead.dev, and run the command again"},
 		{func(n neighbour) bool { return n.addr.Is6() && n.addr.IsLinkLocalUnicast() && f.link == "" },
 			"has a link-local address: name the router's interface to the nodes with --interface"},
 		{func(n neighbour) bool {

@@ -77,7 +77,7 @@ func (r *routedDemo) startRouter(ctx context.Context) error {
 		return err
 	}
 	if err := scenario.Until(ctx, func() error {
-		out, err := kubectl(ctx, "", "get", "bgppeers")
+		out, err := kubectl(ctx, "", "get", "bgppeers.fairlead.dev")
 		if want := fmt.Sprintf("%d/%[1]d", len(r.nodes)); err == nil && !strings.Contains(out, want) {
 			err = errors.New("some sessions are not established:\n" + out)
 		}
@@ -85,7 +85,7 @@ func (r *routedDemo) startRouter(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	return r.story.kubectl(ctx, "get", "bgppeers")
+	return r.story.kubectl(ctx, "get", "bgppeers.fairlead.dev")
 }
 
 func (r *routedDemo) createService(ctx context.Context) error {

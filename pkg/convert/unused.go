@@ -47,7 +47,7 @@ func (n *node) noteUnused() {
 	case n.meant() != "":
 		n.note("is not converted", "did you mean "+n.meant()+"?")
 	default:
-		n.note("is not converted", "kubectl explain vippools.spec and bgppeers.spec list all settings")
+		n.note("is not converted", "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings")
 	}
 }
 

@@ -132,7 +132,7 @@ func RoutersFor(
 	wanted := SessionsOf(peers, sessions)
 	if len(wanted) == 0 && len(sessions) > 0 {
 		return nil, fmt.Sprintf("no BGPPeer in spec.bgpPeers of the pool (%s) applies to the node: compare "+
-			"the names with kubectl get bgppeers", shorten(peers, ", "))
+			"the names with kubectl get bgppeers.fairlead.dev", shorten(peers, ", "))
 	}
 	var reasons []string
 	for _, session := range wanted {

@@ -43,7 +43,7 @@ var (
 var (
 	NoPeer    = &Reason{v1alpha1.VIPReasonNoRoute, silent, "no router knows it", "create a BGPPeer (see docs/bgp.md)"}
 	NoSession = &Reason{v1alpha1.VIPReasonNoRoute, silent, "no router knows it, because no node has a BGP session",
-		"see kubectl get bgppeers"}
+		"see kubectl get bgppeers.fairlead.dev"}
 	NoRoute     = &Reason{v1alpha1.VIPReasonNoRoute, silent, "no router knows it, because no node announces it", ""}
 	AllWithhold = &Reason{v1alpha1.VIPReasonNoRoute, silent, "no node announces it: %s", ""}
 	Isolated    = &Reason{v1alpha1.VIPReasonNoRoute, silent, "isolated datapaths serve no VIP by BGP",

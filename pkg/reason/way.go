@@ -25,7 +25,7 @@ var (
 		Remedy: RouteUnused.Remedy + ", unless it should prefer another site"}
 	RoutedInLAN = &Reason{Sentence: "the address is announced by BGP alone, and lies in the nodes' network %s, whose hosts " +
 		"ask for it by ARP or NDP and get no answer", Remedy: "add LAN to spec.announce, or take addresses of another network"}
-	RouteProblem = &Reason{Sentence: "%s", Remedy: "kubectl get bgppeers has the sessions of all nodes"}
+	RouteProblem = &Reason{Sentence: "%s", Remedy: "kubectl get bgppeers.fairlead.dev has the sessions of all nodes"}
 )
 
 // The node that serves.

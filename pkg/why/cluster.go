@@ -230,7 +230,7 @@ func (c *Cluster) CheckMove(vip *v1alpha1.VIP, node string) error {
 			"why %s", vip.Spec.Address, vip.Spec.Address)
 	case pending != "" && pending != node:
 		return fmt.Errorf("annotation %s of VIP %s already requests a move to %s: wait for this "+
-			"move, or remove the annotation with kubectl annotate vip %s %s-",
+			"move, or remove the annotation with kubectl annotate vips.fairlead.dev %s %s-",
 			v1alpha1.AnnotationMoveTo, vip.Name, pending, vip.Name, v1alpha1.AnnotationMoveTo)
 	}
 	return nil
@@ -258,7 +258,7 @@ func (c *Cluster) Rebalance(pool string) ([]election.Move, error) {
 		}
 	}
 	if pool != "" && !found {
-		return nil, fmt.Errorf("VIPPool %q has no VIPs: kubectl get vips shows the pool of every "+
+		return nil, fmt.Errorf("VIPPool %q has no VIPs: kubectl get vips.fairlead.dev shows the pool of every "+
 			"VIP", pool)
 	}
 	return election.Rebalance(vips, c.holders, c.live), nil

@@ -39,7 +39,7 @@ func TestCheckMove(t *testing.T) {
 				delete(f.HolderLeases, "192.0.2.10")
 			}},
 		{name: "another move is pending", to: "n3",
-			refusal: "kubectl annotate vip 192.0.2.10 fairlead.dev/move-to-",
+			refusal: "kubectl annotate vips.fairlead.dev 192.0.2.10 fairlead.dev/move-to-",
 			change: func(f *Facts) {
 				f.VIPs[0].Annotations = map[string]string{v1alpha1.AnnotationMoveTo: "n4"}
 			}},

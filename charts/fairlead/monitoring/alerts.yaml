@@ -61,7 +61,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.pod }} has no BGP session"
-          description: "Its node gets no connections for VIPs by BGP. See kubectl get bgppeers for the reason."
+          description: "Its node gets no connections for VIPs by BGP. See kubectl get bgppeers.fairlead.dev for the reason."
       - alert: FairleadNoRelay
         expr: fairlead_relay_up == 0
         for: 5m

@@ -48,7 +48,7 @@
       - 203.0.113.0/28
       autoAssign: false
   notes:
-  - 'Pool/asked: spec.gateway "203.0.113.1" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'Pool/asked: spec.gateway "203.0.113.1" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
 - name: inwinSTACK pools of earlier versions
   input: |
     apiVersion: inwinstack.com/v1alpha1
@@ -133,7 +133,7 @@
       pool: test
   notes:
   - 'IP/shop/has: spec.markNamespaceRefresh "true" requests an annotation with the address on the namespace, which has no equivalent: read spec.address of the VIP'
-  - 'IP/shop/has: spec.mac "00:00:5e:00:53:01" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'IP/shop/has: spec.mac "00:00:5e:00:53:01" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
 - name: reservations get unique names
   input: |
     apiVersion: inwinstack.com/v1

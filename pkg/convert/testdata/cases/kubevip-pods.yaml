@@ -93,7 +93,7 @@
   - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].port "1179" has no equivalent: let the router listen on port 179'
   - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].BFD "100;100;3" has no equivalent: with bfd: true, a node sends a packet every 300 ms, and three missing packets count; a slower router decides'
   - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].password is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=kube-vip-1=PASSWORD, with all BGPPeers in one command'
-  - 'DaemonSet/kube-vip-ds: env.enable_upnp "true" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'DaemonSet/kube-vip-ds: env.enable_upnp "true" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
 - name: flags count as variables do
   input: |
     apiVersion: v1
@@ -129,9 +129,9 @@
           edge: "yes"
   notes:
   - 'DaemonSet/flags: spec.template.spec.containers[1] "sidecar" is another container: it is not converted'
-  - 'DaemonSet/flags: spec.template.spec.containers[0].envFrom "[{configMapRef: {name: more}}]" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
-  - 'DaemonSet/flags: args.--peerPass "(hidden)" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
-  - 'DaemonSet/flags: args.--tableID "7" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'DaemonSet/flags: spec.template.spec.containers[0].envFrom "[{configMapRef: {name: more}}]" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
+  - 'DaemonSet/flags: args.--peerPass "(hidden)" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
+  - 'DaemonSet/flags: args.--tableID "7" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
 - name: pods for the control plane alone say nothing about pools
   input: |
     apiVersion: v1
@@ -165,7 +165,7 @@
   notes:
   - 'DaemonSet/control: env.vip_address "192.0.2.100" is the address of the API server (cp_enable), which ends with kube-vip: it is not converted. Keep kube-vip for it, with svc_enable: false, or first move it to fairlead-lb (docs/standalone.md). A router accepts one session from a node, so kube-vip and Fairlead cannot both use BGP there'
   - 'DaemonSet/control: announces no Services, because svc_enable is not true: its settings are left out'
-  - 'DaemonSet/control: env.bgp_peers "(hidden)" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'DaemonSet/control: env.bgp_peers "(hidden)" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
 - name: passwords in odd places are not shown
   input: |
     apiVersion: apps/v1
@@ -201,10 +201,10 @@
   - 'DaemonSet/odd: env.bgp_peers[1] does not begin with an IP address: the router is left out; write 192.0.2.1:AS or [2001:db8::1]:AS'
   - 'DaemonSet/odd: env.bgp_peers[2] does not begin with an IP address: the router is left out; write 192.0.2.1:AS or [2001:db8::1]:AS'
   - 'DaemonSet/odd: announces Services, but the input has no addresses for them: convert it together with the ConfigMap kubevip, or create a VIPPool with announce: [BGP]'
-  - 'DaemonSet/odd: env.routers "(hidden)" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
-  - 'DaemonSet/odd: env.https_proxy "(hidden)" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
-  - 'DaemonSet/odd: args[0] "sh" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
-  - 'DaemonSet/odd: args.-c "(hidden)" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'DaemonSet/odd: env.routers "(hidden)" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
+  - 'DaemonSet/odd: env.https_proxy "(hidden)" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
+  - 'DaemonSet/odd: args[0] "sh" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
+  - 'DaemonSet/odd: args.-c "(hidden)" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
 - name: nodes that no selector can express
   input: |
     apiVersion: v1

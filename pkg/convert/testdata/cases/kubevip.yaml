@@ -133,7 +133,7 @@
   - 'ConfigMap/kube-system/my-provider: data.search-order "desc" has no equivalent: Fairlead assigns the lowest free address'
   - 'ConfigMap/kube-system/my-provider: data.cidr-global "0.0.0.0/32" leaves the addresses to DHCP, which has no equivalent: create a VIPPool with addresses that the DHCP server does not assign'
   - 'ConfigMap/kube-system/my-provider: data.interface-test "eth7" belongs to a namespace without a separate pool: create a pool with spec.namespaces [test] and spec.interfaces [eth7]'
-  - 'ConfigMap/kube-system/my-provider: data.config-x "other" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'ConfigMap/kube-system/my-provider: data.config-x "other" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
 - name: kube-vip by BGP
   input: |
     apiVersion: apps/v1

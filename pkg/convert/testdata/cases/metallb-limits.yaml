@@ -257,4 +257,4 @@
   notes:
   - 'ConfigMap/config: data.config[1].peers[0].peer-port "1179" has no equivalent: let the router listen on port 179'
   - 'ConfigMap/config: data.config[1].peers[0].password is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=router-1=PASSWORD, with all BGPPeers in one command'
-  - 'ConfigMap/config: data.config.old "(hidden)" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'ConfigMap/config: data.config.old "(hidden)" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'

@@ -143,7 +143,7 @@
   - 'IPAddressPool/metallb-system/lan: spec.addresses "224.0.0.0/24" holds addresses of 224.0.0.0/4, which is multicast (RFC 5771): leave them out: nobody could connect to them'
   - 'IPAddressPool/metallb-system/none: spec.addresses "lan" holds "lan", which is not an IP address: write a CIDR (192.0.2.0/28, 2001:db8::/120), a range (192.0.2.10-192.0.2.20), or one address (192.0.2.10)'
   - 'IPAddressPool/metallb-system/none: spec.addresses has no usable address: the pool is left out'
-  - 'IPAddressPool/metallb-system/lan: spec.brandNew "{x: 1}" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'IPAddressPool/metallb-system/lan: spec.brandNew "{x: 1}" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
 - name: pool with an invalid restriction is left out
   input: |
     apiVersion: metallb.io/v1beta1

@@ -162,4 +162,4 @@
         matchLabels:
           role: edge
   notes:
-  - 'LBNodeAgent/default: spec.local.garpConfig "{enabled: false}" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'LBNodeAgent/default: spec.local.garpConfig "{enabled: false}" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'

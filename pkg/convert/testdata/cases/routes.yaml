@@ -312,4 +312,4 @@
       sourceAddress: 10.0.0.1
   notes:
   - 'CiliumBGPClusterConfig/all: the input does not say which advertisements the routers get, so they get all pools: convert it together with CiliumBGPAdvertisements, and the families that select them'
-  - 'CiliumBGPNodeConfigOverride/n1: spec.bgpInstances[0].peers[1].localAddress "10.0.0.2" is not converted: kubectl explain vippools.spec and bgppeers.spec list all settings'
+  - 'CiliumBGPNodeConfigOverride/n1: spec.bgpInstances[0].peers[1].localAddress "10.0.0.2" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
