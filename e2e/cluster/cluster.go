@@ -82,13 +82,14 @@ const (
 	RoleFabric       Role = "fabric"
 	RoleControlPlane Role = "control-plane"
 	RoleController   Role = "controller"
+	RoleMember       Role = "member"
 )
 
 // Host is a machine or a pod: anything with a network namespace.
 type Host struct {
 	Name string `json:"name"`
 	Role Role   `json:"role"`
-	// Node is the node of a pod.
+	// Node is the node of a pod or of a member.
 	Node      string       `json:"node,omitempty"`
 	Addresses []netip.Addr `json:"addresses"`
 	// Off is true while a node is powered off.
@@ -171,6 +172,10 @@ const (
 	// target.
 	SlowStore  FaultKind = "slow-store"
 	QuickStore FaultKind = "quick-store"
+	// PinAPI leads all connections to the Service kubernetes to the API server of a node, until the node loses power,
+	// is cut off or is healed. LeadStore makes the node's etcd member the leader. Both need a Member.
+	PinAPI    FaultKind = "pin-api"
+	LeadStore FaultKind = "lead-store"
 	// KillController kills the controller replica that leads, until StartController. Both have no
 	// target.
 	KillController  FaultKind = "kill-controller"

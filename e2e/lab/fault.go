@@ -43,6 +43,8 @@ var nodeFaults = []struct {
 		cluster.CutCarrier,
 		"Unplug the node's cable, so that the API server is out of reach, too",
 	},
+	{cluster.PinAPI, "Lead all connections to the Service kubernetes to the node's API server"},
+	{cluster.LeadStore, "Make the node's etcd member the leader"},
 	{cluster.Heal, "End all faults of the node"},
 }
 

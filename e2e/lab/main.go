@@ -28,7 +28,7 @@ func run() int {
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.AddCommand(runCommand(), shellCommand(), vmCommand())
 	root.AddCommand(hostsCommand(), execCommand(), logsCommand(), podCommand(), faultCommand(),
-		secondCommand())
+		secondCommand(), membersCommand())
 	root.AddCommand(serveCommand(), probeCommand(), talkCommand(), scanCommand(), loadCommand(),
 		agentCommand())
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })

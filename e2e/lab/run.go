@@ -17,7 +17,7 @@ import (
 
 // runFlags are the flags of run and shell.
 type runFlags struct {
-	nodes                    int
+	nodes, controlPlanes     int
 	families, proxy, product string
 	proxyArgs, firewalls     []string
 	manifests, kernel, kube  string
@@ -29,6 +29,8 @@ type runFlags struct {
 func (f *runFlags) add(command *cobra.Command) {
 	flags := command.Flags()
 	flags.IntVar(&f.nodes, "nodes", 3, "number of nodes")
+	flags.IntVar(&f.controlPlanes, "control-planes", 0,
+		"number of nodes with an API server and an etcd member: 1 or 3 (default a control plane outside the nodes)")
 	flags.StringVar(&f.families, "families", "dual", "address families: ipv4, ipv6 or dual")
 	flags.StringVar(&f.proxy, "kube-proxy", "nftables",
 		"mode of kube-proxy: nftables, iptables, ipvs or none; "+
@@ -125,7 +127,7 @@ func (f *runFlags) run(command, env []string) error {
 	}
 	config := driver.Config{
 		Lab: self, Root: root, Kernel: f.kernel, Kubernetes: f.kube, Memory: f.memory,
-		Nodes: f.nodes, Families: families, Without: f.without,
+		Nodes: f.nodes, ControlPlanes: f.controlPlanes, Families: families, Without: f.without,
 		Proxy: proxy, ProxyArgs: f.proxyArgs, Product: f.product, Manifests: f.manifests,
 		Programs: filepath.Dir(self), Release: f.release, Firewalls: f.firewalls,
 		KeepLogs: f.keepLogs, Progress: progress(f.quiet), Command: command, Env: env,

@@ -40,7 +40,14 @@ func lanRules() io.Reader {
 // apiRules drop a node's packets to and from the API server.
 func (d *Driver) apiRules() io.Reader {
 	var in, out strings.Builder
-	for _, a := range topology.Addresses(d.config.Families.API()) {
+	servers := topology.Addresses(d.config.Families.API())
+	for i := 1; i <= d.config.ControlPlanes; i++ {
+		servers = append(servers, d.config.Families.MemberAddress(i))
+	}
+	if d.config.stacked() {
+		servers = append(servers, d.config.Families.KubernetesService())
+	}
+	for _, a := range servers {
 		family := "ip6"
 		if a.Is4() {
 			family = "ip"
@@ -103,6 +110,9 @@ func (d *Driver) cutCarrier(ctx context.Context, n *node) error {
 
 // heal ends all faults of a node.
 func (d *Driver) heal(ctx context.Context, n *node) error {
+	if err := d.unpinAPI(ctx, n); err != nil {
+		return err
+	}
 	for kind := range n.cuts {
 		delete(n.cuts, kind)
 		if err := d.setPort(ctx, "delete", n, kind); err != nil {

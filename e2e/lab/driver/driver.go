@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -52,6 +53,9 @@ type Config struct {
 	Proxy     control.ProxyModes
 	ProxyArgs []string
 	Product   string
+	// ControlPlanes is how many of the first nodes have an API server and an etcd member. With 0, the control
+	// plane belongs to no node.
+	ControlPlanes int
 	// Plugin is the network plugin. If empty, the lab routes between the pods.
 	Plugin string
 	// Firewalls has the firewalls of the first nodes. The last entry is for all other nodes.
@@ -75,6 +79,10 @@ func (c Config) Validate() error {
 		return errors.New("no COMMAND is given")
 	case c.Nodes < 1 || c.Nodes > topology.MaxNodes:
 		return fmt.Errorf("%d nodes: want 1 to %d", c.Nodes, topology.MaxNodes)
+	case c.ControlPlanes != 0 && c.ControlPlanes != 1 && c.ControlPlanes != 3:
+		return fmt.Errorf("--control-planes %d: want 1 or 3", c.ControlPlanes)
+	case c.ControlPlanes > c.Nodes:
+		return fmt.Errorf("--control-planes %d needs as many nodes, and --nodes is %d", c.ControlPlanes, c.Nodes)
 	case c.Without != "" && c.Kernel == HostKernel:
 		return errors.New("--without needs a guest: remove --kernel host")
 	case c.Product != ProductFairlead && c.Product != ProductNone:
@@ -102,8 +110,12 @@ type Driver struct {
 	plane      *control.Plane
 	kube       kubernetes.Interface
 	// died is closed when the connection to the agent is lost.
-	died               chan struct{}
-	etcd, api, manager *service
+	died    chan struct{}
+	members []*member
+	manager *service
+	// noAPI is true from the fault api-down until api-up.
+	noAPI   bool
+	routing routing
 	// plugin is the path of the network plugin, and firewalls is the directory with the firewalls' files.
 	plugin, firewalls string
 	// today is what the fault upgrade installs. It is nil unless the lab runs a release.
@@ -125,6 +137,8 @@ type Driver struct {
 	stopServer func()
 	// stopRelays ends followRelays.
 	stopRelays func()
+	// stopKubelets ends runKubelets.
+	stopKubelets func()
 	// second is a second cluster on the LAN, if there is one. before counts the nodes and
 	// controllers of earlier clusters.
 	second *Driver
@@ -207,6 +221,9 @@ func (d *Driver) close() {
 	if d.stopRelays != nil {
 		d.stopRelays()
 	}
+	if d.stopKubelets != nil {
+		d.stopKubelets()
+	}
 	if d.second != nil {
 		d.second.close()
 	}
@@ -270,12 +287,24 @@ func (d *Driver) env() []string {
 
 // do runs a command on a host. Its output appears only in errors.
 func (d *Driver) do(ctx context.Context, host string, in io.Reader, argv ...string) error {
+	return d.doWith(ctx, host, wire.Stdio{In: in}, argv)
+}
+
+// output runs a command on a host and returns its standard output.
+func (d *Driver) output(ctx context.Context, host string, argv ...string) (string, error) {
+	var out strings.Builder
+	err := d.doWith(ctx, host, wire.Stdio{Out: &out}, argv)
+	return out.String(), err
+}
+
+func (d *Driver) doWith(ctx context.Context, host string, stdio wire.Stdio, argv []string) error {
 	var errs limited
+	stdio.Err = &errs
 	command := machine.Command{Host: host, Argv: argv, Env: d.env(), Dir: "/"}
 	if host == topology.ControlPlane {
 		command.Env = append(command.Env, "KUBECONFIG="+d.plane.AdminKubeconfig())
 	}
-	process, err := d.startOn(ctx, command, wire.Stdio{In: in, Err: &errs})
+	process, err := d.startOn(ctx, command, stdio)
 	if err != nil {
 		return err
 	}

@@ -21,13 +21,15 @@ func TestInvalidConfigIsRefused(t *testing.T) {
 		t.Error(err)
 	}
 	for name, change := range map[string]func(*Config){
-		"no command":       func(c *Config) { c.Command = nil },
-		"no nodes":         func(c *Config) { c.Nodes = 0 },
-		"unknown plugin":   func(c *Config) { c.Plugin = "calico" },
-		"unknown firewall": func(c *Config) { c.Firewalls = []string{"ufw", "pf"} },
-		"too many nodes":   func(c *Config) { c.Nodes = topology.MaxNodes + 1 },
-		"unknown product":  func(c *Config) { c.Product = "other" },
-		"an empty product": func(c *Config) { c.Product = "" },
+		"no command":                     func(c *Config) { c.Command = nil },
+		"two control planes":             func(c *Config) { c.ControlPlanes = 2 },
+		"more control planes than nodes": func(c *Config) { c.ControlPlanes, c.Nodes = 3, 2 },
+		"no nodes":                       func(c *Config) { c.Nodes = 0 },
+		"unknown plugin":                 func(c *Config) { c.Plugin = "calico" },
+		"unknown firewall":               func(c *Config) { c.Firewalls = []string{"ufw", "pf"} },
+		"too many nodes":                 func(c *Config) { c.Nodes = topology.MaxNodes + 1 },
+		"unknown product":                func(c *Config) { c.Product = "other" },
+		"an empty product":               func(c *Config) { c.Product = "" },
 	} {
 		bad := good
 		change(&bad)

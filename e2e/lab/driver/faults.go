@@ -27,10 +27,7 @@ func (d *Driver) fault(ctx context.Context, kind cluster.FaultKind, target strin
 	d.change.Lock()
 	defer d.change.Unlock()
 	whole := map[cluster.FaultKind]func(context.Context) error{
-		cluster.APIDown: func(context.Context) error {
-			d.api.stop(syscall.SIGKILL, killGrace)
-			return nil
-		},
+		cluster.APIDown:         d.apiDown,
 		cluster.APIUp:           d.apiUp,
 		cluster.SlowStore:       d.slowStore,
 		cluster.QuickStore:      d.quickStore,
@@ -44,6 +41,11 @@ func (d *Driver) fault(ctx context.Context, kind cluster.FaultKind, target strin
 		}
 		return act(ctx)
 	}
+	return d.nodeFault(ctx, kind, target)
+}
+
+// nodeFault injects or ends a fault of a node. The node's part of the control plane follows.
+func (d *Driver) nodeFault(ctx context.Context, kind cluster.FaultKind, target string) error {
 	act, ok := map[cluster.FaultKind]func(context.Context, *node) error{
 		cluster.KillSpeaker: onSpeaker(func(s *service) error {
 			s.stop(syscall.SIGKILL, killGrace)
@@ -65,6 +67,8 @@ func (d *Driver) fault(ctx context.Context, kind cluster.FaultKind, target strin
 		cluster.CutSending:       d.cut(cluster.CutSending),
 		cluster.CutReceiving:     d.cut(cluster.CutReceiving),
 		cluster.CutCarrier:       d.cutCarrier,
+		cluster.PinAPI:           d.onMember(d.pinAPI),
+		cluster.LeadStore:        d.onMember(d.leadStore),
 		cluster.Heal:             d.heal,
 	}[kind]
 	if !ok {
@@ -77,7 +81,11 @@ func (d *Driver) fault(ctx context.Context, kind cluster.FaultKind, target strin
 	if n.off && kind != cluster.PowerOn && kind != cluster.Heal {
 		return fmt.Errorf("node %s is powered off: lab fault power-on %s", n.name, n.name)
 	}
-	return act(ctx, n)
+	err = act(ctx, n)
+	if d.config.stacked() {
+		err = errors.Join(err, d.settleMembers(ctx))
+	}
+	return err
 }
 
 func onSpeaker(act func(*service) error) func(context.Context, *node) error {
@@ -125,18 +133,6 @@ func start(services []*service) error {
 	return err
 }
 
-// apiUp also restarts kube-controller-manager, which ends in a real cluster when it loses its Lease.
-// Otherwise its watches would pause for up to a minute.
-func (d *Driver) apiUp(ctx context.Context) error {
-	if state, _, _ := d.api.status(); state != stopped {
-		return d.awaitAPI(ctx)
-	}
-	if err := errors.Join(d.api.run(), d.awaitAPI(ctx)); err != nil {
-		return err
-	}
-	return d.manager.restart()
-}
-
 // killController kills the leading controller replica. The holder identity of the Lease contains
 // its name.
 func (d *Driver) killController(ctx context.Context) error {
@@ -176,9 +172,13 @@ func (d *Driver) podsOf(n *node) []*pod {
 // powerOff first cuts the node off, so that dying processes cannot send anything. Then it removes
 // everything, including the kernel state.
 func (d *Driver) powerOff(ctx context.Context, n *node) error {
+	if err := d.silenceMember(ctx, n); err != nil {
+		return err
+	}
 	if err := d.remote.Unplug(ctx, n.name); err != nil {
 		return err
 	}
+	d.killMember(n)
 	for _, s := range n.services {
 		s.stop(syscall.SIGKILL, killGrace)
 	}
@@ -200,13 +200,16 @@ func (d *Driver) powerOn(ctx context.Context, n *node) error {
 	if !n.off {
 		return fmt.Errorf("node %s is on", n.name)
 	}
+	if err := d.bootMember(n); err != nil {
+		return err
+	}
 	if err := d.addNode(ctx, n); err != nil {
 		return err
 	}
 	d.mu.Lock()
 	n.off = false
 	d.mu.Unlock()
-	err := start(n.services)
+	err := errors.Join(d.updateRoutes(ctx), start(n.services))
 	if n.plugin != nil {
 		err = errors.Join(err, d.awaitPlugin(ctx, n))
 	}

@@ -23,6 +23,9 @@ func (d *Driver) createNode(ctx context.Context, i int) error {
 		// A kubelet sets this annotation, and flannel panics on a Node without any.
 		Annotations: map[string]string{"volumes.kubernetes.io/controller-managed-attach-detach": "true"},
 	}}
+	if i <= d.config.ControlPlanes {
+		object.Labels["node-role.kubernetes.io/control-plane"] = ""
+	}
 	for _, cidr := range f.PodCIDRs(i) {
 		object.Spec.PodCIDRs = append(object.Spec.PodCIDRs, cidr.String())
 	}
@@ -31,14 +34,9 @@ func (d *Driver) createNode(ctx context.Context, i int) error {
 	if err != nil {
 		return fmt.Errorf("create Node: %w", err)
 	}
-	now := metav1.Now()
 	created.Status = corev1.NodeStatus{
-		Conditions: []corev1.NodeCondition{{
-			Type: corev1.NodeReady, Status: corev1.ConditionTrue, Reason: "Lab",
-			Message:           "a network namespace of the lab",
-			LastHeartbeatTime: now, LastTransitionTime: now,
-		}},
-		Addresses: []corev1.NodeAddress{{Type: corev1.NodeHostName, Address: name}},
+		Conditions: nodeConditions(),
+		Addresses:  []corev1.NodeAddress{{Type: corev1.NodeHostName, Address: name}},
 		Capacity: corev1.ResourceList{corev1.ResourcePods: *resource.NewQuantity(topology.MaxPods,
 			resource.DecimalSI)},
 		NodeInfo: corev1.NodeSystemInfo{
@@ -55,6 +53,16 @@ func (d *Driver) createNode(ctx context.Context, i int) error {
 		return fmt.Errorf("update Node status: %w", err)
 	}
 	return nil
+}
+
+// nodeConditions returns the conditions of a living node.
+func nodeConditions() []corev1.NodeCondition {
+	now := metav1.Now()
+	return []corev1.NodeCondition{{
+		Type: corev1.NodeReady, Status: corev1.ConditionTrue, Reason: "Lab",
+		Message:           "a network namespace of the lab",
+		LastHeartbeatTime: now, LastTransitionTime: now,
+	}}
 }
 
 // nodeNumbers returns the numbers of the cluster's nodes.

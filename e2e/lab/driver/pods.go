@@ -180,6 +180,16 @@ func (d *Driver) setPodReady(ctx context.Context, name string, ready bool) error
 	if err != nil {
 		return err
 	}
+	if err := d.writePodReady(ctx, p.Pod, ready); err != nil {
+		return err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	p.Ready = ready
+	return nil
+}
+
+func (d *Driver) writePodReady(ctx context.Context, p cluster.Pod, ready bool) error {
 	pods := d.kube.CoreV1().Pods(p.Namespace)
 	object, err := pods.Get(ctx, p.Name, metav1.GetOptions{})
 	if err != nil {
@@ -189,9 +199,6 @@ func (d *Driver) setPodReady(ctx context.Context, name string, ready bool) error
 	if _, err := pods.UpdateStatus(ctx, object, metav1.UpdateOptions{}); err != nil {
 		return fmt.Errorf("update status of Pod %s/%s: %w", p.Namespace, p.Name, err)
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	p.Ready = ready
 	return nil
 }
 

@@ -33,6 +33,7 @@ func (d *Driver) addSecond(ctx context.Context, nodes int) (at cluster.SecondClu
 		x: counts{nodes: d.config.Nodes, controllers: len(d.controllers)},
 	}
 	second.config.Nodes, second.config.Progress = nodes, nil
+	second.config.ControlPlanes = 0
 	second.config.Plugin, second.config.Firewalls = "", nil
 	if second.dir, err = d.dir.newPart(secondPart); err != nil {
 		return at, err

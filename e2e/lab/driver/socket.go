@@ -56,6 +56,9 @@ func (d *Driver) handlers() map[string]wire.Handler {
 		"fault": wire.Handle(func(ctx context.Context, a cluster.FaultArgs) (any, error) {
 			return nil, d.fault(ctx, a.Kind, a.Target)
 		}),
+		"members": wire.Handle(func(ctx context.Context, _ any) ([]cluster.Member, error) {
+			return d.listMembers(ctx)
+		}),
 		"processes": wire.Handle(func(ctx context.Context, _ any) ([]cluster.Process, error) {
 			return d.processes(ctx)
 		}),
@@ -105,6 +108,10 @@ func (d *Driver) hosts() []cluster.Host {
 	add(topology.Fabric, cluster.RoleFabric, append(networkAddresses(f.FabricNetwork()),
 		topology.Addresses(f.Uplink())...))
 	add(topology.ControlPlane, cluster.RoleControlPlane, topology.Addresses(f.API()))
+	for _, n := range d.nodes[:d.config.ControlPlanes] {
+		add(topology.Member(n.index), cluster.RoleMember, []netip.Addr{f.MemberAddress(n.index)})
+		hosts[len(hosts)-1].Node, hosts[len(hosts)-1].Off = n.name, n.off
+	}
 	for k, s := range d.controllers {
 		add(s.command.Host, cluster.RoleController,
 			networkAddresses(f.ControllerHost("", d.x.controllers+k).Network))

@@ -29,14 +29,25 @@ func (d *Driver) slowStore(context.Context) error {
 // throttleStore repeatedly suspends and resumes etcd until the context ends.
 func (d *Driver) throttleStore(ctx context.Context) error {
 	for ctx.Err() == nil {
-		if err := d.etcd.freeze(); err != nil {
+		if err := d.onStores((*service).freeze); err != nil {
 			return err
 		}
 		pause(ctx, storeRests)
-		if err := d.etcd.thaw(); err != nil {
+		if err := d.onStores((*service).thaw); err != nil {
 			return err
 		}
 		pause(ctx, storeWorks)
+	}
+	return nil
+}
+
+// onStores acts on all etcd members whose node has power.
+func (d *Driver) onStores(act func(*service) error) error {
+	for _, m := range d.members {
+		err := act(m.etcd)
+		if err != nil && !m.etcd.isStopped() {
+			return err
+		}
 	}
 	return nil
 }

@@ -199,6 +199,9 @@ func (d *Driver) writeToken(
 	if err != nil {
 		return fmt.Errorf("token of ServiceAccount %s: %w", account, err)
 	}
+	if d.config.stacked() {
+		return d.plane.WriteServiceKubeconfig(path, token.Status.Token)
+	}
 	return d.plane.WriteKubeconfig(path, token.Status.Token)
 }
 
