@@ -25,6 +25,8 @@ type (
 	ProbeEvent = probe.Event
 	// ProbeSummary is the result of all requests to a URL.
 	ProbeSummary = probe.Summary
+	// ProbeSlice counts the requests of a short time.
+	ProbeSlice = probe.Slice
 )
 
 // Defaults of a probe.
@@ -98,6 +100,9 @@ func probeCommand(options ProbeOptions) []string {
 	}
 	if options.For > 0 {
 		command = append(command, "--for", options.For.String())
+	}
+	if options.Slice > 0 {
+		command = append(command, "--slice", options.Slice.String())
 	}
 	if options.Count > 0 {
 		command = append(command, "--count", strconv.Itoa(options.Count))

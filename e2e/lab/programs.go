@@ -82,6 +82,7 @@ func probeCommand() *cobra.Command {
 	flags.DurationVar(&options.For, "for", 0, "end after this time")
 	flags.IntVar(&options.Count, "count", 0, "end after this many requests")
 	flags.BoolVar(&options.UntilAnswer, "until-answer", false, "end once every URL has answered")
+	flags.DurationVar(&options.Slice, "slice", 0, "count answers and failures for each such time in the summary")
 	flags.BoolVar(&fresh, "fresh", true, "open a new connection for each request")
 	return command
 }

@@ -21,6 +21,8 @@ type Options struct {
 	UntilAnswer bool
 	// Keep reuses connections. Otherwise every request opens a new connection.
 	Keep bool
+	// Slice is the length of the Slices in a summary, or 0 for none.
+	Slice time.Duration
 }
 
 // minInFlight is how many unanswered requests a URL may have at least.
@@ -72,7 +74,9 @@ func Run(ctx context.Context, options Options, urls []string, w io.Writer) (bool
 	}
 	p.run(ctx, urls)
 	for _, url := range urls {
-		p.write(p.trackers[url].Summary())
+		summary := p.trackers[url].Summary()
+		summary.Slices = p.trackers[url].Slices(options.Slice)
+		p.write(summary)
 	}
 	return len(p.missing) == 0, p.err
 }

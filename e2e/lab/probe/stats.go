@@ -63,6 +63,14 @@ type Summary struct {
 	// P50MS and P99MS are percentiles of the time from request to answer.
 	P50MS float64 `json:"p50_ms"`
 	P99MS float64 `json:"p99_ms"`
+	// Slices divide the time of the probe, if Options.Slice asks for them.
+	Slices []Slice `json:"slices,omitempty"`
+}
+
+// Slice counts the requests that were sent during a short time.
+type Slice struct {
+	Answered int `json:"answered"`
+	Failed   int `json:"failed"`
 }
 
 // Tracker collects the results of one URL in any order.
@@ -138,6 +146,25 @@ func (t *Tracker) Summary() Summary {
 	slices.Sort(latencies)
 	s.P50MS, s.P99MS = ms(percentile(latencies, 50)), ms(percentile(latencies, 99))
 	return s
+}
+
+// Slices counts the results by the time of sending. With a length of 0 it returns nothing.
+func (t *Tracker) Slices(length time.Duration) (all []Slice) {
+	if length <= 0 {
+		return nil
+	}
+	for _, r := range t.results {
+		i := int(r.Sent.Sub(t.start) / length)
+		for len(all) <= i {
+			all = append(all, Slice{})
+		}
+		if r.Answered {
+			all[i].Answered++
+		} else {
+			all[i].Failed++
+		}
+	}
+	return all
 }
 
 func (s *Summary) count(why string) {

@@ -118,3 +118,14 @@ func TestPercentile(t *testing.T) {
 		}
 	}
 }
+
+func TestSlicesCountALateFailure(t *testing.T) {
+	tracker := NewTracker("vip", start)
+	tracker.Add(Result{Sent: at(250), Answered: true})
+	tracker.Add(Result{Sent: at(10), Answered: true})
+	tracker.Add(Result{Sent: at(30)})
+	want := []Slice{{Answered: 1, Failed: 1}, {}, {Answered: 1}}
+	if got := tracker.Slices(100 * time.Millisecond); !reflect.DeepEqual(got, want) {
+		t.Errorf("the slices are %v, want %v", got, want)
+	}
+}
