@@ -12,7 +12,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// inputs lists what the plan of one VIP depends on, besides nodeSettings, health checks and drains.
+// inputs lists what the plan of one VIP depends on, besides nodeSettings, health checks, dead nodes and drains.
 type inputs struct {
 	vip          *v1alpha1.VIP
 	held, routed bool

@@ -27,6 +27,11 @@ type Part struct {
 	// Checked lists the backends with a health check, in the order of the frontends, without
 	// duplicates.
 	Checked []CheckedBackend
+	// Hosts has the node of each backend that this node balances to, or its address if the node is unknown,
+	// sorted.
+	Hosts []string
+	// Dead lists the backends on dead nodes, in the order of the frontends.
+	Dead []DeadBackend
 	// Shortfalls lists the frontends with fewer healthy backends than their quorum.
 	Shortfalls []Shortfall
 	// Delegated has the endpoints of the frontends that the service proxy balances.

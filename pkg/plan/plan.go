@@ -54,6 +54,8 @@ type Snapshot struct {
 	Resting, Reports bool
 	// Down contains the targets with a failed health check.
 	Down map[model.Target]bool
+	// DeadNodes has the name of each dead node, by that name and by each of its addresses.
+	DeadNodes map[string]string
 	// Previous has the servers of this node before this plan.
 	Previous model.VIPs
 	// DrainProgress returns for how long a backend has got no new connections, and whether the
@@ -153,6 +155,7 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 		p.shared.Uplinks = append(p.shared.Uplinks, vip.Spec.Interfaces...)
 	}
 	p.Checked, p.places = distinct(p.Checked), ordered(p.places, place.compare)
+	p.Hosts = slices.Clone(ordered(p.Hosts, strings.Compare)) // frees the place of the duplicates
 	p.Unserved, p.Remarks = unserved(vip.Spec.Frontends, served), forOwners.String()
 	orderLists(p.State)
 	errs := problems.errors(vip.Name)
@@ -185,6 +188,8 @@ type frontendPlan struct {
 	barred       bool                 // the source ranges exclude this node's own processes
 	count        Count
 	checked      []CheckedBackend
+	hosts        []string
+	dead         []DeadBackend
 	shortfall    *Shortfall
 	draining     []Drain
 	overdue      []Drain
@@ -211,6 +216,7 @@ func (f frontendPlan) addTo(p *Part) {
 		p.Shortfalls = append(p.Shortfalls, *f.shortfall)
 	}
 	p.Checked = append(p.Checked, f.checked...)
+	p.Hosts, p.Dead = append(p.Hosts, f.hosts...), append(p.Dead, f.dead...)
 	p.places = append(p.places, f.places...)
 	if f.end.IsValid() {
 		p.shared.Wrapped = append(p.shared.Wrapped, f.end)
@@ -286,6 +292,9 @@ func (s *Snapshot) planFrontend(
 	out.forwardingProblem, out.places = err, tunnelEnds(members, forwarding)
 	applySettings(out.server.Backends, members, frontend, forwarding)
 	fitWeights(out.server.Backends, scheduler)
+	if !s.lean {
+		out.avoidDeadNodes(s, members)
+	}
 	switch {
 	case s.isTransparent(frontend) && out.forwardingProblem == nil:
 		out.showClients(s, members)

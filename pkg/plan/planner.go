@@ -26,6 +26,7 @@ type Planner struct {
 	held      map[string]bool
 	routed    map[string]bool
 	down      map[model.Target]bool
+	dead      map[string]string
 	round     int
 	disputed  map[netip.Addr]string
 	parts     cache[*Part]
@@ -66,10 +67,11 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 	heldChanged := !reflect.DeepEqual(p.held, snapshot.Held) ||
 		!reflect.DeepEqual(p.routed, snapshot.Routed)
 	changedTargets := changedTargets(p.down, snapshot.Down)
+	changedHosts := changedHosts(p.dead, snapshot.DeadNodes)
 	drained := snapshot.DrainRound == 0 || p.round != snapshot.DrainRound
 	asPlanned := slices.Equal(p.result.State.VIPs, snapshot.Previous)
 	p.node, p.machines, p.held, p.down = node, snapshot.Machines, snapshot.Held, snapshot.Down
-	p.round, p.routed = snapshot.DrainRound, snapshot.Routed
+	p.round, p.routed, p.dead = snapshot.DrainRound, snapshot.Routed, snapshot.DeadNodes
 	if machinesChanged {
 		p.directory = directoryOf(snapshot.Machines)
 	}
@@ -89,7 +91,7 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 			(!heldChanged || in.held == snapshot.Held[vip.Name] &&
 				in.routed == snapshot.Routed[vip.Name]) &&
 			(!leanChanged || in.lean == snapshot.isLean(vip)) &&
-			!last.isOutdated(changedTargets, drained) && in.hasSpecOf(vip) &&
+			!last.isOutdated(changedTargets, drained) && !last.hasAny(changedHosts) && in.hasSpecOf(vip) &&
 			in.hasEndpointsOf(snapshot.Slices) && in.previous == previous(vip, last)
 	}, func(vip *v1alpha1.VIP, last *Part) (inputs, *Part) {
 		return planVIP(&snapshot, vip, previous(vip, last), last)

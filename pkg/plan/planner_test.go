@@ -88,7 +88,11 @@ func (h *history) change() string {
 	i := h.IntN(6)
 	name := fmt.Sprintf("10.87.2.%d", 10+i)
 	at, exists := slices.BinarySearchFunc(h.VIPs, name, func(v *v1alpha1.VIP, name string) int { return strings.Compare(v.Name, name) })
-	switch h.IntN(11) {
+	switch h.IntN(12) {
+	case 10:
+		node := fmt.Sprintf("n%d", 1+h.IntN(4))
+		h.DeadNodes = map[string]string{node: node}
+		return "the death of " + node
 	case 0:
 		if exists {
 			h.VIPs = slices.Delete(slices.Clone(h.VIPs), at, at+1)
