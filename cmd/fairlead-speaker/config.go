@@ -25,6 +25,7 @@ type Config struct {
 	GossipPort     int
 	Candidates     int
 	TrustTunnels   bool
+	NoNodePing     bool
 	Host           node.Node
 }
 
@@ -82,6 +83,8 @@ func (c *Config) AddFlags(flags *pflag.FlagSet) {
 			"0 lets all speakers take part")
 	flags.BoolVar(&c.TrustTunnels, "no-tunnel-trial", false,
 		"take packets in tunnels without trying them: if something drops them, connections hang")
+	flags.BoolVar(&c.NoNodePing, "no-node-ping", false,
+		"do not ping the nodes of backends: a dead node's backends get connections until Kubernetes or a health check notices")
 	c.Traffic.AddFlag(flags)
 	kube.AddRetiredFlags(flags)
 	c.Host.AddFlags(flags)

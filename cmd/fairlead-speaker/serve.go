@@ -82,6 +82,7 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		Node: config.Node, Cluster: cluster, Elector: elector, Recorder: recorder, Trials: trials, Relay: toobig.New(),
 		Kernel:          layers.Kernel(announcer),
 		ProxyRelay:      speaker.NewProxyRelay("fairlead-speaker", notify, registry, config.Traffic.On()),
+		Pinger:          newPinger(config, peers, notify),
 		Lack:            layers.Lack,
 		Isolated:        config.Host.Isolated(),
 		SkipsNetfilter:  skipsNetfilter(clients),

@@ -125,6 +125,8 @@ func (n *node) serves(f model.Frontend) error {
 	case n.proxies(f, state.VIPs.Find(f.Addr)):
 	case !server.TakesConnections() && !state.VIPs.Find(f.Addr).Receives(f):
 		return fmt.Errorf("%s has no backend", n.name)
+	default:
+		return n.sendsToDeadNode(f)
 	}
 	return nil
 }

@@ -32,6 +32,8 @@ type node struct {
 	own    []netip.Addr
 	mac    string
 
+	podNetworks []netip.Prefix
+
 	kernel  *kernel  // nil: the node has no power
 	speaker *program // the last one
 	relay   relay.Fake
@@ -50,6 +52,9 @@ func newNode(w *world, name string) (*node, error) {
 	return &node{
 		world: w, costs: map[string]int{}, name: name, number: number, mac: fmt.Sprintf("02:00:00:00:00:%02d", number),
 		own: []netip.Addr{netip.MustParseAddr(fmt.Sprint("192.0.2.", number)), netip.MustParseAddr(fmt.Sprint("2001:db8::", number))},
+		podNetworks: []netip.Prefix{
+			netip.MustParsePrefix(fmt.Sprintf("10.244.%d.0/24", number)), netip.MustParsePrefix(fmt.Sprintf("fd00:244:%d::/64", number)),
+		},
 	}, nil
 }
 
@@ -216,7 +221,7 @@ func (p *process) probe(ctx context.Context, target model.Target) error {
 	silent := false
 	p.locked(func() {
 		p.count("checks of " + target.Addr.String())
-		silent = p.silent[target.Addr.Addr()]
+		silent = p.silent[target.Addr.Addr()] || p.isPoweredOff(target.Addr.Addr())
 	})
 	if !silent {
 		return nil

@@ -59,6 +59,8 @@ type Info struct {
 	// UnheardCount counts the living speakers that send this one no signs of life. Unheard names the first.
 	UnheardCount int      `json:"unheardCount,omitempty"`
 	Unheard      []string `json:"unheard,omitempty"`
+	// DeadNodes names the first dead nodes with backends of the VIPs that this speaker reports.
+	DeadNodes []string `json:"deadNodes,omitempty"`
 	// Follows says that the speaker follows the Roster. Spare and Resting are its states if it is not called.
 	// The election fills in all three.
 	Follows bool `json:"follows,omitempty"`

@@ -128,6 +128,8 @@ var (
 var (
 	Unheard = &Reason{Sentence: "it gets no signs of life from %[1]s, so a failover takes seconds longer",
 		Remedy: "open UDP port %[2]d between the nodes, and give all speakers the same --gossip-port"}
+	DeadNode = &Reason{Sentence: "node %[1]s is dead: it has stopped answering pings, so new connections go to other backends if there are any",
+		Remedy: "check the power and the network of %[1]s; if it runs, let its firewall admit ICMP echo from the nodes"}
 	Firewall = &Reason{Sentence: "its firewall (%s) drops packets that no rule accepts",
 		Remedy: "a rule must accept packets to the VIPs, which kubectl fairlead test finds out"}
 	Bypassed = &Reason{Sentence: "the network plugin may enforce no NetworkPolicy for its pods: %s"}

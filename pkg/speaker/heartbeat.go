@@ -20,6 +20,7 @@ const (
 	publishedInterfaces = 64
 	publishedAddresses  = 256
 	publishedCauses     = 8
+	publishedDeadNodes  = 32
 	causeBytes          = 400
 )
 
@@ -69,6 +70,7 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	}
 	info.Version, info.Firewalls, info.NoRelay = s.config.Version, s.firewalls.published(), s.relay.lack
 	info.Lack = s.lack()
+	info.DeadNodes = s.deadNodes.told[:min(len(s.deadNodes.told), publishedDeadNodes)]
 	if s.config.Signs != nil {
 		s.config.Signs.Describe(&info)
 	}

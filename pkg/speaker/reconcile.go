@@ -45,6 +45,7 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	s.replanIn(s.routing.plan(&s.nodes, s.interfaces, s.own, started))
 
 	// What should the kernel have?
+	s.deadNodes.read(ctx, s.nodes.machines)
 	result := s.planner.Node(s.snapshot(vips))
 	fillAdmitted(t, result.Parts, func(r *row, part *plan.Part) { r.part = part })
 	s.replanIn(result.ReplanAfter)
@@ -134,6 +135,8 @@ func (s *Speaker) tell(ctx context.Context, outcome datapath.Outcome, status ele
 	redo := s.table.redo
 	changed := s.table.commit(s.judge(status))
 	s.checks.update(changed)
+	s.deadNodes.watch(changed, &s.nodes)
+	s.deadNodes.report(changed, s.table.published(), status.Speakers)
 	if changed.touch(func(was, now *row) bool { return was.part != now.part }) {
 		s.ports.update(s.table.published())
 	}

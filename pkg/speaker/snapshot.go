@@ -118,7 +118,7 @@ func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 		DrainRound: s.drains.nextRound(), Bypass: s.info.Bypass, NoRelay: s.relay.lack,
 		Resting: s.standing.resting, Reports: s.standing.first,
 		Isolated: s.config.Isolated, SkipsNetfilter: s.skipsNetfilter.Load(),
-		Lack: s.lack(), ProxyUsesIPVS: s.proxyUsesIPVS,
+		Lack: s.lack(), ProxyUsesIPVS: s.proxyUsesIPVS, DeadNodes: s.deadNodes.byHost,
 	}
 }
 
