@@ -25,6 +25,8 @@ type tried struct {
 	// of these, or else any try.
 	answers, fails []string
 	worst          Backend
+	// dead is the try of a node that takes the backend's node for dead, if there is one.
+	dead Backend
 }
 
 func (t *tried) name() string {
@@ -46,6 +48,9 @@ func (j *judge) tried() []*tried {
 				all[b.Addr] = &tried{addr: b.Addr, worst: b}
 			}
 			t := all[b.Addr]
+			if b.DeadNode != "" {
+				t.dead = b
+			}
 			switch t.tunnel = t.tunnel || b.Tunnel; b.Outcome {
 			case NotTried:
 			case Answered:
@@ -121,6 +126,8 @@ func (j *judge) backends() (steps []Step) {
 
 func (j *judge) backend(t *tried, anyAnswers, allRefuse bool) Step {
 	switch {
+	case t.dead.DeadNode != "":
+		return t.onDeadNode()
 	case len(t.fails) == 0 && len(t.answers) == 0:
 		return step(stepBackend, Untried, "%s: %s", t.name(), t.worst.Detail)
 	case len(t.fails) == 0:
@@ -138,6 +145,8 @@ func (j *judge) backend(t *tried, anyAnswers, allRefuse bool) Step {
 	case otherWay && j.frontend.HealthCheck == nil && j.call.Outcome == Answered:
 		s.State = Warning
 		return s.because(reason.OtherWay.For(t.name()))
+	case t.worst.Outcome == Unreached && t.pod != "" && t.node != "":
+		return s.because(reason.CutOff.For(list(t.fails), t.name()+" on node "+t.node))
 	case t.worst.Outcome == Unreached:
 		return s.because(reason.CutOff.For(list(t.fails), t.name()))
 	case allRefuse && j.kind() == v1alpha1.BackendPods:
@@ -148,6 +157,18 @@ func (j *judge) backend(t *tried, anyAnswers, allRefuse bool) Step {
 		return s.because(reason.MutePod.For("pod "+t.pod, port))
 	}
 	return s.because(reason.MuteServer.For(t.name(), t.addr.Port()))
+}
+
+// onDeadNode only warns if clients notice nothing: the backend is left out, or answers after all.
+func (t *tried) onDeadNode() Step {
+	s := step(stepBackend, Warning, "%s: node %s does not answer pings", t.name(), t.dead.DeadNode)
+	switch {
+	case t.dead.Out:
+		s.Seen += "; it gets no connections"
+	case t.dead.Outcome != Answered:
+		s.State = Broken
+	}
+	return s.because(reason.DeadNode.For(t.dead.DeadNode))
 }
 
 func (j *judge) podPorts() string {

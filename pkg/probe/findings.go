@@ -131,6 +131,8 @@ type Backend struct {
 	Detail string `json:"detail,omitempty"`
 	// Out says that the backend gets no new connections.
 	Out bool `json:"out,omitempty"`
+	// DeadNode names the node of the backend if it does not answer pings.
+	DeadNode string `json:"deadNode,omitempty"`
 	// HasVIP says that packets of clients reach the backend with the VIP as destination, and Tunnel that they
 	// travel in a tunnel.
 	HasVIP bool `json:"hasVIP,omitempty"`

@@ -110,6 +110,17 @@ var cases = map[string]struct {
 	}, "untried this machine, warning routers", "only clients with a route"},
 	"an address in another network that is routed": {func(s *scene) { s.holder.Network = netip.Prefix{} }, "", ""},
 
+	"a pod on a dead node": {func(s *scene) {
+		s.port.Backends[1].Outcome, s.port.Backends[1].Out, s.port.Backends[1].DeadNode = Unreached, true, "n3"
+	}, "warning backend", "node n3 is dead"},
+	"the only pod on a dead node": {func(s *scene) {
+		s.silent()
+		s.port.Backends = []Backend{{Addr: s.port.Backends[0].Addr, Outcome: Unreached, DeadNode: "n3"}}
+	}, "failed this machine, broken backend", "node n3 is dead"},
+	"a silent pod on a node that nobody pings": {func(s *scene) {
+		s.port.Backends[1].Outcome, s.slice.Endpoints[1].NodeName = Unreached, new("n3")
+	}, "broken backend", "does not reach pod web-2 (10.1.0.2:8080) on node n3"},
+
 	"no holder": {func(s *scene) {
 		s.silent()
 		s.way.Holder, s.way.Verdict, s.Findings = "", reason.NoLocalPod.For(), nil

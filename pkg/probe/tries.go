@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
@@ -39,18 +40,24 @@ func newTries() *tries {
 	return &tries{limit: rate.NewLimiter(backendsPerSecond, backendsPerSecond), check: health.Once}
 }
 
-// backends tries the backends of a frontend that get connections, or would without their health check.
+// backends tries the backends of a frontend that get connections, or would without their health check
+// and their dead node.
 func (t *tries) backends(ctx context.Context, part *plan.Part, key model.Frontend, spec *v1alpha1.HealthCheck) []Backend {
 	server := serverOf(part, key)
 	checks, tunnelled := checksOf(part, key, spec), tunnelledOf(part, key)
+	dead := deadNodesOf(part, key)
 	var backends []Backend
 	for _, b := range server.Backends {
-		if b.Weight > 0 || checks[b.Addr].Down {
+		if b.Weight > 0 || checks[b.Addr].Down || dead[b.Addr] != "" {
 			backends = append(backends, Backend{
 				Addr: b.Addr, Out: b.Weight == 0, HasVIP: b.Forwarding != model.Masquerade,
-				Tunnel: b.Forwarding == model.Tunnel || tunnelled[b.Addr],
+				Tunnel: b.Forwarding == model.Tunnel || tunnelled[b.Addr], DeadNode: dead[b.Addr],
 			})
+			delete(dead, b.Addr)
 		}
+	}
+	for _, addr := range slices.SortedFunc(maps.Keys(dead), netip.AddrPort.Compare) { // IPVS lacks them
+		backends = append(backends, Backend{Addr: addr, Out: true, DeadNode: dead[addr]})
 	}
 	turn, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
@@ -69,6 +76,17 @@ func (t *tries) backends(ctx context.Context, part *plan.Part, key model.Fronten
 	}
 	work.Wait()
 	return backends
+}
+
+// deadNodesOf returns the node of each backend of a frontend that is on a dead node.
+func deadNodesOf(part *plan.Part, key model.Frontend) map[netip.AddrPort]string {
+	nodes := map[netip.AddrPort]string{}
+	for _, dead := range part.Dead {
+		if dead.Frontend == key {
+			nodes[dead.Backend] = dead.Node
+		}
+	}
+	return nodes
 }
 
 // checksOf returns the health checks of a frontend's backends. A Part has those of all its frontends.

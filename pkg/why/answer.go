@@ -28,6 +28,8 @@ type Answer struct {
 	Services []string `json:"services,omitempty"`
 	Pool     string   `json:"pool,omitempty"`
 	Backends string   `json:"backends,omitempty"` // ready/total
+	// DeadNodes have backends of any VIP, and have stopped answering pings.
+	DeadNodes []string `json:"deadNodes,omitempty"`
 	// Problems are the conditions that report a problem.
 	Problems []Problem `json:"problems,omitempty"`
 	Ports    []Port    `json:"ports,omitempty"`
@@ -124,8 +126,8 @@ const lastEvents = 5
 func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer {
 	a := Answer{
 		VIP: vip.Name, Address: vip.Spec.Address, Pool: vip.Spec.Pool,
-		Backends: vip.Status.Backends,
-		Node:     c.holders[vip.Name], Problems: problems(vip), Services: services(vip),
+		Backends: vip.Status.Backends, DeadNodes: slices.Sorted(maps.Keys(c.deadNodes())),
+		Node: c.holders[vip.Name], Problems: problems(vip), Services: services(vip),
 		Events: events(c.facts.Events[vip.Name]), Unread: c.facts.Unread,
 		now: metav1.NewTime(c.facts.Now),
 	}

@@ -91,6 +91,17 @@ func (c *Cluster) unheard(node string) string {
 	return reason.Unheard.For(names, info.SignsPort).String()
 }
 
+// deadNodes returns the nodes that a living speaker takes for dead.
+func (c *Cluster) deadNodes() map[string]bool {
+	dead := map[string]bool{}
+	for node := range c.live {
+		for _, name := range c.facts.Heartbeats[node].Info.DeadNodes {
+			dead[name] = true
+		}
+	}
+	return dead
+}
+
 // Reasons of the events that speakers make about their Nodes.
 const (
 	eventRepaired = "Repaired"

@@ -74,6 +74,9 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 		"a firewall": {change: func(f *Facts) {
 			f.tell(func(i *election.Info) { i.Firewalls = []string{"chain in"} }, "n2", "n3")
 		}, want: "Node:       n2: its firewall (chain in) drops"},
+		"a dead node": {change: func(f *Facts) {
+			f.tell(func(i *election.Info) { i.DeadNodes = []string{"n3"} }, "n2")
+		}, want: "Dead:       node n3 is dead: it has stopped answering pings"},
 		"a closed port": {change: func(f *Facts) {
 			f.tell(func(i *election.Info) { i.SignsPort, i.UnheardCount, i.Unheard = 7475, 1, []string{"n3"} }, "n2")
 		}, want: "n2: it gets no signs of life from n3, so a failover takes seconds longer: open UDP port 7475"},

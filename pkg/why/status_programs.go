@@ -121,12 +121,19 @@ func (c *Cluster) speakers(p *Part, in *Installation) {
 		}
 	}
 	wanted, working, daemons := 0, 0, slices.DeleteFunc(slices.Clone(in.DaemonSets), isRelay)
+	dead := c.deadNodes()
 	for _, node := range c.facts.Nodes {
+		if dead[node.Name] {
+			p.Problems.add("", reason.DeadNode.For(node.Name).String())
+		}
 		if !c.live[node.Name] && pods[node.Name] == nil &&
 			!slices.ContainsFunc(daemons, func(d appsv1.DaemonSet) bool { return surelyRunsOn(&d, node) }) {
 			continue
 		}
 		wanted++
+		if dead[node.Name] {
+			continue
+		}
 		if problem := c.speakerFault(node.Name, pods[node.Name]); problem != "" {
 			p.Problems.add(node.Name, problem)
 			continue

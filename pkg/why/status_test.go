@@ -145,6 +145,9 @@ var statusCases = map[string]struct {
 	}, "BGP sessions", "n1, n3: BGPPeer fabric: no session with 192.0.2.1: refused"},
 	"a BGPPeer is new": {func(_ *Facts, in *Installation) { in.Peers = []v1alpha1.BGPPeer{{}} },
 		"BGP sessions", "no speaker has tried a session yet"},
+	"a node is dead, and its heartbeat not late yet": {func(f *Facts, _ *Installation) {
+		f.tell(func(i *election.Info) { i.DeadNodes = []string{"n4"} }, "n1", "n2")
+	}, "Speakers", "3 of 4 work\n  ! node n4 is dead"},
 	"a port is closed": {func(f *Facts, _ *Installation) {
 		f.tell(func(i *election.Info) { i.UnheardCount, i.Unheard = 1, []string{"n4"} }, "n1", "n2", "n3")
 		f.tell(func(i *election.Info) { i.UnheardCount = 3 }, "n4")

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/fairlead/fairlead/pkg/printable"
+	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 // Write writes the answer as text: first the summary, then one or more lines per topic. Empty
@@ -29,6 +30,7 @@ func (a Answer) Write(w io.Writer) error {
 		{"Ports", mapLines(a.Ports, Port.String)},
 		{"Pool", append(singleLine(a.Pool), mapLines(a.PoolConditions, func(p Problem) string { return p.Message })...)},
 		{"Backends", singleLine(a.backends())},
+		{"Dead", mapLines(a.DeadNodes, func(node string) string { return reason.DeadNode.For(node).String() })},
 		{"Held by", singleLine(a.heldBy())},
 		{"Announced", mapLines(a.Announced, Announcer.String)},
 		{"Node", mapLines(a.NodeNotes, Note.String)},
