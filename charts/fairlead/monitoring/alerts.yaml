@@ -91,6 +91,14 @@ groups:
         annotations:
           summary: "{{ $value }} speakers get no signs of life from some living speakers"
           description: "A failover takes seconds longer. Open UDP port 7475 between the nodes that kubectl fairlead status names."
+      - alert: FairleadNodeDoesNotAnswer
+        # Kubernetes gives a node without power up within a minute, and then the series ends.
+        expr: count by (dead_node) (fairlead_speaker_dead_nodes) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.dead_node }} does not answer the pings of {{ $value }} speakers, and Kubernetes has not given it up"
+          description: "Its backends get no new connections. Look at the network between the nodes, and at their firewalls."
       - alert: FairleadNodeIsChanged
         expr: sum by (pod, layer) (increase(fairlead_speaker_repairs_total[10m])) > 5
         for: 30m
