@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"net/netip"
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -29,6 +30,9 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		Notify: func() { b.speaker.Notify() },
 		Probe: func(ctx context.Context, vips []string) (map[string]model.Sighting, error) {
 			return b.layers.Search(ctx, announcer, b.cluster.VIP, vips)
+		},
+		Answers: func(ctx context.Context, addr netip.Addr) (bool, error) {
+			return b.layers.Answers(ctx, announcer, addr)
 		},
 		Ping:    lan.Ping,
 		Metrics: lan.NewMetrics(registry),

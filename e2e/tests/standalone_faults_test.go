@@ -136,35 +136,71 @@ func TestAFrozenAPIServerGetsNoConnections(t *testing.T) {
 	waitForServers(t, s, "client", url, "n1", "n2", "n3")
 }
 
-// TestAHostThatOnlySendsOrOnlyReceivesServesNobody breaks one direction of the holder's link. The
-// other host must serve the VIP, and one host must have the VIP after the repair.
+// TestAHostThatOnlySendsOrOnlyReceivesServesNobody breaks one direction of a host's link. Each host has a
+// VIP, of another family. The other host must serve both VIPs, and one host must have each after the repair.
 func TestAHostThatOnlySendsOrOnlyReceivesServesNobody(t *testing.T) {
-	soakOnly(t, "waits for the entry of a neighbour to expire")
 	s, ctx := connect(t)
-	vip := netip.MustParseAddr("10.87.120.10")
+	vips := []netip.Addr{netip.MustParseAddr("10.87.120.10"), netip.MustParseAddr("fd87::120:10")}
 	s.Serve(t, "n3", "http:8081")
+	file := "hosts: ['10.87.0.1,fd87::1', '10.87.0.2,fd87::2']\nvips:\n"
+	for _, vip := range vips {
+		file += fmt.Sprintf("- {address: '%s', frontends: [{port: 80, backends: {addresses: ['%s'], port: 8081}}]}\n",
+			vip, s.HostAddress(t, "n3", vip.Is4()))
+	}
 	hosts := []string{"n1", "n2"}
 	for _, host := range hosts {
-		s.BalanceDuring(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
+		s.BalanceDuring(t, host, "/run/lb.yaml", file)
 	}
-	// A holder that only sends claims the VIP until it has forgotten the MAC address of the other host.
-	// Linux needs up to 53 s: base_reachable_time, delay_first_probe_time and three probes.
-	limits := map[cluster.FaultKind]time.Duration{cluster.CutSending: takeover, cluster.CutReceiving: time.Minute}
-	for _, fault := range []cluster.FaultKind{cluster.CutSending, cluster.CutReceiving} {
-		s.WaitForAnswer(t, "client", vip, 80)
-		holder := findHolder(t, s, vip, hosts...)
-		seen := s.ProbeDuring(t, vip, func(ctx context.Context) error {
-			must(t, s.Fault(ctx, fault, holder))
+	for _, fault := range []struct {
+		kind  cluster.FaultKind
+		limit time.Duration
+	}{{cluster.CutSending, takeover}, {cluster.CutReceiving, 5 * time.Second}} {
+		flawless(t, func() error { return cutOneWay(ctx, t, s, fault.kind, fault.limit, vips, hosts) })
+	}
+}
+
+// cutOneWay breaks the link of the first VIP's holder, and repairs it. The second VIP is on the other host.
+func cutOneWay(
+	ctx context.Context, t *testing.T, s *scenario.Scenario, fault cluster.FaultKind, limit time.Duration,
+	vips []netip.Addr, hosts []string,
+) (failures error) {
+	t.Helper()
+	answers := func() {
+		for _, vip := range vips {
 			s.WaitForAnswer(t, "client", vip, 80)
-			return nil
-		})
-		if err := checkGap(seen, limits[fault]); err != nil {
-			t.Errorf("%s: %v", fault, err)
 		}
-		must(t, s.Fault(ctx, cluster.Heal, holder))
+	}
+	answers()
+	cut := findHolder(t, s, vips[0], hosts...)
+	other := hosts[1-slices.Index(hosts, cut)]
+	if findHolder(t, s, vips[1], hosts...) == cut {
+		must(t, scenario.Until(withTimeout(ctx, t), func() error {
+			return s.Exec(ctx, cut, cluster.Stdio{}, "fairlead-lb", "move", vips[1].String(), other)
+		}))
+		waitForVIP(t, s, vips[1], other, hosts)
+	}
+	probe, err := s.Probe(ctx, "client", cluster.ProbeOptions{}, scenario.URL(vips[0], 80), scenario.URL(vips[1], 80))
+	must(t, err)
+	t.Cleanup(func() { _, _ = probe.Stop() })
+	must(t, scenario.Until(withTimeout(ctx, t), probe.Up))
+	must(t, s.Fault(ctx, fault, cut))
+	answers()
+	if fault == cluster.CutReceiving {
+		time.Sleep(limit) // the cut host announces the second VIP five times
+	}
+	answers()
+	summaries, err := probe.Stop()
+	must(t, err)
+	for _, seen := range summaries {
+		t.Logf("%s: %+v", fault, seen)
+		failures = errors.Join(failures, checkGap(seen, limit))
+	}
+	must(t, s.Fault(ctx, cluster.Heal, cut))
+	for _, vip := range vips {
 		findHolder(t, s, vip, hosts...)
 	}
-	s.WaitForAnswer(t, "client", vip, 80)
+	answers()
+	return failures
 }
 
 // TestAMoveReachesServersOnTheLastHolder moves the VIP of two servers that run on the hosts with

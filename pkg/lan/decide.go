@@ -3,6 +3,7 @@ package lan
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -12,11 +13,12 @@ import (
 
 // step lists the actions that follow from a decision.
 type step struct {
-	beat    *beat    // to send to all other hosts; nil: none is due
-	ask     []string // VIPs to ask for on the LAN: see state.answered
-	ping    []string // VIPs to ping: see state.answered
-	changed bool     // the status changed
-	wake    election.Instant
+	beat     *beat        // to send to all other hosts; nil: none is due
+	ask      []string     // VIPs to ask for on the LAN: see state.answered
+	ping     []string     // VIPs to ping: see state.answered
+	askPeers []netip.Addr // addresses of peers to ask for on the LAN: see state.peerAnswered
+	changed  bool         // the status changed
+	wake     election.Instant
 }
 
 func (s *step) wakeAt(at election.Instant) { s.wake = min(s.wake, at) }
@@ -29,6 +31,7 @@ func (s *state) next(now election.Instant) step {
 	s.begin(now)
 	s.findLiving(now)
 	out := step{wake: now.Add(beatEvery)}
+	s.askPeers(now, &out)
 	for _, name := range s.names {
 		v := s.vips[name]
 		if v.held {
@@ -80,11 +83,11 @@ func (s *state) begin(now election.Instant) {
 	}
 }
 
-// findLiving lists the living peers, and their news about silent hosts.
+// findLiving lists the living peers that can serve, and their news about silent hosts.
 func (s *state) findLiving(now election.Instant) {
 	s.living, s.says = s.living[:0], s.says[:0]
 	for host, p := range s.peers {
-		if s.alive(now, p) {
+		if s.alive(now, p) && !p.receivesNothing() {
 			s.living = append(s.living, living{host, p})
 		}
 	}
@@ -131,6 +134,7 @@ func (s *state) reasonToYield(now election.Instant, name string, v *vip, out *st
 		claim, holds := p.beat.Holds[name]
 		switch {
 		case !holds:
+		case !p.receives(): // not known yet
 		case p.isDeaf(now):
 			return p.host + " has the VIP and does not hear this host"
 		case p.deaf > 0:
@@ -301,6 +305,8 @@ func (s *state) reasonToTake(now election.Instant, v *vip) string {
 	switch {
 	case v.lastHost == "":
 		return "it was free"
+	case s.alive(now, s.peers[v.lastHost]) && s.peers[v.lastHost].receivesNothing():
+		return v.lastHost + " sends but receives nothing"
 	case s.alive(now, s.peers[v.lastHost]):
 		return v.lastHost + " released it"
 	case v.question.ping:

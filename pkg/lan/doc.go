@@ -10,7 +10,9 @@
 //     holder, and this host sent no message for 5 s, a ping to the VIP decides. If the program of
 //     the last known holder has ended, only its kernel answers, for a moment.
 //  3. Yield. If two hosts hold a VIP and hear each other, the later in the list releases the VIP at
-//     once. If only one host hears its peer, the hearing host releases the VIP.
+//     once. If only one host hears its peer, the hearing host releases the VIP. But a peer that
+//     hears no host, and does not answer for its own address by ARP or NDP, holds nothing in the eyes
+//     of the others.
 //  4. Move. The holder names a successor, and serves the VIP until all neighbours know the
 //     successor.
 //  5. Fence. The right to hold VIPs ends 3 s after the last step of the elector. The kernel of a
@@ -63,6 +65,10 @@ const (
 	// A peer counts as deaf if its messages do not name the host for deafFor. If both hold a VIP,
 	// the host then releases the VIP.
 	deafFor = 400 * time.Millisecond
+	// A peer that hears no host receives nothing if unansweredMost questions in a row get no answer.
+	// The host then asks again every askPeerEvery, and also after an answer.
+	unansweredMost = 2
+	askPeerEvery   = time.Second
 	// The right to hold VIPs ends rightLasts after the last step. The kernel counts the lifetimes
 	// of addresses in whole seconds, which gives 3 s.
 	rightLasts = 3500 * time.Millisecond

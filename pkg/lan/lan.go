@@ -28,6 +28,8 @@ type Config struct {
 	Notify func()
 	// Probe asks on the LAN for VIPs, and returns the other users of the VIPs.
 	Probe func(ctx context.Context, vips []string) (map[string]model.Sighting, error)
+	// Answers reports whether a host answers for an address by ARP or NDP.
+	Answers func(ctx context.Context, addr netip.Addr) (bool, error)
 	// Ping reports whether a host answers pings to a VIP: see Ping.
 	Ping func(ctx context.Context, vip netip.Addr) (bool, error)
 	// Metrics may be nil.
@@ -105,6 +107,9 @@ func (e *Elector) step(ctx context.Context) time.Duration {
 	}
 	for _, vip := range next.ping {
 		e.work.Go(func() { e.ping(ctx, vip) })
+	}
+	for _, addr := range next.askPeers {
+		e.work.Go(func() { e.askPeer(ctx, addr) })
 	}
 	return next.wake.Sub(e.config.Clock())
 }

@@ -49,6 +49,7 @@ func (w *wire) start(index int) *wireHost {
 			}
 			return used, nil
 		},
+		Answers: func(context.Context, netip.Addr) (bool, error) { return true, nil },
 		Ping: func(_ context.Context, vip netip.Addr) (bool, error) {
 			return len(w.holders(source.VIPName(vip), h)) > 0, nil
 		},

@@ -63,6 +63,8 @@ type broken struct {
 	fenceless bool // the kernel keeps the VIPs of a dead process
 
 	refusalsUnseen bool // no host learns that a program has ended
+	allReceive     bool // every host answers for its own address
+	noneReceives   bool // no host answers for its own address
 }
 
 type event struct {
@@ -234,6 +236,9 @@ func (s *sim) work(h *simHost) {
 		}
 		for _, vip := range next.ping {
 			s.ping(h, vip)
+		}
+		for _, addr := range next.askPeers {
+			s.askPeer(h, addr)
 		}
 		if next.changed {
 			state := h.state

@@ -124,11 +124,22 @@ func knows(a, b *simHost) bool {
 	return p != nil
 }
 
-// hear reports whether one of two hosts hears the other, or a third host talks with both.
+// hear reports whether one of two hosts hears the other, or a third host talks with both. A host that
+// hears nobody counts only for hosts whose packets it receives.
 func (s *sim) hear(a, b *simHost) bool {
+	if s.seemsToReceiveNothing(a, b) || s.seemsToReceiveNothing(b, a) {
+		return false
+	}
 	talk := func(a, b *simHost) bool { return s.hears(a, b) && s.hears(b, a) }
 	return s.hears(a, b) || s.hears(b, a) || slices.ContainsFunc(s.hosts, func(c *simHost) bool {
 		return c.lives() && talk(a, c) && talk(b, c)
+	})
+}
+
+// seemsToReceiveNothing reports whether a host hears no host, and cannot answer the questions of another.
+func (s *sim) seemsToReceiveNothing(h, asking *simHost) bool {
+	return !s.near(h, asking) && !slices.ContainsFunc(s.hosts, func(other *simHost) bool {
+		return other != h && other.lives() && s.hears(h, other)
 	})
 }
 

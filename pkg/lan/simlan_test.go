@@ -2,6 +2,7 @@ package lan
 
 import (
 	"fmt"
+	"net/netip"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/model"
@@ -49,6 +50,23 @@ func (s *sim) ask(h *simHost, vip string) {
 			used = used && !state.isCompetitor(s.time(h), user)
 			state.answered(s.time(h), vip, used, user.MAC)
 		})
+	})
+}
+
+// askPeer asks on the LAN for the address of a host, three times.
+func (s *sim) askPeer(h *simHost, addr netip.Addr) {
+	state, answered := h.state, s.setup.broken.allReceive
+	for i := range 3 {
+		s.after(time.Duration(i)*60*time.Millisecond, func() {
+			for _, other := range s.hosts {
+				answered = answered || other.addr == addr && other.on && s.near(h, other) && !s.lost() && !s.lost()
+			}
+		})
+	}
+	s.after(questionTime, func() {
+		if h.state == state {
+			s.deliver(h, func() { state.peerAnswered(s.time(h), addr, answered && !s.setup.broken.noneReceives) })
+		}
 	})
 }
 

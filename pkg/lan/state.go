@@ -92,6 +92,7 @@ type peer struct {
 	deaf election.Instant // since when the messages do not name this host; 0: they name it
 	// refusedAt is when the kernel of the host last said that no program takes messages.
 	refusedAt election.Instant
+	reception reception // empty while the peer hears a host
 }
 
 // isDeaf reports whether the peer does not hear the host. A slow peer, or some lost messages, cause
@@ -234,6 +235,9 @@ func (s *state) heard(now election.Instant, from netip.Addr, b beat) (news bool)
 		p.deaf = now
 	}
 	p.beat, p.from, p.at = b, from, now
+	if !p.hearsNobody() {
+		p.reception = reception{}
+	}
 	return news
 }
 

@@ -56,16 +56,21 @@ func (p *place) hears(host byte, change func(*beat)) {
 	p.next(p.now)
 }
 
-// pass lets time pass. Questions meanwhile get no answer.
+// pass lets time pass. Questions for VIPs meanwhile get no answer, and all peers receive.
 func (p *place) pass(d time.Duration) {
 	for end := p.now.Add(d); p.now < end; {
 		next := p.next(p.now)
 		for _, vip := range slices.Concat(next.ask, next.ping) {
 			p.answered(p.now, vip, false, "")
 		}
+		for _, addr := range next.askPeers {
+			p.peerAnswered(p.now, addr, true)
+		}
 		p.now = min(max(next.wake, p.now.Add(time.Millisecond)), end)
 	}
-	p.next(p.now)
+	for _, addr := range p.next(p.now).askPeers {
+		p.peerAnswered(p.now, addr, true)
+	}
 }
 
 func (p *place) holds(want bool, when string) {

@@ -30,7 +30,11 @@ func (s *state) message(now election.Instant) beat {
 	}
 	s.holding = len(b.Holds)
 	for host, p := range s.peers {
-		if now < p.at.Add(recently) {
+		switch {
+		case now >= p.at.Add(recently):
+		case p.receivesNothing():
+			b.Hears[host] = claims{}
+		default:
 			b.Hears[host] = p.beat.Holds
 		}
 	}
@@ -89,7 +93,7 @@ func (s *state) holder(now election.Instant, name string) (string, election.Inst
 		return s.host, v.since
 	}
 	for host, p := range s.peers {
-		if _, holds := p.beat.Holds[name]; holds && s.alive(now, p) {
+		if _, holds := p.beat.Holds[name]; holds && s.alive(now, p) && !p.receivesNothing() {
 			return host, 0
 		}
 	}

@@ -15,13 +15,9 @@ import (
 func (l *Layers) Search(
 	ctx context.Context, announcer datapath.Announcer, find func(string) *v1alpha1.VIP, vips []string,
 ) (map[string]model.Sighting, error) {
-	found, err := l.Host.Interfaces()
+	interfaces, err := l.networks()
 	if err != nil {
 		return nil, err
-	}
-	interfaces := make([]model.Interface, 0, len(found))
-	for _, item := range found {
-		interfaces = append(interfaces, model.Interface{Name: item.Name, Prefixes: item.Prefixes})
 	}
 	names, bindings := map[netip.Addr]string{}, []model.Binding(nil)
 	failures := model.Failures{}
@@ -52,4 +48,28 @@ func (l *Layers) Search(
 		}
 	}
 	return users, failures.Err()
+}
+
+// Answers reports whether another host on the LAN answers for an address by ARP or NDP.
+func (l *Layers) Answers(ctx context.Context, announcer datapath.Announcer, addr netip.Addr) (bool, error) {
+	interfaces, err := l.networks()
+	if err != nil {
+		return false, err
+	}
+	device, err := plan.Interface(interfaces, addr, nil)
+	if err != nil {
+		return false, err
+	}
+	sightings, err := announcer.Probe(ctx, []model.Binding{{Addr: addr, Interface: device}})
+	sighting, found := sightings[addr]
+	return found && !sighting.Asking, err // a third host may ask at the same time
+}
+
+// networks returns the interfaces of this node with their networks.
+func (l *Layers) networks() (interfaces []model.Interface, err error) {
+	found, err := l.Host.Interfaces()
+	for _, item := range found {
+		interfaces = append(interfaces, model.Interface{Name: item.Name, Prefixes: item.Prefixes})
+	}
+	return interfaces, err
 }

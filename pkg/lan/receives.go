@@ -1,0 +1,81 @@
+package lan
+
+import (
+	"context"
+	"net/netip"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/election"
+)
+
+// A peer that hears no host may be behind a firewall, and serve its VIPs well. Or it may receive no
+// packets at all. That peer cannot tell its fault from the death of all other hosts, so it holds all
+// VIPs. The hosts that hear it ask for its own address by ARP or NDP, which firewalls let pass. If it
+// does not answer, they ignore its claims.
+
+// reception holds the results of the questions for the address of a peer that hears no host.
+type reception struct {
+	asking     bool
+	nextAt     election.Instant // the earliest time of the next question
+	answered   bool             // the peer answered, and has not missed unansweredMost questions since
+	unanswered int              // questions in a row
+}
+
+// hearsNobody reports whether the last message of the peer names no host.
+func (p *peer) hearsNobody() bool { return len(p.beat.Hears) == 0 }
+
+// receivesNothing reports whether the peer only sends.
+func (p *peer) receivesNothing() bool { return p.reception.unanswered >= unansweredMost }
+
+// receives reports whether the peer is known to receive packets.
+func (p *peer) receives() bool { return !p.hearsNobody() || p.reception.answered }
+
+// askPeers asks for the addresses of the peers that hear no host.
+func (s *state) askPeers(now election.Instant, out *step) {
+	for _, p := range s.peers {
+		r := &p.reception
+		if !s.alive(now, p) || !p.hearsNobody() || r.asking {
+			continue
+		}
+		if due := max(p.deaf.Add(deafFor), r.nextAt); now < due {
+			out.wakeAt(due)
+			continue
+		}
+		r.asking = true
+		out.askPeers = append(out.askPeers, p.from)
+	}
+}
+
+// peerAnswered records the result of a question for the address of a peer.
+func (s *state) peerAnswered(now election.Instant, addr netip.Addr, answered bool) {
+	for host, p := range s.peers {
+		r := &p.reception
+		if p.from != addr || !r.asking {
+			continue
+		}
+		if answered {
+			*r = reception{answered: true, nextAt: now.Add(askPeerEvery)}
+			continue
+		}
+		r.asking = false
+		r.unanswered++
+		if p.receivesNothing() {
+			r.answered, r.nextAt = false, now.Add(askPeerEvery)
+		}
+		if r.unanswered == unansweredMost {
+			s.logger.Info("Ignoring the VIPs of a host that sends but receives nothing: check its link", "peer", host)
+		}
+	}
+}
+
+// askPeer asks on the LAN for the address of a peer. If the question fails, it counts as answered.
+func (e *Elector) askPeer(ctx context.Context, addr netip.Addr) {
+	limited, cancel := context.WithTimeout(ctx, questionLimit)
+	defer cancel()
+	answered, err := e.config.Answers(limited, addr)
+	if err != nil {
+		klog.FromContext(ctx).V(2).Info("Cannot ask on the LAN for a host", "address", addr, "problem", err.Error())
+	}
+	e.update(func(now election.Instant) { e.state.peerAnswered(now, addr, answered || err != nil) })
+}
