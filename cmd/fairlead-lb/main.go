@@ -73,9 +73,12 @@ func cleanupCommand(config *Config) *cobra.Command {
 	return &cobra.Command{
 		Use: "cleanup",
 		Short: "Removes all state of fairlead-lb from this host: VIPs, IPVS services and the nftables " +
-			"table; restores sysctls",
+			"table; restores sysctls. Refuses while fairlead-lb runs on the host",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := node.RefuseWhileRunning(cmd.Context(), config.host(), cmd.Root()); err != nil {
+				return err
+			}
 			return node.Cleanup(cmd.Context(), config.host())
 		},
 	}

@@ -35,7 +35,7 @@ type Config struct {
 }
 
 func (c *Config) addFlags(flags *pflag.FlagSet) {
-	flags.StringVar(&c.MetricsAddress, "metrics-address", ":7474",
+	flags.StringVar(&c.MetricsAddress, "metrics-address", fmt.Sprintf(":%d", node.StandaloneMetricsPort),
 		"host:port of /metrics, /healthz and /readyz; without a host fairlead-lb listens on the addresses "+
 			"of this host in the file and on loopback")
 	c.Traffic.AddFlag(flags)

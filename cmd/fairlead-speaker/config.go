@@ -45,7 +45,7 @@ func (c *Config) AddFlags(flags *pflag.FlagSet) {
 	flags.StringVar(
 		&c.MetricsAddress,
 		"metrics-address",
-		":7473",
+		fmt.Sprintf(":%d", node.SpeakerMetricsPort),
 		"host:port of /metrics, /healthz and /readyz; "+
 			"without a host the speaker listens on --node-ips and loopback",
 	)

@@ -61,7 +61,7 @@ func checkCommand() *cobra.Command {
 	client := kube.ClientConfig{UserAgent: "fairlead-speaker"}
 	command := &cobra.Command{
 		Use: "check",
-		Short: "Prepares this node and prints a table of its requirements; exits with status 1 if " +
+		Short: "Prints a table of this node's requirements; changes nothing, and exits with status 1 if " +
 			"one of them needs your action",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -84,10 +84,13 @@ func cleanupCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use: "cleanup",
 		Short: "Removes all state of speakers from this node, in both placements: VIPs, IPVS services, " +
-			"nftables tables and the datapath's namespace; restores sysctls",
+			"nftables tables and the datapath's namespace; restores sysctls. Refuses while a speaker runs on the node",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := config.Validate(); err != nil {
+				return err
+			}
+			if err := node.RefuseWhileRunning(cmd.Context(), &config, cmd.Root()); err != nil {
 				return err
 			}
 			return node.Cleanup(cmd.Context(), &config)

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"strings"
-	"sync"
 
 	"github.com/fairlead/fairlead/cmd/internal/node"
 	"github.com/fairlead/fairlead/pkg/host"
@@ -29,17 +28,11 @@ func newTopics(config Config, agent *speaker.Speaker, meter *traffic.Meter, prob
 
 // reporter describes the node for bug reports.
 type reporter struct {
-	config   Config
-	agent    *speaker.Speaker
-	checking sync.Mutex // two checks would remove each other's trial objects from the kernel
+	config Config
+	agent  *speaker.Speaker
 }
 
 func (r *reporter) report(ctx context.Context, _ struct{}) (report.Node, error) {
-	r.checking.Lock()
-	defer r.checking.Unlock()
-	if err := ctx.Err(); err != nil {
-		return report.Node{}, err
-	}
 	findings := node.Findings(ctx, &r.config.Host, func(l *node.Layers) host.Finding {
 		return apiServer(ctx, l, r.config.Kube)
 	})

@@ -79,7 +79,7 @@ func Check(cfg Config) []Finding {
 				What: "network namespace", Why: "to separate the datapath from the host",
 				Remedy: "mount the host's /run/fairlead, and create the namespace in a " +
 					"privileged init container with mountPropagation " +
-					"Bidirectional that runs fairlead-speaker check --placement=isolated (see " +
+					"Bidirectional that runs fairlead-speaker prepare --placement=isolated (see " +
 					"manifests/isolated)",
 			}))
 	}

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Survey returns a finding for each sysctl, like Check, but changes nothing.
+// Survey returns a finding for each sysctl that Apply sets, and changes nothing.
 func (s *Sysctls) Survey() []Finding {
 	wanted := s.requiredSettings()
 	if _, err := s.read(forwarding6.path); err == nil {

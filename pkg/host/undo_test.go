@@ -84,34 +84,6 @@ func TestUndoFailsOnAnInvalidRecord(t *testing.T) {
 	}
 }
 
-func TestSysctlCheckFixesDifferentValues(t *testing.T) {
-	content := fresh()
-	delete(content, "ipv4/vs/sloppy_tcp")
-	content["ipv4/vs/conntrack"] = "1\n"
-	s := sysctls(t, content)
-	states := map[string]State{}
-	for _, f := range s.Check() {
-		states[f.What] = f.State
-		if (f.State != OK) != (f.Detail != "") && f.State != Fixed {
-			t.Errorf("%s is %s with detail %q", f.What, f.State, f.Detail)
-		}
-	}
-	for name, want := range map[string]State{
-		"sysctl net.ipv4.vs.conntrack": OK, "sysctl net.ipv4.vs.sloppy_tcp": NeedsYou,
-		"sysctl net.ipv4.ip_forward":          Fixed,
-		"sysctl net.ipv6.conf.all.forwarding": Fixed, "sysctl net.ipv6.conf.eth0.accept_ra": Fixed,
-	} {
-		if states[name] != want {
-			t.Errorf("%s is %q, want %q", name, states[name], want)
-		}
-	}
-	for _, f := range s.Check() {
-		if f.State == Fixed {
-			t.Errorf("a second check reports %s as fixed", f.What)
-		}
-	}
-}
-
 func TestSysctlsInsideAndOutsideTheNamespaceDiffer(t *testing.T) {
 	names := func(side Side) (all []string) {
 		for _, setting := range (&Sysctls{Side: side, Link: "fl-x"}).requiredSettings() {

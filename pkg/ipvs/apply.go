@@ -48,6 +48,9 @@ func (k *Kernel) apply(c Change) error {
 	}
 	switch c.Op {
 	case AddServer, EditServer, DeleteServer:
+		if err := k.loadSafely(c.Scheduler.Name); err != nil {
+			return err
+		}
 		err := explain(c, k.call(func(h handle) error { return writeService(h, c.Op, service) }))
 		if errors.Is(err, unix.ENOENT) {
 			if name := k.substitute(); name != "" {

@@ -30,7 +30,8 @@ var (
 	// ErrNotPermitted means that this process may not change IPVS.
 	ErrNotPermitted = errors.New("the kernel refuses access to IPVS: CAP_NET_ADMIN is missing " +
 		"(add NET_ADMIN to the container's capabilities)")
-	// ErrDeadline means that the kernel did not answer in time. The next call opens a new socket.
+	// ErrDeadline means that the kernel did not answer in time. Further calls fail at once until
+	// the kernel has ended that call.
 	ErrDeadline = errors.New("the kernel did not answer in time")
 	// ErrClosed means that the Kernel was closed.
 	ErrClosed = errors.New("ipvs is closed")

@@ -26,6 +26,9 @@ type Config struct {
 	// Namespace is the path of a network namespace. If empty, the namespace of the calling thread
 	// is used.
 	Namespace string
+	// Load is called before each write of a service with one of the DeadlockingSchedulers, and must
+	// load its module. Nil leaves that to the kernel.
+	Load func(scheduler string) error
 }
 
 // Kernel is the IPVS of a network namespace. Several goroutines may call the methods; the calls
@@ -33,10 +36,12 @@ type Config struct {
 type Kernel struct {
 	deadline time.Duration
 	open     func() (handle, error)
+	load     func(scheduler string) error
 
-	mu      sync.Mutex
-	closed  bool
-	session *session // if nil, the next call opens a session
+	mu        sync.Mutex
+	closed    bool
+	session   *session // if nil, the next call opens a session
+	abandoned *session // the last session that missed a deadline
 }
 
 // New opens the IPVS of a network namespace and checks that IPVS works. The check is necessary
@@ -44,13 +49,21 @@ type Kernel struct {
 // ErrNoIPVS or ErrNotPermitted. The library looks for IPVS only once per process: after ErrNoIPVS,
 // load the module and restart the process.
 func New(cfg Config) (*Kernel, error) {
-	k := &Kernel{deadline: cmp.Or(cfg.Deadline, defaultDeadline),
-		open: func() (handle, error) { return openHandle(cfg.Namespace) }}
+	k := Unchecked(cfg)
 	if err := k.probe(); err != nil {
 		k.Close()
 		return nil, err
 	}
 	return k, nil
+}
+
+// Unchecked is New without the check, which adds a service for a moment and loads modules. The caller
+// must know that IPVS is loaded.
+func Unchecked(cfg Config) *Kernel {
+	return &Kernel{
+		deadline: cmp.Or(cfg.Deadline, defaultDeadline), load: cfg.Load,
+		open: func() (handle, error) { return openHandle(cfg.Namespace) },
+	}
 }
 
 // Close closes the socket. Later calls return ErrClosed.
@@ -71,6 +84,10 @@ func (k *Kernel) call(f func(handle) error) error {
 	if k.closed {
 		return ErrClosed
 	}
+	if k.abandoned != nil && k.abandoned.isBlocked() {
+		// This call would wait for the same lock, and take a further thread.
+		return fmt.Errorf("%w: an earlier call is still blocked in the kernel", ErrDeadline)
+	}
 	if k.session == nil {
 		h, err := k.open()
 		if err != nil {
@@ -80,7 +97,7 @@ func (k *Kernel) call(f func(handle) error) error {
 	}
 	err := k.session.run(k.deadline, f)
 	if errors.Is(err, ErrDeadline) {
-		k.session = nil
+		k.abandoned, k.session = k.session, nil
 	}
 	if errors.Is(err, unix.EPERM) {
 		return fmt.Errorf("%w: %w", ErrNotPermitted, err)
@@ -178,5 +195,8 @@ func (k *Kernel) backends(service *ipvs.Service) ([]model.Backend, error) {
 		destinations, err = h.GetDestinations(service)
 		return err
 	})
-	return fromDestinations(destinations), err
+	if err != nil {
+		return nil, err
+	}
+	return fromDestinations(destinations), nil
 }

@@ -1,6 +1,7 @@
 package ipvs
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -19,7 +20,10 @@ const probeMark uint32 = 0x0fa17ead
 // the kernel's empty acknowledgement for success. Only reading a single service back reveals that
 // IPVS is missing.
 func (k *Kernel) probe() error {
-	_, err := k.Lacking([]string{model.Maglev.Name}) // only IPVS can say that it lacks a scheduler
+	err := k.tryScheduler(model.Scheduler{Name: model.Maglev.Name})
+	if errors.Is(err, unix.ENOENT) {
+		return nil // only IPVS can say that it lacks a scheduler
+	}
 	return err
 }
 
@@ -28,7 +32,7 @@ var substitutes = []string{"wrr", "rr", "wlc", "lc", "sh"}
 
 // Lack tells whether the kernel lacks the default scheduler, and which scheduler it has instead.
 func (k *Kernel) Lack() model.Lack {
-	if lacking, _ := k.Lacking([]string{model.Maglev.Name}); len(lacking) == 0 { // Apply reports other errors
+	if !errors.Is(k.tryScheduler(model.Scheduler{Name: model.Maglev.Name}), unix.ENOENT) { // Apply reports other errors
 		return model.Lack{}
 	}
 	return model.Lack{Module: model.ModuleMaglev, Instead: k.substitute()}
@@ -44,17 +48,19 @@ func (k *Kernel) substitute() string {
 	return ""
 }
 
-// Lacking returns the schedulers that the kernel does not have and cannot load.
-func (k *Kernel) Lacking(names []string) (lacking []string, err error) {
-	for _, name := range names {
-		err := k.tryScheduler(model.Scheduler{Name: name})
-		if errors.Is(err, unix.ENOENT) {
-			lacking = append(lacking, name)
-		} else if err != nil {
-			return nil, err
-		}
+// HasScheduler asks for a scheduler without adding a service. The kernel looks for the scheduler, loads
+// its module if necessary, and only then refuses the prefix length 0 (ip_vs_add_service in
+// net/netfilter/ipvs/ip_vs_ctl.c).
+func (k *Kernel) HasScheduler(name string) (bool, error) {
+	invalid := &ipvs.Service{AddressFamily: unix.AF_INET6, Netmask: 0, FWMark: probeMark, SchedName: name}
+	err := k.call(func(h handle) error { return h.NewService(invalid) })
+	switch {
+	case errors.Is(err, unix.EINVAL):
+		return true, nil
+	case errors.Is(err, unix.ENOENT):
+		return false, nil
 	}
-	return lacking, nil
+	return false, fmt.Errorf("ask IPVS for scheduler %s: %w", name, cmp.Or(err, ErrNoIPVS))
 }
 
 // tryScheduler adds a service with the scheduler, reads the service back and removes it.

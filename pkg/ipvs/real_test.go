@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"os/exec"
 	"runtime"
 	"strings"
 	"sync"
@@ -26,7 +27,10 @@ var compareAddrs = cmp.Options{cmpopts.EquateComparable(netip.Addr{}, netip.Addr
 func real(t testing.TB) *Kernel {
 	t.Helper()
 	netnstest.Enter(t)
-	k, err := New(Config{})
+	k, err := New(Config{Load: func(scheduler string) error {
+		_ = exec.Command("modprobe", "ip_vs_"+scheduler).Run() // fails on a kernel without modules
+		return nil
+	}})
 	if err != nil {
 		t.Fatal(err)
 	}

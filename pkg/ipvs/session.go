@@ -28,11 +28,13 @@ type handle interface {
 type session struct {
 	handle handle
 	calls  chan func(handle)
+	ended  chan struct{} // closed when the goroutine has ended
 }
 
 func newSession(h handle) *session {
-	s := &session{handle: h, calls: make(chan func(handle))}
+	s := &session{handle: h, calls: make(chan func(handle)), ended: make(chan struct{})}
 	go func() {
+		defer close(s.ended)
 		for call := range s.calls {
 			call(h)
 		}
@@ -41,8 +43,7 @@ func newSession(h handle) *session {
 }
 
 // run calls f on the goroutine of the session and waits for the result until the deadline. After
-// ErrDeadline the session is unusable. run then closes the socket, which ends the hanging call, and
-// the goroutine ends after that call.
+// ErrDeadline the session is closed.
 func (s *session) run(deadline time.Duration, f func(handle) error) error {
 	done := make(chan error, 1)
 	s.calls <- func(h handle) { done <- f(h) }
@@ -57,8 +58,31 @@ func (s *session) run(deadline time.Duration, f func(handle) error) error {
 	}
 }
 
-// close closes the socket and ends the goroutine.
+// closeWithin limits the wait for the end of a session.
+const closeWithin = time.Second
+
+// close closes the socket, which ends a call whose answer was lost. A call that waits for a lock of
+// the kernel goes on, and the socket closes only after that call.
 func (s *session) close() {
 	close(s.calls)
-	s.handle.Close()
+	closed := make(chan struct{})
+	go func() {
+		defer close(closed)
+		s.handle.Close()
+		<-s.ended
+	}()
+	select {
+	case <-closed:
+	case <-time.After(closeWithin):
+	}
+}
+
+// isBlocked reports whether the last call of a closed session is still in the kernel.
+func (s *session) isBlocked() bool {
+	select {
+	case <-s.ended:
+		return false
+	default:
+		return true
+	}
 }

@@ -23,10 +23,8 @@ func (k *Kernel) RaiseIdleTimeout() (time.Duration, error) {
 	return k.replaceIdleTimeout(kernelIdleTimeout, IdleTimeout)
 }
 
-// ForeseeIdleTimeout returns what RaiseIdleTimeout would return on this host, and changes nothing.
-func ForeseeIdleTimeout() (time.Duration, error) {
-	k := &Kernel{deadline: defaultDeadline, open: func() (handle, error) { return openHandle("") }}
-	defer k.Close()
+// ForeseeIdleTimeout returns what RaiseIdleTimeout would return, and changes nothing.
+func (k *Kernel) ForeseeIdleTimeout() (time.Duration, error) {
 	found, err := k.replaceIdleTimeout(-1, 0)
 	if found == kernelIdleTimeout {
 		found = IdleTimeout

@@ -85,7 +85,7 @@ func wrapCreateError(err error, path string) error {
 	case errors.Is(err, unix.EPERM), errors.Is(err, unix.EACCES):
 		return fmt.Errorf("create network namespace %s: %w (needs CAP_SYS_ADMIN and a privileged "+
 			"container: "+
-			"run fairlead-speaker check --placement=isolated on the node)", path, err)
+			"run fairlead-speaker prepare --placement=isolated on the node)", path, err)
 	default:
 		return fmt.Errorf("create network namespace %s: %w", path, err)
 	}

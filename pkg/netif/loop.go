@@ -68,18 +68,6 @@ func (k *Kernel) findOrigins(pods []netip.Addr) model.Loop {
 	return loop
 }
 
-// CanLoop reports an error if the kernel cannot make the devices of the loop. It adds and deletes a pair.
-func (k *Kernel) CanLoop() error {
-	if _, err := k.link(model.LoopOut); err == nil {
-		return nil
-	}
-	trial := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "veth-fl-try0"}, PeerName: "veth-fl-try1"}
-	if err := k.handle.LinkAdd(trial); err != nil && !errors.Is(err, unix.EEXIST) {
-		return noVeth(err)
-	}
-	return k.handle.LinkDel(trial)
-}
-
 func noVeth(err error) error {
 	return fmt.Errorf("add the devices %s and %s: %w: run modprobe veth on the node", model.LoopOut,
 		model.LoopIn, err)

@@ -2,7 +2,6 @@ package node
 
 import (
 	"errors"
-	"slices"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/host"
@@ -31,31 +30,34 @@ func (l *Layers) balancer() balancer {
 func (l *Layers) Lack() model.Lack { return l.balancer().Lack() }
 
 func (l *Layers) openIPVS(namespace string) (err error) {
-	l.servers, err = ipvs.New(ipvs.Config{Namespace: namespace})
+	l.servers, err = ipvs.New(ipvs.Config{Namespace: namespace, Load: new(schedulerLoader).load})
 	l.noIPVS = errors.Is(err, ipvs.ErrNoIPVS) && !l.node.standalone()
 	return err
 }
 
+// Names of the findings of host.Check.
+const itemNamespace, itemIPVS, itemNFTables = "network namespace", "IPVS", "nftables"
+
 // require opens the layers, and returns a finding for each requirement.
-func (l *Layers) require() []host.Finding {
-	findings := host.Check(l.checks())
-	if i := slices.IndexFunc(findings, func(f host.Finding) bool { return f.What == "IPVS" }); l.noIPVS {
-		findings[i].State, findings[i].Remedy = host.Note, plan.Lacking(l.Lack()).Remedy
-		findings[i].Detail = "the kernel has no IPVS, so this node serves only VIPs with forwarding ServiceProxy"
+func (l *Layers) require() []host.Finding { return l.judge(l.checks(), hostModules()) }
+
+// judge runs checks, and says what the lack of a module means.
+func (l *Layers) judge(checks host.Config, m *modules) []host.Finding {
+	var refusal error
+	if try := checks.NFTables; try != nil {
+		checks.NFTables = func() error { refusal = try(); return refusal }
+	}
+	findings := host.Check(checks)
+	for i := range findings {
+		switch finding := &findings[i]; {
+		case finding.What == itemIPVS && l.noIPVS:
+			finding.State, finding.Remedy = host.Note, plan.Lacking(l.Lack()).Remedy
+			finding.Detail = "the kernel has no IPVS (module ip_vs), so this node serves only VIPs with forwarding ServiceProxy"
+		case finding.What == itemNFTables:
+			blameModules(finding, refusal, m)
+		}
 	}
 	return findings
-}
-
-// defaultScheduler judges whether the kernel has mh. The file of fairlead-lb names its own schedulers.
-func (l *Layers) defaultScheduler() []host.Finding {
-	lack := plan.Lacking(l.Lack())
-	if !lack.Found() || l.node.standalone() {
-		return nil
-	}
-	return []host.Finding{{
-		What: "IPVS scheduler mh", State: host.Note, Why: "for pools without a scheduler, and for forwarding Transparent",
-		Detail: "the kernel has no mh, so this node holds no VIP that needs it", Remedy: lack.Remedy,
-	}}
 }
 
 func (l *Layers) sysctlsOf(side host.Side, link string) *host.Sysctls {

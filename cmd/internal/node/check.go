@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net"
 	"os"
 	"strings"
 	"time"
@@ -16,60 +17,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/nft"
 )
 
-// Check prepares this node like a program that serves, and prints the findings. more adds findings
-// of the program.
-func Check(ctx context.Context, node *Node, more ...func(*Layers) host.Finding) error {
-	return Report(os.Stdout, Findings(ctx, node, more...))
-}
-
-// Findings returns what Check prints.
-func Findings(ctx context.Context, node *Node, more ...func(*Layers) host.Finding) []host.Finding {
-	l := &Layers{node: node}
-	defer l.Close()
-	findings := l.require()
-	if l.servers != nil {
-		findings = append(append(findings, l.defaultScheduler()...), l.schedulers()...)
-		findings = append(findings, idleTimeout(l.servers.RaiseIdleTimeout))
-		findings = append(findings, buckets(bucketFile)...)
+// settings looks at the settings of IPVS, and at the sysctls.
+func (s survey) settings() (findings []host.Finding) {
+	if s.servers != nil {
+		findings = append(buckets(bucketFile), idleTimeout(s.servers.ForeseeIdleTimeout))
 	}
-	findings = append(findings, l.sysctls()...)
-	findings = append(findings, l.neighbours(ctx)...)
-	for _, find := range more {
-		findings = append(findings, find(l))
-	}
-	return findings
-}
-
-// optional lists the schedulers for pools besides the default scheduler (ipvsadm(8)).
-var optional = []string{
-	"rr",
-	"wrr",
-	"lc",
-	"wlc",
-	"lblc",
-	"lblcr",
-	"dh",
-	"sh",
-	"sed",
-	"nq",
-	"fo",
-	"ovf",
-}
-
-func (l *Layers) schedulers() []host.Finding {
-	finding := host.Finding{
-		What:  "IPVS schedulers",
-		State: host.OK,
-		Why:   "for pools with another scheduler than mh",
-	}
-	lacking, err := l.servers.Lacking(optional)
-	if err != nil {
-		finding.State, finding.Detail = host.NeedsYou, err.Error()
-	} else if len(lacking) > 0 {
-		finding.State, finding.Detail = host.Note, "the kernel has no "+strings.Join(lacking, ", ")
-		finding.Remedy = "modprobe ip_vs_" + strings.Join(lacking, " ip_vs_") + ", if a pool needs it"
-	}
-	return []host.Finding{finding}
+	return append(findings, s.sysctls()...)
 }
 
 func idleTimeout(read func() (time.Duration, error)) host.Finding {
@@ -90,23 +43,22 @@ func idleTimeout(read func() (time.Duration, error)) host.Finding {
 	return finding
 }
 
-func (l *Layers) sysctls() []host.Finding {
-	if !l.node.Isolated() {
-		return l.sysctlsOf("", "").Check()
+func (s survey) sysctls() []host.Finding {
+	if !s.node.Isolated() {
+		return s.sysctlsOf("", "").Survey()
 	}
-	if l.space == nil {
+	if s.space == nil {
 		return nil // nothing to look at; that is a finding of its own
 	}
-	if err := l.open(); err != nil {
+	if _, err := net.InterfaceByName(isolated.HostLink); err != nil {
 		return []host.Finding{{
-			What: "link " + isolated.HostLink, State: host.NeedsYou, Detail: err.Error(),
-			Why:    "to connect the datapath to the host",
-			Remedy: "load module veth (modprobe veth), and rename any other interface called " + isolated.HostLink,
+			What: "link " + isolated.HostLink, State: host.AtStart, Detail: "the link does not exist yet",
+			Why: "to connect the datapath to the host",
 		}}
 	}
-	findings := l.outsideSysctls().Check()
-	err := l.space.Do(func() error {
-		for _, finding := range l.sysctlsOf(host.Inside, isolated.InsideLink).Check() {
+	findings := s.outsideSysctls().Survey()
+	err := s.space.Do(func() error {
+		for _, finding := range s.sysctlsOf(host.Inside, isolated.InsideLink).Survey() {
 			finding.What += " (inside)"
 			findings = append(findings, finding)
 		}
@@ -127,36 +79,44 @@ func (l *Layers) sysctls() []host.Finding {
 }
 
 // neighbours checks other programs on this node.
-func (l *Layers) neighbours(ctx context.Context) []host.Finding {
-	findings := l.droppers(ctx)
-	if !l.node.Isolated() {
-		findings = append(findings, inputFirewall(ctx), tunnels())
+func (s survey) neighbours(ctx context.Context) []host.Finding {
+	findings := s.droppers(ctx)
+	if !s.node.Isolated() {
+		findings = append(findings, s.inputFirewall(ctx), s.tunnels())
 	}
-	if !l.node.standalone() {
-		findings = append(append(findings, l.node.trials()...), l.policies(ctx))
+	if !s.node.standalone() {
+		findings = append(append(findings, s.node.trials()...), s.policies(ctx))
 	}
-	return append(findings, returnPaths(), l.kubeProxy())
+	return append(findings, returnPaths(), s.kubeProxy())
+}
+
+// findDroppers lists the firewalls of a hook. There are none before nf_tables is loaded.
+func (s survey) findDroppers(ctx context.Context, hook string) ([]nft.Dropper, error) {
+	if s.table == nil && (s.modules.mayLoad("nf_tables") || s.modules.state("nf_tables") == moduleMissing) {
+		return nil, nil
+	}
+	return nft.Droppers(ctx, hook)
 }
 
 // droppers looks for firewalls that drop forwarded packets. All chains of a hook must accept a
 // packet, so Fairlead's own table cannot override another chain.
-func (l *Layers) droppers(ctx context.Context) []host.Finding {
+func (s survey) droppers(ctx context.Context) []host.Finding {
 	finding := host.Finding{
 		What:  "forwarding firewalls",
 		State: host.OK,
 		Why:   "packets to and from backends must pass",
 	}
-	droppers, err := nft.Droppers(ctx, "forward")
+	droppers, err := s.findDroppers(ctx, "forward")
 	if err != nil {
 		finding.State, finding.Detail = host.Note, err.Error()
 		return []host.Finding{finding}
 	}
 	for _, d := range droppers {
-		if l.node.Isolated() && d.Names(isolated.HostLink) {
+		if s.node.Isolated() && d.Names(isolated.HostLink) {
 			continue
 		}
 		finding.Detail = d.String() + " drops packets that no rule accepts"
-		if l.node.Isolated() {
+		if s.node.Isolated() {
 			finding.State = host.NeedsYou
 			rule := fmt.Sprintf("nft insert rule %s %s %s", d.Family, d.Table, d.Chain)
 			finding.Remedy = fmt.Sprintf(
@@ -220,13 +180,13 @@ func findDetours() ([]netif.Detour, error) {
 }
 
 // inputFirewall looks for firewalls in the input hook. Packets pass the firewalls before IPVS.
-func inputFirewall(ctx context.Context) host.Finding {
+func (s survey) inputFirewall(ctx context.Context) host.Finding {
 	finding := host.Finding{
 		What:  "input firewalls",
 		State: host.OK,
 		Why:   "packets from clients to VIPs must pass",
 	}
-	droppers, err := nft.Droppers(ctx, "input")
+	droppers, err := s.findDroppers(ctx, "input")
 	if err != nil {
 		finding.State, finding.Detail = host.Note, err.Error()
 	} else if len(droppers) > 0 {
@@ -238,7 +198,7 @@ func inputFirewall(ctx context.Context) host.Finding {
 }
 
 // tunnels looks for what keeps pods of this node from seeing their clients.
-func tunnels() host.Finding {
+func (s survey) tunnels() host.Finding {
 	finding := host.Finding{
 		What:  "tunnels",
 		State: host.OK,
@@ -248,8 +208,8 @@ func tunnels() host.Finding {
 	for _, tunnel := range []struct{ device, module string }{
 		{"tunl0", "ipip"}, {"ip6tnl0", "ip6_tunnel"},
 	} {
-		if !exists("/sys/class/net/"+tunnel.device) && !exists("/sys/module/"+tunnel.module) &&
-			!loadable(tunnel.module) {
+		state := s.modules.state(tunnel.module)
+		if !exists("/sys/class/net/"+tunnel.device) && state != moduleActive && state != moduleLoadable {
 			missing = append(missing, tunnel.module)
 		}
 	}
@@ -268,18 +228,18 @@ func tunnels() host.Finding {
 }
 
 // kubeProxy looks for the device of kube-proxy in ipvs mode.
-func (l *Layers) kubeProxy() host.Finding {
+func (s survey) kubeProxy() host.Finding {
 	const device = model.ProxyDevice
 	finding := host.Finding{
 		What:  "kube-proxy",
 		State: host.OK,
 		Why:   "in ipvs mode kube-proxy deletes all IPVS services except its own",
 	}
-	if _, err := os.Stat("/sys/class/net/" + device); err == nil && !l.node.Isolated() {
+	if _, err := os.Stat("/sys/class/net/" + device); err == nil && !s.node.Isolated() {
 		finding.State, finding.Detail = host.Note, "kube-proxy runs or ran in ipvs mode: interface "+device+" exists"
 		finding.Remedy = "add the addresses of the pools to ipvs.excludeCIDRs in kube-proxy's configuration, or run " +
 			"the speakers with --placement=isolated; for forwarding ServiceProxy, set ipvs.strictARP if any node has no speaker"
-		if l.node.standalone() {
+		if s.node.standalone() {
 			finding.Remedy = "add the VIPs to ipvs.excludeCIDRs in kube-proxy's configuration"
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
 
 	"k8s.io/klog/v2"
 
@@ -23,6 +24,7 @@ type Layers struct {
 	servers *ipvs.Kernel  // in the datapath's namespace; nil if the kernel has no IPVS
 	table   *nft.Table    // in the datapath's namespace
 	noIPVS  bool
+	lock    *os.File // see Node.lock
 	// Only in isolated placement:
 	space   *isolated.Space
 	joint   *isolated.Kernel
@@ -42,6 +44,7 @@ func Open(node *Node) (*Layers, error) {
 		out.Close()
 		return nil, err
 	}
+	out.lock = node.lock()
 	return out, nil
 }
 
@@ -152,7 +155,7 @@ func (l *Layers) LeaveOther(ctx context.Context) error {
 	}
 	if errors.Is(err, isolated.ErrStays) {
 		logger.Info(
-			"Cannot remove all state of a speaker in isolated placement, run fairlead-speaker cleanup",
+			"Cannot remove all state of a speaker in isolated placement, the rest goes with the next boot",
 			"reason",
 			err.Error(),
 		)
@@ -174,5 +177,8 @@ func (l *Layers) Close() {
 	}
 	if l.Host != nil {
 		l.Host.Close()
+	}
+	if l.lock != nil {
+		_ = l.lock.Close() // opened only for reading
 	}
 }

@@ -5,20 +5,24 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/host"
 	"github.com/fairlead/fairlead/pkg/isolated"
 )
 
-// modules lists the kernel modules of the datapath, apart from ip_vs.
-var modules = []string{"ip_vs_mh", "nf_conntrack", "nf_tables", "veth"}
+// prepared lists the kernel modules that Prepare loads after ip_vs. The kernel would load most of them on
+// demand, but see ipvs.DeadlockingSchedulers. And in a container without /lib/modules, Check can tell a
+// missing module only by its absence. Modules that create devices are left to the kernel.
+var prepared = slices.Concat(schedulerModules(v1alpha1.Schedulers), nftModules, []string{"veth"})
 
 // Prepare loads kernel modules and, for an isolated datapath, creates its namespace. Prepare never
 // fails: the speaker reports missing requirements, with the remedy.
 func Prepare(ctx context.Context, node *Node) {
 	loadIPVS(ctx)
 	// modprobe also fails for built-in modules, on nodes without a list of built-in modules.
-	_ = exec.CommandContext(ctx, "modprobe", append([]string{"--quiet", "--all"}, modules...)...).Run()
+	_ = exec.CommandContext(ctx, "modprobe", append([]string{"--quiet", "--all"}, prepared...)...).Run()
 	if node.Isolated() {
 		l := &Layers{node: node}
 		defer l.Close()

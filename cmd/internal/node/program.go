@@ -20,7 +20,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker"
 )
 
-// Run executes the command of a program until a signal ends it, and returns the exit status.
+// Run executes the command of a program until a signal ends it or the kernel blocks it, and returns the exit
+// status.
 func Run(command *cobra.Command) int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
@@ -29,7 +30,13 @@ func Run(command *cobra.Command) int {
 	// report missing kernel features themselves.
 	logrus.SetOutput(io.Discard)
 	command.SetOut(printable.Writer(os.Stdout))
-	if err := command.ExecuteContext(ctx); err != nil {
+	command.AddCommand(loadCommand())
+	ended := make(chan error, 2)
+	watching, stopWatching := context.WithCancel(context.Background()) // also after a signal
+	defer stopWatching()
+	go func() { ended <- watchThreads(watching, os.DirFS("/proc/self/task")) }()
+	go func() { ended <- command.ExecuteContext(ctx) }()
+	if err := <-ended; err != nil {
 		fmt.Fprintf(printable.Writer(os.Stderr), "%s: %v\n", command.Name(), err)
 		return 1
 	}

@@ -6,33 +6,46 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
-	"runtime"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/fairlead/fairlead/pkg/host"
 	"github.com/fairlead/fairlead/pkg/ipvs"
-	"github.com/fairlead/fairlead/pkg/nft"
+	"github.com/fairlead/fairlead/pkg/isolated"
 )
 
-// Survey checks this host for fairlead-lb and changes nothing. It finds what Check finds. The
-// schedulers are those of the file.
+// survey looks at a node. It changes nothing, and makes no request for which the kernel could load a
+// module: a node may deadlock on that (see ipvs.DeadlockingSchedulers), and modules stay.
+type survey struct {
+	*Layers // only those that exist already
+	modules *modules
+}
+
+// Check prints the findings about a speaker's node. more adds findings of the program.
+func Check(ctx context.Context, node *Node, more ...func(*Layers) host.Finding) error {
+	return Report(os.Stdout, Findings(ctx, node, more...))
+}
+
+// Findings returns what Check prints.
+func Findings(ctx context.Context, node *Node, more ...func(*Layers) host.Finding) []host.Finding {
+	s := survey{&Layers{node: node}, hostModules()}
+	defer s.Close()
+	findings := s.requirements()
+	findings = slices.Concat(findings, s.poolSchedulers(), s.settings(), s.neighbours(ctx))
+	for _, find := range more {
+		findings = append(findings, find(s.Layers))
+	}
+	return findings
+}
+
+// Survey returns the findings about a host of fairlead-lb. The schedulers are those of the file.
 func Survey(ctx context.Context, node *Node, schedulers []string) []host.Finding {
-	l := &Layers{node: node}
-	findings := host.Check(host.Config{
-		IPVS:     hasIPVS,
-		NFTables: func() error { _, err := nft.New(node.Table); return err },
-	})
-	if exists(ipvsServices) {
-		findings = append(findings, idleTimeout(ipvs.ForeseeIdleTimeout))
-	}
-	if len(schedulers) > 0 {
-		findings = append(findings, surveySchedulers(schedulers))
-	}
-	findings = append(findings, node.sysctls("", "").Survey()...)
-	return append(findings, l.neighbours(ctx)...)
+	s := survey{&Layers{node: node}, hostModules()}
+	defer s.Close()
+	findings := s.requirements()
+	return slices.Concat(findings, s.fileSchedulers(schedulers), s.settings(), s.neighbours(ctx))
 }
 
 // Report writes findings. The error says how many need a person.
@@ -44,15 +57,138 @@ func Report(w io.Writer, findings []host.Finding) error {
 	return nil
 }
 
+// requirements finds what Layers.require finds, and opens the layers that exist.
+func (s survey) requirements() []host.Finding {
+	checks := s.checks()
+	checks.Namespace, checks.IPVS = s.findNamespace, s.findIPVS
+	// A running program has loaded the modules of its rules.
+	tried := !s.modules.mayLoad(nftModules...) || s.node.isLocked()
+	if !tried {
+		checks.NFTables = nil
+	}
+	findings := s.judge(checks, s.modules)
+	for i := range findings {
+		switch finding := &findings[i]; {
+		case finding.State != host.OK:
+		case finding.What == itemNamespace && s.space == nil:
+			finding.State, finding.Detail = host.AtStart, "it does not exist yet: fairlead-speaker prepare creates it"
+		case finding.What == itemIPVS && s.servers == nil:
+			finding.State, finding.Detail = host.AtStart, "the module ip_vs is not loaded yet"
+		case finding.What == itemNFTables:
+			s.judgeNFTModules(finding, tried)
+		}
+	}
+	return append(findings, kernelVersion(s.modules.release), s.deviceModules())
+}
+
+func (s survey) findNamespace() (made bool, err error) {
+	there, err := isolated.Exists(s.node.space())
+	if there {
+		s.space, err = isolated.Open(s.node.space())
+	}
+	return false, err
+}
+
 // ipvsServices is a file that the kernel has if IPVS is built in or loaded.
 const ipvsServices = "/proc/net/ip_vs"
 
-// hasIPVS reports an error if the kernel neither has IPVS nor can load it.
-func hasIPVS() error {
-	if exists(ipvsServices) || loadable("ip_vs") {
-		return nil
+func (s survey) findIPVS() error {
+	if !exists(ipvsServices) {
+		if s.modules.state("ip_vs") == moduleLoadable {
+			return nil
+		}
+		s.noIPVS = !s.node.standalone()
+		return ipvs.ErrNoIPVS
 	}
-	return ipvs.ErrNoIPVS
+	var config ipvs.Config
+	if s.space != nil {
+		config.Namespace = s.space.Path()
+	}
+	servers := ipvs.Unchecked(config)
+	if _, err := servers.ForeseeIdleTimeout(); err != nil {
+		servers.Close()
+		return err
+	}
+	s.servers = servers
+	return nil
+}
+
+// judgeNFTModules adds what the modules tell to a finding without a problem. tried says that the kernel
+// has accepted the basic rules.
+func (s survey) judgeNFTModules(finding *host.Finding, tried bool) {
+	missing, unknown := s.modules.with(nftModules, moduleMissing), s.modules.with(nftModules, moduleUnknown)
+	switch {
+	case len(missing) > 0:
+		finding.State, finding.Detail, finding.Remedy = host.NeedsYou, hasNo(missing), installing(missing)
+		if tried {
+			finding.State = host.Note
+		}
+	case tried:
+	case len(unknown) > 0:
+		finding.State, finding.Detail, finding.Remedy = host.Note, notLoaded(unknown), installing(unknown)
+	default:
+		finding.State = host.AtStart
+		finding.Detail = "modules are not loaded yet: " + strings.Join(s.modules.with(nftModules, moduleLoadable), ", ")
+	}
+}
+
+// blameModules names the modules for whose lack the kernel may have refused the rules.
+func blameModules(finding *host.Finding, refusal error, m *modules) {
+	if refusal == nil || errors.Is(refusal, unix.EPERM) {
+		return
+	}
+	missing, unknown := m.with(nftModules, moduleMissing), m.with(nftModules, moduleUnknown)
+	switch {
+	case len(missing) > 0:
+		finding.Detail, finding.Remedy = hasNo(missing)+": "+finding.Detail, installing(missing)
+	case len(unknown) > 0 && m.loads:
+		finding.Detail, finding.Remedy = notLoaded(unknown)+": "+finding.Detail, installing(unknown)
+	}
+}
+
+func hasNo(modules []string) string { return "the kernel has no module " + strings.Join(modules, ", ") }
+
+func notLoaded(modules []string) string {
+	return "modules are not loaded, unless they are built in: " + strings.Join(modules, ", ")
+}
+
+// Older kernels cannot change the port of an SCTP packet, and refuse the basic rules.
+const oldestMajor, oldestMinor = 5, 10
+
+func kernelVersion(release string) host.Finding {
+	finding := host.Finding{
+		What: "Linux", State: host.OK, Why: fmt.Sprintf("the rules need version %d.%d or newer", oldestMajor, oldestMinor),
+	}
+	var major, minor int
+	_, err := fmt.Sscanf(release, "%d.%d", &major, &minor)
+	if err == nil && slices.Compare([]int{major, minor}, []int{oldestMajor, oldestMinor}) < 0 {
+		finding.State, finding.Detail = host.Note, "the kernel is "+release
+		finding.Remedy = "boot a newer kernel, unless the item nftables is ok: a distribution may have added what is needed"
+	}
+	return finding
+}
+
+// deviceModules looks for the modules of the devices that some VIPs need.
+func (s survey) deviceModules() host.Finding {
+	finding := host.Finding{
+		What: "devices", State: host.OK,
+		Why: "dummy for BGP, Direct and Tunnel; sit for IPv6 in IPv4; veth for NetworkPolicies and isolated placement",
+	}
+	names := []string{"dummy", "sit", "veth"}
+	if s.node.standalone() {
+		names, finding.Why = names[:1], "dummy for VIPs by BGP"
+	}
+	missing, unknown := s.modules.with(names, moduleMissing), s.modules.with(names, moduleUnknown)
+	switch {
+	case len(missing) > 0:
+		finding.State, finding.Detail, finding.Remedy = host.Note, hasNo(missing), installing(missing)
+		if s.node.Isolated() && slices.Contains(missing, "veth") {
+			finding.State = host.NeedsYou
+		}
+	case len(unknown) > 0 && s.modules.loads:
+		finding.Detail = notLoaded(unknown) + "; the kernel loads them on demand, if it has them"
+	}
+	return finding
 }
 
 // HasCilium reports whether Cilium connects the pods of this node.
@@ -61,58 +197,4 @@ func HasCilium() bool { return exists("/sys/class/net/cilium_host") }
 func exists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
-}
-
-// loadable reports whether modprobe would find a module.
-func loadable(module string) bool {
-	return exec.Command("modprobe", "--dry-run", "--quiet", module).Run() == nil
-}
-
-func surveySchedulers(names []string) host.Finding {
-	finding := host.Finding{What: "IPVS schedulers", State: host.OK, Why: "for " + strings.Join(names, ", ")}
-	var unknown []string
-	for _, name := range names {
-		if module := "ip_vs_" + name; !exists("/sys/module/"+module) && !loadable(module) {
-			unknown = append(unknown, name)
-		}
-	}
-	if len(unknown) == 0 || hasIPVS() != nil {
-		return finding // without IPVS, that is a finding of its own
-	}
-	lacking := unknown
-	err := apart(func() error {
-		kernel, err := ipvs.New(ipvs.Config{})
-		if err != nil {
-			return err
-		}
-		defer kernel.Close()
-		lacking, err = kernel.Lacking(unknown)
-		return err
-	})
-	switch {
-	case errors.Is(err, unix.EPERM):
-		finding.State = host.Note
-		finding.Detail = "only root can find out whether the kernel has " + strings.Join(unknown, ", ")
-	case err != nil:
-		finding.State, finding.Detail = host.NeedsYou, err.Error()
-	case len(lacking) > 0:
-		finding.State, finding.Detail = host.NeedsYou, "the kernel has no "+strings.Join(lacking, ", ")
-		finding.Remedy = "install the module ip_vs_" + lacking[0] + ", or write another scheduler"
-	}
-	return finding
-}
-
-// apart runs a function in a network namespace of its own, which ends with the function: the kernel
-// tells only by a new IPVS service whether it has a scheduler.
-func apart(f func() error) error {
-	result := make(chan error)
-	go func() {
-		runtime.LockOSThread() // and never unlock: the thread ends with the goroutine
-		err := unix.Unshare(unix.CLONE_NEWNET)
-		if err == nil {
-			err = f()
-		}
-		result <- err
-	}()
-	return <-result
 }

@@ -1,0 +1,89 @@
+package ipvs
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/moby/ipvs"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// blocked is a socket whose call waits for a lock of the kernel. Closing waits for the call.
+type blocked struct {
+	handle
+	unlocked chan struct{}
+}
+
+func (b blocked) NewService(*ipvs.Service) error { <-b.unlocked; return nil }
+func (b blocked) Close()                         { <-b.unlocked }
+
+func TestACallThatIsBlockedInTheKernelHoldsNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		first, second := blocked{unlocked: make(chan struct{})}, newStub()
+		second.service = func(*ipvs.Service) error { return nil }
+		k := kernelOver(defaultDeadline, first, second)
+		defer k.Close()
+		var changes []Change
+		for _, address := range []string{"10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"} {
+			changes = append(changes, Change{Op: AddServer, Frontend: tcp(address), Scheduler: rr})
+		}
+		began := time.Now()
+		if applied, err := k.Apply(changes); applied != 0 || !errors.Is(err, ErrDeadline) {
+			t.Errorf("%d changes applied, error %v, want %v", applied, err, ErrDeadline)
+		}
+		if took := time.Since(began); took > defaultDeadline+closeWithin {
+			t.Errorf("the changes took %v, more than one deadline", took)
+		}
+		close(first.unlocked)
+		synctest.Wait()
+		if applied, err := k.Apply(changes); applied != len(changes) || err != nil {
+			t.Errorf("after the kernel went on: %d changes applied, error %v", applied, err)
+		}
+	})
+}
+
+func TestTheKernelIsNotAskedForASchedulerThatCouldDeadlock(t *testing.T) {
+	s := newStub()
+	var written, loaded []string
+	s.service = func(service *ipvs.Service) error {
+		written = append(written, service.SchedName)
+		return nil
+	}
+	k := kernelOver(time.Minute, s)
+	defer k.Close()
+	k.load = func(scheduler string) error {
+		loaded = append(loaded, scheduler)
+		if scheduler == "lblcr" {
+			return ErrDeadline
+		}
+		return nil
+	}
+	_, err := k.Apply([]Change{
+		{Op: AddServer, Frontend: tcp("10.0.0.1:80"), Scheduler: model.Scheduler{Name: "lblcr"}},
+		{Op: AddServer, Frontend: tcp("10.0.0.2:80"), Scheduler: model.Scheduler{Name: "lblc"}},
+		{Op: AddServer, Frontend: tcp("10.0.0.3:80"), Scheduler: rr},
+	})
+	if err == nil || !strings.Contains(err.Error(), "modprobe ip_vs_lblcr") {
+		t.Errorf("error %v, want one with the remedy", err)
+	}
+	if !slices.Equal(loaded, []string{"lblcr", "lblc"}) || !slices.Equal(written, []string{"lblc", "rr"}) {
+		t.Errorf("loaded %v, and wrote %v", loaded, written)
+	}
+}
+
+func TestKernelTellsItsSchedulersWithoutAChange(t *testing.T) {
+	k := real(t)
+	for name, want := range map[string]bool{"rr": true, "nonesuch": false} {
+		if has, err := k.HasScheduler(name); has != want || err != nil {
+			t.Errorf("has %s: %t, error %v", name, has, err)
+		}
+	}
+	if services, err := k.services(); len(services) != 0 || err != nil {
+		t.Errorf("services %v, error %v", services, err)
+	}
+}
