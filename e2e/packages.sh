@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that the lab runs on, if any is missing.
 # Usage: packages.sh SET...   sets: lab (commands on a node), kernel (to build the UML kernel),
-# plugin and firewall (for these flags of lab run), bench (what the benchmarks compare with), kind (for make e2e-kind-offline)
+# plugin and firewall (for these flags of lab run), bench (what the benchmarks compare with), kind (for make e2e-kind-offline),
+# qemu (for kernels of Debian)
 set -euo pipefail
 
 lab=(iproute2 iputils-ping iptables nftables ipset ipvsadm conntrack kmod procps curl openssl tcpdump ca-certificates frr nginx haproxy)
@@ -11,6 +12,7 @@ plugin=(containernetworking-plugins ethtool)
 firewall=(python3 python3-dbus python3-gi python3-nftables gir1.2-glib-2.0 dbus)
 bench=(keepalived)
 kind=(docker.io mmdebstrap)
+qemu=(qemu-system-x86 cpio xz-utils kmod ethtool debian-archive-keyring)
 
 want=()
 for set in "$@"; do
@@ -21,7 +23,8 @@ for set in "$@"; do
     firewall) want+=("${firewall[@]}") ;;
     bench) want+=("${bench[@]}") ;;
     kind) want+=("${kind[@]}") ;;
-    *) echo "packages.sh: no set of packages is named $set (lab, kernel, plugin, firewall, bench, kind)" >&2; exit 2 ;;
+    qemu) want+=("${qemu[@]}") ;;
+    *) echo "packages.sh: no set of packages is named $set (lab, kernel, plugin, firewall, bench, kind, qemu)" >&2; exit 2 ;;
   esac
 done
 

@@ -48,7 +48,7 @@ func (f *runFlags) add(command *cobra.Command) {
 		"kustomization to install (default manifests of this module)")
 	flags.StringVar(&f.release, "release", "",
 		"directory from e2e/release.sh to install instead, until lab fault upgrade")
-	flags.StringVar(&f.without, "without", "", "boot a guest whose kernel lacks a module: ip_vs or ip_vs_mh")
+	flags.StringVar(&f.without, "without", "", "boot a guest whose kernel lacks a module: ip_vs or ip_vs_mh, or any module of a kernel of Debian")
 	flags.BoolVar(&f.keepLogs, "keep-logs", false, "keep the logs of a successful run, too")
 	flags.StringVar(&f.kube, "kubernetes", "",
 		"directory of Kubernetes' programs (default that of e2e/kubernetes/get.sh)")
@@ -58,7 +58,7 @@ func (f *runFlags) add(command *cobra.Command) {
 func addKernelFlags(command *cobra.Command, kernel, memory *string, quiet *bool) {
 	flags := command.Flags()
 	flags.StringVar(kernel, "kernel", "",
-		"User-Mode Linux binary to boot, or host for the running kernel "+
+		"User-Mode Linux binary to boot, debian:SUITE for a kernel of Debian in qemu, or host for the running kernel "+
 			"(default the running one if it has ip_vs, else that of e2e/kernel/get.sh)")
 	flags.StringVar(memory, "memory", "4096M", "the guest's memory")
 	flags.BoolVar(quiet, "quiet", false, "print only errors")

@@ -16,12 +16,16 @@ import (
 	"github.com/fairlead/fairlead/e2e/lab/agent"
 	"github.com/fairlead/fairlead/e2e/lab/guest"
 	"github.com/fairlead/fairlead/e2e/lab/machine"
+	"github.com/fairlead/fairlead/e2e/lab/product"
 	"github.com/fairlead/fairlead/e2e/lab/topology"
 	"github.com/fairlead/fairlead/e2e/lab/wire"
 )
 
 // nativeUplink is the fabric's end of the veth to the control plane if there is no guest.
 const nativeUplink = "uplink0"
+
+// debianPrefix stands before a suite in the name of a kernel, as in debian:trixie.
+const debianPrefix = "debian:"
 
 // tools are the commands that the lab and kube-proxy run on hosts.
 var tools = []string{"modprobe", "ip", "nft", "iptables", "ipset", "conntrack", "setpriv"}
@@ -70,7 +74,10 @@ func (d *Driver) chooseKernel(ctx context.Context) (string, error) {
 }
 
 func chooseKernel(ctx context.Context, kernel, root string, progress io.Writer) (string, error) {
+	suite, ofDebian := strings.CutPrefix(kernel, debianPrefix)
 	switch {
+	case ofDebian:
+		return get(ctx, root, "kernel/debian", progress, suite)
 	case kernel == HostKernel:
 		return kernel, nil
 	case kernel != "":
@@ -86,8 +93,8 @@ func chooseKernel(ctx context.Context, kernel, root string, progress io.Writer) 
 
 // get runs e2e/NAME/get.sh, which prints the path of its result. The script reuses earlier results.
 // Only one runs at a time.
-func get(ctx context.Context, root, name string, progress io.Writer) (string, error) {
-	lock, err := os.OpenFile(filepath.Join(registry, ".get-"+name), os.O_CREATE|os.O_RDWR, 0o644)
+func get(ctx context.Context, root, name string, progress io.Writer, args ...string) (string, error) {
+	lock, err := os.OpenFile(filepath.Join(registry, ".get-"+filepath.Base(name)), os.O_CREATE|os.O_RDWR, 0o644)
 	if err != nil {
 		return "", fmt.Errorf("lock %s: %w", name, err)
 	}
@@ -97,7 +104,7 @@ func get(ctx context.Context, root, name string, progress io.Writer) (string, er
 	}
 	script := filepath.Join(root, "e2e", name, "get.sh")
 	var out bytes.Buffer
-	command := exec.CommandContext(ctx, script)
+	command := exec.CommandContext(ctx, script, args...)
 	command.Stdout, command.Stderr = &out, progress
 	if err := command.Run(); err != nil {
 		return "", fmt.Errorf("run %s: %w", script, err)
@@ -132,6 +139,15 @@ func (d *Driver) startAgent(ctx context.Context) error {
 	return err
 }
 
+// loadModules does the work of the speakers' init container in a guest with modules. All nodes share the
+// guest's kernel, which loads all other modules on demand.
+func (d *Driver) loadModules(ctx context.Context) error {
+	if !guest.IsEmulated(d.config.Kernel) || d.config.Product == ProductNone {
+		return nil
+	}
+	return d.do(ctx, topology.Fabric, nil, d.placed(product.Speaker), "prepare")
+}
+
 func (d *Driver) startNativeAgent() (wire.Process, error) {
 	log, err := os.Create(d.dir.log("agent"))
 	if err != nil {
@@ -155,12 +171,12 @@ func startGuest(m *machine.Machine, dir *runDir, config guest.Config) (wire.Proc
 	if err != nil {
 		return nil, fmt.Errorf("make log: %w", err)
 	}
-	processors, lock, err := takeProcessor(registry)
+	if !guest.IsEmulated(config.Kernel) {
+		config.Processors, dir.processorLock, err = takeProcessor(registry)
+	}
 	if err != nil {
 		return nil, err
 	}
-	dir.processorLock = lock
-	config.Lab, config.Dir = dir.lab(), dir.state()
-	config.Processors, config.Console = processors, console
+	config.Lab, config.Dir, config.Console = dir.lab(), dir.state(), console
 	return guest.Boot(m, topology.ControlPlane, config)
 }

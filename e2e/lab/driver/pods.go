@@ -20,7 +20,7 @@ import (
 )
 
 // serverTimeout is how long a pod's server may take to start listening.
-const serverTimeout = 10 * time.Second
+const serverTimeout = time.Minute
 
 // pod is a host behind a node with a server, and its Pod object.
 type pod struct {

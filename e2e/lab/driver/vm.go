@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 
+	"github.com/fairlead/fairlead/e2e/lab/agent"
 	"github.com/fairlead/fairlead/e2e/lab/guest"
 	"github.com/fairlead/fairlead/e2e/lab/machine"
 	"github.com/fairlead/fairlead/e2e/lab/topology"
@@ -43,6 +44,9 @@ func RunVM(ctx context.Context, config VMConfig) (status int, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("kernel: %w", err)
 	}
+	if config.Disk != "" && guest.IsEmulated(kernel) {
+		return 0, fmt.Errorf("--disk needs User-Mode Linux: leave out --kernel %s", config.Kernel)
+	}
 	m := machine.New(dir.prefix())
 	command := machine.Command{
 		Host: topology.ControlPlane, Argv: config.Command, Env: config.Env, Dir: config.Dir,
@@ -67,20 +71,30 @@ func RunVM(ctx context.Context, config VMConfig) (status int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	booting, stop := untilSignal(ctx)
-	client, err := guest.Await(booting, m, topology.ControlPlane, families, vm)
-	interrupted := context.Cause(booting)
-	stop()
-	if interrupted != nil {
-		return 0, interrupted
-	}
+	client, err := awaitGuest(ctx, m, dir, families, vm)
 	if err != nil {
-		return 0, fmt.Errorf("guest: %w (logs: %s)", err, dir.logs())
+		return 0, err
 	}
 	booted = true
 	command.Host = topology.Fabric
 	return follow(client.Start(ctx, command,
 		wire.Stdio{In: os.Stdin, Out: os.Stdout, Err: os.Stderr}))
+}
+
+// awaitGuest waits for the boot of a guest, or for a signal.
+func awaitGuest(
+	ctx context.Context, m *machine.Machine, dir *runDir, families topology.Families, vm wire.Process,
+) (*agent.Client, error) {
+	booting, stop := untilSignal(ctx)
+	defer stop()
+	client, err := guest.Await(booting, m, topology.ControlPlane, families, vm)
+	if interrupted := context.Cause(booting); interrupted != nil {
+		return nil, interrupted
+	}
+	if err != nil {
+		return nil, fmt.Errorf("guest: %w (logs: %s)", err, dir.logs())
+	}
+	return client, nil
 }
 
 // follow waits for a command, unless its start failed.

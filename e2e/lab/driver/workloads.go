@@ -25,7 +25,7 @@ const (
 	// attempt.
 	applyAttempts = 5
 	// readyTimeout is how long a process of the product may take to become ready.
-	readyTimeout = 60 * time.Second
+	readyTimeout = 3 * time.Minute
 )
 
 // workload is a workload of the product as stored in the API server.

@@ -1,5 +1,5 @@
-// Package guest provides a kernel with IPVS: the running kernel, or a User-Mode Linux guest if the
-// running kernel has no IPVS. The package owns the process of the guest. The process ends with the
+// Package guest provides a kernel with IPVS: the running kernel, a User-Mode Linux guest if the
+// running kernel has no IPVS, or a kernel of Debian in qemu. The package owns the process of the guest. The process ends with the
 // machine that started the guest. The agent controls everything inside.
 package guest
 
@@ -25,8 +25,8 @@ const (
 	Tap    = "tap0"
 )
 
-// bootTimeout is generous. A boot takes one second, or a few seconds on a busy machine.
-const bootTimeout = 60 * time.Second
+// bootTimeout is generous. A boot takes one second, and in qemu up to a minute on a busy machine.
+const bootTimeout = 3 * time.Minute
 
 // HasIPVS reports whether the running kernel has IPVS. HasIPVS first tries to load the module.
 func HasIPVS(ctx context.Context) bool {
@@ -38,7 +38,7 @@ func HasIPVS(ctx context.Context) bool {
 
 // Config configures a guest.
 type Config struct {
-	// Kernel is the User-Mode Linux binary.
+	// Kernel is a User-Mode Linux binary, or a kernel for qemu: see IsEmulated.
 	Kernel string
 	// Memory is the value of the kernel parameter mem=, such as 4096M.
 	Memory string
@@ -62,6 +62,24 @@ type Config struct {
 
 // Boot starts a guest. A tap device of an existing host connects the guest.
 func Boot(m *machine.Machine, host string, config Config) (wire.Process, error) {
+	command := userMode
+	if IsEmulated(config.Kernel) {
+		command = qemu
+	}
+	process, err := m.Start(command(host, config), wire.Stdio{Out: config.Console, Err: config.Console})
+	if err != nil {
+		return nil, fmt.Errorf("boot a guest: %w", err)
+	}
+	return process, nil
+}
+
+// agentArgs returns the arguments of the guest's first process.
+func agentArgs(config Config) []string {
+	return []string{"agent", "--init", "--uplink", Uplink, "--families", config.Families.String()}
+}
+
+// userMode returns the command for a guest with User-Mode Linux.
+func userMode(host string, config Config) machine.Command {
 	argv := []string{
 		config.Kernel, "mem=" + config.Memory, "root=/dev/root", "rootfstype=hostfs",
 		"rootflags=/", "rw",
@@ -69,9 +87,9 @@ func Boot(m *machine.Machine, host string, config Config) (wire.Process, error) 
 		"console=tty0", "con=null", "con0=null,fd:1", "quiet", "seccomp=on", "panic=-1",
 		"ip_vs.conn_tab_bits=20", // as a speaker loads the module
 		"umid=guest", "uml_dir=" + config.Dir,
-		"init=" + config.Lab, "--", "agent", "--init", "--uplink", Uplink, "--families",
-		config.Families.String(),
+		"init=" + config.Lab, "--",
 	}
+	argv = append(argv, agentArgs(config)...)
 	if config.Disk != "" {
 		// The kernel takes its own arguments from before the dashes.
 		argv = slices.Insert(argv, 1, "ubda="+config.Disk)
@@ -84,14 +102,9 @@ func Boot(m *machine.Machine, host string, config Config) (wire.Process, error) 
 		// The guest's memory is a file. Keep the file in memory if possible, not on a disk.
 		env = append(env, "TMPDIR=/dev/shm")
 	}
-	command := machine.Command{
+	return machine.Command{
 		Host: host, Argv: argv, Env: env, Dir: "/", Urgent: true, Processors: config.Processors,
 	}
-	process, err := m.Start(command, wire.Stdio{Out: config.Console, Err: config.Console})
-	if err != nil {
-		return nil, fmt.Errorf("boot a guest: %w", err)
-	}
-	return process, nil
 }
 
 // Await waits until the agent behind host answers or its process has ended.

@@ -1,0 +1,37 @@
+#!/usr/bin/env bash
+# Runs the tests of modules, all kernel tests and the tour on kernels of Debian. It goes on after a failure, and ends with a table.
+# Usage: test.sh 'SUITE...' PACKAGE...   the packages with kernel tests. make test-kernels builds the programs first.
+set -euo pipefail
+cd "$(dirname "$0")/../../.."
+suites=$1
+shift
+tests=$PWD/bin/kernel-tests
+rm -rf "$tests"
+go test -c -o "$tests/" ./e2e/kernel/debian ./e2e/tests "$@"
+results=$tests.txt
+: >"$results"
+
+# part SUITE PACKAGE PATTERN runs some tests of a package, and records the result. Guests call it, too.
+part() {
+  local began=$SECONDS result=ok
+  (cd "$2" && "$tests/${2##*/}.test" -test.v -test.timeout 30m -test.run "$3") || result=FAILED
+  printf '%-10s %-22s %-7s %4d s\n' "$1" "$2" $result $((SECONDS - began)) >>"$results"
+  [ $result = ok ]
+}
+export -f part
+export tests results FAIRLEAD_KERNEL_TESTS=1 FAIRLEAD_E2E=1 FAIRLEAD_TOUR=1
+
+status=0
+for suite in $suites; do
+  # One guest serves all packages, because a boot takes long.
+  # shellcheck disable=SC2016
+  bin/lab vm --kernel "debian:$suite" -- bash -c 'uname -r; status=0
+    part "$0" ./e2e/kernel/debian ^TestModules || status=1
+    for package; do part "$0" "$package" ^TestKernel || status=1; done
+    exit $status' "$suite" "$@" || status=1
+  bin/lab run --kernel "debian:$suite" -- bash -c "part $suite ./e2e/tests '^TestTour$'" || status=1
+done
+cat "$results"
+[ $status = 0 ] || echo "FAILED. A part that is missing in the table had no guest." >&2
+echo "$((SECONDS / 60)) min $((SECONDS % 60)) s in all"
+exit $status
