@@ -77,6 +77,7 @@ func setUpTour(t *testing.T, s *scenario.Scenario) []*tourStop {
 	s.Serve(t, "n3", "http:8080")
 	s.AddRelays(t)
 	s.Edge(t, nil)
+	must(t, s.ChangePool(ctx, "edge", scenario.OnNodes("n1", "n2")))
 	s.RouteDuring(t, "router", routerConfig(t))
 	stops := []*tourStop{
 		{name: "masquerade", pool: poolWith(v1alpha1.ForwardMasquerade)},
