@@ -67,11 +67,9 @@ func (k *Kernel) neighbour(name string, addr netip.Addr) (*unix.SockaddrLinklaye
 	if err != nil {
 		return nil, err
 	}
-	all, err := dump(func() ([]netlink.Neigh, error) {
-		return k.handle.NeighList(link.Attrs().Index, netlink.FAMILY_ALL)
-	})
+	all, err := k.neighbours(link)
 	if err != nil {
-		return nil, fmt.Errorf("list the neighbours on %s: %w", name, err)
+		return nil, err
 	}
 	i := slices.IndexFunc(all, func(n netlink.Neigh) bool { return n.IP.Equal(addr.AsSlice()) })
 	if i < 0 || len(all[i].HardwareAddr) == 0 {
