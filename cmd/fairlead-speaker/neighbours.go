@@ -39,14 +39,12 @@ func connect(
 		},
 	})
 	settings.Neighbours = peers
-	settings.Search = func(ctx context.Context, vips []string) (bool, error) {
+	settings.Search = func(ctx context.Context, vips []string) (election.Answers, error) {
 		users, err := layers.Search(ctx, announcer, cluster.VIP, vips)
-		for _, user := range users {
-			if !user.Asking { // the speakers of other nodes ask for the VIPs, too
-				return true, err
-			}
-		}
-		return false, err
+		return speaker.Answers(vips, users, err), err
+	}
+	settings.Witness = func(ctx context.Context, vips []string) (bool, error) {
+		return layers.Witness(ctx, cluster.VIP, vips)
 	}
 	return peers
 }

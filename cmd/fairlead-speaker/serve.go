@@ -71,9 +71,7 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 	announcer, settings := node.NewAnnouncer(logger, &agent), election.Config{
 		Node: config.Node, Namespace: config.Namespace, Client: leaseClients.Core,
 		Timing: election.DefaultTiming(), Policy: election.Policy(config.OnAPIOutage),
-		// Without the watches the speaker would not know the inherited VIPs.
-		Reconnect: func() { clients.Reconnect(); leaseClients.Reconnect() },
-		Clock:     election.BootTime, Notify: notify, MayRest: config.Candidates > 0,
+		Clock: election.BootTime, Notify: notify, MayRest: config.Candidates > 0,
 		Transform: kube.StripManagedFields, Metrics: election.NewMetrics(registry),
 	}
 	peers := connect(config, cluster, layers, announcer, &settings, &elector, &trials)

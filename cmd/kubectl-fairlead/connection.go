@@ -57,7 +57,7 @@ func (c *connection) connect() error {
 	config.QPS, config.Burst = kube.DefaultQPS, kube.DefaultBurst
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return &clockTransport{next, c} })
 	c.namespace = namespace
-	c.clients, err = kube.NewClients(config)
+	c.clients, err = kube.NewClients(kube.RepeatRequests(config))
 	return err
 }
 

@@ -15,6 +15,7 @@ func (d *decider) placeVIPs() {
 	}
 	d.isStranded = d.stranded()
 	place := newPlacement(d.view.VIPs, d.working, d.unreachable)
+	place.serving = d.provisionalHolders()
 	var free, moving []VIP
 	for _, vip := range d.view.VIPs {
 		node, held := d.holderOf(vip.Name)

@@ -15,7 +15,7 @@ func (d *decider) findLiving() {
 	d.alive, d.working = make(map[string]bool, len(d.view.Peers)+1), make(map[string]bool, len(d.view.Peers)+1)
 	known, answering := 0, 0
 	for node, peer := range d.view.Peers {
-		if !peer.stands() || d.now >= d.heartbeatExpiry(peer) || !d.hasAnswered(peer) {
+		if !peer.stands() || d.now >= d.livesUntil(peer) || !d.hasAnswered(peer) {
 			continue
 		}
 		known++
@@ -72,10 +72,9 @@ func (d *decider) watchHolders() {
 	d.nearNodes = first
 	for node := range d.holders {
 		if node != d.view.Self.Node && d.alive[node] && d.revokeRank(node, watchersPerHolder) < watchersPerHolder {
-			d.out.WatchPeers = append(d.out.WatchPeers, node)
+			d.watchedHolders = append(d.watchedHolders, node)
 		}
 	}
-	slices.Sort(d.out.WatchPeers)
 }
 
 // revokeRank returns the node's place in the order in which speakers revoke a holder. The candidates
@@ -151,6 +150,17 @@ func (d *decider) heartbeatExpiry(peer Peer) Instant {
 	return expiry
 }
 
+// livesUntil is heartbeatExpiry while the API server answers. In an outage no heartbeat changes, so only the signs
+// of life tell which peers could take a VIP over.
+func (d *decider) livesUntil(peer Peer) Instant {
+	expiry := d.heartbeatExpiry(peer)
+	if d.view.Policy == Hold && d.view.FailedAt > d.view.RenewedAt && d.view.RenewedAt < expiry &&
+		peer.Grace == 0 && d.hasAnswered(peer) {
+		return never
+	}
+	return expiry
+}
+
 // deadFrom returns the time from which a peer counts as dead, and the reason.
 //
 //	signs of life   the port   who answers for its VIPs   the peer is dead
@@ -170,7 +180,7 @@ func (d *decider) heartbeatExpiry(peer Peer) Instant {
 // row never applies. A silent peer without VIPs stays alive until its heartbeat expires, but counts as
 // unreachable.
 func (d *decider) deadFrom(peer Peer) (Instant, string) {
-	expiry := d.heartbeatExpiry(peer)
+	expiry := d.livesUntil(peer)
 	if _, holds := d.holders[peer.Node]; holds && d.hasAnswered(peer) {
 		reach := d.view.Reach[peer.Node]
 		at := max(reach.UnansweredAt, d.connectedAt()).Add(d.timing.Silence)
@@ -229,6 +239,7 @@ func (d *decider) revokeDeadHolders() {
 	}
 	slices.SortFunc(d.out.Revoke, func(a, b Revocation) int { return cmp.Compare(a.Node, b.Node) })
 	place := newPlacement(d.view.VIPs, d.working, d.unreachable)
+	place.serving = d.provisionalHolders()
 	for _, vip := range d.view.VIPs {
 		if node := d.view.Leases[vip.Name].Holder.Node; d.working[node] {
 			place.add(node)

@@ -10,14 +10,20 @@ func Decide(now Instant, timing Timing, view View) Decision {
 	d := decider{now: now, timing: timing, view: view, wake: now.Add(timing.IdleRenewEvery)}
 	d.holders = newestLeases(view.Leases)
 	d.findLiving()
+	d.findQuorum()
 	d.watchHolders()
+	d.watchSuspects()
+	d.out.WatchPeers = d.watched()
 	d.search()
 	d.readSigns()
 	d.findRight()
+	d.followProvisional()
+	d.keepQuorum()
 	d.revokeDeadHolders()
 	d.placeVIPs()
 	d.listHeld()
 	d.recordHolder()
+	d.recordProvisional()
 	d.giveUpVIPs()
 	d.scheduleRenewal()
 	d.out.Alive, d.out.CutOff, d.out.Wake = d.alive, !d.majority, d.wake
@@ -40,6 +46,14 @@ type decider struct {
 	isStranded  bool                // the result of stranded
 	out         Decision
 	wake        Instant
+
+	watchedHolders []string        // that this node would revoke first
+	suspects       map[string]bool // see watchSuspects
+	gone           map[string]bool // of the suspects: see isGone
+	quorumAt       Instant         // when the speaker last had a quorum; 0: never
+	quorumWanted   Instant         // a takeover waits for a quorum of this time or later
+	peerReturned   bool            // a lost peer answers again
+	tied           bool            // the quorum depends on a witness
 }
 
 // wakeAt notes an instant at which the decision may change.
@@ -85,24 +99,37 @@ func (d *decider) confirmed() bool {
 
 // listHeld lists the VIPs to hold.
 func (d *decider) listHeld() {
-	if !d.hasRight() {
+	if !d.hasRight() && d.out.ProvisionalUntil == 0 {
 		return
 	}
 	for _, vip := range d.view.VIPs {
-		heard, contested := d.view.Contested[vip.Name]
-		if ends := heard.Add(d.timing.HandOverMin); contested {
-			if d.wakeAt(ends); d.now >= ends {
-				continue
-			}
-		}
-		leaving := d.isHandedOver(vip) || d.moving[vip.Name] && d.confirmed() ||
-			contested && d.isHolder(vip.Name)
-		if leaving || d.isHolder(vip.Name) && !d.isGivenUp(vip) && d.keeps(vip) {
+		if d.holdsProvisionally(vip.Name) {
 			d.out.Hold = append(d.out.Hold, vip.Name)
+			d.out.HeldProvisionally = append(d.out.HeldProvisionally, vip.Name)
+		} else if d.hasRight() {
+			d.listHeldByLease(vip)
 		}
-		if leaving {
-			d.out.Leaving = append(d.out.Leaving, vip.Name)
+	}
+}
+
+// listHeldByLease lists a VIP if the node holds it by its Lease, or hands it over.
+func (d *decider) listHeldByLease(vip VIP) {
+	p, elsewhere := d.out.Provisional[vip.Name]
+	heard, contested := d.view.Contested[vip.Name]
+	if contested {
+		ends := heard.Add(d.timing.HandOverMin)
+		d.wakeAt(ends)
+		if d.now >= ends || p.Vacant {
+			return
 		}
+	}
+	leaving := d.isHandedOver(vip) || d.endsProvisional(vip.Name) || d.moving[vip.Name] && d.confirmed() ||
+		contested && d.isHolder(vip.Name)
+	if leaving || d.isHolder(vip.Name) && !elsewhere && !d.isGivenUp(vip) && d.keeps(vip) {
+		d.out.Hold = append(d.out.Hold, vip.Name)
+	}
+	if leaving {
+		d.out.Leaving = append(d.out.Leaving, vip.Name)
 	}
 }
 
@@ -127,8 +154,11 @@ func (d *decider) isGivenUp(vip VIP) bool {
 // mustLeave reports whether the node may not hold a VIP any more: it is no candidate, or its
 // speaker stops.
 func (d *decider) mustLeave(vip VIP) bool {
-	return d.view.Stopping || !slices.Contains(vip.Candidates, d.view.Self.Node)
+	return d.view.Stopping || !d.isCandidate(vip)
 }
+
+// isCandidate reports whether the node may hold a VIP.
+func (d *decider) isCandidate(vip VIP) bool { return slices.Contains(vip.Candidates, d.view.Self.Node) }
 
 // renewEvery returns the time between renewals. A node renews as often as a holder while it still
 // serves VIPs that it handed over, and once more afterwards: people would take the speaker for dead
@@ -146,7 +176,7 @@ func (d *decider) renewEvery() time.Duration {
 func (d *decider) scheduleRenewal() {
 	every := d.renewEvery()
 	unsettled := !d.view.Registered || d.view.FailedAt > d.view.RenewedAt
-	if unsettled || len(d.out.Acquire) > 0 || d.holderDied {
+	if unsettled || len(d.out.Acquire) > 0 || d.holderDied || len(d.out.Provisional) > 0 {
 		every = d.timing.RenewEvery
 	}
 	if d.peerHasAPI() && d.out.Unconfirmed && d.view.lacksAPI(d.now, d.timing, d.renewEvery()) {

@@ -11,9 +11,10 @@
 // epoch. The write of the revocation fails if the heartbeat has changed. Times by the clocks of
 // other machines are never compared.
 //
-// Two features trade safety for availability. Both can be turned off. Speakers ask each
+// Three features trade safety for availability. All can be turned off. Speakers ask each
 // other for signs of life, and revoke a silent holder at once if nobody answers for its VIPs on the
 // LAN. Under the policy Hold, a holder keeps its VIPs while the API server answers neither this
-// holder nor the peers within its reach. With either feature a revoked holder may announce a VIP
+// holder nor the peers within its reach. With both, a successor takes the VIPs of a dead holder provisionally
+// if no revocation arrives. With any of these features an old holder may announce a VIP
 // beside its successor: "Two holders" in docs/concepts.md has the bounds.
 package election

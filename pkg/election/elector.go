@@ -32,12 +32,10 @@ type Config struct {
 	Policy Policy
 	// Neighbours asks the peers for signs of life. Nil: only heartbeats tell who lives.
 	Neighbours Neighbours
-	// Search asks on the LAN for VIPs, and reports whether any host answers for any of them. May be
-	// nil.
-	Search func(ctx context.Context, vips []string) (answered bool, err error)
-	// Reconnect is called when the API server answers a renewal after an outage in which the watch
-	// brought no event. Must not block. May be nil.
-	Reconnect func()
+	// Search asks on the LAN for VIPs, and returns who answers, also beside an error. May be nil.
+	Search func(ctx context.Context, vips []string) (Answers, error)
+	// Witness reports whether any other host answers on the LAN of some VIPs. May be nil.
+	Witness func(ctx context.Context, vips []string) (bool, error)
 	// Notify is called, from any goroutine, when Status has changed. Must not block.
 	Notify func()
 	// Transform trims Leases before they are kept. May be nil.
@@ -162,9 +160,6 @@ func (e *Elector) update(change func(now Instant)) {
 	if signals.StatusChanged {
 		e.config.Notify()
 	}
-	if signals.Reconnect && e.config.Reconnect != nil {
-		e.config.Reconnect()
-	}
 	if signals.Revoked {
 		e.config.Metrics.revoked()
 	}
@@ -187,6 +182,7 @@ func (e *Elector) step(ctx context.Context) (pause time.Duration) {
 		e.state.SetReach(reach)
 		step = e.state.Next(now)
 		pause = step.Wake.Sub(now)
+		e.config.Metrics.holdsProvisionally(len(e.state.status.Provisional))
 		if step.AbortRenewal && e.abortRenewal != nil {
 			e.abortRenewal()
 		}
@@ -200,12 +196,10 @@ func (e *Elector) step(ctx context.Context) (pause time.Duration) {
 		}
 		e.config.Neighbours.Watch(step.WatchPeers)
 		if step.AskPeers {
-			e.config.Neighbours.AskAll(step.LacksAPI)
+			e.config.Neighbours.AskAll(step.LacksAPI, step.Missed)
 		}
 	}
-	for node, vips := range step.Search {
-		e.work.Go(func() { e.search(ctx, node, vips) })
-	}
+	e.askLAN(ctx, step)
 	for _, request := range step.Requests {
 		e.start(ctx, request)
 	}
@@ -219,22 +213,6 @@ func (e *Elector) reach() map[string]Reach {
 		return nil
 	}
 	return e.config.Neighbours.Reach()
-}
-
-// search asks on the LAN for VIPs of a silent holder. If the node cannot ask, the holder is taken to
-// live.
-func (e *Elector) search(ctx context.Context, node string, vips []string) {
-	answered := true
-	if e.config.Search != nil {
-		limited, cancel := context.WithTimeout(ctx, e.config.Timing.RenewEvery)
-		defer cancel()
-		found, err := e.config.Search(limited, vips)
-		if answered = found || err != nil; err != nil && ctx.Err() == nil {
-			klog.FromContext(ctx).Error(err, "Cannot ask on the LAN for the VIPs of a silent node",
-				"node", node, "vips", vips)
-		}
-	}
-	e.update(func(now Instant) { e.state.Searched(now, node, answered) })
 }
 
 // start sends a request and its follow-up requests in a goroutine.

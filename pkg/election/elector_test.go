@@ -86,7 +86,7 @@ type told struct {
 }
 
 func (*told) Watch([]string)         {}
-func (*told) AskAll(bool)            {}
+func (*told) AskAll(bool, []string)  {}
 func (*told) Skip(func(string) bool) {}
 
 func (t *told) Reach() map[string]Reach {
@@ -154,10 +154,9 @@ func TestStandbyTakesOverFromADeadHolder(t *testing.T) {
 		t.Errorf("taken over %v before the right of the dead holder ended",
 			first.RightUntil().Sub(BootTime()))
 	}
-	t.Logf("taken over after %v", BootTime().Sub(died))
-	if silent, seen := second.Status().SilentFor[first.config.Node]; !seen || silent < BootTime().Sub(died) {
-		t.Errorf("the holder died %v ago, but counts as silent for %v (seen alive: %v)",
-			BootTime().Sub(died), silent, seen)
+	dead := BootTime().Sub(died)
+	if silent, seen := second.Status().SilentFor[first.config.Node]; !seen || silent < dead {
+		t.Errorf("the holder died %v ago, but counts as silent for %v (seen alive: %v)", dead, silent, seen)
 	}
 	lease, err := client.CoordinationV1().Leases(namespace).Get(context.Background(), HeartbeatName(first.config.Node), metav1.GetOptions{})
 	if err != nil || lease.Spec.HolderIdentity != nil {

@@ -87,22 +87,18 @@ func (s *State) forgetHandedOver(now Instant) {
 	})
 }
 
-// HeardAnnouncement handles an announcement of a VIP by another host.
+// HeardAnnouncement handles an announcement of a VIP by the host with a MAC address.
 //
-// If the right of the node does not rest on its own renewal, the other host may be the next holder.
-// The node then serves the VIP without announcements for HandOverMin, and releases the VIP.
+// If the right of the node does not rest on its own renewal, the other host may be the next holder: see
+// heardRival.
 //
 // After a handover, the node ignores announcements for HandOverMin after the first announcement,
 // and stops serving the VIP at the next announcement. By then all neighbours know the successor.
 // Between two announcements a neighbour may ask the node again. If the node stopped then, the
 // neighbour would get no answer until the next announcement.
-func (s *State) HeardAnnouncement(now Instant, vip string) {
+func (s *State) HeardAnnouncement(now Instant, vip, mac string) {
 	successor := s.view.Leases[vip].Holder
-	if _, known := s.view.Contested[vip]; !known && s.view.Registered &&
-		successor == s.view.Self && now >= s.view.RenewedAt.Add(s.timing.TSelf) {
-		s.view.Contested[vip], s.signals.Decide = now, true
-		s.logger.Info("Releasing VIP, another host announces it and the API server is away", "vip", vip)
-	}
+	s.heardRival(now, vip, mac)
 	if _, handedOver := s.view.HandedOver[vip]; !handedOver || successor == s.view.Self {
 		return
 	}

@@ -25,7 +25,7 @@ func TestHandedOverVIPIsServedUntilTheSuccessorAnnounces(t *testing.T) {
 		}
 	}
 	announced := func(at time.Duration, vip string) {
-		e.HeardAnnouncement(Instant(at), vip)
+		e.HeardAnnouncement(Instant(at), vip, "")
 	}
 	announced(time.Second, names[0])
 	announced(2*time.Second, names[0])

@@ -15,6 +15,7 @@ type Metrics struct {
 	verdicts    *prometheus.CounterVec
 	doubts      prometheus.Counter
 	resting     prometheus.Gauge
+	provisional prometheus.Gauge
 }
 
 // NewMetrics registers the metrics.
@@ -47,6 +48,10 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 			Name: "fairlead_speaker_resting",
 			Help: "1 while the speaker takes no part in the election, because enough other nodes can hold the VIPs.",
 		}),
+		provisional: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "fairlead_speaker_provisional_vips",
+			Help: "VIPs that this node took over without the API server, and that no Lease has confirmed yet.",
+		}),
 	}
 	for _, sign := range []Sign{Alive, Refused, Silent} {
 		m.peers.WithLabelValues(string(sign))
@@ -54,7 +59,7 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 	for _, sign := range []Sign{Refused, Silent} {
 		m.verdicts.WithLabelValues(string(sign))
 	}
-	registry.MustRegister(m.writes, m.revocations, m.peers, m.verdicts, m.doubts, m.resting)
+	registry.MustRegister(m.writes, m.revocations, m.peers, m.verdicts, m.doubts, m.resting, m.provisional)
 	return m
 }
 
@@ -81,6 +86,12 @@ func (m *Metrics) wrote(key string, err error) {
 func (m *Metrics) revoked() {
 	if m != nil {
 		m.revocations.Inc()
+	}
+}
+
+func (m *Metrics) holdsProvisionally(vips int) {
+	if m != nil {
+		m.provisional.Set(float64(vips))
 	}
 }
 

@@ -11,12 +11,7 @@ func (s *State) LeaseChanged(now Instant, lease *coordinationv1.Lease) {
 	if s.rest.rests {
 		return // the watch is about to end
 	}
-	s.watchedAt = now
 	if node, ok := strings.CutPrefix(lease.Name, heartbeatPrefix); ok {
-		if own := s.ownHeartbeat(); node == s.view.Self.Node && (own == nil ||
-			versionNumber(lease.ResourceVersion) >= versionNumber(own.ResourceVersion)) {
-			s.watchDue = 0
-		}
 		s.readSuccessions(now, node, lease)
 	}
 	s.observe(now, lease)
@@ -92,6 +87,7 @@ func (s *State) endEpoch(now Instant) {
 	s.view.Registered, s.view.RevokedAt = false, now
 	s.view.Self.Epoch, s.nextSelf = "", Identity{}
 	clear(s.view.HandedOver) // or the next epoch would bind these VIPs again
+	s.view.Provisional = nil
 	s.signals.Revoked = true
 	s.setHeld(Decision{})
 	s.renewAtOnce()
@@ -107,7 +103,7 @@ func (s *State) observePeer(now Instant, node string, heartbeat *coordinationv1.
 		RevokedEpoch:  heartbeat.Annotations[annotationRevoked],
 		RevokedReason: heartbeat.Annotations[AnnotationReason],
 		Grace:         restartGrace(heartbeat),
-		Version:       heartbeat.ResourceVersion, VersionSeen: now, EpochSeen: now,
+		Version:       heartbeat.ResourceVersion, VersionSeen: now, EpochSeen: now, PreviousSeen: last.VersionSeen,
 	}
 	returned := known && now.Sub(last.VersionSeen) > s.timing.TTake && !s.aliveNodes[node] // idle peers renew rarely
 	if known && last.Epoch == peer.Epoch && last.Version != "" {

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"time"
-
-	coordinationv1 "k8s.io/api/coordination/v1"
 )
 
 // This file contains the rules for a speaker that gets no answer from the API server.
@@ -27,25 +25,25 @@ func (v *View) renewalLate(timing Timing, every time.Duration) Instant {
 	return due.Add(timing.AskEvery)
 }
 
-// askPeers asks all peers for a sign of life: at once when a holder does not answer, and again and
-// again while the API server does not answer the speaker.
+// askPeers asks all peers for a sign of life when a holder does not answer, and finds out whether the API server
+// answers the speaker. While it does not, keepQuorum asks again and again.
 func (d *decider) askPeers() {
-	for _, node := range d.out.WatchPeers {
-		if at := d.missedFrom(d.view.Reach[node]); at != never && d.view.AskedAt < at {
-			d.out.AskPeers = d.out.AskPeers || d.now >= at
-			d.wakeAt(at)
+	for _, node := range d.watchedHolders {
+		at := d.missedFrom(d.view.Reach[node])
+		if at == never || d.view.AskedAt >= at {
+			continue
+		}
+		d.wakeAt(at)
+		if d.now >= at {
+			d.out.AskPeers, d.out.Missed = true, append(d.out.Missed, node)
 		}
 	}
 	if d.view.Policy != Hold || d.view.Reach == nil {
 		return
 	}
-	if d.out.LacksAPI = d.view.lacksAPI(d.now, d.timing, d.renewEvery()); !d.out.LacksAPI {
-		d.wakeAt(d.view.renewalLate(d.timing, d.renewEvery()))
-		return
-	}
-	at := d.view.AskedAt.Add(d.timing.AskEvery)
-	d.out.AskPeers = d.out.AskPeers || d.now >= at
-	d.wakeAt(max(at, d.now.Add(d.timing.AskEvery)))
+	d.out.LacksAPI = d.view.lacksAPI(d.now, d.timing, d.renewEvery())
+	d.out.LeftOut = d.out.LacksAPI && d.peerHasAPI()
+	d.wakeAt(d.view.renewalLate(d.timing, d.renewEvery()))
 }
 
 // extendRight returns how long the speaker may keep its VIPs although its renewals get no answer.
@@ -57,13 +55,14 @@ func (d *decider) askPeers() {
 // answers even restore a right that ended while the speaker stood still.
 //
 // Otherwise the right lasts for most of TTake, because no speaker takes a VIP earlier from a
-// holder that answers. So a slow API server has more time. Two exceptions make the right longer, and
+// holder that answers. So a slow API server has more time. Three exceptions make the right longer, and
 // end when the node hears another host announce the VIP (View.Contested):
 //
 //   - If a peer has the API server, the speaker serves until its successor does, for HoldFor. The same
 //     applies if most speakers answer and cannot tell yet, because they are busy, too.
 //   - Of two speakers one continues alone if the other is silent, because the API server often
 //     fails together with a node.
+//   - If peers die one after the other, the others go on while they have a quorum: see findQuorum.
 func (d *decider) extendRight() Instant {
 	if d.view.Policy != Hold || !d.view.lacksAPI(d.now, d.timing, d.renewEvery()) {
 		return 0
@@ -93,6 +92,9 @@ func (d *decider) extendRight() Instant {
 		return next
 	}
 	slow := d.view.RenewedAt.Add(d.timing.TSelf + (d.timing.TTake-d.timing.TSelf)*9/10)
+	if !d.peerHasAPI() && (len(d.out.Lost) > 0 || d.tied) {
+		slow = max(slow, d.quorumEnds())
+	}
 	if d.peerHasAPI() || reached >= enough {
 		return max(slow, min(next, d.view.RenewedAt.Add(d.timing.HoldFor)))
 	}
@@ -124,8 +126,7 @@ func (d *decider) peerHasAPI() bool {
 func (d *decider) speakerCount() int {
 	count := 1
 	for node, peer := range d.view.Peers {
-		if d.answers(d.view.Reach[node]) ||
-			peer.stands() && d.view.RenewedAt < d.heartbeatExpiry(peer) {
+		if d.answers(d.view.Reach[node]) || d.wasAlive(peer) {
 			count++
 		}
 	}
@@ -170,39 +171,9 @@ func (v *View) unrevokedEpoch(node string, timing Timing) string {
 	return peer.Epoch
 }
 
-// watchLag is how long after an outage the watch may take to bring the first successful renewal. An
-// overloaded API server is often late by a second.
-const watchLag = 3 * time.Second
-
-// expectWatch sets when the speaker opens new connections after an outage: at once if the watch
-// brought no event during the outage, otherwise after watchLag. An event is no proof that the watch
-// goes on. If only the acknowledgement of the event is lost, TCP waits as long as the outage lasted
-// before the next event. But if the API server was only slow, the watch brings the renewal in time,
-// and new connections would only give the API server more work.
-func (s *State) expectWatch(now Instant, renewed *coordinationv1.Lease) {
-	switch {
-	case s.Knows(renewed): // the watch was faster than the answer
-	case s.watchedAt < s.view.FailedAt:
-		s.watchDue = now
-	default:
-		s.watchDue = now.Add(watchLag)
-	}
-}
-
-// checkWatch asks for new connections if the watch did not bring the renewal after an outage.
-func (s *State) checkWatch(now Instant, step *Step) {
-	switch {
-	case s.watchDue == 0:
-	case now < s.watchDue:
-		step.Wake = min(step.Wake, s.watchDue)
-	default:
-		s.watchDue, s.signals.Reconnect = 0, true
-	}
-}
-
 // logEndOfRight logs why the node releases its VIPs when its right to announce ends.
 func (s *State) logEndOfRight(now Instant, decision Decision) {
-	ended := s.view.Registered && now >= decision.RightUntil
+	ended := s.view.Registered && now >= max(decision.RightUntil, decision.ProvisionalUntil)
 	if ended && !s.rightEnded && len(s.status.Hold) > 0 {
 		peers := map[string]string{}
 		for node, reach := range s.view.Reach {

@@ -17,6 +17,7 @@ type placement struct {
 	vips        []VIP
 	alive       map[string]bool
 	unreachable map[string]bool
+	serving     map[string]string // provisional holders by VIP; they come first
 	load        map[string]int
 	share       func() int // VIPs per node, rounded down: the first nodes get the remainder
 }
@@ -88,6 +89,9 @@ func (p *placement) assign(vip VIP) []string {
 			return cmp.Compare(p.load[a], p.load[b])
 		})
 		first = slices.Index(order, least)
+	}
+	if i := slices.Index(order, p.serving[vip.Name]); i >= 0 {
+		first = i
 	}
 	node := order[first]
 	p.load[node]++

@@ -11,8 +11,9 @@ import (
 type Neighbours interface {
 	// Watch sets the peers whose silence the speaker should notice at once.
 	Watch(nodes []string)
-	// AskAll asks all peers now. lacksAPI says that the API server does not answer this speaker.
-	AskAll(lacksAPI bool)
+	// AskAll asks all peers now. lacksAPI says that the API server does not answer this speaker. The peers
+	// then ask the missed nodes themselves.
+	AskAll(lacksAPI bool, missed []string)
 	// Skip sets the nodes that get neither questions nor answers.
 	Skip(skipped func(node string) bool)
 	// Reach returns what is known about the peers by now, by node.
@@ -117,13 +118,13 @@ const searchMost = 4
 func (d *decider) search() {
 	for _, node := range d.out.WatchPeers {
 		peer, reach, last := d.view.Peers[node], d.view.Reach[node], d.view.Searches[node]
-		if last.Running || reach.Refused && peer.Grace == 0 || !d.hasAnswered(peer) ||
-			d.goneFrom(node) != never {
+		ended := reach.Refused && peer.Grace == 0
+		at := reach.doubtedFrom(d.timing)
+		if last.Running || ended && !d.suspects[node] || !d.hasAnswered(peer) || d.goneFrom(node) != never || at == never {
 			continue
 		}
-		at := reach.doubtedFrom(d.timing)
-		if at == never {
-			continue
+		if ended { // its kernel answers, and a revocation needs no search
+			at = reach.silentFrom(d.timing).Add(d.timing.Silence)
 		}
 		if last.StartedAt >= reach.UnansweredAt { // not the first search of this silence
 			rarely := last.StartedAt.Add(d.timing.RenewEvery)
@@ -149,8 +150,8 @@ func (d *decider) search() {
 // searchable returns some VIPs of a holder that are on the LAN of this node.
 func (d *decider) searchable(holder Identity) (vips []string) {
 	for _, vip := range d.view.VIPs {
-		if len(vips) < searchMost && d.view.Leases[vip.Name].Holder == holder &&
-			slices.Contains(vip.Candidates, d.view.Self.Node) {
+		has := d.view.Leases[vip.Name].Holder == holder || d.view.Provisional[vip.Name].Node == holder.Node
+		if len(vips) < searchMost && has && d.isCandidate(vip) {
 			vips = append(vips, vip.Name)
 		}
 	}
@@ -214,12 +215,19 @@ func (s *State) startSearches(now Instant, decision Decision) {
 	}
 }
 
-// Searched handles the result of a search for the VIPs of a silent holder: whether a host answers
-// for any of them, or whether the node could not ask.
-func (s *State) Searched(now Instant, node string, answered bool) {
+// forgetSearch forgets that nobody answered for the VIPs of a node.
+func (s *State) forgetSearch(node string) {
+	if search, known := s.view.Searches[node]; known {
+		search.FreeFrom, search.FreeAt = 0, 0
+		s.view.Searches[node] = search
+	}
+}
+
+// Searched handles the result of a search for the VIPs of a silent holder.
+func (s *State) Searched(now Instant, node string, answers Answers) {
 	search := s.view.Searches[node]
 	search.Running = false
-	if answered {
+	if s.answersFor(node, answers) {
 		search.FreeFrom, search.FreeAt = 0, 0
 	} else {
 		search.FreeFrom, search.FreeAt = cmp.Or(search.FreeFrom, search.StartedAt), now

@@ -120,7 +120,6 @@ func continuedEpoch(node string, last *coordinationv1.Lease) string {
 func (s *State) renewed(now, started Instant, self Identity, written *coordinationv1.Lease) error {
 	if s.view.FailedAt > s.view.RenewedAt && started >= s.view.FailedAt {
 		s.view.ResumedAt = now
-		s.expectWatch(now, written)
 	}
 	if !s.Knows(written) {
 		s.leases[written.Name] = written

@@ -1,6 +1,7 @@
 package election
 
 import (
+	"cmp"
 	"container/heap"
 	"fmt"
 	"maps"
@@ -9,6 +10,8 @@ import (
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // sim simulates speakers with virtual clocks, one store of Leases, and a network between the
@@ -35,17 +38,22 @@ type sim struct {
 	overlap   time.Duration // the longest time in which an old holder announced a VIP beside another node
 	rests     int           // how often a speaker began to rest
 	firewall  bool          // drops all questions between speakers
+
+	provisional int // how often a node took a VIP provisionally
 }
 
 // setup of a play.
 type setup struct {
 	nodes, vips int
 	policy      Policy
-	signs       bool // the speakers ask each other for signs of life
-	split       bool // the network of the VIPs is split, so that no node hears another's announcements
-	old         int  // so many speakers have an older release, and answer no questions
-	slow        int  // one of so many messages takes up to 2 s while faults strike; 0: none
-	rosters     bool // the speakers follow a roster, unless they are old
+	signs       bool          // the speakers ask each other for signs of life
+	split       bool          // the network of the VIPs is split, so that no node hears another's announcements
+	old         int           // so many speakers have an older release, and answer no questions
+	slow        int           // one of so many messages takes up to 2 s while faults strike; 0: none
+	servers     int           // so many nodes have an API server; 0: it runs elsewhere
+	alone       bool          // the LAN has no other host than the nodes
+	pause       time.Duration // the longest time between two decisions of a speaker; 0: 200 ms, as on a busy machine
+	rosters     bool          // the speakers follow a roster, unless they are old
 	broken      broken
 }
 
@@ -64,6 +72,8 @@ type broken struct {
 	announcementsUnheard   bool // no holder hears another host announce its VIP
 	allLackAPI             bool // every peer says that it lacks the API server
 	outagesForgotten       bool // expired heartbeats count right after an outage
+	witnessAlways          bool // a witness answers a node that is cut off
+	probesUnanswered       bool // nobody answers a probe for a vacant VIP
 }
 
 type simNode struct {
@@ -71,10 +81,13 @@ type simNode struct {
 	state       *State
 	rate        float64 // of its clock
 	offset      time.Duration
-	down        bool // frozen, later thawed with its old state; or ended
-	ended       bool // the process was killed; the next process knows nothing
-	old         bool // see setup
-	synced      bool // the process has read all Leases
+	down        bool          // frozen, later thawed with its old state; or ended
+	ended       bool          // the process was killed; the next process knows nothing
+	off         bool          // the machine has no power
+	old         bool          // see setup
+	watchStalls time.Duration // until when its watch leads to a dead API server
+	writeStalls time.Duration // the same for its other requests
+	synced      bool          // the process has read all Leases
 	cut, lanCut bool
 	cordoned    bool
 	lag         time.Duration // that each request to the API server takes in addition
@@ -85,6 +98,8 @@ type simNode struct {
 	asked       map[string]time.Duration // when the node last asked each peer
 	hold        map[string]bool          // the VIPs that the node has until its right ends
 	leaving     map[string]bool
+	provisional map[string]bool
+	deposed     map[string]uint64        // versions of holder Leases in which a provisional holder took the place of this node
 	since       map[string]time.Duration // when the node began to announce each VIP
 	lately      lately
 }
@@ -119,7 +134,7 @@ func newSim(seed uint64, with setup) *sim {
 	for i := range with.nodes {
 		name := fmt.Sprintf("n%d", i)
 		node := &simNode{
-			name: name, old: i < with.old,
+			name: name, old: i < with.old, deposed: map[string]uint64{},
 			rate:   0.9 + 0.2*s.rng.Float64(), // TTake/TSelf allows for 1.33 between two clocks
 			offset: time.Duration(s.rng.Int64N(int64(time.Hour))),
 		}
@@ -134,9 +149,11 @@ func newSim(seed uint64, with setup) *sim {
 // begin starts a process on a node.
 func (s *sim) begin(n *simNode) {
 	n.state = NewState(n.name, s.timing, s.setup.policy, func() time.Time { return time.Time{}.Add(s.now) }, klog.Logger{})
-	if n.state.SetInfo(Info{}); s.setup.rosters && !n.old {
+	n.state.SetInfo(Info{Interfaces: []model.Interface{{Name: "eth0", MAC: n.mac()}}})
+	if s.setup.rosters && !n.old {
 		n.state.AllowRest()
 	}
+	n.hold, n.provisional = nil, nil
 	n.down, n.ended, n.synced, n.renewal, n.inbox = false, false, false, nil, nil
 	n.lately = lately{heard: map[string]Instant{}}
 	n.reach, n.asked, n.since = map[string]Reach{}, map[string]time.Duration{}, map[string]time.Duration{}
@@ -165,6 +182,8 @@ func (s *sim) learnCandidates() {
 	}
 }
 
+func (n *simNode) mac() string { return "02:" + n.name }
+
 func (s *sim) clock(n *simNode) Instant {
 	return Instant(n.offset + time.Duration(float64(s.now)*n.rate))
 }
@@ -185,7 +204,7 @@ func (s *sim) delay() time.Duration {
 
 // tick lets a node decide again and again.
 func (s *sim) tick(n *simNode) {
-	s.after(time.Duration(s.rng.Int64N(int64(200*time.Millisecond))), func() {
+	s.after(time.Duration(s.rng.Int64N(int64(cmp.Or(s.setup.pause, 200*time.Millisecond)))), func() {
 		if !n.down && n.synced {
 			s.step(n)
 		}
@@ -211,6 +230,12 @@ func (s *sim) step(n *simNode) {
 	n.state.view.Peers = peers
 	status := n.state.status
 	n.hold, n.leaving = setOfNames(status.Hold), setOfNames(status.Leaving)
+	for _, vip := range status.Provisional {
+		if !n.provisional[vip] {
+			s.provisional++
+		}
+	}
+	n.provisional = setOfNames(status.Provisional)
 	n.state.SetBound(n.hold)
 	for _, vip := range status.Hold {
 		if _, before := n.since[vip]; !before && !n.leaving[vip] {
@@ -257,7 +282,7 @@ func (s *sim) overhear(n *simNode) {
 				continue
 			}
 			if n.lately.heard[vip] = s.clock(n); !s.setup.broken.announcementsUnheard {
-				n.state.HeardAnnouncement(s.clock(n), vip)
+				n.state.HeardAnnouncement(s.clock(n), vip, other.mac())
 			}
 		}
 	}

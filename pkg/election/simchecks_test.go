@@ -81,12 +81,12 @@ func oneAnnounces(s *sim) func() error {
 	}
 }
 
-// oneUnrevokedNodeAnnounces fails when two nodes may announce the same VIP although neither was
-// revoked. Wrong verdicts by signs of life are no excuse, because the Leases must prevent a second holder.
+// oneUnrevokedNodeAnnounces fails when two nodes may announce the same VIP by the Leases although neither
+// was revoked. Wrong verdicts by signs of life are no excuse, because the Leases must prevent a second holder.
 func oneUnrevokedNodeAnnounces(s *sim) func() error {
 	return func() error {
 		for _, vip := range s.vips {
-			unrevoked := slices.DeleteFunc(s.announcing(vip), func(n *simNode) bool { return !s.isUnrevoked(n) })
+			unrevoked := slices.DeleteFunc(s.announcingByLease(vip), func(n *simNode) bool { return !s.hasLease(n, vip) })
 			if len(unrevoked) > 1 {
 				return fmt.Errorf("%v may all announce %s, and none was revoked", names(unrevoked),
 					vip)
@@ -135,12 +135,17 @@ func (s *sim) isUnrevoked(n *simNode) bool {
 	return heartbeat != nil && parseIdentity(heartbeat.Spec.HolderIdentity) == n.state.view.Self
 }
 
-// allHeld fails when a VIP does not have one holder at the end.
+// hasLease reports whether neither a revocation nor a provisional holder has taken a VIP from a node.
+func (s *sim) hasLease(n *simNode, vip string) bool {
+	return s.isUnrevoked(n) && versionNumber(n.state.view.Leases[vip].Version) >= n.deposed[vip]
+}
+
+// allHeld fails when a VIP does not have one holder at the end, which the Leases name.
 func allHeld(s *sim) error {
 	var wrong []error
 	for _, vip := range s.vips {
-		if nodes := s.announcing(vip); len(nodes) != 1 {
-			wrong = append(wrong, fmt.Errorf("a minute after the last fault %s is held by %v, not by one node", vip, names(nodes)))
+		if nodes := s.announcing(vip); len(nodes) != 1 || nodes[0].provisional[vip] {
+			wrong = append(wrong, fmt.Errorf("a minute after the last fault %s is held by %v, not by one node with a Lease", vip, names(nodes)))
 		}
 	}
 	return errors.Join(wrong...)
@@ -198,7 +203,7 @@ func alwaysServed(s *sim) func() error {
 // unmoved fails when a VIP changes hands.
 func unmoved(s *sim) func() error {
 	return func() error {
-		if s.takeovers > 0 {
+		if s.takeovers+s.provisional > 0 {
 			return errors.New("a VIP changed hands")
 		}
 		return nil

@@ -20,6 +20,7 @@ const (
 	freezes      faultKind = "freezes, or thaws with all that it believed"
 	isStarved    faultKind = "gets no processor for a second"
 	isKilled     faultKind = "has its speaker killed, or started again"
+	losesPower   faultKind = "loses power with its API server, or boots"
 	losesAPI     faultKind = "is cut from the API server, or no more"
 	isSlow       faultKind = "waits up to 4 s for each answer of the API server"
 	losesLAN     faultKind = "is cut from the other nodes, or no more"
@@ -91,6 +92,12 @@ func (s *sim) strike(f fault) {
 		} else {
 			n.down, n.ended = true, true
 		}
+	case losesPower:
+		if n.off {
+			s.heal(n)
+		} else {
+			s.powerOff(n)
+		}
 	case losesAPI:
 		n.cut = !n.cut
 	case isSlow:
@@ -127,13 +134,30 @@ func (s *sim) strike(f fault) {
 	}
 }
 
+// powerOff switches a node off. If it has an API server, half of the connections of other nodes led there.
+func (s *sim) powerOff(n *simNode) {
+	const silenceLimit = 4 * time.Second // see package kube
+	n.down, n.ended, n.off = true, true, true
+	if slices.Index(s.nodes, n) >= s.setup.servers {
+		return
+	}
+	for _, other := range s.nodes {
+		if s.rng.IntN(2) == 0 {
+			other.watchStalls = s.now + silenceLimit
+		}
+		if s.rng.IntN(2) == 0 {
+			other.writeStalls = s.now + silenceLimit
+		}
+	}
+}
+
 // heal ends all faults of a node.
 func (s *sim) heal(n *simNode) {
 	if n.ended {
 		s.begin(n)
 		s.learnCandidates()
 	}
-	n.down, n.cut, n.lanCut, n.lag = false, false, false, 0
+	n.down, n.off, n.cut, n.lanCut, n.lag = false, false, false, false, 0
 }
 
 // shrink removes every fault that the failure does not need.

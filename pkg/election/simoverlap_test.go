@@ -67,7 +67,7 @@ func (s *sim) noteOutage(n *simNode) {
 			continue
 		}
 		reached++
-		if !other.cut && !s.apiOut && !other.state.News(s.clock(other), n.name).LacksAPI {
+		if !s.lacksAPI(other) && !other.state.News(s.clock(other), n.name).LacksAPI {
 			have++
 		}
 	}
@@ -92,11 +92,11 @@ func overlapBounded(s *sim) func() error {
 		before := since
 		since = nil
 		for _, vip := range s.vips {
-			nodes := s.announcing(vip)
+			nodes := s.announcingByLease(vip)
 			if len(nodes) < 2 {
 				continue
 			}
-			old := slices.DeleteFunc(slices.Clone(nodes), s.isUnrevoked)
+			old := slices.DeleteFunc(slices.Clone(nodes), func(n *simNode) bool { return s.hasLease(n, vip) })
 			if len(old) < len(nodes)-1 {
 				return fmt.Errorf("%v all announce %s, and only %v were revoked", names(nodes), vip, names(old))
 			}

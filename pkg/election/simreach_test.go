@@ -29,10 +29,25 @@ func (s *sim) askPeers(n *simNode, step Step) {
 			reach.UnansweredAt = asked
 			n.reach[other.name] = reach
 		}
-		s.after(s.signDelay(), func() { s.question(n, other, asked, step.LacksAPI) })
+		s.after(s.signDelay(), func() { s.question(n, other, asked, step) })
 	}
+	state := n.state
 	for node, vips := range step.Search {
-		s.after(140*time.Millisecond, func() { s.search(n, n.state, node, vips) })
+		s.search(n, vips, func(answers Answers) { state.Searched(s.clock(n), node, answers) })
+	}
+	if len(step.Probe) > 0 {
+		s.search(n, step.Probe, func(answers Answers) {
+			if s.setup.broken.probesUnanswered {
+				answers = nil
+			}
+			state.Probed(s.clock(n), step.Probe, answers)
+		})
+	}
+	if len(step.Witness) > 0 {
+		s.after(s.signDelay(), func() {
+			answered := !n.lanCut && !s.setup.alone || s.setup.broken.witnessAlways
+			s.whenUp(n, func() { state.Witnessed(answered) })
+		})
 	}
 }
 
@@ -42,7 +57,7 @@ func (s *sim) signDelay() time.Duration {
 }
 
 // question brings a question to a node, and the answer back.
-func (s *sim) question(n, other *simNode, asked Instant, lacksAPI bool) {
+func (s *sim) question(n, other *simNode, asked Instant, step Step) {
 	asker := n.state
 	answer := func(change func(*Reach)) {
 		s.after(s.signDelay(), func() {
@@ -55,12 +70,15 @@ func (s *sim) question(n, other *simNode, asked Instant, lacksAPI bool) {
 		})
 	}
 	switch {
-	case other.lanCut || n.lanCut || s.firewall:
+	case other.lanCut || other.off || n.lanCut || s.firewall:
 	case other.ended || other.old:
 		answer(func(r *Reach) { r.Refused = !s.setup.broken.refusalsUnseen })
 	case !other.down && !other.state.Rests():
-		if lacksAPI {
+		if step.LacksAPI {
 			other.state.CheckAPI()
+		}
+		for _, missed := range step.Missed {
+			other.asked[missed] = 0
 		}
 		news := other.state.News(s.clock(other), n.name)
 		if s.setup.broken.allLackAPI {
@@ -86,18 +104,29 @@ func (s *sim) whenUp(n *simNode, do func()) {
 	do()
 }
 
-// search ends a search for VIPs. The kernels of frozen and ended processes answer, too.
-func (s *sim) search(n *simNode, asker *State, node string, vips []string) {
-	answered := slices.ContainsFunc(vips, func(vip string) bool {
-		return slices.ContainsFunc(s.serving(vip), func(other *simNode) bool {
-			return other != n && !other.lanCut && !n.lanCut && !s.setup.broken.lanSilent
+// search asks on the LAN for VIPs, three times in 140 ms. The kernels of frozen and ended processes answer, too.
+func (s *sim) search(n *simNode, vips []string, done func(Answers)) {
+	answers := Answers{}
+	for round := range time.Duration(3) {
+		s.after(round*40*time.Millisecond, func() {
+			for _, vip := range vips {
+				for _, other := range s.serving(vip) {
+					if other != n && !other.lanCut && !n.lanCut && !s.setup.broken.lanSilent {
+						answers[vip] = other.mac()
+						s.repeat(vip, n, other)
+					}
+				}
+			}
 		})
-	})
-	s.whenUp(n, func() {
-		if n.state == asker {
-			n.state.Searched(s.clock(n), node, answered)
-		}
-	})
+	}
+	s.after(140*time.Millisecond, func() { s.whenUp(n, func() { done(answers) }) })
+}
+
+// repeat lets two nodes that have a VIP begin their announcements again, because they heard each other.
+func (s *sim) repeat(vip string, a, b *simNode) {
+	if s.announces(a, vip) && s.announces(b, vip) {
+		a.since[vip], b.since[vip] = s.now, s.now
+	}
 }
 
 // breakReach returns what a node knows about its peers, unless setup.broken asks for a mistake.

@@ -1,8 +1,6 @@
 package election
 
 import (
-	"fmt"
-	"slices"
 	"testing"
 	"time"
 )
@@ -23,6 +21,8 @@ func TestSimulationDetectsABrokenProtocol(t *testing.T) {
 	two, mixed, split := hold, hold, hold
 	two.nodes, mixed.old, split.split = 2, 1, true
 	usual := atRandom(freezes, losesAPI, heals)
+	inOutages := func(seed uint64) []fault { return outages(seed, 2) }
+	diesInAnOutage := func(uint64) []fault { return []fault{{begun, 0, apiAway}, {begun, 0, losesPower}} }
 	for name, test := range map[string]struct {
 		with   setup
 		how    broken
@@ -42,6 +42,8 @@ func TestSimulationDetectsABrokenProtocol(t *testing.T) {
 		"the end of a process is not noticed":                           {hold, broken{refusalsUnseen: true}, killOneByOne, alwaysServed, 0},
 		"a holder does not hear its successor":                          {two, broken{announcementsUnheard: true}, behindAFirewall, overlapBounded, 0},
 		"a peer with the API server does not end an outage":             {split, broken{allLackAPI: true}, atRandom(losesAPI, heals), overlapBounded, 0},
+		"a node that is cut off has a witness":                          {two, broken{witnessAlways: true}, inOutages, cutOffTakesNothing, 0},
+		"later successors do not hear the first":                        {hold, broken{probesUnanswered: true}, diesInAnOutage, oneAnnounces, 0},
 		"expired heartbeats count right after an outage":                {hold, broken{outagesForgotten: true}, atRandom(apiAway), unmoved, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -158,37 +160,35 @@ func TestAPIServerOutageMovesNoVIP(t *testing.T) {
 	playAll(t, setup{policy: Hold, signs: true}, still, allHeld, apiAway)
 }
 
-// TestThawedNodeAnnouncesItsVIPsAgainDuringAnAPIOutage: while the API server is away, one node
-// after the other freezes for longer than its right lasts. No node takes the VIPs of a frozen node.
-// The frozen node has its VIPs back soon after the thaw.
-func TestThawedNodeAnnouncesItsVIPsAgainDuringAnAPIOutage(t *testing.T) {
+// TestAFrozenNodeLosesItsVIPsDuringAnAPIOutage: while the API server is away, one node after the other freezes for
+// longer than its right lasts. Its VIPs go to other nodes, and stay there after the thaw.
+func TestAFrozenNodeLosesItsVIPsDuringAnAPIOutage(t *testing.T) {
 	t.Parallel()
-	const back = 2 * time.Second
 	for seed := range runs(t) {
-		s := newSim(seed, setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, signs: true})
+		s := newSim(seed, setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, signs: true, pause: promptly})
 		faults := []fault{{at: 10 * time.Second, kind: apiAway}}
 		for at := 12 * time.Second; at < simFaults; at += 16 * time.Second {
 			node := int(at/time.Second) / 16 % len(s.nodes)
 			faults = append(faults, fault{at: at, node: node, kind: freezes}, fault{at: at + 12*time.Second, node: node, kind: freezes})
 		}
-		s.play(append(faults, fault{at: simFaults + 10*time.Second, kind: allAreWell}))
-		one := both(oneAnnounces(s), unmoved(s))
-		err := s.run(simEnd, func() error {
-			if err := one(); err != nil || s.now < begun || s.now-s.struck < back {
-				return err
-			}
-			for _, vip := range s.vips {
-				nodes := s.announcing(vip)
-				stopped := slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.down && n.state.view.Leases[vip].Holder == n.state.view.Self })
-				if len(nodes) == 0 && !stopped {
-					return fmt.Errorf("%v after the last fault no node announces %s", back, vip)
-				}
-			}
-			return nil
-		})
-		if err != nil {
+		s.play(append(faults, fault{at: simFaults + 20*time.Second, kind: allAreWell}))
+		s.playFor(t, begun, oneAnnounces(s))
+		if err := s.run(simEnd, both(oneAnnounces(s), servedWithin(s, takeoverLimit))); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
+	}
+}
+
+// TestAThawedNodeAnnouncesItsVIPsAgainDuringAnAPIOutage: no other node can take the VIPs, because the LAN has no witness.
+func TestAThawedNodeAnnouncesItsVIPsAgainDuringAnAPIOutage(t *testing.T) {
+	t.Parallel()
+	for seed := range runs(t) {
+		s := newSim(seed, setup{nodes: 2, vips: 4, policy: Hold, signs: true, alone: true})
+		s.playFor(t, begun, oneAnnounces(s))
+		stay := stayOn(t, s)
+		s.play([]fault{{0, 0, apiAway}, {2 * time.Second, 0, freezes}, {14 * time.Second, 0, freezes}})
+		s.playFor(t, 16*time.Second, oneAnnounces(s))
+		s.playFor(t, 30*time.Second, both(oneAnnounces(s), stay))
 	}
 }
 

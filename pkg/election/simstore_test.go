@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -58,6 +59,17 @@ type call struct {
 
 var errUnreachable, errTimeout = errors.New("connection refused"), errors.New("timeout")
 
+// lacksAPI reports whether no API server answers a node. etcd needs most of its members.
+func (s *sim) lacksAPI(n *simNode) bool {
+	off := 0
+	for _, server := range s.nodes[:s.setup.servers] {
+		if server.off {
+			off++
+		}
+	}
+	return n.cut || s.apiOut || off > 0 && 2*off >= s.setup.servers
+}
+
 // start sends a request, and gives the request up after TSelf as Elector does.
 func (s *sim) start(n *simNode, request *Request) {
 	c := &call{state: n.state, request: request}
@@ -87,7 +99,11 @@ func (s *sim) send(n *simNode, c *call) {
 		if c.state != n.state {
 			return // the API server gives up what a process asked whose successor runs already
 		}
-		if n.cut || s.apiOut {
+		if s.now < n.writeStalls {
+			n.writeStalls = 0 // the request is lost, and the next one gets a new connection
+			return
+		}
+		if s.lacksAPI(n) {
 			if s.rng.IntN(2) == 0 {
 				s.answer(n, c, request, nil, errUnreachable)
 			}
@@ -100,14 +116,28 @@ func (s *sim) send(n *simNode, c *call) {
 			if isHolderLease(name) && before != nil && holderNode(before) != holderNode(lease) {
 				s.takeovers++
 			}
+			if isHolderLease(name) && lease != nil {
+				s.noteDeposed(n, lease)
+			}
 			s.publish(before, lease, s.clock(n))
 		}
 		s.after(s.delay()+n.lag/2, func() {
-			if !n.cut && !s.apiOut {
+			if !s.lacksAPI(n) {
 				s.answer(n, c, request, lease, err)
 			}
 		})
 	})
+}
+
+// noteDeposed notes that a provisional holder has written the holder Lease. The old holder loses the VIP as by a
+// revocation.
+func (s *sim) noteDeposed(author *simNode, lease *coordinationv1.Lease) {
+	vip := strings.TrimPrefix(lease.GetName(), holderPrefix)
+	for _, n := range s.nodes {
+		if n != author && author.provisional[vip] {
+			n.deposed[vip] = versionNumber(lease.ResourceVersion)
+		}
+	}
 }
 
 func (s *sim) await(n *simNode, c *call) {
@@ -199,7 +229,7 @@ func (s *sim) list(n *simNode) {
 	s.after(s.delay(), func() {
 		switch {
 		case n.state != state:
-		case n.cut || s.apiOut || n.down:
+		case s.lacksAPI(n) || n.down:
 			s.list(n)
 		default:
 			if state.RosterChanged(s.clock(n), s.store.leases[RosterName]); state.rest.stint == 0 {
@@ -215,7 +245,7 @@ func (s *sim) list(n *simNode) {
 
 // deliver brings a node its due events. If the node is out of reach, the events wait.
 func (s *sim) deliver(n *simNode) {
-	if n.down || n.cut || s.apiOut {
+	if n.down || s.lacksAPI(n) || s.now < n.watchStalls {
 		s.after(100*time.Millisecond, func() { s.deliver(n) })
 		return
 	}
@@ -231,8 +261,13 @@ func (s *sim) deliver(n *simNode) {
 // the node releases a VIP as soon as the node sees a new holder.
 func (s *sim) serves(n *simNode, vip string) bool {
 	view := &n.state.view
-	return n.hold[vip] && s.clock(n) < view.RightUntil && view.Registered &&
-		(n.leaving[vip] || view.Leases[vip].Holder == view.Self)
+	if n.off || !n.hold[vip] || !view.Registered {
+		return false
+	}
+	if n.provisional[vip] {
+		return s.clock(n) < n.state.status.RightUntil
+	}
+	return s.clock(n) < view.RightUntil && (n.leaving[vip] || view.Leases[vip].Holder == view.Self)
 }
 
 // announces reports whether a node has a VIP bound, and may announce the VIP.
@@ -240,6 +275,11 @@ func (s *sim) announces(n *simNode, vip string) bool { return s.serves(n, vip) &
 
 func (s *sim) serving(vip string) []*simNode    { return s.nodesThat(s.serves, vip) }
 func (s *sim) announcing(vip string) []*simNode { return s.nodesThat(s.announces, vip) }
+
+// announcingByLease leaves out the provisional holders.
+func (s *sim) announcingByLease(vip string) []*simNode {
+	return slices.DeleteFunc(s.announcing(vip), func(n *simNode) bool { return n.provisional[vip] })
+}
 
 func (s *sim) nodesThat(do func(*simNode, string) bool, vip string) (nodes []*simNode) {
 	for _, n := range s.nodes {

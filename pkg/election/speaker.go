@@ -20,8 +20,7 @@ func (e *Elector) Status() (status Status) {
 	return status
 }
 
-// Holders lists the holder and the previous holder of a VIP, from its holder Lease. Names may
-// repeat or be empty.
+// Holders calls State.Holders.
 func (e *Elector) Holders(vip string) (nodes []string) {
 	e.update(func(Instant) { nodes = e.state.Holders(vip) })
 	return nodes
@@ -58,10 +57,9 @@ func (e *Elector) SetBound(bound map[string]bool) {
 	e.update(func(Instant) { e.state.SetBound(bound) })
 }
 
-// HeardAnnouncement calls State.HeardAnnouncement. The Leases identify the other host, so the MAC
-// address is not needed.
-func (e *Elector) HeardAnnouncement(vip, _ string) {
-	e.update(func(now Instant) { e.state.HeardAnnouncement(now, vip) })
+// HeardAnnouncement calls State.HeardAnnouncement.
+func (e *Elector) HeardAnnouncement(vip, mac string) {
+	e.update(func(now Instant) { e.state.HeardAnnouncement(now, vip, mac) })
 }
 
 // HandOverAll calls State.HandOverAll. The handover is complete when Status holds no VIP.

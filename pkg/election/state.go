@@ -46,8 +46,6 @@ type State struct {
 
 	leases          map[string]*coordinationv1.Lease // the newest known versions, by name
 	deletedVersions map[string]uint64                // deleted versions, until the watch confirms
-	watchedAt       Instant                          // when the watch last brought an event
-	watchDue        Instant                          // see expectWatch; 0 if no event is due
 	successions     Successions
 	successionsFrom map[string]*coordinationv1.Lease // heartbeats with successions, by node
 
@@ -60,7 +58,6 @@ type State struct {
 type Signals struct {
 	StatusChanged bool
 	Decide        bool // Next may return another step now
-	Reconnect     bool // connections to the API server may be dead
 	Revoked       bool // a peer revoked the speaker's epoch
 	// RestingChanged says that the speaker or a peer began or ended a rest: see Skipped.
 	RestingChanged bool
@@ -76,12 +73,16 @@ type Step struct {
 	Requests []*Request
 	// AbortRenewal says to cancel the renewal under way, because no answer would come.
 	AbortRenewal bool
-	// AskPeers, LacksAPI and WatchPeers are for Neighbours: see Decision.
+	// AskPeers, LacksAPI, Missed and WatchPeers are for Neighbours: see Decision.
 	AskPeers, LacksAPI bool
-	WatchPeers         []string
+	Missed, WatchPeers []string
 	// Search lists VIPs to ask for on the LAN, by the silent holder. Pass the result to
 	// State.Searched.
 	Search map[string][]string
+	// Probe lists further VIPs to ask for. Pass the result to State.Probed.
+	Probe []string
+	// Witness lists VIPs on whose LAN to ask for any other host. Pass the result to State.Witnessed.
+	Witness []string
 	// Wake is when to call Next again if nothing happens.
 	Wake Instant
 }
@@ -133,6 +134,7 @@ func (s *State) Next(now Instant) Step {
 		s.announcingUntil = now.Add(s.timing.HandOverMax)
 	}
 	s.setHeld(decision)
+	s.setProvisional(now, decision)
 	if !maps.Equal(s.aliveNodes, decision.Alive) {
 		s.aliveNodes, s.signals.StatusChanged = decision.Alive, true
 	}
@@ -152,10 +154,10 @@ func (s *State) Next(now Instant) Step {
 	step := Step{
 		AbortRenewal: decision.AbortRenewal, Search: decision.Search, Wake: decision.Wake,
 		AskPeers: decision.AskPeers, LacksAPI: decision.LacksAPI, WatchPeers: decision.WatchPeers,
+		Missed: decision.Missed, Probe: decision.Probe, Witness: decision.Witness,
 	}
 	s.startRequests(now, decision, &step)
 	s.checkAPI(now, &step)
-	s.checkWatch(now, &step)
 	s.keepRoster(now, &step)
 	s.restIfIdle(now, &step)
 	return step
@@ -205,7 +207,8 @@ func (s *State) setHeld(decision Decision) {
 		s.signals.StatusChanged = true
 	}
 	s.status.Hold, s.status.Leaving = decision.Hold, decision.Leaving
-	s.status.RightUntil, s.view.RightUntil = decision.RightUntil, decision.RightUntil
+	s.status.Provisional = decision.HeldProvisionally
+	s.status.RightUntil, s.view.RightUntil = max(decision.RightUntil, decision.ProvisionalUntil), decision.RightUntil
 }
 
 // SetVIPs sets the existing VIPs with their candidates, in the order of their names. from is the

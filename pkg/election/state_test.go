@@ -172,7 +172,7 @@ func TestASearchCountsAgainWhenMostPeersAnswer(t *testing.T) {
 		t.Fatal("no new search for the VIPs of b")
 	}
 	now = now.Add(s.timing.SearchEvery)
-	s.Searched(now, "b", false)
+	s.Searched(now, "b", nil)
 	if d := Decide(now.Add(s.timing.RevokeDelay), s.timing, s.view); len(d.Revoke) != 1 {
 		t.Errorf("revokes %v, want b", d.Revoke)
 	}

@@ -12,6 +12,8 @@ type Status struct {
 	Hold       []string
 	Leaving    []string
 	RightUntil Instant
+	// Provisional names the VIPs of Hold that the node took without a Lease, after a probe on the LAN.
+	Provisional []string
 	// Settled is true after the speaker has joined the election. Before, Hold is empty because the
 	// holders are unknown.
 	Settled bool
@@ -72,9 +74,13 @@ func (s *State) Status(now Instant) Status {
 	return status
 }
 
-// Holders lists the holder and the previous holder of a VIP, from its holder Lease. Names may
-// repeat or be empty.
+// Holders lists the holder and the previous holder of a VIP from its holder Lease, and its provisional holder.
+// Names may repeat or be empty.
 func (s *State) Holders(vip string) []string {
+	return append(s.leaseHolders(vip), s.view.Provisional[vip].Node)
+}
+
+func (s *State) leaseHolders(vip string) []string {
 	holder, lease := s.view.Leases[vip], s.leases[HolderLeaseName(vip)]
 	if lease == nil {
 		return nil

@@ -32,6 +32,9 @@ type Timing struct {
 	// RevokeDelay staggers the speakers that would revoke the same peer, so usually only one
 	// request is sent. The delay only avoids conflicts: correctness does not depend on the order.
 	RevokeDelay time.Duration
+	// RankDelay staggers the successors that would take a VIP provisionally. It is the time of a probe, and
+	// the time by which a node that does not watch the holder notices its silence later.
+	RankDelay time.Duration
 	// LateAfter is when the heartbeat of a holder counts as late. A speaker whose peers are mostly
 	// silent believes only after this time that a holder is gone.
 	LateAfter time.Duration
@@ -86,7 +89,8 @@ func DefaultTiming() Timing {
 		IdleRenewEvery: 10 * time.Second,
 		IdleExpiry:     32 * time.Second, // three renewals may get lost
 		StepDelay:      time.Second,
-		RevokeDelay:    50 * time.Millisecond,   // some writes of a Lease
+		RevokeDelay:    50 * time.Millisecond, // some writes of a Lease
+		RankDelay:      400 * time.Millisecond,
 		LateAfter:      1600 * time.Millisecond, // a renewal may take 600 ms
 		Silence:        400 * time.Millisecond,  // and up to 100 ms before the first question
 		SilenceMost:    800 * time.Millisecond,

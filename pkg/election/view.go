@@ -29,6 +29,8 @@ type Peer struct {
 	// first saw the next process continue Epoch. A verdict about an earlier process does not count
 	// for the next process.
 	VersionSeen, EpochSeen Instant
+	// PreviousSeen is when the speaker first saw the version before.
+	PreviousSeen Instant
 }
 
 // HolderLease is the holder Lease of a VIP.
@@ -105,9 +107,18 @@ type View struct {
 	FullAt Instant
 	// RightUntil is Decision.RightUntil of the last decision.
 	RightUntil Instant
+	// LeftOutAt is since when the API server answers a peer, and not this speaker; 0: that is not so.
+	LeftOutAt Instant
+
+	// Provisional, ProvisionalUntil and Lost are those of the last decision.
+	Provisional      map[string]Provisional
+	ProvisionalUntil Instant
+	Lost             map[string]bool
+	Witness          Witness
 
 	// Contested are the VIPs that another host announced after the right from the last renewal had
-	// ended, with the time of the first announcement.
+	// ended, with the time of the first announcement. The node serves them without announcements for
+	// HandOverMin, and releases them.
 	Contested map[string]Instant
 	// HandedOver are the VIPs that the node handed over and still serves, with the start of the
 	// last handover request.
@@ -143,9 +154,24 @@ type Decision struct {
 	// policy Hold.
 	Unconfirmed bool
 
+	// Provisional has the VIPs that their holders in the Leases do not serve. HeldProvisionally names those in
+	// Hold, which the node may announce until ProvisionalUntil.
+	Provisional       map[string]Provisional
+	HeldProvisionally []string
+	ProvisionalUntil  Instant
+	// Probe lists the VIPs of Provisional to ask for on the LAN.
+	Probe []string
+	// Lost are the peers that count for no quorum. Witness lists VIPs on whose LAN to ask for any other host.
+	Lost    map[string]bool
+	Witness []string
+	// LeftOut says that the API server answers a peer, and not this speaker.
+	LeftOut bool
+
 	// AskPeers says to ask all peers for a sign of life. LacksAPI says that the API server does not
 	// answer this speaker.
 	AskPeers, LacksAPI bool
+	// Missed names the holders whose silence is the reason to ask.
+	Missed []string
 	// WatchPeers names the peers whose silence the node should notice at once, sorted.
 	WatchPeers []string
 	// Search lists VIPs to ask for on the LAN, by the silent holder.

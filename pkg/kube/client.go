@@ -2,15 +2,14 @@ package kube
 
 import (
 	"fmt"
-	"net"
-	"time"
+	"net/http"
 
 	"github.com/spf13/pflag"
 	"k8s.io/apimachinery/pkg/runtime"
+	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
-	"k8s.io/client-go/util/connrotation"
 
 	"github.com/fairlead/fairlead/pkg/generated/clientset/versioned"
 )
@@ -102,18 +101,6 @@ func (c *ClientConfig) RESTConfig() (*rest.Config, error) {
 type Clients struct {
 	Core     kubernetes.Interface
 	Fairlead versioned.Interface
-
-	connections *connrotation.ConnectionTracker // nil for fake clients
-}
-
-// Reconnect closes all connections to the API server. Watches continue on new connections; other
-// requests in progress fail. Call it after a network outage. TCP resends lost data only when a
-// timer expires, and the timer may have grown to the length of the outage (RFC 6298, section 5.5).
-// On HTTP/2 all other responses wait behind the lost data.
-func (c *Clients) Reconnect() {
-	if c.connections != nil {
-		c.connections.CloseAll()
-	}
 }
 
 // NewClients creates both clients from config, without sending anything yet. Built-in types are
@@ -121,45 +108,77 @@ func (c *Clients) Reconnect() {
 // clients with the same configuration; these clients have their own dialer and therefore their own
 // connections.
 func NewClients(config *rest.Config) (*Clients, error) {
+	client, err := newHTTPClient(config)
+	if err != nil {
+		return nil, err
+	}
+	return clientsOn(client, config)
+}
+
+// newHTTPClient returns a client whose connections notice a silent server: see SilenceLimit.
+func newHTTPClient(config *rest.Config) (*http.Client, error) {
+	pingSoon()
+	config = rest.CopyConfig(config)
+	d := &dialer{dial: dialTCP, usesTLS: rest.IsConfigTransportTLS(*config)}
+	if config.Dial != nil {
+		d.dial = config.Dial
+	}
+	config.Dial = d.DialContext
+	client, err := rest.HTTPClientFor(config)
+	if err != nil {
+		return nil, fmt.Errorf("connect to %s: %w", config.Host, err)
+	}
+	return client, nil
+}
+
+func clientsOn(shared *http.Client, config *rest.Config) (*Clients, error) {
 	config = rest.CopyConfig(config)
 	if config.RateLimiter == nil {
 		config.RateLimiter = newRateLimiter(config.QPS, config.Burst)
 	}
-	if config.Dial == nil {
-		config.Dial = (&net.Dialer{Timeout: dialTimeout, KeepAlive: dialTimeout}).DialContext
-	}
-	dialer := connrotation.NewDialer(config.Dial)
-	config.Dial = dialer.DialContext
-	http, err := rest.HTTPClientFor(config)
-	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", config.Host, err)
-	}
 	core := rest.CopyConfig(config)
 	core.ContentType = runtime.ContentTypeProtobuf
 	core.AcceptContentTypes = runtime.ContentTypeProtobuf + "," + runtime.ContentTypeJSON
-	coreClient, err := kubernetes.NewForConfigAndClient(core, http)
+	coreClient, err := kubernetes.NewForConfigAndClient(core, shared)
 	if err != nil {
 		return nil, fmt.Errorf("create the client of built-in types for %s: %w", config.Host, err)
 	}
-	client, err := versioned.NewForConfigAndClient(config, http)
+	client, err := versioned.NewForConfigAndClient(config, shared)
 	if err != nil {
 		return nil, fmt.Errorf("create the client of fairlead.dev types for %s: %w",
 			config.Host, err)
 	}
-	return &Clients{Core: coreClient, Fairlead: client, connections: dialer.ConnectionTracker}, nil
+	return &Clients{Core: coreClient, Fairlead: client}, nil
 }
-
-// dialTimeout bounds connection attempts. A Lease renewal would be too late after this time
-// anyway.
-const dialTimeout = 5 * time.Second
 
 // NewLeaseClients creates clients for Leases. They share no connection and no rate limit with
 // other clients, because renewals must not wait in a queue.
 func NewLeaseClients(config *rest.Config) (*Clients, error) {
 	config = rest.CopyConfig(config)
 	config.QPS = -1
-	// On an HTTP/2 connection, all requests wait after a lost response, until the connection is
-	// declared dead half a minute later.
+	watches, err := newHTTPClient(config)
+	if err != nil {
+		return nil, err
+	}
 	config.NextProtos = []string{"http/1.1"}
-	return NewClients(config)
+	others, err := newHTTPClient(config)
+	if err != nil {
+		return nil, err
+	}
+	return clientsOn(&http.Client{Transport: leaseTransport{watches.Transport, others.Transport}}, config)
+}
+
+// leaseTransport sends watches by HTTP/2, which has pings, and other requests by HTTP/1.1. There a renewal that is
+// given up takes its connection with it. On HTTP/2 the next renewal would wait behind the lost response.
+type leaseTransport struct{ watches, others http.RoundTripper }
+
+func (t leaseTransport) RoundTrip(request *http.Request) (*http.Response, error) {
+	if isWatch(request) {
+		return t.watches.RoundTrip(request)
+	}
+	response, err := t.others.RoundTrip(request)
+	if err != nil { // the idle connections may lead to the same dead server
+		utilnet.CloseIdleConnectionsFor(t.others)
+	}
+	return response, err
 }

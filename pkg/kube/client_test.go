@@ -1,48 +1,201 @@
 package kube
 
 import (
+	"context"
+	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/client-go/informers"
 	"k8s.io/client-go/rest"
 )
 
-func TestReconnectMovesWatchesToNewConnections(t *testing.T) {
-	connections := make(chan string, 2)
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		w.(http.Flusher).Flush()
-		connections <- r.RemoteAddr
-		<-r.Context().Done()
-	}))
-	t.Cleanup(server.Close)
-	clients, err := NewLeaseClients(&rest.Config{Host: server.URL})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var seen [2]string
-	for i := range seen {
-		watch, err := clients.Core.CoreV1().Nodes().Watch(t.Context(), metav1.ListOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		seen[i] = <-connections
-		clients.Reconnect()
-		select {
-		case _, goesOn := <-watch.ResultChan():
-			if goesOn {
-				t.Error("a watch reported an event that was not sent")
+// controlPlane is an API server behind a proxy. After die, the open connections stay open and carry nothing.
+type controlPlane struct {
+	config              *rest.Config
+	deaths              atomic.Int32
+	deadOnArrival       atomic.Int32 // so many of the next connections lead to a dead server
+	dials, lists, watch atomic.Int32
+	delay               time.Duration // of each answer but those of watches
+}
+
+func newControlPlane(t *testing.T, delay time.Duration) *controlPlane {
+	c := &controlPlane{delay: delay}
+	server := httptest.NewUnstartedServer(http.HandlerFunc(c.serve))
+	server.EnableHTTP2 = true
+	server.StartTLS()
+	server.TLS.NextProtos = []string{"h2", "http/1.1"}
+	t.Cleanup(func() { server.CloseClientConnections(); server.Close() })
+	c.config = &rest.Config{
+		Host: server.URL, QPS: -1, TLSClientConfig: rest.TLSClientConfig{Insecure: true},
+		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+			c.dials.Add(1)
+			conn, err := (&net.Dialer{}).DialContext(ctx, network, address)
+			born := c.deaths.Load()
+			if c.deadOnArrival.Add(-1) >= 0 {
+				born--
 			}
-		case <-time.After(time.Minute):
-			t.Fatal("a watch continues on a connection that should be closed")
-		}
+			return mortalConn{conn, func() bool { return c.deaths.Load() != born }}, err
+		},
 	}
-	if seen[0] == seen[1] {
-		t.Errorf("both watches are on the connection from %s", seen[0])
+	return c
+}
+
+func (c *controlPlane) serve(w http.ResponseWriter, r *http.Request) {
+	const lease = `{"kind":"Lease","apiVersion":"coordination.k8s.io/v1","metadata":{"resourceVersion":"7"%s}}`
+	w.Header().Set("Content-Type", "application/json")
+	query := r.URL.Query()
+	switch {
+	case query.Get("watch") == "":
+		time.Sleep(c.delay)
+		body, _ := io.ReadAll(r.Body)
+		fmt.Fprintf(w, lease, fmt.Sprintf(`,"name":%q`, body))
+		return
+	case query.Get("sendInitialEvents") == "true":
+		c.lists.Add(1)
+		fmt.Fprintf(w, `{"type":"BOOKMARK","object":`+lease+"}\n", `,"annotations":{"k8s.io/initial-events-end":"true"}`)
+	}
+	w.(http.Flusher).Flush()
+	c.watch.Add(1)
+	<-r.Context().Done()
+}
+
+// mortalConn drops the bytes of both directions after its server has died.
+type mortalConn struct {
+	net.Conn
+	dead func() bool
+}
+
+func (c mortalConn) Write(data []byte) (int, error) {
+	if c.dead() {
+		return len(data), nil
+	}
+	return c.Conn.Write(data)
+}
+
+func (c mortalConn) Read(data []byte) (int, error) {
+	for {
+		if n, err := c.Conn.Read(data); err != nil || !c.dead() {
+			return n, err
+		}
 	}
 }
 
-func TestReconnectIgnoresFakeClients(*testing.T) { (&Clients{}).Reconnect() }
+// watchLeases starts an informer, and returns when the API server has a watch.
+func (c *controlPlane) watchLeases(t *testing.T, newClients func(*rest.Config) (*Clients, error)) *Clients {
+	clients, err := newClients(RetryWatches(c.config))
+	if err != nil {
+		t.Fatal(err)
+	}
+	factory := informers.NewSharedInformerFactory(clients.Core, 0)
+	factory.Coordination().V1().Leases().Informer()
+	factory.Start(t.Context().Done())
+	t.Cleanup(factory.Shutdown)
+	factory.WaitForCacheSync(t.Context().Done())
+	return clients
+}
+
+func (c *controlPlane) awaitWatches(t *testing.T, count int32) {
+	t.Helper()
+	// Without the pings of this package, client-go would take 45 s.
+	err := wait.PollUntilContextTimeout(t.Context(), 10*time.Millisecond, 40*time.Second, true,
+		func(context.Context) (bool, error) { return c.watch.Load() >= count, nil })
+	if err != nil {
+		t.Fatalf("the API server got %d watches, want %d", c.watch.Load(), count)
+	}
+}
+
+func TestAWatchLeavesASilentServerWithoutAList(t *testing.T) {
+	t.Parallel()
+	for name, newClients := range map[string]func(*rest.Config) (*Clients, error){"all": NewClients, "leases": NewLeaseClients} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newControlPlane(t, 0)
+			c.watchLeases(t, newClients)
+			c.awaitWatches(t, 1)
+			c.deadOnArrival.Store(1)
+			c.deaths.Add(1)
+			c.awaitWatches(t, 2)
+			if lists := c.lists.Load(); lists != 1 {
+				t.Errorf("the informer listed %d times, want once", lists)
+			}
+		})
+	}
+}
+
+func TestASlowServerKeepsItsConnection(t *testing.T) {
+	t.Parallel()
+	c := newControlPlane(t, SilenceLimit+2*time.Second)
+	clients := c.watchLeases(t, NewClients)
+	dials := c.dials.Load()
+	if _, err := clients.Core.CoordinationV1().Leases("a").Get(t.Context(), "b", metav1.GetOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	if more, lists := c.dials.Load()-dials, c.lists.Load(); more != 0 || lists != 1 {
+		t.Errorf("%d more connections and %d lists, want none and one", more, lists)
+	}
+}
+
+func TestARepeatedWriteReachesAnotherServer(t *testing.T) {
+	t.Parallel()
+	c := newControlPlane(t, 0)
+	clients := c.watchLeases(t, func(config *rest.Config) (*Clients, error) { return NewClients(RepeatRequests(config)) })
+	c.deaths.Add(1)
+	got, err := clients.Core.CoordinationV1().Leases("a").Patch(t.Context(), "b", types.MergePatchType, []byte("{}"), metav1.PatchOptions{})
+	if err != nil || got.Name != "{}" {
+		t.Errorf("the server got the patch %q, error %v", got.Name, err)
+	}
+}
+
+// A takeover of many VIPs leaves up to 25 idle connections, and a holder has only three seconds to renew.
+func TestOneLostRenewalEndsAllIdleConnections(t *testing.T) {
+	t.Parallel()
+	c := newControlPlane(t, 200*time.Millisecond)
+	clients, err := NewLeaseClients(RetryWatches(c.config))
+	if err != nil {
+		t.Fatal(err)
+	}
+	get := func(limit time.Duration) error {
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		defer cancel()
+		_, err := clients.Core.CoordinationV1().Leases("a").Get(ctx, "b", metav1.GetOptions{})
+		return err
+	}
+	var requests sync.WaitGroup
+	for range 5 {
+		requests.Go(func() { _ = get(time.Minute) })
+	}
+	requests.Wait()
+	c.deaths.Add(1)
+	if get(100*time.Millisecond) == nil {
+		t.Fatal("a dead server answered")
+	}
+	if err := get(30 * time.Second); err != nil {
+		t.Errorf("the next request failed, too: %v", err)
+	}
+}
+
+func TestAnUnansweredAttemptToConnectGetsCompany(t *testing.T) {
+	t.Parallel()
+	var attempts atomic.Int32
+	living, _ := net.Pipe()
+	d := &dialer{dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		if attempts.Add(1) == 1 { // the service proxy chose the dead endpoint
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		return living, nil
+	}}
+	if conn, err := d.DialContext(t.Context(), "tcp", "kubernetes:443"); conn != living {
+		t.Errorf("got %v after %d attempts, error %v", conn, attempts.Load(), err)
+	}
+}

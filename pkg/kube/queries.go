@@ -145,6 +145,9 @@ func (r *queryRound) create(ctx context.Context, nodes []string) error {
 		}
 		group.Go(func() error {
 			_, err := r.clients.Fairlead.FairleadV1alpha1().NodeQueries().Create(ctx, query, metav1.CreateOptions{})
+			if apierrors.IsAlreadyExists(err) { // the request was repeated: see RepeatRequests
+				return nil
+			}
 			return err
 		})
 	}

@@ -2,6 +2,7 @@ package kube
 
 import (
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"sync/atomic"
@@ -40,8 +41,9 @@ type retryTransport struct {
 }
 
 func (p *retryTransport) RoundTrip(request *http.Request) (*http.Response, error) {
+	started := time.Now()
 	response, err := p.next.RoundTrip(request)
-	if request.URL.Query().Get("watch") == "" {
+	if !isWatch(request) {
 		return response, err
 	}
 	ctx := request.Context()
@@ -53,19 +55,70 @@ func (p *retryTransport) RoundTrip(request *http.Request) (*http.Response, error
 		select {
 		case <-ctx.Done():
 			return nil, err
-		case <-time.After(backoff.Step()):
+		case <-time.After(backoff.Step() - time.Since(started)): // an attempt without an answer has waited already
 		}
+		started = time.Now()
 		response, err = p.next.RoundTrip(request)
 	}
-	if err == nil && p.disconnected.Swap(false) {
+	if err != nil {
+		return nil, err
+	}
+	if p.disconnected.Swap(false) {
 		klog.FromContext(ctx).Info("API server is reachable again, watches continue", "host",
 			request.URL.Host)
+	}
+	response.Body = resumableBody{response.Body}
+	return response, nil
+}
+
+// WrappedRoundTripper lets client-go reach the connections.
+func (p *retryTransport) WrappedRoundTripper() http.RoundTripper { return p.next }
+
+// resumableBody ends a watch normally when its connection is lost. The informer then goes on from its last
+// version. After an error it would list all objects again, as would the informers of all other nodes.
+type resumableBody struct{ io.ReadCloser }
+
+func (b resumableBody) Read(data []byte) (int, error) {
+	n, err := b.ReadCloser.Read(data)
+	if err != nil && isConnectionError(err) {
+		return n, io.EOF
+	}
+	return n, err
+}
+
+// RepeatRequests sends a request again if its connection is lost, up to three times in all. The first request may
+// have been carried out, so every write of the program must do no harm the second time.
+func RepeatRequests(config *rest.Config) *rest.Config {
+	config = rest.CopyConfig(config)
+	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return repeatTransport{next} })
+	return config
+}
+
+// repeatTransport is the HTTP transport of RepeatRequests.
+type repeatTransport struct{ next http.RoundTripper }
+
+func (t repeatTransport) RoundTrip(request *http.Request) (*http.Response, error) {
+	response, err := t.next.RoundTrip(request)
+	for range 2 {
+		op, failed := errors.AsType[*net.OpError](err)
+		unreachable := failed && op.Op == "dial"
+		if err == nil || unreachable || !isConnectionError(err) || request.Context().Err() != nil {
+			break
+		}
+		again := request.Clone(request.Context())
+		if request.GetBody != nil {
+			again.Body, _ = request.GetBody() // client-go has the body in memory
+		}
+		response, err = t.next.RoundTrip(again)
 	}
 	return response, err
 }
 
+func isWatch(request *http.Request) bool { return request.URL.Query().Get("watch") != "" }
+
 // isConnectionError reports whether an error comes from the network and not from the API server.
 func isConnectionError(err error) bool {
 	var op *net.OpError
-	return errors.As(err, &op) || utilnet.IsProbableEOF(err) || utilnet.IsTimeout(err)
+	return errors.As(err, &op) || utilnet.IsProbableEOF(err) || utilnet.IsTimeout(err) ||
+		utilnet.IsHTTP2ConnectionLost(err)
 }

@@ -72,6 +72,8 @@ const (
 	// peer.
 	askOthers = time.Second
 	askSpread = 5 * time.Millisecond
+	// missedMost bounds the nodes that a question names, so that it fits into one packet.
+	missedMost = 3
 	// openEvery is the time between two attempts to open the socket. The address of a node may be
 	// new. The speaker also looks for new addresses of nodes that often.
 	openEvery = time.Second
@@ -89,8 +91,9 @@ type Neighbours struct {
 	names     map[netip.Addr]string // of the other nodes
 	skipped   func(node string) bool
 	watched   map[string]bool
-	askAll    bool // ask all peers now
-	lacksAPI  bool // the next questions say that the API server does not answer this speaker
+	askAll    bool     // ask all peers now
+	lacksAPI  bool     // the next questions say that the API server does not answer this speaker
+	missed    []string // the next questions name these nodes
 }
 
 // New returns Neighbours that have not sent anything yet.
@@ -238,10 +241,12 @@ func (n *Neighbours) Watch(nodes []string) {
 	n.watched = watched
 }
 
-// AskAll asks all peers now. lacksAPI says that the API server does not answer this speaker.
-func (n *Neighbours) AskAll(lacksAPI bool) {
+// AskAll asks all peers now. lacksAPI says that the API server does not answer this speaker. The peers then
+// ask the missed nodes themselves.
+func (n *Neighbours) AskAll(lacksAPI bool, missed []string) {
 	n.mu.Lock()
 	n.askAll, n.lacksAPI = true, lacksAPI
+	n.missed = append(n.missed, missed[:min(len(missed), missedMost-len(n.missed))]...)
 	n.mu.Unlock()
 	n.wakeUp()
 }
@@ -299,13 +304,15 @@ func (n *Neighbours) due() (questions map[netip.Addr]message, next election.Inst
 	}
 	for addr, p := range n.peers {
 		if now >= p.dueAt || n.askAll {
-			questions[addr] = p.ask(now, n.lacksAPI)
+			question := p.ask(now, n.lacksAPI)
+			question.Missed = n.missed
+			questions[addr] = question
 			p.dueAt = now.Add(p.pause(now, n.watched[p.name], n.othersEvery()))
 		}
 		next = min(next, p.dueAt)
 		news = p.look(now) || news
 	}
-	n.askAll, n.lacksAPI = false, false
+	n.askAll, n.lacksAPI, n.missed = false, false, nil
 	n.mu.Unlock()
 	if news {
 		n.config.Notify()

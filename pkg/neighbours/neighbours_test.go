@@ -83,7 +83,7 @@ func TestSpeakersHearEachOtherAndNoticeTheEndOfAProcess(t *testing.T) {
 		t.Error("a heard c, which does not run")
 	}
 
-	a.AskAll(true)
+	a.AskAll(true, nil)
 	s.eventually("b learns that a lacks the API server", func() bool { return b.asked.Load() > 0 })
 
 	a.Watch([]string{"b"})
@@ -286,5 +286,15 @@ func TestWhetherAPeerHasTheAPIServerIsNewsOnlyInAnOutage(t *testing.T) {
 		if news != want {
 			t.Errorf("this speaker lacks the API server: %t: %d of 10 changes are news, want %d", lacksAPI, news, want)
 		}
+	}
+}
+
+func TestAPeerThatMissesANodeMakesTheSpeakerAskIt(t *testing.T) {
+	p := newPlace()
+	p.addresses = map[string]netip.Addr{p.peer.name: peerAddr}
+	p.peer.reach.SaidAt, p.peer.dueAt = p.now, p.now.Add(askOthers)
+	p.askSoon([]string{"unknown", p.peer.name})
+	if wait := p.peer.dueAt.Sub(p.now); wait != askEvery {
+		t.Errorf("the next question comes %v after the last, want %v", wait, askEvery)
 	}
 }

@@ -37,7 +37,10 @@ type message struct {
 	Answer bool   `json:"answer,omitempty"`
 	// LacksAPI of a question asks the peer to find out whether it reaches the API server.
 	election.News
-	Note json.RawMessage `json:"note,omitempty"`
+	// Missed names holders that do not answer the sender of a question. Only some nodes watch a holder, and
+	// its successor may be any other.
+	Missed []string        `json:"missed,omitempty"`
+	Note   json.RawMessage `json:"note,omitempty"`
 }
 
 func (m message) encode() []byte {
@@ -186,6 +189,7 @@ func (n *Neighbours) receive(d Datagram) {
 		case p.showedUp():
 			n.wakeUp()
 		}
+		n.askSoon(m.Missed)
 	}
 	n.mu.Unlock()
 	if news {
@@ -200,6 +204,16 @@ func (n *Neighbours) receive(d Datagram) {
 	answer := message{Nonce: m.Nonce, Answer: true, News: n.config.News(name)}
 	// A lost answer is nothing new: the peer asks again.
 	_ = socket.Send(netip.AddrPortFrom(d.From, uint16(n.config.Port)), answer.encode())
+}
+
+// askSoon asks the nodes that a peer misses, unless a question is under way. The caller holds mu.
+func (n *Neighbours) askSoon(nodes []string) {
+	for _, node := range nodes[:min(len(nodes), missedMost)] {
+		if p := n.peers[n.addresses[node].Unmap()]; p != nil && p.reach.UnansweredAt == 0 {
+			p.dueAt = min(p.dueAt, p.reach.SaidAt.Add(askEvery))
+			n.wakeUp()
+		}
+	}
 }
 
 func (n *Neighbours) receiveNote(from netip.Addr, note json.RawMessage) {

@@ -56,12 +56,13 @@ type conflicts struct {
 	// foundFree has an element after a probe has found an address free.
 	foundFree chan struct{}
 
-	mu         sync.Mutex
-	addresses  map[netip.Addr]*contested
-	nodes      map[string][]string      // last known MAC addresses of each node of the cluster
-	renewed    map[string]time.Time     // last heartbeat of each other node
-	releasedAt map[netip.Addr]time.Time // when this node last released an address
-	probed     bool                     // the elector asks on the LAN before it takes a VIP
+	mu          sync.Mutex
+	addresses   map[netip.Addr]*contested
+	nodes       map[string][]string      // last known MAC addresses of each node of the cluster
+	renewed     map[string]time.Time     // last heartbeat of each other node
+	releasedAt  map[netip.Addr]time.Time // when this node last released an address
+	probed      bool                     // the elector asks on the LAN before it takes a VIP
+	provisional map[string]bool          // the elector has asked on the LAN for these VIPs
 }
 
 func newConflicts(config Config, notify func()) *conflicts {
@@ -80,7 +81,7 @@ func newConflicts(config Config, notify func()) *conflicts {
 func (c *conflicts) updateNodes(status election.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.probed = status.Probed
+	c.probed, c.provisional = status.Probed, model.SetOf(status.Provisional)
 	for node, silent := range status.SilentFor {
 		c.renewed[node] = time.Now().Add(-silent)
 	}
@@ -226,7 +227,7 @@ func (c *conflicts) newAddresses(
 		addr, err := netip.ParseAddr(vip.Spec.Address)
 		if state := added[addr]; err == nil && state != nil {
 			state.vip = vip
-			state.free = state.free || c.probed || c.heldRecently(addr, vip.Status.Node)
+			state.free = state.free || c.probed || c.provisional[vip.Name] || c.heldRecently(addr, vip.Status.Node)
 		}
 	}
 	return added, nil

@@ -15,27 +15,9 @@ import (
 func (l *Layers) Search(
 	ctx context.Context, announcer datapath.Announcer, find func(string) *v1alpha1.VIP, vips []string,
 ) (map[string]model.Sighting, error) {
-	interfaces, err := l.networks()
+	names, bindings, failures, err := l.locate(find, vips)
 	if err != nil {
 		return nil, err
-	}
-	names, bindings := map[netip.Addr]string{}, []model.Binding(nil)
-	failures := model.Failures{}
-	for _, name := range vips {
-		vip := find(name)
-		if vip == nil {
-			continue // it was deleted a moment ago
-		}
-		addr, err := netip.ParseAddr(vip.Spec.Address)
-		if err != nil {
-			return nil, err
-		}
-		device, err := plan.Interface(interfaces, addr, vip.Spec.Interfaces)
-		if err != nil {
-			failures[addr] = err
-			continue
-		}
-		names[addr], bindings = name, append(bindings, model.Binding{Addr: addr, Interface: device})
 	}
 	sightings, err := announcer.Probe(ctx, bindings)
 	users := make(map[string]model.Sighting, len(sightings))
@@ -72,4 +54,51 @@ func (l *Layers) networks() (interfaces []model.Interface, err error) {
 		interfaces = append(interfaces, model.Interface{Name: item.Name, Prefixes: item.Prefixes})
 	}
 	return interfaces, err
+}
+
+// Witness reports whether another host answers on the interface of any of some VIPs.
+func (l *Layers) Witness(ctx context.Context, find func(string) *v1alpha1.VIP, vips []string) (bool, error) {
+	_, bindings, _, err := l.locate(find, vips)
+	if err != nil {
+		return false, err
+	}
+	asked := map[string]bool{}
+	for _, b := range bindings {
+		if asked[b.Interface] {
+			continue
+		}
+		asked[b.Interface] = true
+		if answers, err := l.Host.NeighbourAnswers(ctx, b.Interface); answers || err != nil {
+			return answers, err
+		}
+	}
+	return false, nil
+}
+
+// locate finds the interface of each VIP. names has the names of the VIPs in bindings.
+func (l *Layers) locate(
+	find func(string) *v1alpha1.VIP, vips []string,
+) (names map[netip.Addr]string, bindings []model.Binding, failures model.Failures, err error) {
+	interfaces, err := l.networks()
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	names, failures = map[netip.Addr]string{}, model.Failures{}
+	for _, name := range vips {
+		vip := find(name)
+		if vip == nil {
+			continue // it was deleted a moment ago
+		}
+		addr, err := netip.ParseAddr(vip.Spec.Address)
+		if err != nil {
+			return nil, nil, nil, err
+		}
+		device, err := plan.Interface(interfaces, addr, vip.Spec.Interfaces)
+		if err != nil {
+			failures[addr] = err
+			continue
+		}
+		names[addr], bindings = name, append(bindings, model.Binding{Addr: addr, Interface: device})
+	}
+	return names, bindings, failures, nil
 }

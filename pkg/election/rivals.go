@@ -1,0 +1,152 @@
+package election
+
+import (
+	"slices"
+	"time"
+)
+
+// This file has what a State learns from ARP and NDP about VIPs that may be held provisionally.
+
+// Answers are the MAC addresses of the hosts that answer for VIPs, by VIP. An address is empty if the node could
+// not ask.
+type Answers map[string]string
+
+// nodeWith returns the peer that has a MAC address, or "".
+func (s *State) nodeWith(mac string) string {
+	for node, info := range s.peerInfos {
+		for _, item := range info.Interfaces {
+			if item.MAC == mac && mac != "" {
+				return node
+			}
+		}
+	}
+	return ""
+}
+
+// answersFor reports whether any answer may come from the kernel of a silent node. An answer of a peer that never
+// had the VIP does not: that peer is a successor.
+func (s *State) answersFor(silent string, answers Answers) bool {
+	for vip, mac := range answers {
+		node := s.nodeWith(mac)
+		if node == "" || node == silent || slices.Contains(s.leaseHolders(vip), node) {
+			return true
+		}
+	}
+	return false
+}
+
+// Probed handles the result of Step.Probe.
+func (s *State) Probed(now Instant, vips []string, answers Answers) {
+	s.signals.Decide = true
+	for _, vip := range vips {
+		p, known := s.view.Provisional[vip]
+		if !known || p.ProbeAt != never || p.servedBy(s.view.Self.Node) {
+			continue // the state has changed meanwhile
+		}
+		mac, answered := answers[vip]
+		node := s.nodeWith(mac)
+		switch {
+		case !answered && p.Vacant:
+			p.FreeAt = now
+		case !answered:
+			p.Node = ""
+		case node == "":
+			p.ProbeAt = now.Add(s.timing.RenewEvery)
+		default:
+			// A node may stop serving without falling silent, so the probe is repeated.
+			p.Node, p.Vacant = node, false
+			p.ProbeAt = now.Add(s.timing.HoldFor * time.Duration(max(p.Rank, 1)))
+			s.forgetSearch(node)
+		}
+		s.view.Provisional[vip] = p
+	}
+}
+
+// heardRival handles an announcement by another host for a VIP that the node holds without a recent renewal.
+// One of both must stop, and both must come to the same result. The node that stops is:
+//
+//  1. the holder in the Lease, because the other node has taken over;
+//  2. the node that lacks the API server while the other has it;
+//  3. of two provisional holders, the later in the VIP's order of nodes;
+//  4. this node, if the other host goes on all the same.
+func (s *State) heardRival(now Instant, vip, mac string) {
+	self, holder, rival := s.view.Self, s.view.Leases[vip].Holder, s.nodeWith(mac)
+	p, known := s.view.Provisional[vip]
+	confirmed := now < s.view.RenewedAt.Add(s.timing.TSelf)
+	if !s.view.Registered || holder == self && confirmed || holder != self && !p.servedBy(self.Node) {
+		return
+	}
+	if holder == self {
+		s.contest(now, vip)
+	} else {
+		if now >= p.RivalAt.Add(s.timing.TSelf) {
+			p.RivalFrom = now
+		}
+		p.RivalAt = now
+		s.view.Provisional[vip] = p
+		reach := s.view.Reach[rival]
+		informed := !confirmed && reach.HasAPI && now < reach.SaidAt.Add(s.timing.TSelf)
+		outranks := rival != "" && rival != holder.Node && rankedNodes(vip, []string{self.Node, rival})[0] == rival
+		if !informed && !outranks && now < p.RivalFrom.Add(2*s.timing.TSelf) {
+			return
+		}
+		s.noteHandedOver(now, vip)
+		s.logger.Info("Releasing provisional VIP, another host announces it", "vip", vip, "host", mac, "peer", rival)
+	}
+	if s.view.Policy != Hold || s.view.Reach == nil || rival == "" && !known {
+		return
+	}
+	if s.view.Provisional == nil {
+		s.view.Provisional = map[string]Provisional{}
+	}
+	// If both have yielded, the probe finds the VIP vacant.
+	again := now.Add(s.timing.HandOverMax + s.timing.RenewEvery)
+	s.view.Provisional[vip] = Provisional{Holder: holder, Node: rival, ProbeAt: again}
+	s.signals.Decide = true
+}
+
+// contest lets the holder in the Lease release a VIP: see View.Contested.
+func (s *State) contest(now Instant, vip string) {
+	if _, known := s.view.Contested[vip]; known {
+		return
+	}
+	if _, serves := slices.BinarySearch(s.status.Hold, vip); !serves {
+		s.view.Contested[vip] = now.Add(-s.timing.HandOverMin) // no neighbour needs the node meanwhile
+		return
+	}
+	s.view.Contested[vip], s.signals.Decide = now, true
+	s.logger.Info("Releasing VIP, another host announces it and the API server is away", "vip", vip)
+}
+
+// setProvisional stores the provisional state of a decision.
+func (s *State) setProvisional(now Instant, decision Decision) {
+	self := s.view.Self.Node
+	var taken []string
+	for vip, p := range decision.Provisional {
+		if p.servedBy(self) && !s.view.Provisional[vip].servedBy(self) {
+			taken = append(taken, vip)
+			delete(s.view.Contested, vip)
+			delete(s.view.HandedOver, vip)
+		}
+	}
+	if len(taken) > 0 {
+		s.logger.Info("Taking VIPs provisionally: nobody answers for them, and no Lease has decided",
+			"vips", len(taken), "first", slices.Min(taken))
+	}
+	for vip, p := range s.view.Provisional {
+		_, goesOn := decision.Provisional[vip]
+		if holder := s.view.Leases[vip].Holder.Node; p.servedBy(self) && !goesOn && holder != self {
+			s.noteHandedOver(now, vip)
+		}
+	}
+	s.view.Provisional, s.view.ProvisionalUntil, s.view.Lost = decision.Provisional, decision.ProvisionalUntil, decision.Lost
+	if len(decision.Witness) > 0 {
+		s.view.Witness.AskedAt, s.view.Witness.Running = now, true
+	}
+	switch {
+	case !decision.LeftOut:
+		s.view.LeftOutAt = 0
+	case s.view.LeftOutAt <= s.view.RenewedAt.Add(s.view.RenewalTook):
+		s.view.LeftOutAt = now
+	}
+}

@@ -1,0 +1,238 @@
+package election
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+)
+
+// promptly makes speakers decide about as soon as an Elector on an idle machine.
+const promptly = 30 * time.Millisecond
+
+// holderOf returns the node that announces a VIP.
+func (s *sim) holderOf(t *testing.T, vip string) *simNode {
+	t.Helper()
+	nodes := s.announcing(vip)
+	if len(nodes) != 1 {
+		t.Fatalf("at %v %v announce %s, want one node", s.now, names(nodes), vip)
+	}
+	return nodes[0]
+}
+
+// servedWithin fails when no node on the LAN announces a VIP for longer than a limit.
+func servedWithin(s *sim, limit time.Duration) func() error {
+	served := map[string]time.Duration{}
+	return func() error {
+		for _, vip := range s.vips {
+			_, known := served[vip]
+			if !known || slices.ContainsFunc(s.serving(vip), func(n *simNode) bool { return !n.lanCut }) {
+				served[vip] = s.now
+			} else if s.now-served[vip] > limit {
+				return fmt.Errorf("nobody has served %s for %v", vip, limit)
+			}
+		}
+		return nil
+	}
+}
+
+// stayOn fails when a VIP leaves the node that has it now.
+func stayOn(t *testing.T, s *sim) func() error {
+	t.Helper()
+	holders := map[string]*simNode{}
+	for _, vip := range s.vips {
+		holders[vip] = s.holderOf(t, vip)
+	}
+	return func() error {
+		for vip, n := range holders {
+			if !s.announces(n, vip) {
+				return fmt.Errorf("%s has left %s for %v", vip, n.name, names(s.announcing(vip)))
+			}
+		}
+		return nil
+	}
+}
+
+// clusters plays a test for clusters of some sizes, after every VIP has got a holder.
+func clusters(t *testing.T, sizes []int, with setup, play func(*testing.T, *sim)) {
+	t.Helper()
+	with.policy, with.signs, with.pause = Hold, true, promptly
+	for _, with.nodes = range sizes {
+		with.vips = min(with.nodes+1, 6)
+		for _, seed := range seeds(t)[:1+2*(runs(t)-1)/uint64(with.nodes)] {
+			t.Run(fmt.Sprintf("%d nodes, seed %d", with.nodes, seed), func(t *testing.T) {
+				s := newSim(seed, with)
+				s.playFor(t, begun+time.Duration(s.rng.Int64N(int64(5*time.Second))), oneAnnounces(s))
+				play(t, s)
+			})
+		}
+	}
+}
+
+// takeoverLimit is the promised second, with room for the simulation's slow clocks and its delays of 30 ms.
+const takeoverLimit = 1300 * time.Millisecond
+
+func TestHoldersDieOneAfterTheOtherInOneOutage(t *testing.T) {
+	t.Parallel()
+	clusters(t, []int{2, 3, 4, 16}, setup{}, func(t *testing.T, s *sim) {
+		s.apiOut = true
+		for range min(len(s.nodes)-1, 3) {
+			s.powerOff(s.holderOf(t, s.vips[0]))
+			s.playFor(t, 3*time.Second+time.Duration(s.rng.Int64N(int64(12*time.Second))), both(oneAnnounces(s), servedWithin(s, takeoverLimit)))
+		}
+		s.apiOut = false
+		s.playFor(t, 25*time.Second, both(oneAnnounces(s), stayOn(t, s)))
+		if err := allHeld(s); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestAHolderDiesWithOneOfThreeAPIServers(t *testing.T) {
+	t.Parallel()
+	clusters(t, []int{3, 5}, setup{servers: 3}, func(t *testing.T, s *sim) {
+		s.powerOff(s.nodes[s.rng.IntN(3)])
+		s.playFor(t, 20*time.Second, both(servedWithin(s, takeoverLimit), overlapOnTheLANBounded(s)))
+		if err := allHeld(s); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestAProvisionalHolderKeepsTheVIPWhenTheOldHolderReturns(t *testing.T) {
+	t.Parallel()
+	clusters(t, []int{2, 3, 16}, setup{}, func(t *testing.T, s *sim) {
+		s.apiOut = true
+		s.playFor(t, 5*time.Second, oneAnnounces(s))
+		vip := s.vips[0]
+		old := s.holderOf(t, vip)
+		old.lanCut = true
+		served := both(servedWithin(s, takeoverLimit), overlapOnTheLANBounded(s))
+		s.playFor(t, 2*time.Second+time.Duration(s.rng.Int64N(int64(15*time.Second))), served)
+		old.lanCut = false
+		s.playFor(t, time.Second, served)
+		if s.holderOf(t, vip) == old {
+			t.Fatalf("%s has %s again", old.name, vip)
+		}
+		s.playFor(t, 10*time.Second, served)
+		stay := both(oneAnnounces(s), stayOn(t, s))
+		s.apiOut = false
+		s.playFor(t, 20*time.Second, stay)
+		if err := allHeld(s); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// cutOffTakesNothing fails when a node takes a VIP provisionally while it is cut off, or keeps one for longer than
+// overlapAlone. The kernel of a stopped speaker keeps all VIPs for the same time, which may be overlapVouched.
+func cutOffTakesNothing(s *sim) func() error {
+	connected, had := map[*simNode]Instant{}, map[*simNode]int{}
+	return func() error {
+		for _, n := range s.nodes {
+			if !n.lanCut {
+				connected[n] = s.clock(n)
+			}
+			cut, count := s.clock(n).Sub(connected[n]), 0
+			for vip := range n.provisional {
+				if s.announces(n, vip) {
+					count++
+				}
+			}
+			most := overlapAlone
+			if n.down || n.lately.decided <= connected[n].Add(overlapAlone) {
+				most = overlapVouched
+			}
+			// The answer that completes a takeover may be the last one before the cut.
+			if count > had[n] && cut > 2*s.timing.Silence || count > 0 && cut > most {
+				return fmt.Errorf("%s holds VIPs provisionally, %v after it was cut off", n.name, cut)
+			}
+			had[n] = count
+		}
+		return nil
+	}
+}
+
+// leftOutLetsGo fails when a node holds a VIP provisionally although a peer has had the API server for
+// overlapDeaf, and the node has not.
+func leftOutLetsGo(s *sim) func() error {
+	informed := map[*simNode]Instant{}
+	return func() error {
+		for _, n := range s.nodes {
+			if !s.lacksAPI(n) || n.down {
+				informed[n] = s.clock(n)
+			}
+			since := s.clock(n).Sub(max(informed[n], n.lately.allLacked))
+			for vip := range n.provisional {
+				if since > overlapDeaf && s.announces(n, vip) {
+					return fmt.Errorf("%s holds %s provisionally, although its peers have had the API server for %v", n.name, vip, since)
+				}
+			}
+		}
+		return nil
+	}
+}
+
+// outages returns random faults of which most strike while the API server is away.
+func outages(seed uint64, nodes int) []fault {
+	faults := schedule(seed, nodes, simFaults, losesPower, freezes, isKilled, losesLAN, losesAPI, heals, heals, heals)
+	for i, f := range []faultKind{apiAway, apiReturns, apiAway, apiReturns} {
+		faults = append(faults, fault{at: 9*time.Second + time.Duration(i/2*40+i%2*(15+int(seed%20)))*time.Second, kind: f})
+	}
+	return faults
+}
+
+func TestOverlapWithProvisionalHoldersIsBounded(t *testing.T) {
+	t.Parallel()
+	taken := 0
+	for _, seed := range seeds(t) {
+		with := setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, signs: true, slow: 20, servers: int(seed / 4 % 2)}
+		once := func(faults []fault) error {
+			s := newSim(seed, with)
+			s.play(faults)
+			defer func() { taken += s.provisional }()
+			bounded := both(both(overlapBounded(s), overlapOnTheLANBounded(s)), both(cutOffTakesNothing(s), leftOutLetsGo(s)))
+			if err := s.run(simEnd, both(bounded, epochsEndOnce(s))); err != nil {
+				return err
+			}
+			return allHeld(s)
+		}
+		if err := once(outages(seed, with.nodes)); err != nil {
+			faults := shrink(outages(seed, with.nodes), once)
+			t.Fatalf("seed %d: %v\nthese faults are enough: %v\nwith only these: %v", seed, err, faults, once(faults))
+		}
+	}
+	if taken == 0 {
+		t.Error("no VIP was taken provisionally")
+	}
+}
+
+func TestWhoTakesNothingProvisionally(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		with   setup
+		faults []fault // node 0 is the holder
+	}{
+		"a speaker with the policy Release":        {setup{nodes: 3, policy: Release}, []fault{{0, 0, losesPower}}},
+		"the last of two nodes without a witness":  {setup{nodes: 2, alone: true}, []fault{{0, 0, losesPower}}},
+		"one of two nodes that is cut off":         {setup{nodes: 2}, []fault{{0, 1, losesLAN}}},
+		"one of three nodes that is cut off":       {setup{nodes: 3}, []fault{{0, 1, losesLAN}}},
+		"a node that loses most peers at once":     {setup{nodes: 3}, []fault{{0, 0, losesPower}, {0, 1, losesPower}}},
+		"a node whose questions a firewall drops":  {setup{nodes: 2}, []fault{{0, 0, isFirewalled}}},
+		"a node beside a holder without processor": {setup{nodes: 3}, []fault{{0, 0, isStarved}, {2 * time.Second, 0, isStarved}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			test.with.signs, test.with.vips = true, 1
+			for seed := range min(runs(t), 4) {
+				s := newSim(seed, test.with)
+				s.playFor(t, begun, oneAnnounces(s))
+				holder := slices.Index(s.nodes, s.holderOf(t, s.vips[0]))
+				s.play([]fault{{kind: apiAway}})
+				for _, f := range test.faults {
+					s.play([]fault{{f.at, holder + f.node, f.kind}})
+				}
+				s.playFor(t, 45*time.Second, unmoved(s))
+			}
+		})
+	}
+}
