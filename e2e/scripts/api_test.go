@@ -58,7 +58,26 @@ func (p *process) clients() *kube.Clients {
 
 // reachesAPI reports whether packets pass between the process and the API server. The caller holds mu.
 func (p *process) reachesAPI() bool {
-	return !p.apiDown && (p.node == nil || !p.node.isCut("api", "lan", "carrier", "in", "out"))
+	return p.hasAPI() && (p.node == nil || !p.node.isCut("api", "lan", "carrier", "in", "out"))
+}
+
+// hasAPI reports whether the control plane works, and the connections lead to a living server. The caller holds mu.
+func (w *world) hasAPI() bool {
+	dead := len(w.servers) - len(w.livingServers())
+	return !w.apiDown && (dead == 0 || 2*dead < len(w.servers)) && !time.Now().Before(w.silentUntil)
+}
+
+func (w *world) livingServers() []*node {
+	return slices.DeleteFunc(slices.Clone(w.servers), func(n *node) bool { return n.isCut("lan", "carrier") })
+}
+
+// loseServer is for a node that is about to lose power. All connections lead to the first living API server, and
+// its death leaves them silent for as long as package kube allows. The caller holds mu.
+func (w *world) loseServer(n *node) {
+	if living := w.livingServers(); len(living) > 0 && living[0] == n {
+		w.silentUntil = time.Now().Add(kube.SilenceLimit)
+		time.AfterFunc(kube.SilenceLimit, w.notify)
+	}
 }
 
 // RoundTrip serves a request. While the way is cut, the request and its answer wait.
@@ -218,7 +237,10 @@ func (p *process) watch(ctx context.Context, k key, query url.Values) *stream {
 		s.Write(encodeEvent(watch.Bookmark, end))
 	}
 	s.fill = func() error {
-		if err := p.await(ctx, func() bool { return p.reachesAPI() && len(p.store.since(version)) > 0 }); err != nil {
+		arrives := func() bool {
+			return p.reachesAPI() && !time.Now().Before(p.staleUntil) && len(p.store.since(version)) > 0
+		}
+		if err := p.await(ctx, arrives); err != nil {
 			return err
 		}
 		for _, c := range p.store.since(version) {

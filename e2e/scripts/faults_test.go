@@ -14,8 +14,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
+// nodeNamed returns the node with a name, or the holder of an address.
 func (w *world) nodeNamed(name string) (*node, error) {
-	if i := slices.IndexFunc(w.nodes, func(n *node) bool { return n.name == name }); i >= 0 {
+	vip, _ := netip.ParseAddr(name) // no node has the zero address
+	if i := slices.IndexFunc(w.nodes, func(n *node) bool { return n.name == name || n.has(vip) }); i >= 0 {
 		return w.nodes[i], nil
 	}
 	return nil, fmt.Errorf("there is no node %s", name)
@@ -88,6 +90,22 @@ func (p *play) outsideCommands() map[string]command {
 				p.writeDelay, err = time.ParseDuration(args[len(args)-1])
 			}
 			return errors.Join(err, oneOf(args[0], "up", "down", "slow"))
+		}),
+		"control-planes": altering("NODE...", func(args []string) error {
+			for _, name := range args {
+				n, err := p.nodeNamed(name)
+				if err != nil {
+					return err
+				}
+				p.servers = append(p.servers, n)
+			}
+			return nil
+		}),
+		"stale-watches": altering("TIME", func(args []string) error {
+			lasts, err := time.ParseDuration(args[0])
+			p.staleUntil = time.Now().Add(lasts)
+			time.AfterFunc(lasts, p.notify)
+			return err
 		}),
 		"router": altering("STATE", func(args []string) error {
 			p.router.down, p.router.refuses = args[0] == "down", args[0] == "refuses"
@@ -162,6 +180,7 @@ func (p *play) startSpeaker(n *node, args []string) error {
 }
 
 func (p *play) powerOff(n *node, _ []string) error {
+	p.locked(func() { p.loseServer(n) })
 	p.alter(func() { n.cuts = []string{"lan"} }) // the router hears no end of the session
 	n.kill()
 	p.alter(func() { n.kernel, n.cuts = nil, nil })

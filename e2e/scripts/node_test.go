@@ -21,6 +21,9 @@ import (
 
 const lanInterface = "eth0"
 
+// nodesMost is the number of candidates in a large cluster.
+const nodesMost = 16
+
 var lanNetworks = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24"), netip.MustParsePrefix("2001:db8::/64")}
 
 // node is a machine. Node nK has the addresses 192.0.2.K and 2001:db8::K, and its pods are in
@@ -46,8 +49,8 @@ type node struct {
 
 func newNode(w *world, name string) (*node, error) {
 	number, err := strconv.Atoi(strings.TrimPrefix(name, "n"))
-	if err != nil || number < 1 || number > 9 {
-		return nil, fmt.Errorf("node %q: write n1 to n9", name)
+	if err != nil || number < 1 || number > nodesMost {
+		return nil, fmt.Errorf("node %q: write n1 to n%d", name, nodesMost)
 	}
 	return &node{
 		world: w, costs: map[string]int{}, name: name, number: number, mac: fmt.Sprintf("02:00:00:00:00:%02d", number),

@@ -24,7 +24,7 @@ const (
 type router struct {
 	down    bool
 	refuses bool // its filter admits no route
-	peers   [10]peering
+	peers   [nodesMost + 1]peering
 }
 
 // peering is the router's view of one node.

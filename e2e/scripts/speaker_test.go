@@ -55,6 +55,7 @@ func (n *node) start(policy election.Policy) {
 	p.elector = election.New(election.Config{
 		Node: n.name, Namespace: namespace, Client: clients.Core, Timing: election.DefaultTiming(), Policy: policy,
 		Clock: n.clock, Notify: notify, Neighbours: freezable{p.peers, process}, Search: p.search,
+		Witness: p.witness,
 		Metrics: election.NewMetrics(p.registry), MayRest: n.candidates > 0,
 	})
 	k := n.kernel
@@ -123,16 +124,26 @@ func (p *program) connect(notify func()) {
 }
 
 // search asks on the LAN for the VIPs of a silent holder.
-func (p *program) search(ctx context.Context, vips []string) (answered bool, err error) {
+func (p *program) search(ctx context.Context, vips []string) (election.Answers, error) {
 	var bindings []model.Binding
 	for _, name := range vips {
 		bindings = append(bindings, model.Binding{Addr: must(source.ParseVIPName(name)), Interface: lanInterface})
 	}
-	users, err := p.announcer.Probe(ctx, bindings)
-	for _, user := range users {
-		answered = answered || !user.Asking
+	sightings, err := p.announcer.Probe(ctx, bindings)
+	users := map[string]model.Sighting{}
+	for addr, sighting := range sightings {
+		users[source.VIPName(addr)] = sighting
 	}
-	return answered, err
+	return speaker.Answers(vips, users, err), err
+}
+
+// witness asks the router by ARP.
+func (p *program) witness(ctx context.Context, _ []string) (answers bool, err error) {
+	p.locked(func() { answers = p.node.sends() && p.node.receives() && !p.router.down })
+	if !answers {
+		return false, sleep(ctx, 155*time.Millisecond)
+	}
+	return true, sleep(ctx, 5*time.Millisecond)
 }
 
 // freezable holds a frozen process before its next decision and its next reconcile.

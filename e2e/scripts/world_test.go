@@ -37,6 +37,9 @@ type world struct {
 	failures    []error // of processes
 	candidates  int     // the flag of speakers that start
 	apiDown     bool
+	servers     []*node   // have the API servers and the members of etcd; none: these run elsewhere
+	silentUntil time.Time // all connections lead to a dead API server
+	staleUntil  time.Time // only the watches do
 	writeDelay  time.Duration
 	loss        float64       // the share of lost packets on the LAN
 	jitter      time.Duration // the longest delay of a packet
