@@ -1,0 +1,149 @@
+package scenario
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/fairlead/fairlead/e2e/cluster"
+)
+
+// Death says what the holder of a Site takes with it when it loses power. It always has a pod.
+type Death struct {
+	// Pinned means that all connections of speakers and controllers lead to the holder's API server.
+	Pinned bool
+	// Leader means that the holder's etcd member leads. Otherwise another does.
+	Leader bool
+	// SlowStore means that etcd is slow from the same moment until the VIP answers again.
+	SlowStore bool
+}
+
+// Seen is what a client saw of a Site.
+type Seen struct {
+	// Dead is the node that lost power.
+	Dead string
+	// Outside are the requests to the server outside the cluster, and Pods those to the pods.
+	Outside, Pods cluster.ProbeSummary
+}
+
+func (s Seen) String() string {
+	return fmt.Sprintf("no holder for %.0f ms; %d of %d requests to pods failed, within %.0f ms from %s "+
+		"(longest pause of the probe %.0f ms)", s.Outside.LongestGapMS, s.Pods.Failed, s.Pods.Sent, s.Pods.FailedForMS,
+		s.Pods.FirstFailed, s.Pods.LongestPauseMS)
+}
+
+// A client goes on for shortestWatch after a death. If the VIP is still silent, it gives up after longestWatch.
+const shortestWatch, longestWatch = 6 * time.Second, 20 * time.Second
+
+// KillHolder switches the holder off while a client sends requests. The node stays off until Revive.
+func (s *Site) KillHolder(t testing.TB, death Death) Seen {
+	t.Helper()
+	ctx := WithTimeout(t.Context(), t)
+	var probe *cluster.Probe
+	var node string
+	// On a busy machine, the leader of etcd or the holder may change meanwhile.
+	Must(t, Until(ctx, func() (err error) {
+		if node, err = s.arrange(ctx, death); err != nil {
+			return err
+		}
+		probe = s.Watch(t)
+		time.Sleep(time.Second) // for the watches that pinning has ended
+		if err = s.checkArranged(ctx, death, node); err != nil {
+			s.Stop(t, probe)
+		}
+		return err
+	}))
+	t.Cleanup(func() {
+		if t.Failed() { // later tests need the node
+			Must(t, s.Fault(context.Background(), cluster.QuickStore, ""))
+			Must(t, s.Fault(context.Background(), cluster.Heal, node))
+		}
+	})
+	if death.SlowStore {
+		Must(t, s.Fault(ctx, cluster.SlowStore, ""))
+	}
+	end := time.Now().Add(shortestWatch)
+	Must(t, s.Fault(ctx, cluster.PowerOff, node))
+	time.Sleep(time.Until(end))
+	silent, cancel := context.WithTimeout(ctx, longestWatch-shortestWatch)
+	defer cancel()
+	_ = Until(silent, probe.Up) // the summary tells of a failure
+	seen := s.Stop(t, probe)
+	seen.Dead = node
+	Must(t, s.Fault(ctx, cluster.QuickStore, ""))
+	return seen
+}
+
+// Watch starts a client, and waits for its first answers.
+func (s *Site) Watch(t testing.TB) *cluster.Probe {
+	t.Helper()
+	probe, err := s.Probe(t.Context(), "client", cluster.ProbeOptions{}, URL(s.Addr, podsPort), URL(s.Addr, outsidePort))
+	Must(t, err)
+	Must(t, Until(WithTimeout(t.Context(), t), probe.Up))
+	return probe
+}
+
+// Stop ends a client of Watch.
+func (s *Site) Stop(t testing.TB, probe *cluster.Probe) Seen {
+	t.Helper()
+	summaries, err := probe.Stop()
+	Must(t, err)
+	if len(summaries) != 2 {
+		t.Fatalf("the probe returned %d summaries, want 2", len(summaries))
+	}
+	return Seen{Pods: summaries[0], Outside: summaries[1]} // in the order of the URLs
+}
+
+// Revive switches a node on, and waits until the cluster is whole.
+func (s *Site) Revive(t testing.TB, node string) {
+	t.Helper()
+	Must(t, s.Fault(WithTimeout(t.Context(), t), cluster.PowerOn, node))
+	Must(t, s.Settle(WithTimeout(t.Context(), t)))
+}
+
+// arrange creates the conditions of a death, and returns the holder.
+func (s *Site) arrange(ctx context.Context, death Death) (node string, err error) {
+	members, err := s.Members(ctx)
+	if err != nil {
+		return "", err
+	}
+	if node, err = s.Holder(ctx, s.Addr, ""); err != nil {
+		return "", err
+	}
+	other := s.nodes[(slices.Index(s.nodes, node)+1)%len(s.nodes)]
+	switch {
+	case len(members) == 1 && death.Leader && node != members[0].Node:
+		node, err = members[0].Node, s.Move(ctx, s.Addr, members[0].Node)
+	case len(members) == 1 && !death.Leader && node == members[0].Node:
+		node, err = other, s.Move(ctx, s.Addr, other)
+	case len(members) > 1 && death.Leader:
+		err = s.Fault(ctx, cluster.LeadStore, node)
+	case len(members) > 1:
+		err = s.Fault(ctx, cluster.LeadStore, other)
+	}
+	if err == nil && death.Pinned {
+		err = s.PinAPI(ctx, node)
+	}
+	return node, err
+}
+
+// checkArranged returns an error unless a node's death would have its conditions.
+func (s *Site) checkArranged(ctx context.Context, death Death, node string) error {
+	holder, err := s.Holder(ctx, s.Addr, "")
+	if err != nil {
+		return err
+	}
+	leader, err := s.StoreLeader(ctx)
+	if err != nil {
+		return err
+	}
+	if holder != node || (leader == node) != death.Leader {
+		return fmt.Errorf("%s should die, but %s holds the VIP and %s leads etcd", node, holder, leader)
+	}
+	if death.Pinned {
+		return s.CheckPinned(ctx, node)
+	}
+	return nil
+}

@@ -1,0 +1,86 @@
+package scenario
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/fairlead/fairlead/e2e/cluster"
+)
+
+// Members lists the nodes' parts of the control plane. Only a lab with --control-planes has any.
+func (s *Scenario) Members(ctx context.Context) ([]cluster.Member, error) {
+	lab, ok := s.Cluster.(*cluster.Lab)
+	if !ok {
+		return nil, nil
+	}
+	return lab.Members(ctx)
+}
+
+// NeedMembers skips a test unless so many nodes have a part of the control plane.
+func (s *Scenario) NeedMembers(t testing.TB, count int) {
+	t.Helper()
+	members, err := s.Members(t.Context())
+	Must(t, err)
+	if len(members) != count {
+		t.Skipf("needs a lab with --control-planes %d", count)
+	}
+}
+
+// PinAPI leads all connections of speakers and controllers to the API server of a node. It waits until all use it.
+func (s *Scenario) PinAPI(ctx context.Context, node string) error {
+	if err := s.Fault(ctx, cluster.PinAPI, node); err != nil {
+		return err
+	}
+	return Until(ctx, func() error { return s.CheckPinned(ctx, node) })
+}
+
+// CheckPinned returns an error unless all speakers and controllers are connected to the API server of a node, and
+// to no other.
+func (s *Scenario) CheckPinned(ctx context.Context, node string) error {
+	members, err := s.Members(ctx)
+	if err != nil {
+		return err
+	}
+	hosts, err := s.Hosts(ctx)
+	if err != nil {
+		return err
+	}
+	for _, member := range members {
+		if member.Node != node && len(member.Clients) > 0 {
+			return fmt.Errorf("the API server of %s has clients, too: %v", member.Node, member.Clients)
+		}
+		for _, host := range hosts {
+			client := host.Role == cluster.RoleNode || host.Role == cluster.RoleController
+			if member.Node == node && client && !host.Off && member.Clients[host.Name] == 0 {
+				return fmt.Errorf("%s has no connection to the API server of %s", host.Name, node)
+			}
+		}
+	}
+	return nil
+}
+
+// StoreLeader returns the node whose etcd member leads.
+func (s *Scenario) StoreLeader(ctx context.Context) (string, error) {
+	members, err := s.Members(ctx)
+	if err != nil {
+		return "", err
+	}
+	for _, member := range members {
+		if member.Leader {
+			return member.Node, nil
+		}
+	}
+	return "", fmt.Errorf("etcd has no leader: %+v", members)
+}
+
+// checkEndpoints returns an error unless all API servers are endpoints of the Service kubernetes.
+func (s *Scenario) checkEndpoints(ctx context.Context) error {
+	members, err := s.Members(ctx)
+	for _, member := range members {
+		if !member.Endpoint {
+			return fmt.Errorf("the API server of %s is no endpoint of the Service kubernetes", member.Node)
+		}
+	}
+	return err
+}
