@@ -1,6 +1,6 @@
 // Command demo shows Fairlead in the lab. Run it with make demo. It creates a pool and a Service,
 // sends requests from a client, shows the holders of the addresses, finds a wrong targetPort, kills a
-// speaker, switches a node off, and cleans up.
+// speaker, switches off a node that has an address, a pod and an API server, and cleans up.
 //
 // The last line contains the measured times. With the argument lb, the
 // demo shows fairlead-lb on two hosts without a cluster (make demo-lb), and with bgp one address
@@ -85,7 +85,7 @@ type step struct {
 func (p *clusterDemo) steps() []step {
 	return []step{
 		{"the cluster", p.showCluster},
-		{"two web servers run as pods", p.addPods},
+		{"each node runs a web server as a pod", p.addPods},
 		{"a pool of addresses, and a Service of type LoadBalancer", p.createService},
 		{"a client outside the cluster sends requests to both addresses", p.sendRequests},
 		{"the holders of the addresses, and the kernel tables of a holder", p.showHolders},

@@ -55,7 +55,7 @@ func paint(line string) string {
 	var out strings.Builder
 	class := ""
 	for _, r := range text {
-		next := map[string]string{answeredSign: "up", silentSign: "down"}[string(r)]
+		next := map[string]string{answeredSign: "up", mixedSign: "down", silentSign: "down"}[string(r)]
 		if next != class && class != "" {
 			out.WriteString("</tspan>")
 		}

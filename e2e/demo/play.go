@@ -21,10 +21,9 @@ import (
 // clusterDemo runs the steps of the demo and keeps data that later steps need.
 type clusterDemo struct {
 	*scenario.Scenario
-	story  *story
-	nodes  []string
-	podsOn string
-	vips   []netip.Addr
+	story *story
+	nodes []string
+	vips  []netip.Addr
 }
 
 const manifest = `apiVersion: fairlead.dev/v1alpha1
@@ -55,14 +54,21 @@ func (p *clusterDemo) showCluster(ctx context.Context) (err error) {
 	if p.nodes, err = p.Nodes(ctx); err != nil {
 		return err
 	}
-	if len(p.nodes) < 3 {
-		return fmt.Errorf("the demo needs 3 nodes, and the lab has %d: use lab run --nodes 3",
-			len(p.nodes))
+	members, err := p.Members(ctx)
+	if err != nil {
+		return err
+	}
+	if len(members) != 3 {
+		return fmt.Errorf("the demo needs 3 nodes with an API server, and the lab has %d: use lab run --control-planes 3",
+			len(members))
 	}
 	if err := p.story.kubectl(ctx, "get", "nodes", "-o",
 		"custom-columns=NODE:.metadata.name,ADDRESSES:.status.addresses[*].address,"+
 			"VERSION:.status.nodeInfo.kubeletVersion"); err != nil {
 		return err
+	}
+	for _, member := range members {
+		p.story.say("%s has an API server and an etcd member", member.Node)
 	}
 	processes, err := p.Processes(ctx)
 	if err != nil {
@@ -77,13 +83,13 @@ func (p *clusterDemo) showCluster(ctx context.Context) (err error) {
 	return nil
 }
 
-// addPods puts both servers on one node, because another node is switched off later.
 func (p *clusterDemo) addPods(ctx context.Context) error {
-	p.podsOn = p.nodes[len(p.nodes)-1]
-	if err := p.AddWebPods(ctx, "web", p.podsOn, p.podsOn); err != nil {
+	if err := p.AddWebPods(ctx, "web", p.nodes...); err != nil {
 		return err
 	}
-	p.story.say("web-1 and web-2 answer on port 8080, behind node %s", p.podsOn)
+	for i, node := range p.nodes {
+		p.story.say("web-%d answers on port 8080, behind node %s", i+1, node)
+	}
 	return nil
 }
 

@@ -35,7 +35,7 @@ func (s *story) begin(title string) {
 }
 
 // powerLoss is the title of the step that the picture shows.
-const powerLoss = "a holder loses power"
+const powerLoss = "a node loses power, with its address, its pod and its API server"
 
 func (s *story) print(line string) {
 	fmt.Fprintln(s.out, line)

@@ -12,28 +12,28 @@ const cell = 100 * time.Millisecond
 
 const (
 	answeredSign = "■"
+	mixedSign    = "□"
 	silentSign   = "·"
+	legend       = "each 0.1 s: " + answeredSign + " all answered, " + mixedSign + " some, " + silentSign + " none"
 )
 
-// timeline shows when a URL answered, with a sign for each tenth of a second.
-func timeline(events []cluster.ProbeEvent, summary cluster.ProbeSummary) string {
+// shownCells is the length of a timeline, unless requests fail later.
+const shownCells = 50
+
+// timeline shows when a URL answered, with a sign for each slice of a probe. Every failed request shows.
+func timeline(slices []cluster.ProbeSlice) string {
+	for len(slices) > shownCells && slices[len(slices)-2].Failed+slices[len(slices)-1].Failed == 0 {
+		slices = slices[:len(slices)-1]
+	}
 	var out strings.Builder
-	up, began := false, int64(0)
-	length := time.Duration(summary.Sent) * cluster.ProbeEvery
-	for at := cell / 2; at < length; at += cell {
-		for len(events) > 0 && (began == 0 || events[0].Sent <= began+int64(at)) {
-			if events[0].URL == summary.URL {
-				if began == 0 {
-					began = events[0].Sent
-				}
-				up = events[0].Up
-			}
-			events = events[1:]
-		}
-		if up {
-			out.WriteString(answeredSign)
-		} else {
+	for _, slice := range slices {
+		switch {
+		case slice.Answered == 0:
 			out.WriteString(silentSign)
+		case slice.Failed > 0:
+			out.WriteString(mixedSign)
+		default:
+			out.WriteString(answeredSign)
 		}
 	}
 	return out.String()

@@ -1,23 +1,23 @@
 package main
 
 import (
+	"slices"
+	"strings"
 	"testing"
-	"time"
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 )
 
-func TestTimelineShowsWhenAURLWasSilent(t *testing.T) {
-	at := func(d time.Duration) int64 { return int64(time.Hour + d) }
-	events := []cluster.ProbeEvent{
-		{URL: "other", Sent: at(0)},
-		{URL: "vip", Sent: at(0), Up: true},
-		{URL: "vip", Sent: at(300 * time.Millisecond)},
-		{URL: "other", Sent: at(400 * time.Millisecond), Up: true},
-		{URL: "vip", Sent: at(600 * time.Millisecond), Up: true},
-	}
-	summary := cluster.ProbeSummary{URL: "vip", Sent: 50}
-	if got, want := timeline(events, summary), "■■■···■■■■"; got != want {
-		t.Errorf("the timeline is %s, want %s", got, want)
+func TestTimelineShowsEveryFailedRequest(t *testing.T) {
+	all, some, none := cluster.ProbeSlice{Answered: 5}, cluster.ProbeSlice{Answered: 4, Failed: 1}, cluster.ProbeSlice{Failed: 5}
+	long := slices.Repeat([]cluster.ProbeSlice{all}, 60)
+	for want, seen := range map[string][]cluster.ProbeSlice{
+		"■··□■":                        {all, none, none, some, all},
+		strings.Repeat("■", 50):        long,
+		strings.Repeat("■", 60) + "□■": slices.Concat(long, []cluster.ProbeSlice{some}, long),
+	} {
+		if got := timeline(seen); got != want {
+			t.Errorf("the timeline is %s, want %s", got, want)
+		}
 	}
 }
