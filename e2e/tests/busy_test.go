@@ -2,7 +2,11 @@ package tests
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"os"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 
@@ -11,8 +15,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 )
 
-// TestABusyMachineMovesNothing runs ten busy programs for each processor of the nodes. The speakers
-// answer late, but nobody is dead, and every kernel serves.
+// TestABusyMachineMovesNothing runs ten busy programs for each processor of the nodes, and at least thirty. The
+// speakers answer late, but nobody is dead, every kernel serves, and every backend stays.
 func TestABusyMachineMovesNothing(t *testing.T) {
 	skipUnlessQuiet(t)
 	s, ctx := connect(t)
@@ -23,20 +27,39 @@ func TestABusyMachineMovesNothing(t *testing.T) {
 	processors, err := strconv.Atoi(text)
 	must(t, err)
 	flawless(t, func() error {
-		w := startWatch(t, s, addresses)
+		w, before := startWatch(t, s, addresses), verdictsOnNodes(t, s)
 		busy, stop := context.WithTimeout(ctx, scenario.EnvDuration(t, "FAIRLEAD_BUSY", 4*election.DefaultTiming().TTake))
 		defer stop()
 		var work sync.WaitGroup
-		for range 10 * processors {
+		for range max(30, 10*processors) {
 			work.Go(func() {
 				// The end of the context ends the program, which is no fault.
 				_ = s.Exec(busy, "n1", cluster.Stdio{}, "sh", "-c", "while :; do :; done")
 			})
 		}
 		work.Wait()
-		return w.stop()
+		err := w.stop()
+		if changes := verdictsOnNodes(t, s) - before; changes > 0 {
+			err = errors.Join(err, fmt.Errorf("speakers changed their list of dead nodes %d times", changes))
+		}
+		return err
 	})
 	for _, addr := range addresses {
 		s.WaitForAnswer(t, "client", addr, 80)
 	}
+}
+
+// verdictsOnNodes counts how often speakers have called a node dead, or alive again.
+func verdictsOnNodes(t *testing.T, s *scenario.Scenario) (count int) {
+	t.Helper()
+	nodes, err := s.Nodes(t.Context())
+	must(t, err)
+	for _, node := range nodes {
+		path, err := s.Logs(t.Context(), "fairlead-speaker-"+node)
+		must(t, err)
+		text, err := os.ReadFile(path)
+		must(t, err)
+		count += strings.Count(string(text), "The list of dead nodes has changed")
+	}
+	return count
 }

@@ -70,3 +70,22 @@ func checkGap(seen cluster.ProbeSummary, limit time.Duration) error {
 	}
 	return nil
 }
+
+// The longest time in which requests to the pods of a dead node fail.
+const (
+	// deadPods is what the documents promise.
+	deadPods = 2 * time.Second
+	// busyDeadPods replaces it in make test. Kubernetes alone needs 40 s.
+	busyDeadPods = 4 * time.Second
+)
+
+// checkFailures is like checkGap, for the time from the first to the last failed request.
+func checkFailures(seen cluster.ProbeSummary, limit time.Duration) error {
+	if !strict() {
+		limit = max(limit, busyDeadPods)
+	}
+	if took := time.Duration(seen.FailedForMS-seen.LongestPauseMS) * time.Millisecond; took > limit {
+		return fmt.Errorf("requests to %s failed for %v, want at most %v", seen.URL, took, limit)
+	}
+	return nil
+}
