@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -38,6 +39,7 @@ type Controller struct {
 	ranges    clusterRanges
 	writes    *ownWrites
 	disputes  disputes
+	warned    sync.Map // the last event about externalIPs, by Service
 	watchdog  *leaderelection.HealthzAdaptor
 
 	coreInformers informers.SharedInformerFactory

@@ -162,7 +162,7 @@ func (c *Controller) poolName(vip *v1alpha1.VIP, addr netip.Addr) string {
 }
 
 // mustMove reports whether a Service must move from a VIP to another. The Service moves if no pool
-// covers the address and the policy of the pool is Reassign. The Service also moves if an older
+// covers the address and the policy of the pool is Reassign. The Service also moves if an earlier
 // Service on the VIP does not agree to share. If no pool covers the address, the plan notes the
 // problem.
 func (c *Controller) mustMove(vip *v1alpha1.VIP, p *plan) bool {
@@ -170,14 +170,8 @@ func (c *Controller) mustMove(vip *v1alpha1.VIP, p *plan) bool {
 	if !ok {
 		return false
 	}
-	for _, f := range vip.Spec.Frontends {
-		other := ipam.RequesterOfFrontend(f)
-		if other.Kind == ipam.KindService && other != p.request.Requester &&
-			c.precedes(other, &p.request) &&
-			ipam.Disagreement(p.request.Frontends, []v1alpha1.Frontend{f}) != "" &&
-			!clash(p.request.Frontends, f) {
-			return true
-		}
+	if len(c.objectors(vip, &p.request)) > 0 {
+		return true
 	}
 	cover := c.allocator.CoverageOf(addr, vip.Spec.Pool, &p.request)
 	if !cover.Covered && vip.Spec.Pool != "" {
@@ -193,16 +187,6 @@ func clash(mine []v1alpha1.Frontend, other v1alpha1.Frontend) bool {
 	return slices.ContainsFunc(mine, func(f v1alpha1.Frontend) bool {
 		return f.Port == other.Port && f.Protocol == other.Protocol
 	})
-}
-
-// precedes reports whether a Service exists and is older than the requester.
-func (c *Controller) precedes(service ipam.Requester, r *ipam.Request) bool {
-	svc, exists := c.service(service.NamespacedName.String())
-	if !exists {
-		return false
-	}
-	other := &ipam.Request{Requester: service, Created: svc.CreationTimestamp.Time}
-	return ipam.CompareAge(other, r) < 0
 }
 
 // adopt adds VIPs after they were created or joined. Replaced VIPs become surplus.

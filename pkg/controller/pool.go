@@ -47,6 +47,7 @@ func (c *Controller) reconcilePool(ctx context.Context, item poolItem) error {
 // pools.
 func (c *Controller) rebuild(ctx context.Context) {
 	c.readPools(ctx)
+	c.enqueueExternal()
 	for _, object := range c.vipIndex.List() {
 		if vip, ok := object.(*v1alpha1.VIP); ok {
 			c.enqueueTenantsOf(vip)

@@ -30,6 +30,9 @@ const (
 	// ReasonNotAsWished (Warning) means that a Service has an address, but not as requested: for
 	// example, another Service has one of the ports, or no pool covers the address any more.
 	ReasonNotAsWished = "NotAsWished"
+	// ReasonExternalIP (Warning) tells a Service that Fairlead does not serve how to ask for an address
+	// of a pool in its spec.externalIPs.
+	ReasonExternalIP = "ExternalIPInPool"
 	// ReasonReleased (Normal) names the addresses that a Service no longer has.
 	ReasonReleased = "Released"
 )

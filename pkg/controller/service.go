@@ -44,6 +44,7 @@ func (c *Controller) reconcileService(ctx context.Context, key types.NamespacedN
 		end: func(ctx context.Context, svc *corev1.Service, vips []*v1alpha1.VIP) error {
 			c.disputes.forget(key)
 			c.disputes.published(key, nil)
+			c.warnOfExternalIPs(key, svc)
 			if svc == nil {
 				return nil
 			}
@@ -105,6 +106,7 @@ func (c *Controller) provide(
 ) error {
 	p := c.plan(svc, request, own)
 	t := serviceTenant(request, &p.request)
+	t.shown = addressesOf(svc)
 	created, failures, err := c.allocate(ctx, t, &p.request)
 	if err != nil {
 		return err
@@ -128,11 +130,12 @@ func (c *Controller) settle(
 	vips := p.ordered(request.Families)
 	var conflicts []string
 	for i, vip := range vips {
-		synced, clashes, err := c.syncVIP(ctx, t, vip)
+		guest, notes := c.yieldHolder(t, vip, &p.request)
+		synced, clashes, err := c.syncVIP(ctx, guest, vip)
 		if err != nil {
 			return err
 		}
-		vips[i], conflicts = synced, append(conflicts, clashes...)
+		vips[i], conflicts = synced, slices.Concat(conflicts, notes, clashes)
 	}
 	entries := c.ingress(svc, vips)
 	if len(vips) == 0 && len(p.surplus) == 0 && !c.allocator.HasPools() {
@@ -155,6 +158,7 @@ func (c *Controller) settle(
 		problems = append(problems, rival)
 	}
 	problems = append(problems, remarksOn(keyOf(svc), vips...)...)
+	request.Notices = slices.Concat(request.Notices, c.externalNotices(svc, vips))
 	condition := c.conditionFor(request, vips, failures, problems)
 	if err := c.publish(ctx, svc, entries, condition, p.surplus); err != nil {
 		return err

@@ -20,6 +20,8 @@ type tenant struct {
 	requester ipam.Requester
 	// frontends returns the tenant's frontends for an address of a family.
 	frontends func(corev1.IPFamily) []v1alpha1.Frontend
+	// shown has the addresses in the status of a Service.
+	shown []netip.Addr
 	// owner is the tenant's owner entry, or nil.
 	owner *v1alpha1.Owner
 	// namespace limits the address of a reservation to the Services of a namespace. "" means no

@@ -30,6 +30,7 @@ func (c *Controller) syncVIP(
 			errBehind)
 	}
 	changed := vip.DeepCopy()
+	recordArrival(changed, t)
 	changed.Spec = spec
 	synced, err := c.updateVIP(ctx, t.requester, changed)
 	return synced, conflicts, err

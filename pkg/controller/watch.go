@@ -163,9 +163,12 @@ func (c *Controller) serviceChanged(old, svc *corev1.Service) {
 		shown = addressesOf(svc)
 	}
 	c.allocator.SetPublished(ipam.Service(key), shown)
+	c.allocator.SetExternal(ipam.Service(key), externalIPs(svc))
 	c.writes.see(resourceServices, svc.ResourceVersion)
-	if c.config.Rules.Ours(svc) || old != nil && c.config.Rules.Ours(old) ||
-		len(c.vipsOf(ipam.Service(key))) > 0 {
+	concerns := func(s *corev1.Service) bool {
+		return s != nil && (c.config.Rules.Ours(s) || len(s.Spec.ExternalIPs) > 0)
+	}
+	if concerns(svc) || concerns(old) || len(c.vipsOf(ipam.Service(key))) > 0 {
 		c.serviceQueue.Add(key)
 	}
 	if old == nil || !equality.Semantic.DeepEqual(old.Spec, svc.Spec) ||
@@ -177,6 +180,7 @@ func (c *Controller) serviceChanged(old, svc *corev1.Service) {
 func (c *Controller) serviceGone(svc *corev1.Service) {
 	key := keyOf(svc)
 	c.allocator.SetPublished(ipam.Service(key), nil)
+	c.allocator.SetExternal(ipam.Service(key), nil)
 	c.serviceQueue.Add(key)
 	c.enqueueMapsOf(key)
 }

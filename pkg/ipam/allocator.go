@@ -31,6 +31,7 @@ type Allocator struct {
 
 	published   map[netip.Addr][]Requester // addresses that the statuses of Services show
 	publishedOf map[Requester][]netip.Addr // the same, by Service
+	external    external
 
 	sharing   map[string]map[netip.Addr]int // number of frontends by share key and address
 	waiting   []*Request                    // by age
@@ -63,6 +64,10 @@ func NewAllocator(events Events) *Allocator {
 		waitingOf:   map[Requester]*Request{},
 		freed:       map[netip.Addr]*v1alpha1.VIP{},
 		held:        map[string]map[netip.Addr]int{},
+		external: external{
+			services: map[netip.Addr][]Requester{}, byService: map[Requester][]netip.Addr{},
+			byNamespace: map[string][]netip.Addr{},
+		},
 	}
 }
 

@@ -100,15 +100,25 @@ func (a *Allocator) findRequested(r *Request, want *AddressRequest) (Allocation,
 			return fail(ResultTaken, "%s; ask for another address, or for none", why)
 		}
 	}
-	if a.vips[want.Address] == nil && r.shareKey() == "" {
-		shown := slices.IndexFunc(a.published[want.Address],
-			func(other Requester) bool { return other != r.Requester })
-		if shown >= 0 { // the controller is about to create the VIP object again
-			return fail(ResultTaken, "is taken by %s; ask for another address, or for none",
-				a.describeRequester(a.published[want.Address][shown], r))
-		}
+	if other, shown := a.shownByOther(want.Address, r); shown {
+		return fail(ResultTaken, "is taken by %s; ask for another address, or for none",
+			a.describeRequester(other, r))
+	}
+	if why := a.describeExternal(want.Address, r); why != "" {
+		return fail(ResultTaken, "%s", why)
 	}
 	return Allocation{Family: want.Family, Address: want.Address, Pool: name, MayJoin: true}, nil
+}
+
+// shownByOther returns a Service whose status shows an address without a VIP object. The controller is
+// about to create the object again. Until then only the Services that shared the address may have it.
+func (a *Allocator) shownByOther(addr netip.Addr, r *Request) (other Requester, shown bool) {
+	services := a.published[addr]
+	at := slices.IndexFunc(services, func(service Requester) bool { return service != r.Requester })
+	if at < 0 || a.vips[addr] != nil || r.shareKey() != "" && slices.Contains(services, r.Requester) {
+		return Requester{}, false
+	}
+	return services[at], true
 }
 
 // poolOfRequested returns the name of the pool that may give the requester the requested address.
@@ -211,9 +221,8 @@ func (a *Allocator) candidatePools(r *Request, want *AddressRequest) ([]*vipPool
 // the address.
 func (a *Allocator) findEarlier(r *Request, want *AddressRequest) (Allocation, bool) {
 	addr := want.Earlier
-	shownByOther := slices.ContainsFunc(a.published[addr],
-		func(requester Requester) bool { return requester != r.Requester })
-	if !addr.IsValid() || shownByOther && r.shareKey() == "" {
+	_, shown := a.shownByOther(addr, r)
+	if !addr.IsValid() || shown || a.isKeptFrom(r.Requester, addr) {
 		return Allocation{}, false
 	}
 	for _, p := range a.pools {
@@ -252,6 +261,7 @@ func (a *Allocator) findShared(
 
 // lowestFree finds the lowest free address of a pool, and skips addresses in the status of another
 // Service. Such an address has no VIP object at the moment, but clients may use the address.
+// Addresses in spec.externalIPs of Services come last, unless the pool keeps them.
 func (a *Allocator) lowestFree(
 	p *vipPool, family pool.Family, requester Requester,
 ) (netip.Addr, bool) {
@@ -261,17 +271,24 @@ func (a *Allocator) lowestFree(
 			_ = p.free.Release(addr)
 		}
 	}()
-	for {
+	var listed netip.Addr
+	for !listed.IsValid() || len(tried) < maxAvoided {
 		addr, ok := p.free.Allocate(family)
 		if !ok {
-			return netip.Addr{}, false
+			break
 		}
 		tried = append(tried, addr)
-		if !slices.ContainsFunc(a.published[addr],
-			func(r Requester) bool { return r != requester }) {
+		if slices.ContainsFunc(a.published[addr], func(r Requester) bool { return r != requester }) {
+			continue
+		}
+		if len(a.external.services[addr]) == 0 {
 			return addr, true
 		}
+		if !listed.IsValid() && !a.isKeptFrom(requester, addr) {
+			listed = addr
+		}
 	}
+	return listed, listed.IsValid()
 }
 
 // obstacle says why a requester cannot share an address with its present and future users. The

@@ -70,7 +70,8 @@ func (a *Allocator) findFreed(
 			continue
 		}
 		at := slices.IndexFunc(pools, func(p *vipPool) bool { return p.set.Contains(addr) })
-		if at >= 0 && a.obstacle(addr, r) == "" { // the address counts for the namespace already
+		// The address counts for the limit of the namespace already.
+		if at >= 0 && a.obstacle(addr, r) == "" && !a.isKeptFrom(r.Requester, addr) {
 			best = Allocation{Family: want.Family, Address: addr, Pool: pools[at].name(),
 				MayJoin: true}
 		}

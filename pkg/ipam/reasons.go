@@ -34,6 +34,9 @@ func (a *Allocator) exhausted(want *AddressRequest, pools []*vipPool) *Failure {
 			text += fmt.Sprintf(", %d of them freed and kept for their namespaces for %d s", kept,
 				p.reuseDelay())
 		}
+		if listed := a.countListed(p, want.Family); listed > 0 {
+			text += fmt.Sprintf(", and %d in spec.externalIPs of Services", listed)
+		}
 		counts = append(counts, text)
 	}
 	return &Failure{want.Family, ResultExhausted, fmt.Sprintf("no %s address is free (%s); "+

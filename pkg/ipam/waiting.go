@@ -139,11 +139,11 @@ func (a *Allocator) keyFor(r *Request, want *AddressRequest) requestKey {
 
 // knownFailures returns the failures of a request if requests with the same keys just failed. A
 // request always needs its own attempt if it shares an address or is too large for a pool, because
-// the ports decide.
+// the ports decide. So does a Service that may get an address from its own externalIPs.
 func (a *Allocator) knownFailures(
 	r *Request, failed map[requestKey]Failure,
 ) (failures []Failure, known bool) {
-	if r.shareKey() != "" || a.exceedsAny(r) {
+	if r.shareKey() != "" || a.exceedsAny(r) || len(a.external.byService[r.Requester]) > 0 {
 		return nil, false
 	}
 	for i := range r.Addresses {

@@ -1,0 +1,70 @@
+package controller
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/ipam"
+	"github.com/fairlead/fairlead/pkg/source"
+)
+
+// externalIPs returns the addresses in spec.externalIPs of a Service.
+func externalIPs(svc *corev1.Service) (addrs []netip.Addr) {
+	for _, text := range svc.Spec.ExternalIPs[:min(len(svc.Spec.ExternalIPs), ipam.MaxExternal)] {
+		if addr, err := netip.ParseAddr(text); err == nil && !slices.Contains(addrs, addr.Unmap()) {
+			addrs = append(addrs, addr.Unmap())
+		}
+	}
+	return addrs
+}
+
+// externalNotices tells a Service how to ask for the first address of a pool in its spec.externalIPs. Nothing is amiss
+// if the Service has the address, or if a ConfigMap opens its ports for kube-proxy.
+func (c *Controller) externalNotices(svc *corev1.Service, own []*v1alpha1.VIP) []string {
+	for _, addr := range externalIPs(svc) {
+		pool := c.allocator.PoolFor(svc.Namespace, addr)
+		has := slices.ContainsFunc(own, func(vip *v1alpha1.VIP) bool { return vip.Name == source.VIPName(addr) })
+		vip, exists := c.vip(source.VIPName(addr))
+		open := exists && slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts })
+		if pool == "" || has || open {
+			continue
+		}
+		remedy := fmt.Sprintf("set annotation %s: %s", source.AnnotationAddresses, addr)
+		if !c.config.Rules.Ours(svc) {
+			remedy += " on a Service of type LoadBalancer that Fairlead serves"
+		}
+		return []string{fmt.Sprintf("Fairlead does not announce spec.externalIPs: to get %s from VIPPool %q, %s, and "+
+			"remove the address from spec.externalIPs", addr, pool, remedy)}
+	}
+	return nil
+}
+
+// warnOfExternalIPs makes an event for a Service that Fairlead does not serve, and that so has no condition. The
+// Service is nil after its deletion.
+func (c *Controller) warnOfExternalIPs(key types.NamespacedName, svc *corev1.Service) {
+	var notices []string
+	if svc != nil {
+		notices = c.externalNotices(svc, nil)
+	}
+	if len(notices) == 0 {
+		c.warned.Delete(key)
+		return
+	}
+	if last, _ := c.warned.Swap(key, notices[0]); last != notices[0] {
+		c.config.Recorder.Event(svc, corev1.EventTypeWarning, ReasonExternalIP, notices[0])
+	}
+}
+
+// enqueueExternal queues the Services with externalIPs after pools changed.
+func (c *Controller) enqueueExternal() {
+	for _, object := range c.serviceIndex.List() {
+		if svc, ok := object.(*corev1.Service); ok && len(svc.Spec.ExternalIPs) > 0 {
+			c.serviceQueue.Add(keyOf(svc))
+		}
+	}
+}
