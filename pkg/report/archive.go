@@ -14,7 +14,6 @@ import (
 	"sync"
 	"time"
 
-	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/yaml"
 
@@ -45,7 +44,7 @@ type Archive struct {
 	zipper   *gzip.Writer
 	files    *tar.Writer
 	now      time.Time
-	secrets  secrets
+	secrets  *secrets
 	contents Contents
 	err      error // the first of writing
 }
@@ -53,25 +52,20 @@ type Archive struct {
 // New begins an archive.
 func New(w io.Writer, now time.Time) *Archive {
 	zipper := gzip.NewWriter(w)
-	return &Archive{zipper: zipper, files: tar.NewWriter(zipper), now: now, secrets: secrets{}}
+	return &Archive{zipper: zipper, files: tar.NewWriter(zipper), now: now, secrets: newSecrets()}
 }
 
-// AddList adds a list of objects as objects/RESOURCE.yaml. Later files lack the passwords of these objects,
-// so add objects before events and logs.
+// AddList adds a list of objects as objects/RESOURCE.yaml. Later files lack the passwords of these objects and
+// keep their names, so add objects before events and logs.
 func (a *Archive) AddList(resource string, list runtime.Object) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var documents []string
-	err := meta.EachListItem(list, func(item runtime.Object) error {
-		object, err := runtime.DefaultUnstructuredConverter.ToUnstructured(item)
-		if err != nil {
-			return err
-		}
-		a.secrets.removeFields(object)
-		text, err := yaml.Marshal(a.secrets.hideAll(object))
-		documents = append(documents, string(text))
-		return err
-	})
+	objects, err := a.secrets.clean(list)
+	for _, object := range objects {
+		text, errText := yaml.Marshal(object.Object)
+		documents, err = append(documents, string(text)), errors.Join(err, errText)
+	}
 	if err != nil {
 		a.lacks(resource, err)
 		return
@@ -83,7 +77,7 @@ func (a *Archive) AddList(resource string, list runtime.Object) {
 func (a *Archive) AddText(name, text string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.add(name, a.secrets.hide(text))
+	a.add(name, a.secrets.hide(text, ""))
 }
 
 // Lacks notes that something could not be read.
@@ -94,7 +88,7 @@ func (a *Archive) Lacks(what string, err error) {
 }
 
 func (a *Archive) lacks(what string, err error) {
-	a.contents.Unread = append(a.contents.Unread, printable.Line(a.secrets.hide(what+": "+err.Error())))
+	a.contents.Unread = append(a.contents.Unread, printable.Line(a.secrets.hide(what+": "+err.Error(), "")))
 }
 
 func (a *Archive) add(name, text string) {

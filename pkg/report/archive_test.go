@@ -6,6 +6,8 @@ import (
 	"compress/gzip"
 	"errors"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -74,15 +76,11 @@ kept-words follow. Secret fairlead-bgp has no key kept-peer
 `
 
 func TestArchivesHaveNoPasswords(t *testing.T) {
-	var list corev1.PodList
-	if err := yaml.UnmarshalStrict([]byte(pods), &list); err != nil {
-		t.Fatal(err)
-	}
 	pools := &v1alpha1.VIPPoolList{Items: []v1alpha1.VIPPool{{Spec: v1alpha1.VIPPoolSpec{HealthCheck: &v1alpha1.HealthCheck{
 		Payload: []byte("\x86\xe9\xed\x7a\xbd\xf4"), BodyContains: "hunter31", Host: "kept-name", // hunter30 in base64
 	}}}}}
 	files := written(t, func(a *Archive) {
-		a.AddList("pods", &list)
+		a.AddList("pods", parsed[corev1.PodList](t, pods))
 		a.AddList("vippools", pools)
 		a.AddText("log", log)
 		a.Lacks("kept-thing", errors.New("https://me:hunter40@kept-server is down"))
@@ -104,5 +102,66 @@ func TestFilesOfNodesCannotHarmTheReader(t *testing.T) {
 	files := written(t, func(a *Archive) { a.AddText("../../outside", "\x1b[2J") })
 	if got := files["fairlead-report/outside"]; got != `\u001b[2J` || len(files) != 1 {
 		t.Errorf("the archive has %q", files)
+	}
+}
+
+func parsed[T any](t *testing.T, text string) *T {
+	t.Helper()
+	var list T
+	if err := yaml.UnmarshalStrict([]byte(text), &list); err != nil {
+		t.Fatal(err)
+	}
+	return &list
+}
+
+func TestNoValueTakesNamesOrAddressesOutOfAnArchive(t *testing.T) {
+	const log = "Announced shop/ingress-nginx at 192.0.2.10:80 and 2001:db8::10 by worker-1.\n" +
+		"shop/token-service: no backend\n"
+	files := written(t, func(a *Archive) {
+		a.AddList("pods", parsed[corev1.PodList](t,
+			`{items: [{metadata: {annotations: {a/secret: worker, b/key: "192.0.", c/key: "2001:db8:", d/key: shop/ingress-nginx}}}]}`))
+		a.AddList("nodes", parsed[corev1.NodeList](t, `items: [{metadata: {name: worker-1}}]`))
+		a.AddList("services", parsed[corev1.ServiceList](t, `items:
+- metadata: {namespace: shop, name: a, annotations: {a/tls-secret: ingress-nginx, b/key: Announced, c/key: "192.0.2"}}
+- metadata: {namespace: shop, name: token-service, annotations: {fairlead.dev/share-key: kept-key}}
+- metadata: {namespace: shop, name: ingress-nginx}
+  spec: {clusterIP: 192.0.2.1}`))
+		a.AddText("log", "-----BEGIN PRIVATE KEY-----\"\n"+log)
+	})
+	if got := files["fairlead-report/log"]; got != "REMOVED\"\n"+log {
+		t.Errorf("the log is\n%s", got)
+	}
+	for _, kept := range []string{"name: ingress-nginx\n", "clusterIP: 192.0.2.1\n", "kept-key"} {
+		if got := files["fairlead-report/objects/services.yaml"]; !strings.Contains(got, kept) {
+			t.Errorf("%q is missing in\n%s", kept, got)
+		}
+	}
+}
+
+func TestKeysOfMapsTellOfPasswords(t *testing.T) {
+	files := written(t, func(a *Archive) {
+		a.AddList("services", parsed[corev1.ServiceList](t, `items:
+- metadata:
+    namespace: shop
+    labels: {api-token: hunter01, images: kept-label}
+    annotations: {kube-vip.io/password: hunter02, example.com/key: hunter03, metallb.io/a: "{'pwd': 'hunter04'}, pass = hunter05"}
+  spec: {selector: {secret: hunter06}}`))
+		a.AddList("configmaps", parsed[corev1.ConfigMapList](t, `items:
+- data: {password: hunter07, tls.key: hunter08, token-service: "2001:db8::1=shop/kept-mapping", 192.0.2.1: shop/kept-service}
+  binaryData: {a: hunter09}`))
+		a.AddList("pods", parsed[corev1.PodList](t, `items:
+- spec:
+    tolerations: [{key: kept-taint}]
+    volumes: [{name: a, csi: {driver: b, volumeAttributes: {accountKey: hunter10}}}, {name: b, secret: {secretName: kept-volume}}]`))
+		a.AddList("events", parsed[corev1.EventList](t, `items: [{metadata: {namespace: shop}, message: kept-event with hunter03}]`))
+	})
+	all := strings.Join(slices.Collect(maps.Values(files)), "")
+	if strings.Contains(all, "hunter") {
+		t.Errorf("the archive has a password:\n%s", all)
+	}
+	for _, kept := range strings.Fields("label mapping service taint volume event") {
+		if !strings.Contains(all, "kept-"+kept) {
+			t.Errorf("kept-%s is missing in\n%s", kept, all)
+		}
 	}
 }
