@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"time"
 
@@ -18,8 +19,10 @@ const (
 	RosterName = "roster"
 	// annotationRoster names the speakers that take part in the election.
 	annotationRoster = v1alpha1.GroupName + "/roster"
-	// rosterBytes limits a roster, which goes to every node. A cluster that needs more has none.
+	// A roster goes to every node, so above rosterBytes it leaves out the members that matter least. A cluster that
+	// needs more than rosterLimit even then has no roster: Kubernetes allows 256 KiB for all annotations.
 	rosterBytes = 64 << 10
+	rosterLimit = 255 << 10
 	// rosterRetry is the pause after a write of the roster has failed.
 	rosterRetry = 5 * time.Second
 )
@@ -27,7 +30,8 @@ const (
 // Roster says which speakers shall take part in the election. The others rest: see rest.go. Without a
 // roster all speakers take part. No right to a VIP depends on the roster, so speakers may see different ones.
 type Roster struct {
-	// Members are the nodes that are called or absent, or whose speakers live and do not rest.
+	// Members are the nodes that are called or absent, or whose speakers live and do not rest. A large
+	// roster may lack the latter.
 	Members map[string]Member `json:"members"`
 	// Withheld names the VIPs with the address of another machine. A resting speaker cannot find them.
 	Withheld []string `json:"withheld,omitempty"`
@@ -57,13 +61,28 @@ func ReadRoster(lease *coordinationv1.Lease) *Roster {
 	return &roster
 }
 
-// encode returns "" for no roster.
+// encode returns "" for no roster. A speaker that is not called rests soon, and matters to resting speakers only as
+// a sender of tunnels. So after an upgrade, when all speakers live, a large cluster does without these members.
 func (r *Roster) encode() string {
-	text, err := json.Marshal(r)
-	if r == nil || err != nil || len(text) > rosterBytes {
+	if r == nil {
 		return ""
 	}
-	return string(text)
+	for _, step := range []struct {
+		omits func(Member) bool
+		limit int
+	}{
+		{func(Member) bool { return false }, rosterBytes},
+		{func(m Member) bool { return !m.Called && !m.Absent && len(m.Addresses) == 0 }, rosterLimit},
+		{func(m Member) bool { return !m.Called && !m.Absent }, rosterLimit},
+	} {
+		short := Roster{Members: maps.Clone(r.Members), Withheld: r.Withheld}
+		maps.DeleteFunc(short.Members, func(_ string, m Member) bool { return step.omits(m) })
+		text, err := json.Marshal(short)
+		if err == nil && len(text) <= step.limit {
+			return string(text)
+		}
+	}
+	return ""
 }
 
 // rosterState is the roster as the speaker knows it, and as the speaker wants it.

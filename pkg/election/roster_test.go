@@ -1,0 +1,48 @@
+package election
+
+import (
+	"fmt"
+	"net/netip"
+	"testing"
+
+	"k8s.io/apimachinery/pkg/api/validation"
+)
+
+// TestALargeClusterHasARoster looks at the moment after an upgrade, when all speakers live.
+func TestALargeClusterHasARoster(t *testing.T) {
+	for name, test := range map[string]struct{ nodes, called, senders, want int }{
+		"a small cluster names all":           {100, 16, 0, 100},
+		"a large one names those that matter": {5000, 16, 100, 117},
+		"many nodes are called":               {5000, 2500, 0, 2501},
+		"all nodes have further addresses":    {5000, 16, 4000, 17},
+		"too many nodes are called":           {5000, 4500, 0, 0},
+	} {
+		wanted := &Roster{Members: map[string]Member{}}
+		for i := range test.nodes {
+			member := Member{Lives: true, Tries: true, Called: i < test.called, Absent: i == test.called}
+			if i > test.called && i <= test.called+test.senders {
+				member.Addresses = []netip.Addr{netip.MustParseAddr("2001:db8::1")}
+			}
+			wanted.Members[fmt.Sprintf("%040d", i)] = member
+		}
+		lease := changed(nil)
+		setKind(lease, RosterName)
+		lease.Annotations[annotationRoster] = wanted.encode()
+		lease.Annotations[annotationAuthor] = fmt.Sprintf("%0253d/%064d", 0, 0)
+		if err := validation.ValidateAnnotationsSize(lease.Annotations); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+		read := ReadRoster(lease)
+		if read == nil {
+			read = &Roster{}
+		}
+		if len(read.Members) != test.want || len(wanted.Members) != test.nodes {
+			t.Errorf("%s: %d members of %d, want %d", name, len(read.Members), len(wanted.Members), test.want)
+		}
+		for node, member := range wanted.Members {
+			if test.want > 0 && read.Calls(node) != member.Called {
+				t.Fatalf("%s: the roster changes the call of node %s", name, node)
+			}
+		}
+	}
+}
