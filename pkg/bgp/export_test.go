@@ -91,6 +91,31 @@ func TestASessionHasItsSourceAndNoRestart(t *testing.T) {
 	}
 }
 
+func TestASessionTellsOfARouterWithoutGracefulRestart(t *testing.T) {
+	for _, offers := range []bool{true, false} {
+		r := newRouter(t, 64513, func(p *api.Peer) { p.GracefulRestart.Enabled = offers })
+		s := newTestSpeaker(t)
+		must(t, s.Set(testNode, []Peer{r.peer()}, nil))
+		eventually(t, func() error {
+			if got := s.Sessions()[0]; got.Problem != "" || got.NoRestart == offers {
+				return fmt.Errorf("the router offers graceful restart: %t; session %+v", offers, got)
+			}
+			return nil
+		})
+	}
+}
+
+func TestASessionTellsOfARouterWithoutExtendedNextHops(t *testing.T) {
+	for _, takes := range []bool{true, false} {
+		s := session{offers: offers{ipv4: true, mixedHops: takes}}
+		s.Router = netip.MustParseAddr("fe80::1%eth0")
+		s.observe(&facts{export: export{hop4: testNode.hop(s.Router, true)}}, time.Now())
+		if s.NoIPv4 == takes || s.NoExtendedHop == takes {
+			t.Errorf("the router takes IPv6 next hops: %t; session %+v", takes, s.Session)
+		}
+	}
+}
+
 func TestAHurriedSpeakerLeavesItsRoutesForTheHoldTime(t *testing.T) {
 	t.Parallel()
 	r, s := newRouter(t, 64513, nil), newTestSpeaker(t)

@@ -68,15 +68,17 @@ func (s *session) observe(f *facts, now time.Time) {
 		}
 		return
 	}
+	extended := f.export.hop4.IsUnspecified() && s.Router.Is6()
 	carries := func(is4 bool) bool {
 		hop := f.export.hop(is4)
-		if is4 && hop.IsUnspecified() && s.Router.Is6() {
+		if is4 && extended {
 			return s.offers.ipv4 && s.offers.mixedHops
 		}
 		return hop.IsValid() && (is4 && s.offers.ipv4 || !is4 && s.offers.ipv6)
 	}
 	s.NoIPv4, s.NoIPv6 = !carries(true), !carries(false)
 	s.NoHop = s.NoIPv4 && s.offers.ipv4 || s.NoIPv6 && s.offers.ipv6
+	s.NoExtendedHop = extended && s.offers.ipv4 && !s.offers.mixedHops
 	for _, is4 := range families {
 		s.Pending = s.Pending || carries(is4) && f.sent[is4] < f.wanted[is4]
 	}

@@ -31,6 +31,11 @@ type Session struct {
 	// NoIPv4 and NoIPv6 say that the router gets no routes of the family in an established session.
 	// NoHop says that it would take them, and that the node has no next hop for it.
 	NoIPv4, NoIPv6, NoHop bool
+	// NoExtendedHop says that the next hop for IPv4 is an IPv6 address, and that the router does not take such
+	// next hops (RFC 8950).
+	NoExtendedHop bool
+	// NoRestart says that the node asks for graceful restart, and that the router does not offer it.
+	NoRestart bool
 	// Sent counts the routes that the node has sent, and Wanted those that are meant for the router.
 	// Pending says that routes are missing which the session could carry.
 	Sent, Wanted int
@@ -130,6 +135,7 @@ func (s *sessions) changed(peer apiutil.Peer, at time.Time) {
 		known.id, known.Local = state.RouterID, peer.Transport.LocalAddress.Unmap().WithZone("")
 		known.offers, known.Pending = offersOf(state), true // until the next look
 		known.NoIPv4, known.NoIPv6 = !known.offers.ipv4, !known.offers.ipv6
+		known.NoRestart = !known.offers.restart && !known.peer.NoRestart
 		s.klog.Info("The BGP session is established", "router", known.Router, "asn", state.PeerASN)
 	case state.AdminState == api.PeerState_ADMIN_STATE_PFX_CT:
 		known.Problem = fmt.Sprintf("the router sends more than %d routes: let it send none to "+

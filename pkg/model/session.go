@@ -23,6 +23,10 @@ type Session struct {
 	NoIPv6 bool `json:"noIPv6,omitempty"`
 	// NoHop says that the router would take these routes, and that the node has no next hop for it.
 	NoHop bool `json:"noHop,omitempty"`
+	// NoExtendedHop says that the router would get IPv4 routes if it took an IPv6 next hop for them (RFC 8950).
+	NoExtendedHop bool `json:"noExtendedHop,omitempty"`
+	// NoRestart says that the node asks for graceful restart, and that the router does not offer it.
+	NoRestart bool `json:"noRestart,omitempty"`
 	// Sent counts the routes that the node has sent, and Wanted those that are meant for the router.
 	// Older speakers do not count. Pending says that routes are missing which the session could carry.
 	Sent    int  `json:"sent,omitempty"`

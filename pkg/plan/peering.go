@@ -142,6 +142,9 @@ func RoutersFor(
 		case session.Problem != "":
 		case vip.Is4() && !session.NoIPv4 || vip.Is6() && !session.NoIPv6:
 			reasons = append(reasons, ReasonPending)
+		case vip.Is4() && session.NoExtendedHop:
+			reasons = append(reasons, fmt.Sprintf("router %s takes no IPv6 next hop for IPv4 routes (RFC 8950): allow it "+
+				"there (FRR: capability extended-nexthop), or add IPv4 addresses to the link", session.Router))
 		case session.NoHop:
 			reasons = append(reasons, fmt.Sprintf("the node has no address of the VIP's family for router %s: "+
 				"add one to the interface that leads there", session.Router))

@@ -28,15 +28,34 @@ func (r *routing) depart(ctx context.Context) {
 	}
 	switch logger := klog.FromContext(ctx); cause {
 	case model.StopReplaced:
+		r.leaveRoutersWithoutRestart(ctx)
 	case model.StopShutdown:
 		logger.Info("Withdrawing all BGP routes, because the pod is not replaced: the node shuts down")
 		r.withdraw(ctx)
 	case model.StopUnknown:
 		logger.Info("Preparing the BGP routes for a new speaker and for a reboot")
+		r.leaveRoutersWithoutRestart(ctx)
 		if err := r.stepBack(ctx); err != nil {
 			logger.Error(err, "Routers may send packets to this node after a reboot", "for", bgp.RestartTime)
 		}
 	}
+}
+
+// leaveRoutersWithoutRestart withdraws the routes from the routers that forget them when the session ends. So these
+// routers change to other nodes by an ordinary update. A route that no other node announces stays to the end.
+func (r *routing) leaveRoutersWithoutRestart(ctx context.Context) {
+	for _, session := range r.bgp.Router.Sessions() {
+		off := slices.ContainsFunc(r.peers, func(p bgp.Peer) bool { return p.Router == session.Router && p.NoRestart })
+		if session.Problem == "" && (session.NoRestart || off) {
+			r.left = append(r.left, session.Router)
+		}
+	}
+	if len(r.left) == 0 || r.anyRoute(func(v *row) bool { return !v.route.alone }) == nil {
+		return
+	}
+	klog.FromContext(ctx).Info("Withdrawing BGP routes from routers without graceful restart", "routers", r.left)
+	r.announce(ctx, r.worse)
+	time.Sleep(afterglow) // until the routers use other nodes
 }
 
 // stepBack does what suits both a new speaker and a reboot: routers shall keep the routes no longer than

@@ -20,7 +20,7 @@ import (
 func (r *routing) compose(worse int) (routes []bgp.Route) {
 	aggregates := map[netip.Prefix]bgp.Route{}
 	for v := range r.routes() {
-		only, some := r.routersOf(v.vip)
+		only, some := r.routersOf(v)
 		if !some || v.route.idle || !v.routed {
 			continue
 		}
@@ -63,13 +63,17 @@ func merge(whole, part bgp.Route) bgp.Route {
 }
 
 // routersOf returns bgp.Route.Only for a VIP, and false if the node has none of its routers.
-func (r *routing) routersOf(vip *v1alpha1.VIP) (only string, some bool) {
-	if len(vip.Spec.BGPPeers) == 0 {
+func (r *routing) routersOf(v *row) (only string, some bool) {
+	named, left := v.vip.Spec.BGPPeers, r.left
+	if v.route.alone {
+		left = nil
+	}
+	if len(named)+len(left) == 0 {
 		return "", true
 	}
 	var routers []string
 	for _, peer := range r.peers {
-		if slices.Contains(vip.Spec.BGPPeers, r.names[peer.Router]) {
+		if (len(named) == 0 || slices.Contains(named, r.names[peer.Router])) && !slices.Contains(left, peer.Router) {
 			routers = append(routers, peer.Router.String())
 		}
 	}

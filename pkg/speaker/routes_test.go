@@ -98,6 +98,33 @@ func TestAStoppingSpeakerPreparesItsRoutes(t *testing.T) {
 	}
 }
 
+func TestAStoppingSpeakerLeavesRoutersWithoutGracefulRestart(t *testing.T) {
+	for name, test := range map[string]struct {
+		off, alone bool
+		want       string
+	}{
+		"one router lacks it":          {false, false, ".1/0 rank 0 10.87.254.2"},
+		"the other BGPPeer has it off": {true, false, ""},
+		"no other node has the route":  {true, true, ".1/0 rank 0"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			second := bgpPeer("b")
+			second.Spec.GracefulRestart = new(!test.off)
+			r, router, _ := testRouting(bgpPeer("a", "10.87.254.1"), second)
+			router.sessions = []bgp.Session{{Router: router1, NoRestart: true}, {Router: router2}}
+			r.bgp.WhyStopped = func(context.Context) model.Stop { return model.StopReplaced }
+			announceAll(t, r, edgeVIP(1))
+			for v := range r.routes() {
+				v.route.alone = test.alone
+			}
+			r.depart(t.Context())
+			if router.String() != test.want {
+				t.Errorf("%s: routes %q, want %q", name, router, test.want)
+			}
+		})
+	}
+}
+
 func TestASessionComesFromTheSourceOfItsBGPPeer(t *testing.T) {
 	for _, test := range []struct{ router, address, link, want string }{
 		{"10.87.254.1", "10.87.0.1", "", "10.87.0.1 near"},

@@ -94,6 +94,7 @@ type routing struct {
 	peers     []bgp.Peer
 	names     map[netip.Addr]string // BGPPeer of each router
 	faults    []model.Session       // sessions that cannot be opened
+	left      []netip.Addr          // routers from which a stopping speaker has withdrawn
 
 	told       map[netip.Addr]bgp.Session // sessions at the last event
 	report     *peerReports

@@ -57,7 +57,7 @@ func (r *routing) sessions() []model.Session {
 				Peer: name, Router: s.Router, Local: s.Local, Since: s.Since.UTC().Truncate(time.Second),
 				Problem: s.Problem, NoIPv4: s.NoIPv4, NoIPv6: s.NoIPv6, NoHop: s.NoHop,
 				Sent: s.Sent, Wanted: s.Wanted, Pending: s.Pending, BFDUp: s.BFDUp, BFDProblem: s.BFDProblem,
-				Unused: r.acceptance.unused(s.Router),
+				NoExtendedHop: s.NoExtendedHop, NoRestart: s.NoRestart, Unused: r.acceptance.unused(s.Router),
 			})
 		}
 	}

@@ -36,6 +36,9 @@ func TestOnlyAnnouncedRoutesAreListed(t *testing.T) {
 		}, "n2 n3 n4", "is announced: 3 nodes"},
 		"the router lacks the family": {func(_ *v1alpha1.VIP, n2 *election.Info) { n2.Sessions[0].NoIPv4 = true },
 			"n3 n4", "n2: router 192.0.2.1 takes no routes of the VIP's family"},
+		"the router takes no IPv6 next hop": {func(_ *v1alpha1.VIP, n2 *election.Info) {
+			n2.Sessions[0].NoIPv4, n2.Sessions[0].NoHop, n2.Sessions[0].NoExtendedHop = true, true, true
+		}, "n3 n4", "FRR: capability extended-nexthop"},
 		"the routes are not sent yet": {func(_ *v1alpha1.VIP, n2 *election.Info) { n2.Sessions[0].Pending = true },
 			"n3 n4", "n2: the node has not sent its routes yet"},
 		"the pool is for another router": {func(vip *v1alpha1.VIP, n2 *election.Info) {

@@ -26,6 +26,10 @@ func (c *Cluster) sessions(p *Part, in *Installation) {
 			if problem != "" {
 				p.Problems.add(node, fmt.Sprintf("BGPPeer %s: %s", session.Peer, problem))
 			}
+			if session.Problem == "" && session.NoRestart {
+				p.Notes.add(node, fmt.Sprintf("BGPPeer %s: router %s has graceful restart off, so each restart of the speaker "+
+					"takes the node's routes away: switch it on there, or set spec.gracefulRestart to false", session.Peer, session.Router))
+			}
 			if unused := session.Unused; len(unused) > 0 {
 				p.Problems.add("", plan.DescribeUnused(session.Router, unused[0].String()))
 			}

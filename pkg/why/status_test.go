@@ -143,6 +143,11 @@ var statusCases = map[string]struct {
 			i.Sessions = []model.Session{{Peer: "fabric", Router: netip.MustParseAddr("192.0.2.1"), Problem: "refused"}}
 		}, "n1", "n3")
 	}, "BGP sessions", "n1, n3: BGPPeer fabric: no session with 192.0.2.1: refused"},
+	"a router has no graceful restart": {func(f *Facts, _ *Installation) {
+		f.tell(func(i *election.Info) {
+			i.Sessions = []model.Session{{Peer: "fabric", Router: netip.MustParseAddr("192.0.2.1"), NoRestart: true}}
+		}, "n1", "n3")
+	}, "", "n1, n3: BGPPeer fabric: router 192.0.2.1 has graceful restart off"},
 	"a BGPPeer is new": {func(_ *Facts, in *Installation) { in.Peers = []v1alpha1.BGPPeer{{}} },
 		"BGP sessions", "no speaker has tried a session yet"},
 	"a node is dead, and its heartbeat not late yet": {func(f *Facts, _ *Installation) {
