@@ -21,20 +21,21 @@ import (
 
 const routerLong = `Prints the configuration that a router needs for the sessions with the nodes: a
 neighbour for each node, the addresses that the nodes may announce, and multipath. The
-format is that of FRR. Cisco, Arista and other routers have almost the same commands.
+format is that of FRR, or of BIRD 2. Other routers need the same settings, and graceful
+restart, which many of them have off.
 
 The router sends no routes to the nodes, and accepts only addresses of the pools that it
 shall learn. So run the command again after you changed these pools or the nodes, and give
 the result to the router again. Sessions and routes that stay are not interrupted.`
 
 const routerExample = `  kubectl fairlead router-config --asn 64513
-  kubectl fairlead router-config rack-a
+  kubectl fairlead router-config rack-a --format bird
   ssh router vtysh -c "'show running-config'" | kubectl fairlead router-config rack-a --running -`
 
 // routerOptions are the argument and the flags of router-config.
 type routerOptions struct {
-	peer, router, link, running string
-	asn                         uint32
+	peer, router, link, running, format string
+	asn                                 uint32
 }
 
 func routerCommand(conn *connection) *cobra.Command {
@@ -46,6 +47,9 @@ func routerCommand(conn *connection) *cobra.Command {
 		Example: routerExample,
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := o.validate(); err != nil {
+				return err
+			}
 			if err := conn.connect(); err != nil {
 				return err
 			}
@@ -56,6 +60,7 @@ func routerCommand(conn *connection) *cobra.Command {
 	flags := cmd.Flags()
 	conn.addFlags(flags)
 	flags.Uint32Var(&o.asn, "asn", 0, "AS number of the router; if 0, spec.asn of the BGPPeer is used")
+	flags.StringVar(&o.format, "format", formatFRR, "frr, or bird for BIRD 2")
 	flags.StringVar(&o.router, "router", "", "address of the router, if the nodes reach their routers in "+
 		"different ways; if empty, the result is for all routers")
 	flags.StringVar(&o.link, "interface", "", "interface of the router that leads to the nodes, for "+
@@ -63,6 +68,22 @@ func routerCommand(conn *connection) *cobra.Command {
 	flags.StringVar(&o.running, "running", "", "file with the router's present configuration, or - for "+
 		"standard input; the result then removes the nodes and prefix lists that are gone")
 	return cmd
+}
+
+// The values of --format.
+const (
+	formatFRR  = "frr"
+	formatBIRD = "bird"
+)
+
+func (o routerOptions) validate() error {
+	switch {
+	case o.format != formatFRR && o.format != formatBIRD:
+		return fmt.Errorf("--format %q is not known: write %s or %s", o.format, formatFRR, formatBIRD)
+	case o.format == formatBIRD && o.running != "":
+		return errors.New("--running is only for FRR: leave it out, and replace BIRD's whole file by the result")
+	}
+	return nil
 }
 
 func (o routerOptions) print(cmd *cobra.Command, conn *connection) error {
@@ -83,16 +104,20 @@ func (o routerOptions) print(cmd *cobra.Command, conn *connection) error {
 	}
 	doubts, paths, mixed := facts.Unread, 0, false
 	for _, config := range configs {
-		doubts, paths = append(doubts, config.doubts()...), paths+len(config.neighbours)
+		doubts, paths = append(doubts, config.doubts(o.format)...), paths+len(config.neighbours)
 		mixed = mixed || config.peer.Spec.LocalASN != configs[0].peer.Spec.LocalASN
 	}
 	if running != "" && len(doubts) > 0 { // a neighbour that works might be among the removed ones
 		running, doubts = "", append(doubts, "--running: until then the result removes nothing")
 	}
-	fmt.Fprint(cmd.OutOrStdout(), frrHead)
+	head, format := frrHead, routerConfig.frr
+	if o.format == formatBIRD {
+		head, format = birdHead(paths), routerConfig.bird
+	}
+	fmt.Fprint(cmd.OutOrStdout(), head)
 	for _, config := range configs {
 		config.paths, config.mixed, config.running = paths, mixed, running
-		fmt.Fprint(cmd.OutOrStdout(), config)
+		fmt.Fprint(cmd.OutOrStdout(), format(config))
 	}
 	for _, doubt := range doubts {
 		fmt.Fprintln(cmd.ErrOrStderr(), printable.Line(doubt))
@@ -127,7 +152,7 @@ func readRunning(name string, in io.Reader) (string, error) {
 }
 
 // configs returns a configuration for each BGPPeer that the options select.
-func (o routerOptions) configs(ctx context.Context, conn *connection, facts why.Facts) (out []frr, err error) {
+func (o routerOptions) configs(ctx context.Context, conn *connection, facts why.Facts) (out []routerConfig, err error) {
 	router, err := netip.ParseAddr(o.router)
 	if err != nil && o.router != "" {
 		return nil, fmt.Errorf("--router %q is not an IP address: write the address of the router", o.router)
@@ -142,7 +167,7 @@ func (o routerOptions) configs(ctx context.Context, conn *connection, facts why.
 			"bgppeers.fairlead.dev", o.peer)
 	}
 	for i := range peers {
-		config := frr{peer: &peers[i], asn: o.asn, pools: pools, link: o.link}
+		config := routerConfig{peer: &peers[i], asn: o.asn, pools: pools, link: o.link}
 		if config.neighbours, err = neighboursOf(config.peer, facts, router); err != nil {
 			return nil, err
 		}
@@ -182,7 +207,7 @@ func readRouting(ctx context.Context, conn *connection) ([]v1alpha1.BGPPeer, []v
 }
 
 // doubts says why the configuration may not work. Each kind names its first node.
-func (f frr) doubts() (out []string) {
+func (f routerConfig) doubts(format string) (out []string) {
 	far := map[netip.Addr]bool{}
 	for _, kind := range []struct {
 		applies func(neighbour) bool
@@ -190,13 +215,15 @@ func (f frr) doubts() (out []string) {
 	}{
 		{func(n neighbour) bool { return !n.addr.IsValid() }, "has not told from which address its sessions " +
 			"come: look at kubectl get bgppeers.fairlead.dev, and run the command again"},
-		{func(n neighbour) bool { return n.addr.Is6() && n.addr.IsLinkLocalUnicast() && f.link == "" },
+		{func(n neighbour) bool { return n.isLinkLocal() && f.link == "" },
 			"has a link-local address: name the router's interface to the nodes with --interface"},
 		{func(n neighbour) bool {
 			before, seen := far[n.addr]
 			far[n.addr] = n.far
 			return seen && before != n.far && f.peer.Spec.BFD
 		}, "is on a link of only some routers, and BFD differs for them: choose a router with --router"},
+		{func(n neighbour) bool { return format == formatBIRD && f.peer.Spec.BFD && n.far && !n.router.IsValid() },
+			"has several routers that are hops away, and BIRD needs its own address for BFD: choose a router with --router"},
 	} {
 		if i := slices.IndexFunc(f.neighbours, kind.applies); i >= 0 {
 			out = append(out, fmt.Sprintf("BGPPeer %s: node %s %s", f.peer.Name, f.neighbours[i].node, kind.text))

@@ -19,9 +19,8 @@ const frrHead = `! A Linux router sends all connections of a client to one node.
 // leastPaths is the most paths that every build of FRR accepts.
 const leastPaths = 16
 
-// frr is the configuration of a router for one BGPPeer. Every line may be given to a router again, and
-// then changes nothing.
-type frr struct {
+// routerConfig is the configuration of a router for one BGPPeer.
+type routerConfig struct {
 	peer       *v1alpha1.BGPPeer
 	asn        uint32
 	pools      []v1alpha1.VIPPool
@@ -37,7 +36,15 @@ type frr struct {
 
 func groupOf(peer *v1alpha1.BGPPeer) string { return "fairlead-" + peer.Name }
 
-func (f frr) String() string {
+// hasLinkLocal reports whether a neighbour may lack an IPv4 address on its link. The next hop of its IPv4 routes is
+// then an IPv6 address (RFC 8950).
+func (f routerConfig) hasLinkLocal() bool {
+	return slices.ContainsFunc(f.neighbours, neighbour.isLinkLocal)
+}
+
+// frr returns the configuration in the format of FRR. Every line may be given to a router again, and then changes
+// nothing.
+func (f routerConfig) frr() string {
 	var b strings.Builder
 	group := groupOf(f.peer)
 	list, lists := prefixLists(f.peer, f.pools)
@@ -66,7 +73,7 @@ func (f frr) String() string {
 }
 
 // sessions returns the lines of the group and its neighbours.
-func (f frr) sessions() string {
+func (f routerConfig) sessions() string {
 	var b strings.Builder
 	group, spec := groupOf(f.peer), f.peer.Spec
 	line := func(format string, args ...any) { fmt.Fprintf(&b, " neighbor "+format+"\n", args...) }
@@ -76,6 +83,9 @@ func (f frr) sessions() string {
 	line("%s timers %d %d", group, max(hold/3, 1), hold)
 	if spec.BFD {
 		line("%s bfd", group)
+	}
+	if f.hasLinkLocal() {
+		line("%s capability extended-nexthop", group)
 	}
 	fmt.Fprintf(&b, " ! If Secret %s has a password for the BGPPeer:\n", kube.BGPSecret)
 	fmt.Fprintf(&b, " ! neighbor %s password PASSWORD\n", group)
@@ -89,7 +99,7 @@ func (f frr) sessions() string {
 		if n.far && f.asn != uint32(spec.LocalASN) {
 			line("%s ebgp-multihop", n.addr)
 		}
-		if n.addr.Is6() && n.addr.IsLinkLocalUnicast() && f.link != "" {
+		if n.isLinkLocal() && f.link != "" {
 			line("%s interface %s", n.addr, f.link)
 		}
 	}
@@ -98,7 +108,7 @@ func (f frr) sessions() string {
 
 // withoutOldSessions returns the commands that remove what the router has and sessions lacks: members of
 // the group, and their settings.
-func (f frr) withoutOldSessions(sessions string) string {
+func (f routerConfig) withoutOldSessions(sessions string) string {
 	var b strings.Builder
 	ours, inside := map[string]bool{groupOf(f.peer): true}, false
 	wanted := map[string]bool{}
@@ -128,7 +138,7 @@ func (f frr) withoutOldSessions(sessions string) string {
 }
 
 // withoutOldLists returns the commands that remove the earlier prefix lists of the group.
-func (f frr) withoutOldLists(list string) string {
+func (f routerConfig) withoutOldLists(list string) string {
 	earlier := regexp.MustCompile(`(?m)^ip(?:v6)? prefix-list (` + regexp.QuoteMeta(groupOf(f.peer)) +
 		`(?:-[0-9a-f]{8})?) `)
 	var commands []string

@@ -11,28 +11,42 @@ import (
 	ranges "github.com/fairlead/fairlead/pkg/pool"
 )
 
-// prefixLists returns the lists of the routes that the nodes of a BGPPeer may announce, and their name.
-// The name follows from the content. So a router changes from complete old lists to complete new ones,
-// and no entry of the old lists counts any more.
-func prefixLists(peer *v1alpha1.BGPPeer, pools []v1alpha1.VIPPool) (name, text string) {
-	entries := map[string][]string{}
+// routeSet is the routes of one length within a network.
+type routeSet struct {
+	network netip.Prefix
+	length  int
+}
+
+// acceptedRoutes returns the routes that the nodes of a BGPPeer may announce.
+func acceptedRoutes(peer *v1alpha1.BGPPeer, pools []v1alpha1.VIPPool) (out []routeSet) {
 	for _, p := range pools {
 		if !slices.Contains(p.Spec.Announce, v1alpha1.AnnounceBGP) ||
 			len(p.Spec.BGPPeers) > 0 && !slices.Contains(p.Spec.BGPPeers, peer.Name) {
 			continue
 		}
 		for _, prefix := range networksOf(&p) {
-			command := "ipv6"
-			if prefix.Addr().Is4() {
-				command = "ip"
-			}
 			// A VIP may have a single route in spite of an aggregate.
 			for _, length := range []int{prefix.Addr().BitLen(), p.Spec.Aggregate.Around(prefix.Addr()).Bits()} {
 				if length >= prefix.Bits() {
-					entries[command] = append(entries[command], "permit "+routesIn(prefix, length))
+					out = append(out, routeSet{prefix, length})
 				}
 			}
 		}
+	}
+	return slices.Compact(out)
+}
+
+// prefixLists returns the lists of the routes that the nodes of a BGPPeer may announce, and their name.
+// The name follows from the content. So a router changes from complete old lists to complete new ones,
+// and no entry of the old lists counts any more.
+func prefixLists(peer *v1alpha1.BGPPeer, pools []v1alpha1.VIPPool) (name, text string) {
+	entries := map[string][]string{}
+	for _, routes := range acceptedRoutes(peer, pools) {
+		command := "ipv6"
+		if routes.network.Addr().Is4() {
+			command = "ip"
+		}
+		entries[command] = append(entries[command], "permit "+routesIn(routes.network, routes.length))
 	}
 	var b strings.Builder
 	for _, command := range []string{"ip", "ipv6"} {

@@ -22,7 +22,11 @@ type neighbour struct {
 	addr netip.Addr
 	// far says that addr is not on a link of the router.
 	far bool
+	// router is the other end of the session. It is invalid if there are several.
+	router netip.Addr
 }
+
+func (n neighbour) isLinkLocal() bool { return n.addr.Is6() && n.addr.IsLinkLocalUnicast() }
 
 // neighboursOf returns the sessions of the nodes of a BGPPeer with all its routers, or with one.
 func neighboursOf(peer *v1alpha1.BGPPeer, facts why.Facts, only netip.Addr) (out []neighbour, err error) {
@@ -42,9 +46,12 @@ func neighboursOf(peer *v1alpha1.BGPPeer, facts why.Facts, only netip.Addr) (out
 			if !session.Local.IsValid() {
 				session.Local = likelySource(peer, session.Router, node, info)
 			}
-			next := neighbour{node.Name, session.Local, isFar(peer, session, info)}
-			if !slices.Contains(out[first:], next) {
+			next := neighbour{node.Name, session.Local, isFar(peer, session, info), session.Router}
+			same := slices.IndexFunc(out[first:], func(n neighbour) bool { return n.addr == next.addr && n.far == next.far })
+			if same < 0 {
 				out = append(out, next)
+			} else if out[first+same].router != next.router {
+				out[first+same].router = netip.Addr{}
 			}
 		}
 	}

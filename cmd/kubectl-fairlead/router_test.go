@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -120,11 +121,48 @@ func TestMistakesInRouterConfigHaveRemedies(t *testing.T) {
 	for arg, want := range map[string]string{
 		"other":                   "there is no BGPPeer other",
 		"--router=tor":            `--router "tor" is not an IP address`,
+		"--format=ios":            `--format "ios" is not known: write frr or bird`,
 		"--router=10.9.0.2":       "no node has the router 10.9.0.2",
 		"--running=" + os.DevNull: "give the output of show running-config",
 	} {
 		if _, _, err := routedCluster(t, "", "").run(t, "router-config", arg); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: error %v, want %q", arg, err, want)
 		}
+	}
+}
+
+const linkLocalSession = `{"peer":"tor","router":"fe80::1%eth0","local":"fe80::b"}`
+
+func TestALinkLocalNeighbourMayHaveIPv6NextHops(t *testing.T) {
+	for format, want := range map[string]string{"frr": "capability extended-nexthop", "bird": "extended next hop on"} {
+		const pattern = `(capability )?extended[ -].*\w`
+		routedCluster(t, "addresses: ['fe80::1%eth0']", linkLocalSession).wantLines(t, pattern, want, "--format", format)
+		routedCluster(t, "", "").wantLines(t, pattern, "", "--format", format)
+	}
+}
+
+func TestBIRDGetsNeighboursAndFilters(t *testing.T) {
+	const protocol = `'fairlead-tor-%s' from 'fairlead-tor' { description "node n1"; neighbor %[1]s as 64512; %s; }`
+	for peer, want := range map[string]string{
+		"":                                    fmt.Sprintf(protocol, "10.9.0.11", "direct"),
+		"addresses: [203.0.113.1], bfd: true": fmt.Sprintf(protocol, "192.0.2.11", "multihop; source address 203.0.113.1"),
+		"addresses: [203.0.113.1, 203.0.113.2], bfd: true": fmt.Sprintf(protocol, "192.0.2.11", "multihop; bfd off"),
+		"addresses: [203.0.113.1]":                         fmt.Sprintf(protocol, "192.0.2.11", "multihop"),
+		"addresses: ['fe80::1%eth0']":                      fmt.Sprintf(protocol, "fe80::b", `direct; interface "swp1"`),
+	} {
+		sessions := ""
+		if strings.Contains(peer, "fe80") {
+			sessions = linkLocalSession
+		}
+		routedCluster(t, peer, sessions).wantLines(t, `'\S+' from .*`, want, "--format=bird", "--interface=swp1")
+	}
+	routedCluster(t, "bfd: true", "",
+		"addresses: [203.0.113.0/25, 203.0.113.200], aggregate: {ipv4Length: 26}",
+		"addresses: ['2001:db8::/64'], bgpPeers: [other]",
+	).wantLines(t, `bfd on|import (where|none)[^;]*`, "bfd on; import where net ~ "+
+		"[ 203.0.113.0/25{32,32}, 203.0.113.0/25{26,26}, 203.0.113.200/32{32,32} ]; import none", "--format=bird")
+	long := strings.Repeat("a", birdNameMost)
+	if a, b := birdName(long+"1"), birdName(long+"2"); a == b || len(a) != birdNameMost+len("''") {
+		t.Errorf("long names become %s and %s", a, b)
 	}
 }

@@ -20,11 +20,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/source"
 )
 
-// paste gives what router-config prints to a running router, which must accept every line.
-func paste(t *testing.T, router *scenario.Router, args ...string) {
+// printedConfig returns what router-config prints, once it has no doubts.
+func printedConfig(t *testing.T, args ...string) (config string) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
-	var config string
 	must(t, scenario.Until(ctx, func() error {
 		out, doubts, err := runPlugin(ctx, t, append([]string{"router-config", "--asn", fmt.Sprint(routerASN)}, args...)...)
 		if config = out; doubts != "" {
@@ -32,6 +31,13 @@ func paste(t *testing.T, router *scenario.Router, args ...string) {
 		}
 		return err
 	}))
+	return config
+}
+
+// paste gives what router-config prints to a running router, which must accept every line.
+func paste(t *testing.T, router *scenario.Router, args ...string) {
+	t.Helper()
+	ctx, config := withTimeout(t.Context(), t), printedConfig(t, args...)
 	var out strings.Builder
 	err := router.Exec(ctx, router.Host, cluster.Stdio{In: strings.NewReader(config), Out: &out},
 		"sh", "-c", "cat >/run/frr/pasted && vtysh -f /run/frr/pasted 2>&1")
@@ -143,23 +149,33 @@ func TestTheConfigurationFitsTheRoutersPlace(t *testing.T) {
 		{"link-local", "router", "fe80::254%eth0", "", []string{"--interface", "eth0"}, func(t *testing.T) {
 			onHosts(t, s, "ip addr add fe80::$1/64 dev eth0 nodad", "ip addr delete fe80::$1/64 dev eth0", "router")
 		}},
+		{"on a link without IPv4", "router", "fe80::254%bare", "", []string{"--interface", "bare"}, func(t *testing.T) {
+			onHosts(t, s, "ip link add link eth0 name bare type vlan id 100; ip link set bare addrgenmode none up; "+
+				"ip addr add fe80::$1/64 dev bare nodad", "ip link delete bare", "router", "n1", "n2", "n3")
+		}},
 		{"reached from loopback addresses", "router", "10.87.254.1", "lo", nil, func(t *testing.T) {
 			onHosts(t, s, "ip addr add 10.98.0.$1/32 dev lo", "ip addr delete 10.98.0.$1/32 dev lo", everyNode...)
 			onHosts(t, s, "for n in 1 2 3; do ip route add 10.98.0.$n via 10.87.0.$n; done",
 				"ip route flush root 10.98.0.0/24", "router")
 		}},
 	} {
-		t.Run(place.name, func(t *testing.T) { place.check(t, s) })
+		t.Run("FRR "+place.name, func(t *testing.T) { place.check(t, s) })
+		t.Run("BIRD "+place.name, func(t *testing.T) { place.checkBIRD(t, s) })
 	}
+}
+
+// peer prepares the place, and creates a BGPPeer for its router.
+func (place routerPlace) peer(t *testing.T, s *scenario.Scenario) {
+	place.prepare(t)
+	s.PeerWith(t, "place", func(spec *v1alpha1.BGPPeerSpec) {
+		spec.Addresses, spec.SourceInterface, spec.BFD = []v1alpha1.RouterAddress{place.router}, place.source, true
+	})
 }
 
 func (place routerPlace) check(t *testing.T, s *scenario.Scenario) {
 	ctx := withTimeout(t.Context(), t)
-	place.prepare(t)
+	place.peer(t, s)
 	router := s.RouteDuring(t, place.host, "")
-	s.PeerWith(t, "place", func(spec *v1alpha1.BGPPeerSpec) {
-		spec.Addresses, spec.SourceInterface, spec.BFD = []v1alpha1.RouterAddress{place.router}, place.source, true
-	})
 	for range 2 {
 		paste(t, router, place.args...)
 		waitForSessions(t, s, "place", "3/3", "")
