@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	helmchart "helm.sh/helm/v3/pkg/chart"
 	"helm.sh/helm/v3/pkg/chart/loader"
 	"helm.sh/helm/v3/pkg/chartutil"
 	"helm.sh/helm/v3/pkg/engine"
@@ -51,15 +52,31 @@ func byName(t *testing.T, text string) map[string]object {
 		if err := yaml.Unmarshal([]byte(document), &o); err != nil {
 			t.Fatalf("%v in\n%s", err, document)
 		}
-		if len(o) > 0 {
-			objects[fmt.Sprint(o["kind"], " ", at(o, "metadata", "namespace"), "/", at(o, "metadata", "name"))] = o
+		if len(o) == 0 {
+			continue
 		}
+		name := fmt.Sprint(o["kind"], " ", at(o, "metadata", "namespace"), "/", at(o, "metadata", "name"))
+		if events := at(o, "metadata", "annotations", "helm.sh/hook"); events != nil {
+			name += fmt.Sprint(" at ", events)
+		}
+		if objects[name] != nil {
+			t.Errorf("two objects are %s", name)
+		}
+		objects[name] = o
 	}
 	return objects
 }
 
-// render returns the objects and the notes of helm install. kinds already exist in the cluster.
-func render(t *testing.T, values string, kinds ...string) (map[string]object, string, error) {
+// render returns the objects of helm template. kinds already exist in the cluster.
+func render(t *testing.T, values string, kinds ...string) (map[string]object, error) {
+	t.Helper()
+	return renderWith(t, engine.Render, "fairlead-system", values, kinds...)
+}
+
+// renderer is engine.Render, or the same with a cluster.
+type renderer func(*helmchart.Chart, chartutil.Values) (map[string]string, error)
+
+func renderWith(t *testing.T, render renderer, namespace, values string, kinds ...string) (map[string]object, error) {
 	t.Helper()
 	chart, err := loader.Load("fairlead")
 	if err != nil {
@@ -71,29 +88,26 @@ func render(t *testing.T, values string, kinds ...string) (map[string]object, st
 	}
 	capabilities := chartutil.DefaultCapabilities.Copy()
 	capabilities.APIVersions = append(slices.Clone(capabilities.APIVersions), kinds...)
-	all, err := chartutil.ToRenderValues(chart, read, chartutil.ReleaseOptions{Name: "fairlead", Namespace: "fairlead-system"}, capabilities)
+	all, err := chartutil.ToRenderValues(chart, read, chartutil.ReleaseOptions{Name: "fairlead", Namespace: namespace}, capabilities)
 	if err != nil {
-		return nil, "", err
+		return nil, err
 	}
-	files, err := engine.Render(chart, all)
+	files, err := render(chart, all)
 	if err != nil {
-		return nil, "", err
+		return nil, err
 	}
-	notes := ""
 	var documents []string
 	for path, text := range files {
-		if strings.HasSuffix(path, "NOTES.txt") {
-			notes = text
-		} else {
+		if !strings.HasSuffix(path, "NOTES.txt") {
 			documents = append(documents, text)
 		}
 	}
-	return byName(t, strings.Join(documents, "\n---\n")), notes, nil
+	return byName(t, strings.Join(documents, "\n---\n")), nil
 }
 
 func mustRender(t *testing.T, values string, kinds ...string) map[string]object {
 	t.Helper()
-	objects, _, err := render(t, "image: "+image+"\n"+values, kinds...)
+	objects, err := render(t, "image: "+image+"\n"+values, kinds...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -230,6 +244,7 @@ func TestChartValuesReachTheObjects(t *testing.T) {
 		{"speaker: {seLinuxType: spc_t}", speaker, []any{"spec", "template", "spec", "securityContext", "seLinuxOptions", "type"}, "spc_t"},
 		{"imagePullSecrets: [{name: s}]", speaker, []any{"spec", "template", "spec", "imagePullSecrets", 0, "name"}, "s"},
 		{"pools: {lan: {addresses: [192.0.2.1]}}", "VIPPool <nil>/lan", []any{"spec", "addresses", 0}, "192.0.2.1"},
+		{`pools: {"010": {addresses: [192.0.2.1]}}`, "VIPPool <nil>/010", []any{"spec", "addresses", 0}, "192.0.2.1"},
 		{"pools: {edge: {addresses: [192.0.2.0/24], aggregate: {ipv4Length: 24}}}", "VIPPool <nil>/edge", []any{"spec", "aggregate", "ipv4Length"}, "24"},
 		{"bgpPeers: {core: {localASN: 4200000000, gracefulRestart: false}}", "BGPPeer <nil>/core", []any{"spec", "gracefulRestart"}, "false"},
 		{"bgpPeers: {core: {localASN: 64512}}", "BGPPeer <nil>/core", []any{"spec", "localASN"}, "64512"},
@@ -240,7 +255,7 @@ func TestChartValuesReachTheObjects(t *testing.T) {
 		{"monitoring: {dashboard: true}", "ConfigMap fairlead-system/fairlead-dashboard", []any{"data", "fairlead.json"}, `"title": "Fairlead"`},
 	} {
 		t.Run(test.values, func(t *testing.T) {
-			o := mustRender(t, test.values, "fairlead.dev/v1alpha1/VIPPool", "fairlead.dev/v1alpha1/BGPPeer")[test.object]
+			o := mustRender(t, test.values)[test.object]
 			if got := fmt.Sprint(at(o, test.path...)); !strings.Contains(got, test.want) {
 				t.Errorf("%v of %s is %s, want %s", test.path, test.object, got, test.want)
 			}
@@ -272,22 +287,18 @@ func TestInvalidChartValuesAreRefused(t *testing.T) {
 		"image: a/b:c\npools: {lan: {range: a}}": "addresses",
 		"image: a/b:c\nbgpPeers: {a: {asn: 1}}":  "localASN",
 	} {
-		if _, _, err := render(t, values); err == nil || !strings.Contains(err.Error(), says) {
+		if _, err := render(t, values); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%q: %v, want %q", values, err, says)
 		}
 	}
 }
 
-// Helm refuses an installation with objects whose CRD does not exist yet.
-func TestChartCreatesPoolsOnlyAfterTheirCRD(t *testing.T) {
-	objects, notes, err := render(t, "image: "+image+"\npools: {lan: {addresses: [192.0.2.1]}}")
-	if err != nil || objects["VIPPool <nil>/lan"] != nil || !strings.Contains(notes, "helm upgrade") {
-		t.Errorf("the first installation has pools, or no note about them: error %v; notes:\n%s",
-			err, notes)
-	}
-	objects, notes, err = render(t, "image: "+image+"\nbgpPeers: {core: {localASN: 64512}}")
-	if err != nil || objects["BGPPeer <nil>/core"] != nil || !strings.Contains(notes, "helm upgrade") {
-		t.Errorf("the first installation has BGPPeers, or no note about them: error %v; notes:\n%s", err, notes)
+// No two objects may get one name if the release is in kube-system.
+func TestChartFitsIntoKubeSystem(t *testing.T) {
+	values := "image: " + image + "\nrelay: {enabled: true}\ntenantPolicy: true"
+	objects, err := renderWith(t, engine.Render, "kube-system", values, openshift)
+	if usual := mustRender(t, "relay: {enabled: true}\ntenantPolicy: true", openshift); err != nil || len(objects) != len(usual) {
+		t.Errorf("kube-system gets %d of %d objects, error %v", len(objects), len(usual), err)
 	}
 }
 

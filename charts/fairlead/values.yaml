@@ -11,7 +11,7 @@ classless: true
 # Where the datapath is: host (in the node's network namespace) or isolated (in one of its own).
 placement: host
 
-# VIPPools by name, each with its spec: {lan: {addresses: [192.0.2.10-192.0.2.50]}}. See NOTES after the first installation.
+# VIPPools by name, each with its spec: {lan: {addresses: [192.0.2.10-192.0.2.50]}}.
 pools: {}
 # BGPPeers by name, each with its spec: {fabric: {localASN: 64512}}.
 bgpPeers: {}

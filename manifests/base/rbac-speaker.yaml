@@ -96,11 +96,11 @@ subjects:
     name: fairlead-speaker
     namespace: fairlead-system
 ---
-# Whether Cilium sends answers of pods past netfilter.
+# Whether Cilium sends answers of pods past netfilter. Fairlead itself may run in kube-system, so this Role has another name.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: fairlead-speaker
+  name: fairlead-speaker-cilium
   namespace: kube-system
 rules:
   - apiGroups: [""]
@@ -111,12 +111,12 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: fairlead-speaker
+  name: fairlead-speaker-cilium
   namespace: kube-system
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: fairlead-speaker
+  name: fairlead-speaker-cilium
 subjects:
   - kind: ServiceAccount
     name: fairlead-speaker
