@@ -13,18 +13,23 @@ const (
 	bufferSize = 128 << 10
 	// copiesInARow limits a busy connection, so that the others of its loop get their turn.
 	copiesInARow = 4
+	// smallestWindow is what any peer takes without reading (include/net/sock.h, SOCK_MIN_RCVBUF).
+	smallestWindow = 1 << 10
 )
 
 // connection joins a client and a backend. It belongs to one loop.
+//
+// The relay acknowledges bytes long before their receiver has them. So each direction goes on until all has
+// arrived, whatever has become of its sender, and then ends as it began: with a FIN or with a reset.
 type connection struct {
 	client, backend side
 	share           *share
 	slots           int       // of the share
-	active          time.Time // when bytes were last sent; at first the start
+	waiting         int       // the backlog at the last sweep
+	active          time.Time // when bytes last moved on; at first the start
 	connected       bool
-	copied          int
-	lasts           bool // the backend's socket has the options for a long connection
-	broken, closed  bool
+	lasts           bool // the sockets have the options for a long connection
+	closed          bool
 	waits           bool // for its next turn in the loop
 }
 
@@ -35,10 +40,14 @@ type side struct {
 	readable, writable bool
 	// exact says that a short read proves nothing: an end, an error or urgent data follows.
 	exact bool
-	// ended says that the peer has sent all, and told that it knows that it gets no more.
+	// ended says that the relay has read all that the peer has sent, and told that the peer was sent a FIN.
 	ended, told bool
+	// gone says that the peer takes nothing any more, and cut that it has sent no FIN before.
+	gone, cut bool
 	// header and unsent wait to be sent to the peer.
 	header, unsent []byte
+	// sent counts the bytes for the peer that went to the socket, and discarded those that came too late.
+	sent, discarded int
 }
 
 // note records an event of the socket.
@@ -46,10 +55,17 @@ func (s *side) note(events uint32) {
 	s.exact = s.exact || events&(unix.EPOLLRDHUP|unix.EPOLLHUP|unix.EPOLLERR|unix.EPOLLPRI) != 0
 	s.readable = s.readable || s.exact || events&unix.EPOLLIN != 0
 	if events&unix.EPOLLERR != 0 {
-		s.broken = true
+		s.lose()
 	} else if events&unix.EPOLLOUT != 0 {
 		s.writable = true
 	}
+}
+
+// lose records that the peer is gone. The socket still has what the peer has sent.
+func (s *side) lose() {
+	s.gone, s.readable, s.exact = true, true, true
+	s.discarded += len(s.unsent)
+	s.header, s.unsent = nil, nil
 }
 
 // advance copies what can be copied. more says that something is left although no event may come.
@@ -58,34 +74,65 @@ func (c *connection) advance(buffer []byte, now time.Time) (more bool) {
 		c.connected = true
 		_ = setOptions(c.backend.fd, noDelay) // fails only for a broken socket
 	}
-	// Even a broken connection passes on what has arrived, such as an answer before a reset.
 	up, down := c.copy(&c.client, &c.backend, buffer, now), c.copy(&c.backend, &c.client, buffer, now)
-	if c.copied > unsentLimit {
+	c.connected = c.connected || c.client.sent > 0 // the first event may bring an answer and a reset
+	if c.client.sent+c.backend.sent > unsentLimit {
 		c.prepareToLast()
 	}
-	if !c.broken && !c.finished() {
+	if !c.copied() || !c.short() || c.lasts {
 		c.client.passEnd(&c.backend)
 		c.backend.passEnd(&c.client)
 	}
 	return up || down
 }
 
-// finished reports whether both streams have ended. A side is read only when the other has nothing unsent.
-func (c *connection) finished() bool {
-	return c.client.ended && c.backend.ended && len(c.client.unsent)+len(c.backend.unsent) == 0
+// copied reports whether both sockets have all that their peers can still get. A side is read only when the
+// other has nothing unsent.
+func (c *connection) copied() bool {
+	return c.backend.hasAllOf(&c.client) && c.client.hasAllOf(&c.backend)
 }
 
+func (s *side) hasAllOf(from *side) bool { return s.gone || from.ended && len(s.unsent) == 0 }
+
+// short reports whether the kernel can finish a copied connection alone. It gives a closed socket up if the
+// peer's window stays shut for some minutes (tcp_orphan_retries), and a reset discards what a socket has.
+func (c *connection) short() bool {
+	return !c.client.gone && !c.backend.gone && max(c.client.sent, c.backend.sent) <= smallestWindow
+}
+
+// arrived reports whether a copied connection may be closed.
+func (c *connection) arrived() bool {
+	return c.short() || c.client.acknowledged() && c.backend.acknowledged()
+}
+
+func (s *side) acknowledged() bool { return s.gone || queued(s.fd, unix.SIOCOUTQ) == 0 }
+
+// endsInOrder reports whether the peer may take the connection for a good one: it has been sent all, and none
+// of its own bytes were lost.
+func (s *side) endsInOrder(other *side) bool {
+	lost := other.discarded > 0 || other.gone && !other.told && queued(other.fd, unix.SIOCOUTQ) > 0
+	return s.copied() && !other.cut && !lost
+}
+
+// sendsInVain reports whether a peer goes on sending although the other is gone.
+func (c *connection) sendsInVain() bool { return c.client.discarded+c.backend.discarded > slotSize }
+
 func (s *side) passEnd(to *side) {
-	if s.ended && !to.told && len(to.unsent) == 0 {
-		to.told = true
-		endStream(to.fd)
+	if s.cut || to.gone || to.told || !to.hasAllOf(s) {
+		return
 	}
+	if s.lasts {
+		resetAtClose(to.fd, false)
+	}
+	to.told = true
+	endStream(to.fd)
 }
 
 // copy copies one direction. The header shares a packet with the first bytes of the client, if they are there.
+// Bytes for a peer that is gone are discarded, because their sender may read only when it has sent them all.
 func (c *connection) copy(from, to *side, buffer []byte, now time.Time) (more bool) {
 	for range copiesInARow {
-		if !to.writable {
+		if !to.writable && !to.gone {
 			return false
 		}
 		data := to.unsent
@@ -93,51 +140,74 @@ func (c *connection) copy(from, to *side, buffer []byte, now time.Time) (more bo
 			n := copy(buffer, to.header)
 			data, to.header = buffer[:n+from.receive(buffer[n:])], nil
 		}
-		if len(data) == 0 {
+		switch {
+		case len(data) == 0:
 			return false
-		}
-		n, err := transfer(unix.SYS_SENDTO, to.fd, data)
-		if c.broken = c.broken || err != nil && !errors.Is(err, unix.EAGAIN); n > 0 {
-			c.active, c.copied = now, min(c.copied+n, 2*unsentLimit)
-		}
-		switch to.writable = n == len(data); {
-		case to.writable:
-			to.unsent = nil
-		case len(to.unsent) > 0:
-			to.unsent = data[n:]
-		default:
-			to.unsent = bytes.Clone(data[n:])
+		case to.gone:
+			to.discarded += len(data)
+		case to.send(data) > 0:
+			c.active = now
 		}
 	}
 	return true
 }
 
-// receive returns the number of bytes that it has read.
+// send returns the number of bytes that the socket has taken, and keeps the others.
+func (s *side) send(data []byte) int {
+	n, err := transfer(unix.SYS_SENDTO, s.fd, data)
+	s.sent += n
+	s.writable = n == len(data)
+	switch {
+	case s.writable:
+		s.unsent = nil
+	case len(s.unsent) > 0:
+		s.unsent = data[n:]
+	default:
+		s.unsent = bytes.Clone(data[n:])
+	}
+	if err != nil && !errors.Is(err, unix.EAGAIN) {
+		// The kernel reports an error once, and the next read looks like a FIN. A reset behind a FIN is EPIPE
+		// (net/ipv4/tcp_input.c, tcp_reset).
+		s.cut = s.cut || !s.ended && !errors.Is(err, unix.EPIPE)
+		s.lose()
+	}
+	return n
+}
+
+// receive returns the number of bytes that it has read. The kernel reports an error behind the last byte, and
+// none behind a FIN.
 func (s *side) receive(buffer []byte) int {
 	if !s.readable || s.ended {
 		return 0
 	}
 	n, err := transfer(unix.SYS_RECVFROM, s.fd, buffer)
-	s.broken = s.broken || err != nil && !errors.Is(err, unix.EAGAIN)
-	s.ended = err == nil && n == 0
+	if err != nil && (s.gone || !errors.Is(err, unix.EAGAIN)) {
+		s.cut = true
+		s.lose()
+	}
+	s.ended = n == 0 && (err == nil || s.cut)
 	s.readable = n == len(buffer) || n > 0 && s.exact
 	return n
 }
 
-// prepareToLast sets the options that would cost a short connection a third of its system calls.
+// prepareToLast sets the options that would cost a short connection a third of its system calls. If the relay
+// is killed, a peer must not take a part of its stream for the whole.
 func (c *connection) prepareToLast() {
-	if !c.lasts {
-		c.lasts = true
-		err := errors.Join(setOptions(c.backend.fd, lasting...),
-			setOptions(c.backend.fd, option{unix.SOL_SOCKET, unix.SO_RCVBUF, backendWindow}))
-		c.broken = c.broken || err != nil
+	if c.lasts {
+		return
 	}
+	c.lasts = true
+	// Both fail only for a broken socket.
+	_ = setOptions(c.backend.fd, lasting...)
+	_ = setOptions(c.backend.fd, option{unix.SOL_SOCKET, unix.SO_RCVBUF, backendWindow})
+	resetAtClose(c.client.fd, !c.client.told)
+	resetAtClose(c.backend.fd, !c.backend.told)
 }
 
 // backlog returns the bytes that wait for slow peers, in the relay and in its sockets.
 func (c *connection) backlog() (bytes int) {
 	for _, way := range [][2]*side{{&c.client, &c.backend}, {&c.backend, &c.client}} {
-		if from, to := way[0], way[1]; !to.writable {
+		if from, to := way[0], way[1]; !to.gone && (!to.writable || from.ended) {
 			bytes += cap(to.unsent) + queued(from.fd, unix.SIOCINQ) + queued(to.fd, unix.SIOCOUTQ)
 		}
 	}

@@ -22,6 +22,11 @@ const (
 	connectTimeout = 10 * time.Second
 	// stalledAfter is how long a peer may read nothing while its Service has more than its share.
 	stalledAfter = 5 * time.Second
+	// inVainFor is how long a peer may read nothing while it sends to one that is gone.
+	inVainFor = 10 * time.Second
+	// pollEvery is how often a loop looks for the last acknowledgement of a connection, which causes no event.
+	// After a silent second the sweeps look.
+	pollEvery = 10 * time.Millisecond
 	// acceptPause is the wait after the node had no descriptor or memory for a client.
 	acceptPause = 10 * time.Millisecond
 )
@@ -32,11 +37,12 @@ type loop struct {
 	epoll   int
 	sides   map[int32]*side // by descriptor
 	waiting []*connection   // for their next turn
+	ending  []*connection   // for their last acknowledgement
 	buffer  []byte
 	now     time.Time
 }
 
-// runLoop serves until the context ends, and then resets its connections.
+// runLoop serves until the context ends, and then ends its connections.
 func (r *Relay) runLoop(ctx context.Context) error {
 	l := &loop{Relay: r, sides: map[int32]*side{}, buffer: make([]byte, bufferSize)}
 	file, err := l.open()
@@ -46,26 +52,34 @@ func (r *Relay) runLoop(ctx context.Context) error {
 	defer func() { _ = file.Close() }()
 	raw, err := file.SyscallConn()
 	events := make([]unix.EpollEvent, 256)
+	nextSweep := time.Now().Add(sweepEvery)
 	for err == nil && ctx.Err() == nil {
-		next := time.Now().Add(sweepEvery)
+		next := nextSweep
 		_ = file.SetReadDeadline(next) // open has seen it work
-		err = raw.Read(func(fd uintptr) (swept bool) {
+		err = raw.Read(func(fd uintptr) (due bool) {
 			for l.now = time.Now(); l.now.Before(next); l.now = time.Now() {
 				happened := ready(fd, events)
 				if len(happened)+len(l.waiting) == 0 {
 					return false // Go's scheduler waits for the next event
 				}
 				l.handle(happened)
+				if len(l.ending) > 0 && next.Sub(l.now) > pollEvery {
+					next = l.now.Add(pollEvery)
+					_ = file.SetReadDeadline(next)
+				}
 			}
 			return true
 		})
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			err = nil
 		}
-		l.sweep()
+		l.poll()
+		if !time.Now().Before(nextSweep) {
+			l.sweep()
+			nextSweep = time.Now().Add(sweepEvery)
+		}
 	}
 	for _, s := range l.sides {
-		s.broken = true
 		l.end(s.connection)
 	}
 	return err
@@ -109,10 +123,14 @@ func (l *loop) handle(events []unix.EpollEvent) {
 		if c.waits = false; c.closed {
 			continue
 		}
-		if more := c.advance(l.buffer, l.now); c.broken && !more || c.finished() {
+		more := c.advance(l.buffer, l.now)
+		switch copied := c.copied(); {
+		case copied && c.arrived():
 			l.end(c)
-		} else if more {
+		case more:
 			l.queue(c)
+		case copied && l.now.Sub(c.active) < sweepEvery:
+			l.ending = append(l.ending, c)
 		}
 	}
 	clear(turn[len(l.waiting):])
@@ -125,6 +143,14 @@ func (l *loop) queue(c *connection) {
 	if !c.waits {
 		c.waits, l.waiting = true, append(l.waiting, c)
 	}
+}
+
+// poll gives the connections that wait for their last acknowledgement a turn.
+func (l *loop) poll() {
+	for _, c := range l.ending {
+		l.queue(c)
+	}
+	l.ending = nil
 }
 
 // accept takes some clients. The listener has another event if more are waiting.
@@ -174,7 +200,7 @@ func (l *loop) begin(fd int, client netip.AddrPort, version model.Header) {
 	}
 }
 
-// end closes a connection that its peers have ended or broken. A reset stays a reset.
+// end closes a connection without a failure of the relay's own.
 func (l *loop) end(c *connection) {
 	if !c.connected && c.backend.exact {
 		l.close(c, NoBackend)
@@ -184,8 +210,10 @@ func (l *loop) end(c *connection) {
 }
 
 func (l *loop) close(c *connection, failure Failure) {
-	for _, s := range []*side{&c.client, &c.backend} {
-		if delete(l.sides, int32(s.fd)); c.finished() && !c.broken {
+	inOrder := [2]bool{c.client.endsInOrder(&c.backend), c.backend.endsInOrder(&c.client)}
+	for i, s := range []*side{&c.client, &c.backend} {
+		delete(l.sides, int32(s.fd))
+		if inOrder[i] && failure == "" {
 			closeSocket(s.fd)
 		} else {
 			reset(s.fd)
@@ -203,14 +231,22 @@ func (l *loop) sweep() {
 		if s != &c.client {
 			continue
 		}
-		silent, slots := l.now.Sub(c.active), 1+c.backlog()/slotSize
+		backlog := c.backlog()
+		if backlog < c.waiting {
+			c.active = l.now
+		}
+		silent, slots := l.now.Sub(c.active), 1+backlog/slotSize
 		exceeds := (slots > 1 || c.slots > 1) && l.shares.charge(c.share, slots-c.slots)
-		c.slots = slots
+		c.slots, c.waiting = slots, backlog
 		switch {
 		case !c.connected && silent > connectTimeout:
 			l.close(c, NoBackend)
 		case exceeds && slots > 1 && silent > stalledAfter:
 			l.close(c, Stalled)
+		case c.sendsInVain() && silent > inVainFor:
+			l.close(c, Stalled)
+		case c.copied():
+			l.queue(c)
 		default:
 			c.prepareToLast()
 		}

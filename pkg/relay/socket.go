@@ -181,10 +181,18 @@ func closeSocket(fd int) { _, _, _ = unix.RawSyscall(unix.SYS_CLOSE, uintptr(fd)
 
 // reset closes a socket so that its peer cannot take the end for that of the stream.
 func reset(fd int) {
-	linger := unix.Linger{Onoff: 1}
+	resetAtClose(fd, true)
+	closeSocket(fd)
+}
+
+// resetAtClose says whether closing a socket sends a reset, also at the end of the process.
+func resetAtClose(fd int, on bool) {
+	var linger unix.Linger
+	if on {
+		linger.Onoff = 1
+	}
 	_, _, _ = unix.RawSyscall6(unix.SYS_SETSOCKOPT, uintptr(fd), unix.SOL_SOCKET, unix.SO_LINGER,
 		uintptr(unsafe.Pointer(&linger)), unsafe.Sizeof(linger), 0)
-	closeSocket(fd)
 }
 
 // ready returns the events that have happened, without waiting.
