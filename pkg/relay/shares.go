@@ -3,6 +3,7 @@ package relay
 import (
 	"maps"
 	"net/netip"
+	"strings"
 	"sync"
 
 	"github.com/fairlead/fairlead/pkg/model"
@@ -18,7 +19,8 @@ type Failure string
 const (
 	// OverLimit is a new connection of a Service that has its share.
 	OverLimit Failure = "limit"
-	// Stalled is a connection whose peer did not read while the Service had more than its share.
+	// Stalled is a connection whose peer did not read while the Service had more than its share, or while it
+	// went on sending to a peer that was gone.
 	Stalled Failure = "stalled"
 	// NoBackend is a connection that the backend refused or did not answer.
 	NoBackend Failure = "backend"
@@ -42,66 +44,104 @@ func (c Counts) equal(other Counts) bool {
 }
 
 // shares divides the relay among Services. A connection takes a slot, and one more for each slotSize that waits
-// for a slow peer. A Service gets a new connection while it has fewer slots than are free. So one Service gets
-// half of the relay, two get a third each, and there is always room for one more. Switches share their buffers
-// like this (Choudhury and Hahne, dynamic thresholds).
+// for a slow peer. A Service gets a new connection while it has fewer slots than are free. Switches share their
+// buffers like this (Choudhury and Hahne, dynamic thresholds). Half of what the other Services of its namespace
+// have counts as its own. So one Service gets half of the relay, a namespace two thirds, and there is always
+// room for one more.
 type shares struct {
 	mu   sync.Mutex
 	free int
+	// assured are the slots that count as free in any case. Open connections may grow and take all others.
+	assured int
 	// room is the number of further connections for which the process has descriptors. It is shared in the same way.
-	room int64
+	room int
 	// services is by the speaker that has told it. A speaker and fairlead-lb may share a host.
-	services map[string]model.RelayServices
-	byName   map[string]*share
+	services   map[string]model.RelayServices
+	byName     map[string]*share
+	namespaces map[string]*usage
 }
+
+// usage is what some connections have.
+type usage struct{ slots, connections int }
 
 // share is what one Service has.
 type share struct {
-	slots int
+	slots     int
+	namespace *usage
 	Counts
 }
 
-func newShares(slots int, room int64) *shares {
-	return &shares{free: slots, room: room, services: map[string]model.RelayServices{}, byName: map[string]*share{}}
+// load returns what counts against a Service.
+func (s *share) load() usage {
+	return usage{slots: (s.slots + s.namespace.slots) / 2, connections: (int(s.Open) + s.namespace.connections) / 2}
 }
 
-// admit returns the share of a new connection, or nil. Until a speaker tells the Service, the VIP stands for it.
-func (s *shares) admit(frontend netip.AddrPort) *share {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func newShares(slots int, room int64) *shares {
+	return &shares{
+		free: slots, assured: slots / 32, room: int(room),
+		services: map[string]model.RelayServices{}, byName: map[string]*share{}, namespaces: map[string]*usage{},
+	}
+}
+
+// shareOf returns the share of a frontend's Service. Until a speaker tells the Service, the VIP stands for it,
+// and all such VIPs are one namespace. The caller holds mu.
+func (s *shares) shareOf(frontend netip.AddrPort) *share {
 	name := ""
 	for _, services := range s.services {
 		name = max(name, services[frontend])
 	}
+	namespace, _, _ := strings.Cut(name, "/")
 	if name == "" {
 		name = frontend.Addr().String()
+	} else if strings.Contains(namespace, ".") {
+		namespace = name // the file of fairlead-lb has no tenants
 	}
-	own := s.byName[name]
-	if own == nil {
-		own = &share{Counts: Counts{Failed: map[Failure]int64{}}}
-		s.byName[name] = own
+	if s.byName[name] == nil {
+		if s.namespaces[namespace] == nil {
+			s.namespaces[namespace] = &usage{}
+		}
+		s.byName[name] = &share{namespace: s.namespaces[namespace], Counts: Counts{Failed: map[Failure]int64{}}}
 	}
-	if own.Accepted++; own.slots >= s.free || own.Open >= s.room {
+	return s.byName[name]
+}
+
+// take adds to a share, or gives back. The caller holds mu.
+func (s *shares) take(own *share, slots, connections int) {
+	own.slots += slots
+	own.Open += int64(connections)
+	own.namespace.slots += slots
+	own.namespace.connections += connections
+	s.free -= slots
+	s.room -= connections
+}
+
+// admit returns the share of a new connection, or nil.
+func (s *shares) admit(frontend netip.AddrPort) *share {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	own := s.shareOf(frontend)
+	own.Accepted++
+	if load := own.load(); load.slots >= max(s.free, s.assured) || load.connections >= s.room {
 		own.Failed[OverLimit]++
 		return nil
 	}
-	own.Open, own.slots, s.free, s.room = own.Open+1, own.slots+1, s.free-1, s.room-1
+	s.take(own, 1, 1)
 	return own
 }
 
-// charge changes the slots of a share, and reports whether it has more than are free.
+// charge changes the slots of a share, and reports whether it has more than its share.
 func (s *shares) charge(own *share, slots int) (exceeds bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	own.slots, s.free = own.slots+slots, s.free-slots
-	return own.slots > s.free
+	s.take(own, slots, 0)
+	return own.load().slots > max(s.free, s.assured)
 }
 
 // release ends a connection. The failure may be empty.
 func (s *shares) release(own *share, slots int, failure Failure) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	own.Open, own.slots, s.free, s.room = own.Open-1, own.slots-slots, s.free+slots, s.room+1
+	s.take(own, -slots, -1)
 	if failure != "" {
 		own.Failed[failure]++
 	}
@@ -119,6 +159,11 @@ func (s *shares) setServices(speaker string, services model.RelayServices) {
 		}
 	}
 	maps.DeleteFunc(s.byName, func(name string, own *share) bool { return own.Open == 0 && !known[name] })
+	used := map[*usage]bool{}
+	for _, own := range s.byName {
+		used[own.namespace] = true
+	}
+	maps.DeleteFunc(s.namespaces, func(_ string, namespace *usage) bool { return !used[namespace] })
 }
 
 func (s *shares) open() (connections int64) {

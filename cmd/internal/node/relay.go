@@ -39,7 +39,8 @@ func RelayCommand() *cobra.Command {
 		},
 	}
 	command.Flags().IntVar(&config.MaxConnections, "max-connections", 65536, "connections of all Services together, "+
-		"of which one Service gets half at most; each 16 KiB that wait for a slow peer count as a further connection")
+		"of which one Service gets half at most, and one namespace two thirds; "+
+		"each 16 KiB that wait for a slow peer count as a further connection")
 	command.Flags().DurationVar(&config.DrainTimeout, "drain-timeout", 25*time.Second,
 		"time for which the relay serves its open connections after the signal TERM")
 	return command
