@@ -68,6 +68,13 @@ func (p *play) faultCommands() map[string]command {
 		}),
 		"relay":  p.onNode(" [LACK]", setRelay),
 		"damage": p.onNode(" LAYER", damage),
+		"hostport": p.altering(" [FRONTEND...]", func(n *node, args []string) {
+			var ports []model.Frontend
+			for _, arg := range args {
+				ports = append(ports, must(parseFrontend(arg)))
+			}
+			n.kernel.table.SetHostPorts(ports...)
+		}),
 		"connections": p.altering(" FRONTEND BACKEND COUNT", func(n *node, args []string) {
 			n.kernel.servers.Connect(must(parseFrontend(args[0])), netip.MustParseAddrPort(args[1]), must(strconv.Atoi(args[2])))
 		}),

@@ -27,6 +27,7 @@ type step struct {
 	requested model.NodeState              // the argument of Apply
 	lastWait  map[netip.Addr]time.Duration // last wait of each refused VIP that is tried again now
 
+	tableRead         bool         // the table was in doubt, and is now as wanted
 	bindingsUnchanged bool         // exactly the wanted VIPs are bound and announced
 	emptied           []netip.Addr // VIPs that lose backends in this Apply: see releases
 }
@@ -58,6 +59,7 @@ func (s *step) run(ctx context.Context) error {
 	s.updateReleases(have)
 	s.findObsolete()
 	s.skipConntrack()
+	s.recallHostPorts()
 	if err := s.applyTable(ctx, s.transitionTable(have)); err != nil {
 		if s.refuseLoop(ctx) || s.refuseElements(ctx) {
 			return s.run(ctx)
@@ -67,6 +69,7 @@ func (s *step) run(ctx context.Context) error {
 	}
 	s.applyServers(have)
 	s.scheduleForgetting()
+	s.probeHostPorts()
 	if err := s.applyTable(ctx, s.tableState(s.remaining())); err != nil {
 		if s.refuseElements(ctx) {
 			return s.run(ctx)

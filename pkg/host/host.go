@@ -83,12 +83,15 @@ func Check(cfg Config) []Finding {
 					"manifests/isolated)",
 			}))
 	}
-	findings = append(findings,
-		runCheck(cfg.IPVS, Finding{
-			What: "IPVS", Why: "to balance connections",
-			Remedy: "load module ip_vs on the host (modprobe ip_vs; a line ip_vs in " +
-				"/etc/modules-load.d makes it permanent), then restart",
-		}),
+	balancer := runCheck(cfg.IPVS, Finding{
+		What: "IPVS", Why: "to balance connections",
+		Remedy: "load module ip_vs on the host (modprobe ip_vs; a line ip_vs in " +
+			"/etc/modules-load.d makes it permanent), then restart",
+	})
+	if inUserNamespace(proc) {
+		balancer = withoutIPVS(balancer)
+	}
+	findings = append(findings, balancer,
 		runCheck(cfg.NFTables, Finding{
 			What: "nftables",
 			Why: "to close unused ports of VIPs and to translate the source of " +

@@ -1,10 +1,27 @@
 package model
 
-import "slices"
+import (
+	"net/netip"
+	"slices"
+)
 
 // ProxyDevice exists only if kube-proxy runs in ipvs mode (pkg/proxy/ipvs/proxier.go, defaultDummyDevice).
 // It has the addresses of Services.
 const ProxyDevice = "kube-ipvs0"
+
+// Detour is how a delegated frontend reaches the service proxy if a host port has its number.
+type Detour struct {
+	Frontend
+	// NodePort is 0 if the Service has none.
+	NodePort uint16
+
+	// The datapath fills in the remaining fields.
+
+	// Node is the address for the NodePort.
+	Node netip.Addr
+	// Strangers are the servers of the host ports, unless they serve the VIP, too.
+	Strangers []netip.Addr
+}
 
 // Delegates reports whether the service proxy takes the connections of a frontend. The VIP may be nil.
 func (v *VIP) Delegates(frontend Frontend) bool {

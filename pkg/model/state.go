@@ -35,6 +35,9 @@ type VIP struct {
 	Receivers []Receiver
 	// Delegated are the frontends whose connections the cluster's service proxy takes.
 	Delegated []Frontend
+	// Detours has the way past host ports for each of Delegated. Endpoints are theirs that may be on this node.
+	Detours   []Detour
+	Endpoints []netip.Addr
 	// OneWay are the TCP frontends whose clients outside the cluster all go to other hosts unchanged. No
 	// answer to them passes this node.
 	OneWay []Frontend
@@ -72,6 +75,8 @@ type Shared struct {
 	// ProxyBound has the delegated frontends of the whole cluster if kube-proxy runs in ipvs mode. kube-proxy
 	// then gives every node their addresses, and makes IPVS services for them on the host.
 	ProxyBound []Frontend
+	// NodePortAddresses has an address of this node for each family, while a VIP has Detours.
+	NodePortAddresses []netip.Addr
 	// Sizes come from the trials of tunnels.
 	Sizes Sizes
 
@@ -85,6 +90,8 @@ type Shared struct {
 	LoopLinks []string
 	// Untracked are the frontends of OneWay whose clients outside the cluster skip conntrack.
 	Untracked []Frontend
+	// Detours are those of the VIPs whose frontends meet a host port.
+	Detours []Detour
 	// Guarded are the tunnel devices that no other program uses.
 	Guarded []string
 	// OtherTunnels says that other programs have tunnel devices which may take the packets for VIPs.

@@ -112,6 +112,7 @@ func (b *batch) addDifference(l *layout, d difference) {
 		const tableUserdata = 6 // NFTA_TABLE_USERDATA
 		b.add(unix.NFT_MSG_NEWTABLE, func(e *netlink.AttributeEncoder) { e.Bytes(tableUserdata, note(l.comment)) })
 		b.addCompiled(l, l.sets)
+		b.addSaved()
 	}
 	unused := b.addParts(l, d)
 	for _, chain := range slices.Sorted(maps.Keys(d.newRanges)) {
@@ -199,6 +200,10 @@ func (b *batch) addNamed(kind, attribute uint16, name string) {
 // addCompiled adds messages of nft, with the name of this table, and with the version in each rule.
 func (b *batch) addCompiled(l *layout, messages []message) {
 	for _, m := range messages {
+		if m.idle {
+			b.addIdle(l, m)
+			continue
+		}
 		b.add(m.kind, func(e *netlink.AttributeEncoder) {
 			attributes, err := netlink.UnmarshalAttributes(m.attributes)
 			b.err = cmp.Or(b.err, err)

@@ -34,6 +34,7 @@ func partsOf(s model.NodeState) (parts []string) {
 		{"loop", len(s.Pods) > 0},
 		{"relay", s.Relays},
 		{"delegated", slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.Delegated) > 0 })},
+		{"hostports", len(s.Detours) > 0},
 		{"untracked", len(s.Untracked) > 0},
 	} {
 		if part.needed {
@@ -59,7 +60,14 @@ func contentOf(s model.NodeState) (content, error) {
 // changing returns the contents of the table for two states, without the unchanged VIPs. If source
 // ranges differ, their lists are complete, because many VIPs may share a list.
 func changing(from, to model.NodeState) (old, wanted content, err error) {
+	if from.Multipath != to.Multipath { // concerns the elements of all VIPs
+		if old, err = contentOf(from); err == nil {
+			wanted, err = contentOf(to)
+		}
+		return old, wanted, err
+	}
 	var before, now model.NodeState
+	before.Multipath, now.Multipath = from.Multipath, to.Multipath
 	var none model.VIP
 	for was, is := range to.VIPs.Since(from.VIPs) {
 		before.VIPs, now.VIPs = appendIfSet(before.VIPs, was), appendIfSet(now.VIPs, is)

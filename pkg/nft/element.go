@@ -38,6 +38,7 @@ const (
 	pairs4, pairs6               = "pairs4", "pairs6"
 	podLinks, uplinks            = "podlinks", "uplinks"
 	onesided4, onesided6         = "onesided4", "onesided6"
+	quoted4, quoted6             = "quoted4", "quoted6"
 	segments                     = "segments"
 	usedMarks, fitting           = "marks", "fitting"
 )
@@ -91,6 +92,11 @@ func elementsOf(s model.NodeState) ([]element, error) {
 		}
 		elements = appendTranslations(appendForwarding(appendAccess(elements, vip), vip), vip)
 		elements = appendRelayed(elements, vip)
+		if s.Multipath {
+			quoted := addressElement(vip.Addr, quoted4, quoted6)
+			quoted.value = vip.Addr.String()
+			elements = append(elements, quoted)
+		}
 	}
 	slices.SortFunc(elements, element.compare)
 	return slices.Compact(elements), nil
@@ -224,7 +230,7 @@ func appendShared(elements []element, s model.Shared) []element {
 				element{set: byFamily(pod, pairs4, pairs6), addr: pod, backend: origin})
 		}
 	}
-	return appendSizes(appendUntracked(elements, s.Untracked), s)
+	return appendSizes(appendUntracked(appendDetours(elements, s.Detours), s.Untracked), s)
 }
 
 // appendSizes adds the elements that limit the packets in tunnels. A segment leaves room for the longest

@@ -21,6 +21,7 @@ type Fake struct {
 	err    error
 	refuse func(model.NodeState) error
 
+	hostPorts []model.Frontend
 	diverted  []netip.Addr
 	restarted []model.Frontend
 	taken     map[netip.Addr][]netip.Addr
@@ -186,6 +187,26 @@ func (f *Fake) Watched() (bool, error) { return false, nil }
 
 // Translated behaves like Table.Translated on a node without connections.
 func (f *Fake) Translated(model.Shared) (map[netip.AddrPort]bool, error) { return nil, nil }
+
+// SetHostPorts sets what other programs translate: see Table.HostPorts.
+func (f *Fake) SetHostPorts(ports ...model.Frontend) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.hostPorts = ports
+}
+
+// HostPorts behaves like Table.HostPorts, and remembers no earlier probes.
+func (f *Fake) HostPorts(probes []model.Frontend) ([]model.Frontend, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var found []model.Frontend
+	for _, port := range f.hostPorts {
+		if slices.ContainsFunc(probes, func(p model.Frontend) bool { return p.Port == port.Port && p.Proto == port.Proto }) {
+			found = append(found, port)
+		}
+	}
+	return found, nil
+}
 
 // Divert records the VIPs.
 func (f *Fake) Divert(vips []netip.Addr) error {

@@ -33,6 +33,8 @@ type layout struct {
 	sets    []message // of all parts: a set without rules costs nothing
 	objects []object
 	parts   []*part
+	// readOnly says that no rule writes into a header.
+	readOnly bool
 }
 
 // part is a group of rules that come and go together. Parts may share a chain, but each has one of its own.
@@ -48,6 +50,7 @@ type part struct {
 type message struct {
 	kind       uint16
 	attributes []byte
+	idle       bool // a rule that does nothing: see withoutWrites
 }
 
 // readLayout reads a file of the command compile. A test checks that the file is complete.
@@ -61,7 +64,7 @@ func readLayout(compiled, comment string) *layout {
 			l.parts = append(l.parts, &part{name: rest, rules: map[string][]string{}})
 		} else if kind, err := strconv.ParseUint(first, 10, 8); err == nil {
 			attributes, _ := hex.DecodeString(rest)
-			l.add(message{uint16(kind), attributes})
+			l.add(message{kind: uint16(kind), attributes: attributes})
 		}
 	}
 	return l
@@ -73,7 +76,10 @@ func (l *layout) add(m message) {
 	switch m.kind {
 	case unix.NFT_MSG_NEWSET:
 		if flags := numberOf(attribute(m.attributes, unix.NFTA_SET_FLAGS)); flags&unix.NFT_SET_ANONYMOUS == 0 {
-			l.sets, l.objects = append(l.sets, m), append(l.objects, objectOf(m.attributes, flags))
+			l.sets = append(l.sets, m)
+			if o := objectOf(m.attributes, flags); o.name != savedSet {
+				l.objects = append(l.objects, o)
+			}
 			return
 		}
 	case unix.NFT_MSG_NEWCHAIN:

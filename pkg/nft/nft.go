@@ -42,7 +42,7 @@ import (
 const DefaultTable = "fairlead"
 
 // Table is the table of a network namespace. Only one goroutine may use a Table at a time, except for
-// Intact, Verify, Passed and Divert. Sync and Divert must be called in a thread of the namespace.
+// Intact, Verify, Passed, HostPorts and Divert. Sync and Divert must be called in a thread of the namespace.
 type Table struct{ *table }
 
 // New checks that nftables works, and asks the kernel to validate the basic rules without applying
@@ -53,7 +53,7 @@ func New(name string) (*Table, error) {
 		return nil, err
 	}
 	t := &Table{opened}
-	if err := t.Check(context.Background(), model.NodeState{}); err != nil {
+	if err := t.adapt(withBasic(nil)); err != nil {
 		return nil, fmt.Errorf("the kernel refuses a rule that Fairlead needs: %w (needed: CAP_NET_ADMIN, "+
 			"and nf_tables with NAT, conntrack and fib: modules nft_masq, nft_ct, nft_fib_inet)", err)
 	}
@@ -113,7 +113,7 @@ func (t *Table) Apply(_ context.Context, from, to model.NodeState) error {
 // owns.
 func (t *Table) Marks() (marks []model.Mark, err error) {
 	// Tables of commit fffd278 have the marks only in the maps.
-	found, _, err := t.list(t.layout.named(usedMarks, outside4, outside6, unwrapped4, unwrapped6))
+	found, err := t.recorded(usedMarks, outside4, outside6, unwrapped4, unwrapped6)
 	for _, e := range found {
 		mark, _ := strconv.ParseUint(e.value, 10, 32)
 		if e.set == usedMarks {

@@ -36,7 +36,7 @@ func NewOutside(inside ...netip.Addr) (*Outside, error) {
 
 // Check asks the kernel to validate all rules without applying them.
 func (o *Outside) Check(context.Context) error {
-	if err := o.build(content{parts: outsideParts}, rehearse); err != nil {
+	if err := o.adapt(outsideParts); err != nil {
 		return fmt.Errorf("the kernel refuses a rule that isolated placement needs: %w (needed: "+
 			"CAP_NET_ADMIN, and nf_tables with NAT)", err)
 	}

@@ -95,7 +95,7 @@ func TestKernelCompiledRulesAreThoseOfTheTexts(t *testing.T) {
 	if err := errors.Join(table.build(all, commit), outside.build(content{parts: outsideParts}, commit)); err != nil {
 		t.Fatal(err)
 	}
-	compiled := regexp.MustCompile(` \(rules \w+\)|\n\tcomment .*`).ReplaceAllString(ruleset(t), "")
+	compiled := regexp.MustCompile(` \(rules \w+\)|\n\tcomment .*|\n\t\telements = \{[^}]*\}`).ReplaceAllString(ruleset(t), "")
 	nft(t, "flush ruleset")
 	for _, l := range []*layout{mainLayout, outsideLayout} {
 		for _, p := range l.parts {

@@ -17,6 +17,7 @@ type table struct {
 	kernel direct
 	guard
 	forget func(match func(flow) bool) error
+	prober prober
 }
 
 // direct reads and changes a table: see kernel.
@@ -42,7 +43,7 @@ func open(name string, l *layout) (*table, error) {
 // Owned returns the sorted VIPs in the table. They record what Fairlead owns on this host. Without
 // the table the result is empty.
 func (t *table) Owned(context.Context) ([]netip.Addr, error) {
-	elements, _, err := t.list(t.layout.named(vips4, vips6))
+	elements, err := t.recorded(vips4, vips6)
 	if err != nil {
 		return nil, err
 	}
@@ -54,8 +55,12 @@ func (t *table) Owned(context.Context) ([]netip.Addr, error) {
 }
 
 // read returns the content of the table. intact is false if the sets or rules differ from the
-// layout, or if a set has an element that this package would not write, such as a range.
+// layout, if a set has an element that this package would not write, such as a range, or if the table comes
+// from a saved listing.
 func (t *table) read() (have content, intact bool, err error) {
+	if saved, err := t.isSaved(); saved || err != nil {
+		return content{}, false, err
+	}
 	rules, err := t.kernel.rules()
 	if err != nil {
 		return content{}, false, t.failed("read", err)

@@ -3,6 +3,7 @@ package plan
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -29,11 +30,25 @@ func (s *Snapshot) delegate(key model.Frontend, frontend *v1alpha1.Frontend) (fr
 	if out.server.Backends, out.count = readyWeights(members, nil); HasOnlyDummy(s.Slices(serviceOf(frontend))) {
 		out.count = Count{Ready: 1, All: 1}
 	}
+	out.nodePort = uint16(frontend.NodePort)
+	for _, m := range members {
+		if m.node == s.Node || m.node == "" {
+			out.endpoints = append(out.endpoints, m.addr.Addr())
+		}
+	}
 	if s.ProxyUsesIPVS && !s.Isolated && isLocal(frontend) {
 		// To the rules of nftables, kube-proxy's IPVS looks like ours. They would masquerade.
 		out.translations, out.showsClient = translations(key, out.server.Backends, model.FromClient), true
 	}
 	return out, nil
+}
+
+// nodePortAddresses returns the addresses at which this node has its NodePorts, if a part may need them.
+func (s *Snapshot) nodePortAddresses(parts []*Part) []netip.Addr {
+	if s.Isolated || !slices.ContainsFunc(parts, func(p *Part) bool { return len(p.Delegated) > 0 }) {
+		return nil
+	}
+	return slices.DeleteFunc([]netip.Addr{s.ownEnd(true), s.ownEnd(false)}, func(a netip.Addr) bool { return !a.IsValid() })
 }
 
 // distrustError names an EndpointSlice that the service proxy would use in spite of untrustedTenants.

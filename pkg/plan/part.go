@@ -111,6 +111,7 @@ func (r *Result) with(s *Snapshot, waysChanged bool, parts []*Part, order []int)
 	changed := waysChanged
 	for old, now := range Changes(r.Parts, parts) {
 		old, now := cmp.Or(old, &Part{}), cmp.Or(now, &Part{})
+		changed = changed || (len(old.Delegated) > 0) != (len(now.Delegated) > 0)
 		if changed = changed || old.showsClient != now.showsClient || !reflect.DeepEqual(old.shared, now.shared); changed {
 			break
 		}
@@ -138,6 +139,8 @@ func (s *Snapshot) sharedBy(parts []*Part) model.Shared {
 		Uplinks:  union(parts, func(p *Part) []string { return p.shared.Uplinks }, strings.Compare),
 		Wraps:    slices.ContainsFunc(parts, func(p *Part) bool { return p.shared.Wraps }),
 		Relays:   slices.ContainsFunc(parts, func(p *Part) bool { return p.shared.Relays }),
+
+		NodePortAddresses: s.nodePortAddresses(parts),
 	}
 }
 
@@ -159,6 +162,8 @@ func orderLists(vip *model.VIP) {
 	vip.SourceRanges = ordered(vip.SourceRanges,
 		func(a, b model.SourceRanges) int { return a.Frontend.Compare(b.Frontend) })
 	vip.Delegated = ordered(vip.Delegated, model.Frontend.Compare)
+	vip.Detours = ordered(vip.Detours, func(a, b model.Detour) int { return a.Compare(b.Frontend) })
+	vip.Endpoints = ordered(vip.Endpoints, netip.Addr.Compare)
 	vip.OneWay = ordered(vip.OneWay, model.Frontend.Compare)
 	vip.Barred = ordered(vip.Barred, model.Frontend.Compare)
 	vip.Relayed = ordered(vip.Relayed, func(a, b model.Relayed) int { return a.Compare(b.Frontend) })

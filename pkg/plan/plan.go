@@ -179,6 +179,8 @@ type frontendPlan struct {
 	wraps        bool            // backends get their packets in tunnels
 	transparent  *transparent    // set if pods of all nodes see the client
 	relayed      model.Relayed   // has no header unless clients go to the relay
+	nodePort     uint16          // of a delegated frontend
+	endpoints    []netip.Addr    // of a delegated frontend, that may be on this node
 	translations []model.Translation
 	showsClient  bool         // some backends see the client
 	oneWay       []string     // the uplinks, if no answer to their clients passes this node
@@ -235,6 +237,8 @@ func (f frontendPlan) addTo(p *Part) {
 	}
 	if f.delegated {
 		state.Delegated, p.Delegated = append(state.Delegated, f.server.Frontend), append(p.Delegated, f.server)
+		state.Detours = append(state.Detours, model.Detour{Frontend: f.server.Frontend, NodePort: f.nodePort})
+		state.Endpoints = append(state.Endpoints, f.endpoints...)
 	} else {
 		state.Servers = append(state.Servers, f.server)
 	}

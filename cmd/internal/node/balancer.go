@@ -31,7 +31,7 @@ func (l *Layers) Lack() model.Lack { return l.balancer().Lack() }
 
 func (l *Layers) openIPVS(namespace string) (err error) {
 	l.servers, err = ipvs.New(ipvs.Config{Namespace: namespace, Load: new(schedulerLoader).load})
-	l.noIPVS = errors.Is(err, ipvs.ErrNoIPVS) && !l.node.standalone()
+	l.noIPVS = (errors.Is(err, ipvs.ErrNoIPVS) || err != nil && host.InUserNamespace()) && !l.node.standalone()
 	return err
 }
 
@@ -50,6 +50,9 @@ func (l *Layers) judge(checks host.Config, m *modules) []host.Finding {
 	findings := host.Check(checks)
 	for i := range findings {
 		switch finding := &findings[i]; {
+		case finding.What == itemIPVS && l.noIPVS && host.InUserNamespace():
+			finding.State = host.Note
+			finding.Detail += ", so this node serves only VIPs with forwarding ServiceProxy"
 		case finding.What == itemIPVS && l.noIPVS:
 			finding.State, finding.Remedy = host.Note, plan.Lacking(l.Lack()).Remedy
 			finding.Detail = "the kernel has no IPVS (module ip_vs), so this node serves only VIPs with forwarding ServiceProxy"
@@ -58,6 +61,16 @@ func (l *Layers) judge(checks host.Config, m *modules) []host.Finding {
 		}
 	}
 	return findings
+}
+
+// answerIPv6 prepares an interface for IPv6 VIPs. Without the rule of chain answering, the node would go on
+// answering for the VIPs of a dead speaker.
+func (l *Layers) answerIPv6(link string) error {
+	if l.table != nil && !l.table.Rewrites() {
+		return errors.New("in a user namespace this kernel refuses a rule that IPv6 VIPs on a LAN need: announce " +
+			"the VIP by BGP, or " + host.UserNamespaceRemedy)
+	}
+	return l.sysctlsOf("", "").AnswerIPv6(link)
 }
 
 func (l *Layers) sysctlsOf(side host.Side, link string) *host.Sysctls {

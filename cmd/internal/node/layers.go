@@ -86,7 +86,7 @@ func newOutside() (*nft.Outside, error) {
 }
 
 func (l *Layers) open() (err error) {
-	if l.Host, err = netif.New(l.sysctlsOf("", "").AnswerIPv6); err != nil {
+	if l.Host, err = netif.New(l.answerIPv6); err != nil {
 		return fmt.Errorf("open the node's interfaces: %w", err)
 	}
 	if l.servers != nil {

@@ -1,0 +1,35 @@
+#!/usr/bin/env bash
+# Prints the path of a newer nft: that of Debian 13. Kept in $FAIRLEAD_CACHE (default ~/.cache/fairlead).
+# The packages are only unpacked, and the machine's apt sources stay as they are.
+# Usage: get.sh [cached]   cached: fail instead of downloading
+set -euo pipefail
+suite=trixie
+out=${FAIRLEAD_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/fairlead}/nft-$suite
+if [ -x "$out/nft" ]; then echo "$out/nft"; exit 0; fi
+[ "${1:-}" != cached ] || exit 1
+
+echo "downloading nft of Debian $suite" >&2
+mkdir -p "$(dirname "$out")"
+work=$(mktemp -d "$out.XXXXXX")
+trap 'rm -rf "$work"' EXIT
+cd "$work"
+mkdir -p lists/partial
+mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Identifier: Packages' 'Origin: Debian' | grep -v security | sed -n 1p || true)
+keys=/usr/share/keyrings/debian-archive-keyring.gpg
+[ -e $keys ] || apt-get install -y debian-archive-keyring >&2
+echo "deb [signed-by=$keys] ${mirror:-http://deb.debian.org/debian} $suite main" >sources.list
+apt=(apt-get -o "Dir::Etc::sourcelist=$work/sources.list" -o Dir::Etc::sourceparts=/dev/null -o "Dir::State::Lists=$work/lists"
+  -o "Dir::Cache=$work" -o Dir::State::status=/dev/null -o Acquire::Languages=none -o APT::Sandbox::User=root)
+packages=(nftables libnftables1 libnftnl11 libmnl0 libxtables12 libjansson4 libgmp10 libedit2 libtinfo6 libbsd0 libmd0 libc6)
+{ "${apt[@]}" update --error-on=any && "${apt[@]}" download "${packages[@]}"; } >log 2>&1 ||
+  { tail -20 log >&2; echo "nft/get.sh: apt-get could not download nftables of Debian $suite" >&2; exit 1; }
+for package in *.deb; do dpkg-deb --extract "$package" root; done
+# The program needs the C library of its own suite.
+cat >root/nft <<'END'
+#!/bin/sh
+lib=$(echo "${0%/*}"/usr/lib/*-linux-gnu)
+exec "$lib"/ld-linux-*.so.? --library-path "$lib" "${0%/*}/usr/sbin/nft" "$@"
+END
+chmod +x root/nft
+mv root "$out"
+echo "$out/nft"

@@ -1,0 +1,44 @@
+package datapath
+
+import (
+	"net/netip"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/nft"
+)
+
+func TestOnlyAFrontendThatMeetsAHostPortTakesItsDetour(t *testing.T) {
+	f := newFakes(nft.NewFake())
+	d, state := f.datapath(), delegatedState()
+	detour := model.Detour{Frontend: delegatedPort, NodePort: 30053}
+	state.NodePortAddresses = []netip.Addr{netip.MustParseAddr("10.87.0.1")}
+	state.VIPs[0].Detours, state.VIPs[0].Endpoints = []model.Detour{detour}, []netip.Addr{delegatedPod.Addr.Addr()}
+	past := func(strangers ...netip.Addr) []model.Detour {
+		return []model.Detour{{
+			Frontend: delegatedPort, NodePort: 30053, Node: state.NodePortAddresses[0], Strangers: append([]netip.Addr{}, strangers...),
+		}}
+	}
+	apply(t, d, state)
+	for _, test := range []struct {
+		name     string
+		hostPort model.Frontend
+		want     []model.Detour
+	}{
+		{"of another pod", model.Frontend{Addr: foreign, Port: 53, Proto: model.UDP}, past(foreign)},
+		{"of an endpoint", model.Frontend{Addr: delegatedPod.Addr.Addr(), Port: 53, Proto: model.UDP}, past()},
+		{"of the other family", model.Frontend{Addr: vip6, Port: 53, Proto: model.UDP}, nil},
+		{"of another protocol", model.Frontend{Addr: foreign, Port: 53, Proto: model.TCP}, nil},
+	} {
+		f.table.SetHostPorts(test.hostPort)
+		d.nextProbe = time.Time{}
+		d.Doubt(d.Check())
+		outcome := apply(t, d, state)
+		if !reflect.DeepEqual(f.table.State().Detours, test.want) || len(outcome.Repairs) > 0 {
+			t.Errorf("a host port %s: the detours are %v, want %v; repairs: %v",
+				test.name, f.table.State().Detours, test.want, outcome.Repairs)
+		}
+	}
+}
