@@ -41,7 +41,7 @@ func TestConceptsHaveTheBoundsOfTheSimulation(t *testing.T) {
 	}
 	want := []time.Duration{
 		overlapVouched, overlapHearing, DefaultTiming().HandOverMin, overlapAlone, overlapVouched, overlapAlone,
-		overlapDeaf, overlapDeaf, refresh, DefaultTiming().TSelf,
+		overlapVouched, overlapDeaf, overlapDeaf, overlapAlone, overlapDeaf, refresh, DefaultTiming().TSelf,
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("the section \"Two holders\" has the times %v, the simulation %v", got, want)
