@@ -61,7 +61,7 @@ func (c *Config) AddFlags(flags *pflag.FlagSet) {
 		"on-api-outage",
 		string(election.Hold),
 		"VIPs of this node during an outage of the API server: "+
-			"Hold (keep them while most other speakers get no answer either) or Release",
+			"Hold (keep them while most other speakers get no answer either, and take over from dead nodes) or Release",
 	)
 	flags.StringVar(
 		&c.OnStop,

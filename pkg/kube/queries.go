@@ -100,12 +100,15 @@ type queryRound struct {
 func (r *queryRound) run(ctx context.Context, nodes []string, take func(*v1alpha1.NodeQuery) bool) error {
 	queries := r.clients.Fairlead.FairleadV1alpha1().NodeQueries()
 	own := metav1.ListOptions{LabelSelector: v1alpha1.LabelQueryRound + "=" + r.id}
-	// Without a version the API server would wait until its cache has the newest one.
-	events, err := queries.Watch(ctx, metav1.ListOptions{LabelSelector: own.LabelSelector, ResourceVersion: "0"})
+	// Without a version the API server would wait until its cache has the newest one. A watch from version 0
+	// begins with all objects, so a second watch misses no answer.
+	answers := metav1.ListOptions{LabelSelector: own.LabelSelector, ResourceVersion: "0"}
+	events, err := queries.Watch(ctx, answers)
 	if err != nil {
 		return err
 	}
-	defer events.Stop()
+	defer func() { events.Stop() }()
+	watchedAgain := false
 	created, ended := make(chan error, 1), make(chan struct{})
 	go func() { created <- r.create(ctx, nodes); close(ended) }()
 	defer func() {
@@ -124,7 +127,15 @@ func (r *queryRound) run(ctx context.Context, nodes []string, take func(*v1alpha
 			}
 		case event, open := <-events.ResultChan():
 			if (!open || event.Type == watch.Error) && ctx.Err() == nil {
-				return errors.New("the API server ended the watch of the answers: try again")
+				if watchedAgain {
+					return errors.New("the API server ended the watch of the answers: try again")
+				}
+				next, err := queries.Watch(ctx, answers) // the first API server may have died
+				if err != nil {
+					return err
+				}
+				events.Stop()
+				events, watchedAgain = next, true
 			}
 			if query, ok := event.Object.(*v1alpha1.NodeQuery); ok && isAnswered(query) && take(query) {
 				return nil

@@ -60,6 +60,19 @@ func TestEachSpeakerAnswersForItsNode(t *testing.T) {
 	})
 }
 
+func TestAskWatchesAgainWhenItsAPIServerDies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, died := fake.NewSimpleClientset(), &atomic.Bool{}
+		answering(t, client, "n1")
+		client.PrependWatchReactor("*", func(clienttesting.Action) (bool, watch.Interface, error) {
+			return !died.Swap(true), watch.NewEmptyWatch(), nil
+		})
+		if replies, err := ask(t, client, "Echo", "n1"); err != nil || replies["n1"].Answer != "n1 hello" {
+			t.Errorf("replies %v, error %v", replies, err)
+		}
+	})
+}
+
 func TestBothSidesWorkWithoutTheResourceOrTheRight(t *testing.T) {
 	resource := v1alpha1.Resource("nodequeries")
 	for want, refusal := range map[string]error{
