@@ -90,7 +90,7 @@ func playOf(seed uint64) play {
 	}
 	p := play{
 		Leaver: random.IntN(2), LeaverSends: size(), LeaverFIN: coin(), LeaverReads: coin(), LeaverResets: coin(),
-		StayerSends: size(), StayerFIN: coin(), ReadsLate: coin() || coin(), SendsLate: coin(), SmallWindow: coin(),
+		StayerSends: size(), StayerFIN: coin(), ReadsLate: random.IntN(4) > 0, SendsLate: coin(), SmallWindow: coin(),
 	}
 	p.StayerFIN = p.StayerFIN || p.LeaverReads
 	p.LeaverResets = p.LeaverResets || !p.LeaverFIN
