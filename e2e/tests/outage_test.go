@@ -41,49 +41,45 @@ func TestAnOutageOfTheAPIServerMovesNothing(t *testing.T) {
 	}
 }
 
-// TestAFrozenHolderKeepsItsVIPInAnOutage freezes a holder while the API server is away. The freeze
-// is longer than a speaker may hold a VIP without a renewal. No other node takes the VIP, because
-// no speaker can revoke the epoch. After the thaw, the holder serves the VIP again with the
-// consent of the other speakers.
-func TestAFrozenHolderKeepsItsVIPInAnOutage(t *testing.T) {
+// TestAFrozenHolderLosesItsVIPInAnOutage freezes a holder while the API server is away. Its kernel removes the
+// VIPs, and other nodes take them provisionally. They keep the VIPs after the thaw, and the Leases follow.
+func TestAFrozenHolderLosesItsVIPInAnOutage(t *testing.T) {
 	soakOnly(t, "waits for several rights to end")
 	const holder = "n1"
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
 	addresses := webService(t, s, "still", "n1", "n2")
-	held := map[netip.Addr]string{}
 	for _, addr := range addresses {
 		moveTo(t, s, addr, holder)
-		held[addr] = holder
 		s.WaitForAnswer(t, "client", addr, 80) // speakers cannot learn of backends later
 	}
 	t.Cleanup(func() {
 		must(t, s.Fault(context.Background(), cluster.APIUp, ""))
 		must(t, s.Fault(context.Background(), cluster.ThawSpeaker, holder))
 	})
-	answer := func(want bool) {
-		t.Helper()
-		for _, addr := range addresses {
-			must(t, scenario.Until(withTimeout(ctx, t), func() error {
-				_, err := s.Output(ctx, "client", "curl", "-s", "--max-time", "1", scenario.URL(addr, 80))
-				if (err == nil) != want {
-					return fmt.Errorf("VIP %s answers: %v, want %v", addr, err == nil, want)
-				}
-				return nil
-			}))
-		}
-	}
 	must(t, s.Fault(ctx, cluster.APIDown, ""))
 	// By now, the holder depends on the consent of the other speakers.
 	time.Sleep(2 * election.DefaultTiming().TTake)
-	answer(true)
 	must(t, s.Fault(ctx, cluster.FreezeSpeaker, holder))
-	answer(false)
+	for _, addr := range addresses {
+		must(t, scenario.Until(withTimeout(ctx, t), func() error {
+			if bound, err := s.Output(ctx, holder, "ip", "-o", "address", "show", "to", addr.String()); err != nil || bound != "" {
+				return errors.Join(err, fmt.Errorf("%s still has %s", holder, addr))
+			}
+			return nil
+		}))
+		s.WaitForAnswer(t, "client", addr, 80)
+	}
 	must(t, s.Fault(ctx, cluster.ThawSpeaker, holder))
-	answer(true)
+	time.Sleep(election.DefaultTiming().TTake) // the old holder would have bound the VIPs by now
 	must(t, s.Fault(ctx, cluster.APIUp, ""))
-	time.Sleep(2 * election.DefaultTiming().TTake)
-	must(t, checkHolders(t, s, held))
+	time.Sleep(election.DefaultTiming().HoldFor) // and by now, if the Leases gave them back
+	for _, addr := range addresses {
+		_, err := s.Holder(withTimeout(ctx, t), addr, holder)
+		must(t, err)
+		must(t, s.CheckOneHolder(ctx, addr))
+		s.WaitForAnswer(t, "client", addr, 80)
+	}
 }
 
 // stopAPIServer stops the API server for a while.
