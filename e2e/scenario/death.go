@@ -29,9 +29,9 @@ type Seen struct {
 }
 
 func (s Seen) String() string {
-	return fmt.Sprintf("no holder for %.0f ms; %d of %d requests to pods failed, within %.0f ms from %s "+
-		"(longest pause of the probe %.0f ms)", s.Outside.LongestGapMS, s.Pods.Failed, s.Pods.Sent, s.Pods.FailedForMS,
-		s.Pods.FirstFailed, s.Pods.LongestPauseMS)
+	return fmt.Sprintf("no holder for %.0f ms; %d of %d requests to pods failed %v, within %.0f ms from %s "+
+		"(longest pause of the probe %.0f ms)", s.Outside.LongestGapMS, s.Pods.Failed, s.Pods.Sent, s.Pods.Why,
+		s.Pods.FailedForMS, s.Pods.FirstFailed, s.Pods.LongestPauseMS)
 }
 
 // A client goes on for shortestWatch after a death. If the VIP is still silent, it gives up after longestWatch.

@@ -74,7 +74,7 @@ func (s *Site) Settle(ctx context.Context) error {
 			return err
 		}
 		for _, node := range s.nodes {
-			if err := s.CheckHeartbeat(ctx, node); err != nil {
+			if err := s.CheckBooted(ctx, node); err != nil {
 				return err
 			}
 		}
@@ -83,6 +83,14 @@ func (s *Site) Settle(ctx context.Context) error {
 		}
 		return s.CheckOneHolder(ctx, s.Addr)
 	})
+}
+
+// CheckBooted returns an error until the speaker and kube-proxy of a node run. kube-proxy empties IPVS when it starts.
+func (s *Scenario) CheckBooted(ctx context.Context, node string) error {
+	if _, err := s.Output(ctx, node, "curl", "-sf", "http://localhost:10256/healthz"); err != nil {
+		return fmt.Errorf("kube-proxy of %s: %w", node, err)
+	}
+	return s.CheckHeartbeat(ctx, node)
 }
 
 // checkPods returns an error unless the pods of all nodes answer, and no request fails.

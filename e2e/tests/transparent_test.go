@@ -149,9 +149,7 @@ func TestConnectionsToPodsOutliveTheirHolder(t *testing.T) {
 		must(t, s.Fault(context.WithoutCancel(ctx), cluster.PowerOn, holder))
 		must(t, err)
 		must(t, scenario.Until(withTimeout(ctx, t), func() error {
-			// kube-proxy empties IPVS when it starts, which would end the connections of the next round.
-			_, err := s.Output(ctx, holder, "curl", "-sf", "http://localhost:10256/healthz")
-			return errors.Join(err, s.CheckHeartbeat(ctx, holder))
+			return s.CheckBooted(ctx, holder)
 		}))
 	}
 }
