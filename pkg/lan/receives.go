@@ -16,7 +16,7 @@ import (
 
 // reception holds the results of the questions for the address of a peer that hears no host.
 type reception struct {
-	asking     bool
+	asking     netip.Addr       // the address in the open question, if any. A peer may send from several.
 	nextAt     election.Instant // the earliest time of the next question
 	answered   bool             // the peer answered, and has not missed unansweredMost questions since
 	unanswered int              // questions in a row
@@ -35,14 +35,14 @@ func (p *peer) receives() bool { return !p.hearsNobody() || p.reception.answered
 func (s *state) askPeers(now election.Instant, out *step) {
 	for _, p := range s.peers {
 		r := &p.reception
-		if !s.alive(now, p) || !p.hearsNobody() || r.asking {
+		if !s.alive(now, p) || !p.hearsNobody() || r.asking.IsValid() {
 			continue
 		}
 		if due := max(p.deaf.Add(deafFor), r.nextAt); now < due {
 			out.wakeAt(due)
 			continue
 		}
-		r.asking = true
+		r.asking = p.from
 		out.askPeers = append(out.askPeers, p.from)
 	}
 }
@@ -51,14 +51,14 @@ func (s *state) askPeers(now election.Instant, out *step) {
 func (s *state) peerAnswered(now election.Instant, addr netip.Addr, answered bool) {
 	for host, p := range s.peers {
 		r := &p.reception
-		if p.from != addr || !r.asking {
+		if r.asking != addr {
 			continue
 		}
 		if answered {
 			*r = reception{answered: true, nextAt: now.Add(askPeerEvery)}
 			continue
 		}
-		r.asking = false
+		r.asking = netip.Addr{}
 		r.unanswered++
 		if p.receivesNothing() {
 			r.answered, r.nextAt = false, now.Add(askPeerEvery)

@@ -2,6 +2,7 @@ package lan
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"testing"
 	"time"
@@ -60,6 +61,32 @@ func TestAHostBehindAFirewallWinsAfterASplit(t *testing.T) {
 		}
 		return ""
 	})
+}
+
+// TestADualStackHostThatOnlySendsLosesItsVIP lets a message arrive from the peer's other address while the
+// question for its first address is open.
+func TestADualStackHostThatOnlySendsLosesItsVIP(t *testing.T) {
+	p := newPlace(t)
+	sources := []netip.Addr{address(1), netip.MustParseAddr("2001:db8::1")}
+	var asked []netip.Addr
+	for i := range 100 {
+		p.heard(p.now, sources[i%2], beat{
+			Version: beatVersion, Host: "lb1", Seq: uint64(i + 1), File: "file", Addresses: sources,
+			Holds: claims{testVIP: 0},
+		})
+		for _, addr := range asked {
+			p.peerAnswered(p.now, addr, false)
+		}
+		next := p.next(p.now)
+		asked = next.askPeers
+		for _, vip := range next.ask {
+			p.answered(p.now, vip, false, "")
+		}
+		p.now = p.now.Add(beatEvery)
+	}
+	if v := p.vips[testVIP]; !v.held {
+		t.Errorf("lb2 does not hold the VIP: %s", p.reason(p.now, testVIP))
+	}
 }
 
 func TestTheLastHostServesAlone(t *testing.T) {
