@@ -156,7 +156,7 @@ func (f *Fake) write(want model.NodeState) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if f.exists && slices.Equal(f.have, wanted) {
+	if f.exists && slices.Equal(f.have, wanted) && slices.Equal(partsOf(f.state), partsOf(want)) {
 		return false, nil
 	}
 	if err := f.check(want); err != nil {
