@@ -1,7 +1,6 @@
 package tests
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -15,17 +14,8 @@ func TestServiceProxyBesideAHostPort(t *testing.T) {
 	s, ctx := connect(t)
 	skipIfIsolated(t, s)
 	s.TemporaryPool(t, byServiceProxy, scenario.OnNodes("n1"))
-	s.Serve(t, "n1", "http:2222")
 	addresses := delegatedService(t, s, "beside")
-	const rule = "fib daddr type local tcp dport 80 redirect to :2222"
-	_, err := s.Output(ctx, "n1", "nft", strings.ReplaceAll("table inet like-portmap { "+
-		"chain pre { type nat hook prerouting priority -101; RULE; }; chain out { type nat hook output priority -101; RULE; }; }",
-		"RULE", rule))
-	must(t, err)
-	t.Cleanup(func() {
-		_, err := s.Output(context.Background(), "n1", "nft", "delete table inet like-portmap")
-		must(t, err)
-	})
+	addHostPort(t, s, "n1")
 	for _, addr := range addresses {
 		waitUntilHeldBy(t, s, addr, "n1")
 		if answer := s.WaitForAnswer(t, "client", s.HostAddress(t, "n1", addr.Is4()), 80); !strings.HasPrefix(answer, "n1") {

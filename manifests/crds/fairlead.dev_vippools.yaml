@@ -608,6 +608,16 @@ spec:
                 maxItems: 16
                 type: array
                 x-kubernetes-list-type: atomic
+              internalTraffic:
+                description: |-
+                  internalTraffic says who balances the connections from pods and nodes to VIPs of this pool. With
+                  ServiceProxy, kube-proxy on the client's node does (ipMode VIP, as with MetalLB), so NetworkPolicies
+                  see the pods at both ends. Fairlead still balances the clients outside the cluster. The Service's
+                  condition says if that cannot apply. If empty, LoadBalancer is used: Fairlead balances all clients.
+                enum:
+                - LoadBalancer
+                - ServiceProxy
+                type: string
               maxAddressesPerNamespace:
                 description: |-
                   maxAddressesPerNamespace is the maximum number of addresses of each family that the Services

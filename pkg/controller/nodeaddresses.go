@@ -38,6 +38,7 @@ type nodeAddresses struct {
 	heartbeats func(name string) (*coordinationv1.Lease, bool)
 	own        nodeplan.OwnAddresses
 	networks   atomic.Pointer[[]netip.Prefix]
+	proxy      atomic.Pointer[proxySupport]
 	// gateways counts the nodes that report each default gateway.
 	gateways map[netip.Addr]int
 }
@@ -137,11 +138,13 @@ func (n *nodeAddresses) look(
 	slices.SortFunc(peers, func(a, b *v1alpha1.BGPPeer) int { return strings.Compare(a.Name, b.Name) })
 	n.gateways = map[netip.Addr]int{}
 	machines := make([]nodeplan.Machine, 0, len(nodes))
+	var proxy proxySupport
 	for _, node := range nodes {
 		var info election.Info
 		if lease, exists := n.heartbeats(election.HeartbeatName(node.Name)); exists {
 			if heartbeat, err := election.ReadHeartbeat(node.Name, lease); err == nil {
 				info = heartbeat.Info
+				proxy.add(info)
 			}
 		}
 		for gateway := range model.SetOf(info.Gateways) {
@@ -149,6 +152,7 @@ func (n *nodeAddresses) look(
 		}
 		machines = append(machines, kube.Machine(node, info.Machine(true)))
 	}
+	n.proxy.Store(&proxy)
 	n.networks.Store(new(networksOf(nodes, machines)))
 	_, recheck = n.own.See(machines, peers, now)
 	return n.own.All(), recheck
@@ -187,7 +191,7 @@ func (c *Controller) followNodes(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("list BGPPeers from the cache: %w", err)
 	}
-	networks := c.nodes.knownNetworks()
+	networks, refusal := c.nodes.knownNetworks(), c.nodes.proxy.Load().refusal()
 	owners, recheck := c.nodes.look(nodes, peers, c.config.Now())
 	if recheck > 0 {
 		c.poolQueue.AddAfter(poolItem{nodes: true}, recheck)
@@ -199,7 +203,8 @@ func (c *Controller) followNodes(ctx context.Context) error {
 		}
 	}
 	changed, pooled := c.allocator.SetOwners(owners, c.nodes.vouch(nodes, owners))
-	if c.allocator.SetRanges(ranges) || !slices.Equal(networks, c.nodes.knownNetworks()) {
+	proxyChanged := refusal != c.nodes.proxy.Load().refusal()
+	if c.allocator.SetRanges(ranges) || proxyChanged || !slices.Equal(networks, c.nodes.knownNetworks()) {
 		c.rebuild(ctx)
 	} else if pooled {
 		c.readPools(ctx)

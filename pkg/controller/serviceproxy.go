@@ -96,7 +96,8 @@ func ipMode(svc *corev1.Service, vip *v1alpha1.VIP) corev1.LoadBalancerIPMode {
 	}
 	mode := corev1.LoadBalancerIPModeProxy
 	for _, f := range vip.Spec.Frontends {
-		if ipam.RequesterOfFrontend(f) == ipam.Service(keyOf(svc)) && f.IsDelegated() {
+		own := ipam.RequesterOfFrontend(f) == ipam.Service(keyOf(svc))
+		if own && (f.IsDelegated() || leavesInternalTraffic(f)) {
 			mode = corev1.LoadBalancerIPModeVIP
 		} else if slices.ContainsFunc(svc.Spec.Ports,
 			func(p corev1.ServicePort) bool { return p.Port == f.Port && p.Protocol == f.Protocol }) {

@@ -98,6 +98,7 @@ func (c *Controller) specFor(
 		previous = nil // no setting came from a pool
 	}
 	others, conflicts = t.join(others, addr, p, previous)
+	c.settleInternalTraffic(t, others, previous, p)
 	if t.keepsOld {
 		others = slices.Concat(others, slices.DeleteFunc(old, func(f v1alpha1.Frontend) bool {
 			return clash(others, f)
@@ -124,6 +125,7 @@ func (t tenant) join(
 ) (all []v1alpha1.Frontend, conflicts []string) {
 	crowded := false
 	for _, f := range t.frontends(corev1.IPFamily(pool.FamilyOf(addr))) {
+		f.InternalTraffic = "" // a Service with an invalid value brings its earlier frontends
 		f, problem := withSettings(f, p, previous)
 		f, ofHeader := withHeader(f, p, previous)
 		problem = cmp.Or(problem, ofHeader)

@@ -42,15 +42,17 @@ type balancer struct {
 	// convert receives all objects of the load balancer at once, because some objects refer to
 	// others.
 	convert func(*collector, []*object)
+	// internalTraffic is the way that the cluster's own pods took to the load balancer's addresses.
+	internalTraffic v1alpha1.InternalTraffic
 }
 
 var balancers = []balancer{
-	{"metallb", ownsMetalLB, convertMetalLB},
-	{"kube-vip", ownsKubeVIP, convertKubeVIP},
-	{"cilium", ownsCilium, convertCilium},
-	{"purelb", ownsPureLB, convertPureLB},
-	{"inwinstack", ownsInwinSTACK, convertInwinSTACK},
-	{"keepalived", ownsKeepalived, convertKeepalived},
+	{"metallb", ownsMetalLB, convertMetalLB, v1alpha1.InternalServiceProxy},
+	{"kube-vip", ownsKubeVIP, convertKubeVIP, v1alpha1.InternalServiceProxy},
+	{"cilium", ownsCilium, convertCilium, v1alpha1.InternalServiceProxy},
+	{"purelb", ownsPureLB, convertPureLB, v1alpha1.InternalServiceProxy},
+	{"inwinstack", ownsInwinSTACK, convertInwinSTACK, ""},
+	{"keepalived", ownsKeepalived, convertKeepalived, ""},
 }
 
 // Convert converts all inputs together, because objects may refer to other inputs. Invalid input
@@ -82,6 +84,9 @@ func Convert(inputs ...Input) (Result, error) {
 		c.balancer = b.name
 		pools, peers := len(c.result.Pools), len(c.result.Peers)
 		b.convert(c, own)
+		for i := pools; i < len(c.result.Pools); i++ {
+			c.result.Pools[i].Spec.InternalTraffic = b.internalTraffic
+		}
 		shares = append(shares, share{[2]int{pools, len(c.result.Pools)}, [2]int{peers, len(c.result.Peers)}})
 		for _, o := range own {
 			o.noteRest()

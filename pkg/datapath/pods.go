@@ -24,8 +24,10 @@ type localPods struct {
 // knows about them. If the loop fails, IPVS sends to the pods directly.
 func (s *step) preparePods(ctx context.Context) {
 	pods, known := s.want.Pods, &s.localPods
-	restricted := slices.ContainsFunc(s.want.VIPs, func(vip *model.VIP) bool { return len(vip.SourceRanges) > 0 })
-	links := s.podLinks(restricted || slices.ContainsFunc(pods, netip.Addr.IsUnspecified))
+	tellsPods := slices.ContainsFunc(s.want.VIPs, func(vip *model.VIP) bool {
+		return len(vip.SourceRanges) > 0 || len(vip.InternalProxied) > 0
+	})
+	links := s.podLinks(tellsPods || slices.ContainsFunc(pods, netip.Addr.IsUnspecified))
 	if len(links) == 0 && slices.ContainsFunc(pods, netip.Addr.IsUnspecified) {
 		pods = slices.DeleteFunc(slices.Clone(pods), netip.Addr.IsUnspecified)
 	}
@@ -34,7 +36,7 @@ func (s *step) preparePods(ctx context.Context) {
 		known.loop, known.bypass = s.makeLoop(ctx, pods)
 	}
 	s.want.Pods, s.want.Origins, s.outcome.Bypass = known.loop.Pods, known.loop.Origins, known.bypass
-	if restricted {
+	if tellsPods {
 		s.want.PodLinks = links
 	}
 	if slices.ContainsFunc(s.want.Pods, netip.Addr.IsUnspecified) {

@@ -40,6 +40,9 @@ type Info struct {
 	Causes []model.Withheld `json:"causes,omitempty"`
 	// Lack is what the kernel lacks. The node is no candidate for the VIPs that need it.
 	Lack model.Lack `json:"lack,omitzero"`
+	// ProxyUsesIPVS says that kube-proxy runs in ipvs mode, and Isolated that the datapath has a namespace of its own.
+	ProxyUsesIPVS bool `json:"proxyUsesIPVS,omitempty"`
+	Isolated      bool `json:"isolated,omitempty"`
 	// Unreached names the VIPs whose backends all fail their checks from this node, in order.
 	Unreached []string `json:"-"`
 	// Sessions are the node's BGP sessions.

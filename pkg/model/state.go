@@ -35,7 +35,11 @@ type VIP struct {
 	Receivers []Receiver
 	// Delegated are the frontends whose connections the cluster's service proxy takes.
 	Delegated []Frontend
-	// Detours has the way past host ports for each of Delegated. Endpoints are theirs that may be on this node.
+	// InternalProxied are the frontends of Servers whose connections from this node and its pods the service
+	// proxy takes.
+	InternalProxied []Frontend
+	// Detours has the way past host ports for each of Delegated and InternalProxied. Endpoints are theirs that may
+	// be on this node.
 	Detours   []Detour
 	Endpoints []netip.Addr
 	// OneWay are the TCP frontends whose clients outside the cluster all go to other hosts unchanged. No
@@ -84,7 +88,7 @@ type Shared struct {
 
 	// Origins has the address from which this node reaches each of Pods.
 	Origins map[netip.Addr]netip.Addr
-	// PodLinks are the interfaces of pods. For source ranges these pods count as this node.
+	// PodLinks are the interfaces of pods. For source ranges and InternalProxied these pods count as this node.
 	PodLinks []string
 	// LoopLinks are the interfaces of pods, if Pods has the unspecified address.
 	LoopLinks []string

@@ -20,6 +20,8 @@ type content struct {
 // meet no hook.
 func partsOf(s model.NodeState) (parts []string) {
 	tunnels := len(s.Wrapped)+len(s.Carriers) > 0
+	delegated := slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.Delegated) > 0 })
+	internal := slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.InternalProxied) > 0 })
 	for _, part := range []struct {
 		name   string
 		needed bool
@@ -33,7 +35,8 @@ func partsOf(s model.NodeState) (parts []string) {
 		{"routed", s.Multipath},
 		{"loop", len(s.Pods) > 0},
 		{"relay", s.Relays},
-		{"delegated", slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.Delegated) > 0 })},
+		{"delegated", internal || delegated}, // has the probes for host ports
+		{"internal", internal},
 		{"hostports", len(s.Detours) > 0},
 		{"untracked", len(s.Untracked) > 0},
 	} {

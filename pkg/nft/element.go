@@ -25,6 +25,7 @@ const (
 	backends4, backends6         = "backends4", "backends6"
 	inside4, inside6             = "inside4", "inside6"
 	received4, received6         = "received4", "received6"
+	internal4, internal6         = "internal4", "internal6"
 	sockets4, sockets6           = "sockets4", "sockets6"
 	taken4, taken6               = "taken4", "taken6"
 	inner4, guarded, anyPod      = "inner4", "guarded", "anypod"
@@ -160,6 +161,9 @@ func appendForwarding(elements []element, vip *model.VIP) []element {
 	}
 	for _, f := range vip.Delegated { // the service proxy may translate them, and no socket may get them
 		elements = append(elements, frontendElement(f, received4, received6))
+	}
+	for _, f := range vip.InternalProxied {
+		elements = append(elements, frontendElement(f, received4, received6), frontendElement(f, internal4, internal6))
 	}
 	for _, r := range vip.Receivers {
 		elements = append(elements, frontendElement(r.Frontend, received4, received6),

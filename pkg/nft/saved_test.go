@@ -26,6 +26,7 @@ func everything() model.NodeState {
 		s.VIPs = s.VIPs.With(&model.VIP{
 			Addr: addr, Exposed: true, Servers: servers(model.Direct, tcp, tcp.Outside(), tcp.Unwrapped()),
 			Delegated: []model.Frontend{udp}, Barred: []model.Frontend{tcp}, Relayed: []model.Relayed{{Frontend: tcp, Header: 1}},
+			InternalProxied: []model.Frontend{tcp},
 			Translations: []model.Translation{{
 				VIP: addr, Backend: netip.AddrPortFrom(s.Pods[i], 80), Proto: model.TCP, Source: model.FromClient,
 			}},

@@ -30,12 +30,7 @@ func (s *Snapshot) delegate(key model.Frontend, frontend *v1alpha1.Frontend) (fr
 	if out.server.Backends, out.count = readyWeights(members, nil); HasOnlyDummy(s.Slices(serviceOf(frontend))) {
 		out.count = Count{Ready: 1, All: 1}
 	}
-	out.nodePort = uint16(frontend.NodePort)
-	for _, m := range members {
-		if m.node == s.Node || m.node == "" {
-			out.endpoints = append(out.endpoints, m.addr.Addr())
-		}
-	}
+	out.planDetour(s, frontend, members)
 	if s.ProxyUsesIPVS && !s.Isolated && isLocal(frontend) {
 		// To the rules of nftables, kube-proxy's IPVS looks like ours. They would masquerade.
 		out.translations, out.showsClient = translations(key, out.server.Backends, model.FromClient), true
@@ -43,9 +38,31 @@ func (s *Snapshot) delegate(key model.Frontend, frontend *v1alpha1.Frontend) (fr
 	return out, nil
 }
 
+// planInternalTraffic leaves the connections of this node and its pods to the service proxy, if the frontend says
+// so. The controller takes that back where kube-proxy runs in ipvs mode or the datapath is isolated.
+func (f *frontendPlan) planInternalTraffic(s *Snapshot, frontend *v1alpha1.Frontend, members []member) {
+	f.internalProxied = frontend.InternalTraffic == v1alpha1.InternalServiceProxy && !s.ProxyUsesIPVS && !s.Isolated
+	if f.internalProxied {
+		f.planDetour(s, frontend, members)
+	}
+}
+
+// planDetour notes what the way past a host port needs.
+func (f *frontendPlan) planDetour(s *Snapshot, frontend *v1alpha1.Frontend, members []member) {
+	f.nodePort = uint16(frontend.NodePort)
+	for _, m := range members {
+		if m.node == s.Node || m.node == "" {
+			f.endpoints = append(f.endpoints, m.addr.Addr())
+		}
+	}
+}
+
+// mayDetour reports whether the service proxy takes connections of the VIP on this node.
+func (p *Part) mayDetour() bool { return p.State != nil && len(p.State.Detours) > 0 }
+
 // nodePortAddresses returns the addresses at which this node has its NodePorts, if a part may need them.
 func (s *Snapshot) nodePortAddresses(parts []*Part) []netip.Addr {
-	if s.Isolated || !slices.ContainsFunc(parts, func(p *Part) bool { return len(p.Delegated) > 0 }) {
+	if s.Isolated || !slices.ContainsFunc(parts, (*Part).mayDetour) {
 		return nil
 	}
 	return slices.DeleteFunc([]netip.Addr{s.ownEnd(true), s.ownEnd(false)}, func(a netip.Addr) bool { return !a.IsValid() })

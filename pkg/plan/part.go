@@ -111,7 +111,7 @@ func (r *Result) with(s *Snapshot, waysChanged bool, parts []*Part, order []int)
 	changed := waysChanged
 	for old, now := range Changes(r.Parts, parts) {
 		old, now := cmp.Or(old, &Part{}), cmp.Or(now, &Part{})
-		changed = changed || (len(old.Delegated) > 0) != (len(now.Delegated) > 0)
+		changed = changed || old.mayDetour() != now.mayDetour()
 		if changed = changed || old.showsClient != now.showsClient || !reflect.DeepEqual(old.shared, now.shared); changed {
 			break
 		}
@@ -162,6 +162,7 @@ func orderLists(vip *model.VIP) {
 	vip.SourceRanges = ordered(vip.SourceRanges,
 		func(a, b model.SourceRanges) int { return a.Frontend.Compare(b.Frontend) })
 	vip.Delegated = ordered(vip.Delegated, model.Frontend.Compare)
+	vip.InternalProxied = ordered(vip.InternalProxied, model.Frontend.Compare)
 	vip.Detours = ordered(vip.Detours, func(a, b model.Detour) int { return a.Compare(b.Frontend) })
 	vip.Endpoints = ordered(vip.Endpoints, netip.Addr.Compare)
 	vip.OneWay = ordered(vip.OneWay, model.Frontend.Compare)

@@ -179,8 +179,8 @@ type frontendPlan struct {
 	wraps        bool            // backends get their packets in tunnels
 	transparent  *transparent    // set if pods of all nodes see the client
 	relayed      model.Relayed   // has no header unless clients go to the relay
-	nodePort     uint16          // of a delegated frontend
-	endpoints    []netip.Addr    // of a delegated frontend, that may be on this node
+	nodePort     uint16          // for the way past host ports
+	endpoints    []netip.Addr    // for the same: those that may be on this node
 	translations []model.Translation
 	showsClient  bool         // some backends see the client
 	oneWay       []string     // the uplinks, if no answer to their clients passes this node
@@ -196,6 +196,8 @@ type frontendPlan struct {
 	draining     []Drain
 	overdue      []Drain
 	replanAfter  time.Duration // 0: never
+
+	internalProxied bool // the service proxy takes the connections of this node and its pods
 
 	checkProblem      error // why the backends have no health check
 	forwardingProblem error // why packets are masqueraded although the pool asks for another way
@@ -237,10 +239,15 @@ func (f frontendPlan) addTo(p *Part) {
 	}
 	if f.delegated {
 		state.Delegated, p.Delegated = append(state.Delegated, f.server.Frontend), append(p.Delegated, f.server)
-		state.Detours = append(state.Detours, model.Detour{Frontend: f.server.Frontend, NodePort: f.nodePort})
-		state.Endpoints = append(state.Endpoints, f.endpoints...)
 	} else {
 		state.Servers = append(state.Servers, f.server)
+	}
+	if f.internalProxied {
+		state.InternalProxied = append(state.InternalProxied, f.server.Frontend)
+	}
+	if f.delegated || f.internalProxied {
+		state.Detours = append(state.Detours, model.Detour{Frontend: f.server.Frontend, NodePort: f.nodePort})
+		state.Endpoints = append(state.Endpoints, f.endpoints...)
 	}
 	if f.relayed.Header != 0 {
 		state.Relayed, p.shared.Relays = append(state.Relayed, f.relayed), true
@@ -318,6 +325,7 @@ func (s *Snapshot) planFrontend(
 		out.keepOwn(s, members)
 	}
 	out.findOneWay(s)
+	out.planInternalTraffic(s, frontend, members)
 	out.pods = s.ownPods(frontend, members, out.server.Backends)
 	out.bypassProblem = out.policyProblem(s, members)
 	return out, nil

@@ -35,7 +35,7 @@ func (s *Speaker) startHeartbeat() {
 	s.elector.SetInfo(election.Info{
 		Addresses: s.own[:min(len(s.own), publishedAddresses)],
 		Untried4:  true, Untried6: true, Tries: s.config.Trials != nil && s.config.Trials.Tries(),
-		Gateways: s.routing.gateways.published(),
+		Gateways: s.routing.gateways.published(), ProxyUsesIPVS: s.proxyUsesIPVS, Isolated: s.config.Isolated,
 	})
 }
 
@@ -69,7 +69,7 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 		info.Bypass = outcome.Bypass.Error()
 	}
 	info.Version, info.Firewalls, info.NoRelay = s.config.Version, s.firewalls.published(), s.relay.lack
-	info.Lack = s.lack()
+	info.Lack, info.ProxyUsesIPVS, info.Isolated = s.lack(), s.proxyUsesIPVS, s.config.Isolated
 	info.DeadNodes = s.deadNodes.told[:min(len(s.deadNodes.told), publishedDeadNodes)]
 	if s.config.Signs != nil {
 		s.config.Signs.Describe(&info)

@@ -37,6 +37,8 @@ type Port struct {
 	SourceRanges []string `json:"sourceRanges,omitempty"`
 	// ProxyProtocol is the version of the header that the backends get.
 	ProxyProtocol v1alpha1.ProxyProtocol `json:"proxyProtocol,omitempty"`
+	// InternalTraffic is ServiceProxy if kube-proxy takes the connections of pods and nodes.
+	InternalTraffic v1alpha1.InternalTraffic `json:"internalTraffic,omitempty"`
 	// Unserved says that no backend is ready.
 	Unserved bool `json:"unserved,omitempty"`
 }
@@ -66,6 +68,9 @@ func (p Port) String() string {
 	if len(p.SourceRanges) > 0 {
 		text += "; only for clients in " + some(p.SourceRanges, len(p.SourceRanges))
 	}
+	if p.InternalTraffic == v1alpha1.InternalServiceProxy {
+		text += "; pods and nodes connect through kube-proxy"
+	}
 	if p.Unserved {
 		text += "; no backend is ready"
 	}
@@ -85,7 +90,7 @@ func (c *Cluster) ports(vip *v1alpha1.VIP, service *corev1.Service) (out []Port)
 		p := Port{
 			Port: f.Port, Protocol: string(f.Protocol), Service: name.String(), SourceRanges: f.ClientRanges(), ProxyProtocol: f.ProxyProtocol,
 			Backends:   cmp.Or(cmp.Or(f.Backends, &v1alpha1.Backends{}).Kind, v1alpha1.BackendPods),
-			Forwarding: cmp.Or(f.Forwarding, v1alpha1.ForwardMasquerade),
+			Forwarding: cmp.Or(f.Forwarding, v1alpha1.ForwardMasquerade), InternalTraffic: f.InternalTraffic,
 		}
 		if p.Backends == v1alpha1.BackendPods {
 			p.TargetPort = targetPort(service, &f)

@@ -185,6 +185,9 @@ type Frontend struct {
 	// forwarding of packets to the backends, as in the pool.
 	// +optional
 	Forwarding Forwarding `json:"forwarding,omitempty"`
+	// internalTraffic is ServiceProxy if the pool asks for it, and it applies to the Service.
+	// +optional
+	InternalTraffic InternalTraffic `json:"internalTraffic,omitempty"`
 	// proxyProtocol is the version of the header that tells backends the client, as in the pool.
 	// +optional
 	ProxyProtocol ProxyProtocol `json:"proxyProtocol,omitempty"`

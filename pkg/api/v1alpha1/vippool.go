@@ -202,6 +202,13 @@ type VIPPoolSpec struct {
 	// +optional
 	AllowServiceProxy bool `json:"allowServiceProxy,omitempty"`
 
+	// internalTraffic says who balances the connections from pods and nodes to VIPs of this pool. With
+	// ServiceProxy, kube-proxy on the client's node does (ipMode VIP, as with MetalLB), so NetworkPolicies
+	// see the pods at both ends. Fairlead still balances the clients outside the cluster. The Service's
+	// condition says if that cannot apply. If empty, LoadBalancer is used: Fairlead balances all clients.
+	// +optional
+	InternalTraffic InternalTraffic `json:"internalTraffic,omitempty"`
+
 	// proxyProtocol makes each connection to a TCP port begin with a header of the PROXY protocol, which
 	// tells the backend the client's address. The backends must expect the header, and the nodes need
 	// the relay (DaemonSet fairlead-relay). Such ports are masqueraded, whatever forwarding says. If

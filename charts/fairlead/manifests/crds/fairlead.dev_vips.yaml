@@ -562,6 +562,13 @@ spec:
                         Service has none.
                       format: int32
                       type: integer
+                    internalTraffic:
+                      description: internalTraffic is ServiceProxy if the pool asks
+                        for it, and it applies to the Service.
+                      enum:
+                      - LoadBalancer
+                      - ServiceProxy
+                      type: string
                     nodePort:
                       description: nodePort of the Service's port, or 0 if the port
                         has none.

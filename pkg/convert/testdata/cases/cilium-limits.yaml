@@ -60,6 +60,7 @@
       - BGP
       communities:
       - 65000:100
+      internalTraffic: ServiceProxy
       serviceSelectors:
       - matchExpressions:
         - key: private
@@ -151,6 +152,7 @@
       bgpPeers:
       - core
       - unknown
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -163,6 +165,7 @@
       - BGP
       bgpPeers:
       - unknown
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: BGPPeer
@@ -241,6 +244,7 @@
       - 198.51.100.0/26
       announce:
       - BGP
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: BGPPeer

@@ -33,6 +33,7 @@
       - 198.51.100.0/28
       announce:
       - BGP
+      internalTraffic: ServiceProxy
       serviceSelectors:
       - matchLabels:
           color: blue
@@ -44,6 +45,7 @@
     spec:
       addresses:
       - 198.51.100.16/28
+      internalTraffic: ServiceProxy
       serviceSelectors:
       - matchLabels:
           color: red
@@ -96,6 +98,7 @@
       announce:
       - LAN
       - BGP
+      internalTraffic: ServiceProxy
       namespaceSelectors:
       - matchExpressions:
         - key: kubernetes.io/metadata.name
@@ -146,6 +149,7 @@
     spec:
       addresses:
       - 198.51.100.0/26
+      internalTraffic: ServiceProxy
   notes:
   - 'CiliumLoadBalancerIPPool/edge: has other Services by BGP than on the LAN: the pool is announced on the LAN alone; create another pool for BGP'
 - name: objects that announce nothing
@@ -177,6 +181,7 @@
     spec:
       addresses:
       - 198.51.100.0/26
+      internalTraffic: ServiceProxy
   notes:
   - 'CiliumL2AnnouncementPolicy/off: spec "{interfaces: [eth0]}" announces no addresses of load balancers, because loadBalancerIPs is not true: the policy is left out'
   - 'CiliumBGPAdvertisement/none: spec.advertisements[0].service.addresses[0] "ClusterIP" has no equivalent: Fairlead announces only the addresses of its pools'

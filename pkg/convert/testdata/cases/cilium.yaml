@@ -54,6 +54,7 @@
       exclude:
       - 198.51.100.0
       - 198.51.100.15
+      internalTraffic: ServiceProxy
       namespaceSelectors:
       - matchLabels:
           kubernetes.io/metadata.name: shop
@@ -120,6 +121,7 @@
       - 192.0.2.0/28
       interfaces:
       - eth0
+      internalTraffic: ServiceProxy
       nodeSelector:
         matchLabels:
           edge: "yes"
@@ -152,6 +154,7 @@
       - 198.51.100.0/28
       announce:
       - BGP
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: BGPPeer

@@ -27,6 +27,7 @@
     spec:
       addresses:
       - 192.0.2.16/28
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -35,6 +36,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -75,6 +77,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -83,6 +86,7 @@
     spec:
       addresses:
       - 192.0.2.32/28
+      internalTraffic: ServiceProxy
   notes:
   - 'IPAddressPool/m/a: appears twice in the input: the first one is converted; remove the other'
 - name: one note for each unsupported kind
@@ -116,6 +120,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      internalTraffic: ServiceProxy
   notes:
   - 'not converted: kind ConfigMap (kube-root-ca.crt)'
   - 'not converted: kind IPAddressPool (c)'
@@ -132,6 +137,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -140,3 +146,4 @@
     spec:
       addresses:
       - 192.0.2.16/28
+      internalTraffic: ServiceProxy

@@ -52,6 +52,7 @@
       - 192.0.2.40-192.0.2.60
       announce:
       - BGP
+      internalTraffic: ServiceProxy
       nodeSelector:
         matchExpressions:
         - key: node-role.kubernetes.io/control-plane
@@ -124,6 +125,7 @@
       - 192.0.2.40-192.0.2.60
       interfaces:
       - eth1
+      internalTraffic: ServiceProxy
       nodeSelector:
         matchLabels:
           edge: "yes"
@@ -162,6 +164,7 @@
     spec:
       addresses:
       - 192.0.2.40-192.0.2.60
+      internalTraffic: ServiceProxy
   notes:
   - 'DaemonSet/control: env.vip_address "192.0.2.100" is the address of the API server (cp_enable), which ends with kube-vip: it is not converted. Keep kube-vip for it, with svc_enable: false, or first move it to fairlead-lb (docs/standalone.md). A router accepts one session from a node, so kube-vip and Fairlead cannot both use BGP there'
   - 'DaemonSet/control: announces no Services, because svc_enable is not true: its settings are left out'

@@ -19,6 +19,7 @@
       - 192.0.2.32/29
       interfaces:
       - eth5
+      internalTraffic: ServiceProxy
       namespaces:
       - dev
     ---
@@ -32,6 +33,7 @@
       - 2001:db8::/124
       interfaces:
       - eth3
+      internalTraffic: ServiceProxy
   notes:
   - 'ConfigMap/kube-system/kubevip: data.cidr-global is not used by kube-vip for namespaces with their own addresses (dev), but Fairlead uses it when these addresses run out: to prevent this, exclude these namespaces in spec.namespaceSelectors of the pool'
 - name: kube-vip ranges without CIDRs
@@ -50,6 +52,7 @@
     spec:
       addresses:
       - 192.0.2.30-192.0.2.40
+      internalTraffic: ServiceProxy
       namespaces:
       - dev
     ---
@@ -61,6 +64,7 @@
       addresses:
       - 192.0.2.10-192.0.2.20
       - 2001:db8::10-2001:db8::20
+      internalTraffic: ServiceProxy
   notes:
   - 'ConfigMap/kube-system/kubevip: data.range-global is not used by kube-vip for namespaces with their own addresses (dev), but Fairlead uses it when these addresses run out: to prevent this, exclude these namespaces in spec.namespaceSelectors of the pool'
 - name: skip-end-ips-in-cidr excludes the ends of IPv4 networks
@@ -85,6 +89,7 @@
       exclude:
       - 192.0.2.0
       - 192.0.2.15
+      internalTraffic: ServiceProxy
 - name: CIDRs take precedence over ranges
   input: |
     apiVersion: v1
@@ -102,6 +107,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      internalTraffic: ServiceProxy
   notes:
   - 'ConfigMap/kube-system/kubevip: data.range-dev "192.0.2.40-192.0.2.50" is ignored by kube-vip, because a CIDR takes precedence: the addresses are left out; add them to a pool to use them'
   - 'ConfigMap/kube-system/kubevip: data.range-global "192.0.2.20-192.0.2.30" is ignored by kube-vip, because a CIDR takes precedence: the addresses are left out; add them to a pool to use them'
@@ -126,6 +132,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      internalTraffic: ServiceProxy
       namespaces:
       - dev
   notes:
@@ -165,6 +172,7 @@
       - 198.51.100.0/28
       announce:
       - BGP
+      internalTraffic: ServiceProxy
       nodeSelector:
         matchLabels:
           edge: "yes"

@@ -24,6 +24,7 @@
       - 192.0.2.0/28
       interfaces:
       - eth1
+      internalTraffic: ServiceProxy
       nodeSelector:
         matchLabels:
           role: edge
@@ -37,6 +38,7 @@
       - 198.51.100.0/28
       interfaces:
       - eth1
+      internalTraffic: ServiceProxy
       nodeSelector:
         matchLabels:
           role: edge
@@ -66,6 +68,7 @@
       - 192.0.2.0/28
       interfaces:
       - eth1
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -74,6 +77,7 @@
     spec:
       addresses:
       - 198.51.100.0/28
+      internalTraffic: ServiceProxy
   notes:
   - 'IPAddressPool/metallb-system/wan: has no advertisement in the input, so MetalLB does not announce it: Fairlead will announce it on the LAN; set spec.announce, or remove the pool if you do not want that'
 - name: advertisements for single nodes become one selector
@@ -105,6 +109,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      internalTraffic: ServiceProxy
       nodeSelector:
         matchExpressions:
         - key: kubernetes.io/hostname
@@ -121,6 +126,7 @@
     spec:
       addresses:
       - 198.51.100.0/28
+      internalTraffic: ServiceProxy
       nodeSelector:
         matchExpressions:
         - key: kubernetes.io/hostname
@@ -157,6 +163,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      internalTraffic: ServiceProxy
       nodeSelector:
         matchLabels:
           role: edge
@@ -168,6 +175,7 @@
     spec:
       addresses:
       - 198.51.100.0/28
+      internalTraffic: ServiceProxy
       nodeSelector:
         matchLabels:
           role: edge
@@ -203,6 +211,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -211,6 +220,7 @@
     spec:
       addresses:
       - 198.51.100.0/28
+      internalTraffic: ServiceProxy
 - name: advertisements with the same interface or the same nodes are combined
   input: |
     apiVersion: metallb.io/v1beta1
@@ -252,6 +262,7 @@
       - 192.0.2.0/28
       interfaces:
       - eth1
+      internalTraffic: ServiceProxy
       nodeSelector:
         matchExpressions:
         - key: role
@@ -270,6 +281,7 @@
       interfaces:
       - eth1
       - eth2
+      internalTraffic: ServiceProxy
       nodeSelector:
         matchLabels:
           role: edge
@@ -308,6 +320,7 @@
       - 192.0.2.0/28
       interfaces:
       - eth1
+      internalTraffic: ServiceProxy
       nodeSelector:
         matchLabels:
           role: edge
@@ -321,6 +334,7 @@
       - 198.51.100.0/28
       interfaces:
       - eth1
+      internalTraffic: ServiceProxy
       nodeSelector:
         matchLabels:
           role: edge

@@ -42,6 +42,7 @@
     spec:
       addresses:
       - 192.0.2.64/28
+      internalTraffic: ServiceProxy
   notes:
   - 'IPAddressPool/a: spec.serviceAllocation.namespaceSelectors[0].matchLabel "{team: bank}" is a limit that cannot be converted: pool a is left out; did you mean matchLabels?'
   - 'IPAddressPool/b: spec.serviceAlocation "{namespaces: [bank]}" is a limit that cannot be converted: pool b is left out; did you mean serviceAllocation?'
@@ -74,6 +75,7 @@
       - 192.0.2.16/28
       announce:
       - BGP
+      internalTraffic: ServiceProxy
       serviceSelectors:
       - matchLabels:
           public: "true"
@@ -153,6 +155,7 @@
       - vrf
       - typo
       - reserved
+      internalTraffic: ServiceProxy
       withdrawWithoutBackends: true
     ---
     apiVersion: fairlead.dev/v1alpha1
@@ -203,6 +206,7 @@
     spec:
       addresses:
       - 192.0.2.16/28
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: BGPPeer
@@ -236,6 +240,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -244,6 +249,7 @@
     spec:
       addresses:
       - 192.0.2.16/28
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: BGPPeer

@@ -23,6 +23,7 @@
       - 192.0.2.40-192.0.2.50
       - 2001:db8::10-2001:db8::20
       avoidBuggyIPs: true
+      internalTraffic: ServiceProxy
 - name: addresses are normalised and duplicates removed
   input: |
     apiVersion: metallb.io/v1beta1
@@ -42,6 +43,7 @@
       - 192.0.2.40
       - 192.0.2.41
       autoAssign: false
+      internalTraffic: ServiceProxy
 - name: priorities are reversed, and unset priority stays last
   input: |
     apiVersion: metallb.io/v1beta1
@@ -70,6 +72,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      internalTraffic: ServiceProxy
       namespaces:
       - shop
       priority: 10
@@ -81,6 +84,7 @@
     spec:
       addresses:
       - 192.0.2.16/28
+      internalTraffic: ServiceProxy
       namespaceSelectors:
       - matchLabels:
           team: a
@@ -92,6 +96,7 @@
     spec:
       addresses:
       - 192.0.2.32/28
+      internalTraffic: ServiceProxy
       priority: 20
       serviceSelectors:
       - matchExpressions:
@@ -115,6 +120,7 @@
       addresses:
       - 192.0.2.0/28
       autoAssign: false
+      internalTraffic: ServiceProxy
   notes:
   - 'IPAddressPool/metallb-system/asked: spec.serviceAllocation.priority "-1" is negative, and MetalLB defines no order for negative values: set spec.priority of the pool; the highest priority comes first'
   - 'IPAddressPool/metallb-system/asked: spec.serviceAllocation selects no Services, so MetalLB uses the pool only on request: the pool gets autoAssign: false; remove this if every Service may use the pool'
@@ -137,6 +143,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      internalTraffic: ServiceProxy
   notes:
   - 'IPAddressPool/metallb-system/lan: spec.addresses "192.0.2.300/24" is not a CIDR: write a CIDR (192.0.2.0/28, 2001:db8::/120), a range (192.0.2.10-192.0.2.20), or one address (192.0.2.10)'
   - 'IPAddressPool/metallb-system/lan: spec.addresses "192.0.2.9-192.0.2.1" ends before it begins: write 192.0.2.1-192.0.2.9'
@@ -168,6 +175,7 @@
     spec:
       addresses:
       - 192.0.2.32/28
+      internalTraffic: ServiceProxy
   notes:
   - 'IPAddressPool/metallb-system/lan: spec.serviceAllocation names "No_Namespace", which is not the name of a namespace: the pool is left out; correct it'
   - 'IPAddressPool/metallb-system/wan: spec.serviceAllocation has a selector that matches nothing: "Near" is not a valid label selector operator: the pool is left out; correct it'
@@ -240,6 +248,7 @@
       communities:
       - 64512:100
       - "64512:1:2"
+      internalTraffic: ServiceProxy
       withdrawWithoutBackends: true
     ---
     apiVersion: fairlead.dev/v1alpha1
@@ -257,6 +266,7 @@
       communities:
       - 64512:100
       - "64512:1:2"
+      internalTraffic: ServiceProxy
       withdrawWithoutBackends: true
     ---
     apiVersion: fairlead.dev/v1alpha1
@@ -308,6 +318,7 @@
       addresses:
       - 192.0.2.0/28
       autoAssign: false
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -318,6 +329,7 @@
       - 198.51.100.0/28
       announce:
       - BGP
+      internalTraffic: ServiceProxy
       withdrawWithoutBackends: true
   notes:
   - 'AddressPool/metallb-system/wan: spec.bgpAdvertisements[0].localPref "100" has no equivalent: set communities of the pool, and let the routers choose by them'
@@ -349,6 +361,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -361,6 +374,7 @@
       - BGP
       autoAssign: false
       avoidBuggyIPs: true
+      internalTraffic: ServiceProxy
       withdrawWithoutBackends: true
     ---
     apiVersion: fairlead.dev/v1alpha1

@@ -26,6 +26,7 @@
       addresses:
       - 192.0.2.240-192.0.2.250
       - 2001:db8::10-2001:db8::20
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -37,6 +38,7 @@
       - 198.51.100.32/28
       - 2001:db8:1::/124
       autoAssign: false
+      internalTraffic: ServiceProxy
   notes:
   - 'ServiceGroup/purelb/edge: spec.local.v4pools[0].aggregation "/24" has no equivalent: Fairlead binds each VIP as a single address'
   - 'ServiceGroup/purelb/edge: is selected by the annotation purelb.io/service-group: edge: set the annotation on these Services to fairlead.dev/pool: edge'
@@ -54,6 +56,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      internalTraffic: ServiceProxy
 - name: settings without an equivalent
   input: |
     apiVersion: purelb.io/v2
@@ -90,6 +93,7 @@
       - 203.0.113.0/24
       announce:
       - BGP
+      internalTraffic: ServiceProxy
       namespaces:
       - shop
     ---
@@ -100,6 +104,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      internalTraffic: ServiceProxy
   notes:
   - 'ServiceGroup/purelb-system/routed: spec.namespaces "[shop]" does not exclude other namespaces in PureLB: Fairlead uses the pool only for these namespaces; add other namespaces to its spec.namespaces'
   - 'ServiceGroup/purelb-system/routed: spec.remote is announced by a routing program, whose routers the input lacks: the pool gets announce: [BGP]; create a BGPPeer for the routers'
@@ -125,6 +130,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      internalTraffic: ServiceProxy
       namespaces:
       - shop
     ---
@@ -135,6 +141,7 @@
     spec:
       addresses:
       - 192.0.2.16/28
+      internalTraffic: ServiceProxy
       namespaces:
       - blog
   notes:
@@ -158,6 +165,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      internalTraffic: ServiceProxy
       nodeSelector:
         matchLabels:
           role: edge

@@ -25,6 +25,7 @@
         ipv6Length: 64
       announce:
       - BGP
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -37,6 +38,7 @@
       - BGP
       bgpPeers:
       - core
+      internalTraffic: ServiceProxy
       withdrawWithoutBackends: true
     ---
     apiVersion: fairlead.dev/v1alpha1
@@ -88,6 +90,7 @@
       - BGP
       bgpPeers:
       - core
+      internalTraffic: ServiceProxy
       withdrawWithoutBackends: true
     ---
     apiVersion: fairlead.dev/v1alpha1
@@ -139,6 +142,7 @@
       - BGP
       bgpPeers:
       - a
+      internalTraffic: ServiceProxy
       nodeSelector:
         matchExpressions:
         - key: rack
@@ -191,6 +195,7 @@
         ipv4Length: 24
       announce:
       - BGP
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -203,6 +208,7 @@
       - BGP
       bgpPeers:
       - nobody
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: BGPPeer
@@ -239,6 +245,7 @@
       - BGP
       bgpPeers:
       - router-1
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -251,6 +258,7 @@
       - BGP
       bgpPeers:
       - kube-vip-2
+      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: BGPPeer

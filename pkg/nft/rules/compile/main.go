@@ -28,7 +28,7 @@ const version = "v1.0.6"
 var tables = map[string][]string{
 	"fairlead": {
 		"base", "ranges", "tunnels", "transparent", "trial", "beside", "oversize", "routed", "loop", "relay",
-		"delegated", "hostports", "untracked", "hooks",
+		"delegated", "internal", "hostports", "untracked", "hooks",
 	},
 	"outside": {"outside"},
 }
