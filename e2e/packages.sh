@@ -2,7 +2,7 @@
 # Installs the Debian packages that the lab runs on, if any is missing.
 # Usage: packages.sh SET...   sets: lab (commands on a node), kernel (to build the UML kernel),
 # plugin and firewall (for these flags of lab run), bench (what the benchmarks compare with), kind (for make e2e-kind-offline),
-# qemu (for kernels of Debian)
+# qemu (for kernels of Debian), site (for make site)
 set -euo pipefail
 
 lab=(iproute2 iputils-ping iptables nftables ipset ipvsadm conntrack kmod procps curl openssl tcpdump ca-certificates frr bird2 nginx haproxy)
@@ -13,6 +13,7 @@ firewall=(python3 python3-dbus python3-gi python3-nftables gir1.2-glib-2.0 dbus)
 bench=(keepalived)
 kind=(docker.io mmdebstrap)
 qemu=(qemu-system-x86 cpio xz-utils kmod ethtool debian-archive-keyring)
+site=(mkdocs mkdocs-material)
 
 want=()
 for set in "$@"; do
@@ -24,7 +25,8 @@ for set in "$@"; do
     bench) want+=("${bench[@]}") ;;
     kind) want+=("${kind[@]}") ;;
     qemu) want+=("${qemu[@]}") ;;
-    *) echo "packages.sh: no set of packages is named $set (lab, kernel, plugin, firewall, bench, kind, qemu)" >&2; exit 2 ;;
+    site) want+=("${site[@]}") ;;
+    *) echo "packages.sh: no set of packages is named $set (lab, kernel, plugin, firewall, bench, kind, qemu, site)" >&2; exit 2 ;;
   esac
 done
 

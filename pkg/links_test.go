@@ -13,6 +13,8 @@ var (
 	fenced   = regexp.MustCompile("(?ms)^ *```.*?^ *```$")
 	link     = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	heading  = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	marked   = regexp.MustCompile(`<a id="([^"]+)">`)
+	named    = regexp.MustCompile(`\b(docs/[\w/-]+\.md)(?:#([\w-]+))?`)
 	unspoken = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
 )
 
@@ -42,6 +44,34 @@ func TestLinksOfPagesLeadSomewhere(t *testing.T) {
 	}
 }
 
+// TestMessagesNamePagesOfToday checks the pages and headings that messages, comments and manifests name.
+func TestMessagesNamePagesOfToday(t *testing.T) {
+	out, err := exec.Command("git", "-C", "..", "grep", "-F", "docs/", "--", ":!*.md", ":!pkg/links_test.go").Output()
+	if err != nil {
+		t.Skip("needs a git checkout: ", err)
+	}
+	for line := range strings.Lines(string(out)) {
+		file, _, _ := strings.Cut(line, ":")
+		for _, match := range named.FindAllStringSubmatch(line, -1) {
+			page, anchor := text(t, "../"+match[1]), match[2]
+			if strings.HasPrefix(page, "# Moved") {
+				t.Errorf("%s names %s, which has moved: name the new page", file, match[0])
+			} else if anchor != "" && !anchors(page)[anchor] {
+				t.Errorf("%s names %s, but the page has no such heading", file, match[0])
+			}
+		}
+	}
+}
+
+// TestPagesOfReleasedProgramsStay has the pages that messages, units and manifests of the releases name.
+func TestPagesOfReleasedProgramsStay(t *testing.T) {
+	for _, name := range []string{"bgp", "install", "operations", "performance", "proxy-protocol", "security", "standalone"} {
+		if _, err := os.Stat("../docs/" + name + ".md"); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 // text returns a page without its blocks of code.
 func text(t *testing.T, page string) string {
 	t.Helper()
@@ -52,9 +82,12 @@ func text(t *testing.T, page string) string {
 	return fenced.ReplaceAllString(string(content), "")
 }
 
-// anchors returns GitHub's names for the headings of a page.
+// anchors returns GitHub's names for the headings of a page, and the former headings of a page that has moved.
 func anchors(page string) map[string]bool {
 	out := map[string]bool{}
+	for _, match := range marked.FindAllStringSubmatch(page, -1) {
+		out[match[1]] = true
+	}
 	for _, match := range heading.FindAllStringSubmatch(page, -1) {
 		name := unspoken.ReplaceAllString(strings.ToLower(match[1]), "")
 		out[strings.ReplaceAll(name, " ", "-")] = true

@@ -16,6 +16,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/source"
 )
 
+// Labels of a ConfigMap.
+const (
+	// labelMaps with the value "true" marks a ConfigMap in the controller's namespace that maps addresses
+	// to Services. The manifests pass the label in `--vip-configmap-selector`.
+	labelMaps = "fairlead.dev/vips"
+)
+
 // errVersion is the result of --version, like pflag.ErrHelp for --help.
 var errVersion = errors.New("the version was asked for")
 
@@ -142,8 +149,8 @@ func (o *options) readConfigMaps() error {
 	}
 	selector, err := labels.Parse(o.mapSelector)
 	if err != nil {
-		return fmt.Errorf("--vip-configmap-selector=%q: %w; write for example "+
-			"fairlead.dev/vips=true", o.mapSelector, err)
+		return fmt.Errorf("--vip-configmap-selector=%q: %w; write for example %s=true",
+			o.mapSelector, err, labelMaps)
 	}
 	if o.namespace == "" {
 		return errors.New("--vip-configmap-selector looks in --namespace, which is empty: name " +

@@ -13,11 +13,12 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/reason"
+	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // ServiceReachable is the type of a condition that a Service has only while something keeps clients
 // from it: status False, with the cause and the remedy.
-const ServiceReachable = v1alpha1.GroupName + "/Reachable"
+const ServiceReachable = source.ConditionReachable
 
 // ReasonReachable (event) says that clients reach the Service again.
 const ReasonReachable = "Reachable"

@@ -19,7 +19,7 @@ import (
 
 // ServiceAllocated is a condition of Services. True means that the Service has all addresses that
 // it requires.
-const ServiceAllocated = v1alpha1.GroupName + "/Allocated"
+const ServiceAllocated = source.ConditionAllocated
 
 // Reasons of events and of the conditions of Services and reservations.
 const (

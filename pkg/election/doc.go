@@ -16,5 +16,5 @@
 // LAN. Under the policy Hold, a holder keeps its VIPs while the API server answers neither this
 // holder nor the peers within its reach. With both, a successor takes the VIPs of a dead holder provisionally
 // if no revocation arrives. With any of these features an old holder may announce a VIP
-// beside its successor: "Two holders" in docs/concepts.md has the bounds.
+// beside its successor: "Split brain" in docs/concepts/failover.md has the bounds.
 package election

@@ -35,6 +35,8 @@ const (
 	annotationAuthor = v1alpha1.GroupName + "/written-by"
 	// annotationGrace is how long peers should wait for a restarting speaker, as a Go duration.
 	annotationGrace = v1alpha1.GroupName + "/restarts-within"
+	// annotationRoster names the speakers that take part in the election.
+	annotationRoster = v1alpha1.GroupName + "/roster"
 
 	heartbeatPrefix = "speaker-"
 	holderPrefix    = "vip-"

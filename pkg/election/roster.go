@@ -10,15 +10,11 @@ import (
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
-	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
 const (
 	// RosterName is the name of the Lease with the Roster, and its value of LabelLease.
 	RosterName = "roster"
-	// annotationRoster names the speakers that take part in the election.
-	annotationRoster = v1alpha1.GroupName + "/roster"
 	// A roster goes to every node, so above rosterBytes it leaves out the members that matter least. A cluster that
 	// needs more than rosterLimit even then has no roster: Kubernetes allows 256 KiB for all annotations.
 	rosterBytes = 64 << 10

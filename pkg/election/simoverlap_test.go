@@ -25,11 +25,11 @@ const (
 )
 
 func TestConceptsHaveTheBoundsOfTheSimulation(t *testing.T) {
-	text, err := os.ReadFile("../../docs/concepts.md")
+	text, err := os.ReadFile("../../docs/concepts/failover.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(text), "\n## Two holders\n")
+	_, section, _ := strings.Cut(string(text), "\n## Split brain: two holders\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	var got []time.Duration
 	for _, match := range regexp.MustCompile(`([0-9.]+)\ss\b`).FindAllStringSubmatch(section, -1) {
@@ -44,7 +44,7 @@ func TestConceptsHaveTheBoundsOfTheSimulation(t *testing.T) {
 		overlapVouched, overlapDeaf, overlapDeaf, overlapAlone, overlapDeaf, refresh, DefaultTiming().TSelf,
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("the section \"Two holders\" has the times %v, the simulation %v", got, want)
+		t.Errorf("the section \"Split brain\" has the times %v, the simulation %v", got, want)
 	}
 }
 
@@ -81,7 +81,7 @@ func (s *sim) noteOutage(n *simNode) {
 }
 
 // overlapBounded fails when a revoked holder announces a VIP beside another node for longer than
-// docs/concepts.md allows. Each old holder has its own time: its successor may fail in turn.
+// docs/concepts/failover.md allows. Each old holder has its own time: its successor may fail in turn.
 func overlapBounded(s *sim) func() error {
 	type holding struct {
 		node *simNode
@@ -164,7 +164,7 @@ func TestOverlapInASplitNetworkIsBounded(t *testing.T) {
 		losesAPI, heals)
 }
 
-// TestTheBoundsOfOverlapsAreReached has the worst faults for each row of the table in docs/concepts.md.
+// TestTheBoundsOfOverlapsAreReached has the worst faults for each row of the table in docs/concepts/failover.md.
 // Node 0 is the holder.
 func TestTheBoundsOfOverlapsAreReached(t *testing.T) {
 	t.Parallel()

@@ -30,7 +30,16 @@ const (
 	AnnotationAllocated = v1alpha1.GroupName + "/allocated-addresses"
 )
 
-// Annotations of other load balancers, which count unless `--foreign-annotations=false`. MetalLB and
+// Conditions of a Service.
+const (
+	// ConditionAllocated is True if the Service has all addresses that it requires.
+	ConditionAllocated = v1alpha1.GroupName + "/Allocated"
+	// ConditionReachable exists only while something keeps clients from the Service: status False, with
+	// the cause and the remedy.
+	ConditionReachable = v1alpha1.GroupName + "/Reachable"
+)
+
+// Annotations of other load balancers. They count unless `--foreign-annotations=false`. MetalLB and
 // Cilium renamed their annotations, and both names work.
 const (
 	metalLBAddresses    = "metallb.io/loadBalancerIPs"                // like AnnotationAddresses

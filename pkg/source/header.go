@@ -12,10 +12,6 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// AnnotationProxyProtocol is the version of the PROXY protocol for the TCP ports: v1, v2 or none. With ports of the
-// Service (v2:80,443), only these get a header.
-const AnnotationProxyProtocol = v1alpha1.GroupName + "/proxy-protocol"
-
 // NoHeader is the proxyProtocol of a frontend whose Service wants no header, whatever its pool says. No VIP object
 // has the value.
 const NoHeader v1alpha1.ProxyProtocol = "none"

@@ -35,7 +35,7 @@ const (
 )
 
 // annotationRefused holds the error of checkSize for a Service that Trim cut. It exists
-// only in memory, so docs/reference.md leaves it out.
+// only in memory, so docs/reference leaves it out.
 const annotationRefused = v1alpha1.GroupName + "/refused"
 
 // Trim removes from a Service what Fairlead neither reads nor names in a notice. If the Service is

@@ -22,6 +22,9 @@ const (
 	AnnotationBackendNodes = v1alpha1.GroupName + "/backend-nodes"
 	// AnnotationForwarding is Masquerade, Direct, Tunnel, Transparent or ServiceProxy.
 	AnnotationForwarding = v1alpha1.GroupName + "/forwarding"
+	// AnnotationProxyProtocol is the version of the PROXY protocol for the TCP ports: v1, v2 or none. With ports of the
+	// Service (v2:80,443), only these get a header.
+	AnnotationProxyProtocol = v1alpha1.GroupName + "/proxy-protocol"
 	// AnnotationScheduler is the name of an IPVS scheduler.
 	AnnotationScheduler = v1alpha1.GroupName + "/scheduler"
 	// AnnotationHealthCheck contains the fields of a health check that a Service may set, in YAML

@@ -18,7 +18,7 @@ import (
 )
 
 // conditionAllocated is the condition by which the controller reports on the addresses of a Service.
-const conditionAllocated = v1alpha1.GroupName + "/Allocated"
+const conditionAllocated = source.ConditionAllocated
 
 const unseen = "no controller has looked at it yet"
 

@@ -1,10 +1,9 @@
-// Package reference keeps docs/reference.md equal to the code. Only tests import it: a test of each
-// program checks the section of that program, and the tests of this package check the annotations
-// and metrics. With FAIRLEAD_GENERATE set, the same tests rewrite their sections (make reference).
+// Package reference keeps the generated pages of docs/reference equal to the code. Only tests import it:
+// a test of each program checks the section of that program, and the tests of this package check the
+// other pages. With FAIRLEAD_GENERATE set, the same tests rewrite the pages (make reference).
 package reference
 
 import (
-	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -59,7 +58,7 @@ func CheckProgram(t *testing.T, root *cobra.Command) {
 			return true
 		})
 	}
-	check(t, "../..", root.DisplayName(), text)
+	checkSection(t, "../../docs/reference/commands.md", root.DisplayName(), text)
 }
 
 func flagRow(f *pflag.Flag) string {
@@ -80,32 +79,42 @@ func table(columns ...string) string {
 func row(cells ...string) string {
 	line := "|"
 	for _, cell := range cells {
-		cell = strings.NewReplacer("|", `\|`, "<", `\<`, "*", `\*`).Replace(cell)
+		cell = strings.NewReplacer("|", `\|`, "<", "&lt;", "*", `\*`).Replace(cell)
 		line += " " + strings.Join(strings.Fields(cell), " ") + " |"
 	}
 	return line + "\n"
 }
 
-// check compares the text below a heading of the page with want. top is the top of the repository.
-func check(t *testing.T, top, heading, want string) {
+// checkSection compares the text below a heading of a page with want.
+func checkSection(t *testing.T, path, heading, want string) {
 	t.Helper()
-	path := top + "/docs/reference.md"
-	page, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
 	heading = "\n## " + heading + "\n"
-	before, rest, _ := strings.Cut(string(page), heading)
-	got, after, more := strings.Cut(rest, "\n## ")
+	before, rest, _ := strings.Cut(read(t, path), heading)
+	_, after, more := strings.Cut(rest, "\n## ")
 	if more {
 		after = "\n## " + after
 	}
+	checkFile(t, path, before+heading+want+after)
+}
+
+// checkFile compares a file with want, or rewrites the file.
+func checkFile(t *testing.T, path, want string) {
+	t.Helper()
 	if os.Getenv("FAIRLEAD_GENERATE") != "" {
-		err = os.WriteFile(path, []byte(before+heading+want+after), 0o644)
-	} else if diff := cmp.Diff(got, want); diff != "" {
-		err = fmt.Errorf("docs/reference.md is stale: run make reference (-page +code):\n%s", diff)
+		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
 	}
+	if diff := cmp.Diff(read(t, path), want); diff != "" {
+		t.Fatalf("%s is stale: run make reference (-page +code):\n%s", path, diff)
+	}
+}
+
+func read(t *testing.T, path string) string {
+	t.Helper()
+	content, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+	return string(content)
 }

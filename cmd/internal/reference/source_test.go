@@ -27,7 +27,7 @@ var (
 )
 
 // TestReferenceHasAllAnnotations lists the constants that begin with fairlead.dev/, and the keys of
-// other programs in blocks of annotations. The comment of a block is the title of its table.
+// other programs in blocks of annotations. The first sentence of a block's comment is the heading of its table.
 func TestReferenceHasAllAnnotations(t *testing.T) {
 	blocks, keys := map[string]string{}, map[string]string{}
 	inspect(t, func(node ast.Node, at token.Position) bool {
@@ -50,8 +50,11 @@ func TestReferenceHasAllAnnotations(t *testing.T) {
 				if !ownKey.MatchString(key) && !foreign || strings.Contains(comment, "only in memory") {
 					continue
 				}
-				if comment == "" {
-					t.Errorf("%s: give %s a comment", at, key)
+				if comment == "" || title == "" {
+					t.Errorf("%s: give %s a comment, and its block of constants another", at, key)
+				}
+				if slices.Contains(slices.Collect(maps.Values(keys)), "`"+key+"`") {
+					t.Errorf("%s: another constant has the value %s: use that one", at, key)
 				}
 				keys[spec.Names[i].Name] = "`" + key + "`"
 				blocks[title] += row("`"+key+"`", strings.TrimPrefix(comment, spec.Names[i].Name))
@@ -59,12 +62,17 @@ func TestReferenceHasAllAnnotations(t *testing.T) {
 		}
 		return false
 	})
-	page := ""
+	page := "\nThe tasks say how these work together: [addresses](../tasks/addresses.md), [backends](../tasks/backends.md).\n"
 	for _, title := range slices.Sorted(maps.Keys(blocks)) {
-		page += "\n" + title + table("name", "meaning") + blocks[title]
+		heading, more, _ := strings.Cut(strings.TrimSuffix(title, ".\n"), ". ")
+		page += "\n## " + heading + "\n"
+		if more != "" {
+			page += "\n" + more + ".\n"
+		}
+		page += table("name", "meaning") + blocks[title]
 	}
 	// Comments call a key by the name of its constant.
-	check(t, top, "Annotations and labels", word.ReplaceAllStringFunc(page, func(name string) string {
+	checkPage(t, "annotations.md", "Annotations and labels", word.ReplaceAllStringFunc(page, func(name string) string {
 		if key, ok := keys[name]; ok {
 			return key
 		}
@@ -108,7 +116,25 @@ func TestReferenceHasAllMetrics(t *testing.T) {
 		return true
 	})
 	slices.Sort(rows)
-	check(t, top, "Metrics", table("metric", "type", "meaning")+strings.Join(slices.Compact(rows), ""))
+	checkPage(t, "metrics.md", "Metrics", "\n[Monitoring](../operate/monitoring.md) has the ports and the alerts.\n"+
+		table("metric", "type", "meaning")+strings.Join(slices.Compact(rows), ""))
+}
+
+// TestReferenceHasTheValuesOfTheChart copies the table of the chart's README, which Helm shows, into the manual.
+func TestReferenceHasTheValuesOfTheChart(t *testing.T) {
+	page := "\n[Install with Helm](../start/install.md#install-with-helm) has the commands.\n\n"
+	for line := range strings.Lines(read(t, top+"/charts/fairlead/README.md")) {
+		if strings.HasPrefix(line, "|") {
+			page += strings.ReplaceAll(line, "](../../docs/", "](../")
+		}
+	}
+	checkPage(t, "chart.md", "Values of the Helm chart", page)
+}
+
+// checkPage checks a page that is generated as a whole.
+func checkPage(t *testing.T, name, title, body string) {
+	t.Helper()
+	checkFile(t, top+"/docs/reference/"+name, "# "+title+"\n\n<!-- Written by make reference. Do not edit. -->\n"+body)
 }
 
 func metricRow(kind, name, help string, labels []string) string {

@@ -1,0 +1,112 @@
+package reference
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"sigs.k8s.io/yaml"
+)
+
+// schema is the part of OpenAPI v3 that the page shows.
+type schema struct {
+	Type, Description                     string
+	Properties                            map[string]*schema
+	Items, AdditionalProperties           *schema
+	Required, Enum                        []string
+	Default                               any
+	Minimum, Maximum, MaxItems, MaxLength *int64
+}
+
+// definition is a CustomResourceDefinition.
+type definition struct {
+	Spec struct {
+		Group, Scope string
+		Names        struct{ Kind, Plural string }
+		Versions     []struct {
+			Name   string
+			Schema struct{ OpenAPIV3Schema schema }
+		}
+	}
+}
+
+// TestReferenceHasAllFields lists the fields of the CustomResourceDefinitions.
+func TestReferenceHasAllFields(t *testing.T) {
+	page := "\n`kubectl explain --api-version=fairlead.dev/v1alpha1 vippool.spec` prints the same texts.\n"
+	resources := []string{"vippools", "bgppeers", "vips", "nodequeries"}
+	if listed := strings.Count(read(t, top+"/manifests/crds/kustomization.yaml"), "fairlead.dev_"); listed != len(resources) {
+		t.Errorf("the manifests have %d resources, and the page only %v", listed, resources)
+	}
+	for _, resource := range resources {
+		var crd definition
+		if err := yaml.Unmarshal([]byte(read(t, top+"/manifests/crds/fairlead.dev_"+resource+".yaml")), &crd); err != nil {
+			t.Fatal(err)
+		}
+		kind, version := crd.Spec.Names.Kind, crd.Spec.Versions[0]
+		root := version.Schema.OpenAPIV3Schema
+		page += fmt.Sprintf("\n## %s\n\n`apiVersion: %s/%s`, resource `%s.%[2]s`, scope %[5]s.\n\n%s\n",
+			kind, crd.Spec.Group, version.Name, crd.Spec.Names.Plural, crd.Spec.Scope, root.Description)
+		page += sections(kind+" spec", root.Properties["spec"]) + sections(kind+" status", root.Properties["status"])
+	}
+	checkPage(t, "resources.md", "Fields of the resources (API reference)", page)
+}
+
+// sections returns a table with the fields of an object, followed by the tables of the objects in it.
+func sections(path string, object *schema) string {
+	out, inner := "\n### "+path+"\n"+table("field", "type", "meaning"), ""
+	for _, name := range slices.Sorted(maps.Keys(object.Properties)) {
+		field := object.Properties[name]
+		label, notes := "`"+name+"`", []string{field.typeName()}
+		if slices.Contains(object.Required, name) {
+			notes = append(notes, "required")
+		}
+		if field.Default != nil {
+			notes = append(notes, fmt.Sprintf("default `%v`", field.Default))
+		}
+		if element := field.element(); element.typeName() == "object" {
+			heading := path + "." + name
+			label = "[" + label + "](#" + strings.NewReplacer(" ", "-", ".", "").Replace(strings.ToLower(heading)) + ")"
+			inner += sections(heading, element)
+		}
+		out += row(label, strings.Join(notes, "; "), field.Description)
+	}
+	return out + inner
+}
+
+// element returns the schema of the values of a list or a map, and otherwise s.
+func (s *schema) element() *schema {
+	switch {
+	case s.Items != nil:
+		return s.Items.element()
+	case s.AdditionalProperties != nil:
+		return s.AdditionalProperties.element()
+	}
+	return s
+}
+
+// typeName describes the allowed values. Types of Kubernetes appear by name, without their fields.
+func (s *schema) typeName() string {
+	switch {
+	case s.Properties["matchLabels"] != nil:
+		return "label selector"
+	case s.Properties["lastTransitionTime"] != nil:
+		return "condition"
+	case s.Items != nil && s.MaxItems != nil:
+		return fmt.Sprintf("list (up to %d) of %s", *s.MaxItems, s.Items.typeName())
+	case s.Items != nil:
+		return "list of " + s.Items.typeName()
+	case s.AdditionalProperties != nil:
+		return "map of " + s.AdditionalProperties.typeName()
+	case len(s.Enum) > 0:
+		return "`" + strings.Join(s.Enum, "`, `") + "`"
+	case s.Minimum != nil && s.Maximum != nil:
+		return fmt.Sprintf("%s, %d to %d", s.Type, *s.Minimum, *s.Maximum)
+	case s.Minimum != nil:
+		return fmt.Sprintf("%s, %d or more", s.Type, *s.Minimum)
+	case s.MaxLength != nil:
+		return fmt.Sprintf("%s, up to %d characters", s.Type, *s.MaxLength)
+	}
+	return s.Type
+}

@@ -1,0 +1,64 @@
+"""Hooks of MkDocs that make a site of pages written for GitHub. Each warning fails make site."""
+
+import json
+import logging
+import posixpath
+import re
+from pathlib import Path
+from urllib.parse import urldefrag, urljoin
+
+log = logging.getLogger("mkdocs.hooks")
+pages = {}  # by URL
+
+
+def has_moved(page):
+    """Reports whether a page only has links for readers who come by an old path."""
+    return page.markdown.startswith("# Moved")
+
+
+def on_files(files, config):
+    pages.clear()
+    files.remove(files.get_file_from_path("site/hooks.py"))
+    return files
+
+
+def on_page_markdown(markdown, page, config, files):
+    """Leads links to files outside docs/ to the repository, and drops the mark of blocks that the lab runs."""
+
+    def to_repository(link):
+        path = posixpath.normpath(posixpath.join("docs", posixpath.dirname(page.file.src_uri), link[1]))
+        if path.startswith("docs/"):
+            return link[0]
+        if not Path(config.docs_dir, "..", path).exists():
+            log.warning("%s links to %s, which does not exist", page.file.src_uri, link[1])
+        return f"]({config.repo_url.rstrip('/')}/blob/main/{path}"
+
+    markdown = re.sub(r"\]\((\.\./[^)#]+)", to_repository, markdown)
+    return re.sub(r"(?m)^(```\w+) lab$", r"\1", markdown)
+
+
+def on_page_content(html, page, config, files):
+    pages["/" + page.url] = page
+    if not (page.parent or page.is_homepage or has_moved(page)):
+        log.warning("%s is missing in nav of mkdocs.yml", page.file.src_uri)
+    return html.replace("\\|", "|")  # GitHub needs the backslash for code in a table, and hides it
+
+
+def on_post_build(config):
+    check_anchors()
+    leave_moved_pages_out_of(Path(config.site_dir, "search", "search_index.json"))
+
+
+def check_anchors():
+    """MkDocs before 1.6 checks only the files of links."""
+    for url, page in pages.items():
+        for link in re.findall(r'href="([^":]*#[^"]+)"', page.content):
+            target, anchor = urldefrag(urljoin(url, link))
+            if target not in pages or f'id="{anchor}"' not in pages[target].content:
+                log.warning("%s links to %s, but there is no such heading", page.file.src_uri, link)
+
+
+def leave_moved_pages_out_of(path):
+    index = json.loads(path.read_text(encoding="utf-8"))
+    index["docs"] = [entry for entry in index["docs"] if not has_moved(pages["/" + urldefrag(entry["location"]).url])]
+    path.write_text(json.dumps(index), encoding="utf-8")

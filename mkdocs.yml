@@ -1,0 +1,86 @@
+# The manual as a site: make site. The pages are plain Markdown, and read the same in the repository.
+site_name: Fairlead
+site_description: A load balancer for bare-metal Kubernetes
+repo_url: https://github.com/fairlead/fairlead
+edit_uri: edit/main/docs/
+site_dir: bin/site
+theme:
+  name: material
+  font: false  # no requests to other hosts
+  features: [navigation.tabs, navigation.sections, navigation.top, search.highlight]
+  palette:
+    - {media: "(prefers-color-scheme: light)", scheme: default, primary: teal}
+    - {media: "(prefers-color-scheme: dark)", scheme: slate, primary: teal}
+extra_css: [site/style.css]
+hooks: [docs/site/hooks.py]
+plugins:
+  - search: {separator: '[\s\-,:!=\[\]()"/`{}]+|\.(?!\d)'}
+markdown_extensions:
+  - sane_lists
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc:
+      permalink: true
+      slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}  # GitHub's anchors
+nav:
+  - Home: README.md
+  - Start:
+      - start/quickstart.md
+      - start/requirements.md
+      - start/install.md
+      - start/platforms.md
+  - Concepts:
+      - concepts/overview.md
+      - concepts/layer2.md
+      - concepts/bgp.md
+      - concepts/forwarding.md
+      - concepts/failover.md
+      - concepts/dead-nodes.md
+  - Tasks:
+      - Addresses:
+          - tasks/pools.md
+          - tasks/addresses.md
+          - tasks/bgp.md
+          - tasks/routers.md
+          - tasks/configmaps.md
+      - Traffic:
+          - tasks/source-ip.md
+          - tasks/backends.md
+          - tasks/dsr.md
+          - tasks/health-checks.md
+          - tasks/source-ranges.md
+          - tasks/service-proxy.md
+          - tasks/proxy-protocol.md
+      - Without a cluster:
+          - tasks/standalone.md
+          - tasks/control-plane.md
+  - Operate:
+      - troubleshooting.md
+      - operate/bgp-sessions.md
+      - operate/monitoring.md
+      - operate/maintenance.md
+      - operate/upgrade.md
+      - operate/large-clusters.md
+      - operate/firewalls.md
+      - operate/isolated.md
+      - operate/tenants.md
+      - operate/security.md
+      - operate/migrate.md
+  - Reference:
+      - reference/resources.md
+      - reference/annotations.md
+      - reference/commands.md
+      - reference/metrics.md
+      - reference/chart.md
+      - reference/lb-yaml.md
+      - reference/conditions.md
+      - reference/node.md
+      - reference/limits.md
+      - What convert makes of each field: reference/convert.md
+      - reference/glossary.md
+      - performance.md
+      - reference/conformance.md
+  - Develop:
+      - design.md
+      - develop/datapath.md
+      - develop/election.md
