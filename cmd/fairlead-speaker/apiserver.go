@@ -39,7 +39,7 @@ func apiServer(ctx context.Context, l *node.Layers, client kube.ClientConfig) ho
 		finding.State, finding.Detail = host.NeedsYou, fmt.Sprintf("speakers reach the API server by the VIP %s: "+
 			"after all speakers stopped at once, for example by a power failure, no node would hold the VIP again", addr)
 		finding.Remedy = "name an address of a control plane node in the kubeconfig of the speakers " +
-			"(in a pod: KUBERNETES_SERVICE_HOST), see docs/operations.md"
+			"(in a pod: KUBERNETES_SERVICE_HOST), see docs/tasks/control-plane.md"
 	}
 	return finding
 }

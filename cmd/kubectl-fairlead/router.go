@@ -163,7 +163,7 @@ func (o routerOptions) configs(ctx context.Context, conn *connection, facts why.
 	}
 	peers = slices.DeleteFunc(peers, func(peer v1alpha1.BGPPeer) bool { return o.peer != "" && peer.Name != o.peer })
 	if len(peers) == 0 {
-		return nil, fmt.Errorf("there is no BGPPeer %s: create one (docs/bgp.md), or look at kubectl get "+
+		return nil, fmt.Errorf("there is no BGPPeer %s: create one (docs/tasks/bgp.md), or look at kubectl get "+
 			"bgppeers.fairlead.dev", o.peer)
 	}
 	for i := range peers {

@@ -21,7 +21,7 @@ type routedDemo struct {
 	vips   []netip.Addr
 }
 
-// routedManifest has the AS number and the network of docs/bgp.md. A place holder stands for the
+// routedManifest has the AS number and the network of docs/tasks/bgp.md. A place holder stands for the
 // router's address.
 const routedManifest = `apiVersion: fairlead.dev/v1alpha1
 kind: BGPPeer

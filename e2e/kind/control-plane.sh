@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Follows "The address of a control plane" in docs/standalone.md. Containers of kind's image are the
+# Follows docs/tasks/control-plane.md. Containers of kind's image are the
 # machines: two control-plane nodes and a worker. kubeadm joins them to a cluster at a VIP of
 # fairlead-lb. Then the VIP moves, and its first host has no fairlead-lb any more.
 # Usage: control-plane.sh IMAGE NODE_IMAGE   with docker in PATH, and both images in docker

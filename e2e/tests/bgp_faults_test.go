@@ -118,7 +118,7 @@ func long(row func(*testing.T)) func(*testing.T) {
 	}
 }
 
-// TestWhatClientsOfARoutedAddressNotice has the rows of the table in docs/bgp.md that say "nothing".
+// TestWhatClientsOfARoutedAddressNotice has the rows of the table in docs/concepts/bgp.md that say "nothing".
 func TestWhatClientsOfARoutedAddressNotice(t *testing.T) {
 	r := serveRouted(t, "row", patientPeer, everyNode...)
 	t.Run("node cordoned and uncordoned", r.nothing(func(ctx context.Context, open *crowd) error {
@@ -163,7 +163,7 @@ table inet cut {
 }
 END`
 
-// TestClientsOfARoutedAddressWaitForAnotherWay has the rows of the table in docs/bgp.md in which packets
+// TestClientsOfARoutedAddressWaitForAnotherWay has the rows of the table in docs/concepts/bgp.md in which packets
 // are lost for a time.
 func TestClientsOfARoutedAddressWaitForAnotherWay(t *testing.T) {
 	soakOnly(t, "waits for hold times, and measures losses")

@@ -55,7 +55,7 @@ func waitForBFD(t *testing.T, s *scenario.Scenario, peer, sessions string) {
 	}))
 }
 
-// TestOneAddressThroughAllNodes follows docs/bgp.md: two objects, and the configuration that the
+// TestOneAddressThroughAllNodes follows docs/tasks/bgp.md: two objects, and the configuration that the
 // plugin prints for the router.
 func TestOneAddressThroughAllNodes(t *testing.T) {
 	s, ctx := connect(t)

@@ -25,7 +25,7 @@ const (
 	seesVIP
 )
 
-// forwardingRow is a row of the table of forwardings in docs/backends.md.
+// forwardingRow is a row of the table of forwardings in docs/concepts/forwarding.md.
 type forwardingRow struct {
 	name       string
 	forwarding v1alpha1.Forwarding

@@ -116,7 +116,7 @@ func wantPlugin(t *testing.T, command string, texts ...string) {
 	}))
 }
 
-// TestProxyProtocol follows docs/proxy-protocol.md. Each step needs the ones before.
+// TestProxyProtocol follows docs/tasks/proxy-protocol.md. Each step needs the ones before.
 func TestProxyProtocol(t *testing.T) {
 	s, ctx := connect(t)
 	s.TemporaryPool(t, func(spec *v1alpha1.VIPPoolSpec) {

@@ -104,7 +104,7 @@ spec:
               cpu: 100m
               # What a candidate takes among 1,000 nodes and 1,000 Services: see docs/performance.md.
               memory: 128Mi
-            # Several times what 10,000 frontends take: see docs/security.md.
+            # Several times what 10,000 frontends take: see docs/operate/large-clusters.md.
             limits:
               memory: 1Gi
           securityContext:

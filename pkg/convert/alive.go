@@ -117,7 +117,7 @@ var haproxyBind = regexp.MustCompile(`(?m)^\s*bind\s+(?:\*|0\.0\.0\.0|::|\[::\])
 func expected(data []byte) string {
 	text := "the file is no alive.yaml, which is YAML with the field instances, a list of VIPs. For a " +
 		"file of another program, such as keepalived.conf or haproxy.cfg, write an lb.yaml yourself " +
-		"(see docs/standalone.md)"
+		"(see docs/tasks/standalone.md)"
 	if bind := haproxyBind.FindSubmatch(data); bind != nil {
 		text += fmt.Sprintf(". fairlead-lb answers on VIPs only: add \"VIP:%s\" to controlPlane, and write "+
 			"VIP:%[1]s where clients use localhost:%[1]s or port %[1]s of a node", bind[1])

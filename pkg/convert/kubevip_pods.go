@@ -177,7 +177,7 @@ func (k *kubeVIPPods) noteControlPlane(enabled *node) {
 		}
 	}
 	remedy := "it is not converted. Keep kube-vip for it, with svc_enable: false, or first move it to " +
-		"fairlead-lb (docs/standalone.md)"
+		"fairlead-lb (docs/tasks/control-plane.md)"
 	if k.byBGP() {
 		remedy += ". A router accepts one session from a node, so kube-vip and Fairlead cannot both use " +
 			"BGP there"

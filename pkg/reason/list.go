@@ -41,7 +41,7 @@ var (
 
 // Why no router knows a VIP by BGP.
 var (
-	NoPeer    = &Reason{v1alpha1.VIPReasonNoRoute, silent, "no router knows it", "create a BGPPeer (see docs/bgp.md)"}
+	NoPeer    = &Reason{v1alpha1.VIPReasonNoRoute, silent, "no router knows it", "create a BGPPeer (see docs/tasks/bgp.md)"}
 	NoSession = &Reason{v1alpha1.VIPReasonNoRoute, silent, "no router knows it, because no node has a BGP session",
 		"see kubectl get bgppeers.fairlead.dev"}
 	NoRoute     = &Reason{v1alpha1.VIPReasonNoRoute, silent, "no router knows it, because no node announces it", ""}

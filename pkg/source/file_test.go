@@ -66,7 +66,7 @@ func TestInvalidHostFileIsRefusedWithRemedies(t *testing.T) {
 			"lb.yaml: the file is empty: write fields (name: value)",
 		}},
 		{"a file of another program", "global_defs {\n}\n", []string{
-			"lb.yaml: the file has no fields (name: value): write an lb.yaml or an alive.yaml, see docs/standalone.md",
+			"lb.yaml: the file has no fields (name: value): write an lb.yaml or an alive.yaml, see docs/tasks/standalone.md",
 		}},
 		{"no VIP", hosts, []string{"lb.yaml: the file has no VIP: add vips, or controlPlane"}},
 		{"a repeated field", hosts + hosts, []string{

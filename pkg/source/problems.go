@@ -115,7 +115,7 @@ func (p *Problems) read(data []byte, schema *schema, value any) {
 	}
 	if root.Kind != goyaml.MappingNode {
 		p.Add("", "the file has no fields (name: value): write an lb.yaml or an alive.yaml, see "+
-			"docs/standalone.md")
+			"docs/tasks/standalone.md")
 		p.broken = p.paths
 		return
 	}

@@ -51,7 +51,7 @@ func Find(paths []string) (string, error) {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("there is no %s: write one (see docs/standalone.md), or name another file "+
+	return "", fmt.Errorf("there is no %s: write one (see docs/tasks/standalone.md), or name another file "+
 		"with --config", strings.Join(paths, " and no "))
 }
 

@@ -112,7 +112,7 @@ func (s *Status) Troubled() (names []string) {
 func (s *Status) summarize(in *Installation) {
 	switch troubled := s.Troubled(); {
 	case slices.Contains(in.Undefined, "vips") && in.Deployments != nil && len(in.Deployments)+len(in.DaemonSets) == 0:
-		s.Summary = "Fairlead is not installed in this cluster: see docs/install.md."
+		s.Summary = "Fairlead is not installed in this cluster: see docs/start/install.md."
 	case len(troubled) > 0:
 		s.Summary = "Fairlead has problems: " + strings.Join(troubled, ", ") + "."
 	case len(s.Unread) > 0:

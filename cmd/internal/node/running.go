@@ -53,7 +53,7 @@ func (n *Node) isLocked() bool {
 // lock, and a container may see neither their processes nor their files. So there are several signs.
 func RefuseWhileRunning(ctx context.Context, node *Node, program *cobra.Command) error {
 	port, prefix := SpeakerMetricsPort, "fairlead_speaker_"
-	way := "take the node out of the DaemonSet fairlead-speaker first (docs/install.md#clean-a-node). " +
+	way := "take the node out of the DaemonSet fairlead-speaker first (docs/operate/maintenance.md#clean-a-node). " +
 		"An uninstallation needs no cleanup: each speaker cleans its node"
 	if node.standalone() {
 		port, prefix = StandaloneMetricsPort, "fairlead_lb_"

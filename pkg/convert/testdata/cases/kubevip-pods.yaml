@@ -89,7 +89,7 @@
           operator: Exists
       sourceInterface: lo
   notes:
-  - 'DaemonSet/kube-vip-ds: env.address "192.0.2.100" is the address of the API server (cp_enable), which ends with kube-vip: it is not converted. Keep kube-vip for it, with svc_enable: false, or first move it to fairlead-lb (docs/standalone.md). A router accepts one session from a node, so kube-vip and Fairlead cannot both use BGP there'
+  - 'DaemonSet/kube-vip-ds: env.address "192.0.2.100" is the address of the API server (cp_enable), which ends with kube-vip: it is not converted. Keep kube-vip for it, with svc_enable: false, or first move it to fairlead-lb (docs/tasks/control-plane.md). A router accepts one session from a node, so kube-vip and Fairlead cannot both use BGP there'
   - 'DaemonSet/kube-vip-ds: runs on control planes, so the result selects nodes by the label node-role.kubernetes.io/control-plane: with kubeadm these nodes announce nothing; remove their label node.kubernetes.io/exclude-from-external-load-balancers, or the selectors'
   - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].port "1179" has no equivalent: let the router listen on port 179'
   - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].BFD "100;100;3" has no equivalent: with bfd: true, a node sends a packet every 300 ms, and three missing packets count; a slower router decides'
@@ -166,7 +166,7 @@
       - 192.0.2.40-192.0.2.60
       internalTraffic: ServiceProxy
   notes:
-  - 'DaemonSet/control: env.vip_address "192.0.2.100" is the address of the API server (cp_enable), which ends with kube-vip: it is not converted. Keep kube-vip for it, with svc_enable: false, or first move it to fairlead-lb (docs/standalone.md). A router accepts one session from a node, so kube-vip and Fairlead cannot both use BGP there'
+  - 'DaemonSet/control: env.vip_address "192.0.2.100" is the address of the API server (cp_enable), which ends with kube-vip: it is not converted. Keep kube-vip for it, with svc_enable: false, or first move it to fairlead-lb (docs/tasks/control-plane.md). A router accepts one session from a node, so kube-vip and Fairlead cannot both use BGP there'
   - 'DaemonSet/control: announces no Services, because svc_enable is not true: its settings are left out'
   - 'DaemonSet/control: env.bgp_peers "(hidden)" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
 - name: passwords in odd places are not shown
