@@ -34,6 +34,23 @@ func (k *Kernel) LinkTo(to netip.Addr) string {
 	return ""
 }
 
+// WayBack returns the interface and the gateway of the route from a VIP to a client. A client on the link has no
+// gateway. The error says why the kernel would send nothing.
+func (k *Kernel) WayBack(vip, client netip.Addr) (link string, gateway netip.Addr, err error) {
+	routes, err := k.handle.RouteGetWithOptions(client.AsSlice(), &netlink.RouteGetOptions{SrcAddr: vip.AsSlice()})
+	if err != nil { // the VIP may not be local
+		routes, err = k.handle.RouteGet(client.AsSlice())
+	}
+	if err != nil || len(routes) == 0 {
+		return "", gateway, err
+	}
+	gateway, _ = netip.AddrFromSlice(routes[0].Gw)
+	if found, err := k.handle.LinkByIndex(routes[0].LinkIndex); err == nil {
+		link = found.Attrs().Name
+	}
+	return link, gateway.Unmap(), nil
+}
+
 func (k *Kernel) routeTo(to netip.Addr) (netlink.Route, netlink.Link) {
 	routes, err := k.handle.RouteGet(to.AsSlice())
 	if err != nil || len(routes) == 0 || routes[0].Type != unix.RTN_UNICAST {

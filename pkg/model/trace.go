@@ -1,0 +1,58 @@
+package model
+
+import (
+	"net/netip"
+	"time"
+)
+
+// Stage is a point on the way of a packet through a node.
+type Stage string
+
+// The stages. StageArrived is before all firewalls of the node, and StageLeft behind them.
+const (
+	StageArrived Stage = "arrived"
+	StageLeft    Stage = "left"
+	StageDropped Stage = "dropped"
+)
+
+// Traced is what the kernel tells about a packet at one stage.
+type Traced struct {
+	At       time.Time
+	Stage    Stage
+	Proto    Protocol
+	From, To netip.AddrPort
+	// First marks a SYN or SYN-ACK.
+	First bool
+	// Rule has dropped or rejected the packet.
+	Rule Rule
+}
+
+// Rule is a rule of nftables. Handle 0 stands for the policy of the chain.
+type Rule struct {
+	Family string `json:"family"`
+	Table  string `json:"table"`
+	Chain  string `json:"chain"`
+	Handle uint64 `json:"handle,omitempty"`
+	// Own has the comment if the rule is Fairlead's.
+	Own string `json:"own,omitempty"`
+}
+
+// Progress says how far a connection has come.
+type Progress int
+
+// ProgressHalfOpen is a SYN-ACK without an acknowledgement. ProgressOther is a reset, or no TCP.
+const (
+	ProgressOther Progress = iota
+	ProgressUnanswered
+	ProgressHalfOpen
+	ProgressCompleted
+)
+
+// Tracked is a conntrack entry of a connection to a frontend.
+type Tracked struct {
+	Client netip.AddrPort
+	To     Frontend
+	// Server is the destination after all translations.
+	Server   netip.Addr
+	Progress Progress
+}
