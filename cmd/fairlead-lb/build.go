@@ -37,10 +37,11 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		Ping:    lan.Ping,
 		Metrics: lan.NewMetrics(registry),
 	})
+	relays := speaker.NewProxyRelay("fairlead-lb", func() { b.speaker.Notify() }, registry, config.Traffic.On())
 	b.speaker = speaker.New(speaker.Config{
 		Node: b.name, Cluster: b.cluster, Elector: b.elector, Recorder: recorder{logger}, Relay: toobig.New(),
 		Kernel:          b.layers.Kernel(announcer),
-		ProxyRelay:      speaker.NewProxyRelay("fairlead-lb", func() { b.speaker.Notify() }, registry, config.Traffic.On()),
+		ProxyRelay:      relays,
 		WatchInterfaces: b.layers.Host.Watch,
 		InputDroppers:   b.layers.InputDroppers(),
 		BGP: &speaker.BGP{
@@ -52,7 +53,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		Metrics:            speaker.NewMetrics(registry),
 	})
 	b.meter = b.layers.Meter(b.speaker, config.Traffic, registry, logger)
-	b.prober = b.layers.Prober(b.speaker, announcer)
+	b.prober = b.layers.Prober(b.name, b.speaker, announcer, relays)
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_lb_vips_without_holder",
 		Help: "VIPs of the file that no host has, or that this host announces by BGP to no router.",

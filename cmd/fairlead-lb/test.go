@@ -5,10 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/netip"
 	"regexp"
 	"strings"
-	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -19,14 +17,17 @@ import (
 )
 
 func testCommand(config *Config) *cobra.Command {
-	var output string
+	var output, path string
 	var noConnect bool
 	command := &cobra.Command{
 		Use:   "test [VIP]",
 		Short: "Tries the way to a VIP, or to all VIPs, step by step; exits with status 1 if a step is broken",
-		Long: `Tries the way to a VIP, or to all VIPs, for each port: a connection from this host; who answers ARP
+		Long: `Tries the way to a VIP, or to all VIPs, for each port: 20 connections from this host; who answers ARP
 or NDP, or which routers were sent the route; the firewall and the tables of this host, if it has
-the VIP; and each backend. The first broken step of a port has its cause and remedy.
+the VIP; and each backend. A port for HTTP gets whole requests, and a UDP port datagrams. If anything
+fails, the test tries again while the kernel traces the packets.
+
+The verdict comes first, with cause and remedy. The last line says how far the proof goes.
 
 The exit status is 0 if no step is broken, and 1 if a step is, or if nothing could be seen.`,
 		Args: cobra.MaximumNArgs(1),
@@ -34,7 +35,7 @@ The exit status is 0 if no step is broken, and 1 if a step is, or if nothing cou
 			if output != "table" && output != "json" {
 				return fmt.Errorf("--output is %q: write table or json", output)
 			}
-			result, err := standalone.AskTest(cmd.Context(), config.Node.StateDir, append(args, "")[0], !noConnect)
+			result, err := standalone.AskTest(cmd.Context(), config.Node.StateDir, append(args, "")[0], !noConnect, path)
 			if err != nil {
 				return err
 			}
@@ -53,11 +54,12 @@ The exit status is 0 if no step is broken, and 1 if a step is, or if nothing cou
 	}
 	command.Flags().StringVarP(&output, "output", "o", "table", "form of the output: table or json")
 	command.Flags().BoolVar(&noConnect, "no-connect", false, "do not connect to the VIP from this host, because it is no client")
+	command.Flags().StringVar(&path, "http", "", probe.RequestUsage)
 	return command
 }
 
 // test tries the ways to the VIP with an address, or to all VIPs.
-func (b *balancer) test(ctx context.Context, address string, connect bool) (probe.Result, error) {
+func (b *balancer) test(ctx context.Context, address string, connect bool, request probe.Request) (probe.Result, error) {
 	file := b.file.Load()
 	vips := file.VIPs
 	if address != "" {
@@ -67,27 +69,26 @@ func (b *balancer) test(ctx context.Context, address string, connect bool) (prob
 		}
 		vips = []*v1alpha1.VIP{vip}
 	}
-	own := probe.Findings{VIPs: map[string]*probe.VIPFindings{}}
-	facts := probe.Facts{Subject: address, Findings: map[string]probe.Findings{b.name: own}, Failures: map[string]error{}}
-	answers, errs := make([]probe.Findings, len(vips)), make([]error, len(vips))
-	var work sync.WaitGroup
-	for i, vip := range vips {
-		question := probe.Question{VIP: vip.Name, Standby: true}
+	test := probe.Test{
+		Facts: probe.Facts{Subject: address, Request: request}, Question: probe.Question{Standby: true}, Connect: connect,
+	}
+	if address != "" {
+		test.Question.VIP = vips[0].Name
+	}
+	elsewhere := map[string]error{}
+	for _, vip := range vips {
 		way := b.wayTo(vip)
-		way.Frontends, _ = question.Frontends(vip)
-		if facts.Ways = append(facts.Ways, way); way.Holder != "" && way.Holder != b.name {
-			facts.Failures[way.Holder] = errors.New("it has the VIP: run fairlead-lb test there")
+		way.Frontends, _ = test.Question.Frontends(vip)
+		test.Ways = append(test.Ways, way)
+		if way.Holder != "" && way.Holder != b.name {
+			elsewhere[way.Holder] = errors.New("it has the VIP: run fairlead-lb test there")
 		}
-		if connect {
-			work.Go(func() { way.Call(ctx, netip.AddrPort{}) })
-		}
-		work.Go(func() { answers[i], errs[i] = b.prober.Answer(ctx, question) })
 	}
-	work.Wait()
-	for i, vip := range vips {
-		own.VIPs[vip.Name] = answers[i].VIPs[vip.Name]
+	test.Ask = func(ctx context.Context, _ []string, question probe.Question) probe.Replies {
+		own, err := b.prober.AnswerOwner(ctx, question)
+		return probe.Replies{Findings: map[string]probe.Findings{b.name: own}, Failures: elsewhere, Err: err}
 	}
-	return forHosts(probe.Judge(facts)), errors.Join(errs...)
+	return forHosts(test.Run(ctx)), nil
 }
 
 // wayTo returns who announces a VIP, as far as this host knows.
@@ -118,8 +119,12 @@ func forHosts(result probe.Result) probe.Result {
 		"the speaker's", "the", "the speaker", "fairlead-lb", "no speaker makes trials", "nobody makes trials",
 		"kubectl fairlead status", "fairlead-lb status", "kubectl fairlead why", "fairlead-lb status",
 		"kubectl get bgppeers.fairlead.dev has the sessions of all nodes", "see fairlead-lb status",
-		"spec.loadBalancerSourceRanges", "sourceRanges", "spec.announce", "announce", ", NetworkPolicies", "",
+		"spec.loadBalancerSourceRanges", "sourceRanges", "spec.announce", "announce", "routes, firewalls and NetworkPolicies", "routes and firewalls",
+		"the annotation fairlead.dev/proxy-protocol", "proxyProtocol", "a readinessProbe or health check", "a health check",
+		" If the port is not for HTTP, say so in its appProtocol or name (tcp-…)", "", "Node ", "Host ",
+		" (kube-proxy sets it by --conntrack-max-per-core)", "", "or the network plugin ", "",
 		" that the VIPPool or the annotations of the Service name", " in the file")
+	result.Proof = words.Replace(result.Proof)
 	for i := range result.Paths {
 		result.Paths[i].Service = ""
 		for k := range result.Paths[i].Steps {

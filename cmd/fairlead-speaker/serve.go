@@ -76,10 +76,11 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 	}
 	peers := connect(config, cluster, layers, announcer, &settings, &elector, &trials)
 	elector, trials = election.New(settings), newTrials(config, layers, peers, &agent)
+	relays := speaker.NewProxyRelay("fairlead-speaker", notify, registry, config.Traffic.On())
 	agent = speaker.New(speaker.Config{
 		Node: config.Node, Cluster: cluster, Elector: elector, Recorder: recorder, Trials: trials, Relay: toobig.New(),
 		Kernel:          layers.Kernel(announcer),
-		ProxyRelay:      speaker.NewProxyRelay("fairlead-speaker", notify, registry, config.Traffic.On()),
+		ProxyRelay:      relays,
 		Pinger:          newPinger(config, peers, notify),
 		Lack:            layers.Lack,
 		Isolated:        config.Host.Isolated(),
@@ -93,7 +94,8 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		Metrics: speaker.NewMetrics(registry), Signs: newSigns(config, peers, elector, notify, registry),
 		RestChanged: speaker.FitHeap, Removed: installation.Removed, Version: version.String(), Roll: speaker.RollOf(elector, config.Candidates),
 	})
-	topics := newTopics(config, agent, layers.Meter(agent, config.Traffic, registry, logger), layers.Prober(agent, announcer))
+	topics := newTopics(config, agent, layers.Meter(agent, config.Traffic, registry, logger),
+		layers.Prober(config.Node, agent, announcer, relays))
 	return runAgent(ctx, config, registry, agent, peers,
 		func(ctx context.Context) error { return installation.Watch(ctx, clients.Core, config.Namespace) },
 		func(ctx context.Context) error { return topics.Answer(ctx, clients, config.Node) })

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"sync"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,42 +14,43 @@ import (
 	"github.com/fairlead/fairlead/pkg/why"
 )
 
-const testLong = `Tries the way to a Service now, for each port and address: a connection from this
-machine; who answers ARP or NDP, or which routers were sent the route; the firewall and
-the tables of the nodes that serve; the tunnels; and each backend from these nodes.
+const testLong = `Tries the way to a Service now, for each port and address: 20 connections from this
+machine, and 20 from a node; who answers ARP or NDP, or which routers were sent the
+route; conntrack, the firewall and the tables of the nodes that serve; the tunnels; and
+each backend from these nodes, from the next holder and from its own node.
 
-A step is ok, broken, or untried. It has "failed" if a later step is the cause, and
-"warning" if clients get answers in spite of it. The first broken step of a port has
-its cause and remedy. The command takes less than 10 s.
+A port for HTTP gets whole requests with a large packet, a UDP port gets datagrams, and
+any other TCP port only handshakes. If anything fails, the test tries again while the
+kernels trace the packets.
+
+The verdict comes first, with cause and remedy. A step is ok, broken, or untried. It has
+"failed" if another step is the cause, and "warning" if clients get answers in spite of
+it. The last line says how far the proof goes. The command takes less than 10 s.
 
 If the VIP is silent, this machine also tries port 7473 of a node that serves. A machine
 that reaches neither, or has no route, proves nothing: its step is untried.
 
-The speakers make the tries, and connect only to backends of the Service. To ask them
-you need the right to create NodeQueries, which ClusterRole fairlead-on-call has. Of many
+The speakers make the tries, and connect only to the Service and its backends. To ask
+them you need the right to create NodeQueries, which ClusterRole fairlead-on-call has. Of many
 nodes that announce an address by BGP, some are asked.
 
 The exit status is 0 if no step is broken, 1 if a step is, and 2 if the state is unknown
 or the speakers cannot be asked.`
 
 const testExample = `  kubectl fairlead test shop/web
+  kubectl fairlead test shop/web --http https://shop.example/healthz
   kubectl fairlead test 192.0.2.10 --no-connect
   kubectl fairlead test shop/web -o json | jq '.paths[].steps[] | select(.state == "broken")'`
 
-const (
-	// testTimeout limits a test, apart from the second in which it deletes its NodeQueries. askTimeout is the
-	// part of it for the speakers, whose tries take up to 4.3 s.
-	testTimeout = 8500 * time.Millisecond
-	askTimeout  = 6500 * time.Millisecond
-	// speakerPort is the default port of a speaker's metrics.
-	speakerPort = 7473
-)
+// speakerPort is the default port of a speaker's metrics.
+const speakerPort = 7473
 
 // tester makes one test.
 type tester struct {
 	*connection
 	nodes     []string // to ask; empty: the tester chooses
 	noConnect bool
+	http      string
 
 	question probe.Question
 	seen     probe.Facts
@@ -70,19 +69,25 @@ func testCommand(conn *connection) *cobra.Command {
 			if err := checkOutput(output); err != nil {
 				return err
 			}
+			request, err := probe.ParseRequest(t.http)
+			if err != nil {
+				return err
+			}
+			t.seen.Request = request
 			return t.run(cmd, args[0], output)
 		},
 	}
 	conn.addFlags(cmd.Flags())
 	cmd.Flags().StringVarP(&output, "output", "o", "", "json or yaml; empty for text")
 	cmd.Flags().BoolVar(&t.noConnect, "no-connect", false, "do not connect from this machine, because it is no client")
+	cmd.Flags().StringVar(&t.http, "http", "", probe.RequestUsage)
 	cmd.Flags().StringSliceVar(&t.nodes, "nodes", nil,
 		"comma-separated nodes to ask, of those that announce the address by BGP; if empty, some at random")
 	return cmd
 }
 
 func (t *tester) run(cmd *cobra.Command, arg, output string) error {
-	ctx, cancel := context.WithTimeout(cmd.Context(), testTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), probe.Timeout) // deleting the NodeQueries may take a second more
 	defer cancel()
 	result, err := t.result(ctx, arg)
 	switch {
@@ -134,27 +139,16 @@ func (t *tester) result(ctx context.Context, arg string) (probe.Result, error) {
 func (t *tester) test(ctx context.Context, cluster *why.Cluster, read why.Facts, names []string) probe.Result {
 	t.readServices(ctx, cluster, names)
 	var nodes []string
-	var calls sync.WaitGroup
 	for _, name := range names {
 		way, asked := t.wayTo(cluster, cluster.VIP(name))
 		way.RoutesUnread = way.VIP.Spec.ByBGP() && !cluster.KnowsNodes(way.VIP)
-		t.seen.Ways, nodes = append(t.seen.Ways, way), append(nodes, asked...)
 		addr, _ := netip.ParseAddr(way.VIP.Spec.Address) // the API server has checked it
-		if t.noConnect {
-			continue
-		}
-		if from := probe.Source(addr); from.IsValid() && !slices.Contains(t.question.Callers, from) {
-			t.question.Callers = append(t.question.Callers, from)
-		}
-		calls.Go(func() { way.Call(ctx, addressOfNode(read, asked, addr)) })
+		way.Beside = addressOfNode(read, asked, addr)
+		t.seen.Ways, nodes = append(t.seen.Ways, way), append(nodes, asked...)
 	}
-	err := t.ask(ctx, slices.Compact(slices.Sorted(slices.Values(nodes))))
-	calls.Wait()
-	result := probe.Judge(t.seen)
-	if err != nil && !result.Broken {
-		result.Healthy, result.Summary = false, "Unknown: the speakers could not be asked."
-	}
-	return result
+	nodes = slices.Compact(slices.Sorted(slices.Values(append(nodes, t.nodesOfPods()...))))
+	test := probe.Test{Facts: t.seen, Question: t.question, Nodes: nodes, Ask: t.ask, Connect: !t.noConnect}
+	return test.Run(ctx)
 }
 
 // addressOfNode returns the speaker's port on the first node, in the family of a VIP, or an invalid one.
@@ -169,24 +163,19 @@ func addressOfNode(read why.Facts, nodes []string, vip netip.Addr) netip.AddrPor
 	return netip.AddrPort{}
 }
 
-// ask adds the findings of some nodes to the facts.
-func (t *tester) ask(ctx context.Context, nodes []string) error {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	replies, err := kube.Ask[probe.Findings](ctx, t.clients, nodes, probe.Topic, t.question)
-	t.seen.Findings, t.seen.Failures = map[string]probe.Findings{}, map[string]error{}
+// ask returns the findings of some nodes.
+func (t *tester) ask(ctx context.Context, nodes []string, question probe.Question) probe.Replies {
+	replies, err := kube.Ask[probe.Findings](ctx, t.clients, nodes, probe.Topic, question)
+	found := probe.Replies{Findings: map[string]probe.Findings{}, Failures: map[string]error{}, Err: err}
 	for _, node := range nodes {
 		switch reply := replies[node]; {
 		case err != nil:
-			t.seen.Failures[node] = errors.New("it was not asked")
+			found.Failures[node] = errors.New("it was not asked")
 		case reply.Err != nil:
-			t.seen.Failures[node] = reply.Err
+			found.Failures[node] = reply.Err
 		default:
-			t.seen.Findings[node] = reply.Answer
+			found.Findings[node] = reply.Answer
 		}
 	}
-	if err != nil {
-		t.seen.Unread = append(t.seen.Unread, err.Error())
-	}
-	return err
+	return found
 }

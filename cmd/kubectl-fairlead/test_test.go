@@ -63,8 +63,8 @@ func TestTestEndsInTimeWithTheStatusOfWhatItSaw(t *testing.T) {
 		want     string
 	}{
 		"a sound Service":           {"web", probe.Answered, all, 0, "shop/web [2001:db8::10]:80/TCP\n"},
-		"a reservation":             {"shop", probe.Answered, all, 0, "10.1.0.1:8080 answers n1"},
-		"a wrong port":              {"shop/web", probe.Refused, all, 1, "no pod listens on port 8080"},
+		"a reservation":             {"shop", probe.Answered, all, 0, "10.1.0.1:8080: from n1: accepts connections"},
+		"a wrong port":              {"shop/web", probe.Refused, all, 1, "10.1.0.1:8080 refuses connections"},
 		"a dead neighbour":          {"192.0.2.10", probe.Answered, all[:1], 0, "untried  ARP"},
 		"a dead holder":             {"web", "", all[1:], 2, "node n1: its speaker did not answer"},
 		"a Service without address": {"poor", "", all, 1, "VIPPool lan is exhausted"},
@@ -97,8 +97,15 @@ func TestTestAsksFewOfManyNodes(t *testing.T) {
 		}
 		asked, err := f.fairlead.Tracker().List(v1alpha1.SchemeGroupVersion.WithResource("nodequeries"),
 			v1alpha1.SchemeGroupVersion.WithKind("NodeQuery"), "")
-		if err != nil || len(asked.(*v1alpha1.NodeQueryList).Items) != 1+askedNeighbours {
-			t.Errorf("questions %v, want one to the holder and to each of two neighbours; error %v", asked, err)
+		if err != nil {
+			t.Fatal(err)
+		}
+		questions := map[string]int{}
+		for _, query := range asked.(*v1alpha1.NodeQueryList).Items {
+			questions[query.Spec.Node]++
+		}
+		if len(questions) != 1+askedNeighbours || questions["n1"] != 2 {
+			t.Errorf("questions %v, want the silent holder and two neighbours in both rounds", questions)
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -8,9 +9,12 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
@@ -26,6 +30,8 @@ const (
 	askedLocalAnnouncers = 50
 	// askedNeighbours is how many nodes ask for a VIP by ARP or NDP.
 	askedNeighbours = 2
+	// askedPodNodes is how many nodes try their own pods at first. The nodes of failed pods follow.
+	askedPodNodes = 3
 )
 
 // wayTo returns the way to a VIP, and the nodes to ask. A node that serves comes first.
@@ -42,11 +48,15 @@ func (t *tester) wayTo(cluster *why.Cluster, vip *v1alpha1.VIP) (way *probe.Way,
 	if answer.Node != "" && vip.Status.Node != "" {
 		way.Holder = answer.Node
 		asked = append([]string{way.Holder}, t.neighbours(vip, answer)...)
+		if len(asked) > 1 {
+			way.Client, way.Next = asked[1], len(answer.Next) > 0 && answer.Next[0].Node == asked[1]
+		}
 	}
 	for _, announcer := range answer.Announced {
 		way.Announcers = append(way.Announcers, announcer.Node)
 	}
 	if vip.Spec.ByBGP() && len(t.nodes) > 0 {
+		way.Client = cmp.Or(way.Client, t.nodes[0])
 		return way, append(asked, t.nodes...)
 	}
 	most, announcers := askedAnnouncers, slices.Clone(way.Announcers)
@@ -61,7 +71,26 @@ func (t *tester) wayTo(cluster *why.Cluster, vip *v1alpha1.VIP) (way *probe.Way,
 		}
 	}
 	rand.Shuffle(len(announcers), func(a, b int) { announcers[a], announcers[b] = announcers[b], announcers[a] })
+	if !vip.Spec.OnLAN() && len(announcers) > 0 { // other nodes may have no route to the VIP, and need none
+		way.Client = announcers[0]
+	}
 	return way, append(asked, announcers[:min(len(announcers), most)]...)
+}
+
+// nodesOfPods returns some nodes that have ready pods of the Services, and a speaker.
+func (t *tester) nodesOfPods() (nodes []string) {
+	for _, service := range t.seen.Services {
+		for _, slice := range service.Slices {
+			for _, endpoint := range slice.Endpoints {
+				node := *cmp.Or(endpoint.NodeName, new(""))
+				_, lives := t.seen.Speakers[node]
+				if lives && *cmp.Or(endpoint.Conditions.Ready, new(true)) && !slices.Contains(nodes, node) && len(nodes) < askedPodNodes {
+					nodes = append(nodes, node)
+				}
+			}
+		}
+	}
+	return nodes
 }
 
 // neighbours returns nodes that can ask for a VIP on its LAN, the next candidates first.
@@ -84,9 +113,18 @@ func (t *tester) neighbours(vip *v1alpha1.VIP, answer why.Answer) (nodes []strin
 	return nodes
 }
 
-// readServices reads the Services of the selected frontends, and their EndpointSlices.
+// readServices reads the Services of the selected frontends, their EndpointSlices, and the NetworkPolicies.
 func (t *tester) readServices(ctx context.Context, cluster *why.Cluster, names []string) {
 	t.seen.Services = map[string]probe.Service{}
+	policies := sync.OnceValues(func() (*networkingv1.NetworkPolicyList, error) {
+		namespace, _, _ := strings.Cut(t.question.Service, "/")
+		cached := metav1.ListOptions{ResourceVersion: "0"}
+		list, err := t.clients.Core.NetworkingV1().NetworkPolicies("").List(ctx, cached)
+		if apierrors.IsForbidden(err) && namespace != "" {
+			return t.clients.Core.NetworkingV1().NetworkPolicies(namespace).List(ctx, cached)
+		}
+		return list, err
+	})
 	for _, name := range names {
 		frontends, _ := t.question.Frontends(cluster.VIP(name))
 		for _, f := range frontends {
@@ -94,6 +132,11 @@ func (t *tester) readServices(ctx context.Context, cluster *why.Cluster, names [
 				continue
 			}
 			service, err := t.readBackends(ctx, f.Service.Namespace, f.Service.Name)
+			if list, err := policies(); err == nil {
+				service.Policies = list.Items
+			} else {
+				service.PoliciesUnread = true
+			}
 			if t.seen.Services[probe.ServiceOf(f)] = service; err != nil {
 				t.seen.Unread = append(t.seen.Unread, err.Error()+": backends lack the names of their pods, or the "+
 					"reason why there are none")
@@ -116,7 +159,10 @@ func (t *tester) readBackends(ctx context.Context, namespace, name string) (serv
 		}
 	}
 	if pod != nil {
-		service.PodPorts = t.declaredPorts(ctx, namespace, pod.Name)
+		// The pod only gives hints, so the right to read it may be missing.
+		if found, err := t.clients.Core.CoreV1().Pods(namespace).Get(ctx, pod.Name, metav1.GetOptions{}); err == nil {
+			service.PodPorts, service.PodLabels = declaredPorts(found), found.Labels
+		}
 	}
 	object, err := t.clients.Core.CoreV1().Services(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err == nil {
@@ -125,13 +171,9 @@ func (t *tester) readBackends(ctx context.Context, namespace, name string) (serv
 	return service, err
 }
 
-// declaredPorts lists the ports of a pod's containers. They are only a hint, so the right to read pods may be missing.
-func (t *tester) declaredPorts(ctx context.Context, namespace, name string) string {
+// declaredPorts lists the ports of a pod's containers.
+func declaredPorts(pod *corev1.Pod) string {
 	const most = 8
-	pod, err := t.clients.Core.CoreV1().Pods(namespace).Get(ctx, name, metav1.GetOptions{})
-	if err != nil {
-		return ""
-	}
 	var ports []string
 	for _, container := range pod.Spec.Containers {
 		for _, port := range container.Ports {
@@ -141,5 +183,5 @@ func (t *tester) declaredPorts(ctx context.Context, namespace, name string) stri
 	if len(ports) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("pod %s declares %s", name, strings.Join(ports[:min(len(ports), most)], ", "))
+	return fmt.Sprintf("pod %s declares %s", pod.Name, strings.Join(ports[:min(len(ports), most)], ", "))
 }

@@ -23,7 +23,7 @@ func (p *clusterDemo) findMistake(ctx context.Context) error {
 		if err := scenario.Until(ctx, func() (err error) {
 			output, err = kubectl(ctx, "", "fairlead", "test", "web")
 			if failed := round.port == 80; (err != nil) != failed || !strings.Contains(output, round.want) ||
-				failed && strings.Count(output, round.want) < len(p.vips) {
+				failed && strings.Count(output, "broken   backend") < len(p.vips) {
 				return fmt.Errorf("kubectl fairlead test does not say %q:\n%s", round.want, output)
 			}
 			return nil
@@ -33,8 +33,7 @@ func (p *clusterDemo) findMistake(ctx context.Context) error {
 		if round.port == 80 {
 			p.story.show("kubectl fairlead test web", output)
 		} else {
-			_, rest, _ := strings.Cut(output, round.want)
-			p.story.show("kubectl fairlead test web | tail -1", round.want+rest)
+			p.story.show("kubectl fairlead test web | head -1", round.want)
 		}
 	}
 	return nil

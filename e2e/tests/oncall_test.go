@@ -59,12 +59,13 @@ func TestOnCallFindsTheBrokenStep(t *testing.T) {
 	s.TemporaryPool(t)
 	bindOnCall(ctx, t, s)
 	addresses := webService(t, s, "tried", "n1", "n2")
-	waitForTest(t, "tried", true, "ok       ARP", "ok       NDP", "pod tried-2 (", "\nNo step is broken.\n")
+	waitForTest(t, "tried", true, "ok       ARP", "ok       NDP", "ok       from a node", "20 of 20: answers GET / with status 200",
+		"pods tried-1, tried-2: ", "No step is broken.\n")
 
 	holder, err := s.Holder(ctx, addresses[0], "")
 	must(t, err)
 	_, err = s.Output(ctx, holder, "nft", "table ip oncall { chain in { type filter hook input priority 0; ip daddr "+
-		addresses[0].String()+" tcp dport 80 reject; }; }")
+		addresses[0].String()+" meta mark 0 tcp dport 80 reject; }; }") // only a packet tells whether the mark matches
 	must(t, err)
 	t.Cleanup(func() { s.Output(context.Background(), holder, "nft", "delete table ip oncall") })
 	waitForTest(t, "tried", false, "broken   firewall      "+holder+": table ip oncall, chain in drops")
@@ -78,7 +79,7 @@ func TestOnCallFindsTheBrokenStep(t *testing.T) {
 	_, err = s.Core.CoreV1().Services(scenario.Namespace).Patch(ctx, "tried", types.StrategicMergePatchType,
 		[]byte(`{"spec":{"ports":[{"port":80,"targetPort":81}]}}`), metav1.PatchOptions{})
 	must(t, err)
-	waitForTest(t, "tried", false, "broken   backend       pod tried-1 (", "no pod listens on port 81, to which targetPort")
+	waitForTest(t, "tried", false, "broken   backend       pods tried-1, tried-2: ", "no pod listens on port 81, to which targetPort")
 
 	must(t, scenario.Until(ctx, func() error {
 		archive := filepath.Join(t.TempDir(), "report.tar.gz")

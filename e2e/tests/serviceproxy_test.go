@@ -132,7 +132,7 @@ func TestServiceProxyServesOnlyItsPorts(t *testing.T) {
 		}
 	}
 	bindOnCall(ctx, t, s)
-	waitForTest(t, "default/proxied", true, "n3: it takes the node's connection to the port", "pod proxied-n2")
+	waitForTest(t, "default/proxied", true, "n3: it takes the node's connections to the port", "proxied-n2")
 	waitForWhy(withTimeout(ctx, t), t, "default/proxied", "by ServiceProxy")
 
 	for _, addr := range addresses {

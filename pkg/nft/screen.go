@@ -32,8 +32,8 @@ type Packet struct {
 
 // Screening tells what the firewalls of other programs do with a Packet.
 type Screening struct {
-	// Chain drops the packets of the clients in Dropped. If there are none, Chain drops by default, and
-	// has rules of which this package cannot tell whether they accept. It is zero if no chain does either.
+	// Chain drops the packets of the clients in Dropped. If there are none, Chain may drop them, by rules
+	// of which this package cannot tell whether they match. It is zero if no chain does either.
 	Chain   Dropper
 	Dropped []netip.Addr
 	// Selective says that the chain admits other clients to this frontend on purpose: by default, or by a
@@ -122,7 +122,7 @@ func (f *Firewalls) Screen(packet Packet, clients []netip.Addr) (worst Screening
 			if ends == dropped {
 				found.Dropped = append(found.Dropped, client)
 			}
-			unsure = unsure || closed && ends&dropped != 0
+			unsure = unsure || ends&dropped != 0
 		}
 		if len(found.Dropped) > len(worst.Dropped) {
 			packet.client = netip.Addr{}

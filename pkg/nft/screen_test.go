@@ -71,7 +71,7 @@ func TestKernelPacketsAreFollowedThroughFirewalls(t *testing.T) {
 		open + "tcp flags syn drop":                                           both,
 		open + "ip saddr != 10.0.0.0/8 tcp dport 80 drop":                     "selects [203.0.113.1]",
 		open + "tcp dport 23 drop; ct state invalid drop":                     "passes",
-		open + "meta mark 1 drop":                                             "passes",
+		open + "meta mark 1 drop":                                             "unsure",
 		"type filter hook prerouting priority -300; ip daddr 192.0.2.10 drop": both,
 		"type filter hook input priority 200; policy drop":                    "passes",
 		"type filter hook forward priority 0; policy drop":                    "passes",

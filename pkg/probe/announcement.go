@@ -14,7 +14,7 @@ import (
 func (j *judge) offLink() []Step {
 	holder := j.saw[j.Holder]
 	if holder == nil || !holder.Serves || holder.Network.IsValid() || len(j.Announcers) > 0 ||
-		j.call.Outcome == Answered || j.call.Outcome == Refused {
+		j.call.reached() || j.call.Outcome == Refused {
 		return nil
 	}
 	s := step(stepRouters, Warning, "the address is in no network of node %s", j.Holder)
@@ -28,7 +28,10 @@ func (j *judge) offLink() []Step {
 
 // neighbours judges who answers for the address by ARP or NDP.
 func (j *judge) neighbours() Step {
-	name := map[bool]string{true: "ARP", false: "NDP"}[j.addr.Is4()]
+	name := "NDP"
+	if j.addr.Is4() {
+		name = "ARP"
+	}
 	if j.Holder == "" {
 		return step(name, Broken, "no node answers for the address").because(j.verdict())
 	}
@@ -119,7 +122,7 @@ func (j *judge) sent() (routers, lacking []string) {
 	}
 	for _, node := range j.serving {
 		for _, router := range j.saw[node].Routers {
-			lacks[router] = lacks[router] && j.call.Outcome != Answered
+			lacks[router] = lacks[router] && !j.call.reached()
 		}
 	}
 	for _, node := range j.serving {

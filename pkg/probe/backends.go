@@ -21,44 +21,79 @@ type tried struct {
 	addr      netip.AddrPort
 	pod, node string // may be empty
 	tunnel    bool
-	// answers lists the nodes that got an answer, and fails those that did not. worst is the try of the first
-	// of these, or else any try.
+	// by has the try of each node.
+	by map[string]Backend
+	// Of the nodes that serve, answers lists those that got an answer, and fails those that did not. worst is the
+	// try of the first of these, or else any try.
 	answers, fails []string
 	worst          Backend
 	// dead is the try of a node that takes the backend's node for dead, if there is one.
 	dead Backend
 }
 
-func (t *tried) name() string {
+func (t *tried) shortName() string {
 	switch {
 	case t.pod != "":
-		return fmt.Sprintf("pod %s (%s)", t.pod, t.addr)
+		return "pod " + t.pod
 	case t.node != "":
-		return fmt.Sprintf("node %s (%s)", t.node, t.addr)
+		return "node " + t.node
 	}
 	return t.addr.String()
 }
 
-// tried returns the backends of the frontend, sorted by address.
-func (j *judge) tried() []*tried {
-	all := map[netip.AddrPort]*tried{}
-	for _, node := range slices.Sorted(maps.Keys(j.ports)) {
+func (t *tried) name() string {
+	switch {
+	case t.pod != "" && t.node != "":
+		return fmt.Sprintf("pod %s (%s) on %s", t.pod, t.addr, t.node)
+	case t.pod != "" || t.node != "":
+		return fmt.Sprintf("%s (%s)", t.shortName(), t.addr)
+	}
+	return t.addr.String()
+}
+
+// byTunnel reports whether clients reach the pod by another way than the node that has tried it.
+func (t *tried) byTunnel() bool { return t.worst.Tunnel && !t.worst.HasVIP }
+
+func (t *tried) add(node string, b Backend) {
+	if b.DeadNode != "" {
+		t.dead = b
+	}
+	t.tunnel = t.tunnel || b.Tunnel
+	switch {
+	case b.Outcome == NotTried:
+	case b.Outcome == Answered:
+		t.answers = append(t.answers, node)
+		if len(t.fails) == 0 {
+			t.worst = b
+		}
+	default:
+		t.fails = append(t.fails, node)
+		if len(t.fails) == 1 || t.worst.Out && !b.Out {
+			t.worst = b
+		}
+	}
+}
+
+// gather returns the backends of the frontend, sorted by address. The tries of nodes that do not serve are only
+// for comparison, unless no node that serves has answered.
+func (j *judge) gather() []*tried {
+	all, nodes := map[netip.AddrPort]*tried{}, slices.Sorted(maps.Keys(j.ports))
+	deciding := j.serving
+	if len(deciding) == 0 {
+		deciding = nodes
+	}
+	for _, node := range deciding {
 		for _, b := range j.ports[node].Backends {
 			if all[b.Addr] == nil {
-				all[b.Addr] = &tried{addr: b.Addr, worst: b}
+				all[b.Addr] = &tried{addr: b.Addr, worst: b, by: map[string]Backend{}}
 			}
-			t := all[b.Addr]
-			if b.DeadNode != "" {
-				t.dead = b
-			}
-			switch t.tunnel = t.tunnel || b.Tunnel; b.Outcome {
-			case NotTried:
-			case Answered:
-				t.answers = append(t.answers, node)
-			default:
-				if t.fails = append(t.fails, node); len(t.fails) == 1 || t.worst.Out && !b.Out {
-					t.worst = b
-				}
+			all[b.Addr].add(node, b)
+		}
+	}
+	for _, node := range nodes {
+		for _, b := range j.ports[node].Backends {
+			if t := all[b.Addr]; t != nil {
+				t.by[node] = b
 			}
 		}
 	}
@@ -67,6 +102,14 @@ func (j *judge) tried() []*tried {
 		t.pod, t.node = owners[t.addr.Addr()].pod, owners[t.addr.Addr()].node
 	}
 	return slices.SortedFunc(maps.Values(all), func(a, b *tried) int { return a.addr.Compare(b.addr) })
+}
+
+func (j *judge) backendAt(addr netip.AddrPort) *tried {
+	i, found := slices.BinarySearchFunc(j.tried, addr, func(t *tried, addr netip.AddrPort) int { return t.addr.Compare(addr) })
+	if !found {
+		return nil
+	}
+	return j.tried[i]
 }
 
 // owners returns the pods and nodes that have addresses.
@@ -102,7 +145,7 @@ func (j *judge) slices() []*discoveryv1.EndpointSlice {
 
 // backends makes a step for each backend.
 func (j *judge) backends() (steps []Step) {
-	all := j.tried()
+	all := j.tried
 	if len(all) == 0 && j.hasOnlyDummy() {
 		return j.dummy()
 	}
@@ -112,51 +155,51 @@ func (j *judge) backends() (steps []Step) {
 		}
 		return []Step{step(stepBackend, Untried, "no node has tried any")}
 	}
-	anyAnswers := slices.ContainsFunc(all, func(t *tried) bool { return len(t.answers) > 0 })
-	allRefuse := !anyAnswers && !slices.ContainsFunc(all, func(t *tried) bool {
-		return len(t.fails) > 0 && t.worst.Outcome != Refused
-	})
 	for _, t := range all {
-		s := j.backend(t, anyAnswers, allRefuse)
+		s := j.backend(t)
 		s.Backend, s.Pod = t.addr.String(), t.pod
 		steps = append(steps, s)
 	}
 	return steps
 }
 
-func (j *judge) backend(t *tried, anyAnswers, allRefuse bool) Step {
+func (j *judge) anyAnswers() bool {
+	return slices.ContainsFunc(j.tried, func(t *tried) bool { return len(t.answers) > 0 })
+}
+
+func (j *judge) backend(t *tried) Step {
+	seen := func(state State, format string, args ...any) Step {
+		return step(stepBackend, state, "%s: %s", t.name(), fmt.Sprintf(format, args...))
+	}
+	failed := seen(Broken, "from %s: %s", list(t.fails), t.worst.Detail)
+	own, clientsPass := t.by[t.node], j.passes(j.call) || !j.callerFails() && j.passes(j.nodeCall())
 	switch {
 	case t.dead.DeadNode != "":
 		return t.onDeadNode()
 	case len(t.fails) == 0 && len(t.answers) == 0:
-		return step(stepBackend, Untried, "%s: %s", t.name(), t.worst.Detail)
+		return seen(Untried, "%s", t.worst.Detail)
 	case len(t.fails) == 0:
-		return step(stepBackend, OK, "%s answers %s", t.name(), list(t.answers))
+		return seen(OK, "from %s: %s", list(t.answers), cmp.Or(t.worst.Detail, acceptsConnections))
+	case t.worst.Out && j.anyAnswers():
+		failed.State, failed.Seen = Warning, failed.Seen+"; it gets no connections"
+		return failed.because(j.whyOut(t))
+	case t.worst.Symptom != "" && j.Request.Path != "" && j.passes(j.call):
+		return seen(OK, "from %s: %s", list(t.fails), acceptsConnections) // clients ask for another path than nodes
+	case t.worst.Symptom == ServerError && !j.anyAnswers():
+		failed.State = Warning
+	case t.byTunnel() && own.Outcome == Answered && !j.policies.admitNobody:
+		return seen(OK, "from its own node: %s; clients come by tunnel", cmp.Or(own.Detail, acceptsConnections))
+	case t.byTunnel() && own.Outcome == NotTried && t.worst.Symptom == "" && j.policiesMayExcludeNodes():
+		return seen(Untried, "from %s: %s; clients come by tunnel, and %s", list(t.fails), t.worst.Detail, j.policies.selecting("the pod"))
+	case j.frontend.HealthCheck == nil && (t.worst.HasVIP || t.byTunnel() && own.Outcome == NotTried) &&
+		(clientsPass || j.frontend.Protocol != corev1.ProtocolTCP && t.worst.HasVIP && !j.callerFails()):
+		failed.State = Warning
+		return failed.because(reason.OtherWay.For(t.name()))
+	case len(j.fullNodes(t.node, t.fails[0])) > 0 && t.worst.Outcome == Unreached:
+		failed.State = Failed
+		return failed
 	}
-	s := step(stepBackend, Broken, "%s from %s: %s", t.name(), list(t.fails), t.worst.Detail)
-	if t.worst.Out && anyAnswers {
-		s.State, s.Seen = Warning, s.Seen+"; it gets no connections"
-		return s.because(reason.FailsCheck.For(t.name()))
-	}
-	otherWay := t.worst.HasVIP || t.worst.Outcome == Unreached && t.worst.Tunnel && len(t.answers) > 0
-	switch port := t.addr.Port(); {
-	case t.worst.Outcome == Unhealthy:
-		return s.because(reason.FailsCheck.For(t.name()))
-	case otherWay && j.frontend.HealthCheck == nil && j.call.Outcome == Answered:
-		s.State = Warning
-		return s.because(reason.OtherWay.For(t.name()))
-	case t.worst.Outcome == Unreached && t.pod != "" && t.node != "":
-		return s.because(reason.CutOff.For(list(t.fails), t.name()+" on node "+t.node))
-	case t.worst.Outcome == Unreached:
-		return s.because(reason.CutOff.For(list(t.fails), t.name()))
-	case allRefuse && j.kind() == v1alpha1.BackendPods:
-		return s.because(reason.WrongTargetPort.For(port, j.podPorts()))
-	case j.kind() == v1alpha1.BackendNodePort:
-		return s.because(reason.MuteNodePort.For(t.name()))
-	case t.pod != "":
-		return s.because(reason.MutePod.For("pod "+t.pod, port))
-	}
-	return s.because(reason.MuteServer.For(t.name(), t.addr.Port()))
+	return failed.because(j.whyFails(t, t.fails[0], t.worst))
 }
 
 // onDeadNode only warns if clients notice nothing: the backend is left out, or answers after all.

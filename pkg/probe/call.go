@@ -1,40 +1,64 @@
 package probe
 
 import (
+	"cmp"
 	"context"
-	"errors"
+	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
-	"syscall"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/health"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
 const (
-	// callTimeout limits the caller's connection. It covers two repetitions of the SYN, and the time until a
-	// router gives up ARP.
-	callTimeout = 3500 * time.Millisecond
-	// callsAtOnce stays below the limit of open files of macOS.
-	callsAtOnce = 200
-	// refusedOnWindows is WSAECONNREFUSED.
-	refusedOnWindows = syscall.Errno(10061)
+	// callsPerPort connections miss a fault that hits a third of them once in 3,000 tests.
+	callsPerPort = 20
+	// callerCalls and nodeCalls are shared by the ports of a test, and of a VIP. Each port gets one at least.
+	callerCalls = 200
+	nodeCalls   = 60
+	// callTimeout leaves a busy server a second after one repetition of the SYN.
+	callTimeout = 2200 * time.Millisecond
+	// The connections of a call begin within callSpan, so that few are open at once. In a trace they take
+	// tracedSpan, because the nodes begin theirs at different times.
+	callSpan   = 400 * time.Millisecond
+	tracedSpan = 900 * time.Millisecond
 )
 
-// Call is the try of one frontend from the caller's machine.
+// Call is the result of a client's connections to one frontend.
 type Call struct {
-	// From is the machine's address on its route to the VIP. It is invalid without a route.
-	From    netip.Addr
-	Outcome Outcome
-	// Detail says what went wrong, or why the frontend was not tried.
-	Detail string
+	// From is the client's address on its route to the VIP. It is invalid without a route.
+	From netip.Addr `json:"from,omitzero"`
+	// Outcome is Answered if all connections were. Otherwise it belongs to those that failed, like the Symptom.
+	Outcome Outcome `json:"outcome,omitempty"`
+	Symptom Symptom `json:"symptom,omitempty"`
+	// Detail says what went wrong, why the frontend was not tried, or what it did beyond accepting connections.
+	Detail string `json:"detail,omitempty"`
+	// Passed counts the connections of Tried that got an answer. An older speaker counts nothing.
+	Tried  int `json:"tried,omitempty"`
+	Passed int `json:"passed,omitempty"`
 	// Stranger says that the machine reaches neither the VIP nor the node behind it.
-	Stranger bool
+	Stranger bool `json:"-"`
+
+	check model.Check // of the caller
+}
+
+// reached reports whether anything has accepted a connection.
+func (c Call) reached() bool { return c.Outcome == Answered || c.Passed > 0 || c.Symptom != "" }
+
+func (c Call) String() string {
+	switch {
+	case c.Outcome == NotTried || c.Tried == 0:
+		return cmp.Or(c.Detail, acceptsConnections)
+	case c.Outcome == Answered:
+		return fmt.Sprintf("%d of %d: %s", c.Passed, c.Tried, cmp.Or(c.Detail, acceptsConnections))
+	case c.Passed > 0:
+		return fmt.Sprintf("only %d of %d pass; the others: %s", c.Passed, c.Tried, c.Detail)
+	}
+	return fmt.Sprintf("0 of %d pass: %s", c.Tried, c.Detail)
 }
 
 // Source returns the address from which this machine sends to another, or an invalid address. It sends nothing.
@@ -49,71 +73,103 @@ func Source(to netip.Addr) netip.Addr {
 	return local.AddrPort().Addr().Unmap().WithZone("")
 }
 
-// Call tries the frontends of the way from this machine. If the VIP is silent, Call tries whether a port of
-// the node behind it answers or refuses. node may be invalid.
-func (w *Way) Call(ctx context.Context, node netip.AddrPort) {
-	addr := addressOf(w.VIP)
-	from, calls := Source(addr), make([]Call, len(w.Frontends))
-	isStranger := sync.OnceValue(func() bool {
-		check := model.Check{Type: model.CheckTCP, Timeout: connectTimeout}
-		return node.IsValid() && call(ctx, model.Target{Addr: node, Check: check}).Outcome == Unreached
-	})
-	var group errgroup.Group
-	group.SetLimit(callsAtOnce)
-	for i, f := range w.Frontends {
-		group.Go(func() error {
-			check, possible := checkFor(f)
-			switch {
-			case !from.IsValid():
-				calls[i].Detail = "it has no route to " + addr.String()
-			case !possible:
-				calls[i].Detail = string(f.Protocol) + " without a health check that expects a reply"
-			default:
-				calls[i] = insist(ctx, model.Target{Addr: netip.AddrPortFrom(addr, uint16(f.Port)), Check: check}, isStranger)
+// callPlan says how to call a frontend.
+type callPlan struct {
+	target  model.Target
+	count   int
+	span    time.Duration
+	relayed bool
+}
+
+// callFor plans up to so many connections. They stay far below a limit of the backends.
+func (q Question) callFor(vip netip.Addr, f *v1alpha1.Frontend, most int) callPlan {
+	if f.Backends != nil && f.Backends.MaxConnections > 0 {
+		most = min(most, int(f.Backends.MaxConnections)/10)
+	}
+	p := callPlan{
+		target: model.Target{Addr: netip.AddrPortFrom(vip, uint16(f.Port)), Check: q.requestFor(f)},
+		count:  max(1, min(most, callsPerPort)), span: callSpan, relayed: f.ProxyProtocol != "",
+	}
+	p.target.Check.Timeout = callTimeout
+	if q.Trace {
+		p.span = tracedSpan
+	}
+	if q.Trace || p.target.Check.Type == model.CheckUDP {
+		p.target.Check.Timeout = connectTimeout
+	}
+	return p
+}
+
+// call connects to a frontend from different ports. Every second request is large.
+func (t *tries) call(ctx context.Context, p callPlan) Call {
+	from := t.source(p.target.Addr.Addr())
+	switch {
+	case !from.IsValid():
+		return Call{Detail: "it has no route to " + p.target.Addr.Addr().String()}
+	case p.target.Check.Type == "":
+		return Call{From: from, Detail: "the test sends no SCTP"}
+	}
+	turn, cancel := context.WithTimeout(ctx, startWithin)
+	defer cancel()
+	results := make([]result, p.count)
+	var work sync.WaitGroup
+	for i := range results {
+		results[i].detail = "there are too many ports to try"
+		pause(turn, p.span/time.Duration(p.count))
+		if t.limit.Wait(turn) != nil {
+			break
+		}
+		work.Go(func() {
+			if p.relayed { // the relay accepts every connection
+				results[i] = t.exchange(ctx, p.target, paddingOf(i)).excusing(p.target.Check)
+			} else {
+				results[i] = t.attempt(ctx, p.target, paddingOf(i)).excusing(p.target.Check)
 			}
-			calls[i].From = from
-			return nil
 		})
 	}
-	_ = group.Wait() // the calls have the errors
-	w.Calls = calls
+	work.Wait()
+	call := tally(results)
+	call.From, call.check = from, p.target.Check
+	return call
 }
 
-// checkFor returns what proves that a backend has answered through a frontend.
-func checkFor(f *v1alpha1.Frontend) (model.Check, bool) {
-	if spec := f.HealthCheck; model.Protocol(f.Protocol) == model.UDP && spec != nil &&
-		model.CheckType(spec.Type) == model.CheckUDP && spec.Port == 0 && len(spec.ExpectedReply) > 0 {
-		return model.Check{
-			Type: model.CheckUDP, Payload: string(spec.Payload), Reply: string(spec.ExpectedReply), Timeout: callTimeout,
-		}, true
+func paddingOf(connection int) int { return largePadding * (1 - connection%2) }
+
+func pause(ctx context.Context, length time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(length):
 	}
-	return model.Check{Type: model.CheckTCP, Timeout: callTimeout}, model.Protocol(f.Protocol) == model.TCP
 }
 
-// insist calls a frontend, and once more after silence: a busy node may stand still for seconds.
-func insist(ctx context.Context, target model.Target, isStranger func() bool) Call {
-	first := call(ctx, target)
-	if first.Outcome != Unreached {
-		return first
+// tally counts results. Silence after a datagram is a failure only if other datagrams get a reply.
+func tally(results []result) Call {
+	replies := slices.ContainsFunc(results, func(r result) bool { return r.outcome == Answered })
+	var call Call
+	var passed, failed result
+	onlyLargeStall, stalls := true, 0
+	for i, r := range results {
+		if r.quiet && replies {
+			r = result{outcome: Unreached, detail: "UDP: no reply"}
+		}
+		switch {
+		case r.outcome == NotTried && !r.quiet:
+			continue
+		case r.outcome == Answered:
+			call.Passed, passed = call.Passed+1, r
+		case !r.quiet:
+			onlyLargeStall, stalls = onlyLargeStall && r.symptom == Stalled && paddingOf(i) > 0, stalls+1
+			if failed.outcome == NotTried || failed.symptom == ServerError {
+				failed = r
+			}
+		}
+		call.Tried++
 	}
-	first.Stranger, target.Check.Timeout = isStranger(), connectTimeout
-	if second := call(ctx, target); second.Outcome == Answered || second.Outcome == Refused {
-		return second
+	const byChance = 3 // so many may all be large
+	if onlyLargeStall && stalls > byChance && call.Passed > 0 {
+		failed = largeFails
 	}
-	return first
-}
-
-func call(ctx context.Context, target model.Target) Call {
-	err := health.Once(ctx, target)
-	switch {
-	case err == nil:
-		return Call{Outcome: Answered}
-	case ctx.Err() != nil:
-		return Call{Detail: "no time was left"}
-	case errors.Is(err, health.ErrNotMade):
-		return Call{Detail: err.Error()}
-	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, refusedOnWindows):
-		return Call{Outcome: Refused, Detail: err.Error()}
-	}
-	return Call{Outcome: Unreached, Detail: err.Error()}
+	shown := cmp.Or(failed, passed, results[0])
+	call.Outcome, call.Symptom, call.Detail = shown.outcome, shown.symptom, shown.detail
+	return call
 }

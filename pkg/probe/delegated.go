@@ -1,8 +1,6 @@
 package probe
 
 import (
-	"context"
-	"net/netip"
 	"slices"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
@@ -23,43 +21,34 @@ func serverOf(part *plan.Part, key model.Frontend) model.Server {
 	return server
 }
 
-// proxy connects to a delegated frontend.
-func (t *tries) proxy(ctx context.Context, key model.Frontend) *Backend {
-	try := &Backend{Addr: netip.AddrPortFrom(key.Addr, key.Port)}
-	turn, cancel := context.WithTimeout(ctx, startWithin)
-	defer cancel()
-	switch {
-	case key.Proto != model.TCP:
-		try.Detail = "only TCP can be tried"
-	case t.limit.Wait(turn) != nil:
-		try.Detail = "the node has too many ports to try"
-	default:
-		try.Outcome, try.Detail = t.try(ctx, key.Proto, try.Addr, 0, plan.CheckedBackend{})
-	}
-	return try
-}
-
 // serviceProxy judges the nodes' own connections to a delegated frontend. An older speaker makes none.
-func (j *judge) serviceProxy() []Step {
+func (j *judge) serviceProxy(backends []Step) []Step {
 	if !j.frontend.IsDelegated() {
 		return nil
 	}
-	backendFails := !j.hasOnlyDummy() && slices.ContainsFunc(j.backends(), func(s Step) bool { return s.State == Broken })
+	backendFails := !j.hasOnlyDummy() && anyBroken(backends)
 	return j.ofEachNode(stepProxy, func(node string, port *PortFindings) Step {
-		switch try := port.Proxy; {
+		try, strays := port.Proxy, j.straysOf(port)
+		switch {
 		case try == nil:
 			return step("", Untried, "its speaker has not left the port to the service proxy")
-		case try.Outcome == Answered:
-			return step("", OK, "it takes the node's connection to the port")
+		case len(strays) > 0:
+			return step("", Broken, "it sends connections to %s, which is no endpoint of the Service", list(strays)).
+				because(reason.StaleServiceProxy.For(node))
+		case j.passes(*try):
+			return step("", OK, "it takes the node's connections to the port")
 		case try.Outcome == NotTried:
 			return step("", Untried, "%s", try.Detail)
 		case backendFails:
-			return step("", Failed, "%s", try.Detail)
+			return step("", Failed, "%s", try)
 		case len(j.frontend.SourceRanges) > 0:
-			return step("", Untried, "%s, and the source ranges may exclude the node", try.Detail)
-		default:
-			return step("", j.doubt(), "%s", try.Detail).because(reason.NoServiceProxy.For(node))
+			return step("", Untried, "%s, and the source ranges may exclude the node", try)
+		case j.policiesMayExcludeNodes():
+			return step("", Untried, "%s, and %s", try, j.policies.selecting("the pods"))
+		case try.reached():
+			return step("", j.doubt(), "%s", try).because(reason.PartialServiceProxy.For(node))
 		}
+		return step("", j.doubt(), "%s", try).because(reason.NoServiceProxy.For(node))
 	})
 }
 

@@ -20,6 +20,10 @@ type judge struct {
 	saw     map[string]*VIPFindings
 	ports   map[string]*PortFindings
 	serving []string
+	// tried has the backends, and policies the NetworkPolicies that select them.
+	tried       []*tried
+	policies    policies
+	otherFamily *judge // see answersAt
 }
 
 func newJudge(facts *Facts, way *Way, frontend *v1alpha1.Frontend) *judge {
@@ -39,11 +43,14 @@ func newJudge(facts *Facts, way *Way, frontend *v1alpha1.Frontend) *judge {
 			j.serving = append(j.serving, node)
 		}
 	}
+	if frontend != nil {
+		j.tried, j.policies = j.gather(), facts.Services[ServiceOf(frontend)].ingressPolicies()
+	}
 	return j
 }
 
 func (j *judge) path() Path {
-	path := Path{Address: j.VIP.Spec.Address, unknown: len(j.serving) == 0 && j.call.Outcome != Answered}
+	path := Path{Address: j.VIP.Spec.Address, unknown: len(j.serving) == 0 && !j.call.reached()}
 	if j.VIP.Spec.OnLAN() {
 		path.Steps = append(j.offLink(), j.neighbours())
 	}
@@ -52,11 +59,14 @@ func (j *judge) path() Path {
 	}
 	if f := j.frontend; f != nil {
 		path.Service, path.Port, path.Protocol = ServiceOf(f), f.Port, string(f.Protocol)
-		path.Steps = slices.Concat(path.Steps, j.ofEachNode(stepFirewall, j.firewall), j.relay(),
-			j.ofEachNode(stepTables, j.tables), j.serviceProxy(), j.tunnels(), j.backends())
-		path.Steps = slices.Insert(path.Steps, 0, j.caller(path.Steps))
+		backends := j.backends()
+		path.Steps = slices.Concat(path.Steps, j.conntrack(), j.firewalls(), j.relay(), j.ofEachNode(stepTables, j.tables),
+			j.serviceProxy(backends), j.tunnels(), backends, j.waysBack(), j.nextHolder(), j.podsAsClients())
+		path.Steps = append(j.clients(path.Steps), path.Steps...)
+		path.depth, path.clients = j.depth(), j.clientNames()
 	}
 	path.Steps = append(path.Steps, j.signs()...)
+	path.doubtful = j.isDoubtful(path.Steps)
 	return path
 }
 
@@ -75,49 +85,18 @@ func (j *judge) unseen() string {
 	return "no node that was asked serves the address now"
 }
 
-// caller judges the connection from the caller's machine. If it fails, one of the later steps may explain it.
-func (j *judge) caller(later []Step) Step {
-	call, ranges := j.call, rangesOf(j.addr, j.frontend)
-	explained := slices.ContainsFunc(later, func(s Step) bool { return s.State == Broken && s.Name != stepTunnel })
-	failed := step(stepCaller, Broken, "from %s: %s", call.From, call.Detail)
-	untried := step(stepCaller, Untried, "%s", call.Detail)
-	if call.Stranger {
-		untried.Seen = failed.Seen + ", and it does not reach the nodes either"
-	}
-	if len(ranges) > 0 {
-		untried.Seen += "; the port admits only " + list(j.frontend.ClientRanges())
-	}
-	switch {
-	case call.Outcome == Answered && !j.isAnnounced():
-		return step(stepCaller, Warning, "from %s: answered", call.From).because(reason.Impostor.For())
-	case call.Outcome == Answered && j.frontend.ProxyProtocol != "":
-		return step(stepCaller, OK, "from %s: the relay has answered", call.From)
-	case call.Outcome == Answered:
-		return step(stepCaller, OK, "from %s: answered", call.From)
-	case call.Outcome == NotTried:
-		return untried
-	case explained:
-		failed.State = Failed
-		return failed
-	case call.Stranger:
-		return untried
-	case call.From == j.addr && !j.isMasqueraded():
-		return step(stepCaller, Untried, "it has the VIP itself, so the backends cannot answer it")
-	case len(ranges) > 0 && !slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return p.Contains(call.From) }):
-		return failed.because(reason.OutsideRanges.For(call.From, list(j.frontend.ClientRanges())))
-	case len(j.serving) == 0:
-		return failed.because(reason.Unexplained.For(j.unseen()))
-	}
-	return failed.because(reason.LostOnTheWay.For())
+func isMasqueraded(f *v1alpha1.Frontend) bool {
+	return f.Forwarding != v1alpha1.ForwardDirect && f.Forwarding != v1alpha1.ForwardTunnel
 }
 
-func (j *judge) isMasqueraded() bool {
-	return j.frontend.Forwarding != v1alpha1.ForwardDirect && j.frontend.Forwarding != v1alpha1.ForwardTunnel
+// anyBroken reports whether a step keeps clients away. A broken tunnel does not.
+func anyBroken(steps []Step) bool {
+	return slices.ContainsFunc(steps, func(s Step) bool { return s.State == Broken && s.Name != stepTunnel })
 }
 
-// doubt returns the state of a fault that keeps all clients away. If the caller got an answer, it does not.
+// doubt returns the state of a fault that keeps clients away. If the caller got all its answers, it does not.
 func (j *judge) doubt() State {
-	if j.call.Outcome == Answered {
+	if j.passes(j.call) {
 		return Warning
 	}
 	return Broken
@@ -154,47 +133,6 @@ func (j *judge) ofEachNode(name string, of func(node string, port *PortFindings)
 	return steps
 }
 
-func (j *judge) firewall(node string, port *PortFindings) Step {
-	wall := port.Firewall
-	drops := func(client netip.Addr) bool { return slices.Contains(wall.Dropped, client) }
-	clients := clientsOf(j.addr, j.frontend)
-	all := !slices.ContainsFunc(clients, func(client netip.Addr) bool { return !drops(client) })
-	found := func(state State, whose string) Step {
-		return step("", state, "%s drops packets of %s", wall.Chain, whose).
-			because(reason.FirewallDrops.For(node, whose, wall.Chain, wall.Remedy))
-	}
-	switch {
-	case port.Proxy != nil:
-		return step("", Untried, "the service proxy decides which rules its packets pass")
-	case wall.Unread != "":
-		return step("", Untried, "%s", wall.Unread)
-	case (!all || wall.Selective) && port.Answers.Chain != "":
-		return j.droppedAnswers(node, port.Answers)
-	case wall.Chain == "":
-		return step("", OK, "no rule of nftables drops the packets")
-	case len(wall.Dropped) == 0:
-		return step("", Untried, "%s drops packets that no rule accepts, and has rules that the test cannot follow", wall.Chain)
-	case all && !wall.Selective && (j.call.Outcome != Answered || len(j.frontend.ClientRanges()) == 0):
-		return found(Broken, "clients")
-	case drops(j.call.From) && j.call.Outcome != Answered && j.call.Outcome != NotTried && !j.call.Stranger:
-		return found(Broken, j.call.From.String())
-	case wall.Selective || !slices.ContainsFunc(clients, drops):
-		return step("", OK, "%s admits chosen clients", wall.Chain)
-	}
-	return found(Warning, "some clients")
-}
-
-// droppedAnswers only warns if the caller got an answer through the node. A caller with the VIP as its own
-// address is on that node, and its answers are not forwarded.
-func (j *judge) droppedAnswers(node string, wall Firewall) Step {
-	state := Broken
-	if j.call.Outcome == Answered && j.call.From != j.addr {
-		state = Warning
-	}
-	return step("", state, "%s drops answers of the backends", wall.Chain).
-		because(reason.AnswersDropped.For(node, wall.Chain, wall.Remedy))
-}
-
 func (j *judge) tables(node string, port *PortFindings) Step {
 	switch {
 	case port.Unplanned != "":
@@ -203,6 +141,9 @@ func (j *judge) tables(node string, port *PortFindings) Step {
 		return step("", Broken, "%s", port.Missing).because(reason.KernelLacks.For(node))
 	case port.Proxy != nil:
 		return step("", OK, "the port is open for the service proxy")
+	case len(j.straysOf(port)) > 0:
+		return step("", Broken, "connections go to %s, which is no backend", list(j.straysOf(port))).
+			because(reason.Diverted.For(node))
 	case port.Active == 1:
 		return step("", OK, "the port is open, and IPVS has 1 backend")
 	}

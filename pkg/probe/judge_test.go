@@ -3,8 +3,8 @@ package probe
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
@@ -73,12 +73,14 @@ func (s *scene) firewall(selective bool, dropped ...netip.Addr) {
 
 func (s *scene) clients() []netip.Addr { return clientsOf(addressOf(s.way.VIP), s.frontend) }
 
-// cases have the steps that are not ok, and a part of the text.
-var cases = map[string]struct {
+// judged is a change of the scene, the steps that are then not ok, and a part of the text.
+type judged struct {
 	change      func(*scene)
 	steps, text string
-}{
-	"a sound Service":        {func(*scene) {}, "", "pod web-2 (10.1.0.2:8080) answers n1"},
+}
+
+var cases = map[string]judged{
+	"a sound Service":        {func(*scene) {}, "", "pods web-1, web-2: from n1: accepts connections"},
 	"a sound Service by BGP": {(*scene).routed, "", "n1 sent the route to 10.9.0.1"},
 
 	"a port with a header": {func(s *scene) { s.frontend.ProxyProtocol = v1alpha1.ProxyV1 }, "", "listens on port 7477"},
@@ -119,7 +121,7 @@ var cases = map[string]struct {
 	}, "failed this machine, broken backend", "node n3 is dead"},
 	"a silent pod on a node that nobody pings": {func(s *scene) {
 		s.port.Backends[1].Outcome, s.slice.Endpoints[1].NodeName = Unreached, new("n3")
-	}, "broken backend", "does not reach pod web-2 (10.1.0.2:8080) on node n3"},
+	}, "broken backend", "does not reach pod web-2 (10.1.0.2:8080) on n3"},
 
 	"no holder": {func(s *scene) {
 		s.silent()
@@ -196,7 +198,7 @@ var cases = map[string]struct {
 		s.port.Backends, s.slice.Endpoints = nil, s.slice.Endpoints[:1]
 		s.slice.Endpoints[0].Conditions.Ready = new(false)
 	}, "broken backend", "no pod is ready: web-1"},
-	"one pod does not listen": {func(s *scene) { s.port.Backends[1].Outcome = Refused }, "broken backend", "pod web-2 is ready and"},
+	"one pod does not listen": {func(s *scene) { s.port.Backends[1].Outcome = Refused }, "broken backend", "refuses node n1, and the cause is unknown"},
 	"one pod is cut off":      {func(s *scene) { s.port.Backends[1].Outcome = Unreached }, "broken backend", "n1 does not reach pod web-2"},
 	"a check keeps one pod out": {func(s *scene) { s.port.Backends[1].Outcome, s.port.Backends[1].Out = Refused, true },
 		"warning backend", "it gets no connections"},
@@ -225,7 +227,10 @@ func textOf(t *testing.T, result Result) string {
 	return text.String()
 }
 
-func TestJudgeNamesTheBrokenStep(t *testing.T) {
+func TestJudgeNamesTheBrokenStep(t *testing.T) { judgeAll(t, cases) }
+
+func judgeAll(t *testing.T, cases map[string]judged) {
+	t.Helper()
 	for name, test := range cases {
 		s := newScene()
 		test.change(s)
@@ -257,7 +262,26 @@ func TestTextOfHundredsOfPodsFitsAScreen(t *testing.T) {
 	}
 	s.port.Backends[499].Outcome = Refused
 	text := textOf(t, Judge(s.Facts))
-	if strings.Count(text, "\n") > 24 || !strings.Contains(text, `pod last; \u001b[2J is ready`) || !strings.Contains(text, "491 more") {
+	if strings.Count(text, "\n") > 24 || !strings.Contains(text, `pod last; \u001b[2J (`) || !strings.Contains(text, "496 more") {
+		t.Errorf("the text is\n%s", text)
+	}
+}
+
+func TestEqualPortsShareTheirLinesBelowTheVerdict(t *testing.T) {
+	s := newScene()
+	for port := int32(81); port < 180; port++ {
+		f, findings := frontend("web", port, "TCP"), *s.port
+		findings.Backends = slices.Clone(findings.Backends)
+		for i, b := range findings.Backends {
+			findings.Backends[i].Addr = netip.AddrPortFrom(b.Addr.Addr(), uint16(8000+port))
+		}
+		s.way.Frontends, s.way.Calls, s.holder.Ports[portOf(&f)] = append(s.way.Frontends, &f), append(s.way.Calls, *s.call), &findings
+	}
+	s.holder.Ports["179/TCP"].Backends[0].Outcome = Refused
+	text := textOf(t, Judge(s.Facts))
+	lines := strings.Split(strings.TrimSpace(text), "\n")
+	if len(lines) > 22 || !strings.HasPrefix(text, "Broken: 192.0.2.10:179/TCP at step \"backend\".\nCause:  pod web-1") ||
+		!strings.Contains(text, "ports 80-178/TCP\n") || !strings.HasPrefix(lines[len(lines)-1], "Tried 80-179/TCP: only handshakes") {
 		t.Errorf("the text is\n%s", text)
 	}
 }
@@ -266,30 +290,5 @@ func TestClientsComeFromTheSourceRanges(t *testing.T) {
 	f := &v1alpha1.Frontend{SourceRanges: []string{"10.0.0.0/16", "192.0.2.7/32", "2001:db8::/32", "192.0.2.8/31"}}
 	if got := fmt.Sprint(clientsOf(netip.MustParseAddr(testVIP), f)); got != "[10.0.128.0 192.0.2.7 192.0.2.9]" {
 		t.Errorf("the clients are %s", got)
-	}
-}
-
-func TestCallTriesEachPortThatCanBeTried(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	// The port of a connection is taken, and nobody listens there.
-	conn, err := net.Dial("tcp", listener.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	open, closed := int32(listener.Addr().(*net.TCPAddr).Port), int32(conn.LocalAddr().(*net.TCPAddr).Port)
-	vip := vipWith(frontend("web", open, "TCP"), frontend("web", closed, "TCP"), frontend("web", open, "UDP"))
-	vip.Spec.Address = "127.0.0.1"
-	way := &Way{VIP: vip}
-	way.Frontends, _ = Question{}.Frontends(vip)
-	way.Call(t.Context(), netip.AddrPort{})
-	for i, want := range []Outcome{Answered, Refused, NotTried} {
-		if got := way.Calls[i]; got.Outcome != want || !got.From.IsLoopback() {
-			t.Errorf("port %s: %+v, want %q", portOf(way.Frontends[i]), got, want)
-		}
 	}
 }

@@ -3,6 +3,7 @@ package probe
 import (
 	"context"
 	"errors"
+	"math"
 	"net/netip"
 	"slices"
 	"sync"
@@ -30,6 +31,8 @@ type Speaker interface {
 	VIPs() []*v1alpha1.VIP
 	// Part returns the last plan of a VIP, or nil.
 	Part(vip string) *plan.Part
+	// OwnPods returns the pods of a frontend on this node.
+	OwnPods(*v1alpha1.VIP, *v1alpha1.Frontend) []netip.AddrPort
 	// Route returns the routers that were sent the route of a VIP, and what keeps it from others.
 	Route(vip *v1alpha1.VIP) (routers []string, problems string)
 }
@@ -51,18 +54,26 @@ type Kernel interface {
 	Opens(model.Frontend) error
 	// Server returns the IPVS service of a frontend. The error names what the kernel lacks for the frontend.
 	Server(model.Frontend) (model.Server, error)
+	// Trace begins to trace the packets of servers. The function returns them when its context ends.
+	Trace(servers, clients []netip.Addr) (func(context.Context) ([]model.Traced, error), error)
+	// Tracked returns the conntrack entries of connections to VIPs, and whether these are all.
+	Tracked(vips []netip.Addr) (tracked []model.Tracked, all bool)
+	// Gauges reads the counters of the kernel and the relay.
+	Gauges() Gauges
+	WayBack(vip, client netip.Addr) WayBack
 }
 
 // Node answers questions about one node.
 type Node struct {
+	name    string
 	speaker Speaker
 	kernel  Kernel
 	tries   *tries
 }
 
 // NewNode returns a Node. All its questions share one limit of connections.
-func NewNode(speaker Speaker, kernel Kernel) *Node {
-	return &Node{speaker: speaker, kernel: kernel, tries: newTries()}
+func NewNode(name string, speaker Speaker, kernel Kernel) *Node {
+	return &Node{name: name, speaker: speaker, kernel: kernel, tries: newTries()}
 }
 
 // Answer tries the node's part of the way, within five seconds.
@@ -70,25 +81,44 @@ func (n *Node) Answer(ctx context.Context, q Question) (Findings, error) {
 	if q.Service == "" && q.VIP == "" {
 		return Findings{}, errors.New("the question names neither a Service nor a VIP")
 	}
+	return n.answer(ctx, q, maxVIPs)
+}
+
+// AnswerOwner is like Answer, for the owner of the host, who may ask for all VIPs.
+func (n *Node) AnswerOwner(ctx context.Context, q Question) (Findings, error) {
+	return n.answer(ctx, q, math.MaxInt)
+}
+
+func (n *Node) answer(ctx context.Context, q Question, mostVIPs int) (Findings, error) {
 	interfaces, err := n.kernel.Interfaces()
 	if err != nil {
 		return Findings{}, err
 	}
 	findings := Findings{VIPs: map[string]*VIPFindings{}}
-	var work sync.WaitGroup
+	var looks []*look
 	for _, vip := range n.speaker.VIPs() {
 		frontends, selected := q.Frontends(vip)
-		if !selected || len(findings.VIPs) == maxVIPs {
+		if !selected || len(looks) == mostVIPs {
 			continue
 		}
-		look := &look{
+		findings.VIPs[vip.Name] = &VIPFindings{Ports: map[string]*PortFindings{}}
+		looks = append(looks, &look{
 			Node: n, question: q, vip: vip, addr: addressOf(vip), frontends: frontends, interfaces: interfaces,
-			found: &VIPFindings{Ports: map[string]*PortFindings{}},
-		}
-		findings.VIPs[vip.Name] = look.found
-		look.start(ctx, &work)
+			part: n.speaker.Part(vip.Name), found: findings.VIPs[vip.Name],
+		})
 	}
-	work.Wait()
+	try := func() {
+		var work sync.WaitGroup
+		for _, look := range looks {
+			look.start(ctx, &work)
+		}
+		work.Wait()
+	}
+	if q.Thorough && len(looks) > 0 {
+		n.observe(ctx, q, looks, &findings, try)
+	} else {
+		try()
+	}
 	return findings, nil
 }
 
@@ -100,11 +130,12 @@ type look struct {
 	addr       netip.Addr
 	frontends  []*v1alpha1.Frontend
 	interfaces []model.Interface
+	part       *plan.Part // may be nil
 	found      *VIPFindings
 }
 
 func (l *look) start(ctx context.Context, work *sync.WaitGroup) {
-	part := l.speaker.Part(l.vip.Name)
+	part := l.part
 	l.found.Serves = part != nil && part.Serves()
 	link, network := l.linkOf(l.addr)
 	if l.vip.Spec.OnLAN() {
@@ -118,22 +149,69 @@ func (l *look) start(ctx context.Context, work *sync.WaitGroup) {
 	} else if l.found.Serves && !network.IsValid() {
 		work.Go(l.askGateway)
 	}
-	if part == nil || !l.found.Serves && !l.question.Standby {
+	isClient := l.question.Clients[l.vip.Name] == l.name && l.name != ""
+	balances := part != nil && (l.found.Serves || l.question.Standby || isClient)
+	if !balances && !l.question.Thorough {
 		return
 	}
 	for _, f := range l.frontends {
-		port := &PortFindings{
-			NoRelay: part.NoRelay,
-			Remarks: plan.RemarksOn(part.Remarks, types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name}),
-		}
+		port := &PortFindings{}
 		l.found.Ports[portOf(f)] = port
-		work.Go(func() { port.Backends = l.tries.backends(ctx, part, keyOf(l.addr, f), f.HealthCheck) })
-		if part.State.Delegates(keyOf(l.addr, f)) {
-			work.Go(func() { port.Proxy = l.tries.proxy(ctx, keyOf(l.addr, f)) })
+		if balances {
+			port.Backends = backendsOf(part, keyOf(l.addr, f), f.HealthCheck)
+			l.startPort(ctx, work, f, port, isClient)
 		}
-		work.Go(func() { l.readTables(ctx, keyOf(l.addr, f), port) })
+		l.addOwnPods(f, port)
+		work.Go(func() { l.tries.backends(ctx, port.Backends, l.methodFor(f)) })
 	}
-	work.Go(func() { l.screen(part) })
+	if balances {
+		work.Go(func() { l.screen(part) })
+	}
+}
+
+// startPort looks at a frontend of a node that serves it, or may soon.
+func (l *look) startPort(ctx context.Context, work *sync.WaitGroup, f *v1alpha1.Frontend, port *PortFindings, isClient bool) {
+	key := keyOf(l.addr, f)
+	port.NoRelay = l.part.NoRelay
+	port.Remarks = plan.RemarksOn(l.part.Remarks, types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name})
+	work.Go(func() { l.readTables(ctx, key, port) })
+	call := func() *Call {
+		found := l.tries.call(ctx, l.question.callFor(l.addr, f, nodeCalls/len(l.frontends)))
+		return &found
+	}
+	switch {
+	case l.part.State.Delegates(key):
+		work.Go(func() { port.Proxy = call() })
+	case !isClient || f.IsDelegated() || l.part.State == nil:
+	case slices.Contains(l.part.State.Barred, key):
+		port.Client = &Call{Detail: "the source ranges exclude the node"}
+	case !isMasqueraded(f) && (l.found.Serves || l.part.State.Receives(key)):
+		port.Client = &Call{Detail: "it has the VIP itself, so the backends cannot answer it"}
+	default:
+		work.Go(func() { port.Client = call() })
+	}
+}
+
+// addOwnPods adds the node's own pods to the backends. No NetworkPolicy and no network stands between the two.
+func (l *look) addOwnPods(f *v1alpha1.Frontend, port *PortFindings) {
+	if !l.question.Thorough || l.found.Serves {
+		return
+	}
+	for _, pod := range l.speaker.OwnPods(l.vip, f) {
+		if !slices.ContainsFunc(port.Backends, func(b Backend) bool { return b.Addr == pod }) {
+			port.Backends = append(port.Backends, Backend{Addr: pod})
+		}
+	}
+}
+
+// methodFor returns how the node tries the backends of a frontend.
+func (l *look) methodFor(f *v1alpha1.Frontend) method {
+	m := method{proto: model.Protocol(f.Protocol), check: l.question.requestFor(f), once: l.question.Trace}
+	m.check.Header = plan.HeaderOf(f)
+	if l.part != nil {
+		m.checks = checksOf(l.part, keyOf(l.addr, f), f.HealthCheck)
+	}
+	return m
 }
 
 // linkOf returns the interface that has the network of an address.

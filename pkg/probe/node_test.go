@@ -55,8 +55,13 @@ type fakeNode struct {
 	pods     int
 	standby  bool
 	down     map[model.Target]bool
-	answer   func(model.Target) error // nil: all answer
-	repaired time.Time                // until then IPVS is empty
+	answer   func(model.Target) error                                     // nil: all answer
+	reply    func(target model.Target, padding int) (health.Reply, error) // nil: status 200, and silence for UDP
+	own      []netip.AddrPort
+	traced   []model.Traced
+	tracked  [][]model.Tracked // for each look at conntrack
+	gauges   []Gauges          // for each reading
+	repaired time.Time         // until then IPVS is empty
 
 	mu      sync.Mutex
 	targets []model.Target
@@ -66,6 +71,22 @@ func (f *fakeNode) VIPs() []*v1alpha1.VIP                     { return []*v1alph
 func (f *fakeNode) Route(*v1alpha1.VIP) ([]string, string)    { return nil, "" }
 func (f *fakeNode) LacksRoute(_ string, _, _ netip.Addr) bool { return false }
 
+func (f *fakeNode) OwnPods(*v1alpha1.VIP, *v1alpha1.Frontend) []netip.AddrPort { return f.own }
+func (f *fakeNode) WayBack(_, _ netip.Addr) WayBack                            { return WayBack{Link: "eth0"} }
+func (f *fakeNode) Tracked([]netip.Addr) ([]model.Tracked, bool)               { return shift(&f.tracked), true }
+func (f *fakeNode) Gauges() Gauges                                             { return shift(&f.gauges) }
+
+func shift[T any](list *[]T) (first T) {
+	if len(*list) > 0 {
+		first, *list = (*list)[0], (*list)[1:]
+	}
+	return first
+}
+
+func (f *fakeNode) Trace(_, _ []netip.Addr) (func(context.Context) ([]model.Traced, error), error) {
+	return func(ctx context.Context) ([]model.Traced, error) { <-ctx.Done(); return f.traced, nil }, nil
+}
+
 func (f *fakeNode) Gateways() []model.Gateway { return nil }
 
 func (f *fakeNode) Part(string) *plan.Part {
@@ -73,7 +94,7 @@ func (f *fakeNode) Part(string) *plan.Part {
 	return plan.Node(plan.Snapshot{
 		VIPs: f.VIPs(), Node: "n1", Interfaces: interfaces, Held: map[string]bool{testVIP: !f.standby}, Down: f.down,
 		Slices: func(service types.NamespacedName) []*discoveryv1.EndpointSlice {
-			return []*discoveryv1.EndpointSlice{sliceOf(map[bool]int{true: 1, false: 2}[service.Name == "web"], f.pods)}
+			return []*discoveryv1.EndpointSlice{sliceOf(map[string]int{"web": 1, "other": 2}[service.Name], f.pods)}
 		},
 	}).Parts[0]
 }
@@ -110,7 +131,20 @@ func (f *fakeNode) Server(key model.Frontend) (model.Server, error) {
 }
 
 func (f *fakeNode) node() *Node {
-	n := NewNode(f, f)
+	n := NewNode("n1", f, f)
+	n.tries.source = func(netip.Addr) netip.Addr { return netip.MustParseAddr("192.0.2.1") }
+	n.tries.request = func(_ context.Context, target model.Target, padding int) (health.Reply, error) {
+		f.mu.Lock()
+		f.targets = append(f.targets, target)
+		f.mu.Unlock()
+		switch {
+		case f.reply != nil:
+			return f.reply(target, padding)
+		case target.Check.Type == model.CheckUDP:
+			return health.Reply{}, nil
+		}
+		return health.Reply{Any: true, Status: 200}, nil
+	}
 	n.tries.check = func(_ context.Context, target model.Target) (err error) {
 		f.mu.Lock()
 		f.targets = append(f.targets, target)
@@ -156,7 +190,7 @@ func TestNodeConnectsOnlyToBackendsOfTheService(t *testing.T) {
 		want     []string
 	}{
 		"one Service of a shared address": {Question{Service: "shop/web", Callers: callers}, false,
-			[]string{"TCP 10.1.0.1:8080", "UDP 10.1.0.1:8080"}},
+			[]string{"TCP 10.1.0.1:8080", "UDP 10.1.0.1:8080", "UDP 10.1.0.1:8080"}},
 		"an unknown Service":        {Question{Service: "shop/none"}, false, nil},
 		"an address that is no VIP": {Question{VIP: "198.51.100.1"}, false, nil},
 		"a standby":                 {Question{Service: "shop/web"}, true, nil},

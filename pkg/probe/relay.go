@@ -23,6 +23,9 @@ func (j *judge) relay() []Step {
 			return step("", Warning, "%s", found.Sentence).because(found)
 		case lack != "":
 			return step("", Broken, "nothing writes the header").because(found)
+		case port.RelayResets > 0:
+			return step("", Broken, "the relay has reset %d connections for want of room", port.RelayResets).
+				because(reason.RelayFull.For(node))
 		case port.Unplanned != "":
 			return step("", Untried, "the port is closed")
 		}

@@ -2,14 +2,13 @@ package probe
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"net/http"
 	"net/netip"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -30,19 +29,21 @@ const (
 	connectTimeout = 1400 * time.Millisecond
 )
 
-// tries connects to backends at a bounded rate.
+// tries connects to backends and frontends at a bounded rate.
 type tries struct {
-	limit *rate.Limiter
-	check func(context.Context, model.Target) error
+	limit   *rate.Limiter
+	check   func(context.Context, model.Target) error
+	request func(ctx context.Context, target model.Target, padding int) (health.Reply, error)
+	source  func(to netip.Addr) netip.Addr
 }
 
 func newTries() *tries {
-	return &tries{limit: rate.NewLimiter(backendsPerSecond, backendsPerSecond), check: health.Once}
+	return &tries{limit: rate.NewLimiter(backendsPerSecond, backendsPerSecond), check: health.Once, request: health.Request, source: Source}
 }
 
-// backends tries the backends of a frontend that get connections, or would without their health check
+// backendsOf returns the backends of a frontend that get connections, or would without their health check
 // and their dead node.
-func (t *tries) backends(ctx context.Context, part *plan.Part, key model.Frontend, spec *v1alpha1.HealthCheck) []Backend {
+func backendsOf(part *plan.Part, key model.Frontend, spec *v1alpha1.HealthCheck) []Backend {
 	server := serverOf(part, key)
 	checks, tunnelled := checksOf(part, key, spec), tunnelledOf(part, key)
 	dead := deadNodesOf(part, key)
@@ -59,23 +60,39 @@ func (t *tries) backends(ctx context.Context, part *plan.Part, key model.Fronten
 	for _, addr := range slices.SortedFunc(maps.Keys(dead), netip.AddrPort.Compare) { // IPVS lacks them
 		backends = append(backends, Backend{Addr: addr, Out: true, DeadNode: dead[addr]})
 	}
+	return backends
+}
+
+// method says how to try the backends of a frontend.
+type method struct {
+	proto  model.Protocol
+	check  model.Check // see Question.requestFor
+	checks map[netip.AddrPort]plan.CheckedBackend
+	// once leaves out the second try after silence.
+	once bool
+}
+
+// backends tries backends, and writes the outcomes into them.
+func (t *tries) backends(ctx context.Context, backends []Backend, m method) {
 	turn, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
 	var work sync.WaitGroup
 	for _, i := range rand.Perm(len(backends)) { // of too many backends, each node tries others
 		b := &backends[i]
-		check, checked := checks[b.Addr]
+		_, checked := m.checks[b.Addr]
 		switch {
-		case key.Proto != model.TCP && !checked:
-			b.Detail = string(key.Proto) + " without a health check"
+		case m.proto == model.SCTP && !checked:
+			b.Detail = string(m.proto) + " without a health check"
 		case t.limit.Wait(turn) != nil:
 			b.Detail = fmt.Sprintf("a node tries %d backends a second", backendsPerSecond)
 		default:
-			work.Go(func() { b.Outcome, b.Detail = t.try(ctx, key.Proto, b.Addr, part.State.HeaderOf(key), check) })
+			work.Go(func() {
+				found := t.try(ctx, b.Addr, m)
+				b.Outcome, b.Detail, b.Symptom = found.outcome, found.detail, found.symptom
+			})
 		}
 	}
 	work.Wait()
-	return backends
 }
 
 // deadNodesOf returns the node of each backend of a frontend that is on a dead node.
@@ -118,45 +135,58 @@ func tunnelledOf(part *plan.Part, key model.Frontend) map[netip.AddrPort]bool {
 	return tunnelled
 }
 
-// try connects to a TCP backend, and makes the health check of any other. Silence gets a second try, because a
+// try makes one connection to a backend, and a second if that tells more. Silence gets a second try, because a
 // busy node may miss its deadline. A check that the speaker sees failing is repeated for its reason.
-func (t *tries) try(
-	ctx context.Context, proto model.Protocol, addr netip.AddrPort, header model.Header, checked plan.CheckedBackend,
-) (Outcome, string) {
-	target := checked.Target
-	if proto == model.TCP {
-		target = model.Target{Addr: addr, Check: model.Check{Type: model.CheckTCP, Timeout: connectTimeout, Header: header}}
+func (t *tries) try(ctx context.Context, addr netip.AddrPort, m method) result {
+	checked, hasCheck := m.checks[addr]
+	target := model.Target{Addr: addr, Check: m.check}
+	target.Check.Timeout = connectTimeout
+	attempt := func() result { return t.attempt(ctx, target, largePadding) }
+	if m.proto != model.TCP && hasCheck {
+		attempt = func() result { return t.once(ctx, checked.Target) }
 	}
-	outcome, detail := t.once(ctx, target)
+	found := attempt()
 	switch {
-	case outcome == Unreached:
-		outcome, detail = t.once(ctx, target)
-	case outcome == Answered && checked.Down && proto == model.TCP:
-		if outcome, detail = t.once(ctx, checked.Target); outcome != Answered && outcome != NotTried {
-			outcome = Unhealthy
+	case found.outcome == Unreached && !m.once:
+		found = attempt()
+	case found.symptom == Stalled:
+		if t.attempt(ctx, target, 0).outcome == Answered {
+			found = largeFails
+		}
+	case found.symptom == Closed || found.status == http.StatusBadRequest:
+		found = t.withOtherHeader(ctx, target, found)
+	case found.outcome != NotTried && checked.Down && m.proto == model.TCP && (found.outcome == Answered || found.symptom != ""):
+		if found = t.once(ctx, checked.Target); found.outcome != Answered && found.outcome != NotTried {
+			found.outcome = Unhealthy
 		}
 	}
-	if outcome == Unreached && proto != model.TCP && !checked.Down && target.Check.Timeout > connectTimeout {
-		return NotTried, "its health check takes longer than the test waits"
+	if found.outcome == Unreached && m.proto != model.TCP && !checked.Down && checked.Target.Check.Timeout > connectTimeout {
+		return result{detail: "its health check takes longer than the test waits"}
 	}
-	return outcome, detail
+	return found.excusing(target.Check)
 }
 
-func (t *tries) once(ctx context.Context, target model.Target) (Outcome, string) {
-	target.Check.Timeout = min(target.Check.Timeout, connectTimeout)
-	err := t.check(ctx, target)
-	_, byKernel := errors.AsType[syscall.Errno](err)
-	switch {
-	case err == nil:
-		return Answered, ""
-	case ctx.Err() != nil:
-		return NotTried, "the node had no time left"
-	case errors.Is(err, health.ErrNotMade):
-		return NotTried, err.Error()
-	case errors.Is(err, syscall.ECONNREFUSED):
-		return Refused, err.Error()
-	case byKernel || errors.Is(err, health.ErrNoAnswer):
-		return Unreached, err.Error()
+// withOtherHeader repeats a failed request with a header of the PROXY protocol, or without it.
+func (t *tries) withOtherHeader(ctx context.Context, target model.Target, first result) result {
+	found := result{outcome: Unhealthy, symptom: RefusesHeader, detail: "answers only without a header of the PROXY protocol"}
+	if target.Check.Header == 0 {
+		found.symptom, found.detail = NeedsHeader, "answers only after a header of the PROXY protocol"
+		target.Check.Header = 1
+	} else {
+		target.Check.Header = 0
 	}
-	return Unhealthy, err.Error()
+	if second := t.attempt(ctx, target, largePadding); second.status == 0 || second.status == http.StatusBadRequest {
+		return first
+	}
+	return found
+}
+
+// once makes a health check.
+func (t *tries) once(ctx context.Context, target model.Target) result {
+	target.Check.Timeout = min(target.Check.Timeout, connectTimeout)
+	found := resultOf(ctx, t.check(ctx, target))
+	if found.outcome == Answered {
+		found.detail = "passes its health check"
+	}
+	return found
 }

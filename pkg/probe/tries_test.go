@@ -29,7 +29,9 @@ func TestBackendsOfDeadNodesAreListedWhetherIPVSHasThemOrNot(t *testing.T) {
 		{Addr: pod(2), Outcome: Answered, Out: true, DeadNode: "n2"},
 		{Addr: pod(3), Outcome: Answered, Out: true, DeadNode: "n3"},
 	}
-	if got := tries.backends(t.Context(), part, key, nil); !slices.Equal(got, want) {
+	got := backendsOf(part, key, nil)
+	tries.backends(t.Context(), got, method{proto: model.TCP, check: model.Check{Type: model.CheckTCP}})
+	if !slices.Equal(got, want) {
 		t.Errorf("backends %+v, want %+v", got, want)
 	}
 }

@@ -19,7 +19,7 @@ import (
 func (j *judge) tunnels() (steps []Step) {
 	var open, closed, untried []string
 	var obstacle, remark string
-	for _, b := range j.tried() {
+	for _, b := range j.tried {
 		info := j.Speakers[b.node]
 		hasEnd := slices.ContainsFunc(info.Ends, func(end netip.Addr) bool { return end.Is4() == b.addr.Addr().Is4() })
 		switch why := j.closure(info); {

@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election"
@@ -27,6 +28,8 @@ type Facts struct {
 	Findings map[string]Findings
 	Failures map[string]error
 	Unread   []string
+	// Request is what the user wants to ask of all TCP ports. It may be zero.
+	Request Request
 }
 
 // Way is a VIP with the frontends to test.
@@ -38,6 +41,11 @@ type Way struct {
 	// Holder has the VIP on the LAN. Announcers have sent its route to routers.
 	Holder     string
 	Announcers []string
+	// Client is the node that connects as a client. Next says that it would hold the VIP next.
+	Client string
+	Next   bool
+	// Beside is a port of a node that serves. It tells a caller that is far away from a VIP that is silent.
+	Beside netip.AddrPort
 	// RoutesUnread says that the announcers are unknown, for want of a right.
 	RoutesUnread bool
 	// Calls has one for each frontend. Nil: the caller has not tried.
@@ -50,6 +58,11 @@ type Service struct {
 	Slices []*discoveryv1.EndpointSlice
 	// PodPorts lists the ports that one of the pods declares. It may be empty.
 	PodPorts string
+	// PodLabels are the labels of that pod, or nil.
+	PodLabels map[string]string
+	// Policies are the NetworkPolicies of the cluster, unless PoliciesUnread.
+	Policies       []networkingv1.NetworkPolicy
+	PoliciesUnread bool
 }
 
 // State is the result of a step.
@@ -69,6 +82,11 @@ const (
 // Names of steps.
 const (
 	stepCaller     = "this machine"
+	stepNodeClient = "from a node"
+	stepConntrack  = "conntrack"
+	stepWayBack    = "return route"
+	stepNext       = "next holder"
+	stepPods       = "from pods"
 	stepRouters    = "routers"
 	stepFirewall   = "firewall"
 	stepTables     = "tables"
@@ -111,7 +129,11 @@ type Path struct {
 	Protocol string `json:"protocol,omitempty"`
 	Steps    []Step `json:"steps"`
 
-	unknown bool // neither the caller nor a node that serves has seen anything
+	unknown  bool // neither the caller nor a node that serves has seen anything
+	doubtful bool // a second round may change the steps
+	// depth says how far the tries went, and clients who has connected.
+	depth   string
+	clients []string
 }
 
 func (p Path) first(state State) *Step {
@@ -134,11 +156,13 @@ func (p Path) name() string {
 type Result struct {
 	Subject string `json:"subject"`
 	// Healthy says that no step is broken, and that something was seen of each path. Broken says that a step is.
-	Healthy bool     `json:"healthy"`
-	Broken  bool     `json:"broken"`
-	Summary string   `json:"summary"`
-	Paths   []Path   `json:"paths"`
-	Unread  []string `json:"unread,omitempty"`
+	Healthy bool   `json:"healthy"`
+	Broken  bool   `json:"broken"`
+	Summary string `json:"summary"`
+	// Proof says how far the tries went.
+	Proof  string   `json:"proof,omitempty"`
+	Paths  []Path   `json:"paths"`
+	Unread []string `json:"unread,omitempty"`
 }
 
 // Judge makes steps of the facts.
@@ -164,6 +188,7 @@ func Judge(facts Facts) Result {
 		result.Paths = append(result.Paths, paths...)
 	}
 	result.conclude()
+	result.Proof = proofOf(result.Paths, facts.untraced())
 	return result
 }
 

@@ -7,12 +7,37 @@ var (
 	OutsideRanges = &Reason{Sentence: "%[1]s is outside the source ranges of the port (%[2]s), so its packets are dropped",
 		Remedy: "if this machine should be a client, correct the ranges (spec.loadBalancerSourceRanges); " +
 			"otherwise test from a client, or with --no-connect"}
-	LostOnTheWay = &Reason{Sentence: "no step behind the address is broken, so look between this machine and the nodes",
-		Remedy: "check routes and firewalls in both directions (fairlead-speaker check knows the nodes' return paths), " +
-			"or test with --no-connect if this machine is no client"}
+	LostOnTheWay = &Reason{Sentence: "no step behind the address is broken, and the cause is unknown%[2]s",
+		Remedy: "possible are routes and firewalls between %[1]s and the nodes, in both directions%[3]s. " +
+			"Test with --no-connect if this machine is no client"}
+	NeverArrives = &Reason{Sentence: "no packet of %[1]s arrives at %[2]s, so they end before the nodes, unless NAT changes their source",
+		Remedy: "look at the client's route to the VIP, and at routers and firewalls on the way (traceroute); " +
+			"test with --no-connect if this machine is no client"}
+	LostInNode = &Reason{Sentence: "packets of %[1]s arrive at %[2]s and get no answer, and no rule of nftables drops them%[3]s",
+		Remedy: "possible are iptables-legacy, eBPF programs, rp_filter, and the way from there to the backends%[4]s. " +
+			"fairlead-speaker check knows the node's settings"}
+	BreaksOff = &Reason{Sentence: "connections of %[1]s break off after the handshake, and the backends answer the nodes%[2]s",
+		Remedy: "possible are a firewall or proxy that sees only one direction, an MTU that is too small for the answers, " +
+			"and a server that treats this client or this path differently"}
+	LargePacketsLost = &Reason{Sentence: "large packets get lost between %[1]s and %[2]s, and small ones pass%[3]s",
+		Remedy: "compare the MTU of all links and tunnels on the way, and let firewalls pass ICMP errors for path MTU discovery"}
 	Unexplained = &Reason{Sentence: "the cause is unknown: %s", Remedy: "see kubectl fairlead status"}
 	Impostor    = &Reason{Sentence: "Fairlead does not announce the address, so another host or a proxy has answered",
 		Remedy: "mend the steps below"}
+)
+
+// From the nodes back to the clients.
+var (
+	NoWayBack = &Reason{Sentence: "node %[1]s has no route back to the client %[2]s (%[3]s)",
+		Remedy: "give the nodes a route to the clients: ip route get %[2]s on %[1]s must name a gateway or a link"}
+	AnswersLost = &Reason{Sentence: "answers from the VIP leave %[1]s%[3]s, and do not reach %[2]s",
+		Remedy: "look behind %[1]s: at the gateway's route to the client, at reverse path filters and anti-spoofing, and at " +
+			"stateful firewalls of the network or hypervisor. If answers leave by another node than requests arrive, " +
+			"forwarding Masquerade avoids that"}
+	HalfOpen = &Reason{Sentence: "answers of %[1]s%[3]s do not reach the client %[2]s, or its address is forged",
+		Remedy: "if it is a real client, look at the route back to it, and at stateful firewalls and reverse path filters on the way"}
+	OtherGateway = &Reason{Sentence: "requests come from router %[1]s, and answers to the client %[2]s take another way%[3]s and get lost",
+		Remedy: "give that gateway a route to the clients, or give the nodes a route to the clients by the router"}
 )
 
 // ARP, NDP and routes.
@@ -32,9 +57,22 @@ var (
 var (
 	FirewallDrops  = &Reason{Sentence: "the firewall of node %s drops packets of %s to the VIP in %s", Remedy: "%s"}
 	AnswersDropped = &Reason{Sentence: "the firewall of node %s drops answers of the backends in %s", Remedy: "%s"}
-	Unplanned      = &Reason{Sentence: "%s", Remedy: "correct the settings of the port"}
-	NotAsWished    = &Reason{Sentence: "%s", Remedy: "follow that advice, or set the forwarding that is in force"}
-	KernelLacks    = &Reason{Sentence: "the kernel of node %s lacks what its speaker has planned",
+	RuleDrops      = &Reason{Sentence: "the firewall of node %s drops %s, by %s", Remedy: "%s"}
+	OwnRuleDrops   = &Reason{Sentence: "on node %[1]s, Fairlead's rule %[3]q drops the packets of %[2]s",
+		Remedy: "look at the source ranges and the forwarding of the Service, and at the speaker's log"}
+	ConntrackFull = &Reason{Sentence: "the conntrack table of node %[1]s is full, or nearly so, and a full table drops new connections",
+		Remedy: "raise net.netfilter.nf_conntrack_max (kube-proxy sets it by --conntrack-max-per-core); conntrack -L on %[1]s shows what fills it"}
+	RelayFull = &Reason{Sentence: "the relay of node %[1]s is at its limit, or the Service at its share of it",
+		Remedy: "raise the relay's memory or --max-connections; fairlead_relay_open_connections shows which Service fills it"}
+	Diverted = &Reason{Sentence: "another program on node %[1]s translates connections to the VIP (DNAT)",
+		Remedy: "look on %[1]s for a host port, or a rule with the VIP or its port: nft list ruleset, iptables-save -t nat"}
+	StaleServiceProxy = &Reason{Sentence: "the rules of kube-proxy on node %[1]s are out of date, or another program translates the port",
+		Remedy: "look whether kube-proxy or its replacement runs on %[1]s and reaches the API server, and for a host port"}
+	PartialServiceProxy = &Reason{Sentence: "the backends answer node %[1]s, and connections through its service proxy fail",
+		Remedy: "look whether kube-proxy or its replacement runs on %[1]s and has the present endpoints"}
+	Unplanned   = &Reason{Sentence: "%s", Remedy: "correct the settings of the port"}
+	NotAsWished = &Reason{Sentence: "%s", Remedy: "follow that advice, or set the forwarding that is in force"}
+	KernelLacks = &Reason{Sentence: "the kernel of node %s lacks what its speaker has planned",
 		Remedy: "read the speaker's log, and look for a program that removes IPVS services or nftables rules " +
 			"(fairlead-speaker check)"}
 	NoServiceProxy = &Reason{Sentence: "the forwarding is ServiceProxy, and no service proxy of node %[1]s takes the connections",
@@ -54,13 +92,38 @@ var (
 		Remedy: "give the ports of the Service and of its EndpointSlices the same names and protocols"}
 	PodsNotReady = &Reason{Sentence: "no pod is ready: %s", Remedy: "see kubectl describe pod"}
 	MutePod      = &Reason{Sentence: "%[1]s is ready and does not listen on port %[2]d, so its share of the connections is refused",
-		Remedy: "repair or delete the pod; a readinessProbe for port %[2]d keeps such pods out"}
-	MuteServer = &Reason{Sentence: "%[1]s does not listen on port %[2]d",
-		Remedy: "start its server, or correct the port in the settings of the backends"}
+		Remedy: "read the pod's log; a readinessProbe for port %[2]d keeps such pods out"}
+	MuteServer = &Reason{Sentence: "%[1]s refuses connections to port %[2]d",
+		Remedy: "possible are a stopped server, a wrong port in the settings of the backends, and a firewall that rejects"}
 	MuteNodePort = &Reason{Sentence: "%s refuses at the NodePort",
 		Remedy: "look at the pods and the targetPort of the Service, and at kube-proxy on that node"}
-	CutOff = &Reason{Sentence: "node %s does not reach %s",
-		Remedy: "look whether the backend lives, and let firewalls, NetworkPolicies and routes admit the node"}
+	OneFamily = &Reason{Sentence: "%[1]s listens on port %[2]d for %[3]s, and not for %[4]s",
+		Remedy: "let the server listen in both families, or set spec.ipFamilies of the Service to %[3]s"}
+	PodRefuses = &Reason{Sentence: "%[1]s refuses node %[2]s, and the cause is unknown, because its own node has not tried it",
+		Remedy: "possible are a wrong targetPort or a server that does not listen on port %[3]d%[4]s, and a firewall that rejects%[5]s"}
+	SilentPod = &Reason{Sentence: "%[1]s does not even answer its own node%[2]s",
+		Remedy: "possible are a pod that is gone or has lost its network, a server that hangs with a full listen queue, " +
+			"and a firewall in the pod"}
+	CutOff = &Reason{Sentence: "node %[1]s does not reach %[2]s%[3]s",
+		Remedy: "possible are a backend or node that is down, a missing route, and a firewall on the way%[4]s"}
+	BetweenNodes = &Reason{Sentence: "%[1]s answers its own node, and not node %[2]s%[3]s",
+		Remedy: "look at the pod network between %[2]s and %[4]s: the network plugin, routes, IP forwarding, and firewalls, " +
+			"also for the port of an overlay such as VXLAN%[5]s"}
+	PolicyDrops   = &Reason{Sentence: "node %s drops %s: %s", Remedy: "%s"}
+	PolicyMayDrop = &Reason{Sentence: "%s answers its own node, and not node %s: %s", Remedy: "%s"}
+	NeedsHeader   = &Reason{Sentence: "%[1]s expects the PROXY protocol, and Fairlead sends no header",
+		Remedy: "set the annotation fairlead.dev/proxy-protocol, or switch the PROXY protocol off in the server"}
+	RefusesHeader = &Reason{Sentence: "Fairlead sends a header of the PROXY protocol, and %[1]s does not expect it",
+		Remedy: "switch the PROXY protocol on in the server, or remove the annotation fairlead.dev/proxy-protocol"}
+	ServerErrors = &Reason{Sentence: "%[1]s gets the requests, and answers with an error",
+		Remedy: "read the server's log. If it has no such page, name one with --http"}
+	HangingBackend = &Reason{Sentence: "%[1]s accepts connections and answers no request, unlike the other backends",
+		Remedy: "read its log; a readinessProbe or health check by HTTP keeps such backends out"}
+	BreaksOffOnTheWay = &Reason{Sentence: "%[1]s answers requests of its own node, and those of node %[2]s break off%[3]s",
+		Remedy: "possible are an MTU that is too small between the nodes, a firewall that sees only one direction, and a service mesh"}
+	NoReply = &Reason{Sentence: "the backends accept connections, and answer no HTTP request",
+		Remedy: "possible are servers that hang or are slow, that expect TLS, or that want their name (--http http://NAME/PATH). " +
+			"If the port is not for HTTP, say so in its appProtocol or name (tcp-…)"}
 	FailsCheck = &Reason{Sentence: "%s fails its health check", Remedy: "repair the backend, or correct the check"}
 	OtherWay   = &Reason{Sentence: "the node has tried the own address of %s, and packets of clients take another way",
 		Remedy: "nothing is wrong if the backend listens only on the VIP, or admits only clients; otherwise repair it"}

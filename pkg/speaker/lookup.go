@@ -5,9 +5,12 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"text/tabwriter"
+
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
@@ -24,6 +27,12 @@ func (s *Speaker) VIPs() []*v1alpha1.VIP { return s.cluster.VIPs() }
 
 // Part returns the plan of a VIP, or nil.
 func (s *Speaker) Part(vip string) *plan.Part { return s.table.find(vip).part }
+
+// OwnPods returns the pods of a frontend on this node.
+func (s *Speaker) OwnPods(vip *v1alpha1.VIP, frontend *v1alpha1.Frontend) []netip.AddrPort {
+	service := types.NamespacedName{Namespace: frontend.Service.Namespace, Name: frontend.Service.Name}
+	return plan.OwnPods(vip, frontend, s.cluster.EndpointSlices(service), s.config.Node)
+}
 
 // Verdict says whether a VIP is announced, and why not. It is empty if only another node can tell.
 // refused says that no node may serve the VIP.

@@ -87,13 +87,13 @@ type Control struct {
 	// Move moves a VIP to another host. An empty name leaves the choice to the program.
 	Move func(vip, host string) error
 	// Test tries the ways to a VIP, or without one to all VIPs. With connect it also connects to them.
-	Test func(ctx context.Context, vip string, connect bool) (probe.Result, error)
+	Test func(ctx context.Context, vip string, connect bool, request probe.Request) (probe.Result, error)
 }
 
 // controlTimeout limits a request, and testTimeout a test.
 const (
 	controlTimeout = 5 * time.Second
-	testTimeout    = 9 * time.Second
+	testTimeout    = probe.Timeout + time.Second
 )
 
 func socketPath(stateDir string) string { return filepath.Join(stateDir, "socket") }
@@ -133,9 +133,14 @@ func (c *Control) Serve(ctx context.Context, stateDir string) error {
 }
 
 func (c *Control) serveTest(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), controlTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), probe.Timeout)
 	defer cancel()
-	result, err := c.Test(ctx, r.FormValue("vip"), r.FormValue("connect") == "true")
+	wish, err := probe.ParseRequest(r.FormValue("http"))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	result, err := c.Test(ctx, r.FormValue("vip"), r.FormValue("connect") == "true", wish)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
@@ -144,9 +149,9 @@ func (c *Control) serveTest(w http.ResponseWriter, r *http.Request) {
 }
 
 // AskTest asks the fairlead-lb of this host for a test: see Control.
-func AskTest(ctx context.Context, stateDir, vip string, connect bool) (result probe.Result, err error) {
+func AskTest(ctx context.Context, stateDir, vip string, connect bool, path string) (result probe.Result, err error) {
 	answer, err := request(ctx, stateDir, http.MethodPost, "/test",
-		url.Values{"vip": {vip}, "connect": {strconv.FormatBool(connect)}}, testTimeout)
+		url.Values{"vip": {vip}, "connect": {strconv.FormatBool(connect)}, "http": {path}}, testTimeout)
 	if err != nil {
 		return result, err
 	}

@@ -15,7 +15,7 @@ import (
 // prepared lists the kernel modules that Prepare loads after ip_vs. The kernel would load most of them on
 // demand, but see ipvs.DeadlockingSchedulers. And in a container without /lib/modules, Check can tell a
 // missing module only by its absence. Modules that create devices are left to the kernel.
-var prepared = slices.Concat(schedulerModules(v1alpha1.Schedulers), nftModules, []string{"veth"})
+var prepared = slices.Concat(schedulerModules(v1alpha1.Schedulers), nftModules, []string{"veth", "nft_limit"})
 
 // Prepare loads kernel modules and, for an isolated datapath, creates its namespace. Prepare never
 // fails: the speaker reports missing requirements, with the remedy.

@@ -11,21 +11,57 @@ import (
 	"syscall"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/host"
 	"github.com/fairlead/fairlead/pkg/isolated"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/nft"
 	"github.com/fairlead/fairlead/pkg/probe"
+	"github.com/fairlead/fairlead/pkg/relay"
 )
 
 // Prober returns what answers the questions of the command test about this node.
-func (l *Layers) Prober(speaker probe.Speaker, announcer datapath.Announcer) *probe.Node {
-	return probe.NewNode(speaker, probed{l, announcer})
+func (l *Layers) Prober(name string, speaker probe.Speaker, announcer datapath.Announcer, relays *relay.Watcher) *probe.Node {
+	return probe.NewNode(name, speaker, probed{l, announcer, relays})
 }
 
 // probed implements probe.Kernel.
 type probed struct {
 	*Layers
 	announcer datapath.Announcer
+	relays    *relay.Watcher
+}
+
+func (p probed) Trace(servers, clients []netip.Addr) (func(context.Context) ([]model.Traced, error), error) {
+	trace, err := nft.StartTrace(p.node.Table, servers, clients)
+	if err != nil {
+		return nil, err
+	}
+	return trace.Follow, nil
+}
+
+func (p probed) Tracked(vips []netip.Addr) ([]model.Tracked, bool) {
+	tracked, all, _ := nft.Tracked(vips) // without entries no step is made of them
+	return tracked, all
+}
+
+func (p probed) Gauges() probe.Gauges {
+	gauges := probe.Gauges{Counters: host.Counters(), RelayResets: map[string]int64{}}
+	gauges.Conntrack, gauges.ConntrackMax = host.Conntrack()
+	for service, counts := range p.relays.Counts() {
+		gauges.RelayResets[service] = counts.Failed[relay.OverLimit] + counts.Failed[relay.Exhausted]
+	}
+	return gauges
+}
+
+func (p probed) WayBack(vip, client netip.Addr) probe.WayBack {
+	link, gateway, err := p.Host.WayBack(vip, client)
+	switch {
+	case errors.Is(err, syscall.EINVAL):
+		return probe.WayBack{Problem: "a blackhole route"}
+	case err != nil:
+		return probe.WayBack{Problem: err.Error()}
+	}
+	return probe.WayBack{Link: link, Gateway: gateway}
 }
 
 func (p probed) Interfaces() (interfaces []model.Interface, err error) {
