@@ -214,6 +214,13 @@ func TestKernelsTellHowFarClientsCome(t *testing.T) {
 			s.routed()
 			s.port.HalfOpen, s.holder.WaysBack = map[netip.Addr]int{farIP: 8}, map[netip.Addr]WayBack{farIP: {Link: "eth0", Gateway: holderIP}}
 		}, "broken return route", "requests come from router 10.9.0.1"},
+		"real clients get answers of one node only": {func(s *scene) {
+			s.n2().HalfOpen, s.port.Served, s.port.Completed = map[netip.Addr]int{farIP: 8}, []netip.Addr{farIP}, 16
+		}, "broken return route", "leave n2, and do not reach the client 203.0.113.9, unlike those of n1"},
+		"kube-proxy fails the clients in the cluster": {func(s *scene) {
+			s.frontend.InternalTraffic, s.way.Client = v1alpha1.InternalServiceProxy, "n2"
+			s.n2().Client = &Call{From: farIP, Outcome: Refused, Tried: 20}
+		}, "warning from a node", "kube-proxy or its replacement runs on n2"},
 		"one client does not go on": {func(s *scene) { s.port.HalfOpen = map[netip.Addr]int{farIP: 8} }, "warning return route", "forged"},
 		"a scanner":                 {func(s *scene) { s.port.HalfOpen = map[netip.Addr]int{farIP: 2} }, "", ""},
 

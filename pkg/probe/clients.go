@@ -35,6 +35,14 @@ func (j *judge) nodeCall() Call {
 	return *cmp.Or(cmp.Or(j.ports[j.Client], &PortFindings{}).Client, &Call{})
 }
 
+// nodeClient names that node, and says if its connections go past Fairlead.
+func (j *judge) nodeClient() string {
+	if j.frontend.InternalTraffic == v1alpha1.InternalServiceProxy {
+		return j.Client + " by its service proxy"
+	}
+	return j.Client
+}
+
 // showsClients reports whether backends can tell clients outside the cluster from nodes.
 func (j *judge) showsClients() bool {
 	f := j.frontend
@@ -58,7 +66,7 @@ func (j *judge) clients(later []Step) []Step {
 	if call == (Call{}) {
 		return []Step{caller}
 	}
-	s := step(stepNodeClient, OK, "%s: %s", j.Client, call)
+	s := step(stepNodeClient, OK, "%s: %s", j.nodeClient(), call)
 	switch {
 	case j.passes(call):
 	case call.Outcome == NotTried:
@@ -66,9 +74,12 @@ func (j *judge) clients(later []Step) []Step {
 	case anyBroken(later) || caller.State == Broken:
 		s.State = Failed
 	case call.Symptom != "" && j.Request.Path != "" && j.passes(j.call):
-		s.Seen = j.Client + ": " + acceptsConnections // clients ask for another path than nodes
+		s.Seen = j.nodeClient() + ": " + acceptsConnections // clients ask for another path than nodes
 	case j.nodeMayBeExcluded() && call.Symptom == "":
 		s.State, s.Seen = Untried, s.Seen+"; a NetworkPolicy or a firewall chooses the clients, and nodes need not be among them"
+	case j.frontend.InternalTraffic == v1alpha1.InternalServiceProxy:
+		s.State = j.doubt()
+		s = s.because(reason.PartialServiceProxy.For(j.Client))
 	default:
 		s.State = j.doubt()
 		s = s.because(j.whyLost(call, "node "+j.Client))

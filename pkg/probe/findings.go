@@ -124,9 +124,10 @@ type PortFindings struct {
 	// RelayResets counts the connections of the Service for which the relay had no room during the test.
 	RelayResets int64 `json:"relayResets,omitempty"`
 	// HalfOpen counts by client the connections that have got an answer, and did not acknowledge it during the
-	// test. Completed counts the connections that have.
+	// test. Completed counts the connections that have, and Served names some of their clients.
 	HalfOpen  map[netip.Addr]int `json:"halfOpen,omitempty"`
 	Completed int                `json:"completed,omitempty"`
+	Served    []netip.Addr       `json:"served,omitempty"`
 	// Strays are no backends of the plan, and have got new connections of the frontend.
 	Strays   []netip.Addr `json:"strays,omitempty"`
 	Passages []Passage    `json:"passages,omitempty"`

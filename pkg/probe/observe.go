@@ -189,6 +189,9 @@ func (p *PortFindings) addTracked(before, after []model.Tracked, all bool, serve
 		switch client := t.Client.Addr(); {
 		case t.Progress == model.ProgressCompleted:
 			p.Completed++
+			if len(p.Served) < mostNamed && !slices.Contains(p.Served, client) {
+				p.Served = append(p.Served, client)
+			}
 		case t.Progress == model.ProgressHalfOpen && progress == t.Progress && (p.HalfOpen[client] > 0 || len(p.HalfOpen) < mostNamed):
 			p.HalfOpen[client]++
 		}

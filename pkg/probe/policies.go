@@ -113,7 +113,7 @@ func (j *judge) podsAsClients() []Step {
 		return nil
 	}
 	return []Step{step(stepPods, Untried, "NetworkPolicy %s admits egress to the pods, and not to the VIP: its pods need an "+
-		"ipBlock with the VIP, or the cluster IP", list(names))}
+		"ipBlock with the VIP, or internalTraffic: ServiceProxy in the pool", list(names))}
 }
 
 // isPeer reports whether a rule of a policy in a namespace names the pods of the Service by their labels.

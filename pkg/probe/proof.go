@@ -43,7 +43,7 @@ func (j *judge) clientNames() (names []string) {
 		names = append(names, "this machine")
 	}
 	if call := j.nodeCall(); j.passes(call) || j.fails(call) && !j.nodeMayBeExcluded() {
-		names = append(names, "node "+j.Client)
+		names = append(names, "node "+j.nodeClient())
 	}
 	return names
 }

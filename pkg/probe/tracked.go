@@ -14,6 +14,8 @@ const (
 	fullConntrack, crowdedConntrack = 98, 90
 	// leastHalfOpen connections are no accident. Each of their clients must have two, unlike forged addresses.
 	leastHalfOpen = 5
+	// They break a port if they are more than one of brokenShare connections.
+	brokenShare = 5
 )
 
 func (f Findings) conntrackAbove(percent int) bool {
@@ -87,20 +89,28 @@ func (j *judge) waysBack() []Step {
 	}
 	nodes, clients = slices.Compact(nodes), slices.Compact(slices.Sorted(slices.Values(clients)))
 	s := step(stepWayBack, Warning, "%s: %d connections of %s have got an answer, and do not acknowledge it", list(nodes), stuck, list(clients))
-	saw := j.saw[nodes[0]]
-	back, found := saw.WaysBack[example], reason.HalfOpen.For(list(nodes), example, j.wayBack(nodes[0], example))
-	switch {
-	case back.Problem != "":
-		found = reason.NoWayBack.For(nodes[0], example, back.Problem)
-	case len(saw.Routers) > 0 && back.Gateway.IsValid() && !slices.Contains(saw.Routers, back.Gateway.WithZone("").String()):
-		found = reason.OtherGateway.For(list(saw.Routers), example, j.wayBack(nodes[0], example))
-	default:
-		return []Step{s.because(found)}
-	}
-	if stuck > completed {
+	found, sure := j.whyHalfOpen(nodes, example)
+	if sure && brokenShare*stuck > stuck+completed {
 		s.State = Broken
 	}
 	return []Step{s.because(found)}
+}
+
+// whyHalfOpen says why a client of some nodes does not go on, and whether there is evidence of a fault.
+func (j *judge) whyHalfOpen(nodes []string, client netip.Addr) (found reason.Finding, sure bool) {
+	saw, way := j.saw[nodes[0]], j.wayBack(nodes[0], client)
+	served := slices.DeleteFunc(slices.Sorted(maps.Keys(j.ports)), func(node string) bool {
+		return !slices.Contains(j.ports[node].Served, client)
+	})
+	switch back := saw.WaysBack[client]; {
+	case back.Problem != "":
+		return reason.NoWayBack.For(nodes[0], client, back.Problem), true
+	case len(saw.Routers) > 0 && back.Gateway.IsValid() && !slices.Contains(saw.Routers, back.Gateway.WithZone("").String()):
+		return reason.OtherGateway.For(list(saw.Routers), client, way), true
+	case len(served) > 0 && !slices.ContainsFunc(served, func(node string) bool { return slices.Contains(nodes, node) }):
+		return reason.AnswersLost.For(list(nodes), "the client "+client.String()+", unlike those of "+list(served), way), true
+	}
+	return reason.HalfOpen.For(list(nodes), client, way), false
 }
 
 // withoutWayBack returns a node that has got packets of a client and has no route to it, or "".
