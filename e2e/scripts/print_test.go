@@ -39,9 +39,10 @@ func (p *play) print(args []string) (string, error) {
 	}
 	ofNode := map[string]func(*strings.Builder){
 		"ipvs": n.printIPVS, "addresses": n.printAddresses, "ruleset": n.printRuleset, "metrics": n.printMetrics,
-		"costs": n.printCosts,
-		"vips":  func(out *strings.Builder) { check(n.speaker.agent.WriteTable(out)) },
-		"nft":   func(out *strings.Builder) { out.WriteString(n.kernel.table.List().String()) },
+		"costs":     n.printCosts,
+		"conntrack": func(out *strings.Builder) { fmt.Fprintln(out, "unanswered forgotten:", n.kernel.table.Died()) },
+		"vips":      func(out *strings.Builder) { check(n.speaker.agent.WriteTable(out)) },
+		"nft":       func(out *strings.Builder) { out.WriteString(n.kernel.table.List().String()) },
 	}
 	for _, what := range args[1:] {
 		if err := oneOf(what, slices.Sorted(maps.Keys(ofNode))...); err != nil {

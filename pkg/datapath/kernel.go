@@ -42,6 +42,7 @@ type Table interface {
 	Take(from map[netip.Addr][]netip.Addr) error
 	Divert([]netip.Addr) error
 	Restart([]model.Frontend) error
+	ForgetUnanswered([]model.DeadBackend) error
 	HostPorts(probes []model.Frontend) ([]model.Frontend, error)
 	Watched() (bool, error)
 	Translated(model.Shared) (map[netip.AddrPort]bool, error)

@@ -184,12 +184,12 @@ func withoutForgettable(vip *model.VIP) *model.VIP {
 
 // Divert redirects existing connections of the node and its pods to newly bound VIPs. Until now
 // the packets went to the last holder. It also redirects the flows of frontends that went to the service
-// proxy or back. Divert reads the whole conntrack table, so a call may take long. Divert may run at
-// the same time as Apply.
+// proxy or back, and forgets unanswered connections to dead backends. Divert reads the whole conntrack
+// table, so a call may take long. Divert may run at the same time as Apply.
 func (d *Datapath) Divert() error {
 	d.mu.Lock()
-	newlyBound, switched := d.newlyBound, d.switched
-	d.newlyBound, d.switched = nil, nil
+	newlyBound, switched, died := d.newlyBound, d.switched, d.died
+	d.newlyBound, d.switched, d.died = nil, nil, nil
 	d.mu.Unlock()
 	var err error
 	if len(newlyBound) > 0 {
@@ -197,6 +197,9 @@ func (d *Datapath) Divert() error {
 	}
 	if len(switched) > 0 {
 		err = errors.Join(err, d.kernel.Table.Restart(switched))
+	}
+	if len(died) > 0 {
+		err = errors.Join(err, d.kernel.Table.ForgetUnanswered(died))
 	}
 	return err
 }

@@ -77,6 +77,7 @@ func (s *step) run(ctx context.Context) error {
 		s.errs = append(s.errs, err)
 	}
 	s.noteSwitched()
+	s.noteDeadBackends()
 	s.passOn()
 	s.bind(have)
 	s.addRouted()

@@ -53,6 +53,15 @@ type VIP struct {
 	Translations []Translation
 	// Relayed are the frontends whose clients go to the relay.
 	Relayed []Relayed
+	// Dead are the TCP backends that get no new connections because their node is dead, in the order of the plan.
+	Dead []DeadBackend
+}
+
+// DeadBackend is a backend on a dead node, which Kubernetes has not given up yet.
+type DeadBackend struct {
+	Frontend Frontend
+	Backend  netip.AddrPort
+	Node     string
 }
 
 // Shared is the state that several VIPs of a node may need.

@@ -24,6 +24,7 @@ type Fake struct {
 	hostPorts []model.Frontend
 	diverted  []netip.Addr
 	restarted []model.Frontend
+	died      []model.DeadBackend
 	taken     map[netip.Addr][]netip.Addr
 }
 
@@ -221,6 +222,21 @@ func (f *Fake) Diverted() []netip.Addr {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.diverted)
+}
+
+// ForgetUnanswered records the backends.
+func (f *Fake) ForgetUnanswered(dead []model.DeadBackend) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.died = append(f.died, dead...)
+	return f.err
+}
+
+// Died returns the backends of all calls of ForgetUnanswered.
+func (f *Fake) Died() []model.DeadBackend {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.died)
 }
 
 // Restart records the frontends.

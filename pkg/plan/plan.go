@@ -242,6 +242,9 @@ func (f frontendPlan) addTo(p *Part) {
 	} else {
 		state.Servers = append(state.Servers, f.server)
 	}
+	if f.server.Proto == model.TCP {
+		state.Dead = append(state.Dead, f.dead...)
+	}
 	if f.internalProxied {
 		state.InternalProxied = append(state.InternalProxied, f.server.Frontend)
 	}
