@@ -1,5 +1,6 @@
 """Hooks of MkDocs that make a site of pages written for GitHub. Each warning fails make site."""
 
+import itertools
 import json
 import logging
 import posixpath
@@ -41,7 +42,17 @@ def on_page_content(html, page, config, files):
     pages["/" + page.url] = page
     if not (page.parent or page.is_homepage or has_moved(page)):
         log.warning("%s is missing in nav of mkdocs.yml", page.file.src_uri)
-    return html.replace("\\|", "|")  # GitHub needs the backslash for code in a table, and hides it
+    return re.sub(r"(?s)<table>.*?</table>", lambda table: label_cells(table[0]), html)
+
+
+def label_cells(table):
+    """Gives each cell of a wide table the name of its column, which style.css shows on a phone."""
+    table = table.replace("\\|", "|")  # GitHub needs the backslash for code in a table, and hides it
+    names = [re.sub(r'<.*?>|"', "", name) for name in re.findall(r"<th>(.*?)</th>", table)]
+    if len(names) < 3:
+        return table
+    columns = itertools.cycle(names)
+    return re.sub("<td>", lambda _: f'<td data-column="{next(columns)}">', table)
 
 
 def on_post_build(config):
