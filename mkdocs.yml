@@ -6,7 +6,7 @@ edit_uri: edit/main/docs/
 site_dir: bin/site
 theme:
   name: material
-  font: false  # no requests to other hosts
+  font: false  # no fonts from other hosts
   features: [navigation.tabs, navigation.sections, navigation.top, search.highlight]
   palette:
     - {media: "(prefers-color-scheme: light)", scheme: default, primary: teal}
@@ -49,6 +49,7 @@ nav:
           - tasks/dsr.md
           - tasks/health-checks.md
           - tasks/source-ranges.md
+          - tasks/internal-traffic.md
           - tasks/service-proxy.md
           - tasks/proxy-protocol.md
       - Without a cluster:
