@@ -241,8 +241,7 @@ func reservedAddr(claim *v1alpha1.VIP, err error) string {
 	return claim.Spec.Address
 }
 
-// explainMissingVIP says why a Service has no VIP. The controller stores the reason in a condition
-// of the Service.
+// explainMissingVIP says why a Service has no VIP.
 func (c *connection) explainMissingVIP(ctx context.Context, namespace, name string) error {
 	service, err := c.clients.Core.CoreV1().Services(namespace).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
@@ -253,17 +252,11 @@ func (c *connection) explainMissingVIP(ctx context.Context, namespace, name stri
 	if err != nil {
 		return fmt.Errorf("look why Service %s/%s has no VIP: %w", namespace, name, err)
 	}
-	text := fmt.Sprintf("Service %s/%s has no VIP", namespace, name)
-	if service.Spec.Type != corev1.ServiceTypeLoadBalancer {
-		text += fmt.Sprintf(": its type is %s, not %s",
-			service.Spec.Type, corev1.ServiceTypeLoadBalancer)
-	}
-	for _, condition := range service.Status.Conditions {
-		if strings.HasPrefix(condition.Type, v1alpha1.GroupName+"/") &&
-			condition.Status != metav1.ConditionTrue {
-			text += fmt.Sprintf(": %s: %s", condition.Reason, condition.Message)
-		}
-	}
-	return &exitError{statusUnhealthy, fmt.Errorf("%s: see kubectl -n %s describe service %s",
-		text, namespace, name)}
+	s := surveyor{connection: c, in: why.Installation{Namespace: c.systemNamespace}}
+	s.read("vippools", s.readPools(ctx, &s.facts))
+	s.readDeployments(ctx)
+	s.facts.Now = s.now()
+	s.readLeader(ctx)
+	text := fmt.Sprintf("Service %s/%s has no VIP: %s", namespace, name, why.Pending(s.facts, s.in, service))
+	return &exitError{statusUnhealthy, errors.New(text)}
 }

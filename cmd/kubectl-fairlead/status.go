@@ -158,6 +158,11 @@ func (s *surveyor) look(ctx context.Context) (why.Status, error) {
 	s.readWorkloads(ctx)
 	s.facts.Now = s.now()
 	s.read("leases", s.readLeases(ctx, &s.facts))
+	s.readLeader(ctx)
+	return why.Survey(s.facts, s.in), nil
+}
+
+func (s *surveyor) readLeader(ctx context.Context) {
 	switch lease, err := s.clients.Core.CoordinationV1().Leases(s.systemNamespace).Get(ctx, "fairlead-controller",
 		metav1.GetOptions{}); {
 	case apierrors.IsNotFound(err):
@@ -165,18 +170,23 @@ func (s *surveyor) look(ctx context.Context) (why.Status, error) {
 	case s.read("leases", err):
 		s.in.Leader = lease
 	}
-	return why.Survey(s.facts, s.in), nil
+}
+
+// ownWorkloads selects the workloads of Fairlead.
+var ownWorkloads = metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=fairlead"}
+
+func (s *surveyor) readDeployments(ctx context.Context) {
+	if list, err := s.clients.Core.AppsV1().Deployments(s.systemNamespace).List(ctx, ownWorkloads); s.read("deployments", err) {
+		s.in.Deployments = present(list.Items)
+	}
 }
 
 func (s *surveyor) readWorkloads(ctx context.Context) {
-	ours, apps := metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=fairlead"}, s.clients.Core.AppsV1()
-	if list, err := apps.Deployments(s.systemNamespace).List(ctx, ours); s.read("deployments", err) {
-		s.in.Deployments = present(list.Items)
-	}
-	if list, err := apps.DaemonSets(s.systemNamespace).List(ctx, ours); s.read("daemonsets", err) {
+	s.readDeployments(ctx)
+	if list, err := s.clients.Core.AppsV1().DaemonSets(s.systemNamespace).List(ctx, ownWorkloads); s.read("daemonsets", err) {
 		s.in.DaemonSets = present(list.Items)
 	}
-	if list, err := s.clients.Core.CoreV1().Pods(s.systemNamespace).List(ctx, ours); s.read("pods", err) {
+	if list, err := s.clients.Core.CoreV1().Pods(s.systemNamespace).List(ctx, ownWorkloads); s.read("pods", err) {
 		s.in.Pods = list.Items
 	}
 }

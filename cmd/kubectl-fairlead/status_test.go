@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -9,6 +10,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	clienttesting "k8s.io/client-go/testing"
 )
@@ -51,5 +53,21 @@ func TestStatusWaitsAndTellsByItsExitStatus(t *testing.T) {
 				t.Errorf("%s: status %d after %s, error %v, output\n%s", name, status, took, err, out)
 			}
 		})
+	}
+}
+
+func TestAllCommandsNameTheClassOfAPendingService(t *testing.T) {
+	for _, args := range [][]string{{"why", "shop/stray"}, {"test", "shop/stray"}, {"status"}} {
+		f := newFakeCluster()
+		if err := f.core.Tracker().Add(&corev1.Service{
+			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "stray"},
+			Spec:       corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, LoadBalancerClass: new("metallb")},
+		}); err != nil {
+			t.Fatal(err)
+		}
+		out, _, err := f.run(t, args...)
+		if !strings.Contains(fmt.Sprint(out, err), `its spec.loadBalancerClass is "metallb"`) {
+			t.Errorf("%s: error %v, output\n%s", args[0], err, out)
+		}
 	}
 }

@@ -60,8 +60,8 @@ func (c *Cluster) controllers(p *Part, in *Installation) {
 		p.Summary = "they elect no leader"
 	default:
 		p.Summary = "none leads"
-		p.Problems.add("", "no controller renews the Lease fairlead-controller, so Services get no addresses: see kubectl -n "+
-			in.Namespace+" logs deployment/fairlead-controller")
+		p.Problems.add("", "no controller renews the Lease fairlead-controller, so Services get no addresses: see "+
+			in.controllerLogs())
 	}
 	for _, d := range in.Deployments {
 		if d.Status.ObservedGeneration == 0 || d.Spec.Replicas == nil {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -14,13 +13,15 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/reason"
-	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // conditionAllocated is the condition by which the controller reports on the addresses of a Service.
 const conditionAllocated = source.ConditionAllocated
 
-const unseen = "no controller has looked at it yet"
+const (
+	unseen    = "no controller has looked at it yet"
+	noAddress = "it has no address: "
+)
 
 func (c *Cluster) pools(p *Part, _ *Installation) {
 	var texts []string
@@ -60,16 +61,15 @@ func (c *Cluster) services(p *Part, in *Installation) {
 		}
 		c.addressProblems(p, vip, routes)
 	}
-	classless, err := strconv.ParseBool(in.controllerFlag("--classless", "true"))
-	rules := source.Rules{Class: in.controllerFlag("--load-balancer-class", source.DefaultClass), Classless: classless || err != nil}
-	all, troubled := 0, 0
+	rules, all, troubled := in.rules(), 0, 0
 	for i := range in.Services {
 		service := &in.Services[i]
 		name := service.Namespace + "/" + service.Name
 		if len(vips[name]) == 0 && !rules.Ours(service) {
+			in.notePending(p, service)
 			continue
 		}
-		problems := c.serviceProblems(service, vips[name], routes)
+		problems := c.serviceProblems(in, service, vips[name], routes)
 		if all++; len(problems) > 0 {
 			troubled++
 		}
@@ -85,6 +85,19 @@ func (c *Cluster) services(p *Part, in *Installation) {
 	}
 }
 
+// notePending notes a Service of another class that has no address. Its load balancer may be slow, or missing.
+func (in *Installation) notePending(p *Part, service *corev1.Service) {
+	if service.Spec.Type != corev1.ServiceTypeLoadBalancer || service.DeletionTimestamp != nil ||
+		len(service.Status.LoadBalancer.Ingress) > 0 {
+		return
+	}
+	notes := &p.Notes
+	if meansFairlead(service) && len(in.Deployments) > 0 {
+		notes = &p.Problems
+	}
+	notes.add(service.Namespace+"/"+service.Name, noAddress+in.otherClass(service))
+}
+
 // isDelegated reports whether Fairlead has left an address of a Service to the service proxy.
 func isDelegated(service *corev1.Service, vips []*v1alpha1.VIP) bool {
 	return slices.ContainsFunc(vips, func(vip *v1alpha1.VIP) bool {
@@ -95,14 +108,16 @@ func isDelegated(service *corev1.Service, vips []*v1alpha1.VIP) bool {
 }
 
 // serviceProblems says why a Service has no address, is not served, or is served otherwise than it asks.
-func (c *Cluster) serviceProblems(service *corev1.Service, vips []*v1alpha1.VIP, routes routing) (out []string) {
+func (c *Cluster) serviceProblems(
+	in *Installation, service *corev1.Service, vips []*v1alpha1.VIP, routes routing,
+) (out []string) {
 	switch allocated := meta.FindStatusCondition(service.Status.Conditions, conditionAllocated); {
 	case allocated != nil && allocated.Status != metav1.ConditionTrue:
-		out = append(out, "it has no address: "+allocated.Message)
+		out = append(out, noAddress+in.refusal(&c.facts, allocated))
 	case allocated != nil && allocated.Reason == v1alpha1.VIPReasonNotAsWished:
 		out = append(out, allocated.Message)
 	case len(vips) == 0:
-		out = append(out, "it has no address: "+unseen)
+		out = append(out, noAddress+in.unattended(&c.facts))
 	}
 	for _, vip := range vips {
 		if found := c.verdict(vip, service, routes); found.Found() {

@@ -186,7 +186,10 @@ var statusCases = map[string]struct {
 	"Services are of other load balancers": {func(_ *Facts, in *Installation) {
 		in.Deployments[0].Spec.Template.Spec.Containers[0].Args = []string{"--classless=false"}
 		in.Services = append(in.Services, waitingService(nil), waitingService(new("other")))
-	}, "", "1 of 1 are announced"},
+	}, "", `note: shop/new: it has no address: its spec.loadBalancerClass is "other"`},
+	"a Service misspells Fairlead's class": {func(_ *Facts, in *Installation) {
+		in.Services = append(in.Services, waitingService(new("fairlead.dev/loadbalancer")))
+	}, "Services", `! shop/new: it has no address: its spec.loadBalancerClass is "fairlead.dev/loadbalancer"`},
 }
 
 func TestSurveyNamesEachProblem(t *testing.T) {
