@@ -22,6 +22,9 @@ BGP sessions, signs of life, tunnels, and each Service with a problem. Lines wit
 problems. Notes are no problems: for example, a full pool while no Service waits, or a firewall
 that may admit the VIPs. The command sends no packet to a VIP: see kubectl fairlead test.
 
+End an installation or an upgrade with --wait --ignore-services. Problems of Services, such as one
+without pods, are then notes, and only Fairlead's own parts decide the exit status.
+
 The command reads Fairlead's objects, Nodes, Services, Events and EndpointSlices, and the Leases,
 Pods, Deployments and DaemonSets of Fairlead's namespace. The roles fairlead-on-call have the rights.
 
@@ -29,7 +32,7 @@ The exit status is 0 if all is well, 1 after a problem, also if Fairlead is not 
 the state is unknown.`
 
 const statusExample = `  kubectl fairlead status
-  kubectl fairlead status --wait --timeout 2m
+  kubectl fairlead status --wait --ignore-services --timeout 2m
   kubectl fairlead status -o json | jq '.parts[] | select(.state != "ok")'`
 
 // lookEvery is the least pause of --wait. Each look lists all Nodes and Services, so a slow look gets a
@@ -40,6 +43,8 @@ type statusOptions struct {
 	output    string
 	all, wait bool
 	timeout   time.Duration
+
+	ignoreServices bool
 }
 
 func statusCommand(conn *connection) *cobra.Command {
@@ -56,6 +61,8 @@ func statusCommand(conn *connection) *cobra.Command {
 	cmd.Flags().StringVarP(&o.output, "output", "o", "", "json or yaml; empty for text")
 	cmd.Flags().BoolVar(&o.all, "all", false, "shorten no list and no message")
 	cmd.Flags().BoolVar(&o.wait, "wait", false, "look again until all is well, and print the last result")
+	cmd.Flags().BoolVar(&o.ignoreServices, "ignore-services", false,
+		"judge only Fairlead itself: problems of Services are notes")
 	cmd.Flags().DurationVar(&o.timeout, "timeout", 5*time.Minute, "how long --wait looks again")
 	return cmd
 }
@@ -92,7 +99,7 @@ func (o statusOptions) run(cmd *cobra.Command, conn *connection) error {
 func (o statusOptions) await(cmd *cobra.Command, conn *connection) (why.Status, error) {
 	for end, told := time.Now().Add(o.timeout), ""; ; {
 		started, s := time.Now(), surveyor{connection: conn}
-		status, err := s.look(cmd.Context())
+		status, err := s.look(cmd.Context(), o.ignoreServices)
 		if !o.wait || status.Healthy || s.refused || !time.Now().Before(end) {
 			return status, err
 		}
@@ -123,10 +130,10 @@ type surveyor struct {
 // lookTimeout limits a look, so that a silent API server does not outlast --timeout for long.
 const lookTimeout = time.Minute
 
-func (s *surveyor) look(ctx context.Context) (why.Status, error) {
+func (s *surveyor) look(ctx context.Context, ignoreServices bool) (why.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
-	s.in = why.Installation{Namespace: s.systemNamespace, Plugin: version.String()}
+	s.in = why.Installation{Namespace: s.systemNamespace, Plugin: version.String(), IgnoreServices: ignoreServices}
 	// Services come before VIPs, and VIPs before Leases, as in the way of a change: an object that a
 	// later list lacks would look like a problem.
 	services, err := s.clients.Core.CoreV1().Services(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})

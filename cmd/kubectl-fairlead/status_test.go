@@ -71,3 +71,18 @@ func TestAllCommandsNameTheClassOfAPendingService(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyIgnoreServicesPassesAServiceWithoutAnAddress(t *testing.T) {
+	for flag, want := range map[string]int{"--all": statusUnhealthy, "--ignore-services": 0} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeCluster()
+			if err := f.core.Tracker().Add(lease("fairlead-controller", "", "c1")); err != nil {
+				t.Fatal(err)
+			}
+			out, status, err := f.run(t, "status", "--wait", "--timeout=2s", flag)
+			if status != want || !strings.Contains(out, "shop/poor: it has no address") {
+				t.Errorf("%s: status %d, error %v, output\n%s", flag, status, err, out)
+			}
+		})
+	}
+}

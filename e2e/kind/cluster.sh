@@ -18,6 +18,12 @@ kubectl() {
 # container NODE prints the name of a node's container.
 container() { kubectl get node "$1" -o 'jsonpath={.spec.providerID}' | sed 's|.*/||'; }
 
+# works waits for Fairlead as the manual does after an installation or an upgrade.
+works() {
+  ../../bin/kubectl-fairlead status --wait --ignore-services | sed 's/^/   /' ||
+    fail "kubectl fairlead status finds a problem"
+}
+
 # config prints the configuration of kind. The workers are named n1, n2 and so on, as in the lab.
 config() {
   sed "s/ipFamily: dual/ipFamily: ${FAMILY:-dual}/" "${CONFIG:-cluster.yaml}"
@@ -65,3 +71,4 @@ docker exec "$cluster-worker" ctr -n k8s.io images ls -q | grep "/$image$" >/dev
 helm install fairlead ../../charts/fairlead --namespace fairlead-system --create-namespace \
   --set "image=$image" --wait --timeout 10m >/dev/null || fail "helm install failed"
 show -n fairlead-system get pods -o wide
+works

@@ -104,6 +104,7 @@ update() {
 }
 before=$(holder)
 during update speaker
+works
 say "the VIP was on $before and is on $(holder)"
 
 begin "kubectl drain of the holder"

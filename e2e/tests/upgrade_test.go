@@ -86,6 +86,8 @@ func TestAnUpgradeFromTheLastRelease(t *testing.T) {
 	for _, addr := range webService(t, s, "three", "n3") {
 		s.WaitForAnswer(t, "client", addr, 80)
 	}
+	_, _, err := runPlugin(ctx, t, "status", "--wait", "--ignore-services", "--timeout=2m") // the last step of an upgrade
+	must(t, err)
 }
 
 // servicesWithDevices returns VIPs for which n1 and n2 need devices: with forwarding Tunnel, and by BGP with

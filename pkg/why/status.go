@@ -29,6 +29,8 @@ type Installation struct {
 	Services []corev1.Service
 	// Plugin is the version of the asking program.
 	Plugin string
+	// IgnoreServices judges only Fairlead itself, so that no tenant can fail an installation or an upgrade.
+	IgnoreServices bool
 }
 
 // Status describes a whole installation.
@@ -43,11 +45,13 @@ type Status struct {
 // State is the verdict on a Part.
 type State string
 
-// The states. A part is unknown if something could not be read, and no problem was found.
+// The states. A part is unknown if something could not be read, and no problem was found. It is ignored
+// if it has a problem, and Installation.IgnoreServices excuses that.
 const (
 	StateOK      State = "ok"
 	StateProblem State = "problem"
 	StateUnknown State = "unknown"
+	StateIgnored State = "ignored"
 )
 
 // Part is one topic of a Status.
@@ -88,15 +92,27 @@ func Survey(facts Facts, in Installation) Status {
 		}
 		part := Part{Name: topic.name, State: StateUnknown, Summary: "not read"}
 		if topic.known {
-			part.State = StateOK
-			if topic.fill(&part, &in); len(part.Problems) > 0 {
-				part.State = StateProblem
-			}
+			topic.fill(&part, &in)
+			in.judge(&part)
 		}
 		s.Parts = append(s.Parts, part)
 	}
 	s.summarize(&in)
 	return s
+}
+
+// judge sets the state of a part that was read.
+func (in *Installation) judge(part *Part) {
+	// The relay is optional. Where it is not installed, only the wish of a Service misses it.
+	ofServices := part.Name == partServices || part.Name == partRelays && !slices.ContainsFunc(in.DaemonSets, isRelay)
+	switch {
+	case len(part.Problems) == 0:
+		part.State = StateOK
+	case in.IgnoreServices && ofServices:
+		part.State, part.Problems, part.Notes = StateIgnored, nil, slices.Concat(part.Problems, part.Notes)
+	default:
+		part.State = StateProblem
+	}
 }
 
 // Troubled returns the names of the parts with a problem.
@@ -117,6 +133,8 @@ func (s *Status) summarize(in *Installation) {
 		s.Summary = "Fairlead has problems: " + strings.Join(troubled, ", ") + "."
 	case len(s.Unread) > 0:
 		s.Summary = "Fairlead's state is unknown: some objects could not be read."
+	case slices.ContainsFunc(s.Parts, func(p Part) bool { return p.State == StateIgnored }):
+		s.Healthy, s.Summary = true, "Fairlead reports no problem of its own. Some Services have problems, which are ignored."
 	default:
 		s.Healthy, s.Summary = true, "Fairlead reports no problem."
 	}

@@ -104,6 +104,22 @@ var statusCases = map[string]struct {
 		f.VIPs[0].Spec.Frontends[0].Protocol, f.VIPs[0].Spec.Frontends[0].ProxyProtocol = corev1.ProtocolTCP, v1alpha1.ProxyV2
 		f.tell(func(i *election.Info) { i.NoRelay = model.RelayMissing }, "n1")
 	}, "Relays", "3 of 4 speakers have a relay for the PROXY protocol\n  ! n1: no relay"},
+	"Services are ignored, and so is the relay that one asks for": {func(f *Facts, in *Installation) {
+		in.IgnoreServices, f.VIPs[0].Status.Unserved = true, "shop/web"
+		f.VIPs[0].Spec.Frontends[0].ProxyProtocol = v1alpha1.ProxyV2
+		f.tell(func(i *election.Info) { i.NoRelay = model.RelayMissing }, "n1")
+	}, "", "note: shop/web: 192.0.2.10 refuses connections"},
+	"Services are ignored, and an installed relay is not": {func(f *Facts, in *Installation) {
+		in.IgnoreServices, f.VIPs[0].Spec.Frontends[0].ProxyProtocol = true, v1alpha1.ProxyV2
+		in.DaemonSets = append(in.DaemonSets, appsv1.DaemonSet{
+			ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{labelComponent: "relay"}},
+		})
+		f.tell(func(i *election.Info) { i.NoRelay = model.RelayMissing }, "n1")
+	}, "Relays", "! n1: no relay"},
+	"Services are ignored, and speakers are not": {func(f *Facts, in *Installation) {
+		in.IgnoreServices = true
+		delete(f.Heartbeats, "n1")
+	}, "Speakers", "! n1: no speaker runs there"},
 	"a CRD is missing": {func(_ *Facts, in *Installation) { in.Undefined = []string{"vippools"} },
 		"Controllers", "vippools.fairlead.dev: the cluster lacks"},
 	"no controller leads": {func(_ *Facts, in *Installation) { in.Leader.Spec.RenewTime.Time = before(time.Minute) },
