@@ -187,10 +187,10 @@ func TestWhy(t *testing.T) {
 			parts: []string{"- address: 192.0.2.10\n"},
 		},
 		{name: "one of two VIPs is unhealthy", args: []string{"shop/web"}, status: statusUnhealthy,
-			parts: []string{"192.0.2.10 does not answer", "2001:db8::10 is announced"},
+			parts: []string{"2001:db8::10 does not answer", "\n\n192.0.2.10 is announced"},
 			change: func(f *fakeCluster) {
 				_ = f.core.CoordinationV1().Leases("fairlead-system").Delete(context.Background(),
-					"vip-192.0.2.10", metav1.DeleteOptions{})
+					"vip-"+other6, metav1.DeleteOptions{})
 			}},
 		{name: "Leases are forbidden", args: []string{"192.0.2.10"}, change: forbidden("leases"),
 			parts: []string{

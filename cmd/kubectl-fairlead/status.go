@@ -18,9 +18,10 @@ import (
 )
 
 const statusLong = `Shows on one screen what Fairlead knows about itself: controllers, speakers, versions, pools,
-BGP sessions, signs of life, tunnels, and each Service with a problem. Lines with "!" are
-problems. Notes are no problems: for example, a full pool while no Service waits, or a firewall
-that may admit the VIPs. The command sends no packet to a VIP: see kubectl fairlead test.
+BGP sessions, liveness probes, tunnels, and each Service with a problem. Lines with "!" are
+problems, and come first. Notes are no problems: for example, a full pool while no Service waits,
+or a firewall that may admit the VIPs. The command sends no packet to a VIP, so it does not know
+whether clients get answers: see kubectl fairlead test.
 
 End an installation or an upgrade with --wait --ignore-services. Problems of Services, such as one
 without pods, are then notes, and only Fairlead's own parts decide the exit status.

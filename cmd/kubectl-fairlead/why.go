@@ -18,12 +18,14 @@ moved there, which nodes come next if the holder fails, and why other nodes are 
 also contains the ports with their forwarding and source ranges, what is known against the holder's
 node and the pool, address conflicts, requested moves, failed or restarting speakers, and recent
 events. The command sends no packet: kubectl fairlead test finds out whether the VIP answers.
+For a Service without an address the command names the reason.
 
 Give the VIP as an address in any notation, as the name of the VIP or of a reservation,
 or as a Service with all its VIPs. On a shared address, only the given Service counts. The
 command reads VIPs, VIPPools, Nodes, Events, the Service, the speakers' Leases and, for Services
-with externalTrafficPolicy Local, EndpointSlices. It uses your own rights; objects that you may
-not read are listed under "Not read".
+with externalTrafficPolicy Local, EndpointSlices. For a Service without an address it reads the
+controllers' Deployment and Lease. It uses your own rights; objects that you may not read are
+listed under "Not read".
 
 The exit status is 0 if all VIPs are held and healthy, 1 if a VIP is not (no holder, no
 ready backend, an address conflict, a Service without a VIP), and 2 if the state is
@@ -88,7 +90,7 @@ func runWhy(cmd *cobra.Command, conn *connection, arg, output string) error {
 // write prints answers: as text separated by empty lines, or as one object with a list.
 func write(w io.Writer, answers []why.Answer, output string) error {
 	if output == "" {
-		for i, answer := range answers {
+		for i, answer := range troubledFirst(answers) {
 			if i > 0 {
 				fmt.Fprintln(w)
 			}
@@ -99,6 +101,19 @@ func write(w io.Writer, answers []why.Answer, output string) error {
 		return nil
 	}
 	return encode(w, map[string]any{"vips": answers}, output)
+}
+
+// troubledFirst keeps the verdict on one address of a Service from hiding a problem of the other.
+func troubledFirst(answers []why.Answer) []why.Answer {
+	var troubled, healthy []why.Answer
+	for _, answer := range answers {
+		if answer.Healthy {
+			healthy = append(healthy, answer)
+		} else {
+			troubled = append(troubled, answer)
+		}
+	}
+	return append(troubled, healthy...)
 }
 
 // readService returns nil for an empty name. A Service that cannot be read has only its name.

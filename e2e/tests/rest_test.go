@@ -33,7 +33,7 @@ func TestRestingNodesServeTheirPodsAndWake(t *testing.T) {
 	if out, err := s.Output(ctx, "n5", "sh", "-c", "ipvsadm -Sn; nft list table inet fairlead | grep -e 10.87. -e fd87:; true"); err != nil || out != "" {
 		t.Errorf("the kernel of n5 has %q (%v), want nothing about VIPs", out, err)
 	}
-	waitForStatus(t, "", "5 of 5 work; 2 of them rest", "3 of 3 speakers miss no peer")
+	waitForStatus(t, "", "5 of 5 work; 2 of them rest", "all are answered, between 3 speakers")
 	must(t, scenario.Until(withTimeout(ctx, t), func() error {
 		out, failed, err := runPlugin(ctx, t, "test", "default/late")
 		if err != nil || !strings.Contains(out, "to n4: the last trials have passed") {

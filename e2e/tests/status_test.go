@@ -26,7 +26,7 @@ func TestTrafficAndStatus(t *testing.T) {
 		tunnels = "open to 3 nodes"
 	}
 	addr := webService(t, s, "counted", "n1", "n2", "n3")[0]
-	waitForStatus(t, "", tunnels, "3 of 3 work", "3 of 3 speakers miss no peer")
+	waitForStatus(t, "", tunnels, "3 of 3 work", "all are answered, between 3 speakers")
 	waitForWhy(withTimeout(t.Context(), t), t, "default/counted", "3 of 3 backends are ready")
 
 	waitForConnections(t, s, addr, 0)
@@ -48,12 +48,12 @@ func TestTrafficAndStatus(t *testing.T) {
 	const wall = "add table inet wall; add chain inet wall in { type filter hook input priority 0; }; " +
 		"add rule inet wall in udp dport 7475 drop"
 	open := changeHost(t, s, "n2", "nft '"+wall+"'", "nft delete table inet wall")
-	waitForStatus(t, "Signs of life", "n2: it gets no signs of life from any other node", "open UDP port 7475")
+	waitForStatus(t, "Signs of life", "n2: its liveness probes get no answer from any other node", "open UDP port 7475")
 	if count := readMetric(t, s, "n2", "fairlead_speaker_unheard_peers"); count != 2 {
 		t.Errorf("the metric of n2 misses %d peers, want 2", count)
 	}
 	open()
-	waitForStatus(t, "", "3 of 3 speakers miss no peer")
+	waitForStatus(t, "", "all are answered, between 3 speakers")
 }
 
 // waitForStatus waits until kubectl fairlead status has some texts, and a problem in one part or in none.

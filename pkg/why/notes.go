@@ -58,6 +58,20 @@ func some(names []string, count int) string {
 	return strings.Join(names, ", ")
 }
 
+// group divides a list by a key, in the order of the first item of each group.
+func group[T any](all []T, key func(T) string) (groups [][]T) {
+	places := map[string]int{}
+	for _, item := range all {
+		name := key(item)
+		if _, known := places[name]; !known {
+			places[name] = len(groups)
+			groups = append(groups, nil)
+		}
+		groups[places[name]] = append(groups[places[name]], item)
+	}
+	return groups
+}
+
 // nodeNotes collects what is known against the nodes that announce a VIP.
 func (c *Cluster) nodeNotes(a *Answer) (notes Notes) {
 	nodes := mapLines(a.Announced, func(a Announcer) string { return a.Node })
@@ -78,7 +92,7 @@ func (c *Cluster) nodeNotes(a *Answer) (notes Notes) {
 	return notes
 }
 
-// unheard says from which living speakers a node gets no signs of life, or returns "".
+// unheard says from which living speakers a node gets no answers to its liveness probes, or returns "".
 func (c *Cluster) unheard(node string) string {
 	info := c.facts.Heartbeats[node].Info
 	if info.UnheardCount == 0 {

@@ -43,11 +43,24 @@ type Port struct {
 	Unserved bool `json:"unserved,omitempty"`
 }
 
-func (p Port) String() string {
-	text := fmt.Sprintf("%d/%s to %s", p.Port, p.Protocol, p.Service)
-	if p.TargetPort != "" {
-		text += ", targetPort " + p.TargetPort
-	}
+// portLines has one line for the ports of a Service that are served in the same way.
+func portLines(all []Port) []string {
+	return mapLines(group(all, func(p Port) string { return p.Service + p.way() }), func(same []Port) string {
+		numbers := mapLines(same, func(p Port) string { return fmt.Sprintf("%d/%s", p.Port, p.Protocol) })
+		text := some(numbers, len(numbers)) + " to " + same[0].Service
+		targets := mapLines(same, func(p Port) string { return cmp.Or(p.TargetPort, "unknown") })
+		switch {
+		case slices.ContainsFunc(same, func(p Port) bool { return p.TargetPort != same[0].TargetPort }):
+			text += ", targetPorts " + some(targets, len(targets))
+		case same[0].TargetPort != "":
+			text += ", targetPort " + same[0].TargetPort
+		}
+		return text + same[0].way()
+	})
+}
+
+// way describes how a port is served.
+func (p Port) way() (text string) {
 	if p.Backends != v1alpha1.BackendPods {
 		text += ", backends of kind " + string(p.Backends)
 	}

@@ -79,7 +79,16 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 		}, want: "Dead:       node n3 is dead: it has stopped answering pings"},
 		"a closed port": {change: func(f *Facts) {
 			f.tell(func(i *election.Info) { i.SignsPort, i.UnheardCount, i.Unheard = 7475, 1, []string{"n3"} }, "n2")
-		}, want: "n2: it gets no signs of life from n3, so a failover takes seconds longer: open UDP port 7475"},
+		}, want: "n2: its liveness probes get no answer from n3, so a failover takes seconds longer: open UDP port 7475"},
+		"a hundred ports share a line": {change: func(f *Facts) {
+			for i := range int32(98) {
+				frontend := f.VIPs[0].Spec.Frontends[0]
+				frontend.Port = 1000 + i
+				f.VIPs[0].Spec.Frontends = append(f.VIPs[0].Spec.Frontends, frontend)
+			}
+		}, want: "1002/TCP and 95 more to shop/web, targetPort 8080, by Masquerade\nPool:"},
+		"nodes with one reason share a line": {change: func(f *Facts) { f.Nodes = append(f.Nodes, node("n6")) },
+			want: " n5, n6: no speaker runs there\n"},
 		"a repair":      {change: repaired(time.Minute), want: "Node:       n2: within the last hour, damage\n"},
 		"an old repair": {change: repaired(2 * time.Hour), want: "for 8m\nMoved:"},
 		"the address is of another network": {change: func(f *Facts) {

@@ -19,7 +19,7 @@ func TestPortsThatAnOlderHolderClosesAskForTheUpgrade(t *testing.T) {
 	if answer.Healthy || !strings.Contains(answer.Summary, "node n2: its speaker is too old for the PROXY protocol: finish the upgrade") {
 		t.Errorf("the summary is %q", answer.Summary)
 	}
-	if port := answer.Ports[0].String(); !strings.Contains(port, "with the PROXY protocol v1") || strings.Contains(port, "only for") {
+	if port := portLines(answer.Ports)[0]; !strings.Contains(port, "with the PROXY protocol v1") || strings.Contains(port, "only for") {
 		t.Errorf("the port is %q", port)
 	}
 }

@@ -2,7 +2,6 @@ package why
 
 import (
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
@@ -11,7 +10,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/printable"
 )
 
 // Installation holds what a Status needs beside the Facts. A nil list could not be read.
@@ -64,8 +62,11 @@ type Part struct {
 	Notes    Notes `json:"notes,omitempty"`
 }
 
-// partServices is the name of the part that may take the most lines.
-const partServices = "Services"
+// Programs select parts by these names.
+const (
+	partServices = "Services"
+	partSigns    = "Signs of life"
+)
 
 // Survey judges an installation.
 func Survey(facts Facts, in Installation) Status {
@@ -82,7 +83,7 @@ func Survey(facts Facts, in Installation) Status {
 		{"Versions", leases, c.versions},
 		{"Pools", facts.Pools != nil, c.pools},
 		{"BGP sessions", leases && in.Peers != nil, c.sessions},
-		{"Signs of life", leases, c.signs},
+		{partSigns, leases, c.signs},
 		{"Tunnels", leases && facts.VIPs != nil, c.tunnels},
 		{partRelays, leases && facts.VIPs != nil, c.relays},
 		{partServices, in.Services != nil && facts.VIPs != nil, c.services},
@@ -130,7 +131,7 @@ func (s *Status) summarize(in *Installation) {
 	case slices.Contains(in.Undefined, "vips") && in.Deployments != nil && len(in.Deployments)+len(in.DaemonSets) == 0:
 		s.Summary = "Fairlead is not installed in this cluster: see docs/start/install.md."
 	case len(troubled) > 0:
-		s.Summary = "Fairlead has problems: " + strings.Join(troubled, ", ") + "."
+		s.Summary = "Fairlead has problems: " + strings.Join(mapLines(troubled, titleOf), ", ") + "."
 	case len(s.Unread) > 0:
 		s.Summary = "Fairlead's state is unknown: some objects could not be read."
 	case slices.ContainsFunc(s.Parts, func(p Part) bool { return p.State == StateIgnored }):
@@ -138,51 +139,6 @@ func (s *Status) summarize(in *Installation) {
 	default:
 		s.Healthy, s.Summary = true, "Fairlead reports no problem."
 	}
-}
-
-// Limits of the text, so that it fits on a screen.
-const (
-	partLines    = 3
-	serviceLines = 10
-	lineLength   = 400
-)
-
-// Write writes the status as text. Without all, it shortens long lists and messages.
-func (s *Status) Write(w io.Writer, all bool) error {
-	var b strings.Builder
-	b.WriteString(s.Summary + "\n\n")
-	for _, part := range s.Parts {
-		fmt.Fprintf(&b, "%-15s%-9s%s\n", part.Name, part.State, printable.Line(part.Summary))
-		lines := slices.Concat(part.Problems.lines("! ", all), part.Notes.lines("note: ", all))
-		switch {
-		case all:
-		case part.Name == partServices:
-			lines = shorten(lines, serviceLines, "--all")
-		default:
-			lines = shorten(lines, partLines, "--all")
-		}
-		for _, line := range lines {
-			fmt.Fprintf(&b, "  %s\n", printable.Line(line))
-		}
-	}
-	for _, line := range s.Unread {
-		fmt.Fprintf(&b, "Not read: %s\n", printable.Line(line))
-	}
-	_, err := io.WriteString(w, b.String())
-	return err
-}
-
-func (l Notes) lines(prefix string, all bool) []string {
-	return mapLines(l, func(n Note) string {
-		text := n.String()
-		switch {
-		case all && len(n.Objects) > 0:
-			text = strings.Join(n.Objects, ", ") + ": " + n.Message
-		case !all && len(text) > lineLength:
-			text = strings.ToValidUTF8(text[:lineLength], "") + "… (see --all)"
-		}
-		return prefix + text
-	})
 }
 
 // count returns a number with its noun.

@@ -66,23 +66,28 @@ func (c *Cluster) signs(p *Part, _ *Installation) {
 	slices.SortStableFunc(nodes, func(a, b string) int {
 		return c.facts.Heartbeats[b].Info.UnheardCount - c.facts.Heartbeats[a].Info.UnheardCount
 	})
-	asking, content, port := 0, 0, 0
+	asking, unanswered, port := 0, 0, 0
 	for _, node := range nodes {
 		switch info := c.facts.Heartbeats[node].Info; {
 		case info.Resting:
 		case info.Version == "":
-			p.Notes.add(node, "its speaker does not tell whether it gets signs of life")
+			p.Notes.add(node, "its speaker does not tell whether its liveness probes are answered")
 		case info.SignsPort == 0:
 			p.Notes.add(node, "its speaker has --gossip-port=0, so a failover takes seconds longer")
 		case info.UnheardCount > 0:
-			asking, port = asking+1, info.SignsPort
+			asking, unanswered, port = asking+1, unanswered+1, info.SignsPort
 			p.Problems.add(node, c.unheard(node))
 		default:
-			asking, content, port = asking+1, content+1, info.SignsPort
+			asking, port = asking+1, info.SignsPort
 		}
 	}
-	if p.Summary = fmt.Sprintf("%d of %d speakers miss no peer on UDP port %d", content, asking, port); asking == 0 {
-		p.Summary = "no speaker reports any"
+	switch {
+	case asking == 0:
+		p.Summary = "no speaker reports on them"
+	case unanswered == 0:
+		p.Summary = fmt.Sprintf("all are answered, between %s on UDP port %d", count(asking, "speaker"), port)
+	default:
+		p.Summary = fmt.Sprintf("some get no answer, at %d of %s on UDP port %d", unanswered, count(asking, "speaker"), port)
 	}
 }
 
@@ -113,7 +118,7 @@ func (c *Cluster) tunnels(p *Part, _ *Installation) {
 	case len(p.Problems) > 0:
 		p.Summary = "some are closed"
 	case transparent || uses(v1alpha1.ForwardTunnel): // heartbeats list only the tunnels to pods
-		p.Summary = "no node reports a failed trial"
+		p.Summary = "no node reports a failed tunnel probe"
 	default:
 		p.Summary = "no Service needs any"
 	}

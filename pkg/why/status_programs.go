@@ -52,14 +52,14 @@ func (c *Cluster) controllers(p *Part, in *Installation) {
 	}
 	switch leader := election.LivingHolder(in.Leader, c.facts.Now); {
 	case leader != "":
-		p.Summary = leader + " leads"
+		p.Summary = "the leader is " + leader
 	case len(in.Deployments) == 0:
 		p.Summary = "none runs"
 		p.Problems.add("", in.missing("Deployment fairlead-controller"))
 	case in.controllerFlag("--leader-elect", "true") == "false":
-		p.Summary = "they elect no leader"
+		p.Summary = "leader election is off"
 	default:
-		p.Summary = "none leads"
+		p.Summary = "no leader"
 		p.Problems.add("", "no controller renews the Lease fairlead-controller, so Services get no addresses: see "+
 			in.controllerLogs())
 	}

@@ -80,8 +80,13 @@ func (c *Cluster) services(p *Part, in *Installation) {
 			p.Notes.add(name, "the service proxy balances it, which kubectl fairlead test tries")
 		}
 	}
-	if p.Summary = fmt.Sprintf("%d of %d are announced without a problem", all-troubled, all); all == 0 {
+	switch {
+	case all == 0:
 		p.Summary = "none"
+	case troubled == 0:
+		p.Summary = fmt.Sprintf("%d of %d are announced", all, all)
+	default:
+		p.Summary = fmt.Sprintf("problems with %d of %d", troubled, all)
 	}
 }
 

@@ -56,15 +56,16 @@ func statusText(t *testing.T, status Status, all bool) string {
 }
 
 const wantSound = `Fairlead reports no problem.
+Whether clients get answers was not tried: kubectl fairlead test NAMESPACE/SERVICE does that.
 
-Controllers    ok       c1 leads, 2 of 2 replicas are ready
-Speakers       ok       4 of 4 work
-Versions       ok       4 speakers v2, controllers fairlead:v2, plugin v2
-Pools          ok       lan (1 of 20 IPv4 in use)
-BGP sessions   ok       no BGPPeer
-Signs of life  ok       4 of 4 speakers miss no peer on UDP port 7475
-Tunnels        ok       no Service needs any
-Services       ok       1 of 1 are announced without a problem
+Controllers      ok       the leader is c1, 2 of 2 replicas are ready
+Speakers         ok       4 of 4 work
+Versions         ok       4 speakers v2, controllers fairlead:v2, plugin v2
+Pools            ok       lan (1 of 20 IPv4 in use)
+BGP sessions     ok       no BGPPeer
+Liveness probes  ok       all are answered, between 4 speakers on UDP port 7475
+Tunnels          ok       no Service needs any
+Services         ok       1 of 1 are announced
 `
 
 func speakerPod(node string, state corev1.ContainerState) []corev1.Pod {
@@ -147,7 +148,7 @@ var statusCases = map[string]struct {
 		"Versions", "n1: speaker of an earlier release, unlike others"},
 	"all speakers are older than the plugin": {func(f *Facts, _ *Installation) {
 		f.tell(func(i *election.Info) { i.Version, i.SignsPort = "", 0 }, "n1", "n2", "n3", "n4")
-	}, "", "does not tell whether it gets signs of life"},
+	}, "", "does not tell whether its liveness probes are answered"},
 	"a pool is full": {func(f *Facts, _ *Installation) {
 		f.Pools["lan"] = pool(metav1.ConditionFalse, v1alpha1.PoolReasonExhausted, "add a range")
 	}, "", "note: lan: the pool is full: add a range"},
@@ -172,18 +173,25 @@ var statusCases = map[string]struct {
 	"a port is closed": {func(f *Facts, _ *Installation) {
 		f.tell(func(i *election.Info) { i.UnheardCount, i.Unheard = 1, []string{"n4"} }, "n1", "n2", "n3")
 		f.tell(func(i *election.Info) { i.UnheardCount = 3 }, "n4")
-	}, "Signs of life", "7475\n  ! n4: it gets no signs of life from any other node"},
+	}, "Signs of life", "7475\n  ! n4: its liveness probes get no answer from any other node"},
 	"tunnels cannot work, and nobody needs them": {func(f *Facts, _ *Installation) {
 		f.tell(func(i *election.Info) { i.Obstacle = "no ipip" }, "n1")
 	}, "", "no Service needs any"},
 	"tunnels lead to nodes": {func(f *Facts, _ *Installation) { f.forward(v1alpha1.ForwardTunnel, "") },
-		"", "no node reports a failed trial"},
+		"", "no node reports a failed tunnel probe"},
 	"tunnels cannot work": {func(f *Facts, _ *Installation) {
 		f.forward(v1alpha1.ForwardTransparent, "")
 		f.tell(func(i *election.Info) { i.Obstacle = "no ipip" }, "n1")
 	}, "Tunnels", "n1: connections to its backends are masqueraded: no ipip"},
 	"a Service has no backend": {func(f *Facts, _ *Installation) { f.VIPs[0].Status.Unserved = "shop/web" },
 		"Services", "shop/web: 192.0.2.10 refuses connections"},
+	"problems come first, and equal ones share a line": {func(f *Facts, _ *Installation) {
+		f.VIPs[0].Status.Unserved = "shop/web"
+		second := f.VIPs[0].DeepCopy()
+		second.Name, second.Spec.Address = "192.0.2.11", "192.0.2.11"
+		f.VIPs, f.HolderLeases[second.Name] = append(f.VIPs, second), f.HolderLeases["192.0.2.10"]
+	}, "Services", "Services.\n\nServices         problem  problems with 1 of 1\n" +
+		"  ! shop/web at 192.0.2.10, shop/web at 192.0.2.11: each refuses connections"},
 	"a VIP by BGP has no route": {func(f *Facts, _ *Installation) {
 		f.VIPs[0].Spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
 	}, "Services", "no router knows it"},

@@ -1,6 +1,7 @@
 package why
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -18,7 +19,7 @@ import (
 // topics are left out.
 func (a Answer) Write(w io.Writer) error {
 	var b strings.Builder
-	b.WriteString(a.Summary + "\n\n")
+	b.WriteString(a.Summary + "\n" + printable.Line(a.hint()) + "\n\n")
 	for _, section := range []struct {
 		title string
 		lines []string
@@ -26,23 +27,23 @@ func (a Answer) Write(w io.Writer) error {
 		{"Problems", mapLines(a.Problems, func(p Problem) string {
 			return fmt.Sprintf("%s, for %s: %s", p.Reason, a.ago(p.Since), p.Message)
 		})},
-		{"Services", singleLine(strings.Join(a.Services, ", "))},
-		{"Ports", mapLines(a.Ports, Port.String)},
+		{"Services", singleLine(strings.Join(shorten(a.Services, sectionLines, "-o json"), ", "))},
+		{"Ports", portLines(a.Ports)},
 		{"Pool", append(singleLine(a.Pool), mapLines(a.PoolConditions, func(p Problem) string { return p.Message })...)},
 		{"Backends", singleLine(a.backends())},
 		{"Dead", mapLines(a.DeadNodes, func(node string) string { return reason.DeadNode.For(node).String() })},
 		{"Held by", singleLine(a.heldBy())},
-		{"Announced", mapLines(a.Announced, Announcer.String)},
+		{"Announced", announcerLines(a.Announced)},
 		{"Node", mapLines(a.NodeNotes, Note.String)},
-		{"No session", mapLines(a.Unrouted, Exclusion.String)},
-		{"No route", mapLines(a.Withheld, Exclusion.String)},
+		{"No session", exclusionLines(a.Unrouted)},
+		{"No route", exclusionLines(a.Withheld)},
 		{"Moved", singleLine(a.moved())},
 		{"Move to", singleLine(a.moveTo())},
 		{a.nextTitle(), singleLine(a.next())},
 		{"Resting", singleLine(a.resting())},
 		{"Preferred", singleLine(a.preferred())},
-		{"Excluded", mapLines(a.Excluded, Exclusion.String)},
-		{"Speakers", mapLines(a.failingSpeakers(), Exclusion.String)},
+		{"Excluded", exclusionLines(a.Excluded)},
+		{"Speakers", exclusionLines(a.failingSpeakers())},
 		{"Events", mapLines(a.Events, func(e Event) string {
 			times := ""
 			if e.Count > 1 {
@@ -51,7 +52,6 @@ func (a Answer) Write(w io.Writer) error {
 			return fmt.Sprintf("%s ago  %s: %s%s", a.ago(e.At), e.Reason, e.Message, times)
 		})},
 		{"Not read", a.Unread},
-		{"Try it", singleLine(a.hint())},
 	} {
 		title := section.title + ":"
 		for _, line := range shorten(section.lines, sectionLines, "-o json") {
@@ -76,10 +76,22 @@ func shorten(lines []string, most int, flag string) []string {
 
 // hint names the command that sends packets.
 func (a Answer) hint() string {
-	if a.subject == "" {
-		return ""
-	}
-	return "kubectl fairlead test " + a.subject + " (this command sent no packet)"
+	return untried + ": kubectl fairlead test " + cmp.Or(a.subject, a.Address) + " does that."
+}
+
+// exclusionLines has one line for the nodes with the same reason.
+func exclusionLines(all []Exclusion) []string {
+	return mapLines(group(all, func(e Exclusion) string { return e.Reason }), func(same []Exclusion) string {
+		return Note{mapLines(same, func(e Exclusion) string { return e.Node }), same[0].Reason}.String()
+	})
+}
+
+// announcerLines has one line for the nodes that announce in the same way.
+func announcerLines(all []Announcer) []string {
+	way := func(a Announcer) string { return strings.TrimPrefix(a.String(), a.Node) }
+	return mapLines(group(all, way), func(same []Announcer) string {
+		return some(mapLines(same, func(a Announcer) string { return a.Node }), len(same)) + way(same[0])
+	})
 }
 
 func (e Exclusion) String() string { return e.Node + ": " + e.Reason }
@@ -110,7 +122,11 @@ func (a Answer) backends() string {
 	if a.Backends == "" {
 		return ""
 	}
-	return a.Backends + " ready"
+	text := strings.Replace(a.Backends, "/", " of ", 1) + " are ready"
+	if len(a.Ports) > 1 {
+		text += " (a backend counts once for each port)"
+	}
+	return text
 }
 
 func (a Answer) heldBy() string {

@@ -108,12 +108,12 @@ func answerText(t *testing.T, answer Answer) string {
 }
 
 const wantHeld = `192.0.2.10 is announced: node n2 holds it, and 3 of 3 backends are ready.
+Whether clients get answers was not tried: kubectl fairlead test shop/web does that.
 
 Services:   shop/web
-Ports:      80/TCP to shop/web, by Masquerade
-            443/TCP to shop/web, by Masquerade
+Ports:      80/TCP, 443/TCP to shop/web, by Masquerade
 Pool:       lan
-Backends:   3/3 ready
+Backends:   3 of 3 are ready (a backend counts once for each port)
 Held by:    n2 on eth0, for 8m
 Moved:      from n1 to n2, 8m ago: node n1 answers nobody
 Next:       n3
@@ -122,17 +122,16 @@ Excluded:   n1: node n2 revoked its speaker, which has not recovered yet: node n
             n4: the node is cordoned
             n5: no speaker runs there
 Events:     8m ago  Announced: node n2 announces it on eth0
-Try it:     kubectl fairlead test shop/web (this command sent no packet)
 `
 
 const wantConflict = `192.0.2.10 reaches another host for some clients: 02:00:00:00:00:99 has it.
+Whether clients get answers was not tried: kubectl fairlead test shop/web does that.
 
 Problems:   AddressConflict, for 5s: 02:00:00:00:00:99 has it
 Services:   shop/web
-Ports:      80/TCP to shop/web, by Masquerade
-            443/TCP to shop/web, by Masquerade
+Ports:      80/TCP, 443/TCP to shop/web, by Masquerade
 Pool:       lan
-Backends:   3/3 ready
+Backends:   3 of 3 are ready (a backend counts once for each port)
 Held by:    n2 on eth0, for 8m
 Moved:      from n1 to n2, 8m ago: node n1 answers nobody
 Move to:    n3 (waiting for the holder to hand over)
@@ -143,48 +142,45 @@ Excluded:   n1: node n2 revoked its speaker, which has not recovered yet: node n
             n5: no speaker runs there
 Speakers:   n3: its speaker is being replaced, and the other speakers wait for it
 Events:     8m ago  Announced: node n2 announces it on eth0
-Try it:     kubectl fairlead test shop/web (this command sent no packet)
 `
 
 const wantAlone = `192.0.2.10 does not answer: no node holds it. Last holder n2: its speaker has not renewed its heartbeat for 20s.
+Whether clients get answers was not tried: kubectl fairlead test shop/web does that.
 
 Services:   shop/web
-Ports:      80/TCP to shop/web, by Masquerade
-            443/TCP to shop/web, by Masquerade
+Ports:      80/TCP, 443/TCP to shop/web, by Masquerade
 Pool:       lan
-Backends:   3/3 ready
+Backends:   3 of 3 are ready (a backend counts once for each port)
 Held by:    nobody
 Moved:      from n1 to n2, 8m ago: node n1 answers nobody
 Candidates: n4 (the node is cordoned)
 `
 
 const wantRouted = `192.0.2.10 is announced: 2 nodes announce it by BGP, and 3 of 3 backends are ready.
+Whether clients get answers was not tried: kubectl fairlead test shop/web does that.
 
 Services:   shop/web
-Ports:      80/TCP to shop/web, by Masquerade
-            443/TCP to shop/web, by Masquerade
+Ports:      80/TCP, 443/TCP to shop/web, by Masquerade
 Pool:       lan
-Backends:   3/3 ready
+Backends:   3 of 3 are ready (a backend counts once for each port)
 Announced:  n3 to 192.0.2.254
             n4 to 192.0.2.254 (only if no other node is left: the node is cordoned)
 No session: n2: no session with 192.0.2.254: connection refused, for 5m
 Excluded:   n1: node n2 revoked its speaker, which has not recovered yet: node n1 answers nobody
             n5: no speaker runs there
 Events:     8m ago  Announced: node n2 announces it on eth0
-Try it:     kubectl fairlead test shop/web (this command sent no packet)
 `
 
 const wantUnread = `192.0.2.10 is announced: node n2 holds it, and 3 of 3 backends are ready.
+Whether clients get answers was not tried: kubectl fairlead test shop/web does that.
 
 Services:   shop/web
-Ports:      80/TCP to shop/web, by Masquerade
-            443/TCP to shop/web, by Masquerade
+Ports:      80/TCP, 443/TCP to shop/web, by Masquerade
 Pool:       lan
-Backends:   3/3 ready
+Backends:   3 of 3 are ready (a backend counts once for each port)
 Held by:    n2 on eth0, for 8m
 Events:     8m ago  Announced: node n2 announces it on eth0
 Not read:   leases is forbidden
-Try it:     kubectl fairlead test shop/web (this command sent no packet)
 `
 
 func TestExplainDescribesTheStateOfAVIP(t *testing.T) {
@@ -230,7 +226,8 @@ func TestExplainDescribesTheStateOfAVIP(t *testing.T) {
 			}},
 		{name: "pods of a node do not see clients", healthy: true, whole: true,
 			want: strings.NewReplacer("Events:", "Speakers:   n3: its pods do not see clients: run modprobe ipip\nEvents:",
-				"443/TCP to shop/web, by Masquerade", "443/TCP to shop/web, by Transparent (by Masquerade to n3)",
+				", 443/TCP to shop/web, by Masquerade",
+				" to shop/web, by Masquerade\n            443/TCP to shop/web, by Transparent (by Masquerade to n3)",
 			).Replace(wantHeld),
 			change: func(f *Facts) {
 				f.VIPs[0].Spec.Frontends[1].Forwarding = v1alpha1.ForwardTransparent
@@ -297,7 +294,7 @@ func TestExplainShowsTheLastEvents(t *testing.T) {
 	facts.Events["192.0.2.10"] = all
 	got := answerText(t, New(facts).ExplainFor(facts.VIPs[0], nil))
 	if !strings.Contains(got, "Events:     5m ago  BackendDown: b\n") ||
-		!strings.Contains(got, "60s ago  BackendDown: f (5 times)\nTry it:") {
+		!strings.HasSuffix(got, "60s ago  BackendDown: f (5 times)\n") {
 		t.Error(got)
 	}
 }
