@@ -134,6 +134,10 @@ func (p *play) outsideCommands() map[string]command {
 			p.silent = addressSet(args)
 			return nil
 		}),
+		"policy": altering("[ADDRESS...]", func(args []string) error {
+			p.guarded = addressSet(args)
+			return nil
+		}),
 		"kill-controller": silently("", func([]string) error {
 			p.startController()
 			p.pass(time.Second)

@@ -225,6 +225,9 @@ func (p *process) probe(ctx context.Context, target model.Target) error {
 	p.locked(func() {
 		p.count("checks of " + target.Addr.String())
 		silent = p.silent[target.Addr.Addr()] || p.isPoweredOff(target.Addr.Addr())
+		if pod := target.Addr.Addr(); p.guarded[pod] {
+			silent = silent || p.node.name != fmt.Sprint("n", pod.As4()[2])
+		}
 	})
 	if !silent {
 		return nil

@@ -45,6 +45,8 @@ type Info struct {
 	Isolated      bool `json:"isolated,omitempty"`
 	// Unreached names the VIPs whose backends all fail their checks from this node, in order.
 	Unreached []string `json:"-"`
+	// PodChecks is nil if the node checks no pod for other nodes.
+	PodChecks *model.PodChecks `json:"podChecks,omitempty"`
 	// Sessions are the node's BGP sessions.
 	Sessions []model.Session `json:"bgp,omitempty"`
 	// Withheld are the routes that the node does not announce in its sessions.

@@ -38,6 +38,10 @@ type Status struct {
 	SilentFor map[string]time.Duration
 	// Silent names the peers that have stopped answering, in order. A peer without VIPs counts as alive for longer.
 	Silent []string
+	// RenewedAt is when the speaker last renewed its heartbeat. LacksAPI says that a request has failed since,
+	// so the infos of other speakers may be out of date. A change of these two causes no notification.
+	RenewedAt Instant
+	LacksAPI  bool
 	// Probed says that the elector asked on the LAN before it took the VIPs in Hold. Then the
 	// caller need not ask again.
 	Probed bool
@@ -67,6 +71,7 @@ func (s *State) Status(now Instant) Status {
 		status.Speakers[s.view.Self.Node] = s.describe()
 	}
 	status.SilentFor = s.silentFor(now)
+	status.RenewedAt, status.LacksAPI = s.view.RenewedAt, s.view.FailedAt > s.view.RenewedAt
 	status.Resting, status.Stint, status.Roster = s.rest.rests, s.rest.stint, s.roster.current
 	if s.rest.rests {
 		s.describeMembers(now, &status)

@@ -2,6 +2,7 @@ package model
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 )
 
@@ -60,6 +61,24 @@ type Check struct {
 type Target struct {
 	Addr  netip.AddrPort
 	Check Check
+}
+
+// PodChecks are the verdicts of a node on its own pods, if other nodes reach them through tunnels.
+type PodChecks struct {
+	// Starting says that a new speaker has not checked all pods yet.
+	Starting bool `json:"starting,omitempty"`
+	// Failed are the addresses whose checks fail. Port 0 stands for all ports of a pod.
+	Failed []netip.AddrPort `json:"failed,omitempty"`
+}
+
+// AllPods replaces a list PodChecks.Failed that is too long.
+var AllPods = netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
+
+// Fails reports whether a check of an address may fail.
+func (c *PodChecks) Fails(addr netip.AddrPort) bool {
+	return slices.ContainsFunc(c.Failed, func(failed netip.AddrPort) bool {
+		return failed == addr || failed == netip.AddrPortFrom(addr.Addr(), 0) || failed == AllPods
+	})
 }
 
 // Limits of HTTP status codes (RFC 9110 section 15).

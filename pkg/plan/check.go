@@ -17,7 +17,7 @@ import (
 // while they are not Ready, because the word of the kubelet alone is not enough when a node
 // returns. Terminating endpoints are not checked, because they never return.
 func (s *Snapshot) checkedBackends(
-	members []member, check model.Check, port uint16,
+	members []member, check model.Check, port uint16, nodeOf func(member) string,
 ) []CheckedBackend {
 	var out []CheckedBackend
 	for _, m := range members {
@@ -29,9 +29,28 @@ func (s *Snapshot) checkedBackends(
 			check.Header = s.headers[addr]
 		}
 		target := model.Target{Addr: addr, Check: check}
-		out = append(out, CheckedBackend{Backend: m.addr, Target: target, Down: s.Down[target]})
+		node := nodeOf(m)
+		down := s.Down[target] && (node == "" || !s.Excused[target])
+		out = append(out, CheckedBackend{Backend: m.addr, Target: target, Down: down, Node: node})
 	}
 	return out
+}
+
+// tunnelNode returns the function that finds CheckedBackend.Node. A masqueraded connection takes the same way as
+// a check, so there only the own check counts.
+func (s *Snapshot) tunnelNode(server model.Server, frontend *v1alpha1.Frontend) func(member) string {
+	tunnels := s.isTransparent(frontend) && !s.Isolated && s.canShowClients(frontend, server.Scheduler) == nil
+	return func(m member) string {
+		machine := s.directory.byName[m.node]
+		if !tunnels || machine == nil {
+			return ""
+		}
+		open := firstOf(machine.Ends, server.Addr.Is4()).IsValid() && machine.Closures.Of(server.Frontend) == ""
+		if !open && m.node != s.Node {
+			return ""
+		}
+		return m.node
+	}
 }
 
 // checksPerSecond limits the checks that a node makes of one address for a Service. Without the limit

@@ -53,8 +53,9 @@ func (s *Snapshot) mayConcern(key model.Frontend, frontend *v1alpha1.Frontend) b
 	})
 }
 
-// ownChecks returns the health checks that a lean node needs. A packet in a tunnel does not name its pod, so
-// a node with several pods chooses again. If all of them fail, the holder sends nothing or wants them all.
+// ownChecks returns the health checks that a lean node needs. Other nodes may not be admitted to its pods, and
+// need its verdicts. A packet in a tunnel does not name its pod, so a node with several pods chooses again. If all
+// of them fail, the holder sends nothing or wants them all.
 func (s *Snapshot) ownChecks(frontend *v1alpha1.Frontend, members []member, checked []CheckedBackend) []CheckedBackend {
 	own := map[netip.AddrPort]bool{}
 	for _, m := range members {
@@ -63,7 +64,7 @@ func (s *Snapshot) ownChecks(frontend *v1alpha1.Frontend, members []member, chec
 		}
 	}
 	checked = slices.DeleteFunc(checked, func(c CheckedBackend) bool { return !own[c.Backend] })
-	if len(checked) < 2 || !s.isTransparent(frontend) {
+	if len(checked) == 0 || !s.isTransparent(frontend) {
 		return nil
 	}
 	if !slices.ContainsFunc(checked, func(c CheckedBackend) bool { return !c.Down }) {

@@ -54,6 +54,9 @@ type Snapshot struct {
 	Resting, Reports bool
 	// Down contains the targets with a failed health check.
 	Down map[model.Target]bool
+	// Excused contains those of Down that pass the check of their own node. They count as up where the clients'
+	// packets take a tunnel.
+	Excused map[model.Target]bool
 	// DeadNodes has the name of each dead node, by that name and by each of its addresses.
 	DeadNodes map[string]string
 	// Previous has the servers of this node before this plan.
@@ -98,6 +101,8 @@ type CheckedBackend struct {
 	Backend netip.AddrPort
 	Target  model.Target
 	Down    bool
+	// Node is the node of a pod that sees its clients, if it is this node or takes packets in tunnels.
+	Node string
 }
 
 // Node plans the state of the node that took the snapshot.
@@ -341,7 +346,8 @@ func (f *frontendPlan) planChecks(s *Snapshot, frontend *v1alpha1.Frontend, memb
 	if wanted {
 		port := uint16(frontend.HealthCheck.Port)
 		check = spread(check, port != 0, members, ports)
-		if f.checked = s.checkedBackends(members, check, port); s.lean {
+		f.checked = s.checkedBackends(members, check, port, s.tunnelNode(f.server, frontend))
+		if s.lean {
 			f.checked = s.ownChecks(frontend, members, f.checked)
 		}
 	}

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"maps"
 	"net/netip"
 	"reflect"
 	"slices"
@@ -26,6 +27,7 @@ type Planner struct {
 	held      map[string]bool
 	routed    map[string]bool
 	down      map[model.Target]bool
+	excused   map[model.Target]bool
 	dead      map[string]string
 	round     int
 	disputed  map[netip.Addr]string
@@ -66,12 +68,14 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 	}
 	heldChanged := !reflect.DeepEqual(p.held, snapshot.Held) ||
 		!reflect.DeepEqual(p.routed, snapshot.Routed)
+	excusedTargets := changedTargets(p.excused, snapshot.Excused)
 	changedTargets := changedTargets(p.down, snapshot.Down)
+	maps.Copy(changedTargets, excusedTargets)
 	changedHosts := changedHosts(p.dead, snapshot.DeadNodes)
 	drained := snapshot.DrainRound == 0 || p.round != snapshot.DrainRound
 	asPlanned := slices.Equal(p.result.State.VIPs, snapshot.Previous)
 	p.node, p.machines, p.held, p.down = node, snapshot.Machines, snapshot.Held, snapshot.Down
-	p.round, p.routed, p.dead = snapshot.DrainRound, snapshot.Routed, snapshot.DeadNodes
+	p.round, p.routed, p.dead, p.excused = snapshot.DrainRound, snapshot.Routed, snapshot.DeadNodes, snapshot.Excused
 	if machinesChanged {
 		p.directory = directoryOf(snapshot.Machines)
 	}

@@ -28,10 +28,13 @@ type checks struct {
 	checker  Checker
 	recorder Recorder
 	targets  map[model.Target]int // number of backends for each target
+	pods     *podChecks
+	// down and excused are those of plan.Snapshot.
+	down, excused map[model.Target]bool
 }
 
 func newChecks(config Config, checker Checker) *checks {
-	return &checks{checker: checker, recorder: config.Recorder, targets: map[model.Target]int{}}
+	return &checks{checker: checker, recorder: config.Recorder, targets: map[model.Target]int{}, pods: newPodChecks(config.Node)}
 }
 
 // update starts and stops health checks according to the changed plans.
@@ -40,6 +43,7 @@ func (c *checks) update(changed changes) {
 	count := func(part *plan.Part, by int) {
 		for _, item := range part.Checked {
 			c.targets[item.Target] += by
+			c.pods.count(item, by)
 			wanted[item.Target] = true
 		}
 	}
@@ -77,14 +81,12 @@ func (c *checks) report(changed changes) {
 
 // reportBackends makes the events about the backends of one VIP.
 func (c *checks) reportBackends(vip *v1alpha1.VIP, before, now []plan.CheckedBackend) {
-	down := make(map[plan.CheckedBackend]bool, len(before))
-	for _, item := range before {
-		down[plan.CheckedBackend{Backend: item.Backend, Target: item.Target}] = item.Down
-	}
+	was, is := downBackends(before), downBackends(now)
 	for _, item := range now {
+		key := plan.CheckedBackend{Backend: item.Backend, Target: item.Target}
 		switch {
-		case item.Down == down[plan.CheckedBackend{Backend: item.Backend, Target: item.Target}]:
-		case item.Down:
+		case is[key] == was[key]:
+		case is[key]:
 			c.recorder.Event(
 				vip,
 				corev1.EventTypeWarning,
@@ -99,7 +101,19 @@ func (c *checks) reportBackends(vip *v1alpha1.VIP, before, now []plan.CheckedBac
 			c.recorder.Event(vip, corev1.EventTypeNormal, v1alpha1.VIPReasonBackendUp,
 				fmt.Sprintf("%s answers its health check again", describeBackend(item)))
 		}
+		was[key] = is[key]
 	}
+}
+
+// downBackends returns the backends that are down for any frontend. A failed check may be excused for some.
+func downBackends(checked []plan.CheckedBackend) map[plan.CheckedBackend]bool {
+	down := map[plan.CheckedBackend]bool{}
+	for _, item := range checked {
+		if item.Down {
+			down[plan.CheckedBackend{Backend: item.Backend, Target: item.Target}] = true
+		}
+	}
+	return down
 }
 
 // reportQuorums makes the events about the lost and regained quorums of one VIP.

@@ -36,6 +36,7 @@ func (s *Speaker) startHeartbeat() {
 		Addresses: s.own[:min(len(s.own), publishedAddresses)],
 		Untried4:  true, Untried6: true, Tries: s.config.Trials != nil && s.config.Trials.Tries(),
 		Gateways: s.routing.gateways.published(), ProxyUsesIPVS: s.proxyUsesIPVS, Isolated: s.config.Isolated,
+		PodChecks: &model.PodChecks{Starting: true},
 	})
 }
 
@@ -75,6 +76,7 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 		s.config.Signs.Describe(&info)
 	}
 	s.describeTunnels(&info, outcome)
+	s.describePods(&info)
 	if info.Bypass != last.Bypass || !slices.Equal(info.Unfit, last.Unfit) || !slices.Equal(info.Causes, last.Causes) ||
 		!slices.Equal(model.Established(info.Sessions), model.Established(last.Sessions)) {
 		s.Notify() // the next plan needs them
@@ -82,6 +84,13 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	s.info = info
 	s.sessions.Store(new(info.Sessions))
 	s.elector.SetInfo(info)
+}
+
+// describePods fills in the verdicts on the node's own pods.
+func (s *Speaker) describePods(info *election.Info) {
+	checks, again := s.checks.pods.describe(s.checks.checker.Down(), s.config.Clock())
+	info.PodChecks = checks
+	s.replanIn(again)
 }
 
 // unreached reports whether all backends of the VIP fail their checks from this node, or need a relay that it lacks.

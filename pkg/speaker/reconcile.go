@@ -46,6 +46,7 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 
 	// What should the kernel have?
 	s.deadNodes.read(ctx, s.nodes.machines)
+	s.readChecks(status)
 	result := s.planner.Node(s.snapshot(vips))
 	fillAdmitted(t, result.Parts, func(r *row, part *plan.Part) { r.part = part })
 	s.replanIn(result.ReplanAfter)

@@ -109,12 +109,20 @@ func (s *Speaker) readInterfaces() (err error) {
 	return nil
 }
 
+// readChecks reads the verdicts of the health checks for the next plan.
+func (s *Speaker) readChecks(status election.Status) {
+	down := s.checks.checker.Down()
+	excused, again := s.checks.pods.excuse(down, status, s.deadNodes.byHost, s.config.Clock())
+	s.checks.down, s.checks.excused = down, excused
+	s.replanIn(again)
+}
+
 // snapshot returns the input of the plan.
 func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 	return plan.Snapshot{
 		VIPs: vips, Slices: s.cluster.EndpointSlices, Node: s.config.Node, Machines: s.nodes.machines,
 		Interfaces: s.interfaces, Routers: s.routers(), Held: s.holdings.held, Routed: s.routing.served,
-		Down: s.checks.checker.Down(), Previous: s.drains.planned, DrainProgress: s.drains.progress,
+		Down: s.checks.down, Excused: s.checks.excused, Previous: s.drains.planned, DrainProgress: s.drains.progress,
 		DrainRound: s.drains.nextRound(), Bypass: s.info.Bypass, NoRelay: s.relay.lack,
 		Resting: s.standing.resting, Reports: s.standing.first,
 		Isolated: s.config.Isolated, SkipsNetfilter: s.skipsNetfilter.Load(),

@@ -13,6 +13,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/reason"
+	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // conditionAllocated is the condition by which the controller reports on the addresses of a Service.
