@@ -43,6 +43,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		Kernel:          b.layers.Kernel(announcer),
 		ProxyRelay:      relays,
 		WatchInterfaces: b.layers.Host.Watch,
+		WatchFilters:    b.layers.Host.WatchFilters,
 		InputDroppers:   b.layers.InputDroppers(),
 		BGP: &speaker.BGP{
 			Peers: &b.peers, Router: bgp.New(logger, func() { b.speaker.Notify() }),

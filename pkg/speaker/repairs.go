@@ -124,19 +124,32 @@ func (s *Speaker) watchKernel(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
+		case <-s.repairNow:
+			s.repairSysctls(ctx)
 		case <-ticker.C:
-		}
-		s.doubtLayer(s.datapath.Check())
-		if n%checksPerSysctls != 0 {
-			continue
-		}
-		repairs, err := s.datapath.RepairSysctls()
-		s.repairs.report(ctx, repairs)
-		if err != nil { // the next Apply fails in the same way and logs the error
-			s.datapath.Doubt(datapath.Layers...)
-			s.Notify()
+			s.doubtLayer(s.datapath.Check())
+			if n%checksPerSysctls == 0 {
+				s.repairSysctls(ctx)
+			}
 		}
 	}
+}
+
+func (s *Speaker) repairSysctls(ctx context.Context) {
+	repairs, err := s.datapath.RepairSysctls()
+	s.repairs.report(ctx, repairs)
+	if err != nil { // the next Apply fails in the same way and logs the error
+		s.datapath.Doubt(datapath.Layers...)
+		s.Notify()
+	}
+}
+
+// filterUpdated restores the reverse path filters at once, because a strict one drops packets of clients. Those of
+// tunnel devices are set together with the devices.
+func (s *Speaker) filterUpdated() {
+	wake(s.repairNow)
+	s.datapath.Doubt(datapath.LayerAddresses)
+	s.Notify()
 }
 
 // resync compares the whole kernel state with the plan. The slow reads happen outside the main
