@@ -24,6 +24,10 @@ var (
 	oldPlaceholder = netip.AddrFrom4([4]byte{192, 0, 0, 8})
 )
 
+// aliasRaised is the second record that Fairlead brought a tunnel device up. Calico without IPIP removes all
+// addresses of tunl0 at each start. Released speakers know only the address.
+const aliasRaised = "brought up by Fairlead"
+
 var tunnelNames = []string{"tunl0", "ip6tnl0", "sit0"}
 
 // tunnelFor returns the device that unwraps a VIP's packets at an outer address: the fallback
@@ -76,7 +80,26 @@ func (k *Kernel) tunnel(name string) (changed int, err error) {
 		changed++
 	}
 	numbered, err := k.ensureIPv4(link)
-	return changed + numbered, err
+	if err != nil {
+		return changed + numbered, err
+	}
+	recorded, err := k.recordRaised(link)
+	return changed + numbered + recorded, err
+}
+
+// recordRaised sets the alias of a device that Fairlead brought up, unless the device has an alias.
+func (k *Kernel) recordRaised(link netlink.Link) (changed int, err error) {
+	if link.Attrs().Alias != "" {
+		return 0, nil
+	}
+	have, err := k.sortAddresses(link)
+	if err != nil || !have.raised {
+		return 0, err
+	}
+	if err := k.handle.LinkSetAlias(link, aliasRaised); err != nil {
+		return 0, fmt.Errorf("set the alias of device %s: %w", link.Attrs().Name, err)
+	}
+	return 1, nil
 }
 
 // ensureIPv4 adds a placeholder to a device without an IPv4 address. From a device that Fairlead brought
@@ -89,6 +112,9 @@ func (k *Kernel) ensureIPv4(link netlink.Link) (changed int, err error) {
 	case have.raised && len(have.misleading) > 0:
 		return 1, errors.Join(k.addPlaceholder(link, placeholderRaised), k.removeAll(link, have.misleading))
 	case len(have.placeholders) == 0 && !slices.ContainsFunc(have.foreign, netip.Addr.Is4):
+		if have.raised {
+			return 1, k.addPlaceholder(link, placeholderRaised)
+		}
 		return 1, k.addPlaceholder(link, placeholder)
 	}
 	return 0, nil
@@ -113,6 +139,9 @@ func (k *Kernel) ReleaseTunnels() (changed int, err error) {
 				have.placeholders = append(have.placeholders, have.misleading...)
 			}
 			failure = errors.Join(failure, k.removeAll(link, have.placeholders))
+			if failure == nil && link.Attrs().Alias == aliasRaised {
+				failure = k.handle.LinkSetAlias(link, "")
+			}
 		}
 		if failure != nil {
 			err = errors.Join(err, fmt.Errorf("release device %s: %w", name, failure))
@@ -155,6 +184,7 @@ var compatible = netip.MustParsePrefix("::/96")
 
 func (k *Kernel) sortAddresses(link netlink.Link) (have deviceAddresses, err error) {
 	all, err := dump(func() ([]netlink.Addr, error) { return k.handle.AddrList(link, netlink.FAMILY_ALL) })
+	have.raised = link.Attrs().Alias == aliasRaised
 	for _, a := range all {
 		p, _ := prefixOf(a.IPNet)
 		switch addr := p.Addr(); {

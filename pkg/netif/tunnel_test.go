@@ -60,6 +60,37 @@ func TestKernelTunnelDevicesAreLeftAsTheyWere(t *testing.T) {
 	}
 }
 
+func TestKernelTunnelDeviceStaysOursWithoutItsAddresses(t *testing.T) {
+	for name, before := range map[string][]string{
+		"this speaker raised it":       nil,
+		"a released speaker raised it": {"link set tunl0 up", "address add 169.254.74.81/32 dev tunl0 scope host"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			k := real(t)
+			for _, command := range before {
+				ip(t, command)
+			}
+			_, err := k.Receive(allTunnels)
+			check(t, err)
+			ip(t, "-4 address flush dev tunl0")
+			if !slices.Contains(k.OwnTunnels(), "tunl0") {
+				t.Error("tunl0 counts as another program's")
+			}
+			_, err = k.Receive(allTunnels)
+			check(t, err)
+			if now := ip(t, "address show tunl0"); !strings.Contains(now, placeholderRaised.String()) {
+				t.Errorf("a released speaker would lack its record:\n%s", now)
+			}
+			ip(t, "-4 address flush dev tunl0")
+			_, err = k.ReleaseTunnels()
+			check(t, err)
+			if now := ip(t, "link show tunl0"); strings.Contains(now, "UP") || strings.Contains(now, "alias") {
+				t.Errorf("tunl0 is not as it was:\n%s", now)
+			}
+		})
+	}
+}
+
 func TestKernelDevicesOfEarlierReleasesAreReplaced(t *testing.T) {
 	k := real(t)
 	for _, command := range []string{
