@@ -132,7 +132,12 @@ var (
 		Remedy: "check the power and the network of %[1]s; if it runs, let its firewall admit ICMP echo from the nodes"}
 	Firewall = &Reason{Sentence: "its firewall (%s) drops packets that no rule accepts",
 		Remedy: "a rule must accept packets to the VIPs, which kubectl fairlead test finds out"}
-	Bypassed = &Reason{Sentence: "the network plugin may enforce no NetworkPolicy for its pods: %s"}
-	OffLink  = &Reason{Sentence: "the address is in no network of %s, so only clients with a route to this link reach it",
+	Bypassed      = &Reason{Sentence: "the network plugin may enforce no NetworkPolicy for its pods: %s"}
+	CalicoMayTake = &Reason{Sentence: "node %s has this VIP on a dummy device, and Calico takes it for the node's address " +
+		"at its next start if IP_AUTODETECTION_METHOD is cidr=…",
+		Remedy: "with that method, change to kubernetes-internal-ip, or leave the VIPs out of the cidr"}
+	CalicoTook = &Reason{Sentence: "Calico has taken VIP %s for the node's address, so pods of other nodes may not reach its pods",
+		Remedy: "set Calico's IP_AUTODETECTION_METHOD=kubernetes-internal-ip, and restart calico-node"}
+	OffLink = &Reason{Sentence: "the address is in no network of %s, so only clients with a route to this link reach it",
 		Remedy: "give the router such a route, or take addresses of the nodes' network"}
 )

@@ -11,7 +11,9 @@ import (
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/reason"
 	"github.com/fairlead/fairlead/pkg/source"
 )
 
@@ -39,12 +41,49 @@ func (s *Speaker) warnOfKubelet(bound []model.Binding) {
 	}
 }
 
+// warnOfCalico makes one event if Calico may take a VIP on a dummy device for the node's address. Its method cidr
+// skips no device, and begins with the newest.
+func (s *Speaker) warnOfCalico(outcome datapath.Outcome) {
+	if s.warnedOfCalico || !slices.ContainsFunc(s.interfaces, isOfCalico) {
+		return
+	}
+	addresses := slices.Clone(outcome.Routed)
+	for _, receiver := range outcome.Table.VIPs.Receivers() {
+		addresses = append(addresses, receiver.Addr)
+	}
+	addr := firstInNetworkOf(s.interfaces, addresses)
+	if !addr.IsValid() {
+		return
+	}
+	if vip := s.cluster.VIP(source.VIPName(addr)); vip != nil {
+		s.warnedOfCalico = true
+		s.config.Recorder.Event(vip, corev1.EventTypeWarning, v1alpha1.VIPReasonMistaken,
+			reason.CalicoMayTake.For(s.config.Node).String())
+	}
+}
+
+func isOfCalico(item model.Interface) bool { return strings.HasPrefix(item.Name, "cali") }
+
+// firstInNetworkOf returns the first address in a network of some interfaces, or an invalid one.
+func firstInNetworkOf(interfaces []model.Interface, addresses []netip.Addr) netip.Addr {
+	var networks []netip.Prefix
+	for _, item := range interfaces {
+		networks = append(networks, item.Prefixes...)
+	}
+	for _, addr := range addresses {
+		if slices.ContainsFunc(networks, func(network netip.Prefix) bool { return network.Contains(addr) }) {
+			return addr
+		}
+	}
+	return netip.Addr{}
+}
+
 // aloneBesideCalico returns an IPv4 VIP on an interface without an IPv4 network, if the node has pods of
 // Calico. Calico takes the first address of the newest interface that has one.
 func aloneBesideCalico(bound []model.Binding, interfaces []model.Interface) model.Binding {
 	calico, bare := false, map[string]bool{}
 	for _, item := range interfaces {
-		calico = calico || strings.HasPrefix(item.Name, "cali")
+		calico = calico || isOfCalico(item)
 		bare[item.Name] = !slices.ContainsFunc(item.Prefixes, func(p netip.Prefix) bool { return p.Addr().Is4() })
 	}
 	for _, binding := range bound {

@@ -143,6 +143,7 @@ func (s *Speaker) tell(ctx context.Context, outcome datapath.Outcome, status ele
 	}
 	s.repairs.report(ctx, outcome.Repairs)
 	s.warnOfHostPorts(outcome)
+	s.warnOfCalico(outcome)
 	s.routing.tell()
 	known := &others{s.config.Node, s.elector, s.cluster, &s.table, s.nodes.machines, status.Speakers}
 	s.shareOutcome(outcome, known, status.Settled)

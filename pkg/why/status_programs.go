@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/reason"
+	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // labelComponent tells the pods of controllers from those of speakers.
@@ -123,6 +125,7 @@ func (c *Cluster) speakers(p *Part, in *Installation) {
 	wanted, working, daemons := 0, 0, slices.DeleteFunc(slices.Clone(in.DaemonSets), isRelay)
 	dead := c.deadNodes()
 	for _, node := range c.facts.Nodes {
+		p.Problems.add(node.Name, c.takenByCalico(node))
 		if dead[node.Name] {
 			p.Problems.add("", reason.DeadNode.For(node.Name).String())
 		}
@@ -160,6 +163,18 @@ func (c *Cluster) speakers(p *Part, in *Installation) {
 	case wanted == 0 || wanted < desired:
 		p.Problems.add("", "pods of speakers are missing: see kubectl -n "+in.Namespace+" describe daemonset fairlead-speaker")
 	}
+}
+
+// takenByCalico says that Calico has recorded a VIP as the address of a node, or returns "".
+func (c *Cluster) takenByCalico(node *corev1.Node) string {
+	for _, key := range []string{"projectcalico.org/IPv4Address", "projectcalico.org/IPv6Address"} {
+		own, err := netip.ParsePrefix(node.Annotations[key])
+		// A pool may cover the real address of a node by mistake, which is another problem.
+		if err == nil && own.IsSingleIP() && c.VIP(source.VIPName(own.Addr())) != nil {
+			return reason.CalicoTook.For(own.Addr()).String()
+		}
+	}
+	return ""
 }
 
 // surelyRunsOn reports whether a DaemonSet wants a pod on a node. With an affinity or with a taint that it

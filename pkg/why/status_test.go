@@ -141,6 +141,10 @@ var statusCases = map[string]struct {
 	"a node lacks a module": {func(_ *Facts, in *Installation) {
 		in.Pods = speakerPod("n1", corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 1, Message: "no\nIPVS"}})
 	}, "Speakers", "has failed: no IPVS\n"},
+	"Calico has taken a VIP": {func(f *Facts, _ *Installation) {
+		f.Nodes[0].Annotations = map[string]string{"projectcalico.org/IPv4Address": "192.0.2.1/24"}
+		f.Nodes[1].Annotations = map[string]string{"projectcalico.org/IPv4Address": "192.0.2.10/32"}
+	}, "Speakers", "work\n  ! n2: Calico has taken VIP 192.0.2.10"},
 	"a firewall may be right": {func(f *Facts, _ *Installation) {
 		f.tell(func(i *election.Info) { i.Firewalls = []string{"ufw"} }, "n1", "n2")
 	}, "", "note: n1, n2: its firewall (ufw)"},
