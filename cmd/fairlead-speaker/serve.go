@@ -86,6 +86,7 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		Isolated:        config.Host.Isolated(),
 		SkipsNetfilter:  skipsNetfilter(clients),
 		WatchInterfaces: layers.Host.Watch,
+		SourceIP:        layers.Host.SourceTo,
 		WatchFilters:    layers.Host.WatchFilters,
 		InputDroppers:   layers.InputDroppers(),
 		BGP:             newBGP(config, clients, layers, logger, notify),

@@ -47,6 +47,8 @@ type Info struct {
 	Unreached []string `json:"-"`
 	// PodChecks is nil if the node checks no pod for other nodes.
 	PodChecks *model.PodChecks `json:"podChecks,omitempty"`
+	// SourceIPs are the addresses that pods see if the node masquerades.
+	SourceIPs []netip.Addr `json:"sourceIPs,omitempty"`
 	// Sessions are the node's BGP sessions.
 	Sessions []model.Session `json:"bgp,omitempty"`
 	// Withheld are the routes that the node does not announce in its sessions.

@@ -25,6 +25,12 @@ func (k *Kernel) Way(to netip.Addr) (mtu int, source netip.Addr) {
 	return min(cmp.Or(route.MTU, link.Attrs().MTU), link.Attrs().MTU), source.Unmap()
 }
 
+// SourceTo returns the source address of Way.
+func (k *Kernel) SourceTo(to netip.Addr) netip.Addr {
+	_, source := k.Way(to)
+	return source
+}
+
 // LinkTo returns the interface of the route to another host. It is empty without such a route, and for an
 // address of this node.
 func (k *Kernel) LinkTo(to netip.Addr) string {

@@ -86,10 +86,10 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	s.elector.SetInfo(info)
 }
 
-// describePods fills in the verdicts on the node's own pods.
+// describePods fills in the verdicts on the node's own pods, and the addresses that pods see.
 func (s *Speaker) describePods(info *election.Info) {
 	checks, again := s.checks.pods.describe(s.checks.checker.Down(), s.config.Clock())
-	info.PodChecks = checks
+	info.PodChecks, info.SourceIPs = checks, s.sourceIPs.published(s.own)
 	s.replanIn(again)
 }
 

@@ -140,6 +140,7 @@ func (s *Speaker) tell(ctx context.Context, outcome datapath.Outcome, status ele
 	s.deadNodes.report(changed, s.table.published(), status.Speakers)
 	if changed.touch(func(was, now *row) bool { return was.part != now.part }) {
 		s.ports.update(s.table.published())
+		wake(s.sourceIPs.wakeUp)
 	}
 	s.repairs.report(ctx, outcome.Repairs)
 	s.warnOfHostPorts(outcome)

@@ -162,6 +162,7 @@ func (s *Speaker) resync(ctx context.Context) {
 	s.interfacesChanged.Store(true)
 	s.readPlugin(ctx)
 	s.readLack()
+	wake(s.sourceIPs.wakeUp)
 	s.Notify()
 	s.doubtLayer(s.datapath.Compare(ctx))
 	if s.firewalls.report(ctx, s.repairs.node(), s.config.Recorder) {

@@ -33,6 +33,8 @@ type Answer struct {
 	// Problems are the conditions that report a problem.
 	Problems []Problem `json:"problems,omitempty"`
 	Ports    []Port    `json:"ports,omitempty"`
+	// SourceIPs is set if pods see nodes in the place of their clients.
+	SourceIPs *SourceIPs `json:"sourceIPs,omitempty"`
 	// PoolConditions are the conditions of the pool that report a problem or have a remark.
 	PoolConditions []Problem `json:"poolConditions,omitempty"`
 	// NodeNotes say what may harm the VIP on the nodes that announce it.
@@ -155,6 +157,7 @@ func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer 
 		a.subject = a.Services[0]
 	}
 	a.Ports, a.NodeNotes = c.ports(vip, service), c.nodeNotes(&a)
+	a.SourceIPs = c.sourceIPs(&a, vip)
 	a.PoolConditions = poolConditions(c.facts.Pools[vip.Spec.Pool])
 	found := c.judge(&a, vip, service)
 	a.Verdict = found

@@ -89,6 +89,15 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 		}, want: "1002/TCP and 95 more to shop/web, targetPort 8080, by Masquerade\nPool:"},
 		"nodes with one reason share a line": {change: func(f *Facts) { f.Nodes = append(f.Nodes, node("n6")) },
 			want: " n5, n6: no speaker runs there\n"},
+		"pods see the addresses of an overlay": {change: func(f *Facts) {
+			for node, addr := range map[string]string{"n2": "10.244.2.0", "n3": "fd00:244:3::", "n4": "10.244.4.0"} {
+				f.tell(func(i *election.Info) { i.SourceIPs = []netip.Addr{netip.MustParseAddr(addr)} }, node)
+			}
+		}, want: "Source IPs: the pods see, and must admit: 10.244.2.0\n            not known for n3\n"},
+		"pods see their clients": {change: func(f *Facts) {
+			f.forward(v1alpha1.ForwardTransparent, "")
+			f.tell(func(i *election.Info) { i.SourceIPs = []netip.Addr{netip.MustParseAddr("10.244.2.0")} }, "n2")
+		}, want: "each port)\nHeld by:"},
 		"a repair":      {change: repaired(time.Minute), want: "Node:       n2: within the last hour, damage\n"},
 		"an old repair": {change: repaired(2 * time.Hour), want: "for 8m\nMoved:"},
 		"the address is of another network": {change: func(f *Facts) {

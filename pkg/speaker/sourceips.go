@@ -1,0 +1,94 @@
+package speaker
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+const (
+	// publishedSourceIPs is enough for the node's own pods and those of other nodes, in both families.
+	publishedSourceIPs = 8
+	// sourceIPsPause is the shortest time between two looks at all backends.
+	sourceIPsPause = 2 * time.Second
+	// blockBits is the size of the smallest usual network of a node's pods, Calico's: 64 addresses share a route.
+	blockBits = 6
+)
+
+// sourceIPs finds the addresses that pods see if this node masquerades. On an overlay they are those of the
+// plugin's devices, which no Node object lists. An address stays for as long as the node has it, so that pods
+// which come and go cause no heartbeat.
+type sourceIPs struct {
+	wakeUp chan struct{}
+	found  atomic.Pointer[[]netip.Addr] // sorted
+}
+
+// published returns the addresses for the heartbeat.
+func (f *sourceIPs) published(own []netip.Addr) (addresses []netip.Addr) {
+	if found := f.found.Load(); found != nil {
+		addresses = slices.DeleteFunc(slices.Clone(*found), func(addr netip.Addr) bool { return !slices.Contains(own, addr) })
+	}
+	return addresses[:min(len(addresses), publishedSourceIPs)]
+}
+
+// findSourceIPs asks the kernel for the routes to pods after each change, until the context ends. No takeover waits for that.
+func (s *Speaker) findSourceIPs(ctx context.Context) {
+	var found []netip.Addr
+	var asked map[netip.Prefix]bool
+	var forgetAt time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.sourceIPs.wakeUp:
+		}
+		if time.Now().After(forgetAt) {
+			asked, forgetAt = map[netip.Prefix]bool{}, time.Now().Add(resyncEvery)
+		}
+		before := len(found)
+		for _, r := range s.table.published() {
+			found = append(found, sourceIPsOf(r, asked, s.config.SourceIP)...)
+		}
+		slices.SortFunc(found, netip.Addr.Compare)
+		found = slices.Compact(found)
+		if len(found) > before {
+			s.sourceIPs.found.Store(new(slices.Clone(found)))
+			s.Notify()
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(sourceIPsPause):
+		}
+	}
+}
+
+// sourceIPsOf returns the source addresses for the pods of a VIP. It skips the networks in asked, and adds to them.
+func sourceIPsOf(r *row, asked map[netip.Prefix]bool, sourceIP func(netip.Addr) netip.Addr) (found []netip.Addr) {
+	state := r.planned().State
+	if state == nil {
+		return nil
+	}
+	for _, f := range r.vip.Spec.Frontends {
+		if f.Backends != nil && f.Backends.Kind != "" && f.Backends.Kind != v1alpha1.BackendPods {
+			continue
+		}
+		server, _ := state.Server(model.Frontend{Addr: r.addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)})
+		for _, backend := range server.Backends {
+			pod := backend.Addr.Addr()
+			block := netip.PrefixFrom(pod, pod.BitLen()-blockBits).Masked()
+			if asked[block] {
+				continue
+			}
+			asked[block] = true
+			if addr := sourceIP(pod); addr.IsValid() {
+				found = append(found, addr)
+			}
+		}
+	}
+	return found
+}
