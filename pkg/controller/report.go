@@ -14,6 +14,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/kube"
 	nodeplan "github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/printable"
+	"github.com/fairlead/fairlead/pkg/reason"
 	"github.com/fairlead/fairlead/pkg/source"
 )
 
@@ -63,9 +64,9 @@ func clip(text string) string {
 }
 
 func (c *Controller) serviceCondition(
-	status metav1.ConditionStatus, reason, message string,
+	status metav1.ConditionStatus, code, message string,
 ) *metav1.Condition {
-	return &metav1.Condition{Type: ServiceAllocated, Status: status, Reason: reason,
+	return &metav1.Condition{Type: ServiceAllocated, Status: status, Reason: code,
 		Message: clip(message), LastTransitionTime: metav1.NewTime(c.config.Now())}
 }
 
@@ -100,6 +101,16 @@ func (c *Controller) conditionFor(
 		return c.serviceCondition(metav1.ConditionTrue, ReasonAllocated, has+"; "+text)
 	default:
 		return c.serviceCondition(metav1.ConditionTrue, ReasonAllocated, has)
+	}
+}
+
+// noteOpenRelay adds to the condition of a sound Service that the relay passes by NetworkPolicies.
+func noteOpenRelay(condition *metav1.Condition, service types.NamespacedName, vips []*v1alpha1.VIP) {
+	for _, vip := range vips {
+		if found := reason.OpenRelay(vip, service.String()); found.Found() && condition.Reason == ReasonAllocated {
+			condition.Message = clip(condition.Message + "; " + found.String())
+			return
+		}
 	}
 }
 

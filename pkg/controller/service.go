@@ -160,6 +160,7 @@ func (c *Controller) settle(
 	problems = append(problems, remarksOn(keyOf(svc), vips...)...)
 	request.Notices = slices.Concat(request.Notices, c.externalNotices(svc, vips))
 	condition := c.conditionFor(request, vips, failures, problems)
+	noteOpenRelay(condition, keyOf(svc), vips)
 	condition.Message += c.internalTrafficNote(t, vips)
 	if err := c.publish(ctx, svc, entries, condition, p.surplus); err != nil {
 		return err

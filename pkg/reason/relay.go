@@ -40,6 +40,23 @@ var (
 		Remedy: "for backends of the kinds Nodes and Static set spec.proxyProtocol of the VIPPool; otherwise apply manifests/crds"}
 )
 
+// PastPolicies is no fault, but an owner who relies on a default deny must hear of it. Kubernetes always admits a node
+// to its own pods.
+var PastPolicies = &Reason{Sentence: "no NetworkPolicy keeps clients from ports with the PROXY protocol, not even a default " +
+	"deny, because the relay connects from the node", Remedy: "limit them by spec.loadBalancerSourceRanges"}
+
+// OpenRelay finds a port of a VIP at which the relay takes all clients to pods. service is "namespace/name", or "" for any.
+func OpenRelay(vip *v1alpha1.VIP, service string) Finding {
+	for i := range vip.Spec.Frontends {
+		f := &vip.Spec.Frontends[i]
+		if f.ProxyProtocol != "" && len(f.ClientRanges()) == 0 && backendKind(vip.Spec.Frontends[i:i+1]) == "" &&
+			(service == "" || service == f.Service.Namespace+"/"+f.Service.Name) {
+			return PastPolicies.For()
+		}
+	}
+	return Finding{}
+}
+
 // Headerless is the effect of these reasons in the remarks of speakers, with %s for the port.
 const Headerless = "%s takes no connections"
 

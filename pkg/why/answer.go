@@ -33,6 +33,8 @@ type Answer struct {
 	// Problems are the conditions that report a problem.
 	Problems []Problem `json:"problems,omitempty"`
 	Ports    []Port    `json:"ports,omitempty"`
+	// Policies says where NetworkPolicies do not apply.
+	Policies string `json:"policies,omitempty"`
 	// SourceIPs is set if pods see nodes in the place of their clients.
 	SourceIPs *SourceIPs `json:"sourceIPs,omitempty"`
 	// PoolConditions are the conditions of the pool that report a problem or have a remark.
@@ -153,7 +155,9 @@ func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer 
 	a.Speakers = append(c.FailingSpeakers(), c.untunnelled(vip)...)
 	if service != nil {
 		a.subject = service.Namespace + "/" + service.Name
-	} else if len(a.Services) > 0 {
+	}
+	a.Policies = reason.OpenRelay(vip, a.subject).String()
+	if service == nil && len(a.Services) > 0 {
 		a.subject = a.Services[0]
 	}
 	a.Ports, a.NodeNotes = c.ports(vip, service), c.nodeNotes(&a)

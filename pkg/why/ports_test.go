@@ -98,6 +98,12 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 			f.forward(v1alpha1.ForwardTransparent, "")
 			f.tell(func(i *election.Info) { i.SourceIPs = []netip.Addr{netip.MustParseAddr("10.244.2.0")} }, "n2")
 		}, want: "each port)\nHeld by:"},
+		"the relay passes by policies": {change: func(f *Facts) { f.VIPs[0].Spec.Frontends[0].ProxyProtocol = v1alpha1.ProxyV2 },
+			want: "Policies:   no NetworkPolicy keeps clients from ports with the PROXY protocol"},
+		"source ranges guard the relay": {change: func(f *Facts) {
+			f.VIPs[0].Spec.Frontends[0].ProxyProtocol = v1alpha1.ProxyV2
+			f.VIPs[0].Spec.Frontends[0].SourceRanges = []string{"10.78.0.0/16"}
+		}, want: "each port)\nHeld by:"},
 		"a repair":      {change: repaired(time.Minute), want: "Node:       n2: within the last hour, damage\n"},
 		"an old repair": {change: repaired(2 * time.Hour), want: "for 8m\nMoved:"},
 		"the address is of another network": {change: func(f *Facts) {

@@ -77,6 +77,9 @@ func (c *Cluster) services(p *Part, in *Installation) {
 		for _, problem := range problems {
 			p.Problems.add(name, problem)
 		}
+		for _, vip := range vips[name] {
+			p.Notes.add(name, reason.OpenRelay(vip, name).String())
+		}
 		if isDelegated(service, vips[name]) {
 			p.Notes.add(name, "the service proxy balances it, which kubectl fairlead test tries")
 		}

@@ -121,6 +121,8 @@ var statusCases = map[string]struct {
 		in.IgnoreServices = true
 		delete(f.Heartbeats, "n1")
 	}, "Speakers", "! n1: no speaker runs there"},
+	"the relay passes by policies": {func(f *Facts, _ *Installation) { f.VIPs[0].Spec.Frontends[0].ProxyProtocol = v1alpha1.ProxyV2 },
+		"", "note: shop/web: no NetworkPolicy keeps clients"},
 	"a CRD is missing": {func(_ *Facts, in *Installation) { in.Undefined = []string{"vippools"} },
 		"Controllers", "vippools.fairlead.dev: the cluster lacks"},
 	"no controller leads": {func(_ *Facts, in *Installation) { in.Leader.Spec.RenewTime.Time = before(time.Minute) },

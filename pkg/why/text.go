@@ -32,6 +32,7 @@ func (a Answer) Write(w io.Writer) error {
 		{"Pool", append(singleLine(a.Pool), mapLines(a.PoolConditions, func(p Problem) string { return p.Message })...)},
 		{"Backends", singleLine(a.backends())},
 		{"Source IPs", a.sourceIPLines()},
+		{"Policies", singleLine(a.Policies)},
 		{"Dead", mapLines(a.DeadNodes, func(node string) string { return reason.DeadNode.For(node).String() })},
 		{"Held by", singleLine(a.heldBy())},
 		{"Announced", announcerLines(a.Announced)},
