@@ -80,6 +80,14 @@ func (n *node) link() netif.Interface {
 	}
 }
 
+// sourceIP is the node's own address in the family of a pod.
+func (n *node) sourceIP(pod netip.Addr) netip.Addr {
+	if pod.Is4() {
+		return n.own[0]
+	}
+	return n.own[1]
+}
+
 // lack tells what the kernel lacks, as a speaker finds it out at its start and at each resync.
 func (n *node) lack() (lack model.Lack) {
 	n.locked(func() {

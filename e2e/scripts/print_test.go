@@ -27,6 +27,7 @@ func (p *play) print(args []string) (string, error) {
 	ofCluster := map[string]func(*strings.Builder){
 		"conditions": p.printConditions, "events": p.printEvents, "routes": p.printRoutes, "writes": p.printWrites,
 		"speakers": p.printSpeakers,
+		"sources":  p.printSources,
 		"why":      func(out *strings.Builder) { p.printWhy(out, args[len(args)-1]) },
 	}
 	if write := ofCluster[args[0]]; write != nil {
@@ -198,6 +199,15 @@ func (w *world) printRoutes(out *strings.Builder) {
 			}
 		}
 	})
+}
+
+// printSources prints the addresses that each speaker tells to be what pods see.
+func (w *world) printSources(out *strings.Builder) {
+	for _, lease := range all[coordinationv1.Lease](w, "leases") {
+		if node, is := strings.CutPrefix(lease.Name, election.HeartbeatName("")); is {
+			fmt.Fprintln(out, node, must(election.ReadHeartbeat(node, lease)).Info.SourceIPs)
+		}
+	}
 }
 
 // printWhy prints the verdict of kubectl fairlead why for each VIP of a Service.

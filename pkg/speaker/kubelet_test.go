@@ -6,6 +6,10 @@ import (
 	"net/netip"
 	"testing"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -37,6 +41,36 @@ func TestCalicoWouldTakeAVIPOnAnInterfaceWithoutANetwork(t *testing.T) {
 	for pod, want := range map[string]model.Binding{"cali1234": alone, "veth1234": {}} {
 		if got := aloneBesideCalico(bound, []model.Interface{lan, {Name: pod}, {Name: "vlan7"}}); got != want {
 			t.Errorf("beside %s: %v, want %v", pod, got, want)
+		}
+	}
+}
+
+// anyVIP is a cluster that has every VIP.
+type anyVIP struct{ Cluster }
+
+func (anyVIP) VIP(name string) *v1alpha1.VIP {
+	return &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: name}}
+}
+
+func TestAVIPOnADummyDeviceInTheNodesNetworkWarnsOfCalicoOnce(t *testing.T) {
+	lan := model.Interface{Name: "eth0", Prefixes: []netip.Prefix{netip.MustParsePrefix("10.87.0.0/16")}}
+	backend := model.NodeState{VIPs: model.VIPs{{Addr: vip4, Receivers: []model.Receiver{{Frontend: model.Frontend{Addr: vip4}}}}}}
+	for name, test := range map[string]struct {
+		pod     string
+		outcome datapath.Outcome
+		events  int
+	}{
+		"a backend":       {"cali1", datapath.Outcome{Table: backend}, 1},
+		"by BGP":          {"cali1", datapath.Outcome{Routed: []netip.Addr{vip4}}, 1},
+		"another network": {"cali1", datapath.Outcome{Routed: []netip.Addr{vip6}}, 0},
+		"another plugin":  {"veth1", datapath.Outcome{Table: backend}, 0},
+	} {
+		recorder := &fakeRecorder{}
+		s := &Speaker{config: Config{Recorder: recorder}, cluster: anyVIP{}, interfaces: []model.Interface{lan, {Name: test.pod}}}
+		s.warnOfCalico(test.outcome)
+		s.warnOfCalico(test.outcome)
+		if len(recorder.events) != test.events {
+			t.Errorf("%s: events %q", name, recorder.events)
 		}
 	}
 }
