@@ -12,6 +12,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/neighbours"
+	"github.com/fairlead/fairlead/pkg/nft"
 	"github.com/fairlead/fairlead/pkg/speaker"
 	"github.com/fairlead/fairlead/pkg/toobig"
 	"github.com/fairlead/fairlead/pkg/tunnel"
@@ -86,6 +87,7 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		Isolated:        config.Host.Isolated(),
 		SkipsNetfilter:  skipsNetfilter(clients),
 		WatchInterfaces: layers.Host.Watch,
+		Blockers:        nft.Blockers,
 		SourceIP:        layers.Host.SourceTo,
 		WatchFilters:    layers.Host.WatchFilters,
 		InputDroppers:   layers.InputDroppers(),

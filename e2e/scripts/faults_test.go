@@ -138,6 +138,10 @@ func (p *play) outsideCommands() map[string]command {
 			p.guarded = addressSet(args)
 			return nil
 		}),
+		"rule": altering("[ADDRESS...]", func(args []string) error {
+			p.rejected = addressSet(args)
+			return nil
+		}),
 		"kill-controller": silently("", func([]string) error {
 			p.startController()
 			p.pass(time.Second)

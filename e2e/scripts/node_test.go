@@ -88,6 +88,16 @@ func (n *node) sourceIP(pod netip.Addr) netip.Addr {
 	return n.own[1]
 }
 
+func (n *node) blockers(context.Context) (map[netip.Addr]string, error) {
+	chains := map[netip.Addr]string{}
+	n.locked(func() {
+		for addr := range n.rejected {
+			chains[addr] = "chain input"
+		}
+	})
+	return chains, nil
+}
+
 // lack tells what the kernel lacks, as a speaker finds it out at its start and at each resync.
 func (n *node) lack() (lack model.Lack) {
 	n.locked(func() {

@@ -26,9 +26,9 @@ func (p *play) print(args []string) (string, error) {
 	var out strings.Builder
 	ofCluster := map[string]func(*strings.Builder){
 		"conditions": p.printConditions, "events": p.printEvents, "routes": p.printRoutes, "writes": p.printWrites,
-		"speakers": p.printSpeakers,
-		"sources":  p.printSources,
-		"why":      func(out *strings.Builder) { p.printWhy(out, args[len(args)-1]) },
+		"speakers":   p.printSpeakers,
+		"heartbeats": p.printHeartbeats,
+		"why":        func(out *strings.Builder) { p.printWhy(out, args[len(args)-1]) },
 	}
 	if write := ofCluster[args[0]]; write != nil {
 		write(&out)
@@ -201,11 +201,16 @@ func (w *world) printRoutes(out *strings.Builder) {
 	})
 }
 
-// printSources prints the addresses that each speaker tells to be what pods see.
-func (w *world) printSources(out *strings.Builder) {
+// printHeartbeats prints what each speaker tells about the way of packets: its source IPs, and rules against VIPs.
+func (w *world) printHeartbeats(out *strings.Builder) {
 	for _, lease := range all[coordinationv1.Lease](w, "leases") {
 		if node, is := strings.CutPrefix(lease.Name, election.HeartbeatName("")); is {
-			fmt.Fprintln(out, node, must(election.ReadHeartbeat(node, lease)).Info.SourceIPs)
+			info := must(election.ReadHeartbeat(node, lease)).Info
+			fmt.Fprint(out, node, " ", info.SourceIPs)
+			for _, blocker := range info.Blockers {
+				fmt.Fprint(out, " rule against ", blocker.VIP)
+			}
+			fmt.Fprintln(out)
 		}
 	}
 }

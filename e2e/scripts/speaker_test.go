@@ -67,7 +67,7 @@ func (n *node) start(policy election.Policy) {
 			Announcer: p.announcer,
 		},
 		WatchInterfaces: k.addresses.Watch, Clock: n.clock, Probe: p.probe, Metrics: speaker.NewMetrics(p.registry),
-		Lack: n.lack, SourceIP: n.sourceIP, Pinger: p.newPinger(notify),
+		Lack: n.lack, Blockers: n.blockers, SourceIP: n.sourceIP, Pinger: p.newPinger(notify),
 		BGP: &speaker.BGP{
 			Peers: kube.NewPeers(clients, namespace, notify), Router: &session{process: process, notify: notify}, Network: n,
 			WhyStopped: func(ctx context.Context) model.Stop { return kube.WhyStopped(ctx, clients.Core, namespace, n.name) },

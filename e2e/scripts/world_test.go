@@ -46,6 +46,7 @@ type world struct {
 	random      *rand.Rand
 	strangers   map[netip.Addr]bool // addresses of another host on the LAN
 	silent      map[netip.Addr]bool // backends that do not answer
+	rejected    map[netip.Addr]bool // all firewalls have a rule against them, which stops no packet
 	guarded     map[netip.Addr]bool // pods that answer no checks of other nodes
 	router      router
 	client      client

@@ -61,6 +61,8 @@ type Info struct {
 	Version string `json:"version,omitempty"`
 	// Firewalls names the first chains of the node that drop packets unless a rule accepts them.
 	Firewalls []string `json:"firewalls,omitempty"`
+	// Blockers names the first VIPs against which a firewall of the node has a rule, each with the chain.
+	Blockers []model.Withheld `json:"blockers,omitempty"`
 	// SignsPort is the UDP port of the signs of life; 0: none.
 	SignsPort int `json:"signsPort,omitempty"`
 	// UnheardCount counts the living speakers that send this one no signs of life. Unheard names the first.

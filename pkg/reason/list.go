@@ -132,6 +132,8 @@ var (
 		Remedy: "check the power and the network of %[1]s; if it runs, let its firewall admit ICMP echo from the nodes"}
 	Firewall = &Reason{Sentence: "its firewall (%s) drops packets that no rule accepts",
 		Remedy: "a rule must accept packets to the VIPs, which kubectl fairlead test finds out"}
+	Blocked = &Reason{Sentence: "its firewall has a rule that drops or rejects packets to %[1]s, in %[2]s",
+		Remedy: "kubectl fairlead test %[1]s finds out whether clients meet it"}
 	Bypassed      = &Reason{Sentence: "the network plugin may enforce no NetworkPolicy for its pods: %s"}
 	CalicoMayTake = &Reason{Sentence: "node %s has this VIP on a dummy device, and Calico takes it for the node's address " +
 		"at its next start if IP_AUTODETECTION_METHOD is cidr=…",

@@ -71,6 +71,7 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	}
 	info.Version, info.Firewalls, info.NoRelay = s.config.Version, s.firewalls.published(), s.relay.lack
 	info.Lack, info.ProxyUsesIPVS, info.Isolated = s.lack(), s.proxyUsesIPVS, s.config.Isolated
+	info.Blockers = s.publishedBlockers()
 	info.DeadNodes = s.deadNodes.told[:min(len(s.deadNodes.told), publishedDeadNodes)]
 	if s.config.Signs != nil {
 		s.config.Signs.Describe(&info)

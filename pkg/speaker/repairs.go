@@ -165,6 +165,7 @@ func (s *Speaker) resync(ctx context.Context) {
 	wake(s.sourceIPs.wakeUp)
 	s.Notify()
 	s.doubtLayer(s.datapath.Compare(ctx))
+	s.readBlockers(ctx)
 	if s.firewalls.report(ctx, s.repairs.node(), s.config.Recorder) {
 		s.Notify()
 	}

@@ -3,7 +3,9 @@ package speaker
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -78,4 +80,34 @@ func counted(t *testing.T, registry *prometheus.Registry, layer string) float64 
 	}
 	t.Fatalf("there is no metric for repairs of layer %s", layer)
 	return 0
+}
+
+// countedSysctls counts how often the sysctls are set.
+type countedSysctls struct {
+	datapath.Sysctls
+	applied atomic.Int32
+}
+
+func (c *countedSysctls) Apply() ([]string, error) {
+	c.applied.Add(1)
+	return nil, nil
+}
+
+func TestAStrictFilterIsRepairedBeforeTheNextCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nft.NewFake())
+		sysctls := &countedSysctls{Sysctls: f.sysctls}
+		s := &Speaker{repairNow: make(chan struct{}, 1), repairs: &repairReporter{}}
+		s.datapath = datapath.New(datapath.Kernel{
+			Sysctls: sysctls, Table: f.table, Servers: f.servers, Addresses: f.addresses, Announcer: f.announcer,
+		}, func() time.Duration { return f.right }, func(netip.Addr) []netip.Addr { return nil })
+		apply(t, s.datapath, holder())
+		before := sysctls.applied.Load()
+		go s.watchKernel(t.Context())
+		s.filterUpdated()
+		synctest.Wait()
+		if sysctls.applied.Load() == before {
+			t.Error("the sysctls wait for the next check")
+		}
+	})
 }

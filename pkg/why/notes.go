@@ -72,7 +72,7 @@ func group[T any](all []T, key func(T) string) (groups [][]T) {
 	return groups
 }
 
-// nodeNotes collects what is known against the nodes that announce a VIP.
+// nodeNotes collects what is known against the nodes that announce a VIP, and the rules against it on the next ones.
 func (c *Cluster) nodeNotes(a *Answer) (notes Notes) {
 	nodes := mapLines(a.Announced, func(a Announcer) string { return a.Node })
 	if a.Node != "" && !slices.Contains(nodes, a.Node) {
@@ -80,7 +80,13 @@ func (c *Cluster) nodeNotes(a *Answer) (notes Notes) {
 	}
 	for _, node := range nodes {
 		notes.add(node, c.unheard(node))
+		c.blockers(node, a.Address, &notes)
 		c.hazards(node, &notes)
+	}
+	for _, next := range a.Next {
+		if !slices.Contains(nodes, next.Node) {
+			c.blockers(next.Node, a.Address, &notes)
+		}
 	}
 	addr, _ := netip.ParseAddr(a.Address) // an invalid address has no holder
 	inNetwork := func(p netip.Prefix) bool { return p.Contains(addr) }
@@ -121,6 +127,15 @@ const (
 	eventRepaired = "Repaired"
 	eventFirewall = "InputFirewall"
 )
+
+// blockers notes the rules of a node's firewall against an address, or with "" against any VIP.
+func (c *Cluster) blockers(node, address string, notes *Notes) {
+	for _, blocker := range c.facts.Heartbeats[node].Info.Blockers {
+		if address == "" || address == blocker.VIP.String() {
+			notes.add(node, reason.Blocked.For(blocker.VIP, blocker.Reason).String())
+		}
+	}
+}
 
 // hazards notes what may harm the VIPs of a node: a firewall, the network plugin, and other programs.
 func (c *Cluster) hazards(node string, notes *Notes) {

@@ -104,6 +104,11 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 			f.VIPs[0].Spec.Frontends[0].ProxyProtocol = v1alpha1.ProxyV2
 			f.VIPs[0].Spec.Frontends[0].SourceRanges = []string{"10.78.0.0/16"}
 		}, want: "each port)\nHeld by:"},
+		"a rule against the address": {change: func(f *Facts) {
+			f.tell(func(i *election.Info) {
+				i.Blockers = []model.Withheld{{VIP: netip.MustParseAddr("192.0.2.9")}, {VIP: netip.MustParseAddr("192.0.2.10"), Reason: "chain in"}}
+			}, "n2", "n3")
+		}, want: "Node:       n2, n3: its firewall has a rule that drops or rejects packets to 192.0.2.10, in chain in"},
 		"a repair":      {change: repaired(time.Minute), want: "Node:       n2: within the last hour, damage\n"},
 		"an old repair": {change: repaired(2 * time.Hour), want: "for 8m\nMoved:"},
 		"the address is of another network": {change: func(f *Facts) {

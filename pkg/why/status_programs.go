@@ -146,6 +146,7 @@ func (c *Cluster) speakers(p *Part, in *Installation) {
 			p.Problems.add(node.Name, fmt.Sprintf("its speaker cannot serve %s: see kubectl fairlead why %s",
 				count(len(info.Unfit), "VIP"), info.Unfit[0]))
 		}
+		c.blockers(node.Name, "", &p.Notes)
 		c.hazards(node.Name, &p.Notes)
 		p.Notes.add(node.Name, plan.Lacking(c.facts.Heartbeats[node.Name].Info.Lack).String())
 	}
