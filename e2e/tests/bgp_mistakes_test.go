@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -47,7 +48,7 @@ func TestMistakesBesideBGPCostNoOtherService(t *testing.T) {
 	must(t, router.WaitForHops(withTimeout(ctx, t), 2, good[1]))
 	must(t, scenario.Until(withTimeout(ctx, t), func() error {
 		out, _, _ := runPlugin(ctx, t, "why", good[1].String())
-		if strings.Contains(out, "n2 to ") || !strings.Contains(out, "No route:   n2: ") {
+		if regexp.MustCompile(`n2(, n3)? to `).MatchString(out) || !strings.Contains(out, "No route:   n2: ") {
 			return errors.New("why does not say that n2 has no route:\n" + out)
 		}
 		return nil

@@ -16,6 +16,8 @@ const (
 	publishedFailures = 128
 	// firstChecksBegin is more than package health needs to begin the first checks.
 	firstChecksBegin = 2 * time.Second
+	// excuseOutlasts is how long an excuse lasts without a speaker on the pod's node: see election.Timing.RestartGrace.
+	excuseOutlasts = 30 * time.Second
 )
 
 // podChecks exchanges verdicts on pods that get their clients' packets through a tunnel. A NetworkPolicy that
@@ -38,6 +40,8 @@ type podPlace struct {
 type podFailure struct {
 	since   election.Instant
 	excused bool
+	// untoldSince is when the pod's node stopped telling verdicts, or 0.
+	untoldSince election.Instant
 }
 
 func newPodChecks(self string) *podChecks {
@@ -113,19 +117,10 @@ func (p *podChecks) excuse(
 			continue
 		}
 		failure := cmp.Or(last[target], podFailure{since: now})
-		checks, lasts := podChecksOf(node, status)
-		unconfirmed := failure.since > status.RenewedAt // the API server may have been away since then
-		switch {
-		case checks == nil || dead[node] != "" || checks.Fails(target.Addr) || unconfirmed && status.LacksAPI:
-			failure.excused = false
-		case !checks.Starting:
-			failure.excused = true
-		}
+		lasts := failure.judge(target.Addr, node, status, now)
+		failure.excused = failure.excused && dead[node] == ""
 		p.failures[target] = failure
-		if unconfirmed {
-			lasts = time.Second
-		}
-		if checks != nil && (again == 0 || lasts < again) {
+		if lasts > 0 && (again == 0 || lasts < again) {
 			again = lasts
 		}
 		if failure.excused {
@@ -133,6 +128,29 @@ func (p *podChecks) excuse(
 		}
 	}
 	return excused, again
+}
+
+// judge decides whether a failure is excused. The result says when time alone may change that, or is 0.
+func (f *podFailure) judge(pod netip.AddrPort, node string, status election.Status, now election.Instant) time.Duration {
+	checks, lasts := podChecksOf(node, status)
+	if checks == nil {
+		f.untoldSince = cmp.Or(f.untoldSince, now)
+		lasts = f.untoldSince.Add(excuseOutlasts).Sub(now)
+		f.excused = f.excused && lasts > 0
+		return max(lasts, 0)
+	}
+	f.untoldSince = 0
+	unconfirmed := f.since > status.RenewedAt // the API server may have been away since then
+	switch {
+	case checks.Fails(pod) || unconfirmed && status.LacksAPI:
+		f.excused = false
+	case !checks.Starting:
+		f.excused = true
+	}
+	if unconfirmed {
+		return time.Second
+	}
+	return lasts
 }
 
 // podChecksOf returns the verdicts of a node's speaker, or nil, and for how long they count without news of it.

@@ -43,7 +43,7 @@ func TestOnlyAnnouncedRoutesAreListed(t *testing.T) {
 			"n3 n4", "n2: the node has not sent its routes yet"},
 		"the pool is for another router": {func(vip *v1alpha1.VIP, n2 *election.Info) {
 			vip.Spec.BGPPeers, n2.Sessions[0].Peer = []string{"isp"}, "isp"
-		}, "n2", "n3: no BGPPeer in spec.bgpPeers of the pool (isp) applies to the node"},
+		}, "n2", "n3, n4: no BGPPeer in spec.bgpPeers of the pool (isp) applies to the node"},
 		"BFD is down": {func(_ *v1alpha1.VIP, n2 *election.Info) { n2.Sessions[0].BFDProblem = "no answer" },
 			"n2 n3 n4", "n2 to 192.0.2.1; no BFD with 192.0.2.1: no answer"},
 		"the router does not use the route": {func(_ *v1alpha1.VIP, n2 *election.Info) {
