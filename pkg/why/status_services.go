@@ -67,7 +67,9 @@ func (c *Cluster) services(p *Part, in *Installation) {
 		service := &in.Services[i]
 		name := service.Namespace + "/" + service.Name
 		if len(vips[name]) == 0 && !rules.Ours(service) {
-			in.notePending(p, service)
+			if in.notePending(p, service) {
+				all, troubled = all+1, troubled+1
+			}
 			continue
 		}
 		problems := c.serviceProblems(in, service, vips[name], routes)
@@ -95,16 +97,18 @@ func (c *Cluster) services(p *Part, in *Installation) {
 }
 
 // notePending notes a Service of another class that has no address. Its load balancer may be slow, or missing.
-func (in *Installation) notePending(p *Part, service *corev1.Service) {
+// The result says that the Service is meant for Fairlead, and so has a problem.
+func (in *Installation) notePending(p *Part, service *corev1.Service) bool {
 	if service.Spec.Type != corev1.ServiceTypeLoadBalancer || service.DeletionTimestamp != nil ||
 		len(service.Status.LoadBalancer.Ingress) > 0 {
-		return
+		return false
 	}
-	notes := &p.Notes
-	if meansFairlead(service) && len(in.Deployments) > 0 {
+	notes, ours := &p.Notes, meansFairlead(service) && len(in.Deployments) > 0
+	if ours {
 		notes = &p.Problems
 	}
 	notes.add(service.Namespace+"/"+service.Name, noAddress+in.otherClass(service))
+	return ours
 }
 
 // isDelegated reports whether Fairlead has left an address of a Service to the service proxy.

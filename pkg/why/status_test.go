@@ -219,7 +219,7 @@ var statusCases = map[string]struct {
 	}, "", `note: shop/new: it has no address: its spec.loadBalancerClass is "other"`},
 	"a Service misspells Fairlead's class": {func(_ *Facts, in *Installation) {
 		in.Services = append(in.Services, waitingService(new("fairlead.dev/loadbalancer")))
-	}, "Services", `! shop/new: it has no address: its spec.loadBalancerClass is "fairlead.dev/loadbalancer"`},
+	}, "Services", "problems with 1 of 2\n  ! shop/new: it has no address: its spec.loadBalancerClass is"},
 }
 
 func TestSurveyNamesEachProblem(t *testing.T) {
