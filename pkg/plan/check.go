@@ -17,7 +17,7 @@ import (
 // while they are not Ready, because the word of the kubelet alone is not enough when a node
 // returns. Terminating endpoints are not checked, because they never return.
 func (s *Snapshot) checkedBackends(
-	members []member, check model.Check, port uint16, nodeOf func(member) string,
+	members []member, check model.Check, port uint16, nodeOf func(member) (string, bool),
 ) []CheckedBackend {
 	var out []CheckedBackend
 	for _, m := range members {
@@ -29,27 +29,23 @@ func (s *Snapshot) checkedBackends(
 			check.Header = s.headers[addr]
 		}
 		target := model.Target{Addr: addr, Check: check}
-		node := nodeOf(m)
-		down := s.Down[target] && (node == "" || !s.Excused[target])
+		node, tunnelled := nodeOf(m)
+		down := s.Down[target] && (!tunnelled || !s.Excused[target])
 		out = append(out, CheckedBackend{Backend: m.addr, Target: target, Down: down, Node: node})
 	}
 	return out
 }
 
-// tunnelNode returns the function that finds CheckedBackend.Node. A masqueraded connection takes the same way as
-// a check, so there only the own check counts.
-func (s *Snapshot) tunnelNode(server model.Server, frontend *v1alpha1.Frontend) func(member) string {
+// tunnelNode returns the function that finds CheckedBackend.Node, and whether a tunnel leads there. A masqueraded
+// connection takes the same way as a check, so there only the own check counts.
+func (s *Snapshot) tunnelNode(server model.Server, frontend *v1alpha1.Frontend) func(member) (string, bool) {
 	tunnels := s.isTransparent(frontend) && !s.Isolated && s.canShowClients(frontend, server.Scheduler) == nil
-	return func(m member) string {
+	return func(m member) (string, bool) {
 		machine := s.directory.byName[m.node]
 		if !tunnels || machine == nil {
-			return ""
+			return "", false
 		}
-		open := firstOf(machine.Ends, server.Addr.Is4()).IsValid() && machine.Closures.Of(server.Frontend) == ""
-		if !open && m.node != s.Node {
-			return ""
-		}
-		return m.node
+		return m.node, firstOf(machine.Ends, server.Addr.Is4()).IsValid() && machine.Closures.Of(server.Frontend) == ""
 	}
 }
 

@@ -101,7 +101,7 @@ type CheckedBackend struct {
 	Backend netip.AddrPort
 	Target  model.Target
 	Down    bool
-	// Node is the node of a pod that sees its clients, if it is this node or takes packets in tunnels.
+	// Node is the node of a pod that shall see its clients.
 	Node string
 }
 

@@ -43,7 +43,8 @@ var (
 // PastPolicies is no fault, but an owner who relies on a default deny must hear of it. Kubernetes always admits a node
 // to its own pods.
 var PastPolicies = &Reason{Sentence: "no NetworkPolicy keeps clients from ports with the PROXY protocol, not even a default " +
-	"deny, because the relay connects from the node", Remedy: "limit them by spec.loadBalancerSourceRanges"}
+	"deny, because the relay always reaches the pods of its own node",
+	Remedy: "limit them by spec.loadBalancerSourceRanges"}
 
 // OpenRelay finds a port of a VIP at which the relay takes all clients to pods. service is "namespace/name", or "" for any.
 func OpenRelay(vip *v1alpha1.VIP, service string) Finding {

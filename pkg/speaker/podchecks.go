@@ -130,6 +130,16 @@ func (p *podChecks) excuse(
 	return excused, again
 }
 
+// hasUnjudged reports whether the last plan has made a failed target the business of another node.
+func (p *podChecks) hasUnjudged(down map[model.Target]bool) bool {
+	for target := range down {
+		if _, judged := p.failures[target]; !judged && p.others[target].node != "" {
+			return true
+		}
+	}
+	return false
+}
+
 // judge decides whether a failure is excused. The result says when time alone may change that, or is 0.
 func (f *podFailure) judge(pod netip.AddrPort, node string, status election.Status, now election.Instant) time.Duration {
 	checks, lasts := podChecksOf(node, status)

@@ -136,6 +136,9 @@ func (s *Speaker) tell(ctx context.Context, outcome datapath.Outcome, status ele
 	redo := s.table.redo
 	changed := s.table.commit(s.judge(status))
 	s.checks.update(changed)
+	if s.checks.pods.hasUnjudged(s.checks.down) {
+		s.Notify()
+	}
 	s.deadNodes.watch(changed, &s.nodes)
 	s.deadNodes.report(changed, s.table.published(), status.Speakers)
 	if changed.touch(func(was, now *row) bool { return was.part != now.part }) {
