@@ -81,7 +81,8 @@ func sendDatagram(ctx context.Context, target model.Target) (Reply, error) {
 	}
 	defer func() { _ = conn.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
-	if _, err = conn.Write([]byte(target.Check.Payload)); err == nil {
+	_, err = conn.Write([]byte(target.Check.Payload))
+	if err == nil {
 		_, err = conn.Read(make([]byte, maxReply))
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {

@@ -131,10 +131,12 @@ func (j *judge) whyCutOff(t *tried, from string) reason.Finding {
 		where = "; its answers leave " + t.node + ", and get lost"
 	case len(j.policies.names) > 0 && (!traced || reach(model.StageArrived, false)):
 		return reason.PolicyMayDrop.For(t.name(), from, j.policies.selecting("the pod"), j.admission("node "+from))
+	case traced && reach(model.StageLeft, false) && !reach(model.StageArrived, true):
+		return reason.PodIgnores.For(t.name(), from)
 	case traced && reach(model.StageArrived, false):
 		where = "; the packets arrive at " + t.node + ", and no answer leaves it"
 	case traced:
-		where = "; the packets leave " + from + ", and do not arrive at " + t.node
+		where = "; the packets leave " + from + j.wayBack(from, t.addr.Addr()) + ", and do not arrive at " + t.node
 	}
 	return reason.BetweenNodes.For(t.name(), from, where+j.othersReach(t, from)+j.counted(t.node, from), t.node, j.policies.orElse())
 }

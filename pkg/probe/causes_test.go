@@ -111,6 +111,18 @@ func TestACauseNeedsEvidenceFromThePodsNode(t *testing.T) {
 			s.trace(sent, []Passage{arrived})
 			s.onNode("n2", func(f *Findings) { f.Drops = []string{dropCounters["IpInAddrErrors"]} })
 		}, cutOff, "no answer leaves it; counters of n2 show that packets for others are dropped"},
+		"a pod without a route": {func(s *scene) { s.cutOff(Unreached); s.trace(sent, append(sent, arrived)) }, cutOff, "look inside the pod"},
+		"a pod that loses packets": {func(s *scene) {
+			s.share()
+			s.trace([]Passage{{Stage: model.StageLeft, Server: web2, Client: holderIP, Repeated: true}}, nil)
+		}, "broken this machine", "packets to or from pod web-2"},
+		"a drop of the next holder's try, while clients fail elsewhere": {func(s *scene) {
+			s.silent()
+			s.way.Client = "n2"
+			web1 := s.port.Backends[0].Addr
+			s.trace([]Passage{{Stage: model.StageDropped, Server: web1, Client: farIP, Rule: denying}},
+				[]Passage{{Stage: model.StageLeft, Server: web1, Client: farIP}})
+		}, "broken this machine", "no packet of 172.16.0.9 arrives"},
 		"it listens in one family": {func(s *scene) {
 			s.port.Backends[0].Outcome = Refused
 			other := vipWith(*s.frontend)

@@ -126,20 +126,24 @@ func (j *judge) whyLost(call Call, who string) reason.Finding {
 		})
 	}
 	unheard, unanswered := at(model.StageLeft, true, true), at(model.StageArrived, false, true)
+	lossy := j.lossyBackends()
 	own := slices.DeleteFunc(at(model.StageDropped, false, false), passed.isForeignDrop)
-	switch unrouted := j.withoutWayBack(call.From); {
+	unrouted := j.withoutWayBack(call.From)
+	switch {
 	case call.Symptom == LargeFails:
 		return reason.LargePacketsLost.For(who, "the backends", j.counted(j.serving...))
 	case call.Symptom == ServerError:
 		return reason.ServerErrors.For("the Service")
-	case call.Symptom != "":
-		return reason.BreaksOff.For(who, j.counted(j.serving...))
 	case len(own) > 0:
 		return reason.OwnRuleDrops.For(own[0].node, who, own[0].Rule.Own)
 	case unrouted != "":
 		return reason.NoWayBack.For(unrouted, call.From, j.saw[unrouted].WaysBack[call.From].Problem)
-	case len(unheard) > 0:
+	case len(unheard) > 0 && call.Symptom == "":
 		return reason.AnswersLost.For(list(nodesOf(unheard)), who, j.wayBack(unheard[0].node, call.From))
+	case len(lossy) > 0 && len(lossy) < len(j.tried):
+		return reason.LossyBackend.For(list(lossy))
+	case call.Symptom != "":
+		return reason.BreaksOff.For(who, j.counted(j.serving...))
 	case len(unanswered) > 0 || call.Outcome == Refused && j.hasArrived(call.From) && call.Passed == 0:
 		nodes := nodesOf(at(model.StageArrived, false, len(unanswered) > 0))
 		return reason.LostInNode.For(who, list(nodes), j.counted(nodes...), j.policies.orElse())
@@ -147,6 +151,16 @@ func (j *judge) whyLost(call Call, who string) reason.Finding {
 		return reason.NeverArrives.For(call.From, list(j.serving))
 	}
 	return reason.LostOnTheWay.For(who, j.counted(j.serving...), j.policies.orElse())
+}
+
+// lossyBackends names the backends to which a node that serves has sent first packets again.
+func (j *judge) lossyBackends() (names []string) {
+	for _, p := range j.passages(func(p passed) bool { return p.Repeated && !p.Answer && slices.Contains(j.serving, p.node) }) {
+		if t := j.backendAt(p.Server); t != nil && !t.byTunnel() && !slices.Contains(names, t.name()) {
+			names = append(names, t.name())
+		}
+	}
+	return names
 }
 
 // allTrace reports whether the kernels of all nodes that serve have traced.

@@ -43,11 +43,12 @@ func nodesOf(passages []passed) (nodes []string) {
 }
 
 // firewalls judges the rules that have dropped traced packets. Without a drop that matters, it reads the rules.
-func (j *judge) firewalls() (steps []Step) {
+// A broken backend tells of its own drops.
+func (j *judge) firewalls(backendBroken bool) (steps []Step) {
 	told := map[string]bool{}
 	for _, state := range []State{Broken, Warning} {
 		for _, p := range j.passages(func(p passed) bool { return p.isForeignDrop() && j.weigh(p) == state }) {
-			if !told[p.node] {
+			if !told[p.node] && (!backendBroken || j.backendAt(p.Server) == nil) {
 				told[p.node] = true
 				steps = append(steps, step(stepFirewall, state, "%s: %s drops %s", p.node, p.chain(), j.packets(p)).because(j.dropped(p)))
 			}
@@ -68,7 +69,7 @@ func (j *judge) firewalls() (steps []Step) {
 func (j *judge) weigh(p passed) State {
 	backend, node := j.backendAt(p.Server), j.nodeCall()
 	switch {
-	case backend != nil && len(backend.fails) > 0 && !backend.byTunnel():
+	case backend != nil && len(backend.fails) > 0 && !backend.byTunnel(), backend != nil && j.isTryOfNextHolder(p):
 		return OK
 	case p.Client == j.call.From && j.callerFails():
 		return Broken
@@ -84,6 +85,15 @@ func (j *judge) weigh(p passed) State {
 		return OK
 	}
 	return Warning
+}
+
+// isTryOfNextHolder reports whether a packet went straight from the next holder to a backend that it does not reach.
+// The node's connections to the VIP may look the same.
+func (j *judge) isTryOfNextHolder(p passed) bool {
+	return !slices.Contains(j.serving, j.Client) && (p.Client != j.nodeCall().From || !j.fails(j.nodeCall()) || j.callerFails()) &&
+		len(j.passages(func(sent passed) bool {
+			return sent.node == j.Client && sent.Stage == model.StageLeft && sent.Server == p.Server && sent.Client == p.Client
+		})) > 0 && p.node != j.Client
 }
 
 func (j *judge) isOfNode(addr netip.Addr) bool {

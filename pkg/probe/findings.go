@@ -97,7 +97,7 @@ type VIPFindings struct {
 	RouteProblem string   `json:"routeProblem,omitempty"`
 	// Unrouted is a gateway that said by ICMP that it has no route, for a VIP outside the networks of its link.
 	Unrouted string `json:"unrouted,omitempty"`
-	// WaysBack has the routes to the callers, and to the clients of half-open connections.
+	// WaysBack has the routes to the callers, to the clients of half-open connections, and to silent backends.
 	WaysBack map[netip.Addr]WayBack `json:"waysBack,omitempty"`
 	// Ports has the frontends by "port/protocol".
 	Ports map[string]*PortFindings `json:"ports,omitempty"`

@@ -60,7 +60,7 @@ func (j *judge) path() Path {
 	if f := j.frontend; f != nil {
 		path.Service, path.Port, path.Protocol = ServiceOf(f), f.Port, string(f.Protocol)
 		backends := j.backends()
-		path.Steps = slices.Concat(path.Steps, j.conntrack(), j.firewalls(), j.relay(), j.ofEachNode(stepTables, j.tables),
+		path.Steps = slices.Concat(path.Steps, j.conntrack(), j.firewalls(anyBroken(backends)), j.relay(), j.ofEachNode(stepTables, j.tables),
 			j.serviceProxy(backends), j.tunnels(), backends, j.waysBack(), j.nextHolder(), j.podsAsClients())
 		path.Steps = append(j.clients(path.Steps), path.Steps...)
 		path.depth, path.clients = j.depth(), j.clientNames()

@@ -201,11 +201,16 @@ func (p *PortFindings) addTracked(before, after []model.Tracked, all bool, serve
 	}
 }
 
-// addWaysBack looks up the routes to the clients that the findings name.
+// addWaysBack looks up the routes to the clients that the findings name, and to silent backends.
 func (l *look) addWaysBack() {
 	clients := slices.Clone(l.question.Traced[:min(len(l.question.Traced), mostNamed)])
 	for _, port := range l.found.Ports {
 		clients = slices.AppendSeq(clients, maps.Keys(port.HalfOpen))
+		for _, b := range port.Backends {
+			if b.Outcome == Unreached && len(clients) < 2*mostNamed {
+				clients = append(clients, b.Addr.Addr())
+			}
+		}
 	}
 	l.found.WaysBack = map[netip.Addr]WayBack{}
 	for _, client := range clients {

@@ -155,8 +155,9 @@ func (t *tries) try(ctx context.Context, addr netip.AddrPort, m method) result {
 		}
 	case found.symptom == Closed || found.status == http.StatusBadRequest:
 		found = t.withOtherHeader(ctx, target, found)
-	case found.outcome != NotTried && checked.Down && m.proto == model.TCP && (found.outcome == Answered || found.symptom != ""):
-		if found = t.once(ctx, checked.Target); found.outcome != Answered && found.outcome != NotTried {
+	case checked.Down && m.proto == model.TCP && (found.outcome == Answered || found.symptom != ""):
+		found = t.once(ctx, checked.Target)
+		if found.outcome != Answered && found.outcome != NotTried {
 			found.outcome = Unhealthy
 		}
 	}

@@ -11,13 +11,13 @@ var (
 		Remedy: "possible are routes and firewalls between %[1]s and the nodes, in both directions%[3]s. " +
 			"Test with --no-connect if this machine is no client"}
 	NeverArrives = &Reason{Sentence: "no packet of %[1]s arrives at %[2]s, so they end before the nodes, unless NAT changes their source",
-		Remedy: "look at the client's route to the VIP, and at routers and firewalls on the way (traceroute); " +
+		Remedy: "look at the client's route to the VIP, at firewalls on the way, and at the ARP entry of the last router; " +
 			"test with --no-connect if this machine is no client"}
 	LostInNode = &Reason{Sentence: "packets of %[1]s arrive at %[2]s and get no answer, and no rule of nftables drops them%[3]s",
 		Remedy: "possible are iptables-legacy, eBPF programs, rp_filter, and the way from there to the backends%[4]s. " +
 			"fairlead-speaker check knows the node's settings"}
 	BreaksOff = &Reason{Sentence: "connections of %[1]s break off after the handshake, and the backends answer the nodes%[2]s",
-		Remedy: "possible are a firewall or proxy that sees only one direction, an MTU that is too small for the answers, " +
+		Remedy: "possible are packet loss, a firewall or proxy that sees only one direction, an MTU that is too small for the answers, " +
 			"and a server that treats this client or this path differently"}
 	LargePacketsLost = &Reason{Sentence: "large packets get lost between %[1]s and %[2]s, and small ones pass%[3]s",
 		Remedy: "compare the MTU of all links and tunnels on the way, and let firewalls pass ICMP errors for path MTU discovery"}
@@ -109,6 +109,10 @@ var (
 	BetweenNodes = &Reason{Sentence: "%[1]s answers its own node, and not node %[2]s%[3]s",
 		Remedy: "look at the pod network between %[2]s and %[4]s: the network plugin, routes, IP forwarding, and firewalls, " +
 			"also for the port of an overlay such as VXLAN%[5]s"}
+	PodIgnores = &Reason{Sentence: "%[1]s answers its own node, which also hands it the packets of node %[2]s, and these get no answer",
+		Remedy: "look inside the pod: at its default route, and at rules of a firewall or sidecar. An eBPF program may drop them, too"}
+	LossyBackend = &Reason{Sentence: "packets to or from %s get lost: connections there repeat their SYN, and those to other backends do not",
+		Remedy: "look for packet loss on the links of that backend and its node (ip -s link), and for a full listen queue"}
 	PolicyDrops   = &Reason{Sentence: "node %s drops %s: %s", Remedy: "%s"}
 	PolicyMayDrop = &Reason{Sentence: "%s answers its own node, and not node %s: %s", Remedy: "%s"}
 	NeedsHeader   = &Reason{Sentence: "%[1]s expects the PROXY protocol, and Fairlead sends no header",
