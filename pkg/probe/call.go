@@ -112,10 +112,11 @@ func (t *tries) call(ctx context.Context, p callPlan) Call {
 	turn, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
 	results := make([]result, p.count)
+	started := time.Now()
 	var work sync.WaitGroup
 	for i := range results {
 		results[i].detail = "there are too many ports to try"
-		pause(turn, p.span/time.Duration(p.count))
+		pause(turn, p.span*time.Duration(i+1)/time.Duration(p.count)-time.Since(started))
 		if t.limit.Wait(turn) != nil {
 			break
 		}

@@ -32,7 +32,17 @@ func (j *judge) hasArrived(client netip.Addr) bool {
 
 // nodeCall returns the connections of the node that is a client.
 func (j *judge) nodeCall() Call {
-	return *cmp.Or(cmp.Or(j.ports[j.Client], &PortFindings{}).Client, &Call{})
+	return j.expecting(*cmp.Or(cmp.Or(j.ports[j.Client], &PortFindings{}).Client, &Call{}))
+}
+
+// expecting takes silence after datagrams for a failure if all backends reply to the same datagram of the holder,
+// and cannot tell the two senders apart.
+func (j *judge) expecting(call Call) Call {
+	if call.Detail == quietDetail && len(j.tried) > 0 && !j.showsClients() &&
+		!slices.ContainsFunc(j.tried, func(t *tried) bool { return t.worst.Detail != repliesDetail }) {
+		call.Outcome, call.Detail = Unreached, "UDP: no reply, although the backends reply"
+	}
+	return call
 }
 
 // nodeClient names that node, and says if its connections go past Fairlead.

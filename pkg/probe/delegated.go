@@ -1,6 +1,7 @@
 package probe
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
@@ -28,14 +29,14 @@ func (j *judge) serviceProxy(backends []Step) []Step {
 	}
 	backendFails := !j.hasOnlyDummy() && anyBroken(backends)
 	return j.ofEachNode(stepProxy, func(node string, port *PortFindings) Step {
-		try, strays := port.Proxy, j.straysOf(port)
+		try, strays := j.expecting(*cmp.Or(port.Proxy, &Call{})), j.straysOf(port)
 		switch {
-		case try == nil:
+		case port.Proxy == nil:
 			return step("", Untried, "its speaker has not left the port to the service proxy")
 		case len(strays) > 0:
 			return step("", Broken, "it sends connections to %s, which is no endpoint of the Service", list(strays)).
 				because(reason.StaleServiceProxy.For(node))
-		case j.passes(*try):
+		case j.passes(try):
 			return step("", OK, "it takes the node's connections to the port")
 		case try.Outcome == NotTried:
 			return step("", Untried, "%s", try.Detail)

@@ -25,6 +25,7 @@ const (
 	refusedOnWindows   = syscall.Errno(10061)
 	acceptsConnections = "accepts connections"
 	answersRequest     = "answers GET"
+	repliesDetail      = "replies to a datagram"
 	quietDetail        = "no datagram is refused, and silence proves nothing"
 	schemeHTTP         = "http"
 	schemeHTTPS        = "https"
@@ -154,7 +155,7 @@ func (t *tries) exchange(ctx context.Context, target model.Target, padding int) 
 	case isUDP && !reply.Any:
 		return result{quiet: true, detail: quietDetail}
 	case isUDP:
-		found.detail = "replies to a datagram"
+		found.detail = repliesDetail
 	case reply.Status >= http.StatusInternalServerError:
 		found.outcome, found.symptom = Unhealthy, ServerError
 		fallthrough

@@ -184,7 +184,7 @@ func merge(first, second round) round {
 	for w := range second.calls {
 		for i, later := range second.calls[w] {
 			call := *mergeCalls(&first.calls[w][i], &later)
-			call.Stranger = later.Stranger && call.Outcome == Unreached && !call.reached()
+			call.Stranger = later.Stranger && call.Outcome != Refused && !call.reached()
 			second.calls[w][i] = call
 		}
 	}

@@ -65,6 +65,9 @@ func TestRunFindsWhatOneHandshakeMisses(t *testing.T) {
 		"a sound Service":   {"TCP", nil, 1, []string{"No step is broken", "20 of 20: answers GET / with status 200", "80/TCP: whole HTTP requests"}},
 		"a quiet UDP port":  {"UDP", nil, 1, []string{"No step is broken", "silence proves nothing", "80/UDP: only datagrams"}},
 		"a closed UDP port": {"UDP", failIf(syscall.ECONNREFUSED, always), 2, []string{"Broken", "0 of 20 pass: connection refused"}},
+		"a UDP port that is silent only at the VIP": {"UDP", func(target model.Target, _ int) (health.Reply, error) {
+			return health.Reply{Any: target.Addr != vipPort}, nil
+		}, 2, []string{"Broken", "no reply, although the backends reply"}},
 		"every fifth connection": {"TCP", failIf(health.ErrNoAnswer, func(target model.Target, _ int) bool {
 			return target.Addr == vipPort && calls.Add(1)%5 == 0
 		}), 2, []string{"Broken", "only 16 of 20 pass"}},

@@ -173,7 +173,7 @@ func Judge(facts Facts) Result {
 		for i, f := range way.Frontends {
 			j := newJudge(&facts, way, f)
 			if way.Calls != nil {
-				j.call = way.Calls[i]
+				j.call = j.expecting(way.Calls[i])
 			}
 			paths = append(paths, j.path())
 		}
