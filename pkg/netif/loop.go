@@ -13,7 +13,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// loopPriority is the priority of the routing rules of the loop.
+// loopPriority is the usual priority of the routing rules of the loop.
 const loopPriority = 76
 
 // loopRoutes lead packets with a mark to an end of the loop. No packet takes the second route: it is
@@ -40,10 +40,14 @@ func (k *Kernel) Loop(pods []netip.Addr) (loop model.Loop, changed int, err erro
 	}
 	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
 		inFamily := func(pod netip.Addr) bool { return family(pod) == ipFamily }
-		if !slices.ContainsFunc(loop.Pods, inFamily) {
+		pods := slices.DeleteFunc(slices.Clone(loop.Pods), func(pod netip.Addr) bool { return !inFamily(pod) })
+		if len(pods) == 0 {
 			continue
 		}
 		made, failure := k.routeLoop(ipFamily)
+		if failure == nil {
+			failure = k.checkLoop(slices.MaxFunc(pods, netip.Addr.Compare))
+		}
 		if changed += made; failure != nil {
 			loop.Pods, err = slices.DeleteFunc(loop.Pods, inFamily), failure
 		}
@@ -103,14 +107,6 @@ func (k *Kernel) addLoop() (changed int, err error) {
 	return changed, nil
 }
 
-func loopRule(family int, mark model.Mark, table int) *netlink.Rule {
-	rule, mask := netlink.NewRule(), uint32(model.RouteMask)
-	rule.Family, rule.Priority, rule.Table = family, loopPriority, table
-	rule.Mark, rule.Mask, rule.IifName = uint32(mark), &mask, "lo"
-	rule.Protocol = unix.RTPROT_KERNEL // systemd-networkd removes other rules
-	return rule
-}
-
 func (k *Kernel) routeLoop(family int) (changed int, err error) {
 	all := &net.IPNet{IP: net.IPv6zero, Mask: net.CIDRMask(0, 128)}
 	if family == unix.AF_INET {
@@ -121,32 +117,47 @@ func (k *Kernel) routeLoop(family int) (changed int, err error) {
 		if err != nil {
 			return changed, fmt.Errorf("find device %s: %w", r.device, err)
 		}
-		for _, err := range []error{
-			k.handle.RouteAdd(&netlink.Route{LinkIndex: link.Attrs().Index, Dst: all, Table: r.table}),
-			k.handle.RuleAdd(loopRule(family, r.mark, r.table)),
-		} {
-			if err == nil {
-				changed++
-			} else if !errors.Is(err, unix.EEXIST) {
-				return changed, fmt.Errorf("route %s to device %s by table %d: %w: the kernel needs policy "+
-					"routing, and new devices need the pods' address families", all, r.device, r.table, err)
-			}
+		err = k.handle.RouteAdd(&netlink.Route{LinkIndex: link.Attrs().Index, Dst: all, Table: r.table})
+		if err == nil {
+			changed++
+		}
+		if err == nil || errors.Is(err, unix.EEXIST) {
+			var made int
+			made, err = k.setRules(family, r.table, loopPriority, selector{from: []string{"lo"}, mark: r.mark})
+			changed += made
+		}
+		if err != nil {
+			return changed, fmt.Errorf("route %s to device %s by table %d: %w: the kernel needs policy "+
+				"routing, and new devices need the pods' address families", all, r.device, r.table, err)
 		}
 	}
 	return changed, nil
+}
+
+// checkLoop returns an error if the kernel would route the first packets for a pod past the loop.
+func (k *Kernel) checkLoop(pod netip.Addr) error {
+	if pod.IsUnspecified() {
+		return nil
+	}
+	link, noLink := k.link(model.LoopOut)
+	routes, noRoute := k.handle.RouteGetWithOptions(pod.AsSlice(), &netlink.RouteGetOptions{Mark: uint32(model.LoopLeaves)})
+	if noLink == nil && noRoute == nil && len(routes) > 0 && routes[0].LinkIndex != link.Attrs().Index {
+		return fmt.Errorf("a routing rule with priority 0 or 1 takes the packets for device %s: find it with "+
+			"ip rule or ip -6 rule, and give it a priority above %d", model.LoopOut, loopPriority)
+	}
+	return nil
 }
 
 // removeLoop removes the rules, and the devices with their routes.
 func (k *Kernel) removeLoop() (changed int, err error) {
 	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
 		for _, r := range loopRoutes {
-			if k.handle.RuleDel(loopRule(family, r.mark, r.table)) == nil { // else there is none
-				changed++
-			}
+			made, failure := k.setRules(family, r.table, loopPriority, selector{})
+			changed, err = changed+made, errors.Join(err, failure)
 		}
 	}
-	removed, err := k.deleteLink(model.LoopOut)
-	return changed + removed, err
+	removed, failure := k.deleteLink(model.LoopOut)
+	return changed + removed, errors.Join(err, failure)
 }
 
 // deleteLink deletes a device, if it exists.

@@ -82,7 +82,7 @@ func watchOnce(ctx context.Context, notify func()) {
 }
 
 // looksLikeOwnWork reports whether a change is one that Fairlead makes for the first VIP: one of its
-// devices comes or comes up, or the node gets a routing rule or a link-local address.
+// devices comes or comes up, or the node gets one of its routing rules or a link-local address.
 func looksLikeOwnWork(m netlink.Message) bool {
 	switch kind := m.Header.Type; {
 	case kind == unix.RTM_NEWADDR && len(m.Data) >= unix.SizeofIfAddrmsg:
@@ -93,8 +93,10 @@ func looksLikeOwnWork(m netlink.Message) bool {
 		link := nl.DeserializeIfInfomsg(m.Data)
 		wentDown := link.Change != math.MaxUint32 && link.Change&^link.Flags&unix.IFF_UP != 0
 		return !wentDown && (isOurs(name) || slices.Contains(tunnelNames, name))
+	case kind == unix.RTM_NEWRULE && len(m.Data) >= unix.SizeofRtMsg:
+		return slices.Equal(attributeOf(m.Data[unix.SizeofRtMsg:], unix.FRA_PROTOCOL), []byte{unix.RTPROT_KERNEL})
 	default:
-		return kind == unix.RTM_NEWRULE
+		return false
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -142,36 +141,6 @@ func (k *Kernel) setTable(family, table, priority int, from []string, routes []n
 		changed++
 		err = errors.Join(err, k.handle.RouteDel(&route))
 	}
-	made, failure := k.setRules(family, table, priority, from)
+	made, failure := k.setRules(family, table, priority, selector{from: from})
 	return changed + made, errors.Join(err, failure)
-}
-
-// setRules sets the interfaces whose packets use a table.
-func (k *Kernel) setRules(family, table, priority int, from []string) (changed int, err error) {
-	have, err := dump(func() ([]netlink.Rule, error) {
-		return k.handle.RuleListFiltered(family, &netlink.Rule{Table: table}, netlink.RT_FILTER_TABLE)
-	})
-	if err != nil && len(from) == 0 {
-		return 0, nil // a kernel without policy routing
-	}
-	rule := func(name string, protocol uint8) *netlink.Rule {
-		r := netlink.NewRule()
-		r.Family, r.Table, r.Priority, r.IifName, r.Protocol = family, table, priority, name, protocol
-		return r
-	}
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(from))) {
-		if failure := k.handle.RuleAdd(rule(name, unix.RTPROT_KERNEL)); failure == nil {
-			changed++
-		} else if !errors.Is(failure, unix.EEXIST) {
-			err = errors.Join(err, fmt.Errorf("add a routing rule for packets from %s: %w", name, failure))
-		}
-	}
-	for _, old := range have {
-		// A rule of commit fffd278 has no origin. It comes first, so the kernel removes that one.
-		if old.Priority == priority && (!slices.Contains(from, old.IifName) || old.Protocol != unix.RTPROT_KERNEL) {
-			changed++
-			err = errors.Join(err, k.handle.RuleDel(rule(old.IifName, old.Protocol)))
-		}
-	}
-	return changed, err
 }
