@@ -1,6 +1,7 @@
 package datapath
 
 import (
+	"errors"
 	"net/netip"
 	"slices"
 
@@ -11,6 +12,7 @@ import (
 type arrivals struct {
 	vips, ends []netip.Addr
 	sctp       bool // a pod that sees its clients has an SCTP port
+	closures   model.Closures
 	err        error
 }
 
@@ -49,26 +51,41 @@ func (s *step) unwrap() {
 	last := &s.arrivals
 	if s.trust[LayerAddresses] != trusted || last.err != nil || want.sctp != last.sctp ||
 		!slices.Equal(want.vips, last.vips) || !slices.Equal(want.ends, last.ends) {
-		var made int
-		made, want.err = s.kernel.Addresses.Unwrap(want.vips, want.ends)
-		s.outcome.Writes += made
-		if want.err == nil {
-			var changed []string
-			changed, want.err = s.kernel.Sysctls.Unwrap(len(want.ends) > 0, want.sctp)
-			s.outcome.Writes += len(changed)
-		}
+		s.takeArrivals(&want)
 		if len(s.want.Wrapped) == 0 && s.settled && !s.sendsTunnels() {
 			made, err := s.kernel.Addresses.ReleaseTunnels()
 			if s.outcome.Writes += made; err != nil {
 				s.vipErrs = append(s.vipErrs, err)
 			}
 		}
-		if want.err != nil {
-			want.ends = nil
-		}
 		*last = want
 	}
-	s.outcome.Ends, s.outcome.Unwrapping = last.ends, last.err
+	s.outcome.Ends = last.ends
+	if len(last.ends) == 0 {
+		s.outcome.Unwrapping = last.err
+	} else {
+		s.outcome.Closures = last.closures
+	}
+}
+
+// takeArrivals programs the kernel, and removes the ends of each address family that fails.
+func (s *step) takeArrivals(a *arrivals) {
+	made, err := s.kernel.Addresses.Unwrap(a.vips, a.ends)
+	s.outcome.Writes += made
+	var working []netip.Addr
+	for _, end := range a.ends {
+		if failure := model.FailureOf(err, end); failure != nil {
+			a.closures = append(a.closures, model.Closure{IPv6: end.Is6(), Why: failure.Error()})
+		} else {
+			working = append(working, end)
+		}
+	}
+	changed, errSysctls := s.kernel.Sysctls.Unwrap(len(working) > 0, a.sctp)
+	s.outcome.Writes += len(changed)
+	a.ends, a.err = working, errors.Join(err, errSysctls)
+	if errSysctls != nil {
+		a.ends = nil
+	}
 }
 
 // sendsTunnels reports whether a backend gets its packets in a tunnel. This node may then have been such a

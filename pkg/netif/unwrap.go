@@ -1,16 +1,18 @@
 package netif
 
 import (
-	"errors"
+	"cmp"
 	"net/netip"
 	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // unwrapTable is the routing table for packets that arrived through a tunnel. unwrapPriority is the
-// priority of its routing rules, which come after the rule for the node's own addresses (0).
+// usual priority of its routing rules, which come after the rule for the node's own addresses (0).
 const (
 	unwrapTable    = 7475
 	unwrapPriority = 75
@@ -18,9 +20,10 @@ const (
 
 // Unwrap lets this node take packets for VIPs that other nodes send through tunnels to one of the
 // ends. The packets become local packets, although the node does not have the VIPs: all other
-// packets to the VIPs still go to the holder. The result is the number of changes.
+// packets to the VIPs still go to the holder. The result is the number of changes. The error is
+// model.Failures, by the first end of each address family that failed.
 func (k *Kernel) Unwrap(vips, ends []netip.Addr) (changed int, err error) {
-	var failures []error
+	failures := model.Failures{}
 	for _, is4 := range []bool{true, false} {
 		other := func(a netip.Addr) bool { return a.Is4() != is4 }
 		vips, ends := slices.DeleteFunc(slices.Clone(vips), other),
@@ -29,9 +32,12 @@ func (k *Kernel) Unwrap(vips, ends []netip.Addr) (changed int, err error) {
 			vips = nil
 		}
 		made, err := k.unwrapFamily(is4, vips)
-		changed, failures = changed+made, append(failures, err)
+		changed += made
+		if err != nil {
+			failures[cmp.Or(ends...)] = err
+		}
 	}
-	return changed, errors.Join(failures...)
+	return changed, failures.Err()
 }
 
 func (k *Kernel) unwrapFamily(is4 bool, vips []netip.Addr) (changed int, err error) {

@@ -97,11 +97,17 @@ func (s *Speaker) shareOutcome(outcome datapath.Outcome, known *others, settled 
 		s.config.Relay.Set(known)
 	}
 	if table := outcome.Table; s.config.Trials != nil && settled {
-		if outcome.Unwrapping != nil {
-			table.Wrapped, table.Wraps = nil, true // the node can still be a partner
-		}
+		table.Wraps = table.Wraps || len(table.Wrapped) > 0 // a node whose devices fail can still be a partner
+		table.Wrapped = endsToTry(outcome)
 		s.config.Trials.Set(table, known)
 	}
+}
+
+// endsToTry returns the node's addresses for packets in tunnels, in the address families that the kernel unwraps.
+func endsToTry(outcome datapath.Outcome) []netip.Addr {
+	return slices.DeleteFunc(slices.Clone(outcome.Table.Wrapped), func(end netip.Addr) bool {
+		return outcome.Unwrapping != nil || outcome.Closures.Of(model.Frontend{Addr: end}) != ""
+	})
 }
 
 // tunnelSizes returns what the trials know about the size of packets.
@@ -122,14 +128,16 @@ func (s *Speaker) describeTunnels(info *election.Info, outcome datapath.Outcome)
 	case info.Lack.Module != "":
 		info.Obstacle = "its kernel has no module " + info.Lack.Module + ": load the module"
 	}
-	if info.Ends = outcome.Ends; s.config.Trials == nil {
+	info.Ends, info.Closures = outcome.Ends, outcome.Closures
+	if s.config.Trials == nil {
 		return
 	}
 	result := s.config.Trials.Result()
-	info.Tries, info.Trusting, info.Closures = s.config.Trials.Tries(), s.config.Trials.Trusting(), result.Closures
+	info.Tries, info.Trusting = s.config.Trials.Tries(), s.config.Trials.Trusting()
+	info.Closures = slices.Concat(info.Closures, result.Closures)
 	info.Ends = slices.DeleteFunc(slices.Clone(info.Ends), func(end netip.Addr) bool { return !result.Open(end) })
-	for _, end := range outcome.Table.Wrapped {
-		untried := outcome.Unwrapping == nil && !result.Tried(end)
+	for _, end := range endsToTry(outcome) {
+		untried := !result.Tried(end)
 		info.Untried4, info.Untried6 = info.Untried4 || untried && end.Is4(), info.Untried6 || untried && end.Is6()
 	}
 }

@@ -1,0 +1,26 @@
+package speaker
+
+import (
+	"net/netip"
+	"slices"
+	"testing"
+
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/tunnel"
+)
+
+func TestAFamilyWithoutItsTunnelDeviceIsClosedAlone(t *testing.T) {
+	ends := []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("2001:db8::1")}
+	outcome := datapath.Outcome{Ends: ends[:1], Closures: model.Closures{{IPv6: true, Why: "no ip6tnl0"}}}
+	outcome.Table.Wrapped = ends
+	var info election.Info
+	(&Speaker{config: Config{Trials: tunnel.New(tunnel.Config{})}}).describeTunnels(&info, outcome)
+	if info.Obstacle != "" || !info.Untried4 || info.Untried6 || info.Closures.Of(model.Frontend{Addr: ends[1]}) == "" {
+		t.Errorf("the heartbeat says %+v", info)
+	}
+	if got := endsToTry(outcome); !slices.Equal(got, ends[:1]) {
+		t.Errorf("trials use %v, want %v", got, ends[:1])
+	}
+}
