@@ -46,13 +46,15 @@ func withPod(t testing.TB, source model.Source) (*network, model.NodeState) {
 }
 
 // The firewall has the habits of firewalld: a strict reverse path filter, and a forward chain that passes
-// only translated connections. Its second chain is a policy that admits one client.
+// only translated connections. Its policies admit one client, and only known ports before DNAT.
 const firewallAndPolicy = `table inet others {
 	chain pre { type filter hook prerouting priority 10; meta l4proto != 58 fib saddr . mark . iif oif missing drop; }
 	chain wall { type filter hook forward priority 10; policy drop; ct state established accept; meta mark 0 ct status dnat accept; }
 	chain policy4 { type filter hook forward priority 0; ct state new oifname "pod0" ip saddr != 10.0.0.10 drop; }
 	chain policy6 { type filter hook forward priority 0; ct state new oifname "pod0" ip6 saddr != fd00::10 drop; }
 	chain port { type filter hook forward priority 0; oifname "pod0" meta l4proto { 6, 17 } th dport != 8080 drop; }
+	chain raw { type filter hook prerouting priority raw; iifname != "pod0" meta l4proto { 6, 17 } th dport != { 80, 8080 } drop; }
+	chain mangle { type filter hook prerouting priority mangle; ct state new meta l4proto { 6, 17 } th dport != { 80, 8080 } drop; }
 	chain post { type nat hook postrouting priority 100; oifname "pod0" masquerade random; }
 }`
 
@@ -137,6 +139,39 @@ func TestKernelPodsAnswerWhileTheLoopIsBroken(t *testing.T) {
 		if out := n.node.apply(state); out.Writes == 0 || out.Bypass != nil {
 			t.Errorf("after %s: %d repairs, bypass %v", damage, out.Writes, out.Bypass)
 		}
+	}
+}
+
+// The kernel puts a routing rule without a priority before all others. wg-quick adds this one.
+func TestKernelPoliciesApplyBesideAnEarlierRoutingRule(t *testing.T) {
+	n, state := withPod(t, model.FromClient)
+	run(t, n.holder, firewallAndPolicy, "nft", "-f", "-")
+	n.node.apply(state)
+	rules := func() string { return run(t, n.holder, "", "sh", "-ec", "ip -4 rule; ip -6 rule") }
+	change := func(arguments string) {
+		run(t, n.holder, "", "sh", "-ec", "for f in -4 -6; do ip $f rule "+arguments+" table main suppress_prefixlength 0; done")
+	}
+	before := rules()
+	change("add")
+	if first, second := n.node.apply(state), n.node.apply(state); first.Bypass != nil || second.Writes > 0 {
+		t.Errorf("bypass %v, and then %d writes", first.Bypass, second.Writes)
+	}
+	for _, vip := range vips {
+		if _, _, err := n.client.Ask("tcp", "", vip, 80); err != nil {
+			t.Errorf("%s: %v", vip, err)
+		}
+		if name, _, err := n.backends[0].AskBriefly("tcp", "", vip, 80); err == nil {
+			t.Errorf("%s: %s answered a forbidden client", vip, name)
+		}
+	}
+	change("del")
+	change("add priority 1")
+	if out := n.node.apply(state); !strings.Contains(fmt.Sprint(out.Bypass), "a routing rule with priority 0 or 1") {
+		t.Errorf("behind a rule with priority 1 the bypass is %v", out.Bypass)
+	}
+	change("del")
+	if out := n.node.apply(state); out.Bypass != nil || rules() != before {
+		t.Errorf("without the other rule: bypass %v, rules\n%s\nwant\n%s", out.Bypass, rules(), before)
 	}
 }
 

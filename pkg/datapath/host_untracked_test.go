@@ -78,6 +78,17 @@ func TestKernelOneWayConnectionsSkipConntrackUnlessAFirewallAsksIt(t *testing.T)
 	})
 }
 
+// Calico drops invalid packets in the table mangle.
+func TestKernelOneWayConnectionsPassAnEarlyDropOfInvalidPackets(t *testing.T) {
+	eachOneWay(t, func(t *testing.T, n oneWay) {
+		run(t, n.holder, "table inet fw { chain pre { type filter hook prerouting priority mangle; ct state invalid drop; }; }",
+			"nft", "-f", "-")
+		if !n.tracks() {
+			t.Error("beside a firewall the frontend skips conntrack")
+		}
+	})
+}
+
 func TestKernelUntrackedConnectionsMeetSourceRanges(t *testing.T) {
 	eachOneWay(t, func(t *testing.T, n oneWay) {
 		if n.tracks() {

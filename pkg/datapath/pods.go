@@ -24,7 +24,7 @@ type localPods struct {
 // knows about them. If the loop fails, IPVS sends to the pods directly.
 func (s *step) preparePods(ctx context.Context) {
 	pods, known := s.want.Pods, &s.localPods
-	tellsPods := slices.ContainsFunc(s.want.VIPs, func(vip *model.VIP) bool {
+	tellsPods := len(s.want.Carriers) > 0 || slices.ContainsFunc(s.want.VIPs, func(vip *model.VIP) bool {
 		return len(vip.SourceRanges) > 0 || len(vip.InternalProxied) > 0
 	})
 	links := s.podLinks(tellsPods || slices.ContainsFunc(pods, netip.Addr.IsUnspecified))

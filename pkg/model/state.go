@@ -97,7 +97,7 @@ type Shared struct {
 
 	// Origins has the address from which this node reaches each of Pods.
 	Origins map[netip.Addr]netip.Addr
-	// PodLinks are the interfaces of pods. For source ranges and InternalProxied these pods count as this node.
+	// PodLinks are the interfaces of pods. For source ranges, InternalProxied and Transparent these pods count as this node.
 	PodLinks []string
 	// LoopLinks are the interfaces of pods, if Pods has the unspecified address.
 	LoopLinks []string

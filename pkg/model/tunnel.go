@@ -43,6 +43,8 @@ const (
 	Routed    Step = "routed"    // it has passed the reverse path filters, and is a local packet
 	Admitted  Step = "admitted"  // it has passed the firewalls, and IPVS would get it next
 	Answered  Step = "answered"  // a packet with the VIP as source has reached the sender's node
+	ClientSYN Step = "syn"       // a client's SYN has passed the firewalls of the sender's node
+	ClientACK Step = "ack"       // so has the ACK that follows, although that node saw no SYN-ACK
 )
 
 // EthernetMTU is the largest MTU that tunnels use.

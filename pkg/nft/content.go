@@ -29,6 +29,9 @@ func partsOf(s model.NodeState) (parts []string) {
 		{"ranges", slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.SourceRanges) > 0 })},
 		{"tunnels", tunnels},
 		{"transparent", len(s.Carriers) > 0},
+		// The loop shows that the kernel has conntrack zones.
+		{"hairpin", len(s.Carriers) > 0 && len(s.Pods) > 0 &&
+			slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.Barred) > 0 })},
 		{"trial", tunnels || s.Wraps},
 		{"beside", tunnels && s.OtherTunnels},
 		{"oversize", tunnels && s.Sizes.Split > 0},

@@ -27,8 +27,8 @@ const version = "v1.0.6"
 // tables names the texts of each table. The rules of a chain come in the order of the texts.
 var tables = map[string][]string{
 	"fairlead": {
-		"base", "ranges", "tunnels", "transparent", "trial", "beside", "oversize", "routed", "loop", "relay",
-		"delegated", "internal", "hostports", "untracked", "hooks",
+		"base", "ranges", "tunnels", "transparent", "hairpin", "trial", "beside", "oversize", "routed", "loop",
+		"relay", "delegated", "internal", "hostports", "untracked", "hooks",
 	},
 	"outside": {"outside"},
 }
