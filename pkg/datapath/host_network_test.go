@@ -34,6 +34,7 @@ type network struct {
 type node struct {
 	*datapath.Datapath
 	space *netnstest.Space
+	table *nft.Table
 	right atomic.Int64 // a time.Duration
 }
 
@@ -55,6 +56,7 @@ func newNode(t testing.TB, space *netnstest.Space) *node {
 			return err
 		}
 		t.Cleanup(func() { servers.Close(); addresses.Close() })
+		n.table = table
 		n.Datapath = datapath.New(datapath.Kernel{
 			Sysctls: sysctls, Table: table, Servers: servers, Addresses: addresses, Announcer: announcer,
 		}, right, func(netip.Addr) []netip.Addr { return nil })

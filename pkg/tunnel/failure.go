@@ -1,6 +1,7 @@
 package tunnel
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
@@ -9,9 +10,10 @@ import (
 
 // Steps that no kernel records.
 const (
-	sent   model.Step = "sent"   // the partner's kernel has taken the packet
-	fitted model.Step = "fitted" // a packet of full size has arrived
-	roomy  model.Step = "roomy"  // the route has room for IPv6 in a tunnel
+	sent     model.Step = "sent"     // the partner's kernel has taken the packet
+	fitted   model.Step = "fitted"   // a packet of full size has arrived
+	roomy    model.Step = "roomy"    // the route has room for IPv6 in a tunnel
+	accepted model.Step = "accepted" // a SYN-ACK with the VIP as source has reached the partner
 )
 
 // smallestMTU6 is the smallest MTU with which IPVS sends IPv6 through a tunnel.
@@ -26,7 +28,7 @@ type failure struct {
 
 // concernsAll reports whether the step comes before anything looks at the frontend.
 func (f failure) concernsAll() bool {
-	return f.step != model.Routed && f.step != model.Admitted && f.step != model.Answered
+	return !slices.Contains([]model.Step{model.Routed, model.Admitted, model.Answered, accepted, model.ClientACK}, f.step)
 }
 
 // explanations has the cause and the remedy for each step, for the owner of a Service.
@@ -47,6 +49,10 @@ var explanations = map[model.Step]string{
 		"firewalld: firewall-cmd --permanent --zone=trusted --add-interface=DEVICE and firewall-cmd --reload)",
 	model.Answered: "a firewall, a switch or a router drops packets with the VIP as source on their way to node " +
 		"PARTNER, so clients would get no answers: let them pass",
+	accepted: "a stateful firewall, such as a hypervisor's, drops a SYN-ACK on its way to node PARTNER, because it " +
+		"has not seen the SYN: exempt the VIP from its connection tracking, or use forwarding Masquerade",
+	model.ClientACK: "a stateful firewall of node PARTNER admits a client's SYN and drops its ACK, because it sees " +
+		"no SYN-ACK: accept the VIP's port in the states new and untracked, or use forwarding Masquerade",
 }
 
 // words has the words that differ between IPv4 and IPv6.

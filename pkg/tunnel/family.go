@@ -94,19 +94,26 @@ func (f *family) partner(w *work, targets []target, self string) string {
 }
 
 // record notes the result of a trial.
-func (f *family) record(partner string, probes []*probe) {
+func (f *family) record(w *work, partner string, probes []*probe) {
 	f.tried, f.closed, f.suspect, f.anchor = true, "", "", model.Frontend{}
 	if f.failing == nil {
 		f.failing = map[model.Frontend]failure{}
 	}
 	for _, p := range probes {
 		why, failed := p.failure(partner)
+		// Only the node that dropped the ACK can disprove that, for as long as clients enter there. Partners go on
+		// taking turns, because each sees only the ACKs for its own VIPs.
+		last := f.failing[p.Frontend]
+		if !failed && last.step == model.ClientACK && last.partner != partner &&
+			slices.Contains(w.cluster.Entries(p.Addr), last.partner) {
+			continue
+		}
 		if !failed {
 			delete(f.failing, p.Frontend)
 			f.anchor = cmp.Or(f.anchor, p.Frontend)
 			continue
 		}
-		if why.partner != "" {
+		if why.partner != "" && why.step != model.ClientACK {
 			f.suspect = partner
 		}
 		if why.concernsAll() {

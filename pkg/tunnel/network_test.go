@@ -27,6 +27,8 @@ type faults struct {
 	frozen string
 	// podMTU is the MTU of the routes to pods of other nodes.
 	podMTU int
+	// closesTCP says that no TCP passes between the nodes.
+	closesTCP bool
 }
 
 // network joins the trials of some nodes, and plays their kernels. Each node has a pod for each port.
@@ -134,9 +136,20 @@ func parse(packet []byte) (netip.Addr, byte, []byte) {
 func (n *network) send(from string, packet []byte) error {
 	to, proto, body := parse(packet)
 	steps := []model.Step{model.Answered}
-	if proto != unix.IPPROTO_UDP {
+	switch {
+	case proto == unix.IPPROTO_UDP:
+	case proto != unix.IPPROTO_TCP:
 		_, _, body = parse(body)
 		steps = append([]model.Step{sent}, way...)
+	case n.now().closesTCP:
+		return nil
+	case body[13] == syn|ack:
+		steps = []model.Step{accepted, model.Answered}
+	case be.Uint16(body) == trialPort:
+	case body[13] == syn:
+		steps = []model.Step{model.ClientSYN}
+	default:
+		steps = []model.Step{model.ClientACK}
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -23,23 +23,38 @@ const ipv4Header, ipv6Header = 20, 40
 
 var be = binary.BigEndian
 
-// opening returns the first packet of a client's connection. It has a size of at least what it needs.
+// Flags of TCP (RFC 9293, section 3.1).
+const syn, ack = 0x02, 0x10
+
+// shape describes a packet of a trial.
+type shape struct {
+	from, to netip.AddrPort
+	proto    model.Protocol
+	flags    byte // of TCP
+}
+
+// opening returns the first packet of a client's connection.
 func opening(p wanted, number uint32, size int) []byte {
-	header := ipv4Header
-	if p.VIP.Is6() {
+	return shape{netip.AddrPortFrom(p.Client, trialPort), netip.AddrPortFrom(p.VIP, p.Port), p.Proto, syn}.
+		packet(number, size)
+}
+
+// packet returns the packet with a number. It has a size of at least what it needs.
+func (s shape) packet(number uint32, size int) []byte {
+	from, to, header := s.from.Addr(), s.to.Addr(), ipv4Header
+	if to.Is6() {
 		header = ipv6Header
 	}
 	body := make([]byte, max(size-header, constantAt+8)&^3)
-	be.PutUint16(body, trialPort)
-	be.PutUint16(body[2:], p.Port)
+	be.PutUint16(body, s.from.Port())
+	be.PutUint16(body[2:], s.to.Port())
 	be.PutUint32(body[constantAt:], trialConstant)
 	be.PutUint32(body[constantAt+4:], number)
 	proto := byte(unix.IPPROTO_UDP)
-	switch p.Proto {
+	switch s.proto {
 	case model.TCP:
-		const syn = 0x02
-		proto, body[12], body[13], body[14] = unix.IPPROTO_TCP, 5<<4, syn, 0xff
-		be.PutUint16(body[16:], checksum(pseudoHeader(p.Client, p.VIP, proto, body), body))
+		proto, body[12], body[13], body[14] = unix.IPPROTO_TCP, 5<<4, s.flags, 0xff
+		be.PutUint16(body[16:], checksum(pseudoHeader(from, to, proto, body), body))
 	case model.SCTP: // a chunk INIT (RFC 9260) with a parameter of padding (RFC 4820)
 		proto, body[12], body[19], body[21], body[25], body[27] = unix.IPPROTO_SCTP, 1, 1, 1, 1, 1
 		be.PutUint16(body[14:], uint16(len(body)-12))
@@ -47,14 +62,9 @@ func opening(p wanted, number uint32, size int) []byte {
 		binary.LittleEndian.PutUint32(body[8:], crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli)))
 	default:
 		be.PutUint16(body[4:], uint16(len(body)))
-		be.PutUint16(body[6:], checksum(pseudoHeader(p.Client, p.VIP, proto, body), body))
+		be.PutUint16(body[6:], checksum(pseudoHeader(from, to, proto, body), body))
 	}
-	return withHeader(p.Client, p.VIP, proto, body)
-}
-
-// answer returns a packet with a VIP as source, for a partner.
-func answer(vip, partner netip.Addr, number uint32) []byte {
-	return opening(wanted{VIP: partner, Port: trialPort, Proto: model.UDP, Client: vip}, number, 0)
+	return withHeader(from, to, proto, body)
 }
 
 // wrap puts a packet into a tunnel of its own family.

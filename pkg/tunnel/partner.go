@@ -55,6 +55,9 @@ type fate struct {
 	Unknown  bool   `json:"unknown,omitempty"` // the partner's table lacks the VIP
 	Refusal  string `json:"refusal,omitempty"`
 	Answered bool   `json:"answered,omitempty"`
+	// Which packet of a client has passed the partner's firewalls. Older speakers report neither.
+	SYN bool `json:"syn,omitempty"`
+	ACK bool `json:"ack,omitempty"`
 }
 
 type told[T any] struct {
@@ -132,10 +135,8 @@ func (t *Trials) carryOut(node string, asked *request) *reply {
 		}
 	}
 	for i, p := range asked.Packets {
-		var f fate
-		var err error
 		number := asked.Number + uint32(i)
-		f.Answered, err = t.config.Passed(model.Answered, number)
+		f, err := t.fateOf(number, p.Proto)
 		if f.Unknown = err != nil || w.VIPs.Find(p.VIP) == nil || !sameFamily(source, p.VIP, p.Client); !f.Unknown {
 			if err := t.config.Send(wrap(source, asked.To, opening(p, number, size))); err != nil {
 				f.Refusal = err.Error()
@@ -144,6 +145,18 @@ func (t *Trials) carryOut(node string, asked *request) *reply {
 		out.Packets = append(out.Packets, f)
 	}
 	return out
+}
+
+// fateOf returns what this node's kernel has recorded of the other node's packets.
+func (t *Trials) fateOf(number uint32, proto model.Protocol) (f fate, err error) {
+	f.Answered, err = t.config.Passed(model.Answered, number)
+	if err == nil && proto == model.TCP {
+		f.ACK, err = t.config.Passed(model.ClientACK, number)
+	}
+	if err == nil && proto == model.TCP && !f.ACK {
+		f.SYN, err = t.config.Passed(model.ClientSYN, number)
+	}
+	return f, err
 }
 
 func sameFamily(addresses ...netip.Addr) bool {

@@ -4,7 +4,7 @@
 // packet of full size for each frontend of the trial. Each packet looks like the first packet of a client.
 // This node's kernel records how far the packet comes, and drops the packet right before IPVS
 // (pkg/nft/rules/trial.nft). This node also sends an answer with the VIP as source. The partner's kernel
-// records the arrival of the answer.
+// records the arrival of the answer. For TCP the answer is a SYN-ACK, and a client's ACK follows: see handshake.go.
 //
 // A trial counts only if the partner confirms that the packets were sent. So a slow node keeps its tunnels.
 // A node runs one trial at a time for each address family, however large the cluster is.

@@ -13,7 +13,10 @@ import (
 // dropping loses all packets at a step of n003's trials.
 func dropping(at model.Step) faults {
 	return faults{drops: func(from, to string, step model.Step, _ uint16, _ int) bool {
-		return step == at && (step == model.Answered && from == "n003" || step != model.Answered && to == "n003")
+		if step == model.Answered || step == accepted || step == model.ClientACK {
+			return step == at && from == "n003"
+		}
+		return step == at && to == "n003"
 	}}
 }
 
@@ -25,6 +28,8 @@ func TestANodeStepsBackWithinTenSecondsAndReturns(t *testing.T) {
 		"a reverse path filter":                                dropping(model.Routed),
 		"a firewall drops the packets from":                    dropping(model.Admitted),
 		"drops packets with the VIP as source":                 dropping(model.Answered),
+		"drops a SYN-ACK on its way to node n001":              dropping(accepted),
+		"node n001 admits a client's SYN and drops its ACK":    dropping(model.ClientACK),
 		"those for an MTU of 1500 do not": {drops: func(_, to string, step model.Step, _ uint16, size int) bool {
 			return to == "n003" && step == model.Arrived && size > 1400
 		}},
@@ -98,9 +103,13 @@ func TestSlowNodesAndLostPacketsCloseNoTunnel(t *testing.T) {
 		"the holder is frozen": {frozen: "n001", delay: func(_, to string) time.Duration {
 			return map[bool]time.Duration{true: -1}[to == "n001"]
 		}},
+		"only UDP passes between the nodes": {closesTCP: true},
+		"the holder is older, or admits no stranger": {drops: func(_, _ string, step model.Step, _ uint16, _ int) bool {
+			return step == model.ClientSYN || step == model.ClientACK
+		}},
 		"one packet in 20 is lost": {
 			drops: func(_, _ string, step model.Step, _ uint16, _ int) bool {
-				return (step == model.Arrived || step == model.Answered) && random.IntN(20) == 0
+				return (step == model.Arrived || step == model.Answered || step == model.ClientACK) && random.IntN(20) == 0
 			},
 			delay: func(_, _ string) time.Duration { return map[bool]time.Duration{true: -1}[random.IntN(20) == 0] },
 		},
@@ -149,6 +158,28 @@ func TestOneBrokenEntryKeepsATunnelClosed(t *testing.T) {
 		n := newNetwork(t, 5, 2, 1, broken)
 		time.Sleep(hurryEvery)
 		n.wantOpen(30*time.Second, n.names...) // n004 is no entry
+	})
+}
+
+func TestOnlyTheEntryThatDroppedAnACKOpensThePortAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		syns := 0
+		n := newNetwork(t, 4, 4, 1, faults{drops: func(_, to string, step model.Step, _ uint16, _ int) bool {
+			if step == model.ClientSYN {
+				syns++
+			}
+			return to == "n004" && step == model.ClientACK || step == model.ClientSYN && syns%5 == 0
+		}})
+		time.Sleep(30 * time.Second)
+		for range 60 {
+			if v4, _ := n.closed("n001", 80); !strings.Contains(v4, "node n004 admits a client's SYN") {
+				t.Fatalf("n001 is closed for %q", v4)
+			}
+			time.Sleep(time.Second)
+		}
+		n.set(faults{})
+		time.Sleep(10 * time.Second)
+		n.wantOpen(0, n.names...)
 	})
 }
 

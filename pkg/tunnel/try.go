@@ -32,7 +32,8 @@ var way = []model.Step{model.Arrived, model.Unwrapped, model.Routed, model.Admit
 // probe is the progress of one frontend in a trial, over all attempts.
 type probe struct {
 	target
-	client netip.Addr
+	client    netip.Addr
+	handshake handshake
 
 	attempts    int
 	full, small int // the number of steps of the way that a packet of each size has passed
@@ -43,7 +44,9 @@ type probe struct {
 
 func (p *probe) isNarrow() bool { return p.Addr.Is6() && p.mtu < smallestMTU6 }
 
-func (p *probe) passed() bool { return p.full == len(way) && p.answered && !p.isNarrow() }
+func (p *probe) passed() bool {
+	return p.full == len(way) && p.answered && !p.isNarrow() && (p.Proto != model.TCP || p.handshake.holds(p.attempts))
+}
 
 // failure returns the first step that the frontend did not pass.
 func (p *probe) failure(partner string) (why failure, failed bool) {
@@ -60,6 +63,10 @@ func (p *probe) failure(partner string) (why failure, failed bool) {
 		}
 	case !p.answered:
 		why = failure{step: model.Answered, partner: partner}
+	case p.handshake.answer.blocked():
+		why = failure{step: accepted, partner: partner}
+	case p.handshake.client.blocked():
+		why = failure{step: model.ClientACK, partner: partner}
 	}
 	return why, why.step != ""
 }
@@ -73,7 +80,10 @@ func (t *Trials) try(ctx context.Context, w *work, f *family) (settled bool) {
 	var probes []*probe
 	for _, target := range targets {
 		if client := t.client(w, target.Frontend, address); client.IsValid() {
-			probes = append(probes, &probe{target: target, client: client})
+			_, failed := f.failing[target.Frontend]
+			entry := slices.Contains(w.cluster.Entries(target.Addr), partner)
+			probes = append(probes,
+				&probe{target: target, client: client, handshake: handshake{entry: entry, failedBefore: failed}})
 		}
 	}
 	t.measure(w, f, address)
@@ -93,7 +103,7 @@ func (t *Trials) try(ctx context.Context, w *work, f *family) (settled bool) {
 			!slices.ContainsFunc(current, func(now target) bool { return now.Frontend == p.Frontend }))
 	})
 	if len(probes) > 0 && ctx.Err() == nil {
-		f.record(partner, probes)
+		f.record(w, partner, probes)
 	}
 	return f.tried
 }
@@ -133,27 +143,19 @@ func (t *Trials) repeat(
 	return false
 }
 
-// attempt sends one packet for each probe in both directions. It reports whether the partner has replied.
+// attempt sends the packets of each probe in both directions. It reports whether the partner has replied.
 func (t *Trials) attempt(
 	ctx context.Context, f *family, partner string, address netip.Addr, probes []*probe, small bool,
 ) bool {
 	started := time.Now()
-	asked := &request{Number: rand.Uint32(), To: f.end, MTU: cmp.Or(f.mtu, model.EthernetMTU), Small: small}
-	for i, p := range probes {
-		asked.Packets = append(asked.Packets, wanted{p.Addr, p.Port, p.Proto, p.client})
-		if p.backend.IsValid() {
-			asked.Backend = p.backend
-		}
-		_ = t.config.Send(answer(p.Addr, address, asked.Number+uint32(i))) // the partner misses it
-	}
-	t.tell(partner, note{Request: asked})
-	got := t.await(ctx, partner, asked)
-	if got == nil || len(got.Packets) != len(probes) && len(got.Packets) > 0 {
+	got := t.exchange(ctx, f, partner, address, probes, small, (*probe).answers)
+	if got == nil {
 		return false
 	}
 	f.limit(got.MTU)
+	var unanswered []*probe
 	for i, fate := range got.Packets {
-		reached, err := t.reached(asked.Number + uint32(i))
+		reached, err := t.reached(got.Number + uint32(i))
 		if fate.Unknown || err != nil || time.Since(started) > readWithin {
 			continue
 		}
@@ -164,8 +166,67 @@ func (t *Trials) attempt(
 		} else {
 			p.full = max(p.full, reached)
 		}
+		p.handshake.answer.note(fate.Answered, false)
+		p.handshake.client.note(fate.ACK, fate.SYN)
+		if p.Proto == model.TCP && p.handshake.answer == (leg{}) {
+			unanswered = append(unanswered, p)
+		}
 	}
-	return true
+	arrived, unanswered, replied := t.resend(ctx, f, partner, address, unanswered, (*probe).control)
+	for _, p := range arrived {
+		p.handshake.answer.control = true
+	}
+	if replied {
+		_, _, replied = t.resend(ctx, f, partner, address, unanswered, (*probe).datagram)
+	}
+	return replied
+}
+
+// resend tries another packet in the place of lost SYN-ACKs, and sorts the probes by its fate.
+func (t *Trials) resend(
+	ctx context.Context, f *family, partner string, address netip.Addr, probes []*probe, instead packets,
+) (arrived, lost []*probe, replied bool) {
+	if len(probes) == 0 {
+		return nil, nil, true
+	}
+	got := t.exchange(ctx, f, partner, address, probes, true, instead)
+	if got == nil {
+		return nil, nil, false
+	}
+	for i, fate := range got.Packets {
+		if fate.Answered {
+			probes[i].answered = true
+			arrived = append(arrived, probes[i])
+		} else {
+			lost = append(lost, probes[i])
+		}
+	}
+	return arrived, lost, true
+}
+
+// packets returns what a probe sends to the partner.
+type packets func(p *probe, partner netip.Addr) []shape
+
+// exchange sends packets for each probe, and asks the partner for its own. It returns the reply, or nil.
+func (t *Trials) exchange(
+	ctx context.Context, f *family, partner string, address netip.Addr, probes []*probe, small bool, own packets,
+) *reply {
+	asked := &request{Number: rand.Uint32(), To: f.end, MTU: cmp.Or(f.mtu, model.EthernetMTU), Small: small}
+	for i, p := range probes {
+		asked.Packets = append(asked.Packets, wanted{p.Addr, p.Port, p.Proto, p.client})
+		if p.backend.IsValid() {
+			asked.Backend = p.backend
+		}
+		for _, shape := range own(p, address) {
+			_ = t.config.Send(shape.packet(asked.Number+uint32(i), 0)) // the partner misses it
+		}
+	}
+	t.tell(partner, note{Request: asked})
+	got := t.await(ctx, partner, asked)
+	if got == nil || len(got.Packets) != len(probes) && len(got.Packets) > 0 {
+		return nil
+	}
+	return got
 }
 
 // await returns the reply to a request, or nil.
