@@ -38,9 +38,10 @@ var portsIdle = []uint16{83, 84, 85}
 // packetbed contains the backends of BenchmarkPackets, and makes ways to them.
 type packetbed struct {
 	*testbed
-	pool string
-	ends map[string]addressPair // by pod
-	made int                    // Services for kube-proxy
+	pool       string
+	ends       map[string]addressPair // by pod
+	namespaces map[string]string      // by host
+	made       int                    // Services for kube-proxy
 	// The last addresses that kube-proxy and the client got.
 	balanced, sources addressPair
 }
@@ -48,7 +49,7 @@ type packetbed struct {
 func newPacketbed(b *testing.B, s *scenario.Scenario) *packetbed {
 	b.Helper()
 	c := &packetbed{
-		testbed: &testbed{Scenario: s}, ends: map[string]addressPair{},
+		testbed: &testbed{Scenario: s}, ends: map[string]addressPair{}, namespaces: map[string]string{},
 		balanced: parseAddresses("10.87.230.0", "fd87::230:0"), sources: parseAddresses("10.87.2.0", "fd87::2:0"),
 	}
 	c.removeFairlead(b, nodePlain)

@@ -27,8 +27,8 @@ const (
 // and the refusal. The paths take turns with bursts of 64 connections, which last a millisecond or two. So
 // other programs leave many rounds alone. A figure is the median of the ratios within these rounds.
 //
-// The holder gets one kind of VIP after the other, and with each its table gets more rules. At last it has many
-// idle connections, and then no rules.
+// The holder gets one kind of VIP after the other, and with each its table gets more rules. Established connections
+// and the holder's own share follow. At last the holder has many idle connections, and then no rules.
 func BenchmarkPackets(b *testing.B) {
 	s, ctx := connect(b)
 	if nodes, err := s.Nodes(ctx); err != nil || len(nodes) != packetNodes {
@@ -36,24 +36,28 @@ func BenchmarkPackets(b *testing.B) {
 	}
 	c := newPacketbed(b, s)
 	duels := []duel{
-		{masquerade, c.byVIP(b, masquerade, farPod), c.byKubeProxy(b, farPod)},
-		{"no-vip", c.ends[holderPod], c.ends[plainPod]},
-		{"no-vip-standby", c.ends[standbyPod], c.ends[plainPod]},
-		{"no-vip-no-candidate", c.ends[idlePod], c.ends[plainPod]},
+		c.againstKubeProxy(b, masquerade, farPod),
+		c.withoutVIP("no-vip", holderPod), c.withoutVIP("no-vip-standby", standbyPod),
+		c.withoutVIP("no-vip-no-candidate", idlePod),
 	}
+	throughHolder := []duel{duels[0]}
 	c.awaitRest(b)
 	c.compareBursts(b, "with="+masquerade, duels)
 	isolated, err := scenario.Isolated(b.Context(), s, nodeHolder)
 	if must(b, err); !isolated {
 		for _, next := range []struct{ forwarding, backend string }{{"direct", farHost}, {transparent, farPod}} {
-			d := duel{next.forwarding, c.byVIP(b, next.forwarding, next.backend), c.byKubeProxy(b, next.backend)}
+			d := c.againstKubeProxy(b, next.forwarding, next.backend)
 			c.awaitUntracked(b, d.ours)
-			duels = append(duels, d)
+			duels, throughHolder = append(duels, d), append(throughHolder, d)
 			c.compareBursts(b, "with="+d.name, duels)
 		}
-		duels = append(duels, duel{"masquerade-own-pod", c.byVIP(b, masquerade, holderPod), c.byKubeProxy(b, plainPod)})
+		duels = append(duels, duel{
+			"masquerade-own-pod", c.byVIP(b, masquerade, holderPod), c.byKubeProxy(b, plainPod), [2]string{holderPod, plainPod},
+		})
 		c.compareBursts(b, "with=own-pod", duels)
 	}
+	c.compareEstablished(b, duels)
+	b.Run("alone", func(b *testing.B) { c.compareHolders(b, throughHolder) })
 	b.Run(fmt.Sprintf("idle=%d", idleConnections), func(b *testing.B) { c.besideIdle(b, duels[0]) })
 	if !isolated {
 		b.Run("rules=none", func(b *testing.B) { c.withIPVSAlone(b, duels[1]) })
@@ -64,17 +68,25 @@ func BenchmarkPackets(b *testing.B) {
 type duel struct {
 	name        string
 	ours, rival addressPair
+	servers     [2]string // the hosts behind both
 }
 
-func (c *packetbed) compareBursts(b *testing.B, name string, duels []duel) {
+func (c *packetbed) againstKubeProxy(b *testing.B, forwarding, backend string) duel {
+	return duel{forwarding, c.byVIP(b, forwarding, backend), c.byKubeProxy(b, backend), [2]string{backend, backend}}
+}
+
+func (c *packetbed) withoutVIP(name, pod string) duel {
+	return duel{name, c.ends[pod], c.ends[plainPod], [2]string{pod, plainPod}}
+}
+
+func eachDuel(b *testing.B, name string, duels []duel, measure func(*testing.B, duel, ipFamily)) {
 	b.Helper()
 	for _, family := range []ipFamily{ipv4, ipv6} {
 		b.Run(name+"/family="+family.String(), func(b *testing.B) {
 			for _, d := range duels {
 				b.Run("path="+d.name, func(b *testing.B) {
 					for b.Loop() {
-						ours, rival := c.bursts(b, d, family)
-						reportBursts(b, ours, rival)
+						measure(b, d, family)
 					}
 				})
 			}
@@ -82,14 +94,21 @@ func (c *packetbed) compareBursts(b *testing.B, name string, duels []duel) {
 	}
 }
 
-func reportBursts(b *testing.B, ours, rival []float64) {
-	b.ReportMetric(1e6/median(ours), "us")
-	b.ReportMetric(1e6/median(rival), "rival-us")
-	figures{unitFlows: ours}.reportRatio(b, figures{unitFlows: rival})
+func (c *packetbed) compareBursts(b *testing.B, name string, duels []duel) {
+	b.Helper()
+	eachDuel(b, name, duels, func(b *testing.B, d duel, family ipFamily) {
+		ours, rival := c.bursts(b, d, family)
+		reportBursts(b, unitFlows, ours, rival)
+	})
 }
 
-// bursts returns the rates of both ways in the fastest quarter of the rounds. Other programs interrupt the
-// longer burst more often, so all rounds together would make the slower way look worse on a busy machine.
+func reportBursts(b *testing.B, unit string, ours, rival []float64) {
+	b.ReportMetric(1e6/median(ours), "us")
+	b.ReportMetric(1e6/median(rival), "rival-us")
+	figures{unit: ours}.reportRatio(b, figures{unit: rival})
+}
+
+// bursts returns the rates of new connections on both ways.
 func (c *packetbed) bursts(b *testing.B, d duel, family ipFamily) (ours, rival []float64) {
 	b.Helper()
 	const warmUp = 5
@@ -97,16 +116,28 @@ func (c *packetbed) bursts(b *testing.B, d duel, family ipFamily) (ours, rival [
 		netip.AddrPortFrom(d.ours[family], portClosed), netip.AddrPortFrom(d.rival[family], portClosed),
 	}
 	results := c.sendBursts(b, load.Kernel, warmUp+burstRounds, targets)
-	var rounds [][]load.Result
-	for round := range slices.Chunk(results[2*warmUp:], 2) {
-		if round[0].Target != targets[0].String() {
+	return fastest(b, results[2*warmUp:], d.ours[family], burstRounds*9/10)
+}
+
+// roundsOf returns the two results of each round, with that of one address first.
+func roundsOf(results []load.Result, first netip.Addr) (rounds [][]load.Result) {
+	for round := range slices.Chunk(results, 2) {
+		if netip.MustParseAddrPort(round[0].Target).Addr() != first {
 			slices.Reverse(round)
 		}
-		if round[0].Failed+round[1].Failed == 0 {
-			rounds = append(rounds, round)
-		}
+		rounds = append(rounds, round)
 	}
-	if len(rounds) < burstRounds*9/10 {
+	return rounds
+}
+
+// fastest returns the rates of both ways in the fastest quarter of the rounds. Other programs interrupt the
+// longer burst more often, so all rounds together would make the slower way look worse on a busy machine.
+func fastest(b *testing.B, results []load.Result, first netip.Addr, needed int) (ours, rival []float64) {
+	b.Helper()
+	rounds := slices.DeleteFunc(roundsOf(results, first), func(round []load.Result) bool {
+		return round[0].Failed+round[1].Failed > 0
+	})
+	if len(rounds) < needed {
 		b.Fatalf("only %d of %d rounds have all answers", len(rounds), burstRounds)
 	}
 	slices.SortFunc(rounds, func(x, y []load.Result) int { // the product favours neither way
@@ -121,14 +152,20 @@ func (c *packetbed) bursts(b *testing.B, d duel, family ipFamily) (ours, rival [
 // sendBursts sends from new addresses of the client, so that no packet meets an old connection.
 func (c *packetbed) sendBursts(
 	b *testing.B, what load.Measure, rounds int, targets []netip.AddrPort,
-) (results []load.Result) {
+) []load.Result {
 	b.Helper()
 	command := []string{"lab", "load", "--measure", string(what), "--rounds", strconv.Itoa(rounds),
 		"--from", c.newSources(b, targets).String()}
 	for _, target := range targets {
 		command = append(command, target.String())
 	}
-	text, err := c.Output(b.Context(), "client", command...)
+	return c.results(b, "client", command...)
+}
+
+// results runs a command that prints results of package load.
+func (c *packetbed) results(b *testing.B, host string, command ...string) (results []load.Result) {
+	b.Helper()
+	text, err := c.Output(b.Context(), host, command...)
 	must(b, err)
 	for line := range strings.Lines(text) {
 		var result load.Result
@@ -151,7 +188,7 @@ func (c *packetbed) besideIdle(b *testing.B, d duel) {
 				b.Fatalf("conntrack of %s has only %d connections: raise net.netfilter.nf_conntrack_max", node, n)
 			}
 		}
-		reportBursts(b, ours, rival)
+		reportBursts(b, unitFlows, ours, rival)
 		b.ReportMetric(medianRatio(ours, rival)/before, "kept")
 	}
 }
@@ -173,7 +210,7 @@ func (c *packetbed) withIPVSAlone(b *testing.B, d duel) {
 	must(b, err)
 	for b.Loop() {
 		ours, rival := c.bursts(b, d, ipv4)
-		reportBursts(b, ours, rival)
+		reportBursts(b, unitFlows, ours, rival)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -147,8 +148,41 @@ func loadCommand() *cobra.Command {
 	flags.IntVar(&options.Connections, "connections", 8, "number of parallel connections")
 	flags.DurationVar(&options.For, "for", time.Second,
 		"time for each target in a round")
+	flags.DurationVar(&options.WarmUp, "warm-up", 0, "time before each turn that does not count")
 	flags.IntVar(&options.Rounds, "rounds", 1, "number of rounds")
 	flags.IntVar(&options.Size, "size", 0, "bytes of a request's line")
+	return command
+}
+
+func segmentsCommand() *cobra.Command {
+	var options load.Segments
+	command := &cobra.Command{
+		Use:   "segments [flags] ADDRESS:PORT=SERVER_NETNS...",
+		Short: "Measure the kernel's time for packets of established connections",
+		Long:  "Holds both ends of a TCP connection to each target, and prints a JSON line for each round. Run it on the fabric.",
+		Args:  args(cobra.MinimumNArgs(1)),
+		RunE: func(_ *cobra.Command, texts []string) error {
+			var paths []load.Path
+			for _, text := range texts {
+				address, server, _ := strings.Cut(text, "=")
+				target, err := netip.ParseAddrPort(address)
+				if err != nil {
+					return usageError{fmt.Errorf("target %q: want ADDRESS:PORT=SERVER_NETNS: %w", text, err)}
+				}
+				paths = append(paths, load.Path{Target: target, Server: server})
+			}
+			if err := options.Validate(paths); err != nil {
+				return usageError{err}
+			}
+			return options.Run(paths, os.Stdout)
+		},
+	}
+	flags := command.Flags()
+	flags.StringVar((*string)(&options.Traffic), "traffic", string(load.ToServer), "to-server, from-server, download or syn")
+	flags.StringVar(&options.Client, "client", "", "file of the client's network namespace")
+	flags.IntVar(&options.Rounds, "rounds", 1, "number of rounds")
+	flags.IntSliceVar(&options.Share, "share", nil,
+		"two DSCP values that a host and the next one drop on arrival: measures the first host alone")
 	return command
 }
 

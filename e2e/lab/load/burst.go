@@ -64,7 +64,7 @@ func (b bursts) burst() (Result, error) {
 		}
 		b.nextPort()
 	}
-	sent, took, err := b.transfer(unix.SYS_SENDMMSG, packets)
+	sent, took, err := transfer(b.fd, unix.SYS_SENDMMSG, packets, 0)
 	if err != nil {
 		return Result{}, fmt.Errorf("send: %w", err)
 	}
@@ -85,7 +85,7 @@ func (b bursts) refusals() (refused int, err error) {
 	for i := range packets {
 		packets[i] = make([]byte, 64)
 	}
-	received, _, err := b.transfer(unix.SYS_RECVMMSG, packets)
+	received, _, err := transfer(b.fd, unix.SYS_RECVMMSG, packets, 0)
 	for _, packet := range packets[:received] {
 		if b.isRefusal(packet) {
 			refused++
@@ -95,7 +95,7 @@ func (b bursts) refusals() (refused int, err error) {
 }
 
 // transfer calls sendmmsg(2) or recvmmsg(2), which package unix lacks. It never waits.
-func (b bursts) transfer(call uintptr, packets [][]byte) (count int, took time.Duration, err error) {
+func transfer(fd int, call uintptr, packets [][]byte, flags uintptr) (count int, took time.Duration, err error) {
 	messages := make([]struct {
 		unix.Msghdr
 		length uint32
@@ -106,8 +106,8 @@ func (b bursts) transfer(call uintptr, packets [][]byte) (count int, took time.D
 		messages[i].SetIovlen(1)
 	}
 	start := time.Now()
-	n, _, errno := unix.RawSyscall6(call, uintptr(b.fd), uintptr(unsafe.Pointer(&messages[0])),
-		uintptr(len(messages)), unix.MSG_DONTWAIT, 0, 0)
+	n, _, errno := unix.RawSyscall6(call, uintptr(fd), uintptr(unsafe.Pointer(&messages[0])),
+		uintptr(len(messages)), unix.MSG_DONTWAIT|flags, 0, 0)
 	if took = time.Since(start); errno != 0 {
 		return 0, 0, errno
 	}

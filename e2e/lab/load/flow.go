@@ -26,7 +26,7 @@ type flows struct {
 
 // newFlows opens a raw socket. If from is invalid, the kernel chooses the source.
 func newFlows(protocol int, from netip.Addr, target netip.AddrPort) (*flows, error) {
-	family, to := socketAddress(target.Addr())
+	family, to := socketAddress(netip.AddrPortFrom(target.Addr(), 0))
 	fd, err := unix.Socket(family, unix.SOCK_RAW|unix.SOCK_CLOEXEC, protocol)
 	if err != nil {
 		return nil, fmt.Errorf("raw socket: %w", err)
@@ -35,7 +35,7 @@ func newFlows(protocol int, from netip.Addr, target netip.AddrPort) (*flows, err
 	timeout := unix.NsecToTimeval(operationTimeout.Nanoseconds())
 	err = unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &timeout)
 	if err == nil && from.IsValid() {
-		_, source := socketAddress(from)
+		_, source := socketAddress(netip.AddrPortFrom(from, 0))
 		err = unix.Bind(fd, source)
 	}
 	if err == nil {
@@ -44,7 +44,7 @@ func newFlows(protocol int, from netip.Addr, target netip.AddrPort) (*flows, err
 	if err == nil {
 		var name unix.Sockaddr
 		if name, err = unix.Getsockname(fd); err == nil {
-			f.source = netip.AddrPortFrom(addressOf(name), uint16(firstPort+rand.IntN(60000)))
+			f.source = netip.AddrPortFrom(addressOf(name).Addr(), uint16(firstPort+rand.IntN(60000)))
 		}
 	}
 	if err != nil {
@@ -54,21 +54,21 @@ func newFlows(protocol int, from netip.Addr, target netip.AddrPort) (*flows, err
 	return f, nil
 }
 
-func socketAddress(addr netip.Addr) (family int, name unix.Sockaddr) {
-	if addr.Is4() {
-		return unix.AF_INET, &unix.SockaddrInet4{Addr: addr.As4()}
+func socketAddress(to netip.AddrPort) (family int, name unix.Sockaddr) {
+	if to.Addr().Is4() {
+		return unix.AF_INET, &unix.SockaddrInet4{Addr: to.Addr().As4(), Port: int(to.Port())}
 	}
-	return unix.AF_INET6, &unix.SockaddrInet6{Addr: addr.As16()}
+	return unix.AF_INET6, &unix.SockaddrInet6{Addr: to.Addr().As16(), Port: int(to.Port())}
 }
 
-func addressOf(name unix.Sockaddr) netip.Addr {
+func addressOf(name unix.Sockaddr) netip.AddrPort {
 	switch name := name.(type) {
 	case *unix.SockaddrInet4:
-		return netip.AddrFrom4(name.Addr)
+		return netip.AddrPortFrom(netip.AddrFrom4(name.Addr), uint16(name.Port))
 	case *unix.SockaddrInet6:
-		return netip.AddrFrom16(name.Addr)
+		return netip.AddrPortFrom(netip.AddrFrom16(name.Addr), uint16(name.Port))
 	}
-	return netip.Addr{}
+	return netip.AddrPort{}
 }
 
 func (f *flows) close() { _ = unix.Close(f.fd) }
@@ -113,16 +113,23 @@ const (
 	tcpHeader   = 20
 	flagSYN     = 0x02
 	flagRST     = 0x04
+	flagACK     = 0x10
 	protocolTCP = 6
 )
 
 // syn returns a TCP header with the SYN flag.
 func syn(source, target netip.AddrPort) []byte {
+	return segment(source, target, flagSYN, rand.Uint32(), 0)
+}
+
+// segment returns a TCP header.
+func segment(source, target netip.AddrPort, flags byte, seq, ack uint32) []byte {
 	header := make([]byte, tcpHeader)
 	binary.BigEndian.PutUint16(header, source.Port())
 	binary.BigEndian.PutUint16(header[2:], target.Port())
-	binary.BigEndian.PutUint32(header[4:], rand.Uint32())
-	header[12], header[13] = tcpHeader/4<<4, flagSYN
+	binary.BigEndian.PutUint32(header[4:], seq)
+	binary.BigEndian.PutUint32(header[8:], ack)
+	header[12], header[13] = tcpHeader/4<<4, flags
 	binary.BigEndian.PutUint16(header[14:], 64240)
 	binary.BigEndian.PutUint16(header[16:], checksum(protocolTCP, source.Addr(), target.Addr(), header))
 	return header

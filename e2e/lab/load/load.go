@@ -68,6 +68,7 @@ type Options struct {
 	Measure     Measure
 	Connections int           // at once
 	For         time.Duration // each target, each round
+	WarmUp      time.Duration // before For. It does not count, like the data that arrived meanwhile
 	Rounds      int
 	Size        int // of a line from the client, in bytes. 0 means an empty line
 	// From is the source address of Kernel and Open for the first target. Each further target has the next.
@@ -104,10 +105,15 @@ func (o Options) Validate(targets []netip.AddrPort) error {
 		return fmt.Errorf("%d connections: want 1 to %d", o.Connections, MaxConnections)
 	case o.Size < 0 || o.Size > MaxSize:
 		return fmt.Errorf("a line of %d bytes: want 0 to %d", o.Size, MaxSize)
-	case !o.inBursts() && (o.For <= 0 || o.Rounds < 1 || o.For*time.Duration(o.Rounds*len(targets)) > MaxTotal):
+	case !o.inBursts() && (o.For <= 0 || o.WarmUp < 0 || o.Rounds < 1 ||
+		(o.WarmUp+o.For)*time.Duration(o.Rounds*len(targets)) > MaxTotal):
 		return fmt.Errorf("%d rounds of %s for %d targets: want more than nothing, and %s at "+
 			"most in all", o.Rounds, o.For, len(targets), MaxTotal)
 	}
+	return inLab(targets)
+}
+
+func inLab(targets []netip.AddrPort) error {
 	both := topology.Families{V4: true, V6: true}
 	networks := slices.Concat(both.LAN(), both.FarNet(), both.RoutedNet(), both.ClusterCIDRs(),
 		both.ServiceCIDRs())
@@ -186,14 +192,22 @@ func (o Options) load(ctx context.Context, target netip.AddrPort) (Result, error
 			workers[i].pause = holdPause
 		}
 	}
+	if o.WarmUp > 0 {
+		runAll(ctx, workers, o.WarmUp)
+	}
+	return o.sumUp(target, runAll(ctx, workers, o.For), workers)
+}
+
+// runAll lets the workers count anew for a time, and returns how long they took.
+func runAll(ctx context.Context, workers []*worker, during time.Duration) time.Duration {
 	start := time.Now()
-	until := start.Add(o.For)
 	var group sync.WaitGroup
 	for _, w := range workers {
-		group.Go(func() { w.run(ctx, until) })
+		w.done, w.took = 0, nil
+		group.Go(func() { w.run(ctx, start.Add(during)) })
 	}
 	group.Wait()
-	return o.sumUp(target, time.Since(start), workers)
+	return time.Since(start)
 }
 
 func (w *worker) run(ctx context.Context, until time.Time) {
@@ -267,7 +281,7 @@ func (o Options) operation(
 		return nil, nil, err
 	}
 	end = func() { _ = conn.Close() }
-	if err := conn.SetDeadline(time.Now().Add(o.For + operationTimeout)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(o.WarmUp + o.For + operationTimeout)); err != nil {
 		return nil, end, err
 	}
 	if o.Measure == Transfer {
