@@ -170,7 +170,9 @@ func (d *decider) provisionalOf(vip VIP) (Provisional, bool) {
 	// After an outage the provisional holder gets the time to lose one request, and to write the Lease.
 	waited := d.view.ResumedAt.Add(2 * d.timing.TSelf)
 	d.wakeAt(waited)
-	return p, !d.confirmed() || d.now < waited
+	// A slow renewal may succeed after a later request has failed. The outage then ends with the next renewal.
+	resumed := d.confirmed() && d.view.FailedAt <= d.view.RenewedAt
+	return p, !resumed || d.now < waited
 }
 
 // isUnserved reports whether the last known node of a VIP does not serve it any more.
