@@ -240,11 +240,11 @@ func TestKernelsTellHowFarClientsCome(t *testing.T) {
 			s.Services["shop/web"].Object.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IPMode: new(corev1.LoadBalancerIPModeProxy)}}
 			pods := networkingv1.NetworkPolicyPeer{PodSelector: selecting("app", "web")}
 			vip := networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "192.0.2.0/24"}}
-			for name, to := range map[string][]networkingv1.NetworkPolicyPeer{"pods": {pods}, "both": {pods, vip}} {
-				s.policy(name, networkingv1.NetworkPolicySpec{
+			for i, to := range [][]networkingv1.NetworkPolicyPeer{{pods}, {pods, vip}, {vip}} {
+				s.policy([]string{"pods", "both", "vip"}[i], networkingv1.NetworkPolicySpec{
 					PolicyTypes: []networkingv1.PolicyType{"Egress"}, Egress: []networkingv1.NetworkPolicyEgressRule{{To: to}},
 				})
 			}
-		}, "untried from pods", "NetworkPolicy shop/pods admits egress"},
+		}, "untried from pods", "NetworkPolicy shop/pods, shop/vip admits egress"},
 	})
 }

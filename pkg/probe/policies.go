@@ -87,8 +87,8 @@ func (j *judge) admission(source string) string {
 		"With an overlay network these are in the networks of pods"
 }
 
-// podsAsClients names the policies for egress that admit the pods of the Service, and not its VIP. With ipMode
-// Proxy the network plugin sees only the VIP.
+// podsAsClients names the policies for egress that admit only the pods of the Service, or only its VIP. With ipMode
+// Proxy the network plugin sees the VIP, and on the holder also the pod.
 func (j *judge) podsAsClients() []Step {
 	service := j.Services[ServiceOf(j.frontend)]
 	if service.Object == nil || !slices.ContainsFunc(service.Object.Status.LoadBalancer.Ingress, func(i corev1.LoadBalancerIngress) bool {
@@ -98,22 +98,32 @@ func (j *judge) podsAsClients() []Step {
 	}
 	var names []string
 	for _, policy := range service.Policies {
-		pods, vip := false, false
-		for _, rule := range policy.Spec.Egress {
-			vip = vip || len(rule.To) == 0 && len(rule.Ports) == 0
-			for _, peer := range rule.To {
-				pods, vip = pods || service.isPeer(peer, policy.Namespace), vip || admits(peer.IPBlock, j.addr)
-			}
-		}
-		if pods && !vip {
+		if j.admitsHalf(service, policy) {
 			names = append(names, policy.Namespace+"/"+policy.Name)
 		}
 	}
 	if len(names) == 0 {
 		return nil
 	}
-	return []Step{step(stepPods, Untried, "NetworkPolicy %s admits egress to the pods, and not to the VIP: its pods need an "+
-		"ipBlock with the VIP, or internalTraffic: ServiceProxy in the pool", list(names))}
+	return []Step{step(stepPods, Untried, "NetworkPolicy %s admits egress to only one of the VIP and its pods. To reach the VIP "+
+		"from all nodes, its pods need both, or internalTraffic: ServiceProxy in the pool", list(names))}
+}
+
+// admitsHalf reports whether a policy names the pods of the Service and not the VIP, or the reverse.
+func (j *judge) admitsHalf(service Service, policy networkingv1.NetworkPolicy) bool {
+	var named, pods, vip bool
+	for _, rule := range policy.Spec.Egress {
+		if len(rule.To) == 0 && len(rule.Ports) == 0 {
+			return false
+		}
+		for _, peer := range rule.To {
+			named = named || service.isPeer(peer, policy.Namespace)
+			vip = vip || admits(peer.IPBlock, j.addr)
+			pods = pods || peer.NamespaceSelector != nil && peer.PodSelector == nil ||
+				len(j.tried) > 0 && admits(peer.IPBlock, j.tried[0].addr.Addr())
+		}
+	}
+	return named && !vip || vip && !named && !pods
 }
 
 // isPeer reports whether a rule of a policy in a namespace names the pods of the Service by their labels.
