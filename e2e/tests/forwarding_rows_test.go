@@ -93,12 +93,21 @@ func TestEachForwardingKeepsItsPromises(t *testing.T) {
 // moveRows moves the VIPs of some rows together, while a client sends requests and has connections.
 func moveRows(t *testing.T, s *scenario.Scenario, rows ...forwardingRow) {
 	t.Helper()
-	var all []netip.Addr
-	addresses, open := map[string][]netip.Addr{}, map[string]*crowd{}
+	addresses := map[string][]netip.Addr{}
 	for _, row := range rows {
 		addresses[row.name] = row.expose(t, s)
+	}
+	flawless(t, func() error { return watchMove(t, s, rows, addresses) })
+}
+
+// watchMove moves the addresses of some rows from n1 to n2, and returns the broken promises.
+func watchMove(t *testing.T, s *scenario.Scenario, rows []forwardingRow, addresses map[string][]netip.Addr) (broken error) {
+	t.Helper()
+	var all []netip.Addr
+	for _, row := range rows {
 		all = append(all, addresses[row.name]...)
 	}
+	open := map[string]*crowd{}
 	must(t, moveAll(withTimeout(t.Context(), t), s, all, "n1"))
 	urls := tcpURLs(all)
 	if strict() { // a holder that stalls loses its VIPs, and datagrams
@@ -115,8 +124,9 @@ func moveRows(t *testing.T, s *scenario.Scenario, rows ...forwardingRow) {
 		return moveAll(ctx, s, all, "n2")
 	})
 	for _, row := range rows {
-		row.checkMove(t, open[row.name], addresses[row.name], seen)
+		broken = errors.Join(broken, row.checkMove(t, open[row.name], addresses[row.name], seen))
 	}
+	return broken
 }
 
 // moveAll moves VIPs to n1 or n2, and waits until the other node no longer has them. A backend has a VIP on
@@ -191,13 +201,14 @@ func (row forwardingRow) checkSeen(t *testing.T, s *scenario.Scenario, answers [
 }
 
 // checkMove checks what a move did to connections and requests.
-func (row forwardingRow) checkMove(t *testing.T, open *crowd, vips []netip.Addr, seen noticed) {
+func (row forwardingRow) checkMove(t *testing.T, open *crowd, vips []netip.Addr, seen noticed) error {
 	t.Helper()
+	var broken []error
 	servers, err := open.brokenServers()
 	must(t, err)
 	t.Logf("%s: %d of %d connections broke", row.name, len(servers), len(open.first))
 	if slices.ContainsFunc(servers, func(server string) bool { return strings.HasPrefix(server, row.goesOn) }) {
-		t.Errorf("%s: connections to %v broke", row.name, servers)
+		broken = append(broken, fmt.Errorf("%s: connections to %v broke", row.name, servers))
 	}
 	// A masqueraded answer that is on its way to the old holder is lost, and this client sends nothing more.
 	lossless := row.forwarding != v1alpha1.ForwardMasquerade
@@ -205,15 +216,16 @@ func (row forwardingRow) checkMove(t *testing.T, open *crowd, vips []netip.Addr,
 		for reason, count := range seen.byURL[url].Why {
 			established := strings.HasPrefix(reason, "read: ") || strings.HasSuffix(reason, "reset by peer")
 			if lossless || !established || count > 2 && !row.waits && strict() {
-				t.Errorf("%s: %d requests to %s failed: %s", row.name, count, url, reason)
+				broken = append(broken, fmt.Errorf("%s: %d requests to %s failed: %s", row.name, count, url, reason))
 			}
 		}
 	}
 	for _, url := range udpURLs(vips) {
 		if summary := seen.byURL[url]; summary.Failed > 0 && row.forwarding == v1alpha1.ForwardTransparent ||
 			summary.FailedForMS > 200 && !row.waits || summary.FailedForMS > 4000 {
-			t.Errorf("%s: %d datagrams to %s were lost within %.0f ms", row.name, summary.Failed, url,
-				summary.FailedForMS)
+			broken = append(broken, fmt.Errorf("%s: %d datagrams to %s were lost within %.0f ms", row.name,
+				summary.Failed, url, summary.FailedForMS))
 		}
 	}
+	return errors.Join(broken...)
 }
