@@ -103,6 +103,7 @@ func get(conn net.Conn, target model.Target, padding int) (Reply, error) {
 		cmp.Or(target.Check.Path, "/"), cmp.Or(target.Check.Host, target.Addr.String()), strings.Repeat("x", padding))
 	var response *http.Response
 	if err == nil {
+		//nolint:bodyclose // the caller closes the connection; closing the body would read a stream to its end
 		response, err = http.ReadResponse(bufio.NewReader(io.LimitReader(conn, maxHeader+maxSearch)), nil)
 	}
 	if err != nil {

@@ -59,9 +59,9 @@ func (t *tried) add(node string, b Backend) {
 		t.dead = b
 	}
 	t.tunnel = t.tunnel || b.Tunnel
-	switch {
-	case b.Outcome == NotTried:
-	case b.Outcome == Answered:
+	switch b.Outcome {
+	case NotTried:
+	case Answered:
 		t.answers = append(t.answers, node)
 		if len(t.fails) == 0 {
 			t.worst = b

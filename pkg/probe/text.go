@@ -18,8 +18,8 @@ const shownBackends = 8
 func (r Result) Write(w io.Writer) error {
 	p := &printer{explained: map[string]bool{}}
 	p.line(r.Summary)
-	if i := slices.IndexFunc(r.Paths, func(path Path) bool { return path.first(Broken) != nil }); i >= 0 {
-		first := r.Paths[i].first(Broken)
+	if i := slices.IndexFunc(r.Paths, func(path Path) bool { return path.firstBroken() != nil }); i >= 0 {
+		first := r.Paths[i].firstBroken()
 		p.line("Cause:  " + first.Cause)
 		p.line("Remedy: " + first.Remedy)
 		p.explained[first.Cause] = true

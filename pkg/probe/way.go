@@ -136,8 +136,8 @@ type Path struct {
 	clients []string
 }
 
-func (p Path) first(state State) *Step {
-	if i := slices.IndexFunc(p.Steps, func(s Step) bool { return s.State == state }); i >= 0 {
+func (p Path) firstBroken() *Step {
+	if i := slices.IndexFunc(p.Steps, func(s Step) bool { return s.State == Broken }); i >= 0 {
 		return &p.Steps[i]
 	}
 	return nil
@@ -181,7 +181,7 @@ func Judge(facts Facts) Result {
 			paths = append(paths, newJudge(&facts, way, nil).path())
 		}
 		if way.Verdict.Found() && len(way.Frontends) > 0 &&
-			!slices.ContainsFunc(paths, func(p Path) bool { return p.first(Broken) != nil }) {
+			!slices.ContainsFunc(paths, func(p Path) bool { return p.firstBroken() != nil }) {
 			paths[0].Steps = append(paths[0].Steps,
 				step(stepStatus, Broken, "the status of the VIP has a problem").because(way.verdict()))
 		}
@@ -213,7 +213,7 @@ func (r *Result) conclude() {
 	var broken, unknown []string
 	others := map[State]map[string]bool{Warning: {}, Untried: {}}
 	for _, path := range r.Paths {
-		if first := path.first(Broken); first != nil {
+		if first := path.firstBroken(); first != nil {
 			broken = append(broken, fmt.Sprintf("%s at step %q", path.name(), first.Name))
 		} else if path.unknown {
 			unknown = append(unknown, path.name())
