@@ -31,12 +31,12 @@ func TestKernelReceivedVIPIsNotListedAsBound(t *testing.T) {
 		want      []string
 	}{
 		{nil, 0, nil},
-		// also brings up a tunnel device
-		{[]model.Receiver{receiver("10.9.9.9", ""), receiver("fd09::9", "fd00::1")}, 3,
+		// also brings up a tunnel device, and sets its alias
+		{[]model.Receiver{receiver("10.9.9.9", ""), receiver("fd09::9", "fd00::1")}, 4,
 			[]string{"10.9.9.9/32", "fd09::9/128"}},
 		{[]model.Receiver{receiver("10.9.9.9", ""), receiver("fd09::9", "fd00::1")}, 0,
 			[]string{"10.9.9.9/32", "fd09::9/128"}},
-		{[]model.Receiver{receiver("fd09::9", "10.0.0.1"), receiver("fd09::9", "fd00::1")}, 3,
+		{[]model.Receiver{receiver("fd09::9", "10.0.0.1"), receiver("fd09::9", "fd00::1")}, 4,
 			[]string{"fd09::9/128"}},
 		{nil, 1, nil},
 	} {
