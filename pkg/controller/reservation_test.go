@@ -90,6 +90,7 @@ func TestReservationKeepsAnAddressUntilItsDeletion(t *testing.T) {
 	w.wantOwners(owners)
 	w.deleteVIP("web")
 	w.wantOwners(strings.TrimPrefix(owners, "192.0.2.0:VIP/web "))
+	w.quiet() // the address is free when the controller's watch has brought the deletion
 	w.create(service("next", "IPv4"))
 	w.wantIngress("next", "192.0.2.0")
 }
