@@ -7,9 +7,6 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// DeadBackend is a backend on a dead node.
-type DeadBackend = model.DeadBackend
-
 // host names the machine of a member: its node, or else its address, which may be that of a node. The
 // endpoints of the API server are such members.
 func (m member) host() string {
@@ -34,7 +31,7 @@ func (f *frontendPlan) avoidDeadNodes(s *Snapshot, members []member) {
 		f.hosts = append(f.hosts, host)
 		if node := s.DeadNodes[host]; node != "" {
 			dead[m.addr] = true
-			f.dead = append(f.dead, DeadBackend{Frontend: f.server.Frontend, Backend: m.addr, Node: node})
+			f.dead = append(f.dead, model.DeadBackend{Frontend: f.server.Frontend, Backend: m.addr, Node: node})
 		}
 	}
 	lives := func(b model.Backend) bool { return b.Weight > 0 && !dead[b.Addr] }

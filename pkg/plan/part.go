@@ -31,7 +31,7 @@ type Part struct {
 	// sorted.
 	Hosts []string
 	// Dead lists the backends on dead nodes, in the order of the frontends.
-	Dead []DeadBackend
+	Dead []model.DeadBackend
 	// Shortfalls lists the frontends with fewer healthy backends than their quorum.
 	Shortfalls []Shortfall
 	// Delegated has the endpoints of the frontends that the service proxy balances.

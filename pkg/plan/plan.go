@@ -196,7 +196,7 @@ type frontendPlan struct {
 	count        Count
 	checked      []CheckedBackend
 	hosts        []string
-	dead         []DeadBackend
+	dead         []model.DeadBackend
 	shortfall    *Shortfall
 	draining     []Drain
 	overdue      []Drain

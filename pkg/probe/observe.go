@@ -127,7 +127,7 @@ func (l *look) serversOf(f *v1alpha1.Frontend) map[netip.AddrPort]netip.AddrPort
 		}
 	}
 	for _, backend := range backends {
-		const loopBit = 0x8000 // see pkg/nft/rules/loop.nft
+		const loopBit = 0x8000 // in the port that conntrack records: see pkg/nft/rules/loop.nft
 		servers[netip.AddrPortFrom(backend.Addr(), backend.Port()^loopBit)] = backend
 		servers[backend] = backend
 	}

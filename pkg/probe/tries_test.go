@@ -17,7 +17,7 @@ func TestBackendsOfDeadNodesAreListedWhetherIPVSHasThemOrNot(t *testing.T) {
 	}
 	part := &plan.Part{
 		State: model.Serving(model.Server{Frontend: key, Backends: []model.Backend{{Addr: pod(1), Weight: 1}, {Addr: pod(2)}}})[0],
-		Dead: []plan.DeadBackend{
+		Dead: []model.DeadBackend{
 			{Frontend: key, Backend: pod(2), Node: "n2"}, {Frontend: key, Backend: pod(3), Node: "n3"},
 			{Frontend: model.Frontend{Addr: key.Addr, Port: 81, Proto: model.TCP}, Backend: pod(4), Node: "n3"},
 		},

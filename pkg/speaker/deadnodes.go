@@ -11,6 +11,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/ping"
 	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/reason"
@@ -172,7 +173,7 @@ func (d *deadNodes) answers(node string) bool {
 }
 
 // dead returns the backends on dead nodes, if it is this node's job to tell.
-func (r *row) dead(firstLiving bool) []plan.DeadBackend {
+func (r *row) dead(firstLiving bool) []model.DeadBackend {
 	if r.tellsBackends || r.reports || firstLiving && r.routed {
 		return r.planned().Dead
 	}
