@@ -9,10 +9,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 )
 
-// A peer that hears no host may be behind a firewall, and serve its VIPs well. Or it may receive no
-// packets at all. That peer cannot tell its fault from the death of all other hosts, so it holds all
-// VIPs. The hosts that hear it ask for its own address by ARP or NDP, which firewalls let pass. If it
-// does not answer, they ignore its claims.
+// A peer that hears no host may be behind a firewall, and serve its VIPs well. Or the peer may receive
+// no packets at all. Such a peer takes all other hosts for dead, and holds all VIPs. The other hosts
+// ask for the peer's address by ARP or NDP, which firewalls let pass. Without an answer they ignore
+// the peer's claims.
 
 // reception holds the results of the questions for the address of a peer that hears no host.
 type reception struct {

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestAHostThatOnlySendsLosesItsVIPs cuts all packets to one host. It has one VIP, and takes the other
-// because it hears nobody. Each case also lets its messages end later, as when its neighbour entries expire.
+// TestAHostThatOnlySendsLosesItsVIPs cuts all packets to one host. The host has one VIP, and takes the other VIP.
+// Later the host's own messages end, too, as when its ARP entries expire.
 func TestAHostThatOnlySendsLosesItsVIPs(t *testing.T) {
 	playCases(t, 50, broken{allReceive: true}, func(s *sim) string {
 		cut := s.settle()

@@ -18,9 +18,9 @@ var clusterPrefixes = []string{DefaultTable, "kube-", "KUBE-", "cali", "CILIUM_"
 // blockerChains limits the chains that Blockers reads.
 const blockerChains = 512
 
-// Blockers returns the addresses for which a firewall of the calling thread's network namespace has a rule of their
-// own that drops or rejects, each with the chain. It does not know whether a packet gets to the rule, or meets its
-// other conditions. It misses networks, sets and iptables-legacy.
+// Blockers finds the firewall rules that drop or reject a single address, and returns the chain for each address.
+// Blockers reads the network namespace of the calling thread. No packet may ever match such a rule. Rules for
+// networks and sets, and those of iptables-legacy, are missed.
 func Blockers(context.Context) (map[netip.Addr]string, error) {
 	k, err := openKernel("")
 	if err != nil {
