@@ -31,13 +31,13 @@ linters:
       # The arrows of docs/design.md; pkg/imports_test.go holds the rest.
       rules:
         ipvs:
-          files: ["**/pkg/**", "!**/pkg/ipvs/**"]
+          files: ["**/pkg/**", "!**/pkg/datapath/ipvs/**"]
           deny:
-            - {pkg: github.com/moby/ipvs, desc: only pkg/ipvs talks to IPVS}
+            - {pkg: github.com/moby/ipvs, desc: only pkg/datapath/ipvs talks to IPVS}
         nft:
-          files: ["**/pkg/**", "!**/pkg/nft/**"]
+          files: ["**/pkg/**", "!**/pkg/datapath/nftables/**"]
           deny:
-            - {pkg: github.com/google/nftables, desc: only pkg/nft talks to nftables}
+            - {pkg: github.com/google/nftables, desc: only pkg/datapath/nftables talks to nftables}
     forbidigo:
       forbid:
         - pattern: ^(klog\.(Info|Error|Warning|Fatal|Exit).*)$

@@ -11,9 +11,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/rand"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/controller"
 	"github.com/fairlead/fairlead/pkg/kube"
-	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // Labels of a ConfigMap.
@@ -29,7 +29,7 @@ var errVersion = errors.New("the version was asked for")
 // options has the values of the command line flags.
 type options struct {
 	client         kube.ClientConfig
-	rules          source.Rules
+	rules          viprequest.Rules
 	workers        int
 	metricsAddress string
 	namespace      string
@@ -46,7 +46,7 @@ func (o *options) flags() *pflag.FlagSet {
 	flags := pflag.NewFlagSet(component, pflag.ContinueOnError)
 	flags.SortFlags = false
 	o.client.AddFlags(flags)
-	flags.StringVar(&o.rules.Class, "load-balancer-class", source.DefaultClass,
+	flags.StringVar(&o.rules.Class, "load-balancer-class", viprequest.DefaultClass,
 		"spec.loadBalancerClass of the Services to serve")
 	flags.BoolVar(&o.rules.Classless, "classless", true,
 		"also serve Services of type LoadBalancer without a spec.loadBalancerClass")
@@ -121,7 +121,7 @@ func (o *options) validate() error {
 	switch {
 	case len(problems) > 0:
 		return fmt.Errorf("--load-balancer-class=%q: %s; write for example %s", o.rules.Class,
-			strings.Join(problems, "; "), source.DefaultClass)
+			strings.Join(problems, "; "), viprequest.DefaultClass)
 	case o.workers < 1:
 		return fmt.Errorf("--workers=%d: must be at least 1, for example %d", o.workers,
 			controller.DefaultWorkers)

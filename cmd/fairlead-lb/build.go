@@ -10,22 +10,22 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/klog/v2"
 
-	"github.com/fairlead/fairlead/cmd/internal/node"
+	"github.com/fairlead/fairlead/pkg/announce/bgp"
+	"github.com/fairlead/fairlead/pkg/announce/pmtu"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/bgp"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/election"
-	"github.com/fairlead/fairlead/pkg/lan"
+	"github.com/fairlead/fairlead/pkg/election/leaseless"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/reason"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/speaker"
-	"github.com/fairlead/fairlead/pkg/toobig"
+	"github.com/fairlead/fairlead/pkg/speaker/setup"
 )
 
 // build makes the elector and the speaker.
 func (b *balancer) build(config Config, registry *prometheus.Registry, logger klog.Logger) {
-	announcer := node.NewAnnouncer(logger, &b.speaker)
-	b.elector = lan.New(lan.Config{
+	announcer := setup.NewAnnouncer(logger, &b.speaker)
+	b.elector = leaseless.New(leaseless.Config{
 		Host: b.name, Port: config.Port, Clock: election.BootTime,
 		Notify: func() { b.speaker.Notify() },
 		Probe: func(ctx context.Context, vips []string) (map[string]model.Sighting, error) {
@@ -34,12 +34,12 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		Answers: func(ctx context.Context, addr netip.Addr) (bool, error) {
 			return b.layers.Answers(ctx, announcer, addr)
 		},
-		Ping:    lan.Ping,
-		Metrics: lan.NewMetrics(registry),
+		Ping:    leaseless.Ping,
+		Metrics: leaseless.NewMetrics(registry),
 	})
 	relays := speaker.NewProxyRelay("fairlead-lb", func() { b.speaker.Notify() }, registry, config.Traffic.On())
 	b.speaker = speaker.New(speaker.Config{
-		Node: b.name, Cluster: b.cluster, Elector: b.elector, Recorder: recorder{logger}, Relay: toobig.New(),
+		Node: b.name, Cluster: b.cluster, Elector: b.elector, Recorder: recorder{logger}, Relay: pmtu.New(),
 		Kernel:          b.layers.Kernel(announcer),
 		ProxyRelay:      relays,
 		WatchInterfaces: b.layers.Host.Watch,
@@ -92,7 +92,7 @@ func (b *balancer) inherit(ctx context.Context) error {
 	names := map[string]bool{}
 	for _, binding := range bound {
 		if slices.Contains(owned, binding.Addr) {
-			names[source.VIPName(binding.Addr)] = true
+			names[viprequest.VIPName(binding.Addr)] = true
 		}
 	}
 	b.elector.SetBound(names)

@@ -17,13 +17,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/fairlead/fairlead/cmd/internal/node"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/host"
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/netif"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
-	"github.com/fairlead/fairlead/pkg/reason"
+	"github.com/fairlead/fairlead/pkg/speaker/setup"
 	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
@@ -56,14 +56,14 @@ checks only the file.`,
 				return nil
 			}
 			this := thisHost(content)
-			if len(args) > 0 && this.State == host.NeedsYou {
+			if len(args) > 0 && this.State == sysctl.NeedsYou {
 				fmt.Fprintln(w, "The file does not list this host, so only the file was checked.")
 				return nil
 			}
 			fmt.Fprintln(w)
-			findings := node.Survey(cmd.Context(), config.host(), schedulers(content))
+			findings := setup.Survey(cmd.Context(), config.host(), schedulers(content))
 			findings = append(findings, this, freeAddresses(content), certificates(cmd.Context(), content))
-			return node.Report(w, findings)
+			return setup.Report(w, findings)
 		},
 	}
 	command.Flags().BoolVar(&fileOnly, "file-only", false, "check only the file, not this host")
@@ -82,19 +82,19 @@ func schedulers(content *standalone.Content) []string {
 }
 
 // thisHost checks whether the file lists this host.
-func thisHost(content *standalone.Content) host.Finding {
-	finding := host.Finding{What: "hosts", State: host.OK, Why: "the file must list this host"}
+func thisHost(content *standalone.Content) sysctl.Finding {
+	finding := sysctl.Finding{What: "hosts", State: sysctl.OK, Why: "the file must list this host"}
 	interfaces, err := netif.New(nil)
 	if err != nil {
-		finding.State, finding.Detail = host.Note, err.Error()
+		finding.State, finding.Detail = sysctl.Note, err.Error()
 		return finding
 	}
 	defer interfaces.Close()
 	own, err := interfaces.Own()
 	if err != nil {
-		finding.State, finding.Detail = host.Note, err.Error()
+		finding.State, finding.Detail = sysctl.Note, err.Error()
 	} else if !listed(content.Hosts, own) {
-		finding.State = host.NeedsYou
+		finding.State = sysctl.NeedsYou
 		finding.Detail = fmt.Sprintf("%s lists no address of this host", content.Path)
 		finding.Remedy = fmt.Sprintf("add one of %v to hosts", own)
 	}
@@ -102,20 +102,20 @@ func thisHost(content *standalone.Content) host.Finding {
 }
 
 // freeAddresses checks whether a VIP has the address of a network or of a router of this host.
-func freeAddresses(content *standalone.Content) host.Finding {
-	finding := host.Finding{
-		What: "addresses", State: host.OK, Why: "no VIP may have the address of a network or of a router",
+func freeAddresses(content *standalone.Content) sysctl.Finding {
+	finding := sysctl.Finding{
+		What: "addresses", State: sysctl.OK, Why: "no VIP may have the address of a network or of a router",
 	}
 	interfaces, err := netif.New(nil)
 	if err != nil {
-		finding.State, finding.Detail = host.Note, err.Error()
+		finding.State, finding.Detail = sysctl.Note, err.Error()
 		return finding
 	}
 	defer interfaces.Close()
 	found, err := interfaces.Interfaces()
 	gateways, errGateways := interfaces.Gateways()
 	if err := errors.Join(err, errGateways); err != nil {
-		finding.State, finding.Detail = host.Note, err.Error()
+		finding.State, finding.Detail = sysctl.Note, err.Error()
 		return finding
 	}
 	name, _ := os.Hostname() // only for the message
@@ -135,7 +135,7 @@ func freeAddresses(content *standalone.Content) host.Finding {
 		}
 	}
 	if len(taken) > 0 {
-		finding.State, finding.Detail = host.NeedsYou, strings.Join(taken, "; ")
+		finding.State, finding.Detail = sysctl.NeedsYou, strings.Join(taken, "; ")
 		finding.Remedy = "use another address for the VIP in " + content.Path
 	}
 	return finding
@@ -145,9 +145,9 @@ func freeAddresses(content *standalone.Content) host.Finding {
 const certificateTimeout = 2 * time.Second
 
 // certificates checks whether the API servers of a control plane have certificates for the VIP.
-func certificates(ctx context.Context, content *standalone.Content) host.Finding {
-	finding := host.Finding{
-		What: "certificates", State: host.OK,
+func certificates(ctx context.Context, content *standalone.Content) sysctl.Finding {
+	finding := sysctl.Finding{
+		What: "certificates", State: sysctl.OK,
 		Why: "clients of the control plane connect to the VIP, and check the certificate for its address",
 	}
 	var invalid []string
@@ -167,7 +167,7 @@ func certificates(ctx context.Context, content *standalone.Content) host.Finding
 		}
 	}
 	if len(invalid) > 0 {
-		finding.State, finding.Detail = host.NeedsYou, strings.Join(invalid, "; ")
+		finding.State, finding.Detail = sysctl.NeedsYou, strings.Join(invalid, "; ")
 		finding.Remedy = "add the VIP to apiServer.certSANs of kubeadm's ClusterConfiguration, remove " +
 			"apiserver.crt and apiserver.key, and run kubeadm init phase certs apiserver"
 	}

@@ -8,13 +8,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/fairlead/fairlead/cmd/internal/node"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/speaker/setup"
 	"github.com/fairlead/fairlead/pkg/standalone"
 	"github.com/fairlead/fairlead/pkg/version"
 )
 
-func main() { os.Exit(node.Run(command())) }
+func main() { os.Exit(setup.Run(command())) }
 
 func command() *cobra.Command {
 	var config Config
@@ -45,7 +45,7 @@ and INT the VIPs move to other hosts before the program ends.`,
 	kube.AddLogFlags(root.PersistentFlags())
 	root.AddCommand(statusCommand(&config), testCommand(&config), moveCommand(&config), checkCommand(&config),
 		cleanupCommand(&config), prepareCommand(&config), convertCommand(), manifestCommand(),
-		unitCommand(), manCommand(), node.RelayCommand())
+		unitCommand(), manCommand(), setup.RelayCommand())
 	return root
 }
 
@@ -65,7 +65,7 @@ func prepareCommand(config *Config) *cobra.Command {
 		Use:   "prepare",
 		Short: "Loads the kernel modules, for a container that may not do so itself",
 		Args:  cobra.NoArgs,
-		Run:   func(cmd *cobra.Command, _ []string) { node.Prepare(cmd.Context(), config.host()) },
+		Run:   func(cmd *cobra.Command, _ []string) { setup.Prepare(cmd.Context(), config.host()) },
 	}
 }
 
@@ -76,10 +76,10 @@ func cleanupCommand(config *Config) *cobra.Command {
 			"table; restores sysctls. Refuses while fairlead-lb runs on the host",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := node.RefuseWhileRunning(cmd.Context(), config.host(), cmd.Root()); err != nil {
+			if err := setup.RefuseWhileRunning(cmd.Context(), config.host(), cmd.Root()); err != nil {
 				return err
 			}
-			return node.Cleanup(cmd.Context(), config.host())
+			return setup.Cleanup(cmd.Context(), config.host())
 		},
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/fairlead/fairlead/pkg/convert"
+	"github.com/fairlead/fairlead/pkg/config/convert"
 	"github.com/fairlead/fairlead/pkg/version"
 )
 

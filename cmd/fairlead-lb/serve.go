@@ -15,27 +15,27 @@ import (
 	"golang.org/x/sync/errgroup"
 	"k8s.io/klog/v2"
 
-	"github.com/fairlead/fairlead/cmd/internal/node"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/datapath/traffic"
+	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
+	"github.com/fairlead/fairlead/pkg/election/leaseless"
 	"github.com/fairlead/fairlead/pkg/kube"
-	"github.com/fairlead/fairlead/pkg/lan"
-	"github.com/fairlead/fairlead/pkg/probe"
-	"github.com/fairlead/fairlead/pkg/source"
 	"github.com/fairlead/fairlead/pkg/speaker"
+	"github.com/fairlead/fairlead/pkg/speaker/setup"
 	"github.com/fairlead/fairlead/pkg/standalone"
-	"github.com/fairlead/fairlead/pkg/traffic"
 )
 
 // Config holds the flags.
 type Config struct {
 	File           string
 	MetricsAddress string
-	Traffic        node.TrafficMetrics
+	Traffic        setup.TrafficMetrics
 	Port           int
-	Node           node.Node
+	Node           setup.Node
 }
 
 func (c *Config) addFlags(flags *pflag.FlagSet) {
-	flags.StringVar(&c.MetricsAddress, "metrics-address", fmt.Sprintf(":%d", node.StandaloneMetricsPort),
+	flags.StringVar(&c.MetricsAddress, "metrics-address", fmt.Sprintf(":%d", setup.StandaloneMetricsPort),
 		"host:port of /metrics, /healthz and /readyz; without a host fairlead-lb listens on the addresses "+
 			"of this host in the file and on loopback")
 	c.Traffic.AddFlag(flags)
@@ -44,9 +44,9 @@ func (c *Config) addFlags(flags *pflag.FlagSet) {
 }
 
 // host returns the part of the configuration about the kernel.
-func (c *Config) host() *node.Node {
+func (c *Config) host() *setup.Node {
 	host := c.Node
-	host.Table = node.StandaloneTable
+	host.Table = setup.StandaloneTable
 	return &host
 }
 
@@ -65,12 +65,12 @@ func (c *Config) read() (*standalone.Content, error) {
 // balancer is a running fairlead-lb.
 type balancer struct {
 	name    string // of this host
-	layers  *node.Layers
+	layers  *setup.Layers
 	cluster *standalone.Cluster
-	elector *lan.Elector
+	elector *leaseless.Elector
 	speaker *speaker.Speaker
 	meter   *traffic.Meter
-	prober  *probe.Node
+	prober  *connectivity.Node
 	peers   standalone.Peers
 	file    atomic.Pointer[standalone.Content] // in force
 	invalid atomic.Bool                        // the file has changed and has errors
@@ -93,8 +93,8 @@ func serve(ctx context.Context, config Config) error {
 	for _, note := range content.Notes {
 		logger.Info(note, "file", content.Path)
 	}
-	node.Prepare(ctx, config.host())
-	layers, err := node.Open(config.host())
+	setup.Prepare(ctx, config.host())
+	layers, err := setup.Open(config.host())
 	if err != nil {
 		return err
 	}
@@ -116,8 +116,8 @@ func serve(ctx context.Context, config Config) error {
 	return b.run(ctx, config, registry, reload)
 }
 
-func listed(hosts []source.Host, own []netip.Addr) bool {
-	return slices.ContainsFunc(hosts, func(h source.Host) bool { return standalone.IsHost(h, own) })
+func listed(hosts []viprequest.Host, own []netip.Addr) bool {
+	return slices.ContainsFunc(hosts, func(h viprequest.Host) bool { return standalone.IsHost(h, own) })
 }
 
 // listedAddresses returns the addresses of this host in the file.

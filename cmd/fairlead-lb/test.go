@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/probe"
-	"github.com/fairlead/fairlead/pkg/reason"
+	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
@@ -54,23 +54,23 @@ The exit status is 0 if no step is broken, and 1 if a step is, or if nothing cou
 	}
 	command.Flags().StringVarP(&output, "output", "o", "table", "form of the output: table or json")
 	command.Flags().BoolVar(&noConnect, "no-connect", false, "do not connect to the VIP from this host, because it is no client")
-	command.Flags().StringVar(&path, "http", "", probe.RequestUsage)
+	command.Flags().StringVar(&path, "http", "", connectivity.RequestUsage)
 	return command
 }
 
 // test tries the ways to the VIP with an address, or to all VIPs.
-func (b *balancer) test(ctx context.Context, address string, connect bool, request probe.Request) (probe.Result, error) {
+func (b *balancer) test(ctx context.Context, address string, connect bool, request connectivity.Request) (connectivity.Result, error) {
 	file := b.file.Load()
 	vips := file.VIPs
 	if address != "" {
 		vip, err := findVIP(file, address)
 		if err != nil {
-			return probe.Result{}, err
+			return connectivity.Result{}, err
 		}
 		vips = []*v1alpha1.VIP{vip}
 	}
-	test := probe.Test{
-		Facts: probe.Facts{Subject: address, Request: request}, Question: probe.Question{Standby: true}, Connect: connect,
+	test := connectivity.Test{
+		Facts: connectivity.Facts{Subject: address, Request: request}, Question: connectivity.Question{Standby: true}, Connect: connect,
 	}
 	if address != "" {
 		test.Question.VIP = vips[0].Name
@@ -84,16 +84,16 @@ func (b *balancer) test(ctx context.Context, address string, connect bool, reque
 			elsewhere[way.Holder] = errors.New("it has the VIP: run fairlead-lb test there")
 		}
 	}
-	test.Ask = func(ctx context.Context, _ []string, question probe.Question) probe.Replies {
+	test.Ask = func(ctx context.Context, _ []string, question connectivity.Question) connectivity.Replies {
 		own, err := b.prober.AnswerOwner(ctx, question)
-		return probe.Replies{Findings: map[string]probe.Findings{b.name: own}, Failures: elsewhere, Err: err}
+		return connectivity.Replies{Findings: map[string]connectivity.Findings{b.name: own}, Failures: elsewhere, Err: err}
 	}
 	return forHosts(test.Run(ctx)), nil
 }
 
 // wayTo returns who announces a VIP, as far as this host knows.
-func (b *balancer) wayTo(vip *v1alpha1.VIP) *probe.Way {
-	way := &probe.Way{VIP: vip}
+func (b *balancer) wayTo(vip *v1alpha1.VIP) *connectivity.Way {
+	way := &connectivity.Way{VIP: vip}
 	verdict, refused := b.speaker.Verdict(vip.Name)
 	if routers, _ := b.speaker.Route(vip); vip.Spec.ByBGP() && len(routers) > 0 && !refused {
 		way.Announcers = []string{b.name}
@@ -114,7 +114,7 @@ func (b *balancer) wayTo(vip *v1alpha1.VIP) *probe.Way {
 }
 
 // forHosts adapts the words of a result, which are about the nodes and Services of a cluster.
-func forHosts(result probe.Result) probe.Result {
+func forHosts(result connectivity.Result) connectivity.Result {
 	words := strings.NewReplacer("fairlead-speaker", "fairlead-lb", "its speaker", "fairlead-lb",
 		"the speaker's", "the", "the speaker", "fairlead-lb", "no speaker makes trials", "nobody makes trials",
 		"kubectl fairlead status", "fairlead-lb status", "kubectl fairlead why", "fairlead-lb status",

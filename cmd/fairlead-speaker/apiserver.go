@@ -7,19 +7,19 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/fairlead/fairlead/cmd/internal/node"
-	"github.com/fairlead/fairlead/pkg/host"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/speaker/setup"
 )
 
 // apiServer finds speakers that reach the API server by a VIP of their own. After all speakers
 // stop at once, no node has the VIP, and no speaker can learn that it should hold the VIP.
-func apiServer(ctx context.Context, l *node.Layers, client kube.ClientConfig) host.Finding {
-	finding := host.Finding{What: "API server", State: host.OK, Why: "speakers must reach it before any node holds a VIP"}
+func apiServer(ctx context.Context, l *setup.Layers, client kube.ClientConfig) sysctl.Finding {
+	finding := sysctl.Finding{What: "API server", State: sysctl.OK, Why: "speakers must reach it before any node holds a VIP"}
 	config, err := client.RESTConfig()
 	if err != nil {
 		if client.Kubeconfig != "" { // otherwise the node may not have joined a cluster yet
-			finding.State, finding.Detail = host.Note, err.Error()
+			finding.State, finding.Detail = sysctl.Note, err.Error()
 		}
 		return finding
 	}
@@ -34,9 +34,9 @@ func apiServer(ctx context.Context, l *node.Layers, client kube.ClientConfig) ho
 	vips, err := l.Owned(ctx)
 	switch {
 	case err != nil:
-		finding.State, finding.Detail = host.Note, err.Error()
+		finding.State, finding.Detail = sysctl.Note, err.Error()
 	case slices.Contains(vips, addr):
-		finding.State, finding.Detail = host.NeedsYou, fmt.Sprintf("speakers reach the API server by the VIP %s: "+
+		finding.State, finding.Detail = sysctl.NeedsYou, fmt.Sprintf("speakers reach the API server by the VIP %s: "+
 			"after all speakers stopped at once, for example by a power failure, no node would hold the VIP again", addr)
 		finding.Remedy = "name an address of a control plane node in the kubeconfig of the speakers " +
 			"(in a pod: KUBERNETES_SERVICE_HOST), see docs/tasks/control-plane.md"

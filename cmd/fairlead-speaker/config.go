@@ -6,10 +6,10 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/fairlead/fairlead/cmd/internal/node"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/setup"
 )
 
 // Config holds the flags of the speaker.
@@ -18,7 +18,7 @@ type Config struct {
 	Node           string
 	Namespace      string
 	MetricsAddress string
-	Traffic        node.TrafficMetrics
+	Traffic        setup.TrafficMetrics
 	NodeIPs        []string
 	OnAPIOutage    string
 	OnStop         string
@@ -26,7 +26,7 @@ type Config struct {
 	Candidates     int
 	TrustTunnels   bool
 	NoNodePing     bool
-	Host           node.Node
+	Host           setup.Node
 }
 
 // Values of --on-stop.
@@ -45,7 +45,7 @@ func (c *Config) AddFlags(flags *pflag.FlagSet) {
 	flags.StringVar(
 		&c.MetricsAddress,
 		"metrics-address",
-		fmt.Sprintf(":%d", node.SpeakerMetricsPort),
+		fmt.Sprintf(":%d", setup.SpeakerMetricsPort),
 		"host:port of /metrics, /healthz and /readyz; "+
 			"without a host the speaker listens on --node-ips and loopback",
 	)

@@ -7,13 +7,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/fairlead/fairlead/cmd/internal/node"
-	"github.com/fairlead/fairlead/pkg/host"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/speaker/setup"
 	"github.com/fairlead/fairlead/pkg/version"
 )
 
-func main() { os.Exit(node.Run(command())) }
+func main() { os.Exit(setup.Run(command())) }
 
 func command() *cobra.Command {
 	var config Config
@@ -33,12 +33,12 @@ func command() *cobra.Command {
 	}
 	config.AddFlags(root.Flags())
 	kube.AddLogFlags(root.PersistentFlags())
-	root.AddCommand(prepareCommand(), checkCommand(), cleanupCommand(), node.RelayCommand())
+	root.AddCommand(prepareCommand(), checkCommand(), cleanupCommand(), setup.RelayCommand())
 	return root
 }
 
 func prepareCommand() *cobra.Command {
-	var config node.Node
+	var config setup.Node
 	command := &cobra.Command{
 		Use: "prepare",
 		Short: "Prepares this node with privileges that the speaker lacks: loads kernel modules, " +
@@ -48,7 +48,7 @@ func prepareCommand() *cobra.Command {
 			if err := config.Validate(); err != nil {
 				return err
 			}
-			node.Prepare(cmd.Context(), &config)
+			setup.Prepare(cmd.Context(), &config)
 			return nil
 		},
 	}
@@ -57,7 +57,7 @@ func prepareCommand() *cobra.Command {
 }
 
 func checkCommand() *cobra.Command {
-	var config node.Node
+	var config setup.Node
 	client := kube.ClientConfig{UserAgent: "fairlead-speaker"}
 	command := &cobra.Command{
 		Use: "check",
@@ -68,7 +68,7 @@ func checkCommand() *cobra.Command {
 			if err := config.Validate(); err != nil {
 				return err
 			}
-			return node.Check(cmd.Context(), &config, func(l *node.Layers) host.Finding {
+			return setup.Check(cmd.Context(), &config, func(l *setup.Layers) sysctl.Finding {
 				return apiServer(cmd.Context(), l, client)
 			})
 		},
@@ -80,7 +80,7 @@ func checkCommand() *cobra.Command {
 }
 
 func cleanupCommand() *cobra.Command {
-	var config node.Node
+	var config setup.Node
 	command := &cobra.Command{
 		Use: "cleanup",
 		Short: "Removes all state of speakers from this node, in both placements: VIPs, IPVS services, " +
@@ -90,10 +90,10 @@ func cleanupCommand() *cobra.Command {
 			if err := config.Validate(); err != nil {
 				return err
 			}
-			if err := node.RefuseWhileRunning(cmd.Context(), &config, cmd.Root()); err != nil {
+			if err := setup.RefuseWhileRunning(cmd.Context(), &config, cmd.Root()); err != nil {
 				return err
 			}
-			return node.Cleanup(cmd.Context(), &config)
+			return setup.Cleanup(cmd.Context(), &config)
 		},
 	}
 	config.AddFlags(command.Flags())

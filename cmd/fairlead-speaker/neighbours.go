@@ -7,26 +7,26 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/fairlead/fairlead/cmd/internal/node"
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/tunnelprobe"
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/election/liveness"
 	"github.com/fairlead/fairlead/pkg/kube"
-	"github.com/fairlead/fairlead/pkg/neighbours"
 	"github.com/fairlead/fairlead/pkg/speaker"
-	"github.com/fairlead/fairlead/pkg/tunnel"
+	"github.com/fairlead/fairlead/pkg/speaker/setup"
 )
 
 // connect lets the elector ask the speakers of other nodes for signs of life, and ask on the LAN for
 // the VIPs of a silent node. The result is nil if --gossip-port is 0. elector and trials may be nil
 // until the result runs.
 func connect(
-	config Config, cluster *kube.Cluster, layers *node.Layers, announcer datapath.Announcer,
-	settings *election.Config, elector **election.Elector, trials **tunnel.Trials,
-) *neighbours.Neighbours {
+	config Config, cluster *kube.Cluster, layers *setup.Layers, announcer datapath.Announcer,
+	settings *election.Config, elector **election.Elector, trials **tunnelprobe.Trials,
+) *liveness.Neighbours {
 	if config.GossipPort == 0 {
 		return nil
 	}
-	peers := neighbours.New(neighbours.Config{
+	peers := liveness.New(liveness.Config{
 		Node: config.Node, Port: config.GossipPort, Clock: settings.Clock,
 		Addresses: func() map[string]netip.Addr { return kube.PeerAddresses(cluster.Nodes(), config.Node) },
 		News:      func(peer string) election.News { return (*elector).News(peer) },
@@ -51,7 +51,7 @@ func connect(
 
 // newSigns returns nil if peers is nil.
 func newSigns(
-	config Config, peers *neighbours.Neighbours, elector *election.Elector, notify func(),
+	config Config, peers *liveness.Neighbours, elector *election.Elector, notify func(),
 	registry prometheus.Registerer,
 ) *speaker.Signs {
 	if peers == nil {

@@ -4,24 +4,24 @@ import (
 	"net"
 	"strconv"
 
-	"github.com/fairlead/fairlead/pkg/neighbours"
-	"github.com/fairlead/fairlead/pkg/ping"
+	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
+	"github.com/fairlead/fairlead/pkg/election/liveness"
 )
 
 // newPinger returns nil with --no-node-ping. A node that misses pings is also asked at both ports of its
 // speaker. peers may be nil.
-func newPinger(config Config, peers *neighbours.Neighbours, notify func()) *ping.Pinger {
+func newPinger(config Config, peers *liveness.Neighbours, notify func()) *nodeping.Pinger {
 	if config.NoNodePing {
 		return nil
 	}
-	var checks []ping.Check
+	var checks []nodeping.Check
 	if peers != nil {
 		checks = append(checks, peers.Answers)
 	}
 	_, text, _ := net.SplitHostPort(config.MetricsAddress) // the metrics server reports a bad address
 	port, err := strconv.ParseUint(text, 10, 16)
 	if err == nil && port != 0 {
-		checks = append(checks, ping.TCP(uint16(port)))
+		checks = append(checks, nodeping.TCP(uint16(port)))
 	}
-	return ping.New(ping.Config{Notify: notify, Checks: checks})
+	return nodeping.New(nodeping.Config{Notify: notify, Checks: checks})
 }

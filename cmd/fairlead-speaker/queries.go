@@ -4,25 +4,25 @@ import (
 	"context"
 	"strings"
 
-	"github.com/fairlead/fairlead/cmd/internal/node"
-	"github.com/fairlead/fairlead/pkg/host"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+	"github.com/fairlead/fairlead/pkg/datapath/traffic"
+	"github.com/fairlead/fairlead/pkg/diagnose/bugreport"
+	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/probe"
-	"github.com/fairlead/fairlead/pkg/report"
 	"github.com/fairlead/fairlead/pkg/speaker"
-	"github.com/fairlead/fairlead/pkg/traffic"
+	"github.com/fairlead/fairlead/pkg/speaker/setup"
 	"github.com/fairlead/fairlead/pkg/version"
 )
 
 // newTopics returns the answers to the questions of kubectl fairlead.
-func newTopics(config Config, agent *speaker.Speaker, meter *traffic.Meter, prober *probe.Node) kube.Topics {
+func newTopics(config Config, agent *speaker.Speaker, meter *traffic.Meter, prober *connectivity.Node) kube.Topics {
 	return kube.Topics{
 		model.TopicTraffic: kube.Topic(func(ctx context.Context, _ struct{}) ([]model.Rate, error) {
 			return meter.Rates(ctx)
 		}),
-		probe.Topic:  kube.Topic(prober.Answer),
-		report.Topic: kube.Topic((&reporter{config: config, agent: agent}).report),
+		connectivity.Topic: kube.Topic(prober.Answer),
+		bugreport.Topic:    kube.Topic((&reporter{config: config, agent: agent}).report),
 	}
 }
 
@@ -32,13 +32,13 @@ type reporter struct {
 	agent  *speaker.Speaker
 }
 
-func (r *reporter) report(ctx context.Context, _ struct{}) (report.Node, error) {
-	findings := node.Findings(ctx, &r.config.Host, func(l *node.Layers) host.Finding {
+func (r *reporter) report(ctx context.Context, _ struct{}) (bugreport.Node, error) {
+	findings := setup.Findings(ctx, &r.config.Host, func(l *setup.Layers) sysctl.Finding {
 		return apiServer(ctx, l, r.config.Kube)
 	})
 	var table strings.Builder
 	err := r.agent.WriteTable(&table)
-	return report.Node{Files: map[string]string{
-		"version.txt": version.String() + "\n", "check.txt": host.Render(findings), "table.txt": table.String(),
+	return bugreport.Node{Files: map[string]string{
+		"version.txt": version.String() + "\n", "check.txt": sysctl.Render(findings), "table.txt": table.String(),
 	}}, err
 }

@@ -9,16 +9,16 @@ import (
 
 	"k8s.io/klog/v2"
 
-	"github.com/fairlead/fairlead/cmd/internal/node"
-	"github.com/fairlead/fairlead/pkg/bgp"
+	"github.com/fairlead/fairlead/pkg/announce/bgp"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/speaker"
+	"github.com/fairlead/fairlead/pkg/speaker/setup"
 )
 
 // newBGP connects the speaker with the routers that BGPPeers name.
 func newBGP(
-	config Config, clients *kube.Clients, layers *node.Layers, logger klog.Logger, notify func(),
+	config Config, clients *kube.Clients, layers *setup.Layers, logger klog.Logger, notify func(),
 ) *speaker.BGP {
 	return &speaker.BGP{
 		Peers:  kube.NewPeers(clients, config.Namespace, notify),

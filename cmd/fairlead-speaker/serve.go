@@ -8,14 +8,14 @@ import (
 	"golang.org/x/sync/errgroup"
 	"k8s.io/klog/v2"
 
-	"github.com/fairlead/fairlead/cmd/internal/node"
+	"github.com/fairlead/fairlead/pkg/announce/pmtu"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/datapath/tunnelprobe"
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/election/liveness"
 	"github.com/fairlead/fairlead/pkg/kube"
-	"github.com/fairlead/fairlead/pkg/neighbours"
-	"github.com/fairlead/fairlead/pkg/nft"
 	"github.com/fairlead/fairlead/pkg/speaker"
-	"github.com/fairlead/fairlead/pkg/toobig"
-	"github.com/fairlead/fairlead/pkg/tunnel"
+	"github.com/fairlead/fairlead/pkg/speaker/setup"
 	"github.com/fairlead/fairlead/pkg/version"
 )
 
@@ -36,13 +36,13 @@ func serve(ctx context.Context, config Config) error {
 	logger.Info("Fairlead is being uninstalled, removing all state from this node")
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	return node.Cleanup(ctx, &config.Host)
+	return setup.Cleanup(ctx, &config.Host)
 }
 
 // work runs a speaker until ctx ends and the speaker has released its VIPs.
 func work(ctx context.Context, config Config, installation *kube.Installation) error {
 	logger := klog.FromContext(ctx)
-	layers, err := node.Open(&config.Host)
+	layers, err := setup.Open(&config.Host)
 	if err != nil {
 		return err
 	}
@@ -68,8 +68,8 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		return err
 	}
 	var elector *election.Elector
-	var trials *tunnel.Trials
-	announcer, settings := node.NewAnnouncer(logger, &agent), election.Config{
+	var trials *tunnelprobe.Trials
+	announcer, settings := setup.NewAnnouncer(logger, &agent), election.Config{
 		Node: config.Node, Namespace: config.Namespace, Client: leaseClients.Core,
 		Timing: election.DefaultTiming(), Policy: election.Policy(config.OnAPIOutage),
 		Clock: election.BootTime, Notify: notify, MayRest: config.Candidates > 0,
@@ -79,7 +79,7 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 	elector, trials = election.New(settings), newTrials(config, layers, peers, &agent)
 	relays := speaker.NewProxyRelay("fairlead-speaker", notify, registry, config.Traffic.On())
 	agent = speaker.New(speaker.Config{
-		Node: config.Node, Cluster: cluster, Elector: elector, Recorder: recorder, Trials: trials, Relay: toobig.New(),
+		Node: config.Node, Cluster: cluster, Elector: elector, Recorder: recorder, Trials: trials, Relay: pmtu.New(),
 		Kernel:          layers.Kernel(announcer),
 		ProxyRelay:      relays,
 		Pinger:          newPinger(config, peers, notify),
@@ -87,7 +87,7 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		Isolated:        config.Host.Isolated(),
 		SkipsNetfilter:  skipsNetfilter(clients),
 		WatchInterfaces: layers.Host.Watch,
-		Blockers:        nft.Blockers,
+		Blockers:        nftables.Blockers,
 		SourceIP:        layers.Host.SourceTo,
 		WatchFilters:    layers.Host.WatchFilters,
 		InputDroppers:   layers.InputDroppers(),
@@ -109,7 +109,7 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 // past netfilter.
 func skipsNetfilter(clients *kube.Clients) func(context.Context) (bool, error) {
 	return func(ctx context.Context) (bool, error) {
-		if !node.HasCilium() {
+		if !setup.HasCilium() {
 			return false, nil
 		}
 		return kube.CiliumSkipsNetfilter(ctx, clients.Core)
@@ -120,7 +120,7 @@ func skipsNetfilter(clients *kube.Clients) func(context.Context) (bool, error) {
 // peers may be nil.
 func runAgent(
 	ctx context.Context, config Config, registry *prometheus.Registry, agent *speaker.Speaker,
-	peers *neighbours.Neighbours, watches ...func(context.Context) error,
+	peers *liveness.Neighbours, watches ...func(context.Context) error,
 ) error {
 	// All speakers of a node listen on the same address. So a second speaker fails here, and
 	// cannot disturb the first speaker.

@@ -1,23 +1,23 @@
 package main
 
 import (
-	"github.com/fairlead/fairlead/cmd/internal/node"
-	"github.com/fairlead/fairlead/pkg/neighbours"
+	"github.com/fairlead/fairlead/pkg/datapath/tunnelprobe"
+	"github.com/fairlead/fairlead/pkg/election/liveness"
 	"github.com/fairlead/fairlead/pkg/speaker"
-	"github.com/fairlead/fairlead/pkg/tunnel"
+	"github.com/fairlead/fairlead/pkg/speaker/setup"
 )
 
 // newTrials returns the trials of the node's tunnels, and nil for an isolated datapath. peers may be nil.
 // agent may be nil until the result runs.
 func newTrials(
-	config Config, layers *node.Layers, peers *neighbours.Neighbours, agent **speaker.Speaker,
-) (trials *tunnel.Trials) {
+	config Config, layers *setup.Layers, peers *liveness.Neighbours, agent **speaker.Speaker,
+) (trials *tunnelprobe.Trials) {
 	if config.Host.Isolated() {
 		return nil
 	}
-	settings := tunnel.Config{
+	settings := tunnelprobe.Config{
 		Node: config.Node, Port: config.GossipPort, Trusting: config.TrustTunnels,
-		Passed: layers.Passed, Way: layers.Host.Way, Send: tunnel.Send,
+		Passed: layers.Passed, Way: layers.Host.Way, Send: tunnelprobe.Send,
 		Changed: func() {
 			(*agent).Notify()
 			config.Host.RecordTrials(trials.Result().Closures)
@@ -27,5 +27,5 @@ func newTrials(
 	if peers != nil {
 		settings.Tell = peers.Tell
 	}
-	return tunnel.New(settings)
+	return tunnelprobe.New(settings)
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/fairlead/fairlead/pkg/convert"
+	"github.com/fairlead/fairlead/pkg/config/convert"
 )
 
 const convertLong = `Reads resources of other load balancers and writes Fairlead resources for

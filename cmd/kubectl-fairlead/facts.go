@@ -17,20 +17,20 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 	"github.com/fairlead/fairlead/pkg/election"
-	"github.com/fairlead/fairlead/pkg/source"
-	"github.com/fairlead/fairlead/pkg/why"
 )
 
 // resolve connects to the cluster, reads its state, and returns the names of the VIPs that arg
 // stands for.
-func (c *connection) resolve(ctx context.Context, arg string) (why.Facts, []string, error) {
+func (c *connection) resolve(ctx context.Context, arg string) (explain.Facts, []string, error) {
 	if err := c.connect(); err != nil {
-		return why.Facts{}, nil, err
+		return explain.Facts{}, nil, err
 	}
 	facts, err := c.facts(ctx)
 	if err != nil {
-		return why.Facts{}, nil, err
+		return explain.Facts{}, nil, err
 	}
 	names, _, err := c.findVIPs(ctx, facts, arg)
 	return facts, names, err
@@ -38,8 +38,8 @@ func (c *connection) resolve(ctx context.Context, arg string) (why.Facts, []stri
 
 // facts reads the state of the cluster. Only VIPs are required; missing rights for other objects
 // are noted in Unread.
-func (c *connection) facts(ctx context.Context) (why.Facts, error) {
-	facts := why.Facts{Events: map[string][]corev1.Event{}}
+func (c *connection) facts(ctx context.Context) (explain.Facts, error) {
+	facts := explain.Facts{Events: map[string][]corev1.Event{}}
 	local, err := c.readVIPs(ctx, &facts)
 	if err != nil {
 		return facts, fmt.Errorf("read VIPs: %w", err)
@@ -59,21 +59,21 @@ func (c *connection) facts(ctx context.Context) (why.Facts, error) {
 	return facts, nil
 }
 
-func noteUnread(facts *why.Facts, err error, consequence string) {
+func noteUnread(facts *explain.Facts, err error, consequence string) {
 	if err != nil {
 		facts.Unread = append(facts.Unread, fmt.Sprintf("%v: %s", err, consequence))
 	}
 }
 
 // readVIPs also reports whether EndpointSlices decide the candidates of any VIP.
-func (c *connection) readVIPs(ctx context.Context, facts *why.Facts) (local bool, err error) {
+func (c *connection) readVIPs(ctx context.Context, facts *explain.Facts) (local bool, err error) {
 	vips, err := c.clients.Fairlead.FairleadV1alpha1().VIPs().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return false, err
 	}
 	for i := range vips.Items {
 		vip := &vips.Items[i]
-		if _, err := source.ParseVIPName(vip.Name); err != nil || vip.DeletionTimestamp != nil {
+		if _, err := viprequest.ParseVIPName(vip.Name); err != nil || vip.DeletionTimestamp != nil {
 			continue
 		}
 		facts.VIPs = append(facts.VIPs, vip)
@@ -87,7 +87,7 @@ func (c *connection) readVIPs(ctx context.Context, facts *why.Facts) (local bool
 	return local, nil
 }
 
-func (c *connection) readPools(ctx context.Context, facts *why.Facts) error {
+func (c *connection) readPools(ctx context.Context, facts *explain.Facts) error {
 	list, err := c.clients.Fairlead.FairleadV1alpha1().VIPPools().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return err
@@ -100,7 +100,7 @@ func (c *connection) readPools(ctx context.Context, facts *why.Facts) error {
 }
 
 // readNodeEvents reads what speakers have said about their Nodes.
-func (c *connection) readNodeEvents(ctx context.Context, facts *why.Facts) error {
+func (c *connection) readNodeEvents(ctx context.Context, facts *explain.Facts) error {
 	list, err := c.clients.Core.CoreV1().Events(metav1.NamespaceDefault).List(ctx,
 		metav1.ListOptions{FieldSelector: "involvedObject.kind=Node,source=fairlead-speaker"})
 	if err != nil {
@@ -113,7 +113,7 @@ func (c *connection) readNodeEvents(ctx context.Context, facts *why.Facts) error
 	return nil
 }
 
-func (c *connection) readNodes(ctx context.Context, facts *why.Facts) error {
+func (c *connection) readNodes(ctx context.Context, facts *explain.Facts) error {
 	list, err := c.clients.Core.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return err
@@ -125,7 +125,7 @@ func (c *connection) readNodes(ctx context.Context, facts *why.Facts) error {
 	return nil
 }
 
-func (c *connection) readLeases(ctx context.Context, facts *why.Facts) error {
+func (c *connection) readLeases(ctx context.Context, facts *explain.Facts) error {
 	list, err := c.clients.Core.CoordinationV1().Leases(c.systemNamespace).List(ctx,
 		metav1.ListOptions{LabelSelector: election.LabelLease})
 	if err != nil {
@@ -157,7 +157,7 @@ func (c *connection) readLeases(ctx context.Context, facts *why.Facts) error {
 	return nil
 }
 
-func (c *connection) readSlices(ctx context.Context, facts *why.Facts) error {
+func (c *connection) readSlices(ctx context.Context, facts *explain.Facts) error {
 	all := c.clients.Core.DiscoveryV1().EndpointSlices(metav1.NamespaceAll)
 	list, err := all.List(ctx, metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName})
 	if err != nil {
@@ -176,7 +176,7 @@ func (c *connection) readSlices(ctx context.Context, facts *why.Facts) error {
 
 // readEvents reads the events of VIPs and nodes. Events of cluster-scoped objects are in the default
 // namespace.
-func (c *connection) readEvents(ctx context.Context, facts *why.Facts, vips []string) {
+func (c *connection) readEvents(ctx context.Context, facts *explain.Facts, vips []string) {
 	for _, vip := range vips {
 		selector := fields.Set{
 			"involvedObject.kind": "VIP", "involvedObject.name": vip,
@@ -195,7 +195,7 @@ func (c *connection) readEvents(ctx context.Context, facts *why.Facts, vips []st
 // findVIPs returns the names of the VIPs that arg stands for: an address in any notation, the name
 // of a VIP or of a reservation, or a Service. A Service stands for all its VIPs, and is returned too.
 func (c *connection) findVIPs(
-	ctx context.Context, facts why.Facts, arg string,
+	ctx context.Context, facts explain.Facts, arg string,
 ) (names []string, service types.NamespacedName, err error) {
 	exists := func(name string) ([]string, types.NamespacedName, error) {
 		if !slices.ContainsFunc(facts.VIPs,
@@ -205,9 +205,9 @@ func (c *connection) findVIPs(
 		return []string{name}, service, nil
 	}
 	if addr, err := netip.ParseAddr(arg); err == nil {
-		return exists(source.VIPName(addr.Unmap()))
+		return exists(viprequest.VIPName(addr.Unmap()))
 	}
-	if _, err := source.ParseVIPName(arg); err == nil {
+	if _, err := viprequest.ParseVIPName(arg); err == nil {
 		return exists(arg)
 	}
 	namespace, name, qualified := strings.Cut(arg, "/")
@@ -216,7 +216,7 @@ func (c *connection) findVIPs(
 		reservation, err := c.clients.Fairlead.FairleadV1alpha1().VIPs().Get(ctx, arg,
 			metav1.GetOptions{})
 		if addr, parse := netip.ParseAddr(reservedAddr(reservation, err)); parse == nil {
-			return exists(source.VIPName(addr))
+			return exists(viprequest.VIPName(addr))
 		}
 	}
 	for _, vip := range facts.VIPs {
@@ -252,11 +252,11 @@ func (c *connection) explainMissingVIP(ctx context.Context, namespace, name stri
 	if err != nil {
 		return fmt.Errorf("look why Service %s/%s has no VIP: %w", namespace, name, err)
 	}
-	s := surveyor{connection: c, in: why.Installation{Namespace: c.systemNamespace}}
+	s := surveyor{connection: c, in: explain.Installation{Namespace: c.systemNamespace}}
 	s.read("vippools", s.readPools(ctx, &s.facts))
 	s.readDeployments(ctx)
 	s.facts.Now = s.now()
 	s.readLeader(ctx)
-	text := fmt.Sprintf("Service %s/%s has no VIP: %s", namespace, name, why.Pending(s.facts, s.in, service))
+	text := fmt.Sprintf("Service %s/%s has no VIP: %s", namespace, name, explain.Pending(s.facts, s.in, service))
 	return &exitError{statusUnhealthy, errors.New(text)}
 }

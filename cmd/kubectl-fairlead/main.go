@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/fairlead/fairlead/pkg/printable"
+	"github.com/fairlead/fairlead/pkg/model/printable"
 	"github.com/fairlead/fairlead/pkg/version"
 )
 

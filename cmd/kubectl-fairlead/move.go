@@ -19,7 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/why"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 )
 
 const moveLong = `Asks the holder of a VIP to hand it over to another node, and waits
@@ -77,7 +77,7 @@ func runMove(
 	if err != nil {
 		return err
 	}
-	mover := mover{connection: conn, cluster: why.New(facts), out: out, timeout: timeout}
+	mover := mover{connection: conn, cluster: explain.New(facts), out: out, timeout: timeout}
 	if err := mover.checkFacts(facts); err != nil {
 		return err
 	}
@@ -97,13 +97,13 @@ func runMove(
 // mover moves VIPs to other nodes.
 type mover struct {
 	connection *connection
-	cluster    *why.Cluster
+	cluster    *explain.Cluster
 	out        io.Writer
 	timeout    time.Duration
 }
 
 // checkFacts returns an error if some data could not be read. Moves need complete data.
-func (m *mover) checkFacts(facts why.Facts) error {
+func (m *mover) checkFacts(facts explain.Facts) error {
 	if len(facts.Unread) > 0 {
 		return errors.New("nothing was moved, because some data could not be read: " +
 			strings.Join(facts.Unread, "; "))

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/fairlead/fairlead/pkg/why"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 )
 
 const rebalanceLong = `Spreads VIPs evenly over the nodes that may hold them. VIPs do not return on
@@ -61,7 +61,7 @@ func runRebalance(
 	if err != nil {
 		return err
 	}
-	mover := mover{connection: conn, cluster: why.New(facts), out: out, timeout: timeout}
+	mover := mover{connection: conn, cluster: explain.New(facts), out: out, timeout: timeout}
 	if err := mover.checkFacts(facts); err != nil {
 		return err
 	}

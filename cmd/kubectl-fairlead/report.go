@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/fairlead/fairlead/pkg/report"
+	"github.com/fairlead/fairlead/pkg/diagnose/bugreport"
 )
 
 const reportLong = `Writes one archive for a bug report: Fairlead's objects, the Nodes, the Services with
@@ -64,7 +64,7 @@ func runReport(cmd *cobra.Command, g *gatherer, name, output string) error {
 	if err != nil {
 		return fmt.Errorf("create the archive: %w: name a new file with --file", err)
 	}
-	g.archive = report.New(file, time.Now())
+	g.archive = bugreport.New(file, time.Now())
 	err = g.gather(cmd.Context())
 	contents, errArchive := g.archive.Close()
 	if err := errors.Join(err, errArchive, file.Close()); err != nil {
@@ -73,7 +73,7 @@ func runReport(cmd *cobra.Command, g *gatherer, name, output string) error {
 	if output != "" {
 		return encode(cmd.OutOrStdout(), struct {
 			Archive string `json:"archive"`
-			report.Contents
+			bugreport.Contents
 		}{name, contents}, output)
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "Wrote %s with %d files. It has names and addresses: look into it before "+

@@ -19,9 +19,9 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/diagnose/bugreport"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/kube"
-	"github.com/fairlead/fairlead/pkg/report"
 	"github.com/fairlead/fairlead/pkg/version"
 )
 
@@ -41,7 +41,7 @@ type gatherer struct {
 	*connection
 	only    []string // nodes; empty: all
 	lines   int64
-	archive *report.Archive
+	archive *bugreport.Archive
 
 	// used has "KIND NAMESPACE/NAME" of the Services and ConfigMaps that concern Fairlead.
 	used     map[string]bool
@@ -175,7 +175,7 @@ func (g *gatherer) addLogs(ctx context.Context, pods []corev1.Pod) {
 		}
 		statuses := slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses)
 		for _, container := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
-			if !report.IsOwnCommand(container.Command) {
+			if !bugreport.IsOwnCommand(container.Command) {
 				continue
 			}
 			group.Go(func() error { g.addLog(ctx, pod.Name, container.Name, false); return nil })
@@ -210,7 +210,7 @@ func (g *gatherer) addNodes(ctx context.Context) {
 	}
 	for some := range slices.Chunk(nodes, nodesAtOnce) {
 		ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
-		replies, err := kube.Ask[report.Node](ctx, g.clients, some, report.Topic, nil)
+		replies, err := kube.Ask[bugreport.Node](ctx, g.clients, some, bugreport.Topic, nil)
 		cancel()
 		if err != nil {
 			g.archive.Lacks(fmt.Sprintf("the tables and checks of %d nodes", len(some)), err)

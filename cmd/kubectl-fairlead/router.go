@@ -15,8 +15,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/printable"
-	"github.com/fairlead/fairlead/pkg/why"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
 const routerLong = `Prints the configuration that a router needs for the sessions with the nodes: a
@@ -91,7 +91,7 @@ func (o routerOptions) print(cmd *cobra.Command, conn *connection) error {
 	if err != nil {
 		return err
 	}
-	var facts why.Facts
+	var facts explain.Facts
 	if err := conn.readNodes(cmd.Context(), &facts); err != nil {
 		return fmt.Errorf("read Nodes: %w", err)
 	}
@@ -152,7 +152,7 @@ func readRunning(name string, in io.Reader) (string, error) {
 }
 
 // configs returns a configuration for each BGPPeer that the options select.
-func (o routerOptions) configs(ctx context.Context, conn *connection, facts why.Facts) (out []routerConfig, err error) {
+func (o routerOptions) configs(ctx context.Context, conn *connection, facts explain.Facts) (out []routerConfig, err error) {
 	router, err := netip.ParseAddr(o.router)
 	if err != nil && o.router != "" {
 		return nil, fmt.Errorf("--router %q is not an IP address: write the address of the router", o.router)

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	ranges "github.com/fairlead/fairlead/pkg/pool"
+	ranges "github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
 // routeSet is the routes of one length within a network.

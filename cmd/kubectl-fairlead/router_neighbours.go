@@ -8,11 +8,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
-	"github.com/fairlead/fairlead/pkg/why"
 )
 
 // neighbour is a session of a node, as a router sees it.
@@ -29,7 +29,7 @@ type neighbour struct {
 func (n neighbour) isLinkLocal() bool { return n.addr.Is6() && n.addr.IsLinkLocalUnicast() }
 
 // neighboursOf returns the sessions of the nodes of a BGPPeer with all its routers, or with one.
-func neighboursOf(peer *v1alpha1.BGPPeer, facts why.Facts, only netip.Addr) (out []neighbour, err error) {
+func neighboursOf(peer *v1alpha1.BGPPeer, facts explain.Facts, only netip.Addr) (out []neighbour, err error) {
 	for _, node := range facts.Nodes {
 		applies, err := plan.PeersWith(peer, node.Labels)
 		if err != nil {

@@ -12,9 +12,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/printable"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/model/printable"
 	"github.com/fairlead/fairlead/pkg/version"
-	"github.com/fairlead/fairlead/pkg/why"
 )
 
 const statusLong = `Shows on one screen what Fairlead knows about itself: controllers, speakers, versions, pools,
@@ -97,7 +97,7 @@ func (o statusOptions) run(cmd *cobra.Command, conn *connection) error {
 }
 
 // await looks once, or with --wait until all is well. Waiting brings no missing right.
-func (o statusOptions) await(cmd *cobra.Command, conn *connection) (why.Status, error) {
+func (o statusOptions) await(cmd *cobra.Command, conn *connection) (explain.Status, error) {
 	for end, told := time.Now().Add(o.timeout), ""; ; {
 		started, s := time.Now(), surveyor{connection: conn}
 		status, err := s.look(cmd.Context(), o.ignoreServices)
@@ -123,24 +123,24 @@ func (o statusOptions) await(cmd *cobra.Command, conn *connection) (why.Status, 
 // surveyor reads an installation once.
 type surveyor struct {
 	*connection
-	facts   why.Facts
-	in      why.Installation
+	facts   explain.Facts
+	in      explain.Installation
 	refused bool // the caller lacks a right
 }
 
 // lookTimeout limits a look, so that a silent API server does not outlast --timeout for long.
 const lookTimeout = time.Minute
 
-func (s *surveyor) look(ctx context.Context, ignoreServices bool) (why.Status, error) {
+func (s *surveyor) look(ctx context.Context, ignoreServices bool) (explain.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
-	s.in = why.Installation{Namespace: s.systemNamespace, Plugin: version.String(), IgnoreServices: ignoreServices}
+	s.in = explain.Installation{Namespace: s.systemNamespace, Plugin: version.String(), IgnoreServices: ignoreServices}
 	// Services come before VIPs, and VIPs before Leases, as in the way of a change: an object that a
 	// later list lacks would look like a problem.
 	services, err := s.clients.Core.CoreV1().Services(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if answer := apierrors.APIStatus(nil); err != nil && (!errors.As(err, &answer) || apierrors.IsUnauthorized(err)) {
 		s.refused = apierrors.IsUnauthorized(err)
-		return why.Status{}, fmt.Errorf("ask the API server: %w", err)
+		return explain.Status{}, fmt.Errorf("ask the API server: %w", err)
 	}
 	if s.read("services", err) {
 		s.in.Services = present(services.Items)
@@ -167,7 +167,7 @@ func (s *surveyor) look(ctx context.Context, ignoreServices bool) (why.Status, e
 	s.facts.Now = s.now()
 	s.read("leases", s.readLeases(ctx, &s.facts))
 	s.readLeader(ctx)
-	return why.Survey(s.facts, s.in), nil
+	return explain.Survey(s.facts, s.in), nil
 }
 
 func (s *surveyor) readLeader(ctx context.Context) {

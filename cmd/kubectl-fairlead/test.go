@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 	"github.com/fairlead/fairlead/pkg/kube"
-	"github.com/fairlead/fairlead/pkg/probe"
-	"github.com/fairlead/fairlead/pkg/why"
 )
 
 const testLong = `Tries the way to a Service now, for each port and address: 20 connections from this
@@ -52,8 +52,8 @@ type tester struct {
 	noConnect bool
 	http      string
 
-	question probe.Question
-	seen     probe.Facts
+	question connectivity.Question
+	seen     connectivity.Facts
 }
 
 func testCommand(conn *connection) *cobra.Command {
@@ -69,7 +69,7 @@ func testCommand(conn *connection) *cobra.Command {
 			if err := checkOutput(output); err != nil {
 				return err
 			}
-			request, err := probe.ParseRequest(t.http)
+			request, err := connectivity.ParseRequest(t.http)
 			if err != nil {
 				return err
 			}
@@ -80,14 +80,14 @@ func testCommand(conn *connection) *cobra.Command {
 	conn.addFlags(cmd.Flags())
 	cmd.Flags().StringVarP(&output, "output", "o", "", "json or yaml; empty for text")
 	cmd.Flags().BoolVar(&t.noConnect, "no-connect", false, "do not connect from this machine, because it is no client")
-	cmd.Flags().StringVar(&t.http, "http", "", probe.RequestUsage)
+	cmd.Flags().StringVar(&t.http, "http", "", connectivity.RequestUsage)
 	cmd.Flags().StringSliceVar(&t.nodes, "nodes", nil,
 		"comma-separated nodes to ask, of those that announce the address by BGP; if empty, some at random")
 	return cmd
 }
 
 func (t *tester) run(cmd *cobra.Command, arg, output string) error {
-	ctx, cancel := context.WithTimeout(cmd.Context(), probe.Timeout) // deleting the NodeQueries may take a second more
+	ctx, cancel := context.WithTimeout(cmd.Context(), connectivity.Timeout) // deleting the NodeQueries may take a second more
 	defer cancel()
 	result, err := t.result(ctx, arg)
 	switch {
@@ -107,28 +107,28 @@ func (t *tester) run(cmd *cobra.Command, arg, output string) error {
 }
 
 // result reads the cluster, and tests what arg names.
-func (t *tester) result(ctx context.Context, arg string) (probe.Result, error) {
+func (t *tester) result(ctx context.Context, arg string) (connectivity.Result, error) {
 	if err := t.connect(); err != nil {
-		return probe.Result{}, err
+		return connectivity.Result{}, err
 	}
 	read, err := t.facts(ctx)
 	if err != nil {
-		return probe.Result{}, err
+		return connectivity.Result{}, err
 	}
 	names, service, err := t.findVIPs(ctx, read, arg)
 	if statusOf(err) == statusUnhealthy { // a Service without an address
-		return probe.Result{Subject: arg, Broken: true, Summary: "Broken: " + err.Error(), Paths: []probe.Path{}}, nil
+		return connectivity.Result{Subject: arg, Broken: true, Summary: "Broken: " + err.Error(), Paths: []connectivity.Path{}}, nil
 	} else if err != nil {
-		return probe.Result{}, err
+		return connectivity.Result{}, err
 	}
-	cluster := why.New(read)
+	cluster := explain.New(read)
 	if t.question.Service, t.seen.Subject = service.String(), service.String(); service.Name == "" {
-		t.question, t.seen.Subject = probe.Question{VIP: names[0]}, cluster.VIP(names[0]).Spec.Address
+		t.question, t.seen.Subject = connectivity.Question{VIP: names[0]}, cluster.VIP(names[0]).Spec.Address
 	}
 	t.seen.Unread, t.seen.Speakers = read.Unread, cluster.Speakers()
 	for _, node := range t.nodes {
 		if _, lives := t.seen.Speakers[node]; !lives && read.Heartbeats != nil {
-			return probe.Result{}, fmt.Errorf("--nodes has %q, where no speaker runs: kubectl fairlead why %s lists "+
+			return connectivity.Result{}, fmt.Errorf("--nodes has %q, where no speaker runs: kubectl fairlead why %s lists "+
 				"the nodes", node, arg)
 		}
 	}
@@ -136,7 +136,7 @@ func (t *tester) result(ctx context.Context, arg string) (probe.Result, error) {
 }
 
 // test tries the ways to some VIPs.
-func (t *tester) test(ctx context.Context, cluster *why.Cluster, read why.Facts, names []string) probe.Result {
+func (t *tester) test(ctx context.Context, cluster *explain.Cluster, read explain.Facts, names []string) connectivity.Result {
 	t.readServices(ctx, cluster, names)
 	var nodes []string
 	for _, name := range names {
@@ -147,12 +147,12 @@ func (t *tester) test(ctx context.Context, cluster *why.Cluster, read why.Facts,
 		t.seen.Ways, nodes = append(t.seen.Ways, way), append(nodes, asked...)
 	}
 	nodes = slices.Compact(slices.Sorted(slices.Values(append(nodes, t.nodesOfPods()...))))
-	test := probe.Test{Facts: t.seen, Question: t.question, Nodes: nodes, Ask: t.ask, Connect: !t.noConnect}
+	test := connectivity.Test{Facts: t.seen, Question: t.question, Nodes: nodes, Ask: t.ask, Connect: !t.noConnect}
 	return test.Run(ctx)
 }
 
 // addressOfNode returns the speaker's port on the first node, in the family of a VIP, or an invalid one.
-func addressOfNode(read why.Facts, nodes []string, vip netip.Addr) netip.AddrPort {
+func addressOfNode(read explain.Facts, nodes []string, vip netip.Addr) netip.AddrPort {
 	for _, node := range read.Nodes {
 		for _, addr := range kube.NodeAddresses(node) {
 			if len(nodes) > 0 && node.Name == nodes[0] && addr.Is4() == vip.Is4() {
@@ -164,9 +164,9 @@ func addressOfNode(read why.Facts, nodes []string, vip netip.Addr) netip.AddrPor
 }
 
 // ask returns the findings of some nodes.
-func (t *tester) ask(ctx context.Context, nodes []string, question probe.Question) probe.Replies {
-	replies, err := kube.Ask[probe.Findings](ctx, t.clients, nodes, probe.Topic, question)
-	found := probe.Replies{Findings: map[string]probe.Findings{}, Failures: map[string]error{}, Err: err}
+func (t *tester) ask(ctx context.Context, nodes []string, question connectivity.Question) connectivity.Replies {
+	replies, err := kube.Ask[connectivity.Findings](ctx, t.clients, nodes, connectivity.Topic, question)
+	found := connectivity.Replies{Findings: map[string]connectivity.Findings{}, Failures: map[string]error{}, Err: err}
 	for _, node := range nodes {
 		switch reply := replies[node]; {
 		case err != nil:

@@ -21,28 +21,28 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/diagnose/bugreport"
+	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/kube"
-	"github.com/fairlead/fairlead/pkg/probe"
-	"github.com/fairlead/fairlead/pkg/report"
 )
 
 // speak starts the speakers of some nodes. On n1 the only backend of shop/web has an outcome.
-func (f *fakeCluster) speak(t *testing.T, outcome probe.Outcome, nodes ...string) {
+func (f *fakeCluster) speak(t *testing.T, outcome connectivity.Outcome, nodes ...string) {
 	for _, node := range nodes {
-		saw := &probe.VIPFindings{Asked: true, MAC: "02:01"}
+		saw := &connectivity.VIPFindings{Asked: true, MAC: "02:01"}
 		if node == "n1" {
-			saw = &probe.VIPFindings{Serves: true, Network: netip.MustParsePrefix("192.0.2.0/24"),
-				Ports: map[string]*probe.PortFindings{"80/TCP": {Backends: []probe.Backend{
+			saw = &connectivity.VIPFindings{Serves: true, Network: netip.MustParsePrefix("192.0.2.0/24"),
+				Ports: map[string]*connectivity.PortFindings{"80/TCP": {Backends: []connectivity.Backend{
 					{Addr: netip.MustParseAddrPort("10.1.0.1:8080"), Outcome: outcome},
 				}}}}
 		}
 		go kube.Topics{
-			probe.Topic: kube.Topic(func(context.Context, probe.Question) (probe.Findings, error) {
-				return probe.Findings{VIPs: map[string]*probe.VIPFindings{"192.0.2.10": saw, other6: saw}}, nil
+			connectivity.Topic: kube.Topic(func(context.Context, connectivity.Question) (connectivity.Findings, error) {
+				return connectivity.Findings{VIPs: map[string]*connectivity.VIPFindings{"192.0.2.10": saw, other6: saw}}, nil
 			}),
-			report.Topic: kube.Topic(func(context.Context, any) (report.Node, error) {
-				return report.Node{Files: map[string]string{"../check.txt": "ok"}}, nil
+			bugreport.Topic: kube.Topic(func(context.Context, any) (bugreport.Node, error) {
+				return bugreport.Node{Files: map[string]string{"../check.txt": "ok"}}, nil
 			}),
 		}.Answer(t.Context(), &kube.Clients{Fairlead: f.fairlead}, node)
 	}
@@ -57,15 +57,15 @@ func TestTestEndsInTimeWithTheStatusOfWhatItSaw(t *testing.T) {
 	all := []string{"n1", "n2", "n3"}
 	for name, test := range map[string]struct {
 		arg      string
-		outcome  probe.Outcome
+		outcome  connectivity.Outcome
 		speakers []string
 		status   int
 		want     string
 	}{
-		"a sound Service":           {"web", probe.Answered, all, 0, "shop/web [2001:db8::10]:80/TCP\n"},
-		"a reservation":             {"shop", probe.Answered, all, 0, "10.1.0.1:8080: from n1: accepts connections"},
-		"a wrong port":              {"shop/web", probe.Refused, all, 1, "10.1.0.1:8080 refuses connections"},
-		"a dead neighbour":          {"192.0.2.10", probe.Answered, all[:1], 0, "untried  ARP"},
+		"a sound Service":           {"web", connectivity.Answered, all, 0, "shop/web [2001:db8::10]:80/TCP\n"},
+		"a reservation":             {"shop", connectivity.Answered, all, 0, "10.1.0.1:8080: from n1: accepts connections"},
+		"a wrong port":              {"shop/web", connectivity.Refused, all, 1, "10.1.0.1:8080 refuses connections"},
+		"a dead neighbour":          {"192.0.2.10", connectivity.Answered, all[:1], 0, "untried  ARP"},
 		"a dead holder":             {"web", "", all[1:], 2, "node n1: its speaker did not answer"},
 		"a Service without address": {"poor", "", all, 1, "VIPPool lan is exhausted"},
 		"a missing right":           {"web", "", nil, 2, "nodequeries.fairlead.dev is forbidden"},
@@ -91,7 +91,7 @@ func TestTestAsksFewOfManyNodes(t *testing.T) {
 			f.core.Tracker().Add(lease(election.HeartbeatName(name), election.KindHeartbeat, name+"/e"))
 		}
 		out, _, _ := f.run(t, "test", "web", "--no-connect", "-o", "json")
-		var result probe.Result
+		var result connectivity.Result
 		if err := json.Unmarshal([]byte(out), &result); err != nil || len(result.Paths) != 2 {
 			t.Errorf("error %v for\n%s", err, out)
 		}
@@ -118,7 +118,7 @@ func TestReportHasWhatCanBeReadAndListsTheRest(t *testing.T) {
 		f.core.PrependReactor("list", "events", forbidding)
 		f.core.Tracker().Add(speakerPod())
 		out, status, err := f.run(t, "report", "--file", file, "-o", "json")
-		var contents report.Contents
+		var contents bugreport.Contents
 		if err := errors.Join(err, json.Unmarshal([]byte(out), &contents)); err != nil || status != 0 {
 			t.Fatalf("status %d, error %v\n%s", status, err, out)
 		}

@@ -18,9 +18,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 	"github.com/fairlead/fairlead/pkg/plan"
-	"github.com/fairlead/fairlead/pkg/probe"
-	"github.com/fairlead/fairlead/pkg/why"
 )
 
 const (
@@ -35,7 +35,7 @@ const (
 )
 
 // wayTo returns the way to a VIP, and the nodes to ask. A node that serves comes first.
-func (t *tester) wayTo(cluster *why.Cluster, vip *v1alpha1.VIP) (way *probe.Way, asked []string) {
+func (t *tester) wayTo(cluster *explain.Cluster, vip *v1alpha1.VIP) (way *connectivity.Way, asked []string) {
 	var service *corev1.Service
 	if namespace, name, named := strings.Cut(t.question.Service, "/"); named {
 		if service = t.seen.Services[t.question.Service].Object; service == nil {
@@ -43,7 +43,7 @@ func (t *tester) wayTo(cluster *why.Cluster, vip *v1alpha1.VIP) (way *probe.Way,
 		}
 	}
 	answer := cluster.ExplainFor(vip, service)
-	way = &probe.Way{VIP: vip, Verdict: answer.Verdict}
+	way = &connectivity.Way{VIP: vip, Verdict: answer.Verdict}
 	way.Frontends, _ = t.question.Frontends(vip)
 	if answer.Node != "" && vip.Status.Node != "" {
 		way.Holder = answer.Node
@@ -94,7 +94,7 @@ func (t *tester) nodesOfPods() (nodes []string) {
 }
 
 // neighbours returns nodes that can ask for a VIP on its LAN, the next candidates first.
-func (t *tester) neighbours(vip *v1alpha1.VIP, answer why.Answer) (nodes []string) {
+func (t *tester) neighbours(vip *v1alpha1.VIP, answer explain.Answer) (nodes []string) {
 	addr, _ := netip.ParseAddr(vip.Spec.Address) // the API server has checked it
 	var others []string
 	for _, next := range answer.Next {
@@ -114,8 +114,8 @@ func (t *tester) neighbours(vip *v1alpha1.VIP, answer why.Answer) (nodes []strin
 }
 
 // readServices reads the Services of the selected frontends, their EndpointSlices, and the NetworkPolicies.
-func (t *tester) readServices(ctx context.Context, cluster *why.Cluster, names []string) {
-	t.seen.Services = map[string]probe.Service{}
+func (t *tester) readServices(ctx context.Context, cluster *explain.Cluster, names []string) {
+	t.seen.Services = map[string]connectivity.Service{}
 	policies := sync.OnceValues(func() (*networkingv1.NetworkPolicyList, error) {
 		namespace, _, _ := strings.Cut(t.question.Service, "/")
 		cached := metav1.ListOptions{ResourceVersion: "0"}
@@ -128,7 +128,7 @@ func (t *tester) readServices(ctx context.Context, cluster *why.Cluster, names [
 	for _, name := range names {
 		frontends, _ := t.question.Frontends(cluster.VIP(name))
 		for _, f := range frontends {
-			if _, known := t.seen.Services[probe.ServiceOf(f)]; known {
+			if _, known := t.seen.Services[connectivity.ServiceOf(f)]; known {
 				continue
 			}
 			service, err := t.readBackends(ctx, f.Service.Namespace, f.Service.Name)
@@ -137,7 +137,7 @@ func (t *tester) readServices(ctx context.Context, cluster *why.Cluster, names [
 			} else {
 				service.PoliciesUnread = true
 			}
-			if t.seen.Services[probe.ServiceOf(f)] = service; err != nil {
+			if t.seen.Services[connectivity.ServiceOf(f)] = service; err != nil {
 				t.seen.Unread = append(t.seen.Unread, err.Error()+": backends lack the names of their pods, or the "+
 					"reason why there are none")
 			}
@@ -145,7 +145,7 @@ func (t *tester) readServices(ctx context.Context, cluster *why.Cluster, names [
 	}
 }
 
-func (t *tester) readBackends(ctx context.Context, namespace, name string) (service probe.Service, err error) {
+func (t *tester) readBackends(ctx context.Context, namespace, name string) (service connectivity.Service, err error) {
 	list, err := t.clients.Core.DiscoveryV1().EndpointSlices(namespace).List(ctx,
 		metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + "=" + name})
 	if err != nil {

@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/why"
 )
 
 const topLong = `Measures the traffic of each port of each Service for 4 seconds, and prints the rates,
@@ -66,7 +66,7 @@ func topCommand(conn *connection) *cobra.Command {
 }
 
 // measure asks the speakers for the traffic of the Service or VIP in args, or of all.
-func (c *connection) measure(ctx context.Context, args []string, timeout time.Duration) (*why.Top, error) {
+func (c *connection) measure(ctx context.Context, args []string, timeout time.Duration) (*explain.Top, error) {
 	if err := c.connect(); err != nil {
 		return nil, err
 	}
@@ -94,7 +94,7 @@ func (c *connection) measure(ctx context.Context, args []string, timeout time.Du
 	}) {
 		noteUnread(&facts, c.readSlices(ctx, &facts), "all nodes are asked")
 	}
-	top := why.NewTop(facts, chosen)
+	top := explain.NewTop(facts, chosen)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	replies, err := kube.Ask[[]model.Rate](ctx, c.clients, top.Nodes(), model.TopicTraffic, struct{}{})

@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/fairlead/fairlead/pkg/why"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 )
 
 const whyLong = `Shows whether a VIP is announced, which node holds it and since when, why the VIP
@@ -72,8 +72,8 @@ func runWhy(cmd *cobra.Command, conn *connection, arg, output string) error {
 	service := conn.readService(ctx, &facts, asked)
 	noteUnread(&facts, conn.readPools(ctx, &facts), "the conditions of the pool are not shown")
 	conn.readEvents(ctx, &facts, names)
-	cluster, healthy := why.New(facts), true
-	var answers []why.Answer
+	cluster, healthy := explain.New(facts), true
+	var answers []explain.Answer
 	for _, name := range names {
 		answer := cluster.ExplainFor(cluster.VIP(name), service)
 		answers, healthy = append(answers, answer), healthy && answer.Healthy
@@ -88,7 +88,7 @@ func runWhy(cmd *cobra.Command, conn *connection, arg, output string) error {
 }
 
 // write prints answers: as text separated by empty lines, or as one object with a list.
-func write(w io.Writer, answers []why.Answer, output string) error {
+func write(w io.Writer, answers []explain.Answer, output string) error {
 	if output == "" {
 		for i, answer := range troubledFirst(answers) {
 			if i > 0 {
@@ -104,8 +104,8 @@ func write(w io.Writer, answers []why.Answer, output string) error {
 }
 
 // troubledFirst keeps the verdict on one address of a Service from hiding a problem of the other.
-func troubledFirst(answers []why.Answer) []why.Answer {
-	var troubled, healthy []why.Answer
+func troubledFirst(answers []explain.Answer) []explain.Answer {
+	var troubled, healthy []explain.Answer
 	for _, answer := range answers {
 		if answer.Healthy {
 			healthy = append(healthy, answer)
@@ -117,7 +117,7 @@ func troubledFirst(answers []why.Answer) []why.Answer {
 }
 
 // readService returns nil for an empty name. A Service that cannot be read has only its name.
-func (c *connection) readService(ctx context.Context, facts *why.Facts, name types.NamespacedName) *corev1.Service {
+func (c *connection) readService(ctx context.Context, facts *explain.Facts, name types.NamespacedName) *corev1.Service {
 	if name.Name == "" {
 		return nil
 	}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // Short names of the most frequent helpers.
@@ -78,7 +78,7 @@ func timeFirstAnswer(b *testing.B, s *scenario.Scenario, name string, addresses 
 		}
 	}
 	service := scenario.Service("first", func(service *corev1.Service) {
-		service.Name, service.Annotations = name, map[string]string{source.AnnotationAddresses: strings.Join(requested, ",")}
+		service.Name, service.Annotations = name, map[string]string{viprequest.AnnotationAddresses: strings.Join(requested, ",")}
 	})
 	started := time.Now()
 	_, err = s.CreateService(ctx, service)

@@ -13,7 +13,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 const (
@@ -71,7 +71,7 @@ func (c *packetbed) downloadsBy(b *testing.B, forwarding v1alpha1.Forwarding, po
 	service := c.temporaryService(b, "download-"+strings.ToLower(string(forwarding)), func(service *corev1.Service) {
 		scenario.IPv4Only(service)
 		service.Spec.Selector = map[string]string{"app": "download"}
-		service.Annotations = map[string]string{source.AnnotationPool: c.pool, source.AnnotationForwarding: string(forwarding)}
+		service.Annotations = map[string]string{viprequest.AnnotationPool: c.pool, viprequest.AnnotationForwarding: string(forwarding)}
 	})
 	ctx := withTimeout(b.Context(), b)
 	mode := corev1.LoadBalancerIPModeProxy

@@ -13,7 +13,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // The nodes of BenchmarkPackets. All have kube-proxy in mode nftables, and a pod.
@@ -140,7 +140,7 @@ func (c *packetbed) byKubeProxy(b *testing.B, backend string) addressPair {
 func (c *packetbed) byVIP(b *testing.B, forwarding, backend string) (to addressPair) {
 	b.Helper()
 	service := c.serviceFor(b, forwarding, backend, func(service *corev1.Service) {
-		service.Annotations = map[string]string{source.AnnotationPool: c.pool, source.AnnotationForwarding: forwarding}
+		service.Annotations = map[string]string{viprequest.AnnotationPool: c.pool, viprequest.AnnotationForwarding: forwarding}
 	})
 	vips, err := c.Addresses(withTimeout(b.Context(), b), service.Name, int(bothFamilies))
 	must(b, err)

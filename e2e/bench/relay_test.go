@@ -15,7 +15,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/lab/load"
 	"github.com/fairlead/fairlead/e2e/scenario"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // BenchmarkRelay compares the relay for the PROXY protocol with haproxy and send-proxy. Both run on n1, and have the
@@ -84,7 +84,7 @@ func relayedService(b *testing.B, s *scenario.Scenario) netip.Addr {
 		b.Cleanup(func() { must(b, s.DeletePod(context.Background(), "relayed-"+node)) })
 	}
 	_, err := s.CreateService(b.Context(), scenario.Service("relayed", scenario.IPv4Only, func(service *corev1.Service) {
-		service.Annotations, service.Spec.Ports = map[string]string{source.AnnotationProxyProtocol: "v1:9000,9019"}, nil
+		service.Annotations, service.Spec.Ports = map[string]string{viprequest.AnnotationProxyProtocol: "v1:9000,9019"}, nil
 		for _, port := range []int32{9000, 9019, 9100, 9119} {
 			item := corev1.ServicePort{Name: fmt.Sprint("p", port), Port: port}
 			item.TargetPort.IntVal = 9000 + port%100

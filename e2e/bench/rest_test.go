@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/fairlead/fairlead/e2e/scenario"
-	"github.com/fairlead/fairlead/pkg/lan"
+	"github.com/fairlead/fairlead/pkg/election/leaseless"
 )
 
 // restTime is how long a benchmark watches an idle fairlead-lb. Its slowest regular work comes
@@ -22,7 +22,7 @@ func BenchmarkHostsAtRest(b *testing.B) {
 	s, _ := connect(b)
 	s.Serve(b, "n3", "http:80")
 	server := s.HostAddress(b, "n3", true)
-	for _, vips := range []int{2, lan.MostVIPs} {
+	for _, vips := range []int{2, leaseless.MostVIPs} {
 		b.Run(fmt.Sprintf("vips=%d", vips), func(b *testing.B) {
 			file := fmt.Appendf(nil, "hosts: [%s, %s]\nvips:\n", s.HostAddress(b, "n1", true),
 				s.HostAddress(b, "n2", true))

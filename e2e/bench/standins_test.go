@@ -24,8 +24,8 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/election"
-	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // standIn is a node without a machine, by its number. It has a Node object, and either a heartbeat like that of a
@@ -172,7 +172,7 @@ func createFiller(ctx context.Context, s *scenario.Scenario, pool string, number
 		return err
 	}
 	_, err := s.CreateService(ctx, scenario.Service(name, scenario.IPv4Only, func(service *corev1.Service) {
-		service.Annotations = map[string]string{source.AnnotationPool: pool}
+		service.Annotations = map[string]string{viprequest.AnnotationPool: pool}
 		service.Spec.AllocateLoadBalancerNodePorts, service.Spec.Selector = new(false), nil
 	}))
 	return err

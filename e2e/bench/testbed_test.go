@@ -18,7 +18,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // testbed contains the servers of BenchmarkDatapath and the balancers in front of them.
@@ -267,7 +267,7 @@ func (c *testbed) balanceByVIP(b *testing.B, node, name, forwarding string, riva
 	pool := c.TemporaryPool(b, scenario.OnNodes(node))
 	service := c.temporaryService(b, "bench-"+name, func(service *corev1.Service) {
 		service.Annotations = map[string]string{
-			source.AnnotationPool: pool, source.AnnotationForwarding: forwarding,
+			viprequest.AnnotationPool: pool, viprequest.AnnotationForwarding: forwarding,
 		}
 	})
 	ctx := withTimeout(b.Context(), b)

@@ -17,7 +17,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/lab/wire"
 )
 
-// Types of package probe.
+// Types of package connectivity.
 type (
 	// ProbeOptions configures a probe.
 	ProbeOptions = probe.Options

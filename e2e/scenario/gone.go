@@ -10,7 +10,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/fairlead/fairlead/e2e/cluster"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // Gone waits until nothing is left of the addresses: no VIP object, no holder Lease, and on no
@@ -28,7 +28,7 @@ func (s *Scenario) Gone(ctx context.Context, addresses ...netip.Addr) error {
 		}
 		for _, claim := range claims {
 			for _, addr := range addresses {
-				if strings.HasSuffix(claim, source.VIPName(addr)) {
+				if strings.HasSuffix(claim, viprequest.VIPName(addr)) {
 					return fmt.Errorf("claim %s still exists", claim)
 				}
 			}

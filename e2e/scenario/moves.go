@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // Maintain puts a node into maintenance, so that its VIPs move away, or ends the maintenance.
@@ -77,7 +77,7 @@ func (s *Scenario) MoveTo(ctx context.Context, addr netip.Addr, node string) err
 	if err != nil {
 		return err
 	}
-	_, err = s.Fairlead.FairleadV1alpha1().VIPs().Patch(ctx, source.VIPName(addr),
+	_, err = s.Fairlead.FairleadV1alpha1().VIPs().Patch(ctx, viprequest.VIPName(addr),
 		types.MergePatchType, patch, metav1.PatchOptions{})
 	return err
 }

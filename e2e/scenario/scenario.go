@@ -20,9 +20,9 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/generated/clientset/versioned"
-	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // Namespace contains the test Services. The other constant is the namespace of the product.
@@ -149,7 +149,7 @@ func (s *Scenario) AddressesIn(
 
 // VIP returns the VIP object of an address.
 func (s *Scenario) VIP(ctx context.Context, addr netip.Addr) (*v1alpha1.VIP, error) {
-	return s.Fairlead.FairleadV1alpha1().VIPs().Get(ctx, source.VIPName(addr), metav1.GetOptions{})
+	return s.Fairlead.FairleadV1alpha1().VIPs().Get(ctx, viprequest.VIPName(addr), metav1.GetOptions{})
 }
 
 // Holder waits until the status of a VIP names a holder other than not, and returns the holder.

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
 	"github.com/fairlead/fairlead/pkg/election"
-	"github.com/fairlead/fairlead/pkg/ipvs"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 

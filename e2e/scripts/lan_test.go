@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/fairlead/fairlead/pkg/election/liveness"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/neighbours"
 )
 
 // strangerMAC belongs to the host outside the cluster.
@@ -66,13 +66,13 @@ func (n *node) hear(mac string, addr netip.Addr, asking bool) {
 // socket is a speaker's UDP socket. Datagrams wait in it while the process is frozen.
 type socket struct {
 	*process
-	handle func(neighbours.Datagram)
-	inbox  chan neighbours.Datagram
+	handle func(liveness.Datagram)
+	inbox  chan liveness.Datagram
 	closed chan struct{}
 }
 
-func (p *program) listen(_ context.Context, _ netip.AddrPort, handle func(neighbours.Datagram)) (neighbours.Conn, error) {
-	s := &socket{p.process, handle, make(chan neighbours.Datagram, 256), make(chan struct{})}
+func (p *program) listen(_ context.Context, _ netip.AddrPort, handle func(liveness.Datagram)) (liveness.Conn, error) {
+	s := &socket{p.process, handle, make(chan liveness.Datagram, 256), make(chan struct{})}
 	p.locked(func() { p.socket = s })
 	return s, nil
 }
@@ -121,16 +121,16 @@ func (s *socket) Send(to netip.AddrPort, data []byte) error {
 			switch p := n.speaker; {
 			case !n.receives() || n.isCut("port"):
 			case p != nil && !p.dead && p.socket != nil:
-				p.socket.put(neighbours.Datagram{From: from.own[0], Hops: neighbours.NearHops, Data: data})
+				p.socket.put(liveness.Datagram{From: from.own[0], Hops: liveness.NearHops, Data: data})
 			case n.sends() && from.receives():
-				s.carry(func() { s.put(neighbours.Datagram{From: n.own[0], Refused: true}) })
+				s.carry(func() { s.put(liveness.Datagram{From: n.own[0], Refused: true}) })
 			}
 		})
 	})
 	return nil
 }
 
-func (s *socket) put(d neighbours.Datagram) {
+func (s *socket) put(d liveness.Datagram) {
 	select {
 	case s.inbox <- d:
 	default: // the buffer is full

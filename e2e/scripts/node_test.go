@@ -12,11 +12,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/fairlead/fairlead/pkg/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/datapath/proxyproto"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/netif"
-	"github.com/fairlead/fairlead/pkg/nft"
-	"github.com/fairlead/fairlead/pkg/relay"
 )
 
 const lanInterface = "eth0"
@@ -39,7 +39,7 @@ type node struct {
 
 	kernel  *kernel  // nil: the node has no power
 	speaker *program // the last one
-	relay   relay.Fake
+	relay   proxyproto.Fake
 	cuts    []string
 	skew    time.Duration  // of the wall clock
 	drops   model.Step     // packets in tunnels do not come this far
@@ -126,7 +126,7 @@ func (n *node) kill() {
 
 // kernel is the state of a node that outlives its speaker. Unlike the fakes, it ends lifetimes.
 type kernel struct {
-	table     *nft.Fake
+	table     *nftables.Fake
 	servers   *ipvs.Fake
 	addresses *netif.Fake
 
@@ -137,7 +137,7 @@ type kernel struct {
 
 func newKernel(n *node) *kernel {
 	k := &kernel{
-		table: nft.NewFake(), servers: ipvs.NewFake(), addresses: netif.NewFake(n.link()),
+		table: nftables.NewFake(), servers: ipvs.NewFake(), addresses: netif.NewFake(n.link()),
 		until: map[model.Binding]time.Time{},
 	}
 	k.addresses.SetOwn(n.own...)
@@ -148,7 +148,7 @@ func newKernel(n *node) *kernel {
 func (k *kernel) clone(n *node) *kernel {
 	c := newKernel(n)
 	if len(k.table.List().Parts) > 0 {
-		c.table = nft.NewFake(k.table.State())
+		c.table = nftables.NewFake(k.table.State())
 	}
 	c.servers = ipvs.NewFake(must(k.servers.Servers())...)
 	c.servers.Lack(n.lacks...)

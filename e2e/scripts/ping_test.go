@@ -6,14 +6,14 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/ping"
 )
 
-func (p *program) newPinger(notify func()) *ping.Pinger {
-	return ping.New(ping.Config{
-		Notify: notify, Checks: []ping.Check{p.peers.Answers, p.connects},
-		Open: func() (ping.Conn, error) { return &pingSocket{process: p.process}, nil },
+func (p *program) newPinger(notify func()) *nodeping.Pinger {
+	return nodeping.New(nodeping.Config{
+		Notify: notify, Checks: []nodeping.Check{p.peers.Answers, p.connects},
+		Open: func() (nodeping.Conn, error) { return &pingSocket{process: p.process}, nil },
 	})
 }
 

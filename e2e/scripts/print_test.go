@@ -17,8 +17,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 	"github.com/fairlead/fairlead/pkg/election"
-	"github.com/fairlead/fairlead/pkg/why"
 )
 
 // print returns the state of the cluster or of a node as text.
@@ -105,7 +105,7 @@ func (n *node) printRuleset(out *strings.Builder) {
 	listing := n.kernel.table.List()
 	fmt.Fprintln(out, "table inet fairlead {")
 	for _, part := range listing.Parts {
-		text := string(must(os.ReadFile("../../pkg/nft/rules/" + part + ".nft")))
+		text := string(must(os.ReadFile("../../pkg/datapath/nftables/rules/" + part + ".nft")))
 		text = ruleComment.ReplaceAllString(commentLine.ReplaceAllString(text, ""), "")
 		text = setLine.ReplaceAllStringFunc(text, func(line string) string {
 			if elements := listing.Elements[setLine.FindStringSubmatch(line)[1]]; len(elements) > 0 {
@@ -217,7 +217,7 @@ func (w *world) printHeartbeats(out *strings.Builder) {
 
 // printWhy prints the verdict of kubectl fairlead why for each VIP of a Service.
 func (w *world) printWhy(out *strings.Builder, name string) {
-	facts := why.Facts{
+	facts := explain.Facts{
 		VIPs: all[v1alpha1.VIP](w, "vips"), Nodes: all[corev1.Node](w, "nodes"), Now: time.Now(),
 		Heartbeats: map[string]election.Heartbeat{}, HolderLeases: map[string]election.Holding{},
 		Slices: map[types.NamespacedName][]*discoveryv1.EndpointSlice{},
@@ -235,7 +235,7 @@ func (w *world) printWhy(out *strings.Builder, name string) {
 			facts.HolderLeases[vip] = election.ReadHolder(lease, successions)
 		}
 	}
-	service, cluster := convert[corev1.Service](must(w.store.get(keyOf("service", name)))), why.New(facts)
+	service, cluster := convert[corev1.Service](must(w.store.get(keyOf("service", name)))), explain.New(facts)
 	for _, vip := range facts.VIPs {
 		if slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return f.Service.Name == service.Name }) {
 			answer := cluster.ExplainFor(vip, service)

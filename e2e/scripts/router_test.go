@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/fairlead/fairlead/pkg/bgp"
+	"github.com/fairlead/fairlead/pkg/announce/bgp"
 )
 
 var routerAddress = netip.MustParseAddr("192.0.2.254")

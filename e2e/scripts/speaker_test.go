@@ -9,16 +9,16 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/fairlead/fairlead/pkg/announce"
+	"github.com/fairlead/fairlead/pkg/announce/layer2"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+	"github.com/fairlead/fairlead/pkg/datapath/tunnelprobe"
 	"github.com/fairlead/fairlead/pkg/election"
-	"github.com/fairlead/fairlead/pkg/host"
+	"github.com/fairlead/fairlead/pkg/election/liveness"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/neighbours"
-	"github.com/fairlead/fairlead/pkg/source"
 	"github.com/fairlead/fairlead/pkg/speaker"
-	"github.com/fairlead/fairlead/pkg/tunnel"
 )
 
 const speakerPort = 7475
@@ -29,9 +29,9 @@ type program struct {
 	agent     *speaker.Speaker
 	cluster   *kube.Cluster
 	elector   *election.Elector
-	announcer *announce.Announcer
-	peers     *neighbours.Neighbours
-	trials    *tunnel.Trials
+	announcer *layer2.Announcer
+	peers     *liveness.Neighbours
+	trials    *tunnelprobe.Trials
 	registry  *prometheus.Registry
 	socket    *socket // guarded by mu
 }
@@ -47,7 +47,7 @@ func (n *node) start(policy election.Policy) {
 	p := &program{process: process, registry: prometheus.NewRegistry()}
 	clients, notify := p.clients(), func() { p.agent.Notify() }
 	p.cluster = must(kube.NewCluster(clients, notify))
-	p.announcer = announce.NewOnWire(announce.Config{
+	p.announcer = layer2.NewOnWire(layer2.Config{
 		Allowed: func(addr netip.Addr) bool { return p.agent.MayAnnounce(addr) },
 		Seen:    func(s model.Sighting) { p.agent.HandleSighting(s) },
 	}, p.sendFrame)
@@ -63,7 +63,7 @@ func (n *node) start(policy election.Policy) {
 		Node: n.name, Cluster: p.cluster, Elector: p.elector, Recorder: p, Trials: p.trials,
 		Roll: speaker.RollOf(p.elector, n.candidates), ProxyRelay: &n.relay,
 		Kernel: datapath.Kernel{
-			Sysctls: host.NewFake(), Table: k.table, Servers: k.servers, Addresses: timed{k.addresses, k, process},
+			Sysctls: sysctl.NewFake(), Table: k.table, Servers: k.servers, Addresses: timed{k.addresses, k, process},
 			Announcer: p.announcer,
 		},
 		WatchInterfaces: k.addresses.Watch, Clock: n.clock, Probe: p.probe, Metrics: speaker.NewMetrics(p.registry),
@@ -89,7 +89,7 @@ func (n *node) start(policy election.Policy) {
 // connect makes the signs of life and the trials of tunnels.
 func (p *program) connect(notify func()) {
 	n := p.node
-	p.peers = neighbours.New(neighbours.Config{
+	p.peers = liveness.New(liveness.Config{
 		Node: n.name, Port: speakerPort, Clock: n.clock, Listen: p.listen,
 		Addresses: func() map[string]netip.Addr {
 			all := map[string]netip.Addr{}
@@ -104,7 +104,7 @@ func (p *program) connect(notify func()) {
 		Told:   func(peer string, note json.RawMessage) { p.trials.Told(peer, note) },
 	})
 	steps := []model.Step{model.Arrived, model.Unwrapped, model.Routed, model.Admitted, model.Answered}
-	p.trials = tunnel.New(tunnel.Config{
+	p.trials = tunnelprobe.New(tunnelprobe.Config{
 		Node: n.name, Port: speakerPort, Tell: p.peers.Tell, Send: func([]byte) error { return nil },
 		Passed: func(at model.Step, _ uint32) (passed bool, err error) {
 			n.locked(func() {
@@ -127,12 +127,12 @@ func (p *program) connect(notify func()) {
 func (p *program) search(ctx context.Context, vips []string) (election.Answers, error) {
 	var bindings []model.Binding
 	for _, name := range vips {
-		bindings = append(bindings, model.Binding{Addr: must(source.ParseVIPName(name)), Interface: lanInterface})
+		bindings = append(bindings, model.Binding{Addr: must(viprequest.ParseVIPName(name)), Interface: lanInterface})
 	}
 	sightings, err := p.announcer.Probe(ctx, bindings)
 	users := map[string]model.Sighting{}
 	for addr, sighting := range sightings {
-		users[source.VIPName(addr)] = sighting
+		users[viprequest.VIPName(addr)] = sighting
 	}
 	return speaker.Answers(vips, users, err), err
 }
@@ -148,7 +148,7 @@ func (p *program) witness(ctx context.Context, _ []string) (answers bool, err er
 
 // freezable holds a frozen process before its next decision and its next reconcile.
 type freezable struct {
-	*neighbours.Neighbours
+	*liveness.Neighbours
 	process *process
 }
 

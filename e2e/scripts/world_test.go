@@ -17,8 +17,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/klog/v2"
 
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/controller"
-	"github.com/fairlead/fairlead/pkg/source"
 )
 
 const namespace = "fairlead-system"
@@ -180,7 +180,7 @@ func (w *world) startController() {
 	clients := p.clients()
 	c := must(controller.New(controller.Config{
 		Core: clients.Core, Fairlead: clients.Fairlead, Recorder: p, Registry: prometheus.NewRegistry(),
-		Rules: source.Rules{Class: source.DefaultClass, Classless: true}, SpeakerNamespace: namespace,
+		Rules: viprequest.Rules{Class: viprequest.DefaultClass, Classless: true}, SpeakerNamespace: namespace,
 		ConfigMaps: []controller.ConfigMapSource{{Namespace: "default", Name: "vips"}},
 		Election:   &controller.Election{Client: clients.Core, Namespace: namespace, Name: "fairlead-controller", Identity: p.name},
 	}))

@@ -19,15 +19,15 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/rest"
 
-	"github.com/fairlead/fairlead/pkg/announce"
+	"github.com/fairlead/fairlead/pkg/announce/layer2"
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/election"
-	"github.com/fairlead/fairlead/pkg/host"
-	"github.com/fairlead/fairlead/pkg/ipvs"
+	"github.com/fairlead/fairlead/pkg/election/liveness"
 	"github.com/fairlead/fairlead/pkg/kube"
-	"github.com/fairlead/fairlead/pkg/neighbours"
-	"github.com/fairlead/fairlead/pkg/netif"
-	"github.com/fairlead/fairlead/pkg/nft"
 	"github.com/fairlead/fairlead/pkg/speaker"
 )
 
@@ -71,7 +71,7 @@ func run(args []string) error {
 	if err := errors.Join(errCluster, errRecorder, errOps); err != nil {
 		return err
 	}
-	peers := neighbours.New(neighbours.Config{
+	peers := liveness.New(liveness.Config{
 		Node: name, Port: signsPort, Clock: election.BootTime,
 		Addresses: func() map[string]netip.Addr { return kube.PeerAddresses(cluster.Nodes(), name) },
 		News:      func(peer string) election.News { return elector.News(peer) },
@@ -103,8 +103,8 @@ func fakeKernel(own netip.Addr) (kernel datapath.Kernel, forget func()) {
 	})
 	addresses.SetOwn(own)
 	return datapath.Kernel{
-		Sysctls: host.NewFake(), Table: nft.NewFake(), Servers: servers, Addresses: addresses,
-		Announcer: announce.NewFake(announce.Config{}),
+		Sysctls: sysctl.NewFake(), Table: nftables.NewFake(), Servers: servers, Addresses: addresses,
+		Announcer: layer2.NewFake(layer2.Config{}),
 	}, func() { servers.Writes(); addresses.Writes() }
 }
 

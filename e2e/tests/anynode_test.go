@@ -9,7 +9,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // TestAStandbyPassesPacketsOn gives the router a static route to a node that does not hold the VIP. The
@@ -67,7 +67,7 @@ func TestPacketTooBigReachesTheSender(t *testing.T) {
 	}
 	w := newSite(t, s, localWay, transparentWay)
 	w.vips[masqueradeWay] = w.expose(t, masqueradeWay,
-		annotate(source.AnnotationForwarding, string(v1alpha1.ForwardMasquerade)))
+		annotate(viprequest.AnnotationForwarding, string(v1alpha1.ForwardMasquerade)))
 	for _, vip := range w.vips[masqueradeWay] {
 		pool := netip.PrefixFrom(vip, vip.BitLen()-4).Masked()
 		for _, change := range []string{

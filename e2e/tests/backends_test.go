@@ -14,7 +14,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // wantServer waits until IPVS on all listed nodes has this scheduler and these weights for port 80
@@ -184,7 +184,7 @@ func TestBackendsThatAreNodesFollowTheirHealthPort(t *testing.T) {
 			t.Errorf("VIP %s was answered by %v, although n2 fails its health check", addr,
 				servers)
 		}
-		waitForEvent(t, s, "VIP", source.VIPName(addr),
+		waitForEvent(t, s, "VIP", viprequest.VIPName(addr),
 			netip.AddrPortFrom(s.HostAddress(t, "n2", addr.Is4()), 8080).String(),
 			"(checked at port 1936): HTTP GET /: connection refused")
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // The tests named TestNeighbour… run beside real programs: see make test-neighbours.
@@ -71,7 +71,7 @@ func newSite(t *testing.T, s *scenario.Scenario, ways ...string) *site {
 		localWay: func(service *corev1.Service) {
 			service.Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
 		},
-		transparentWay: annotate(source.AnnotationForwarding, string(v1alpha1.ForwardTransparent)),
+		transparentWay: annotate(viprequest.AnnotationForwarding, string(v1alpha1.ForwardTransparent)),
 	}
 	for _, way := range ways {
 		if way != transparentWay || !isIsolated(t, s) {

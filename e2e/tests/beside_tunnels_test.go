@@ -8,7 +8,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // tunnelRemedies turn what check says about a trial into a script, for each firewall.
@@ -38,7 +38,7 @@ func TestNeighbourTunnels(t *testing.T) {
 	}
 	must(t, s.AddWebPods(ctx, "walled", "n2"))
 	addresses := exposePods(t, s, scenario.Service("walled",
-		annotate(source.AnnotationForwarding, string(v1alpha1.ForwardTransparent))), 2, 1)
+		annotate(viprequest.AnnotationForwarding, string(v1alpha1.ForwardTransparent))), 2, 1)
 	dropped, passed := addresses[0], addresses[1]
 	if nodes[1].Firewall == cluster.Firewalld {
 		dropped, passed = passed, dropped

@@ -17,7 +17,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // printedConfig returns what router-config prints, once it has no doubts.
@@ -138,7 +138,7 @@ func TestTheConfigurationFitsTheRoutersPlace(t *testing.T) {
 	}, "198.51.100.0/27")
 	must(t, s.AddWebPods(t.Context(), "place", "n1"))
 	exposePods(t, s, scenario.Service("place", scenario.IPv4Only, func(svc *corev1.Service) {
-		svc.Annotations = map[string]string{source.AnnotationPool: "edge"}
+		svc.Annotations = map[string]string{viprequest.AnnotationPool: "edge"}
 	}), 1, 1)
 	for _, place := range []routerPlace{
 		{"some hops away", "far", "10.88.0.2", "", nil, func(*testing.T) {}},

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/fairlead/fairlead/e2e/cluster"
+	"github.com/fairlead/fairlead/pkg/announce/bgp"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/bgp"
 )
 
 // TestRoutersForgetARebootingNodeSoon stops a speaker that has no pod, and so cannot tell whether its node

@@ -14,7 +14,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // Calico does not run in the lab. Each test here imitates one of its habits.
@@ -29,7 +29,7 @@ func shellDuring(t *testing.T, s *scenario.Scenario, host, script, undo string) 
 // forwardedBy annotates a Service, and puts it into a pool.
 func forwardedBy(forwarding v1alpha1.Forwarding, pool string) func(*corev1.Service) {
 	return func(svc *corev1.Service) {
-		svc.Annotations = map[string]string{source.AnnotationForwarding: string(forwarding), source.AnnotationPool: pool}
+		svc.Annotations = map[string]string{viprequest.AnnotationForwarding: string(forwarding), viprequest.AnnotationPool: pool}
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // conflictRecheck is longer than a speaker needs to ask two more times for an address of another
@@ -149,7 +149,7 @@ func (r *rivalCluster) waitForRefusal(t *testing.T, addr netip.Addr, node string
 		}
 		return nil
 	}))
-	waitForEvent(t, r.Scenario, "VIP", source.VIPName(addr), mac, "not announced")
+	waitForEvent(t, r.Scenario, "VIP", viprequest.VIPName(addr), mac, "not announced")
 	conflicts := 0
 	for _, node := range r.nodes {
 		conflicts += readMetric(t, r.Scenario, node, "fairlead_speaker_address_conflicts")

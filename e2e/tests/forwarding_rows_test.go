@@ -15,7 +15,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // Whom a backend takes for the client.
@@ -164,7 +164,7 @@ func (row forwardingRow) expose(t *testing.T, s *scenario.Scenario) []netip.Addr
 		spec.Forwarding, spec.Backends = row.forwarding, row.backends
 	})
 	return exposePods(t, s, scenario.Service("row-"+row.name, func(svc *corev1.Service) {
-		svc.Annotations = map[string]string{source.AnnotationPool: pool}
+		svc.Annotations = map[string]string{viprequest.AnnotationPool: pool}
 		svc.Spec.Selector, svc.Spec.Ports = map[string]string{"app": "rows"}, nil
 		for _, protocol := range []corev1.Protocol{corev1.ProtocolTCP, corev1.ProtocolUDP} {
 			svc.Spec.Ports = append(svc.Spec.Ports, corev1.ServicePort{

@@ -14,7 +14,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // ingressNodes are two nodes as backends. The tests start a server on both nodes.
@@ -126,7 +126,7 @@ func TestUnsupportedForwardingIsMasqueraded(t *testing.T) {
 	s, _ := connect(t)
 	s.TemporaryPool(t)
 	addresses := webServiceWith(t, s, "pods-by-tunnel", func(svc *corev1.Service) {
-		svc.Annotations = map[string]string{source.AnnotationForwarding: "tunnel"}
+		svc.Annotations = map[string]string{viprequest.AnnotationForwarding: "tunnel"}
 	}, "n1")
 	parts := []string{
 		"port 80/TCP is masqueraded: forwarding Tunnel leaves the port as it is, and backend ",
@@ -140,7 +140,7 @@ func TestUnsupportedForwardingIsMasqueraded(t *testing.T) {
 	}
 	for _, addr := range addresses {
 		s.WaitForAnswer(t, "client", addr, 80)
-		waitForEvent(t, s, "VIP", source.VIPName(addr), parts...)
+		waitForEvent(t, s, "VIP", viprequest.VIPName(addr), parts...)
 	}
 }
 
@@ -151,10 +151,10 @@ func TestAServiceChoosesItsBackends(t *testing.T) {
 	s.Serve(t, "n2", "http:8080")
 	addresses := webServiceWith(t, s, "chooses", func(svc *corev1.Service) {
 		svc.Annotations = map[string]string{
-			source.AnnotationBackend:      "nodes",
-			source.AnnotationBackendPort:  "8080",
-			source.AnnotationBackendNodes: "kubernetes.io/hostname=n2",
-			source.AnnotationScheduler:    "wlc",
+			viprequest.AnnotationBackend:      "nodes",
+			viprequest.AnnotationBackendPort:  "8080",
+			viprequest.AnnotationBackendNodes: "kubernetes.io/hostname=n2",
+			viprequest.AnnotationScheduler:    "wlc",
 		}
 	}, "n1")
 	waitForEvent(t, s, "Service", "chooses", "VIPPool "+name+
@@ -188,7 +188,7 @@ func TestAServiceSetsItsHealthCheck(t *testing.T) {
 	s.TemporaryPool(t)
 	addresses := webServiceWith(t, s, "checks-itself", func(svc *corev1.Service) {
 		svc.Annotations = map[string]string{
-			source.AnnotationHealthCheck: "{type: HTTP, path: /, expectedCodes: " +
+			viprequest.AnnotationHealthCheck: "{type: HTTP, path: /, expectedCodes: " +
 				"['404'], intervalSeconds: 5}",
 		}
 	}, "n1", "n2")
@@ -198,7 +198,7 @@ func TestAServiceSetsItsHealthCheck(t *testing.T) {
 	}
 	services := s.Core.CoreV1().Services(scenario.Namespace)
 	annotate := func(check string) {
-		patch := fmt.Sprintf(`{"metadata":{"annotations":{%q:%q}}}`, source.AnnotationHealthCheck,
+		patch := fmt.Sprintf(`{"metadata":{"annotations":{%q:%q}}}`, viprequest.AnnotationHealthCheck,
 			check)
 		_, err := services.Patch(ctx, "checks-itself", types.MergePatchType, []byte(patch),
 			metav1.PatchOptions{})

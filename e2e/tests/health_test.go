@@ -19,7 +19,7 @@ import (
 	pods "github.com/fairlead/fairlead/e2e/lab/serve"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // twoPodService creates a Service with pods on n1 and n2, and returns its addresses. The pods have
@@ -98,7 +98,7 @@ func TestAPodThatTerminatesKeepsItsConnections(t *testing.T) {
 	for _, addr := range addresses {
 		wantServer(t, s, everyNode, addr, "mh",
 			sameOnAllNodes(hostWeights(t, s, addr, 9000, map[string]int{remaining: 1})))
-		waitForEvent(t, s, "VIP", source.VIPName(addr),
+		waitForEvent(t, s, "VIP", viprequest.VIPName(addr),
 			"was removed from port 80/TCP with 1 connections left: drainSeconds (5) were over")
 	}
 }
@@ -183,7 +183,7 @@ func TestBackendsThatFailByGRPCAreRemovedAndReplaced(t *testing.T) {
 		if len(servers) != 1 || !servers["far"] {
 			t.Errorf("VIP %s was answered by %v, not by the last resort", addr, servers)
 		}
-		waitForEvent(t, s, "VIP", source.VIPName(addr),
+		waitForEvent(t, s, "VIP", viprequest.VIPName(addr),
 			"port 80/TCP: 0 of 2 backends are up, and 1 must be: "+
 				"connections go to the last resort")
 	}
@@ -255,7 +255,7 @@ func TestAUDPCheckComparesTheReply(t *testing.T) {
 	for _, addr := range addresses {
 		wantBackends(t, s, addr, "1/2")
 		wrong := netip.AddrPortFrom(s.HostAddress(t, "resolver-2", addr.Is4()), 5300)
-		waitForEvent(t, s, "VIP", source.VIPName(addr),
+		waitForEvent(t, s, "VIP", viprequest.VIPName(addr),
 			wrong.String()+": UDP: the reply does not contain the expected text")
 		// UDP flows do not leave a backend of weight 0, so IPVS must not have the backend.
 		for _, node := range everyNode {

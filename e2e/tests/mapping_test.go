@@ -11,7 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/e2e/scenario"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // clusterIPService creates a dual-stack Service of type ClusterIP with a pod.
@@ -49,7 +49,7 @@ func TestAConfigMapMapsAddressesToServices(t *testing.T) {
 	unassigned, moved := netip.MustParseAddr("10.87.110.6"), netip.MustParseAddr("10.87.110.7")
 	const name = "fairlead-vips"
 	writeAddressMap(t, s, name, nil, map[string]string{
-		v4.String(): "default/mapped-a", source.VIPName(v6): "default/mapped-a:NAT",
+		v4.String(): "default/mapped-a", viprequest.VIPName(v6): "default/mapped-a:NAT",
 		unassigned.String(): "",
 	})
 	for _, addr := range []netip.Addr{v4, v6} {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // TestANodeKeepsItsAddresses creates a pool and VIP objects with the addresses of a node. No
@@ -38,18 +38,18 @@ func TestANodeKeepsItsAddresses(t *testing.T) {
 		t.Errorf("the pool's condition does not name the node's address: %s", message)
 	}
 	temporaryService(t, s, "any", func(service *corev1.Service) {
-		annotate(source.AnnotationPool, "nodes")(service)
+		annotate(viprequest.AnnotationPool, "nodes")(service)
 	})
 	wantService(t, s, "any", "True Allocated", "10.87.104.1", "fd87::104:1")
 	temporaryService(t, s, "asks", func(service *corev1.Service) {
 		scenario.IPv4Only(service)
-		annotate(source.AnnotationAddresses, own[0].String())(service)
+		annotate(viprequest.AnnotationAddresses, own[0].String())(service)
 	})
 	wantService(t, s, "asks", "False AllocationFailed", "an address of node "+node)
 
 	vips := s.Fairlead.FairleadV1alpha1().VIPs()
 	for _, addr := range own {
-		name := source.VIPName(addr)
+		name := viprequest.VIPName(addr)
 		_, err := vips.Create(ctx, &v1alpha1.VIP{
 			ObjectMeta: metav1.ObjectMeta{Name: name},
 			Spec:       v1alpha1.VIPSpec{Address: addr.String()},

@@ -20,9 +20,9 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/convert"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/controller"
-	"github.com/fairlead/fairlead/pkg/convert"
-	"github.com/fairlead/fairlead/pkg/source"
 )
 
 func annotate(key, value string) func(*corev1.Service) {
@@ -141,7 +141,7 @@ func TestARenamedPoolLosesNoRequest(t *testing.T) {
 func TestServicesShareAnAddressOnDisjointPorts(t *testing.T) {
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
-	share := annotate(source.AnnotationShareKey, "front")
+	share := annotate(viprequest.AnnotationShareKey, "front")
 	create := func(name string, port int32) []netip.Addr {
 		must(t, s.AddWebPods(ctx, name, "n1"))
 		_, err := s.CreateService(ctx,
@@ -198,12 +198,12 @@ func TestAReservationKeepsAnAddressBetweenServices(t *testing.T) {
 			must(t, s.AddWebPods(ctx, name, "n1"))
 			temporaryService(t, s, name, func(service *corev1.Service) {
 				scenario.IPv4Only(service)
-				annotate(source.AnnotationAddresses, addr.String())(service)
+				annotate(viprequest.AnnotationAddresses, addr.String())(service)
 			})
 			s.WaitForAnswer(t, "client", addr, 80)
 			must(t, s.DeletePod(ctx, name+"-1"))
 		})
-		wantVIP(t, s, source.VIPName(addr), v1alpha1.VIPHeld)
+		wantVIP(t, s, viprequest.VIPName(addr), v1alpha1.VIPHeld)
 	}
 	for name, address := range map[string]string{
 		"10.87.112.1": "10.87.112.2", "fd87-0000-0000-0000-0000-0000-0112-0001": "",
@@ -225,7 +225,7 @@ func TestAReservationKeepsAnAddressBetweenServices(t *testing.T) {
 // ConfigMaps.
 func TestConvertedObjectsAreAccepted(t *testing.T) {
 	s, ctx := connect(t)
-	files, err := filepath.Glob("../../pkg/convert/testdata/cases/*.yaml")
+	files, err := filepath.Glob("../../pkg/config/convert/testdata/cases/*.yaml")
 	must(t, err)
 	dry, accepted := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}, 0
 	for _, file := range files {

@@ -16,7 +16,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // proxied is a Service with nginx in a pod of n1, and haproxy in a pod of n2. Port 80 leads to them, and port 90 to
@@ -39,7 +39,7 @@ func newProxied(t *testing.T, s *scenario.Scenario) *proxied {
 		serve(t, name)
 	}
 	return &proxied{s, exposePods(t, s, scenario.Service("proxied", func(service *corev1.Service) {
-		service.Annotations = map[string]string{source.AnnotationProxyProtocol: "v2:80,90"}
+		service.Annotations = map[string]string{viprequest.AnnotationProxyProtocol: "v2:80,90"}
 		service.Spec.Ports = []corev1.ServicePort{
 			{Name: "header", Port: 80, TargetPort: intstr.FromInt32(scenario.HeaderPort)},
 			{Name: "plain", Port: 81, TargetPort: intstr.FromInt32(8080)},
@@ -213,13 +213,13 @@ func (p *proxied) mapsWithVersion1(t *testing.T) {
 			p.Core.CoreV1().Services(scenario.Namespace).Delete(ctx, "mapped", metav1.DeleteOptions{}), p.Gone(ctx, vips...)))
 	})
 	_, err := p.CreateService(ctx, scenario.Service("mapped", func(service *corev1.Service) {
-		service.Annotations = map[string]string{source.AnnotationHealthCheck: "{type: HTTP, path: /mapped, fall: 10}"}
+		service.Annotations = map[string]string{viprequest.AnnotationHealthCheck: "{type: HTTP, path: /mapped, fall: 10}"}
 		service.Spec.Type, service.Spec.Selector["app"] = corev1.ServiceTypeClusterIP, "proxied"
 		service.Spec.Ports[0].TargetPort = intstr.FromInt32(scenario.HeaderPort)
 	}))
 	must(t, err)
 	_, err = maps.Create(ctx, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-vips"}, Data: map[string]string{
-		source.VIPName(vips[0]): "default/mapped:PROXY", source.VIPName(vips[1]): "default/mapped:PROXY",
+		viprequest.VIPName(vips[0]): "default/mapped:PROXY", viprequest.VIPName(vips[1]): "default/mapped:PROXY",
 	}}, metav1.CreateOptions{})
 	must(t, err)
 	for _, vip := range vips {

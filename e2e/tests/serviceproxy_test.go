@@ -18,7 +18,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 func byServiceProxy(spec *v1alpha1.VIPPoolSpec) { spec.Forwarding = v1alpha1.ForwardServiceProxy }
@@ -56,7 +56,7 @@ func patchService(t *testing.T, s *scenario.Scenario, name, patch string) {
 
 func chooseForwarding(t *testing.T, s *scenario.Scenario, name string, forwarding v1alpha1.Forwarding) {
 	t.Helper()
-	patchService(t, s, name, fmt.Sprintf(`{"metadata": {"annotations": {%q: %q}}}`, source.AnnotationForwarding, forwarding))
+	patchService(t, s, name, fmt.Sprintf(`{"metadata": {"annotations": {%q: %q}}}`, viprequest.AnnotationForwarding, forwarding))
 }
 
 // waitUntilHeldBy waits for the status of a VIP. Beside kube-proxy in ipvs mode other nodes have the address, too.

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/fairlead/fairlead/e2e/scenario"
-	"github.com/fairlead/fairlead/pkg/why"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 )
 
 // TestTrafficAndStatus counts 30 connections, measures more, and closes the port of the signs of life.
@@ -35,7 +35,7 @@ func TestTrafficAndStatus(t *testing.T) {
 	waitForConnections(t, s, addr, 30)
 	s.ProbeDuring(t, addr, func(ctx context.Context) error {
 		return scenario.Until(ctx, func() error {
-			var top why.Top
+			var top explain.Top
 			out, _, err := runPlugin(ctx, t, "top", addr.String(), "-o", "json")
 			if err = errors.Join(err, json.Unmarshal([]byte(out), &top)); err == nil &&
 				(len(top.Ports) != 1 || top.Ports[0].Connections == 0 || top.Ports[0].BytesOut == 0) {
@@ -61,7 +61,7 @@ func waitForStatus(t *testing.T, troubled string, texts ...string) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
 	must(t, scenario.Until(ctx, func() error {
-		var status why.Status
+		var status explain.Status
 		out, _, failed := runPlugin(ctx, t, "status", "-o", "json")
 		if err := json.Unmarshal([]byte(out), &status); err != nil {
 			return errors.Join(failed, err)

@@ -15,7 +15,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // tourStop is a Service of the tour. Its holder is n1 or n2, and its backend is on n3.
@@ -89,12 +89,12 @@ func setUpTour(t *testing.T, s *scenario.Scenario) []*tourStop {
 		{name: "bgp"},
 	}
 	for _, stop := range stops {
-		annotations, target := map[string]string{source.AnnotationPool: "edge"}, int32(8080)
+		annotations, target := map[string]string{viprequest.AnnotationPool: "edge"}, int32(8080)
 		if stop.pool != nil {
-			annotations[source.AnnotationPool] = s.TemporaryPool(t, scenario.OnNodes("n1", "n2"), stop.pool)
+			annotations[viprequest.AnnotationPool] = s.TemporaryPool(t, scenario.OnNodes("n1", "n2"), stop.pool)
 		}
 		if stop.name == "relay" {
-			annotations[source.AnnotationProxyProtocol], target = "v2", scenario.HeaderPort
+			annotations[viprequest.AnnotationProxyProtocol], target = "v2", scenario.HeaderPort
 		}
 		_, err := s.CreateService(ctx, scenario.Service(stop.name, func(service *corev1.Service) {
 			service.Annotations, service.Spec.Selector = annotations, map[string]string{"app": "tour"}

@@ -18,7 +18,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // TestPodsThatSeeClientsKeepTheSettingsOfTheirPool has a pod on each node, with other numbers for the
@@ -135,7 +135,7 @@ func TestANodeWithoutTunnelsMasquerades(t *testing.T) {
 	t.Cleanup(restore)
 	addr := webService(t, s, "untunnelled", "n1", "n3")[0]
 	const remedy = "run modprobe ipip on the node"
-	waitForEvent(t, s, "VIP", source.VIPName(addr), "pods of node n3 see this node as their client", remedy)
+	waitForEvent(t, s, "VIP", viprequest.VIPName(addr), "pods of node n3 see this node as their client", remedy)
 	waitForWhy(withTimeout(ctx, t), t, addr.String(), "n3: its pods do not see clients", remedy)
 	seen := map[string]bool{}
 	for range 24 {

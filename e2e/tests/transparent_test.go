@@ -16,7 +16,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/lab/load"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // transparent makes the pods of a pool's Services see their clients.
@@ -95,7 +95,7 @@ func linesService(
 		addLinesPod(t, s, name, i+1, node)
 	}
 	return exposePods(t, s, scenario.Service(name, func(svc *corev1.Service) {
-		svc.Annotations = map[string]string{source.AnnotationForwarding: string(forwarding)}
+		svc.Annotations = map[string]string{viprequest.AnnotationForwarding: string(forwarding)}
 		svc.Spec.Ports = []corev1.ServicePort{
 			{Name: "lines", Port: 9000, TargetPort: intstr.FromInt32(9001)},
 		}

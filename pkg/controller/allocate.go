@@ -8,8 +8,8 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/ipam"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
 // allocate creates or joins a VIP object for each address that the allocator finds. After an error,
@@ -38,7 +38,7 @@ func (c *Controller) allocate(
 func (c *Controller) occupy(
 	ctx context.Context, t tenant, allocation ipam.Allocation,
 ) (*v1alpha1.VIP, error) {
-	name := source.VIPName(allocation.Address)
+	name := viprequest.VIPName(allocation.Address)
 	made, exists := c.vip(name)
 	var err error
 	switch {

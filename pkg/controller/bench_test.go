@@ -18,9 +18,9 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 	fairleadfake "github.com/fairlead/fairlead/pkg/generated/clientset/versioned/fake"
-	"github.com/fairlead/fairlead/pkg/ipam"
-	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // BenchmarkOneMoreService allocates and releases the address of one Service among many others. The
@@ -64,7 +64,7 @@ func newBench(tb testing.TB) *bench {
 		return false, nil, nil
 	})
 	c, err := New(Config{Core: b.core, Fairlead: b.fairlead, Recorder: &record.FakeRecorder{}, Registry: prometheus.NewRegistry(),
-		Rules: source.Rules{Classless: true}})
+		Rules: viprequest.Rules{Classless: true}})
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func (b *bench) holds(name string, addr netip.Addr) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: source.VIPName(addr), UID: types.UID(addr.String()),
+	vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: viprequest.VIPName(addr), UID: types.UID(addr.String()),
 		Labels: map[string]string{v1alpha1.LabelManagedBy: v1alpha1.ManagedBy}}}
 	vip.Spec, _ = b.specFor(serviceTenant(request, &ipam.Request{Requester: ipam.Service(keyOf(svc))}), vip, addr)
 	svc.Status.LoadBalancer.Ingress = b.ingress(svc, []*v1alpha1.VIP{vip})

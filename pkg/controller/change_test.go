@@ -11,7 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 func TestDeletedVIPIsRecreatedWithItsAddress(t *testing.T) {
@@ -72,11 +72,11 @@ func TestServiceKeepsItsAddressUntilTheRequestedAddressIsFree(t *testing.T) {
 	w := newWorld(t)
 	w.pool("a", 0, "192.0.2.0/30")
 	w.start()
-	w.create(service("other", "IPv4", annotated(source.AnnotationAddresses, "192.0.2.3")))
+	w.create(service("other", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.3")))
 	w.wantIngress("other", "192.0.2.3")
 	w.create(service("web", "IPv4"))
 	w.wantIngress("web", "192.0.2.0")
-	w.edit("web", annotated(source.AnnotationAddresses, "192.0.2.3"))
+	w.edit("web", annotated(viprequest.AnnotationAddresses, "192.0.2.3"))
 	w.wantEvent("NotAsWished", "taken by Service default/other", "keeps 192.0.2.0")
 	w.wantIngress("web", "192.0.2.0")
 	w.deleteService("other")

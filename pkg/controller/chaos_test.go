@@ -22,8 +22,8 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/ipam"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
 // TestNoAddressIsAllocatedTwiceOrLostWhateverDies plays random users while one or two controllers
@@ -137,7 +137,7 @@ func (c *chaos) process() process {
 	random := rand.New(rand.NewPCG(c.random.Uint64(), 3))
 	l, core, fairlead := c.connect(random, int64(1+c.random.IntN(60)), 0.05, 30*time.Millisecond)
 	config := Config{Core: core, Fairlead: fairlead, Recorder: record.NewFakeRecorder(100_000), Registry: prometheus.NewRegistry(),
-		Rules: source.Rules{Class: source.DefaultClass, Classless: true}}
+		Rules: viprequest.Rules{Class: viprequest.DefaultClass, Classless: true}}
 	mapped(&config)
 	controller, err := New(config)
 	if err != nil {
@@ -201,16 +201,16 @@ func (c *chaos) randomService(name, key string) *corev1.Service {
 	svc := service(name, families, port(int32(80+c.random.IntN(3))))
 	switch c.random.IntN(8) {
 	case 5, 6, 7:
-		svc.Annotations[source.AnnotationShareKey] = "one"
+		svc.Annotations[viprequest.AnnotationShareKey] = "one"
 	case 0:
 		svc.Spec.Type = corev1.ServiceTypeClusterIP
 	case 1, 2:
-		svc.Annotations[source.AnnotationShareKey] = key
+		svc.Annotations[viprequest.AnnotationShareKey] = key
 	case 3:
-		svc.Annotations[source.AnnotationPool] = "a"
+		svc.Annotations[viprequest.AnnotationPool] = "a"
 	case 4:
 		if families == "IPv4" {
-			svc.Annotations[source.AnnotationAddresses] = fmt.Sprint("192.0.2.", c.random.IntN(4))
+			svc.Annotations[viprequest.AnnotationAddresses] = fmt.Sprint("192.0.2.", c.random.IntN(4))
 		}
 	}
 	if len(svc.Spec.IPFamilies) == 2 && c.random.IntN(2) == 0 {
@@ -235,7 +235,7 @@ func (c *chaos) check(write string) {
 				}
 				pair := fmt.Sprint(vip.Name, vip.UID, min(a.Service.UID, b.Service.UID), max(a.Service.UID, b.Service.UID))
 				together[pair] = true
-				if why := source.Disagreement(a, b); why != "" && !c.together[pair] { // one may stop sharing later
+				if why := viprequest.Disagreement(a, b); why != "" && !c.together[pair] { // one may stop sharing later
 					fail("VIP %s: %s: %s", vip.Name, why, c.recall(a.Service.Name, b.Service.Name, vip.Name))
 				}
 			}
@@ -249,10 +249,10 @@ func (c *chaos) check(write string) {
 		for _, addr := range addressesOf(svc) {
 			has := slices.ContainsFunc(vips, func(vip *v1alpha1.VIP) bool {
 				now, _ := uses(vip, ipam.Service(keyOf(svc)), svc.UID)
-				return vip.Name == source.VIPName(addr) && now
+				return vip.Name == viprequest.VIPName(addr) && now
 			})
 			if !has {
-				fail("Service %s shows %s, but its VIP has no frontend of the Service: %s", svc.Name, addr, c.recall(svc.Name, source.VIPName(addr)))
+				fail("Service %s shows %s, but its VIP has no frontend of the Service: %s", svc.Name, addr, c.recall(svc.Name, viprequest.VIPName(addr)))
 			}
 		}
 	}
@@ -334,8 +334,8 @@ func (c *chaos) settled() {
 		if svc.Spec.Type != corev1.ServiceTypeLoadBalancer {
 			continue
 		}
-		_, asksAddress := svc.Annotations[source.AnnotationAddresses]
-		_, asksPool := svc.Annotations[source.AnnotationPool]
+		_, asksAddress := svc.Annotations[viprequest.AnnotationAddresses]
+		_, asksPool := svc.Annotations[viprequest.AnnotationPool]
 		dual := len(svc.Spec.IPFamilies) > 1
 		if len(addressesOf(svc)) == 0 && !asksAddress && !asksPool && !dual && svc.Spec.IPFamilies[0] == corev1.IPv4Protocol && !full4 {
 			c.Errorf("Service %s has no address, although not all are allocated: %v",

@@ -9,8 +9,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/generated/clientset/versioned"
-	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // Defaults of Config.
@@ -42,7 +42,7 @@ type Config struct {
 	// Registry registers the metrics.
 	Registry prometheus.Registerer
 	// Rules select the Services that Fairlead serves.
-	Rules source.Rules
+	Rules viprequest.Rules
 	// ConfigMaps map addresses to Services.
 	ConfigMaps []ConfigMapSource
 	// SpeakerNamespace is the namespace of the speakers' heartbeats.

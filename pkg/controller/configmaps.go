@@ -19,7 +19,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // ConfigMapSource selects ConfigMaps that map addresses to Services: one ConfigMap by its name, or,
@@ -169,7 +169,7 @@ func (m *configMaps) read(
 }
 
 // link records the Services and addresses that a ConfigMap names.
-func (m *configMaps) link(key types.NamespacedName, mappings []source.Mapping) {
+func (m *configMaps) link(key types.NamespacedName, mappings []viprequest.Mapping) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.unlink(key)

@@ -17,9 +17,9 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 	"github.com/fairlead/fairlead/pkg/generated/informers/externalversions"
 	listers "github.com/fairlead/fairlead/pkg/generated/listers/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/ipam"
 )
 
 // Waits between attempts at one object. After a conflict, the first retry follows at once. No wait

@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 func TestServicesGetAddresses(t *testing.T) {
@@ -24,12 +24,12 @@ func TestServicesGetAddresses(t *testing.T) {
 		{"dual-stack, IPv6 first", service("web", "IPv6 IPv4"), "2001:db8::,192.0.2.0", []string{`"b" and 192.0.2.0 from`}},
 		{"dual-stack, IPv4 first", service("web", "IPv4 IPv6"), "192.0.2.0,2001:db8::", nil},
 		{"RequireDualStack from two pools", service("web", "IPv4 IPv6", required), "192.0.2.0,2001:db8::", nil},
-		{"requested address", service("web", "IPv4", annotated(source.AnnotationAddresses, "192.0.2.2")), "192.0.2.2", nil},
-		{"dual-stack with a requested IPv6 address", service("web", "IPv4 IPv6", annotated(source.AnnotationAddresses, "2001:db8::7")), "192.0.2.0,2001:db8::7", nil},
-		{"requested address of a pool without autoAssign", service("web", "IPv4", annotated(source.AnnotationAddresses, "198.51.100.1")), "198.51.100.1", nil},
-		{"requested pool without autoAssign", service("web", "IPv4", annotated(source.AnnotationPool, "manual")), "198.51.100.0", nil},
-		{"loadBalancerClass of Fairlead", service("web", "IPv4", func(s *corev1.Service) { s.Spec.LoadBalancerClass = new(source.DefaultClass) }), "192.0.2.0", nil},
-		{"PreferDualStack from a pool without IPv6", service("web", "IPv4 IPv6", annotated(source.AnnotationPool, "a")), "192.0.2.0",
+		{"requested address", service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.2")), "192.0.2.2", nil},
+		{"dual-stack with a requested IPv6 address", service("web", "IPv4 IPv6", annotated(viprequest.AnnotationAddresses, "2001:db8::7")), "192.0.2.0,2001:db8::7", nil},
+		{"requested address of a pool without autoAssign", service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "198.51.100.1")), "198.51.100.1", nil},
+		{"requested pool without autoAssign", service("web", "IPv4", annotated(viprequest.AnnotationPool, "manual")), "198.51.100.0", nil},
+		{"loadBalancerClass of Fairlead", service("web", "IPv4", func(s *corev1.Service) { s.Spec.LoadBalancerClass = new(viprequest.DefaultClass) }), "192.0.2.0", nil},
+		{"PreferDualStack from a pool without IPv6", service("web", "IPv4 IPv6", annotated(viprequest.AnnotationPool, "a")), "192.0.2.0",
 			[]string{"Warning NotAsWished", `VIPPool "a", which has no IPv6 address`, "keeps 192.0.2.0"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -61,20 +61,20 @@ func TestAllocationFailedEventNamesTheReason(t *testing.T) {
 		svc  *corev1.Service
 		says []string
 	}{
-		{"requested address is in no pool", service("web", "IPv4", annotated(source.AnnotationAddresses, "203.0.113.9")),
-			[]string{source.AnnotationAddresses, "203.0.113.9 is in no VIPPool", `"full" 192.0.2.0/31`}},
-		{"requested address is taken", service("web", "IPv4", annotated(source.AnnotationAddresses, "192.0.2.1")),
+		{"requested address is in no pool", service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "203.0.113.9")),
+			[]string{viprequest.AnnotationAddresses, "203.0.113.9 is in no VIPPool", `"full" 192.0.2.0/31`}},
+		{"requested address is taken", service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.1")),
 			[]string{"192.0.2.1 is taken by Service default/", "ask for another"}},
-		{"requested address is outside the requested pool", service("web", "IPv6", annotated(source.AnnotationAddresses, "2001:db8::1"), annotated(source.AnnotationPool, "full")),
+		{"requested address is outside the requested pool", service("web", "IPv6", annotated(viprequest.AnnotationAddresses, "2001:db8::1"), annotated(viprequest.AnnotationPool, "full")),
 			[]string{`2001:db8::1 is in VIPPool "six"`, `asks for "full"`}},
-		{"requested address is in an overlapping pool", service("web", "IPv4", annotated(source.AnnotationAddresses, "192.0.2.3")),
+		{"requested address is in an overlapping pool", service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.3")),
 			[]string{"192.0.2.3", `VIPPool "younger" alone`, "Overlap"}},
-		{"requested pool does not exist", service("web", "IPv4", annotated(source.AnnotationPool, "edge")), []string{`VIPPool "edge", which does not exist`, "pools: "}},
-		{"requested pool overlaps an older pool", service("web", "IPv4", annotated(source.AnnotationPool, "younger")), []string{`"younger", which gives no address`, `older VIPPool "full"`}},
-		{"requested pool has an invalid range", service("web", "IPv4", annotated(source.AnnotationPool, "reversed")), []string{"Invalid", "write 203.0.113.1-203.0.113.5"}},
+		{"requested pool does not exist", service("web", "IPv4", annotated(viprequest.AnnotationPool, "edge")), []string{`VIPPool "edge", which does not exist`, "pools: "}},
+		{"requested pool overlaps an older pool", service("web", "IPv4", annotated(viprequest.AnnotationPool, "younger")), []string{`"younger", which gives no address`, `older VIPPool "full"`}},
+		{"requested pool has an invalid range", service("web", "IPv4", annotated(viprequest.AnnotationPool, "reversed")), []string{"Invalid", "write 203.0.113.1-203.0.113.5"}},
 		{"all pools are full", service("web", "IPv4"), []string{"no IPv4 address is free", `VIPPool "full": 2 of 2 allocated`}},
 		{"RequireDualStack with full IPv4 pools", service("web", "IPv4 IPv6", required), []string{"RequireDualStack", "no IPv4 address is free"}},
-		{"requested address is invalid", service("web", "IPv4", annotated(source.AnnotationAddresses, "192.0.2.x")), []string{`contains "192.0.2.x"`}},
+		{"requested address is invalid", service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.x")), []string{`contains "192.0.2.x"`}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			w := newWorld(t)

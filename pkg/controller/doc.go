@@ -3,7 +3,7 @@
 // of Services, VIPPools and VIPs. Events, conditions and metrics report the results.
 //
 // Creating the VIP object is the allocation: the name of the object is the address, and the API
-// server accepts no two objects of one name. pkg/ipam chooses the address from memory. The
+// server accepts no two objects of one name. pkg/controller/ipam chooses the address from memory. The
 // controller fills this memory from informers at start. VIP objects name their Services by UID, so
 // Services need no finalizer: after a start, the controller finds VIP objects of deleted Services,
 // confirms the deletion with a live read, and releases the address. ConfigMaps and reservations are

@@ -9,8 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/ipam"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
 // externalIPs returns the addresses in spec.externalIPs of a Service.
@@ -28,13 +28,13 @@ func externalIPs(svc *corev1.Service) (addrs []netip.Addr) {
 func (c *Controller) externalNotices(svc *corev1.Service, own []*v1alpha1.VIP) []string {
 	for _, addr := range externalIPs(svc) {
 		pool := c.allocator.PoolFor(svc.Namespace, addr)
-		has := slices.ContainsFunc(own, func(vip *v1alpha1.VIP) bool { return vip.Name == source.VIPName(addr) })
-		vip, exists := c.vip(source.VIPName(addr))
+		has := slices.ContainsFunc(own, func(vip *v1alpha1.VIP) bool { return vip.Name == viprequest.VIPName(addr) })
+		vip, exists := c.vip(viprequest.VIPName(addr))
 		open := exists && slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts })
 		if pool == "" || has || open {
 			continue
 		}
-		remedy := fmt.Sprintf("set annotation %s: %s", source.AnnotationAddresses, addr)
+		remedy := fmt.Sprintf("set annotation %s: %s", viprequest.AnnotationAddresses, addr)
 		if !c.config.Rules.Ours(svc) {
 			remedy += " on a Service of type LoadBalancer that Fairlead serves"
 		}

@@ -8,8 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	nodeplan "github.com/fairlead/fairlead/pkg/plan"
-	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // withHeader decides about the PROXY protocol of a frontend that has its other settings. Nodes and listed
@@ -21,20 +21,20 @@ func withHeader(
 	if f.Protocol != corev1.ProtocolTCP {
 		return f, ""
 	}
-	wish, ofPool := f.ProxyProtocol, source.NoHeader
+	wish, ofPool := f.ProxyProtocol, viprequest.NoHeader
 	if pool != nil {
 		ofPool = cmp.Or(pool.Spec.ProxyProtocol, ofPool)
-	} else if at := slices.IndexFunc(previous, func(o v1alpha1.Frontend) bool { return source.CompareFrontends(o, f) == 0 }); at >= 0 {
+	} else if at := slices.IndexFunc(previous, func(o v1alpha1.Frontend) bool { return viprequest.CompareFrontends(o, f) == 0 }); at >= 0 {
 		ofPool = cmp.Or(previous[at].ProxyProtocol, ofPool)
 	}
 	f.ProxyProtocol = cmp.Or(wish, ofPool)
-	needed := f.ProxyProtocol != source.NoHeader || len(f.ClientRanges()) < len(f.SourceRanges)
+	needed := f.ProxyProtocol != viprequest.NoHeader || len(f.ClientRanges()) < len(f.SourceRanges)
 	if b := f.Backends; b != nil && (b.Kind == v1alpha1.BackendNodes || b.Kind == v1alpha1.BackendStatic) && f.ProxyProtocol != ofPool {
 		problem = fmt.Sprintf("port %s asks for PROXY protocol %s, and for backends of kind %s only spec.proxyProtocol of "+
-			"the VIPPool decides (%s): make both the same", source.PortString(f), wish, b.Kind, ofPool)
+			"the VIPPool decides (%s): make both the same", viprequest.PortString(f), wish, b.Kind, ofPool)
 		f.ProxyProtocol, needed = ofPool, true
 	}
-	if f.ProxyProtocol == source.NoHeader {
+	if f.ProxyProtocol == viprequest.NoHeader {
 		f.ProxyProtocol = ""
 	}
 	if needed {
@@ -58,7 +58,7 @@ func relayClash(f v1alpha1.Frontend, others []v1alpha1.Frontend) string {
 			continue
 		}
 		return fmt.Sprintf("port %s stays closed: an address with the PROXY protocol can have no port %s, which the "+
-			"relay needs; use another port, or another address", source.PortString(f), source.PortString(*taken))
+			"relay needs; use another port, or another address", viprequest.PortString(f), viprequest.PortString(*taken))
 	}
 	return ""
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 	"github.com/fairlead/fairlead/pkg/election"
-	"github.com/fairlead/fairlead/pkg/ipam"
 )
 
 // With internalTraffic ServiceProxy the status of a Service has ipMode VIP, and kube-proxy takes the connections

@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 func selector(key, value string) []metav1.LabelSelector {
@@ -27,7 +27,7 @@ func TestExcludedAndAvoidedAddressesAreNeverAllocated(t *testing.T) {
 	w.create(service("one", "IPv4"))
 	w.wantIngress("one", "192.0.2.5")
 	for _, addr := range []string{"192.0.2.0", "192.0.2.3"} {
-		w.create(service("asks-"+addr[8:], "IPv4", annotated(source.AnnotationAddresses, addr)))
+		w.create(service("asks-"+addr[8:], "IPv4", annotated(viprequest.AnnotationAddresses, addr)))
 		w.wantCondition("asks-"+addr[8:], "False AllocationFailed", addr+` is left out of VIPPool "a"`, "ask for another")
 	}
 	w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.Exclude = nil })
@@ -68,8 +68,8 @@ func TestPoolsServeOnlySelectedNamespacesAndServices(t *testing.T) {
 	for _, svc := range []*corev1.Service{
 		service("b", "IPv4", in("team-b")),
 		service("c", "IPv4", in("team-c"), labelled("app", "dns")), service("none", "IPv4", in("team-c")),
-		service("asks", "IPv4", annotated(source.AnnotationPool, "by-name")),
-		service("asks-address", "IPv4", annotated(source.AnnotationAddresses, "198.51.100.1")),
+		service("asks", "IPv4", annotated(viprequest.AnnotationPool, "by-name")),
+		service("asks-address", "IPv4", annotated(viprequest.AnnotationAddresses, "198.51.100.1")),
 	} {
 		w.create(svc)
 	}

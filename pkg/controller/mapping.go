@@ -15,9 +15,9 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/ipam"
-	"github.com/fairlead/fairlead/pkg/pool"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
 // Reasons of events about ConfigMaps.
@@ -56,7 +56,7 @@ func (c *Controller) mapAddresses(
 	ctx context.Context, cm *corev1.ConfigMap, own []*v1alpha1.VIP,
 ) error {
 	r := ipam.ConfigMap(types.NamespacedName{Namespace: cm.Namespace, Name: cm.Name})
-	mappings, err := source.FromConfigMap(cm.Data)
+	mappings, err := viprequest.FromConfigMap(cm.Data)
 	problems := splitErrors(err)
 	c.maps.link(r.NamespacedName, mappings)
 	var errs []error
@@ -64,7 +64,7 @@ func (c *Controller) mapAddresses(
 		found, err := c.mapAddress(ctx, cm, r, &mappings[i])
 		problems, errs = append(problems, found...), append(errs, err)
 		own = slices.DeleteFunc(own, func(vip *v1alpha1.VIP) bool {
-			return vip.Name == source.VIPName(mappings[i].Addr)
+			return vip.Name == viprequest.VIPName(mappings[i].Addr)
 		})
 	}
 	err = c.release(ctx, r, own)
@@ -93,7 +93,7 @@ func splitErrors(err error) (texts []string) {
 // mapAddress reconciles one VIP with the entries of a ConfigMap. It reports problems on the
 // ConfigMap and on the VIP.
 func (c *Controller) mapAddress(
-	ctx context.Context, cm *corev1.ConfigMap, r ipam.Requester, m *source.Mapping,
+	ctx context.Context, cm *corev1.ConfigMap, r ipam.Requester, m *viprequest.Mapping,
 ) (problems []string, err error) {
 	where := fmt.Sprintf("key %q: ", m.Keys[0])
 	if why := unusable(m.Addr); why != "" {
@@ -137,7 +137,7 @@ func (c *Controller) mapAddress(
 }
 
 // mappedNotices names the annotations and settings of mapped Services that have no effect.
-func (c *Controller) mappedNotices(m *source.Mapping, vip *v1alpha1.VIP) (problems []string) {
+func (c *Controller) mappedNotices(m *viprequest.Mapping, vip *v1alpha1.VIP) (problems []string) {
 	for _, target := range m.Targets {
 		svc, exists := c.service(target.Service.String())
 		if !exists {
@@ -152,7 +152,7 @@ func (c *Controller) mappedNotices(m *source.Mapping, vip *v1alpha1.VIP) (proble
 
 // unusable says why no client could connect to an address. The result is "" if clients can.
 func unusable(addr netip.Addr) string {
-	if _, err := pool.ParseRange(addr.String()); err != nil {
+	if _, err := iprange.ParseRange(addr.String()); err != nil {
 		return err.Error()
 	}
 	return ""
@@ -161,9 +161,9 @@ func unusable(addr netip.Addr) string {
 // placeMapping finds or creates the VIP object of a mapped address. If another requester has the
 // address, the VIP is nil, and the text names the problem.
 func (c *Controller) placeMapping(
-	ctx context.Context, cm *corev1.ConfigMap, t tenant, m *source.Mapping,
+	ctx context.Context, cm *corev1.ConfigMap, t tenant, m *viprequest.Mapping,
 ) (*v1alpha1.VIP, string, error) {
-	if vip, exists := c.vip(source.VIPName(m.Addr)); exists {
+	if vip, exists := c.vip(viprequest.VIPName(m.Addr)); exists {
 		has := vip.DeletionTimestamp == nil && slices.Contains(ipam.RequestersOf(vip), t.requester)
 		why := t.obstacle(vip)
 		switch {
@@ -175,7 +175,7 @@ func (c *Controller) placeMapping(
 			return vip, "", nil
 		}
 	}
-	allocation := ipam.Allocation{Family: pool.FamilyOf(m.Addr), Address: m.Addr, MayJoin: true}
+	allocation := ipam.Allocation{Family: iprange.FamilyOf(m.Addr), Address: m.Addr, MayJoin: true}
 	if p := c.allocator.PoolOf(m.Addr, ""); p != nil {
 		allocation.Pool = p.Name
 	}
@@ -201,7 +201,7 @@ func (c *Controller) placeMapping(
 }
 
 // mappingTenant puts the entries of a ConfigMap for one address on a VIP.
-func mappingTenant(r ipam.Requester, m *source.Mapping, frontends []v1alpha1.Frontend) tenant {
+func mappingTenant(r ipam.Requester, m *viprequest.Mapping, frontends []v1alpha1.Frontend) tenant {
 	return tenant{
 		requester: r,
 		frontends: func(corev1.IPFamily) []v1alpha1.Frontend { return frontends },
@@ -211,7 +211,7 @@ func mappingTenant(r ipam.Requester, m *source.Mapping, frontends []v1alpha1.Fro
 		obstacle: func(vip *v1alpha1.VIP) string {
 			for _, f := range vip.Spec.Frontends {
 				if ipam.RequesterOfFrontend(f).Kind == ipam.KindService &&
-					!slices.ContainsFunc(m.Targets, func(t source.Target) bool {
+					!slices.ContainsFunc(m.Targets, func(t viprequest.Target) bool {
 						return t.Service == keyOfReference(f.Service)
 					}) {
 					return "it is that of Service " + keyOfReference(f.Service).String()
@@ -225,9 +225,9 @@ func mappingTenant(r ipam.Requester, m *source.Mapping, frontends []v1alpha1.Fro
 // mappedFrontends returns the frontends of the Services that a ConfigMap maps to an address. If a
 // Service is missing, the address still serves the other Services.
 func (c *Controller) mappedFrontends(
-	m *source.Mapping, key types.NamespacedName,
+	m *viprequest.Mapping, key types.NamespacedName,
 ) (frontends []v1alpha1.Frontend, problems []string) {
-	family := source.FamilyOf(m.Addr)
+	family := viprequest.FamilyOf(m.Addr)
 	// The owner of a mapped Service may be a tenant, who could add any number of ports.
 	excess := func(svc *corev1.Service) string {
 		size := ipam.SizeOf(len(svc.Spec.Ports), len(svc.Spec.LoadBalancerSourceRanges))
@@ -260,15 +260,15 @@ func (c *Controller) mappedFrontends(
 		case len(svc.Spec.IPFamilies) > 0 && !slices.Contains(svc.Spec.IPFamilies, family):
 			say("has no %s endpoints, and %s is %s: add %s to its spec.ipFamilies", family, m.Addr,
 				family, family)
-		case source.DescribeClosed(made, family) != "":
-			say("is closed: %s", source.DescribeClosed(made, family))
+		case viprequest.DescribeClosed(made, family) != "":
+			say("is closed: %s", viprequest.DescribeClosed(made, family))
 		}
 		for _, f := range made {
 			if other := slices.IndexFunc(frontends, func(o v1alpha1.Frontend) bool {
 				return clash([]v1alpha1.Frontend{o}, f)
 			}); other >= 0 {
 				say("has port %s, and so has Service %s of the same address: use two addresses",
-					source.PortString(f),
+					viprequest.PortString(f),
 					keyOfReference(frontends[other].Service))
 				continue
 			}

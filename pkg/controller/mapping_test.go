@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 func mapped(c *Config) { c.ConfigMaps = []ConfigMapSource{{Namespace: "kube-system", Name: "vips"}} }
@@ -180,7 +180,7 @@ func TestConfigMapCannotTakeTheAddressOfAService(t *testing.T) {
 	w.wantMapped("192.0.2.0=web:80 192.0.2.1=nginx:8080")
 	w.create(service("auto", "IPv4"))
 	w.wantIngress("auto", "192.0.2.2")
-	w.create(service("asks", "IPv4", annotated(source.AnnotationAddresses, "192.0.2.1")))
+	w.create(service("asks", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.1")))
 	w.wantCondition("asks", "False", "192.0.2.1 is taken by ConfigMap kube-system/vips")
 	w.deleteService("web")
 	w.wantMapped("192.0.2.0=nginx:8080 192.0.2.1=nginx:8080 192.0.2.2=auto:80")
@@ -300,6 +300,6 @@ func TestOnlyAnEmptyConfigMapValueOpensPorts(t *testing.T) {
 			return ""
 		})
 	}
-	w.create(service("thief", "IPv4", annotated(source.AnnotationAddresses, "192.0.2.0")))
+	w.create(service("thief", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.0")))
 	w.wantCondition("thief", "False AllocationFailed", "192.0.2.0")
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/fairlead/fairlead/pkg/ipam"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 	"github.com/fairlead/fairlead/pkg/kube"
 )
 

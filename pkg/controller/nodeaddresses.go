@@ -19,13 +19,13 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 	"github.com/fairlead/fairlead/pkg/election"
 	listers "github.com/fairlead/fairlead/pkg/generated/listers/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/ipam"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model"
 	nodeplan "github.com/fairlead/fairlead/pkg/plan"
-	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // nodeAddresses finds the addresses that belong to nodes, to their networks and to their routers, from
@@ -210,7 +210,7 @@ func (c *Controller) followNodes(ctx context.Context) error {
 		c.readPools(ctx)
 	}
 	for _, addr := range changed {
-		if vip, exists := c.vip(source.VIPName(addr)); exists {
+		if vip, exists := c.vip(viprequest.VIPName(addr)); exists {
 			c.enqueueTenantsOf(vip)
 		}
 		for _, key := range c.maps.withAddress(addr) {

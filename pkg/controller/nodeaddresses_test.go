@@ -13,8 +13,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/election"
-	"github.com/fairlead/fairlead/pkg/source"
 )
 
 const speakers = "fairlead-system"
@@ -55,7 +55,7 @@ func TestNodeAndNetworkAddressesAreNeverAllocated(t *testing.T) {
 		"192.0.2.0": "the network address of network 192.0.2.0/28", "192.0.2.15": "the broadcast address of network 192.0.2.0/28",
 	} {
 		name := "asks-" + strings.ReplaceAll(addr, ".", "-")
-		w.create(service(name, "IPv4", annotated(source.AnnotationAddresses, addr)))
+		w.create(service(name, "IPv4", annotated(viprequest.AnnotationAddresses, addr)))
 		w.wantCondition(name, "False AllocationFailed", addr+" is "+what, "ask for another address")
 	}
 	w.vip("mine", v1alpha1.VIPSpec{Address: "192.0.2.1"})
@@ -95,7 +95,7 @@ func TestReassignMovesAServiceOffANodeAddress(t *testing.T) {
 	w.start(withSpeakers)
 	w.create(service("web", "IPv4"))
 	w.wantIngress("web", "192.0.2.1")
-	w.create(service("asks", "IPv4", annotated(source.AnnotationAddresses, "192.0.2.2")))
+	w.create(service("asks", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.2")))
 	w.wantIngress("asks", "192.0.2.2")
 	w.node("n1", "192.0.2.1", "192.0.2.2")
 	w.wantIngress("web", "192.0.2.3")

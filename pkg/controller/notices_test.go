@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 func withForeign(c *Config) { c.Rules.Foreign = true }
@@ -37,7 +37,7 @@ func TestAServiceKeepsItsAddressIfCiliumsCannotBeHad(t *testing.T) {
 	w := newWorld(t)
 	w.pool("a", time.Hour, "192.0.2.0/28")
 	_, stop := w.start() // reads no annotation of Cilium
-	w.create(service("owner", "IPv4", annotated(source.AnnotationAddresses, "192.0.2.9")))
+	w.create(service("owner", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.9")))
 	w.wantIngress("owner", "192.0.2.9")
 	pinned := []string{"192.0.2.9", "198.51.100.1", "2001:db8::1", "nonsense", "192.0.2.10"}
 	for i, list := range pinned {
@@ -61,7 +61,7 @@ func TestTheConditionNamesAnnotationsWithoutEffect(t *testing.T) {
 	w.wantCondition("svc", "False AllocationFailed", "did you mean fairlead.dev/pool?")
 	w.pool("a", time.Hour, "192.0.2.0/30")
 	w.wantCondition("svc", "True NotAsWished", "did you mean fairlead.dev/pool?", "keeps 192.0.2.0")
-	w.edit("svc", annotated(source.AnnotationScheduler, "none"))
+	w.edit("svc", annotated(viprequest.AnnotationScheduler, "none"))
 	w.wantCondition("svc", "is not a valid value", "did you mean fairlead.dev/pool?")
 	w.edit("svc", func(svc *corev1.Service) { svc.Annotations = nil })
 	w.wantCondition("svc", "True Allocated")
@@ -100,7 +100,7 @@ func TestServicesKeepTheirAddressesIfTheirExchangeCannotEnd(t *testing.T) {
 	w.pool("a", time.Hour, "192.0.2.1-192.0.2.1")
 	w.pool("b", time.Hour, "192.0.2.2-192.0.2.2")
 	_, stop := w.start()
-	w.create(service("bound", "IPv4", annotated(source.AnnotationPool, "a"),
+	w.create(service("bound", "IPv4", annotated(viprequest.AnnotationPool, "a"),
 		annotated("lbipam.cilium.io/ips", "192.0.2.2")))
 	w.wantIngress("bound", "192.0.2.1")
 	w.create(service("free", "IPv4", annotated("lbipam.cilium.io/ips", "192.0.2.1")))

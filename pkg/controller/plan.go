@@ -9,15 +9,15 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/ipam"
-	"github.com/fairlead/fairlead/pkg/pool"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
 // plan compares the VIPs of a Service with the request: the VIPs to keep, the surplus VIPs, and the
 // addresses that are missing.
 type plan struct {
-	current map[pool.Family]*v1alpha1.VIP
+	current map[iprange.Family]*v1alpha1.VIP
 	surplus []*v1alpha1.VIP // VIPs of an unwanted family, and second VIPs of a family
 	request ipam.Request
 	// notes name the problems of addresses that the Service keeps.
@@ -39,7 +39,7 @@ func addressesOf(svc *corev1.Service) []netip.Addr {
 // annotation, so the addresses are only a preference: other Services may get them.
 func allocatedBefore(svc *corev1.Service) []netip.Addr {
 	var addrs []netip.Addr
-	for text := range strings.SplitSeq(svc.Annotations[source.AnnotationAllocated], ",") {
+	for text := range strings.SplitSeq(svc.Annotations[viprequest.AnnotationAllocated], ",") {
 		if addr, err := netip.ParseAddr(text); err == nil {
 			addrs = append(addrs, addr)
 		}
@@ -48,24 +48,24 @@ func allocatedBefore(svc *corev1.Service) []netip.Addr {
 }
 
 // plan compares the request of a Service with the VIP objects of the Service.
-func (c *Controller) plan(svc *corev1.Service, request source.Request, own []*v1alpha1.VIP) plan {
-	p := plan{current: map[pool.Family]*v1alpha1.VIP{}, request: ipam.Request{
+func (c *Controller) plan(svc *corev1.Service, request viprequest.Request, own []*v1alpha1.VIP) plan {
+	p := plan{current: map[iprange.Family]*v1alpha1.VIP{}, request: ipam.Request{
 		Requester: ipam.Service(keyOf(svc)), Created: svc.CreationTimestamp.Time,
 		AllOrNothing: request.RequireAll, Labels: request.Labels,
 		Frontends: request.Frontends(request.Families[0]), Size: ipam.SizeOf(request.Size()),
 	}}
 	for _, f := range request.Families {
-		p.request.Families = append(p.request.Families, pool.Family(f))
+		p.request.Families = append(p.request.Families, iprange.Family(f))
 	}
 	shown := addressesOf(svc)
 	earlier := shown
 	if len(shown) == 0 {
 		earlier = allocatedBefore(svc)
 	}
-	byFamily := map[pool.Family][]*v1alpha1.VIP{}
+	byFamily := map[iprange.Family][]*v1alpha1.VIP{}
 	for _, vip := range own {
 		if addr, ok := ipam.AddressOf(vip); ok {
-			byFamily[pool.FamilyOf(addr)] = append(byFamily[pool.FamilyOf(addr)], vip)
+			byFamily[iprange.FamilyOf(addr)] = append(byFamily[iprange.FamilyOf(addr)], vip)
 		}
 	}
 	for _, family := range p.request.Families {
@@ -89,7 +89,7 @@ func (c *Controller) plan(svc *corev1.Service, request source.Request, own []*v1
 			want.Replaces = true
 		}
 		if at := slices.IndexFunc(earlier,
-			func(a netip.Addr) bool { return pool.FamilyOf(a) == family }); at >= 0 {
+			func(a netip.Addr) bool { return iprange.FamilyOf(a) == family }); at >= 0 {
 			want.Earlier = earlier[at]
 		}
 		p.request.Addresses = append(p.request.Addresses, want)
@@ -196,7 +196,7 @@ func (p *plan) adopt(created []*v1alpha1.VIP) {
 		if !ok {
 			continue
 		}
-		family := pool.FamilyOf(addr)
+		family := iprange.FamilyOf(addr)
 		if old := p.current[family]; old != nil && old.Name != vip.Name {
 			p.surplus = append(p.surplus, old)
 			p.notes = nil // the notes were about the old address
@@ -223,7 +223,7 @@ func (p *plan) dropUnpublished(svc *corev1.Service) {
 }
 
 // giveUp makes the VIPs of some families surplus, so that other Services can have them.
-func (p *plan) giveUp(families []pool.Family) {
+func (p *plan) giveUp(families []iprange.Family) {
 	for _, family := range families {
 		if vip := p.current[family]; vip != nil {
 			p.surplus = append(p.surplus, vip)
@@ -236,7 +236,7 @@ func (p *plan) giveUp(families []pool.Family) {
 func (p *plan) ordered(families []corev1.IPFamily) []*v1alpha1.VIP {
 	var vips []*v1alpha1.VIP
 	for _, f := range families {
-		if vip := p.current[pool.Family(f)]; vip != nil {
+		if vip := p.current[iprange.Family(f)]; vip != nil {
 			vips = append(vips, vip)
 		}
 	}
@@ -263,7 +263,7 @@ func (c *Controller) requestOf(svc *corev1.Service) *ipam.Request {
 
 // checkLimits returns an error if a Service has an address and exceeds a limit of the address's
 // pool.
-func (c *Controller) checkLimits(request source.Request, own []*v1alpha1.VIP) error {
+func (c *Controller) checkLimits(request viprequest.Request, own []*v1alpha1.VIP) error {
 	for _, vip := range own {
 		addr, ok := ipam.AddressOf(vip)
 		if p := c.allocator.PoolOf(addr, vip.Spec.Pool); ok && p != nil {

@@ -15,9 +15,9 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/ipam"
-	"github.com/fairlead/fairlead/pkg/pool"
-	"github.com/fairlead/fairlead/pkg/printable"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
 // statusDelay collects several allocations into one write of a pool's status. Each pool gets at
@@ -98,8 +98,8 @@ func (c *Controller) writePoolStatus(ctx context.Context, name string) error {
 
 // fillStatus sets the status of a copy of a pool.
 func (c *Controller) fillStatus(p ipam.PoolStatus, object *v1alpha1.VIPPool) {
-	object.Status.IPv4, object.Status.IPv6 = shownUsage(p.Usage, pool.IPv4),
-		shownUsage(p.Usage, pool.IPv6)
+	object.Status.IPv4, object.Status.IPv6 = shownUsage(p.Usage, iprange.IPv4),
+		shownUsage(p.Usage, iprange.IPv6)
 	set := func(kind string, status metav1.ConditionStatus, reason, message string) {
 		meta.SetStatusCondition(&object.Status.Conditions, metav1.Condition{Type: kind,
 			Status: status, Reason: reason, Message: printable.Line(message),
@@ -137,7 +137,7 @@ func (c *Controller) fillStatus(p ipam.PoolStatus, object *v1alpha1.VIPPool) {
 	}
 }
 
-func shownUsage(usage map[pool.Family]pool.Usage, family pool.Family) *v1alpha1.FamilyUsage {
+func shownUsage(usage map[iprange.Family]iprange.Usage, family iprange.Family) *v1alpha1.FamilyUsage {
 	u, ok := usage[family]
 	if !ok {
 		return nil
@@ -172,7 +172,7 @@ func fullFamilies(p ipam.PoolStatus) (full, free []string) {
 	if len(p.Usage) == 0 && p.Excluded != "" {
 		return []string{"all addresses belong to nodes, networks or routers"}, nil
 	}
-	for _, family := range []pool.Family{pool.IPv4, pool.IPv6} {
+	for _, family := range []iprange.Family{iprange.IPv4, iprange.IPv6} {
 		if u, ok := p.Usage[family]; ok && u.Available.Sign() == 0 {
 			full = append(full, fmt.Sprintf("%s: %s of %s addresses allocated", family, u.Allocated,
 				u.Capacity))

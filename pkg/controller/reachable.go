@@ -12,13 +12,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/reason"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // ServiceReachable is the type of a condition that a Service has only while something keeps clients
 // from it: status False, with the cause and the remedy.
-const ServiceReachable = source.ConditionReachable
+const ServiceReachable = viprequest.ConditionReachable
 
 // ReasonReachable (event) says that clients reach the Service again.
 const ReasonReachable = "Reachable"

@@ -10,14 +10,14 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/ipam"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
 // reconcileVIP reconciles the parts of a VIP object that no Service reconciles: reservations, VIPs
 // whose last tenant was deleted, and the settings and the coverage of VIPs without a Service.
 func (c *Controller) reconcileVIP(ctx context.Context, name string) error {
-	addr, err := source.ParseVIPName(name)
+	addr, err := viprequest.ParseVIPName(name)
 	if err != nil {
 		return c.reconcileReservation(ctx, name)
 	}

@@ -10,17 +10,17 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/ipam"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model/printable"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 	nodeplan "github.com/fairlead/fairlead/pkg/plan"
-	"github.com/fairlead/fairlead/pkg/printable"
-	"github.com/fairlead/fairlead/pkg/reason"
-	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // ServiceAllocated is a condition of Services. True means that the Service has all addresses that
 // it requires.
-const ServiceAllocated = source.ConditionAllocated
+const ServiceAllocated = viprequest.ConditionAllocated
 
 // Reasons of events and of the conditions of Services and reservations.
 const (
@@ -74,7 +74,7 @@ func (c *Controller) serviceCondition(
 // Service with PreferDualStack, so the message only mentions the family. The argument problems is
 // about addresses that the Service has.
 func (c *Controller) conditionFor(
-	request source.Request, vips []*v1alpha1.VIP, failures []ipam.Failure, problems []string,
+	request viprequest.Request, vips []*v1alpha1.VIP, failures []ipam.Failure, problems []string,
 ) *metav1.Condition {
 	if request.Invalid != nil {
 		return c.invalidCondition(request.Invalid)

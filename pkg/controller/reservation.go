@@ -11,10 +11,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/ipam"
-	"github.com/fairlead/fairlead/pkg/pool"
-	"github.com/fairlead/fairlead/pkg/printable"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
 // reconcileReservation reconciles a VIP object whose name is no address.
@@ -74,7 +74,7 @@ func (c *Controller) bind(
 	message := "has " + bound.Spec.Address
 	if len(reservation.Spec.Frontends) > 0 {
 		message += "; frontends of a reservation are not served: let Services ask for the " +
-			"address by annotation " + source.AnnotationAddresses
+			"address by annotation " + viprequest.AnnotationAddresses
 	}
 	return errors.Join(err, c.reportReservation(ctx, reservation, metav1.ConditionTrue,
 		v1alpha1.VIPReasonBound, message))
@@ -91,24 +91,24 @@ func (c *Controller) reservationRequest(
 		PoolField: "spec.pool"}
 	switch {
 	case reservation.Spec.Address != "":
-		parsed, err := pool.ParseRange(reservation.Spec.Address)
+		parsed, err := iprange.ParseRange(reservation.Spec.Address)
 		if err != nil {
 			return nil, fmt.Errorf("spec.address: %w", err)
 		}
 		if slices.ContainsFunc(own,
-			func(vip *v1alpha1.VIP) bool { return vip.Name == source.VIPName(parsed.First) }) {
+			func(vip *v1alpha1.VIP) bool { return vip.Name == viprequest.VIPName(parsed.First) }) {
 			return r, nil
 		}
 		want.Address, want.Family = parsed.First, parsed.Family()
 	case len(own) > 0:
 		return r, nil
 	default:
-		want.Family = pool.Family(reservation.Spec.Family)
+		want.Family = iprange.Family(reservation.Spec.Family)
 		if want.Family == "" {
 			want.Family = c.allocator.DefaultFamily(reservation.Spec.Pool)
 		}
 	}
-	r.Addresses, r.Families = []ipam.AddressRequest{want}, []pool.Family{want.Family}
+	r.Addresses, r.Families = []ipam.AddressRequest{want}, []iprange.Family{want.Family}
 	return r, nil
 }
 

@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 func (w *world) vip(name string, spec v1alpha1.VIPSpec) {
@@ -78,7 +78,7 @@ func TestReservationKeepsAnAddressUntilItsDeletion(t *testing.T) {
 	w.wantOwners(owners)
 	w.create(service("auto", "IPv4"))
 	w.wantIngress("auto", "192.0.2.1")
-	w.create(service("asks", "IPv4", annotated(source.AnnotationAddresses, "192.0.2.0")))
+	w.create(service("asks", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.0")))
 	w.wantIngress("asks", "192.0.2.0")
 	w.deleteService("asks")
 	w.quiet()
@@ -121,7 +121,7 @@ func TestReservationSurvivesTheServiceThatUsedIt(t *testing.T) {
 	w.quiet()
 	w.create(service("auto", "IPv4"))
 	w.wantIngress("auto", "192.0.2.1")
-	w.create(service("asks", "IPv4", annotated(source.AnnotationAddresses, "192.0.2.0")))
+	w.create(service("asks", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.0")))
 	w.wantIngress("asks", "192.0.2.0")
 	w.deleteService("asks")
 	w.wantVIPs("192.0.2.0= 192.0.2.1=auto")

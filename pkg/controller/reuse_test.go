@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // reuseDelay is a pool's delay in seconds.
@@ -31,7 +31,7 @@ func (w *world) deleteIn(namespace, name string) {
 }
 
 func wantsAddress(addr string) func(*corev1.Service) {
-	return annotated(source.AnnotationAddresses, addr)
+	return annotated(viprequest.AnnotationAddresses, addr)
 }
 
 func TestFreedAddressIsKeptForItsNamespace(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // Another load balancer may write the status of the same Services, for example the one that K3s
@@ -83,7 +83,7 @@ func (d *disputes) of(service types.NamespacedName) *dispute {
 // written to the status of a Service.
 func overwritten(svc *corev1.Service, entries []corev1.LoadBalancerIngress) bool {
 	return len(entries) > 0 &&
-		svc.Annotations[source.AnnotationAllocated] == allocatedText(svc, entries, false) &&
+		svc.Annotations[viprequest.AnnotationAllocated] == allocatedText(svc, entries, false) &&
 		meta.FindStatusCondition(svc.Status.Conditions, ServiceAllocated) != nil &&
 		!equality.Semantic.DeepEqual(svc.Status.LoadBalancer.Ingress, entries)
 }

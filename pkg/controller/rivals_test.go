@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // K3s starts a load balancer by default, which writes the status of the same Services.
@@ -45,13 +45,13 @@ func TestStatusRewritesSlowDownInADispute(t *testing.T) {
 	w := newWorld(t)
 	now := time.Now()
 	c, err := New(Config{Core: w.core, Fairlead: w.fairlead, Recorder: w.events, Registry: prometheus.NewRegistry(),
-		Rules: source.Rules{Class: source.DefaultClass}, Now: func() time.Time { return now }})
+		Rules: viprequest.Rules{Class: viprequest.DefaultClass}, Now: func() time.Time { return now }})
 	if err != nil {
 		t.Fatal(err)
 	}
 	proxy := corev1.LoadBalancerIPModeProxy
 	ours := []corev1.LoadBalancerIngress{{IP: "192.0.2.0", IPMode: &proxy}}
-	svc := w.create(service("web", "IPv4", annotated(source.AnnotationAllocated, "192.0.2.0")))
+	svc := w.create(service("web", "IPv4", annotated(viprequest.AnnotationAllocated, "192.0.2.0")))
 	svc.Status.Conditions = []metav1.Condition{{Type: ServiceAllocated}}
 	writes, most := 0, time.Duration(0)
 	for end := now.Add(24 * time.Hour); now.Before(end); {

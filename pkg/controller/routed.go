@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/pool"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
 // routingProblems says which settings for BGP of a pool do not work as they are written.
@@ -97,7 +97,7 @@ func aggregateOf(spec *v1alpha1.VIPPoolSpec, address string, networks []netip.Pr
 }
 
 // whyNotAnnounce says why nodes must not announce a route for the addresses of a pool, or returns "".
-func whyNotAnnounce(route netip.Prefix, addresses pool.Set, networks []netip.Prefix) string {
+func whyNotAnnounce(route netip.Prefix, addresses iprange.Set, networks []netip.Prefix) string {
 	if route.IsSingleIP() {
 		return ""
 	}
@@ -105,7 +105,7 @@ func whyNotAnnounce(route netip.Prefix, addresses pool.Set, networks []netip.Pre
 		return fmt.Sprintf("%s has addresses of the nodes' network %s: take addresses of another network",
 			route, networks[i])
 	}
-	covered, err := pool.Parse([]string{route.String()})
+	covered, err := iprange.Parse([]string{route.String()})
 	if err != nil || len(covered.Without(addresses).Ranges()) > 0 {
 		return fmt.Sprintf("%s is wider than the pool: raise the length, or add the whole network to "+
 			"spec.addresses", route)
@@ -114,12 +114,12 @@ func whyNotAnnounce(route netip.Prefix, addresses pool.Set, networks []netip.Pre
 }
 
 // rangesOf returns the valid entries of spec.addresses. The condition Ready names the others.
-func rangesOf(spec *v1alpha1.VIPPoolSpec) pool.Set {
-	var ranges []pool.Range
+func rangesOf(spec *v1alpha1.VIPPoolSpec) iprange.Set {
+	var ranges []iprange.Range
 	for _, entry := range spec.Addresses {
-		if r, err := pool.ParseRange(string(entry)); err == nil {
+		if r, err := iprange.ParseRange(string(entry)); err == nil {
 			ranges = append(ranges, r)
 		}
 	}
-	return pool.NewSet(ranges...)
+	return iprange.NewSet(ranges...)
 }

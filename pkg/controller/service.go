@@ -11,8 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/ipam"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
 // reconcileService reconciles a Service that Fairlead serves, or served until now.
@@ -30,7 +30,7 @@ func (c *Controller) reconcileService(ctx context.Context, key types.NamespacedN
 			svc, err := c.config.Core.CoreV1().Services(key.Namespace).Get(ctx, key.Name,
 				metav1.GetOptions{})
 			if err == nil {
-				source.Trim(svc)
+				viprequest.Trim(svc)
 			}
 			return svc, err
 		},
@@ -87,22 +87,22 @@ func (c *Controller) serve(ctx context.Context, svc *corev1.Service, own []*v1al
 // earlierRequest returns what a Service with an invalid value keeps. The limits of the pool still
 // apply to it: a mistake in an annotation must not keep an address or a backend that the operator
 // forbids.
-func earlierRequest(svc *corev1.Service, own []*v1alpha1.VIP, invalid error) source.Request {
+func earlierRequest(svc *corev1.Service, own []*v1alpha1.VIP, invalid error) viprequest.Request {
 	frontends := map[corev1.IPFamily][]v1alpha1.Frontend{}
 	for _, vip := range own {
-		if addr, ok := ipam.AddressOf(vip); ok && frontends[source.FamilyOf(addr)] == nil {
-			frontends[source.FamilyOf(addr)] = slices.DeleteFunc(slices.Clone(vip.Spec.Frontends),
+		if addr, ok := ipam.AddressOf(vip); ok && frontends[viprequest.FamilyOf(addr)] == nil {
+			frontends[viprequest.FamilyOf(addr)] = slices.DeleteFunc(slices.Clone(vip.Spec.Frontends),
 				func(f v1alpha1.Frontend) bool {
 					return ipam.RequesterOfFrontend(f) != ipam.Service(keyOf(svc))
 				})
 		}
 	}
-	return source.Earlier(svc, frontends, invalid)
+	return viprequest.Earlier(svc, frontends, invalid)
 }
 
 // provide allocates the missing addresses of a Service, and writes the result.
 func (c *Controller) provide(
-	ctx context.Context, svc *corev1.Service, request source.Request, own []*v1alpha1.VIP,
+	ctx context.Context, svc *corev1.Service, request viprequest.Request, own []*v1alpha1.VIP,
 ) error {
 	p := c.plan(svc, request, own)
 	t := serviceTenant(request, &p.request)
@@ -124,7 +124,7 @@ func (c *Controller) provide(
 // settle writes the VIPs, then the status of the Service. It releases surplus VIPs last, after the
 // status no longer shows their addresses.
 func (c *Controller) settle(
-	ctx context.Context, svc *corev1.Service, request source.Request, t tenant, p *plan,
+	ctx context.Context, svc *corev1.Service, request viprequest.Request, t tenant, p *plan,
 	failures []ipam.Failure,
 ) error {
 	vips := p.ordered(request.Families)
@@ -148,7 +148,7 @@ func (c *Controller) settle(
 	}
 	problems := slices.Concat(conflicts, p.notes)
 	for family := range p.current {
-		closed := source.DescribeClosed(request.Frontends(corev1.IPFamily(family)),
+		closed := viprequest.DescribeClosed(request.Frontends(corev1.IPFamily(family)),
 			corev1.IPFamily(family))
 		if closed != "" {
 			problems = append(problems, closed)

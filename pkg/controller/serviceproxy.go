@@ -10,8 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/ipam"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
 // With forwarding ServiceProxy the status of a Service has ipMode VIP. The service proxy then takes all ports
@@ -23,7 +23,7 @@ func asksForProxy(f v1alpha1.Frontend) bool { return f.Forwarding == v1alpha1.Fo
 // proxyRefusal says why a Service may not choose ServiceProxy, or returns "". If the pool was deleted, a
 // Service keeps what it had.
 func proxyRefusal(pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) string {
-	const annotation = "annotation " + source.AnnotationForwarding + ` "ServiceProxy"`
+	const annotation = "annotation " + viprequest.AnnotationForwarding + ` "ServiceProxy"`
 	switch {
 	case pool == nil && !slices.ContainsFunc(previous, asksForProxy):
 		return annotation + " is for addresses of a pool that allows it: make a VIPPool of the address with " +

@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/ipam"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
 func TestOnePortWithAHeaderKeepsAllPortsFromTheServiceProxy(t *testing.T) {

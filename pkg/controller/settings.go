@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // fromPool copies the settings of a pool to a VIP. If a user created the VIP, fromPool keeps the
@@ -55,7 +55,7 @@ func withSettings(
 			"Service's pods: VIPPool %s serves the ports 80 and 443 of its nodes; ask the "+
 			"administrator of the pool to set spec.backends.port, or to add Nodes to "+
 			"spec.serviceBackends",
-			source.PortString(frontend), pool.Name))
+			viprequest.PortString(frontend), pool.Name))
 		frontend.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendPods}
 	}
 	if pool != nil {
@@ -153,15 +153,15 @@ func whyNotChoose(pool *v1alpha1.VIPPool, chosen *v1alpha1.Backends) string {
 	case pool == nil:
 		return fmt.Sprintf("annotation %s %q is for addresses of a pool that allows it: make a "+
 			"VIPPool of the address with %s in spec.serviceBackends",
-			source.AnnotationBackend, chosen.Kind, chosen.Kind)
+			viprequest.AnnotationBackend, chosen.Kind, chosen.Kind)
 	case pool.Spec.Backends != nil && pool.Spec.Backends.Kind == chosen.Kind:
 		return fmt.Sprintf("annotations %s and %s differ from the backends of VIPPool %s: "+
 			"remove them, or ask the administrator of the pool to add %s to its "+
 			"spec.serviceBackends; "+
 			"until then the backends of the pool serve",
-			source.AnnotationBackendPort, source.AnnotationBackendNodes, pool.Name, chosen.Kind)
+			viprequest.AnnotationBackendPort, viprequest.AnnotationBackendNodes, pool.Name, chosen.Kind)
 	}
 	return fmt.Sprintf("annotation %s %q is not for Services of VIPPool %s: add %s to its "+
 		"spec.serviceBackends, or choose another kind; until then its own backends serve",
-		source.AnnotationBackend, chosen.Kind, pool.Name, chosen.Kind)
+		viprequest.AnnotationBackend, chosen.Kind, pool.Name, chosen.Kind)
 }

@@ -15,7 +15,7 @@ import (
 	k8stesting "k8s.io/client-go/testing"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 func TestFrontendsGetTheSettingsOfTheirPool(t *testing.T) {
@@ -168,7 +168,7 @@ func TestLimitsOfThePoolApplyToServicesWithMistakes(t *testing.T) {
 		s.ServiceBackends, s.Reclaim = []v1alpha1.BackendKind{v1alpha1.BackendNodes}, v1alpha1.ReclaimReassign
 	}, "192.0.2.0/30")
 	w.start()
-	w.create(service("svc", "IPv4", annotated(source.AnnotationBackend, "Nodes"), annotated(source.AnnotationBackendPort, "10250")))
+	w.create(service("svc", "IPv4", annotated(viprequest.AnnotationBackend, "Nodes"), annotated(viprequest.AnnotationBackendPort, "10250")))
 	w.wantIngress("svc", "192.0.2.0")
 	backends := func() (kinds string) {
 		for _, vip := range w.vips() {
@@ -181,7 +181,7 @@ func TestLimitsOfThePoolApplyToServicesWithMistakes(t *testing.T) {
 	if had := backends(); !strings.Contains(had, "10250") {
 		t.Fatalf("the Service has the backends %s", had)
 	}
-	w.edit("svc", annotated(source.AnnotationScheduler, "mistaken"))
+	w.edit("svc", annotated(viprequest.AnnotationScheduler, "mistaken"))
 	w.wantCondition("svc", "False AllocationFailed", `"mistaken" is not a valid value`)
 	w.quiet()
 	if had := backends(); !strings.Contains(had, "10250") {
@@ -219,7 +219,7 @@ func TestAnnotationRefusedByTheAPIServerIsReported(t *testing.T) {
 	})
 	w.start(mapped)
 	check := func(svc *corev1.Service) {
-		svc.Annotations = map[string]string{source.AnnotationHealthCheck: "{type: GUESS}"}
+		svc.Annotations = map[string]string{viprequest.AnnotationHealthCheck: "{type: GUESS}"}
 	}
 	w.create(service("svc", "IPv4", check))
 	w.wantCondition("svc", "False", "its VIP cannot be written as its annotations want it", `healthCheck.type: Unsupported value: "GUESS"`)

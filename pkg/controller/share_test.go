@@ -8,10 +8,10 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-func shares(key string) func(*corev1.Service) { return annotated(source.AnnotationShareKey, key) }
+func shares(key string) func(*corev1.Service) { return annotated(viprequest.AnnotationShareKey, key) }
 
 func local(selector string) func(*corev1.Service) {
 	return func(svc *corev1.Service) {
@@ -57,7 +57,7 @@ func TestSharingAcrossNamespacesNeedsConsentOfBothServices(t *testing.T) {
 		svc := service(name, "IPv4", shares("k"), port(number))
 		svc.Namespace = namespace
 		if others != "" {
-			svc.Annotations[source.AnnotationShareNamespaces] = others
+			svc.Annotations[viprequest.AnnotationShareNamespaces] = others
 		}
 		return svc
 	}
@@ -75,7 +75,7 @@ func TestRequestedAddressIsSharedOrRefused(t *testing.T) {
 	w := newWorld(t)
 	w.pool("a", 0, "192.0.2.0/29")
 	w.start()
-	asks := annotated(source.AnnotationAddresses, "192.0.2.0")
+	asks := annotated(viprequest.AnnotationAddresses, "192.0.2.0")
 	w.create(service("web", "IPv4", shares("k")))
 	w.wantIngress("web", "192.0.2.0")
 	w.create(service("joins", "IPv4", shares("k"), port(443), asks))
@@ -108,7 +108,7 @@ func TestYoungerServiceMovesWhenSharingEnds(t *testing.T) {
 	w.wantIngress("old", "192.0.2.0")
 	w.create(service("young", "IPv4", shares("k"), port(443)))
 	w.wantIngress("young", "192.0.2.0")
-	w.edit("old", func(s *corev1.Service) { delete(s.Annotations, source.AnnotationShareKey) })
+	w.edit("old", func(s *corev1.Service) { delete(s.Annotations, viprequest.AnnotationShareKey) })
 	w.wantIngress("young", "192.0.2.1")
 	w.wantVIPs("192.0.2.0=old 192.0.2.1=young")
 	w.wantIngress("old", "192.0.2.0")

@@ -10,8 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/ipam"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
 // annotationJoined on a VIP lists the Services that came to the address after others, in the order of their
@@ -69,7 +69,7 @@ func (c *Controller) cameBefore(vip *v1alpha1.VIP, a, b ipam.Requester) bool {
 // port stays closed for the later one.
 func mayShare(a, b v1alpha1.Frontend) bool {
 	a.Port = 0
-	return source.Disagreement(a, b) == ""
+	return viprequest.Disagreement(a, b) == ""
 }
 
 // objectors returns a frontend of each Service that came to a VIP before the requester, and does not agree to share

@@ -8,12 +8,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 func older(svc *corev1.Service) { svc.CreationTimestamp.Time = time.Now().Add(-time.Hour) }
 
-func stopsSharing(svc *corev1.Service) { delete(svc.Annotations, source.AnnotationShareKey) }
+func stopsSharing(svc *corev1.Service) { delete(svc.Annotations, viprequest.AnnotationShareKey) }
 
 // hostAndGuest lets Service host have 192.0.2.0, and an older Service join it.
 func hostAndGuest(t *testing.T, addresses string, guest ...func(*corev1.Service)) (w *world, stop func()) {
@@ -80,7 +80,7 @@ func TestGuestThatCannotMoveHarmsNobody(t *testing.T) {
 
 func TestWaitingServiceDoesNotGetTheAddressOfALostVIP(t *testing.T) {
 	for i, wish := range []func(*corev1.Service){
-		wantsAddress("192.0.2.0"), annotated(source.AnnotationAllocated, "192.0.2.0"),
+		wantsAddress("192.0.2.0"), annotated(viprequest.AnnotationAllocated, "192.0.2.0"),
 	} {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			w := newWorld(t)

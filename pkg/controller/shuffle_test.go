@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // shuffled lists cases of one Service each, with the expected result. Only one Service at a time
@@ -25,35 +25,35 @@ var shuffled = []struct {
 	{name: "dual-stack", svc: func(n string) *corev1.Service { return service(n, "IPv6 IPv4") }, want: "2001:db8::,192.0.2.0", says: "True Allocated"},
 	{name: "RequireDualStack", svc: func(n string) *corev1.Service { return service(n, "IPv4 IPv6", required) }, want: "192.0.2.0,2001:db8::", says: "True Allocated"},
 	{name: "requested address", svc: func(n string) *corev1.Service {
-		return service(n, "IPv4", annotated(source.AnnotationAddresses, "192.0.2.3"))
+		return service(n, "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.3"))
 	}, want: "192.0.2.3", says: "True Allocated"},
 	{name: "spec.loadBalancerIP", svc: func(n string) *corev1.Service {
 		return service(n, "IPv4", func(s *corev1.Service) { s.Spec.LoadBalancerIP = "192.0.2.2" })
 	}, want: "192.0.2.2", says: "True Allocated"},
 	{name: "requested address is in no pool", svc: func(n string) *corev1.Service {
-		return service(n, "IPv4", annotated(source.AnnotationAddresses, "203.0.113.3"))
+		return service(n, "IPv4", annotated(viprequest.AnnotationAddresses, "203.0.113.3"))
 	}, says: "is in no VIPPool"},
 	{name: "requested pool without autoAssign", svc: func(n string) *corev1.Service {
-		return service(n, "IPv4", annotated(source.AnnotationPool, "asked"))
+		return service(n, "IPv4", annotated(viprequest.AnnotationPool, "asked"))
 	}, want: "198.51.100.0", says: `from VIPPool "asked"`},
 	{name: "requested pool without IPv6", svc: func(n string) *corev1.Service {
-		return service(n, "IPv6", annotated(source.AnnotationPool, "asked"))
+		return service(n, "IPv6", annotated(viprequest.AnnotationPool, "asked"))
 	}, says: "has no IPv6 address"},
 	{name: "requested pool of another namespace", svc: func(n string) *corev1.Service {
-		return service(n, "IPv4", annotated(source.AnnotationPool, "others"))
+		return service(n, "IPv4", annotated(viprequest.AnnotationPool, "others"))
 	}, says: "is for other Services (other namespaces)"},
 	{name: "invalid address", svc: func(n string) *corev1.Service {
-		return service(n, "IPv4", annotated(source.AnnotationAddresses, "web.example"))
+		return service(n, "IPv4", annotated(viprequest.AnnotationAddresses, "web.example"))
 	}, says: "which is not an IP address"},
 	{name: "invalid address, then corrected", svc: func(n string) *corev1.Service {
-		return service(n, "IPv4", annotated(source.AnnotationAddresses, "web.example"))
-	}, edit: annotated(source.AnnotationAddresses, "192.0.2.1"), want: "192.0.2.1", says: "True Allocated"},
+		return service(n, "IPv4", annotated(viprequest.AnnotationAddresses, "web.example"))
+	}, edit: annotated(viprequest.AnnotationAddresses, "192.0.2.1"), want: "192.0.2.1", says: "True Allocated"},
 	{name: "share key of a single Service", svc: func(n string) *corev1.Service { return service(n, "IPv4", shares(n)) }, want: "192.0.2.0", says: "True"},
 	{name: "without NodePorts", svc: func(n string) *corev1.Service {
 		return service(n, "IPv4", func(s *corev1.Service) { s.Spec.AllocateLoadBalancerNodePorts = new(bool) })
 	}, want: "192.0.2.0", says: "True Allocated"},
 	{name: "loadBalancerClass of Fairlead", svc: func(n string) *corev1.Service {
-		return service(n, "IPv4", func(s *corev1.Service) { s.Spec.LoadBalancerClass = new(source.DefaultClass) })
+		return service(n, "IPv4", func(s *corev1.Service) { s.Spec.LoadBalancerClass = new(viprequest.DefaultClass) })
 	}, want: "192.0.2.0", says: "True Allocated"},
 	{name: "foreign loadBalancerClass", svc: func(n string) *corev1.Service {
 		return service(n, "IPv4", func(s *corev1.Service) { s.Spec.LoadBalancerClass = new("example.com/lb") })

@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 func ports(count int) func(*corev1.Service) {
@@ -35,7 +35,7 @@ func TestServiceConditionNamesTheExceededPoolLimit(t *testing.T) {
 	w.wantCondition("sip", "False", `the Service has 500 ports, and VIPPool "a" allows 100: use fewer, or ask the administrator of the pool to raise spec.maxPorts`)
 	w.create(service("asks", "IPv4", ports(101), wantsAddress("192.0.2.3")))
 	w.wantCondition("asks", "False", "192.0.2.3 cannot be had: the Service has 101 ports")
-	w.create(service("names", "IPv4", ranges(251), annotated(source.AnnotationPool, "a")))
+	w.create(service("names", "IPv4", ranges(251), annotated(viprequest.AnnotationPool, "a")))
 	w.wantCondition("names", "False", `the Service has 251 source ranges, and VIPPool "a" allows 250`, "raise spec.maxSourceRanges")
 	w.create(service("small", "IPv4"))
 	w.wantIngress("small", "192.0.2.0")

@@ -15,8 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/ipam"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
 // ingress returns the entries for the status of a Service. For a Service without an address, ingress
@@ -73,7 +73,7 @@ func (c *Controller) publish(
 		unchanged = !meta.SetStatusCondition(&conditions, *condition)
 	}
 	moved := !equality.Semantic.DeepEqual(svc.Status.LoadBalancer.Ingress, entries)
-	recorded := svc.Annotations[source.AnnotationAllocated]
+	recorded := svc.Annotations[viprequest.AnnotationAllocated]
 	allocated := recorded
 	if condition == nil {
 		allocated = ""
@@ -93,9 +93,9 @@ func (c *Controller) publish(
 	}
 	var annotations map[string]any
 	if allocated != recorded { // one write can change both the status and metadata
-		annotations = map[string]any{source.AnnotationAllocated: allocated}
+		annotations = map[string]any{viprequest.AnnotationAllocated: allocated}
 		if allocated == "" {
-			annotations[source.AnnotationAllocated] = nil // removes the annotation (RFC 7396)
+			annotations[viprequest.AnnotationAllocated] = nil // removes the annotation (RFC 7396)
 		}
 	}
 	err := c.patchStatus(ctx, svc, annotations, map[string]any{
@@ -128,7 +128,7 @@ func (c *Controller) patchStatus(
 		return fmt.Errorf("write the status of Service %s/%s: %w", svc.Namespace, svc.Name,
 			orBehind(err))
 	}
-	source.Trim(updated)
+	viprequest.Trim(updated)
 	c.writes.add(ipam.Service(keyOf(svc)), resourceServices, updated.ResourceVersion)
 	*svc = *updated
 	return nil
@@ -140,7 +140,7 @@ func allocatedText(svc *corev1.Service, entries []corev1.LoadBalancerIngress, al
 	var addrs []string
 	for _, entry := range entries {
 		if all || entry.IPMode != nil && *entry.IPMode == corev1.LoadBalancerIPModeProxy ||
-			slices.Contains(strings.Split(svc.Annotations[source.AnnotationAllocated], ","), entry.IP) {
+			slices.Contains(strings.Split(svc.Annotations[viprequest.AnnotationAllocated], ","), entry.IP) {
 			addrs = append(addrs, entry.IP)
 		}
 	}

@@ -9,9 +9,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/ipam"
-	"github.com/fairlead/fairlead/pkg/pool"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
 // tenant describes what a requester puts on a VIP: the frontends of a Service, the frontends and the
@@ -36,7 +36,7 @@ type tenant struct {
 }
 
 // serviceTenant puts the frontends of a Service on a VIP.
-func serviceTenant(request source.Request, r *ipam.Request) tenant {
+func serviceTenant(request viprequest.Request, r *ipam.Request) tenant {
 	return tenant{requester: r.Requester, frontends: request.Frontends,
 		obstacle: func(vip *v1alpha1.VIP) string { return ipam.Obstacle(vip, r) }}
 }
@@ -105,7 +105,7 @@ func (c *Controller) specFor(
 		}))
 	}
 	spec.Frontends = others
-	source.SortFrontends(spec.Frontends)
+	viprequest.SortFrontends(spec.Frontends)
 	if t.owner != nil {
 		if at := slices.IndexFunc(spec.Owners, func(o v1alpha1.Owner) bool {
 			return ipam.RequesterOfOwner(o) == t.requester
@@ -124,7 +124,7 @@ func (t tenant) join(
 	others []v1alpha1.Frontend, addr netip.Addr, p *v1alpha1.VIPPool, previous []v1alpha1.Frontend,
 ) (all []v1alpha1.Frontend, conflicts []string) {
 	crowded := false
-	for _, f := range t.frontends(corev1.IPFamily(pool.FamilyOf(addr))) {
+	for _, f := range t.frontends(corev1.IPFamily(iprange.FamilyOf(addr))) {
 		f.InternalTraffic = "" // a Service with an invalid value brings its earlier frontends
 		f, problem := withSettings(f, p, previous)
 		f, ofHeader := withHeader(f, p, previous)
@@ -140,7 +140,7 @@ func (t tenant) join(
 			crowded = true
 			problem = fmt.Sprintf("port %s of %s is that of Service %s; "+
 				"use another port, or another address",
-				source.PortString(f), addr, keyOfReference(others[at].Service))
+				viprequest.PortString(f), addr, keyOfReference(others[at].Service))
 		case ipam.RequesterOfFrontend(f).Kind == ipam.KindService: // mapped to its own address
 			others[at] = f
 		}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
 	nodeplan "github.com/fairlead/fairlead/pkg/plan"
-	"github.com/fairlead/fairlead/pkg/pool"
 )
 
 // networksOf returns the networks in which the nodes have the addresses of their Node objects,
@@ -38,7 +38,7 @@ func unreached(object *v1alpha1.VIPPool, networks []netip.Prefix) string {
 		return ""
 	}
 	for _, entry := range object.Spec.Addresses {
-		r, err := pool.ParseRange(string(entry))
+		r, err := iprange.ParseRange(string(entry))
 		if err != nil {
 			continue // the condition Ready has the error
 		}

@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/ipam"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
 // syncVIP updates the spec of a VIP object for a tenant, and names the ports that other tenants

@@ -13,9 +13,9 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 	"github.com/fairlead/fairlead/pkg/generated/informers/externalversions"
-	"github.com/fairlead/fairlead/pkg/ipam"
-	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // Indices of VIP objects: by requester, and by the Services of all frontends.
@@ -38,7 +38,7 @@ func trim(object any) (any, error) {
 		accessor.SetManagedFields(nil)
 	}
 	if svc, ok := object.(*corev1.Service); ok { // the controller only patches Services
-		source.Trim(svc)
+		viprequest.Trim(svc)
 	}
 	if node, ok := object.(*corev1.Node); ok {
 		node.Annotations, node.Spec, node.Status = nil,

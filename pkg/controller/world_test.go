@@ -18,7 +18,7 @@ import (
 	"k8s.io/klog/v2/ktesting"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // world is a server with controllers on it.
@@ -40,7 +40,7 @@ func (w *world) start(change ...func(*Config)) (*Controller, func()) {
 	w.Helper()
 	config := Config{
 		Core: w.core, Fairlead: w.fairlead, Recorder: w.events, Registry: prometheus.NewRegistry(),
-		Rules: source.Rules{Class: source.DefaultClass, Classless: true},
+		Rules: viprequest.Rules{Class: viprequest.DefaultClass, Classless: true},
 	}
 	for _, f := range change {
 		f(&config)

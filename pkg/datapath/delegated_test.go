@@ -7,9 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/fairlead/fairlead/pkg/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/nft"
 )
 
 var (
@@ -23,7 +23,7 @@ func delegatedState() model.NodeState {
 
 func TestFlowsRestartWhenIPVSLeavesOrTakesTheirPort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nft.NewFake())
+		f := newFakes(nftables.NewFake())
 		d := f.datapath()
 		balanced := model.NodeState{VIPs: model.Serving(
 			model.Server{Frontend: delegatedPort, Scheduler: model.Maglev, Backends: []model.Backend{delegatedPod}})}
@@ -53,7 +53,7 @@ func TestFlowsRestartWhenIPVSLeavesOrTakesTheirPort(t *testing.T) {
 
 func TestTheIPVSServiceOfKubeProxyStaysWhileItsPortIsDelegated(t *testing.T) {
 	proxied := model.Server{Frontend: delegatedPort, Scheduler: model.Scheduler{Name: "rr"}, Backends: []model.Backend{delegatedPod}}
-	f := newFakes(nft.NewFake())
+	f := newFakes(nftables.NewFake())
 	f.servers = ipvs.NewFake(proxied)
 	d := f.datapath()
 	planned := delegatedState()
@@ -77,7 +77,7 @@ func TestTheIPVSServiceOfKubeProxyStaysWhileItsPortIsDelegated(t *testing.T) {
 func TestAnIPVSServiceThatKubeProxyMakesLateIsRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		proxied := model.Server{Frontend: delegatedPort, Scheduler: model.Scheduler{Name: "rr"}}
-		f := newFakes(nft.NewFake())
+		f := newFakes(nftables.NewFake())
 		d := f.datapath()
 		planned := delegatedState()
 		planned.ProxyBound = planned.VIPs.Delegated()

@@ -7,12 +7,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fairlead/fairlead/pkg/announce"
-	"github.com/fairlead/fairlead/pkg/host"
-	"github.com/fairlead/fairlead/pkg/ipvs"
+	"github.com/fairlead/fairlead/pkg/announce/layer2"
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/netif"
-	"github.com/fairlead/fairlead/pkg/nft"
 )
 
 var (
@@ -22,27 +22,27 @@ var (
 )
 
 type fakes struct {
-	sysctls   *host.Fake
-	table     *nft.Fake
+	sysctls   *sysctl.Fake
+	table     *nftables.Fake
 	servers   *ipvs.Fake
 	addresses *netif.Fake
-	announcer *announce.Fake
+	announcer *layer2.Fake
 	right     time.Duration
 	// lastHolder has the addresses of the previous holder of all VIPs.
 	lastHolder []netip.Addr
 }
 
-func newFakes(table *nft.Fake, servers ...model.Server) *fakes {
+func newFakes(table *nftables.Fake, servers ...model.Server) *fakes {
 	eth0 := netif.Interface{
 		Name:     "eth0",
 		Up:       true,
 		Prefixes: []netip.Prefix{netip.MustParsePrefix("10.87.0.0/16")},
 	}
 	return &fakes{
-		sysctls: host.NewFake(), table: table, servers: ipvs.NewFake(servers...),
+		sysctls: sysctl.NewFake(), table: table, servers: ipvs.NewFake(servers...),
 		addresses: netif.NewFake(eth0),
-		announcer: announce.NewFake(
-			announce.Config{Allowed: func(netip.Addr) bool { return true }},
+		announcer: layer2.NewFake(
+			layer2.Config{Allowed: func(netip.Addr) bool { return true }},
 		), right: 3 * time.Second,
 	}
 }

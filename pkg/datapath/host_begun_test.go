@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/fairlead/fairlead/pkg/host/netnstest"
+	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
 )
 
 // Without the table, conntrack remembers that the first packet was not translated. The client

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fairlead/fairlead/pkg/host/netnstest"
+	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
 )
 
 // states are those that the holder's IPVS gives the connections to port 81.

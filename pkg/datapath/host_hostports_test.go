@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
-	"github.com/fairlead/fairlead/pkg/host/netnstest"
+	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 

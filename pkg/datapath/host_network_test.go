@@ -10,14 +10,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fairlead/fairlead/pkg/announce"
+	"github.com/fairlead/fairlead/pkg/announce/layer2"
 	"github.com/fairlead/fairlead/pkg/datapath"
-	"github.com/fairlead/fairlead/pkg/host"
-	"github.com/fairlead/fairlead/pkg/host/netnstest"
-	"github.com/fairlead/fairlead/pkg/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/netif"
-	"github.com/fairlead/fairlead/pkg/nft"
 )
 
 // network has a client, a holder with a host datapath, and two backends on one LAN.
@@ -34,7 +34,7 @@ type network struct {
 type node struct {
 	*datapath.Datapath
 	space *netnstest.Space
-	table *nft.Table
+	table *nftables.Table
 	right atomic.Int64 // a time.Duration
 }
 
@@ -43,13 +43,13 @@ func newNode(t testing.TB, space *netnstest.Space) *node {
 	n := &node{space: space}
 	n.right.Store(int64(time.Hour))
 	right := func() time.Duration { return time.Duration(n.right.Load()) }
-	announcer := announce.New(announce.Config{
+	announcer := layer2.New(layer2.Config{
 		Allowed: func(netip.Addr) bool { return right() > 0 },
 		OnError: func(b model.Binding, err error) { t.Errorf("announce %v: %v", b, err) },
 	})
 	space.Do(func() error {
-		sysctls := &host.Sysctls{}
-		table, noTable := nft.New("")
+		sysctls := &sysctl.Sysctls{}
+		table, noTable := nftables.New("")
 		servers, noServers := ipvs.New(ipvs.Config{})
 		addresses, noAddresses := netif.New(sysctls.AnswerIPv6)
 		if err := errors.Join(noTable, noServers, noAddresses); err != nil {

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fairlead/fairlead/pkg/host/netnstest"
+	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
+	"github.com/fairlead/fairlead/pkg/datapath/tunnelprobe"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/tunnel"
 )
 
 // twoNodes is the cluster of a holder and a node with pods, as the latter sees it.
@@ -30,14 +30,14 @@ func (twoNodes) Addresses(node string) []netip.Addr {
 }
 
 // firstTrial returns the result of the first trials of the node with the pods.
-func (n *tunnelled) firstTrial() *tunnel.Result {
-	all := map[string]*tunnel.Trials{}
+func (n *tunnelled) firstTrial() *tunnelprobe.Result {
+	all := map[string]*tunnelprobe.Trials{}
 	for name, node := range map[string]*node{"holder": n.node, "pods": n.podNode} {
-		all[name] = tunnel.New(tunnel.Config{
+		all[name] = tunnelprobe.New(tunnelprobe.Config{
 			Node: name, Changed: func() {}, Failed: func() {}, Passed: node.table.Passed,
 			Tell: func(to string, note json.RawMessage) { all[to].Told(name, note) },
 			Way:  func(netip.Addr) (int, netip.Addr) { return model.EthernetMTU, netip.Addr{} },
-			Send: func(packet []byte) error { return node.space.Try(func() error { return tunnel.Send(packet) }) },
+			Send: func(packet []byte) error { return node.space.Try(func() error { return tunnelprobe.Send(packet) }) },
 		})
 	}
 	partner := n.holderState

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fairlead/fairlead/pkg/host/netnstest"
+	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 

@@ -10,7 +10,7 @@ import (
 )
 
 // A bound VIP is a local address, so a host port with the number of a delegated frontend could take its connections:
-// see pkg/nft/rules/hostports.nft. The node probes for host ports before it binds a VIP, and with each Check.
+// see pkg/datapath/nftables/rules/hostports.nft. The node probes for host ports before it binds a VIP, and with each Check.
 
 // hostPorts is the last search for host ports.
 type hostPorts struct {

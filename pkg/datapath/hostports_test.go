@@ -6,12 +6,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/nft"
 )
 
 func TestOnlyAFrontendThatMeetsAHostPortTakesItsDetour(t *testing.T) {
-	f := newFakes(nft.NewFake())
+	f := newFakes(nftables.NewFake())
 	d, state := f.datapath(), delegatedState()
 	detour := model.Detour{Frontend: delegatedPort, NodePort: 30053}
 	state.NodePortAddresses = []netip.Addr{netip.MustParseAddr("10.87.0.1")}

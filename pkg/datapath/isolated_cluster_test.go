@@ -10,15 +10,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fairlead/fairlead/pkg/announce"
+	"github.com/fairlead/fairlead/pkg/announce/layer2"
 	"github.com/fairlead/fairlead/pkg/datapath"
-	"github.com/fairlead/fairlead/pkg/host"
-	"github.com/fairlead/fairlead/pkg/host/netnstest"
-	"github.com/fairlead/fairlead/pkg/ipvs"
-	"github.com/fairlead/fairlead/pkg/isolated"
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/isolated"
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/netif"
-	"github.com/fairlead/fairlead/pkg/nft"
 )
 
 // The addresses of the test's network, in both families.
@@ -112,20 +112,20 @@ func (c *cluster) open() {
 			return err
 		}
 		c.t.Cleanup(space.Close)
-		hosts := &host.Sysctls{Side: host.Outside, Link: isolated.HostLink}
+		hosts := &sysctl.Sysctls{Side: sysctl.Outside, Link: isolated.HostLink}
 		if c.joint, err = isolated.New(space, hosts.Proxy); err != nil {
 			return err
 		}
 		c.t.Cleanup(c.joint.Close)
 		parts := datapath.Isolated{
-			Inside: space.Do, Sysctls: &host.Sysctls{Side: host.Inside, Link: isolated.InsideLink},
+			Inside: space.Do, Sysctls: &sysctl.Sysctls{Side: sysctl.Inside, Link: isolated.InsideLink},
 			OutsideSysctls: hosts, VIPs: c.joint, Link: isolated.HostLink,
 		}
-		if parts.OutsideTable, err = nft.NewOutside(isolated.Inside4.Addr(), isolated.Inside6.Addr()); err != nil {
+		if parts.OutsideTable, err = nftables.NewOutside(isolated.Inside4.Addr(), isolated.Inside6.Addr()); err != nil {
 			return err
 		}
 		if err := space.Do(func() (err error) {
-			parts.Table, err = nft.New("")
+			parts.Table, err = nftables.New("")
 			return err
 		}); err != nil {
 			return err
@@ -141,7 +141,7 @@ func (c *cluster) open() {
 		}
 		c.t.Cleanup(interfaces.Close)
 		parts.Servers, parts.Host = servers, interfaces
-		announcer := announce.New(announce.Config{
+		announcer := layer2.New(layer2.Config{
 			Allowed: func(netip.Addr) bool { return true },
 			Seen:    func(sighting model.Sighting) { c.seen <- sighting },
 		})

@@ -5,9 +5,9 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/fairlead/fairlead/pkg/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/netif"
 )
 
 // Kernel holds the layers of the datapath, in the order in which a VIP comes up.
@@ -21,7 +21,7 @@ type Kernel struct {
 	Isolated bool
 }
 
-// Sysctls sets the node's network sysctls: see package host.
+// Sysctls sets the node's network sysctls: see package sysctl.
 type Sysctls interface {
 	Apply() ([]string, error)
 	Receive() ([]string, error)
@@ -29,7 +29,7 @@ type Sysctls interface {
 	Unwrap(tunnels, sctp bool) ([]string, error)
 }
 
-// Table is the node's nftables table: see package nft.
+// Table is the node's nftables table: see package nftables.
 type Table interface {
 	Owned(context.Context) ([]netip.Addr, error)
 	Marks() ([]model.Mark, error)
@@ -77,7 +77,7 @@ type Addresses interface {
 	PodLinks() ([]string, error)
 }
 
-// Announcer announces VIPs to the neighbours and listens to them: see package announce.
+// Announcer announces VIPs to the neighbours and listens to them: see package layer2.
 type Announcer interface {
 	Set([]model.Binding)
 	Probe(context.Context, []model.Binding) (map[netip.Addr]model.Sighting, error)

@@ -5,8 +5,8 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/nft"
 )
 
 func TestVIPsServeAndTellWhileTheLoopCannotBeHad(t *testing.T) {
@@ -21,7 +21,7 @@ func TestVIPsServeAndTellWhileTheLoopCannotBeHad(t *testing.T) {
 			})
 		},
 	} {
-		f, want := newFakes(nft.NewFake()), holder()
+		f, want := newFakes(nftables.NewFake()), holder()
 		want.Pods = []netip.Addr{netip.MustParseAddr("10.244.1.2")}
 		lack(f)
 		d := f.datapath()

@@ -8,14 +8,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/fairlead/fairlead/pkg/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/nft"
 )
 
 // slowKernel returns a node whose kernel takes a millisecond for each write to IPVS.
 func slowKernel() (*fakes, *Datapath) {
-	f := newFakes(nft.NewFake())
+	f := newFakes(nftables.NewFake())
 	f.servers.FailOn(func(ipvs.Change) error { time.Sleep(time.Millisecond); return nil })
 	return f, f.datapath()
 }

@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/fairlead/fairlead/pkg/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/nft"
 )
 
 // lists counts how often all IPVS services are read.
@@ -35,7 +35,7 @@ func withMissingScheduler() model.NodeState {
 // all their changes go on, and the datapath does not read the whole kernel state again.
 func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nft.NewFake())
+		f := newFakes(nftables.NewFake())
 		f.servers.Lack("lc")
 		d := f.datapath()
 		servers, table := &lists{Fake: f.servers}, &counting{Fake: f.table}
@@ -85,7 +85,7 @@ func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 // TestBoundVIPKeepsItsServicesIfIPVSRefusesAChange also adds a port without a server. The port
 // must stay closed, because the host itself may listen on the port.
 func TestBoundVIPKeepsItsServicesIfIPVSRefusesAChange(t *testing.T) {
-	f := newFakes(nft.NewFake())
+	f := newFakes(nftables.NewFake())
 	f.servers.Lack("lc")
 	d := f.datapath()
 	apply(t, d, holder())
@@ -115,7 +115,7 @@ func TestOnlyTheVIPRefusedByNftablesIsClosed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFakes(nft.NewFake())
+				f := newFakes(nftables.NewFake())
 				d := f.datapath()
 				if before != nil {
 					apply(t, d, *before)
@@ -164,7 +164,7 @@ func TestOnlyTheVIPRefusedByNftablesIsClosed(t *testing.T) {
 // TestFailedBindCausesNoRereadOfOtherLayers checks that the datapath reads only the
 // addresses again.
 func TestFailedBindCausesNoRereadOfOtherLayers(t *testing.T) {
-	f := newFakes(nft.NewFake())
+	f := newFakes(nftables.NewFake())
 	d := f.datapath()
 	servers, table := &lists{Fake: f.servers}, &counting{Fake: f.table}
 	d.kernel.Servers, d.kernel.Table = servers, table

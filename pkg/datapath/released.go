@@ -22,7 +22,7 @@ import (
 //     would break anyway, because the next holder has another address. Backends that see the VIP's
 //     own address stay, and their connections go on.
 //   - Until then, and while the old node has no speaker, the next holder avoids the ports of its
-//     earlier connections to the old node: see package nft.
+//     earlier connections to the old node: see package nftables.
 //   - The next holder makes conntrack forget its own connections to the last holder: see Divert.
 
 const (

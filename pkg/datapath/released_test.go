@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/nft"
 )
 
 // count returns the number of backends that IPVS has for a VIP's server.
@@ -53,7 +53,7 @@ func mixed(state model.NodeState) model.NodeState {
 // backends for a moment. The datapath must report neither a repair nor damage.
 func TestConnectionsOfAReleasedVIPAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nft.NewFake())
+		f := newFakes(nftables.NewFake())
 		d := f.datapath()
 		apply(t, d, mixed(holder()))
 		f.connect(mixed(holder()).VIPs.Servers()...)
@@ -105,7 +105,7 @@ func TestConnectionsOfAReleasedVIPAreForgotten(t *testing.T) {
 // TestReacquiredVIPHasItsBackendsAtOnce expects the backends in IPVS before the VIP is bound.
 func TestReacquiredVIPHasItsBackendsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nft.NewFake())
+		f := newFakes(nftables.NewFake())
 		d := f.datapath()
 		apply(t, d, holder())
 		f.connect(holder().VIPs.Servers()...)
@@ -122,7 +122,7 @@ func TestReacquiredVIPHasItsBackendsAtOnce(t *testing.T) {
 // lifetime or like another program.
 func TestConnectionsOfAnExpiredVIPAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nft.NewFake())
+		f := newFakes(nftables.NewFake())
 		d := f.datapath()
 		apply(t, d, holder())
 		f.connect(holder().VIPs.Servers()...)
@@ -140,7 +140,7 @@ func TestConnectionsOfAnExpiredVIPAreForgotten(t *testing.T) {
 // connections go on after the release.
 func TestReleasedVIPWithoutConnectionsCausesNoWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nft.NewFake())
+		f := newFakes(nftables.NewFake())
 		d := f.datapath()
 		apply(t, d, mixed(holder()))
 		goesOn := mixed(holder()).VIPs.Servers()[0]
@@ -162,7 +162,7 @@ func TestReleasedVIPWithoutConnectionsCausesNoWrites(t *testing.T) {
 // the VIPs. A VIP without connections was not on this node.
 func TestConnectionsOfAVIPExpiredWithoutASpeakerAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nft.NewFake())
+		f := newFakes(nftables.NewFake())
 		apply(t, f.datapath(), holder())
 		f.addresses.Unbind(holder().Bindings)
 		f.connect(holder().VIPs.Servers()[0])
@@ -192,7 +192,7 @@ func TestConnectionsOfAVIPExpiredWithoutASpeakerAreForgotten(t *testing.T) {
 // the connection counts of thousands of VIPs.
 func TestConnectionsOfManyEarlierVIPsAreForgottenInBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nft.NewFake())
+		f := newFakes(nftables.NewFake())
 		var many model.NodeState
 		addr := netip.MustParseAddr("10.87.240.0")
 		for ; len(many.VIPs) < 2*forgottenAtOnce; addr = addr.Next() {
@@ -221,7 +221,7 @@ func TestConnectionsOfManyEarlierVIPsAreForgottenInBatches(t *testing.T) {
 // TestNewlyBoundVIPsAreDivertedOnce expects Divert for VIPs bound by the speaker, but not for VIPs
 // already bound at the start.
 func TestNewlyBoundVIPsAreDivertedOnce(t *testing.T) {
-	f := newFakes(nft.NewFake())
+	f := newFakes(nftables.NewFake())
 	d := f.datapath()
 	apply(t, d, holder())
 	restarted := f.datapath()
@@ -246,7 +246,7 @@ func TestOnlyATakenOverVIPRecordsTheLastHolder(t *testing.T) {
 		want int
 	}{"a new VIP": {nil, 0}, "a VIP of another node": {last, 1}} {
 		t.Run(name, func(t *testing.T) {
-			f := newFakes(nft.NewFake())
+			f := newFakes(nftables.NewFake())
 			f.lastHolder = test.last
 			apply(t, f.datapath(), mixed(holder()))
 			taken := f.table.Taken()

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/fairlead/fairlead/pkg/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/nft"
 )
 
 func routedState(vips ...netip.Addr) model.NodeState {
@@ -19,7 +19,7 @@ func routedState(vips ...netip.Addr) model.NodeState {
 }
 
 func TestARoutedVIPIsOnTheNodeAndNotAnnounced(t *testing.T) {
-	f := newFakes(nft.NewFake())
+	f := newFakes(nftables.NewFake())
 	d := f.datapath()
 	outcome := apply(t, d, routedState(vip4, vip6))
 	if want := []netip.Addr{vip4, vip6}; !slices.Equal(outcome.Routed, want) || !slices.Equal(f.addresses.Routed(), want) {
@@ -41,7 +41,7 @@ func TestARoutedVIPIsOnTheNodeAndNotAnnounced(t *testing.T) {
 }
 
 func TestAVIPThatTheKernelRefusesGetsNoRoute(t *testing.T) {
-	f := newFakes(nft.NewFake())
+	f := newFakes(nftables.NewFake())
 	f.servers.FailOn(func(change ipvs.Change) error {
 		if change.Frontend.Addr == vip4 {
 			return errors.New("no such scheduler")
@@ -78,7 +78,7 @@ func (w *withoutIPv6) Receive(receivers []model.Receiver) (int, error) {
 }
 
 func datapathWithoutIPv6() (*Datapath, *withoutIPv6) {
-	d := newFakes(nft.NewFake()).datapath()
+	d := newFakes(nftables.NewFake()).datapath()
 	node := &withoutIPv6{Addresses: d.kernel.Addresses, off: true}
 	d.kernel.Addresses = node
 	return d, node

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/netif"
 )
 
 // step is the state of one Apply.

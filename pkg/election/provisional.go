@@ -7,7 +7,7 @@ import (
 )
 
 // The API server often dies together with a holder. Then a successor takes the VIP provisionally: it binds the
-// VIP first, and the Lease follows when it can. The rules are those of package lan:
+// VIP first, and the Lease follows when it can. The rules are those of package leaseless:
 //
 //   - Take. A VIP is vacant if its node is gone from the LAN. The candidates probe for it one after the other, in
 //     the order in which a revocation would name them. A candidate with a quorum takes the VIP if nobody answers.

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Neighbours asks the speakers of other nodes for signs of life: see package neighbours.
+// Neighbours asks the speakers of other nodes for signs of life: see package liveness.
 type Neighbours interface {
 	// Watch sets the peers whose silence the speaker should notice at once.
 	Watch(nodes []string)

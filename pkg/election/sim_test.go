@@ -265,7 +265,7 @@ func setOfNames(names []string) map[string]bool {
 	return set
 }
 
-// A holder announces a VIP for some seconds after it began, and then at intervals: see package announce.
+// A holder announces a VIP for some seconds after it began, and then at intervals: see package layer2.
 const burst, refresh = 4400 * time.Millisecond, 30 * time.Second
 
 // overhear tells a node the announcements of other nodes on the LAN.

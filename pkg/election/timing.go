@@ -48,7 +48,7 @@ type Timing struct {
 	AskEvery time.Duration
 	// HandOverMin and HandOverMax bound how long a node serves a VIP after it handed the VIP over.
 	// The node ignores announcements of the successor for HandOverMin after the first, because a
-	// neighbour that just learnt an address ignores the next announcement (see package announce).
+	// neighbour that just learnt an address ignores the next announcement (see package layer2).
 	// Then the node stops at the next announcement. Without a further announcement, the node stops
 	// HandOverMax after the successor last announced any VIP from the node, because a successor of
 	// many VIPs announces them one after the other.

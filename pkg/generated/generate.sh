@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Generates the deep copies, CRDs, clients, listers and informers of pkg/api, the compiled rules of pkg/nft,
+# Generates the deep copies, CRDs, clients, listers and informers of pkg/api, the compiled rules of pkg/datapath/nftables,
 # and the chart's copy of the manifests: run by make generate.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -13,7 +13,7 @@ go run $controller_gen object:headerFile=$header paths=./pkg/api/...
 go run $controller_gen crd paths=./pkg/api/... output:crd:dir=manifests/crds
 charts/copy-manifests.sh
 
-go generate ./pkg/nft
+go generate ./pkg/datapath/nftables
 
 rm -rf pkg/generated/{clientset,listers,informers}
 gen client-gen --clientset-name versioned --input-base "" --input $module/pkg/api/v1alpha1 \

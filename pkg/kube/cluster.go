@@ -19,8 +19,8 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/generated/informers/externalversions"
-	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // Cluster watches the objects that a speaker needs: VIPs, EndpointSlices and Nodes. It also writes
@@ -167,7 +167,7 @@ func (c *Cluster) WriteVIPStatus(ctx context.Context, vip *v1alpha1.VIP, report 
 
 func (c *Cluster) updateVIP(old, now *v1alpha1.VIP, missed bool) {
 	name := cmp.Or(now, old).Name
-	if _, err := source.ParseVIPName(name); err != nil {
+	if _, err := viprequest.ParseVIPName(name); err != nil {
 		return
 	}
 	c.vipLock.Lock()

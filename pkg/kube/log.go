@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/pflag"
 	"k8s.io/klog/v2"
 
-	"github.com/fairlead/fairlead/pkg/printable"
+	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
 // AddLogFlags adds the flags -v and --vmodule of klog, and makes the log printable. Both change

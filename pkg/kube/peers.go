@@ -16,7 +16,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/generated/informers/externalversions"
-	"github.com/fairlead/fairlead/pkg/printable"
+	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
 // BGPSecret is the Secret with the passwords of BGP sessions. The key is the name of the BGPPeer.

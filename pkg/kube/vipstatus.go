@@ -14,7 +14,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/generated/clientset/versioned"
-	"github.com/fairlead/fairlead/pkg/printable"
+	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
 // VIPReport is the status of a VIP as its speaker sees it.

@@ -4,7 +4,7 @@ import "net/netip"
 
 // Network plugins enforce NetworkPolicies in the forward hook, and IPVS sends packets by the output hook.
 // So the first packets of a connection to a pod of this node take a loop through a pair of veths, and are
-// then forwarded to the pod. pkg/nft/rules/loop.nft has the rules, with the same names and marks.
+// then forwarded to the pod. pkg/datapath/nftables/rules/loop.nft has the rules, with the same names and marks.
 
 // The ends of the loop. Network plugins and network managers ignore names that begin with veth.
 const (

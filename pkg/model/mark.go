@@ -13,7 +13,7 @@ import (
 //   - Unwrapped: packets that arrived through a tunnel. They go to pods of this node only, so that
 //     two nodes with different backends never send a packet to each other.
 //
-// The marks exist only from shortly before until shortly after IPVS: see package nft.
+// The marks exist only from shortly before until shortly after IPVS: see package nftables.
 
 // Mark is the mark of a packet. Fairlead's marks begin with the byte markOwner.
 type Mark uint32

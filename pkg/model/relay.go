@@ -8,8 +8,8 @@ import (
 // Header is the version of the PROXY protocol with which connections to a backend begin: 1, 2, or 0 for none.
 type Header uint8
 
-// The relay writes the headers: see package relay. nftables and speakers know it by its user.
-// pkg/nft/rules/relay.nft and the manifests repeat the numbers.
+// The relay writes the headers: see package proxyproto. nftables and speakers know it by its user.
+// pkg/datapath/nftables/rules/relay.nft and the manifests repeat the numbers.
 const (
 	RelayUser   = 7477
 	RelayPortV1 = 7477

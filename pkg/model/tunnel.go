@@ -33,7 +33,7 @@ func (f Frontend) Name() string {
 }
 
 // Step is a place on the way of a packet through a tunnel, at which the kernel records the packets of
-// trials: see pkg/nft/rules/trial.nft.
+// trials: see pkg/datapath/nftables/rules/trial.nft.
 type Step string
 
 // The steps, in the order of the way.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/reason"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // frontendNeeds reports whether a node needs a kernel module of model.Lack to balance a frontend.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/reason"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // rankNoRelay is added to the rank of a node without a relay. So routers prefer even a node that is not Ready.

@@ -9,16 +9,16 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/health"
+	"github.com/fairlead/fairlead/pkg/datapath/healthcheck"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// Checker runs health checks of backends: see package health.
+// Checker runs health checks of backends: see package healthcheck.
 type Checker interface {
 	Change(map[model.Target]bool)
 	Down() map[model.Target]bool
-	Verdict(model.Target) health.Verdict
+	Verdict(model.Target) healthcheck.Verdict
 	Run(context.Context)
 }
 

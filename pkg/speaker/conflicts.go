@@ -32,7 +32,7 @@ const (
 	// yieldFor is how long after a successful probe the node still gives up an address to another
 	// host. The probe may have missed the host: both hosts may have probed at the same time, or an
 	// answer may have been lost. The first announcements reveal the conflict. The announcements
-	// take half of yieldFor (package announce), and a busy node may start late. After yieldFor the
+	// take half of yieldFor (package layer2), and a busy node may start late. After yieldFor the
 	// node defends the address.
 	yieldFor = 10 * time.Second
 	// conflictExpiry is how long a VIP counts as contested after the last packet of the other

@@ -10,11 +10,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
+	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/ping"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
-	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 const (
@@ -31,7 +31,7 @@ type deadNodes struct {
 	config  Config
 	hosts   map[string]int // number of VIPs for each of plan.Part.Hosts
 	watched map[string][]netip.Addr
-	result  *ping.Result
+	result  *nodeping.Result
 	byHost  map[string]string // see plan.Snapshot.DeadNodes
 	// told has the dead nodes with backends of VIPs that this node reports, sorted.
 	told  []string
@@ -39,7 +39,7 @@ type deadNodes struct {
 }
 
 func newDeadNodes(config Config) *deadNodes {
-	return &deadNodes{config: config, hosts: map[string]int{}, result: &ping.Result{}}
+	return &deadNodes{config: config, hosts: map[string]int{}, result: &nodeping.Result{}}
 }
 
 // read takes over the result of the pings.

@@ -8,18 +8,18 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/fairlead/fairlead/pkg/nft"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 )
 
 func TestFirewallThatMayBlockVIPsIsReportedOnce(t *testing.T) {
-	var found []nft.Dropper
-	f := firewalls{droppers: func(context.Context) ([]nft.Dropper, error) { return found, nil }}
+	var found []nftables.Dropper
+	f := firewalls{droppers: func(context.Context) ([]nftables.Dropper, error) { return found, nil }}
 	node, events := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}, &fakeRecorder{}
-	ufw := nft.Dropper{Family: "ip", Table: "filter", Chain: "INPUT"}
+	ufw := nftables.Dropper{Family: "ip", Table: "filter", Chain: "INPUT"}
 	for _, step := range []struct {
-		droppers []nft.Dropper
+		droppers []nftables.Dropper
 		events   int
-	}{{nil, 0}, {[]nft.Dropper{ufw}, 1}, {[]nft.Dropper{ufw}, 1}, {nil, 1}, {[]nft.Dropper{ufw}, 2}} {
+	}{{nil, 0}, {[]nftables.Dropper{ufw}, 1}, {[]nftables.Dropper{ufw}, 1}, {nil, 1}, {[]nftables.Dropper{ufw}, 2}} {
 		found = step.droppers
 		f.report(t.Context(), node, events)
 		if len(events.events) != step.events || len(f.published()) != len(found) {

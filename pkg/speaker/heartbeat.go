@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
-	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // A heartbeat is written every second and goes to every speaker. Network plugins make an interface
@@ -47,7 +47,7 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	if redo || changed.touch(func(was, now *row) bool { return was.bound != now.bound }) {
 		names := make(map[string]bool, len(outcome.Bound))
 		for _, binding := range outcome.Bound {
-			names[source.VIPName(binding.Addr)] = true
+			names[viprequest.VIPName(binding.Addr)] = true
 		}
 		s.elector.SetBound(names)
 		s.warnOfKubelet(outcome.Bound)

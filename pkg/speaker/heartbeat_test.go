@@ -10,7 +10,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/reason"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 func TestHeartbeatListsTheInterfacesThatCanHoldAVIP(t *testing.T) {

@@ -6,9 +6,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // reasonHostPort is the reason of the events of warnOfHostPorts.
@@ -24,7 +24,7 @@ func (s *Speaker) warnOfHostPorts(outcome datapath.Outcome) {
 			continue
 		}
 		blocked[d.Frontend] = true
-		if vip := s.cluster.VIP(source.VIPName(d.Addr)); vip != nil && !s.blocked[d.Frontend] {
+		if vip := s.cluster.VIP(viprequest.VIPName(d.Addr)); vip != nil && !s.blocked[d.Frontend] {
 			s.config.Recorder.Event(vip, corev1.EventTypeWarning, reasonHostPort, fmt.Sprintf(
 				"on node %s a host port sends port %d/%s of all addresses to %s, and the node drops the connections "+
 					"of this VIP that it takes: set spec.allocateLoadBalancerNodePorts of the Service to true, or "+

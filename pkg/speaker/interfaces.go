@@ -30,7 +30,7 @@ type Cluster interface {
 }
 
 // Elector decides which VIPs this node holds. election.Elector decides with Leases, and
-// lan.Elector with messages between hosts. The methods must not block, except Run, AnnounceRestart
+// leaseless.Elector with messages between hosts. The methods must not block, except Run, AnnounceRestart
 // and Resign.
 type Elector interface {
 	// Run takes part in the election until the context ends. The node then keeps its VIPs.

@@ -11,10 +11,10 @@ import (
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/reason"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // warnOfKubelet makes an event if kubelet or Calico would take a VIP for the node's address. IPv6 VIPs
@@ -36,7 +36,7 @@ func (s *Speaker) warnOfKubelet(bound []model.Binding) {
 		return
 	}
 	s.mistakenVIP = mistaken
-	if vip := s.cluster.VIP(source.VIPName(mistaken)); mistaken.IsValid() && vip != nil {
+	if vip := s.cluster.VIP(viprequest.VIPName(mistaken)); mistaken.IsValid() && vip != nil {
 		s.config.Recorder.Event(vip, corev1.EventTypeWarning, v1alpha1.VIPReasonMistaken, message)
 	}
 }
@@ -55,7 +55,7 @@ func (s *Speaker) warnOfCalico(outcome datapath.Outcome) {
 	if !addr.IsValid() {
 		return
 	}
-	if vip := s.cluster.VIP(source.VIPName(addr)); vip != nil {
+	if vip := s.cluster.VIP(viprequest.VIPName(addr)); vip != nil {
 		s.warnedOfCalico = true
 		s.config.Recorder.Event(vip, corev1.EventTypeWarning, v1alpha1.VIPReasonMistaken,
 			reason.CalicoMayTake.For(s.config.Node).String())

@@ -14,10 +14,10 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/nft"
-	"github.com/fairlead/fairlead/pkg/reason"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 const (
@@ -41,7 +41,7 @@ type lan struct {
 func newLAN(t *testing.T) *lan {
 	l := &lan{
 		T:       t,
-		kernel:  newFakes(nft.NewFake()),
+		kernel:  newFakes(nftables.NewFake()),
 		events:  &fakeRecorder{},
 		metrics: prometheus.NewRegistry(),
 	}

@@ -14,9 +14,9 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/printable"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
-	"github.com/fairlead/fairlead/pkg/printable"
-	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 // This file reads the table of the last reconcile. Any goroutine may call its methods, and no reconcile

@@ -9,7 +9,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/fairlead/fairlead/pkg/announce"
+	"github.com/fairlead/fairlead/pkg/announce/layer2"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/election"
@@ -26,7 +26,7 @@ type racks struct {
 	vips     []*v1alpha1.VIP
 	machines []plan.Machine
 	nodes    []*occupants
-	links    []*announce.Fake
+	links    []*layer2.Fake
 	infos    map[string]election.Info
 	tables   map[*occupants]*table
 }
@@ -34,7 +34,7 @@ type racks struct {
 func newRacks(t *testing.T, vip *v1alpha1.VIP) *racks {
 	r := &racks{T: t, now: time.Now(), vips: []*v1alpha1.VIP{vip}, infos: map[string]election.Info{}, tables: map[*occupants]*table{}}
 	for i, network := range []string{"10.87.0.0/16", "10.87.0.0/16", "10.88.0.0/16"} {
-		name, link := []string{"n1", "n2", "n3"}[i], announce.NewFake(announce.Config{})
+		name, link := []string{"n1", "n2", "n3"}[i], layer2.NewFake(layer2.Config{})
 		r.machines = append(r.machines, plan.Machine{Name: name, Interfaces: []model.Interface{
 			{Name: "eth0", MAC: nodeMAC, Prefixes: []netip.Prefix{netip.MustParsePrefix(network)}},
 		}})

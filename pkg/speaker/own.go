@@ -7,8 +7,8 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
-	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 // ownAddresses refuses VIPs whose address belongs to a node or to a router of the nodes. The controller

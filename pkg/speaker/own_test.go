@@ -17,14 +17,14 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	corefake "k8s.io/client-go/kubernetes/fake"
 
-	"github.com/fairlead/fairlead/pkg/announce"
+	"github.com/fairlead/fairlead/pkg/announce/layer2"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/election"
 	fairleadfake "github.com/fairlead/fairlead/pkg/generated/clientset/versioned/fake"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/nft"
 )
 
 // cluster has node n1 with a speaker and node n2 without a speaker.
@@ -64,7 +64,7 @@ func startSpeaker(t *testing.T, table model.NodeState, own []netip.Addr, vips ..
 	fairlead, leases := fairleadfake.NewSimpleClientset(ours...), corefake.NewSimpleClientset()
 	passOn(&fairlead.Fake, fairlead.Tracker(), "vips", new(sync.Mutex))
 	passOn(&leases.Fake, leases.Tracker(), "leases", new(sync.Mutex))
-	c := &cluster{T: t, kernel: newFakes(nft.NewFake(table)), leases: leases,
+	c := &cluster{T: t, kernel: newFakes(nftables.NewFake(table)), leases: leases,
 		clients: &kube.Clients{Core: corefake.NewSimpleClientset(core...), Fairlead: fairlead}}
 	c.kernel.addresses.SetOwn(own...)
 	speaker := newMember(t, Config{
@@ -72,7 +72,7 @@ func startSpeaker(t *testing.T, table model.NodeState, own []netip.Addr, vips ..
 			Sysctls: c.kernel.sysctls, Table: c.kernel.table, Servers: c.kernel.servers,
 			Addresses: c.kernel.addresses,
 			Announcer: silent{
-				announce.New(announce.Config{Allowed: func(netip.Addr) bool { return false }}),
+				layer2.New(layer2.Config{Allowed: func(netip.Addr) bool { return false }}),
 			},
 		},
 		WatchInterfaces: c.kernel.addresses.Watch,

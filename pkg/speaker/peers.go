@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/fairlead/fairlead/pkg/announce/bgp"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/bgp"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 )

@@ -14,7 +14,7 @@ import (
 const (
 	// publishedFailures limits the failed checks in a heartbeat to some 6 kB.
 	publishedFailures = 128
-	// firstChecksBegin is more than package health needs to begin the first checks.
+	// firstChecksBegin is more than package healthcheck needs to begin the first checks.
 	firstChecksBegin = 2 * time.Second
 	// excuseOutlasts is how long an excuse lasts without a speaker on the pod's node: see election.Timing.RestartGrace.
 	excuseOutlasts = 30 * time.Second

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/fairlead/fairlead/pkg/health"
+	"github.com/fairlead/fairlead/pkg/datapath/healthcheck"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
@@ -33,7 +33,7 @@ const (
 // servers close their port before their established connections end.
 func podAnswers(ctx context.Context, pod model.Target) bool {
 	pod.Check.Type, pod.Check.Timeout = model.CheckTCP, podTimeout
-	err := health.Once(ctx, pod)
+	err := healthcheck.Once(ctx, pod)
 	return err == nil || errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET)
 }
 

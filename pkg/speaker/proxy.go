@@ -3,8 +3,8 @@ package speaker
 import (
 	"slices"
 
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/netif"
 )
 
 // hasProxyDevice reports whether kube-proxy runs in ipvs mode.

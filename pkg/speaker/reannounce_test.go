@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/fairlead/fairlead/pkg/announce"
+	"github.com/fairlead/fairlead/pkg/announce/layer2"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/model"
@@ -30,7 +30,7 @@ func TestVIPsAreAnnouncedAgainAfterAMACAddressChange(t *testing.T) {
 		"interface up again":   {[]model.Interface{eth0}, []model.Interface{eth0, eth1}, bound[1:]},
 	} {
 		t.Run(name, func(t *testing.T) {
-			announcer := announce.NewFake(announce.Config{})
+			announcer := layer2.NewFake(layer2.Config{})
 			announcer.Set(bound)
 			s := &Speaker{
 				config:     Config{Kernel: datapath.Kernel{Announcer: announcer}},

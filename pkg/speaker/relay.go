@@ -7,12 +7,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/fairlead/fairlead/pkg/datapath/proxyproto"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
-	"github.com/fairlead/fairlead/pkg/relay"
 )
 
-// ProxyRelay is the node's relay for the PROXY protocol: see relay.Watcher. It must call Notify when the result of
+// ProxyRelay is the node's relay for the PROXY protocol: see proxyproto.Watcher. It must call Notify when the result of
 // Lack changes.
 type ProxyRelay interface {
 	Run(context.Context)
@@ -65,17 +65,17 @@ func (s *Speaker) readRelay() {
 // relayMetrics exports the counts of the node's relays. Old and new relays run together, so they could not share
 // a port for metrics.
 type relayMetrics struct {
-	watcher                     *relay.Watcher
+	watcher                     *proxyproto.Watcher
 	byService                   bool
 	up, open, accepted, failure *prometheus.Desc
 }
 
 // NewProxyRelay returns the watcher of a program, and registers its metrics. They have no series while no VIP needs
 // the relay, and none for each Service unless byService is set.
-func NewProxyRelay(program string, notify func(), registry prometheus.Registerer, byService bool) *relay.Watcher {
+func NewProxyRelay(program string, notify func(), registry prometheus.Registerer, byService bool) *proxyproto.Watcher {
 	service := []string{"service_namespace", "service_name"}
 	m := &relayMetrics{
-		watcher: relay.NewWatcher(program, notify), byService: byService,
+		watcher: proxyproto.NewWatcher(program, notify), byService: byService,
 		up: prometheus.NewDesc("fairlead_relay_up",
 			"1 if this node has a relay for the PROXY protocol, 0 if it lacks one. Exists while a VIP needs it.", nil, nil),
 		open: prometheus.NewDesc("fairlead_relay_open_connections", "Connections in the relays of this node.", service, nil),
@@ -113,7 +113,7 @@ func (m *relayMetrics) Collect(ch chan<- prometheus.Metric) {
 		namespace, name, _ := strings.Cut(service, "/")
 		ch <- prometheus.MustNewConstMetric(m.open, prometheus.GaugeValue, float64(counts.Open), namespace, name)
 		ch <- prometheus.MustNewConstMetric(m.accepted, prometheus.CounterValue, float64(counts.Accepted), namespace, name)
-		for _, failure := range relay.Failures {
+		for _, failure := range proxyproto.Failures {
 			ch <- prometheus.MustNewConstMetric(m.failure, prometheus.CounterValue, float64(counts.Failed[failure]),
 				namespace, name, string(failure))
 		}

@@ -16,9 +16,9 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/netif"
-	"github.com/fairlead/fairlead/pkg/nft"
 )
 
 type nodeRecorder struct{ events []string }
@@ -31,7 +31,7 @@ func (r *nodeRecorder) Event(object runtime.Object, kind, reason, message string
 func TestEveryRepairIsCountedAndEventsAreRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		registry, recorder, kernel := prometheus.NewRegistry(), &nodeRecorder{}, newFakes(
-			nft.NewFake(),
+			nftables.NewFake(),
 		)
 		b := newRepairReporter(Config{
 			Node: "n1", Recorder: recorder, Metrics: NewMetrics(registry),
@@ -95,7 +95,7 @@ func (c *countedSysctls) Apply() ([]string, error) {
 
 func TestAStrictFilterIsRepairedBeforeTheNextCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nft.NewFake())
+		f := newFakes(nftables.NewFake())
 		sysctls := &countedSysctls{Sysctls: f.sysctls}
 		s := &Speaker{repairNow: make(chan struct{}, 1), repairs: &repairReporter{}}
 		s.datapath = datapath.New(datapath.Kernel{

@@ -14,7 +14,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	fairleadfake "github.com/fairlead/fairlead/pkg/generated/clientset/versioned/fake"
 	"github.com/fairlead/fairlead/pkg/kube"
-	"github.com/fairlead/fairlead/pkg/reason"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // TestAPIServerOutageLogsOneError expects one log line for all VIPs and attempts.

@@ -10,8 +10,8 @@ import (
 
 	"k8s.io/klog/v2"
 
+	"github.com/fairlead/fairlead/pkg/announce/bgp"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/bgp"
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"

@@ -15,16 +15,16 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/election"
 	fairleadfake "github.com/fairlead/fairlead/pkg/generated/clientset/versioned/fake"
 	"github.com/fairlead/fairlead/pkg/kube"
-	"github.com/fairlead/fairlead/pkg/nft"
 )
 
 // TestSpeakerWithoutAPIServerKeepsBoundVIPs stops a speaker before the speaker has learnt the VIPs
 // of its predecessor from the API server.
 func TestSpeakerWithoutAPIServerKeepsBoundVIPs(t *testing.T) {
-	f := newFakes(nft.NewFake())
+	f := newFakes(nftables.NewFake())
 	apply(t, f.datapath(), holder())
 	f.addresses.Writes() // forget the writes of the earlier speaker
 
@@ -88,7 +88,7 @@ func TestSpeakerThatStopsDuringItsFirstHeartbeatEndsItInOrder(t *testing.T) {
 			time.Sleep(300 * time.Millisecond)
 			return false, nil, nil
 		})
-		if err := memberOn(t, newFakes(nft.NewFake()), leases).Run(ctx); err != nil {
+		if err := memberOn(t, newFakes(nftables.NewFake()), leases).Run(ctx); err != nil {
 			t.Error(err)
 		}
 		left, err := leases.CoordinationV1().Leases("fairlead-system").List(t.Context(), metav1.ListOptions{})

@@ -8,12 +8,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
-	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // nodes is what the speaker knows about all nodes.
@@ -132,7 +132,7 @@ func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 
 // lastHolders returns the addresses of the other nodes that last held a VIP.
 func (s *Speaker) lastHolders(vip netip.Addr) (addresses []netip.Addr) {
-	for _, node := range s.elector.Holders(source.VIPName(vip)) {
+	for _, node := range s.elector.Holders(viprequest.VIPName(vip)) {
 		if node != s.config.Node {
 			addresses = append(addresses, s.nodes.facts.reported[node].Addresses...)
 		}

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
-	"github.com/fairlead/fairlead/pkg/reason"
 )
 
 // row is all that a node knows about one VIP. A reconcile fills the columns from top to bottom. Rows are

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
-	"github.com/fairlead/fairlead/pkg/source"
 )
 
 // others describes the other nodes at the time of one reconcile. The packages tunnel and toobig read the
@@ -26,10 +26,10 @@ type others struct {
 	speakers map[string]election.Info
 }
 
-// Entries implements tunnel.Cluster.
+// Entries implements tunnelprobe.Cluster.
 func (o *others) Entries(vip netip.Addr) []string {
-	holders := o.elector.Holders(source.VIPName(vip))
-	if row := o.table.find(source.VIPName(vip)); row.candidacy == noCandidates {
+	holders := o.elector.Holders(viprequest.VIPName(vip))
+	if row := o.table.find(viprequest.VIPName(vip)); row.candidacy == noCandidates {
 		holders = []string{cmp.Or(o.cluster.VIP(row.vip.Name), row.vip).Status.Node} // a resting speaker has no Leases
 	}
 	return append(o.routes(vip), holders[:min(len(holders), 1)]...)
@@ -37,13 +37,13 @@ func (o *others) Entries(vip netip.Addr) []string {
 
 // routes returns the nodes that announce a VIP by BGP.
 func (o *others) routes(vip netip.Addr) []string {
-	if candidacy := o.table.find(source.VIPName(vip)).candidacy; candidacy != nil {
+	if candidacy := o.table.find(viprequest.VIPName(vip)).candidacy; candidacy != nil {
 		return slices.Collect(maps.Keys(candidacy.Ranks))
 	}
 	return nil
 }
 
-// Partners implements tunnel.Cluster.
+// Partners implements tunnelprobe.Cluster.
 func (o *others) Partners() (nodes []string) {
 	for _, machine := range o.machines {
 		if machine.Name != o.self && o.speakers[machine.Name].Tries {
@@ -62,19 +62,19 @@ func (o *others) machine(node string) *plan.Machine {
 	return &o.machines[i]
 }
 
-// Addresses implements tunnel.Cluster.
+// Addresses implements tunnelprobe.Cluster.
 func (o *others) Addresses(node string) []netip.Addr {
 	machine := o.machine(node)
 	return slices.Concat(machine.Addresses, machine.Own)
 }
 
-// LivedSince implements tunnel.Cluster.
+// LivedSince implements tunnelprobe.Cluster.
 func (o *others) LivedSince(node string, within time.Duration) bool {
 	silent, known := o.elector.Status().SilentFor[node]
 	return known && silent < within
 }
 
-// Announcers implements toobig.Nodes.
+// Announcers implements pmtu.Nodes.
 func (o *others) Announcers(vip netip.Addr) (addresses []netip.Addr) {
 	for _, node := range o.routes(vip) {
 		if addr := o.machine(node).Address(vip.Is4()); node != o.self && addr.IsValid() {
@@ -84,7 +84,7 @@ func (o *others) Announcers(vip netip.Addr) (addresses []netip.Addr) {
 	return addresses
 }
 
-// IsNode implements toobig.Nodes.
+// IsNode implements pmtu.Nodes.
 func (o *others) IsNode(addr netip.Addr) bool {
 	return slices.ContainsFunc(o.machines, func(m plan.Machine) bool {
 		return slices.Contains(m.Addresses, addr) || slices.Contains(m.Own, addr)

@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/tunnelprobe"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/tunnel"
 )
 
 func TestAFamilyWithoutItsTunnelDeviceIsClosedAlone(t *testing.T) {
@@ -16,7 +16,7 @@ func TestAFamilyWithoutItsTunnelDeviceIsClosedAlone(t *testing.T) {
 	outcome := datapath.Outcome{Ends: ends[:1], Closures: model.Closures{{IPv6: true, Why: "no ip6tnl0"}}}
 	outcome.Table.Wrapped = ends
 	var info election.Info
-	(&Speaker{config: Config{Trials: tunnel.New(tunnel.Config{})}}).describeTunnels(&info, outcome)
+	(&Speaker{config: Config{Trials: tunnelprobe.New(tunnelprobe.Config{})}}).describeTunnels(&info, outcome)
 	if info.Obstacle != "" || !info.Untried4 || info.Untried6 || info.Closures.Of(model.Frontend{Addr: ends[1]}) == "" {
 		t.Errorf("the heartbeat says %+v", info)
 	}

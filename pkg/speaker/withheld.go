@@ -6,7 +6,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/reason"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // publishedWithheld limits the withheld routes of each family in a heartbeat. If more are withheld, the

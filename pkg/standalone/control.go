@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/fairlead/fairlead/pkg/probe"
+	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
 )
 
 // Status is the knowledge of fairlead-lb about the VIPs and the hosts. Programs read it as JSON:
@@ -87,13 +87,13 @@ type Control struct {
 	// Move moves a VIP to another host. An empty name leaves the choice to the program.
 	Move func(vip, host string) error
 	// Test tries the ways to a VIP, or without one to all VIPs. With connect it also connects to them.
-	Test func(ctx context.Context, vip string, connect bool, request probe.Request) (probe.Result, error)
+	Test func(ctx context.Context, vip string, connect bool, request connectivity.Request) (connectivity.Result, error)
 }
 
 // controlTimeout limits a request, and testTimeout a test.
 const (
 	controlTimeout = 5 * time.Second
-	testTimeout    = probe.Timeout + time.Second
+	testTimeout    = connectivity.Timeout + time.Second
 )
 
 func socketPath(stateDir string) string { return filepath.Join(stateDir, "socket") }
@@ -133,9 +133,9 @@ func (c *Control) Serve(ctx context.Context, stateDir string) error {
 }
 
 func (c *Control) serveTest(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), probe.Timeout)
+	ctx, cancel := context.WithTimeout(r.Context(), connectivity.Timeout)
 	defer cancel()
-	wish, err := probe.ParseRequest(r.FormValue("http"))
+	wish, err := connectivity.ParseRequest(r.FormValue("http"))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
@@ -149,7 +149,7 @@ func (c *Control) serveTest(w http.ResponseWriter, r *http.Request) {
 }
 
 // AskTest asks the fairlead-lb of this host for a test: see Control.
-func AskTest(ctx context.Context, stateDir, vip string, connect bool, path string) (result probe.Result, err error) {
+func AskTest(ctx context.Context, stateDir, vip string, connect bool, path string) (result connectivity.Result, err error) {
 	answer, err := request(ctx, stateDir, http.MethodPost, "/test",
 		url.Values{"vip": {vip}, "connect": {strconv.FormatBool(connect)}, "http": {path}}, testTimeout)
 	if err != nil {

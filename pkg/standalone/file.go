@@ -18,9 +18,9 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/convert"
-	"github.com/fairlead/fairlead/pkg/lan"
-	"github.com/fairlead/fairlead/pkg/source"
+	"github.com/fairlead/fairlead/pkg/config/convert"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/election/leaseless"
 )
 
 // DefaultFiles are the default paths for Find. Users of the soft data-centre load balancer mount
@@ -33,7 +33,7 @@ const checkFileEvery = time.Second
 
 // Content is a file that was read.
 type Content struct {
-	*source.HostFile
+	*viprequest.HostFile
 	Path string
 	// Notes name the settings without effect, or with another than people may expect.
 	Notes []string
@@ -71,7 +71,7 @@ func load(path string) ([]byte, error) {
 		return nil, err
 	}
 	defer func() { _ = file.Close() }() // nothing was written
-	return source.FileLimit.Load(file)
+	return viprequest.FileLimit.Load(file)
 }
 
 func parse(path string, raw []byte) (*Content, error) {
@@ -85,12 +85,12 @@ func parse(path string, raw []byte) (*Content, error) {
 		content.Notes, text = notes, converted
 	}
 	var err error
-	if content.HostFile, err = source.ParseHostFile(name, text); err != nil {
+	if content.HostFile, err = viprequest.ParseHostFile(name, text); err != nil {
 		return nil, err
 	}
-	if count := len(content.VIPs); count > lan.MostVIPs {
+	if count := len(content.VIPs); count > leaseless.MostVIPs {
 		return nil, fmt.Errorf("%s: vips: the file has %d VIPs, and at most %d are possible: give the "+
-			"other VIPs to other hosts, with a file of their own", name, count, lan.MostVIPs)
+			"other VIPs to other hosts, with a file of their own", name, count, leaseless.MostVIPs)
 	}
 	if !isAlive { // Alive has these notes, with the lines of its file
 		content.Notes = content.HostFile.Notes
@@ -101,7 +101,7 @@ func parse(path string, raw []byte) (*Content, error) {
 	return content, nil
 }
 
-func digest(file source.HostFile) (string, error) {
+func digest(file viprequest.HostFile) (string, error) {
 	vips := make([]*v1alpha1.VIP, len(file.VIPs))
 	for i, vip := range file.VIPs {
 		vips[i] = vip.DeepCopy()

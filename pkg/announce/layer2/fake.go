@@ -1,0 +1,159 @@
+package layer2
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Fake is an in-memory Announcer for tests. Set announces each new binding once, if allowed.
+type Fake struct {
+	mu        sync.Mutex
+	allowed   func(netip.Addr) bool
+	announced []model.Binding
+	packets   []model.Binding
+	users     map[netip.Addr]model.Sighting
+	probed    []model.Binding
+	defended  []model.Binding
+	repeated  []model.Binding
+	released  []model.Binding
+}
+
+// NewFake returns an Announcer that records packets instead of sending them. Only Config.Allowed
+// is used; nil allows everything.
+func NewFake(cfg Config) *Fake {
+	f := &Fake{allowed: cfg.Allowed, users: map[netip.Addr]model.Sighting{}}
+	if f.allowed == nil {
+		f.allowed = func(netip.Addr) bool { return true }
+	}
+	return f
+}
+
+// Set works like Announcer.Set.
+func (f *Fake) Set(bindings []model.Binding) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, b := range bindings {
+		if !slices.Contains(f.announced, b) {
+			f.send(b)
+		}
+	}
+	f.announced = slices.Clone(bindings)
+}
+
+func (f *Fake) send(b model.Binding) {
+	if f.allowed(b.Addr) {
+		f.packets = append(f.packets, b)
+	}
+}
+
+// Run waits until the context ends.
+func (f *Fake) Run(ctx context.Context) { <-ctx.Done() }
+
+// Probe returns at once the users that were set by Use.
+func (f *Fake) Probe(
+	_ context.Context, bindings []model.Binding,
+) (map[netip.Addr]model.Sighting, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.probed = append(f.probed, bindings...)
+	found := map[netip.Addr]model.Sighting{}
+	for _, b := range bindings {
+		if s, used := f.users[b.Addr]; used {
+			s.At = time.Now()
+			found[b.Addr] = s
+		}
+	}
+	return found, nil
+}
+
+// Defend works like Announcer.Defend, without the rate limit.
+func (f *Fake) Defend(b model.Binding) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if slices.Contains(f.announced, b) && f.allowed(b.Addr) {
+		f.defended = append(f.defended, b)
+	}
+}
+
+// Use simulates another host that uses an address.
+func (f *Fake) Use(s model.Sighting) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.users[s.Addr] = s
+}
+
+// Free removes the user of an address again.
+func (f *Fake) Free(addr netip.Addr) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.users, addr)
+}
+
+// Probed returns the bindings that were probed since the last call of Probed.
+func (f *Fake) Probed() []model.Binding {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	probed := f.probed
+	f.probed = nil
+	return probed
+}
+
+// Repeat works like Announcer.Repeat, without the rate limit.
+func (f *Fake) Repeat(b model.Binding) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if slices.Contains(f.announced, b) && f.allowed(b.Addr) {
+		f.repeated = append(f.repeated, b)
+	}
+}
+
+// Ask records released bindings.
+func (f *Fake) Ask(gone []model.Binding) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.released = append(f.released, gone...)
+}
+
+// Asked returns the bindings of all calls of Ask.
+func (f *Fake) Asked() []model.Binding {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.released)
+}
+
+// Repeated returns the bindings whose announcements were repeated.
+func (f *Fake) Repeated() []model.Binding {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.repeated)
+}
+
+// Defended returns the bindings that were defended since the last call of Defended.
+func (f *Fake) Defended() []model.Binding {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	defended := f.defended
+	f.defended = nil
+	return defended
+}
+
+// Announced returns the bindings that are announced now.
+func (f *Fake) Announced() []model.Binding {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.announced)
+}
+
+// Packets returns the announcements sent since the last call of Packets.
+func (f *Fake) Packets() []model.Binding {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	packets := f.packets
+	f.packets = nil
+	return packets
+}

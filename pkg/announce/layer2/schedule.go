@@ -1,0 +1,185 @@
+package layer2
+
+import (
+	"container/heap"
+	"hash/fnv"
+	"net/netip"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// entry is a binding with the time of its next announcement.
+type entry struct {
+	binding model.Binding
+	nextAt  time.Time
+	sent    int // announcements in this burst
+	index   int // position in the heap
+
+	defended, repeated time.Time // when this last happened
+	defence            bool      // the next announcement defends the address
+}
+
+// schedule decides which binding is announced next. It is a heap ordered by time, so thousands of
+// VIPs need only one timer.
+type schedule struct {
+	entries map[model.Binding]*entry
+	queue   queue
+}
+
+// dueFirst sorts before all overdue announcements. A new VIP does not wait for repetitions when
+// hundreds of them are late.
+var dueFirst = time.Unix(0, 0)
+
+func newSchedule() schedule { return schedule{entries: map[model.Binding]*entry{}} }
+
+// set replaces the scheduled bindings. New bindings are due at once. It returns the bindings that
+// were removed and added.
+func (s *schedule) set(bindings []model.Binding) (removed, added []model.Binding) {
+	wanted := model.SetOf(bindings)
+	for b, e := range s.entries {
+		if !wanted[b] {
+			heap.Remove(&s.queue, e.index)
+			delete(s.entries, b)
+			removed = append(removed, b)
+		}
+	}
+	for _, b := range bindings {
+		if s.entries[b] == nil {
+			e := &entry{binding: b, nextAt: dueFirst}
+			s.entries[b] = e
+			heap.Push(&s.queue, e)
+			added = append(added, b)
+		}
+	}
+	return removed, added
+}
+
+// due returns the first binding whose announcement is due.
+func (s *schedule) due(now time.Time) (model.Binding, bool) {
+	if len(s.queue) == 0 || s.queue[0].nextAt.After(now) {
+		return model.Binding{}, false
+	}
+	return s.queue[0].binding, true
+}
+
+// next returns the time of the next announcement, or the zero time if nothing is scheduled.
+func (s *schedule) next() time.Time {
+	if len(s.queue) == 0 {
+		return time.Time{}
+	}
+	return s.queue[0].nextAt
+}
+
+// defend makes a binding due now, unless it was defended less than defendInterval ago.
+func (s *schedule) defend(b model.Binding, now time.Time) bool {
+	e := s.entries[b]
+	if e == nil || !e.defended.IsZero() && now.Sub(e.defended) < defendInterval {
+		return false
+	}
+	e.nextAt, e.defended, e.defence = now, now, true
+	heap.Fix(&s.queue, e.index)
+	return true
+}
+
+// repeatInterval is the minimum time between two restarts of a burst. Without it, two holders that
+// hear each other would flood the LAN.
+const repeatInterval = 100 * time.Millisecond
+
+// repeat restarts the burst of a binding: at once, or repeatInterval after the last restart.
+func (s *schedule) repeat(b model.Binding, now time.Time) bool {
+	e := s.entries[b]
+	if e == nil || e.repeated.After(now) {
+		return false
+	}
+	e.nextAt = now
+	if earliest := e.repeated.Add(repeatInterval); earliest.After(now) {
+		e.nextAt = earliest
+	}
+	e.sent, e.repeated = 0, e.nextAt
+	heap.Fix(&s.queue, e.index)
+	return true
+}
+
+// markSent schedules the next announcement of a binding. It reports whether to probe for other
+// users of the address now: after the last announcement of a burst and after every refresh. A
+// defence is not followed by a probe, because the probe would provoke the other host again.
+func (s *schedule) markSent(b model.Binding, now time.Time) (ask bool) {
+	e := s.entries[b]
+	answered := e.defence
+	e.defence = false
+	e.sent++
+	switch {
+	case e.sent < burstCount:
+		e.nextAt = now.Add(burstInterval)
+	case e.sent == burstCount:
+		e.nextAt = wholeSecond(now.Add(firstRefresh(b.Addr)))
+	default:
+		e.nextAt = wholeSecond(now.Add(refreshInterval))
+	}
+	heap.Fix(&s.queue, e.index)
+	return e.sent >= burstCount && !answered
+}
+
+// wholeSecond rounds a time down, and keeps its monotonic reading. Refreshes then go out in batches.
+// Each batch reads all interfaces of the node, which costs more than a packet.
+func wholeSecond(t time.Time) time.Time { return t.Add(-time.Duration(t.Nanosecond())) }
+
+// retryLater reschedules a binding that could not be announced. A new burst begins once an
+// announcement succeeds.
+func (s *schedule) retryLater(b model.Binding, now time.Time) {
+	e := s.entries[b]
+	e.nextAt, e.sent = now.Add(burstInterval), 0
+	heap.Fix(&s.queue, e.index)
+}
+
+// firstRefresh returns a time between half the refresh interval and the whole, derived from the
+// address. VIPs that were bound together, for example at a takeover, are then refreshed at
+// different times.
+func firstRefresh(addr netip.Addr) time.Duration {
+	h := fnv.New32a()
+	h.Write(addr.AsSlice())
+	return refreshInterval/2 + time.Duration(h.Sum32()%1000)*(refreshInterval/2)/1000
+}
+
+// restart begins new bursts for all bindings of an interface, because its MAC address changed or
+// the link was down.
+func (s *schedule) restart(name string, now time.Time) {
+	for b, e := range s.entries {
+		if b.Interface == name {
+			e.nextAt, e.sent = now, 0
+			heap.Fix(&s.queue, e.index)
+		}
+	}
+}
+
+// queue is a heap of entries ordered by time, then by address.
+type queue []*entry
+
+func (q queue) Len() int { return len(q) }
+
+func (q queue) Less(i, j int) bool {
+	if order := q[i].nextAt.Compare(q[j].nextAt); order != 0 {
+		return order < 0
+	}
+	return q[i].binding.Addr.Less(q[j].binding.Addr)
+}
+
+func (q queue) Swap(i, j int) {
+	q[i], q[j] = q[j], q[i]
+	q[i].index, q[j].index = i, j
+}
+
+func (q *queue) Push(x any) {
+	e := x.(*entry)
+	e.index = len(*q)
+	*q = append(*q, e)
+}
+
+func (q *queue) Pop() any {
+	last := len(*q) - 1
+	e := (*q)[last]
+	(*q)[last] = nil
+	*q = (*q)[:last]
+	return e
+}

@@ -1,0 +1,43 @@
+package layer2
+
+import (
+	"net"
+	"net/netip"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// NewOnWire returns an Announcer for a simulated LAN. It calls send in the place of each announcement and
+// each probe. Hear passes the packets of other hosts.
+func NewOnWire(cfg Config, send func(b model.Binding, asking bool)) *Announcer {
+	cfg.link = wire(send)
+	return New(cfg)
+}
+
+// Hear passes a packet of a simulated LAN.
+func (a *Announcer) Hear(s model.Sighting) {
+	if mac, err := net.ParseMAC(s.MAC); err == nil {
+		a.monitor.note(sightingKey{model.Binding{Addr: s.Addr, Interface: s.Interface}, macAddr(mac), s.Asking})
+	}
+}
+
+// wire is a link without sockets. The simulated kernel answers the probes of other hosts.
+type wire func(b model.Binding, asking bool)
+
+func (w wire) send(b model.Binding, allowed func(netip.Addr) bool) (sent bool, err error) {
+	if sent = allowed(b.Addr); sent {
+		w(b, false)
+	}
+	return sent, nil
+}
+
+func (w wire) probe(b model.Binding) error {
+	w(b, true)
+	return nil
+}
+
+func (wire) ensureSocket(string) (bool, error)                               { return false, nil }
+func (wire) answerProbe(model.Binding, macAddr, func(netip.Addr) bool) error { return nil }
+func (wire) catchUp()                                                        {}
+func (wire) isOwnMAC(macAddr) bool                                           { return false }
+func (wire) close()                                                          {}

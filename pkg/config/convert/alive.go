@@ -1,0 +1,297 @@
+package convert
+
+import (
+	"bytes"
+	"fmt"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+
+	goyaml "go.yaml.in/yaml/v3"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+)
+
+// aliveInstance is one VIP in alive.yaml. Fields of type any are not used.
+type aliveInstance struct {
+	VIP struct {
+		VIP           string   `json:"vip"`
+		Interface     string   `json:"interface,omitempty"`
+		Name          string   `json:"name,omitempty"`
+		Peer          []string `json:"peer,omitempty"`
+		ID            any      `json:"id,omitempty"`
+		CheckInterval any      `json:"check_interval,omitempty"`
+		CheckTimeout  any      `json:"check_timeout,omitempty"`
+		KubeLock      any      `json:"kube_lock,omitempty"`
+	} `json:"vip"`
+	KubeLock any `json:"kube_lock,omitempty"`
+	IPVS     *struct {
+		IPs   []string    `json:"ips,omitempty"`
+		Ports []alivePort `json:"ports,omitempty"`
+	} `json:"ipvs,omitempty"`
+}
+
+type alivePort struct {
+	Port                int32           `json:"port"`
+	VirtualServerConfig viprequest.Text `json:"virtual_server_config,omitempty"`
+	RawCheck            viprequest.Text `json:"raw_check,omitempty"`
+}
+
+// lbFile is the part of lb.yaml that alive.yaml can express.
+type lbFile struct {
+	Hosts []string `yaml:"hosts,flow"`
+	VIPs  []lbVIP  `yaml:"vips"`
+}
+
+type lbVIP struct {
+	Address    string       `yaml:"address"`
+	Name       string       `yaml:"name,omitempty"`
+	Hosts      []string     `yaml:"hosts,flow,omitempty"`
+	Interfaces []string     `yaml:"interfaces,flow,omitempty"`
+	Frontends  []lbFrontend `yaml:"frontends,omitempty"`
+}
+
+const lbHeader = `# Converted from %s. Every host needs the same file.
+`
+
+const lbSchedulers = `# With "scheduler: mh", the default, connections survive when a VIP moves.
+`
+
+// IsAlive reports whether a file is an alive.yaml. Only an alive.yaml has the field instances, which
+// may be misspelt.
+func IsAlive(data []byte) bool {
+	return slices.ContainsFunc(viprequest.FieldsOf(data), func(name string) bool {
+		return viprequest.Similar(name, "instances")
+	})
+}
+
+// instancesField matches the field in a file that may be invalid.
+var instancesField = regexp.MustCompile(`(?m)^[\s{"'\x{FEFF}]*instances\b`)
+
+// Alive converts alive.yaml to the text of lb.yaml (see viprequest.ParseHostFile). alive.yaml
+// describes each port of a VIP with a part of keepalived.conf(5). The name of the file appears in
+// notes and errors. Notes name the settings without effect. The error joins the errors of all
+// fields, with the place and the remedy.
+func Alive(name string, data []byte) (lb []byte, notes []string, err error) {
+	if !IsAlive(data) && !instancesField.Match(data) {
+		return nil, nil, fmt.Errorf("%s: %s", name, expected(data))
+	}
+	a := &alive{Problems: viprequest.Problems{File: name}}
+	var content struct {
+		Instances []aliveInstance `json:"instances,omitempty"`
+	}
+	a.Read(data, &content)
+	if len(content.Instances) == 0 && a.Err() == nil {
+		a.Add("instances", "the list is empty: add a VIP")
+	}
+	for i, instance := range content.Instances {
+		a.instance(fmt.Sprintf("instances[%d]", i), instance)
+	}
+	if err := a.Err(); err != nil {
+		return nil, nil, err
+	}
+	a.orderHosts(content.Instances)
+	var out bytes.Buffer
+	fmt.Fprintf(&out, lbHeader, strings.Map(printable, name))
+	if a.losesConnections {
+		out.WriteString(lbSchedulers)
+	}
+	encoder := goyaml.NewEncoder(&out)
+	encoder.SetIndent(2)
+	encoder.CompactSeqIndent()
+	if err := encoder.Encode(a.file); err != nil {
+		return nil, nil, fmt.Errorf("%s: write lb.yaml: %w", name, err)
+	}
+	a.CheckConverted(out.Bytes(), inAlive)
+	if err := a.Err(); err != nil {
+		return nil, nil, err
+	}
+	return out.Bytes(), slices.Concat(a.Notes, a.notes), nil
+}
+
+// haproxyBind matches a port of haproxy on all addresses of the host.
+var haproxyBind = regexp.MustCompile(`(?m)^\s*bind\s+(?:\*|0\.0\.0\.0|::|\[::\])?:(\d+)`)
+
+// expected says what Alive reads, and what to do with the file of another program.
+func expected(data []byte) string {
+	text := "the file is no alive.yaml, which is YAML with the field instances, a list of VIPs. For a " +
+		"file of another program, such as keepalived.conf or haproxy.cfg, write an lb.yaml yourself " +
+		"(see docs/tasks/standalone.md)"
+	if bind := haproxyBind.FindSubmatch(data); bind != nil {
+		text += fmt.Sprintf(". fairlead-lb answers on VIPs only: add \"VIP:%s\" to controlPlane, and write "+
+			"VIP:%[1]s where clients use localhost:%[1]s or port %[1]s of a node", bind[1])
+	}
+	return text
+}
+
+// places are the fields of alive.yaml that become fields of lb.yaml.
+var places = []struct {
+	lb    *regexp.Regexp
+	alive string
+}{
+	{regexp.MustCompile(`^vips(\[\d+\])`), "instances$1"},
+	{regexp.MustCompile(`^(instances\[\d+\])\.address$`), "$1.vip.vip"},
+	{regexp.MustCompile(`^(instances\[\d+\])\.name$`), "$1.vip.name"},
+	{regexp.MustCompile(`^(instances\[\d+\])\.interfaces.*`), "$1.vip.interface"},
+	{regexp.MustCompile(`^(instances\[\d+\])\.hosts`), "$1.vip.peer"},
+	{regexp.MustCompile(`^(instances\[\d+\])\.frontends`), "$1.ipvs.ports"},
+	{regexp.MustCompile(`\.ports\[\d+\]\.backends\.addresses`), ".ips"},
+	{regexp.MustCompile(`(\.ports\[\d+\])\.healthCheck\.(lastResort|quorum).*`),
+		"$1.virtual_server_config"},
+	{regexp.MustCompile(`(\.ports\[\d+\])\.healthCheck.*`), "$1.raw_check"},
+	{regexp.MustCompile(`(\.ports\[\d+\])\.(scheduler|protocol|forwarding|affinitySeconds).*`),
+		"$1.virtual_server_config"},
+	{regexp.MustCompile(`^hosts.*`), "instances"},
+}
+
+// inAlive returns the field of alive.yaml that became a field of lb.yaml.
+func inAlive(path string) string {
+	for _, p := range places {
+		path = p.lb.ReplaceAllString(path, p.alive)
+	}
+	return path
+}
+
+// alive collects the result of a conversion.
+type alive struct {
+	viprequest.Problems
+	file  lbFile
+	hosts [][]netip.Addr
+	notes []string
+	// backends counts the servers of all ports.
+	backends int
+	// losesConnections says that a scheduler of the file does not choose the same backend on every
+	// host.
+	losesConnections bool
+}
+
+// note adds a note once for the whole file.
+func (a *alive) note(format string, args ...any) {
+	note := strings.Map(printable, a.File+": "+fmt.Sprintf(format, args...))
+	if len(a.notes) < maxErrors && !slices.Contains(a.notes, note) {
+		a.notes = append(a.notes, note)
+	}
+}
+
+// maxHosts bounds the time for comparing each address with all hosts.
+const maxHosts = 2000
+
+// unusableName matches the characters that the name of a VIP in lb.yaml must not contain.
+var unusableName = regexp.MustCompile(`[\s,/]+`)
+
+func (a *alive) instance(path string, in aliveInstance) {
+	a.noteUnused(in)
+	vip := lbVIP{Address: in.VIP.VIP, Name: unusableName.ReplaceAllString(in.VIP.Name, "-")}
+	if in.VIP.Interface != "" {
+		vip.Interfaces = []string{in.VIP.Interface}
+	}
+	a.address(path+".vip.vip", in.VIP.VIP)
+	if len(in.VIP.Peer) == 0 {
+		a.Add(path+".vip.peer", "the list is empty: write the addresses of all hosts that may hold "+
+			"the VIP")
+	}
+	for i, text := range in.VIP.Peer {
+		if addr := a.address(fmt.Sprintf("%s.vip.peer[%d]", path, i), text); addr.IsValid() {
+			a.addHost(addr)
+		}
+		if len(a.hosts) > maxHosts {
+			a.Add(path+".vip.peer", "the file has more than %d hosts: split it into several files", maxHosts)
+			break
+		}
+	}
+	if in.IPVS != nil {
+		if len(in.IPVS.IPs) == 0 || len(in.IPVS.Ports) == 0 {
+			a.Add(path+".ipvs", "ips or ports are missing: add them, or remove ipvs if servers of "+
+				"the host itself use the VIP")
+		}
+		for i, text := range in.IPVS.IPs {
+			a.address(fmt.Sprintf("%s.ipvs.ips[%d]", path, i), text)
+		}
+		// lb.yaml repeats the servers for each port.
+		if a.backends += len(in.IPVS.IPs) * len(in.IPVS.Ports); a.backends > viprequest.FileLimit.Values {
+			a.Add(path+".ipvs", "the ports of the file have more than %d servers together: remove some",
+				viprequest.FileLimit.Values)
+		}
+		for i, port := range in.IPVS.Ports {
+			vip.Frontends = append(vip.Frontends,
+				a.port(fmt.Sprintf("%s.ipvs.ports[%d]", path, i), in.IPVS.IPs, port))
+		}
+	}
+	a.file.VIPs = append(a.file.VIPs, vip)
+}
+
+func (a *alive) noteUnused(in aliveInstance) {
+	if in.VIP.ID != nil {
+		a.note("vip.id has no effect: the address identifies the VIP")
+	}
+	if in.VIP.CheckInterval != nil || in.VIP.CheckTimeout != nil {
+		a.note("vip.check_interval and vip.check_timeout have no effect: hosts tell each other ten " +
+			"times a second that they work")
+	}
+	if in.KubeLock != nil || in.VIP.KubeLock != nil {
+		a.note("kube_lock has no effect: hosts need no API server to decide which one holds a VIP. " +
+			"Delete the kubeconfigs from the hosts")
+	}
+}
+
+func (a *alive) address(path, text string) netip.Addr {
+	addr, err := netip.ParseAddr(text)
+	if err != nil {
+		a.Add(path, "%q is not an IP address: write for example 192.0.2.10 or 2001:db8::10",
+			shorten(text))
+	}
+	return addr
+}
+
+// addHost adds the address of a host unless the address is known. alive.yaml does not tell which
+// IPv4 and IPv6 addresses belong together. Two addresses belong to one host if the IPv6 address
+// ends with the digits of the IPv4 address (192.0.2.75 and 2001:db8::192:0:2:75).
+func (a *alive) addHost(addr netip.Addr) {
+	for i, host := range a.hosts {
+		if slices.Contains(host, addr) {
+			return
+		}
+		if len(host) == 1 && (hasDigitsOf(addr, host[0]) || hasDigitsOf(host[0], addr)) {
+			a.hosts[i] = append(host, addr)
+			return
+		}
+	}
+	a.hosts = append(a.hosts, []netip.Addr{addr})
+}
+
+func hasDigitsOf(ipv6, ipv4 netip.Addr) bool {
+	if !ipv6.Is6() || !ipv4.Is4() {
+		return false
+	}
+	bytes := ipv6.As16()
+	for i, digit := range ipv4.As4() {
+		group := int(bytes[8+2*i])<<8 | int(bytes[9+2*i])
+		if fmt.Sprintf("%x", group) != fmt.Sprint(digit) {
+			return false
+		}
+	}
+	return true
+}
+
+// orderHosts writes the hosts of the file, and the hosts of every VIP without the default order.
+// By default the first VIP begins with the first host, the second with the second, and so on.
+func (a *alive) orderHosts(instances []aliveInstance) {
+	for _, host := range a.hosts {
+		var addresses []string
+		for _, addr := range host {
+			addresses = append(addresses, addr.String())
+		}
+		a.file.Hosts = append(a.file.Hosts, strings.Join(addresses, ","))
+	}
+	for i := range a.file.VIPs {
+		first := i % len(a.hosts)
+		inOrder := slices.EqualFunc(slices.Concat(a.hosts[first:], a.hosts[:first]),
+			instances[i].VIP.Peer, func(host []netip.Addr, peer string) bool {
+				return slices.Contains(host, netip.MustParseAddr(peer))
+			})
+		if !inOrder {
+			a.file.VIPs[i].Hosts = instances[i].VIP.Peer
+		}
+	}
+}

@@ -1,0 +1,183 @@
+package convert
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/yamlfile"
+)
+
+// Result contains the converted objects and the notes.
+type Result struct {
+	// Pools are grouped by load balancer, in the order of the input.
+	Pools []v1alpha1.VIPPool
+	// Peers are the routers to which the nodes announce VIPs.
+	Peers []v1alpha1.BGPPeer
+	// Reservations are VIPs that reserve addresses. Their names are not addresses.
+	Reservations []v1alpha1.VIP
+	// Map assigns addresses to Services. It may be nil.
+	Map *corev1.ConfigMap
+	// Notes report omissions and changes.
+	Notes []Note
+}
+
+// Empty reports whether nothing was converted.
+func (r Result) Empty() bool {
+	return len(r.Pools)+len(r.Peers)+len(r.Reservations) == 0 && r.Map == nil
+}
+
+// balancer is a supported load balancer.
+type balancer struct {
+	// name is appended to pool names that several load balancers use.
+	name string
+	owns func(*object) bool
+	// convert receives all objects of the load balancer at once, because some objects refer to
+	// others.
+	convert func(*collector, []*object)
+	// internalTraffic is the way that the cluster's own pods took to the load balancer's addresses.
+	internalTraffic v1alpha1.InternalTraffic
+}
+
+var balancers = []balancer{
+	{"metallb", ownsMetalLB, convertMetalLB, v1alpha1.InternalServiceProxy},
+	{"kube-vip", ownsKubeVIP, convertKubeVIP, v1alpha1.InternalServiceProxy},
+	{"cilium", ownsCilium, convertCilium, v1alpha1.InternalServiceProxy},
+	{"purelb", ownsPureLB, convertPureLB, v1alpha1.InternalServiceProxy},
+	{"inwinstack", ownsInwinSTACK, convertInwinSTACK, ""},
+	{"keepalived", ownsKeepalived, convertKeepalived, ""},
+}
+
+// Convert converts all inputs together, because objects may refer to other inputs. Invalid input
+// causes an error and an empty Result. Valid input without an equivalent causes a Note.
+func Convert(inputs ...Input) (Result, error) {
+	c := &collector{
+		reader: yamlfile.Reader{Limit: Limit}, notes: map[Note]bool{},
+		poolNames: names{}, reservationNames: names{}, peerNames: names{},
+	}
+	var objects []*object
+	for _, input := range inputs {
+		found, err := c.read(input)
+		if err != nil {
+			return Result{}, err
+		}
+		objects = append(objects, found...)
+	}
+	objects = removeDuplicates(objects)
+	var shares []share
+	for _, b := range balancers {
+		var own []*object
+		objects = slices.DeleteFunc(objects, func(o *object) bool {
+			if b.owns(o) {
+				own = append(own, o)
+				return true
+			}
+			return false
+		})
+		c.balancer = b.name
+		pools, peers := len(c.result.Pools), len(c.result.Peers)
+		b.convert(c, own)
+		for i := pools; i < len(c.result.Pools); i++ {
+			c.result.Pools[i].Spec.InternalTraffic = b.internalTraffic
+		}
+		shares = append(shares, share{[2]int{pools, len(c.result.Pools)}, [2]int{peers, len(c.result.Peers)}})
+		for _, o := range own {
+			o.noteRest()
+		}
+	}
+	if len(c.invalid) > 0 {
+		return Result{}, errors.Join(c.invalid...)
+	}
+	c.keepRoutersApart(shares)
+	c.noteUnknown(objects)
+	c.noteOverlaps()
+	return c.result, nil
+}
+
+// collector collects the result.
+type collector struct {
+	reader yamlfile.Reader
+	result Result
+	notes  map[Note]bool
+	// balancer is the name of the load balancer whose objects are being converted.
+	balancer string
+	// poolNames, reservationNames and peerNames are already in use.
+	poolNames, reservationNames, peerNames names
+	// invalid contains errors of objects that do not match their kind.
+	invalid []error
+}
+
+// add adds a note once.
+func (c *collector) add(note Note) {
+	if !c.notes[note] {
+		c.notes[note], c.result.Notes = true, append(c.result.Notes, note)
+	}
+}
+
+// noteRest reports the unused fields of an object, without those that are no settings.
+func (o *object) noteRest() {
+	ignoreFieldsOf[metav1.TypeMeta](o.node)
+	ignoreFieldsOf[metav1.ObjectMeta](o.peek("metadata"))
+	o.peek("status").ignore()
+	o.noteUnused()
+}
+
+// removeDuplicates removes repeated objects, for example if two files contain the same object.
+func removeDuplicates(objects []*object) []*object {
+	type key struct{ group, kind, namespace, name string }
+	seen := map[key]*object{}
+	return slices.DeleteFunc(objects, func(o *object) bool {
+		k := key{o.group(), o.Kind, o.Namespace, o.Name}
+		first, again := seen[k]
+		if !again {
+			seen[k] = o
+			return false
+		}
+		if !first.peek("spec").equal(o.peek("spec")) || !first.peek("data").equal(o.peek("data")) {
+			o.remark("appears twice in the input", "the first one is converted; remove the other")
+		}
+		return true
+	})
+}
+
+// noteUnknown reports the objects that are not converted: the fields of those that belong to a load
+// balancer, and the names of the others, by kind.
+func (c *collector) noteUnknown(objects []*object) {
+	byKind := map[string][]string{}
+	for _, o := range objects {
+		balances := slices.Contains([]string{groupMetalLB, groupPureLB, groupInwinSTACK}, o.group()) ||
+			o.group() == groupCilium && strings.Contains(o.Kind, "BGP")
+		if balances && o.peek("spec").isSet() {
+			o.noteRest()
+			continue
+		}
+		byKind[o.Kind] = append(byKind[o.Kind], strings.TrimPrefix(o.String(), o.Kind+"/"))
+	}
+	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
+		const most = 5
+		names := byKind[kind]
+		if len(names) > most {
+			names = append(names[:most], fmt.Sprintf("and %d more", len(names)-most))
+		}
+		c.add(Note{Problem: fmt.Sprintf("not converted: kind %s (%s)", kind, strings.Join(names, ", "))})
+	}
+}
+
+// ofKind returns the objects of a kind in the order of the input.
+func ofKind(objects []*object, kind string) []*object {
+	return slices.DeleteFunc(slices.Clone(objects), func(o *object) bool { return o.Kind != kind })
+}
+
+// sortedByName makes the result independent of the order of the input.
+func sortedByName(objects []*object) []*object {
+	return slices.SortedStableFunc(slices.Values(objects), func(a, b *object) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Namespace, b.Namespace))
+	})
+}

@@ -1,0 +1,117 @@
+package convert
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+)
+
+const groupInwinSTACK = "inwinstack.com"
+
+func ownsInwinSTACK(o *object) bool {
+	return o.group() == groupInwinSTACK && slices.Contains([]string{"Pool", "IP"}, o.Kind)
+}
+
+func convertInwinSTACK(c *collector, objects []*object) {
+	renamed := map[string]string{} // new pool names by old name
+	for _, o := range ofKind(objects, "Pool") {
+		if name, ok := c.addPool(inwinPool(o.get("spec"), o.Name)); ok {
+			renamed[o.Name] = name
+		}
+	}
+	for _, o := range ofKind(objects, "IP") {
+		c.inwinIP(o, renamed)
+	}
+}
+
+// inwinPool reads a Pool of any version. v1alpha1 has only ipRange. The first v1 used address and
+// autoAssignToNamespace instead of addresses and assignToNamespace.
+func inwinPool(spec *node, name string) poolDraft {
+	addresses, filter, ignored := spec.get("addresses"), spec.get("filterIPs"), spec.get("ignoreNamespaces")
+	d := poolDraft{
+		from: spec, name: name, addresses: addresses.texts(), addressField: addresses,
+		exclude: filter.texts(), excludeField: filter, limits: []*node{ignored, filter},
+		spec: v1alpha1.VIPPoolSpec{
+			AvoidBuggyIPs: spec.get("avoidBuggyIPs").flag(), AvoidGatewayIPs: spec.get("avoidGatewayIPs").flag(),
+		},
+	}
+	for _, older := range []*node{spec.get("address"), spec.get("ipRange")} {
+		if older.isSet() && len(d.addresses) == 0 {
+			d.addresses, d.addressField = strings.Split(older.text(), ","), older
+		}
+	}
+	// v1alpha1 assigns addresses to every namespace, later versions only on request.
+	assigns, assigned := spec.get("assignToNamespace").flag(), spec.get("autoAssignToNamespace").flag()
+	if !assigns && !assigned && !spec.get("ipRange").isSet() {
+		d.spec.AutoAssign = new(bool)
+	}
+	spec.get("ignoreNamespaceAnnotation").ignore() // Fairlead annotates no namespaces
+	if names := unique(ignored.texts()); len(names) > 0 {
+		d.spec.NamespaceSelectors = []metav1.LabelSelector{{MatchExpressions: []metav1.LabelSelectorRequirement{
+			{Key: labelNamespace, Operator: metav1.LabelSelectorOpNotIn, Values: names},
+		}}}
+	}
+	return d
+}
+
+// inwinIP converts an IP to a reservation with the wanted or assigned address, so that users of
+// the address are not affected.
+func (c *collector) inwinIP(o *object, renamed map[string]string) {
+	for _, field := range []*node{o.get("spec.updateNamespace"), o.get("spec.markNamespaceRefresh")} {
+		if field.flag() {
+			field.note("requests an annotation with the address on the namespace, which has no equivalent",
+				"read spec.address of the VIP")
+		}
+	}
+	pool := o.get("spec.poolName")
+	claim := v1alpha1.VIP{
+		TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.SchemeGroupVersion.String(), Kind: "VIP"},
+		Spec:     v1alpha1.VIPSpec{Pool: pool.text()},
+	}
+	for _, path := range []string{"spec.wantedAddress", "spec.wantAddress", "status.address"} {
+		want := o.get(path)
+		if want.text() == "" {
+			continue
+		}
+		addr, err := netip.ParseAddr(want.value)
+		if err != nil || addr.Zone() != "" || addr.Is4In6() {
+			want.note("is not an IP address", "the reservation will get any free address of its pool")
+			continue
+		}
+		claim.Spec.Address = addr.String()
+		break
+	}
+	if name, ok := renamed[pool.value]; ok {
+		claim.Spec.Pool = name
+	} else if pool.isSet() {
+		pool.note("is not in the input", "create a VIPPool with this name, or correct spec.pool")
+	}
+	claim.Name = c.reservationName(o)
+	c.result.Reservations = append(c.result.Reservations, claim)
+}
+
+// reservationName returns a name for the VIP. The name must not be an address, because VIPs with
+// an address as name belong to the controller.
+func (c *collector) reservationName(o *object) string {
+	want, namespace := o.Name, o.Namespace
+	problem := ""
+	if _, err := viprequest.ParseVIPName(objectName(want)); err == nil {
+		want, problem = "claim-"+want,
+			"is an address, but such names belong to the VIPs of the controller"
+	}
+	if namespace != "" && c.reservationNames[want] > 0 {
+		want, problem = want+"-"+namespace,
+			"is used in several namespaces, but VIPs have no namespace"
+	}
+	name, changed := c.uniqueName(c.reservationNames, want)
+	if problem = cmp.Or(problem, changed); problem != "" {
+		o.noteValue(o.Name, problem, "the VIP is named "+name)
+	}
+	return name
+}

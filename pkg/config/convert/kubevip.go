@@ -1,0 +1,179 @@
+package convert
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+)
+
+// Keys in the ConfigMap of kube-vip-cloud-provider. A key that ends in a dash is followed by a
+// namespace or by "global".
+const (
+	kubeVIPCIDR        = "cidr-"
+	kubeVIPRange       = "range-"
+	kubeVIPInterface   = "interface-"
+	kubeVIPShare       = "allow-share-"
+	kubeVIPSearchOrder = "search-order"
+	kubeVIPSkipEnds    = "skip-end-ips-in-cidr"
+
+	kubeVIPGlobal = "global"
+	// kubeVIPDHCP stands for addresses from a DHCP server.
+	kubeVIPDHCP = "0.0.0.0/32"
+)
+
+func ownsKubeVIP(o *object) bool {
+	// The name of the ConfigMap is configurable.
+	return kubeVIPContainer(o) != nil || o.isConfigMap() && o.Name == "kubevip" && o.Namespace == "kube-system" ||
+		o.hasKey(func(key string) bool {
+			return strings.HasPrefix(key, kubeVIPCIDR) || strings.HasPrefix(key, kubeVIPRange)
+		})
+}
+
+// kubeVIP converts one ConfigMap.
+type kubeVIP struct {
+	*collector
+	from *object
+	data map[string]*node
+	// pods announce the addresses. They may be nil.
+	pods *kubeVIPPods
+}
+
+func convertKubeVIP(c *collector, objects []*object) {
+	var first *kubeVIPPods
+	for _, o := range objects {
+		if o.isConfigMap() {
+			continue
+		}
+		switch pods := readKubeVIPPods(o); {
+		case !pods.convert():
+		case first == nil:
+			first = pods
+		default:
+			o.remark("announces Services, too", "the pools get the settings of "+first.from.String())
+		}
+	}
+	for _, o := range ofKind(objects, "ConfigMap") {
+		(&kubeVIP{c, o, map[string]*node{}, first}).convert()
+	}
+	if first != nil && !first.hasPool {
+		first.noteNoPool()
+	}
+}
+
+func (k *kubeVIP) convert() {
+	namespaces := map[string]bool{}
+	for _, entry := range k.from.get("data").fields() {
+		switch key := entry.name; {
+		case strings.HasPrefix(key, kubeVIPCIDR), strings.HasPrefix(key, kubeVIPRange):
+			_, namespace, _ := strings.Cut(key, "-")
+			namespaces[namespace] = true
+		case strings.HasPrefix(key, kubeVIPShare) && isOn(entry):
+			entry.noteValue("", "lets all Services share addresses, but in Fairlead each Service must agree",
+				"set the annotation metallb.io/allow-shared-ip to the same value on Services "+
+					"that may share an address")
+		case key == kubeVIPSearchOrder:
+			entry.noEquivalent("Fairlead assigns the lowest free address", "asc")
+		}
+		k.data[entry.name] = entry
+	}
+	converted := map[string]bool{}
+	// The global pool comes last, because kube-vip uses it last.
+	for _, namespace := range slices.Sorted(maps.Keys(namespaces)) {
+		if namespace != kubeVIPGlobal && k.pool(namespace) {
+			converted[namespace] = true
+		}
+	}
+	if namespaces[kubeVIPGlobal] && k.pool(kubeVIPGlobal) && len(converted) > 0 {
+		k.data[k.addressKey(kubeVIPGlobal)].noteValue("",
+			fmt.Sprintf("is not used by kube-vip for namespaces with their own addresses (%s), but Fairlead "+
+				"uses it when these addresses run out", strings.Join(slices.Sorted(maps.Keys(converted)), ", ")),
+			"to prevent this, exclude these namespaces in spec.namespaceSelectors of the pool")
+	}
+	k.noteInterfaces(converted)
+}
+
+// addressKey returns the key that kube-vip uses for a namespace, or an empty string if a global
+// key takes precedence. CIDRs take precedence over ranges.
+func (k *kubeVIP) addressKey(namespace string) string {
+	for _, key := range []string{
+		kubeVIPCIDR + namespace, kubeVIPCIDR + kubeVIPGlobal, kubeVIPRange + namespace,
+	} {
+		if _, ok := k.data[key]; ok {
+			if strings.HasSuffix(key, "-"+namespace) {
+				return key
+			}
+			return ""
+		}
+	}
+	return ""
+}
+
+// pool converts the addresses of a namespace, or the global addresses.
+func (k *kubeVIP) pool(namespace string) bool {
+	key := k.addressKey(namespace)
+	if unread := k.data[kubeVIPRange+namespace]; unread != nil && unread.name != key && unread.isSet() {
+		unread.note("is ignored by kube-vip, because a CIDR takes precedence",
+			"the addresses are left out; add them to a pool to use them")
+	}
+	if key == "" {
+		return false
+	}
+	entry := k.data[key]
+	if entry.text() == kubeVIPDHCP {
+		entry.note("leaves the addresses to DHCP, which has no equivalent",
+			"create a VIPPool with addresses that the DHCP server does not assign")
+		return false
+	}
+	d := poolDraft{from: entry, name: k.from.Name + "-" + namespace, addresses: strings.Split(entry.value, ","),
+		addressField: entry, excludeField: entry, limits: []*node{entry}}
+	if skip := k.data[kubeVIPSkipEnds]; skip != nil && isOn(skip) {
+		d.exclude = firstAndLast(d.addresses)
+	}
+	if namespace != kubeVIPGlobal {
+		d.spec = v1alpha1.VIPPoolSpec{Namespaces: []string{namespace}}
+	}
+	for _, name := range []*node{k.data[kubeVIPInterface+namespace], k.data[kubeVIPInterface+kubeVIPGlobal]} {
+		if name != nil && name.isSet() {
+			d.spec.Interfaces = interfaceNames(name)
+			break
+		}
+	}
+	if k.pods != nil {
+		k.pods.announce(&d)
+	}
+	_, ok := k.addPool(d)
+	return ok
+}
+
+// firstAndLast returns the network and broadcast addresses of IPv4 networks. A /31 (RFC 3021) and
+// a single address have none.
+func firstAndLast(cidrs []string) []string {
+	var out []string
+	for _, text := range cidrs {
+		prefix, err := netip.ParsePrefix(maskNetwork(text))
+		if err != nil || !prefix.Addr().Is4() || prefix.Bits() >= 31 {
+			continue
+		}
+		if r, err := iprange.ParseRange(prefix.String()); err == nil {
+			out = append(out, r.First.String(), r.Last.String())
+		}
+	}
+	return out
+}
+
+// noteInterfaces reports interfaces of namespaces without a separate pool.
+func (k *kubeVIP) noteInterfaces(converted map[string]bool) {
+	for _, entry := range k.from.get("data").fields() {
+		namespace, ok := strings.CutPrefix(entry.name, kubeVIPInterface)
+		if ok && namespace != kubeVIPGlobal && !converted[namespace] {
+			entry.note("belongs to a namespace without a separate pool",
+				fmt.Sprintf("create a pool with spec.namespaces [%s] and spec.interfaces [%s]",
+					namespace, entry.value))
+		}
+	}
+}

@@ -1,0 +1,196 @@
+package convert
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	goyaml "go.yaml.in/yaml/v3"
+
+	"github.com/fairlead/fairlead/pkg/config/yamlfile"
+)
+
+// node is a part of an object: fields, a list, or a single value. It records whether the conversion used
+// it, and noteUnused reports the rest. So read a node only where its value has an effect.
+//
+// A missing field is a node, too. It has its path, and reads as empty.
+type node struct {
+	parent *node
+	owner  *object // of the node without a parent
+	// name is the name of the field, or the index in brackets.
+	name  string
+	kind  goyaml.Kind // 0 without a value
+	value string
+	parts []*node
+
+	// asked are the names of the fields that the conversion looked for.
+	asked []string
+	// used and noted apply to all parts.
+	used, noted bool
+}
+
+// newNode copies a value of a file, with the values of its aliases and merge keys.
+func newNode(parent *node, name string, from *goyaml.Node) (n *node, err error) {
+	n = &node{parent: parent, name: name}
+	if from = yamlfile.Resolve(from); yamlfile.IsNull(from) {
+		return n, nil
+	}
+	n.kind, n.value = from.Kind, from.Value
+	var fields []yamlfile.Field
+	if n.kind == goyaml.MappingNode {
+		fields = yamlfile.Fields(from, func(f yamlfile.Field, cause string) {
+			err = &yamlfile.Error{Line: f.Line, Cause: f.Name + ": " + cause}
+		})
+	} else {
+		for i, entry := range from.Content {
+			fields = append(fields, yamlfile.Field{Name: index(i), Value: entry})
+		}
+	}
+	n.parts = make([]*node, len(fields))
+	for i := 0; i < len(fields) && err == nil; i++ {
+		n.parts[i], err = newNode(n, fields[i].Name, fields[i].Value)
+	}
+	return n, err
+}
+
+func index(i int) string { return "[" + strconv.Itoa(i) + "]" }
+
+// add adds a part that the file has in another syntax, for example in a variable.
+func (n *node) add(name, value string) *node {
+	part := &node{parent: n, name: name, kind: goyaml.ScalarNode, value: value}
+	n.kind, n.value, n.parts = goyaml.MappingNode, "", append(n.parts, part)
+	return part
+}
+
+func (n *node) object() *object {
+	for n.parent != nil {
+		n = n.parent
+	}
+	return n.owner
+}
+
+func (n *node) path() string {
+	switch {
+	case n.parent == nil:
+		return ""
+	case n.parent.parent == nil, strings.HasPrefix(n.name, "["):
+		return n.parent.path() + n.name
+	}
+	return n.parent.path() + "." + n.name
+}
+
+// isSet reports whether the node or one of its parts has a value.
+func (n *node) isSet() bool { return n.value != "" || slices.ContainsFunc(n.parts, (*node).isSet) }
+
+// exists reports whether the file has the node. An empty selector exists, and selects everything.
+func (n *node) exists() bool { return n.kind != 0 }
+
+// plain is the same for the spellings of a name: myASN, myAsn and my-asn.
+func plain(name string) string { return strings.ToLower(strings.ReplaceAll(name, "-", "")) }
+
+// peek returns a field of any node, and leaves no trace.
+func (n *node) peek(name string) *node {
+	i := slices.IndexFunc(n.parts, func(part *node) bool { return part.name == name })
+	if i < 0 {
+		want := plain(name)
+		i = slices.IndexFunc(n.parts, func(part *node) bool { return plain(part.name) == want })
+	}
+	if i < 0 {
+		return &node{parent: n, name: name}
+	}
+	return n.parts[i]
+}
+
+// get returns the field at a path such as "timers.holdTimeSeconds".
+func (n *node) get(path string) *node {
+	for name := range strings.SplitSeq(path, ".") {
+		if n.expect(goyaml.MappingNode, "fields (name: value)"); !slices.Contains(n.asked, name) {
+			n.asked = append(n.asked, name)
+		}
+		n = n.peek(name)
+	}
+	return n
+}
+
+// expect returns the parts of a node. If the node is of another kind, the conversion fails.
+func (n *node) expect(kind goyaml.Kind, form string) []*node {
+	if n.exists() && n.kind != kind {
+		n.wrong(form)
+		return nil
+	}
+	return n.parts
+}
+
+func (n *node) wrong(form string) {
+	n.fail(fmt.Errorf("%q has the wrong type: write %s", shorten(n.shown()), form))
+}
+
+// fail records an invalid object. The conversion then fails, because a cluster contains no invalid
+// objects.
+func (n *node) fail(err error) {
+	if o := n.object(); !n.noted && len(o.to.invalid) < maxErrors {
+		o.to.invalid = append(o.to.invalid, fmt.Errorf("read %s: %s: %w", o, n.path(), err))
+	}
+	n.noted = true
+}
+
+// maxErrors is as many errors as a person would read.
+const maxErrors = 100
+
+func (n *node) items() []*node { return n.expect(goyaml.SequenceNode, "a list") }
+
+// fields returns all fields, sorted by name.
+func (n *node) fields() []*node {
+	return slices.SortedFunc(slices.Values(n.expect(goyaml.MappingNode, "fields (name: value)")),
+		func(a, b *node) int { return strings.Compare(a.name, b.name) })
+}
+
+func (n *node) text() string {
+	n.expect(goyaml.ScalarNode, "a text")
+	n.used = true
+	return n.value
+}
+
+func (n *node) texts() (out []string) {
+	for _, item := range n.items() {
+		out = append(out, item.text())
+	}
+	return out
+}
+
+func (n *node) number() int64 {
+	number, err := strconv.ParseInt(n.text(), 10, 64)
+	if err != nil && n.isSet() {
+		n.wrong("a whole number")
+	}
+	return number
+}
+
+func (n *node) flag() bool {
+	on, ok := yamlfile.Truth(n.text())
+	if !ok && n.isSet() {
+		n.wrong("true or false")
+	}
+	return on
+}
+
+// duration reads a time such as 90s, or a number of seconds.
+func (n *node) duration() time.Duration {
+	if seconds, err := strconv.ParseInt(n.text(), 10, 32); err == nil {
+		return time.Duration(seconds) * time.Second
+	}
+	duration, err := time.ParseDuration(n.value)
+	if err != nil && n.isSet() {
+		n.wrong("a time such as 90s")
+	}
+	return duration
+}
+
+// ignore is for a setting that Fairlead does not need. With values it applies only to these, which are
+// the defaults of the source or what Fairlead does anyway.
+func (n *node) ignore(values ...string) {
+	n.used = n.used || len(values) == 0 ||
+		slices.ContainsFunc(values, func(value string) bool { return strings.EqualFold(value, n.value) })
+}

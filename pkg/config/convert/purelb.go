@@ -1,0 +1,122 @@
+package convert
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+)
+
+const (
+	groupPureLB = "purelb.io"
+	// purelbDefault is the ServiceGroup for Services without an annotation.
+	purelbDefault = "default"
+)
+
+func ownsPureLB(o *object) bool {
+	return o.group() == groupPureLB &&
+		slices.Contains([]string{"ServiceGroup", "LBNodeAgent"}, o.Kind)
+}
+
+// convertPureLB converts ServiceGroups and LBNodeAgents (purelb.io/v1 and v2).
+func convertPureLB(c *collector, objects []*object) {
+	agents := ofKind(objects, "LBNodeAgent")
+	for _, o := range ofKind(objects, "ServiceGroup") {
+		spec := o.get("spec")
+		spec.get("netbox").noEquivalent(
+			"NetBox manages its addresses; create a VIPPool with the addresses for this cluster")
+		spec.get("external").noEquivalent(
+			"another program manages its addresses; create a VIPPool with the addresses for this cluster")
+		spec.get("epic").noEquivalent(
+			"a gateway manages its addresses; create a VIPPool with addresses of a network of the nodes")
+		for _, pools := range []*node{spec.get("local"), spec.get("remote")} {
+			if pools.exists() {
+				c.purelbGroup(o, pools, agents)
+			}
+		}
+	}
+	for _, o := range agents {
+		purelbAgent(o.get("spec.local"))
+	}
+}
+
+// purelbGroup converts the local or the remote pools of a ServiceGroup.
+func (c *collector) purelbGroup(o *object, pools *node, agents []*object) {
+	namespaces := o.get("spec.namespaces")
+	d := poolDraft{from: pools, name: o.Name, addresses: purelbAddresses(pools), addressField: pools,
+		limits: []*node{namespaces}, spec: v1alpha1.VIPPoolSpec{Namespaces: namespaces.texts()}}
+	for _, name := range []string{"skipIPv6DAD", "multiPool", "balancePools"} {
+		pools.get(name).ignore("false")
+	}
+	o.get("spec.namespaceDefault").ignore("false")
+	if !o.get("spec.enforceNamespaces").flag() && namespaces.isSet() {
+		namespaces.note("does not exclude other namespaces in PureLB",
+			"Fairlead uses the pool only for these namespaces; add other namespaces to its "+
+				"spec.namespaces")
+	}
+	onRequest := o.Name != purelbDefault && !namespaces.isSet()
+	if onRequest {
+		d.spec.AutoAssign = new(bool)
+	}
+	if pools == o.get("spec.remote") {
+		d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
+		c.add(Note{o.String(), pools.path(), "",
+			"is announced by a routing program, whose routers the input lacks",
+			"the pool gets announce: [BGP]; create a BGPPeer for the routers"})
+	}
+	var nodes []metav1.LabelSelector
+	for _, agent := range agents {
+		field := agent.get("spec.nodeSelector")
+		nodes, d.limits = append(nodes, validSelectors(field)...), append(d.limits, field)
+	}
+	d.selectNodes(d.limits[len(d.limits)-1], nodes)
+	if name, ok := c.addPool(d); ok && onRequest {
+		o.remark("is selected by the annotation purelb.io/service-group: "+o.Name,
+			"set the annotation on these Services to fairlead.dev/pool: "+name)
+	}
+}
+
+func purelbAddresses(pools *node) (addresses []string) {
+	for _, p := range slices.Concat([]*node{pools, pools.get("v4pool"), pools.get("v6pool")},
+		pools.get("v4pools").items(), pools.get("v6pools").items()) {
+		if text := p.get("pool").text(); text != "" {
+			addresses = append(addresses, rangeFromAddress(text))
+			p.get("subnet").ignore() // Fairlead finds the network at the interfaces
+			p.get("aggregation").noEquivalent("Fairlead binds each VIP as a single address",
+				"default", "/32", "/128")
+		}
+	}
+	return addresses
+}
+
+// rangeFromAddress converts a CIDR with host bits to the range from the address to the end of the
+// network, as PureLB does.
+func rangeFromAddress(text string) string {
+	prefix, err := netip.ParsePrefix(strings.TrimSpace(text))
+	if err != nil || prefix == prefix.Masked() {
+		return text
+	}
+	r, err := iprange.ParseRange(prefix.Masked().String())
+	if err != nil {
+		return text
+	}
+	return fmt.Sprintf("%s-%s", prefix.Addr(), r.Last)
+}
+
+func purelbAgent(local *node) {
+	for _, field := range []*node{local.get("localint"), local.get("localInterface"), local.get("interfaces")} {
+		if field.ignore("default"); field.isSet() && !field.used {
+			field.note("is a setting of pools in Fairlead",
+				"add the interfaces to spec.interfaces of the pools, unless the interface with the VIP's "+
+					"network is right")
+		}
+	}
+	local.get("extlbint").ignore("kube-lb0")
+	local.get("dummyInterface").ignore("kube-lb0")
+	local.get("sendgarp").ignore() // Fairlead always announces a move
+}

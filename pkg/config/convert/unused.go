@@ -1,0 +1,196 @@
+package convert
+
+import (
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+
+	goyaml "go.yaml.in/yaml/v3"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+)
+
+// note adds a note with the path and the value of the node.
+func (n *node) note(problem, remedy string) { n.noteValue(n.shown(), problem, remedy) }
+
+// noteValue is note with another value, which must not be a password. A note about a whole object leaves
+// its fields to noteUnused.
+func (n *node) noteValue(value, problem, remedy string) {
+	o := n.object()
+	n.noted = n.parent != nil
+	o.to.add(Note{o.String(), n.path(), value, problem, remedy})
+}
+
+// noEquivalent adds a note if the node is set, and has none of the usual values.
+func (n *node) noEquivalent(remedy string, usual ...string) {
+	if len(usual) > 0 {
+		n.ignore(usual...)
+	}
+	if n.isSet() && !n.used {
+		n.note("has no equivalent", remedy)
+	}
+}
+
+// noteUnused adds a note for everything that the conversion has neither used nor reported.
+func (n *node) noteUnused() {
+	switch {
+	case n.used || n.noted || !n.isSet():
+	case n.isTouched() || n.kind == goyaml.MappingNode && len(n.shown()) > valueLength:
+		for _, part := range n.parts {
+			part.noteUnused()
+		}
+	case n.kind == goyaml.SequenceNode && len(n.shown()) > valueLength && len(n.parts[0].parts) > 0:
+		for _, item := range n.parts {
+			item.noteUnused()
+		}
+	case n.meant() != "":
+		n.note("is not converted", "did you mean "+n.meant()+"?")
+	default:
+		n.note("is not converted", "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings")
+	}
+}
+
+// isTouched reports whether the conversion has looked at a part of the node.
+func (n *node) isTouched() bool {
+	return len(n.asked) > 0 && len(n.parts) > 0 || slices.ContainsFunc(n.parts, func(part *node) bool {
+		return part.used || part.noted || part.isTouched()
+	})
+}
+
+// meant returns the name that the conversion looked for, if the name of the node is a misspelling of it.
+func (n *node) meant() string {
+	const short = 4 // a name of this length is similar to too many others
+	if n.parent == nil || slices.ContainsFunc(n.parent.asked, func(name string) bool {
+		return plain(name) == plain(n.name)
+	}) {
+		return ""
+	}
+	for _, name := range n.parent.asked {
+		if len(name) > short && viprequest.Similar(plain(n.name), plain(name)) {
+			return name
+		}
+	}
+	return ""
+}
+
+// unclear returns the part of a limit that the conversion has not used, or a field with almost the name
+// of the limit, or of a missing field above it. Without such a part the result is nil.
+func (n *node) unclear() *node {
+	for at := n; at.parent != nil && len(at.parent.asked) > 0; at = at.parent {
+		for _, other := range at.parent.parts {
+			if !other.used && plain(other.meant()) == plain(at.name) && other.isSet() {
+				return other
+			}
+		}
+		if at.exists() {
+			break
+		}
+	}
+	return n.firstUnused()
+}
+
+func (n *node) firstUnused() *node {
+	if n.used || !n.isSet() {
+		return nil
+	}
+	if !n.isTouched() {
+		return n
+	}
+	for _, part := range n.parts {
+		if unused := part.firstUnused(); unused != nil {
+			return unused
+		}
+	}
+	return nil
+}
+
+// understood reports whether the conversion has used all of these limits. If not, the result would allow
+// too much, and a note says that it is left out.
+func understood(limits []*node, result string) bool {
+	all := true
+	for _, limit := range limits {
+		if part := limit.unclear(); part != nil {
+			remedy := result + " is left out; correct or remove the field"
+			if name := part.meant(); name != "" {
+				remedy = result + " is left out; did you mean " + name + "?"
+			}
+			part.note("is a limit that cannot be converted", remedy)
+			all = false
+		}
+	}
+	return all
+}
+
+// ignoreFieldsOf ignores the fields that a type of Kubernetes has, but for some. Fields that the type
+// does not have are misspelt or wrongly indented, and get their notes.
+func ignoreFieldsOf[T any](n *node, except ...string) {
+	for field := range reflect.TypeFor[T]().Fields() {
+		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); !slices.Contains(except, name) {
+			n.peek(name).ignore()
+		}
+	}
+}
+
+var (
+	// secretName matches the names of fields that may contain a password, also misspelt ones.
+	secretName = regexp.MustCompile(`(?i)pas[sw]|pwd|secre|token|credential|auth|md5|\w[-_]?key|bgp.?peers`)
+	// secretValue matches texts that may contain one: embedded files and commands, URLs with a user, and
+	// the routers of kube-vip (ADDRESS:AS:PASSWORD).
+	secretValue = regexp.MustCompile(`(?i)\n.|(pass|pwd|secret|token)\w*["']?[\s:=]|://[^/]*@|` +
+		`(\.\d+|\]|unnumbered:[^:]*):\d*:[^:,]`)
+)
+
+// hiddenValue stands for a value that may be a password.
+const hiddenValue = "(hidden)"
+
+// shown returns the beginning of a value in one line, without passwords.
+func (n *node) shown() string {
+	for above := n.parent; above != nil && above.parent != nil; above = above.parent {
+		if above.isSecret() && n.isSet() {
+			return hiddenValue
+		}
+	}
+	var b strings.Builder
+	n.write(&b)
+	return b.String()
+}
+
+func (n *node) isSecret() bool {
+	if n.parent == nil {
+		return false
+	}
+	ofVariable := n.parent.parent != nil && n.parent.parent.name == "env"
+	return ofVariable && secretName.MatchString(n.parent.peek("name").value) ||
+		secretName.MatchString(n.name) || viprequest.Similar(n.name, "password") || secretValue.MatchString(n.value)
+}
+
+func (n *node) write(b *strings.Builder) {
+	switch {
+	case !n.isSet():
+		return
+	case n.isSecret():
+		b.WriteString(hiddenValue)
+		return
+	case n.kind == goyaml.ScalarNode:
+		b.WriteString(n.value)
+		return
+	}
+	before, end := "[", "]"
+	if n.kind == goyaml.MappingNode {
+		before, end = "{", "}"
+	}
+	for _, part := range n.parts {
+		if b.Len() > 4*valueLength { // a character has up to 4 bytes
+			break
+		}
+		if part.isSet() {
+			if b.WriteString(before); n.kind == goyaml.MappingNode {
+				b.WriteString(part.name + ": ")
+			}
+			part.write(b)
+			before = ", "
+		}
+	}
+	b.WriteString(end)
+}

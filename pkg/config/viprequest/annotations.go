@@ -1,0 +1,227 @@
+package viprequest
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// Annotations of a Service.
+const (
+	// AnnotationAddresses requests at most one IPv4 and one IPv6 address, separated by a comma.
+	AnnotationAddresses = v1alpha1.GroupName + "/addresses"
+	// AnnotationPool requests addresses of one VIPPool.
+	AnnotationPool = v1alpha1.GroupName + "/pool"
+	// AnnotationShareKey allows the Service to share its addresses with Services that have the
+	// same key and different ports.
+	AnnotationShareKey = v1alpha1.GroupName + "/share-key"
+	// AnnotationShareNamespaces lists further namespaces, separated by commas. The Service shares
+	// its addresses with Services in these namespaces. "*" means all namespaces.
+	AnnotationShareNamespaces = v1alpha1.GroupName + "/share-namespaces"
+	// AnnotationAllocated lists the addresses that the controller gave to the Service. A backup
+	// keeps the annotation and loses the status, so a restored Service gets its addresses back if
+	// they are free.
+	AnnotationAllocated = v1alpha1.GroupName + "/allocated-addresses"
+)
+
+// Conditions of a Service.
+const (
+	// ConditionAllocated is True if the Service has all addresses that it requires.
+	ConditionAllocated = v1alpha1.GroupName + "/Allocated"
+	// ConditionReachable exists only while something keeps clients from the Service: status False, with
+	// the cause and the remedy.
+	ConditionReachable = v1alpha1.GroupName + "/Reachable"
+)
+
+// Annotations of other load balancers. They count unless `--foreign-annotations=false`. MetalLB and
+// Cilium renamed their annotations, and both names work.
+const (
+	metalLBAddresses    = "metallb.io/loadBalancerIPs"                // like AnnotationAddresses
+	metalLBPool         = "metallb.io/address-pool"                   // like AnnotationPool
+	metalLBShareKey     = "metallb.io/allow-shared-ip"                // like AnnotationShareKey
+	metalLBOldAddresses = "metallb.universe.tf/loadBalancerIPs"       // like AnnotationAddresses
+	metalLBOldPool      = "metallb.universe.tf/address-pool"          // like AnnotationPool
+	metalLBOldShareKey  = "metallb.universe.tf/allow-shared-ip"       // like AnnotationShareKey
+	kubeVIPAddresses    = "kube-vip.io/loadbalancerIPs"               // like AnnotationAddresses
+	ciliumAddresses     = "lbipam.cilium.io/ips"                      // like AnnotationAddresses
+	ciliumShareKey      = "lbipam.cilium.io/sharing-key"              // like AnnotationShareKey
+	ciliumNamespaces    = "lbipam.cilium.io/sharing-cross-namespace"  // like AnnotationShareNamespaces
+	ciliumOldAddresses  = "io.cilium/lb-ipam-ips"                     // like AnnotationAddresses
+	ciliumOldShareKey   = "io.cilium/lb-ipam-sharing-key"             // like AnnotationShareKey
+	ciliumOldNamespaces = "io.cilium/lb-ipam-sharing-cross-namespace" // like AnnotationShareNamespaces
+)
+
+// specAddress is the field of a Service that requests an address without an annotation.
+const specAddress = "spec.loadBalancerIP"
+
+// Each list has the fields that request the same thing. The first field with a value applies.
+var (
+	addressFields = []string{AnnotationAddresses, metalLBAddresses, metalLBOldAddresses,
+		kubeVIPAddresses, specAddress, ciliumAddresses, ciliumOldAddresses}
+	poolFields     = []string{AnnotationPool, metalLBPool, metalLBOldPool}
+	shareKeyFields = []string{AnnotationShareKey, metalLBShareKey, metalLBOldShareKey,
+		ciliumShareKey, ciliumOldShareKey}
+	namespaceFields = []string{AnnotationShareNamespaces, ciliumNamespaces, ciliumOldNamespaces}
+)
+
+// foreignKeys are the annotations that Rules.Foreign enables.
+var foreignKeys = slices.DeleteFunc(
+	slices.Concat(addressFields, poolFields, shareKeyFields, namespaceFields),
+	func(name string) bool { return name == specAddress || slices.Contains(ownKeys, name) })
+
+// ownKeyFor returns Fairlead's annotation for one of foreignKeys.
+func ownKeyFor(name string) string {
+	for _, fields := range [][]string{poolFields, shareKeyFields, namespaceFields} {
+		if slices.Contains(fields, name) {
+			return fields[0]
+		}
+	}
+	return AnnotationAddresses
+}
+
+// fieldValue is a value of a Service, with the name of its field.
+type fieldValue struct{ value, field string }
+
+// from reports whether one of some annotations has the value.
+func (f fieldValue) from(names ...string) bool {
+	return slices.Contains(names, strings.TrimPrefix(f.field, "annotation "))
+}
+
+// requestFields are the values that a Service requests.
+type requestFields struct {
+	addresses, pool, shareKey, shareNamespaces fieldValue
+	// notices name the values that do not apply.
+	notices []string
+}
+
+// annotations reads the requested values. Fairlead's own annotations take precedence over the
+// annotations of other load balancers.
+func (r Rules) annotations(svc *corev1.Service) (f requestFields) {
+	first := func(names []string) (found fieldValue) {
+		for _, name := range names {
+			v := fieldValue{annotation(svc, name), "annotation " + name}
+			if name == specAddress {
+				v = fieldValue{strings.TrimSpace(svc.Spec.LoadBalancerIP), name}
+			}
+			switch {
+			case v.value == "" || !r.Foreign && slices.Contains(foreignKeys, name):
+			case found.value == "":
+				found = v
+			case !hasAll(found.value, v.value):
+				f.notice(v, "has no effect", found.field+" takes precedence; remove one of the two")
+			}
+		}
+		return found
+	}
+	f.addresses, f.pool = first(addressFields), first(poolFields)
+	f.shareKey, f.shareNamespaces = first(shareKeyFields), first(namespaceFields)
+	f.adaptCilium(svc)
+	return f
+}
+
+func (f *requestFields) notice(v fieldValue, problem, remedy string) {
+	f.notices = append(f.notices, (&Error{v.field, v.value, problem, remedy}).Error())
+}
+
+// items splits a list at its commas.
+func items(list string) (out []string) {
+	for item := range strings.SplitSeq(list, ",") {
+		if item = strings.TrimSpace(item); item != "" {
+			out = append(out, item)
+		}
+	}
+	return out
+}
+
+// hasAll reports whether a list has all items of another list.
+func hasAll(list, other string) bool {
+	have := items(list)
+	return !slices.ContainsFunc(items(other), func(item string) bool { return !slices.Contains(have, item) })
+}
+
+// share returns the conditions under which the Service shares its addresses. MetalLB's key applies
+// across namespaces only if Rules.ForeignSharing is set. Otherwise the key applies within the
+// namespace, like Fairlead's own key. Keys are easy to guess, and a stranger on the address could
+// get a TLS certificate for the Service's host name.
+func (f requestFields) share(svc *corev1.Service, foreignSharing bool) (*v1alpha1.Share, error) {
+	if f.shareKey.value == "" {
+		if f.shareNamespaces.value != "" {
+			return nil, &Error{f.shareNamespaces.field, f.shareNamespaces.value, "has no effect",
+				"add annotation " + AnnotationShareKey +
+					" with a key that the Services have in common"}
+		}
+		return nil, nil
+	}
+	share := &v1alpha1.Share{Key: f.shareKey.value, Backends: localBackends(svc),
+		Namespaces: items(f.shareNamespaces.value)}
+	if foreignSharing && f.shareKey.from(metalLBShareKey, metalLBOldShareKey) {
+		share.Namespaces = []string{everyNamespace}
+	}
+	slices.Sort(share.Namespaces)
+	return share, nil
+}
+
+const everyNamespace = "*"
+
+// maxSelector is the length from which a selector is known by its hash.
+const maxSelector = 256
+
+// localBackends identifies the backends of a Service with externalTrafficPolicy Local. Without a
+// selector, no other Service is known to have the same backends.
+func localBackends(svc *corev1.Service) string {
+	switch {
+	case svc.Spec.ExternalTrafficPolicy != corev1.ServiceExternalTrafficPolicyLocal:
+		return ""
+	case len(svc.Spec.Selector) == 0:
+		return "endpoints of " + svc.Namespace + "/" + svc.Name
+	}
+	selector := labels.FormatLabels(svc.Spec.Selector)
+	if len(selector) > maxSelector { // every frontend repeats the text
+		selector = fmt.Sprintf("sha256 %x", sha256.Sum256([]byte(selector)))
+	}
+	return svc.Namespace + ": " + selector
+}
+
+// Disagreement returns the reason why frontends of two different Services cannot use the same
+// address, or an empty string if they can. The text is shown to the owner of a's Service. It must
+// not reveal the name or the key of a Service that does not share with the owner's namespace.
+func Disagreement(a, b v1alpha1.Frontend) string {
+	allows := func(share *v1alpha1.Share, namespace string) bool {
+		return slices.Contains(share.Namespaces, namespace) ||
+			slices.Contains(share.Namespaces, everyNamespace)
+	}
+	other := "Service " + b.Service.Namespace + "/" + b.Service.Name
+	stranger := a.Service.Namespace != b.Service.Namespace &&
+		(b.Share == nil || !allows(b.Share, a.Service.Namespace))
+	if stranger {
+		other = "a Service of another namespace"
+	}
+	switch {
+	case a.Port == b.Port && a.Protocol == b.Protocol:
+		return other + " already uses port " + PortString(a)
+	case b.Share == nil:
+		return other + " does not share the address: it has no annotation " + AnnotationShareKey
+	case stranger:
+		return other + " uses the address and does not share it with this namespace: both " +
+			"Services need annotation " + AnnotationShareNamespaces
+	case a.Share == nil:
+		return "sharing the address with " + other + " requires annotation " + AnnotationShareKey +
+			" \"" + b.Share.Key + "\""
+	case a.Share.Key != b.Share.Key:
+		return other + " shares the address with the key \"" + b.Share.Key + "\", not \"" +
+			a.Share.Key + "\""
+	case a.Service.Namespace != b.Service.Namespace && !allows(a.Share, b.Service.Namespace):
+		return other + " is in another namespace: both Services need annotation " +
+			AnnotationShareNamespaces
+	case a.Share.Backends != b.Share.Backends:
+		return "with externalTrafficPolicy Local, only Services with the same selector can " +
+			"share an address, and " + other + " has another selector"
+	}
+	return ""
+}

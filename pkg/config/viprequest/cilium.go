@@ -1,0 +1,60 @@
+package viprequest
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// adaptCilium reduces the values of Cilium's annotations to what Fairlead can do. Cilium accepts
+// more than Fairlead's own annotations do, so the rest gets a notice and no error.
+func (f *requestFields) adaptCilium(svc *corev1.Service) {
+	if f.addresses.from(ciliumAddresses, ciliumOldAddresses) {
+		f.chooseAddresses(svc)
+	}
+	hasKey := annotation(svc, ciliumShareKey) == f.shareKey.value ||
+		annotation(svc, ciliumOldShareKey) == f.shareKey.value
+	if f.shareNamespaces.from(ciliumNamespaces, ciliumOldNamespaces) && (f.shareKey.value == "" || !hasKey) {
+		f.notice(f.shareNamespaces, "has no effect", "it is for the key of annotation "+ciliumShareKey+
+			"; add that key, or use annotation "+AnnotationShareNamespaces)
+		f.shareNamespaces = fieldValue{}
+	}
+}
+
+// chooseAddresses takes one address for each family of the Service from Cilium's list: the address
+// that the Service has, or else the first. If the list has no such address and the Service has none
+// either, the list stays as it is, and is an error.
+func (f *requestFields) chooseAddresses(svc *corev1.Service) {
+	has := svc.Status.LoadBalancer.Ingress
+	listed := items(f.addresses.value)
+	var chosen []string
+	for _, family := range families(svc) {
+		best := ""
+		for _, text := range listed {
+			addr, err := netip.ParseAddr(text)
+			if err != nil || FamilyOf(addr) != family || addr.Zone() != "" || addr.Is4In6() ||
+				addr.IsUnspecified() {
+				continue
+			}
+			shown := func(entry corev1.LoadBalancerIngress) bool { return entry.IP == addr.String() }
+			if best == "" || slices.ContainsFunc(has, shown) {
+				best = text
+			}
+		}
+		if best != "" {
+			chosen = append(chosen, best)
+		}
+	}
+	if len(chosen) == 0 && len(has) == 0 {
+		return
+	}
+	value := strings.Join(chosen, ",")
+	rest := slices.DeleteFunc(listed, func(text string) bool { return slices.Contains(chosen, text) })
+	if len(rest) > 0 {
+		f.notice(fieldValue{strings.Join(rest, ","), f.addresses.field + ":"}, "has no effect",
+			"list one IP address for each family of spec.ipFamilies")
+	}
+	f.addresses.value = value
+}

@@ -1,0 +1,211 @@
+package viprequest
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// Mapping is the set of Services that a ConfigMap maps to one address.
+type Mapping struct {
+	Addr netip.Addr
+	// Keys are the data keys that name the address, for messages.
+	Keys []string
+	// Targets are in the order of their lines.
+	Targets []Target
+	// Unsure means that a line of the address is invalid, so Targets may be incomplete.
+	Unsure bool
+	// Alone says that the value is empty: the address is for other programs of the nodes.
+	Alone bool
+}
+
+// OpensPorts reports whether every port of the address is open to other programs of the holder. A
+// value with only comments opens no ports, because a person may have put a Service aside in a
+// comment.
+func (m *Mapping) OpensPorts() bool { return m.Alone && len(m.Targets) == 0 && !m.Unsure }
+
+// Target is one Service on an address, with all its ports.
+type Target struct {
+	Key     string // data key of the line
+	Service types.NamespacedName
+	Method  Method
+}
+
+// Method is how kube-keepalived-vip forwards packets to a Service's endpoints.
+type Method string
+
+// The forwarding methods. TUN exists in keepalived, but not in kube-keepalived-vip.
+const (
+	MethodDefault Method = ""      // the setting of the Service or the pool
+	MethodNAT     Method = "NAT"   // masquerading, for all endpoints
+	MethodDR      Method = "DR"    // direct server return, for endpoints with the address
+	MethodTUN     Method = "TUN"   // direct server return through a tunnel
+	MethodPROXY   Method = "PROXY" // version 1 of the PROXY protocol
+)
+
+var methods = map[Method]v1alpha1.Forwarding{
+	MethodNAT: v1alpha1.ForwardMasquerade, MethodDR: v1alpha1.ForwardDirect,
+	MethodTUN: v1alpha1.ForwardTunnel,
+}
+
+// LineError reports an invalid line of a ConfigMap. The text names the key, the line and the
+// remedy.
+type LineError struct {
+	Key, Line, Problem, Remedy string
+}
+
+func (e *LineError) Error() string {
+	return fmt.Sprintf("key %q: %q %s: %s", e.Key, e.Line, e.Problem, e.Remedy)
+}
+
+// lineForm is the remedy for an invalid line.
+const lineForm = "write namespace/service, optionally followed by :NAT, :DR, :TUN or :PROXY, " +
+	"and one Service per line"
+
+// FromConfigMap reads the data of a ConfigMap in the format of kube-keepalived-vip. The keys are
+// addresses. The values list Services, separated by newlines or commas. An empty value binds the
+// address alone and opens its ports.
+//
+// A key cannot contain ":", so IPv6 addresses use "-" instead
+// (2001-0db8-0000-0000-0000-0000-0000-0010). If a key is not an address, each line starts with its
+// own address and "=" (web: "2001:db8::10=default/nginx").
+//
+// The mappings are sorted by address and contain all valid lines. The error joins one *LineError
+// for each invalid line.
+func FromConfigMap(data map[string]string) ([]Mapping, error) {
+	found := map[netip.Addr]*Mapping{}
+	var errs []error
+	for _, key := range slices.Sorted(maps.Keys(data)) {
+		keyAddr, keyErr := parseAddress(numbered.ReplaceAllString(key, "$1"))
+		if keyErr == nil {
+			m := mappingOf(found, keyAddr, key)
+			m.Alone = m.Alone || strings.TrimSpace(data[key]) == ""
+		}
+		separator := func(r rune) bool { return r == '\n' || r == ',' }
+		for line := range strings.FieldsFuncSeq(data[key], separator) {
+			if line = strings.TrimSpace(line); line == "" || strings.HasPrefix(line, "#") {
+				continue
+			}
+			errs = append(errs, readLine(found, key, keyAddr, keyErr, line))
+		}
+		if keyErr != nil && strings.TrimSpace(data[key]) == "" {
+			errs = append(errs, &LineError{key, "", "names no address", keyErr.Error()})
+		}
+	}
+	out := make([]Mapping, 0, len(found))
+	for _, m := range found {
+		out = append(out, *m)
+	}
+	slices.SortFunc(out, func(a, b Mapping) int { return a.Addr.Compare(b.Addr) })
+	return out, errors.Join(errs...)
+}
+
+// numbered matches an IPv4 address after a prefix. kube-keepalived-vip allows such prefixes so that
+// several keys can name the same address (1-192.0.2.10, 2-192.0.2.10).
+var numbered = regexp.MustCompile(`^\w+-(\d+\.\d+\.\d+\.\d+)$`)
+
+// mappingOf returns the mapping of an address and creates it if necessary.
+func mappingOf(found map[netip.Addr]*Mapping, addr netip.Addr, key string) *Mapping {
+	m := found[addr]
+	if m == nil {
+		m = &Mapping{Addr: addr}
+		found[addr] = m
+	}
+	if !slices.Contains(m.Keys, key) {
+		m.Keys = append(m.Keys, key)
+	}
+	return m
+}
+
+// readLine adds one line: [ADDRESS=]NAMESPACE/SERVICE[:METHOD], or ADDRESS= alone.
+func readLine(
+	found map[netip.Addr]*Mapping, key string, addr netip.Addr, keyErr error, line string,
+) error {
+	rest := line
+	if before, after, hasAddress := strings.Cut(line, "="); hasAddress {
+		parsed, err := parseAddress(strings.TrimSpace(before))
+		if err != nil {
+			return &LineError{key, line, "has no valid address before =", err.Error()}
+		}
+		addr, keyErr, rest = parsed, nil, strings.TrimSpace(after)
+	}
+	if keyErr != nil {
+		return &LineError{key, line, "has no address, and its key is not an address",
+			keyErr.Error() +
+				"; or write the address at the start of the line (2001:db8::10=default/nginx)"}
+	}
+	m := mappingOf(found, addr, key)
+	if rest == "" {
+		m.Alone = true
+		return nil
+	}
+	target, err := parseTarget(key, line, rest)
+	if err != nil {
+		m.Unsure = true
+		return err
+	}
+	if !slices.ContainsFunc(m.Targets, func(t Target) bool { return t.Service == target.Service }) {
+		m.Targets = append(m.Targets, target)
+	}
+	return nil
+}
+
+// parseAddress parses an address. IPv6 addresses may contain "-" instead of ":". The error text is
+// the remedy.
+func parseAddress(text string) (netip.Addr, error) {
+	addr, err := netip.ParseAddr(strings.ReplaceAll(text, "-", ":"))
+	if err != nil || addr.Zone() != "" || addr.Is4In6() {
+		return netip.Addr{}, errors.New("write an IPv4 address (192.0.2.10), or an IPv6 address " +
+			"with - instead of : (2001-0db8-0000-0000-0000-0000-0000-0010)")
+	}
+	return addr, nil
+}
+
+func parseTarget(key, line, text string) (Target, error) {
+	text, method, _ := strings.Cut(text, ":")
+	namespace, name, ok := strings.Cut(strings.TrimSpace(text), "/")
+	if !ok || len(validation.IsDNS1123Label(namespace)) > 0 ||
+		len(validation.IsDNS1123Label(name)) > 0 {
+		return Target{}, &LineError{key, line, "names no Service", lineForm}
+	}
+	t := Target{Key: key, Service: types.NamespacedName{Namespace: namespace, Name: name},
+		Method: Method(strings.ToUpper(strings.TrimSpace(method)))}
+	switch t.Method {
+	case MethodDefault, MethodNAT, MethodDR, MethodTUN, MethodPROXY:
+		return t, nil
+	}
+	return Target{}, &LineError{key, line, fmt.Sprintf("has the forwarding method %q", method),
+		lineForm}
+}
+
+// Frontends returns a frontend for each port of the target's Service, for an address of the given
+// family. configMap is the "namespace/name" of the ConfigMap with the mapping.
+func (t Target) Frontends(
+	svc *corev1.Service, family corev1.IPFamily, configMap string,
+) ([]v1alpha1.Frontend, error) {
+	if err := checkSize(svc); err != nil {
+		return nil, err
+	}
+	ranges, errRanges := sourceRanges(svc)
+	template, errSettings := settings(svc)
+	headers, errHeaders := headersOf(svc)
+	if err := errors.Join(errRanges, errSettings, errHeaders); err != nil {
+		return nil, err
+	}
+	template.Service = v1alpha1.ServiceReference{Namespace: svc.Namespace, Name: svc.Name}
+	template.ConfigMap, template.SourceRanges = configMap, familyRanges(ranges, family)
+	if forwarding, ok := methods[t.Method]; ok {
+		template.Forwarding = forwarding
+	}
+	return headers.mapped(t.Method).apply(frontends(template, svc.Spec.Ports)), nil
+}

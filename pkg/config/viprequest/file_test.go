@@ -1,0 +1,216 @@
+package viprequest
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"sigs.k8s.io/yaml"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+func TestParseHostFile(t *testing.T) {
+	lb, err := os.ReadFile("testdata/lb.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	file, err := ParseHostFile("lb.yaml", lb)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := yaml.Marshal(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want, err := os.ReadFile("testdata/objects.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if diff := cmp.Diff(string(want), string(got)); diff != "" {
+		t.Error(diff)
+	}
+	checkPlan(t, file)
+}
+
+// checkPlan checks that the plan of a host serves all VIPs of the file.
+func checkPlan(t *testing.T, file *HostFile) {
+	t.Helper()
+	snapshot := plan.Snapshot{VIPs: file.VIPs, Node: "a"}
+	for i, host := range file.Hosts {
+		snapshot.Machines = append(snapshot.Machines,
+			plan.Machine{Name: string(rune('a' + i)), Addresses: host.Addresses, Ready: true})
+	}
+	for _, part := range plan.Node(snapshot).Parts {
+		if part.Problem != nil || part.Unserved != "" {
+			t.Errorf("VIP %s: %v, unserved: %q", part.VIP, part.Problem, part.Unserved)
+		}
+	}
+}
+
+func TestInvalidHostFileIsRefusedWithRemedies(t *testing.T) {
+	const hosts = "hosts: [192.0.2.1, 192.0.2.2]\n"
+	frontend := func(text string) string {
+		return hosts + "vips:\n- address: 192.0.2.100\n  frontends:\n  - {port: 80, " + text + "}\n"
+	}
+	const servers = "backends: {addresses: [192.0.2.20]}"
+	const path = "lb.yaml, line 5: vips[0].frontends[0]."
+	for _, tc := range []struct {
+		name, file string
+		want       []string
+	}{
+		{"an empty file", "", []string{
+			"lb.yaml: the file is empty: write fields (name: value)",
+		}},
+		{"a file of another program", "global_defs {\n}\n", []string{
+			"lb.yaml: the file has no fields (name: value): write an lb.yaml or an alive.yaml, see docs/tasks/standalone.md",
+		}},
+		{"no VIP", hosts, []string{"lb.yaml: the file has no VIP: add vips, or controlPlane"}},
+		{"a repeated field", hosts + hosts, []string{
+			"lb.yaml, line 2: hosts: the field is also in line 1: remove one",
+		}},
+		{"errors of several parts", `
+hosts: [192.0.2.1, 192.0.2.1, 192.0.2, "fe80::1%eth0", "::ffff:192.0.2.3"]
+controlPlane: [192.0.2.1, "192.0.2.101:4300", "192.0.2.101:4300"]
+vipz: []
+vips:
+- {addess: 192.0.2.102}
+- {address: 192.0.2.101, interfaces: [a-very-long-name], hosts: [192.0.2.9, 192.0.2.1, 192.0.2.1]}
+- {address: 192.0.2.103, nodeSelector: {}}
+`, []string{
+			"lb.yaml, line 4: vipz: the field is unknown: did you mean vips?",
+			"lb.yaml, line 6: vips[0].addess: the field is unknown: did you mean address?",
+			"lb.yaml, line 6: vips[0].address: the field is missing: add it",
+			`lb.yaml, line 7: vips[1].interfaces[0]: "a-very-long-name" does not have the right form: write for example eth0`,
+			"lb.yaml, line 8: vips[2].nodeSelector: the field is about objects of a cluster, which a file does not have: remove the field",
+			"lb.yaml, line 2: hosts[1]: 192.0.2.1 is listed twice: remove one",
+			`lb.yaml, line 2: hosts[2]: "192.0.2" is not an IP address: write for example 192.0.2.10 or 2001:db8::10`,
+			`lb.yaml, line 2: hosts[3]: "fe80::1%eth0" cannot be reached from other networks: write a unicast address without a zone`,
+			`lb.yaml, line 2: hosts[4]: "::ffff:192.0.2.3" is an IPv4-mapped IPv6 address: write 192.0.2.3`,
+			"lb.yaml, line 3: controlPlane[0]: 192.0.2.1 is the address of a host: choose an address that no machine has",
+			"lb.yaml, line 7: vips[1].address: 192.0.2.101 is also the address of controlPlane[1]: write all its ports in one entry",
+			"lb.yaml, line 3: controlPlane[2]: port 4300/TCP is listed twice: remove one",
+			"lb.yaml, line 7: vips[1].hosts[0]: 192.0.2.9 is not the address of a host: add it to hosts at the top",
+			"lb.yaml, line 7: vips[1].hosts[2]: the host of 192.0.2.1 is listed twice: remove one",
+		}},
+		{"values that the schema does not allow", frontend(`protocol: IP, service: {}, healthCheck: {path: healthz, ` +
+			`expectedCodes: [200], quorum: 0, timeoutSeconds: 1.5, verifyCertificate: 1}`), []string{
+			path + `protocol: "IP" is not possible: use one of TCP, UDP, SCTP`,
+			path + `service: the field is about objects of a cluster, which a file does not have: remove the field`,
+			path + `healthCheck.path: "healthz" does not have the right form: write for example /healthz`,
+			path + `healthCheck.quorum: "0" is not possible: write a whole number from 1 to 1000`,
+			path + `healthCheck.timeoutSeconds: "1.5" is not possible: write a whole number from 1 to 60`,
+			path + `healthCheck.verifyCertificate: "1" has the wrong type: write true or false`,
+			path + `backends: the field is missing: add it`,
+		}},
+		{"a header for UDP", frontend("protocol: UDP, proxyProtocol: v1, backends: {kind: Nodes}"), []string{
+			path + "proxyProtocol: v1 is for TCP, and the port has protocol UDP: remove the field",
+		}},
+		{"a header with direct return", frontend("forwarding: Direct, proxyProtocol: v2, backends: {kind: Nodes}"), []string{
+			path + "proxyProtocol: v2 needs forwarding Masquerade, not Direct: remove one of the two fields",
+		}},
+		{"a header with affinity", frontend("scheduler: sh, proxyProtocol: v2, backends: {kind: Nodes}"), []string{
+			path + "proxyProtocol: with v2 IPVS sees only one client, the relay: remove affinitySeconds, and use another scheduler than sh",
+		}},
+		{"backends of a cluster", frontend("backends: {kind: Pods}"), []string{
+			path + `backends.kind: "Pods" is not possible: use one of Static, Nodes`,
+		}},
+		{"forwarding by the service proxy", frontend("forwarding: ServiceProxy, " + servers), []string{
+			path + `forwarding: "ServiceProxy" needs the Services of a cluster, which a file does not have: ` +
+				`use one of Masquerade, Direct, Tunnel`,
+		}},
+		{"forwarding to pods", frontend("forwarding: Transparent, " + servers), []string{
+			path + `forwarding: "Transparent" is not possible: use one of Masquerade, Direct, Tunnel`,
+		}},
+		{"no backends", frontend("backends: {}"), []string{
+			path + "backends: kind Static needs addresses: list the backends there",
+		}},
+		{"backends that cannot serve the VIP",
+			frontend(`backends: {addresses: [192.0.2.100, "2001:db8::20"], weights: {192.0.2.21: 2}}`), []string{
+				path + "backends.addresses[1]: 2001:db8::20 is not of the VIP's family, IPv4: remove it, or write another VIP for it",
+				path + `backends.weights: "192.0.2.21" is not in addresses: add it there, or remove the weight`,
+				path + "backends.addresses[0]: 192.0.2.100 is a VIP: write the address of a server",
+			}},
+		{"hosts without the VIP's family", "hosts: [192.0.2.1]\ncontrolPlane: [\"2001:db8::100\"]", []string{
+			"lb.yaml, line 2: controlPlane[0].backends: no host has an address of family IPv6: add one to hosts",
+		}},
+		{"weights for backends of kind Nodes",
+			frontend("backends: {kind: Nodes, weights: {a: 2}}"), []string{
+				path + "backends: addresses and weights are for kind Static: set kind to Static, or remove these fields",
+			}},
+		{"direct server return with another backend port",
+			frontend("forwarding: Direct, backends: {addresses: [192.0.2.20], port: 8080}"), []string{
+				path + "forwarding: Direct cannot change the port from 80 to 8080: let the backends listen on port 80, or use Masquerade",
+			}},
+		{"IPv6 source range of an IPv4 VIP", frontend(servers + `, sourceRanges: ["2001:db8::/32", 10.0.0.0/8]`), []string{
+			path + `sourceRanges[0]: "2001:db8::/32" is not a network of family IPv4: write a CIDR of this family, or remove it`,
+		}},
+		{"TCP health check of a UDP port", frontend(servers + ", protocol: UDP, healthCheck: {}"), []string{
+			path + "healthCheck: type TCP cannot check a port of protocol UDP: set port to one that the check can use",
+		}},
+		{"IPv6 last resort of an IPv4 VIP", frontend(servers + `, healthCheck: {lastResort: ["[2001:db8::80]:80"]}`), []string{
+			path + `healthCheck.lastResort[0]: "[2001:db8::80]:80" is not an address of family IPv4 with a port: write one, or remove it`,
+		}},
+		{"nested aliases", "a: &a [x, x, x, x, x, x, x, x, x]\n" + nestedAliases(7), []string{
+			"lb.yaml: the file is too large: write at most 500000 values, with those of YAML aliases",
+		}},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			_, err := ParseHostFile("lb.yaml", []byte(tc.file))
+			if err == nil {
+				t.Fatal("no error")
+			}
+			if diff := cmp.Diff(tc.want, strings.Split(err.Error(), "\n")); diff != "" {
+				t.Error(diff)
+			}
+		})
+	}
+}
+
+// nestedAliases returns fields that each repeat the previous field nine times.
+func nestedAliases(depth int) string {
+	var b strings.Builder
+	for i := range depth {
+		last, next := string(rune('a'+i)), string(rune('b'+i))
+		b.WriteString(next + ": &" + next + " [" + strings.Repeat("*"+last+", ", 9) + "]\n")
+	}
+	return b.String()
+}
+
+// TestCheckConflictsCoversAllCRDRules compares the messages for a health check with every mistake
+// to the rules of the API server.
+func TestCheckConflictsCoversAllCRDRules(t *testing.T) {
+	wrong := &v1alpha1.HealthCheck{
+		Path: "/", VerifyCertificate: true, Payload: []byte("x"), GRPCService: "x",
+	}
+	got := append(checkConflicts(wrong), checkConflicts(&v1alpha1.HealthCheck{CABundle: "x"})...)
+	vip := fileSchema().Properties["vips"].Items
+	var want []string
+	for _, rule := range vip.Properties["frontends"].Items.Properties["healthCheck"].Rules {
+		want = append(want, rule.Message)
+	}
+	slices.Sort(got)
+	slices.Sort(want)
+	if diff := cmp.Diff(slices.Compact(want), got); diff != "" {
+		t.Errorf("messages (-CustomResourceDefinition +checkConflicts):\n%s", diff)
+	}
+}
+
+// FuzzParseHostFile reads arbitrary text. Every file without an error must have a plan.
+func FuzzParseHostFile(f *testing.F) {
+	for _, name := range []string{"testdata/lb.yaml", "../convert/testdata/lb.yaml"} {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			f.Fatal(err)
+		}
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text []byte) {
+		if file, err := ParseHostFile("lb.yaml", text); err == nil {
+			checkPlan(t, file)
+		}
+	})
+}

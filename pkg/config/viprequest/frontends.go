@@ -1,0 +1,104 @@
+package viprequest
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// SortFrontends sorts frontends by port and protocol. VIPs always list their frontends in this
+// order, so equal lists have equal text.
+func SortFrontends(frontends []v1alpha1.Frontend) {
+	slices.SortFunc(frontends, CompareFrontends)
+}
+
+// CompareFrontends compares frontends by port and protocol.
+func CompareFrontends(a, b v1alpha1.Frontend) int {
+	return cmp.Or(cmp.Compare(a.Port, b.Port), cmp.Compare(a.Protocol, b.Protocol))
+}
+
+// PortString returns the port of a frontend for messages, for example "80/TCP".
+func PortString(f v1alpha1.Frontend) string { return fmt.Sprintf("%d/%s", f.Port, f.Protocol) }
+
+// frontends returns a copy of the template for every port. To save memory, the copies share the
+// data that the template points to. Callers must not change the shared data.
+func frontends(template v1alpha1.Frontend, ports []corev1.ServicePort) []v1alpha1.Frontend {
+	out := make([]v1alpha1.Frontend, 0, len(ports))
+	for _, port := range ports {
+		f := template
+		f.Port, f.Protocol, f.PortName, f.NodePort = port.Port,
+			cmp.Or(port.Protocol, corev1.ProtocolTCP), port.Name, port.NodePort
+		out = append(out, f)
+	}
+	SortFrontends(out)
+	return out
+}
+
+// sourceRanges returns the sorted networks of spec.loadBalancerSourceRanges without duplicates.
+func sourceRanges(svc *corev1.Service) (ranges []netip.Prefix, err error) {
+	var errs []error
+	for _, value := range svc.Spec.LoadBalancerSourceRanges {
+		prefix, err := netip.ParsePrefix(strings.TrimSpace(value))
+		if err != nil || prefix.Addr().Is4In6() {
+			errs = append(errs, &Error{"spec.loadBalancerSourceRanges", value, "is not a CIDR",
+				"write networks such as 198.51.100.0/24 or 2001:db8:1::/48"})
+			continue
+		}
+		ranges = append(ranges, prefix.Masked())
+	}
+	slices.SortFunc(ranges, netip.Prefix.Compare)
+	return slices.Compact(ranges), errors.Join(errs...)
+}
+
+// familyRanges returns the source ranges of one family as text. An empty list allows all clients.
+// If all ranges belong to the other family, the result contains a range that matches no client,
+// unless one of the ranges is 0.0.0.0/0 or ::/0: people write only one of the two for everybody.
+func familyRanges(ranges []netip.Prefix, family corev1.IPFamily) (out []string) {
+	everybody := false
+	for _, prefix := range ranges {
+		everybody = everybody || prefix.Bits() == 0
+		if FamilyOf(prefix.Addr()) == family {
+			out = append(out, prefix.String())
+		}
+	}
+	if len(out) == 0 && len(ranges) > 0 && !everybody {
+		out = []string{unmatchableRange(family)}
+	}
+	return out
+}
+
+// DescribeClosed says that no client of a family may connect to some frontends, because
+// spec.loadBalancerSourceRanges of the Service has only networks of the other family; "" if clients
+// may connect.
+func DescribeClosed(frontends []v1alpha1.Frontend, family corev1.IPFamily) string {
+	if len(frontends) == 0 || len(frontends[0].ClientRanges()) != 1 ||
+		frontends[0].SourceRanges[0] != unmatchableRange(family) {
+		return ""
+	}
+	return fmt.Sprintf("no %s client may connect, because spec.loadBalancerSourceRanges has no %s "+
+		"network: add the networks of these clients, or %s for everybody", family, family,
+		everyClient(family))
+}
+
+func everyClient(family corev1.IPFamily) string {
+	if family == corev1.IPv4Protocol {
+		return "0.0.0.0/0"
+	}
+	return "::/0"
+}
+
+// unmatchableRange returns a source range that matches no client: only the unspecified address,
+// which is never forwarded (RFC 1122 section 3.2.1.3, RFC 4291 section 2.5.2).
+func unmatchableRange(family corev1.IPFamily) string {
+	if family == corev1.IPv4Protocol {
+		return "0.0.0.0/32"
+	}
+	return "::/128"
+}

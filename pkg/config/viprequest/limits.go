@@ -1,0 +1,121 @@
+package viprequest
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+const (
+	// maxAnnotation is the maximum length of an annotation that Fairlead reads, in bytes.
+	// Kubernetes allows 256 KiB. A parser, or a VIP with many ports, would multiply the memory for
+	// such an annotation.
+	maxAnnotation = 4096
+	// maxRangesOfPorts limits the number of ports of a Service times the number of its source
+	// ranges, because a VIP object repeats the ranges for each port. etcd accepts objects of up to
+	// 1.5 MiB, which is enough for 30,000 IPv6 networks.
+	maxRangesOfPorts = 30_000
+	// maxText limits the labels, the selector and the annotations of a Service together, in bytes.
+	// Kubernetes itself has no limit but that of etcd, and the controller keeps all Services in memory.
+	maxText = 32 << 10
+	// maxVIP limits what the ports of a Service take in a VIP object, in bytes. etcd accepts objects
+	// of up to 1.5 MiB.
+	maxVIP = 1_400_000
+	// frontendText is about what a frontend without settings takes there.
+	frontendText = 300
+	// shownValue limits how much of a value an error repeats, in bytes, so that an event has room
+	// for the remedy.
+	shownValue = 200
+)
+
+// annotationRefused holds the error of checkSize for a Service that Trim cut. It exists
+// only in memory, so docs/reference leaves it out.
+const annotationRefused = v1alpha1.GroupName + "/refused"
+
+// Trim removes from a Service what Fairlead neither reads nor names in a notice. If the Service is
+// too large to process, Trim keeps only the error for its owner.
+func Trim(svc *corev1.Service) {
+	delete(svc.Annotations, annotationRefused) // nobody may write it
+	noticed := 0
+	for _, name := range slices.Sorted(maps.Keys(svc.Annotations)) {
+		switch {
+		case isRead(name):
+		case noticed <= maxNotices && remedyFor(name) != "":
+			svc.Annotations[name] = "" // a notice needs only the name
+			noticed++
+		default:
+			delete(svc.Annotations, name)
+		}
+	}
+	err := checkSize(svc)
+	if err == nil {
+		return
+	}
+	if textOf(svc.Labels) > maxText {
+		svc.Labels = nil
+	}
+	maps.DeleteFunc(svc.Annotations, func(name, value string) bool {
+		return name != AnnotationAllocated || len(value) > maxAnnotation
+	})
+	if svc.Annotations == nil {
+		svc.Annotations = map[string]string{}
+	}
+	svc.Annotations[annotationRefused] = err.Error()
+	svc.Spec.Ports, svc.Spec.LoadBalancerSourceRanges, svc.Spec.Selector = nil, nil, nil
+}
+
+// isRead reports whether Fairlead may read an annotation.
+func isRead(name string) bool {
+	return name == AnnotationAllocated || slices.Contains(ownKeys, name) ||
+		slices.Contains(foreignKeys, name)
+}
+
+func textOf(values map[string]string) (size int) {
+	for key, value := range values {
+		size += len(key) + len(value)
+	}
+	return size
+}
+
+// checkSize returns an error if a Service is too large to process.
+func checkSize(svc *corev1.Service) error {
+	if text := svc.Annotations[annotationRefused]; text != "" {
+		return errors.New(text)
+	}
+	text := textOf(svc.Labels) + textOf(svc.Spec.Selector)
+	repeated := frontendText // by each frontend
+	for _, name := range slices.Sorted(maps.Keys(svc.Annotations)) {
+		value := svc.Annotations[name]
+		if !isRead(name) {
+			continue
+		}
+		if len(value) > maxAnnotation {
+			return &Error{"annotation " + name, value, fmt.Sprintf("has %d bytes", len(value)),
+				fmt.Sprintf("write at most %d", maxAnnotation)}
+		}
+		text, repeated = text+len(value), repeated+len(value)
+	}
+	if text > maxText {
+		return fmt.Errorf("metadata.labels, spec.selector and the annotations for Fairlead have %d "+
+			"bytes together: write at most %d", text, maxText)
+	}
+	ports, ranges := len(svc.Spec.Ports), len(svc.Spec.LoadBalancerSourceRanges)
+	if ports*ranges > maxRangesOfPorts {
+		return &Error{"spec.loadBalancerSourceRanges", strconv.Itoa(ranges) + " ranges",
+			fmt.Sprintf("are too many for %d ports", ports),
+			fmt.Sprintf("use fewer ranges or fewer ports, or divide the ports among several "+
+				"Services (at most %d ports times ranges)", maxRangesOfPorts)}
+	}
+	if size := ports * repeated; size > maxVIP {
+		return fmt.Errorf("spec.ports: %d ports with the annotations for Fairlead take %d bytes, and "+
+			"a VIP has room for %d: write shorter annotations, or divide the ports among several "+
+			"Services", ports, size, maxVIP)
+	}
+	return nil
+}

@@ -1,0 +1,133 @@
+package viprequest
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// maxNotices limits the annotations without effect that a condition names, so that it has room for
+// the remedies.
+const maxNotices = 6
+
+// ownKeys are the annotations of Fairlead that people write on a Service.
+var ownKeys = []string{AnnotationAddresses, AnnotationPool, AnnotationShareKey,
+	AnnotationShareNamespaces, AnnotationBackend, AnnotationBackendPort, AnnotationBackendNodes,
+	AnnotationForwarding, AnnotationScheduler, AnnotationHealthCheck, AnnotationProxyProtocol}
+
+// foreignDomains are the domains in the annotations of other load balancers. Subdomains count too.
+var foreignDomains = []string{
+	"metallb.io", "metallb.universe.tf", "cilium.io", "io.cilium", "io.cilium.nodeipam", "kube-vip.io",
+	"purelb.io", "openelb.kubesphere.io", "porter.kubesphere.io", "lb.kubesphere.io", "loxilb.io",
+	"kube-router.io", "projectcalico.org", "service.antrea.io", "svccontroller.k3s.cattle.io",
+	"inwinstack.com",
+}
+
+// foreignStatus are the beginnings of annotations that other load balancers write themselves. Such
+// an annotation asks for nothing.
+var foreignStatus = []string{
+	"metallb.io/ip-allocated-from-pool", "metallb.universe.tf/ip-allocated-from-pool",
+	"kube-vip.io/vipHost", "kube-vip.io/hwaddr", "kube-vip.io/requestedIP", "kube-vip.io/active-endpoint",
+	"purelb.io/allocated-", "purelb.io/announcing", "purelb.io/pool-type",
+	"node-proxy.openelb.kubesphere.io/external-ip", "node-proxy.openelb.kubesphere.io/internal-ip",
+	"inwinstack.com/allocated-",
+}
+
+// counterparts are Fairlead's annotations by the names that other load balancers have for the same
+// thing, in lower case and without a domain.
+var counterparts = map[string]string{
+	"addresses": AnnotationAddresses, "ips": AnnotationAddresses, "ip": AnnotationAddresses,
+	"loadbalancerips": AnnotationAddresses, "loadbalancerip": AnnotationAddresses,
+	"address-pool": AnnotationPool, "service-group": AnnotationPool, "external-ip-pool": AnnotationPool,
+	"allow-shared-ip": AnnotationShareKey, "sharing-key": AnnotationShareKey,
+	"sharing-cross-namespace": AnnotationShareNamespaces, "forwarding-mode": AnnotationForwarding,
+	"useproxyprotocolv2": AnnotationProxyProtocol, "proxy-protocol": AnnotationProxyProtocol,
+}
+
+// Notices names the annotations of a Service that are meant for a load balancer and have no effect,
+// each with a remedy. A notice changes nothing else.
+func (r Rules) Notices(svc *corev1.Service) []string { return r.notices(svc, true) }
+
+// MappedNotices is Notices for a Service that a ConfigMap maps to an address. A Service of type
+// LoadBalancer has its foreign annotations for the load balancer that serves it.
+func (r Rules) MappedNotices(svc *corev1.Service) []string {
+	return r.notices(svc, svc.Spec.Type != corev1.ServiceTypeLoadBalancer)
+}
+
+func (r Rules) notices(svc *corev1.Service, foreign bool) (out []string) {
+	for _, name := range slices.Sorted(maps.Keys(svc.Annotations)) {
+		remedy := remedyFor(name)
+		if !r.Foreign && slices.Contains(foreignKeys, name) {
+			remedy = "the controller runs with --foreign-annotations=false; use " + ownKeyFor(name)
+		}
+		if remedy != "" && (foreign || isOwn(name)) {
+			out = append(out, fmt.Sprintf("annotation %s has no effect: %s", name, remedy))
+		}
+	}
+	for _, name := range ownKeys {
+		if _, isLabel := svc.Labels[name]; isLabel && annotation(svc, name) == "" {
+			out = append(out, fmt.Sprintf("label %s has no effect: make it an annotation", name))
+		}
+	}
+	if len(out) > maxNotices {
+		out = append(out[:maxNotices], "more annotations have no effect")
+	}
+	return out
+}
+
+// remedyFor says what to do about an annotation that is meant for a load balancer, and that Fairlead
+// never reads. The result is "" for all other annotations.
+func remedyFor(name string) string {
+	isStatus := func(start string) bool { return strings.HasPrefix(name, start) }
+	if isRead(name) || name == annotationRefused || slices.ContainsFunc(foreignStatus, isStatus) {
+		return ""
+	}
+	domain, key := splitKey(name)
+	counterpart := counterparts[strings.ToLower(key)]
+	switch {
+	case name == corev1.AnnotationLoadBalancerSourceRangesKey:
+		return "use spec.loadBalancerSourceRanges"
+	case isOwn(name) && counterpart != "":
+		return Suggest(counterpart, ownKeys)
+	case isOwn(name):
+		return Suggest(v1alpha1.GroupName+"/"+key, ownKeys)
+	case slices.ContainsFunc(foreignKeys, func(known string) bool { return Similar(name, known) }):
+		return Suggest(name, foreignKeys)
+	case !slices.ContainsFunc(foreignDomains, func(known string) bool {
+		return domain == known || strings.HasSuffix(domain, "."+known)
+	}):
+		return ""
+	case counterpart != "":
+		return "use " + counterpart
+	}
+	return "it is for another load balancer; remove it, unless another program needs it"
+}
+
+// isOwn reports whether an annotation is meant for Fairlead: its domain is nearly Fairlead's, or it
+// has the word fairlead in the domain and nearly a key of Fairlead.
+func isOwn(name string) bool {
+	domain, key := splitKey(name)
+	if Similar(domain, v1alpha1.GroupName) {
+		return true
+	}
+	product, _, _ := strings.Cut(v1alpha1.GroupName, ".")
+	nearProduct := func(label string) bool { return Similar(label, product) }
+	nearKey := func(own string) bool { return Similar(v1alpha1.GroupName+"/"+key, own) }
+	return slices.ContainsFunc(strings.Split(domain, "."), nearProduct) &&
+		(slices.ContainsFunc(ownKeys, nearKey) || counterparts[strings.ToLower(key)] != "")
+}
+
+// splitKey splits the name of an annotation at the slash. If the slash was forgotten, the last dot
+// counts.
+func splitKey(name string) (domain, key string) {
+	at := strings.IndexByte(name, '/')
+	if at < 0 {
+		at = strings.LastIndexByte(name, '.')
+	}
+	return strings.ToLower(name[:max(at, 0)]), name[at+1:]
+}

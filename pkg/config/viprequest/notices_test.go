@@ -1,0 +1,152 @@
+package viprequest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// trimmedRequest reads a Service as the controller does.
+func trimmedRequest(t *testing.T, rules Rules, svc *corev1.Service) (request Request, notices string) {
+	t.Helper()
+	Trim(svc)
+	request, err := rules.Request(svc)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return request, strings.Join(request.Notices, "; ")
+}
+
+// says reports whether a text has a part. Only the empty text has the empty part.
+func says(text, part string) bool {
+	return (text == "") == (part == "") && strings.Contains(text, part)
+}
+
+func TestAnnotationsWithoutEffectAreNamed(t *testing.T) {
+	const foreign = "it is for another load balancer"
+	for name, remedy := range map[string]string{
+		"fairlead.dev/fowarding":             "did you mean fairlead.dev/forwarding?",
+		"fairlead.dev/Pool":                  "did you mean fairlead.dev/pool?",
+		"fairlead.dev/loadBalancerIPs":       "did you mean fairlead.dev/addresses?",
+		"fairlead.dev/colour":                "use one of fairlead.dev/addresses, fairlead.dev/pool",
+		"fairlaed.dev/pool":                  "did you mean fairlead.dev/pool?",
+		"fairlead.io/address":                "did you mean fairlead.dev/addresses?",
+		"fairlead/scheduler":                 "did you mean fairlead.dev/scheduler?",
+		"fairlead.dev.pool":                  "did you mean fairlead.dev/pool?",
+		"metallb.io/loadbalancerIPs":         "did you mean metallb.io/loadBalancerIPs?",
+		"metalb.io/address-pool":             "did you mean metallb.io/address-pool?",
+		"purelb.io/service-group":            "use fairlead.dev/pool",
+		"projectcalico.org/loadBalancerIPs":  "use fairlead.dev/addresses",
+		"metallb.io/of-a-later-release":      foreign,
+		"service.cilium.io/node":             foreign,
+		"io.cilium/global-service":           foreign,
+		"kube-vip.io/egress":                 foreign,
+		"eip.openelb.kubesphere.io/v1alpha2": foreign,
+		"loxilb.io/lbmode":                   foreign,
+
+		corev1.AnnotationLoadBalancerSourceRangesKey: "use spec.loadBalancerSourceRanges",
+
+		AnnotationAllocated:                 "",
+		"metallb.io/ip-allocated-from-pool": "",
+		"kube-vip.io/vipHost":               "",
+		"purelb.io/announcing-IPv4":         "",
+		"prometheus.io/scrape":              "",
+		"fairlead.example.com/owner":        "",
+		"notmetallb.io/address":             "",
+		"pool":                              "",
+	} {
+		value, want := "192.0.2.1", ""
+		if remedy != "" { // the limits of annotations that Fairlead reads do not apply
+			value, want = strings.Repeat("x", maxText), "annotation "+name+" has no effect: "+remedy
+		}
+		request, got := trimmedRequest(t, Rules{Foreign: true},
+			service(annotate(name, value), annotate(AnnotationScheduler, "rr")))
+		if !says(got, want) || request.Frontends(corev1.IPv4Protocol)[0].Scheduler != "rr" {
+			t.Errorf("%s: notices %q, want %q and scheduler rr", name, got, want)
+		}
+	}
+}
+
+func TestValuesThatDoNotApplyAreNamed(t *testing.T) {
+	label := func(svc *corev1.Service) { svc.Labels = map[string]string{AnnotationPool: "a"} }
+	for name, tc := range map[string]struct {
+		foreign bool
+		svc     *corev1.Service
+		want    string
+	}{
+		"overridden": {true, service(annotate(metalLBPool, "a"), annotate(AnnotationPool, "b")),
+			`metallb.io/address-pool "a" has no effect: annotation fairlead.dev/pool takes precedence`},
+		"repeated":     {true, service(annotate(metalLBPool, "a"), annotate(AnnotationPool, "a")), ""},
+		"switched off": {false, service(annotate(ciliumShareKey, "a")), "=false; use fairlead.dev/share-key"},
+		"a label":      {true, service(label), "label fairlead.dev/pool has no effect"},
+	} {
+		if _, got := trimmedRequest(t, Rules{Foreign: tc.foreign}, tc.svc); !says(got, tc.want) {
+			t.Errorf("%s: notices %q, want %q", name, got, tc.want)
+		}
+	}
+}
+
+func TestThousandsOfAnnotationsWithoutEffectTakeLittleRoom(t *testing.T) {
+	svc := service()
+	for i := range 5_000 {
+		svc.Annotations[fmt.Sprint("loxilb.io/", i)] = "x"
+	}
+	_, got := trimmedRequest(t, Rules{}, svc)
+	if len(svc.Annotations) > maxNotices+1 || !strings.HasSuffix(got, "more annotations have no effect") {
+		t.Errorf("%d annotations are kept, and the notices are %q", len(svc.Annotations), got)
+	}
+}
+
+func TestCiliumsAddressesAreRead(t *testing.T) {
+	has := func(svc *corev1.Service) {
+		svc.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "192.0.2.9"}}
+	}
+	inSpec := func(svc *corev1.Service) { svc.Spec.LoadBalancerIP = "192.0.2.3" }
+	ips := func(list string) func(*corev1.Service) { return annotate(ciliumAddresses, list) }
+	for name, tc := range map[string]struct {
+		svc          *corev1.Service
+		want, notice string
+	}{
+		"the older name": {service(annotate(ciliumOldAddresses, "192.0.2.1")), "IPv4:192.0.2.1", ""},
+		"both families": {service(ips("2001:db8::1, 192.0.2.1"), dual(corev1.IPFamilyPolicyPreferDualStack)),
+			"IPv4:192.0.2.1 IPv6:2001:db8::1", ""},
+		"the first of a family":   {service(ips("192.0.2.1,192.0.2.9")), "IPv4:192.0.2.1", `"192.0.2.9" has no`},
+		"the one the Service has": {service(ips("192.0.2.1,192.0.2.9"), has), "IPv4:192.0.2.9", `"192.0.2.1" has no`},
+		"a family too many":       {service(ips("192.0.2.1,2001:db8::1")), "IPv4:192.0.2.1", `"2001:db8::1" has no`},
+		"a mistake, but served":   {service(ips("${ADDRESS}"), has), "", `"${ADDRESS}" has no effect`},
+		"the spec comes first":    {service(ips("192.0.2.1"), inSpec), "IPv4:192.0.2.3", "spec.loadBalancerIP takes"},
+	} {
+		request, notices := trimmedRequest(t, Rules{Foreign: true}, tc.svc)
+		if got := fmt.Sprint(request.Addresses); got != "map["+tc.want+"]" || !says(notices, tc.notice) {
+			t.Errorf("%s: %s with notices %q, want %s with %q", name, got, notices, tc.want, tc.notice)
+		}
+	}
+	if _, err := (Rules{Foreign: true}).Request(service(ips("${ADDRESS}"))); !says(fmt.Sprint(err), "not an IP") {
+		t.Errorf("a new Service with a mistake: error %v", err)
+	}
+}
+
+func TestCiliumsKeysShareOnlyWithTheNamedNamespaces(t *testing.T) {
+	for name, tc := range map[string]struct {
+		svc    *corev1.Service
+		want   *v1alpha1.Share
+		notice string
+	}{
+		"a key": {service(annotate(ciliumShareKey, "k")), &v1alpha1.Share{Key: "k"}, ""},
+		"the older names": {service(annotate(ciliumOldShareKey, "k"), annotate(ciliumOldNamespaces, "b,a")),
+			&v1alpha1.Share{Key: "k", Namespaces: []string{"a", "b"}}, ""},
+		"no key": {service(annotate(ciliumNamespaces, "*")), nil, "it is for the key of"},
+		"Fairlead's key": {service(annotate(AnnotationShareKey, "k"), annotate(ciliumNamespaces, "*")),
+			&v1alpha1.Share{Key: "k"}, "it is for the key of"},
+	} {
+		request, notices := trimmedRequest(t, Rules{Foreign: true, ForeignSharing: true}, tc.svc)
+		if diff := cmp.Diff(tc.want, request.Share); diff != "" || !says(notices, tc.notice) {
+			t.Errorf("%s: notices %q, want %q; share (-want +got):\n%s", name, notices, tc.notice, diff)
+		}
+	}
+}

@@ -1,0 +1,190 @@
+package viprequest
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// Request contains everything that a Service requests.
+type Request struct {
+	// Service is the Service that requests addresses.
+	Service v1alpha1.ServiceReference
+	// Labels are the labels of the Service. Pools can select Services by label.
+	Labels map[string]string
+	// Families are the requested families, in the order of the addresses in the status.
+	Families []corev1.IPFamily
+	// RequireAll means that the Service needs addresses of both families (RequireDualStack).
+	RequireAll bool
+	// Addresses are the requested addresses. A family without an entry accepts any address.
+	Addresses map[corev1.IPFamily]netip.Addr
+	// AddressField is the field that requests the addresses, for messages.
+	AddressField string
+	// Pool is the requested pool, or empty.
+	Pool string
+	// PoolField is the field that requests the pool, for messages.
+	PoolField string
+	// Share lists the conditions for the sharing of the Service's addresses. Share is nil if the
+	// Service does not share its addresses.
+	Share *v1alpha1.Share
+	// Invalid says why the request is an earlier one: the Service has an invalid value since.
+	Invalid error
+	// Notices name the values of the Service that have no effect, each with a remedy.
+	Notices []string
+
+	earlier map[corev1.IPFamily][]v1alpha1.Frontend // instead of ports and settings
+
+	ports        []corev1.ServicePort
+	settings     v1alpha1.Frontend
+	sourceRanges []netip.Prefix
+	headers      headers
+}
+
+// Error reports an invalid value of a Service. The text names the field, the value and the remedy.
+type Error struct {
+	Field   string // annotation or field of the Service
+	Value   string
+	Problem string
+	Remedy  string
+}
+
+func (e *Error) Error() string {
+	value := e.Value
+	if len(value) > shownValue {
+		value = strings.ToValidUTF8(value[:shownValue], "") + "…"
+	}
+	return fmt.Sprintf("%s %q %s: %s", e.Field, value, e.Problem, e.Remedy)
+}
+
+// Request reads a Service that Fairlead serves. The error joins one *Error per invalid value.
+// After an error, the Request is empty.
+func (r Rules) Request(svc *corev1.Service) (Request, error) {
+	if err := checkSize(svc); err != nil {
+		return Request{}, err
+	}
+	fields := r.annotations(svc)
+	request := Request{
+		Service: v1alpha1.ServiceReference{Namespace: svc.Namespace, Name: svc.Name,
+			UID: string(svc.UID)},
+		Labels:    svc.Labels,
+		Families:  families(svc),
+		Pool:      fields.pool.value,
+		PoolField: fields.pool.field,
+		Notices:   append(fields.notices, r.Notices(svc)...),
+		ports:     svc.Spec.Ports,
+	}
+	if p := svc.Spec.IPFamilyPolicy; p != nil && *p == corev1.IPFamilyPolicyRequireDualStack {
+		request.RequireAll = true
+	}
+	if len(request.ports) == 0 {
+		return Request{}, &Error{"spec.ports", "", "has no port",
+			"add the ports that clients connect to"}
+	}
+	var errs [5]error
+	errs[0] = request.readAddresses(fields.addresses)
+	request.sourceRanges, errs[1] = sourceRanges(svc)
+	request.Share, errs[2] = fields.share(svc, r.ForeignSharing)
+	request.settings, errs[3] = settings(svc)
+	request.headers, errs[4] = headersOf(svc)
+	if err := errors.Join(errs[:]...); err != nil {
+		return Request{}, err
+	}
+	return request, nil
+}
+
+// Earlier returns the request of a Service that has an invalid value: the Service keeps the
+// frontends that it has on its addresses. It names no address and no pool.
+func Earlier(
+	svc *corev1.Service, frontends map[corev1.IPFamily][]v1alpha1.Frontend, invalid error,
+) Request {
+	return Request{
+		Service: v1alpha1.ServiceReference{Namespace: svc.Namespace, Name: svc.Name,
+			UID: string(svc.UID)},
+		Labels:   svc.Labels,
+		Families: slices.Sorted(maps.Keys(frontends)),
+		Invalid:  invalid, earlier: frontends,
+	}
+}
+
+// families returns the address families of a Service. The API server sets ipFamilies for every type
+// except ExternalName.
+func families(svc *corev1.Service) []corev1.IPFamily {
+	if len(svc.Spec.IPFamilies) > 0 {
+		return slices.Clone(svc.Spec.IPFamilies)
+	}
+	if addr, err := netip.ParseAddr(svc.Spec.ClusterIP); err == nil {
+		return []corev1.IPFamily{FamilyOf(addr)}
+	}
+	return []corev1.IPFamily{corev1.IPv4Protocol}
+}
+
+// FamilyOf returns the family of an address.
+func FamilyOf(addr netip.Addr) corev1.IPFamily {
+	if addr.Is4() {
+		return corev1.IPv4Protocol
+	}
+	return corev1.IPv6Protocol
+}
+
+func (r *Request) readAddresses(requested fieldValue) error {
+	if requested.value == "" {
+		return nil
+	}
+	r.AddressField, r.Addresses = requested.field, map[corev1.IPFamily]netip.Addr{}
+	for part := range strings.SplitSeq(requested.value, ",") {
+		fail := func(problem, remedy string) error {
+			return &Error{requested.field, requested.value, problem, remedy}
+		}
+		part = strings.TrimSpace(part)
+		addr, err := netip.ParseAddr(part)
+		if err != nil || addr.Zone() != "" {
+			return fail(fmt.Sprintf("contains %q, which is not an IP address", part),
+				"write at most one address of each family, separated by a comma "+
+					"(192.0.2.10,2001:db8::10)")
+		}
+		if addr.Is4In6() {
+			return fail(fmt.Sprintf("contains %s, an IPv4-mapped IPv6 address", part),
+				fmt.Sprintf("write %s", addr.Unmap()))
+		}
+		if addr.IsUnspecified() {
+			return fail(fmt.Sprintf("contains %s (DHCP in kube-vip), but Fairlead does not use "+
+				"DHCP", part),
+				"remove it, and create a VIPPool with addresses that the DHCP server does not "+
+					"assign")
+		}
+		family := FamilyOf(addr)
+		if first, duplicate := r.Addresses[family]; duplicate {
+			return fail(fmt.Sprintf("contains two %s addresses, %s and %s", family, first, addr),
+				"keep one of them")
+		}
+		if !slices.Contains(r.Families, family) {
+			return fail(fmt.Sprintf("contains %s, but the Service has no %s", addr, family),
+				fmt.Sprintf("add %s to spec.ipFamilies (with spec.ipFamilyPolicy "+
+					"PreferDualStack) or remove the address", family))
+		}
+		r.Addresses[family] = addr
+	}
+	return nil
+}
+
+// Size returns the numbers of ports and source ranges of the Service, for the limits of a pool.
+func (r Request) Size() (ports, sourceRanges int) { return len(r.ports), len(r.sourceRanges) }
+
+// Frontends returns the frontends of the Service on its address of a family, sorted by port and
+// protocol.
+func (r Request) Frontends(family corev1.IPFamily) []v1alpha1.Frontend {
+	if r.Invalid != nil {
+		return keepingHeaders(slices.Clone(r.earlier[family]))
+	}
+	template := r.settings
+	template.Service, template.Share, template.SourceRanges = r.Service, r.Share,
+		familyRanges(r.sourceRanges, family)
+	return r.headers.apply(frontends(template, r.ports))
+}

@@ -1,0 +1,304 @@
+package viprequest
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"math"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	goyaml "go.yaml.in/yaml/v3"
+
+	"github.com/fairlead/fairlead/pkg/config/yamlfile"
+)
+
+// schema is the part of OpenAPI v3 that our CustomResourceDefinitions use, without CEL rules.
+type schema struct {
+	Type                 string             `json:"type"`
+	Properties           map[string]*schema `json:"properties"`
+	AdditionalProperties *schema            `json:"additionalProperties"`
+	Items                *schema            `json:"items"`
+	Required             []string           `json:"required"`
+	Enum                 []string           `json:"enum"`
+	Default              any                `json:"default"`
+	Pattern              *regexp.Regexp     `json:"pattern"`
+	Minimum              *float64           `json:"minimum"`
+	Maximum              *float64           `json:"maximum"`
+	MinLength            *int               `json:"minLength"`
+	MaxLength            *int               `json:"maxLength"`
+	MinItems             *int               `json:"minItems"`
+	MaxItems             *int               `json:"maxItems"`
+	ListType             string             `json:"x-kubernetes-list-type"`
+	// Rules are the CEL rules. Only their messages are read.
+	Rules []struct{ Message string } `json:"x-kubernetes-validations"`
+
+	// clusterOnly are fields or values that have no meaning in a file.
+	clusterOnly []string
+	// whenEmpty says what a field without a value, or an empty list, means.
+	whenEmpty string
+	// expectsFields says that an object without fields is no missing object.
+	expectsFields bool
+}
+
+// examples show the form of fields with a pattern.
+var examples = map[string]string{
+	"addresses": "192.0.2.20", "bodyContains": `"status":"UP"`, "expectedCodes": `"200-399"`,
+	"caBundle": "-----BEGIN CERTIFICATE-----", "grpcService": "shop.Cart", "interfaces": "eth0",
+	"host": "www.example.com", "lastResort": `"192.0.2.80:8080"`, "name": "shop, without spaces, commas and slashes",
+	"path": "/healthz", "sourceInterface": "lo", "bgpPeers": "core",
+}
+
+// schemaOf describes the values that json.Unmarshal reads into a Go type.
+func schemaOf(t reflect.Type) *schema {
+	if t == reflect.TypeFor[Text]() {
+		return &schema{Type: "lines"}
+	}
+	switch t.Kind() {
+	case reflect.Pointer:
+		return schemaOf(t.Elem())
+	case reflect.String:
+		return &schema{Type: "string"}
+	case reflect.Int32:
+		return &schema{Type: "integer"}
+	case reflect.Slice:
+		return &schema{Type: "array", Items: schemaOf(t.Elem())}
+	case reflect.Struct:
+		out := &schema{Type: "object", Properties: map[string]*schema{}, expectsFields: true}
+		for field := range t.Fields() {
+			name, option, _ := strings.Cut(field.Tag.Get("json"), ",")
+			out.Properties[name] = schemaOf(field.Type)
+			if option != "omitempty" {
+				out.Required = append(out.Required, name)
+			}
+		}
+		return out
+	default:
+		return &schema{}
+	}
+}
+
+// onlyInClusters removes fields that have no meaning in a file.
+func (s *schema) onlyInClusters(fields ...string) {
+	s.clusterOnly = fields
+	for _, name := range fields {
+		delete(s.Properties, name)
+	}
+	s.Required = slices.DeleteFunc(s.Required, func(name string) bool {
+		return slices.Contains(fields, name)
+	})
+}
+
+// excerpt returns a value for an error. Long values are cut.
+func excerpt(value any) string {
+	text, _ := json.Marshal(value)
+	if len(text) > shownValue {
+		return strings.ToValidUTF8(string(text[:shownValue]), "") + "…"
+	}
+	return string(text)
+}
+
+// check adds an error for every part of a value that the schema does not allow, and returns the
+// value for JSON, with the defaults of missing fields. Numbers and truth values in quotes, and
+// texts without quotes, mean what the schema expects.
+func (s *schema) check(p *Problems, path string, node *goyaml.Node) any {
+	if path != "" {
+		p.lines[path] = node.Line
+	}
+	node = yamlfile.Resolve(node)
+	switch {
+	case s.Type == "":
+		return true // every value is possible, and nobody reads it
+	case s.Type == "object" && node.Kind == goyaml.MappingNode:
+		return s.checkObject(p, path, node)
+	case s.Type == "array" && node.Kind == goyaml.SequenceNode:
+		return s.checkList(p, path, node)
+	case s.Type == "lines" && node.Kind == goyaml.ScalarNode:
+		return p.textOf(node)
+	case s.Type == "string" && node.Kind == goyaml.ScalarNode:
+		return s.checkText(p, path, node)
+	case s.Type == "integer" && node.Kind == goyaml.ScalarNode:
+		return s.checkNumber(p, path, node.Value)
+	case s.Type == "boolean":
+		if value, ok := yamlfile.Truth(node.Value); ok {
+			return value
+		}
+	}
+	forms := map[string]string{
+		"object": "write fields (name: value)", "array": "write a list: [ENTRY, ENTRY]",
+		"boolean": "write true or false", "string": "write a text", "lines": "write a text",
+		"integer": "write a whole number",
+	}
+	shown := map[goyaml.Kind]string{
+		goyaml.MappingNode: "an object", goyaml.SequenceNode: "a list",
+		goyaml.ScalarNode: excerpt(node.Value),
+	}
+	p.Add(path, "%s has the wrong type: %s", shown[node.Kind], forms[s.Type])
+	return nil
+}
+
+func (s *schema) checkObject(p *Problems, path string, object *goyaml.Node) any {
+	out := map[string]any{}
+	for _, f := range p.fieldsOf(path, object) {
+		at, property := dot(path, f.Name), cmp.Or(s.Properties[f.Name], s.AdditionalProperties)
+		p.lines[at] = f.Line
+		switch {
+		case property != nil && yamlfile.IsNull(f.Value) && property.expectsFields:
+			out[f.Name] = property.checkObject(p, at, &goyaml.Node{})
+		case property != nil && yamlfile.IsNull(f.Value):
+			property.checkEmpty(p, at)
+			if property.Type == "array" {
+				out[f.Name] = []any{}
+			}
+		case property != nil:
+			out[f.Name] = property.check(p, at, f.Value)
+		case slices.Contains(s.clusterOnly, f.Name):
+			p.Add(at, "the field is about objects of a cluster, which a file does not have: "+
+				"remove the field")
+		case yamlfile.Lookalike(f.Name) != "":
+			p.Add(at, "the name contains %s", yamlfile.Lookalike(f.Name))
+		default:
+			p.Add(at, "the field is unknown: %s",
+				Suggest(f.Name, slices.Sorted(maps.Keys(s.Properties))))
+		}
+	}
+	for name, property := range s.Properties {
+		if out[name] == nil && property.Default != nil {
+			out[name] = property.Default
+		}
+	}
+	for _, name := range s.Required {
+		if _, isSet := out[name]; !isSet {
+			p.Add(dot(path, name), "the field is missing: add it")
+		}
+	}
+	return out
+}
+
+// checkEmpty adds a note about a field without a value, for example because all its entries are
+// comments.
+func (s *schema) checkEmpty(p *Problems, path string) {
+	p.note(path, "the field is empty: %s", cmp.Or(s.whenEmpty, "it has no effect"))
+}
+
+func (s *schema) checkList(p *Problems, path string, list *goyaml.Node) any {
+	entries := list.Content
+	if s.MinItems != nil && len(entries) < *s.MinItems {
+		p.Add(path, "the list has %d entries: write at least %d", len(entries), *s.MinItems)
+	}
+	if s.MaxItems != nil && len(entries) > *s.MaxItems {
+		p.Add(path, "the list has %d entries: write at most %d", len(entries), *s.MaxItems)
+	}
+	if len(entries) == 0 && s.whenEmpty != "" {
+		s.checkEmpty(p, path)
+	}
+	out, seen := make([]any, len(entries)), map[any]bool{}
+	for i, entry := range entries {
+		out[i] = s.Items.check(p, at(path, i), entry)
+		if s.ListType != "set" {
+			continue
+		}
+		if text, ok := out[i].(string); ok && seen[text] {
+			p.Add(at(path, i), "%s is listed twice: remove one", excerpt(text))
+		} else if ok {
+			seen[text] = true
+		}
+	}
+	return out
+}
+
+func (s *schema) checkText(p *Problems, path string, node *goyaml.Node) any {
+	text := node.Value
+	name, _, _ := strings.Cut(path[strings.LastIndex(path, ".")+1:], "[")
+	length := utf8.RuneCountInString(text)
+	const quoted = goyaml.SingleQuotedStyle | goyaml.DoubleQuotedStyle
+	if i := slices.IndexFunc(s.Enum, func(word string) bool {
+		return strings.EqualFold(word, text)
+	}); i >= 0 {
+		return s.Enum[i]
+	}
+	switch {
+	case node.Style&quoted == 0 && yamlfile.Lookalike(text) != "" || strings.Contains(text, yamlfile.NotUTF8):
+		p.Add(path, "%s contains %s", excerpt(text), yamlfile.Lookalike(text))
+	case slices.Contains(s.clusterOnly, text):
+		p.Add(path, "%s needs the Services of a cluster, which a file does not have: use one of %s",
+			excerpt(text), strings.Join(s.Enum, ", "))
+	case len(s.Enum) > 0:
+		p.Add(path, "%s is not possible: use one of %s", excerpt(text), strings.Join(s.Enum, ", "))
+	case s.MaxLength != nil && length > *s.MaxLength:
+		p.Add(path, "%s has %d characters: write at most %d", excerpt(text), length, *s.MaxLength)
+	case s.MinLength != nil && length < *s.MinLength, s.Pattern != nil && !s.Pattern.MatchString(text):
+		p.Add(path, "%s does not have the right form: write for example %s", excerpt(text),
+			examples[name])
+	}
+	return text
+}
+
+// checkNumber reads a whole number. Zeros in front are an error, because they make a number octal
+// for some programs.
+func (s *schema) checkNumber(p *Problems, path, text string) any {
+	least, most := float64(math.MinInt32), float64(math.MaxInt32)
+	if s.Minimum != nil {
+		least = *s.Minimum
+	}
+	if s.Maximum != nil {
+		most = *s.Maximum
+	}
+	number, err := strconv.Atoi(text)
+	if err != nil || strconv.Itoa(number) != text || float64(number) < least ||
+		float64(number) > most {
+		p.Add(path, "%s is not possible: write a whole number from %.0f to %.0f", excerpt(text),
+			least, most)
+		return nil
+	}
+	return number
+}
+
+// Similar reports whether a person may have misspelt a name.
+func Similar(word, name string) bool {
+	return difference(strings.ToLower(word), strings.ToLower(name)) < 3
+}
+
+// Suggest returns the remedy for an unknown name: the known name that differs in at most two
+// characters, or all known names.
+func Suggest(word string, known []string) string {
+	best, distance := "", 3
+	for _, candidate := range known {
+		if d := difference(strings.ToLower(word), strings.ToLower(candidate)); d < distance {
+			best, distance = candidate, d
+		}
+	}
+	if best != "" && distance < len(best) {
+		return "did you mean " + best + "?"
+	}
+	return "use one of " + strings.Join(known, ", ")
+}
+
+// difference returns how many characters must be inserted, removed or replaced to turn a into b
+// (the Levenshtein distance). Words with very different lengths count as entirely different.
+func difference(a, b string) int {
+	if len(a) > len(b)+2 || len(b) > len(a)+2 {
+		return max(len(a), len(b))
+	}
+	row := make([]int, len(b)+1)
+	for j := range row {
+		row[j] = j
+	}
+	for i := range len(a) {
+		diagonal := row[0]
+		row[0] = i + 1
+		for j := range len(b) {
+			replaced := diagonal
+			if a[i] != b[j] {
+				replaced++
+			}
+			diagonal = row[j+1]
+			row[j+1] = min(replaced, row[j]+1, row[j+1]+1)
+		}
+	}
+	return row[len(b)]
+}

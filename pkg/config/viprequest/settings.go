@@ -1,0 +1,126 @@
+package viprequest
+
+import (
+	"errors"
+	"strconv"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// Annotations with which a Service overrides the settings of its pool.
+const (
+	// AnnotationBackend is the kind of the backends: Pods, NodePort or Nodes.
+	AnnotationBackend = v1alpha1.GroupName + "/backend"
+	// AnnotationBackendPort is the port of backends of kind Nodes.
+	AnnotationBackendPort = v1alpha1.GroupName + "/backend-port"
+	// AnnotationBackendNodes is a label selector (role=ingress) for nodes of the kinds NodePort and
+	// Nodes.
+	AnnotationBackendNodes = v1alpha1.GroupName + "/backend-nodes"
+	// AnnotationForwarding is Masquerade, Direct, Tunnel, Transparent or ServiceProxy.
+	AnnotationForwarding = v1alpha1.GroupName + "/forwarding"
+	// AnnotationProxyProtocol is the version of the PROXY protocol for the TCP ports: v1, v2 or none. With ports of the
+	// Service (v2:80,443), only these get a header.
+	AnnotationProxyProtocol = v1alpha1.GroupName + "/proxy-protocol"
+	// AnnotationScheduler is the name of an IPVS scheduler.
+	AnnotationScheduler = v1alpha1.GroupName + "/scheduler"
+	// AnnotationHealthCheck contains the fields of a health check that a Service may set, in YAML
+	// or JSON ({type: HTTP, path: /healthz}).
+	AnnotationHealthCheck = v1alpha1.GroupName + "/health-check"
+)
+
+// maxAffinity is the largest sessionAffinityConfig.clientIP.timeoutSeconds that the API server
+// accepts, in seconds. defaultAffinity is the value that the API server sets by default
+// (k8s.io/api/core/v1, DefaultClientIPServiceAffinitySeconds).
+const (
+	maxAffinity     = 86400
+	defaultAffinity = corev1.DefaultClientIPServiceAffinitySeconds
+)
+
+// settings returns the common settings of all frontends of a Service. The error joins one *Error
+// per invalid value.
+func settings(svc *corev1.Service) (v1alpha1.Frontend, error) {
+	var out v1alpha1.Frontend
+	var errs [4]error
+	out.Backends, errs[0] = backends(svc)
+	out.HealthCheck, errs[3] = healthCheck(svc)
+	out.Forwarding, errs[1] = oneOf(svc, AnnotationForwarding, v1alpha1.ForwardMasquerade,
+		v1alpha1.ForwardDirect, v1alpha1.ForwardTunnel, v1alpha1.ForwardTransparent, v1alpha1.ForwardServiceProxy)
+	out.Scheduler, errs[2] = oneOf(svc, AnnotationScheduler, v1alpha1.Schedulers...)
+	if svc.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal {
+		out.ExternalTrafficPolicy, out.HealthCheckNodePort = svc.Spec.ExternalTrafficPolicy,
+			svc.Spec.HealthCheckNodePort
+	}
+	if svc.Spec.SessionAffinity == corev1.ServiceAffinityClientIP {
+		out.AffinitySeconds = defaultAffinity
+		if config := svc.Spec.SessionAffinityConfig; config != nil && config.ClientIP != nil &&
+			config.ClientIP.TimeoutSeconds != nil {
+			out.AffinitySeconds = min(*config.ClientIP.TimeoutSeconds, maxAffinity)
+		}
+	}
+	return out, errors.Join(errs[:]...)
+}
+
+func annotation(svc *corev1.Service, name string) string {
+	return strings.TrimSpace(svc.Annotations[name])
+}
+
+// oneOf reads an annotation. The value must be one of the words, in upper or lower case. Without
+// the annotation the result is empty.
+func oneOf[T ~string](svc *corev1.Service, name string, words ...T) (T, error) {
+	text := annotation(svc, name)
+	if text == "" {
+		return "", nil
+	}
+	valid := make([]string, 0, len(words))
+	for _, word := range words {
+		if strings.EqualFold(text, string(word)) {
+			return word, nil
+		}
+		valid = append(valid, string(word))
+	}
+	return "", &Error{"annotation " + name, text, "is not a valid value",
+		"use one of " + strings.Join(valid, ", ")}
+}
+
+// backends returns the backends that a Service requests, or nil if the setting of the pool applies.
+func backends(svc *corev1.Service) (*v1alpha1.Backends, error) {
+	kind, err := oneOf(svc, AnnotationBackend, v1alpha1.BackendPods, v1alpha1.BackendNodePort,
+		v1alpha1.BackendNodes)
+	if err != nil {
+		return nil, err
+	}
+	port, nodes := annotation(svc, AnnotationBackendPort), annotation(svc, AnnotationBackendNodes)
+	switch {
+	case port != "" && kind != v1alpha1.BackendNodes:
+		return nil, &Error{"annotation " + AnnotationBackendPort, port,
+			"is for backends of kind Nodes",
+			"add annotation " + AnnotationBackend + ": Nodes, or remove it"}
+	case nodes != "" && kind != v1alpha1.BackendNodes && kind != v1alpha1.BackendNodePort:
+		return nil, &Error{"annotation " + AnnotationBackendNodes, nodes,
+			"is for backends of the kinds Nodes and NodePort",
+			"add annotation " + AnnotationBackend + ": Nodes or NodePort, or remove it"}
+	case kind == "":
+		return nil, nil
+	}
+	out := &v1alpha1.Backends{Kind: kind}
+	if port != "" {
+		number, err := strconv.ParseUint(port, 10, 16)
+		if err != nil || number == 0 {
+			return nil, &Error{"annotation " + AnnotationBackendPort, port, "is not a port",
+				"use a number from 1 to 65535"}
+		}
+		out.Port = int32(number)
+	}
+	if nodes != "" {
+		if out.NodeSelector, err = metav1.ParseToLabelSelector(nodes); err != nil {
+			return nil, &Error{"annotation " + AnnotationBackendNodes, nodes,
+				"is not a label selector (" + err.Error() + ")",
+				"use the form role=ingress,zone in (a,b)"}
+		}
+	}
+	return out, nil
+}

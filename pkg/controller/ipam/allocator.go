@@ -1,0 +1,314 @@
+package ipam
+
+import (
+	"net/netip"
+	"slices"
+	"sync"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	nodeplan "github.com/fairlead/fairlead/pkg/plan"
+)
+
+// Allocator gives addresses of pools to requesters. An address is in use while its VIP object
+// exists, or while an allocation of the address is pending.
+//
+// The Allocator keeps its state in memory only. If the Allocator does not know a VIP object yet,
+// the caller's attempt to create the object fails.
+type Allocator struct {
+	events Events
+
+	mu         sync.Mutex
+	pools      []*vipPool                    // in the order in which Allocate tries them
+	owners     map[netip.Addr]nodeplan.Owner // nodes and networks whose addresses no Service gets
+	vouched    map[netip.Addr]bool           // owned addresses that need not rest on one speaker's word
+	ranges     []ClusterRange
+	namespaces map[string]map[string]string // labels by namespace
+	vips       map[netip.Addr]*v1alpha1.VIP // the newest known versions: never written
+
+	pending   map[netip.Addr][]*Request  // allocations without a VIP object yet
+	pendingOf map[Requester][]netip.Addr // the same, by requester
+
+	published   map[netip.Addr][]Requester // addresses that the statuses of Services show
+	publishedOf map[Requester][]netip.Addr // the same, by Service
+	external    external
+
+	sharing   map[string]map[netip.Addr]int // number of frontends by share key and address
+	waiting   []*Request                    // by age
+	waitingOf map[Requester]*Request
+	freed     map[netip.Addr]*v1alpha1.VIP // VIPs without a Service, during the reuse delay
+	// held counts the uses of each address by the Services of a namespace.
+	held map[string]map[netip.Addr]int
+}
+
+// Events are the calls by which the Allocator reports changes. The Allocator is locked during a
+// call: a call must not use the Allocator.
+type Events struct {
+	// Wake reports a requester that may now get an address, or waits for a new reason.
+	Wake func(Requester)
+	// PoolChanged reports a pool in which an address became free.
+	PoolChanged func(pool string)
+}
+
+// NewAllocator returns an Allocator without pools.
+func NewAllocator(events Events) *Allocator {
+	return &Allocator{
+		events:      events,
+		namespaces:  map[string]map[string]string{},
+		vips:        map[netip.Addr]*v1alpha1.VIP{},
+		pending:     map[netip.Addr][]*Request{},
+		pendingOf:   map[Requester][]netip.Addr{},
+		published:   map[netip.Addr][]Requester{},
+		publishedOf: map[Requester][]netip.Addr{},
+		sharing:     map[string]map[netip.Addr]int{},
+		waitingOf:   map[Requester]*Request{},
+		freed:       map[netip.Addr]*v1alpha1.VIP{},
+		held:        map[string]map[netip.Addr]int{},
+		external: external{
+			services: map[netip.Addr][]Requester{}, byService: map[Requester][]netip.Addr{},
+			byNamespace: map[string][]netip.Addr{},
+		},
+	}
+}
+
+// SetPools replaces all pools, and serves waiting requests.
+func (a *Allocator) SetPools(objects []*v1alpha1.VIPPool) {
+	pools := resolvePools(objects)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, p := range pools {
+		p.excludeRanges(a.ranges)
+		p.allowed = p.set
+		p.excludeOwned(a.owners)
+	}
+	a.pools = pools
+	for addr := range a.vips {
+		a.markUsed(addr)
+	}
+	for addr := range a.pending {
+		a.markUsed(addr)
+	}
+	a.serveAll()
+}
+
+// SetNamespace records the labels of a namespace, which pools may select. Labels are nil if the
+// namespace was deleted.
+func (a *Allocator) SetNamespace(name string, labels map[string]string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if labels == nil {
+		delete(a.namespaces, name)
+		return
+	}
+	a.namespaces[name] = labels
+	a.serve(len(a.waiting), func(r *Request) bool { return r.Requester.Namespace == name })
+}
+
+// markUsed marks an address in every pool with the address. Only overlapping pools share addresses.
+// A second mark is an error without effect.
+func (a *Allocator) markUsed(addr netip.Addr) {
+	for _, p := range a.pools {
+		_ = p.free.Take(addr)
+	}
+}
+
+// markFree reverses markUsed, unless a VIP object or a pending allocation still uses the address.
+func (a *Allocator) markFree(addr netip.Addr) {
+	if len(a.pending[addr]) > 0 || a.vips[addr] != nil {
+		return
+	}
+	for _, p := range a.pools {
+		if err := p.free.Release(addr); err == nil {
+			a.events.PoolChanged(p.name())
+		}
+	}
+}
+
+// AddressOf returns the address in the name of a VIP object. The result is false for a reservation
+// whose name is not an address.
+func AddressOf(vip *v1alpha1.VIP) (netip.Addr, bool) {
+	addr, err := viprequest.ParseVIPName(vip.Name)
+	return addr, err == nil
+}
+
+// Observe records the newest version of a VIP object. The pending allocations of its users end. If a
+// requester left the VIP, waiting requests may take its place.
+func (a *Allocator) Observe(vip *v1alpha1.VIP) {
+	addr, ok := AddressOf(vip)
+	if !ok {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	old := a.vips[addr]
+	a.vips[addr] = vip
+	a.countUsers(addr, vip, 1)
+	var eased []string
+	if old == nil {
+		a.markUsed(addr)
+	} else {
+		a.countUsers(addr, old, -1)
+		eased = namespacesOf(old)
+	}
+	arrived := false
+	for _, r := range slices.Clone(a.pending[addr]) {
+		if slices.Contains(RequestersOf(vip), r.Requester) {
+			a.removePending(r.Requester, addr)
+			arrived = true // Services with the same key may share the address
+		}
+	}
+	switch {
+	case old != nil && (old.Spec.FreedAt == nil) != (vip.Spec.FreedAt == nil):
+		// Requesters that wait for any address report how many addresses are freed.
+		a.serve(maxNewReasons, func(*Request) bool { return true })
+	case arrived, old != nil && !sameUsers(old, vip):
+		a.serveAt(addr, eased...)
+	}
+}
+
+// countUsers adds n to the counts of the users of a VIP, and records whether the VIP is freed.
+func (a *Allocator) countUsers(addr netip.Addr, vip *v1alpha1.VIP, n int) {
+	a.countSharing(addr, vip.Spec.Frontends, n)
+	for _, namespace := range namespacesOf(vip) {
+		a.countHeld(namespace, addr, n)
+	}
+	if newest := a.vips[addr]; newest != nil && newest.Spec.FreedAt != nil {
+		a.freed[addr] = newest
+	} else {
+		delete(a.freed, addr)
+	}
+}
+
+// Forget removes a deleted VIP object, and serves waiting requests.
+func (a *Allocator) Forget(name string) {
+	addr, err := viprequest.ParseVIPName(name)
+	if err != nil {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if old := a.vips[addr]; old != nil {
+		delete(a.vips, addr)
+		a.countUsers(addr, old, -1)
+		a.markFree(addr)
+		a.serveAt(addr, namespacesOf(old)...)
+	}
+}
+
+// countSharing adds n to the number of frontends that share an address, by share key.
+func (a *Allocator) countSharing(addr netip.Addr, frontends []v1alpha1.Frontend, n int) {
+	for _, f := range frontends {
+		if f.Share == nil {
+			continue
+		}
+		counts := a.sharing[f.Share.Key]
+		if counts == nil {
+			counts = map[netip.Addr]int{}
+			a.sharing[f.Share.Key] = counts
+		}
+		if counts[addr] += n; counts[addr] == 0 {
+			delete(counts, addr)
+		}
+		if len(counts) == 0 {
+			delete(a.sharing, f.Share.Key)
+		}
+	}
+}
+
+// SetPublished records the addresses in the status of a Service. No other requester gets a
+// published address while the VIP object is missing.
+func (a *Allocator) SetPublished(service Requester, addrs []netip.Addr) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if slices.Equal(a.publishedOf[service], addrs) {
+		return
+	}
+	withdrawn := a.publishedOf[service]
+	for _, addr := range withdrawn {
+		a.published[addr] = slices.DeleteFunc(a.published[addr],
+			func(r Requester) bool { return r == service })
+		if len(a.published[addr]) == 0 {
+			delete(a.published, addr)
+		}
+	}
+	delete(a.publishedOf, service)
+	if len(addrs) > 0 {
+		a.publishedOf[service] = slices.Clone(addrs)
+	}
+	for _, addr := range addrs {
+		a.published[addr] = append(a.published[addr], service)
+	}
+	for _, addr := range withdrawn {
+		a.serveAt(addr)
+	}
+}
+
+// Allocate finds addresses for a request, and replaces the earlier request of the same requester.
+// Allocate returns a failure for each missing address. The requester then waits for the missing
+// addresses, and the Allocator calls Events.Wake when an address may be available.
+func (a *Allocator) Allocate(r *Request) (allocations []Allocation, failures []Failure) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.removeWaiting(r.Requester)
+	returned := a.dropPending(r.Requester)
+	allocations, failures = a.allocate(r)
+	if rest := r.Without(allocations); len(failures) > 0 {
+		rest.message, rest.limited = Messages(failures), isLimited(failures)
+		a.addWaiting(rest)
+	}
+	a.serveReturned(r.Requester, returned)
+	return allocations, failures
+}
+
+// Withdraw ends the request of a requester. Its pending addresses become free.
+func (a *Allocator) Withdraw(requester Requester) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.removeWaiting(requester)
+	a.serveReturned(requester, a.dropPending(requester))
+}
+
+// serveReturned gives the addresses that a requester returned to waiting requesters.
+func (a *Allocator) serveReturned(requester Requester, returned []netip.Addr) {
+	for _, addr := range returned {
+		a.serveAt(addr, requester.Namespace)
+	}
+}
+
+// dropPending ends all pending allocations of a requester, and returns their addresses.
+func (a *Allocator) dropPending(requester Requester) []netip.Addr {
+	dropped := slices.Clone(a.pendingOf[requester])
+	for _, addr := range dropped {
+		a.removePending(requester, addr)
+	}
+	return dropped
+}
+
+func (a *Allocator) addPending(r *Request, addr netip.Addr) {
+	a.markUsed(addr)
+	a.pending[addr] = append(a.pending[addr], r)
+	a.pendingOf[r.Requester] = append(a.pendingOf[r.Requester], addr)
+	a.countSharing(addr, r.Frontends, 1)
+	a.countHeld(r.Requester.Namespace, addr, 1)
+}
+
+// removePending reverses addPending.
+func (a *Allocator) removePending(requester Requester, addr netip.Addr) {
+	at := slices.IndexFunc(a.pending[addr], func(r *Request) bool {
+		return r.Requester == requester
+	})
+	if at < 0 {
+		return
+	}
+	a.countSharing(addr, a.pending[addr][at].Frontends, -1)
+	a.countHeld(requester.Namespace, addr, -1)
+	a.pending[addr] = slices.Delete(a.pending[addr], at, at+1)
+	if len(a.pending[addr]) == 0 {
+		delete(a.pending, addr)
+	}
+	of := slices.DeleteFunc(a.pendingOf[requester], func(a netip.Addr) bool { return a == addr })
+	if a.pendingOf[requester] = of; len(of) == 0 {
+		delete(a.pendingOf, requester)
+	}
+	a.markFree(addr)
+}

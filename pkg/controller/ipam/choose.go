@@ -1,0 +1,364 @@
+package ipam
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+)
+
+// allocate finds the addresses of a request. With AllOrNothing, a request gets all its addresses
+// or none.
+func (a *Allocator) allocate(r *Request) (allocations []Allocation, failures []Failure) {
+	missing := false
+	for i := range r.Addresses {
+		allocation, fail := a.find(r, &r.Addresses[i])
+		if fail != nil {
+			failures = append(failures, *fail)
+			missing = missing || !r.Addresses[i].Replaces
+			continue
+		}
+		a.addPending(r, allocation.Address)
+		allocations = append(allocations, allocation)
+	}
+	if r.AllOrNothing && missing {
+		a.dropPending(r.Requester)
+		return nil, failures
+	}
+	return allocations, failures
+}
+
+// find chooses one address. If the requester names an address, find tries only the named address.
+// Otherwise find tries, in this order: the earlier address of the Service, a shared address, a
+// freed address of the Service's namespace, and the lowest free address of each pool.
+func (a *Allocator) find(r *Request, want *AddressRequest) (Allocation, *Failure) {
+	if want.Address.IsValid() {
+		return a.findRequested(r, want)
+	}
+	pools, fail := a.candidatePools(r, want)
+	if fail != nil {
+		return Allocation{}, fail
+	}
+	if allocation, ok := a.findEarlier(r, want); ok {
+		return allocation, nil
+	}
+	if allocation, ok := a.findShared(r, want, pools); ok {
+		return allocation, nil
+	}
+	if allocation, ok := a.findFreed(r, want, pools); ok {
+		return allocation, nil
+	}
+	var limited *vipPool
+	for _, p := range pools {
+		if a.atLimit(p, r, want, netip.Addr{}) {
+			limited = cmp.Or(limited, p)
+			continue
+		}
+		if addr, ok := a.lowestFree(p, want.Family, r.Requester); ok {
+			return Allocation{Family: want.Family, Address: addr, Pool: p.name()}, nil
+		}
+	}
+	if limited != nil {
+		return Allocation{}, &Failure{want.Family, ResultLimited,
+			describeLimit(limited, r, want.Family)}
+	}
+	return Allocation{}, a.exhausted(want, pools)
+}
+
+// findRequested allocates the address that the requester names, or says why not.
+func (a *Allocator) findRequested(r *Request, want *AddressRequest) (Allocation, *Failure) {
+	fail := func(result, format string, args ...any) (Allocation, *Failure) {
+		return Allocation{}, want.fail(result, format, args...)
+	}
+	if owner, owned := a.owners[want.Address]; owned {
+		return fail(ResultOwned, "is %s; ask for another address, or for none",
+			owner.Describe(want.Address))
+	}
+	if use := a.describeRange(want.Address); use != "" {
+		return fail(ResultOwned, "is %s; ask for another address, or for none", use)
+	}
+	name, failure := a.poolOfRequested(r, want)
+	if failure != nil {
+		return Allocation{}, failure
+	}
+	if vip := a.vips[want.Address]; vip != nil && !r.Requester.isReservation() {
+		if why := a.describeNamespace(vip, r); why != "" {
+			return fail(ResultTaken, "%s", why)
+		}
+	}
+	if a.vips[want.Address] != nil || len(a.pending[want.Address]) > 0 {
+		if why := a.obstacle(want.Address, r); why != "" {
+			if r.shareKey() == "" {
+				why = "is taken by " + a.describeUser(want.Address, r)
+			} else {
+				why = "cannot be shared: " + why
+			}
+			return fail(ResultTaken, "%s; ask for another address, or for none", why)
+		}
+	}
+	if other, shown := a.shownByOther(want.Address, r); shown {
+		return fail(ResultTaken, "is taken by %s; ask for another address, or for none",
+			a.describeRequester(other, r))
+	}
+	if why := a.describeExternal(want.Address, r); why != "" {
+		return fail(ResultTaken, "%s", why)
+	}
+	return Allocation{Family: want.Family, Address: want.Address, Pool: name, MayJoin: true}, nil
+}
+
+// shownByOther returns a Service whose status shows an address without a VIP object. The controller is
+// about to create the object again. Until then only the Services that shared the address may have it.
+func (a *Allocator) shownByOther(addr netip.Addr, r *Request) (other Requester, shown bool) {
+	services := a.published[addr]
+	at := slices.IndexFunc(services, func(service Requester) bool { return service != r.Requester })
+	if at < 0 || a.vips[addr] != nil || r.shareKey() != "" && slices.Contains(services, r.Requester) {
+		return Requester{}, false
+	}
+	return services[at], true
+}
+
+// poolOfRequested returns the name of the pool that may give the requester the requested address.
+// The name is empty for a reservation outside all pools.
+func (a *Allocator) poolOfRequested(r *Request, want *AddressRequest) (string, *Failure) {
+	var in, unusable, without *vipPool
+	for _, p := range a.pools {
+		switch {
+		case !p.whole.Contains(want.Address):
+		case !p.set.Contains(want.Address):
+			without = p
+		case p.usable():
+			in = p
+		default:
+			unusable = p
+		}
+	}
+	switch {
+	case in == nil && r.Requester.isReservation() && want.Pool == "":
+		return "", nil // an administrator may reserve any address
+	case in == nil && unusable != nil:
+		return "", want.fail(ResultNotInPool, "is in VIPPool %q alone, which gives no address: %s",
+			unusable.name(), unusable.describeProblem())
+	case in == nil && without != nil:
+		return "", want.fail(ResultNotInPool, "is left out of VIPPool %q by spec.exclude, avoidBuggyIPs or "+
+			"avoidGatewayIPs; ask for another address (%s)",
+			without.name(), a.describePool(without, r))
+	case in == nil:
+		return "", want.fail(ResultNotInPool, "is in no VIPPool; ask for an address of one, or add it to "+
+			"one (%s)",
+			a.describePools(r))
+	case want.Pool != "" && want.Pool != in.name():
+		return "", want.fail(ResultNotInPool, "is in VIPPool %q, but %s asks for %q; change one of the two",
+			in.name(), want.PoolField, want.Pool)
+	case !a.serves(in, r):
+		return "", want.fail(ResultNotInPool, "is in VIPPool %q, which is for other Services (%s)",
+			in.name(), a.describeLimits(in, r))
+	case r.Size.Excess(in.object) != "":
+		return "", want.fail(ResultNotInPool, "cannot be had: %s", r.Size.Excess(in.object))
+	case a.atLimit(in, r, want, want.Address):
+		return "", want.fail(ResultLimited, "cannot be had: %s",
+			describeLimit(in, r, want.Family))
+	}
+	return in.name(), nil
+}
+
+// candidatePools lists the pools for a requester without a named address, in the order of
+// preference.
+func (a *Allocator) candidatePools(r *Request, want *AddressRequest) ([]*vipPool, *Failure) {
+	fail := func(format string, args ...any) ([]*vipPool, *Failure) {
+		return nil, &Failure{want.Family, ResultNoPool, fmt.Sprintf(format, args...)}
+	}
+	if want.Pool != "" {
+		asks := fmt.Sprintf("%s asks for VIPPool %q", want.PoolField, want.Pool)
+		at := slices.IndexFunc(a.pools, func(p *vipPool) bool { return p.name() == want.Pool })
+		switch {
+		case at < 0:
+			return fail("%s, which does not exist (%s)", asks, a.describePools(r))
+		case !a.pools[at].usable():
+			return fail("%s, which gives no address: %s", asks, a.pools[at].describeProblem())
+		case !a.serves(a.pools[at], r):
+			return fail("%s, which is for other Services (%s); ask for another pool",
+				asks, a.describeLimits(a.pools[at], r))
+		case r.Size.Excess(a.pools[at].object) != "":
+			return fail("%s: %s", asks, r.Size.Excess(a.pools[at].object))
+		case !a.pools[at].has(want.Family):
+			return fail("%s, which has no %s address (%s); add a range, or ask for another pool",
+				asks, want.Family, a.describePool(a.pools[at], r))
+		}
+		return a.pools[at : at+1], nil
+	}
+	var pools []*vipPool
+	excess := ""
+	for _, p := range a.pools {
+		if p.usable() && p.autoAssign() && p.has(want.Family) && a.serves(p, r) {
+			if text := r.Size.Excess(p.object); text != "" {
+				excess = cmp.Or(excess, text)
+				continue
+			}
+			pools = append(pools, p)
+		}
+	}
+	if len(pools) == 0 && excess != "" {
+		return fail("%s", excess)
+	}
+	if len(pools) == 0 {
+		return fail("no VIPPool gives %s addresses to it unasked (%s); create one, or "+
+			"name one with annotation %s",
+			want.Family, a.describePools(r), viprequest.AnnotationPool)
+	}
+	if len(r.Families) > 1 {
+		slices.SortStableFunc(pools, func(a, b *vipPool) int {
+			return cmp.Or(a.rank(b), trueFirst(a.hasAll(r.Families), b.hasAll(r.Families)))
+		})
+	}
+	return pools, nil
+}
+
+// findEarlier finds the earlier address of the Service, unless the status of another Service shows
+// the address.
+func (a *Allocator) findEarlier(r *Request, want *AddressRequest) (Allocation, bool) {
+	addr := want.Earlier
+	_, shown := a.shownByOther(addr, r)
+	if !addr.IsValid() || shown || a.isKeptFrom(r.Requester, addr) {
+		return Allocation{}, false
+	}
+	for _, p := range a.pools {
+		allowed := p.usable() && (want.Pool == "" || want.Pool == p.name()) &&
+			p.set.Contains(addr) &&
+			a.serves(p, r) && r.Size.Excess(p.object) == "" && !a.atLimit(p, r, want, addr)
+		if allowed && (p.free.Free(addr) || a.obstacle(addr, r) == "") {
+			return Allocation{
+				Family: want.Family, Address: addr, Pool: p.name(), MayJoin: true,
+			}, true
+		}
+	}
+	return Allocation{}, false
+}
+
+// findShared finds the lowest address to share with Services of the same share key.
+func (a *Allocator) findShared(
+	r *Request, want *AddressRequest, pools []*vipPool,
+) (Allocation, bool) {
+	if r.shareKey() == "" {
+		return Allocation{}, false
+	}
+	var best Allocation
+	for addr := range a.sharing[r.shareKey()] {
+		if iprange.FamilyOf(addr) != want.Family || best.Address.IsValid() && best.Address.Less(addr) {
+			continue
+		}
+		at := slices.IndexFunc(pools, func(p *vipPool) bool { return p.set.Contains(addr) })
+		if at >= 0 && a.obstacle(addr, r) == "" && !a.atLimit(pools[at], r, want, addr) {
+			best = Allocation{Family: want.Family, Address: addr, Pool: pools[at].name(),
+				MayJoin: true}
+		}
+	}
+	return best, best.Address.IsValid()
+}
+
+// lowestFree finds the lowest free address of a pool, and skips addresses in the status of another
+// Service. Such an address has no VIP object at the moment, but clients may use the address.
+// Addresses in spec.externalIPs of Services come last, unless the pool keeps them.
+func (a *Allocator) lowestFree(
+	p *vipPool, family iprange.Family, requester Requester,
+) (netip.Addr, bool) {
+	var tried []netip.Addr
+	defer func() {
+		for _, addr := range tried {
+			_ = p.free.Release(addr)
+		}
+	}()
+	var listed netip.Addr
+	for !listed.IsValid() || len(tried) < maxAvoided {
+		addr, ok := p.free.Allocate(family)
+		if !ok {
+			break
+		}
+		tried = append(tried, addr)
+		if slices.ContainsFunc(a.published[addr], func(r Requester) bool { return r != requester }) {
+			continue
+		}
+		if len(a.external.services[addr]) == 0 {
+			return addr, true
+		}
+		if !listed.IsValid() && !a.isKeptFrom(requester, addr) {
+			listed = addr
+		}
+	}
+	return listed, listed.IsValid()
+}
+
+// obstacle says why a requester cannot share an address with its present and future users. The
+// result is "" if the requester can.
+func (a *Allocator) obstacle(addr netip.Addr, r *Request) string {
+	if vip := a.vips[addr]; vip != nil {
+		if why := Obstacle(vip, r); why != "" {
+			return why
+		}
+	}
+	for _, other := range a.pending[addr] {
+		if other.Requester == r.Requester {
+			continue
+		}
+		if other.Requester.isReservation() && r.Requester.isReservation() {
+			return other.Requester.String() + " is about to get the address"
+		}
+		if why := Disagreement(r.Frontends, other.Frontends); why != "" {
+			return why
+		}
+	}
+	return ""
+}
+
+// Obstacle says why a requester cannot join the users of a VIP; "" if the requester can.
+func Obstacle(vip *v1alpha1.VIP, r *Request) string {
+	if r.Requester.isReservation() {
+		for _, other := range RequestersOf(vip) {
+			if other.isReservation() && other != r.Requester {
+				return other.String() + " has the address"
+			}
+		}
+		return ""
+	}
+	if !admits(vip, r) {
+		return "the address is kept for another namespace"
+	}
+	if slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts }) {
+		return "a ConfigMap of the administrators maps the address to other programs of the nodes"
+	}
+	return disagreement(r.Frontends, vip.Spec.Frontends, r.Requester)
+}
+
+// Disagreement says why frontends of different Services cannot share an address. The result is ""
+// if sharing is possible. All frontends of a Service have the same conditions for sharing, and the
+// first list is sorted.
+func Disagreement(mine, others []v1alpha1.Frontend) string {
+	return disagreement(mine, others, Requester{})
+}
+
+// disagreement does what Disagreement does, without the frontends of a requester.
+func disagreement(mine, others []v1alpha1.Frontend, except Requester) string {
+	if len(mine) == 0 {
+		return ""
+	}
+	clash, skip := "", false
+	for i, o := range others {
+		if i == 0 || o.Service != others[i-1].Service || o.ConfigMap != others[i-1].ConfigMap {
+			if skip = RequesterOfFrontend(o) == except; !skip {
+				if why := viprequest.Disagreement(mine[0], o); why != "" {
+					return why
+				}
+			}
+		}
+		if skip || clash != "" {
+			continue
+		}
+		if at, same := slices.BinarySearchFunc(mine, o, viprequest.CompareFrontends); same {
+			clash = viprequest.Disagreement(mine[at], o)
+		}
+	}
+	return clash
+}

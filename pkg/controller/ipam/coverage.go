@@ -1,0 +1,90 @@
+package ipam
+
+import (
+	"fmt"
+	"net/netip"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+)
+
+// Coverage says whether a pool covers an address in use.
+type Coverage struct {
+	Covered bool
+	// Reassign says to replace an uncovered address, by spec.reclaim of the pool, or because the
+	// address cannot work.
+	Reassign bool
+	// Message says why the address is not covered.
+	Message string
+}
+
+// CoverageOf says whether a pool covers an address that came from the named pool. The pool must
+// serve the requester, unless r is nil. A pool that overlaps an older pool also counts, because
+// pools overlap for a while when somebody renames or splits a pool.
+func (a *Allocator) CoverageOf(addr netip.Addr, named string, r *Request) Coverage {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	owner, owned := a.owners[addr]
+	owned = owned && a.vouched[addr]
+	ofNode := owned && owner.IsNode()
+	if owned && owner.IsRouter() { // unlike a node, a router never gives the address up
+		return Coverage{Reassign: true, Message: fmt.Sprintf("%s is %s, and no node announces it: ask for "+
+			"another address", addr, owner.Describe(addr))}
+	}
+	var from, foreign *vipPool
+	for _, p := range a.pools {
+		if p.name() == named {
+			from = p
+		}
+		if ofNode || p.deleting() || !p.allowed.Contains(addr) {
+			continue
+		}
+		if r == nil || a.serves(p, r) {
+			return Coverage{Covered: true}
+		}
+		foreign = p
+	}
+	out := Coverage{Reassign: from != nil && from.object.Spec.Reclaim == v1alpha1.ReclaimReassign}
+	switch {
+	case ofNode:
+		out.Message = fmt.Sprintf("%s is %s, and no node announces it: remove the address from the node, "+
+			"or ask for another address", addr, owner.Describe(addr))
+	case a.describeRange(addr) != "":
+		out.Message = fmt.Sprintf("%s is %s: ask for another address", addr, a.describeRange(addr))
+	case foreign != nil:
+		out.Message = fmt.Sprintf("%s is in VIPPool %q, which is for other Services now (%s)",
+			addr, foreign.name(), a.describeLimits(foreign, r))
+	case from == nil:
+		out.Message = fmt.Sprintf("%s is in no VIPPool any more (%s)", addr, a.describePools(r))
+	case from.deleting():
+		out.Message = fmt.Sprintf("%s is only in VIPPool %q, which is being deleted",
+			addr, named)
+	default:
+		out.Message = fmt.Sprintf("%s is no longer in VIPPool %s", addr, a.describePool(from, r))
+	}
+	return out
+}
+
+// DescribeConflict says that a ConfigMap cannot map an address, because of an obstacle to sharing
+// the VIP with its users.
+func DescribeConflict(vip *v1alpha1.VIP, obstacle string) string {
+	return fmt.Sprintf("%s is taken by %s (%s): map another address, or release this address",
+		vip.Spec.Address, describeUsers(vip), obstacle)
+}
+
+// DefaultFamily is the family for a reservation that names no family: IPv4 if the named pool has
+// IPv4 addresses. Without a name, all pools with autoAssign count.
+func (a *Allocator) DefaultFamily(named string) iprange.Family {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	family := iprange.IPv4
+	for _, p := range a.pools {
+		if named == "" && p.usable() && p.autoAssign() || named == p.name() {
+			if p.has(iprange.IPv4) {
+				return iprange.IPv4
+			}
+			family = iprange.IPv6
+		}
+	}
+	return family
+}

@@ -1,0 +1,276 @@
+package ipam
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+)
+
+// vipPool is a VIPPool with its free addresses.
+type vipPool struct {
+	object *v1alpha1.VIPPool // of the informer: never written
+	set    iprange.Set       // without what is excluded or avoided
+	whole  iprange.Set       // with it
+	// allowed is the set with the addresses of nodes and of their networks.
+	allowed iprange.Set
+	free    *iprange.Allocator
+	// excluded names the addresses that belong to nodes, networks and the cluster; "" if the pool
+	// has none.
+	excluded string
+	// reason (one of v1alpha1) and problem say why the pool gives no address; "" if the pool is
+	// right.
+	reason, problem string
+
+	namespaceSelectors, serviceSelectors []labels.Selector
+}
+
+func (p *vipPool) name() string { return p.object.Name }
+
+func (p *vipPool) deleting() bool { return p.object.DeletionTimestamp != nil }
+
+// usable reports whether the pool gives addresses.
+func (p *vipPool) usable() bool { return p.reason == "" && !p.deleting() }
+
+// autoAssign reports whether Services that name no pool get addresses of the pool.
+func (p *vipPool) autoAssign() bool {
+	return p.object.Spec.AutoAssign == nil || *p.object.Spec.AutoAssign
+}
+
+// has reports whether the pool contains any address of a family, free or not.
+func (p *vipPool) has(family iprange.Family) bool { return p.set.Capacity(family).Sign() > 0 }
+
+// hasAll reports whether the pool contains addresses of all the families.
+func (p *vipPool) hasAll(families []iprange.Family) bool {
+	return !slices.ContainsFunc(families, func(f iprange.Family) bool { return !p.has(f) })
+}
+
+// limited reports whether the pool is for some Services only.
+func (p *vipPool) limited() bool {
+	return len(p.object.Spec.Namespaces) > 0 || len(p.namespaceSelectors) > 0 ||
+		len(p.serviceSelectors) > 0
+}
+
+// serves reports whether a pool is for a requester. Reservations may use every pool, because only
+// administrators create them.
+func (a *Allocator) serves(p *vipPool, r *Request) bool {
+	if r.Requester.isReservation() {
+		return true
+	}
+	return a.servesNamespace(p, r.Requester.Namespace) &&
+		(len(p.serviceSelectors) == 0 || anyMatches(p.serviceSelectors, r.Labels))
+}
+
+// servesNamespace reports whether a pool is for Services of a namespace.
+func (a *Allocator) servesNamespace(p *vipPool, namespace string) bool {
+	if len(p.object.Spec.Namespaces) == 0 && len(p.namespaceSelectors) == 0 {
+		return true
+	}
+	return slices.Contains(p.object.Spec.Namespaces, namespace) ||
+		anyMatches(p.namespaceSelectors, a.namespaces[namespace])
+}
+
+func anyMatches(selectors []labels.Selector, set map[string]string) bool {
+	return slices.ContainsFunc(selectors, func(s labels.Selector) bool {
+		return s.Matches(labels.Set(set))
+	})
+}
+
+// resolvePools reads all pools, finds their problems, and sorts the pools in the order for
+// Allocate: by priority, pools for some Services before pools for all, then by name. A pool that
+// overlaps an older pool gives no address, even if the older pool gives no address either. So the
+// state of a pool does not depend on the problems of other pools. Pools in deletion do not count.
+func resolvePools(objects []*v1alpha1.VIPPool) []*vipPool {
+	states := make([]*vipPool, 0, len(objects))
+	for _, object := range objects {
+		states = append(states, readPool(object))
+	}
+	slices.SortFunc(states, olderFirst)
+	for i, state := range states {
+		for _, older := range states[:i] {
+			if older.deleting() {
+				continue
+			}
+			if shared, overlap := iprange.Overlap(state.set, older.set); overlap {
+				state.reason = v1alpha1.PoolReasonOverlap
+				state.problem = fmt.Sprintf("%s shares %s with %s of the older VIPPool %q; "+
+					"remove it from one of them",
+					shared.A, shared.Common, shared.B, older.name())
+				break
+			}
+		}
+	}
+	slices.SortFunc(states, func(a, b *vipPool) int {
+		return cmp.Or(a.rank(b), cmp.Compare(a.name(), b.name()))
+	})
+	return states
+}
+
+// rank compares two pools by priority and limits: the part of the order that all Services share.
+func (p *vipPool) rank(other *vipPool) int {
+	return cmp.Or(cmp.Compare(other.object.Spec.Priority, p.object.Spec.Priority),
+		trueFirst(p.limited(), other.limited()))
+}
+
+func trueFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
+	default:
+		return 1
+	}
+}
+
+// readPool reads the fields of a pool. readPool does not compare the pool with other pools.
+func readPool(object *v1alpha1.VIPPool) *vipPool {
+	state := &vipPool{object: object}
+	invalid := func(field string, err error) {
+		state.reason, state.problem = v1alpha1.PoolReasonInvalid, fmt.Sprintf("%s: %v", field, err)
+		state.set, state.whole = iprange.Set{}, iprange.Set{}
+	}
+	whole, err := parseRanges(object.Spec.Addresses)
+	excluded, errExclude := parseRanges(object.Spec.Exclude)
+	var avoid iprange.Avoid
+	if object.Spec.AvoidBuggyIPs {
+		avoid |= iprange.AvoidBuggy
+	}
+	if object.Spec.AvoidGatewayIPs {
+		avoid |= iprange.AvoidGateway
+	}
+	state.whole, state.set = whole, whole.Without(excluded).Avoiding(avoid)
+	var errNamespaces, errServices error
+	state.namespaceSelectors, errNamespaces = parseSelectors(object.Spec.NamespaceSelectors)
+	state.serviceSelectors, errServices = parseSelectors(object.Spec.ServiceSelectors)
+	switch {
+	case err != nil:
+		invalid("spec.addresses", err)
+	case errExclude != nil:
+		invalid("spec.exclude", errExclude)
+	case errNamespaces != nil:
+		invalid("spec.namespaceSelectors", errNamespaces)
+	case errServices != nil:
+		invalid("spec.serviceSelectors", errServices)
+	case !state.has(iprange.IPv4) && !state.has(iprange.IPv6):
+		invalid("spec.exclude",
+			fmt.Errorf("spec.addresses has no address left: exclude less, or add a range"))
+	}
+	state.free = iprange.NewAllocator(state.set)
+	return state
+}
+
+func parseRanges(ranges []v1alpha1.AddressRange) (iprange.Set, error) {
+	specs := make([]string, len(ranges))
+	for i, r := range ranges {
+		specs[i] = string(r)
+	}
+	return iprange.Parse(specs)
+}
+
+func parseSelectors(selectors []metav1.LabelSelector) (parsed []labels.Selector, err error) {
+	for i := range selectors {
+		s, err := metav1.LabelSelectorAsSelector(&selectors[i])
+		if err != nil {
+			return nil, fmt.Errorf("entry %d: %w; correct or remove it", i, err)
+		}
+		parsed = append(parsed, s)
+	}
+	return parsed, nil
+}
+
+func olderFirst(a, b *vipPool) int {
+	return cmp.Or(a.object.CreationTimestamp.Compare(b.object.CreationTimestamp.Time),
+		cmp.Compare(a.name(), b.name()))
+}
+
+// PoolStatus is the state of a VIPPool, for the status of the object.
+type PoolStatus struct {
+	Pool  *v1alpha1.VIPPool                // the version that the Allocator read: never written
+	Usage map[iprange.Family]iprange.Usage // only the families of the pool's addresses
+	// Reason and Problem say why the pool gives no address; "" if the pool is right.
+	Reason, Problem string
+	// Excluded names the addresses that belong to nodes, networks and the cluster; "" if the pool has
+	// none.
+	Excluded string
+}
+
+// PoolStatus returns the state of a VIPPool, if the Allocator knows the VIPPool.
+func (a *Allocator) PoolStatus(name string) (status PoolStatus, exists bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, p := range a.pools {
+		if p.name() == name {
+			return PoolStatus{
+				Pool: p.object, Usage: usageOf(p), Reason: p.reason, Problem: p.problem,
+				Excluded: p.excluded,
+			}, true
+		}
+	}
+	return PoolStatus{}, false
+}
+
+// HasPools reports whether there is any pool that is not being deleted.
+func (a *Allocator) HasPools() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.ContainsFunc(a.pools, func(p *vipPool) bool { return !p.deleting() })
+}
+
+// PoolOf returns the pool whose settings apply to an address: the pool that gives the address, or
+// else the named pool. The result is nil if neither exists.
+func (a *Allocator) PoolOf(addr netip.Addr, named string) *v1alpha1.VIPPool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	var found *v1alpha1.VIPPool
+	for _, p := range a.pools {
+		if p.usable() && p.set.Contains(addr) {
+			return p.object
+		}
+		if p.name() == named {
+			found = p.object
+		}
+	}
+	return found
+}
+
+// PoolsWith returns the names of all pools that contain an address, usable or not.
+func (a *Allocator) PoolsWith(addr netip.Addr) []string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	var names []string
+	for _, p := range a.pools {
+		if p.set.Contains(addr) {
+			names = append(names, p.name())
+		}
+	}
+	return names
+}
+
+// usageOf counts the addresses of a pool by family. Families without an address are left out.
+func usageOf(p *vipPool) map[iprange.Family]iprange.Usage {
+	usage := map[iprange.Family]iprange.Usage{}
+	for _, family := range []iprange.Family{iprange.IPv4, iprange.IPv6} {
+		if u := p.free.Usage(family); u.Capacity.Sign() > 0 {
+			usage[family] = u
+		}
+	}
+	return usage
+}
+
+// Usage counts the addresses of all pools, by name and family.
+func (a *Allocator) Usage() map[string]map[iprange.Family]iprange.Usage {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	all := map[string]map[iprange.Family]iprange.Usage{}
+	for _, p := range a.pools {
+		all[p.name()] = usageOf(p)
+	}
+	return all
+}

@@ -1,0 +1,115 @@
+package ipam
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+)
+
+// Request lists the addresses that a requester lacks.
+type Request struct {
+	Requester Requester
+	// Created is the time at which the requester was created. The oldest requester is served first.
+	Created time.Time
+	// Addresses has at most one entry for each family.
+	Addresses []AddressRequest
+	// AllOrNothing refuses a part of the addresses. Entries that replace an address do not count.
+	AllOrNothing bool
+	// Labels of the Service, which pools may select.
+	Labels map[string]string
+	// Families of all addresses of the Service, present and missing.
+	Families []iprange.Family
+	// Frontends that the Service will put on the address. A reservation has none.
+	Frontends []v1alpha1.Frontend
+	// Size of the Service, which pools limit.
+	Size Size
+
+	message string // the reason for waiting that the requester last reported
+	limited bool   // the requester waits because of the limit of a pool for its namespace
+}
+
+// AddressRequest asks for one address.
+type AddressRequest struct {
+	Family iprange.Family
+	// Address is the address that the requester names. An invalid address means any address.
+	Address netip.Addr
+	// Pool is the pool that the requester names. "" means any pool with autoAssign.
+	Pool string
+	// Earlier is the address that the Service had, by its status or by a backup. The Service gets
+	// the address again if the address is free.
+	Earlier netip.Addr
+	// Replaces is set if the requester keeps an old address of the family until the request
+	// succeeds.
+	Replaces bool
+	// AddressField and PoolField name the fields that asked for Address and Pool, for messages.
+	AddressField, PoolField string
+}
+
+// Allocation is an address that the Allocator gave to a requester. The address is pending until
+// Observe gets a VIP object with the requester.
+type Allocation struct {
+	Family  iprange.Family
+	Address netip.Addr
+	Pool    string // "" if no pool contains the address
+	// MayJoin allows the requester to join an existing VIP object: the requester shares the
+	// address, or named the address.
+	MayJoin bool
+}
+
+// Failure says why the Allocator found no address.
+type Failure struct {
+	Family  iprange.Family
+	Result  string // one of the Result constants
+	Message string // for the user: the request, the obstacle, and the remedy
+}
+
+// Results of a request: values of the label "result" of fairlead_controller_allocations_total.
+const (
+	ResultAllocated = "allocated"
+	ResultExhausted = "exhausted"
+	ResultLimited   = "limited"
+	ResultNoPool    = "no_pool"
+	ResultNotInPool = "not_in_pool"
+	ResultTaken     = "taken"
+	ResultOwned     = "owned"
+	ResultInvalid   = "invalid"
+)
+
+// Messages joins the messages of failures.
+func Messages(failures []Failure) string {
+	all := make([]string, 0, len(failures))
+	for _, f := range failures {
+		all = append(all, f.Message)
+	}
+	return strings.Join(all, "; ")
+}
+
+// Without returns the rest of a request after some allocations.
+func (r *Request) Without(allocations []Allocation) *Request {
+	rest := *r
+	rest.Addresses = slices.DeleteFunc(slices.Clone(r.Addresses), func(want AddressRequest) bool {
+		return slices.ContainsFunc(allocations, func(got Allocation) bool {
+			return got.Family == want.Family
+		})
+	})
+	return &rest
+}
+
+// shareKey returns the requester's key for sharing addresses. The result is "" if the requester
+// shares no address.
+func (r *Request) shareKey() string {
+	if len(r.Frontends) == 0 || r.Frontends[0].Share == nil {
+		return ""
+	}
+	return r.Frontends[0].Share.Key
+}
+
+// CompareAge orders requests by the age of their requesters, the oldest first.
+func CompareAge(a, b *Request) int {
+	return cmp.Or(a.Created.Compare(b.Created), a.Requester.compare(b.Requester))
+}

@@ -1,0 +1,157 @@
+package ipam
+
+import (
+	"net/netip"
+	"slices"
+
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+)
+
+// maxNewReasons limits the writes after one change. Many requesters may wait for the same address, and
+// the change gives all of them a new reason for waiting. Only the oldest ones report the new reason at
+// once. The other requesters report it when they ask again.
+const maxNewReasons = 10
+
+// addWaiting inserts a request by age. The requester must not have a waiting request.
+func (a *Allocator) addWaiting(r *Request) {
+	at, _ := slices.BinarySearchFunc(a.waiting, r, CompareAge)
+	a.waiting = slices.Insert(a.waiting, at, r)
+	a.waitingOf[r.Requester] = r
+}
+
+func (a *Allocator) removeWaiting(requester Requester) {
+	r, ok := a.waitingOf[requester]
+	if !ok {
+		return
+	}
+	delete(a.waitingOf, requester)
+	if at, found := slices.BinarySearchFunc(a.waiting, r, CompareAge); found {
+		a.waiting = slices.Delete(a.waiting, at, at+1)
+	}
+}
+
+// WaitingCount returns the number of requesters that wait for an address.
+func (a *Allocator) WaitingCount() int {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return len(a.waiting)
+}
+
+// serveAll allocates free addresses to waiting requesters after pools changed. Every requester with
+// a new reason for waiting reports the reason.
+func (a *Allocator) serveAll() {
+	a.serve(len(a.waiting), func(*Request) bool { return true })
+}
+
+// serveAt allocates an address to waiting requesters after the users of the address changed. The
+// namespaces are those that gave the address back: their Services may have reached the limit of a
+// pool before.
+func (a *Allocator) serveAt(addr netip.Addr, eased ...string) {
+	if len(a.waiting) == 0 {
+		return
+	}
+	vip, family := a.vips[addr], iprange.FamilyOf(addr)
+	inPool := slices.ContainsFunc(a.pools, func(p *vipPool) bool { return p.set.Contains(addr) })
+	mayHave := func(r *Request, want *AddressRequest) bool {
+		switch {
+		case want.Address.IsValid():
+			return want.Address == addr
+		case !inPool || want.Family != family:
+			return false
+		case vip == nil && len(a.pending[addr]) == 0:
+			return true
+		case vip != nil && vip.Spec.FreedAt != nil:
+			return vip.Spec.Namespace == r.Requester.Namespace
+		default: // a request for all or nothing reports each family that has no free address
+			return r.AllOrNothing || a.sharing[r.shareKey()][addr] > 0
+		}
+	}
+	a.serve(maxNewReasons, func(r *Request) bool {
+		for i := range r.Addresses {
+			if mayHave(r, &r.Addresses[i]) {
+				return true
+			}
+		}
+		return r.limited && slices.Contains(eased, r.Requester.Namespace)
+	})
+}
+
+// serve allocates free addresses to the waiting requesters that may get one, the oldest first, and
+// wakes the requesters. The allocation happens before the requester wakes, so that no younger
+// requester can take the address first. After a failure, serve skips all requests with the same
+// requestKey, so that a long queue costs little. At most newReasons requesters wake because they
+// wait for a new reason.
+func (a *Allocator) serve(newReasons int, may func(*Request) bool) {
+	failed := map[requestKey]Failure{}
+	var served []Requester
+	for _, r := range a.waiting {
+		if !may(r) {
+			continue
+		}
+		failures, known := a.knownFailures(r, failed)
+		if !known {
+			var allocations []Allocation
+			if allocations, failures = a.allocate(r); len(allocations) > 0 {
+				served = append(served, r.Requester)
+				a.events.Wake(r.Requester)
+				continue
+			}
+			for i := range r.Addresses {
+				if len(failures) == len(r.Addresses) && !a.exceedsAny(r) {
+					failed[a.keyFor(r, &r.Addresses[i])] = failures[i]
+				}
+			}
+		}
+		r.limited = isLimited(failures)
+		if now := Messages(failures); now != r.message && newReasons > 0 {
+			newReasons--
+			r.message = now
+			a.events.Wake(r.Requester)
+		}
+	}
+	for _, requester := range served {
+		a.removeWaiting(requester)
+	}
+}
+
+// requestKey has the parts of a request that decide whether an address is available. Requests
+// with the same key fail for the same reason.
+type requestKey struct {
+	family                  iprange.Family
+	addr                    netip.Addr
+	pool, namespace, labels string
+	kind                    Kind
+	replaces                bool
+}
+
+func (a *Allocator) keyFor(r *Request, want *AddressRequest) requestKey {
+	key := requestKey{
+		family: want.Family, addr: want.Address, pool: want.Pool,
+		namespace: r.Requester.Namespace, kind: r.Requester.Kind, replaces: want.Replaces,
+	}
+	if slices.ContainsFunc(a.pools, func(p *vipPool) bool { return len(p.serviceSelectors) > 0 }) {
+		key.labels = labels.FormatLabels(r.Labels)
+	}
+	return key
+}
+
+// knownFailures returns the failures of a request if requests with the same keys just failed. A
+// request always needs its own attempt if it shares an address or is too large for a pool, because
+// the ports decide. So does a Service that may get an address from its own externalIPs.
+func (a *Allocator) knownFailures(
+	r *Request, failed map[requestKey]Failure,
+) (failures []Failure, known bool) {
+	if r.shareKey() != "" || a.exceedsAny(r) || len(a.external.byService[r.Requester]) > 0 {
+		return nil, false
+	}
+	for i := range r.Addresses {
+		fail, tried := failed[a.keyFor(r, &r.Addresses[i])]
+		if r.Addresses[i].Earlier.IsValid() || !tried {
+			return nil, false
+		}
+		failures = append(failures, fail)
+	}
+	return failures, true
+}

@@ -1,0 +1,254 @@
+// Package healthcheck checks whether backends answer.
+//
+// The package owns the goroutines that run the checks and the connections that the checks open, in
+// the network namespace of the process. The package changes no other state.
+// The caller reads each Verdict, and decides what to do with the backend.
+//
+// The package does not promise that a verdict is newer than the Interval and Timeout of its check.
+// If more checks are due than Config.MaxChecks allows, some checks start late, first those of
+// networks that do not answer. Config.Observe receives the delay.
+package healthcheck
+
+import (
+	"cmp"
+	"container/heap"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"net/netip"
+	"sync"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+const (
+	// startWithin spreads the first checks of many new targets over a short time. It must be short,
+	// because a new target counts as up until its first check.
+	startWithin = time.Second
+	// startGap separates the first checks of targets with one address. Otherwise a tenant could
+	// make every node open thousands of connections to one pod at once, again and again.
+	startGap = 50 * time.Millisecond
+	// jitter is the fraction by which the interval varies randomly, so that the checks of many
+	// targets and many nodes do not synchronise.
+	jitter = 0.1
+	// logInterval is the minimum time between two log entries about checks that this node cannot
+	// run.
+	logInterval = time.Minute
+)
+
+// Config configures a Checker.
+type Config struct {
+	// Notify is called after a verdict has changed. Notify must not block.
+	Notify func()
+	// Observe is called after every check, from several goroutines. It receives the delay with
+	// which the check started, and a nil error if the check succeeded. The error wraps ErrNotMade
+	// if this node could not run the check. Optional.
+	Observe func(target model.Target, late time.Duration, err error)
+	// MaxChecks limits the number of concurrent checks. 0 derives the limit from the file
+	// descriptors of the process, see maxChecks.
+	MaxChecks int
+	// Probe replaces the connection to a target. Nil outside tests.
+	Probe func(context.Context, model.Target) error
+}
+
+// Verdict is the result of the past checks of a target.
+type Verdict struct {
+	// Down is false for a target that has not been checked yet, or is not in the set of checked
+	// targets.
+	Down bool
+	// Reason is the error of the last failed check while the target is down, for example "TCP
+	// connect: connection refused".
+	Reason string
+}
+
+// Checker checks targets periodically. Change, Down and Verdict may be called at any time. Run may
+// be called once.
+type Checker struct {
+	config Config
+	probe  func(context.Context, model.Target) error
+	wake   chan struct{}
+
+	mu     sync.Mutex
+	states map[model.Target]*state // all checked targets
+	down   downSet                 // the targets that are down
+	queue  queue                   // targets that wait for their next check
+	slots  slots
+
+	lastLogged time.Time // last log entry about checks that this node cannot run
+}
+
+// New returns a Checker without targets.
+func New(config Config) *Checker {
+	if config.Probe == nil {
+		config.Probe = new(prober).probe
+	}
+	return &Checker{
+		config: config, probe: config.Probe, wake: make(chan struct{}, 1),
+		states: map[model.Target]*state{},
+		slots: slots{limit: cmp.Or(config.MaxChecks, maxChecks()),
+			networks: map[netip.Prefix]*network{}},
+	}
+}
+
+// Change starts to check the targets whose value is true and stops to check the targets whose value
+// is false. Other targets, and the verdicts of targets that are already checked, do not change.
+func (c *Checker) Change(targets map[model.Target]bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	added, atAddress := false, map[netip.Addr]time.Duration{}
+	for target, wanted := range targets {
+		existing := c.states[target]
+		switch {
+		case wanted && existing == nil:
+			wait := rand.N(max(min(startWithin, target.Check.Interval), 1))
+			state := &state{target: target, index: unqueued,
+				due: time.Now().Add(wait + atAddress[target.Addr.Addr()])}
+			atAddress[target.Addr.Addr()] += startGap
+			c.states[target] = state
+			heap.Push(&c.queue, state)
+			added = true
+		case !wanted && existing != nil:
+			c.drop(existing)
+			delete(c.states, target)
+			c.down.set(target, false)
+		}
+	}
+	if added {
+		c.wakeUp()
+	}
+}
+
+// drop removes a target from the queue and cancels its running check.
+func (c *Checker) drop(state *state) {
+	state.dropped = true
+	if state.index != unqueued {
+		heap.Remove(&c.queue, state.index)
+	}
+	if state.stop != nil {
+		state.stop()
+	}
+}
+
+// Down returns the targets that are down. The caller must not change the map. The Checker does not
+// change it either.
+func (c *Checker) Down() map[model.Target]bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.down.share()
+}
+
+// Verdict returns the verdict on a target.
+func (c *Checker) Verdict(target model.Target) Verdict {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if state := c.states[target]; state != nil {
+		return state.verdict
+	}
+	return Verdict{}
+}
+
+func (c *Checker) wakeUp() {
+	select {
+	case c.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Run checks the targets until the context ends, and returns after all running checks have ended.
+func (c *Checker) Run(ctx context.Context) {
+	var work sync.WaitGroup
+	defer work.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-c.wake:
+		case <-timer.C:
+		}
+		c.mu.Lock()
+		for state := c.next(); state != nil; state = c.next() {
+			checking, stop := context.WithTimeout(ctx, state.target.Check.Timeout)
+			state.stop = stop
+			late := time.Since(state.due)
+			work.Go(func() { c.check(checking, state, late) })
+		}
+		if len(c.queue) > 0 {
+			timer.Reset(time.Until(c.queue[0].due))
+		}
+		c.mu.Unlock()
+	}
+}
+
+// next returns a target whose check may start now, or nil. A target that is due but gets no slot
+// waits until its network may use another slot.
+func (c *Checker) next() *state {
+	if state := c.slots.resume(); state != nil {
+		return state
+	}
+	now := time.Now()
+	for len(c.queue) > 0 && !c.queue[0].due.After(now) {
+		state := heap.Pop(&c.queue).(*state)
+		if c.slots.take(state) {
+			return state
+		}
+	}
+	return nil
+}
+
+// check runs one check of a target that has a slot, and queues the target for its next check.
+func (c *Checker) check(ctx context.Context, state *state, late time.Duration) {
+	started := time.Now()
+	err := c.probe(ctx, state.target)
+	canceled := errors.Is(context.Cause(ctx), context.Canceled) // no result
+	if !canceled && c.config.Observe != nil {
+		c.config.Observe(state.target, late, err)
+	}
+	c.mu.Lock()
+	state.stop()
+	state.stop = nil
+	wake := c.slots.free(state)
+	changed := false
+	if !canceled && !state.dropped {
+		if errors.Is(err, ErrNotMade) {
+			c.logNotMade(ctx, err)
+		} else {
+			changed = state.record(err)
+			c.down.set(state.target, state.verdict.Down)
+		}
+		state.due = started.Add(pause(state.target.Check.Interval))
+		if retry := state.target.Check.Retry; retry > 0 && state.streak > 0 {
+			state.due = time.Now().Add(pause(retry))
+		}
+		heap.Push(&c.queue, state)
+		wake = wake || state.index == 0
+	}
+	c.mu.Unlock()
+	if wake {
+		c.wakeUp()
+	}
+	if changed {
+		c.config.Notify()
+	}
+}
+
+// logNotMade logs that this node cannot run checks, at most once per logInterval. All checks fail
+// at the same time then, and the verdicts do not change.
+func (c *Checker) logNotMade(ctx context.Context, err error) {
+	if now := time.Now(); now.Sub(c.lastLogged) >= logInterval {
+		c.lastLogged = now
+		klog.FromContext(ctx).Error(err,
+			"Cannot run health checks, verdicts on backends stay unchanged")
+	}
+}
+
+// pause returns the interval with random jitter.
+func pause(interval time.Duration) time.Duration {
+	return time.Duration(float64(interval) * (1 - jitter + 2*jitter*rand.Float64()))
+}

@@ -1,0 +1,194 @@
+package healthcheck
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// userAgent identifies the checks in the access log of a backend.
+const userAgent = "fairlead-health-check"
+
+// Limits for reading a response body. If the check searches the body for a text, maxSearch applies.
+// Otherwise one page (4 KiB) is read, so that the server sees a client that received the response.
+const (
+	maxSearch = 64 << 10
+	maxBody   = 4 << 10
+)
+
+// Limits for the memory that a response can occupy. A backend may belong to a malicious tenant, and
+// thousands of checks run at the same time. Proxies send headers of up to 8 KiB by default.
+const (
+	maxHeader = 16 << 10
+	// http2Buffer and http2Frame are the smallest values that HTTP/2 allows (RFC 9113, sections
+	// 6.5.2 and 6.9.2).
+	http2Buffer = 64<<10 - 1
+	http2Frame  = 16 << 10
+)
+
+// checkHTTP requests the path on a new connection. A connection that stays open would only prove
+// that the backend worked in the past.
+func (p *prober) checkHTTP(ctx context.Context, target model.Target) error {
+	check := target.Check
+	tlsConfig, err := p.tlsConfig(check)
+	if err != nil {
+		return err
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, targetURL(target, check.Path),
+		http.NoBody)
+	if err != nil {
+		return failure(err.Error()) // the path of the check is invalid
+	}
+	request.Header.Set("User-Agent", userAgent)
+	request.Host = check.Host // if empty, the host of the URL is used
+	transport := transportTo(target)
+	transport.DisableKeepAlives, transport.TLSClientConfig = true, tlsConfig
+	defer transport.CloseIdleConnections()
+	response, err := transport.RoundTrip(request) // follows no redirections and knows no proxy
+	if err != nil {
+		return err
+	}
+	defer func() { _ = response.Body.Close() }()
+	if !check.Codes.Has(response.StatusCode) {
+		return failure(statusText(response.StatusCode))
+	}
+	return search(response.Body, check.Body)
+}
+
+// statusText returns the name of an HTTP status code. The text that the backend sent with the code
+// must not appear in events.
+func statusText(code int) string {
+	return strings.TrimSpace(fmt.Sprintf("status %d %s", code, http.StatusText(code)))
+}
+
+// search returns an error if the body does not contain the text. Without a text, search reads the
+// start of the body and ignores the content.
+func search(body io.Reader, text string) error {
+	if text == "" {
+		_, _ = io.CopyN(io.Discard, body, maxBody)
+		return nil
+	}
+	start, err := io.ReadAll(io.LimitReader(body, maxSearch))
+	switch {
+	case bytes.Contains(start, []byte(text)):
+		return nil
+	case err != nil:
+		return err
+	}
+	return failure("the body does not contain the expected text")
+}
+
+// targetURL returns the URL of a path on the target.
+func targetURL(target model.Target, path string) string {
+	scheme := "http://"
+	if target.Check.Type == model.CheckHTTPS {
+		scheme = "https://"
+	}
+	return scheme + target.Addr.String() + path
+}
+
+// transportTo returns a transport that connects only to the target, whatever the host of the
+// request is.
+func transportTo(target model.Target) *http.Transport {
+	return &http.Transport{
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			conn, err := dial(ctx, target)
+			if err != nil {
+				return nil, err
+			}
+			return &clientConn{Conn: conn, written: make(chan struct{})}, nil
+		},
+		MaxResponseHeaderBytes: maxHeader,
+		HTTP2: &http.HTTP2Config{
+			MaxReceiveBufferPerConnection: http2Buffer, MaxReceiveBufferPerStream: http2Buffer,
+			MaxReadFrameSize: http2Frame,
+		},
+	}
+}
+
+// clientConn is a connection that reads nothing before the first write. net/http logs data that a
+// server sends before a request, and this log cannot be turned off. A backend could fill the node's
+// logs.
+type clientConn struct {
+	net.Conn
+	once    sync.Once
+	written chan struct{} // closed by the first Write or by Close
+}
+
+func (c *clientConn) release() { c.once.Do(func() { close(c.written) }) }
+
+// Read waits for the first Write.
+func (c *clientConn) Read(buffer []byte) (int, error) {
+	<-c.written
+	return c.Conn.Read(buffer)
+}
+
+// Write allows Read to continue.
+func (c *clientConn) Write(buffer []byte) (int, error) {
+	c.release()
+	return c.Conn.Write(buffer)
+}
+
+// Close ends a waiting Read.
+func (c *clientConn) Close() error {
+	c.release()
+	return c.Conn.Close()
+}
+
+// tlsConfig returns the TLS configuration of an HTTPS check. The handshake names the host of the
+// check, if there is one. Certificates are verified only if the check demands it.
+func (p *prober) tlsConfig(check model.Check) (*tls.Config, error) {
+	if check.Type != model.CheckHTTPS {
+		return nil, nil
+	}
+	name := check.Host
+	if host, _, err := net.SplitHostPort(name); err == nil {
+		name = host
+	}
+	config := &tls.Config{ServerName: strings.Trim(name, "[]"), InsecureSkipVerify: !check.Verify}
+	if check.CAs != "" {
+		var err error
+		if config.RootCAs, err = p.authorities.pool(check.CAs); err != nil {
+			return nil, err
+		}
+	}
+	return config, nil
+}
+
+// maxBundles limits the cache of parsed certificate bundles. Pools rarely use more at a time.
+const maxBundles = 64
+
+// authorities caches parsed certificate bundles.
+type authorities struct {
+	mu    sync.Mutex
+	pools map[string]*x509.CertPool // by PEM text; nil for a bundle without valid certificates
+}
+
+func (a *authorities) pool(bundle string) (*x509.CertPool, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	pool, cached := a.pools[bundle]
+	if !cached {
+		if len(a.pools) >= maxBundles || a.pools == nil {
+			a.pools = map[string]*x509.CertPool{}
+		}
+		if pool = x509.NewCertPool(); !pool.AppendCertsFromPEM([]byte(bundle)) {
+			pool = nil
+		}
+		a.pools[bundle] = pool
+	}
+	if pool == nil {
+		return nil, failure("healthCheck.caBundle contains no valid certificate: set it in the " +
+			"pool to the PEM certificate of the authority")
+	}
+	return pool, nil
+}

@@ -1,0 +1,143 @@
+package healthcheck
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"slices"
+	"syscall"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// prober runs checks. Several goroutines may use a prober.
+type prober struct{ authorities authorities }
+
+// probe runs one check, which ends at the deadline of the context. The error text appears in
+// events.
+func (p *prober) probe(ctx context.Context, target model.Target) error {
+	switch check := target.Check; check.Type {
+	case model.CheckHTTP, model.CheckHTTPS:
+		return explain(ctx, target, fmt.Sprintf("%s GET %s", check.Type, check.Path),
+			p.checkHTTP(ctx, target))
+	case model.CheckUDP:
+		return explain(ctx, target, "UDP", checkUDP(ctx, target))
+	case model.CheckGRPC:
+		return explain(ctx, target, "gRPC health", checkGRPC(ctx, target))
+	case model.CheckTCP:
+		return explain(ctx, target, "TCP connect", checkTCP(ctx, target))
+	}
+	// There is no default case, so that the linter reports a type without a check.
+	return fmt.Errorf("%w: health check type %q is unknown", ErrNotMade, target.Check.Type)
+}
+
+// Once runs one check now. The error wraps the kernel's error, ErrNoAnswer or ErrNotMade, unless the backend
+// gave a wrong answer.
+func Once(ctx context.Context, target model.Target) error {
+	ctx, cancel := context.WithTimeout(ctx, target.Check.Timeout)
+	defer cancel()
+	return new(prober).probe(ctx, target)
+}
+
+// checkTCP succeeds if the backend accepts a connection.
+func checkTCP(ctx context.Context, target model.Target) error {
+	conn, err := dial(ctx, target)
+	if err != nil {
+		return err
+	}
+	_ = conn.Close()
+	return nil
+}
+
+// dial opens a connection that closes with a reset. HAProxy does the same with its checks.
+// Otherwise each check would occupy a port in TIME_WAIT for one minute and a conntrack entry for
+// two minutes, and a few hundred checks per second would exhaust both.
+func dial(ctx context.Context, target model.Target) (*net.TCPConn, error) {
+	conn, err := new(net.Dialer).DialTCP(ctx, "tcp", netip.AddrPort{}, target.Addr)
+	if err != nil {
+		return nil, err
+	}
+	_ = conn.SetLinger(0) // if this fails, the check still works
+	if err := writeHeader(conn, target.Check.Header); err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	return conn, nil
+}
+
+// failure describes an invalid answer of a backend.
+type failure string
+
+func (f failure) Error() string { return string(f) }
+
+// ErrNotMade marks the error of a check that this node could not run. Such a check proves nothing
+// about the backend.
+var ErrNotMade = errors.New("this node could not run the check")
+
+// ErrNoAnswer marks the error of a check that reached its timeout.
+var ErrNoAnswer = errors.New("no answer")
+
+// localErrnos are the errors of a node without free file descriptors, memory or local ports
+// (connect(2), socket(2)).
+var localErrnos = []syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM,
+	syscall.EADDRNOTAVAIL}
+
+// explain returns a short error text for a failed check. Equal failures get equal texts, without
+// local port numbers. The text contains nothing that the backend sent, because tenants can read
+// events.
+func explain(ctx context.Context, target model.Target, operation string, err error) error {
+	if err == nil {
+		return nil
+	}
+	var errno syscall.Errno
+	var timeout net.Error
+	var answer failure
+	switch {
+	case errors.As(err, &errno) && slices.Contains(localErrnos, errno):
+		return fmt.Errorf("%s: %w: %w", operation, ErrNotMade, errno)
+	case errors.Is(ctx.Err(), context.DeadlineExceeded),
+		errors.As(err, &timeout) && timeout.Timeout():
+		return fmt.Errorf("%s: %w within %v", operation, ErrNoAnswer, target.Check.Timeout)
+	case errors.As(err, &errno):
+		return fmt.Errorf("%s: %w", operation, errno)
+	case errors.Is(err, io.EOF):
+		return fmt.Errorf("%s: the backend closed the connection", operation)
+	case errors.As(err, &answer):
+		return fmt.Errorf("%s: %w", operation, answer)
+	}
+	return fmt.Errorf("%s: %s", operation,
+		cmp.Or(explainTLS(err), "the answer is invalid or too long"))
+}
+
+// explainTLS returns the reason why TLS failed, without the names in the backend's certificate. It
+// returns an empty string if the error is not a TLS error.
+func explainTLS(err error) string {
+	const unverified = "tls: failed to verify certificate: x509: "
+	var record tls.RecordHeaderError
+	var alert tls.AlertError
+	var verification *tls.CertificateVerificationError
+	var host x509.HostnameError
+	var authority x509.UnknownAuthorityError
+	var invalid x509.CertificateInvalidError
+	switch {
+	case errors.As(err, &record):
+		return "tls: " + record.Msg
+	case errors.As(err, &alert):
+		return alert.Error()
+	case errors.As(err, &host):
+		return unverified + "certificate is not valid for " + host.Host
+	case errors.As(err, &authority):
+		return unverified + "certificate signed by unknown authority"
+	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
+		return unverified + "certificate has expired or is not yet valid"
+	case errors.As(err, &verification):
+		return unverified + "certificate cannot be used for a server"
+	}
+	return ""
+}

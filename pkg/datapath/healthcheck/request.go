@@ -1,0 +1,132 @@
+package healthcheck
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Errors of a server that has accepted the connection.
+var (
+	ErrClosed  = errors.New("closes the connection without an answer")
+	ErrStalled = errors.New("accepts the connection, and then is silent")
+)
+
+// Reply is what a server has sent. It repeats none of its bytes.
+type Reply struct {
+	// Any says that there was a reply. Status is 0 unless the reply is of HTTP/1.
+	Any    bool
+	Status int
+}
+
+// Request sends one GET request with so many bytes of padding, and reads up to 64 KiB of the response. For a check
+// of the type TCP it sends nothing, and waits a moment for a reset. For UDP it sends the payload, and silence
+// is no error. The error is ErrClosed, ErrStalled, or like that of Once.
+func Request(ctx context.Context, target model.Target, padding int) (Reply, error) {
+	ctx, cancel := context.WithTimeout(ctx, target.Check.Timeout)
+	defer cancel()
+	if target.Check.Type == model.CheckUDP {
+		reply, err := sendDatagram(ctx, target)
+		return reply, explain(ctx, target, "UDP", err)
+	}
+	conn, err := dial(ctx, target)
+	if errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
+		return Reply{}, ErrClosed
+	} else if err != nil {
+		return Reply{}, explain(ctx, target, "TCP connect", err)
+	}
+	defer func() { _ = conn.Close() }()
+	if target.Check.Type == model.CheckTCP {
+		return Reply{}, awaitReset(conn)
+	}
+	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
+	reply, err := get(conn, target, padding)
+	switch {
+	case err == nil:
+		return reply, nil
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return reply, ErrStalled
+	}
+	return reply, ErrClosed
+}
+
+// resetWithin is the time in which a relay resets a connection that it cannot serve.
+const resetWithin = 200 * time.Millisecond
+
+func awaitReset(conn net.Conn) error {
+	_ = conn.SetReadDeadline(time.Now().Add(resetWithin)) // fails only for a closed connection
+	if _, err := conn.Read(make([]byte, 1)); errors.Is(err, syscall.ECONNRESET) {
+		return ErrClosed
+	}
+	return nil
+}
+
+func sendDatagram(ctx context.Context, target model.Target) (Reply, error) {
+	conn, err := new(net.Dialer).DialUDP(ctx, "udp", netip.AddrPort{}, target.Addr)
+	if err != nil {
+		return Reply{}, err
+	}
+	defer func() { _ = conn.Close() }()
+	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
+	_, err = conn.Write([]byte(target.Check.Payload))
+	if err == nil {
+		_, err = conn.Read(make([]byte, maxReply))
+	}
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return Reply{}, nil
+	}
+	return Reply{Any: err == nil}, err
+}
+
+// get takes any bytes for a reply: the port may speak another protocol, or want a certificate.
+func get(conn net.Conn, target model.Target, padding int) (Reply, error) {
+	heard := &heardConn{Conn: conn}
+	conn = heard
+	if target.Check.Type == model.CheckHTTPS {
+		config, _ := new(prober).tlsConfig(model.Check{Type: model.CheckHTTPS, Host: target.Check.Host}) // only CAs fail
+		conn = tls.Client(conn, config)
+	}
+	_, err := fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nUser-Agent: fairlead-test\r\nConnection: close\r\nX-Padding: x%s\r\n\r\n",
+		cmp.Or(target.Check.Path, "/"), cmp.Or(target.Check.Host, target.Addr.String()), strings.Repeat("x", padding))
+	var response *http.Response
+	if err == nil {
+		//nolint:bodyclose // the caller closes the connection; closing the body would read a stream to its end
+		response, err = http.ReadResponse(bufio.NewReader(io.LimitReader(conn, maxHeader+maxSearch)), nil)
+	}
+	if err != nil {
+		silentInTLS := target.Check.Type == model.CheckHTTPS && errors.Is(err, os.ErrDeadlineExceeded)
+		if heard.any && !silentInTLS {
+			return Reply{Any: true}, nil
+		}
+		return Reply{}, err
+	}
+	if response.ContentLength > 0 { // else it may be a stream without an end
+		_, err = io.CopyN(io.Discard, response.Body, min(response.ContentLength, maxSearch))
+	}
+	return Reply{Any: true, Status: response.StatusCode}, err
+}
+
+// heardConn remembers whether the peer has sent anything.
+type heardConn struct {
+	net.Conn
+	any bool
+}
+
+func (c *heardConn) Read(buffer []byte) (int, error) {
+	n, err := c.Conn.Read(buffer)
+	c.any = c.any || n > 0
+	return n, err
+}

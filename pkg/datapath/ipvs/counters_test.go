@@ -1,0 +1,95 @@
+package ipvs
+
+import (
+	"net"
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+func openCounter(t *testing.T) *Counter {
+	t.Helper()
+	c, err := OpenCounter("")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	return c
+}
+
+func TestKernelCountsServicesAndBackends(t *testing.T) {
+	k, server := real(t), flowServer(model.MaglevByPort, 1)
+	backend := server.Backends[0].Addr
+	if err := netnstest.Dummy("eth0", "10.9.0.1/32", "10.9.1.1/32", "10.9.2.1/32"); err != nil {
+		t.Fatal(err)
+	}
+	conn, err := net.ListenPacket("udp", backend.String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	go func() {
+		for buffer := make([]byte, 16); ; {
+			_, from, err := conn.ReadFrom(buffer)
+			if err != nil {
+				return
+			}
+			conn.WriteTo([]byte("1"), from)
+		}
+	}()
+	six := model.Server{
+		Frontend:  model.Frontend{Addr: netip.MustParseAddr("fd00::1"), Port: 80, Proto: model.TCP},
+		Scheduler: model.MaglevByPort, Backends: []model.Backend{{Addr: netip.MustParseAddrPort("[fd00::2]:81")}},
+	}
+	marked := six
+	marked.Frontend = six.Outside()
+	apply(t, k, server, six, marked)
+	for port := range 2 {
+		if name, err := flow(20000 + port); name != "1" {
+			t.Fatalf("answer %q, error %v", name, err)
+		}
+	}
+	c := openCounter(t)
+	var services map[model.Frontend]Counters
+	netnstest.Eventually(t, "the kernel's update of its counters", time.Minute, func() bool {
+		backends, _ := c.Backends(flowVIP) // the loop below checks the error
+		if services, err = c.Services(); err != nil {
+			t.Fatal(err)
+		}
+		return services[flowVIP].PacketsOut == 2 && backends[backend].PacketsOut == 2
+	})
+	// 28 bytes of headers, and "who" or "1".
+	want := map[model.Frontend]Counters{flowVIP: {Connections: 2, PacketsIn: 2, PacketsOut: 2, BytesIn: 62, BytesOut: 58}}
+	for _, s := range []model.Server{server, six, marked} {
+		backends, err := c.Backends(s.Frontend)
+		whole, hasService := services[Key(s.Frontend)]
+		one, hasBackend := backends[s.Backends[0].Addr]
+		if err != nil || !hasService || !hasBackend || whole != want[s.Frontend] || one != whole {
+			t.Errorf("%s: services %v, backends %v, error %v", frontend(s.Frontend), services, backends, err)
+		}
+	}
+	if backends, err := c.Backends(six.Unwrapped()); err != nil || len(backends) > 0 {
+		t.Errorf("a missing service has backends %v, error %v", backends, err)
+	}
+}
+
+// The kernel sends 500 services in several portions, so the dump is unfinished during the write.
+func TestKernelTakesChangesDuringADumpOfCounters(t *testing.T) {
+	k, servers := real(t), benchServers(500)
+	for i := range servers {
+		servers[i].Scheduler, servers[i].Backends = model.Scheduler{Name: "rr"}, nil
+	}
+	apply(t, k, servers...)
+	seen := 0
+	err := openCounter(t).dump(cmdGetService, nil, func(attributes) {
+		if seen++; seen == 1 {
+			apply(t, k)
+		}
+	})
+	if err != nil || seen == 0 || seen >= len(servers) {
+		t.Errorf("the dump has %d of %d services that were removed at its start, error %v", seen, len(servers), err)
+	}
+}

@@ -1,0 +1,77 @@
+// Package isolated implements the isolated datapath. It gives a node a separate network namespace
+// for the datapath and links the namespace to the host.
+//
+// The namespace contains the VIPs, IPVS and the nftables table inet fairlead. Nothing on the host
+// (kube-proxy, ipvsadm -C, a CNI plugin) can change them there. For each held VIP the host has a
+// route into the namespace through a pair of veths, and a proxy neighbour entry on the LAN
+// interface. Because of this entry the kernel answers ARP requests and neighbour solicitations for
+// the VIP.
+//
+// The package owns the namespace, the links fl-h and fl-d with everything on them, all routes
+// through fl-h, the address Host6, the routing rules of Mark, and the proxy neighbour entries that the caller names.
+// It touches nothing else on the host.
+//
+// # The fence
+//
+// A speaker that was killed or froze must stop answering for its VIPs. Two fences make sure of
+// that. Each needs one write for all VIPs.
+//
+// IPv4: routes to VIPs prefer a source address on fl-h that has a lifetime (Fence). When the
+// address expires, the kernel removes the routes (fib_sync_down_addr in net/ipv4/fib_semantics.c).
+// Without a route through another interface, the kernel does not answer ARP requests by proxy
+// (arp_process in net/ipv4/arp.c).
+//
+// IPv6: the kernel answers neighbour solicitations by proxy even without a route (ndisc_recv_ns in
+// net/ipv6/ndisc.c). The table of nftables.Outside therefore drops solicitations for our VIPs, unless a
+// datagram to Beat has arrived recently. The port of the datagram says for how many seconds it
+// counts. A new speaker process cannot read this state. It looks at the IPv4 fence instead, which
+// has the same lifetime.
+package isolated
+
+import "net/netip"
+
+// Names of the two ends of the link: on the host, and in the datapath's namespace.
+const (
+	HostLink   = "fl-h"
+	InsideLink = "fl-d"
+)
+
+// DefaultPath is the mount point of the namespace. The namespace outlives the speaker, so that a
+// new speaker can continue to use it.
+const DefaultPath = "/run/fairlead/netns"
+
+// Addresses of the link. All of them are in model.IsolatedHosts. The IPv4 addresses are link-local
+// (RFC 3927). The IPv6 addresses are unique local ones (RFC 4193), because the source address of
+// packets that leave the namespace needs at least the scope of the destination (RFC 6724, rule 2).
+// Host6 is on lo: on fl-h, Calico would take it for the node's address.
+var (
+	Host4   = netip.MustParsePrefix("169.254.74.73/30")
+	Inside4 = netip.MustParsePrefix("169.254.74.74/30")
+	Host6   = netip.MustParsePrefix("fd5b:27e6:74d3::1/126")
+	Inside6 = netip.MustParsePrefix("fd5b:27e6:74d3::2/126")
+)
+
+// Fence is the host address that expires together with the routes to IPv4 VIPs. The host's own
+// connections to VIPs use it as source address.
+var Fence = netip.MustParsePrefix("169.254.74.77/32")
+
+// Beat is the destination of the datagrams that keep IPv6 VIPs answering. The port is the number
+// of seconds, at most BeatMax.
+var Beat = Host6.Addr()
+
+// Mark is the packet mark that leads replies back into the namespace if the backend saw the client's
+// address, within model.RouteMask. MarkTable is the routing table for marked packets.
+const (
+	Mark      = 0xfa000074
+	MarkTable = 7473
+)
+
+// oldMark is the bit that commits 1c6cc59 and fffd278 use for Mark. The CNI plugin portmap uses it, too.
+const oldMark = 0x2000
+
+// markPriority is the priority of the routing rule. It comes after the rule for the host's own
+// addresses (0).
+const markPriority = 74
+
+// BeatMax is longer than the right to announce a VIP can last.
+const BeatMax = 10

@@ -1,0 +1,56 @@
+package isolated
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// keepalive keeps IPv6 VIPs answering. It sends datagrams that a rule of nftables.Outside records and
+// drops. The drop makes the kernel return EPERM, which proves that the rule exists.
+type keepalive struct {
+	conn    *net.UDPConn
+	expires time.Time // when the effect of the last datagram ends
+}
+
+// send keeps IPv6 VIPs answering for a lifetime in whole seconds. It returns an error if they do
+// not answer.
+func (k *keepalive) send(lifetime time.Duration) error {
+	seconds := wholeSeconds(lifetime)
+	if k.conn == nil {
+		conn, err := net.ListenUDP("udp6", nil)
+		if err != nil {
+			return fmt.Errorf("open a socket to keep IPv6 VIPs answering: %w", err)
+		}
+		k.conn = conn
+	}
+	until := time.Now().Add(time.Duration(seconds) * time.Second)
+	_, err := k.conn.WriteToUDPAddrPort([]byte{0}, netip.AddrPortFrom(Beat, uint16(seconds)))
+	if errors.Is(err, unix.EPERM) {
+		k.expires = until
+		return nil
+	}
+	if err == nil {
+		err = errors.New("no nftables rule matched the datagram")
+	}
+	return fmt.Errorf("keep IPv6 VIPs answering: %w", err)
+}
+
+// expired reports whether the last datagram of this process has lost its effect. An earlier
+// speaker may have sent a newer one.
+func (k *keepalive) expired() bool { return !time.Now().Before(k.expires) }
+
+func (k *keepalive) close() {
+	if k.conn != nil {
+		_ = k.conn.Close() // there is no buffered data
+	}
+}
+
+// wholeSeconds rounds up and returns between 1 and BeatMax seconds.
+func wholeSeconds(d time.Duration) int {
+	return min(max(1, int((d+time.Second-1)/time.Second)), BeatMax)
+}

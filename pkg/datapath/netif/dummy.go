@@ -1,0 +1,99 @@
+package netif
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Fairlead's dummy devices have VIPs that the node does not announce to its neighbours. They get no
+// neighbour requests (IPv4 needs arp_ignore=1: see package sysctl). Calico takes an address of the newest
+// device for the node's own, unless the name of the device begins with a word such as dummy.
+const (
+	// receiverName has the VIPs that this node serves as a backend.
+	receiverName = "dummy-fl-back"
+	// DefaultRouted and StandaloneRouted have the VIPs that routers send to a speaker, and to fairlead-lb.
+	DefaultRouted    = "dummy-fl-bgp"
+	StandaloneRouted = "dummy-fl-lb"
+)
+
+// oldNames are the names of the devices in commits 1c6cc59 and fffd278.
+var oldNames = map[string]string{
+	receiverName: "fairlead", DefaultRouted: "fairlead-bgp", StandaloneRouted: "fairlead-lb",
+}
+
+// isOurs reports whether a device is one of Fairlead's dummy devices, or an end of the loop.
+func isOurs(name string) bool {
+	for now, old := range oldNames {
+		if name == now || name == old {
+			return true
+		}
+	}
+	return name == model.LoopOut || name == model.LoopIn
+}
+
+// dummy returns a dummy device. If the device does not exist, dummy creates the device if wanted is
+// true, and otherwise returns nil.
+func (k *Kernel) dummy(name string, wanted bool) (netlink.Link, error) {
+	link, err := k.link(name)
+	if !errors.As(err, &netlink.LinkNotFoundError{}) {
+		return link, err
+	}
+	if !wanted {
+		return nil, nil
+	}
+	link = &netlink.Dummy{LinkAttrs: netlink.LinkAttrs{Name: name}}
+	if err := k.handle.LinkAdd(link); err != nil {
+		return nil, fmt.Errorf("add dummy device %s for VIPs that this node does not announce on "+
+			"the LAN (run modprobe dummy on the node): %w", name, err)
+	}
+	if link, err = k.link(name); err == nil {
+		err = k.handle.LinkSetUp(link)
+	}
+	return link, err
+}
+
+// deleteDummy deletes a dummy device under both of its names.
+func (k *Kernel) deleteDummy(name string) (changed int, err error) {
+	if changed, err = k.deleteLink(name); err == nil && k.hasOldDummy(name) {
+		return k.deleteLink(oldNames[name])
+	}
+	return changed, err
+}
+
+func (k *Kernel) hasOldDummy(name string) bool {
+	old, err := k.link(oldNames[name])
+	return err == nil && old.Type() == "dummy"
+}
+
+// replaceOldDummy deletes the device of an earlier release as soon as its successor takes packets for the
+// VIPs. The kernel adds the route for an IPv6 address a moment after the address.
+func (k *Kernel) replaceOldDummy(successor netlink.Link, vips []netip.Addr, failed model.Failures) error {
+	name := successor.Attrs().Name
+	if !k.hasOldDummy(name) {
+		return nil
+	}
+	local := &netlink.Route{Table: unix.RT_TABLE_LOCAL, LinkIndex: successor.Attrs().Index}
+	for deadline := time.Now().Add(time.Second); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
+		missing := model.SetOf(vips)
+		routes, _ := k.handle.RouteListFiltered(netlink.FAMILY_ALL, local, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_OIF)
+		for _, route := range routes {
+			to, _ := prefixOf(route.Dst)
+			delete(missing, to.Addr())
+		}
+		for vip := range failed {
+			delete(missing, vip)
+		}
+		if len(missing) == 0 {
+			_, err := k.deleteLink(oldNames[name])
+			return err
+		}
+	}
+	return nil // the next call tries again
+}

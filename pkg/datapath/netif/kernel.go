@@ -1,0 +1,201 @@
+package netif
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Kernel gives access to the interfaces of a network namespace. Several goroutines may call the
+// methods.
+type Kernel struct {
+	handle *netlink.Handle // serialises the requests on its one socket
+	lookup sync.Mutex      // LinkByName changes the handle without a lock on old kernels
+
+	writing sync.Mutex        // held while addresses are written
+	writes  *nl.NetlinkSocket // sends many addresses at once, unlike the handle
+
+	prepare func(name string) error
+	// IPv6 addresses for which the kernel answered by proxy at the last look
+	answered atomic.Pointer[map[model.Binding]bool]
+	// IPv4 VIPs that came before the node's own addresses at the last look: see order.go
+	front atomic.Pointer[[]model.Binding]
+
+	// RoutedName is the dummy device for the VIPs that routers send to this node. Two programs on
+	// one node need two devices. New sets DefaultRouted.
+	RoutedName string
+}
+
+// callTimeout ends a request whose answer was lost. A request takes microseconds.
+const callTimeout = 5 * time.Second
+
+// New opens the interfaces of the calling thread's network namespace. Bind and Refresh call prepare
+// with the name of an interface, so that the kernel answers there for IPv6 VIPs by proxy: see
+// sysctl.Sysctls. A caller that binds no VIPs needs no prepare.
+func New(prepare func(name string) error) (*Kernel, error) {
+	handle, err := netlink.NewHandle(unix.NETLINK_ROUTE)
+	if err != nil {
+		return nil, fmt.Errorf("open a netlink socket for interfaces and addresses: %w", err)
+	}
+	if err := handle.SetSocketTimeout(callTimeout); err != nil {
+		handle.Close()
+		return nil, fmt.Errorf("set the timeout of a netlink socket: %w", err)
+	}
+	writes, err := newWrites()
+	if err != nil {
+		handle.Close()
+		return nil, err
+	}
+	k := &Kernel{handle: handle, writes: writes, prepare: prepare, RoutedName: DefaultRouted}
+	k.answered.Store(&map[model.Binding]bool{})
+	return k, nil
+}
+
+// Close closes the sockets.
+func (k *Kernel) Close() {
+	k.handle.Close()
+	k.writes.Close()
+}
+
+// dumpAttempts limits how often a list is read again after a change during the read.
+const dumpAttempts = 10
+
+// dump repeats a list request until no change interrupted it (NLM_F_DUMP_INTR).
+func dump[T any](list func() ([]T, error)) (all []T, err error) {
+	for range dumpAttempts {
+		if all, err = list(); !errors.Is(err, netlink.ErrDumpInterrupted) {
+			return all, err
+		}
+	}
+	return nil, err
+}
+
+func (k *Kernel) links() ([]netlink.Link, error) {
+	links, err := dump(k.handle.LinkList)
+	if err != nil {
+		return nil, fmt.Errorf("list the interfaces: %w", err)
+	}
+	return links, nil
+}
+
+func (k *Kernel) addresses() ([]netlink.Addr, error) {
+	addresses, err := dump(func() ([]netlink.Addr, error) {
+		return k.handle.AddrList(nil, netlink.FAMILY_ALL)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list the addresses: %w", err)
+	}
+	return addresses, nil
+}
+
+// Interfaces returns the interfaces of the namespace, sorted by name, without the loopback
+// interface and Fairlead's own devices.
+func (k *Kernel) Interfaces() ([]Interface, error) {
+	links, err := k.links()
+	if err != nil {
+		return nil, err
+	}
+	addresses, err := k.addresses()
+	if err != nil {
+		return nil, err
+	}
+	prefixes := map[int][]netip.Prefix{}
+	for _, a := range addresses {
+		if p, ok := onLink(a); ok && !slices.Contains(prefixes[a.LinkIndex], p) {
+			prefixes[a.LinkIndex] = append(prefixes[a.LinkIndex], p)
+		}
+	}
+	interfaces := make([]Interface, 0, len(links))
+	for _, l := range links {
+		a := l.Attrs()
+		if a.Flags&net.FlagLoopback != 0 || isOurs(a.Name) {
+			continue
+		}
+		on := prefixes[a.Index]
+		slices.SortFunc(on, netip.Prefix.Compare)
+		up := a.RawFlags&unix.IFF_UP != 0 && a.RawFlags&unix.IFF_RUNNING != 0
+		interfaces = append(interfaces, Interface{Name: a.Name, Index: a.Index, Up: up,
+			MAC: a.HardwareAddr, Prefixes: on})
+	}
+	slices.SortFunc(interfaces, func(a, b Interface) int { return strings.Compare(a.Name, b.Name) })
+	return interfaces, nil
+}
+
+// onLink returns the network that an address declares to be on its link. Addresses with a lifetime
+// count too: DHCP and router advertisements create such addresses.
+func onLink(a netlink.Addr) (netip.Prefix, bool) {
+	ipNet := a.IPNet
+	if a.Peer != nil {
+		ipNet = a.Peer
+	}
+	p, ok := prefixOf(ipNet)
+	if !ok || p.IsSingleIP() || p.Addr().IsLinkLocalUnicast() || a.Flags&unix.IFA_F_DADFAILED != 0 {
+		return netip.Prefix{}, false
+	}
+	return p.Masked(), true
+}
+
+func prefixOf(n *net.IPNet) (netip.Prefix, bool) {
+	if n == nil {
+		return netip.Prefix{}, false
+	}
+	addr, ok := netip.AddrFromSlice(n.IP)
+	bits, _ := n.Mask.Size()
+	return netip.PrefixFrom(addr.Unmap(), bits), ok
+}
+
+// Bound returns all addresses of the namespace that look like VIPs from Bind, sorted by address.
+// Addresses on Fairlead's dummy devices are left out. Incomplete IPv6 VIPs have no interface, so
+// that Unbind removes all parts. The caller knows which of the returned addresses it owns. All
+// other addresses are the node's own: see Own.
+func (k *Kernel) Bound() ([]model.Binding, error) {
+	links, err := k.links()
+	if err != nil {
+		return nil, err
+	}
+	addresses, err := k.addresses()
+	if err != nil {
+		return nil, err
+	}
+	names := interfaceNames(links)
+	proxies, err := k.proxies(names)
+	if err != nil {
+		return nil, err
+	}
+	front := inFront(addresses, names)
+	k.front.Store(&front)
+	var bound []model.Binding
+	local := map[netip.Addr]bool{}
+	for _, a := range addresses {
+		p, ok := prefixOf(a.IPNet)
+		name, exists := names[a.LinkIndex]
+		if !ok || !exists || isOurs(name) || p.Addr().IsLinkLocalUnicast() ||
+			!looksBound(a) {
+			continue
+		}
+		if a.LinkIndex == loopback && p.Addr().Is6() {
+			local[p.Addr()] = true
+			continue
+		}
+		bound = append(bound, model.Binding{Addr: p.Addr(), Interface: name})
+	}
+	return slices.Compact(model.Sorted(append(bound, combine(local, proxies)...), model.Binding.Compare)), nil
+}
+
+func (k *Kernel) link(name string) (netlink.Link, error) {
+	k.lookup.Lock()
+	defer k.lookup.Unlock()
+	return k.handle.LinkByName(name)
+}

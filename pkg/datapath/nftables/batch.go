@@ -1,0 +1,311 @@
+package nftables
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/google/nftables/expr"
+	"github.com/google/nftables/userdata"
+	"github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// outcome says what the kernel does with a valid transaction.
+type outcome bool
+
+const commit, rehearse outcome = true, false
+
+// change makes a difference in one transaction.
+func (k *kernel) change(l *layout, d difference, how outcome) error {
+	b := &batch{table: k.table, lastSet: 1 << 16} // above the IDs of the compiled sets
+	b.frame(unix.NFNL_MSG_BATCH_BEGIN)
+	b.addDifference(l, d)
+	if how == commit {
+		b.frame(unix.NFNL_MSG_BATCH_END)
+	}
+	return k.send(b)
+}
+
+func (k *kernel) send(b *batch) error {
+	if b.err != nil {
+		return b.err
+	}
+	if len(b.data) > k.capacity {
+		k.capacity = len(b.data)
+		_ = k.writes.SetWriteBuffer(k.capacity) // if the buffer is too small, sending fails
+	}
+	raw, err := k.writes.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var refused error
+	err = raw.Control(func(fd uintptr) { refused = b.send(int(fd)) })
+	return cmp.Or(err, refused)
+}
+
+// batch is a transaction in the form of netlink messages.
+type batch struct {
+	table   string
+	data    []byte
+	starts  []int  // of the messages in data. The index is the sequence number
+	lastSet uint32 // ID of an anonymous set
+	err     error
+}
+
+// send sends the batch, and returns the kernel's first complaint. The kernel has done all its work when
+// the system call returns, and answers nothing but errors.
+func (b *batch) send(fd int) (first error) {
+	if err := unix.Sendto(fd, b.data, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
+		return fmt.Errorf("send %d bytes to the kernel: %w", len(b.data), err)
+	}
+	buffer := make([]byte, 4096)
+	for {
+		n, _, err := unix.Recvfrom(fd, buffer, unix.MSG_DONTWAIT)
+		switch {
+		case errors.Is(err, unix.ENOBUFS): // more errors than the socket holds: the first ones follow
+		case errors.Is(err, unix.EAGAIN):
+			return first
+		case err != nil:
+			return cmp.Or(first, err)
+		case first == nil && n >= unix.SizeofNlMsghdr+4:
+			code := syscall.Errno(-int32(binary.NativeEndian.Uint32(buffer[unix.SizeofNlMsghdr:])))
+			first = fmt.Errorf("%s: %w", b.describe(binary.NativeEndian.Uint32(buffer[8:])), code)
+		}
+	}
+}
+
+// describe names the object of a message.
+func (b *batch) describe(sequence uint32) string {
+	if int(sequence) >= len(b.starts) {
+		return "the transaction"
+	}
+	m := b.data[b.starts[sequence]:]
+	attributes := m[unix.SizeofNlMsghdr+nfgenmsg : binary.NativeEndian.Uint32(m)]
+	name := func(kind uint16) string { return textOf(attribute(attributes, kind)) }
+	switch binary.NativeEndian.Uint16(m[4:]) ^ unix.NFNL_SUBSYS_NFTABLES<<8 {
+	case unix.NFT_MSG_NEWRULE:
+		return fmt.Sprintf("rule %q of chain %s", commentOf(attributes), name(unix.NFTA_RULE_CHAIN))
+	case unix.NFT_MSG_NEWCHAIN, unix.NFT_MSG_DELCHAIN:
+		return "chain " + name(unix.NFTA_CHAIN_NAME)
+	case unix.NFT_MSG_NEWSET, unix.NFT_MSG_NEWSETELEM, unix.NFT_MSG_DELSETELEM:
+		return "set " + name(unix.NFTA_SET_NAME)
+	}
+	return "the transaction"
+}
+
+func (b *batch) addDifference(l *layout, d difference) {
+	if d.remove || d.replace {
+		b.add(unix.NFT_MSG_NEWTABLE, nil) // deleting a missing table fails
+		b.add(unix.NFT_MSG_DELTABLE, nil)
+	}
+	if d.replace {
+		const tableUserdata = 6 // NFTA_TABLE_USERDATA
+		b.add(unix.NFT_MSG_NEWTABLE, func(e *netlink.AttributeEncoder) { e.Bytes(tableUserdata, note(l.comment)) })
+		b.addCompiled(l, l.sets)
+		b.addSaved()
+	}
+	unused := b.addParts(l, d)
+	for _, chain := range slices.Sorted(maps.Keys(d.newRanges)) {
+		b.addRanges(chain, l.stamp(rangesPurpose), d.newRanges[chain])
+	}
+	for _, set := range d.emptied {
+		b.addNamed(unix.NFT_MSG_DELSETELEM, unix.NFTA_SET_ELEM_LIST_SET, set)
+	}
+	b.addElements(unix.NFT_MSG_DELSETELEM, d.deletes)
+	b.addElements(unix.NFT_MSG_NEWSETELEM, d.adds)
+	for chain := range d.oldRanges {
+		b.addNamed(unix.NFT_MSG_DELRULE, unix.NFTA_RULE_CHAIN, chain)
+		unused = append(unused, chain)
+	}
+	for _, chain := range unused {
+		b.addNamed(unix.NFT_MSG_DELCHAIN, unix.NFTA_CHAIN_NAME, chain)
+	}
+}
+
+// addParts writes all rules anew if a part comes or goes, because parts share chains. The chains that stay
+// keep their hooks, so no packet slips through. It returns the chains that are left without rules.
+func (b *batch) addParts(l *layout, d difference) (unused []string) {
+	if len(d.newParts)+len(d.oldParts) == 0 {
+		return nil
+	}
+	before, wanted := chainsOf(l.among(d.keptParts, d.oldParts)), l.among(d.keptParts, d.newParts)
+	for _, chain := range before {
+		b.addNamed(unix.NFT_MSG_DELRULE, unix.NFTA_RULE_CHAIN, chain)
+	}
+	exists := model.SetOf(before)
+	for _, p := range wanted {
+		for i, chain := range p.chains {
+			if !exists[chain] {
+				exists[chain] = true
+				b.addCompiled(l, p.declared[i:i+1])
+			}
+		}
+	}
+	for _, p := range wanted {
+		b.addCompiled(l, p.messages)
+	}
+	return except(before, chainsOf(wanted))
+}
+
+// frame adds the begin or the end of the transaction.
+func (b *batch) frame(kind uint16) {
+	b.message(kind, unix.NLM_F_REQUEST, []byte{unix.AF_UNSPEC, unix.NFNETLINK_V0, 0, unix.NFNL_SUBSYS_NFTABLES})
+}
+
+func (b *batch) message(kind, flags uint16, body []byte) {
+	order, start := binary.NativeEndian, len(b.data)
+	b.data = order.AppendUint32(b.data, uint32(unix.SizeofNlMsghdr+len(body)))
+	b.data = order.AppendUint16(order.AppendUint16(b.data, kind), flags)
+	b.data = order.AppendUint32(order.AppendUint32(b.data, uint32(len(b.starts))), 0)
+	b.data, b.starts = append(b.data, body...), append(b.starts, start)
+}
+
+// tableAttribute is the attribute that names the table, in messages of all kinds.
+const tableAttribute = 1
+
+// add adds a request. fill adds the attributes behind the name of the table.
+func (b *batch) add(kind uint16, fill func(*netlink.AttributeEncoder)) {
+	e := netlink.NewAttributeEncoder()
+	e.ByteOrder = binary.BigEndian
+	if e.String(tableAttribute, b.table); fill != nil {
+		fill(e)
+	}
+	attributes, err := e.Encode()
+	b.err = cmp.Or(b.err, err)
+	flags := uint16(unix.NLM_F_REQUEST)
+	switch kind {
+	case unix.NFT_MSG_NEWRULE:
+		flags |= unix.NLM_F_CREATE | unix.NLM_F_APPEND
+	case unix.NFT_MSG_NEWTABLE, unix.NFT_MSG_NEWCHAIN, unix.NFT_MSG_NEWSET, unix.NFT_MSG_NEWSETELEM:
+		flags |= unix.NLM_F_CREATE
+	}
+	b.message(unix.NFNL_SUBSYS_NFTABLES<<8|kind, flags,
+		append([]byte{unix.NFPROTO_INET, unix.NFNETLINK_V0, 0, 0}, attributes...))
+}
+
+func (b *batch) addNamed(kind, attribute uint16, name string) {
+	b.add(kind, func(e *netlink.AttributeEncoder) { e.String(attribute, name) })
+}
+
+// addCompiled adds messages of nft, with the name of this table, and with the version in each rule.
+func (b *batch) addCompiled(l *layout, messages []message) {
+	for _, m := range messages {
+		if m.idle {
+			b.addIdle(l, m)
+			continue
+		}
+		b.add(m.kind, func(e *netlink.AttributeEncoder) {
+			attributes, err := netlink.UnmarshalAttributes(m.attributes)
+			b.err = cmp.Or(b.err, err)
+			for _, a := range attributes {
+				if m.kind == unix.NFT_MSG_NEWRULE && a.Type == unix.NFTA_RULE_USERDATA {
+					a.Data = note(l.stamp(commentOf(m.attributes)))
+				}
+				if a.Type != tableAttribute {
+					e.Bytes(a.Type, a.Data)
+				}
+			}
+		})
+	}
+}
+
+// note returns a comment in the form that nft reads.
+func note(comment string) []byte { return userdata.AppendString(nil, userdata.TypeComment, comment) }
+
+func (b *batch) addRule(chain, comment string, expressions ...expr.Any) {
+	b.add(unix.NFT_MSG_NEWRULE, func(e *netlink.AttributeEncoder) {
+		e.String(unix.NFTA_RULE_CHAIN, chain)
+		e.Bytes(unix.NFTA_RULE_USERDATA, note(comment))
+		nest(e, unix.NFTA_RULE_EXPRESSIONS, func(e *netlink.AttributeEncoder) {
+			for _, expression := range expressions {
+				e.Do(unix.NLA_F_NESTED|unix.NFTA_LIST_ELEM,
+					func() ([]byte, error) { return expr.Marshal(unix.NFPROTO_INET, expression) })
+			}
+		})
+	})
+}
+
+func nest(e *netlink.AttributeEncoder, kind uint16, fill func(*netlink.AttributeEncoder)) {
+	e.Nested(kind, func(inner *netlink.AttributeEncoder) error { fill(inner); return nil })
+}
+
+// entry is an element as the kernel has it. A network takes two entries.
+type entry struct {
+	key   []byte
+	value string // see element
+	ends  bool   // the key is the first address behind a network
+}
+
+// addElements adds requests for elements that are grouped by their set.
+func (b *batch) addElements(kind uint16, elements []element) {
+	for len(elements) > 0 {
+		set := elements[0].set
+		var entries []entry
+		for ; len(elements) > 0 && elements[0].set == set; elements = elements[1:] {
+			switch e := elements[0]; {
+			case e.network.IsValid():
+				entries = append(entries, bordersOf(e.network)...)
+			case kind == unix.NFT_MSG_DELSETELEM:
+				entries = append(entries, entry{key: e.key()})
+			default:
+				entries = append(entries, entry{key: e.key(), value: e.value})
+			}
+		}
+		b.addEntries(kind, set, 0, entries)
+	}
+}
+
+// entriesAtOnce is the number of entries in one message. An attribute holds 64 kB, and an entry has up
+// to 128 bytes.
+const entriesAtOnce = 500
+
+// addEntries adds requests for the entries of a set. Only an anonymous set needs its ID.
+func (b *batch) addEntries(kind uint16, set string, id uint32, entries []entry) {
+	for chunk := range slices.Chunk(entries, entriesAtOnce) {
+		b.add(kind, func(e *netlink.AttributeEncoder) {
+			if e.String(unix.NFTA_SET_ELEM_LIST_SET, set); id != 0 {
+				e.Uint32(unix.NFTA_SET_ELEM_LIST_SET_ID, id)
+			}
+			nest(e, unix.NFTA_SET_ELEM_LIST_ELEMENTS, func(e *netlink.AttributeEncoder) {
+				for _, entry := range chunk {
+					nest(e, unix.NFTA_LIST_ELEM, entry.encode)
+				}
+			})
+		})
+	}
+}
+
+func (entry entry) encode(e *netlink.AttributeEncoder) {
+	nest(e, unix.NFTA_SET_ELEM_KEY, func(e *netlink.AttributeEncoder) { e.Bytes(unix.NFTA_DATA_VALUE, entry.key) })
+	if entry.ends {
+		e.Uint32(unix.NFTA_SET_ELEM_FLAGS, unix.NFT_SET_ELEM_INTERVAL_END)
+	}
+	if entry.value == "" {
+		return
+	}
+	nest(e, unix.NFTA_SET_ELEM_DATA, func(e *netlink.AttributeEncoder) {
+		if chain, jumps := strings.CutPrefix(entry.value, "jump "); jumps {
+			nest(e, unix.NFTA_DATA_VERDICT, func(e *netlink.AttributeEncoder) {
+				e.Int32(unix.NFTA_VERDICT_CODE, unix.NFT_JUMP)
+				e.String(unix.NFTA_VERDICT_CHAIN, chain)
+			})
+		} else if text, isSize := strings.CutPrefix(entry.value, sizePrefix); isSize {
+			size, _ := strconv.ParseUint(text, 10, 16) // appendSizes has written it
+			e.Uint16(unix.NFTA_DATA_VALUE, uint16(size))
+		} else if mark, err := strconv.ParseUint(entry.value, 10, 32); err == nil {
+			e.Bytes(unix.NFTA_DATA_VALUE, binary.NativeEndian.AppendUint32(nil, uint32(mark)))
+		} else if addr, err := netip.ParseAddr(entry.value); err == nil {
+			e.Bytes(unix.NFTA_DATA_VALUE, addr.AsSlice())
+		}
+	})
+}

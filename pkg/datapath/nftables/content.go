@@ -1,0 +1,185 @@
+package nftables
+
+import (
+	"cmp"
+	"maps"
+	"reflect"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// content is the part of the table that depends on the state.
+type content struct {
+	elements []element          // sorted, without duplicates
+	ranges   map[string]clients // by the chain of the source ranges
+	parts    []string           // of the layout, in its order
+}
+
+// partsOf returns the parts of the table that a state needs. A node without VIPs needs none, so its packets
+// meet no hook.
+func partsOf(s model.NodeState) (parts []string) {
+	tunnels := len(s.Wrapped)+len(s.Carriers) > 0
+	delegated := slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.Delegated) > 0 })
+	internal := slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.InternalProxied) > 0 })
+	for _, part := range []struct {
+		name   string
+		needed bool
+	}{
+		{"ranges", slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.SourceRanges) > 0 })},
+		{"tunnels", tunnels},
+		{"transparent", len(s.Carriers) > 0},
+		// The loop shows that the kernel has conntrack zones.
+		{"hairpin", len(s.Carriers) > 0 && len(s.Pods) > 0 &&
+			slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.Barred) > 0 })},
+		{"trial", tunnels || s.Wraps},
+		{"beside", tunnels && s.OtherTunnels},
+		{"oversize", tunnels && s.Sizes.Split > 0},
+		{"routed", s.Multipath},
+		{"loop", len(s.Pods) > 0},
+		{"relay", s.Relays},
+		{"delegated", internal || delegated}, // has the probes for host ports
+		{"internal", internal},
+		{"hostports", len(s.Detours) > 0},
+		{"untracked", len(s.Untracked) > 0},
+	} {
+		if part.needed {
+			parts = append(parts, part.name)
+		}
+	}
+	if len(parts)+len(s.VIPs) == 0 {
+		return nil
+	}
+	return withBasic(parts)
+}
+
+// withBasic adds the parts that all others need.
+func withBasic(parts []string) []string {
+	return slices.Concat([]string{"base"}, parts, []string{"hooks"})
+}
+
+func contentOf(s model.NodeState) (content, error) {
+	elements, err := elementsOf(s)
+	return content{elements, rangesOf(s), partsOf(s)}, err
+}
+
+// changing returns the contents of the table for two states, without the unchanged VIPs. If source
+// ranges differ, their lists are complete, because many VIPs may share a list.
+func changing(from, to model.NodeState) (old, wanted content, err error) {
+	if from.Multipath != to.Multipath { // concerns the elements of all VIPs
+		if old, err = contentOf(from); err == nil {
+			wanted, err = contentOf(to)
+		}
+		return old, wanted, err
+	}
+	var before, now model.NodeState
+	before.Multipath, now.Multipath = from.Multipath, to.Multipath
+	var none model.VIP
+	for was, is := range to.VIPs.Since(from.VIPs) {
+		before.VIPs, now.VIPs = appendIfSet(before.VIPs, was), appendIfSet(now.VIPs, is)
+		if old.ranges == nil &&
+			!slices.Equal(cmp.Or(was, &none).SourceRanges, cmp.Or(is, &none).SourceRanges) {
+			old.ranges, wanted.ranges = rangesOf(from), rangesOf(to)
+		}
+	}
+	old.parts, wanted.parts = partsOf(from), partsOf(to)
+	if !reflect.DeepEqual(from.Shared, to.Shared) {
+		before.Shared, now.Shared = from.Shared, to.Shared
+		before.Carriers, now.Carriers = nil, nil // one for each pod, and few change
+		for was, is := range model.Changes(onePerPod(from.Carriers), onePerPod(to.Carriers),
+			model.Carrier.Compare) {
+			before.Carriers, now.Carriers = appendIfSet(before.Carriers, was), appendIfSet(now.Carriers, is)
+		}
+	}
+	if old.elements, err = elementsOf(before); err == nil {
+		wanted.elements, err = elementsOf(now)
+	}
+	return old, wanted, err
+}
+
+func appendIfSet[T comparable](list []T, item T) []T {
+	var zero T
+	if item == zero {
+		return list
+	}
+	return append(list, item)
+}
+
+// Equal reports whether two states need the same table.
+func Equal(a, b model.NodeState) bool {
+	old, wanted, err := changing(a, b)
+	return err == nil && wanted.minus(old).size() == 0
+}
+
+// rangesOf returns the source ranges of each chain.
+func rangesOf(s model.NodeState) map[string]clients {
+	chains := map[string]clients{}
+	name := rangesNames()
+	for _, vip := range s.VIPs {
+		for _, r := range vip.SourceRanges {
+			chains[name(r.Networks)] = clients{r.Networks, vip.Addr.Is4()}
+		}
+	}
+	return chains
+}
+
+// difference contains the changes of a transaction. The order of the fields matters: nftables
+// needs a chain before the elements that jump to the chain, and deletes a chain only after the
+// elements.
+type difference struct {
+	remove    bool // delete the table
+	replace   bool // begin with a table that has only empty sets
+	keptParts []string
+	newParts  []string
+	newRanges map[string]clients
+	// emptied are the sets of networks that change. They get all their elements anew, because
+	// kernels differ in how they treat overlaps with networks that the same transaction deletes.
+	emptied       []string
+	deletes, adds []element
+	oldRanges     map[string]clients
+	oldParts      []string
+}
+
+// minus returns the changes from an existing content to c.
+func (c content) minus(have content) (d difference) {
+	without := func(all, some map[string]clients) map[string]clients {
+		rest := maps.Clone(all)
+		maps.DeleteFunc(rest, func(chain string, _ clients) bool {
+			_, found := some[chain]
+			return found
+		})
+		return rest
+	}
+	d.newRanges, d.oldRanges = without(c.ranges, have.ranges), without(have.ranges, c.ranges)
+	d.newParts, d.oldParts = except(c.parts, have.parts), except(have.parts, c.parts)
+	d.keptParts = except(c.parts, d.newParts)
+	for old, wanted := range model.Pairs(have.elements, c.elements, element.compare) {
+		if len(old) == len(wanted) {
+			continue
+		}
+		if e := cmp.Or(cmp.Or(old...), cmp.Or(wanted...)); e.network.IsValid() {
+			d.emptied = append(d.emptied, e.set)
+		} else {
+			d.deletes, d.adds = append(d.deletes, old...), append(d.adds, wanted...)
+		}
+	}
+	d.emptied = slices.Compact(d.emptied)
+	for _, set := range d.emptied {
+		for _, e := range c.elements {
+			if e.set == set {
+				d.adds = append(d.adds, e)
+			}
+		}
+	}
+	return d
+}
+
+func except(all, some []string) []string {
+	return slices.DeleteFunc(slices.Clone(all), func(name string) bool { return slices.Contains(some, name) })
+}
+
+// size is the number of parts, chains, sets and elements that change.
+func (d difference) size() int {
+	return len(d.newParts) + len(d.newRanges) + len(d.emptied) + len(d.deletes) + len(d.adds) +
+		len(d.oldRanges) + len(d.oldParts)
+}

@@ -1,0 +1,292 @@
+package nftables
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Names of the sets and maps, for IPv4 and IPv6. The files in the directory rules explain them.
+const (
+	vips4, vips6, asked          = "vips4", "vips6", "asked6"
+	exposed4, exposed6           = "exposed4", "exposed6"
+	services4, services6         = "services4", "services6"
+	restricted4, restricted6     = "restricted4", "restricted6"
+	sources4, sources6           = "sources4", "sources6"
+	barred4, barred6             = "barred4", "barred6"
+	translations4, translations6 = "translations4", "translations6"
+	backends4, backends6         = "backends4", "backends6"
+	inside4, inside6             = "inside4", "inside6"
+	received4, received6         = "received4", "received6"
+	internal4, internal6         = "internal4", "internal6"
+	sockets4, sockets6           = "sockets4", "sockets6"
+	taken4, taken6               = "taken4", "taken6"
+	inner4, guarded, anyPod      = "inner4", "guarded", "anypod"
+	senders4, senders6           = "senders4", "senders6"
+	tunnelled4, tunnelled6       = "tunnelled4", "tunnelled6"
+	outside4, outside6           = "outside4", "outside6"
+	unwrapped4, unwrapped6       = "unwrapped4", "unwrapped6"
+	carriers4, carriers6         = "carriers4", "carriers6"
+	pods4, pods6                 = "pods4", "pods6"
+	origins4, origins6           = "origins4", "origins6"
+	pairs4, pairs6               = "pairs4", "pairs6"
+	podLinks, uplinks            = "podlinks", "uplinks"
+	onesided4, onesided6         = "onesided4", "onesided6"
+	quoted4, quoted6             = "quoted4", "quoted6"
+	segments                     = "segments"
+	usedMarks, fitting           = "marks", "fitting"
+)
+
+// Chains that translate the source, for IPv4 and IPv6.
+var (
+	fromVIP    = [2]string{"fromvip4", "fromvip6"}
+	fromClient = [2]string{"fromclient4", "fromclient6"}
+)
+
+// element is an element of a set or map. Fields that the set does not have are zero.
+type element struct {
+	set     string
+	addr    netip.Addr
+	backend netip.Addr
+	proto   uint8 // without an address: the address family
+	port    uint16
+	network netip.Prefix
+	value   string // only for elements of maps: a verdict, an address, a mark or a size
+}
+
+// protocols contains the IANA protocol numbers.
+var protocols = map[model.Protocol]uint8{model.TCP: 6, model.UDP: 17, model.SCTP: 132}
+
+func (e element) compare(other element) int {
+	order := strings.Compare(e.set, other.set)
+	if order == 0 {
+		order = e.addr.Compare(other.addr)
+	}
+	if order == 0 {
+		order = cmp.Or(e.backend.Compare(other.backend), cmp.Compare(e.proto, other.proto),
+			cmp.Compare(e.port, other.port),
+			strings.Compare(e.value, other.value))
+	}
+	if order == 0 && e.network != other.network { // comparing invalid prefixes is expensive
+		order = e.network.Compare(other.network)
+	}
+	return order
+}
+
+// elementsOf returns the elements of all sets for a state, sorted and without duplicates.
+func elementsOf(s model.NodeState) ([]element, error) {
+	elements := appendShared(make([]element, 0, 2*len(s.VIPs)), s.Shared)
+	for _, vip := range s.VIPs {
+		for _, f := range openPorts(vip) {
+			if protocols[f.Proto] == 0 {
+				return nil, fmt.Errorf("frontend %s has protocol %q: only TCP, UDP and SCTP are supported",
+					netip.AddrPortFrom(f.Addr, f.Port), f.Proto)
+			}
+			elements = append(elements, frontendElement(f, services4, services6))
+		}
+		elements = appendTranslations(appendForwarding(appendAccess(elements, vip), vip), vip)
+		elements = appendRelayed(elements, vip)
+		if s.Multipath {
+			quoted := addressElement(vip.Addr, quoted4, quoted6)
+			quoted.value = vip.Addr.String()
+			elements = append(elements, quoted)
+		}
+	}
+	slices.SortFunc(elements, element.compare)
+	return slices.Compact(elements), nil
+}
+
+// openPorts returns the frontends of a VIP that clients may reach.
+func openPorts(vip *model.VIP) (open []model.Frontend) {
+	for _, server := range vip.Servers {
+		if server.Mark == 0 {
+			open = append(open, server.Frontend)
+		}
+	}
+	for _, receiver := range vip.Receivers {
+		open = append(open, receiver.Frontend)
+	}
+	return append(open, vip.Delegated...)
+}
+
+// appendAccess adds the elements that record a VIP, and say who may connect.
+func appendAccess(elements []element, vip *model.VIP) []element {
+	elements = append(elements, addressElement(vip.Addr, vips4, vips6), addressElement(vip.Addr, inner4, asked))
+	if vip.Exposed {
+		elements = append(elements, addressElement(vip.Addr, exposed4, exposed6))
+	}
+	name := rangesNames()
+	for _, r := range vip.SourceRanges {
+		source := frontendElement(r.Frontend, sources4, sources6)
+		source.value = "jump " + name(r.Networks)
+		elements = append(elements, frontendElement(r.Frontend, restricted4, restricted6), source)
+	}
+	for _, f := range vip.Barred {
+		elements = append(elements, frontendElement(f, barred4, barred6))
+	}
+	return elements
+}
+
+// appendForwarding adds the elements for frontends that do more than masquerade. Packets that keep the
+// VIP may reach sockets of this node. TCP in tunnels gets smaller segments. A server with a mark gets
+// packets only while a backend takes new connections; otherwise IPVS finds the server by address.
+func appendForwarding(elements []element, vip *model.VIP) []element {
+	keepsVIP := func(b model.Backend) bool { return b.Forwarding != model.Masquerade }
+	for _, server := range vip.Servers {
+		f := server.Frontend
+		if f.Mark == 0 {
+			if slices.ContainsFunc(server.Backends, keepsVIP) {
+				elements = append(elements, frontendElement(f, sockets4, sockets6),
+					frontendElement(f, onesided4, onesided6))
+			}
+			continue
+		}
+		elements = append(elements, element{set: usedMarks, addr: markKey(f.Mark)},
+			frontendElement(f, tunnelled4, tunnelled6))
+		mark := frontendElement(f, unwrapped4, unwrapped6)
+		if !f.Mark.IsUnwrapped() {
+			mark = frontendElement(f, outside4, outside6)
+			elements = append(elements, frontendElement(f, onesided4, onesided6))
+		}
+		if mark.value = fmt.Sprint(uint32(f.Mark)); server.TakesConnections() {
+			elements = append(elements, mark)
+		}
+	}
+	for _, f := range vip.Delegated { // the service proxy may translate them, and no socket may get them
+		elements = append(elements, frontendElement(f, received4, received6))
+	}
+	for _, f := range vip.InternalProxied {
+		elements = append(elements, frontendElement(f, received4, received6), frontendElement(f, internal4, internal6))
+	}
+	for _, r := range vip.Receivers {
+		elements = append(elements, frontendElement(r.Frontend, received4, received6),
+			frontendElement(r.Frontend, sockets4, sockets6))
+		if r.Wrapped.IsValid() {
+			elements = append(elements, frontendElement(r.Frontend, tunnelled4, tunnelled6))
+		}
+	}
+	return elements
+}
+
+// appendTranslations adds the elements that choose the source address for a backend. If a backend
+// of a VIP has two sources, the VIP takes precedence, because answers to the VIP always reach the
+// holder.
+func appendTranslations(elements []element, vip *model.VIP) []element {
+	seen := map[element]bool{}
+	for _, source := range []struct {
+		model.Source
+		chains [2]string
+	}{{model.FromVIP, fromVIP}, {model.FromClient, fromClient}} {
+		for _, t := range vip.Translations {
+			if t.Source != source.Source {
+				continue
+			}
+			e := frontendElement(model.Frontend{Addr: t.VIP, Port: t.Backend.Port(), Proto: t.Proto},
+				translations4, translations6)
+			if e.backend = t.Backend.Addr(); seen[e] {
+				continue
+			}
+			seen[e] = true
+			e.value = "jump " + byFamily(t.VIP, source.chains[0], source.chains[1])
+			elements = append(elements, e)
+			if t.Source == model.FromClient {
+				elements = append(elements, element{set: byFamily(t.VIP, backends4, backends6),
+					addr: t.VIP, backend: e.backend})
+			}
+		}
+	}
+	return elements
+}
+
+// appendShared adds the elements that belong to no single VIP.
+func appendShared(elements []element, s model.Shared) []element {
+	for _, is4 := range []bool{true, false} {
+		for _, network := range model.Merge(s.Inside, is4) {
+			elements = append(elements, element{set: byFamily(network.Addr(), inside4, inside6),
+				network: network})
+		}
+	}
+	for _, addr := range s.Senders {
+		elements = append(elements, addressElement(addr, senders4, senders6))
+	}
+	for _, c := range onePerPod(s.Carriers) {
+		elements = append(elements, element{set: byFamily(c.Pod, carriers4, carriers6), addr: c.Pod,
+			value: c.End.String()})
+	}
+	links := map[string][]string{uplinks: s.Uplinks, podLinks: s.PodLinks, guarded: s.Guarded, anyPod: s.LoopLinks}
+	for set, names := range links {
+		for _, name := range names {
+			elements = append(elements, element{set: set, addr: linkKey(name)})
+		}
+	}
+	for _, pod := range s.Pods {
+		elements = append(elements, addressElement(pod, pods4, pods6))
+		if origin, known := s.Origins[pod]; known {
+			elements = append(elements,
+				element{set: byFamily(pod, origins4, origins6), addr: pod, value: origin.String()},
+				element{set: byFamily(pod, pairs4, pairs6), addr: pod, backend: origin})
+		}
+	}
+	return appendSizes(appendUntracked(appendDetours(elements, s.Detours), s.Untracked), s)
+}
+
+// appendSizes adds the elements that limit the packets in tunnels. A segment leaves room for the longest
+// header of a tunnel (IPv6, 40 bytes), and for the IP and TCP headers of its own packet.
+func appendSizes(elements []element, s model.Shared) []element {
+	segment := func(family uint8, mtu, headers int) element {
+		return element{set: segments, proto: family, value: fmt.Sprint(sizePrefix, cmp.Or(mtu, model.EthernetMTU)-40-headers)}
+	}
+	if len(s.Wrapped) > 0 {
+		elements = append(elements, segment(unix.NFPROTO_IPV4, s.Sizes.MTU4, 40),
+			segment(unix.NFPROTO_IPV6, s.Sizes.MTU6, 60))
+	}
+	for length := 1240; length < s.Sizes.Split; length += 8 {
+		elements = append(elements, element{set: fitting, addr: netip.AddrFrom4([4]byte{byte(length >> 8), byte(length)})})
+	}
+	return elements
+}
+
+// sizePrefix begins the value of an element that is a number of two bytes.
+const sizePrefix = "size "
+
+// onePerPod leaves out further nodes of a pod. The kernel would refuse the whole transaction.
+func onePerPod(carriers []model.Carrier) []model.Carrier {
+	return slices.CompactFunc(slices.Clone(carriers), func(a, b model.Carrier) bool { return a.Pod == b.Pod })
+}
+
+// markKey returns a mark in the form of an address: both have 4 bytes.
+func markKey(mark model.Mark) netip.Addr {
+	return netip.AddrFrom4([4]byte(binary.NativeEndian.AppendUint32(nil, uint32(mark))))
+}
+
+// linkKey returns the name of an interface in the form of an address: both have 16 bytes.
+func linkKey(name string) netip.Addr {
+	var key [16]byte
+	copy(key[:len(key)-1], name)
+	return netip.AddrFrom16(key)
+}
+
+// frontendElement returns the element of a frontend in the set of its family.
+func frontendElement(f model.Frontend, set4, set6 string) element {
+	return element{
+		set: byFamily(f.Addr, set4, set6), addr: f.Addr, proto: protocols[f.Proto], port: f.Port,
+	}
+}
+
+func addressElement(addr netip.Addr, set4, set6 string) element {
+	return element{set: byFamily(addr, set4, set6), addr: addr}
+}
+
+func byFamily(addr netip.Addr, set4, set6 string) string {
+	if addr.Is4() {
+		return set4
+	}
+	return set6
+}

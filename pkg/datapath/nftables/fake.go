@@ -1,0 +1,269 @@
+package nftables
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Fake simulates a Table in memory for tests.
+type Fake struct {
+	mu     sync.Mutex
+	exists bool
+	have   []element
+	state  model.NodeState
+	synced bool
+	writes int
+	err    error
+	refuse func(model.NodeState) error
+
+	hostPorts []model.Frontend
+	diverted  []netip.Addr
+	restarted []model.Frontend
+	died      []model.DeadBackend
+	taken     map[netip.Addr][]netip.Addr
+}
+
+// NewFake returns a host without the table, or with a table of the given state.
+func NewFake(state ...model.NodeState) *Fake {
+	f := &Fake{taken: map[netip.Addr][]netip.Addr{}}
+	for _, s := range state {
+		f.exists, f.state = true, s
+		f.have, f.err = elementsOf(s)
+	}
+	return f
+}
+
+// FailWith makes all later writes fail with the error. nil restores normal behaviour.
+func (f *Fake) FailWith(err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.err = err
+}
+
+// Refuse sets a function that can return an error for a state. The kernel then refuses the state.
+// nil removes the function.
+func (f *Fake) Refuse(refuse func(model.NodeState) error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.refuse = refuse
+}
+
+// Check behaves like Table.Check.
+func (f *Fake) Check(_ context.Context, state model.NodeState) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.check(state)
+}
+
+func (f *Fake) check(state model.NodeState) error {
+	if f.err != nil || f.refuse == nil {
+		return f.err
+	}
+	return f.refuse(state)
+}
+
+// State returns the last written state.
+func (f *Fake) State() model.NodeState {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.state
+}
+
+// Open returns the open ports.
+func (f *Fake) Open() (open []model.Frontend) {
+	for _, vip := range f.State().VIPs {
+		open = append(open, openPorts(vip)...)
+	}
+	return open
+}
+
+// Writes returns the number of transactions since the last call of Writes.
+func (f *Fake) Writes() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	writes := f.writes
+	f.writes = 0
+	return writes
+}
+
+// Vanish deletes the table like another program would.
+func (f *Fake) Vanish() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.exists, f.have, f.state = false, nil, model.NodeState{}
+}
+
+// Intact behaves like Table.Intact.
+func (f *Fake) Intact() (bool, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.exists || !f.synced, nil
+}
+
+// Verify behaves like Table.Verify.
+func (f *Fake) Verify(_ context.Context, want model.NodeState) (bool, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	wanted, err := elementsOf(want)
+	return !f.synced || f.exists && slices.Equal(f.have, wanted), err
+}
+
+// Owned behaves like Table.Owned.
+func (f *Fake) Owned(context.Context) ([]netip.Addr, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var owned []netip.Addr
+	for _, e := range f.have {
+		if e.set == vips4 || e.set == vips6 {
+			owned = append(owned, e.addr)
+		}
+	}
+	slices.SortFunc(owned, netip.Addr.Compare)
+	return owned, nil
+}
+
+// Marks behaves like Table.Marks.
+func (f *Fake) Marks() (marks []model.Mark, err error) {
+	for _, server := range f.State().VIPs.Servers() {
+		marks = appendIfSet(marks, server.Mark)
+	}
+	return marks, nil
+}
+
+// Sync behaves like Table.Sync.
+func (f *Fake) Sync(_ context.Context, want model.NodeState) (changed bool, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	changed, err = f.write(want)
+	f.synced = err == nil
+	return changed, err
+}
+
+// Apply behaves like Table.Apply.
+func (f *Fake) Apply(_ context.Context, _, to model.NodeState) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	_, err := f.write(to)
+	return err
+}
+
+func (f *Fake) write(want model.NodeState) (changed bool, err error) {
+	wanted, err := elementsOf(want)
+	if err != nil {
+		return false, err
+	}
+	if f.exists && slices.Equal(f.have, wanted) && slices.Equal(partsOf(f.state), partsOf(want)) {
+		return false, nil
+	}
+	if err := f.check(want); err != nil {
+		return false, err
+	}
+	f.exists, f.have, f.state = true, wanted, want
+	f.writes++
+	return true, nil
+}
+
+// Take records the VIPs with the addresses of their last holders.
+func (f *Fake) Take(from map[netip.Addr][]netip.Addr) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	maps.Copy(f.taken, from)
+	return nil
+}
+
+// Taken returns the VIPs of all calls of Take.
+func (f *Fake) Taken() map[netip.Addr][]netip.Addr {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return maps.Clone(f.taken)
+}
+
+// Watched behaves like Table.Watched on a node without a firewall.
+func (f *Fake) Watched() (bool, error) { return false, nil }
+
+// Translated behaves like Table.Translated on a node without connections.
+func (f *Fake) Translated(model.Shared) (map[netip.AddrPort]bool, error) { return nil, nil }
+
+// SetHostPorts sets what other programs translate: see Table.HostPorts.
+func (f *Fake) SetHostPorts(ports ...model.Frontend) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.hostPorts = ports
+}
+
+// HostPorts behaves like Table.HostPorts, and remembers no earlier probes.
+func (f *Fake) HostPorts(probes []model.Frontend) ([]model.Frontend, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var found []model.Frontend
+	for _, port := range f.hostPorts {
+		if slices.ContainsFunc(probes, func(p model.Frontend) bool { return p.Port == port.Port && p.Proto == port.Proto }) {
+			found = append(found, port)
+		}
+	}
+	return found, nil
+}
+
+// Divert records the VIPs.
+func (f *Fake) Divert(vips []netip.Addr) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.diverted = append(f.diverted, vips...)
+	return f.err
+}
+
+// Diverted returns the VIPs of all calls of Divert.
+func (f *Fake) Diverted() []netip.Addr {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.diverted)
+}
+
+// ForgetUnanswered records the backends.
+func (f *Fake) ForgetUnanswered(dead []model.DeadBackend) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.died = append(f.died, dead...)
+	return f.err
+}
+
+// Died returns the backends of all calls of ForgetUnanswered.
+func (f *Fake) Died() []model.DeadBackend {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.died)
+}
+
+// Restart records the frontends.
+func (f *Fake) Restart(frontends []model.Frontend) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.restarted = append(f.restarted, frontends...)
+	return f.err
+}
+
+// Restarted returns the frontends of all calls of Restart.
+func (f *Fake) Restarted() []model.Frontend {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.restarted)
+}
+
+// Delete behaves like Table.Delete.
+func (f *Fake) Delete(context.Context) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.err != nil {
+		return f.err
+	}
+	if f.exists {
+		f.writes++
+	}
+	f.exists, f.synced, f.have, f.state = false, false, nil, model.NodeState{}
+	return nil
+}

@@ -1,0 +1,62 @@
+package nftables
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+func TestCompiledRulesBelongToTheTexts(t *testing.T) {
+	for compiled, l := range map[string]*layout{mainCompiled: mainLayout, outsideCompiled: outsideLayout} {
+		var source string
+		for _, p := range l.parts {
+			text, err := os.ReadFile("rules/" + p.name + ".nft")
+			if err != nil {
+				t.Fatal(err)
+			}
+			source += string(text)
+			rules := 0
+			for _, chain := range p.chains {
+				rules += len(p.rules[chain])
+			}
+			if comments := strings.Count(string(text), `comment "`); rules != comments {
+				t.Errorf("%s.nft has %d comments for %d rules: each rule needs one", p.name, comments, rules)
+			}
+		}
+		if !strings.Contains(compiled, fmt.Sprintf("source %x\n", sha256.Sum256([]byte(source)))) {
+			t.Errorf("%s.nft or another text of its table has changed: run make generate", l.parts[0].name)
+		}
+	}
+}
+
+// recognize finds a part by the rules of such a chain.
+func TestEachPartHasAChainOfItsOwn(t *testing.T) {
+	for _, p := range mainLayout.parts {
+		have, intact := mainLayout.recognize(rulesOf([]*part{p}))
+		if !intact || !slices.Equal(have.parts, []string{p.name}) {
+			t.Errorf("%s.nft is taken for %v, intact: %v", p.name, have.parts, intact)
+		}
+	}
+}
+
+func TestKernelTablesWithoutVIPsHaveNoChains(t *testing.T) {
+	table, _ := realTable(t)
+	outside, err := NewOutside()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, state := range []model.NodeState{{}, example, {}} {
+		synced(t, table, state)
+		if _, err := outside.Sync(t.Context(), state.VIPs); err != nil {
+			t.Fatal(err)
+		}
+		if chains := nft(t, "list chains"); strings.Contains(chains, "chain") != (len(state.VIPs) > 0) {
+			t.Errorf("with %d VIPs there are these chains:\n%s", len(state.VIPs), chains)
+		}
+	}
+}

@@ -1,0 +1,83 @@
+package nftables
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Listing is the part of a table that depends on the state, in the words of nft.
+type Listing struct {
+	// Parts are the files of the directory rules that apply, without the extension.
+	Parts []string
+	// Elements has the elements of each set and map that has any.
+	Elements map[string][]string
+	// Ranges has the rule of each chain with source ranges.
+	Ranges map[string]string
+}
+
+// List returns the content of the table. A table without VIPs has no parts.
+func (f *Fake) List() Listing {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.exists {
+		return Listing{}
+	}
+	out := Listing{
+		Parts: partsOf(f.state), Elements: map[string][]string{},
+		Ranges: map[string]string{},
+	}
+	for _, e := range f.have {
+		out.Elements[e.set] = append(out.Elements[e.set], mainLayout.named(e.set)[0].format(e))
+	}
+	for chain, c := range rangesOf(f.state) {
+		out.Ranges[chain] = fmt.Sprintf("%s saddr { %s } accept", map[bool]string{true: "ip", false: "ip6"}[c.ipv4],
+			strings.ReplaceAll(strings.Trim(fmt.Sprint(c.networks.Prefixes()), "[]"), " ", ", "))
+	}
+	return out
+}
+
+// String has a line for the parts, and one for each set, map and chain.
+func (l Listing) String() string {
+	text := "parts: " + cmp.Or(strings.Join(l.Parts, ", "), "none") + "\n"
+	for _, name := range slices.Sorted(maps.Keys(l.Elements)) {
+		text += name + ": " + strings.Join(l.Elements[name], ", ") + "\n"
+	}
+	for _, name := range slices.Sorted(maps.Keys(l.Ranges)) {
+		text += name + ": " + l.Ranges[name] + "\n"
+	}
+	return text
+}
+
+func (o object) format(e element) string {
+	var key []string
+	for i, f := range o.fields {
+		switch {
+		case o.networks:
+			key = append(key, e.network.String())
+		case f == familyField:
+			key = append(key, map[uint8]string{2: "ipv4", 10: "ipv6"}[e.proto])
+		case f == protocolField:
+			key = append(key, map[uint8]string{6: "tcp", 17: "udp", 132: "sctp"}[e.proto])
+		case f == portField:
+			key = append(key, fmt.Sprint(e.port))
+		case f == linkField:
+			key = append(key, fmt.Sprintf("%q", textOf(e.addr.AsSlice())))
+		case f == markField:
+			key = append(key, fmt.Sprintf("%#x", binary.NativeEndian.Uint32(e.addr.AsSlice())))
+		case i > 0:
+			key = append(key, e.backend.String())
+		default:
+			key = append(key, e.addr.String())
+		}
+	}
+	value := strings.TrimPrefix(e.value, sizePrefix)
+	if mark, err := strconv.ParseUint(value, 10, 32); err == nil && o.values == markField {
+		value = fmt.Sprintf("%#x", mark)
+	}
+	return strings.TrimSuffix(strings.Join(key, " . ")+" : "+value, " : ")
+}

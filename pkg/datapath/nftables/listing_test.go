@@ -1,0 +1,32 @@
+package nftables
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// nft must list the elements as they are meant.
+func TestKernelElementsAreReadableForNft(t *testing.T) {
+	table, _ := realTable(t)
+	synced(t, table, example)
+	listed := strings.Join(strings.Fields(ruleset(t)), " ")
+	for _, want := range []string{
+		"10.0.0.100 . udp . 53", "fd00::100 . sctp . 36412", "{ 10.244.0.0/16 }", `"bond0.100"`,
+		"10.244.2.2 : 10.0.0.2", "10.0.0.100 . 10.0.0.1 . tcp . 80 : jump fromvip4",
+		fmt.Sprintf("10.0.0.100 . tcp . 80 : %#x", uint32(web4.Outside().Mark)),
+		"ip saddr { 192.0.2.0/24, 198.51.100.7 } accept", "ip6 saddr 2001:db8::/32 accept", "ipv4 : 1420",
+	} {
+		if !strings.Contains(listed, want) {
+			t.Errorf("nft does not list %q:\n%s", want, listed)
+		}
+	}
+	// People save the ruleset for the next boot.
+	saved := filepath.Join(t.TempDir(), "nftables.conf")
+	if err := os.WriteFile(saved, []byte("flush ruleset\n"+ruleset(t)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	nft(t, "-f", saved)
+}

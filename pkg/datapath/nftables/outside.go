@@ -1,0 +1,73 @@
+package nftables
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// OutsideTable is the name of the table on the host of an isolated datapath.
+const OutsideTable = "fairlead-outside"
+
+// outsideParts are the rules of that table while it has a VIP.
+var outsideParts = []string{"outside"}
+
+// Outside is the table "inet fairlead-outside" on the host of an isolated datapath. The table
+// translates the source of packets from the namespace of the datapath, because the addresses in
+// the namespace are unknown outside. The table also stops the host from answering for IPv6 VIPs
+// without permission. The sets vips4 and vips6 record the VIPs on the host. The methods behave
+// like the methods of Table.
+type Outside struct {
+	*table
+	inside []netip.Addr
+}
+
+// NewOutside opens the table. inside are the addresses of the namespace: see package isolated.
+func NewOutside(inside ...netip.Addr) (*Outside, error) {
+	opened, err := open(OutsideTable, outsideLayout)
+	if err != nil {
+		return nil, err
+	}
+	return &Outside{table: opened, inside: inside}, nil
+}
+
+// Check asks the kernel to validate all rules without applying them.
+func (o *Outside) Check(context.Context) error {
+	if err := o.adapt(outsideParts); err != nil {
+		return fmt.Errorf("the kernel refuses a rule that isolated placement needs: %w (needed: "+
+			"CAP_NET_ADMIN, and nf_tables with NAT)", err)
+	}
+	return nil
+}
+
+// Sync reads the table, changes its VIPs to the wanted, sorted list in one transaction, and reports
+// whether a change was necessary. If the rules are wrong, Sync replaces the table and removes
+// connections that began without the rules from conntrack. The host then answers for IPv6 VIPs
+// again after the next datagram.
+func (o *Outside) Sync(_ context.Context, want model.VIPs) (changed bool, err error) {
+	return o.syncTo(recordOf(want), o.leaking)
+}
+
+// Verify behaves like Table.Verify, with the VIPs that Sync wrote.
+func (o *Outside) Verify(_ context.Context, want model.VIPs) (bool, error) {
+	return o.verify(func() (bool, error) { return o.has(recordOf(want)) })
+}
+
+// recordOf returns the content of the table for a list of VIPs.
+func recordOf(vips model.VIPs) (c content) {
+	for _, vip := range vips {
+		c.parts = outsideParts
+		c.elements = append(c.elements, addressElement(vip.Addr, vips4, vips6), addressElement(vip.Addr, inner4, asked))
+		for _, f := range vip.Delegated {
+			c.elements = append(c.elements, frontendElement(f, "delegated4", "delegated6"))
+		}
+	}
+	for _, f := range vips.Handed() {
+		c.elements = append(c.elements, frontendElement(f, "handed4", "handed6"))
+	}
+	slices.SortFunc(c.elements, element.compare)
+	return c
+}

@@ -1,0 +1,117 @@
+package nftables
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+var inside = addrs("169.254.1.2", "fd01::2")
+
+func TestKernelOutsideTableRecordsTheVIPs(t *testing.T) {
+	netnstest.Enter(t)
+	o, err := NewOutside(inside...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := o.Check(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if tables := nft(t, "list tables"); tables != "" {
+		t.Errorf("Check created tables %q", tables)
+	}
+	sync := func(want ...netip.Addr) bool {
+		t.Helper()
+		changed, err := o.Sync(t.Context(), model.Closed(want...))
+		if err != nil {
+			t.Fatal(err)
+		}
+		owned, err := o.Owned(t.Context())
+		if err != nil || !slices.Equal(owned, want) {
+			t.Errorf("owned %v, want %v (error %v)", owned, want, err)
+		}
+		return changed
+	}
+	a, b, c := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fd00::1"),
+		netip.MustParseAddr("fd00::ff:2")
+	if !sync() || sync() || !sync(a, b) || sync(a, b) || !sync(b, c) || sync(b, c) {
+		t.Error("Sync reported a wrong result for a changed or unchanged table")
+	}
+	for name, want := range map[string]bool{DefaultTable: false, OutsideTable: true} {
+		if exists, err := Exists(t.Context(), name); exists != want || err != nil {
+			t.Errorf("table %s: exists %v, error %v", name, exists, err)
+		}
+	}
+	asked := nft(t, "list", "set", "inet", OutsideTable, asked)
+	if !strings.Contains(asked, "0xfd000000000000000000000000000001") ||
+		!strings.Contains(asked, "0xfd0000000000000000000000000ff0002") &&
+			!strings.Contains(asked, "0xfd000000000000000000000000ff0002") {
+		t.Errorf("set of solicited addresses: %s", asked)
+	}
+	nft(t, "flush", "chain", "inet", OutsideTable, "input")
+	if !sync(b, c) || sync(b, c) {
+		t.Error("Sync did not restore a removed rule")
+	}
+	for range 2 {
+		if err := o.Delete(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if tables := nft(t, "list tables"); tables != "" {
+		t.Errorf("tables after Delete: %q", tables)
+	}
+}
+
+// TestKernelBeatDatagramSetsTheFenceTimeout checks that the port of the datagram sets the timeout.
+// The sender gets EPERM.
+func TestKernelBeatDatagramSetsTheFenceTimeout(t *testing.T) {
+	netnstest.Enter(t)
+	o, err := NewOutside(inside...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := o.Sync(t.Context(), model.Closed(addrs("fd00::1")...)); err != nil {
+		t.Fatal(err)
+	}
+	assign(t, addrs("fd5b:27e6:74d3::1"))
+	send := func(port string) error {
+		conn, err := net.Dial("udp", "[fd5b:27e6:74d3::1]:"+port)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		_, err = conn.Write([]byte{0})
+		return err
+	}
+	if err := send("11"); err != nil {
+		t.Errorf("a datagram to another port: %v", err)
+	}
+	if set := nft(t, "list", "set", "inet", OutsideTable, "live"); strings.Contains(set, "expires") {
+		t.Errorf("the fence is open before the first datagram: %s", set)
+	}
+	for _, seconds := range []string{"1", "3"} {
+		if err := send(seconds); err == nil {
+			t.Error("no rule rejected the datagram")
+		}
+	}
+	if set := nft(t, "list", "set", "inet", OutsideTable, "live"); !strings.Contains(set,
+		"expires 2s") && !strings.Contains(set, "expires 3s") {
+		t.Errorf("the fence is not open for 3 s: %s", set)
+	}
+}
+
+func TestTheHostMasqueradesOnlyDelegatedPortsThatStillHaveAServer(t *testing.T) {
+	vip := netip.MustParseAddr("192.0.2.1")
+	served, left := model.Frontend{Addr: vip, Port: 80, Proto: model.TCP}, model.Frontend{Addr: vip, Port: 81, Proto: model.TCP}
+	vips := model.Serving(model.Server{Frontend: served})
+	vips[0].Delegated = []model.Frontend{served, left}
+	handed := slices.DeleteFunc(recordOf(vips).elements, func(e element) bool { return e.set != "handed4" })
+	if len(handed) != 1 || handed[0].port != served.Port {
+		t.Errorf("set handed4 has %+v, want port %d", handed, served.Port)
+	}
+}

@@ -1,0 +1,52 @@
+package nftables
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
+)
+
+// The test runs itself once more in a user namespace. An older kernel takes all rules there.
+func TestKernelTableWorksInAUserNamespace(t *testing.T) {
+	const inside = "FAIRLEAD_IN_USER_NAMESPACE"
+	if os.Getenv(inside) == "" {
+		netnstest.Require(t)
+		again := exec.Command("unshare", "--map-root-user", "--net", os.Args[0], "-test.run=^"+t.Name()+"$")
+		again.Env = append(os.Environ(), inside+"=1")
+		if out, err := again.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		return
+	}
+	table, _ := realTable(t)
+	permitted := exec.Command("nft", "--check", "table inet t { chain c { tcp dport set 0; }; }").Run() == nil
+	if table.Rewrites() != permitted {
+		t.Errorf("the kernel permits writes into headers: %v, and the table has them: %v", permitted, table.Rewrites())
+	}
+	if !synced(t, table, everything()) || synced(t, table, everything()) {
+		t.Error("the first Sync must write, and the second must not")
+	}
+	saveAndLoad(t, "nft")
+}
+
+func TestKernelTableWithoutWritesKeepsAllOtherRules(t *testing.T) {
+	table, _ := realTable(t)
+	synced(t, table, everything())
+	want := strings.Split(nft(t, "--terse", "list", "ruleset"), "\n")
+	nft(t, "flush ruleset")
+	table.layout = table.layout.withoutWrites()
+	synced(t, table, everything())
+	got := strings.Split(nft(t, "--terse", "list", "ruleset"), "\n")
+	if len(got) != len(want) {
+		t.Fatalf("the table has %d lines, want %d", len(got), len(want))
+	}
+	for i, line := range want {
+		writes := strings.Contains(strings.NewReplacer("mark set", "", "zone set", "").Replace(line), " set ")
+		if idle := strings.Contains(got[i], "continue comment"); idle != writes || !writes && got[i] != line {
+			t.Errorf("%s has become %s", line, got[i])
+		}
+	}
+}

@@ -1,0 +1,147 @@
+package nftables
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"slices"
+)
+
+// table is a table of Fairlead: Table or Outside.
+type table struct {
+	name   string
+	layout *layout
+	kernel direct
+	guard
+	forget func(match func(flow) bool) error
+	prober prober
+}
+
+// direct reads and changes a table: see kernel.
+type direct interface {
+	rules() (map[string][]string, error)
+	elements(object) ([]element, error)
+	contains(set string, key []byte) (bool, error)
+	change(*layout, difference, outcome) error
+}
+
+func open(name string, l *layout) (*table, error) {
+	if binary.NativeEndian.Uint16([]byte{1, 0}) != 1 {
+		return nil, errors.New("the rules for nftables are compiled for little-endian processors, such as " +
+			"amd64 and arm64: run Fairlead on such a node")
+	}
+	kernel, err := openKernel(name)
+	if err != nil {
+		return nil, err
+	}
+	return &table{name: name, layout: l, kernel: kernel, guard: guard{marks: kernel}, forget: forget}, nil
+}
+
+// Owned returns the sorted VIPs in the table. They record what Fairlead owns on this host. Without
+// the table the result is empty.
+func (t *table) Owned(context.Context) ([]netip.Addr, error) {
+	elements, err := t.recorded(vips4, vips6)
+	if err != nil {
+		return nil, err
+	}
+	var owned []netip.Addr
+	for _, e := range elements {
+		owned = append(owned, e.addr)
+	}
+	return owned, nil
+}
+
+// read returns the content of the table. intact is false if the sets or rules differ from the
+// layout, if a set has an element that this package would not write, such as a range, or if the table comes
+// from a saved listing.
+func (t *table) read() (have content, intact bool, err error) {
+	if saved, err := t.isSaved(); saved || err != nil {
+		return content{}, false, err
+	}
+	rules, err := t.kernel.rules()
+	if err != nil {
+		return content{}, false, t.failed("read", err)
+	}
+	if have, intact = t.layout.recognize(rules); intact {
+		have.elements, intact, err = t.list(slices.DeleteFunc(slices.Clone(t.layout.objects),
+			func(o object) bool { return o.timed }))
+	}
+	return have, intact, err
+}
+
+// has reports whether the table has a content.
+func (t *table) has(want content) (bool, error) {
+	have, intact, err := t.read()
+	return intact && want.minus(have).size() == 0, err
+}
+
+// list returns the sorted elements of sets and maps. intact is false if a set is missing, or has an
+// element that this package would not write.
+func (t *table) list(objects []object) (elements []element, intact bool, err error) {
+	intact = true
+	for _, object := range objects {
+		found, err := t.kernel.elements(object)
+		switch {
+		case errors.Is(err, fs.ErrNotExist) || errors.Is(err, errForeign):
+			intact = false
+		case err != nil:
+			return nil, false, t.failed("read "+object.name+" of", err)
+		}
+		elements = append(elements, found...)
+	}
+	slices.SortFunc(elements, element.compare)
+	return elements, intact, nil
+}
+
+// syncTo reads the table and changes it to a content. If the table has to be replaced, syncTo removes
+// the connections that began without the rules from conntrack.
+func (t *table) syncTo(want content, begun func(flow) bool) (changed bool, err error) {
+	return t.sync(func() (bool, error) {
+		have, intact, err := t.read()
+		if err != nil {
+			return false, err
+		}
+		if intact && (have.parts != nil || want.parts == nil) { // else another program may have flushed it
+			return t.write(have, want)
+		}
+		if err := t.build(want, commit); err != nil {
+			return true, t.failed("build", err)
+		}
+		return true, t.forget(begun)
+	})
+}
+
+// write changes the table from one content to another in one transaction, and reports whether a
+// change was necessary.
+func (t *table) write(have, want content) (changed bool, err error) {
+	d := want.minus(have)
+	if d.size() == 0 {
+		return false, nil
+	}
+	return true, t.failed("change", t.kernel.change(t.layout, d, commit))
+}
+
+// build replaces the table in one transaction, so no packet sees empty sets.
+func (t *table) build(want content, how outcome) error {
+	d := want.minus(content{})
+	d.replace, d.emptied = true, nil
+	return t.kernel.change(t.layout, d, how)
+}
+
+// Delete removes the table, if it exists.
+func (t *table) Delete(context.Context) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.last = nil
+	return t.failed("delete", t.kernel.change(t.layout, difference{remove: true}, commit))
+}
+
+func (t *table) failed(action string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s nftables table inet %s: %w", action, t.name, err)
+}

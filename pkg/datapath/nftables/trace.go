@@ -1,0 +1,264 @@
+package nftables
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/nftables/expr"
+	"github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+const (
+	// tracedPerSecond limits the traced packets of the named clients, and again those of all others.
+	tracedPerSecond = 200
+	// tableOwner (NFT_TABLE_F_OWNER, Linux 5.12) makes the kernel delete a table with its socket.
+	tableOwner = 2
+	// Chains with these priorities are before and behind those of all known programs.
+	firstPriority, lastPriority = -500, 500
+	traceBuffer                 = 8 << 20
+	flagFIN, flagRST            = 1, 4
+)
+
+// Trace lets the kernel tell the way of packets through all tables, as nft monitor trace does. Its own table
+// only selects the packets, and changes no verdict.
+type Trace struct {
+	kernel *kernel
+	own    string // the name of Fairlead's table
+	events *netlink.Conn
+	// packets has the headers by the ID of a packet. Only the first event of each base chain carries them.
+	packets map[uint64]model.Traced
+}
+
+// StartTrace traces packets from and to some servers in the calling thread's network namespace: all packets
+// of the clients, and a sample of the first packets of others. own is the name of Fairlead's table.
+func StartTrace(own string, servers, clients []netip.Addr) (*Trace, error) {
+	k, err := openKernel("fairlead-test-" + strings.ToLower(rand.Text()[:8]))
+	if err != nil {
+		return nil, err
+	}
+	events, err := netlink.Dial(unix.NETLINK_NETFILTER, &netlink.Config{Groups: 1 << (unix.NFNLGRP_NFTRACE - 1)})
+	if err != nil {
+		k.close()
+		return nil, fmt.Errorf("listen to the trace of nftables: %w", err)
+	}
+	// The kernel drops the events that the socket cannot hold.
+	_ = events.SetReadBuffer(traceBuffer)
+	_ = events.SetOption(netlink.NoENOBUFS, true)
+	t := &Trace{kernel: k, own: cmp.Or(own, DefaultTable), events: events, packets: map[uint64]model.Traced{}}
+	if err := k.send(traceTable(k.table, servers, clients)); err != nil {
+		t.close()
+		if lacksOwners() {
+			return nil, ErrNoTrace
+		}
+		return nil, fmt.Errorf("trace packets: %w (needed: module nft_limit)", err)
+	}
+	return t, nil
+}
+
+// ErrNoTrace is the error of a kernel that would keep the table of a killed speaker.
+var ErrNoTrace = errors.New("trace packets: that needs Linux 5.12")
+
+// lacksOwners reports whether the kernel refuses a table with an owner.
+func lacksOwners() bool {
+	k, err := openKernel("")
+	if err != nil {
+		return false
+	}
+	defer k.close()
+	return k.send(ownedTable("fairlead-test")) != nil // without its end the transaction is a rehearsal
+}
+
+func ownedTable(name string) *batch {
+	b := &batch{table: name}
+	b.frame(unix.NFNL_MSG_BATCH_BEGIN)
+	b.add(unix.NFT_MSG_NEWTABLE, func(e *netlink.AttributeEncoder) { e.Uint32(unix.NFTA_TABLE_FLAGS, tableOwner) })
+	return b
+}
+
+func (t *Trace) close() {
+	_ = t.events.Close() // it only receives
+	t.kernel.close()
+}
+
+func traceTable(name string, servers, clients []netip.Addr) *batch {
+	b := ownedTable(name)
+	for _, chain := range []string{"select", "named", "others"} {
+		b.addNamed(unix.NFT_MSG_NEWCHAIN, unix.NFTA_CHAIN_NAME, chain)
+	}
+	b.addRule("others", "later packets",
+		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1},
+		&expr.Cmp{Register: 1, Data: []byte{unix.IPPROTO_TCP}},
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 13, Len: 1},
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{flagSYN}, Xor: []byte{0}},
+		&expr.Cmp{Register: 1, Data: []byte{0}},
+		&expr.Verdict{Kind: expr.VerdictReturn})
+	for _, chain := range []string{"named", "others"} {
+		b.addRule(chain, "trace",
+			&expr.Limit{Type: expr.LimitTypePkts, Rate: tracedPerSecond, Unit: expr.LimitTimeSecond, Burst: 2 * tracedPerSecond},
+			&expr.Immediate{Register: 1, Data: []byte{1}},
+			&expr.Meta{Key: expr.MetaKeyNFTRACE, SourceRegister: true, Register: 1})
+	}
+	b.addSelection(unix.NFPROTO_IPV4, ipv4Field, 12, servers, clients)
+	b.addSelection(unix.NFPROTO_IPV6, ipv6Field, 8, servers, clients)
+	b.addHook(string(model.StageArrived), unix.NF_INET_PRE_ROUTING, firstPriority)
+	b.addHook("sent", unix.NF_INET_LOCAL_OUT, firstPriority)
+	b.addHook(string(model.StageLeft), unix.NF_INET_POST_ROUTING, lastPriority)
+	for _, chain := range []string{string(model.StageArrived), "sent"} {
+		b.addRule(chain, "all packets", &expr.Verdict{Kind: expr.VerdictJump, Chain: "select"})
+	}
+	b.frame(unix.NFNL_MSG_BATCH_END)
+	return b
+}
+
+func (b *batch) addHook(chain string, hook uint32, priority int32) {
+	b.add(unix.NFT_MSG_NEWCHAIN, func(e *netlink.AttributeEncoder) {
+		e.String(unix.NFTA_CHAIN_NAME, chain)
+		e.String(unix.NFTA_CHAIN_TYPE, "filter")
+		nest(e, unix.NFTA_CHAIN_HOOK, func(e *netlink.AttributeEncoder) {
+			e.Uint32(unix.NFTA_HOOK_HOOKNUM, hook)
+			e.Int32(unix.NFTA_HOOK_PRIORITY, priority)
+		})
+	})
+}
+
+// addSelection adds the sets and rules of one family. source is the offset of the source address in the header.
+func (b *batch) addSelection(family byte, key field, source uint32, servers, clients []netip.Addr) {
+	size := uint32(key.size())
+	serverSet, clientSet := b.addAddresses("servers", key, servers), b.addAddresses("clients", key, clients)
+	in := func(offset uint32, set string) []expr.Any {
+		return []expr.Any{
+			&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: size},
+			&expr.Lookup{SourceRegister: 1, SetName: set},
+		}
+	}
+	add := func(chain string, conditions ...[]expr.Any) {
+		rule := []expr.Any{&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1}, &expr.Cmp{Register: 1, Data: []byte{family}}}
+		rule = append(rule, slices.Concat(conditions...)...)
+		b.addRule("select", chain, append(rule, &expr.Verdict{Kind: expr.VerdictGoto, Chain: chain})...)
+	}
+	add("named", in(source+size, serverSet), in(source, clientSet))
+	add("named", in(source, serverSet), in(source+size, clientSet))
+	add("others", in(source+size, serverSet))
+	add("others", in(source, serverSet))
+}
+
+// addAddresses adds a set with the addresses that fit its key, and returns its name.
+func (b *batch) addAddresses(prefix string, key field, addresses []netip.Addr) string {
+	name := fmt.Sprint(prefix, 8*key.size())
+	b.lastSet++
+	b.add(unix.NFT_MSG_NEWSET, func(e *netlink.AttributeEncoder) {
+		e.String(unix.NFTA_SET_NAME, name)
+		e.Uint32(unix.NFTA_SET_ID, b.lastSet)
+		e.Uint32(unix.NFTA_SET_KEY_TYPE, uint32(key))
+		e.Uint32(unix.NFTA_SET_KEY_LEN, uint32(key.size()))
+	})
+	var entries []entry
+	for _, addr := range addresses {
+		if addr.BitLen() == 8*key.size() {
+			entries = append(entries, entry{key: addr.AsSlice()})
+		}
+	}
+	b.addEntries(unix.NFT_MSG_NEWSETELEM, name, 0, entries)
+	return name
+}
+
+// Follow returns what the kernel tells until the context ends, and then removes the trace. It leaves out
+// the packets that end a connection, since firewalls drop late ones.
+func (t *Trace) Follow(ctx context.Context) (traced []model.Traced, err error) {
+	defer t.close()
+	defer context.AfterFunc(ctx, func() { _ = t.events.SetReadDeadline(time.Unix(1, 0)) })()
+	for {
+		messages, err := t.events.Receive()
+		if ctx.Err() != nil {
+			return traced, nil
+		}
+		if err != nil && !errors.Is(err, unix.ENOBUFS) {
+			return traced, fmt.Errorf("read the trace of nftables: %w", err)
+		}
+		for _, message := range messages {
+			if packet := t.read(message.Data); packet.Stage != "" && packet.Proto != "" {
+				packet.At = time.Now()
+				traced = append(traced, packet)
+			}
+		}
+	}
+}
+
+// read parses an event (net/netfilter/nf_tables_trace.c). Most events have no Stage.
+func (t *Trace) read(message []byte) model.Traced {
+	if len(message) < nfgenmsg {
+		return model.Traced{}
+	}
+	event := message[nfgenmsg:]
+	id := numberOf(attribute(event, unix.NFTA_TRACE_ID))
+	if network := attribute(event, unix.NFTA_TRACE_NETWORK_HEADER); network != nil {
+		t.packets[id] = parseHeaders(network, attribute(event, unix.NFTA_TRACE_TRANSPORT_HEADER))
+	}
+	packet, policy := t.packets[id], attribute(event, unix.NFTA_TRACE_POLICY)
+	rule := model.Rule{
+		Family: familyNames[message[0]], Table: textOf(attribute(event, unix.NFTA_TRACE_TABLE)),
+		Chain: textOf(attribute(event, unix.NFTA_TRACE_CHAIN)), Handle: numberOf(attribute(event, unix.NFTA_TRACE_RULE_HANDLE)),
+	}
+	switch {
+	case rule.Table == t.kernel.table && policy != nil && rule.Chain != "sent":
+		packet.Stage = model.Stage(rule.Chain)
+	case isDrop(policy), isDrop(attribute(event, unix.NFTA_TRACE_VERDICT, unix.NFTA_VERDICT_CODE)):
+		if rule.Table == t.own || rule.Table == OutsideTable {
+			rule.Own = t.purposeOf(rule)
+		}
+		packet.Stage, packet.Rule = model.StageDropped, rule
+	}
+	return packet
+}
+
+// purposeOf returns the comment of one of Fairlead's rules, without the version.
+func (t *Trace) purposeOf(rule model.Rule) string {
+	e := netlink.NewAttributeEncoder()
+	e.ByteOrder = binary.BigEndian
+	e.String(unix.NFTA_RULE_TABLE, rule.Table)
+	e.String(unix.NFTA_RULE_CHAIN, rule.Chain)
+	e.Uint64(unix.NFTA_RULE_HANDLE, rule.Handle)
+	comment := ""
+	if attributes, err := e.Encode(); err == nil {
+		// The rule may be gone by now.
+		_ = t.kernel.ask(unix.NFT_MSG_GETRULE, unix.NFPROTO_INET, 0, func(r []byte) { comment = commentOf(r) }, attributes)
+	}
+	comment, _, _ = strings.Cut(comment, " (")
+	return cmp.Or(comment, rule.Chain)
+}
+
+// parseHeaders returns a packet without a protocol unless it is of TCP or UDP, and ends no connection.
+func parseHeaders(network, transport []byte) (packet model.Traced) {
+	var protocol byte
+	var addresses []byte
+	switch {
+	case len(transport) < 4:
+		return packet
+	case len(network) >= 20 && network[0]>>4 == 4:
+		protocol, addresses = network[9], network[12:20]
+	case len(network) >= 40 && network[0]>>4 == 6:
+		protocol, addresses = network[6], network[8:40]
+	}
+	from, _ := netip.AddrFromSlice(addresses[:len(addresses)/2])
+	to, _ := netip.AddrFromSlice(addresses[len(addresses)/2:])
+	packet.From = netip.AddrPortFrom(from, binary.BigEndian.Uint16(transport))
+	packet.To = netip.AddrPortFrom(to, binary.BigEndian.Uint16(transport[2:]))
+	switch {
+	case protocol == unix.IPPROTO_UDP:
+		packet.Proto, packet.First = model.UDP, true
+	case protocol == unix.IPPROTO_TCP && len(transport) > 13 && transport[13]&(flagFIN|flagRST) == 0:
+		packet.Proto, packet.First = model.TCP, transport[13]&flagSYN != 0
+	}
+	return packet
+}

@@ -1,0 +1,241 @@
+// Package nodeping finds dead nodes by ICMP echo. The kernel of a node answers, so a speaker that is killed,
+// frozen, busy or absent makes no difference.
+//
+// The package counts unanswered pings, and never the time. So a stall of this process proves nothing. It
+// does not promise that the pods of a living node answer.
+package nodeping
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"k8s.io/klog/v2"
+)
+
+const (
+	// tickEvery is the unit of all other times.
+	tickEvery = 100 * time.Millisecond
+	// A node that answers gets a ping every pingTicks. With many nodes the pause grows, so that a tick
+	// has pingsPerTick at most.
+	pingTicks, pingsPerTick = 2, 100
+	// A node that misses a ping gets retries pings at each tick. It is suspect after suspectTicks, and dead
+	// after deadTicks. So 33 pings in a row must get lost.
+	retries, suspectTicks, deadTicks = 4, 3, 9
+	// graceTicks pass without a verdict after most nodes were silent. When a link returns, the kernel asks
+	// for each neighbour only once a second (retrans_time_ms).
+	graceTicks = 30
+	// A silent node gets a Check every checkTicks. After filteredAfter checks that it passes without an answer
+	// to a ping, a firewall drops the pings.
+	checkTicks, filteredAfter = 10, 3
+	checkTimeout              = checkTicks * tickEvery
+	// openEvery is the time between two attempts to open the socket.
+	openEvery = 10 * time.Second
+)
+
+// Conn has the methods of a Socket.
+type Conn interface {
+	Send(to netip.Addr) error
+	Replies() []netip.Addr
+	Close()
+}
+
+// Check reports whether a node answers something else than a ping, before the context ends.
+type Check func(ctx context.Context, node string, addr netip.Addr) bool
+
+// Config configures a Pinger.
+type Config struct {
+	// Notify is called after Result has changed. It must not block.
+	Notify func()
+	// Checks keep a node alive whose firewall begins to drop pings.
+	Checks []Check
+	// Open replaces the function Open. Nil outside tests.
+	Open func() (Conn, error)
+}
+
+// Result has the nodes that do not answer, sorted by name. All other nodes answer, or are not pinged.
+type Result struct {
+	// Dead nodes have answered before.
+	Dead []string
+	// Unknown nodes may live: they have never answered, a firewall drops the pings, or most nodes are silent.
+	Unknown []string
+}
+
+// Pinger pings some nodes all the time.
+type Pinger struct {
+	config Config
+	wake   chan struct{}
+	wanted atomic.Pointer[map[string][]netip.Addr]
+	result atomic.Pointer[Result]
+
+	// Only Run uses the rest.
+	applied   *map[string][]netip.Addr
+	nodes     []*node // sorted by name
+	byAddress map[netip.Addr]*node
+	tick      int
+	graceEnd  int
+	checks    sync.WaitGroup
+}
+
+// New returns a Pinger without nodes.
+func New(config Config) *Pinger {
+	if config.Open == nil {
+		config.Open = func() (Conn, error) { return Open() }
+	}
+	p := &Pinger{config: config, wake: make(chan struct{}, 1)}
+	p.wanted.Store(new(map[string][]netip.Addr))
+	p.result.Store(&Result{})
+	return p
+}
+
+// Watch sets the nodes to ping, with at least one address each. An answer from any address counts. The
+// caller must not change the map afterwards.
+func (p *Pinger) Watch(nodes map[string][]netip.Addr) {
+	p.wanted.Store(&nodes)
+	select {
+	case p.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Result returns the same pointer until the result changes.
+func (p *Pinger) Result() *Result { return p.result.Load() }
+
+// Run pings until the context ends. Without nodes it has no socket and no timer.
+func (p *Pinger) Run(ctx context.Context) {
+	defer p.checks.Wait()
+	for ctx.Err() == nil {
+		if len(*p.wanted.Load()) == 0 {
+			await(ctx, p.wake)
+			continue
+		}
+		conn, err := p.config.Open()
+		if err != nil {
+			klog.FromContext(ctx).Error(err, "Cannot ping nodes, will retry; until then the backends of a dead node get connections")
+			await(ctx, time.After(openEvery))
+			continue
+		}
+		ticker := time.NewTicker(tickEvery) // it drops the ticks of a stall
+		for p.step(ctx, conn) {
+			await(ctx, ticker.C)
+		}
+		ticker.Stop()
+		conn.Close()
+	}
+}
+
+func await[T any](ctx context.Context, signal <-chan T) {
+	select {
+	case <-ctx.Done():
+	case <-signal:
+	}
+}
+
+// step is one tick. It reports whether another one must follow.
+func (p *Pinger) step(ctx context.Context, conn Conn) bool {
+	p.tick++
+	p.follow()
+	for _, addr := range conn.Replies() {
+		if n := p.byAddress[addr]; n != nil {
+			n.replied(addr)
+		}
+	}
+	for _, n := range p.nodes {
+		n.readCheck()
+	}
+	if p.mostMiss(deadTicks) {
+		p.graceEnd = p.tick + graceTicks
+	}
+	// If this node is cut off, the others fall silent one after the other.
+	trusted := p.tick >= p.graceEnd && !p.mostMiss(suspectTicks)
+	p.judge(trusted)
+	every := max(pingTicks, (len(p.nodes)+pingsPerTick-1)/pingsPerTick)
+	for i, n := range p.nodes {
+		n.ping(conn, (p.tick+i)%every == 0, trusted)
+		if trusted && n.known && n.missed >= suspectTicks && p.tick >= n.checkAt {
+			p.check(ctx, n)
+		}
+	}
+	return len(p.nodes) > 0 && ctx.Err() == nil
+}
+
+// follow takes over the nodes of Watch. A node with new addresses is a new node.
+func (p *Pinger) follow() {
+	wanted := p.wanted.Load()
+	if wanted == p.applied {
+		return
+	}
+	before := make(map[string]*node, len(p.nodes))
+	for _, n := range p.nodes {
+		before[n.name] = n
+	}
+	p.applied, p.nodes, p.byAddress = wanted, nil, map[netip.Addr]*node{}
+	for _, name := range slices.Sorted(maps.Keys(*wanted)) {
+		n, addresses := before[name], (*wanted)[name]
+		if n == nil || !slices.Equal(n.addresses, addresses) {
+			n = &node{name: name, addresses: addresses}
+		}
+		p.nodes = append(p.nodes, n)
+		for _, addr := range addresses {
+			if other := p.byAddress[addr]; other != nil {
+				other.known = false // the replies go to one of the two
+			}
+			p.byAddress[addr] = n
+		}
+	}
+}
+
+// mostMiss reports whether more than half of the nodes are silent for some ticks. This node counts as
+// one that answers.
+func (p *Pinger) mostMiss(ticks int) bool {
+	all, silent := 1, 0
+	for _, n := range p.nodes {
+		if !n.known {
+			continue
+		}
+		all++
+		if n.missed >= ticks {
+			silent++
+		}
+	}
+	return 2*silent > all
+}
+
+// judge publishes the result. Unless the silence is trusted, no further node dies.
+func (p *Pinger) judge(trusted bool) {
+	var now Result
+	for _, n := range p.nodes {
+		silent := n.missed >= deadTicks
+		n.dead = silent && n.known && (trusted || n.dead && p.tick >= p.graceEnd)
+		switch {
+		case n.dead:
+			now.Dead = append(now.Dead, n.name)
+		case silent:
+			now.Unknown = append(now.Unknown, n.name)
+		}
+	}
+	last := p.Result()
+	if !slices.Equal(last.Dead, now.Dead) || !slices.Equal(last.Unknown, now.Unknown) {
+		p.result.Store(&now)
+		p.config.Notify()
+	}
+}
+
+// check starts the Checks of a node.
+func (p *Pinger) check(ctx context.Context, n *node) {
+	n.checkAt = p.tick + checkTicks
+	addr := n.addresses[n.answering]
+	for _, check := range p.config.Checks {
+		p.checks.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+			defer cancel()
+			if check(ctx, n.name, addr) {
+				n.passed.Store(true)
+			}
+		})
+	}
+}

@@ -1,0 +1,267 @@
+package nodeping
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// network answers pings and checks for the nodes n0, n1 and so on, on the virtual clock.
+type network struct {
+	*Pinger
+	t     *testing.T
+	nodes map[string][]netip.Addr
+
+	mu       sync.Mutex
+	silent   map[netip.Addr]bool
+	checked  map[string]bool // nodes that pass their Check
+	loss     float64         // of a ping or its reply
+	delay    time.Duration   // the longest time until a reply
+	stall    time.Duration   // of the next call
+	refuses  bool            // this host sends nothing
+	random   *rand.Rand
+	replies  []netip.Addr
+	sent     int
+	open     bool
+	everDead map[string]bool
+}
+
+// play runs a test with nodes that have answered, unless they are silent from the start.
+func play(t *testing.T, count int, silent []string, test func(*network)) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &network{
+			t: t, nodes: map[string][]netip.Addr{}, silent: map[netip.Addr]bool{}, checked: map[string]bool{},
+			random: rand.New(rand.NewPCG(1, 2)), everDead: map[string]bool{},
+		}
+		for i := range count {
+			n.nodes[fmt.Sprint("n", i)] = []netip.Addr{
+				netip.MustParseAddr(fmt.Sprintf("10.0.%d.%d", i/256, i%256)), netip.MustParseAddr(fmt.Sprint("fd00::", i)),
+			}
+		}
+		n.Pinger = New(Config{Notify: n.noteDead, Checks: []Check{n.check}, Open: func() (Conn, error) {
+			n.change(func() { n.open = true })
+			return n, nil
+		}})
+		n.power(false, silent...)
+		n.Watch(n.nodes)
+		ctx, cancel := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		running.Go(func() { n.Run(ctx) })
+		defer running.Wait()
+		defer cancel()
+		time.Sleep(2 * time.Second)
+		test(n)
+	})
+}
+
+func (n *network) change(f func()) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	f()
+}
+
+func (n *network) noteDead() {
+	for _, node := range n.Result().Dead {
+		n.change(func() { n.everDead[node] = true })
+	}
+}
+
+func (n *network) check(_ context.Context, node string, _ netip.Addr) (passes bool) {
+	n.change(func() { passes = n.checked[node] })
+	return passes
+}
+
+func (n *network) Send(to netip.Addr) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.refuses {
+		return errors.New("operation not permitted")
+	}
+	n.sent++
+	if !n.silent[to] && n.random.Float64() >= n.loss {
+		time.AfterFunc(time.Duration(1+n.random.Int64N(int64(n.delay)+1)), func() {
+			n.change(func() { n.replies = append(n.replies, to) })
+		})
+	}
+	return nil
+}
+
+func (n *network) Replies() (replies []netip.Addr) {
+	var stall time.Duration
+	n.change(func() { replies, stall, n.replies, n.stall = n.replies, n.stall, nil, 0 })
+	time.Sleep(stall)
+	return replies
+}
+
+func (n *network) Close() { n.change(func() { n.open = false }) }
+
+func (n *network) power(on bool, nodes ...string) {
+	for _, node := range nodes {
+		for _, addr := range n.nodes[node] {
+			n.change(func() { n.silent[addr] = !on })
+		}
+	}
+}
+
+// after lets time pass, and compares the dead nodes.
+func (n *network) after(wait time.Duration, dead ...string) {
+	n.t.Helper()
+	time.Sleep(wait)
+	synctest.Wait()
+	if got := n.Result().Dead; !slices.Equal(got, dead) {
+		n.t.Errorf("after %v the dead nodes are %v, want %v", wait, got, dead)
+	}
+}
+
+// nobodyDies lets time pass, and fails if any node has ever counted as dead.
+func (n *network) nobodyDies(wait time.Duration, unknown ...string) {
+	n.t.Helper()
+	time.Sleep(wait)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if len(n.everDead) > 0 || !slices.Equal(n.Result().Unknown, unknown) {
+		n.t.Errorf("%v counted as dead, and %v are unknown; want none and %v", n.everDead, n.Result().Unknown, unknown)
+	}
+}
+
+func TestASilentNodeIsDeadUntilItAnswers(t *testing.T) {
+	for count, within := range map[int]time.Duration{1: 1200 * time.Millisecond, 200: 1200 * time.Millisecond, 1000: 1900 * time.Millisecond} {
+		play(t, count, nil, func(n *network) {
+			n.power(false, "n0")
+			n.after(800 * time.Millisecond)
+			n.after(within-800*time.Millisecond, "n0")
+			n.after(time.Minute, "n0")
+			n.power(true, "n0")
+			n.after(within)
+		})
+	}
+}
+
+func TestANodeThatNeverAnsweredIsNotDeadAndHidesNoDeath(t *testing.T) {
+	play(t, 3, []string{"n0", "n1"}, func(n *network) {
+		n.nobodyDies(time.Minute, "n0", "n1")
+		n.power(false, "n2")
+		n.after(2*time.Second, "n2")
+	})
+}
+
+func TestOneFamilyKeepsANodeAlive(t *testing.T) {
+	play(t, 2, nil, func(n *network) {
+		n.change(func() { n.silent[n.nodes["n0"][0]], n.silent[n.nodes["n1"][1]] = true, true })
+		n.nobodyDies(time.Minute)
+		n.power(false, "n0")
+		n.after(2*time.Second, "n0")
+	})
+}
+
+func TestACutOffNodeTakesNobodyForDead(t *testing.T) {
+	for _, count := range []int{2, 3, 1000} {
+		play(t, count, nil, func(n *network) {
+			n.change(func() { n.loss = 1 })
+			time.Sleep(10 * time.Second)
+			n.power(false, "n0") // its MAC address comes last
+			n.change(func() { n.loss = 0 })
+			time.Sleep(2 * time.Second)
+			n.power(true, "n0")
+			n.nobodyDies(10 * time.Second)
+		})
+	}
+}
+
+func TestNobodyIsDeadWhileMostNodesAreSilent(t *testing.T) {
+	play(t, 3, nil, func(n *network) {
+		n.power(false, "n0", "n1")
+		n.after(2*time.Second, "n0", "n1")
+		n.power(false, "n2")
+		n.after(2 * time.Second)
+		n.power(true, "n1")
+		n.after(5*time.Second, "n0", "n2")
+	})
+}
+
+func TestLossAndDelayKillNobodyAndReviveNobody(t *testing.T) {
+	play(t, 3, nil, func(n *network) {
+		n.change(func() { n.loss, n.delay = 0.5, 400*time.Millisecond }) // 30 % and 200 ms each way
+		n.nobodyDies(30 * time.Minute)
+		n.power(false, "n0")
+		n.after(2*time.Second, "n0")
+		result := n.Result()
+		time.Sleep(10 * time.Minute)
+		if n.Result() != result {
+			t.Error("the result has changed")
+		}
+	})
+}
+
+func TestOwnTroubleIsNoEvidence(t *testing.T) {
+	play(t, 1, nil, func(n *network) {
+		n.change(func() { n.delay = 400 * time.Millisecond })
+		for range 20 {
+			n.change(func() { n.stall = 5 * time.Second })
+			n.nobodyDies(5300 * time.Millisecond)
+		}
+		n.change(func() { n.refuses = true })
+		n.nobodyDies(time.Minute)
+	})
+}
+
+func TestAFirewallThatBeginsToDropPingsKillsNobody(t *testing.T) {
+	play(t, 2, nil, func(n *network) {
+		n.change(func() { n.checked["n0"] = true })
+		n.power(false, "n0")
+		n.nobodyDies(5*time.Second, "n0")
+		n.change(func() { n.checked["n0"] = false })
+		n.nobodyDies(time.Minute, "n0")
+	})
+}
+
+func TestANodeThatBootsWithSuchAFirewallReturns(t *testing.T) {
+	play(t, 2, nil, func(n *network) {
+		n.power(false, "n0")
+		n.after(time.Minute, "n0")
+		n.change(func() { n.checked["n0"] = true })
+		n.after(1200 * time.Millisecond)
+		n.after(time.Minute)
+	})
+}
+
+func TestChangesOfTheNodes(t *testing.T) {
+	play(t, 3, nil, func(n *network) {
+		n.power(false, "n0")
+		n.after(2*time.Second, "n0")
+		n.Watch(map[string][]netip.Addr{"n0": n.nodes["n0"], "n1": n.nodes["n1"], "twin": n.nodes["n1"]})
+		n.after(tickEvery, "n0")
+		n.after(time.Minute, "n0") // two Node objects with one address
+		n.Watch(map[string][]netip.Addr{"n0": n.nodes["n0"][:1]})
+		n.after(time.Minute)
+		n.Watch(nil)
+		n.after(time.Second)
+		n.change(func() {
+			if n.open {
+				t.Error("the socket is open without nodes")
+			}
+		})
+	})
+}
+
+func TestPingsPerSecondAreBounded(t *testing.T) {
+	for count, want := range map[int]int{2: 10, 200: 1000, 1000: 1000, 3000: 1000} {
+		play(t, count, nil, func(n *network) {
+			time.Sleep(tickEvery / 2)
+			n.change(func() { n.sent = 0 })
+			time.Sleep(6 * time.Second)
+			n.change(func() {
+				if n.sent != 6*want {
+					t.Errorf("%d nodes get %d pings a second, want %d", count, n.sent/6, want)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,126 @@
+package nodeping
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/netip"
+
+	"golang.org/x/net/icmp"
+	"golang.org/x/net/ipv4"
+	"golang.org/x/net/ipv6"
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// bufferBytes is the size of each buffer of a socket. Pings that wait for the MAC address of a dead node
+	// take place in the send buffer, and must leave some for the living nodes.
+	bufferBytes = 4 << 20
+	// repliesMost bounds the work of one call during a flood.
+	repliesMost = 20_000
+	// icmpFilter is ICMP_FILTER of linux/icmp.h, and echoHeader the size of the header (RFC 792).
+	icmpFilter, echoHeader = 1, 8
+)
+
+// Socket sends pings in both families, and never blocks. It works in the network namespace in which it
+// was opened. Only one goroutine may use it at a time.
+type Socket struct {
+	v4, v6 int       // descriptors; v6 is negative on a kernel without IPv6
+	echo   icmp.Echo // its random data tells our replies from those for other programs
+}
+
+// Open needs CAP_NET_RAW.
+func Open() (*Socket, error) {
+	const kind = unix.SOCK_RAW | unix.SOCK_NONBLOCK | unix.SOCK_CLOEXEC
+	v4, err := unix.Socket(unix.AF_INET, kind, unix.IPPROTO_ICMP)
+	if err != nil {
+		return nil, fmt.Errorf("open a socket for ICMP (needs CAP_NET_RAW): %w", err)
+	}
+	token := []byte(rand.Text())
+	s := &Socket{v4: v4, echo: icmp.Echo{ID: int(binary.BigEndian.Uint16(token)), Data: token}}
+	s.v6, err = unix.Socket(unix.AF_INET6, kind, unix.IPPROTO_ICMPV6)
+	if err != nil && !errors.Is(err, unix.EAFNOSUPPORT) {
+		s.Close()
+		return nil, fmt.Errorf("open a socket for ICMPv6: %w", err)
+	}
+	s.tune()
+	return s, nil
+}
+
+// tune keeps all but echo replies out, and enlarges the buffers. The socket also works without both.
+func (s *Socket) tune() {
+	_ = unix.SetsockoptInt(s.v4, unix.SOL_RAW, icmpFilter, ^(1 << ipv4.ICMPTypeEchoReply))
+	var blocked unix.ICMPv6Filter
+	for i := range blocked.Data {
+		blocked.Data[i] = ^uint32(0)
+	}
+	blocked.Data[ipv6.ICMPTypeEchoReply/32] &^= 1 << (ipv6.ICMPTypeEchoReply % 32)
+	_ = unix.SetsockoptICMPv6Filter(s.v6, unix.IPPROTO_ICMPV6, unix.ICMPV6_FILTER, &blocked)
+	for _, fd := range []int{s.v4, s.v6} {
+		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, bufferBytes)
+		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, bufferBytes)
+	}
+}
+
+// Send sends one ping. A missing route is no error: where nodes learn routes from each other, the route
+// to a node ends with the node.
+func (s *Socket) Send(to netip.Addr) error {
+	s.echo.Seq++
+	fd, message := s.v6, icmp.Message{Type: ipv6.ICMPTypeEchoRequest, Body: &s.echo}
+	var addr unix.Sockaddr = &unix.SockaddrInet6{Addr: to.As16()}
+	if to.Unmap().Is4() {
+		fd, message.Type, addr = s.v4, ipv4.ICMPTypeEcho, &unix.SockaddrInet4{Addr: to.As4()}
+	}
+	packet, err := message.Marshal(nil) // for IPv6 the kernel fills in the checksum
+	if err != nil {
+		return fmt.Errorf("ping %s: %w", to, err)
+	}
+	err = unix.Sendto(fd, packet, 0, addr)
+	if err != nil && !errors.Is(err, unix.ENETUNREACH) && !errors.Is(err, unix.EHOSTUNREACH) {
+		return fmt.Errorf("ping %s: %w", to, err)
+	}
+	return nil
+}
+
+// Replies returns the senders of all replies since the last call.
+func (s *Socket) Replies() (senders []netip.Addr) {
+	var buffer [128]byte
+	for _, fd := range []int{s.v4, s.v6} {
+		for range repliesMost {
+			size, from, err := unix.Recvfrom(fd, buffer[:], 0)
+			if err != nil {
+				break
+			}
+			sender, isOurs := s.parse(buffer[:size], from)
+			if isOurs {
+				senders = append(senders, sender)
+			}
+		}
+	}
+	return senders
+}
+
+// parse returns the sender of a packet, and whether it answers a ping of this socket. An IPv4 packet
+// begins with its IP header.
+func (s *Socket) parse(packet []byte, from unix.Sockaddr) (sender netip.Addr, isOurs bool) {
+	headers, found := bytes.CutSuffix(packet, s.echo.Data)
+	if !found || len(headers) < echoHeader {
+		return sender, false
+	}
+	kind := headers[len(headers)-echoHeader]
+	switch from := from.(type) {
+	case *unix.SockaddrInet4:
+		return netip.AddrFrom4(from.Addr), kind == byte(ipv4.ICMPTypeEchoReply)
+	case *unix.SockaddrInet6:
+		return netip.AddrFrom16(from.Addr), kind == byte(ipv6.ICMPTypeEchoReply)
+	}
+	return sender, false
+}
+
+// Close closes the socket.
+func (s *Socket) Close() {
+	_ = unix.Close(s.v4) // there is no buffered data
+	_ = unix.Close(s.v6)
+}

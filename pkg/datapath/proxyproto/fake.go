@@ -1,0 +1,42 @@
+package proxyproto
+
+import (
+	"context"
+	"sync"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Fake replaces a Watcher in tests. Its node has a relay unless the test says otherwise.
+type Fake struct {
+	mu     sync.Mutex
+	needed bool
+	lack   model.RelayLack
+}
+
+// SetLack sets the state of the node's relay. The caller notifies the speaker.
+func (f *Fake) SetLack(lack model.RelayLack) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.lack = lack
+}
+
+// SetServices works like Watcher.SetServices.
+func (f *Fake) SetServices(services model.RelayServices) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.needed = len(services) > 0
+}
+
+// Lack works like Watcher.Lack.
+func (f *Fake) Lack() model.RelayLack {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.needed {
+		return ""
+	}
+	return f.lack
+}
+
+// Run returns at once.
+func (f *Fake) Run(context.Context) {}

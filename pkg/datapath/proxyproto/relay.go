@@ -1,0 +1,170 @@
+// Package proxyproto writes headers of the PROXY protocol, which IPVS cannot. nftables sends the clients of some
+// frontends to the relay. The relay connects to the same VIP and port, so IPVS chooses the backend. Then it
+// writes the header, and copies both streams.
+//
+// The relay is a process of its own, without configuration and without privileges. It knows no backend. A
+// Watcher in the speaker finds the relays of its node, tells them the Service of each frontend, and gets their
+// counters. A relay works without a speaker, too.
+//
+// The package changes no kernel state. It does not promise that a connection outlives the relay or a move of
+// the VIP.
+package proxyproto
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+const (
+	// maxLoops limits the threads that copy. All of them wake for each new connection.
+	maxLoops = 4
+	// spareFiles are the descriptors for other things than connections.
+	spareFiles = 64
+	// handshakes is how long a relay listens beside its successor, for clients that have already got its SYN-ACK.
+	handshakes = time.Second
+	// moveWithin is what a speaker gets to move the VIPs away after leaveAfter.
+	moveWithin = 4 * time.Second
+)
+
+// Config configures a relay.
+type Config struct {
+	// MaxConnections limits the connections of all Services together: see shares.
+	MaxConnections int
+	// DrainTimeout is how long a stopping relay serves its connections.
+	DrainTimeout time.Duration
+}
+
+// Relay is the relay of a node.
+type Relay struct {
+	config    Config
+	place     place
+	listeners map[int]model.Header // by descriptor
+	shares    *shares
+	room      int64 // the connections that the limit of open files allows
+	// frontendOf returns the address and port that the client of a socket asked for.
+	frontendOf func(fd int, is4 bool) (netip.AddrPort, error)
+
+	// ports is held for writing while the listeners are closed.
+	ports    sync.RWMutex
+	stopping atomic.Bool
+	relieved atomic.Bool // another relay takes the new connections
+	speakers atomic.Int32
+}
+
+// Listen opens the ports of the relay. It fails if another program has one of them.
+func Listen(config Config) (*Relay, error) {
+	if user := os.Geteuid(); user != model.RelayUser {
+		return nil, fmt.Errorf("the relay runs as user %d, and nftables knows it as user %d: start it as that user, "+
+			"or as root", user, model.RelayUser)
+	}
+	return listen(config, nodePlace, map[model.Header]uint16{1: model.RelayPortV1, 2: model.RelayPortV2})
+}
+
+func listen(config Config, where place, ports map[model.Header]uint16) (*Relay, error) {
+	var files unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
+		return nil, fmt.Errorf("read the limit of open files: %w", err)
+	}
+	room := int64(min(uint64(config.MaxConnections), (max(files.Cur, spareFiles)-spareFiles)/2))
+	r := &Relay{
+		config: config, place: where, listeners: map[int]model.Header{}, shares: newShares(config.MaxConnections, room),
+		room: room, frontendOf: translatedFrom,
+	}
+	for header, port := range ports {
+		fd, err := listenOn(port)
+		if errors.Is(err, unix.EADDRINUSE) {
+			err = fmt.Errorf("%w: another program has the port (ss -ltnp sport %d), give it another one", err, port)
+		}
+		if err != nil {
+			r.closePorts()
+			return nil, fmt.Errorf("listen on TCP port %d: %w", port, err)
+		}
+		r.listeners[fd] = header
+	}
+	return r, nil
+}
+
+// Run relays until the context ends and the last connection has ended, or the drain timeout.
+func (r *Relay) Run(ctx context.Context) error {
+	defer r.closePorts()
+	logger := klog.FromContext(ctx)
+	control, err := r.place.listen()
+	if err != nil {
+		return err
+	}
+	working, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	group, working := errgroup.WithContext(working)
+	for range min(runtime.GOMAXPROCS(0), maxLoops) {
+		group.Go(func() error { return r.runLoop(working) })
+	}
+	group.Go(func() error { r.answerSpeakers(working, control); return nil })
+	logger.Info("Starting the relay", "maxConnections", r.room)
+	select {
+	case <-ctx.Done():
+		logger.Info("Stopping after the last connection", "connections", r.shares.open(), "within", r.config.DrainTimeout)
+		r.drain(working)
+		logger.Info("Stopped", "connectionsCut", r.shares.open())
+	case <-working.Done():
+	}
+	stop()
+	return group.Wait()
+}
+
+// drain returns when nobody needs the relay any more. Without a successor the relay takes new connections to
+// the end, and gives the speaker the time to move the VIPs.
+func (r *Relay) drain(ctx context.Context) {
+	r.stopping.Store(true)
+	ctx, cancel := context.WithTimeout(ctx, r.config.DrainTimeout)
+	defer cancel()
+	ticker := time.NewTicker(100 * time.Millisecond)
+	defer ticker.Stop()
+	began, needed := time.Now(), time.Now()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		if !r.relieved.Load() {
+			needed = time.Now()
+		}
+		replaced := time.Since(needed) > handshakes
+		if replaced {
+			r.closePorts()
+		}
+		waited := time.Since(began)
+		if r.shares.open() == 0 &&
+			(replaced || waited > leaveAfter+moveWithin || waited > handshakes && r.speakers.Load() == 0) {
+			return
+		}
+	}
+}
+
+func (r *Relay) closePorts() {
+	r.ports.Lock()
+	defer r.ports.Unlock()
+	for fd := range r.listeners {
+		closeSocket(fd)
+	}
+	clear(r.listeners)
+}
+
+func (r *Relay) listens() bool {
+	r.ports.RLock()
+	defer r.ports.RUnlock()
+	return len(r.listeners) > 0
+}

@@ -1,0 +1,206 @@
+package proxyproto
+
+import (
+	"encoding/binary"
+	"errors"
+	"net/netip"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// A short connection costs little else than its system calls. Package net makes twice as many, and Go's scheduler
+// adds its own for each call that might block. No call here blocks, so all are raw.
+
+const (
+	// unsentLimit bounds what a socket keeps for a peer that does not read (TCP_NOTSENT_LOWAT). The kernel's own
+	// bound is 4 MiB.
+	unsentLimit = 128 << 10
+	// backendWindow bounds what a backend may send ahead of a slow client. The kernel doubles it.
+	backendWindow = 192 << 10
+	// A vanished peer is noticed after a minute. The probes also keep the connection in IPVS, which forgets it
+	// after 15 silent minutes.
+	keepaliveIdle, keepaliveEvery, keepaliveCount = 30, 10, 3
+)
+
+type option struct{ level, name, value int }
+
+var (
+	noDelay = option{unix.IPPROTO_TCP, unix.TCP_NODELAY, 1}
+	// lasting are the options that only matter for a long or large connection.
+	lasting = []option{
+		{unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, unsentLimit}, {unix.IPPROTO_TCP, unix.TCP_KEEPIDLE, keepaliveIdle},
+		{unix.IPPROTO_TCP, unix.TCP_KEEPINTVL, keepaliveEvery}, {unix.IPPROTO_TCP, unix.TCP_KEEPCNT, keepaliveCount},
+		{unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1},
+	}
+)
+
+func errorOf(errno unix.Errno) error {
+	if errno == 0 {
+		return nil
+	}
+	return errno
+}
+
+func setOptions(fd int, options ...option) error {
+	for _, o := range options {
+		value := int32(o.value)
+		if _, _, errno := unix.RawSyscall6(unix.SYS_SETSOCKOPT, uintptr(fd), uintptr(o.level), uintptr(o.name),
+			uintptr(unsafe.Pointer(&value)), unsafe.Sizeof(value), 0); errno != 0 {
+			return errno
+		}
+	}
+	return nil
+}
+
+func newSocket(family int) (int, error) {
+	return unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+}
+
+// listenOn listens on all addresses. The sockets of clients inherit the options. Only processes of the same user
+// can share the port, and the second of two gets all new connections: the kernel takes the result of the filter
+// as an index, and ignores it while there is one socket (socket(7), SO_ATTACH_REUSEPORT_CBPF).
+func listenOn(port uint16) (int, error) {
+	options := append([]option{{unix.SOL_SOCKET, unix.SO_REUSEADDR, 1}, {unix.SOL_SOCKET, unix.SO_REUSEPORT, 1}, noDelay},
+		lasting...)
+	var everywhere unix.Sockaddr = &unix.SockaddrInet6{Port: int(port)}
+	fd, err := newSocket(unix.AF_INET6)
+	if errors.Is(err, unix.EAFNOSUPPORT) {
+		everywhere = &unix.SockaddrInet4{Port: int(port)}
+		fd, err = newSocket(unix.AF_INET)
+	} else {
+		options = append(options, option{unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, 0})
+	}
+	if err != nil {
+		return 0, err
+	}
+	if err = setOptions(fd, options...); err == nil {
+		err = unix.Bind(fd, everywhere)
+	}
+	if err == nil {
+		err = unix.Listen(fd, 1<<16) // net.core.somaxconn decides
+	}
+	if err == nil {
+		second := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: 1}
+		err = unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_REUSEPORT_CBPF,
+			&unix.SockFprog{Len: 1, Filter: &second})
+	}
+	if err != nil {
+		closeSocket(fd)
+	}
+	return fd, err
+}
+
+// address is a struct sockaddr_in or sockaddr_in6.
+type address [unix.SizeofSockaddrInet6]byte
+
+func (a *address) parse() netip.AddrPort {
+	port := binary.BigEndian.Uint16(a[2:])
+	if binary.NativeEndian.Uint16(a[:]) == unix.AF_INET {
+		return netip.AddrPortFrom(netip.AddrFrom4([4]byte(a[4:])), port)
+	}
+	return netip.AddrPortFrom(netip.AddrFrom16([16]byte(a[8:])).Unmap(), port)
+}
+
+func accept(listener int) (int, netip.AddrPort, error) {
+	var client address
+	size := uint32(len(client))
+	fd, _, errno := unix.RawSyscall6(unix.SYS_ACCEPT4, uintptr(listener), uintptr(unsafe.Pointer(&client)),
+		uintptr(unsafe.Pointer(&size)), unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0, 0)
+	return int(fd), client.parse(), errorOf(errno)
+}
+
+var errNoFrontend = errors.New("the client has not asked for a frontend")
+
+// translatedFrom asks conntrack for the frontend of a client. Fairlead's rule changes only the port. Any other
+// connection was meant for the relay's own port, or is a Service's with this port as its endpoint. The relay
+// would call itself for these.
+func translatedFrom(fd int, is4 bool) (netip.AddrPort, error) {
+	level := unix.SOL_IPV6 // IP6T_SO_ORIGINAL_DST has the same number
+	if is4 {
+		level = unix.SOL_IP
+	}
+	var original, local address
+	size := uint32(len(original))
+	if _, _, errno := unix.RawSyscall6(unix.SYS_GETSOCKOPT, uintptr(fd), uintptr(level), unix.SO_ORIGINAL_DST,
+		uintptr(unsafe.Pointer(&original)), uintptr(unsafe.Pointer(&size)), 0); errno != 0 {
+		return netip.AddrPort{}, errno
+	}
+	size = uint32(len(local))
+	_, _, errno := unix.RawSyscall(unix.SYS_GETSOCKNAME, uintptr(fd), uintptr(unsafe.Pointer(&local)),
+		uintptr(unsafe.Pointer(&size)))
+	frontend, here := original.parse(), local.parse()
+	if errno != 0 || frontend.Addr() != here.Addr() || frontend.Port() == here.Port() {
+		return netip.AddrPort{}, errNoFrontend
+	}
+	return frontend, nil
+}
+
+// dial begins a connection.
+func dial(to netip.AddrPort) (int, error) {
+	var a address
+	family, at := unix.AF_INET6, 8
+	if to.Addr().Is4() {
+		family, at = unix.AF_INET, 4
+	}
+	binary.NativeEndian.PutUint16(a[:], uint16(family))
+	binary.BigEndian.PutUint16(a[2:], to.Port())
+	copy(a[at:], to.Addr().AsSlice())
+	fd, err := newSocket(family)
+	if err != nil {
+		return 0, err
+	}
+	_, _, errno := unix.RawSyscall(unix.SYS_CONNECT, uintptr(fd), uintptr(unsafe.Pointer(&a)), uintptr(len(a)))
+	if errno != 0 && errno != unix.EINPROGRESS {
+		closeSocket(fd)
+		return 0, errno
+	}
+	return fd, nil
+}
+
+// transfer receives or sends, and returns 0 with an error.
+func transfer(call uintptr, fd int, data []byte) (int, error) {
+	n, _, errno := unix.RawSyscall6(call, uintptr(fd), uintptr(unsafe.Pointer(&data[0])), uintptr(len(data)),
+		unix.MSG_NOSIGNAL, 0, 0)
+	if errno != 0 {
+		return 0, errno
+	}
+	return int(n), nil
+}
+
+// queued returns the bytes that wait in a socket. queue is SIOCINQ or SIOCOUTQ.
+func queued(fd int, queue uint) int {
+	bytes, _ := unix.IoctlGetUint32(fd, queue) // a broken socket keeps nothing
+	return int(bytes)
+}
+
+// endStream sends a FIN. If the connection is broken, an event follows.
+func endStream(fd int) { _, _, _ = unix.RawSyscall(unix.SYS_SHUTDOWN, uintptr(fd), unix.SHUT_WR, 0) }
+
+func closeSocket(fd int) { _, _, _ = unix.RawSyscall(unix.SYS_CLOSE, uintptr(fd), 0, 0) }
+
+// reset closes a socket so that its peer cannot take the end for that of the stream.
+func reset(fd int) {
+	resetAtClose(fd, true)
+	closeSocket(fd)
+}
+
+// resetAtClose says whether closing a socket sends a reset, also at the end of the process.
+func resetAtClose(fd int, on bool) {
+	var linger unix.Linger
+	if on {
+		linger.Onoff = 1
+	}
+	_, _, _ = unix.RawSyscall6(unix.SYS_SETSOCKOPT, uintptr(fd), unix.SOL_SOCKET, unix.SO_LINGER,
+		uintptr(unsafe.Pointer(&linger)), unsafe.Sizeof(linger), 0)
+}
+
+// ready returns the events that have happened, without waiting.
+func ready(epoll uintptr, events []unix.EpollEvent) []unix.EpollEvent {
+	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, epoll, uintptr(unsafe.Pointer(&events[0])),
+		uintptr(len(events)), 0, 0, 0)
+	if errno != 0 {
+		return nil
+	}
+	return events[:n]
+}

@@ -1,0 +1,50 @@
+package sysctl
+
+import (
+	"os"
+	"strconv"
+	"strings"
+)
+
+// Conntrack returns the entries of conntrack in the calling thread's network namespace, and their limit. Both are 0
+// if the kernel does not tell.
+func Conntrack() (entries, limit int) {
+	read := func(name string) int {
+		text, _ := os.ReadFile("/proc/sys/net/netfilter/nf_conntrack_" + name)
+		number, _ := strconv.Atoi(strings.TrimSpace(string(text)))
+		return number
+	}
+	return read("count"), read("max")
+}
+
+// Counters returns the counters of IP and TCP in the calling thread's network namespace, by their names in nstat.
+func Counters() map[string]int64 {
+	counters := map[string]int64{}
+	for _, file := range []string{"snmp", "netstat", "snmp6"} {
+		text, _ := os.ReadFile("/proc/thread-self/net/" + file) // IPv6 may be off
+		parseCounters(string(text), counters)
+	}
+	return counters
+}
+
+// parseCounters reads lines with a name and a value, and pairs of lines with names and with values.
+func parseCounters(text string, counters map[string]int64) {
+	var names []string
+	for line := range strings.Lines(text) {
+		fields := strings.Fields(line)
+		if len(fields) < 2 {
+			continue
+		}
+		group, inPairs := strings.CutSuffix(fields[0], ":")
+		switch {
+		case !inPairs:
+			counters[fields[0]], _ = strconv.ParseInt(fields[1], 10, 64)
+		case len(names) == len(fields) && names[0] == fields[0]:
+			for i := 1; i < len(fields); i++ {
+				counters[group+names[i]], _ = strconv.ParseInt(fields[i], 10, 64)
+			}
+		default:
+			names = fields
+		}
+	}
+}

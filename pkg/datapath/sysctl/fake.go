@@ -1,0 +1,45 @@
+package sysctl
+
+import "sync"
+
+// Fake is an in-memory replacement of Sysctls for tests. All values are correct unless the test
+// says otherwise.
+type Fake struct {
+	mu      sync.Mutex
+	pending []string
+	err     error
+}
+
+// NewFake returns sysctls. The pending ones still need to be changed.
+func NewFake(pending ...string) *Fake { return &Fake{pending: pending} }
+
+// FailWith makes Apply and Receive return err. Nil ends the failures.
+func (f *Fake) FailWith(err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.err = err
+}
+
+// Receive works like Sysctls.Receive.
+func (f *Fake) Receive() ([]string, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return nil, f.err
+}
+
+// Relay works like Sysctls.Relay.
+func (f *Fake) Relay() ([]string, error) { return f.Receive() }
+
+// Unwrap works like Sysctls.Unwrap.
+func (f *Fake) Unwrap(_, _ bool) ([]string, error) { return f.Receive() }
+
+// Apply works like Sysctls.Apply.
+func (f *Fake) Apply() (changed []string, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.err != nil {
+		return nil, f.err
+	}
+	changed, f.pending = f.pending, nil
+	return changed, nil
+}

@@ -1,0 +1,45 @@
+package sysctl
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"golang.org/x/sys/unix"
+)
+
+// Survey returns a finding for each sysctl that Apply sets, and changes nothing.
+func (s *Sysctls) Survey() []Finding {
+	wanted := s.requiredSettings()
+	if _, err := s.read(forwarding6.path); err == nil {
+		wanted = append(wanted, forwarding6)
+	}
+	findings := make([]Finding, 0, len(wanted))
+	for _, setting := range wanted {
+		findings = append(findings, s.survey(setting))
+	}
+	return findings
+}
+
+func (s *Sysctls) survey(want setting) Finding {
+	name := sysctlName(want.path)
+	finding := Finding{
+		What: "sysctl " + name, State: OK, Why: want.why,
+		Remedy: fmt.Sprintf("run sysctl -w %s=%s", name, want.value),
+	}
+	current, err := s.read(want.path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist) && want.ifMissing != "":
+		finding.State, finding.Detail = AtStart, "the kernel module is not loaded yet"
+	case err != nil:
+		finding.State, finding.Detail = NeedsYou, err.Error()
+	case current == want.value:
+	case unix.Access(s.file(want.path), unix.W_OK) != nil:
+		finding.State = NeedsYou
+		finding.Detail = fmt.Sprintf("the value is %s, and this process cannot write it", current)
+	default:
+		finding.State = AtStart
+		finding.Detail = fmt.Sprintf("the value is %s, and becomes %s", current, want.value)
+	}
+	return finding
+}

@@ -1,0 +1,35 @@
+package sysctl
+
+import (
+	"os"
+	"testing"
+)
+
+func TestSurveyChangesNothing(t *testing.T) {
+	before := fresh()
+	delete(before, "netfilter/nf_conntrack_tcp_be_liberal")
+	s := sysctls(t, before)
+	s.Record = t.TempDir() + "/record"
+	states := map[string]State{}
+	for _, finding := range s.Survey() {
+		states[finding.What] = finding.State
+	}
+	for name, want := range map[string]State{
+		"sysctl net.ipv4.ip_forward":                       AtStart,
+		"sysctl net.ipv4.vs.conn_reuse_mode":               OK,
+		"sysctl net.netfilter.nf_conntrack_tcp_be_liberal": AtStart,
+		"sysctl net.ipv6.conf.all.forwarding":              AtStart,
+	} {
+		if states[name] != want {
+			t.Errorf("%s: %q, want %q", name, states[name], want)
+		}
+	}
+	for path, want := range before {
+		if content, err := os.ReadFile(s.file(path)); string(content) != want {
+			t.Errorf("%s was %q, and is %q (error %v)", path, want, content, err)
+		}
+	}
+	if _, err := os.Stat(s.Record); err == nil {
+		t.Error("Survey recorded changes")
+	}
+}

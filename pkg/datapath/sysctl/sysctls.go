@@ -1,0 +1,303 @@
+package sysctl
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// setting is a sysctl: its path below /proc/sys/net, the required value, the reason, and the cause
+// if the file is missing.
+type setting struct {
+	path, value, why, ifMissing string
+}
+
+// Causes of missing files.
+const (
+	noIPVS      = "IPVS is not loaded in this network namespace: modprobe ip_vs"
+	noConntrack = "connection tracking is not loaded: modprobe nf_conntrack"
+)
+
+// The settings are written in this order (linux/Documentation/networking/ipvs-sysctl.rst,
+// ip-sysctl.rst, nf_conntrack-sysctl.rst).
+var (
+	balancing = []setting{
+		{"ipv4/vs/conntrack", "1", "source translation needs conntrack entries", noIPVS},
+		{"ipv4/vs/sloppy_tcp", "1", "connections continue after a change of holder", noIPVS},
+		{"ipv4/vs/conn_reuse_mode", "1", "a reused client port gets a new backend", noIPVS},
+		{"ipv4/vs/expire_nodest_conn", "1", "connections of a removed backend end", noIPVS},
+		{"ipv4/vs/expire_quiescent_template", "1", "affinity to a draining backend ends", noIPVS},
+	}
+	forwarding = []setting{
+		{
+			"netfilter/nf_conntrack_tcp_be_liberal", "1",
+			"connections from another holder count as valid", noConntrack,
+		},
+		{"ipv4/ip_forward", "1", "packets are forwarded to backends", ""},
+	}
+	// settings is the complete list for a host datapath.
+	settings = slices.Concat(balancing, forwarding)
+)
+
+// forwarding6 is handled separately, because it changes how a host configures its own addresses
+// and routes.
+var forwarding6 = setting{
+	"ipv6/conf/all/forwarding", "1", "packets are forwarded to IPv6 backends", "",
+}
+
+// halfClosed is handled separately, because the speaker only replaces the kernel's default. kube-proxy
+// sets the same value (--conntrack-tcp-timeout-close-wait).
+var halfClosed = setting{
+	"netfilter/nf_conntrack_tcp_timeout_close_wait", "3600", "half-closed connections live on", noConntrack,
+}
+
+// halfClosedDefault is the kernel's default (net/netfilter/nf_conntrack_proto_tcp.c, tcp_timeouts).
+const halfClosedDefault = "60"
+
+// Sysctls manages the sysctls of one network namespace.
+type Sysctls struct {
+	// Root is the path of the namespace's /proc/sys/net, which is also the default. A container
+	// with a read-only /proc/sys needs the host's directory, mounted elsewhere.
+	Root string
+	// Routes is the path of the namespace's IPv6 routing table. The default is
+	// /proc/thread-self/net/ipv6_route.
+	Routes string
+	// Side is the namespace's role for an isolated datapath. It is empty for a host datapath.
+	Side Side
+	// Link is the interface of the link to the other namespace of an isolated datapath.
+	Link string
+	// Record is the file with the original values for Undo. If empty, nothing is recorded.
+	Record string
+	// NoIPVS leaves out the sysctls of IPVS, for a kernel that has none.
+	NoIPVS bool
+}
+
+// Side is one of the two network namespaces of an isolated datapath.
+type Side string
+
+// Outside is the host's own namespace, Inside is the datapath's.
+const (
+	Outside Side = "outside"
+	Inside  Side = "inside"
+)
+
+// requiredSettings returns all settings except those of IPv6 forwarding.
+func (s *Sysctls) requiredSettings() []setting {
+	required := s.possible(s.settingsOfSide())
+	if found, err := s.read(halfClosed.path); err == nil && found != halfClosedDefault && found != halfClosed.value {
+		return required // an administrator chose another value
+	}
+	return append(required, halfClosed)
+}
+
+// possible removes the settings of IPVS from a list if the kernel has none.
+func (s *Sysctls) possible(settings []setting) []setting {
+	return slices.DeleteFunc(settings, func(setting setting) bool { return s.NoIPVS && setting.ifMissing == noIPVS })
+}
+
+// settingsOfSide returns the settings of the namespace's role.
+func (s *Sysctls) settingsOfSide() []setting {
+	conf := func(path, value, why string) setting {
+		return setting{path: "ipv4/conf/" + path, value: value, why: why}
+	}
+	switch s.Side {
+	case Outside:
+		return append(slices.Clone(forwarding),
+			conf(s.Link+"/rp_filter", "2",
+				"packets from the datapath's namespace may have a client's source address"))
+	case Inside:
+		const inbound, outbound = "clients of all networks arrive through one link",
+			"packets leave through the link they arrived on"
+		return slices.Concat(balancing, forwarding, []setting{
+			conf("all/rp_filter", "0", inbound), conf(s.Link+"/rp_filter", "0", inbound),
+			conf("all/send_redirects", "0", outbound),
+			conf(s.Link+"/send_redirects", "0", outbound),
+		})
+	default:
+		return slices.Concat(settings, s.existing(loopSettings))
+	}
+}
+
+// Proxy makes the kernel answer immediately for VIPs on an interface, although they are reached
+// through another interface.
+func (s *Sysctls) Proxy(name string) error {
+	_, err := s.set(setting{
+		path: "ipv4/neigh/" + name + "/proxy_delay", value: "0", why: answersAtOnce,
+	})
+	if disabled, absent := s.read("ipv6/conf/" + name + "/disable_ipv6"); err != nil ||
+		absent != nil || disabled != "0" {
+		return err
+	}
+	return s.AnswerIPv6(name)
+}
+
+// Reasons for the settings of Proxy and AnswerIPv6.
+const (
+	answersAtOnce     = "requests for VIPs are answered without delay"
+	answersNeighbours = "neighbour solicitations for VIPs are answered"
+)
+
+// AnswerIPv6 makes the kernel answer for IPv6 VIPs on an interface without an address there: see
+// package netif. The kernel answers by proxy only on interfaces that forward packets (ndisc_recv_ns
+// in net/ipv6/ndisc.c).
+func (s *Sysctls) AnswerIPv6(name string) error {
+	conf := "ipv6/conf/" + name + "/"
+	if disabled, err := s.read(conf + "disable_ipv6"); err != nil || disabled != "0" {
+		return fmt.Errorf("IPv6 is disabled there: sysctl %s=0", sysctlName(conf+"disable_ipv6"))
+	}
+	if forwards, err := s.read(conf + "forwarding"); err == nil && forwards != "1" {
+		if _, err := s.keepAdvertisedRoutes(); err != nil {
+			return err
+		}
+	}
+	for _, setting := range []setting{
+		{path: conf + "forwarding", value: "1", why: answersNeighbours},
+		{path: conf + "proxy_ndp", value: "1", why: answersNeighbours},
+		{path: "ipv6/neigh/" + name + "/proxy_delay", value: "0", why: answersAtOnce},
+	} {
+		if _, err := s.set(setting); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Apply corrects every sysctl that the datapath needs, and returns the names of the changed ones
+// as sysctl(8) prints them. It continues after errors. The joined errors name the remedies. A
+// kernel without IPv6 is no error.
+func (s *Sysctls) Apply() (changed []string, err error) {
+	changed, err = s.setAll(s.requiredSettings())
+	names, err6 := s.forwardIPv6()
+	return append(changed, names...), errors.Join(err, err6)
+}
+
+// setAll applies all settings and continues after errors.
+func (s *Sysctls) setAll(all []setting) (changed []string, err error) {
+	var failures []error
+	for _, setting := range all {
+		done, err := s.set(setting)
+		if err != nil {
+			failures = append(failures, err)
+		}
+		if done {
+			changed = append(changed, sysctlName(setting.path))
+		}
+	}
+	return changed, errors.Join(failures...)
+}
+
+// forwardIPv6 enables IPv6 forwarding. By default a forwarding host ignores router advertisements
+// (accept_ra=2 changes this, see ip-sysctl.rst). Interfaces with advertised routes are therefore
+// changed first. Otherwise the node would lose its default route.
+func (s *Sysctls) forwardIPv6() (changed []string, err error) {
+	value, err := s.read(forwarding6.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil // the kernel has no IPv6
+	}
+	if err == nil && value == forwarding6.value {
+		return nil, nil
+	}
+	if changed, err = s.keepAdvertisedRoutes(); err != nil {
+		return changed, err
+	}
+	done, err := s.set(forwarding6)
+	if done {
+		changed = append(changed, sysctlName(forwarding6.path))
+	}
+	return changed, err
+}
+
+// keepAdvertisedRoutes prepares interfaces with routes from router advertisements for forwarding.
+func (s *Sysctls) keepAdvertisedRoutes() (changed []string, err error) {
+	names, err := s.advertisedInterfaces()
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		path := "ipv6/conf/" + name + "/accept_ra"
+		if value, err := s.read(path); err != nil || value != "1" {
+			continue // the interface is gone, or the administrator chose another value
+		}
+		done, err := s.set(setting{
+			path: path, value: "2", why: "router advertisements are accepted while forwarding",
+		})
+		if err != nil {
+			return changed, fmt.Errorf("IPv6 forwarding stays off, because %s would lose its "+
+				"routes from router advertisements: %w", name, err)
+		}
+		if done {
+			changed = append(changed, sysctlName(path))
+		}
+	}
+	return changed, nil
+}
+
+// advertisedInterfaces returns the interfaces that have routes from router advertisements.
+func (s *Sysctls) advertisedInterfaces() ([]string, error) {
+	name := cmp.Or(s.Routes, "/proc/thread-self/net/ipv6_route")
+	table, err := os.ReadFile(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the routes from router advertisements: %w", err)
+	}
+	return parseAdvertised(string(table)), nil
+}
+
+func (s *Sysctls) file(path string) string {
+	return filepath.Join(cmp.Or(s.Root, "/proc/sys/net"), filepath.FromSlash(path))
+}
+
+func (s *Sysctls) read(path string) (string, error) {
+	value, err := os.ReadFile(s.file(path))
+	return strings.TrimSpace(string(value)), err
+}
+
+// set writes a sysctl if it has a different value, and reads the value back.
+func (s *Sysctls) set(want setting) (changed bool, err error) {
+	fail := func(err error, remedy string) error {
+		return fmt.Errorf("sysctl %s must be %s (%s): %w: %s",
+			sysctlName(want.path), want.value, want.why, err, remedy)
+	}
+	remedy := fmt.Sprintf("set it on the host (sysctl -w %s=%s), or let the program write %s "+
+		"(mount the host's /proc/sys/net)",
+		sysctlName(want.path), want.value, s.file(want.path))
+	current, err := s.read(want.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false,
+			fail(err, cmp.Or(want.ifMissing, "this kernel is too old or was built without it"))
+	}
+	if err != nil {
+		return false, fail(err, remedy)
+	}
+	if current == want.value {
+		return false, nil
+	}
+	if err := s.recordChange(want.path, current, want.value); err != nil {
+		return false, err
+	}
+	if err := os.WriteFile(s.file(want.path), []byte(want.value+"\n"), 0); err != nil {
+		return false, fail(fmt.Errorf("the value is %s and cannot be written: %w", current, err),
+			remedy)
+	}
+	after, err := s.read(want.path)
+	if err == nil && after != want.value {
+		err = fmt.Errorf("the value was %s, and is %q after writing", current, after)
+	}
+	if err != nil {
+		return true, fail(err, remedy)
+	}
+	return true, nil
+}
+
+// sysctlName returns the name that sysctl(8) prints: separators are dots, and a dot in a name like
+// eth0.100 is a slash.
+func sysctlName(path string) string {
+	return "net." + strings.NewReplacer(".", "/", "/", ".").Replace(path)
+}

@@ -1,0 +1,137 @@
+package sysctl
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// sysctlChange records the value of a sysctl before Fairlead first changed it, and the value that
+// Fairlead set.
+type sysctlChange struct {
+	Was string `json:"was"`
+	Set string `json:"set"`
+}
+
+// recordChange records a value that is about to change. Only the first old value counts, because
+// Fairlead may have set later ones.
+func (s *Sysctls) recordChange(path, old, new string) error {
+	if s.Record == "" {
+		return nil
+	}
+	changes, err := s.readRecord()
+	if err != nil {
+		return err
+	}
+	entry, noted := changes[path]
+	if !noted {
+		entry.Was = old
+	}
+	entry.Set = new
+	changes[path] = entry
+	return s.writeRecord(changes)
+}
+
+func (s *Sysctls) readRecord() (map[string]sysctlChange, error) {
+	changes := map[string]sysctlChange{}
+	text, err := os.ReadFile(s.Record)
+	if errors.Is(err, fs.ErrNotExist) {
+		return changes, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &changes)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the original values of sysctls (delete the file to discard "+
+			"them): %w", err)
+	}
+	return changes, nil
+}
+
+// writeRecord replaces the record, or removes an empty record.
+func (s *Sysctls) writeRecord(changes map[string]sysctlChange) error {
+	fail := func(err error) error {
+		return fmt.Errorf("record the original values of sysctls: %w", err)
+	}
+	if len(changes) == 0 {
+		if err := os.Remove(s.Record); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fail(err)
+		}
+		return nil
+	}
+	text, err := json.MarshalIndent(changes, "", "  ")
+	if err != nil {
+		return fail(err)
+	}
+	if err := os.MkdirAll(filepath.Dir(s.Record), 0o755); err != nil {
+		return fail(err)
+	}
+	if err := os.WriteFile(s.Record+".new", append(text, '\n'), 0o644); err != nil {
+		return fail(err)
+	}
+	if err := os.Rename(s.Record+".new", s.Record); err != nil {
+		return fail(err)
+	}
+	return nil
+}
+
+// isShared reports whether pods and containers of the node may depend on a sysctl. Such a sysctl
+// is never restored, even if Fairlead changed it.
+func isShared(path string) bool {
+	routes, _ := filepath.Match("ipv6/conf/*/accept_ra", path)
+	forwards, _ := filepath.Match("ipv6/conf/*/forwarding", path)
+	return routes || forwards || path == "ipv4/ip_forward" || path == halfClosed.path
+}
+
+// Undo restores recorded sysctls that still have the value that Fairlead set. It returns a line
+// for each sysctl that was restored or left. A sysctl that was left is removed from the record,
+// because it now belongs to the administrator.
+func (s *Sysctls) Undo() (lines []string, err error) {
+	if s.Record == "" {
+		return nil, nil
+	}
+	changes, err := s.readRecord()
+	if err != nil {
+		return nil, err
+	}
+	var failures []error
+	for _, path := range slices.Sorted(maps.Keys(changes)) {
+		line, err := s.restore(path, changes[path])
+		if err != nil {
+			failures = append(failures, err)
+			continue
+		}
+		delete(changes, path)
+		if line != "" {
+			lines = append(lines, line)
+		}
+	}
+	return lines, errors.Join(append(failures, s.writeRecord(changes))...)
+}
+
+func (s *Sysctls) restore(path string, c sysctlChange) (line string, err error) {
+	current, err := s.read(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil // the interface or module no longer exists
+	}
+	name := sysctlName(path)
+	switch {
+	case err != nil:
+		return "", fmt.Errorf("restore sysctl %s: %w", name, err)
+	case current != c.Set:
+		return fmt.Sprintf("left sysctl %s=%s: another program changed it (original value %s, "+
+			"Fairlead set %s)", name, current, c.Was, c.Set), nil
+	case isShared(path):
+		return fmt.Sprintf("left sysctl %s=%s: pods and containers may need it (restore with "+
+			"sysctl -w %s=%s)", name, current, name, c.Was), nil
+	}
+	if err := os.WriteFile(s.file(path), []byte(c.Was+"\n"), 0); err != nil {
+		return "", fmt.Errorf("restore sysctl %s to %s: %w", name, c.Was, err)
+	}
+	return fmt.Sprintf("restored sysctl %s=%s", name, c.Was), nil
+}

@@ -1,0 +1,108 @@
+package sysctl
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestUndoRestoresOnlyUnchangedValues(t *testing.T) {
+	content := fresh()
+	content["ipv4/neigh/eth0/proxy_delay"], content["ipv6/neigh/eth0/proxy_delay"] = "80\n", "80\n"
+	content["ipv6/conf/eth0/proxy_ndp"], content["ipv6/conf/eth0/disable_ipv6"] = "0\n", "0\n"
+	content["ipv6/conf/eth0/forwarding"] = "0\n"
+	s := sysctls(t, content)
+	s.Record = filepath.Join(t.TempDir(), "new", "sysctls.json")
+	for range 2 { // the second speaker finds values that the first one set
+		if _, err := s.Apply(); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Proxy("eth0"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for path, v := range map[string]string{
+		"ipv4/neigh/eth0/proxy_delay": "0", "ipv6/neigh/eth0/proxy_delay": "0",
+		"ipv6/conf/eth0/proxy_ndp": "1",
+	} {
+		if got := value(t, s, path); got != v {
+			t.Errorf("%s is %s, want %s", path, got, v)
+		}
+	}
+	// Another program
+	if err := os.WriteFile(s.file("ipv4/vs/sloppy_tcp"), []byte("5\n"), 0); err != nil {
+		t.Fatal(err)
+	}
+	// The interface was removed
+	if err := os.Remove(s.file("ipv6/neigh/eth0/proxy_delay")); err != nil {
+		t.Fatal(err)
+	}
+	lines, err := s.Undo()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range map[string]string{
+		"ipv4/vs/conntrack": "0", "netfilter/nf_conntrack_tcp_be_liberal": "0",
+		"ipv4/neigh/eth0/proxy_delay": "80", "ipv6/conf/eth0/proxy_ndp": "0",
+		"ipv4/vs/sloppy_tcp": "5", "ipv4/ip_forward": "1", "ipv6/conf/all/forwarding": "1",
+		"ipv6/conf/eth0/accept_ra": "2", "ipv6/conf/eth0/forwarding": "1",
+	} {
+		if got := value(t, s, path); got != want {
+			t.Errorf("%s is %s, want %s", path, got, want)
+		}
+	}
+	text := strings.Join(lines, "\n")
+	for _, says := range []string{
+		"restored sysctl net.ipv4.vs.conntrack=0",
+		"left sysctl net.ipv4.vs.sloppy_tcp=5: another program changed it (original value 0, " +
+			"Fairlead set 1)",
+		"left sysctl net.ipv4.ip_forward=1: pods and containers may need it (restore with sysctl " +
+			"-w net.ipv4.ip_forward=0)",
+	} {
+		if !strings.Contains(text, says) {
+			t.Errorf("Undo does not report %q:\n%s", says, text)
+		}
+	}
+	if lines, err := s.Undo(); len(lines) != 0 || err != nil {
+		t.Errorf("a second Undo: %q, %v", lines, err)
+	}
+	if _, err := os.Stat(s.Record); !os.IsNotExist(err) {
+		t.Errorf("the record is still there: %v", err)
+	}
+}
+
+func TestUndoFailsOnAnInvalidRecord(t *testing.T) {
+	s := sysctls(t, fresh())
+	s.Record = filepath.Join(files(t, map[string]string{"r": "{"}), "r")
+	if _, err := s.Apply(); err == nil || !strings.Contains(err.Error(), "delete the file") {
+		t.Errorf("error %v", err)
+	}
+	if got := value(t, s, "ipv4/ip_forward"); got != "0" {
+		t.Errorf("ip_forward was changed to %s without a valid record", got)
+	}
+}
+
+func TestSysctlsInsideAndOutsideTheNamespaceDiffer(t *testing.T) {
+	names := func(side Side) (all []string) {
+		for _, setting := range (&Sysctls{Side: side, Link: "fl-x"}).requiredSettings() {
+			all = append(all, sysctlName(setting.path)+"="+setting.value)
+		}
+		return all
+	}
+	outside, inside := names(Outside), names(Inside)
+	if slices.Contains(outside, "net.ipv4.vs.conntrack=1") ||
+		!slices.Contains(outside, "net.ipv4.conf.fl-x.rp_filter=2") {
+		t.Errorf("outside: %v", outside)
+	}
+	if !slices.Contains(inside, "net.ipv4.vs.conntrack=1") ||
+		!slices.Contains(inside, "net.ipv4.conf.all.rp_filter=0") {
+		t.Errorf("inside: %v", inside)
+	}
+	for _, side := range [][]string{outside, inside} {
+		if !slices.Contains(side, "net.ipv4.ip_forward=1") {
+			t.Errorf("no forwarding: %v", side)
+		}
+	}
+}

@@ -1,0 +1,187 @@
+// Package traffic turns the counters of IPVS into the traffic of each port of a VIP on this node.
+//
+// The sum over all nodes counts each packet once. A packet from a client counts on the node that got it
+// first, and an answer on the node that translates it. With forwarding Transparent, that is the node of the pod.
+// With Direct and Tunnel no node sees the answers.
+//
+// The package only reads, and only when it is asked. It shares neither a lock nor a socket with the datapath.
+package traffic
+
+import (
+	"net/netip"
+	"sync"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Port is a frontend that this node has in IPVS.
+type Port struct {
+	Service types.NamespacedName
+	// Servers are the IPVS services of the frontend: up to three, see model.Mark.
+	Servers []model.Server
+	// Held says that this node is the holder of the VIP.
+	Held bool
+	// OneWay says that backends answer the clients directly.
+	OneWay bool
+}
+
+// Counter reads the kernel, as ipvs.Counter does.
+type Counter interface {
+	Services() (map[model.Frontend]ipvs.Counters, error)
+	Backends(model.Frontend) (map[netip.AddrPort]ipvs.Counters, error)
+	Close()
+}
+
+// Config configures a Meter.
+type Config struct {
+	// Open is called for each reading.
+	Open func() (Counter, error)
+	// Ports lists the ports of this node.
+	Ports func() []Port
+	// Backends also counts for each backend, which takes one more request for each port with traffic.
+	Backends bool
+}
+
+// Row is the traffic of a port, or of one of its backends. Its counters never fall.
+type Row struct {
+	Service  types.NamespacedName
+	Frontend model.Frontend
+	// Backend is invalid in the row of the whole port.
+	Backend netip.AddrPort
+	ipvs.Counters
+	// OneWay says that this node cannot count the answers.
+	OneWay bool
+	// Active says that this node holds the VIP, or that the counters rose within activeFor.
+	Active bool
+}
+
+// Reading lists the ports that this node holds, and others that have had traffic. So a standby has no rows.
+type Reading struct {
+	At   time.Time
+	Rows []Row
+}
+
+const (
+	// freshFor is how long a reading serves further callers. Anybody may ask for metrics.
+	freshFor = 500 * time.Millisecond
+	// activeFor is longer than the windows of rates in the dashboard and in the alerts.
+	activeFor = 15 * time.Minute
+)
+
+// Meter reads the traffic of this node. Several goroutines may call it.
+type Meter struct {
+	config Config
+
+	mu      sync.Mutex
+	last    Reading
+	endedAt time.Time // of the last reading
+	tallies map[tallyKey]*tally
+}
+
+type tallyKey struct {
+	frontend model.Frontend
+	backend  netip.AddrPort
+}
+
+// New returns a Meter that has read nothing yet.
+func New(config Config) *Meter { return &Meter{config: config} }
+
+// Read returns a fresh reading, which callers must not change. Callers at the same time share one.
+func (m *Meter) Read() (Reading, error) { return m.read(freshFor) }
+
+// read returns the last reading if it is younger than an age, or else a new one.
+func (m *Meter) read(age time.Duration) (Reading, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if time.Since(m.endedAt) < age {
+		return m.last, nil
+	}
+	counter, err := m.config.Open()
+	if err != nil {
+		return Reading{}, err
+	}
+	defer counter.Close()
+	r := reader{counter: counter, before: m.tallies, tallies: map[tallyKey]*tally{}}
+	r.At = time.Now()
+	if r.services, err = counter.Services(); err != nil {
+		return Reading{}, err
+	}
+	for _, port := range m.config.Ports() {
+		if err := r.read(port, m.config.Backends); err != nil {
+			return Reading{}, err
+		}
+	}
+	m.last, m.tallies, m.endedAt = r.Reading, r.tallies, time.Now()
+	return m.last, nil
+}
+
+// reader makes one reading.
+type reader struct {
+	Reading
+	counter         Counter
+	services        map[model.Frontend]ipvs.Counters
+	before, tallies map[tallyKey]*tally
+}
+
+// tally returns the tally of a port or backend, and keeps it for the next reading.
+func (r *reader) tally(key tallyKey, service types.NamespacedName) *tally {
+	t := r.before[key]
+	if t == nil {
+		t = &tally{}
+	}
+	if t.service != service { // the kernel's counters go on if another Service gets the port
+		t.service, t.total = service, ipvs.Counters{}
+	}
+	r.tallies[key] = t
+	return t
+}
+
+// read adds the rows of a port.
+func (r *reader) read(port Port, backends bool) error {
+	row := Row{Service: port.Service, Frontend: port.Servers[0].ByAddress()}
+	whole := r.tally(tallyKey{frontend: row.Frontend}, port.Service)
+	// The kernel may update the counters of backends a moment after those of their service.
+	lately := whole.unsettled
+	for _, server := range port.Servers {
+		if now, found := r.services[ipvs.Key(server.Frontend)]; found && whole.add(server.Mark, now) {
+			whole.roseAt, lately = r.At, true
+		}
+	}
+	whole.unsettled = lately && r.At.Sub(whole.roseAt) < 2*ipvs.CountEvery
+	if !port.Held && whole.total == (ipvs.Counters{}) {
+		return nil
+	}
+	row.Counters, row.OneWay = whole.total, port.OneWay && whole.total.PacketsOut == 0
+	row.Active = port.Held || r.At.Sub(whole.roseAt) < activeFor
+	if r.Rows = append(r.Rows, row); !backends {
+		return nil
+	}
+	return r.readBackends(row, port, lately)
+}
+
+// readBackends adds rows for the backends of a port. It asks the kernel only if the port had traffic lately.
+func (r *reader) readBackends(row Row, port Port, lately bool) error {
+	counted := make([]map[netip.AddrPort]ipvs.Counters, len(port.Servers))
+	for i := 0; lately && i < len(counted); i++ {
+		var err error
+		if counted[i], err = r.counter.Backends(port.Servers[i].Frontend); err != nil {
+			return err
+		}
+	}
+	for _, backend := range port.Servers[0].Backends {
+		t := r.tally(tallyKey{row.Frontend, backend.Addr}, row.Service)
+		for i, server := range port.Servers {
+			if now, found := counted[i][backend.Addr]; found {
+				t.add(server.Mark, now)
+			}
+		}
+		if row.Backend, row.Counters = backend.Addr, t.total; port.Held || t.total != (ipvs.Counters{}) {
+			r.Rows = append(r.Rows, row)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,178 @@
+package traffic
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+var (
+	web = model.Frontend{Addr: netip.MustParseAddr("192.0.2.1"), Port: 80, Proto: model.TCP}
+	pod = netip.MustParseAddrPort("10.0.0.1:8080")
+)
+
+// node is a kernel with the port web. Its only backend has the counters of each service.
+type node struct {
+	port            Port
+	counted         map[model.Frontend]ipvs.Counters
+	err             error
+	dumps, requests int
+	meter           *Meter
+}
+
+func newNode(backends bool, frontends ...model.Frontend) *node {
+	n := &node{counted: map[model.Frontend]ipvs.Counters{}}
+	n.port.Service = types.NamespacedName{Namespace: "shop", Name: "web"}
+	for _, f := range frontends {
+		n.port.Servers = append(n.port.Servers, model.Server{Frontend: f, Backends: []model.Backend{{Addr: pod}}})
+	}
+	n.meter = New(Config{
+		Open: func() (Counter, error) { return n, n.err }, Ports: func() []Port { return []Port{n.port} },
+		Backends: backends,
+	})
+	return n
+}
+
+func (n *node) Services() (map[model.Frontend]ipvs.Counters, error) {
+	n.dumps++
+	return n.counted, nil
+}
+
+func (n *node) Backends(f model.Frontend) (map[netip.AddrPort]ipvs.Counters, error) {
+	n.requests++
+	return map[netip.AddrPort]ipvs.Counters{pod: n.counted[ipvs.Key(f)]}, nil
+}
+
+func (*node) Close() {}
+
+// count sets the counters of a service. Each packet has 100 bytes.
+func (n *node) count(f model.Frontend, connections, in, out uint64) {
+	n.counted[ipvs.Key(f)] = ipvs.Counters{
+		Connections: connections, PacketsIn: in, PacketsOut: out, BytesIn: 100 * in, BytesOut: 100 * out,
+	}
+}
+
+// want scrapes a second later. The values are in the order of the metrics' names, in before out.
+func (n *node) want(t *testing.T, why, want string) {
+	t.Helper()
+	time.Sleep(time.Second)
+	registry := prometheus.NewPedanticRegistry()
+	registry.MustRegister(NewCollector(n.meter, klog.Logger{}))
+	families, err := registry.Gather()
+	var got []string
+	for _, family := range families {
+		got = append(got, strings.TrimSuffix(strings.TrimPrefix(family.GetName(), "fairlead_"), "_total"))
+		for _, metric := range family.GetMetric() {
+			got = append(got, fmt.Sprintf("%.0f", metric.GetCounter().GetValue()))
+		}
+	}
+	if text := strings.Join(got, " "); text != want || err != nil {
+		t.Errorf("%s: %q, error %v; want %q", why, text, err, want)
+	}
+}
+
+func TestTransparentCountsEachPacketOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(true, web, web.Outside(), web.Unwrapped())
+		n.count(web, 1, 10, 10)
+		n.count(web.Outside(), 2, 20, 5)
+		n.count(web.Unwrapped(), 4, 40, 30)
+		want := "backend_bytes 3000 4500 backend_connections 3 backend_packets 30 45 " +
+			"service_bytes 3000 4500 service_connections 3 service_packets 30 45"
+		n.want(t, "of unwrapped packets only the answers count", want)
+		time.Sleep(time.Minute)
+		n.want(t, "nothing happened", want)
+		n.requests = 0
+		if n.want(t, "nothing happened again", want); n.requests > 0 {
+			t.Errorf("%d requests for the backends of an idle port", n.requests)
+		}
+	})
+}
+
+func TestCountersNeverFall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(false, web, web.Outside())
+		n.count(web, 1, 1, 1)
+		n.count(web.Outside(), 1<<32, 2, 2)
+		n.want(t, "first", "service_bytes 300 300 service_connections 4294967297 service_packets 3 3")
+		clear(n.counted)
+		n.want(t, "a dump lacks the services", "service_bytes 300 300 service_connections 4294967297 service_packets 3 3")
+		n.count(web, 1, 1, 1)
+		n.count(web.Outside(), 1, 5, 5)
+		n.want(t, "one service began again", "service_bytes 800 800 service_connections 4294967298 service_packets 8 8")
+		n.port.Servers = n.port.Servers[:1]
+		n.want(t, "the forwarding changed", "service_bytes 800 800 service_connections 4294967298 service_packets 8 8")
+		n.port.Service.Name = "other"
+		n.count(web, 2, 2, 2)
+		n.want(t, "another Service has the port", "service_bytes 100 100 service_connections 1 service_packets 1 1")
+	})
+}
+
+func TestOnlyNodesThatServeHaveSeries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(false, web)
+		n.count(web, 0, 0, 0)
+		n.want(t, "a standby", "")
+		n.port.Held = true
+		n.want(t, "a holder", "service_bytes 0 0 service_connections 0 service_packets 0 0")
+		n.port.Held, n.port.OneWay = false, true
+		n.count(web, 1, 2, 0)
+		n.want(t, "traffic whose answers take another way", "service_bytes 200 service_connections 1 service_packets 2")
+		time.Sleep(activeFor)
+		n.want(t, "a former holder", "")
+		n.port.Held, n.err = true, errors.New("no socket")
+		n.want(t, "the kernel cannot be read", "")
+	})
+}
+
+func TestReadersShareOneDump(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(false, web)
+		n.count(web, 1, 1, 1)
+		var readers sync.WaitGroup
+		for range 20 {
+			readers.Go(func() {
+				reading, err := n.meter.Read()
+				if err != nil || !slices.ContainsFunc(reading.Rows, func(r Row) bool { return r.Connections == 1 }) {
+					t.Errorf("%+v, error %v", reading, err)
+				}
+			})
+		}
+		if readers.Wait(); n.dumps != 1 {
+			t.Errorf("%d dumps, want 1", n.dumps)
+		}
+	})
+}
+
+func TestRatesCountOnlyTheWindow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(true, web)
+		n.count(web, 100, 100, 100)
+		go func() {
+			time.Sleep(time.Second)
+			n.meter.mu.Lock()
+			defer n.meter.mu.Unlock()
+			n.count(web, 104, 120, 110)
+		}()
+		want := model.Rate{Frontend: web.Name(), Connections: 1, PacketsIn: 5, PacketsOut: 2.5, BytesIn: 500, BytesOut: 250}
+		if rates, err := n.meter.Rates(t.Context()); err != nil || !slices.Equal(rates, []model.Rate{want}) {
+			t.Errorf("%+v, error %v", rates, err)
+		}
+		if rates, err := n.meter.Rates(t.Context()); err != nil || len(rates) > 0 {
+			t.Errorf("without traffic: %+v, error %v", rates, err)
+		}
+	})
+}

@@ -1,0 +1,49 @@
+package traffic
+
+import (
+	"context"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// window is a multiple of the time between the kernel's updates of the counters. Any other time would
+// sometimes have one update more.
+const window = 2 * ipvs.CountEvery
+
+// Rates measures the traffic of the next seconds. The result lacks the ports without any.
+func (m *Meter) Rates(ctx context.Context) ([]model.Rate, error) {
+	first, err := m.Read()
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-time.After(time.Until(first.At.Add(window))):
+	}
+	second, err := m.read(0)
+	if err != nil {
+		return nil, err
+	}
+	before := make(map[model.Frontend]ipvs.Counters, len(first.Rows))
+	for _, row := range first.Rows {
+		if !row.Backend.IsValid() {
+			before[row.Frontend] = row.Counters
+		}
+	}
+	rates, seconds := []model.Rate{}, second.At.Sub(first.At).Seconds()
+	for _, row := range second.Rows {
+		more := since(before[row.Frontend], row.Counters)
+		if row.Backend.IsValid() || more == (ipvs.Counters{}) {
+			continue
+		}
+		rates = append(rates, model.Rate{
+			Frontend: row.Frontend.Name(), OneWay: row.OneWay, Connections: float64(more.Connections) / seconds,
+			PacketsIn: float64(more.PacketsIn) / seconds, PacketsOut: float64(more.PacketsOut) / seconds,
+			BytesIn: float64(more.BytesIn) / seconds, BytesOut: float64(more.BytesOut) / seconds,
+		})
+	}
+	return rates, nil
+}

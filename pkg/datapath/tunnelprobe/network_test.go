@@ -1,0 +1,203 @@
+package tunnelprobe
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+var vip4, vip6 = netip.MustParseAddr("198.51.100.1"), netip.MustParseAddr("fd51::1")
+
+// faults say what a network does to the packets of trials. The functions may be nil.
+type faults struct {
+	// drops reports whether a packet between two nodes is lost before a step.
+	drops func(from, to string, step model.Step, port uint16, size int) bool
+	// delay returns how long a note takes, or less than 0 if it is lost.
+	delay func(from, to string) time.Duration
+	// frozen is a node that shows no sign of life.
+	frozen string
+	// podMTU is the MTU of the routes to pods of other nodes.
+	podMTU int
+	// closesTCP says that no TCP passes between the nodes.
+	closesTCP bool
+}
+
+// network joins the trials of some nodes, and plays their kernels. Each node has a pod for each port.
+type network struct {
+	*testing.T
+	nodes   map[string]*Trials
+	names   []string
+	entries []string
+
+	mu       sync.Mutex
+	faults   faults
+	passed   map[string]bool // node, step and number
+	requests int
+}
+
+func addressesOf(node string) []netip.Addr {
+	var i byte
+	fmt.Sscanf(node, "n%d", &i)
+	return []netip.Addr{netip.AddrFrom4([4]byte{10, 0, 0, i}), netip.AddrFrom16([16]byte{0xfd, 15: i})}
+}
+
+func nodeOf(addr netip.Addr) string { return fmt.Sprintf("n%03d", addr.As16()[15]) }
+
+// newNetwork starts nodes. The first ones are entries. Call it in a bubble of synctest.
+func newNetwork(t *testing.T, nodes, entries, ports int, start faults) *network {
+	n := &network{T: t, nodes: map[string]*Trials{}, passed: map[string]bool{}, faults: start}
+	for i := range nodes {
+		name := fmt.Sprintf("n%03d", i+1)
+		n.names, n.nodes[name] = append(n.names, name), n.newNode(name)
+	}
+	n.entries = n.names[:entries]
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	t.Cleanup(func() { cancel(); running.Wait(); time.Sleep(time.Minute) }) // for late notes
+	for name, trials := range n.nodes {
+		var servers []model.Server
+		for port := range ports {
+			for vip, pod := range map[netip.Addr]string{vip4: "10.244.0.2:80", vip6: "[fd44::2]:80"} {
+				servers = append(servers, model.Server{
+					Frontend: model.Frontend{Addr: vip, Port: uint16(80 + port), Proto: model.TCP}.Unwrapped(),
+					Backends: []model.Backend{{Addr: netip.MustParseAddrPort(pod)}},
+				})
+			}
+		}
+		trials.Set(model.NodeState{VIPs: model.Serving(servers...), Shared: model.Shared{Wrapped: addressesOf(name)}},
+			view{n, name})
+		running.Go(func() { trials.Run(ctx) })
+	}
+	return n
+}
+
+func (n *network) newNode(name string) *Trials {
+	return New(Config{
+		Node: name, Port: 7475, Changed: func() {}, Failed: func() {},
+		Tell: func(to string, data json.RawMessage) { n.tell(name, to, data) },
+		Send: func(packet []byte) error { return n.send(name, packet) },
+		Passed: func(step model.Step, number uint32) (bool, error) {
+			n.mu.Lock()
+			defer n.mu.Unlock()
+			return n.passed[fmt.Sprint(name, step, number)], nil
+		},
+		Way: func(to netip.Addr) (int, netip.Addr) {
+			mtu := 1500
+			if pods := n.now().podMTU; pods > 0 && (to.String() == "10.244.0.2" || to.String() == "fd44::2") {
+				mtu = pods
+			}
+			return mtu, first(addressesOf(name), to.Is6())
+		},
+	})
+}
+
+func (n *network) now() faults {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.faults
+}
+
+func (n *network) set(f faults) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.faults = f
+}
+
+func (n *network) tell(from, to string, data json.RawMessage) {
+	var delay time.Duration
+	n.mu.Lock()
+	n.requests++
+	if n.faults.delay != nil {
+		delay = n.faults.delay(from, to)
+	}
+	n.mu.Unlock()
+	if delay >= 0 {
+		time.AfterFunc(delay, func() { n.nodes[to].Told(from, data) })
+	}
+}
+
+// parse returns the destination, the protocol and the payload of a packet.
+func parse(packet []byte) (netip.Addr, byte, []byte) {
+	if packet[0]>>4 == 4 {
+		return netip.AddrFrom4([4]byte(packet[16:])), packet[9], packet[ipv4Header:]
+	}
+	return netip.AddrFrom16([16]byte(packet[24:])), packet[6], packet[ipv6Header:]
+}
+
+func (n *network) send(from string, packet []byte) error {
+	to, proto, body := parse(packet)
+	steps := []model.Step{model.Answered}
+	switch {
+	case proto == unix.IPPROTO_UDP:
+	case proto != unix.IPPROTO_TCP:
+		_, _, body = parse(body)
+		steps = append([]model.Step{sent}, way...)
+	case n.now().closesTCP:
+		return nil
+	case body[13] == syn|ack:
+		steps = []model.Step{accepted, model.Answered}
+	case be.Uint16(body) == trialPort:
+	case body[13] == syn:
+		steps = []model.Step{model.ClientSYN}
+	default:
+		steps = []model.Step{model.ClientACK}
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, step := range steps {
+		if n.faults.drops != nil && n.faults.drops(from, nodeOf(to), step, be.Uint16(body[2:]), len(packet)) {
+			return map[bool]error{true: unix.EPERM}[step == sent]
+		}
+		n.passed[fmt.Sprint(nodeOf(to), step, be.Uint32(body[constantAt+4:]))] = true
+	}
+	return nil
+}
+
+// view is the Cluster of one node.
+type view struct {
+	*network
+	self string
+}
+
+func (v view) Entries(netip.Addr) []string        { return v.entries }
+func (v view) Addresses(node string) []netip.Addr { return addressesOf(node) }
+
+func (v view) LivedSince(node string, _ time.Duration) bool { return node != v.now().frozen }
+
+func (v view) Partners() []string {
+	return slices.DeleteFunc(slices.Clone(v.names), func(node string) bool { return node == v.self })
+}
+
+// closed returns why a node takes no packets for a port of each family.
+func (n *network) closed(node string, port uint16) (v4, v6 string) {
+	n.Helper()
+	result := n.nodes[node].Result()
+	if !result.Tried4 || !result.Tried6 {
+		n.Fatalf("%s has no result: %+v", node, result)
+	}
+	of := func(vip netip.Addr) string {
+		return result.Closures.Of(model.Frontend{Addr: vip, Port: port, Proto: model.TCP})
+	}
+	return of(vip4), of(vip6)
+}
+
+// wantOpen checks for a time that nodes take packets for port 80.
+func (n *network) wantOpen(during time.Duration, nodes ...string) {
+	n.Helper()
+	for end := time.Now().Add(during); !time.Now().After(end); time.Sleep(100 * time.Millisecond) {
+		for _, node := range nodes {
+			if v4, v6 := n.closed(node, 80); v4+v6 != "" {
+				n.Fatalf("%s is closed: IPv4 %q, IPv6 %q", node, v4, v6)
+			}
+		}
+	}
+}

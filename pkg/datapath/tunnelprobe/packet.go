@@ -1,0 +1,119 @@
+package tunnelprobe
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"net/netip"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// What pkg/datapath/nftables/rules/trial.nft looks for. The random number follows the constant.
+const (
+	trialConstant = 0xfa7a11ed
+	constantAt    = 36 // behind the longest header: SCTP's with the start of an INIT
+	trialHops     = 255
+	trialPort     = 7475
+)
+
+const ipv4Header, ipv6Header = 20, 40
+
+var be = binary.BigEndian
+
+// Flags of TCP (RFC 9293, section 3.1).
+const syn, ack = 0x02, 0x10
+
+// shape describes a packet of a trial.
+type shape struct {
+	from, to netip.AddrPort
+	proto    model.Protocol
+	flags    byte // of TCP
+}
+
+// opening returns the first packet of a client's connection.
+func opening(p wanted, number uint32, size int) []byte {
+	return shape{netip.AddrPortFrom(p.Client, trialPort), netip.AddrPortFrom(p.VIP, p.Port), p.Proto, syn}.
+		packet(number, size)
+}
+
+// packet returns the packet with a number. It has a size of at least what it needs.
+func (s shape) packet(number uint32, size int) []byte {
+	from, to, header := s.from.Addr(), s.to.Addr(), ipv4Header
+	if to.Is6() {
+		header = ipv6Header
+	}
+	body := make([]byte, max(size-header, constantAt+8)&^3)
+	be.PutUint16(body, s.from.Port())
+	be.PutUint16(body[2:], s.to.Port())
+	be.PutUint32(body[constantAt:], trialConstant)
+	be.PutUint32(body[constantAt+4:], number)
+	proto := byte(unix.IPPROTO_UDP)
+	switch s.proto {
+	case model.TCP:
+		proto, body[12], body[13], body[14] = unix.IPPROTO_TCP, 5<<4, s.flags, 0xff
+		be.PutUint16(body[16:], checksum(pseudoHeader(from, to, proto, body), body))
+	case model.SCTP: // a chunk INIT (RFC 9260) with a parameter of padding (RFC 4820)
+		proto, body[12], body[19], body[21], body[25], body[27] = unix.IPPROTO_SCTP, 1, 1, 1, 1, 1
+		be.PutUint16(body[14:], uint16(len(body)-12))
+		be.PutUint32(body[32:], 0x8005<<16|uint32(len(body)-32))
+		binary.LittleEndian.PutUint32(body[8:], crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli)))
+	default:
+		be.PutUint16(body[4:], uint16(len(body)))
+		be.PutUint16(body[6:], checksum(pseudoHeader(from, to, proto, body), body))
+	}
+	return withHeader(from, to, proto, body)
+}
+
+// wrap puts a packet into a tunnel of its own family.
+func wrap(from, to netip.Addr, packet []byte) []byte {
+	if to.Is4() {
+		return withHeader(from, to, unix.IPPROTO_IPIP, packet)
+	}
+	return withHeader(from, to, unix.IPPROTO_IPV6, packet)
+}
+
+// withHeader returns a packet that routers must not split.
+func withHeader(from, to netip.Addr, proto byte, body []byte) []byte {
+	if to.Is6() {
+		start := append(be.AppendUint16([]byte{6 << 4, 0, 0, 0}, uint16(len(body))), proto, trialHops)
+		return slices.Concat(start, from.AsSlice(), to.AsSlice(), body)
+	}
+	const dontFragment = 0x40
+	start := be.AppendUint16([]byte{4<<4 | ipv4Header/4, 0}, uint16(ipv4Header+len(body)))
+	header := slices.Concat(start, []byte{0, 0, dontFragment, 0, trialHops, proto, 0, 0}, from.AsSlice(), to.AsSlice())
+	be.PutUint16(header[10:], checksum(header))
+	return append(header, body...)
+}
+
+func pseudoHeader(from, to netip.Addr, proto byte, body []byte) []byte {
+	return be.AppendUint16(slices.Concat(from.AsSlice(), to.AsSlice(), []byte{0, proto}), uint16(len(body)))
+}
+
+// checksum returns the Internet checksum (RFC 1071) of parts with even lengths. It is never 0, which UDP
+// takes for none.
+func checksum(parts ...[]byte) uint16 {
+	var sum uint32
+	for _, part := range parts {
+		for pair := range slices.Chunk(part, 2) {
+			sum += uint32(be.Uint16(pair))
+		}
+	}
+	return 0xffff - uint16(sum%0xffff)
+}
+
+// Send sends a packet with its IP header, by a raw socket.
+func Send(packet []byte) error {
+	family, to := unix.AF_INET, unix.Sockaddr(&unix.SockaddrInet4{Addr: [4]byte(packet[16:])})
+	if packet[0]>>4 == 6 {
+		family, to = unix.AF_INET6, &unix.SockaddrInet6{Addr: [16]byte(packet[24:])}
+	}
+	socket, err := unix.Socket(family, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.IPPROTO_RAW)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(socket) //nolint:errcheck // nothing is buffered
+	return unix.Sendto(socket, packet, 0, to)
+}

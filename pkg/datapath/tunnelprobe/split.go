@@ -1,0 +1,149 @@
+package tunnelprobe
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/mdlayher/packet"
+	"golang.org/x/net/bpf"
+	"golang.org/x/sys/unix"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// The node of entry joins the fragments of an IPv6 datagram, and the datagram leaves the tunnel in one piece.
+// IPVS sends no IPv6 packet that is larger than the pod's link, unless it came in fragments. So the speaker
+// takes such datagrams from the tunnel device, and sends them to its own node again, in fragments.
+// pkg/datapath/nftables/rules/oversize.nft drops the original.
+
+// fragmentData is the data in a fragment. With both headers it fits every link.
+const fragmentData = 1232
+
+// splitter splits datagrams while a pod of this node needs it.
+type splitter struct {
+	trials *Trials
+	from   int // see model.Sizes.Split
+	device int
+	conn   *packet.Conn
+	ended  chan struct{}
+	failed string
+}
+
+// adjust starts or stops the splitter as the node's pods need it.
+func (s *splitter) adjust(ctx context.Context) {
+	from, pods := 0, 0
+	for target := range s.trials.work.Load().served(true) {
+		if target.Proto != model.UDP {
+			continue
+		}
+		if mtu, _ := s.trials.config.Way(target.backend); mtu > 0 && (from == 0 || splitFrom(mtu) < from) {
+			from = splitFrom(mtu)
+		}
+		if pods++; pods == batch { // the pods of a node have the same MTU
+			break
+		}
+	}
+	var err error
+	if from == 0 {
+		s.stop()
+	} else if device, missing := net.InterfaceByName("ip6tnl0"); missing == nil &&
+		(from != s.from || device.Index != s.device) {
+		s.stop()
+		err = s.start(device, from)
+	}
+	if err != nil && err.Error() != s.failed {
+		s.failed = err.Error()
+		klog.FromContext(ctx).Error(err, "Cannot split large IPv6 datagrams from tunnels, will retry")
+	}
+}
+
+// splitFrom returns the length of a payload from which datagrams are split for a link.
+func splitFrom(mtu int) int { return max(min(mtu, 9000)-ipv6Header+1, 1248) &^ 7 }
+
+func (s *splitter) start(device *net.Interface, from int) error {
+	filter, err := bpf.Assemble([]bpf.Instruction{
+		bpf.LoadAbsolute{Off: 6, Size: 1}, // the next header
+		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.IPPROTO_UDP, SkipTrue: 3},
+		bpf.LoadAbsolute{Off: 4, Size: 2}, // the length of the payload
+		bpf.JumpIf{Cond: bpf.JumpLessThan, Val: uint32(from), SkipTrue: 1},
+		bpf.RetConstant{Val: 1 << 17},
+		bpf.RetConstant{Val: 0},
+	})
+	if err != nil {
+		return err
+	}
+	conn, err := packet.Listen(device, packet.Datagram, unix.ETH_P_IPV6, &packet.Config{Filter: filter})
+	if err != nil {
+		return err
+	}
+	ended := make(chan struct{})
+	s.conn, s.from, s.device, s.ended = conn, from, device.Index, ended
+	go func() {
+		defer close(ended)
+		for buffer := make([]byte, 1<<17); ; {
+			size, _, err := conn.ReadFrom(buffer)
+			switch {
+			case err == nil:
+				s.trials.split(buffer[:size])
+			case errors.Is(err, os.ErrDeadlineExceeded):
+				return
+			default: // the device is down
+				time.Sleep(hurryEvery)
+			}
+		}
+	}()
+	return nil
+}
+
+func (s *splitter) stop() {
+	if s.conn != nil {
+		_ = s.conn.SetReadDeadline(time.Now()) // fails only for a closed socket
+		<-s.ended
+		_ = s.conn.Close()
+	}
+	s.conn, s.from = nil, 0
+}
+
+// split sends a datagram for a pod of this node through the tunnel again, in fragments.
+func (t *Trials) split(datagram []byte) {
+	if len(datagram) < ipv6Header+8 || datagram[7] == trialHops {
+		return
+	}
+	w := t.work.Load()
+	vip, port := w.VIPs.Find(netip.AddrFrom16([16]byte(datagram[24:]))), be.Uint16(datagram[ipv6Header+2:])
+	// ip6tnl0 takes nothing from an address of its own node.
+	other := slices.IndexFunc(w.Senders, func(addr netip.Addr) bool {
+		return addr.Is6() && !slices.Contains(w.cluster.Addresses(t.config.Node), addr)
+	})
+	if vip == nil || other < 0 || !w.end(true).IsValid() || !slices.ContainsFunc(vip.Servers, func(s model.Server) bool {
+		return s.Mark.IsUnwrapped() && s.Proto == model.UDP && s.Port == port
+	}) {
+		return
+	}
+	for _, fragment := range fragments(datagram, rand.Uint32()) {
+		_ = t.config.Send(wrap(w.Senders[other], w.end(true), fragment)) // like any lost datagram
+	}
+}
+
+// fragments splits an IPv6 packet without extension headers (RFC 8200, section 4.5).
+func fragments(packet []byte, id uint32) (out [][]byte) {
+	header, payload := packet[:ipv6Header], packet[ipv6Header:]
+	for offset := 0; offset < len(payload); offset += fragmentData {
+		data, position := payload[offset:min(offset+fragmentData, len(payload))], uint16(offset)
+		if offset+len(data) < len(payload) {
+			position |= 1 // more fragments follow
+		}
+		fragment := slices.Concat(header, be.AppendUint32(be.AppendUint16([]byte{header[6], 0}, position), id), data)
+		fragment[6] = unix.IPPROTO_FRAGMENT
+		be.PutUint16(fragment[4:], uint16(8+len(data)))
+		out = append(out, fragment)
+	}
+	return out
+}

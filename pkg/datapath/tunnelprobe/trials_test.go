@@ -1,0 +1,244 @@
+package tunnelprobe
+
+import (
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// dropping loses all packets at a step of n003's trials.
+func dropping(at model.Step) faults {
+	return faults{drops: func(from, to string, step model.Step, _ uint16, _ int) bool {
+		if step == model.Answered || step == accepted || step == model.ClientACK {
+			return step == at && from == "n003"
+		}
+		return step == at && to == "n003"
+	}}
+}
+
+func TestANodeStepsBackWithinTenSecondsAndReturns(t *testing.T) {
+	for want, fault := range map[string]faults{
+		"node n001 cannot send them (operation not permitted)": dropping(sent),
+		"those from node n001 do not arrive":                   dropping(model.Arrived),
+		"a firewall drops them before":                         dropping(model.Unwrapped),
+		"a reverse path filter":                                dropping(model.Routed),
+		"a firewall drops the packets from":                    dropping(model.Admitted),
+		"drops packets with the VIP as source":                 dropping(model.Answered),
+		"drops a SYN-ACK on its way to node n001":              dropping(accepted),
+		"node n001 admits a client's SYN and drops its ACK":    dropping(model.ClientACK),
+		"those for an MTU of 1500 do not": {drops: func(_, to string, step model.Step, _ uint16, size int) bool {
+			return to == "n003" && step == model.Arrived && size > 1400
+		}},
+		"open UDP port 7475": {delay: func(from, _ string) time.Duration {
+			return map[bool]time.Duration{true: -1}[from == "n003"]
+		}},
+	} {
+		t.Run(want, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newNetwork(t, 3, 1, 1, faults{})
+				time.Sleep(hurryEvery)
+				n.wantOpen(0, n.names...)
+				n.set(fault)
+				n.wantOpen(10*time.Second, "n001", "n002")
+				for range 20 {
+					if v4, v6 := n.closed("n003", 80); !strings.Contains(v4, want) || !strings.Contains(v6, want) {
+						t.Fatalf("IPv4 is closed for %q, and IPv6 for %q", v4, v6)
+					}
+					time.Sleep(time.Second)
+				}
+				n.set(faults{})
+				time.Sleep(5 * time.Second)
+				n.wantOpen(0, n.names...)
+			})
+		})
+	}
+}
+
+func TestNoTunnelIsOpenBeforeItsTrial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t, 3, 1, 1, dropping(model.Admitted))
+		for range 100 {
+			time.Sleep(hurryEvery)
+			for _, end := range addressesOf("n003") {
+				if n.nodes["n003"].Result().Open(end) {
+					t.Fatalf("%s is open", end)
+				}
+			}
+		}
+	})
+}
+
+func TestOnlyANodeWithoutBackendsWaitsWithItsFirstTrial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t, 3, 1, 1, faults{})
+		for _, name := range []string{"n002", "n003"} {
+			n.nodes[name].Set(model.NodeState{}, view{n, name})
+		}
+		time.Sleep(tryEvery)
+		served := n.nodes["n001"].work.Load().NodeState
+		served.Wrapped = addressesOf("n002")
+		n.nodes["n002"].Set(served, view{n, "n002"})
+		n.nodes["n003"].Set(model.NodeState{Shared: model.Shared{Wrapped: addressesOf("n003")}}, view{n, "n003"})
+		time.Sleep(hurryEvery)
+		if !n.nodes["n002"].Result().Tried4 || n.nodes["n003"].Result().Tried4 {
+			t.Errorf("results with a backend %+v, and without %+v", n.nodes["n002"].Result(), n.nodes["n003"].Result())
+		}
+		time.Sleep(idleFirst)
+		if !n.nodes["n003"].Result().Tried4 {
+			t.Error("the node without backends makes no trial")
+		}
+	})
+}
+
+func TestSlowNodesAndLostPacketsCloseNoTunnel(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for name, fault := range map[string]faults{
+		"the holder answers after 3 s": {delay: func(from, _ string) time.Duration {
+			return map[bool]time.Duration{true: 3 * time.Second}[from == "n001"]
+		}},
+		"the holder is frozen": {frozen: "n001", delay: func(_, to string) time.Duration {
+			return map[bool]time.Duration{true: -1}[to == "n001"]
+		}},
+		"only UDP passes between the nodes": {closesTCP: true},
+		"the holder is older, or admits no stranger": {drops: func(_, _ string, step model.Step, _ uint16, _ int) bool {
+			return step == model.ClientSYN || step == model.ClientACK
+		}},
+		"one packet in 20 is lost": {
+			drops: func(_, _ string, step model.Step, _ uint16, _ int) bool {
+				return (step == model.Arrived || step == model.Answered || step == model.ClientACK) && random.IntN(20) == 0
+			},
+			delay: func(_, _ string) time.Duration { return map[bool]time.Duration{true: -1}[random.IntN(20) == 0] },
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newNetwork(t, 3, 1, 1, faults{})
+				time.Sleep(hurryEvery)
+				n.set(fault)
+				n.wantOpen(2*time.Minute, "n002", "n003")
+			})
+		})
+	}
+}
+
+func TestAClosedPortFailsAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t, 2, 1, 30, faults{drops: func(_, _ string, step model.Step, port uint16, _ int) bool {
+			return step == model.Admitted && port > 80
+		}})
+		time.Sleep(5 * time.Second)
+		n.wantOpen(time.Minute, "n002")
+		for port := uint16(81); port < 110; port++ {
+			if v4, v6 := n.closed("n002", port); v4 == "" || v6 == "" {
+				t.Errorf("port %d is closed for %q and %q", port, v4, v6)
+			}
+		}
+	})
+}
+
+func TestOneBrokenEntryKeepsATunnelClosed(t *testing.T) {
+	broken := faults{drops: func(from, _ string, step model.Step, _ uint16, _ int) bool {
+		return from == "n004" && step == model.Arrived
+	}}
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t, 5, 5, 1, broken)
+		time.Sleep(15 * time.Second)
+		for range 30 {
+			if v4, _ := n.closed("n001", 80); !strings.Contains(v4, "from node n004 do not arrive") {
+				t.Fatalf("n001 is closed for %q", v4)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t, 5, 2, 1, broken)
+		time.Sleep(hurryEvery)
+		n.wantOpen(30*time.Second, n.names...) // n004 is no entry
+	})
+}
+
+func TestOnlyTheEntryThatDroppedAnACKOpensThePortAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		syns := 0
+		n := newNetwork(t, 4, 4, 1, faults{drops: func(_, to string, step model.Step, _ uint16, _ int) bool {
+			if step == model.ClientSYN {
+				syns++
+			}
+			return to == "n004" && step == model.ClientACK || step == model.ClientSYN && syns%5 == 0
+		}})
+		time.Sleep(30 * time.Second)
+		for range 60 {
+			if v4, _ := n.closed("n001", 80); !strings.Contains(v4, "node n004 admits a client's SYN") {
+				t.Fatalf("n001 is closed for %q", v4)
+			}
+			time.Sleep(time.Second)
+		}
+		n.set(faults{})
+		time.Sleep(10 * time.Second)
+		n.wantOpen(0, n.names...)
+	})
+}
+
+func TestSizesFollowThePartnersRouteToThePods(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t, 2, 1, 1, faults{podMTU: 1450})
+		wantSizes := func(after time.Duration, mtu int) {
+			t.Helper()
+			time.Sleep(after)
+			if got := n.nodes["n002"].Result().Sizes; got != (model.Sizes{MTU4: mtu, MTU6: mtu}) {
+				t.Errorf("sizes %+v, want MTU %d", got, mtu)
+			}
+		}
+		wantSizes(hurryEvery, 1450)
+		n.set(faults{podMTU: 1280})
+		wantSizes(10*time.Second, 1280)
+		if v4, v6 := n.closed("n002", 80); v4 != "" || !strings.Contains(v6, "IPv6 in a tunnel needs 1320") {
+			t.Errorf("with MTU 1280, IPv4 is closed for %q, and IPv6 for %q", v4, v6)
+		}
+		n.set(faults{podMTU: 1450})
+		wantSizes(mtuLasts+10*time.Second, 1450)
+		n.wantOpen(0, "n002")
+	})
+}
+
+func TestTheNotesOfANodeDoNotGrowWithTheCluster(t *testing.T) {
+	for _, nodes := range []int{3, 100} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newNetwork(t, nodes, nodes, 20, faults{})
+			time.Sleep(5*tryEvery - time.Millisecond)
+			n.mu.Lock()
+			defer n.mu.Unlock()
+			if want := nodes * 5 * 2 * 2; n.requests != want { // a request and a reply for each family
+				t.Errorf("%d nodes sent %d notes, want %d", nodes, n.requests, want)
+			}
+		})
+	}
+}
+
+// FuzzNotes gives a partner any note. It must send packets only for its VIPs, and only to the node that asks.
+func FuzzNotes(f *testing.F) {
+	f.Add(`{"request":{"to":"10.0.0.2","mtu":1500,"packets":[{"vip":"198.51.100.1","proto":"SCTP","client":"192.0.0.8"}]}}`)
+	f.Add(`{"request":{"to":"10.0.0.3","mtu":1500,"packets":[{"vip":"198.51.100.1","client":"192.0.0.8"}]}}`)
+	f.Add(`{"request":{"to":"10.0.0.2","mtu":-5,"packets":[{"vip":"10.0.0.3","client":"192.0.0.8"},{"vip":"fd51::1"}]}}`)
+	f.Add(`{"request":{"to":"fd00::2","mtu":99999,"packets":[{"vip":"fd51::1","proto":"TCP","client":"::ffff:1.2.3.4"}]}}`)
+	f.Add(`{"reply":{"packets":[{"refusal":"\u001b[31m"}]}}`)
+	f.Fuzz(func(t *testing.T, text string) {
+		n := &network{T: t}
+		partner := n.newNode("n001")
+		partner.config.Send = func(packet []byte) error {
+			to, _, inner := parse(packet)
+			if vip, _, _ := parse(inner); nodeOf(to) != "n002" || vip != vip4 && vip != vip6 || len(packet) > 1500 {
+				t.Errorf("%d bytes for %s went to %s", len(packet), vip, to)
+			}
+			return nil
+		}
+		partner.Set(model.NodeState{VIPs: model.Closed(vip4, vip6), Shared: model.Shared{Wraps: true}}, view{n, "n001"})
+		if partner.Told("n002", []byte(text)); len(partner.requests) > 0 {
+			partner.carryOut("n002", (<-partner.requests).note)
+		}
+	})
+}

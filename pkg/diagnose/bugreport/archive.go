@@ -1,0 +1,124 @@
+// Package bugreport writes the archive of kubectl fairlead report. Everything on its way into the archive
+// loses what may be a password. The package reads nothing itself, and does not hide names and addresses.
+package bugreport
+
+import (
+	"archive/tar"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"k8s.io/apimachinery/pkg/runtime"
+	"sigs.k8s.io/yaml"
+
+	"github.com/fairlead/fairlead/pkg/model/printable"
+)
+
+// Topic is the topic of the NodeQuery that a speaker answers with a Node.
+const Topic = "Report"
+
+// Node is what a speaker knows about its node.
+type Node struct {
+	// Files has texts by name, such as the table of VIPs.
+	Files map[string]string `json:"files"`
+}
+
+// directory holds all files of an archive.
+const directory = "fairlead-report"
+
+// Contents lists what an archive has, and what it lacks.
+type Contents struct {
+	Files  []string `json:"files"`
+	Unread []string `json:"unread,omitempty"`
+}
+
+// Archive is a compressed tar file. Several goroutines may add to it.
+type Archive struct {
+	mu       sync.Mutex
+	zipper   *gzip.Writer
+	files    *tar.Writer
+	now      time.Time
+	secrets  *secrets
+	contents Contents
+	err      error // the first of writing
+}
+
+// New begins an archive.
+func New(w io.Writer, now time.Time) *Archive {
+	zipper := gzip.NewWriter(w)
+	return &Archive{zipper: zipper, files: tar.NewWriter(zipper), now: now, secrets: newSecrets()}
+}
+
+// AddList adds a list of objects as objects/RESOURCE.yaml. Later files lack the passwords of these objects and
+// keep their names, so add objects before events and logs.
+func (a *Archive) AddList(resource string, list runtime.Object) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	var documents []string
+	objects, err := a.secrets.clean(list)
+	for _, object := range objects {
+		text, errText := yaml.Marshal(object.Object)
+		documents, err = append(documents, string(text)), errors.Join(err, errText)
+	}
+	if err != nil {
+		a.lacks(resource, err)
+		return
+	}
+	a.add("objects/"+resource+".yaml", strings.Join(documents, "---\n"))
+}
+
+// AddText adds a file.
+func (a *Archive) AddText(name, text string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.add(name, a.secrets.hide(text, ""))
+}
+
+// Lacks notes that something could not be read.
+func (a *Archive) Lacks(what string, err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.lacks(what, err)
+}
+
+func (a *Archive) lacks(what string, err error) {
+	a.contents.Unread = append(a.contents.Unread, printable.Line(a.secrets.hide(what+": "+err.Error(), "")))
+}
+
+func (a *Archive) add(name, text string) {
+	name = path.Clean("/" + printable.Line(name))[1:] // a node names its files
+	var safe strings.Builder
+	_, _ = io.WriteString(printable.Writer(&safe), text) // writing to a Builder cannot fail
+	if a.err == nil {
+		a.err = a.files.WriteHeader(&tar.Header{
+			Name: directory + "/" + name, Mode: 0o644, Size: int64(safe.Len()), ModTime: a.now,
+		})
+	}
+	if a.err == nil {
+		_, a.err = io.WriteString(a.files, safe.String())
+	}
+	a.contents.Files = append(a.contents.Files, name)
+}
+
+// Close adds the list of what could not be read, and ends the archive.
+func (a *Archive) Close() (Contents, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if slices.Sort(a.contents.Unread); len(a.contents.Unread) > 0 {
+		a.add("unread.txt", strings.Join(a.contents.Unread, "\n")+"\n")
+	}
+	slices.Sort(a.contents.Files)
+	if a.err == nil {
+		a.err = errors.Join(a.files.Close(), a.zipper.Close())
+	}
+	if a.err != nil {
+		return a.contents, fmt.Errorf("write the archive: %w", a.err)
+	}
+	return a.contents, nil
+}

@@ -1,0 +1,156 @@
+package bugreport
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+)
+
+// shortestSecret is the length from which a removed value is searched in other texts.
+const shortestSecret = 6
+
+// secrets has the values that were removed from objects, and hides them in other texts. It spares names and
+// addresses: many an annotation with the word "secret" has only the name of a Secret.
+type secrets struct {
+	// values are by namespace. Those of "" are hidden everywhere.
+	values map[string]map[string]bool
+	names  map[string]bool // of all objects and their namespaces
+}
+
+func newSecrets() *secrets {
+	return &secrets{values: map[string]map[string]bool{}, names: map[string]bool{}}
+}
+
+// clean returns the objects of a list without their secrets.
+func (s *secrets) clean(list runtime.Object) (objects []unstructured.Unstructured, err error) {
+	err = meta.EachListItem(list, func(item runtime.Object) error {
+		fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(item)
+		if err != nil {
+			return err
+		}
+		object := unstructured.Unstructured{Object: fields}
+		objects = append(objects, object)
+		s.names[object.GetName()], s.names[object.GetNamespace()] = true, true
+		switch found := removeFields(fields); item.(type) {
+		case *corev1.Pod, *appsv1.DaemonSet, *appsv1.Deployment: // of Fairlead, whose logs may have these values
+			s.remember("", found)
+		default: // a tenant chooses no word that the files of others lose
+			s.remember(object.GetNamespace(), found)
+		}
+		return nil
+	})
+	for _, object := range objects {
+		namespace := object.GetNamespace()
+		replaceTexts(object.Object, func(text string) string { return s.hide(text, namespace) })
+	}
+	return objects, err
+}
+
+func (s *secrets) remember(namespace string, values []string) {
+	for _, value := range values {
+		if len(value) < shortestSecret {
+			continue
+		}
+		if s.values[namespace] == nil {
+			s.values[namespace] = map[string]bool{}
+		}
+		s.values[namespace][value] = true
+	}
+}
+
+// hide removes the secrets from a text of a namespace, or of none ("").
+func (s *secrets) hide(text, namespace string) string {
+	var values []string
+	for _, scope := range slices.Compact([]string{"", namespace}) {
+		for value := range s.values[scope] {
+			if strings.Contains(text, value) {
+				values = append(values, value)
+			}
+		}
+	}
+	slices.SortFunc(values, func(a, b string) int { return len(b) - len(a) }) // one may be a part of another
+	for _, value := range values {
+		text = s.hideValue(text, value)
+	}
+	for _, pattern := range patterns {
+		text = pattern.ReplaceAllString(text, "${1}"+removed)
+	}
+	return s.hideAssigned(text)
+}
+
+// hideValue removes a value wherever it is no part of a name or of an address.
+func (s *secrets) hideValue(text, value string) string {
+	var b strings.Builder
+	for from := 0; ; {
+		at := strings.Index(text[from:], value)
+		if at < 0 {
+			return b.String() + text[from:]
+		}
+		start, end := from+at, from+at+len(value)
+		b.WriteString(text[from:start])
+		if s.inName(text, start, end) || inAddress(text, start, end) {
+			b.WriteString(value)
+		} else {
+			b.WriteString(removed)
+		}
+		from = end
+	}
+}
+
+// hideAssigned removes the values behind words such as "password=". The end of "shop/token-service: no backend" is no
+// value.
+func (s *secrets) hideAssigned(text string) string {
+	var b strings.Builder
+	from := 0
+	for _, at := range assignment.FindAllStringSubmatchIndex(text, -1) {
+		start, value, end := at[0], at[3], at[1]
+		before := strings.TrimRight(text[max(0, start-longestName):start], nameLetters)
+		if strings.HasSuffix(before, "/") && s.inName(text, start, start+1) && strings.HasSuffix(text[:value], ": ") {
+			continue
+		}
+		b.WriteString(text[from:value] + removed)
+		from = end
+	}
+	return b.String() + text[from:]
+}
+
+// The letters of names and addresses, and the length of the longest name in Kubernetes.
+const (
+	nameLetters = "abcdefghijklmnopqrstuvwxyz0123456789.-"
+	ipv4Letters = "0123456789."
+	ipv6Letters = "0123456789abcdef:"
+	longestName = 253
+)
+
+// wordAround widens a part of a text for as long as it finds some letters.
+func wordAround(text string, start, end int, letters string) string {
+	before, after := text[max(0, start-longestName):start], text[end:min(len(text), end+longestName)]
+	start -= len(before) - len(strings.TrimRight(before, letters))
+	end += len(after) - len(strings.TrimLeft(after, letters))
+	return text[start:end]
+}
+
+// inName reports whether a part of a text is in the name of an object, or in NAMESPACE/NAME.
+func (s *secrets) inName(text string, start, end int) bool {
+	for name := range strings.SplitSeq(wordAround(text, start, end, nameLetters), "/") {
+		if !s.names[strings.TrimRight(name, ".")] {
+			return false
+		}
+	}
+	return true
+}
+
+// inAddress reports whether a part of a text is in an IP address.
+func inAddress(text string, start, end int) bool {
+	four, six := wordAround(text, start, end, ipv4Letters), wordAround(text, start, end, ipv6Letters)
+	return slices.ContainsFunc([]string{strings.TrimSuffix(four, "."), six, strings.TrimSuffix(six, ":")}, func(word string) bool {
+		_, err := netip.ParseAddr(word)
+		return err == nil
+	})
+}

@@ -1,0 +1,294 @@
+package connectivity
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// scene has the facts of a sound Service with two pods. Node n1 holds its VIP, and n2 has asked for it.
+type scene struct {
+	Facts
+	way             *Way
+	frontend        *v1alpha1.Frontend
+	call            *Call
+	holder, witness *VIPFindings
+	port            *PortFindings
+	slice           *discoveryv1.EndpointSlice
+}
+
+func newScene() *scene {
+	vip := vipWith(frontend("web", 80, "TCP"))
+	s := &scene{frontend: &vip.Spec.Frontends[0], slice: sliceOf(1, 2), witness: &VIPFindings{Asked: true, MAC: "02:01"}}
+	s.way = &Way{VIP: vip, Frontends: []*v1alpha1.Frontend{s.frontend}, Holder: "n1",
+		Calls: []Call{{From: netip.MustParseAddr("172.16.0.9"), Outcome: Answered}}}
+	s.call, s.port = &s.way.Calls[0], &PortFindings{Active: 2, Backends: []Backend{
+		{Addr: netip.MustParseAddrPort("10.1.0.1:8080"), Outcome: Answered},
+		{Addr: netip.MustParseAddrPort("10.1.0.2:8080"), Outcome: Answered},
+	}}
+	s.holder = &VIPFindings{Serves: true, Asked: true, Interface: "eth0", Network: netip.MustParsePrefix("192.0.2.0/24"),
+		Ports: map[string]*PortFindings{"80/TCP": s.port}}
+	service := &corev1.Service{Spec: corev1.ServiceSpec{Selector: map[string]string{"app": "web"},
+		Ports: []corev1.ServicePort{{Protocol: "TCP", TargetPort: intstr.FromString("htpp")}}}}
+	s.Facts = Facts{
+		Ways: []*Way{s.way}, Failures: map[string]error{},
+		Services: map[string]Service{"shop/web": {Object: service, Slices: []*discoveryv1.EndpointSlice{s.slice}}},
+		Speakers: map[string]election.Info{"n1": {Interfaces: []model.Interface{{MAC: "02:01"}}}, "n2": {}},
+		Findings: map[string]Findings{
+			"n1": {VIPs: map[string]*VIPFindings{testVIP: s.holder}},
+			"n2": {VIPs: map[string]*VIPFindings{testVIP: s.witness}},
+		},
+	}
+	return s
+}
+
+func (s *scene) silent() { s.call.Outcome, s.call.Detail = Unreached, "no answer" }
+
+func (s *scene) routed() {
+	s.way.VIP.Spec.Announce, s.way.Holder, s.way.Announcers = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}, "", []string{"n1"}
+	s.holder.Network, s.holder.Routers = netip.Prefix{}, []string{"10.9.0.1"}
+}
+
+func (s *scene) holderIsMute() {
+	delete(s.Findings, "n1")
+	s.Failures["n1"] = errors.New("its speaker did not answer")
+}
+
+func (s *scene) firewall(selective bool, dropped ...netip.Addr) {
+	s.port.Firewall = Firewall{Chain: "chain in", Remedy: "open it", Dropped: dropped, Selective: selective}
+}
+
+func (s *scene) clients() []netip.Addr { return clientsOf(addressOf(s.way.VIP), s.frontend) }
+
+// judged is a change of the scene, the steps that are then not ok, and a part of the text.
+type judged struct {
+	change      func(*scene)
+	steps, text string
+}
+
+var cases = map[string]judged{
+	"a sound Service":        {func(*scene) {}, "", "pods web-1, web-2: from n1: accepts connections"},
+	"a sound Service by BGP": {(*scene).routed, "", "n1 sent the route to 10.9.0.1"},
+
+	"a port with a header": {func(s *scene) { s.frontend.ProxyProtocol = v1alpha1.ProxyV1 }, "", "listens on port 7477"},
+	"a holder without a relay": {func(s *scene) {
+		s.silent()
+		s.frontend.ProxyProtocol, s.port.NoRelay = v1alpha1.ProxyV1, model.RelayMissing
+	}, "failed this machine, broken relay", "manifests/relay"},
+	"a holder that knows no header": {func(s *scene) {
+		s.silent()
+		s.frontend.ProxyProtocol = v1alpha1.ProxyV1
+		s.Speakers["n1"] = election.Info{Interfaces: s.Speakers["n1"].Interfaces, NoRelay: model.RelayUnknown}
+	}, "failed this machine, broken relay", "finish the upgrade"},
+
+	"a caller without a route": {func(s *scene) { *s.call = Call{Detail: "it has no route"} },
+		"untried this machine", "No step is broken. Untried: this machine."},
+	"a caller far from the nodes": {func(s *scene) { s.silent(); s.call.Stranger = true },
+		"untried this machine", "does not reach the nodes either"},
+	"a caller outside the source ranges": {func(s *scene) { s.silent(); s.frontend.SourceRanges = []string{"10.78.0.0/16"} },
+		"broken this machine", "172.16.0.9 is outside the source ranges of the port (10.78.0.0/16)"},
+	"a caller that gets no answer": {(*scene).silent, "broken this machine", "between this machine and the nodes"},
+	"an address in another network": {func(s *scene) { s.silent(); s.holder.Network = netip.Prefix{} },
+		"failed this machine, broken routers", "in no network of eth0"},
+	"an address that the gateway does not know": {func(s *scene) {
+		*s.call, s.holder.Network, s.holder.Unrouted = Call{}, netip.Prefix{}, "10.9.0.1"
+	}, "untried this machine, broken routers", "gateway 10.9.0.1 says that it has no route"},
+	"an address in another network, and a caller far away": {func(s *scene) {
+		s.silent()
+		s.call.Stranger, s.holder.Network = true, netip.Prefix{}
+	}, "untried this machine, warning routers", "only clients with a route"},
+	"an address in another network that is routed": {func(s *scene) { s.holder.Network = netip.Prefix{} }, "", ""},
+
+	"a pod on a dead node": {func(s *scene) {
+		s.port.Backends[1].Outcome, s.port.Backends[1].Out, s.port.Backends[1].DeadNode = Unreached, true, "n3"
+	}, "warning backend", "node n3 is dead"},
+	"the only pod on a dead node": {func(s *scene) {
+		s.silent()
+		s.port.Backends = []Backend{{Addr: s.port.Backends[0].Addr, Outcome: Unreached, DeadNode: "n3"}}
+	}, "failed this machine, broken backend", "node n3 is dead"},
+	"a silent pod on a node that nobody pings": {func(s *scene) {
+		s.port.Backends[1].Outcome, s.slice.Endpoints[1].NodeName = Unreached, new("n3")
+	}, "broken backend", "does not reach pod web-2 (10.1.0.2:8080) on n3"},
+
+	"no holder": {func(s *scene) {
+		s.silent()
+		s.way.Holder, s.way.Verdict, s.Findings = "", reason.NoLocalPod.For(), nil
+	}, "failed this machine, broken ARP, untried firewall, untried tables, untried backend", "set the policy to Cluster"},
+	"another host answers":               {func(s *scene) { s.witness.MAC = "02:66" }, "broken ARP", "another host (02:66)"},
+	"only the holder hears another host": {func(s *scene) { s.holder.MAC = "02:66" }, "broken ARP", "another host (02:66)"},
+	"a switch drops ARP": {func(s *scene) { s.silent(); s.witness.MAC = "" },
+		"failed this machine, broken ARP", "port security"},
+	"a holder without neighbours": {func(s *scene) { delete(s.Findings, "n2") }, "untried ARP", ""},
+
+	"a router refuses the route": {func(s *scene) { s.routed(); s.silent(); s.holder.Lacking = s.holder.Routers },
+		"failed this machine, broken routers", "filter admit the pool"},
+	"an address by BGP in the nodes' network": {func(s *scene) { s.routed(); s.holder.Network = netip.MustParsePrefix("192.0.2.0/24") },
+		"broken routers", "add LAN to spec.announce"},
+	"another node has no session": {func(s *scene) {
+		s.routed()
+		s.Speakers["n3"] = election.Info{Sessions: []model.Session{{Problem: "the router refuses"}}}
+	}, "warning routers", "node n3: the router refuses"},
+	"no right to read the announcers": {func(s *scene) {
+		s.routed()
+		s.way.Announcers, s.way.RoutesUnread, s.Findings = nil, true, nil
+	}, "untried routers, untried firewall, untried tables, untried backend", "could not be read"},
+	"hundreds of announcers": {func(s *scene) {
+		s.routed()
+		for i := range 300 {
+			s.way.Announcers = append(s.way.Announcers, fmt.Sprint("m", i))
+		}
+	}, "untried other nodes", "m0, m1, m2 and 297 more: not asked"},
+
+	"a firewall that admits only the caller's network": {func(s *scene) { s.firewall(false, s.clients()...) },
+		"broken firewall", "open it"},
+	"a firewall that drops answers": {func(s *scene) { s.silent(); s.port.Answers = Firewall{Chain: "chain on", Remedy: "open it"} },
+		"failed this machine, broken firewall", "drops answers of the backends in chain on"},
+	"an answer that passes in spite of the rules": {func(s *scene) {
+		s.port.Answers = Firewall{Chain: "chain on", Remedy: "open it"}
+	}, "warning firewall", "drops answers"},
+	"an answer to the holder itself": {func(s *scene) {
+		s.call.From, s.port.Answers = addressOf(s.way.VIP), Firewall{Chain: "chain on", Remedy: "open it"}
+	}, "broken firewall", "drops answers"},
+	"a firewall that admits chosen clients": {func(s *scene) { s.firewall(true, s.clients()...) }, "", "chosen clients"},
+	"a firewall that has not chosen the caller": {func(s *scene) { s.silent(); s.firewall(true, s.call.From) },
+		"failed this machine, broken firewall", "drops packets of 172.16.0.9"},
+	"a firewall that admits the LAN": {func(s *scene) { s.firewall(false, s.clients()[0]) }, "warning firewall", "some clients"},
+	"a firewall with unknown rules":  {func(s *scene) { s.firewall(false) }, "untried firewall", "cannot follow"},
+	"an empty IPVS":                  {func(s *scene) { s.port.Missing = "IPVS has no service" }, "broken tables", "IPVS has no service"},
+
+	"tunnels pass their trials": {func(s *scene) {
+		s.frontend.Forwarding, s.port.Backends[1].Tunnel = v1alpha1.ForwardTransparent, true
+		s.Speakers["n2"] = election.Info{Tries: true, Ends: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}
+	}, "", "to n2: the last trials have passed"},
+	"tunnels without trials": {func(s *scene) {
+		s.port.Backends[1].Tunnel = true
+		s.Speakers["n2"] = election.Info{Tries: true, Trusting: true, Ends: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}
+	}, "untried tunnel", "to n2"},
+	"the network plugin rules tunnels out": {func(s *scene) {
+		s.frontend.Forwarding, s.port.Remarks = v1alpha1.ForwardTransparent, []string{"port 80/TCP is masqueraded"}
+		s.Speakers["n2"] = election.Info{Obstacle: plan.ErrSkipsNetfilter.Error()}
+	}, "warning forwarding", "is masqueraded"},
+	"a firewall drops tunnels": {func(s *scene) {
+		s.frontend.Forwarding = v1alpha1.ForwardTransparent
+		s.Speakers["n2"] = election.Info{Closures: model.Closures{{Why: "a firewall drops them: admit protocol 4"}}}
+	}, "broken tunnel", "admit protocol 4"},
+	"another Service has closed tunnels": {func(s *scene) {
+		s.Speakers["n2"] = election.Info{Closures: model.Closures{{Why: "a firewall drops them"}}}
+	}, "", ""},
+
+	"a wrong targetPort": {func(s *scene) {
+		s.call.Outcome, s.port.Backends[0].Outcome, s.port.Backends[1].Outcome = Refused, Refused, Refused
+	}, "failed this machine, broken backend, broken backend", "no pod listens on port 8080, to which targetPort"},
+	"a misspelt targetPort": {func(s *scene) { s.port.Backends, s.slice.Ports = nil, nil }, "broken backend", `named "htpp"`},
+	"no pod":                {func(s *scene) { s.port.Backends, s.slice.Endpoints = nil, nil }, "broken backend", `"app=web"`},
+	"no ready pod": {func(s *scene) {
+		s.port.Backends, s.slice.Endpoints = nil, s.slice.Endpoints[:1]
+		s.slice.Endpoints[0].Conditions.Ready = new(false)
+	}, "broken backend", "no pod is ready: web-1"},
+	"one pod does not listen": {func(s *scene) { s.port.Backends[1].Outcome = Refused }, "broken backend", "refuses node n1, and the cause is unknown"},
+	"one pod is cut off":      {func(s *scene) { s.port.Backends[1].Outcome = Unreached }, "broken backend", "n1 does not reach pod web-2"},
+	"a check keeps one pod out": {func(s *scene) { s.port.Backends[1].Outcome, s.port.Backends[1].Out = Refused, true },
+		"warning backend", "it gets no connections"},
+	"a server that listens only on the VIP": {func(s *scene) { s.port.Backends[1].Outcome, s.port.Backends[1].HasVIP = Refused, true },
+		"warning backend", "listens only on the VIP"},
+	"a problem that only the status has": {func(s *scene) { s.way.Verdict = reason.Contested.For(testVIP, "02:66") },
+		"broken status", "02:66"},
+
+	"an older speaker": {(*scene).holderIsMute, "untried firewall, untried tables, untried backend", "No step is broken"},
+	"an older speaker, and a caller without a route": {func(s *scene) { s.holderIsMute(); *s.call = Call{} },
+		"untried this machine, untried firewall, untried tables, untried backend", "Unknown: nothing was seen"},
+	"port 7475 is closed": {func(s *scene) {
+		s.Speakers["n2"] = election.Info{SignsPort: 7475, Unheard: []string{"n1"}, UnheardCount: 1}
+	}, "warning signs of life", "open UDP port 7475"},
+	"port 7475 is closed between other nodes": {func(s *scene) {
+		s.Speakers["n3"] = election.Info{SignsPort: 7475, Unheard: []string{"n4"}, UnheardCount: 1}
+	}, "", ""},
+}
+
+func textOf(t *testing.T, result Result) string {
+	t.Helper()
+	var text strings.Builder
+	if err := result.Write(&text); err != nil {
+		t.Fatal(err)
+	}
+	return text.String()
+}
+
+func TestJudgeNamesTheBrokenStep(t *testing.T) { judgeAll(t, cases) }
+
+func judgeAll(t *testing.T, cases map[string]judged) {
+	t.Helper()
+	for name, test := range cases {
+		s := newScene()
+		test.change(s)
+		result := Judge(s.Facts)
+		var steps []string
+		for _, step := range result.Paths[0].Steps {
+			if step.State != OK {
+				steps = append(steps, fmt.Sprint(step.State, " ", step.Name))
+			}
+			if (step.State == Broken || step.State == Warning) != (step.Cause != "" && step.Remedy != "") {
+				t.Errorf("%s: cause and remedy do not fit the state: %+v", name, step)
+			}
+		}
+		text, broken := textOf(t, result), strings.Contains(test.steps, "broken")
+		if got := strings.Join(steps, ", "); got != test.steps || !strings.Contains(text, test.text) ||
+			strings.Contains(text, "%!") || result.Broken != broken ||
+			result.Healthy != (!broken && !strings.HasPrefix(test.text, "Unknown")) {
+			t.Errorf("%s: healthy %v, want steps %q and %q in\n%s", name, result.Healthy, test.steps, test.text, text)
+		}
+	}
+}
+
+func TestTextOfHundredsOfPodsFitsAScreen(t *testing.T) {
+	s := newScene()
+	*s.slice, s.port.Backends = *sliceOf(1, 500), nil
+	s.slice.Endpoints[499].TargetRef.Name = "last\n\x1b[2J"
+	for _, endpoint := range s.slice.Endpoints {
+		s.port.Backends = append(s.port.Backends, Backend{Addr: netip.MustParseAddrPort(endpoint.Addresses[0] + ":8080"), Outcome: Answered})
+	}
+	s.port.Backends[499].Outcome = Refused
+	text := textOf(t, Judge(s.Facts))
+	if strings.Count(text, "\n") > 24 || !strings.Contains(text, `pod last; \u001b[2J (`) || !strings.Contains(text, "496 more") {
+		t.Errorf("the text is\n%s", text)
+	}
+}
+
+func TestEqualPortsShareTheirLinesBelowTheVerdict(t *testing.T) {
+	s := newScene()
+	for port := int32(81); port < 180; port++ {
+		f, findings := frontend("web", port, "TCP"), *s.port
+		findings.Backends = slices.Clone(findings.Backends)
+		for i, b := range findings.Backends {
+			findings.Backends[i].Addr = netip.AddrPortFrom(b.Addr.Addr(), uint16(8000+port))
+		}
+		s.way.Frontends, s.way.Calls, s.holder.Ports[portOf(&f)] = append(s.way.Frontends, &f), append(s.way.Calls, *s.call), &findings
+	}
+	s.holder.Ports["179/TCP"].Backends[0].Outcome = Refused
+	text := textOf(t, Judge(s.Facts))
+	lines := strings.Split(strings.TrimSpace(text), "\n")
+	if len(lines) > 22 || !strings.HasPrefix(text, "Broken: 192.0.2.10:179/TCP at step \"backend\".\nCause:  pod web-1") ||
+		!strings.Contains(text, "ports 80-178/TCP\n") || !strings.HasPrefix(lines[len(lines)-1], "Tried 80-179/TCP: only handshakes") {
+		t.Errorf("the text is\n%s", text)
+	}
+}
+
+func TestClientsComeFromTheSourceRanges(t *testing.T) {
+	f := &v1alpha1.Frontend{SourceRanges: []string{"10.0.0.0/16", "192.0.2.7/32", "2001:db8::/32", "192.0.2.8/31"}}
+	if got := fmt.Sprint(clientsOf(netip.MustParseAddr(testVIP), f)); got != "[10.0.128.0 192.0.2.7 192.0.2.9]" {
+		t.Errorf("the clients are %s", got)
+	}
+}

@@ -1,0 +1,35 @@
+package connectivity
+
+import (
+	"cmp"
+
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+const stepRelay = "relay"
+
+// relay judges the relays of the nodes that serve, if the backends expect a header of the PROXY protocol.
+func (j *judge) relay() []Step {
+	if plan.HeaderOf(j.frontend) == 0 {
+		return nil
+	}
+	return j.ofEachNode(stepRelay, func(node string, port *PortFindings) Step {
+		lack := cmp.Or(port.NoRelay, j.Speakers[node].NoRelay) // an older speaker tells nothing
+		found := reason.ForLack(lack)
+		switch {
+		case lack == model.RelayStopping:
+			return step("", Warning, "%s", found.Sentence).because(found)
+		case lack != "":
+			return step("", Broken, "nothing writes the header").because(found)
+		case port.RelayResets > 0:
+			return step("", Broken, "the relay has reset %d connections for want of room", port.RelayResets).
+				because(reason.RelayFull.For(node))
+		case port.Unplanned != "":
+			return step("", Untried, "the port is closed")
+		}
+		return step("", OK, "the relay listens on port %d, and writes headers of the PROXY protocol %s",
+			plan.HeaderOf(j.frontend).RelayPort(), j.frontend.ProxyProtocol)
+	})
+}

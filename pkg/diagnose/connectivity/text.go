@@ -1,0 +1,170 @@
+package connectivity
+
+import (
+	"fmt"
+	"io"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/model/printable"
+)
+
+// shownBackends is how many lines the backends of one state get.
+const shownBackends = 8
+
+// Write prints the verdict with its cause and remedy, the steps, and how far the proof goes. Ports and backends
+// with equal results share their lines. The first broken step of a path has its cause, and so has each warning.
+func (r Result) Write(w io.Writer) error {
+	p := &printer{explained: map[string]bool{}}
+	p.line(r.Summary)
+	if i := slices.IndexFunc(r.Paths, func(path Path) bool { return path.firstBroken() != nil }); i >= 0 {
+		first := r.Paths[i].firstBroken()
+		p.line("Cause:  " + first.Cause)
+		p.line("Remedy: " + first.Remedy)
+		p.explained[first.Cause] = true
+	}
+	for _, paths := range alike(r.Paths) {
+		p.line("")
+		p.paths(paths)
+	}
+	if len(r.Unread) > 0 || r.Proof != "" {
+		p.line("")
+	}
+	for _, unread := range r.Unread {
+		p.line("Not read: " + unread)
+	}
+	if r.Proof != "" {
+		p.line(r.Proof)
+	}
+	_, err := io.WriteString(w, p.String())
+	return err
+}
+
+type printer struct {
+	strings.Builder
+	explained map[string]bool // causes, and remedies of warnings
+}
+
+func (p *printer) line(text string) { p.WriteString(printable.Line(text) + "\n") }
+
+func (p *printer) step(state State, name, seen string) {
+	fmt.Fprintf(p, "  %-8s %-13s %s\n", state, name, printable.Line(seen))
+}
+
+// paths prints the steps of the first of some equal paths.
+func (p *printer) paths(paths []Path) {
+	path, title := paths[0], paths[0].name()
+	if len(paths) > 1 {
+		title = path.Address + ", ports " + portsOf(paths)
+	}
+	p.line(strings.TrimSpace(path.Service + " " + title))
+	lines, hidden, first := map[State]int{}, map[State]int{}, true
+	for _, steps := range group(path.Steps, backendKey) {
+		s := steps[0]
+		if s.Backend != "" {
+			lines[s.State]++
+		}
+		if s.Backend != "" && lines[s.State] > shownBackends {
+			hidden[s.State] += len(steps)
+			continue
+		}
+		p.step(s.State, s.Name, seenOf(steps, len(paths) > 1))
+		if !p.explained[s.Cause] && (s.State == Broken && first || s.State == Warning && !p.explained[s.Remedy]) {
+			p.explained[s.Cause], p.explained[s.Remedy] = true, true
+			p.step("", "  cause:", s.Cause)
+			p.step("", "  remedy:", s.Remedy)
+		}
+		first = first && s.State != Broken
+	}
+	for _, state := range []State{Broken, Warning, Failed, Untried, OK} {
+		if hidden[state] > 0 {
+			p.step(state, stepBackend, fmt.Sprintf("%d more: -o json lists them", hidden[state]))
+		}
+	}
+}
+
+// group joins the items with equal keys, in the order of their first ones.
+func group[T any](items []T, key func(T) string) (groups [][]T) {
+	index := map[string]int{}
+	for _, item := range items {
+		k := key(item)
+		if _, known := index[k]; !known {
+			index[k], groups = len(groups), append(groups, nil)
+		}
+		groups[index[k]] = append(groups[index[k]], item)
+	}
+	return groups
+}
+
+// alike joins the paths that differ only in their ports.
+func alike(paths []Path) [][]Path {
+	return group(paths, func(path Path) string {
+		var key strings.Builder
+		fmt.Fprintln(&key, path.Service, path.Address)
+		for _, s := range path.Steps {
+			fmt.Fprintln(&key, backendKey(s), hostOf(s))
+		}
+		return key.String()
+	})
+}
+
+// backendKey is equal for the steps of backends with equal results. What they have seen begins with their name.
+func backendKey(s Step) string {
+	seen := s.Seen
+	if s.Backend != "" {
+		_, seen, _ = strings.Cut(seen, ": ")
+	}
+	return fmt.Sprint(s.Name, "\n", s.State, "\n", seen)
+}
+
+// hostOf returns the pod or the address of a backend.
+func hostOf(s Step) string {
+	if addr, err := netip.ParseAddrPort(s.Backend); err == nil && s.Pod == "" {
+		return addr.Addr().String()
+	}
+	return s.Pod
+}
+
+// seenOf returns the line of equal steps. For several ports it names no port of a backend.
+func seenOf(steps []Step, severalPorts bool) string {
+	if steps[0].Backend == "" || len(steps) == 1 && !severalPorts {
+		return steps[0].Seen
+	}
+	var names []string
+	for _, s := range steps {
+		names = append(names, hostOf(s))
+	}
+	_, seen, _ := strings.Cut(steps[0].Seen, ": ")
+	switch {
+	case steps[0].Pod == "":
+		return list(names) + ": " + seen
+	case len(steps) == 1:
+		return "pod " + names[0] + ": " + seen
+	}
+	return "pods " + list(names) + ": " + seen
+}
+
+// portsOf names the ports of some paths, with ranges such as 80-89/TCP.
+func portsOf(paths []Path) string {
+	var names []string
+	for _, same := range group(paths, func(p Path) string { return p.Protocol }) {
+		var ports []int32
+		for _, path := range same {
+			ports = append(ports, path.Port)
+		}
+		slices.Sort(ports)
+		for ports = slices.Compact(ports); len(ports) > 0; {
+			run := 1
+			for run < len(ports) && ports[run] == ports[run-1]+1 {
+				run++
+			}
+			name := fmt.Sprint(ports[0])
+			if run > 1 {
+				name += fmt.Sprint("-", ports[run-1])
+			}
+			names, ports = append(names, name+"/"+same[0].Protocol), ports[run:]
+		}
+	}
+	return list(names)
+}

@@ -1,0 +1,37 @@
+package connectivity
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"testing"
+
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+func TestBackendsOfDeadNodesAreListedWhetherIPVSHasThemOrNot(t *testing.T) {
+	key := model.Frontend{Addr: netip.MustParseAddr("192.0.2.10"), Port: 80, Proto: model.TCP}
+	pod := func(last byte) netip.AddrPort {
+		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 1, 0, last}), 8080)
+	}
+	part := &plan.Part{
+		State: model.Serving(model.Server{Frontend: key, Backends: []model.Backend{{Addr: pod(1), Weight: 1}, {Addr: pod(2)}}})[0],
+		Dead: []model.DeadBackend{
+			{Frontend: key, Backend: pod(2), Node: "n2"}, {Frontend: key, Backend: pod(3), Node: "n3"},
+			{Frontend: model.Frontend{Addr: key.Addr, Port: 81, Proto: model.TCP}, Backend: pod(4), Node: "n3"},
+		},
+	}
+	tries := newTries()
+	tries.check = func(context.Context, model.Target) error { return nil }
+	want := []Backend{
+		{Addr: pod(1), Outcome: Answered},
+		{Addr: pod(2), Outcome: Answered, Out: true, DeadNode: "n2"},
+		{Addr: pod(3), Outcome: Answered, Out: true, DeadNode: "n3"},
+	}
+	got := backendsOf(part, key, nil)
+	tries.backends(t.Context(), got, method{proto: model.TCP, check: model.Check{Type: model.CheckTCP}})
+	if !slices.Equal(got, want) {
+		t.Errorf("backends %+v, want %+v", got, want)
+	}
+}

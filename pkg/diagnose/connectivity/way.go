@@ -1,0 +1,254 @@
+package connectivity
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// Facts are all that a test has read and seen.
+type Facts struct {
+	Subject string
+	Ways    []*Way
+	// Services are stored by "namespace/name". Speakers has the heartbeats of the living speakers, by node. Both
+	// may lack what could not be read.
+	Services map[string]Service
+	Speakers map[string]election.Info
+	// Findings has the answers of the nodes, and Failures why others gave none.
+	Findings map[string]Findings
+	Failures map[string]error
+	Unread   []string
+	// Request is what the user wants to ask of all TCP ports. It may be zero.
+	Request Request
+}
+
+// Way is a VIP with the frontends to test.
+type Way struct {
+	VIP       *v1alpha1.VIP
+	Frontends []*v1alpha1.Frontend
+	// Verdict is what the objects say against the VIP, without any try.
+	Verdict reason.Finding
+	// Holder has the VIP on the LAN. Announcers have sent its route to routers.
+	Holder     string
+	Announcers []string
+	// Client is the node that connects as a client. Next says that it would hold the VIP next.
+	Client string
+	Next   bool
+	// Beside is a port of a node that serves. It tells a caller that is far away from a VIP that is silent.
+	Beside netip.AddrPort
+	// RoutesUnread says that the announcers are unknown, for want of a right.
+	RoutesUnread bool
+	// Calls has one for each frontend. Nil: the caller has not tried.
+	Calls []Call
+}
+
+// Service is what the cluster knows about the backends of a Service.
+type Service struct {
+	Object *corev1.Service // may be nil
+	Slices []*discoveryv1.EndpointSlice
+	// PodPorts lists the ports that one of the pods declares. It may be empty.
+	PodPorts string
+	// PodLabels are the labels of that pod, or nil.
+	PodLabels map[string]string
+	// Policies are the NetworkPolicies of the cluster, unless PoliciesUnread.
+	Policies       []networkingv1.NetworkPolicy
+	PoliciesUnread bool
+}
+
+// State is the result of a step.
+type State string
+
+// The states.
+const (
+	OK      State = "ok"
+	Untried State = "untried"
+	// Warning is a fault in spite of which clients get answers, or a doubt.
+	Warning State = "warning"
+	// Failed is the effect of a later step that is Broken.
+	Failed State = "failed"
+	Broken State = "broken"
+)
+
+// Names of steps.
+const (
+	stepCaller     = "this machine"
+	stepNodeClient = "from a node"
+	stepConntrack  = "conntrack"
+	stepWayBack    = "return route"
+	stepNext       = "next holder"
+	stepPods       = "from pods"
+	stepRouters    = "routers"
+	stepFirewall   = "firewall"
+	stepTables     = "tables"
+	stepProxy      = "service proxy"
+	stepTunnel     = "tunnel"
+	stepForwarding = "forwarding"
+	stepOthers     = "other nodes"
+	stepBackend    = "backend"
+	stepSigns      = "signs of life"
+	stepStatus     = "status"
+)
+
+// Step is a part of the way. Programs read it as JSON: fields may be added, and keep their meaning.
+type Step struct {
+	Name  string `json:"step"`
+	State State  `json:"state"`
+	Seen  string `json:"seen"`
+	// Cause and Remedy belong to the states Broken and Warning.
+	Cause  string `json:"cause,omitempty"`
+	Remedy string `json:"remedy,omitempty"`
+	// Backend is an address with a port, and Pod its pod.
+	Backend string `json:"backend,omitempty"`
+	Pod     string `json:"pod,omitempty"`
+}
+
+func step(name string, state State, format string, args ...any) Step {
+	return Step{Name: name, State: state, Seen: fmt.Sprintf(format, args...)}
+}
+
+func (s Step) because(found reason.Finding) Step {
+	s.Cause, s.Remedy = found.Sentence, found.Remedy
+	return s
+}
+
+// Path is the way to one port of one address. A VIP without frontends has one Path without a port.
+type Path struct {
+	Service  string `json:"service,omitempty"`
+	Address  string `json:"address"`
+	Port     int32  `json:"port,omitempty"`
+	Protocol string `json:"protocol,omitempty"`
+	Steps    []Step `json:"steps"`
+
+	unknown  bool // neither the caller nor a node that serves has seen anything
+	doubtful bool // a second round may change the steps
+	// depth says how far the tries went, and clients who has connected.
+	depth   string
+	clients []string
+}
+
+func (p Path) firstBroken() *Step {
+	if i := slices.IndexFunc(p.Steps, func(s Step) bool { return s.State == Broken }); i >= 0 {
+		return &p.Steps[i]
+	}
+	return nil
+}
+
+// name returns the frontend, as in 192.0.2.1:80/TCP.
+func (p Path) name() string {
+	addr, err := netip.ParseAddr(p.Address)
+	if p.Port == 0 || err != nil {
+		return p.Address
+	}
+	return netip.AddrPortFrom(addr, uint16(p.Port)).String() + "/" + p.Protocol
+}
+
+// Result is the outcome of a test.
+type Result struct {
+	Subject string `json:"subject"`
+	// Healthy says that no step is broken, and that something was seen of each path. Broken says that a step is.
+	Healthy bool   `json:"healthy"`
+	Broken  bool   `json:"broken"`
+	Summary string `json:"summary"`
+	// Proof says how far the tries went.
+	Proof  string   `json:"proof,omitempty"`
+	Paths  []Path   `json:"paths"`
+	Unread []string `json:"unread,omitempty"`
+}
+
+// Judge makes steps of the facts.
+func Judge(facts Facts) Result {
+	result := Result{Subject: facts.Subject, Unread: facts.Unread}
+	for _, way := range facts.Ways {
+		var paths []Path
+		for i, f := range way.Frontends {
+			j := newJudge(&facts, way, f)
+			if way.Calls != nil {
+				j.call = j.expecting(way.Calls[i])
+			}
+			paths = append(paths, j.path())
+		}
+		if len(paths) == 0 {
+			paths = append(paths, newJudge(&facts, way, nil).path())
+		}
+		if way.Verdict.Found() && len(way.Frontends) > 0 &&
+			!slices.ContainsFunc(paths, func(p Path) bool { return p.firstBroken() != nil }) {
+			paths[0].Steps = append(paths[0].Steps,
+				step(stepStatus, Broken, "the status of the VIP has a problem").because(way.verdict()))
+		}
+		result.Paths = append(result.Paths, paths...)
+	}
+	result.conclude()
+	result.Proof = proofOf(result.Paths, facts.untraced())
+	return result
+}
+
+// verdict returns the Verdict with a remedy.
+func (w *Way) verdict() reason.Finding {
+	found := w.Verdict
+	if !found.Found() {
+		found = reason.NotAnnounced.For()
+	}
+	// The text of a condition ends with its remedy.
+	if at := strings.LastIndex(found.Sentence, ": "); at > 0 && found.Remedy == "" &&
+		(found.Reason.Remedy != "" || found.Reason == reason.NoCandidate) {
+		found.Sentence, found.Remedy = found.Sentence[:at], found.Sentence[at+len(": "):]
+	}
+	if found.Remedy == "" {
+		found.Remedy = "kubectl fairlead why has the details"
+	}
+	return found
+}
+
+func (r *Result) conclude() {
+	var broken, unknown []string
+	others := map[State]map[string]bool{Warning: {}, Untried: {}}
+	for _, path := range r.Paths {
+		if first := path.firstBroken(); first != nil {
+			broken = append(broken, fmt.Sprintf("%s at step %q", path.name(), first.Name))
+		} else if path.unknown {
+			unknown = append(unknown, path.name())
+		}
+		for _, s := range path.Steps {
+			if names := others[s.State]; names != nil {
+				names[s.Name] = true
+			}
+		}
+	}
+	r.Broken, r.Healthy = len(broken) > 0, len(broken)+len(unknown) == 0
+	switch {
+	case r.Broken:
+		r.Summary = "Broken: " + list(broken) + "."
+		return
+	case len(unknown) > 0:
+		r.Summary = "Unknown: nothing was seen of " + list(unknown) + "."
+		return
+	}
+	r.Summary = "No step is broken."
+	for _, kind := range []struct {
+		state State
+		title string
+	}{{Warning, "Warnings"}, {Untried, "Untried"}} {
+		if names := slices.Sorted(maps.Keys(others[kind.state])); len(names) > 0 {
+			r.Summary += " " + kind.title + ": " + strings.Join(names, ", ") + "."
+		}
+	}
+}
+
+// list names the first few items, and counts the others.
+func list(items []string) string {
+	const most = 4
+	if len(items) <= most {
+		return strings.Join(items, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(items[:most-1], ", "), len(items)-most+1)
+}

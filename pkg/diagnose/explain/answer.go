@@ -1,0 +1,303 @@
+package explain
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// Answer describes the state of one VIP.
+type Answer struct {
+	VIP     string `json:"vip"`
+	Address string `json:"address"`
+	// Healthy is true if a node holds the VIP, a backend is ready, and no other host uses the
+	// address. If a Service was asked for, each of its ports needs a ready backend.
+	Healthy bool   `json:"healthy"`
+	Summary string `json:"summary"`
+
+	Services []string `json:"services,omitempty"`
+	Pool     string   `json:"pool,omitempty"`
+	Backends string   `json:"backends,omitempty"` // ready/total
+	// DeadNodes have backends of any VIP, and have stopped answering pings.
+	DeadNodes []string `json:"deadNodes,omitempty"`
+	// Problems are the conditions that report a problem.
+	Problems []Problem `json:"problems,omitempty"`
+	Ports    []Port    `json:"ports,omitempty"`
+	// Policies says where NetworkPolicies do not apply.
+	Policies string `json:"policies,omitempty"`
+	// SourceIPs is set if pods see nodes in the place of their clients.
+	SourceIPs *SourceIPs `json:"sourceIPs,omitempty"`
+	// PoolConditions are the conditions of the pool that report a problem or have a remark.
+	PoolConditions []Problem `json:"poolConditions,omitempty"`
+	// NodeNotes say what may harm the VIP on the nodes that announce it.
+	NodeNotes Notes `json:"nodeNotes,omitempty"`
+
+	Node      string       `json:"node,omitempty"`
+	Interface string       `json:"interface,omitempty"`
+	Since     *metav1.Time `json:"since,omitempty"`
+	Moved     *Moved       `json:"moved,omitempty"`
+	MoveTo    *MoveTo      `json:"moveTo,omitempty"`
+
+	// Announced lists the nodes that announce the VIP to routers by BGP. Unrouted lists missing
+	// sessions of nodes that could announce the VIP.
+	Announced []Announcer `json:"announced,omitempty"`
+	Unrouted  []Exclusion `json:"unrouted,omitempty"`
+	// Withheld lists the nodes that do not announce the VIP to some router although they have a session,
+	// or that found a router which does not use the route.
+	Withheld []Exclusion `json:"withheld,omitempty"`
+
+	// Next lists the candidates except the holder, in the order of succession.
+	Next []Candidate `json:"next,omitempty"`
+	// Resting counts the nodes that could hold the VIP, and whose speakers rest until they are needed.
+	Resting int `json:"resting,omitempty"`
+	// Preferred holds the weights of preferred nodes.
+	Preferred map[string]int `json:"preferred,omitempty"`
+	// Excluded lists all other nodes with the reason.
+	Excluded []Exclusion `json:"excluded,omitempty"`
+	// Speakers lists speakers with problems.
+	Speakers []Exclusion `json:"speakers,omitempty"`
+
+	Events []Event  `json:"events,omitempty"`
+	Unread []string `json:"unread,omitempty"`
+
+	// Verdict is the finding behind Summary.
+	Verdict reason.Finding `json:"-"`
+
+	now     metav1.Time
+	subject string         // the Service to test
+	routed  bool           // nodes announce the VIP by BGP alone
+	unused  bool           // no router uses the route that it has got
+	refusal reason.Finding // why no node announces the VIP by BGP although nodes could
+}
+
+// Problem is a condition that reports a problem.
+type Problem struct {
+	Condition string      `json:"condition"`
+	Reason    string      `json:"reason"`
+	Message   string      `json:"message"`
+	Since     metav1.Time `json:"since"`
+}
+
+// Moved describes the last move.
+type Moved struct {
+	At     *metav1.Time `json:"at,omitempty"`
+	From   string       `json:"from,omitempty"`
+	To     string       `json:"to"`
+	Reason string       `json:"reason,omitempty"`
+}
+
+// MoveTo is a requested move. Refused is the reason if the move is not possible.
+type MoveTo struct {
+	Node    string `json:"node"`
+	Refused string `json:"refused,omitempty"`
+}
+
+// Candidate is a node that may hold the VIP. Obstacle says why other candidates come first.
+type Candidate struct {
+	Node     string `json:"node"`
+	Obstacle string `json:"against,omitempty"`
+}
+
+// Exclusion is a node that cannot be used, with the reason.
+type Exclusion struct {
+	Node   string `json:"node"`
+	Reason string `json:"reason"`
+}
+
+// Event is an event of the VIP.
+type Event struct {
+	At      metav1.Time `json:"at"`
+	Type    string      `json:"type"`
+	Reason  string      `json:"reason"`
+	Message string      `json:"message"`
+	Count   int32       `json:"count"`
+}
+
+// lastEvents is the maximum number of events in an answer.
+const lastEvents = 5
+
+// ExplainFor describes the state of a VIP for one of its Services, or with nil for all: see reason.Judge.
+func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer {
+	a := Answer{
+		VIP: vip.Name, Address: vip.Spec.Address, Pool: vip.Spec.Pool,
+		Backends: vip.Status.Backends, DeadNodes: slices.Sorted(maps.Keys(c.deadNodes())),
+		Node: c.holders[vip.Name], Problems: problems(vip), Services: services(vip),
+		Events: events(c.facts.Events[vip.Name]), Unread: c.facts.Unread,
+		now: metav1.NewTime(c.facts.Now),
+	}
+	if a.Node != "" && a.Node == vip.Status.Node {
+		a.Interface, a.Since = vip.Status.Interface, vip.Status.Since
+	}
+	if lease, found := c.facts.HolderLeases[vip.Name]; found && lease.Holder.Node != "" {
+		a.Moved = &Moved{From: lease.Previous, To: lease.Holder.Node, Reason: lease.Reason}
+		if !lease.Since.IsZero() {
+			a.Moved.At = &metav1.Time{Time: lease.Since}
+		}
+	}
+	if c.checkFacts(vip) == nil {
+		if vip.Spec.OnLAN() {
+			c.candidacy(&a, vip)
+		}
+		if vip.Spec.ByBGP() {
+			c.routes(&a, vip, c.candidates[vip.Name])
+		}
+	}
+	a.Speakers = append(c.FailingSpeakers(), c.untunnelled(vip)...)
+	if service != nil {
+		a.subject = service.Namespace + "/" + service.Name
+	}
+	a.Policies = reason.OpenRelay(vip, a.subject).String()
+	if service == nil && len(a.Services) > 0 {
+		a.subject = a.Services[0]
+	}
+	a.Ports, a.NodeNotes = c.ports(vip, service), c.nodeNotes(&a)
+	a.SourceIPs = c.sourceIPs(&a, vip)
+	a.PoolConditions = poolConditions(c.facts.Pools[vip.Spec.Pool])
+	found := c.judge(&a, vip, service)
+	a.Verdict = found
+	if a.Healthy, a.Summary = !found.Found(), a.sound(); found.Found() {
+		a.Summary = found.About(a.Address) + "."
+	}
+	return a
+}
+
+// FailingSpeakers lists the nodes whose speakers have problems.
+func (c *Cluster) FailingSpeakers() (out []Exclusion) {
+	for _, node := range slices.Sorted(maps.Keys(c.facts.Heartbeats)) {
+		if state := c.speakerProblem(node); state != "" {
+			out = append(out, Exclusion{node, state})
+		}
+	}
+	return out
+}
+
+// untunnelled lists the nodes whose backends do not see the clients of a VIP, although they should.
+func (c *Cluster) untunnelled(vip *v1alpha1.VIP) (out []Exclusion) {
+	for _, node := range c.liveNodes() {
+		text := ""
+		for _, f := range vip.Spec.Frontends {
+			if why := c.closure(node, vip, &f); why != "" && f.Forwarding == v1alpha1.ForwardTransparent {
+				text = "its pods do not see clients: " + why
+			} else if why != "" {
+				text = "it does not see clients: " + why
+			}
+		}
+		if text != "" {
+			out = append(out, Exclusion{node, text})
+		}
+	}
+	return out
+}
+
+// candidacy fills in the candidates of a VIP, and the excluded nodes.
+func (c *Cluster) candidacy(a *Answer, vip *v1alpha1.VIP) {
+	candidacy := c.candidates[vip.Name]
+	for _, node := range election.TakeoverOrder(c.vips, c.holders, c.live, vip.Name) {
+		obstacle := candidacy.Excluded[node].Sentence
+		if obstacle == "" && c.facts.Heartbeats[node].Restarting {
+			obstacle = c.speakerProblem(node)
+		} else if obstacle == "" && c.facts.Heartbeats[node].Info.Spare {
+			obstacle = reason.Spare.Sentence
+		}
+		a.Next = append(a.Next, Candidate{node, obstacle})
+	}
+	for _, node := range slices.Sorted(maps.Keys(candidacy.Excluded)) {
+		if text := c.exclusionReason(vip, node); text != "" {
+			a.Excluded = append(a.Excluded, Exclusion{node, text})
+		} else if candidacy.Excluded[node].Reason == reason.Rests {
+			a.Resting++
+		}
+	}
+	a.Preferred = maps.Clone(candidacy.Weights)
+	maps.DeleteFunc(a.Preferred, func(_ string, weight int) bool { return weight == plan.SpareWeight })
+	if node := vip.Annotations[v1alpha1.AnnotationMoveTo]; node != "" {
+		a.MoveTo = &MoveTo{Node: node, Refused: c.exclusionReason(vip, node)}
+	}
+}
+
+// judge finds what keeps clients from a VIP. The Leases are newer than the status, so they come first.
+func (c *Cluster) judge(a *Answer, vip *v1alpha1.VIP, service *corev1.Service) reason.Finding {
+	last, found := vip.Status.Node, reason.Judge(vip, service)
+	explained := last == "" && found.Reason != reason.NotAnnounced
+	switch {
+	case a.routed && a.refusal.Found():
+		return a.refusal
+	case a.routed && len(a.Announced) == 0 && !explained:
+		return reason.NoRoute.For()
+	case a.routed && len(a.Announced) > 0 && a.unused:
+		return reason.RouteUnused.For(a.announcers())
+	case !vip.Spec.OnLAN():
+	case a.Node == "" && last != "" && c.speakerProblem(last) != "":
+		return reason.HolderLost.For(last, c.speakerProblem(last))
+	case a.Node == "" && !explained:
+		return reason.NoHolder.For()
+	case a.Node != "" && last == "" && found.Reason != reason.Taken:
+		return reason.NotYet.For(a.Node)
+	case found.Found() && c.knowsNoHeader(a.Node, vip, service):
+		return reason.NoHeader.As(reason.NoRelayAnywhere.For(a.Node, reason.RelayUnknown.For()).String())
+	}
+	return found
+}
+
+// sound is the summary of a VIP without a problem. Nobody has seen that the VIP answers.
+func (a *Answer) sound() string {
+	backends, nodes := strings.Replace(a.Backends, "/", " of ", 1)+" backends", "node "+a.Node+" holds it"
+	if len(a.Services) > 1 {
+		backends += " of its " + count(len(a.Services), "Service")
+	}
+	if a.routed {
+		nodes = a.announcers()
+	} else if a.Node == "" { // the Leases could not be read
+		nodes = "its nodes announce it by BGP"
+	}
+	return fmt.Sprintf("%s %s: %s, and %s are ready.", a.Address, reason.Announced.Effect, nodes, backends)
+}
+
+func problems(vip *v1alpha1.VIP) (out []Problem) {
+	for _, condition := range vip.Status.Conditions {
+		badStatus := metav1.ConditionFalse
+		if condition.Type == v1alpha1.VIPConflict {
+			badStatus = metav1.ConditionTrue
+		}
+		if condition.Status == badStatus {
+			out = append(out, Problem{
+				condition.Type, condition.Reason, condition.Message, condition.LastTransitionTime,
+			})
+		}
+	}
+	return out
+}
+
+func services(vip *v1alpha1.VIP) (out []string) {
+	for _, frontend := range vip.Spec.Frontends {
+		out = append(out, frontend.Service.Namespace+"/"+frontend.Service.Name)
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
+}
+
+// events returns the latest events, oldest first.
+func events(all []corev1.Event) []Event {
+	out := make([]Event, 0, len(all))
+	for _, event := range all {
+		at := event.LastTimestamp
+		if at.IsZero() {
+			at = metav1.NewTime(cmp.Or(event.EventTime.Time, event.CreationTimestamp.Time))
+		}
+		out = append(out, Event{
+			at, event.Type, event.Reason, strings.TrimSpace(event.Message), max(event.Count, 1),
+		})
+	}
+	slices.SortStableFunc(out, func(a, b Event) int { return a.At.Compare(b.At.Time) })
+	return out[max(0, len(out)-lastEvents):]
+}

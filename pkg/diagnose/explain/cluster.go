@@ -1,0 +1,265 @@
+// Package explain explains which node holds a VIP, for what reason, and which nodes could take over. It
+// also judges a whole installation. The package uses the same computations as the speakers, on data
+// that users of the cluster may read. It sends no packet, so it never knows whether clients get answers.
+package explain
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/duration"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// Facts holds the data read from a cluster. A nil field could not be read; Unread then contains
+// the reason.
+type Facts struct {
+	// VIPs are sorted by name and do not include reservations.
+	VIPs  []*v1alpha1.VIP
+	Nodes []*corev1.Node
+	// Heartbeats are stored by node, HolderLeases by VIP.
+	Heartbeats   map[string]election.Heartbeat
+	HolderLeases map[string]election.Holding
+	// Slices are stored by Service. Services with externalTrafficPolicy Local must be included.
+	Slices map[types.NamespacedName][]*discoveryv1.EndpointSlice
+	// Events are stored by VIP, and the speakers' NodeEvents by node.
+	Events, NodeEvents map[string][]corev1.Event
+	// Pools are stored by name.
+	Pools map[string]*v1alpha1.VIPPool
+	// Now is the time on the API server's clock.
+	Now    time.Time
+	Unread []string
+}
+
+// Cluster is the state derived from Facts.
+type Cluster struct {
+	facts    Facts
+	live     map[string]bool   // also the resting speakers, unless their nodes are gone or not Ready
+	holders  map[string]string // live holders by VIP
+	machines []plan.Machine
+	// Only New fills in the rest.
+	candidates map[string]plan.Candidacy
+	vips       []election.VIP
+}
+
+// New determines the live speakers, and the holder and the candidates of every VIP.
+func New(facts Facts) *Cluster {
+	c := newCluster(facts)
+	for i, candidacy := range new(plan.Planner).Candidates(facts.VIPs, c.machines, c.endpoints) {
+		vip := facts.VIPs[i]
+		c.candidates[vip.Name] = *candidacy
+		c.vips = append(c.vips, election.VIP{
+			Name: vip.Name, Candidates: candidacy.Nodes, Weights: candidacy.Weights,
+		})
+	}
+	return c
+}
+
+// newCluster determines the live speakers and the holders.
+func newCluster(facts Facts) *Cluster {
+	c := &Cluster{
+		facts: facts, live: map[string]bool{}, holders: map[string]string{},
+		candidates: map[string]plan.Candidacy{},
+	}
+	for node, heartbeat := range facts.Heartbeats {
+		if _, silent := heartbeat.Overdue(facts.Now); heartbeat.Identity.Epoch != "" && !silent {
+			c.live[node] = true
+		}
+	}
+	for _, node := range facts.Nodes {
+		if facts.Heartbeats[node.Name].Info.Resting && kube.NodeReady(node) {
+			c.live[node.Name] = true
+		}
+		c.machines = append(c.machines, kube.Machine(node, facts.Heartbeats[node.Name].Info.Machine(c.live[node.Name])))
+	}
+	for _, vip := range facts.VIPs {
+		c.recordHolder(vip)
+	}
+	return c
+}
+
+func (c *Cluster) endpoints(service types.NamespacedName) []*discoveryv1.EndpointSlice {
+	return c.facts.Slices[service]
+}
+
+// recordHolder records the holder of a VIP. Like the election, recordHolder uses the holder Lease.
+// If Leases could not be read, recordHolder uses the status of the VIP.
+func (c *Cluster) recordHolder(vip *v1alpha1.VIP) {
+	if !vip.Spec.OnLAN() {
+		return // all nodes announce the VIP
+	}
+	if c.facts.Heartbeats == nil || c.facts.HolderLeases == nil {
+		if vip.Status.Node != "" {
+			c.holders[vip.Name] = vip.Status.Node
+		}
+		return
+	}
+	owner := c.facts.HolderLeases[vip.Name].Holder
+	if c.live[owner.Node] && c.facts.Heartbeats[owner.Node].Identity == owner {
+		c.holders[vip.Name] = owner.Node
+	}
+}
+
+// VIP returns the VIP with a name, or nil.
+func (c *Cluster) VIP(name string) *v1alpha1.VIP {
+	i, found := slices.BinarySearchFunc(c.facts.VIPs, name,
+		func(vip *v1alpha1.VIP, name string) int {
+			return cmp.Compare(vip.Name, name)
+		})
+	if !found {
+		return nil
+	}
+	return c.facts.VIPs[i]
+}
+
+// Speakers returns what the living speakers tell about their nodes.
+func (c *Cluster) Speakers() map[string]election.Info {
+	speakers := make(map[string]election.Info, len(c.live))
+	for node := range c.live {
+		speakers[node] = c.facts.Heartbeats[node].Info
+	}
+	return speakers
+}
+
+// Holder returns the holder of a VIP, or an empty string.
+func (c *Cluster) Holder(vip string) string { return c.holders[vip] }
+
+// errMissingFacts says that the candidates of a VIP cannot be determined.
+var errMissingFacts = errors.New("cannot determine the candidates: this needs all Nodes, the " +
+	"speakers' Leases and, " +
+	"for Services with externalTrafficPolicy Local, EndpointSlices")
+
+// KnowsNodes reports whether the facts tell which nodes may serve a VIP.
+func (c *Cluster) KnowsNodes(vip *v1alpha1.VIP) bool { return c.checkFacts(vip) == nil }
+
+// checkFacts returns an error if data about the candidates of a VIP is missing.
+func (c *Cluster) checkFacts(vip *v1alpha1.VIP) error {
+	local := slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
+		return f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
+	})
+	if c.facts.Nodes == nil || c.facts.Heartbeats == nil ||
+		(local || vip.Spec.WithdrawWithoutBackends) && c.facts.Slices == nil {
+		return errMissingFacts
+	}
+	return nil
+}
+
+// speakerProblem describes the problem of a node's speaker. For a healthy speaker the result is
+// empty.
+func (c *Cluster) speakerProblem(node string) string {
+	heartbeat, found := c.facts.Heartbeats[node]
+	since, silent := heartbeat.Overdue(c.facts.Now)
+	switch {
+	case !found:
+		return reason.NoSpeaker.Sentence
+	case heartbeat.Info.Resting && (c.live[node] || c.facts.Nodes == nil):
+		return ""
+	case heartbeat.Info.Resting:
+		return "its speaker rested, and the node is not Ready or does not exist"
+	case heartbeat.Identity.Epoch == "":
+		return fmt.Sprintf("node %s revoked its speaker, which has not recovered yet: %s",
+			heartbeat.RevokedBy, heartbeat.RevokedReason)
+	case silent:
+		return fmt.Sprintf("its speaker has not renewed its heartbeat for %s",
+			duration.HumanDuration(c.facts.Now.Sub(since)))
+	case heartbeat.Restarting:
+		return "its speaker is being replaced, and the other speakers wait for it"
+	}
+	return ""
+}
+
+// resting counts the speakers that rest.
+func (c *Cluster) resting() (count int) {
+	for node := range c.live {
+		if c.facts.Heartbeats[node].Info.Resting {
+			count++
+		}
+	}
+	return count
+}
+
+// exclusionReason says why a node may not hold a VIP. The result is empty for a candidate, and for a node that
+// only rests.
+func (c *Cluster) exclusionReason(vip *v1alpha1.VIP, node string) string {
+	candidacy := c.candidates[vip.Name]
+	if slices.Contains(candidacy.Nodes, node) {
+		return ""
+	}
+	found, exists := candidacy.Excluded[node]
+	switch {
+	case !exists:
+		return "the node does not exist"
+	case !c.live[node]:
+		return c.speakerProblem(node)
+	case found.Reason == reason.Rests:
+		return ""
+	}
+	return found.Sentence
+}
+
+// CheckMove returns an error with the reason if a VIP cannot move to a node now.
+func (c *Cluster) CheckMove(vip *v1alpha1.VIP, node string) error {
+	if err := c.checkFacts(vip); err != nil {
+		return err
+	}
+	holder := c.holders[vip.Name]
+	pending := vip.Annotations[v1alpha1.AnnotationMoveTo]
+	switch {
+	case !vip.Spec.OnLAN():
+		return fmt.Errorf("%s has no holder that could change: all nodes announce it by BGP. To keep "+
+			"connections away from a node, cordon the node", vip.Spec.Address)
+	case c.exclusionReason(vip, node) != "":
+		return fmt.Errorf("node %s may not hold %s: %s",
+			node, vip.Spec.Address, c.exclusionReason(vip, node))
+	case c.facts.Heartbeats[node].Restarting:
+		return fmt.Errorf("node %s cannot take %s now: %s; try again when it is back",
+			node, vip.Spec.Address, c.speakerProblem(node))
+	case holder == "":
+		return fmt.Errorf("no node holds %s, so it cannot be handed over: see kubectl fairlead "+
+			"why %s", vip.Spec.Address, vip.Spec.Address)
+	case pending != "" && pending != node:
+		return fmt.Errorf("annotation %s of VIP %s already requests a move to %s: wait for this "+
+			"move, or remove the annotation with kubectl annotate vips.fairlead.dev %s %s-",
+			v1alpha1.AnnotationMoveTo, vip.Name, pending, vip.Name, v1alpha1.AnnotationMoveTo)
+	}
+	return nil
+}
+
+// Rebalance returns moves that spread VIPs evenly over all nodes. Only VIPs of the given pool
+// move, or VIPs of all pools if the name is empty. VIPs with a requested move stay in place.
+func (c *Cluster) Rebalance(pool string) ([]election.Move, error) {
+	vips, found := slices.Clone(c.vips), false
+	for node, heartbeat := range c.facts.Heartbeats {
+		if c.live[node] && heartbeat.Restarting {
+			return nil, fmt.Errorf("the speaker of node %s is being replaced and will get its "+
+				"VIPs back; try again when it is ready", node)
+		}
+	}
+	for i, vip := range c.facts.VIPs {
+		if pool != "" && vip.Spec.Pool != pool ||
+			vip.Annotations[v1alpha1.AnnotationMoveTo] != "" {
+			vips[i].Candidates = []string{c.holders[vip.Name]}
+			continue
+		}
+		found = true
+		if err := c.checkFacts(vip); err != nil {
+			return nil, fmt.Errorf("VIP %s: %w", vip.Name, err)
+		}
+	}
+	if pool != "" && !found {
+		return nil, fmt.Errorf("VIPPool %q has no VIPs: kubectl get vips.fairlead.dev shows the pool of every "+
+			"VIP", pool)
+	}
+	return election.Rebalance(vips, c.holders, c.live), nil
+}

@@ -1,0 +1,172 @@
+package explain
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// Note is a message about some objects, such as nodes.
+type Note struct {
+	Objects []string `json:"objects,omitempty"`
+	Message string   `json:"message"`
+}
+
+func (n Note) String() string {
+	if len(n.Objects) == 0 {
+		return n.Message
+	}
+	return some(n.Objects, len(n.Objects)) + ": " + n.Message
+}
+
+// Notes have each message once, so that a thousand nodes with one fault take one line.
+type Notes []Note
+
+// add notes a message about an object. The object may be empty. An empty message is left out.
+func (l *Notes) add(object, message string) {
+	if message == "" {
+		return
+	}
+	i := slices.IndexFunc(*l, func(n Note) bool { return n.Message == message })
+	if i < 0 {
+		i, *l = len(*l), append(*l, Note{Message: message})
+	}
+	if objects := (*l)[i].Objects; object != "" && (len(objects) == 0 || objects[len(objects)-1] != object) {
+		(*l)[i].Objects = append((*l)[i].Objects, object)
+	}
+}
+
+// namedMost limits the names in one line of text.
+const namedMost = 5
+
+// some lists the first names of a number of objects.
+func some(names []string, count int) string {
+	names = names[:min(len(names), namedMost)]
+	if more := count - len(names); more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names, ", "), more)
+	}
+	return strings.Join(names, ", ")
+}
+
+// group divides a list by a key, in the order of the first item of each group.
+func group[T any](all []T, key func(T) string) (groups [][]T) {
+	places := map[string]int{}
+	for _, item := range all {
+		name := key(item)
+		if _, known := places[name]; !known {
+			places[name] = len(groups)
+			groups = append(groups, nil)
+		}
+		groups[places[name]] = append(groups[places[name]], item)
+	}
+	return groups
+}
+
+// nodeNotes collects what is known against the nodes that announce a VIP, and the rules against it on the next ones.
+func (c *Cluster) nodeNotes(a *Answer) (notes Notes) {
+	nodes := mapLines(a.Announced, func(a Announcer) string { return a.Node })
+	if a.Node != "" && !slices.Contains(nodes, a.Node) {
+		nodes = slices.Insert(nodes, 0, a.Node)
+	}
+	for _, node := range nodes {
+		notes.add(node, c.unheard(node))
+		c.blockers(node, a.Address, &notes)
+		c.hazards(node, &notes)
+	}
+	for _, next := range a.Next {
+		if !slices.Contains(nodes, next.Node) {
+			c.blockers(next.Node, a.Address, &notes)
+		}
+	}
+	addr, _ := netip.ParseAddr(a.Address) // an invalid address has no holder
+	inNetwork := func(p netip.Prefix) bool { return p.Contains(addr) }
+	if slices.ContainsFunc(c.facts.Heartbeats[a.Node].Info.Interfaces, func(i model.Interface) bool {
+		return i.Name == a.Interface && !slices.ContainsFunc(i.Prefixes, inNetwork)
+	}) && len(a.Announced) == 0 {
+		notes.add(a.Node, reason.OffLink.For(a.Interface).String())
+	}
+	return notes
+}
+
+// unheard says from which living speakers a node gets no answers to its liveness probes, or returns "".
+func (c *Cluster) unheard(node string) string {
+	info := c.facts.Heartbeats[node].Info
+	if info.UnheardCount == 0 {
+		return ""
+	}
+	names := some(info.Unheard, info.UnheardCount)
+	if info.UnheardCount > 1 && info.UnheardCount >= len(c.live)-c.resting()-1 {
+		names = "any other node"
+	}
+	return reason.Unheard.For(names, info.SignsPort).String()
+}
+
+// deadNodes returns the nodes that a living speaker takes for dead.
+func (c *Cluster) deadNodes() map[string]bool {
+	dead := map[string]bool{}
+	for node := range c.live {
+		for _, name := range c.facts.Heartbeats[node].Info.DeadNodes {
+			dead[name] = true
+		}
+	}
+	return dead
+}
+
+// Reasons of the events that speakers make about their Nodes.
+const (
+	eventRepaired = "Repaired"
+	eventFirewall = "InputFirewall"
+)
+
+// blockers notes the rules of a node's firewall against an address, or with "" against any VIP.
+func (c *Cluster) blockers(node, address string, notes *Notes) {
+	for _, blocker := range c.facts.Heartbeats[node].Info.Blockers {
+		if address == "" || address == blocker.VIP.String() {
+			notes.add(node, reason.Blocked.For(blocker.VIP, blocker.Reason).String())
+		}
+	}
+}
+
+// hazards notes what may harm the VIPs of a node: a firewall, the network plugin, and other programs.
+func (c *Cluster) hazards(node string, notes *Notes) {
+	info := c.facts.Heartbeats[node].Info
+	if len(info.Firewalls) > 0 {
+		notes.add(node, reason.Firewall.For(strings.Join(info.Firewalls, "; ")).String())
+	}
+	if info.Bypass != "" {
+		notes.add(node, reason.Bypassed.For(info.Bypass).String())
+	}
+	for _, event := range events(c.facts.NodeEvents[node]) {
+		// An older speaker names a firewall only in an event, which stays when the firewall is gone.
+		if (event.Reason == eventRepaired || event.Reason == eventFirewall && info.Version == "") &&
+			c.facts.Now.Sub(event.At.Time) < time.Hour {
+			notes.add(node, "within the last hour, "+strings.TrimPrefix(event.Message, "node "+node+": "))
+		}
+	}
+}
+
+// poolConditions returns the conditions of a pool that say more than that it has addresses.
+func poolConditions(pool *v1alpha1.VIPPool) (out []Problem) {
+	if pool == nil {
+		return nil
+	}
+	// Ready repeats what Overlap and Exhausted say. The message of a ready pool has its remarks after the first clause.
+	ready := meta.FindStatusCondition(pool.Status.Conditions, v1alpha1.PoolReady)
+	if ready != nil && (ready.Status != metav1.ConditionTrue || strings.Contains(ready.Message, "; ")) {
+		out = append(out, Problem{ready.Type, ready.Reason, ready.Message, ready.LastTransitionTime})
+	}
+	return out
+}
+
+// liveNodes returns the nodes with a living speaker, sorted.
+func (c *Cluster) liveNodes() []string { return slices.Sorted(maps.Keys(c.live)) }

@@ -1,0 +1,107 @@
+package explain
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/election"
+)
+
+// Pending says why a Service has no VIP, with the remedy. It uses Now and Pools of the facts, and Namespace,
+// Deployments and Leader of the installation. It names no cause that needs something which could not be read.
+func Pending(facts Facts, in Installation, service *corev1.Service) string {
+	allocated := meta.FindStatusCondition(service.Status.Conditions, conditionAllocated)
+	switch {
+	case service.Spec.Type != corev1.ServiceTypeLoadBalancer:
+		return fmt.Sprintf("its type is %s, not %s", service.Spec.Type, corev1.ServiceTypeLoadBalancer)
+	case service.DeletionTimestamp != nil:
+		return "it is being deleted"
+	case allocated != nil && allocated.Status != metav1.ConditionTrue:
+		return allocated.Reason + ": " + in.refusal(&facts, allocated)
+	case allocated == nil && !in.rules().Ours(service):
+		return in.otherClass(service)
+	}
+	return in.unattended(&facts)
+}
+
+// rules returns which Services the controllers serve.
+func (in *Installation) rules() viprequest.Rules {
+	classless, err := strconv.ParseBool(in.controllerFlag("--classless", "true"))
+	return viprequest.Rules{
+		Class: in.controllerFlag("--load-balancer-class", viprequest.DefaultClass), Classless: classless || err != nil,
+	}
+}
+
+// otherClass says why the controllers leave a Service of type LoadBalancer alone.
+func (in *Installation) otherClass(service *corev1.Service) string {
+	class := in.rules().Class
+	cause := "it has no spec.loadBalancerClass, and the controllers run with --classless=false"
+	if own := service.Spec.LoadBalancerClass; own != nil {
+		cause = fmt.Sprintf("its spec.loadBalancerClass is %q, and Fairlead serves %q", *own, class)
+		if len(in.Deployments) == 0 {
+			cause += " by default"
+		}
+	}
+	if len(service.Status.LoadBalancer.Ingress) > 0 {
+		return cause + "; another load balancer has given it an address"
+	}
+	return fmt.Sprintf("%s: if Fairlead shall serve it, create it anew with the class %s (the field cannot be changed)",
+		cause, class)
+}
+
+// meansFairlead reports whether the class of a Service is in Fairlead's domain, so that no other load balancer takes it.
+func meansFairlead(service *corev1.Service) bool {
+	class := service.Spec.LoadBalancerClass
+	return class != nil && strings.HasPrefix(*class, v1alpha1.GroupName+"/")
+}
+
+// refusal returns why the controller gave a Service no address. Without a controller the cause may be long gone.
+func (in *Installation) refusal(facts *Facts, allocated *metav1.Condition) string {
+	if absent := in.noController(facts); absent != "" {
+		return allocated.Message + "; that may be out of date, because " + absent
+	}
+	return allocated.Message
+}
+
+// unattended says why no controller has given a Service an address, or refused it.
+func (in *Installation) unattended(facts *Facts) string {
+	cause := in.noController(facts)
+	if cause == "" {
+		cause = "no controller has given it one yet: if that lasts, see " + in.controllerLogs()
+	}
+	if facts.Pools != nil && len(facts.Pools) == 0 {
+		cause += "; also, no VIPPool exists: create one"
+	}
+	return cause
+}
+
+// noController says that no controller works, with the remedy. The result is empty if one works, or if that is unknown.
+func (in *Installation) noController(facts *Facts) string {
+	switch {
+	case in.Leader == nil || in.Deployments == nil || election.LivingHolder(in.Leader, facts.Now) != "":
+		return ""
+	case len(in.Deployments) == 0:
+		return "no controller runs: " + in.missing("Deployment fairlead-controller")
+	case isScaledToZero(&in.Deployments[0]):
+		return fmt.Sprintf("no controller runs: Deployment %s/%s has 0 replicas: scale it up", in.Namespace, in.Deployments[0].Name)
+	case in.controllerFlag("--leader-elect", "true") == "false":
+		return ""
+	}
+	return "no controller works: see kubectl fairlead status, and " + in.controllerLogs()
+}
+
+func isScaledToZero(d *appsv1.Deployment) bool {
+	return d.Spec.Replicas != nil && *d.Spec.Replicas == 0
+}
+
+func (in *Installation) controllerLogs() string {
+	return "kubectl -n " + in.Namespace + " logs deployment/fairlead-controller"
+}

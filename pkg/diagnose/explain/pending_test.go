@@ -1,0 +1,67 @@
+package explain
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+func TestAPendingServiceGetsItsReason(t *testing.T) {
+	type world struct {
+		*Facts
+		*Installation
+		service *corev1.Service
+	}
+	leaderless := func(w world) { w.Leader.Spec.RenewTime.Time = before(time.Minute) }
+	for name, test := range map[string]struct {
+		change func(world)
+		want   string
+	}{
+		"it is new":     {func(world) {}, "no controller has given it one yet"},
+		"another type":  {func(w world) { w.service.Spec.Type = corev1.ServiceTypeNodePort }, "its type is NodePort"},
+		"it is deleted": {func(w world) { w.service.DeletionTimestamp = at(0) }, "it is being deleted"},
+		"another class": {func(w world) { w.service.Spec.LoadBalancerClass = new("metallb") },
+			`its spec.loadBalancerClass is "metallb", and Fairlead serves "fairlead.dev/lb": if Fairlead shall`},
+		"the controllers have another class": {func(w world) {
+			w.service.Spec.LoadBalancerClass = new("fairlead.dev/lb")
+			w.Deployments[0].Spec.Template.Spec.Containers[0].Args = []string{"--load-balancer-class", "inner"}
+		}, `Fairlead serves "inner"`},
+		"the class of the controllers is unknown": {func(w world) {
+			w.service.Spec.LoadBalancerClass, w.Deployments = new("inner"), nil
+		}, `serves "fairlead.dev/lb" by default`},
+		"another load balancer serves it": {func(w world) {
+			w.service.Spec.LoadBalancerClass = new("metallb")
+			w.service.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "192.0.2.99"}}
+		}, "another load balancer has given it an address"},
+		"a class is needed": {func(w world) {
+			w.Deployments[0].Spec.Template.Spec.Containers[0].Args = []string{"--classless=false"}
+		}, "it has no spec.loadBalancerClass"},
+		"no controller leads": {leaderless, "no controller works"},
+		"no controller is installed": {func(w world) {
+			leaderless(w)
+			w.Deployments = w.Deployments[:0]
+		}, "has no Deployment fairlead-controller"},
+		"the controllers are scaled to zero": {func(w world) {
+			leaderless(w)
+			w.Deployments[0].Spec.Replicas = new(int32(0))
+		}, "has 0 replicas"},
+		"the Lease cannot be read": {func(w world) { w.Leader = nil }, "no controller has given it one yet"},
+		"no pool":                  {func(w world) { w.Pools = map[string]*v1alpha1.VIPPool{} }, "no VIPPool exists"},
+		"an old refusal": {func(w world) {
+			leaderless(w)
+			w.service.Status.Conditions = []metav1.Condition{{Type: conditionAllocated, Message: "exhausted"}}
+		}, "exhausted; that may be out of date, because no controller works"},
+	} {
+		facts, in := soundCluster(1)
+		service := webService()
+		test.change(world{&facts, &in, service})
+		if got := Pending(facts, in, service); !strings.Contains(got, test.want) {
+			t.Errorf("%s: %q lacks %q", name, got, test.want)
+		}
+	}
+}

@@ -1,0 +1,165 @@
+package explain
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// Port is a frontend of a VIP.
+type Port struct {
+	Port     int32  `json:"port"`
+	Protocol string `json:"protocol"`
+	Service  string `json:"service"`
+	// TargetPort is known if the Service was asked for, and its pods are the backends.
+	TargetPort string `json:"targetPort,omitempty"`
+	// Backends is the kind of the backends.
+	Backends v1alpha1.BackendKind `json:"backends"`
+	// Forwarding is in force. Wanted is the setting, if that differs.
+	Forwarding v1alpha1.Forwarding `json:"forwarding"`
+	Wanted     v1alpha1.Forwarding `json:"wantedForwarding,omitempty"`
+	// MasqueradedOn lists nodes that take no packets in tunnels. Connections to their backends are masqueraded.
+	MasqueradedOn []string `json:"masqueradedOn,omitempty"`
+	// Uncertain says that an earlier port of the Service is masqueraded. Speakers report only the first.
+	Uncertain bool `json:"uncertain,omitempty"`
+	// Local is externalTrafficPolicy Local.
+	Local        bool     `json:"local,omitempty"`
+	SourceRanges []string `json:"sourceRanges,omitempty"`
+	// ProxyProtocol is the version of the header that the backends get.
+	ProxyProtocol v1alpha1.ProxyProtocol `json:"proxyProtocol,omitempty"`
+	// InternalTraffic is ServiceProxy if kube-proxy takes the connections of pods and nodes.
+	InternalTraffic v1alpha1.InternalTraffic `json:"internalTraffic,omitempty"`
+	// Unserved says that no backend is ready.
+	Unserved bool `json:"unserved,omitempty"`
+}
+
+// portLines has one line for the ports of a Service that are served in the same way.
+func portLines(all []Port) []string {
+	return mapLines(group(all, func(p Port) string { return p.Service + p.way() }), func(same []Port) string {
+		numbers := mapLines(same, func(p Port) string { return fmt.Sprintf("%d/%s", p.Port, p.Protocol) })
+		text := some(numbers, len(numbers)) + " to " + same[0].Service
+		targets := mapLines(same, func(p Port) string { return cmp.Or(p.TargetPort, "unknown") })
+		switch {
+		case slices.ContainsFunc(same, func(p Port) bool { return p.TargetPort != same[0].TargetPort }):
+			text += ", targetPorts " + some(targets, len(targets))
+		case same[0].TargetPort != "":
+			text += ", targetPort " + same[0].TargetPort
+		}
+		return text + same[0].way()
+	})
+}
+
+// way describes how a port is served.
+func (p Port) way() (text string) {
+	if p.Backends != v1alpha1.BackendPods {
+		text += ", backends of kind " + string(p.Backends)
+	}
+	if p.Local {
+		text += ", pods of the same node only"
+	}
+	switch text += ", by " + string(p.Forwarding); {
+	case p.Wanted != "":
+		text += " instead of " + string(p.Wanted)
+	case p.Uncertain:
+		text += " or by Masquerade"
+	case len(p.MasqueradedOn) > 0:
+		text += " (by Masquerade to " + some(p.MasqueradedOn, len(p.MasqueradedOn)) + ")"
+	}
+	if p.ProxyProtocol != "" {
+		text += ", with the PROXY protocol " + string(p.ProxyProtocol)
+	}
+	if len(p.SourceRanges) > 0 {
+		text += "; only for clients in " + some(p.SourceRanges, len(p.SourceRanges))
+	}
+	if p.InternalTraffic == v1alpha1.InternalServiceProxy {
+		text += "; pods and nodes connect through kube-proxy"
+	}
+	if p.Unserved {
+		text += "; no backend is ready"
+	}
+	return text
+}
+
+// ports describes the frontends of a VIP. service may be nil.
+func (c *Cluster) ports(vip *v1alpha1.VIP, service *corev1.Service) (out []Port) {
+	unserved := map[string][]string{} // ports by Service; none: all
+	for entry := range strings.SplitSeq(vip.Status.Unserved, ",") {
+		name, ports, _ := strings.Cut(entry, " ")
+		unserved[name] = strings.Fields(ports)
+	}
+	remarked, nodes := map[string]bool{}, c.liveNodes()
+	for _, f := range vip.Spec.Frontends {
+		name := types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name}
+		p := Port{
+			Port: f.Port, Protocol: string(f.Protocol), Service: name.String(), SourceRanges: f.ClientRanges(), ProxyProtocol: f.ProxyProtocol,
+			Backends:   cmp.Or(cmp.Or(f.Backends, &v1alpha1.Backends{}).Kind, v1alpha1.BackendPods),
+			Forwarding: cmp.Or(f.Forwarding, v1alpha1.ForwardMasquerade), InternalTraffic: f.InternalTraffic,
+		}
+		if p.Backends == v1alpha1.BackendPods {
+			p.TargetPort = targetPort(service, &f)
+			p.Local = f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
+		}
+		number := fmt.Sprintf("%d/%s", f.Port, f.Protocol)
+		ports, listed := unserved[p.Service]
+		p.Unserved = listed && (len(ports) == 0 || slices.Contains(ports, number))
+		p.MasqueradedOn = slices.DeleteFunc(slices.Clone(nodes),
+			func(node string) bool { return p.Local || c.closure(node, vip, &f) == "" })
+		named := plan.IsMasqueraded(kube.Remarks(vip), &f)
+		p.settle(named, remarked[p.Service], len(nodes))
+		remarked[p.Service] = remarked[p.Service] || named && p.Wanted != ""
+		out = append(out, p)
+	}
+	return out
+}
+
+// settle finds the forwarding in force. named says that the holder reports a problem with the forwarding of
+// the port, and earlier that it masquerades an earlier port of the Service.
+func (p *Port) settle(named, earlier bool, nodes int) {
+	closed := len(p.MasqueradedOn)
+	allPorts := p.Forwarding == v1alpha1.ForwardTransparent || p.Forwarding == v1alpha1.ForwardServiceProxy
+	switch {
+	case p.Forwarding == v1alpha1.ForwardMasquerade, closed > 0 && closed < nodes:
+	case closed > 0 || named || earlier && allPorts:
+		p.Forwarding, p.Wanted, p.MasqueradedOn = v1alpha1.ForwardMasquerade, p.Forwarding, nil
+	default:
+		p.Uncertain = earlier // Direct and Tunnel depend on the number of the port
+	}
+}
+
+// closure returns why a node takes no packets in tunnels for a frontend that needs them, or "".
+func (c *Cluster) closure(node string, vip *v1alpha1.VIP, f *v1alpha1.Frontend) string {
+	addr, _ := netip.ParseAddr(vip.Spec.Address) // an invalid address has no closure
+	info := c.facts.Heartbeats[node].Info
+	closed := info.Closures.Of(model.Frontend{Addr: addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)})
+	switch f.Forwarding {
+	case v1alpha1.ForwardTransparent:
+		return cmp.Or(info.Obstacle, closed)
+	case v1alpha1.ForwardTunnel:
+		return closed
+	default:
+		return ""
+	}
+}
+
+// targetPort returns the target port of a frontend if it belongs to the Service, or "".
+func targetPort(service *corev1.Service, f *v1alpha1.Frontend) string {
+	if service == nil || service.Namespace != f.Service.Namespace || service.Name != f.Service.Name {
+		return ""
+	}
+	for _, port := range service.Spec.Ports {
+		if port.Name == f.PortName && port.Protocol == f.Protocol {
+			return port.TargetPort.String()
+		}
+	}
+	return ""
+}

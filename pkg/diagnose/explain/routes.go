@@ -1,0 +1,125 @@
+package explain
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/util/duration"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// Announcer is a node that announces the VIP to routers by BGP.
+type Announcer struct {
+	Node    string   `json:"node"`
+	Routers []string `json:"routers"`
+	// Reserve says why routers use other nodes, as long as there are any.
+	Reserve string `json:"reserve,omitempty"`
+	// Problems of its sessions do not keep the route from the routers.
+	Problems []string `json:"problems,omitempty"`
+}
+
+func (a Announcer) String() string {
+	text := a.Node + " to " + strings.Join(a.Routers, ", ")
+	if a.Reserve != "" {
+		text += fmt.Sprintf(" (only if no other node is left: %s)", a.Reserve)
+	}
+	return strings.Join(append([]string{text}, a.Problems...), "; ")
+}
+
+// routes finds the nodes that announce a VIP by BGP, and why other nodes do not.
+func (c *Cluster) routes(a *Answer, vip *v1alpha1.VIP, candidacy plan.Candidacy) {
+	a.routed = !vip.Spec.OnLAN()
+	if a.routed {
+		for _, node := range slices.Sorted(maps.Keys(candidacy.Excluded)) {
+			if _, announces := candidacy.Ranks[node]; !announces {
+				text := cmp.Or(c.speakerProblem(node), candidacy.Excluded[node].Sentence)
+				a.Excluded = append(a.Excluded, Exclusion{node, text})
+			}
+		}
+	}
+	addr, err := netip.ParseAddr(vip.Spec.Address)
+	if a.refusal = c.refusal(vip, addr); err != nil || a.refusal.Found() {
+		return
+	}
+	for _, node := range slices.Sorted(maps.Keys(candidacy.Ranks)) {
+		info := c.facts.Heartbeats[node].Info
+		routers, withheld := plan.RoutersFor(addr, vip.Spec.BGPPeers, info.Sessions, info.Withheld)
+		announcer, missing := Announcer{Node: node, Routers: routers}, []string(nil)
+		for _, session := range plan.SessionsOf(vip.Spec.BGPPeers, info.Sessions) {
+			if session.Problem == "" && session.BFDProblem != "" {
+				announcer.Problems = append(announcer.Problems, plan.Describe(session))
+			}
+			// A second BGPPeer for the router costs the VIP nothing.
+			if session.Problem != "" && !slices.Contains(routers, session.Router.String()) {
+				missing = append(missing, fmt.Sprintf("%s, for %s", plan.Describe(session),
+					duration.HumanDuration(max(0, c.facts.Now.Sub(session.Since)))))
+			}
+		}
+		if candidacy.Ranks[node] > 0 {
+			announcer.Reserve = candidacy.Excluded[node].Sentence
+		}
+		if len(routers) > 0 {
+			a.Announced = append(a.Announced, announcer)
+		}
+		if withheld != "" {
+			a.Withheld = append(a.Withheld, Exclusion{node, withheld})
+		}
+		if len(info.Sessions) == 0 {
+			missing = []string{"no BGPPeer applies to the node"}
+		}
+		if len(missing) > 0 {
+			a.Unrouted = append(a.Unrouted, Exclusion{node, strings.Join(missing, "; ")})
+		}
+	}
+	c.unusedRoutes(a, addr)
+}
+
+// unusedRoutes finds the routers that do not use the route of a VIP.
+func (c *Cluster) unusedRoutes(a *Answer, vip netip.Addr) {
+	unused := map[string]bool{}
+	for _, node := range slices.Sorted(maps.Keys(c.live)) {
+		for _, session := range c.facts.Heartbeats[node].Info.Sessions {
+			if slices.Contains(session.Unused, vip) {
+				unused[session.Router.String()] = true
+				a.Withheld = append(a.Withheld, Exclusion{node, plan.DescribeUnused(session.Router, a.Address)})
+			}
+		}
+	}
+	a.unused = !slices.ContainsFunc(a.Announced, func(announcer Announcer) bool {
+		return slices.ContainsFunc(announcer.Routers, func(router string) bool { return !unused[router] })
+	})
+}
+
+// refusal finds why no node announces a VIP by BGP although nodes could.
+func (c *Cluster) refusal(vip *v1alpha1.VIP, addr netip.Addr) reason.Finding {
+	if found := reason.Judge(vip, nil); found.Reason == reason.NodeAddress || found.Reason == reason.Taken {
+		return found
+	}
+	if meta.IsStatusConditionTrue(vip.Status.Conditions, v1alpha1.VIPHeld) {
+		return reason.Finding{}
+	}
+	for _, node := range slices.Sorted(maps.Keys(c.live)) {
+		for _, occupant := range c.facts.Heartbeats[node].Info.Occupants {
+			if occupant.VIP == addr {
+				return reason.Occupied.For(addr, occupant.Describe(node))
+			}
+		}
+	}
+	return reason.Finding{}
+}
+
+// announcers counts the nodes that announce a VIP by BGP, in words.
+func (a *Answer) announcers() string {
+	if len(a.Announced) == 1 {
+		return "one node announces it by BGP"
+	}
+	return fmt.Sprintf("%d nodes announce it by BGP", len(a.Announced))
+}

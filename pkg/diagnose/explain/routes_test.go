@@ -1,0 +1,71 @@
+package explain
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+func TestOnlyAnnouncedRoutesAreListed(t *testing.T) {
+	addr := netip.MustParseAddr("192.0.2.10")
+	refused := func(reason string) func(*v1alpha1.VIP, *election.Info) {
+		return func(vip *v1alpha1.VIP, _ *election.Info) {
+			vip.Status.Conditions[0].Status, vip.Status.Conditions[0].Reason = metav1.ConditionFalse, reason
+			vip.Status.Conditions[0].Message = "the message"
+		}
+	}
+	for name, test := range map[string]struct {
+		change      func(vip *v1alpha1.VIP, n2 *election.Info)
+		nodes, text string
+	}{
+		"all is well": {func(*v1alpha1.VIP, *election.Info) {}, "n2 n3 n4", "is announced: 3 nodes"},
+		"the route is withheld": {func(_ *v1alpha1.VIP, n2 *election.Info) {
+			n2.Withheld = []model.Withheld{{VIP: addr, Reason: "no next hop"}}
+		}, "n3 n4", "No route:   n2: no next hop"},
+		"its family is withheld": {func(_ *v1alpha1.VIP, n2 *election.Info) {
+			n2.Withheld = []model.Withheld{{VIP: netip.IPv4Unspecified(), Reason: "no next hop"}}
+		}, "n3 n4", "No route:   n2: no next hop"},
+		"the other family is withheld": {func(_ *v1alpha1.VIP, n2 *election.Info) {
+			n2.Withheld = []model.Withheld{{VIP: netip.IPv6Unspecified(), Reason: "no next hop"}}
+		}, "n2 n3 n4", "is announced: 3 nodes"},
+		"the router lacks the family": {func(_ *v1alpha1.VIP, n2 *election.Info) { n2.Sessions[0].NoIPv4 = true },
+			"n3 n4", "n2: router 192.0.2.1 takes no routes of the VIP's family"},
+		"the router takes no IPv6 next hop": {func(_ *v1alpha1.VIP, n2 *election.Info) {
+			n2.Sessions[0].NoIPv4, n2.Sessions[0].NoHop, n2.Sessions[0].NoExtendedHop = true, true, true
+		}, "n3 n4", "FRR: capability extended-nexthop"},
+		"the routes are not sent yet": {func(_ *v1alpha1.VIP, n2 *election.Info) { n2.Sessions[0].Pending = true },
+			"n3 n4", "n2: the node has not sent its routes yet"},
+		"the pool is for another router": {func(vip *v1alpha1.VIP, n2 *election.Info) {
+			vip.Spec.BGPPeers, n2.Sessions[0].Peer = []string{"isp"}, "isp"
+		}, "n2", "n3, n4: no BGPPeer in spec.bgpPeers of the pool (isp) applies to the node"},
+		"BFD is down": {func(_ *v1alpha1.VIP, n2 *election.Info) { n2.Sessions[0].BFDProblem = "no answer" },
+			"n2 n3 n4", "n2 to 192.0.2.1; no BFD with 192.0.2.1: no answer"},
+		"the router does not use the route": {func(_ *v1alpha1.VIP, n2 *election.Info) {
+			n2.Sessions[0].Unused = []netip.Addr{addr}
+		}, "n2 n3 n4", "does not answer here: 3 nodes announce it by BGP, but no router uses the route"},
+		"a router has the address":  {refused(v1alpha1.VIPReasonNodeAddress), "", "does not answer: the message"},
+		"a machine has the address": {refused(v1alpha1.VIPReasonConflict), "", "reaches another host"},
+	} {
+		facts := testFacts()
+		vip := facts.VIPs[0]
+		vip.Spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
+		for node, heartbeat := range facts.Heartbeats {
+			heartbeat.Info.Sessions = []model.Session{{Peer: "fabric", Router: netip.MustParseAddr("192.0.2.1")}}
+			if node == "n2" {
+				test.change(vip, &heartbeat.Info)
+			}
+			facts.Heartbeats[node] = heartbeat
+		}
+		answer := New(facts).ExplainFor(vip, nil)
+		nodes := strings.Join(mapLines(answer.Announced, func(a Announcer) string { return a.Node }), " ")
+		if text := answerText(t, answer); nodes != test.nodes || !strings.Contains(text, test.text) {
+			t.Errorf("%s: want the nodes %q and %q in\n%s", name, test.nodes, test.text, text)
+		}
+	}
+}

@@ -1,0 +1,68 @@
+package explain
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// SourceIPs are the addresses that pods see in the place of their clients.
+type SourceIPs struct {
+	// Addresses are those of the nodes that may serve the VIP now, sorted.
+	Addresses []netip.Addr `json:"addresses"`
+	// Unknown names the nodes that tell no address: their speakers are older, or have no pod to reach yet.
+	Unknown []string `json:"unknown,omitempty"`
+}
+
+// seesNodes reports whether the pods of a port see a node in the place of clients outside the cluster.
+func (p Port) seesNodes() bool {
+	masqueraded := p.Forwarding == v1alpha1.ForwardMasquerade || len(p.MasqueradedOn) > 0
+	return p.Backends == v1alpha1.BackendPods && (p.ProxyProtocol != "" || masqueraded && !p.Local)
+}
+
+// sourceIPs returns the addresses that the pods of a VIP see. The result is nil if they see clients, or no node tells.
+func (c *Cluster) sourceIPs(a *Answer, vip *v1alpha1.VIP) *SourceIPs {
+	addr, err := netip.ParseAddr(a.Address)
+	if err != nil || !slices.ContainsFunc(a.Ports, Port.seesNodes) {
+		return nil
+	}
+	candidacy := c.candidates[vip.Name]
+	nodes := slices.Concat(singleLine(a.Node), candidacy.Nodes, slices.Collect(maps.Keys(candidacy.Ranks)))
+	slices.Sort(nodes)
+	var out SourceIPs
+	for _, node := range slices.Compact(nodes) {
+		told := slices.DeleteFunc(slices.Clone(c.facts.Heartbeats[node].Info.SourceIPs),
+			func(source netip.Addr) bool { return source.Is4() != addr.Is4() })
+		out.Addresses = append(out.Addresses, told...)
+		if len(told) == 0 {
+			out.Unknown = append(out.Unknown, node)
+		}
+	}
+	if len(out.Addresses) == 0 {
+		return nil
+	}
+	slices.SortFunc(out.Addresses, netip.Addr.Compare)
+	out.Addresses = slices.Compact(out.Addresses)
+	return &out
+}
+
+func (a Answer) sourceIPLines() []string {
+	if a.SourceIPs == nil {
+		return nil
+	}
+	list := strings.Join(shorten(mapLines(a.SourceIPs.Addresses, netip.Addr.String), sectionLines, "-o json"), ", ")
+	lines := []string{"the pods see, and must admit: " + list}
+	if slices.ContainsFunc(a.Ports, func(p Port) bool { return p.ProxyProtocol != "" }) {
+		lines[0] = "the pods see, and must admit and trust for the PROXY header: " + list
+	}
+	if unknown := a.SourceIPs.Unknown; len(unknown) > 0 {
+		lines = append(lines, "not known for "+some(unknown, len(unknown)))
+	}
+	if a.Resting > 0 {
+		lines = append(lines, "a resting node uses addresses of the same kind when it is called")
+	}
+	return lines
+}

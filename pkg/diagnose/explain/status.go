@@ -1,0 +1,150 @@
+package explain
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// Installation holds what a Status needs beside the Facts. A nil list could not be read.
+type Installation struct {
+	Namespace string
+	// Undefined lists the resources of Fairlead that the API server does not know.
+	Undefined []string
+	// Deployments, DaemonSets and Pods are those of Fairlead.
+	Deployments []appsv1.Deployment
+	DaemonSets  []appsv1.DaemonSet
+	Pods        []corev1.Pod
+	// Leader is the Lease of the controllers. It is empty if there is none.
+	Leader   *coordinationv1.Lease
+	Peers    []v1alpha1.BGPPeer
+	Services []corev1.Service
+	// Plugin is the version of the asking program.
+	Plugin string
+	// IgnoreServices judges only Fairlead itself, so that no tenant can fail an installation or an upgrade.
+	IgnoreServices bool
+}
+
+// Status describes a whole installation.
+type Status struct {
+	// Healthy is true if everything could be read, and no part has a problem.
+	Healthy bool     `json:"healthy"`
+	Summary string   `json:"summary"`
+	Parts   []Part   `json:"parts"`
+	Unread  []string `json:"unread,omitempty"`
+}
+
+// State is the verdict on a Part.
+type State string
+
+// The states. A part is unknown if something could not be read, and no problem was found. It is ignored
+// if it has a problem, and Installation.IgnoreServices excuses that.
+const (
+	StateOK      State = "ok"
+	StateProblem State = "problem"
+	StateUnknown State = "unknown"
+	StateIgnored State = "ignored"
+)
+
+// Part is one topic of a Status.
+type Part struct {
+	Name    string `json:"name"`
+	State   State  `json:"state"`
+	Summary string `json:"summary"`
+	// Problems make the status unhealthy. Notes do not.
+	Problems Notes `json:"problems,omitempty"`
+	Notes    Notes `json:"notes,omitempty"`
+}
+
+// Programs select parts by these names.
+const (
+	partServices = "Services"
+	partSigns    = "Signs of life"
+)
+
+// Survey judges an installation.
+func Survey(facts Facts, in Installation) Status {
+	c := newCluster(facts)
+	s := Status{Unread: facts.Unread}
+	leases := facts.Heartbeats != nil
+	for _, topic := range []struct {
+		name  string
+		known bool
+		fill  func(*Part, *Installation)
+	}{
+		{"Controllers", in.Leader != nil && in.Deployments != nil, c.controllers},
+		{"Speakers", leases && facts.Nodes != nil && in.DaemonSets != nil, c.speakers},
+		{"Versions", leases, c.versions},
+		{"Pools", facts.Pools != nil, c.pools},
+		{"BGP sessions", leases && in.Peers != nil, c.sessions},
+		{partSigns, leases, c.signs},
+		{"Tunnels", leases && facts.VIPs != nil, c.tunnels},
+		{partRelays, leases && facts.VIPs != nil, c.relays},
+		{partServices, in.Services != nil && facts.VIPs != nil, c.services},
+	} {
+		if topic.name == partRelays && !c.usesRelays(&in) {
+			continue
+		}
+		part := Part{Name: topic.name, State: StateUnknown, Summary: "not read"}
+		if topic.known {
+			topic.fill(&part, &in)
+			in.judge(&part)
+		}
+		s.Parts = append(s.Parts, part)
+	}
+	s.summarize(&in)
+	return s
+}
+
+// judge sets the state of a part that was read.
+func (in *Installation) judge(part *Part) {
+	// The relay is optional. Where it is not installed, only the wish of a Service misses it.
+	ofServices := part.Name == partServices || part.Name == partRelays && !slices.ContainsFunc(in.DaemonSets, isRelay)
+	switch {
+	case len(part.Problems) == 0:
+		part.State = StateOK
+	case in.IgnoreServices && ofServices:
+		part.State, part.Problems, part.Notes = StateIgnored, nil, slices.Concat(part.Problems, part.Notes)
+	default:
+		part.State = StateProblem
+	}
+}
+
+// Troubled returns the names of the parts with a problem.
+func (s *Status) Troubled() (names []string) {
+	for _, part := range s.Parts {
+		if part.State == StateProblem {
+			names = append(names, part.Name)
+		}
+	}
+	return names
+}
+
+func (s *Status) summarize(in *Installation) {
+	switch troubled := s.Troubled(); {
+	case slices.Contains(in.Undefined, "vips") && in.Deployments != nil && len(in.Deployments)+len(in.DaemonSets) == 0:
+		s.Summary = "Fairlead is not installed in this cluster: see docs/start/install.md."
+	case len(troubled) > 0:
+		s.Summary = "Fairlead has problems: " + strings.Join(mapLines(troubled, titleOf), ", ") + "."
+	case len(s.Unread) > 0:
+		s.Summary = "Fairlead's state is unknown: some objects could not be read."
+	case slices.ContainsFunc(s.Parts, func(p Part) bool { return p.State == StateIgnored }):
+		s.Healthy, s.Summary = true, "Fairlead reports no problem of its own. Some Services have problems, which are ignored."
+	default:
+		s.Healthy, s.Summary = true, "Fairlead reports no problem."
+	}
+}
+
+// count returns a number with its noun.
+func count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}

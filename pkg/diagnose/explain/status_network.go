@@ -1,0 +1,125 @@
+package explain
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+func (c *Cluster) sessions(p *Part, in *Installation) {
+	all, established, used := 0, 0, map[string]bool{}
+	for _, node := range c.liveNodes() {
+		info := c.facts.Heartbeats[node].Info
+		for _, session := range info.Sessions {
+			if all, used[session.Peer] = all+1, true; session.Problem == "" {
+				established++
+			}
+			problem := plan.Describe(session)
+			if problem == "" && session.Pending {
+				problem = fmt.Sprintf("not all routes are sent to %s yet", session.Router)
+			}
+			if problem != "" {
+				p.Problems.add(node, fmt.Sprintf("BGPPeer %s: %s", session.Peer, problem))
+			}
+			if session.Problem == "" && session.NoRestart {
+				p.Notes.add(node, fmt.Sprintf("BGPPeer %s: router %s has graceful restart off, so each restart of the speaker "+
+					"takes the node's routes away: switch it on there, or set spec.gracefulRestart to false", session.Peer, session.Router))
+			}
+			if unused := session.Unused; len(unused) > 0 {
+				p.Problems.add("", plan.DescribeUnused(session.Router, unused[0].String()))
+			}
+		}
+		for _, withheld := range info.Withheld {
+			p.Notes.add(node, "it withholds routes: "+withheld.Reason)
+		}
+	}
+	for i := range in.Peers {
+		switch peer := &in.Peers[i]; {
+		case used[peer.Name]:
+		case peer.Status.Problem != "" || c.appliesToAny(peer):
+			p.Problems.add("BGPPeer "+peer.Name, cmp.Or(peer.Status.Problem, "no speaker has tried a session yet"))
+		default:
+			p.Notes.add("BGPPeer "+peer.Name, "it applies to no node with a speaker")
+		}
+	}
+	if p.Summary = fmt.Sprintf("%d of %d are established", established, all); all+len(in.Peers) == 0 {
+		p.Summary = "no BGPPeer"
+	}
+}
+
+// appliesToAny reports whether a BGPPeer asks a living speaker for a session, or has an invalid selector.
+func (c *Cluster) appliesToAny(peer *v1alpha1.BGPPeer) bool {
+	return slices.ContainsFunc(c.facts.Nodes, func(node *corev1.Node) bool {
+		applies, err := plan.PeersWith(peer, node.Labels)
+		return err != nil || applies && c.live[node.Name]
+	})
+}
+
+func (c *Cluster) signs(p *Part, _ *Installation) {
+	// The node that misses the most peers is the likeliest cause.
+	nodes := c.liveNodes()
+	slices.SortStableFunc(nodes, func(a, b string) int {
+		return c.facts.Heartbeats[b].Info.UnheardCount - c.facts.Heartbeats[a].Info.UnheardCount
+	})
+	asking, unanswered, port := 0, 0, 0
+	for _, node := range nodes {
+		switch info := c.facts.Heartbeats[node].Info; {
+		case info.Resting:
+		case info.Version == "":
+			p.Notes.add(node, "its speaker does not tell whether its liveness probes are answered")
+		case info.SignsPort == 0:
+			p.Notes.add(node, "its speaker has --gossip-port=0, so a failover takes seconds longer")
+		case info.UnheardCount > 0:
+			asking, unanswered, port = asking+1, unanswered+1, info.SignsPort
+			p.Problems.add(node, c.unheard(node))
+		default:
+			asking, port = asking+1, info.SignsPort
+		}
+	}
+	switch {
+	case asking == 0:
+		p.Summary = "no speaker reports on them"
+	case unanswered == 0:
+		p.Summary = fmt.Sprintf("all are answered, between %s on UDP port %d", count(asking, "speaker"), port)
+	default:
+		p.Summary = fmt.Sprintf("some get no answer, at %d of %s on UDP port %d", unanswered, count(asking, "speaker"), port)
+	}
+}
+
+func (c *Cluster) tunnels(p *Part, _ *Installation) {
+	uses := func(way v1alpha1.Forwarding) bool {
+		return slices.ContainsFunc(c.facts.VIPs, func(vip *v1alpha1.VIP) bool {
+			return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
+				return f.Forwarding == way && f.ExternalTrafficPolicy != corev1.ServiceExternalTrafficPolicyLocal
+			})
+		})
+	}
+	transparent, open := uses(v1alpha1.ForwardTransparent), 0
+	const effect = "connections to its backends are masqueraded: "
+	for _, node := range c.liveNodes() {
+		info := c.facts.Heartbeats[node].Info
+		if transparent && info.Obstacle != "" {
+			p.Problems.add(node, effect+info.Obstacle)
+		} else if len(info.Ends) > 0 && len(info.Closures) == 0 {
+			open++
+		}
+		for _, closure := range info.Closures {
+			p.Problems.add(node, effect+closure.Why)
+		}
+	}
+	switch {
+	case open > 0 && transparent:
+		p.Summary = "open to " + count(open, "node")
+	case len(p.Problems) > 0:
+		p.Summary = "some are closed"
+	case transparent || uses(v1alpha1.ForwardTunnel): // heartbeats list only the tunnels to pods
+		p.Summary = "no node reports a failed tunnel probe"
+	default:
+		p.Summary = "no Service needs any"
+	}
+}

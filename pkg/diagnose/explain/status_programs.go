@@ -1,0 +1,237 @@
+package explain
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// labelComponent tells the pods of controllers from those of speakers.
+const labelComponent = "app.kubernetes.io/component"
+
+// missing says that a workload is not in the namespace.
+func (in *Installation) missing(workload string) string {
+	return fmt.Sprintf("namespace %s has no %s: apply the manifests, or name another namespace by --system-namespace",
+		in.Namespace, workload)
+}
+
+// controllerFlag returns the value of a flag in the Deployment of the controllers, or the default.
+func (in *Installation) controllerFlag(name, value string) string {
+	for _, deployment := range in.Deployments {
+		for _, container := range deployment.Spec.Template.Spec.Containers {
+			for i, arg := range container.Args {
+				if text, found := strings.CutPrefix(arg, name+"="); found {
+					value = text
+				} else if arg == name && i+1 < len(container.Args) && !strings.HasPrefix(container.Args[i+1], "-") {
+					value = container.Args[i+1]
+				}
+			}
+		}
+	}
+	return value
+}
+
+func (c *Cluster) controllers(p *Part, in *Installation) {
+	for _, resource := range in.Undefined {
+		// The first release has no BGPPeers.
+		if resource != "bgppeers" || slices.ContainsFunc(c.liveNodes(), func(node string) bool {
+			return !c.facts.Heartbeats[node].Info.Gossips
+		}) {
+			p.Problems.add(resource+".fairlead.dev", "the cluster lacks the CustomResourceDefinition: apply manifests/crds")
+		}
+	}
+	switch leader := election.LivingHolder(in.Leader, c.facts.Now); {
+	case leader != "":
+		p.Summary = "the leader is " + leader
+	case len(in.Deployments) == 0:
+		p.Summary = "none runs"
+		p.Problems.add("", in.missing("Deployment fairlead-controller"))
+	case in.controllerFlag("--leader-elect", "true") == "false":
+		p.Summary = "leader election is off"
+	default:
+		p.Summary = "no leader"
+		p.Problems.add("", "no controller renews the Lease fairlead-controller, so Services get no addresses: see "+
+			in.controllerLogs())
+	}
+	for _, d := range in.Deployments {
+		if d.Status.ObservedGeneration == 0 || d.Spec.Replicas == nil {
+			continue // Kubernetes has not counted the replicas
+		}
+		wanted := *d.Spec.Replicas
+		ready := fmt.Sprintf("%d of %d replicas are ready", d.Status.ReadyReplicas, wanted)
+		if p.Summary += ", " + ready; d.Status.ReadyReplicas < wanted || wanted == 0 {
+			p.Problems.add("Deployment "+d.Name, ready)
+		}
+	}
+	for i := range in.Pods {
+		if pod := &in.Pods[i]; pod.Labels[labelComponent] == "controller" && !isOver(pod) {
+			p.Problems.add(pod.Name, podProblem(pod))
+		}
+	}
+}
+
+// isOver reports whether a pod is ending, or has ended and stays for the record.
+func isOver(pod *corev1.Pod) bool {
+	return pod.DeletionTimestamp != nil || pod.Status.Phase == corev1.PodFailed || pod.Status.Phase == corev1.PodSucceeded
+}
+
+// podProblem says why a pod is not ready, or returns "".
+func podProblem(pod *corev1.Pod) string {
+	if len(pod.Status.Conditions)+len(pod.Status.ContainerStatuses) == 0 {
+		return "" // nobody has reported on the pod, so the Leases decide
+	}
+	for _, condition := range pod.Status.Conditions {
+		if condition.Type == corev1.PodReady && condition.Status == corev1.ConditionTrue {
+			return ""
+		}
+		if condition.Type == corev1.PodScheduled && condition.Status == corev1.ConditionFalse {
+			return "the pod is not scheduled: " + condition.Message
+		}
+	}
+	for _, status := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
+		ended := cmp.Or(status.State.Terminated, status.LastTerminationState.Terminated)
+		switch waiting := status.State.Waiting; {
+		case status.Ready || status.State.Running != nil:
+		case ended != nil && ended.ExitCode != 0:
+			return fmt.Sprintf("container %s of the pod has failed: %s", status.Name,
+				cmp.Or(strings.Join(strings.Fields(ended.Message), " "), ended.Reason))
+		case waiting != nil:
+			return strings.TrimSuffix(fmt.Sprintf("container %s of the pod waits: %s: %s", status.Name,
+				waiting.Reason, waiting.Message), ": ")
+		}
+	}
+	return "the pod is not ready: see its log"
+}
+
+func (c *Cluster) speakers(p *Part, in *Installation) {
+	pods := map[string]*corev1.Pod{}
+	for i := range in.Pods {
+		if pod := &in.Pods[i]; pod.Labels[labelComponent] == "speaker" && (pods[pod.Spec.NodeName] == nil || !isOver(pod)) {
+			pods[pod.Spec.NodeName] = pod
+		}
+	}
+	wanted, working, daemons := 0, 0, slices.DeleteFunc(slices.Clone(in.DaemonSets), isRelay)
+	dead := c.deadNodes()
+	for _, node := range c.facts.Nodes {
+		p.Problems.add(node.Name, c.takenByCalico(node))
+		if dead[node.Name] {
+			p.Problems.add("", reason.DeadNode.For(node.Name).String())
+		}
+		if !c.live[node.Name] && pods[node.Name] == nil &&
+			!slices.ContainsFunc(daemons, func(d appsv1.DaemonSet) bool { return surelyRunsOn(&d, node) }) {
+			continue
+		}
+		wanted++
+		if dead[node.Name] {
+			continue
+		}
+		if problem := c.speakerFault(node.Name, pods[node.Name]); problem != "" {
+			p.Problems.add(node.Name, problem)
+			continue
+		}
+		working++
+		if info := c.facts.Heartbeats[node.Name].Info; len(info.Unfit) > 0 {
+			p.Problems.add(node.Name, fmt.Sprintf("its speaker cannot serve %s: see kubectl fairlead why %s",
+				count(len(info.Unfit), "VIP"), info.Unfit[0]))
+		}
+		c.blockers(node.Name, "", &p.Notes)
+		c.hazards(node.Name, &p.Notes)
+		p.Notes.add(node.Name, plan.Lacking(c.facts.Heartbeats[node.Name].Info.Lack).String())
+	}
+	desired := 0
+	for _, d := range daemons {
+		desired += int(d.Status.DesiredNumberScheduled)
+	}
+	p.Summary = fmt.Sprintf("%d of %d work", working, max(wanted, desired))
+	if resting := c.resting(); resting > 0 {
+		p.Summary += fmt.Sprintf("; %d of them rest, and are judged by their pods and Nodes", resting)
+	}
+	switch {
+	case wanted == 0 && len(daemons) == 0:
+		p.Problems.add("", in.missing("DaemonSet fairlead-speaker"))
+	case wanted == 0 || wanted < desired:
+		p.Problems.add("", "pods of speakers are missing: see kubectl -n "+in.Namespace+" describe daemonset fairlead-speaker")
+	}
+}
+
+// takenByCalico says that Calico has recorded a VIP as the address of a node, or returns "".
+func (c *Cluster) takenByCalico(node *corev1.Node) string {
+	for _, key := range []string{"projectcalico.org/IPv4Address", "projectcalico.org/IPv6Address"} {
+		own, err := netip.ParsePrefix(node.Annotations[key])
+		// A pool may cover the real address of a node by mistake, which is another problem.
+		if err == nil && own.IsSingleIP() && c.VIP(viprequest.VIPName(own.Addr())) != nil {
+			return reason.CalicoTook.For(own.Addr()).String()
+		}
+	}
+	return ""
+}
+
+// surelyRunsOn reports whether a DaemonSet wants a pod on a node. With an affinity or with a taint that it
+// may not tolerate, only the pods tell.
+func surelyRunsOn(d *appsv1.DaemonSet, node *corev1.Node) bool {
+	pod := &d.Spec.Template.Spec
+	return pod.Affinity == nil && labels.SelectorFromSet(pod.NodeSelector).Matches(labels.Set(node.Labels)) &&
+		(len(node.Spec.Taints) == 0 || slices.Contains(pod.Tolerations, corev1.Toleration{Operator: corev1.TolerationOpExists}))
+}
+
+// speakerFault says why the speaker of a node does not work, or returns "". pod may be nil.
+func (c *Cluster) speakerFault(node string, pod *corev1.Pod) string {
+	heartbeat, found := c.facts.Heartbeats[node]
+	switch {
+	case pod != nil && podProblem(pod) != "":
+		return podProblem(pod)
+	case !found:
+		return reason.NoSpeaker.For().String()
+	case !c.live[node] && heartbeat.Identity.Epoch != "": // without the time, which differs between nodes
+		return "its speaker does not renew its heartbeat: " + reason.NoSpeaker.Remedy
+	case c.speakerProblem(node) != "":
+		return c.speakerProblem(node)
+	case heartbeat.Info.Version == "" && len(heartbeat.Info.Interfaces) == 0:
+		return "its speaker has not programmed the node yet"
+	}
+	return ""
+}
+
+func (c *Cluster) versions(p *Part, in *Installation) {
+	nodes := map[string][]string{}
+	for _, node := range c.liveNodes() {
+		if info := c.facts.Heartbeats[node].Info; info.Version != "" || len(info.Interfaces) > 0 {
+			version := cmp.Or(info.Version, "of an earlier release")
+			nodes[version] = append(nodes[version], node)
+		}
+	}
+	var texts []string
+	versions := slices.Sorted(maps.Keys(nodes))
+	for _, version := range versions {
+		if texts = append(texts, count(len(nodes[version]), "speaker")+" "+version); len(versions) > 1 {
+			p.Problems = append(p.Problems, Note{nodes[version], "speaker " + version + ", unlike others: finish the upgrade"})
+		}
+	}
+	for _, d := range in.Deployments {
+		for _, container := range d.Spec.Template.Spec.Containers[:min(1, len(d.Spec.Template.Spec.Containers))] {
+			texts = append(texts, "controllers "+container.Image)
+		}
+		if s := d.Status; s.ObservedGeneration > 0 && (s.ObservedGeneration < d.Generation || s.UpdatedReplicas < s.Replicas) {
+			p.Problems.add("Deployment "+d.Name, "not all pods are up to date")
+		}
+	}
+	for _, d := range in.DaemonSets {
+		if s := d.Status; s.ObservedGeneration > 0 &&
+			(s.ObservedGeneration < d.Generation || s.UpdatedNumberScheduled < s.CurrentNumberScheduled) {
+			p.Problems.add("DaemonSet "+d.Name, "not all pods are up to date")
+		}
+	}
+	p.Summary = strings.Join(append(texts, "plugin "+in.Plugin), ", ")
+}

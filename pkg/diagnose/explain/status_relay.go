@@ -1,0 +1,56 @@
+package explain
+
+import (
+	"fmt"
+	"slices"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// partRelays is the name of the part that only clusters with the PROXY protocol have.
+const partRelays = "Relays"
+
+func isRelay(d appsv1.DaemonSet) bool { return d.Labels[labelComponent] == "relay" }
+
+// usesRelays reports whether the relay is installed or needed.
+func (c *Cluster) usesRelays(in *Installation) bool {
+	return slices.ContainsFunc(in.DaemonSets, isRelay) || slices.ContainsFunc(c.facts.VIPs, plan.NeedsRelay)
+}
+
+// knowsNoHeader reports whether an older speaker keeps ports of a Service closed, or with nil of any Service. Its
+// status says that they lack backends.
+func (c *Cluster) knowsNoHeader(node string, vip *v1alpha1.VIP, service *corev1.Service) bool {
+	return c.facts.Heartbeats[node].Info.NoRelay == model.RelayUnknown &&
+		slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
+			return f.NeedsHeader() && (service == nil || f.Service.Namespace == service.Namespace && f.Service.Name == service.Name)
+		})
+}
+
+// relays judges the relays for the PROXY protocol. Speakers look for them only while a VIP needs one.
+func (c *Cluster) relays(p *Part, in *Installation) {
+	failed := map[string]bool{}
+	for i := range in.Pods {
+		if pod := &in.Pods[i]; pod.Labels[labelComponent] == "relay" && !isOver(pod) && podProblem(pod) != "" {
+			failed[pod.Spec.NodeName] = true
+			p.Problems.add(pod.Spec.NodeName, podProblem(pod))
+		}
+	}
+	if p.Summary = "no VIP needs the PROXY protocol"; !slices.ContainsFunc(c.facts.VIPs, plan.NeedsRelay) {
+		return
+	}
+	nodes, working := c.liveNodes(), 0
+	for _, node := range nodes {
+		if lack := reason.ForLack(c.facts.Heartbeats[node].Info.NoRelay); !lack.Found() {
+			working++
+		} else if !failed[node] {
+			p.Problems.add(node, lack.String())
+		}
+	}
+	p.Summary = fmt.Sprintf("%d of %d speakers have a relay for the PROXY protocol", working, len(nodes))
+}

@@ -1,0 +1,189 @@
+package explain
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// conditionAllocated is the condition by which the controller reports on the addresses of a Service.
+const conditionAllocated = viprequest.ConditionAllocated
+
+const (
+	unseen    = "no controller has looked at it yet"
+	noAddress = "it has no address: "
+)
+
+func (c *Cluster) pools(p *Part, _ *Installation) {
+	var texts []string
+	for _, name := range slices.Sorted(maps.Keys(c.facts.Pools)) {
+		pool := c.facts.Pools[name]
+		var usage []string
+		for i, family := range []*v1alpha1.FamilyUsage{pool.Status.IPv4, pool.Status.IPv6} {
+			if family != nil {
+				usage = append(usage, fmt.Sprintf("%s of %s IPv%d", family.Allocated, family.Capacity, 4+2*i))
+			}
+		}
+		if texts = append(texts, name); len(usage) > 0 {
+			texts[len(texts)-1] += " (" + strings.Join(usage, " and ") + " in use)"
+		}
+		switch ready := meta.FindStatusCondition(pool.Status.Conditions, v1alpha1.PoolReady); {
+		case ready == nil || ready.ObservedGeneration < pool.Generation:
+			p.Problems.add(name, unseen)
+		case ready.Reason == v1alpha1.PoolReasonExhausted: // a problem only of a Service that waits
+			p.Notes.add(name, "the pool is full: "+ready.Message)
+		case ready.Status != metav1.ConditionTrue:
+			p.Problems.add(name, ready.Message)
+		case len(poolConditions(pool)) > 0:
+			p.Notes.add(name, ready.Message)
+		}
+	}
+	if p.Summary = some(texts[:min(len(texts), partLines)], len(texts)); len(texts) == 0 {
+		p.Summary = "none"
+		p.Notes.add("", "create a VIPPool, from which Services get their addresses")
+	}
+}
+
+func (c *Cluster) services(p *Part, in *Installation) {
+	vips, routes := map[string][]*v1alpha1.VIP{}, c.routing()
+	for _, vip := range c.facts.VIPs {
+		for _, name := range services(vip) {
+			vips[name] = append(vips[name], vip)
+		}
+		c.addressProblems(p, vip, routes)
+	}
+	rules, all, troubled := in.rules(), 0, 0
+	for i := range in.Services {
+		service := &in.Services[i]
+		name := service.Namespace + "/" + service.Name
+		if len(vips[name]) == 0 && !rules.Ours(service) {
+			if in.notePending(p, service) {
+				all, troubled = all+1, troubled+1
+			}
+			continue
+		}
+		problems := c.serviceProblems(in, service, vips[name], routes)
+		if all++; len(problems) > 0 {
+			troubled++
+		}
+		for _, problem := range problems {
+			p.Problems.add(name, problem)
+		}
+		for _, vip := range vips[name] {
+			p.Notes.add(name, reason.OpenRelay(vip, name).String())
+		}
+		if isDelegated(service, vips[name]) {
+			p.Notes.add(name, "the service proxy balances it, which kubectl fairlead test tries")
+		}
+	}
+	switch {
+	case all == 0:
+		p.Summary = "none"
+	case troubled == 0:
+		p.Summary = fmt.Sprintf("%d of %d are announced", all, all)
+	default:
+		p.Summary = fmt.Sprintf("problems with %d of %d", troubled, all)
+	}
+}
+
+// notePending notes a Service of another class that has no address. Its load balancer may be slow, or missing.
+// The result says that the Service is meant for Fairlead, and so has a problem.
+func (in *Installation) notePending(p *Part, service *corev1.Service) bool {
+	if service.Spec.Type != corev1.ServiceTypeLoadBalancer || service.DeletionTimestamp != nil ||
+		len(service.Status.LoadBalancer.Ingress) > 0 {
+		return false
+	}
+	notes, ours := &p.Notes, meansFairlead(service) && len(in.Deployments) > 0
+	if ours {
+		notes = &p.Problems
+	}
+	notes.add(service.Namespace+"/"+service.Name, noAddress+in.otherClass(service))
+	return ours
+}
+
+// isDelegated reports whether Fairlead has left an address of a Service to the service proxy.
+func isDelegated(service *corev1.Service, vips []*v1alpha1.VIP) bool {
+	return slices.ContainsFunc(vips, func(vip *v1alpha1.VIP) bool {
+		return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
+			return f.IsDelegated() && f.Service.Namespace == service.Namespace && f.Service.Name == service.Name
+		})
+	})
+}
+
+// serviceProblems says why a Service has no address, is not served, or is served otherwise than it asks.
+func (c *Cluster) serviceProblems(
+	in *Installation, service *corev1.Service, vips []*v1alpha1.VIP, routes routing,
+) (out []string) {
+	switch allocated := meta.FindStatusCondition(service.Status.Conditions, conditionAllocated); {
+	case allocated != nil && allocated.Status != metav1.ConditionTrue:
+		out = append(out, noAddress+in.refusal(&c.facts, allocated))
+	case allocated != nil && allocated.Reason == v1alpha1.VIPReasonNotAsWished:
+		out = append(out, allocated.Message)
+	case len(vips) == 0:
+		out = append(out, noAddress+in.unattended(&c.facts))
+	}
+	for _, vip := range vips {
+		if found := c.verdict(vip, service, routes); found.Found() {
+			out = append(out, found.About(vip.Spec.Address))
+		}
+	}
+	return out
+}
+
+// addressProblems notes the problems of a VIP that no Service shows.
+func (c *Cluster) addressProblems(p *Part, vip *v1alpha1.VIP, routes routing) {
+	name := "VIP " + vip.Spec.Address
+	for _, problem := range problems(vip) {
+		if problem.Condition == v1alpha1.VIPMapped {
+			p.Problems.add(name, problem.Message)
+		}
+	}
+	if len(vip.Spec.Frontends) == 0 && vip.Spec.InUse() {
+		if found := c.verdict(vip, nil, routes); found.Found() && found.Reason != reason.NoBackend {
+			p.Problems.add(name, found.About("it"))
+		}
+	}
+}
+
+// routing is what the heartbeats say about all routes.
+type routing struct {
+	established bool            // at least one session
+	unused      map[string]bool // by address: a router does not use the route
+}
+
+func (c *Cluster) routing() routing {
+	r := routing{unused: map[string]bool{}}
+	for node := range c.live {
+		for _, session := range c.facts.Heartbeats[node].Info.Sessions {
+			r.established = r.established || session.Problem == ""
+			for _, addr := range session.Unused {
+				r.unused[addr.String()] = true
+			}
+		}
+	}
+	return r
+}
+
+// verdict is the finding of ExplainFor. The routes of one VIP take a look at each node, so the status of a VIP
+// by BGP counts unless a heartbeat contradicts it.
+func (c *Cluster) verdict(vip *v1alpha1.VIP, service *corev1.Service, routes routing) reason.Finding {
+	a := Answer{Address: vip.Spec.Address, Node: c.holders[vip.Name]}
+	switch {
+	case vip.Spec.OnLAN() || c.checkFacts(vip) != nil:
+	case routes.unused[a.Address]:
+		c.routes(&a, vip, plan.Candidates(vip, c.machines, c.endpoints))
+	case !routes.established:
+		a.routed = true // and nobody announces it
+	}
+	return c.judge(&a, vip, service)
+}

@@ -1,0 +1,105 @@
+package explain
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/model/printable"
+)
+
+// Limits of the text, so that it fits on a screen.
+const (
+	partLines    = 3
+	serviceLines = 10
+	lineLength   = 400
+)
+
+// untried follows a verdict without a problem. A rule of a firewall for one VIP shows in no object.
+const untried = "Whether clients get answers was not tried"
+
+// worstFirst is the order of the parts in the text.
+var worstFirst = []State{StateProblem, StateUnknown, StateIgnored, StateOK}
+
+// titleOf returns what the text calls a part.
+func titleOf(name string) string {
+	if name == partSigns {
+		return "Liveness probes"
+	}
+	return name
+}
+
+// Write writes the status as text: the verdict, and then the parts, those with problems first. Without all, it
+// shortens long lists and messages.
+func (s *Status) Write(w io.Writer, all bool) error {
+	var b strings.Builder
+	b.WriteString(s.Summary + "\n")
+	if s.Healthy {
+		b.WriteString(untried + ": kubectl fairlead test NAMESPACE/SERVICE does that.\n")
+	}
+	b.WriteString("\n")
+	for _, part := range slices.SortedStableFunc(slices.Values(s.Parts), func(a, b Part) int {
+		return cmp.Compare(slices.Index(worstFirst, a.State), slices.Index(worstFirst, b.State))
+	}) {
+		fmt.Fprintf(&b, "%-17s%-9s%s\n", titleOf(part.Name), part.State, printable.Line(part.Summary))
+		lines := slices.Concat(part.Problems.lines("! ", all), part.Notes.lines("note: ", all))
+		switch {
+		case all:
+		case part.Name == partServices:
+			lines = shorten(lines, serviceLines, "--all")
+		default:
+			lines = shorten(lines, partLines, "--all")
+		}
+		for _, line := range lines {
+			fmt.Fprintf(&b, "  %s\n", printable.Line(line))
+		}
+	}
+	for _, line := range s.Unread {
+		fmt.Fprintf(&b, "Not read: %s\n", printable.Line(line))
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}
+
+func (l Notes) lines(prefix string, all bool) []string {
+	return mapLines(l.acrossAddresses(), func(n Note) string {
+		text := n.String()
+		switch {
+		case all && len(n.Objects) > 0:
+			text = strings.Join(n.Objects, ", ") + ": " + n.Message
+		case !all && len(text) > lineLength:
+			text = strings.ToValidUTF8(text[:lineLength], "") + "… (see --all)"
+		}
+		return prefix + text
+	})
+}
+
+// acrossAddresses joins the notes that give several addresses the same verdict: see reason.Finding.About.
+func (l Notes) acrossAddresses() Notes {
+	verdictOf := func(n Note) string {
+		first, verdict, _ := strings.Cut(n.Message, " ")
+		if _, err := netip.ParseAddr(first); err != nil {
+			return n.Message
+		}
+		return verdict
+	}
+	var out Notes
+	for _, notes := range group(l, verdictOf) {
+		if len(notes) == 1 {
+			out = append(out, notes[0])
+			continue
+		}
+		joined := Note{Message: "each " + verdictOf(notes[0])}
+		for _, note := range notes {
+			address, _, _ := strings.Cut(note.Message, " ")
+			for _, object := range note.Objects {
+				joined.Objects = append(joined.Objects, object+" at "+address)
+			}
+		}
+		out = append(out, joined)
+	}
+	return out
+}

@@ -1,0 +1,220 @@
+package explain
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/duration"
+
+	"github.com/fairlead/fairlead/pkg/model/printable"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// Write writes the answer as text: first the summary, then one or more lines per topic. Empty
+// topics are left out.
+func (a Answer) Write(w io.Writer) error {
+	var b strings.Builder
+	b.WriteString(a.Summary + "\n" + printable.Line(a.hint()) + "\n\n")
+	for _, section := range []struct {
+		title string
+		lines []string
+	}{
+		{"Problems", mapLines(a.Problems, func(p Problem) string {
+			return fmt.Sprintf("%s, for %s: %s", p.Reason, a.ago(p.Since), p.Message)
+		})},
+		{"Services", singleLine(strings.Join(shorten(a.Services, sectionLines, "-o json"), ", "))},
+		{"Ports", portLines(a.Ports)},
+		{"Pool", append(singleLine(a.Pool), mapLines(a.PoolConditions, func(p Problem) string { return p.Message })...)},
+		{"Backends", singleLine(a.backends())},
+		{"Source IPs", a.sourceIPLines()},
+		{"Policies", singleLine(a.Policies)},
+		{"Dead", mapLines(a.DeadNodes, func(node string) string { return reason.DeadNode.For(node).String() })},
+		{"Held by", singleLine(a.heldBy())},
+		{"Announced", announcerLines(a.Announced)},
+		{"Node", mapLines(a.NodeNotes, Note.String)},
+		{"No session", exclusionLines(a.Unrouted)},
+		{"No route", exclusionLines(a.Withheld)},
+		{"Moved", singleLine(a.moved())},
+		{"Move to", singleLine(a.moveTo())},
+		{a.nextTitle(), singleLine(a.next())},
+		{"Resting", singleLine(a.resting())},
+		{"Preferred", singleLine(a.preferred())},
+		{"Excluded", exclusionLines(a.Excluded)},
+		{"Speakers", exclusionLines(a.failingSpeakers())},
+		{"Events", mapLines(a.Events, func(e Event) string {
+			times := ""
+			if e.Count > 1 {
+				times = fmt.Sprintf(" (%d times)", e.Count)
+			}
+			return fmt.Sprintf("%s ago  %s: %s%s", a.ago(e.At), e.Reason, e.Message, times)
+		})},
+		{"Not read", a.Unread},
+	} {
+		title := section.title + ":"
+		for _, line := range shorten(section.lines, sectionLines, "-o json") {
+			fmt.Fprintf(&b, "%-12s%s\n", title, printable.Line(line))
+			title = ""
+		}
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}
+
+// sectionLines limits the lines of a topic, which may have one for each of a thousand nodes.
+const sectionLines = 20
+
+// shorten replaces the end of a long list by a line that names the flag for the whole list.
+func shorten(lines []string, most int, flag string) []string {
+	if len(lines) <= most+1 {
+		return lines
+	}
+	return append(lines[:most:most], fmt.Sprintf("%d more: see %s", len(lines)-most, flag))
+}
+
+// hint names the command that sends packets.
+func (a Answer) hint() string {
+	return untried + ": kubectl fairlead test " + cmp.Or(a.subject, a.Address) + " does that."
+}
+
+// exclusionLines has one line for the nodes with the same reason.
+func exclusionLines(all []Exclusion) []string {
+	return mapLines(group(all, func(e Exclusion) string { return e.Reason }), func(same []Exclusion) string {
+		return Note{mapLines(same, func(e Exclusion) string { return e.Node }), same[0].Reason}.String()
+	})
+}
+
+// announcerLines has one line for the nodes that announce in the same way.
+func announcerLines(all []Announcer) []string {
+	way := func(a Announcer) string { return strings.TrimPrefix(a.String(), a.Node) }
+	return mapLines(group(all, way), func(same []Announcer) string {
+		return some(mapLines(same, func(a Announcer) string { return a.Node }), len(same)) + way(same[0])
+	})
+}
+
+func (e Exclusion) String() string { return e.Node + ": " + e.Reason }
+
+func singleLine(line string) []string {
+	if line == "" {
+		return nil
+	}
+	return []string{line}
+}
+
+func mapLines[T any](all []T, text func(T) string) (out []string) {
+	for _, item := range all {
+		out = append(out, text(item))
+	}
+	return out
+}
+
+// ago returns the time since an event as text. Node clocks may be ahead, so negative times count
+// as zero.
+func (a Answer) ago(
+	at metav1.Time,
+) string {
+	return duration.HumanDuration(max(0, a.now.Sub(at.Time)))
+}
+
+func (a Answer) backends() string {
+	if a.Backends == "" {
+		return ""
+	}
+	text := strings.Replace(a.Backends, "/", " of ", 1) + " are ready"
+	if len(a.Ports) > 1 {
+		text += " (a backend counts once for each port)"
+	}
+	return text
+}
+
+func (a Answer) heldBy() string {
+	switch {
+	case a.routed, a.Node == "" && a.Healthy:
+		return ""
+	case a.Node == "":
+		return "nobody"
+	case a.Since == nil:
+		return a.Node
+	}
+	return fmt.Sprintf("%s on %s, for %s", a.Node, a.Interface, a.ago(*a.Since))
+}
+
+func (a Answer) moved() string {
+	if a.Moved == nil {
+		return ""
+	}
+	text := "to " + a.Moved.To
+	if a.Moved.From != "" {
+		text = "from " + a.Moved.From + " " + text
+	}
+	if a.Moved.At != nil {
+		text += ", " + a.ago(*a.Moved.At) + " ago"
+	}
+	if a.Moved.Reason != "" {
+		text += ": " + a.Moved.Reason
+	}
+	return text
+}
+
+func (a Answer) moveTo() string {
+	switch {
+	case a.MoveTo == nil:
+		return ""
+	case a.MoveTo.Refused != "":
+		return fmt.Sprintf("%s (refused: %s)", a.MoveTo.Node, a.MoveTo.Refused)
+	case a.MoveTo.Node == a.Node:
+		return a.MoveTo.Node + " (done)"
+	}
+	return a.MoveTo.Node + " (waiting for the holder to hand over)"
+}
+
+func (a Answer) nextTitle() string {
+	if a.Node == "" {
+		return "Candidates"
+	}
+	return "Next"
+}
+
+// next lists the candidates in the order of succession. Without candidates the result is "nobody",
+// or empty if no node is excluded.
+func (a Answer) next() string {
+	if len(a.Next) == 0 {
+		if len(a.Excluded) == 0 || a.routed {
+			return ""
+		}
+		return "nobody"
+	}
+	return strings.Join(shorten(mapLines(a.Next, func(c Candidate) string {
+		if c.Obstacle != "" {
+			return fmt.Sprintf("%s (%s)", c.Node, c.Obstacle)
+		}
+		return c.Node
+	}), sectionLines, "-o json"), ", then ")
+}
+
+func (a Answer) resting() string {
+	if a.Resting == 0 {
+		return ""
+	}
+	return count(a.Resting, "more node") + ", to be called if candidates fail, or by kubectl fairlead move"
+}
+
+func (a Answer) preferred() string {
+	return strings.Join(mapLines(slices.Sorted(maps.Keys(a.Preferred)), func(node string) string {
+		return fmt.Sprintf("%s (weight %d)", node, a.Preferred[node])
+	}), ", ")
+}
+
+// failingSpeakers returns speakers with problems that the excluded nodes do not mention yet.
+func (a Answer) failingSpeakers() (out []Exclusion) {
+	for _, speaker := range a.Speakers {
+		if !slices.Contains(a.Excluded, speaker) {
+			out = append(out, speaker)
+		}
+	}
+	return out
+}

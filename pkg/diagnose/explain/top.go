@@ -1,0 +1,174 @@
+package explain
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"net/netip"
+	"slices"
+	"text/tabwriter"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/printable"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// Top is the traffic of some ports, summed over the nodes.
+type Top struct {
+	Ports []PortTraffic `json:"ports"`
+	// Missing names the nodes whose traffic the sums lack.
+	Missing Notes    `json:"missing,omitempty"`
+	Unread  []string `json:"unread,omitempty"`
+
+	nodes map[string]bool // false: no speaker to ask
+	index map[string]int  // of Ports, by frontend
+}
+
+// PortTraffic is the traffic of one port of a Service at one VIP.
+type PortTraffic struct {
+	Service string `json:"service"`
+	model.Rate
+	// Delegated says that the service proxy balances the port, so no speaker counts its traffic.
+	Delegated bool `json:"delegated,omitempty"`
+	// Nodes got packets from clients.
+	Nodes []string `json:"nodes,omitempty"`
+}
+
+// NewTop returns the chosen ports, without traffic.
+func NewTop(facts Facts, chosen func(*v1alpha1.VIP, v1alpha1.ServiceReference) bool) *Top {
+	c := newCluster(facts)
+	t := &Top{Ports: []PortTraffic{}, Unread: facts.Unread, nodes: map[string]bool{}, index: map[string]int{}}
+	for _, vip := range facts.VIPs {
+		addr, _ := netip.ParseAddr(vip.Spec.Address) // the API server has checked it
+		counted := false
+		for _, f := range vip.Spec.Frontends {
+			if !chosen(vip, f.Service) {
+				continue
+			}
+			service := types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name}
+			name := model.Frontend{Addr: addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)}.Name()
+			t.index[name] = len(t.Ports)
+			t.Ports = append(t.Ports, PortTraffic{
+				Service: service.String(), Rate: model.Rate{Frontend: name}, Delegated: f.IsDelegated(),
+			})
+			counted = counted || !f.IsDelegated()
+			if f.Forwarding == v1alpha1.ForwardTransparent {
+				t.ask(c, c.nodesOfPods(service)...) // they count the answers
+			}
+		}
+		if counted {
+			t.ask(c, c.entries(vip)...)
+		}
+	}
+	return t
+}
+
+// ask notes nodes that may count traffic. A kernel unwraps packets without its speaker.
+func (t *Top) ask(c *Cluster, nodes ...string) {
+	for _, node := range nodes {
+		if _, known := t.nodes[node]; known || node == "" {
+			continue
+		}
+		t.nodes[node] = c.live[node] || c.facts.Heartbeats == nil
+		if !t.nodes[node] && len(c.facts.Heartbeats[node].Info.Ends) > 0 {
+			t.Missing.add(node, reason.NoSpeaker.Sentence)
+		}
+	}
+}
+
+// entries returns the nodes that get the packets of clients for a VIP.
+func (c *Cluster) entries(vip *v1alpha1.VIP) []string {
+	nodes := []string{c.holders[vip.Name]}
+	switch {
+	case !vip.Spec.ByBGP():
+		return nodes
+	case c.checkFacts(vip) != nil:
+		return append(nodes, c.allNodes()...)
+	}
+	candidacy := plan.Candidates(vip, c.machines, c.endpoints)
+	return slices.Concat(nodes, slices.Collect(maps.Keys(candidacy.Ranks)), candidacy.Relays)
+}
+
+// nodesOfPods returns the nodes that may have pods of a Service.
+func (c *Cluster) nodesOfPods(service types.NamespacedName) (nodes []string) {
+	if c.facts.Slices == nil {
+		return c.allNodes()
+	}
+	for _, slice := range c.facts.Slices[service] {
+		for _, endpoint := range slice.Endpoints {
+			if endpoint.NodeName != nil {
+				nodes = append(nodes, *endpoint.NodeName)
+			}
+		}
+	}
+	return nodes
+}
+
+func (c *Cluster) allNodes() []string {
+	return append(c.liveNodes(), mapLines(c.machines, func(m plan.Machine) string { return m.Name })...)
+}
+
+// Nodes returns the nodes to ask, sorted.
+func (t *Top) Nodes() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(t.nodes)), func(node string) bool { return !t.nodes[node] })
+}
+
+// Add adds the answer of a node.
+func (t *Top) Add(node string, rates []model.Rate, err error) {
+	if err != nil {
+		t.Missing.add(node, err.Error())
+	}
+	for _, rate := range rates {
+		i, chosen := t.index[rate.Frontend]
+		if !chosen {
+			continue
+		}
+		p := &t.Ports[i]
+		p.Connections += rate.Connections
+		p.PacketsIn, p.BytesIn = p.PacketsIn+rate.PacketsIn, p.BytesIn+rate.BytesIn
+		p.PacketsOut, p.BytesOut = p.PacketsOut+rate.PacketsOut, p.BytesOut+rate.BytesOut
+		if p.OneWay = (p.OneWay || rate.OneWay) && p.PacketsOut == 0; rate.PacketsIn > 0 {
+			p.Nodes = append(p.Nodes, node)
+		}
+	}
+}
+
+// Sort puts the ports with the most bytes first. Call it after the last Add.
+func (t *Top) Sort() {
+	slices.SortStableFunc(t.Ports, func(a, b PortTraffic) int {
+		return cmp.Or(cmp.Compare(b.BytesIn+b.BytesOut, a.BytesIn+a.BytesOut), cmp.Compare(a.Service, b.Service))
+	})
+}
+
+// Write writes a table.
+func (t *Top) Write(w io.Writer) error {
+	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
+	fmt.Fprintln(table, "SERVICE\tPORT\tCONNS/S\tPKTS/S IN\tPKTS/S OUT\tBYTES/S IN\tBYTES/S OUT\tNODES")
+	for _, p := range t.Ports {
+		if p.Delegated {
+			fmt.Fprintf(table, "%s\t%s\t-\t-\t-\t-\t-\tnot counted: ServiceProxy\n",
+				printable.Line(p.Service), printable.Line(p.Frontend))
+			continue
+		}
+		packets, bytes := model.Amount(p.PacketsOut), model.Amount(p.BytesOut)
+		if p.OneWay {
+			packets, bytes = "-", "-"
+		}
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", printable.Line(p.Service), printable.Line(p.Frontend),
+			model.Amount(p.Connections), model.Amount(p.PacketsIn), packets, model.Amount(p.BytesIn), bytes,
+			printable.Line(cmp.Or(some(p.Nodes, len(p.Nodes)), "-")))
+	}
+	if err := table.Flush(); err != nil {
+		return err
+	}
+	for _, line := range slices.Concat(t.Missing.lines("Not counted: ", false),
+		mapLines(t.Unread, func(line string) string { return "Not read: " + line })) {
+		fmt.Fprintln(w, printable.Line(line))
+	}
+	return nil
+}

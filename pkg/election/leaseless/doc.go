@@ -1,0 +1,97 @@
+// Package leaseless elects the holder of each VIP without a Kubernetes API server. A file lists the
+// hosts, and the hosts exchange messages ten times a second. In the comments, "the host" is the
+// host of an Elector, and a peer is another host of the file.
+//
+// The rules:
+//
+//  1. Keep. The holder needs no permission to keep a VIP.
+//  2. Take. A host takes a VIP if no peer holds the VIP and nobody answers for the VIP by ARP or
+//     NDP. The answers count without a limit, with two exceptions. If they name the last known
+//     holder, and this host sent no message for 5 s, a ping to the VIP decides. If the program of
+//     the last known holder has ended, only its kernel answers, for a moment.
+//  3. Yield. If two hosts hold a VIP and hear each other, the later in the list releases the VIP at
+//     once. If only one host hears its peer, the hearing host releases the VIP. But a peer that
+//     hears no host, and does not answer for its own address by ARP or NDP, holds nothing in the eyes
+//     of the others.
+//  4. Move. The holder names a successor, and serves the VIP until all neighbours know the
+//     successor.
+//  5. Fence. The right to hold VIPs ends 3 s after the last step of the elector. The kernel of a
+//     killed or frozen process then removes the VIPs.
+//
+// There is no quorum: with two hosts, the survivor must serve alone. Two holders damage nothing,
+// because a load balancer stores nothing. If the LAN splits, each side has a holder. Two hosts may
+// keep a VIP for good in one case: the LAN was split, and a firewall has dropped all messages
+// between the hosts since their processes started.
+//
+// Type state has the rules, without a socket, a lock or a clock. Elector connects a state with the
+// peers and with the speaker. The package never touches the datapath.
+package leaseless
+
+import "time"
+
+const (
+	// beatEvery is the time between two messages of a host.
+	beatEvery = 100 * time.Millisecond
+	// If a program has ended and does not start again within endedFor, another host takes its VIPs,
+	// although the kernel answers for them until the right ends: in 2 s at the earliest.
+	endedFor = 2200 * time.Millisecond
+	// silence is the time after which an unheard peer counts as dead. If the LAN loses 20 % of all
+	// packets, five messages in a row get lost every five minutes. The question on the LAN then
+	// prevents a takeover.
+	silence = 500 * time.Millisecond
+	// Messages name the peers heard within recently. recently is less than silence: otherwise the
+	// news of a third host would delay a takeover.
+	recently = 300 * time.Millisecond
+	// listenFor is the time between the start of a host and its first takeover.
+	listenFor = time.Second
+	// Each next host of the list takes a VIP rankDelay later, so that the host before can ask on
+	// the LAN and send a message.
+	rankDelay = 300 * time.Millisecond
+	// questionTime is the time for a question on the LAN. Probe of package layer2 takes 140 ms.
+	questionTime = 200 * time.Millisecond
+	// askAgainAfter is the pause between two questions while a neighbour answers for a VIP. Each
+	// next host of the list waits askStagger longer. If two hosts that do not hear each other asked
+	// at the same time, each would take the other for a user of the VIP.
+	askAgainAfter = 250 * time.Millisecond
+	askStagger    = 70 * time.Millisecond
+	// answerLasts is how long the answer to a question counts.
+	answerLasts = 300 * time.Millisecond
+	// If the answers for a VIP name a holder that was silent for outdatedAfter, the host pings the
+	// VIP: see state.maybeOutdated. A killed holder loses its VIPs within rightLasts.
+	outdatedAfter = 5 * time.Second
+	// tellAfter is how long a neighbour answers for a VIP before the log names the neighbour. Two
+	// hosts that ask at the same time take each other for users of the VIP for a moment.
+	tellAfter = time.Second
+	// A peer counts as deaf if its messages do not name the host for deafFor. If both hold a VIP,
+	// the host then releases the VIP.
+	deafFor = 400 * time.Millisecond
+	// A peer that hears no host receives nothing if unansweredMost questions in a row get no answer.
+	// The host then asks again every askPeerEvery, and also after an answer.
+	unansweredMost = 2
+	askPeerEvery   = time.Second
+	// The right to hold VIPs ends rightLasts after the last step. The kernel counts the lifetimes
+	// of addresses in whole seconds, which gives 3 s.
+	rightLasts = 3500 * time.Millisecond
+	// After a step that is stallMost late, the host ignores messages for drainFor, because the
+	// socket still holds messages from the time of the stall.
+	stallMost = time.Second
+	drainFor  = 50 * time.Millisecond
+	// A holder without a reachable backend moves the VIP after unreachedFor.
+	unreachedFor = time.Second
+	// A named successor must report the takeover within acceptWithin.
+	acceptWithin = time.Second
+	// The old holder serves a VIP until it hears an announcement of the successor at least
+	// handOverMin after the first announcement. Neighbours ignore a second announcement within a
+	// second (package layer2). Without announcements the old holder stops after handOverMax.
+	handOverMin = 2 * time.Second
+	handOverMax = 5 * time.Second
+	// Two announcements within rivalWindow prove that a VIP has a second holder. A single
+	// announcement may come from a switch that answers for a dead host.
+	rivalWindow = 3 * time.Second
+	// After a takeover the host yields to unknown hosts for newFor. Later the host defends the VIP.
+	newFor = 10 * time.Second
+	// A silent host stays in Status.Speakers for presentFor.
+	presentFor = 3 * time.Second
+	// VIPs stay bound for the next process of the host for restartGrace.
+	restartGrace = 30 * time.Second
+)

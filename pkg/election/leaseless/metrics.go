@@ -1,0 +1,55 @@
+package leaseless
+
+import "github.com/prometheus/client_golang/prometheus"
+
+// Metrics contains the metrics of an Elector.
+type Metrics struct {
+	hosts *prometheus.GaugeVec
+	files prometheus.Gauge
+}
+
+// States of hosts in the metrics.
+const (
+	labelHeard  = "heard"
+	labelDeaf   = "deaf"
+	labelSilent = "silent"
+)
+
+// NewMetrics registers the metrics.
+func NewMetrics(registry prometheus.Registerer) *Metrics {
+	m := &Metrics{
+		hosts: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "fairlead_lb_hosts",
+			Help: "Other hosts of the file by state: heard, deaf (the host is heard, and does not " +
+				"hear this host) or silent.",
+		}, []string{"state"}),
+		files: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "fairlead_lb_other_files",
+			Help: "Other hosts whose file differs from the file of this host.",
+		}),
+	}
+	registry.MustRegister(m.hosts, m.files)
+	return m
+}
+
+// count sets the gauges.
+func (m *Metrics) count(peers []Peer) {
+	counts, files := map[string]float64{labelHeard: 0, labelDeaf: 0, labelSilent: 0}, 0.0
+	for _, p := range peers {
+		switch {
+		case p.SilentFor >= silence:
+			counts[labelSilent]++
+		case p.Deaf:
+			counts[labelDeaf]++
+		default:
+			counts[labelHeard]++
+		}
+		if p.Host != "" && !p.SameFile {
+			files++
+		}
+	}
+	for state, count := range counts {
+		m.hosts.WithLabelValues(state).Set(count)
+	}
+	m.files.Set(files)
+}

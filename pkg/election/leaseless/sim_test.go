@@ -1,0 +1,370 @@
+package leaseless
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// sim simulates hosts with virtual clocks, their kernels and their LAN. Every message has a delay.
+// The seed determines the whole simulation.
+type sim struct {
+	rng   *rand.Rand
+	setup setup
+	now   time.Duration
+	hosts []*simHost
+	vips  []string
+	lan   [][]bool // by sender and receiver: whether packets arrive
+	drops [][]bool // the same: whether a firewall drops the messages
+	queue []event
+	// ghosts are the dead hosts for which the switches answer, by VIP.
+	ghosts map[string]*simHost
+	// machine is the VIP that a machine outside the file has. The machine answers no ping.
+	machine string
+	// client is where a client sends its packets for each VIP. The client reaches all hosts.
+	client map[string]*simHost
+	trace  func(format string, args ...any)
+	logger klog.Logger // of the hosts
+
+	gap     time.Duration // the longest time in which no host had a VIP
+	doubled time.Duration // the longest time in which two hosts of one LAN had a VIP
+	calmed  time.Duration // the longest time from the end of all faults to one holder
+}
+
+// setup of a play.
+type setup struct {
+	hosts  int
+	loss   int  // of 100 packets
+	ghosts bool // the switches answer for dead hosts
+	// firewall says that the firewall between two hosts drops pings, too.
+	firewall bool
+	broken   broken
+}
+
+// broken breaks one rule on purpose. The breaks are outside state: they change the input or output.
+type broken struct {
+	lanSilent bool // no host answers questions on the LAN
+	believes  bool // every answer on the LAN counts, also the answer of a switch
+	impatient bool // no answer on the LAN counts for longer than outdatedAfter
+	early     bool // a process decides before it knows the addresses of its host
+	mute      bool // a host that released a VIP does not ask for the VIP
+	unheard   bool // no host hears announcements
+	hasty     bool // a holder believes at once that all neighbours know its successor
+	allHear   bool // no holder seems deaf
+	unopposed bool // a holder does not learn of other holders
+	noHearsay bool // no host learns the holder from a third host
+	fenceless bool // the kernel keeps the VIPs of a dead process
+
+	refusalsUnseen bool // no host learns that a program has ended
+	allReceive     bool // every host answers for its own address
+	noneReceives   bool // no host answers for its own address
+}
+
+type event struct {
+	at time.Duration
+	do func()
+}
+
+// simHost is a host with its kernel.
+type simHost struct {
+	index   int
+	name    string
+	addr    netip.Addr
+	state   *state
+	clock   time.Duration // ahead of the simulation
+	on      bool          // the machine has power
+	runs    bool          // the process exists
+	frozen  bool
+	far     bool // reaches no backend
+	began   time.Duration
+	stopped time.Duration // when the process was last killed or frozen
+	wake    time.Duration
+	refresh time.Duration            // when the speaker next prolongs lifetimes
+	inbox   []func()                 // events that arrived while the process was frozen
+	bound   map[string]time.Duration // until when the kernel has each VIP
+	calls   map[string]*calls        // announcements
+	asks    map[string]time.Duration // until when the host asks for each VIP
+	used    map[string]time.Duration // since when another machine answers for each VIP
+}
+
+// calls are the announcements of one VIP: see package layer2.
+type calls struct {
+	next, repeated time.Duration
+	count          int
+}
+
+const tick = 10 * time.Millisecond
+
+func newSim(seed uint64, with setup) *sim {
+	s := &sim{
+		rng: rand.New(rand.NewPCG(seed, 3)), setup: with, now: time.Second,
+		vips: []string{"192.0.2.10", "192.0.2.11"}, ghosts: map[string]*simHost{},
+		client: map[string]*simHost{},
+		trace:  func(string, ...any) {},
+	}
+	for i := range with.hosts {
+		h := &simHost{
+			index: i, name: fmt.Sprintf("lb%d", i+1), addr: netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}),
+			clock: time.Duration(s.rng.Int64N(int64(time.Hour))), bound: map[string]time.Duration{},
+		}
+		s.hosts = append(s.hosts, h)
+		s.lan = append(s.lan, make([]bool, with.hosts))
+		s.drops = append(s.drops, make([]bool, with.hosts))
+	}
+	s.connectAll()
+	for _, h := range s.hosts {
+		s.after(s.upTo(300*time.Millisecond), func() { s.start(h) })
+	}
+	return s
+}
+
+func (s *sim) connectAll() {
+	for i := range s.hosts {
+		for j := range s.hosts {
+			s.lan[i][j] = true
+		}
+	}
+}
+
+func (s *sim) upTo(d time.Duration) time.Duration { return time.Duration(s.rng.Int64N(int64(d))) }
+
+func (s *sim) lost() bool { return s.rng.IntN(100) < s.setup.loss }
+
+func (s *sim) after(d time.Duration, do func()) { s.queue = append(s.queue, event{s.now + d, do}) }
+
+func (s *sim) time(h *simHost) election.Instant { return election.Instant(s.now + h.clock) }
+
+func (h *simHost) mac() string { return "02:" + h.name }
+
+func (h *simHost) lives() bool { return h.on && h.runs && !h.frozen }
+
+// has reports whether the kernel of a host answers for a VIP.
+func (s *sim) has(h *simHost, vip string) bool { return h.on && h.bound[vip] > s.now }
+
+// near reports whether two hosts reach each other on the LAN.
+func (s *sim) near(a, b *simHost) bool {
+	return s.lan[a.index][b.index] && s.lan[b.index][a.index]
+}
+
+// hears reports whether messages of one host arrive at another.
+func (s *sim) hears(to, from *simHost) bool {
+	return s.lan[from.index][to.index] && !s.drops[from.index][to.index]
+}
+
+// start starts the process of a host, and the machine if it has no power.
+func (s *sim) start(h *simHost) {
+	h.on, h.runs, h.frozen, h.began, h.wake, h.inbox = true, true, false, s.now, 0, nil
+	h.calls, h.asks, h.used = map[string]*calls{}, map[string]time.Duration{}, map[string]time.Duration{}
+	h.state = newState(h.name, s.rng.Uint64(), s.logger.WithValues("host", h.name))
+	order, addresses := map[string][]netip.Addr{}, []netip.Addr{}
+	for _, host := range s.hosts {
+		addresses = append(addresses, host.addr)
+	}
+	for i, vip := range s.vips {
+		order[vip] = slices.Clone(addresses)
+		if i%2 == 1 {
+			slices.Reverse(order[vip])
+		}
+	}
+	h.state.setHosts(order, "")
+	h.state.informed = s.setup.broken.early
+	state := h.state
+	s.after(s.upTo(50*time.Millisecond), func() {
+		if h.state == state {
+			s.deliver(h, func() { s.inform(h) })
+		}
+	})
+	h.state.bound = map[string]bool{}
+	for _, vip := range s.vips {
+		if h.state.bound[vip] = s.has(h, vip); !h.state.bound[vip] {
+			delete(h.bound, vip)
+		}
+	}
+}
+
+// inform passes the speaker's facts about a host.
+func (s *sim) inform(h *simHost) {
+	network := netip.PrefixFrom(h.addr, 24)
+	info := election.Info{
+		Addresses:  []netip.Addr{h.addr},
+		Interfaces: []model.Interface{{Name: "eth0", MAC: h.mac(), Prefixes: []netip.Prefix{network}}},
+	}
+	if h.far {
+		info.Unreached = s.vips
+	}
+	h.state.setInfo(s.time(h), info)
+	h.wake = 0
+}
+
+// step advances the simulation.
+func (s *sim) step() {
+	s.now += tick
+	for i := 0; i < len(s.queue); {
+		if s.queue[i].at > s.now {
+			i++
+			continue
+		}
+		do := s.queue[i].do
+		s.queue[i] = s.queue[len(s.queue)-1]
+		s.queue = s.queue[:len(s.queue)-1]
+		do()
+	}
+	for _, h := range s.hosts {
+		if h.lives() {
+			s.work(h)
+		}
+	}
+}
+
+// work runs one step of a host's process.
+func (s *sim) work(h *simHost) {
+	if s.now >= h.wake {
+		next := h.state.next(s.time(h))
+		h.wake = time.Duration(next.wake) - h.clock
+		if next.beat != nil {
+			s.send(h, *next.beat)
+		}
+		for _, vip := range next.ask {
+			s.ask(h, vip)
+		}
+		for _, vip := range next.ping {
+			s.ping(h, vip)
+		}
+		for _, addr := range next.askPeers {
+			s.askPeer(h, addr)
+		}
+		if next.changed {
+			state := h.state
+			s.after(20*time.Millisecond+s.upTo(40*time.Millisecond), func() {
+				if h.state == state {
+					s.deliver(h, func() { s.reconcile(h) })
+				}
+			})
+		}
+	}
+	if s.now >= h.refresh {
+		h.refresh = s.now + 500*time.Millisecond
+		for vip := range h.bound {
+			s.bind(h, vip) // also if the kernel removed the VIP meanwhile
+		}
+	}
+	for _, vip := range s.vips {
+		if c := h.calls[vip]; c != nil && s.now >= c.next && s.has(h, vip) {
+			s.announce(h, vip, c)
+		}
+	}
+}
+
+// bind gives a VIP the lifetime that the host's right allows, in whole seconds (package datapath,
+// lifetime).
+func (s *sim) bind(h *simHost, vip string) {
+	right := h.state.rightUntil().Sub(s.time(h))
+	if s.setup.broken.fenceless {
+		right = time.Hour
+	}
+	if whole := right.Truncate(time.Second); right > 0 {
+		h.bound[vip] = s.now + max(whole, min(whole+time.Second, 2*time.Second))
+	}
+}
+
+// reconcile makes the kernel of a host match its state, as the speaker does.
+func (s *sim) reconcile(h *simHost) {
+	for _, vip := range s.vips {
+		v := h.state.vips[vip]
+		switch {
+		case !v.held:
+			if h.bound[vip] > 0 && !s.setup.broken.mute {
+				s.askAfterRelease(h, vip)
+			}
+			delete(h.bound, vip)
+			delete(h.calls, vip)
+		case v.move.To != "":
+			delete(h.calls, vip)
+			s.bind(h, vip)
+		default:
+			s.bind(h, vip)
+			if h.calls[vip] == nil {
+				h.calls[vip] = &calls{next: s.now}
+			}
+			delete(s.ghosts, vip)
+		}
+	}
+}
+
+// deliver passes an event to a process. Events for a frozen process wait.
+func (s *sim) deliver(h *simHost, do func()) {
+	if h.lives() {
+		do()
+		h.wake = 0
+	} else if h.on && h.runs && len(h.inbox) < 400 {
+		state := h.state
+		h.inbox = append(h.inbox, func() {
+			if h.state == state {
+				do()
+			}
+		})
+	}
+}
+
+func (s *sim) thaw(h *simHost) {
+	h.frozen, h.wake = false, 0
+	if s.now-h.stopped >= rightLasts {
+		h.began = s.now // like a start: see state.begin
+	}
+	if s.rng.IntN(2) == 0 {
+		s.work(h) // before the process reads the waiting events
+	}
+	for _, do := range h.inbox {
+		do()
+	}
+	h.inbox = nil
+}
+
+func (s *sim) send(from *simHost, b beat) {
+	for _, to := range s.hosts {
+		if to == from || !s.hears(to, from) || s.lost() {
+			continue
+		}
+		if state := from.state; to.on && !to.runs && s.near(to, from) && !s.setup.broken.refusalsUnseen {
+			s.after(time.Millisecond, func() {
+				if from.state == state {
+					s.deliver(from, func() { state.refused(s.time(from), to.addr) })
+				}
+			})
+		}
+		s.after(s.upTo(20*time.Millisecond), func() {
+			s.deliver(to, func() { to.state.heard(s.time(to), from.addr, s.tamper(to, b)) })
+		})
+	}
+}
+
+// tamper breaks rules about messages.
+func (s *sim) tamper(to *simHost, b beat) beat {
+	if s.setup.broken.allHear {
+		b.Hears = map[string]claims{to.name: nil}
+	}
+	if s.setup.broken.noHearsay {
+		heard := map[string]claims{}
+		for host := range b.Hears {
+			heard[host] = nil
+		}
+		b.Hears = heard
+	}
+	if s.setup.broken.unopposed {
+		held := claims{}
+		for vip, claim := range b.Holds {
+			if !to.state.vips[vip].held {
+				held[vip] = claim
+			}
+		}
+		b.Holds = held
+	}
+	return b
+}

@@ -1,0 +1,187 @@
+package leaseless
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+)
+
+// The tests in this file play one situation with many seeds. Each test also breaks the rule for the
+// situation, and must then notice a fault.
+
+// playCases plays a situation as it is, and with a broken rule.
+func playCases(t *testing.T, seeds uint64, rule broken, play func(s *sim) (fault string)) {
+	t.Helper()
+	for _, how := range []broken{{}, rule} {
+		faults := 0
+		for seed := range seeds {
+			s := newSim(seed, setup{hosts: 2 + int(seed%2), broken: how})
+			if fault := play(s); fault != "" {
+				if faults++; how == (broken{}) {
+					t.Errorf("seed %d at %v: %s", seed, s.now, fault)
+				}
+			}
+		}
+		if how != (broken{}) && faults == 0 {
+			t.Errorf("%d plays did not detect the broken rule", seeds)
+		}
+	}
+}
+
+// settle runs until every VIP has a holder, and returns the holder of the first VIP.
+func (s *sim) settle() *simHost {
+	_ = s.run(s.now+5*time.Second+s.upTo(time.Second), nil) // without watches there is no error
+	i := slices.IndexFunc(s.hosts, func(h *simHost) bool { return s.has(h, s.vips[0]) })
+	return s.hosts[max(i, 0)]
+}
+
+// TestNoHostTakesTheAddressOfAnotherMachine gives a VIP to a machine that serves none of its ports,
+// and answers no ping.
+func TestNoHostTakesTheAddressOfAnotherMachine(t *testing.T) {
+	playCases(t, 50, broken{impatient: true}, func(s *sim) string {
+		vip := s.vips[0]
+		s.machine = vip
+		for range 20 {
+			for end := s.now + s.upTo(4*time.Second); s.now < end; s.step() {
+				if names := s.holders(vip); len(names) > 0 {
+					return names[0] + " took the address of the machine"
+				}
+			}
+			s.fault()
+		}
+		s.heal()
+		s.machine = ""
+		if s.settle(); len(s.holders(vip)) != 1 {
+			return "no host took the VIP after the machine had left"
+		}
+		return ""
+	})
+}
+
+// TestHostYieldsToAMachineThatItOverlooked lets a machine answer a moment after a takeover.
+func TestHostYieldsToAMachineThatItOverlooked(t *testing.T) {
+	for seed := range uint64(20) {
+		s := newSim(seed, setup{hosts: 2})
+		for len(s.holders(s.vips[0])) == 0 {
+			s.step()
+		}
+		s.machine = s.vips[0]
+		for end := s.now + newFor; s.now < end; s.step() {
+		}
+		if names := s.holders(s.vips[0]); len(names) > 0 {
+			t.Errorf("seed %d: %v still holds the address of the machine", seed, names)
+		}
+	}
+}
+
+// TestKilledProgramThatStartsAgainKeepsItsVIPs starts the program before its kernel removes the
+// VIPs.
+func TestKilledProgramThatStartsAgainKeepsItsVIPs(t *testing.T) {
+	playCases(t, 50, broken{early: true}, func(s *sim) string {
+		holder := s.settle()
+		holder.runs, holder.stopped = false, s.now
+		s.after(s.upTo(2*time.Second), func() { s.start(holder) })
+		for end := s.now + 10*time.Second; s.now < end; s.step() {
+			if names := s.holders(s.vips[0]); !slices.Equal(names, []string{holder.name}) {
+				return fmt.Sprintf("the VIP of %s is on the hosts %v", holder.name, names)
+			}
+		}
+		return ""
+	})
+}
+
+// TestNobodyWaitsForAKilledProgram lets another host take the VIP before the kernel removes the VIP from
+// the host of the killed program.
+func TestNobodyWaitsForAKilledProgram(t *testing.T) {
+	playCases(t, 50, broken{refusalsUnseen: true}, func(s *sim) string {
+		holder := s.settle()
+		holder.runs, holder.stopped = false, s.now
+		without := time.Duration(0)
+		for end := s.now + 10*time.Second; s.now < end; s.step() {
+			if !s.has(s.client[s.vips[0]], s.vips[0]) {
+				without += tick
+			}
+		}
+		if without > 10*tick {
+			return fmt.Sprintf("a client waited for %v", without)
+		}
+		return ""
+	})
+}
+
+// TestClientsFindTheHolderAfterASplitLANHeals separates the hosts from each other, but not from the
+// client.
+func TestClientsFindTheHolderAfterASplitLANHeals(t *testing.T) {
+	playCases(t, 50, broken{mute: true}, func(s *sim) string {
+		s.settle()
+		for i := range s.hosts {
+			for j := range s.hosts {
+				s.lan[i][j] = i == j
+			}
+		}
+		_ = s.run(s.now+2*time.Second+s.upTo(40*time.Second), nil)
+		if len(s.holders(s.vips[0])) != len(s.hosts) {
+			return "the separated hosts do not all hold the VIP"
+		}
+		s.connectAll()
+		without := time.Duration(0)
+		for end := s.now + 20*time.Second; s.now < end; s.step() {
+			if without += tick; s.has(s.client[s.vips[0]], s.vips[0]) {
+				without = 0
+			}
+			if without > time.Second {
+				return "the client sends to " + s.client[s.vips[0]].name + ", which released the VIP"
+			}
+		}
+		return ""
+	})
+}
+
+// TestHoldersBehindAFirewallHearAnnouncements splits the LAN while a firewall drops all messages
+// between the hosts. After the repair the hosts hear only each other's announcements.
+func TestHoldersBehindAFirewallHearAnnouncements(t *testing.T) {
+	playCases(t, 20, broken{unheard: true}, func(s *sim) string {
+		s.settle()
+		for i := range s.hosts {
+			for j := range s.hosts {
+				s.drops[i][j], s.lan[i][j] = i != j, i == j
+			}
+		}
+		_ = s.run(s.now+20*time.Second, nil)
+		s.connectAll()
+		_ = s.run(s.now+nearMost, nil)
+		if names := s.holders(s.vips[0]); len(names) != 1 {
+			return fmt.Sprintf("the hosts %v hold the VIP", names)
+		}
+		return ""
+	})
+}
+
+// TestFirewallThatAlsoDropsPingsDoesNotMoveVIPsForEver drops all messages and pings between the hosts. A host
+// that then takes the VIP must notice that the holder lives.
+func TestFirewallThatAlsoDropsPingsDoesNotMoveVIPsForEver(t *testing.T) {
+	for seed := range uint64(20) {
+		s := newSim(seed, setup{hosts: 2 + int(seed%2), firewall: true})
+		s.settle()
+		for i := range s.drops {
+			for j := range s.drops[i] {
+				s.drops[i][j] = true
+			}
+		}
+		taken, held := 0, make([]bool, len(s.hosts))
+		for end := s.now + 5*time.Minute; s.now < end; s.step() {
+			for i, h := range s.hosts {
+				if holds := h.state.vips[s.vips[0]].held; holds != held[i] {
+					held[i] = holds
+					if holds {
+						taken++
+					}
+				}
+			}
+		}
+		if taken > len(s.hosts) { // the first holder counts, too
+			t.Errorf("seed %d: the hosts took the VIP %d times", seed, taken)
+		}
+	}
+}

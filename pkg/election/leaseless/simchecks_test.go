@@ -1,0 +1,386 @@
+package leaseless
+
+import (
+	"fmt"
+	"os"
+	"runtime"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"k8s.io/klog/v2/ktesting"
+)
+
+const (
+	faults = 40 // in a play
+	// bothMost is how long two hosts may hold a VIP while one host hears the other.
+	bothMost = 2500 * time.Millisecond
+	// nearMost is the limit for hosts that only hear each other's announcements, every 30 s.
+	nearMost = 35 * time.Second
+	// noneMost is how long a VIP may lack a holder while the same process runs. A host that starts
+	// after the death of a holder may need connectAfter, and may die before it takes the VIP.
+	noneMost = 8 * time.Second
+	// calmMost is the time from the last fault until every VIP has one holder, for good.
+	calmMost = 12 * time.Second
+)
+
+// runs returns the number of plays in a test. FAIRLEAD_SIM_RUNS sets the number for a soak.
+func runs(t *testing.T) uint64 {
+	t.Helper()
+	text := os.Getenv("FAIRLEAD_SIM_RUNS")
+	if text == "" {
+		return 300
+	}
+	count, err := strconv.ParseUint(text, 10, 32)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return count
+}
+
+// watch checks the properties of one VIP over time.
+type watch struct {
+	vip        string
+	both, near [][]time.Duration // since when two hosts hold the VIP; near: and share a LAN
+	none       time.Duration
+	taker      *simHost // took the VIP, and its kernel has no address yet
+}
+
+func (s *sim) watch() (out []*watch) {
+	for _, vip := range s.vips {
+		w := &watch{vip: vip}
+		for range s.hosts {
+			w.both = append(w.both, make([]time.Duration, len(s.hosts)))
+			w.near = append(w.near, make([]time.Duration, len(s.hosts)))
+		}
+		out = append(out, w)
+	}
+	return out
+}
+
+// holds reports whether a living process holds a VIP and its kernel has the address.
+func (s *sim) holds(h *simHost, vip string) bool {
+	return h.lives() && s.has(h, vip) && h.state.vips[vip].held && h.state.vips[vip].move.To == ""
+}
+
+func (w *watch) check(s *sim) error {
+	some, ready, longest := s.isPuzzled(w.vip), false, time.Duration(0)
+	if w.taker != nil && !w.taker.lives() {
+		w.none = 0 // the takeover begins anew
+	}
+	w.taker = nil
+	for i, a := range s.hosts {
+		if a.lives() {
+			longest = max(longest, s.now-a.began)
+		}
+		if a.lives() && a.state.vips[w.vip].held && !s.has(a, w.vip) {
+			w.taker = a
+		}
+		some = some || s.has(a, w.vip) && (a.lives() || s.now-a.stopped < 5*time.Second)
+		ready = ready || a.lives() && s.now-a.began > 1500*time.Millisecond
+		for j, b := range s.hosts[:i] {
+			if !s.holds(a, w.vip) || !s.holds(b, w.vip) {
+				w.both[i][j], w.near[i][j] = 0, 0
+				continue
+			}
+			if w.near[i][j] += tick; !s.near(a, b) || !knows(a, b) || !knows(b, a) {
+				w.near[i][j] = 0
+			}
+			s.doubled = max(s.doubled, w.near[i][j])
+			if w.both[i][j] += tick; !s.hear(a, b) {
+				w.both[i][j] = 0
+			}
+			if w.both[i][j] > bothMost || w.near[i][j] > nearMost {
+				return fmt.Errorf("%s and %s both hold %s", b.name, a.name, w.vip)
+			}
+		}
+	}
+	if w.none += tick; some || !ready {
+		w.none = 0
+	}
+	none := min(w.none, longest)
+	if s.gap = max(s.gap, none); none > noneMost {
+		return fmt.Errorf("no host has %s", w.vip)
+	}
+	return nil
+}
+
+// isPuzzled reports whether a switch answers for a dead host, and no living host knows that the dead
+// host had the VIP. For the hosts, the answers then come from a machine that uses the VIP.
+func (s *sim) isPuzzled(vip string) bool {
+	ghost := s.ghosts[vip]
+	return ghost != nil && !ghost.on && !slices.ContainsFunc(s.hosts, func(h *simHost) bool {
+		_, p := h.state.hostOf(ghost.mac())
+		return h.lives() && p != nil && p.had(vip) && p.at > h.state.vips[vip].rivalAt
+	})
+}
+
+// knows reports whether host a knows the MAC address of host b. A host defends its VIPs against
+// unknown hosts.
+func knows(a, b *simHost) bool {
+	_, p := a.state.hostOf(b.mac())
+	return p != nil
+}
+
+// hear reports whether one of two hosts hears the other, or a third host talks with both. A host that
+// hears nobody counts only for hosts whose packets it receives.
+func (s *sim) hear(a, b *simHost) bool {
+	if s.seemsToReceiveNothing(a, b) || s.seemsToReceiveNothing(b, a) {
+		return false
+	}
+	talk := func(a, b *simHost) bool { return s.hears(a, b) && s.hears(b, a) }
+	return s.hears(a, b) || s.hears(b, a) || slices.ContainsFunc(s.hosts, func(c *simHost) bool {
+		return c.lives() && talk(a, c) && talk(b, c)
+	})
+}
+
+// seemsToReceiveNothing reports whether a host hears no host, and cannot answer the questions of another.
+func (s *sim) seemsToReceiveNothing(h, asking *simHost) bool {
+	return !s.near(h, asking) && !slices.ContainsFunc(s.hosts, func(other *simHost) bool {
+		return other != h && other.lives() && s.hears(h, other)
+	})
+}
+
+// run advances until a moment, or until a property is broken.
+func (s *sim) run(until time.Duration, watches []*watch) error {
+	for s.now < until {
+		s.step()
+		for _, w := range watches {
+			if err := w.check(s); err != nil {
+				return fmt.Errorf("at %v: %w", s.now, err)
+			}
+		}
+	}
+	return nil
+}
+
+// play causes random faults and ends all faults. Afterwards each VIP must have one holder, and move
+// without a gap.
+func (s *sim) play() error {
+	watches := s.watch()
+	for range faults {
+		if err := s.run(s.now+s.upTo(4*time.Second), watches); err != nil {
+			return err
+		}
+		s.trace("%v %s", s.now, s.fault())
+	}
+	s.heal()
+	s.trace("%v all is well", s.now)
+	healed, wrong := s.now, s.now
+	for s.now < healed+calmMost {
+		if err := s.run(s.now+tick, watches); err != nil {
+			return err
+		}
+		for _, vip := range s.vips {
+			if len(s.holders(vip)) != 1 {
+				wrong = s.now
+			}
+		}
+	}
+	s.calmed = wrong - healed
+	for _, vip := range s.vips {
+		if names := s.holders(vip); len(names) != 1 {
+			return fmt.Errorf("%v after the last fault %v hold %s", calmMost, names, vip)
+		}
+	}
+	return s.moveAll()
+}
+
+func (s *sim) holders(vip string) (names []string) {
+	for _, h := range s.hosts {
+		if s.has(h, vip) {
+			names = append(names, h.name)
+		}
+	}
+	return names
+}
+
+// moveAll moves every VIP to another host. Some host must answer for the VIP all the time.
+func (s *sim) moveAll() error {
+	if s.setup.loss > 5 {
+		return nil
+	}
+	for _, vip := range s.vips {
+		from := s.holders(vip)[0]
+		for _, h := range s.hosts {
+			if h.name == from {
+				if err := s.moveAway(h, vip); err != nil {
+					return fmt.Errorf("move %s from %s: %w", vip, from, err)
+				}
+			}
+		}
+		overlapped := time.Duration(0)
+		for end := s.now + handOverMax + time.Second; s.now < end; s.step() {
+			switch len(s.holders(vip)) {
+			case 0:
+				return fmt.Errorf("at %v no host has %s during a move", s.now, vip)
+			case 2:
+				overlapped += tick
+			}
+		}
+		if names := s.holders(vip); len(names) != 1 || names[0] == from {
+			return fmt.Errorf("after its move from %s %v hold %s", from, names, vip)
+		}
+		if overlapped < handOverMin {
+			return fmt.Errorf("%s stopped serving %s after %v, before all neighbours knew", from, vip,
+				overlapped)
+		}
+	}
+	return nil
+}
+
+// moveAway moves a VIP from a host. Some lost messages in a row make a successor look deaf, so a
+// person may have to try again.
+func (s *sim) moveAway(h *simHost, vip string) (err error) {
+	for end := s.now + time.Second; s.now < end; s.step() {
+		if err = h.state.moveTo(s.time(h), vip, ""); err == nil {
+			h.wake = 0
+			return nil
+		}
+	}
+	return err
+}
+
+func (s *sim) String() string {
+	return fmt.Sprintf("%d hosts, %d %% loss, ghosts %v", s.setup.hosts, s.setup.loss, s.setup.ghosts)
+}
+
+// setupOf varies the number of hosts, the loss and the switches.
+func setupOf(seed uint64) setup {
+	return setup{
+		hosts: []int{2, 2, 3, 5}[seed%4], loss: []int{0, 2, 2, 10}[seed/4%4], ghosts: seed%8 == 7,
+	}
+}
+
+func TestEveryVIPHasOneHolder(t *testing.T) {
+	if text := os.Getenv("FAIRLEAD_SIM_SEED"); text != "" {
+		seed, err := strconv.ParseUint(text, 10, 64)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := newSim(seed, setupOf(seed))
+		s.trace, s.logger = t.Logf, ktesting.NewLogger(t, ktesting.NewConfig())
+		t.Log(s, s.play())
+		return
+	}
+	count, next := runs(t), uint64(0)
+	var mu sync.Mutex
+	var work sync.WaitGroup
+	var gap, doubled, calmed time.Duration
+	var gapAt, doubledAt, calmedAt, failed uint64
+	for range runtime.GOMAXPROCS(0) {
+		work.Go(func() {
+			for {
+				mu.Lock()
+				seed := next
+				next++
+				mu.Unlock()
+				if seed >= count {
+					return
+				}
+				s := newSim(seed, setupOf(seed))
+				err := s.play()
+				mu.Lock()
+				if err != nil {
+					if failed++; failed <= 5 {
+						t.Errorf("FAIRLEAD_SIM_SEED=%d (%v): %v", seed, s, err)
+					}
+				}
+				if s.gap > gap {
+					gap, gapAt = s.gap, seed
+				}
+				if s.doubled > doubled {
+					doubled, doubledAt = s.doubled, seed
+				}
+				if s.calmed > calmed {
+					calmed, calmedAt = s.calmed, seed
+				}
+				mu.Unlock()
+			}
+		})
+	}
+	work.Wait()
+	t.Logf("%d plays, %d failed; longest without a holder: %v (seed %d); two holders on one LAN: "+
+		"%v (seed %d); one holder after the last fault: %v (seed %d)",
+		count, failed, gap, gapAt, doubled, doubledAt, calmed, calmedAt)
+}
+
+// TestFailoverAfterPowerLossTakesLessThanASecond measures the time until the next host has the VIP.
+func TestFailoverAfterPowerLossTakesLessThanASecond(t *testing.T) {
+	var sum, worst time.Duration
+	const plays = 100
+	for seed := range uint64(plays) {
+		s := newSim(seed, setup{hosts: 2 + int(seed%2)})
+		if err := s.run(5*time.Second+s.upTo(time.Second), nil); err != nil {
+			t.Fatal(err)
+		}
+		vip := s.vips[0]
+		for _, h := range s.hosts {
+			if s.has(h, vip) {
+				s.powerOff(h)
+			}
+		}
+		off := s.now
+		for len(s.holders(vip)) == 0 && s.now < off+time.Minute {
+			s.step()
+		}
+		sum, worst = sum+s.now-off, max(worst, s.now-off)
+	}
+	t.Logf("no host has the VIP for %v on average, %v at worst", sum/plays, worst)
+	if worst > time.Second {
+		t.Errorf("no host has the VIP for %v", worst)
+	}
+}
+
+// TestFirewallBetweenHostsMovesNoVIP drops all messages between hosts. Only the question on the LAN
+// then keeps VIPs on their hosts, so a LAN without answers must break the test.
+func TestFirewallBetweenHostsMovesNoVIP(t *testing.T) {
+	for _, silent := range []bool{false, true} {
+		moved := 0
+		for seed := range uint64(20) {
+			s := newSim(seed, setup{hosts: 2 + int(seed%2), broken: broken{lanSilent: silent}})
+			_ = s.run(5*time.Second, nil) // without watches there is no error
+			vip := s.vips[seed%2]
+			before := s.holders(vip)
+			for i := range s.drops {
+				for j := range s.drops[i] {
+					s.drops[i][j] = true
+				}
+			}
+			for end := s.now + time.Minute; s.now < end; s.step() {
+				if !slices.Equal(s.holders(vip), before) {
+					moved++
+					break
+				}
+			}
+		}
+		if silent != (moved > 0) {
+			t.Errorf("VIPs moved in %d of 20 plays, and the LAN is silent: %v", moved, silent)
+		}
+	}
+}
+
+func TestSimulationDetectsEveryBrokenRule(t *testing.T) {
+	for name, how := range map[string]broken{
+		"every answer on the LAN counts":              {believes: true},
+		"a holder does not wait for its successor":    {hasty: true},
+		"a deaf holder is not detected":               {allHear: true},
+		"a holder ignores other holders":              {unopposed: true},
+		"reports of third hosts are ignored":          {noHearsay: true},
+		"the kernel keeps the VIPs of a dead process": {fenceless: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for seed := range uint64(1000) {
+				with := setupOf(seed)
+				with.broken = how
+				if err := newSim(seed, with).play(); err != nil {
+					t.Logf("seed %d: %v", seed, err)
+					return
+				}
+			}
+			t.Error("1000 plays did not detect the broken rule")
+		})
+	}
+}

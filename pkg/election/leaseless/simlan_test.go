@@ -1,0 +1,229 @@
+package leaseless
+
+import (
+	"fmt"
+	"net/netip"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// This file has the LAN of the simulation: questions, announcements and faults.
+
+const machineMAC = "02:machine"
+
+// ask asks on the LAN for a VIP, three times.
+func (s *sim) ask(h *simHost, vip string) {
+	state := h.state
+	h.asks[vip] = s.now + questionTime
+	user := model.Sighting{Asking: true}
+	for i := range 3 {
+		s.after(time.Duration(i)*60*time.Millisecond, func() {
+			for _, other := range s.hosts {
+				if other == h || !s.near(h, other) || s.lost() || s.lost() {
+					continue
+				}
+				if s.has(other, vip) {
+					user = model.Sighting{MAC: other.mac()}
+				} else if user.Asking && other.lives() && other.asks[vip] > s.now {
+					user.MAC = other.mac()
+				}
+			}
+			if ghost := s.ghosts[vip]; ghost != nil && ghost != h {
+				user = model.Sighting{MAC: ghost.mac()}
+			}
+			if vip == s.machine {
+				user = model.Sighting{MAC: machineMAC}
+			}
+		})
+	}
+	s.after(questionTime, func() {
+		if h.state != state {
+			return
+		}
+		used := user.MAC != "" && !s.setup.broken.lanSilent
+		if !used || h.used[vip] == 0 {
+			h.used[vip] = s.now
+		}
+		used = used && (!s.setup.broken.impatient || s.now < h.used[vip]+outdatedAfter)
+		s.deliver(h, func() {
+			used = used && !state.isCompetitor(s.time(h), user)
+			state.answered(s.time(h), vip, used, user.MAC)
+		})
+	})
+}
+
+// askPeer asks on the LAN for the address of a host, three times.
+func (s *sim) askPeer(h *simHost, addr netip.Addr) {
+	state, answered := h.state, s.setup.broken.allReceive
+	for i := range 3 {
+		s.after(time.Duration(i)*60*time.Millisecond, func() {
+			for _, other := range s.hosts {
+				answered = answered || other.addr == addr && other.on && s.near(h, other) && !s.lost() && !s.lost()
+			}
+		})
+	}
+	s.after(questionTime, func() {
+		if h.state == state {
+			s.deliver(h, func() { state.peerAnswered(s.time(h), addr, answered && !s.setup.broken.noneReceives) })
+		}
+	})
+}
+
+// ping pings a VIP.
+func (s *sim) ping(h *simHost, vip string) {
+	state, answered := h.state, s.setup.broken.believes
+	for _, other := range s.hosts {
+		dropped := s.setup.firewall && (s.drops[h.index][other.index] || s.drops[other.index][h.index])
+		answered = answered || other != h && s.has(other, vip) && s.near(h, other) && !dropped
+	}
+	s.after(pings*pingEvery, func() {
+		if h.state == state {
+			s.deliver(h, func() { state.answered(s.time(h), vip, answered, "") })
+		}
+	})
+}
+
+// askAfterRelease asks for a VIP that a host released, three times. The holder then announces the
+// VIP anew.
+func (s *sim) askAfterRelease(h *simHost, vip string) {
+	for i := range 3 {
+		s.after(time.Duration(i)*40*time.Millisecond, func() {
+			for _, other := range s.hosts {
+				if other != h && other.lives() && s.lan[h.index][other.index] && !s.lost() {
+					s.repeat(other, h, vip)
+				}
+			}
+		})
+	}
+}
+
+// repeat lets the holder of a VIP answer another user of the VIP with announcements: at once if the
+// holder knows the other host, and every 10 s otherwise.
+func (s *sim) repeat(holder, other *simHost, vip string) {
+	own := holder.calls[vip]
+	if own == nil {
+		return
+	}
+	_, known := holder.state.hostOf(other.mac())
+	if pause := s.now - own.repeated; known != nil && pause >= 0 {
+		own.next = max(s.now, own.repeated+100*time.Millisecond)
+		own.count, own.repeated = 0, own.next
+	} else if known == nil && pause >= 10*time.Second {
+		own.next, own.repeated = s.now, s.now
+	}
+}
+
+// announce tells the LAN that a host has a VIP.
+func (s *sim) announce(h *simHost, vip string, c *calls) {
+	c.next = s.now + 1100*time.Millisecond
+	if c.count++; c.count >= 5 {
+		c.next = s.now + 30*time.Second
+	}
+	if !s.lost() {
+		s.client[vip] = h
+	}
+	if vip == s.machine && c.count >= 5 { // the host then asks for other users of the VIP
+		h.state.heardAnnouncement(s.time(h), vip, machineMAC)
+	}
+	for _, other := range s.hosts {
+		if other == h || !other.lives() || !s.lan[h.index][other.index] || s.lost() ||
+			!s.has(other, vip) || s.setup.broken.unheard {
+			continue
+		}
+		s.repeat(other, h, vip)
+		other.state.heardAnnouncement(s.time(other), vip, h.mac())
+		if v := other.state.vips[vip]; s.setup.broken.hasty && v.held && v.move.To != "" {
+			other.state.release(s.time(other), vip, v, "")
+		}
+		other.wake = 0
+	}
+}
+
+// fault causes a random fault and returns its description for the trace.
+func (s *sim) fault() string {
+	a, b := s.hosts[s.rng.IntN(len(s.hosts))], s.hosts[s.rng.IntN(len(s.hosts))]
+	switch s.rng.IntN(16) {
+	case 0:
+		s.powerOff(a)
+		return "power off " + a.name
+	case 1:
+		a.runs, a.frozen, a.stopped = false, false, s.now
+		return "kill " + a.name
+	case 2:
+		if a.lives() {
+			a.frozen, a.stopped = true, s.now
+		}
+		return "freeze " + a.name
+	case 3, 4, 12, 13, 14:
+		return s.revive(a)
+	case 5:
+		drops := !s.drops[a.index][b.index]
+		s.drops[a.index][b.index] = drops
+		if s.rng.IntN(2) == 0 {
+			s.drops[b.index][a.index] = drops
+		}
+		return fmt.Sprintf("messages %s to %s, %s to %s are dropped: %v, %v", a.name, b.name, b.name,
+			a.name, drops, s.drops[b.index][a.index])
+	case 6:
+		s.lan[a.index][b.index] = !s.lan[a.index][b.index] || a == b
+		return fmt.Sprintf("packets %s to %s: %v", a.name, b.name, s.lan[a.index][b.index])
+	case 7:
+		cut := s.rng.IntN(1 << len(s.hosts))
+		for i := range s.hosts {
+			for j := range s.hosts {
+				s.lan[i][j] = cut>>i&1 == cut>>j&1
+			}
+		}
+		return fmt.Sprintf("the LAN splits: %b", cut)
+	case 8:
+		s.connectAll()
+		return "the LAN heals"
+	case 9, 10:
+		if a.far = !a.far; a.lives() {
+			s.inform(a)
+		}
+		return fmt.Sprintf("%s reaches backends: %v", a.name, !a.far)
+	default:
+		if a.lives() {
+			vip := s.vips[s.rng.IntN(len(s.vips))]
+			err := a.state.moveTo(s.time(a), vip, "")
+			return fmt.Sprintf("move %s from %s: %v", vip, a.name, err)
+		}
+		return ""
+	}
+}
+
+func (s *sim) powerOff(h *simHost) {
+	for _, vip := range s.vips {
+		if s.has(h, vip) && s.setup.ghosts {
+			s.ghosts[vip] = h
+		}
+	}
+	h.on, h.runs, h.frozen = false, false, false
+	clear(h.bound)
+}
+
+// revive thaws a host, or starts its process.
+func (s *sim) revive(h *simHost) string {
+	switch {
+	case h.frozen:
+		s.thaw(h)
+		return "thaw " + h.name
+	case !h.runs:
+		s.start(h)
+		return "start " + h.name
+	}
+	return ""
+}
+
+// heal ends all faults.
+func (s *sim) heal() {
+	s.connectAll()
+	for i, h := range s.hosts {
+		clear(s.drops[i])
+		h.far = false
+		s.revive(h)
+		s.inform(h)
+	}
+}

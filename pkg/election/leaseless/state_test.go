@@ -1,0 +1,308 @@
+package leaseless
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+const (
+	testVIP = "192.0.2.10"
+	peerMAC = "02:00:00:00:00:02"
+)
+
+func address(host byte) netip.Addr { return netip.AddrFrom4([4]byte{192, 0, 2, host}) }
+
+// place is host lb2 of the hosts lb1, lb2 and lb3, with a virtual clock. No host answers on the
+// LAN.
+type place struct {
+	*testing.T
+	*state
+	now election.Instant
+	seq uint64
+}
+
+func newPlace(t *testing.T, bound ...string) *place {
+	p := &place{T: t, state: newState("lb2", 1, klog.Logger{}), now: 1}
+	p.setHosts(map[string][]netip.Addr{testVIP: {address(1), address(2), address(3)}}, "file")
+	p.setInfo(p.now, election.Info{Addresses: []netip.Addr{address(2)}})
+	p.bound = map[string]bool{}
+	for _, vip := range bound {
+		p.bound[vip] = true
+	}
+	p.next(p.now)
+	return p
+}
+
+// hears passes a message of a host that hears lb2.
+func (p *place) hears(host byte, change func(*beat)) {
+	p.seq++
+	b := beat{
+		Version: beatVersion, Host: "lb" + string('0'+rune(host)), Seq: p.seq, File: "file",
+		Addresses: []netip.Addr{address(host)}, Hears: map[string]claims{"lb2": nil},
+	}
+	if change != nil {
+		change(&b)
+	}
+	p.heard(p.now, address(host), b)
+	p.next(p.now)
+}
+
+// pass lets time pass. Questions for VIPs meanwhile get no answer, and all peers receive.
+func (p *place) pass(d time.Duration) {
+	for end := p.now.Add(d); p.now < end; {
+		next := p.next(p.now)
+		for _, vip := range slices.Concat(next.ask, next.ping) {
+			p.answered(p.now, vip, false, "")
+		}
+		for _, addr := range next.askPeers {
+			p.peerAnswered(p.now, addr, true)
+		}
+		p.now = min(max(next.wake, p.now.Add(time.Millisecond)), end)
+	}
+	for _, addr := range p.next(p.now).askPeers {
+		p.peerAnswered(p.now, addr, true)
+	}
+}
+
+func (p *place) holds(want bool, when string) {
+	p.Helper()
+	if got := len(p.status(p.now).Hold) > 0; got != want {
+		p.Fatalf("%s: holds the VIP: %v, want %v (%s)", when, got, want, p.reason(p.now, testVIP))
+	}
+}
+
+func holdsVIP(b *beat) { b.Holds = claims{testVIP: 0} }
+
+func TestSingleHostTakesTheVIPAfterListening(t *testing.T) {
+	p := newPlace(t)
+	p.pass(listenFor - time.Millisecond)
+	p.holds(false, "while it listens")
+	p.pass(2 * time.Millisecond)
+	p.holds(true, "after it listened")
+}
+
+func TestRestartedProcessKeepsItsBoundVIPs(t *testing.T) {
+	p := newPlace(t, testVIP, "192.0.2.99")
+	p.holds(true, "at the start")
+	if status := p.status(p.now); !status.Settled || !slices.Equal(status.Hold, []string{testVIP}) {
+		t.Errorf("holds %v, settled %v", status.Hold, status.Settled)
+	}
+}
+
+func TestSilentHolderIsReplacedAfterHalfASecond(t *testing.T) {
+	p := newPlace(t)
+	for range 20 {
+		p.hears(3, holdsVIP)
+		p.pass(beatEvery)
+	}
+	p.holds(false, "while lb3 holds it")
+	p.pass(silence - beatEvery - time.Millisecond)
+	p.holds(false, "before lb3 was silent for long enough")
+	p.pass(2 * time.Millisecond)
+	p.holds(true, "after lb3 was silent")
+	if why := p.reason(p.now, testVIP); why != "lb3 was silent, and nobody answered" {
+		t.Error("the reason is: ", why)
+	}
+}
+
+func TestPeerThatStartsIsNoStranger(t *testing.T) {
+	p, asking := newPlace(t), model.Sighting{MAC: peerMAC, Asking: true}
+	p.hears(3, nil)
+	if !p.isCompetitor(p.now, asking) {
+		t.Error("the question of a peer that has told no MAC address counts as a use of the VIP")
+	}
+	if p.isCompetitor(p.now, model.Sighting{MAC: peerMAC}) {
+		t.Error("an answer for the VIP does not count")
+	}
+	p.hears(3, func(b *beat) { b.MACs = []string{"02:00:00:00:00:03"} })
+	if p.isCompetitor(p.now, asking) {
+		t.Error("the question of a stranger does not count, although all peers are known")
+	}
+}
+
+func TestStalledProcessLosesItsVIPs(t *testing.T) {
+	p := newPlace(t, testVIP)
+	p.now = p.now.Add(rightLasts - 1)
+	if p.next(p.now); len(p.status(p.now).Hold) == 0 {
+		t.Fatal("released the VIP while it had the right to it")
+	}
+	if p.rightUntil() != p.now.Add(rightLasts) {
+		t.Error("a step did not prolong the right")
+	}
+	p.now = p.now.Add(rightLasts)
+	p.next(p.now)
+	p.holds(false, "after the right ended")
+}
+
+// TestMessagesFromTheTimeOfAStallDoNotCount passes messages that waited in the socket while the
+// process stood still.
+func TestMessagesFromTheTimeOfAStallDoNotCount(t *testing.T) {
+	p := newPlace(t)
+	p.hears(3, holdsVIP)
+	handsOver := func(b *beat) { b.Leaving = map[string]handOver{testVIP: {To: "lb2"}} }
+	p.now = p.now.Add(stallMost)
+	for range 2 { // before and after the first step
+		p.hears(3, handsOver)
+		p.holds(false, "after an old message")
+	}
+	p.now = p.now.Add(drainFor)
+	p.hears(3, handsOver)
+	p.holds(true, "after a new message")
+}
+
+func TestHolderYieldsOnlyToABetterHolder(t *testing.T) {
+	for name, test := range map[string]struct {
+		host   byte
+		say    func(*beat)
+		within time.Duration
+		yields bool
+	}{
+		"yields to an earlier host": {1, holdsVIP, 0, true},
+		"stays despite a later host": {3, func(b *beat) {
+			b.Holds = claims{testVIP: 2}
+		}, time.Second, false},
+		"yields to a later host with a better rating": {3, func(b *beat) {
+			b.Holds = claims{testVIP: 0}
+		}, 0, true},
+		"stays despite an earlier host without backends": {1, func(b *beat) {
+			b.Holds = claims{testVIP: farFromBackends}
+		}, time.Second, false},
+		"yields to a host that does not hear this host": {3, func(b *beat) {
+			b.Holds, b.Hears = claims{testVIP: 2}, nil
+		}, deafFor, true},
+		"yields to an earlier host that a third host reports": {3, func(b *beat) {
+			b.Hears["lb1"] = claims{testVIP: 0}
+		}, recently, true},
+		"stays despite a report about this host": {3, func(b *beat) {
+			b.Hears["lb2"] = claims{testVIP: 0}
+		}, time.Second, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newPlace(t, testVIP)
+			for end := p.now.Add(test.within); p.now < end; p.pass(beatEvery) {
+				p.hears(test.host, test.say)
+				p.holds(true, "before the last message")
+			}
+			p.hears(test.host, test.say)
+			p.holds(!test.yields, "after the last message")
+		})
+	}
+}
+
+func TestCompetingAnnouncementsMakeAHolderYieldOrStay(t *testing.T) {
+	withMAC := func(b *beat) { b.MACs = []string{peerMAC} }
+	for name, test := range map[string]struct {
+		known  byte // the host with the MAC address; 0: none
+		age    time.Duration
+		times  int
+		yields bool
+	}{
+		"yields to an unknown machine soon after the takeover": {0, time.Second, 1, true},
+		"ignores an unknown machine later":                     {0, newFor, 2, false},
+		"yields to an earlier host":                            {1, newFor, 2, true},
+		"ignores a single announcement of an earlier host":     {1, newFor, 1, false},
+		"ignores a later host":                                 {3, time.Second, 2, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newPlace(t, testVIP)
+			if test.known != 0 {
+				p.hears(test.known, withMAC)
+			}
+			p.pass(test.age)
+			for range test.times {
+				p.holds(true, "before the last message")
+				p.now = p.now.Add(time.Second)
+				p.heardAnnouncement(p.now, testVIP, peerMAC)
+			}
+			p.holds(!test.yields, "after the last message")
+		})
+	}
+}
+
+func TestRefusedMoveNamesTheReason(t *testing.T) {
+	p := newPlace(t)
+	for vip, problem := range map[string]string{"192.0.2.99": "no VIP", testVIP: "no host holds"} {
+		wantProblem(t, p.moveTo(p.now, vip, ""), problem)
+	}
+	p.hears(3, holdsVIP)
+	wantProblem(t, p.moveTo(p.now, testVIP, ""), "host lb3 holds")
+	p = newPlace(t, testVIP)
+	wantProblem(t, p.moveTo(p.now, testVIP, "lb2"), "already")
+	wantProblem(t, p.moveTo(p.now, testVIP, "lb1"), "silent")
+	wantProblem(t, p.moveTo(p.now, testVIP, ""), "no other host")
+	p.hears(3, func(b *beat) { b.Unfit = []string{testVIP} })
+	wantProblem(t, p.moveTo(p.now, testVIP, "lb3"), "cannot take")
+	p.hears(3, nil)
+	if err := p.moveTo(p.now, testVIP, ""); err != nil {
+		t.Error(err)
+	}
+}
+
+func wantProblem(t *testing.T, err error, problem string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), problem) {
+		t.Errorf("got %v, want an error about %q", err, problem)
+	}
+}
+
+func TestHolderKeepsTheVIPIfNoSuccessorAcceptsIt(t *testing.T) {
+	p := newPlace(t, testVIP)
+	p.hears(1, nil)
+	p.hears(3, nil)
+	p.stopping = true
+	p.next(p.now)
+	for _, successor := range []string{"lb1", "lb3", "lb1"} {
+		if got := p.vips[testVIP].move.To; got != successor {
+			t.Fatalf("the successor is %q, want %s", got, successor)
+		}
+		for end := p.now.Add(acceptWithin); p.now < end; p.pass(beatEvery) {
+			p.hears(1, nil)
+			p.hears(3, nil)
+		}
+		p.holds(true, "after the successor did not accept the VIP")
+		p.next(p.now) // names the next successor
+	}
+}
+
+func TestPeerListShowsSilentAndDeafPeers(t *testing.T) {
+	p := newPlace(t)
+	for end := p.now.Add(deafFor); p.now < end; p.pass(beatEvery) {
+		if peers := p.listPeers(p.now); len(peers) == 2 && peers[1].Deaf {
+			t.Error("a peer counts as deaf after a short gap")
+		}
+		p.hears(3, func(b *beat) { b.File, b.Hears = "other", nil })
+	}
+	peers := p.listPeers(p.now)
+	if len(peers) != 2 || peers[0].Host != "" || peers[0].Addresses[0] != address(1) ||
+		peers[1].Host != "lb3" || peers[1].SameFile || !peers[1].Deaf || peers[1].SilentFor != beatEvery {
+		t.Errorf("got %+v", peers)
+	}
+}
+
+// TestVIPOfAnotherProgramIsLeftAlone gives the host the address of the VIP, as keepalived does.
+func TestVIPOfAnotherProgramIsLeftAlone(t *testing.T) {
+	addr, vip := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.100")
+	name := viprequest.VIPName(vip)
+	s := newState("lb1", 1, klog.Background())
+	s.setHosts(map[string][]netip.Addr{name: {addr}}, "")
+	s.setVIPs([]election.VIP{{Name: name, Candidates: []string{"lb1"}}})
+	for _, test := range []struct {
+		own  []netip.Addr
+		want bool
+	}{{[]netip.Addr{addr}, false}, {[]netip.Addr{addr, vip}, true}} {
+		s.setInfo(0, election.Info{Addresses: test.own})
+		if barred := s.barrier(name, s.vips[name]) != ""; barred != test.want ||
+			slices.Contains(s.unfit, name) != test.want {
+			t.Errorf("own addresses %v: barred %v, unfit %v", test.own, barred, s.unfit)
+		}
+	}
+}

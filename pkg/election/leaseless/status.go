@@ -1,0 +1,193 @@
+package leaseless
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// message returns the next message to the peers.
+func (s *state) message(now election.Instant) beat {
+	s.seq++
+	b := beat{
+		Version: beatVersion, Host: s.host, Epoch: s.epoch, Seq: s.seq, File: s.digest,
+		Addresses: s.own, MACs: s.macs, Stopping: s.stopping,
+		Unfit: s.unfit, Unreached: s.info.Unreached,
+		Holds: make(claims, s.holding), Leaving: map[string]handOver{}, Hears: map[string]claims{},
+	}
+	for _, name := range s.names {
+		switch v := s.vips[name]; {
+		case !v.held:
+		case v.move.To != "":
+			b.Leaving[name] = v.move.handOver
+		default:
+			b.Holds[name] = s.claim(v)
+		}
+	}
+	s.holding = len(b.Holds)
+	for host, p := range s.peers {
+		switch {
+		case now >= p.at.Add(recently):
+		case p.receivesNothing():
+			b.Hears[host] = claims{}
+		default:
+			b.Hears[host] = p.beat.Holds
+		}
+	}
+	return b
+}
+
+// status returns the outcome of the election for the host.
+func (s *state) status(now election.Instant) election.Status {
+	out := election.Status{
+		Settled: s.steppedAt > 0, RightUntil: s.rightUntil(), Probed: true,
+		Speakers:  map[string]election.Info{s.host: s.info},
+		Reported:  map[string]election.Info{s.host: s.info},
+		SilentFor: map[string]time.Duration{},
+	}
+	for _, name := range s.names {
+		if v := s.vips[name]; v.held {
+			out.Hold = append(out.Hold, name)
+			if v.move.To != "" {
+				out.Leaving = append(out.Leaving, name)
+			}
+		}
+	}
+	for host, p := range s.peers {
+		info := election.Info{Addresses: p.beat.Addresses, Unfit: p.beat.Unfit}
+		for _, mac := range p.beat.MACs {
+			info.Interfaces = append(info.Interfaces, model.Interface{MAC: mac})
+		}
+		out.Reported[host], out.SilentFor[host] = info, now.Sub(p.at)
+		if now < p.at.Add(presentFor) {
+			out.Speakers[host] = info
+		}
+	}
+	return out
+}
+
+func (s *state) rightUntil() election.Instant {
+	if s.steppedAt == 0 {
+		return 0
+	}
+	return s.steppedAt.Add(rightLasts)
+}
+
+// countPresent counts the peers in Status.Speakers.
+func (s *state) countPresent(now election.Instant) (count int) {
+	for _, p := range s.peers {
+		if now < p.at.Add(presentFor) {
+			count++
+		}
+	}
+	return count
+}
+
+// holder returns the name of the known holder of a VIP, or "", and when the host took the VIP.
+func (s *state) holder(now election.Instant, name string) (string, election.Instant) {
+	if v := s.vips[name]; v != nil && v.held {
+		return s.host, v.since
+	}
+	for host, p := range s.peers {
+		if _, holds := p.beat.Holds[name]; holds && s.alive(now, p) && !p.receivesNothing() {
+			return host, 0
+		}
+	}
+	return "", 0
+}
+
+// holders lists the host and the peers that had a VIP when they were last heard.
+func (s *state) holders(name string) (hosts []string) {
+	if v := s.vips[name]; v != nil && v.held {
+		hosts = append(hosts, s.host)
+	}
+	for host, p := range s.peers {
+		if p.had(name) {
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
+}
+
+// reason returns why the host holds a VIP, or why not.
+func (s *state) reason(now election.Instant, name string) string {
+	v := s.vips[name]
+	if v == nil {
+		return "the file has no such VIP"
+	}
+	if v.held {
+		return v.why
+	}
+	if host, _ := s.holder(now, name); host != "" {
+		return host + " holds it"
+	}
+	if barrier := s.barrier(name, v); barrier != "" {
+		return "this host cannot hold it: " + barrier
+	}
+	if v.question.usedAt > 0 {
+		return s.reasonToWait(now, v.question.usedBy)
+	}
+	return "no host holds it yet"
+}
+
+// reasonToWait says who answers for a VIP that no host holds.
+func (s *state) reasonToWait(now election.Instant, mac string) string {
+	switch host, p := s.hostOf(mac); {
+	case mac == "":
+		return "this host cannot ask on the LAN who has the address: see its log"
+	case p == nil:
+		return "machine " + mac + " answers for it: end the use of the address there, or correct " +
+			"the VIP in the file"
+	case s.alive(now, p):
+		return host + " answers for it: another program there has the address"
+	default:
+		return host + " answers for it, and its messages do not arrive: " + mac
+	}
+}
+
+// Peer describes another host of the file.
+type Peer struct {
+	// Host is the name of the peer. An empty name means that the peer was never heard.
+	Host      string
+	Addresses []netip.Addr
+	// SilentFor is how long the peer was not heard.
+	SilentFor time.Duration
+	// Deaf says that the peer does not hear this host.
+	Deaf bool
+	// SameFile says that the peer has the same file as this host.
+	SameFile bool
+}
+
+// listPeers lists the peers in the order of their first addresses.
+func (s *state) listPeers(now election.Instant) (out []Peer) {
+	known := slices.Clone(s.own)
+	for host, p := range s.peers {
+		known = append(known, p.beat.Addresses...)
+		out = append(out, Peer{
+			Host: host, Addresses: p.beat.Addresses, SilentFor: now.Sub(p.at), Deaf: p.isDeaf(now),
+			SameFile: p.beat.File == s.digest,
+		})
+	}
+	for _, addr := range s.listed {
+		if !slices.Contains(known, addr) {
+			out = append(out, Peer{Addresses: []netip.Addr{addr}, SilentFor: now.Sub(s.began)})
+		}
+	}
+	slices.SortFunc(out, func(a, b Peer) int {
+		return slices.CompareFunc(a.Addresses, b.Addresses, netip.Addr.Compare)
+	})
+	return out
+}
+
+// addressOf returns the address of a VIP for logs.
+func addressOf(vip string) string {
+	addr, err := viprequest.ParseVIPName(vip)
+	if err != nil {
+		return vip
+	}
+	return addr.String()
+}

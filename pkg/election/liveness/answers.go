@@ -1,0 +1,36 @@
+package liveness
+
+import (
+	"context"
+	"net/netip"
+	"time"
+)
+
+// Answers asks the speaker of a node now, and reports whether the speaker or its kernel answers before the
+// context ends. It is a nodeping.Check.
+func (n *Neighbours) Answers(ctx context.Context, node string, _ netip.Addr) bool {
+	asked := n.config.Clock()
+	n.mu.Lock()
+	p := n.peers[n.addresses[node].Unmap()]
+	if p != nil {
+		p.dueAt = 0
+	}
+	n.mu.Unlock()
+	if p == nil {
+		return false
+	}
+	n.wakeUp()
+	for {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(askEvery):
+		}
+		n.mu.Lock()
+		answered := max(p.reach.SaidAt, p.refusedAt) >= asked
+		n.mu.Unlock()
+		if answered {
+			return true
+		}
+	}
+}

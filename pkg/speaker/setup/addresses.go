@@ -1,0 +1,43 @@
+package setup
+
+import (
+	"errors"
+	"net/netip"
+
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// addresses returns the interfaces for a host datapath.
+func (n *Node) addresses(kernel *netif.Kernel) datapath.Addresses {
+	switch {
+	case n.standalone():
+		kernel.RoutedName = netif.StandaloneRouted
+		return besideSpeaker{kernel}
+	case n.NoLoop:
+		return withoutLoop{kernel}
+	}
+	return kernel
+}
+
+// besideSpeaker leaves the devices and routes for backends and pods alone. fairlead-lb needs none of them,
+// and they may belong to a speaker on the same host.
+type besideSpeaker struct{ *netif.Kernel }
+
+func (besideSpeaker) Receive([]model.Receiver) (int, error)      { return 0, nil }
+func (besideSpeaker) Unwrap(_, _ []netip.Addr) (int, error)      { return 0, nil }
+func (besideSpeaker) ReleaseTunnels() (int, error)               { return 0, nil }
+func (besideSpeaker) Loop([]netip.Addr) (model.Loop, int, error) { return model.Loop{}, 0, nil }
+
+var errNoLoop = errors.New("its speaker has the flag --no-policy-loop: remove the flag, or use --placement=isolated")
+
+type withoutLoop struct{ *netif.Kernel }
+
+func (w withoutLoop) Loop(pods []netip.Addr) (model.Loop, int, error) {
+	_, changed, err := w.Kernel.Loop(nil)
+	if len(pods) > 0 {
+		err = errors.Join(errNoLoop, err)
+	}
+	return model.Loop{}, changed, err
+}

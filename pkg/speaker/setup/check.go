@@ -1,0 +1,247 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/isolated"
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// settings looks at the settings of IPVS, and at the sysctls.
+func (s survey) settings() (findings []sysctl.Finding) {
+	if s.servers != nil {
+		findings = append(buckets(bucketFile), idleTimeout(s.servers.ForeseeIdleTimeout))
+	}
+	return append(findings, s.sysctls()...)
+}
+
+func idleTimeout(read func() (time.Duration, error)) sysctl.Finding {
+	finding := sysctl.Finding{
+		What:  "IPVS timeout",
+		State: sysctl.OK,
+		Why:   "to keep idle TCP connections",
+	}
+	timeout, err := read()
+	if err != nil {
+		finding.State, finding.Detail = sysctl.NeedsYou, err.Error()
+	} else if timeout < ipvs.IdleTimeout {
+		finding.State, finding.Detail = sysctl.Note, fmt.Sprintf("another program set the timeout to %v", timeout)
+		finding.Remedy = fmt.Sprintf("run ipvsadm --set %.0f 0 0, and raise the timeout in the program that lowered it "+
+			"(kube-proxy: --ipvs-tcp-timeout)",
+			ipvs.IdleTimeout.Seconds())
+	}
+	return finding
+}
+
+func (s survey) sysctls() []sysctl.Finding {
+	if !s.node.Isolated() {
+		return s.sysctlsOf("", "").Survey()
+	}
+	if s.space == nil {
+		return nil // nothing to look at; that is a finding of its own
+	}
+	if _, err := net.InterfaceByName(isolated.HostLink); err != nil {
+		return []sysctl.Finding{{
+			What: "link " + isolated.HostLink, State: sysctl.AtStart, Detail: "the link does not exist yet",
+			Why: "to connect the datapath to the host",
+		}}
+	}
+	findings := s.outsideSysctls().Survey()
+	err := s.space.Do(func() error {
+		for _, finding := range s.sysctlsOf(sysctl.Inside, isolated.InsideLink).Survey() {
+			finding.What += " (inside)"
+			findings = append(findings, finding)
+		}
+		return nil
+	})
+	if err != nil {
+		findings = append(
+			findings,
+			sysctl.Finding{
+				What:   "sysctls (inside)",
+				State:  sysctl.NeedsYou,
+				Detail: err.Error(),
+				Why:    "to balance connections",
+			},
+		)
+	}
+	return findings
+}
+
+// neighbours checks other programs on this node.
+func (s survey) neighbours(ctx context.Context) []sysctl.Finding {
+	findings := s.droppers(ctx)
+	if !s.node.Isolated() {
+		findings = append(findings, s.inputFirewall(ctx), s.tunnels())
+	}
+	if !s.node.standalone() {
+		findings = append(append(findings, s.node.trials()...), s.policies(ctx))
+	}
+	return append(findings, returnPaths(), s.kubeProxy())
+}
+
+// findDroppers lists the firewalls of a hook. There are none before nf_tables is loaded.
+func (s survey) findDroppers(ctx context.Context, hook string) ([]nftables.Dropper, error) {
+	if s.table == nil && (s.modules.mayLoad("nf_tables") || s.modules.state("nf_tables") == moduleMissing) {
+		return nil, nil
+	}
+	return nftables.Droppers(ctx, hook)
+}
+
+// droppers looks for firewalls that drop forwarded packets. All chains of a hook must accept a
+// packet, so Fairlead's own table cannot override another chain.
+func (s survey) droppers(ctx context.Context) []sysctl.Finding {
+	finding := sysctl.Finding{
+		What:  "forwarding firewalls",
+		State: sysctl.OK,
+		Why:   "packets to and from backends must pass",
+	}
+	droppers, err := s.findDroppers(ctx, "forward")
+	if err != nil {
+		finding.State, finding.Detail = sysctl.Note, err.Error()
+		return []sysctl.Finding{finding}
+	}
+	for _, d := range droppers {
+		if s.node.Isolated() && d.Names(isolated.HostLink) {
+			continue
+		}
+		finding.Detail = d.String() + " drops packets that no rule accepts"
+		if s.node.Isolated() {
+			finding.State = sysctl.NeedsYou
+			rule := fmt.Sprintf("nft insert rule %s %s %s", d.Family, d.Table, d.Chain)
+			finding.Remedy = fmt.Sprintf(
+				"run %s iifname %q accept; %s oifname %q accept, and add both rules to the firewall's configuration",
+				rule,
+				isolated.HostLink,
+				rule,
+				isolated.HostLink,
+			)
+		} else {
+			finding.State, finding.Remedy = sysctl.Note, "accept established connections, and connections to and from the backends' networks"
+		}
+	}
+	if legacy, err := os.ReadFile("/proc/net/ip_tables_names"); err == nil &&
+		strings.Contains(string(legacy), "filter") && finding.State == sysctl.OK {
+		finding.State, finding.Detail = sysctl.Note, "this host has iptables-legacy rules, which Fairlead cannot read"
+		finding.Remedy = "check whether iptables-legacy -S FORWARD begins with -P FORWARD DROP"
+	}
+	return []sysctl.Finding{finding}
+}
+
+// returnPaths checks the routes to clients behind routers. A node with several networks answers
+// through its default route unless a routing rule says otherwise.
+func returnPaths() sysctl.Finding {
+	finding := sysctl.Finding{
+		What:  "return paths",
+		State: sysctl.OK,
+		Why:   "answers to clients behind routers must leave through the interface of the VIP",
+	}
+	detours, err := findDetours()
+	if err != nil {
+		finding.State, finding.Detail = sysctl.Note, err.Error()
+	}
+	for _, detour := range detours {
+		finding.State = sysctl.Note
+		finding.Detail += fmt.Sprintf(
+			"VIPs in %s on %s answer clients behind routers through %s, and routers or hosts with rp_filter=1 drop "+
+				"such answers; ",
+			detour.Network,
+			detour.Interface,
+			cmp.Or(detour.Answers, "no route"),
+		)
+		finding.Remedy = fmt.Sprintf(
+			"give the network a default route of its own, also after a restart: "+
+				"ip route add default via GATEWAY dev %s table 100; ip rule add from %s table 100",
+			detour.Interface,
+			detour.Network,
+		)
+	}
+	finding.Detail = strings.TrimSuffix(finding.Detail, "; ")
+	return finding
+}
+
+func findDetours() ([]netif.Detour, error) {
+	interfaces, err := netif.New(nil)
+	if err != nil {
+		return nil, err
+	}
+	defer interfaces.Close()
+	return interfaces.Detours()
+}
+
+// inputFirewall looks for firewalls in the input hook. Packets pass the firewalls before IPVS.
+func (s survey) inputFirewall(ctx context.Context) sysctl.Finding {
+	finding := sysctl.Finding{
+		What:  "input firewalls",
+		State: sysctl.OK,
+		Why:   "packets from clients to VIPs must pass",
+	}
+	droppers, err := s.findDroppers(ctx, "input")
+	if err != nil {
+		finding.State, finding.Detail = sysctl.Note, err.Error()
+	} else if len(droppers) > 0 {
+		finding.State = sysctl.Note
+		finding.Detail = droppers[0].String() + " drops packets that no rule accepts"
+		finding.Remedy = droppers[0].AcceptVIPs()
+	}
+	return finding
+}
+
+// tunnels looks for what keeps pods of this node from seeing their clients.
+func (s survey) tunnels() sysctl.Finding {
+	finding := sysctl.Finding{
+		What:  "tunnels",
+		State: sysctl.OK,
+		Why:   "for pools with forwarding Transparent or Tunnel",
+	}
+	var missing []string
+	for _, tunnel := range []struct{ device, module string }{
+		{"tunl0", "ipip"}, {"ip6tnl0", "ip6_tunnel"},
+	} {
+		state := s.modules.state(tunnel.module)
+		if !exists("/sys/class/net/"+tunnel.device) && state != moduleActive && state != moduleLoadable {
+			missing = append(missing, tunnel.module)
+		}
+	}
+	if len(missing) > 0 {
+		finding.State = sysctl.Note
+		finding.Detail = "kernel modules are not loaded: " + strings.Join(missing, ", ")
+		finding.Remedy = "run modprobe -a " + strings.Join(missing, " ") + ", if a pool needs tunnels"
+	}
+	if HasCilium() {
+		finding.State = sysctl.Note
+		finding.Detail = "Cilium may send answers of pods past netfilter (eBPF host routing). Connections are then " +
+			"masqueraded in spite of forwarding Transparent"
+		finding.Remedy = "set bpf.hostLegacyRouting=true in the values of Cilium, or use forwarding Masquerade"
+	}
+	return finding
+}
+
+// kubeProxy looks for the device of kube-proxy in ipvs mode.
+func (s survey) kubeProxy() sysctl.Finding {
+	const device = model.ProxyDevice
+	finding := sysctl.Finding{
+		What:  "kube-proxy",
+		State: sysctl.OK,
+		Why:   "in ipvs mode kube-proxy deletes all IPVS services except its own",
+	}
+	if _, err := os.Stat("/sys/class/net/" + device); err == nil && !s.node.Isolated() {
+		finding.State, finding.Detail = sysctl.Note, "kube-proxy runs or ran in ipvs mode: interface "+device+" exists"
+		finding.Remedy = "add the addresses of the pools to ipvs.excludeCIDRs in kube-proxy's configuration, or run " +
+			"the speakers with --placement=isolated; for forwarding ServiceProxy, set ipvs.strictARP if any node has no speaker"
+		if s.node.standalone() {
+			finding.Remedy = "add the VIPs to ipvs.excludeCIDRs in kube-proxy's configuration"
+		}
+	}
+	return finding
+}

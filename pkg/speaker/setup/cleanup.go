@@ -1,0 +1,103 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/isolated"
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+)
+
+// removeFromHost removes the state of speakers in host placement.
+func removeFromHost(ctx context.Context, node *Node) (removed []string, err error) {
+	addresses, err := netif.New(nil)
+	if err != nil {
+		return nil, err
+	}
+	defer addresses.Close()
+	if there, err := nftables.Exists(ctx, node.Table); err != nil {
+		return nil, err
+	} else if !there { // without the record no other state is known to be Fairlead's
+		return datapath.RemoveDevices(node.addresses(addresses))
+	}
+	table, err := nftables.New(node.Table)
+	if err != nil {
+		return nil, err
+	}
+	l := &Layers{node: node}
+	defer l.Close()
+	if err := l.openIPVS(""); err != nil && !l.noIPVS {
+		return nil, err
+	}
+	removed, err = datapath.Cleanup(ctx, table, l.balancer(), node.addresses(addresses))
+	if err == nil {
+		removed = append(removed, "nftables table inet "+cmp.Or(node.Table, nftables.DefaultTable))
+	}
+	other := StandaloneTable
+	if node.standalone() {
+		other = nftables.DefaultTable
+	}
+	shared, errShared := nftables.Exists(ctx, other)
+	if errShared == nil && !shared && !l.noIPVS {
+		errShared = l.servers.ResetIdleTimeout()
+	}
+	return removed, errors.Join(err, errShared)
+}
+
+// removeIsolated removes the state of speakers in isolated placement. The table goes last, because
+// the table records the rest. A table without a datapath would stop the host from answering for
+// IPv6 VIPs.
+func removeIsolated(ctx context.Context, node *Node) (removed []string, err error) {
+	recorded, err := nftables.Exists(ctx, nftables.OutsideTable)
+	if err != nil {
+		return nil, err
+	}
+	present, err := isolated.Present(node.space())
+	if err != nil || !present && !recorded {
+		return nil, err
+	}
+	outside, err := newOutside()
+	if err != nil {
+		return nil, err
+	}
+	owned, err := outside.Owned(ctx)
+	if err != nil {
+		return nil, err
+	}
+	removed, stays := isolated.Remove(node.space(), owned)
+	if stays != nil && !errors.Is(stays, isolated.ErrStays) {
+		return removed, stays
+	}
+	if err := outside.Delete(ctx); err != nil {
+		return removed, err
+	}
+	return append(removed, "nftables table inet fairlead-outside"), stays
+}
+
+// Cleanup removes the state of speakers in either placement from this node, and restores sysctls.
+// For fairlead-lb, Cleanup leaves the state of speakers alone.
+func Cleanup(ctx context.Context, node *Node) error {
+	var failures []error
+	removals := []func(context.Context, *Node) ([]string, error){removeIsolated, removeFromHost}
+	if node.standalone() {
+		removals = removals[1:]
+	} else {
+		node.RecordTrials(nil)
+	}
+	for _, remove := range removals {
+		removed, err := remove(ctx, node)
+		for _, line := range removed {
+			fmt.Println("removed", line)
+		}
+		failures = append(failures, err)
+	}
+	lines, err := node.sysctls("", "").Undo()
+	for _, line := range lines {
+		fmt.Println(line)
+	}
+	return errors.Join(append(failures, err)...)
+}

@@ -1,0 +1,184 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/isolated"
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+)
+
+// Layers holds the opened parts of the kernel, in either placement.
+type Layers struct {
+	node    *Node
+	Host    *netif.Kernel   // the node's own interfaces
+	servers *ipvs.Kernel    // in the datapath's namespace; nil if the kernel has no IPVS
+	table   *nftables.Table // in the datapath's namespace
+	noIPVS  bool
+	lock    *os.File // see Node.lock
+	// Only in isolated placement:
+	space   *isolated.Space
+	joint   *isolated.Kernel
+	outside *nftables.Outside
+}
+
+// Open checks that this node meets the requirements of the datapath and opens the layers. The error
+// lists all missing requirements.
+func Open(node *Node) (*Layers, error) {
+	out := &Layers{node: node}
+	findings := out.require()
+	if missing := sysctl.Missing(findings); len(missing) > 0 {
+		out.Close()
+		return nil, errors.New("this host lacks what Fairlead needs:\n" + sysctl.Render(missing))
+	}
+	if err := out.open(); err != nil {
+		out.Close()
+		return nil, err
+	}
+	out.lock = node.lock()
+	return out, nil
+}
+
+// checks returns checks that also open the layers.
+func (l *Layers) checks() sysctl.Config {
+	if !l.node.Isolated() {
+		return sysctl.Config{
+			IPVS:     func() error { return l.openIPVS("") },
+			NFTables: func() (err error) { l.table, err = nftables.New(l.node.Table); return err },
+		}
+	}
+	return sysctl.Config{
+		Isolated: true,
+		Namespace: func() (made bool, err error) {
+			there, err := isolated.Exists(l.node.space())
+			if err == nil {
+				l.space, err = isolated.Open(l.node.space())
+			}
+			return !there, err
+		},
+		IPVS: func() error { return l.openIPVS(l.node.space()) },
+		NFTables: func() (err error) {
+			if l.outside, err = newOutside(); err != nil {
+				return err
+			}
+			if err := l.outside.Check(context.Background()); err != nil {
+				return err
+			}
+			if l.space == nil {
+				return nil // that is a finding of its own
+			}
+			return l.space.Do(func() (err error) { l.table, err = nftables.New(l.node.Table); return err })
+		},
+	}
+}
+
+func newOutside() (*nftables.Outside, error) {
+	return nftables.NewOutside(isolated.Inside4.Addr(), isolated.Inside6.Addr())
+}
+
+func (l *Layers) open() (err error) {
+	if l.Host, err = netif.New(l.answerIPv6); err != nil {
+		return fmt.Errorf("open the node's interfaces: %w", err)
+	}
+	if l.servers != nil {
+		if _, err := l.servers.RaiseIdleTimeout(); err != nil {
+			return err
+		}
+	}
+	if l.space != nil {
+		l.joint, err = isolated.New(l.space, l.outsideSysctls().Proxy)
+	}
+	return err
+}
+
+func (l *Layers) outsideSysctls() *sysctl.Sysctls {
+	return l.sysctlsOf(sysctl.Outside, isolated.HostLink)
+}
+
+// Kernel returns the layers of the datapath.
+func (l *Layers) Kernel(announcer datapath.Announcer) datapath.Kernel {
+	if l.space == nil {
+		return datapath.Kernel{
+			Sysctls: l.sysctlsOf("", ""), Table: l.table, Servers: l.balancer(),
+			Addresses: l.node.addresses(l.Host),
+			Announcer: announcer,
+		}
+	}
+	return datapath.Isolated{
+		Inside: l.space.Do, Sysctls: l.sysctlsOf(sysctl.Inside, isolated.InsideLink),
+		Table: l.table, Servers: l.balancer(),
+		OutsideSysctls: l.outsideSysctls(), OutsideTable: l.outside,
+		Host: l.Host, VIPs: l.joint, Link: isolated.HostLink,
+	}.Kernel(announcer)
+}
+
+// Owned lists the VIPs that Fairlead owns on this node.
+func (l *Layers) Owned(ctx context.Context) (vips []netip.Addr, err error) {
+	if l.table == nil {
+		return nil, nil
+	}
+	read := func() (err error) { vips, err = l.table.Owned(ctx); return err }
+	if l.space != nil {
+		return vips, l.space.Do(read)
+	}
+	return vips, read()
+}
+
+// InputDroppers returns a function that finds firewalls between clients and IPVS. For an isolated
+// datapath the function is nil: the host forwards the packets, past its input hook.
+func (l *Layers) InputDroppers() func(context.Context) ([]nftables.Dropper, error) {
+	if l.node.Isolated() {
+		return nil
+	}
+	return func(ctx context.Context) ([]nftables.Dropper, error) { return nftables.Droppers(ctx, "input") }
+}
+
+// LeaveOther removes the state of a speaker in the other placement.
+func (l *Layers) LeaveOther(ctx context.Context) error {
+	leave := removeIsolated
+	if l.node.Isolated() {
+		leave = removeFromHost
+	}
+	removed, err := leave(ctx, l.node)
+	logger := klog.FromContext(ctx)
+	for _, line := range removed {
+		logger.Info("Removed state of a speaker in the other placement", "removed", line)
+	}
+	if errors.Is(err, isolated.ErrStays) {
+		logger.Info(
+			"Cannot remove all state of a speaker in isolated placement, the rest goes with the next boot",
+			"reason",
+			err.Error(),
+		)
+		return nil
+	}
+	return err
+}
+
+// Close closes the sockets.
+func (l *Layers) Close() {
+	if l.joint != nil {
+		l.joint.Close()
+	}
+	if l.space != nil {
+		l.space.Close()
+	}
+	if l.servers != nil {
+		l.servers.Close()
+	}
+	if l.Host != nil {
+		l.Host.Close()
+	}
+	if l.lock != nil {
+		_ = l.lock.Close() // opened only for reading
+	}
+}

@@ -1,0 +1,79 @@
+// Package setup opens, checks and cleans the kernel state of a node for the programs that balance
+// connections.
+package setup
+
+import (
+	"fmt"
+	"path/filepath"
+
+	"github.com/spf13/pflag"
+
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+)
+
+// Node says where and how a datapath works on this node.
+type Node struct {
+	Placement  string
+	ProcSysNet string
+	StateDir   string
+	// NoLoop sends packets to pods of this node directly: see model.LoopOut.
+	NoLoop bool
+	// Table is the name of the nftables table. Empty: the name for speakers.
+	Table string
+}
+
+// StandaloneTable is the nftables table of fairlead-lb, which may run beside a speaker.
+const StandaloneTable = "fairlead-lb"
+
+func (n *Node) standalone() bool { return n.Table == StandaloneTable }
+
+// Placements of the datapath.
+const (
+	placementHost     = "host"
+	placementIsolated = "isolated"
+)
+
+// AddFlags adds the flags with their defaults.
+func (n *Node) AddFlags(flags *pflag.FlagSet) {
+	flags.StringVar(
+		&n.Placement,
+		"placement",
+		placementHost,
+		"placement of the datapath: host (the node's network namespace) or isolated (a separate network namespace)",
+	)
+	flags.BoolVar(&n.NoLoop, "no-policy-loop", false, "send the first packets of connections directly to pods of "+
+		"this node, not through the forward hook: plugins such as Calico then enforce no NetworkPolicy for them")
+	flags.StringVar(&n.ProcSysNet, "proc-sys-net", "/proc/sys/net",
+		"writable mount of the node's /proc/sys/net (the mount of a container is read-only)")
+	flags.StringVar(
+		&n.StateDir,
+		"state-dir",
+		"/run/fairlead",
+		"directory of the node for state that outlives the speaker: the original sysctls and the isolated datapath's namespace",
+	)
+}
+
+// Validate returns an error for the first invalid value.
+func (n *Node) Validate() error {
+	if n.Placement != placementHost && n.Placement != placementIsolated {
+		return fmt.Errorf("--placement is %q: set it to %s or %s", n.Placement, placementHost,
+			placementIsolated)
+	}
+	return nil
+}
+
+// Isolated reports whether the datapath has a network namespace of its own.
+func (n *Node) Isolated() bool { return n.Placement == placementIsolated }
+
+// space returns the mount path of the isolated datapath's namespace.
+func (n *Node) space() string { return filepath.Join(n.StateDir, "netns") }
+
+// sysctls returns the sysctls of one side. An empty side means the host's sysctls in host
+// placement.
+func (n *Node) sysctls(side sysctl.Side, link string) *sysctl.Sysctls {
+	s := &sysctl.Sysctls{Root: n.ProcSysNet, Side: side, Link: link}
+	if side != sysctl.Inside { // those go with their namespace
+		s.Record = filepath.Join(n.StateDir, "sysctls.json")
+	}
+	return s
+}

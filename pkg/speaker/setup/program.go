@@ -1,0 +1,59 @@
+package setup
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/netip"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/sirupsen/logrus"
+	"github.com/spf13/cobra"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/announce/layer2"
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/printable"
+	"github.com/fairlead/fairlead/pkg/speaker"
+)
+
+// Run executes the command of a program until a signal ends it or the kernel blocks it, and returns the exit
+// status.
+func Run(command *cobra.Command) int {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+	defer stop()
+	defer klog.Flush()
+	// Only moby/ipvs uses logrus. Its warnings about modprobe are misleading, and the programs
+	// report missing kernel features themselves.
+	logrus.SetOutput(io.Discard)
+	command.SetOut(printable.Writer(os.Stdout))
+	command.AddCommand(loadCommand())
+	ended := make(chan error, 2)
+	watching, stopWatching := context.WithCancel(context.Background()) // also after a signal
+	defer stopWatching()
+	go func() { ended <- watchThreads(watching, os.DirFS("/proc/self/task")) }()
+	go func() { ended <- command.ExecuteContext(ctx) }()
+	if err := <-ended; err != nil {
+		fmt.Fprintf(printable.Writer(os.Stderr), "%s: %v\n", command.Name(), err)
+		return 1
+	}
+	return 0
+}
+
+// NewAnnouncer returns an announcer. The agent may be made later, but before the first
+// announcement.
+func NewAnnouncer(logger klog.Logger, agent **speaker.Speaker) datapath.Announcer {
+	return layer2.New(layer2.Config{
+		Allowed: func(addr netip.Addr) bool { return (*agent).MayAnnounce(addr) },
+		Seen:    func(sighting model.Sighting) { (*agent).HandleSighting(sighting) },
+		OnError: func(binding model.Binding, err error) {
+			if err != nil {
+				logger.Error(err, "Cannot announce the VIP, will retry", "vip", binding.Addr,
+					"interface", binding.Interface)
+			}
+		},
+	})
+}

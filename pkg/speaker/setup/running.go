@@ -1,0 +1,147 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+)
+
+// Default ports of /metrics.
+const (
+	SpeakerMetricsPort    uint16 = 7473
+	StandaloneMetricsPort uint16 = 7474
+)
+
+// lock tells other processes that a program serves this node, until the file is closed or the process ends.
+// The lock is shared, so nobody can keep the program from starting. The result is nil after a failure: the
+// sysctls need the directory too, and report it.
+func (n *Node) lock() *os.File {
+	_ = os.MkdirAll(n.StateDir, 0o755)
+	directory, err := os.Open(n.StateDir)
+	if err != nil {
+		return nil
+	}
+	_ = unix.FcntlFlock(directory.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_RDLCK})
+	return directory
+}
+
+// isLocked reports whether a program has called lock.
+func (n *Node) isLocked() bool {
+	directory, err := os.Open(n.StateDir)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = directory.Close() }() // opened only for reading
+	conflict := unix.Flock_t{Type: unix.F_WRLCK}
+	err = unix.FcntlFlock(directory.Fd(), unix.F_OFD_GETLK, &conflict)
+	return err == nil && conflict.Type != unix.F_UNLCK
+}
+
+// RefuseWhileRunning returns an error if the program of a command serves this node. Released programs take no
+// lock, and a container may see neither their processes nor their files. So there are several signs.
+func RefuseWhileRunning(ctx context.Context, node *Node, program *cobra.Command) error {
+	port, prefix := SpeakerMetricsPort, "fairlead_speaker_"
+	way := "take the node out of the DaemonSet fairlead-speaker first (docs/operate/maintenance.md#clean-a-node). " +
+		"An uninstallation needs no cleanup: each speaker cleans its node"
+	if node.standalone() {
+		port, prefix = StandaloneMetricsPort, "fairlead_lb_"
+		way = "end it first, by systemctl stop fairlead-lb, by docker stop, or by removing the manifest of its static pod"
+	}
+	sign := cmp.Or(findProcess("/proc", program), node.findState())
+	for _, loopback := range []string{"127.0.0.1", "::1"} {
+		if sign == "" {
+			sign = findMetrics(ctx, netip.AddrPortFrom(netip.MustParseAddr(loopback), port), prefix)
+		}
+	}
+	if sign == "" {
+		return nil
+	}
+	return fmt.Errorf("nothing was removed, because the program is running on this host (%s), and its clients would "+
+		"lose requests: %s", sign, way)
+}
+
+// findProcess looks for the program without a subcommand, in the network namespace of this process.
+func findProcess(proc string, program *cobra.Command) string {
+	own, _ := os.Readlink(filepath.Join(proc, "self/ns/net"))
+	lines, _ := filepath.Glob(filepath.Join(proc, "[0-9]*/cmdline")) // the pattern is valid
+	for _, file := range lines {
+		line, _ := os.ReadFile(file) // the process may have ended
+		args := strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00")
+		if filepath.Base(args[0]) != program.Name() {
+			continue
+		}
+		process := filepath.Dir(file)
+		command, _, unknown := program.Find(args[1:])
+		namespace, err := os.Readlink(filepath.Join(process, "ns/net"))
+		if command == program && unknown == nil && err == nil && namespace == own {
+			return "process " + filepath.Base(process)
+		}
+	}
+	return ""
+}
+
+// signWithin limits the wait for a running program.
+const signWithin = 3 * time.Second
+
+// findState looks for the lock, and for the socket on which fairlead-lb answers its commands.
+func (n *Node) findState() string {
+	if n.isLocked() {
+		return "it has locked " + n.StateDir
+	}
+	socket := filepath.Join(n.StateDir, "socket")
+	conn, err := net.DialTimeout("unix", socket, signWithin)
+	if err != nil {
+		return ""
+	}
+	_ = conn.Close() // nothing was sent
+	return "it listens on " + socket
+}
+
+// findMetrics asks for metrics with a prefix. Other programs use the same ports. One that
+// accepts the connection and stays silent may be a frozen speaker.
+func findMetrics(ctx context.Context, address netip.AddrPort, prefix string) string {
+	client := http.Client{
+		Timeout: signWithin, Transport: &http.Transport{DisableKeepAlives: true}, // without a proxy
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	conn, err := net.DialTimeout("tcp", address.String(), signWithin)
+	if err != nil {
+		return "" // nothing listens, or a firewall drops the packets
+	}
+	_ = conn.Close() // nothing was sent
+	metrics, err := get(ctx, &client, "http://"+address.String()+"/metrics")
+	switch {
+	case strings.Contains(metrics, "\n"+prefix):
+		return "it has metrics at " + address.String()
+	case errors.Is(err, context.DeadlineExceeded):
+		return "a program listens on its port " + address.String() + " and does not answer"
+	}
+	return ""
+}
+
+// get returns the beginning of a page.
+func get(ctx context.Context, client *http.Client, url string) (string, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return "", err
+	}
+	response, err := client.Do(request)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = response.Body.Close() }() // only read
+	page, err := io.ReadAll(io.LimitReader(response.Body, 1<<20))
+	return string(page), err
+}

@@ -1,0 +1,140 @@
+package setup
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+const schedulerPrefix = "ip_vs_"
+
+// schedulerModules returns the modules of schedulers.
+func schedulerModules[S ~string](schedulers []S) (names []string) {
+	for _, scheduler := range schedulers {
+		names = append(names, schedulerPrefix+string(scheduler))
+	}
+	return names
+}
+
+// lacking sorts out the modules of schedulers that the kernel has or can load.
+func (s survey) lacking(names []string) (missing, unknown []string) {
+	missing = s.modules.with(names, moduleMissing)
+	for _, name := range s.modules.with(names, moduleUnknown) {
+		if s.servers == nil || s.modules.mayLoad(name) {
+			unknown = append(unknown, name)
+			continue
+		}
+		has, err := s.servers.HasScheduler(strings.TrimPrefix(name, schedulerPrefix))
+		if err != nil {
+			unknown = append(unknown, name)
+		} else if !has {
+			missing = append(missing, name)
+		}
+	}
+	return missing, unknown
+}
+
+// judgeSchedulers looks for the modules of schedulers. ifMissing is the state without one of them.
+func (s survey) judgeSchedulers(finding sysctl.Finding, names []string, ifMissing sysctl.State) sysctl.Finding {
+	missing, unknown := s.lacking(names)
+	switch {
+	case len(missing) > 0:
+		finding.State, finding.Detail = ifMissing, hasNo(missing)
+	case len(unknown) > 0:
+		finding.State, finding.Detail = sysctl.Note, notLoaded(unknown)
+	default:
+		finding.State = sysctl.OK
+		return finding
+	}
+	finding.Remedy = "choose another scheduler, or " + installing(append(missing, unknown...))
+	return finding
+}
+
+// hasIPVS reports whether the kernel has IPVS or can load it. Otherwise that is a finding of its own.
+func (s survey) hasIPVS() bool { return s.servers != nil || s.modules.state("ip_vs") == moduleLoadable }
+
+// poolSchedulers looks for all schedulers that pools may name.
+func (s survey) poolSchedulers() []sysctl.Finding {
+	if !s.hasIPVS() {
+		return nil
+	}
+	others := slices.DeleteFunc(schedulerModules(v1alpha1.Schedulers), func(name string) bool { return name == model.ModuleMaglev })
+	return []sysctl.Finding{
+		s.judgeSchedulers(sysctl.Finding{
+			What: "IPVS scheduler mh", Why: "for pools without a scheduler, and for forwarding Transparent",
+		}, []string{model.ModuleMaglev}, sysctl.Note),
+		s.judgeSchedulers(sysctl.Finding{What: "IPVS schedulers", Why: "for pools with another scheduler than mh"}, others, sysctl.Note),
+	}
+}
+
+// fileSchedulers looks for the schedulers that the file of fairlead-lb names.
+func (s survey) fileSchedulers(schedulers []string) []sysctl.Finding {
+	if !s.hasIPVS() || len(schedulers) == 0 {
+		return nil
+	}
+	finding := sysctl.Finding{What: "IPVS schedulers", Why: "for " + strings.Join(schedulers, ", ")}
+	return []sysctl.Finding{s.judgeSchedulers(finding, schedulerModules(schedulers), sysctl.NeedsYou)}
+}
+
+// loadCommandName is the command of the process in which schedulerLoader loads a scheduler.
+const loadCommandName = "load-scheduler"
+
+func loadCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: loadCommandName + " NAME", Hidden: true, Args: cobra.ExactArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error { return ipvs.LoadScheduler(args[0]) },
+	}
+}
+
+const (
+	// loadAttempts gives a slow node time: the kernel goes on loading after an attempt has ended.
+	loadAttempts = 3
+	loadTimeout  = 20 * time.Second
+)
+
+// schedulerLoader loads ipvs.DeadlockingSchedulers on nodes where Prepare has not. Only the end of a
+// process ends the deadlock, so another process asks the kernel.
+type schedulerLoader struct {
+	noModule sync.Map // schedulers that are built in or missing
+}
+
+func (l *schedulerLoader) load(scheduler string) (err error) {
+	module := schedulerPrefix + scheduler
+	if _, known := l.noModule.Load(scheduler); known {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), loadTimeout)
+	defer cancel()
+	for range loadAttempts {
+		if isLive(module) {
+			return nil
+		}
+		out, failure := exec.CommandContext(ctx, "/proc/self/exe", loadCommandName, scheduler).CombinedOutput()
+		if failure == nil {
+			if !isLive(module) {
+				l.noModule.Store(scheduler, true)
+			}
+			return nil
+		}
+		err = fmt.Errorf("%w: %s", failure, strings.TrimSpace(string(out)))
+	}
+	return err
+}
+
+// isLive reports whether a module is loaded and has finished its start.
+func isLive(module string) bool {
+	state, _ := os.ReadFile("/sys/module/" + module + "/initstate") // only loaded modules have the file
+	return strings.TrimSpace(string(state)) == "live"
+}

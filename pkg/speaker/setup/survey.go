@@ -1,0 +1,200 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/isolated"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+)
+
+// survey looks at a node. It changes nothing, and makes no request for which the kernel could load a
+// module: a node may deadlock on that (see ipvs.DeadlockingSchedulers), and modules stay.
+type survey struct {
+	*Layers // only those that exist already
+	modules *modules
+}
+
+// Check prints the findings about a speaker's node. more adds findings of the program.
+func Check(ctx context.Context, node *Node, more ...func(*Layers) sysctl.Finding) error {
+	return Report(os.Stdout, Findings(ctx, node, more...))
+}
+
+// Findings returns what Check prints.
+func Findings(ctx context.Context, node *Node, more ...func(*Layers) sysctl.Finding) []sysctl.Finding {
+	s := survey{&Layers{node: node}, hostModules()}
+	defer s.Close()
+	findings := s.requirements()
+	findings = slices.Concat(findings, s.poolSchedulers(), s.settings(), s.neighbours(ctx))
+	for _, find := range more {
+		findings = append(findings, find(s.Layers))
+	}
+	return findings
+}
+
+// Survey returns the findings about a host of fairlead-lb. The schedulers are those of the file.
+func Survey(ctx context.Context, node *Node, schedulers []string) []sysctl.Finding {
+	s := survey{&Layers{node: node}, hostModules()}
+	defer s.Close()
+	findings := s.requirements()
+	return slices.Concat(findings, s.fileSchedulers(schedulers), s.settings(), s.neighbours(ctx))
+}
+
+// Report writes findings. The error says how many need a person.
+func Report(w io.Writer, findings []sysctl.Finding) error {
+	fmt.Fprint(w, sysctl.Render(findings))
+	if missing := sysctl.Missing(findings); len(missing) > 0 {
+		return fmt.Errorf("%d of %d items need you: see the table", len(missing), len(findings))
+	}
+	return nil
+}
+
+// requirements finds what Layers.require finds, and opens the layers that exist.
+func (s survey) requirements() []sysctl.Finding {
+	checks := s.checks()
+	checks.Namespace, checks.IPVS = s.findNamespace, s.findIPVS
+	// A running program has loaded the modules of its rules.
+	tried := !s.modules.mayLoad(nftModules...) || s.node.isLocked()
+	if !tried {
+		checks.NFTables = nil
+	}
+	findings := s.judge(checks, s.modules)
+	for i := range findings {
+		switch finding := &findings[i]; {
+		case finding.State != sysctl.OK:
+		case finding.What == itemNamespace && s.space == nil:
+			finding.State, finding.Detail = sysctl.AtStart, "it does not exist yet: fairlead-speaker prepare creates it"
+		case finding.What == itemIPVS && s.servers == nil:
+			finding.State, finding.Detail = sysctl.AtStart, "the module ip_vs is not loaded yet"
+		case finding.What == itemNFTables:
+			s.judgeNFTModules(finding, tried)
+		}
+	}
+	return append(findings, kernelVersion(s.modules.release), s.deviceModules())
+}
+
+func (s survey) findNamespace() (made bool, err error) {
+	there, err := isolated.Exists(s.node.space())
+	if there {
+		s.space, err = isolated.Open(s.node.space())
+	}
+	return false, err
+}
+
+// ipvsServices is a file that the kernel has if IPVS is built in or loaded.
+const ipvsServices = "/proc/net/ip_vs"
+
+func (s survey) findIPVS() error {
+	if !exists(ipvsServices) {
+		if s.modules.state("ip_vs") == moduleLoadable {
+			return nil
+		}
+		s.noIPVS = !s.node.standalone()
+		return ipvs.ErrNoIPVS
+	}
+	var config ipvs.Config
+	if s.space != nil {
+		config.Namespace = s.space.Path()
+	}
+	servers := ipvs.Unchecked(config)
+	if _, err := servers.ForeseeIdleTimeout(); err != nil {
+		servers.Close()
+		return err
+	}
+	s.servers = servers
+	return nil
+}
+
+// judgeNFTModules adds what the modules tell to a finding without a problem. tried says that the kernel
+// has accepted the basic rules.
+func (s survey) judgeNFTModules(finding *sysctl.Finding, tried bool) {
+	missing, unknown := s.modules.with(nftModules, moduleMissing), s.modules.with(nftModules, moduleUnknown)
+	switch {
+	case len(missing) > 0:
+		finding.State, finding.Detail, finding.Remedy = sysctl.NeedsYou, hasNo(missing), installing(missing)
+		if tried {
+			finding.State = sysctl.Note
+		}
+	case tried:
+	case len(unknown) > 0:
+		finding.State, finding.Detail, finding.Remedy = sysctl.Note, notLoaded(unknown), installing(unknown)
+	default:
+		finding.State = sysctl.AtStart
+		finding.Detail = "modules are not loaded yet: " + strings.Join(s.modules.with(nftModules, moduleLoadable), ", ")
+	}
+}
+
+// blameModules names the modules for whose lack the kernel may have refused the rules.
+func blameModules(finding *sysctl.Finding, refusal error, m *modules) {
+	if refusal == nil || errors.Is(refusal, unix.EPERM) {
+		return
+	}
+	missing, unknown := m.with(nftModules, moduleMissing), m.with(nftModules, moduleUnknown)
+	switch {
+	case len(missing) > 0:
+		finding.Detail, finding.Remedy = hasNo(missing)+": "+finding.Detail, installing(missing)
+	case len(unknown) > 0 && m.loads:
+		finding.Detail, finding.Remedy = notLoaded(unknown)+": "+finding.Detail, installing(unknown)
+	}
+}
+
+func hasNo(modules []string) string { return "the kernel has no module " + strings.Join(modules, ", ") }
+
+func notLoaded(modules []string) string {
+	return "modules are not loaded, unless they are built in: " + strings.Join(modules, ", ")
+}
+
+// Older kernels cannot change the port of an SCTP packet, and refuse the basic rules.
+const oldestMajor, oldestMinor = 5, 10
+
+func kernelVersion(release string) sysctl.Finding {
+	finding := sysctl.Finding{
+		What: "Linux", State: sysctl.OK, Why: fmt.Sprintf("the rules need version %d.%d or newer", oldestMajor, oldestMinor),
+	}
+	var major, minor int
+	_, err := fmt.Sscanf(release, "%d.%d", &major, &minor)
+	if err == nil && slices.Compare([]int{major, minor}, []int{oldestMajor, oldestMinor}) < 0 {
+		finding.State, finding.Detail = sysctl.Note, "the kernel is "+release
+		finding.Remedy = "boot a newer kernel, unless the item nftables is ok: a distribution may have added what is needed"
+	}
+	return finding
+}
+
+// deviceModules looks for the modules of the devices that some VIPs need.
+func (s survey) deviceModules() sysctl.Finding {
+	finding := sysctl.Finding{
+		What: "devices", State: sysctl.OK,
+		Why: "dummy for BGP, Direct and Tunnel; sit for IPv6 in IPv4; veth for NetworkPolicies and isolated placement",
+	}
+	names := []string{"dummy", "sit", "veth"}
+	if s.node.standalone() {
+		names, finding.Why = names[:1], "dummy for VIPs by BGP"
+	}
+	missing, unknown := s.modules.with(names, moduleMissing), s.modules.with(names, moduleUnknown)
+	switch {
+	case len(missing) > 0:
+		finding.State, finding.Detail, finding.Remedy = sysctl.Note, hasNo(missing), installing(missing)
+		if s.node.Isolated() && slices.Contains(missing, "veth") {
+			finding.State = sysctl.NeedsYou
+		}
+	case len(unknown) > 0 && s.modules.loads:
+		finding.Detail = notLoaded(unknown) + "; the kernel loads them on demand, if it has them"
+	}
+	return finding
+}
+
+// HasCilium reports whether Cilium connects the pods of this node.
+func HasCilium() bool { return exists("/sys/class/net/cilium_host") }
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}

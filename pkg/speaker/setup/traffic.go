@@ -1,0 +1,70 @@
+package setup
+
+import (
+	"errors"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/spf13/pflag"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/traffic"
+	"github.com/fairlead/fairlead/pkg/speaker"
+)
+
+// TrafficMetrics is the value of --traffic-metrics.
+type TrafficMetrics string
+
+const (
+	trafficOff      TrafficMetrics = "off"
+	trafficServices TrafficMetrics = "services"
+	trafficBackends TrafficMetrics = "backends"
+)
+
+// AddFlag adds the flag with its default.
+func (t *TrafficMetrics) AddFlag(flags *pflag.FlagSet) {
+	*t = trafficServices
+	flags.Var(t, "traffic-metrics", "metrics of connections, packets and bytes: services (for each port of a VIP), "+
+		"backends (also for each backend of a port) or off")
+}
+
+// Set implements pflag.Value.
+func (t *TrafficMetrics) Set(text string) error {
+	value := TrafficMetrics(text)
+	if value != trafficOff && value != trafficServices && value != trafficBackends {
+		return errors.New("set it to services, backends or off")
+	}
+	*t = value
+	return nil
+}
+
+// On reports whether metrics may name Services.
+func (t *TrafficMetrics) On() bool { return *t != trafficOff }
+
+func (t *TrafficMetrics) String() string { return string(*t) }
+
+// Type implements pflag.Value.
+func (*TrafficMetrics) Type() string { return "string" }
+
+// Meter returns the meter of a speaker's traffic, and registers its metrics.
+func (l *Layers) Meter(
+	agent *speaker.Speaker, metrics TrafficMetrics, registry prometheus.Registerer, logger klog.Logger,
+) *traffic.Meter {
+	namespace := ""
+	if l.node.Isolated() {
+		namespace = l.node.space()
+	}
+	meter := traffic.New(traffic.Config{
+		Open: func() (traffic.Counter, error) {
+			if l.noIPVS {
+				return ipvs.None{}, nil
+			}
+			return ipvs.OpenCounter(namespace)
+		},
+		Ports: agent.Ports, Backends: metrics == trafficBackends,
+	})
+	if metrics != trafficOff {
+		registry.MustRegister(traffic.NewCollector(meter, logger))
+	}
+	return meter
+}
