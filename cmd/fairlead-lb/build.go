@@ -28,7 +28,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 	b.elector = leaseless.New(leaseless.Config{
 		Host: b.name, Port: config.Port, Clock: election.BootTime,
 		Notify: func() { b.speaker.Notify() },
-		Probe: func(ctx context.Context, vips []string) (map[string]model.Sighting, error) {
+		Probe: func(ctx context.Context, vips []string) (map[string]model.AddressClaim, error) {
 			return b.layers.Search(ctx, announcer, b.cluster.VIP, vips)
 		},
 		Answers: func(ctx context.Context, addr netip.Addr) (bool, error) {
@@ -39,7 +39,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 	})
 	relays := speaker.NewProxyRelay("fairlead-lb", func() { b.speaker.Notify() }, registry, config.Traffic.On())
 	b.speaker = speaker.New(speaker.Config{
-		Node: b.name, Cluster: b.cluster, Elector: b.elector, Recorder: recorder{logger}, Relay: pmtu.New(),
+		Node: b.name, Cluster: b.cluster, Elector: b.elector, Recorder: recorder{logger}, PMTU: pmtu.New(),
 		Kernel:          b.layers.Kernel(announcer),
 		ProxyRelay:      relays,
 		WatchInterfaces: b.layers.Host.Watch,

@@ -119,14 +119,14 @@ func freeAddresses(content *standalone.Content) sysctl.Finding {
 		return finding
 	}
 	name, _ := os.Hostname() // only for the message
-	this := plan.Machine{Name: name, Gateways: gateways}
+	this := plan.NodeInfo{Name: name, Gateways: gateways}
 	for _, item := range found {
 		if item.Up {
 			this.Interfaces = append(this.Interfaces, model.Interface{Prefixes: item.Prefixes})
 		}
 	}
 	var owners plan.OwnAddresses
-	owners.See([]plan.Machine{this}, content.Peers, time.Now())
+	owners.See([]plan.NodeInfo{this}, content.Peers, time.Now())
 	var taken []string
 	for _, vip := range content.VIPs {
 		addr := netip.MustParseAddr(vip.Spec.Address)

@@ -88,8 +88,8 @@ func (b *balancer) status() standalone.Status {
 			item.Holder = v1alpha1.BGPNode
 			item.Why, item.Unrouted = b.routes(vip)
 		}
-		if part := b.speaker.Part(vip.Name); part != nil {
-			item.NoRelay = reason.ForHosts(reason.ForLack(part.NoRelay).String())
+		if part := b.speaker.VIPPlan(vip.Name); part != nil {
+			item.NoRelay = reason.ForHosts(reason.ForRelayProblem(part.NoRelay).String())
 		}
 		status.VIPs = append(status.VIPs, item)
 	}

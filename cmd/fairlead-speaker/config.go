@@ -110,8 +110,8 @@ func (c *Config) Validate() error {
 			c.GossipPort,
 		)
 	}
-	if c.Candidates != 0 && c.Candidates < plan.Fewest {
-		return fmt.Errorf("--candidates=%d: set it to %d or more, for example 16, or to 0 for all nodes", c.Candidates, plan.Fewest)
+	if c.Candidates != 0 && c.Candidates < plan.MinRosterSize {
+		return fmt.Errorf("--candidates=%d: set it to %d or more, for example 16, or to 0 for all nodes", c.Candidates, plan.MinRosterSize)
 	}
 	if err := c.Host.Validate(); err != nil {
 		return err

@@ -21,15 +21,15 @@ import (
 // until the result runs.
 func connect(
 	config Config, cluster *kube.Cluster, layers *setup.Layers, announcer datapath.Announcer,
-	settings *election.Config, elector **election.Elector, trials **tunnelprobe.Trials,
-) *liveness.Neighbours {
+	settings *election.Config, elector **election.Elector, trials **tunnelprobe.Prober,
+) *liveness.Monitor {
 	if config.GossipPort == 0 {
 		return nil
 	}
 	peers := liveness.New(liveness.Config{
 		Node: config.Node, Port: config.GossipPort, Clock: settings.Clock,
 		Addresses: func() map[string]netip.Addr { return kube.PeerAddresses(cluster.Nodes(), config.Node) },
-		News:      func(peer string) election.News { return (*elector).News(peer) },
+		News:      func(peer string) election.LivenessMessage { return (*elector).News(peer) },
 		Asked:     func() { (*elector).CheckAPI() },
 		Notify:    func() { (*elector).Decide() },
 		Told: func(peer string, note json.RawMessage) {
@@ -38,7 +38,7 @@ func connect(
 			}
 		},
 	})
-	settings.Neighbours = peers
+	settings.Liveness = peers
 	settings.Search = func(ctx context.Context, vips []string) (election.Answers, error) {
 		users, err := layers.Search(ctx, announcer, cluster.VIP, vips)
 		return speaker.Answers(vips, users, err), err
@@ -51,13 +51,13 @@ func connect(
 
 // newSigns returns nil if peers is nil.
 func newSigns(
-	config Config, peers *liveness.Neighbours, elector *election.Elector, notify func(),
+	config Config, peers *liveness.Monitor, elector *election.Elector, notify func(),
 	registry prometheus.Registerer,
-) *speaker.Signs {
+) *speaker.LivenessReporter {
 	if peers == nil {
 		return nil
 	}
-	return speaker.NewSigns(speaker.SignsConfig{
+	return speaker.NewLivenessReporter(speaker.LivenessConfig{
 		Port: config.GossipPort, Reach: peers.Reach, Status: elector.Status, Clock: election.BootTime, Notify: notify,
 	}, registry)
 }

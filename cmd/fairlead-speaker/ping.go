@@ -10,7 +10,7 @@ import (
 
 // newPinger returns nil with --no-node-ping. A node that misses pings is also asked at both ports of its
 // speaker. peers may be nil.
-func newPinger(config Config, peers *liveness.Neighbours, notify func()) *nodeping.Pinger {
+func newPinger(config Config, peers *liveness.Monitor, notify func()) *nodeping.Pinger {
 	if config.NoNodePing {
 		return nil
 	}

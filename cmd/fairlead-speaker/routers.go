@@ -21,9 +21,9 @@ func newBGP(
 	config Config, clients *kube.Clients, layers *setup.Layers, logger klog.Logger, notify func(),
 ) *speaker.BGP {
 	return &speaker.BGP{
-		Peers:  kube.NewPeers(clients, config.Namespace, notify),
+		Peers:  kube.NewBGPPeers(clients, config.Namespace, notify),
 		Router: bgp.New(logger, notify), Network: layers.Host, APIServer: apiAddress(config.Kube),
-		WhyStopped: func(ctx context.Context) model.Stop {
+		WhyStopped: func(ctx context.Context) model.StopReason {
 			return kube.WhyStopped(ctx, clients.Core, config.Namespace, config.Node)
 		},
 	}

@@ -29,7 +29,7 @@ func serve(ctx context.Context, config Config) error {
 	logger := klog.FromContext(ctx).WithValues("node", config.Node)
 	ctx = klog.NewContext(ctx, logger)
 	installation := &kube.Installation{}
-	defer config.Host.RecordTrials(nil)
+	defer config.Host.RecordTunnelFailures(nil)
 	if err := work(ctx, config, installation); err != nil || !installation.Removed() {
 		return err
 	}
@@ -68,7 +68,7 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		return err
 	}
 	var elector *election.Elector
-	var trials *tunnelprobe.Trials
+	var trials *tunnelprobe.Prober
 	announcer, settings := setup.NewAnnouncer(logger, &agent), election.Config{
 		Node: config.Node, Namespace: config.Namespace, Client: leaseClients.Core,
 		Timing: election.DefaultTiming(), Policy: election.Policy(config.OnAPIOutage),
@@ -79,15 +79,15 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 	elector, trials = election.New(settings), newTrials(config, layers, peers, &agent)
 	relays := speaker.NewProxyRelay("fairlead-speaker", notify, registry, config.Traffic.On())
 	agent = speaker.New(speaker.Config{
-		Node: config.Node, Cluster: cluster, Elector: elector, Recorder: recorder, Trials: trials, Relay: pmtu.New(),
+		Node: config.Node, Cluster: cluster, Elector: elector, Recorder: recorder, TunnelProber: trials, PMTU: pmtu.New(),
 		Kernel:          layers.Kernel(announcer),
 		ProxyRelay:      relays,
 		Pinger:          newPinger(config, peers, notify),
-		Lack:            layers.Lack,
+		MissingModule:   layers.MissingModule,
 		Isolated:        config.Host.Isolated(),
 		SkipsNetfilter:  skipsNetfilter(clients),
 		WatchInterfaces: layers.Host.Watch,
-		Blockers:        nftables.Blockers,
+		BlockedVIPs:     nftables.BlockedVIPs,
 		SourceIP:        layers.Host.SourceTo,
 		WatchFilters:    layers.Host.WatchFilters,
 		InputDroppers:   layers.InputDroppers(),
@@ -95,8 +95,8 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		KeepVIPs: func(ctx context.Context) bool {
 			return config.OnStop != onStopHandOver && !cluster.InMaintenance(ctx, config.Node)
 		},
-		Metrics: speaker.NewMetrics(registry), Signs: newSigns(config, peers, elector, notify, registry),
-		RestChanged: speaker.FitHeap, Removed: installation.Removed, Version: version.String(), Roll: speaker.RollOf(elector, config.Candidates),
+		Metrics: speaker.NewMetrics(registry), Liveness: newSigns(config, peers, elector, notify, registry),
+		RestChanged: speaker.FitHeap, Removed: installation.Removed, Version: version.String(), Roster: speaker.NewRosterConfig(elector, config.Candidates),
 	})
 	topics := newTopics(config, agent, layers.Meter(agent, config.Traffic, registry, logger),
 		layers.Prober(config.Node, agent, announcer, relays))
@@ -120,7 +120,7 @@ func skipsNetfilter(clients *kube.Clients) func(context.Context) (bool, error) {
 // peers may be nil.
 func runAgent(
 	ctx context.Context, config Config, registry *prometheus.Registry, agent *speaker.Speaker,
-	peers *liveness.Neighbours, watches ...func(context.Context) error,
+	peers *liveness.Monitor, watches ...func(context.Context) error,
 ) error {
 	// All speakers of a node listen on the same address. So a second speaker fails here, and
 	// cannot disturb the first speaker.

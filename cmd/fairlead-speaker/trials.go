@@ -10,19 +10,19 @@ import (
 // newTrials returns the trials of the node's tunnels, and nil for an isolated datapath. peers may be nil.
 // agent may be nil until the result runs.
 func newTrials(
-	config Config, layers *setup.Layers, peers *liveness.Neighbours, agent **speaker.Speaker,
-) (trials *tunnelprobe.Trials) {
+	config Config, layers *setup.Layers, peers *liveness.Monitor, agent **speaker.Speaker,
+) (trials *tunnelprobe.Prober) {
 	if config.Host.Isolated() {
 		return nil
 	}
 	settings := tunnelprobe.Config{
-		Node: config.Node, Port: config.GossipPort, Trusting: config.TrustTunnels,
-		Passed: layers.Passed, Way: layers.Host.Way, Send: tunnelprobe.Send,
+		Node: config.Node, Port: config.GossipPort, Disabled: config.TrustTunnels,
+		ProbePassed: layers.ProbePassed, Way: layers.Host.Way, Send: tunnelprobe.Send,
 		Changed: func() {
 			(*agent).Notify()
-			config.Host.RecordTrials(trials.Result().Closures)
+			config.Host.RecordTunnelFailures(trials.Result().TunnelFailures)
 		},
-		Failed: func() { (*agent).DoubtKernel() },
+		Failed: func() { (*agent).InvalidateKernel() },
 	}
 	if peers != nil {
 		settings.Tell = peers.Tell

@@ -59,14 +59,14 @@ func neighboursOf(peer *v1alpha1.BGPPeer, facts explain.Facts, only netip.Addr) 
 }
 
 // sessionsOf returns the sessions that a speaker reports for a BGPPeer, and those that it has yet to try.
-func sessionsOf(peer *v1alpha1.BGPPeer, info election.Info) (out []model.Session) {
+func sessionsOf(peer *v1alpha1.BGPPeer, info election.Info) (out []model.BGPSession) {
 	var routers []netip.Addr
 	for _, text := range peer.Spec.Addresses {
 		if router, err := plan.RouterOf(text); err == nil {
 			routers = append(routers, router)
 		}
 	}
-	reported := slices.DeleteFunc(slices.Clone(info.Sessions), func(s model.Session) bool {
+	reported := slices.DeleteFunc(slices.Clone(info.Sessions), func(s model.BGPSession) bool {
 		return s.Peer != peer.Name || !s.Router.IsValid()
 	})
 	if len(routers) == 0 && len(reported) > 0 {
@@ -78,14 +78,14 @@ func sessionsOf(peer *v1alpha1.BGPPeer, info election.Info) (out []model.Session
 		})
 	}
 	for _, router := range routers {
-		session := model.Session{Router: router}
-		if i := slices.IndexFunc(reported, func(s model.Session) bool { return s.Router == router }); i >= 0 {
+		session := model.BGPSession{Router: router}
+		if i := slices.IndexFunc(reported, func(s model.BGPSession) bool { return s.Router == router }); i >= 0 {
 			session = reported[i]
 		}
 		out = append(out, session)
 	}
 	if len(out) == 0 {
-		return []model.Session{{}} // with a gateway that only the node knows
+		return []model.BGPSession{{}} // with a gateway that only the node knows
 	}
 	return out
 }
@@ -118,7 +118,7 @@ func likelySource(peer *v1alpha1.BGPPeer, router netip.Addr, node *corev1.Node, 
 
 // isFar reports whether the two ends of a session are on different links. The speaker decides in the same
 // way whether BFD crosses routers.
-func isFar(peer *v1alpha1.BGPPeer, session model.Session, info election.Info) bool {
+func isFar(peer *v1alpha1.BGPPeer, session model.BGPSession, info election.Info) bool {
 	router, chosen := session.Router, peer.Spec.SourceAddress+peer.Spec.SourceInterface != ""
 	link := linkTo(router, info)
 	switch {

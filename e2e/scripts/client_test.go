@@ -113,7 +113,7 @@ func (n *node) serves(f model.Frontend) error {
 	if !n.sends() || !n.receives() {
 		return fmt.Errorf("packets do not reach %s and return", n.name)
 	}
-	server, _, _ := n.kernel.servers.Server(f)
+	server, _, _ := n.kernel.servers.VirtualService(f)
 	state := n.kernel.table.State()
 	switch {
 	case !n.has(f.Addr) && !model.Has(n.kernel.addresses.Routed(), f.Addr):
@@ -123,7 +123,7 @@ func (n *node) serves(f model.Frontend) error {
 	case slices.ContainsFunc(state.VIPs.Find(f.Addr).Relayed, func(r model.Relayed) bool { return r.Frontend == f && r.Refused }):
 		return fmt.Errorf("%s refuses clients of the relay", n.name)
 	case n.proxies(f, state.VIPs.Find(f.Addr)):
-	case !server.TakesConnections() && !state.VIPs.Find(f.Addr).Receives(f):
+	case !server.TakesConnections() && !state.VIPs.Find(f.Addr).IsDSRBackend(f):
 		return fmt.Errorf("%s has no backend", n.name)
 	default:
 		return n.sendsToDeadNode(f)
@@ -139,7 +139,7 @@ func (n *node) proxies(f model.Frontend, vip *model.VIP) bool {
 	isProxied := func(entry corev1.LoadBalancerIngress) bool {
 		return entry.IP == f.Addr.String() && *entry.IPMode == corev1.LoadBalancerIPModeVIP
 	}
-	if !vip.Delegates(f) || !slices.ContainsFunc(all[corev1.Service](n.world, "services"),
+	if !vip.UsesServiceProxy(f) || !slices.ContainsFunc(all[corev1.Service](n.world, "services"),
 		func(s *corev1.Service) bool { return slices.ContainsFunc(s.Status.LoadBalancer.Ingress, isProxied) }) {
 		delete(n.client.proxied, f)
 		return false

@@ -59,9 +59,9 @@ func (p *play) faultCommands() map[string]command {
 		"poweroff": p.onNode("", p.powerOff),
 		"cut":      p.onNode(" WAY", p.cut),
 		"heal":     p.altering("", func(n *node, _ []string) { n.cuts, n.drops = nil, ""; n.kernel.addresses.SetInterfaces(n.link()) }),
-		"drop":     p.altering(" STEP", func(n *node, args []string) { n.drops = model.Step(args[0]) }),
+		"drop":     p.altering(" STEP", func(n *node, args []string) { n.drops = model.ProbeStep(args[0]) }),
 		"skew":     p.altering(" TIME", func(n *node, args []string) { n.skew = must(time.ParseDuration(args[0])) }),
-		"lack":     p.altering(" [SCHEDULER...]", func(n *node, args []string) { n.lacks = args; n.kernel.servers.Lack(args...) }),
+		"lack":     p.altering(" [SCHEDULER...]", func(n *node, args []string) { n.lacks = args; n.kernel.servers.RemoveSchedulers(args...) }),
 		"own": p.altering(" ADDRESS", func(n *node, args []string) {
 			n.kernel.addresses.SetOwn(append(slices.Clone(n.own), netip.MustParseAddr(args[0]))...)
 			n.kernel.addresses.SetInterfaces(n.link())
@@ -211,7 +211,7 @@ func (p *play) cut(n *node, args []string) error {
 }
 
 func setRelay(n *node, args []string) error {
-	n.relay.SetLack(model.RelayLack(append(args, "")[0]))
+	n.relay.SetLack(model.RelayProblem(append(args, "")[0]))
 	n.speaker.agent.Notify()
 	return nil
 }

@@ -59,7 +59,7 @@ func (w *world) broadcast(from string, addr netip.Addr, asking bool) {
 
 func (n *node) hear(mac string, addr netip.Addr, asking bool) {
 	if p := n.speaker; n.receives() && p != nil && !p.dead && !p.frozen {
-		p.announcer.Hear(model.Sighting{Addr: addr, Interface: lanInterface, MAC: mac, Asking: asking})
+		p.announcer.Hear(model.AddressClaim{Addr: addr, Interface: lanInterface, MAC: mac, Probing: asking})
 	}
 }
 

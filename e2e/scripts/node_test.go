@@ -41,10 +41,10 @@ type node struct {
 	speaker *program // the last one
 	relay   proxyproto.Fake
 	cuts    []string
-	skew    time.Duration  // of the wall clock
-	drops   model.Step     // packets in tunnels do not come this far
-	lacks   []string       // schedulers, or ip_vs
-	costs   map[string]int // see printCosts
+	skew    time.Duration   // of the wall clock
+	drops   model.ProbeStep // packets in tunnels do not come this far
+	lacks   []string        // schedulers, or ip_vs
+	costs   map[string]int  // see printCosts
 }
 
 func newNode(w *world, name string) (*node, error) {
@@ -99,12 +99,12 @@ func (n *node) blockers(context.Context) (map[netip.Addr]string, error) {
 }
 
 // lack tells what the kernel lacks, as a speaker finds it out at its start and at each resync.
-func (n *node) lack() (lack model.Lack) {
+func (n *node) lack() (lack model.MissingModule) {
 	n.locked(func() {
 		if slices.Contains(n.lacks, model.ModuleIPVS) {
 			lack.Module = model.ModuleIPVS
 		} else if slices.Contains(n.lacks, "mh") {
-			lack = model.Lack{Module: model.ModuleMaglev, Instead: "wrr"}
+			lack = model.MissingModule{Module: model.ModuleMaglev, Instead: "wrr"}
 		}
 	})
 	return lack
@@ -141,7 +141,7 @@ func newKernel(n *node) *kernel {
 		until: map[model.Binding]time.Time{},
 	}
 	k.addresses.SetOwn(n.own...)
-	k.servers.Lack(n.lacks...)
+	k.servers.RemoveSchedulers(n.lacks...)
 	return k
 }
 
@@ -150,13 +150,13 @@ func (k *kernel) clone(n *node) *kernel {
 	if len(k.table.List().Parts) > 0 {
 		c.table = nftables.NewFake(k.table.State())
 	}
-	c.servers = ipvs.NewFake(must(k.servers.Servers())...)
-	c.servers.Lack(n.lacks...)
+	c.servers = ipvs.NewFake(must(k.servers.VirtualServices())...)
+	c.servers.RemoveSchedulers(n.lacks...)
 	bound := must(k.addresses.Bound())
 	c.addresses.Bind(bound, time.Second)
 	must(c.addresses.Route(k.addresses.Routed(), time.Second))
-	must(c.addresses.Receive(k.addresses.Receivers()))
-	must(c.addresses.Unwrap(k.addresses.Unwrapped(), nil))
+	must(c.addresses.ConfigureDSR(k.addresses.Receivers()))
+	must(c.addresses.ConfigureDecap(k.addresses.Unwrapped(), nil))
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, b := range bound {

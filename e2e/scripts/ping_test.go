@@ -89,7 +89,7 @@ func (w *world) isPoweredOff(backend netip.Addr) bool {
 // sendsToDeadNode returns an error if a backend on a node without power gets new connections of a frontend.
 func (n *node) sendsToDeadNode(f model.Frontend) error {
 	for _, key := range []model.Frontend{f, f.Outside()} {
-		server, _, _ := n.kernel.servers.Server(key)
+		server, _, _ := n.kernel.servers.VirtualService(key)
 		for _, b := range server.Backends {
 			if b.Weight > 0 && n.isPoweredOff(b.Addr.Addr()) {
 				return fmt.Errorf("%s sends connections to %s, whose node has no power", n.name, b.Addr)

@@ -55,7 +55,7 @@ func (p *play) print(args []string) (string, error) {
 }
 
 func (n *node) printIPVS(out *strings.Builder) {
-	for _, s := range must(n.kernel.servers.Servers()) {
+	for _, s := range must(n.kernel.servers.VirtualServices()) {
 		fmt.Fprint(out, s.Name(), " ", s.Scheduler.Name)
 		note(out, " flags %#x", s.Scheduler.Flags)
 		note(out, " persistent %d s", s.Persistence)
@@ -88,7 +88,7 @@ func (n *node) printAddresses(out *strings.Builder) {
 	}
 	for _, r := range addresses.Receivers() {
 		fmt.Fprint(out, r.Name(), " is local for servers of the node")
-		note(out, ", through tunnels to %s", r.Wrapped)
+		note(out, ", through tunnels to %s", r.TunnelEndpoint)
 		fmt.Fprintln(out)
 	}
 }
@@ -207,7 +207,7 @@ func (w *world) printHeartbeats(out *strings.Builder) {
 		if node, is := strings.CutPrefix(lease.Name, election.HeartbeatName("")); is {
 			info := must(election.ReadHeartbeat(node, lease)).Info
 			fmt.Fprint(out, node, " ", info.SourceIPs)
-			for _, blocker := range info.Blockers {
+			for _, blocker := range info.BlockedVIPs {
 				fmt.Fprint(out, " rule against ", blocker.VIP)
 			}
 			fmt.Fprintln(out)

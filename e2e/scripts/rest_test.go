@@ -17,7 +17,7 @@ func (w *world) printSpeakers(out *strings.Builder) {
 	for _, lease := range all[coordinationv1.Lease](w, "leases") {
 		if lease.Name == election.RosterName {
 			roster := election.ReadRoster(lease)
-			lists["called"] = slices.DeleteFunc(slices.Sorted(maps.Keys(roster.Members)), func(node string) bool { return !roster.Calls(node) })
+			lists["called"] = slices.DeleteFunc(slices.Sorted(maps.Keys(roster.Members)), func(node string) bool { return !roster.Includes(node) })
 		} else if node, is := strings.CutPrefix(lease.Name, election.HeartbeatName("")); is {
 			if info := must(election.ReadHeartbeat(node, lease)).Info; info.Resting {
 				lists["resting"] = append(lists["resting"], node)

@@ -30,8 +30,8 @@ type program struct {
 	cluster   *kube.Cluster
 	elector   *election.Elector
 	announcer *layer2.Announcer
-	peers     *liveness.Neighbours
-	trials    *tunnelprobe.Trials
+	peers     *liveness.Monitor
+	trials    *tunnelprobe.Prober
 	registry  *prometheus.Registry
 	socket    *socket // guarded by mu
 }
@@ -49,28 +49,30 @@ func (n *node) start(policy election.Policy) {
 	p.cluster = must(kube.NewCluster(clients, notify))
 	p.announcer = layer2.NewOnWire(layer2.Config{
 		Allowed: func(addr netip.Addr) bool { return p.agent.MayAnnounce(addr) },
-		Seen:    func(s model.Sighting) { p.agent.HandleSighting(s) },
+		Seen:    func(s model.AddressClaim) { p.agent.HandleAddressClaim(s) },
 	}, p.sendFrame)
 	p.connect(notify)
 	p.elector = election.New(election.Config{
 		Node: n.name, Namespace: namespace, Client: clients.Core, Timing: election.DefaultTiming(), Policy: policy,
-		Clock: n.clock, Notify: notify, Neighbours: freezable{p.peers, process}, Search: p.search,
+		Clock: n.clock, Notify: notify, Liveness: freezable{p.peers, process}, Search: p.search,
 		Witness: p.witness,
 		Metrics: election.NewMetrics(p.registry), MayRest: n.candidates > 0,
 	})
 	k := n.kernel
 	p.agent = speaker.New(speaker.Config{
-		Node: n.name, Cluster: p.cluster, Elector: p.elector, Recorder: p, Trials: p.trials,
-		Roll: speaker.RollOf(p.elector, n.candidates), ProxyRelay: &n.relay,
+		Node: n.name, Cluster: p.cluster, Elector: p.elector, Recorder: p, TunnelProber: p.trials,
+		Roster: speaker.NewRosterConfig(p.elector, n.candidates), ProxyRelay: &n.relay,
 		Kernel: datapath.Kernel{
-			Sysctls: sysctl.NewFake(), Table: k.table, Servers: k.servers, Addresses: timed{k.addresses, k, process},
+			Sysctls: sysctl.NewFake(), Table: k.table, IPVS: k.servers, Addresses: timed{k.addresses, k, process},
 			Announcer: p.announcer,
 		},
 		WatchInterfaces: k.addresses.Watch, Clock: n.clock, Probe: p.probe, Metrics: speaker.NewMetrics(p.registry),
-		Lack: n.lack, Blockers: n.blockers, SourceIP: n.sourceIP, Pinger: p.newPinger(notify),
+		MissingModule: n.lack, BlockedVIPs: n.blockers, SourceIP: n.sourceIP, Pinger: p.newPinger(notify),
 		BGP: &speaker.BGP{
-			Peers: kube.NewPeers(clients, namespace, notify), Router: &session{process: process, notify: notify}, Network: n,
-			WhyStopped: func(ctx context.Context) model.Stop { return kube.WhyStopped(ctx, clients.Core, namespace, n.name) },
+			Peers: kube.NewBGPPeers(clients, namespace, notify), Router: &session{process: process, notify: notify}, Network: n,
+			WhyStopped: func(ctx context.Context) model.StopReason {
+				return kube.WhyStopped(ctx, clients.Core, namespace, n.name)
+			},
 		},
 		KeepVIPs: func(ctx context.Context) bool { return !p.cluster.InMaintenance(ctx, n.name) },
 		Removed:  func() bool { return !p.runs() },
@@ -98,18 +100,18 @@ func (p *program) connect(notify func()) {
 			}
 			return all
 		},
-		News:   func(peer string) election.News { return p.elector.News(peer) },
+		News:   func(peer string) election.LivenessMessage { return p.elector.News(peer) },
 		Asked:  func() { p.elector.CheckAPI() },
 		Notify: func() { p.elector.Decide() },
 		Told:   func(peer string, note json.RawMessage) { p.trials.Told(peer, note) },
 	})
-	steps := []model.Step{model.Arrived, model.Unwrapped, model.Routed, model.Admitted, model.Answered}
+	steps := []model.ProbeStep{model.StepArrived, model.StepDecapsulated, model.StepRouted, model.StepAdmitted, model.StepAnswered}
 	p.trials = tunnelprobe.New(tunnelprobe.Config{
 		Node: n.name, Port: speakerPort, Tell: p.peers.Tell, Send: func([]byte) error { return nil },
-		Passed: func(at model.Step, _ uint32) (passed bool, err error) {
+		ProbePassed: func(at model.ProbeStep, _ uint32) (passed bool, err error) {
 			n.locked(func() {
 				passed = n.drops == "" || slices.Index(steps, at) < slices.Index(steps, n.drops) ||
-					at == model.Answered && n.drops != at // an answer belongs to the trial of another node
+					at == model.StepAnswered && n.drops != at // an answer belongs to the trial of another node
 			})
 			return passed, nil
 		},
@@ -119,7 +121,7 @@ func (p *program) connect(notify func()) {
 			}
 			return 0, netip.Addr{}
 		},
-		Changed: notify, Failed: func() { p.agent.DoubtKernel() },
+		Changed: notify, Failed: func() { p.agent.InvalidateKernel() },
 	})
 }
 
@@ -130,7 +132,7 @@ func (p *program) search(ctx context.Context, vips []string) (election.Answers, 
 		bindings = append(bindings, model.Binding{Addr: must(viprequest.ParseVIPName(name)), Interface: lanInterface})
 	}
 	sightings, err := p.announcer.Probe(ctx, bindings)
-	users := map[string]model.Sighting{}
+	users := map[string]model.AddressClaim{}
 	for addr, sighting := range sightings {
 		users[viprequest.VIPName(addr)] = sighting
 	}
@@ -148,11 +150,11 @@ func (p *program) witness(ctx context.Context, _ []string) (answers bool, err er
 
 // freezable holds a frozen process before its next decision and its next reconcile.
 type freezable struct {
-	*liveness.Neighbours
+	*liveness.Monitor
 	process *process
 }
 
-func (f freezable) Reach() map[string]election.Reach {
+func (f freezable) Reach() map[string]election.PeerLiveness {
 	f.process.thawed()
-	return f.Neighbours.Reach()
+	return f.Monitor.Reach()
 }

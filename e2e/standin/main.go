@@ -74,18 +74,18 @@ func run(args []string) error {
 	peers := liveness.New(liveness.Config{
 		Node: name, Port: signsPort, Clock: election.BootTime,
 		Addresses: func() map[string]netip.Addr { return kube.PeerAddresses(cluster.Nodes(), name) },
-		News:      func(peer string) election.News { return elector.News(peer) },
+		News:      func(peer string) election.LivenessMessage { return elector.News(peer) },
 		Asked:     func() { elector.CheckAPI() }, Notify: func() { elector.Decide() },
 	})
 	elector = election.New(election.Config{
 		Node: name, Namespace: namespace, Client: leases.Core, Timing: election.DefaultTiming(),
-		Clock: election.BootTime, Notify: notify, Neighbours: peers, MayRest: true,
+		Clock: election.BootTime, Notify: notify, Liveness: peers, MayRest: true,
 		Transform: kube.StripManagedFields, Metrics: election.NewMetrics(registry),
 	})
 	kernel, forget := fakeKernel(address)
 	agent = speaker.New(speaker.Config{
 		Node: name, Cluster: cluster, Elector: elector, Recorder: recorder, Kernel: kernel,
-		Roll: speaker.RollOf(elector, candidates), Metrics: speaker.NewMetrics(registry),
+		Roster: speaker.NewRosterConfig(elector, candidates), Metrics: speaker.NewMetrics(registry),
 		WatchInterfaces: func(context.Context, func()) {}, RestChanged: speaker.FitHeap,
 	})
 	group.Go(func() error { wait.Until(forget, time.Minute, ctx.Done()); return nil })
@@ -103,7 +103,7 @@ func fakeKernel(own netip.Addr) (kernel datapath.Kernel, forget func()) {
 	})
 	addresses.SetOwn(own)
 	return datapath.Kernel{
-		Sysctls: sysctl.NewFake(), Table: nftables.NewFake(), Servers: servers, Addresses: addresses,
+		Sysctls: sysctl.NewFake(), Table: nftables.NewFake(), IPVS: servers, Addresses: addresses,
 		Announcer: layer2.NewFake(layer2.Config{}),
 	}, func() { servers.Writes(); addresses.Writes() }
 }

@@ -137,7 +137,7 @@ func (n *nodeAddresses) look(
 	slices.SortFunc(nodes, func(a, b *corev1.Node) int { return strings.Compare(a.Name, b.Name) })
 	slices.SortFunc(peers, func(a, b *v1alpha1.BGPPeer) int { return strings.Compare(a.Name, b.Name) })
 	n.gateways = map[netip.Addr]int{}
-	machines := make([]nodeplan.Machine, 0, len(nodes))
+	machines := make([]nodeplan.NodeInfo, 0, len(nodes))
 	var proxy proxySupport
 	for _, node := range nodes {
 		var info election.Info
@@ -150,7 +150,7 @@ func (n *nodeAddresses) look(
 		for gateway := range model.SetOf(info.Gateways) {
 			n.gateways[gateway]++
 		}
-		machines = append(machines, kube.Machine(node, info.Machine(true)))
+		machines = append(machines, kube.NodeInfo(node, info.NodeInfo(true)))
 	}
 	n.proxy.Store(&proxy)
 	n.networks.Store(new(networksOf(nodes, machines)))

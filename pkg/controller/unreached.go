@@ -15,7 +15,7 @@ import (
 
 // networksOf returns the networks in which the nodes have the addresses of their Node objects,
 // sorted.
-func networksOf(nodes []*corev1.Node, machines []nodeplan.Machine) (out []netip.Prefix) {
+func networksOf(nodes []*corev1.Node, machines []nodeplan.NodeInfo) (out []netip.Prefix) {
 	for i, node := range nodes {
 		addresses := kube.NodeAddresses(node)
 		for _, item := range machines[i].Interfaces {

@@ -16,17 +16,17 @@ import (
 // learns of the change later than the speaker, and IPVS gets the connections that it does not take yet.
 const handOverFor = 10 * time.Second
 
-// handOver adds the servers of recently delegated frontends to the wanted state.
-func (s *step) handOver() {
+// keepIPVSUntilServiceProxyReady adds the servers of recently delegated frontends to the wanted state.
+func (s *step) keepIPVSUntilServiceProxyReady() {
 	var kept model.VIPs
 	deadlines := map[netip.Addr]time.Time{}
 	for old, vip := range s.want.VIPs.Since(s.before) {
-		if old == nil || vip == nil || len(vip.Delegated) == 0 {
+		if old == nil || vip == nil || len(vip.ServiceProxyFrontends) == 0 {
 			continue
 		}
-		servers := slices.DeleteFunc(slices.Clone(old.Servers), func(server model.Server) bool {
+		servers := slices.DeleteFunc(slices.Clone(old.VirtualServices), func(server model.VirtualService) bool {
 			// kube-proxy in ipvs mode adopts the server. Backends of Direct and Tunnel no longer have the VIP.
-			return !vip.Delegates(server.Frontend) || s.isProxyServer(&s.want, server.Frontend) ||
+			return !vip.UsesServiceProxy(server.Frontend) || s.isProxyServer(&s.want, server.Frontend) ||
 				slices.ContainsFunc(server.Backends, func(b model.Backend) bool { return b.Forwarding != model.Masquerade })
 		})
 		until, began := s.handingOver[vip.Addr]
@@ -36,8 +36,8 @@ func (s *step) handOver() {
 		if len(servers) == 0 || !time.Now().Before(until) {
 			continue
 		}
-		both := vip.WithServers(model.Sorted(append(servers, vip.Servers...), model.CompareServers))
-		both.Translations = slices.Compact(model.Sorted(slices.Concat(vip.Translations, old.Translations), model.Translation.Compare))
+		both := vip.WithVirtualServices(model.Sorted(append(servers, vip.VirtualServices...), model.CompareVirtualServices))
+		both.SNATs = slices.Compact(model.Sorted(slices.Concat(vip.SNATs, old.SNATs), model.SNAT.Compare))
 		kept, deadlines[vip.Addr] = append(kept, both), until
 		s.reapplyAt(until)
 	}
@@ -55,9 +55,9 @@ func (s *step) noteSwitched() {
 		if old == nil || vip == nil {
 			continue
 		}
-		for _, f := range slices.Compact(model.Sorted(slices.Concat(old.Delegated, vip.Delegated), model.Frontend.Compare)) {
-			_, had := old.Server(f)
-			if _, has := vip.Server(f); had != has {
+		for _, f := range slices.Compact(model.Sorted(slices.Concat(old.ServiceProxyFrontends, vip.ServiceProxyFrontends), model.Frontend.Compare)) {
+			_, had := old.VirtualService(f)
+			if _, has := vip.VirtualService(f); had != has {
 				s.switched = append(s.switched, f)
 			}
 		}
@@ -66,7 +66,7 @@ func (s *step) noteSwitched() {
 
 // isProxyServer reports whether the IPVS service of a frontend is kube-proxy's.
 func (d *Datapath) isProxyServer(state *model.NodeState, frontend model.Frontend) bool {
-	_, found := slices.BinarySearchFunc(state.ProxyBound, frontend, model.Frontend.Compare)
+	_, found := slices.BinarySearchFunc(state.KubeProxyIPVSFrontends, frontend, model.Frontend.Compare)
 	return found && !d.kernel.Isolated
 }
 
@@ -75,7 +75,7 @@ func (s *step) concernsProxy(change serverChange) bool {
 	return len(change.want) == 0 && s.isProxyServer(&s.want, change.frontend)
 }
 
-// leftovers are frontends that have left model.Shared.ProxyBound. kube-proxy never removes IPVS services in its
+// leftovers are frontends that have left model.Shared.KubeProxyIPVSFrontends. kube-proxy never removes IPVS services in its
 // excludeCIDRs. If it lags behind the speaker, it even makes them again.
 type leftovers struct {
 	until map[model.Frontend]time.Time
@@ -84,9 +84,9 @@ type leftovers struct {
 
 const sweepEvery, sweepFor = 5 * time.Second, time.Minute
 
-// noteLeftovers notes the frontends that this Apply takes from kube-proxy.
-func (s *step) noteLeftovers() {
-	for was, is := range model.Changes(s.table.ProxyBound, s.want.ProxyBound, model.Frontend.Compare) {
+// trackStaleKubeProxyServices notes the frontends that this Apply takes from kube-proxy.
+func (s *step) trackStaleKubeProxyServices() {
+	for was, is := range model.Changes(s.table.KubeProxyIPVSFrontends, s.want.KubeProxyIPVSFrontends, model.Frontend.Compare) {
 		if !is.Addr.IsValid() && !s.kernel.Isolated {
 			s.leftovers.until[was], s.leftovers.next = time.Now().Add(sweepFor), time.Now()
 		}
@@ -103,7 +103,7 @@ func (s *step) leftByProxy() (removals []serverChange) {
 	if !now.Before(l.next) {
 		l.next = now.Add(sweepEvery)
 		for f, until := range l.until {
-			if _, wanted := s.want.VIPs.Find(f.Addr).Server(f); wanted || s.isProxyServer(&s.want, f) || now.After(until) {
+			if _, wanted := s.want.VIPs.Find(f.Addr).VirtualService(f); wanted || s.isProxyServer(&s.want, f) || now.After(until) {
 				delete(l.until, f)
 			} else if s.owned(f.Addr) || s.kernel.Addresses.LinkTo(f.Addr) != "" {
 				removals = append(removals, serverChange{frontend: f})
@@ -117,19 +117,19 @@ func (s *step) leftByProxy() (removals []serverChange) {
 }
 
 // withoutProxy removes the IPVS services of kube-proxy from a list.
-func (d *Datapath) withoutProxy(servers []model.Server, state model.NodeState) []model.Server {
-	return slices.DeleteFunc(servers, func(server model.Server) bool { return d.isProxyServer(&state, server.Frontend) })
+func (d *Datapath) withoutProxy(servers []model.VirtualService, state model.NodeState) []model.VirtualService {
+	return slices.DeleteFunc(servers, func(server model.VirtualService) bool { return d.isProxyServer(&state, server.Frontend) })
 }
 
-// muteProxyDevice keeps the node from answering ARP requests for the VIPs that kube-proxy has bound, as
+// ensureStrictARP keeps the node from answering ARP requests for the VIPs that kube-proxy has bound, as
 // kube-proxy's own setting strictARP does.
-func (s *step) muteProxyDevice() {
-	if len(s.want.ProxyBound) == 0 || s.trust[LayerAddresses] == trusted && len(s.applied.ProxyBound) > 0 {
+func (s *step) ensureStrictARP() {
+	if len(s.want.KubeProxyIPVSFrontends) == 0 || s.trust[LayerAddresses] == trusted && len(s.applied.KubeProxyIPVSFrontends) > 0 {
 		return
 	}
-	changed, err := s.kernel.Sysctls.Receive()
+	changed, err := s.kernel.Sysctls.ConfigureDSR()
 	if s.outcome.Writes += len(changed); err != nil {
 		s.vipErrs = append(s.vipErrs, err)
-		s.Doubt(LayerAddresses)
+		s.Invalidate(LayerAddresses)
 	}
 }

@@ -18,7 +18,7 @@ var (
 )
 
 func delegatedState() model.NodeState {
-	return model.NodeState{VIPs: model.VIPs{{Addr: delegatedPort.Addr, Delegated: []model.Frontend{delegatedPort}}}}
+	return model.NodeState{VIPs: model.VIPs{{Addr: delegatedPort.Addr, ServiceProxyFrontends: []model.Frontend{delegatedPort}}}}
 }
 
 func TestFlowsRestartWhenIPVSLeavesOrTakesTheirPort(t *testing.T) {
@@ -26,14 +26,14 @@ func TestFlowsRestartWhenIPVSLeavesOrTakesTheirPort(t *testing.T) {
 		f := newFakes(nftables.NewFake())
 		d := f.datapath()
 		balanced := model.NodeState{VIPs: model.Serving(
-			model.Server{Frontend: delegatedPort, Scheduler: model.Maglev, Backends: []model.Backend{delegatedPod}})}
+			model.VirtualService{Frontend: delegatedPort, Scheduler: model.Maglev, Backends: []model.Backend{delegatedPod}})}
 		step := func(state model.NodeState, wantServer bool, wantRestarts int) {
 			t.Helper()
 			apply(t, d, state)
-			if err := d.Divert(); err != nil {
+			if err := d.FlushLocalConnections(); err != nil {
 				t.Fatal(err)
 			}
-			_, has, _ := f.servers.Server(delegatedPort)
+			_, has, _ := f.servers.VirtualService(delegatedPort)
 			if restarts := len(f.table.Restarted()); has != wantServer || restarts != wantRestarts {
 				t.Errorf("server %v and %d restarts, want %v and %d", has, restarts, wantServer, wantRestarts)
 			}
@@ -52,16 +52,16 @@ func TestFlowsRestartWhenIPVSLeavesOrTakesTheirPort(t *testing.T) {
 }
 
 func TestTheIPVSServiceOfKubeProxyStaysWhileItsPortIsDelegated(t *testing.T) {
-	proxied := model.Server{Frontend: delegatedPort, Scheduler: model.Scheduler{Name: "rr"}, Backends: []model.Backend{delegatedPod}}
+	proxied := model.VirtualService{Frontend: delegatedPort, Scheduler: model.Scheduler{Name: "rr"}, Backends: []model.Backend{delegatedPod}}
 	f := newFakes(nftables.NewFake())
 	f.servers = ipvs.NewFake(proxied)
 	d := f.datapath()
 	planned := delegatedState()
-	planned.ProxyBound = planned.VIPs.Delegated()
+	planned.KubeProxyIPVSFrontends = planned.VIPs.ServiceProxyFrontends()
 	for _, state := range []model.NodeState{planned, {Shared: planned.Shared}, planned} { // the node rests in between
-		d.Doubt(Layers...)
+		d.Invalidate(Layers...)
 		apply(t, d, state)
-		if server, _, _ := f.servers.Server(delegatedPort); !server.Equal(proxied) {
+		if server, _, _ := f.servers.VirtualService(delegatedPort); !server.Equal(proxied) {
 			t.Errorf("kube-proxy's service is %+v", server)
 		}
 		if damaged := d.Compare(t.Context()); damaged != "" {
@@ -69,28 +69,28 @@ func TestTheIPVSServiceOfKubeProxyStaysWhileItsPortIsDelegated(t *testing.T) {
 		}
 	}
 	apply(t, d, model.NodeState{})
-	if _, found, _ := f.servers.Server(delegatedPort); found {
+	if _, found, _ := f.servers.VirtualService(delegatedPort); found {
 		t.Error("the service outlives its VIP, and kube-proxy with excludeCIDRs never removes it")
 	}
 }
 
 func TestAnIPVSServiceThatKubeProxyMakesLateIsRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		proxied := model.Server{Frontend: delegatedPort, Scheduler: model.Scheduler{Name: "rr"}}
+		proxied := model.VirtualService{Frontend: delegatedPort, Scheduler: model.Scheduler{Name: "rr"}}
 		f := newFakes(nftables.NewFake())
 		d := f.datapath()
 		planned := delegatedState()
-		planned.ProxyBound = planned.VIPs.Delegated()
+		planned.KubeProxyIPVSFrontends = planned.VIPs.ServiceProxyFrontends()
 		apply(t, d, planned)
 		wait := apply(t, d, model.NodeState{}).ReapplyAfter
-		if _, err := f.servers.Apply(ipvs.Diff([]model.Server{proxied}, nil, anyAddress)); err != nil {
+		if _, err := f.servers.Apply(ipvs.Diff([]model.VirtualService{proxied}, nil, anyAddress)); err != nil {
 			t.Fatal(err)
 		}
 		for _, own := range [][]netip.Addr{{delegatedPort.Addr}, nil} { // kube-proxy's device has the address
 			f.addresses.SetOwn(own...)
 			time.Sleep(wait)
 			wait = apply(t, d, model.NodeState{}).ReapplyAfter
-			if _, found, _ := f.servers.Server(delegatedPort); found != (own != nil) {
+			if _, found, _ := f.servers.VirtualService(delegatedPort); found != (own != nil) {
 				t.Errorf("the node has the addresses %v, and the service: %v", own, found)
 			}
 		}

@@ -32,7 +32,7 @@ type fakes struct {
 	lastHolder []netip.Addr
 }
 
-func newFakes(table *nftables.Fake, servers ...model.Server) *fakes {
+func newFakes(table *nftables.Fake, servers ...model.VirtualService) *fakes {
 	eth0 := netif.Interface{
 		Name:     "eth0",
 		Up:       true,
@@ -49,7 +49,7 @@ func newFakes(table *nftables.Fake, servers ...model.Server) *fakes {
 
 func (f *fakes) datapath() *Datapath {
 	return New(Kernel{
-		Sysctls: f.sysctls, Table: f.table, Servers: f.servers, Addresses: f.addresses,
+		Sysctls: f.sysctls, Table: f.table, IPVS: f.servers, Addresses: f.addresses,
 		Announcer: f.announcer,
 	}, func() time.Duration { return f.right }, func(netip.Addr) []netip.Addr { return f.lastHolder })
 }
@@ -63,8 +63,8 @@ func (f *fakes) bound(t *testing.T) []model.Binding {
 	return bound
 }
 
-func server(addr netip.Addr, port uint16, backends ...string) model.Server {
-	s := model.Server{
+func server(addr netip.Addr, port uint16, backends ...string) model.VirtualService {
+	s := model.VirtualService{
 		Frontend:  model.Frontend{Addr: addr, Port: port, Proto: model.TCP},
 		Scheduler: model.MaglevByPort,
 	}
@@ -95,11 +95,11 @@ func holder() model.NodeState {
 }
 
 // with returns a state with further or replaced servers.
-func with(state model.NodeState, servers ...model.Server) model.NodeState {
+func with(state model.NodeState, servers ...model.VirtualService) model.NodeState {
 	for _, server := range servers {
 		vip := state.VIPs.Find(server.Addr)
-		others := slices.DeleteFunc(slices.Clone(vip.Servers), func(s model.Server) bool { return s.Frontend == server.Frontend })
-		state.VIPs = state.VIPs.With(vip.WithServers(model.Sorted(append(others, server), model.CompareServers)))
+		others := slices.DeleteFunc(slices.Clone(vip.VirtualServices), func(s model.VirtualService) bool { return s.Frontend == server.Frontend })
+		state.VIPs = state.VIPs.With(vip.WithVirtualServices(model.Sorted(append(others, server), model.CompareVirtualServices)))
 	}
 	return state
 }

@@ -14,18 +14,18 @@ import (
 // refuse the holder's tunnels.
 func (n *network) forwardTo(vip netip.Addr, forwarding model.Forwarding, addrs []string) (forbid func()) {
 	f := model.Frontend{Addr: vip, Port: 80, Proto: model.TCP}
-	server := model.Server{Frontend: f, Scheduler: model.Scheduler{Name: "rr"}}
+	server := model.VirtualService{Frontend: f, Scheduler: model.Scheduler{Name: "rr"}}
 	hostPort(n.t, n.backends[1], vip, 80, 8081)
 	states := map[*node]model.NodeState{}
 	for i, backend := range n.backends {
 		backend.Serve([]int{80, 8081}[i], fmt.Sprintf("b%d", i+1))
 		backend.Serve(22, "sshd")
-		addr, receiver, state := netip.MustParseAddr(addrs[i]), model.Receiver{Frontend: f}, model.NodeState{}
+		addr, receiver, state := netip.MustParseAddr(addrs[i]), model.DSRBackend{Frontend: f}, model.NodeState{}
 		if forwarding == model.Tunnel {
-			receiver.Wrapped, state.Wrapped = addr, []netip.Addr{addr}
-			state.Senders = []netip.Addr{netip.MustParseAddr(holders[0]), netip.MustParseAddr(holders[1])}
+			receiver.TunnelEndpoint, state.TunnelEndpoints = addr, []netip.Addr{addr}
+			state.TunnelPeers = []netip.Addr{netip.MustParseAddr(holders[0]), netip.MustParseAddr(holders[1])}
 		}
-		state.VIPs = model.VIPs{{Addr: vip, Receivers: []model.Receiver{receiver}}}
+		state.VIPs = model.VIPs{{Addr: vip, DSRBackends: []model.DSRBackend{receiver}}}
 		node := newNode(n.t, backend)
 		node.apply(state)
 		if again := node.apply(state); again.Writes > 0 || len(again.Bound) > 0 {
@@ -35,11 +35,11 @@ func (n *network) forwardTo(vip netip.Addr, forwarding model.Forwarding, addrs [
 		server.Backends = append(server.Backends,
 			model.Backend{Addr: netip.AddrPortFrom(addr, 80), Weight: 1, Forwarding: forwarding})
 	}
-	n.servers = []model.Server{server}
+	n.servers = []model.VirtualService{server}
 	n.apply()
 	return func() {
 		for node, state := range states {
-			state.Senders = nil
+			state.TunnelPeers = nil
 			node.apply(state)
 		}
 	}

@@ -67,10 +67,10 @@ func TestKernelHostPortsGetNoConnectionOfAVIP(t *testing.T) {
 		n.wantSilence("the holder", n.holder, vip, 30999)
 	}
 	state := n.state()
-	state.Relays = true
+	state.UsesRelay = true
 	for _, vip := range state.VIPs {
 		vip.Exposed = true
-		vip.Relayed = []model.Relayed{{Frontend: model.Frontend{Addr: vip.Addr, Port: 80, Proto: model.TCP}, Header: 1}}
+		vip.Relayed = []model.Relayed{{Frontend: model.Frontend{Addr: vip.Addr, Port: 80, Proto: model.TCP}, ProxyProtocol: 1}}
 	}
 	n.node.apply(state)
 	n.holder.Serve(model.RelayPortV1, "relay")
@@ -108,11 +108,11 @@ func (n *network) delegate(nodePort uint16) model.NodeState {
 		"nft", "-f", "-")
 	state := n.state()
 	for i, vip := range state.VIPs {
-		for _, server := range vip.Servers {
-			vip.Delegated = append(vip.Delegated, server.Frontend)
-			vip.Detours = append(vip.Detours, model.Detour{Frontend: server.Frontend, NodePort: nodePort})
+		for _, server := range vip.VirtualServices {
+			vip.ServiceProxyFrontends = append(vip.ServiceProxyFrontends, server.Frontend)
+			vip.HostPortRedirects = append(vip.HostPortRedirects, model.HostPortRedirect{Frontend: server.Frontend, NodePort: nodePort})
 		}
-		vip.Servers = nil
+		vip.VirtualServices = nil
 		state.NodePortAddresses = append(state.NodePortAddresses, netip.MustParseAddr(holders[i]))
 	}
 	return state
@@ -121,7 +121,7 @@ func (n *network) delegate(nodePort uint16) model.NodeState {
 // settle applies a state until the node has found the host ports of four frontends.
 func (n *network) settle(state model.NodeState) {
 	netnstest.Eventually(n.t, "the node knows the host ports", time.Minute, func() bool {
-		return len(n.node.apply(state).Table.Detours) == 4
+		return len(n.node.apply(state).Table.HostPortRedirects) == 4
 	})
 }
 
@@ -129,8 +129,8 @@ func TestKernelHostPortsGetNoConnectionOfTheServiceProxy(t *testing.T) {
 	n := buildHost(t)
 	state := n.delegate(30080)
 	n.node.apply(model.NodeState{})
-	if out := n.node.apply(state); len(out.Table.Detours) > 0 {
-		t.Errorf("without a host port the detours are %v", out.Table.Detours)
+	if out := n.node.apply(state); len(out.Table.HostPortRedirects) > 0 {
+		t.Errorf("without a host port the detours are %v", out.Table.HostPortRedirects)
 	}
 	pod := n.addHostPorts()
 	netnstest.Eventually(t, "a check notices the host ports", time.Minute,
@@ -143,11 +143,11 @@ func TestKernelHostPortsGetNoConnectionOfTheServiceProxy(t *testing.T) {
 	}
 	askWithoutChecksum(t, n.client, vips[0])
 	n.node = newNode(t, n.holder)
-	if out := n.node.apply(state); out.Writes > 0 || len(out.Table.Detours) != 4 {
-		t.Errorf("a new speaker has %d writes, and the detours %v", out.Writes, out.Table.Detours)
+	if out := n.node.apply(state); out.Writes > 0 || len(out.Table.HostPortRedirects) != 4 {
+		t.Errorf("a new speaker has %d writes, and the detours %v", out.Writes, out.Table.HostPortRedirects)
 	}
 	for _, vip := range state.VIPs {
-		vip.Barred = vip.Delegated
+		vip.DeniedLocally = vip.ServiceProxyFrontends
 	}
 	n.node.apply(state)
 	for _, vip := range vips {

@@ -20,12 +20,12 @@ var (
 )
 
 // withPod gives the holder a pod, which is the only backend of both VIPs.
-func withPod(t testing.TB, source model.Source) (*network, model.NodeState) {
+func withPod(t testing.TB, source model.SNATSource) (*network, model.NodeState) {
 	n := newNetwork(t)
 	n.holder.Behind("pod0", podGateways, "10.1.0.2/24", "fd01::2/64").Serve(8080, "pod")
 	for i, vip := range vips {
 		for _, proto := range []model.Protocol{model.TCP, model.UDP} {
-			n.servers = append(n.servers, model.Server{
+			n.servers = append(n.servers, model.VirtualService{
 				Frontend:  model.Frontend{Addr: netip.MustParseAddr(vip), Port: 80, Proto: proto},
 				Scheduler: model.Scheduler{Name: "rr"},
 				Backends: []model.Backend{
@@ -36,10 +36,10 @@ func withPod(t testing.TB, source model.Source) (*network, model.NodeState) {
 	}
 	state := n.state()
 	for _, vip := range state.VIPs {
-		state.Pods = append(state.Pods, vip.Servers[0].Backends[0].Addr.Addr())
-		for _, s := range vip.Servers {
-			vip.Translations = append(vip.Translations,
-				model.Translation{VIP: vip.Addr, Proto: s.Proto, Backend: s.Backends[0].Addr, Source: source})
+		state.Pods = append(state.Pods, vip.VirtualServices[0].Backends[0].Addr.Addr())
+		for _, s := range vip.VirtualServices {
+			vip.SNATs = append(vip.SNATs,
+				model.SNAT{VIP: vip.Addr, Proto: s.Proto, Backend: s.Backends[0].Addr, Source: source})
 		}
 	}
 	return n, state
@@ -61,15 +61,15 @@ const firewallAndPolicy = `table inet others {
 func TestKernelPoliciesInTheForwardHookSeeTheClient(t *testing.T) {
 	netnstest.Require(t)
 	for name, test := range map[string]struct {
-		source model.Source
+		source model.SNATSource
 		seen   []string
 	}{"the pod sees the client": {model.FromClient, clients}, "masqueraded": {model.FromNode, podGateways}} {
 		t.Run(name, func(t *testing.T) {
 			n, state := withPod(t, test.source)
 			n.holder.Do(func() error { return netnstest.Sysctl("net/ipv4/conf/all/rp_filter", "1") })
 			run(t, n.holder, firewallAndPolicy, "nft", "-f", "-")
-			if out := n.node.apply(state); out.Bypass != nil {
-				t.Fatal(out.Bypass)
+			if out := n.node.apply(state); out.PolicyBypass != nil {
+				t.Fatal(out.PolicyBypass)
 			}
 			if out := n.node.apply(state); out.Writes > 0 {
 				t.Errorf("%d writes for an unchanged state", out.Writes)
@@ -136,8 +136,8 @@ func TestKernelPodsAnswerWhileTheLoopIsBroken(t *testing.T) {
 		if _, _, err := n.client.Ask("tcp", "", vips[0], 80); err != nil {
 			t.Errorf("after %s: %v", damage, err)
 		}
-		if out := n.node.apply(state); out.Writes == 0 || out.Bypass != nil {
-			t.Errorf("after %s: %d repairs, bypass %v", damage, out.Writes, out.Bypass)
+		if out := n.node.apply(state); out.Writes == 0 || out.PolicyBypass != nil {
+			t.Errorf("after %s: %d repairs, bypass %v", damage, out.Writes, out.PolicyBypass)
 		}
 	}
 }
@@ -153,8 +153,8 @@ func TestKernelPoliciesApplyBesideAnEarlierRoutingRule(t *testing.T) {
 	}
 	before := rules()
 	change("add")
-	if first, second := n.node.apply(state), n.node.apply(state); first.Bypass != nil || second.Writes > 0 {
-		t.Errorf("bypass %v, and then %d writes", first.Bypass, second.Writes)
+	if first, second := n.node.apply(state), n.node.apply(state); first.PolicyBypass != nil || second.Writes > 0 {
+		t.Errorf("bypass %v, and then %d writes", first.PolicyBypass, second.Writes)
 	}
 	for _, vip := range vips {
 		if _, _, err := n.client.Ask("tcp", "", vip, 80); err != nil {
@@ -166,12 +166,12 @@ func TestKernelPoliciesApplyBesideAnEarlierRoutingRule(t *testing.T) {
 	}
 	change("del")
 	change("add priority 1")
-	if out := n.node.apply(state); !strings.Contains(fmt.Sprint(out.Bypass), "a routing rule with priority 0 or 1") {
-		t.Errorf("behind a rule with priority 1 the bypass is %v", out.Bypass)
+	if out := n.node.apply(state); !strings.Contains(fmt.Sprint(out.PolicyBypass), "a routing rule with priority 0 or 1") {
+		t.Errorf("behind a rule with priority 1 the bypass is %v", out.PolicyBypass)
 	}
 	change("del")
-	if out := n.node.apply(state); out.Bypass != nil || rules() != before {
-		t.Errorf("without the other rule: bypass %v, rules\n%s\nwant\n%s", out.Bypass, rules(), before)
+	if out := n.node.apply(state); out.PolicyBypass != nil || rules() != before {
+		t.Errorf("without the other rule: bypass %v, rules\n%s\nwant\n%s", out.PolicyBypass, rules(), before)
 	}
 }
 
@@ -181,7 +181,7 @@ func TestKernelMarksAndRulesExistOnlyForVIPs(t *testing.T) {
 	pods := plain.Pods
 	plain.Pods = nil
 	transparent := model.NodeState{Bindings: plain.Bindings, Shared: model.Shared{
-		Pods: pods, Carriers: []model.Carrier{{Pod: netip.IPv4Unspecified(), End: netip.MustParseAddr(holders[0])}},
+		Pods: pods, PodTunnels: []model.PodTunnel{{Pod: netip.IPv4Unspecified(), Endpoint: netip.MustParseAddr(holders[0])}},
 	}}
 	outside := n.servers[0]
 	outside.Frontend = outside.Outside()

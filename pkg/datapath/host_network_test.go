@@ -26,7 +26,7 @@ type network struct {
 	client, holder *netnstest.Space
 	backends       []*netnstest.Space
 	node           *node
-	servers        []model.Server
+	servers        []model.VirtualService
 	closed         model.VIPs // further VIPs, which the holder does not hold
 }
 
@@ -58,7 +58,7 @@ func newNode(t testing.TB, space *netnstest.Space) *node {
 		t.Cleanup(func() { servers.Close(); addresses.Close() })
 		n.table = table
 		n.Datapath = datapath.New(datapath.Kernel{
-			Sysctls: sysctls, Table: table, Servers: servers, Addresses: addresses, Announcer: announcer,
+			Sysctls: sysctls, Table: table, IPVS: servers, Addresses: addresses, Announcer: announcer,
 		}, right, func(netip.Addr) []netip.Addr { return nil })
 		return nil
 	})
@@ -69,7 +69,7 @@ func newNode(t testing.TB, space *netnstest.Space) *node {
 // apply makes the kernel match a state. It compares all layers, and so repairs them.
 func (n *node) apply(state model.NodeState) (out datapath.Outcome) {
 	n.space.Do(func() (err error) {
-		n.Doubt(datapath.Layers...)
+		n.Invalidate(datapath.Layers...)
 		out, err = n.Apply(context.Background(), state, true)
 		return err
 	})
@@ -87,7 +87,7 @@ func buildHost(t *testing.T) *network {
 	for i, vip := range vips {
 		for _, proto := range []model.Protocol{model.TCP, model.UDP} {
 			f := model.Frontend{Addr: netip.MustParseAddr(vip), Port: 80, Proto: proto}
-			s := model.Server{Frontend: f, Scheduler: model.Scheduler{Name: "rr"}}
+			s := model.VirtualService{Frontend: f, Scheduler: model.Scheduler{Name: "rr"}}
 			for _, b := range [][]string{{"10.0.0.21", "10.0.0.22"}, {"fd00::21", "fd00::22"}}[i] {
 				s.Backends = append(s.Backends,
 					model.Backend{Addr: netip.AddrPortFrom(netip.MustParseAddr(b), 8080), Weight: 1})

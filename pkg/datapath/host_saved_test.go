@@ -13,12 +13,12 @@ import (
 func savedRuleset(t *testing.T) string {
 	n := buildHost(t)
 	state := n.state()
-	state.Relays, state.Uplinks = true, []string{"eth0"}
+	state.UsesRelay, state.Uplinks = true, []string{"eth0"}
 	for _, vip := range state.VIPs {
-		tcp, udp := vip.Servers[0].Frontend, vip.Servers[1].Frontend
+		tcp, udp := vip.VirtualServices[0].Frontend, vip.VirtualServices[1].Frontend
 		nobody := model.NetworksOf([]netip.Prefix{netip.PrefixFrom(vip.Addr.Next(), vip.Addr.BitLen())}, vip.Addr.Is4())
-		vip.Relayed = []model.Relayed{{Frontend: tcp, Header: 1}}
-		vip.SourceRanges, vip.Barred = []model.SourceRanges{{Frontend: udp, Networks: nobody}}, []model.Frontend{udp}
+		vip.Relayed = []model.Relayed{{Frontend: tcp, ProxyProtocol: 1}}
+		vip.SourceRanges, vip.DeniedLocally = []model.SourceRanges{{Frontend: udp, Networks: nobody}}, []model.Frontend{udp}
 	}
 	n.node.apply(state)
 	return run(t, n.holder, "", "nft", "list", "ruleset")

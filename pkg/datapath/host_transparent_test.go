@@ -37,8 +37,8 @@ func (n *tunnelled) addFamily(i int) {
 	vip, pod := netip.MustParseAddr(vips[i]), netip.MustParseAddr(podAddresses[i])
 	ends := []netip.Addr{netip.MustParseAddr(holders[i]), netip.MustParseAddr(podNodes[i])}
 	key, backend := model.Frontend{Addr: vip, Port: 80, Proto: model.TCP}, netip.AddrPortFrom(pod, 8080)
-	server := func(f model.Frontend, forwarding model.Forwarding) model.Server {
-		return model.Server{
+	server := func(f model.Frontend, forwarding model.Forwarding) model.VirtualService {
+		return model.VirtualService{
 			Frontend: f, Scheduler: model.MaglevByPort,
 			Backends: []model.Backend{{Addr: backend, Weight: 1, Forwarding: forwarding}},
 		}
@@ -46,15 +46,15 @@ func (n *tunnelled) addFamily(i int) {
 	self := []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()}[i]
 	holder, own := &n.holderState, &n.podState
 	for j, s := range []*model.NodeState{holder, own} {
-		s.Uplinks, s.Wrapped, s.Senders = []string{"eth0"}, append(s.Wrapped, ends[j]), append(s.Senders, ends...)
-		s.Carriers = append(s.Carriers, model.Carrier{Pod: self, End: ends[j]})
+		s.Uplinks, s.TunnelEndpoints, s.TunnelPeers = []string{"eth0"}, append(s.TunnelEndpoints, ends[j]), append(s.TunnelPeers, ends...)
+		s.PodTunnels = append(s.PodTunnels, model.PodTunnel{Pod: self, Endpoint: ends[j]})
 	}
-	holder.Carriers = append(holder.Carriers, model.Carrier{Pod: pod, End: ends[1]})
+	holder.PodTunnels = append(holder.PodTunnels, model.PodTunnel{Pod: pod, Endpoint: ends[1]})
 	holder.Bindings = append(holder.Bindings, model.Binding{Addr: vip, Interface: "eth0"})
 	holder.VIPs = append(holder.VIPs, model.Serving(server(key, model.Masquerade), server(key.Outside(), model.Tunnel))...)
 	own.VIPs = append(own.VIPs, model.Serving(server(key, model.Masquerade), server(key.Outside(), model.Masquerade),
-		server(key.Unwrapped(), model.Masquerade))...)
-	own.VIPs[i].Translations = []model.Translation{{VIP: vip, Proto: model.TCP, Backend: backend, Source: model.FromClient}}
+		server(key.Decap(), model.Masquerade))...)
+	own.VIPs[i].SNATs = []model.SNAT{{VIP: vip, Proto: model.TCP, Backend: backend, Source: model.FromClient}}
 	own.Pods = append(own.Pods, pod)
 }
 
@@ -84,9 +84,9 @@ func TestKernelAPodOutsideThePodCIDRsReachesAPodOfItsOwnNode(t *testing.T) {
 	pods := []netip.Prefix{netip.MustParsePrefix("10.2.0.0/24"), netip.MustParsePrefix("fd02::/64")}
 	for node, state := range map[*node]model.NodeState{n.node: n.holderState, n.podNode: n.podState} {
 		for _, vip := range state.VIPs {
-			restricted, key := *vip, vip.Servers[0].Frontend
+			restricted, key := *vip, vip.VirtualServices[0].Frontend
 			restricted.SourceRanges = []model.SourceRanges{{Frontend: key, Networks: model.NetworksOf(pods, key.Addr.Is4())}}
-			restricted.Barred = []model.Frontend{key}
+			restricted.DeniedLocally = []model.Frontend{key}
 			state.VIPs = state.VIPs.With(&restricted)
 		}
 		node.apply(state)
@@ -109,17 +109,17 @@ func TestKernelEachFamilyOfTunnelsFailsAlone(t *testing.T) {
 			n, working := newTunnelled(t), 1-broken
 			run(t, n.backends[0], "", "sh", "-ec", "ip link set $0 down; ip link set $0 name gone", device)
 			out := n.podNode.apply(n.podState)
-			why := out.Closures.Of(model.Frontend{Addr: netip.MustParseAddr(vips[broken])})
-			if fmt.Sprint(out.Ends) != "["+podNodes[working]+"]" || out.Unwrapping != nil ||
-				len(out.Closures) != 1 || !strings.Contains(why, "run modprobe") {
-				t.Errorf("ends %v, closures %v, error %v", out.Ends, out.Closures, out.Unwrapping)
+			why := out.TunnelFailures.Of(model.Frontend{Addr: netip.MustParseAddr(vips[broken])})
+			if fmt.Sprint(out.TunnelEndpoints) != "["+podNodes[working]+"]" || out.Unwrapping != nil ||
+				len(out.TunnelFailures) != 1 || !strings.Contains(why, "run modprobe") {
+				t.Errorf("ends %v, closures %v, error %v", out.TunnelEndpoints, out.TunnelFailures, out.Unwrapping)
 			}
 			if _, seen, err := n.client.Ask("tcp", "", vips[working], 80); err != nil || seen != clients[working] {
 				t.Errorf("VIP %s: the pod saw %q, error %v", vips[working], seen, err)
 			}
 			run(t, n.backends[0], "", "ip", "link", "set", "gone", "name", device)
-			if out := n.podNode.apply(n.podState); len(out.Ends) != 2 || len(out.Closures) > 0 {
-				t.Errorf("with the device: ends %v, closures %v", out.Ends, out.Closures)
+			if out := n.podNode.apply(n.podState); len(out.TunnelEndpoints) != 2 || len(out.TunnelFailures) > 0 {
+				t.Errorf("with the device: ends %v, closures %v", out.TunnelEndpoints, out.TunnelFailures)
 			}
 		})
 	}

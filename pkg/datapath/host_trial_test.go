@@ -31,17 +31,17 @@ func (twoNodes) Addresses(node string) []netip.Addr {
 
 // firstTrial returns the result of the first trials of the node with the pods.
 func (n *tunnelled) firstTrial() *tunnelprobe.Result {
-	all := map[string]*tunnelprobe.Trials{}
+	all := map[string]*tunnelprobe.Prober{}
 	for name, node := range map[string]*node{"holder": n.node, "pods": n.podNode} {
 		all[name] = tunnelprobe.New(tunnelprobe.Config{
-			Node: name, Changed: func() {}, Failed: func() {}, Passed: node.table.Passed,
+			Node: name, Changed: func() {}, Failed: func() {}, ProbePassed: node.table.ProbePassed,
 			Tell: func(to string, note json.RawMessage) { all[to].Told(name, note) },
 			Way:  func(netip.Addr) (int, netip.Addr) { return model.EthernetMTU, netip.Addr{} },
 			Send: func(packet []byte) error { return node.space.Try(func() error { return tunnelprobe.Send(packet) }) },
 		})
 	}
 	partner := n.holderState
-	partner.Wrapped, partner.Wraps = nil, true // it needs no trials of its own
+	partner.TunnelEndpoints, partner.Encapsulates = nil, true // it needs no trials of its own
 	all["holder"].Set(partner, twoNodes{})
 	all["pods"].Set(n.podState, twoNodes{})
 	ctx, cancel := context.WithCancel(n.t.Context())
@@ -52,7 +52,7 @@ func (n *tunnelled) firstTrial() *tunnelprobe.Result {
 		running.Go(func() { trials.Run(ctx) })
 	}
 	netnstest.Eventually(n.t, "both families have a result", time.Minute, func() bool {
-		return all["pods"].Result().Tried4 && all["pods"].Result().Tried6
+		return all["pods"].Result().Probed4 && all["pods"].Result().Probed6
 	})
 	return all["pods"].Result()
 }
@@ -85,7 +85,7 @@ func TestKernelTrialsHaveThePacketsOfAHandshake(t *testing.T) {
 			}
 			run(t, n.holder, "table inet fw { chain c { "+test.holder+"\n}\n}", "nft", "-f", "-")
 			run(t, n.backends[0], "table inet fw { chain c { "+test.pods+"\n}\n}", "nft", "-f", "-")
-			closures := n.firstTrial().Closures
+			closures := n.firstTrial().TunnelFailures
 			for _, vip := range vips {
 				why := closures.Of(model.Frontend{Addr: netip.MustParseAddr(vip), Port: 80, Proto: model.TCP})
 				ask := n.client.Ask

@@ -27,7 +27,7 @@ func eachOneWay(t *testing.T, test func(*testing.T, oneWay)) {
 			n.forwardTo(netip.MustParseAddr(n.vip), model.Direct, backends)
 			n.await(n.client, n.vip)
 			n.state = n.network.state()
-			n.state.Uplinks, n.state.VIPs[0].OneWay = []string{"eth0"}, []model.Frontend{n.servers[0].Frontend}
+			n.state.Uplinks, n.state.VIPs[0].DSRFrontends = []string{"eth0"}, []model.Frontend{n.servers[0].Frontend}
 			n.node.apply(n.state)
 			test(t, n)
 		})
@@ -96,7 +96,7 @@ func TestKernelUntrackedConnectionsMeetSourceRanges(t *testing.T) {
 		}
 		vip := *n.state.VIPs[0]
 		others := []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24"), netip.MustParsePrefix("2001:db8::/32")}
-		vip.SourceRanges = []model.SourceRanges{{Frontend: vip.OneWay[0], Networks: model.NetworksOf(others, vip.Addr.Is4())}}
+		vip.SourceRanges = []model.SourceRanges{{Frontend: vip.DSRFrontends[0], Networks: model.NetworksOf(others, vip.Addr.Is4())}}
 		n.state.VIPs = model.VIPs{&vip}
 		n.node.apply(n.state)
 		if name, _, err := n.network.client.AskBriefly("tcp", n.client, n.vip, 80); err == nil {
@@ -150,7 +150,7 @@ func TestKernelMasqueradedConnectionsOutliveTheChangeToOneWay(t *testing.T) {
 
 		backend.Forwarding, backend.Weight = model.Direct, 0
 		server.Backends = model.Sorted(append(slices.Clone(n.servers[0].Backends), backend), model.Backend.Compare)
-		n.state.VIPs = model.VIPs{n.state.VIPs[0].WithServers([]model.Server{server})}
+		n.state.VIPs = model.VIPs{n.state.VIPs[0].WithVirtualServices([]model.VirtualService{server})}
 		n.node.apply(n.state)
 		if !n.tracks() {
 			t.Error("beside a masqueraded connection the frontend skips conntrack")

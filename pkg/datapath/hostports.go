@@ -19,11 +19,11 @@ type hostPorts struct {
 }
 
 // detoursOf returns the detours of all VIPs for whose family the node has an address.
-func detoursOf(state model.NodeState) iter.Seq2[*model.VIP, model.Detour] {
-	return func(yield func(*model.VIP, model.Detour) bool) {
+func detoursOf(state model.NodeState) iter.Seq2[*model.VIP, model.HostPortRedirect] {
+	return func(yield func(*model.VIP, model.HostPortRedirect) bool) {
 		for _, node := range state.NodePortAddresses {
 			for _, vip := range state.VIPs {
-				for _, d := range vip.Detours {
+				for _, d := range vip.HostPortRedirects {
 					d.Node = node
 					if node.Is4() == d.Addr.Is4() && !yield(vip, d) {
 						return
@@ -70,7 +70,7 @@ func (s *step) findHostPorts(probes []model.Frontend) {
 
 // takeDetours adds the detours of the frontends that meet a host port to the wanted state.
 func (s *step) takeDetours() {
-	s.want.Detours = nil
+	s.want.HostPortRedirects = nil
 	if len(s.hostPorts.found) == 0 {
 		return
 	}
@@ -80,8 +80,8 @@ func (s *step) takeDetours() {
 	}
 	for vip, d := range detoursOf(s.want) {
 		if met := servers[portOf(d.Frontend)]; len(met) > 0 {
-			d.Strangers = strangersOf(vip, met)
-			s.want.Detours = append(s.want.Detours, d)
+			d.HostPortPods = strangersOf(vip, met)
+			s.want.HostPortRedirects = append(s.want.HostPortRedirects, d)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func portOf(f model.Frontend) model.Frontend {
 
 // strangersOf returns the servers that must get no connection of a VIP. Any host port may serve a receiver.
 func strangersOf(vip *model.VIP, servers []netip.Addr) []netip.Addr {
-	if len(vip.Receivers) > 0 {
+	if len(vip.DSRBackends) > 0 {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(servers), func(server netip.Addr) bool {

@@ -13,19 +13,19 @@ import (
 func TestOnlyAFrontendThatMeetsAHostPortTakesItsDetour(t *testing.T) {
 	f := newFakes(nftables.NewFake())
 	d, state := f.datapath(), delegatedState()
-	detour := model.Detour{Frontend: delegatedPort, NodePort: 30053}
+	detour := model.HostPortRedirect{Frontend: delegatedPort, NodePort: 30053}
 	state.NodePortAddresses = []netip.Addr{netip.MustParseAddr("10.87.0.1")}
-	state.VIPs[0].Detours, state.VIPs[0].Endpoints = []model.Detour{detour}, []netip.Addr{delegatedPod.Addr.Addr()}
-	past := func(strangers ...netip.Addr) []model.Detour {
-		return []model.Detour{{
-			Frontend: delegatedPort, NodePort: 30053, Node: state.NodePortAddresses[0], Strangers: append([]netip.Addr{}, strangers...),
+	state.VIPs[0].HostPortRedirects, state.VIPs[0].Endpoints = []model.HostPortRedirect{detour}, []netip.Addr{delegatedPod.Addr.Addr()}
+	past := func(strangers ...netip.Addr) []model.HostPortRedirect {
+		return []model.HostPortRedirect{{
+			Frontend: delegatedPort, NodePort: 30053, Node: state.NodePortAddresses[0], HostPortPods: append([]netip.Addr{}, strangers...),
 		}}
 	}
 	apply(t, d, state)
 	for _, test := range []struct {
 		name     string
 		hostPort model.Frontend
-		want     []model.Detour
+		want     []model.HostPortRedirect
 	}{
 		{"of another pod", model.Frontend{Addr: foreign, Port: 53, Proto: model.UDP}, past(foreign)},
 		{"of an endpoint", model.Frontend{Addr: delegatedPod.Addr.Addr(), Port: 53, Proto: model.UDP}, past()},
@@ -34,11 +34,11 @@ func TestOnlyAFrontendThatMeetsAHostPortTakesItsDetour(t *testing.T) {
 	} {
 		f.table.SetHostPorts(test.hostPort)
 		d.nextProbe = time.Time{}
-		d.Doubt(d.Check())
+		d.Invalidate(d.Check())
 		outcome := apply(t, d, state)
-		if !reflect.DeepEqual(f.table.State().Detours, test.want) || len(outcome.Repairs) > 0 {
+		if !reflect.DeepEqual(f.table.State().HostPortRedirects, test.want) || len(outcome.Repairs) > 0 {
 			t.Errorf("a host port %s: the detours are %v, want %v; repairs: %v",
-				test.name, f.table.State().Detours, test.want, outcome.Repairs)
+				test.name, f.table.State().HostPortRedirects, test.want, outcome.Repairs)
 		}
 	}
 }

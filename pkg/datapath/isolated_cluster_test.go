@@ -43,7 +43,7 @@ type cluster struct {
 	state                                model.NodeState
 	right                                time.Duration
 	// sightings of the holder's announcer
-	seen chan model.Sighting
+	seen chan model.AddressClaim
 }
 
 func check(t testing.TB, err error) {
@@ -64,7 +64,7 @@ func build(t *testing.T) *cluster {
 		lan:   lan,
 		right: time.Hour,
 		path:  filepath.Join(t.TempDir(), "netns"),
-		seen:  make(chan model.Sighting, 100),
+		seen:  make(chan model.AddressClaim, 100),
 	}
 	c.client = lan.Host("10.0.0.10/24", "fd00::10/64")
 	c.holder = lan.Host("10.0.0.1/24", "fd00::1/64")
@@ -79,7 +79,7 @@ func build(t *testing.T) *cluster {
 		c.state.VIPs = append(c.state.VIPs, &model.VIP{Addr: addr})
 		c.state.Bindings = append(c.state.Bindings, model.Binding{Addr: addr, Interface: "eth0"})
 		for _, proto := range []model.Protocol{model.TCP, model.UDP} {
-			server := model.Server{
+			server := model.VirtualService{
 				Frontend:  model.Frontend{Addr: addr, Port: 80, Proto: proto},
 				Scheduler: model.Scheduler{Name: "rr"},
 			}
@@ -92,7 +92,7 @@ func build(t *testing.T) *cluster {
 					},
 				)
 			}
-			c.state.VIPs[i].Servers = append(c.state.VIPs[i].Servers, server)
+			c.state.VIPs[i].VirtualServices = append(c.state.VIPs[i].VirtualServices, server)
 		}
 	}
 	t.Cleanup(func() {
@@ -140,10 +140,10 @@ func (c *cluster) open() {
 			return err
 		}
 		c.t.Cleanup(interfaces.Close)
-		parts.Servers, parts.Host = servers, interfaces
+		parts.IPVS, parts.Host = servers, interfaces
 		announcer := layer2.New(layer2.Config{
 			Allowed: func(netip.Addr) bool { return true },
-			Seen:    func(sighting model.Sighting) { c.seen <- sighting },
+			Seen:    func(sighting model.AddressClaim) { c.seen <- sighting },
 		})
 		c.holder.Go(func() { announcer.Run(c.t.Context()) })
 		c.datapath = datapath.New(parts.Kernel(announcer),

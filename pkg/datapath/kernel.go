@@ -14,19 +14,19 @@ import (
 type Kernel struct {
 	Sysctls   Sysctls
 	Table     Table
-	Servers   Servers
+	IPVS      IPVS
 	Addresses Addresses
 	Announcer Announcer
-	// Isolated says that Servers are not in the host's namespace.
+	// Isolated says that IPVS are not in the host's namespace.
 	Isolated bool
 }
 
 // Sysctls sets the node's network sysctls: see package sysctl.
 type Sysctls interface {
 	Apply() ([]string, error)
-	Receive() ([]string, error)
-	Relay() ([]string, error)
-	Unwrap(tunnels, sctp bool) ([]string, error)
+	ConfigureDSR() ([]string, error)
+	ConfigureRelay() ([]string, error)
+	ConfigureDecap(tunnels, sctp bool) ([]string, error)
 }
 
 // Table is the node's nftables table: see package nftables.
@@ -39,20 +39,20 @@ type Table interface {
 	Delete(context.Context) error
 	Intact() (bool, error)
 	Verify(context.Context, model.NodeState) (bool, error)
-	Take(from map[netip.Addr][]netip.Addr) error
-	Divert([]netip.Addr) error
-	Restart([]model.Frontend) error
+	RecordTakeovers(from map[netip.Addr][]netip.Addr) error
+	FlushLocalConnections([]netip.Addr) error
+	FlushUDPFlows([]model.Frontend) error
 	ForgetUnanswered([]model.DeadBackend) error
 	HostPorts(probes []model.Frontend) ([]model.Frontend, error)
-	Watched() (bool, error)
-	Translated(model.Shared) (map[netip.AddrPort]bool, error)
+	FirewallUsesConntrack() (bool, error)
+	NATedFrontends(model.Shared) (map[netip.AddrPort]bool, error)
 }
 
-// Servers manages the node's IPVS services: see package ipvs.
-type Servers interface {
-	Servers() ([]model.Server, error)
+// IPVS manages the node's IPVS services: see package ipvs.
+type IPVS interface {
+	VirtualServices() ([]model.VirtualService, error)
 	Frontends() ([]model.Frontend, error)
-	Server(model.Frontend) (model.Server, bool, error)
+	VirtualService(model.Frontend) (model.VirtualService, bool, error)
 	Connections(model.Frontend) (map[netip.AddrPort]int, error)
 	Apply([]ipvs.Change) (int, error)
 }
@@ -67,20 +67,20 @@ type Addresses interface {
 	Refresh([]model.Binding, time.Duration) error
 	Route([]netip.Addr, time.Duration) (int, error)
 	Unbind([]model.Binding) map[netip.Addr]error
-	Receive([]model.Receiver) (int, error)
-	Unwrap(vips, ends []netip.Addr) (int, error)
+	ConfigureDSR([]model.DSRBackend) (int, error)
+	ConfigureDecap(vips, ends []netip.Addr) (int, error)
 	OwnTunnels() []string
 	OtherTunnels() bool
-	PassOn([]model.Binding) (int, error)
+	SyncRoutesToHolders([]model.Binding) (int, error)
 	ReleaseTunnels() (int, error)
-	Loop(pods []netip.Addr) (model.Loop, int, error)
+	EnsurePolicyLoop(pods []netip.Addr) (model.PolicyLoop, int, error)
 	PodLinks() ([]string, error)
 }
 
 // Announcer announces VIPs to the neighbours and listens to them: see package layer2.
 type Announcer interface {
 	Set([]model.Binding)
-	Probe(context.Context, []model.Binding) (map[netip.Addr]model.Sighting, error)
+	Probe(context.Context, []model.Binding) (map[netip.Addr]model.AddressClaim, error)
 	Defend(model.Binding)
 	Repeat(model.Binding)
 	Ask([]model.Binding)

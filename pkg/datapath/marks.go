@@ -18,7 +18,7 @@ func marksOf(list ...model.Mark) marks {
 	return m
 }
 
-func (m marks) add(servers []model.Server) {
+func (m marks) add(servers []model.VirtualService) {
 	for _, server := range servers {
 		if server.Mark != 0 {
 			m[server.Mark.Outside()] = true
@@ -28,8 +28,8 @@ func (m marks) add(servers []model.Server) {
 
 // withoutForeign removes the servers of the kernel that have no wanted frontend (see ipvs.Named), and a
 // mark that Fairlead did not use.
-func (m marks) withoutForeign(have []model.Server) []model.Server {
-	return slices.DeleteFunc(have, func(server model.Server) bool {
+func (m marks) withoutForeign(have []model.VirtualService) []model.VirtualService {
+	return slices.DeleteFunc(have, func(server model.VirtualService) bool {
 		return server.Mark != 0 && server.Addr.IsUnspecified() && !m[server.Mark.Outside()]
 	})
 }

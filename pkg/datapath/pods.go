@@ -12,7 +12,7 @@ import (
 // localPods is what the kernel last said about the pods of this node.
 type localPods struct {
 	wanted  []netip.Addr // the argument of the last Loop
-	loop    model.Loop
+	loop    model.PolicyLoop
 	bypass  error // why the loop lacks some of the wanted pods
 	refused bool  // the kernel did not know the rules of the loop
 
@@ -20,12 +20,12 @@ type localPods struct {
 	linksKnown bool
 }
 
-// preparePods makes the loop for the pods of this node, and adds to the wanted state what only the kernel
+// ensurePolicyLoop makes the loop for the pods of this node, and adds to the wanted state what only the kernel
 // knows about them. If the loop fails, IPVS sends to the pods directly.
-func (s *step) preparePods(ctx context.Context) {
+func (s *step) ensurePolicyLoop(ctx context.Context) {
 	pods, known := s.want.Pods, &s.localPods
-	tellsPods := len(s.want.Carriers) > 0 || slices.ContainsFunc(s.want.VIPs, func(vip *model.VIP) bool {
-		return len(vip.SourceRanges) > 0 || len(vip.InternalProxied) > 0
+	tellsPods := len(s.want.PodTunnels) > 0 || slices.ContainsFunc(s.want.VIPs, func(vip *model.VIP) bool {
+		return len(vip.SourceRanges) > 0 || len(vip.InternalServiceProxyFrontends) > 0
 	})
 	links := s.podLinks(tellsPods || slices.ContainsFunc(pods, netip.Addr.IsUnspecified))
 	if len(links) == 0 && slices.ContainsFunc(pods, netip.Addr.IsUnspecified) {
@@ -35,7 +35,7 @@ func (s *step) preparePods(ctx context.Context) {
 		known.wanted = pods
 		known.loop, known.bypass = s.makeLoop(ctx, pods)
 	}
-	s.want.Pods, s.want.Origins, s.outcome.Bypass = known.loop.Pods, known.loop.Origins, known.bypass
+	s.want.Pods, s.want.PodSourceIPs, s.outcome.PolicyBypass = known.loop.Pods, known.loop.SourceIPs, known.bypass
 	if tellsPods {
 		s.want.PodLinks = links
 	}
@@ -69,19 +69,19 @@ func (s *step) podLinks(needed bool) []string {
 	return links
 }
 
-func (s *step) makeLoop(ctx context.Context, pods []netip.Addr) (model.Loop, error) {
+func (s *step) makeLoop(ctx context.Context, pods []netip.Addr) (model.PolicyLoop, error) {
 	var refused error
 	if len(pods) > 0 && s.localPods.refused {
-		if refused = CheckLoop(ctx, s.kernel.Table); refused != nil {
+		if refused = CheckPolicyLoop(ctx, s.kernel.Table); refused != nil {
 			pods = nil
 		}
 		s.localPods.refused = refused != nil
 	}
-	loop, made, err := s.kernel.Addresses.Loop(pods)
+	loop, made, err := s.kernel.Addresses.EnsurePolicyLoop(pods)
 	if s.outcome.Writes += made; made > 0 && len(loop.Pods) > 0 {
 		changed, err := s.applySysctls() // a new device has no settings yet
 		if s.outcome.Writes += len(changed); err != nil {
-			return model.Loop{}, err
+			return model.PolicyLoop{}, err
 		}
 	}
 	if refused != nil {
@@ -94,7 +94,7 @@ func (s *step) makeLoop(ctx context.Context, pods []netip.Addr) (model.Loop, err
 // are the cause. A check before the first write would delay the first pod of every node.
 func (s *step) refuseLoop(ctx context.Context) bool {
 	known := &s.localPods
-	if len(s.want.Pods) == 0 || known.refused || CheckLoop(ctx, s.kernel.Table) == nil ||
+	if len(s.want.Pods) == 0 || known.refused || CheckPolicyLoop(ctx, s.kernel.Table) == nil ||
 		s.kernel.Table.Check(ctx, model.NodeState{}) != nil {
 		return false
 	}
@@ -102,8 +102,8 @@ func (s *step) refuseLoop(ctx context.Context) bool {
 	return true
 }
 
-// CheckLoop reports an error if the kernel refuses the rules of the loop: see model.LoopOut.
-func CheckLoop(ctx context.Context, table Table) error {
+// CheckPolicyLoop reports an error if the kernel refuses the rules of the loop: see model.LoopOut.
+func CheckPolicyLoop(ctx context.Context, table Table) error {
 	trial := model.NodeState{Shared: model.Shared{Pods: []netip.Addr{netip.IPv4Unspecified()}}}
 	if err := table.Check(ctx, trial); err != nil {
 		return fmt.Errorf("the kernel refuses %w: run a kernel with CONFIG_NF_CONNTRACK_ZONES", err)

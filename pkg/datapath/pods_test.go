@@ -25,15 +25,15 @@ func TestVIPsServeAndTellWhileTheLoopCannotBeHad(t *testing.T) {
 		want.Pods = []netip.Addr{netip.MustParseAddr("10.244.1.2")}
 		lack(f)
 		d := f.datapath()
-		if out := apply(t, d, want); !errors.Is(out.Bypass, lacking) || len(out.Bound) != 2 ||
+		if out := apply(t, d, want); !errors.Is(out.PolicyBypass, lacking) || len(out.Bound) != 2 ||
 			len(f.table.State().Pods) > 0 {
-			t.Errorf("%s: bypass %v, bound %v, pods in the table %v", name, out.Bypass, out.Bound, f.table.State().Pods)
+			t.Errorf("%s: bypass %v, bound %v, pods in the table %v", name, out.PolicyBypass, out.Bound, f.table.State().Pods)
 		}
 		f.table.Refuse(nil)
 		f.addresses.FailOn(nil)
-		d.Doubt(LayerAddresses)
-		if out := apply(t, d, want); out.Bypass != nil || len(f.table.State().Pods) != 1 {
-			t.Errorf("%s, mended: bypass %v, pods in the table %v", name, out.Bypass, f.table.State().Pods)
+		d.Invalidate(LayerAddresses)
+		if out := apply(t, d, want); out.PolicyBypass != nil || len(f.table.State().Pods) != 1 {
+			t.Errorf("%s, mended: bypass %v, pods in the table %v", name, out.PolicyBypass, f.table.State().Pods)
 		}
 	}
 }

@@ -164,9 +164,9 @@ func separate(changes []serverChange) (removed, rest []serverChange) {
 
 // applyVIP changes the servers of a VIP until a time, or to the end if the time is zero. It returns
 // the frontends without all changes, with their servers in the kernel.
-func (s *step) applyVIP(vip vipChanges, until time.Time) map[model.Frontend][]model.Server {
+func (s *step) applyVIP(vip vipChanges, until time.Time) map[model.Frontend][]model.VirtualService {
 	started := time.Now()
-	left := map[model.Frontend][]model.Server{}
+	left := map[model.Frontend][]model.VirtualService{}
 	var tried []ipvs.Change
 	var failures []error
 	for _, change := range vip.changes {
@@ -197,7 +197,7 @@ func isOver(until time.Time) bool { return !until.IsZero() && !time.Now().Before
 // writeServers makes changes until a time, and returns how many it tried.
 func (s *step) writeServers(changes []ipvs.Change, until time.Time) (tried int, err error) {
 	for chunk := range slices.Chunk(changes, writesPerLook) {
-		made, failure := s.kernel.Servers.Apply(chunk)
+		made, failure := s.kernel.IPVS.Apply(chunk)
 		s.outcome.Writes += made
 		tried, err = tried+len(chunk), errors.Join(err, failure)
 		if failure != nil && made == 0 {
@@ -211,9 +211,9 @@ func (s *step) writeServers(changes []ipvs.Change, until time.Time) (tried int, 
 }
 
 // postpone returns a VIP with some servers as they are in the kernel. The next Apply follows at once.
-func (s *step) postpone(vip *model.VIP, left map[model.Frontend][]model.Server) *model.VIP {
-	var servers []model.Server
-	for _, server := range vip.Servers {
+func (s *step) postpone(vip *model.VIP, left map[model.Frontend][]model.VirtualService) *model.VIP {
+	var servers []model.VirtualService
+	for _, server := range vip.VirtualServices {
 		current, postponed := left[server.Frontend]
 		if !postponed {
 			servers = append(servers, server)
@@ -226,12 +226,12 @@ func (s *step) postpone(vip *model.VIP, left map[model.Frontend][]model.Server) 
 	}
 	s.stopped = time.Now()
 	s.reapplyAt(s.stopped)
-	return vip.WithServers(servers)
+	return vip.WithVirtualServices(servers)
 }
 
 // canServe reports whether a VIP may be bound with the current server of a frontend: most of the
 // wanted backends take connections already.
-func canServe(current []model.Server, want model.Server) bool {
+func canServe(current []model.VirtualService, want model.VirtualService) bool {
 	serving := map[netip.AddrPort]bool{}
 	for _, server := range current {
 		for _, b := range server.Backends {

@@ -21,7 +21,7 @@ func slowKernel() (*fakes, *Datapath) {
 }
 
 // large returns the servers of a VIP with 10 ports and 200 pods. Each generation has other pods.
-func large(vip netip.Addr, generation int) (servers []model.Server) {
+func large(vip netip.Addr, generation int) (servers []model.VirtualService) {
 	var backends []string
 	for i := range 200 {
 		backends = append(backends, fmt.Sprintf("10.244.%d.%d:8080", generation, i))
@@ -52,19 +52,19 @@ func TestSmallVIPDoesNotWaitForALargeVIP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, d := slowKernel()
 		want := holder()
-		small := want.VIPs.Servers()[1]
+		small := want.VIPs.VirtualServices()[1]
 		want.VIPs = model.Serving(append(large(vip4, 1), small)...)
 		apply(t, d, model.NodeState{})
 		outcome := apply(t, d, want)
-		has, _, _ := f.servers.Server(small.Frontend)
+		has, _, _ := f.servers.VirtualService(small.Frontend)
 		if !slices.Equal(outcome.Bound, want.Bindings[1:]) || !has.Equal(small) {
 			t.Errorf("first bound VIPs are %v, want the small VIP; its server is %v", outcome.Bound, has)
 		}
 		if longest := finish(t, d, want); longest > 2*portionTime {
 			t.Errorf("an Apply took %v", longest)
 		}
-		servers, _ := f.servers.Servers()
-		if !slices.EqualFunc(servers, want.VIPs.Servers(), model.Server.Equal) || len(f.bound(t)) != 2 {
+		servers, _ := f.servers.VirtualServices()
+		if !slices.EqualFunc(servers, want.VIPs.VirtualServices(), model.VirtualService.Equal) || len(f.bound(t)) != 2 {
 			t.Errorf("in the end there are %d servers and %v is bound", len(servers), f.bound(t))
 		}
 	})
@@ -75,7 +75,7 @@ func TestTakeoverDoesNotWaitForALargeVIP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, d := slowKernel()
 		want := standby()
-		small := want.VIPs.Servers()[1]
+		small := want.VIPs.VirtualServices()[1]
 		want.VIPs = model.Serving(append(large(vip4, 1), small)...)
 		finish(t, d, want)
 		want.VIPs = model.Serving(append(large(vip4, 2), small)...)
@@ -92,7 +92,7 @@ func TestTakeoverOfALargeVIPDoesNotWaitForItsChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, d := slowKernel()
 		want := standby()
-		want.VIPs = model.Serving(append(large(vip4, 1), want.VIPs.Servers()[1])...)
+		want.VIPs = model.Serving(append(large(vip4, 1), want.VIPs.VirtualServices()[1])...)
 		finish(t, d, want)
 		servers := large(vip4, 1)
 		for i := range servers { // every third pod is another
@@ -116,7 +116,7 @@ func TestVIPsThatChangeAllTheTimeGoLast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, d := slowKernel()
 		want := standby()
-		other := want.VIPs.Servers()[1]
+		other := want.VIPs.VirtualServices()[1]
 		want.VIPs = model.Serving(append(large(vip4, 1), other)...)
 		finish(t, d, want)
 		for i := range 300 {
@@ -130,10 +130,10 @@ func TestVIPsThatChangeAllTheTimeGoLast(t *testing.T) {
 			for i := range busy {
 				busy[i].Backends = busy[i].Backends[:190-generation] // 10 ports × 10 writes, again and again
 			}
-			want.VIPs = model.Serving(slices.Concat(busy, []model.Server{other})...)
+			want.VIPs = model.Serving(slices.Concat(busy, []model.VirtualService{other})...)
 			apply(t, d, want)
 		}
-		if has, _, _ := f.servers.Server(other.Frontend); !has.Equal(other) {
+		if has, _, _ := f.servers.VirtualService(other.Frontend); !has.Equal(other) {
 			t.Errorf("the other VIP has %d of %d backends", len(has.Backends), len(other.Backends))
 		}
 	})
@@ -144,9 +144,9 @@ func TestReleaseOfALargeVIPDoesNotDelayOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, d := slowKernel()
 		want := holder()
-		want.VIPs = model.Serving(append(large(vip4, 1), want.VIPs.Servers()[1])...)
+		want.VIPs = model.Serving(append(large(vip4, 1), want.VIPs.VirtualServices()[1])...)
 		finish(t, d, want)
-		f.connect(want.VIPs.Servers()...)
+		f.connect(want.VIPs.VirtualServices()...)
 		want.Bindings = nil
 		if longest := finish(t, d, want); longest > 3*portionTime {
 			t.Errorf("an Apply took %v", longest)

@@ -96,13 +96,13 @@ func (s *step) refuseServers(vip netip.Addr, changes []ipvs.Change, err error) {
 	for _, change := range changes {
 		frontends = append(frontends, change.Frontend)
 	}
-	for _, server := range want.Servers {
+	for _, server := range want.VirtualServices {
 		frontends = append(frontends, server.Frontend)
 	}
 	slices.SortFunc(frontends, model.Frontend.Compare)
-	var kept []model.Server
+	var kept []model.VirtualService
 	for _, frontend := range slices.Compact(frontends) {
-		server, found, unknown := s.kernel.Servers.Server(frontend)
+		server, found, unknown := s.kernel.IPVS.VirtualService(frontend)
 		if unknown != nil {
 			s.errs = append(s.errs, err, unknown)
 			return
@@ -111,7 +111,7 @@ func (s *step) refuseServers(vip netip.Addr, changes []ipvs.Change, err error) {
 			kept = append(kept, server)
 		}
 	}
-	s.refuse(vip, refusal{kept: want.WithServers(kept), err: err})
+	s.refuse(vip, refusal{kept: want.WithVirtualServices(kept), err: err})
 }
 
 // refuseElements runs after a failed write of the nftables table. It finds the VIPs with refused

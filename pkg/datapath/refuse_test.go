@@ -19,15 +19,15 @@ type lists struct {
 	count int
 }
 
-func (l *lists) Servers() ([]model.Server, error) {
+func (l *lists) Servers() ([]model.VirtualService, error) {
 	l.count++
-	return l.Fake.Servers()
+	return l.Fake.VirtualServices()
 }
 
 // withMissingScheduler returns a holder's state. The kernel lacks the scheduler of vip4.
 func withMissingScheduler() model.NodeState {
 	state := holder()
-	state.VIPs[0].Servers[0].Scheduler = model.Scheduler{Name: "lc"}
+	state.VIPs[0].VirtualServices[0].Scheduler = model.Scheduler{Name: "lc"}
 	return state
 }
 
@@ -36,10 +36,10 @@ func withMissingScheduler() model.NodeState {
 func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakes(nftables.NewFake())
-		f.servers.Lack("lc")
+		f.servers.RemoveSchedulers("lc")
 		d := f.datapath()
 		servers, table := &lists{Fake: f.servers}, &counting{Fake: f.table}
-		d.kernel.Servers, d.kernel.Table = servers, table
+		d.kernel.IPVS, d.kernel.Table = servers, table
 		var waits []time.Duration
 		var failed time.Time
 		want := withMissingScheduler()
@@ -58,9 +58,9 @@ func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 					vip4,
 				)
 			}
-			has, _, _ := f.servers.Server(want.VIPs.Servers()[1].Frontend)
-			if !has.Equal(want.VIPs.Servers()[1]) {
-				t.Fatalf("the other VIP has %v, want %v", has, want.VIPs.Servers()[1])
+			has, _, _ := f.servers.VirtualService(want.VIPs.VirtualServices()[1].Frontend)
+			if !has.Equal(want.VIPs.VirtualServices()[1]) {
+				t.Fatalf("the other VIP has %v, want %v", has, want.VIPs.VirtualServices()[1])
 			}
 		}
 		growing := []time.Duration{1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300, 300}
@@ -74,8 +74,8 @@ func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 			t.Errorf("the IPVS services were read %d times, the table %d times, want once each",
 				servers.count, table.read)
 		}
-		f.servers.Lack()
-		want = with(want, holder().VIPs.Servers()[0])
+		f.servers.RemoveSchedulers()
+		want = with(want, holder().VIPs.VirtualServices()[0])
 		if outcome := apply(t, d, want); len(outcome.Bound) != 2 || len(outcome.Failed) != 0 {
 			t.Errorf("with another scheduler: bound %v, failed %v", outcome.Bound, outcome.Failed)
 		}
@@ -86,7 +86,7 @@ func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 // must stay closed, because the host itself may listen on the port.
 func TestBoundVIPKeepsItsServicesIfIPVSRefusesAChange(t *testing.T) {
 	f := newFakes(nftables.NewFake())
-	f.servers.Lack("lc")
+	f.servers.RemoveSchedulers("lc")
 	d := f.datapath()
 	apply(t, d, holder())
 	more := withMissingScheduler()
@@ -97,11 +97,11 @@ func TestBoundVIPKeepsItsServicesIfIPVSRefusesAChange(t *testing.T) {
 	if err == nil || len(outcome.Bound) != 2 {
 		t.Errorf("error %v, bound %v", err, outcome.Bound)
 	}
-	want := []model.Frontend{more.VIPs.Servers()[1].Frontend, more.VIPs.Servers()[2].Frontend}
+	want := []model.Frontend{more.VIPs.VirtualServices()[1].Frontend, more.VIPs.VirtualServices()[2].Frontend}
 	if open := f.table.Open(); !slices.Equal(open, want) {
 		t.Errorf("open ports are %v, want the ports with servers: %v", open, want)
 	}
-	if has, _, _ := f.servers.Server(more.VIPs.Servers()[1].Frontend); !has.Equal(holder().VIPs.Servers()[0]) {
+	if has, _, _ := f.servers.VirtualService(more.VIPs.VirtualServices()[1].Frontend); !has.Equal(holder().VIPs.VirtualServices()[0]) {
 		t.Errorf("the VIP has server %v, want its old server", has)
 	}
 }
@@ -129,7 +129,7 @@ func TestOnlyTheVIPRefusedByNftablesIsClosed(t *testing.T) {
 				})
 				want := holder()
 				want.VIPs[0].SourceRanges = []model.SourceRanges{
-					{Frontend: want.VIPs.Servers()[0].Frontend, Networks: "10.0.0.0/8"},
+					{Frontend: want.VIPs.VirtualServices()[0].Frontend, Networks: "10.0.0.0/8"},
 				}
 				want = with(want, server(vip6, 80, "[fd00:244:1::3]:8080"))
 				outcome, err := d.Apply(context.Background(), want, true)
@@ -142,9 +142,9 @@ func TestOnlyTheVIPRefusedByNftablesIsClosed(t *testing.T) {
 					t.Errorf("bound %v, reported as bound %v, want the other VIP", bound,
 						outcome.Bound)
 				}
-				servers, _ := f.servers.Servers()
-				if len(servers) != 1 || !servers[0].Equal(want.VIPs.Servers()[1]) {
-					t.Errorf("IPVS has %v, want %v", servers, want.VIPs.Servers()[1])
+				servers, _ := f.servers.VirtualServices()
+				if len(servers) != 1 || !servers[0].Equal(want.VIPs.VirtualServices()[1]) {
+					t.Errorf("IPVS has %v, want %v", servers, want.VIPs.VirtualServices()[1])
 				}
 				if table := f.table.State(); len(table.VIPs) != 2 || len(f.table.Open()) != 1 {
 					t.Errorf("the table has %+v, want the refused VIP closed and recorded", table)
@@ -167,7 +167,7 @@ func TestFailedBindCausesNoRereadOfOtherLayers(t *testing.T) {
 	f := newFakes(nftables.NewFake())
 	d := f.datapath()
 	servers, table := &lists{Fake: f.servers}, &counting{Fake: f.table}
-	d.kernel.Servers, d.kernel.Table = servers, table
+	d.kernel.IPVS, d.kernel.Table = servers, table
 	f.addresses.FailOn(func(b model.Binding) error {
 		if b.Addr == vip4 {
 			return errors.New("no memory")

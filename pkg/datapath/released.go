@@ -23,7 +23,7 @@ import (
 //     own address stay, and their connections go on.
 //   - Until then, and while the old node has no speaker, the next holder avoids the ports of its
 //     earlier connections to the old node: see package nftables.
-//   - The next holder makes conntrack forget its own connections to the last holder: see Divert.
+//   - The next holder makes conntrack forget its own connections to the last holder: see FlushLocalConnections.
 
 const (
 	// forgetAfter is how long a node waits for late answers after the release of a VIP.
@@ -152,17 +152,17 @@ func isForgettable(vip *model.VIP, f model.Frontend, b model.Backend) bool {
 	if f.Mark != 0 {
 		return b.Forwarding == model.Tunnel
 	}
-	_, seesVIP := slices.BinarySearchFunc(vip.Translations,
-		model.Translation{VIP: f.Addr, Proto: f.Proto, Backend: b.Addr, Source: model.FromVIP},
-		model.Translation.Compare)
+	_, seesVIP := slices.BinarySearchFunc(vip.SNATs,
+		model.SNAT{VIP: f.Addr, Proto: f.Proto, Backend: b.Addr, Source: model.FromVIP},
+		model.SNAT.Compare)
 	return b.Forwarding == model.Masquerade && !seesVIP
 }
 
 // hasForgettable reports whether the kernel has, or may have, connections of a VIP to forget. Counting
 // connections costs a fraction of forgetting them.
 func (s *step) hasForgettable(vip *model.VIP) bool {
-	return slices.ContainsFunc(vip.Servers, func(server model.Server) bool {
-		counts, err := s.kernel.Servers.Connections(server.Frontend)
+	return slices.ContainsFunc(vip.VirtualServices, func(server model.VirtualService) bool {
+		counts, err := s.kernel.IPVS.Connections(server.Frontend)
 		if err != nil {
 			s.errs = append(s.errs, err)
 		}
@@ -174,29 +174,29 @@ func (s *step) hasForgettable(vip *model.VIP) bool {
 
 // withoutForgettable returns a VIP without the backends whose connections the kernel should forget.
 func withoutForgettable(vip *model.VIP) *model.VIP {
-	servers := slices.Clone(vip.Servers)
+	servers := slices.Clone(vip.VirtualServices)
 	for i, server := range servers {
 		servers[i].Backends = slices.DeleteFunc(slices.Clone(server.Backends),
 			func(b model.Backend) bool { return isForgettable(vip, server.Frontend, b) })
 	}
-	return vip.WithServers(servers)
+	return vip.WithVirtualServices(servers)
 }
 
-// Divert redirects existing connections of the node and its pods to newly bound VIPs. Until now
+// FlushLocalConnections redirects existing connections of the node and its pods to newly bound VIPs. Until now
 // the packets went to the last holder. It also redirects the flows of frontends that went to the service
-// proxy or back, and forgets unanswered connections to dead backends. Divert reads the whole conntrack
-// table, so a call may take long. Divert may run at the same time as Apply.
-func (d *Datapath) Divert() error {
+// proxy or back, and forgets unanswered connections to dead backends. FlushLocalConnections reads the whole conntrack
+// table, so a call may take long. FlushLocalConnections may run at the same time as Apply.
+func (d *Datapath) FlushLocalConnections() error {
 	d.mu.Lock()
 	newlyBound, switched, died := d.newlyBound, d.switched, d.died
 	d.newlyBound, d.switched, d.died = nil, nil, nil
 	d.mu.Unlock()
 	var err error
 	if len(newlyBound) > 0 {
-		err = d.kernel.Table.Divert(newlyBound)
+		err = d.kernel.Table.FlushLocalConnections(newlyBound)
 	}
 	if len(switched) > 0 {
-		err = errors.Join(err, d.kernel.Table.Restart(switched))
+		err = errors.Join(err, d.kernel.Table.FlushUDPFlows(switched))
 	}
 	if len(died) > 0 {
 		err = errors.Join(err, d.kernel.Table.ForgetUnanswered(died))

@@ -15,7 +15,7 @@ import (
 // count returns the number of backends that IPVS has for a VIP's server.
 func (f *fakes) count(t *testing.T, addr netip.Addr) int {
 	t.Helper()
-	servers, err := f.servers.Servers()
+	servers, err := f.servers.VirtualServices()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,7 +29,7 @@ func (f *fakes) count(t *testing.T, addr netip.Addr) int {
 }
 
 // connect gives each backend of some servers one connection.
-func (f *fakes) connect(servers ...model.Server) {
+func (f *fakes) connect(servers ...model.VirtualService) {
 	for _, server := range servers {
 		for _, backend := range server.Backends {
 			f.servers.Connect(server.Frontend, backend.Addr, 1)
@@ -42,8 +42,8 @@ func (f *fakes) connect(servers ...model.Server) {
 func mixed(state model.NodeState) model.NodeState {
 	vips := server(vip4, 80, "10.87.1.1:80", "10.87.1.2:80", "10.244.1.2:80")
 	vips.Backends[1].Forwarding = model.Direct
-	state.VIPs[0].Servers[0] = vips
-	state.VIPs[0].Translations = []model.Translation{
+	state.VIPs[0].VirtualServices[0] = vips
+	state.VIPs[0].SNATs = []model.SNAT{
 		{VIP: vip4, Proto: model.TCP, Backend: vips.Backends[0].Addr, Source: model.FromVIP},
 	}
 	return state
@@ -56,7 +56,7 @@ func TestConnectionsOfAReleasedVIPAreForgotten(t *testing.T) {
 		f := newFakes(nftables.NewFake())
 		d := f.datapath()
 		apply(t, d, mixed(holder()))
-		f.connect(mixed(holder()).VIPs.Servers()...)
+		f.connect(mixed(holder()).VIPs.VirtualServices()...)
 		outcome := apply(t, d, mixed(standby()))
 		if four, six := f.count(t, vip4), f.count(t, vip6); four != 3 || six != 1 ||
 			outcome.ReapplyAfter != forgetAfter {
@@ -108,7 +108,7 @@ func TestReacquiredVIPHasItsBackendsAtOnce(t *testing.T) {
 		f := newFakes(nftables.NewFake())
 		d := f.datapath()
 		apply(t, d, holder())
-		f.connect(holder().VIPs.Servers()...)
+		f.connect(holder().VIPs.VirtualServices()...)
 		time.Sleep(apply(t, d, standby()).ReapplyAfter)
 		apply(t, d, standby())
 		apply(t, d, holder())
@@ -125,9 +125,9 @@ func TestConnectionsOfAnExpiredVIPAreForgotten(t *testing.T) {
 		f := newFakes(nftables.NewFake())
 		d := f.datapath()
 		apply(t, d, holder())
-		f.connect(holder().VIPs.Servers()...)
+		f.connect(holder().VIPs.VirtualServices()...)
 		f.addresses.Unbind(holder().Bindings)
-		d.Doubt(LayerAddresses)
+		d.Invalidate(LayerAddresses)
 		time.Sleep(apply(t, d, standby()).ReapplyAfter)
 		apply(t, d, standby())
 		if four := f.count(t, vip4); four != 0 {
@@ -143,7 +143,7 @@ func TestReleasedVIPWithoutConnectionsCausesNoWrites(t *testing.T) {
 		f := newFakes(nftables.NewFake())
 		d := f.datapath()
 		apply(t, d, mixed(holder()))
-		goesOn := mixed(holder()).VIPs.Servers()[0]
+		goesOn := mixed(holder()).VIPs.VirtualServices()[0]
 		goesOn.Backends = goesOn.Backends[:2]
 		f.connect(goesOn)
 		time.Sleep(apply(t, d, mixed(standby())).ReapplyAfter)
@@ -165,7 +165,7 @@ func TestConnectionsOfAVIPExpiredWithoutASpeakerAreForgotten(t *testing.T) {
 		f := newFakes(nftables.NewFake())
 		apply(t, f.datapath(), holder())
 		f.addresses.Unbind(holder().Bindings)
-		f.connect(holder().VIPs.Servers()[0])
+		f.connect(holder().VIPs.VirtualServices()[0])
 		d := f.datapath()
 		outcome := apply(t, d, standby())
 		if outcome.ReapplyAfter != forgetAfter || outcome.Writes != 0 {
@@ -199,7 +199,7 @@ func TestConnectionsOfManyEarlierVIPsAreForgottenInBatches(t *testing.T) {
 			many.VIPs = append(many.VIPs, model.Serving(server(addr, 80, "10.244.1.2:8080"))...)
 		}
 		apply(t, f.datapath(), many)
-		f.connect(many.VIPs.Servers()...)
+		f.connect(many.VIPs.VirtualServices()...)
 		first, last := many.VIPs[0].Addr, many.VIPs[len(many.VIPs)-1].Addr
 		d := f.datapath()
 		apply(t, d, many)
@@ -227,7 +227,7 @@ func TestNewlyBoundVIPsAreDivertedOnce(t *testing.T) {
 	restarted := f.datapath()
 	apply(t, restarted, holder())
 	for _, each := range []*Datapath{d, d, restarted} {
-		if err := each.Divert(); err != nil {
+		if err := each.FlushLocalConnections(); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -91,7 +91,7 @@ func (s *step) placeRouted(vips []netip.Addr) {
 		}
 	}
 	if len(s.placed) > 0 {
-		changed, err := s.kernel.Sysctls.Receive()
+		changed, err := s.kernel.Sysctls.ConfigureDSR()
 		if s.outcome.Writes += len(changed); err != nil {
 			s.vipErrs = append(s.vipErrs, err)
 		}
@@ -101,7 +101,7 @@ func (s *step) placeRouted(vips []netip.Addr) {
 func (s *step) routingFailed(err error) {
 	if err != nil {
 		s.vipErrs = append(s.vipErrs, err)
-		s.Doubt(LayerAddresses)
+		s.Invalidate(LayerAddresses)
 	}
 }
 

@@ -70,7 +70,7 @@ func (w *withoutIPv6) Route(vips []netip.Addr, lifetime time.Duration) (int, err
 	return changed, model.Failures{vip6: errors.New("IPv6 is disabled")}
 }
 
-func (w *withoutIPv6) Receive(receivers []model.Receiver) (int, error) {
+func (w *withoutIPv6) ConfigureDSR(receivers []model.DSRBackend) (int, error) {
 	if w.off && len(receivers) > 0 {
 		return 0, model.Failures{vip6: errors.New("IPv6 is disabled")}
 	}
@@ -112,7 +112,7 @@ func TestAReceiverThatTheKernelRefusesFailsAlone(t *testing.T) {
 	d, _ := datapathWithoutIPv6()
 	state := model.NodeState{VIPs: model.Closed(vip4, vip6)}
 	for _, vip := range state.VIPs {
-		vip.Receivers = []model.Receiver{{Frontend: model.Frontend{Addr: vip.Addr, Port: 80, Proto: model.TCP}}}
+		vip.DSRBackends = []model.DSRBackend{{Frontend: model.Frontend{Addr: vip.Addr, Port: 80, Proto: model.TCP}}}
 	}
 	outcome, err := d.Apply(t.Context(), state, true)
 	if err == nil || len(outcome.Failed) != 1 || outcome.Failed[vip6] == nil {

@@ -47,12 +47,12 @@ func (s *step) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.muteProxyDevice()
-	s.handOver()
-	s.noteLeftovers()
-	s.preparePods(ctx)
+	s.ensureStrictARP()
+	s.keepIPVSUntilServiceProxyReady()
+	s.trackStaleKubeProxyServices()
+	s.ensurePolicyLoop(ctx)
 	s.guardTunnels()
-	s.addReceivers()
+	s.addDSRAddresses()
 	s.prepareRelay()
 	s.dropRouted()
 	s.withdraw(have)
@@ -78,11 +78,11 @@ func (s *step) run(ctx context.Context) error {
 	}
 	s.noteSwitched()
 	s.noteDeadBackends()
-	s.passOn()
+	s.syncRoutesToHolders()
 	s.bind(have)
 	s.addRouted()
-	s.applyReceivers()
-	s.unwrap()
+	s.syncDSRAddresses()
+	s.syncTunnelDecap()
 	return errors.Join(s.errs...)
 }
 
@@ -101,7 +101,7 @@ func (s *step) readBound() ([]model.Binding, error) {
 	}
 	have, err := s.kernel.Addresses.Bound()
 	if err != nil {
-		s.Doubt(LayerAddresses)
+		s.Invalidate(LayerAddresses)
 	}
 	return have, err
 }
@@ -151,7 +151,7 @@ func (s *step) withdraw(have []model.Binding) {
 	failed := s.kernel.Addresses.Unbind(unbind)
 	for addr, err := range failed {
 		s.vipErrs = append(s.vipErrs, err)
-		s.Doubt(LayerAddresses)
+		s.Invalidate(LayerAddresses)
 		s.outcome.Failed[addr] = err
 	}
 	s.outcome.Writes += len(unbind) - len(failed)
@@ -160,13 +160,13 @@ func (s *step) withdraw(have []model.Binding) {
 	)
 }
 
-// passOn sets the routes to the holders of VIPs outside the node's networks. A failure concerns no VIP.
-func (s *step) passOn() {
-	if !s.settled || s.trust[LayerAddresses] == trusted && slices.Equal(s.passed, s.want.Passed) {
+// syncRoutesToHolders sets the routes to the holders of VIPs outside the node's networks. A failure concerns no VIP.
+func (s *step) syncRoutesToHolders() {
+	if !s.settled || s.trust[LayerAddresses] == trusted && slices.Equal(s.passed, s.want.RoutesToHolders) {
 		return
 	}
-	changed, err := s.kernel.Addresses.PassOn(s.want.Passed)
-	s.passed = s.want.Passed
+	changed, err := s.kernel.Addresses.SyncRoutesToHolders(s.want.RoutesToHolders)
+	s.passed = s.want.RoutesToHolders
 	if s.outcome.Writes += changed; err != nil {
 		s.vipErrs = append(s.vipErrs, err)
 	}

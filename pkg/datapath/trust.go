@@ -12,9 +12,9 @@ const (
 	trusted              // the layer has the state that the last Apply left
 )
 
-// Doubt makes the next Apply read and repair some layers. Doubt may run at the same time as Apply.
+// Invalidate makes the next Apply read and repair some layers. Invalidate may run at the same time as Apply.
 // The Apply after the running Apply then reads the layers.
-func (d *Datapath) Doubt(layers ...Layer) { d.lower(doubted, layers...) }
+func (d *Datapath) Invalidate(layers ...Layer) { d.lower(doubted, layers...) }
 
 // lower limits the trust in some layers to most.
 func (d *Datapath) lower(most trust, layers ...Layer) {

@@ -29,9 +29,9 @@ type twins struct {
 func (t *twins) want(state model.NodeState) error {
 	t.mu.Lock()
 	t.wanted, t.early = map[netip.Addr]bool{}, map[netip.Addr]bool{}
-	for _, frontend := range state.ProxyBound {
+	for _, frontend := range state.KubeProxyIPVSFrontends {
 		t.wanted[frontend.Addr] = frontend.Addr.Is4()
-		if _, served := state.VIPs.Find(frontend.Addr).Server(frontend); served {
+		if _, served := state.VIPs.Find(frontend.Addr).VirtualService(frontend); served {
 			t.early[frontend.Addr] = true
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// For a frontend of model.VIP.OneWay conntrack only costs time and room. The frontend skips conntrack as soon
+// For a frontend of model.VIP.DSRFrontends conntrack only costs time and room. The frontend skips conntrack as soon
 // as Untrack has seen that nobody needs it:
 //   - Connections from a time when IPVS masqueraded them go on, and need conntrack until they end.
 //   - A firewall may have rules for new connections.
@@ -37,10 +37,10 @@ func (s *step) skipConntrack() {
 	defer u.mu.Unlock()
 	permits := map[model.Frontend]*permit{}
 	for _, vip := range s.want.VIPs {
-		if len(vip.OneWay) == 0 || !s.holding[vip.Addr] {
+		if len(vip.DSRFrontends) == 0 || !s.holding[vip.Addr] {
 			continue
 		}
-		for _, f := range vip.OneWay {
+		for _, f := range vip.DSRFrontends {
 			p := cmp.Or(u.permits[f], &permit{})
 			if permits[f], p.vip = p, vip; p.granted {
 				s.want.Untracked = append(s.want.Untracked, f)
@@ -61,12 +61,12 @@ func (d *Datapath) Untrack() error {
 	if len(permits) == 0 {
 		return nil
 	}
-	watched, err := d.kernel.Table.Watched()
+	watched, err := d.kernel.Table.FirewallUsesConntrack()
 	var applied model.VIPs // IPVS may lag behind the wanted state
 	var translated map[netip.AddrPort]bool
 	if expected := d.expectation(); pending && expected != nil && !watched && err == nil {
 		applied = expected.table.VIPs
-		translated, err = d.kernel.Table.Translated(expected.table.Shared)
+		translated, err = d.kernel.Table.NATedFrontends(expected.table.Shared)
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()

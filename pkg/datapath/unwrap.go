@@ -12,32 +12,32 @@ import (
 type arrivals struct {
 	vips, ends []netip.Addr
 	sctp       bool // a pod that sees its clients has an SCTP port
-	closures   model.Closures
+	closures   model.TunnelFailures
 	err        error
 }
 
 // guardTunnels adds to the wanted state whose the tunnel devices are.
 func (s *step) guardTunnels() {
-	if len(s.want.Wrapped) == 0 {
+	if len(s.want.TunnelEndpoints) == 0 {
 		s.guarded, s.others = nil, false
 	} else if s.guarded == nil || s.trust[LayerAddresses] != trusted {
 		s.guarded, s.others = s.kernel.Addresses.OwnTunnels(), s.kernel.Addresses.OtherTunnels()
 	}
-	s.want.Guarded, s.want.OtherTunnels = s.guarded, s.others
+	s.want.OwnTunnelDevices, s.want.OtherTunnels = s.guarded, s.others
 }
 
-// unwrap lets this node take packets that other nodes send through tunnels to its pods. A failure
+// syncTunnelDecap lets this node take packets that other nodes send through tunnels to its pods. A failure
 // concerns no VIP: the other nodes then masquerade connections to these pods.
-func (s *step) unwrap() {
+func (s *step) syncTunnelDecap() {
 	var want arrivals
-	for _, carrier := range s.want.Carriers {
+	for _, carrier := range s.want.PodTunnels {
 		if carrier.Pod.IsUnspecified() {
-			want.ends = append(want.ends, carrier.End)
+			want.ends = append(want.ends, carrier.Endpoint)
 		}
 	}
 	for _, vip := range s.want.VIPs {
-		for i := range vip.Servers {
-			f := &vip.Servers[i].Frontend
+		for i := range vip.VirtualServices {
+			f := &vip.VirtualServices[i].Frontend
 			if f.Mark == 0 {
 				continue
 			}
@@ -52,7 +52,7 @@ func (s *step) unwrap() {
 	if s.trust[LayerAddresses] != trusted || last.err != nil || want.sctp != last.sctp ||
 		!slices.Equal(want.vips, last.vips) || !slices.Equal(want.ends, last.ends) {
 		s.takeArrivals(&want)
-		if len(s.want.Wrapped) == 0 && s.settled && !s.sendsTunnels() {
+		if len(s.want.TunnelEndpoints) == 0 && s.settled && !s.sendsTunnels() {
 			made, err := s.kernel.Addresses.ReleaseTunnels()
 			if s.outcome.Writes += made; err != nil {
 				s.vipErrs = append(s.vipErrs, err)
@@ -60,27 +60,27 @@ func (s *step) unwrap() {
 		}
 		*last = want
 	}
-	s.outcome.Ends = last.ends
+	s.outcome.TunnelEndpoints = last.ends
 	if len(last.ends) == 0 {
 		s.outcome.Unwrapping = last.err
 	} else {
-		s.outcome.Closures = last.closures
+		s.outcome.TunnelFailures = last.closures
 	}
 }
 
 // takeArrivals programs the kernel, and removes the ends of each address family that fails.
 func (s *step) takeArrivals(a *arrivals) {
-	made, err := s.kernel.Addresses.Unwrap(a.vips, a.ends)
+	made, err := s.kernel.Addresses.ConfigureDecap(a.vips, a.ends)
 	s.outcome.Writes += made
 	var working []netip.Addr
 	for _, end := range a.ends {
 		if failure := model.FailureOf(err, end); failure != nil {
-			a.closures = append(a.closures, model.Closure{IPv6: end.Is6(), Why: failure.Error()})
+			a.closures = append(a.closures, model.TunnelFailure{IPv6: end.Is6(), Why: failure.Error()})
 		} else {
 			working = append(working, end)
 		}
 	}
-	changed, errSysctls := s.kernel.Sysctls.Unwrap(len(working) > 0, a.sctp)
+	changed, errSysctls := s.kernel.Sysctls.ConfigureDecap(len(working) > 0, a.sctp)
 	s.outcome.Writes += len(changed)
 	a.ends, a.err = working, errors.Join(err, errSysctls)
 	if errSysctls != nil {
@@ -92,7 +92,7 @@ func (s *step) takeArrivals(a *arrivals) {
 // backend a moment ago, and the last holder may still send packets here.
 func (s *step) sendsTunnels() bool {
 	for _, vip := range s.want.VIPs {
-		for _, server := range vip.Servers {
+		for _, server := range vip.VirtualServices {
 			if slices.ContainsFunc(server.Backends, func(b model.Backend) bool { return b.Forwarding == model.Tunnel }) {
 				return true
 			}

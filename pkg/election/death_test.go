@@ -10,9 +10,9 @@ import (
 // What a speaker knows at instant 100 s: the peer answers; the peer has been silent for a second, and
 // its machine refuses questions; nobody answers for the VIPs of the peer.
 var (
-	answering = Reach{HeardAt: 99*second + 9*second/10}
-	quiet     = Reach{HeardAt: 99*second - second/10, UnansweredAt: 99 * second}
-	ended     = Reach{HeardAt: quiet.HeardAt, UnansweredAt: quiet.UnansweredAt, Refused: true}
+	answering = PeerLiveness{HeardAt: 99*second + 9*second/10}
+	quiet     = PeerLiveness{HeardAt: 99*second - second/10, UnansweredAt: 99 * second}
+	ended     = PeerLiveness{HeardAt: quiet.HeardAt, UnansweredAt: quiet.UnansweredAt, Refused: true}
 	gone      = map[string]Search{"b": {StartedAt: 99*second + second/5, FreeFrom: 99*second + second/5, FreeAt: 99*second + second/3}}
 )
 
@@ -25,40 +25,40 @@ func TestDecideBySignsOfLife(t *testing.T) {
 		"a speaker that restarts is not revoked while a host answers for its VIPs": {
 			change: func(v *View) {
 				v.Peers["b"] = restarts(v.Peers["b"])
-				v.Reach = map[string]Reach{"b": ended, "c": answering}
+				v.Reach = map[string]PeerLiveness{"b": ended, "c": answering}
 			},
 			want: outcome{Hold: "[10.0.0.1]"},
 		},
 		"a speaker that restarts is revoked if its machine is gone": {
 			change: func(v *View) {
 				v.Peers["b"] = restarts(v.Peers["b"])
-				v.Reach, v.Searches = map[string]Reach{"b": quiet, "c": answering}, gone
+				v.Reach, v.Searches = map[string]PeerLiveness{"b": quiet, "c": answering}, gone
 			},
 			want: outcome{Hold: "[10.0.0.1]", Revoke: "[b 20]"},
 		},
 		"a peer whose process ended is revoked at once": {
-			change: func(v *View) { v.Reach = map[string]Reach{"b": ended, "c": {}} },
+			change: func(v *View) { v.Reach = map[string]PeerLiveness{"b": ended, "c": {}} },
 			want:   outcome{Hold: "[10.0.0.1]", Revoke: "[b 20]"},
 		},
 		"a peer that refuses questions and never answered one is not revoked": {
 			change: func(v *View) {
-				v.Reach, v.Searches = map[string]Reach{"b": {UnansweredAt: 50 * second, Refused: true}, "c": answering}, gone
+				v.Reach, v.Searches = map[string]PeerLiveness{"b": {UnansweredAt: 50 * second, Refused: true}, "c": answering}, gone
 			},
 			want: outcome{Hold: "[10.0.0.1]"},
 		},
 		"a silent peer is revoked at once if nobody answers for its VIPs": {
-			change: func(v *View) { v.Reach, v.Searches = map[string]Reach{"b": quiet, "c": answering}, gone },
+			change: func(v *View) { v.Reach, v.Searches = map[string]PeerLiveness{"b": quiet, "c": answering}, gone },
 			want:   outcome{Hold: "[10.0.0.1]", Revoke: "[b 20]"},
 		},
 		"a silent peer is not revoked while a host answers for its VIPs": {
-			change: func(v *View) { v.Reach = map[string]Reach{"b": quiet, "c": answering} },
+			change: func(v *View) { v.Reach = map[string]PeerLiveness{"b": quiet, "c": answering} },
 			want:   outcome{Hold: "[10.0.0.1]"},
 		},
 		"one search is enough for a slow peer whose heartbeat is late": {
 			change: func(v *View) {
 				slow := quiet
 				slow.Slowest, v.Peers["b"] = 3*time.Second, stale(v.Peers["b"], 97*second)
-				v.Reach, v.Searches = map[string]Reach{"b": slow, "c": answering}, gone
+				v.Reach, v.Searches = map[string]PeerLiveness{"b": slow, "c": answering}, gone
 			},
 			want: outcome{Hold: "[10.0.0.1]", Revoke: "[b 20]"},
 		},
@@ -66,35 +66,37 @@ func TestDecideBySignsOfLife(t *testing.T) {
 			change: func(v *View) {
 				slow := quiet
 				slow.Slowest = 100 * time.Millisecond
-				v.Reach, v.Searches = map[string]Reach{"b": slow, "c": answering}, gone
+				v.Reach, v.Searches = map[string]PeerLiveness{"b": slow, "c": answering}, gone
 			},
 			want: outcome{Hold: "[10.0.0.1]"},
 		},
 		"a speaker whose only peer is silent does not revoke the peer while its heartbeat is fresh": {
-			change: func(v *View) { v.Reach, v.Searches = map[string]Reach{"b": quiet}, gone },
+			change: func(v *View) { v.Reach, v.Searches = map[string]PeerLiveness{"b": quiet}, gone },
 			want:   outcome{Hold: "[10.0.0.1]"},
 		},
 		"a speaker whose only peer is silent revokes the peer when its heartbeat is late": {
 			change: func(v *View) {
-				v.Reach, v.Searches = map[string]Reach{"b": quiet}, gone
+				v.Reach, v.Searches = map[string]PeerLiveness{"b": quiet}, gone
 				v.Peers["b"] = stale(v.Peers["b"], 98*second)
 			},
 			want: outcome{Hold: "[10.0.0.1]", Revoke: "[b 20]"},
 		},
 		"a speaker revokes nobody before another peer has answered again": {
-			change: func(v *View) { v.Reach, v.Searches = map[string]Reach{"b": quiet, "c": {HeardAt: quiet.HeardAt}}, gone },
-			want:   outcome{Hold: "[10.0.0.1]"},
+			change: func(v *View) {
+				v.Reach, v.Searches = map[string]PeerLiveness{"b": quiet, "c": {HeardAt: quiet.HeardAt}}, gone
+			},
+			want: outcome{Hold: "[10.0.0.1]"},
 		},
 		"a speaker whose link was back for a moment revokes nobody": {
 			change: func(v *View) {
 				v.CutOffAt = 99*second + second/6
-				v.Reach, v.Searches = map[string]Reach{"b": quiet, "c": {HeardAt: v.CutOffAt}}, gone
+				v.Reach, v.Searches = map[string]PeerLiveness{"b": quiet, "c": {HeardAt: v.CutOffAt}}, gone
 			},
 			want: outcome{Hold: "[10.0.0.1]"},
 		},
 		"a speaker whose peers are all silent revokes nobody": {
 			change: func(v *View) {
-				v.Reach, v.Searches = map[string]Reach{"b": quiet, "c": quiet}, gone
+				v.Reach, v.Searches = map[string]PeerLiveness{"b": quiet, "c": quiet}, gone
 				v.Peers["b"] = stale(v.Peers["b"], 98*second)
 			},
 			want: outcome{Hold: "[10.0.0.1]"},
@@ -102,7 +104,7 @@ func TestDecideBySignsOfLife(t *testing.T) {
 		"a silent peer is not revoked if no other node may hold its VIPs": {
 			change: func(v *View) {
 				v.VIPs[1].Candidates = []string{"b"}
-				v.Reach, v.Searches = map[string]Reach{"b": quiet, "c": answering}, gone
+				v.Reach, v.Searches = map[string]PeerLiveness{"b": quiet, "c": answering}, gone
 			},
 			want: outcome{Hold: "[10.0.0.1]"},
 		},
@@ -112,7 +114,7 @@ func TestDecideBySignsOfLife(t *testing.T) {
 				for _, node := range []string{"d", "e"} {
 					v.Peers[node] = Peer{Identity: Identity{node, "1"}, Version: "40", VersionSeen: 99 * second, EpochSeen: 10 * second}
 				}
-				v.Reach, v.Searches = map[string]Reach{"b": quiet, "c": quiet, "d": answering, "e": answering}, gone
+				v.Reach, v.Searches = map[string]PeerLiveness{"b": quiet, "c": quiet, "d": answering, "e": answering}, gone
 			},
 			want: outcome{Hold: "[10.0.0.1]"},
 		},
@@ -120,7 +122,7 @@ func TestDecideBySignsOfLife(t *testing.T) {
 			change: func(v *View) {
 				v.VIPs[1].Candidates = []string{"b"}
 				v.Peers["b"] = stale(v.Peers["b"], 95*second)
-				v.Reach = map[string]Reach{"b": quiet, "c": answering}
+				v.Reach = map[string]PeerLiveness{"b": quiet, "c": answering}
 			},
 			want: outcome{Hold: "[10.0.0.1]", Revoke: "[b 20]"},
 		},
@@ -129,7 +131,7 @@ func TestDecideBySignsOfLife(t *testing.T) {
 				peer := v.Peers["b"]
 				peer.EpochSeen = 99*second + second/2
 				v.Peers["b"] = peer
-				v.Reach = map[string]Reach{"b": ended, "c": answering}
+				v.Reach = map[string]PeerLiveness{"b": ended, "c": answering}
 			},
 			want: outcome{Hold: "[10.0.0.1]"},
 		},

@@ -115,7 +115,7 @@ func (d *decider) listHeld() {
 // listHeldByLease lists a VIP if the node holds it by its Lease, or hands it over.
 func (d *decider) listHeldByLease(vip VIP) {
 	p, elsewhere := d.out.Provisional[vip.Name]
-	heard, contested := d.view.Contested[vip.Name]
+	heard, contested := d.view.Conflicts[vip.Name]
 	if contested {
 		ends := heard.Add(d.timing.HandOverMin)
 		d.wakeAt(ends)

@@ -30,8 +30,8 @@ type Config struct {
 	Clock func() Instant
 	// Policy is Hold if empty.
 	Policy Policy
-	// Neighbours asks the peers for signs of life. Nil: only heartbeats tell who lives.
-	Neighbours Neighbours
+	// Liveness asks the peers for signs of life. Nil: only heartbeats tell who lives.
+	Liveness Liveness
 	// Search asks on the LAN for VIPs, and returns who answers, also beside an error. May be nil.
 	Search func(ctx context.Context, vips []string) (Answers, error)
 	// Witness reports whether any other host answers on the LAN of some VIPs. May be nil.
@@ -190,13 +190,13 @@ func (e *Elector) step(ctx context.Context) (pause time.Duration) {
 			skipped, e.skipsChanged, e.state.signals.RestingChanged = e.state.Skipped(), false, false
 		}
 	})
-	if e.config.Neighbours != nil {
+	if e.config.Liveness != nil {
 		if skipped != nil {
-			e.config.Neighbours.Skip(skipped)
+			e.config.Liveness.Skip(skipped)
 		}
-		e.config.Neighbours.Watch(step.WatchPeers)
+		e.config.Liveness.Watch(step.WatchPeers)
 		if step.AskPeers {
-			e.config.Neighbours.AskAll(step.LacksAPI, step.Missed)
+			e.config.Liveness.AskAll(step.LacksAPI, step.Missed)
 		}
 	}
 	e.askLAN(ctx, step)
@@ -208,11 +208,11 @@ func (e *Elector) step(ctx context.Context) (pause time.Duration) {
 
 // reach returns what is known about the peers by now. Call it without the lock, because answers to
 // peers need the lock.
-func (e *Elector) reach() map[string]Reach {
-	if e.config.Neighbours == nil {
+func (e *Elector) reach() map[string]PeerLiveness {
+	if e.config.Liveness == nil {
 		return nil
 	}
-	return e.config.Neighbours.Reach()
+	return e.config.Liveness.Reach()
 }
 
 // start sends a request and its follow-up requests in a goroutine.

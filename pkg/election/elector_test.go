@@ -82,14 +82,14 @@ type member struct {
 
 // told are Neighbours that know what a test tells them.
 type told struct {
-	reach atomic.Pointer[map[string]Reach]
+	reach atomic.Pointer[map[string]PeerLiveness]
 }
 
 func (*told) Watch([]string)         {}
 func (*told) AskAll(bool, []string)  {}
 func (*told) Skip(func(string) bool) {}
 
-func (t *told) Reach() map[string]Reach {
+func (t *told) Reach() map[string]PeerLiveness {
 	if reach := t.reach.Load(); reach != nil {
 		return *reach
 	}
@@ -98,7 +98,7 @@ func (t *told) Reach() map[string]Reach {
 
 func join(t *testing.T, client *fake.Clientset, node string) *member {
 	t.Helper()
-	e := New(Config{Node: node, Namespace: namespace, Client: client, Timing: quick(), Clock: BootTime, Notify: func() {}, Neighbours: &told{}})
+	e := New(Config{Node: node, Namespace: namespace, Client: client, Timing: quick(), Clock: BootTime, Notify: func() {}, Liveness: &told{}})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- e.Run(ctx) }()
@@ -181,7 +181,7 @@ func TestSilenceCountsFromTheLastSignOfLife(t *testing.T) {
 	s := newState("a", quick())
 	ago := func(d time.Duration) Instant { return now.Add(-d) }
 	s.renewalsSeen = map[string]Instant{"b": ago(time.Second), "c": ago(time.Second), "d": ago(time.Second)}
-	s.SetReach(map[string]Reach{
+	s.SetReach(map[string]PeerLiveness{
 		"c": {HeardAt: now}, "d": {HeardAt: ago(2 * time.Second)},
 		"e": {HeardAt: now}, "f": {HeardAt: ago(3 * time.Second)}, "g": {UnansweredAt: ago(time.Second)},
 	})
@@ -284,7 +284,7 @@ func TestOldVerdictDoesNotRevokeARestartedSpeaker(t *testing.T) {
 		return other.state.view.Peers[node].Grace > 0
 	})
 	heard := BootTime()
-	other.config.Neighbours.(*told).reach.Store(&map[string]Reach{node: {HeardAt: heard, UnansweredAt: heard + 1, Refused: true}})
+	other.config.Liveness.(*told).reach.Store(&map[string]PeerLiveness{node: {HeardAt: heard, UnansweredAt: heard + 1, Refused: true}})
 	other.Decide()
 	again := join(t, client, node)
 	eventually(t, "the restarted speaker holds the VIP", again.holds)

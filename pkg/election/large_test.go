@@ -82,7 +82,7 @@ func TestARenewalOfALivingPeerCausesNoDecision(t *testing.T) {
 	if !renew(timing.IdleExpiry).Decide {
 		t.Error("a peer that counted as dead returns without a decision")
 	}
-	if peer.SetInfo(Info{Unfit: []string{"v"}}); !renew(time.Second).StatusChanged || len(s.Status(now).Reported["b"].Unfit) != 1 {
+	if peer.SetInfo(Info{FailedVIPs: []string{"v"}}); !renew(time.Second).StatusChanged || len(s.Status(now).Reported["b"].FailedVIPs) != 1 {
 		t.Error("the news of a peer are lost")
 	}
 }

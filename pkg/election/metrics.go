@@ -53,10 +53,10 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 			Help: "VIPs that this node took over without the API server, and that no Lease has confirmed yet.",
 		}),
 	}
-	for _, sign := range []Sign{Alive, Refused, Silent} {
+	for _, sign := range []PeerState{Alive, Refused, Silent} {
 		m.peers.WithLabelValues(string(sign))
 	}
-	for _, sign := range []Sign{Refused, Silent} {
+	for _, sign := range []PeerState{Refused, Silent} {
 		m.verdicts.WithLabelValues(string(sign))
 	}
 	registry.MustRegister(m.writes, m.revocations, m.peers, m.verdicts, m.doubts, m.resting, m.provisional)
@@ -97,11 +97,11 @@ func (m *Metrics) holdsProvisionally(vips int) {
 
 // judged counts the peers by their signs of life. changes lists what some peers were, and what they
 // are now.
-func (m *Metrics) judged(signs map[string]Sign, changes [][2]Sign) {
+func (m *Metrics) judged(signs map[string]PeerState, changes [][2]PeerState) {
 	if m == nil || signs == nil {
 		return
 	}
-	counts := map[Sign]int{Alive: 0, Refused: 0, Silent: 0}
+	counts := map[PeerState]int{Alive: 0, Refused: 0, Silent: 0}
 	for _, sign := range signs {
 		if sign == Doubted {
 			sign = Alive

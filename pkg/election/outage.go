@@ -56,7 +56,7 @@ func (d *decider) askPeers() {
 //
 // Otherwise the right lasts for most of TTake, because no speaker takes a VIP earlier from a
 // holder that answers. So a slow API server has more time. Three exceptions make the right longer, and
-// end when the node hears another host announce the VIP (View.Contested):
+// end when the node hears another host announce the VIP (View.Conflicts):
 //
 //   - If a peer has the API server, the speaker serves until its successor does, for HoldFor. The same
 //     applies if most speakers answer and cannot tell yet, because they are busy, too.
@@ -102,12 +102,12 @@ func (d *decider) extendRight() Instant {
 }
 
 // answers reports whether a peer answers the speaker.
-func (d *decider) answers(reach Reach) bool {
+func (d *decider) answers(reach PeerLiveness) bool {
 	return reach.HeardAt > 0 && d.now < reach.silentFrom(d.timing)
 }
 
 // isRecent reports whether the news of a peer still count.
-func (d *decider) isRecent(reach Reach) bool {
+func (d *decider) isRecent(reach PeerLiveness) bool {
 	return reach.SaidAt > 0 && d.now < reach.SaidAt.Add(d.timing.TSelf)
 }
 
@@ -148,13 +148,13 @@ func (s *State) checkAPI(now Instant, step *Step) {
 }
 
 // News returns what the speaker tells a peer.
-func (s *State) News(now Instant, peer string) News {
+func (s *State) News(now Instant, peer string) LivenessMessage {
 	v := &s.view
 	if v.FailedAt > max(v.RenewedAt, v.ReachedAt) {
-		return News{LacksAPI: true, UnrevokedEpoch: v.unrevokedEpoch(peer, s.timing)}
+		return LivenessMessage{LacksAPI: true, UnrevokedEpoch: v.unrevokedEpoch(peer, s.timing)}
 	}
 	recently := s.timing.RenewEvery + s.timing.AskEvery
-	return News{HasAPI: v.ReachedAt > 0 && now < v.ReachedAt.Add(recently)}
+	return LivenessMessage{HasAPI: v.ReachedAt > 0 && now < v.ReachedAt.Add(recently)}
 }
 
 // unrevokedEpoch returns the epoch of a peer if the speaker cannot have revoked the epoch: the API
@@ -187,7 +187,7 @@ func (s *State) logEndOfRight(now Instant, decision Decision) {
 }
 
 // describe returns the known state of a peer for the log.
-func (r Reach) describe(now Instant, timing Timing) string {
+func (r PeerLiveness) describe(now Instant, timing Timing) string {
 	said := fmt.Sprintf(", asked %v ago", now.Sub(r.SaidAt))
 	switch {
 	case r.HeardAt == 0:

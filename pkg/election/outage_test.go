@@ -10,7 +10,7 @@ func TestEachAttemptOfALateRenewalGetsMoreTime(t *testing.T) {
 	for attempted, abort := range map[Instant]bool{100 * second: true, 102 * second: false} {
 		now, view := attempted+second, scene()
 		view.Policy, view.AttemptedAt, view.RightUntil = Hold, attempted, now+second
-		view.Reach = map[string]Reach{"b": {HeardAt: now, SaidAt: now, News: News{HasAPI: true}}}
+		view.Reach = map[string]PeerLiveness{"b": {HeardAt: now, SaidAt: now, LivenessMessage: LivenessMessage{HasAPI: true}}}
 		if got := Decide(now, DefaultTiming(), view).AbortRenewal; got != abort {
 			t.Errorf("the attempt at %v is given up after a second: %v, want %v", time.Duration(attempted), got, abort)
 		}
@@ -20,11 +20,11 @@ func TestEachAttemptOfALateRenewalGetsMoreTime(t *testing.T) {
 func TestHolderServesWhileMostSpeakersCannotTellOfTheAPIServer(t *testing.T) {
 	for _, test := range []struct {
 		now   Instant
-		peer  Reach
+		peer  PeerLiveness
 		holds bool
 	}{{104 * second, answering, true}, {104 * second, quiet, false}, {109 * second, answering, false}} {
 		view := scene()
-		view.Policy, view.RightUntil, view.Reach = Hold, test.now+1, map[string]Reach{"b": test.peer, "c": quiet}
+		view.Policy, view.RightUntil, view.Reach = Hold, test.now+1, map[string]PeerLiveness{"b": test.peer, "c": quiet}
 		if until := Decide(test.now, DefaultTiming(), view).RightUntil; until > view.RightUntil != test.holds {
 			t.Errorf("%+v: the right lasts until %v", test, time.Duration(until))
 		}

@@ -31,9 +31,9 @@ type Provisional struct {
 	// ProbeAt is when to probe next; never while a probe runs. ProbedAt is the start of the last probe, and FreeAt
 	// its end if nobody answered.
 	ProbeAt, ProbedAt, FreeAt Instant
-	// RivalFrom and RivalAt are the first and the last of a row of announcements by other hosts, while this node
+	// ConflictFrom and ConflictAt are the first and the last of a row of announcements by other hosts, while this node
 	// serves the VIP.
-	RivalFrom, RivalAt Instant
+	ConflictFrom, ConflictAt Instant
 }
 
 // servedBy reports whether a node serves the VIP.

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Neighbours asks the speakers of other nodes for signs of life: see package liveness.
-type Neighbours interface {
+// Liveness asks the speakers of other nodes for signs of life: see package liveness.
+type Liveness interface {
 	// Watch sets the peers whose silence the speaker should notice at once.
 	Watch(nodes []string)
 	// AskAll asks all peers now. lacksAPI says that the API server does not answer this speaker. The peers
@@ -17,11 +17,11 @@ type Neighbours interface {
 	// Skip sets the nodes that get neither questions nor answers.
 	Skip(skipped func(node string) bool)
 	// Reach returns what is known about the peers by now, by node.
-	Reach() map[string]Reach
+	Reach() map[string]PeerLiveness
 }
 
-// News is what a speaker tells with each sign of life.
-type News struct {
+// LivenessMessage is what a speaker tells with each sign of life.
+type LivenessMessage struct {
 	// HasAPI says that the API server answered the speaker a moment ago.
 	HasAPI bool `json:"hasAPI,omitempty"`
 	// LacksAPI says that the API server does not answer the speaker. The speaker then believes in
@@ -32,8 +32,8 @@ type News struct {
 	UnrevokedEpoch string `json:"unrevokedEpoch,omitempty"`
 }
 
-// Reach is what the speaker knows about a peer from questions and answers.
-type Reach struct {
+// PeerLiveness is what the speaker knows about a peer from questions and answers.
+type PeerLiveness struct {
 	// HeardAt is when the peer last answered; 0: never. Silence counts only after a first answer,
 	// because a speaker of an older release does not answer at all.
 	HeardAt Instant
@@ -44,23 +44,25 @@ type Reach struct {
 	// Refused says that the machine of the peer refuses questions: the process has ended.
 	Refused bool
 	// News is the last answer. SaidAt is when the speaker sent the question; 0: never.
-	News
+	LivenessMessage
 	SaidAt Instant
 }
 
 // patience returns how long a question may stay unanswered before the peer counts as silent.
-func (r Reach) patience(timing Timing) time.Duration {
+func (r PeerLiveness) patience(timing Timing) time.Duration {
 	return min(max(timing.Silence, 3*r.Slowest), timing.SilenceMost)
 }
 
 // doubtedFrom returns when the speaker begins to doubt that the peer lives. By the time of
 // silentFrom, the other peers and the LAN have answered.
-func (r Reach) doubtedFrom(timing Timing) Instant { return r.unansweredFor(r.patience(timing) / 2) }
+func (r PeerLiveness) doubtedFrom(timing Timing) Instant {
+	return r.unansweredFor(r.patience(timing) / 2)
+}
 
 // silentFrom returns when the peer counts as silent if it gives no answer until then.
-func (r Reach) silentFrom(timing Timing) Instant { return r.unansweredFor(r.patience(timing)) }
+func (r PeerLiveness) silentFrom(timing Timing) Instant { return r.unansweredFor(r.patience(timing)) }
 
-func (r Reach) unansweredFor(wait time.Duration) Instant {
+func (r PeerLiveness) unansweredFor(wait time.Duration) Instant {
 	if r.HeardAt == 0 || r.UnansweredAt == 0 {
 		return never
 	}
@@ -102,7 +104,7 @@ func (d *decider) connectedAt() Instant {
 
 // missedFrom returns when the speaker misses a peer. It then asks all peers, to learn whether it is
 // cut off itself. It asks again after it was cut off, because the link may be back for a moment only.
-func (d *decider) missedFrom(reach Reach) Instant {
+func (d *decider) missedFrom(reach PeerLiveness) Instant {
 	wait := reach.patience(d.timing) / 4
 	return max(reach.unansweredFor(wait), d.connectedAt().Add(wait))
 }
@@ -158,22 +160,22 @@ func (d *decider) searchable(holder Identity) (vips []string) {
 	return vips
 }
 
-// Sign is how a peer appears by its signs of life.
-type Sign string
+// PeerState is how a peer appears by its signs of life.
+type PeerState string
 
 // Signs. The metrics have their names as labels.
 const (
-	Alive Sign = "alive"
+	Alive PeerState = "alive"
 	// Doubted is a peer that did not answer in time, and may live nevertheless.
-	Doubted Sign = "doubted"
+	Doubted PeerState = "doubted"
 	// Refused is a peer whose process has ended on a living machine. Silent is any other dead peer.
-	Refused Sign = "refused"
-	Silent  Sign = "silent"
+	Refused PeerState = "refused"
+	Silent  PeerState = "silent"
 )
 
 // readSigns says how each peer appears.
 func (d *decider) readSigns() {
-	d.out.Signs = make(map[string]Sign, len(d.view.Reach))
+	d.out.Signs = make(map[string]PeerState, len(d.view.Reach))
 	for node, reach := range d.view.Reach {
 		if d.now >= reach.unansweredFor(reach.patience(d.timing)/8) {
 			d.wakeAt(reach.silentFrom(d.timing))
@@ -196,7 +198,7 @@ func (d *decider) readSigns() {
 }
 
 // SetReach sets what is known about the peers by now. Call it before Next.
-func (s *State) SetReach(reach map[string]Reach) { s.view.Reach = reach }
+func (s *State) SetReach(reach map[string]PeerLiveness) { s.view.Reach = reach }
 
 // startSearches notes the searches that begin now, and forgets the searches for holders that answer
 // again.
@@ -236,13 +238,13 @@ func (s *State) Searched(now Instant, node string, answers Answers) {
 }
 
 // readSigns logs which peers died, and which live again.
-func (s *State) readSigns(signs map[string]Sign) {
+func (s *State) readSigns(signs map[string]PeerState) {
 	for node, sign := range signs {
 		last := cmp.Or(s.signs[node], Alive)
 		if last == sign {
 			continue
 		}
-		s.signals.Judged = append(s.signals.Judged, [2]Sign{last, sign})
+		s.signals.Judged = append(s.signals.Judged, [2]PeerState{last, sign})
 		switch {
 		case last.isDead() && !sign.isDead():
 			s.logger.Info("Peer answers again", "peer", node)
@@ -265,4 +267,4 @@ func (s *State) readSigns(signs map[string]Sign) {
 	s.signs, s.signals.Signs = signs, signs
 }
 
-func (s Sign) isDead() bool { return s == Refused || s == Silent }
+func (s PeerState) isDead() bool { return s == Refused || s == Silent }

@@ -11,7 +11,7 @@ import (
 func TestLeasesAreReadAsSpeakersWriteThem(t *testing.T) {
 	at := metav1.NewMicroTime(time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC))
 	lease := &coordinationv1.Lease{}
-	fillHeartbeat(lease, Identity{"n1", "e"}, Info{Unfit: []string{"10.0.0.1"}}, 4500*time.Millisecond, at)
+	fillHeartbeat(lease, Identity{"n1", "e"}, Info{FailedVIPs: []string{"10.0.0.1"}}, 4500*time.Millisecond, at)
 	read := func() Heartbeat {
 		t.Helper()
 		got, err := ReadHeartbeat("n1", lease)
@@ -21,7 +21,7 @@ func TestLeasesAreReadAsSpeakersWriteThem(t *testing.T) {
 		return got
 	}
 	got := read()
-	if got.Identity != (Identity{"n1", "e"}) || len(got.Info.Unfit) != 1 || got.Restarting || got.RevokedBy != "" || !got.Renewed.Equal(at.Time) {
+	if got.Identity != (Identity{"n1", "e"}) || len(got.Info.FailedVIPs) != 1 || got.Restarting || got.RevokedBy != "" || !got.Renewed.Equal(at.Time) {
 		t.Errorf("%+v", got)
 	}
 	if _, silent := got.Overdue(at.Add(6 * time.Second)); silent {

@@ -75,7 +75,7 @@ func (s *State) writeHeartbeat(
 // describe returns the info of the node, with the speaker's part in the election.
 func (s *State) describe() Info {
 	info := s.info
-	info.Follows, info.Spare, info.Resting = s.rest.allowed, s.rest.spareSince > 0, s.rest.rests
+	info.FollowsRoster, info.Spare, info.Resting = s.rest.allowed, s.rest.spareSince > 0, s.rest.rests
 	return info
 }
 
@@ -83,23 +83,23 @@ func (s *State) describe() Info {
 // are still untried. last may be nil.
 func (s *State) infoAfter(last *coordinationv1.Lease) Info {
 	info := s.describe()
-	if last == nil || !info.Untried4 && !info.Untried6 {
+	if last == nil || !info.Unprobed4 && !info.Unprobed6 {
 		return info
 	}
 	before, _ := decodeInfo(last.Annotations[annotationSpeaker]) // a damaged heartbeat says nothing
-	untried := map[bool]bool{false: info.Untried4, true: info.Untried6}
-	info.Ends, info.Closures = slices.Clone(info.Ends), slices.Clone(info.Closures)
-	for _, end := range before.Ends {
+	untried := map[bool]bool{false: info.Unprobed4, true: info.Unprobed6}
+	info.TunnelEndpoints, info.TunnelFailures = slices.Clone(info.TunnelEndpoints), slices.Clone(info.TunnelFailures)
+	for _, end := range before.TunnelEndpoints {
 		if untried[end.Is6()] {
-			info.Ends = append(info.Ends, end)
+			info.TunnelEndpoints = append(info.TunnelEndpoints, end)
 		}
 	}
-	for _, closure := range before.Closures {
+	for _, closure := range before.TunnelFailures {
 		if untried[closure.IPv6] {
-			info.Closures = append(info.Closures, closure)
+			info.TunnelFailures = append(info.TunnelFailures, closure)
 		}
 	}
-	slices.SortFunc(info.Ends, netip.Addr.Compare)
+	slices.SortFunc(info.TunnelEndpoints, netip.Addr.Compare)
 	return info
 }
 
@@ -132,7 +132,7 @@ func (s *State) renewed(now, started Instant, self Identity, written *coordinati
 	s.readSuccessions(now, self.Node, own)
 	s.view.Self, s.view.Registered, s.nextSelf = self, true, Identity{}
 	s.view.RenewedAt, s.view.RenewalTook = started, now.Sub(started)
-	clear(s.view.Contested)
+	clear(s.view.Conflicts)
 	return nil
 }
 

@@ -17,25 +17,25 @@ import (
 func TestAHeartbeatKeepsTheTunnelsOfAnUntriedFamily(t *testing.T) {
 	end4, end6 := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fd00::1")
 	before := Info{
-		Ends: []netip.Addr{end4, end6}, Closures: model.Closures{{IPv6: true, Frontends: []string{"port"}, Why: "old"}},
+		TunnelEndpoints: []netip.Addr{end4, end6}, TunnelFailures: model.TunnelFailures{{IPv6: true, Frontends: []string{"port"}, Why: "old"}},
 	}
 	last := &coordinationv1.Lease{}
 	fillHeartbeat(last, Identity{"a", "1"}, before, time.Minute, metav1.NowMicro())
-	closed4 := model.Closure{Why: "new"}
+	closed4 := model.TunnelFailure{Why: "new"}
 	for name, test := range map[string]struct{ set, want Info }{
-		"both untried": {Info{Untried4: true, Untried6: true}, before},
+		"both untried": {Info{Unprobed4: true, Unprobed6: true}, before},
 		"IPv4 fails": {
-			Info{Untried6: true, Closures: model.Closures{closed4}},
-			Info{Ends: []netip.Addr{end6}, Closures: model.Closures{closed4, before.Closures[0]}},
+			Info{Unprobed6: true, TunnelFailures: model.TunnelFailures{closed4}},
+			Info{TunnelEndpoints: []netip.Addr{end6}, TunnelFailures: model.TunnelFailures{closed4, before.TunnelFailures[0]}},
 		},
 		"no VIP needs tunnels": {},
 	} {
 		s := NewState("a", DefaultTiming(), Hold, time.Now, klog.Logger{})
 		s.SetInfo(test.set)
 		written, err := ReadHeartbeat("a", s.writeHeartbeat(second, last, nil).Lease)
-		if got := written.Info; err != nil || !reflect.DeepEqual(got.Ends, test.want.Ends) ||
-			!reflect.DeepEqual(got.Closures, test.want.Closures) {
-			t.Errorf("%s: ends %v, closures %v, error %v", name, got.Ends, got.Closures, err)
+		if got := written.Info; err != nil || !reflect.DeepEqual(got.TunnelEndpoints, test.want.TunnelEndpoints) ||
+			!reflect.DeepEqual(got.TunnelFailures, test.want.TunnelFailures) {
+			t.Errorf("%s: ends %v, closures %v, error %v", name, got.TunnelEndpoints, got.TunnelFailures, err)
 		}
 	}
 }

@@ -45,16 +45,16 @@ func (s *State) AllowRest() { s.rest.allowed = true }
 // change that. When a rest has ended, pass all Leases to LeaseChanged before the next call of Next.
 func (s *State) Rests() bool { return s.rest.rests }
 
-// IsCalled reports whether the speaker shall take part.
-func (s *State) IsCalled() bool {
+// IsOnRoster reports whether the speaker shall take part.
+func (s *State) IsOnRoster() bool {
 	roster, self := s.roster.current, s.view.Self.Node
-	return !s.rest.allowed || roster.Calls(self) || roster.Members[self].Absent
+	return !s.rest.allowed || roster.Includes(self) || roster.Members[self].Absent
 }
 
 // StartAtRest lets a new speaker rest unless it is called, or its heartbeat shows that the node may have VIPs.
 // own may be nil.
 func (s *State) StartAtRest(own *coordinationv1.Lease) {
-	if !s.IsCalled() && (own == nil || own.Spec.HolderIdentity == nil && own.Annotations[annotationSuccessors] == "") {
+	if !s.IsOnRoster() && (own == nil || own.Spec.HolderIdentity == nil && own.Annotations[annotationSuccessors] == "") {
 		s.restart(true, own)
 	}
 }
@@ -65,7 +65,7 @@ func (s *State) restart(rests bool, own *coordinationv1.Lease) {
 	next.info, next.participates, next.boundVIPs, next.view.VIPs = s.info, s.participates, s.boundVIPs, s.view.VIPs
 	next.rest = restState{allowed: true, rests: rests, stint: s.rest.stint + 1, stayUntil: s.rest.stayUntil}
 	next.roster, next.roster.leads = s.roster, false
-	next.signals = Signals{StatusChanged: true, Decide: true, RestingChanged: true, Signs: map[string]Sign{}}
+	next.signals = Signals{StatusChanged: true, Decide: true, RestingChanged: true, Signs: map[string]PeerState{}}
 	if own != nil {
 		next.leases[own.Name] = own
 	}
@@ -74,7 +74,7 @@ func (s *State) restart(rests bool, own *coordinationv1.Lease) {
 
 // findSpare notes whether the speaker is spare, and tells the peers of a change.
 func (s *State) findSpare(now Instant) {
-	if spare := !s.IsCalled() && now >= s.rest.stayUntil; spare != (s.rest.spareSince > 0) {
+	if spare := !s.IsOnRoster() && now >= s.rest.stayUntil; spare != (s.rest.spareSince > 0) {
 		if s.rest.spareSince = 0; spare {
 			s.rest.spareSince = now
 		}
@@ -122,9 +122,9 @@ func (s *State) nextAtRest(now Instant) Step {
 	switch {
 	case s.view.Stopping:
 		return step
-	case s.IsCalled() || s.rest.deserted:
+	case s.IsOnRoster() || s.rest.deserted:
 		if len(s.requests.underWay) == 0 {
-			s.logger.Info("Taking part in the election", "called", s.IsCalled())
+			s.logger.Info("Taking part in the election", "called", s.IsOnRoster())
 			s.restart(false, nil)
 			step.Wake = now
 		}
@@ -197,7 +197,7 @@ func (s *State) describeMembers(now Instant, status *Status) {
 	}
 	for node, member := range s.roster.current.Members {
 		if member.Lives && node != s.view.Self.Node {
-			info := Info{Tries: member.Tries, Addresses: member.Addresses}
+			info := Info{ProbesTunnels: member.ProbesTunnels, Addresses: member.Addresses}
 			status.Speakers[node], status.Reported[node], status.SilentFor[node] = info, info, now.Sub(s.roster.seenAt)
 		}
 	}

@@ -79,15 +79,15 @@ func (s *State) heardRival(now Instant, vip, mac string) {
 	if holder == self {
 		s.contest(now, vip)
 	} else {
-		if now >= p.RivalAt.Add(s.timing.TSelf) {
-			p.RivalFrom = now
+		if now >= p.ConflictAt.Add(s.timing.TSelf) {
+			p.ConflictFrom = now
 		}
-		p.RivalAt = now
+		p.ConflictAt = now
 		s.view.Provisional[vip] = p
 		reach := s.view.Reach[rival]
 		informed := !confirmed && reach.HasAPI && now < reach.SaidAt.Add(s.timing.TSelf)
 		outranks := rival != "" && rival != holder.Node && rankedNodes(vip, []string{self.Node, rival})[0] == rival
-		if !informed && !outranks && now < p.RivalFrom.Add(2*s.timing.TSelf) {
+		if !informed && !outranks && now < p.ConflictFrom.Add(2*s.timing.TSelf) {
 			return
 		}
 		s.noteHandedOver(now, vip)
@@ -105,16 +105,16 @@ func (s *State) heardRival(now Instant, vip, mac string) {
 	s.signals.Decide = true
 }
 
-// contest lets the holder in the Lease release a VIP: see View.Contested.
+// contest lets the holder in the Lease release a VIP: see View.Conflicts.
 func (s *State) contest(now Instant, vip string) {
-	if _, known := s.view.Contested[vip]; known {
+	if _, known := s.view.Conflicts[vip]; known {
 		return
 	}
 	if _, serves := slices.BinarySearch(s.status.Hold, vip); !serves {
-		s.view.Contested[vip] = now.Add(-s.timing.HandOverMin) // no neighbour needs the node meanwhile
+		s.view.Conflicts[vip] = now.Add(-s.timing.HandOverMin) // no neighbour needs the node meanwhile
 		return
 	}
-	s.view.Contested[vip], s.signals.Decide = now, true
+	s.view.Conflicts[vip], s.signals.Decide = now, true
 	s.logger.Info("Releasing VIP, another host announces it and the API server is away", "vip", vip)
 }
 
@@ -125,7 +125,7 @@ func (s *State) setProvisional(now Instant, decision Decision) {
 	for vip, p := range decision.Provisional {
 		if p.servedBy(self) && !s.view.Provisional[vip].servedBy(self) {
 			taken = append(taken, vip)
-			delete(s.view.Contested, vip)
+			delete(s.view.Conflicts, vip)
 			delete(s.view.HandedOver, vip)
 		}
 	}

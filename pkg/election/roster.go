@@ -39,14 +39,14 @@ type Member struct {
 	// Absent says that the node was called and did not come. If its speaker lives after all, it takes part.
 	Absent bool `json:"absent,omitempty"`
 	Lives  bool `json:"lives,omitempty"`
-	// Tries is that of Info.
-	Tries bool `json:"tries,omitempty"`
+	// ProbesTunnels is that of Info.
+	ProbesTunnels bool `json:"tries,omitempty"`
 	// Addresses may send packets in tunnels, and are not in the Node object.
 	Addresses []netip.Addr `json:"addresses,omitempty"`
 }
 
-// Calls reports whether a node is called.
-func (r *Roster) Calls(node string) bool { return r == nil || r.Members[node].Called }
+// Includes reports whether a node is called.
+func (r *Roster) Includes(node string) bool { return r == nil || r.Members[node].Called }
 
 // ReadRoster reads the Lease RosterName. The result is nil for a damaged one.
 func ReadRoster(lease *coordinationv1.Lease) *Roster {

@@ -94,7 +94,7 @@ type simNode struct {
 	starvedAt   time.Duration
 	renewal     *call
 	inbox       []delivery // what the watch will bring, in order
-	reach       map[string]Reach
+	reach       map[string]PeerLiveness
 	asked       map[string]time.Duration // when the node last asked each peer
 	hold        map[string]bool          // the VIPs that the node has until its right ends
 	leaving     map[string]bool
@@ -156,7 +156,7 @@ func (s *sim) begin(n *simNode) {
 	n.hold, n.provisional = nil, nil
 	n.down, n.ended, n.synced, n.renewal, n.inbox = false, false, false, nil, nil
 	n.lately = lately{heard: map[string]Instant{}}
-	n.reach, n.asked, n.since = map[string]Reach{}, map[string]time.Duration{}, map[string]time.Duration{}
+	n.reach, n.asked, n.since = map[string]PeerLiveness{}, map[string]time.Duration{}, map[string]time.Duration{}
 	s.list(n)
 }
 

@@ -59,7 +59,7 @@ func (s *sim) signDelay() time.Duration {
 // question brings a question to a node, and the answer back.
 func (s *sim) question(n, other *simNode, asked Instant, step Step) {
 	asker := n.state
-	answer := func(change func(*Reach)) {
+	answer := func(change func(*PeerLiveness)) {
 		s.after(s.signDelay(), func() {
 			s.whenUp(n, func() {
 				if reach := n.reach[other.name]; n.state == asker && !n.lanCut {
@@ -72,7 +72,7 @@ func (s *sim) question(n, other *simNode, asked Instant, step Step) {
 	switch {
 	case other.lanCut || other.off || n.lanCut || s.firewall:
 	case other.ended || other.old:
-		answer(func(r *Reach) { r.Refused = !s.setup.broken.refusalsUnseen })
+		answer(func(r *PeerLiveness) { r.Refused = !s.setup.broken.refusalsUnseen })
 	case !other.down && !other.state.Rests():
 		if step.LacksAPI {
 			other.state.CheckAPI()
@@ -82,14 +82,14 @@ func (s *sim) question(n, other *simNode, asked Instant, step Step) {
 		}
 		news := other.state.News(s.clock(other), n.name)
 		if s.setup.broken.allLackAPI {
-			news = News{LacksAPI: true, UnrevokedEpoch: asker.view.Self.Epoch}
+			news = LivenessMessage{LacksAPI: true, UnrevokedEpoch: asker.view.Self.Epoch}
 		}
-		answer(func(r *Reach) {
+		answer(func(r *PeerLiveness) {
 			now := s.clock(n)
 			r.HeardAt, r.UnansweredAt, r.Refused = now, 0, false
 			r.Slowest = max(now.Sub(asked), r.Slowest*98/100)
 			if asked > r.SaidAt {
-				r.News, r.SaidAt = news, asked
+				r.LivenessMessage, r.SaidAt = news, asked
 			}
 		})
 	}
@@ -130,7 +130,7 @@ func (s *sim) repeat(vip string, a, b *simNode) {
 }
 
 // breakReach returns what a node knows about its peers, unless setup.broken asks for a mistake.
-func (s *sim) breakReach(n *simNode) map[string]Reach {
+func (s *sim) breakReach(n *simNode) map[string]PeerLiveness {
 	out, now := maps.Clone(n.reach), s.clock(n)
 	for node, reach := range out {
 		if s.setup.broken.believesStrangers && reach.HeardAt == 0 {
@@ -140,7 +140,7 @@ func (s *sim) breakReach(n *simNode) map[string]Reach {
 	}
 	if s.setup.broken.neverCutOff {
 		for i := range 9 {
-			out[fmt.Sprint("x", i)] = Reach{HeardAt: now}
+			out[fmt.Sprint("x", i)] = PeerLiveness{HeardAt: now}
 		}
 	}
 	return out

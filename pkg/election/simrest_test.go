@@ -10,7 +10,7 @@ import (
 func (s *sim) toggleCall(n *simNode) {
 	next, anyCalled := &Roster{Members: map[string]Member{}}, false
 	for _, node := range s.nodes {
-		called := s.roster.Calls(node.name) != (node == n)
+		called := s.roster.Includes(node.name) != (node == n)
 		next.Members[node.name], anyCalled = Member{Called: called}, anyCalled || called
 	}
 	if anyCalled {
@@ -23,7 +23,7 @@ func (s *sim) toggleCall(n *simNode) {
 func (s *sim) spareWeights() map[string]int {
 	weights := map[string]int{}
 	for _, node := range s.nodes {
-		if !node.old && !s.roster.Calls(node.name) {
+		if !node.old && !s.roster.Includes(node.name) {
 			weights[node.name] = -1
 		}
 	}
@@ -32,7 +32,7 @@ func (s *sim) spareWeights() map[string]int {
 
 // changeStint does what Elector does when a rest begins or ends.
 func (s *sim) changeStint(n *simNode) {
-	n.hold, n.leaving, n.reach = nil, nil, map[string]Reach{}
+	n.hold, n.leaving, n.reach = nil, nil, map[string]PeerLiveness{}
 	if n.state.Rests() {
 		s.rests++
 		return

@@ -66,7 +66,7 @@ func (e *Elector) HeardAnnouncement(vip, mac string) {
 func (e *Elector) HandOverAll() { e.update(func(Instant) { e.state.HandOverAll() }) }
 
 // News calls State.News.
-func (e *Elector) News(peer string) (news News) {
+func (e *Elector) News(peer string) (news LivenessMessage) {
 	e.update(func(now Instant) { news = e.state.News(now, peer) })
 	return news
 }

@@ -23,14 +23,14 @@ type State struct {
 	status  Status
 	signals Signals
 
-	info         Info            // of the node
-	participates bool            // SetInfo was called
-	vipsKnown    bool            // SetVIPs was called after the peers were known
-	boundVIPs    map[string]bool // in the kernel; nil until the datapath reported
-	aliveNodes   map[string]bool // at the last decision
-	rightEnded   bool            // at the last decision
-	signs        map[string]Sign // of the peers at the last decision
-	apiWanted    bool            // see CheckAPI
+	info         Info                 // of the node
+	participates bool                 // SetInfo was called
+	vipsKnown    bool                 // SetVIPs was called after the peers were known
+	boundVIPs    map[string]bool      // in the kernel; nil until the datapath reported
+	aliveNodes   map[string]bool      // at the last decision
+	rightEnded   bool                 // at the last decision
+	signs        map[string]PeerState // of the peers at the last decision
+	apiWanted    bool                 // see CheckAPI
 
 	// previousEnded is when the previous process of the node had ended at the latest: see joinsAt.
 	previousEnded Instant
@@ -63,8 +63,8 @@ type Signals struct {
 	RestingChanged bool
 	// Signs says how each peer appears, after a decision. Judged lists the changes: what some peers
 	// were, and what they are.
-	Signs  map[string]Sign
-	Judged [][2]Sign
+	Signs  map[string]PeerState
+	Judged [][2]PeerState
 }
 
 // Step lists the actions that follow from a decision.
@@ -97,7 +97,7 @@ func NewState(
 			Self: Identity{Node: node}, Policy: cmp.Or(policy, Hold),
 			Peers: map[string]Peer{}, Leases: map[string]HolderLease{},
 			HandedOver: map[string]Instant{}, SuccessorHeard: map[Identity]Instant{},
-			Contested: map[string]Instant{}, GivenUp: map[string]string{},
+			Conflicts: map[string]Instant{}, GivenUp: map[string]string{},
 			Searches: map[string]Search{},
 		},
 		successorHeard: map[string]Instant{},
@@ -239,7 +239,7 @@ func (s *State) SetVIPs(now Instant, vips []VIP, from Status) {
 // SetInfo sets the description of the node for the peers. The first call makes the speaker take
 // part.
 func (s *State) SetInfo(info Info) {
-	if s.participates && s.info.Untried4 == info.Untried4 && s.info.Untried6 == info.Untried6 &&
+	if s.participates && s.info.Unprobed4 == info.Unprobed4 && s.info.Unprobed6 == info.Unprobed6 &&
 		s.info.encode() == info.encode() {
 		return
 	}

@@ -164,7 +164,7 @@ func TestASearchCountsAgainWhenMostPeersAnswer(t *testing.T) {
 	s, now := newState("a", DefaultTiming()), 100*second
 	s.participates, s.view = true, scene()
 	s.view.Searches, s.view.CutOffAt = maps.Clone(gone), now-second/2
-	s.SetReach(map[string]Reach{"b": quiet, "c": answering})
+	s.SetReach(map[string]PeerLiveness{"b": quiet, "c": answering})
 	if d := Decide(now, s.timing, s.view); len(d.Revoke) > 0 {
 		t.Fatalf("revokes %v after a search from the time without peers", d.Revoke)
 	}

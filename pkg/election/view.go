@@ -116,10 +116,10 @@ type View struct {
 	Lost             map[string]bool
 	Witness          Witness
 
-	// Contested are the VIPs that another host announced after the right from the last renewal had
+	// Conflicts are the VIPs that another host announced after the right from the last renewal had
 	// ended, with the time of the first announcement. The node serves them without announcements for
 	// HandOverMin, and releases them.
-	Contested map[string]Instant
+	Conflicts map[string]Instant
 	// HandedOver are the VIPs that the node handed over and still serves, with the start of the
 	// last handover request.
 	HandedOver map[string]Instant
@@ -131,7 +131,7 @@ type View struct {
 
 	// Reach tells which peers answer this speaker, by node. Nil: nobody asks, and only heartbeats
 	// count.
-	Reach map[string]Reach
+	Reach map[string]PeerLiveness
 	// Searches are the searches on the LAN for the VIPs of silent holders, by node.
 	Searches map[string]Search
 	// Peers are the peers by node.
@@ -179,7 +179,7 @@ type Decision struct {
 	// CutOff says that most peers do not answer the speaker.
 	CutOff bool
 	// Signs says how each peer appears that has ever answered.
-	Signs map[string]Sign
+	Signs map[string]PeerState
 
 	// Renew says to renew the heartbeat. AbortRenewal says to cancel the renewal under way.
 	Renew, AbortRenewal bool

@@ -63,7 +63,7 @@ func (e *Elector) watchRoster(ctx context.Context) (*leaseWatch, error) {
 	}
 	called := true
 	if watch.await(ctx) {
-		e.update(func(Instant) { called = e.state.IsCalled() })
+		e.update(func(Instant) { called = e.state.IsOnRoster() })
 	}
 	if called {
 		return watch, nil

@@ -9,9 +9,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// Machine adds the properties of a Node object to what the node's speaker told: see
-// election.Info.Machine.
-func Machine(node *corev1.Node, told plan.Machine) plan.Machine {
+// NodeInfo adds the properties of a Node object to what the node's speaker told: see
+// election.Info.NodeInfo.
+func NodeInfo(node *corev1.Node, told plan.NodeInfo) plan.NodeInfo {
 	machine := told
 	machine.Name, machine.Labels, machine.Ready = node.Name, node.Labels, NodeReady(node)
 	machine.Cordoned, machine.Addresses, machine.PodNetworks = node.Spec.Unschedulable, NodeAddresses(node), PodNetworks(node)

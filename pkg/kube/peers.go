@@ -22,9 +22,9 @@ import (
 // BGPSecret is the Secret with the passwords of BGP sessions. The key is the name of the BGPPeer.
 const BGPSecret = "fairlead-bgp"
 
-// Peers watches the BGPPeers, and their passwords as soon as there is a BGPPeer. Nothing else waits
+// BGPPeers watches the BGPPeers, and their passwords as soon as there is a BGPPeer. Nothing else waits
 // for the watches: a cluster may lack the definition of BGPPeers for a while after an upgrade.
-type Peers struct {
+type BGPPeers struct {
 	clients   *Clients
 	namespace string
 	notify    func()
@@ -37,16 +37,16 @@ type Peers struct {
 	secured   bool // the passwords are known
 }
 
-// NewPeers returns Peers that call notify after every change. notify must not block.
-func NewPeers(clients *Clients, namespace string, notify func()) *Peers {
-	return &Peers{
+// NewBGPPeers returns Peers that call notify after every change. notify must not block.
+func NewBGPPeers(clients *Clients, namespace string, notify func()) *BGPPeers {
+	return &BGPPeers{
 		clients: clients, namespace: namespace, notify: notify,
 		secrets: factoryOfOne(clients.Core, namespace, BGPSecret),
 	}
 }
 
 // Run watches until the context ends.
-func (p *Peers) Run(ctx context.Context) error {
+func (p *BGPPeers) Run(ctx context.Context) error {
 	factory := externalversions.NewSharedInformerFactoryWithOptions(p.clients.Fairlead, 0,
 		externalversions.WithTransform(StripManagedFields))
 	informer := factory.Fairlead().V1alpha1().BGPPeers().Informer()
@@ -95,7 +95,7 @@ func (p *Peers) Run(ctx context.Context) error {
 }
 
 // watchPasswords follows the Secret until the context ends.
-func (p *Peers) watchPasswords(ctx context.Context) {
+func (p *BGPPeers) watchPasswords(ctx context.Context) {
 	informer := p.secrets.Core().V1().Secrets().Informer()
 	set := func(object any) {
 		if secret, ok := object.(*corev1.Secret); ok {
@@ -120,7 +120,7 @@ func (p *Peers) watchPasswords(ctx context.Context) {
 	}()
 }
 
-func (p *Peers) setPasswords(passwords map[string][]byte) {
+func (p *BGPPeers) setPasswords(passwords map[string][]byte) {
 	p.mu.Lock()
 	p.passwords = passwords
 	p.mu.Unlock()
@@ -128,7 +128,7 @@ func (p *Peers) setPasswords(passwords map[string][]byte) {
 }
 
 // List returns the BGPPeers, sorted by name. Until the passwords are known, List returns none.
-func (p *Peers) List() []*v1alpha1.BGPPeer {
+func (p *BGPPeers) List() []*v1alpha1.BGPPeer {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.secured {
@@ -139,14 +139,14 @@ func (p *Peers) List() []*v1alpha1.BGPPeer {
 
 // Password returns the password for the sessions of a BGPPeer, or "". Editors and commands often
 // add a line end, which belongs to no password.
-func (p *Peers) Password(peer string) string {
+func (p *BGPPeers) Password(peer string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return strings.TrimRight(string(p.passwords[peer]), "\r\n")
 }
 
 // WriteStatus writes the status of a BGPPeer, unless the object has the status already.
-func (p *Peers) WriteStatus(
+func (p *BGPPeers) WriteStatus(
 	ctx context.Context, peer *v1alpha1.BGPPeer, status v1alpha1.BGPPeerStatus,
 ) error {
 	status.Problem = printable.Line(status.Problem)

@@ -13,7 +13,7 @@ import (
 
 // WhyStopped finds out why the speaker of a node was told to stop. Kubernetes deletes a pod before it
 // replaces the pod. A host that shuts down ends its processes and leaves their pods as they are.
-func WhyStopped(ctx context.Context, client kubernetes.Interface, namespace, node string) model.Stop {
+func WhyStopped(ctx context.Context, client kubernetes.Interface, namespace, node string) model.StopReason {
 	ctx, cancel := context.WithTimeout(ctx, maintainedTimeout)
 	defer cancel()
 	pods, err := client.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{

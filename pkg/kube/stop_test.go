@@ -14,7 +14,7 @@ func TestItsPodSaysWhyASpeakerStops(t *testing.T) {
 	now, controls := metav1.Now(), true
 	for name, test := range map[string]struct {
 		change func(*corev1.Pod)
-		want   model.Stop
+		want   model.StopReason
 	}{
 		"the pod stays":             {func(*corev1.Pod) {}, model.StopShutdown},
 		"the pod is being deleted":  {func(p *corev1.Pod) { p.DeletionTimestamp = &now }, model.StopReplaced},

@@ -46,8 +46,8 @@ type Check struct {
 	Payload, Reply string
 	// Service is the service name in a gRPC check.
 	Service string
-	// Header begins each connection.
-	Header Header
+	// ProxyProtocol begins each connection.
+	ProxyProtocol ProxyProtocol
 	// Interval is the time between the starts of two checks. Timeout bounds each check.
 	Interval, Timeout time.Duration
 	// Retry is the time after a check whose result contradicts the verdict. 0 means Interval.

@@ -5,12 +5,12 @@ import (
 	"slices"
 )
 
-// ProxyDevice exists only if kube-proxy runs in ipvs mode (pkg/proxy/ipvs/proxier.go, defaultDummyDevice).
+// KubeProxyDevice exists only if kube-proxy runs in ipvs mode (pkg/proxy/ipvs/proxier.go, defaultDummyDevice).
 // It has the addresses of Services.
-const ProxyDevice = "kube-ipvs0"
+const KubeProxyDevice = "kube-ipvs0"
 
-// Detour is how a delegated frontend reaches the service proxy if a host port has its number.
-type Detour struct {
+// HostPortRedirect is how a delegated frontend reaches the service proxy if a host port has its number.
+type HostPortRedirect struct {
 	Frontend
 	// NodePort is 0 if the Service has none.
 	NodePort uint16
@@ -19,31 +19,31 @@ type Detour struct {
 
 	// Node is the address for the NodePort.
 	Node netip.Addr
-	// Strangers are the servers of the host ports, unless they serve the VIP, too.
-	Strangers []netip.Addr
+	// HostPortPods are the servers of the host ports, unless they serve the VIP, too.
+	HostPortPods []netip.Addr
 }
 
-// Delegates reports whether the service proxy takes the connections of a frontend. The VIP may be nil.
-func (v *VIP) Delegates(frontend Frontend) bool {
+// UsesServiceProxy reports whether the service proxy takes the connections of a frontend. The VIP may be nil.
+func (v *VIP) UsesServiceProxy(frontend Frontend) bool {
 	if v == nil {
 		return false
 	}
-	_, found := slices.BinarySearchFunc(v.Delegated, frontend, Frontend.Compare)
+	_, found := slices.BinarySearchFunc(v.ServiceProxyFrontends, frontend, Frontend.Compare)
 	return found
 }
 
-// Delegated returns the delegated frontends of all VIPs, sorted.
-func (l VIPs) Delegated() (frontends []Frontend) {
+// ServiceProxyFrontends returns the delegated frontends of all VIPs, sorted.
+func (l VIPs) ServiceProxyFrontends() (frontends []Frontend) {
 	for _, vip := range l {
-		frontends = append(frontends, vip.Delegated...)
+		frontends = append(frontends, vip.ServiceProxyFrontends...)
 	}
 	return frontends
 }
 
-// Handed returns the delegated frontends that still have a server, because the service proxy may not be ready.
-func (l VIPs) Handed() []Frontend {
-	return slices.DeleteFunc(l.Delegated(), func(f Frontend) bool {
-		_, served := l.Find(f.Addr).Server(f)
+// AwaitingServiceProxy returns the delegated frontends that still have a server, because the service proxy may not be ready.
+func (l VIPs) AwaitingServiceProxy() []Frontend {
+	return slices.DeleteFunc(l.ServiceProxyFrontends(), func(f Frontend) bool {
+		_, served := l.Find(f.Addr).VirtualService(f)
 		return !served
 	})
 }

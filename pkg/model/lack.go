@@ -1,7 +1,7 @@
 package model
 
-// Lack is what a node's kernel lacks for frontends with default settings. The zero value lacks nothing.
-type Lack struct {
+// MissingModule is what a node's kernel lacks for frontends with default settings. The zero value lacks nothing.
+type MissingModule struct {
 	// Module is ModuleIPVS or ModuleMaglev.
 	Module string `json:"module"`
 	// Instead is a scheduler that the kernel has, if it has any.

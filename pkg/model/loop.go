@@ -20,9 +20,9 @@ const (
 	RouteMask   Mark = 0xff0000ff
 )
 
-// Loop describes the pods whose first packets take the loop.
-type Loop struct {
+// PolicyLoop describes the pods whose first packets take the loop.
+type PolicyLoop struct {
 	Pods []netip.Addr
-	// Origins has the address from which the node reaches a pod, if there is a route.
-	Origins map[netip.Addr]netip.Addr
+	// SourceIPs has the address from which the node reaches a pod, if there is a route.
+	SourceIPs map[netip.Addr]netip.Addr
 }

@@ -34,8 +34,8 @@ func (f Frontend) Outside() Frontend {
 	return f
 }
 
-// Unwrapped returns the frontend for packets that arrived through a tunnel.
-func (f Frontend) Unwrapped() Frontend {
+// Decap returns the frontend for packets that arrived through a tunnel.
+func (f Frontend) Decap() Frontend {
 	f = f.Outside()
 	f.Mark |= unwrapped
 	return f
@@ -50,8 +50,8 @@ func (f Frontend) ByAddress() Frontend {
 // IsOurs reports whether a mark may be one of Fairlead's.
 func (m Mark) IsOurs() bool { return m&ownerMask == markOwner }
 
-// IsUnwrapped reports whether a mark is for packets that arrived through a tunnel.
-func (m Mark) IsUnwrapped() bool { return m.IsOurs() && m&unwrapped != 0 }
+// IsDecap reports whether a mark is for packets that arrived through a tunnel.
+func (m Mark) IsDecap() bool { return m.IsOurs() && m&unwrapped != 0 }
 
 // Outside returns the mark of the same frontend for clients outside the cluster.
 func (m Mark) Outside() Mark { return m &^ unwrapped }
@@ -61,8 +61,8 @@ func (m Mark) Outside() Mark { return m &^ unwrapped }
 func (l VIPs) SeparateMarks() {
 	owners := map[Mark]Frontend{}
 	for v, vip := range l {
-		for i := range vip.Servers {
-			f := vip.Servers[i].Frontend
+		for i := range vip.VirtualServices {
+			f := vip.VirtualServices[i].Frontend
 			if f.Mark == 0 {
 				continue
 			}
@@ -72,8 +72,8 @@ func (l VIPs) SeparateMarks() {
 					break
 				}
 				f.Mark = markOwner | (f.Mark+2)&^ownerMask
-				l[v] = vip.WithServers(slices.Clone(l[v].Servers))
-				l[v].Servers[i].Frontend = f
+				l[v] = vip.WithVirtualServices(slices.Clone(l[v].VirtualServices))
+				l[v].VirtualServices[i].Frontend = f
 			}
 			owners[f.Mark.Outside()] = f.ByAddress()
 		}

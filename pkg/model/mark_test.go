@@ -11,13 +11,13 @@ func TestEqualMarksAreSeparatedInACopy(t *testing.T) {
 	second.Addr = first.Addr.Next()
 	inner := second
 	inner.Mark |= unwrapped
-	planned := Serving(Server{Frontend: first}, Server{Frontend: second}, Server{Frontend: inner})
+	planned := Serving(VirtualService{Frontend: first}, VirtualService{Frontend: second}, VirtualService{Frontend: inner})
 	vips := VIPs{planned[0], planned[1]}
 	vips.SeparateMarks()
-	if got := vips[1].Servers; got[0].Mark == first.Mark || got[1].Mark != got[0].Mark|unwrapped {
+	if got := vips[1].VirtualServices; got[0].Mark == first.Mark || got[1].Mark != got[0].Mark|unwrapped {
 		t.Errorf("beside %v the servers are %v", first, got)
 	}
-	if vips[0] != planned[0] || planned[1].Servers[0].Frontend != second {
-		t.Errorf("the planned VIPs changed: %v", planned.Servers())
+	if vips[0] != planned[0] || planned[1].VirtualServices[0].Frontend != second {
+		t.Errorf("the planned VIPs changed: %v", planned.VirtualServices())
 	}
 }

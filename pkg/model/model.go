@@ -120,8 +120,8 @@ func (s Scheduler) Slots() int {
 	return 0
 }
 
-// Server is a frontend with its scheduler and backends: an IPVS service with its destinations.
-type Server struct {
+// VirtualService is a frontend with its scheduler and backends: an IPVS service with its destinations.
+type VirtualService struct {
 	Frontend
 	Scheduler Scheduler
 	// Persistence is how many seconds a client address keeps the same backend after the last
@@ -130,22 +130,22 @@ type Server struct {
 	Backends    []Backend // ordered by Backend.Compare, with unique addresses and ports
 }
 
-// CompareServers orders servers by frontend.
-func CompareServers(a, b Server) int { return a.Compare(b.Frontend) }
+// CompareVirtualServices orders servers by frontend.
+func CompareVirtualServices(a, b VirtualService) int { return a.Compare(b.Frontend) }
 
 // Equal reports whether both servers have the same service and the same backends.
-func (s Server) Equal(other Server) bool {
+func (s VirtualService) Equal(other VirtualService) bool {
 	return s.SameService(other) && (Same(s.Backends, other.Backends) ||
 		slices.Equal(s.Backends, other.Backends))
 }
 
 // TakesConnections reports whether any backend gets new connections.
-func (s Server) TakesConnections() bool {
+func (s VirtualService) TakesConnections() bool {
 	return slices.ContainsFunc(s.Backends, func(b Backend) bool { return b.Weight > 0 })
 }
 
 // SameService reports whether both servers have the same service. Backends may differ.
-func (s Server) SameService(other Server) bool {
+func (s VirtualService) SameService(other VirtualService) bool {
 	return s.Frontend == other.Frontend && s.Scheduler == other.Scheduler &&
 		s.Persistence == other.Persistence
 }
@@ -168,13 +168,13 @@ type SourceRanges struct {
 	Networks Networks
 }
 
-// Source determines the source address that a backend sees.
-type Source uint8
+// SNATSource determines the source address that a backend sees.
+type SNATSource uint8
 
 // The sources.
 const (
 	// FromNode uses an address of the forwarding node. Every backend can reply to the node.
-	FromNode Source = iota
+	FromNode SNATSource = iota
 	// FromVIP uses the VIP. Replies go to the current holder, so connections survive a change of
 	// holder.
 	FromVIP
@@ -182,37 +182,37 @@ const (
 	FromClient
 )
 
-// Translation sets the source address for packets from a VIP to a backend, except for FromNode.
-type Translation struct {
+// SNAT sets the source address for packets from a VIP to a backend, except for FromNode.
+type SNAT struct {
 	VIP     netip.Addr
 	Proto   Protocol
 	Backend netip.AddrPort
-	Source  Source
+	Source  SNATSource
 }
 
 // Compare orders translations by VIP, backend, protocol and source.
-func (t Translation) Compare(other Translation) int {
+func (t SNAT) Compare(other SNAT) int {
 	return cmp.Or(t.VIP.Compare(other.VIP), t.Backend.Compare(other.Backend),
 		cmp.Compare(t.Proto, other.Proto),
 		cmp.Compare(t.Source, other.Source))
 }
 
-// Receiver is a frontend that the node serves as a backend. The node receives packets for the VIP
+// DSRBackend is a frontend that the node serves as a backend. The node receives packets for the VIP
 // without being the holder.
-type Receiver struct {
+type DSRBackend struct {
 	Frontend
-	// Wrapped is the node's address for tunnelled packets. Wrapped is invalid if packets arrive
+	// TunnelEndpoint is the node's address for tunnelled packets. TunnelEndpoint is invalid if packets arrive
 	// without a tunnel.
-	Wrapped netip.Addr
+	TunnelEndpoint netip.Addr
 }
 
-// Carrier is a pod of another node, with the address of that node for packets in tunnels. An
+// PodTunnel is a pod of another node, with the address of that node for packets in tunnels. An
 // unspecified address in the place of the pod stands for this node.
-type Carrier struct{ Pod, End netip.Addr }
+type PodTunnel struct{ Pod, Endpoint netip.Addr }
 
 // Compare orders carriers by pod.
-func (c Carrier) Compare(other Carrier) int {
-	return cmp.Or(c.Pod.Compare(other.Pod), c.End.Compare(other.End))
+func (c PodTunnel) Compare(other PodTunnel) int {
+	return cmp.Or(c.Pod.Compare(other.Pod), c.Endpoint.Compare(other.Endpoint))
 }
 
 // Interface is a network interface that can carry VIPs, with its directly connected networks.

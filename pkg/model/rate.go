@@ -14,7 +14,7 @@ type Rate struct {
 	PacketsOut  float64 `json:"packetsOutPerSecond"`
 	BytesIn     float64 `json:"bytesInPerSecond"`
 	BytesOut    float64 `json:"bytesOutPerSecond"`
-	// OneWay says that backends answer the clients directly, so that Out is unknown.
+	// DSRFrontends says that backends answer the clients directly, so that Out is unknown.
 	OneWay bool `json:"oneWay,omitempty"`
 }
 

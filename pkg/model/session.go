@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Session is a BGP session between a node and a router.
-type Session struct {
+// BGPSession is a BGP session between a node and a router.
+type BGPSession struct {
 	// Peer is the name of the BGPPeer that asks for the session.
 	Peer string `json:"peer"`
 	// Router is invalid if the node does not know the address of a router.
@@ -46,7 +46,7 @@ type Peering struct {
 }
 
 // Established returns the sessions that can carry routes.
-func Established(sessions []Session) (all []Peering) {
+func Established(sessions []BGPSession) (all []Peering) {
 	for _, s := range sessions {
 		if s.Problem == "" {
 			all = append(all, Peering{s.Peer, !s.NoIPv4, !s.NoIPv6})
@@ -56,6 +56,6 @@ func Established(sessions []Session) (all []Peering) {
 }
 
 // Carries reports whether the router has got the route of a VIP in this session.
-func (s Session) Carries(vip netip.Addr) bool {
+func (s BGPSession) Carries(vip netip.Addr) bool {
 	return s.Problem == "" && !s.Pending && (vip.Is4() && !s.NoIPv4 || vip.Is6() && !s.NoIPv6)
 }

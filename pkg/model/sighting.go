@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// Sighting is another host that uses an address, or is about to use the address.
-type Sighting struct {
+// AddressClaim is another host that uses an address, or is about to use the address.
+type AddressClaim struct {
 	Addr      netip.Addr
 	Interface string // of this host, where the packet arrived
 	MAC       string // of the other host, such as 02:00:00:00:00:01
-	// Asking says that the host does not use the address yet, but probes for other users.
-	Asking bool
-	At     time.Time
+	// Probing says that the host does not use the address yet, but probes for other users.
+	Probing bool
+	At      time.Time
 }

@@ -17,40 +17,40 @@ type NodeState struct {
 	// Routed are the VIPs that routers send to this node and to others. The VIPs exist on the node,
 	// and no neighbour learns of them.
 	Routed []netip.Addr
-	// Passed are VIPs of other nodes that are in no network of their interface. The node needs a route to
+	// RoutesToHolders are VIPs of other nodes that are in no network of their interface. The node needs a route to
 	// pass packets on to the holder.
-	Passed []Binding
+	RoutesToHolders []Binding
 }
 
 // VIP is the state of one VIP in nftables and IPVS. Nobody changes a VIP that is in a NodeState. So
 // the same pointer means the same state, and each layer skips it.
 type VIP struct {
 	Addr netip.Addr
-	// Exposed opens all ports to other programs of the holder. Otherwise only the ports of Servers,
-	// Receivers and Delegated are open.
-	Exposed bool
-	Servers []Server
-	// Receivers are the frontends that the node serves as a backend. The VIP exists on the node but is
+	// Exposed opens all ports to other programs of the holder. Otherwise only the ports of VirtualServices,
+	// DSRBackends and ServiceProxyFrontends are open.
+	Exposed         bool
+	VirtualServices []VirtualService
+	// DSRBackends are the frontends that the node serves as a backend. The VIP exists on the node but is
 	// not announced.
-	Receivers []Receiver
-	// Delegated are the frontends whose connections the cluster's service proxy takes.
-	Delegated []Frontend
-	// InternalProxied are the frontends of Servers whose connections from this node and its pods the service
+	DSRBackends []DSRBackend
+	// ServiceProxyFrontends are the frontends whose connections the cluster's service proxy takes.
+	ServiceProxyFrontends []Frontend
+	// InternalServiceProxyFrontends are the frontends of VirtualServices whose connections from this node and its pods the service
 	// proxy takes.
-	InternalProxied []Frontend
-	// Detours has the way past host ports for each of Delegated and InternalProxied. Endpoints are theirs that may
+	InternalServiceProxyFrontends []Frontend
+	// HostPortRedirects has the way past host ports for each of ServiceProxyFrontends and InternalServiceProxyFrontends. Endpoints are theirs that may
 	// be on this node.
-	Detours   []Detour
-	Endpoints []netip.Addr
-	// OneWay are the TCP frontends whose clients outside the cluster all go to other hosts unchanged. No
+	HostPortRedirects []HostPortRedirect
+	Endpoints         []netip.Addr
+	// DSRFrontends are the TCP frontends whose clients outside the cluster all go to other hosts unchanged. No
 	// answer to them passes this node.
-	OneWay []Frontend
+	DSRFrontends []Frontend
 	// SourceRanges restrict access to frontends. A frontend without a range is open to everybody.
 	SourceRanges []SourceRanges
-	// Barred are the restricted frontends that the node's own processes may not use.
-	Barred []Frontend
-	// Translations are for backends that must not see the node's address.
-	Translations []Translation
+	// DeniedLocally are the restricted frontends that the node's own processes may not use.
+	DeniedLocally []Frontend
+	// SNATs are for backends that must not see the node's address.
+	SNATs []SNAT
 	// Relayed are the frontends whose clients go to the relay.
 	Relayed []Relayed
 	// Dead are the TCP backends that get no new connections because their node is dead, in the order of the plan.
@@ -66,47 +66,47 @@ type DeadBackend struct {
 
 // Shared is the state that several VIPs of a node may need.
 type Shared struct {
-	// Inside lists networks whose connections always get the node's address as source, even if the
+	// MasqueradedNetworks lists networks whose connections always get the node's address as source, even if the
 	// backend is FromClient. Otherwise the replies would not return through IPVS on the node.
 	// Connections of backends to their own VIP are translated, too.
-	Inside []netip.Prefix
-	// Wrapped are the addresses of this node that take packets in tunnels, and only from Senders.
-	Wrapped, Senders []netip.Addr
-	// Carriers say where the pods of other nodes are, for frontends that are Outside. Uplinks are the
+	MasqueradedNetworks []netip.Prefix
+	// TunnelEndpoints are the addresses of this node that take packets in tunnels, and only from TunnelPeers.
+	TunnelEndpoints, TunnelPeers []netip.Addr
+	// PodTunnels say where the pods of other nodes are, for frontends that are Outside. Uplinks are the
 	// interfaces of clients outside the cluster.
-	Carriers []Carrier
-	Uplinks  []string
+	PodTunnels []PodTunnel
+	Uplinks    []string
 	// Pods are the backends that are pods of this node. Their first packets take the loop: see LoopOut.
 	// The unspecified address stands for any pod that an EndpointSlice may name without its node.
 	Pods []netip.Addr
-	// Wraps says that the node sends packets through tunnels to other nodes with forwarding Tunnel.
-	Wraps bool
+	// Encapsulates says that the node sends packets through tunnels to other nodes with forwarding Tunnel.
+	Encapsulates bool
 	// Multipath says that routers send a VIP to this node and to others.
 	Multipath bool
-	// Relays says that a VIP has frontends whose clients go to the relay.
-	Relays bool
-	// ProxyBound has the delegated frontends of the whole cluster if kube-proxy runs in ipvs mode. kube-proxy
+	// UsesRelay says that a VIP has frontends whose clients go to the relay.
+	UsesRelay bool
+	// KubeProxyIPVSFrontends has the delegated frontends of the whole cluster if kube-proxy runs in ipvs mode. kube-proxy
 	// then gives every node their addresses, and makes IPVS services for them on the host.
-	ProxyBound []Frontend
-	// NodePortAddresses has an address of this node for each family, while a VIP has Detours.
+	KubeProxyIPVSFrontends []Frontend
+	// NodePortAddresses has an address of this node for each family, while a VIP has HostPortRedirects.
 	NodePortAddresses []netip.Addr
-	// Sizes come from the trials of tunnels.
-	Sizes Sizes
+	// TunnelMTU come from the trials of tunnels.
+	TunnelMTU TunnelMTU
 
 	// The datapath fills in the remaining fields from the kernel.
 
-	// Origins has the address from which this node reaches each of Pods.
-	Origins map[netip.Addr]netip.Addr
-	// PodLinks are the interfaces of pods. For source ranges, InternalProxied and Transparent these pods count as this node.
+	// PodSourceIPs has the address from which this node reaches each of Pods.
+	PodSourceIPs map[netip.Addr]netip.Addr
+	// PodLinks are the interfaces of pods. For source ranges, InternalServiceProxyFrontends and Transparent these pods count as this node.
 	PodLinks []string
 	// LoopLinks are the interfaces of pods, if Pods has the unspecified address.
 	LoopLinks []string
-	// Untracked are the frontends of OneWay whose clients outside the cluster skip conntrack.
+	// Untracked are the frontends of DSRFrontends whose clients outside the cluster skip conntrack.
 	Untracked []Frontend
-	// Detours are those of the VIPs whose frontends meet a host port.
-	Detours []Detour
-	// Guarded are the tunnel devices that no other program uses.
-	Guarded []string
+	// HostPortRedirects are those of the VIPs whose frontends meet a host port.
+	HostPortRedirects []HostPortRedirect
+	// OwnTunnelDevices are the tunnel devices that no other program uses.
+	OwnTunnelDevices []string
 	// OtherTunnels says that other programs have tunnel devices which may take the packets for VIPs.
 	OtherTunnels bool
 }
@@ -119,26 +119,26 @@ func (v *VIP) Compare(other *VIP) int {
 	return v.Addr.Compare(other.Addr)
 }
 
-// Server returns the server of a frontend. A nil VIP has no servers.
-func (v *VIP) Server(frontend Frontend) (Server, bool) {
+// VirtualService returns the server of a frontend. A nil VIP has no servers.
+func (v *VIP) VirtualService(frontend Frontend) (VirtualService, bool) {
 	if v != nil {
-		if i, found := slices.BinarySearchFunc(v.Servers, frontend, Server.Compare); found {
-			return v.Servers[i], true
+		if i, found := slices.BinarySearchFunc(v.VirtualServices, frontend, VirtualService.Compare); found {
+			return v.VirtualServices[i], true
 		}
 	}
-	return Server{}, false
+	return VirtualService{}, false
 }
 
-// Receives reports whether the node serves a frontend as a backend. The VIP may be nil.
-func (v *VIP) Receives(frontend Frontend) bool {
+// IsDSRBackend reports whether the node serves a frontend as a backend. The VIP may be nil.
+func (v *VIP) IsDSRBackend(frontend Frontend) bool {
 	return v != nil &&
-		slices.ContainsFunc(v.Receivers, func(r Receiver) bool { return r.Frontend == frontend })
+		slices.ContainsFunc(v.DSRBackends, func(r DSRBackend) bool { return r.Frontend == frontend })
 }
 
-// WithServers returns a copy of the VIP with other servers.
-func (v *VIP) WithServers(servers []Server) *VIP {
+// WithVirtualServices returns a copy of the VIP with other servers.
+func (v *VIP) WithVirtualServices(servers []VirtualService) *VIP {
 	other := *v
-	other.Servers = servers
+	other.VirtualServices = servers
 	return &other
 }
 
@@ -155,13 +155,13 @@ func Closed(addrs ...netip.Addr) VIPs {
 }
 
 // Serving returns VIPs that have nothing but servers.
-func Serving(servers ...Server) (vips VIPs) {
-	for _, server := range Sorted(servers, CompareServers) {
+func Serving(servers ...VirtualService) (vips VIPs) {
+	for _, server := range Sorted(servers, CompareVirtualServices) {
 		if len(vips) == 0 || vips[len(vips)-1].Addr != server.Addr {
 			vips = append(vips, &VIP{Addr: server.Addr})
 		}
 		last := vips[len(vips)-1]
-		last.Servers = append(last.Servers, server)
+		last.VirtualServices = append(last.VirtualServices, server)
 	}
 	return vips
 }
@@ -199,18 +199,18 @@ func (l VIPs) Addrs() (addrs []netip.Addr) {
 	return addrs
 }
 
-// Servers returns the servers of all VIPs.
-func (l VIPs) Servers() (servers []Server) {
+// VirtualServices returns the servers of all VIPs.
+func (l VIPs) VirtualServices() (servers []VirtualService) {
 	for _, vip := range l {
-		servers = append(servers, vip.Servers...)
+		servers = append(servers, vip.VirtualServices...)
 	}
 	return servers
 }
 
-// Receivers returns the receivers of all VIPs.
-func (l VIPs) Receivers() (receivers []Receiver) {
+// DSRBackends returns the receivers of all VIPs.
+func (l VIPs) DSRBackends() (receivers []DSRBackend) {
 	for _, vip := range l {
-		receivers = append(receivers, vip.Receivers...)
+		receivers = append(receivers, vip.DSRBackends...)
 	}
 	return receivers
 }

@@ -15,8 +15,8 @@ const (
 	StageDropped Stage = "dropped"
 )
 
-// Traced is what the kernel tells about a packet at one stage.
-type Traced struct {
+// TraceEvent is what the kernel tells about a packet at one stage.
+type TraceEvent struct {
 	At       time.Time
 	Stage    Stage
 	Proto    Protocol
@@ -48,8 +48,8 @@ const (
 	ProgressCompleted
 )
 
-// Tracked is a conntrack entry of a connection to a frontend.
-type Tracked struct {
+// ConntrackEntry is a conntrack entry of a connection to a frontend.
+type ConntrackEntry struct {
 	Client netip.AddrPort
 	To     Frontend
 	// Server is the destination after all translations.

@@ -5,20 +5,20 @@ import (
 	"slices"
 )
 
-// Closure says why the trials of a node's tunnels fail. Other nodes then masquerade connections to the
+// TunnelFailure says why the trials of a node's tunnels fail. Other nodes then masquerade connections to the
 // backends of this node.
-type Closure struct {
+type TunnelFailure struct {
 	IPv6 bool `json:"ipv6,omitempty"`
 	// Frontends has the Name of each frontend that fails. Empty: all of the address family.
 	Frontends []string `json:"frontends,omitempty"`
 	Why       string   `json:"why"`
 }
 
-// Closures are the closures of one node.
-type Closures []Closure
+// TunnelFailures are the closures of one node.
+type TunnelFailures []TunnelFailure
 
 // Of returns why the node takes no packets in tunnels for a frontend, or "".
-func (l Closures) Of(f Frontend) string {
+func (l TunnelFailures) Of(f Frontend) string {
 	for _, c := range l {
 		if c.IPv6 == f.Addr.Is6() && (len(c.Frontends) == 0 || slices.Contains(c.Frontends, f.Name())) {
 			return c.Why
@@ -32,30 +32,30 @@ func (f Frontend) Name() string {
 	return netip.AddrPortFrom(f.Addr, f.Port).String() + "/" + string(f.Proto)
 }
 
-// Step is a place on the way of a packet through a tunnel, at which the kernel records the packets of
+// ProbeStep is a place on the way of a packet through a tunnel, at which the kernel records the packets of
 // trials: see pkg/datapath/nftables/rules/trial.nft.
-type Step string
+type ProbeStep string
 
 // The steps, in the order of the way.
 const (
-	Arrived   Step = "arrived"   // the wrapped packet has reached the backend's node
-	Unwrapped Step = "unwrapped" // it has left the tunnel device
-	Routed    Step = "routed"    // it has passed the reverse path filters, and is a local packet
-	Admitted  Step = "admitted"  // it has passed the firewalls, and IPVS would get it next
-	Answered  Step = "answered"  // a packet with the VIP as source has reached the sender's node
-	ClientSYN Step = "syn"       // a client's SYN has passed the firewalls of the sender's node
-	ClientACK Step = "ack"       // so has the ACK that follows, although that node saw no SYN-ACK
+	StepArrived      ProbeStep = "arrived"   // the wrapped packet has reached the backend's node
+	StepDecapsulated ProbeStep = "unwrapped" // it has left the tunnel device
+	StepRouted       ProbeStep = "routed"    // it has passed the reverse path filters, and is a local packet
+	StepAdmitted     ProbeStep = "admitted"  // it has passed the firewalls, and IPVS would get it next
+	StepAnswered     ProbeStep = "answered"  // a packet with the VIP as source has reached the sender's node
+	StepClientSYN    ProbeStep = "syn"       // a client's SYN has passed the firewalls of the sender's node
+	StepClientACK    ProbeStep = "ack"       // so has the ACK that follows, although that node saw no SYN-ACK
 )
 
 // EthernetMTU is the largest MTU that tunnels use.
 const EthernetMTU = 1500
 
-// Sizes limit the packets in tunnels.
-type Sizes struct {
+// TunnelMTU limit the packets in tunnels.
+type TunnelMTU struct {
 	// MTU4 and MTU6 are the smallest MTU on the way from other nodes to this node and its pods. 0 means
 	// EthernetMTU.
 	MTU4, MTU6 int
-	// Split is the length of an IPv6 payload from which the speaker splits a datagram from a tunnel. It is
+	// FragmentFrom is the length of an IPv6 payload from which the speaker splits a datagram from a tunnel. It is
 	// a multiple of 8, and 0 if no pod gets such datagrams.
-	Split int
+	FragmentFrom int
 }

@@ -5,15 +5,15 @@ import (
 	"net/netip"
 )
 
-// Withheld is a VIP that a node should serve or announce, and does not.
-type Withheld struct {
+// VIPProblem is a VIP that a node should serve or announce, and does not.
+type VIPProblem struct {
 	// VIP is unspecified if the node announces no route of this family.
 	VIP    netip.Addr `json:"vip"`
 	Reason string     `json:"reason"`
 }
 
-// WhyWithheld returns why a node has no route for a VIP, or "" if the list does not have the VIP.
-func WhyWithheld(list []Withheld, vip netip.Addr) string {
+// ProblemOf returns why a node has no route for a VIP, or "" if the list does not have the VIP.
+func ProblemOf(list []VIPProblem, vip netip.Addr) string {
 	for _, w := range list {
 		if w.VIP == vip || w.VIP.IsUnspecified() && w.VIP.Is4() == vip.Is4() {
 			return w.Reason
@@ -22,14 +22,14 @@ func WhyWithheld(list []Withheld, vip netip.Addr) string {
 	return ""
 }
 
-// Occupant is a machine on a link of a node that answers for the address of a VIP by BGP.
-type Occupant struct {
+// AddressConflict is a machine on a link of a node that answers for the address of a VIP by BGP.
+type AddressConflict struct {
 	VIP       netip.Addr `json:"vip"`
 	MAC       string     `json:"mac"`
 	Interface string     `json:"interface"`
 }
 
 // Describe names the machine, and the node that found it.
-func (o Occupant) Describe(node string) string {
+func (o AddressConflict) Describe(node string) string {
 	return fmt.Sprintf("host %s uses it (heard on %s of node %s)", o.MAC, o.Interface, node)
 }

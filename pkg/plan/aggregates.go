@@ -8,8 +8,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// Shape says by which routes a VIP is announced.
-type Shape struct {
+// RouteShape says by which routes a VIP is announced.
+type RouteShape struct {
 	// Aggregate is the route for a network around the VIP. It is invalid if there is none.
 	Aggregate netip.Prefix
 	// Single says that the VIP has a route of its own. Routers prefer it to the aggregate.
@@ -18,10 +18,10 @@ type Shape struct {
 	Problem error
 }
 
-// Shapes returns the shape of each VIP. A node that announces an aggregate gets packets for all VIPs in the
+// RouteShapes returns the shape of each VIP. A node that announces an aggregate gets packets for all VIPs in the
 // aggregate. Some of these nodes may be wrong for a VIP. Such a VIP also gets a route of its own.
-func Shapes(vips []*v1alpha1.VIP, machines []Machine, peers []*v1alpha1.BGPPeer) []Shape {
-	shapes, pools := make([]Shape, len(vips)), map[netip.Prefix][]string{}
+func RouteShapes(vips []*v1alpha1.VIP, machines []NodeInfo, peers []*v1alpha1.BGPPeer) []RouteShape {
+	shapes, pools := make([]RouteShape, len(vips)), map[netip.Prefix][]string{}
 	problems := map[netip.Prefix]error{}
 	for i, vip := range vips {
 		if vip.Spec.Aggregate == nil || !vip.Spec.ByBGP() {
@@ -44,7 +44,7 @@ func Shapes(vips []*v1alpha1.VIP, machines []Machine, peers []*v1alpha1.BGPPeer)
 	}
 	unfit := map[string]bool{}
 	for _, machine := range machines {
-		for _, name := range machine.Unfit {
+		for _, name := range machine.FailedVIPs {
 			unfit[name] = true
 		}
 	}
@@ -60,7 +60,7 @@ func hasLocalPods(vip *v1alpha1.VIP) bool {
 }
 
 // aggregateProblem says whose packets the route for a network would take away.
-func aggregateProblem(network netip.Prefix, machines []Machine, peers []*v1alpha1.BGPPeer) error {
+func aggregateProblem(network netip.Prefix, machines []NodeInfo, peers []*v1alpha1.BGPPeer) error {
 	problem := func(format string, args ...any) error {
 		return fmt.Errorf("spec.aggregate of the pool: network %s %s, so each VIP has a route of its own: "+
 			"choose a longer prefix or other addresses", network, fmt.Sprintf(format, args...))

@@ -20,10 +20,10 @@ type alike struct {
 }
 
 // reset prepares for other machines.
-func (a *alike) reset(machines []Machine) {
+func (a *alike) reset(machines []NodeInfo) {
 	*a = alike{networksOf(machines), map[string]bool{}, map[string]*Candidacy{}, a.results}
 	for _, machine := range machines {
-		for _, vip := range machine.Unfit {
+		for _, vip := range machine.FailedVIPs {
 			a.unfit[vip] = true
 		}
 	}
@@ -75,7 +75,7 @@ type networks struct {
 	lengths []int // sorted
 }
 
-func networksOf(machines []Machine) networks {
+func networksOf(machines []NodeInfo) networks {
 	n := networks{all: map[netip.Prefix]bool{}}
 	for i := range machines {
 		for _, item := range machines[i].Interfaces {

@@ -61,7 +61,7 @@ func (s *Snapshot) members(vip netip.Addr, frontend *v1alpha1.Frontend) ([]membe
 		}
 		return s.nodes(vip, frontend, uint16(frontend.NodePort), s.answersNodePort(frontend))
 	case v1alpha1.BackendNodes:
-		return s.nodes(vip, frontend, port, func(Machine) bool { return true })
+		return s.nodes(vip, frontend, port, func(NodeInfo) bool { return true })
 	case v1alpha1.BackendStatic:
 		return static(vip, frontend, port)
 	}
@@ -78,12 +78,12 @@ func (s *Snapshot) members(vip netip.Addr, frontend *v1alpha1.Frontend) ([]membe
 //     packet to the VIP has passed PREROUTING when IPVS, in LOCAL_IN, gives the packet the node's
 //     own address. No socket listens there, so the node would refuse the connection. Packets from
 //     an isolated datapath pass PREROUTING afterwards.
-func (s *Snapshot) answersNodePort(frontend *v1alpha1.Frontend) func(Machine) bool {
+func (s *Snapshot) answersNodePort(frontend *v1alpha1.Frontend) func(NodeInfo) bool {
 	var local map[string]bool
 	if isLocal(frontend) {
 		local = nodesWithPods(s.Slices(serviceOf(frontend)))
 	}
-	return func(machine Machine) bool {
+	return func(machine NodeInfo) bool {
 		_, excluded := machine.Labels[labelExclude]
 		return !excluded && (s.Isolated || machine.Name != s.Node) &&
 			(local == nil || local[machine.Name])
@@ -93,7 +93,7 @@ func (s *Snapshot) answersNodePort(frontend *v1alpha1.Frontend) func(Machine) bo
 // nodes returns the nodes that match the pool's selector and the filter allowed. Each node is
 // listed by its first reachable address.
 func (s *Snapshot) nodes(
-	vip netip.Addr, frontend *v1alpha1.Frontend, port uint16, allowed func(Machine) bool,
+	vip netip.Addr, frontend *v1alpha1.Frontend, port uint16, allowed func(NodeInfo) bool,
 ) ([]member, error) {
 	matches := labels.Everything()
 	if selector := frontend.Backends.NodeSelector; selector != nil {
@@ -103,7 +103,7 @@ func (s *Snapshot) nodes(
 		}
 	}
 	var out []member
-	for _, machine := range s.Machines {
+	for _, machine := range s.Nodes {
 		addresses := reachable(vip, machine.Addresses, frontend.Forwarding)
 		if len(addresses) == 0 || !allowed(machine) ||
 			!matches.Matches(labels.Set(machine.Labels)) {

@@ -77,7 +77,7 @@ func TestEndpointsBecomeBackends(t *testing.T) {
 // TestInvalidAndExcessiveEndpointsAreLeftOut has addresses and numbers of endpoints that the API
 // server accepts.
 func TestInvalidAndExcessiveEndpointsAreLeftOut(t *testing.T) {
-	plan := func(ports int, endpoints ...endpoint) Part {
+	plan := func(ports int, endpoints ...endpoint) VIPPlan {
 		var frontends []v1alpha1.Frontend
 		for i := range ports {
 			frontend := web()
@@ -92,7 +92,7 @@ func TestInvalidAndExcessiveEndpointsAreLeftOut(t *testing.T) {
 	}
 	refused := plan(1, endpoint{address: "239.1.1.1"}, endpoint{address: "255.255.255.255"}, endpoint{address: "0.0.0.5"},
 		endpoint{address: "10.87.255.255"}, endpoint{address: "10.244.1.2"})
-	if diff := cmp.Diff([]string{"10.244.1.2:8080 1"}, lines(refused.State.Servers[0].Backends)); diff != "" {
+	if diff := cmp.Diff([]string{"10.244.1.2:8080 1"}, lines(refused.State.VirtualServices[0].Backends)); diff != "" {
 		t.Errorf("addresses that IPVS refuses: backends (-want +got):\n%s", diff)
 	}
 	var many []endpoint
@@ -101,7 +101,7 @@ func TestInvalidAndExcessiveEndpointsAreLeftOut(t *testing.T) {
 	}
 	for ports, want := range map[int]int{1: 2000, 10: 1000, 100: 100} {
 		part := plan(ports, many...)
-		for _, server := range part.State.Servers {
+		for _, server := range part.State.VirtualServices {
 			if len(server.Backends) != want {
 				t.Errorf("%d ports: %d backends, want %d", ports, len(server.Backends), want)
 			}
@@ -115,9 +115,9 @@ func TestInvalidAndExcessiveEndpointsAreLeftOut(t *testing.T) {
 	}
 }
 
-func machine(name string, change ...func(*Machine)) Machine {
+func machine(name string, change ...func(*NodeInfo)) NodeInfo {
 	number := strings.TrimPrefix(name, "n")
-	m := Machine{Name: name, Ready: true, Labels: map[string]string{"kubernetes.io/hostname": name}, Addresses: []netip.Addr{
+	m := NodeInfo{Name: name, Ready: true, Labels: map[string]string{"kubernetes.io/hostname": name}, Addresses: []netip.Addr{
 		netip.MustParseAddr("10.87.0." + number), netip.MustParseAddr("fd87::" + number), netip.MustParseAddr("203.0.113." + number),
 	}}
 	for _, apply := range change {
@@ -126,15 +126,15 @@ func machine(name string, change ...func(*Machine)) Machine {
 	return m
 }
 
-func unready(m *Machine) { m.Ready = false }
+func unready(m *NodeInfo) { m.Ready = false }
 
-func labelled(key string) func(*Machine) { return func(m *Machine) { m.Labels[key] = "" } }
+func labelled(key string) func(*NodeInfo) { return func(m *NodeInfo) { m.Labels[key] = "" } }
 
 // planForNode1 returns the plan of node n1, the holder of a VIP with pods of both address families.
-func planForNode1(down func(*Snapshot), machines []Machine, address string,
+func planForNode1(down func(*Snapshot), machines []NodeInfo, address string,
 	frontends ...v1alpha1.Frontend) Result {
 	snapshot := Snapshot{
-		VIPs: []*v1alpha1.VIP{vip(address, frontends...)}, Node: "n1", Machines: machines,
+		VIPs: []*v1alpha1.VIP{vip(address, frontends...)}, Node: "n1", Nodes: machines,
 		Held: map[string]bool{address: true}, Interfaces: []model.Interface{eth0},
 		Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice {
 			return []*discoveryv1.EndpointSlice{
@@ -150,13 +150,13 @@ func planForNode1(down func(*Snapshot), machines []Machine, address string,
 }
 
 func TestKindsOfBackends(t *testing.T) {
-	three := []Machine{machine("n2"), machine("n3"), machine("n1")}
+	three := []NodeInfo{machine("n2"), machine("n3"), machine("n1")}
 	edge := &metav1.LabelSelector{MatchLabels: map[string]string{"edge": ""}}
 	for name, test := range map[string]struct {
 		vip      string // 10.87.2.10 if empty
 		backends *v1alpha1.Backends
 		nodePort int32
-		machines []Machine
+		machines []NodeInfo
 		want     []string
 		count    string
 		problem  string // instead
@@ -176,12 +176,12 @@ func TestKindsOfBackends(t *testing.T) {
 		},
 		"NodePort skips nodes that are excluded from load balancers": {
 			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodePort}, nodePort: 30080,
-			machines: []Machine{machine("n2", labelled(labelExclude)), machine("n3")},
+			machines: []NodeInfo{machine("n2", labelled(labelExclude)), machine("n3")},
 			want:     []string{"10.87.0.3:30080 1"}, count: "1/1",
 		},
 		"NodePort skips nodes that the selector does not match": {
 			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodePort, NodeSelector: edge}, nodePort: 30080,
-			machines: []Machine{machine("n2", labelled("edge")), machine("n3")},
+			machines: []NodeInfo{machine("n2", labelled("edge")), machine("n3")},
 			want:     []string{"10.87.0.2:30080 1"}, count: "1/1",
 		},
 		"NodePort without a nodePort in the Service is a problem": {
@@ -194,20 +194,20 @@ func TestKindsOfBackends(t *testing.T) {
 		},
 		"Nodes uses the port and the selector of the pool": {
 			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes, Port: 8080, NodeSelector: edge}, vip: "fd87::2:10",
-			machines: []Machine{machine("n1", labelled("edge"), labelled(labelExclude)), machine("n2")},
+			machines: []NodeInfo{machine("n1", labelled("edge"), labelled(labelExclude)), machine("n2")},
 			want:     []string{"[fd87::1]:8080 1"}, count: "1/1",
 		},
 		"Nodes skips nodes without an address of the VIP's family": {
 			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes},
-			machines: []Machine{machine("n1", func(m *Machine) { m.Addresses = m.Addresses[1:2] }), machine("n2")},
+			machines: []NodeInfo{machine("n1", func(m *NodeInfo) { m.Addresses = m.Addresses[1:2] }), machine("n2")},
 			want:     []string{"10.87.0.2:80 1"}, count: "1/1",
 		},
 		"a node that is not Ready gets no new connections": {
-			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes}, machines: []Machine{machine("n1", unready), machine("n2")},
+			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes}, machines: []NodeInfo{machine("n1", unready), machine("n2")},
 			want: []string{"10.87.0.1:80 0", "10.87.0.2:80 1"}, count: "1/2",
 		},
 		"nodes that are not Ready get connections if no node is Ready": {
-			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes}, machines: []Machine{machine("n1", unready), machine("n2", unready)},
+			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes}, machines: []NodeInfo{machine("n1", unready), machine("n2", unready)},
 			want: []string{"10.87.0.1:80 1", "10.87.0.2:80 1"}, count: "2/2",
 		},
 		"a selector that matches no node leaves no backends": {
@@ -249,15 +249,15 @@ func TestKindsOfBackends(t *testing.T) {
 			}
 			result := planForNode1(nil, test.machines, test.vip, frontend)
 			if problem := fmt.Sprint(part(result, test.vip).Problem); test.problem != "" {
-				if !strings.Contains(problem, test.problem) || len(result.State.VIPs.Servers()) != 0 {
-					t.Errorf("problem %q with servers %v, want %q and none", problem, result.State.VIPs.Servers(), test.problem)
+				if !strings.Contains(problem, test.problem) || len(result.State.VIPs.VirtualServices()) != 0 {
+					t.Errorf("problem %q with servers %v, want %q and none", problem, result.State.VIPs.VirtualServices(), test.problem)
 				}
 				return
 			}
-			if len(problems(result)) > 0 || len(result.State.VIPs.Servers()) != 1 {
-				t.Fatalf("problems %v, servers %v", problems(result), result.State.VIPs.Servers())
+			if len(problems(result)) > 0 || len(result.State.VIPs.VirtualServices()) != 1 {
+				t.Fatalf("problems %v, servers %v", problems(result), result.State.VIPs.VirtualServices())
 			}
-			if diff := cmp.Diff(test.want, lines(result.State.VIPs.Servers()[0].Backends)); diff != "" {
+			if diff := cmp.Diff(test.want, lines(result.State.VIPs.VirtualServices()[0].Backends)); diff != "" {
 				t.Errorf("backends (-want +got):\n%s", diff)
 			}
 			if count := part(result, test.vip).Backends.String(); count != test.count {
@@ -277,8 +277,8 @@ func TestSchedulersAreTranslatedForIPVS(t *testing.T) {
 		frontend := web()
 		frontend.Scheduler = name
 		result := planForNode1(nil, nil, "10.87.2.10", frontend)
-		if len(problems(result)) > 0 || len(result.State.VIPs.Servers()) != 1 || result.State.VIPs.Servers()[0].Scheduler != want {
-			t.Errorf("scheduler %q gives %v, problems %v; want %v", name, result.State.VIPs.Servers(), problems(result), want)
+		if len(problems(result)) > 0 || len(result.State.VIPs.VirtualServices()) != 1 || result.State.VIPs.VirtualServices()[0].Scheduler != want {
+			t.Errorf("scheduler %q gives %v, problems %v; want %v", name, result.State.VIPs.VirtualServices(), problems(result), want)
 		}
 	}
 }
@@ -287,8 +287,8 @@ func TestUnknownSchedulerClosesOnlyItsFrontend(t *testing.T) {
 	bad, good := web(), web()
 	bad.Port, bad.Scheduler = 443, "fastest"
 	result := planForNode1(nil, nil, "10.87.2.10", good, bad)
-	if len(result.State.VIPs.Servers()) != 1 || result.State.VIPs.Servers()[0].Port != 80 {
-		t.Errorf("servers %v, want that of port 80", result.State.VIPs.Servers())
+	if len(result.State.VIPs.VirtualServices()) != 1 || result.State.VIPs.VirtualServices()[0].Port != 80 {
+		t.Errorf("servers %v, want that of port 80", result.State.VIPs.VirtualServices())
 	}
 	want := `VIP 10.87.2.10: port 443/TCP stays closed: scheduler "fastest" is not one of mh, sh, rr`
 	if problem := fmt.Sprint(part(result, "10.87.2.10").Problem); !strings.HasPrefix(problem, want) {

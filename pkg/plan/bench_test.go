@@ -24,7 +24,7 @@ var benchSizes = []int{1000, 10000}
 func benchSnapshot(n int) Snapshot {
 	s := Snapshot{Node: "n1", Interfaces: []model.Interface{eth0}, Held: map[string]bool{}}
 	for i := range benchMachines {
-		s.Machines = append(s.Machines, machine(fmt.Sprintf("n%d", i+1), func(m *Machine) { m.Interfaces = s.Interfaces }))
+		s.Nodes = append(s.Nodes, machine(fmt.Sprintf("n%d", i+1), func(m *NodeInfo) { m.Interfaces = s.Interfaces }))
 	}
 	endpoints := make(map[types.NamespacedName][]*discoveryv1.EndpointSlice, n)
 	for i := range n {
@@ -66,7 +66,7 @@ func BenchmarkPlanner(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				turn++
-				planner.Candidates(snapshot.VIPs, snapshot.Machines, snapshot.Slices)
+				planner.Candidates(snapshot.VIPs, snapshot.Nodes, snapshot.Slices)
 				if result := planner.Node(snapshot); len(result.State.VIPs) != n {
 					b.Fatalf("%d VIPs", len(result.State.VIPs))
 				}
@@ -97,7 +97,7 @@ func BenchmarkCandidates(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				for _, vip := range snapshot.VIPs {
-					if found := Candidates(vip, snapshot.Machines, snapshot.Slices); len(found.Nodes) != benchMachines {
+					if found := Candidates(vip, snapshot.Nodes, snapshot.Slices); len(found.Nodes) != benchMachines {
 						b.Fatal(found)
 					}
 				}

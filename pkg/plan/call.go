@@ -14,17 +14,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// Fewest is the smallest number of speakers that take part, however few may hold a VIP. Three can tell a dead
+// MinRosterSize is the smallest number of speakers that take part, however few may hold a VIP. Three can tell a dead
 // node from their own isolation. It is also the number of nodes that is called for the pods of one Service,
 // and the number of zones that is represented in any case.
-const Fewest = 3
+const MinRosterSize = 3
 
-// Call is the input for the choice of the nodes whose speakers take part in the election.
-type Call struct {
+// RosterInput is the input for the choice of the nodes whose speakers take part in the election.
+type RosterInput struct {
 	VIPs   []*v1alpha1.VIP
 	Slices func(types.NamespacedName) []*discoveryv1.EndpointSlice
-	// Machines are the nodes with a speaker, resting or not.
-	Machines []Machine
+	// Nodes are the nodes with a speaker, resting or not.
+	Nodes []NodeInfo
 	// Size is the number of nodes to call for a pool.
 	Size int
 	// Before are the nodes that were called last time.
@@ -33,32 +33,32 @@ type Call struct {
 
 // caller has the progress of a Call.
 type caller struct {
-	Call
+	RosterInput
 	chooser
 	alike  alike
 	links  Links
-	byName map[string]*Machine
+	byName map[string]*NodeInfo
 	groups map[string]*group
 	called map[string]bool
 }
 
 // group has the nodes that may serve some VIPs with the same settings, whatever their pods and kernels are.
 type group struct {
-	eligible map[string]*Machine
+	eligible map[string]*NodeInfo
 	weights  map[string]int
 }
 
-// Nodes returns the nodes that shall take part: for each pool some that may hold its VIPs, and the announcers
+// Choose returns the nodes that shall take part: for each pool some that may hold its VIPs, and the announcers
 // of its VIPs by BGP. Pools share nodes where they can.
-func (call Call) Nodes() map[string]bool {
+func (call RosterInput) Choose() map[string]bool {
 	c := &caller{
-		Call: call, links: LinksOf(call.Machines, ""), groups: map[string]*group{},
-		byName: map[string]*Machine{}, called: map[string]bool{},
+		RosterInput: call, links: LinksOf(call.Nodes, ""), groups: map[string]*group{},
+		byName: map[string]*NodeInfo{}, called: map[string]bool{},
 	}
 	c.chooser = chooser{holders: map[string]bool{}, known: func(node string) bool { return c.called[node] || call.Before[node] }}
-	c.alike.reset(call.Machines)
-	for i := range call.Machines {
-		c.byName[call.Machines[i].Name] = &call.Machines[i]
+	c.alike.reset(call.Nodes)
+	for i := range call.Nodes {
+		c.byName[call.Nodes[i].Name] = &call.Nodes[i]
 	}
 	for _, vip := range call.VIPs {
 		c.holders[vip.Status.Node] = true
@@ -70,9 +70,9 @@ func (call Call) Nodes() map[string]bool {
 		c.add(c.choose(c.byName, nil, call.Size))
 	}
 	others := maps.Clone(c.byName)
-	maps.DeleteFunc(others, func(node string, _ *Machine) bool { return c.called[node] })
-	c.add(c.choose(others, nil, Fewest-len(c.called)))
-	for _, machine := range call.Machines {
+	maps.DeleteFunc(others, func(node string, _ *NodeInfo) bool { return c.called[node] })
+	c.add(c.choose(others, nil, MinRosterSize-len(c.called)))
+	for _, machine := range call.Nodes {
 		if !machine.Resting && !machine.Spare && len(machine.Interfaces) == 0 {
 			c.called[machine.Name] = true // its speaker starts, and has not told what the node can hold
 		}
@@ -108,14 +108,14 @@ func (c *caller) callFor(vip *v1alpha1.VIP) {
 		if vip.Spec.ByBGP() {
 			c.add(slices.Collect(maps.Keys(able)))
 		}
-		c.add(c.choose(able, g.weights, Fewest))
+		c.add(c.choose(able, g.weights, MinRosterSize))
 	}
 	// A resting node does not know whether its kernel would take the VIP. So the unfit nodes stay called, and
 	// as many others are tried.
 	if c.alike.unfit[vip.Name] {
 		first := c.choose(able, g.weights, c.Size)
-		fit := slices.DeleteFunc(first, func(node string) bool { return slices.Contains(able[node].Unfit, vip.Name) })
-		if len(fit) < Fewest {
+		fit := slices.DeleteFunc(first, func(node string) bool { return slices.Contains(able[node].FailedVIPs, vip.Name) })
+		if len(fit) < MinRosterSize {
 			c.add(c.choose(able, g.weights, 2*c.Size))
 		}
 	}
@@ -123,22 +123,22 @@ func (c *caller) callFor(vip *v1alpha1.VIP) {
 
 // callGroup calls the nodes for all VIPs with the settings of one.
 func (c *caller) callGroup(vip *v1alpha1.VIP) *group {
-	g, routing := &group{eligible: map[string]*Machine{}, weights: map[string]int{}}, map[string]*Machine{}
+	g, routing := &group{eligible: map[string]*NodeInfo{}, weights: map[string]int{}}, map[string]*NodeInfo{}
 	for name, machine := range c.byName {
 		fit := *machine
-		if fit.Unfit = nil; servingProblem(vip, fit).Found() {
+		if fit.FailedVIPs = nil; servingProblem(vip, fit).Found() {
 			continue
 		}
 		if routing[name] = machine; !vip.Spec.OnLAN() || !exclusionReason(vip, fit, c.alike.networks).Found() {
 			g.eligible[name] = machine
 		}
 	}
-	maps.Copy(g.weights, preferenceWeights(vip, c.Machines))
+	maps.Copy(g.weights, preferenceWeights(vip, c.Nodes))
 	if vip.Spec.OnLAN() {
 		c.add(c.choose(g.eligible, g.weights, c.Size))
 	}
 	if NeedsRelay(vip) {
-		c.add(c.choose(withRelays(g.eligible), g.weights, Fewest))
+		c.add(c.choose(withRelays(g.eligible), g.weights, MinRosterSize))
 	}
 	if most := int(vip.Spec.MaxAnnouncers); vip.Spec.ByBGP() {
 		c.add(c.choose(routing, peeringWeights(vip, routing), max(c.Size, cmp.Or(most, math.MaxInt))))
@@ -147,8 +147,8 @@ func (c *caller) callGroup(vip *v1alpha1.VIP) *group {
 }
 
 // withPods returns the nodes of the group that have pods of all Services.
-func (g *group) withPods(localNodes map[types.NamespacedName]map[string]bool) map[string]*Machine {
-	able := map[string]*Machine{}
+func (g *group) withPods(localNodes map[types.NamespacedName]map[string]bool) map[string]*NodeInfo {
+	able := map[string]*NodeInfo{}
 	for _, nodes := range localNodes {
 		for node := range nodes {
 			if machine := g.eligible[node]; machine != nil && serviceWithoutPods(localNodes, node) == "" {
@@ -167,7 +167,7 @@ type chooser struct {
 
 // choose returns the best nodes. What counts, in this order: the state of the node, a first node in each of the
 // Fewest zones, the weight, a VIP on the node, an even spread over zones, an earlier choice, a hash of the name.
-func (c chooser) choose(nodes map[string]*Machine, weights map[string]int, most int) (chosen []string) {
+func (c chooser) choose(nodes map[string]*NodeInfo, weights map[string]int, most int) (chosen []string) {
 	if most >= len(nodes) {
 		return slices.Collect(maps.Keys(nodes))
 	}
@@ -188,7 +188,7 @@ func (c chooser) choose(nodes map[string]*Machine, weights map[string]int, most 
 		best := 0
 		for i := range entries {
 			e := &entries[i]
-			e.order[1], e.order[4] = unless(zones[e.zone] == 0 && len(zones) < Fewest), zones[e.zone]
+			e.order[1], e.order[4] = unless(zones[e.zone] == 0 && len(zones) < MinRosterSize), zones[e.zone]
 			if cmp.Or(slices.Compare(e.order[:], entries[best].order[:]), cmp.Compare(e.name, entries[best].name)) < 0 {
 				best = i
 			}

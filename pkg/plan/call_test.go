@@ -18,10 +18,10 @@ import (
 
 // thousand returns a call in a cluster of 1,000 resting nodes in four zones and ten racks, with a VIP in the LAN
 // of all nodes.
-func thousand() Call {
-	call := Call{Size: 16, Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice { return nil }}
+func thousand() RosterInput {
+	call := RosterInput{Size: 16, Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice { return nil }}
 	for i := range 1000 {
-		call.Machines = append(call.Machines, Machine{
+		call.Nodes = append(call.Nodes, NodeInfo{
 			Name: fmt.Sprintf("n%03d", i), Ready: true, Resting: true,
 			Labels: map[string]string{corev1.LabelTopologyZone: fmt.Sprint("zone", i/250), "rack": fmt.Sprint(i / 100)},
 			Interfaces: []model.Interface{{Name: "eth0", MAC: "02:00:00:00:00:01", Prefixes: []netip.Prefix{
@@ -40,9 +40,9 @@ func calledVIP(address string, change func(*v1alpha1.VIPSpec)) *v1alpha1.VIP {
 }
 
 // countBy counts the called nodes by the value of a label.
-func countBy(call Call, label string) map[string]int {
-	counts, called := map[string]int{}, call.Nodes()
-	for _, machine := range call.Machines {
+func countBy(call RosterInput, label string) map[string]int {
+	counts, called := map[string]int{}, call.Choose()
+	for _, machine := range call.Nodes {
 		if called[machine.Name] {
 			counts[machine.Labels[label]]++
 		}
@@ -61,29 +61,29 @@ func TestACallSpreadsOverZones(t *testing.T) {
 		t.Errorf("called %v, want %v", got, even)
 	}
 	call.Before = map[string]bool{}
-	for _, machine := range call.Machines[:16] {
+	for _, machine := range call.Nodes[:16] {
 		call.Before[machine.Name] = true
 	}
 	if got := countBy(call, corev1.LabelTopologyZone); !maps.Equal(got, even) {
 		t.Errorf("after a time with one zone: called %v, want %v", got, even)
 	}
 	call.VIPs[0].Spec.PreferredNodes = []v1alpha1.PreferredNodes{{Weight: 1, NodeSelector: inRack("9")}}
-	if got := countBy(call, corev1.LabelTopologyZone); got["zone3"] != 14 || len(got) != Fewest {
+	if got := countBy(call, corev1.LabelTopologyZone); got["zone3"] != 14 || len(got) != MinRosterSize {
 		t.Errorf("with a preferred rack: called %v, want 14 there, and one in each of two other zones", got)
 	}
 }
 
 func TestACallChangesOnlyWhatItMust(t *testing.T) {
 	call := thousand()
-	all := call.Machines
-	call.Machines = slices.DeleteFunc(slices.Clone(all), func(m Machine) bool { return m.Name[3] > '1' })
-	call.Before = call.Nodes()
-	if call.Machines = all; !maps.Equal(call.Nodes(), call.Before) {
-		t.Errorf("800 new nodes changed the call from %v to %v", call.Before, call.Nodes())
+	all := call.Nodes
+	call.Nodes = slices.DeleteFunc(slices.Clone(all), func(m NodeInfo) bool { return m.Name[3] > '1' })
+	call.Before = call.Choose()
+	if call.Nodes = all; !maps.Equal(call.Choose(), call.Before) {
+		t.Errorf("800 new nodes changed the call from %v to %v", call.Before, call.Choose())
 	}
-	cordoned := slices.IndexFunc(all, func(m Machine) bool { return call.Before[m.Name] })
+	cordoned := slices.IndexFunc(all, func(m NodeInfo) bool { return call.Before[m.Name] })
 	all[cordoned].Cordoned = true
-	after := call.Nodes()
+	after := call.Choose()
 	kept := maps.Clone(call.Before)
 	maps.DeleteFunc(kept, func(node string, _ bool) bool { return !after[node] })
 	if len(after) != 16 || len(kept) != 15 || after[all[cordoned].Name] {
@@ -108,13 +108,13 @@ func TestACallServesEachPool(t *testing.T) {
 	} {
 		call := thousand()
 		for i := 0; i < 1000; i += 250 { // four in each zone, none in rack 7
-			for _, machine := range call.Machines[i+50 : i+54] {
+			for _, machine := range call.Nodes[i+50 : i+54] {
 				call.VIPs = append(call.VIPs, calledVIP("10.0.0.1", func(*v1alpha1.VIPSpec) {}))
 				call.VIPs[len(call.VIPs)-1].Status.Node = machine.Name
 			}
 		}
 		call.VIPs = append(call.VIPs, calledVIP(test.address, test.change))
-		if all, there := len(call.Nodes()), countBy(call, "rack")["7"]; all != test.all || there < test.inRack7 {
+		if all, there := len(call.Choose()), countBy(call, "rack")["7"]; all != test.all || there < test.inRack7 {
 			t.Errorf("%s: %d nodes are called, and %d in rack 7; want %d and %d", name, all, there, test.all, test.inRack7)
 		}
 	}

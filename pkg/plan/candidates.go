@@ -19,9 +19,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// Machine has the properties of a node that decide which VIPs the node may hold, and whether the
+// NodeInfo has the properties of a node that decide which VIPs the node may hold, and whether the
 // node can be a backend.
-type Machine struct {
+type NodeInfo struct {
 	Name   string
 	Labels map[string]string
 	// Addresses of the node, of both families, preferred addresses first.
@@ -31,17 +31,17 @@ type Machine struct {
 	Own, Named []netip.Addr
 	// Gateways are the default gateways that the node's speaker found.
 	Gateways []netip.Addr
-	// Ends are the addresses at which the node takes packets in tunnels for its pods, at most one
+	// TunnelEndpoints are the addresses at which the node takes packets in tunnels for its pods, at most one
 	// for each address family.
-	Ends []netip.Addr
-	// Obstacle says why the node takes no packets in tunnels. It is empty for an older speaker.
-	Obstacle string
-	// Closures say for which frontends the trials of the node's tunnels fail.
-	Closures model.Closures
-	// Bypass is the Snapshot.Bypass of the node.
-	Bypass string
+	TunnelEndpoints []netip.Addr
+	// TunnelError says why the node takes no packets in tunnels. It is empty for an older speaker.
+	TunnelError string
+	// TunnelFailures say for which frontends the trials of the node's tunnels fail.
+	TunnelFailures model.TunnelFailures
+	// PolicyBypass is the Snapshot.PolicyBypass of the node.
+	PolicyBypass string
 	// NoRelay says why the node writes no headers of the PROXY protocol.
-	NoRelay model.RelayLack
+	NoRelay model.RelayProblem
 	// PodNetworks of the node, if Kubernetes assigns the addresses of pods.
 	PodNetworks []netip.Prefix
 	// Ready is true if the node's condition Ready is True.
@@ -51,17 +51,17 @@ type Machine struct {
 	Cordoned bool
 	// Interfaces that the node's speaker reported. Nil if no speaker reports.
 	Interfaces []model.Interface
-	// Unfit names the VIPs that the node failed to program.
-	Unfit []string
-	// Causes says why, for some of Unfit.
-	Causes []model.Withheld
+	// FailedVIPs names the VIPs that the node failed to program.
+	FailedVIPs []string
+	// FailureCauses says why, for some of FailedVIPs.
+	FailureCauses []model.VIPProblem
 	// Sessions are the node's established BGP sessions.
 	Sessions []model.Peering
-	// Spare and Resting say that the node is not called: see Call. A spare node is the last choice for a
+	// Spare and Resting say that the node is not called: see RosterInput. A spare node is the last choice for a
 	// VIP. A resting node is no candidate, and counts as the others do once it is called.
 	Spare, Resting bool
-	// Lack is what the node's kernel lacks.
-	Lack model.Lack
+	// MissingModule is what the node's kernel lacks.
+	MissingModule model.MissingModule
 }
 
 // Candidacy tells which nodes may hold a VIP, and why the other nodes may not.
@@ -79,8 +79,8 @@ type Candidacy struct {
 	// use the nodes with the lowest rank alone. If the VIP is announced by BGP alone, the VIP has no
 	// candidates, and Excluded also has the reason for each node with a rank above 0.
 	Ranks map[string]int
-	// Relays serve a VIP by BGP without a route: they lack a pod, or enough other nodes announce the VIP.
-	Relays []string
+	// NonAnnouncers serve a VIP by BGP without a route: they lack a pod, or enough other nodes announce the VIP.
+	NonAnnouncers []string
 	// NoRelay says why none of these nodes writes the headers that the VIP needs.
 	NoRelay string
 }
@@ -122,22 +122,22 @@ const labelExclude = "node.kubernetes.io/exclude-from-external-load-balancers"
 // there is better than no VIP. A Service with externalTrafficPolicy Local admits only nodes with
 // its pods.
 func Candidates(
-	vip *v1alpha1.VIP, machines []Machine,
+	vip *v1alpha1.VIP, machines []NodeInfo,
 	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
 	return candidates(vip, machines, networksOf(machines), endpoints)
 }
 
 func candidates(
-	vip *v1alpha1.VIP, machines []Machine, networks networks,
+	vip *v1alpha1.VIP, machines []NodeInfo, networks networks,
 	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
 	return preferringRelays(vip, machines,
-		func(some []Machine) Candidacy { return candidatesAmong(vip, some, networks, endpoints) })
+		func(some []NodeInfo) Candidacy { return candidatesAmong(vip, some, networks, endpoints) })
 }
 
 func candidatesAmong(
-	vip *v1alpha1.VIP, machines []Machine, networks networks,
+	vip *v1alpha1.VIP, machines []NodeInfo, networks networks,
 	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
 	out := Candidacy{Excluded: map[string]reason.Finding{}}
@@ -147,7 +147,7 @@ func candidatesAmong(
 		if !vip.Spec.OnLAN() {
 			return routed
 		}
-		out.Ranks, out.Relays = routed.Ranks, routed.Relays
+		out.Ranks, out.NonAnnouncers = routed.Ranks, routed.NonAnnouncers
 	}
 	var ready, evacuated, unready []string
 	for _, machine := range machines {
@@ -180,7 +180,7 @@ func candidatesAmong(
 }
 
 // demoteSpares makes spare nodes the last choice, unless the pool prefers them to all others.
-func (c *Candidacy) demoteSpares(machines []Machine) {
+func (c *Candidacy) demoteSpares(machines []NodeInfo) {
 	var spares []string
 	best := 0
 	for i := range machines {
@@ -201,7 +201,7 @@ func (c *Candidacy) demoteSpares(machines []Machine) {
 }
 
 // restReason says why a resting node is no candidate. Only reason.Rests ends when the node is called.
-func restReason(machine Machine) reason.Finding {
+func restReason(machine NodeInfo) reason.Finding {
 	if !machine.Ready {
 		return reason.NotReady.For()
 	}
@@ -209,7 +209,7 @@ func restReason(machine Machine) reason.Finding {
 }
 
 // evacuationReason finds why an operator wants a node to be empty.
-func evacuationReason(machine Machine) reason.Finding {
+func evacuationReason(machine NodeInfo) reason.Finding {
 	if _, maintenance := machine.Labels[v1alpha1.LabelMaintenance]; maintenance {
 		return reason.Excluded.For(v1alpha1.LabelMaintenance)
 	}
@@ -222,7 +222,7 @@ func evacuationReason(machine Machine) reason.Finding {
 // preferenceWeights returns the weights of the nodes that a VIP prefers, and nil if the VIP prefers
 // no node. An invalid selector is ignored, because a preference must not keep the VIP from its
 // holder.
-func preferenceWeights(vip *v1alpha1.VIP, machines []Machine) map[string]int {
+func preferenceWeights(vip *v1alpha1.VIP, machines []NodeInfo) map[string]int {
 	var out map[string]int
 	for _, preferred := range vip.Spec.PreferredNodes {
 		selector, err := metav1.LabelSelectorAsSelector(&preferred.NodeSelector)
@@ -243,7 +243,7 @@ func preferenceWeights(vip *v1alpha1.VIP, machines []Machine) map[string]int {
 }
 
 // exclusionReason finds why a node must not hold a VIP.
-func exclusionReason(vip *v1alpha1.VIP, machine Machine, networks networks) reason.Finding {
+func exclusionReason(vip *v1alpha1.VIP, machine NodeInfo, networks networks) reason.Finding {
 	if found := servingProblem(vip, machine); found.Found() {
 		return found
 	}
@@ -261,21 +261,21 @@ func exclusionReason(vip *v1alpha1.VIP, machine Machine, networks networks) reas
 }
 
 // servingProblem finds why a node cannot serve a VIP, whatever its networks are.
-func servingProblem(vip *v1alpha1.VIP, machine Machine) reason.Finding {
+func servingProblem(vip *v1alpha1.VIP, machine NodeInfo) reason.Finding {
 	if machine.Interfaces == nil {
 		return reason.NoSpeaker.For()
 	}
 	if found := labelProblem(vip, machine.Labels); found.Found() {
 		return found
 	}
-	if found := lackFor(vip, machine.Lack); found.Found() {
+	if found := lackFor(vip, machine.MissingModule); found.Found() {
 		return found
 	}
-	if !slices.Contains(machine.Unfit, vip.Name) {
+	if !slices.Contains(machine.FailedVIPs, vip.Name) {
 		return reason.Finding{}
 	}
 	addr, _ := addressOf(vip) // an invalid address has no cause
-	if cause := model.WhyWithheld(machine.Causes, addr); cause != "" {
+	if cause := model.ProblemOf(machine.FailureCauses, addr); cause != "" {
 		return reason.Unfit.As(cause)
 	}
 	return reason.Unfit.For()

@@ -26,7 +26,7 @@ func (s *Snapshot) checkedBackends(
 		}
 		addr := netip.AddrPortFrom(m.addr.Addr(), cmp.Or(port, m.addr.Port()))
 		if check.Type.Transport() == model.TCP {
-			check.Header = s.headers[addr]
+			check.ProxyProtocol = s.headers[addr]
 		}
 		target := model.Target{Addr: addr, Check: check}
 		node, tunnelled := nodeOf(m)
@@ -38,14 +38,14 @@ func (s *Snapshot) checkedBackends(
 
 // tunnelNode returns the function that finds CheckedBackend.Node, and whether a tunnel leads there. A masqueraded
 // connection takes the same way as a check, so there only the own check counts.
-func (s *Snapshot) tunnelNode(server model.Server, frontend *v1alpha1.Frontend) func(member) (string, bool) {
+func (s *Snapshot) tunnelNode(server model.VirtualService, frontend *v1alpha1.Frontend) func(member) (string, bool) {
 	tunnels := s.isTransparent(frontend) && !s.Isolated && s.canShowClients(frontend, server.Scheduler) == nil
 	return func(m member) (string, bool) {
 		machine := s.directory.byName[m.node]
 		if !tunnels || machine == nil {
 			return "", false
 		}
-		return m.node, firstOf(machine.Ends, server.Addr.Is4()).IsValid() && machine.Closures.Of(server.Frontend) == ""
+		return m.node, firstOf(machine.TunnelEndpoints, server.Addr.Is4()).IsValid() && machine.TunnelFailures.Of(server.Frontend) == ""
 	}
 }
 

@@ -22,7 +22,7 @@ func downAt(addresses ...string) func(*Snapshot) {
 	return func(s *Snapshot) {
 		s.Down = nil
 		down := map[model.Target]bool{}
-		for _, part := range Node(*s).Parts {
+		for _, part := range Node(*s).VIPPlans {
 			for _, checked := range part.Checked {
 				if slices.Contains(addresses, checked.Target.Addr.String()) {
 					down[checked.Target] = true
@@ -37,9 +37,9 @@ func TestWeightsFollowHealthChecks(t *testing.T) {
 	ingress := web()
 	ingress.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendNodes, Port: 8080}
 	ingress.HealthCheck = &v1alpha1.HealthCheck{Type: v1alpha1.CheckHTTP, Port: 1936}
-	ready := []Machine{machine("n1"), machine("n2"), machine("n3")}
+	ready := []NodeInfo{machine("n1"), machine("n2"), machine("n3")}
 	for name, test := range map[string]struct {
-		machines []Machine
+		machines []NodeInfo
 		down     []string
 		want     []string
 		count    string
@@ -58,17 +58,17 @@ func TestWeightsFollowHealthChecks(t *testing.T) {
 			want: []string{"10.87.0.1:8080 1", "10.87.0.2:8080 1", "10.87.0.3:8080 1"}, count: "0/3",
 		},
 		"with all backends down or not Ready the checks are ignored": {
-			machines: []Machine{machine("n1"), machine("n2", unready), machine("n3")}, down: []string{"10.87.0.1:1936", "10.87.0.3:1936"},
+			machines: []NodeInfo{machine("n1"), machine("n2", unready), machine("n3")}, down: []string{"10.87.0.1:1936", "10.87.0.3:1936"},
 			want: []string{"10.87.0.1:8080 1", "10.87.0.2:8080 0", "10.87.0.3:8080 1"}, count: "0/3",
 		},
 		"with no node Ready the healthy backends get connections": {
-			machines: []Machine{machine("n1", unready), machine("n2", unready)}, down: []string{"10.87.0.1:1936"},
+			machines: []NodeInfo{machine("n1", unready), machine("n2", unready)}, down: []string{"10.87.0.1:1936"},
 			want: []string{"10.87.0.1:8080 0", "10.87.0.2:8080 1"}, count: "1/2",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			result := planForNode1(downAt(test.down...), test.machines, "10.87.2.10", ingress)
-			if diff := cmp.Diff(test.want, lines(result.State.VIPs.Servers()[0].Backends)); diff != "" {
+			if diff := cmp.Diff(test.want, lines(result.State.VIPs.VirtualServices()[0].Backends)); diff != "" {
 				t.Errorf("backends (-want +got):\n%s", diff)
 			}
 			if count := part(result, "10.87.2.10").Backends.String(); count != test.count {
@@ -90,9 +90,9 @@ func TestFrontendsFailOpenIndependently(t *testing.T) {
 		frontend.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendNodes}
 	}
 	result := planForNode1(downAt("10.87.0.1:80", "10.87.0.2:80", "10.87.0.1:443"),
-		[]Machine{machine("n1"), machine("n2")}, "10.87.2.10", http, https)
+		[]NodeInfo{machine("n1"), machine("n2")}, "10.87.2.10", http, https)
 	want := [][]string{{"10.87.0.1:80 1", "10.87.0.2:80 1"}, {"10.87.0.1:443 0", "10.87.0.2:443 1"}}
-	for i, server := range result.State.VIPs.Servers() {
+	for i, server := range result.State.VIPs.VirtualServices() {
 		if diff := cmp.Diff(want[i], lines(server.Backends)); diff != "" {
 			t.Errorf("backends of port %d (-want +got):\n%s", server.Port, diff)
 		}
@@ -167,9 +167,9 @@ func TestHealthCheckTargets(t *testing.T) {
 			if test.protocol == corev1.ProtocolUDP {
 				backends = 2 // UDP flows have left the terminating backend
 			}
-			if len(result.State.VIPs.Servers()) != 1 || len(result.State.VIPs.Servers()[0].Backends) != backends {
+			if len(result.State.VIPs.VirtualServices()) != 1 || len(result.State.VIPs.VirtualServices()[0].Backends) != backends {
 				t.Errorf("servers %v: an invalid check must not close the port",
-					result.State.VIPs.Servers())
+					result.State.VIPs.VirtualServices())
 			}
 		})
 	}

@@ -64,7 +64,7 @@ func changedHosts(before, now map[string]string) (hosts []string) {
 }
 
 // hasAny reports whether the part has a backend on one of some hosts.
-func (p *Part) hasAny(hosts []string) bool {
+func (p *VIPPlan) hasAny(hosts []string) bool {
 	return slices.ContainsFunc(hosts, func(host string) bool {
 		_, found := slices.BinarySearch(p.Hosts, host)
 		return found

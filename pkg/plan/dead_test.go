@@ -48,13 +48,13 @@ func TestBackendsOfADeadNode(t *testing.T) {
 			slice.Ports[0].Protocol = &frontend.Protocol
 			snapshot := Snapshot{
 				VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontend)}, Node: "n1",
-				Machines:  []Machine{machine("n1"), machine("n2"), machine("n3")},
+				Nodes:     []NodeInfo{machine("n1"), machine("n2"), machine("n3")},
 				Slices:    func(types.NamespacedName) []*discoveryv1.EndpointSlice { return []*discoveryv1.EndpointSlice{slice} },
 				DeadNodes: map[string]string{"n2": "n2", "10.87.0.2": "n2"},
 			}
 			downAt(test.down...)(&snapshot)
 			got := part(Node(snapshot), "10.87.2.10")
-			if backends := lines(got.State.Servers[0].Backends); !slices.Equal(backends, test.want) || got.Backends.String() != test.count {
+			if backends := lines(got.State.VirtualServices[0].Backends); !slices.Equal(backends, test.want) || got.Backends.String() != test.count {
 				t.Errorf("backends %v (%s ready), want %v (%s)", backends, got.Backends, test.want, test.count)
 			}
 			if len(got.Dead) != 1 || got.Dead[0].Node != "n2" {

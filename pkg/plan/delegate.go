@@ -26,7 +26,7 @@ func (s *Snapshot) delegate(key model.Frontend, frontend *v1alpha1.Frontend) (fr
 	if err != nil {
 		return frontendPlan{}, err
 	}
-	out := frontendPlan{server: model.Server{Frontend: key}, delegated: true, ranges: ranges, barred: barred}
+	out := frontendPlan{server: model.VirtualService{Frontend: key}, delegated: true, ranges: ranges, barred: barred}
 	if out.server.Backends, out.count = readyWeights(members, nil); HasOnlyDummy(s.Slices(serviceOf(frontend))) {
 		out.count = Count{Ready: 1, All: 1}
 	}
@@ -58,11 +58,11 @@ func (f *frontendPlan) planDetour(s *Snapshot, frontend *v1alpha1.Frontend, memb
 }
 
 // mayDetour reports whether the service proxy takes connections of the VIP on this node.
-func (p *Part) mayDetour() bool { return p.State != nil && len(p.State.Detours) > 0 }
+func (p *VIPPlan) mayDetour() bool { return p.State != nil && len(p.State.HostPortRedirects) > 0 }
 
 // nodePortAddresses returns the addresses at which this node has its NodePorts, if a part may need them.
-func (s *Snapshot) nodePortAddresses(parts []*Part) []netip.Addr {
-	if s.Isolated || !slices.ContainsFunc(parts, (*Part).mayDetour) {
+func (s *Snapshot) nodePortAddresses(parts []*VIPPlan) []netip.Addr {
+	if s.Isolated || !slices.ContainsFunc(parts, (*VIPPlan).mayDetour) {
 		return nil
 	}
 	return slices.DeleteFunc([]netip.Addr{s.ownEnd(true), s.ownEnd(false)}, func(a netip.Addr) bool { return !a.IsValid() })

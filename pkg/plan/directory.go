@@ -8,14 +8,14 @@ import (
 // directory finds nodes without a pass over all of them, which each frontend would repeat. The zero
 // value has no nodes.
 type directory struct {
-	byName    map[string]*Machine
-	byAddress map[netip.Addr]*Machine // the first with the address
+	byName    map[string]*NodeInfo
+	byAddress map[netip.Addr]*NodeInfo // the first with the address
 	// closed are the nodes with Closures, and bypassing those with a Bypass.
-	closed, bypassing []*Machine
+	closed, bypassing []*NodeInfo
 }
 
-func directoryOf(machines []Machine) directory {
-	d := directory{byName: make(map[string]*Machine, len(machines)), byAddress: map[netip.Addr]*Machine{}}
+func directoryOf(machines []NodeInfo) directory {
+	d := directory{byName: make(map[string]*NodeInfo, len(machines)), byAddress: map[netip.Addr]*NodeInfo{}}
 	for i := range machines {
 		machine := &machines[i]
 		d.byName[machine.Name] = machine
@@ -24,10 +24,10 @@ func directoryOf(machines []Machine) directory {
 				d.byAddress[addr] = machine
 			}
 		}
-		if len(machine.Closures) > 0 {
+		if len(machine.TunnelFailures) > 0 {
 			d.closed = append(d.closed, machine)
 		}
-		if machine.Bypass != "" {
+		if machine.PolicyBypass != "" {
 			d.bypassing = append(d.bypassing, machine)
 		}
 	}
@@ -53,9 +53,9 @@ func (s *Snapshot) senders(ends []netip.Addr) (out []netip.Addr) {
 	for _, end := range ends {
 		wanted.add(end)
 	}
-	for i := range s.Machines {
-		m := &s.Machines[i]
-		for _, list := range [][]netip.Addr{m.Addresses, m.Ends, {m.Address(true), m.Address(false)}} {
+	for i := range s.Nodes {
+		m := &s.Nodes[i]
+		for _, list := range [][]netip.Addr{m.Addresses, m.TunnelEndpoints, {m.Address(true), m.Address(false)}} {
 			for _, addr := range list {
 				if wanted.has(addr) {
 					out = append(out, addr)
@@ -70,8 +70,8 @@ func (s *Snapshot) senders(ends []netip.Addr) (out []netip.Addr) {
 // address. A pod on this node answers other pods directly, and the answer bypasses IPVS on this node. The
 // result applies to all VIPs, so it must not contain a network that a Service chose.
 func (s *Snapshot) podNetworks(wanted families) (out []netip.Prefix) {
-	for i := range s.Machines {
-		for _, network := range s.Machines[i].PodNetworks {
+	for i := range s.Nodes {
+		for _, network := range s.Nodes[i].PodNetworks {
 			if wanted.has(network.Addr()) {
 				out = append(out, network)
 			}

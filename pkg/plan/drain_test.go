@@ -36,7 +36,7 @@ func only(s Snapshot) model.Frontend {
 
 func (p past) apply(s *Snapshot) {
 	if p.backends != nil {
-		server := model.Server{Frontend: only(*s)}
+		server := model.VirtualService{Frontend: only(*s)}
 		for _, text := range p.backends {
 			server.Backends = append(server.Backends, model.Backend{Addr: netip.MustParseAddrPort(text), Weight: 1})
 		}
@@ -109,15 +109,15 @@ func TestUnreadyAndRemovedBackendsDrain(t *testing.T) {
 			slice := endpointSlice(discoveryv1.AddressTypeIPv4, "http", 8080, test.endpoints...)
 			slice.Ports[0].Protocol = &frontend.Protocol
 			snapshot := Snapshot{
-				VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontend)}, Node: "n2", Machines: []Machine{machine("n1")},
+				VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontend)}, Node: "n2", Nodes: []NodeInfo{machine("n1")},
 				Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice { return []*discoveryv1.EndpointSlice{slice} },
 			}
 			test.past.apply(&snapshot)
 			result := Node(snapshot)
-			if len(result.State.VIPs.Servers()) != 1 {
-				t.Fatalf("servers %v, problems %v", result.State.VIPs.Servers(), problems(result))
+			if len(result.State.VIPs.VirtualServices()) != 1 {
+				t.Fatalf("servers %v, problems %v", result.State.VIPs.VirtualServices(), problems(result))
 			}
-			if diff := cmp.Diff(test.want, lines(result.State.VIPs.Servers()[0].Backends)); diff != "" {
+			if diff := cmp.Diff(test.want, lines(result.State.VIPs.VirtualServices()[0].Backends)); diff != "" {
 				t.Errorf("backends (-want +got):\n%s", diff)
 			}
 			if result.ReplanAfter != test.again {
@@ -157,19 +157,19 @@ func TestPersistentlyFailedBackendIsRemoved(t *testing.T) {
 				frontend.Protocol = test.protocol
 			}
 			snapshot := Snapshot{
-				VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontend)}, Node: "n3", Machines: []Machine{machine("n1"), machine("n2")},
+				VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontend)}, Node: "n3", Nodes: []NodeInfo{machine("n1"), machine("n2")},
 			}
 			test.past.apply(&snapshot)
 			downAt("10.87.0.1:1936")(&snapshot)
 			result := Node(snapshot)
-			if diff := cmp.Diff(test.want, lines(result.State.VIPs.Servers()[0].Backends)); diff != "" || result.ReplanAfter != test.again {
+			if diff := cmp.Diff(test.want, lines(result.State.VIPs.VirtualServices()[0].Backends)); diff != "" || result.ReplanAfter != test.again {
 				t.Errorf("next plan in %v, want %v; backends (-want +got):\n%s", result.ReplanAfter,
 					test.again, diff)
 			}
 			// If both backends are down, both get connections: to try is better than to refuse.
 			downAt("10.87.0.1:1936", "10.87.0.2:1936")(&snapshot)
 			result = Node(snapshot)
-			if diff := cmp.Diff([]string{"10.87.0.1:80 1", "10.87.0.2:80 1"}, lines(result.State.VIPs.Servers()[0].Backends)); diff != "" {
+			if diff := cmp.Diff([]string{"10.87.0.1:80 1", "10.87.0.2:80 1"}, lines(result.State.VIPs.VirtualServices()[0].Backends)); diff != "" {
 				t.Errorf("backends if all are down (-want +got):\n%s", diff)
 			}
 		})
@@ -203,12 +203,12 @@ func TestOnlyReadyBackendsHaveAWeightInRandomHistories(t *testing.T) {
 				DrainProgress: func(Drain) (time.Duration, bool) { return 0, ended },
 			}
 			if known {
-				snapshot.Previous = model.Serving(model.Server{Frontend: only(snapshot), Backends: had})
+				snapshot.Previous = model.Serving(model.VirtualService{Frontend: only(snapshot), Backends: had})
 			}
-			got := Node(snapshot).State.VIPs.Servers()[0].Backends
+			got := Node(snapshot).State.VIPs.VirtualServices()[0].Backends
 			before := had
 			had, known = got, true
-			if again := Node(snapshot).State.VIPs.Servers()[0].Backends; !slices.Equal(again, got) {
+			if again := Node(snapshot).State.VIPs.VirtualServices()[0].Backends; !slices.Equal(again, got) {
 				t.Fatalf("seed %d: a second plan changes %v to %v", seed, got, again)
 			}
 			ready := 0
@@ -302,7 +302,7 @@ func TestARenamedPortKeepsItsBackends(t *testing.T) {
 				Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice { return test.slices },
 			}
 			past{backends: had}.apply(&snapshot)
-			if diff := cmp.Diff(test.want, lines(Node(snapshot).State.VIPs.Servers()[0].Backends)); diff != "" {
+			if diff := cmp.Diff(test.want, lines(Node(snapshot).State.VIPs.VirtualServices()[0].Backends)); diff != "" {
 				t.Errorf("backends (-want +got):\n%s", diff)
 			}
 		})

@@ -72,16 +72,16 @@ func (s *Snapshot) canHaveVIP(frontend *v1alpha1.Frontend, m member) bool {
 // packets again, in a circle. The holder alone decides whether a receiver gets connections.
 func (s *Snapshot) receiver(
 	key model.Frontend, forwarding model.Forwarding, members []member,
-) *model.Receiver {
+) *model.DSRBackend {
 	i := slices.IndexFunc(members, func(m member) bool {
 		return m.readiness != notServing && s.directory.has(s.Node, m.addr.Addr())
 	})
 	if i < 0 {
 		return nil
 	}
-	receiver := model.Receiver{Frontend: key}
+	receiver := model.DSRBackend{Frontend: key}
 	if forwarding == model.Tunnel {
-		receiver.Wrapped = members[i].addr.Addr()
+		receiver.TunnelEndpoint = members[i].addr.Addr()
 	}
 	return &receiver
 }
@@ -90,7 +90,7 @@ func (s *Snapshot) receiver(
 func (f *frontendPlan) avoidClosures(s *Snapshot) {
 	f.wraps = true
 	for _, machine := range s.directory.closed {
-		closed := machine.Closures.Of(f.server.Frontend)
+		closed := machine.TunnelFailures.Of(f.server.Frontend)
 		if closed == "" || machine.Name == s.Node {
 			continue
 		}
@@ -118,7 +118,7 @@ func (s *Snapshot) passesOn(vip *v1alpha1.VIP, addr netip.Addr) string {
 // source chooses the source address for packets to the backends of a frontend. Nodes and listed
 // addresses see the VIP if the VIP is in a network of this node: answers to the VIP then take the
 // same way as answers to the node.
-func (s *Snapshot) source(frontend *v1alpha1.Frontend, vip netip.Addr) model.Source {
+func (s *Snapshot) source(frontend *v1alpha1.Frontend, vip netip.Addr) model.SNATSource {
 	switch {
 	case onPods(frontend) && isLocal(frontend):
 		return model.FromClient
@@ -136,14 +136,14 @@ func (s *Snapshot) source(frontend *v1alpha1.Frontend, vip netip.Addr) model.Sou
 
 // translations lists the backends that see another source address than the node's.
 func translations(
-	key model.Frontend, backends []model.Backend, source model.Source,
-) (out []model.Translation) {
+	key model.Frontend, backends []model.Backend, source model.SNATSource,
+) (out []model.SNAT) {
 	if source == model.FromNode {
 		return nil
 	}
 	for _, backend := range backends {
 		if backend.Forwarding == model.Masquerade {
-			out = append(out, model.Translation{
+			out = append(out, model.SNAT{
 				VIP: key.Addr, Proto: key.Proto, Backend: backend.Addr, Source: source,
 			})
 		}

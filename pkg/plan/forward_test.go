@@ -19,7 +19,7 @@ import (
 // planForNode returns the plan of a node for one VIP with ready pods at port 80.
 func planForNode(node string, held bool, v *v1alpha1.VIP, pods ...endpoint) Result {
 	return Node(Snapshot{
-		VIPs: []*v1alpha1.VIP{v}, Node: node, Machines: []Machine{machine("n1"), machine("n2"), machine("n3")},
+		VIPs: []*v1alpha1.VIP{v}, Node: node, Nodes: []NodeInfo{machine("n1"), machine("n2"), machine("n3")},
 		Held: map[string]bool{v.Name: held}, Interfaces: []model.Interface{eth0},
 		Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice {
 			return []*discoveryv1.EndpointSlice{endpointSlice(discoveryv1.AddressTypeIPv4, "http", 80, pods...)}
@@ -29,7 +29,7 @@ func planForNode(node string, held bool, v *v1alpha1.VIP, pods ...endpoint) Resu
 
 // forwards describes the backends of all servers with weight and forwarding.
 func forwards(result Result) (out []string) {
-	for _, server := range result.State.VIPs.Servers() {
+	for _, server := range result.State.VIPs.VirtualServices() {
 		for _, b := range server.Backends {
 			out = append(out, fmt.Sprintf("%s %d %s", b.Addr, b.Weight, b.Forwarding))
 		}
@@ -90,24 +90,24 @@ func TestBackendNodeReceivesAVIPWithoutBalancingIt(t *testing.T) {
 	v := vip("10.87.2.10", forwarded(v1alpha1.ForwardTunnel, nodes))
 	key := model.Frontend{Addr: netip.MustParseAddr("10.87.2.10"), Port: 80, Proto: model.TCP}
 	standby := planForNode("n1", false, v)
-	if want := []model.Receiver{{Frontend: key, Wrapped: netip.MustParseAddr("10.87.0.1")}}; !slices.Equal(standby.State.VIPs.Receivers(), want) || len(standby.State.VIPs.Servers()) != 0 {
-		t.Errorf("a backend has servers %v and receives %v, want only %v", standby.State.VIPs.Servers(), standby.State.VIPs.Receivers(), want)
+	if want := []model.DSRBackend{{Frontend: key, TunnelEndpoint: netip.MustParseAddr("10.87.0.1")}}; !slices.Equal(standby.State.VIPs.DSRBackends(), want) || len(standby.State.VIPs.VirtualServices()) != 0 {
+		t.Errorf("a backend has servers %v and receives %v, want only %v", standby.State.VIPs.VirtualServices(), standby.State.VIPs.DSRBackends(), want)
 	}
-	if got := standby.State.Senders; len(got) != 6 || !slices.Contains(got, netip.MustParseAddr("10.87.0.3")) {
+	if got := standby.State.TunnelPeers; len(got) != 6 || !slices.Contains(got, netip.MustParseAddr("10.87.0.3")) {
 		t.Errorf("wrapped packets may come from %v, want the two IPv4 addresses of each node", got)
 	}
-	if holder := planForNode("n1", true, v); len(holder.State.VIPs.Receivers()) != 0 || len(forwards(holder)) != 3 {
-		t.Errorf("the holder receives %v and forwards to %v, want nothing and all 3", holder.State.VIPs.Receivers(), forwards(holder))
+	if holder := planForNode("n1", true, v); len(holder.State.VIPs.DSRBackends()) != 0 || len(forwards(holder)) != 3 {
+		t.Errorf("the holder receives %v and forwards to %v, want nothing and all 3", holder.State.VIPs.DSRBackends(), forwards(holder))
 	}
-	if other := planForNode("n4", false, v); len(other.State.VIPs.Receivers()) != 0 || len(forwards(other)) != 3 {
-		t.Errorf("a standby that is no backend receives %v and forwards to %v, want nothing and all 3", other.State.VIPs.Receivers(), forwards(other))
+	if other := planForNode("n4", false, v); len(other.State.VIPs.DSRBackends()) != 0 || len(forwards(other)) != 3 {
+		t.Errorf("a standby that is no backend receives %v and forwards to %v, want nothing and all 3", other.State.VIPs.DSRBackends(), forwards(other))
 	}
 }
 
 func TestIsolatedVIPsAreMasqueraded(t *testing.T) {
 	v := vip("10.87.2.10", forwarded(v1alpha1.ForwardDirect, nodes))
 	result := Node(Snapshot{
-		VIPs: []*v1alpha1.VIP{v}, Node: "n1", Machines: []Machine{machine("n2")}, Isolated: true, Slices: noEndpoints,
+		VIPs: []*v1alpha1.VIP{v}, Node: "n1", Nodes: []NodeInfo{machine("n2")}, Isolated: true, Slices: noEndpoints,
 	})
 	if got := forwards(result); !slices.Equal(got, []string{"10.87.0.2:80 1 masquerade"}) ||
 		!strings.Contains(fmt.Sprint(part(result, v.Name).Problem), "run the speakers with --placement=host") {
@@ -118,10 +118,10 @@ func TestIsolatedVIPsAreMasqueraded(t *testing.T) {
 func TestNodeLevelBackendsSeeTheVIPAsSource(t *testing.T) {
 	for address, want := range map[string]int{"10.87.2.10": 3, "192.0.2.10": 0} { // the second is in no network of the node
 		result := planForNode("n1", true, vip(address, forwarded("", nodes)))
-		if len(result.State.VIPs[0].Translations) != want {
-			t.Errorf("%s: translations %v, want %d", address, result.State.VIPs[0].Translations, want)
+		if len(result.State.VIPs[0].SNATs) != want {
+			t.Errorf("%s: translations %v, want %d", address, result.State.VIPs[0].SNATs, want)
 		}
-		for _, translation := range result.State.VIPs[0].Translations {
+		for _, translation := range result.State.VIPs[0].SNATs {
 			if translation.Source != model.FromVIP {
 				t.Errorf("%s: source %v", address, translation.Source)
 			}
@@ -136,10 +136,10 @@ func TestBackendWeightsAndConnectionLimits(t *testing.T) {
 	v6 := vip("fd87::2:10", forwarded("", &v1alpha1.Backends{
 		Kind: v1alpha1.BackendStatic, Addresses: []string{"fd00::1", "fd00::2"}, Weights: map[string]v1alpha1.Weight{"FD00:0::1": 2},
 	}))
-	if got := lines(planForNode("n1", true, v6).State.VIPs.Servers()[0].Backends); !slices.Equal(got, []string{"[fd00::1]:80 2", "[fd00::2]:80 1"}) {
+	if got := lines(planForNode("n1", true, v6).State.VIPs.VirtualServices()[0].Backends); !slices.Equal(got, []string{"[fd00::1]:80 2", "[fd00::2]:80 1"}) {
 		t.Errorf("backends %v", got)
 	}
-	for _, b := range planForNode("n1", true, vip("10.87.2.10", forwarded("", backends))).State.VIPs.Servers()[0].Backends {
+	for _, b := range planForNode("n1", true, vip("10.87.2.10", forwarded("", backends))).State.VIPs.VirtualServices()[0].Backends {
 		want := map[string]uint16{"10.87.0.1": 3, "10.87.0.2": 0, "10.87.0.3": 5}[b.Addr.Addr().String()]
 		if b.Weight != want || b.MaxConnections != 100 {
 			t.Errorf("backend %v, want weight %d and 100 connections at most", b, want)
@@ -151,7 +151,7 @@ func TestSessionAffinitySetsSchedulerAndPersistence(t *testing.T) {
 	for scheduler, want := range map[v1alpha1.Scheduler]model.Scheduler{"": model.Maglev, "mh": model.Maglev, "rr": {Name: "rr"}} {
 		f := web()
 		f.AffinitySeconds, f.Scheduler = 600, scheduler
-		server := planForNode("n1", true, vip("10.87.2.10", f)).State.VIPs.Servers()[0]
+		server := planForNode("n1", true, vip("10.87.2.10", f)).State.VIPs.VirtualServices()[0]
 		if server.Scheduler != want || server.Persistence != 600 {
 			t.Errorf("scheduler %q: %v for %d s, want %v for 600 s", scheduler, server.Scheduler, server.Persistence, want)
 		}
@@ -168,18 +168,18 @@ func TestLocalTrafficPolicyUsesOnlyPodsOfTheNode(t *testing.T) {
 		t.Errorf("backends %v, want the node's own pod", got)
 	}
 	addr := netip.MustParseAddr("10.87.2.10")
-	want := []model.Translation{{VIP: addr, Proto: model.TCP, Backend: netip.MustParseAddrPort("10.244.1.2:80"), Source: model.FromClient}}
-	if !slices.Equal(result.State.VIPs[0].Translations, want) {
-		t.Errorf("translations %v, want %v", result.State.VIPs[0].Translations, want)
+	want := []model.SNAT{{VIP: addr, Proto: model.TCP, Backend: netip.MustParseAddrPort("10.244.1.2:80"), Source: model.FromClient}}
+	if !slices.Equal(result.State.VIPs[0].SNATs, want) {
+		t.Errorf("translations %v, want %v", result.State.VIPs[0].SNATs, want)
 	}
 
 	for _, held := range []bool{false, true} {
-		if without := planForNode("n3", held, v, pods...); len(without.State.VIPs.Servers()) != 1 || len(forwards(without)) != 0 {
-			t.Errorf("a node without pods, holder %v, balances %v, want a server that refuses", held, without.State.VIPs.Servers())
+		if without := planForNode("n3", held, v, pods...); len(without.State.VIPs.VirtualServices()) != 1 || len(forwards(without)) != 0 {
+			t.Errorf("a node without pods, holder %v, balances %v, want a server that refuses", held, without.State.VIPs.VirtualServices())
 		}
 	}
 
-	machines := []Machine{machine("n1", speaks), machine("n2", speaks), machine("n3", speaks)}
+	machines := []NodeInfo{machine("n1", speaks), machine("n2", speaks), machine("n3", speaks)}
 	candidates := func(pods ...endpoint) Candidacy {
 		return Candidates(v, machines, func(types.NamespacedName) []*discoveryv1.EndpointSlice {
 			return []*discoveryv1.EndpointSlice{endpointSlice(discoveryv1.AddressTypeIPv4, "http", 80, pods...)}
@@ -211,13 +211,13 @@ func TestLastResortIsNotAddedToInsideNetworks(t *testing.T) {
 	if got := forwards(result); !slices.Equal(got, []string{"198.51.100.66:1 1 masquerade"}) {
 		t.Fatalf("backends %v, want the last resort", got)
 	}
-	if len(result.State.Inside) > 0 {
+	if len(result.State.MasqueradedNetworks) > 0 {
 		t.Errorf("inside networks are %v, want none: the cluster has no pod networks",
-			result.State.Inside)
+			result.State.MasqueradedNetworks)
 	}
 }
 
-func speaks(m *Machine) { m.Interfaces = []model.Interface{eth0} }
+func speaks(m *NodeInfo) { m.Interfaces = []model.Interface{eth0} }
 
 func TestLocalNodePortServiceUsesOnlyNodesWithPods(t *testing.T) {
 	f := forwarded("", &v1alpha1.Backends{Kind: v1alpha1.BackendNodePort})

@@ -62,15 +62,15 @@ func (in *inputs) hasEndpointsOf(
 
 // plan plans the VIP. The plan sees endpoints, machines and previous servers only if the inputs
 // list them. A test of the plan fails if an input is missing.
-func (in *inputs) plan(s Snapshot) *Part {
+func (in *inputs) plan(s Snapshot) *VIPPlan {
 	if s.Slices, s.Previous = in.endpoints, nil; in.previous != nil {
 		s.Previous = model.VIPs{in.previous}
 	}
 	if s.lean = in.lean; !in.usesMachines {
-		s.Machines, s.directory = nil, directory{}
+		s.Nodes, s.directory = nil, directory{}
 	}
 	s.distrusted = in.distrusted()
-	part := &Part{VIP: in.vip.Name, lean: in.lean}
+	part := &VIPPlan{VIP: in.vip.Name, lean: in.lean}
 	part.Problem = errors.Join(part.plan(&s, in.vip), in.ignored())
 	return part
 }
@@ -91,8 +91,8 @@ func usesMachines(frontend *v1alpha1.Frontend) bool {
 }
 
 // sameWays reports whether two states of a node are the same for packets to its pods.
-func sameWays(a, b Machine) bool {
-	a.Labels, a.Ready, a.Cordoned, a.Unfit, a.Causes = b.Labels, b.Ready, b.Cordoned, b.Unfit, b.Causes
+func sameWays(a, b NodeInfo) bool {
+	a.Labels, a.Ready, a.Cordoned, a.FailedVIPs, a.FailureCauses = b.Labels, b.Ready, b.Cordoned, b.FailedVIPs, b.FailureCauses
 	a.Sessions, a.Spare, a.Resting = b.Sessions, b.Spare, b.Resting
 	a.NoRelay = b.NoRelay
 	return reflect.DeepEqual(a, b)

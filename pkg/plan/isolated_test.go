@@ -11,7 +11,7 @@ import (
 
 func planForIsolatedNode1(frontends ...v1alpha1.Frontend) Result {
 	return Node(Snapshot{
-		VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontends...)}, Node: "n1", Machines: []Machine{machine("n1"), machine("n2")},
+		VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontends...)}, Node: "n1", Nodes: []NodeInfo{machine("n1"), machine("n2")},
 		Interfaces: []model.Interface{eth0}, Isolated: true, Slices: noEndpoints,
 	})
 }
@@ -22,7 +22,7 @@ func TestIsolatedDatapathHasItsOwnNodeAsBackend(t *testing.T) {
 	nodes.Port, nodes.Backends = 81, &v1alpha1.Backends{Kind: v1alpha1.BackendNodes}
 	result := planForIsolatedNode1(nodePorts, nodes)
 	for i, want := range [][]string{{"10.87.0.1:30080 1", "10.87.0.2:30080 1"}, {"10.87.0.1:81 1", "10.87.0.2:81 1"}} {
-		if got := lines(result.State.VIPs.Servers()[i].Backends); !slices.Equal(got, want) {
+		if got := lines(result.State.VIPs.VirtualServices()[i].Backends); !slices.Equal(got, want) {
 			t.Errorf("backends %v, want %v", got, want)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// frontendNeeds reports whether a node needs a kernel module of model.Lack to balance a frontend.
+// frontendNeeds reports whether a node needs a kernel module of model.MissingModule to balance a frontend.
 func frontendNeeds(frontend *v1alpha1.Frontend, module string) bool {
 	switch {
 	case module == "" || frontend.IsDelegated():
@@ -25,15 +25,15 @@ func needs(vip *v1alpha1.VIP, module string) bool {
 }
 
 // lackFor finds what a kernel lacks for a VIP.
-func lackFor(vip *v1alpha1.VIP, lack model.Lack) reason.Finding {
+func lackFor(vip *v1alpha1.VIP, lack model.MissingModule) reason.Finding {
 	if !needs(vip, lack.Module) {
 		return reason.Finding{}
 	}
-	return Lacking(lack)
+	return DescribeMissingModule(lack)
 }
 
-// Lacking describes what a kernel lacks, with the settings that do without it.
-func Lacking(lack model.Lack) reason.Finding {
+// DescribeMissingModule describes what a kernel lacks, with the settings that do without it.
+func DescribeMissingModule(lack model.MissingModule) reason.Finding {
 	switch {
 	case lack.Module == "":
 		return reason.Finding{}
@@ -46,7 +46,7 @@ func Lacking(lack model.Lack) reason.Finding {
 }
 
 // withoutLack leaves out what the kernel cannot hold. The node is then no candidate, and its heartbeat says why.
-func (f frontendPlan) withoutLack(frontend *v1alpha1.Frontend, lack model.Lack) frontendPlan {
+func (f frontendPlan) withoutLack(frontend *v1alpha1.Frontend, lack model.MissingModule) frontendPlan {
 	if f.receiver != nil || !frontendNeeds(frontend, lack.Module) {
 		return f
 	}

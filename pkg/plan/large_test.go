@@ -29,9 +29,9 @@ func newLargeCluster(nodes, vips int) *largeCluster {
 	c, name := &largeCluster{}, func(i int) string { return fmt.Sprintf("n%04d", i%nodes) }
 	for i := range nodes {
 		own := []netip.Addr{netip.AddrFrom4([4]byte{10, 87, byte(i / 250), byte(1 + i%250)})}
-		c.Machines = append(c.Machines, Machine{
+		c.Nodes = append(c.Nodes, NodeInfo{
 			Name: name(i), Labels: map[string]string{"edge": fmt.Sprint(i < 3)}, Ready: true,
-			Addresses: own, Own: own, Ends: own, Interfaces: []model.Interface{eth0},
+			Addresses: own, Own: own, TunnelEndpoints: own, Interfaces: []model.Interface{eth0},
 			PodNetworks: []netip.Prefix{netip.PrefixFrom(netip.AddrFrom4([4]byte{100, byte(64 + i>>8), byte(i), 0}), 24)},
 		})
 	}
@@ -58,14 +58,14 @@ func newLargeCluster(nodes, vips int) *largeCluster {
 
 // changeNode lets a node's readiness change, and with tunnels its end of tunnels, and plans.
 func (c *largeCluster) changeNode() ([]*Candidacy, Result) {
-	c.Machines, c.changes = slices.Clone(c.Machines), c.changes+1
-	first := &c.Machines[0]
-	if first.Ready, first.Ends = c.changes%2 == 0, first.Own; !first.Ready && c.tunnels {
-		first.Ends = nil
+	c.Nodes, c.changes = slices.Clone(c.Nodes), c.changes+1
+	first := &c.Nodes[0]
+	if first.Ready, first.TunnelEndpoints = c.changes%2 == 0, first.Own; !first.Ready && c.tunnels {
+		first.TunnelEndpoints = nil
 	}
 	result := c.planner.Node(c.Snapshot)
 	c.Previous = result.State.VIPs
-	return c.planner.Candidates(c.VIPs, c.Machines, c.Slices), result
+	return c.planner.Candidates(c.VIPs, c.Nodes, c.Slices), result
 }
 
 func TestAChangedNodeCostsTheSumOfNodesAndVIPsNotTheirProduct(t *testing.T) {
@@ -76,8 +76,8 @@ func TestAChangedNodeCostsTheSumOfNodesAndVIPsNotTheirProduct(t *testing.T) {
 		runtime.ReadMemStats(&before)
 		candidates, result := c.changeNode()
 		runtime.ReadMemStats(&after)
-		if len(candidates[0].Nodes) != 2 || len(result.State.Senders) != nodes || len(result.State.Inside) != nodes {
-			t.Errorf("candidates %v, %d senders, %d networks of pods", candidates[0].Nodes, len(result.State.Senders), len(result.State.Inside))
+		if len(candidates[0].Nodes) != 2 || len(result.State.TunnelPeers) != nodes || len(result.State.MasqueradedNetworks) != nodes {
+			t.Errorf("candidates %v, %d senders, %d networks of pods", candidates[0].Nodes, len(result.State.TunnelPeers), len(result.State.MasqueradedNetworks))
 		}
 		return int64(after.Mallocs - before.Mallocs), int64(after.TotalAlloc - before.TotalAlloc)
 	}
@@ -92,7 +92,7 @@ func TestAChangedNodeCostsTheSumOfNodesAndVIPsNotTheirProduct(t *testing.T) {
 func TestOnlyVIPsWithTheSameCandidatesShareThem(t *testing.T) {
 	c := newLargeCluster(6, 12)
 	rack := model.Interface{Name: "eth1", Prefixes: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/25")}}
-	c.Machines[1].Interfaces, c.Machines[2].Unfit = []model.Interface{eth0, rack}, []string{c.VIPs[2].Name}
+	c.Nodes[1].Interfaces, c.Nodes[2].FailedVIPs = []model.Interface{eth0, rack}, []string{c.VIPs[2].Name}
 	spec := func(i int) *v1alpha1.VIPSpec { c.VIPs[i] = c.VIPs[i].DeepCopy(); return &c.VIPs[i].Spec }
 	spec(3).Pool, spec(4).NodeSelector, spec(5).Interfaces = "other", nil, []string{"eth1"}
 	spec(6).Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
@@ -101,9 +101,9 @@ func TestOnlyVIPsWithTheSameCandidatesShareThem(t *testing.T) {
 	for _, address := range []string{"192.0.2.1", "192.0.2.2", "192.0.2.200", "192.0.2.201"} {
 		c.VIPs = append(c.VIPs, vip(address, web()))
 	}
-	shared := new(Planner).Candidates(c.VIPs, c.Machines, c.Slices)
+	shared := new(Planner).Candidates(c.VIPs, c.Nodes, c.Slices)
 	for i, v := range c.VIPs {
-		if diff := cmp.Diff(Candidates(v, c.Machines, c.Slices), *shared[i], planned); diff != "" {
+		if diff := cmp.Diff(Candidates(v, c.Nodes, c.Slices), *shared[i], planned); diff != "" {
 			t.Errorf("VIP %d (-alone +shared):\n%s", i, diff)
 		}
 	}

@@ -22,7 +22,7 @@ type leanness struct {
 }
 
 func (s *Snapshot) leanness() leanness {
-	return leanness{cmp.Or(s.directory.byName[s.Node], &Machine{}).Labels, s.Resting, s.Reports}
+	return leanness{cmp.Or(s.directory.byName[s.Node], &NodeInfo{}).Labels, s.Resting, s.Reports}
 }
 
 // isLean reports whether the node neither serves a VIP nor stands by. The node that reports a VIP by BGP
@@ -87,7 +87,7 @@ func (f *frontendPlan) keepOwn(s *Snapshot, members []member) {
 	}
 	if f.transparent == nil || len(own) == 0 && !slices.ContainsFunc(members, func(m member) bool { return m.node == s.Node }) {
 		*f = frontendPlan{
-			unneeded: true, server: model.Server{Frontend: f.server.Frontend}, ranges: f.ranges, barred: f.barred,
+			unneeded: true, server: model.VirtualService{Frontend: f.server.Frontend}, ranges: f.ranges, barred: f.barred,
 			count: f.count, shortfall: f.shortfall, places: f.places,
 		}
 		return
@@ -96,19 +96,19 @@ func (f *frontendPlan) keepOwn(s *Snapshot, members []member) {
 		_, found := slices.BinarySearchFunc(own, model.Backend{Addr: addr}, model.Backend.Compare)
 		return !found
 	}
-	for _, server := range []*model.Server{&f.server, &f.transparent.services[0]} {
+	for _, server := range []*model.VirtualService{&f.server, &f.transparent.services[0]} {
 		server.Backends = slices.DeleteFunc(server.Backends, func(b model.Backend) bool { return isOther(b.Addr) })
 	}
 	for _, drains := range []*[]Drain{&f.draining, &f.overdue} {
 		*drains = slices.DeleteFunc(*drains, func(d Drain) bool { return isOther(d.Backend) })
 	}
-	f.transparent.carriers = slices.DeleteFunc(f.transparent.carriers, func(c model.Carrier) bool { return c.End != f.end })
+	f.transparent.carriers = slices.DeleteFunc(f.transparent.carriers, func(c model.PodTunnel) bool { return c.Endpoint != f.end })
 }
 
-// IsLean reports whether the part has only what the node needs as the node of backends.
-func (p *Part) IsLean() bool { return p.lean }
+// IsBackendOnly reports whether the part has only what the node needs as the node of backends.
+func (p *VIPPlan) IsBackendOnly() bool { return p.lean }
 
-// IsBare reports whether a part needs nothing in the kernel.
-func (p *Part) IsBare() bool {
-	return len(p.State.Servers)+len(p.State.Receivers)+len(p.State.SourceRanges) == 0 && p.passOn == ""
+// IsEmpty reports whether a part needs nothing in the kernel.
+func (p *VIPPlan) IsEmpty() bool {
+	return len(p.State.VirtualServices)+len(p.State.DSRBackends)+len(p.State.SourceRanges) == 0 && p.passOn == ""
 }

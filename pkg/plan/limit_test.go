@@ -95,7 +95,7 @@ func TestDrainsOfManyUpdatesHaveALimit(t *testing.T) {
 		all = []*discoveryv1.EndpointSlice{endpointSlice(discoveryv1.AddressTypeIPv4, "http", 8080, pods...)}
 		snapshot.Previous = planner.Node(snapshot).State.VIPs
 	}
-	for _, server := range snapshot.Previous.Servers() {
+	for _, server := range snapshot.Previous.VirtualServices() {
 		if len(server.Backends) != 2*maxBackends/len(frontends) {
 			t.Errorf("port %d has %d backends", server.Port, len(server.Backends))
 		}

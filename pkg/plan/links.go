@@ -17,7 +17,7 @@ type Links struct {
 }
 
 // LinksOf returns the links of all nodes with a living speaker, as one of the nodes sees them.
-func LinksOf(machines []Machine, node string) Links {
+func LinksOf(machines []NodeInfo, node string) Links {
 	l := Links{node: node, first: map[netip.Prefix]string{}}
 	for _, machine := range machines {
 		for _, item := range machine.Interfaces {

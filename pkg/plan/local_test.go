@@ -18,7 +18,7 @@ func TestAHolderWithoutPodsServesUntilTheVIPMoves(t *testing.T) {
 	local := web()
 	local.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
 	snapshot := Snapshot{
-		Node: "n3", Machines: []Machine{machine("n1"), machine("n2"), machine("n3")},
+		Node: "n3", Nodes: []NodeInfo{machine("n1"), machine("n2"), machine("n3")},
 		VIPs: []*v1alpha1.VIP{vip("10.87.2.10", web())},
 		Held: map[string]bool{"10.87.2.10": true}, Interfaces: []model.Interface{eth0},
 		Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice {
@@ -32,14 +32,14 @@ func TestAHolderWithoutPodsServesUntilTheVIPMoves(t *testing.T) {
 		if got := forwards(result); !slices.Equal(got, want) {
 			t.Errorf("the holder balances %v, want %v", got, want)
 		}
-		if len(result.State.VIPs[0].Translations) > 0 {
+		if len(result.State.VIPs[0].SNATs) > 0 {
 			t.Errorf("pods of other nodes see the client: their answers would not come back")
 		}
 		snapshot.Previous = result.State.VIPs
 		snapshot.VIPs = []*v1alpha1.VIP{vip("10.87.2.10", local)}
 	}
 	snapshot.Held = nil
-	for _, server := range Node(snapshot).State.VIPs.Servers() {
+	for _, server := range Node(snapshot).State.VIPs.VirtualServices() {
 		for _, backend := range server.Backends {
 			if backend.Weight > 0 {
 				t.Errorf("after the VIP has moved, %v still gets connections", backend.Addr)

@@ -17,20 +17,20 @@ const movesMost = 32
 // moves are the machines that differ between two plans for packets to their pods, as they were and as they
 // are. A node that comes or gets a tunnel matters to few of a large cluster's VIPs.
 type moves struct {
-	machines []Machine
+	machines []NodeInfo
 	all      bool // every VIP that uses machines may be affected
 }
 
 // movesBetween compares two lists that are sorted by name. Other lists give more moves, and none too few.
-func movesBetween(before, now []Machine, self string) (m moves) {
-	byName := func(a, b Machine) int { return strings.Compare(a.Name, b.Name) }
+func movesBetween(before, now []NodeInfo, self string) (m moves) {
+	byName := func(a, b NodeInfo) int { return strings.Compare(a.Name, b.Name) }
 	for was, is := range model.Pairs(before, now, byName) {
 		if !slices.EqualFunc(was, is, sameWays) {
 			m.machines = append(append(m.machines, was...), is...)
 		}
 	}
-	m.all = len(m.machines) > movesMost || slices.ContainsFunc(m.machines, func(machine Machine) bool {
-		return machine.Name == self || len(machine.Closures) > 0
+	m.all = len(m.machines) > movesMost || slices.ContainsFunc(m.machines, func(machine NodeInfo) bool {
+		return machine.Name == self || len(machine.TunnelFailures) > 0
 	})
 	return m
 }
@@ -38,7 +38,7 @@ func movesBetween(before, now []Machine, self string) (m moves) {
 func (m *moves) any() bool { return len(m.machines) > 0 }
 
 // affect reports whether the plan of a VIP may change. Backends that are nodes are not its business.
-func (m *moves) affect(in *inputs, last *Part) bool {
+func (m *moves) affect(in *inputs, last *VIPPlan) bool {
 	if !m.any() || !in.usesMachines {
 		return false
 	}
@@ -67,7 +67,7 @@ func (m *moves) hasAddress(addr netip.Addr) bool {
 }
 
 func (m *moves) hasBackendOf(vip *model.VIP) bool {
-	return vip != nil && slices.ContainsFunc(vip.Servers, func(server model.Server) bool {
+	return vip != nil && slices.ContainsFunc(vip.VirtualServices, func(server model.VirtualService) bool {
 		return slices.ContainsFunc(server.Backends, func(b model.Backend) bool { return m.hasAddress(b.Addr.Addr()) })
 	})
 }
@@ -92,6 +92,6 @@ func (m *moves) extend(cidrs []string, is4 bool) bool {
 			ranges = append(ranges, prefix.Masked())
 		}
 	}
-	more, _ := (&Snapshot{Machines: m.machines}).wholeNodes(ranges)
+	more, _ := (&Snapshot{Nodes: m.machines}).wholeNodes(ranges)
 	return len(more) > 0
 }

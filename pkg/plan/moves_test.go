@@ -23,26 +23,26 @@ func TestAChangedNodeIsPlannedForEveryVIPThatItAffects(t *testing.T) {
 		unnamed[i].NodeName = nil
 	}
 	pod := netip.MustParseAddr(c.Slices(serviceOf(&c.VIPs[4].Spec.Frontends[0]))[0].Endpoints[0].Addresses[0])
-	all := c.Machines
+	all := c.Nodes
 	c.planner = Planner{}
 	for step := range 300 {
-		c.Machines = slices.Clone(all)
+		c.Nodes = slices.Clone(all)
 		at := random.IntN(len(all))
-		switch m := &c.Machines[at]; step % 14 / 2 {
+		switch m := &c.Nodes[at]; step % 14 / 2 {
 		case 0:
-			m.Ends = nil
+			m.TunnelEndpoints = nil
 		case 1:
 			m.PodNetworks = nil
 		case 2:
 			m.Addresses = []netip.Addr{pod}
 		case 3:
-			m.Bypass = "no veth"
+			m.PolicyBypass = "no veth"
 		case 4:
-			m.Closures = model.Closures{{Why: "a firewall"}}
+			m.TunnelFailures = model.TunnelFailures{{Why: "a firewall"}}
 		case 5:
 			m.Addresses = []netip.Addr{netip.MustParseAddr("10.87.0.30")}
 		default:
-			c.Machines = slices.Delete(c.Machines, at, at+1)
+			c.Nodes = slices.Delete(c.Nodes, at, at+1)
 		}
 		want, got := Node(c.Snapshot), c.planner.Node(c.Snapshot)
 		if diff := cmp.Diff(want, got, planned); diff != "" {
@@ -54,9 +54,9 @@ func TestAChangedNodeIsPlannedForEveryVIPThatItAffects(t *testing.T) {
 
 func TestAChangedNodeIsNotPlannedForOtherVIPs(t *testing.T) {
 	c := newLargeCluster(40, 4)
-	now := slices.Clone(c.Machines)
-	now[25].Ends = nil
-	moved, affected := movesBetween(c.Machines, now, c.Node), 0
+	now := slices.Clone(c.Nodes)
+	now[25].TunnelEndpoints = nil
+	moved, affected := movesBetween(c.Nodes, now, c.Node), 0
 	for _, entry := range c.planner.parts.entries {
 		entry.inputs.vip.Spec.Frontends[0].SourceRanges = []string{"0.0.0.0/1"}
 		if moved.affect(&entry.inputs, entry.result) {

@@ -6,7 +6,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// findOneWay decides whether the frontend is one of model.VIP.OneWay. conntrack takes each datagram without
+// findOneWay decides whether the frontend is one of model.VIP.DSRFrontends. conntrack takes each datagram without
 // an answer for a new connection, and firewalls may rely on that. So UDP and SCTP are never one-way.
 func (f *frontendPlan) findOneWay(s *Snapshot) {
 	server := f.server

@@ -69,7 +69,7 @@ func (o Owner) Describe(addr netip.Addr) string {
 // OwnAddresses lists the addresses that belong to nodes, to their networks and to their routers.
 // The zero value is an empty list.
 type OwnAddresses struct {
-	machines []Machine
+	machines []NodeInfo
 	peers    []*v1alpha1.BGPPeer
 	owners   map[netip.Addr]Owner
 	lost     map[netip.Addr]time.Time // since when no speaker reports an address
@@ -79,7 +79,7 @@ type OwnAddresses struct {
 // See updates the list, and reports whether the owner of any address changed. Unless again is 0,
 // the caller calls See again after that time even if no node changed.
 func (o *OwnAddresses) See(
-	machines []Machine, peers []*v1alpha1.BGPPeer, now time.Time,
+	machines []NodeInfo, peers []*v1alpha1.BGPPeer, now time.Time,
 ) (changed bool, again time.Duration) {
 	expired := !o.again.IsZero() && !now.Before(o.again)
 	if o.owners == nil || expired || !model.Same(o.machines, machines) || !slices.Equal(o.peers, peers) {
@@ -135,7 +135,7 @@ func (o *OwnAddresses) All() map[netip.Addr]Owner { return o.owners }
 
 // ownersOf lists the owner of each address. If several nodes have one address, the first node is
 // the owner.
-func ownersOf(machines []Machine, peers []*v1alpha1.BGPPeer) map[netip.Addr]Owner {
+func ownersOf(machines []NodeInfo, peers []*v1alpha1.BGPPeer) map[netip.Addr]Owner {
 	owners := map[netip.Addr]Owner{}
 	record := func(addr netip.Addr, owner Owner) {
 		if _, known := owners[addr]; !known {

@@ -8,8 +8,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-func owner(name string, own ...string) Machine {
-	machine := Machine{Name: name}
+func owner(name string, own ...string) NodeInfo {
+	machine := NodeInfo{Name: name}
 	for _, text := range own {
 		machine.Own = append(machine.Own, netip.MustParseAddr(text))
 	}
@@ -29,7 +29,7 @@ func TestNetworkAndBroadcastAddressesAreNotFree(t *testing.T) {
 	} {
 		var own OwnAddresses
 		prefix := netip.MustParsePrefix(network)
-		own.See([]Machine{{Name: "n1", Interfaces: []model.Interface{{Name: "eth0", Prefixes: []netip.Prefix{prefix}}}}}, nil, time.Now())
+		own.See([]NodeInfo{{Name: "n1", Interfaces: []model.Interface{{Name: "eth0", Prefixes: []netip.Prefix{prefix}}}}}, nil, time.Now())
 		for text, what := range want {
 			addr := netip.MustParseAddr(text)
 			found, owned := own.Owner(addr)
@@ -43,7 +43,7 @@ func TestNetworkAndBroadcastAddressesAreNotFree(t *testing.T) {
 func TestAddressMovingBetweenNodesIsNeverFree(t *testing.T) {
 	now, floating := time.Now(), netip.MustParseAddr("10.87.0.100")
 	var own OwnAddresses
-	see := func(wantChanged bool, machines ...Machine) (again time.Duration) {
+	see := func(wantChanged bool, machines ...NodeInfo) (again time.Duration) {
 		t.Helper()
 		changed, again := own.See(machines, nil, now)
 		if changed != wantChanged {
@@ -73,7 +73,7 @@ func TestAddressMovingBetweenNodesIsNeverFree(t *testing.T) {
 	now = now.Add(ownLasts - time.Second)
 	see(true, n1, owner("n2", "10.87.0.100", "10.87.0.2"))
 	is("n2")
-	both := []Machine{n1, n2}
+	both := []NodeInfo{n1, n2}
 	see(false, both...)
 	now = now.Add(ownLasts - time.Second)
 	if again := see(false, both...); again != time.Second {

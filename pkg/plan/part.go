@@ -14,8 +14,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Part is the plan of one VIP.
-type Part struct {
+// VIPPlan is the plan of one VIP.
+type VIPPlan struct {
 	VIP string // the name of the VIP object
 	// State is nil if the address is invalid. An unchanged state is the same pointer as before.
 	State    *model.VIP
@@ -34,12 +34,12 @@ type Part struct {
 	Dead []model.DeadBackend
 	// Shortfalls lists the frontends with fewer healthy backends than their quorum.
 	Shortfalls []Shortfall
-	// Delegated has the endpoints of the frontends that the service proxy balances.
-	Delegated []model.Server
+	// ServiceProxyEndpoints has the endpoints of the frontends that the service proxy balances.
+	ServiceProxyEndpoints []model.VirtualService
 	// Local has the number of local pods for each healthCheckNodePort.
 	Local []Local
 	// NoRelay says why this node lacks the relay that the VIP needs.
-	NoRelay model.RelayLack
+	NoRelay model.RelayProblem
 	// Problem says why this node leaves out all or part of the VIP.
 	Problem error
 
@@ -47,7 +47,7 @@ type Part struct {
 	showsClient       bool         // some backends see the client
 	places            []place      // sorted
 	bindOn            string       // where the node binds the VIP; empty on a standby
-	passOn            string       // see model.NodeState.Passed
+	passOn            string       // see model.NodeState.RoutesToHolders
 	routed, lean      bool
 	draining, overdue []Drain
 	replanAfter       time.Duration
@@ -62,14 +62,14 @@ type Local struct {
 }
 
 // Serves reports whether the node is the holder of the VIP, or takes its packets from routers.
-func (p *Part) Serves() bool { return p.bindOn != "" || p.routed }
+func (p *VIPPlan) Serves() bool { return p.bindOn != "" || p.routed }
 
 // address returns the address of the VIP, which may be invalid.
-func (p *Part) address() netip.Addr { return cmp.Or(p.State, &model.VIP{}).Addr }
+func (p *VIPPlan) address() netip.Addr { return cmp.Or(p.State, &model.VIP{}).Addr }
 
 // isOutdated reports whether time or a changed health check may change the part. drained says that
 // drains may have ended.
-func (p *Part) isOutdated(changedTargets map[netip.AddrPort]bool, drained bool) bool {
+func (p *VIPPlan) isOutdated(changedTargets map[netip.AddrPort]bool, drained bool) bool {
 	return p != nil && (drained && len(p.draining)+len(p.overdue) > 0 || len(changedTargets) > 0 &&
 		slices.ContainsFunc(p.Checked, func(c CheckedBackend) bool {
 			return changedTargets[c.Target.Addr]
@@ -77,20 +77,20 @@ func (p *Part) isOutdated(changedTargets map[netip.AddrPort]bool, drained bool) 
 }
 
 // Changes returns the parts that differ between two results, sorted by VIP: see model.Changes.
-func Changes(before, now []*Part) iter.Seq2[*Part, *Part] {
-	return model.Changes(before, now, func(a, b *Part) int { return strings.Compare(a.VIP, b.VIP) })
+func Changes(before, now []*VIPPlan) iter.Seq2[*VIPPlan, *VIPPlan] {
+	return model.Changes(before, now, func(a, b *VIPPlan) int { return strings.Compare(a.VIP, b.VIP) })
 }
 
 // with returns the result for new parts. order has the indexes of the valid parts, sorted by address.
-func (r *Result) with(s *Snapshot, waysChanged bool, parts []*Part, order []int) Result {
-	out := Result{Parts: parts, State: model.NodeState{
+func (r *Result) with(s *Snapshot, waysChanged bool, parts []*VIPPlan, order []int) Result {
+	out := Result{VIPPlans: parts, State: model.NodeState{
 		VIPs: make(model.VIPs, 0, len(order)), Shared: r.State.Shared,
 		Bindings: make([]model.Binding, 0, len(r.State.Bindings)),
 	}}
 	state := &out.State
 	for _, index := range order {
 		part := parts[index]
-		if !s.Resting || part.routed || !part.IsBare() { // other nodes must know all VIPs: none may be a backend
+		if !s.Resting || part.routed || !part.IsEmpty() { // other nodes must know all VIPs: none may be a backend
 			state.VIPs = append(state.VIPs, part.State)
 		}
 		if part.bindOn != "" {
@@ -98,7 +98,7 @@ func (r *Result) with(s *Snapshot, waysChanged bool, parts []*Part, order []int)
 				model.Binding{Addr: part.State.Addr, Interface: part.bindOn})
 		}
 		if part.passOn != "" {
-			state.Passed = append(state.Passed, model.Binding{Addr: part.State.Addr, Interface: part.passOn})
+			state.RoutesToHolders = append(state.RoutesToHolders, model.Binding{Addr: part.State.Addr, Interface: part.passOn})
 		}
 		if part.routed {
 			state.Routed = append(state.Routed, part.State.Addr)
@@ -109,8 +109,8 @@ func (r *Result) with(s *Snapshot, waysChanged bool, parts []*Part, order []int)
 	}
 	state.VIPs.SeparateMarks()
 	changed := waysChanged
-	for old, now := range Changes(r.Parts, parts) {
-		old, now := cmp.Or(old, &Part{}), cmp.Or(now, &Part{})
+	for old, now := range Changes(r.VIPPlans, parts) {
+		old, now := cmp.Or(old, &VIPPlan{}), cmp.Or(now, &VIPPlan{})
 		changed = changed || old.mayDetour() != now.mayDetour()
 		if changed = changed || old.showsClient != now.showsClient || !reflect.DeepEqual(old.shared, now.shared); changed {
 			break
@@ -124,28 +124,28 @@ func (r *Result) with(s *Snapshot, waysChanged bool, parts []*Part, order []int)
 }
 
 // sharedBy returns what any part needs of the node. So a shared item ends with its last VIP.
-func (s *Snapshot) sharedBy(parts []*Part) model.Shared {
+func (s *Snapshot) sharedBy(parts []*VIPPlan) model.Shared {
 	var shown families
 	for _, part := range parts {
 		if part.showsClient {
 			shown.add(part.address())
 		}
 	}
-	wrapped := union(parts, func(p *Part) []netip.Addr { return p.shared.Wrapped }, netip.Addr.Compare)
+	wrapped := union(parts, func(p *VIPPlan) []netip.Addr { return p.shared.TunnelEndpoints }, netip.Addr.Compare)
 	return model.Shared{
-		Inside: s.podNetworks(shown), Wrapped: wrapped, Senders: s.senders(wrapped),
-		Carriers: union(parts, func(p *Part) []model.Carrier { return p.shared.Carriers }, model.Carrier.Compare),
-		Pods:     union(parts, func(p *Part) []netip.Addr { return p.shared.Pods }, netip.Addr.Compare),
-		Uplinks:  union(parts, func(p *Part) []string { return p.shared.Uplinks }, strings.Compare),
-		Wraps:    slices.ContainsFunc(parts, func(p *Part) bool { return p.shared.Wraps }),
-		Relays:   slices.ContainsFunc(parts, func(p *Part) bool { return p.shared.Relays }),
+		MasqueradedNetworks: s.podNetworks(shown), TunnelEndpoints: wrapped, TunnelPeers: s.senders(wrapped),
+		PodTunnels:   union(parts, func(p *VIPPlan) []model.PodTunnel { return p.shared.PodTunnels }, model.PodTunnel.Compare),
+		Pods:         union(parts, func(p *VIPPlan) []netip.Addr { return p.shared.Pods }, netip.Addr.Compare),
+		Uplinks:      union(parts, func(p *VIPPlan) []string { return p.shared.Uplinks }, strings.Compare),
+		Encapsulates: slices.ContainsFunc(parts, func(p *VIPPlan) bool { return p.shared.Encapsulates }),
+		UsesRelay:    slices.ContainsFunc(parts, func(p *VIPPlan) bool { return p.shared.UsesRelay }),
 
 		NodePortAddresses: s.nodePortAddresses(parts),
 	}
 }
 
 // union joins one list of all parts. Many parts have the same list as the part before.
-func union[T comparable](parts []*Part, list func(*Part) []T, compare func(a, b T) int) (all []T) {
+func union[T comparable](parts []*VIPPlan, list func(*VIPPlan) []T, compare func(a, b T) int) (all []T) {
 	var last []T
 	for _, part := range parts {
 		if next := list(part); len(next) > 0 && !slices.Equal(last, next) {
@@ -157,18 +157,18 @@ func union[T comparable](parts []*Part, list func(*Part) []T, compare func(a, b 
 
 // orderLists sorts the lists of a VIP, and removes duplicates.
 func orderLists(vip *model.VIP) {
-	vip.Servers = ordered(vip.Servers, model.CompareServers)
-	vip.Receivers = ordered(vip.Receivers, func(a, b model.Receiver) int { return a.Compare(b.Frontend) })
+	vip.VirtualServices = ordered(vip.VirtualServices, model.CompareVirtualServices)
+	vip.DSRBackends = ordered(vip.DSRBackends, func(a, b model.DSRBackend) int { return a.Compare(b.Frontend) })
 	vip.SourceRanges = ordered(vip.SourceRanges,
 		func(a, b model.SourceRanges) int { return a.Frontend.Compare(b.Frontend) })
-	vip.Delegated = ordered(vip.Delegated, model.Frontend.Compare)
-	vip.InternalProxied = ordered(vip.InternalProxied, model.Frontend.Compare)
-	vip.Detours = ordered(vip.Detours, func(a, b model.Detour) int { return a.Compare(b.Frontend) })
+	vip.ServiceProxyFrontends = ordered(vip.ServiceProxyFrontends, model.Frontend.Compare)
+	vip.InternalServiceProxyFrontends = ordered(vip.InternalServiceProxyFrontends, model.Frontend.Compare)
+	vip.HostPortRedirects = ordered(vip.HostPortRedirects, func(a, b model.HostPortRedirect) int { return a.Compare(b.Frontend) })
 	vip.Endpoints = ordered(vip.Endpoints, netip.Addr.Compare)
-	vip.OneWay = ordered(vip.OneWay, model.Frontend.Compare)
-	vip.Barred = ordered(vip.Barred, model.Frontend.Compare)
+	vip.DSRFrontends = ordered(vip.DSRFrontends, model.Frontend.Compare)
+	vip.DeniedLocally = ordered(vip.DeniedLocally, model.Frontend.Compare)
 	vip.Relayed = ordered(vip.Relayed, func(a, b model.Relayed) int { return a.Compare(b.Frontend) })
-	vip.Translations = ordered(vip.Translations, model.Translation.Compare)
+	vip.SNATs = ordered(vip.SNATs, model.SNAT.Compare)
 }
 
 func ordered[T any](list []T, compare func(a, b T) int) []T {

@@ -37,7 +37,7 @@ func RouterOf(text v1alpha1.RouterAddress) (netip.Addr, error) {
 // PeerStatus counts the sessions of a BGPPeer. sessions has the sessions of each node with a living
 // speaker. A node without a speaker counts as one session that is missing.
 func PeerStatus(
-	peer *v1alpha1.BGPPeer, machines []Machine, sessions map[string][]model.Session,
+	peer *v1alpha1.BGPPeer, machines []NodeInfo, sessions map[string][]model.BGPSession,
 ) v1alpha1.BGPPeerStatus {
 	var up, all, bfd, sent, wanted int
 	problems := grouped{nodes: map[string][]string{}}
@@ -113,20 +113,20 @@ func (g *grouped) String() string {
 const ReasonPending = "the node has not sent its routes yet: it waits for its routers, for 5 s at most"
 
 // SessionsOf returns the sessions of some BGPPeers, or all if there are no names.
-func SessionsOf(peers []string, sessions []model.Session) []model.Session {
+func SessionsOf(peers []string, sessions []model.BGPSession) []model.BGPSession {
 	if len(peers) == 0 {
 		return sessions
 	}
 	return slices.DeleteFunc(slices.Clone(sessions),
-		func(s model.Session) bool { return !slices.Contains(peers, s.Peer) })
+		func(s model.BGPSession) bool { return !slices.Contains(peers, s.Peer) })
 }
 
 // RoutersFor returns the routers that have got the route of a VIP from a node. peers is spec.bgpPeers of the
 // VIP. reason says why routers with a session have not got it.
 func RoutersFor(
-	vip netip.Addr, peers []string, sessions []model.Session, withheld []model.Withheld,
+	vip netip.Addr, peers []string, sessions []model.BGPSession, withheld []model.VIPProblem,
 ) (routers []string, reason string) {
-	if reason := model.WhyWithheld(withheld, vip); reason != "" {
+	if reason := model.ProblemOf(withheld, vip); reason != "" {
 		return nil, reason
 	}
 	wanted := SessionsOf(peers, sessions)
@@ -163,7 +163,7 @@ func DescribeUnused(router netip.Addr, vip string) string {
 }
 
 // Describe says why there is no session, or no BFD in the session. Without a problem it returns "".
-func Describe(session model.Session) string {
+func Describe(session model.BGPSession) string {
 	switch {
 	case session.Problem == "" && session.BFDProblem != "":
 		return fmt.Sprintf("no BFD with %s: %s", session.Router, session.BFDProblem)

@@ -11,7 +11,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// A node sends all tunnels for one backend address to one node (model.Carrier), whichever VIP they
+// A node sends all tunnels for one backend address to one node (model.PodTunnel), whichever VIP they
 // belong to. But an EndpointSlice may be out of date, and name another node than the EndpointSlice of
 // another Service does. Then the better evidence wins. The other Service masquerades connections to this
 // address, because that needs no node. With equal evidence both do.
@@ -37,7 +37,7 @@ func (p place) compare(other place) int {
 }
 
 // locate returns the node of a pod, or nil if the node is unknown or in doubt.
-func (f *frontendPlan) locate(s *Snapshot, pod netip.AddrPort, members []member) *Machine {
+func (f *frontendPlan) locate(s *Snapshot, pod netip.AddrPort, members []member) *NodeInfo {
 	var m member // a pod that left its Service is no member
 	if i, found := slices.BinarySearchFunc(members, pod, func(m member, addr netip.AddrPort) int {
 		return m.addr.Compare(addr)
@@ -46,9 +46,9 @@ func (f *frontendPlan) locate(s *Snapshot, pod netip.AddrPort, members []member)
 	}
 	addr := pod.Addr()
 	machine := s.directory.byName[m.node]
-	for i := 0; m.node == "" && machine == nil && i < len(s.Machines); i++ {
-		if s.Machines[i].hasPodNetwork(addr) {
-			machine = &s.Machines[i]
+	for i := 0; m.node == "" && machine == nil && i < len(s.Nodes); i++ {
+		if s.Nodes[i].hasPodNetwork(addr) {
+			machine = &s.Nodes[i]
 		}
 	}
 	if machine == nil {
@@ -74,7 +74,7 @@ func (f *frontendPlan) locate(s *Snapshot, pod netip.AddrPort, members []member)
 
 func (m member) isByKubernetes() bool { return m.slice != nil && isTrusted(m.slice) }
 
-func (m *Machine) hasPodNetwork(pod netip.Addr) bool {
+func (m *NodeInfo) hasPodNetwork(pod netip.Addr) bool {
 	return slices.ContainsFunc(m.PodNetworks, func(p netip.Prefix) bool { return p.Contains(pod) })
 }
 
@@ -84,7 +84,7 @@ func (s *Snapshot) isOtherNode(addr netip.Addr, node string) bool {
 	return owner != nil && owner.Name != node
 }
 
-func evidence(m member, machine *Machine, pod netip.Addr) (sum int) {
+func evidence(m member, machine *NodeInfo, pod netip.Addr) (sum int) {
 	if machine.hasPodNetwork(pod) {
 		sum += inPodNetwork
 	}
@@ -107,7 +107,7 @@ func tunnelEnds(members []member, forwarding model.Forwarding) (places []place) 
 }
 
 // disputes returns the node of each backend about which the parts disagree, or "" if no node wins.
-func disputes(parts []*Part) map[netip.Addr]string {
+func disputes(parts []*VIPPlan) map[netip.Addr]string {
 	best, disputed := map[netip.Addr]place{}, map[netip.Addr]string{}
 	for _, part := range parts {
 		for _, p := range part.places {
@@ -131,10 +131,10 @@ func disputes(parts []*Part) map[netip.Addr]string {
 }
 
 // settleDisputes plans the VIPs again whose backends are newly in dispute, or no longer.
-func (p *Planner) settleDisputes(snapshot Snapshot, parts []*Part) []*Part {
+func (p *Planner) settleDisputes(snapshot Snapshot, parts []*VIPPlan) []*VIPPlan {
 	moved := false
-	for old, now := range Changes(p.result.Parts, parts) {
-		moved = moved || !slices.Equal(cmp.Or(old, &Part{}).places, cmp.Or(now, &Part{}).places)
+	for old, now := range Changes(p.result.VIPPlans, parts) {
+		moved = moved || !slices.Equal(cmp.Or(old, &VIPPlan{}).places, cmp.Or(now, &VIPPlan{}).places)
 	}
 	if !moved {
 		return parts
@@ -144,13 +144,13 @@ func (p *Planner) settleDisputes(snapshot Snapshot, parts []*Part) []*Part {
 		return parts
 	}
 	snapshot.disputed = p.disputed
-	return p.parts.update(snapshot.VIPs, func(_ *inputs, _ *v1alpha1.VIP, last *Part) bool {
+	return p.parts.update(snapshot.VIPs, func(_ *inputs, _ *v1alpha1.VIP, last *VIPPlan) bool {
 		return !slices.ContainsFunc(last.places, func(at place) bool {
 			old, was := before[at.backend]
 			now, is := p.disputed[at.backend]
 			return was != is || old != now
 		})
-	}, func(vip *v1alpha1.VIP, last *Part) (inputs, *Part) {
+	}, func(vip *v1alpha1.VIP, last *VIPPlan) (inputs, *VIPPlan) {
 		return planVIP(&snapshot, vip, snapshot.Previous.Find(last.address()), last)
 	})
 }

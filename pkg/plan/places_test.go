@@ -34,8 +34,8 @@ func twoServices(all ...*discoveryv1.EndpointSlice) Snapshot {
 		s.VIPs = append(s.VIPs, object)
 	}
 	for _, name := range []string{"n1", "n2", "n3"} {
-		s.Machines = append(s.Machines, machine(name, func(m *Machine) {
-			m.Ends = m.Addresses
+		s.Nodes = append(s.Nodes, machine(name, func(m *NodeInfo) {
+			m.TunnelEndpoints = m.Addresses
 			m.PodNetworks = []netip.Prefix{netip.MustParsePrefix("10.244." + name[1:] + ".0/24")}
 		}))
 	}
@@ -53,17 +53,17 @@ func twoServices(all ...*discoveryv1.EndpointSlice) Snapshot {
 // describePlaces returns the carriers of pods, and the Services that are told about their EndpointSlice.
 func describePlaces(result Result) string {
 	var words []string
-	for _, carrier := range result.State.Carriers {
+	for _, carrier := range result.State.PodTunnels {
 		if !carrier.Pod.IsUnspecified() {
-			words = append(words, fmt.Sprintf("%s at %s", carrier.Pod, carrier.End))
+			words = append(words, fmt.Sprintf("%s at %s", carrier.Pod, carrier.Endpoint))
 		}
 	}
 	for i, name := range []string{"bank", "old"} {
-		part := result.Parts[i]
+		part := result.VIPPlans[i]
 		if part.Problem != nil && strings.Contains(part.Problem.Error(), "EndpointSlice "+name+" puts it on node") {
 			words = append(words, name+" is told")
 		}
-		for _, server := range part.State.Servers {
+		for _, server := range part.State.VirtualServices {
 			if len(server.Backends) > 0 && server.Backends[0].Forwarding == model.Tunnel && server.Backends[0].Weight > 0 {
 				words = append(words, name+" tunnels")
 			}

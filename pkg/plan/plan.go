@@ -27,21 +27,21 @@ type Snapshot struct {
 	// Slices returns the EndpointSlices of a Service. While nothing changes, the function returns
 	// the same objects in the same order.
 	Slices func(service types.NamespacedName) []*discoveryv1.EndpointSlice
-	// Node is the name of this node. Machines lists all nodes.
-	Node     string
-	Machines []Machine
+	// Node is the name of this node. Nodes lists all nodes.
+	Node  string
+	Nodes []NodeInfo
 	// Isolated is true if the datapath is in a network namespace of its own.
 	Isolated bool
 	// SkipsNetfilter is true if the network plugin sends packets of pods past netfilter.
 	SkipsNetfilter bool
 	// NoRelay says why this node lacks a relay for the PROXY protocol.
-	NoRelay model.RelayLack
-	// Lack is what the kernel lacks. The plan leaves out the frontends that need it.
-	Lack model.Lack
+	NoRelay model.RelayProblem
+	// MissingModule is what the kernel lacks. The plan leaves out the frontends that need it.
+	MissingModule model.MissingModule
 	// ProxyUsesIPVS is true if kube-proxy runs in ipvs mode.
 	ProxyUsesIPVS bool
-	// Bypass says why packets to pods of this node do not pass the forward hook.
-	Bypass string
+	// PolicyBypass says why packets to pods of this node do not pass the forward hook.
+	PolicyBypass string
 	// Interfaces of this node.
 	Interfaces []model.Interface
 	// Routers are addresses in the networks where this node meets its gateways and BGP routers.
@@ -68,19 +68,19 @@ type Snapshot struct {
 	// with draining backends again. 0 means that the answers may always be others.
 	DrainRound int
 
-	disputed   map[netip.Addr]string           // see disputes
-	directory  directory                       // of Machines
-	lean       bool                            // for the VIP that is being planned
-	headers    map[netip.AddrPort]model.Header // of the backends of that VIP
-	distrusted map[types.NamespacedName]string // see inputs.distrusted
+	disputed   map[netip.Addr]string                  // see disputes
+	directory  directory                              // of Machines
+	lean       bool                                   // for the VIP that is being planned
+	headers    map[netip.AddrPort]model.ProxyProtocol // of the backends of that VIP
+	distrusted map[types.NamespacedName]string        // see inputs.distrusted
 }
 
 // Result is the plan of a node.
 type Result struct {
 	// State is the wanted state of the kernel.
 	State model.NodeState
-	// Parts has the plan of each VIP, sorted by name.
-	Parts []*Part
+	// VIPPlans has the plan of each VIP, sorted by name.
+	VIPPlans []*VIPPlan
 	// Draining lists the backends with established connections and without new connections.
 	Draining []Drain
 	// Overdue lists the backends whose drain time is over. This plan removes them.
@@ -111,12 +111,12 @@ func Node(snapshot Snapshot) Result { return new(Planner).Node(snapshot) }
 // previousBackends returns the backends of a frontend before this plan, sorted. The second result
 // is false if this node did not have the frontend.
 func (s *Snapshot) previousBackends(frontend model.Frontend) ([]model.Backend, bool) {
-	server, found := s.Previous.Find(frontend.Addr).Server(frontend)
+	server, found := s.Previous.Find(frontend.Addr).VirtualService(frontend)
 	return server.Backends, found
 }
 
 // plan fills in the part of a VIP. The error names what the part leaves out.
-func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
+func (p *VIPPlan) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 	addr, err := addressOf(vip)
 	if err != nil {
 		return fmt.Errorf("VIP %s: %w: delete the object", vip.Name, err)
@@ -154,7 +154,7 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 		planned.report(frontend, &problems, &forOwners)
 		forOwners.add(besideProxy, frontend, snapshot.sharingProblem(vip, frontend))
 		served[i] = planned.isServed()
-		planned.withoutLack(frontend, snapshot.Lack).addTo(p)
+		planned.withoutLack(frontend, snapshot.MissingModule).addTo(p)
 	}
 	if len(p.shared.Uplinks) > 0 {
 		p.shared.Uplinks = append(p.shared.Uplinks, vip.Spec.Interfaces...)
@@ -175,18 +175,18 @@ func (p *Part) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 
 // frontendPlan is the plan of one frontend.
 type frontendPlan struct {
-	server       model.Server
-	delegated    bool            // the service proxy balances, so server is not for IPVS
-	routed       bool            // connections enter through all nodes
-	unneeded     bool            // the kernel gets only the source ranges
-	receiver     *model.Receiver // set if this node is a backend and the holder balances
-	end          netip.Addr      // where this node takes tunnelled packets, if at all
-	wraps        bool            // backends get their packets in tunnels
-	transparent  *transparent    // set if pods of all nodes see the client
-	relayed      model.Relayed   // has no header unless clients go to the relay
-	nodePort     uint16          // for the way past host ports
-	endpoints    []netip.Addr    // for the same: those that may be on this node
-	translations []model.Translation
+	server       model.VirtualService
+	delegated    bool              // the service proxy balances, so server is not for IPVS
+	routed       bool              // connections enter through all nodes
+	unneeded     bool              // the kernel gets only the source ranges
+	receiver     *model.DSRBackend // set if this node is a backend and the holder balances
+	end          netip.Addr        // where this node takes tunnelled packets, if at all
+	wraps        bool              // backends get their packets in tunnels
+	transparent  *transparent      // set if pods of all nodes see the client
+	relayed      model.Relayed     // has no header unless clients go to the relay
+	nodePort     uint16            // for the way past host ports
+	endpoints    []netip.Addr      // for the same: those that may be on this node
+	translations []model.SNAT
 	showsClient  bool         // some backends see the client
 	oneWay       []string     // the uplinks, if no answer to their clients passes this node
 	pods         []netip.Addr // of this node
@@ -218,7 +218,7 @@ func (f frontendPlan) isServed() bool {
 
 // addTo adds the frontend to the part of its VIP. A receiver has no server, so nothing drains on
 // this node.
-func (f frontendPlan) addTo(p *Part) {
+func (f frontendPlan) addTo(p *VIPPlan) {
 	p.Backends.All += f.count.All
 	p.Backends.Ready += f.count.Ready
 	if f.shortfall != nil {
@@ -228,46 +228,46 @@ func (f frontendPlan) addTo(p *Part) {
 	p.Hosts, p.Dead = append(p.Hosts, f.hosts...), append(p.Dead, f.dead...)
 	p.places = append(p.places, f.places...)
 	if f.end.IsValid() {
-		p.shared.Wrapped = append(p.shared.Wrapped, f.end)
+		p.shared.TunnelEndpoints = append(p.shared.TunnelEndpoints, f.end)
 	}
 	state := p.State
 	state.SourceRanges = append(state.SourceRanges, f.ranges...)
 	if f.barred {
-		state.Barred = append(state.Barred, f.server.Frontend)
+		state.DeniedLocally = append(state.DeniedLocally, f.server.Frontend)
 	}
 	if f.unneeded {
 		return
 	}
 	if f.receiver != nil {
-		state.Receivers = append(state.Receivers, *f.receiver)
+		state.DSRBackends = append(state.DSRBackends, *f.receiver)
 		return
 	}
 	if f.delegated {
-		state.Delegated, p.Delegated = append(state.Delegated, f.server.Frontend), append(p.Delegated, f.server)
+		state.ServiceProxyFrontends, p.ServiceProxyEndpoints = append(state.ServiceProxyFrontends, f.server.Frontend), append(p.ServiceProxyEndpoints, f.server)
 	} else {
-		state.Servers = append(state.Servers, f.server)
+		state.VirtualServices = append(state.VirtualServices, f.server)
 	}
 	if f.server.Proto == model.TCP {
 		state.Dead = append(state.Dead, f.dead...)
 	}
 	if f.internalProxied {
-		state.InternalProxied = append(state.InternalProxied, f.server.Frontend)
+		state.InternalServiceProxyFrontends = append(state.InternalServiceProxyFrontends, f.server.Frontend)
 	}
 	if f.delegated || f.internalProxied {
-		state.Detours = append(state.Detours, model.Detour{Frontend: f.server.Frontend, NodePort: f.nodePort})
+		state.HostPortRedirects = append(state.HostPortRedirects, model.HostPortRedirect{Frontend: f.server.Frontend, NodePort: f.nodePort})
 		state.Endpoints = append(state.Endpoints, f.endpoints...)
 	}
-	if f.relayed.Header != 0 {
-		state.Relayed, p.shared.Relays = append(state.Relayed, f.relayed), true
+	if f.relayed.ProxyProtocol != 0 {
+		state.Relayed, p.shared.UsesRelay = append(state.Relayed, f.relayed), true
 	}
-	p.shared.Wraps = p.shared.Wraps || f.wraps
+	p.shared.Encapsulates = p.shared.Encapsulates || f.wraps
 	if f.transparent != nil {
 		f.transparent.addTo(p)
 	}
 	if len(f.oneWay) > 0 {
-		state.OneWay, p.shared.Uplinks = append(state.OneWay, f.server.Frontend), append(p.shared.Uplinks, f.oneWay...)
+		state.DSRFrontends, p.shared.Uplinks = append(state.DSRFrontends, f.server.Frontend), append(p.shared.Uplinks, f.oneWay...)
 	}
-	state.Translations = append(state.Translations, f.translations...)
+	state.SNATs = append(state.SNATs, f.translations...)
 	p.showsClient = p.showsClient || f.showsClient
 	p.shared.Pods = append(p.shared.Pods, f.pods...)
 	p.draining, p.overdue = append(p.draining, f.draining...), append(p.overdue, f.overdue...)
@@ -297,7 +297,7 @@ func (s *Snapshot) planFrontend(
 		return frontendPlan{}, err
 	}
 	out := frontendPlan{
-		server: model.Server{
+		server: model.VirtualService{
 			Frontend: key, Scheduler: scheduler, Persistence: uint32(frontend.AffinitySeconds),
 		},
 		ranges: ranges, barred: barred, routed: s.Routed[vip], dummyProblem: s.dummyProblem(frontend),
@@ -323,7 +323,7 @@ func (s *Snapshot) planFrontend(
 		out.showsClient = source == model.FromClient
 	case !s.Held[vip] && !s.Routed[vip]: // otherwise this node balances
 		if out.receiver = s.receiver(key, forwarding, members); out.receiver != nil {
-			out.end = out.receiver.Wrapped
+			out.end = out.receiver.TunnelEndpoint
 		}
 	}
 	if forwarding == model.Tunnel && out.receiver == nil {

@@ -58,17 +58,17 @@ func web() v1alpha1.Frontend {
 }
 
 // part returns the part of a VIP, or an empty part if the result has none.
-func part(result Result, vip string) Part {
-	for _, part := range result.Parts {
+func part(result Result, vip string) VIPPlan {
+	for _, part := range result.VIPPlans {
 		if part.VIP == vip {
 			return *part
 		}
 	}
-	return Part{}
+	return VIPPlan{}
 }
 
 func problems(result Result) (out []error) {
-	for _, part := range result.Parts {
+	for _, part := range result.VIPPlans {
 		if part.Problem != nil {
 			out = append(out, part.Problem)
 		}
@@ -88,9 +88,9 @@ func TestPlanPreparesAllVIPsAndBindsHeldVIPs(t *testing.T) {
 		Interfaces: []model.Interface{eth0},
 		Held:       map[string]bool{"10.87.2.11": true},
 	})
-	if len(result.State.VIPs) != 3 || len(result.State.VIPs.Servers()) != 3 {
+	if len(result.State.VIPs) != 3 || len(result.State.VIPs.VirtualServices()) != 3 {
 		t.Errorf("the plan has VIPs %v and %d servers, want all 3", result.State.VIPs,
-			len(result.State.VIPs.Servers()))
+			len(result.State.VIPs.VirtualServices()))
 	}
 	want := []model.Binding{{Addr: netip.MustParseAddr("10.87.2.11"), Interface: "eth0"}}
 	if !slices.Equal(result.State.Bindings, want) {
@@ -130,10 +130,10 @@ func TestVIPWithAnotherAddressThanItsNameIsNotServed(t *testing.T) {
 	if err := part(result, thief.Name).Problem; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("problem %v, want %q", err, want)
 	}
-	if len(result.State.VIPs) != 0 || len(result.State.VIPs.Servers()) != 0 {
-		t.Errorf("VIPs %v and servers %v, want none", result.State.VIPs, result.State.VIPs.Servers())
+	if len(result.State.VIPs) != 0 || len(result.State.VIPs.VirtualServices()) != 0 {
+		t.Errorf("VIPs %v and servers %v, want none", result.State.VIPs, result.State.VIPs.VirtualServices())
 	}
-	machines := []Machine{{Name: "n1", Ready: true, Interfaces: []model.Interface{}}}
+	machines := []NodeInfo{{Name: "n1", Ready: true, Interfaces: []model.Interface{}}}
 	if candidacy := Candidates(thief, machines, nil); !strings.Contains(candidacy.String(), want) {
 		t.Errorf("candidates %v excluded %v, want %q", candidacy.Nodes, candidacy.Excluded, want)
 	}
@@ -149,8 +149,8 @@ func TestFrontendWithInvalidSourceRangesStaysClosed(t *testing.T) {
 			VIPs:   []*v1alpha1.VIP{vip("10.87.2.10", bad)},
 			Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice { return nil },
 		})
-		if len(result.State.VIPs.Servers()) != 0 || part(result, "10.87.2.10").Problem == nil {
-			t.Errorf("%s: servers %v, problem %v; want a closed port", name, result.State.VIPs.Servers(), problems(result))
+		if len(result.State.VIPs.VirtualServices()) != 0 || part(result, "10.87.2.10").Problem == nil {
+			t.Errorf("%s: servers %v, problem %v; want a closed port", name, result.State.VIPs.VirtualServices(), problems(result))
 		}
 	}
 }
@@ -182,21 +182,21 @@ func TestInterfaceIsChosenForTheVIP(t *testing.T) {
 func noEndpoints(types.NamespacedName) []*discoveryv1.EndpointSlice { return nil }
 
 func TestUnsuitableNodesAreNoCandidates(t *testing.T) {
-	good := Machine{Name: "good", Ready: true, Interfaces: []model.Interface{eth0}, Labels: map[string]string{"rack": "1"}}
-	change := func(name string, edit func(*Machine)) Machine {
+	good := NodeInfo{Name: "good", Ready: true, Interfaces: []model.Interface{eth0}, Labels: map[string]string{"rack": "1"}}
+	change := func(name string, edit func(*NodeInfo)) NodeInfo {
 		m := good
 		m.Name = name
 		edit(&m)
 		return m
 	}
-	machines := []Machine{
+	machines := []NodeInfo{
 		good,
-		change("silent", func(m *Machine) { m.Interfaces = nil }),
-		change("excluded", func(m *Machine) { m.Labels = map[string]string{"rack": "1", labelExclude: ""} }),
-		change("elsewhere", func(m *Machine) { m.Labels = map[string]string{"rack": "2"} }),
-		change("unfit", func(m *Machine) { m.Unfit = []string{"10.87.2.10"} }),
-		change("remote", func(m *Machine) { m.Interfaces = []model.Interface{{Name: "eth0"}} }),
-		change("unready", func(m *Machine) { m.Ready = false }),
+		change("silent", func(m *NodeInfo) { m.Interfaces = nil }),
+		change("excluded", func(m *NodeInfo) { m.Labels = map[string]string{"rack": "1", labelExclude: ""} }),
+		change("elsewhere", func(m *NodeInfo) { m.Labels = map[string]string{"rack": "2"} }),
+		change("unfit", func(m *NodeInfo) { m.FailedVIPs = []string{"10.87.2.10"} }),
+		change("remote", func(m *NodeInfo) { m.Interfaces = []model.Interface{{Name: "eth0"}} }),
+		change("unready", func(m *NodeInfo) { m.Ready = false }),
 	}
 	v := vip("10.87.2.10", web())
 	v.Spec.NodeSelector = &metav1.LabelSelector{MatchLabels: map[string]string{"rack": "1"}}

@@ -21,7 +21,7 @@ import (
 // unchanged VIP is the same pointer as before.
 type Planner struct {
 	node      nodeSettings
-	machines  []Machine
+	machines  []NodeInfo
 	directory directory
 	leanness  leanness
 	held      map[string]bool
@@ -31,11 +31,11 @@ type Planner struct {
 	dead      map[string]string
 	round     int
 	disputed  map[netip.Addr]string
-	parts     cache[*Part]
+	parts     cache[*VIPPlan]
 	order     []int // of the valid parts, by address
 	result    Result
 
-	candidateMachines []Machine
+	candidateMachines []NodeInfo
 	candidates        cache[*Candidacy]
 	alike             alike
 }
@@ -49,22 +49,22 @@ type nodeSettings struct {
 	bypass        string
 	interfaces    []model.Interface
 	routers       []netip.Addr
-	noRelay       model.RelayLack
-	lack          model.Lack
+	noRelay       model.RelayProblem
+	lack          model.MissingModule
 	proxyUsesIPVS bool
 }
 
 // Node plans the state of the node that took the snapshot.
 func (p *Planner) Node(snapshot Snapshot) Result {
 	node := nodeSettings{
-		snapshot.Node, snapshot.Isolated, snapshot.Resting, snapshot.SkipsNetfilter, snapshot.Bypass, snapshot.Interfaces,
-		snapshot.Routers, snapshot.NoRelay, snapshot.Lack, snapshot.ProxyUsesIPVS,
+		snapshot.Node, snapshot.Isolated, snapshot.Resting, snapshot.SkipsNetfilter, snapshot.PolicyBypass, snapshot.Interfaces,
+		snapshot.Routers, snapshot.NoRelay, snapshot.MissingModule, snapshot.ProxyUsesIPVS,
 	}
 	nodeChanged := !reflect.DeepEqual(p.node, node)
-	machinesChanged := !reflect.DeepEqual(p.machines, snapshot.Machines)
+	machinesChanged := !reflect.DeepEqual(p.machines, snapshot.Nodes)
 	var moved moves
 	if machinesChanged {
-		moved = movesBetween(p.machines, snapshot.Machines, snapshot.Node)
+		moved = movesBetween(p.machines, snapshot.Nodes, snapshot.Node)
 	}
 	heldChanged := !reflect.DeepEqual(p.held, snapshot.Held) ||
 		!reflect.DeepEqual(p.routed, snapshot.Routed)
@@ -74,37 +74,37 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 	changedHosts := changedHosts(p.dead, snapshot.DeadNodes)
 	drained := snapshot.DrainRound == 0 || p.round != snapshot.DrainRound
 	asPlanned := slices.Equal(p.result.State.VIPs, snapshot.Previous)
-	p.node, p.machines, p.held, p.down = node, snapshot.Machines, snapshot.Held, snapshot.Down
+	p.node, p.machines, p.held, p.down = node, snapshot.Nodes, snapshot.Held, snapshot.Down
 	p.round, p.routed, p.dead, p.excused = snapshot.DrainRound, snapshot.Routed, snapshot.DeadNodes, snapshot.Excused
 	if machinesChanged {
-		p.directory = directoryOf(snapshot.Machines)
+		p.directory = directoryOf(snapshot.Nodes)
 	}
 	snapshot.disputed, snapshot.directory = p.disputed, p.directory
 	leanChanged := !reflect.DeepEqual(p.leanness, snapshot.leanness())
 	p.leanness = snapshot.leanness()
 
-	previous := func(vip *v1alpha1.VIP, last *Part) *model.VIP {
+	previous := func(vip *v1alpha1.VIP, last *VIPPlan) *model.VIP {
 		if last != nil && asPlanned {
 			return last.State // without a search
 		}
 		addr, _ := addressOf(vip) // an invalid address has no state
 		return snapshot.Previous.Find(addr)
 	}
-	parts := p.parts.update(snapshot.VIPs, func(in *inputs, vip *v1alpha1.VIP, last *Part) bool {
+	parts := p.parts.update(snapshot.VIPs, func(in *inputs, vip *v1alpha1.VIP, last *VIPPlan) bool {
 		return !nodeChanged && !moved.affect(in, last) && (!machinesChanged || !in.choosesNodes) &&
 			(!heldChanged || in.held == snapshot.Held[vip.Name] &&
 				in.routed == snapshot.Routed[vip.Name]) &&
 			(!leanChanged || in.lean == snapshot.isLean(vip)) &&
 			!last.isOutdated(changedTargets, drained) && !last.hasAny(changedHosts) && in.hasSpecOf(vip) &&
 			in.hasEndpointsOf(snapshot.Slices) && in.previous == previous(vip, last)
-	}, func(vip *v1alpha1.VIP, last *Part) (inputs, *Part) {
+	}, func(vip *v1alpha1.VIP, last *VIPPlan) (inputs, *VIPPlan) {
 		return planVIP(&snapshot, vip, previous(vip, last), last)
 	})
 
-	if moved.any() || nodeChanged || !model.Same(p.result.Parts, parts) {
+	if moved.any() || nodeChanged || !model.Same(p.result.VIPPlans, parts) {
 		parts = p.settleDisputes(snapshot, parts)
-		sameVIP := func(a, b *Part) bool { return a == b || a.VIP == b.VIP && a.address() == b.address() }
-		if !slices.EqualFunc(p.result.Parts, parts, sameVIP) {
+		sameVIP := func(a, b *VIPPlan) bool { return a == b || a.VIP == b.VIP && a.address() == b.address() }
+		if !slices.EqualFunc(p.result.VIPPlans, parts, sameVIP) {
 			p.order = byAddress(parts)
 		}
 		p.result = p.result.with(&snapshot, moved.any() || nodeChanged, parts, p.order)
@@ -113,7 +113,7 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 }
 
 // planVIP plans one VIP. last is its last part, or nil.
-func planVIP(snapshot *Snapshot, vip *v1alpha1.VIP, previous *model.VIP, last *Part) (inputs, *Part) {
+func planVIP(snapshot *Snapshot, vip *v1alpha1.VIP, previous *model.VIP, last *VIPPlan) (inputs, *VIPPlan) {
 	in := inputsOf(snapshot, vip, previous)
 	part := in.plan(*snapshot)
 	if last != nil && reflect.DeepEqual(last.State, part.State) {
@@ -124,7 +124,7 @@ func planVIP(snapshot *Snapshot, vip *v1alpha1.VIP, previous *model.VIP, last *P
 
 // Candidates returns the candidates of each VIP. An unchanged result is the same pointer as before.
 func (p *Planner) Candidates(
-	vips []*v1alpha1.VIP, machines []Machine,
+	vips []*v1alpha1.VIP, machines []NodeInfo,
 	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) []*Candidacy {
 	machinesChanged := p.alike.results == nil || !reflect.DeepEqual(p.candidateMachines, machines)
@@ -157,7 +157,7 @@ func changedTargets(before, now map[model.Target]bool) map[netip.AddrPort]bool {
 }
 
 // byAddress returns the index of one part for each valid address, sorted by address.
-func byAddress(parts []*Part) (order []int) {
+func byAddress(parts []*VIPPlan) (order []int) {
 	for i, part := range parts {
 		if part.State != nil {
 			order = append(order, i)

@@ -49,12 +49,12 @@ func newHistory(seed uint64) *history {
 		},
 	}
 	for i := range 3 {
-		h.Machines = append(h.Machines, machine(fmt.Sprintf("n%d", i+1), h.interfaces))
+		h.Nodes = append(h.Nodes, machine(fmt.Sprintf("n%d", i+1), h.interfaces))
 	}
 	return h
 }
 
-func (h *history) interfaces(m *Machine) { m.Interfaces = []model.Interface{eth0} }
+func (h *history) interfaces(m *NodeInfo) { m.Interfaces = []model.Interface{eth0} }
 
 func (h *history) randomVIP(i int) *v1alpha1.VIP {
 	frontend := web()
@@ -127,10 +127,10 @@ func (h *history) change() string {
 		h.Held[name] = !h.Held[name]
 		return "hold " + name
 	case 5:
-		h.Machines = slices.Clone(h.Machines)
-		h.Machines[h.IntN(3)] = machine(fmt.Sprintf("n%d", 1+h.IntN(3)), h.interfaces, func(m *Machine) {
+		h.Nodes = slices.Clone(h.Nodes)
+		h.Nodes[h.IntN(3)] = machine(fmt.Sprintf("n%d", 1+h.IntN(3)), h.interfaces, func(m *NodeInfo) {
 			if m.Ready = h.IntN(2) == 0; h.IntN(2) == 0 {
-				m.Ends = m.Addresses
+				m.TunnelEndpoints = m.Addresses
 			}
 		})
 		return "a node"
@@ -164,7 +164,7 @@ func (h *history) change() string {
 // verdicts returns the failed health check targets of the plan.
 func (h *history) verdicts() map[model.Target]bool {
 	down := map[model.Target]bool{}
-	for _, part := range Node(h.Snapshot).Parts {
+	for _, part := range Node(h.Snapshot).VIPPlans {
 		for _, checked := range part.Checked {
 			if h.down[checked.Target.Addr] {
 				down[checked.Target] = true
@@ -177,7 +177,7 @@ func (h *history) verdicts() map[model.Target]bool {
 // planned compares errors by their text, and treats nil and empty lists alike.
 var planned = cmp.Options{
 	cmp.Transformer("text", func(err error) string { return fmt.Sprint(err) }),
-	cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{}, netip.Prefix{}), cmpopts.EquateEmpty(), cmp.AllowUnexported(Part{}, place{}),
+	cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{}, netip.Prefix{}), cmpopts.EquateEmpty(), cmp.AllowUnexported(VIPPlan{}, place{}),
 }
 
 // TestPlannerReturnsTheSameResultsAsAFreshPlan plays random histories. After each change the
@@ -198,18 +198,18 @@ func TestPlannerReturnsTheSameResultsAsAFreshPlan(t *testing.T) {
 			}
 			var candidates []*Candidacy
 			for _, vip := range h.VIPs {
-				candidates = append(candidates, new(Candidates(vip, h.Machines, h.Slices)))
+				candidates = append(candidates, new(Candidates(vip, h.Nodes, h.Slices)))
 			}
-			if diff := cmp.Diff(candidates, planner.Candidates(h.VIPs, h.Machines, h.Slices), planned); diff != "" {
+			if diff := cmp.Diff(candidates, planner.Candidates(h.VIPs, h.Nodes, h.Slices), planned); diff != "" {
 				t.Fatalf("history %d, step %d (%s): candidates (-want +got)\n%s", seed, step, change, diff)
 			}
 			if is := written(before); is != was {
 				t.Fatalf("history %d, step %d (%s): the result before was\n%s\nand is\n%s", seed, step, change, was, is)
 			}
-			checkChanges(t, before.Parts, got.Parts)
+			checkChanges(t, before.VIPPlans, got.VIPPlans)
 			before = got
 			if h.Previous = got.State.VIPs; h.IntN(4) == 0 { // as a speaker that was restarted reads it
-				h.Previous = model.Serving(h.Previous.Servers()...)
+				h.Previous = model.Serving(h.Previous.VirtualServices()...)
 			}
 		}
 	}
@@ -217,25 +217,25 @@ func TestPlannerReturnsTheSameResultsAsAFreshPlan(t *testing.T) {
 
 func written(result Result) string {
 	var parts []any
-	for _, part := range result.Parts {
+	for _, part := range result.VIPPlans {
 		parts = append(parts, *part, fmt.Sprint(part.State))
 	}
 	return fmt.Sprint(result.State, parts)
 }
 
 // checkChanges fails unless Changes returns exactly the parts that differ, and each part once.
-func checkChanges(t *testing.T, before, now []*Part) {
+func checkChanges(t *testing.T, before, now []*VIPPlan) {
 	t.Helper()
-	want, got := map[string][2]*Part{}, map[string][2]*Part{}
+	want, got := map[string][2]*VIPPlan{}, map[string][2]*VIPPlan{}
 	for _, part := range before {
-		want[part.VIP] = [2]*Part{part, nil}
+		want[part.VIP] = [2]*VIPPlan{part, nil}
 	}
 	for _, part := range now {
-		want[part.VIP] = [2]*Part{want[part.VIP][0], part}
+		want[part.VIP] = [2]*VIPPlan{want[part.VIP][0], part}
 	}
-	maps.DeleteFunc(want, func(_ string, pair [2]*Part) bool { return pair[0] == pair[1] })
+	maps.DeleteFunc(want, func(_ string, pair [2]*VIPPlan) bool { return pair[0] == pair[1] })
 	for old, new := range Changes(before, now) {
-		got[name(old, new)] = [2]*Part{old, new}
+		got[name(old, new)] = [2]*VIPPlan{old, new}
 	}
 	if !maps.Equal(want, got) {
 		t.Fatalf("changes are %v, want %v", got, want)
@@ -251,14 +251,14 @@ func checkChanges(t *testing.T, before, now []*Part) {
 func TestUnchangedListsAreTheSameSlice(t *testing.T) {
 	snapshot := benchSnapshot(100)
 	var planner Planner
-	first, candidates := planner.Node(snapshot), planner.Candidates(snapshot.VIPs, snapshot.Machines, snapshot.Slices)
+	first, candidates := planner.Node(snapshot), planner.Candidates(snapshot.VIPs, snapshot.Nodes, snapshot.Slices)
 	snapshot.VIPs = slices.Clone(snapshot.VIPs)
 	snapshot.VIPs[7] = snapshot.VIPs[7].DeepCopy()
-	snapshot.Machines = slices.Clone(snapshot.Machines)
-	if second := planner.Node(snapshot); !model.Same(first.Parts, second.Parts) || !slices.Equal(first.State.VIPs, second.State.VIPs) {
+	snapshot.Nodes = slices.Clone(snapshot.Nodes)
+	if second := planner.Node(snapshot); !model.Same(first.VIPPlans, second.VIPPlans) || !slices.Equal(first.State.VIPs, second.State.VIPs) {
 		t.Error("an unchanged snapshot gives new slices of parts or servers")
 	}
-	if !model.Same(candidates, planner.Candidates(snapshot.VIPs, snapshot.Machines, snapshot.Slices)) {
+	if !model.Same(candidates, planner.Candidates(snapshot.VIPs, snapshot.Nodes, snapshot.Slices)) {
 		t.Error("an unchanged snapshot gives a new slice of candidates")
 	}
 	original := snapshot.Slices
@@ -273,7 +273,7 @@ func TestUnchangedListsAreTheSameSlice(t *testing.T) {
 		t.Errorf("changed backends of one VIP give %d new states", len(changed))
 	}
 	snapshot.Held = map[string]bool{snapshot.VIPs[3].Name: !snapshot.Held[snapshot.VIPs[3].Name]}
-	if moved := planner.Node(snapshot); slices.Equal(moved.Parts, third.Parts) || !slices.Equal(moved.State.VIPs, third.State.VIPs) {
+	if moved := planner.Node(snapshot); slices.Equal(moved.VIPPlans, third.VIPPlans) || !slices.Equal(moved.State.VIPs, third.State.VIPs) {
 		t.Error("a move must give new parts with the same states")
 	}
 }
@@ -305,8 +305,8 @@ func TestPlannerReplansOnlyChangedVIPs(t *testing.T) {
 	}
 }
 
-func name(parts ...*Part) string {
-	return parts[slices.IndexFunc(parts, func(p *Part) bool { return p != nil })].VIP
+func name(parts ...*VIPPlan) string {
+	return parts[slices.IndexFunc(parts, func(p *VIPPlan) bool { return p != nil })].VIP
 }
 
 // TestPlannerWithoutVIPsAcceptsChangedMachines deletes the last VIP and changes a node at the same
@@ -317,11 +317,11 @@ func TestPlannerWithoutVIPsAcceptsChangedMachines(t *testing.T) {
 	h.VIPs = []*v1alpha1.VIP{h.randomVIP(0)}
 	planner.Node(h.Snapshot)
 	h.VIPs = nil
-	h.Machines = append([]Machine(nil), h.Machines[:2]...)
+	h.Nodes = append([]NodeInfo(nil), h.Nodes[:2]...)
 	for range 2 {
-		if result := planner.Node(h.Snapshot); len(result.State.VIPs.Servers()) != 0 || len(result.Parts) != 0 {
+		if result := planner.Node(h.Snapshot); len(result.State.VIPs.VirtualServices()) != 0 || len(result.VIPPlans) != 0 {
 			t.Errorf("planned %+v without VIPs", result.State)
 		}
-		h.Machines = append([]Machine(nil), h.Machines[:1]...)
+		h.Nodes = append([]NodeInfo(nil), h.Nodes[:1]...)
 	}
 }

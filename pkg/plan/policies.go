@@ -43,15 +43,15 @@ func (s *Snapshot) ownPods(
 // nodes whose IPVS sends to their own pods: the holder, and all nodes with Transparent or BGP.
 func (f *frontendPlan) policyProblem(s *Snapshot, members []member) error {
 	const effect = "node %s sends to its pods past the forward hook, where plugins such as Calico enforce them: %s"
-	if len(f.pods) > 0 && s.Bypass != "" {
-		return fmt.Errorf(effect, s.Node, s.Bypass)
+	if len(f.pods) > 0 && s.PolicyBypass != "" {
+		return fmt.Errorf(effect, s.Node, s.PolicyBypass)
 	}
 	if f.transparent == nil && !f.routed {
 		return nil
 	}
 	for _, machine := range s.directory.bypassing {
 		if slices.ContainsFunc(members, func(m member) bool { return m.node == machine.Name }) {
-			return fmt.Errorf(effect, machine.Name, machine.Bypass)
+			return fmt.Errorf(effect, machine.Name, machine.PolicyBypass)
 		}
 	}
 	return nil

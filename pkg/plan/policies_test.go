@@ -25,12 +25,12 @@ func TestPodsOfThisNodeTakeTheLoopOrTheirServiceIsTold(t *testing.T) {
 		"isolated":    {func(s *Snapshot, _ *v1alpha1.Frontend) { s.Isolated = true }, nil, ""},
 		"written by hand": {func(*Snapshot, *v1alpha1.Frontend) { slice.Labels = nil },
 			append([]netip.Addr{netip.IPv4Unspecified()}, here...), ""},
-		"this node has no loop": {func(s *Snapshot, _ *v1alpha1.Frontend) { s.Bypass = "run modprobe veth" }, here,
+		"this node has no loop": {func(s *Snapshot, _ *v1alpha1.Frontend) { s.PolicyBypass = "run modprobe veth" }, here,
 			"NetworkPolicies may not apply to port 80/TCP, nor to other ports of the same pods: node n1 sends"},
 		"another node has none, and forwards masqueraded packets": {
-			func(s *Snapshot, _ *v1alpha1.Frontend) { s.Machines[1].Bypass = "run modprobe veth" }, here, ""},
+			func(s *Snapshot, _ *v1alpha1.Frontend) { s.Nodes[1].PolicyBypass = "run modprobe veth" }, here, ""},
 		"another node has none, and unwraps packets": {func(s *Snapshot, f *v1alpha1.Frontend) {
-			s.Machines[1].Bypass, f.Forwarding = "run modprobe veth", v1alpha1.ForwardTransparent
+			s.Nodes[1].PolicyBypass, f.Forwarding = "run modprobe veth", v1alpha1.ForwardTransparent
 		}, here, "NetworkPolicies may not apply to port 80/TCP, nor to other ports of the same pods: node n2 sends"},
 	} {
 		frontend := web()
@@ -39,12 +39,12 @@ func TestPodsOfThisNodeTakeTheLoopOrTheirServiceIsTold(t *testing.T) {
 			Node: "n1", Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice {
 				return []*discoveryv1.EndpointSlice{slice}
 			},
-			Machines: []Machine{{Name: "n1", Addresses: []netip.Addr{netip.MustParseAddr("10.87.0.1")}}, {Name: "n2"}},
+			Nodes: []NodeInfo{{Name: "n1", Addresses: []netip.Addr{netip.MustParseAddr("10.87.0.1")}}, {Name: "n2"}},
 		}
 		test.change(&snapshot, &frontend)
 		snapshot.VIPs = []*v1alpha1.VIP{vip("10.87.100.1", frontend)}
 		result := Node(snapshot)
-		if remarks := result.Parts[0].Remarks; !slices.Equal(result.State.Pods, test.pods) ||
+		if remarks := result.VIPPlans[0].Remarks; !slices.Equal(result.State.Pods, test.pods) ||
 			!strings.Contains(remarks, test.remark) || (remarks == "") != (test.remark == "") {
 			t.Errorf("%s: pods %v, want %v; remarks %q, want %q", name, result.State.Pods, test.pods, remarks, test.remark)
 		}

@@ -22,18 +22,18 @@ const unsticky = "%s keeps no client at one backend"
 var errOneClient = errors.New("behind the relay for the PROXY protocol IPVS sees only one client: remove " +
 	"sessionAffinity, and use another scheduler than sh")
 
-// HeaderOf returns the header that the relay writes for a frontend.
-func HeaderOf(frontend *v1alpha1.Frontend) model.Header {
+// ProxyProtocolOf returns the header that the relay writes for a frontend.
+func ProxyProtocolOf(frontend *v1alpha1.Frontend) model.ProxyProtocol {
 	if frontend.Protocol != corev1.ProtocolTCP {
 		return 0
 	}
-	return map[v1alpha1.ProxyProtocol]model.Header{v1alpha1.ProxyV1: 1, v1alpha1.ProxyV2: 2}[frontend.ProxyProtocol]
+	return map[v1alpha1.ProxyProtocol]model.ProxyProtocol{v1alpha1.ProxyV1: 1, v1alpha1.ProxyV2: 2}[frontend.ProxyProtocol]
 }
 
 // NeedsRelay reports whether a frontend of a VIP needs the relay.
 func NeedsRelay(vip *v1alpha1.VIP) bool {
 	for i := range vip.Spec.Frontends {
-		if f := &vip.Spec.Frontends[i]; f.ProxyProtocol != "" && HeaderOf(f) != 0 {
+		if f := &vip.Spec.Frontends[i]; f.ProxyProtocol != "" && ProxyProtocolOf(f) != 0 {
 			return true
 		}
 	}
@@ -44,7 +44,7 @@ func NeedsRelay(vip *v1alpha1.VIP) bool {
 // these clients to the wrong backends.
 func TakesRelayPort(frontend, relayed *v1alpha1.Frontend) bool {
 	return relayed.ProxyProtocol != "" && frontend.Protocol == corev1.ProtocolTCP &&
-		frontend.Port == int32(HeaderOf(relayed).RelayPort())
+		frontend.Port == int32(ProxyProtocolOf(relayed).RelayPort())
 }
 
 // RelayServices returns the frontends that need the relay.
@@ -52,7 +52,7 @@ func RelayServices(vips []*v1alpha1.VIP) model.RelayServices {
 	services := model.RelayServices{}
 	for _, vip := range vips {
 		for i := range vip.Spec.Frontends {
-			if f := &vip.Spec.Frontends[i]; f.ProxyProtocol != "" && HeaderOf(f) != 0 {
+			if f := &vip.Spec.Frontends[i]; f.ProxyProtocol != "" && ProxyProtocolOf(f) != 0 {
 				addr, _ := addressOf(vip) // no client asks for an invalid address
 				services[netip.AddrPortFrom(addr, uint16(f.Port))] = serviceOf(f).String()
 			}
@@ -71,7 +71,7 @@ func (s *Snapshot) planPort(
 	if !frontend.NeedsHeader() {
 		return s.planFrontend(vip.Name, addr, frontend, ports)
 	}
-	header := HeaderOf(frontend)
+	header := ProxyProtocolOf(frontend)
 	var obstacle reason.Finding
 	if header == 0 {
 		obstacle = reason.NoVersion.For()
@@ -91,7 +91,7 @@ func (s *Snapshot) planPort(
 	// Backends see this node. Its own connections take no loop to its pods.
 	out.translations, out.showsClient, out.pods, out.bypassProblem = nil, false, nil, nil
 	out.relayed = model.Relayed{
-		Frontend: out.server.Frontend, Header: header, Refused: !s.NoRelay.Listens() || !out.server.TakesConnections(),
+		Frontend: out.server.Frontend, ProxyProtocol: header, Refused: !s.NoRelay.Listens() || !out.server.TakesConnections(),
 	}
 	return out, err
 }
@@ -108,17 +108,17 @@ func behindRelay(frontend *v1alpha1.Frontend) *v1alpha1.Frontend {
 
 // headersOf returns the header that each backend of a VIP expects. A health check with a port of its own may be
 // aimed at a backend of any frontend.
-func (s *Snapshot) headersOf(vip *v1alpha1.VIP, addr netip.Addr) (headers map[netip.AddrPort]model.Header) {
+func (s *Snapshot) headersOf(vip *v1alpha1.VIP, addr netip.Addr) (headers map[netip.AddrPort]model.ProxyProtocol) {
 	if s.lean || !NeedsRelay(vip) {
 		return nil
 	}
-	headers = map[netip.AddrPort]model.Header{}
+	headers = map[netip.AddrPort]model.ProxyProtocol{}
 	for i := range vip.Spec.Frontends {
-		if f := &vip.Spec.Frontends[i]; HeaderOf(f) != 0 {
+		if f := &vip.Spec.Frontends[i]; ProxyProtocolOf(f) != 0 {
 			f = s.untilMoved(keyOf(addr, f), behindRelay(f), s.Routed[vip.Name])
 			members, _ := s.members(addr, f) // planFrontend reports the error
 			for _, m := range members {
-				headers[m.addr] = HeaderOf(f)
+				headers[m.addr] = ProxyProtocolOf(f)
 			}
 		}
 	}
@@ -127,9 +127,9 @@ func (s *Snapshot) headersOf(vip *v1alpha1.VIP, addr netip.Addr) (headers map[ne
 
 // preferringRelays makes nodes without a relay the last choice for a VIP that needs one. If no node has one, the
 // VIP still serves its other ports. among returns the candidates among some nodes.
-func preferringRelays(vip *v1alpha1.VIP, machines []Machine, among func([]Machine) Candidacy) Candidacy {
+func preferringRelays(vip *v1alpha1.VIP, machines []NodeInfo, among func([]NodeInfo) Candidacy) Candidacy {
 	out := among(machines)
-	lacks := func(m Machine) bool { return m.NoRelay != "" }
+	lacks := func(m NodeInfo) bool { return m.NoRelay != "" }
 	if !NeedsRelay(vip) || !slices.ContainsFunc(machines, lacks) {
 		return out
 	}
@@ -139,7 +139,7 @@ func preferringRelays(vip *v1alpha1.VIP, machines []Machine, among func([]Machin
 		if !lacks(machine) || !announces && !slices.Contains(out.Nodes, machine.Name) {
 			continue
 		}
-		found := reason.ForLack(machine.NoRelay)
+		found := reason.ForRelayProblem(machine.NoRelay)
 		if announces {
 			out.Ranks[machine.Name] += rankNoRelay
 		}
@@ -163,9 +163,9 @@ func preferringRelays(vip *v1alpha1.VIP, machines []Machine, among func([]Machin
 }
 
 // withRelays returns the nodes that lack no relay.
-func withRelays(nodes map[string]*Machine) map[string]*Machine {
+func withRelays(nodes map[string]*NodeInfo) map[string]*NodeInfo {
 	nodes = maps.Clone(nodes)
-	maps.DeleteFunc(nodes, func(_ string, m *Machine) bool { return m.NoRelay != "" })
+	maps.DeleteFunc(nodes, func(_ string, m *NodeInfo) bool { return m.NoRelay != "" })
 	return nodes
 }
 
@@ -179,7 +179,7 @@ func RelayRemarks(all string, vip *v1alpha1.VIP, candidacy *Candidacy) string {
 		added.text = "; " + all
 	}
 	for i := range vip.Spec.Frontends {
-		if f := &vip.Spec.Frontends[i]; HeaderOf(f) != 0 {
+		if f := &vip.Spec.Frontends[i]; ProxyProtocolOf(f) != 0 {
 			added.add(reason.Headerless, f, errors.New(candidacy.NoRelay))
 		}
 	}

@@ -26,7 +26,7 @@ const (
 // announcers finds the nodes that announce a VIP by BGP, with their ranks. All nodes do that may
 // serve the VIP, so no two nodes have to agree. The VIP needs no interface with its network.
 func announcers(
-	vip *v1alpha1.VIP, machines []Machine, localNodes map[types.NamespacedName]map[string]bool, idle bool,
+	vip *v1alpha1.VIP, machines []NodeInfo, localNodes map[types.NamespacedName]map[string]bool, idle bool,
 ) Candidacy {
 	out := Candidacy{Ranks: map[string]int{}, Excluded: map[string]reason.Finding{}}
 	for _, machine := range machines {
@@ -39,7 +39,7 @@ func announcers(
 			out.Excluded[name] = problem
 		case service != "":
 			out.Excluded[name], out.LacksPods = reason.NoPodThere.For(service), true
-			out.Relays = append(out.Relays, name)
+			out.NonAnnouncers = append(out.NonAnnouncers, name)
 		case idle:
 			out.Excluded[name] = reason.Idle.For()
 		case machine.Resting:
@@ -56,15 +56,15 @@ func announcers(
 		out.limitAnnouncers(vip, machines)
 	}
 	if len(out.Ranks) == 0 {
-		out.Relays = nil // another site may have the address
+		out.NonAnnouncers = nil // another site may have the address
 	}
 	return out
 }
 
 // limitAnnouncers keeps as many announcers as the pool allows. The others serve without a route, so that no
 // packet is lost while routers change over.
-func (c *Candidacy) limitAnnouncers(vip *v1alpha1.VIP, machines []Machine) {
-	able := map[string]*Machine{}
+func (c *Candidacy) limitAnnouncers(vip *v1alpha1.VIP, machines []NodeInfo) {
+	able := map[string]*NodeInfo{}
 	for i := range machines {
 		if _, announces := c.Ranks[machines[i].Name]; announces {
 			able[machines[i].Name] = &machines[i]
@@ -75,19 +75,19 @@ func (c *Candidacy) limitAnnouncers(vip *v1alpha1.VIP, machines []Machine) {
 		weights[node] += unless(able[node].Spare)
 	}
 	if peered := len(weights); peered > 0 && peered < len(able) { // no zone is worth a node without a session
-		maps.DeleteFunc(able, func(node string, _ *Machine) bool { return weights[node] == 0 })
+		maps.DeleteFunc(able, func(node string, _ *NodeInfo) bool { return weights[node] == 0 })
 	}
 	chosen := chooser{}.choose(able, weights, int(vip.Spec.MaxAnnouncers))
 	for _, node := range slices.Sorted(maps.Keys(c.Ranks)) {
 		if !slices.Contains(chosen, node) {
 			delete(c.Ranks, node)
-			c.Excluded[node], c.Relays = reason.Surplus.For(vip.Spec.Pool), append(c.Relays, node)
+			c.Excluded[node], c.NonAnnouncers = reason.Surplus.For(vip.Spec.Pool), append(c.NonAnnouncers, node)
 		}
 	}
 }
 
 // peeringWeights gives a weight to the nodes with a session that could carry the route of a VIP.
-func peeringWeights(vip *v1alpha1.VIP, nodes map[string]*Machine) map[string]int {
+func peeringWeights(vip *v1alpha1.VIP, nodes map[string]*NodeInfo) map[string]int {
 	addr, _ := addressOf(vip) // an invalid address has no route
 	weights := map[string]int{}
 	for name, machine := range nodes {
@@ -102,7 +102,7 @@ func peeringWeights(vip *v1alpha1.VIP, nodes map[string]*Machine) map[string]int
 }
 
 // rankOf returns the rank of a node by its Node object.
-func rankOf(machine *Machine) int {
+func rankOf(machine *NodeInfo) int {
 	switch {
 	case !machine.Ready:
 		return rankUnready
@@ -115,11 +115,11 @@ func rankOf(machine *Machine) int {
 // Serves reports whether a node takes packets for a VIP by BGP, with or without a route.
 func (c Candidacy) Serves(node string) bool {
 	_, announces := c.Ranks[node]
-	return announces || slices.Contains(c.Relays, node)
+	return announces || slices.Contains(c.NonAnnouncers, node)
 }
 
 // isIdle reports whether a VIP gets no route because no pod serves. Only its speaker knows whether health
-// checks leave a node a backend: see Part.HasBackends.
+// checks leave a node a backend: see VIPPlan.HasBackends.
 func isIdle(vip *v1alpha1.VIP, endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice) bool {
 	serves := func(e discoveryv1.Endpoint) bool { return readinessOf(e.Conditions) != notServing }
 	return vip.Spec.WithdrawWithoutBackends &&
@@ -138,7 +138,7 @@ func decidesCandidates(vip *v1alpha1.VIP) func(*v1alpha1.Frontend) bool {
 }
 
 // HasBackends reports whether a port of the VIP has ready backends, and as many as its quorum.
-func (p *Part) HasBackends() bool {
+func (p *VIPPlan) HasBackends() bool {
 	ready := p.Backends.Ready
 	for _, shortfall := range p.Shortfalls {
 		ready -= shortfall.Count.Ready

@@ -20,8 +20,8 @@ import (
 func TestAllNodesAnnounceAVIPByBGP(t *testing.T) {
 	routed := vip("198.51.100.1", web()) // in no network of a node
 	routed.Spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
-	machines := []Machine{
-		machine("n1", speaks), machine("n2", speaks, func(m *Machine) { m.Cordoned = true }),
+	machines := []NodeInfo{
+		machine("n1", speaks), machine("n2", speaks, func(m *NodeInfo) { m.Cordoned = true }),
 		machine("n3", speaks, unready), machine("n4"), machine("n5", speaks, labelled(labelExclude)),
 	}
 	got := Candidates(routed, machines, noEndpoints)
@@ -52,7 +52,7 @@ func TestARoutedVIPIsOnNoInterfaceOfTheLAN(t *testing.T) {
 	}
 	var planner Planner
 	state := planner.Node(snapshot).State
-	if len(state.Routed) != 1 || len(state.Bindings) != 0 || len(state.VIPs.Servers()) != 1 {
+	if len(state.Routed) != 1 || len(state.Bindings) != 0 || len(state.VIPs.VirtualServices()) != 1 {
 		t.Errorf("state %+v, want a routed VIP with a server", state)
 	}
 	snapshot.Routed = nil
@@ -65,11 +65,11 @@ func TestStatusOfABGPPeerNamesMissingSessions(t *testing.T) {
 	peer := &v1alpha1.BGPPeer{ObjectMeta: metav1.ObjectMeta{Name: "fabric"}}
 	peer.Spec.NodeSelector = &metav1.LabelSelector{MatchLabels: map[string]string{"rack": ""}}
 	router := eth0.Prefixes[0].Addr().Next()
-	machines := []Machine{
+	machines := []NodeInfo{
 		machine("n1", labelled("rack")), machine("n2", labelled("rack")), machine("n3", labelled("rack")),
 		machine("n4"), machine("n5", labelled("rack")),
 	}
-	sessions := map[string][]model.Session{
+	sessions := map[string][]model.BGPSession{
 		"n1": {{Peer: "fabric", Router: router, Since: time.Now()}, {Peer: "other", Router: router, Problem: "x"}},
 		"n2": {{Peer: "fabric", Router: router, Problem: "connection refused"}},
 	}
@@ -101,8 +101,8 @@ func TestALocalServiceKeepsItsRouteInACordonAndAllNodesServeIt(t *testing.T) {
 	local := web()
 	local.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
 	routed := routedVIP(local)
-	machines := []Machine{
-		machine("n1", speaks, func(m *Machine) { m.Cordoned = true }), machine("n2", speaks),
+	machines := []NodeInfo{
+		machine("n1", speaks, func(m *NodeInfo) { m.Cordoned = true }), machine("n2", speaks),
 		machine("n3", speaks, labelled(labelExclude)),
 	}
 	got := Candidates(routed, machines, onN1)
@@ -110,12 +110,12 @@ func TestALocalServiceKeepsItsRouteInACordonAndAllNodesServeIt(t *testing.T) {
 		t.Errorf("candidacy %+v", got)
 	}
 	result := Node(Snapshot{
-		Node: "n2", Machines: machines, VIPs: []*v1alpha1.VIP{routed}, Slices: onN1,
+		Node: "n2", Nodes: machines, VIPs: []*v1alpha1.VIP{routed}, Slices: onN1,
 		Routed: map[string]bool{routed.Name: true},
 	})
 	if got := forwards(result); !slices.Equal(got, []string{"10.244.1.2:80 1 masquerade"}) ||
-		len(result.State.VIPs[0].Translations) > 0 {
-		t.Errorf("a node without pods forwards %v, and translates %v", got, result.State.VIPs[0].Translations)
+		len(result.State.VIPs[0].SNATs) > 0 {
+		t.Errorf("a node without pods forwards %v, and translates %v", got, result.State.VIPs[0].SNATs)
 	}
 	if Candidates(routed, machines, noEndpoints).Serves("n2") {
 		t.Error("without any pod a node keeps its clients from another site")
@@ -129,7 +129,7 @@ func TestALocalServiceKeepsItsRouteInACordonAndAllNodesServeIt(t *testing.T) {
 func TestARouteGoesWithTheLastPodOnlyOnRequest(t *testing.T) {
 	for withdraw, want := range map[bool]int{false: 1, true: 0} {
 		var planner Planner
-		vips, machines := []*v1alpha1.VIP{routedVIP(web())}, []Machine{machine("n1", speaks)}
+		vips, machines := []*v1alpha1.VIP{routedVIP(web())}, []NodeInfo{machine("n1", speaks)}
 		vips[0].Spec.WithdrawWithoutBackends = withdraw
 		with, without := planner.Candidates(vips, machines, onN1)[0], planner.Candidates(vips, machines, noEndpoints)[0]
 		if len(with.Ranks) != 1 || len(without.Ranks) != want {
@@ -142,15 +142,15 @@ func TestAnAggregateTakesNoPacketsOfNodes(t *testing.T) {
 	inLAN, outside := routedVIP(web()), routedVIP(web())
 	inLAN.Name, inLAN.Spec.Address = "10.87.2.10", "10.87.2.10"
 	inLAN.Spec.Aggregate, outside.Spec.Aggregate = &v1alpha1.Aggregate{IPv4Length: 24}, &v1alpha1.Aggregate{IPv4Length: 24}
-	vips, machines := []*v1alpha1.VIP{inLAN, outside}, []Machine{machine("n1", speaks)}
-	shapes := Shapes(vips, machines, nil)
+	vips, machines := []*v1alpha1.VIP{inLAN, outside}, []NodeInfo{machine("n1", speaks)}
+	shapes := RouteShapes(vips, machines, nil)
 	if got := shapes[0]; !got.Single || got.Aggregate.IsValid() || got.Problem == nil {
 		t.Errorf("a VIP in the network of a node has the shape %+v", got)
 	}
 	if got := shapes[1]; got.Single || got.Aggregate.String() != "198.51.100.0/24" {
 		t.Errorf("a VIP outside has the shape %+v", got)
 	}
-	if machines[0].Unfit = []string{outside.Name}; !Shapes(vips, machines, nil)[1].Single {
+	if machines[0].FailedVIPs = []string{outside.Name}; !RouteShapes(vips, machines, nil)[1].Single {
 		t.Error("a VIP that a node could not program has only the aggregate, which leads to this node too")
 	}
 }
@@ -158,7 +158,7 @@ func TestAnAggregateTakesNoPacketsOfNodes(t *testing.T) {
 func TestStatusOfABGPPeerCountsRoutesAndBFD(t *testing.T) {
 	peer := &v1alpha1.BGPPeer{ObjectMeta: metav1.ObjectMeta{Name: "fabric"}, Spec: v1alpha1.BGPPeerSpec{BFD: true}}
 	router := eth0.Prefixes[0].Addr().Next()
-	got := PeerStatus(peer, []Machine{machine("n1"), machine("n2")}, map[string][]model.Session{
+	got := PeerStatus(peer, []NodeInfo{machine("n1"), machine("n2")}, map[string][]model.BGPSession{
 		"n1": {{Peer: "fabric", Router: router, Sent: 2, Wanted: 2, BFDUp: true}},
 		"n2": {{Peer: "fabric", Router: router, Sent: 1, Wanted: 2, BFDProblem: "no answer"}},
 	})

@@ -21,8 +21,8 @@ func (s *Snapshot) wholeNodes(ranges []netip.Prefix) (more []netip.Prefix, admit
 		})
 	}
 	var networks []netip.Prefix
-	for i := range s.Machines {
-		machine := &s.Machines[i]
+	for i := range s.Nodes {
+		machine := &s.Nodes[i]
 		networks = networks[:0]
 		for _, addr := range machine.Addresses {
 			networks = append(networks, netip.PrefixFrom(addr, addr.BitLen()))

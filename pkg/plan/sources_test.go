@@ -15,7 +15,7 @@ import (
 // TestSourceRangesTreatANodeAndItsPodsAlike checks that the same clients of the cluster may
 // connect, whichever node holds the VIP.
 func TestSourceRangesTreatANodeAndItsPodsAlike(t *testing.T) {
-	machines := []Machine{machine("n1"), machine("n2")}
+	machines := []NodeInfo{machine("n1"), machine("n2")}
 	for i := range machines {
 		machines[i].Addresses = []netip.Addr{netip.MustParseAddr([]string{"10.87.0.1", "10.87.0.2"}[i]), netip.MustParseAddr("fd87::1")}
 		machines[i].PodNetworks = []netip.Prefix{netip.MustParsePrefix([]string{"10.244.1.0/24", "10.244.2.0/24"}[i])}
@@ -37,7 +37,7 @@ func TestSourceRangesTreatANodeAndItsPodsAlike(t *testing.T) {
 			frontend.SourceRanges = test.ranges
 			for _, node := range []string{"n1", "n2"} {
 				state := Node(Snapshot{
-					VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontend)}, Node: node, Machines: machines,
+					VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontend)}, Node: node, Nodes: machines,
 					Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice { return nil },
 				}).State
 				var got []string
@@ -48,7 +48,7 @@ func TestSourceRangesTreatANodeAndItsPodsAlike(t *testing.T) {
 				if want := slices.Sorted(slices.Values(test.want)); !slices.Equal(got, want) {
 					t.Errorf("node %s admits %v, want %v", node, got, want)
 				}
-				if barred := len(state.VIPs[0].Barred) == 1; barred != slices.Contains(test.barred, node) {
+				if barred := len(state.VIPs[0].DeniedLocally) == 1; barred != slices.Contains(test.barred, node) {
 					t.Errorf("node %s is barred: %v", node, barred)
 				}
 			}

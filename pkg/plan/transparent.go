@@ -20,15 +20,15 @@ var ErrSkipsNetfilter = errors.New("network plugin Cilium sends answers of pods 
 // services for clients outside the cluster and for unwrapped packets (see model.Frontend.Outside).
 // All nodes compute the same choice of pod, so a connection continues through any node.
 type transparent struct {
-	services []model.Server
+	services []model.VirtualService
 	uplinks  []string
-	carriers []model.Carrier
+	carriers []model.PodTunnel
 }
 
-func (t *transparent) addTo(p *Part) {
-	p.State.Servers = append(p.State.Servers, t.services...)
+func (t *transparent) addTo(p *VIPPlan) {
+	p.State.VirtualServices = append(p.State.VirtualServices, t.services...)
 	p.shared.Uplinks = append(p.shared.Uplinks, t.uplinks...)
-	p.shared.Carriers = append(p.shared.Carriers, t.carriers...)
+	p.shared.PodTunnels = append(p.shared.PodTunnels, t.carriers...)
 }
 
 // isTransparent reports whether pods of all nodes shall see the client. With externalTrafficPolicy
@@ -59,7 +59,7 @@ func (f *frontendPlan) showClients(s *Snapshot, members []member) {
 	own := s.ownEnd(key.Addr.Is4())
 	out := &transparent{uplinks: s.uplinks(key.Addr)}
 	outside, unwrapped := f.server, f.server
-	outside.Frontend, unwrapped.Frontend = key.Outside(), key.Unwrapped()
+	outside.Frontend, unwrapped.Frontend = key.Outside(), key.Decap()
 	// For services with a mark, persistence keeps the port of the VIP, and pods may listen on another.
 	// With session affinity mh picks the pod by the client's address alone.
 	outside.Persistence, unwrapped.Persistence = 0, 0
@@ -70,7 +70,7 @@ func (f *frontendPlan) showClients(s *Snapshot, members []member) {
 		if machine == nil {
 			continue
 		}
-		closed := machine.Closures.Of(key)
+		closed := machine.TunnelFailures.Of(key)
 		if machine.Name == s.Node {
 			if closed != "" && f.routed {
 				f.forwardingProblem = fmt.Errorf("pods of node %s see other nodes as their client, "+
@@ -80,9 +80,9 @@ func (f *frontendPlan) showClients(s *Snapshot, members []member) {
 			unwrapped.Backends = append(unwrapped.Backends, backend)
 			continue
 		}
-		end := firstOf(machine.Ends, key.Addr.Is4())
+		end := firstOf(machine.TunnelEndpoints, key.Addr.Is4())
 		if !own.IsValid() || !end.IsValid() || closed != "" {
-			if why := cmp.Or(machine.Obstacle, closed); why != "" {
+			if why := cmp.Or(machine.TunnelError, closed); why != "" {
 				f.forwardingProblem = fmt.Errorf("pods of node %s see this node as their client, "+
 					"because their node takes no packets in tunnels: %s", machine.Name, why)
 			}
@@ -90,7 +90,7 @@ func (f *frontendPlan) showClients(s *Snapshot, members []member) {
 		}
 		outside.Backends[i].Forwarding = model.Tunnel
 		if pod != end { // else the pod is on the host's network
-			out.carriers = append(out.carriers, model.Carrier{Pod: pod, End: end})
+			out.carriers = append(out.carriers, model.PodTunnel{Pod: pod, Endpoint: end})
 		}
 	}
 	f.translations = translations(key, unwrapped.Backends, model.FromClient)
@@ -101,8 +101,8 @@ func (f *frontendPlan) showClients(s *Snapshot, members []member) {
 		return
 	}
 	f.end = own
-	out.carriers = append(out.carriers, model.Carrier{Pod: unspecified(own.Is4()), End: own})
-	if out.services = []model.Server{outside}; len(unwrapped.Backends) > 0 {
+	out.carriers = append(out.carriers, model.PodTunnel{Pod: unspecified(own.Is4()), Endpoint: own})
+	if out.services = []model.VirtualService{outside}; len(unwrapped.Backends) > 0 {
 		out.services = append(out.services, unwrapped)
 	}
 	f.transparent = out
@@ -110,12 +110,12 @@ func (f *frontendPlan) showClients(s *Snapshot, members []member) {
 
 // ownEnd returns this node's address for packets in tunnels.
 func (s *Snapshot) ownEnd(is4 bool) netip.Addr {
-	return cmp.Or(s.directory.byName[s.Node], &Machine{}).Address(is4)
+	return cmp.Or(s.directory.byName[s.Node], &NodeInfo{}).Address(is4)
 }
 
 // Address returns the address of a node for packets from and to other nodes. A node whose Node object
 // lists no address of the family may still have one.
-func (m *Machine) Address(is4 bool) netip.Addr {
+func (m *NodeInfo) Address(is4 bool) netip.Addr {
 	return cmp.Or(firstOf(m.Addresses, is4), firstOf(m.Own, is4))
 }
 

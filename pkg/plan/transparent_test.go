@@ -23,16 +23,16 @@ func planTransparent(node string, change ...func(*v1alpha1.Frontend)) Result {
 	for _, apply := range change {
 		apply(&frontend)
 	}
-	tunnels := func(m *Machine) {
-		m.Ends = m.Addresses
+	tunnels := func(m *NodeInfo) {
+		m.TunnelEndpoints = m.Addresses
 		m.PodNetworks = []netip.Prefix{netip.MustParsePrefix("10.244." + m.Name[1:] + ".0/24")}
 	}
 	return planPods(node, frontend, machine("n1", tunnels), machine("n2", tunnels), machine("n3"))
 }
 
-func planPods(node string, frontend v1alpha1.Frontend, machines ...Machine) Result {
+func planPods(node string, frontend v1alpha1.Frontend, machines ...NodeInfo) Result {
 	return Node(Snapshot{
-		VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontend)}, Node: node, Machines: machines,
+		VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontend)}, Node: node, Nodes: machines,
 		Interfaces: []model.Interface{eth0, {Name: "cni0"}},
 		Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice {
 			return []*discoveryv1.EndpointSlice{endpointSlice(discoveryv1.AddressTypeIPv4, "http", 8080,
@@ -57,15 +57,15 @@ func TestAllNodesKnowTheSamePods(t *testing.T) {
 			t.Errorf("%s: problems %v, servers by address, for clients outside, for unwrapped packets (-want +got):\n%s",
 				node, problems(result), diff)
 		}
-		if len(result.State.Senders) != 6 || !slices.Equal(result.State.Uplinks, []string{"eth0"}) {
-			t.Errorf("%s: senders %v, uplinks %v", node, result.State.Senders, result.State.Uplinks)
+		if len(result.State.TunnelPeers) != 6 || !slices.Equal(result.State.Uplinks, []string{"eth0"}) {
+			t.Errorf("%s: senders %v, uplinks %v", node, result.State.TunnelPeers, result.State.Uplinks)
 		}
 	}
 	result := planTransparent("n2")
-	if got, want := fmt.Sprint(result.State.Carriers), "[{0.0.0.0 10.87.0.2} {10.244.1.2 10.87.0.1} {10.244.1.3 10.87.0.1}]"; got != want {
+	if got, want := fmt.Sprint(result.State.PodTunnels), "[{0.0.0.0 10.87.0.2} {10.244.1.2 10.87.0.1} {10.244.1.3 10.87.0.1}]"; got != want {
 		t.Errorf("carriers %s, want %s", got, want)
 	}
-	for _, translation := range result.State.VIPs[0].Translations {
+	for _, translation := range result.State.VIPs[0].SNATs {
 		if translation.Backend.String() != "10.244.2.2:8080" || translation.Source != model.FromClient {
 			t.Errorf("translation %v, want only the node's own pod to see the client", translation)
 		}
@@ -77,7 +77,7 @@ func TestPodsOfANodeWithoutTunnelsAreMasqueraded(t *testing.T) {
 	if all := problems(result); len(all) > 0 {
 		t.Errorf("an older speaker is no problem to report: %v", all)
 	}
-	obstacle := func(m *Machine) { m.Obstacle = "run modprobe ipip on the node" }
+	obstacle := func(m *NodeInfo) { m.TunnelError = "run modprobe ipip on the node" }
 	result = planPods("n1", forwarded(v1alpha1.ForwardTransparent, nil), machine("n1"), machine("n2"), machine("n3", obstacle))
 	want := "VIP 10.87.2.10: port 80/TCP is masqueraded: pods of node n3 see this node as their client, " +
 		"because their node takes no packets in tunnels: run modprobe ipip on the node"
@@ -103,8 +103,8 @@ func TestTransparentMayBeImpossibleOrNeedless(t *testing.T) {
 		if all := problems(result); len(all) > 0 {
 			problem = all[0].Error()
 		}
-		if problem != test.problem || len(result.State.VIPs.Servers()) != 1 || len(result.State.Carriers) != 0 {
-			t.Errorf("%s: problem %q, servers %v, carriers %v", name, problem, result.State.VIPs.Servers(), result.State.Carriers)
+		if problem != test.problem || len(result.State.VIPs.VirtualServices()) != 1 || len(result.State.PodTunnels) != 0 {
+			t.Errorf("%s: problem %q, servers %v, carriers %v", name, problem, result.State.VIPs.VirtualServices(), result.State.PodTunnels)
 		}
 	}
 }
@@ -112,13 +112,13 @@ func TestTransparentMayBeImpossibleOrNeedless(t *testing.T) {
 // TestAffinityNeedsNoPersistenceOfMarkedServices matters because IPVS would keep the port of the VIP.
 func TestAffinityNeedsNoPersistenceOfMarkedServices(t *testing.T) {
 	result := planTransparent("n1", func(f *v1alpha1.Frontend) { f.AffinitySeconds = 120 })
-	for _, server := range result.State.VIPs.Servers() {
+	for _, server := range result.State.VIPs.VirtualServices() {
 		if persists := server.Persistence > 0; persists != (server.Mark == 0) || server.Scheduler != model.Maglev {
 			t.Errorf("mark %x: persistence %d, scheduler %v", server.Mark, server.Persistence, server.Scheduler)
 		}
 	}
-	if len(result.State.VIPs.Servers()) != 3 {
-		t.Errorf("servers %v", result.State.VIPs.Servers())
+	if len(result.State.VIPs.VirtualServices()) != 3 {
+		t.Errorf("servers %v", result.State.VIPs.VirtualServices())
 	}
 }
 
@@ -133,10 +133,10 @@ func TestPodsBehindAPluginThatSkipsNetfilterAreMasqueraded(t *testing.T) {
 
 func TestOnlyTheClosedFrontendsOfANodeAreMasqueraded(t *testing.T) {
 	for closed, tunnels := range map[string]int{"10.87.2.10:80/TCP": 0, "10.87.2.10:80/UDP": 1} {
-		result := planPods("n1", forwarded(v1alpha1.ForwardTransparent, nil), machine("n1"), machine("n2", func(m *Machine) {
-			m.Ends, m.Closures = m.Addresses, model.Closures{{Frontends: []string{closed}, Why: "a firewall"}}
+		result := planPods("n1", forwarded(v1alpha1.ForwardTransparent, nil), machine("n1"), machine("n2", func(m *NodeInfo) {
+			m.TunnelEndpoints, m.TunnelFailures = m.Addresses, model.TunnelFailures{{Frontends: []string{closed}, Why: "a firewall"}}
 		}))
-		if got := len(result.State.Carriers) - 1; got != tunnels || len(problems(result)) != 1-tunnels {
+		if got := len(result.State.PodTunnels) - 1; got != tunnels || len(problems(result)) != 1-tunnels {
 			t.Errorf("with %s closed, %d pods get tunnels, and the problems are %v", closed, got, problems(result))
 		}
 	}

@@ -24,7 +24,7 @@ func TestUntrustedTenantsCannotNameAddresses(t *testing.T) {
 		v := vip("10.87.2.10", web())
 		v.Spec.UntrustedTenants = untrusted
 		got := part(Node(Snapshot{VIPs: []*v1alpha1.VIP{v}, Slices: slices, Node: "n1"}), "10.87.2.10")
-		backends := got.State.Servers[0].Backends
+		backends := got.State.VirtualServices[0].Backends
 		if len(backends) != want || backends[0].Addr.Addr().String() != "10.244.1.2" {
 			t.Errorf("untrustedTenants %v: backends %v, want %d", untrusted, backends, want)
 		}
@@ -42,7 +42,7 @@ func TestUntrustedTenantsCannotAttractAVIP(t *testing.T) {
 	frontend.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
 	v := vip("10.87.2.10", frontend)
 	v.Spec.UntrustedTenants = true
-	nodes := []Machine{{Name: "n1", Ready: true, Interfaces: []model.Interface{eth0}}}
+	nodes := []NodeInfo{{Name: "n1", Ready: true, Interfaces: []model.Interface{eth0}}}
 	got := Candidates(v, nodes, func(types.NamespacedName) []*discoveryv1.EndpointSlice {
 		return []*discoveryv1.EndpointSlice{written}
 	})

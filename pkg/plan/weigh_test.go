@@ -12,11 +12,11 @@ import (
 
 func TestQuorumOfHealthyBackends(t *testing.T) {
 	sorry := []string{"192.0.2.80:8081", "[2001:db8::80]:8081"}
-	both := []Machine{machine("n1"), machine("n2")}
+	both := []NodeInfo{machine("n1"), machine("n2")}
 	for name, test := range map[string]struct {
 		vip      string // 10.87.2.10 if empty
 		check    v1alpha1.HealthCheck
-		machines []Machine
+		machines []NodeInfo
 		down     []string
 		want     []string
 		count    string
@@ -79,10 +79,10 @@ func TestQuorumOfHealthyBackends(t *testing.T) {
 			frontend := web()
 			frontend.Backends, frontend.HealthCheck = &v1alpha1.Backends{Kind: v1alpha1.BackendNodes}, &test.check
 			result := planForNode1(downAt(test.down...), test.machines, address, frontend)
-			if len(result.State.VIPs.Servers()) != 1 {
-				t.Fatalf("servers %v, problems %v", result.State.VIPs.Servers(), problems(result))
+			if len(result.State.VIPs.VirtualServices()) != 1 {
+				t.Fatalf("servers %v, problems %v", result.State.VIPs.VirtualServices(), problems(result))
 			}
-			if diff := cmp.Diff(test.want, lines(result.State.VIPs.Servers()[0].Backends)); diff != "" {
+			if diff := cmp.Diff(test.want, lines(result.State.VIPs.VirtualServices()[0].Backends)); diff != "" {
 				t.Errorf("backends (-want +got):\n%s", diff)
 			}
 			if count := part(result, address).Backends.String(); count != test.count {
@@ -108,8 +108,8 @@ func TestInvalidHealthCheckPolicyClosesThePort(t *testing.T) {
 		frontend := web()
 		frontend.HealthCheck = &check
 		result := planForNode1(nil, nil, "10.87.2.10", frontend)
-		if problem := fmt.Sprint(part(result, "10.87.2.10").Problem); !strings.Contains(problem, text) || len(result.State.VIPs.Servers()) != 0 {
-			t.Errorf("problem %q with servers %v, want %q and none", problem, result.State.VIPs.Servers(), text)
+		if problem := fmt.Sprint(part(result, "10.87.2.10").Problem); !strings.Contains(problem, text) || len(result.State.VIPs.VirtualServices()) != 0 {
+			t.Errorf("problem %q with servers %v, want %q and none", problem, result.State.VIPs.VirtualServices(), text)
 		}
 	}
 }

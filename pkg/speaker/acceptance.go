@@ -53,7 +53,7 @@ func (r *routing) askRouters(speakers map[string]election.Info) {
 		if link == "" || session.Problem != "" || hasEarlierNode(speakers, r.config.Node, session.Router) {
 			continue
 		}
-		sessions, own := []model.Session{session}, r.addresses.of(link)
+		sessions, own := []model.BGPSession{session}, r.addresses.of(link)
 		for v := range r.routes() {
 			i := slices.IndexFunc(own, func(a netip.Addr) bool { return a.Is4() == v.addr.Is4() })
 			if i >= 0 && session.Carries(v.addr) && v.route.withheld == "" && v.routed &&
@@ -66,7 +66,7 @@ func (r *routing) askRouters(speakers map[string]election.Info) {
 }
 
 func hasEarlierNode(speakers map[string]election.Info, self string, router netip.Addr) bool {
-	asks := func(s model.Session) bool { return s.Router == router && s.Sent > 0 }
+	asks := func(s model.BGPSession) bool { return s.Router == router && s.Sent > 0 }
 	for node, info := range speakers {
 		if node < self && slices.ContainsFunc(info.Sessions, asks) {
 			return true

@@ -17,20 +17,20 @@ const publishedBlockers = 8
 func (s *Speaker) readBlockers(ctx context.Context) {
 	var vips []netip.Addr
 	for _, r := range s.table.published() {
-		if part := r.planned(); part.State != nil && !part.IsLean() {
+		if part := r.planned(); part.State != nil && !part.IsBackendOnly() {
 			vips = append(vips, r.addr)
 		}
 	}
-	var found []model.Withheld
-	if s.config.Blockers != nil && len(vips) > 0 {
-		chains, err := s.config.Blockers(ctx)
+	var found []model.VIPProblem
+	if s.config.BlockedVIPs != nil && len(vips) > 0 {
+		chains, err := s.config.BlockedVIPs(ctx)
 		if err != nil {
 			klog.FromContext(ctx).Error(err, "Cannot read the firewall rules of this node")
 			return
 		}
 		for _, vip := range vips {
 			if chains[vip] != "" && len(found) < publishedBlockers {
-				found = append(found, model.Withheld{VIP: vip, Reason: chains[vip]})
+				found = append(found, model.VIPProblem{VIP: vip, Reason: chains[vip]})
 			}
 		}
 	}
@@ -40,7 +40,7 @@ func (s *Speaker) readBlockers(ctx context.Context) {
 	}
 }
 
-func (s *Speaker) publishedBlockers() []model.Withheld {
+func (s *Speaker) publishedBlockers() []model.VIPProblem {
 	if found := s.blockers.Load(); found != nil {
 		return *found
 	}

@@ -40,7 +40,7 @@ func newChecks(config Config, checker Checker) *checks {
 // update starts and stops health checks according to the changed plans.
 func (c *checks) update(changed changes) {
 	wanted := map[model.Target]bool{}
-	count := func(part *plan.Part, by int) {
+	count := func(part *plan.VIPPlan, by int) {
 		for _, item := range part.Checked {
 			c.targets[item.Target] += by
 			c.pods.count(item, by)

@@ -62,7 +62,7 @@ func TestANodeThatJoinsDuringTheProbeIsNoRival(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
 		asks := sighting(vip4, strangeMAC)
-		asks.Asking = true
+		asks.Probing = true
 		l.kernel.announcer.Use(asks)
 		l.status = func() election.Status {
 			return election.Status{Speakers: map[string]election.Info{

@@ -122,8 +122,8 @@ func (c *conflicts) isForeign(mac string) bool {
 // other node of the cluster is a rival, because the node uses the address for another purpose. A
 // node that only asks is none: while this speaker is slow, its peers search for the VIP. The caller
 // holds the lock.
-func (c *conflicts) rival(state *contested, sighting model.Sighting) bool {
-	if sighting.Asking && !c.foreign(sighting.MAC) {
+func (c *conflicts) rival(state *contested, sighting model.AddressClaim) bool {
+	if sighting.Probing && !c.foreign(sighting.MAC) {
 		return false
 	}
 	had := []string{c.config.Node}
@@ -314,7 +314,7 @@ func (c *conflicts) probe(ctx context.Context, bindings []model.Binding) {
 func nextProbeTime() time.Time { return time.Now().Add(probeInterval + rand.N(probeJitter)) }
 
 // handleSighting handles a sighting of the announcer. Several goroutines may call it.
-func (c *conflicts) handleSighting(sighting model.Sighting) {
+func (c *conflicts) handleSighting(sighting model.AddressClaim) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	state := c.addresses[sighting.Addr]
@@ -334,10 +334,10 @@ func (c *conflicts) handleSighting(sighting model.Sighting) {
 		c.config.Kernel.Announcer.Repeat(state.binding)
 		return
 	}
-	if c.probed && sighting.Asking {
+	if c.probed && sighting.Probing {
 		return // the elector of another host asks before that host takes a VIP
 	}
-	yields := !sighting.Asking && time.Since(state.foundFree) < yieldFor
+	yields := !sighting.Probing && time.Since(state.foundFree) < yieldFor
 	if yields {
 		state.free, state.probesNeeded, state.nextProbe = false, freeProbes, nextProbeTime()
 	}
@@ -345,7 +345,7 @@ func (c *conflicts) handleSighting(sighting model.Sighting) {
 		c.notify()
 	}
 	// The kernel or the announcer answers probes of other hosts.
-	if !sighting.Asking && !yields {
+	if !sighting.Probing && !yields {
 		c.config.Kernel.Announcer.Defend(state.binding)
 	}
 }

@@ -79,11 +79,11 @@ func (c *conflicts) findings() (all map[netip.Addr]reason.Finding) {
 
 // addRival remembers a foreign host and makes an event if the host is new. news says that the
 // message about the address changes. The caller holds the lock.
-func (c *conflicts) addRival(state *contested, sighting model.Sighting) (news bool) {
+func (c *conflicts) addRival(state *contested, sighting model.AddressClaim) (news bool) {
 	if host := state.rivals[sighting.MAC]; host != nil {
-		news = !host.claims && !sighting.Asking
+		news = !host.claims && !sighting.Probing
 		host.iface, host.last, host.claims = sighting.Interface, sighting.At, host.claims ||
-			!sighting.Asking
+			!sighting.Probing
 		return news
 	}
 	if len(state.rivals) == rivalsMost {
@@ -92,7 +92,7 @@ func (c *conflicts) addRival(state *contested, sighting model.Sighting) (news bo
 	state.rivals[sighting.MAC] = &rival{
 		iface:  sighting.Interface,
 		last:   sighting.At,
-		claims: !sighting.Asking,
+		claims: !sighting.Probing,
 	}
 	c.config.Metrics.conflicts.Inc()
 	c.event(state, corev1.EventTypeWarning, v1alpha1.VIPReasonConflict,

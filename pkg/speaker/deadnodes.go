@@ -29,7 +29,7 @@ const (
 // the reconcile goroutine uses deadNodes.
 type deadNodes struct {
 	config  Config
-	hosts   map[string]int // number of VIPs for each of plan.Part.Hosts
+	hosts   map[string]int // number of VIPs for each of plan.VIPPlan.Hosts
 	watched map[string][]netip.Addr
 	result  *nodeping.Result
 	byHost  map[string]string // see plan.Snapshot.DeadNodes
@@ -43,7 +43,7 @@ func newDeadNodes(config Config) *deadNodes {
 }
 
 // read takes over the result of the pings.
-func (d *deadNodes) read(ctx context.Context, machines []plan.Machine) {
+func (d *deadNodes) read(ctx context.Context, machines []plan.NodeInfo) {
 	if d.config.Pinger == nil || d.config.Pinger.Result() == d.result {
 		return
 	}
@@ -65,8 +65,8 @@ func (d *deadNodes) read(ctx context.Context, machines []plan.Machine) {
 	}
 }
 
-func findMachine(machines []plan.Machine, node string) (int, bool) {
-	return slices.BinarySearchFunc(machines, node, func(m plan.Machine, node string) int { return strings.Compare(m.Name, node) })
+func findMachine(machines []plan.NodeInfo, node string) (int, bool) {
+	return slices.BinarySearchFunc(machines, node, func(m plan.NodeInfo, node string) int { return strings.Compare(m.Name, node) })
 }
 
 // watch chooses the nodes to ping, according to the changed plans.
@@ -104,7 +104,7 @@ func (d *deadNodes) watch(changed changes, all *nodes) {
 
 // choose returns the other nodes with backends, and the witnesses. These follow this node by name, so that
 // no node is the witness of all.
-func (d *deadNodes) choose(machines []plan.Machine) map[string][]netip.Addr {
+func (d *deadNodes) choose(machines []plan.NodeInfo) map[string][]netip.Addr {
 	self, _ := findMachine(machines, d.config.Node)
 	chosen, needed := map[string][]netip.Addr{}, false
 	for i := range machines {

@@ -12,9 +12,9 @@ import (
 )
 
 func TestASpeakerPingsTheNodesOfBackendsAndAFewWitnesses(t *testing.T) {
-	var machines []plan.Machine
+	var machines []plan.NodeInfo
 	for i := range 1000 {
-		machines = append(machines, plan.Machine{
+		machines = append(machines, plan.NodeInfo{
 			Name: fmt.Sprintf("n%03d", i), Ready: i != 998, Addresses: []netip.Addr{netip.MustParseAddr(fmt.Sprint("fd00::", i))},
 		})
 	}

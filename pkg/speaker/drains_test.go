@@ -147,10 +147,10 @@ type failing struct{}
 
 var errRead = errors.New("the kernel did not answer")
 
-func (failing) Servers() ([]model.Server, error)     { return nil, errRead }
-func (failing) Frontends() ([]model.Frontend, error) { return nil, errRead }
-func (failing) Server(model.Frontend) (model.Server, bool, error) {
-	return model.Server{}, false, errRead
+func (failing) VirtualServices() ([]model.VirtualService, error) { return nil, errRead }
+func (failing) Frontends() ([]model.Frontend, error)     { return nil, errRead }
+func (failing) VirtualService(model.Frontend) (model.VirtualService, bool, error) {
+	return model.VirtualService{}, false, errRead
 }
 func (failing) Connections(model.Frontend) (map[netip.AddrPort]int, error) { return nil, errRead }
 func (failing) Apply([]ipvs.Change) (int, error)                           { return 0, errRead }

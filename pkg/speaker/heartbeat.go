@@ -34,7 +34,7 @@ func (s *Speaker) startHeartbeat() {
 	s.heartbeatStarted = true
 	s.elector.SetInfo(election.Info{
 		Addresses: s.own[:min(len(s.own), publishedAddresses)],
-		Untried4:  true, Untried6: true, Tries: s.config.Trials != nil && s.config.Trials.Tries(),
+		Unprobed4: true, Unprobed6: true, ProbesTunnels: s.config.TunnelProber != nil && s.config.TunnelProber.IsPartner(),
 		Gateways: s.routing.gateways.published(), ProxyUsesIPVS: s.proxyUsesIPVS, Isolated: s.config.Isolated,
 		PodChecks: &model.PodChecks{Starting: true},
 	})
@@ -53,32 +53,32 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 		s.warnOfKubelet(outcome.Bound)
 	}
 	info := election.Info{
-		Interfaces: last.Interfaces, Unfit: last.Unfit, Causes: last.Causes, Unreached: last.Unreached,
-		Withheld: last.Withheld, Addresses: s.own[:min(len(s.own), publishedAddresses)],
-		Sessions: s.routing.sessions(), Occupants: s.occupants.published(), Gateways: s.routing.gateways.published(),
+		Interfaces: last.Interfaces, FailedVIPs: last.FailedVIPs, FailureCauses: last.FailureCauses, BackendsUnreachable: last.BackendsUnreachable,
+		WithheldRoutes: last.WithheldRoutes, Addresses: s.own[:min(len(s.own), publishedAddresses)],
+		Sessions: s.routing.sessions(), AddressConflicts: s.occupants.published(), Gateways: s.routing.gateways.published(),
 	}
 	if s.nodes.changed || changed.touch(func(was, now *row) bool { return was.vip != now.vip }) {
 		info.Interfaces = interfacesFor(rows, s.interfaces)
 	}
 	if changed.touch(func(was, now *row) bool { return was.unfit != now.unfit || was.unreached() != now.unreached() }) {
-		info.Unfit, info.Causes, info.Unreached = findingsOf(rows)
+		info.FailedVIPs, info.FailureCauses, info.BackendsUnreachable = findingsOf(rows)
 	}
 	if changed.touch(func(was, now *row) bool { return was.route != now.route }) {
-		info.Withheld = withheldOf(rows)
+		info.WithheldRoutes = withheldOf(rows)
 	}
-	if outcome.Bypass != nil {
-		info.Bypass = outcome.Bypass.Error()
+	if outcome.PolicyBypass != nil {
+		info.PolicyBypass = outcome.PolicyBypass.Error()
 	}
 	info.Version, info.Firewalls, info.NoRelay = s.config.Version, s.firewalls.published(), s.relay.lack
-	info.Lack, info.ProxyUsesIPVS, info.Isolated = s.lack(), s.proxyUsesIPVS, s.config.Isolated
-	info.Blockers = s.publishedBlockers()
+	info.MissingModule, info.ProxyUsesIPVS, info.Isolated = s.lack(), s.proxyUsesIPVS, s.config.Isolated
+	info.BlockedVIPs = s.publishedBlockers()
 	info.DeadNodes = s.deadNodes.told[:min(len(s.deadNodes.told), publishedDeadNodes)]
-	if s.config.Signs != nil {
-		s.config.Signs.Describe(&info)
+	if s.config.Liveness != nil {
+		s.config.Liveness.Describe(&info)
 	}
 	s.describeTunnels(&info, outcome)
 	s.describePods(&info)
-	if info.Bypass != last.Bypass || !slices.Equal(info.Unfit, last.Unfit) || !slices.Equal(info.Causes, last.Causes) ||
+	if info.PolicyBypass != last.PolicyBypass || !slices.Equal(info.FailedVIPs, last.FailedVIPs) || !slices.Equal(info.FailureCauses, last.FailureCauses) ||
 		!slices.Equal(model.Established(info.Sessions), model.Established(last.Sessions)) {
 		s.Notify() // the next plan needs them
 	}
@@ -101,7 +101,7 @@ func (r *row) unreached() bool {
 }
 
 // findingsOf lists what only this node knows about its VIPs: see election.Info.
-func findingsOf(rows []*row) (unfit []string, causes []model.Withheld, unreached []string) {
+func findingsOf(rows []*row) (unfit []string, causes []model.VIPProblem, unreached []string) {
 	for _, r := range rows {
 		if r.unreached() {
 			unreached = append(unreached, r.vip.Name)
@@ -111,7 +111,7 @@ func findingsOf(rows []*row) (unfit []string, causes []model.Withheld, unreached
 		}
 		if unfit = append(unfit, r.vip.Name); len(causes) < publishedCauses {
 			text := r.unfit.String()
-			causes = append(causes, model.Withheld{VIP: r.addr, Reason: strings.ToValidUTF8(text[:min(len(text), causeBytes)], "")})
+			causes = append(causes, model.VIPProblem{VIP: r.addr, Reason: strings.ToValidUTF8(text[:min(len(text), causeBytes)], "")})
 		}
 	}
 	return unfit, causes, unreached

@@ -18,8 +18,8 @@ const reasonHostPort = "HostPort"
 // host port.
 func (s *Speaker) warnOfHostPorts(outcome datapath.Outcome) {
 	blocked := map[model.Frontend]bool{}
-	for _, d := range outcome.Table.Detours {
-		if d.NodePort != 0 || len(d.Strangers) == 0 ||
+	for _, d := range outcome.Table.HostPortRedirects {
+		if d.NodePort != 0 || len(d.HostPortPods) == 0 ||
 			!model.Binds(outcome.Bound, d.Addr) && !slices.Contains(outcome.Routed, d.Addr) {
 			continue
 		}
@@ -28,7 +28,7 @@ func (s *Speaker) warnOfHostPorts(outcome datapath.Outcome) {
 			s.config.Recorder.Event(vip, corev1.EventTypeWarning, reasonHostPort, fmt.Sprintf(
 				"on node %s a host port sends port %d/%s of all addresses to %s, and the node drops the connections "+
 					"of this VIP that it takes: set spec.allocateLoadBalancerNodePorts of the Service to true, or "+
-					"choose another forwarding and internalTraffic than ServiceProxy", s.config.Node, d.Port, d.Proto, d.Strangers[0]))
+					"choose another forwarding and internalTraffic than ServiceProxy", s.config.Node, d.Port, d.Proto, d.HostPortPods[0]))
 		}
 	}
 	s.blocked = blocked

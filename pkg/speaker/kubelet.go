@@ -48,7 +48,7 @@ func (s *Speaker) warnOfCalico(outcome datapath.Outcome) {
 		return
 	}
 	addresses := slices.Clone(outcome.Routed)
-	for _, receiver := range outcome.Table.VIPs.Receivers() {
+	for _, receiver := range outcome.Table.VIPs.DSRBackends() {
 		addresses = append(addresses, receiver.Addr)
 	}
 	addr := firstInNetworkOf(s.interfaces, addresses)

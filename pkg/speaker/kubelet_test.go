@@ -54,7 +54,7 @@ func (anyVIP) VIP(name string) *v1alpha1.VIP {
 
 func TestAVIPOnADummyDeviceInTheNodesNetworkWarnsOfCalicoOnce(t *testing.T) {
 	lan := model.Interface{Name: "eth0", Prefixes: []netip.Prefix{netip.MustParsePrefix("10.87.0.0/16")}}
-	backend := model.NodeState{VIPs: model.VIPs{{Addr: vip4, Receivers: []model.Receiver{{Frontend: model.Frontend{Addr: vip4}}}}}}
+	backend := model.NodeState{VIPs: model.VIPs{{Addr: vip4, DSRBackends: []model.DSRBackend{{Frontend: model.Frontend{Addr: vip4}}}}}}
 	for name, test := range map[string]struct {
 		pod     string
 		outcome datapath.Outcome

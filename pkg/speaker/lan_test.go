@@ -104,8 +104,8 @@ func (l *lan) message(addr netip.Addr) (text string, refused bool) {
 	return found.String(), found.Reason == reason.Taken
 }
 
-func sighting(addr netip.Addr, mac string) model.Sighting {
-	return model.Sighting{Addr: addr, Interface: "eth0", MAC: mac, At: time.Now()}
+func sighting(addr netip.Addr, mac string) model.AddressClaim {
+	return model.AddressClaim{Addr: addr, Interface: "eth0", MAC: mac, At: time.Now()}
 }
 
 func later(d time.Duration) {

@@ -25,8 +25,8 @@ import (
 // VIPs returns the VIPs of the cluster, sorted by name.
 func (s *Speaker) VIPs() []*v1alpha1.VIP { return s.cluster.VIPs() }
 
-// Part returns the plan of a VIP, or nil.
-func (s *Speaker) Part(vip string) *plan.Part { return s.table.find(vip).part }
+// VIPPlan returns the plan of a VIP, or nil.
+func (s *Speaker) VIPPlan(vip string) *plan.VIPPlan { return s.table.find(vip).part }
 
 // OwnPods returns the pods of a frontend on this node.
 func (s *Speaker) OwnPods(vip *v1alpha1.VIP, frontend *v1alpha1.Frontend) []netip.AddrPort {
@@ -59,9 +59,9 @@ func (s *Speaker) Backends(vip string) string {
 
 // Route returns the routers to which this node announces a VIP, and what keeps the route from others.
 func (s *Speaker) Route(vip *v1alpha1.VIP) (routers []string, problems string) {
-	r, sessions := s.table.find(vip.Name), *cmp.Or(s.sessions.Load(), new([]model.Session))
+	r, sessions := s.table.find(vip.Name), *cmp.Or(s.sessions.Load(), new([]model.BGPSession))
 	routers, why := plan.RoutersFor(r.addr, vip.Spec.BGPPeers, sessions,
-		[]model.Withheld{{VIP: r.addr, Reason: cmp.Or(r.unfit.String(), r.route.withheld)}})
+		[]model.VIPProblem{{VIP: r.addr, Reason: cmp.Or(r.unfit.String(), r.route.withheld)}})
 	if r == noRow {
 		routers, why = nil, plan.ReasonPending
 	}
@@ -136,9 +136,9 @@ func (r *row) kernel() string {
 		return "routed"
 	case r.failure != "":
 		return "refused"
-	case r.planned().State != nil && !r.part.IsLean():
+	case r.planned().State != nil && !r.part.IsBackendOnly():
 		return "tables"
-	case r.planned().State != nil && !r.part.IsBare():
+	case r.planned().State != nil && !r.part.IsEmpty():
 		return "own pods"
 	}
 	return ""

@@ -82,7 +82,7 @@ func TestHealthCheckNodePortIsServedWithoutKubeProxy(t *testing.T) {
 		now = now.Add(after)
 		h.checkPorts(t.Context())
 	}
-	h.update([]*row{{part: plan.Node(localSnapshot(port, 2)).Parts[0]}})
+	h.update([]*row{{part: plan.Node(localSnapshot(port, 2)).VIPPlans[0]}})
 	look(0)
 	look(unservedFor - time.Second)
 	if _, _, _, err := get(port); err == nil {
@@ -95,7 +95,7 @@ func TestHealthCheckNodePortIsServedWithoutKubeProxy(t *testing.T) {
 		!strings.Contains(body, `"localEndpoints":2`) {
 		t.Errorf("with pods: status %d, weight %s, %s, error %v", status, weight, body, err)
 	}
-	h.update([]*row{{part: plan.Node(localSnapshot(port, 0)).Parts[0]}})
+	h.update([]*row{{part: plan.Node(localSnapshot(port, 0)).VIPPlans[0]}})
 	if status, weight, _, err := get(port); status != http.StatusServiceUnavailable ||
 		weight != "0" || err != nil {
 		t.Errorf("without pods: status %d, weight %s, error %v", status, weight, err)
@@ -108,7 +108,7 @@ func TestHealthCheckNodePortIsServedWithoutKubeProxy(t *testing.T) {
 	proxy = false
 	look(time.Second)
 	look(unservedFor)
-	h.update([]*row{{part: plan.Node(localSnapshot(0, 2)).Parts[0]}})
+	h.update([]*row{{part: plan.Node(localSnapshot(0, 2)).VIPPlans[0]}})
 	look(time.Second)
 	if _, _, _, err := get(port); err == nil {
 		t.Error("the port is served although no Service has it")
@@ -124,7 +124,7 @@ func TestHealthCheckNodePortOfAnotherProgramIsLeftAlone(t *testing.T) {
 	now := time.Now()
 	h := newNodeHealth()
 	h.now = func() time.Time { return now }
-	h.update([]*row{{part: plan.Node(localSnapshot(int32(listener.Addr().(*net.TCPAddr).Port), 1)).Parts[0]}})
+	h.update([]*row{{part: plan.Node(localSnapshot(int32(listener.Addr().(*net.TCPAddr).Port), 1)).VIPPlans[0]}})
 	for range 3 {
 		h.checkPorts(t.Context())
 		now = now.Add(unservedFor)

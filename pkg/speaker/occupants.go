@@ -63,9 +63,9 @@ type watched struct {
 
 	due          time.Time // of the next probe, or the end of the wait for reports; zero: not planned
 	probing      bool
-	probed       bool           // a probe has ended since another node last reported an occupant
-	found        model.Occupant // by this node
-	probesNeeded int            // probes without an answer until found is forgotten
+	probed       bool                  // a probe has ended since another node last reported an occupant
+	found        model.AddressConflict // by this node
+	probesNeeded int                   // probes without an answer until found is forgotten
 }
 
 func newOccupants(config Config, foreign func(string) bool, notify func()) *occupants {
@@ -116,7 +116,7 @@ func (o *occupants) track(t *table) {
 			w = &watched{served: r.routed || meta.IsStatusConditionTrue(vip.Status.Conditions, v1alpha1.VIPHeld)}
 		}
 		if w.iface != iface {
-			w.due, w.probed, w.found = time.Time{}, false, model.Occupant{}
+			w.due, w.probed, w.found = time.Time{}, false, model.AddressConflict{}
 		}
 		w.vip, w.iface, w.first, o.watched[addr] = vip, iface, first, w
 	}
@@ -124,7 +124,7 @@ func (o *occupants) track(t *table) {
 
 // report is an occupant with the node that found it.
 type report struct {
-	model.Occupant
+	model.AddressConflict
 	node string
 }
 
@@ -132,7 +132,7 @@ type report struct {
 func reportsOf(speakers map[string]election.Info, self string) map[netip.Addr]report {
 	reports := map[netip.Addr]report{}
 	for node, info := range speakers {
-		for _, occupant := range info.Occupants {
+		for _, occupant := range info.AddressConflicts {
 			if known, exists := reports[occupant.VIP]; node != self && (!exists || node < known.node) {
 				reports[occupant.VIP] = report{occupant, node}
 			}
@@ -170,7 +170,7 @@ func (o *occupants) update(
 // occupantOf describes the occupant that this node or another one has found, or returns "".
 func (o *occupants) occupantOf(w *watched, other report) string {
 	if other.node != "" && other.node < o.config.Node || w.found.MAC != "" && !o.foreign(w.found.MAC) {
-		w.found = model.Occupant{}
+		w.found = model.AddressConflict{}
 	}
 	switch {
 	case w.found.MAC != "":
@@ -232,7 +232,7 @@ func (w *watched) finding() reason.Finding {
 }
 
 // published lists the occupants that this node found, for the heartbeat.
-func (o *occupants) published() (all []model.Occupant) {
+func (o *occupants) published() (all []model.AddressConflict) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, w := range o.watched {
@@ -240,7 +240,7 @@ func (o *occupants) published() (all []model.Occupant) {
 			all = append(all, w.found)
 		}
 	}
-	slices.SortFunc(all, func(a, b model.Occupant) int { return a.VIP.Compare(b.VIP) })
+	slices.SortFunc(all, func(a, b model.AddressConflict) int { return a.VIP.Compare(b.VIP) })
 	return all[:min(len(all), publishedOccupants)]
 }
 
@@ -294,11 +294,11 @@ func (o *occupants) probe(ctx context.Context, now time.Time) (ended bool) {
 			continue
 		}
 		// All nodes ask at the same time, so a host that only asks is no occupant.
-		if sighting, used := found[b.Addr]; used && !sighting.Asking {
-			w.found = model.Occupant{VIP: b.Addr, MAC: sighting.MAC, Interface: b.Interface}
+		if sighting, used := found[b.Addr]; used && !sighting.Probing {
+			w.found = model.AddressConflict{VIP: b.Addr, MAC: sighting.MAC, Interface: b.Interface}
 			w.probesNeeded = freeProbes
 		} else if w.probesNeeded--; w.probesNeeded <= 0 {
-			w.found = model.Occupant{}
+			w.found = model.AddressConflict{}
 		}
 		w.probed = true
 	}

@@ -24,7 +24,7 @@ type racks struct {
 	*testing.T
 	now      time.Time
 	vips     []*v1alpha1.VIP
-	machines []plan.Machine
+	machines []plan.NodeInfo
 	nodes    []*occupants
 	links    []*layer2.Fake
 	infos    map[string]election.Info
@@ -35,7 +35,7 @@ func newRacks(t *testing.T, vip *v1alpha1.VIP) *racks {
 	r := &racks{T: t, now: time.Now(), vips: []*v1alpha1.VIP{vip}, infos: map[string]election.Info{}, tables: map[*occupants]*table{}}
 	for i, network := range []string{"10.87.0.0/16", "10.87.0.0/16", "10.88.0.0/16"} {
 		name, link := []string{"n1", "n2", "n3"}[i], layer2.NewFake(layer2.Config{})
-		r.machines = append(r.machines, plan.Machine{Name: name, Interfaces: []model.Interface{
+		r.machines = append(r.machines, plan.NodeInfo{Name: name, Interfaces: []model.Interface{
 			{Name: "eth0", MAC: nodeMAC, Prefixes: []netip.Prefix{netip.MustParsePrefix(network)}},
 		}})
 		o := newOccupants(Config{
@@ -52,7 +52,7 @@ func newRacks(t *testing.T, vip *v1alpha1.VIP) *racks {
 func (r *racks) answers(mac string, asking bool) {
 	for _, link := range r.links[:2] {
 		if link.Free(vip4); mac != "" {
-			link.Use(model.Sighting{Addr: vip4, MAC: mac, Asking: asking})
+			link.Use(model.AddressClaim{Addr: vip4, MAC: mac, Probing: asking})
 		}
 	}
 }
@@ -72,7 +72,7 @@ func (r *racks) play(d time.Duration) (ever, last string) {
 		serving = nil
 		for _, o := range slices.Backward(r.nodes) {
 			r.fill(o)
-			r.infos[o.config.Node] = election.Info{Occupants: o.published()}
+			r.infos[o.config.Node] = election.Info{AddressConflicts: o.published()}
 			if !r.row(o).barred {
 				serving = slices.Insert(serving, 0, o.config.Node)
 			}
@@ -161,7 +161,7 @@ func TestAServedVIPStaysAndReportsALaterMachine(t *testing.T) {
 func TestANodeYieldsToAReportThatComesLate(t *testing.T) {
 	r := newRacks(t, routedVIP(vip4))
 	r.play(reportWait + time.Second)
-	r.infos["n4"] = election.Info{Occupants: []model.Occupant{{VIP: vip4, MAC: machineMAC}}}
+	r.infos["n4"] = election.Info{AddressConflicts: []model.AddressConflict{{VIP: vip4, MAC: machineMAC}}}
 	if _, last := r.play(time.Second); last != "" {
 		t.Errorf("%s still serve the VIP", last)
 	}

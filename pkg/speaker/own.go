@@ -22,7 +22,7 @@ type ownAddresses struct {
 // fill fills the column refusal, and returns when to call it again even if nothing changed, or 0.
 // A resting speaker lacks the heartbeats, and passes the roster.
 func (o *ownAddresses) fill(
-	t *table, machines []plan.Machine, peers []*v1alpha1.BGPPeer, roster *election.Roster, now time.Time,
+	t *table, machines []plan.NodeInfo, peers []*v1alpha1.BGPPeer, roster *election.Roster, now time.Time,
 ) time.Duration {
 	changed, again := o.nodes.See(machines, peers, now)
 	for was, r := range t.all() {

@@ -69,7 +69,7 @@ func startSpeaker(t *testing.T, table model.NodeState, own []netip.Addr, vips ..
 	c.kernel.addresses.SetOwn(own...)
 	speaker := newMember(t, Config{
 		Kernel: datapath.Kernel{
-			Sysctls: c.kernel.sysctls, Table: c.kernel.table, Servers: c.kernel.servers,
+			Sysctls: c.kernel.sysctls, Table: c.kernel.table, IPVS: c.kernel.servers,
 			Addresses: c.kernel.addresses,
 			Announcer: silent{
 				layer2.New(layer2.Config{Allowed: func(netip.Addr) bool { return false }}),

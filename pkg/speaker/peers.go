@@ -24,19 +24,19 @@ type claim struct {
 
 // findPeers finds the routers of this node.
 func (r *routing) findPeers(
-	machines []plan.Machine, interfaces []model.Interface, own []netip.Addr,
+	machines []plan.NodeInfo, interfaces []model.Interface, own []netip.Addr,
 ) {
 	if r.bgp.Router == nil {
 		return
 	}
-	i := slices.IndexFunc(machines, func(m plan.Machine) bool { return m.Name == r.config.Node })
+	i := slices.IndexFunc(machines, func(m plan.NodeInfo) bool { return m.Name == r.config.Node })
 	if i < 0 {
 		return // the Node object is missing for a moment
 	}
 	faults := r.faults
 	r.faults = nil
 	fail := func(peer string, router netip.Addr, problem string) {
-		fault := model.Session{
+		fault := model.BGPSession{
 			Peer: peer, Router: router, Problem: problem, Since: time.Now().UTC().Truncate(time.Second),
 		}
 		for _, last := range faults {
@@ -68,7 +68,7 @@ func (r *routing) findPeers(
 
 // claims lists the sessions that BGPPeers ask of this node, those of older BGPPeers first.
 func (r *routing) claims(
-	machine plan.Machine, interfaces []model.Interface, fail func(peer string, router netip.Addr, problem string),
+	machine plan.NodeInfo, interfaces []model.Interface, fail func(peer string, router netip.Addr, problem string),
 ) (claims []claim) {
 	for _, peer := range slices.SortedStableFunc(slices.Values(r.listPeers()), olderPeer) {
 		if applies, err := plan.PeersWith(peer, machine.Labels); !applies || err != nil {
@@ -175,7 +175,7 @@ func around(interfaces []model.Interface, addr netip.Addr) (networks []netip.Pre
 // first possible router, so that a later BGPPeer changes nothing. Of several addresses there, the one
 // that Kubernetes knows comes first.
 func nodeOf(
-	machine plan.Machine, peers []bgp.Peer, interfaces []model.Interface, own []netip.Addr,
+	machine plan.NodeInfo, peers []bgp.Peer, interfaces []model.Interface, own []netip.Addr,
 ) bgp.Node {
 	var places [][]netip.Prefix
 	for _, peer := range peers {

@@ -48,7 +48,7 @@ func TestAnEstablishedSessionStays(t *testing.T) {
 	r, router, _ := testRouting(working)
 	router.sessions = []bgp.Session{{Router: router1}}
 	r.bgp.Peers = &fakePeers{[]*v1alpha1.BGPPeer{earlier, working}}
-	r.findPeers([]plan.Machine{thisNode}, rack, nil)
+	r.findPeers([]plan.NodeInfo{thisNode}, rack, nil)
 	wantSession(t, r, "fabric", "core")
 }
 
@@ -57,12 +57,12 @@ func TestAYoungerBGPPeerInAnotherNetworkChangesNoAddress(t *testing.T) {
 	before := r.node
 	interfaces := append([]model.Interface{{Name: "eth1", Prefixes: []netip.Prefix{netip.MustParsePrefix("172.16.0.0/24")}}}, rack...)
 	r.bgp.Peers = &fakePeers{[]*v1alpha1.BGPPeer{mistyped("core", "172.16.0.254"), bgpPeer("fabric", "10.87.254.1")}}
-	if r.findPeers([]plan.Machine{thisNode}, interfaces, thisNode.Addresses); r.node.ID != before.ID ||
+	if r.findPeers([]plan.NodeInfo{thisNode}, interfaces, thisNode.Addresses); r.node.ID != before.ID ||
 		r.node.IPv4 != before.IPv4 || r.node.IPv6 != before.IPv6 {
 		t.Errorf("the node is %+v, and was %+v", r.node, before)
 	}
 	r.bgp.Peers = &fakePeers{[]*v1alpha1.BGPPeer{mistyped("core", "172.16.0.254")}}
-	if r.findPeers([]plan.Machine{thisNode}, interfaces, thisNode.Addresses); r.node.ID != before.ID {
+	if r.findPeers([]plan.NodeInfo{thisNode}, interfaces, thisNode.Addresses); r.node.ID != before.ID {
 		t.Errorf("the identifier changed to %s, which ends all sessions", r.node.ID)
 	}
 }
@@ -90,11 +90,11 @@ func TestWithheldRoutesArePublishedAndDelayNoOther(t *testing.T) {
 			t.Errorf("routes %v, want the one for IPv4 at once", router.routes)
 		}
 		r.table.commit(func(*row) {})
-		info := election.Info{Withheld: withheldOf(r.table.published()), Sessions: []model.Session{{Router: router1}}}
+		info := election.Info{WithheldRoutes: withheldOf(r.table.published()), Sessions: []model.BGPSession{{Router: router1}}}
 		speakers := map[string]election.Info{"n1": info}
-		if got := judgeRouted(six, reason.Finding{}, speakers).String(); len(info.Withheld) != 1 ||
+		if got := judgeRouted(six, reason.Finding{}, speakers).String(); len(info.WithheldRoutes) != 1 ||
 			judgeRouted(four, reason.Finding{}, speakers).Reason != reason.Routed || got != "no node announces it: n1: IPv6 is disabled" {
-			t.Errorf("of %d routes: withheld %v, problem %q", count, info.Withheld, got)
+			t.Errorf("of %d routes: withheld %v, problem %q", count, info.WithheldRoutes, got)
 		}
 	}
 }
@@ -130,7 +130,7 @@ func TestAddressesOfRoutersAndNetworksAreRefused(t *testing.T) {
 		}}
 		var rows table
 		rows.begin([]*v1alpha1.VIP{vip})
-		o.fill(&rows, []plan.Machine{machine}, []*v1alpha1.BGPPeer{bgpPeer("fabric", "10.87.254.1")}, nil, time.Now())
+		o.fill(&rows, []plan.NodeInfo{machine}, []*v1alpha1.BGPPeer{bgpPeer("fabric", "10.87.254.1")}, nil, time.Now())
 		if r := rows.rows[0]; r.admitted() != (test.owner == "") || !strings.Contains(r.refusal.Sentence, test.owner) {
 			t.Errorf("%+v: refused: %v", test, r.refusal)
 		}

@@ -82,7 +82,7 @@ func (d *drains) unlistedPods() map[netip.Addr]model.Target {
 	pods := map[netip.Addr]model.Target{}
 	for key, drain := range d.draining {
 		if drain.pod == plan.PodUnlisted && !drain.empty {
-			pods[key.backend.Addr()] = model.Target{Addr: key.backend, Check: model.Check{Header: drain.header}}
+			pods[key.backend.Addr()] = model.Target{Addr: key.backend, Check: model.Check{ProxyProtocol: drain.header}}
 		}
 	}
 	return pods

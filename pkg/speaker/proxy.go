@@ -9,10 +9,10 @@ import (
 
 // hasProxyDevice reports whether kube-proxy runs in ipvs mode.
 func hasProxyDevice(interfaces []netif.Interface) bool {
-	return slices.ContainsFunc(interfaces, func(i netif.Interface) bool { return i.Name == model.ProxyDevice })
+	return slices.ContainsFunc(interfaces, func(i netif.Interface) bool { return i.Name == model.KubeProxyDevice })
 }
 
-// proxyBound returns model.Shared.ProxyBound. kube-proxy also binds the VIPs that this node does not plan.
+// proxyBound returns model.Shared.KubeProxyIPVSFrontends. kube-proxy also binds the VIPs that this node does not plan.
 func (s *Speaker) proxyBound() (frontends []model.Frontend) {
 	if !s.proxyUsesIPVS {
 		return nil
@@ -29,15 +29,15 @@ func (s *Speaker) proxyBound() (frontends []model.Frontend) {
 
 // readLack finds out what the kernel lacks. Somebody may have loaded a module since the last call.
 func (s *Speaker) readLack() {
-	if s.config.Lack != nil {
-		s.lacking.Store(new(s.config.Lack()))
+	if s.config.MissingModule != nil {
+		s.lacking.Store(new(s.config.MissingModule()))
 	}
 }
 
 // lack returns the last result of readLack.
-func (s *Speaker) lack() model.Lack {
+func (s *Speaker) lack() model.MissingModule {
 	if lack := s.lacking.Load(); lack != nil {
 		return *lack
 	}
-	return model.Lack{}
+	return model.MissingModule{}
 }

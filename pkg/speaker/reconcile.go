@@ -48,14 +48,14 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	s.deadNodes.read(ctx, s.nodes.machines)
 	s.readChecks(status)
 	result := s.planner.Node(s.snapshot(vips))
-	fillAdmitted(t, result.Parts, func(r *row, part *plan.Part) { r.part = part })
+	fillAdmitted(t, result.VIPPlans, func(r *row, part *plan.VIPPlan) { r.part = part })
 	s.replanIn(result.ReplanAfter)
 	admitted, err := s.conflicts.admit(vips, result.State.Bindings)
 	if err != nil {
 		return err
 	}
-	result.State.Bindings, result.State.Sizes = admitted, s.tunnelSizes()
-	result.State.ProxyBound = s.proxyBound()
+	result.State.Bindings, result.State.TunnelMTU = admitted, s.tunnelSizes()
+	result.State.KubeProxyIPVSFrontends = s.proxyBound()
 	s.publishHeld(result.State.Bindings, status.Leaving)
 	s.routing.retain(ctx, cutOff(status))
 

@@ -17,7 +17,7 @@ import (
 type ProxyRelay interface {
 	Run(context.Context)
 	SetServices(model.RelayServices)
-	Lack() model.RelayLack
+	Problem() model.RelayProblem
 }
 
 // othersTellWithin is the time in which the other speakers tell that they lack a relay, too.
@@ -29,7 +29,7 @@ type relayState struct {
 	since  time.Time // zero if the relay was needed from the start
 	// against is the lack that counts against this node as a candidate. At first the node does not know that
 	// others have a relay, and moves no VIP there.
-	lack, against model.RelayLack
+	lack, against model.RelayProblem
 }
 
 // readRelay finds out whether the node lacks a relay that a VIP needs.
@@ -53,7 +53,7 @@ func (s *Speaker) readRelay() {
 	case watcher == nil:
 		r.lack = model.RelayMissing
 	default:
-		r.lack = watcher.Lack()
+		r.lack = watcher.Problem()
 	}
 	r.against = r.lack
 	if left := othersTellWithin - time.Since(r.since); r.lack != "" && left > 0 {
@@ -102,7 +102,7 @@ func (m *relayMetrics) Collect(ch chan<- prometheus.Metric) {
 	if len(all) == 0 {
 		return
 	}
-	if m.watcher.Lack() == "" {
+	if m.watcher.Problem() == "" {
 		up = 1
 	}
 	ch <- prometheus.MustNewConstMetric(m.up, prometheus.GaugeValue, up)

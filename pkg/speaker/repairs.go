@@ -45,7 +45,7 @@ var remedies = map[datapath.Layer]string{
 }
 
 // remedyProxy is the message for datapath.LayerIPVS if kube-proxy runs in ipvs mode.
-const remedyProxy = "kube-proxy in ipvs mode (interface " + model.ProxyDevice + ") removes the IPVS " +
+const remedyProxy = "kube-proxy in ipvs mode (interface " + model.KubeProxyDevice + ") removes the IPVS " +
 	"services of VIPs at every sync. Fairlead restored them, but connections fail meanwhile. " +
 	"Pass the networks of the VIPs to kube-proxy as --ipvs-exclude-cidrs, and set " +
 	"--nodeport-addresses=primary (KubeProxyConfiguration: ipvs.excludeCIDRs, nodePortAddresses)"
@@ -139,7 +139,7 @@ func (s *Speaker) repairSysctls(ctx context.Context) {
 	repairs, err := s.datapath.RepairSysctls()
 	s.repairs.report(ctx, repairs)
 	if err != nil { // the next Apply fails in the same way and logs the error
-		s.datapath.Doubt(datapath.Layers...)
+		s.datapath.Invalidate(datapath.Layers...)
 		s.Notify()
 	}
 }
@@ -148,7 +148,7 @@ func (s *Speaker) repairSysctls(ctx context.Context) {
 // tunnel devices are set together with the devices.
 func (s *Speaker) filterUpdated() {
 	wake(s.repairNow)
-	s.datapath.Doubt(datapath.LayerAddresses)
+	s.datapath.Invalidate(datapath.LayerAddresses)
 	s.Notify()
 }
 
@@ -158,7 +158,7 @@ func (s *Speaker) resync(ctx context.Context) {
 	if err := s.datapath.Untrack(); err != nil {
 		klog.FromContext(ctx).Error(err, "All connections to VIPs pass conntrack")
 	}
-	s.datapath.Doubt(datapath.LayerAddresses)
+	s.datapath.Invalidate(datapath.LayerAddresses)
 	s.interfacesChanged.Store(true)
 	s.readPlugin(ctx)
 	s.readLack()
@@ -180,9 +180,9 @@ func (s *Speaker) doubtLayer(damaged datapath.Layer) {
 	case "":
 		return
 	case datapath.LayerIPVS:
-		s.datapath.Doubt(datapath.LayerIPVS)
+		s.datapath.Invalidate(datapath.LayerIPVS)
 	default:
-		s.datapath.Doubt(datapath.Layers...)
+		s.datapath.Invalidate(datapath.Layers...)
 	}
 	s.Notify()
 }

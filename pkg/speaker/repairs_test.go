@@ -51,7 +51,7 @@ func TestEveryRepairIsCountedAndEventsAreRateLimited(t *testing.T) {
 		if n := counted(t, registry, "ipvs"); n != 5 {
 			t.Errorf("the metric counts %v repairs of IPVS, want 5", n)
 		}
-		kernel.addresses = netif.NewFake(netif.Interface{Name: model.ProxyDevice})
+		kernel.addresses = netif.NewFake(netif.Interface{Name: model.KubeProxyDevice})
 		b.config.Kernel.Addresses = kernel.addresses
 		time.Sleep(repairEventEvery) // synctest advances the clock
 		b.report(context.Background(), datapath.Repairs{datapath.LayerIPVS: {Count: 2}})
@@ -99,7 +99,7 @@ func TestAStrictFilterIsRepairedBeforeTheNextCheck(t *testing.T) {
 		sysctls := &countedSysctls{Sysctls: f.sysctls}
 		s := &Speaker{repairNow: make(chan struct{}, 1), repairs: &repairReporter{}}
 		s.datapath = datapath.New(datapath.Kernel{
-			Sysctls: sysctls, Table: f.table, Servers: f.servers, Addresses: f.addresses, Announcer: f.announcer,
+			Sysctls: sysctls, Table: f.table, IPVS: f.servers, Addresses: f.addresses, Announcer: f.announcer,
 		}, func() time.Duration { return f.right }, func(netip.Addr) []netip.Addr { return nil })
 		apply(t, s.datapath, holder())
 		before := sysctls.applied.Load()

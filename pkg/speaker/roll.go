@@ -26,20 +26,20 @@ const (
 	comeWithin, absentFor = 10 * time.Second, 5 * time.Minute
 )
 
-// Roll lets a speaker choose the nodes that take part in the election.
-type Roll struct {
+// RosterConfig lets a speaker choose the nodes that take part in the election.
+type RosterConfig struct {
 	// Size is the number of nodes for a pool.
 	Size int
 	// Set is election.Elector.SetRoster.
 	Set func(leads bool, wanted *election.Roster, from election.Status)
 }
 
-// RollOf returns the Roll of an elector, or nil if size is 0.
-func RollOf(elector *election.Elector, size int) *Roll {
+// NewRosterConfig returns the Roll of an elector, or nil if size is 0.
+func NewRosterConfig(elector *election.Elector, size int) *RosterConfig {
 	if size == 0 {
 		return nil
 	}
-	return &Roll{size, elector.SetRoster}
+	return &RosterConfig{size, elector.SetRoster}
 }
 
 // roll makes the roster, if this speaker is the first by name of those that take part. It has a goroutine of its
@@ -56,7 +56,7 @@ type roll struct {
 
 // rollFacts is the outcome of a reconcile.
 type rollFacts struct {
-	machines []plan.Machine
+	machines []plan.NodeInfo
 	rows     []*row
 }
 
@@ -72,8 +72,8 @@ func newRoll(config Config) *roll {
 }
 
 // offer passes the outcome of a reconcile. A speaker that rests, or is in a small cluster, has nothing to do.
-func (r *roll) offer(machines []plan.Machine, rows []*row, status election.Status) {
-	if status.Resting || !status.Settled || len(machines) <= plan.Fewest && status.Roster == nil {
+func (r *roll) offer(machines []plan.NodeInfo, rows []*row, status election.Status) {
+	if status.Resting || !status.Settled || len(machines) <= plan.MinRosterSize && status.Roster == nil {
 		r.facts.Store(nil)
 		return
 	}
@@ -105,7 +105,7 @@ func (r *roll) look(ctx context.Context, facts *rollFacts, now time.Time) {
 	absent := r.absent(status, now) // the next leader needs to know
 	if !r.leads(status) {
 		r.last = rollInput{}
-		r.config.Roll.Set(false, nil, status)
+		r.config.Roster.Set(false, nil, status)
 		return
 	}
 	if input := (rollInput{facts, status.Roster, len(absent)}); input != r.last {
@@ -113,7 +113,7 @@ func (r *roll) look(ctx context.Context, facts *rollFacts, now time.Time) {
 			klog.FromContext(ctx).Info("Called nodes do not take part, calling others", "nodes", slices.Sorted(maps.Keys(absent)))
 		}
 		r.last = input
-		r.config.Roll.Set(true, r.draft(facts, status, absent), status)
+		r.config.Roster.Set(true, r.draft(facts, status, absent), status)
 	}
 }
 
@@ -127,7 +127,7 @@ func (r *roll) leads(status election.Status) bool {
 	self := status.Speakers[r.config.Node]
 	for node, info := range status.Speakers {
 		before := self.Spare && !info.Spare || self.Spare == info.Spare && node < r.config.Node
-		if before && info.Follows && r.heard(status, node, leadsWithin) {
+		if before && info.FollowsRoster && r.heard(status, node, leadsWithin) {
 			return false
 		}
 	}
@@ -151,12 +151,12 @@ func (r *roll) absent(status election.Status, now time.Time) map[string]bool {
 		case r.heard(status, node, heardWithin):
 			delete(r.missing, node)
 		case missed >= comeWithin+absentFor:
-			if status.Roster == nil || !status.Roster.Members[node].Absent || status.Roster.Calls(node) {
+			if status.Roster == nil || !status.Roster.Members[node].Absent || status.Roster.Includes(node) {
 				delete(r.missing, node)
 			}
 		case missed >= comeWithin:
 			absent[node] = true
-		case !status.Roster.Calls(node):
+		case !status.Roster.Includes(node):
 			delete(r.missing, node)
 		}
 	}
@@ -166,14 +166,14 @@ func (r *roll) absent(status election.Status, now time.Time) map[string]bool {
 // draft returns the roster, or nil if all speakers shall take part.
 func (r *roll) draft(facts *rollFacts, status election.Status, absent map[string]bool) *election.Roster {
 	roster := &election.Roster{Members: map[string]election.Member{}}
-	call := plan.Call{
+	call := plan.RosterInput{
 		VIPs: make([]*v1alpha1.VIP, 0, len(facts.rows)), Slices: r.config.Cluster.EndpointSlices,
-		Size: r.config.Roll.Size, Before: map[string]bool{},
+		Size: r.config.Roster.Size, Before: map[string]bool{},
 	}
 	for _, machine := range facts.machines {
 		if machine.Interfaces != nil && !absent[machine.Name] {
-			call.Machines = append(call.Machines, machine)
-			call.Before[machine.Name] = !machine.Resting && status.Roster == nil || status.Roster != nil && status.Roster.Calls(machine.Name)
+			call.Nodes = append(call.Nodes, machine)
+			call.Before[machine.Name] = !machine.Resting && status.Roster == nil || status.Roster != nil && status.Roster.Includes(machine.Name)
 		}
 	}
 	for _, row := range facts.rows {
@@ -184,15 +184,15 @@ func (r *roll) draft(facts *rollFacts, status election.Status, absent map[string
 			call.VIPs = append(call.VIPs, vip)
 		}
 	}
-	called := call.Nodes()
-	if len(called) == len(call.Machines) {
+	called := call.Choose()
+	if len(called) == len(call.Nodes) {
 		return nil
 	}
 	for i := range facts.machines {
 		machine := &facts.machines[i]
 		if info, lives := status.Speakers[machine.Name]; lives || called[machine.Name] || absent[machine.Name] {
 			roster.Members[machine.Name] = election.Member{
-				Called: called[machine.Name], Absent: absent[machine.Name], Lives: lives, Tries: info.Tries,
+				Called: called[machine.Name], Absent: absent[machine.Name], Lives: lives, ProbesTunnels: info.ProbesTunnels,
 				Addresses: slices.DeleteFunc([]netip.Addr{machine.Address(true), machine.Address(false)},
 					func(addr netip.Addr) bool { return !addr.IsValid() || slices.Contains(machine.Addresses, addr) }),
 			}

@@ -105,7 +105,7 @@ func (r *routing) discard(networks []netip.Prefix) {
 }
 
 // fillShapes fills the aggregates, and makes one event for each that cannot be announced.
-func (r *routing) fillShapes(machines []plan.Machine) {
+func (r *routing) fillShapes(machines []plan.NodeInfo) {
 	var rows []*row
 	var vips []*v1alpha1.VIP
 	warned := map[string]bool{}
@@ -117,8 +117,8 @@ func (r *routing) fillShapes(machines []plan.Machine) {
 			rows, vips = append(rows, v), append(vips, v.vip)
 		}
 	}
-	for i, shape := range plan.Shapes(vips, machines, r.listPeers()) {
-		if rows[i].route.Shape = shape; shape.Problem != nil && !warned[shape.Problem.Error()] {
+	for i, shape := range plan.RouteShapes(vips, machines, r.listPeers()) {
+		if rows[i].route.RouteShape = shape; shape.Problem != nil && !warned[shape.Problem.Error()] {
 			warned[shape.Problem.Error()] = true
 			r.warn(vips[i], shape.Problem)
 		}

@@ -76,7 +76,7 @@ func TestAnAggregateAroundARouterIsNotAnnounced(t *testing.T) {
 
 func TestAStoppingSpeakerPreparesItsRoutes(t *testing.T) {
 	for name, test := range map[string]struct {
-		cause   model.Stop
+		cause   model.StopReason
 		bfd     bool
 		want    string
 		hurried bool
@@ -89,7 +89,7 @@ func TestAStoppingSpeakerPreparesItsRoutes(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r, router, _ := testRouting(bgpPeer("fabric"))
 			router.sessions = []bgp.Session{{Router: router2, BFDUp: test.bfd}}
-			r.bgp.WhyStopped = func(context.Context) model.Stop { return test.cause }
+			r.bgp.WhyStopped = func(context.Context) model.StopReason { return test.cause }
 			announceAll(t, r, edgeVIP(1), edgeVIP(2, withLocalPods))
 			if r.depart(t.Context()); router.String() != test.want || router.hurried != test.hurried {
 				t.Errorf("%s: routes %q, hurried: %t", name, router, router.hurried)
@@ -112,7 +112,7 @@ func TestAStoppingSpeakerLeavesRoutersWithoutGracefulRestart(t *testing.T) {
 			second.Spec.GracefulRestart = new(!test.off)
 			r, router, _ := testRouting(bgpPeer("a", "10.87.254.1"), second)
 			router.sessions = []bgp.Session{{Router: router1, NoRestart: true}, {Router: router2}}
-			r.bgp.WhyStopped = func(context.Context) model.Stop { return model.StopReplaced }
+			r.bgp.WhyStopped = func(context.Context) model.StopReason { return model.StopReplaced }
 			announceAll(t, r, edgeVIP(1))
 			for v := range r.routes() {
 				v.route.alone = test.alone

@@ -32,9 +32,9 @@ const (
 	lookEvery = 3 * time.Second
 )
 
-// Peers describes the routers. kube.Peers reads them from the API server, and standalone.Cluster
+// BGPPeers describes the routers. kube.BGPPeers reads them from the API server, and standalone.Cluster
 // from a file.
-type Peers interface {
+type BGPPeers interface {
 	// Run watches until the context ends.
 	Run(ctx context.Context) error
 	// List returns the BGPPeers, sorted by name. While nothing changes, List returns the same slice.
@@ -62,11 +62,11 @@ type Network interface {
 
 // BGP connects a speaker with routers.
 type BGP struct {
-	Peers   Peers
+	Peers   BGPPeers
 	Router  Router
 	Network Network
 	// WhyStopped tells a reboot from a new speaker. Optional.
-	WhyStopped func(context.Context) model.Stop
+	WhyStopped func(context.Context) model.StopReason
 	// APIServer is where the speaker reaches the API server. Optional.
 	APIServer netip.AddrPort
 }
@@ -93,7 +93,7 @@ type routing struct {
 	node      bgp.Node
 	peers     []bgp.Peer
 	names     map[netip.Addr]string // BGPPeer of each router
-	faults    []model.Session       // sessions that cannot be opened
+	faults    []model.BGPSession    // sessions that cannot be opened
 	left      []netip.Addr          // routers from which a stopping speaker has withdrawn
 
 	told       map[netip.Addr]bgp.Session // sessions at the last event

@@ -97,7 +97,7 @@ var (
 	rack             = []model.Interface{{Name: "eth0", Prefixes: []netip.Prefix{
 		netip.MustParsePrefix("10.87.0.0/16"), netip.MustParsePrefix("fd87::/64"),
 	}}}
-	thisNode = plan.Machine{Name: "n1", Ready: true, Interfaces: rack, Addresses: []netip.Addr{
+	thisNode = plan.NodeInfo{Name: "n1", Ready: true, Interfaces: rack, Addresses: []netip.Addr{
 		netip.MustParseAddr("172.16.0.1"), netip.MustParseAddr("10.87.0.1"), netip.MustParseAddr("fd87::1"),
 	}}
 )
@@ -113,7 +113,7 @@ func testRouting(peers ...*v1alpha1.BGPPeer) (*routing, *fakeRouter, *eventLog) 
 			},
 		},
 	}, &table{})
-	r.findPeers([]plan.Machine{thisNode}, rack, thisNode.Addresses)
+	r.findPeers([]plan.NodeInfo{thisNode}, rack, thisNode.Addresses)
 	return r, router, log
 }
 
@@ -133,7 +133,7 @@ func planAll(r *routing, vips ...*v1alpha1.VIP) {
 	for _, v := range r.table.all() {
 		v.candidacy = &plan.Candidacy{Ranks: map[string]int{"n1": 0, "n2": 0}}
 	}
-	r.plan(&nodes{machines: []plan.Machine{thisNode}}, rack, thisNode.Addresses, time.Now())
+	r.plan(&nodes{machines: []plan.NodeInfo{thisNode}}, rack, thisNode.Addresses, time.Now())
 }
 
 // announceAll also lets the kernel serve the VIPs.

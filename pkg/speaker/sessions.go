@@ -46,14 +46,14 @@ func (r *routing) counted() []bgp.Session {
 }
 
 // sessions returns the state of all sessions that BGPPeers ask for, sorted by BGPPeer.
-func (r *routing) sessions() []model.Session {
+func (r *routing) sessions() []model.BGPSession {
 	if r.bgp.Router == nil || len(r.peers)+len(r.faults) == 0 {
 		return nil
 	}
 	out := slices.Clone(r.faults)
 	for _, s := range r.counted() {
 		if name := r.names[s.Router]; name != "" {
-			out = append(out, model.Session{
+			out = append(out, model.BGPSession{
 				Peer: name, Router: s.Router, Local: s.Local, Since: s.Since.UTC().Truncate(time.Second),
 				Problem: s.Problem, NoIPv4: s.NoIPv4, NoIPv6: s.NoIPv6, NoHop: s.NoHop,
 				Sent: s.Sent, Wanted: s.Wanted, Pending: s.Pending, BFDUp: s.BFDUp, BFDProblem: s.BFDProblem,
@@ -61,7 +61,7 @@ func (r *routing) sessions() []model.Session {
 			})
 		}
 	}
-	slices.SortFunc(out, func(a, b model.Session) int {
+	slices.SortFunc(out, func(a, b model.BGPSession) int {
 		return cmp.Or(cmp.Compare(a.Peer, b.Peer), a.Router.Compare(b.Router))
 	})
 	return out
@@ -99,8 +99,8 @@ func (r *routing) tell() {
 }
 
 // sessionsOf returns the sessions of all living speakers, resting or not.
-func (r *routing) sessionsOf(status election.Status) map[string][]model.Session {
-	all := make(map[string][]model.Session, len(status.Speakers))
+func (r *routing) sessionsOf(status election.Status) map[string][]model.BGPSession {
+	all := make(map[string][]model.BGPSession, len(status.Speakers))
 	for node, info := range status.Reported {
 		if _, lives := status.Speakers[node]; !lives && !info.Resting {
 			continue
@@ -121,7 +121,7 @@ type peerReports struct {
 func newPeerReports() *peerReports { return &peerReports{wakeUp: make(chan struct{}, 1)} }
 
 // reportPeers queues the statuses of the BGPPeers.
-func (r *routing) reportPeers(machines []plan.Machine, sessions map[string][]model.Session) {
+func (r *routing) reportPeers(machines []plan.NodeInfo, sessions map[string][]model.BGPSession) {
 	if r.bgp.Router == nil {
 		return
 	}

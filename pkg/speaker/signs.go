@@ -24,29 +24,29 @@ const (
 	unheardNames = 3
 )
 
-// SignsConfig configures Signs.
-type SignsConfig struct {
+// LivenessConfig configures Signs.
+type LivenessConfig struct {
 	// Port is the UDP port of the signs of life.
 	Port int
 	// Reach and Status are those of the neighbours and of the elector.
-	Reach  func() map[string]election.Reach
+	Reach  func() map[string]election.PeerLiveness
 	Status func() election.Status
 	Clock  func() election.Instant
 	// Notify is called after the result of Describe has changed.
 	Notify func()
 }
 
-// Signs finds the peers that renew their heartbeats and answer no question: something closes the port of
+// LivenessReporter finds the peers that renew their heartbeats and answer no question: something closes the port of
 // the signs of life. Nothing fails until a node dies, and then its VIPs move late.
-type Signs struct {
-	config   SignsConfig
+type LivenessReporter struct {
+	config   LivenessConfig
 	suspects map[string]bool
 	unheard  atomic.Pointer[[]string]
 }
 
-// NewSigns returns Signs that miss nobody yet, and registers their metric.
-func NewSigns(config SignsConfig, registry prometheus.Registerer) *Signs {
-	s := &Signs{config: config}
+// NewLivenessReporter returns Signs that miss nobody yet, and registers their metric.
+func NewLivenessReporter(config LivenessConfig, registry prometheus.Registerer) *LivenessReporter {
+	s := &LivenessReporter{config: config}
 	s.unheard.Store(new([]string))
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_speaker_unheard_peers",
@@ -56,14 +56,14 @@ func NewSigns(config SignsConfig, registry prometheus.Registerer) *Signs {
 }
 
 // Describe fills in the part of a heartbeat about signs of life.
-func (s *Signs) Describe(info *election.Info) {
+func (s *LivenessReporter) Describe(info *election.Info) {
 	unheard := *s.unheard.Load()
-	info.SignsPort = s.config.Port
+	info.LivenessPort = s.config.Port
 	info.Unheard, info.UnheardCount = unheard[:min(len(unheard), unheardNames)], len(unheard)
 }
 
 // Run looks at the peers until the context ends.
-func (s *Signs) Run(ctx context.Context) {
+func (s *LivenessReporter) Run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -74,7 +74,7 @@ func (s *Signs) Run(ctx context.Context) {
 	}
 }
 
-func (s *Signs) look(logger klog.Logger) {
+func (s *LivenessReporter) look(logger klog.Logger) {
 	var status election.Status // read only if a peer is silent
 	var unheard []string
 	suspects := map[string]bool{}

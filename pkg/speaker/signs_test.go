@@ -29,15 +29,15 @@ func TestOnlyLivingPeersWithoutAnswersAreUnheard(t *testing.T) {
 		if !test.dead {
 			status.Speakers["n2"] = election.Info{Gossips: test.gossips}
 		}
-		reach, notified := map[string]election.Reach{"n2": {UnansweredAt: now.Add(-test.unanswered)}, "n3": {}}, 0
-		signs := NewSigns(SignsConfig{
-			Port: 7475, Reach: func() map[string]election.Reach { return reach },
+		reach, notified := map[string]election.PeerLiveness{"n2": {UnansweredAt: now.Add(-test.unanswered)}, "n3": {}}, 0
+		signs := NewLivenessReporter(LivenessConfig{
+			Port: 7475, Reach: func() map[string]election.PeerLiveness { return reach },
 			Status: func() election.Status { return status }, Clock: func() election.Instant { return now },
 			Notify: func() { notified++ },
 		}, prometheus.NewRegistry())
 		for look, want := range []int{0, test.want, test.want, 0} {
 			if look == 3 {
-				reach["n2"] = election.Reach{}
+				reach["n2"] = election.PeerLiveness{}
 			}
 			var info election.Info
 			signs.look(klog.Logger{})

@@ -19,9 +19,9 @@ import (
 // nodes is what the speaker knows about all nodes.
 type nodes struct {
 	facts    facts
-	machines []plan.Machine // from facts, sorted by name
+	machines []plan.NodeInfo // from facts, sorted by name
 	// awake and resting divide the machines. Those without a speaker are awake.
-	awake, resting []plan.Machine
+	awake, resting []plan.NodeInfo
 	changed        bool // in this reconcile
 }
 
@@ -30,35 +30,35 @@ type facts struct {
 	nodes              []*corev1.Node
 	speakers, reported map[string]election.Info
 	silent             []string
-	self               plan.Machine // the heartbeat may be late, and lists only some interfaces
+	self               plan.NodeInfo // the heartbeat may be late, and lists only some interfaces
 }
 
 // readNodes combines the Node objects with the heartbeats of their speakers.
 func (s *Speaker) readNodes(status election.Status) {
-	n, now := &s.nodes, facts{s.cluster.Nodes(), status.Speakers, status.Reported, status.Silent, plan.Machine{
+	n, now := &s.nodes, facts{s.cluster.Nodes(), status.Speakers, status.Reported, status.Silent, plan.NodeInfo{
 		Interfaces: s.interfaces, Own: s.own, Gateways: s.routing.gateways.published(),
-		Unfit: s.info.Unfit, Causes: s.info.Causes, NoRelay: s.relay.against,
-		Lack: s.lack(),
-		Ends: status.Reported[s.config.Node].Ends, Closures: status.Speakers[s.config.Node].Closures,
+		FailedVIPs: s.info.FailedVIPs, FailureCauses: s.info.FailureCauses, NoRelay: s.relay.against,
+		MissingModule:   s.lack(),
+		TunnelEndpoints: status.Reported[s.config.Node].TunnelEndpoints, TunnelFailures: status.Speakers[s.config.Node].TunnelFailures,
 		Spare: status.Speakers[s.config.Node].Spare, Resting: status.Resting, Sessions: model.Established(s.info.Sessions),
 	}}
 	if n.changed = s.table.redo || !reflect.DeepEqual(n.facts, now); !n.changed {
 		return
 	}
-	n.facts, n.machines = now, make([]plan.Machine, 0, len(now.nodes))
+	n.facts, n.machines = now, make([]plan.NodeInfo, 0, len(now.nodes))
 	for _, node := range now.nodes {
 		_, alive := status.Speakers[node.Name]
-		told := status.Reported[node.Name].Machine(alive)
+		told := status.Reported[node.Name].NodeInfo(alive)
 		if node.Name == s.config.Node {
 			told = now.self
 		} else if _, silent := slices.BinarySearch(now.silent, node.Name); silent {
 			told.Sessions = nil // another node shall announce in its place
 		}
-		n.machines = append(n.machines, kube.Machine(node, told))
+		n.machines = append(n.machines, kube.NodeInfo(node, told))
 	}
-	rests := func(m plan.Machine) bool { return m.Resting }
+	rests := func(m plan.NodeInfo) bool { return m.Resting }
 	if n.awake, n.resting = n.machines, nil; !status.Resting && slices.ContainsFunc(n.machines, rests) {
-		n.awake, n.resting = nil, make([]plan.Machine, 0, len(n.machines))
+		n.awake, n.resting = nil, make([]plan.NodeInfo, 0, len(n.machines))
 		for _, machine := range n.machines {
 			if machine.Resting {
 				machine.Resting = false // as it would be
@@ -105,7 +105,7 @@ func (s *Speaker) readInterfaces() (err error) {
 	}
 	s.reannounce(interfaces)
 	s.interfaces, s.own, s.proxyUsesIPVS = interfaces, own, hasProxyDevice(found)
-	s.datapath.Doubt(datapath.LayerAddresses)
+	s.datapath.Invalidate(datapath.LayerAddresses)
 	return nil
 }
 
@@ -120,13 +120,13 @@ func (s *Speaker) readChecks(status election.Status) {
 // snapshot returns the input of the plan.
 func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 	return plan.Snapshot{
-		VIPs: vips, Slices: s.cluster.EndpointSlices, Node: s.config.Node, Machines: s.nodes.machines,
+		VIPs: vips, Slices: s.cluster.EndpointSlices, Node: s.config.Node, Nodes: s.nodes.machines,
 		Interfaces: s.interfaces, Routers: s.routers(), Held: s.holdings.held, Routed: s.routing.served,
 		Down: s.checks.down, Excused: s.checks.excused, Previous: s.drains.planned, DrainProgress: s.drains.progress,
-		DrainRound: s.drains.nextRound(), Bypass: s.info.Bypass, NoRelay: s.relay.lack,
+		DrainRound: s.drains.nextRound(), PolicyBypass: s.info.PolicyBypass, NoRelay: s.relay.lack,
 		Resting: s.standing.resting, Reports: s.standing.first,
 		Isolated: s.config.Isolated, SkipsNetfilter: s.skipsNetfilter.Load(),
-		Lack: s.lack(), ProxyUsesIPVS: s.proxyUsesIPVS, DeadNodes: s.deadNodes.byHost,
+		MissingModule: s.lack(), ProxyUsesIPVS: s.proxyUsesIPVS, DeadNodes: s.deadNodes.byHost,
 	}
 }
 

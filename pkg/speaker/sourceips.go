@@ -77,7 +77,7 @@ func sourceIPsOf(r *row, asked map[netip.Prefix]bool, sourceIP func(netip.Addr) 
 		if f.Backends != nil && f.Backends.Kind != "" && f.Backends.Kind != v1alpha1.BackendPods {
 			continue
 		}
-		server, _ := state.Server(model.Frontend{Addr: r.addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)})
+		server, _ := state.VirtualService(model.Frontend{Addr: r.addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)})
 		for _, backend := range server.Backends {
 			pod := backend.Addr.Addr()
 			block := netip.PrefixFrom(pod, pod.BitLen()-blockBits).Masked()

@@ -31,7 +31,7 @@ type row struct {
 	held, leaving bool
 
 	route route
-	part  *plan.Part
+	part  *plan.VIPPlan
 
 	// The kernel.
 	bound   string // the interface
@@ -53,7 +53,7 @@ type route struct {
 	rank        int
 	communities string
 	alone       bool // no other node announces the VIP, and the pool tells of no other site
-	plan.Shape
+	plan.RouteShape
 	idle bool // the VIP gets no route for lack of healthy backends
 	// served says that the kernel must take packets of routers. It stays true for a moment after the route.
 	served      bool
@@ -69,9 +69,9 @@ func (r *row) admitted() bool {
 }
 
 // noPart is the plan of a VIP without a plan.
-var noPart = &plan.Part{}
+var noPart = &plan.VIPPlan{}
 
-func (r *row) planned() *plan.Part { return cmp.Or(r.part, noPart) }
+func (r *row) planned() *plan.VIPPlan { return cmp.Or(r.part, noPart) }
 
 // noRow stands for a VIP before it came, and after it went.
 var noRow = &row{}

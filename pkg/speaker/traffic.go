@@ -29,18 +29,18 @@ func (s *Speaker) Ports() (ports []traffic.Port) {
 func portsOf(vip *v1alpha1.VIP, state *model.VIP, held bool) (ports []traffic.Port) {
 	for _, frontend := range vip.Spec.Frontends {
 		key := model.Frontend{Addr: state.Addr, Port: uint16(frontend.Port), Proto: model.Protocol(frontend.Protocol)}
-		first, found := slices.BinarySearchFunc(state.Servers, key, model.Server.Compare)
+		first, found := slices.BinarySearchFunc(state.VirtualServices, key, model.VirtualService.Compare)
 		if !found {
 			continue
 		}
 		end := first + 1
-		for end < len(state.Servers) && state.Servers[end].ByAddress() == key {
+		for end < len(state.VirtualServices) && state.VirtualServices[end].ByAddress() == key {
 			end++
 		}
 		ports = append(ports, traffic.Port{
 			Service: types.NamespacedName{Namespace: frontend.Service.Namespace, Name: frontend.Service.Name},
-			Servers: state.Servers[first:end], Held: held,
-			OneWay: slices.ContainsFunc(state.Servers[first].Backends,
+			Servers: state.VirtualServices[first:end], Held: held,
+			OneWay: slices.ContainsFunc(state.VirtualServices[first].Backends,
 				func(b model.Backend) bool { return b.Forwarding != model.Masquerade }),
 		})
 	}

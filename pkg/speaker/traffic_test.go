@@ -11,9 +11,9 @@ import (
 func TestEachPortHasItsOwnIPVSServices(t *testing.T) {
 	http := model.Frontend{Addr: netip.MustParseAddr("192.0.2.1"), Port: 80, Proto: model.TCP}
 	mail := model.Frontend{Addr: http.Addr, Port: 587, Proto: model.TCP}
-	state := model.Serving(model.Server{Frontend: http}, model.Server{Frontend: http.Unwrapped()},
-		model.Server{Frontend: http.Outside(), Backends: []model.Backend{{Forwarding: model.Tunnel}}},
-		model.Server{Frontend: mail, Backends: []model.Backend{{Forwarding: model.Direct}}})[0]
+	state := model.Serving(model.VirtualService{Frontend: http}, model.VirtualService{Frontend: http.Decap()},
+		model.VirtualService{Frontend: http.Outside(), Backends: []model.Backend{{Forwarding: model.Tunnel}}},
+		model.VirtualService{Frontend: mail, Backends: []model.Backend{{Forwarding: model.Direct}}})[0]
 	ports := portsOf(&v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Frontends: []v1alpha1.Frontend{
 		{Port: 80, Protocol: "TCP", Service: v1alpha1.ServiceReference{Name: "web"}},
 		{Port: 80, Protocol: "UDP"}, // not in the plan

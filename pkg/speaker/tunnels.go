@@ -22,7 +22,7 @@ type others struct {
 	elector  Elector
 	cluster  Cluster
 	table    *table
-	machines []plan.Machine // sorted by name
+	machines []plan.NodeInfo // sorted by name
 	speakers map[string]election.Info
 }
 
@@ -46,18 +46,18 @@ func (o *others) routes(vip netip.Addr) []string {
 // Partners implements tunnelprobe.Cluster.
 func (o *others) Partners() (nodes []string) {
 	for _, machine := range o.machines {
-		if machine.Name != o.self && o.speakers[machine.Name].Tries {
+		if machine.Name != o.self && o.speakers[machine.Name].ProbesTunnels {
 			nodes = append(nodes, machine.Name)
 		}
 	}
 	return nodes
 }
 
-func (o *others) machine(node string) *plan.Machine {
+func (o *others) machine(node string) *plan.NodeInfo {
 	i, found := slices.BinarySearchFunc(o.machines, node,
-		func(m plan.Machine, name string) int { return strings.Compare(m.Name, name) })
+		func(m plan.NodeInfo, name string) int { return strings.Compare(m.Name, name) })
 	if !found {
-		return &plan.Machine{}
+		return &plan.NodeInfo{}
 	}
 	return &o.machines[i]
 }
@@ -86,64 +86,64 @@ func (o *others) Announcers(vip netip.Addr) (addresses []netip.Addr) {
 
 // IsNode implements pmtu.Nodes.
 func (o *others) IsNode(addr netip.Addr) bool {
-	return slices.ContainsFunc(o.machines, func(m plan.Machine) bool {
+	return slices.ContainsFunc(o.machines, func(m plan.NodeInfo) bool {
 		return slices.Contains(m.Addresses, addr) || slices.Contains(m.Own, addr)
 	})
 }
 
 // shareOutcome tells the trials of tunnels and the relay of ICMP errors what the kernel has now.
 func (s *Speaker) shareOutcome(outcome datapath.Outcome, known *others, settled bool) {
-	if s.config.Relay != nil && len(outcome.Routed) > 0 {
-		s.config.Relay.Set(known)
+	if s.config.PMTU != nil && len(outcome.Routed) > 0 {
+		s.config.PMTU.Set(known)
 	}
-	if table := outcome.Table; s.config.Trials != nil && settled {
-		table.Wraps = table.Wraps || len(table.Wrapped) > 0 // a node whose devices fail can still be a partner
-		table.Wrapped = endsToTry(outcome)
-		s.config.Trials.Set(table, known)
+	if table := outcome.Table; s.config.TunnelProber != nil && settled {
+		table.Encapsulates = table.Encapsulates || len(table.TunnelEndpoints) > 0 // a node whose devices fail can still be a partner
+		table.TunnelEndpoints = endsToTry(outcome)
+		s.config.TunnelProber.Set(table, known)
 	}
 }
 
 // endsToTry returns the node's addresses for packets in tunnels, in the address families that the kernel unwraps.
 func endsToTry(outcome datapath.Outcome) []netip.Addr {
-	return slices.DeleteFunc(slices.Clone(outcome.Table.Wrapped), func(end netip.Addr) bool {
-		return outcome.Unwrapping != nil || outcome.Closures.Of(model.Frontend{Addr: end}) != ""
+	return slices.DeleteFunc(slices.Clone(outcome.Table.TunnelEndpoints), func(end netip.Addr) bool {
+		return outcome.Unwrapping != nil || outcome.TunnelFailures.Of(model.Frontend{Addr: end}) != ""
 	})
 }
 
 // tunnelSizes returns what the trials know about the size of packets.
-func (s *Speaker) tunnelSizes() model.Sizes {
-	if s.config.Trials == nil {
-		return model.Sizes{}
+func (s *Speaker) tunnelSizes() model.TunnelMTU {
+	if s.config.TunnelProber == nil {
+		return model.TunnelMTU{}
 	}
-	return s.config.Trials.Result().Sizes
+	return s.config.TunnelProber.Result().TunnelMTU
 }
 
 // describeTunnels fills in where the node takes packets in tunnels, and why not.
 func (s *Speaker) describeTunnels(info *election.Info, outcome datapath.Outcome) {
 	switch {
 	case outcome.Unwrapping != nil:
-		info.Obstacle = outcome.Unwrapping.Error()
+		info.TunnelError = outcome.Unwrapping.Error()
 	case s.skipsNetfilter.Load():
-		info.Obstacle = plan.ErrSkipsNetfilter.Error()
-	case info.Lack.Module != "":
-		info.Obstacle = "its kernel has no module " + info.Lack.Module + ": load the module"
+		info.TunnelError = plan.ErrSkipsNetfilter.Error()
+	case info.MissingModule.Module != "":
+		info.TunnelError = "its kernel has no module " + info.MissingModule.Module + ": load the module"
 	}
-	info.Ends, info.Closures = outcome.Ends, outcome.Closures
-	if s.config.Trials == nil {
+	info.TunnelEndpoints, info.TunnelFailures = outcome.TunnelEndpoints, outcome.TunnelFailures
+	if s.config.TunnelProber == nil {
 		return
 	}
-	result := s.config.Trials.Result()
-	info.Tries, info.Trusting = s.config.Trials.Tries(), s.config.Trials.Trusting()
-	info.Closures = slices.Concat(info.Closures, result.Closures)
-	info.Ends = slices.DeleteFunc(slices.Clone(info.Ends), func(end netip.Addr) bool { return !result.Open(end) })
+	result := s.config.TunnelProber.Result()
+	info.ProbesTunnels, info.SkipsTunnelProbes = s.config.TunnelProber.IsPartner(), s.config.TunnelProber.IsDisabled()
+	info.TunnelFailures = slices.Concat(info.TunnelFailures, result.TunnelFailures)
+	info.TunnelEndpoints = slices.DeleteFunc(slices.Clone(info.TunnelEndpoints), func(end netip.Addr) bool { return !result.Open(end) })
 	for _, end := range endsToTry(outcome) {
-		untried := !result.Tried(end)
-		info.Untried4, info.Untried6 = info.Untried4 || untried && end.Is4(), info.Untried6 || untried && end.Is6()
+		untried := !result.Probed(end)
+		info.Unprobed4, info.Unprobed6 = info.Unprobed4 || untried && end.Is4(), info.Unprobed6 || untried && end.Is6()
 	}
 }
 
-// DoubtKernel makes the speaker read and repair the node's devices, addresses and routes.
-func (s *Speaker) DoubtKernel() { s.interfacesUpdated() }
+// InvalidateKernel makes the speaker read and repair the node's devices, addresses and routes.
+func (s *Speaker) InvalidateKernel() { s.interfacesUpdated() }
 
 // routers returns addresses in the networks where the node meets its routers, sorted.
 func (s *Speaker) routers() []netip.Addr {

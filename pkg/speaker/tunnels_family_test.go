@@ -13,11 +13,11 @@ import (
 
 func TestAFamilyWithoutItsTunnelDeviceIsClosedAlone(t *testing.T) {
 	ends := []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("2001:db8::1")}
-	outcome := datapath.Outcome{Ends: ends[:1], Closures: model.Closures{{IPv6: true, Why: "no ip6tnl0"}}}
-	outcome.Table.Wrapped = ends
+	outcome := datapath.Outcome{TunnelEndpoints: ends[:1], TunnelFailures: model.TunnelFailures{{IPv6: true, Why: "no ip6tnl0"}}}
+	outcome.Table.TunnelEndpoints = ends
 	var info election.Info
-	(&Speaker{config: Config{Trials: tunnelprobe.New(tunnelprobe.Config{})}}).describeTunnels(&info, outcome)
-	if info.Obstacle != "" || !info.Untried4 || info.Untried6 || info.Closures.Of(model.Frontend{Addr: ends[1]}) == "" {
+	(&Speaker{config: Config{TunnelProber: tunnelprobe.New(tunnelprobe.Config{})}}).describeTunnels(&info, outcome)
+	if info.TunnelError != "" || !info.Unprobed4 || info.Unprobed6 || info.TunnelFailures.Of(model.Frontend{Addr: ends[1]}) == "" {
 		t.Errorf("the heartbeat says %+v", info)
 	}
 	if got := endsToTry(outcome); !slices.Equal(got, ends[:1]) {

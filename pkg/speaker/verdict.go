@@ -69,7 +69,7 @@ func judgeRouted(r *row, noRoute reason.Finding, speakers map[string]election.In
 	}
 	withheld := plan.Candidacy{Excluded: map[string]reason.Finding{}}
 	for node := range r.candidacy.Ranks {
-		routers, why := plan.RoutersFor(r.addr, r.vip.Spec.BGPPeers, speakers[node].Sessions, speakers[node].Withheld)
+		routers, why := plan.RoutersFor(r.addr, r.vip.Spec.BGPPeers, speakers[node].Sessions, speakers[node].WithheldRoutes)
 		if len(routers) > 0 || why == plan.ReasonPending { // the first routes of a session follow within seconds
 			return reason.Routed.For()
 		}
@@ -103,7 +103,7 @@ func (r *row) status(node string) kube.VIPReport {
 	return report
 }
 
-// remarks are for the owners of the Services: see plan.Part.
+// remarks are for the owners of the Services: see plan.VIPPlan.
 func (r *row) remarks() string { return plan.RelayRemarks(r.planned().Remarks, r.vip, r.candidacy) }
 
 // warning says what keeps the node from serving all of a VIP, or is empty.

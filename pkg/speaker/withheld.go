@@ -42,9 +42,9 @@ func (r *routing) fillWithheld() {
 }
 
 // withheldOf lists the withheld routes for the heartbeat.
-func withheldOf(rows []*row) (all []model.Withheld) {
+func withheldOf(rows []*row) (all []model.VIPProblem) {
 	for _, family := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
-		var list []model.Withheld
+		var list []model.VIPProblem
 		some := false // routes are announced
 		for _, r := range rows {
 			switch {
@@ -52,11 +52,11 @@ func withheldOf(rows []*row) (all []model.Withheld) {
 			case r.route.withheld == "":
 				some = true
 			default:
-				list = append(list, model.Withheld{VIP: r.addr, Reason: r.route.withheld})
+				list = append(list, model.VIPProblem{VIP: r.addr, Reason: r.route.withheld})
 			}
 		}
 		if len(list) > publishedWithheld && !some {
-			list = []model.Withheld{{VIP: family, Reason: list[0].Reason}}
+			list = []model.VIPProblem{{VIP: family, Reason: list[0].Reason}}
 		}
 		all = append(all, list[:min(len(list), publishedWithheld)]...)
 	}

@@ -44,7 +44,7 @@ type Config struct {
 	OnError func(model.Binding, error)
 	// Seen is called when another host uses or probes an address of this Announcer. The goroutine
 	// of Run calls Seen at most once a second per host and address. Seen must not block. Optional.
-	Seen func(model.Sighting)
+	Seen func(model.AddressClaim)
 
 	link link // nil: the kernel's network interfaces
 }
@@ -54,7 +54,7 @@ type Config struct {
 type Announcer struct {
 	allowed  func(netip.Addr) bool
 	onError  func(model.Binding, error)
-	seen     func(model.Sighting)
+	seen     func(model.AddressClaim)
 	monitor  *monitor
 	reported map[sightingKey]time.Time // last call of Seen; used only by the goroutine of Run
 	wake     chan struct{}             // buffered: wakes Run
@@ -82,7 +82,7 @@ func New(cfg Config) *Announcer {
 		a.onError = func(model.Binding, error) {}
 	}
 	if a.seen == nil {
-		a.seen = func(model.Sighting) {}
+		a.seen = func(model.AddressClaim) {}
 	}
 	return a
 }

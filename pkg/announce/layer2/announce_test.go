@@ -19,7 +19,7 @@ import (
 
 var _ = []interface {
 	Set([]model.Binding)
-	Probe(context.Context, []model.Binding) (map[netip.Addr]model.Sighting, error)
+	Probe(context.Context, []model.Binding) (map[netip.Addr]model.AddressClaim, error)
 	Defend(model.Binding)
 	Repeat(model.Binding)
 	Ask([]model.Binding)

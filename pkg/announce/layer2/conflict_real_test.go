@@ -88,10 +88,10 @@ func (c *capture) announced(addr netip.Addr) (times []time.Time) {
 // sightings collects the calls of Config.Seen.
 type sightings struct {
 	mu  sync.Mutex
-	all []model.Sighting
+	all []model.AddressClaim
 }
 
-func (s *sightings) add(one model.Sighting) {
+func (s *sightings) add(one model.AddressClaim) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.all = append(s.all, one)
@@ -100,10 +100,10 @@ func (s *sightings) add(one model.Sighting) {
 func (s *sightings) has(addr, mac string, asking bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.all, func(one model.Sighting) bool {
+	return slices.ContainsFunc(s.all, func(one model.AddressClaim) bool {
 		return one.Addr == netip.MustParseAddr(addr) && one.MAC == mac &&
 			one.Interface == "eth0" &&
-			one.Asking == asking
+			one.Probing == asking
 	})
 }
 
@@ -120,7 +120,7 @@ func TestKernelProbeFindsTheUserOfAnAddress(t *testing.T) {
 	}
 	for _, b := range []model.Binding{vip4, vip6} {
 		if got := found[b.Addr]; got.MAC != macOf(other).String() || got.Interface != "eth0" ||
-			got.Asking {
+			got.Probing {
 			t.Errorf("found %+v at %s, want the host %s", got, b.Addr, macOf(other))
 		}
 	}
@@ -169,7 +169,7 @@ func TestKernelNeighbourLearnsTheNewHolderAfterARelease(t *testing.T) {
 	ndps := listen(t, neighbour, unix.ETH_P_IPV6, ndpFilter)
 	last := runAnnouncer(t, before, Config{})
 	var next *Announcer
-	next = runAnnouncer(t, host, Config{Seen: func(s model.Sighting) {
+	next = runAnnouncer(t, host, Config{Seen: func(s model.AddressClaim) {
 		next.Repeat(model.Binding{Addr: s.Addr, Interface: s.Interface})
 	}})
 	host.Address("eth0", "10.0.0.100/32", "fd00::100/128")

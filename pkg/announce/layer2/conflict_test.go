@@ -177,10 +177,10 @@ func TestProbeFindsUsersAndOtherProbers(t *testing.T) {
 			t.Fatal(err)
 		}
 		at := w.start.Add(10 * ms)
-		want := map[netip.Addr]model.Sighting{
+		want := map[netip.Addr]model.AddressClaim{
 			used.Addr: {Addr: used.Addr, Interface: "eth0", MAC: otherMAC.String(), At: at},
 			wanted.Addr: {
-				Addr: wanted.Addr, Interface: "eth0", MAC: otherMAC.String(), Asking: true, At: at,
+				Addr: wanted.Addr, Interface: "eth0", MAC: otherMAC.String(), Probing: true, At: at,
 			},
 		}
 		if diff := cmp.Diff(want, found,
@@ -271,8 +271,8 @@ func TestProbeErrorNamesTheFailedInterfaceOnce(t *testing.T) {
 
 func TestSightingsAreReportedOnceASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var seen []model.Sighting
-		a, w, stop := startAnnouncer(Config{Seen: func(s model.Sighting) { seen = append(seen, s) }})
+		var seen []model.AddressClaim
+		a, w, stop := startAnnouncer(Config{Seen: func(s model.AddressClaim) { seen = append(seen, s) }})
 		defer stop()
 		frame := mustBuild(t)
 		a.Set([]model.Binding{binding("eth0", "10.0.0.100"), binding("eth0", "fd00::100")})
@@ -286,7 +286,7 @@ func TestSightingsAreReportedOnceASecond(t *testing.T) {
 			advance(100 * ms)
 		}
 		a.receiveFrame(t, frame(advertisement(addr6, otherMAC, false)))
-		want := []model.Sighting{
+		want := []model.AddressClaim{
 			{Addr: addr4, Interface: "eth0", MAC: otherMAC.String(), At: w.start},
 			{Addr: addr4, Interface: "eth0", MAC: otherMAC.String(), At: w.start.Add(time.Second)},
 			{Addr: addr6, Interface: "eth0", MAC: otherMAC.String(), At: w.start.Add(1500 * ms)},

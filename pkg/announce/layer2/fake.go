@@ -16,7 +16,7 @@ type Fake struct {
 	allowed   func(netip.Addr) bool
 	announced []model.Binding
 	packets   []model.Binding
-	users     map[netip.Addr]model.Sighting
+	users     map[netip.Addr]model.AddressClaim
 	probed    []model.Binding
 	defended  []model.Binding
 	repeated  []model.Binding
@@ -26,7 +26,7 @@ type Fake struct {
 // NewFake returns an Announcer that records packets instead of sending them. Only Config.Allowed
 // is used; nil allows everything.
 func NewFake(cfg Config) *Fake {
-	f := &Fake{allowed: cfg.Allowed, users: map[netip.Addr]model.Sighting{}}
+	f := &Fake{allowed: cfg.Allowed, users: map[netip.Addr]model.AddressClaim{}}
 	if f.allowed == nil {
 		f.allowed = func(netip.Addr) bool { return true }
 	}
@@ -57,11 +57,11 @@ func (f *Fake) Run(ctx context.Context) { <-ctx.Done() }
 // Probe returns at once the users that were set by Use.
 func (f *Fake) Probe(
 	_ context.Context, bindings []model.Binding,
-) (map[netip.Addr]model.Sighting, error) {
+) (map[netip.Addr]model.AddressClaim, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.probed = append(f.probed, bindings...)
-	found := map[netip.Addr]model.Sighting{}
+	found := map[netip.Addr]model.AddressClaim{}
 	for _, b := range bindings {
 		if s, used := f.users[b.Addr]; used {
 			s.At = time.Now()
@@ -81,7 +81,7 @@ func (f *Fake) Defend(b model.Binding) {
 }
 
 // Use simulates another host that uses an address.
-func (f *Fake) Use(s model.Sighting) {
+func (f *Fake) Use(s model.AddressClaim) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.users[s.Addr] = s

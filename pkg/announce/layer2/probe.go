@@ -37,7 +37,7 @@ type probeSession struct {
 	round     int
 	index     int // of the next binding to probe
 	nextAt    time.Time
-	found     map[netip.Addr]model.Sighting
+	found     map[netip.Addr]model.AddressClaim
 	failed    map[model.Binding]error
 	err       error
 	done      chan struct{}
@@ -48,7 +48,7 @@ func newProbeSession(bindings []model.Binding) *probeSession {
 	s := &probeSession{
 		bindings: slices.Clone(bindings), requested: make(map[model.Binding]bool, len(bindings)),
 		nextAt: time.Now(),
-		found:  map[netip.Addr]model.Sighting{}, failed: map[model.Binding]error{},
+		found:  map[netip.Addr]model.AddressClaim{}, failed: map[model.Binding]error{},
 		done: make(chan struct{}),
 	}
 	for _, b := range bindings {
@@ -63,7 +63,7 @@ func newProbeSession(bindings []model.Binding) *probeSession {
 // be sent, the error has model.Failures, and the other results are valid. Run must be running.
 func (a *Announcer) Probe(
 	ctx context.Context, bindings []model.Binding,
-) (map[netip.Addr]model.Sighting, error) {
+) (map[netip.Addr]model.AddressClaim, error) {
 	if len(bindings) == 0 {
 		return nil, nil
 	}
@@ -151,7 +151,7 @@ func (s *probeSession) finish(err error) {
 // host that only probes.
 func (s *probeSession) receive(h sightingKey, at time.Time) {
 	known, found := s.found[h.binding.Addr]
-	if s.requested[h.binding] && (!found || known.Asking || !h.asking) {
+	if s.requested[h.binding] && (!found || known.Probing || !h.asking) {
 		s.found[h.binding.Addr] = h.sighting(at)
 	}
 }

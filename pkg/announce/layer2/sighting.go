@@ -29,11 +29,11 @@ type sightingKey struct {
 	asking  bool
 }
 
-func (h sightingKey) sighting(at time.Time) model.Sighting {
-	return model.Sighting{
+func (h sightingKey) sighting(at time.Time) model.AddressClaim {
+	return model.AddressClaim{
 		Addr: h.binding.Addr, Interface: h.binding.Interface, MAC: h.mac.String(),
-		Asking: h.asking,
-		At:     at,
+		Probing: h.asking,
+		At:      at,
 	}
 }
 

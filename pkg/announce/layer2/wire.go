@@ -15,9 +15,9 @@ func NewOnWire(cfg Config, send func(b model.Binding, asking bool)) *Announcer {
 }
 
 // Hear passes a packet of a simulated LAN.
-func (a *Announcer) Hear(s model.Sighting) {
+func (a *Announcer) Hear(s model.AddressClaim) {
 	if mac, err := net.ParseMAC(s.MAC); err == nil {
-		a.monitor.note(sightingKey{model.Binding{Addr: s.Addr, Interface: s.Interface}, macAddr(mac), s.Asking})
+		a.monitor.note(sightingKey{model.Binding{Addr: s.Addr, Interface: s.Interface}, macAddr(mac), s.Probing})
 	}
 }
 

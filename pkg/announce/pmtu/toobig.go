@@ -37,28 +37,28 @@ type Nodes interface {
 	IsNode(addr netip.Addr) bool
 }
 
-// Relay passes errors on. The zero value is not ready: see New.
-type Relay struct {
+// Forwarder passes errors on. The zero value is not ready: see New.
+type Forwarder struct {
 	nodes  atomic.Pointer[Nodes]
 	needed chan struct{}
 	need   func()
 }
 
 // New returns a Relay that opens no socket before Set.
-func New() *Relay {
-	r := &Relay{needed: make(chan struct{})}
+func New() *Forwarder {
+	r := &Forwarder{needed: make(chan struct{})}
 	r.need = sync.OnceFunc(func() { close(r.needed) })
 	return r
 }
 
 // Set passes the nodes. Call it while this node has VIPs by BGP.
-func (r *Relay) Set(nodes Nodes) {
+func (r *Forwarder) Set(nodes Nodes) {
 	r.nodes.Store(&nodes)
 	r.need()
 }
 
 // Run works until the context ends.
-func (r *Relay) Run(ctx context.Context) {
+func (r *Forwarder) Run(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 		return
@@ -101,7 +101,7 @@ func listen(ctx context.Context, network string) (net.PacketConn, error) {
 }
 
 // serve passes on the errors that arrive at a socket, until the socket is closed.
-func (r *Relay) serve(conn net.PacketConn) {
+func (r *Forwarder) serve(conn net.PacketConn) {
 	limiter, buffer := rate.NewLimiter(packetsPerSecond, 5*packetsPerSecond), make([]byte, 1500)
 	recent, since := map[connection]bool{}, time.Now()
 	for {

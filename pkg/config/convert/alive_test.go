@@ -44,7 +44,7 @@ func TestAliveExample(t *testing.T) {
 		t.Error(diff)
 	}
 	result := plan.Node(plan.Snapshot{VIPs: file.VIPs, Node: "lb1"})
-	for _, part := range result.Parts {
+	for _, part := range result.VIPPlans {
 		if part.Problem != nil || part.Backends.String() != "3/3" || len(part.Checked) != 3 {
 			t.Errorf("VIP %s: %v, %s backends, %d with a check", part.VIP, part.Problem, part.Backends,
 				len(part.Checked))

@@ -41,10 +41,10 @@ func checkPlan(t *testing.T, file *HostFile) {
 	t.Helper()
 	snapshot := plan.Snapshot{VIPs: file.VIPs, Node: "a"}
 	for i, host := range file.Hosts {
-		snapshot.Machines = append(snapshot.Machines,
-			plan.Machine{Name: string(rune('a' + i)), Addresses: host.Addresses, Ready: true})
+		snapshot.Nodes = append(snapshot.Nodes,
+			plan.NodeInfo{Name: string(rune('a' + i)), Addresses: host.Addresses, Ready: true})
 	}
-	for _, part := range plan.Node(snapshot).Parts {
+	for _, part := range plan.Node(snapshot).VIPPlans {
 		if part.Problem != nil || part.Unserved != "" {
 			t.Errorf("VIP %s: %v, unserved: %q", part.VIP, part.Problem, part.Unserved)
 		}

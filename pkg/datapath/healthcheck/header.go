@@ -10,7 +10,7 @@ import (
 
 // writeHeader begins a connection for a backend that expects the PROXY protocol. Version 2 has the command LOCAL
 // for checks. In version 1 a check names its own addresses, as those of HAProxy do.
-func writeHeader(conn net.Conn, version model.Header) error {
+func writeHeader(conn net.Conn, version model.ProxyProtocol) error {
 	header := &proxyproto.Header{Version: 2, Command: proxyproto.LOCAL}
 	switch version {
 	case 0:

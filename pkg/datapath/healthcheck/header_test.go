@@ -13,11 +13,11 @@ import (
 
 func TestCheckBeginsWithTheHeader(t *testing.T) {
 	for _, address := range []string{"127.0.0.1:0", "[::1]:0"} {
-		for version, command := range map[model.Header]proxyproto.ProtocolVersionAndCommand{1: proxyproto.PROXY, 2: proxyproto.LOCAL} {
+		for version, command := range map[model.ProxyProtocol]proxyproto.ProtocolVersionAndCommand{1: proxyproto.PROXY, 2: proxyproto.LOCAL} {
 			t.Run(fmt.Sprint(address, " version ", version), func(t *testing.T) {
 				listener, checked := listen(t, address), make(chan error, 1)
 				target := model.Target{Addr: addrOf(t, listener), Check: model.Check{
-					Type: model.CheckHTTP, Path: "/", Codes: codes(200, 200), Timeout: patience, Header: version,
+					Type: model.CheckHTTP, Path: "/", Codes: codes(200, 200), Timeout: patience, ProxyProtocol: version,
 				}}
 				go func() { checked <- Once(t.Context(), target) }()
 				conn, err := listener.Accept()

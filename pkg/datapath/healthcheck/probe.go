@@ -64,7 +64,7 @@ func dial(ctx context.Context, target model.Target) (*net.TCPConn, error) {
 		return nil, err
 	}
 	_ = conn.SetLinger(0) // if this fails, the check still works
-	if err := writeHeader(conn, target.Check.Header); err != nil {
+	if err := writeHeader(conn, target.Check.ProxyProtocol); err != nil {
 		_ = conn.Close()
 		return nil, err
 	}

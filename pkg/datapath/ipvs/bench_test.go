@@ -12,11 +12,11 @@ const benchBackends = 10
 
 var benchSizes = []int{1000, 10000}
 
-func benchServers(n int) []model.Server {
-	servers := make([]model.Server, n)
+func benchServers(n int) []model.VirtualService {
+	servers := make([]model.VirtualService, n)
 	for i := range servers {
 		addr := netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)})
-		servers[i] = model.Server{
+		servers[i] = model.VirtualService{
 			Frontend:  model.Frontend{Addr: addr, Port: 80, Proto: model.TCP},
 			Scheduler: model.MaglevByPort,
 		}
@@ -30,8 +30,8 @@ func benchServers(n int) []model.Server {
 }
 
 // changed returns a copy of the servers with one drained backend in the middle server.
-func changed(servers []model.Server) []model.Server {
-	other := append([]model.Server(nil), servers...)
+func changed(servers []model.VirtualService) []model.VirtualService {
+	other := append([]model.VirtualService(nil), servers...)
 	middle := &other[len(other)/2]
 	middle.Backends = append([]model.Backend(nil), middle.Backends...)
 	middle.Backends[0].Weight = 0
@@ -45,7 +45,7 @@ func BenchmarkDiff(b *testing.B) {
 		other := changed(servers)
 		for _, c := range []struct {
 			name       string
-			want, have []model.Server
+			want, have []model.VirtualService
 			changes    int
 		}{
 			{"unchanged", servers, copies, 0},
@@ -95,12 +95,12 @@ func BenchmarkKernel(b *testing.B) {
 			apply(b, k, servers...)
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
-				want := [][]model.Server{other, servers}[i%2][n/2]
-				have, found, err := k.Server(want.Frontend)
+				want := [][]model.VirtualService{other, servers}[i%2][n/2]
+				have, found, err := k.VirtualService(want.Frontend)
 				if err != nil || !found {
 					b.Fatal(found, err)
 				}
-				if applied, err := k.Apply(Diff([]model.Server{want}, []model.Server{have},
+				if applied, err := k.Apply(Diff([]model.VirtualService{want}, []model.VirtualService{have},
 					nothing)); applied != 1 || err != nil {
 					b.Fatal(applied, err)
 				}

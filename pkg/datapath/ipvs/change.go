@@ -40,8 +40,8 @@ type Change struct {
 	Backend     model.Backend   // for AddBackend, EditBackend and DeleteBackend
 }
 
-func (c Change) server() model.Server {
-	return model.Server{Frontend: c.Frontend, Scheduler: c.Scheduler, Persistence: c.Persistence}
+func (c Change) server() model.VirtualService {
+	return model.VirtualService{Frontend: c.Frontend, Scheduler: c.Scheduler, Persistence: c.Persistence}
 }
 
 // String formats the change for logs, for example "add backend 10.0.0.21:8080 weight 1 of

@@ -15,7 +15,7 @@ import (
 // opening and closing connections (ActiveConn and InActConn in ipvsadm), because a client may
 // close its side and still wait for an answer. If the server does not exist, the result is empty.
 func (k *Kernel) Connections(f model.Frontend) (map[netip.AddrPort]int, error) {
-	service, err := toService(model.Server{Frontend: f})
+	service, err := toService(model.VirtualService{Frontend: f})
 	if err != nil {
 		return nil, err
 	}

@@ -43,7 +43,7 @@ var protocolNames = map[uint16]model.Protocol{
 
 // toService converts a server to the kernel's form. The scheduler and the persistence matter only
 // for writes.
-func toService(server model.Server) (*ipvs.Service, error) {
+func toService(server model.VirtualService) (*ipvs.Service, error) {
 	f, s := server.Frontend, server.Scheduler
 	proto, ok := protocols[f.Proto]
 	if !ok && f.Mark == 0 {
@@ -89,7 +89,7 @@ func toDestination(b model.Backend) *ipvs.Destination {
 // fromService converts a service of the kernel. It returns false for a service with the firewall
 // mark of another program, and for unknown protocols. The kernel does not know the VIP of a service
 // with a mark: see Named.
-func fromService(s *ipvs.Service) (model.Server, bool) {
+func fromService(s *ipvs.Service) (model.VirtualService, bool) {
 	addr, valid := netip.AddrFromSlice(s.Address)
 	proto, supported := protocolNames[s.Protocol]
 	frontend := model.Frontend{Addr: addr, Port: s.Port, Proto: proto}
@@ -98,9 +98,9 @@ func fromService(s *ipvs.Service) (model.Server, bool) {
 		frontend = model.Frontend{Addr: nobody(s.AddressFamily == unix.AF_INET), Mark: mark}
 	}
 	if !valid || !supported {
-		return model.Server{}, false
+		return model.VirtualService{}, false
 	}
-	server := model.Server{
+	server := model.VirtualService{
 		Frontend: frontend,
 		Scheduler: model.Scheduler{Name: s.SchedName,
 			Flags: s.Flags &^ (flagHashed | flagPersistent)},
@@ -121,7 +121,7 @@ func nobody(is4 bool) netip.Addr {
 
 // Named returns the kernel's servers, sorted, with the frontends of the wanted servers that have the
 // same mark. Servers with another mark of Fairlead keep an unspecified address.
-func Named(have, want []model.Server) []model.Server {
+func Named(have, want []model.VirtualService) []model.VirtualService {
 	names := map[model.Frontend]model.Frontend{}
 	for i := range want {
 		if f := want[i].Frontend; f.Mark != 0 {
@@ -134,7 +134,7 @@ func Named(have, want []model.Server) []model.Server {
 			named[i].Frontend = name
 		}
 	}
-	return model.Sorted(named, model.CompareServers)
+	return model.Sorted(named, model.CompareVirtualServices)
 }
 
 func fromConnectionFlags(flags uint32) model.Forwarding {

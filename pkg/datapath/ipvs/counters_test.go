@@ -40,7 +40,7 @@ func TestKernelCountsServicesAndBackends(t *testing.T) {
 			conn.WriteTo([]byte("1"), from)
 		}
 	}()
-	six := model.Server{
+	six := model.VirtualService{
 		Frontend:  model.Frontend{Addr: netip.MustParseAddr("fd00::1"), Port: 80, Proto: model.TCP},
 		Scheduler: model.MaglevByPort, Backends: []model.Backend{{Addr: netip.MustParseAddrPort("[fd00::2]:81")}},
 	}
@@ -63,7 +63,7 @@ func TestKernelCountsServicesAndBackends(t *testing.T) {
 	})
 	// 28 bytes of headers, and "who" or "1".
 	want := map[model.Frontend]Counters{flowVIP: {Connections: 2, PacketsIn: 2, PacketsOut: 2, BytesIn: 62, BytesOut: 58}}
-	for _, s := range []model.Server{server, six, marked} {
+	for _, s := range []model.VirtualService{server, six, marked} {
 		backends, err := c.Backends(s.Frontend)
 		whole, hasService := services[Key(s.Frontend)]
 		one, hasBackend := backends[s.Backends[0].Addr]
@@ -71,7 +71,7 @@ func TestKernelCountsServicesAndBackends(t *testing.T) {
 			t.Errorf("%s: services %v, backends %v, error %v", frontend(s.Frontend), services, backends, err)
 		}
 	}
-	if backends, err := c.Backends(six.Unwrapped()); err != nil || len(backends) > 0 {
+	if backends, err := c.Backends(six.Decap()); err != nil || len(backends) > 0 {
 		t.Errorf("a missing service has backends %v, error %v", backends, err)
 	}
 }

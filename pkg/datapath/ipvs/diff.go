@@ -15,10 +15,10 @@ import (
 // The order of the changes depends only on the contents of the arguments. Frontends are in
 // ascending order. Within a frontend, changes that add capacity come before changes that remove
 // capacity, unless the scheduler's table is too small for both. Deletions of whole servers come last.
-func Diff(want, have []model.Server, owned func(netip.Addr) bool) []Change {
-	want, have = model.Sorted(want, model.CompareServers), model.Sorted(have, model.CompareServers)
+func Diff(want, have []model.VirtualService, owned func(netip.Addr) bool) []Change {
+	want, have = model.Sorted(want, model.CompareVirtualServices), model.Sorted(have, model.CompareVirtualServices)
 	var changes, deletes []Change
-	for w, h := range model.Pairs(want, have, model.CompareServers) {
+	for w, h := range model.Pairs(want, have, model.CompareVirtualServices) {
 		switch {
 		case len(h) == 0:
 			changes = addServer(changes, w[0])
@@ -37,7 +37,7 @@ func sortedBackends(backends []model.Backend) []model.Backend {
 }
 
 // addServer adds a server and its backends.
-func addServer(changes []Change, s model.Server) []Change {
+func addServer(changes []Change, s model.VirtualService) []Change {
 	changes = append(changes, Change{Op: AddServer, Frontend: s.Frontend, Scheduler: s.Scheduler,
 		Persistence: s.Persistence})
 	for _, b := range sortedBackends(s.Backends) {
@@ -54,7 +54,7 @@ func addServer(changes []Change, s model.Server) []Change {
 // would get a different table than a node on which the destination had drained (166 of 1500 flows
 // moved). Therefore addBackend adds a draining backend with weight 1 and then sets the weight to
 // 0. For a moment the scheduler may choose the backend.
-func addBackend(changes []Change, s model.Server, b model.Backend) []Change {
+func addBackend(changes []Change, s model.VirtualService, b model.Backend) []Change {
 	if b.Weight == 0 && s.Scheduler.Name == model.MaglevByPort.Name {
 		weighted := b
 		weighted.Weight = 1
@@ -65,7 +65,7 @@ func addBackend(changes []Change, s model.Server, b model.Backend) []Change {
 }
 
 // edit changes a server in place. Deleting and adding the server would break its connections.
-func edit(changes []Change, want, have model.Server) []Change {
+func edit(changes []Change, want, have model.VirtualService) []Change {
 	if want.Equal(have) {
 		return changes
 	}
@@ -96,12 +96,12 @@ func edit(changes []Change, want, have model.Server) []Change {
 
 // After returns the server of a frontend after some changes of that frontend. have holds the server
 // before, if any.
-func After(have []model.Server, changes []Change) []model.Server {
+func After(have []model.VirtualService, changes []Change) []model.VirtualService {
 	if len(changes) == 0 {
 		return have
 	}
 	backends := map[netip.AddrPort]model.Backend{}
-	var server model.Server
+	var server model.VirtualService
 	for _, before := range have {
 		server = before
 		for _, b := range before.Backends {
@@ -121,5 +121,5 @@ func After(have []model.Server, changes []Change) []model.Server {
 		}
 	}
 	server.Backends = slices.SortedFunc(maps.Values(backends), model.Backend.Compare)
-	return []model.Server{server}
+	return []model.VirtualService{server}
 }

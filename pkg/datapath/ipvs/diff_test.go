@@ -24,8 +24,8 @@ func backend(addrPort string, weight uint16) model.Backend {
 	return model.Backend{Addr: netip.MustParseAddrPort(addrPort), Weight: weight}
 }
 
-func server(f model.Frontend, s model.Scheduler, backends ...model.Backend) model.Server {
-	return model.Server{Frontend: f, Scheduler: s, Backends: backends}
+func server(f model.Frontend, s model.Scheduler, backends ...model.Backend) model.VirtualService {
+	return model.VirtualService{Frontend: f, Scheduler: s, Backends: backends}
 }
 
 func everything(netip.Addr) bool { return true }
@@ -45,21 +45,21 @@ func TestDiff(t *testing.T) {
 		backend("10.0.0.23:8080", 1)
 	drained := backend("10.0.0.22:8080", 0)
 	tests := map[string]struct {
-		want, have []model.Server
+		want, have []model.VirtualService
 		owned      func(netip.Addr) bool
 		changes    []string
 	}{
 		"no servers need no change": {},
 		"equal servers need no change": {
-			want: []model.Server{server(vip, rr, a, b)},
-			have: []model.Server{server(vip, rr, a, b)},
+			want: []model.VirtualService{server(vip, rr, a, b)},
+			have: []model.VirtualService{server(vip, rr, a, b)},
 		},
 		"the order of the arguments does not matter": {
-			want: []model.Server{server(other, rr), server(vip, rr, b, a)},
-			have: []model.Server{server(vip, rr, a, b), server(other, rr)},
+			want: []model.VirtualService{server(other, rr), server(vip, rr, b, a)},
+			have: []model.VirtualService{server(vip, rr, a, b), server(other, rr)},
 		},
 		"a new server is added before its backends, which are sorted": {
-			want: []model.Server{server(vip, rr, b, a)},
+			want: []model.VirtualService{server(vip, rr, b, a)},
 			changes: []string{
 				"add server 10.0.0.100:80/TCP scheduler rr flags 0x0",
 				"add backend 10.0.0.21:8080 weight 1 of 10.0.0.100:80/TCP",
@@ -67,18 +67,18 @@ func TestDiff(t *testing.T) {
 			},
 		},
 		"another scheduler is set in place": {
-			want:    []model.Server{server(vip, model.MaglevByPort, a)},
-			have:    []model.Server{server(vip, rr, a)},
+			want:    []model.VirtualService{server(vip, model.MaglevByPort, a)},
+			have:    []model.VirtualService{server(vip, rr, a)},
 			changes: []string{"edit server 10.0.0.100:80/TCP scheduler mh flags 0x18"},
 		},
 		"another flag is set in place": {
-			want:    []model.Server{server(vip, model.MaglevByPort, a)},
-			have:    []model.Server{server(vip, model.Scheduler{Name: "mh", Flags: 8}, a)},
+			want:    []model.VirtualService{server(vip, model.MaglevByPort, a)},
+			have:    []model.VirtualService{server(vip, model.Scheduler{Name: "mh", Flags: 8}, a)},
 			changes: []string{"edit server 10.0.0.100:80/TCP scheduler mh flags 0x18"},
 		},
 		"a backend is replaced by adding before draining before deleting": {
-			want: []model.Server{server(vip, rr, drained, c)},
-			have: []model.Server{server(vip, rr, a, b)},
+			want: []model.VirtualService{server(vip, rr, drained, c)},
+			have: []model.VirtualService{server(vip, rr, a, b)},
 			changes: []string{
 				"add backend 10.0.0.23:8080 weight 1 of 10.0.0.100:80/TCP",
 				"edit backend 10.0.0.22:8080 weight 0 of 10.0.0.100:80/TCP",
@@ -86,35 +86,35 @@ func TestDiff(t *testing.T) {
 			},
 		},
 		"a draining backend gets a weight first with scheduler mh": {
-			want: []model.Server{server(vip, model.MaglevByPort, a, drained)},
-			have: []model.Server{server(vip, model.MaglevByPort, a)},
+			want: []model.VirtualService{server(vip, model.MaglevByPort, a, drained)},
+			have: []model.VirtualService{server(vip, model.MaglevByPort, a)},
 			changes: []string{
 				"add backend 10.0.0.22:8080 weight 1 of 10.0.0.100:80/TCP",
 				"edit backend 10.0.0.22:8080 weight 0 of 10.0.0.100:80/TCP",
 			},
 		},
 		"a draining backend is added with weight 0 with another scheduler": {
-			want: []model.Server{server(vip, rr, drained)}, have: []model.Server{server(vip, rr)},
+			want: []model.VirtualService{server(vip, rr, drained)}, have: []model.VirtualService{server(vip, rr)},
 			changes: []string{"add backend 10.0.0.22:8080 weight 0 of 10.0.0.100:80/TCP"},
 		},
 		"an owned server that is not wanted is deleted last": {
-			want: []model.Server{server(other, rr)}, have: []model.Server{server(vip, rr, a)},
+			want: []model.VirtualService{server(other, rr)}, have: []model.VirtualService{server(vip, rr, a)},
 			owned: everything,
 			changes: []string{"add server 10.0.0.101:80/TCP scheduler rr flags 0x0",
 				"delete server 10.0.0.100:80/TCP"},
 		},
 		"a server of another program stays": {
-			have: []model.Server{server(vip, rr, a)},
+			have: []model.VirtualService{server(vip, rr, a)},
 		},
 		"a wanted server of another program is changed": {
-			want: []model.Server{server(vip, rr, a)}, have: []model.Server{server(vip, rr, b)},
+			want: []model.VirtualService{server(vip, rr, a)}, have: []model.VirtualService{server(vip, rr, b)},
 			changes: []string{"add backend 10.0.0.21:8080 weight 1 of 10.0.0.100:80/TCP",
 				"delete backend 10.0.0.22:8080 of 10.0.0.100:80/TCP"},
 		},
 		"the same port of another protocol is another server": {
-			want: []model.Server{server(model.Frontend{Addr: vip.Addr, Port: 80,
+			want: []model.VirtualService{server(model.Frontend{Addr: vip.Addr, Port: 80,
 				Proto: model.UDP}, rr)},
-			have:    []model.Server{server(vip, rr)},
+			have:    []model.VirtualService{server(vip, rr)},
 			changes: []string{"add server 10.0.0.100:80/UDP scheduler rr flags 0x0"},
 		},
 	}
@@ -139,14 +139,14 @@ func TestDiffConverges(t *testing.T) {
 	fake := NewFake()
 	for round := range 300 {
 		want := randomServers(random)
-		have, err := fake.Servers()
+		have, err := fake.VirtualServices()
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := fake.Apply(Diff(want, have, everything)); err != nil {
 			t.Fatal(err)
 		}
-		have, _ = fake.Servers()
+		have, _ = fake.VirtualServices()
 		if diff := cmp.Diff(want, have, cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{}),
 			cmpopts.EquateEmpty()); diff != "" {
 			t.Fatalf("round %d (-want +got):\n%s", round, diff)
@@ -157,8 +157,8 @@ func TestDiffConverges(t *testing.T) {
 	}
 }
 
-func randomServers(random *rand.Rand) []model.Server {
-	var servers []model.Server
+func randomServers(random *rand.Rand) []model.VirtualService {
+	var servers []model.VirtualService
 	for i := range 5 {
 		if random.IntN(3) == 0 {
 			continue
@@ -187,7 +187,7 @@ func TestDiffNeverOverflowsTheTableOfAScheduler(t *testing.T) {
 	have := server(tcp("10.0.0.100:80"), model.MaglevByPort, pods(1)...)
 	want := server(tcp("10.0.0.100:80"), model.MaglevByPort, pods(2)...)
 	count := len(have.Backends)
-	for _, change := range Diff([]model.Server{want}, []model.Server{have}, nothing) {
+	for _, change := range Diff([]model.VirtualService{want}, []model.VirtualService{have}, nothing) {
 		switch change.Op {
 		case AddBackend:
 			count++
@@ -207,24 +207,24 @@ func TestAfterPredictsTheServer(t *testing.T) {
 	fake := NewFake()
 	for range 500 {
 		want, frontend := randomServers(random), tcp("10.0.0.100:80")
-		want = slices.DeleteFunc(want, func(s model.Server) bool { return s.Frontend != frontend })
-		have, _ := fake.Servers()
+		want = slices.DeleteFunc(want, func(s model.VirtualService) bool { return s.Frontend != frontend })
+		have, _ := fake.VirtualServices()
 		changes := Diff(want, have, everything)
 		changes = changes[:random.IntN(len(changes)+1)]
 		if _, err := fake.Apply(changes); err != nil {
 			t.Fatal(err)
 		}
-		now, _ := fake.Servers()
-		if predicted := After(have, changes); !slices.EqualFunc(predicted, now, model.Server.Equal) {
+		now, _ := fake.VirtualServices()
+		if predicted := After(have, changes); !slices.EqualFunc(predicted, now, model.VirtualService.Equal) {
 			t.Fatalf("after %v: predicted %v, got %v", changes, predicted, now)
 		}
 	}
 }
 
 func TestDiffDoesNotChangeItsArguments(t *testing.T) {
-	want := []model.Server{server(tcp("10.0.0.2:80"), rr, backend("10.0.1.2:80", 1),
+	want := []model.VirtualService{server(tcp("10.0.0.2:80"), rr, backend("10.0.1.2:80", 1),
 		backend("10.0.1.1:80", 1)), server(tcp("10.0.0.1:80"), rr)}
-	before := []model.Server{server(want[0].Frontend, rr, slices.Clone(want[0].Backends)...),
+	before := []model.VirtualService{server(want[0].Frontend, rr, slices.Clone(want[0].Backends)...),
 		want[1]}
 	Diff(want, nil, everything)
 	if !want[0].Equal(before[0]) || !want[1].Equal(before[1]) {

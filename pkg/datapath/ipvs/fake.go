@@ -14,7 +14,7 @@ import (
 // Fake simulates a Kernel in memory for tests. It rejects the same changes as the kernel.
 type Fake struct {
 	mu      sync.Mutex
-	servers map[model.Frontend]model.Server
+	servers map[model.Frontend]model.VirtualService
 	writes  []Change
 	fail    func(Change) error
 	missing []string // schedulers
@@ -23,8 +23,8 @@ type Fake struct {
 }
 
 // NewFake returns a Fake with the given servers.
-func NewFake(servers ...model.Server) *Fake {
-	f := &Fake{servers: map[model.Frontend]model.Server{}}
+func NewFake(servers ...model.VirtualService) *Fake {
+	f := &Fake{servers: map[model.Frontend]model.VirtualService{}}
 	for _, s := range servers {
 		f.servers[s.Frontend] = s
 	}
@@ -39,8 +39,8 @@ func (f *Fake) FailOn(fail func(Change) error) {
 	f.fail = fail
 }
 
-// Lack removes schedulers from the simulated kernel.
-func (f *Fake) Lack(schedulers ...string) {
+// RemoveSchedulers removes schedulers from the simulated kernel.
+func (f *Fake) RemoveSchedulers(schedulers ...string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.missing = schedulers
@@ -55,19 +55,19 @@ func (f *Fake) Writes() []Change {
 	return writes
 }
 
-// Servers behaves like Kernel.Servers.
-func (f *Fake) Servers() ([]model.Server, error) {
+// VirtualServices behaves like Kernel.VirtualServices.
+func (f *Fake) VirtualServices() ([]model.VirtualService, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	servers := make([]model.Server, 0, len(f.servers))
+	servers := make([]model.VirtualService, 0, len(f.servers))
 	for _, s := range f.servers {
 		servers = append(servers, copyOf(s))
 	}
-	return model.Sorted(servers, model.CompareServers), nil
+	return model.Sorted(servers, model.CompareVirtualServices), nil
 }
 
-// Server behaves like Kernel.Server.
-func (f *Fake) Server(frontend model.Frontend) (model.Server, bool, error) {
+// VirtualService behaves like Kernel.VirtualService.
+func (f *Fake) VirtualService(frontend model.Frontend) (model.VirtualService, bool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s, ok := f.servers[frontend]
@@ -76,7 +76,7 @@ func (f *Fake) Server(frontend model.Frontend) (model.Server, bool, error) {
 
 // Frontends behaves like Kernel.Frontends.
 func (f *Fake) Frontends() ([]model.Frontend, error) {
-	servers, err := f.Servers()
+	servers, err := f.VirtualServices()
 	frontends := make([]model.Frontend, 0, len(servers))
 	for _, server := range servers {
 		frontends = append(frontends, server.Frontend)
@@ -163,7 +163,7 @@ func (f *Fake) writeBackend(c Change) error {
 	return nil
 }
 
-func copyOf(s model.Server) model.Server {
+func copyOf(s model.VirtualService) model.VirtualService {
 	s.Backends = slices.Clone(s.Backends)
 	return s
 }

@@ -23,8 +23,8 @@ func flowBackend(i int, weight uint16) model.Backend {
 		Weight: weight}
 }
 
-func flowServer(scheduler model.Scheduler, weights ...uint16) model.Server {
-	s := model.Server{Frontend: flowVIP, Scheduler: scheduler}
+func flowServer(scheduler model.Scheduler, weights ...uint16) model.VirtualService {
+	s := model.VirtualService{Frontend: flowVIP, Scheduler: scheduler}
 	for i, weight := range weights {
 		s.Backends = append(s.Backends, flowBackend(i+1, weight))
 	}
@@ -33,7 +33,7 @@ func flowServer(scheduler model.Scheduler, weights ...uint16) model.Server {
 
 // mapping applies a history of states of one server to a fresh node. It returns the backend of each
 // flow in the last state, by source port. The backend is empty if the flow gets no answer.
-func mapping(t *testing.T, history ...model.Server) []string {
+func mapping(t *testing.T, history ...model.VirtualService) []string {
 	t.Helper()
 	out := make([]string, flows)
 	netnstest.New(t).Do(func() error {
@@ -116,7 +116,7 @@ func TestKernelAllNodesSendAFlowToTheSameBackend(t *testing.T) {
 	all := []uint16{1, 1, 1, 1, 1, 1, 1, 1}
 	drained := []uint16{1, 1, 0, 1, 1, 1, 1, 1}
 	heavier := []uint16{3, 1, 0, 1, 1, 5, 1, 1}
-	for name, history := range map[string][]model.Server{
+	for name, history := range map[string][]model.VirtualService{
 		"after a drain": {flowServer(model.MaglevByPort, all...),
 			flowServer(model.MaglevByPort, drained...)},
 		"after a drain and its end": {flowServer(model.MaglevByPort, all...),
@@ -154,7 +154,7 @@ func TestKernelAllNodesSendAFlowToTheSameBackend(t *testing.T) {
 func TestKernelFullBackendGetsNoNewConnections(t *testing.T) {
 	netnstest.New(t).Do(func() error {
 		addresses := []string{flowVIP.Addr.String() + "/32"}
-		s := model.Server{Frontend: model.Frontend{Addr: flowVIP.Addr, Port: 80, Proto: model.TCP},
+		s := model.VirtualService{Frontend: model.Frontend{Addr: flowVIP.Addr, Port: 80, Proto: model.TCP},
 			Scheduler: model.MaglevByPort}
 		for i := 1; i <= 2; i++ {
 			b := flowBackend(i, 1)

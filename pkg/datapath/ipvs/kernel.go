@@ -105,14 +105,14 @@ func (k *Kernel) call(f func(handle) error) error {
 	return err
 }
 
-// Servers returns all TCP, UDP and SCTP virtual servers of the namespace with their backends,
+// VirtualServices returns all TCP, UDP and SCTP virtual servers of the namespace with their backends,
 // sorted by frontend. The result includes servers of other programs.
-func (k *Kernel) Servers() ([]model.Server, error) {
+func (k *Kernel) VirtualServices() ([]model.VirtualService, error) {
 	services, err := k.services()
 	if err != nil {
 		return nil, err
 	}
-	servers := make([]model.Server, 0, len(services))
+	servers := make([]model.VirtualService, 0, len(services))
 	for _, service := range services {
 		server, ok := fromService(service)
 		if !ok {
@@ -124,7 +124,7 @@ func (k *Kernel) Servers() ([]model.Server, error) {
 		}
 		servers = append(servers, server)
 	}
-	slices.SortFunc(servers, func(a, b model.Server) int { return a.Compare(b.Frontend) })
+	slices.SortFunc(servers, func(a, b model.VirtualService) int { return a.Compare(b.Frontend) })
 	return servers, nil
 }
 
@@ -158,12 +158,12 @@ func (k *Kernel) services() ([]*ipvs.Service, error) {
 	return services, nil
 }
 
-// Server returns one virtual server with its backends, or false if the server does not exist. The
+// VirtualService returns one virtual server with its backends, or false if the server does not exist. The
 // kernel finds the server in a hash table, so the cost does not depend on the number of servers.
-func (k *Kernel) Server(f model.Frontend) (model.Server, bool, error) {
-	key, err := toService(model.Server{Frontend: f})
+func (k *Kernel) VirtualService(f model.Frontend) (model.VirtualService, bool, error) {
+	key, err := toService(model.VirtualService{Frontend: f})
 	if err != nil {
-		return model.Server{}, false, err
+		return model.VirtualService{}, false, err
 	}
 	var service *ipvs.Service
 	err = k.call(func(h handle) (err error) {
@@ -171,19 +171,19 @@ func (k *Kernel) Server(f model.Frontend) (model.Server, bool, error) {
 		return err
 	})
 	if errors.Is(err, unix.ESRCH) {
-		return model.Server{}, false, nil
+		return model.VirtualService{}, false, nil
 	}
 	if err != nil {
-		return model.Server{}, false, fmt.Errorf("read IPVS service %s: %w", frontend(f), err)
+		return model.VirtualService{}, false, fmt.Errorf("read IPVS service %s: %w", frontend(f), err)
 	}
 	server, ok := fromService(service)
 	if !ok {
-		return model.Server{}, false, fmt.Errorf("read IPVS service %s: the kernel answered "+
+		return model.VirtualService{}, false, fmt.Errorf("read IPVS service %s: the kernel answered "+
 			"with %+v", frontend(f), service)
 	}
 	server.Frontend = f
 	if server.Backends, err = k.backends(key); err != nil {
-		return model.Server{}, false, fmt.Errorf("list the destinations of IPVS service %s: %w",
+		return model.VirtualService{}, false, fmt.Errorf("list the destinations of IPVS service %s: %w",
 			frontend(f), err)
 	}
 	return server, true, nil

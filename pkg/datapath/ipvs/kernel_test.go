@@ -17,8 +17,8 @@ import (
 )
 
 var _ = []interface {
-	Servers() ([]model.Server, error)
-	Server(model.Frontend) (model.Server, bool, error)
+	VirtualServices() ([]model.VirtualService, error)
+	VirtualService(model.Frontend) (model.VirtualService, bool, error)
 	Apply([]Change) (int, error)
 	Close()
 }{(*Kernel)(nil), (*Fake)(nil)}
@@ -157,7 +157,7 @@ func TestApplyContinuesAfterAFailedChange(t *testing.T) {
 		}
 		return nil
 	})
-	applied, err := k.Apply(Diff([]model.Server{server(bad, rr, backend("10.0.1.1:80", 1)),
+	applied, err := k.Apply(Diff([]model.VirtualService{server(bad, rr, backend("10.0.1.1:80", 1)),
 		server(good, rr, backend("10.0.1.1:80", 1))}, nil, nothing))
 	if applied != 2 {
 		t.Errorf("%d changes applied, want the 2 of the other server", applied)
@@ -224,7 +224,7 @@ func TestAKernelWithoutMaglevNamesAnotherScheduler(t *testing.T) {
 	if err := k.probe(); err != nil {
 		t.Errorf("probe: %v", err)
 	}
-	if got, want := k.Lack(), (model.Lack{Module: "ip_vs_mh", Instead: "rr"}); got != want {
+	if got, want := k.MissingModule(), (model.MissingModule{Module: "ip_vs_mh", Instead: "rr"}); got != want {
 		t.Errorf("the kernel lacks %+v, want %+v", got, want)
 	}
 	_, err := k.Apply([]Change{{Op: AddServer, Frontend: tcp("10.0.0.1:80"), Scheduler: model.Maglev}})
@@ -236,7 +236,7 @@ func TestAKernelWithoutMaglevNamesAnotherScheduler(t *testing.T) {
 func TestCallsAfterCloseFail(t *testing.T) {
 	k := kernelOver(time.Second, newStub())
 	k.Close()
-	if _, err := k.Servers(); !errors.Is(err, ErrClosed) {
+	if _, err := k.VirtualServices(); !errors.Is(err, ErrClosed) {
 		t.Errorf("error %v, want %v", err, ErrClosed)
 	}
 }

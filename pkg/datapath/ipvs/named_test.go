@@ -20,14 +20,14 @@ func TestKernelServersWithMarksGetTheirNamesBack(t *testing.T) {
 		}
 		return out
 	}
-	var want []model.Server
-	for _, server := range []model.Server{
+	var want []model.VirtualService
+	for _, server := range []model.VirtualService{
 		{Frontend: tcp("10.0.0.100:80"), Backends: pods("10.244.1.2:8080", "10.244.2.2:8080")},
 		{Frontend: tcp("[fd00::100]:80"), Backends: pods("[fd00:1::2]:8080", "[fd00:2::2]:8080")},
 	} {
 		server.Scheduler = model.MaglevByPort
 		outside, unwrapped := server, server
-		outside.Frontend, unwrapped.Frontend = server.Outside(), server.Unwrapped()
+		outside.Frontend, unwrapped.Frontend = server.Outside(), server.Decap()
 		outside.Backends = slices.Clone(server.Backends)
 		outside.Backends[1].Forwarding = model.Tunnel
 		unwrapped.Backends = server.Backends[:1]
@@ -36,7 +36,7 @@ func TestKernelServersWithMarksGetTheirNamesBack(t *testing.T) {
 	if applied := apply(t, k, want...); applied != 16 {
 		t.Errorf("%d changes, want 16", applied)
 	}
-	have, err := k.Servers()
+	have, err := k.VirtualServices()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func TestKernelServersWithMarksGetTheirNamesBack(t *testing.T) {
 		t.Errorf("servers (-want +got):\n%s", diff)
 	}
 	for _, server := range want {
-		if got, found, err := k.Server(server.Frontend); err != nil || !found || !got.Equal(server) {
+		if got, found, err := k.VirtualService(server.Frontend); err != nil || !found || !got.Equal(server) {
 			t.Errorf("%s: got %v, found %v, error %v", frontend(server.Frontend), got, found, err)
 		}
 	}
@@ -53,7 +53,7 @@ func TestKernelServersWithMarksGetTheirNamesBack(t *testing.T) {
 	if _, err := k.Apply(Diff(nil, have, obsolete)); err != nil {
 		t.Error(err)
 	}
-	if have, err = k.Servers(); err != nil || len(have) != 2 {
+	if have, err = k.VirtualServices(); err != nil || len(have) != 2 {
 		t.Errorf("left are %v, error %v, want the servers without marks", have, err)
 	}
 }

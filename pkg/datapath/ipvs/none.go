@@ -9,14 +9,16 @@ import (
 // None stands for Kernel and Counter on a kernel without IPVS. It has no servers, and refuses all changes.
 type None struct{}
 
-// Servers returns none.
-func (None) Servers() ([]model.Server, error) { return nil, nil }
+// VirtualServices returns none.
+func (None) VirtualServices() ([]model.VirtualService, error) { return nil, nil }
 
 // Frontends returns none.
 func (None) Frontends() ([]model.Frontend, error) { return nil, nil }
 
-// Server finds none.
-func (None) Server(model.Frontend) (model.Server, bool, error) { return model.Server{}, false, nil }
+// VirtualService finds none.
+func (None) VirtualService(model.Frontend) (model.VirtualService, bool, error) {
+	return model.VirtualService{}, false, nil
+}
 
 // Connections counts none.
 func (None) Connections(model.Frontend) (map[netip.AddrPort]int, error) { return nil, nil }
@@ -24,8 +26,8 @@ func (None) Connections(model.Frontend) (map[netip.AddrPort]int, error) { return
 // Apply returns ErrNoIPVS.
 func (None) Apply([]Change) (int, error) { return 0, ErrNoIPVS }
 
-// Lack returns the module of IPVS.
-func (None) Lack() model.Lack { return model.Lack{Module: model.ModuleIPVS} }
+// RemoveSchedulers returns the module of IPVS.
+func (None) MissingModule() model.MissingModule { return model.MissingModule{Module: model.ModuleIPVS} }
 
 // Services counts none.
 func (None) Services() (map[model.Frontend]Counters, error) { return nil, nil }

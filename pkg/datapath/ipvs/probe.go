@@ -30,12 +30,12 @@ func (k *Kernel) probe() error {
 // substitutes are the schedulers that suit most Services, best first.
 var substitutes = []string{"wrr", "rr", "wlc", "lc", "sh"}
 
-// Lack tells whether the kernel lacks the default scheduler, and which scheduler it has instead.
-func (k *Kernel) Lack() model.Lack {
+// RemoveSchedulers tells whether the kernel lacks the default scheduler, and which scheduler it has instead.
+func (k *Kernel) MissingModule() model.MissingModule {
 	if !errors.Is(k.tryScheduler(model.Scheduler{Name: model.Maglev.Name}), unix.ENOENT) { // Apply reports other errors
-		return model.Lack{}
+		return model.MissingModule{}
 	}
-	return model.Lack{Module: model.ModuleMaglev, Instead: k.substitute()}
+	return model.MissingModule{Module: model.ModuleMaglev, Instead: k.substitute()}
 }
 
 // substitute returns a scheduler that the kernel has, or "".

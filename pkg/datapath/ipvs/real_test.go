@@ -38,9 +38,9 @@ func real(t testing.TB) *Kernel {
 	return k
 }
 
-func apply(t testing.TB, k *Kernel, want ...model.Server) int {
+func apply(t testing.TB, k *Kernel, want ...model.VirtualService) int {
 	t.Helper()
-	have, err := k.Servers()
+	have, err := k.VirtualServices()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func TestNewFailsWithoutIPVS(t *testing.T) {
 	if _, err := os.Stat("/proc/net/ip_vs"); err == nil {
 		t.Skip("this kernel has loaded IPVS meanwhile")
 	}
-	service, _ := toService(model.Server{Frontend: tcp("10.0.0.1:80"), Scheduler: rr})
+	service, _ := toService(model.VirtualService{Frontend: tcp("10.0.0.1:80"), Scheduler: rr})
 	if err := h.NewService(service); err != nil {
 		t.Errorf("the library has learnt to fail without IPVS (%v): the probe may be simpler", err)
 	}
@@ -98,7 +98,7 @@ func TestKernelServersAreReadBackAsApplied(t *testing.T) {
 	v6 := model.Frontend{Addr: netip.MustParseAddr("fd00::100"), Port: 80, Proto: model.TCP}
 	udp := model.Frontend{Addr: netip.MustParseAddr("10.0.0.100"), Port: 53, Proto: model.UDP}
 	sctp := model.Frontend{Addr: netip.MustParseAddr("fd00::100"), Port: 80, Proto: model.SCTP}
-	want := []model.Server{
+	want := []model.VirtualService{
 		server(udp, model.Scheduler{Name: "wlc"}, backend("10.0.1.1:53", 255),
 			backend("10.0.1.1:54", 256), backend("10.0.1.2:53", 65535)),
 		server(tcp("10.0.0.100:80"), model.MaglevByPort, backend("10.0.1.1:8080", 0),
@@ -121,7 +121,7 @@ func TestKernelServersAreReadBackAsApplied(t *testing.T) {
 				Forwarding: model.Tunnel}),
 	}
 	apply(t, k, want...)
-	have, err := k.Servers()
+	have, err := k.VirtualServices()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,7 +129,7 @@ func TestKernelServersAreReadBackAsApplied(t *testing.T) {
 		t.Errorf("servers (-want +got):\n%s", diff)
 	}
 	for _, s := range want {
-		one, found, err := k.Server(s.Frontend)
+		one, found, err := k.VirtualService(s.Frontend)
 		if err != nil || !found {
 			t.Fatalf("Server(%v): found %v, error %v", s.Frontend, found, err)
 		}
@@ -140,11 +140,11 @@ func TestKernelServersAreReadBackAsApplied(t *testing.T) {
 	if applied := apply(t, k, want...); applied != 0 {
 		t.Errorf("an unchanged state caused %d writes", applied)
 	}
-	if _, found, err := k.Server(tcp("10.0.0.100:81")); found || err != nil {
+	if _, found, err := k.VirtualService(tcp("10.0.0.100:81")); found || err != nil {
 		t.Errorf("a missing server: found %v, error %v", found, err)
 	}
 	apply(t, k)
-	if have, _ := k.Servers(); len(have) != 0 {
+	if have, _ := k.VirtualServices(); len(have) != 0 {
 		t.Errorf("servers after their removal: %v", have)
 	}
 }
@@ -173,11 +173,11 @@ func TestKernelServerAndBackendAreEditedInPlace(t *testing.T) {
 	a, b := backend("10.0.1.1:80", 1), backend("10.0.1.2:80", 1)
 	apply(t, k, server(f, rr, a, b))
 	drained := backend("10.0.1.1:80", 0)
-	have, _, err := k.Server(f)
+	have, _, err := k.VirtualService(f)
 	if err != nil {
 		t.Fatal(err)
 	}
-	changes := Diff([]model.Server{server(f, model.MaglevByPort, drained, b)}, []model.Server{have},
+	changes := Diff([]model.VirtualService{server(f, model.MaglevByPort, drained, b)}, []model.VirtualService{have},
 		everything)
 	for _, c := range changes {
 		if c.Op != EditServer && c.Op != EditBackend {
@@ -187,7 +187,7 @@ func TestKernelServerAndBackendAreEditedInPlace(t *testing.T) {
 	if _, err := k.Apply(changes); err != nil {
 		t.Fatal(err)
 	}
-	if have, _, _ = k.Server(f); !have.Equal(server(f, model.MaglevByPort, drained, b)) {
+	if have, _, _ = k.VirtualService(f); !have.Equal(server(f, model.MaglevByPort, drained, b)) {
 		t.Errorf("after the changes the server is %v", have)
 	}
 }
@@ -195,7 +195,7 @@ func TestKernelServerAndBackendAreEditedInPlace(t *testing.T) {
 func TestKernelEditsForwardingAndPersistenceInPlace(t *testing.T) {
 	k := real(t)
 	f := tcp("[fd00::100]:80")
-	wants := []model.Server{server(f, model.Maglev, backend("[fd00::1]:80", 1))}
+	wants := []model.VirtualService{server(f, model.Maglev, backend("[fd00::1]:80", 1))}
 	for _, forwarding := range []model.Forwarding{model.Tunnel, model.Direct, model.Masquerade} {
 		next := wants[len(wants)-1]
 		next.Persistence += 60
@@ -211,7 +211,7 @@ func TestKernelEditsForwardingAndPersistenceInPlace(t *testing.T) {
 		Weight: 7, Forwarding: model.Tunnel})
 	for _, want := range append(wants, over4, heavier, server(f, model.Maglev)) {
 		apply(t, k, want)
-		if have, _, err := k.Server(f); err != nil || !have.Equal(want) {
+		if have, _, err := k.VirtualService(f); err != nil || !have.Equal(want) {
 			t.Errorf("the server is %v, want %v; error %v", have, want, err)
 		}
 	}
@@ -223,27 +223,27 @@ func TestKernelChangesTheSchedulerInPlace(t *testing.T) {
 	a, drained := backend("10.0.1.1:80", 1), backend("10.0.1.2:80", 0)
 	for _, scheduler := range []model.Scheduler{model.MaglevByPort, rr, model.SourceHash,
 		{Name: "lblcr"}, {Name: "wrr"}, model.MaglevByPort} {
-		have, found, err := k.Server(f)
+		have, found, err := k.VirtualService(f)
 		if err != nil {
 			t.Fatal(err)
 		}
 		want := server(f, scheduler, a, drained)
 		if found {
-			changes := Diff([]model.Server{want}, []model.Server{have}, everything)
+			changes := Diff([]model.VirtualService{want}, []model.VirtualService{have}, everything)
 			if len(changes) != 1 || changes[0].Op != EditServer {
 				t.Errorf("from %s to %s: %v, want one edit", have.Scheduler.Name, scheduler.Name,
 					lines(changes))
 			}
 		}
 		apply(t, k, want)
-		if have, _, _ = k.Server(f); !have.Equal(want) {
+		if have, _, _ = k.VirtualService(f); !have.Equal(want) {
 			t.Errorf("the server is %v, want %v", have, want)
 		}
 	}
 	// A missing scheduler changes nothing, and the error contains the remedy.
 	none := model.Scheduler{Name: "nonesuch"}
 	_, err := k.Apply([]Change{{Op: EditServer, Frontend: f, Scheduler: none}})
-	if have, _, _ := k.Server(f); have.Scheduler != model.MaglevByPort {
+	if have, _, _ := k.VirtualService(f); have.Scheduler != model.MaglevByPort {
 		t.Errorf("the scheduler is %v", have.Scheduler)
 	}
 	for _, part := range []string{"10.0.0.100:80/TCP", `no IPVS scheduler "nonesuch"`,
@@ -269,7 +269,7 @@ func TestKernelApplyIsIdempotent(t *testing.T) {
 		t.Errorf("%d of %d applied, error %v", applied, len(changes), err)
 	}
 	want := server(f, model.MaglevByPort, backend("10.0.1.1:80", 2))
-	if have, _, _ := k.Server(f); !have.Equal(want) {
+	if have, _, _ := k.VirtualService(f); !have.Equal(want) {
 		t.Errorf("the server is %v, want %v", have, want)
 	}
 	_, err := k.Apply([]Change{
@@ -295,8 +295,8 @@ func TestKernelLeavesForeignServersAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	ours := func(a netip.Addr) bool { return a == netip.MustParseAddr("10.0.0.100") }
-	for _, want := range [][]model.Server{{server(tcp("10.0.0.100:80"), rr)}, nil} {
-		have, err := k.Servers()
+	for _, want := range [][]model.VirtualService{{server(tcp("10.0.0.100:80"), rr)}, nil} {
+		have, err := k.VirtualServices()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -304,8 +304,8 @@ func TestKernelLeavesForeignServersAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	have, err := k.Servers()
-	if diff := cmp.Diff([]model.Server{theirs}, have, compareAddrs); diff != "" || err != nil {
+	have, err := k.VirtualServices()
+	if diff := cmp.Diff([]model.VirtualService{theirs}, have, compareAddrs); diff != "" || err != nil {
 		t.Errorf("error %v, servers (-want +got):\n%s", err, diff)
 	}
 	if err := k.call(func(h handle) error {
@@ -332,7 +332,7 @@ func TestKernelConcurrentCallsDoNotHang(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				if _, found, err := k.Server(f); err != nil || !found {
+				if _, found, err := k.VirtualService(f); err != nil || !found {
 					t.Errorf("found %v, error %v", found, err)
 					return
 				}

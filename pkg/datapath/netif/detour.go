@@ -10,10 +10,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Detour is a network of this node. Requests from remote clients arrive through the network's
+// AsymmetricRoute is a network of this node. Requests from remote clients arrive through the network's
 // interface, but the answers leave through a different interface. Routers and nodes that check
 // source addresses (rp_filter=1) drop such answers or requests.
-type Detour struct {
+type AsymmetricRoute struct {
 	Network   netip.Prefix
 	Interface string // interface with the network
 	Answers   string // interface of the answers; empty without a route
@@ -24,10 +24,10 @@ type Detour struct {
 var outside = map[bool]netip.Addr{true: netip.MustParseAddr("192.0.2.1"),
 	false: netip.MustParseAddr("2001:db8::1")}
 
-// Detours asks the kernel for the route of answers from every network of this node. The result
+// AsymmetricRoutes asks the kernel for the route of answers from every network of this node. The result
 // contains the networks whose answers leave through a different interface. Bridges are left out,
 // because bridges connect pods and containers.
-func (k *Kernel) Detours() (detours []Detour, err error) {
+func (k *Kernel) AsymmetricRoutes() (detours []AsymmetricRoute, err error) {
 	links, err := k.links()
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func (k *Kernel) Detours() (detours []Detour, err error) {
 		if err != nil && !errors.Is(err, unix.ENETUNREACH) && !errors.Is(err, unix.EHOSTUNREACH) {
 			return nil, fmt.Errorf("ask for the route of answers from %s: %w", address.IP, err)
 		}
-		detour := Detour{Network: network, Interface: names[address.LinkIndex]}
+		detour := AsymmetricRoute{Network: network, Interface: names[address.LinkIndex]}
 		if len(routes) > 0 {
 			detour.Answers = names[routes[0].LinkIndex]
 		}

@@ -21,16 +21,16 @@ func TestKernelAnswersLeavingByAnotherInterfaceAreFound(t *testing.T) {
 	}
 	route("route add default via 10.0.0.254")
 	route("-6 route add default via fd00::254")
-	want := func(want ...Detour) {
+	want := func(want ...AsymmetricRoute) {
 		t.Helper()
-		if got, err := k.Detours(); !slices.Equal(got, want) || err != nil {
+		if got, err := k.AsymmetricRoutes(); !slices.Equal(got, want) || err != nil {
 			t.Errorf("detours %+v (error %v), want %+v", got, err, want)
 		}
 	}
-	want(Detour{Network: netip.MustParsePrefix("10.99.0.0/24"), Interface: "eth1", Answers: "eth0"})
+	want(AsymmetricRoute{Network: netip.MustParsePrefix("10.99.0.0/24"), Interface: "eth1", Answers: "eth0"})
 	route("route add default via 10.99.0.254 dev eth1 table 100")
 	route("rule add from 10.99.0.0/24 table 100")
 	want()
 	route("-6 route del default")
-	want(Detour{Network: netip.MustParsePrefix("fd00::/64"), Interface: "eth0"})
+	want(AsymmetricRoute{Network: netip.MustParsePrefix("fd00::/64"), Interface: "eth0"})
 }

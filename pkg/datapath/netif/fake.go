@@ -19,7 +19,7 @@ type Fake struct {
 	routed     []netip.Addr
 	bound      map[model.Binding]time.Duration
 	writes     []string
-	receivers  []model.Receiver
+	receivers  []model.DSRBackend
 	unwrapped  []netip.Addr
 	fail       func(model.Binding) error
 	changed    chan struct{} // closed at the next change of links or addresses
@@ -176,8 +176,8 @@ func (f *Fake) Unbind(bindings []model.Binding) map[netip.Addr]error {
 	return failed
 }
 
-// Receive behaves like Kernel.Receive.
-func (f *Fake) Receive(receivers []model.Receiver) (changed int, err error) {
+// ConfigureDSR behaves like Kernel.ConfigureDSR.
+func (f *Fake) ConfigureDSR(receivers []model.DSRBackend) (changed int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if slices.Equal(f.receivers, receivers) {
@@ -187,8 +187,8 @@ func (f *Fake) Receive(receivers []model.Receiver) (changed int, err error) {
 	return 1, nil
 }
 
-// Unwrap behaves like Kernel.Unwrap.
-func (f *Fake) Unwrap(vips, _ []netip.Addr) (changed int, err error) {
+// ConfigureDecap behaves like Kernel.ConfigureDecap.
+func (f *Fake) ConfigureDecap(vips, _ []netip.Addr) (changed int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if slices.Equal(f.unwrapped, vips) {
@@ -207,20 +207,20 @@ func (f *Fake) OwnTunnels() []string { return tunnelNames }
 // OtherTunnels behaves like Kernel.OtherTunnels on a node without tunnel devices.
 func (f *Fake) OtherTunnels() bool { return false }
 
-// PassOn behaves like Kernel.PassOn on a node without the interfaces.
-func (f *Fake) PassOn([]model.Binding) (changed int, err error) { return 0, nil }
+// SyncRoutesToHolders behaves like Kernel.SyncRoutesToHolders on a node without the interfaces.
+func (f *Fake) SyncRoutesToHolders([]model.Binding) (changed int, err error) { return 0, nil }
 
-// Loop behaves like Kernel.Loop on a node without routes to its pods. A failure of the binding of the
+// EnsurePolicyLoop behaves like Kernel.EnsurePolicyLoop on a node without routes to its pods. A failure of the binding of the
 // first pod on model.LoopOut is a failure of the loop.
-func (f *Fake) Loop(pods []netip.Addr) (loop model.Loop, changed int, err error) {
+func (f *Fake) EnsurePolicyLoop(pods []netip.Addr) (loop model.PolicyLoop, changed int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(pods) > 0 && f.fail != nil {
 		if err := f.fail(model.Binding{Addr: pods[0], Interface: model.LoopOut}); err != nil {
-			return model.Loop{}, 0, err
+			return model.PolicyLoop{}, 0, err
 		}
 	}
-	return model.Loop{Pods: pods}, 0, nil
+	return model.PolicyLoop{Pods: pods}, 0, nil
 }
 
 // LinkTo returns eth0, or nothing for an own address.
@@ -242,7 +242,7 @@ func (f *Fake) Unwrapped() []netip.Addr {
 }
 
 // Receivers returns the receivers of the last call of Receive.
-func (f *Fake) Receivers() []model.Receiver {
+func (f *Fake) Receivers() []model.DSRBackend {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.receivers

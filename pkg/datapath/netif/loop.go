@@ -27,16 +27,16 @@ var loopRoutes = []struct {
 // loopMAC is the address of both ends. A device without ARP sends to its own address.
 var loopMAC = net.HardwareAddr{0x02, 0xfa, 0, 0, 0x74, 0x76}
 
-// Loop makes the loop for pods of this node: see model.LoopOut. The result lacks addresses of the node
+// EnsurePolicyLoop makes the loop for pods of this node: see model.LoopOut. The result lacks addresses of the node
 // itself, and the pods of an address family that failed. Without pods the loop does not exist.
-func (k *Kernel) Loop(pods []netip.Addr) (loop model.Loop, changed int, err error) {
+func (k *Kernel) EnsurePolicyLoop(pods []netip.Addr) (loop model.PolicyLoop, changed int, err error) {
 	loop = k.findOrigins(pods)
 	if len(loop.Pods) == 0 {
 		changed, err = k.removeLoop()
-		return model.Loop{}, changed, err
+		return model.PolicyLoop{}, changed, err
 	}
 	if changed, err = k.addLoop(); err != nil {
-		return model.Loop{}, changed, err
+		return model.PolicyLoop{}, changed, err
 	}
 	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
 		inFamily := func(pod netip.Addr) bool { return family(pod) == ipFamily }
@@ -55,8 +55,8 @@ func (k *Kernel) Loop(pods []netip.Addr) (loop model.Loop, changed int, err erro
 	return loop, changed, err
 }
 
-func (k *Kernel) findOrigins(pods []netip.Addr) model.Loop {
-	loop := model.Loop{Origins: map[netip.Addr]netip.Addr{}}
+func (k *Kernel) findOrigins(pods []netip.Addr) model.PolicyLoop {
+	loop := model.PolicyLoop{SourceIPs: map[netip.Addr]netip.Addr{}}
 	for _, pod := range pods {
 		routes, _ := k.handle.RouteGet(pod.AsSlice()) // the pod may have no route yet
 		if len(routes) > 0 && !pod.IsUnspecified() {
@@ -64,7 +64,7 @@ func (k *Kernel) findOrigins(pods []netip.Addr) model.Loop {
 				continue // on the host's network, where no NetworkPolicy applies
 			}
 			if origin, ok := netip.AddrFromSlice(routes[0].Src); ok {
-				loop.Origins[pod] = origin.Unmap()
+				loop.SourceIPs[pod] = origin.Unmap()
 			}
 		}
 		loop.Pods = append(loop.Pods, pod)

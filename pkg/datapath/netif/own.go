@@ -16,7 +16,7 @@ import (
 
 // serviceDevices get the addresses of Services from kube-proxy in ipvs mode, and from the service proxy
 // of kube-router. VIPs may be among these addresses.
-var serviceDevices = []string{model.ProxyDevice, "kube-dummy-if"}
+var serviceDevices = []string{model.KubeProxyDevice, "kube-dummy-if"}
 
 // Own returns the sorted addresses that belong to the node itself: the addresses of all
 // interfaces, including addresses from other programs such as keepalived. Fairlead's VIPs,

@@ -14,17 +14,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Receive sets the addresses of the dummy device to the VIPs of the receivers. Without addresses
-// the device does not exist. Receive also brings up the tunnel devices that unwrap packets for the
+// ConfigureDSR sets the addresses of the dummy device to the VIPs of the receivers. Without addresses
+// the device does not exist. ConfigureDSR also brings up the tunnel devices that unwrap packets for the
 // VIPs. The result is the number of changes. ReleaseTunnels takes them down again.
 // If only some VIPs fail, the error is model.Failures.
-func (k *Kernel) Receive(receivers []model.Receiver) (changed int, err error) {
+func (k *Kernel) ConfigureDSR(receivers []model.DSRBackend) (changed int, err error) {
 	var want []netip.Addr
 	tunnels := map[string][]netip.Addr{}
 	for _, r := range receivers {
 		want = append(want, r.Addr)
-		if r.Wrapped.IsValid() {
-			name := tunnelFor(r.Addr, r.Wrapped)
+		if r.TunnelEndpoint.IsValid() {
+			name := tunnelFor(r.Addr, r.TunnelEndpoint)
 			tunnels[name] = append(tunnels[name], r.Addr)
 		}
 	}

@@ -9,11 +9,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-func receiver(vip, wrapped string) model.Receiver {
-	r := model.Receiver{Frontend: model.Frontend{Addr: netip.MustParseAddr(vip), Port: 80,
+func receiver(vip, wrapped string) model.DSRBackend {
+	r := model.DSRBackend{Frontend: model.Frontend{Addr: netip.MustParseAddr(vip), Port: 80,
 		Proto: model.TCP}}
 	if wrapped != "" {
-		r.Wrapped = netip.MustParseAddr(wrapped)
+		r.TunnelEndpoint = netip.MustParseAddr(wrapped)
 	}
 	return r
 }
@@ -26,21 +26,21 @@ func TestKernelReceivedVIPIsNotListedAsBound(t *testing.T) {
 		return string(out)
 	}
 	for _, step := range []struct {
-		receivers []model.Receiver
+		receivers []model.DSRBackend
 		changes   int
 		want      []string
 	}{
 		{nil, 0, nil},
 		// also brings up a tunnel device, and sets its alias
-		{[]model.Receiver{receiver("10.9.9.9", ""), receiver("fd09::9", "fd00::1")}, 4,
+		{[]model.DSRBackend{receiver("10.9.9.9", ""), receiver("fd09::9", "fd00::1")}, 4,
 			[]string{"10.9.9.9/32", "fd09::9/128"}},
-		{[]model.Receiver{receiver("10.9.9.9", ""), receiver("fd09::9", "fd00::1")}, 0,
+		{[]model.DSRBackend{receiver("10.9.9.9", ""), receiver("fd09::9", "fd00::1")}, 0,
 			[]string{"10.9.9.9/32", "fd09::9/128"}},
-		{[]model.Receiver{receiver("fd09::9", "10.0.0.1"), receiver("fd09::9", "fd00::1")}, 4,
+		{[]model.DSRBackend{receiver("fd09::9", "10.0.0.1"), receiver("fd09::9", "fd00::1")}, 4,
 			[]string{"fd09::9/128"}},
 		{nil, 1, nil},
 	} {
-		changed, err := k.Receive(step.receivers)
+		changed, err := k.ConfigureDSR(step.receivers)
 		if err != nil || changed != step.changes {
 			t.Errorf("%v: %d changes, want %d; error %v", step.receivers, changed, step.changes,
 				err)

@@ -22,7 +22,7 @@ func ip(t *testing.T, args string) string {
 	return string(out)
 }
 
-var allTunnels = []model.Receiver{
+var allTunnels = []model.DSRBackend{
 	receiver("10.9.9.9", "10.0.0.1"), receiver("fd09::9", "10.0.0.1"), receiver("fd09::9", "fd00::1"),
 }
 
@@ -39,7 +39,7 @@ func TestKernelTunnelDevicesAreLeftAsTheyWere(t *testing.T) {
 				return ip(t, "-br -4 address") + ip(t, "-br -6 address show scope global") + ip(t, "-br link show up")
 			}
 			was := state()
-			_, err := k.Receive(allTunnels)
+			_, err := k.ConfigureDSR(allTunnels)
 			check(t, err)
 			for line := range strings.Lines(ip(t, "-o address")) {
 				fields := strings.Fields(line)
@@ -49,7 +49,7 @@ func TestKernelTunnelDevicesAreLeftAsTheyWere(t *testing.T) {
 					t.Errorf("a program could take this for the node's address: %s", line)
 				}
 			}
-			_, err = k.Receive(nil)
+			_, err = k.ConfigureDSR(nil)
 			check(t, err)
 			_, err = k.ReleaseTunnels()
 			check(t, err)
@@ -70,13 +70,13 @@ func TestKernelTunnelDeviceStaysOursWithoutItsAddresses(t *testing.T) {
 			for _, command := range before {
 				ip(t, command)
 			}
-			_, err := k.Receive(allTunnels)
+			_, err := k.ConfigureDSR(allTunnels)
 			check(t, err)
 			ip(t, "-4 address flush dev tunl0")
 			if !slices.Contains(k.OwnTunnels(), "tunl0") {
 				t.Error("tunl0 counts as another program's")
 			}
-			_, err = k.Receive(allTunnels)
+			_, err = k.ConfigureDSR(allTunnels)
 			check(t, err)
 			if now := ip(t, "address show tunl0"); !strings.Contains(now, placeholderRaised.String()) {
 				t.Errorf("a released speaker would lack its record:\n%s", now)
@@ -110,7 +110,7 @@ func TestKernelDevicesOfEarlierReleasesAreReplaced(t *testing.T) {
 	if route := ip(t, "route get fd08::8"); !strings.HasPrefix(route, "local") {
 		t.Errorf("the VIP is not local: %s", route)
 	}
-	_, err = k.Receive(allTunnels)
+	_, err = k.ConfigureDSR(allTunnels)
 	check(t, err)
 	all := ip(t, "-br address")
 	for word, want := range map[string]bool{

@@ -18,11 +18,11 @@ const (
 	unwrapPriority = 75
 )
 
-// Unwrap lets this node take packets for VIPs that other nodes send through tunnels to one of the
+// ConfigureDecap lets this node take packets for VIPs that other nodes send through tunnels to one of the
 // ends. The packets become local packets, although the node does not have the VIPs: all other
 // packets to the VIPs still go to the holder. The result is the number of changes. The error is
 // model.Failures, by the first end of each address family that failed.
-func (k *Kernel) Unwrap(vips, ends []netip.Addr) (changed int, err error) {
+func (k *Kernel) ConfigureDecap(vips, ends []netip.Addr) (changed int, err error) {
 	failures := model.Failures{}
 	for _, is4 := range []bool{true, false} {
 		other := func(a netip.Addr) bool { return a.Is4() != is4 }

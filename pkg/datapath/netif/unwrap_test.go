@@ -27,10 +27,10 @@ func TestKernelUnwrappedPacketsAreLocal(t *testing.T) {
 	}{
 		{nil, [2]bool{}}, {vips, [2]bool{true, true}}, {vips[1:], [2]bool{false, true}}, {nil, [2]bool{}},
 	} {
-		if _, err := k.Unwrap(step.vips, ends); err != nil {
+		if _, err := k.ConfigureDecap(step.vips, ends); err != nil {
 			t.Fatal(err)
 		}
-		if again, err := k.Unwrap(step.vips, ends); again != 0 || err != nil {
+		if again, err := k.ConfigureDecap(step.vips, ends); again != 0 || err != nil {
 			t.Errorf("%v a second time: %d changes, error %v", step.vips, again, err)
 		}
 		for i, want := range step.local {

@@ -68,12 +68,12 @@ func (k *Kernel) routeTo(to netip.Addr) (netlink.Route, netlink.Link) {
 	return routes[0], link
 }
 
-// passPriority is the priority of the routing rules of PassOn.
+// passPriority is the priority of the routing rules of SyncRoutesToHolders.
 const passPriority = 78
 
-// PassOn sends packets for VIPs that arrive at the interface of a VIP back through this interface, to the
+// SyncRoutesToHolders sends packets for VIPs that arrive at the interface of a VIP back through this interface, to the
 // holder. Otherwise they would return to the router. The result is the number of changes.
-func (k *Kernel) PassOn(vips []model.Binding) (changed int, err error) {
+func (k *Kernel) SyncRoutesToHolders(vips []model.Binding) (changed int, err error) {
 	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
 		var routes []netlink.Route
 		var names []string
@@ -95,7 +95,7 @@ func (k *Kernel) PassOn(vips []model.Binding) (changed int, err error) {
 	return changed, err
 }
 
-// passTable returns the routing table of PassOn. Two programs on one node need two tables.
+// passTable returns the routing table of SyncRoutesToHolders. Two programs on one node need two tables.
 func (k *Kernel) passTable() int {
 	if k.RoutedName == DefaultRouted {
 		return 7478

@@ -18,10 +18,10 @@ var clusterPrefixes = []string{DefaultTable, "kube-", "KUBE-", "cali", "CILIUM_"
 // blockerChains limits the chains that Blockers reads.
 const blockerChains = 512
 
-// Blockers finds the firewall rules that drop or reject a single address, and returns the chain for each address.
-// Blockers reads the network namespace of the calling thread. No packet may ever match such a rule. Rules for
+// BlockedVIPs finds the firewall rules that drop or reject a single address, and returns the chain for each address.
+// BlockedVIPs reads the network namespace of the calling thread. No packet may ever match such a rule. Rules for
 // networks and sets, and those of iptables-legacy, are missed.
-func Blockers(context.Context) (map[netip.Addr]string, error) {
+func BlockedVIPs(context.Context) (map[netip.Addr]string, error) {
 	k, err := openKernel("")
 	if err != nil {
 		return nil, err

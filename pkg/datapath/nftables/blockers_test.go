@@ -25,7 +25,7 @@ func TestKernelRulesThatRefuseOneAddressAreFound(t *testing.T) {
 		netip.MustParseAddr("2001:db8::2"): "table inet site, chain deep",
 		netip.MustParseAddr("192.0.2.6"):   "table ip filter, chain INPUT",
 	}
-	if found, err := Blockers(t.Context()); err != nil || !maps.Equal(found, want) {
+	if found, err := BlockedVIPs(t.Context()); err != nil || !maps.Equal(found, want) {
 		t.Errorf("found %v, want %v; error %v", found, want, err)
 	}
 }

@@ -19,28 +19,28 @@ type content struct {
 // partsOf returns the parts of the table that a state needs. A node without VIPs needs none, so its packets
 // meet no hook.
 func partsOf(s model.NodeState) (parts []string) {
-	tunnels := len(s.Wrapped)+len(s.Carriers) > 0
-	delegated := slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.Delegated) > 0 })
-	internal := slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.InternalProxied) > 0 })
+	tunnels := len(s.TunnelEndpoints)+len(s.PodTunnels) > 0
+	delegated := slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.ServiceProxyFrontends) > 0 })
+	internal := slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.InternalServiceProxyFrontends) > 0 })
 	for _, part := range []struct {
 		name   string
 		needed bool
 	}{
 		{"ranges", slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.SourceRanges) > 0 })},
 		{"tunnels", tunnels},
-		{"transparent", len(s.Carriers) > 0},
+		{"transparent", len(s.PodTunnels) > 0},
 		// The loop shows that the kernel has conntrack zones.
-		{"hairpin", len(s.Carriers) > 0 && len(s.Pods) > 0 &&
-			slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.Barred) > 0 })},
-		{"trial", tunnels || s.Wraps},
+		{"hairpin", len(s.PodTunnels) > 0 && len(s.Pods) > 0 &&
+			slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.DeniedLocally) > 0 })},
+		{"trial", tunnels || s.Encapsulates},
 		{"beside", tunnels && s.OtherTunnels},
-		{"oversize", tunnels && s.Sizes.Split > 0},
+		{"oversize", tunnels && s.TunnelMTU.FragmentFrom > 0},
 		{"routed", s.Multipath},
 		{"loop", len(s.Pods) > 0},
-		{"relay", s.Relays},
+		{"relay", s.UsesRelay},
 		{"delegated", internal || delegated}, // has the probes for host ports
 		{"internal", internal},
-		{"hostports", len(s.Detours) > 0},
+		{"hostports", len(s.HostPortRedirects) > 0},
 		{"untracked", len(s.Untracked) > 0},
 	} {
 		if part.needed {
@@ -85,10 +85,10 @@ func changing(from, to model.NodeState) (old, wanted content, err error) {
 	old.parts, wanted.parts = partsOf(from), partsOf(to)
 	if !reflect.DeepEqual(from.Shared, to.Shared) {
 		before.Shared, now.Shared = from.Shared, to.Shared
-		before.Carriers, now.Carriers = nil, nil // one for each pod, and few change
-		for was, is := range model.Changes(onePerPod(from.Carriers), onePerPod(to.Carriers),
-			model.Carrier.Compare) {
-			before.Carriers, now.Carriers = appendIfSet(before.Carriers, was), appendIfSet(now.Carriers, is)
+		before.PodTunnels, now.PodTunnels = nil, nil // one for each pod, and few change
+		for was, is := range model.Changes(onePerPod(from.PodTunnels), onePerPod(to.PodTunnels),
+			model.PodTunnel.Compare) {
+			before.PodTunnels, now.PodTunnels = appendIfSet(before.PodTunnels, was), appendIfSet(now.PodTunnels, is)
 		}
 	}
 	if old.elements, err = elementsOf(before); err == nil {

@@ -8,10 +8,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Restart removes the UDP flows of frontends from conntrack, after the frontends went from IPVS to the service
-// proxy or back. A flow lasts as long as its client sends, and would keep a way that nobody maintains. Restart
+// FlushUDPFlows removes the UDP flows of frontends from conntrack, after the frontends went from IPVS to the service
+// proxy or back. A flow lasts as long as its client sends, and would keep a way that nobody maintains. FlushUDPFlows
 // may run at the same time as the other methods.
-func (t *table) Restart(frontends []model.Frontend) error {
+func (t *table) FlushUDPFlows(frontends []model.Frontend) error {
 	ports := map[netip.AddrPort]bool{}
 	for _, f := range frontends {
 		if f.Proto == model.UDP {

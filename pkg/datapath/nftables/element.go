@@ -105,15 +105,15 @@ func elementsOf(s model.NodeState) ([]element, error) {
 
 // openPorts returns the frontends of a VIP that clients may reach.
 func openPorts(vip *model.VIP) (open []model.Frontend) {
-	for _, server := range vip.Servers {
+	for _, server := range vip.VirtualServices {
 		if server.Mark == 0 {
 			open = append(open, server.Frontend)
 		}
 	}
-	for _, receiver := range vip.Receivers {
+	for _, receiver := range vip.DSRBackends {
 		open = append(open, receiver.Frontend)
 	}
-	return append(open, vip.Delegated...)
+	return append(open, vip.ServiceProxyFrontends...)
 }
 
 // appendAccess adds the elements that record a VIP, and say who may connect.
@@ -128,7 +128,7 @@ func appendAccess(elements []element, vip *model.VIP) []element {
 		source.value = "jump " + name(r.Networks)
 		elements = append(elements, frontendElement(r.Frontend, restricted4, restricted6), source)
 	}
-	for _, f := range vip.Barred {
+	for _, f := range vip.DeniedLocally {
 		elements = append(elements, frontendElement(f, barred4, barred6))
 	}
 	return elements
@@ -139,7 +139,7 @@ func appendAccess(elements []element, vip *model.VIP) []element {
 // packets only while a backend takes new connections; otherwise IPVS finds the server by address.
 func appendForwarding(elements []element, vip *model.VIP) []element {
 	keepsVIP := func(b model.Backend) bool { return b.Forwarding != model.Masquerade }
-	for _, server := range vip.Servers {
+	for _, server := range vip.VirtualServices {
 		f := server.Frontend
 		if f.Mark == 0 {
 			if slices.ContainsFunc(server.Backends, keepsVIP) {
@@ -151,7 +151,7 @@ func appendForwarding(elements []element, vip *model.VIP) []element {
 		elements = append(elements, element{set: usedMarks, addr: markKey(f.Mark)},
 			frontendElement(f, tunnelled4, tunnelled6))
 		mark := frontendElement(f, unwrapped4, unwrapped6)
-		if !f.Mark.IsUnwrapped() {
+		if !f.Mark.IsDecap() {
 			mark = frontendElement(f, outside4, outside6)
 			elements = append(elements, frontendElement(f, onesided4, onesided6))
 		}
@@ -159,16 +159,16 @@ func appendForwarding(elements []element, vip *model.VIP) []element {
 			elements = append(elements, mark)
 		}
 	}
-	for _, f := range vip.Delegated { // the service proxy may translate them, and no socket may get them
+	for _, f := range vip.ServiceProxyFrontends { // the service proxy may translate them, and no socket may get them
 		elements = append(elements, frontendElement(f, received4, received6))
 	}
-	for _, f := range vip.InternalProxied {
+	for _, f := range vip.InternalServiceProxyFrontends {
 		elements = append(elements, frontendElement(f, received4, received6), frontendElement(f, internal4, internal6))
 	}
-	for _, r := range vip.Receivers {
+	for _, r := range vip.DSRBackends {
 		elements = append(elements, frontendElement(r.Frontend, received4, received6),
 			frontendElement(r.Frontend, sockets4, sockets6))
-		if r.Wrapped.IsValid() {
+		if r.TunnelEndpoint.IsValid() {
 			elements = append(elements, frontendElement(r.Frontend, tunnelled4, tunnelled6))
 		}
 	}
@@ -181,11 +181,11 @@ func appendForwarding(elements []element, vip *model.VIP) []element {
 func appendTranslations(elements []element, vip *model.VIP) []element {
 	seen := map[element]bool{}
 	for _, source := range []struct {
-		model.Source
+		model.SNATSource
 		chains [2]string
 	}{{model.FromVIP, fromVIP}, {model.FromClient, fromClient}} {
-		for _, t := range vip.Translations {
-			if t.Source != source.Source {
+		for _, t := range vip.SNATs {
+			if t.Source != source.SNATSource {
 				continue
 			}
 			e := frontendElement(model.Frontend{Addr: t.VIP, Port: t.Backend.Port(), Proto: t.Proto},
@@ -208,19 +208,19 @@ func appendTranslations(elements []element, vip *model.VIP) []element {
 // appendShared adds the elements that belong to no single VIP.
 func appendShared(elements []element, s model.Shared) []element {
 	for _, is4 := range []bool{true, false} {
-		for _, network := range model.Merge(s.Inside, is4) {
+		for _, network := range model.Merge(s.MasqueradedNetworks, is4) {
 			elements = append(elements, element{set: byFamily(network.Addr(), inside4, inside6),
 				network: network})
 		}
 	}
-	for _, addr := range s.Senders {
+	for _, addr := range s.TunnelPeers {
 		elements = append(elements, addressElement(addr, senders4, senders6))
 	}
-	for _, c := range onePerPod(s.Carriers) {
+	for _, c := range onePerPod(s.PodTunnels) {
 		elements = append(elements, element{set: byFamily(c.Pod, carriers4, carriers6), addr: c.Pod,
-			value: c.End.String()})
+			value: c.Endpoint.String()})
 	}
-	links := map[string][]string{uplinks: s.Uplinks, podLinks: s.PodLinks, guarded: s.Guarded, anyPod: s.LoopLinks}
+	links := map[string][]string{uplinks: s.Uplinks, podLinks: s.PodLinks, guarded: s.OwnTunnelDevices, anyPod: s.LoopLinks}
 	for set, names := range links {
 		for _, name := range names {
 			elements = append(elements, element{set: set, addr: linkKey(name)})
@@ -228,13 +228,13 @@ func appendShared(elements []element, s model.Shared) []element {
 	}
 	for _, pod := range s.Pods {
 		elements = append(elements, addressElement(pod, pods4, pods6))
-		if origin, known := s.Origins[pod]; known {
+		if origin, known := s.PodSourceIPs[pod]; known {
 			elements = append(elements,
 				element{set: byFamily(pod, origins4, origins6), addr: pod, value: origin.String()},
 				element{set: byFamily(pod, pairs4, pairs6), addr: pod, backend: origin})
 		}
 	}
-	return appendSizes(appendUntracked(appendDetours(elements, s.Detours), s.Untracked), s)
+	return appendSizes(appendUntracked(appendDetours(elements, s.HostPortRedirects), s.Untracked), s)
 }
 
 // appendSizes adds the elements that limit the packets in tunnels. A segment leaves room for the longest
@@ -243,11 +243,11 @@ func appendSizes(elements []element, s model.Shared) []element {
 	segment := func(family uint8, mtu, headers int) element {
 		return element{set: segments, proto: family, value: fmt.Sprint(sizePrefix, cmp.Or(mtu, model.EthernetMTU)-40-headers)}
 	}
-	if len(s.Wrapped) > 0 {
-		elements = append(elements, segment(unix.NFPROTO_IPV4, s.Sizes.MTU4, 40),
-			segment(unix.NFPROTO_IPV6, s.Sizes.MTU6, 60))
+	if len(s.TunnelEndpoints) > 0 {
+		elements = append(elements, segment(unix.NFPROTO_IPV4, s.TunnelMTU.MTU4, 40),
+			segment(unix.NFPROTO_IPV6, s.TunnelMTU.MTU6, 60))
 	}
-	for length := 1240; length < s.Sizes.Split; length += 8 {
+	for length := 1240; length < s.TunnelMTU.FragmentFrom; length += 8 {
 		elements = append(elements, element{set: fitting, addr: netip.AddrFrom4([4]byte{byte(length >> 8), byte(length)})})
 	}
 	return elements
@@ -257,8 +257,8 @@ func appendSizes(elements []element, s model.Shared) []element {
 const sizePrefix = "size "
 
 // onePerPod leaves out further nodes of a pod. The kernel would refuse the whole transaction.
-func onePerPod(carriers []model.Carrier) []model.Carrier {
-	return slices.CompactFunc(slices.Clone(carriers), func(a, b model.Carrier) bool { return a.Pod == b.Pod })
+func onePerPod(carriers []model.PodTunnel) []model.PodTunnel {
+	return slices.CompactFunc(slices.Clone(carriers), func(a, b model.PodTunnel) bool { return a.Pod == b.Pod })
 }
 
 // markKey returns a mark in the form of an address: both have 4 bytes.

@@ -129,7 +129,7 @@ func (f *Fake) Owned(context.Context) ([]netip.Addr, error) {
 
 // Marks behaves like Table.Marks.
 func (f *Fake) Marks() (marks []model.Mark, err error) {
-	for _, server := range f.State().VIPs.Servers() {
+	for _, server := range f.State().VIPs.VirtualServices() {
 		marks = appendIfSet(marks, server.Mark)
 	}
 	return marks, nil
@@ -168,8 +168,8 @@ func (f *Fake) write(want model.NodeState) (changed bool, err error) {
 	return true, nil
 }
 
-// Take records the VIPs with the addresses of their last holders.
-func (f *Fake) Take(from map[netip.Addr][]netip.Addr) error {
+// RecordTakeovers records the VIPs with the addresses of their last holders.
+func (f *Fake) RecordTakeovers(from map[netip.Addr][]netip.Addr) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	maps.Copy(f.taken, from)
@@ -183,11 +183,11 @@ func (f *Fake) Taken() map[netip.Addr][]netip.Addr {
 	return maps.Clone(f.taken)
 }
 
-// Watched behaves like Table.Watched on a node without a firewall.
-func (f *Fake) Watched() (bool, error) { return false, nil }
+// FirewallUsesConntrack behaves like Table.FirewallUsesConntrack on a node without a firewall.
+func (f *Fake) FirewallUsesConntrack() (bool, error) { return false, nil }
 
-// Translated behaves like Table.Translated on a node without connections.
-func (f *Fake) Translated(model.Shared) (map[netip.AddrPort]bool, error) { return nil, nil }
+// NATedFrontends behaves like Table.NATedFrontends on a node without connections.
+func (f *Fake) NATedFrontends(model.Shared) (map[netip.AddrPort]bool, error) { return nil, nil }
 
 // SetHostPorts sets what other programs translate: see Table.HostPorts.
 func (f *Fake) SetHostPorts(ports ...model.Frontend) {
@@ -209,8 +209,8 @@ func (f *Fake) HostPorts(probes []model.Frontend) ([]model.Frontend, error) {
 	return found, nil
 }
 
-// Divert records the VIPs.
-func (f *Fake) Divert(vips []netip.Addr) error {
+// FlushLocalConnections records the VIPs.
+func (f *Fake) FlushLocalConnections(vips []netip.Addr) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.diverted = append(f.diverted, vips...)
@@ -239,8 +239,8 @@ func (f *Fake) Died() []model.DeadBackend {
 	return slices.Clone(f.died)
 }
 
-// Restart records the frontends.
-func (f *Fake) Restart(frontends []model.Frontend) error {
+// FlushUDPFlows records the frontends.
+func (f *Fake) FlushUDPFlows(frontends []model.Frontend) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.restarted = append(f.restarted, frontends...)

@@ -34,7 +34,7 @@ func untranslatedToVIPs(state model.NodeState) func(flow) bool {
 		}
 		for proto, number := range protocols {
 			if number == f.proto {
-				return !slices.Contains(vip.Translations, model.Translation{VIP: vip.Addr,
+				return !slices.Contains(vip.SNATs, model.SNAT{VIP: vip.Addr,
 					Backend: f.replySrc, Proto: proto, Source: model.FromClient})
 			}
 		}
@@ -42,10 +42,10 @@ func untranslatedToVIPs(state model.NodeState) func(flow) bool {
 	}
 }
 
-// Take records the VIPs that this node takes over, with the last holders' addresses. A last holder
+// RecordTakeovers records the VIPs that this node takes over, with the last holders' addresses. A last holder
 // may still have the VIP, and would keep the answers of its own backends. So for four seconds, new
 // connections to these backends have this node's address as source, not the VIP.
-func (t *Table) Take(from map[netip.Addr][]netip.Addr) error {
+func (t *Table) RecordTakeovers(from map[netip.Addr][]netip.Addr) error {
 	var elements []element
 	for vip, holders := range from {
 		for _, holder := range holders {
@@ -62,11 +62,11 @@ func (t *Table) Take(from map[netip.Addr][]netip.Addr) error {
 	})
 }
 
-// Divert removes old connections from conntrack: this node and its pods sent them to VIPs while
+// FlushLocalConnections removes old connections from conntrack: this node and its pods sent them to VIPs while
 // another node held the VIPs. conntrack keeps the translation of the first packet, so later
-// packets would bypass IPVS. After the removal the next packet counts as a first packet. Divert
+// packets would bypass IPVS. After the removal the next packet counts as a first packet. FlushLocalConnections
 // may run at the same time as the other methods.
-func (t *Table) Divert(vips []netip.Addr) error { return t.forget(unbalanced(vips)) }
+func (t *Table) FlushLocalConnections(vips []netip.Addr) error { return t.forget(unbalanced(vips)) }
 
 // unbalanced matches connections to VIPs without balancing by IPVS on this node: the answers come
 // from the frontend, not from a backend or the relay.

@@ -27,8 +27,8 @@ func seen(proto uint8, client, vip, backend, source string) flow {
 func TestConnectionsWithoutTranslationAreFound(t *testing.T) {
 	const syn, established = 1, 3
 	state := model.NodeState{VIPs: model.VIPs{
-		{Addr: web4.Addr, Translations: []model.Translation{translation("10.0.0.100", "10.244.1.2:8080", model.TCP, model.FromClient)}},
-		{Addr: web6.Addr, Translations: []model.Translation{translation("fd00::100", "[fd00:1::1]:53", model.UDP, model.FromVIP)}},
+		{Addr: web4.Addr, SNATs: []model.SNAT{translation("10.0.0.100", "10.244.1.2:8080", model.TCP, model.FromClient)}},
+		{Addr: web6.Addr, SNATs: []model.SNAT{translation("fd00::100", "[fd00:1::1]:53", model.UDP, model.FromVIP)}},
 	}}
 	for name, test := range map[string]struct {
 		flow  flow
@@ -201,7 +201,7 @@ func TestKernelDivertRemovesOnlyUnbalancedConnections(t *testing.T) {
 		f.replyDst = netip.AddrPortFrom(f.replyDst.Addr(), uint16(40000+i))
 		remember(t, f)
 	}
-	if err := table.Divert(vips); err != nil {
+	if err := table.FlushLocalConnections(vips); err != nil {
 		t.Fatal(err)
 	}
 	left := remembered(t)
@@ -231,7 +231,7 @@ func BenchmarkKernelDivert(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		if err := table.Divert(addrs("10.0.0.200")); err != nil {
+		if err := table.FlushLocalConnections(addrs("10.0.0.200")); err != nil {
 			b.Fatal(err)
 		}
 	}

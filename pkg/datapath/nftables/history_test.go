@@ -43,8 +43,8 @@ func randomState(random *rand.Rand, last model.NodeState) (s model.NodeState) {
 	for i := range byte(3) {
 		pod := netip.AddrFrom4([4]byte{10, 244, i, 0})
 		if node := byte(random.IntN(3)); node > 0 {
-			s.Inside = append(s.Inside, netip.PrefixFrom(pod, 24))
-			s.Carriers = append(s.Carriers, model.Carrier{Pod: pod, End: netip.AddrFrom4([4]byte{10, 9, 0, node})})
+			s.MasqueradedNetworks = append(s.MasqueradedNetworks, netip.PrefixFrom(pod, 24))
+			s.PodTunnels = append(s.PodTunnels, model.PodTunnel{Pod: pod, Endpoint: netip.AddrFrom4([4]byte{10, 9, 0, node})})
 		}
 		if random.IntN(4) == 0 {
 			s.Pods = append(s.Pods, pod.Next())
@@ -58,9 +58,9 @@ func randomVIP(random *rand.Rand, addr netip.Addr) *model.VIP {
 	vip := &model.VIP{Addr: addr}
 	for _, port := range []uint16{80, 443} {
 		f := model.Frontend{Addr: addr, Port: port, Proto: []model.Protocol{model.TCP, model.UDP}[random.IntN(2)]}
-		vip.Servers = append(vip.Servers, servers(model.Forwarding(random.IntN(3)), f)...)
-		vip.Translations = append(vip.Translations, model.Translation{
-			VIP: addr, Proto: f.Proto, Backend: netip.AddrPortFrom(addr.Next(), 8080), Source: model.Source(random.IntN(3)),
+		vip.VirtualServices = append(vip.VirtualServices, servers(model.Forwarding(random.IntN(3)), f)...)
+		vip.SNATs = append(vip.SNATs, model.SNAT{
+			VIP: addr, Proto: f.Proto, Backend: netip.AddrPortFrom(addr.Next(), 8080), Source: model.SNATSource(random.IntN(3)),
 		})
 		var networks []string
 		for range random.IntN(5) {

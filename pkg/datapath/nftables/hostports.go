@@ -115,9 +115,9 @@ func checksum(data []byte) uint16 {
 }
 
 // appendDetours adds the elements that keep connections of the service proxy from host ports.
-func appendDetours(elements []element, detours []model.Detour) []element {
+func appendDetours(elements []element, detours []model.HostPortRedirect) []element {
 	for _, d := range detours {
-		for _, stranger := range d.Strangers {
+		for _, stranger := range d.HostPortPods {
 			elements = append(elements, element{set: byFamily(d.Addr, strangers4, strangers6), addr: d.Addr, backend: stranger})
 		}
 		if d.NodePort == 0 {

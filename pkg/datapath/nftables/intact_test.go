@@ -123,7 +123,7 @@ func TestKernelVerifyReadsTheTableOnlyAfterForeignChanges(t *testing.T) {
 	synced(t, table, example)
 	verify("after the first Sync", example, true, false)
 	less := example
-	less.VIPs = example.VIPs.With(example.VIPs[0].WithServers(nil))
+	less.VIPs = example.VIPs.With(example.VIPs[0].WithVirtualServices(nil))
 	if err := table.Apply(t.Context(), example, less); err != nil {
 		t.Fatal(err)
 	}

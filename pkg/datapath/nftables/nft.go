@@ -124,8 +124,8 @@ func (t *Table) Marks() (marks []model.Mark, err error) {
 	return marks, err
 }
 
-// Passed reports whether the packet of a trial has passed a step lately. The packet has a random number.
-func (t *Table) Passed(step model.Step, number uint32) (bool, error) {
+// ProbePassed reports whether the packet of a trial has passed a step lately. The packet has a random number.
+func (t *Table) ProbePassed(step model.ProbeStep, number uint32) (bool, error) {
 	passed, err := t.kernel.contains("trial-"+string(step), binary.BigEndian.AppendUint32(nil, number))
 	return passed, t.failed("read", err)
 }

@@ -46,16 +46,16 @@ var (
 )
 
 // servers returns a server with one backend for each frontend.
-func servers(forwarding model.Forwarding, frontends ...model.Frontend) (out []model.Server) {
+func servers(forwarding model.Forwarding, frontends ...model.Frontend) (out []model.VirtualService) {
 	for _, f := range frontends {
-		out = append(out, model.Server{Frontend: f, Backends: []model.Backend{{Weight: 1, Forwarding: forwarding}}})
+		out = append(out, model.VirtualService{Frontend: f, Backends: []model.Backend{{Weight: 1, Forwarding: forwarding}}})
 	}
 	return out
 }
 
 // restricted returns the state of open frontends with source ranges.
 func restricted(ranges ...model.SourceRanges) (state model.NodeState) {
-	var all []model.Server
+	var all []model.VirtualService
 	for _, r := range ranges {
 		all = append(all, servers(model.Direct, r.Frontend)...)
 	}
@@ -68,32 +68,32 @@ func restricted(ranges ...model.SourceRanges) (state model.NodeState) {
 }
 
 var example = model.NodeState{VIPs: model.VIPs{{
-	Addr: web4.Addr, Servers: servers(model.Direct, dns4, web4.Outside(), web4.Unwrapped()),
-	Receivers:    []model.Receiver{{Frontend: web4}},
+	Addr: web4.Addr, VirtualServices: servers(model.Direct, dns4, web4.Outside(), web4.Decap()),
+	DSRBackends:  []model.DSRBackend{{Frontend: web4}},
 	SourceRanges: from(web4, "192.0.2.0/24", "198.51.100.7/32"),
-	Translations: []model.Translation{translation("10.0.0.100", "10.0.0.1:80", model.TCP, model.FromVIP)},
+	SNATs:        []model.SNAT{translation("10.0.0.100", "10.0.0.1:80", model.TCP, model.FromVIP)},
 }, {
-	Addr: web6.Addr, Servers: servers(model.Masquerade, web6.Outside(), sctp6),
-	Receivers:    []model.Receiver{{Frontend: web6, Wrapped: netip.MustParseAddr("fd00::2")}},
+	Addr: web6.Addr, VirtualServices: servers(model.Masquerade, web6.Outside(), sctp6),
+	DSRBackends:  []model.DSRBackend{{Frontend: web6, TunnelEndpoint: netip.MustParseAddr("fd00::2")}},
 	SourceRanges: from(web6, "2001:db8::/32"),
-	Translations: []model.Translation{translation("fd00::100", "[fd00:1::1]:53", model.UDP, model.FromClient)},
+	SNATs:        []model.SNAT{translation("fd00::100", "[fd00:1::1]:53", model.UDP, model.FromClient)},
 }}, Shared: model.Shared{
-	Inside:  []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16"), netip.MustParsePrefix("fd00:1::1/128")},
-	Wrapped: addrs("fd00::2"), Senders: addrs("fd00::1", "fd00::2"),
-	Carriers: []model.Carrier{
-		{Pod: netip.IPv4Unspecified(), End: netip.MustParseAddr("10.0.0.1")},
-		{Pod: netip.MustParseAddr("10.244.2.2"), End: netip.MustParseAddr("10.0.0.2")},
-		{Pod: netip.MustParseAddr("fd00:1::1"), End: netip.MustParseAddr("fd00::2")},
+	MasqueradedNetworks: []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16"), netip.MustParsePrefix("fd00:1::1/128")},
+	TunnelEndpoints:     addrs("fd00::2"), TunnelPeers: addrs("fd00::1", "fd00::2"),
+	PodTunnels: []model.PodTunnel{
+		{Pod: netip.IPv4Unspecified(), Endpoint: netip.MustParseAddr("10.0.0.1")},
+		{Pod: netip.MustParseAddr("10.244.2.2"), Endpoint: netip.MustParseAddr("10.0.0.2")},
+		{Pod: netip.MustParseAddr("fd00:1::1"), Endpoint: netip.MustParseAddr("fd00::2")},
 	},
 	Uplinks: []string{"bond0.100", "eth0"}, PodLinks: []string{"cali1"},
-	Pods:      addrs("10.244.1.2", "fd00:1::2"),
-	Origins:   map[netip.Addr]netip.Addr{netip.MustParseAddr("10.244.1.2"): netip.MustParseAddr("10.244.1.1")},
-	Multipath: true, Relays: true, OtherTunnels: true, Sizes: model.Sizes{MTU6: 1450, Split: 1256},
+	Pods:         addrs("10.244.1.2", "fd00:1::2"),
+	PodSourceIPs: map[netip.Addr]netip.Addr{netip.MustParseAddr("10.244.1.2"): netip.MustParseAddr("10.244.1.1")},
+	Multipath:    true, UsesRelay: true, OtherTunnels: true, TunnelMTU: model.TunnelMTU{MTU6: 1450, FragmentFrom: 1256},
 	Untracked: []model.Frontend{web6},
 }}
 
-func translation(vip, backend string, proto model.Protocol, source model.Source) model.Translation {
-	return model.Translation{VIP: netip.MustParseAddr(vip),
+func translation(vip, backend string, proto model.Protocol, source model.SNATSource) model.SNAT {
+	return model.SNAT{VIP: netip.MustParseAddr(vip),
 		Backend: netip.MustParseAddrPort(backend), Proto: proto, Source: source}
 }
 
@@ -118,7 +118,7 @@ func TestSyncWritesTheSets(t *testing.T) {
 		"carriers4 0.0.0.0 : 10.0.0.1", "carriers4 10.244.2.2 : 10.0.0.2", "carriers6 fd00:1::1 : fd00::2",
 		"chain " + ranges4 + " 192.0.2.0/24, 198.51.100.7/32", "chain " + ranges6 + " 2001:db8::/32",
 		"inside4 10.244.0.0/16", "inside6 fd00:1::1/128",
-		fmt.Sprint("marks ", markKey(web4.Outside().Mark)), fmt.Sprint("marks ", markKey(web4.Unwrapped().Mark)),
+		fmt.Sprint("marks ", markKey(web4.Outside().Mark)), fmt.Sprint("marks ", markKey(web4.Decap().Mark)),
 		fmt.Sprint("marks ", markKey(web6.Outside().Mark)),
 		"origins4 10.244.1.2 : 10.244.1.1",
 		fmt.Sprint("outside4 10.0.0.100 6 80 : ", web4.Outside().Mark),
@@ -140,7 +140,7 @@ func TestSyncWritesTheSets(t *testing.T) {
 		"translations4 10.0.0.100 10.0.0.1 6 80 : jump fromvip4",
 		"translations6 fd00::100 fd00:1::1 17 53 : jump fromclient6",
 		"tunnelled4 10.0.0.100 6 80", "tunnelled6 fd00::100 6 80",
-		fmt.Sprint("unwrapped4 10.0.0.100 6 80 : ", web4.Unwrapped().Mark),
+		fmt.Sprint("unwrapped4 10.0.0.100 6 80 : ", web4.Decap().Mark),
 		"uplinks bond0.100", "uplinks eth0",
 		"vips4 10.0.0.100", "vips6 fd00::100",
 		"inner4 10.0.0.100",
@@ -155,7 +155,7 @@ func TestPodWithTwoNodesDoesNotFailTheTable(t *testing.T) {
 	pod := netip.MustParseAddr("10.244.2.2")
 	on := func(nodes ...string) (s model.NodeState) {
 		for _, node := range addrs(nodes...) {
-			s.Carriers = append(s.Carriers, model.Carrier{Pod: pod, End: node})
+			s.PodTunnels = append(s.PodTunnels, model.PodTunnel{Pod: pod, Endpoint: node})
 		}
 		return s
 	}
@@ -174,14 +174,14 @@ func TestMarksAreOnRecord(t *testing.T) {
 	synced(t, table, example)
 	marks, err := table.Marks()
 	slices.Sort(marks)
-	want := []model.Mark{web4.Outside().Mark, web4.Unwrapped().Mark, web6.Outside().Mark}
+	want := []model.Mark{web4.Outside().Mark, web4.Decap().Mark, web6.Outside().Mark}
 	if slices.Sort(want); !slices.Equal(slices.Compact(marks), want) || err != nil {
 		t.Errorf("marks %x, want %x; error %v", marks, want, err)
 	}
 }
 
 func TestBackendWithTwoSourcesSeesTheVIP(t *testing.T) {
-	vip := &model.VIP{Addr: web4.Addr, Translations: []model.Translation{
+	vip := &model.VIP{Addr: web4.Addr, SNATs: []model.SNAT{
 		translation("10.0.0.100", "10.0.0.1:80", model.TCP, model.FromClient),
 		translation("10.0.0.100", "10.0.0.1:80", model.TCP, model.FromVIP),
 		translation("10.0.0.100", "10.0.0.1:80", model.UDP, model.FromClient),
@@ -195,7 +195,7 @@ func TestBackendWithTwoSourcesSeesTheVIP(t *testing.T) {
 	}
 	table, _, fake := newFake()
 	synced(t, table, state)
-	vip.Translations = vip.Translations[:1] // another verdict under the same key
+	vip.SNATs = vip.SNATs[:1] // another verdict under the same key
 	if !synced(t, table, state) ||
 		!slices.Contains(fake.lines(), "translations4 10.0.0.100 10.0.0.1 6 80 : jump fromclient4") {
 		t.Errorf("the table has %q", fake.lines())
@@ -293,7 +293,7 @@ func TestApplyFailsOnAnUnexpectedTable(t *testing.T) {
 func TestFrontendWithAnUnknownProtocolIsRefused(t *testing.T) {
 	table, count, _ := newFake()
 	_, err := table.Sync(t.Context(),
-		model.NodeState{VIPs: model.Serving(model.Server{Frontend: frontend("10.0.0.100:80", "ICMP")})})
+		model.NodeState{VIPs: model.Serving(model.VirtualService{Frontend: frontend("10.0.0.100:80", "ICMP")})})
 	if err == nil || !strings.Contains(err.Error(), `10.0.0.100:80 has protocol "ICMP"`) ||
 		count.runs != 0 {
 		t.Errorf("error %v after %d transactions", err, count.runs)

@@ -61,11 +61,11 @@ func recordOf(vips model.VIPs) (c content) {
 	for _, vip := range vips {
 		c.parts = outsideParts
 		c.elements = append(c.elements, addressElement(vip.Addr, vips4, vips6), addressElement(vip.Addr, inner4, asked))
-		for _, f := range vip.Delegated {
+		for _, f := range vip.ServiceProxyFrontends {
 			c.elements = append(c.elements, frontendElement(f, "delegated4", "delegated6"))
 		}
 	}
-	for _, f := range vips.Handed() {
+	for _, f := range vips.AwaitingServiceProxy() {
 		c.elements = append(c.elements, frontendElement(f, "handed4", "handed6"))
 	}
 	slices.SortFunc(c.elements, element.compare)

@@ -108,8 +108,8 @@ func TestKernelBeatDatagramSetsTheFenceTimeout(t *testing.T) {
 func TestTheHostMasqueradesOnlyDelegatedPortsThatStillHaveAServer(t *testing.T) {
 	vip := netip.MustParseAddr("192.0.2.1")
 	served, left := model.Frontend{Addr: vip, Port: 80, Proto: model.TCP}, model.Frontend{Addr: vip, Port: 81, Proto: model.TCP}
-	vips := model.Serving(model.Server{Frontend: served})
-	vips[0].Delegated = []model.Frontend{served, left}
+	vips := model.Serving(model.VirtualService{Frontend: served})
+	vips[0].ServiceProxyFrontends = []model.Frontend{served, left}
 	handed := slices.DeleteFunc(recordOf(vips).elements, func(e element) bool { return e.set != "handed4" })
 	if len(handed) != 1 || handed[0].port != served.Port {
 		t.Errorf("set handed4 has %+v, want port %d", handed, served.Port)

@@ -108,9 +108,9 @@ func TestKernelCompiledRulesAreThoseOfTheTexts(t *testing.T) {
 }
 
 func TestKernelChangedTableEqualsANewOne(t *testing.T) {
-	without := model.NodeState{Shared: model.Shared{Inside: example.Inside}}
+	without := model.NodeState{Shared: model.Shared{MasqueradedNetworks: example.MasqueradedNetworks}}
 	other := restricted(append(from(web4, "10.0.1.0/24", "10.0.2.0/24", "240.0.0.0/4"), from(web6, "::/0")...)...)
-	other.Inside = []netip.Prefix{netip.MustParsePrefix("10.244.0.0/24"), netip.MustParsePrefix("10.244.1.0/25")}
+	other.MasqueradedNetworks = []netip.Prefix{netip.MustParsePrefix("10.244.0.0/24"), netip.MustParsePrefix("10.244.1.0/25")}
 	table, _ := realTable(t)
 	for _, test := range []struct{ from, to model.NodeState }{
 		{model.NodeState{}, example}, {example, without},
@@ -250,7 +250,7 @@ func benchState(n int) model.NodeState {
 	for i := range n {
 		vip := netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)})
 		f := model.Frontend{Addr: vip, Port: 80, Proto: model.TCP}
-		s.VIPs = append(s.VIPs, &model.VIP{Addr: vip, Servers: servers(model.Masquerade, f)})
+		s.VIPs = append(s.VIPs, &model.VIP{Addr: vip, VirtualServices: servers(model.Masquerade, f)})
 	}
 	return s
 }
@@ -370,7 +370,7 @@ func TestKernelElementsOfATakenVIPExpire(t *testing.T) {
 		from[vip] = []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fd00::1")}
 	}
 	for range 2 {
-		if err := table.Take(from); err != nil {
+		if err := table.RecordTakeovers(from); err != nil {
 			t.Fatal(err)
 		}
 	}

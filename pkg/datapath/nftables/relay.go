@@ -15,7 +15,7 @@ const (
 // appendRelayed adds the elements that send the clients of frontends to the relay.
 func appendRelayed(elements []element, vip *model.VIP) []element {
 	for _, r := range vip.Relayed {
-		to, port := frontendElement(r.Frontend, relays4, relays6), r.Header.RelayPort()
+		to, port := frontendElement(r.Frontend, relays4, relays6), r.ProxyProtocol.RelayPort()
 		if r.Refused {
 			port = 0
 		}

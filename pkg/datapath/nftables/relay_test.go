@@ -13,9 +13,9 @@ func TestKernelRulesOfTheRelayAreReadBackAndGo(t *testing.T) {
 	table, _ := realTable(t)
 	v4, v6 := frontend("192.0.2.10:80", model.TCP), frontend("[2001:db8::10]:80", model.TCP)
 	plain := model.NodeState{VIPs: model.Serving(servers(model.Masquerade, v4, v6)...)}
-	relayed := model.NodeState{VIPs: model.Serving(servers(model.Masquerade, v4, v6)...), Shared: model.Shared{Relays: true}}
-	relayed.VIPs[0].Relayed = []model.Relayed{{Frontend: v4, Header: 2}}
-	relayed.VIPs[1].Relayed = []model.Relayed{{Frontend: v6, Header: 1, Refused: true}}
+	relayed := model.NodeState{VIPs: model.Serving(servers(model.Masquerade, v4, v6)...), Shared: model.Shared{UsesRelay: true}}
+	relayed.VIPs[0].Relayed = []model.Relayed{{Frontend: v4, ProxyProtocol: 2}}
+	relayed.VIPs[1].Relayed = []model.Relayed{{Frontend: v6, ProxyProtocol: 1, Refused: true}}
 	if !synced(t, table, relayed) || synced(t, table, relayed) {
 		t.Error("the first Sync must write, and the second must not")
 	}
@@ -41,7 +41,7 @@ func TestKernelFirewallsSeeThePortOfTheRelay(t *testing.T) {
 		"type filter hook prerouting priority -300; tcp dport 7478 drop": "passes",
 	} {
 		nft(t, "flush ruleset; table inet site { chain in { "+rules+"; }; }")
-		if got := fateOf(t, Packet{In: "eth0", Header: 2}); got != want {
+		if got := fateOf(t, Packet{In: "eth0", ProxyProtocol: 2}); got != want {
 			t.Errorf("%s: %s, want %s", rules, got, want)
 		}
 	}

@@ -18,22 +18,22 @@ import (
 // everything returns a state that needs all parts of the table, and fills all its sets.
 func everything() model.NodeState {
 	s := model.NodeState{VIPs: slices.Clone(example.VIPs), Shared: example.Shared}
-	s.Guarded, s.LoopLinks = []string{"tunl0"}, []string{"cali1"}
-	s.Senders = addrs("10.0.0.1", "fd00::1")
-	s.Origins = map[netip.Addr]netip.Addr{s.Pods[0]: s.Senders[0], s.Pods[1]: s.Senders[1]}
+	s.OwnTunnelDevices, s.LoopLinks = []string{"tunl0"}, []string{"cali1"}
+	s.TunnelPeers = addrs("10.0.0.1", "fd00::1")
+	s.PodSourceIPs = map[netip.Addr]netip.Addr{s.Pods[0]: s.TunnelPeers[0], s.Pods[1]: s.TunnelPeers[1]}
 	for i, addr := range addrs("10.0.0.101", "fd00::101") {
 		tcp, udp := model.Frontend{Addr: addr, Port: 80, Proto: model.TCP}, model.Frontend{Addr: addr, Port: 53, Proto: model.UDP}
 		s.VIPs = s.VIPs.With(&model.VIP{
-			Addr: addr, Exposed: true, Servers: servers(model.Direct, tcp, tcp.Outside(), tcp.Unwrapped()),
-			Delegated: []model.Frontend{udp}, Barred: []model.Frontend{tcp}, Relayed: []model.Relayed{{Frontend: tcp, Header: 1}},
-			InternalProxied: []model.Frontend{tcp},
-			Translations: []model.Translation{{
+			Addr: addr, Exposed: true, VirtualServices: servers(model.Direct, tcp, tcp.Outside(), tcp.Decap()),
+			ServiceProxyFrontends: []model.Frontend{udp}, DeniedLocally: []model.Frontend{tcp}, Relayed: []model.Relayed{{Frontend: tcp, ProxyProtocol: 1}},
+			InternalServiceProxyFrontends: []model.Frontend{tcp},
+			SNATs: []model.SNAT{{
 				VIP: addr, Backend: netip.AddrPortFrom(s.Pods[i], 80), Proto: model.TCP, Source: model.FromClient,
 			}},
 		})
 		s.Untracked = append(slices.Clone(s.Untracked), tcp)
-		s.Detours = append(s.Detours, model.Detour{
-			Frontend: udp, NodePort: 30053, Node: s.Senders[i], Strangers: s.Pods[i : i+1],
+		s.HostPortRedirects = append(s.HostPortRedirects, model.HostPortRedirect{
+			Frontend: udp, NodePort: 30053, Node: s.TunnelPeers[i], HostPortPods: s.Pods[i : i+1],
 		})
 	}
 	return s
@@ -90,7 +90,7 @@ func testSavedRuleset(t *testing.T, program string) {
 		return [2]bool{changed, synced(t, table, state)}
 	}
 	syncBoth()
-	if err := table.Take(map[netip.Addr][]netip.Addr{web4.Addr: state.Senders, web6.Addr: state.Senders}); err != nil {
+	if err := table.RecordTakeovers(map[netip.Addr][]netip.Addr{web4.Addr: state.TunnelPeers, web6.Addr: state.TunnelPeers}); err != nil {
 		t.Fatal(err)
 	}
 	saveAndLoad(t, program)

@@ -16,8 +16,8 @@ import (
 // Packet is the first packet of a client's connection to a frontend, or the answer to it.
 type Packet struct {
 	To model.Frontend
-	// Header is set if the packet goes to the relay. Chains after prerouting see the relay's port.
-	Header model.Header
+	// ProxyProtocol is set if the packet goes to the relay. Chains after prerouting see the relay's port.
+	ProxyProtocol model.ProxyProtocol
 	// In is the interface on which the packet arrives, and Index its number. Both may be unknown.
 	In    string
 	Index int
@@ -138,8 +138,8 @@ func (f *Firewalls) Screen(packet Packet, clients []netip.Addr) (worst Screening
 
 // at returns the packet as a chain sees it.
 func (p Packet) at(chain filterChain) Packet {
-	if p.Header != 0 && (chain.hook != unix.NF_INET_PRE_ROUTING || chain.priority > natPriority) {
-		p.To.Port, p.relayed = p.Header.RelayPort(), true
+	if p.ProxyProtocol != 0 && (chain.hook != unix.NF_INET_PRE_ROUTING || chain.priority > natPriority) {
+		p.To.Port, p.relayed = p.ProxyProtocol.RelayPort(), true
 	}
 	return p
 }
@@ -153,7 +153,7 @@ func (p Packet) passes(chain filterChain) bool {
 		return chain.hook == unix.NF_INET_FORWARD && chain.priority <= ipvsPriority
 	}
 	return chain.hook == unix.NF_INET_PRE_ROUTING || p.Out != "" && chain.hook == unix.NF_INET_FORWARD ||
-		p.Out == "" && chain.hook == unix.NF_INET_LOCAL_IN && (chain.priority < ipvsPriority || p.Header != 0)
+		p.Out == "" && chain.hook == unix.NF_INET_LOCAL_IN && (chain.priority < ipvsPriority || p.ProxyProtocol != 0)
 }
 
 // fates is the set of the ends that a packet may have in a chain.

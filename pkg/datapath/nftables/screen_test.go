@@ -138,7 +138,7 @@ func TestKernelAnswersAreFollowedThroughForwardChains(t *testing.T) {
 func TestKernelTableTellsWhichFrontendsAreOpen(t *testing.T) {
 	table, _ := realTable(t)
 	synced(t, table, example)
-	for _, server := range example.VIPs.Servers() {
+	for _, server := range example.VIPs.VirtualServices() {
 		for port, want := range map[uint16]bool{server.Port: true, 1: false} {
 			frontend := model.Frontend{Addr: server.Addr, Port: port, Proto: server.Proto}
 			if open, err := table.Opens(frontend); open != want || err != nil {

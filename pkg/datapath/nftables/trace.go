@@ -37,7 +37,7 @@ type Trace struct {
 	own    string // the name of Fairlead's table
 	events *netlink.Conn
 	// packets has the headers by the ID of a packet. Only the first event of each base chain carries them.
-	packets map[uint64]model.Traced
+	packets map[uint64]model.TraceEvent
 }
 
 // StartTrace traces packets from and to some servers in the calling thread's network namespace: all packets
@@ -55,7 +55,7 @@ func StartTrace(own string, servers, clients []netip.Addr) (*Trace, error) {
 	// The kernel drops the events that the socket cannot hold.
 	_ = events.SetReadBuffer(traceBuffer)
 	_ = events.SetOption(netlink.NoENOBUFS, true)
-	t := &Trace{kernel: k, own: cmp.Or(own, DefaultTable), events: events, packets: map[uint64]model.Traced{}}
+	t := &Trace{kernel: k, own: cmp.Or(own, DefaultTable), events: events, packets: map[uint64]model.TraceEvent{}}
 	if err := k.send(traceTable(k.table, servers, clients)); err != nil {
 		t.close()
 		if lacksOwners() {
@@ -175,7 +175,7 @@ func (b *batch) addAddresses(prefix string, key field, addresses []netip.Addr) s
 
 // Follow returns what the kernel tells until the context ends, and then removes the trace. It leaves out
 // the packets that end a connection, since firewalls drop late ones.
-func (t *Trace) Follow(ctx context.Context) (traced []model.Traced, err error) {
+func (t *Trace) Follow(ctx context.Context) (traced []model.TraceEvent, err error) {
 	defer t.close()
 	defer context.AfterFunc(ctx, func() { _ = t.events.SetReadDeadline(time.Unix(1, 0)) })()
 	for {
@@ -196,9 +196,9 @@ func (t *Trace) Follow(ctx context.Context) (traced []model.Traced, err error) {
 }
 
 // read parses an event (net/netfilter/nf_tables_trace.c). Most events have no Stage.
-func (t *Trace) read(message []byte) model.Traced {
+func (t *Trace) read(message []byte) model.TraceEvent {
 	if len(message) < nfgenmsg {
-		return model.Traced{}
+		return model.TraceEvent{}
 	}
 	event := message[nfgenmsg:]
 	id := numberOf(attribute(event, unix.NFTA_TRACE_ID))
@@ -239,7 +239,7 @@ func (t *Trace) purposeOf(rule model.Rule) string {
 }
 
 // parseHeaders returns a packet without a protocol unless it is of TCP or UDP, and ends no connection.
-func parseHeaders(network, transport []byte) (packet model.Traced) {
+func parseHeaders(network, transport []byte) (packet model.TraceEvent) {
 	var protocol byte
 	var addresses []byte
 	switch {

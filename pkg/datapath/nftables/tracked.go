@@ -18,7 +18,7 @@ const mostTracked = 50_000
 
 // Tracked returns the conntrack entries of connections to some addresses, in the calling thread's network
 // namespace. Of a large table it reads only the beginning, and all is false.
-func Tracked(to []netip.Addr) (tracked []model.Tracked, all bool, err error) {
+func Tracked(to []netip.Addr) (tracked []model.ConntrackEntry, all bool, err error) {
 	socket, err := nl.GetNetlinkSocketAt(netns.None(), netns.None(), unix.NETLINK_NETFILTER)
 	if err != nil {
 		return nil, false, fmt.Errorf("read conntrack: %w", err)
@@ -47,8 +47,8 @@ func Tracked(to []netip.Addr) (tracked []model.Tracked, all bool, err error) {
 	return tracked, false, nil
 }
 
-func (f flow) tracked() model.Tracked {
-	tracked := model.Tracked{Client: f.src, To: model.Frontend{Addr: f.dst.Addr(), Port: f.dst.Port()}, Server: f.replySrc.Addr()}
+func (f flow) tracked() model.ConntrackEntry {
+	tracked := model.ConntrackEntry{Client: f.src, To: model.Frontend{Addr: f.dst.Addr(), Port: f.dst.Port()}, Server: f.replySrc.Addr()}
 	for name, number := range protocols {
 		if number == f.proto {
 			tracked.To.Proto = name

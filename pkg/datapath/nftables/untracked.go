@@ -24,25 +24,25 @@ func appendUntracked(elements []element, frontends []model.Frontend) []element {
 	return elements
 }
 
-// Translated returns the addresses and ports with TCP connections from outside the cluster that went to
+// NATedFrontends returns the addresses and ports with TCP connections from outside the cluster that went to
 // another address, and so would break without conntrack. It reads the whole conntrack table of the calling
 // thread's namespace, and may run at the same time as the other methods.
-func (t *Table) Translated(s model.Shared) (map[netip.AddrPort]bool, error) {
-	found, senders := map[netip.AddrPort]bool{}, model.SetOf(s.Senders)
+func (t *Table) NATedFrontends(s model.Shared) (map[netip.AddrPort]bool, error) {
+	found, senders := map[netip.AddrPort]bool{}, model.SetOf(s.TunnelPeers)
 	return found, t.forget(func(f flow) bool {
 		client := f.src.Addr()
 		if f.proto == unix.IPPROTO_TCP && f.replySrc != f.dst && !found[f.dst] && !senders[client] &&
-			!slices.ContainsFunc(s.Inside, func(network netip.Prefix) bool { return network.Contains(client) }) {
+			!slices.ContainsFunc(s.MasqueradedNetworks, func(network netip.Prefix) bool { return network.Contains(client) }) {
 			found[f.dst] = true
 		}
 		return false
 	})
 }
 
-// Watched reports whether a firewall in the calling thread's namespace may ask conntrack about packets on
-// their way to IPVS. Its rules for new connections, such as limits, would miss untracked packets. Watched may
+// FirewallUsesConntrack reports whether a firewall in the calling thread's namespace may ask conntrack about packets on
+// their way to IPVS. Its rules for new connections, such as limits, would miss untracked packets. FirewallUsesConntrack may
 // run at the same time as the other methods.
-func (t *Table) Watched() (bool, error) {
+func (t *Table) FirewallUsesConntrack() (bool, error) {
 	for _, file := range []string{"ip_tables_names", "ip6_tables_names"} {
 		// Nobody can read the rules of iptables-legacy by netlink. Without its module the file is missing.
 		if tables, _ := os.ReadFile("/proc/thread-self/net/" + file); bytes.Contains(tables, []byte("filter")) {

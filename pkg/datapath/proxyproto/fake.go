@@ -11,11 +11,11 @@ import (
 type Fake struct {
 	mu     sync.Mutex
 	needed bool
-	lack   model.RelayLack
+	lack   model.RelayProblem
 }
 
 // SetLack sets the state of the node's relay. The caller notifies the speaker.
-func (f *Fake) SetLack(lack model.RelayLack) {
+func (f *Fake) SetLack(lack model.RelayProblem) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.lack = lack
@@ -28,8 +28,8 @@ func (f *Fake) SetServices(services model.RelayServices) {
 	f.needed = len(services) > 0
 }
 
-// Lack works like Watcher.Lack.
-func (f *Fake) Lack() model.RelayLack {
+// Problem works like Watcher.Problem.
+func (f *Fake) Problem() model.RelayProblem {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !f.needed {

@@ -171,7 +171,7 @@ func (l *loop) accept(listener, most int) {
 }
 
 // begin connects a client with its frontend, or resets it.
-func (l *loop) begin(fd int, client netip.AddrPort, version model.Header) {
+func (l *loop) begin(fd int, client netip.AddrPort, version model.ProxyProtocol) {
 	frontend, err := l.frontendOf(fd, client.Addr().Is4())
 	if err != nil {
 		reset(fd)

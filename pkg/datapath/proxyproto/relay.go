@@ -51,7 +51,7 @@ type Config struct {
 type Relay struct {
 	config    Config
 	place     place
-	listeners map[int]model.Header // by descriptor
+	listeners map[int]model.ProxyProtocol // by descriptor
 	shares    *shares
 	room      int64 // the connections that the limit of open files allows
 	// frontendOf returns the address and port that the client of a socket asked for.
@@ -70,17 +70,17 @@ func Listen(config Config) (*Relay, error) {
 		return nil, fmt.Errorf("the relay runs as user %d, and nftables knows it as user %d: start it as that user, "+
 			"or as root", user, model.RelayUser)
 	}
-	return listen(config, nodePlace, map[model.Header]uint16{1: model.RelayPortV1, 2: model.RelayPortV2})
+	return listen(config, nodePlace, map[model.ProxyProtocol]uint16{1: model.RelayPortV1, 2: model.RelayPortV2})
 }
 
-func listen(config Config, where place, ports map[model.Header]uint16) (*Relay, error) {
+func listen(config Config, where place, ports map[model.ProxyProtocol]uint16) (*Relay, error) {
 	var files unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
 		return nil, fmt.Errorf("read the limit of open files: %w", err)
 	}
 	room := int64(min(uint64(config.MaxConnections), (max(files.Cur, spareFiles)-spareFiles)/2))
 	r := &Relay{
-		config: config, place: where, listeners: map[int]model.Header{}, shares: newShares(config.MaxConnections, room),
+		config: config, place: where, listeners: map[int]model.ProxyProtocol{}, shares: newShares(config.MaxConnections, room),
 		room: room, frontendOf: translatedFrom,
 	}
 	for header, port := range ports {

@@ -45,14 +45,14 @@ func eventually(t *testing.T, what string, holds func() bool) {
 type host struct {
 	*testing.T
 	place    place
-	ports    map[model.Header]uint16
+	ports    map[model.ProxyProtocol]uint16
 	backends [3]*net.TCPListener // of 127.0.0.1 to 127.0.0.3
 }
 
 func newHost(t *testing.T) *host {
 	t.Parallel()
 	user := uint32(os.Geteuid())
-	h := &host{T: t, place: place{"@" + rand.Text() + "/", user, user}, ports: map[model.Header]uint16{1: 0, 2: 0}}
+	h := &host{T: t, place: place{"@" + rand.Text() + "/", user, user}, ports: map[model.ProxyProtocol]uint16{1: 0, 2: 0}}
 	for i := range h.backends {
 		h.backends[i] = must(net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(i+1))}))
 		t.Cleanup(func() { h.backends[i].Close() })
@@ -92,7 +92,7 @@ func localOf(fd int) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4(a.Addr), uint16(a.Port))
 }
 
-func (h *host) dial(i int, version model.Header) (*net.TCPConn, error) {
+func (h *host) dial(i int, version model.ProxyProtocol) (*net.TCPConn, error) {
 	conn, err := net.DialTCP("tcp", nil, net.TCPAddrFromAddrPort(netip.AddrPortFrom(h.frontend(i).Addr(), h.ports[version])))
 	if err == nil {
 		h.Cleanup(func() { conn.Close() })
@@ -108,7 +108,7 @@ type backend struct {
 }
 
 // connect opens a connection through the relay, and checks its header.
-func (h *host) connect(i int, version model.Header) (*net.TCPConn, backend) {
+func (h *host) connect(i int, version model.ProxyProtocol) (*net.TCPConn, backend) {
 	h.Helper()
 	client := must(h.dial(i, version))
 	h.backends[i].SetDeadline(time.Now().Add(patience))
@@ -154,7 +154,7 @@ func (r *Relay) knowsServices() bool {
 func TestBothStreamsArriveWholeBehindTheHeader(t *testing.T) {
 	h := newHost(t)
 	h.start(Config{MaxConnections: 10_000})
-	for _, version := range []model.Header{1, 2} {
+	for _, version := range []model.ProxyProtocol{1, 2} {
 		client, backend := h.connect(0, version) // the server may speak first
 		up, down := make([]byte, 3<<20), make([]byte, 5<<20)
 		rand.Read(up)
@@ -247,15 +247,15 @@ func TestAClientThatReadsNothingHoldsLittleAndLosesItsPlace(t *testing.T) {
 func TestANewRelayTakesOverAndTheOldOneFinishes(t *testing.T) {
 	h := newHost(t)
 	w := h.watch()
-	if lack := w.Lack(); lack != model.RelayMissing {
+	if lack := w.Problem(); lack != model.RelayMissing {
 		t.Fatalf("without a relay the lack is %q", lack)
 	}
 	config := Config{MaxConnections: 100, DrainTimeout: patience}
 	old, stopOld, oldEnded := h.start(config)
-	eventually(t, "the old relay is known", func() bool { return w.Lack() == "" && old.knowsServices() })
+	eventually(t, "the old relay is known", func() bool { return w.Problem() == "" && old.knowsServices() })
 	client, backend := h.connect(0, 1)
 	stopOld()
-	eventually(t, "the speaker gives up on a successor", func() bool { return w.Lack() == model.RelayStopping })
+	eventually(t, "the speaker gives up on a successor", func() bool { return w.Problem() == model.RelayStopping })
 	late, lateBackend := h.connect(0, 1) // it still takes connections
 	successor, _, _ := h.start(Config{MaxConnections: 100})
 	eventually(t, "the old relay has closed its ports", func() bool {
@@ -264,8 +264,8 @@ func TestANewRelayTakesOverAndTheOldOneFinishes(t *testing.T) {
 		b.Close()
 		return !old.listens()
 	})
-	if w.Lack() != "" || !successor.listens() || old.shares.open() != 2 {
-		t.Errorf("the lack is %q, and the old relay has %d connections; want none and 2", w.Lack(), old.shares.open())
+	if w.Problem() != "" || !successor.listens() || old.shares.open() != 2 {
+		t.Errorf("the lack is %q, and the old relay has %d connections; want none and 2", w.Problem(), old.shares.open())
 	}
 	fmt.Fprintln(client, "still here")
 	must(backend.stream.ReadString('\n'))
@@ -273,8 +273,8 @@ func TestANewRelayTakesOverAndTheOldOneFinishes(t *testing.T) {
 		conn.Close()
 	}
 	<-oldEnded
-	if counts := w.Counts()["a/greedy"]; w.Lack() != "" || counts.Accepted != 2 {
-		t.Errorf("after the old relay the lack is %q, and the counts are %+v", w.Lack(), counts)
+	if counts := w.Counts()["a/greedy"]; w.Problem() != "" || counts.Accepted != 2 {
+		t.Errorf("after the old relay the lack is %q, and the counts are %+v", w.Problem(), counts)
 	}
 }
 
@@ -286,7 +286,7 @@ func TestTheDrainTimeoutResetsTheLastConnections(t *testing.T) {
 	stop()
 	h.wantReset(client, nil)
 	<-ended
-	eventually(t, "the speaker misses the relay", func() bool { return w.Lack() == model.RelayMissing })
+	eventually(t, "the speaker misses the relay", func() bool { return w.Problem() == model.RelayMissing })
 }
 
 func TestOnlyAnAnsweringProcessOfTheRelaysUserIsARelay(t *testing.T) {
@@ -294,16 +294,16 @@ func TestOnlyAnAnsweringProcessOfTheRelaysUserIsARelay(t *testing.T) {
 	defer must(h.place.listen()).Close() // accepts nobody
 	w := h.watch()
 	h.place.relayUser++
-	if lack := h.watch().Lack(); lack != model.RelayMissing {
+	if lack := h.watch().Problem(); lack != model.RelayMissing {
 		t.Errorf("with a process of another user the lack is %q", lack)
 	}
-	eventually(t, "the relay counts as frozen", func() bool { return w.Lack() == model.RelaySilent })
+	eventually(t, "the relay counts as frozen", func() bool { return w.Problem() == model.RelaySilent })
 }
 
 func TestAPortOfAnotherProgramIsNamed(t *testing.T) {
 	h := newHost(t)
 	port := h.frontend(0).Port()
-	_, err := listen(Config{MaxConnections: 2}, h.place, map[model.Header]uint16{1: port})
+	_, err := listen(Config{MaxConnections: 2}, h.place, map[model.ProxyProtocol]uint16{1: port})
 	if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("another program has the port (ss -ltnp sport %d)", port)) {
 		t.Errorf("got %v", err)
 	}

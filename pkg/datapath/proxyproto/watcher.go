@@ -34,7 +34,7 @@ type Watcher struct {
 	mu       sync.Mutex
 	services model.RelayServices
 	links    [seats]*link
-	lack     model.RelayLack
+	lack     model.RelayProblem
 	totals   map[string]Counts // without Open
 }
 
@@ -83,8 +83,8 @@ func (w *Watcher) SetServices(services model.RelayServices) {
 	}
 }
 
-// Lack says why the node should get no new connections that need the relay.
-func (w *Watcher) Lack() model.RelayLack {
+// Problem says why the node should get no new connections that need the relay.
+func (w *Watcher) Problem() model.RelayProblem {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.lack
@@ -233,7 +233,7 @@ func (c Counts) plus(now, before Counts) Counts {
 
 // judge finds the lack. A frozen relay counts even beside a sound one, because it may get the connections.
 func (w *Watcher) judge() {
-	var lack model.RelayLack
+	var lack model.RelayProblem
 	if len(w.services) > 0 {
 		lack = model.RelayMissing
 	}

@@ -20,18 +20,18 @@ func (f *Fake) FailWith(err error) {
 	f.err = err
 }
 
-// Receive works like Sysctls.Receive.
-func (f *Fake) Receive() ([]string, error) {
+// ConfigureDSR works like Sysctls.ConfigureDSR.
+func (f *Fake) ConfigureDSR() ([]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return nil, f.err
 }
 
-// Relay works like Sysctls.Relay.
-func (f *Fake) Relay() ([]string, error) { return f.Receive() }
+// ConfigureRelay works like Sysctls.ConfigureRelay.
+func (f *Fake) ConfigureRelay() ([]string, error) { return f.ConfigureDSR() }
 
-// Unwrap works like Sysctls.Unwrap.
-func (f *Fake) Unwrap(_, _ bool) ([]string, error) { return f.Receive() }
+// ConfigureDecap works like Sysctls.ConfigureDecap.
+func (f *Fake) ConfigureDecap(_, _ bool) ([]string, error) { return f.ConfigureDSR() }
 
 // Apply works like Sysctls.Apply.
 func (f *Fake) Apply() (changed []string, err error) {

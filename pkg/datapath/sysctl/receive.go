@@ -37,20 +37,20 @@ var loopSettings = []setting{
 	{"ipv4/conf/" + model.LoopIn + "/accept_local", "1", "packets in the loop may be masqueraded", ""},
 }
 
-// Receive sets the sysctls of a node that has VIPs as a backend. Clients' packets reach the node
-// through the holder or a tunnel, and replies go directly to the client. Receive returns the names
+// ConfigureDSR sets the sysctls of a node that has VIPs as a backend. Clients' packets reach the node
+// through the holder or a tunnel, and replies go directly to the client. ConfigureDSR returns the names
 // of changed sysctls, like Apply.
-func (s *Sysctls) Receive() (changed []string, err error) {
+func (s *Sysctls) ConfigureDSR() (changed []string, err error) {
 	return s.setAll(slices.Concat(receiverSettings, s.existing(tunnelSettings)))
 }
 
-// Unwrap sets the sysctls for pods that see their clients, and returns the changes like Receive. tunnels
+// ConfigureDecap sets the sysctls for pods that see their clients, and returns the changes like Receive. tunnels
 // says that the node takes packets in tunnels for its pods. sctp says that a pod that sees its clients has
 // an SCTP port.
 //
 // With sctp, associations continue after a change of holder. In return, a masqueraded association gets no
 // answer when its pod ends. Without sctp, the kernel aborts the association at once.
-func (s *Sysctls) Unwrap(tunnels, sctp bool) (changed []string, err error) {
+func (s *Sysctls) ConfigureDecap(tunnels, sctp bool) (changed []string, err error) {
 	sloppy := setting{"ipv4/vs/sloppy_sctp", "0", "associations of ended pods are aborted", noIPVS}
 	if sctp {
 		sloppy.value, sloppy.why = "1", "associations continue after a change of holder"

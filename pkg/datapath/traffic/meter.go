@@ -22,7 +22,7 @@ import (
 type Port struct {
 	Service types.NamespacedName
 	// Servers are the IPVS services of the frontend: up to three, see model.Mark.
-	Servers []model.Server
+	Servers []model.VirtualService
 	// Held says that this node is the holder of the VIP.
 	Held bool
 	// OneWay says that backends answer the clients directly.

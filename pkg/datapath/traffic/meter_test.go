@@ -37,7 +37,7 @@ func newNode(backends bool, frontends ...model.Frontend) *node {
 	n := &node{counted: map[model.Frontend]ipvs.Counters{}}
 	n.port.Service = types.NamespacedName{Namespace: "shop", Name: "web"}
 	for _, f := range frontends {
-		n.port.Servers = append(n.port.Servers, model.Server{Frontend: f, Backends: []model.Backend{{Addr: pod}}})
+		n.port.Servers = append(n.port.Servers, model.VirtualService{Frontend: f, Backends: []model.Backend{{Addr: pod}}})
 	}
 	n.meter = New(Config{
 		Open: func() (Counter, error) { return n, n.err }, Ports: func() []Port { return []Port{n.port} },
@@ -86,10 +86,10 @@ func (n *node) want(t *testing.T, why, want string) {
 
 func TestTransparentCountsEachPacketOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNode(true, web, web.Outside(), web.Unwrapped())
+		n := newNode(true, web, web.Outside(), web.Decap())
 		n.count(web, 1, 10, 10)
 		n.count(web.Outside(), 2, 20, 5)
-		n.count(web.Unwrapped(), 4, 40, 30)
+		n.count(web.Decap(), 4, 40, 30)
 		want := "backend_bytes 3000 4500 backend_connections 3 backend_packets 30 45 " +
 			"service_bytes 3000 4500 service_connections 3 service_packets 30 45"
 		n.want(t, "of unwrapped packets only the answers count", want)

@@ -27,12 +27,12 @@ func (t *tally) add(mark model.Mark, now ipvs.Counters) bool {
 	switch {
 	case mark == 0:
 		last = &t.byAddress
-	case mark.IsUnwrapped():
+	case mark.IsDecap():
 		last = &t.unwrapped
 	}
 	more := since(*last, now)
 	*last = now
-	if !mark.IsUnwrapped() { // else the node that wrapped the packets has counted them
+	if !mark.IsDecap() { // else the node that wrapped the packets has counted them
 		t.total.Connections += more.Connections
 		t.total.PacketsIn += more.PacketsIn
 		t.total.BytesIn += more.BytesIn

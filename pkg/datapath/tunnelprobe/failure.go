@@ -10,10 +10,10 @@ import (
 
 // Steps that no kernel records.
 const (
-	sent     model.Step = "sent"     // the partner's kernel has taken the packet
-	fitted   model.Step = "fitted"   // a packet of full size has arrived
-	roomy    model.Step = "roomy"    // the route has room for IPv6 in a tunnel
-	accepted model.Step = "accepted" // a SYN-ACK with the VIP as source has reached the partner
+	sent     model.ProbeStep = "sent"     // the partner's kernel has taken the packet
+	fitted   model.ProbeStep = "fitted"   // a packet of full size has arrived
+	roomy    model.ProbeStep = "roomy"    // the route has room for IPv6 in a tunnel
+	accepted model.ProbeStep = "accepted" // a SYN-ACK with the VIP as source has reached the partner
 )
 
 // smallestMTU6 is the smallest MTU with which IPVS sends IPv6 through a tunnel.
@@ -21,37 +21,37 @@ const smallestMTU6 = 1280 + 40
 
 // failure is the first step that the packets of a trial did not pass.
 type failure struct {
-	step    model.Step
+	step    model.ProbeStep
 	partner string // if the cause may be there, or on the way
 	detail  string
 }
 
 // concernsAll reports whether the step comes before anything looks at the frontend.
 func (f failure) concernsAll() bool {
-	return !slices.Contains([]model.Step{model.Routed, model.Admitted, model.Answered, accepted, model.ClientACK}, f.step)
+	return !slices.Contains([]model.ProbeStep{model.StepRouted, model.StepAdmitted, model.StepAnswered, accepted, model.StepClientACK}, f.step)
 }
 
 // explanations has the cause and the remedy for each step, for the owner of a Service.
-var explanations = map[model.Step]string{
+var explanations = map[model.ProbeStep]string{
 	sent: "node PARTNER cannot send them (DETAIL): let its firewall pass IP protocol PROTOCOL to the nodes",
-	model.Arrived: "those from node PARTNER do not arrive: let firewalls, switches and routers between the " +
+	model.StepArrived: "those from node PARTNER do not arrive: let firewalls, switches and routers between the " +
 		"nodes pass IP protocol PROTOCOL",
 	fitted: "small ones from node PARTNER arrive, and those for an MTU of DETAIL do not: give the nodes' " +
 		"interfaces the MTU of the network between them",
 	roomy: "node PARTNER has a route with MTU DETAIL to there, and IPv6 in a tunnel needs " +
 		strconv.Itoa(smallestMTU6) + ": raise the MTU, or use forwarding Masquerade",
-	model.Unwrapped: "they arrive from node PARTNER, and a firewall drops them before DEVICE unwraps them: " +
+	model.StepDecapsulated: "they arrive from node PARTNER, and a firewall drops them before DEVICE unwraps them: " +
 		"accept IP protocol PROTOCOL from the nodes (ufw allow from NODES, or firewall-cmd --permanent " +
 		"--add-protocol=PROTOCOL and firewall-cmd --reload)",
-	model.Routed: "a reverse path filter or a rule of the prerouting hook drops the packets from DEVICE: FILTER",
-	model.Admitted: "a firewall drops the packets from DEVICE: accept them before other rules (ufw: put " +
+	model.StepRouted: "a reverse path filter or a rule of the prerouting hook drops the packets from DEVICE: FILTER",
+	model.StepAdmitted: "a firewall drops the packets from DEVICE: accept them before other rules (ufw: put " +
 		"'-I CHAIN -i DEVICE -d NETWORK -j ACCEPT' before COMMIT in /etc/ufw/RULES, and run ufw reload; " +
 		"firewalld: firewall-cmd --permanent --zone=trusted --add-interface=DEVICE and firewall-cmd --reload)",
-	model.Answered: "a firewall, a switch or a router drops packets with the VIP as source on their way to node " +
+	model.StepAnswered: "a firewall, a switch or a router drops packets with the VIP as source on their way to node " +
 		"PARTNER, so clients would get no answers: let them pass",
 	accepted: "a stateful firewall, such as a hypervisor's, drops a SYN-ACK on its way to node PARTNER, because it " +
 		"has not seen the SYN: exempt the VIP from its connection tracking, or use forwarding Masquerade",
-	model.ClientACK: "a stateful firewall of node PARTNER admits a client's SYN and drops its ACK, because it sees " +
+	model.StepClientACK: "a stateful firewall of node PARTNER admits a client's SYN and drops its ACK, because it sees " +
 		"no SYN-ACK: accept the VIP's port in the states new and untracked, or use forwarding Masquerade",
 }
 

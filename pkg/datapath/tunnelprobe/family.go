@@ -104,7 +104,7 @@ func (f *family) record(w *work, partner string, probes []*probe) {
 		// Only the node that dropped the ACK can disprove that, for as long as clients enter there. Partners go on
 		// taking turns, because each sees only the ACKs for its own VIPs.
 		last := f.failing[p.Frontend]
-		if !failed && last.step == model.ClientACK && last.partner != partner &&
+		if !failed && last.step == model.StepClientACK && last.partner != partner &&
 			slices.Contains(w.cluster.Entries(p.Addr), last.partner) {
 			continue
 		}
@@ -113,7 +113,7 @@ func (f *family) record(w *work, partner string, probes []*probe) {
 			f.anchor = cmp.Or(f.anchor, p.Frontend)
 			continue
 		}
-		if why.partner != "" && why.step != model.ClientACK {
+		if why.partner != "" && why.step != model.StepClientACK {
 			f.suspect = partner
 		}
 		if why.concernsAll() {
@@ -137,16 +137,16 @@ func (f *family) limit(mtu int) {
 }
 
 // closures returns the failures for the heartbeat. Frontends with the same failure share an entry.
-func (f *family) closures() (out model.Closures) {
+func (f *family) closures() (out model.TunnelFailures) {
 	if f.closed != "" {
-		return model.Closures{{IPv6: f.end.Is6(), Why: f.closed}}
+		return model.TunnelFailures{{IPv6: f.end.Is6(), Why: f.closed}}
 	}
 	index := map[failure]int{}
 	for _, frontend := range slices.SortedFunc(maps.Keys(f.failing), model.Frontend.Compare) {
 		why := f.failing[frontend]
 		if _, known := index[why]; !known {
 			index[why] = len(out)
-			out = append(out, model.Closure{IPv6: f.end.Is6(), Why: why.explain(f.end.Is6())})
+			out = append(out, model.TunnelFailure{IPv6: f.end.Is6(), Why: why.explain(f.end.Is6())})
 		}
 		out[index[why]].Frontends = append(out[index[why]].Frontends, frontend.Name())
 	}

@@ -20,7 +20,7 @@ var vip4, vip6 = netip.MustParseAddr("198.51.100.1"), netip.MustParseAddr("fd51:
 // faults say what a network does to the packets of trials. The functions may be nil.
 type faults struct {
 	// drops reports whether a packet between two nodes is lost before a step.
-	drops func(from, to string, step model.Step, port uint16, size int) bool
+	drops func(from, to string, step model.ProbeStep, port uint16, size int) bool
 	// delay returns how long a note takes, or less than 0 if it is lost.
 	delay func(from, to string) time.Duration
 	// frozen is a node that shows no sign of life.
@@ -34,7 +34,7 @@ type faults struct {
 // network joins the trials of some nodes, and plays their kernels. Each node has a pod for each port.
 type network struct {
 	*testing.T
-	nodes   map[string]*Trials
+	nodes   map[string]*Prober
 	names   []string
 	entries []string
 
@@ -54,7 +54,7 @@ func nodeOf(addr netip.Addr) string { return fmt.Sprintf("n%03d", addr.As16()[15
 
 // newNetwork starts nodes. The first ones are entries. Call it in a bubble of synctest.
 func newNetwork(t *testing.T, nodes, entries, ports int, start faults) *network {
-	n := &network{T: t, nodes: map[string]*Trials{}, passed: map[string]bool{}, faults: start}
+	n := &network{T: t, nodes: map[string]*Prober{}, passed: map[string]bool{}, faults: start}
 	for i := range nodes {
 		name := fmt.Sprintf("n%03d", i+1)
 		n.names, n.nodes[name] = append(n.names, name), n.newNode(name)
@@ -64,28 +64,28 @@ func newNetwork(t *testing.T, nodes, entries, ports int, start faults) *network 
 	var running sync.WaitGroup
 	t.Cleanup(func() { cancel(); running.Wait(); time.Sleep(time.Minute) }) // for late notes
 	for name, trials := range n.nodes {
-		var servers []model.Server
+		var servers []model.VirtualService
 		for port := range ports {
 			for vip, pod := range map[netip.Addr]string{vip4: "10.244.0.2:80", vip6: "[fd44::2]:80"} {
-				servers = append(servers, model.Server{
-					Frontend: model.Frontend{Addr: vip, Port: uint16(80 + port), Proto: model.TCP}.Unwrapped(),
+				servers = append(servers, model.VirtualService{
+					Frontend: model.Frontend{Addr: vip, Port: uint16(80 + port), Proto: model.TCP}.Decap(),
 					Backends: []model.Backend{{Addr: netip.MustParseAddrPort(pod)}},
 				})
 			}
 		}
-		trials.Set(model.NodeState{VIPs: model.Serving(servers...), Shared: model.Shared{Wrapped: addressesOf(name)}},
+		trials.Set(model.NodeState{VIPs: model.Serving(servers...), Shared: model.Shared{TunnelEndpoints: addressesOf(name)}},
 			view{n, name})
 		running.Go(func() { trials.Run(ctx) })
 	}
 	return n
 }
 
-func (n *network) newNode(name string) *Trials {
+func (n *network) newNode(name string) *Prober {
 	return New(Config{
 		Node: name, Port: 7475, Changed: func() {}, Failed: func() {},
 		Tell: func(to string, data json.RawMessage) { n.tell(name, to, data) },
 		Send: func(packet []byte) error { return n.send(name, packet) },
-		Passed: func(step model.Step, number uint32) (bool, error) {
+		ProbePassed: func(step model.ProbeStep, number uint32) (bool, error) {
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			return n.passed[fmt.Sprint(name, step, number)], nil
@@ -135,21 +135,21 @@ func parse(packet []byte) (netip.Addr, byte, []byte) {
 
 func (n *network) send(from string, packet []byte) error {
 	to, proto, body := parse(packet)
-	steps := []model.Step{model.Answered}
+	steps := []model.ProbeStep{model.StepAnswered}
 	switch {
 	case proto == unix.IPPROTO_UDP:
 	case proto != unix.IPPROTO_TCP:
 		_, _, body = parse(body)
-		steps = append([]model.Step{sent}, way...)
+		steps = append([]model.ProbeStep{sent}, way...)
 	case n.now().closesTCP:
 		return nil
 	case body[13] == syn|ack:
-		steps = []model.Step{accepted, model.Answered}
+		steps = []model.ProbeStep{accepted, model.StepAnswered}
 	case be.Uint16(body) == trialPort:
 	case body[13] == syn:
-		steps = []model.Step{model.ClientSYN}
+		steps = []model.ProbeStep{model.StepClientSYN}
 	default:
-		steps = []model.Step{model.ClientACK}
+		steps = []model.ProbeStep{model.StepClientACK}
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -181,11 +181,11 @@ func (v view) Partners() []string {
 func (n *network) closed(node string, port uint16) (v4, v6 string) {
 	n.Helper()
 	result := n.nodes[node].Result()
-	if !result.Tried4 || !result.Tried6 {
+	if !result.Probed4 || !result.Probed6 {
 		n.Fatalf("%s has no result: %+v", node, result)
 	}
 	of := func(vip netip.Addr) string {
-		return result.Closures.Of(model.Frontend{Addr: vip, Port: port, Proto: model.TCP})
+		return result.TunnelFailures.Of(model.Frontend{Addr: vip, Port: port, Proto: model.TCP})
 	}
 	return of(vip4), of(vip6)
 }

@@ -66,7 +66,7 @@ type told[T any] struct {
 }
 
 // Told handles a note from the speaker of a node. It does not block.
-func (t *Trials) Told(node string, data json.RawMessage) {
+func (t *Prober) Told(node string, data json.RawMessage) {
 	var n note
 	if json.Unmarshal(data, &n) != nil {
 		return // of a later version
@@ -92,14 +92,14 @@ func offer[T any](queue chan T, item T) {
 	}
 }
 
-func (t *Trials) tell(node string, n note) {
+func (t *Prober) tell(node string, n note) {
 	if data, err := json.Marshal(n); err == nil { // it has only numbers, addresses and texts
 		t.config.Tell(node, data)
 	}
 }
 
 // serve carries out the requests of other nodes until the context ends.
-func (t *Trials) serve(ctx context.Context) {
+func (t *Prober) serve(ctx context.Context) {
 	for limiter := rate.NewLimiter(requestsPerSecond, requestsPerSecond); limiter.Wait(ctx) == nil; {
 		select {
 		case <-ctx.Done():
@@ -110,9 +110,9 @@ func (t *Trials) serve(ctx context.Context) {
 }
 
 // carryOut sends the packets of a request.
-func (t *Trials) carryOut(node string, asked *request) *reply {
+func (t *Prober) carryOut(node string, asked *request) *reply {
 	w, out := t.work.Load(), &reply{Number: asked.Number, IPv6: asked.To.Is6()}
-	if len(w.Wrapped) == 0 && !w.Wraps || len(asked.Packets) > batch ||
+	if len(w.TunnelEndpoints) == 0 && !w.Encapsulates || len(asked.Packets) > batch ||
 		!slices.Contains(w.cluster.Addresses(node), asked.To) {
 		return out
 	}
@@ -129,9 +129,9 @@ func (t *Trials) carryOut(node string, asked *request) *reply {
 	if asked.Small {
 		size = 0
 	}
-	for _, carrier := range w.Carriers {
-		if carrier.Pod.IsUnspecified() && carrier.End.Is6() == asked.To.Is6() {
-			source = carrier.End // as chain carrying does
+	for _, carrier := range w.PodTunnels {
+		if carrier.Pod.IsUnspecified() && carrier.Endpoint.Is6() == asked.To.Is6() {
+			source = carrier.Endpoint // as chain carrying does
 		}
 	}
 	for i, p := range asked.Packets {
@@ -148,13 +148,13 @@ func (t *Trials) carryOut(node string, asked *request) *reply {
 }
 
 // fateOf returns what this node's kernel has recorded of the other node's packets.
-func (t *Trials) fateOf(number uint32, proto model.Protocol) (f fate, err error) {
-	f.Answered, err = t.config.Passed(model.Answered, number)
+func (t *Prober) fateOf(number uint32, proto model.Protocol) (f fate, err error) {
+	f.Answered, err = t.config.ProbePassed(model.StepAnswered, number)
 	if err == nil && proto == model.TCP {
-		f.ACK, err = t.config.Passed(model.ClientACK, number)
+		f.ACK, err = t.config.ProbePassed(model.StepClientACK, number)
 	}
 	if err == nil && proto == model.TCP && !f.ACK {
-		f.SYN, err = t.config.Passed(model.ClientSYN, number)
+		f.SYN, err = t.config.ProbePassed(model.StepClientSYN, number)
 	}
 	return f, err
 }

@@ -28,8 +28,8 @@ const fragmentData = 1232
 
 // splitter splits datagrams while a pod of this node needs it.
 type splitter struct {
-	trials *Trials
-	from   int // see model.Sizes.Split
+	trials *Prober
+	from   int // see model.TunnelMTU.FragmentFrom
 	device int
 	conn   *packet.Conn
 	ended  chan struct{}
@@ -112,23 +112,23 @@ func (s *splitter) stop() {
 }
 
 // split sends a datagram for a pod of this node through the tunnel again, in fragments.
-func (t *Trials) split(datagram []byte) {
+func (t *Prober) split(datagram []byte) {
 	if len(datagram) < ipv6Header+8 || datagram[7] == trialHops {
 		return
 	}
 	w := t.work.Load()
 	vip, port := w.VIPs.Find(netip.AddrFrom16([16]byte(datagram[24:]))), be.Uint16(datagram[ipv6Header+2:])
 	// ip6tnl0 takes nothing from an address of its own node.
-	other := slices.IndexFunc(w.Senders, func(addr netip.Addr) bool {
+	other := slices.IndexFunc(w.TunnelPeers, func(addr netip.Addr) bool {
 		return addr.Is6() && !slices.Contains(w.cluster.Addresses(t.config.Node), addr)
 	})
-	if vip == nil || other < 0 || !w.end(true).IsValid() || !slices.ContainsFunc(vip.Servers, func(s model.Server) bool {
-		return s.Mark.IsUnwrapped() && s.Proto == model.UDP && s.Port == port
+	if vip == nil || other < 0 || !w.end(true).IsValid() || !slices.ContainsFunc(vip.VirtualServices, func(s model.VirtualService) bool {
+		return s.Mark.IsDecap() && s.Proto == model.UDP && s.Port == port
 	}) {
 		return
 	}
 	for _, fragment := range fragments(datagram, rand.Uint32()) {
-		_ = t.config.Send(wrap(w.Senders[other], w.end(true), fragment)) // like any lost datagram
+		_ = t.config.Send(wrap(w.TunnelPeers[other], w.end(true), fragment)) // like any lost datagram
 	}
 }
 

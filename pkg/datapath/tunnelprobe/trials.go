@@ -45,10 +45,10 @@ type Config struct {
 	// Tell sends a note to the speaker of a node, which passes it to Told. Nil: there is no port, and all
 	// tunnels count as working.
 	Tell func(node string, note json.RawMessage)
-	// Trusting makes all tunnels to this node count as working. The node still is a partner of others.
-	Trusting bool
-	// Passed reports whether the kernel has seen the packet with a number at a step.
-	Passed func(step model.Step, number uint32) (bool, error)
+	// Disabled makes all tunnels to this node count as working. The node still is a partner of others.
+	Disabled bool
+	// ProbePassed reports whether the kernel has seen the packet with a number at a step.
+	ProbePassed func(step model.ProbeStep, number uint32) (bool, error)
 	// Way returns the MTU and the source address of the route to another host, or 0.
 	Way func(to netip.Addr) (mtu int, source netip.Addr)
 	// Send sends a packet with its IP header.
@@ -72,24 +72,26 @@ type Cluster interface {
 
 // Result is what the trials have shown.
 type Result struct {
-	// Tried4 and Tried6 say that the family has a result.
-	Tried4, Tried6 bool
-	Closures       model.Closures
-	Sizes          model.Sizes
+	// Probed4 and Probed6 say that the family has a result.
+	Probed4, Probed6 bool
+	TunnelFailures   model.TunnelFailures
+	TunnelMTU        model.TunnelMTU
 }
 
-// Tried reports whether the family of an address has a result.
-func (r *Result) Tried(addr netip.Addr) bool { return addr.Is4() && r.Tried4 || addr.Is6() && r.Tried6 }
+// Probed reports whether the family of an address has a result.
+func (r *Result) Probed(addr netip.Addr) bool {
+	return addr.Is4() && r.Probed4 || addr.Is6() && r.Probed6
+}
 
 // Open reports whether an address of this node takes packets in tunnels for some frontend.
 func (r *Result) Open(end netip.Addr) bool {
-	return r.Tried(end) && !slices.ContainsFunc(r.Closures, func(c model.Closure) bool {
+	return r.Probed(end) && !slices.ContainsFunc(r.TunnelFailures, func(c model.TunnelFailure) bool {
 		return c.IPv6 == end.Is6() && len(c.Frontends) == 0
 	})
 }
 
-// Trials tries the tunnels to this node, and is a partner in the trials of other nodes.
-type Trials struct {
+// Prober tries the tunnels to this node, and is a partner in the trials of other nodes.
+type Prober struct {
 	config   Config
 	work     atomic.Pointer[work]
 	result   atomic.Pointer[Result]
@@ -107,8 +109,8 @@ type lane struct {
 }
 
 // New returns Trials that do nothing before Run.
-func New(config Config) *Trials {
-	t := &Trials{config: config, requests: make(chan told[*request], 256)}
+func New(config Config) *Prober {
+	t := &Prober{config: config, requests: make(chan told[*request], 256)}
 	for i := range t.lanes {
 		t.lanes[i] = lane{make(chan struct{}, 1), make(chan told[*reply], 16)}
 	}
@@ -118,7 +120,7 @@ func New(config Config) *Trials {
 	return t
 }
 
-func (t *Trials) lane(is6 bool) lane {
+func (t *Prober) lane(is6 bool) lane {
 	if is6 {
 		return t.lanes[1]
 	}
@@ -126,7 +128,7 @@ func (t *Trials) lane(is6 bool) lane {
 }
 
 // Set passes the content of the node's nftables table. It does not block.
-func (t *Trials) Set(table model.NodeState, cluster Cluster) {
+func (t *Prober) Set(table model.NodeState, cluster Cluster) {
 	t.work.Store(&work{table, cluster})
 	for _, l := range t.lanes {
 		offer(l.wake, struct{}{})
@@ -134,16 +136,16 @@ func (t *Trials) Set(table model.NodeState, cluster Cluster) {
 }
 
 // Result returns the latest result. The caller must not change it.
-func (t *Trials) Result() *Result { return t.result.Load() }
+func (t *Prober) Result() *Result { return t.result.Load() }
 
-// Tries reports whether this node is a partner in the trials of others.
-func (t *Trials) Tries() bool { return t.config.Tell != nil }
+// IsPartner reports whether this node is a partner in the trials of others.
+func (t *Prober) IsPartner() bool { return t.config.Tell != nil }
 
-// Trusting reports whether the tunnels to this node count as working without a trial.
-func (t *Trials) Trusting() bool { return t.config.Trusting }
+// IsDisabled reports whether the tunnels to this node count as working without a trial.
+func (t *Prober) IsDisabled() bool { return t.config.Disabled }
 
 // Run works until the context ends.
-func (t *Trials) Run(ctx context.Context) {
+func (t *Prober) Run(ctx context.Context) {
 	var jobs sync.WaitGroup
 	jobs.Go(func() { t.follow(ctx, false) })
 	jobs.Go(func() { t.follow(ctx, true) })
@@ -152,7 +154,7 @@ func (t *Trials) Run(ctx context.Context) {
 }
 
 // follow runs the trials of a family until the context ends.
-func (t *Trials) follow(ctx context.Context, is6 bool) {
+func (t *Prober) follow(ctx context.Context, is6 bool) {
 	f, splitter := &family{}, &splitter{trials: t}
 	defer splitter.stop()
 	for ctx.Err() == nil {
@@ -183,18 +185,18 @@ func (t *Trials) follow(ctx context.Context, is6 bool) {
 }
 
 // publish puts the state of a family into the result.
-func (t *Trials) publish(f *family, is6 bool, split int) {
+func (t *Prober) publish(f *family, is6 bool, split int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	last := t.result.Load()
 	next := *last
-	others := slices.DeleteFunc(slices.Clone(last.Closures), func(c model.Closure) bool { return c.IPv6 == is6 })
+	others := slices.DeleteFunc(slices.Clone(last.TunnelFailures), func(c model.TunnelFailure) bool { return c.IPv6 == is6 })
 	if is6 {
-		next.Tried6, next.Sizes.MTU6, next.Sizes.Split = f.tried, f.mtu, split
-		next.Closures = slices.Concat(others, f.closures())
+		next.Probed6, next.TunnelMTU.MTU6, next.TunnelMTU.FragmentFrom = f.tried, f.mtu, split
+		next.TunnelFailures = slices.Concat(others, f.closures())
 	} else {
-		next.Tried4, next.Sizes.MTU4 = f.tried, f.mtu
-		next.Closures = slices.Concat(f.closures(), others)
+		next.Probed4, next.TunnelMTU.MTU4 = f.tried, f.mtu
+		next.TunnelFailures = slices.Concat(f.closures(), others)
 	}
 	if !reflect.DeepEqual(last, &next) {
 		t.result.Store(&next)
@@ -213,7 +215,7 @@ func sleep(ctx context.Context, signal <-chan struct{}, most time.Duration) {
 	}
 }
 
-func (t *Trials) silentPartner(node string) string {
+func (t *Prober) silentPartner(node string) string {
 	return fmt.Sprintf("the tunnels cannot be tried, because the speaker of node %s lives and does not answer: "+
 		"open UDP port %d between the nodes", node, t.config.Port)
 }

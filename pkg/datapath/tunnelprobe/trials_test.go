@@ -11,9 +11,9 @@ import (
 )
 
 // dropping loses all packets at a step of n003's trials.
-func dropping(at model.Step) faults {
-	return faults{drops: func(from, to string, step model.Step, _ uint16, _ int) bool {
-		if step == model.Answered || step == accepted || step == model.ClientACK {
+func dropping(at model.ProbeStep) faults {
+	return faults{drops: func(from, to string, step model.ProbeStep, _ uint16, _ int) bool {
+		if step == model.StepAnswered || step == accepted || step == model.StepClientACK {
 			return step == at && from == "n003"
 		}
 		return step == at && to == "n003"
@@ -23,15 +23,15 @@ func dropping(at model.Step) faults {
 func TestANodeStepsBackWithinTenSecondsAndReturns(t *testing.T) {
 	for want, fault := range map[string]faults{
 		"node n001 cannot send them (operation not permitted)": dropping(sent),
-		"those from node n001 do not arrive":                   dropping(model.Arrived),
-		"a firewall drops them before":                         dropping(model.Unwrapped),
-		"a reverse path filter":                                dropping(model.Routed),
-		"a firewall drops the packets from":                    dropping(model.Admitted),
-		"drops packets with the VIP as source":                 dropping(model.Answered),
+		"those from node n001 do not arrive":                   dropping(model.StepArrived),
+		"a firewall drops them before":                         dropping(model.StepDecapsulated),
+		"a reverse path filter":                                dropping(model.StepRouted),
+		"a firewall drops the packets from":                    dropping(model.StepAdmitted),
+		"drops packets with the VIP as source":                 dropping(model.StepAnswered),
 		"drops a SYN-ACK on its way to node n001":              dropping(accepted),
-		"node n001 admits a client's SYN and drops its ACK":    dropping(model.ClientACK),
-		"those for an MTU of 1500 do not": {drops: func(_, to string, step model.Step, _ uint16, size int) bool {
-			return to == "n003" && step == model.Arrived && size > 1400
+		"node n001 admits a client's SYN and drops its ACK":    dropping(model.StepClientACK),
+		"those for an MTU of 1500 do not": {drops: func(_, to string, step model.ProbeStep, _ uint16, size int) bool {
+			return to == "n003" && step == model.StepArrived && size > 1400
 		}},
 		"open UDP port 7475": {delay: func(from, _ string) time.Duration {
 			return map[bool]time.Duration{true: -1}[from == "n003"]
@@ -60,7 +60,7 @@ func TestANodeStepsBackWithinTenSecondsAndReturns(t *testing.T) {
 
 func TestNoTunnelIsOpenBeforeItsTrial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNetwork(t, 3, 1, 1, dropping(model.Admitted))
+		n := newNetwork(t, 3, 1, 1, dropping(model.StepAdmitted))
 		for range 100 {
 			time.Sleep(hurryEvery)
 			for _, end := range addressesOf("n003") {
@@ -80,15 +80,15 @@ func TestOnlyANodeWithoutBackendsWaitsWithItsFirstTrial(t *testing.T) {
 		}
 		time.Sleep(tryEvery)
 		served := n.nodes["n001"].work.Load().NodeState
-		served.Wrapped = addressesOf("n002")
+		served.TunnelEndpoints = addressesOf("n002")
 		n.nodes["n002"].Set(served, view{n, "n002"})
-		n.nodes["n003"].Set(model.NodeState{Shared: model.Shared{Wrapped: addressesOf("n003")}}, view{n, "n003"})
+		n.nodes["n003"].Set(model.NodeState{Shared: model.Shared{TunnelEndpoints: addressesOf("n003")}}, view{n, "n003"})
 		time.Sleep(hurryEvery)
-		if !n.nodes["n002"].Result().Tried4 || n.nodes["n003"].Result().Tried4 {
+		if !n.nodes["n002"].Result().Probed4 || n.nodes["n003"].Result().Probed4 {
 			t.Errorf("results with a backend %+v, and without %+v", n.nodes["n002"].Result(), n.nodes["n003"].Result())
 		}
 		time.Sleep(idleFirst)
-		if !n.nodes["n003"].Result().Tried4 {
+		if !n.nodes["n003"].Result().Probed4 {
 			t.Error("the node without backends makes no trial")
 		}
 	})
@@ -104,12 +104,12 @@ func TestSlowNodesAndLostPacketsCloseNoTunnel(t *testing.T) {
 			return map[bool]time.Duration{true: -1}[to == "n001"]
 		}},
 		"only UDP passes between the nodes": {closesTCP: true},
-		"the holder is older, or admits no stranger": {drops: func(_, _ string, step model.Step, _ uint16, _ int) bool {
-			return step == model.ClientSYN || step == model.ClientACK
+		"the holder is older, or admits no stranger": {drops: func(_, _ string, step model.ProbeStep, _ uint16, _ int) bool {
+			return step == model.StepClientSYN || step == model.StepClientACK
 		}},
 		"one packet in 20 is lost": {
-			drops: func(_, _ string, step model.Step, _ uint16, _ int) bool {
-				return (step == model.Arrived || step == model.Answered || step == model.ClientACK) && random.IntN(20) == 0
+			drops: func(_, _ string, step model.ProbeStep, _ uint16, _ int) bool {
+				return (step == model.StepArrived || step == model.StepAnswered || step == model.StepClientACK) && random.IntN(20) == 0
 			},
 			delay: func(_, _ string) time.Duration { return map[bool]time.Duration{true: -1}[random.IntN(20) == 0] },
 		},
@@ -127,8 +127,8 @@ func TestSlowNodesAndLostPacketsCloseNoTunnel(t *testing.T) {
 
 func TestAClosedPortFailsAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNetwork(t, 2, 1, 30, faults{drops: func(_, _ string, step model.Step, port uint16, _ int) bool {
-			return step == model.Admitted && port > 80
+		n := newNetwork(t, 2, 1, 30, faults{drops: func(_, _ string, step model.ProbeStep, port uint16, _ int) bool {
+			return step == model.StepAdmitted && port > 80
 		}})
 		time.Sleep(5 * time.Second)
 		n.wantOpen(time.Minute, "n002")
@@ -141,8 +141,8 @@ func TestAClosedPortFailsAlone(t *testing.T) {
 }
 
 func TestOneBrokenEntryKeepsATunnelClosed(t *testing.T) {
-	broken := faults{drops: func(from, _ string, step model.Step, _ uint16, _ int) bool {
-		return from == "n004" && step == model.Arrived
+	broken := faults{drops: func(from, _ string, step model.ProbeStep, _ uint16, _ int) bool {
+		return from == "n004" && step == model.StepArrived
 	}}
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t, 5, 5, 1, broken)
@@ -164,11 +164,11 @@ func TestOneBrokenEntryKeepsATunnelClosed(t *testing.T) {
 func TestOnlyTheEntryThatDroppedAnACKOpensThePortAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		syns := 0
-		n := newNetwork(t, 4, 4, 1, faults{drops: func(_, to string, step model.Step, _ uint16, _ int) bool {
-			if step == model.ClientSYN {
+		n := newNetwork(t, 4, 4, 1, faults{drops: func(_, to string, step model.ProbeStep, _ uint16, _ int) bool {
+			if step == model.StepClientSYN {
 				syns++
 			}
-			return to == "n004" && step == model.ClientACK || step == model.ClientSYN && syns%5 == 0
+			return to == "n004" && step == model.StepClientACK || step == model.StepClientSYN && syns%5 == 0
 		}})
 		time.Sleep(30 * time.Second)
 		for range 60 {
@@ -189,7 +189,7 @@ func TestSizesFollowThePartnersRouteToThePods(t *testing.T) {
 		wantSizes := func(after time.Duration, mtu int) {
 			t.Helper()
 			time.Sleep(after)
-			if got := n.nodes["n002"].Result().Sizes; got != (model.Sizes{MTU4: mtu, MTU6: mtu}) {
+			if got := n.nodes["n002"].Result().TunnelMTU; got != (model.TunnelMTU{MTU4: mtu, MTU6: mtu}) {
 				t.Errorf("sizes %+v, want MTU %d", got, mtu)
 			}
 		}
@@ -236,7 +236,7 @@ func FuzzNotes(f *testing.F) {
 			}
 			return nil
 		}
-		partner.Set(model.NodeState{VIPs: model.Closed(vip4, vip6), Shared: model.Shared{Wraps: true}}, view{n, "n001"})
+		partner.Set(model.NodeState{VIPs: model.Closed(vip4, vip6), Shared: model.Shared{Encapsulates: true}}, view{n, "n001"})
 		if partner.Told("n002", []byte(text)); len(partner.requests) > 0 {
 			partner.carryOut("n002", (<-partner.requests).note)
 		}

@@ -27,7 +27,7 @@ const (
 )
 
 // way has the steps to this node in their order.
-var way = []model.Step{model.Arrived, model.Unwrapped, model.Routed, model.Admitted}
+var way = []model.ProbeStep{model.StepArrived, model.StepDecapsulated, model.StepRouted, model.StepAdmitted}
 
 // probe is the progress of one frontend in a trial, over all attempts.
 type probe struct {
@@ -62,17 +62,17 @@ func (p *probe) failure(partner string) (why failure, failed bool) {
 			why.partner = partner
 		}
 	case !p.answered:
-		why = failure{step: model.Answered, partner: partner}
+		why = failure{step: model.StepAnswered, partner: partner}
 	case p.handshake.answer.blocked():
 		why = failure{step: accepted, partner: partner}
 	case p.handshake.client.blocked():
-		why = failure{step: model.ClientACK, partner: partner}
+		why = failure{step: model.StepClientACK, partner: partner}
 	}
 	return why, why.step != ""
 }
 
 // try runs a trial, and reports whether the next one can wait.
-func (t *Trials) try(ctx context.Context, w *work, f *family) (settled bool) {
+func (t *Prober) try(ctx context.Context, w *work, f *family) (settled bool) {
 	is6 := f.end.Is6()
 	targets := f.choose(w.targets(is6))
 	partner := f.partner(w, targets, t.config.Node)
@@ -87,7 +87,7 @@ func (t *Trials) try(ctx context.Context, w *work, f *family) (settled bool) {
 		}
 	}
 	t.measure(w, f, address)
-	if partner == "" || len(probes) == 0 || !t.Tries() || t.config.Trusting {
+	if partner == "" || len(probes) == 0 || !t.IsPartner() || t.config.Disabled {
 		f.tried, f.closed, f.failing = true, "", nil // nothing can be tried, and nothing speaks against it
 		return true
 	}
@@ -109,8 +109,8 @@ func (t *Trials) try(ctx context.Context, w *work, f *family) (settled bool) {
 }
 
 // measure notes the MTU of the routes to some other nodes. Their routes to here are mostly the same.
-func (t *Trials) measure(w *work, f *family, partner netip.Addr) {
-	for _, addr := range []netip.Addr{partner, first(w.Senders, f.end.Is6())} {
+func (t *Prober) measure(w *work, f *family, partner netip.Addr) {
+	for _, addr := range []netip.Addr{partner, first(w.TunnelPeers, f.end.Is6())} {
 		if addr.IsValid() {
 			mtu, _ := t.config.Way(addr)
 			f.limit(mtu)
@@ -119,7 +119,7 @@ func (t *Trials) measure(w *work, f *family, partner netip.Addr) {
 }
 
 // repeat sends the packets of all probes until each has passed, or has had all attempts.
-func (t *Trials) repeat(
+func (t *Prober) repeat(
 	ctx context.Context, f *family, partner string, address netip.Addr, probes []*probe,
 ) (silent bool) {
 	open, pause := slices.Clone(probes), firstPause
@@ -144,7 +144,7 @@ func (t *Trials) repeat(
 }
 
 // attempt sends the packets of each probe in both directions. It reports whether the partner has replied.
-func (t *Trials) attempt(
+func (t *Prober) attempt(
 	ctx context.Context, f *family, partner string, address netip.Addr, probes []*probe, small bool,
 ) bool {
 	started := time.Now()
@@ -183,7 +183,7 @@ func (t *Trials) attempt(
 }
 
 // resend tries another packet in the place of lost SYN-ACKs, and sorts the probes by its fate.
-func (t *Trials) resend(
+func (t *Prober) resend(
 	ctx context.Context, f *family, partner string, address netip.Addr, probes []*probe, instead packets,
 ) (arrived, lost []*probe, replied bool) {
 	if len(probes) == 0 {
@@ -208,7 +208,7 @@ func (t *Trials) resend(
 type packets func(p *probe, partner netip.Addr) []shape
 
 // exchange sends packets for each probe, and asks the partner for its own. It returns the reply, or nil.
-func (t *Trials) exchange(
+func (t *Prober) exchange(
 	ctx context.Context, f *family, partner string, address netip.Addr, probes []*probe, small bool, own packets,
 ) *reply {
 	asked := &request{Number: rand.Uint32(), To: f.end, MTU: cmp.Or(f.mtu, model.EthernetMTU), Small: small}
@@ -230,7 +230,7 @@ func (t *Trials) exchange(
 }
 
 // await returns the reply to a request, or nil.
-func (t *Trials) await(ctx context.Context, partner string, asked *request) *reply {
+func (t *Prober) await(ctx context.Context, partner string, asked *request) *reply {
 	ctx, cancel := context.WithTimeout(ctx, replyWithin)
 	defer cancel()
 	for {
@@ -246,9 +246,9 @@ func (t *Trials) await(ctx context.Context, partner string, asked *request) *rep
 }
 
 // reached returns the number of steps of the way that a packet has passed.
-func (t *Trials) reached(number uint32) (int, error) {
+func (t *Prober) reached(number uint32) (int, error) {
 	for steps := len(way); steps > 0; steps-- {
-		if passed, err := t.config.Passed(way[steps-1], number); passed || err != nil {
+		if passed, err := t.config.ProbePassed(way[steps-1], number); passed || err != nil {
 			return steps, err
 		}
 	}
@@ -257,7 +257,7 @@ func (t *Trials) reached(number uint32) (int, error) {
 
 // noteSilence handles a trial without replies. A partner that is slow or dead shows nothing about tunnels.
 // But if a partner lives and no reply ever comes, a firewall stands between the nodes.
-func (t *Trials) noteSilence(w *work, f *family, partner string, started time.Time) (settled bool) {
+func (t *Prober) noteSilence(w *work, f *family, partner string, started time.Time) (settled bool) {
 	if f.silent++; f.silent == 1 || t.toldAt.Load().After(f.silentSince) {
 		f.silent, f.silentSince = 1, started
 	}

@@ -20,7 +20,7 @@ type target struct {
 }
 
 // end returns an address at which the node takes packets of a family in tunnels.
-func (w *work) end(is6 bool) netip.Addr { return first(w.Wrapped, is6) }
+func (w *work) end(is6 bool) netip.Addr { return first(w.TunnelEndpoints, is6) }
 
 func first(addresses []netip.Addr, is6 bool) netip.Addr {
 	i := slices.IndexFunc(addresses, func(a netip.Addr) bool { return a.Is6() == is6 && a.IsGlobalUnicast() })
@@ -38,15 +38,15 @@ func (w *work) served(is6 bool) func(yield func(target) bool) {
 			if vip.Addr.Is6() != is6 {
 				continue
 			}
-			for i := range vip.Servers {
-				s := &vip.Servers[i]
-				if s.Mark.IsUnwrapped() && len(s.Backends) > 0 &&
+			for i := range vip.VirtualServices {
+				s := &vip.VirtualServices[i]
+				if s.Mark.IsDecap() && len(s.Backends) > 0 &&
 					!yield(target{s.ByAddress(), s.Backends[0].Addr.Addr()}) {
 					return
 				}
 			}
-			for _, r := range vip.Receivers {
-				if r.Wrapped.IsValid() && r.Wrapped.Is6() == is6 && !yield(target{r.Frontend, r.Wrapped}) {
+			for _, r := range vip.DSRBackends {
+				if r.TunnelEndpoint.IsValid() && r.TunnelEndpoint.Is6() == is6 && !yield(target{r.Frontend, r.TunnelEndpoint}) {
 					return
 				}
 			}
@@ -67,8 +67,8 @@ func (w *work) targets(is6 bool) []target {
 		return all
 	}
 	for _, vip := range w.VIPs {
-		for i := range vip.Servers {
-			if s := &vip.Servers[i]; s.Mark != 0 && vip.Addr.Is6() == is6 {
+		for i := range vip.VirtualServices {
+			if s := &vip.VirtualServices[i]; s.Mark != 0 && vip.Addr.Is6() == is6 {
 				return []target{{Frontend: s.ByAddress()}}
 			}
 		}
@@ -83,7 +83,7 @@ var strangers = map[bool]netip.Addr{
 
 // client returns a client of a frontend, or no address if this node could answer none. The client is a
 // stranger if possible, because a firewall may admit nodes and no clients.
-func (t *Trials) client(w *work, f model.Frontend, partner netip.Addr) netip.Addr {
+func (t *Prober) client(w *work, f model.Frontend, partner netip.Addr) netip.Addr {
 	candidates := []netip.Addr{strangers[f.Addr.Is6()], partner}
 	for _, ranges := range w.VIPs.Find(f.Addr).SourceRanges {
 		if ranges.Frontend != f {

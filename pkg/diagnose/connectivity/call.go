@@ -37,9 +37,9 @@ type Call struct {
 	Symptom Symptom `json:"symptom,omitempty"`
 	// Detail says what went wrong, why the frontend was not tried, or what it did beyond accepting connections.
 	Detail string `json:"detail,omitempty"`
-	// Passed counts the connections of Tried that got an answer. An older speaker counts nothing.
-	Tried  int `json:"tried,omitempty"`
-	Passed int `json:"passed,omitempty"`
+	// ProbePassed counts the connections of Tried that got an answer. An older speaker counts nothing.
+	Tried       int `json:"tried,omitempty"`
+	ProbePassed int `json:"passed,omitempty"`
 	// Stranger says that the machine reaches neither the VIP nor the node behind it.
 	Stranger bool `json:"-"`
 
@@ -47,16 +47,16 @@ type Call struct {
 }
 
 // reached reports whether anything has accepted a connection.
-func (c Call) reached() bool { return c.Outcome == Answered || c.Passed > 0 || c.Symptom != "" }
+func (c Call) reached() bool { return c.Outcome == Answered || c.ProbePassed > 0 || c.Symptom != "" }
 
 func (c Call) String() string {
 	switch {
 	case c.Outcome == NotTried || c.Tried == 0:
 		return cmp.Or(c.Detail, acceptsConnections)
 	case c.Outcome == Answered:
-		return fmt.Sprintf("%d of %d: %s", c.Passed, c.Tried, cmp.Or(c.Detail, acceptsConnections))
-	case c.Passed > 0:
-		return fmt.Sprintf("only %d of %d pass; the others: %s", c.Passed, c.Tried, c.Detail)
+		return fmt.Sprintf("%d of %d: %s", c.ProbePassed, c.Tried, cmp.Or(c.Detail, acceptsConnections))
+	case c.ProbePassed > 0:
+		return fmt.Sprintf("only %d of %d pass; the others: %s", c.ProbePassed, c.Tried, c.Detail)
 	}
 	return fmt.Sprintf("0 of %d pass: %s", c.Tried, c.Detail)
 }
@@ -157,7 +157,7 @@ func tally(results []result) Call {
 		case r.outcome == NotTried && !r.quiet:
 			continue
 		case r.outcome == Answered:
-			call.Passed, passed = call.Passed+1, r
+			call.ProbePassed, passed = call.ProbePassed+1, r
 		case !r.quiet:
 			onlyLargeStall, stalls = onlyLargeStall && r.symptom == Stalled && paddingOf(i) > 0, stalls+1
 			if failed.outcome == NotTried || failed.symptom == ServerError {
@@ -167,7 +167,7 @@ func tally(results []result) Call {
 		call.Tried++
 	}
 	const byChance = 3 // so many may all be large
-	if onlyLargeStall && stalls > byChance && call.Passed > 0 {
+	if onlyLargeStall && stalls > byChance && call.ProbePassed > 0 {
 		failed = largeFails
 	}
 	shown := cmp.Or(failed, passed, results[0])

@@ -43,7 +43,7 @@ func (s *scene) trace(n1, n2 []Passage) {
 	}
 }
 
-func (s *scene) share() { s.silent(); s.call.Tried, s.call.Passed = 20, 14 }
+func (s *scene) share() { s.silent(); s.call.Tried, s.call.ProbePassed = 20, 14 }
 
 func (s *scene) cutOff(outcome Outcome) { s.share(); s.n2(); s.port.Backends[1].Outcome = outcome }
 
@@ -166,7 +166,7 @@ func TestRequestsTellMoreThanHandshakes(t *testing.T) {
 		"an MTU behind nodes": {func(s *scene) { s.symptom(LargeFails, 1) }, "failed this machine, broken backend", "between node n1 and pod web-2"},
 		"an MTU before nodes": {func(s *scene) { s.symptom(LargeFails) }, "broken this machine", "large packets get lost between this machine"},
 		"no page at /":        {func(s *scene) { s.symptom(ServerError, 0, 1) }, "warning backend, warning backend", "name one with --http"},
-		"one server has errors": {func(s *scene) { s.symptom(ServerError, 1); s.call.Passed = 10 },
+		"one server has errors": {func(s *scene) { s.symptom(ServerError, 1); s.call.ProbePassed = 10 },
 			"failed this machine, broken backend", "pod web-2 gets the requests"},
 		"errors at the user's path": {func(s *scene) { s.symptom(ServerError); s.Request.Path = "/up" }, "broken this machine", "with an error"},
 		"errors only at another path": {func(s *scene) {

@@ -16,7 +16,7 @@ import (
 // passes reports whether all connections of a call got an answer. Sound servers may answer a path that the
 // test has chosen with a status of 500 or more.
 func (j *judge) passes(c Call) bool {
-	return c.Outcome == Answered || c.Symptom == ServerError && c.Passed == 0 && j.Request.Path == ""
+	return c.Outcome == Answered || c.Symptom == ServerError && c.ProbePassed == 0 && j.Request.Path == ""
 }
 
 func (j *judge) fails(c Call) bool { return c.Outcome != NotTried && !j.passes(c) }
@@ -154,7 +154,7 @@ func (j *judge) whyLost(call Call, who string) reason.Finding {
 		return reason.LossyBackend.For(list(lossy))
 	case call.Symptom != "":
 		return reason.BreaksOff.For(who, j.counted(j.serving...))
-	case len(unanswered) > 0 || call.Outcome == Refused && j.hasArrived(call.From) && call.Passed == 0:
+	case len(unanswered) > 0 || call.Outcome == Refused && j.hasArrived(call.From) && call.ProbePassed == 0:
 		nodes := nodesOf(at(model.StageArrived, false, len(unanswered) > 0))
 		return reason.LostInNode.For(who, list(nodes), j.counted(nodes...), j.policies.orElse())
 	case j.allTrace() && !j.hasArrived(call.From) && !call.reached():

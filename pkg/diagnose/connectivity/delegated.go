@@ -14,11 +14,11 @@ import (
 // the node connects to the frontend. If the proxy leaves the connection alone, Fairlead's rules drop it.
 
 // serverOf returns the backends of a frontend, whoever balances them.
-func serverOf(part *plan.Part, key model.Frontend) model.Server {
-	if i := slices.IndexFunc(part.Delegated, func(s model.Server) bool { return s.Frontend == key }); i >= 0 {
-		return part.Delegated[i]
+func serverOf(part *plan.VIPPlan, key model.Frontend) model.VirtualService {
+	if i := slices.IndexFunc(part.ServiceProxyEndpoints, func(s model.VirtualService) bool { return s.Frontend == key }); i >= 0 {
+		return part.ServiceProxyEndpoints[i]
 	}
-	server, _ := part.State.Server(key)
+	server, _ := part.State.VirtualService(key)
 	return server
 }
 

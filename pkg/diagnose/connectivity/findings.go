@@ -112,7 +112,7 @@ type PortFindings struct {
 	Unplanned string `json:"unplanned,omitempty"`
 	Missing   string `json:"missing,omitempty"`
 	// NoRelay says why the node lacks the relay that the VIP needs.
-	NoRelay model.RelayLack `json:"noRelay,omitempty"`
+	NoRelay model.RelayProblem `json:"noRelay,omitempty"`
 	// Active counts the backends that get connections in the kernel.
 	Active int `json:"active,omitempty"`
 	// Proxy has the node's own connections to the frontend if the service proxy balances it, and Client otherwise.

@@ -27,7 +27,7 @@ func (l *look) entrance() string {
 }
 
 // screen follows packets of clients, and the answers, through the node's firewalls.
-func (l *look) screen(part *plan.Part) {
+func (l *look) screen(part *plan.VIPPlan) {
 	clients := map[model.Frontend][]netip.Addr{}
 	for _, f := range l.frontends {
 		clients[keyOf(l.addr, f)] = clientsOf(l.addr, f)
@@ -49,12 +49,12 @@ func (l *look) screen(part *plan.Part) {
 }
 
 // answeringThrough returns some backends whose answers to clients return through this node.
-func answeringThrough(part *plan.Part, key model.Frontend) (backends []netip.AddrPort) {
+func answeringThrough(part *plan.VIPPlan, key model.Frontend) (backends []netip.AddrPort) {
 	const most = 4
-	if part.State.HeaderOf(key) != 0 {
+	if part.State.ProxyProtocolOf(key) != 0 {
 		return nil // the relay gets the answers
 	}
-	server, _ := part.State.Server(key)
+	server, _ := part.State.VirtualService(key)
 	tunnelled := tunnelledOf(part, key)
 	for _, b := range server.Backends {
 		if b.Weight > 0 && b.Forwarding == model.Masquerade && !tunnelled[b.Addr] && len(backends) < most {

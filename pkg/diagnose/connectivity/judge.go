@@ -155,10 +155,10 @@ func (j *judge) signs() []Step {
 	for _, node := range slices.Sorted(maps.Keys(j.Speakers)) {
 		info := j.Speakers[node]
 		if info.UnheardCount > 0 && (j.saw[node] != nil || slices.Contains(info.Unheard, j.Holder)) {
-			found := reason.Unheard.For(list(info.Unheard), info.SignsPort)
+			found := reason.Unheard.For(list(info.Unheard), info.LivenessPort)
 			found.Sentence = "node " + node + ": " + found.Sentence
 			return []Step{step(stepSigns, Warning, "%s misses %d of the running speakers on UDP port %d", node,
-				info.UnheardCount, info.SignsPort).because(found)}
+				info.UnheardCount, info.LivenessPort).because(found)}
 		}
 	}
 	return nil

@@ -139,7 +139,7 @@ var cases = map[string]judged{
 		"broken routers", "add LAN to spec.announce"},
 	"another node has no session": {func(s *scene) {
 		s.routed()
-		s.Speakers["n3"] = election.Info{Sessions: []model.Session{{Problem: "the router refuses"}}}
+		s.Speakers["n3"] = election.Info{Sessions: []model.BGPSession{{Problem: "the router refuses"}}}
 	}, "warning routers", "node n3: the router refuses"},
 	"no right to read the announcers": {func(s *scene) {
 		s.routed()
@@ -171,22 +171,22 @@ var cases = map[string]judged{
 
 	"tunnels pass their trials": {func(s *scene) {
 		s.frontend.Forwarding, s.port.Backends[1].Tunnel = v1alpha1.ForwardTransparent, true
-		s.Speakers["n2"] = election.Info{Tries: true, Ends: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}
+		s.Speakers["n2"] = election.Info{ProbesTunnels: true, TunnelEndpoints: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}
 	}, "", "to n2: the last trials have passed"},
 	"tunnels without trials": {func(s *scene) {
 		s.port.Backends[1].Tunnel = true
-		s.Speakers["n2"] = election.Info{Tries: true, Trusting: true, Ends: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}
+		s.Speakers["n2"] = election.Info{ProbesTunnels: true, SkipsTunnelProbes: true, TunnelEndpoints: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}
 	}, "untried tunnel", "to n2"},
 	"the network plugin rules tunnels out": {func(s *scene) {
 		s.frontend.Forwarding, s.port.Remarks = v1alpha1.ForwardTransparent, []string{"port 80/TCP is masqueraded"}
-		s.Speakers["n2"] = election.Info{Obstacle: plan.ErrSkipsNetfilter.Error()}
+		s.Speakers["n2"] = election.Info{TunnelError: plan.ErrSkipsNetfilter.Error()}
 	}, "warning forwarding", "is masqueraded"},
 	"a firewall drops tunnels": {func(s *scene) {
 		s.frontend.Forwarding = v1alpha1.ForwardTransparent
-		s.Speakers["n2"] = election.Info{Closures: model.Closures{{Why: "a firewall drops them: admit protocol 4"}}}
+		s.Speakers["n2"] = election.Info{TunnelFailures: model.TunnelFailures{{Why: "a firewall drops them: admit protocol 4"}}}
 	}, "broken tunnel", "admit protocol 4"},
 	"another Service has closed tunnels": {func(s *scene) {
-		s.Speakers["n2"] = election.Info{Closures: model.Closures{{Why: "a firewall drops them"}}}
+		s.Speakers["n2"] = election.Info{TunnelFailures: model.TunnelFailures{{Why: "a firewall drops them"}}}
 	}, "", ""},
 
 	"a wrong targetPort": {func(s *scene) {
@@ -211,10 +211,10 @@ var cases = map[string]judged{
 	"an older speaker, and a caller without a route": {func(s *scene) { s.holderIsMute(); *s.call = Call{} },
 		"untried this machine, untried firewall, untried tables, untried backend", "Unknown: nothing was seen"},
 	"port 7475 is closed": {func(s *scene) {
-		s.Speakers["n2"] = election.Info{SignsPort: 7475, Unheard: []string{"n1"}, UnheardCount: 1}
+		s.Speakers["n2"] = election.Info{LivenessPort: 7475, Unheard: []string{"n1"}, UnheardCount: 1}
 	}, "warning signs of life", "open UDP port 7475"},
 	"port 7475 is closed between other nodes": {func(s *scene) {
-		s.Speakers["n3"] = election.Info{SignsPort: 7475, Unheard: []string{"n4"}, UnheardCount: 1}
+		s.Speakers["n3"] = election.Info{LivenessPort: 7475, Unheard: []string{"n4"}, UnheardCount: 1}
 	}, "", ""},
 }
 

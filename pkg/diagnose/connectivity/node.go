@@ -30,7 +30,7 @@ type Speaker interface {
 	// VIPs returns all VIPs.
 	VIPs() []*v1alpha1.VIP
 	// Part returns the last plan of a VIP, or nil.
-	Part(vip string) *plan.Part
+	VIPPlan(vip string) *plan.VIPPlan
 	// OwnPods returns the pods of a frontend on this node.
 	OwnPods(*v1alpha1.VIP, *v1alpha1.Frontend) []netip.AddrPort
 	// Route returns the routers that were sent the route of a VIP, and what keeps it from others.
@@ -41,7 +41,7 @@ type Speaker interface {
 type Kernel interface {
 	Interfaces() ([]model.Interface, error)
 	// Ask returns the hosts that answer for addresses by ARP or NDP.
-	Ask(context.Context, []model.Binding) (map[netip.Addr]model.Sighting, error)
+	Ask(context.Context, []model.Binding) (map[netip.Addr]model.AddressClaim, error)
 	// Gateways returns the default gateways.
 	Gateways() []model.Gateway
 	// LacksRoute reports whether a router says that it has no route for a VIP.
@@ -53,11 +53,11 @@ type Kernel interface {
 	// Opens returns an error if the node lacks the address of a frontend, or has its port closed.
 	Opens(model.Frontend) error
 	// Server returns the IPVS service of a frontend. The error names what the kernel lacks for the frontend.
-	Server(model.Frontend) (model.Server, error)
+	Server(model.Frontend) (model.VirtualService, error)
 	// Trace begins to trace the packets of servers. The function returns them when its context ends.
-	Trace(servers, clients []netip.Addr) (func(context.Context) ([]model.Traced, error), error)
+	Trace(servers, clients []netip.Addr) (func(context.Context) ([]model.TraceEvent, error), error)
 	// Tracked returns the conntrack entries of connections to VIPs, and whether these are all.
-	Tracked(vips []netip.Addr) (tracked []model.Tracked, all bool)
+	Tracked(vips []netip.Addr) (tracked []model.ConntrackEntry, all bool)
 	// Gauges reads the counters of the kernel and the relay.
 	Gauges() Gauges
 	WayBack(vip, client netip.Addr) WayBack
@@ -104,7 +104,7 @@ func (n *Node) answer(ctx context.Context, q Question, mostVIPs int) (Findings, 
 		findings.VIPs[vip.Name] = &VIPFindings{Ports: map[string]*PortFindings{}}
 		looks = append(looks, &look{
 			Node: n, question: q, vip: vip, addr: addressOf(vip), frontends: frontends, interfaces: interfaces,
-			part: n.speaker.Part(vip.Name), found: findings.VIPs[vip.Name],
+			part: n.speaker.VIPPlan(vip.Name), found: findings.VIPs[vip.Name],
 		})
 	}
 	try := func() {
@@ -130,7 +130,7 @@ type look struct {
 	addr       netip.Addr
 	frontends  []*v1alpha1.Frontend
 	interfaces []model.Interface
-	part       *plan.Part // may be nil
+	part       *plan.VIPPlan // may be nil
 	found      *VIPFindings
 }
 
@@ -180,12 +180,12 @@ func (l *look) startPort(ctx context.Context, work *sync.WaitGroup, f *v1alpha1.
 		return &found
 	}
 	switch {
-	case l.part.State.Delegates(key):
+	case l.part.State.UsesServiceProxy(key):
 		work.Go(func() { port.Proxy = call() })
 	case !isClient || f.IsDelegated() || l.part.State == nil:
-	case slices.Contains(l.part.State.Barred, key):
+	case slices.Contains(l.part.State.DeniedLocally, key):
 		port.Client = &Call{Detail: "the source ranges exclude the node"}
-	case !isMasqueraded(f) && (l.found.Serves || l.part.State.Receives(key)):
+	case !isMasqueraded(f) && (l.found.Serves || l.part.State.IsDSRBackend(key)):
 		port.Client = &Call{Detail: "it has the VIP itself, so the backends cannot answer it"}
 	default:
 		work.Go(func() { port.Client = call() })
@@ -207,7 +207,7 @@ func (l *look) addOwnPods(f *v1alpha1.Frontend, port *PortFindings) {
 // methodFor returns how the node tries the backends of a frontend.
 func (l *look) methodFor(f *v1alpha1.Frontend) method {
 	m := method{proto: model.Protocol(f.Protocol), check: l.question.requestFor(f), once: l.question.Trace}
-	m.check.Header = plan.HeaderOf(f)
+	m.check.ProxyProtocol = plan.ProxyProtocolOf(f)
 	if l.part != nil {
 		m.checks = checksOf(l.part, keyOf(l.addr, f), f.HealthCheck)
 	}
@@ -231,7 +231,7 @@ func (l *look) askNeighbours(ctx context.Context, link string) {
 		if err != nil {
 			return
 		}
-		if l.found.Asked = true; !hosts[l.addr].Asking {
+		if l.found.Asked = true; !hosts[l.addr].Probing {
 			l.found.MAC = hosts[l.addr].MAC
 		}
 		if l.found.MAC != "" || l.found.Serves {
@@ -291,15 +291,15 @@ func (l *look) readTables(ctx context.Context, key model.Frontend, port *PortFin
 
 func (l *look) compare(key model.Frontend, port *PortFindings) {
 	port.Unplanned, port.Missing, port.Active = "", "", 0
-	part := l.speaker.Part(l.vip.Name)
+	part := l.speaker.VIPPlan(l.vip.Name)
 	if part == nil {
-		part = &plan.Part{}
+		part = &plan.VIPPlan{}
 	}
-	planned, found := part.State.Server(key)
+	planned, found := part.State.VirtualService(key)
 	switch {
-	case !found && part.State.Receives(key), !l.found.Serves:
+	case !found && part.State.IsDSRBackend(key), !l.found.Serves:
 		return
-	case part.State.Delegates(key):
+	case part.State.UsesServiceProxy(key):
 		if err := l.kernel.Opens(key); err != nil {
 			port.Missing = err.Error()
 		}

@@ -58,10 +58,10 @@ type fakeNode struct {
 	answer   func(model.Target) error                                          // nil: all answer
 	reply    func(target model.Target, padding int) (healthcheck.Reply, error) // nil: status 200, and silence for UDP
 	own      []netip.AddrPort
-	traced   []model.Traced
-	tracked  [][]model.Tracked // for each look at conntrack
-	gauges   []Gauges          // for each reading
-	repaired time.Time         // until then IPVS is empty
+	traced   []model.TraceEvent
+	tracked  [][]model.ConntrackEntry // for each look at conntrack
+	gauges   []Gauges                 // for each reading
+	repaired time.Time                // until then IPVS is empty
 
 	mu      sync.Mutex
 	targets []model.Target
@@ -73,8 +73,10 @@ func (f *fakeNode) LacksRoute(_ string, _, _ netip.Addr) bool { return false }
 
 func (f *fakeNode) OwnPods(*v1alpha1.VIP, *v1alpha1.Frontend) []netip.AddrPort { return f.own }
 func (f *fakeNode) WayBack(_, _ netip.Addr) WayBack                            { return WayBack{Link: "eth0"} }
-func (f *fakeNode) Tracked([]netip.Addr) ([]model.Tracked, bool)               { return shift(&f.tracked), true }
-func (f *fakeNode) Gauges() Gauges                                             { return shift(&f.gauges) }
+func (f *fakeNode) Tracked([]netip.Addr) ([]model.ConntrackEntry, bool) {
+	return shift(&f.tracked), true
+}
+func (f *fakeNode) Gauges() Gauges { return shift(&f.gauges) }
 
 func shift[T any](list *[]T) (first T) {
 	if len(*list) > 0 {
@@ -83,28 +85,28 @@ func shift[T any](list *[]T) (first T) {
 	return first
 }
 
-func (f *fakeNode) Trace(_, _ []netip.Addr) (func(context.Context) ([]model.Traced, error), error) {
-	return func(ctx context.Context) ([]model.Traced, error) { <-ctx.Done(); return f.traced, nil }, nil
+func (f *fakeNode) Trace(_, _ []netip.Addr) (func(context.Context) ([]model.TraceEvent, error), error) {
+	return func(ctx context.Context) ([]model.TraceEvent, error) { <-ctx.Done(); return f.traced, nil }, nil
 }
 
 func (f *fakeNode) Gateways() []model.Gateway { return nil }
 
-func (f *fakeNode) Part(string) *plan.Part {
+func (f *fakeNode) VIPPlan(string) *plan.VIPPlan {
 	interfaces, _ := f.Interfaces()
 	return plan.Node(plan.Snapshot{
 		VIPs: f.VIPs(), Node: "n1", Interfaces: interfaces, Held: map[string]bool{testVIP: !f.standby}, Down: f.down,
 		Slices: func(service types.NamespacedName) []*discoveryv1.EndpointSlice {
 			return []*discoveryv1.EndpointSlice{sliceOf(map[string]int{"web": 1, "other": 2}[service.Name], f.pods)}
 		},
-	}).Parts[0]
+	}).VIPPlans[0]
 }
 
 func (f *fakeNode) Interfaces() ([]model.Interface, error) {
 	return []model.Interface{{Name: "eth0", Prefixes: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}}}, nil
 }
 
-func (f *fakeNode) Ask(context.Context, []model.Binding) (map[netip.Addr]model.Sighting, error) {
-	return map[netip.Addr]model.Sighting{netip.MustParseAddr(testVIP): {MAC: "02:00:00:00:00:02", Asking: !f.standby}}, nil
+func (f *fakeNode) Ask(context.Context, []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
+	return map[netip.Addr]model.AddressClaim{netip.MustParseAddr(testVIP): {MAC: "02:00:00:00:00:02", Probing: !f.standby}}, nil
 }
 
 func (f *fakeNode) Screen(string, *model.VIP, map[model.Frontend][]netip.Addr) map[model.Frontend]Firewall {
@@ -122,11 +124,11 @@ func (f *fakeNode) Opens(model.Frontend) error {
 	return nil
 }
 
-func (f *fakeNode) Server(key model.Frontend) (model.Server, error) {
+func (f *fakeNode) Server(key model.Frontend) (model.VirtualService, error) {
 	if time.Now().Before(f.repaired) {
-		return model.Server{}, errors.New("IPVS has no service")
+		return model.VirtualService{}, errors.New("IPVS has no service")
 	}
-	server, _ := f.Part("").State.Server(key)
+	server, _ := f.VIPPlan("").State.VirtualService(key)
 	return server, nil
 }
 
@@ -234,7 +236,7 @@ func TestNodeTellsFailuresApart(t *testing.T) {
 		web := frontend("web", 80, "TCP")
 		web.HealthCheck = &v1alpha1.HealthCheck{Type: v1alpha1.CheckHTTP}
 		f, late := &fakeNode{vip: vipWith(web), pods: 6}, true
-		f.down = map[model.Target]bool{f.Part("").Checked[5].Target: true}
+		f.down = map[model.Target]bool{f.VIPPlan("").Checked[5].Target: true}
 		f.answer = func(target model.Target) error {
 			switch last := target.Addr.Addr().As4()[3]; {
 			case last == 2:

@@ -52,7 +52,7 @@ func (n *Node) observe(ctx context.Context, q Question, looks []*look, findings 
 	}
 	started, gauges, length := time.Now(), n.kernel.Gauges(), observeTime
 	before, _ := n.kernel.Tracked(vips)
-	endTrace := func() []model.Traced { return nil }
+	endTrace := func() []model.TraceEvent { return nil }
 	if q.Trace {
 		endTrace, length = n.trace(ctx, q, looks, findings), traceTime
 		pause(ctx, traceLead)
@@ -80,7 +80,7 @@ func (n *Node) observe(ctx context.Context, q Question, looks []*look, findings 
 }
 
 // trace begins a trace, and returns the function that ends it.
-func (n *Node) trace(ctx context.Context, q Question, looks []*look, findings *Findings) func() []model.Traced {
+func (n *Node) trace(ctx context.Context, q Question, looks []*look, findings *Findings) func() []model.TraceEvent {
 	servers := map[netip.Addr]bool{}
 	for _, l := range looks {
 		servers[l.addr] = true
@@ -94,7 +94,7 @@ func (n *Node) trace(ctx context.Context, q Question, looks []*look, findings *F
 	}
 	follow, err := n.kernel.Trace(slices.Collect(maps.Keys(servers)), q.Traced[:min(len(q.Traced), mostNamed)])
 	ctx, cancel := context.WithCancel(ctx)
-	var traced []model.Traced
+	var traced []model.TraceEvent
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -102,7 +102,7 @@ func (n *Node) trace(ctx context.Context, q Question, looks []*look, findings *F
 			traced, err = follow(ctx)
 		}
 	}()
-	return func() []model.Traced {
+	return func() []model.TraceEvent {
 		cancel()
 		<-done
 		findings.Traced = err == nil
@@ -117,12 +117,12 @@ func (n *Node) trace(ctx context.Context, q Question, looks []*look, findings *F
 func (l *look) serversOf(f *v1alpha1.Frontend) map[netip.AddrPort]netip.AddrPort {
 	frontend := netip.AddrPortFrom(l.addr, uint16(f.Port))
 	servers := map[netip.AddrPort]netip.AddrPort{frontend: frontend}
-	if header := plan.HeaderOf(f); header != 0 {
+	if header := plan.ProxyProtocolOf(f); header != 0 {
 		servers[netip.AddrPortFrom(l.addr, header.RelayPort())] = frontend
 	}
 	backends := l.speaker.OwnPods(l.vip, f)
-	for _, part := range []*plan.Part{l.part, l.speaker.Part(l.vip.Name)} { // pods come and go during a test
-		for _, b := range serverOf(cmp.Or(part, &plan.Part{}), keyOf(l.addr, f)).Backends {
+	for _, part := range []*plan.VIPPlan{l.part, l.speaker.VIPPlan(l.vip.Name)} { // pods come and go during a test
+		for _, b := range serverOf(cmp.Or(part, &plan.VIPPlan{}), keyOf(l.addr, f)).Backends {
 			backends = append(backends, b.Addr)
 		}
 	}
@@ -135,7 +135,7 @@ func (l *look) serversOf(f *v1alpha1.Frontend) map[netip.AddrPort]netip.AddrPort
 }
 
 // passagesOf sums up the traced packets of some servers.
-func passagesOf(traced []model.Traced, proto model.Protocol, servers map[netip.AddrPort]netip.AddrPort) (passages []Passage) {
+func passagesOf(traced []model.TraceEvent, proto model.Protocol, servers map[netip.AddrPort]netip.AddrPort) (passages []Passage) {
 	type connection struct {
 		Passage
 		port uint16
@@ -166,8 +166,8 @@ func passagesOf(traced []model.Traced, proto model.Protocol, servers map[netip.A
 	return passages
 }
 
-func byFrontend(tracked []model.Tracked) map[model.Frontend][]model.Tracked {
-	sorted := map[model.Frontend][]model.Tracked{}
+func byFrontend(tracked []model.ConntrackEntry) map[model.Frontend][]model.ConntrackEntry {
+	sorted := map[model.Frontend][]model.ConntrackEntry{}
 	for _, t := range tracked {
 		sorted[t.To] = append(sorted[t.To], t)
 	}
@@ -175,7 +175,7 @@ func byFrontend(tracked []model.Tracked) map[model.Frontend][]model.Tracked {
 }
 
 // addTracked compares two looks at conntrack. Unless they have all entries, only an unanswered one is surely new.
-func (p *PortFindings) addTracked(before, after []model.Tracked, all bool, servers map[netip.AddrPort]netip.AddrPort) {
+func (p *PortFindings) addTracked(before, after []model.ConntrackEntry, all bool, servers map[netip.AddrPort]netip.AddrPort) {
 	earlier, known := map[netip.AddrPort]model.Progress{}, map[netip.Addr]bool{}
 	for _, t := range before {
 		earlier[t.Client] = t.Progress

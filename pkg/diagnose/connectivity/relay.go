@@ -12,12 +12,12 @@ const stepRelay = "relay"
 
 // relay judges the relays of the nodes that serve, if the backends expect a header of the PROXY protocol.
 func (j *judge) relay() []Step {
-	if plan.HeaderOf(j.frontend) == 0 {
+	if plan.ProxyProtocolOf(j.frontend) == 0 {
 		return nil
 	}
 	return j.ofEachNode(stepRelay, func(node string, port *PortFindings) Step {
 		lack := cmp.Or(port.NoRelay, j.Speakers[node].NoRelay) // an older speaker tells nothing
-		found := reason.ForLack(lack)
+		found := reason.ForRelayProblem(lack)
 		switch {
 		case lack == model.RelayStopping:
 			return step("", Warning, "%s", found.Sentence).because(found)
@@ -30,6 +30,6 @@ func (j *judge) relay() []Step {
 			return step("", Untried, "the port is closed")
 		}
 		return step("", OK, "the relay listens on port %d, and writes headers of the PROXY protocol %s",
-			plan.HeaderOf(j.frontend).RelayPort(), j.frontend.ProxyProtocol)
+			plan.ProxyProtocolOf(j.frontend).RelayPort(), j.frontend.ProxyProtocol)
 	})
 }

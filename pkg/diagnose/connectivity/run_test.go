@@ -73,7 +73,7 @@ func TestRunFindsWhatOneHandshakeMisses(t *testing.T) {
 		}), 2, []string{"Broken", "only 16 of 20 pass"}},
 		"a busy machine": {"TCP", failIf(healthcheck.ErrNoAnswer, func(model.Target, int) bool { return time.Since(started) < 2*time.Second }),
 			2, []string{"No step is broken", "20 of 20"}},
-		"a missing header": {"TCP", failIf(healthcheck.ErrClosed, func(target model.Target, _ int) bool { return target.Check.Header == 0 }),
+		"a missing header": {"TCP", failIf(healthcheck.ErrClosed, func(target model.Target, _ int) bool { return target.Check.ProxyProtocol == 0 }),
 			2, []string{"Broken", "expects the PROXY protocol"}},
 		"a small MTU": {"TCP", failIf(healthcheck.ErrStalled, func(_ model.Target, padding int) bool { return padding > 1500 }),
 			2, []string{"only 10 of 20 pass; the others: small requests get an answer", "large packets get lost between node n1 and"}},
@@ -135,17 +135,17 @@ func TestPortsGetRequestsOnlyIfTheySayHTTP(t *testing.T) {
 func TestNodeReportsWhatItsKernelNoticed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		key, now := model.Frontend{Addr: vipPort.Addr(), Port: 80, Proto: model.TCP}, time.Now()
-		flow := func(port uint16, server netip.Addr, progress model.Progress) model.Tracked {
-			return model.Tracked{Client: netip.AddrPortFrom(farIP, port), To: key, Server: server, Progress: progress}
+		flow := func(port uint16, server netip.Addr, progress model.Progress) model.ConntrackEntry {
+			return model.ConntrackEntry{Client: netip.AddrPortFrom(farIP, port), To: key, Server: server, Progress: progress}
 		}
-		syn := func(to netip.AddrPort, at time.Duration) model.Traced {
-			return model.Traced{At: now.Add(at), Stage: model.StageArrived, Proto: model.TCP, From: netip.AddrPortFrom(farIP, 1), To: to, First: true}
+		syn := func(to netip.AddrPort, at time.Duration) model.TraceEvent {
+			return model.TraceEvent{At: now.Add(at), Stage: model.StageArrived, Proto: model.TCP, From: netip.AddrPortFrom(farIP, 1), To: to, First: true}
 		}
-		old := []model.Tracked{flow(1, web2.Addr(), model.ProgressHalfOpen), flow(2, holderIP, model.ProgressCompleted)}
+		old := []model.ConntrackEntry{flow(1, web2.Addr(), model.ProgressHalfOpen), flow(2, holderIP, model.ProgressCompleted)}
 		f := &fakeNode{
 			vip: vipWith(frontend("web", 80, "TCP")), standby: true, own: []netip.AddrPort{web2},
-			tracked: [][]model.Tracked{old, append(old, flow(3, web2.Addr(), model.ProgressHalfOpen), flow(4, farIP, model.ProgressUnanswered))},
-			traced:  []model.Traced{syn(vipPort, 0), syn(vipPort, time.Second), syn(web2, 0), syn(web2, 0), syn(netip.AddrPortFrom(key.Addr, 81), 0)},
+			tracked: [][]model.ConntrackEntry{old, append(old, flow(3, web2.Addr(), model.ProgressHalfOpen), flow(4, farIP, model.ProgressUnanswered))},
+			traced:  []model.TraceEvent{syn(vipPort, 0), syn(vipPort, time.Second), syn(web2, 0), syn(web2, 0), syn(netip.AddrPortFrom(key.Addr, 81), 0)},
 			gauges:  []Gauges{{RelayResets: map[string]int64{"shop/web": 2}}, {RelayResets: map[string]int64{"shop/web": 5}}},
 		}
 		port := f.test(t, Question{VIP: testVIP, Thorough: true, Trace: true}).Ports["80/TCP"]

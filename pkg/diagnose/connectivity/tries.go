@@ -43,7 +43,7 @@ func newTries() *tries {
 
 // backendsOf returns the backends of a frontend that get connections, or would without their health check
 // and their dead node.
-func backendsOf(part *plan.Part, key model.Frontend, spec *v1alpha1.HealthCheck) []Backend {
+func backendsOf(part *plan.VIPPlan, key model.Frontend, spec *v1alpha1.HealthCheck) []Backend {
 	server := serverOf(part, key)
 	checks, tunnelled := checksOf(part, key, spec), tunnelledOf(part, key)
 	dead := deadNodesOf(part, key)
@@ -96,7 +96,7 @@ func (t *tries) backends(ctx context.Context, backends []Backend, m method) {
 }
 
 // deadNodesOf returns the node of each backend of a frontend that is on a dead node.
-func deadNodesOf(part *plan.Part, key model.Frontend) map[netip.AddrPort]string {
+func deadNodesOf(part *plan.VIPPlan, key model.Frontend) map[netip.AddrPort]string {
 	nodes := map[netip.AddrPort]string{}
 	for _, dead := range part.Dead {
 		if dead.Frontend == key {
@@ -107,7 +107,7 @@ func deadNodesOf(part *plan.Part, key model.Frontend) map[netip.AddrPort]string 
 }
 
 // checksOf returns the health checks of a frontend's backends. A Part has those of all its frontends.
-func checksOf(part *plan.Part, key model.Frontend, spec *v1alpha1.HealthCheck) map[netip.AddrPort]plan.CheckedBackend {
+func checksOf(part *plan.VIPPlan, key model.Frontend, spec *v1alpha1.HealthCheck) map[netip.AddrPort]plan.CheckedBackend {
 	checks := map[netip.AddrPort]plan.CheckedBackend{}
 	for _, c := range part.Checked {
 		if spec != nil && (c.Target.Check.Type == model.CheckType(spec.Type) || spec.Type == "") &&
@@ -120,15 +120,15 @@ func checksOf(part *plan.Part, key model.Frontend, spec *v1alpha1.HealthCheck) m
 }
 
 // tunnelledOf returns the pods that get packets of clients outside the cluster through a tunnel.
-func tunnelledOf(part *plan.Part, key model.Frontend) map[netip.AddrPort]bool {
+func tunnelledOf(part *plan.VIPPlan, key model.Frontend) map[netip.AddrPort]bool {
 	tunnelled := map[netip.AddrPort]bool{}
 	if part.State == nil {
 		return tunnelled
 	}
-	if i := slices.IndexFunc(part.State.Servers, func(s model.Server) bool {
-		return s.ByAddress() == key && s.Mark != 0 && !s.Mark.IsUnwrapped()
+	if i := slices.IndexFunc(part.State.VirtualServices, func(s model.VirtualService) bool {
+		return s.ByAddress() == key && s.Mark != 0 && !s.Mark.IsDecap()
 	}); i >= 0 {
-		for _, b := range part.State.Servers[i].Backends {
+		for _, b := range part.State.VirtualServices[i].Backends {
 			tunnelled[b.Addr] = b.Forwarding == model.Tunnel
 		}
 	}
@@ -170,11 +170,11 @@ func (t *tries) try(ctx context.Context, addr netip.AddrPort, m method) result {
 // withOtherHeader repeats a failed request with a header of the PROXY protocol, or without it.
 func (t *tries) withOtherHeader(ctx context.Context, target model.Target, first result) result {
 	found := result{outcome: Unhealthy, symptom: RefusesHeader, detail: "answers only without a header of the PROXY protocol"}
-	if target.Check.Header == 0 {
+	if target.Check.ProxyProtocol == 0 {
 		found.symptom, found.detail = NeedsHeader, "answers only after a header of the PROXY protocol"
-		target.Check.Header = 1
+		target.Check.ProxyProtocol = 1
 	} else {
-		target.Check.Header = 0
+		target.Check.ProxyProtocol = 0
 	}
 	if second := t.attempt(ctx, target, largePadding); second.status == 0 || second.status == http.StatusBadRequest {
 		return first

@@ -15,8 +15,8 @@ func TestBackendsOfDeadNodesAreListedWhetherIPVSHasThemOrNot(t *testing.T) {
 	pod := func(last byte) netip.AddrPort {
 		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 1, 0, last}), 8080)
 	}
-	part := &plan.Part{
-		State: model.Serving(model.Server{Frontend: key, Backends: []model.Backend{{Addr: pod(1), Weight: 1}, {Addr: pod(2)}}})[0],
+	part := &plan.VIPPlan{
+		State: model.Serving(model.VirtualService{Frontend: key, Backends: []model.Backend{{Addr: pod(1), Weight: 1}, {Addr: pod(2)}}})[0],
 		Dead: []model.DeadBackend{
 			{Frontend: key, Backend: pod(2), Node: "n2"}, {Frontend: key, Backend: pod(3), Node: "n3"},
 			{Frontend: model.Frontend{Addr: key.Addr, Port: 81, Proto: model.TCP}, Backend: pod(4), Node: "n3"},

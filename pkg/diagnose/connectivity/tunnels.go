@@ -21,11 +21,11 @@ func (j *judge) tunnels() (steps []Step) {
 	var obstacle, remark string
 	for _, b := range j.tried {
 		info := j.Speakers[b.node]
-		hasEnd := slices.ContainsFunc(info.Ends, func(end netip.Addr) bool { return end.Is4() == b.addr.Addr().Is4() })
+		hasEnd := slices.ContainsFunc(info.TunnelEndpoints, func(end netip.Addr) bool { return end.Is4() == b.addr.Addr().Is4() })
 		switch why := j.closure(info); {
 		case why != "":
 			closed, obstacle = append(closed, b.node), cmp.Or(obstacle, why)
-		case b.tunnel && hasEnd && info.Tries && !info.Trusting:
+		case b.tunnel && hasEnd && info.ProbesTunnels && !info.SkipsTunnelProbes:
 			open = append(open, b.node)
 		case b.tunnel:
 			untried = append(untried, cmp.Or(b.node, b.addr.Addr().String()))
@@ -59,10 +59,10 @@ func (j *judge) closure(info election.Info) string {
 	transparent := f.Forwarding == v1alpha1.ForwardTransparent &&
 		(f.ExternalTrafficPolicy != corev1.ServiceExternalTrafficPolicyLocal || j.kind() != v1alpha1.BackendPods)
 	switch {
-	case !transparent && f.Forwarding != v1alpha1.ForwardTunnel, transparent && info.Obstacle == plan.ErrSkipsNetfilter.Error():
+	case !transparent && f.Forwarding != v1alpha1.ForwardTunnel, transparent && info.TunnelError == plan.ErrSkipsNetfilter.Error():
 		return ""
-	case transparent && info.Obstacle != "":
-		return info.Obstacle
+	case transparent && info.TunnelError != "":
+		return info.TunnelError
 	}
-	return info.Closures.Of(keyOf(j.addr, f))
+	return info.TunnelFailures.Of(keyOf(j.addr, f))
 }

@@ -47,7 +47,7 @@ type Cluster struct {
 	facts    Facts
 	live     map[string]bool   // also the resting speakers, unless their nodes are gone or not Ready
 	holders  map[string]string // live holders by VIP
-	machines []plan.Machine
+	machines []plan.NodeInfo
 	// Only New fills in the rest.
 	candidates map[string]plan.Candidacy
 	vips       []election.VIP
@@ -81,7 +81,7 @@ func newCluster(facts Facts) *Cluster {
 		if facts.Heartbeats[node.Name].Info.Resting && kube.NodeReady(node) {
 			c.live[node.Name] = true
 		}
-		c.machines = append(c.machines, kube.Machine(node, facts.Heartbeats[node.Name].Info.Machine(c.live[node.Name])))
+		c.machines = append(c.machines, kube.NodeInfo(node, facts.Heartbeats[node.Name].Info.NodeInfo(c.live[node.Name])))
 	}
 	for _, vip := range facts.VIPs {
 		c.recordHolder(vip)

@@ -108,7 +108,7 @@ func (c *Cluster) unheard(node string) string {
 	if info.UnheardCount > 1 && info.UnheardCount >= len(c.live)-c.resting()-1 {
 		names = "any other node"
 	}
-	return reason.Unheard.For(names, info.SignsPort).String()
+	return reason.Unheard.For(names, info.LivenessPort).String()
 }
 
 // deadNodes returns the nodes that a living speaker takes for dead.
@@ -130,7 +130,7 @@ const (
 
 // blockers notes the rules of a node's firewall against an address, or with "" against any VIP.
 func (c *Cluster) blockers(node, address string, notes *Notes) {
-	for _, blocker := range c.facts.Heartbeats[node].Info.Blockers {
+	for _, blocker := range c.facts.Heartbeats[node].Info.BlockedVIPs {
 		if address == "" || address == blocker.VIP.String() {
 			notes.add(node, reason.Blocked.For(blocker.VIP, blocker.Reason).String())
 		}
@@ -143,8 +143,8 @@ func (c *Cluster) hazards(node string, notes *Notes) {
 	if len(info.Firewalls) > 0 {
 		notes.add(node, reason.Firewall.For(strings.Join(info.Firewalls, "; ")).String())
 	}
-	if info.Bypass != "" {
-		notes.add(node, reason.Bypassed.For(info.Bypass).String())
+	if info.PolicyBypass != "" {
+		notes.add(node, reason.Bypassed.For(info.PolicyBypass).String())
 	}
 	for _, event := range events(c.facts.NodeEvents[node]) {
 		// An older speaker names a firewall only in an event, which stays when the firewall is gone.

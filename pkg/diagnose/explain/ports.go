@@ -140,10 +140,10 @@ func (p *Port) settle(named, earlier bool, nodes int) {
 func (c *Cluster) closure(node string, vip *v1alpha1.VIP, f *v1alpha1.Frontend) string {
 	addr, _ := netip.ParseAddr(vip.Spec.Address) // an invalid address has no closure
 	info := c.facts.Heartbeats[node].Info
-	closed := info.Closures.Of(model.Frontend{Addr: addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)})
+	closed := info.TunnelFailures.Of(model.Frontend{Addr: addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)})
 	switch f.Forwarding {
 	case v1alpha1.ForwardTransparent:
-		return cmp.Or(info.Obstacle, closed)
+		return cmp.Or(info.TunnelError, closed)
 	case v1alpha1.ForwardTunnel:
 		return closed
 	default:

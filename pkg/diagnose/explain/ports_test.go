@@ -65,7 +65,7 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 			want: "instead of Direct\n            443/TCP to shop/web, targetPort 8080, by Direct or by Masquerade\n"},
 		"all tunnels are closed": {change: func(f *Facts) {
 			f.forward(v1alpha1.ForwardTunnel, "")
-			f.tell(func(i *election.Info) { i.Closures = model.Closures{{Why: "dropped"}} }, "n2", "n3", "n4")
+			f.tell(func(i *election.Info) { i.TunnelFailures = model.TunnelFailures{{Why: "dropped"}} }, "n2", "n3", "n4")
 		}, want: "by Masquerade instead of Tunnel\n"},
 		"another Service of the address has no backend": {change: share("shop/mail"),
 			want: "443/TCP to shop/mail, by Masquerade; no backend is ready\n"},
@@ -78,7 +78,7 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 			f.tell(func(i *election.Info) { i.DeadNodes = []string{"n3"} }, "n2")
 		}, want: "Dead:       node n3 is dead: it has stopped answering pings"},
 		"a closed port": {change: func(f *Facts) {
-			f.tell(func(i *election.Info) { i.SignsPort, i.UnheardCount, i.Unheard = 7475, 1, []string{"n3"} }, "n2")
+			f.tell(func(i *election.Info) { i.LivenessPort, i.UnheardCount, i.Unheard = 7475, 1, []string{"n3"} }, "n2")
 		}, want: "n2: its liveness probes get no answer from n3, so a failover takes seconds longer: open UDP port 7475"},
 		"a hundred ports share a line": {change: func(f *Facts) {
 			for i := range int32(98) {
@@ -106,7 +106,7 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 		}, want: "each port)\nHeld by:"},
 		"a rule against the address": {change: func(f *Facts) {
 			f.tell(func(i *election.Info) {
-				i.Blockers = []model.Withheld{{VIP: netip.MustParseAddr("192.0.2.9")}, {VIP: netip.MustParseAddr("192.0.2.10"), Reason: "chain in"}}
+				i.BlockedVIPs = []model.VIPProblem{{VIP: netip.MustParseAddr("192.0.2.9")}, {VIP: netip.MustParseAddr("192.0.2.10"), Reason: "chain in"}}
 			}, "n2", "n3")
 		}, want: "Node:       n2, n3: its firewall has a rule that drops or rejects packets to 192.0.2.10, in chain in"},
 		"a repair":      {change: repaired(time.Minute), want: "Node:       n2: within the last hour, damage\n"},

@@ -51,7 +51,7 @@ func (c *Cluster) routes(a *Answer, vip *v1alpha1.VIP, candidacy plan.Candidacy)
 	}
 	for _, node := range slices.Sorted(maps.Keys(candidacy.Ranks)) {
 		info := c.facts.Heartbeats[node].Info
-		routers, withheld := plan.RoutersFor(addr, vip.Spec.BGPPeers, info.Sessions, info.Withheld)
+		routers, withheld := plan.RoutersFor(addr, vip.Spec.BGPPeers, info.Sessions, info.WithheldRoutes)
 		announcer, missing := Announcer{Node: node, Routers: routers}, []string(nil)
 		for _, session := range plan.SessionsOf(vip.Spec.BGPPeers, info.Sessions) {
 			if session.Problem == "" && session.BFDProblem != "" {
@@ -107,7 +107,7 @@ func (c *Cluster) refusal(vip *v1alpha1.VIP, addr netip.Addr) reason.Finding {
 		return reason.Finding{}
 	}
 	for _, node := range slices.Sorted(maps.Keys(c.live)) {
-		for _, occupant := range c.facts.Heartbeats[node].Info.Occupants {
+		for _, occupant := range c.facts.Heartbeats[node].Info.AddressConflicts {
 			if occupant.VIP == addr {
 				return reason.Occupied.For(addr, occupant.Describe(node))
 			}

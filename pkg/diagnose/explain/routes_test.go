@@ -26,13 +26,13 @@ func TestOnlyAnnouncedRoutesAreListed(t *testing.T) {
 	}{
 		"all is well": {func(*v1alpha1.VIP, *election.Info) {}, "n2 n3 n4", "is announced: 3 nodes"},
 		"the route is withheld": {func(_ *v1alpha1.VIP, n2 *election.Info) {
-			n2.Withheld = []model.Withheld{{VIP: addr, Reason: "no next hop"}}
+			n2.WithheldRoutes = []model.VIPProblem{{VIP: addr, Reason: "no next hop"}}
 		}, "n3 n4", "No route:   n2: no next hop"},
 		"its family is withheld": {func(_ *v1alpha1.VIP, n2 *election.Info) {
-			n2.Withheld = []model.Withheld{{VIP: netip.IPv4Unspecified(), Reason: "no next hop"}}
+			n2.WithheldRoutes = []model.VIPProblem{{VIP: netip.IPv4Unspecified(), Reason: "no next hop"}}
 		}, "n3 n4", "No route:   n2: no next hop"},
 		"the other family is withheld": {func(_ *v1alpha1.VIP, n2 *election.Info) {
-			n2.Withheld = []model.Withheld{{VIP: netip.IPv6Unspecified(), Reason: "no next hop"}}
+			n2.WithheldRoutes = []model.VIPProblem{{VIP: netip.IPv6Unspecified(), Reason: "no next hop"}}
 		}, "n2 n3 n4", "is announced: 3 nodes"},
 		"the router lacks the family": {func(_ *v1alpha1.VIP, n2 *election.Info) { n2.Sessions[0].NoIPv4 = true },
 			"n3 n4", "n2: router 192.0.2.1 takes no routes of the VIP's family"},
@@ -56,7 +56,7 @@ func TestOnlyAnnouncedRoutesAreListed(t *testing.T) {
 		vip := facts.VIPs[0]
 		vip.Spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
 		for node, heartbeat := range facts.Heartbeats {
-			heartbeat.Info.Sessions = []model.Session{{Peer: "fabric", Router: netip.MustParseAddr("192.0.2.1")}}
+			heartbeat.Info.Sessions = []model.BGPSession{{Peer: "fabric", Router: netip.MustParseAddr("192.0.2.1")}}
 			if node == "n2" {
 				test.change(vip, &heartbeat.Info)
 			}

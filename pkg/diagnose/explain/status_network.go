@@ -34,7 +34,7 @@ func (c *Cluster) sessions(p *Part, in *Installation) {
 				p.Problems.add("", plan.DescribeUnused(session.Router, unused[0].String()))
 			}
 		}
-		for _, withheld := range info.Withheld {
+		for _, withheld := range info.WithheldRoutes {
 			p.Notes.add(node, "it withholds routes: "+withheld.Reason)
 		}
 	}
@@ -72,13 +72,13 @@ func (c *Cluster) signs(p *Part, _ *Installation) {
 		case info.Resting:
 		case info.Version == "":
 			p.Notes.add(node, "its speaker does not tell whether its liveness probes are answered")
-		case info.SignsPort == 0:
+		case info.LivenessPort == 0:
 			p.Notes.add(node, "its speaker has --gossip-port=0, so a failover takes seconds longer")
 		case info.UnheardCount > 0:
-			asking, unanswered, port = asking+1, unanswered+1, info.SignsPort
+			asking, unanswered, port = asking+1, unanswered+1, info.LivenessPort
 			p.Problems.add(node, c.unheard(node))
 		default:
-			asking, port = asking+1, info.SignsPort
+			asking, port = asking+1, info.LivenessPort
 		}
 	}
 	switch {
@@ -103,12 +103,12 @@ func (c *Cluster) tunnels(p *Part, _ *Installation) {
 	const effect = "connections to its backends are masqueraded: "
 	for _, node := range c.liveNodes() {
 		info := c.facts.Heartbeats[node].Info
-		if transparent && info.Obstacle != "" {
-			p.Problems.add(node, effect+info.Obstacle)
-		} else if len(info.Ends) > 0 && len(info.Closures) == 0 {
+		if transparent && info.TunnelError != "" {
+			p.Problems.add(node, effect+info.TunnelError)
+		} else if len(info.TunnelEndpoints) > 0 && len(info.TunnelFailures) == 0 {
 			open++
 		}
-		for _, closure := range info.Closures {
+		for _, closure := range info.TunnelFailures {
 			p.Problems.add(node, effect+closure.Why)
 		}
 	}

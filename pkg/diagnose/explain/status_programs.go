@@ -142,13 +142,13 @@ func (c *Cluster) speakers(p *Part, in *Installation) {
 			continue
 		}
 		working++
-		if info := c.facts.Heartbeats[node.Name].Info; len(info.Unfit) > 0 {
+		if info := c.facts.Heartbeats[node.Name].Info; len(info.FailedVIPs) > 0 {
 			p.Problems.add(node.Name, fmt.Sprintf("its speaker cannot serve %s: see kubectl fairlead why %s",
-				count(len(info.Unfit), "VIP"), info.Unfit[0]))
+				count(len(info.FailedVIPs), "VIP"), info.FailedVIPs[0]))
 		}
 		c.blockers(node.Name, "", &p.Notes)
 		c.hazards(node.Name, &p.Notes)
-		p.Notes.add(node.Name, plan.Lacking(c.facts.Heartbeats[node.Name].Info.Lack).String())
+		p.Notes.add(node.Name, plan.DescribeMissingModule(c.facts.Heartbeats[node.Name].Info.MissingModule).String())
 	}
 	desired := 0
 	for _, d := range daemons {

@@ -46,7 +46,7 @@ func (c *Cluster) relays(p *Part, in *Installation) {
 	}
 	nodes, working := c.liveNodes(), 0
 	for _, node := range nodes {
-		if lack := reason.ForLack(c.facts.Heartbeats[node].Info.NoRelay); !lack.Found() {
+		if lack := reason.ForRelayProblem(c.facts.Heartbeats[node].Info.NoRelay); !lack.Found() {
 			working++
 		} else if !failed[node] {
 			p.Problems.add(node, lack.String())

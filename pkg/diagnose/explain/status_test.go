@@ -32,7 +32,7 @@ func soundCluster(nodes int) (Facts, Installation) {
 	for i := range nodes {
 		name := fmt.Sprint("n", i+1)
 		f.Nodes, f.Heartbeats[name] = append(f.Nodes, node(name)), liveHeartbeat(name)
-		f.tell(func(i *election.Info) { i.Version, i.SignsPort = "v2", 7475 }, name)
+		f.tell(func(i *election.Info) { i.Version, i.LivenessPort = "v2", 7475 }, name)
 	}
 	controllers := appsv1.Deployment{Spec: appsv1.DeploymentSpec{Replicas: new(int32(2))},
 		Status: appsv1.DeploymentStatus{ObservedGeneration: 1, Replicas: 2, ReadyReplicas: 2, UpdatedReplicas: 2}}
@@ -153,7 +153,7 @@ var statusCases = map[string]struct {
 	"an upgrade is under way": {func(f *Facts, _ *Installation) { f.tell(func(i *election.Info) { i.Version = "" }, "n1") },
 		"Versions", "n1: speaker of an earlier release, unlike others"},
 	"all speakers are older than the plugin": {func(f *Facts, _ *Installation) {
-		f.tell(func(i *election.Info) { i.Version, i.SignsPort = "", 0 }, "n1", "n2", "n3", "n4")
+		f.tell(func(i *election.Info) { i.Version, i.LivenessPort = "", 0 }, "n1", "n2", "n3", "n4")
 	}, "", "does not tell whether its liveness probes are answered"},
 	"a pool is full": {func(f *Facts, _ *Installation) {
 		f.Pools["lan"] = pool(metav1.ConditionFalse, v1alpha1.PoolReasonExhausted, "add a range")
@@ -163,12 +163,12 @@ var statusCases = map[string]struct {
 	}, "Pools", "! lan: bad range"},
 	"a session is down": {func(f *Facts, _ *Installation) {
 		f.tell(func(i *election.Info) {
-			i.Sessions = []model.Session{{Peer: "fabric", Router: netip.MustParseAddr("192.0.2.1"), Problem: "refused"}}
+			i.Sessions = []model.BGPSession{{Peer: "fabric", Router: netip.MustParseAddr("192.0.2.1"), Problem: "refused"}}
 		}, "n1", "n3")
 	}, "BGP sessions", "n1, n3: BGPPeer fabric: no session with 192.0.2.1: refused"},
 	"a router has no graceful restart": {func(f *Facts, _ *Installation) {
 		f.tell(func(i *election.Info) {
-			i.Sessions = []model.Session{{Peer: "fabric", Router: netip.MustParseAddr("192.0.2.1"), NoRestart: true}}
+			i.Sessions = []model.BGPSession{{Peer: "fabric", Router: netip.MustParseAddr("192.0.2.1"), NoRestart: true}}
 		}, "n1", "n3")
 	}, "", "n1, n3: BGPPeer fabric: router 192.0.2.1 has graceful restart off"},
 	"a BGPPeer is new": {func(_ *Facts, in *Installation) { in.Peers = []v1alpha1.BGPPeer{{}} },
@@ -181,13 +181,13 @@ var statusCases = map[string]struct {
 		f.tell(func(i *election.Info) { i.UnheardCount = 3 }, "n4")
 	}, "Signs of life", "7475\n  ! n4: its liveness probes get no answer from any other node"},
 	"tunnels cannot work, and nobody needs them": {func(f *Facts, _ *Installation) {
-		f.tell(func(i *election.Info) { i.Obstacle = "no ipip" }, "n1")
+		f.tell(func(i *election.Info) { i.TunnelError = "no ipip" }, "n1")
 	}, "", "no Service needs any"},
 	"tunnels lead to nodes": {func(f *Facts, _ *Installation) { f.forward(v1alpha1.ForwardTunnel, "") },
 		"", "no node reports a failed tunnel probe"},
 	"tunnels cannot work": {func(f *Facts, _ *Installation) {
 		f.forward(v1alpha1.ForwardTransparent, "")
-		f.tell(func(i *election.Info) { i.Obstacle = "no ipip" }, "n1")
+		f.tell(func(i *election.Info) { i.TunnelError = "no ipip" }, "n1")
 	}, "Tunnels", "n1: connections to its backends are masqueraded: no ipip"},
 	"a Service has no backend": {func(f *Facts, _ *Installation) { f.VIPs[0].Status.Unserved = "shop/web" },
 		"Services", "shop/web: 192.0.2.10 refuses connections"},
@@ -204,7 +204,7 @@ var statusCases = map[string]struct {
 	"a router does not use a route": {func(f *Facts, _ *Installation) {
 		f.VIPs[0].Spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
 		f.tell(func(i *election.Info) {
-			i.Sessions = []model.Session{{Router: netip.MustParseAddr("192.0.2.1"), Unused: []netip.Addr{netip.MustParseAddr("192.0.2.10")}}}
+			i.Sessions = []model.BGPSession{{Router: netip.MustParseAddr("192.0.2.1"), Unused: []netip.Addr{netip.MustParseAddr("192.0.2.10")}}}
 		}, "n1")
 	}, "BGP sessions Services", "shop/web: 192.0.2.10 does not answer here"},
 	"a Service waits": {func(_ *Facts, in *Installation) {
@@ -238,7 +238,7 @@ func TestStatusOfAThousandNodesFitsOnAScreen(t *testing.T) {
 	facts, in := soundCluster(1000)
 	for i, node := range facts.Nodes {
 		facts.tell(func(info *election.Info) {
-			info.Sessions = []model.Session{{Problem: fmt.Sprint("fault ", i)}}
+			info.Sessions = []model.BGPSession{{Problem: fmt.Sprint("fault ", i)}}
 			info.UnheardCount, info.Firewalls = 999, []string{"ufw"}
 		}, node.Name)
 		in.Services = append(in.Services, waitingService(nil, metav1.Condition{

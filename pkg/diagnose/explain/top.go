@@ -75,7 +75,7 @@ func (t *Top) ask(c *Cluster, nodes ...string) {
 			continue
 		}
 		t.nodes[node] = c.live[node] || c.facts.Heartbeats == nil
-		if !t.nodes[node] && len(c.facts.Heartbeats[node].Info.Ends) > 0 {
+		if !t.nodes[node] && len(c.facts.Heartbeats[node].Info.TunnelEndpoints) > 0 {
 			t.Missing.add(node, reason.NoSpeaker.Sentence)
 		}
 	}
@@ -91,7 +91,7 @@ func (c *Cluster) entries(vip *v1alpha1.VIP) []string {
 		return append(nodes, c.allNodes()...)
 	}
 	candidacy := plan.Candidates(vip, c.machines, c.endpoints)
-	return slices.Concat(nodes, slices.Collect(maps.Keys(candidacy.Ranks)), candidacy.Relays)
+	return slices.Concat(nodes, slices.Collect(maps.Keys(candidacy.Ranks)), candidacy.NonAnnouncers)
 }
 
 // nodesOfPods returns the nodes that may have pods of a Service.
@@ -110,7 +110,7 @@ func (c *Cluster) nodesOfPods(service types.NamespacedName) (nodes []string) {
 }
 
 func (c *Cluster) allNodes() []string {
-	return append(c.liveNodes(), mapLines(c.machines, func(m plan.Machine) string { return m.Name })...)
+	return append(c.liveNodes(), mapLines(c.machines, func(m plan.NodeInfo) string { return m.Name })...)
 }
 
 // Nodes returns the nodes to ask, sorted.

@@ -217,7 +217,7 @@ func TestExplainDescribesTheStateOfAVIP(t *testing.T) {
 				f.VIPs[0].Spec.PreferredNodes, f.HolderLeases = nil, map[string]election.Holding{}
 				for node, problem := range map[string]string{"n2": "connection refused", "n3": "", "n4": ""} {
 					heartbeat := f.Heartbeats[node]
-					heartbeat.Info.Sessions = []model.Session{{
+					heartbeat.Info.Sessions = []model.BGPSession{{
 						Peer: "fabric", Router: netip.MustParseAddr("192.0.2.254"), Problem: problem,
 						Since: before(5 * time.Minute),
 					}}
@@ -232,7 +232,7 @@ func TestExplainDescribesTheStateOfAVIP(t *testing.T) {
 			change: func(f *Facts) {
 				f.VIPs[0].Spec.Frontends[1].Forwarding = v1alpha1.ForwardTransparent
 				heartbeat := f.Heartbeats["n3"]
-				heartbeat.Info.Obstacle = "run modprobe ipip"
+				heartbeat.Info.TunnelError = "run modprobe ipip"
 				f.Heartbeats["n3"] = heartbeat
 			}},
 		{name: "Leases cannot be read", healthy: true, want: wantUnread, whole: true,

@@ -16,7 +16,7 @@ func TestAVIPThatCannotBeAskedForBlocksNoOther(t *testing.T) {
 	const good, bad = "192.0.2.10", "198.51.100.10"
 	e := New(Config{
 		Host: "lb1", Clock: election.BootTime, Notify: func() {}, Metrics: NewMetrics(prometheus.NewRegistry()),
-		Probe: func(context.Context, []string) (map[string]model.Sighting, error) {
+		Probe: func(context.Context, []string) (map[string]model.AddressClaim, error) {
 			return nil, model.Failures{netip.MustParseAddr(bad): errors.New("no Ethernet")}
 		},
 	})

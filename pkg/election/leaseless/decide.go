@@ -318,10 +318,10 @@ func (s *state) reasonToTake(now election.Instant, v *vip) string {
 // isCompetitor reports whether a user of a VIP is only a living peer that asks for the VIP, too. The
 // messages then decide which of the two hosts takes the VIP. A peer that has just started has not
 // told its MAC addresses yet.
-func (s *state) isCompetitor(now election.Instant, user model.Sighting) bool {
+func (s *state) isCompetitor(now election.Instant, user model.AddressClaim) bool {
 	_, p := s.hostOf(user.MAC)
 	unnamed := slices.ContainsFunc(s.living, func(l living) bool { return len(l.beat.MACs) == 0 })
-	return user.Asking && (s.alive(now, p) || p == nil && unnamed)
+	return user.Probing && (s.alive(now, p) || p == nil && unnamed)
 }
 
 // answered records the result of a question. used says that a neighbour answers for the VIP. mac is

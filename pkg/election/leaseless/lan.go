@@ -27,7 +27,7 @@ type Config struct {
 	// Notify is called, from any goroutine, when Status has changed. Notify must not block.
 	Notify func()
 	// Probe asks on the LAN for VIPs, and returns the other users of the VIPs.
-	Probe func(ctx context.Context, vips []string) (map[string]model.Sighting, error)
+	Probe func(ctx context.Context, vips []string) (map[string]model.AddressClaim, error)
 	// Answers reports whether a host answers for an address by ARP or NDP.
 	Answers func(ctx context.Context, addr netip.Addr) (bool, error)
 	// Ping reports whether a host answers pings to a VIP: see Ping.

@@ -40,11 +40,11 @@ func (w *wire) start(index int) *wireHost {
 	h := &wireHost{name: fmt.Sprintf("lb%d", index+1), done: make(chan struct{})}
 	h.Elector = New(Config{
 		Host: h.name, Port: testPort, Clock: election.BootTime, Notify: func() {},
-		Probe: func(_ context.Context, vips []string) (map[string]model.Sighting, error) {
-			used := map[string]model.Sighting{}
+		Probe: func(_ context.Context, vips []string) (map[string]model.AddressClaim, error) {
+			used := map[string]model.AddressClaim{}
 			for _, vip := range vips {
 				if holders := w.holders(vip, h); len(holders) > 0 {
-					used[vip] = model.Sighting{MAC: "02:" + holders[0]}
+					used[vip] = model.AddressClaim{MAC: "02:" + holders[0]}
 				}
 			}
 			return used, nil

@@ -197,7 +197,7 @@ func (s *sim) inform(h *simHost) {
 		Interfaces: []model.Interface{{Name: "eth0", MAC: h.mac(), Prefixes: []netip.Prefix{network}}},
 	}
 	if h.far {
-		info.Unreached = s.vips
+		info.BackendsUnreachable = s.vips
 	}
 	h.state.setInfo(s.time(h), info)
 	h.wake = 0

@@ -16,7 +16,7 @@ const machineMAC = "02:machine"
 func (s *sim) ask(h *simHost, vip string) {
 	state := h.state
 	h.asks[vip] = s.now + questionTime
-	user := model.Sighting{Asking: true}
+	user := model.AddressClaim{Probing: true}
 	for i := range 3 {
 		s.after(time.Duration(i)*60*time.Millisecond, func() {
 			for _, other := range s.hosts {
@@ -24,16 +24,16 @@ func (s *sim) ask(h *simHost, vip string) {
 					continue
 				}
 				if s.has(other, vip) {
-					user = model.Sighting{MAC: other.mac()}
-				} else if user.Asking && other.lives() && other.asks[vip] > s.now {
+					user = model.AddressClaim{MAC: other.mac()}
+				} else if user.Probing && other.lives() && other.asks[vip] > s.now {
 					user.MAC = other.mac()
 				}
 			}
 			if ghost := s.ghosts[vip]; ghost != nil && ghost != h {
-				user = model.Sighting{MAC: ghost.mac()}
+				user = model.AddressClaim{MAC: ghost.mac()}
 			}
 			if vip == s.machine {
-				user = model.Sighting{MAC: machineMAC}
+				user = model.AddressClaim{MAC: machineMAC}
 			}
 		})
 	}

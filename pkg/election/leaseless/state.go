@@ -153,7 +153,7 @@ func (s *state) setInfo(now election.Instant, info election.Info) {
 	s.findOwn()
 	s.findUnfit()
 	for name, v := range s.vips {
-		if !slices.Contains(info.Unreached, name) {
+		if !slices.Contains(info.BackendsUnreachable, name) {
 			v.unreachedAt = 0
 		} else if v.unreachedAt == 0 {
 			v.unreachedAt = now

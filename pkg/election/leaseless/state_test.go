@@ -115,12 +115,12 @@ func TestSilentHolderIsReplacedAfterHalfASecond(t *testing.T) {
 }
 
 func TestPeerThatStartsIsNoStranger(t *testing.T) {
-	p, asking := newPlace(t), model.Sighting{MAC: peerMAC, Asking: true}
+	p, asking := newPlace(t), model.AddressClaim{MAC: peerMAC, Probing: true}
 	p.hears(3, nil)
 	if !p.isCompetitor(p.now, asking) {
 		t.Error("the question of a peer that has told no MAC address counts as a use of the VIP")
 	}
-	if p.isCompetitor(p.now, model.Sighting{MAC: peerMAC}) {
+	if p.isCompetitor(p.now, model.AddressClaim{MAC: peerMAC}) {
 		t.Error("an answer for the VIP does not count")
 	}
 	p.hears(3, func(b *beat) { b.MACs = []string{"02:00:00:00:00:03"} })

@@ -16,7 +16,7 @@ func (s *state) message(now election.Instant) beat {
 	b := beat{
 		Version: beatVersion, Host: s.host, Epoch: s.epoch, Seq: s.seq, File: s.digest,
 		Addresses: s.own, MACs: s.macs, Stopping: s.stopping,
-		Unfit: s.unfit, Unreached: s.info.Unreached,
+		Unfit: s.unfit, Unreached: s.info.BackendsUnreachable,
 		Holds: make(claims, s.holding), Leaving: map[string]handOver{}, Hears: map[string]claims{},
 	}
 	for _, name := range s.names {
@@ -58,7 +58,7 @@ func (s *state) status(now election.Instant) election.Status {
 		}
 	}
 	for host, p := range s.peers {
-		info := election.Info{Addresses: p.beat.Addresses, Unfit: p.beat.Unfit}
+		info := election.Info{Addresses: p.beat.Addresses, FailedVIPs: p.beat.Unfit}
 		for _, mac := range p.beat.MACs {
 			info.Interfaces = append(info.Interfaces, model.Interface{MAC: mac})
 		}

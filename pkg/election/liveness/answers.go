@@ -8,7 +8,7 @@ import (
 
 // Answers asks the speaker of a node now, and reports whether the speaker or its kernel answers before the
 // context ends. It is a nodeping.Check.
-func (n *Neighbours) Answers(ctx context.Context, node string, _ netip.Addr) bool {
+func (n *Monitor) Answers(ctx context.Context, node string, _ netip.Addr) bool {
 	asked := n.config.Clock()
 	n.mu.Lock()
 	p := n.peers[n.addresses[node].Unmap()]

@@ -38,7 +38,7 @@ type Config struct {
 	// missing while it is unknown.
 	Addresses func() map[string]netip.Addr
 	// News returns what this speaker tells a peer with each answer.
-	News func(peer string) election.News
+	News func(peer string) election.LivenessMessage
 	// Asked is called when a peer without the API server asks whether this speaker reaches it. The
 	// next News should tell.
 	Asked func()
@@ -79,8 +79,8 @@ const (
 	openEvery = time.Second
 )
 
-// Neighbours knows which speakers answer this speaker. It implements election.Neighbours.
-type Neighbours struct {
+// Monitor knows which speakers answer this speaker. It implements election.Liveness.
+type Monitor struct {
 	config Config
 	wake   chan struct{} // has an element when questions may be due
 
@@ -97,20 +97,20 @@ type Neighbours struct {
 }
 
 // New returns Neighbours that have not sent anything yet.
-func New(config Config) *Neighbours {
+func New(config Config) *Monitor {
 	if config.Listen == nil {
 		config.Listen = func(ctx context.Context, at netip.AddrPort, handle func(Datagram)) (Conn, error) {
 			return Listen(ctx, at, handle)
 		}
 	}
-	return &Neighbours{
+	return &Monitor{
 		config: config, wake: make(chan struct{}, 1), peers: map[netip.Addr]*peer{},
 		skipped: func(string) bool { return false },
 	}
 }
 
 // Run asks and answers until the context ends.
-func (n *Neighbours) Run(ctx context.Context) error {
+func (n *Monitor) Run(ctx context.Context) error {
 	logger, complaint := klog.FromContext(ctx), ""
 	for ctx.Err() == nil {
 		own := n.readAddresses()
@@ -134,7 +134,7 @@ func (n *Neighbours) Run(ctx context.Context) error {
 }
 
 // serve asks and answers until the context ends or the node's address changes.
-func (n *Neighbours) serve(ctx context.Context, own netip.Addr) error {
+func (n *Monitor) serve(ctx context.Context, own netip.Addr) error {
 	at := netip.AddrPortFrom(own, uint16(n.config.Port))
 	socket, err := n.config.Listen(ctx, at, n.receive)
 	if err != nil {
@@ -160,7 +160,7 @@ func (n *Neighbours) serve(ctx context.Context, own netip.Addr) error {
 }
 
 // sleep returns after a time, a signal or the end of the context.
-func (n *Neighbours) sleep(ctx context.Context, most time.Duration) {
+func (n *Monitor) sleep(ctx context.Context, most time.Duration) {
 	timer := time.NewTimer(most)
 	defer timer.Stop()
 	select {
@@ -170,14 +170,14 @@ func (n *Neighbours) sleep(ctx context.Context, most time.Duration) {
 	}
 }
 
-func (n *Neighbours) wakeUp() {
+func (n *Monitor) wakeUp() {
 	select {
 	case n.wake <- struct{}{}:
 	default:
 	}
 }
 
-func (n *Neighbours) setSocket(socket Conn) {
+func (n *Monitor) setSocket(socket Conn) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.socket = socket
@@ -185,7 +185,7 @@ func (n *Neighbours) setSocket(socket Conn) {
 
 // readAddresses makes the peers match the nodes of the cluster, and returns the address of this
 // node.
-func (n *Neighbours) readAddresses() netip.Addr {
+func (n *Monitor) readAddresses() netip.Addr {
 	addresses := n.config.Addresses()
 	own := addresses[n.config.Node].Unmap()
 	n.mu.Lock()
@@ -203,7 +203,7 @@ func (n *Neighbours) readAddresses() netip.Addr {
 }
 
 // choosePeers makes a peer of each node that is not skipped. The caller holds mu.
-func (n *Neighbours) choosePeers() {
+func (n *Monitor) choosePeers() {
 	peers := map[netip.Addr]*peer{}
 	for addr, name := range n.names {
 		if !n.skipped(name) {
@@ -219,7 +219,7 @@ func (n *Neighbours) choosePeers() {
 }
 
 // Skip sets the nodes that get neither questions nor answers. Notes pass nevertheless.
-func (n *Neighbours) Skip(skipped func(node string) bool) {
+func (n *Monitor) Skip(skipped func(node string) bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.skipped = skipped
@@ -228,7 +228,7 @@ func (n *Neighbours) Skip(skipped func(node string) bool) {
 }
 
 // Watch sets the peers whose silence this speaker should notice at once.
-func (n *Neighbours) Watch(nodes []string) {
+func (n *Monitor) Watch(nodes []string) {
 	watched := model.SetOf(nodes)
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -243,7 +243,7 @@ func (n *Neighbours) Watch(nodes []string) {
 
 // AskAll asks all peers now. lacksAPI says that the API server does not answer this speaker. The peers then
 // ask the missed nodes themselves.
-func (n *Neighbours) AskAll(lacksAPI bool, missed []string) {
+func (n *Monitor) AskAll(lacksAPI bool, missed []string) {
 	n.mu.Lock()
 	n.askAll, n.lacksAPI = true, lacksAPI
 	n.missed = append(n.missed, missed[:min(len(missed), missedMost-len(n.missed))]...)
@@ -252,7 +252,7 @@ func (n *Neighbours) AskAll(lacksAPI bool, missed []string) {
 }
 
 // Tell sends a note to the speaker of a node, once. Older speakers ignore it.
-func (n *Neighbours) Tell(node string, note json.RawMessage) {
+func (n *Monitor) Tell(node string, note json.RawMessage) {
 	n.mu.Lock()
 	socket, to := n.socket, n.addresses[node]
 	n.mu.Unlock()
@@ -263,7 +263,7 @@ func (n *Neighbours) Tell(node string, note json.RawMessage) {
 }
 
 // Reach returns what is known about the peers by now, by node.
-func (n *Neighbours) Reach() map[string]election.Reach {
+func (n *Monitor) Reach() map[string]election.PeerLiveness {
 	n.mu.Lock()
 	socket := n.socket
 	n.mu.Unlock()
@@ -272,7 +272,7 @@ func (n *Neighbours) Reach() map[string]election.Reach {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	out := make(map[string]election.Reach, len(n.peers))
+	out := make(map[string]election.PeerLiveness, len(n.peers))
 	for _, p := range n.peers {
 		out[p.name] = p.reach
 	}
@@ -281,12 +281,12 @@ func (n *Neighbours) Reach() map[string]election.Reach {
 
 // othersEvery returns the time between two questions to a peer that answers and is not watched. The
 // caller holds mu.
-func (n *Neighbours) othersEvery() time.Duration {
+func (n *Monitor) othersEvery() time.Duration {
 	return max(askOthers, time.Duration(len(n.peers))*askSpread)
 }
 
 // ask sends all questions that are due, and returns the time until the next question.
-func (n *Neighbours) ask(ctx context.Context, socket Conn) time.Duration {
+func (n *Monitor) ask(ctx context.Context, socket Conn) time.Duration {
 	questions, next := n.due()
 	for addr, question := range questions {
 		n.send(ctx, socket, addr, question)
@@ -295,7 +295,7 @@ func (n *Neighbours) ask(ctx context.Context, socket Conn) time.Duration {
 }
 
 // due returns the questions to send now, and when to look again.
-func (n *Neighbours) due() (questions map[netip.Addr]message, next election.Instant) {
+func (n *Monitor) due() (questions map[netip.Addr]message, next election.Instant) {
 	now, news := n.config.Clock(), false
 	questions, next = map[netip.Addr]message{}, now.Add(askEvery)
 	n.mu.Lock()
@@ -321,7 +321,7 @@ func (n *Neighbours) due() (questions map[netip.Addr]message, next election.Inst
 }
 
 // send sends a message. Errors are only logged for the curious: silence tells the same.
-func (n *Neighbours) send(ctx context.Context, socket Conn, to netip.Addr, m message) {
+func (n *Monitor) send(ctx context.Context, socket Conn, to netip.Addr, m message) {
 	err := socket.Send(netip.AddrPortFrom(to, uint16(n.config.Port)), m.encode())
 	if err != nil {
 		klog.FromContext(ctx).V(4).Info("Cannot send to a speaker", "to", to, "problem", err.Error())

@@ -22,7 +22,7 @@ type speakers struct {
 }
 
 type speaker struct {
-	*Neighbours
+	*Monitor
 	stop  func()
 	asked atomic.Int32 // how often a peer asked about the API server
 }
@@ -38,11 +38,13 @@ func newSpeakers(t *testing.T, names ...string) *speakers {
 // start starts the speaker of a node. The speaker says that it has not revoked the epoch of a peer.
 func (s *speakers) start(name string) *speaker {
 	out := &speaker{}
-	out.Neighbours = New(Config{
+	out.Monitor = New(Config{
 		Node: name, Port: testPort, Clock: election.BootTime,
 		Addresses: func() map[string]netip.Addr { return s.addresses },
-		News:      func(peer string) election.News { return election.News{UnrevokedEpoch: name + " of " + peer} },
-		Asked:     func() { out.asked.Add(1) }, Notify: func() {},
+		News: func(peer string) election.LivenessMessage {
+			return election.LivenessMessage{UnrevokedEpoch: name + " of " + peer}
+		},
+		Asked: func() { out.asked.Add(1) }, Notify: func() {},
 	})
 	ctx, cancel := context.WithCancel(s.Context())
 	done := make(chan struct{})
@@ -98,7 +100,7 @@ func TestSpeakersHearEachOtherAndNoticeTheEndOfAProcess(t *testing.T) {
 
 // place is the knowledge of a speaker about one peer, with a virtual clock.
 type place struct {
-	*Neighbours
+	*Monitor
 	now  election.Instant
 	peer *peer
 	news int
@@ -108,7 +110,7 @@ var peerAddr = netip.MustParseAddr("192.0.2.2")
 
 func newPlace() *place {
 	p := &place{now: 1}
-	p.Neighbours = New(Config{Clock: func() election.Instant { return p.now }, Notify: func() { p.news++ }})
+	p.Monitor = New(Config{Clock: func() election.Instant { return p.now }, Notify: func() { p.news++ }})
 	p.peer = newPeer("b", p.now, askSpread)
 	p.peers[peerAddr] = p.peer
 	return p
@@ -263,7 +265,7 @@ func TestRefusalsCountForSomeSeconds(t *testing.T) {
 // FuzzDatagrams passes arbitrary datagrams of a peer. They must neither crash the speaker nor be
 // taken for an answer.
 func FuzzDatagrams(f *testing.F) {
-	f.Add(message{Nonce: 1, Answer: true, News: election.News{LacksAPI: true}}.encode())
+	f.Add(message{Nonce: 1, Answer: true, LivenessMessage: election.LivenessMessage{LacksAPI: true}}.encode())
 	f.Add([]byte(fmt.Sprintf(`{"version":%d,"answer":true}`, version)))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		p := newPlace()
@@ -279,7 +281,7 @@ func TestWhetherAPeerHasTheAPIServerIsNewsOnlyInAnOutage(t *testing.T) {
 		for i := range 11 {
 			now = now.Add(time.Second)
 			question := p.ask(now, lacksAPI && i%2 == 0)
-			if p.answered(now, message{Nonce: question.Nonce, News: election.News{HasAPI: i%2 == 0}}) && i > 0 {
+			if p.answered(now, message{Nonce: question.Nonce, LivenessMessage: election.LivenessMessage{HasAPI: i%2 == 0}}) && i > 0 {
 				news++
 			}
 		}

@@ -36,7 +36,7 @@ type message struct {
 	Nonce  uint64 `json:"nonce"`
 	Answer bool   `json:"answer,omitempty"`
 	// LacksAPI of a question asks the peer to find out whether it reaches the API server.
-	election.News
+	election.LivenessMessage
 	// Missed names holders that do not answer the sender of a question. Only some nodes watch a holder, and
 	// its successor may be any other.
 	Missed []string        `json:"missed,omitempty"`
@@ -57,7 +57,7 @@ func (m message) encode() []byte {
 // peer is the speaker of another node. Neighbours.mu protects it.
 type peer struct {
 	name      string
-	reach     election.Reach
+	reach     election.PeerLiveness
 	dueAt     election.Instant // of the next question
 	refusedAt election.Instant
 	lacksTill election.Instant // until when this speaker counts as one without the API server
@@ -100,7 +100,7 @@ func (p *peer) ask(now election.Instant, lacksAPI bool) message {
 	if p.reach.UnansweredAt == 0 {
 		p.reach.UnansweredAt = now
 	}
-	return message{Nonce: q.nonce, News: election.News{LacksAPI: lacksAPI}}
+	return message{Nonce: q.nonce, LivenessMessage: election.LivenessMessage{LacksAPI: lacksAPI}}
 }
 
 // silentFor returns how long the peer has not answered.
@@ -155,8 +155,8 @@ func (p *peer) answered(now election.Instant, m message) (news bool) {
 		p.doubted, r.HeardAt, r.UnansweredAt, r.Refused = false, now, 0, false
 		if q.at > r.SaidAt {
 			// An idle peer has the API server for a moment after each renewal. That matters only in an outage.
-			news = news || r.News != m.News && (now < p.lacksTill || r.LacksAPI || m.LacksAPI)
-			r.News, r.SaidAt = m.News, q.at
+			news = news || r.LivenessMessage != m.LivenessMessage && (now < p.lacksTill || r.LacksAPI || m.LacksAPI)
+			r.LivenessMessage, r.SaidAt = m.LivenessMessage, q.at
 		}
 		return news
 	}
@@ -164,7 +164,7 @@ func (p *peer) answered(now election.Instant, m message) (news bool) {
 }
 
 // receive handles a datagram, or a refusal.
-func (n *Neighbours) receive(d Datagram) {
+func (n *Monitor) receive(d Datagram) {
 	var m message
 	if !d.Refused && (json.Unmarshal(d.Data, &m) != nil || m.Version != version) {
 		if m.Version == noteVersion {
@@ -201,13 +201,13 @@ func (n *Neighbours) receive(d Datagram) {
 	if m.LacksAPI {
 		n.config.Asked()
 	}
-	answer := message{Nonce: m.Nonce, Answer: true, News: n.config.News(name)}
+	answer := message{Nonce: m.Nonce, Answer: true, LivenessMessage: n.config.News(name)}
 	// A lost answer is nothing new: the peer asks again.
 	_ = socket.Send(netip.AddrPortFrom(d.From, uint16(n.config.Port)), answer.encode())
 }
 
 // askSoon asks the nodes that a peer misses, unless a question is under way. The caller holds mu.
-func (n *Neighbours) askSoon(nodes []string) {
+func (n *Monitor) askSoon(nodes []string) {
 	for _, node := range nodes[:min(len(nodes), missedMost)] {
 		if p := n.peers[n.addresses[node].Unmap()]; p != nil && p.reach.UnansweredAt == 0 {
 			p.dueAt = min(p.dueAt, p.reach.SaidAt.Add(askEvery))
@@ -216,7 +216,7 @@ func (n *Neighbours) askSoon(nodes []string) {
 	}
 }
 
-func (n *Neighbours) receiveNote(from netip.Addr, note json.RawMessage) {
+func (n *Monitor) receiveNote(from netip.Addr, note json.RawMessage) {
 	n.mu.Lock()
 	name, known := n.names[from]
 	n.mu.Unlock()

@@ -61,8 +61,8 @@ func OpenRelay(vip *v1alpha1.VIP, service string) Finding {
 // Headerless is the effect of these reasons in the remarks of speakers, with %s for the port.
 const Headerless = "%s takes no connections"
 
-// ForLack returns the reason for a lack, which may be empty.
-func ForLack(lack model.RelayLack) Finding {
+// ForRelayProblem returns the reason for a lack, which may be empty.
+func ForRelayProblem(lack model.RelayProblem) Finding {
 	switch lack {
 	case "":
 		return Finding{}

@@ -25,19 +25,21 @@ func (n *Node) addresses(kernel *netif.Kernel) datapath.Addresses {
 // and they may belong to a speaker on the same host.
 type besideSpeaker struct{ *netif.Kernel }
 
-func (besideSpeaker) Receive([]model.Receiver) (int, error)      { return 0, nil }
-func (besideSpeaker) Unwrap(_, _ []netip.Addr) (int, error)      { return 0, nil }
-func (besideSpeaker) ReleaseTunnels() (int, error)               { return 0, nil }
-func (besideSpeaker) Loop([]netip.Addr) (model.Loop, int, error) { return model.Loop{}, 0, nil }
+func (besideSpeaker) ConfigureDSR([]model.DSRBackend) (int, error)  { return 0, nil }
+func (besideSpeaker) ConfigureDecap(_, _ []netip.Addr) (int, error) { return 0, nil }
+func (besideSpeaker) ReleaseTunnels() (int, error)                  { return 0, nil }
+func (besideSpeaker) EnsurePolicyLoop([]netip.Addr) (model.PolicyLoop, int, error) {
+	return model.PolicyLoop{}, 0, nil
+}
 
 var errNoLoop = errors.New("its speaker has the flag --no-policy-loop: remove the flag, or use --placement=isolated")
 
 type withoutLoop struct{ *netif.Kernel }
 
-func (w withoutLoop) Loop(pods []netip.Addr) (model.Loop, int, error) {
-	_, changed, err := w.Kernel.Loop(nil)
+func (w withoutLoop) EnsurePolicyLoop(pods []netip.Addr) (model.PolicyLoop, int, error) {
+	_, changed, err := w.Kernel.EnsurePolicyLoop(nil)
 	if len(pods) > 0 {
 		err = errors.Join(errNoLoop, err)
 	}
-	return model.Loop{}, changed, err
+	return model.PolicyLoop{}, changed, err
 }

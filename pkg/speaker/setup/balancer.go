@@ -15,8 +15,8 @@ import (
 
 // balancer is the IPVS of the datapath, or ipvs.None.
 type balancer interface {
-	datapath.Servers
-	Lack() model.Lack
+	datapath.IPVS
+	MissingModule() model.MissingModule
 }
 
 func (l *Layers) balancer() balancer {
@@ -26,8 +26,8 @@ func (l *Layers) balancer() balancer {
 	return l.servers
 }
 
-// Lack tells what the kernel lacks for pools with default settings.
-func (l *Layers) Lack() model.Lack { return l.balancer().Lack() }
+// MissingModule tells what the kernel lacks for pools with default settings.
+func (l *Layers) MissingModule() model.MissingModule { return l.balancer().MissingModule() }
 
 func (l *Layers) openIPVS(namespace string) (err error) {
 	l.servers, err = ipvs.New(ipvs.Config{Namespace: namespace, Load: new(schedulerLoader).load})
@@ -54,7 +54,7 @@ func (l *Layers) judge(checks sysctl.Config, m *modules) []sysctl.Finding {
 			finding.State = sysctl.Note
 			finding.Detail += ", so this node serves only VIPs with forwarding ServiceProxy"
 		case finding.What == itemIPVS && l.noIPVS:
-			finding.State, finding.Remedy = sysctl.Note, plan.Lacking(l.Lack()).Remedy
+			finding.State, finding.Remedy = sysctl.Note, plan.DescribeMissingModule(l.MissingModule()).Remedy
 			finding.Detail = "the kernel has no IPVS (module ip_vs), so this node serves only VIPs with forwarding ServiceProxy"
 		case finding.What == itemNFTables:
 			blameModules(finding, refusal, m)

@@ -170,13 +170,13 @@ func returnPaths() sysctl.Finding {
 	return finding
 }
 
-func findDetours() ([]netif.Detour, error) {
+func findDetours() ([]netif.AsymmetricRoute, error) {
 	interfaces, err := netif.New(nil)
 	if err != nil {
 		return nil, err
 	}
 	defer interfaces.Close()
-	return interfaces.Detours()
+	return interfaces.AsymmetricRoutes()
 }
 
 // inputFirewall looks for firewalls in the input hook. Packets pass the firewalls before IPVS.
@@ -229,7 +229,7 @@ func (s survey) tunnels() sysctl.Finding {
 
 // kubeProxy looks for the device of kube-proxy in ipvs mode.
 func (s survey) kubeProxy() sysctl.Finding {
-	const device = model.ProxyDevice
+	const device = model.KubeProxyDevice
 	finding := sysctl.Finding{
 		What:  "kube-proxy",
 		State: sysctl.OK,

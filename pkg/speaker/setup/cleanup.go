@@ -86,7 +86,7 @@ func Cleanup(ctx context.Context, node *Node) error {
 	if node.standalone() {
 		removals = removals[1:]
 	} else {
-		node.RecordTrials(nil)
+		node.RecordTunnelFailures(nil)
 	}
 	for _, remove := range removals {
 		removed, err := remove(ctx, node)

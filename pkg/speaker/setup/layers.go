@@ -108,14 +108,14 @@ func (l *Layers) outsideSysctls() *sysctl.Sysctls {
 func (l *Layers) Kernel(announcer datapath.Announcer) datapath.Kernel {
 	if l.space == nil {
 		return datapath.Kernel{
-			Sysctls: l.sysctlsOf("", ""), Table: l.table, Servers: l.balancer(),
+			Sysctls: l.sysctlsOf("", ""), Table: l.table, IPVS: l.balancer(),
 			Addresses: l.node.addresses(l.Host),
 			Announcer: announcer,
 		}
 	}
 	return datapath.Isolated{
 		Inside: l.space.Do, Sysctls: l.sysctlsOf(sysctl.Inside, isolated.InsideLink),
-		Table: l.table, Servers: l.balancer(),
+		Table: l.table, IPVS: l.balancer(),
 		OutsideSysctls: l.outsideSysctls(), OutsideTable: l.outside,
 		Host: l.Host, VIPs: l.joint, Link: isolated.HostLink,
 	}.Kernel(announcer)

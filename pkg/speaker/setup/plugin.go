@@ -19,7 +19,7 @@ func (s survey) policies(ctx context.Context) sysctl.Finding {
 	}
 	err := errNoLoop
 	if !s.node.NoLoop {
-		err = datapath.CheckLoop(ctx, s.table)
+		err = datapath.CheckPolicyLoop(ctx, s.table)
 	}
 	if err == nil && s.modules.state("veth") == moduleMissing {
 		err = errors.New(installing([]string{"veth"}))

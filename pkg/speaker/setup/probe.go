@@ -31,7 +31,7 @@ type probed struct {
 	relays    *proxyproto.Watcher
 }
 
-func (p probed) Trace(servers, clients []netip.Addr) (func(context.Context) ([]model.Traced, error), error) {
+func (p probed) Trace(servers, clients []netip.Addr) (func(context.Context) ([]model.TraceEvent, error), error) {
 	trace, err := nftables.StartTrace(p.node.Table, servers, clients)
 	if err != nil {
 		return nil, err
@@ -39,7 +39,7 @@ func (p probed) Trace(servers, clients []netip.Addr) (func(context.Context) ([]m
 	return trace.Follow, nil
 }
 
-func (p probed) Tracked(vips []netip.Addr) ([]model.Tracked, bool) {
+func (p probed) Tracked(vips []netip.Addr) ([]model.ConntrackEntry, bool) {
 	tracked, all, _ := nftables.Tracked(vips) // without entries no step is made of them
 	return tracked, all
 }
@@ -74,7 +74,7 @@ func (p probed) Interfaces() (interfaces []model.Interface, err error) {
 	return interfaces, err
 }
 
-func (p probed) Ask(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.Sighting, error) {
+func (p probed) Ask(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
 	return p.announcer.Probe(ctx, bindings)
 }
 
@@ -93,8 +93,8 @@ func (p probed) LacksRoute(link string, router, vip netip.Addr) bool {
 	return lacks
 }
 
-func (p probed) Server(frontend model.Frontend) (model.Server, error) {
-	server, found, err := p.balancer().Server(frontend)
+func (p probed) Server(frontend model.Frontend) (model.VirtualService, error) {
+	server, found, err := p.balancer().VirtualService(frontend)
 	if err != nil {
 		return server, err
 	} else if !found {
@@ -139,7 +139,7 @@ func (p probed) Screen(link string, vip *model.VIP, clients map[model.Frontend][
 	results := make(map[model.Frontend]connectivity.Firewall, len(clients))
 	for packet.To = range clients {
 		var found nftables.Screening
-		packet.Header = vip.HeaderOf(packet.To)
+		packet.ProxyProtocol = vip.ProxyProtocolOf(packet.To)
 		if err == nil {
 			found, err = firewalls.Screen(packet, clients[packet.To])
 		}
@@ -190,8 +190,8 @@ func opening(chain nftables.Dropper, packet nftables.Packet) string {
 	if packet.To.Addr.Is6() {
 		remedy = strings.NewReplacer(" ip daddr", " ip6 daddr", "family=ipv4", "family=ipv6").Replace(remedy)
 	}
-	if packet.Header != 0 {
-		remedy += fmt.Sprintf("; firewalls see the port of the relay, %d/TCP, instead of port %d", packet.Header.RelayPort(), packet.To.Port)
+	if packet.ProxyProtocol != 0 {
+		remedy += fmt.Sprintf("; firewalls see the port of the relay, %d/TCP, instead of port %d", packet.ProxyProtocol.RelayPort(), packet.To.Port)
 	}
 	return strings.Replace(remedy, " (or family=ipv6)", "", 1)
 }

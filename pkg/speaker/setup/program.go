@@ -48,7 +48,7 @@ func Run(command *cobra.Command) int {
 func NewAnnouncer(logger klog.Logger, agent **speaker.Speaker) datapath.Announcer {
 	return layer2.New(layer2.Config{
 		Allowed: func(addr netip.Addr) bool { return (*agent).MayAnnounce(addr) },
-		Seen:    func(sighting model.Sighting) { (*agent).HandleSighting(sighting) },
+		Seen:    func(sighting model.AddressClaim) { (*agent).HandleAddressClaim(sighting) },
 		OnError: func(binding model.Binding, err error) {
 			if err != nil {
 				logger.Error(err, "Cannot announce the VIP, will retry", "vip", binding.Addr,

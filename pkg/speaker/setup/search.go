@@ -14,13 +14,13 @@ import (
 // nil. If only some VIPs cannot be asked for, the error is model.Failures.
 func (l *Layers) Search(
 	ctx context.Context, announcer datapath.Announcer, find func(string) *v1alpha1.VIP, vips []string,
-) (map[string]model.Sighting, error) {
+) (map[string]model.AddressClaim, error) {
 	names, bindings, failures, err := l.locate(find, vips)
 	if err != nil {
 		return nil, err
 	}
 	sightings, err := announcer.Probe(ctx, bindings)
-	users := make(map[string]model.Sighting, len(sightings))
+	users := make(map[string]model.AddressClaim, len(sightings))
 	for addr, sighting := range sightings {
 		users[names[addr]] = sighting
 	}
@@ -44,7 +44,7 @@ func (l *Layers) Answers(ctx context.Context, announcer datapath.Announcer, addr
 	}
 	sightings, err := announcer.Probe(ctx, []model.Binding{{Addr: addr, Interface: device}})
 	sighting, found := sightings[addr]
-	return found && !sighting.Asking, err // a third host may ask at the same time
+	return found && !sighting.Probing, err // a third host may ask at the same time
 }
 
 // networks returns the interfaces of this node with their networks.

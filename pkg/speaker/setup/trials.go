@@ -9,17 +9,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Passed reports whether the kernel has seen the packet of a trial at a step: see package tunnelprobe.
-func (l *Layers) Passed(step model.Step, number uint32) (bool, error) {
-	return l.table.Passed(step, number)
+// ProbePassed reports whether the kernel has seen the packet of a trial at a step: see package tunnelprobe.
+func (l *Layers) ProbePassed(step model.ProbeStep, number uint32) (bool, error) {
+	return l.table.ProbePassed(step, number)
 }
 
 // trialsFile returns the file in which the speaker tells Check why trials of tunnels fail.
 func (n *Node) trialsFile() string { return filepath.Join(n.StateDir, "tunnels") }
 
-// RecordTrials stores the failures of the speaker's trials for Check. The heartbeat has them too, so a
+// RecordTunnelFailures stores the failures of the speaker's trials for Check. The heartbeat has them too, so a
 // failure to store them does no harm.
-func (n *Node) RecordTrials(closures model.Closures) {
+func (n *Node) RecordTunnelFailures(closures model.TunnelFailures) {
 	var lines []string
 	for _, c := range closures {
 		which := strings.Join(c.Frontends, ", ")
