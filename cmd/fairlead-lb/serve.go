@@ -55,7 +55,8 @@ func (c *Config) read() (*standalone.Content, error) {
 	path := c.File
 	if path == "" {
 		var err error
-		if path, err = standalone.Find(standalone.DefaultFiles); err != nil {
+		path, err = standalone.Find(standalone.DefaultFiles)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -100,7 +101,8 @@ func serve(ctx context.Context, config Config) error {
 	}
 	defer layers.Close()
 	b := &balancer{name: name, layers: layers, cluster: standalone.NewCluster(name)}
-	if b.own, err = layers.Host.Own(); err != nil {
+	b.own, err = layers.Host.Own()
+	if err != nil {
 		return err
 	}
 	if !listed(content.Hosts, b.own) {

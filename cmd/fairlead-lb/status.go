@@ -78,7 +78,8 @@ func (b *balancer) status() standalone.Status {
 			Why: b.elector.Why(vip.Name),
 		}
 		var since election.Instant
-		if item.Holder, since = b.elector.Holder(vip.Name); since > 0 {
+		item.Holder, since = b.elector.Holder(vip.Name)
+		if since > 0 {
 			item.Seconds = election.BootTime().Sub(since).Seconds()
 		}
 		verdict, refused := b.speaker.Verdict(vip.Name)

@@ -157,7 +157,8 @@ func newClients(config kube.ClientConfig) (all, leases *kube.Clients, err error)
 		return nil, nil, err
 	}
 	rest = kube.RetryWatches(rest)
-	if all, err = kube.NewClients(rest); err != nil {
+	all, err = kube.NewClients(rest)
+	if err != nil {
 		return nil, nil, err
 	}
 	leases, err = kube.NewLeaseClients(rest)

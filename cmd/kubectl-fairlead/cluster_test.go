@@ -363,7 +363,8 @@ func TestRebalance(t *testing.T) {
 		!strings.HasSuffix(out, " from n1 to n2\n") {
 		t.Errorf("dry run: %q, %v", out, err)
 	}
-	if out, status, err = f.run(t, "rebalance"); status != 0 ||
+	out, status, err = f.run(t, "rebalance")
+	if status != 0 ||
 		!strings.Contains(out, " moved from n1 to n2 in ") {
 		t.Errorf("%q, %v", out, err)
 	}
@@ -379,11 +380,13 @@ func TestRebalance(t *testing.T) {
 	if _, err := leases.Update(t.Context(), revoked, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if out, _, err = f.run(t, "rebalance"); !strings.Contains(out,
+	out, _, err = f.run(t, "rebalance")
+	if !strings.Contains(out,
 		"Node n2 gets no VIPs: node ") || !strings.Contains(out, " revoked its speaker") {
 		t.Errorf("with a revoked speaker: %q, %v", out, err)
 	}
-	if _, status, err = f.run(t, "rebalance", "--pool", "none"); status != statusUnhealthy ||
+	_, status, err = f.run(t, "rebalance", "--pool", "none")
+	if status != statusUnhealthy ||
 		!strings.Contains(err.Error(), `VIPPool "none"`) {
 		t.Errorf("%d, %v", status, err)
 	}

@@ -139,7 +139,8 @@ func (c *connection) readLeases(ctx context.Context, facts *explain.Facts) error
 		if node, isHeartbeat := strings.CutPrefix(lease.Name,
 			election.HeartbeatName("")); isHeartbeat {
 			heartbeat, err := election.ReadHeartbeat(node, lease)
-			if err = errors.Join(err, successions.Read(node, lease)); err != nil {
+			err = errors.Join(err, successions.Read(node, lease))
+			if err != nil {
 				facts.Unread = append(facts.Unread,
 					fmt.Sprintf("Lease %s/%s: %v", lease.Namespace, lease.Name, err))
 			}

@@ -168,7 +168,8 @@ func (o routerOptions) configs(ctx context.Context, conn *connection, facts expl
 	}
 	for i := range peers {
 		config := routerConfig{peer: &peers[i], asn: o.asn, pools: pools, link: o.link}
-		if config.neighbours, err = neighboursOf(config.peer, facts, router); err != nil {
+		config.neighbours, err = neighboursOf(config.peer, facts, router)
+		if err != nil {
 			return nil, err
 		}
 		if router.IsValid() && len(config.neighbours) == 0 {

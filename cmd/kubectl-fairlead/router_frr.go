@@ -126,7 +126,8 @@ func (f routerConfig) withoutOldSessions(sessions string) string {
 		name, setting := words[1], words[2]
 		switch {
 		case setting == "peer-group" && len(words) == 4 && words[3] == groupOf(f.peer):
-			if ours[name] = wanted[strings.Join(words, " ")]; !ours[name] {
+			ours[name] = wanted[strings.Join(words, " ")]
+			if !ours[name] {
 				fmt.Fprintf(&b, " no neighbor %s\n", name)
 			}
 		case ours[name] && (setting == "bfd" || setting == "ebgp-multihop") && len(words) <= 4 &&

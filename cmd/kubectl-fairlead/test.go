@@ -122,7 +122,8 @@ func (t *tester) result(ctx context.Context, arg string) (connectivity.Result, e
 		return connectivity.Result{}, err
 	}
 	cluster := explain.New(read)
-	if t.question.Service, t.seen.Subject = service.String(), service.String(); service.Name == "" {
+	t.question.Service, t.seen.Subject = service.String(), service.String()
+	if service.Name == "" {
 		t.question, t.seen.Subject = connectivity.Question{VIP: names[0]}, cluster.VIP(names[0]).Spec.Address
 	}
 	t.seen.Unread, t.seen.Speakers = read.Unread, cluster.Speakers()

@@ -72,7 +72,8 @@ func TestTestEndsInTimeWithTheStatusOfWhatItSaw(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f, started := newFakeCluster(), time.Now()
-			if f.speak(t, test.outcome, test.speakers...); test.speakers == nil {
+			f.speak(t, test.outcome, test.speakers...)
+			if test.speakers == nil {
 				f.fairlead.PrependReactor("create", "nodequeries", forbidding)
 			}
 			out, status, err := f.run(t, "test", test.arg, "--no-connect")

@@ -38,7 +38,8 @@ const (
 func (t *tester) wayTo(cluster *explain.Cluster, vip *v1alpha1.VIP) (way *connectivity.Way, asked []string) {
 	var service *corev1.Service
 	if namespace, name, named := strings.Cut(t.question.Service, "/"); named {
-		if service = t.seen.Services[t.question.Service].Object; service == nil {
+		service = t.seen.Services[t.question.Service].Object
+		if service == nil {
 			service = &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}
 		}
 	}
@@ -137,7 +138,8 @@ func (t *tester) readServices(ctx context.Context, cluster *explain.Cluster, nam
 			} else {
 				service.PoliciesUnread = true
 			}
-			if t.seen.Services[connectivity.ServiceOf(f)] = service; err != nil {
+			t.seen.Services[connectivity.ServiceOf(f)] = service
+			if err != nil {
 				t.seen.Unread = append(t.seen.Unread, err.Error()+": backends lack the names of their pods, or the "+
 					"reason why there are none")
 			}

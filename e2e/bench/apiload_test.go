@@ -140,7 +140,8 @@ func (l *apiLoad) waitUntilHeld(except candidate) (held int) {
 	ctx, cancel := context.WithTimeout(context.Background(), holdTimeout)
 	defer cancel()
 	err := scenario.Until(ctx, func() error {
-		if held = l.totalHeld(except); held < l.vips {
+		held = l.totalHeld(except)
+		if held < l.vips {
 			return fmt.Errorf("%d of %d VIPs are held", held, l.vips)
 		}
 		return nil

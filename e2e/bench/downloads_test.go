@@ -30,7 +30,8 @@ func BenchmarkDownloads(b *testing.B) {
 	s, _ := connect(b)
 	nodes := []string{"n1", "n2", "n3"}
 	isolated, err := scenario.Isolated(b.Context(), s, nodes[0])
-	if must(b, err); isolated {
+	must(b, err)
+	if isolated {
 		b.Skip("an isolated datapath only masquerades")
 	}
 	c := &packetbed{testbed: &testbed{Scenario: s}}

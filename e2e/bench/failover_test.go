@@ -209,10 +209,12 @@ func (t *tally) add(b *testing.B, s *scenario.Scenario, c contender, failure fai
 	b.Helper()
 	var from, to string
 	seen := s.ProbeDuring(b, c.addresses()[0], func(ctx context.Context) (err error) {
-		if from, err = c.holder(ctx, ""); err != nil {
+		from, err = c.holder(ctx, "")
+		if err != nil {
 			return err
 		}
-		if err = c.inject(ctx, failure, from); err != nil {
+		err = c.inject(ctx, failure, from)
+		if err != nil {
 			return err
 		}
 		not := from

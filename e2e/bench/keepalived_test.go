@@ -158,7 +158,8 @@ func runKeepalived(b *testing.B, s *scenario.Scenario, node, prepare, config str
 		status = s.Exec(context.Background(), node, stdio, "sh", "-ec", script)
 	}()
 	b.Cleanup(func() {
-		if d.end(syscall.SIGTERM); status != nil && b.Failed() {
+		d.end(syscall.SIGTERM)
+		if status != nil && b.Failed() {
 			b.Logf("keepalived on %s ended: %v\n%s", node, status, d.log())
 		}
 	})

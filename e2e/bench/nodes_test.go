@@ -119,7 +119,8 @@ func (c *largeCluster) addNodes(b *testing.B) {
 	}
 	var resting *coordinationv1.Lease
 	await(b, func() (err error) {
-		if resting, err = c.Heartbeat(b.Context(), restingNode); err == nil && resting.Spec.HolderIdentity != nil {
+		resting, err = c.Heartbeat(b.Context(), restingNode)
+		if err == nil && resting.Spec.HolderIdentity != nil {
 			err = fmt.Errorf("the speaker of %s does not rest", restingNode)
 		}
 		return err
@@ -164,7 +165,8 @@ func (c *largeCluster) checkRoster(ctx context.Context) error {
 			have = append(have, node)
 		}
 	}
-	if slices.Sort(have); !slices.Equal(have, want) {
+	slices.Sort(have)
+	if !slices.Equal(have, want) {
 		return fmt.Errorf("the roster calls %v, want %v", have, want)
 	}
 	return nil

@@ -144,7 +144,8 @@ func (c *packetbed) byVIP(b *testing.B, forwarding, backend string) (to addressP
 	})
 	vips, err := c.Addresses(withTimeout(b.Context(), b), service.Name, int(bothFamilies))
 	must(b, err)
-	if to = addressPair(vips); to[ipv4].Is6() {
+	to = addressPair(vips)
+	if to[ipv4].Is6() {
 		to[ipv4], to[ipv6] = to[ipv6], to[ipv4]
 	}
 	for _, vip := range vips {

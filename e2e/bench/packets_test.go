@@ -44,7 +44,8 @@ func BenchmarkPackets(b *testing.B) {
 	c.awaitRest(b)
 	c.compareBursts(b, "with="+masquerade, duels)
 	isolated, err := scenario.Isolated(b.Context(), s, nodeHolder)
-	if must(b, err); !isolated {
+	must(b, err)
+	if !isolated {
 		for _, next := range []struct{ forwarding, backend string }{{"direct", farHost}, {transparent, farPod}} {
 			d := c.againstKubeProxy(b, next.forwarding, next.backend)
 			c.awaitUntracked(b, d.ours)

@@ -62,7 +62,8 @@ func BenchmarkRelay(b *testing.B) {
 					b.ReportMetric(middle(rates[targets[i]]), name+"-"+m.unit)
 				}
 				b.ReportMetric(0, "ns/op")
-				if b.ReportMetric(middle(shares), "of-haproxy"); middle(shares) < m.least {
+				b.ReportMetric(middle(shares), "of-haproxy")
+				if middle(shares) < m.least {
 					b.Errorf("the relay has %.2f of haproxy's rate, want %.1f: %v", middle(shares), m.least, rates)
 				}
 			}

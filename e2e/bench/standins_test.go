@@ -139,7 +139,8 @@ func playKubelets(b *testing.B, s *scenario.Scenario, standIns int) {
 				time.Now().UTC().Format(time.RFC3339))
 			_, err := s.Core.CoreV1().Nodes().Patch(ctx, standIn(next%standIns).String(), types.StrategicMergePatchType,
 				patch, metav1.PatchOptions{}, "status")
-			if next++; err != nil && ctx.Err() == nil {
+			next++
+			if err != nil && ctx.Err() == nil {
 				b.Error(err)
 			}
 		}, kubeletReportsEvery/time.Duration(standIns))

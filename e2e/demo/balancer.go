@@ -40,7 +40,8 @@ func (b *balancerDemo) showFile(ctx context.Context) (err error) {
 	if err := b.AddWebPods(ctx, "web", "n3", "n3", "n3"); err != nil {
 		return err
 	}
-	if b.text, err = b.AliveYAML(ctx, "web", balanced[0], balanced[1]); err != nil {
+	b.text, err = b.AliveYAML(ctx, "web", balanced[0], balanced[1])
+	if err != nil {
 		return err
 	}
 	for line := range strings.Lines(b.text) {

@@ -51,7 +51,8 @@ spec:
 var expected = []netip.Addr{netip.MustParseAddr("10.87.2.10"), netip.MustParseAddr("fd87::2:10")}
 
 func (p *clusterDemo) showCluster(ctx context.Context) (err error) {
-	if p.nodes, err = p.Nodes(ctx); err != nil {
+	p.nodes, err = p.Nodes(ctx)
+	if err != nil {
 		return err
 	}
 	members, err := p.Members(ctx)
@@ -126,7 +127,8 @@ func (p *clusterDemo) createService(ctx context.Context) error {
 	if err := p.firstAnswers(ctx, probe, started); err != nil {
 		return err
 	}
-	if p.vips, err = p.Addresses(ctx, "web", len(expected)); err != nil {
+	p.vips, err = p.Addresses(ctx, "web", len(expected))
+	if err != nil {
 		return err
 	}
 	if !slices.Equal(p.vips, expected) {

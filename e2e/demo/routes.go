@@ -46,7 +46,8 @@ func (r *routedDemo) steps() []step {
 }
 
 func (r *routedDemo) createObjects(ctx context.Context) (err error) {
-	if r.nodes, err = r.Nodes(ctx); err != nil {
+	r.nodes, err = r.Nodes(ctx)
+	if err != nil {
 		return err
 	}
 	hosts, err := r.Hosts(ctx)
@@ -73,7 +74,8 @@ func (r *routedDemo) startRouter(ctx context.Context) error {
 		return err
 	}
 	r.story.show("kubectl "+strings.Join(command, " "), config)
-	if r.router, err = r.Route(ctx, "router", config); err != nil {
+	r.router, err = r.Route(ctx, "router", config)
+	if err != nil {
 		return err
 	}
 	if err := scenario.Until(ctx, func() error {
@@ -96,7 +98,8 @@ func (r *routedDemo) createService(ctx context.Context) error {
 		return err
 	}
 	var err error
-	if r.vips, err = r.Addresses(ctx, "web", 2); err != nil {
+	r.vips, err = r.Addresses(ctx, "web", 2)
+	if err != nil {
 		return err
 	}
 	if err := r.router.WaitForHops(ctx, len(r.nodes), r.vips...); err != nil {

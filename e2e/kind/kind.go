@@ -67,7 +67,8 @@ func New(ctx context.Context) (*Cluster, error) {
 	}
 	c := &Cluster{config: config, machine: machine.New("")}
 	c.Runner = c.start
-	if c.core, err = kubernetes.NewForConfig(config); err != nil {
+	c.core, err = kubernetes.NewForConfig(config)
+	if err != nil {
 		return nil, fmt.Errorf("connect to the cluster: %w", err)
 	}
 	if err := c.machine.Adopt(here); err != nil {
@@ -117,7 +118,8 @@ func (h *host) inspect(ctx context.Context) error {
 		return err
 	}
 	fields := strings.Fields(out)
-	if h.pid, err = strconv.Atoi(fields[0]); err != nil || h.pid == 0 {
+	h.pid, err = strconv.Atoi(fields[0])
+	if err != nil || h.pid == 0 {
 		return fmt.Errorf("container %s does not run", h.container)
 	}
 	for _, text := range fields[1:] {

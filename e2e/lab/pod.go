@@ -33,7 +33,8 @@ func podAddCommand() *cobra.Command {
 				return err
 			}
 			pod.Name = arguments[0]
-			if pod.Labels, err = parseLabels(labels); err != nil {
+			pod.Labels, err = parseLabels(labels)
+			if err != nil {
 				return usageError{err}
 			}
 			added, err := lab.AddPod(rootContext(), pod)

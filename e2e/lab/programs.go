@@ -198,7 +198,8 @@ func scanCommand() *cobra.Command {
 			if err != nil {
 				return usageError{err}
 			}
-			if options.Ports, err = scan.ParseRanges(ports); err != nil {
+			options.Ports, err = scan.ParseRanges(ports)
+			if err != nil {
 				return usageError{err}
 			}
 			ctx, stop := untilTerminated()
@@ -227,7 +228,8 @@ func agentCommand() *cobra.Command {
 		Args: args(cobra.NoArgs),
 		RunE: func(*cobra.Command, []string) error {
 			var err error
-			if config.Families, err = topology.ParseFamilies(families); err != nil {
+			config.Families, err = topology.ParseFamilies(families)
+			if err != nil {
 				return usageError{err}
 			}
 			if initial {

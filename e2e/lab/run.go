@@ -122,7 +122,8 @@ func (f *runFlags) run(command, env []string) error {
 	if f.manifests == "" {
 		f.manifests = filepath.Join(root, "manifests")
 	}
-	if f.manifests, err = filepath.Abs(f.manifests); err != nil {
+	f.manifests, err = filepath.Abs(f.manifests)
+	if err != nil {
 		return fmt.Errorf("find the manifests: %w", err)
 	}
 	config := driver.Config{
@@ -150,10 +151,12 @@ func vmCommand() *cobra.Command {
 		Short: "Run COMMAND as root on a kernel with ip_vs, without a cluster",
 		RunE: func(_ *cobra.Command, command []string) error {
 			var err error
-			if config.Lab, config.Root, err = module(); err != nil {
+			config.Lab, config.Root, err = module()
+			if err != nil {
 				return err
 			}
-			if config.Dir, err = os.Getwd(); err != nil {
+			config.Dir, err = os.Getwd()
+			if err != nil {
 				return fmt.Errorf("find the current directory: %w", err)
 			}
 			config.Progress, config.Command, config.Env = progress(quiet), command, os.Environ()
@@ -188,7 +191,8 @@ func progress(quiet bool) io.Writer {
 // module returns the path of this program and the root of its module. The program must be in the
 // directory bin of the module.
 func module() (self, root string, err error) {
-	if self, err = os.Executable(); err == nil {
+	self, err = os.Executable()
+	if err == nil {
 		self, err = filepath.EvalSymlinks(self)
 	}
 	if err != nil {

@@ -45,12 +45,14 @@ func (s *Site) KillHolder(t testing.TB, death Death) Seen {
 	var node string
 	// On a busy machine, the leader of etcd or the holder may change meanwhile.
 	Must(t, Until(ctx, func() (err error) {
-		if node, err = s.arrange(ctx, death); err != nil {
+		node, err = s.arrange(ctx, death)
+		if err != nil {
 			return err
 		}
 		probe = s.Watch(t)
 		time.Sleep(time.Second) // for the watches that pinning has ended
-		if err = s.checkArranged(ctx, death, node); err != nil {
+		err = s.checkArranged(ctx, death, node)
+		if err != nil {
 			s.Stop(t, probe)
 		}
 		return err
@@ -109,7 +111,8 @@ func (s *Site) arrange(ctx context.Context, death Death) (node string, err error
 	if err != nil {
 		return "", err
 	}
-	if node, err = s.Holder(ctx, s.Addr, ""); err != nil {
+	node, err = s.Holder(ctx, s.Addr, "")
+	if err != nil {
 		return "", err
 	}
 	other := s.nodes[(slices.Index(s.nodes, node)+1)%len(s.nodes)]

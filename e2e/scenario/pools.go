@@ -58,7 +58,8 @@ func (s *Scenario) ChangePool(
 			return err
 		}
 		change(&pool.Spec)
-		if _, err = pools.Update(ctx, pool, metav1.UpdateOptions{}); !apierrors.IsConflict(err) {
+		_, err = pools.Update(ctx, pool, metav1.UpdateOptions{})
+		if !apierrors.IsConflict(err) {
 			return err
 		}
 	}

@@ -161,7 +161,8 @@ func (s *Scenario) Holder(
 		if err != nil {
 			return err
 		}
-		if node = vip.Status.Node; node == "" || node == not {
+		node = vip.Status.Node
+		if node == "" || node == not {
 			return fmt.Errorf("VIP %s is held by %q", addr, node)
 		}
 		return nil

@@ -37,7 +37,8 @@ func ReadServer(
 		fields := strings.Fields(line)
 		switch {
 		case len(fields) >= 3 && fields[0] == "TCP":
-			if ours = fields[1] == frontend.String(); ours {
+			ours = fields[1] == frontend.String()
+			if ours {
 				server.Scheduler = fields[2]
 			}
 		case ours && len(fields) >= 4 && fields[0] == "->":
@@ -45,7 +46,8 @@ func ReadServer(
 			if err != nil {
 				return Server{}, false, fmt.Errorf("read ipvsadm's %q: %w", line, err)
 			}
-			if server.Weights[backend], err = strconv.Atoi(fields[3]); err != nil {
+			server.Weights[backend], err = strconv.Atoi(fields[3])
+			if err != nil {
 				return Server{}, false, fmt.Errorf("read ipvsadm's %q: %w", line, err)
 			}
 		}

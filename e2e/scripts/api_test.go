@@ -99,7 +99,8 @@ func (p *process) RoundTrip(r *http.Request) (*http.Response, error) {
 	response := &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"application/json"}}}
 	k, subresource := parsePath(r.URL.Path)
 	if kinds[k.resource][0] != "" && r.URL.Query().Get("watch") == "true" {
-		if response.Body = p.watch(ctx, k, r.URL.Query()); k.resource == "leases" {
+		response.Body = p.watch(ctx, k, r.URL.Query())
+		if k.resource == "leases" {
 			response.Header.Set("Content-Type", runtime.ContentTypeProtobuf+";stream=watch")
 		}
 		return response, nil
@@ -244,7 +245,8 @@ func (p *process) watch(ctx context.Context, k key, query url.Values) *stream {
 			return err
 		}
 		for _, c := range p.store.since(version) {
-			if version++; k.covers(c.key) && !excludes(c.object) {
+			version++
+			if k.covers(c.key) && !excludes(c.object) {
 				s.Write(c.event())
 				if k.resource == "leases" && c.name != election.RosterName {
 					p.locked(func() { p.count("events of other Leases than the roster") })

@@ -78,7 +78,8 @@ func (p *play) within(take func(least, most time.Duration) error) command {
 // take returns an error unless the longest spell is within limits and has ended. The next one counts anew.
 func (s *spell) take(what string, least, most time.Duration) error {
 	last := *s
-	switch *s = (spell{}); {
+	*s = (spell{})
+	switch {
 	case last.longest > most || last.longest < least:
 		return fmt.Errorf("%s for %v (%s), want %v to %v", what, last.longest, last.why, least, most)
 	case last.now > 0:
@@ -136,7 +137,8 @@ func (p *play) show(args []string) error {
 		if f.Name != name {
 			continue
 		}
-		if skip--; skip >= 0 {
+		skip--
+		if skip >= 0 {
 			continue
 		}
 		if *update {

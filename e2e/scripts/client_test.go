@@ -61,12 +61,14 @@ func (c *client) learn(addr netip.Addr, mac string) {
 func (w *world) look() {
 	holders := map[netip.Addr][]string{}
 	for _, n := range w.nodes {
-		if w.router.follow(n); n.kernel == nil {
+		w.router.follow(n)
+		if n.kernel == nil {
 			continue
 		}
 		n.kernel.expire()
 		for _, b := range must(n.kernel.addresses.Bound()) {
-			if holders[b.Addr] = append(holders[b.Addr], n.name); w.client.overlaps[b.Addr] == nil {
+			holders[b.Addr] = append(holders[b.Addr], n.name)
+			if w.client.overlaps[b.Addr] == nil {
 				w.client.overlaps[b.Addr] = &spell{}
 			}
 		}

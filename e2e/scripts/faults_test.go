@@ -93,7 +93,8 @@ func (p *play) outsideCommands() map[string]command {
 	}
 	return map[string]command{
 		"api": altering("STATE [TIME]", func(args []string) (err error) {
-			if p.apiDown, p.writeDelay = args[0] == "down", 0; args[0] == "slow" {
+			p.apiDown, p.writeDelay = args[0] == "down", 0
+			if args[0] == "slow" {
 				p.writeDelay, err = time.ParseDuration(args[len(args)-1])
 			}
 			return errors.Join(err, oneOf(args[0], "up", "down", "slow"))

@@ -49,7 +49,8 @@ func (w *world) broadcast(from string, addr netip.Addr, asking bool) {
 	for _, n := range w.nodes {
 		if n.mac != from {
 			w.carry(func() {
-				if n.hear(from, addr, asking); asking && n.receives() && n.sends() && n.has(addr) {
+				n.hear(from, addr, asking)
+				if asking && n.receives() && n.sends() && n.has(addr) {
 					answer(n.mac)
 				}
 			})

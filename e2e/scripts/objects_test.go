@@ -81,7 +81,8 @@ func (p *play) put(text []byte) error {
 		return err
 	}
 	k := keyOf(o.GetKind(), strings.TrimPrefix(o.GetNamespace()+"/"+o.GetName(), "/"))
-	if _, err = p.store.get(k); err == nil {
+	_, err = p.store.get(k)
+	if err == nil {
 		_, err = p.store.update(k, data, true, everything)
 	} else {
 		_, err = p.store.create(k, o)

@@ -179,7 +179,8 @@ func (p *play) printEvents(out *strings.Builder) {
 func (p *play) printWrites(out *strings.Builder) {
 	counts := map[string]int{}
 	for _, c := range p.store.since(p.written) {
-		if p.written++; c.resource != "leases" {
+		p.written++
+		if c.resource != "leases" {
 			counts[c.resource]++
 		}
 	}

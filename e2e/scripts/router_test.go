@@ -54,7 +54,8 @@ func (s *session) Set(_ bgp.Node, peers []bgp.Peer, routes []bgp.Route) error {
 		}
 		s.router.peers[s.node.number].session = s
 		if peer := cmp.Or(peers...); peer != s.peer || !slices.Equal(s.wanted, routes) {
-			if s.peer, s.wanted = peer, routes; s.due.IsZero() {
+			s.peer, s.wanted = peer, routes
+			if s.due.IsZero() {
 				s.due = time.Now().Add(routeDelay)
 			}
 		}
@@ -93,7 +94,8 @@ func (s *session) Hurry(context.Context) error {
 func (r *router) lose(n *node) {
 	p := &r.peers[n.number]
 	if s := p.session; s != nil && p.up && n.sends() {
-		if p.until = time.Now().Add(bgp.RestartTime); s.peer.NoRestart {
+		p.until = time.Now().Add(bgp.RestartTime)
+		if s.peer.NoRestart {
 			p.until = time.Now()
 		} else if s.hurried {
 			p.until = time.Now().Add(s.peer.Hold)
@@ -115,7 +117,8 @@ func (r *router) follow(n *node) {
 		p.up, p.settled, p.routes, s.due = true, s.peer, s.wanted, time.Time{}
 		fallthrough
 	case heard && p.up:
-		if p.until = now.Add(s.peer.Hold); s.peer.BFD {
+		p.until = now.Add(s.peer.Hold)
+		if s.peer.BFD {
 			p.until = now.Add(bfdTime)
 		}
 	case r.down || s != nil && p.up && !s.peer.Router.IsValid() || !now.Before(p.until):

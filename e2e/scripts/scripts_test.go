@@ -80,7 +80,8 @@ func run(t *testing.T, file string) {
 					return nil, script.ErrUsage
 				}
 				out, err := c.run(args)
-				if synctest.Wait(); out == "" && name != "print" {
+				synctest.Wait()
+				if out == "" && name != "print" {
 					return nil, err
 				}
 				return func(*script.State) (string, string, error) { return out, "", err }, nil
@@ -95,7 +96,8 @@ func run(t *testing.T, file string) {
 	logs.Lock()
 	text := logs.String()
 	logs.Unlock()
-	if p.end(); err != nil {
+	p.end()
+	if err != nil {
 		t.Errorf("%v\n\n%s\nThe logs:\n%s", err, &steps, text)
 	} else if testing.Verbose() {
 		t.Log("\n" + steps.String())
@@ -140,7 +142,8 @@ func (p *play) unexplained() error {
 	}
 	sections := map[string]int{}
 	for _, f := range p.archive.Files {
-		if sections[f.Name]++; sections[f.Name] > p.shown[f.Name] {
+		sections[f.Name]++
+		if sections[f.Name] > p.shown[f.Name] {
 			errs = append(errs, fmt.Errorf("no command uses the section %q", f.Name))
 		}
 	}

@@ -82,7 +82,8 @@ func (n *node) start(policy election.Policy) {
 	n.running.Go(func() { p.ended(p.peers.Run(answering)) })
 	n.running.Go(func() {
 		defer stop()
-		if p.ended(p.agent.Run(ctx)); p.runs() {
+		p.ended(p.agent.Run(ctx))
+		if p.runs() {
 			n.kill()
 		}
 	})

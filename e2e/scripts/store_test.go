@@ -127,10 +127,12 @@ func (s *store) update(k key, data []byte, merge bool, may part) (*object, error
 	case allButStatus:
 		status = old.Object["status"]
 	}
-	if o.Object["status"] = status; status == nil {
+	o.Object["status"] = status
+	if status == nil {
 		delete(o.Object, "status")
 	}
-	if fillDefaults(o.Object, schemas()[k.resource]); !reflect.DeepEqual(old.Object["spec"], o.Object["spec"]) {
+	fillDefaults(o.Object, schemas()[k.resource])
+	if !reflect.DeepEqual(old.Object["spec"], o.Object["spec"]) {
 		o.SetGeneration(old.GetGeneration() + 1)
 	}
 	if reflect.DeepEqual(old, o) {
@@ -156,7 +158,8 @@ func (s *store) delete(k key, only *metav1.Preconditions) (*object, error) {
 func (s *store) record(k key, kind watch.EventType, o *object) *object {
 	o.SetResourceVersion(strconv.Itoa(len(s.history) + 1))
 	event := sync.OnceValue(func() []byte { return encodeEvent(kind, o) })
-	if s.objects[k], s.history = o, append(s.history, change{k, o, event}); kind == watch.Deleted {
+	s.objects[k], s.history = o, append(s.history, change{k, o, event})
+	if kind == watch.Deleted {
 		delete(s.objects, k)
 	}
 	s.notify()

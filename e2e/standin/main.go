@@ -130,7 +130,8 @@ func connect(registry prometheus.Registerer) (all, leases *kube.Clients, err err
 		}
 		return counted
 	}
-	if all, err = kube.NewClients(counting("other")); err != nil {
+	all, err = kube.NewClients(counting("other"))
+	if err != nil {
 		return nil, nil, err
 	}
 	leases, err = kube.NewLeaseClients(counting("lease"))

@@ -117,7 +117,8 @@ func chainsOf(ruleset string) map[string][]string {
 	chains := map[string][]string{}
 	var table, chain string
 	for line := range strings.Lines(ruleset) {
-		switch line = strings.TrimSpace(line); {
+		line = strings.TrimSpace(line)
+		switch {
 		case strings.HasPrefix(line, "table "):
 			table = strings.TrimSuffix(line, " {")
 		case strings.HasPrefix(line, "chain "):

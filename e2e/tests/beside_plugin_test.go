@@ -28,7 +28,8 @@ func nodesWith(t *testing.T, s *scenario.Scenario, flag string, has func(cluster
 	t.Helper()
 	hosts, err := s.Hosts(t.Context())
 	must(t, err)
-	if hosts = slices.DeleteFunc(hosts, func(host cluster.Host) bool { return !has(host) }); len(hosts) == 0 {
+	hosts = slices.DeleteFunc(hosts, func(host cluster.Host) bool { return !has(host) })
+	if len(hosts) == 0 {
 		t.Skipf("needs a lab with %s: run make test-neighbours", flag)
 	}
 	return hosts

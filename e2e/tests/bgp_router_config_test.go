@@ -26,7 +26,8 @@ func printedConfig(t *testing.T, args ...string) (config string) {
 	ctx := withTimeout(t.Context(), t)
 	must(t, scenario.Until(ctx, func() error {
 		out, doubts, err := runPlugin(ctx, t, append([]string{"router-config", "--asn", fmt.Sprint(routerASN)}, args...)...)
-		if config = out; doubts != "" {
+		config = out
+		if doubts != "" {
 			return errors.New(doubts)
 		}
 		return err

@@ -116,16 +116,19 @@ func TestAPortScanFindsOnlyTheFrontends(t *testing.T) {
 		}) {
 			t.Errorf("open TCP ports %v of VIP %s, want only %v", found.Open, addr, want)
 		}
-		if found = scanPorts(t, s, addr, "--timeout", patient, "--ports",
-			joinPorts(want)); !slices.Equal(found.Open, want) {
+		found = scanPorts(t, s, addr, "--timeout", patient, "--ports",
+			joinPorts(want))
+		if !slices.Equal(found.Open, want) {
 			t.Errorf("open TCP ports %v of VIP %s, want %v", found.Open, addr, want)
 		}
 		// A patient scan of closed ports would wait for the whole timeout.
 		closed := joinPorts([]uint16{53, 123, 161, datagrams, nodePort})
-		if found = scanPorts(t, s, addr, "--protocol", "udp", "--ports", closed); len(found.Open) > 0 {
+		found = scanPorts(t, s, addr, "--protocol", "udp", "--ports", closed)
+		if len(found.Open) > 0 {
 			t.Errorf("open UDP ports %v of VIP %s, want only 9000", found.Open, addr)
 		}
-		if found = scanPorts(t, s, addr, "--timeout", patient, "--protocol", "udp", "--ports", "9000"); len(found.Open) != 1 {
+		found = scanPorts(t, s, addr, "--timeout", patient, "--protocol", "udp", "--ports", "9000")
+		if len(found.Open) != 1 {
 			t.Errorf("UDP port 9000 of VIP %s is not open", addr)
 		}
 		if _, err := s.Output(ctx, "client", "ping", "-c", "2", "-W", "2",

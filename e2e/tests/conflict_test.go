@@ -48,7 +48,8 @@ func waitForConflict(
 	ctx := withTimeout(t.Context(), t)
 	var vip *v1alpha1.VIP
 	must(t, scenario.Until(ctx, func() (err error) {
-		if vip, err = s.VIP(ctx, addr); err != nil {
+		vip, err = s.VIP(ctx, addr)
+		if err != nil {
 			return err
 		}
 		condition := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPConflict)

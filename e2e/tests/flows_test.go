@@ -86,8 +86,9 @@ func openFlow(
 	for port := range uint16(portsPerFlow) {
 		f := &flow{protocol: protocol, from: from + port, to: to}
 		var server string
-		if f.connection, server = openConnectionFrom(t, s, "client", protocol, f.from,
-			to); server == want {
+		f.connection, server = openConnectionFrom(t, s, "client", protocol, f.from,
+			to)
+		if server == want {
 			return f
 		}
 		f.end()

@@ -32,7 +32,8 @@ func wantClientSeen(t *testing.T, s *scenario.Scenario, host string, addr netip.
 	must(t, scenario.Until(withTimeout(t.Context(), t), func() (err error) {
 		var clients map[string]bool
 		servers, clients, err = askOften(t.Context(), s, host, addr, 24)
-		if delete(clients, own.String()); len(clients) > 0 {
+		delete(clients, own.String())
+		if len(clients) > 0 {
 			t.Errorf("VIP %s asked by %s: servers saw the client as %v, want %s", addr, host, clients, own)
 		}
 		return err

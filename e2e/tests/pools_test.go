@@ -57,8 +57,9 @@ func wantVIP(
 	ctx := withTimeout(t.Context(), t)
 	var vip *v1alpha1.VIP
 	must(t, scenario.Until(ctx, func() (err error) {
-		if vip, err = s.Fairlead.FairleadV1alpha1().VIPs().Get(ctx, name,
-			metav1.GetOptions{}); err != nil {
+		vip, err = s.Fairlead.FairleadV1alpha1().VIPs().Get(ctx, name,
+			metav1.GetOptions{})
+		if err != nil {
 			return err
 		}
 		return checkCondition(vip.Status.Conditions, kind, parts)

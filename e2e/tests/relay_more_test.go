@@ -45,7 +45,8 @@ func wantNoLoss(t *testing.T, s *scenario.Scenario, host string, vip netip.Addr,
 	action()
 	summaries, err := probe.Stop()
 	must(t, err)
-	if t.Logf("%+v", summaries[0]); summaries[0].Failed > 2 {
+	t.Logf("%+v", summaries[0])
+	if summaries[0].Failed > 2 {
 		t.Errorf("%d requests have failed, want 2 at most", summaries[0].Failed)
 	}
 }

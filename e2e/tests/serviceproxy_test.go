@@ -211,7 +211,8 @@ func TestServiceProxyComesAndGoes(t *testing.T) {
 		must(t, scenario.Until(withTimeout(ctx, t), probe.Up))
 		chooseForwarding(t, s, "switching", forwarding)
 		now, err := s.AddressesIn(withTimeout(ctx, t), mode, "switching", len(addresses))
-		if must(t, err); now[0] != addresses[0] || now[len(now)-1] != addresses[len(now)-1] {
+		must(t, err)
+		if now[0] != addresses[0] || now[len(now)-1] != addresses[len(now)-1] {
 			t.Fatalf("with %s the Service has %v, and had %v", forwarding, now, addresses)
 		}
 		time.Sleep(2 * time.Second) // the probe watches the change

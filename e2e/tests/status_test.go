@@ -37,7 +37,8 @@ func TestTrafficAndStatus(t *testing.T) {
 		return scenario.Until(ctx, func() error {
 			var top explain.Top
 			out, _, err := runPlugin(ctx, t, "top", addr.String(), "-o", "json")
-			if err = errors.Join(err, json.Unmarshal([]byte(out), &top)); err == nil &&
+			err = errors.Join(err, json.Unmarshal([]byte(out), &top))
+			if err == nil &&
 				(len(top.Ports) != 1 || top.Ports[0].Connections == 0 || top.Ports[0].BytesOut == 0) {
 				err = errors.New("top shows no traffic")
 			}

@@ -40,7 +40,8 @@ func waitUntilClientSeen(
 	must(t, scenario.Until(withTimeout(t.Context(), t), func() error {
 		s.WaitForAnswer(t, host, addr, 80)
 		servers, clients, err := askOften(t.Context(), s, host, addr, 12*pods)
-		if delete(clients, own); err != nil || len(clients) > 0 {
+		delete(clients, own)
+		if err != nil || len(clients) > 0 {
 			return errors.Join(err,
 				fmt.Errorf("VIP %s asked by %s: pods saw the client as %v, want %s", addr, host, clients, own))
 		}
@@ -167,7 +168,8 @@ func TestPodsSeeTheirClientsByEveryProtocol(t *testing.T) {
 			for range 6 {
 				c, server := openConnectionFrom(t, s, "client", p.scheme, 0,
 					netip.AddrPortFrom(addr, uint16(p.port)))
-				if open[c] = server; c.answer.Text() != server+" "+own {
+				open[c] = server
+				if c.answer.Text() != server+" "+own {
 					t.Errorf("VIP %s: %s answers %q by %s, want %s", addr, server, c.answer.Text(),
 						p.scheme, own)
 				}

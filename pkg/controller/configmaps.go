@@ -192,12 +192,14 @@ func addTo[K comparable](
 
 func (m *configMaps) unlink(key types.NamespacedName) {
 	for at := range m.services {
-		if delete(m.services[at], key); len(m.services[at]) == 0 {
+		delete(m.services[at], key)
+		if len(m.services[at]) == 0 {
 			delete(m.services, at)
 		}
 	}
 	for at := range m.addresses {
-		if delete(m.addresses[at], key); len(m.addresses[at]) == 0 {
+		delete(m.addresses[at], key)
+		if len(m.addresses[at]) == 0 {
 			delete(m.addresses, at)
 		}
 	}

@@ -74,8 +74,9 @@ func New(config Config) (*Controller, error) {
 		PoolChanged: c.poolChanges,
 	})
 	var err error
-	if c.metrics, err = newMetrics(config.Registry, c.allocator,
-		func() float64 { return float64(c.maps.count()) }); err != nil {
+	c.metrics, err = newMetrics(config.Registry, c.allocator,
+		func() float64 { return float64(c.maps.count()) })
+	if err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}
 	c.serviceQueue = newQueue(c.metrics, queueServices, workqueue.Queue[types.NamespacedName](newFairQueue()))

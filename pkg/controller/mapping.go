@@ -72,7 +72,8 @@ func (c *Controller) mapAddresses(
 		c.config.Recorder.Event(cm, corev1.EventTypeNormal, ReasonUnmapped,
 			clip("released "+listAddresses(own)))
 	}
-	if err = errors.Join(append(errs, err)...); onlyConflicts(err) {
+	err = errors.Join(append(errs, err)...)
+	if onlyConflicts(err) {
 		return err // the next attempt knows all problems
 	}
 	for _, text := range c.maps.newProblems(r.NamespacedName, problems) {

@@ -212,7 +212,8 @@ func TestStaleControllerCannotMapTheAddressOfAService(t *testing.T) {
 	w.start(mapped)
 	w.configMap("192.0.2.0", "default/nginx")
 	w.wantEvent("BadEntry", `key "192.0.2.0": 192.0.2.0 is taken by Service default/web`)
-	if w.quiet(); together {
+	w.quiet()
+	if together {
 		t.Error("the ConfigMap and the Service were on the address together")
 	}
 }

@@ -24,7 +24,8 @@ func (w *world) remark(name, text string) {
 		if err != nil {
 			return err.Error()
 		}
-		if meta.RemoveStatusCondition(&vip.Status.Conditions, v1alpha1.VIPForwarded); text != "" {
+		meta.RemoveStatusCondition(&vip.Status.Conditions, v1alpha1.VIPForwarded)
+		if text != "" {
 			meta.SetStatusCondition(&vip.Status.Conditions, metav1.Condition{
 				Type: v1alpha1.VIPForwarded, Status: metav1.ConditionFalse, Message: text})
 		}

@@ -26,7 +26,8 @@ func (w *world) speakerReports(name, unserved string, changed time.Time, conditi
 			condition.LastTransitionTime = metav1.NewTime(changed)
 			vip.Status.Conditions = append(vip.Status.Conditions, condition)
 		}
-		if _, err = w.fairlead.FairleadV1alpha1().VIPs().UpdateStatus(w.ctx, vip, metav1.UpdateOptions{}); err == nil {
+		_, err = w.fairlead.FairleadV1alpha1().VIPs().UpdateStatus(w.ctx, vip, metav1.UpdateOptions{})
+		if err == nil {
 			return
 		}
 	}

@@ -38,7 +38,8 @@ func (c *Controller) reconcileVIP(ctx context.Context, name string) error {
 		if !equality.Semantic.DeepEqual(spec, vip.Spec) {
 			changed := vip.DeepCopy()
 			changed.Spec = spec
-			if vip, err = c.updateVIP(ctx, r, changed); err != nil {
+			vip, err = c.updateVIP(ctx, r, changed)
+			if err != nil {
 				return err
 			}
 		}

@@ -63,7 +63,8 @@ func (c *Controller) bind(
 	if reservation.Spec.Address == "" {
 		named := reservation.DeepCopy()
 		named.Spec.Address = bound.Spec.Address
-		if reservation, err = c.updateVIP(ctx, t.requester, named); err != nil {
+		reservation, err = c.updateVIP(ctx, t.requester, named)
+		if err != nil {
 			return err
 		}
 	}

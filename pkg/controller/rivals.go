@@ -116,7 +116,8 @@ func (c *Controller) answerRival(
 			d.due = now.Add(min(max(pause, minDisputeWait), maxDisputeWait))
 		}
 	}
-	if wait = d.due.Sub(now); wait > 0 {
+	wait = d.due.Sub(now)
+	if wait > 0 {
 		return wait, d.report
 	}
 	if d.overwrites >= reportedOverwrites && d.report == "" {

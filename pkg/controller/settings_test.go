@@ -66,7 +66,8 @@ func TestVIPsFollowTheSwitchForUntrustedTenants(t *testing.T) {
 		var spec v1alpha1.VIPSpec
 		for _, on := range []bool{true, false} {
 			pool.Spec.UntrustedTenants = on
-			if fromPool(&spec, pool, managed, nil); spec.UntrustedTenants != on {
+			fromPool(&spec, pool, managed, nil)
+			if spec.UntrustedTenants != on {
 				t.Errorf("managed %t: the VIP has untrustedTenants %t, its pool %t", managed, spec.UntrustedTenants, on)
 			}
 		}

@@ -41,7 +41,8 @@ func (s *step) keepIPVSUntilServiceProxyReady() {
 		kept, deadlines[vip.Addr] = append(kept, both), until
 		s.reapplyAt(until)
 	}
-	if s.handingOver = deadlines; len(kept) > 0 {
+	s.handingOver = deadlines
+	if len(kept) > 0 {
 		s.want.VIPs = s.want.VIPs.With(kept...)
 		s.want.Pods = slices.Compact(model.Sorted(slices.Concat(s.want.Pods, s.table.Pods), netip.Addr.Compare))
 	}
@@ -128,7 +129,8 @@ func (s *step) ensureStrictARP() {
 		return
 	}
 	changed, err := s.kernel.Sysctls.ConfigureDSR()
-	if s.outcome.Writes += len(changed); err != nil {
+	s.outcome.Writes += len(changed)
+	if err != nil {
 		s.vipErrs = append(s.vipErrs, err)
 		s.Invalidate(LayerAddresses)
 	}

@@ -95,7 +95,8 @@ func TestAnIPVSServiceThatKubeProxyMakesLateIsRemoved(t *testing.T) {
 			}
 		}
 		time.Sleep(sweepFor)
-		if wait = apply(t, d, model.NodeState{}).ReapplyAfter; wait != 0 {
+		wait = apply(t, d, model.NodeState{}).ReapplyAfter
+		if wait != 0 {
 			t.Errorf("the next sweep comes after %v, want none", wait)
 		}
 	})

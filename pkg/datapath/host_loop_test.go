@@ -120,7 +120,8 @@ func askWithoutChecksum(t *testing.T, client *netnstest.Space, vip string) {
 	check(t, err)
 	check(t, raw.Control(func(fd uintptr) { check(t, unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_NO_CHECK, 1)) }))
 	check(t, conn.SetDeadline(time.Now().Add(patience)))
-	if _, err = conn.Write([]byte("?\n")); err == nil {
+	_, err = conn.Write([]byte("?\n"))
+	if err == nil {
 		_, err = conn.Read(make([]byte, 100))
 	}
 	if err != nil {
@@ -220,7 +221,8 @@ func BenchmarkKernelLoop(b *testing.B) {
 	var networks [2]*network
 	for i := range networks {
 		n, state := withPod(b, model.FromNode)
-		if networks[i] = n; i == 0 {
+		networks[i] = n
+		if i == 0 {
 			state.Pods = nil
 		}
 		n.node.apply(state)

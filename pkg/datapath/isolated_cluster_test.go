@@ -113,7 +113,8 @@ func (c *cluster) open() {
 		}
 		c.t.Cleanup(space.Close)
 		hosts := &sysctl.Sysctls{Side: sysctl.Outside, Link: isolated.HostLink}
-		if c.joint, err = isolated.New(space, hosts.Proxy); err != nil {
+		c.joint, err = isolated.New(space, hosts.Proxy)
+		if err != nil {
 			return err
 		}
 		c.t.Cleanup(c.joint.Close)
@@ -121,7 +122,8 @@ func (c *cluster) open() {
 			Inside: space.Do, Sysctls: &sysctl.Sysctls{Side: sysctl.Inside, Link: isolated.InsideLink},
 			OutsideSysctls: hosts, VIPs: c.joint, Link: isolated.HostLink,
 		}
-		if parts.OutsideTable, err = nftables.NewOutside(isolated.Inside4.Addr(), isolated.Inside6.Addr()); err != nil {
+		parts.OutsideTable, err = nftables.NewOutside(isolated.Inside4.Addr(), isolated.Inside6.Addr())
+		if err != nil {
 			return err
 		}
 		if err := space.Do(func() (err error) {
@@ -189,7 +191,8 @@ func run(t testing.TB, s *netnstest.Space, stdin string, argv ...string) string 
 	s.Do(func() (err error) {
 		command := exec.Command(argv[0], argv[1:]...)
 		command.Stdin = strings.NewReader(stdin)
-		if out, err = command.CombinedOutput(); err != nil {
+		out, err = command.CombinedOutput()
+		if err != nil {
 			err = fmt.Errorf("%s: %w: %s", strings.Join(argv, " "), err, out)
 		}
 		return err

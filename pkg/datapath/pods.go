@@ -53,7 +53,8 @@ func (s *step) podLinks(needed bool) []string {
 	}
 	if s.trust[LayerAddresses] != trusted || !known.linksKnown {
 		links, err := s.kernel.Addresses.PodLinks()
-		if known.linksKnown = err == nil; err != nil {
+		known.linksKnown = err == nil
+		if err != nil {
 			s.vipErrs = append(s.vipErrs, err)
 		} else {
 			known.links = links
@@ -72,15 +73,18 @@ func (s *step) podLinks(needed bool) []string {
 func (s *step) makeLoop(ctx context.Context, pods []netip.Addr) (model.PolicyLoop, error) {
 	var refused error
 	if len(pods) > 0 && s.localPods.refused {
-		if refused = CheckPolicyLoop(ctx, s.kernel.Table); refused != nil {
+		refused = CheckPolicyLoop(ctx, s.kernel.Table)
+		if refused != nil {
 			pods = nil
 		}
 		s.localPods.refused = refused != nil
 	}
 	loop, made, err := s.kernel.Addresses.EnsurePolicyLoop(pods)
-	if s.outcome.Writes += made; made > 0 && len(loop.Pods) > 0 {
+	s.outcome.Writes += made
+	if made > 0 && len(loop.Pods) > 0 {
 		changed, err := s.applySysctls() // a new device has no settings yet
-		if s.outcome.Writes += len(changed); err != nil {
+		s.outcome.Writes += len(changed)
+		if err != nil {
 			return model.PolicyLoop{}, err
 		}
 	}

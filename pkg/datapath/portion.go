@@ -181,7 +181,8 @@ func (s *step) applyVIP(vip vipChanges, until time.Time) map[model.Frontend][]mo
 		}
 		done, err := s.writeServers(todo, until)
 		tried, failures = append(tried, todo...), append(failures, err)
-		if s.begun[change.frontend] = done < len(todo); s.begun[change.frontend] {
+		s.begun[change.frontend] = done < len(todo)
+		if s.begun[change.frontend] {
 			left[change.frontend] = ipvs.After(change.have, todo[:done])
 		}
 	}

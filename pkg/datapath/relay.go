@@ -8,7 +8,8 @@ func (s *step) prepareRelay() {
 	}
 	changed, err := s.kernel.Sysctls.ConfigureRelay()
 	s.outcome.Writes += len(changed)
-	if s.reusesPorts = true; err != nil {
+	s.reusesPorts = true
+	if err != nil {
 		s.vipErrs = append(s.vipErrs, err)
 	}
 }

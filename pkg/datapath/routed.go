@@ -82,7 +82,8 @@ func (s *step) placeRouted(vips []netip.Addr) {
 	before := s.placed
 	changed, err := s.prolongRouted(vips)
 	s.outcome.Writes += changed
-	if s.routingFailed(err); err != nil {
+	s.routingFailed(err)
+	if err != nil {
 		s.placed = nil // no route without the address
 	}
 	for _, vip := range s.placed {
@@ -92,7 +93,8 @@ func (s *step) placeRouted(vips []netip.Addr) {
 	}
 	if len(s.placed) > 0 {
 		changed, err := s.kernel.Sysctls.ConfigureDSR()
-		if s.outcome.Writes += len(changed); err != nil {
+		s.outcome.Writes += len(changed)
+		if err != nil {
 			s.vipErrs = append(s.vipErrs, err)
 		}
 	}
@@ -114,7 +116,8 @@ func (d *Datapath) prolongRouted(vips []netip.Addr) (changed int, err error) {
 	if err != nil && !some {
 		return changed, err
 	}
-	if d.placed = vips; some {
+	d.placed = vips
+	if some {
 		d.placed = slices.DeleteFunc(slices.Clone(vips),
 			func(vip netip.Addr) bool { return failures[vip] != nil })
 		maps.Copy(failures, d.unplaced) // an Outcome has the old map

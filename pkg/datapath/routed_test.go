@@ -94,7 +94,8 @@ func TestARoutedAddressThatTheKernelRefusesFailsAlone(t *testing.T) {
 		}
 	}
 	expect(vip4)
-	if expect(vip4); node.attempts != 1 {
+	expect(vip4)
+	if node.attempts != 1 {
 		t.Errorf("%d attempts without a pause", node.attempts)
 	}
 	node.off, d.retry = false, time.Time{}

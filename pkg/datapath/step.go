@@ -167,7 +167,8 @@ func (s *step) syncRoutesToHolders() {
 	}
 	changed, err := s.kernel.Addresses.SyncRoutesToHolders(s.want.RoutesToHolders)
 	s.passed = s.want.RoutesToHolders
-	if s.outcome.Writes += changed; err != nil {
+	s.outcome.Writes += changed
+	if err != nil {
 		s.vipErrs = append(s.vipErrs, err)
 	}
 }

@@ -42,7 +42,8 @@ func (s *step) skipConntrack() {
 		}
 		for _, f := range vip.DSRFrontends {
 			p := cmp.Or(u.permits[f], &permit{})
-			if permits[f], p.vip = p, vip; p.granted {
+			permits[f], p.vip = p, vip
+			if p.granted {
 				s.want.Untracked = append(s.want.Untracked, f)
 			}
 		}

@@ -54,7 +54,8 @@ func (s *step) syncTunnelDecap() {
 		s.takeArrivals(&want)
 		if len(s.want.TunnelEndpoints) == 0 && s.settled && !s.sendsTunnels() {
 			made, err := s.kernel.Addresses.ReleaseTunnels()
-			if s.outcome.Writes += made; err != nil {
+			s.outcome.Writes += made
+			if err != nil {
 				s.vipErrs = append(s.vipErrs, err)
 			}
 		}

@@ -170,7 +170,8 @@ func TestHolderIsWatchedByItsHighestRankedPeers(t *testing.T) {
 		}
 		// A restarting speaker does not know yet that its peers expect no watch.
 		got := slices.DeleteFunc(watched[owner], func(node string) bool { return node == "e" })
-		if slices.Sort(want); !slices.Equal(got, want) {
+		slices.Sort(want)
+		if !slices.Equal(got, want) {
 			t.Errorf("holder %s is watched by %v, want %v", owner, got, want)
 		}
 	}

@@ -98,7 +98,8 @@ func TestHandoverOfManyVIPsSurvivesALostAnswer(t *testing.T) {
 				switch {
 				case name == HolderLeaseName("10.0.0.1"):
 					want := before[name]
-					if want.Holder = a.self(); holding != want {
+					want.Holder = a.self()
+					if holding != want {
 						t.Errorf("the VIP that node a kept: %+v, want %+v", holding, want)
 					}
 				case holding.Holder.Node != "b" || holding.Previous != "a" || !strings.Contains(holding.Reason, "cordoned"):

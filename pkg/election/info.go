@@ -106,7 +106,8 @@ func (i Info) encode() string {
 	wire := wireInfo{Networks: map[string][]netip.Prefix{}, MACs: map[string]string{}, Info: i, Liveness: !i.Gossips}
 	wire.ProxyProtocol = i.NoRelay != model.RelayUnknown
 	for _, item := range i.Interfaces {
-		if wire.Networks[item.Name] = item.Prefixes; item.MAC != "" {
+		wire.Networks[item.Name] = item.Prefixes
+		if item.MAC != "" {
 			wire.MACs[item.Name] = item.MAC
 		}
 	}

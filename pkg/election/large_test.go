@@ -27,7 +27,8 @@ func TestARankIsThePlaceAmongTheCandidatesAndThenTheOthers(t *testing.T) {
 			if i == 0 && d.view.Stopping || i > 0 && random.IntN(5) == 0 {
 				continue
 			}
-			switch d.working[node], d.unreachable[node] = true, random.IntN(5) == 0; {
+			d.working[node], d.unreachable[node] = true, random.IntN(5) == 0
+			switch {
 			case node == holder || d.unreachable[node] && i > 0:
 			case isNear:
 				near = append(near, node)
@@ -82,7 +83,8 @@ func TestARenewalOfALivingPeerCausesNoDecision(t *testing.T) {
 	if !renew(timing.IdleExpiry).Decide {
 		t.Error("a peer that counted as dead returns without a decision")
 	}
-	if peer.SetInfo(Info{FailedVIPs: []string{"v"}}); !renew(time.Second).StatusChanged || len(s.Status(now).Reported["b"].FailedVIPs) != 1 {
+	peer.SetInfo(Info{FailedVIPs: []string{"v"}})
+	if !renew(time.Second).StatusChanged || len(s.Status(now).Reported["b"].FailedVIPs) != 1 {
 		t.Error("the news of a peer are lost")
 	}
 }

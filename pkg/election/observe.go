@@ -132,7 +132,8 @@ func (s *State) observePeer(now Instant, node string, heartbeat *coordinationv1.
 // setPeerInfo records the description of a peer. The silence of a resting peer means nothing.
 func (s *State) setPeerInfo(node string, info Info) {
 	s.signals.RestingChanged = s.signals.RestingChanged || s.peerInfos[node].Resting != info.Resting
-	if s.peerInfos[node], s.reported = info, nil; info.Resting {
+	s.peerInfos[node], s.reported = info, nil
+	if info.Resting {
 		delete(s.renewalsSeen, node)
 	}
 }

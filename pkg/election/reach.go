@@ -130,14 +130,16 @@ func (d *decider) search() {
 		}
 		if last.StartedAt >= reach.UnansweredAt { // not the first search of this silence
 			rarely := last.StartedAt.Add(d.timing.RenewEvery)
-			if at = last.StartedAt.Add(d.timing.SearchEvery); last.FreeAt == 0 {
+			at = last.StartedAt.Add(d.timing.SearchEvery)
+			if last.FreeAt == 0 {
 				at = min(max(at, peer.VersionSeen.Add(d.timing.LateAfter)), rarely)
 			}
 			if peer.Grace > 0 {
 				at = rarely
 			}
 		}
-		if d.wakeAt(at); d.now < at {
+		d.wakeAt(at)
+		if d.now < at {
 			continue
 		}
 		if vips := d.searchable(peer.Identity); len(vips) > 0 {
@@ -261,7 +263,8 @@ func (s *State) readSigns(signs map[string]PeerState) {
 			silent = append(silent, node)
 		}
 	}
-	if slices.Sort(silent); !slices.Equal(s.status.Silent, silent) {
+	slices.Sort(silent)
+	if !slices.Equal(s.status.Silent, silent) {
 		s.status.Silent, s.signals.StatusChanged = silent, true
 	}
 	s.signs, s.signals.Signs = signs, signs

@@ -31,15 +31,18 @@ func TestLeasesAreReadAsSpeakersWriteThem(t *testing.T) {
 		t.Errorf("silent after 7 s: %v, since %v", silent, since)
 	}
 	lease.ManagedFields = []metav1.ManagedFieldsEntry{{}, {Time: &metav1.Time{Time: at.Add(time.Hour)}}}
-	if got = read(); !got.Renewed.Equal(at.Add(time.Hour)) {
+	got = read()
+	if !got.Renewed.Equal(at.Add(time.Hour)) {
 		t.Errorf("renewed at %v, want the time of the API server's clock", got.Renewed)
 	}
 	markRestarting(lease, 30*time.Second)
-	if got = read(); !got.Restarting || got.Lifetime != 30*time.Second {
+	got = read()
+	if !got.Restarting || got.Lifetime != 30*time.Second {
 		t.Errorf("restarting: %+v", got)
 	}
 	clearHolder(lease, "n2", "node n1 answers nobody")
-	if got = read(); got.Identity != (Identity{Node: "n1"}) || got.RevokedBy != "n2" || got.RevokedReason != "node n1 answers nobody" || got.Restarting {
+	got = read()
+	if got.Identity != (Identity{Node: "n1"}) || got.RevokedBy != "n2" || got.RevokedReason != "node n1 answers nobody" || got.Restarting {
 		t.Errorf("revoked: %+v", got)
 	}
 	delete(lease.Annotations, annotationSpeaker)

@@ -65,13 +65,15 @@ func TestRebalance(t *testing.T) {
 			}, load: map[string]int{"a": 2, "b": 1, "c": 1}},
 		{name: "a node gets a VIP from the only node whose VIPs it may hold", held: []int{2, 2, 0}, alive: alive, moves: 1,
 			edit: func(i int, vip *VIP) {
-				if vip.Candidates = []string{"a", "b"}; i >= 2 {
+				vip.Candidates = []string{"a", "b"}
+				if i >= 2 {
 					vip.Candidates = []string{"b", "c"}
 				}
 			}},
 		{name: "a node passes a VIP on after it got one", held: []int{3, 1, 0}, alive: alive, moves: 2,
 			edit: func(i int, vip *VIP) {
-				if vip.Candidates = []string{"a", "b"}; i == 3 {
+				vip.Candidates = []string{"a", "b"}
+				if i == 3 {
 					vip.Candidates = []string{"b", "c"}
 				}
 			}, load: map[string]int{"a": 2, "b": 1, "c": 1}},

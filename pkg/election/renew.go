@@ -155,7 +155,8 @@ func (s *State) renewalConflicted(
 	}
 	s.leases[found.Name] = found
 	s.readSuccessions(now, s.view.Self.Node, found)
-	if s.observeOwn(now, found); !s.view.Registered {
+	s.observeOwn(now, found)
+	if !s.view.Registered {
 		return nil, ErrConflict
 	}
 	s.view.AttemptedAt, s.nextSelf = 0, Identity{}

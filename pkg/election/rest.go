@@ -75,7 +75,8 @@ func (s *State) restart(rests bool, own *coordinationv1.Lease) {
 // findSpare notes whether the speaker is spare, and tells the peers of a change.
 func (s *State) findSpare(now Instant) {
 	if spare := !s.IsOnRoster() && now >= s.rest.stayUntil; spare != (s.rest.spareSince > 0) {
-		if s.rest.spareSince = 0; spare {
+		s.rest.spareSince = 0
+		if spare {
 			s.rest.spareSince = now
 		}
 		s.signals.StatusChanged = true
@@ -160,7 +161,8 @@ func (s *State) checkRoster(now Instant) *Request {
 		if err != nil {
 			return nil, fmt.Errorf("read the roster: %w", err)
 		}
-		if s.RosterChanged(now, found); s.roster.seenAt < s.rest.askedAt {
+		s.RosterChanged(now, found)
+		if s.roster.seenAt < s.rest.askedAt {
 			// Until then the dead speakers have expired, and a new roster has come.
 			s.rest.deserted, s.rest.stayUntil = true, now.Add(2*s.timing.IdleExpiry)
 		}

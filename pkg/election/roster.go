@@ -109,10 +109,12 @@ func (s *State) RosterChanged(now Instant, lease *coordinationv1.Lease) {
 		return
 	}
 	before := r.text()
-	if r.lease, r.seenAt = lease, now; r.text() == before {
+	r.lease, r.seenAt = lease, now
+	if r.text() == before {
 		return
 	}
-	if r.current = nil; lease != nil {
+	r.current = nil
+	if lease != nil {
 		r.current = ReadRoster(lease)
 	}
 	s.signals.Decide, s.signals.StatusChanged = true, true
@@ -148,7 +150,8 @@ func (s *State) keepRoster(now Instant, step *Step) {
 	case !r.leads:
 		due = due.Add(s.timing.RosterEvery / 3)
 	}
-	if due = max(due, r.notBefore); now < due {
+	due = max(due, r.notBefore)
+	if now < due {
 		step.Wake = min(step.Wake, due)
 		return
 	}

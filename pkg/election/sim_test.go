@@ -281,7 +281,8 @@ func (s *sim) overhear(n *simNode) {
 			if age := s.now - began; age >= burst && age%refresh >= time.Second || !s.announces(other, vip) {
 				continue
 			}
-			if n.lately.heard[vip] = s.clock(n); !s.setup.broken.announcementsUnheard {
+			n.lately.heard[vip] = s.clock(n)
+			if !s.setup.broken.announcementsUnheard {
 				n.state.HeardAnnouncement(s.clock(n), vip, other.mac())
 			}
 		}

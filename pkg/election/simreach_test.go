@@ -25,7 +25,8 @@ func (s *sim) askPeers(n *simNode, step Step) {
 			continue
 		}
 		asked := s.clock(n)
-		if n.asked[other.name] = s.now; reach.UnansweredAt == 0 {
+		n.asked[other.name] = s.now
+		if reach.UnansweredAt == 0 {
 			reach.UnansweredAt = asked
 			n.reach[other.name] = reach
 		}

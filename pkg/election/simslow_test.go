@@ -52,7 +52,8 @@ func TestASlowHolderStopsAbortingItsRenewals(t *testing.T) {
 		s, _ := slowed(t, seed, 900*time.Millisecond, false)
 		s.playFor(t, 10*time.Second, alwaysServed(s))
 		s.aborted = 0
-		if s.playFor(t, 20*time.Second, alwaysServed(s)); s.aborted > 0 {
+		s.playFor(t, 20*time.Second, alwaysServed(s))
+		if s.aborted > 0 {
 			t.Fatalf("seed %d: %d renewals were aborted in 20 s", seed, s.aborted)
 		}
 	}
@@ -63,7 +64,8 @@ func TestAHolderWhoseRenewalsAreWrittenButAnsweredTooLateHandsOver(t *testing.T)
 	// With these seeds a peer finds the heartbeat expired first, and the watch tells the holder.
 	for _, seed := range append(seeds(t), 194, 1151) {
 		s, holder := slowed(t, seed, 3600*time.Millisecond, false)
-		if s.playFor(t, 20*time.Second, overlapBounded(s)); s.overlap > 100*time.Millisecond {
+		s.playFor(t, 20*time.Second, overlapBounded(s))
+		if s.overlap > 100*time.Millisecond {
 			t.Fatalf("seed %d: two nodes announced the VIP for %v, longer than the watch takes", seed, s.overlap)
 		}
 		if now := s.announcing(s.vips[0]); len(now) != 1 || now[0] == holder {

@@ -232,7 +232,8 @@ func (s *sim) list(n *simNode) {
 		case s.lacksAPI(n) || n.down:
 			s.list(n)
 		default:
-			if state.RosterChanged(s.clock(n), s.store.leases[RosterName]); state.rest.stint == 0 {
+			state.RosterChanged(s.clock(n), s.store.leases[RosterName])
+			if state.rest.stint == 0 {
 				state.StartAtRest(s.store.leases[HeartbeatName(n.name)])
 			}
 			for _, name := range slices.Sorted(maps.Keys(s.store.leases)) {

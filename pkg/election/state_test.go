@@ -69,7 +69,8 @@ func TestRevokedSpeakerCannotTakeAVIPFromItsSuccessor(t *testing.T) {
 	revoked := heartbeat.DeepCopy()
 	writeSuccessions(revoked, Successions{s.view.Self: {Successors: map[string]Identity{vip: successor}}})
 	clearHolder(revoked, "b", "a test")
-	if revoked, err = store.do(&Request{Verb: Write, Lease: revoked}); err != nil {
+	revoked, err = store.do(&Request{Verb: Write, Lease: revoked})
+	if err != nil {
 		t.Fatal(err)
 	}
 
@@ -105,19 +106,22 @@ func TestRevokedSpeakerDoesNotBindALeavingVIPAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.writeHolder(second, Move{VIP: vip, To: Identity{"b", "1"}}) // the request gets lost
-	if s.Next(second); len(s.status.Leaving) != 1 {
+	s.Next(second)
+	if len(s.status.Leaving) != 1 {
 		t.Fatalf("the node serves %v during the handover", s.status.Leaving)
 	}
 	revoked := heartbeat.DeepCopy()
 	clearHolder(revoked, "b", "a test")
-	if revoked, err = store.do(&Request{Verb: Write, Lease: revoked}); err != nil {
+	revoked, err = store.do(&Request{Verb: Write, Lease: revoked})
+	if err != nil {
 		t.Fatal(err)
 	}
 	s.LeaseChanged(2*second, revoked)
 	if _, err := complete(s, 2*second, s.renew(2*second, nil), store); err != nil {
 		t.Fatal(err)
 	}
-	if s.Next(2 * second); len(s.status.Hold) > 0 {
+	s.Next(2 * second)
+	if len(s.status.Hold) > 0 {
 		t.Errorf("in its next epoch the node holds %v", s.status.Hold)
 	}
 }
@@ -197,7 +201,8 @@ func TestALateAnswerDoesNotUndoAHandover(t *testing.T) {
 	written, err := store.do(record)
 	s.LeaseChanged(second, written)
 	s.writeHolder(2*second, Move{VIP: "v", To: Identity{"b", "1"}})
-	if _, err = s.Answered(3*second, record, written, err); err != nil || s.view.HandedOver["v"] == 0 {
+	_, err = s.Answered(3*second, record, written, err)
+	if err != nil || s.view.HandedOver["v"] == 0 {
 		t.Errorf("handed over: %v, error %v; want v, which b may have by now", s.view.HandedOver, err)
 	}
 }

@@ -53,7 +53,8 @@ func (s *State) Status(now Instant) Status {
 	if s.reported == nil {
 		s.reported = maps.Clone(s.peerInfos)
 	}
-	if status.Speakers, status.Reported = map[string]Info{}, s.reported; !s.view.Registered || s.rest.rests {
+	status.Speakers, status.Reported = map[string]Info{}, s.reported
+	if !s.view.Registered || s.rest.rests {
 		status.Reported = maps.Clone(s.reported) // it gets more entries below
 	}
 	for node, alive := range s.aliveNodes {

@@ -217,12 +217,14 @@ func TestOneWriteMovesAllVIPsOfADeadSpeaker(t *testing.T) {
 		}
 	}
 	held, inherited, _ := read(t, client)
-	if checkHoldings("at once", held); len(held) != many || inherited == 0 {
+	checkHoldings("at once", held)
+	if len(held) != many || inherited == 0 {
 		t.Errorf("%d holder Leases, %d of them without the successor", len(held), inherited)
 	}
 	eventually(t, "all holder Leases name the successor", func() bool { _, inherited, _ := read(t, client); return inherited == 0 })
 	held, _, successions := read(t, client)
-	if checkHoldings("later", held); successions == "" {
+	checkHoldings("later", held)
+	if successions == "" {
 		t.Error("the succession was deleted before the node returned")
 	}
 	again := join(t, client, "a")

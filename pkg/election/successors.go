@@ -30,7 +30,8 @@ func (d *decider) successors(dead Identity, place *placement) map[string]Identit
 		if order[0] != successor.Node {
 			successor = d.view.Peers[order[0]].Identity
 		}
-		if size += entrySize(vip.Name); size > maxSuccessionSize {
+		size += entrySize(vip.Name)
+		if size > maxSuccessionSize {
 			break
 		}
 		out[vip.Name] = successor
@@ -54,7 +55,8 @@ func (d *decider) recordHolder() {
 			continue
 		}
 		at := max(lease.Seen.Add(2*d.timing.TTake), d.view.RecordedAt.Add(recordEvery))
-		if d.wakeAt(at); d.now >= at {
+		d.wakeAt(at)
+		if d.now >= at {
 			d.out.Record = []Move{{VIP: vip.Name, To: d.view.Self}}
 			return
 		}
@@ -107,7 +109,8 @@ func (s *State) succeedSelf(now Instant, handOver []Move) Succession {
 		}
 	}
 	all := s.successions.needed(s.view.Self.Node, s.view.Leases)
-	if all[s.view.Self] = succession; !all.fits() {
+	all[s.view.Self] = succession
+	if !all.fits() {
 		s.view.FullAt = now
 		return Succession{}
 	}

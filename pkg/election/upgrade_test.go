@@ -32,7 +32,8 @@ func TestAStartingSpeakerWaitsForTheVerdictOfGossip(t *testing.T) {
 			peer, own := heartbeat("b"), heartbeat("a")
 			peer.Annotations[annotationSpeaker] = test.peer
 			s.LeaseChanged(start, peer)
-			if markRestarting(own, time.Minute); test.ended != 0 {
+			markRestarting(own, time.Minute)
+			if test.ended != 0 {
 				s.LeaseChanged(start, own)
 			}
 			s.SetInfo(Info{})

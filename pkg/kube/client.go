@@ -75,7 +75,8 @@ func (c *ClientConfig) RESTConfig() (*rest.Config, error) {
 		err    error
 	)
 	if c.Kubeconfig == "" {
-		if config, err = rest.InClusterConfig(); err != nil {
+		config, err = rest.InClusterConfig()
+		if err != nil {
 			return nil, fmt.Errorf("read the pod's ServiceAccount: %w; outside a pod pass "+
 				"--kubeconfig=FILE", err)
 		}

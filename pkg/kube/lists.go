@@ -61,8 +61,9 @@ func (g *groupedLists[T]) put(group types.NamespacedName, name string, object T)
 	if g.groups == nil {
 		g.groups = map[types.NamespacedName][]T{}
 	}
-	if g.groups[group] = applyChanges(g.groups[group],
-		map[string]T{name: object}); len(g.groups[group]) == 0 {
+	g.groups[group] = applyChanges(g.groups[group],
+		map[string]T{name: object})
+	if len(g.groups[group]) == 0 {
 		delete(g.groups, group)
 	}
 }

@@ -122,7 +122,8 @@ func (r *queryRound) run(ctx context.Context, nodes []string, take func(*v1alpha
 		case <-ctx.Done():
 			return nil
 		case err := <-creating:
-			if creating = nil; err != nil && ctx.Err() == nil {
+			creating = nil
+			if err != nil && ctx.Err() == nil {
 				return err
 			}
 		case event, open := <-events.ResultChan():
@@ -214,7 +215,8 @@ func SweepQueries(ctx context.Context, clients *Clients) {
 		before := seen
 		seen = make(map[types.UID]bool, len(list.Items))
 		for _, query := range list.Items {
-			if seen[query.UID] = true; before[query.UID] {
+			seen[query.UID] = true
+			if before[query.UID] {
 				_ = queries.Delete(ctx, query.Name, metav1.DeleteOptions{}) // the next sweep tries again
 			}
 		}

@@ -77,7 +77,8 @@ func TestRemarksAreInTheStatusOnlyWhileTheyApply(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if vip, err = client.FairleadV1alpha1().VIPs().Get(t.Context(), vip.Name, metav1.GetOptions{}); err != nil {
+		vip, err = client.FairleadV1alpha1().VIPs().Get(t.Context(), vip.Name, metav1.GetOptions{})
+		if err != nil {
 			t.Fatal(err)
 		}
 		has := meta.IsStatusConditionFalse(vip.Status.Conditions, v1alpha1.VIPForwarded)

@@ -35,7 +35,8 @@ func RouteShapes(vips []*v1alpha1.VIP, machines []NodeInfo, peers []*v1alpha1.BG
 		if _, known := problems[network]; !known {
 			problems[network] = aggregateProblem(network, machines, peers)
 		}
-		if shapes[i].Problem = problems[network]; shapes[i].Problem == nil {
+		shapes[i].Problem = problems[network]
+		if shapes[i].Problem == nil {
 			shapes[i].Aggregate = network
 			if !slices.Contains(pools[network], vip.Spec.Pool) {
 				pools[network] = append(pools[network], vip.Spec.Pool)

@@ -80,7 +80,8 @@ func networksOf(machines []NodeInfo) networks {
 	for i := range machines {
 		for _, item := range machines[i].Interfaces {
 			for _, network := range item.Prefixes {
-				if n.all[network.Masked()] = true; !slices.Contains(n.lengths, network.Bits()) {
+				n.all[network.Masked()] = true
+				if !slices.Contains(n.lengths, network.Bits()) {
 					n.lengths = append(n.lengths, network.Bits())
 				}
 			}

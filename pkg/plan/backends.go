@@ -98,7 +98,8 @@ func (s *Snapshot) nodes(
 	matches := labels.Everything()
 	if selector := frontend.Backends.NodeSelector; selector != nil {
 		var err error
-		if matches, err = metav1.LabelSelectorAsSelector(selector); err != nil {
+		matches, err = metav1.LabelSelectorAsSelector(selector)
+		if err != nil {
 			return nil, fmt.Errorf("backends.nodeSelector cannot be read: %w", err)
 		}
 	}

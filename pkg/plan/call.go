@@ -126,10 +126,12 @@ func (c *caller) callGroup(vip *v1alpha1.VIP) *group {
 	g, routing := &group{eligible: map[string]*NodeInfo{}, weights: map[string]int{}}, map[string]*NodeInfo{}
 	for name, machine := range c.byName {
 		fit := *machine
-		if fit.FailedVIPs = nil; servingProblem(vip, fit).Found() {
+		fit.FailedVIPs = nil
+		if servingProblem(vip, fit).Found() {
 			continue
 		}
-		if routing[name] = machine; !vip.Spec.OnLAN() || !exclusionReason(vip, fit, c.alike.networks).Found() {
+		routing[name] = machine
+		if !vip.Spec.OnLAN() || !exclusionReason(vip, fit, c.alike.networks).Found() {
 			g.eligible[name] = machine
 		}
 	}

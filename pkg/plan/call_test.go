@@ -78,7 +78,8 @@ func TestACallChangesOnlyWhatItMust(t *testing.T) {
 	all := call.Nodes
 	call.Nodes = slices.DeleteFunc(slices.Clone(all), func(m NodeInfo) bool { return m.Name[3] > '1' })
 	call.Before = call.Choose()
-	if call.Nodes = all; !maps.Equal(call.Choose(), call.Before) {
+	call.Nodes = all
+	if !maps.Equal(call.Choose(), call.Before) {
 		t.Errorf("800 new nodes changed the call from %v to %v", call.Before, call.Choose())
 	}
 	cordoned := slices.IndexFunc(all, func(m NodeInfo) bool { return call.Before[m.Name] })

@@ -123,7 +123,8 @@ func checkOf(frontend *v1alpha1.Frontend) (model.Check, bool, error) {
 
 // setRequest sets the GET request of an HTTP check and the expected response.
 func setRequest(check *model.Check, spec *v1alpha1.HealthCheck) (err error) {
-	if check.Codes, err = statusCodes(spec.ExpectedCodes); err != nil {
+	check.Codes, err = statusCodes(spec.ExpectedCodes)
+	if err != nil {
 		return err
 	}
 	check.Path = cmp.Or(spec.Path, v1alpha1.DefaultCheckPath)

@@ -27,7 +27,8 @@ func (s *Snapshot) delegate(key model.Frontend, frontend *v1alpha1.Frontend) (fr
 		return frontendPlan{}, err
 	}
 	out := frontendPlan{server: model.VirtualService{Frontend: key}, delegated: true, ranges: ranges, barred: barred}
-	if out.server.Backends, out.count = readyWeights(members, nil); HasOnlyDummy(s.Slices(serviceOf(frontend))) {
+	out.server.Backends, out.count = readyWeights(members, nil)
+	if HasOnlyDummy(s.Slices(serviceOf(frontend))) {
 		out.count = Count{Ready: 1, All: 1}
 	}
 	out.planDetour(s, frontend, members)

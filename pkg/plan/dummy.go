@@ -21,7 +21,8 @@ func HasOnlyDummy(all []*discoveryv1.EndpointSlice) bool {
 	found := false
 	for _, slice := range all {
 		for _, endpoint := range slice.Endpoints {
-			if found = slices.Equal(endpoint.Addresses, dummyAddresses); !found {
+			found = slices.Equal(endpoint.Addresses, dummyAddresses)
+			if !found {
 				return false
 			}
 		}

@@ -63,10 +63,12 @@ func (in *inputs) hasEndpointsOf(
 // plan plans the VIP. The plan sees endpoints, machines and previous servers only if the inputs
 // list them. A test of the plan fails if an input is missing.
 func (in *inputs) plan(s Snapshot) *VIPPlan {
-	if s.Slices, s.Previous = in.endpoints, nil; in.previous != nil {
+	s.Slices, s.Previous = in.endpoints, nil
+	if in.previous != nil {
 		s.Previous = model.VIPs{in.previous}
 	}
-	if s.lean = in.lean; !in.usesMachines {
+	s.lean = in.lean
+	if !in.usesMachines {
 		s.Nodes, s.directory = nil, directory{}
 	}
 	s.distrusted = in.distrusted()

@@ -60,7 +60,8 @@ func newLargeCluster(nodes, vips int) *largeCluster {
 func (c *largeCluster) changeNode() ([]*Candidacy, Result) {
 	c.Nodes, c.changes = slices.Clone(c.Nodes), c.changes+1
 	first := &c.Nodes[0]
-	if first.Ready, first.TunnelEndpoints = c.changes%2 == 0, first.Own; !first.Ready && c.tunnels {
+	first.Ready, first.TunnelEndpoints = c.changes%2 == 0, first.Own
+	if !first.Ready && c.tunnels {
 		first.TunnelEndpoints = nil
 	}
 	result := c.planner.Node(c.Snapshot)

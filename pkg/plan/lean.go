@@ -78,7 +78,8 @@ func (s *Snapshot) ownChecks(frontend *v1alpha1.Frontend, members []member, chec
 // keepOwn cuts a frontend down to what a lean node receives. A pod that is not ready yet keeps the frontend,
 // so that the tunnel is tried before the pod gets connections.
 func (f *frontendPlan) keepOwn(s *Snapshot, members []member) {
-	if f.forwardingProblem = nil; f.receiver != nil {
+	f.forwardingProblem = nil
+	if f.receiver != nil {
 		return
 	}
 	var own []model.Backend

@@ -112,7 +112,8 @@ func (r *Result) with(s *Snapshot, waysChanged bool, parts []*VIPPlan, order []i
 	for old, now := range Changes(r.VIPPlans, parts) {
 		old, now := cmp.Or(old, &VIPPlan{}), cmp.Or(now, &VIPPlan{})
 		changed = changed || old.mayDetour() != now.mayDetour()
-		if changed = changed || old.showsClient != now.showsClient || !reflect.DeepEqual(old.shared, now.shared); changed {
+		changed = changed || old.showsClient != now.showsClient || !reflect.DeepEqual(old.shared, now.shared)
+		if changed {
 			break
 		}
 	}

@@ -55,7 +55,8 @@ func PeerStatus(
 				continue
 			}
 			known = true
-			if all++; session.Problem == "" {
+			all++
+			if session.Problem == "" {
 				up++
 			}
 			if session.Problem == "" && session.BFDUp {

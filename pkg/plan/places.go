@@ -89,7 +89,8 @@ func evidence(m member, machine *NodeInfo, pod netip.Addr) (sum int) {
 		sum += inPodNetwork
 	}
 	if m.isByKubernetes() && m.node != "" {
-		if sum += byKubernetes; m.readiness == ready {
+		sum += byKubernetes
+		if m.readiness == ready {
 			sum += livesThere
 		}
 	}
@@ -140,7 +141,8 @@ func (p *Planner) settleDisputes(snapshot Snapshot, parts []*VIPPlan) []*VIPPlan
 		return parts
 	}
 	before := p.disputed
-	if p.disputed = disputes(parts); maps.Equal(before, p.disputed) {
+	p.disputed = disputes(parts)
+	if maps.Equal(before, p.disputed) {
 		return parts
 	}
 	snapshot.disputed = p.disputed

@@ -16,7 +16,8 @@ import (
 // listing is an EndpointSlice with one pod.
 func listing(name string, byKubernetes bool, pod endpoint) *discoveryv1.EndpointSlice {
 	slice := endpointSlice(discoveryv1.AddressTypeIPv4, "http", 8080, pod)
-	if slice.Name = name; byKubernetes {
+	slice.Name = name
+	if byKubernetes {
 		slice.Labels = map[string]string{discoveryv1.LabelManagedBy: endpointSliceController}
 	}
 	return slice

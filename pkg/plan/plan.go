@@ -125,7 +125,8 @@ func (p *VIPPlan) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 		Addr:    addr,
 		Exposed: slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts }),
 	}
-	if snapshot.headers = snapshot.headersOf(vip, addr); snapshot.headers != nil {
+	snapshot.headers = snapshot.headersOf(vip, addr)
+	if snapshot.headers != nil {
 		p.NoRelay = snapshot.NoRelay
 	}
 	var problems portProblems
@@ -164,7 +165,8 @@ func (p *VIPPlan) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 	p.Unserved, p.Remarks = unserved(vip.Spec.Frontends, served), forOwners.String()
 	orderLists(p.State)
 	errs := problems.errors(vip.Name)
-	if p.routed = snapshot.Routed[vip.Name]; snapshot.Held[vip.Name] {
+	p.routed = snapshot.Routed[vip.Name]
+	if snapshot.Held[vip.Name] {
 		p.bindOn, err = Interface(snapshot.Interfaces, addr, vip.Spec.Interfaces)
 		errs = append(errs, err)
 	} else {
@@ -322,7 +324,8 @@ func (s *Snapshot) planFrontend(
 		out.translations = translations(key, out.server.Backends, source)
 		out.showsClient = source == model.FromClient
 	case !s.Held[vip] && !s.Routed[vip]: // otherwise this node balances
-		if out.receiver = s.receiver(key, forwarding, members); out.receiver != nil {
+		out.receiver = s.receiver(key, forwarding, members)
+		if out.receiver != nil {
 			out.end = out.receiver.TunnelEndpoint
 		}
 	}

@@ -128,7 +128,8 @@ func (p *Planner) Candidates(
 	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) []*Candidacy {
 	machinesChanged := p.alike.results == nil || !reflect.DeepEqual(p.candidateMachines, machines)
-	if p.candidateMachines = machines; machinesChanged {
+	p.candidateMachines = machines
+	if machinesChanged {
 		p.alike.reset(machines)
 	}
 	return p.candidates.update(vips, func(in *inputs, vip *v1alpha1.VIP, _ *Candidacy) bool {

@@ -129,7 +129,8 @@ func (h *history) change() string {
 	case 5:
 		h.Nodes = slices.Clone(h.Nodes)
 		h.Nodes[h.IntN(3)] = machine(fmt.Sprintf("n%d", 1+h.IntN(3)), h.interfaces, func(m *NodeInfo) {
-			if m.Ready = h.IntN(2) == 0; h.IntN(2) == 0 {
+			m.Ready = h.IntN(2) == 0
+			if h.IntN(2) == 0 {
 				m.TunnelEndpoints = m.Addresses
 			}
 		})
@@ -208,7 +209,8 @@ func TestPlannerReturnsTheSameResultsAsAFreshPlan(t *testing.T) {
 			}
 			checkChanges(t, before.VIPPlans, got.VIPPlans)
 			before = got
-			if h.Previous = got.State.VIPs; h.IntN(4) == 0 { // as a speaker that was restarted reads it
+			h.Previous = got.State.VIPs
+			if h.IntN(4) == 0 { // as a speaker that was restarted reads it
 				h.Previous = model.Serving(h.Previous.VirtualServices()...)
 			}
 		}

@@ -150,7 +150,8 @@ func TestAnAggregateTakesNoPacketsOfNodes(t *testing.T) {
 	if got := shapes[1]; got.Single || got.Aggregate.String() != "198.51.100.0/24" {
 		t.Errorf("a VIP outside has the shape %+v", got)
 	}
-	if machines[0].FailedVIPs = []string{outside.Name}; !RouteShapes(vips, machines, nil)[1].Single {
+	machines[0].FailedVIPs = []string{outside.Name}
+	if !RouteShapes(vips, machines, nil)[1].Single {
 		t.Error("a VIP that a node could not program has only the aggregate, which leads to this node too")
 	}
 }

@@ -102,7 +102,8 @@ func (f *frontendPlan) showClients(s *Snapshot, members []member) {
 	}
 	f.end = own
 	out.carriers = append(out.carriers, model.PodTunnel{Pod: unspecified(own.Is4()), Endpoint: own})
-	if out.services = []model.VirtualService{outside}; len(unwrapped.Backends) > 0 {
+	out.services = []model.VirtualService{outside}
+	if len(unwrapped.Backends) > 0 {
 		out.services = append(out.services, unwrapped)
 	}
 	f.transparent = out

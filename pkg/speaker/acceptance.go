@@ -81,7 +81,8 @@ func (a *acceptance) set(questions []question) {
 	before := a.answers
 	a.answers = make(map[question]*verdict, len(questions))
 	for _, q := range questions {
-		if a.answers[q] = before[q]; before[q] == nil {
+		a.answers[q] = before[q]
+		if before[q] == nil {
 			a.answers[q] = &verdict{}
 		}
 	}
@@ -140,7 +141,8 @@ func (a *acceptance) ask(ctx context.Context, network Network, now time.Time) (c
 	if lacks != v.last {
 		v.last, v.alike = lacks, 0
 	}
-	if v.alike, v.due = v.alike+1, (time.Time{}); v.alike < answersAlike {
+	v.alike, v.due = v.alike+1, (time.Time{})
+	if v.alike < answersAlike {
 		return false
 	}
 	changed, v.lacks, v.due = v.lacks != lacks, lacks, now.Add(askOthersAgain)

@@ -20,7 +20,8 @@ var noCandidates = &plan.Candidacy{}
 func (s *Speaker) fillCandidates(vips []*v1alpha1.VIP, status election.Status, now time.Time) {
 	if status.Resting {
 		for _, r := range s.table.all() {
-			if r.candidacy, r.awaits = nil, (waiting{}); r.admitted() {
+			r.candidacy, r.awaits = nil, (waiting{})
+			if r.admitted() {
 				r.candidacy = noCandidates
 			}
 		}
@@ -47,7 +48,8 @@ func (s *Speaker) fillCandidates(vips []*v1alpha1.VIP, status election.Status, n
 		if !now.Before(r.awaits.until) || !r.awaits.isNew && next.Exists(r.vip) || !restsBetter(r.vip, next) {
 			r.awaits = waiting{}
 		}
-		if s.replanIn(r.awaits.until.Sub(now)); r.awaits.until.IsZero() || r.awaits.isNew {
+		s.replanIn(r.awaits.until.Sub(now))
+		if r.awaits.until.IsZero() || r.awaits.isNew {
 			r.candidacy = next
 		}
 	})

@@ -54,7 +54,8 @@ func (c *checks) update(changed changes) {
 		}
 	}
 	for target := range wanted {
-		if wanted[target] = c.targets[target] > 0; !wanted[target] {
+		wanted[target] = c.targets[target] > 0
+		if !wanted[target] {
 			delete(c.targets, target)
 		}
 	}

@@ -150,7 +150,8 @@ func (c *conflicts) admit(vips []*v1alpha1.VIP, bindings []model.Binding) ([]mod
 	ask := false
 	for _, b := range bindings {
 		state := c.addresses[b.Addr]
-		if state.claimedAt = (time.Time{}); state.binding != b { // the VIP moved to another interface, with other hosts
+		state.claimedAt = (time.Time{})
+		if state.binding != b { // the VIP moved to another interface, with other hosts
 			state.binding, state.probing, state.nextProbe = b, false, time.Time{}
 		}
 		if state.free {

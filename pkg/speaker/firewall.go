@@ -53,7 +53,8 @@ func (f *firewalls) report(ctx context.Context, node *corev1.Node, recorder Reco
 	before, names := f.chains(), []string(nil)
 	for _, dropper := range droppers {
 		name := dropper.String()
-		if names = append(names, name); !slices.Contains(before, name) {
+		names = append(names, name)
+		if !slices.Contains(before, name) {
 			recorder.Event(node, corev1.EventTypeWarning, reasonInputFirewall, "node "+node.Name+
 				": the firewall in "+name+" drops packets that no rule accepts. VIPs on this node answer only "+
 				"if a rule accepts their packets: "+dropper.AcceptVIPs())

@@ -109,7 +109,8 @@ func findingsOf(rows []*row) (unfit []string, causes []model.VIPProblem, unreach
 		if !r.unfit.Found() {
 			continue
 		}
-		if unfit = append(unfit, r.vip.Name); len(causes) < publishedCauses {
+		unfit = append(unfit, r.vip.Name)
+		if len(causes) < publishedCauses {
 			text := r.unfit.String()
 			causes = append(causes, model.VIPProblem{VIP: r.addr, Reason: strings.ToValidUTF8(text[:min(len(text), causeBytes)], "")})
 		}

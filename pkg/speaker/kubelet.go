@@ -105,7 +105,8 @@ func mistakenVIP(bound []model.Binding, resolve func(net.IP) (net.IP, error)) ne
 		return netip.Addr{} // without a default route kubelet finds no address either
 	}
 	addr, _ := netip.AddrFromSlice(ip)
-	if addr = addr.Unmap(); !slices.ContainsFunc(
+	addr = addr.Unmap()
+	if !slices.ContainsFunc(
 		bound,
 		func(b model.Binding) bool { return b.Addr == addr },
 	) {

@@ -74,7 +74,8 @@ func (l *lan) admits(want ...netip.Addr) {
 	var admitted []model.Binding
 	for range 2 { // the first call starts the probes
 		var err error
-		if admitted, err = l.admit(l.vips, both); err != nil {
+		admitted, err = l.admit(l.vips, both)
+		if err != nil {
 			l.Fatal(err)
 		}
 		synctest.Wait()

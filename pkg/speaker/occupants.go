@@ -83,7 +83,8 @@ func (o *occupants) fill(
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if nodes.changed {
-		if o.links = (plan.Links{}); !nodes.facts.self.Resting {
+		o.links = (plan.Links{})
+		if !nodes.facts.self.Resting {
 			o.links = plan.LinksOf(nodes.machines, o.config.Node)
 		}
 	}

@@ -51,7 +51,8 @@ func newRacks(t *testing.T, vip *v1alpha1.VIP) *racks {
 // answers lets a host answer for the VIP, or none if mac is empty.
 func (r *racks) answers(mac string, asking bool) {
 	for _, link := range r.links[:2] {
-		if link.Free(vip4); mac != "" {
+		link.Free(vip4)
+		if mac != "" {
 			link.Use(model.AddressClaim{Addr: vip4, MAC: mac, Probing: asking})
 		}
 	}
@@ -185,7 +186,8 @@ func TestANewSpeakerKeepsVIPsWhileItProbes(t *testing.T) {
 	if starting := r.fill(o); !starting || r.row(o).barred {
 		t.Errorf("starting %t, barred %t", starting, r.row(o).barred)
 	}
-	if o.probe(t.Context(), r.now); r.fill(o) {
+	o.probe(t.Context(), r.now)
+	if r.fill(o) {
 		t.Error("the speaker still waits after its probe")
 	}
 }

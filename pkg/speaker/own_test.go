@@ -125,7 +125,8 @@ func (c *cluster) eventually(held []netip.Addr, refused map[netip.Addr]string) {
 				)
 			}
 		}
-		if state = strings.Join(wrong, "; "); state == "" {
+		state = strings.Join(wrong, "; ")
+		if state == "" {
 			return
 		}
 	}

@@ -125,7 +125,8 @@ func (r *routing) withoutRivals(claims []claim) (winners, losers []claim) {
 // routers returns the routers of this node that a BGPPeer names. An error concerns only other entries.
 func (r *routing) routers(peer *v1alpha1.BGPPeer) (routers []netip.Addr, err error) {
 	if len(peer.Spec.Addresses) == 0 {
-		if routers, err = r.gateways.routers(); err == nil && len(routers) == 0 {
+		routers, err = r.gateways.routers()
+		if err == nil && len(routers) == 0 {
 			err = errors.New("the node has no default gateway: list the routers in spec.addresses")
 		}
 		return routers, err
@@ -196,7 +197,8 @@ func nodeOf(
 		return netip.Addr{}
 	}
 	node := bgp.Node{IPv4: choose(true), IPv6: choose(false)}
-	if node.ID = node.IPv4; !node.ID.IsValid() {
+	node.ID = node.IPv4
+	if !node.ID.IsValid() {
 		node.ID = hashedID(machine.Name)
 	}
 	return node

@@ -57,12 +57,14 @@ func TestAYoungerBGPPeerInAnotherNetworkChangesNoAddress(t *testing.T) {
 	before := r.node
 	interfaces := append([]model.Interface{{Name: "eth1", Prefixes: []netip.Prefix{netip.MustParsePrefix("172.16.0.0/24")}}}, rack...)
 	r.bgp.Peers = &fakePeers{[]*v1alpha1.BGPPeer{mistyped("core", "172.16.0.254"), bgpPeer("fabric", "10.87.254.1")}}
-	if r.findPeers([]plan.NodeInfo{thisNode}, interfaces, thisNode.Addresses); r.node.ID != before.ID ||
+	r.findPeers([]plan.NodeInfo{thisNode}, interfaces, thisNode.Addresses)
+	if r.node.ID != before.ID ||
 		r.node.IPv4 != before.IPv4 || r.node.IPv6 != before.IPv6 {
 		t.Errorf("the node is %+v, and was %+v", r.node, before)
 	}
 	r.bgp.Peers = &fakePeers{[]*v1alpha1.BGPPeer{mistyped("core", "172.16.0.254")}}
-	if r.findPeers([]plan.NodeInfo{thisNode}, interfaces, thisNode.Addresses); r.node.ID != before.ID {
+	r.findPeers([]plan.NodeInfo{thisNode}, interfaces, thisNode.Addresses)
+	if r.node.ID != before.ID {
 		t.Errorf("the identifier changed to %s, which ends all sessions", r.node.ID)
 	}
 }
@@ -86,7 +88,8 @@ func TestWithheldRoutesArePublishedAndDelayNoOther(t *testing.T) {
 		four, six := &r.table.rows[0], &r.table.rows[1]
 		four.routed = true
 		r.fillBlocked(datapath.Outcome{Unplaced: unplaced})
-		if r.announce(t.Context(), 0); len(router.routes) != 1 {
+		r.announce(t.Context(), 0)
+		if len(router.routes) != 1 {
 			t.Errorf("routes %v, want the one for IPv4 at once", router.routes)
 		}
 		r.table.commit(func(*row) {})

@@ -120,11 +120,13 @@ func (s *Speaker) fillKernel(outcome datapath.Outcome) {
 	fillByAddress(t, outcome.Bound, func(b model.Binding) netip.Addr { return b.Addr }, func(r *row, b model.Binding) {
 		r.bound, r.failure, r.unfit = b.Interface, "", reason.Finding{}
 		if err := outcome.Failed[r.addr]; err != nil {
-			if r.failure = err.Error(); r.bound == "" {
+			r.failure = err.Error()
+			if r.bound == "" {
 				r.unfit = reason.Refused.For(err)
 			}
 		}
-		if r.conflict = rivals[r.addr]; !r.conflict.Found() {
+		r.conflict = rivals[r.addr]
+		if !r.conflict.Found() {
 			r.conflict = s.occupants.findings[r.addr]
 		}
 	})

@@ -41,7 +41,8 @@ func (s *Speaker) readRelay() {
 		if !r.needed && s.heartbeatStarted {
 			r.since = time.Now()
 		}
-		if r.needed = len(services) > 0; watcher != nil && !s.config.Isolated {
+		r.needed = len(services) > 0
+		if watcher != nil && !s.config.Isolated {
 			watcher.SetServices(services)
 		}
 	}

@@ -118,7 +118,8 @@ func (r *routing) fillShapes(machines []plan.NodeInfo) {
 		}
 	}
 	for i, shape := range plan.RouteShapes(vips, machines, r.listPeers()) {
-		if rows[i].route.RouteShape = shape; shape.Problem != nil && !warned[shape.Problem.Error()] {
+		rows[i].route.RouteShape = shape
+		if shape.Problem != nil && !warned[shape.Problem.Error()] {
 			warned[shape.Problem.Error()] = true
 			r.warn(vips[i], shape.Problem)
 		}

@@ -91,7 +91,8 @@ func TestAStoppingSpeakerPreparesItsRoutes(t *testing.T) {
 			router.sessions = []bgp.Session{{Router: router2, BFDUp: test.bfd}}
 			r.bgp.WhyStopped = func(context.Context) model.StopReason { return test.cause }
 			announceAll(t, r, edgeVIP(1), edgeVIP(2, withLocalPods))
-			if r.depart(t.Context()); router.String() != test.want || router.hurried != test.hurried {
+			r.depart(t.Context())
+			if router.String() != test.want || router.hurried != test.hurried {
 				t.Errorf("%s: routes %q, hurried: %t", name, router, router.hurried)
 			}
 		})

@@ -145,7 +145,8 @@ func (r *routing) plan(nodes *nodes, interfaces []model.Interface, own []netip.A
 	}
 	peers := r.peers
 	r.findPeers(nodes.machines, interfaces, own)
-	if r.nodes = len(nodes.machines); r.open {
+	r.nodes = len(nodes.machines)
+	if r.open {
 		again = lookEvery
 	}
 	for was, v := range r.table.all() {
@@ -153,7 +154,8 @@ func (r *routing) plan(nodes *nodes, interfaces []model.Interface, own []netip.A
 			v.route = route{}
 			continue
 		}
-		if r.fillRoute(v, now); was.vip != v.vip || !was.route.wanted {
+		r.fillRoute(v, now)
+		if was.vip != v.vip || !was.route.wanted {
 			v.route.communities = join(v.vip.Spec.Communities)
 		}
 		if left := v.route.servedUntil.Sub(now); left > 0 && (again == 0 || left < again) {
@@ -181,7 +183,8 @@ func (r *routing) fillRoute(v *row, now time.Time) {
 	route, admitted := &v.route, v.addr.IsValid() && !v.barred
 	route.rank, route.wanted = v.candidacy.Ranks[r.config.Node]
 	route.alone = len(v.candidacy.Ranks) == 1 && !v.vip.Spec.WithdrawWithoutBackends
-	if route.wanted = route.wanted && admitted; !route.wanted {
+	route.wanted = route.wanted && admitted
+	if !route.wanted {
 		route.idle, route.blocked, route.withheld = false, "", ""
 	}
 	switch {

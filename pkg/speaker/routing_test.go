@@ -149,14 +149,17 @@ func announceAll(t *testing.T, r *routing, vips ...*v1alpha1.VIP) {
 func TestARouteComesAfterTheKernelAndLeavesBeforeIt(t *testing.T) {
 	r, router, _ := testRouting(bgpPeer("fabric", "10.87.254.1"))
 	planAll(r, routedVIP(vip4))
-	if r.announce(t.Context(), 0); router.peers != nil {
+	r.announce(t.Context(), 0)
+	if router.peers != nil {
 		t.Error("the first session does not wait for the kernel")
 	}
-	if announceAll(t, r, routedVIP(vip4)); len(router.routes) != 1 {
+	announceAll(t, r, routedVIP(vip4))
+	if len(router.routes) != 1 {
 		t.Errorf("the routes are %v", router.routes)
 	}
 	planAll(r)
-	if r.retain(t.Context(), 0); len(router.routes) != 0 {
+	r.retain(t.Context(), 0)
+	if len(router.routes) != 0 {
 		t.Errorf("the routes %v are left for a deleted VIP", router.routes)
 	}
 }

@@ -91,7 +91,8 @@ func (s *LivenessReporter) look(logger klog.Logger) {
 		if !alive || info.Gossips || !known || silent > unanswered-signsMargin {
 			continue
 		}
-		if suspects[node] = true; s.suspects[node] {
+		suspects[node] = true
+		if s.suspects[node] {
 			unheard = append(unheard, node)
 		}
 	}

@@ -41,7 +41,8 @@ func TestOnlyLivingPeersWithoutAnswersAreUnheard(t *testing.T) {
 			}
 			var info election.Info
 			signs.look(klog.Logger{})
-			if signs.Describe(&info); info.UnheardCount != want || len(info.Unheard) != want {
+			signs.Describe(&info)
+			if info.UnheardCount != want || len(info.Unheard) != want {
 				t.Errorf("%s: look %d misses %v, want %d peers", name, look, info.Unheard, want)
 			}
 		}

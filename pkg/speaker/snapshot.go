@@ -42,7 +42,8 @@ func (s *Speaker) readNodes(status election.Status) {
 		TunnelEndpoints: status.Reported[s.config.Node].TunnelEndpoints, TunnelFailures: status.Speakers[s.config.Node].TunnelFailures,
 		Spare: status.Speakers[s.config.Node].Spare, Resting: status.Resting, Sessions: model.Established(s.info.Sessions),
 	}}
-	if n.changed = s.table.redo || !reflect.DeepEqual(n.facts, now); !n.changed {
+	n.changed = s.table.redo || !reflect.DeepEqual(n.facts, now)
+	if !n.changed {
 		return
 	}
 	n.facts, n.machines = now, make([]plan.NodeInfo, 0, len(now.nodes))
@@ -57,7 +58,8 @@ func (s *Speaker) readNodes(status election.Status) {
 		n.machines = append(n.machines, kube.NodeInfo(node, told))
 	}
 	rests := func(m plan.NodeInfo) bool { return m.Resting }
-	if n.awake, n.resting = n.machines, nil; !status.Resting && slices.ContainsFunc(n.machines, rests) {
+	n.awake, n.resting = n.machines, nil
+	if !status.Resting && slices.ContainsFunc(n.machines, rests) {
 		n.awake, n.resting = nil, make([]plan.NodeInfo, 0, len(n.machines))
 		for _, machine := range n.machines {
 			if machine.Resting {

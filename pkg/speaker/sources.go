@@ -62,7 +62,8 @@ func (b *addressBook) sourceOf(spec v1alpha1.BGPPeerSpec, router netip.Addr) (ne
 		return netip.Addr{}, nil
 	}
 	source, err := netip.ParseAddr(spec.SourceAddress)
-	switch source = source.Unmap(); {
+	source = source.Unmap()
+	switch {
 	case err != nil || source.Is4() != router.Is4():
 		return netip.Addr{}, fmt.Errorf("spec.sourceAddress: %q is no address of the router's family: write "+
 			"one, or list routers of its family in spec.addresses", spec.SourceAddress)
@@ -104,7 +105,8 @@ func (r *routing) findLinks(claims []claim, interfaces []model.Interface) {
 	r.node.Near, r.near = map[netip.Addr][]netip.Addr{}, map[netip.Addr]string{}
 	for _, c := range claims {
 		link := r.linkOf(c.Router, interfaces)
-		if r.near[c.Router] = link; link == "" {
+		r.near[c.Router] = link
+		if link == "" {
 			link = r.linkOf(locals[c.Router], interfaces)
 		}
 		for _, name := range []string{c.sourceInterface, link} {

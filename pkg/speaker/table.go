@@ -109,7 +109,8 @@ func (t *table) rebuild(vips []*v1alpha1.VIP) {
 		for ; old < len(t.rows) && t.rows[old].vip.Name < vip.Name; old++ {
 			t.gone = append(t.gone, t.was[old])
 		}
-		if was[i] = noRow; old < len(t.rows) && t.rows[old].vip.Name == vip.Name {
+		was[i] = noRow
+		if old < len(t.rows) && t.rows[old].vip.Name == vip.Name {
 			rows[i], was[i] = t.rows[old], t.was[old]
 			old++
 		}
@@ -202,7 +203,8 @@ func (t *table) commit(judge func(*row)) (changed changes) {
 	}
 	for i := range t.rows {
 		if r := &t.rows[i]; t.redo || *r != *t.was[i] {
-			if judge(r); *r != *t.was[i] {
+			judge(r)
+			if *r != *t.was[i] {
 				now := new(*r)
 				changed, t.was[i] = append(changed, change{t.was[i], now}), now
 			}

@@ -18,14 +18,16 @@ func TestTheChangesOfATableAddUpToItsRows(t *testing.T) {
 	var rows table
 	for step := range 5000 {
 		vip := routedVIP(netip.AddrFrom4([4]byte{192, 0, 2, byte(random.IntN(12))}))
-		if cluster[vip.Name] = vip; random.IntN(3) == 0 {
+		cluster[vip.Name] = vip
+		if random.IntN(3) == 0 {
 			delete(cluster, vip.Name)
 		}
 		var vips []*v1alpha1.VIP
 		for _, name := range slices.Sorted(maps.Keys(cluster)) {
 			vips = append(vips, cluster[name])
 		}
-		if rows.begin(vips); len(vips) > 0 {
+		rows.begin(vips)
+		if len(vips) > 0 {
 			rows.rows[random.IntN(len(vips))].failure = fmt.Sprint(random.IntN(2))
 		}
 		if random.IntN(4) == 0 {

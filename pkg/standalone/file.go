@@ -85,7 +85,8 @@ func parse(path string, raw []byte) (*Content, error) {
 		content.Notes, text = notes, converted
 	}
 	var err error
-	if content.HostFile, err = viprequest.ParseHostFile(name, text); err != nil {
+	content.HostFile, err = viprequest.ParseHostFile(name, text)
+	if err != nil {
 		return nil, err
 	}
 	if count := len(content.VIPs); count > leaseless.MostVIPs {
@@ -95,7 +96,8 @@ func parse(path string, raw []byte) (*Content, error) {
 	if !isAlive { // Alive has these notes, with the lines of its file
 		content.Notes = content.HostFile.Notes
 	}
-	if content.Digest, err = digest(*content.HostFile); err != nil {
+	content.Digest, err = digest(*content.HostFile)
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	return content, nil

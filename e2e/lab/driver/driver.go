@@ -170,7 +170,8 @@ func Run(ctx context.Context, config Config) (status int, err error) {
 		config: config, began: time.Now(), localHosts: map[string]bool{},
 		died: make(chan struct{}), numbers: map[string]int{},
 	}
-	if d.dir, err = newRunDir(config.Lab); err != nil {
+	d.dir, err = newRunDir(config.Lab)
+	if err != nil {
 		return 0, err
 	}
 	d.local = machine.New(d.dir.prefix())
@@ -195,7 +196,8 @@ func Run(ctx context.Context, config Config) (status int, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("set-up: %w (logs: %s)", err, d.dir.logs())
 	}
-	if d.stopServer, err = d.serve(); err != nil {
+	d.stopServer, err = d.serve()
+	if err != nil {
 		return 0, fmt.Errorf("set-up: %w", err)
 	}
 	d.progress("ready (%s)", d.elapsed())

@@ -64,10 +64,12 @@ func (d *Driver) addMemberHost(m *member) error {
 
 func (d *Driver) startMember(m *member, suffix string, etcd, api []string) (err error) {
 	d.members = append(d.members, m)
-	if m.etcd, err = d.service("etcd"+suffix, machine.Command{Host: m.host, Argv: etcd, Urgent: true}); err != nil {
+	m.etcd, err = d.service("etcd"+suffix, machine.Command{Host: m.host, Argv: etcd, Urgent: true})
+	if err != nil {
 		return err
 	}
-	if m.api, err = d.service("kube-apiserver"+suffix, machine.Command{Host: m.host, Argv: api, Urgent: true}); err != nil {
+	m.api, err = d.service("kube-apiserver"+suffix, machine.Command{Host: m.host, Argv: api, Urgent: true})
+	if err != nil {
 		return err
 	}
 	address := d.plane.Address()
@@ -259,7 +261,8 @@ func (d *Driver) listMembers(ctx context.Context) ([]cluster.Member, error) {
 		if !listed.Off {
 			status, err := d.etcdStatus(ctx, m)
 			listed.Leader = err == nil && status.leads()
-			if listed.Clients, err = d.clientsOf(ctx, m); err != nil {
+			listed.Clients, err = d.clientsOf(ctx, m)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -39,7 +39,8 @@ func (d *Driver) preparePlugin(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if d.plugin, err = get(ctx, d.config.Root, "plugin", d.config.Progress); err != nil {
+	d.plugin, err = get(ctx, d.config.Root, "plugin", d.config.Progress)
+	if err != nil {
 		return err
 	}
 	text, err := json.Marshal(flannelConfig(d.config.Families))

@@ -66,8 +66,9 @@ func (d *Driver) addPod(ctx context.Context, spec cluster.Pod) (cluster.Pod, err
 	for _, listen := range spec.Listen {
 		argv = append(argv, "--listen", listen)
 	}
-	if p.service, err = d.service("pod-"+spec.Name,
-		machine.Command{Host: spec.Name, Argv: argv}); err == nil {
+	p.service, err = d.service("pod-"+spec.Name,
+		machine.Command{Host: spec.Name, Argv: argv})
+	if err == nil {
 		err = d.awaitServer(ctx, p)
 	}
 	if err == nil {

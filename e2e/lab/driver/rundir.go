@@ -49,7 +49,8 @@ func newRunDir(lab string) (*runDir, error) {
 			"line cannot hold: set TMPDIR", path)
 	}
 	r := &runDir{id: id, path: path}
-	if r.lock, err = lockNew(filepath.Join(registry, id), path); err != nil {
+	r.lock, err = lockNew(filepath.Join(registry, id), path)
+	if err != nil {
 		_ = os.Remove(path)
 		return nil, err
 	}
@@ -102,7 +103,8 @@ func lockNew(path, content string) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make the run's lock: %w", err)
 	}
-	if _, err = file.WriteString(content); err == nil {
+	_, err = file.WriteString(content)
+	if err == nil {
 		err = unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	}
 	if err == nil {

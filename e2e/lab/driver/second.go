@@ -35,7 +35,8 @@ func (d *Driver) addSecond(ctx context.Context, nodes int) (at cluster.SecondClu
 	second.config.Nodes, second.config.Progress = nodes, nil
 	second.config.ControlPlanes = 0
 	second.config.Plugin, second.config.Firewalls = "", nil
-	if second.dir, err = d.dir.newPart(secondPart); err != nil {
+	second.dir, err = d.dir.newPart(secondPart)
+	if err != nil {
 		return at, err
 	}
 	if err := second.setupBeside(ctx); err != nil {
@@ -73,7 +74,8 @@ func (d *Driver) checkSecond(nodes int) error {
 
 // setupBeside works like setup, but uses the existing fabric.
 func (d *Driver) setupBeside(ctx context.Context) (err error) {
-	if d.plane, err = control.New(d.dir.state(), d.config.Kubernetes, d.config.Families, 1); err !=
+	d.plane, err = control.New(d.dir.state(), d.config.Kubernetes, d.config.Families, 1)
+	if err !=
 		nil {
 		return fmt.Errorf("control plane: %w", err)
 	}

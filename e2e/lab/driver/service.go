@@ -114,7 +114,8 @@ func (s *service) supervise(ctx context.Context, process wire.Process, done chan
 			case <-time.After(delay):
 			}
 			delay = min(2*delay, lastRestart)
-			if process, err = s.launch(ctx); err == nil {
+			process, err = s.launch(ctx)
+			if err == nil {
 				break
 			}
 			s.logNote("cannot start: %v", err)

@@ -151,7 +151,8 @@ func (d *Driver) startSpeakers(
 	}
 	for _, n := range d.nodes {
 		addresses := topology.Addresses(d.config.Families.NodeAddresses(n.index))
-		if w.kube, err = d.postSpeaker(ctx, template, n.name); err != nil {
+		w.kube, err = d.postSpeaker(ctx, template, n.name)
+		if err != nil {
 			return err
 		}
 		command, url, err := d.newProcess(ctx, w, product.Instance{
@@ -178,8 +179,9 @@ func (d *Driver) postSpeaker(
 ) (kubeconfig string, err error) {
 	pod := &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: *template.Spec.DeepCopy()}
 	pod.Name, pod.Namespace, pod.Spec.NodeName = speakerOf(node), product.Namespace, node
-	if pod, err = d.kube.CoreV1().Pods(product.Namespace).Create(ctx, pod,
-		metav1.CreateOptions{}); err != nil {
+	pod, err = d.kube.CoreV1().Pods(product.Namespace).Create(ctx, pod,
+		metav1.CreateOptions{})
+	if err != nil {
 		return "", fmt.Errorf("create Pod %s: %w", speakerOf(node), err)
 	}
 	kubeconfig = d.dir.file(pod.Name + ".kubeconfig")

@@ -59,7 +59,8 @@ func (o Options) burstsFor(targets []netip.AddrPort) (turn turn, end func(), err
 func (b bursts) burst() (Result, error) {
 	packets := make([][]byte, flowBatch)
 	for i := range packets {
-		if packets[i] = syn(b.source, b.target); b.measure == Open {
+		packets[i] = syn(b.source, b.target)
+		if b.measure == Open {
 			packets[i] = emptyDatagram(b.source, b.target)
 		}
 		b.nextPort()
@@ -69,7 +70,8 @@ func (b bursts) burst() (Result, error) {
 		return Result{}, fmt.Errorf("send: %w", err)
 	}
 	if b.measure == Kernel {
-		if sent, err = b.refusals(); err != nil {
+		sent, err = b.refusals()
+		if err != nil {
 			return Result{}, fmt.Errorf("no connection was refused at once: %w", err)
 		}
 	}
@@ -108,7 +110,8 @@ func transfer(fd int, call uintptr, packets [][]byte, flags uintptr) (count int,
 	start := time.Now()
 	n, _, errno := unix.RawSyscall6(call, uintptr(fd), uintptr(unsafe.Pointer(&messages[0])),
 		uintptr(len(messages)), unix.MSG_DONTWAIT|flags, 0, 0)
-	if took = time.Since(start); errno != 0 {
+	took = time.Since(start)
+	if errno != 0 {
 		return 0, 0, errno
 	}
 	return int(n), took, nil

@@ -43,7 +43,8 @@ func newFlows(protocol int, from netip.Addr, target netip.AddrPort) (*flows, err
 	}
 	if err == nil {
 		var name unix.Sockaddr
-		if name, err = unix.Getsockname(fd); err == nil {
+		name, err = unix.Getsockname(fd)
+		if err == nil {
 			f.source = netip.AddrPortFrom(addressOf(name).Addr(), uint16(firstPort+rand.IntN(60000)))
 		}
 	}

@@ -219,14 +219,16 @@ func (w *worker) run(ctx context.Context, until time.Time) {
 		now := time.Now()
 		if err != nil {
 			w.failed++
-			if w.last = err; !w.retry {
+			w.last = err
+			if !w.retry {
 				return
 			}
 		} else {
 			w.done += done
 			w.took = append(w.took, now.Sub(begin))
 		}
-		if begin = now; w.pause > 0 {
+		begin = now
+		if w.pause > 0 {
 			time.Sleep(w.pause)
 			begin = time.Now()
 		}

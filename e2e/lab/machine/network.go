@@ -58,7 +58,8 @@ func (m *Machine) addLink(s *space, link Link) error {
 	var mac net.HardwareAddr
 	if link.MAC != "" {
 		var err error
-		if mac, err = net.ParseMAC(link.MAC); err != nil {
+		mac, err = net.ParseMAC(link.MAC)
+		if err != nil {
 			return fmt.Errorf("link %s: %w", link.Name, err)
 		}
 	}
@@ -77,7 +78,8 @@ func (m *Machine) addLink(s *space, link Link) error {
 		}
 	case Veth:
 		var err error
-		if peer, err = m.space(link.Peer.Host); err != nil {
+		peer, err = m.space(link.Peer.Host)
+		if err != nil {
 			return fmt.Errorf("link %s: %w", link.Name, err)
 		}
 		add = &netlink.Veth{

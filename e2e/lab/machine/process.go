@@ -69,7 +69,8 @@ func (m *Machine) start(
 	} else if stdio.In != nil {
 		// cmd.Stdin is not used, because Wait would wait for the reader, which may outlive the
 		// command.
-		if in, err = cmd.StdinPipe(); err != nil {
+		in, err = cmd.StdinPipe()
+		if err != nil {
 			return nil, fmt.Errorf("make a pipe: %w", err)
 		}
 	}

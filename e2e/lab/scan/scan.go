@@ -29,7 +29,8 @@ func ParseRanges(text string) ([]Range, error) {
 		}
 		from, err := strconv.ParseUint(first, 10, 16)
 		to, lastErr := strconv.ParseUint(last, 10, 16)
-		if err = errors.Join(err, lastErr); err != nil || from == 0 || to < from {
+		err = errors.Join(err, lastErr)
+		if err != nil || from == 0 || to < from {
 			return nil, fmt.Errorf("ports %q: want numbers from 1 to 65535 such as "+
 				"22,80,30000-32767", part)
 		}

@@ -54,7 +54,8 @@ func (s *server) sctp(listener *os.File) error {
 			}
 			return !errors.Is(acceptErr, unix.EAGAIN)
 		})
-		if err = errors.Join(err, acceptErr); err != nil {
+		err = errors.Join(err, acceptErr)
+		if err != nil {
 			return fmt.Errorf("accept SCTP: %w", err)
 		}
 		// The goroutine ends with the association, or with the process.
@@ -113,7 +114,8 @@ func connected(file *os.File) error {
 	}
 	var state error
 	err = raw.Write(func(fd uintptr) bool {
-		if _, state = unix.Getpeername(int(fd)); state == nil {
+		_, state = unix.Getpeername(int(fd))
+		if state == nil {
 			return true
 		}
 		if failed, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_ERROR); err !=

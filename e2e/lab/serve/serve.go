@@ -66,7 +66,8 @@ func (s *server) listen(listen Listen) (io.Closer, error) {
 		s.group.Go(func() error { return s.web().Serve(listener) })
 	case "https":
 		web := s.web()
-		if web.TLSConfig, err = certificate(); err != nil {
+		web.TLSConfig, err = certificate()
+		if err != nil {
 			return nil, err
 		}
 		s.group.Go(func() error { return web.ServeTLS(listener, "", "") })

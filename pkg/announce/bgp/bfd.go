@@ -46,7 +46,8 @@ func (s *Speaker) yieldBFD(peers []Peer, now time.Time) error {
 	if now.Sub(b.looked) < bfdLookEvery || !slices.ContainsFunc(peers, func(p Peer) bool { return p.BFD }) {
 		return nil
 	}
-	if b.looked = now; b.foreign() {
+	b.looked = now
+	if b.foreign() {
 		b.seen = now
 	}
 	taken := now.Sub(b.seen) < bfdRest

@@ -19,7 +19,8 @@ func settle(t *testing.T, s *Speaker, peers []Peer, routes []Route, check func(S
 	t.Helper()
 	eventually(t, func() error {
 		must(t, s.Set(testNode, peers, routes))
-		if got = s.Sessions()[0]; !check(got) {
+		got = s.Sessions()[0]
+		if !check(got) {
 			return fmt.Errorf("the session is %+v", got)
 		}
 		return nil
@@ -170,7 +171,8 @@ func TestBFDHasAReasonOnlyAfterItsStart(t *testing.T) {
 		{time.Second, facts{}, ""}, {2 * bfdStart, facts{}, bfdSilent}, {3 * bfdStart, facts{bfdUp: true}, ""},
 		{4 * bfdStart, facts{bfdTaken: true}, bfdTaken},
 	} {
-		if s.observe(&step.facts, start.Add(step.after)); s.BFDProblem != step.want || s.BFDUp != step.facts.bfdUp {
+		s.observe(&step.facts, start.Add(step.after))
+		if s.BFDProblem != step.want || s.BFDUp != step.facts.bfdUp {
 			t.Errorf("step %d: %+v", i, s.Session)
 		}
 	}

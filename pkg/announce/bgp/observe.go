@@ -63,7 +63,8 @@ func (s *session) observe(f *facts, now time.Time) {
 	s.Sent, s.Wanted = f.sent[true]+f.sent[false], f.wanted[true]+f.wanted[false]
 	s.Pending, s.BFDUp, s.BFDProblem = false, false, ""
 	if s.Problem != "" {
-		if s.Local = s.peer.local(); s.silentFor(now) > openTime {
+		s.Local = s.peer.local()
+		if s.silentFor(now) > openTime {
 			s.Problem = s.silent()
 		}
 		return

@@ -77,7 +77,8 @@ func (s *Speaker) setRoutes(routes []Route, retag bool) error {
 			return fmt.Errorf("withdraw %d routes: %w", len(gone), err)
 		}
 	}
-	if s.routes = wanted; retag || len(changed)+len(gone) > 0 {
+	s.routes = wanted
+	if retag || len(changed)+len(gone) > 0 {
 		s.countWanted()
 	}
 	return nil

@@ -61,7 +61,8 @@ func TestASecondAddressOfARouterYields(t *testing.T) {
 	}
 	expect := func(when string, want int, peers ...Peer) {
 		t.Helper()
-		if s.findTwins(peers); len(s.twins) != want || want > 0 && s.twins[twin] != first {
+		s.findTwins(peers)
+		if len(s.twins) != want || want > 0 && s.twins[twin] != first {
 			t.Errorf("%s: twins %v, want %d", when, s.twins, want)
 		}
 	}

@@ -155,7 +155,8 @@ func (s *Speaker) setPeers(wanted map[netip.Addr]Peer, now time.Time) error {
 			failures = append(failures, fmt.Errorf("end the session with %s: %w", router, err))
 			continue
 		}
-		if delete(s.peers, router); !stays {
+		delete(s.peers, router)
+		if !stays {
 			s.log.forget(router)
 		}
 	}

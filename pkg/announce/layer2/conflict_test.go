@@ -94,7 +94,8 @@ func TestFramesOfOtherUsersOfAnAddressAreReported(t *testing.T) {
 				t.Errorf("reported %v, want %v", got, want)
 			}
 			m.unwatch([]model.Binding{{Addr: c.addr, Interface: "eth0"}})
-			if m.receive("eth0", c.frame); m.takePending() != nil {
+			m.receive("eth0", c.frame)
+			if m.takePending() != nil {
 				t.Error("reported a sighting of an address that is no longer watched")
 			}
 		})

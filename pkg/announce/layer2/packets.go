@@ -184,7 +184,8 @@ func (s *socket) write(frame []byte) (err error) {
 	to := &packet.Addr{HardwareAddr: net.HardwareAddr(frame[:len(broadcast)])}
 	_, err = s.conn.WriteTo(frame, to)
 	for tries := 0; tries < 2 && errors.Is(err, os.ErrDeadlineExceeded); tries++ {
-		if err = s.conn.SetWriteDeadline(time.Now().Add(sendTimeout)); err == nil {
+		err = s.conn.SetWriteDeadline(time.Now().Add(sendTimeout))
+		if err == nil {
 			_, err = s.conn.WriteTo(frame, to)
 		}
 	}

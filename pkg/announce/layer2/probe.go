@@ -109,11 +109,13 @@ func (a *Announcer) sendProbe(now time.Time, checked map[string]error) bool {
 
 // advance moves on to the next binding, or to the next round of probes.
 func (s *probeSession) advance(now time.Time) {
-	if s.index++; s.index < len(s.bindings) {
+	s.index++
+	if s.index < len(s.bindings) {
 		return
 	}
 	s.index, s.nextAt = 0, now.Add(probeInterval)
-	if s.round++; s.round == probeCount {
+	s.round++
+	if s.round == probeCount {
 		s.nextAt = now.Add(probeAnswerWait)
 	}
 }
@@ -141,7 +143,8 @@ func (s *probeSession) finish(err error) {
 			failures[b.Addr] = failure
 		}
 	}
-	if err = cmp.Or(err, failures.Err()); err != nil {
+	err = cmp.Or(err, failures.Err())
+	if err != nil {
 		s.err = fmt.Errorf("probe addresses: %w", err)
 	}
 	close(s.done)

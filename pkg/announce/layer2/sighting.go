@@ -68,7 +68,8 @@ func (m *monitor) unwatch(bindings []model.Binding) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, b := range bindings {
-		if m.watched[b]--; m.watched[b] <= 0 {
+		m.watched[b]--
+		if m.watched[b] <= 0 {
 			delete(m.watched, b)
 		}
 	}

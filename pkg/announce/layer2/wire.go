@@ -25,7 +25,8 @@ func (a *Announcer) Hear(s model.AddressClaim) {
 type wire func(b model.Binding, asking bool)
 
 func (w wire) send(b model.Binding, allowed func(netip.Addr) bool) (sent bool, err error) {
-	if sent = allowed(b.Addr); sent {
+	sent = allowed(b.Addr)
+	if sent {
 		w(b, false)
 	}
 	return sent, nil

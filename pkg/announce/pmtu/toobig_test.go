@@ -70,7 +70,8 @@ func TestErrorsArePassedOnOnceAndAtABoundedRate(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			relay := New()
 			relay.Set(twoOthers{})
-			if relay.serve(&test.wire); len(test.sentTo) != test.want {
+			relay.serve(&test.wire)
+			if len(test.sentTo) != test.want {
 				t.Errorf("%s: %d packets were sent, want %d", name, len(test.sentTo), test.want)
 			}
 		})

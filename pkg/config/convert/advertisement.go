@@ -97,7 +97,8 @@ func (d *poolDraft) announce(onLAN, byBGP []*advertisement) bool {
 		d.byBGP(bgp)
 	}
 	if len(lan.all) > 0 {
-		if d.services = lan.services; len(bgp.all) > 0 {
+		d.services = lan.services
+		if len(bgp.all) > 0 {
 			d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceLAN, v1alpha1.AnnounceBGP}
 		}
 		d.onLAN(lan)
@@ -186,7 +187,8 @@ func (w way) names() string {
 // selectNodes limits the pool to the nodes that match one of the selectors.
 func (d *poolDraft) selectNodes(field *node, selectors []metav1.LabelSelector) {
 	var exact bool
-	if d.spec.NodeSelector, exact = anyOf(selectors); !exact {
+	d.spec.NodeSelector, exact = anyOf(selectors)
+	if !exact {
 		field.noteValue("", "cannot be combined into one selector for pool "+d.name,
 			"the pool uses the first selector; give all these nodes a common label and select it "+
 				"in spec.nodeSelector")

@@ -209,7 +209,8 @@ func (a *alive) instance(path string, in aliveInstance) {
 			a.address(fmt.Sprintf("%s.ipvs.ips[%d]", path, i), text)
 		}
 		// lb.yaml repeats the servers for each port.
-		if a.backends += len(in.IPVS.IPs) * len(in.IPVS.Ports); a.backends > viprequest.FileLimit.Values {
+		a.backends += len(in.IPVS.IPs) * len(in.IPVS.Ports)
+		if a.backends > viprequest.FileLimit.Values {
 			a.Add(path+".ipvs", "the ports of the file have more than %d servers together: remove some",
 				viprequest.FileLimit.Values)
 		}

@@ -104,7 +104,8 @@ func (c *cilium) pool(o *object) {
 	withoutEnds := !ends.flag() && ends.isSet()
 	for _, block := range slices.Concat(d.addressField.items(), spec.get("cidrs").items()) {
 		if cidr := block.get("cidr").text(); cidr != "" {
-			if d.addresses = append(d.addresses, cidr); withoutEnds {
+			d.addresses = append(d.addresses, cidr)
+			if withoutEnds {
 				d.exclude = append(d.exclude, firstAndLast([]string{cidr})...)
 			}
 			continue
@@ -122,7 +123,8 @@ func (c *cilium) pool(o *object) {
 				"CiliumL2AnnouncementPolicies")
 	}
 	for _, part := range c.byFamily(d) {
-		if part.route(c.routersFor(strings.Join(part.addresses, ",")), false); c.withdraws {
+		part.route(c.routersFor(strings.Join(part.addresses, ",")), false)
+		if c.withdraws {
 			part.withdraw()
 		}
 		if part.splitNamespaces() {

@@ -110,7 +110,8 @@ func (c *collector) reservationName(o *object) string {
 			"is used in several namespaces, but VIPs have no namespace"
 	}
 	name, changed := c.uniqueName(c.reservationNames, want)
-	if problem = cmp.Or(problem, changed); problem != "" {
+	problem = cmp.Or(problem, changed)
+	if problem != "" {
 		o.noteValue(o.Name, problem, "the VIP is named "+name)
 	}
 	return name

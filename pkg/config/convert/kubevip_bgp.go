@@ -24,14 +24,16 @@ func (k *kubeVIPPods) routers() {
 		d.name = fmt.Sprintf("kube-vip-%d", len(c.result.Peers)+1)
 		c.addPeer(d)
 	}
-	if d.router = k.setting("bgp_peeraddress", "peerAddress"); d.router.isSet() {
+	d.router = k.setting("bgp_peeraddress", "peerAddress")
+	if d.router.isSet() {
 		d.asn, d.password = k.setting("bgp_peeras", "peerAS"), k.setting("bgp_peerpass", "peerPass")
 		add()
 	}
 	list := k.setting("bgp_peers", "bgppeers")
 	for i, text := range strings.Split(list.text(), ",") {
 		entry := &node{parent: list, name: index(i)}
-		if text = strings.TrimSpace(text); text != "" && readKubeVIPPeer(entry, text, &d) {
+		text = strings.TrimSpace(text)
+		if text != "" && readKubeVIPPeer(entry, text, &d) {
 			add()
 		}
 	}
@@ -60,7 +62,8 @@ func readKubeVIPPeer(entry *node, text string, d *peerDraft) bool {
 		entry.noteValue("", "has settings for next hops, or unknown ones", "they are not converted")
 	}
 	on, times, _ := strings.Cut(fields[5], ";")
-	if d.bfd = isOn(entry.add("BFD", on)); d.bfd && times != "300;300;3" && strings.Trim(times, ";") != "" {
+	d.bfd = isOn(entry.add("BFD", on))
+	if d.bfd && times != "300;300;3" && strings.Trim(times, ";") != "" {
 		entry.peek("BFD").noteValue(times, "has no equivalent", remedyBFD)
 	}
 	return true

@@ -78,7 +78,8 @@ func (k *kubeVIPPods) readVariables(variables []*node) {
 		last[name] = k.env.add(name, variable.get("value").text())
 		from := variable.get("valueFrom")
 		// Speakers know the name and the address of their node.
-		if from.ignore(); from.isSet() && name != "vip_nodename" && name != "bgp_routerid" {
+		from.ignore()
+		if from.isSet() && name != "vip_nodename" && name != "bgp_routerid" {
 			last[name].noteValue("", "has its value in another place (valueFrom)",
 				"the value is not converted; write it into the input, unless it is a password")
 		}
@@ -239,7 +240,8 @@ func (k *kubeVIPPods) announce(d *poolDraft) {
 	d.limits = append(d.limits, limits...)
 	onLAN := isOn(k.setting("vip_arp", "arp"))
 	if k.byBGP() {
-		if d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}; onLAN {
+		d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
+		if onLAN {
 			d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceLAN, v1alpha1.AnnounceBGP}
 		}
 	}
@@ -255,7 +257,8 @@ func (k *kubeVIPPods) announce(d *poolDraft) {
 
 func (k *kubeVIPPods) noteNoPool() {
 	remedy := "convert it together with the ConfigMap kubevip, or create a VIPPool"
-	if k.setting("vip_arp", "arp").ignore(); k.byBGP() {
+	k.setting("vip_arp", "arp").ignore()
+	if k.byBGP() {
 		remedy += " with announce: [BGP]"
 	}
 	k.from.remark("announces Services, but the input has no addresses for them", remedy)

@@ -195,13 +195,15 @@ func (m *metallb) allocation(from *node, d *poolDraft) {
 // settings.
 func (m *metallb) oldPool(spec *node, name string) {
 	d, protocol := metallbPool(spec, name), spec.get("protocol")
-	if protocol.ignore("layer2", "bgp"); strings.EqualFold(protocol.value, "bgp") {
+	protocol.ignore("layer2", "bgp")
+	if strings.EqualFold(protocol.value, "bgp") {
 		d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
 		for _, entry := range spec.get("bgpAdvertisements").items() {
 			d.routes = append(d.routes, &advertisement{})
 			m.attributes(entry, d.routes[len(d.routes)-1])
 		}
-		if d.spec.Communities = (way{all: d.routes}).communities(); len(d.routes) > 0 {
+		d.spec.Communities = (way{all: d.routes}).communities()
+		if len(d.routes) > 0 {
 			d.aggregate(d.routes)
 		}
 		d.withdraw()

@@ -84,7 +84,8 @@ func (m *metallb) peer(spec *node, name string) (string, bool) {
 		return "", false
 	}
 	dynamic := spec.get("dynamicASN")
-	if dynamic.ignore("internal"); dynamic.used {
+	dynamic.ignore("internal")
+	if dynamic.used {
 		d.asn = d.localASN
 	}
 	dynamic.noEquivalent("the BGPPeer accepts any AS number; set spec.asn")

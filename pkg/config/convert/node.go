@@ -34,7 +34,8 @@ type node struct {
 // newNode copies a value of a file, with the values of its aliases and merge keys.
 func newNode(parent *node, name string, from *goyaml.Node) (n *node, err error) {
 	n = &node{parent: parent, name: name}
-	if from = yamlfile.Resolve(from); yamlfile.IsNull(from) {
+	from = yamlfile.Resolve(from)
+	if yamlfile.IsNull(from) {
 		return n, nil
 	}
 	n.kind, n.value = from.Kind, from.Value
@@ -106,7 +107,8 @@ func (n *node) peek(name string) *node {
 // get returns the field at a path such as "timers.holdTimeSeconds".
 func (n *node) get(path string) *node {
 	for name := range strings.SplitSeq(path, ".") {
-		if n.expect(goyaml.MappingNode, "fields (name: value)"); !slices.Contains(n.asked, name) {
+		n.expect(goyaml.MappingNode, "fields (name: value)")
+		if !slices.Contains(n.asked, name) {
 			n.asked = append(n.asked, name)
 		}
 		n = n.peek(name)

@@ -60,7 +60,8 @@ func (c *collector) addPeer(d peerDraft) (name string, ok bool) {
 		spec.GracefulRestart = new(false)
 	}
 	var exact bool
-	if spec.NodeSelector, exact = anyOf(d.nodes); !exact {
+	spec.NodeSelector, exact = anyOf(d.nodes)
+	if !exact {
 		d.limits[0].noteValue("", "cannot be combined into one selector",
 			"the BGPPeer uses the first selector; create a BGPPeer for each of the others")
 	}
@@ -92,7 +93,8 @@ func (d peerDraft) setSource(spec *v1alpha1.BGPPeerSpec) {
 	const leftOut = "the route to the router decides the source address; correct it"
 	if d.source != nil && d.source.isSet() {
 		source, err := netip.ParseAddr(d.source.text())
-		if source = source.Unmap(); err != nil || source.Zone() != "" ||
+		source = source.Unmap()
+		if err != nil || source.Zone() != "" ||
 			!d.gateways && source.Is6() != isIPv6(string(spec.Addresses[0])) {
 			d.source.note("is not an IP address of the family of router "+d.name, leftOut)
 		} else {

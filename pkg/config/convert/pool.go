@@ -97,7 +97,8 @@ func ranges(field *node, texts []string) []v1alpha1.AddressRange {
 		}
 		ranges, out = append(ranges, r), append(out, v1alpha1.AddressRange(formatRange(text, r)))
 	}
-	if out = unique(out); len(out) <= maxRanges {
+	out = unique(out)
+	if len(out) <= maxRanges {
 		return out
 	}
 	// Merge adjacent ranges to stay below the limit.
@@ -203,7 +204,8 @@ func (c *collector) uniqueName(taken names, want string) (name, problem string) 
 		problem = "is already used by another object"
 	}
 	for base := name + "-" + c.balancer; taken[name] > 0; {
-		if name = base; taken[base] > 0 {
+		name = base
+		if taken[base] > 0 {
 			taken[base]++
 			name = fmt.Sprintf("%s-%d", base, taken[base])
 		}

@@ -110,7 +110,8 @@ func rangeFromAddress(text string) string {
 
 func purelbAgent(local *node) {
 	for _, field := range []*node{local.get("localint"), local.get("localInterface"), local.get("interfaces")} {
-		if field.ignore("default"); field.isSet() && !field.used {
+		field.ignore("default")
+		if field.isSet() && !field.used {
 			field.note("is a setting of pools in Fairlead",
 				"add the interfaces to spec.interfaces of the pools, unless the interface with the VIP's "+
 					"network is right")

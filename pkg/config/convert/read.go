@@ -72,7 +72,8 @@ func (c *collector) read(input Input) (objects []*object, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("read %s: %w", input.Name, err)
 		}
-		if objects, err = c.appendObjects(objects, root, &object{}); err != nil {
+		objects, err = c.appendObjects(objects, root, &object{})
+		if err != nil {
 			return nil, fmt.Errorf("read %s: line %d: %w", input.Name, document.Line, err)
 		}
 	}
@@ -104,7 +105,8 @@ func (c *collector) appendObjects(objects []*object, n *node, list *object) (_ [
 		return append(objects, o), nil
 	}
 	for i, item := range items.parts {
-		if objects, err = c.appendObjects(objects, item, o); err != nil {
+		objects, err = c.appendObjects(objects, item, o)
+		if err != nil {
 			return nil, fmt.Errorf("items[%d]: %w", i, err)
 		}
 	}

@@ -120,7 +120,8 @@ func (d *poolDraft) withdraw() {
 func (d *poolDraft) isWithin(own []*advertisement, lengths v1alpha1.Aggregate, nodes choice) bool {
 	if selector := d.spec.NodeSelector; selector != nil {
 		var some bool
-		if nodes, some = nodes.and(choice{requirementsOf(*selector)}); !some {
+		nodes, some = nodes.and(choice{requirementsOf(*selector)})
+		if !some {
 			return true
 		}
 	}

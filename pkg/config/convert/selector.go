@@ -136,7 +136,8 @@ func (t requirements) and(other requirements) (both requirements, ok bool) {
 		}
 	}
 	for _, r := range both {
-		if r.Operator = opposites[r.Operator]; r.Operator != "" && both.implies(requirements{r}) {
+		r.Operator = opposites[r.Operator]
+		if r.Operator != "" && both.implies(requirements{r}) {
 			return nil, false
 		}
 	}

@@ -93,7 +93,8 @@ func TestAnyOfMatchesNoMoreThanItsSelectors(t *testing.T) {
 		whole := labels.Everything()
 		if got != nil {
 			var err error
-			if whole, err = metav1.LabelSelectorAsSelector(got); err != nil {
+			whole, err = metav1.LabelSelectorAsSelector(got)
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

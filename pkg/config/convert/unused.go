@@ -185,7 +185,8 @@ func (n *node) write(b *strings.Builder) {
 			break
 		}
 		if part.isSet() {
-			if b.WriteString(before); n.kind == goyaml.MappingNode {
+			b.WriteString(before)
+			if n.kind == goyaml.MappingNode {
 				b.WriteString(part.name + ": ")
 			}
 			part.write(b)

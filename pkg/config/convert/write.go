@@ -57,10 +57,12 @@ func marshalObject(o any) ([]byte, error) {
 	}
 	delete(fields, "status")
 	delete(meta, "creationTimestamp")
-	if fields["metadata"], err = json.Marshal(meta); err != nil {
+	fields["metadata"], err = json.Marshal(meta)
+	if err != nil {
 		return nil, err
 	}
-	if text, err = json.Marshal(fields); err != nil {
+	text, err = json.Marshal(fields)
+	if err != nil {
 		return nil, err
 	}
 	return yaml.JSONToYAML(text)

@@ -132,7 +132,8 @@ func (f *requestFields) notice(v fieldValue, problem, remedy string) {
 // items splits a list at its commas.
 func items(list string) (out []string) {
 	for item := range strings.SplitSeq(list, ",") {
-		if item = strings.TrimSpace(item); item != "" {
+		item = strings.TrimSpace(item)
+		if item != "" {
 			out = append(out, item)
 		}
 	}

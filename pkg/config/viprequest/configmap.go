@@ -93,7 +93,8 @@ func FromConfigMap(data map[string]string) ([]Mapping, error) {
 		}
 		separator := func(r rune) bool { return r == '\n' || r == ',' }
 		for line := range strings.FieldsFuncSeq(data[key], separator) {
-			if line = strings.TrimSpace(line); line == "" || strings.HasPrefix(line, "#") {
+			line = strings.TrimSpace(line)
+			if line == "" || strings.HasPrefix(line, "#") {
 				continue
 			}
 			errs = append(errs, readLine(found, key, keyAddr, keyErr, line))

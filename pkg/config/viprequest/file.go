@@ -181,7 +181,8 @@ func parseHostFile(p *Problems, data []byte) (*HostFile, error) {
 	for i, vip := range vips {
 		object := vip.object()
 		file.VIPs = append(file.VIPs, object)
-		if file.checkRoutes(p, vip, object); object.Spec.OnLAN() {
+		file.checkRoutes(p, vip, object)
+		if object.Spec.OnLAN() {
 			file.Order[object.Name] = file.order(p, i, vip)
 		}
 	}

@@ -116,7 +116,8 @@ func backends(svc *corev1.Service) (*v1alpha1.Backends, error) {
 		out.Port = int32(number)
 	}
 	if nodes != "" {
-		if out.NodeSelector, err = metav1.ParseToLabelSelector(nodes); err != nil {
+		out.NodeSelector, err = metav1.ParseToLabelSelector(nodes)
+		if err != nil {
 			return nil, &Error{"annotation " + AnnotationBackendNodes, nodes,
 				"is not a label selector (" + err.Error() + ")",
 				"use the form role=ingress,zone in (a,b)"}

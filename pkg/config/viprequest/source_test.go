@@ -211,7 +211,8 @@ func TestFrontendsHavePortsAndSourceRanges(t *testing.T) {
 		}
 	}
 	svc.Spec.LoadBalancerSourceRanges = nil
-	if request, _ = (Rules{}).Request(svc); request.Frontends(
+	request, _ = (Rules{}).Request(svc)
+	if request.Frontends(
 		corev1.IPv4Protocol)[0].SourceRanges != nil {
 		t.Error("a Service without source ranges is restricted")
 	}

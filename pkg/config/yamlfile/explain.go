@@ -26,7 +26,8 @@ func explain(data []byte, err error) (line int, cause string) {
 			return i, "the line contains " + name
 		}
 	}
-	switch cause = yamlPrefix.ReplaceAllString(err.Error(), ""); {
+	cause = yamlPrefix.ReplaceAllString(err.Error(), "")
+	switch {
 	case strings.HasPrefix(cause, "unknown anchor"): // the name may be a password
 		return line, "a value begins with *, but is no alias: write it in quotes, or add the anchor"
 	case strings.HasSuffix(cause, "<document start>"):

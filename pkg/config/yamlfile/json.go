@@ -65,7 +65,8 @@ func (s *stream) value() (*goyaml.Node, error) {
 	case string:
 		node.Value, node.Tag, node.Style = token, "!!str", goyaml.DoubleQuotedStyle
 	case json.Delim:
-		if node.Kind = goyaml.SequenceNode; token == '{' {
+		node.Kind = goyaml.SequenceNode
+		if token == '{' {
 			node.Kind = goyaml.MappingNode
 		}
 		for s.More() {

@@ -76,7 +76,8 @@ func (r *Reader) Peek(data []byte) []*goyaml.Node {
 }
 
 func (r *Reader) read(data []byte) (documents []*goyaml.Node, err error) {
-	if r.bytes += len(data); r.bytes > r.Limit.MiB<<20 {
+	r.bytes += len(data)
+	if r.bytes > r.Limit.MiB<<20 {
 		return nil, tooLarge("%d MiB", r.Limit.MiB)
 	}
 	data = ToUTF8(data)
@@ -127,7 +128,8 @@ func (r *Reader) count(node *goyaml.Node, depth int, repeated bool) error {
 	if r.bytes > r.Limit.MiB<<20 {
 		return tooLarge("%d MiB, with the values of YAML aliases", r.Limit.MiB)
 	}
-	if r.values++; r.values > r.Limit.Values {
+	r.values++
+	if r.values > r.Limit.Values {
 		return tooLarge("%d values, with those of YAML aliases", r.Limit.Values)
 	}
 	for _, part := range node.Content {

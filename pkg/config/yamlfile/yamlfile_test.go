@@ -17,7 +17,8 @@ var limit = Limit{MiB: 1, Values: 1000}
 func show(n *goyaml.Node, count *int) string {
 	*count++
 	var parts []string
-	switch n = Resolve(n); n.Kind {
+	n = Resolve(n)
+	switch n.Kind {
 	case goyaml.MappingNode:
 		for _, f := range Fields(n, func(f Field, cause string) { parts = append(parts, f.Name+"! "+cause) }) {
 			parts = append(parts, f.Name+":"+show(f.Value, count))

@@ -206,7 +206,8 @@ func (a *Allocator) countSharing(addr netip.Addr, frontends []v1alpha1.Frontend,
 			counts = map[netip.Addr]int{}
 			a.sharing[f.Share.Key] = counts
 		}
-		if counts[addr] += n; counts[addr] == 0 {
+		counts[addr] += n
+		if counts[addr] == 0 {
 			delete(counts, addr)
 		}
 		if len(counts) == 0 {
@@ -307,7 +308,8 @@ func (a *Allocator) removePending(requester Requester, addr netip.Addr) {
 		delete(a.pending, addr)
 	}
 	of := slices.DeleteFunc(a.pendingOf[requester], func(a netip.Addr) bool { return a == addr })
-	if a.pendingOf[requester] = of; len(of) == 0 {
+	a.pendingOf[requester] = of
+	if len(of) == 0 {
 		delete(a.pendingOf, requester)
 	}
 	a.markFree(addr)

@@ -347,7 +347,8 @@ func disagreement(mine, others []v1alpha1.Frontend, except Requester) string {
 	clash, skip := "", false
 	for i, o := range others {
 		if i == 0 || o.Service != others[i-1].Service || o.ConfigMap != others[i-1].ConfigMap {
-			if skip = RequesterOfFrontend(o) == except; !skip {
+			skip = RequesterOfFrontend(o) == except
+			if !skip {
 				if why := viprequest.Disagreement(mine[0], o); why != "" {
 					return why
 				}

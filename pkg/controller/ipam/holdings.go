@@ -44,7 +44,8 @@ func (a *Allocator) countHeld(namespace string, addr netip.Addr, n int) {
 		counts = map[netip.Addr]int{}
 		a.held[namespace] = counts
 	}
-	if counts[addr] += n; counts[addr] == 0 {
+	counts[addr] += n
+	if counts[addr] == 0 {
 		delete(counts, addr)
 	}
 	if len(counts) == 0 {

@@ -93,7 +93,8 @@ func (a *Allocator) serve(newReasons int, may func(*Request) bool) {
 		failures, known := a.knownFailures(r, failed)
 		if !known {
 			var allocations []Allocation
-			if allocations, failures = a.allocate(r); len(allocations) > 0 {
+			allocations, failures = a.allocate(r)
+			if len(allocations) > 0 {
 				served = append(served, r.Requester)
 				a.events.Wake(r.Requester)
 				continue

@@ -110,7 +110,8 @@ func readHealth(frame []byte) error {
 	var status uint64
 	if message := frame[frameHeader:]; len(message) > 0 {
 		var n int
-		if status, n = binary.Uvarint(message[1:]); message[0] != tagStatus || n <= 0 {
+		status, n = binary.Uvarint(message[1:])
+		if message[0] != tagStatus || n <= 0 {
 			return failure("the response is not a HealthCheckResponse")
 		}
 	}

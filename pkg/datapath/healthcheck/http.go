@@ -157,7 +157,8 @@ func (p *prober) tlsConfig(check model.Check) (*tls.Config, error) {
 	config := &tls.Config{ServerName: strings.Trim(name, "[]"), InsecureSkipVerify: !check.Verify}
 	if check.CAs != "" {
 		var err error
-		if config.RootCAs, err = p.authorities.pool(check.CAs); err != nil {
+		config.RootCAs, err = p.authorities.pool(check.CAs)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -181,7 +182,8 @@ func (a *authorities) pool(bundle string) (*x509.CertPool, error) {
 		if len(a.pools) >= maxBundles || a.pools == nil {
 			a.pools = map[string]*x509.CertPool{}
 		}
-		if pool = x509.NewCertPool(); !pool.AppendCertsFromPEM([]byte(bundle)) {
+		pool = x509.NewCertPool()
+		if !pool.AppendCertsFromPEM([]byte(bundle)) {
 			pool = nil
 		}
 		a.pools[bundle] = pool

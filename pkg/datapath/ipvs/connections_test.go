@@ -10,7 +10,8 @@ func TestKernelIdleBackendHasNoConnections(t *testing.T) {
 		len(counts) != 1 {
 		t.Errorf("counts %v, error %v, want one backend without connections", counts, err)
 	}
-	if counts, err = k.Connections(tcp("10.0.0.100:80")); err != nil || len(counts) != 0 {
+	counts, err = k.Connections(tcp("10.0.0.100:80"))
+	if err != nil || len(counts) != 0 {
 		t.Errorf("a missing server has counts %v, error %v", counts, err)
 	}
 }

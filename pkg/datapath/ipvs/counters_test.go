@@ -56,7 +56,8 @@ func TestKernelCountsServicesAndBackends(t *testing.T) {
 	var services map[model.Frontend]Counters
 	netnstest.Eventually(t, "the kernel's update of its counters", time.Minute, func() bool {
 		backends, _ := c.Backends(flowVIP) // the loop below checks the error
-		if services, err = c.Services(); err != nil {
+		services, err = c.Services()
+		if err != nil {
 			t.Fatal(err)
 		}
 		return services[flowVIP].PacketsOut == 2 && backends[backend].PacketsOut == 2
@@ -85,7 +86,8 @@ func TestKernelTakesChangesDuringADumpOfCounters(t *testing.T) {
 	apply(t, k, servers...)
 	seen := 0
 	err := openCounter(t).dump(cmdGetService, nil, func(attributes) {
-		if seen++; seen == 1 {
+		seen++
+		if seen == 1 {
 			apply(t, k)
 		}
 	})

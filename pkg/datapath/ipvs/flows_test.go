@@ -70,7 +70,8 @@ func mapping(t *testing.T, history ...model.VirtualService) []string {
 			apply(t, k, state)
 		}
 		for i := range out {
-			if out[i], err = flow(20000 + i); err != nil {
+			out[i], err = flow(20000 + i)
+			if err != nil {
 				return err
 			}
 		}

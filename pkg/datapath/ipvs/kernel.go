@@ -118,7 +118,8 @@ func (k *Kernel) VirtualServices() ([]model.VirtualService, error) {
 		if !ok {
 			continue
 		}
-		if server.Backends, err = k.backends(service); err != nil {
+		server.Backends, err = k.backends(service)
+		if err != nil {
 			return nil, fmt.Errorf("list the destinations of IPVS service %s: %w",
 				frontend(server.Frontend), err)
 		}
@@ -182,7 +183,8 @@ func (k *Kernel) VirtualService(f model.Frontend) (model.VirtualService, bool, e
 			"with %+v", frontend(f), service)
 	}
 	server.Frontend = f
-	if server.Backends, err = k.backends(key); err != nil {
+	server.Backends, err = k.backends(key)
+	if err != nil {
 		return model.VirtualService{}, false, fmt.Errorf("list the destinations of IPVS service %s: %w",
 			frontend(f), err)
 	}

@@ -188,7 +188,8 @@ func TestProbeErrorNamesTheCause(t *testing.T) {
 			s := newStub()
 			adds := 0
 			s.service = func(*ipvs.Service) error {
-				if adds++; adds == 1 {
+				adds++
+				if adds == 1 {
 					return test.write
 				}
 				return nil

@@ -39,7 +39,8 @@ func openHandle(namespace string) (handle, error) {
 func openSocket(namespace string) (_ *nl.SocketHandle, err error) {
 	ns := netns.None()
 	if namespace != "" {
-		if ns, err = netns.GetFromPath(namespace); err != nil {
+		ns, err = netns.GetFromPath(namespace)
+		if err != nil {
 			return nil, err
 		}
 		defer func() { _ = ns.Close() }() // opened only for reading

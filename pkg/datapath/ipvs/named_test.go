@@ -53,7 +53,8 @@ func TestKernelServersWithMarksGetTheirNamesBack(t *testing.T) {
 	if _, err := k.Apply(Diff(nil, have, obsolete)); err != nil {
 		t.Error(err)
 	}
-	if have, err = k.VirtualServices(); err != nil || len(have) != 2 {
+	have, err = k.VirtualServices()
+	if err != nil || len(have) != 2 {
 		t.Errorf("left are %v, error %v, want the servers without marks", have, err)
 	}
 }

@@ -187,7 +187,8 @@ func TestKernelServerAndBackendAreEditedInPlace(t *testing.T) {
 	if _, err := k.Apply(changes); err != nil {
 		t.Fatal(err)
 	}
-	if have, _, _ = k.VirtualService(f); !have.Equal(server(f, model.MaglevByPort, drained, b)) {
+	have, _, _ = k.VirtualService(f)
+	if !have.Equal(server(f, model.MaglevByPort, drained, b)) {
 		t.Errorf("after the changes the server is %v", have)
 	}
 }
@@ -236,7 +237,8 @@ func TestKernelChangesTheSchedulerInPlace(t *testing.T) {
 			}
 		}
 		apply(t, k, want)
-		if have, _, _ = k.VirtualService(f); !have.Equal(want) {
+		have, _, _ = k.VirtualService(f)
+		if !have.Equal(want) {
 			t.Errorf("the server is %v, want %v", have, want)
 		}
 	}

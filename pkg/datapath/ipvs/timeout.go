@@ -46,7 +46,8 @@ func (k *Kernel) replaceIdleTimeout(old, timeout time.Duration) (found time.Dura
 		if err != nil {
 			return err
 		}
-		if found = config.TimeoutTCP; found != old {
+		found = config.TimeoutTCP
+		if found != old {
 			return nil
 		}
 		found = timeout

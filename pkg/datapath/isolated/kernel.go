@@ -42,7 +42,8 @@ const callTimeout = 5 * time.Second
 func New(space *Space, prepare func(name string) error) (*Kernel, error) {
 	k := &Kernel{space: space, prepare: prepare, keepalive: &keepalive{}}
 	var err error
-	if k.host, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {
+	k.host, err = netlink.NewHandle(unix.NETLINK_ROUTE)
+	if err != nil {
 		return nil, fmt.Errorf("open a netlink socket for routes and neighbours: %w", err)
 	}
 	k.inside, err = netlink.NewHandleAt(netns.NsHandle(space.file.Fd()), unix.NETLINK_ROUTE)
@@ -93,7 +94,8 @@ func (k *Kernel) ensureLink() error {
 			return fmt.Errorf("add link %s into network namespace %s: %w",
 				HostLink, k.space.path, err)
 		}
-		if host, inside, err = k.findEnds(); err != nil {
+		host, inside, err = k.findEnds()
+		if err != nil {
 			return err
 		}
 		if host == nil {
@@ -123,7 +125,8 @@ func (k *Kernel) findEnds() (host, inside netlink.Link, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if inside, err = findLink(k.inside, InsideLink); err != nil {
+	inside, err = findLink(k.inside, InsideLink)
+	if err != nil {
 		return nil, nil, err
 	}
 	if host != nil && inside != nil && host.Attrs().ParentIndex == inside.Attrs().Index &&

@@ -22,7 +22,8 @@ const maxDumpAttempts = 10
 // dump repeats list until the result is consistent (NLM_F_DUMP_INTR).
 func dump[T any](list func() ([]T, error)) (all []T, err error) {
 	for range maxDumpAttempts {
-		if all, err = list(); !errors.Is(err, netlink.ErrDumpInterrupted) {
+		all, err = list()
+		if !errors.Is(err, netlink.ErrDumpInterrupted) {
 			return all, err
 		}
 	}

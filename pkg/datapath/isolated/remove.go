@@ -61,7 +61,8 @@ func Remove(path string, ours []netip.Addr) (removed []string, err error) {
 	}
 	link, err := findLink(handle, HostLink)
 	if link != nil {
-		if err = ignoreMissing(handle.LinkDel(link)); err == nil {
+		err = ignoreMissing(handle.LinkDel(link))
+		if err == nil {
 			removed = append(removed, "link "+HostLink+" with its routes")
 		} else {
 			err = fmt.Errorf("remove link %s: %w", HostLink, err)

@@ -50,7 +50,8 @@ func (k *Kernel) LacksRoute(name string, router, from, vip netip.Addr) (bool, er
 	err = errors.Join(unix.Sendto(fd, packet, 0, hop), icmp.SetReadDeadline(time.Now().Add(askTimeout)))
 	for buffer := make([]byte, 256); err == nil; {
 		var n int
-		if n, _, err = icmp.ReadFrom(buffer); err == nil && bytes.Contains(buffer[:n], addresses) &&
+		n, _, err = icmp.ReadFrom(buffer)
+		if err == nil && bytes.Contains(buffer[:n], addresses) &&
 			saysNoRoute(vip.Is4(), buffer[0], buffer[1]) {
 			return true, nil
 		}

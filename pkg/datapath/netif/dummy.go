@@ -53,7 +53,8 @@ func (k *Kernel) dummy(name string, wanted bool) (netlink.Link, error) {
 		return nil, fmt.Errorf("add dummy device %s for VIPs that this node does not announce on "+
 			"the LAN (run modprobe dummy on the node): %w", name, err)
 	}
-	if link, err = k.link(name); err == nil {
+	link, err = k.link(name)
+	if err == nil {
 		err = k.handle.LinkSetUp(link)
 	}
 	return link, err
@@ -61,7 +62,8 @@ func (k *Kernel) dummy(name string, wanted bool) (netlink.Link, error) {
 
 // deleteDummy deletes a dummy device under both of its names.
 func (k *Kernel) deleteDummy(name string) (changed int, err error) {
-	if changed, err = k.deleteLink(name); err == nil && k.hasOldDummy(name) {
+	changed, err = k.deleteLink(name)
+	if err == nil && k.hasOldDummy(name) {
 		return k.deleteLink(oldNames[name])
 	}
 	return changed, err

@@ -60,7 +60,8 @@ func gatewayOf(hop *netlink.NexthopInfo) (gateway model.Gateway, ok bool) {
 	if err != nil {
 		return gateway, false // the interface is gone, and its routes with it
 	}
-	if addr = addr.Unmap(); addr.IsLinkLocalUnicast() {
+	addr = addr.Unmap()
+	if addr.IsLinkLocalUnicast() {
 		addr = addr.WithZone(link.Name)
 	}
 	return model.Gateway{Addr: addr, Interface: link.Name}, true

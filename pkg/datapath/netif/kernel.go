@@ -75,7 +75,8 @@ const dumpAttempts = 10
 // dump repeats a list request until no change interrupted it (NLM_F_DUMP_INTR).
 func dump[T any](list func() ([]T, error)) (all []T, err error) {
 	for range dumpAttempts {
-		if all, err = list(); !errors.Is(err, netlink.ErrDumpInterrupted) {
+		all, err = list()
+		if !errors.Is(err, netlink.ErrDumpInterrupted) {
 			return all, err
 		}
 	}

@@ -35,7 +35,8 @@ func (k *Kernel) EnsurePolicyLoop(pods []netip.Addr) (loop model.PolicyLoop, cha
 		changed, err = k.removeLoop()
 		return model.PolicyLoop{}, changed, err
 	}
-	if changed, err = k.addLoop(); err != nil {
+	changed, err = k.addLoop()
+	if err != nil {
 		return model.PolicyLoop{}, changed, err
 	}
 	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
@@ -48,7 +49,8 @@ func (k *Kernel) EnsurePolicyLoop(pods []netip.Addr) (loop model.PolicyLoop, cha
 		if failure == nil {
 			failure = k.checkLoop(slices.MaxFunc(pods, netip.Addr.Compare))
 		}
-		if changed += made; failure != nil {
+		changed += made
+		if failure != nil {
 			loop.Pods, err = slices.DeleteFunc(loop.Pods, inFamily), failure
 		}
 	}

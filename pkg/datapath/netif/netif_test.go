@@ -102,7 +102,8 @@ func TestDiffConverges(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if have, _ = fake.Bound(); !slices.Equal(have, want) {
+		have, _ = fake.Bound()
+		if !slices.Equal(have, want) {
 			t.Fatalf("round %d: bound %v, want %v", round, have, want)
 		}
 		fake.Writes()

@@ -40,7 +40,8 @@ func (k *Kernel) ConfigureDSR(receivers []model.DSRBackend) (changed int, err er
 	failures := model.Failures{}
 	for name, vips := range tunnels {
 		up, err := k.tunnel(name)
-		if changed += up; err != nil {
+		changed += up
+		if err != nil {
 			for _, vip := range vips {
 				failures[vip] = err
 			}

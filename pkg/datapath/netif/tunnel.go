@@ -61,7 +61,8 @@ func (k *Kernel) tunnelLink(name string) (netlink.Link, error) {
 		add, module = &netlink.Sittun{LinkAttrs: attrs}, "sit"
 	}
 	refused := k.handle.LinkAdd(add) // also if another program has added the device
-	if link, err = k.link(name); err != nil {
+	link, err = k.link(name)
+	if err != nil {
 		return nil, fmt.Errorf("%w: run modprobe %s on the node", cmp.Or(refused, err), module)
 	}
 	return link, nil

@@ -32,7 +32,8 @@ func TestKernelTunnelDevicesAreLeftAsTheyWere(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			k := real(t)
-			if ip(t, before); name == "with an address" {
+			ip(t, before)
+			if name == "with an address" {
 				ip(t, "link set ip6tnl0 up")
 			}
 			state := func() string {

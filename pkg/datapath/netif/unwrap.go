@@ -48,7 +48,8 @@ func (k *Kernel) unwrapFamily(is4 bool, vips []netip.Addr) (changed int, err err
 	var from []string
 	var routes []netlink.Route
 	if len(vips) > 0 {
-		if changed, err = k.tunnel(name); err != nil {
+		changed, err = k.tunnel(name)
+		if err != nil {
 			return changed, err
 		}
 		from = []string{name}

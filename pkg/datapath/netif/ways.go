@@ -129,7 +129,8 @@ func (k *Kernel) setTable(family, table, priority int, from []string, routes []n
 	for _, route := range routes {
 		route.Table, route.Protocol = table, unix.RTPROT_KERNEL
 		old := others[route.Dst.String()]
-		if delete(others, route.Dst.String()); old.LinkIndex == route.LinkIndex && old.Protocol == route.Protocol {
+		delete(others, route.Dst.String())
+		if old.LinkIndex == route.LinkIndex && old.Protocol == route.Protocol {
 			continue
 		}
 		changed++

@@ -177,7 +177,8 @@ const tableAttribute = 1
 func (b *batch) add(kind uint16, fill func(*netlink.AttributeEncoder)) {
 	e := netlink.NewAttributeEncoder()
 	e.ByteOrder = binary.BigEndian
-	if e.String(tableAttribute, b.table); fill != nil {
+	e.String(tableAttribute, b.table)
+	if fill != nil {
 		fill(e)
 	}
 	attributes, err := e.Encode()
@@ -273,7 +274,8 @@ const entriesAtOnce = 500
 func (b *batch) addEntries(kind uint16, set string, id uint32, entries []entry) {
 	for chunk := range slices.Chunk(entries, entriesAtOnce) {
 		b.add(kind, func(e *netlink.AttributeEncoder) {
-			if e.String(unix.NFTA_SET_ELEM_LIST_SET, set); id != 0 {
+			e.String(unix.NFTA_SET_ELEM_LIST_SET, set)
+			if id != 0 {
 				e.Uint32(unix.NFTA_SET_ELEM_LIST_SET_ID, id)
 			}
 			nest(e, unix.NFTA_SET_ELEM_LIST_ELEMENTS, func(e *netlink.AttributeEncoder) {

@@ -67,7 +67,8 @@ func contentOf(s model.NodeState) (content, error) {
 // ranges differ, their lists are complete, because many VIPs may share a list.
 func changing(from, to model.NodeState) (old, wanted content, err error) {
 	if from.Multipath != to.Multipath { // concerns the elements of all VIPs
-		if old, err = contentOf(from); err == nil {
+		old, err = contentOf(from)
+		if err == nil {
 			wanted, err = contentOf(to)
 		}
 		return old, wanted, err
@@ -91,7 +92,8 @@ func changing(from, to model.NodeState) (old, wanted content, err error) {
 			before.PodTunnels, now.PodTunnels = appendIfSet(before.PodTunnels, was), appendIfSet(now.PodTunnels, is)
 		}
 	}
-	if old.elements, err = elementsOf(before); err == nil {
+	old.elements, err = elementsOf(before)
+	if err == nil {
 		wanted.elements, err = elementsOf(now)
 	}
 	return old, wanted, err

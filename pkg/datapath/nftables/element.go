@@ -155,7 +155,8 @@ func appendForwarding(elements []element, vip *model.VIP) []element {
 			mark = frontendElement(f, outside4, outside6)
 			elements = append(elements, frontendElement(f, onesided4, onesided6))
 		}
-		if mark.value = fmt.Sprint(uint32(f.Mark)); server.TakesConnections() {
+		mark.value = fmt.Sprint(uint32(f.Mark))
+		if server.TakesConnections() {
 			elements = append(elements, mark)
 		}
 	}
@@ -190,7 +191,8 @@ func appendTranslations(elements []element, vip *model.VIP) []element {
 			}
 			e := frontendElement(model.Frontend{Addr: t.VIP, Port: t.Backend.Port(), Proto: t.Proto},
 				translations4, translations6)
-			if e.backend = t.Backend.Addr(); seen[e] {
+			e.backend = t.Backend.Addr()
+			if seen[e] {
 				continue
 			}
 			seen[e] = true

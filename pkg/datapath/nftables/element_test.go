@@ -37,7 +37,8 @@ func TestElementKeysAreDecodedAsEncoded(t *testing.T) {
 		}
 		attributes := attributesOf(t, e.key())
 		got, _, ok := mainLayout.named(e.set)[0].parse(attributes)
-		if e.value = ""; !ok || got != e {
+		e.value = ""
+		if !ok || got != e {
 			t.Errorf("%v is decoded as %v, valid %v", e, got, ok)
 		}
 		for _, key := range [][]byte{nil, e.key()[:max(len(e.key())-4, 0)], append(e.key(), 0, 0, 0, 0)} {

@@ -138,7 +138,8 @@ func (g *guard) sync(run func() (changed bool, err error)) (changed bool, err er
 	defer g.mu.Unlock()
 	g.last = nil
 	before, unknown := g.marks.generation()
-	if changed, err = run(); err != nil {
+	changed, err = run()
+	if err != nil {
 		return changed, err
 	}
 	g.recordMark()

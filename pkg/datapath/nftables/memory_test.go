@@ -61,7 +61,8 @@ func (m *memory) change(_ *layout, d difference, how outcome) error {
 	for chain := range d.oldRanges {
 		delete(next.ranges, chain)
 	}
-	if next.content.elements = all; how == commit {
+	next.content.elements = all
+	if how == commit {
 		*m = next
 	}
 	return nil

@@ -97,7 +97,8 @@ func (k *kernel) exchange(request netlink.Message) ([]netlink.Message, error) {
 	sent, err := k.queries.Send(request)
 	for err == nil {
 		var answers []netlink.Message
-		if answers, err = k.queries.Receive(); err == nil && (len(answers) == 0 ||
+		answers, err = k.queries.Receive()
+		if err == nil && (len(answers) == 0 ||
 			answers[0].Header.Sequence == sent.Header.Sequence) {
 			return answers, nil
 		}

@@ -175,7 +175,8 @@ func TestMarksAreOnRecord(t *testing.T) {
 	marks, err := table.Marks()
 	slices.Sort(marks)
 	want := []model.Mark{web4.Outside().Mark, web4.Decap().Mark, web6.Outside().Mark}
-	if slices.Sort(want); !slices.Equal(slices.Compact(marks), want) || err != nil {
+	slices.Sort(want)
+	if !slices.Equal(slices.Compact(marks), want) || err != nil {
 		t.Errorf("marks %x, want %x; error %v", marks, want, err)
 	}
 }

@@ -202,11 +202,13 @@ type walk struct {
 // that a rule on the way here named the packet's destination.
 func (w *walk) through(chain chainName, named bool, depth int) (ends fates) {
 	for _, expressions := range w.read(chain) {
-		if w.steps++; w.steps > maxRules || depth > maxJumps {
+		w.steps++
+		if w.steps > maxRules || depth > maxJumps {
 			return dropped | accepted
 		}
 		r := &foreignRule{walk: w, chain: chain, named: named, verdict: unix.NFT_CONTINUE}
-		if eachAttribute(expressions, r.evaluate); r.fails {
+		eachAttribute(expressions, r.evaluate)
+		if r.fails {
 			continue
 		}
 		next := chainName{chain.family, chain.table, r.target}

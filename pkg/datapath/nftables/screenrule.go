@@ -201,7 +201,8 @@ func (r *foreignRule) store(register uint64, value []cell) {
 func (r *foreignRule) test(register uint64, size int, inverted bool, holds func([]byte) bool) {
 	have, destination := make([]byte, size), false
 	for i, c := range r.load(register, size) {
-		if have[i], destination = c.value, destination || c.destination; !c.known {
+		have[i], destination = c.value, destination || c.destination
+		if !c.known {
 			r.unsure = true
 			return
 		}
@@ -236,7 +237,8 @@ func (r *foreignRule) lookup(data []byte) {
 			return element != nil
 		})
 	}
-	if r.store(numberOf(result), nil); err != nil {
+	r.store(numberOf(result), nil)
+	if err != nil {
 		r.fails, r.unsure = false, true
 	}
 }

@@ -96,7 +96,8 @@ func Droppers(_ context.Context, hook string) (droppers []Dropper, err error) {
 			}, text{unix.NFTA_RULE_TABLE, d.Table}, text{unix.NFTA_RULE_CHAIN, d.Chain}); err != nil {
 				return nil, fmt.Errorf("list %s of nftables: %w", d, err)
 			}
-			if d.rules = string(rules); isDrop(attribute(chain, unix.NFTA_CHAIN_POLICY)) || refusesAll(last) {
+			d.rules = string(rules)
+			if isDrop(attribute(chain, unix.NFTA_CHAIN_POLICY)) || refusesAll(last) {
 				droppers = append(droppers, d)
 			}
 		}

@@ -65,7 +65,8 @@ func (t *table) read() (have content, intact bool, err error) {
 	if err != nil {
 		return content{}, false, t.failed("read", err)
 	}
-	if have, intact = t.layout.recognize(rules); intact {
+	have, intact = t.layout.recognize(rules)
+	if intact {
 		have.elements, intact, err = t.list(slices.DeleteFunc(slices.Clone(t.layout.objects),
 			func(o object) bool { return o.timed }))
 	}

@@ -51,7 +51,8 @@ func (p place) name(seat int) string { return fmt.Sprint(p.prefix, seat) }
 // listen takes the first free seat.
 func (p place) listen() (listener *net.UnixListener, err error) {
 	for seat := range seats {
-		if listener, err = net.ListenUnix("unix", &net.UnixAddr{Name: p.name(seat)}); err == nil {
+		listener, err = net.ListenUnix("unix", &net.UnixAddr{Name: p.name(seat)})
+		if err == nil {
 			return listener, nil
 		}
 	}
@@ -113,7 +114,8 @@ func (r *Relay) answer(ctx context.Context, conn net.Conn) {
 		if orders.Decode(&o) != nil {
 			return
 		}
-		if r.relieved.Store(o.Relieved); o.Services != nil {
+		r.relieved.Store(o.Relieved)
+		if o.Services != nil {
 			r.shares.setServices(o.Speaker, o.Services)
 		}
 		if reports.Encode(report{Stopping: r.stopping.Load(), Closed: !r.listens(), Counts: r.shares.since(last)}) != nil {

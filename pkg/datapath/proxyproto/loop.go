@@ -86,7 +86,8 @@ func (r *Relay) runLoop(ctx context.Context) error {
 }
 
 func (l *loop) open() (file *os.File, err error) {
-	if l.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
+	l.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC)
+	if err != nil {
 		return nil, err
 	}
 	err = unix.SetNonblock(l.epoll, true)
@@ -96,7 +97,8 @@ func (l *loop) open() (file *os.File, err error) {
 		err = errors.Join(err, l.watch(fd, unix.EPOLLIN))
 	}
 	file = os.NewFile(uintptr(l.epoll), "epoll")
-	if err = errors.Join(err, file.SetReadDeadline(time.Time{})); err != nil {
+	err = errors.Join(err, file.SetReadDeadline(time.Time{}))
+	if err != nil {
 		_ = file.Close()
 	}
 	return file, err
@@ -120,7 +122,8 @@ func (l *loop) handle(events []unix.EpollEvent) {
 	turn := l.waiting
 	l.waiting = l.waiting[:0] // each connection of the turn adds itself at most
 	for _, c := range turn {
-		if c.waits = false; c.closed {
+		c.waits = false
+		if c.closed {
 			continue
 		}
 		more := c.advance(l.buffer, l.now)

@@ -74,7 +74,8 @@ func listenOn(port uint16) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if err = setOptions(fd, options...); err == nil {
+	err = setOptions(fd, options...)
+	if err == nil {
 		err = unix.Bind(fd, everywhere)
 	}
 	if err == nil {

@@ -204,7 +204,8 @@ func (w *Watcher) read(l *link, reports *json.Decoder) bool {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if l.unanswered, l.closed = 0, r.Closed; r.Stopping && l.stopsSince.IsZero() {
+	l.unanswered, l.closed = 0, r.Closed
+	if r.Stopping && l.stopsSince.IsZero() {
 		l.stopsSince = time.Now()
 	}
 	if l.counts == nil {

@@ -202,7 +202,8 @@ func (s *Sysctls) forwardIPv6() (changed []string, err error) {
 	if err == nil && value == forwarding6.value {
 		return nil, nil
 	}
-	if changed, err = s.keepAdvertisedRoutes(); err != nil {
+	changed, err = s.keepAdvertisedRoutes()
+	if err != nil {
 		return changed, err
 	}
 	done, err := s.set(forwarding6)

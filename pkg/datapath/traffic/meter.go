@@ -107,7 +107,8 @@ func (m *Meter) read(age time.Duration) (Reading, error) {
 	defer counter.Close()
 	r := reader{counter: counter, before: m.tallies, tallies: map[tallyKey]*tally{}}
 	r.At = time.Now()
-	if r.services, err = counter.Services(); err != nil {
+	r.services, err = counter.Services()
+	if err != nil {
 		return Reading{}, err
 	}
 	for _, port := range m.config.Ports() {
@@ -157,7 +158,8 @@ func (r *reader) read(port Port, backends bool) error {
 	}
 	row.Counters, row.OneWay = whole.total, port.OneWay && whole.total.PacketsOut == 0
 	row.Active = port.Held || r.At.Sub(whole.roseAt) < activeFor
-	if r.Rows = append(r.Rows, row); !backends {
+	r.Rows = append(r.Rows, row)
+	if !backends {
 		return nil
 	}
 	return r.readBackends(row, port, lately)
@@ -168,7 +170,8 @@ func (r *reader) readBackends(row Row, port Port, lately bool) error {
 	counted := make([]map[netip.AddrPort]ipvs.Counters, len(port.Servers))
 	for i := 0; lately && i < len(counted); i++ {
 		var err error
-		if counted[i], err = r.counter.Backends(port.Servers[i].Frontend); err != nil {
+		counted[i], err = r.counter.Backends(port.Servers[i].Frontend)
+		if err != nil {
 			return err
 		}
 	}
@@ -179,7 +182,8 @@ func (r *reader) readBackends(row Row, port Port, lately bool) error {
 				t.add(server.Mark, now)
 			}
 		}
-		if row.Backend, row.Counters = backend.Addr, t.total; port.Held || t.total != (ipvs.Counters{}) {
+		row.Backend, row.Counters = backend.Addr, t.total
+		if port.Held || t.total != (ipvs.Counters{}) {
 			r.Rows = append(r.Rows, row)
 		}
 	}

@@ -96,7 +96,8 @@ func TestTransparentCountsEachPacketOnce(t *testing.T) {
 		time.Sleep(time.Minute)
 		n.want(t, "nothing happened", want)
 		n.requests = 0
-		if n.want(t, "nothing happened again", want); n.requests > 0 {
+		n.want(t, "nothing happened again", want)
+		if n.requests > 0 {
 			t.Errorf("%d requests for the backends of an idle port", n.requests)
 		}
 	})
@@ -151,7 +152,8 @@ func TestReadersShareOneDump(t *testing.T) {
 				}
 			})
 		}
-		if readers.Wait(); n.dumps != 1 {
+		readers.Wait()
+		if n.dumps != 1 {
 			t.Errorf("%d dumps, want 1", n.dumps)
 		}
 	})

@@ -130,7 +130,8 @@ func (f *family) record(w *work, partner string, probes []*probe) {
 
 // limit notes the MTU of a way to this node. 0 means that there is no way.
 func (f *family) limit(mtu int) {
-	if mtu = min(mtu, model.EthernetMTU); mtu > 0 &&
+	mtu = min(mtu, model.EthernetMTU)
+	if mtu > 0 &&
 		(mtu <= cmp.Or(f.mtu, model.EthernetMTU) || time.Since(f.mtuAt) > mtuLasts) {
 		f.mtu, f.mtuAt = mtu, time.Now()
 	}

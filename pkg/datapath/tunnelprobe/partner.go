@@ -137,7 +137,8 @@ func (t *Prober) carryOut(node string, asked *request) *reply {
 	for i, p := range asked.Packets {
 		number := asked.Number + uint32(i)
 		f, err := t.fateOf(number, p.Proto)
-		if f.Unknown = err != nil || w.VIPs.Find(p.VIP) == nil || !sameFamily(source, p.VIP, p.Client); !f.Unknown {
+		f.Unknown = err != nil || w.VIPs.Find(p.VIP) == nil || !sameFamily(source, p.VIP, p.Client)
+		if !f.Unknown {
 			if err := t.config.Send(wrap(source, asked.To, opening(p, number, size))); err != nil {
 				f.Refusal = err.Error()
 			}

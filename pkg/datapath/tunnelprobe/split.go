@@ -46,7 +46,8 @@ func (s *splitter) adjust(ctx context.Context) {
 		if mtu, _ := s.trials.config.Way(target.backend); mtu > 0 && (from == 0 || splitFrom(mtu) < from) {
 			from = splitFrom(mtu)
 		}
-		if pods++; pods == batch { // the pods of a node have the same MTU
+		pods++
+		if pods == batch { // the pods of a node have the same MTU
 			break
 		}
 	}

@@ -162,7 +162,8 @@ func (t *Prober) follow(ctx context.Context, is6 bool) {
 		end, served := w.end(is6), w.hasBackends(is6)
 		if end != f.end {
 			waits := end.IsValid() && !f.end.IsValid()
-			if f = (&family{end: end}); waits {
+			f = (&family{end: end})
+			if waits {
 				f.due = time.Now().Add(idleFirst)
 			}
 		}

@@ -237,7 +237,8 @@ func FuzzNotes(f *testing.F) {
 			return nil
 		}
 		partner.Set(model.NodeState{VIPs: model.Closed(vip4, vip6), Shared: model.Shared{Encapsulates: true}}, view{n, "n001"})
-		if partner.Told("n002", []byte(text)); len(partner.requests) > 0 {
+		partner.Told("n002", []byte(text))
+		if len(partner.requests) > 0 {
 			partner.carryOut("n002", (<-partner.requests).note)
 		}
 	})

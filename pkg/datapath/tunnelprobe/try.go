@@ -58,7 +58,8 @@ func (p *probe) failure(partner string) (why failure, failed bool) {
 	case p.full == 0 && p.small > 0:
 		why = failure{fitted, partner, strconv.Itoa(p.mtu)}
 	case reached < len(way):
-		if why.step = way[reached]; why.concernsAll() {
+		why.step = way[reached]
+		if why.concernsAll() {
 			why.partner = partner
 		}
 	case !p.answered:
@@ -125,13 +126,15 @@ func (t *Prober) repeat(
 	open, pause := slices.Clone(probes), firstPause
 	for made, lost := 0, 0; ctx.Err() == nil; {
 		if !t.attempt(ctx, f, partner, address, open, made == attempts-1) {
-			if lost++; lost == patience {
+			lost++
+			if lost == patience {
 				return true
 			}
 			continue
 		}
 		open = slices.DeleteFunc(open, (*probe).passed)
-		if made++; len(open) == 0 || made == attempts {
+		made++
+		if len(open) == 0 || made == attempts {
 			break
 		}
 		if made == 2 && f.closed == "" && len(f.failing) == 0 {
@@ -258,7 +261,8 @@ func (t *Prober) reached(number uint32) (int, error) {
 // noteSilence handles a trial without replies. A partner that is slow or dead shows nothing about tunnels.
 // But if a partner lives and no reply ever comes, a firewall stands between the nodes.
 func (t *Prober) noteSilence(w *work, f *family, partner string, started time.Time) (settled bool) {
-	if f.silent++; f.silent == 1 || t.toldAt.Load().After(f.silentSince) {
+	f.silent++
+	if f.silent == 1 || t.toldAt.Load().After(f.silentSince) {
 		f.silent, f.silentSince = 1, started
 	}
 	if f.silent >= silentTrials && f.closed == "" &&

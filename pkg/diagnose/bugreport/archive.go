@@ -110,7 +110,8 @@ func (a *Archive) add(name, text string) {
 func (a *Archive) Close() (Contents, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if slices.Sort(a.contents.Unread); len(a.contents.Unread) > 0 {
+	slices.Sort(a.contents.Unread)
+	if len(a.contents.Unread) > 0 {
 		a.add("unread.txt", strings.Join(a.contents.Unread, "\n")+"\n")
 	}
 	slices.Sort(a.contents.Files)

@@ -87,7 +87,8 @@ func TestArchivesHaveNoPasswords(t *testing.T) {
 	})
 	all := ""
 	for name, text := range files {
-		if all += text; strings.Contains(text, "hunter") {
+		all += text
+		if strings.Contains(text, "hunter") {
 			t.Errorf("%s has a password:\n%s", name, text)
 		}
 	}

@@ -20,7 +20,8 @@ func (l *look) entrance() string {
 		link, _ := l.linkOf(router)
 		links = append(links, link)
 	}
-	if links = slices.Compact(links); len(links) != 1 {
+	links = slices.Compact(links)
+	if len(links) != 1 {
 		return ""
 	}
 	return links[0]

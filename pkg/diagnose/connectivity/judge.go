@@ -36,7 +36,8 @@ func newJudge(facts *Facts, way *Way, frontend *v1alpha1.Frontend) *judge {
 		if saw == nil {
 			continue
 		}
-		if j.saw[node] = saw; frontend != nil && saw.Ports[portOf(frontend)] != nil {
+		j.saw[node] = saw
+		if frontend != nil && saw.Ports[portOf(frontend)] != nil {
 			j.ports[node] = saw.Ports[portOf(frontend)]
 		}
 		if saw.Serves && (frontend == nil || j.ports[node] != nil) {

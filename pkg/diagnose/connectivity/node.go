@@ -231,7 +231,8 @@ func (l *look) askNeighbours(ctx context.Context, link string) {
 		if err != nil {
 			return
 		}
-		if l.found.Asked = true; !hosts[l.addr].Probing {
+		l.found.Asked = true
+		if !hosts[l.addr].Probing {
 			l.found.MAC = hosts[l.addr].MAC
 		}
 		if l.found.MAC != "" || l.found.Serves {
@@ -279,7 +280,8 @@ func (l *look) lacksRoute(link string, router netip.Addr) bool {
 
 // readTables compares the kernel with the plan. Only a difference that lasts counts.
 func (l *look) readTables(ctx context.Context, key model.Frontend, port *PortFindings) {
-	if l.compare(key, port); port.Unplanned+port.Missing == "" {
+	l.compare(key, port)
+	if port.Unplanned+port.Missing == "" {
 		return
 	}
 	select {

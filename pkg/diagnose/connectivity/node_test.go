@@ -200,7 +200,8 @@ func TestNodeConnectsOnlyToBackendsOfTheService(t *testing.T) {
 			[]string{"TCP 10.2.0.1:8080", "UDP 10.2.0.1:8080"}},
 	} {
 		f := &fakeNode{vip: shared, pods: 1, standby: test.standby}
-		if f.test(t, test.question); !slices.Equal(f.connections(), test.want) {
+		f.test(t, test.question)
+		if !slices.Equal(f.connections(), test.want) {
 			t.Errorf("%s: connections to %q, want %q", name, f.connections(), test.want)
 		}
 	}
@@ -255,7 +256,8 @@ func TestNodeTellsFailuresApart(t *testing.T) {
 		}
 		var got []Outcome
 		for _, b := range f.test(t, Question{VIP: testVIP}).Ports["80/TCP"].Backends {
-			if got = append(got, b.Outcome); b.Out != (b.Outcome == Unhealthy) {
+			got = append(got, b.Outcome)
+			if b.Out != (b.Outcome == Unhealthy) {
 				t.Errorf("wrong use of backend %+v", b)
 			}
 		}

@@ -165,7 +165,8 @@ func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer 
 	a.PoolConditions = poolConditions(c.facts.Pools[vip.Spec.Pool])
 	found := c.judge(&a, vip, service)
 	a.Verdict = found
-	if a.Healthy, a.Summary = !found.Found(), a.sound(); found.Found() {
+	a.Healthy, a.Summary = !found.Found(), a.sound()
+	if found.Found() {
 		a.Summary = found.About(a.Address) + "."
 	}
 	return a

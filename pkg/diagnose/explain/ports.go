@@ -67,7 +67,8 @@ func (p Port) way() (text string) {
 	if p.Local {
 		text += ", pods of the same node only"
 	}
-	switch text += ", by " + string(p.Forwarding); {
+	text += ", by " + string(p.Forwarding)
+	switch {
 	case p.Wanted != "":
 		text += " instead of " + string(p.Wanted)
 	case p.Uncertain:

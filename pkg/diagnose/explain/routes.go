@@ -46,7 +46,8 @@ func (c *Cluster) routes(a *Answer, vip *v1alpha1.VIP, candidacy plan.Candidacy)
 		}
 	}
 	addr, err := netip.ParseAddr(vip.Spec.Address)
-	if a.refusal = c.refusal(vip, addr); err != nil || a.refusal.Found() {
+	a.refusal = c.refusal(vip, addr)
+	if err != nil || a.refusal.Found() {
 		return
 	}
 	for _, node := range slices.Sorted(maps.Keys(candidacy.Ranks)) {

@@ -16,7 +16,8 @@ func (c *Cluster) sessions(p *Part, in *Installation) {
 	for _, node := range c.liveNodes() {
 		info := c.facts.Heartbeats[node].Info
 		for _, session := range info.Sessions {
-			if all, used[session.Peer] = all+1, true; session.Problem == "" {
+			all, used[session.Peer] = all+1, true
+			if session.Problem == "" {
 				established++
 			}
 			problem := plan.Describe(session)
@@ -47,7 +48,8 @@ func (c *Cluster) sessions(p *Part, in *Installation) {
 			p.Notes.add("BGPPeer "+peer.Name, "it applies to no node with a speaker")
 		}
 	}
-	if p.Summary = fmt.Sprintf("%d of %d are established", established, all); all+len(in.Peers) == 0 {
+	p.Summary = fmt.Sprintf("%d of %d are established", established, all)
+	if all+len(in.Peers) == 0 {
 		p.Summary = "no BGPPeer"
 	}
 }

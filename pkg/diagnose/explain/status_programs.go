@@ -71,7 +71,8 @@ func (c *Cluster) controllers(p *Part, in *Installation) {
 		}
 		wanted := *d.Spec.Replicas
 		ready := fmt.Sprintf("%d of %d replicas are ready", d.Status.ReadyReplicas, wanted)
-		if p.Summary += ", " + ready; d.Status.ReadyReplicas < wanted || wanted == 0 {
+		p.Summary += ", " + ready
+		if d.Status.ReadyReplicas < wanted || wanted == 0 {
 			p.Problems.add("Deployment "+d.Name, ready)
 		}
 	}
@@ -215,7 +216,8 @@ func (c *Cluster) versions(p *Part, in *Installation) {
 	var texts []string
 	versions := slices.Sorted(maps.Keys(nodes))
 	for _, version := range versions {
-		if texts = append(texts, count(len(nodes[version]), "speaker")+" "+version); len(versions) > 1 {
+		texts = append(texts, count(len(nodes[version]), "speaker")+" "+version)
+		if len(versions) > 1 {
 			p.Problems = append(p.Problems, Note{nodes[version], "speaker " + version + ", unlike others: finish the upgrade"})
 		}
 	}

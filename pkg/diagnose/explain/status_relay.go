@@ -41,7 +41,8 @@ func (c *Cluster) relays(p *Part, in *Installation) {
 			p.Problems.add(pod.Spec.NodeName, podProblem(pod))
 		}
 	}
-	if p.Summary = "no VIP needs the PROXY protocol"; !slices.ContainsFunc(c.facts.VIPs, plan.NeedsRelay) {
+	p.Summary = "no VIP needs the PROXY protocol"
+	if !slices.ContainsFunc(c.facts.VIPs, plan.NeedsRelay) {
 		return
 	}
 	nodes, working := c.liveNodes(), 0

@@ -34,7 +34,8 @@ func (c *Cluster) pools(p *Part, _ *Installation) {
 				usage = append(usage, fmt.Sprintf("%s of %s IPv%d", family.Allocated, family.Capacity, 4+2*i))
 			}
 		}
-		if texts = append(texts, name); len(usage) > 0 {
+		texts = append(texts, name)
+		if len(usage) > 0 {
 			texts[len(texts)-1] += " (" + strings.Join(usage, " and ") + " in use)"
 		}
 		switch ready := meta.FindStatusCondition(pool.Status.Conditions, v1alpha1.PoolReady); {
@@ -48,7 +49,8 @@ func (c *Cluster) pools(p *Part, _ *Installation) {
 			p.Notes.add(name, ready.Message)
 		}
 	}
-	if p.Summary = some(texts[:min(len(texts), partLines)], len(texts)); len(texts) == 0 {
+	p.Summary = some(texts[:min(len(texts), partLines)], len(texts))
+	if len(texts) == 0 {
 		p.Summary = "none"
 		p.Notes.add("", "create a VIPPool, from which Services get their addresses")
 	}
@@ -73,7 +75,8 @@ func (c *Cluster) services(p *Part, in *Installation) {
 			continue
 		}
 		problems := c.serviceProblems(in, service, vips[name], routes)
-		if all++; len(problems) > 0 {
+		all++
+		if len(problems) > 0 {
 			troubled++
 		}
 		for _, problem := range problems {

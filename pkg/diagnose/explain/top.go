@@ -132,7 +132,8 @@ func (t *Top) Add(node string, rates []model.Rate, err error) {
 		p.Connections += rate.Connections
 		p.PacketsIn, p.BytesIn = p.PacketsIn+rate.PacketsIn, p.BytesIn+rate.BytesIn
 		p.PacketsOut, p.BytesOut = p.PacketsOut+rate.PacketsOut, p.BytesOut+rate.BytesOut
-		if p.OneWay = (p.OneWay || rate.OneWay) && p.PacketsOut == 0; rate.PacketsIn > 0 {
+		p.OneWay = (p.OneWay || rate.OneWay) && p.PacketsOut == 0
+		if rate.PacketsIn > 0 {
 			p.Nodes = append(p.Nodes, node)
 		}
 	}

@@ -216,7 +216,8 @@ func (s *state) take(now election.Instant, name string, v *vip, out *step) {
 		out.wakeAt(askAt)
 	default:
 		q.asking, q.freeAt = true, 0
-		if q.ping = s.maybeOutdated(now, name, v); q.ping {
+		q.ping = s.maybeOutdated(now, name, v)
+		if q.ping {
 			out.ping = append(out.ping, name)
 		} else {
 			out.ask = append(out.ask, name)

@@ -114,7 +114,8 @@ func (s *state) moveTo(now election.Instant, name, host string) error {
 	case host == s.host:
 		return fmt.Errorf("host %s holds VIP %s already", host, name)
 	case host == "":
-		if host = s.successor(name, v, 2*farFromBackends); host == "" {
+		host = s.successor(name, v, 2*farFromBackends)
+		if host == "" {
 			return fmt.Errorf("no other host can take VIP %s now", name)
 		}
 	}

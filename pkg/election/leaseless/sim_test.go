@@ -183,7 +183,8 @@ func (s *sim) start(h *simHost) {
 	})
 	h.state.bound = map[string]bool{}
 	for _, vip := range s.vips {
-		if h.state.bound[vip] = s.has(h, vip); !h.state.bound[vip] {
+		h.state.bound[vip] = s.has(h, vip)
+		if !h.state.bound[vip] {
 			delete(h.bound, vip)
 		}
 	}

@@ -18,7 +18,8 @@ func playCases(t *testing.T, seeds uint64, rule broken, play func(s *sim) (fault
 		for seed := range seeds {
 			s := newSim(seed, setup{hosts: 2 + int(seed%2), broken: how})
 			if fault := play(s); fault != "" {
-				if faults++; how == (broken{}) {
+				faults++
+				if how == (broken{}) {
 					t.Errorf("seed %d at %v: %s", seed, s.now, fault)
 				}
 			}
@@ -52,7 +53,8 @@ func TestNoHostTakesTheAddressOfAnotherMachine(t *testing.T) {
 		}
 		s.heal()
 		s.machine = ""
-		if s.settle(); len(s.holders(vip)) != 1 {
+		s.settle()
+		if len(s.holders(vip)) != 1 {
 			return "no host took the VIP after the machine had left"
 		}
 		return ""
@@ -127,7 +129,8 @@ func TestClientsFindTheHolderAfterASplitLANHeals(t *testing.T) {
 		s.connectAll()
 		without := time.Duration(0)
 		for end := s.now + 20*time.Second; s.now < end; s.step() {
-			if without += tick; s.has(s.client[s.vips[0]], s.vips[0]) {
+			without += tick
+			if s.has(s.client[s.vips[0]], s.vips[0]) {
 				without = 0
 			}
 			if without > time.Second {

@@ -85,11 +85,13 @@ func (w *watch) check(s *sim) error {
 				w.both[i][j], w.near[i][j] = 0, 0
 				continue
 			}
-			if w.near[i][j] += tick; !s.near(a, b) || !knows(a, b) || !knows(b, a) {
+			w.near[i][j] += tick
+			if !s.near(a, b) || !knows(a, b) || !knows(b, a) {
 				w.near[i][j] = 0
 			}
 			s.doubled = max(s.doubled, w.near[i][j])
-			if w.both[i][j] += tick; !s.hear(a, b) {
+			w.both[i][j] += tick
+			if !s.hear(a, b) {
 				w.both[i][j] = 0
 			}
 			if w.both[i][j] > bothMost || w.near[i][j] > nearMost {
@@ -97,11 +99,13 @@ func (w *watch) check(s *sim) error {
 			}
 		}
 	}
-	if w.none += tick; some || !ready {
+	w.none += tick
+	if some || !ready {
 		w.none = 0
 	}
 	none := min(w.none, longest)
-	if s.gap = max(s.gap, none); none > noneMost {
+	s.gap = max(s.gap, none)
+	if none > noneMost {
 		return fmt.Errorf("no host has %s", w.vip)
 	}
 	return nil
@@ -235,7 +239,8 @@ func (s *sim) moveAll() error {
 // person may have to try again.
 func (s *sim) moveAway(h *simHost, vip string) (err error) {
 	for end := s.now + time.Second; s.now < end; s.step() {
-		if err = h.state.moveTo(s.time(h), vip, ""); err == nil {
+		err = h.state.moveTo(s.time(h), vip, "")
+		if err == nil {
 			h.wake = 0
 			return nil
 		}
@@ -284,7 +289,8 @@ func TestEveryVIPHasOneHolder(t *testing.T) {
 				err := s.play()
 				mu.Lock()
 				if err != nil {
-					if failed++; failed <= 5 {
+					failed++
+					if failed <= 5 {
 						t.Errorf("FAIRLEAD_SIM_SEED=%d (%v): %v", seed, s, err)
 					}
 				}

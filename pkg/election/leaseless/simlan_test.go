@@ -117,7 +117,8 @@ func (s *sim) repeat(holder, other *simHost, vip string) {
 // announce tells the LAN that a host has a VIP.
 func (s *sim) announce(h *simHost, vip string, c *calls) {
 	c.next = s.now + 1100*time.Millisecond
-	if c.count++; c.count >= 5 {
+	c.count++
+	if c.count >= 5 {
 		c.next = s.now + 30*time.Second
 	}
 	if !s.lost() {
@@ -180,7 +181,8 @@ func (s *sim) fault() string {
 		s.connectAll()
 		return "the LAN heals"
 	case 9, 10:
-		if a.far = !a.far; a.lives() {
+		a.far = !a.far
+		if a.lives() {
 			s.inform(a)
 		}
 		return fmt.Sprintf("%s reaches backends: %v", a.name, !a.far)

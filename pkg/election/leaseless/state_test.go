@@ -132,7 +132,8 @@ func TestPeerThatStartsIsNoStranger(t *testing.T) {
 func TestStalledProcessLosesItsVIPs(t *testing.T) {
 	p := newPlace(t, testVIP)
 	p.now = p.now.Add(rightLasts - 1)
-	if p.next(p.now); len(p.status(p.now).Hold) == 0 {
+	p.next(p.now)
+	if len(p.status(p.now).Hold) == 0 {
 		t.Fatal("released the VIP while it had the right to it")
 	}
 	if p.rightUntil() != p.now.Add(rightLasts) {

@@ -150,7 +150,8 @@ func (n *Monitor) serve(ctx context.Context, own netip.Addr) error {
 	}()
 	for looked := time.Now(); ctx.Err() == nil; {
 		if time.Since(looked) >= openEvery {
-			if looked = time.Now(); n.readAddresses() != own {
+			looked = time.Now()
+			if n.readAddresses() != own {
 				return nil
 			}
 		}
@@ -193,7 +194,8 @@ func (n *Monitor) readAddresses() netip.Addr {
 	if !maps.Equal(n.addresses, addresses) {
 		n.addresses, n.names = addresses, make(map[netip.Addr]string, len(addresses))
 		for name, addr := range addresses {
-			if addr = addr.Unmap(); name != n.config.Node && addr != own {
+			addr = addr.Unmap()
+			if name != n.config.Node && addr != own {
 				n.names[addr] = name
 			}
 		}

@@ -190,12 +190,14 @@ func TestOnlyAPeerThatWasNotAwayCountsAsSlow(t *testing.T) {
 		t.Errorf("questions that waited for the peer make it slow by %v", slowest)
 	}
 	p.peer.ask(p.now, false)
-	if p.answer(peerAddr, 300*time.Millisecond, nil); p.peer.reach.Slowest != 300*time.Millisecond {
+	p.answer(peerAddr, 300*time.Millisecond, nil)
+	if p.peer.reach.Slowest != 300*time.Millisecond {
 		t.Errorf("an answer after 300 ms makes the peer slow by %v", p.peer.reach.Slowest)
 	}
 	p.now = p.now.Add(slownessHalves)
 	p.peer.ask(p.now, false)
-	if p.answer(peerAddr, 0, nil); p.peer.reach.Slowest != 150*time.Millisecond {
+	p.answer(peerAddr, 0, nil)
+	if p.peer.reach.Slowest != 150*time.Millisecond {
 		t.Errorf("%v later the peer is slow by %v, want 150 ms", slownessHalves, p.peer.reach.Slowest)
 	}
 }
@@ -205,12 +207,14 @@ func TestASilentPeerThatAsksIsAskedSoon(t *testing.T) {
 	asked := p.now
 	p.peer.ask(asked, false)
 	p.peer.dueAt = asked.Add(askOthers)
-	if p.receive(question); p.peer.dueAt != asked.Add(askAgain) || p.peer.reach.HeardAt > 0 {
+	p.receive(question)
+	if p.peer.dueAt != asked.Add(askAgain) || p.peer.reach.HeardAt > 0 {
 		t.Errorf("asked again after %v, with %+v", p.peer.dueAt.Sub(asked), p.peer.reach)
 	}
 	p.answer(peerAddr, 0, nil)
 	p.peer.dueAt = asked.Add(askOthers)
-	if p.receive(question); p.peer.dueAt != asked.Add(askOthers) {
+	p.receive(question)
+	if p.peer.dueAt != asked.Add(askOthers) {
 		t.Errorf("a peer that answers is asked again after %v", p.peer.dueAt.Sub(asked))
 	}
 }
@@ -221,7 +225,8 @@ func (p *place) questionsIn(period time.Duration, answer bool) map[netip.Addr]in
 	for end := p.now.Add(period); p.now < end; {
 		questions, next := p.due()
 		for addr, question := range questions {
-			if counts[addr]++; answer {
+			counts[addr]++
+			if answer {
 				p.receive(Datagram{From: addr, Data: message{Nonce: question.Nonce, Answer: true}.encode()})
 			}
 		}
@@ -269,7 +274,8 @@ func FuzzDatagrams(f *testing.F) {
 	f.Add([]byte(fmt.Sprintf(`{"version":%d,"answer":true}`, version)))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		p := newPlace()
-		if p.receive(Datagram{From: peerAddr, Data: data}); p.peer.reach.HeardAt > 0 {
+		p.receive(Datagram{From: peerAddr, Data: data})
+		if p.peer.reach.HeardAt > 0 {
 			t.Errorf("%q counts as an answer, but nobody asked", data)
 		}
 	})

@@ -44,7 +44,8 @@ type message struct {
 }
 
 func (m message) encode() []byte {
-	if m.Version = version; m.Note != nil {
+	m.Version = version
+	if m.Note != nil {
 		m.Version = noteVersion
 	}
 	data, err := json.Marshal(m)
@@ -149,7 +150,8 @@ func (p *peer) answered(now election.Instant, m message) (news bool) {
 			p.backAt = now
 		}
 		left := math.Exp2(-float64(now.Sub(r.HeardAt)) / float64(slownessHalves))
-		if r.Slowest = time.Duration(float64(r.Slowest) * left); q.at >= p.backAt {
+		r.Slowest = time.Duration(float64(r.Slowest) * left)
+		if q.at >= p.backAt {
 			r.Slowest = max(r.Slowest, now.Sub(q.at))
 		}
 		p.doubted, r.HeardAt, r.UnansweredAt, r.Refused = false, now, 0, false

@@ -176,7 +176,8 @@ func refusedBy(data []byte, host netip.Addr) bool {
 // Send sends a datagram.
 func (s *Socket) Send(to netip.AddrPort, data []byte) (err error) {
 	for range errorsMost {
-		if _, err = s.conn.WriteToUDPAddrPort(data, to); err == nil {
+		_, err = s.conn.WriteToUDPAddrPort(data, to)
+		if err == nil {
 			return nil
 		}
 	}

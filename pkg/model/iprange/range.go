@@ -93,10 +93,12 @@ func ParseRange(spec string) (Range, error) {
 	case strings.Contains(spec, "-"):
 		first, last, _ := strings.Cut(spec, "-")
 		var err error
-		if r.First, err = parseAddr(spec, strings.TrimSpace(first)); err != nil {
+		r.First, err = parseAddr(spec, strings.TrimSpace(first))
+		if err != nil {
 			return Range{}, err
 		}
-		if r.Last, err = parseAddr(spec, strings.TrimSpace(last)); err != nil {
+		r.Last, err = parseAddr(spec, strings.TrimSpace(last))
+		if err != nil {
 			return Range{}, err
 		}
 		if FamilyOf(r.First) != FamilyOf(r.Last) {

@@ -73,7 +73,8 @@ func (s Set) Without(other Set) Set {
 			if left.First.Less(common.First) {
 				rest = append(rest, Range{left.First, common.First.Prev()})
 			}
-			if any = common.Last.Less(left.Last); any {
+			any = common.Last.Less(left.Last)
+			if any {
 				left.First = common.Last.Next()
 			}
 		}

@@ -67,7 +67,8 @@ func (l *Layers) checks() sysctl.Config {
 		},
 		IPVS: func() error { return l.openIPVS(l.node.space()) },
 		NFTables: func() (err error) {
-			if l.outside, err = newOutside(); err != nil {
+			l.outside, err = newOutside()
+			if err != nil {
 				return err
 			}
 			if err := l.outside.Check(context.Background()); err != nil {
@@ -86,7 +87,8 @@ func newOutside() (*nftables.Outside, error) {
 }
 
 func (l *Layers) open() (err error) {
-	if l.Host, err = netif.New(l.answerIPv6); err != nil {
+	l.Host, err = netif.New(l.answerIPv6)
+	if err != nil {
 		return fmt.Errorf("open the node's interfaces: %w", err)
 	}
 	if l.servers != nil {
