@@ -9,7 +9,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/announce/pmtu"
-	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/datapath/firewall"
 	"github.com/fairlead/fairlead/pkg/datapath/tunnelprobe"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/election/liveness"
@@ -87,7 +87,7 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		Isolated:        config.Host.Isolated(),
 		SkipsNetfilter:  skipsNetfilter(clients),
 		WatchInterfaces: layers.Host.Watch,
-		BlockedVIPs:     nftables.BlockedVIPs,
+		BlockedVIPs:     firewall.BlockedVIPs,
 		SourceIP:        layers.Host.SourceTo,
 		WatchFilters:    layers.Host.WatchFilters,
 		InputDroppers:   layers.InputDroppers(),

@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
-	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/datapath/firewall"
 )
 
 // reasonInputFirewall is the reason of the event about a firewall that may drop packets for VIPs.
@@ -19,7 +19,7 @@ const reasonInputFirewall = "InputFirewall"
 // default and later starts again causes a new event.
 type firewalls struct {
 	// nil: no chain can drop packets before IPVS
-	droppers func(context.Context) ([]nftables.Dropper, error)
+	droppers func(context.Context) ([]firewall.DropChain, error)
 	reported atomic.Pointer[[]string]
 }
 

@@ -8,18 +8,18 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/datapath/firewall"
 )
 
 func TestFirewallThatMayBlockVIPsIsReportedOnce(t *testing.T) {
-	var found []nftables.Dropper
-	f := firewalls{droppers: func(context.Context) ([]nftables.Dropper, error) { return found, nil }}
+	var found []firewall.DropChain
+	f := firewalls{droppers: func(context.Context) ([]firewall.DropChain, error) { return found, nil }}
 	node, events := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}, &fakeRecorder{}
-	ufw := nftables.Dropper{Family: "ip", Table: "filter", Chain: "INPUT"}
+	ufw := firewall.DropChain{Family: "ip", Table: "filter", Chain: "INPUT"}
 	for _, step := range []struct {
-		droppers []nftables.Dropper
+		droppers []firewall.DropChain
 		events   int
-	}{{nil, 0}, {[]nftables.Dropper{ufw}, 1}, {[]nftables.Dropper{ufw}, 1}, {nil, 1}, {[]nftables.Dropper{ufw}, 2}} {
+	}{{nil, 0}, {[]firewall.DropChain{ufw}, 1}, {[]firewall.DropChain{ufw}, 1}, {nil, 1}, {[]firewall.DropChain{ufw}, 2}} {
 		found = step.droppers
 		f.report(t.Context(), node, events)
 		if len(events.events) != step.events || len(f.published()) != len(found) {

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fairlead/fairlead/pkg/datapath/firewall"
 	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
 	"github.com/fairlead/fairlead/pkg/datapath/isolated"
 	"github.com/fairlead/fairlead/pkg/datapath/netif"
-	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -91,11 +91,11 @@ func (s survey) neighbours(ctx context.Context) []sysctl.Finding {
 }
 
 // findDroppers lists the firewalls of a hook. There are none before nf_tables is loaded.
-func (s survey) findDroppers(ctx context.Context, hook string) ([]nftables.Dropper, error) {
+func (s survey) findDroppers(ctx context.Context, hook string) ([]firewall.DropChain, error) {
 	if s.table == nil && (s.modules.mayLoad("nf_tables") || s.modules.state("nf_tables") == moduleMissing) {
 		return nil, nil
 	}
-	return nftables.Droppers(ctx, hook)
+	return firewall.DropChains(ctx, hook)
 }
 
 // droppers looks for firewalls that drop forwarded packets. All chains of a hook must accept a

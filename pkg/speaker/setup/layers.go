@@ -10,6 +10,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/firewall"
 	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
 	"github.com/fairlead/fairlead/pkg/datapath/isolated"
 	"github.com/fairlead/fairlead/pkg/datapath/netif"
@@ -137,11 +138,11 @@ func (l *Layers) Owned(ctx context.Context) (vips []netip.Addr, err error) {
 
 // InputDroppers returns a function that finds firewalls between clients and IPVS. For an isolated
 // datapath the function is nil: the host forwards the packets, past its input hook.
-func (l *Layers) InputDroppers() func(context.Context) ([]nftables.Dropper, error) {
+func (l *Layers) InputDroppers() func(context.Context) ([]firewall.DropChain, error) {
 	if l.node.Isolated() {
 		return nil
 	}
-	return func(ctx context.Context) ([]nftables.Dropper, error) { return nftables.Droppers(ctx, "input") }
+	return func(ctx context.Context) ([]firewall.DropChain, error) { return firewall.DropChains(ctx, "input") }
 }
 
 // LeaveOther removes the state of a speaker in the other placement.

@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/firewall"
 	"github.com/fairlead/fairlead/pkg/datapath/isolated"
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/datapath/proxyproto"
@@ -125,20 +126,20 @@ func lacksAddress(addr netip.Addr) bool {
 }
 
 func (p probed) Screen(link string, vip *model.VIP, clients map[model.Frontend][]netip.Addr) map[model.Frontend]connectivity.Firewall {
-	packet := nftables.Packet{In: link}
+	packet := firewall.Packet{In: link}
 	if item, err := net.InterfaceByName(link); err == nil {
 		packet.Index = item.Index
 	}
 	if p.node.Isolated() {
 		packet.Out = isolated.HostLink
 	}
-	firewalls, err := nftables.OpenFirewalls(p.node.Table)
+	firewalls, err := firewall.Open(p.node.Table)
 	if err == nil {
 		defer firewalls.Close()
 	}
 	results := make(map[model.Frontend]connectivity.Firewall, len(clients))
 	for packet.To = range clients {
-		var found nftables.Screening
+		var found firewall.Verdict
 		packet.ProxyProtocol = vip.ProxyProtocolOf(packet.To)
 		if err == nil {
 			found, err = firewalls.Screen(packet, clients[packet.To])
@@ -160,13 +161,13 @@ func (p probed) ScreenAnswers(link string, to model.Frontend, backends []netip.A
 	if p.node.Isolated() {
 		return connectivity.Firewall{} // the host forwards both directions, and Screen has seen the chains
 	}
-	firewalls, err := nftables.OpenFirewalls(p.node.Table)
+	firewalls, err := firewall.Open(p.node.Table)
 	if err != nil {
 		return connectivity.Firewall{} // Screen reports the error
 	}
 	defer firewalls.Close()
 	for _, backend := range backends {
-		packet := nftables.Packet{To: to, In: p.Host.LinkTo(backend.Addr()), Out: link, AnswerOf: backend}
+		packet := firewall.Packet{To: to, In: p.Host.LinkTo(backend.Addr()), Out: link, AnswerOf: backend}
 		if packet.In == "" {
 			continue // the node does not forward its own answers
 		}
@@ -182,7 +183,7 @@ func (p probed) ScreenAnswers(link string, to model.Frontend, backends []netip.A
 }
 
 // opening returns how a chain admits a packet.
-func opening(chain nftables.Dropper, packet nftables.Packet) string {
+func opening(chain firewall.DropChain, packet firewall.Packet) string {
 	if packet.Out != "" {
 		return fmt.Sprintf("let the chain accept packets from and to interface %s (fairlead-speaker check has the rules)", packet.Out)
 	}
