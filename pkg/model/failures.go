@@ -20,7 +20,7 @@ func (f Failures) Err() error {
 
 func (f Failures) Error() string { return errors.Join(f.Unwrap()...).Error() }
 
-// Unwrap returns the errors in the order of their addresses. Neighbours with one text count once.
+// Unwrap returns the errors in the order of their addresses. Consecutive errors with one text count once.
 func (f Failures) Unwrap() (all []error) {
 	for _, addr := range slices.SortedFunc(maps.Keys(f), netip.Addr.Compare) {
 		all = append(all, f[addr])

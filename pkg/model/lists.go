@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"iter"
 	"net/netip"
 	"slices"
@@ -35,11 +34,18 @@ func Pairs[T any](a, b []T, compare func(a, b T) int) iter.Seq2[[]T, []T] {
 func Changes[T comparable](before, now []T, compare func(a, b T) int) iter.Seq2[T, T] {
 	return func(yield func(T, T) bool) {
 		for old, current := range Pairs(before, now, compare) {
-			if !slices.Equal(old, current) && !yield(cmp.Or(old...), cmp.Or(current...)) {
+			if !slices.Equal(old, current) && !yield(firstOrZero(old), firstOrZero(current)) {
 				return
 			}
 		}
 	}
+}
+
+func firstOrZero[T any](list []T) (first T) {
+	if len(list) > 0 {
+		first = list[0]
+	}
+	return first
 }
 
 // Sorted returns a list in order. It does not change the argument.

@@ -10,7 +10,7 @@ import (
 //
 //   - by address: clients inside the cluster. Pods see this node, as with Masquerade.
 //   - Outside: clients outside the cluster. Packets to pods of other nodes go through tunnels.
-//   - Unwrapped: packets that arrived through a tunnel. They go to pods of this node only, so that
+//   - Decap: packets that arrived through a tunnel. They go to pods of this node only, so that
 //     two nodes with different backends never send a packet to each other.
 //
 // The marks exist only from shortly before until shortly after IPVS: see package nftables.
@@ -21,7 +21,7 @@ type Mark uint32
 const (
 	markOwner Mark = 0xfa << 24
 	ownerMask Mark = 0xff << 24
-	unwrapped Mark = 1
+	decap     Mark = 1
 )
 
 // Outside returns the frontend for clients outside the cluster.
@@ -30,14 +30,14 @@ func (f Frontend) Outside() Frontend {
 	h.Write(f.Addr.AsSlice())
 	h.Write([]byte{byte(f.Port >> 8), byte(f.Port)})
 	h.Write([]byte(f.Proto))
-	f.Mark = markOwner | Mark(h.Sum32())&^(ownerMask|unwrapped)
+	f.Mark = markOwner | Mark(h.Sum32())&^(ownerMask|decap)
 	return f
 }
 
 // Decap returns the frontend for packets that arrived through a tunnel.
 func (f Frontend) Decap() Frontend {
 	f = f.Outside()
-	f.Mark |= unwrapped
+	f.Mark |= decap
 	return f
 }
 
@@ -51,10 +51,10 @@ func (f Frontend) ByAddress() Frontend {
 func (m Mark) IsOurs() bool { return m&ownerMask == markOwner }
 
 // IsDecap reports whether a mark is for packets that arrived through a tunnel.
-func (m Mark) IsDecap() bool { return m.IsOurs() && m&unwrapped != 0 }
+func (m Mark) IsDecap() bool { return m.IsOurs() && m&decap != 0 }
 
 // Outside returns the mark of the same frontend for clients outside the cluster.
-func (m Mark) Outside() Mark { return m &^ unwrapped }
+func (m Mark) Outside() Mark { return m &^ decap }
 
 // SeparateMarks gives each frontend marks of its own. Marks are hashes, so two frontends may have
 // begun with the same ones. The list then gets a changed copy of the second frontend's VIP.

@@ -1,5 +1,5 @@
 // Package model defines the values that the pure packages pass to the packages that program the
-// kernel: frontends, backends, servers, and the desired state of a node. All values are plain data
+// kernel: frontends, backends, virtual services, and the desired state of a node. All values are plain data
 // based on net/netip. Types without lists can be compared with ==.
 package model
 
@@ -60,7 +60,7 @@ func (f Forwarding) String() string {
 	}
 }
 
-// Backend is a server of a frontend (an IPVS destination). A backend with weight 0 keeps its
+// Backend is a real server of a frontend (an IPVS destination). A backend with weight 0 keeps its
 // connections but gets no new connections.
 type Backend struct {
 	Addr       netip.AddrPort
@@ -130,10 +130,10 @@ type VirtualService struct {
 	Backends    []Backend // ordered by Backend.Compare, with unique addresses and ports
 }
 
-// CompareVirtualServices orders servers by frontend.
+// CompareVirtualServices orders virtual services by frontend.
 func CompareVirtualServices(a, b VirtualService) int { return a.Compare(b.Frontend) }
 
-// Equal reports whether both servers have the same service and the same backends.
+// Equal reports whether both virtual services have the same settings and the same backends.
 func (s VirtualService) Equal(other VirtualService) bool {
 	return s.SameService(other) && (Same(s.Backends, other.Backends) ||
 		slices.Equal(s.Backends, other.Backends))
@@ -144,7 +144,7 @@ func (s VirtualService) TakesConnections() bool {
 	return slices.ContainsFunc(s.Backends, func(b Backend) bool { return b.Weight > 0 })
 }
 
-// SameService reports whether both servers have the same service. Backends may differ.
+// SameService reports whether both virtual services have the same settings. Backends may differ.
 func (s VirtualService) SameService(other VirtualService) bool {
 	return s.Frontend == other.Frontend && s.Scheduler == other.Scheduler &&
 		s.Persistence == other.Persistence
@@ -190,14 +190,14 @@ type SNAT struct {
 	Source  SNATSource
 }
 
-// Compare orders translations by VIP, backend, protocol and source.
+// Compare orders SNAT entries by VIP, backend, protocol and source.
 func (t SNAT) Compare(other SNAT) int {
 	return cmp.Or(t.VIP.Compare(other.VIP), t.Backend.Compare(other.Backend),
 		cmp.Compare(t.Proto, other.Proto),
 		cmp.Compare(t.Source, other.Source))
 }
 
-// DSRBackend is a frontend that the node serves as a backend. The node receives packets for the VIP
+// DSRBackend is a frontend that the node serves as a backend with direct server return (DSR). The node receives packets for the VIP
 // without being the holder.
 type DSRBackend struct {
 	Frontend
@@ -210,7 +210,7 @@ type DSRBackend struct {
 // unspecified address in the place of the pod stands for this node.
 type PodTunnel struct{ Pod, Endpoint netip.Addr }
 
-// Compare orders carriers by pod.
+// Compare orders tunnels by pod.
 func (c PodTunnel) Compare(other PodTunnel) int {
 	return cmp.Or(c.Pod.Compare(other.Pod), c.Endpoint.Compare(other.Endpoint))
 }

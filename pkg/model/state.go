@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"iter"
 	"net/netip"
 	"slices"
@@ -15,7 +14,7 @@ type NodeState struct {
 	// Bindings are the VIPs that the node holds. The node binds and announces them.
 	Bindings []Binding
 	// Routed are the VIPs that routers send to this node and to others. The VIPs exist on the node,
-	// and no neighbour learns of them.
+	// and ARP and NDP do not answer for them.
 	Routed []netip.Addr
 	// RoutesToHolders are VIPs of other nodes that are in no network of their interface. The node needs a route to
 	// pass packets on to the holder.
@@ -76,7 +75,7 @@ type Shared struct {
 	// interfaces of clients outside the cluster.
 	PodTunnels []PodTunnel
 	Uplinks    []string
-	// Pods are the backends that are pods of this node. Their first packets take the loop: see LoopOut.
+	// Pods are the backends that are pods of this node. Their first packets take the policy loop: see LoopOut.
 	// The unspecified address stands for any pod that an EndpointSlice may name without its node.
 	Pods []netip.Addr
 	// Encapsulates says that the node sends packets through tunnels to other nodes with forwarding Tunnel.
@@ -85,12 +84,12 @@ type Shared struct {
 	Multipath bool
 	// UsesRelay says that a VIP has frontends whose clients go to the relay.
 	UsesRelay bool
-	// KubeProxyIPVSFrontends has the delegated frontends of the whole cluster if kube-proxy runs in ipvs mode. kube-proxy
-	// then gives every node their addresses, and makes IPVS services for them on the host.
+	// KubeProxyIPVSFrontends has the whole cluster's frontends with forwarding ServiceProxy if kube-proxy runs in
+	// ipvs mode. kube-proxy then gives every node their addresses, and makes IPVS services for them on the host.
 	KubeProxyIPVSFrontends []Frontend
 	// NodePortAddresses has an address of this node for each family, while a VIP has HostPortRedirects.
 	NodePortAddresses []netip.Addr
-	// TunnelMTU come from the trials of tunnels.
+	// TunnelMTU comes from the tunnel probes.
 	TunnelMTU TunnelMTU
 
 	// The datapath fills in the remaining fields from the kernel.
@@ -119,7 +118,7 @@ func (v *VIP) Compare(other *VIP) int {
 	return v.Addr.Compare(other.Addr)
 }
 
-// VirtualService returns the server of a frontend. A nil VIP has no servers.
+// VirtualService returns the virtual service of a frontend. A nil VIP has none.
 func (v *VIP) VirtualService(frontend Frontend) (VirtualService, bool) {
 	if v != nil {
 		if i, found := slices.BinarySearchFunc(v.VirtualServices, frontend, VirtualService.Compare); found {
@@ -135,7 +134,7 @@ func (v *VIP) IsDSRBackend(frontend Frontend) bool {
 		slices.ContainsFunc(v.DSRBackends, func(r DSRBackend) bool { return r.Frontend == frontend })
 }
 
-// WithVirtualServices returns a copy of the VIP with other servers.
+// WithVirtualServices returns a copy of the VIP with other virtual services.
 func (v *VIP) WithVirtualServices(servers []VirtualService) *VIP {
 	other := *v
 	other.VirtualServices = servers
@@ -154,7 +153,7 @@ func Closed(addrs ...netip.Addr) VIPs {
 	return Sorted(vips, (*VIP).Compare)
 }
 
-// Serving returns VIPs that have nothing but servers.
+// Serving returns VIPs that have nothing but virtual services.
 func Serving(servers ...VirtualService) (vips VIPs) {
 	for _, server := range Sorted(servers, CompareVirtualServices) {
 		if len(vips) == 0 || vips[len(vips)-1].Addr != server.Addr {
@@ -183,7 +182,11 @@ func (l VIPs) With(some ...*VIP) VIPs {
 	}
 	out := make(VIPs, 0, len(l))
 	for old, now := range Pairs(l, Sorted(some, (*VIP).Compare), (*VIP).Compare) {
-		out = append(out, cmp.Or(cmp.Or(now...), cmp.Or(old...)))
+		if len(now) > 0 {
+			out = append(out, now...)
+		} else {
+			out = append(out, old...)
+		}
 	}
 	return out
 }
@@ -199,7 +202,7 @@ func (l VIPs) Addrs() (addrs []netip.Addr) {
 	return addrs
 }
 
-// VirtualServices returns the servers of all VIPs.
+// VirtualServices returns the virtual services of all VIPs.
 func (l VIPs) VirtualServices() (servers []VirtualService) {
 	for _, vip := range l {
 		servers = append(servers, vip.VirtualServices...)
@@ -207,7 +210,7 @@ func (l VIPs) VirtualServices() (servers []VirtualService) {
 	return servers
 }
 
-// DSRBackends returns the receivers of all VIPs.
+// DSRBackends returns the DSR backends of all VIPs.
 func (l VIPs) DSRBackends() (receivers []DSRBackend) {
 	for _, vip := range l {
 		receivers = append(receivers, vip.DSRBackends...)

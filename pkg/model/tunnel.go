@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// TunnelFailure says why the trials of a node's tunnels fail. Other nodes then masquerade connections to the
+// TunnelFailure says why the tunnel probes to a node fail. Other nodes then masquerade connections to the
 // backends of this node.
 type TunnelFailure struct {
 	IPv6 bool `json:"ipv6,omitempty"`
@@ -14,7 +14,7 @@ type TunnelFailure struct {
 	Why       string   `json:"why"`
 }
 
-// TunnelFailures are the closures of one node.
+// TunnelFailures are the tunnel failures of one node.
 type TunnelFailures []TunnelFailure
 
 // Of returns why the node takes no packets in tunnels for a frontend, or "".
@@ -33,12 +33,12 @@ func (f Frontend) Name() string {
 }
 
 // ProbeStep is a place on the way of a packet through a tunnel, at which the kernel records the packets of
-// trials: see pkg/datapath/nftables/rules/trial.nft.
+// tunnel probes: see pkg/datapath/nftables/rules/trial.nft.
 type ProbeStep string
 
 // The steps, in the order of the way.
 const (
-	StepArrived      ProbeStep = "arrived"   // the wrapped packet has reached the backend's node
+	StepArrived      ProbeStep = "arrived"   // the encapsulated packet has reached the backend's node
 	StepDecapsulated ProbeStep = "unwrapped" // it has left the tunnel device
 	StepRouted       ProbeStep = "routed"    // it has passed the reverse path filters, and is a local packet
 	StepAdmitted     ProbeStep = "admitted"  // it has passed the firewalls, and IPVS would get it next
@@ -55,7 +55,7 @@ type TunnelMTU struct {
 	// MTU4 and MTU6 are the smallest MTU on the way from other nodes to this node and its pods. 0 means
 	// EthernetMTU.
 	MTU4, MTU6 int
-	// FragmentFrom is the length of an IPv6 payload from which the speaker splits a datagram from a tunnel. It is
+	// FragmentFrom is the length of an IPv6 payload from which the speaker fragments a datagram from a tunnel. It is
 	// a multiple of 8, and 0 if no pod gets such datagrams.
 	FragmentFrom int
 }

@@ -59,11 +59,11 @@ func (s *Snapshot) members(vip netip.Addr, frontend *v1alpha1.Frontend) ([]membe
 			return nil, errors.New("the Service has no nodePort for it: set its " +
 				"spec.allocateLoadBalancerNodePorts to true, or use backends of kind Pods")
 		}
-		return s.nodes(vip, frontend, uint16(frontend.NodePort), s.answersNodePort(frontend))
+		return s.nodeMembers(vip, frontend, uint16(frontend.NodePort), s.answersNodePort(frontend))
 	case v1alpha1.BackendNodes:
-		return s.nodes(vip, frontend, port, func(NodeInfo) bool { return true })
+		return s.nodeMembers(vip, frontend, port, func(NodeInfo) bool { return true })
 	case v1alpha1.BackendStatic:
-		return static(vip, frontend, port)
+		return staticMembers(vip, frontend, port)
 	}
 	return nil, fmt.Errorf("backends.kind %q is not one of Pods, NodePort, Nodes, Static: "+
 		"set it to one of them in the pool", backends.Kind)
@@ -83,16 +83,16 @@ func (s *Snapshot) answersNodePort(frontend *v1alpha1.Frontend) func(NodeInfo) b
 	if isLocal(frontend) {
 		local = nodesWithPods(s.Slices(serviceOf(frontend)))
 	}
-	return func(machine NodeInfo) bool {
-		_, excluded := machine.Labels[labelExclude]
-		return !excluded && (s.Isolated || machine.Name != s.Node) &&
-			(local == nil || local[machine.Name])
+	return func(node NodeInfo) bool {
+		_, excluded := node.Labels[labelExclude]
+		return !excluded && (s.Isolated || node.Name != s.Node) &&
+			(local == nil || local[node.Name])
 	}
 }
 
-// nodes returns the nodes that match the pool's selector and the filter allowed. Each node is
+// nodeMembers returns the nodes that match the pool's selector and the filter allowed. Each node is
 // listed by its first reachable address.
-func (s *Snapshot) nodes(
+func (s *Snapshot) nodeMembers(
 	vip netip.Addr, frontend *v1alpha1.Frontend, port uint16, allowed func(NodeInfo) bool,
 ) ([]member, error) {
 	matches := labels.Everything()
@@ -104,16 +104,16 @@ func (s *Snapshot) nodes(
 		}
 	}
 	var out []member
-	for _, machine := range s.Nodes {
-		addresses := reachable(vip, machine.Addresses, frontend.Forwarding)
-		if len(addresses) == 0 || !allowed(machine) ||
-			!matches.Matches(labels.Set(machine.Labels)) {
+	for _, node := range s.Nodes {
+		addresses := reachableAddresses(vip, node.Addresses, frontend.Forwarding)
+		if len(addresses) == 0 || !allowed(node) ||
+			!matches.Matches(labels.Set(node.Labels)) {
 			continue
 		}
 		m := member{
-			addr: netip.AddrPortFrom(addresses[0], port), readiness: notReady, node: machine.Name,
+			addr: netip.AddrPortFrom(addresses[0], port), readiness: notReady, node: node.Name,
 		}
-		if machine.Ready {
+		if node.Ready {
 			m.readiness = ready
 		}
 		out = append(out, m)
@@ -121,10 +121,10 @@ func (s *Snapshot) nodes(
 	return deduplicate(out), nil
 }
 
-// reachable returns the addresses to which packets for a VIP can be forwarded: the addresses of the
+// reachableAddresses returns the addresses to which packets for a VIP can be forwarded: the addresses of the
 // VIP's family. If there are none, a tunnel can carry IPv6 packets to IPv4 addresses. The opposite
-// is impossible: the kernel's tunnel device for IPv6 does not unwrap IPv4.
-func reachable(
+// is impossible: the kernel's tunnel device for IPv6 does not decapsulate IPv4.
+func reachableAddresses(
 	vip netip.Addr, addresses []netip.Addr, forwarding v1alpha1.Forwarding,
 ) (out []netip.Addr) {
 	for _, addr := range addresses {
@@ -138,9 +138,9 @@ func reachable(
 	return out
 }
 
-// static returns the addresses of the pool that packets for the VIP can reach. No address at all is
+// staticMembers returns the addresses of the pool that packets for the VIP can reach. No address at all is
 // an error, because every connection would be refused.
-func static(vip netip.Addr, frontend *v1alpha1.Frontend, port uint16) ([]member, error) {
+func staticMembers(vip netip.Addr, frontend *v1alpha1.Frontend, port uint16) ([]member, error) {
 	var listed []netip.Addr
 	addresses := frontend.Backends.Addresses
 	for _, text := range addresses {
@@ -152,7 +152,7 @@ func static(vip netip.Addr, frontend *v1alpha1.Frontend, port uint16) ([]member,
 		listed = append(listed, addr)
 	}
 	var out []member
-	for _, addr := range reachable(vip, listed, frontend.Forwarding) {
+	for _, addr := range reachableAddresses(vip, listed, frontend.Forwarding) {
 		out = append(out, member{addr: netip.AddrPortFrom(addr, port)})
 	}
 	if len(out) == 0 {

@@ -84,7 +84,7 @@ func TestInvalidAndExcessiveEndpointsAreLeftOut(t *testing.T) {
 			frontend.Port += int32(i)
 			frontends = append(frontends, frontend)
 		}
-		return part(planForNode1(func(s *Snapshot) {
+		return vipPlan(planForNode1(func(s *Snapshot) {
 			s.Slices = func(types.NamespacedName) []*discoveryv1.EndpointSlice {
 				return []*discoveryv1.EndpointSlice{endpointSlice(discoveryv1.AddressTypeIPv4, "http", 8080, endpoints...)}
 			}
@@ -100,22 +100,22 @@ func TestInvalidAndExcessiveEndpointsAreLeftOut(t *testing.T) {
 		many = append(many, endpoint{address: netip.AddrFrom4([4]byte{10, 244, byte(i >> 8), byte(i)}).String()})
 	}
 	for ports, want := range map[int]int{1: 2000, 10: 1000, 100: 100} {
-		part := plan(ports, many...)
-		for _, server := range part.State.VirtualServices {
-			if len(server.Backends) != want {
-				t.Errorf("%d ports: %d backends, want %d", ports, len(server.Backends), want)
+		vipPlan := plan(ports, many...)
+		for _, virtualService := range vipPlan.State.VirtualServices {
+			if len(virtualService.Backends) != want {
+				t.Errorf("%d ports: %d backends, want %d", ports, len(virtualService.Backends), want)
 			}
 		}
-		if want < len(many) != (part.Problem != nil) {
-			t.Errorf("%d ports: problem %v", ports, part.Problem)
+		if want < len(many) != (vipPlan.Problem != nil) {
+			t.Errorf("%d ports: problem %v", ports, vipPlan.Problem)
 		}
-		if ports == 100 && !strings.Contains(part.Problem.Error(), "(and 99 other ports)") {
-			t.Errorf("%d ports: the ports share no problem: %v", ports, part.Problem)
+		if ports == 100 && !strings.Contains(vipPlan.Problem.Error(), "(and 99 other ports)") {
+			t.Errorf("%d ports: the ports share no problem: %v", ports, vipPlan.Problem)
 		}
 	}
 }
 
-func machine(name string, change ...func(*NodeInfo)) NodeInfo {
+func nodeInfo(name string, change ...func(*NodeInfo)) NodeInfo {
 	number := strings.TrimPrefix(name, "n")
 	m := NodeInfo{Name: name, Ready: true, Labels: map[string]string{"kubernetes.io/hostname": name}, Addresses: []netip.Addr{
 		netip.MustParseAddr("10.87.0." + number), netip.MustParseAddr("fd87::" + number), netip.MustParseAddr("203.0.113." + number),
@@ -131,10 +131,10 @@ func unready(m *NodeInfo) { m.Ready = false }
 func labelled(key string) func(*NodeInfo) { return func(m *NodeInfo) { m.Labels[key] = "" } }
 
 // planForNode1 returns the plan of node n1, the holder of a VIP with pods of both address families.
-func planForNode1(down func(*Snapshot), machines []NodeInfo, address string,
+func planForNode1(down func(*Snapshot), nodes []NodeInfo, address string,
 	frontends ...v1alpha1.Frontend) Result {
 	snapshot := Snapshot{
-		VIPs: []*v1alpha1.VIP{vip(address, frontends...)}, Node: "n1", Nodes: machines,
+		VIPs: []*v1alpha1.VIP{vip(address, frontends...)}, Node: "n1", Nodes: nodes,
 		Held: map[string]bool{address: true}, Interfaces: []model.Interface{eth0},
 		Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice {
 			return []*discoveryv1.EndpointSlice{
@@ -150,13 +150,13 @@ func planForNode1(down func(*Snapshot), machines []NodeInfo, address string,
 }
 
 func TestKindsOfBackends(t *testing.T) {
-	three := []NodeInfo{machine("n2"), machine("n3"), machine("n1")}
+	three := []NodeInfo{nodeInfo("n2"), nodeInfo("n3"), nodeInfo("n1")}
 	edge := &metav1.LabelSelector{MatchLabels: map[string]string{"edge": ""}}
 	for name, test := range map[string]struct {
 		vip      string // 10.87.2.10 if empty
 		backends *v1alpha1.Backends
 		nodePort int32
-		machines []NodeInfo
+		nodes    []NodeInfo
 		want     []string
 		count    string
 		problem  string // instead
@@ -167,51 +167,51 @@ func TestKindsOfBackends(t *testing.T) {
 			want: []string{"[fd00:244:1::2]:8080 1"}, count: "1/1",
 		},
 		"NodePort uses all nodes except this one": {
-			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodePort}, nodePort: 30080, machines: three,
+			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodePort}, nodePort: 30080, nodes: three,
 			want: []string{"10.87.0.2:30080 1", "10.87.0.3:30080 1"}, count: "2/2",
 		},
 		"NodePort uses the nodes' addresses of the VIP's family": {
-			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodePort}, nodePort: 30080, machines: three, vip: "fd87::2:10",
+			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodePort}, nodePort: 30080, nodes: three, vip: "fd87::2:10",
 			want: []string{"[fd87::2]:30080 1", "[fd87::3]:30080 1"}, count: "2/2",
 		},
 		"NodePort skips nodes that are excluded from load balancers": {
 			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodePort}, nodePort: 30080,
-			machines: []NodeInfo{machine("n2", labelled(labelExclude)), machine("n3")},
-			want:     []string{"10.87.0.3:30080 1"}, count: "1/1",
+			nodes: []NodeInfo{nodeInfo("n2", labelled(labelExclude)), nodeInfo("n3")},
+			want:  []string{"10.87.0.3:30080 1"}, count: "1/1",
 		},
 		"NodePort skips nodes that the selector does not match": {
 			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodePort, NodeSelector: edge}, nodePort: 30080,
-			machines: []NodeInfo{machine("n2", labelled("edge")), machine("n3")},
-			want:     []string{"10.87.0.2:30080 1"}, count: "1/1",
+			nodes: []NodeInfo{nodeInfo("n2", labelled("edge")), nodeInfo("n3")},
+			want:  []string{"10.87.0.2:30080 1"}, count: "1/1",
 		},
 		"NodePort without a nodePort in the Service is a problem": {
-			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodePort}, machines: three,
+			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodePort}, nodes: three,
 			problem: "VIP 10.87.2.10: port 80/TCP stays closed: the Service has no nodePort for it",
 		},
 		"Nodes uses all nodes at the frontend's port": {
-			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes}, machines: three,
+			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes}, nodes: three,
 			want: []string{"10.87.0.1:80 1", "10.87.0.2:80 1", "10.87.0.3:80 1"}, count: "3/3",
 		},
 		"Nodes uses the port and the selector of the pool": {
 			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes, Port: 8080, NodeSelector: edge}, vip: "fd87::2:10",
-			machines: []NodeInfo{machine("n1", labelled("edge"), labelled(labelExclude)), machine("n2")},
-			want:     []string{"[fd87::1]:8080 1"}, count: "1/1",
+			nodes: []NodeInfo{nodeInfo("n1", labelled("edge"), labelled(labelExclude)), nodeInfo("n2")},
+			want:  []string{"[fd87::1]:8080 1"}, count: "1/1",
 		},
 		"Nodes skips nodes without an address of the VIP's family": {
 			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes},
-			machines: []NodeInfo{machine("n1", func(m *NodeInfo) { m.Addresses = m.Addresses[1:2] }), machine("n2")},
+			nodes:    []NodeInfo{nodeInfo("n1", func(m *NodeInfo) { m.Addresses = m.Addresses[1:2] }), nodeInfo("n2")},
 			want:     []string{"10.87.0.2:80 1"}, count: "1/1",
 		},
 		"a node that is not Ready gets no new connections": {
-			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes}, machines: []NodeInfo{machine("n1", unready), machine("n2")},
+			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes}, nodes: []NodeInfo{nodeInfo("n1", unready), nodeInfo("n2")},
 			want: []string{"10.87.0.1:80 0", "10.87.0.2:80 1"}, count: "1/2",
 		},
 		"nodes that are not Ready get connections if no node is Ready": {
-			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes}, machines: []NodeInfo{machine("n1", unready), machine("n2", unready)},
+			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes}, nodes: []NodeInfo{nodeInfo("n1", unready), nodeInfo("n2", unready)},
 			want: []string{"10.87.0.1:80 1", "10.87.0.2:80 1"}, count: "2/2",
 		},
 		"a selector that matches no node leaves no backends": {
-			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes, NodeSelector: edge}, machines: three, count: "0/0",
+			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes, NodeSelector: edge}, nodes: three, count: "0/0",
 		},
 		"an invalid selector is a problem": {
 			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes, NodeSelector: &metav1.LabelSelector{
@@ -247,8 +247,8 @@ func TestKindsOfBackends(t *testing.T) {
 			if test.vip == "" {
 				test.vip = "10.87.2.10"
 			}
-			result := planForNode1(nil, test.machines, test.vip, frontend)
-			if problem := fmt.Sprint(part(result, test.vip).Problem); test.problem != "" {
+			result := planForNode1(nil, test.nodes, test.vip, frontend)
+			if problem := fmt.Sprint(vipPlan(result, test.vip).Problem); test.problem != "" {
 				if !strings.Contains(problem, test.problem) || len(result.State.VIPs.VirtualServices()) != 0 {
 					t.Errorf("problem %q with servers %v, want %q and none", problem, result.State.VIPs.VirtualServices(), test.problem)
 				}
@@ -260,7 +260,7 @@ func TestKindsOfBackends(t *testing.T) {
 			if diff := cmp.Diff(test.want, lines(result.State.VIPs.VirtualServices()[0].Backends)); diff != "" {
 				t.Errorf("backends (-want +got):\n%s", diff)
 			}
-			if count := part(result, test.vip).Backends.String(); count != test.count {
+			if count := vipPlan(result, test.vip).Backends.String(); count != test.count {
 				t.Errorf("count %s, want %s", count, test.count)
 			}
 		})
@@ -291,7 +291,7 @@ func TestUnknownSchedulerClosesOnlyItsFrontend(t *testing.T) {
 		t.Errorf("servers %v, want that of port 80", result.State.VIPs.VirtualServices())
 	}
 	want := `VIP 10.87.2.10: port 443/TCP stays closed: scheduler "fastest" is not one of mh, sh, rr`
-	if problem := fmt.Sprint(part(result, "10.87.2.10").Problem); !strings.HasPrefix(problem, want) {
+	if problem := fmt.Sprint(vipPlan(result, "10.87.2.10").Problem); !strings.HasPrefix(problem, want) {
 		t.Errorf("problem %q, want %q", problem, want)
 	}
 }

@@ -24,7 +24,7 @@ var benchSizes = []int{1000, 10000}
 func benchSnapshot(n int) Snapshot {
 	s := Snapshot{Node: "n1", Interfaces: []model.Interface{eth0}, Held: map[string]bool{}}
 	for i := range benchMachines {
-		s.Nodes = append(s.Nodes, machine(fmt.Sprintf("n%d", i+1), func(m *NodeInfo) { m.Interfaces = s.Interfaces }))
+		s.Nodes = append(s.Nodes, nodeInfo(fmt.Sprintf("n%d", i+1), func(m *NodeInfo) { m.Interfaces = s.Interfaces }))
 	}
 	endpoints := make(map[types.NamespacedName][]*discoveryv1.EndpointSlice, n)
 	for i := range n {

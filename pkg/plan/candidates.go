@@ -31,12 +31,12 @@ type NodeInfo struct {
 	Own, Named []netip.Addr
 	// Gateways are the default gateways that the node's speaker found.
 	Gateways []netip.Addr
-	// TunnelEndpoints are the addresses at which the node takes packets in tunnels for its pods, at most one
+	// TunnelEndpoints are the addresses at which the node decapsulates IPIP packets for its pods, at most one
 	// for each address family.
 	TunnelEndpoints []netip.Addr
 	// TunnelError says why the node takes no packets in tunnels. It is empty for an older speaker.
 	TunnelError string
-	// TunnelFailures say for which frontends the trials of the node's tunnels fail.
+	// TunnelFailures say for which frontends the tunnel probes to the node fail.
 	TunnelFailures model.TunnelFailures
 	// PolicyBypass is the Snapshot.PolicyBypass of the node.
 	PolicyBypass string
@@ -57,8 +57,8 @@ type NodeInfo struct {
 	FailureCauses []model.VIPProblem
 	// Sessions are the node's established BGP sessions.
 	Sessions []model.Peering
-	// Spare and Resting say that the node is not called: see RosterInput. A spare node is the last choice for a
-	// VIP. A resting node is no candidate, and counts as the others do once it is called.
+	// Spare and Resting say that the node is not on the roster: see RosterInput. A spare node still takes part in the
+	// election, as the last choice for a VIP. A resting node is no candidate until it joins the roster.
 	Spare, Resting bool
 	// MissingModule is what the node's kernel lacks.
 	MissingModule model.MissingModule
@@ -81,7 +81,7 @@ type Candidacy struct {
 	Ranks map[string]int
 	// NonAnnouncers serve a VIP by BGP without a route: they lack a pod, or enough other nodes announce the VIP.
 	NonAnnouncers []string
-	// NoRelay says why none of these nodes writes the headers that the VIP needs.
+	// NoRelay says why none of these nodes has the PROXY protocol relay that the VIP needs.
 	NoRelay string
 }
 
@@ -104,7 +104,7 @@ func (c Candidacy) Beats(other *Candidacy, vip *v1alpha1.VIP) bool {
 // String lists the reasons why nodes are not candidates, with their remedies. Nodes with the same reason
 // share an entry.
 func (c Candidacy) String() string {
-	reasons := grouped{nodes: map[string][]string{}}
+	reasons := nodesByProblem{nodes: map[string][]string{}}
 	for _, name := range slices.Sorted(maps.Keys(c.Excluded)) {
 		reasons.add(name, c.Excluded[name].String())
 	}
@@ -122,69 +122,72 @@ const labelExclude = "node.kubernetes.io/exclude-from-external-load-balancers"
 // there is better than no VIP. A Service with externalTrafficPolicy Local admits only nodes with
 // its pods.
 func Candidates(
-	vip *v1alpha1.VIP, machines []NodeInfo,
+	vip *v1alpha1.VIP, nodes []NodeInfo,
 	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
-	return candidates(vip, machines, networksOf(machines), endpoints)
+	return candidates(vip, nodes, networksOf(nodes), endpoints)
 }
 
 func candidates(
-	vip *v1alpha1.VIP, machines []NodeInfo, networks networks,
+	vip *v1alpha1.VIP, nodes []NodeInfo, networks nodeNetworks,
 	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
-	return preferringRelays(vip, machines,
+	return preferringRelays(vip, nodes,
 		func(some []NodeInfo) Candidacy { return candidatesAmong(vip, some, networks, endpoints) })
 }
 
 func candidatesAmong(
-	vip *v1alpha1.VIP, machines []NodeInfo, networks networks,
+	vip *v1alpha1.VIP, nodes []NodeInfo, networks nodeNetworks,
 	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
 	out := Candidacy{Excluded: map[string]reason.Finding{}}
 	localNodes := localServices(vip, trustedOnly(vip, endpoints))
 	if vip.Spec.ByBGP() {
-		routed := announcers(vip, machines, localNodes, isIdle(vip, trustedOnly(vip, endpoints)))
+		routed := announcers(vip, nodes, localNodes, isIdle(vip, trustedOnly(vip, endpoints)))
 		if !vip.Spec.OnLAN() {
 			return routed
 		}
 		out.Ranks, out.NonAnnouncers = routed.Ranks, routed.NonAnnouncers
 	}
 	var ready, evacuated, unready []string
-	for _, machine := range machines {
-		if found := exclusionReason(vip, machine, networks); found.Found() {
-			out.Excluded[machine.Name] = found
-		} else if service := serviceWithoutPods(localNodes, machine.Name); service != "" {
-			out.Excluded[machine.Name] = reason.NoPodThere.For(service)
+	for _, node := range nodes {
+		if found := exclusionReason(vip, node, networks); found.Found() {
+			out.Excluded[node.Name] = found
+		} else if service := serviceWithoutPods(localNodes, node.Name); service != "" {
+			out.Excluded[node.Name] = reason.NoPodThere.For(service)
 			out.LacksPods = true
-		} else if machine.Resting {
-			out.Excluded[machine.Name] = restReason(machine)
-		} else if !machine.Ready {
-			unready = append(unready, machine.Name)
-			out.Excluded[machine.Name] = reason.NotReady.For()
-		} else if found := evacuationReason(machine); found.Found() {
-			evacuated = append(evacuated, machine.Name)
-			out.Excluded[machine.Name] = found
+		} else if node.Resting {
+			out.Excluded[node.Name] = restReason(node)
+		} else if !node.Ready {
+			unready = append(unready, node.Name)
+			out.Excluded[node.Name] = reason.NotReady.For()
+		} else if found := evacuationReason(node); found.Found() {
+			evacuated = append(evacuated, node.Name)
+			out.Excluded[node.Name] = found
 		} else {
-			ready = append(ready, machine.Name)
+			ready = append(ready, node.Name)
 		}
 	}
-	for _, out.Nodes = range [][]string{ready, evacuated, unready} {
-		if len(out.Nodes) > 0 {
-			break
-		}
+	switch {
+	case len(ready) > 0:
+		out.Nodes = ready
+	case len(evacuated) > 0:
+		out.Nodes = evacuated
+	default:
+		out.Nodes = unready
 	}
 	slices.Sort(out.Nodes)
-	out.Weights = preferenceWeights(vip, machines)
-	out.demoteSpares(machines)
+	out.Weights = preferenceWeights(vip, nodes)
+	out.demoteSpares(nodes)
 	return out
 }
 
 // demoteSpares makes spare nodes the last choice, unless the pool prefers them to all others.
-func (c *Candidacy) demoteSpares(machines []NodeInfo) {
+func (c *Candidacy) demoteSpares(nodes []NodeInfo) {
 	var spares []string
 	best := 0
-	for i := range machines {
-		if name := machines[i].Name; machines[i].Spare {
+	for i := range nodes {
+		if name := nodes[i].Name; nodes[i].Spare {
 			spares = append(spares, name)
 		} else if c.Weights[name] > best && slices.Contains(c.Nodes, name) {
 			best = c.Weights[name]
@@ -200,20 +203,20 @@ func (c *Candidacy) demoteSpares(machines []NodeInfo) {
 	}
 }
 
-// restReason says why a resting node is no candidate. Only reason.Rests ends when the node is called.
-func restReason(machine NodeInfo) reason.Finding {
-	if !machine.Ready {
+// restReason says why a resting node is no candidate. Only reason.Rests ends when the node joins the roster.
+func restReason(node NodeInfo) reason.Finding {
+	if !node.Ready {
 		return reason.NotReady.For()
 	}
-	return cmp.Or(evacuationReason(machine), reason.Rests.For())
+	return cmp.Or(evacuationReason(node), reason.Rests.For())
 }
 
 // evacuationReason finds why an operator wants a node to be empty.
-func evacuationReason(machine NodeInfo) reason.Finding {
-	if _, maintenance := machine.Labels[v1alpha1.LabelMaintenance]; maintenance {
+func evacuationReason(node NodeInfo) reason.Finding {
+	if _, maintenance := node.Labels[v1alpha1.LabelMaintenance]; maintenance {
 		return reason.Excluded.For(v1alpha1.LabelMaintenance)
 	}
-	if machine.Cordoned {
+	if node.Cordoned {
 		return reason.Cordoned.For()
 	}
 	return reason.Finding{}
@@ -222,37 +225,37 @@ func evacuationReason(machine NodeInfo) reason.Finding {
 // preferenceWeights returns the weights of the nodes that a VIP prefers, and nil if the VIP prefers
 // no node. An invalid selector is ignored, because a preference must not keep the VIP from its
 // holder.
-func preferenceWeights(vip *v1alpha1.VIP, machines []NodeInfo) map[string]int {
+func preferenceWeights(vip *v1alpha1.VIP, nodes []NodeInfo) map[string]int {
 	var out map[string]int
 	for _, preferred := range vip.Spec.PreferredNodes {
 		selector, err := metav1.LabelSelectorAsSelector(&preferred.NodeSelector)
 		if err != nil {
 			continue
 		}
-		for _, machine := range machines {
-			if !selector.Matches(labels.Set(machine.Labels)) {
+		for _, node := range nodes {
+			if !selector.Matches(labels.Set(node.Labels)) {
 				continue
 			}
 			if out == nil {
 				out = map[string]int{}
 			}
-			out[machine.Name] += int(preferred.Weight)
+			out[node.Name] += int(preferred.Weight)
 		}
 	}
 	return out
 }
 
 // exclusionReason finds why a node must not hold a VIP.
-func exclusionReason(vip *v1alpha1.VIP, machine NodeInfo, networks networks) reason.Finding {
-	if found := servingProblem(vip, machine); found.Found() {
+func exclusionReason(vip *v1alpha1.VIP, node NodeInfo, networks nodeNetworks) reason.Finding {
+	if found := servingProblem(vip, node); found.Found() {
 		return found
 	}
 	addr, err := addressOf(vip)
 	if err == nil {
-		_, err = Interface(machine.Interfaces, addr, vip.Spec.Interfaces)
+		_, err = Interface(node.Interfaces, addr, vip.Spec.Interfaces)
 	}
 	if missing, is := errors.AsType[*NoInterfaceError](err); is {
-		missing.Network = networks.around(addr)
+		missing.Network = networks.smallestContaining(addr)
 	}
 	if err != nil {
 		return reason.Misplaced.For(err)
@@ -261,21 +264,21 @@ func exclusionReason(vip *v1alpha1.VIP, machine NodeInfo, networks networks) rea
 }
 
 // servingProblem finds why a node cannot serve a VIP, whatever its networks are.
-func servingProblem(vip *v1alpha1.VIP, machine NodeInfo) reason.Finding {
-	if machine.Interfaces == nil {
+func servingProblem(vip *v1alpha1.VIP, node NodeInfo) reason.Finding {
+	if node.Interfaces == nil {
 		return reason.NoSpeaker.For()
 	}
-	if found := labelProblem(vip, machine.Labels); found.Found() {
+	if found := labelProblem(vip, node.Labels); found.Found() {
 		return found
 	}
-	if found := lackFor(vip, machine.MissingModule); found.Found() {
+	if found := missingModuleFor(vip, node.MissingModule); found.Found() {
 		return found
 	}
-	if !slices.Contains(machine.FailedVIPs, vip.Name) {
+	if !slices.Contains(node.FailedVIPs, vip.Name) {
 		return reason.Finding{}
 	}
 	addr, _ := addressOf(vip) // an invalid address has no cause
-	if cause := model.ProblemOf(machine.FailureCauses, addr); cause != "" {
+	if cause := model.ProblemOf(node.FailureCauses, addr); cause != "" {
 		return reason.Unfit.As(cause)
 	}
 	return reason.Unfit.For()
@@ -336,9 +339,9 @@ func (e *NoInterfaceError) Error() string {
 		place, listInterfaces(e.Interfaces))
 }
 
-// listed limits the items of a list in a message. A cluster may have hundreds of nodes, and a node
+// maxListed limits the items of a list in a message. A cluster may have hundreds of nodes, and a node
 // may have an interface for each pod.
-const listed = 5
+const maxListed = 5
 
 // listInterfaces names interfaces, first those with a network.
 func listInterfaces(interfaces []model.Interface) string {
@@ -355,8 +358,8 @@ func listInterfaces(interfaces []model.Interface) string {
 
 // shorten joins a list, and counts the items after the first few.
 func shorten(items []string, separator string) string {
-	if len(items) > listed+1 {
-		items = append(items[:listed:listed], fmt.Sprintf("and %d others", len(items)-listed))
+	if len(items) > maxListed+1 {
+		items = append(items[:maxListed:maxListed], fmt.Sprintf("and %d others", len(items)-maxListed))
 	}
 	return strings.Join(items, separator)
 }

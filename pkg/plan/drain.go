@@ -46,24 +46,24 @@ const (
 // drainer decides for the backends of one frontend: serve, drain or remove.
 type drainer struct {
 	*frontendPlan
-	snapshot *Snapshot
-	spec     *v1alpha1.Frontend
-	members  []member
-	policy   policy
-	places   int // for all backends
-	down     map[netip.AddrPort]bool
-	previous []model.Backend // of the frontend before this plan, sorted
-	existed  bool            // this node had the frontend before this plan
-	phases   map[string]PodPhase
+	snapshot    *Snapshot
+	spec        *v1alpha1.Frontend
+	members     []member
+	policy      policy
+	maxBackends int // for all backends
+	down        map[netip.AddrPort]bool
+	previous    []model.Backend // of the frontend before this plan, sorted
+	existed     bool            // this node had the frontend before this plan
+	phases      map[string]PodPhase
 }
 
 // drain removes backends after their drain, and adds the previous backends with a drain under way.
 func (d *drainer) drain(backends []model.Backend) []model.Backend {
-	d.previous, d.existed = d.snapshot.previousBackends(d.server.Frontend)
+	d.previous, d.existed = d.snapshot.previousBackends(d.virtualService.Frontend)
 	// Only TCP connections drain. Weight 0 does not move a UDP flow: the flow ends only when the
 	// client is silent. IPVS treats SCTP associations alike. A UDP or SCTP backend is removed at
 	// once, and the clients get another backend.
-	canDrain := d.server.Proto == model.TCP
+	canDrain := d.virtualService.Proto == model.TCP
 	backends = slices.DeleteFunc(backends, func(b model.Backend) bool {
 		return b.Weight == 0 && (!canDrain || !d.keepsMember(b))
 	})
@@ -71,7 +71,7 @@ func (d *drainer) drain(backends []model.Backend) []model.Backend {
 		return backends
 	}
 	for _, b := range d.previous {
-		if len(backends) >= d.places {
+		if len(backends) >= d.maxBackends {
 			break
 		}
 		_, planned := slices.BinarySearchFunc(backends, b, model.Backend.Compare)
@@ -100,7 +100,7 @@ func (d *drainer) keepsMember(b model.Backend) bool {
 	}
 	if isDown {
 		return d.continues(Drain{
-			Frontend: d.server.Frontend, Backend: b.Addr, Limit: d.policy.removeAfter, Down: true,
+			Frontend: d.virtualService.Frontend, Backend: b.Addr, Limit: d.policy.removeAfter, Down: true,
 		})
 	}
 	return d.drains(b.Addr)
@@ -159,7 +159,7 @@ func (d *drainer) drains(addr netip.AddrPort) bool {
 		limit = time.Duration(*d.spec.DrainSeconds) * time.Second
 	}
 	return d.continues(Drain{
-		Frontend: d.server.Frontend, Backend: addr, Limit: limit, Pod: d.podPhase(addr.Addr()),
+		Frontend: d.virtualService.Frontend, Backend: addr, Limit: limit, Pod: d.podPhase(addr.Addr()),
 		WhilePodLives: onPods(d.spec) && d.spec.DrainSeconds == nil,
 		Anywhere:      d.routed || d.snapshot.isTransparent(d.spec),
 	})

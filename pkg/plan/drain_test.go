@@ -36,11 +36,11 @@ func only(s Snapshot) model.Frontend {
 
 func (p past) apply(s *Snapshot) {
 	if p.backends != nil {
-		server := model.VirtualService{Frontend: only(*s)}
+		virtualService := model.VirtualService{Frontend: only(*s)}
 		for _, text := range p.backends {
-			server.Backends = append(server.Backends, model.Backend{Addr: netip.MustParseAddrPort(text), Weight: 1})
+			virtualService.Backends = append(virtualService.Backends, model.Backend{Addr: netip.MustParseAddrPort(text), Weight: 1})
 		}
-		s.Previous = model.Serving(server)
+		s.Previous = model.Serving(virtualService)
 	}
 	s.DrainProgress = func(d Drain) (time.Duration, bool) { return p.since, slices.Contains(p.empty, d.Backend.String()) }
 }
@@ -109,7 +109,7 @@ func TestUnreadyAndRemovedBackendsDrain(t *testing.T) {
 			slice := endpointSlice(discoveryv1.AddressTypeIPv4, "http", 8080, test.endpoints...)
 			slice.Ports[0].Protocol = &frontend.Protocol
 			snapshot := Snapshot{
-				VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontend)}, Node: "n2", Nodes: []NodeInfo{machine("n1")},
+				VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontend)}, Node: "n2", Nodes: []NodeInfo{nodeInfo("n1")},
 				Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice { return []*discoveryv1.EndpointSlice{slice} },
 			}
 			test.past.apply(&snapshot)
@@ -157,7 +157,7 @@ func TestPersistentlyFailedBackendIsRemoved(t *testing.T) {
 				frontend.Protocol = test.protocol
 			}
 			snapshot := Snapshot{
-				VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontend)}, Node: "n3", Nodes: []NodeInfo{machine("n1"), machine("n2")},
+				VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontend)}, Node: "n3", Nodes: []NodeInfo{nodeInfo("n1"), nodeInfo("n2")},
 			}
 			test.past.apply(&snapshot)
 			downAt("10.87.0.1:1936")(&snapshot)

@@ -16,9 +16,9 @@ import (
 type inputs struct {
 	vip          *v1alpha1.VIP
 	held, routed bool
-	lean         bool
+	backendOnly  bool
 	services     []service
-	usesMachines bool
+	usesNodes    bool
 	choosesNodes bool       // the backends are nodes, so their labels and their state count
 	previous     *model.VIP // before this plan; may be nil
 }
@@ -31,11 +31,11 @@ type service struct {
 
 func inputsOf(s *Snapshot, vip *v1alpha1.VIP, previous *model.VIP) inputs {
 	in := inputs{
-		vip: vip, held: s.Held[vip.Name], routed: s.Routed[vip.Name], lean: s.isLean(vip),
+		vip: vip, held: s.Held[vip.Name], routed: s.Routed[vip.Name], backendOnly: s.isBackendOnly(vip),
 		services: servicesOf(vip, s.Slices, usesEndpoints), previous: previous,
 	}
 	for i := range vip.Spec.Frontends {
-		in.usesMachines = in.usesMachines || usesMachines(&vip.Spec.Frontends[i])
+		in.usesNodes = in.usesNodes || usesNodes(&vip.Spec.Frontends[i])
 		in.choosesNodes = in.choosesNodes || !onPods(&vip.Spec.Frontends[i])
 	}
 	return in
@@ -60,21 +60,21 @@ func (in *inputs) hasEndpointsOf(
 	return true
 }
 
-// plan plans the VIP. The plan sees endpoints, machines and previous servers only if the inputs
+// plan plans the VIP. The plan sees endpoints, nodes and previous virtual services only if the inputs
 // list them. A test of the plan fails if an input is missing.
 func (in *inputs) plan(s Snapshot) *VIPPlan {
 	s.Slices, s.Previous = in.endpoints, nil
 	if in.previous != nil {
 		s.Previous = model.VIPs{in.previous}
 	}
-	s.lean = in.lean
-	if !in.usesMachines {
-		s.Nodes, s.directory = nil, directory{}
+	s.backendOnly = in.backendOnly
+	if !in.usesNodes {
+		s.Nodes, s.nodeIndex = nil, nodeIndex{}
 	}
-	s.distrusted = in.distrusted()
-	part := &VIPPlan{VIP: in.vip.Name, lean: in.lean}
-	part.Problem = errors.Join(part.plan(&s, in.vip), in.ignored())
-	return part
+	s.untrustedSlices = in.untrustedSlices()
+	vipPlan := &VIPPlan{VIP: in.vip.Name, backendOnly: in.backendOnly}
+	vipPlan.Problem = errors.Join(vipPlan.plan(&s, in.vip), in.untrustedSliceProblem())
+	return vipPlan
 }
 
 func (in *inputs) endpoints(name types.NamespacedName) []*discoveryv1.EndpointSlice {
@@ -85,19 +85,24 @@ func (in *inputs) endpoints(name types.NamespacedName) []*discoveryv1.EndpointSl
 	return trusted(in.vip, in.services[i].slices)
 }
 
-// usesMachines reports whether the plan of a frontend uses addresses, labels or pod networks of
+// usesNodes reports whether the plan of a frontend uses addresses, labels or pod networks of
 // nodes. Most frontends only masquerade connections to pods.
-func usesMachines(frontend *v1alpha1.Frontend) bool {
+func usesNodes(frontend *v1alpha1.Frontend) bool {
 	return !onPods(frontend) || isLocal(frontend) || len(frontend.ClientRanges()) > 0 ||
 		frontend.Forwarding != "" && frontend.Forwarding != v1alpha1.ForwardMasquerade && !frontend.IsDelegated()
 }
 
-// sameWays reports whether two states of a node are the same for packets to its pods.
-func sameWays(a, b NodeInfo) bool {
-	a.Labels, a.Ready, a.Cordoned, a.FailedVIPs, a.FailureCauses = b.Labels, b.Ready, b.Cordoned, b.FailedVIPs, b.FailureCauses
-	a.Sessions, a.Spare, a.Resting = b.Sessions, b.Spare, b.Resting
-	a.NoRelay = b.NoRelay
-	return reflect.DeepEqual(a, b)
+// samePacketPath reports whether two states of a node are the same for packets to its pods.
+func samePacketPath(a, b NodeInfo) bool {
+	return reflect.DeepEqual(withoutCandidacy(a), withoutCandidacy(b))
+}
+
+// withoutCandidacy clears the fields that only decide which VIPs a node may hold.
+func withoutCandidacy(node NodeInfo) NodeInfo {
+	node.Labels, node.FailedVIPs, node.FailureCauses, node.Sessions = nil, nil, nil, nil
+	node.Ready, node.Cordoned, node.Spare, node.Resting = false, false, false, false
+	node.NoRelay = ""
+	return node
 }
 
 // usesEndpoints reports whether the plan of a frontend uses the endpoints of its Service.
@@ -132,7 +137,8 @@ type entry[T comparable] struct {
 }
 
 // update returns the results for a list of VIPs. A result is computed if the VIP is new, or if
-// isCurrent returns false. compute returns last for an equal result. If no result changed, update returns the same slice as before.
+// isCurrent returns false. compute returns last for an equal result. If no result changed,
+// update returns the same slice as before.
 func (c *cache[T]) update(
 	vips []*v1alpha1.VIP, isCurrent func(in *inputs, vip *v1alpha1.VIP, last T) bool,
 	compute func(vip *v1alpha1.VIP, last T) (inputs, T),

@@ -8,7 +8,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Links knows the networks in which nodes can ask for an address by ARP or neighbour discovery.
+// Links knows the networks in which nodes can probe for an address by ARP or NDP.
 type Links struct {
 	node    string
 	own     []model.Interface       // of the node
@@ -16,20 +16,20 @@ type Links struct {
 	lengths []int                   // of the networks
 }
 
-// LinksOf returns the links of all nodes with a living speaker, as one of the nodes sees them.
-func LinksOf(machines []NodeInfo, node string) Links {
-	l := Links{node: node, first: map[netip.Prefix]string{}}
-	for _, machine := range machines {
-		for _, item := range machine.Interfaces {
+// LinksOf returns the links of all nodes with a living speaker, as the node self sees them.
+func LinksOf(nodes []NodeInfo, self string) Links {
+	l := Links{node: self, first: map[netip.Prefix]string{}}
+	for _, node := range nodes {
+		for _, item := range node.Interfaces {
 			if item.MAC == "" {
 				continue // a tunnel
 			}
-			if machine.Name == node {
+			if node.Name == self {
 				l.own = append(l.own, item)
 			}
 			for _, network := range item.Prefixes {
-				if first, known := l.first[network]; !known || machine.Name < first {
-					l.first[network] = machine.Name
+				if first, known := l.first[network]; !known || node.Name < first {
+					l.first[network] = node.Name
 				}
 				if !slices.Contains(l.lengths, network.Bits()) {
 					l.lengths = append(l.lengths, network.Bits())

@@ -50,7 +50,7 @@ type Snapshot struct {
 	// names of the VIPs that routers send to this node and to others.
 	Held, Routed map[string]bool
 	// Resting says that the node takes no part in the election. Reports says that it writes the status of
-	// the VIPs by BGP. See lean.go.
+	// the VIPs by BGP. See backendOnly.go.
 	Resting, Reports bool
 	// Down contains the targets with a failed health check.
 	Down map[model.Target]bool
@@ -59,7 +59,7 @@ type Snapshot struct {
 	Excused map[model.Target]bool
 	// DeadNodes has the name of each dead node, by that name and by each of its addresses.
 	DeadNodes map[string]string
-	// Previous has the servers of this node before this plan.
+	// Previous has the virtual services of this node before this plan.
 	Previous model.VIPs
 	// DrainProgress returns for how long a backend has got no new connections, and whether the
 	// backend's last connection has ended. Without this function every drain starts now.
@@ -68,11 +68,11 @@ type Snapshot struct {
 	// with draining backends again. 0 means that the answers may always be others.
 	DrainRound int
 
-	disputed   map[netip.Addr]string                  // see disputes
-	directory  directory                              // of Machines
-	lean       bool                                   // for the VIP that is being planned
-	headers    map[netip.AddrPort]model.ProxyProtocol // of the backends of that VIP
-	distrusted map[types.NamespacedName]string        // see inputs.distrusted
+	disputed        map[netip.Addr]string                  // see disputes
+	nodeIndex       nodeIndex                              // of Nodes
+	backendOnly     bool                                   // for the VIP that is being planned
+	proxyProtocols  map[netip.AddrPort]model.ProxyProtocol // of the backends of that VIP
+	untrustedSlices map[types.NamespacedName]string        // see inputs.untrustedSlices
 }
 
 // Result is the plan of a node.
@@ -111,22 +111,21 @@ func Node(snapshot Snapshot) Result { return new(Planner).Node(snapshot) }
 // previousBackends returns the backends of a frontend before this plan, sorted. The second result
 // is false if this node did not have the frontend.
 func (s *Snapshot) previousBackends(frontend model.Frontend) ([]model.Backend, bool) {
-	server, found := s.Previous.Find(frontend.Addr).VirtualService(frontend)
-	return server.Backends, found
+	virtualService, found := s.Previous.Find(frontend.Addr).VirtualService(frontend)
+	return virtualService.Backends, found
 }
 
-// plan fills in the part of a VIP. The error names what the part leaves out.
+// plan fills in the plan of a VIP. The error names what the plan leaves out.
 func (p *VIPPlan) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 	addr, err := addressOf(vip)
 	if err != nil {
 		return fmt.Errorf("VIP %s: %w: delete the object", vip.Name, err)
 	}
 	p.State = &model.VIP{
-		Addr:    addr,
-		Exposed: slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts }),
+		Addr: addr, Exposed: IsExposed(vip),
 	}
-	snapshot.headers = snapshot.headersOf(vip, addr)
-	if snapshot.headers != nil {
+	snapshot.proxyProtocols = snapshot.proxyProtocolsOf(vip, addr)
+	if snapshot.proxyProtocols != nil {
 		p.NoRelay = snapshot.NoRelay
 	}
 	var problems portProblems
@@ -143,7 +142,7 @@ func (p *VIPPlan) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 			pods := localPods(snapshot.Slices(service), snapshot.Node)
 			p.Local = append(p.Local, Local{Port: port, Service: service, Pods: pods})
 		}
-		if snapshot.Resting && snapshot.lean && !snapshot.mayConcern(keyOf(addr, frontend), frontend) {
+		if snapshot.Resting && snapshot.backendOnly && !snapshot.backendOnlyMayNeed(keyOf(addr, frontend), frontend) {
 			continue
 		}
 		planned, err := snapshot.planPort(vip, addr, frontend, ports[serviceOf(frontend)], &forOwners)
@@ -155,13 +154,14 @@ func (p *VIPPlan) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 		planned.report(frontend, &problems, &forOwners)
 		forOwners.add(besideProxy, frontend, snapshot.sharingProblem(vip, frontend))
 		served[i] = planned.isServed()
-		planned.withoutLack(frontend, snapshot.MissingModule).addTo(p)
+		planned.withoutMissingModule(frontend, snapshot.MissingModule).addTo(p)
 	}
 	if len(p.shared.Uplinks) > 0 {
 		p.shared.Uplinks = append(p.shared.Uplinks, vip.Spec.Interfaces...)
 	}
-	p.Checked, p.places = distinct(p.Checked), ordered(p.places, place.compare)
-	p.Hosts = slices.Clone(ordered(p.Hosts, strings.Compare)) // frees the place of the duplicates
+	p.Checked = distinctChecks(p.Checked)
+	p.locations = sortedUnique(p.locations, backendLocation.compare)
+	p.Hosts = slices.Clone(sortedUnique(p.Hosts, strings.Compare)) // frees the place of the duplicates
 	p.Unserved, p.Remarks = unserved(vip.Spec.Frontends, served), forOwners.String()
 	orderLists(p.State)
 	errs := problems.errors(vip.Name)
@@ -170,41 +170,41 @@ func (p *VIPPlan) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 		p.bindOn, err = Interface(snapshot.Interfaces, addr, vip.Spec.Interfaces)
 		errs = append(errs, err)
 	} else {
-		p.passOn = snapshot.passesOn(vip, addr)
+		p.routeToHolderOn = snapshot.interfaceToHolder(vip, addr)
 	}
 	return errors.Join(errs...)
 }
 
 // frontendPlan is the plan of one frontend.
 type frontendPlan struct {
-	server       model.VirtualService
-	delegated    bool              // the service proxy balances, so server is not for IPVS
-	routed       bool              // connections enter through all nodes
-	unneeded     bool              // the kernel gets only the source ranges
-	receiver     *model.DSRBackend // set if this node is a backend and the holder balances
-	end          netip.Addr        // where this node takes tunnelled packets, if at all
-	wraps        bool              // backends get their packets in tunnels
-	transparent  *transparent      // set if pods of all nodes see the client
-	relayed      model.Relayed     // has no header unless clients go to the relay
-	nodePort     uint16            // for the way past host ports
-	endpoints    []netip.Addr      // for the same: those that may be on this node
-	translations []model.SNAT
-	showsClient  bool         // some backends see the client
-	oneWay       []string     // the uplinks, if no answer to their clients passes this node
-	pods         []netip.Addr // of this node
-	places       []place
-	ranges       []model.SourceRanges // empty: every client may connect
-	barred       bool                 // the source ranges exclude this node's own processes
-	count        Count
-	checked      []CheckedBackend
-	hosts        []string
-	dead         []model.DeadBackend
-	shortfall    *Shortfall
-	draining     []Drain
-	overdue      []Drain
-	replanAfter  time.Duration // 0: never
+	virtualService   model.VirtualService
+	usesServiceProxy bool              // the service proxy balances, so virtualService is not for IPVS
+	routed           bool              // connections enter through all nodes
+	onlySourceRanges bool              // the kernel gets only the source ranges
+	dsrBackend       *model.DSRBackend // set if this node is a backend and the holder balances
+	tunnelEndpoint   netip.Addr        // where this node takes tunnelled packets, if at all
+	encapsulates     bool              // backends get their packets in tunnels
+	transparent      *transparent      // set if pods of all nodes see the client
+	relayed          model.Relayed     // has no PROXY protocol version unless clients go to the relay
+	nodePort         uint16            // for a host port redirect
+	endpoints        []netip.Addr      // for the same: those that may be on this node
+	snats            []model.SNAT
+	keepsSourceIP    bool         // some backends see the client
+	dsrUplinks       []string     // the uplinks, if no answer to their clients passes this node
+	pods             []netip.Addr // of this node
+	locations        []backendLocation
+	ranges           []model.SourceRanges // empty: every client may connect
+	deniedLocally    bool                 // the source ranges exclude this node's own processes
+	count            Count
+	checked          []CheckedBackend
+	hosts            []string
+	dead             []model.DeadBackend
+	shortfall        *Shortfall
+	draining         []Drain
+	overdue          []Drain
+	replanAfter      time.Duration // 0: never
 
-	internalProxied bool // the service proxy takes the connections of this node and its pods
+	internalServiceProxy bool // the service proxy takes the connections of this node and its pods
 
 	checkProblem      error // why the backends have no health check
 	forwardingProblem error // why packets are masqueraded although the pool asks for another way
@@ -213,12 +213,12 @@ type frontendPlan struct {
 	limitProblem      error // why backends are missing
 }
 
-// isServed reports whether a server takes new connections of the frontend.
+// isServed reports whether a backend takes new connections of the frontend.
 func (f frontendPlan) isServed() bool {
 	return f.count.Ready > 0 || f.shortfall != nil && f.shortfall.Fallback == FallbackLastResort
 }
 
-// addTo adds the frontend to the part of its VIP. A receiver has no server, so nothing drains on
+// addTo adds the frontend to the plan of its VIP. A DSR backend has no virtual service, so nothing drains on
 // this node.
 func (f frontendPlan) addTo(p *VIPPlan) {
 	p.Backends.All += f.count.All
@@ -227,52 +227,57 @@ func (f frontendPlan) addTo(p *VIPPlan) {
 		p.Shortfalls = append(p.Shortfalls, *f.shortfall)
 	}
 	p.Checked = append(p.Checked, f.checked...)
-	p.Hosts, p.Dead = append(p.Hosts, f.hosts...), append(p.Dead, f.dead...)
-	p.places = append(p.places, f.places...)
-	if f.end.IsValid() {
-		p.shared.TunnelEndpoints = append(p.shared.TunnelEndpoints, f.end)
+	p.Hosts = append(p.Hosts, f.hosts...)
+	p.Dead = append(p.Dead, f.dead...)
+	p.locations = append(p.locations, f.locations...)
+	if f.tunnelEndpoint.IsValid() {
+		p.shared.TunnelEndpoints = append(p.shared.TunnelEndpoints, f.tunnelEndpoint)
 	}
 	state := p.State
 	state.SourceRanges = append(state.SourceRanges, f.ranges...)
-	if f.barred {
-		state.DeniedLocally = append(state.DeniedLocally, f.server.Frontend)
+	if f.deniedLocally {
+		state.DeniedLocally = append(state.DeniedLocally, f.virtualService.Frontend)
 	}
-	if f.unneeded {
+	if f.onlySourceRanges {
 		return
 	}
-	if f.receiver != nil {
-		state.DSRBackends = append(state.DSRBackends, *f.receiver)
+	if f.dsrBackend != nil {
+		state.DSRBackends = append(state.DSRBackends, *f.dsrBackend)
 		return
 	}
-	if f.delegated {
-		state.ServiceProxyFrontends, p.ServiceProxyEndpoints = append(state.ServiceProxyFrontends, f.server.Frontend), append(p.ServiceProxyEndpoints, f.server)
+	if f.usesServiceProxy {
+		state.ServiceProxyFrontends = append(state.ServiceProxyFrontends, f.virtualService.Frontend)
+		p.ServiceProxyEndpoints = append(p.ServiceProxyEndpoints, f.virtualService)
 	} else {
-		state.VirtualServices = append(state.VirtualServices, f.server)
+		state.VirtualServices = append(state.VirtualServices, f.virtualService)
 	}
-	if f.server.Proto == model.TCP {
+	if f.virtualService.Proto == model.TCP {
 		state.Dead = append(state.Dead, f.dead...)
 	}
-	if f.internalProxied {
-		state.InternalServiceProxyFrontends = append(state.InternalServiceProxyFrontends, f.server.Frontend)
+	if f.internalServiceProxy {
+		state.InternalServiceProxyFrontends = append(state.InternalServiceProxyFrontends, f.virtualService.Frontend)
 	}
-	if f.delegated || f.internalProxied {
-		state.HostPortRedirects = append(state.HostPortRedirects, model.HostPortRedirect{Frontend: f.server.Frontend, NodePort: f.nodePort})
+	if f.usesServiceProxy || f.internalServiceProxy {
+		state.HostPortRedirects = append(state.HostPortRedirects, model.HostPortRedirect{Frontend: f.virtualService.Frontend, NodePort: f.nodePort})
 		state.Endpoints = append(state.Endpoints, f.endpoints...)
 	}
 	if f.relayed.ProxyProtocol != 0 {
-		state.Relayed, p.shared.UsesRelay = append(state.Relayed, f.relayed), true
+		state.Relayed = append(state.Relayed, f.relayed)
+		p.shared.UsesRelay = true
 	}
-	p.shared.Encapsulates = p.shared.Encapsulates || f.wraps
+	p.shared.Encapsulates = p.shared.Encapsulates || f.encapsulates
 	if f.transparent != nil {
 		f.transparent.addTo(p)
 	}
-	if len(f.oneWay) > 0 {
-		state.DSRFrontends, p.shared.Uplinks = append(state.DSRFrontends, f.server.Frontend), append(p.shared.Uplinks, f.oneWay...)
+	if len(f.dsrUplinks) > 0 {
+		state.DSRFrontends = append(state.DSRFrontends, f.virtualService.Frontend)
+		p.shared.Uplinks = append(p.shared.Uplinks, f.dsrUplinks...)
 	}
-	state.SNATs = append(state.SNATs, f.translations...)
-	p.showsClient = p.showsClient || f.showsClient
+	state.SNATs = append(state.SNATs, f.snats...)
+	p.keepsSourceIP = p.keepsSourceIP || f.keepsSourceIP
 	p.shared.Pods = append(p.shared.Pods, f.pods...)
-	p.draining, p.overdue = append(p.draining, f.draining...), append(p.overdue, f.overdue...)
+	p.draining = append(p.draining, f.draining...)
+	p.overdue = append(p.overdue, f.overdue...)
 	p.replanAfter = earlier(p.replanAfter, f.replanAfter)
 }
 
@@ -290,54 +295,54 @@ func (s *Snapshot) planFrontend(
 ) (frontendPlan, error) {
 	key := keyOf(addr, frontend)
 	if s.Held[vip] || s.Routed[vip] {
-		frontend = s.untilMoved(key, frontend, s.Routed[vip])
+		frontend = s.effectiveTrafficPolicy(key, frontend, s.Routed[vip])
 	}
 	scheduler, errScheduler := schedulerOf(frontend)
-	ranges, barred, errRanges := s.sourceRanges(key, frontend.SourceRanges)
+	ranges, deniedLocally, errRanges := s.sourceRanges(key, frontend.SourceRanges)
 	members, errBackends := s.members(addr, frontend)
 	if err := errors.Join(errScheduler, errRanges, errBackends); err != nil {
 		return frontendPlan{}, err
 	}
 	out := frontendPlan{
-		server: model.VirtualService{
+		virtualService: model.VirtualService{
 			Frontend: key, Scheduler: scheduler, Persistence: uint32(frontend.AffinitySeconds),
 		},
-		ranges: ranges, barred: barred, routed: s.Routed[vip], dummyProblem: s.dummyProblem(frontend),
+		ranges: ranges, deniedLocally: deniedLocally, routed: s.Routed[vip], dummyProblem: s.dummyProblem(frontend),
 	}
-	members, out.limitProblem = limited(members, ports, scheduler)
+	members, out.limitProblem = limitMembers(members, ports, scheduler)
 	out.planChecks(s, frontend, members, ports)
-	if err := out.chooseBackends(s, frontend, members, placesFor(ports, scheduler)); err != nil {
+	if err := out.chooseBackends(s, frontend, members, maxBackendsWithDrains(ports, scheduler)); err != nil {
 		return frontendPlan{}, err
 	}
 	forwarding, err := s.forwarding(frontend, members, scheduler)
-	out.forwardingProblem, out.places = err, tunnelEnds(members, forwarding)
-	applySettings(out.server.Backends, members, frontend, forwarding)
-	fitWeights(out.server.Backends, scheduler)
-	if !s.lean {
+	out.forwardingProblem, out.locations = err, staticTunnelLocations(members, forwarding)
+	applySettings(out.virtualService.Backends, members, frontend, forwarding)
+	fitWeights(out.virtualService.Backends, scheduler)
+	if !s.backendOnly {
 		out.avoidDeadNodes(s, members)
 	}
 	switch {
 	case s.isTransparent(frontend) && out.forwardingProblem == nil:
-		out.showClients(s, members)
+		out.planTransparent(s, members)
 	case forwarding == model.Masquerade:
-		source := s.source(frontend, addr)
-		out.translations = translations(key, out.server.Backends, source)
-		out.showsClient = source == model.FromClient
+		source := s.snatSource(frontend, addr)
+		out.snats = snatsFor(key, out.virtualService.Backends, source)
+		out.keepsSourceIP = source == model.FromClient
 	case !s.Held[vip] && !s.Routed[vip]: // otherwise this node balances
-		out.receiver = s.receiver(key, forwarding, members)
-		if out.receiver != nil {
-			out.end = out.receiver.TunnelEndpoint
+		out.dsrBackend = s.dsrBackend(key, forwarding, members)
+		if out.dsrBackend != nil {
+			out.tunnelEndpoint = out.dsrBackend.TunnelEndpoint
 		}
 	}
-	if forwarding == model.Tunnel && out.receiver == nil {
-		out.avoidClosures(s)
+	if forwarding == model.Tunnel && out.dsrBackend == nil {
+		out.avoidFailedTunnels(s)
 	}
-	if s.lean {
-		out.keepOwn(s, members)
+	if s.backendOnly {
+		out.keepLocalBackends(s, members)
 	}
-	out.findOneWay(s)
+	out.planDSR(s)
 	out.planInternalTraffic(s, frontend, members)
-	out.pods = s.ownPods(frontend, members, out.server.Backends)
+	out.pods = s.policyLoopPods(frontend, members, out.virtualService.Backends)
 	out.bypassProblem = out.policyProblem(s, members)
 	return out, nil
 }
@@ -348,20 +353,20 @@ func (f *frontendPlan) planChecks(s *Snapshot, frontend *v1alpha1.Frontend, memb
 	f.checkProblem = err
 	if wanted {
 		port := uint16(frontend.HealthCheck.Port)
-		check = spread(check, port != 0, members, ports)
-		f.checked = s.checkedBackends(members, check, port, s.tunnelNode(f.server, frontend))
-		if s.lean {
-			f.checked = s.ownChecks(frontend, members, f.checked)
+		check = limitCheckRate(check, port != 0, members, ports)
+		f.checked = s.checkedBackends(members, check, port, s.tunnelNode(f.virtualService, frontend))
+		if s.backendOnly {
+			f.checked = s.localPodChecks(frontend, members, f.checked)
 		}
 	}
 }
 
 // sourceRanges returns the ranges of the frontend's family, or none if every client may connect.
 // Ranges of the other family alone are an error: no client of this family may connect, and an empty
-// list would admit every client. barred means that this node's own processes may not connect.
+// list would admit every client. deniedLocally means that this node's own processes may not connect.
 func (s *Snapshot) sourceRanges(
 	frontend model.Frontend, cidrs []string,
-) (out []model.SourceRanges, barred bool, err error) {
+) (out []model.SourceRanges, deniedLocally bool, err error) {
 	if len(cidrs) == 0 {
 		return nil, false, nil
 	}
@@ -379,7 +384,7 @@ func (s *Snapshot) sourceRanges(
 		return nil, false, fmt.Errorf("no source range is of its address family: %s",
 			strings.Join(cidrs, ", "))
 	}
-	more, admitsNode := s.wholeNodes(ranges)
+	more, admitsNode := s.extendToWholeNodes(ranges)
 	if admitsNode {
 		more = append(more, s.isolatedHost(frontend.Addr)...)
 	}

@@ -58,19 +58,19 @@ func web() v1alpha1.Frontend {
 }
 
 // part returns the part of a VIP, or an empty part if the result has none.
-func part(result Result, vip string) VIPPlan {
-	for _, part := range result.VIPPlans {
-		if part.VIP == vip {
-			return *part
+func vipPlan(result Result, vip string) VIPPlan {
+	for _, vipPlan := range result.VIPPlans {
+		if vipPlan.VIP == vip {
+			return *vipPlan
 		}
 	}
 	return VIPPlan{}
 }
 
 func problems(result Result) (out []error) {
-	for _, part := range result.VIPPlans {
-		if part.Problem != nil {
-			out = append(out, part.Problem)
+	for _, vipPlan := range result.VIPPlans {
+		if vipPlan.Problem != nil {
+			out = append(out, vipPlan.Problem)
 		}
 	}
 	return out
@@ -96,7 +96,7 @@ func TestPlanPreparesAllVIPsAndBindsHeldVIPs(t *testing.T) {
 	if !slices.Equal(result.State.Bindings, want) {
 		t.Errorf("bindings %v, want %v", result.State.Bindings, want)
 	}
-	if count := part(result, "10.87.2.10").Backends.String(); count != "1/1" {
+	if count := vipPlan(result, "10.87.2.10").Backends.String(); count != "1/1" {
 		t.Errorf("backends %s, want 1/1", count)
 	}
 }
@@ -109,11 +109,11 @@ func TestInvalidVIPDoesNotAffectOtherVIPs(t *testing.T) {
 		Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice { return nil },
 	})
 	for name, text := range map[string]string{"not-an-address": `"not-an-address" is not an address`, "10.87.2.10": `"everybody" is not a CIDR`} {
-		if err := part(result, name).Problem; err == nil || !strings.Contains(err.Error(), text) {
+		if err := vipPlan(result, name).Problem; err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("problem of %s: %v", name, err)
 		}
 	}
-	if part(result, "10.87.2.11").Problem != nil || len(result.State.VIPs) != 2 {
+	if vipPlan(result, "10.87.2.11").Problem != nil || len(result.State.VIPs) != 2 {
 		t.Errorf("problems %v, VIPs %v", problems(result), result.State.VIPs)
 	}
 }
@@ -127,14 +127,14 @@ func TestVIPWithAnotherAddressThanItsNameIsNotServed(t *testing.T) {
 		VIPs:   []*v1alpha1.VIP{thief},
 		Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice { return nil },
 	})
-	if err := part(result, thief.Name).Problem; err == nil || !strings.Contains(err.Error(), want) {
+	if err := vipPlan(result, thief.Name).Problem; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("problem %v, want %q", err, want)
 	}
 	if len(result.State.VIPs) != 0 || len(result.State.VIPs.VirtualServices()) != 0 {
 		t.Errorf("VIPs %v and servers %v, want none", result.State.VIPs, result.State.VIPs.VirtualServices())
 	}
-	machines := []NodeInfo{{Name: "n1", Ready: true, Interfaces: []model.Interface{}}}
-	if candidacy := Candidates(thief, machines, nil); !strings.Contains(candidacy.String(), want) {
+	nodes := []NodeInfo{{Name: "n1", Ready: true, Interfaces: []model.Interface{}}}
+	if candidacy := Candidates(thief, nodes, nil); !strings.Contains(candidacy.String(), want) {
 		t.Errorf("candidates %v excluded %v, want %q", candidacy.Nodes, candidacy.Excluded, want)
 	}
 }
@@ -149,7 +149,7 @@ func TestFrontendWithInvalidSourceRangesStaysClosed(t *testing.T) {
 			VIPs:   []*v1alpha1.VIP{vip("10.87.2.10", bad)},
 			Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice { return nil },
 		})
-		if len(result.State.VIPs.VirtualServices()) != 0 || part(result, "10.87.2.10").Problem == nil {
+		if len(result.State.VIPs.VirtualServices()) != 0 || vipPlan(result, "10.87.2.10").Problem == nil {
 			t.Errorf("%s: servers %v, problem %v; want a closed port", name, result.State.VIPs.VirtualServices(), problems(result))
 		}
 	}
@@ -189,7 +189,7 @@ func TestUnsuitableNodesAreNoCandidates(t *testing.T) {
 		edit(&m)
 		return m
 	}
-	machines := []NodeInfo{
+	nodes := []NodeInfo{
 		good,
 		change("silent", func(m *NodeInfo) { m.Interfaces = nil }),
 		change("excluded", func(m *NodeInfo) { m.Labels = map[string]string{"rack": "1", labelExclude: ""} }),
@@ -200,7 +200,7 @@ func TestUnsuitableNodesAreNoCandidates(t *testing.T) {
 	}
 	v := vip("10.87.2.10", web())
 	v.Spec.NodeSelector = &metav1.LabelSelector{MatchLabels: map[string]string{"rack": "1"}}
-	got := Candidates(v, machines, noEndpoints)
+	got := Candidates(v, nodes, noEndpoints)
 	if diff := cmp.Diff([]string{"good"}, got.Nodes); diff != "" {
 		t.Errorf("candidates (-want +got):\n%s", diff)
 	}
@@ -212,7 +212,7 @@ func TestUnsuitableNodesAreNoCandidates(t *testing.T) {
 			t.Errorf("%s is excluded because %q, want %q", name, got.Excluded[name], reason)
 		}
 	}
-	if got := Candidates(v, machines[1:], noEndpoints); !slices.Equal(got.Nodes, []string{"unready"}) {
+	if got := Candidates(v, nodes[1:], noEndpoints); !slices.Equal(got.Nodes, []string{"unready"}) {
 		t.Errorf("without a Ready node the candidates are %v, want only node unready", got.Nodes)
 	}
 }

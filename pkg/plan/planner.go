@@ -20,38 +20,38 @@ import (
 // Later results share the memory of snapshots and results, so the caller must not change either. An
 // unchanged VIP is the same pointer as before.
 type Planner struct {
-	node      nodeSettings
-	machines  []NodeInfo
-	directory directory
-	leanness  leanness
-	held      map[string]bool
-	routed    map[string]bool
-	down      map[model.Target]bool
-	excused   map[model.Target]bool
-	dead      map[string]string
-	round     int
-	disputed  map[netip.Addr]string
-	parts     cache[*VIPPlan]
-	order     []int // of the valid parts, by address
-	result    Result
+	node              nodeSettings
+	nodes             []NodeInfo
+	nodeIndex         nodeIndex
+	backendOnlyInputs backendOnlyInputs
+	held              map[string]bool
+	routed            map[string]bool
+	down              map[model.Target]bool
+	excused           map[model.Target]bool
+	dead              map[string]string
+	round             int
+	disputed          map[netip.Addr]string
+	plans             cache[*VIPPlan]
+	order             []int // of the valid plans, by address
+	result            Result
 
-	candidateMachines []NodeInfo
-	candidates        cache[*Candidacy]
-	alike             alike
+	candidateNodes  []NodeInfo
+	candidates      cache[*Candidacy]
+	candidatesCache candidatesCache
 }
 
 // nodeSettings are the settings of this node that affect the plans of all VIPs.
 type nodeSettings struct {
-	name          string
-	isolated      bool
-	resting       bool
-	skips         bool
-	bypass        string
-	interfaces    []model.Interface
-	routers       []netip.Addr
-	noRelay       model.RelayProblem
-	lack          model.MissingModule
-	proxyUsesIPVS bool
+	name           string
+	isolated       bool
+	resting        bool
+	skipsNetfilter bool
+	policyBypass   string
+	interfaces     []model.Interface
+	routers        []netip.Addr
+	noRelay        model.RelayProblem
+	missingModule  model.MissingModule
+	proxyUsesIPVS  bool
 }
 
 // Node plans the state of the node that took the snapshot.
@@ -61,10 +61,10 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 		snapshot.Routers, snapshot.NoRelay, snapshot.MissingModule, snapshot.ProxyUsesIPVS,
 	}
 	nodeChanged := !reflect.DeepEqual(p.node, node)
-	machinesChanged := !reflect.DeepEqual(p.machines, snapshot.Nodes)
-	var moved moves
-	if machinesChanged {
-		moved = movesBetween(p.machines, snapshot.Nodes, snapshot.Node)
+	nodesChanged := !reflect.DeepEqual(p.nodes, snapshot.Nodes)
+	var moved nodeChanges
+	if nodesChanged {
+		moved = nodeChangesBetween(p.nodes, snapshot.Nodes, snapshot.Node)
 	}
 	heldChanged := !reflect.DeepEqual(p.held, snapshot.Held) ||
 		!reflect.DeepEqual(p.routed, snapshot.Routed)
@@ -74,14 +74,17 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 	changedHosts := changedHosts(p.dead, snapshot.DeadNodes)
 	drained := snapshot.DrainRound == 0 || p.round != snapshot.DrainRound
 	asPlanned := slices.Equal(p.result.State.VIPs, snapshot.Previous)
-	p.node, p.machines, p.held, p.down = node, snapshot.Nodes, snapshot.Held, snapshot.Down
-	p.round, p.routed, p.dead, p.excused = snapshot.DrainRound, snapshot.Routed, snapshot.DeadNodes, snapshot.Excused
-	if machinesChanged {
-		p.directory = directoryOf(snapshot.Nodes)
+	p.node, p.nodes, p.held, p.down = node, snapshot.Nodes, snapshot.Held, snapshot.Down
+	p.round = snapshot.DrainRound
+	p.routed = snapshot.Routed
+	p.dead = snapshot.DeadNodes
+	p.excused = snapshot.Excused
+	if nodesChanged {
+		p.nodeIndex = indexNodes(snapshot.Nodes)
 	}
-	snapshot.disputed, snapshot.directory = p.disputed, p.directory
-	leanChanged := !reflect.DeepEqual(p.leanness, snapshot.leanness())
-	p.leanness = snapshot.leanness()
+	snapshot.disputed, snapshot.nodeIndex = p.disputed, p.nodeIndex
+	backendOnlyChanged := !reflect.DeepEqual(p.backendOnlyInputs, snapshot.backendOnlyInputs())
+	p.backendOnlyInputs = snapshot.backendOnlyInputs()
 
 	previous := func(vip *v1alpha1.VIP, last *VIPPlan) *model.VIP {
 		if last != nil && asPlanned {
@@ -90,57 +93,57 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 		addr, _ := addressOf(vip) // an invalid address has no state
 		return snapshot.Previous.Find(addr)
 	}
-	parts := p.parts.update(snapshot.VIPs, func(in *inputs, vip *v1alpha1.VIP, last *VIPPlan) bool {
-		return !nodeChanged && !moved.affect(in, last) && (!machinesChanged || !in.choosesNodes) &&
+	plans := p.plans.update(snapshot.VIPs, func(in *inputs, vip *v1alpha1.VIP, last *VIPPlan) bool {
+		return !nodeChanged && !moved.affect(in, last) && (!nodesChanged || !in.choosesNodes) &&
 			(!heldChanged || in.held == snapshot.Held[vip.Name] &&
 				in.routed == snapshot.Routed[vip.Name]) &&
-			(!leanChanged || in.lean == snapshot.isLean(vip)) &&
-			!last.isOutdated(changedTargets, drained) && !last.hasAny(changedHosts) && in.hasSpecOf(vip) &&
+			(!backendOnlyChanged || in.backendOnly == snapshot.isBackendOnly(vip)) &&
+			!last.isOutdated(changedTargets, drained) && !last.hasBackendOn(changedHosts) && in.hasSpecOf(vip) &&
 			in.hasEndpointsOf(snapshot.Slices) && in.previous == previous(vip, last)
 	}, func(vip *v1alpha1.VIP, last *VIPPlan) (inputs, *VIPPlan) {
 		return planVIP(&snapshot, vip, previous(vip, last), last)
 	})
 
-	if moved.any() || nodeChanged || !model.Same(p.result.VIPPlans, parts) {
-		parts = p.settleDisputes(snapshot, parts)
+	if moved.any() || nodeChanged || !model.Same(p.result.VIPPlans, plans) {
+		plans = p.replanDisputedLocations(snapshot, plans)
 		sameVIP := func(a, b *VIPPlan) bool { return a == b || a.VIP == b.VIP && a.address() == b.address() }
-		if !slices.EqualFunc(p.result.VIPPlans, parts, sameVIP) {
-			p.order = byAddress(parts)
+		if !slices.EqualFunc(p.result.VIPPlans, plans, sameVIP) {
+			p.order = byAddress(plans)
 		}
-		p.result = p.result.with(&snapshot, moved.any() || nodeChanged, parts, p.order)
+		p.result = p.result.withVIPPlans(&snapshot, moved.any() || nodeChanged, plans, p.order)
 	}
 	return p.result
 }
 
-// planVIP plans one VIP. last is its last part, or nil.
+// planVIP plans one VIP. last is its last plan, or nil.
 func planVIP(snapshot *Snapshot, vip *v1alpha1.VIP, previous *model.VIP, last *VIPPlan) (inputs, *VIPPlan) {
 	in := inputsOf(snapshot, vip, previous)
-	part := in.plan(*snapshot)
-	if last != nil && reflect.DeepEqual(last.State, part.State) {
-		part.State = last.State
+	vipPlan := in.plan(*snapshot)
+	if last != nil && reflect.DeepEqual(last.State, vipPlan.State) {
+		vipPlan.State = last.State
 	}
-	return in, unlessEqual(last, part)
+	return in, reuseIfEqual(last, vipPlan)
 }
 
 // Candidates returns the candidates of each VIP. An unchanged result is the same pointer as before.
 func (p *Planner) Candidates(
-	vips []*v1alpha1.VIP, machines []NodeInfo,
+	vips []*v1alpha1.VIP, nodes []NodeInfo,
 	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) []*Candidacy {
-	machinesChanged := p.alike.results == nil || !reflect.DeepEqual(p.candidateMachines, machines)
-	p.candidateMachines = machines
-	if machinesChanged {
-		p.alike.reset(machines)
+	nodesChanged := p.candidatesCache.results == nil || !reflect.DeepEqual(p.candidateNodes, nodes)
+	p.candidateNodes = nodes
+	if nodesChanged {
+		p.candidatesCache.reset(nodes)
 	}
 	return p.candidates.update(vips, func(in *inputs, vip *v1alpha1.VIP, _ *Candidacy) bool {
-		return !machinesChanged && in.hasSpecOf(vip) && in.hasEndpointsOf(endpoints)
+		return !nodesChanged && in.hasSpecOf(vip) && in.hasEndpointsOf(endpoints)
 	}, func(vip *v1alpha1.VIP, last *Candidacy) (inputs, *Candidacy) {
 		in := inputs{vip: vip, services: servicesOf(vip, endpoints, decidesCandidates(vip))}
-		compute := func() Candidacy { return candidates(vip, machines, p.alike.networks, endpoints) }
-		if key := p.alike.key(vip); key != "" && len(in.services) == 0 {
-			return in, p.alike.share(key, compute)
+		compute := func() Candidacy { return candidates(vip, nodes, p.candidatesCache.networks, endpoints) }
+		if key := p.candidatesCache.keyOf(vip); key != "" && len(in.services) == 0 {
+			return in, p.candidatesCache.getOrCompute(key, compute)
 		}
-		return in, unlessEqual(last, new(compute()))
+		return in, reuseIfEqual(last, new(compute()))
 	})
 }
 
@@ -157,12 +160,12 @@ func changedTargets(before, now map[model.Target]bool) map[netip.AddrPort]bool {
 	return changed
 }
 
-// byAddress returns the index of one part for each valid address, sorted by address.
-func byAddress(parts []*VIPPlan) (order []int) {
-	for i, part := range parts {
-		if part.State != nil {
+// byAddress returns the index of one plan for each valid address, sorted by address.
+func byAddress(plans []*VIPPlan) (order []int) {
+	for i, vipPlan := range plans {
+		if vipPlan.State != nil {
 			order = append(order, i)
 		}
 	}
-	return ordered(order, func(a, b int) int { return parts[a].State.Compare(parts[b].State) })
+	return sortedUnique(order, func(a, b int) int { return plans[a].State.Compare(plans[b].State) })
 }

@@ -49,7 +49,7 @@ func newHistory(seed uint64) *history {
 		},
 	}
 	for i := range 3 {
-		h.Nodes = append(h.Nodes, machine(fmt.Sprintf("n%d", i+1), h.interfaces))
+		h.Nodes = append(h.Nodes, nodeInfo(fmt.Sprintf("n%d", i+1), h.interfaces))
 	}
 	return h
 }
@@ -128,7 +128,7 @@ func (h *history) change() string {
 		return "hold " + name
 	case 5:
 		h.Nodes = slices.Clone(h.Nodes)
-		h.Nodes[h.IntN(3)] = machine(fmt.Sprintf("n%d", 1+h.IntN(3)), h.interfaces, func(m *NodeInfo) {
+		h.Nodes[h.IntN(3)] = nodeInfo(fmt.Sprintf("n%d", 1+h.IntN(3)), h.interfaces, func(m *NodeInfo) {
 			m.Ready = h.IntN(2) == 0
 			if h.IntN(2) == 0 {
 				m.TunnelEndpoints = m.Addresses
@@ -165,8 +165,8 @@ func (h *history) change() string {
 // verdicts returns the failed health check targets of the plan.
 func (h *history) verdicts() map[model.Target]bool {
 	down := map[model.Target]bool{}
-	for _, part := range Node(h.Snapshot).VIPPlans {
-		for _, checked := range part.Checked {
+	for _, vipPlan := range Node(h.Snapshot).VIPPlans {
+		for _, checked := range vipPlan.Checked {
 			if h.down[checked.Target.Addr] {
 				down[checked.Target] = true
 			}
@@ -178,7 +178,7 @@ func (h *history) verdicts() map[model.Target]bool {
 // planned compares errors by their text, and treats nil and empty lists alike.
 var planned = cmp.Options{
 	cmp.Transformer("text", func(err error) string { return fmt.Sprint(err) }),
-	cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{}, netip.Prefix{}), cmpopts.EquateEmpty(), cmp.AllowUnexported(VIPPlan{}, place{}),
+	cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{}, netip.Prefix{}), cmpopts.EquateEmpty(), cmp.AllowUnexported(VIPPlan{}, backendLocation{}),
 }
 
 // TestPlannerReturnsTheSameResultsAsAFreshPlan plays random histories. After each change the
@@ -218,22 +218,22 @@ func TestPlannerReturnsTheSameResultsAsAFreshPlan(t *testing.T) {
 }
 
 func written(result Result) string {
-	var parts []any
-	for _, part := range result.VIPPlans {
-		parts = append(parts, *part, fmt.Sprint(part.State))
+	var plans []any
+	for _, vipPlan := range result.VIPPlans {
+		plans = append(plans, *vipPlan, fmt.Sprint(vipPlan.State))
 	}
-	return fmt.Sprint(result.State, parts)
+	return fmt.Sprint(result.State, plans)
 }
 
 // checkChanges fails unless Changes returns exactly the parts that differ, and each part once.
 func checkChanges(t *testing.T, before, now []*VIPPlan) {
 	t.Helper()
 	want, got := map[string][2]*VIPPlan{}, map[string][2]*VIPPlan{}
-	for _, part := range before {
-		want[part.VIP] = [2]*VIPPlan{part, nil}
+	for _, vipPlan := range before {
+		want[vipPlan.VIP] = [2]*VIPPlan{vipPlan, nil}
 	}
-	for _, part := range now {
-		want[part.VIP] = [2]*VIPPlan{want[part.VIP][0], part}
+	for _, vipPlan := range now {
+		want[vipPlan.VIP] = [2]*VIPPlan{want[vipPlan.VIP][0], vipPlan}
 	}
 	maps.DeleteFunc(want, func(_ string, pair [2]*VIPPlan) bool { return pair[0] == pair[1] })
 	for old, new := range Changes(before, now) {
@@ -307,13 +307,13 @@ func TestPlannerReplansOnlyChangedVIPs(t *testing.T) {
 	}
 }
 
-func name(parts ...*VIPPlan) string {
-	return parts[slices.IndexFunc(parts, func(p *VIPPlan) bool { return p != nil })].VIP
+func name(plans ...*VIPPlan) string {
+	return plans[slices.IndexFunc(plans, func(p *VIPPlan) bool { return p != nil })].VIP
 }
 
-// TestPlannerWithoutVIPsAcceptsChangedMachines deletes the last VIP and changes a node at the same
+// TestPlannerWithoutVIPsAcceptsChangedNodes deletes the last VIP and changes a node at the same
 // time. A speaker once panicked then.
-func TestPlannerWithoutVIPsAcceptsChangedMachines(t *testing.T) {
+func TestPlannerWithoutVIPsAcceptsChangedNodes(t *testing.T) {
 	h := newHistory(1)
 	var planner Planner
 	h.VIPs = []*v1alpha1.VIP{h.randomVIP(0)}

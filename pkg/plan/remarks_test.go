@@ -18,7 +18,7 @@ func TestEachServiceOfAVIPLearnsOnlyAboutItsOwnForwarding(t *testing.T) {
 	v := vip("10.87.2.10", frontend("web", 80, v1alpha1.ForwardDirect),
 		frontend("web", 81, v1alpha1.ForwardDirect), frontend("web-2", 82, v1alpha1.ForwardTransparent),
 		frontend("fine", 83, v1alpha1.ForwardMasquerade))
-	all := part(planForNode("n1", true, v, endpoint{address: "10.244.2.2", node: "n2"}), v.Name).Remarks
+	all := vipPlan(planForNode("n1", true, v, endpoint{address: "10.244.2.2", node: "n2"}), v.Name).Remarks
 	for name, want := range map[string]string{
 		"web":   "port 80/TCP is masqueraded: forwarding Direct needs backends that have the VIP",
 		"web-2": "port 82/TCP is masqueraded: forwarding Transparent needs scheduler mh",

@@ -27,12 +27,12 @@ func planTransparent(node string, change ...func(*v1alpha1.Frontend)) Result {
 		m.TunnelEndpoints = m.Addresses
 		m.PodNetworks = []netip.Prefix{netip.MustParsePrefix("10.244." + m.Name[1:] + ".0/24")}
 	}
-	return planPods(node, frontend, machine("n1", tunnels), machine("n2", tunnels), machine("n3"))
+	return planPods(node, frontend, nodeInfo("n1", tunnels), nodeInfo("n2", tunnels), nodeInfo("n3"))
 }
 
-func planPods(node string, frontend v1alpha1.Frontend, machines ...NodeInfo) Result {
+func planPods(node string, frontend v1alpha1.Frontend, nodes ...NodeInfo) Result {
 	return Node(Snapshot{
-		VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontend)}, Node: node, Nodes: machines,
+		VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontend)}, Node: node, Nodes: nodes,
 		Interfaces: []model.Interface{eth0, {Name: "cni0"}},
 		Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice {
 			return []*discoveryv1.EndpointSlice{endpointSlice(discoveryv1.AddressTypeIPv4, "http", 8080,
@@ -77,8 +77,8 @@ func TestPodsOfANodeWithoutTunnelsAreMasqueraded(t *testing.T) {
 	if all := problems(result); len(all) > 0 {
 		t.Errorf("an older speaker is no problem to report: %v", all)
 	}
-	obstacle := func(m *NodeInfo) { m.TunnelError = "run modprobe ipip on the node" }
-	result = planPods("n1", forwarded(v1alpha1.ForwardTransparent, nil), machine("n1"), machine("n2"), machine("n3", obstacle))
+	problem := func(m *NodeInfo) { m.TunnelError = "run modprobe ipip on the node" }
+	result = planPods("n1", forwarded(v1alpha1.ForwardTransparent, nil), nodeInfo("n1"), nodeInfo("n2"), nodeInfo("n3", problem))
 	want := "VIP 10.87.2.10: port 80/TCP is masqueraded: pods of node n3 see this node as their client, " +
 		"because their node takes no packets in tunnels: run modprobe ipip on the node"
 	if all := problems(result); len(all) != 1 || all[0].Error() != want {
@@ -112,9 +112,9 @@ func TestTransparentMayBeImpossibleOrNeedless(t *testing.T) {
 // TestAffinityNeedsNoPersistenceOfMarkedServices matters because IPVS would keep the port of the VIP.
 func TestAffinityNeedsNoPersistenceOfMarkedServices(t *testing.T) {
 	result := planTransparent("n1", func(f *v1alpha1.Frontend) { f.AffinitySeconds = 120 })
-	for _, server := range result.State.VIPs.VirtualServices() {
-		if persists := server.Persistence > 0; persists != (server.Mark == 0) || server.Scheduler != model.Maglev {
-			t.Errorf("mark %x: persistence %d, scheduler %v", server.Mark, server.Persistence, server.Scheduler)
+	for _, virtualService := range result.State.VIPs.VirtualServices() {
+		if persists := virtualService.Persistence > 0; persists != (virtualService.Mark == 0) || virtualService.Scheduler != model.Maglev {
+			t.Errorf("mark %x: persistence %d, scheduler %v", virtualService.Mark, virtualService.Persistence, virtualService.Scheduler)
 		}
 	}
 	if len(result.State.VIPs.VirtualServices()) != 3 {
@@ -132,12 +132,12 @@ func TestPodsBehindAPluginThatSkipsNetfilterAreMasqueraded(t *testing.T) {
 }
 
 func TestOnlyTheClosedFrontendsOfANodeAreMasqueraded(t *testing.T) {
-	for closed, tunnels := range map[string]int{"10.87.2.10:80/TCP": 0, "10.87.2.10:80/UDP": 1} {
-		result := planPods("n1", forwarded(v1alpha1.ForwardTransparent, nil), machine("n1"), machine("n2", func(m *NodeInfo) {
-			m.TunnelEndpoints, m.TunnelFailures = m.Addresses, model.TunnelFailures{{Frontends: []string{closed}, Why: "a firewall"}}
+	for failure, tunnels := range map[string]int{"10.87.2.10:80/TCP": 0, "10.87.2.10:80/UDP": 1} {
+		result := planPods("n1", forwarded(v1alpha1.ForwardTransparent, nil), nodeInfo("n1"), nodeInfo("n2", func(m *NodeInfo) {
+			m.TunnelEndpoints, m.TunnelFailures = m.Addresses, model.TunnelFailures{{Frontends: []string{failure}, Why: "a firewall"}}
 		}))
 		if got := len(result.State.PodTunnels) - 1; got != tunnels || len(problems(result)) != 1-tunnels {
-			t.Errorf("with %s closed, %d pods get tunnels, and the problems are %v", closed, got, problems(result))
+			t.Errorf("with %s closed, %d pods get tunnels, and the problems are %v", failure, got, problems(result))
 		}
 	}
 }

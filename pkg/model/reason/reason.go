@@ -4,6 +4,7 @@
 package reason
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 )
@@ -49,6 +50,25 @@ func (f Finding) String() string {
 		return f.Sentence
 	}
 	return f.Sentence + ": " + f.Remedy
+}
+
+// Err returns the finding as an error, or nil if nothing was found.
+func (f Finding) Err() error {
+	if !f.Found() {
+		return nil
+	}
+	return &Error{f}
+}
+
+// Error is a Finding as an error.
+type Error struct{ Finding }
+
+func (e *Error) Error() string { return e.String() }
+
+// Is reports whether an error, or one that it wraps, has this reason.
+func (r *Reason) Is(err error) bool {
+	found, ok := errors.AsType[*Error](err)
+	return ok && found.Reason == r
 }
 
 // About returns the verdict on an address: the effect, the sentence and the remedy.

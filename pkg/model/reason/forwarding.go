@@ -1,0 +1,42 @@
+package reason
+
+// Why a port is masqueraded although its settings ask for another forwarding.
+var (
+	UnknownForwarding = &Reason{Sentence: "forwarding %q is not one of Masquerade, Direct, Tunnel, Transparent, ServiceProxy",
+		Remedy: "set it to one of them in the pool or by annotation fairlead.dev/forwarding"}
+	TransparentToStatic = &Reason{Sentence: "forwarding Transparent is for pods and nodes",
+		Remedy: "if the listed addresses have the VIP, use Direct or Tunnel, otherwise Masquerade"}
+	IsolatedForwarding = &Reason{Sentence: "forwarding %s does not work from an isolated network namespace",
+		Remedy: "run the speakers with --placement=host"}
+	DSRChangesNoPort = &Reason{Sentence: "forwarding %s leaves the port as it is, and backend %s listens on another one",
+		Remedy: "use one port for both, or forwarding Masquerade"}
+	DSRToPod = &Reason{Sentence: "forwarding %s needs backends that have the VIP themselves, and %s is a pod",
+		Remedy: "use backends of kind Nodes or pods on the host's network, or forwarding Masquerade"}
+	SkipsNetfilter = &Reason{
+		Sentence: "network plugin Cilium sends answers of pods past netfilter (eBPF host routing), so clients would not get them",
+		Remedy:   "set bpf.hostLegacyRouting=true in the values of Cilium, or forwarding Masquerade"}
+	TransparentNeedsMaglev = &Reason{
+		Sentence: "forwarding Transparent needs scheduler mh, by which all nodes choose the same pod, and the scheduler is %s",
+		Remedy:   "set mh, or forwarding Masquerade"}
+	NoTunnelEndpoint = &Reason{Sentence: "forwarding Transparent needs an address of node %s in the VIP's family",
+		Remedy: "add one, or use forwarding Masquerade"}
+	WrongEndpointNode = &Reason{Sentence: "backend %s does not see its clients, because EndpointSlice %s puts it on node %s, " +
+		"and other objects of the cluster put this address elsewhere",
+		Remedy: "correct nodeName of the endpoint, or remove the endpoint"}
+	// The last detail of these three is the tunnel failure, which has its remedy.
+	NoTunnelToNode     = &Reason{Sentence: "node %s sees this node as its client, because it takes no packets in tunnels: %s"}
+	NoTunnelToPods     = &Reason{Sentence: "pods of node %s see this node as their client, because their node takes no packets in tunnels: %s"}
+	NoTunnelToThisNode = &Reason{Sentence: "pods of node %s see other nodes as their client, because their node takes no packets in tunnels: %s"}
+)
+
+// Why a port does not work as its other settings say.
+var (
+	UntrustedSlice = &Reason{Sentence: "the pool has untrustedTenants, and the service proxy would use EndpointSlice %s, " +
+		"which Kubernetes has not made from spec.selector", Remedy: "delete it, or choose another forwarding"}
+	BesideKubeProxyIPVS = &Reason{Sentence: "another Service of the address has forwarding ServiceProxy, and kube-proxy in " +
+		"ipvs mode rejects the other ports of its addresses", Remedy: "give both Services the same forwarding, or two addresses"}
+	AffinityBehindRelay = &Reason{Sentence: "behind the relay for the PROXY protocol IPVS sees only one client",
+		Remedy: "remove sessionAffinity, and use another scheduler than sh"}
+	// The last detail says why the policy loop is missing, with a remedy.
+	NoPolicyLoop = &Reason{Sentence: "node %s sends to its pods past the forward hook, where plugins such as Calico enforce them: %s"}
+)

@@ -1,0 +1,96 @@
+package reason
+
+import (
+	"strings"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+const (
+	addRelay = "add it by kubectl apply -k manifests/relay, or in a release of Helm by helm upgrade fairlead " +
+		"charts/fairlead -n fairlead-system --reuse-values --set relay.enabled=true; if it is installed, see kubectl " +
+		"fairlead status"
+	addRelayOnHosts = "add it by fairlead-lb unit --relay > /etc/systemd/system/fairlead-relay.service && systemctl " +
+		"enable --now fairlead-relay; if it is installed, see its log"
+	lookAtRelay = "look at the node's pod of DaemonSet fairlead-relay"
+)
+
+// Why a node writes no headers of the PROXY protocol. It gets a VIP that needs them only if no other node is left.
+var (
+	NoRelay       = &Reason{Sentence: "no relay for the PROXY protocol runs there", Remedy: addRelay}
+	RelayStopping = &Reason{Sentence: "its relay for the PROXY protocol is stopping, and has no successor", Remedy: lookAtRelay}
+	RelaySilent   = &Reason{Sentence: "its relay for the PROXY protocol does not answer", Remedy: lookAtRelay}
+	RelayIsolated = &Reason{Sentence: "isolated datapaths have no relay for the PROXY protocol",
+		Remedy: "run the speakers with --placement=host"}
+	RelayUnknown = &Reason{Sentence: "its speaker is too old for the PROXY protocol", Remedy: "finish the upgrade"}
+)
+
+// Why no node writes the headers for a port.
+var (
+	// The detail of NoHeader is a remark of a speaker, which has its remedy.
+	NoHeader = &Reason{v1alpha1.VIPReasonNoRelay, refusing, "%s", ""}
+	// The detail of NoRelayAnywhere is a node with its reason.
+	NoRelayAnywhere = &Reason{Sentence: "node %s: %s"}
+	RelayPortTaken  = &Reason{Sentence: "the relay for the PROXY protocol needs port %d/TCP of the address, which is a frontend",
+		Remedy: "use another port, or another address"}
+	NoVersion = &Reason{Sentence: "it needs a header of the PROXY protocol, and the VIP names no version",
+		Remedy: "for backends of the kinds Nodes and Static set spec.proxyProtocol of the VIPPool; otherwise apply manifests/crds"}
+)
+
+// PastPolicies is no fault, but an owner who relies on a default deny must hear of it. Kubernetes always admits a node
+// to its own pods.
+var PastPolicies = &Reason{Sentence: "no NetworkPolicy keeps clients from ports with the PROXY protocol, not even a default " +
+	"deny, because the relay always reaches the pods of its own node",
+	Remedy: "limit them by spec.loadBalancerSourceRanges"}
+
+// OpenRelay finds a port of a VIP at which the relay takes all clients to pods. service is "namespace/name", or "" for any.
+func OpenRelay(vip *v1alpha1.VIP, service string) Finding {
+	for i := range vip.Spec.Frontends {
+		f := &vip.Spec.Frontends[i]
+		if f.ProxyProtocol != "" && len(f.ClientRanges()) == 0 && backendKind(vip.Spec.Frontends[i:i+1]) == "" &&
+			(service == "" || service == f.Service.Namespace+"/"+f.Service.Name) {
+			return PastPolicies.For()
+		}
+	}
+	return Finding{}
+}
+
+// Headerless is the effect of these reasons in the remarks of speakers, with %s for the port.
+const Headerless = "%s takes no connections"
+
+// ForRelayProblem returns the reason for a problem of a relay, which may be empty.
+func ForRelayProblem(problem model.RelayProblem) Finding {
+	switch problem {
+	case "":
+		return Finding{}
+	case model.RelayStopping:
+		return RelayStopping.For()
+	case model.RelaySilent:
+		return RelaySilent.For()
+	case model.RelayIsolated:
+		return RelayIsolated.For()
+	case model.RelayUnknown:
+		return RelayUnknown.For()
+	default:
+		return NoRelay.For()
+	}
+}
+
+// headerless finds the remark on a port that lacks its header. service is "namespace/name", or "" for any.
+func headerless(vip *v1alpha1.VIP, service string) Finding {
+	remarks := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPForwarded)
+	if remarks == nil {
+		return Finding{}
+	}
+	for remark := range strings.SplitSeq("; "+remarks.Message, "; Service ") {
+		name, text, _ := strings.Cut(remark, ": ")
+		effect, _, _ := strings.Cut(text, ": ")
+		if (service == "" || name == service) && strings.HasSuffix(effect, strings.TrimPrefix(Headerless, "%s")) {
+			return NoHeader.As(text)
+		}
+	}
+	return Finding{}
+}

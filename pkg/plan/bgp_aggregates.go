@@ -1,0 +1,90 @@
+package plan
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// RouteShape says by which routes a VIP is announced.
+type RouteShape struct {
+	// Aggregate is the route for a network around the VIP. It is invalid if there is none.
+	Aggregate netip.Prefix
+	// Single says that the VIP has a route of its own. Routers prefer it to the aggregate.
+	Single bool
+	// Problem says why the VIP lacks the aggregate that its pool asks for.
+	Problem error
+}
+
+// RouteShapes returns the shape of each VIP. A node that announces an aggregate gets packets for all VIPs in the
+// aggregate. Some of these nodes may be wrong for a VIP. Such a VIP also gets a route of its own.
+func RouteShapes(vips []*v1alpha1.VIP, nodes []NodeInfo, peers []*v1alpha1.BGPPeer) []RouteShape {
+	shapes, pools := make([]RouteShape, len(vips)), map[netip.Prefix][]string{}
+	problems := map[netip.Prefix]error{}
+	for i, vip := range vips {
+		if vip.Spec.Aggregate == nil || !vip.Spec.ByBGP() {
+			continue
+		}
+		addr, err := addressOf(vip)
+		network := vip.Spec.Aggregate.Around(addr)
+		if err != nil || network.IsSingleIP() {
+			continue
+		}
+		if _, known := problems[network]; !known {
+			problems[network] = aggregateProblem(network, nodes, peers)
+		}
+		shapes[i].Problem = problems[network]
+		if shapes[i].Problem == nil {
+			shapes[i].Aggregate = network
+			if !slices.Contains(pools[network], vip.Spec.Pool) {
+				pools[network] = append(pools[network], vip.Spec.Pool)
+			}
+		}
+	}
+	failed := map[string]bool{}
+	for _, node := range nodes {
+		for _, name := range node.FailedVIPs {
+			failed[name] = true
+		}
+	}
+	for i, vip := range vips {
+		shapes[i].Single = len(pools[shapes[i].Aggregate]) != 1 || failed[vip.Name] ||
+			vip.Spec.WithdrawWithoutBackends || hasLocalPods(vip)
+	}
+	return shapes
+}
+
+func hasLocalPods(vip *v1alpha1.VIP) bool {
+	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return needsLocalPods(&f) })
+}
+
+// aggregateProblem says whose packets the route for a network would take away.
+func aggregateProblem(network netip.Prefix, nodes []NodeInfo, peers []*v1alpha1.BGPPeer) error {
+	problem := func(format string, args ...any) error {
+		return reason.BadAggregate.For(network, fmt.Sprintf(format, args...)).Err()
+	}
+	for _, node := range nodes {
+		networks := slices.Clone(node.PodNetworks)
+		for _, item := range node.Interfaces {
+			networks = append(networks, item.Prefixes...)
+		}
+		if i := slices.IndexFunc(networks, network.Overlaps); i >= 0 {
+			return problem("overlaps network %s of node %s", networks[i], node.Name)
+		}
+		addresses := slices.Concat(node.Addresses, node.Own, node.Gateways)
+		if i := slices.IndexFunc(addresses, network.Contains); i >= 0 {
+			return problem("contains %s, an address or a gateway of node %s", addresses[i], node.Name)
+		}
+	}
+	for _, peer := range peers {
+		for _, text := range peer.Spec.Addresses {
+			if router, err := RouterOf(text); err == nil && network.Contains(router) {
+				return problem("contains %s, a router of BGPPeer %s", router, peer.Name)
+			}
+		}
+	}
+	return nil
+}

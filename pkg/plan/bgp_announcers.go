@@ -1,0 +1,157 @@
+package plan
+
+import (
+	"maps"
+	"slices"
+
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// Ranks of nodes that announce a VIP by BGP. Routers use the nodes with the lowest rank alone.
+const (
+	rankReady     = 0
+	rankEvacuated = 1
+	rankUnready   = 2
+	// RankCutOff is the rank of a node that may lack the rest of the cluster.
+	RankCutOff = 3
+	// RankStopping is added by a speaker that stops, and whose node may stop too.
+	RankStopping = 3
+)
+
+// announcers finds the nodes that announce a VIP by BGP, with their ranks. All nodes do that may
+// serve the VIP, so no two nodes have to agree. The VIP needs no interface with its network.
+func announcers(
+	vip *v1alpha1.VIP, nodes []NodeInfo, localNodes map[types.NamespacedName]map[string]bool, idle bool,
+) Candidacy {
+	out := Candidacy{Ranks: map[string]int{}, Excluded: map[string]reason.Finding{}}
+	for _, node := range nodes {
+		name := node.Name
+		// Connections to the pods of one node cannot continue through another. The route goes with the
+		// last pod, so a drain needs no worse rank.
+		node.Cordoned = node.Cordoned && len(localNodes) == 0
+		switch problem, service := servingProblem(vip, node), serviceWithoutPods(localNodes, name); {
+		case problem.Found():
+			out.Excluded[name] = problem
+		case service != "":
+			out.Excluded[name], out.LacksPods = reason.NoPodThere.For(service), true
+			out.NonAnnouncers = append(out.NonAnnouncers, name)
+		case idle:
+			out.Excluded[name] = reason.Idle.For()
+		case node.Resting:
+			out.Excluded[name] = restReason(node)
+		case !node.Ready:
+			out.Ranks[name], out.Excluded[name] = rankUnready, reason.NotReady.For()
+		case evacuationReason(node).Found():
+			out.Ranks[name], out.Excluded[name] = rankEvacuated, evacuationReason(node)
+		default:
+			out.Ranks[name] = rankReady
+		}
+	}
+	if most := int(vip.Spec.MaxAnnouncers); most > 0 && len(out.Ranks) > most && len(localNodes) == 0 {
+		out.limitAnnouncers(vip, nodes)
+	}
+	if len(out.Ranks) == 0 {
+		out.NonAnnouncers = nil // another site may have the address
+	}
+	return out
+}
+
+// limitAnnouncers keeps as many announcers as the pool allows. The others serve without a route, so that no
+// packet is lost while routers change over.
+func (c *Candidacy) limitAnnouncers(vip *v1alpha1.VIP, nodes []NodeInfo) {
+	able := map[string]*NodeInfo{}
+	for i := range nodes {
+		if _, announces := c.Ranks[nodes[i].Name]; announces {
+			able[nodes[i].Name] = &nodes[i]
+		}
+	}
+	weights := peeringWeights(vip, able)
+	for node := range weights {
+		weights[node] += trueFirst(able[node].Spare)
+	}
+	if peered := len(weights); peered > 0 && peered < len(able) { // no zone is worth a node without a session
+		maps.DeleteFunc(able, func(node string, _ *NodeInfo) bool { return weights[node] == 0 })
+	}
+	chosen := nodeChooser{}.choose(able, weights, int(vip.Spec.MaxAnnouncers))
+	for _, node := range slices.Sorted(maps.Keys(c.Ranks)) {
+		if !slices.Contains(chosen, node) {
+			delete(c.Ranks, node)
+			c.Excluded[node] = reason.Surplus.For(vip.Spec.Pool)
+			c.NonAnnouncers = append(c.NonAnnouncers, node)
+		}
+	}
+}
+
+// peeringWeights gives a weight to the nodes with a session that could carry the route of a VIP.
+func peeringWeights(vip *v1alpha1.VIP, nodes map[string]*NodeInfo) map[string]int {
+	addr, _ := addressOf(vip) // an invalid address has no route
+	weights := map[string]int{}
+	for name, node := range nodes {
+		if slices.ContainsFunc(node.Sessions, func(s model.Peering) bool {
+			return (len(vip.Spec.BGPPeers) == 0 || slices.Contains(vip.Spec.BGPPeers, s.Peer)) &&
+				(addr.Is4() && s.IPv4 || addr.Is6() && s.IPv6)
+		}) {
+			weights[name] = 1
+		}
+	}
+	return weights
+}
+
+// rankOf returns the rank of a node by its Node object.
+func rankOf(node *NodeInfo) int {
+	switch {
+	case !node.Ready:
+		return rankUnready
+	case evacuationReason(*node).Found():
+		return rankEvacuated
+	}
+	return rankReady
+}
+
+// Serves reports whether a node takes packets for a VIP by BGP, with or without a route.
+func (c Candidacy) Serves(node string) bool {
+	_, announces := c.Ranks[node]
+	return announces || slices.Contains(c.NonAnnouncers, node)
+}
+
+// isIdle reports whether a VIP gets no route because no pod serves. Only its speaker knows whether health
+// checks leave a node a backend: see VIPPlan.HasBackends.
+func isIdle(vip *v1alpha1.VIP, endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice) bool {
+	serves := func(e discoveryv1.Endpoint) bool { return readinessOf(e.Conditions) != notServing }
+	return vip.Spec.WithdrawWithoutBackends &&
+		!slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
+			return !onPods(&f) || slices.ContainsFunc(endpoints(serviceOf(&f)),
+				func(s *discoveryv1.EndpointSlice) bool { return slices.ContainsFunc(s.Endpoints, serves) })
+		})
+}
+
+// decidesCandidates returns a filter for the frontends of a VIP whose endpoints decide its candidates.
+func decidesCandidates(vip *v1alpha1.VIP) func(*v1alpha1.Frontend) bool {
+	if vip.Spec.WithdrawWithoutBackends {
+		return onPods
+	}
+	return needsLocalPods
+}
+
+// HasBackends reports whether a port of the VIP has ready backends, and as many as its quorum.
+func (p *VIPPlan) HasBackends() bool {
+	ready := p.Backends.Ready
+	for _, shortfall := range p.Shortfalls {
+		ready -= shortfall.Count.Ready
+	}
+	return ready > 0
+}
+
+// ContinuesElsewhere reports whether the settings of a VIP let its connections continue through other nodes.
+func ContinuesElsewhere(vip *v1alpha1.VIP) bool {
+	return !slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
+		scheduler, err := schedulerOf(&f)
+		return err != nil || scheduler.Name != model.MaglevByPort.Name || needsLocalPods(&f) ||
+			f.Forwarding == "" || f.Forwarding == v1alpha1.ForwardMasquerade || f.Forwarding == v1alpha1.ForwardServiceProxy
+	})
+}

@@ -1,0 +1,171 @@
+package plan
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// PeersWith reports whether a BGPPeer applies to a node with some labels.
+func PeersWith(peer *v1alpha1.BGPPeer, nodeLabels map[string]string) (bool, error) {
+	if peer.Spec.NodeSelector == nil {
+		return true, nil
+	}
+	selector, err := metav1.LabelSelectorAsSelector(peer.Spec.NodeSelector)
+	if err != nil {
+		return false, fmt.Errorf("spec.nodeSelector cannot be read: %w", err)
+	}
+	return selector.Matches(labels.Set(nodeLabels)), nil
+}
+
+// RouterOf reads an entry of spec.addresses of a BGPPeer.
+func RouterOf(text v1alpha1.RouterAddress) (netip.Addr, error) {
+	router, err := netip.ParseAddr(string(text))
+	if err != nil {
+		return netip.Addr{}, fmt.Errorf("spec.addresses: %q is not an IP address: write the address of a "+
+			"router", text)
+	}
+	return router.Unmap(), nil
+}
+
+// PeerStatus counts the sessions of a BGPPeer. sessions has the sessions of each node with a living
+// speaker. A node without a speaker counts as one session that is missing.
+func PeerStatus(
+	peer *v1alpha1.BGPPeer, nodes []NodeInfo, sessions map[string][]model.BGPSession,
+) v1alpha1.BGPPeerStatus {
+	var up, all, bfd, sent, wanted int
+	problems := nodesByProblem{nodes: map[string][]string{}}
+	for _, node := range nodes {
+		applies, err := PeersWith(peer, node.Labels)
+		if err != nil {
+			return v1alpha1.BGPPeerStatus{Sessions: "0/0", Problem: err.Error()}
+		}
+		if !applies {
+			continue
+		}
+		known := false
+		for _, session := range sessions[node.Name] {
+			if session.Peer != peer.Name {
+				continue
+			}
+			known = true
+			all++
+			if session.Problem == "" {
+				up++
+			}
+			if session.Problem == "" && session.BFDUp {
+				bfd++
+			}
+			sent, wanted = sent+session.Sent, wanted+session.Wanted
+			if problem := Describe(session); problem != "" {
+				problems.add(node.Name, problem)
+			}
+			if len(session.Unused) > 0 {
+				problems.add(node.Name, DescribeUnused(session.Router, session.Unused[0].String()))
+			}
+		}
+		if !known {
+			all++
+			problems.add(node.Name, "the speaker has not opened a session")
+		}
+	}
+	status := v1alpha1.BGPPeerStatus{
+		Sessions: fmt.Sprintf("%d/%d", up, all), Routes: fmt.Sprintf("%d/%d", sent, wanted),
+		Problem: problems.String(),
+	}
+	if peer.Spec.BFD {
+		status.BFD = fmt.Sprintf("%d/%d", bfd, all)
+	}
+	if all == 0 {
+		status.Problem = reason.PeerSelectsNoNode.For().String()
+	}
+	return status
+}
+
+// nodesByProblem has the nodes of each problem. The order is that of the first nodes.
+type nodesByProblem struct {
+	problems []string
+	nodes    map[string][]string
+}
+
+func (g *nodesByProblem) add(node, problem string) {
+	if g.nodes[problem] == nil {
+		g.problems = append(g.problems, problem)
+	}
+	g.nodes[problem] = append(g.nodes[problem], node)
+}
+
+// String returns "n1, n2: PROBLEM; n3: PROBLEM".
+func (g *nodesByProblem) String() string {
+	texts := make([]string, len(g.problems))
+	for i, problem := range g.problems {
+		texts[i] = shorten(g.nodes[problem], ", ") + ": " + problem
+	}
+	return shorten(texts, "; ")
+}
+
+// ReasonPending says that a session is established, and has not carried the routes yet.
+var ReasonPending = reason.RoutesPending.For().String()
+
+// SessionsOf returns the sessions of some BGPPeers, or all if there are no names.
+func SessionsOf(peers []string, sessions []model.BGPSession) []model.BGPSession {
+	if len(peers) == 0 {
+		return sessions
+	}
+	return slices.DeleteFunc(slices.Clone(sessions),
+		func(s model.BGPSession) bool { return !slices.Contains(peers, s.Peer) })
+}
+
+// RoutersFor returns the routers that have got the route of a VIP from a node. peers is spec.bgpPeers of the
+// VIP. why says why routers with a session have not got it.
+func RoutersFor(
+	vip netip.Addr, peers []string, sessions []model.BGPSession, withheld []model.VIPProblem,
+) (routers []string, why string) {
+	if problem := model.ProblemOf(withheld, vip); problem != "" {
+		return nil, problem
+	}
+	wanted := SessionsOf(peers, sessions)
+	if len(wanted) == 0 && len(sessions) > 0 {
+		return nil, reason.NoPeerOfPool.For(shorten(peers, ", ")).String()
+	}
+	var reasons []string
+	for _, session := range wanted {
+		switch {
+		case session.Carries(vip):
+			routers = append(routers, session.Router.String())
+		case session.Problem != "":
+		case vip.Is4() && !session.NoIPv4 || vip.Is6() && !session.NoIPv6:
+			reasons = append(reasons, ReasonPending)
+		case vip.Is4() && session.NoExtendedHop:
+			reasons = append(reasons, reason.NoExtendedNextHop.For(session.Router).String())
+		case session.NoHop:
+			reasons = append(reasons, reason.NoNextHop.For(session.Router).String())
+		default:
+			reasons = append(reasons, reason.FamilyInactive.For(session.Router).String())
+		}
+	}
+	return routers, shorten(slices.Compact(reasons), "; ")
+}
+
+// DescribeUnused says that a router does not use the route of a VIP.
+func DescribeUnused(router netip.Addr, vip string) string {
+	return reason.RouterIgnoresRoute.For(router, vip).String()
+}
+
+// Describe says why there is no session, or no BFD in the session. Without a problem it returns "".
+func Describe(session model.BGPSession) string {
+	switch {
+	case session.Problem == "" && session.BFDProblem != "":
+		return fmt.Sprintf("no BFD with %s: %s", session.Router, session.BFDProblem)
+	case session.Problem == "" || !session.Router.IsValid():
+		return session.Problem
+	}
+	return fmt.Sprintf("no session with %s: %s", session.Router, session.Problem)
+}

@@ -1,0 +1,102 @@
+package plan
+
+import (
+	"encoding/json"
+	"net/netip"
+	"reflect"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// candidatesCache shares one Candidacy among the VIPs with the same settings in the same network. So a changed
+// node costs one pass over the nodes for each pool, and not for each VIP.
+type candidatesCache struct {
+	networks   nodeNetworks
+	failedVIPs map[string]bool
+	// results are for the present nodes, and last for the nodes before. See keyOf for the key.
+	results, last map[string]*Candidacy
+}
+
+// reset invalidates all results, because the nodes have changed.
+func (a *candidatesCache) reset(nodes []NodeInfo) {
+	*a = candidatesCache{networksOf(nodes), map[string]bool{}, map[string]*Candidacy{}, a.results}
+	for _, node := range nodes {
+		for _, vip := range node.FailedVIPs {
+			a.failedVIPs[vip] = true
+		}
+	}
+}
+
+// keyOf returns the cache key of a VIP, or "" if the VIP cannot share its candidates. The caller checks whether the
+// candidates depend on pods.
+func (a *candidatesCache) keyOf(vip *v1alpha1.VIP) string {
+	addr, err := addressOf(vip)
+	spec, network := &vip.Spec, a.networks.smallestContaining(addr)
+	namesAddress := !network.IsValid() && len(spec.Interfaces) == 0 && spec.OnLAN() // see NoInterfaceError
+	if err != nil || a.failedVIPs[vip.Name] || namesAddress || spec.WithdrawWithoutBackends {
+		return ""
+	}
+	return a.settingsKey(vip, addr)
+}
+
+// settingsKey returns all that decides which nodes may serve a VIP, apart from pods and NodeInfo.FailedVIPs.
+func (a *candidatesCache) settingsKey(vip *v1alpha1.VIP, addr netip.Addr) string {
+	spec := &vip.Spec
+	all := []any{spec.Pool, spec.Announce, spec.Interfaces, spec.NodeSelector, spec.PreferredNodes, a.networks.smallestContaining(addr)}
+	all = append(all, needsModule(vip, model.ModuleIPVS), needsModule(vip, model.ModuleMaglev))
+	if spec.MaxAnnouncers > 0 {
+		all = append(all, spec.MaxAnnouncers, spec.BGPPeers, addr.Is4())
+	}
+	key, _ := json.Marshal(append(all, NeedsRelay(vip)))
+	return string(key)
+}
+
+// getOrCompute returns the result for a key. A result that has not changed is the same pointer as before.
+func (a *candidatesCache) getOrCompute(key string, compute func() Candidacy) *Candidacy {
+	if a.results[key] == nil {
+		a.results[key] = reuseIfEqual(a.last[key], new(compute()))
+	}
+	return a.results[key]
+}
+
+// reuseIfEqual returns now, or last if both have the same content.
+func reuseIfEqual[T any](last, now *T) *T {
+	if reflect.DeepEqual(last, now) {
+		return last
+	}
+	return now
+}
+
+// nodeNetworks are the networks of all nodes' interfaces.
+type nodeNetworks struct {
+	all     map[netip.Prefix]bool
+	lengths []int // sorted
+}
+
+func networksOf(nodes []NodeInfo) nodeNetworks {
+	n := nodeNetworks{all: map[netip.Prefix]bool{}}
+	for i := range nodes {
+		for _, item := range nodes[i].Interfaces {
+			for _, network := range item.Prefixes {
+				n.all[network.Masked()] = true
+				if !slices.Contains(n.lengths, network.Bits()) {
+					n.lengths = append(n.lengths, network.Bits())
+				}
+			}
+		}
+	}
+	slices.Sort(n.lengths)
+	return n
+}
+
+// smallestContaining returns the longest prefix that contains an address, or an invalid prefix.
+func (n nodeNetworks) smallestContaining(addr netip.Addr) netip.Prefix {
+	for _, bits := range slices.Backward(n.lengths) {
+		if network, err := addr.Prefix(bits); err == nil && n.all[network] {
+			return network
+		}
+	}
+	return netip.Prefix{}
+}

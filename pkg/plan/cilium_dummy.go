@@ -1,0 +1,43 @@
+package plan
+
+import (
+	"net/netip"
+	"slices"
+
+	discoveryv1 "k8s.io/api/discovery/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// ciliumDummy is the only endpoint of the Services that Cilium makes for its Gateways and Ingresses. It has
+// no node. Cilium takes the connections itself, on every node. The address is a stranger's in the Internet,
+// so it is never a backend.
+var ciliumDummy = netip.MustParseAddr("192.192.192.192")
+
+// HasOnlyDummy reports whether Cilium's dummy is the only endpoint of a Service.
+func HasOnlyDummy(all []*discoveryv1.EndpointSlice) bool {
+	found := false
+	for _, slice := range all {
+		for _, endpoint := range slice.Endpoints {
+			found = slices.Equal(endpoint.Addresses, dummyAddresses)
+			if !found {
+				return false
+			}
+		}
+	}
+	return found
+}
+
+var dummyAddresses = []string{ciliumDummy.String()}
+
+// onlyDummy is the effect of a dummyProblem on a port.
+const onlyDummy = "%s has no backend"
+
+// dummyProblem tells the owner of a Service that only Cilium can serve it.
+func (s *Snapshot) dummyProblem(frontend *v1alpha1.Frontend) error {
+	if !onPods(frontend) || !HasOnlyDummy(s.Slices(serviceOf(frontend))) {
+		return nil
+	}
+	return reason.OnlyDummy.For().Err()
+}

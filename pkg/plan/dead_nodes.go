@@ -1,0 +1,72 @@
+package plan
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// host names the node of a member: its node, or else its address, which may be that of a node. The
+// endpoints of the API server are such members.
+func (m member) host() string {
+	if m.node != "" {
+		return m.node
+	}
+	return m.addr.Addr().String()
+}
+
+// avoidDeadNodes keeps new connections from the backends of dead nodes, unless no other backend takes any.
+//
+// Weight 0 keeps established connections, and the backend's slots in the table of mh and sh. So only the
+// dead node's share moves. A UDP flow would stay with the backend while its client sends, so a UDP backend
+// is removed.
+func (f *frontendPlan) avoidDeadNodes(s *Snapshot, members []member) {
+	dead := map[netip.AddrPort]bool{}
+	for _, m := range members {
+		if m.readiness != ready && m.readiness != terminating {
+			continue // Kubernetes has given it up
+		}
+		host := m.host()
+		f.hosts = append(f.hosts, host)
+		if node := s.DeadNodes[host]; node != "" {
+			dead[m.addr] = true
+			f.dead = append(f.dead, model.DeadBackend{Frontend: f.virtualService.Frontend, Backend: m.addr, Node: node})
+		}
+	}
+	lives := func(b model.Backend) bool { return b.Weight > 0 && !dead[b.Addr] }
+	if len(dead) == 0 || !slices.ContainsFunc(f.virtualService.Backends, lives) {
+		return
+	}
+	living := slices.DeleteFunc(slices.Clone(members), func(m member) bool { return dead[m.addr] })
+	_, count := readyWeights(living, f.checked)
+	f.count.Ready = min(f.count.Ready, count.Ready)
+	for i, b := range f.virtualService.Backends {
+		if dead[b.Addr] {
+			f.virtualService.Backends[i].Weight = 0
+		}
+	}
+	if f.virtualService.Proto == model.UDP {
+		f.virtualService.Backends = slices.DeleteFunc(f.virtualService.Backends, func(b model.Backend) bool { return dead[b.Addr] })
+	}
+}
+
+// changedHosts returns the hosts that have died or returned.
+func changedHosts(before, now map[string]string) (hosts []string) {
+	for _, dead := range []map[string]string{before, now} {
+		for host := range dead {
+			if before[host] != now[host] {
+				hosts = append(hosts, host)
+			}
+		}
+	}
+	return hosts
+}
+
+// hasBackendOn reports whether the plan has a backend on one of some hosts.
+func (p *VIPPlan) hasBackendOn(hosts []string) bool {
+	return slices.ContainsFunc(hosts, func(host string) bool {
+		_, found := slices.BinarySearch(p.Hosts, host)
+		return found
+	})
+}

@@ -1,0 +1,186 @@
+package plan
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// forwarding decides how the packets of a frontend reach its backends. If the requested way is
+// impossible, packets are masqueraded and the error says why: connections that hide the client's
+// address are better than no connections.
+func (s *Snapshot) forwarding(
+	frontend *v1alpha1.Frontend, members []member, scheduler model.Scheduler,
+) (model.Forwarding, error) {
+	var forwarding model.Forwarding
+	switch frontend.Forwarding {
+	case "", v1alpha1.ForwardMasquerade, v1alpha1.ForwardServiceProxy: // see Frontend.IsDelegated
+		return model.Masquerade, nil
+	case v1alpha1.ForwardDirect:
+		forwarding = model.Direct
+	case v1alpha1.ForwardTunnel:
+		forwarding = model.Tunnel
+	case v1alpha1.ForwardTransparent:
+		if !onPods(frontend) && frontend.Backends.Kind == v1alpha1.BackendStatic {
+			return model.Masquerade, reason.TransparentToStatic.For().Err()
+		}
+		forwarding = model.Tunnel // for nodes; see below for pods
+	default:
+		return model.Masquerade, reason.UnknownForwarding.For(frontend.Forwarding).Err()
+	}
+	if s.Isolated {
+		return model.Masquerade, reason.IsolatedForwarding.For(frontend.Forwarding).Err()
+	}
+	if frontend.Forwarding == v1alpha1.ForwardTransparent && onPods(frontend) {
+		return model.Masquerade, s.transparentProblem(frontend, scheduler)
+	}
+	for _, m := range members {
+		if m.addr.Port() != uint16(frontend.Port) {
+			return model.Masquerade, reason.DSRChangesNoPort.For(frontend.Forwarding, m.addr).Err()
+		}
+		if !s.canHaveVIP(frontend, m) {
+			return model.Masquerade, reason.DSRToPod.For(frontend.Forwarding, m.addr).Err()
+		}
+	}
+	return forwarding, nil
+}
+
+// canHaveVIP reports whether a backend can have the VIP on its own interface. The speaker of a node
+// adds the VIP there. The owner of a Static backend adds the VIP by hand.
+func (s *Snapshot) canHaveVIP(frontend *v1alpha1.Frontend, m member) bool {
+	if !onPods(frontend) {
+		return frontend.Backends.Kind != v1alpha1.BackendNodePort
+	}
+	return s.nodeIndex.hasAddress(m.node, m.addr.Addr())
+}
+
+// dsrBackend returns this node's role as a backend of a frontend, and nil if this node is no backend.
+// Packets to the VIP are for this node's own sockets (direct server return). IPVS here would forward the
+// packets again, in a circle. The holder alone decides whether a DSR backend gets connections.
+func (s *Snapshot) dsrBackend(
+	key model.Frontend, forwarding model.Forwarding, members []member,
+) *model.DSRBackend {
+	i := slices.IndexFunc(members, func(m member) bool {
+		return m.readiness != notServing && s.nodeIndex.hasAddress(s.Node, m.addr.Addr())
+	})
+	if i < 0 {
+		return nil
+	}
+	dsrBackend := model.DSRBackend{Frontend: key}
+	if forwarding == model.Tunnel {
+		dsrBackend.TunnelEndpoint = members[i].addr.Addr()
+	}
+	return &dsrBackend
+}
+
+// avoidFailedTunnels masquerades connections to the nodes whose tunnel probes fail.
+func (f *frontendPlan) avoidFailedTunnels(s *Snapshot) {
+	f.encapsulates = true
+	for _, node := range s.nodeIndex.tunnelFailing {
+		failure := node.TunnelFailures.Of(f.virtualService.Frontend)
+		if failure == "" || node.Name == s.Node {
+			continue
+		}
+		for i, backend := range f.virtualService.Backends {
+			if slices.Contains(node.Addresses, backend.Addr.Addr()) {
+				f.virtualService.Backends[i].Forwarding = model.Masquerade
+				f.forwardingProblem = reason.NoTunnelToNode.For(node.Name, failure).Err()
+			}
+		}
+	}
+}
+
+// interfaceToHolder returns the interface through which a standby reaches the holder of a VIP, if the VIP is in
+// no network there. Otherwise the node has a route anyway.
+func (s *Snapshot) interfaceToHolder(vip *v1alpha1.VIP, addr netip.Addr) string {
+	if len(vip.Spec.Interfaces) == 0 || !vip.Spec.OnLAN() ||
+		slices.ContainsFunc(s.Interfaces, func(item model.Interface) bool { return inNetworkOf(item, addr) }) {
+		return ""
+	}
+	name, _ := Interface(s.Interfaces, addr, vip.Spec.Interfaces) // the node may lack it
+	return name
+}
+
+// snatSource chooses the source address for packets to the backends of a frontend. Nodes and listed
+// addresses see the VIP if the VIP is in a network of this node: answers to the VIP then take the
+// same way as answers to the node.
+func (s *Snapshot) snatSource(frontend *v1alpha1.Frontend, vip netip.Addr) model.SNATSource {
+	switch {
+	case onPods(frontend) && isLocal(frontend):
+		return model.FromClient
+	case onPods(frontend):
+		return model.FromNode
+	}
+	for _, candidate := range s.Interfaces {
+		containsVIP := func(p netip.Prefix) bool { return p.Contains(vip) }
+		if slices.ContainsFunc(candidate.Prefixes, containsVIP) {
+			return model.FromVIP
+		}
+	}
+	return model.FromNode
+}
+
+// snatsFor lists the backends that see another source IP than the node's: the VIP or the client.
+func snatsFor(
+	key model.Frontend, backends []model.Backend, source model.SNATSource,
+) (out []model.SNAT) {
+	if source == model.FromNode {
+		return nil
+	}
+	for _, backend := range backends {
+		if backend.Forwarding == model.Masquerade {
+			out = append(out, model.SNAT{
+				VIP: key.Addr, Proto: key.Proto, Backend: backend.Addr, Source: source,
+			})
+		}
+	}
+	return out
+}
+
+// applySettings sets the forwarding, weight and connection limit of the backends that are members.
+// The last resort is always masqueraded, and backends that only drain keep their settings.
+func applySettings(
+	backends []model.Backend, members []member, frontend *v1alpha1.Frontend,
+	forwarding model.Forwarding,
+) {
+	weights := weightsOf(members, frontend.Backends)
+	for i, backend := range backends {
+		_, isMember := slices.BinarySearchFunc(members, backend,
+			func(m member, b model.Backend) int { return m.addr.Compare(b.Addr) })
+		if !isMember {
+			continue
+		}
+		backends[i].Forwarding = forwarding
+		if weight, configured := weights[backend.Addr]; configured {
+			backends[i].Weight *= weight
+		}
+		if frontend.Backends != nil {
+			backends[i].MaxConnections = uint32(frontend.Backends.MaxConnections)
+		}
+	}
+}
+
+// weightsOf returns the weights of the members that the pool lists by node name or by address.
+func weightsOf(members []member, backends *v1alpha1.Backends) map[netip.AddrPort]uint16 {
+	if backends == nil || len(backends.Weights) == 0 {
+		return nil
+	}
+	byAddr := map[netip.Addr]uint16{}
+	for name, weight := range backends.Weights {
+		if addr, err := netip.ParseAddr(name); err == nil {
+			byAddr[addr] = uint16(weight)
+		}
+	}
+	out := map[netip.AddrPort]uint16{}
+	for _, m := range members {
+		if weight, found := backends.Weights[m.node]; found && m.node != "" {
+			out[m.addr] = uint16(weight)
+		} else if weight, found := byAddr[m.addr.Addr()]; found {
+			out[m.addr] = weight
+		}
+	}
+	return out
+}

@@ -1,0 +1,159 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// checkedBackends lists the members with a health check, and the results. Nodes are checked even
+// while they are not Ready, because the word of the kubelet alone is not enough when a node
+// returns. Terminating endpoints are not checked, because they never return.
+func (s *Snapshot) checkedBackends(
+	members []member, check model.Check, port uint16, nodeOf func(member) (string, bool),
+) []CheckedBackend {
+	var out []CheckedBackend
+	for _, m := range members {
+		if m.readiness == terminating || m.readiness == notServing {
+			continue
+		}
+		addr := netip.AddrPortFrom(m.addr.Addr(), cmp.Or(port, m.addr.Port()))
+		if check.Type.Transport() == model.TCP {
+			check.ProxyProtocol = s.proxyProtocols[addr]
+		}
+		target := model.Target{Addr: addr, Check: check}
+		node, tunnelled := nodeOf(m)
+		down := s.Down[target] && (!tunnelled || !s.Excused[target])
+		out = append(out, CheckedBackend{Backend: m.addr, Target: target, Down: down, Node: node})
+	}
+	return out
+}
+
+// tunnelNode returns the function that finds CheckedBackend.Node, and whether a tunnel leads there. A masqueraded
+// connection takes the same way as a check, so there only the own check counts.
+func (s *Snapshot) tunnelNode(virtualService model.VirtualService, frontend *v1alpha1.Frontend) func(member) (string, bool) {
+	tunnels := s.isTransparent(frontend) && !s.Isolated && s.transparentProblem(frontend, virtualService.Scheduler) == nil
+	return func(m member) (string, bool) {
+		node := s.nodeIndex.byName[m.node]
+		if !tunnels || node == nil {
+			return "", false
+		}
+		return m.node, firstOf(node.TunnelEndpoints, virtualService.Addr.Is4()).IsValid() && node.TunnelFailures.Of(virtualService.Frontend) == ""
+	}
+}
+
+// checksPerSecond limits the checks that a node makes of one address for a Service. Without the limit
+// a Service with a hundred ports, whose EndpointSlices name an address many times, would make every
+// node open hundreds of connections a second to a pod, perhaps of another tenant.
+const checksPerSecond = 10
+
+// limitCheckRate lengthens the interval of a check until the limit is kept. ports is the number of ports of
+// the Service. Steps of a factor 2 keep the check of a backend the same for most changes.
+func limitCheckRate(check model.Check, checksPort bool, members []member, ports int) model.Check {
+	checks, most := map[netip.Addr]int{}, 0
+	for _, m := range members {
+		checks[m.addr.Addr()]++
+		most = max(most, checks[m.addr.Addr()])
+	}
+	if checksPort {
+		ports, most = 1, 1 // all backends with one address share a check
+	}
+	least := time.Duration(ports*most) * time.Second / checksPerSecond
+	for check.Interval < least {
+		check.Interval *= 2
+	}
+	for check.Retry > 0 && check.Retry < min(least, check.Interval) {
+		check.Retry = min(2*check.Retry, check.Interval)
+	}
+	return check
+}
+
+// distinctChecks removes duplicates. Several frontends of a VIP may have the same backends and check.
+func distinctChecks(checked []CheckedBackend) []CheckedBackend {
+	seen := make(map[CheckedBackend]bool, len(checked))
+	return slices.DeleteFunc(checked, func(c CheckedBackend) bool {
+		duplicate := seen[c]
+		seen[c] = true
+		return duplicate
+	})
+}
+
+// checkOf returns the health check for the backends of a frontend, and false if there is none. A
+// check without a port uses the port of the connections, and must then use the protocol of the
+// frontend.
+func checkOf(frontend *v1alpha1.Frontend) (model.Check, bool, error) {
+	spec := frontend.HealthCheck
+	if spec == nil {
+		return model.Check{}, false, nil
+	}
+	check := model.Check{
+		Type:     model.CheckType(cmp.Or(spec.Type, v1alpha1.CheckTCP)),
+		Interval: seconds(spec.IntervalSeconds, v1alpha1.DefaultCheckIntervalSeconds),
+		Timeout:  seconds(spec.TimeoutSeconds, v1alpha1.DefaultCheckTimeoutSeconds),
+		Retry:    seconds(spec.RetrySeconds, 0),
+		Rise:     int(cmp.Or(spec.Rise, v1alpha1.DefaultCheckRise)),
+		Fall:     int(cmp.Or(spec.Fall, v1alpha1.DefaultCheckFall)),
+	}
+	if spec.Port == 0 && model.Protocol(frontend.Protocol) != check.Type.Transport() {
+		return model.Check{}, false, nil
+	}
+	switch check.Type { // without a default, so that the linter finds a missing type
+	case model.CheckTCP:
+		return check, true, nil
+	case model.CheckHTTP, model.CheckHTTPS:
+		err := setRequest(&check, spec)
+		return check, err == nil, err
+	case model.CheckUDP:
+		check.Payload, check.Reply = string(spec.Payload), string(spec.ExpectedReply)
+		return check, true, nil
+	case model.CheckGRPC:
+		check.Service = spec.GRPCService
+		return check, true, nil
+	}
+	return model.Check{}, false, fmt.Errorf("healthCheck.type %q is not one of "+
+		"TCP, HTTP, HTTPS, UDP, GRPC: set it to one of them in the pool", spec.Type)
+}
+
+// setRequest sets the GET request of an HTTP check and the expected response.
+func setRequest(check *model.Check, spec *v1alpha1.HealthCheck) (err error) {
+	check.Codes, err = statusCodes(spec.ExpectedCodes)
+	if err != nil {
+		return err
+	}
+	check.Path = cmp.Or(spec.Path, v1alpha1.DefaultCheckPath)
+	check.Host, check.Body = spec.Host, spec.BodyContains
+	if check.Type == model.CheckHTTPS && spec.VerifyCertificate {
+		check.Verify, check.CAs = true, spec.CABundle
+	}
+	return nil
+}
+
+func seconds(value, defaultValue int32) time.Duration {
+	return time.Duration(cmp.Or(value, defaultValue)) * time.Second
+}
+
+func statusCodes(texts []v1alpha1.StatusCodes) (codes model.StatusCodes, err error) {
+	if len(texts) == 0 {
+		texts = []v1alpha1.StatusCodes{v1alpha1.DefaultCheckCodes}
+	}
+	for _, text := range texts {
+		first, last, isRange := strings.Cut(string(text), "-")
+		if !isRange {
+			last = first
+		}
+		from, errFrom := strconv.Atoi(first)
+		to, errTo := strconv.Atoi(last)
+		if errFrom != nil || errTo != nil || !codes.Add(from, to) {
+			return codes, fmt.Errorf("healthCheck.expectedCodes has %q, which is neither a status "+
+				"code (204) nor a range of them (200-399): change it in the pool", text)
+		}
+	}
+	return codes, nil
+}

@@ -1,0 +1,56 @@
+package plan
+
+import (
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// frontendNeedsModule reports whether a node needs a kernel module of model.MissingModule to balance a frontend.
+func frontendNeedsModule(frontend *v1alpha1.Frontend, module string) bool {
+	switch {
+	case module == "" || frontend.IsDelegated():
+		return false
+	case module == model.ModuleMaglev:
+		return frontend.Scheduler == "" || string(frontend.Scheduler) == model.Maglev.Name
+	}
+	return true
+}
+
+func needsModule(vip *v1alpha1.VIP, module string) bool {
+	return module != "" &&
+		slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return frontendNeedsModule(&f, module) })
+}
+
+// missingModuleFor finds what a kernel lacks for a VIP.
+func missingModuleFor(vip *v1alpha1.VIP, missing model.MissingModule) reason.Finding {
+	if !needsModule(vip, missing.Module) {
+		return reason.Finding{}
+	}
+	return DescribeMissingModule(missing)
+}
+
+// DescribeMissingModule describes what a kernel lacks, with the settings that do without it.
+func DescribeMissingModule(missing model.MissingModule) reason.Finding {
+	switch {
+	case missing.Module == "":
+		return reason.Finding{}
+	case missing.Module != model.ModuleMaglev:
+		return reason.NoIPVS.For()
+	case missing.Instead == "":
+		return reason.NoMaglev.For("forwarding ServiceProxy")
+	}
+	return reason.NoMaglev.For("scheduler " + missing.Instead)
+}
+
+// withoutMissingModule leaves out what the kernel cannot hold. The node is then no candidate, and its heartbeat says why.
+func (f frontendPlan) withoutMissingModule(frontend *v1alpha1.Frontend, missing model.MissingModule) frontendPlan {
+	if f.dsrBackend != nil || !frontendNeedsModule(frontend, missing.Module) {
+		return f
+	}
+	return frontendPlan{
+		virtualService: f.virtualService, onlySourceRanges: true, ranges: f.ranges, deniedLocally: f.deniedLocally, count: f.count, locations: f.locations,
+	}
+}

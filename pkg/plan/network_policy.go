@@ -1,0 +1,57 @@
+package plan
+
+import (
+	"net/netip"
+	"slices"
+
+	discoveryv1 "k8s.io/api/discovery/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// unjudged is the effect of a policyProblem on a port.
+const unjudged = "NetworkPolicies may not apply to %s, nor to other ports of the same pods"
+
+// policyLoopPods returns the backends that are pods of this node: see model.Shared.Pods. The host of an isolated
+// datapath forwards all packets anyway.
+func (s *Snapshot) policyLoopPods(
+	frontend *v1alpha1.Frontend, members []member, backends []model.Backend,
+) (pods []netip.Addr) {
+	if s.Isolated || !onPods(frontend) {
+		return nil
+	}
+	byHand := func(slice *discoveryv1.EndpointSlice) bool { return !isTrusted(slice) }
+	masqueraded := func(b model.Backend) bool { return b.Forwarding == model.Masquerade }
+	if slices.ContainsFunc(backends, masqueraded) && slices.ContainsFunc(s.Slices(serviceOf(frontend)), byHand) {
+		pods = append(pods, unspecified(backends[0].Addr.Addr().Is4()))
+	}
+	for _, m := range members {
+		if m.node != s.Node || m.node == "" {
+			continue
+		}
+		i, found := slices.BinarySearchFunc(backends, model.Backend{Addr: m.addr}, model.Backend.Compare)
+		if found && backends[i].Forwarding == model.Masquerade {
+			pods = append(pods, m.addr.Addr())
+		}
+	}
+	return pods
+}
+
+// policyProblem returns why NetworkPolicies may not apply to some pods of a frontend. It matters on the
+// nodes whose IPVS sends to their own pods: the holder, and all nodes with Transparent or BGP.
+func (f *frontendPlan) policyProblem(s *Snapshot, members []member) error {
+	if len(f.pods) > 0 && s.PolicyBypass != "" {
+		return reason.NoPolicyLoop.For(s.Node, s.PolicyBypass).Err()
+	}
+	if f.transparent == nil && !f.routed {
+		return nil
+	}
+	for _, node := range s.nodeIndex.bypassing {
+		if slices.ContainsFunc(members, func(m member) bool { return m.node == node.Name }) {
+			return reason.NoPolicyLoop.For(node.Name, node.PolicyBypass).Err()
+		}
+	}
+	return nil
+}

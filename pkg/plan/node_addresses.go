@@ -1,0 +1,194 @@
+package plan
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// ownershipGrace is how long an address still belongs to a node after its speaker reported that the
+// address is gone. keepalived and kube-vip move the control plane's address between nodes within 15
+// seconds. A node that is down keeps its addresses, because its last report stays.
+const ownershipGrace = 20 * time.Second
+
+// Owner is the node, the network or the router that an address belongs to. No Service may get an
+// owned address.
+type Owner struct {
+	// Node has the address, or an interface in Network, or the address as its Gateway.
+	Node string
+	// Network is set if the address belongs to a network: its network, broadcast or anycast
+	// address.
+	Network netip.Prefix
+	// Gateway says that the address is a default gateway.
+	Gateway bool
+	// Peer is the BGPPeer that names the address as a router.
+	Peer string
+
+	named bool // only a Node object or a BGPPeer lists the address, and no speaker reports it
+}
+
+// IsNode reports whether a node itself has the address.
+func (o Owner) IsNode() bool { return !o.Network.IsValid() && !o.IsRouter() }
+
+// IsRouter reports whether a router of the nodes has the address.
+func (o Owner) IsRouter() bool { return o.Gateway || o.Peer != "" }
+
+// Admits reports whether a VIP may have the owner's address nevertheless. The holder of a VIP with all
+// ports open may be the gateway of other nodes. It finds any other gateway by its probe.
+func (o Owner) Admits(vip *v1alpha1.VIP) bool {
+	return o.Gateway && !vip.Spec.ByBGP() && IsExposed(vip)
+}
+
+// IsExposed reports whether the ports of a VIP are open to other programs of the node.
+func IsExposed(vip *v1alpha1.VIP) bool {
+	return slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts })
+}
+
+// Describe says what an address is to its owner.
+func (o Owner) Describe(addr netip.Addr) string {
+	switch {
+	case o.Peer != "":
+		return "a router of BGPPeer " + o.Peer
+	case o.Gateway:
+		return "the default gateway of node " + o.Node
+	case o.IsNode():
+		return "an address of node " + o.Node
+	case addr.Is6():
+		return fmt.Sprintf("the subnet-router anycast address of network %s", o.Network)
+	case addr == o.Network.Addr():
+		return fmt.Sprintf("the network address of network %s", o.Network)
+	default:
+		return fmt.Sprintf("the broadcast address of network %s", o.Network)
+	}
+}
+
+// OwnAddresses lists the addresses that belong to nodes, to their networks and to their routers.
+// The zero value is an empty list.
+type OwnAddresses struct {
+	nodes  []NodeInfo
+	peers  []*v1alpha1.BGPPeer
+	owners map[netip.Addr]Owner
+	lost   map[netip.Addr]time.Time // since when no speaker reports an address
+	again  time.Time                // when the first lost address leaves the list, or zero
+}
+
+// See updates the list, and reports whether the owner of any address changed. Unless again is 0,
+// the caller calls See again after that time even if no node changed.
+func (o *OwnAddresses) See(
+	nodes []NodeInfo, peers []*v1alpha1.BGPPeer, now time.Time,
+) (changed bool, again time.Duration) {
+	expired := !o.again.IsZero() && !now.Before(o.again)
+	if o.owners == nil || expired || !model.Same(o.nodes, nodes) || !slices.Equal(o.peers, peers) {
+		o.nodes, o.peers = nodes, peers
+		changed = o.compare(ownersOf(nodes, peers), now)
+	}
+	if o.again.IsZero() {
+		return changed, 0
+	}
+	return changed, o.again.Sub(now)
+}
+
+func (o *OwnAddresses) compare(found map[netip.Addr]Owner, now time.Time) (changed bool) {
+	lost := map[netip.Addr]time.Time{}
+	o.again = time.Time{}
+	for addr, owner := range o.owners {
+		if _, there := found[addr]; there {
+			continue
+		}
+		if owner.named {
+			changed = true
+			continue
+		}
+		since, missed := o.lost[addr]
+		if !missed {
+			since = now
+		}
+		end := since.Add(ownershipGrace)
+		if !now.Before(end) {
+			changed = true
+			continue
+		}
+		found[addr], lost[addr] = owner, since
+		if o.again.IsZero() || end.Before(o.again) {
+			o.again = end
+		}
+	}
+	for addr, owner := range found {
+		changed = changed || o.owners[addr] != owner
+	}
+	o.owners, o.lost = found, lost
+	return changed
+}
+
+// Owner returns the owner of an address, and false if the address has no owner.
+func (o *OwnAddresses) Owner(addr netip.Addr) (Owner, bool) {
+	owner, owned := o.owners[addr]
+	return owner, owned
+}
+
+// All returns the addresses with their owners. The caller must not change the map.
+func (o *OwnAddresses) All() map[netip.Addr]Owner { return o.owners }
+
+// ownersOf lists the owner of each address. If several nodes have one address, the first node is
+// the owner.
+func ownersOf(nodes []NodeInfo, peers []*v1alpha1.BGPPeer) map[netip.Addr]Owner {
+	owners := map[netip.Addr]Owner{}
+	record := func(addr netip.Addr, owner Owner) {
+		if _, known := owners[addr]; !known {
+			owners[addr] = owner
+		}
+	}
+	for _, node := range nodes {
+		for _, addr := range node.Own {
+			record(addr, Owner{Node: node.Name})
+		}
+	}
+	for _, node := range nodes {
+		for _, addr := range node.Named {
+			record(addr, Owner{Node: node.Name, named: true})
+		}
+	}
+	for _, peer := range peers {
+		for _, text := range peer.Spec.Addresses {
+			if router, err := RouterOf(text); err == nil {
+				record(router, Owner{Peer: peer.Name, named: true})
+			}
+		}
+	}
+	for _, node := range nodes {
+		for _, addr := range node.Gateways {
+			record(addr, Owner{Node: node.Name, Gateway: true})
+		}
+		for _, item := range node.Interfaces {
+			for _, network := range item.Prefixes {
+				for _, addr := range networkAddresses(network) {
+					record(addr, Owner{Node: node.Name, Network: network})
+				}
+			}
+		}
+	}
+	return owners
+}
+
+// networkAddresses lists a network's own addresses. An IPv4 network has a network and a broadcast
+// address (RFC 1122, section 3.2.1.3). An IPv6 network has a subnet-router anycast address (RFC
+// 4291, section 2.6.1). Point-to-point links have none (RFC 3021, RFC 6164).
+func networkAddresses(network netip.Prefix) []netip.Addr {
+	network = network.Masked()
+	first, hostBits := network.Addr(), network.Addr().BitLen()-network.Bits()
+	if hostBits <= 1 {
+		return nil
+	}
+	if first.Is6() {
+		return []netip.Addr{first}
+	}
+	last := first.As4()
+	for bit := range hostBits {
+		last[3-bit/8] |= 1 << (bit % 8)
+	}
+	return []netip.Addr{first, netip.AddrFrom4(last)}
+}

@@ -1,0 +1,69 @@
+package plan
+
+import (
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+func TestAChangedNodeIsPlannedForEveryVIPThatItAffects(t *testing.T) {
+	c, random := newLargeCluster(40, 6), rand.New(rand.NewPCG(1, 1))
+	for i, ranges := range map[int][]string{0: {"10.87.0.0/27"}, 1: {"100.64.32.0/21"}, 2: {"0.0.0.0/0"}} {
+		c.VIPs[i].Spec.Frontends[0].SourceRanges = ranges
+	}
+	c.VIPs[0].Spec.Frontends[0].Forwarding = v1alpha1.ForwardMasquerade
+	unnamed := c.Slices(serviceOf(&c.VIPs[3].Spec.Frontends[0]))[0].Endpoints
+	for i := range unnamed {
+		unnamed[i].NodeName = nil
+	}
+	pod := netip.MustParseAddr(c.Slices(serviceOf(&c.VIPs[4].Spec.Frontends[0]))[0].Endpoints[0].Addresses[0])
+	all := c.Nodes
+	c.planner = Planner{}
+	for step := range 300 {
+		c.Nodes = slices.Clone(all)
+		at := random.IntN(len(all))
+		switch m := &c.Nodes[at]; step % 14 / 2 {
+		case 0:
+			m.TunnelEndpoints = nil
+		case 1:
+			m.PodNetworks = nil
+		case 2:
+			m.Addresses = []netip.Addr{pod}
+		case 3:
+			m.PolicyBypass = "no veth"
+		case 4:
+			m.TunnelFailures = model.TunnelFailures{{Why: "a firewall"}}
+		case 5:
+			m.Addresses = []netip.Addr{netip.MustParseAddr("10.87.0.30")}
+		default:
+			c.Nodes = slices.Delete(c.Nodes, at, at+1)
+		}
+		want, got := Node(c.Snapshot), c.planner.Node(c.Snapshot)
+		if diff := cmp.Diff(want, got, planned); diff != "" {
+			t.Fatalf("step %d, node %d: (-want +got)\n%s", step, at, diff)
+		}
+		c.Previous = got.State.VIPs
+	}
+}
+
+func TestAChangedNodeIsNotPlannedForOtherVIPs(t *testing.T) {
+	c := newLargeCluster(40, 4)
+	now := slices.Clone(c.Nodes)
+	now[25].TunnelEndpoints = nil
+	moved, affected := nodeChangesBetween(c.Nodes, now, c.Node), 0
+	for _, entry := range c.planner.plans.entries {
+		entry.inputs.vip.Spec.Frontends[0].SourceRanges = []string{"0.0.0.0/1"}
+		if moved.affect(&entry.inputs, entry.result) {
+			affected++
+		}
+	}
+	if affected != 1 {
+		t.Errorf("%d VIPs are planned again, and one has a pod on the node", affected)
+	}
+}

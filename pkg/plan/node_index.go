@@ -1,0 +1,89 @@
+package plan
+
+import (
+	"net/netip"
+	"slices"
+)
+
+// nodeIndex finds nodes without a pass over all of them, which each frontend would repeat. The zero
+// value has no nodes.
+type nodeIndex struct {
+	byName    map[string]*NodeInfo
+	byAddress map[netip.Addr]*NodeInfo // the first with the address
+	// tunnelFailing are the nodes with TunnelFailures, and bypassing those with a PolicyBypass.
+	tunnelFailing, bypassing []*NodeInfo
+}
+
+func indexNodes(nodes []NodeInfo) nodeIndex {
+	d := nodeIndex{byName: make(map[string]*NodeInfo, len(nodes)), byAddress: map[netip.Addr]*NodeInfo{}}
+	for i := range nodes {
+		node := &nodes[i]
+		d.byName[node.Name] = node
+		for _, addr := range node.Addresses {
+			if d.byAddress[addr] == nil {
+				d.byAddress[addr] = node
+			}
+		}
+		if len(node.TunnelFailures) > 0 {
+			d.tunnelFailing = append(d.tunnelFailing, node)
+		}
+		if node.PolicyBypass != "" {
+			d.bypassing = append(d.bypassing, node)
+		}
+	}
+	return d
+}
+
+// hasAddress reports whether a node has an address.
+func (d *nodeIndex) hasAddress(node string, addr netip.Addr) bool {
+	return d.byName[node] != nil && slices.Contains(d.byName[node].Addresses, addr)
+}
+
+// families is a set of address families.
+type families struct{ ipv4, ipv6 bool }
+
+func (f *families) add(addr netip.Addr) {
+	f.ipv4 = f.ipv4 || addr.Is4()
+	f.ipv6 = f.ipv6 || addr.Is6()
+}
+
+func (f families) has(addr netip.Addr) bool { return f.ipv4 && addr.Is4() || f.ipv6 && addr.Is6() }
+
+// tunnelPeers returns the addresses of all nodes in the families of some tunnel endpoints. Any node may become
+// the holder, and may then send tunnelled packets to this node.
+func (s *Snapshot) tunnelPeers(endpoints []netip.Addr) (out []netip.Addr) {
+	var wanted families
+	for _, end := range endpoints {
+		wanted.add(end)
+	}
+	for i := range s.Nodes {
+		m := &s.Nodes[i]
+		for _, list := range [][]netip.Addr{m.Addresses, m.TunnelEndpoints, {m.Address(true), m.Address(false)}} {
+			for _, addr := range list {
+				if wanted.has(addr) {
+					out = append(out, addr)
+				}
+			}
+		}
+	}
+	return sortedUnique(out, netip.Addr.Compare)
+}
+
+// podNetworks returns the pod networks of the cluster, for the families in which backends see the client's
+// address. A pod on this node answers other pods directly, and the answer bypasses IPVS on this node. The
+// result applies to all VIPs, so it must not contain a network that a Service chose.
+func (s *Snapshot) podNetworks(wanted families) (out []netip.Prefix) {
+	for i := range s.Nodes {
+		for _, network := range s.Nodes[i].PodNetworks {
+			if wanted.has(network.Addr()) {
+				out = append(out, network)
+			}
+		}
+	}
+	for _, family := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
+		if wanted.has(family) {
+			out = append(out, s.isolatedHost(family)...)
+		}
+	}
+	return sortedUnique(out, netip.Prefix.Compare)
+}

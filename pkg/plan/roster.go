@@ -1,0 +1,212 @@
+package plan
+
+import (
+	"cmp"
+	"hash/fnv"
+	"maps"
+	"math"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// MinRosterSize is the smallest number of speakers that take part, however few may hold a VIP. Three can tell a dead
+// node from their own isolation. The roster also has this many nodes with pods of each Service with
+// externalTrafficPolicy Local, and nodes from this many zones.
+const MinRosterSize = 3
+
+// RosterInput decides the roster: the nodes whose speakers take part in the election. All other speakers rest.
+type RosterInput struct {
+	VIPs   []*v1alpha1.VIP
+	Slices func(types.NamespacedName) []*discoveryv1.EndpointSlice
+	// Nodes are the nodes with a speaker, resting or not.
+	Nodes []NodeInfo
+	// Size is the number of nodes on the roster for each pool.
+	Size int
+	// Before are the nodes of the last roster.
+	Before map[string]bool
+}
+
+// rosterBuilder holds the roster while RosterInput.Choose builds it.
+type rosterBuilder struct {
+	RosterInput
+	nodeChooser
+	candidatesCache candidatesCache
+	links           Links
+	byName          map[string]*NodeInfo
+	groups          map[string]*eligibleNodes
+	chosen          map[string]bool
+}
+
+// eligibleNodes has the nodes that may serve some VIPs with the same settings, whatever their pods and kernels are.
+type eligibleNodes struct {
+	eligible map[string]*NodeInfo
+	weights  map[string]int
+}
+
+// Choose returns the nodes that shall take part: for each pool some that may hold its VIPs, and the announcers
+// of its VIPs by BGP. Pools share nodes where they can.
+func (input RosterInput) Choose() map[string]bool {
+	c := &rosterBuilder{
+		RosterInput: input, links: LinksOf(input.Nodes, ""), groups: map[string]*eligibleNodes{},
+		byName: map[string]*NodeInfo{}, chosen: map[string]bool{},
+	}
+	c.nodeChooser = nodeChooser{holders: map[string]bool{}, known: func(node string) bool { return c.chosen[node] || input.Before[node] }}
+	c.candidatesCache.reset(input.Nodes)
+	for i := range input.Nodes {
+		c.byName[input.Nodes[i].Name] = &input.Nodes[i]
+	}
+	for _, vip := range input.VIPs {
+		c.holders[vip.Status.Node] = true
+	}
+	for _, vip := range input.VIPs {
+		c.addNodesForVIP(vip)
+	}
+	if len(input.VIPs) == 0 {
+		c.add(c.choose(c.byName, nil, input.Size))
+	}
+	others := maps.Clone(c.byName)
+	maps.DeleteFunc(others, func(node string, _ *NodeInfo) bool { return c.chosen[node] })
+	c.add(c.choose(others, nil, MinRosterSize-len(c.chosen)))
+	for _, node := range input.Nodes {
+		if !node.Resting && !node.Spare && len(node.Interfaces) == 0 {
+			c.chosen[node.Name] = true // its speaker starts, and has not told what the node can hold
+		}
+	}
+	return c.chosen
+}
+
+func (c *rosterBuilder) add(nodes []string) {
+	for _, node := range nodes {
+		c.chosen[node] = true
+	}
+}
+
+func (c *rosterBuilder) addNodesForVIP(vip *v1alpha1.VIP) {
+	addr, err := addressOf(vip)
+	if err != nil {
+		return
+	}
+	key := c.candidatesCache.settingsKey(vip, addr)
+	if c.groups[key] == nil {
+		c.groups[key] = c.addNodesForGroup(vip)
+	}
+	g := c.groups[key]
+	if to := vip.Annotations[v1alpha1.AnnotationMoveTo]; g.eligible[to] != nil {
+		c.chosen[to] = true
+	}
+	if _, first := c.links.Around(addr, vip); first != "" && vip.Spec.ByBGP() {
+		c.chosen[first] = true // it probes for the address
+	}
+	able := g.eligible
+	if localNodes := localServices(vip, trustedOnly(vip, c.Slices)); localNodes != nil {
+		able = g.withPods(localNodes)
+		if vip.Spec.ByBGP() {
+			c.add(slices.Collect(maps.Keys(able)))
+		}
+		c.add(c.choose(able, g.weights, MinRosterSize))
+	}
+	// A resting node does not know whether its kernel would take the VIP. So nodes that failed to program
+	// the VIP stay on the roster, and as many others join it.
+	if c.candidatesCache.failedVIPs[vip.Name] {
+		first := c.choose(able, g.weights, c.Size)
+		fit := slices.DeleteFunc(first, func(node string) bool { return slices.Contains(able[node].FailedVIPs, vip.Name) })
+		if len(fit) < MinRosterSize {
+			c.add(c.choose(able, g.weights, 2*c.Size))
+		}
+	}
+}
+
+// addNodesForGroup adds the nodes for all VIPs that have the same settings as vip.
+func (c *rosterBuilder) addNodesForGroup(vip *v1alpha1.VIP) *eligibleNodes {
+	g, routing := &eligibleNodes{eligible: map[string]*NodeInfo{}, weights: map[string]int{}}, map[string]*NodeInfo{}
+	for name, node := range c.byName {
+		fit := *node
+		fit.FailedVIPs = nil
+		if servingProblem(vip, fit).Found() {
+			continue
+		}
+		routing[name] = node
+		if !vip.Spec.OnLAN() || !exclusionReason(vip, fit, c.candidatesCache.networks).Found() {
+			g.eligible[name] = node
+		}
+	}
+	maps.Copy(g.weights, preferenceWeights(vip, c.Nodes))
+	if vip.Spec.OnLAN() {
+		c.add(c.choose(g.eligible, g.weights, c.Size))
+	}
+	if NeedsRelay(vip) {
+		c.add(c.choose(withRelays(g.eligible), g.weights, MinRosterSize))
+	}
+	if most := int(vip.Spec.MaxAnnouncers); vip.Spec.ByBGP() {
+		c.add(c.choose(routing, peeringWeights(vip, routing), max(c.Size, cmp.Or(most, math.MaxInt))))
+	}
+	return g
+}
+
+// withPods returns the nodes of the group that have pods of all Services.
+func (g *eligibleNodes) withPods(localNodes map[types.NamespacedName]map[string]bool) map[string]*NodeInfo {
+	able := map[string]*NodeInfo{}
+	for _, nodes := range localNodes {
+		for name := range nodes {
+			if node := g.eligible[name]; node != nil && serviceWithoutPods(localNodes, name) == "" {
+				able[name] = node
+			}
+		}
+	}
+	return able
+}
+
+// nodeChooser picks some of many nodes. The zero value gives the same result on all nodes.
+type nodeChooser struct {
+	holders map[string]bool
+	known   func(node string) bool // the node is on the roster already; may be nil
+}
+
+// choose returns the best nodes. What counts, in this order: the state of the node, a first node in each of
+// MinRosterSize zones, the weight, a VIP on the node, an even spread over zones, an earlier choice, a hash of the name.
+func (c nodeChooser) choose(nodes map[string]*NodeInfo, weights map[string]int, most int) (chosen []string) {
+	if most >= len(nodes) {
+		return slices.Collect(maps.Keys(nodes))
+	}
+	type entry struct {
+		name, zone string
+		order      [7]int
+	}
+	entries := make([]entry, 0, len(nodes))
+	for name, node := range nodes {
+		hash := fnv.New32a()
+		hash.Write([]byte(name)) // never fails
+		entries = append(entries, entry{name, node.Labels[corev1.LabelTopologyZone], [7]int{
+			0: rankOf(node), 2: -weights[name], 3: trueFirst(c.holders[name]),
+			5: trueFirst(c.known != nil && c.known(name)), 6: int(hash.Sum32() * 0x9e3779b1 >> 1),
+		}})
+	}
+	for zones := map[string]int{}; len(chosen) < most; {
+		best := 0
+		for i := range entries {
+			e := &entries[i]
+			e.order[1] = trueFirst(zones[e.zone] == 0 && len(zones) < MinRosterSize)
+			e.order[4] = zones[e.zone]
+			if cmp.Or(slices.Compare(e.order[:], entries[best].order[:]), cmp.Compare(e.name, entries[best].name)) < 0 {
+				best = i
+			}
+		}
+		chosen = append(chosen, entries[best].name)
+		zones[entries[best].zone]++
+		entries = slices.Delete(entries, best, best+1)
+	}
+	return chosen
+}
+
+// trueFirst returns a sort key that is smaller for true.
+func trueFirst(condition bool) int {
+	if condition {
+		return 0
+	}
+	return 1
+}

@@ -1,0 +1,110 @@
+package plan
+
+import (
+	"net/netip"
+	"slices"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// planServiceProxy plans a frontend whose connections the service proxy takes. The node opens the port to the
+// source ranges, and counts the endpoints.
+func (s *Snapshot) planServiceProxy(key model.Frontend, frontend *v1alpha1.Frontend) (frontendPlan, error) {
+	ranges, deniedLocally, err := s.sourceRanges(key, frontend.SourceRanges)
+	if err != nil {
+		return frontendPlan{}, err
+	}
+	if name := s.untrustedSlices[serviceOf(frontend)]; name != "" {
+		return frontendPlan{}, reason.UntrustedSlice.For(name).Err()
+	}
+	members, err := s.members(key.Addr, frontend)
+	if err != nil {
+		return frontendPlan{}, err
+	}
+	out := frontendPlan{virtualService: model.VirtualService{Frontend: key}, usesServiceProxy: true, ranges: ranges, deniedLocally: deniedLocally}
+	out.virtualService.Backends, out.count = readyWeights(members, nil)
+	if HasOnlyDummy(s.Slices(serviceOf(frontend))) {
+		out.count = Count{Ready: 1, All: 1}
+	}
+	out.planHostPortRedirect(s, frontend, members)
+	if s.ProxyUsesIPVS && !s.Isolated && isLocal(frontend) {
+		// To the rules of nftables, kube-proxy's IPVS looks like ours. They would masquerade.
+		out.snats = snatsFor(key, out.virtualService.Backends, model.FromClient)
+		out.keepsSourceIP = true
+	}
+	return out, nil
+}
+
+// planInternalTraffic leaves the connections of this node and its pods to the service proxy, if the frontend says
+// so. The controller takes that back where kube-proxy runs in ipvs mode or the datapath is isolated.
+func (f *frontendPlan) planInternalTraffic(s *Snapshot, frontend *v1alpha1.Frontend, members []member) {
+	f.internalServiceProxy = frontend.InternalTraffic == v1alpha1.InternalServiceProxy && !s.ProxyUsesIPVS && !s.Isolated
+	if f.internalServiceProxy {
+		f.planHostPortRedirect(s, frontend, members)
+	}
+}
+
+// planHostPortRedirect records the NodePort and the local endpoints. If a pod has a hostPort with the frontend's
+// number, the datapath redirects the VIP's connections to the NodePort.
+func (f *frontendPlan) planHostPortRedirect(s *Snapshot, frontend *v1alpha1.Frontend, members []member) {
+	f.nodePort = uint16(frontend.NodePort)
+	for _, m := range members {
+		if m.node == s.Node || m.node == "" {
+			f.endpoints = append(f.endpoints, m.addr.Addr())
+		}
+	}
+}
+
+// mayRedirectHostPort reports whether the service proxy takes connections of the VIP on this node.
+func (p *VIPPlan) mayRedirectHostPort() bool {
+	return p.State != nil && len(p.State.HostPortRedirects) > 0
+}
+
+// nodePortAddresses returns the addresses at which this node has its NodePorts, if a VIP may need a host port redirect.
+func (s *Snapshot) nodePortAddresses(plans []*VIPPlan) []netip.Addr {
+	if s.Isolated || !slices.ContainsFunc(plans, (*VIPPlan).mayRedirectHostPort) {
+		return nil
+	}
+	return slices.DeleteFunc([]netip.Addr{s.nodeAddress(true), s.nodeAddress(false)}, func(a netip.Addr) bool { return !a.IsValid() })
+}
+
+// untrustedSlices returns an EndpointSlice that does not count, for each Service that has one.
+func (in *inputs) untrustedSlices() map[types.NamespacedName]string {
+	if !in.vip.Spec.UntrustedTenants {
+		return nil
+	}
+	out := map[types.NamespacedName]string{}
+	for _, service := range in.services {
+		counting := trusted(in.vip, service.slices)
+		for _, slice := range service.slices {
+			if !slices.Contains(counting, slice) {
+				out[service.name] = slice.Name
+			}
+		}
+	}
+	return out
+}
+
+// addClosed tells the owner of a Service why its port with forwarding ServiceProxy is closed. The controller reports other
+// causes itself.
+func (r *remarks) addClosed(frontend *v1alpha1.Frontend, cause error) {
+	if reason.UntrustedSlice.Is(cause) {
+		r.add("%s stays closed", frontend, cause)
+	}
+}
+
+// besideProxy is the effect of a sharingProblem on a port.
+const besideProxy = "%s may refuse connections"
+
+// sharingProblem returns why kube-proxy disturbs a frontend that is not its own.
+func (s *Snapshot) sharingProblem(vip *v1alpha1.VIP, frontend *v1alpha1.Frontend) error {
+	if s.ProxyUsesIPVS && !frontend.IsDelegated() &&
+		slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return f.IsDelegated() }) {
+		return reason.BesideKubeProxyIPVS.For().Err()
+	}
+	return nil
+}

@@ -1,0 +1,41 @@
+package plan
+
+import (
+	"net/netip"
+	"slices"
+)
+
+// extendToWholeNodes extends loadBalancerSourceRanges to whole nodes. A node and its pods are one client: if the
+// ranges contain the node's address or its pod network, node and pods may connect. admitsNode
+// reports whether the ranges admit this node.
+//
+// The holder of a VIP could not tell node and pods apart. Most network plugins give packets of pods
+// the node's address on the way to another node, but not on the way to a VIP of the same node.
+func (s *Snapshot) extendToWholeNodes(ranges []netip.Prefix) (more []netip.Prefix, admitsNode bool) {
+	if len(ranges) == 0 {
+		return nil, false
+	}
+	within := func(network netip.Prefix) bool {
+		return slices.ContainsFunc(ranges, func(r netip.Prefix) bool {
+			return r.Bits() <= network.Bits() && r.Contains(network.Addr())
+		})
+	}
+	var networks []netip.Prefix
+	for i := range s.Nodes {
+		node := &s.Nodes[i]
+		networks = networks[:0]
+		for _, addr := range node.Addresses {
+			networks = append(networks, netip.PrefixFrom(addr, addr.BitLen()))
+		}
+		networks = append(networks, node.PodNetworks...)
+		networks = slices.DeleteFunc(networks, func(p netip.Prefix) bool {
+			return p.Addr().Is4() != ranges[0].Addr().Is4()
+		})
+		if !slices.ContainsFunc(networks, within) {
+			continue
+		}
+		admitsNode = admitsNode || node.Name == s.Node
+		more = append(more, slices.DeleteFunc(networks, within)...)
+	}
+	return more, admitsNode
+}

@@ -1,0 +1,127 @@
+package plan
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+func isLocal(frontend *v1alpha1.Frontend) bool {
+	return frontend.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
+}
+
+// onPods reports whether the Service's endpoints are the backends.
+func onPods(frontend *v1alpha1.Frontend) bool {
+	return frontend.Backends == nil || frontend.Backends.Kind == "" ||
+		frontend.Backends.Kind == v1alpha1.BackendPods
+}
+
+// needsLocalPods reports whether only nodes with pods of the Service can serve the frontend.
+func needsLocalPods(frontend *v1alpha1.Frontend) bool {
+	return isLocal(frontend) && onPods(frontend)
+}
+
+func serviceOf(frontend *v1alpha1.Frontend) types.NamespacedName {
+	return types.NamespacedName{Namespace: frontend.Service.Namespace, Name: frontend.Service.Name}
+}
+
+// nodesWithPods returns the nodes with a ready endpoint. If no endpoint is ready, nodesWithPods
+// returns the nodes with an endpoint that terminates and still serves (KEP-1669).
+func nodesWithPods(all []*discoveryv1.EndpointSlice) map[string]bool {
+	best, nodes := notServing, map[string]bool{}
+	for _, slice := range all {
+		for _, endpoint := range slice.Endpoints {
+			readiness := readinessOf(endpoint.Conditions)
+			if endpoint.NodeName == nil || readiness == notServing || readiness > best {
+				continue
+			}
+			if readiness < best {
+				best = readiness
+				clear(nodes)
+			}
+			nodes[*endpoint.NodeName] = true
+		}
+	}
+	return nodes
+}
+
+// effectiveTrafficPolicy returns the settings by which the holder serves a frontend. A change of
+// externalTrafficPolicy to Local moves the VIP away from a holder without pods of the Service.
+// Until the VIP has moved, the holder keeps the policy Cluster: otherwise the holder would refuse
+// new connections. A node without pods keeps this policy for a VIP by BGP, as kube-proxy does for the
+// node's own clients.
+func (s *Snapshot) effectiveTrafficPolicy(
+	key model.Frontend, frontend *v1alpha1.Frontend, routed bool,
+) *v1alpha1.Frontend {
+	if !needsLocalPods(frontend) || nodesWithPods(s.Slices(serviceOf(frontend)))[s.Node] {
+		return frontend
+	}
+	everywhere := frontend.DeepCopy()
+	everywhere.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyCluster
+	if routed {
+		everywhere.Forwarding = v1alpha1.ForwardMasquerade // the nodes of the pods expect no tunnel
+		return everywhere
+	}
+	previous, _ := s.previousBackends(key)
+	members, err := s.members(key.Addr, everywhere)
+	served := func(m member) bool {
+		return m.readiness != notServing && slices.ContainsFunc(previous,
+			func(b model.Backend) bool { return b.Addr == m.addr && b.Weight > 0 })
+	}
+	if err != nil || !slices.ContainsFunc(members, served) {
+		return frontend
+	}
+	return everywhere
+}
+
+// localPods counts the ready pods of a Service on a node. EndpointSlices list a pod of a dual-stack
+// Service once per address family, so the family with more endpoints counts.
+func localPods(all []*discoveryv1.EndpointSlice, node string) int {
+	count := map[discoveryv1.AddressType]int{}
+	for _, slice := range all {
+		for _, endpoint := range slice.Endpoints {
+			if endpoint.NodeName != nil && *endpoint.NodeName == node &&
+				readinessOf(endpoint.Conditions) == ready {
+				count[slice.AddressType]++
+			}
+		}
+	}
+	return max(count[discoveryv1.AddressTypeIPv4], count[discoveryv1.AddressTypeIPv6])
+}
+
+// serviceWithoutPods returns the name of the first Service that has no pod on a node, and "" if
+// every Service has a pod there. localNodes comes from localServices.
+func serviceWithoutPods(
+	localNodes map[types.NamespacedName]map[string]bool, node string,
+) (first string) {
+	for service, nodes := range localNodes {
+		if name := service.String(); !nodes[node] && (first == "" || name < first) {
+			first = name
+		}
+	}
+	return first
+}
+
+// localServices returns the nodes with pods for each Service with externalTrafficPolicy Local of a
+// VIP. Only these nodes can serve the VIP.
+func localServices(
+	vip *v1alpha1.VIP, endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
+) map[types.NamespacedName]map[string]bool {
+	var localNodes map[types.NamespacedName]map[string]bool
+	for i := range vip.Spec.Frontends {
+		frontend := &vip.Spec.Frontends[i]
+		service := serviceOf(frontend)
+		if needsLocalPods(frontend) && localNodes[service] == nil && !HasOnlyDummy(endpoints(service)) {
+			if localNodes == nil {
+				localNodes = map[types.NamespacedName]map[string]bool{}
+			}
+			localNodes[service] = nodesWithPods(endpoints(service))
+		}
+	}
+	return localNodes
+}

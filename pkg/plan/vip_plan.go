@@ -1,0 +1,179 @@
+package plan
+
+import (
+	"cmp"
+	"iter"
+	"net/netip"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// VIPPlan is the plan of one VIP.
+type VIPPlan struct {
+	VIP string // the name of the VIP object
+	// State is nil if the address is invalid. An unchanged state is the same pointer as before.
+	State    *model.VIP
+	Backends Count
+	// Unserved lists the Services and ports without a ready backend, as the status of a VIP does.
+	Unserved string
+	// Remarks say which Services are not forwarded as their settings say, and why: see RemarksOn.
+	Remarks string
+	// Checked lists the backends with a health check, in the order of the frontends, without
+	// duplicates.
+	Checked []CheckedBackend
+	// Hosts has the node of each backend that this node balances to, or its address if the node is unknown,
+	// sorted.
+	Hosts []string
+	// Dead lists the backends on dead nodes, in the order of the frontends.
+	Dead []model.DeadBackend
+	// Shortfalls lists the frontends with fewer healthy backends than their quorum.
+	Shortfalls []Shortfall
+	// ServiceProxyEndpoints has the endpoints of the frontends that the service proxy balances.
+	ServiceProxyEndpoints []model.VirtualService
+	// Local has the number of local pods for each healthCheckNodePort.
+	Local []Local
+	// NoRelay says why this node lacks the relay that the VIP needs.
+	NoRelay model.RelayProblem
+	// Problem says why this node leaves out all or part of the VIP.
+	Problem error
+
+	shared              model.Shared      // what the VIP needs of the node, in any order, without lists of all nodes
+	keepsSourceIP       bool              // some backends see the client's source IP
+	locations           []backendLocation // sorted
+	bindOn              string            // where the node binds the VIP; empty on a standby
+	routeToHolderOn     string            // see model.NodeState.RoutesToHolders
+	routed, backendOnly bool
+	draining, overdue   []Drain
+	replanAfter         time.Duration
+}
+
+// Local is the number of a Service's ready pods on this node. The healthCheckNodePort of the
+// Service reports the number.
+type Local struct {
+	Port    int32
+	Service types.NamespacedName
+	Pods    int
+}
+
+// Serves reports whether the node is the holder of the VIP, or takes its packets from routers.
+func (p *VIPPlan) Serves() bool { return p.bindOn != "" || p.routed }
+
+// address returns the address of the VIP, which may be invalid.
+func (p *VIPPlan) address() netip.Addr { return cmp.Or(p.State, &model.VIP{}).Addr }
+
+// isOutdated reports whether time or a changed health check may change the plan. drained says that
+// drains may have ended.
+func (p *VIPPlan) isOutdated(changedTargets map[netip.AddrPort]bool, drained bool) bool {
+	return p != nil && (drained && len(p.draining)+len(p.overdue) > 0 || len(changedTargets) > 0 &&
+		slices.ContainsFunc(p.Checked, func(c CheckedBackend) bool {
+			return changedTargets[c.Target.Addr]
+		}))
+}
+
+// Changes returns the plans that differ between two results, sorted by VIP: see model.Changes.
+func Changes(before, now []*VIPPlan) iter.Seq2[*VIPPlan, *VIPPlan] {
+	return model.Changes(before, now, func(a, b *VIPPlan) int { return strings.Compare(a.VIP, b.VIP) })
+}
+
+// withVIPPlans returns the result for new plans. order has the indexes of the valid plans, sorted by address.
+func (r *Result) withVIPPlans(s *Snapshot, pathsChanged bool, plans []*VIPPlan, order []int) Result {
+	out := Result{VIPPlans: plans, State: model.NodeState{
+		VIPs: make(model.VIPs, 0, len(order)), Shared: r.State.Shared,
+		Bindings: make([]model.Binding, 0, len(r.State.Bindings)),
+	}}
+	state := &out.State
+	for _, index := range order {
+		vipPlan := plans[index]
+		if !s.Resting || vipPlan.routed || !vipPlan.IsEmpty() { // other nodes must know all VIPs: none may be a backend
+			state.VIPs = append(state.VIPs, vipPlan.State)
+		}
+		if vipPlan.bindOn != "" {
+			state.Bindings = append(state.Bindings,
+				model.Binding{Addr: vipPlan.State.Addr, Interface: vipPlan.bindOn})
+		}
+		if vipPlan.routeToHolderOn != "" {
+			state.RoutesToHolders = append(state.RoutesToHolders, model.Binding{Addr: vipPlan.State.Addr, Interface: vipPlan.routeToHolderOn})
+		}
+		if vipPlan.routed {
+			state.Routed = append(state.Routed, vipPlan.State.Addr)
+		}
+		out.Draining = append(out.Draining, vipPlan.draining...)
+		out.Overdue = append(out.Overdue, vipPlan.overdue...)
+		out.ReplanAfter = earlier(out.ReplanAfter, vipPlan.replanAfter)
+	}
+	state.VIPs.SeparateMarks()
+	changed := pathsChanged
+	for old, now := range Changes(r.VIPPlans, plans) {
+		old, now := cmp.Or(old, &VIPPlan{}), cmp.Or(now, &VIPPlan{})
+		changed = changed || old.mayRedirectHostPort() != now.mayRedirectHostPort()
+		changed = changed || old.keepsSourceIP != now.keepsSourceIP || !reflect.DeepEqual(old.shared, now.shared)
+		if changed {
+			break
+		}
+	}
+	if changed {
+		state.Shared = s.sharedState(plans)
+	}
+	state.Multipath = len(state.Routed) > 0
+	return out
+}
+
+// sharedState returns what any VIP needs of the node. So a shared item ends with its last VIP.
+func (s *Snapshot) sharedState(plans []*VIPPlan) model.Shared {
+	var shown families
+	for _, vipPlan := range plans {
+		if vipPlan.keepsSourceIP {
+			shown.add(vipPlan.address())
+		}
+	}
+	endpoints := union(plans, func(p *VIPPlan) []netip.Addr { return p.shared.TunnelEndpoints }, netip.Addr.Compare)
+	return model.Shared{
+		MasqueradedNetworks: s.podNetworks(shown), TunnelEndpoints: endpoints, TunnelPeers: s.tunnelPeers(endpoints),
+		PodTunnels:   union(plans, func(p *VIPPlan) []model.PodTunnel { return p.shared.PodTunnels }, model.PodTunnel.Compare),
+		Pods:         union(plans, func(p *VIPPlan) []netip.Addr { return p.shared.Pods }, netip.Addr.Compare),
+		Uplinks:      union(plans, func(p *VIPPlan) []string { return p.shared.Uplinks }, strings.Compare),
+		Encapsulates: slices.ContainsFunc(plans, func(p *VIPPlan) bool { return p.shared.Encapsulates }),
+		UsesRelay:    slices.ContainsFunc(plans, func(p *VIPPlan) bool { return p.shared.UsesRelay }),
+
+		NodePortAddresses: s.nodePortAddresses(plans),
+	}
+}
+
+// union joins one list of all plans. Many plans have the same list as the plan before.
+func union[T comparable](plans []*VIPPlan, list func(*VIPPlan) []T, compare func(a, b T) int) (all []T) {
+	var last []T
+	for _, vipPlan := range plans {
+		if next := list(vipPlan); len(next) > 0 && !slices.Equal(last, next) {
+			all = append(all, next...)
+			last = next
+		}
+	}
+	return sortedUnique(all, compare)
+}
+
+// orderLists sorts the lists of a VIP, and removes duplicates.
+func orderLists(vip *model.VIP) {
+	vip.VirtualServices = sortedUnique(vip.VirtualServices, model.CompareVirtualServices)
+	vip.DSRBackends = sortedUnique(vip.DSRBackends, func(a, b model.DSRBackend) int { return a.Compare(b.Frontend) })
+	vip.SourceRanges = sortedUnique(vip.SourceRanges,
+		func(a, b model.SourceRanges) int { return a.Frontend.Compare(b.Frontend) })
+	vip.ServiceProxyFrontends = sortedUnique(vip.ServiceProxyFrontends, model.Frontend.Compare)
+	vip.InternalServiceProxyFrontends = sortedUnique(vip.InternalServiceProxyFrontends, model.Frontend.Compare)
+	vip.HostPortRedirects = sortedUnique(vip.HostPortRedirects, func(a, b model.HostPortRedirect) int { return a.Compare(b.Frontend) })
+	vip.Endpoints = sortedUnique(vip.Endpoints, netip.Addr.Compare)
+	vip.DSRFrontends = sortedUnique(vip.DSRFrontends, model.Frontend.Compare)
+	vip.DeniedLocally = sortedUnique(vip.DeniedLocally, model.Frontend.Compare)
+	vip.Relayed = sortedUnique(vip.Relayed, func(a, b model.Relayed) int { return a.Compare(b.Frontend) })
+	vip.SNATs = sortedUnique(vip.SNATs, model.SNAT.Compare)
+}
+
+func sortedUnique[T any](list []T, compare func(a, b T) int) []T {
+	slices.SortStableFunc(list, compare)
+	return slices.CompactFunc(list, func(a, b T) bool { return compare(a, b) == 0 })
+}

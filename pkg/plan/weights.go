@@ -1,0 +1,177 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// readyWeights gives each member a weight by its readiness alone, and counts the ready members.
+// Ready members have weight 1. The other members have weight 0 and keep their connections. If no
+// member is ready, the others have weight 1 and get new connections too, as KEP-1669 demands for
+// endpoints.
+func readyWeights(members []member, checked []CheckedBackend) ([]model.Backend, Count) {
+	down := failedBackends(checked)
+	anyReady := slices.ContainsFunc(members, func(m member) bool { return m.readiness == ready })
+	count := Count{All: len(members)}
+	var out []model.Backend
+	for _, m := range members {
+		if m.readiness == notServing {
+			continue
+		}
+		backend := model.Backend{Addr: m.addr}
+		if m.readiness == ready || !anyReady {
+			backend.Weight = 1
+			if !down[m.addr] {
+				count.Ready++
+			}
+		}
+		out = append(out, backend)
+	}
+	return out, count
+}
+
+// failedBackends returns the backends whose health check fails, and nil if none fails.
+func failedBackends(checked []CheckedBackend) (down map[netip.AddrPort]bool) {
+	for _, c := range checked {
+		if !c.Down {
+			continue
+		}
+		if down == nil {
+			down = map[netip.AddrPort]bool{}
+		}
+		down[c.Backend] = true
+	}
+	return down
+}
+
+// Fallback tells where connections go while a frontend has fewer healthy backends than its quorum.
+type Fallback string
+
+// The fallbacks. A frontend uses the first fallback that its health check allows.
+const (
+	FallbackLastResort Fallback = "to the last resort"
+	FallbackRefuse     Fallback = "to nobody: clients are refused"
+	FallbackAll        Fallback = "to all backends, as if there were no check"
+)
+
+// Shortfall is a frontend with fewer healthy backends than its quorum, if a fallback applies.
+type Shortfall struct {
+	Frontend model.Frontend
+	Count    Count
+	Quorum   int
+	Fallback Fallback
+}
+
+// policy tells how a frontend reacts to failed health checks.
+type policy struct {
+	quorum      int
+	failClosed  bool
+	lastResort  []model.Backend // sorted
+	removeAfter time.Duration
+}
+
+// policyOf returns the policy of a frontend. The default quorum is one backend, and the default
+// fallback is all backends.
+func policyOf(frontend *v1alpha1.Frontend, vip netip.Addr) (policy, error) {
+	out := policy{
+		quorum:      v1alpha1.DefaultQuorum,
+		removeAfter: v1alpha1.DefaultRemoveAfterSeconds * time.Second,
+	}
+	spec := frontend.HealthCheck
+	if spec == nil {
+		return out, nil
+	}
+	out.quorum = int(cmp.Or(spec.Quorum, v1alpha1.DefaultQuorum))
+	if spec.RemoveAfterSeconds != nil {
+		out.removeAfter = time.Duration(*spec.RemoveAfterSeconds) * time.Second
+	}
+	switch spec.WhenAllFail {
+	case v1alpha1.FailOpen, "":
+	case v1alpha1.FailClosed:
+		out.failClosed = true
+	default:
+		return out, fmt.Errorf("healthCheck.whenAllFail %q is not one of Open, Closed: "+
+			"set it to one of them in the pool", spec.WhenAllFail)
+	}
+	for _, text := range spec.LastResort {
+		addr, err := netip.ParseAddrPort(text)
+		if err != nil || addr.Port() == 0 || addr.Addr().Zone() != "" || addr.Addr().Is4In6() {
+			return out, fmt.Errorf("healthCheck.lastResort has %q, which is not an address with a "+
+				"port (192.0.2.80:8080, [2001:db8::80]:8080): change it in the pool", text)
+		}
+		if addr.Addr().Is4() == vip.Is4() {
+			out.lastResort = append(out.lastResort, model.Backend{Addr: addr, Weight: 1})
+		}
+	}
+	slices.SortFunc(out.lastResort, model.Backend.Compare)
+	out.lastResort = slices.Compact(out.lastResort)
+	return out, nil
+}
+
+// fallback chooses the fallback of a frontend. The result is empty if the quorum is met, and if the
+// health checks are not the reason why backends are missing.
+func (p policy) fallback(count Count, anyDown bool) Fallback {
+	switch {
+	case count.Ready >= p.quorum:
+		return ""
+	case len(p.lastResort) > 0:
+		return FallbackLastResort
+	case p.failClosed:
+		return FallbackRefuse
+	case anyDown:
+		return FallbackAll
+	}
+	return ""
+}
+
+// apply sets the weights of failed backends to 0, or applies the fallback.
+func (p policy) apply(
+	backends []model.Backend, down map[netip.AddrPort]bool, fallback Fallback,
+) []model.Backend {
+	for i := range backends {
+		if fallback == "" && down[backends[i].Addr] ||
+			fallback == FallbackRefuse || fallback == FallbackLastResort {
+			backends[i].Weight = 0
+		}
+	}
+	if fallback != FallbackLastResort {
+		return backends
+	}
+	// An address may be both a backend and the last resort. The stable sort puts the last resort
+	// first, and CompactFunc keeps the first.
+	backends = append(slices.Clone(p.lastResort), backends...)
+	slices.SortStableFunc(backends, model.Backend.Compare)
+	return slices.CompactFunc(backends, func(a, b model.Backend) bool { return a.Addr == b.Addr })
+}
+
+// chooseBackends sets the backends of a frontend and their weights. Readiness, health checks and
+// drains decide. maxBackends is the largest number of backends.
+func (f *frontendPlan) chooseBackends(
+	s *Snapshot, spec *v1alpha1.Frontend, members []member, maxBackends int,
+) error {
+	policy, err := policyOf(spec, f.virtualService.Addr)
+	if err != nil {
+		return err
+	}
+	backends, count := readyWeights(members, f.checked)
+	down := failedBackends(f.checked)
+	fallback := policy.fallback(count, len(down) > 0)
+	if fallback != "" {
+		f.shortfall = &Shortfall{
+			Frontend: f.virtualService.Frontend, Count: count, Quorum: policy.quorum, Fallback: fallback,
+		}
+	}
+	f.count = count
+	drainer := &drainer{
+		frontendPlan: f, snapshot: s, spec: spec, members: members, policy: policy, down: down,
+		maxBackends: maxBackends,
+	}
+	f.virtualService.Backends = drainer.drain(policy.apply(backends, down, fallback))
+	return nil
+}
