@@ -22,36 +22,36 @@ var (
 )
 
 type fakes struct {
-	sysctls   *sysctl.Fake
-	table     *nftables.Fake
-	servers   *ipvs.Fake
-	addresses *netif.Fake
-	announcer *layer2.Fake
-	right     time.Duration
+	sysctls    *sysctl.Fake
+	table      *nftables.Fake
+	ipvs       *ipvs.Fake
+	addresses  *netif.Fake
+	announcer  *layer2.Fake
+	permitLeft time.Duration
 	// lastHolder has the addresses of the previous holder of all VIPs.
 	lastHolder []netip.Addr
 }
 
-func newFakes(table *nftables.Fake, servers ...model.VirtualService) *fakes {
+func newFakes(table *nftables.Fake, services ...model.VirtualService) *fakes {
 	eth0 := netif.Interface{
 		Name:     "eth0",
 		Up:       true,
 		Prefixes: []netip.Prefix{netip.MustParsePrefix("10.87.0.0/16")},
 	}
 	return &fakes{
-		sysctls: sysctl.NewFake(), table: table, servers: ipvs.NewFake(servers...),
+		sysctls: sysctl.NewFake(), table: table, ipvs: ipvs.NewFake(services...),
 		addresses: netif.NewFake(eth0),
 		announcer: layer2.NewFake(
 			layer2.Config{Allowed: func(netip.Addr) bool { return true }},
-		), right: 3 * time.Second,
+		), permitLeft: 3 * time.Second,
 	}
 }
 
 func (f *fakes) datapath() *Datapath {
 	return New(Kernel{
-		Sysctls: f.sysctls, Table: f.table, IPVS: f.servers, Addresses: f.addresses,
+		Sysctls: f.sysctls, Table: f.table, IPVS: f.ipvs, Addresses: f.addresses,
 		Announcer: f.announcer,
-	}, func() time.Duration { return f.right }, func(netip.Addr) []netip.Addr { return f.lastHolder })
+	}, func() time.Duration { return f.permitLeft }, func(netip.Addr) []netip.Addr { return f.lastHolder })
 }
 
 func (f *fakes) bound(t *testing.T) []model.Binding {
@@ -63,7 +63,7 @@ func (f *fakes) bound(t *testing.T) []model.Binding {
 	return bound
 }
 
-func server(addr netip.Addr, port uint16, backends ...string) model.VirtualService {
+func virtualService(addr netip.Addr, port uint16, backends ...string) model.VirtualService {
 	s := model.VirtualService{
 		Frontend:  model.Frontend{Addr: addr, Port: port, Proto: model.TCP},
 		Scheduler: model.MaglevByPort,
@@ -81,7 +81,7 @@ func server(addr netip.Addr, port uint16, backends ...string) model.VirtualServi
 // of the same node as holder of both VIPs.
 func standby() model.NodeState {
 	return model.NodeState{VIPs: model.Serving(
-		server(vip4, 80, "10.244.1.2:8080", "10.244.2.2:8080"), server(vip6, 80, "[fd00:244:1::2]:8080"),
+		virtualService(vip4, 80, "10.244.1.2:8080", "10.244.2.2:8080"), virtualService(vip6, 80, "[fd00:244:1::2]:8080"),
 	)}
 }
 
@@ -94,12 +94,12 @@ func holder() model.NodeState {
 	return state
 }
 
-// with returns a state with further or replaced servers.
-func with(state model.NodeState, servers ...model.VirtualService) model.NodeState {
-	for _, server := range servers {
-		vip := state.VIPs.Find(server.Addr)
-		others := slices.DeleteFunc(slices.Clone(vip.VirtualServices), func(s model.VirtualService) bool { return s.Frontend == server.Frontend })
-		state.VIPs = state.VIPs.With(vip.WithVirtualServices(model.Sorted(append(others, server), model.CompareVirtualServices)))
+// with returns a state with further or replaced virtual services.
+func with(state model.NodeState, services ...model.VirtualService) model.NodeState {
+	for _, service := range services {
+		vip := state.VIPs.Find(service.Addr)
+		others := slices.DeleteFunc(slices.Clone(vip.VirtualServices), func(s model.VirtualService) bool { return s.Frontend == service.Frontend })
+		state.VIPs = state.VIPs.With(vip.WithVirtualServices(model.Sorted(append(others, service), model.CompareVirtualServices)))
 	}
 	return state
 }

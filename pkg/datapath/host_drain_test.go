@@ -20,15 +20,15 @@ const patience = time.Minute
 
 // weigh sets the weight of the holder's backends whose addresses end in one of the suffixes.
 func (n *network) weigh(weight uint16, suffixes ...string) {
-	for i := range n.servers {
-		backends := slices.Clone(n.servers[i].Backends)
+	for i := range n.services {
+		backends := slices.Clone(n.services[i].Backends)
 		for j, b := range backends {
 			if slices.ContainsFunc(suffixes,
 				func(s string) bool { return strings.HasSuffix(b.Addr.Addr().String(), s) }) {
 				backends[j].Weight = weight
 			}
 		}
-		n.servers[i].Backends = backends
+		n.services[i].Backends = backends
 	}
 	n.apply()
 }
@@ -55,13 +55,13 @@ func (n *network) listen(serve func(conn net.Conn, backend string)) {
 			}
 		}()
 	}
-	for _, s := range slices.Clone(n.servers) {
+	for _, s := range slices.Clone(n.services) {
 		if s.Proto == model.TCP {
 			s.Port, s.Backends = 81, slices.Clone(s.Backends)
 			for j := range s.Backends {
 				s.Backends[j].Addr = netip.AddrPortFrom(s.Backends[j].Addr.Addr(), 8081)
 			}
-			n.servers = append(n.servers, s)
+			n.services = append(n.services, s)
 		}
 	}
 	n.apply()
@@ -94,8 +94,8 @@ func TestKernelClientsAreRefusedWithoutABackend(t *testing.T) {
 	}
 	n.weigh(0, "21", "22")
 	refused("with weights of 0")
-	for i := range n.servers {
-		n.servers[i].Backends = nil
+	for i := range n.services {
+		n.services[i].Backends = nil
 	}
 	n.apply()
 	refused("without backends")
@@ -132,8 +132,8 @@ func TestKernelRemovedBackendLosesItsConntrackEntries(t *testing.T) {
 			!slices.Contains(before, net.JoinHostPort(vip, "80")+" "+removed) {
 			t.Fatalf("%s: flows before the removal: %v, want one to each backend", vip, before)
 		}
-		for j := range n.servers {
-			n.servers[j].Backends = slices.DeleteFunc(slices.Clone(n.servers[j].Backends),
+		for j := range n.services {
+			n.services[j].Backends = slices.DeleteFunc(slices.Clone(n.services[j].Backends),
 				func(b model.Backend) bool {
 					return b.Addr.String() == removed
 				})

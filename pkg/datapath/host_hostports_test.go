@@ -40,7 +40,7 @@ func (n *network) addHostPorts() (pod *netnstest.Space) {
 	return pod
 }
 
-// wantAnswer asks port 80 by TCP and UDP. The name of the server must begin with a prefix.
+// wantAnswer asks port 80 by TCP and UDP. The name of the backend must begin with a prefix.
 func (n *network) wantAnswer(who string, from *netnstest.Space, addr, prefix string) {
 	n.t.Helper()
 	for _, proto := range []string{"tcp", "udp"} {
@@ -82,7 +82,7 @@ func TestKernelHostPortsGetNoConnectionOfAVIP(t *testing.T) {
 	}
 }
 
-// askAs returns the name of the server that a user of the holder reaches.
+// askAs returns the name of the backend that a user of the holder reaches.
 func (n *network) askAs(user int, addr string, port int) (name string) {
 	n.holder.Do(func() error {
 		if err := unix.Setfsuid(user); err != nil { // for this thread, and so for its sockets
@@ -100,17 +100,17 @@ func (n *network) askAs(user int, addr string, port int) (name string) {
 	return name
 }
 
-// delegate leaves port 80 of both VIPs to a service proxy with the habits of kube-proxy in nftables mode.
-func (n *network) delegate(nodePort uint16) model.NodeState {
+// useServiceProxy leaves port 80 of both VIPs to a service proxy with the habits of kube-proxy in nftables mode.
+func (n *network) useServiceProxy(nodePort uint16) model.NodeState {
 	run(n.t, n.holder, translating("proxy", -100, `
 		ip daddr . th dport { 10.0.0.100 . 80, 10.0.0.1 . 30080 } meta l4proto { 6, 17 } dnat ip to 10.0.0.21:8080
 		ip6 daddr . th dport { fd00::100 . 80, fd00::1 . 30080 } meta l4proto { 6, 17 } dnat ip6 to [fd00::21]:8080`),
 		"nft", "-f", "-")
 	state := n.state()
 	for i, vip := range state.VIPs {
-		for _, server := range vip.VirtualServices {
-			vip.ServiceProxyFrontends = append(vip.ServiceProxyFrontends, server.Frontend)
-			vip.HostPortRedirects = append(vip.HostPortRedirects, model.HostPortRedirect{Frontend: server.Frontend, NodePort: nodePort})
+		for _, service := range vip.VirtualServices {
+			vip.ServiceProxyFrontends = append(vip.ServiceProxyFrontends, service.Frontend)
+			vip.HostPortRedirects = append(vip.HostPortRedirects, model.HostPortRedirect{Frontend: service.Frontend, NodePort: nodePort})
 		}
 		vip.VirtualServices = nil
 		state.NodePortAddresses = append(state.NodePortAddresses, netip.MustParseAddr(holders[i]))
@@ -127,7 +127,7 @@ func (n *network) settle(state model.NodeState) {
 
 func TestKernelHostPortsGetNoConnectionOfTheServiceProxy(t *testing.T) {
 	n := buildHost(t)
-	state := n.delegate(30080)
+	state := n.useServiceProxy(30080)
 	n.node.apply(model.NodeState{})
 	if out := n.node.apply(state); len(out.Table.HostPortRedirects) > 0 {
 		t.Errorf("without a host port the detours are %v", out.Table.HostPortRedirects)
@@ -158,7 +158,7 @@ func TestKernelHostPortsGetNoConnectionOfTheServiceProxy(t *testing.T) {
 func TestKernelIPVSTakesWhatTheNodePortLeaves(t *testing.T) {
 	n := buildHost(t)
 	n.addHostPorts()
-	n.settle(n.delegate(30081)) // the proxy is not ready, and the old servers stay for a while
+	n.settle(n.useServiceProxy(30081)) // the proxy is not ready, and the old virtual services stay for a while
 	for _, vip := range vips {
 		n.wantAnswer("the client", n.client, vip, "b")
 		n.wantAnswer("the holder", n.holder, vip, "b")
@@ -169,7 +169,7 @@ func TestKernelWithoutANodePortOnlyAnEndpointGetsConnections(t *testing.T) {
 	n := buildHost(t)
 	n.node.apply(model.NodeState{})
 	n.addHostPorts()
-	state := n.delegate(0)
+	state := n.useServiceProxy(0)
 	n.settle(state)
 	for i, vip := range vips {
 		n.wantSilence("the client", n.client, vip, 80)

@@ -26,40 +26,40 @@ type network struct {
 	client, holder *netnstest.Space
 	backends       []*netnstest.Space
 	node           *node
-	servers        []model.VirtualService
+	services       []model.VirtualService
 	closed         model.VIPs // further VIPs, which the holder does not hold
 }
 
 // node is a host with a host datapath.
 type node struct {
 	*datapath.Datapath
-	space *netnstest.Space
-	table *nftables.Table
-	right atomic.Int64 // a time.Duration
+	space      *netnstest.Space
+	table      *nftables.Table
+	permitLeft atomic.Int64 // a time.Duration
 }
 
 func newNode(t testing.TB, space *netnstest.Space) *node {
 	t.Helper()
 	n := &node{space: space}
-	n.right.Store(int64(time.Hour))
-	right := func() time.Duration { return time.Duration(n.right.Load()) }
+	n.permitLeft.Store(int64(time.Hour))
+	permitLeft := func() time.Duration { return time.Duration(n.permitLeft.Load()) }
 	announcer := layer2.New(layer2.Config{
-		Allowed: func(netip.Addr) bool { return right() > 0 },
+		Allowed: func(netip.Addr) bool { return permitLeft() > 0 },
 		OnError: func(b model.Binding, err error) { t.Errorf("announce %v: %v", b, err) },
 	})
 	space.Do(func() error {
 		sysctls := &sysctl.Sysctls{}
 		table, noTable := nftables.New("")
-		servers, noServers := ipvs.New(ipvs.Config{})
+		balancer, ipvsErr := ipvs.New(ipvs.Config{})
 		addresses, noAddresses := netif.New(sysctls.AnswerIPv6)
-		if err := errors.Join(noTable, noServers, noAddresses); err != nil {
+		if err := errors.Join(noTable, ipvsErr, noAddresses); err != nil {
 			return err
 		}
-		t.Cleanup(func() { servers.Close(); addresses.Close() })
+		t.Cleanup(func() { balancer.Close(); addresses.Close() })
 		n.table = table
 		n.Datapath = datapath.New(datapath.Kernel{
-			Sysctls: sysctls, Table: table, IPVS: servers, Addresses: addresses, Announcer: announcer,
-		}, right, func(netip.Addr) []netip.Addr { return nil })
+			Sysctls: sysctls, Table: table, IPVS: balancer, Addresses: addresses, Announcer: announcer,
+		}, permitLeft, func(netip.Addr) []netip.Addr { return nil })
 		return nil
 	})
 	space.Go(func() { announcer.Run(t.Context()) })
@@ -76,7 +76,7 @@ func (n *node) apply(state model.NodeState) (out datapath.Outcome) {
 	return out
 }
 
-// buildHost creates the network. Both VIPs have a TCP and a UDP server with both backends.
+// buildHost creates the network. Both VIPs have a TCP and a UDP virtual service with both backends.
 func buildHost(t *testing.T) *network {
 	t.Helper()
 	n := newNetwork(t)
@@ -92,7 +92,7 @@ func buildHost(t *testing.T) *network {
 				s.Backends = append(s.Backends,
 					model.Backend{Addr: netip.AddrPortFrom(netip.MustParseAddr(b), 8080), Weight: 1})
 			}
-			n.servers = append(n.servers, s)
+			n.services = append(n.services, s)
 		}
 	}
 	n.apply()
@@ -112,9 +112,9 @@ func newNetwork(t testing.TB) *network {
 	return n
 }
 
-// state returns the state of a node that holds the VIPs of the servers.
+// state returns the state of a node that holds the VIPs of the virtual services.
 func (n *network) state() model.NodeState {
-	state := model.NodeState{VIPs: model.Serving(n.servers...)}
+	state := model.NodeState{VIPs: model.Serving(n.services...)}
 	for _, vip := range state.VIPs {
 		state.Bindings = append(state.Bindings, model.Binding{Addr: vip.Addr, Interface: "eth0"})
 	}
@@ -133,9 +133,9 @@ func TestKernelVIPsStopAnsweringAfterTheirLifetime(t *testing.T) {
 			t.Errorf("ping %s: %v", vip, err)
 		}
 	}
-	n.node.right.Store(int64(time.Second))
+	n.node.permitLeft.Store(int64(time.Second))
 	n.holder.Do(func() error { _, _, err := n.node.Refresh(); return err })
-	n.node.right.Store(0)
+	n.node.permitLeft.Store(0)
 	for i, vip := range vips {
 		netnstest.Eventually(t, "the kernel removes "+vip, 20*time.Second, func() (gone bool) {
 			n.holder.Do(func() error {
@@ -167,9 +167,9 @@ func TestKernelVIPIsNeverABackendOfAnotherVIP(t *testing.T) {
 			return err
 		})
 		defer conn.Close()
-		for j := range n.servers {
-			if n.servers[j].Addr == netip.MustParseAddr(vips[i]) {
-				n.servers[j].Backends = []model.Backend{{Addr: netip.AddrPortFrom(addr, 9999), Weight: 1}}
+		for j := range n.services {
+			if n.services[j].Addr == netip.MustParseAddr(vips[i]) {
+				n.services[j].Backends = []model.Backend{{Addr: netip.AddrPortFrom(addr, 9999), Weight: 1}}
 			}
 		}
 		n.apply()

@@ -9,23 +9,25 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// A bound VIP is a local address, so a host port with the number of a delegated frontend could take its connections:
-// see pkg/datapath/nftables/rules/hostports.nft. The node probes for host ports before it binds a VIP, and with each Check.
+// A bound VIP is a local address, so a pod's hostPort with the port number of a service proxy frontend could
+// take the frontend's connections: see the rules for host ports in pkg/datapath/nftables/rules. The node probes
+// for host ports before it binds a VIP, and with each Check.
 
-// hostPorts is the last search for host ports.
+// hostPorts is the result of the last probe for host ports.
 type hostPorts struct {
-	probes []model.Frontend // the ports of delegated frontends, at the addresses of this node
+	probes []model.Frontend // the ports of service proxy frontends, at the addresses of this node
 	found  []model.Frontend // see Table.HostPorts
 }
 
-// detoursOf returns the detours of all VIPs for whose family the node has an address.
-func detoursOf(state model.NodeState) iter.Seq2[*model.VIP, model.HostPortRedirect] {
+// possibleRedirects returns the host port redirects that the VIPs may need, for each NodePort address of the
+// VIP's family.
+func possibleRedirects(state model.NodeState) iter.Seq2[*model.VIP, model.HostPortRedirect] {
 	return func(yield func(*model.VIP, model.HostPortRedirect) bool) {
 		for _, node := range state.NodePortAddresses {
 			for _, vip := range state.VIPs {
-				for _, d := range vip.HostPortRedirects {
-					d.Node = node
-					if node.Is4() == d.Addr.Is4() && !yield(vip, d) {
+				for _, redirect := range vip.HostPortRedirects {
+					redirect.Node = node
+					if node.Is4() == redirect.Addr.Is4() && !yield(vip, redirect) {
 						return
 					}
 				}
@@ -34,28 +36,30 @@ func detoursOf(state model.NodeState) iter.Seq2[*model.VIP, model.HostPortRedire
 	}
 }
 
-func probesFor(state model.NodeState) (probes []model.Frontend) {
-	for _, d := range detoursOf(state) {
-		probes = append(probes, model.Frontend{Addr: d.Node, Port: d.Port, Proto: d.Proto})
+// hostPortProbes returns the ports at which a host port would collide with a frontend.
+func hostPortProbes(state model.NodeState) (probes []model.Frontend) {
+	for _, redirect := range possibleRedirects(state) {
+		probes = append(probes, model.Frontend{Addr: redirect.Node, Port: redirect.Port, Proto: redirect.Proto})
 	}
 	return slices.Compact(model.Sorted(probes, model.Frontend.Compare))
 }
 
-// recallHostPorts takes the detours that are known before the table changes. A new speaker reads what the last
-// one has found.
-func (s *step) recallHostPorts() {
-	if s.trust[LayerNFTables] == unknown && s.hostPorts.probes == nil {
+// addKnownHostPortRedirects adds the redirects for the host ports that are known before the table changes. A new
+// speaker reads from the table what the last speaker has found.
+func (s *step) addKnownHostPortRedirects() {
+	if s.cache[LayerNFTables] == cacheUnknown && s.hostPorts.probes == nil {
 		s.findHostPorts(nil)
 	}
-	s.takeDetours()
+	s.setHostPortRedirects()
 }
 
-// probeHostPorts takes the detours that new frontends need. The table must have these frontends.
+// probeHostPorts looks for host ports that collide with new frontends, and adds their redirects. The table must
+// already have these frontends.
 func (s *step) probeHostPorts() {
-	probes := probesFor(s.want)
+	probes := hostPortProbes(s.want)
 	if s.tableRead || !slices.Equal(probes, s.hostPorts.probes) {
 		s.findHostPorts(probes)
-		s.takeDetours()
+		s.setHostPortRedirects()
 	}
 }
 
@@ -68,20 +72,20 @@ func (s *step) findHostPorts(probes []model.Frontend) {
 	s.hostPorts = hostPorts{probes, found}
 }
 
-// takeDetours adds the detours of the frontends that meet a host port to the wanted state.
-func (s *step) takeDetours() {
+// setHostPortRedirects puts a redirect into the wanted state for each frontend that collides with a host port.
+func (s *step) setHostPortRedirects() {
 	s.want.HostPortRedirects = nil
 	if len(s.hostPorts.found) == 0 {
 		return
 	}
-	servers := map[model.Frontend][]netip.Addr{}
+	pods := map[model.Frontend][]netip.Addr{}
 	for _, f := range s.hostPorts.found {
-		servers[portOf(f)] = append(servers[portOf(f)], f.Addr)
+		pods[portOf(f)] = append(pods[portOf(f)], f.Addr)
 	}
-	for vip, d := range detoursOf(s.want) {
-		if met := servers[portOf(d.Frontend)]; len(met) > 0 {
-			d.HostPortPods = strangersOf(vip, met)
-			s.want.HostPortRedirects = append(s.want.HostPortRedirects, d)
+	for vip, redirect := range possibleRedirects(s.want) {
+		if colliding := pods[portOf(redirect.Frontend)]; len(colliding) > 0 {
+			redirect.HostPortPods = unrelatedPods(vip, colliding)
+			s.want.HostPortRedirects = append(s.want.HostPortRedirects, redirect)
 		}
 	}
 }
@@ -92,13 +96,14 @@ func portOf(f model.Frontend) model.Frontend {
 	return f
 }
 
-// strangersOf returns the servers that must get no connection of a VIP. Any host port may serve a receiver.
-func strangersOf(vip *model.VIP, servers []netip.Addr) []netip.Addr {
+// unrelatedPods returns the pods behind host ports that must get no connection of a VIP, because they are not
+// its endpoints. On a DSR backend of the VIP, any host port may serve it.
+func unrelatedPods(vip *model.VIP, pods []netip.Addr) []netip.Addr {
 	if len(vip.DSRBackends) > 0 {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(servers), func(server netip.Addr) bool {
-		return slices.Contains(vip.Endpoints, server)
+	return slices.DeleteFunc(slices.Clone(pods), func(pod netip.Addr) bool {
+		return slices.Contains(vip.Endpoints, pod)
 	})
 }
 

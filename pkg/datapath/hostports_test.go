@@ -10,15 +10,15 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-func TestOnlyAFrontendThatMeetsAHostPortTakesItsDetour(t *testing.T) {
+func TestOnlyAFrontendThatCollidesWithAHostPortIsRedirected(t *testing.T) {
 	f := newFakes(nftables.NewFake())
-	d, state := f.datapath(), delegatedState()
-	detour := model.HostPortRedirect{Frontend: delegatedPort, NodePort: 30053}
+	d, state := f.datapath(), serviceProxyState()
+	redirect := model.HostPortRedirect{Frontend: serviceProxyPort, NodePort: 30053}
 	state.NodePortAddresses = []netip.Addr{netip.MustParseAddr("10.87.0.1")}
-	state.VIPs[0].HostPortRedirects, state.VIPs[0].Endpoints = []model.HostPortRedirect{detour}, []netip.Addr{delegatedPod.Addr.Addr()}
+	state.VIPs[0].HostPortRedirects, state.VIPs[0].Endpoints = []model.HostPortRedirect{redirect}, []netip.Addr{serviceProxyPod.Addr.Addr()}
 	past := func(strangers ...netip.Addr) []model.HostPortRedirect {
 		return []model.HostPortRedirect{{
-			Frontend: delegatedPort, NodePort: 30053, Node: state.NodePortAddresses[0], HostPortPods: append([]netip.Addr{}, strangers...),
+			Frontend: serviceProxyPort, NodePort: 30053, Node: state.NodePortAddresses[0], HostPortPods: append([]netip.Addr{}, strangers...),
 		}}
 	}
 	apply(t, d, state)
@@ -28,7 +28,7 @@ func TestOnlyAFrontendThatMeetsAHostPortTakesItsDetour(t *testing.T) {
 		want     []model.HostPortRedirect
 	}{
 		{"of another pod", model.Frontend{Addr: foreign, Port: 53, Proto: model.UDP}, past(foreign)},
-		{"of an endpoint", model.Frontend{Addr: delegatedPod.Addr.Addr(), Port: 53, Proto: model.UDP}, past()},
+		{"of an endpoint", model.Frontend{Addr: serviceProxyPod.Addr.Addr(), Port: 53, Proto: model.UDP}, past()},
 		{"of the other family", model.Frontend{Addr: vip6, Port: 53, Proto: model.UDP}, nil},
 		{"of another protocol", model.Frontend{Addr: foreign, Port: 53, Proto: model.TCP}, nil},
 	} {

@@ -41,7 +41,7 @@ type cluster struct {
 	datapath                             *datapath.Datapath
 	joint                                *isolated.Kernel
 	state                                model.NodeState
-	right                                time.Duration
+	permitLeft                           time.Duration
 	// sightings of the holder's announcer
 	seen chan model.AddressClaim
 }
@@ -60,11 +60,11 @@ func build(t *testing.T) *cluster {
 	netnstest.Require(t)
 	lan := netnstest.NewLAN(t)
 	c := &cluster{
-		t:     t,
-		lan:   lan,
-		right: time.Hour,
-		path:  filepath.Join(t.TempDir(), "netns"),
-		seen:  make(chan model.AddressClaim, 100),
+		t:          t,
+		lan:        lan,
+		permitLeft: time.Hour,
+		path:       filepath.Join(t.TempDir(), "netns"),
+		seen:       make(chan model.AddressClaim, 100),
 	}
 	c.client = lan.Host("10.0.0.10/24", "fd00::10/64")
 	c.holder = lan.Host("10.0.0.1/24", "fd00::1/64")
@@ -79,20 +79,20 @@ func build(t *testing.T) *cluster {
 		c.state.VIPs = append(c.state.VIPs, &model.VIP{Addr: addr})
 		c.state.Bindings = append(c.state.Bindings, model.Binding{Addr: addr, Interface: "eth0"})
 		for _, proto := range []model.Protocol{model.TCP, model.UDP} {
-			server := model.VirtualService{
+			service := model.VirtualService{
 				Frontend:  model.Frontend{Addr: addr, Port: 80, Proto: proto},
 				Scheduler: model.Scheduler{Name: "rr"},
 			}
 			for _, backend := range []string{remotes[i], pods[i]} {
-				server.Backends = append(
-					server.Backends,
+				service.Backends = append(
+					service.Backends,
 					model.Backend{
 						Addr:   netip.AddrPortFrom(netip.MustParseAddr(backend), 8080),
 						Weight: 1,
 					},
 				)
 			}
-			c.state.VIPs[i].VirtualServices = append(c.state.VIPs[i].VirtualServices, server)
+			c.state.VIPs[i].VirtualServices = append(c.state.VIPs[i].VirtualServices, service)
 		}
 	}
 	t.Cleanup(func() {
@@ -132,24 +132,24 @@ func (c *cluster) open() {
 		}); err != nil {
 			return err
 		}
-		servers, err := ipvs.New(ipvs.Config{Namespace: c.path})
+		services, err := ipvs.New(ipvs.Config{Namespace: c.path})
 		if err != nil {
 			return err
 		}
-		c.t.Cleanup(servers.Close)
+		c.t.Cleanup(services.Close)
 		interfaces, err := netif.New(nil)
 		if err != nil {
 			return err
 		}
 		c.t.Cleanup(interfaces.Close)
-		parts.IPVS, parts.Host = servers, interfaces
+		parts.IPVS, parts.Host = services, interfaces
 		announcer := layer2.New(layer2.Config{
 			Allowed: func(netip.Addr) bool { return true },
 			Seen:    func(sighting model.AddressClaim) { c.seen <- sighting },
 		})
 		c.holder.Go(func() { announcer.Run(c.t.Context()) })
 		c.datapath = datapath.New(parts.Kernel(announcer),
-			func() time.Duration { return c.right }, func(netip.Addr) []netip.Addr { return nil })
+			func() time.Duration { return c.permitLeft }, func(netip.Addr) []netip.Addr { return nil })
 		return nil
 	})
 }

@@ -17,7 +17,7 @@ type Kernel struct {
 	IPVS      IPVS
 	Addresses Addresses
 	Announcer Announcer
-	// Isolated says that IPVS are not in the host's namespace.
+	// Isolated says that IPVS is not in the host's namespace.
 	Isolated bool
 }
 
@@ -68,7 +68,7 @@ type Addresses interface {
 	Route([]netip.Addr, time.Duration) (int, error)
 	Unbind([]model.Binding) map[netip.Addr]error
 	ConfigureDSR([]model.DSRBackend) (int, error)
-	ConfigureDecap(vips, ends []netip.Addr) (int, error)
+	ConfigureDecap(vips, endpoints []netip.Addr) (int, error)
 	OwnTunnels() []string
 	OtherTunnels() bool
 	SyncRoutesToHolders([]model.Binding) (int, error)
@@ -77,7 +77,8 @@ type Addresses interface {
 	PodLinks() ([]string, error)
 }
 
-// Announcer announces VIPs to the neighbours and listens to them: see package layer2.
+// Announcer sends gratuitous ARP and unsolicited neighbour advertisements for VIPs, and listens for address
+// conflicts: see package layer2.
 type Announcer interface {
 	Set([]model.Binding)
 	Probe(context.Context, []model.Binding) (map[netip.Addr]model.AddressClaim, error)

@@ -37,8 +37,8 @@ type refusal struct {
 	due    time.Time
 }
 
-// retryRefused deletes the refusal of a VIP after the wait, or when the wanted state has changed.
-func (s *step) retryRefused() {
+// retryRefusedVIPs deletes the refusal of a VIP after the wait, or when the wanted state has changed.
+func (s *step) retryRefusedVIPs() {
 	for vip, r := range s.refused {
 		if !reflect.DeepEqual(r.wanted, s.want.VIPs.Find(vip)) {
 			delete(s.refused, vip)
@@ -49,8 +49,8 @@ func (s *step) retryRefused() {
 	}
 }
 
-// excludeRefused replaces the wanted states of the refused VIPs by what the kernel has.
-func (s *step) excludeRefused() {
+// excludeRefusedVIPs replaces the wanted states of the refused VIPs by what the kernel has.
+func (s *step) excludeRefusedVIPs() {
 	if len(s.refused) == 0 {
 		return
 	}
@@ -66,15 +66,7 @@ func (s *step) excludeRefused() {
 	})
 }
 
-// reapplyAt asks for the next Apply at this time or earlier.
-func (s *step) reapplyAt(at time.Time) {
-	if in := max(time.Until(at), time.Millisecond); s.outcome.ReapplyAfter == 0 ||
-		in < s.outcome.ReapplyAfter {
-		s.outcome.ReapplyAfter = in
-	}
-}
-
-func (s *step) refuse(vip netip.Addr, r refusal) {
+func (s *step) recordRefusal(vip netip.Addr, r refusal) {
 	r.wanted = s.requested.VIPs.Find(vip)
 	r.wait = min(max(firstWait, 2*s.lastWait[vip]), longestWait)
 	r.due = time.Now().Add(r.wait)
@@ -83,9 +75,9 @@ func (s *step) refuse(vip netip.Addr, r refusal) {
 	s.vipErrs = append(s.vipErrs, err)
 }
 
-// refuseServers records a refusal by IPVS, with the VIP's current services in the kernel. The
+// recordIPVSRefusal records a refusal by IPVS, with the VIP's current services in the kernel. The
 // whole Apply fails if the VIP is no longer wanted or the services cannot be read.
-func (s *step) refuseServers(vip netip.Addr, changes []ipvs.Change, err error) {
+func (s *step) recordIPVSRefusal(vip netip.Addr, changes []ipvs.Change, err error) {
 	s.outcome.Failed[vip] = err
 	want := s.want.VIPs.Find(vip)
 	if want == nil {
@@ -96,31 +88,31 @@ func (s *step) refuseServers(vip netip.Addr, changes []ipvs.Change, err error) {
 	for _, change := range changes {
 		frontends = append(frontends, change.Frontend)
 	}
-	for _, server := range want.VirtualServices {
-		frontends = append(frontends, server.Frontend)
+	for _, service := range want.VirtualServices {
+		frontends = append(frontends, service.Frontend)
 	}
 	slices.SortFunc(frontends, model.Frontend.Compare)
 	var kept []model.VirtualService
 	for _, frontend := range slices.Compact(frontends) {
-		server, found, unknown := s.kernel.IPVS.VirtualService(frontend)
-		if unknown != nil {
-			s.errs = append(s.errs, err, unknown)
+		service, found, readErr := s.kernel.IPVS.VirtualService(frontend)
+		if readErr != nil {
+			s.errs = append(s.errs, err, readErr)
 			return
 		}
 		if found {
-			kept = append(kept, server)
+			kept = append(kept, service)
 		}
 	}
-	s.refuse(vip, refusal{kept: want.WithVirtualServices(kept), err: err})
+	s.recordRefusal(vip, refusal{kept: want.WithVirtualServices(kept), err: err})
 }
 
-// refuseElements runs after a failed write of the nftables table. It finds the VIPs with refused
-// elements, and reports whether there are any. The search does not change the table, so the other
-// VIPs keep working.
-func (s *step) refuseElements(ctx context.Context) bool {
+// findVIPsRefusedByNFTables runs after a failed write of the nftables table. It records the VIPs whose set
+// elements the kernel refuses, and reports whether there are any. The search does not change the table, so the
+// other VIPs keep working.
+func (s *step) findVIPsRefusedByNFTables(ctx context.Context) bool {
 	var changed model.VIPs
 	for _, vip := range s.want.VIPs {
-		if s.applied == nil || s.trust[LayerNFTables] != trusted || s.applied.VIPs.Find(vip.Addr) != vip {
+		if s.applied == nil || s.cache[LayerNFTables] != cacheValid || s.applied.VIPs.Find(vip.Addr) != vip {
 			changed = append(changed, vip)
 		}
 	}
@@ -128,15 +120,15 @@ func (s *step) refuseElements(ctx context.Context) bool {
 		return false // the failure does not depend on a VIP
 	}
 	known := len(s.refused)
-	if err := s.searchRefused(ctx, changed); err != nil || len(s.refused) == known {
+	if err := s.bisectRefusedVIPs(ctx, changed); err != nil || len(s.refused) == known {
 		return false
 	}
-	s.trust[LayerIPVS] = doubted // the refused VIPs may already have IPVS services
+	s.cache[LayerIPVS] = cacheStale // the refused VIPs may already have IPVS services
 	return true
 }
 
-// searchRefused halves a list of VIPs until it has found the VIPs that nftables refuses.
-func (s *step) searchRefused(ctx context.Context, vips model.VIPs) error {
+// bisectRefusedVIPs halves a list of VIPs until it has found the VIPs that nftables refuses.
+func (s *step) bisectRefusedVIPs(ctx context.Context, vips model.VIPs) error {
 	err := s.kernel.Table.Check(ctx, model.NodeState{VIPs: vips})
 	switch {
 	case err == nil:
@@ -144,9 +136,9 @@ func (s *step) searchRefused(ctx context.Context, vips model.VIPs) error {
 	case errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil:
 		return err // nftables is slow, which says nothing about a VIP
 	case len(vips) == 1:
-		s.refuse(vips[0].Addr, refusal{kept: &model.VIP{Addr: vips[0].Addr}, closed: true, err: err})
+		s.recordRefusal(vips[0].Addr, refusal{kept: &model.VIP{Addr: vips[0].Addr}, closed: true, err: err})
 		return nil
 	}
 	half := len(vips) / 2
-	return errors.Join(s.searchRefused(ctx, vips[:half]), s.searchRefused(ctx, vips[half:]))
+	return errors.Join(s.bisectRefusedVIPs(ctx, vips[:half]), s.bisectRefusedVIPs(ctx, vips[half:]))
 }

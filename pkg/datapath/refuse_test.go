@@ -19,7 +19,7 @@ type lists struct {
 	count int
 }
 
-func (l *lists) Servers() ([]model.VirtualService, error) {
+func (l *lists) VirtualServices() ([]model.VirtualService, error) {
 	l.count++
 	return l.Fake.VirtualServices()
 }
@@ -36,16 +36,16 @@ func withMissingScheduler() model.NodeState {
 func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakes(nftables.NewFake())
-		f.servers.RemoveSchedulers("lc")
+		f.ipvs.RemoveSchedulers("lc")
 		d := f.datapath()
-		servers, table := &lists{Fake: f.servers}, &counting{Fake: f.table}
-		d.kernel.IPVS, d.kernel.Table = servers, table
+		services, table := &lists{Fake: f.ipvs}, &counting{Fake: f.table}
+		d.kernel.IPVS, d.kernel.Table = services, table
 		var waits []time.Duration
 		var failed time.Time
 		want := withMissingScheduler()
 		for started := time.Now(); time.Since(started) < 30*time.Minute; time.Sleep(time.Second) {
 			backend := []string{"[fd00:244:1::2]:8080", "[fd00:244:1::3]:8080"}[len(waits)%2]
-			want = with(want, server(vip6, 80, backend))
+			want = with(want, virtualService(vip6, 80, backend))
 			outcome, err := d.Apply(context.Background(), want, true)
 			if err != nil {
 				waits, failed = append(waits, time.Since(failed)), time.Now()
@@ -58,7 +58,7 @@ func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 					vip4,
 				)
 			}
-			has, _, _ := f.servers.VirtualService(want.VIPs.VirtualServices()[1].Frontend)
+			has, _, _ := f.ipvs.VirtualService(want.VIPs.VirtualServices()[1].Frontend)
 			if !has.Equal(want.VIPs.VirtualServices()[1]) {
 				t.Fatalf("the other VIP has %v, want %v", has, want.VIPs.VirtualServices()[1])
 			}
@@ -70,11 +70,11 @@ func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 		if !slices.Equal(waits[1:len(growing)+1], growing) {
 			t.Errorf("the waits between attempts are %v, want %v", waits[1:], growing)
 		}
-		if servers.count != 1 || table.read != 1 {
+		if services.count != 1 || table.read != 1 {
 			t.Errorf("the IPVS services were read %d times, the table %d times, want once each",
-				servers.count, table.read)
+				services.count, table.read)
 		}
-		f.servers.RemoveSchedulers()
+		f.ipvs.RemoveSchedulers()
 		want = with(want, holder().VIPs.VirtualServices()[0])
 		if outcome := apply(t, d, want); len(outcome.Bound) != 2 || len(outcome.Failed) != 0 {
 			t.Errorf("with another scheduler: bound %v, failed %v", outcome.Bound, outcome.Failed)
@@ -82,15 +82,15 @@ func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 	})
 }
 
-// TestBoundVIPKeepsItsServicesIfIPVSRefusesAChange also adds a port without a server. The port
+// TestBoundVIPKeepsItsServicesIfIPVSRefusesAChange also adds a port without a virtual service. The port
 // must stay closed, because the host itself may listen on the port.
 func TestBoundVIPKeepsItsServicesIfIPVSRefusesAChange(t *testing.T) {
 	f := newFakes(nftables.NewFake())
-	f.servers.RemoveSchedulers("lc")
+	f.ipvs.RemoveSchedulers("lc")
 	d := f.datapath()
 	apply(t, d, holder())
 	more := withMissingScheduler()
-	ssh := server(vip4, 22, "10.244.1.2:2222")
+	ssh := virtualService(vip4, 22, "10.244.1.2:2222")
 	ssh.Scheduler = model.Scheduler{Name: "lc"}
 	more = with(more, ssh)
 	outcome, err := d.Apply(context.Background(), more, true)
@@ -101,7 +101,7 @@ func TestBoundVIPKeepsItsServicesIfIPVSRefusesAChange(t *testing.T) {
 	if open := f.table.Open(); !slices.Equal(open, want) {
 		t.Errorf("open ports are %v, want the ports with servers: %v", open, want)
 	}
-	if has, _, _ := f.servers.VirtualService(more.VIPs.VirtualServices()[1].Frontend); !has.Equal(holder().VIPs.VirtualServices()[0]) {
+	if has, _, _ := f.ipvs.VirtualService(more.VIPs.VirtualServices()[1].Frontend); !has.Equal(holder().VIPs.VirtualServices()[0]) {
 		t.Errorf("the VIP has server %v, want its old server", has)
 	}
 }
@@ -131,7 +131,7 @@ func TestOnlyTheVIPRefusedByNftablesIsClosed(t *testing.T) {
 				want.VIPs[0].SourceRanges = []model.SourceRanges{
 					{Frontend: want.VIPs.VirtualServices()[0].Frontend, Networks: "10.0.0.0/8"},
 				}
-				want = with(want, server(vip6, 80, "[fd00:244:1::3]:8080"))
+				want = with(want, virtualService(vip6, 80, "[fd00:244:1::3]:8080"))
 				outcome, err := d.Apply(context.Background(), want, true)
 				refused := errors.Is(err, impossible) && errors.Is(outcome.Failed[vip4], impossible)
 				if !refused || len(outcome.Failed) != 1 {
@@ -142,9 +142,9 @@ func TestOnlyTheVIPRefusedByNftablesIsClosed(t *testing.T) {
 					t.Errorf("bound %v, reported as bound %v, want the other VIP", bound,
 						outcome.Bound)
 				}
-				servers, _ := f.servers.VirtualServices()
-				if len(servers) != 1 || !servers[0].Equal(want.VIPs.VirtualServices()[1]) {
-					t.Errorf("IPVS has %v, want %v", servers, want.VIPs.VirtualServices()[1])
+				services, _ := f.ipvs.VirtualServices()
+				if len(services) != 1 || !services[0].Equal(want.VIPs.VirtualServices()[1]) {
+					t.Errorf("IPVS has %v, want %v", services, want.VIPs.VirtualServices()[1])
 				}
 				if table := f.table.State(); len(table.VIPs) != 2 || len(f.table.Open()) != 1 {
 					t.Errorf("the table has %+v, want the refused VIP closed and recorded", table)
@@ -166,8 +166,8 @@ func TestOnlyTheVIPRefusedByNftablesIsClosed(t *testing.T) {
 func TestFailedBindCausesNoRereadOfOtherLayers(t *testing.T) {
 	f := newFakes(nftables.NewFake())
 	d := f.datapath()
-	servers, table := &lists{Fake: f.servers}, &counting{Fake: f.table}
-	d.kernel.IPVS, d.kernel.Table = servers, table
+	services, table := &lists{Fake: f.ipvs}, &counting{Fake: f.table}
+	d.kernel.IPVS, d.kernel.Table = services, table
 	f.addresses.FailOn(func(b model.Binding) error {
 		if b.Addr == vip4 {
 			return errors.New("no memory")
@@ -184,8 +184,8 @@ func TestFailedBindCausesNoRereadOfOtherLayers(t *testing.T) {
 	if outcome := apply(t, d, holder()); len(outcome.Bound) != 2 {
 		t.Errorf("after the retry bound VIPs are %v, want both", outcome.Bound)
 	}
-	if servers.count != 1 || table.read != 1 {
+	if services.count != 1 || table.read != 1 {
 		t.Errorf("the IPVS services were read %d times, the table %d times, want once each",
-			servers.count, table.read)
+			services.count, table.read)
 	}
 }

@@ -11,8 +11,8 @@ import (
 )
 
 // Apply makes the changes in order and returns the number of successful changes. After a failed
-// change Apply continues, but skips the backends of a server that could not be added. Adding an
-// existing server or backend updates the settings. Deleting a missing server or backend succeeds.
+// change Apply continues, but skips the backends of a virtual service that could not be added. Adding an
+// existing virtual service or backend updates the settings. Deleting a missing virtual service or backend succeeds.
 // The returned error joins all failures.
 func (k *Kernel) Apply(changes []Change) (applied int, err error) {
 	return applyAll(changes, k.apply)
@@ -21,7 +21,7 @@ func (k *Kernel) Apply(changes []Change) (applied int, err error) {
 // applyAll implements Apply with the given write function.
 func applyAll(changes []Change, apply func(Change) error) (applied int, err error) {
 	var failures []error
-	var missing model.Frontend // the last server that could not be added
+	var missing model.Frontend // the last virtual service that could not be added
 	for _, c := range changes {
 		if c.Frontend == missing && missing.Addr.IsValid() {
 			continue
@@ -42,18 +42,18 @@ func applyAll(changes []Change, apply func(Change) error) (applied int, err erro
 }
 
 func (k *Kernel) apply(c Change) error {
-	service, err := toService(c.server())
+	service, err := toService(c.virtualService())
 	if err != nil {
 		return err
 	}
 	switch c.Op {
 	case AddServer, EditServer, DeleteServer:
-		if err := k.loadSafely(c.Scheduler.Name); err != nil {
+		if err := k.preloadScheduler(c.Scheduler.Name); err != nil {
 			return err
 		}
 		err := explain(c, k.call(func(h handle) error { return writeService(h, c.Op, service) }))
 		if errors.Is(err, unix.ENOENT) {
-			if name := k.substitute(); name != "" {
+			if name := k.fallbackScheduler(); name != "" {
 				return fmt.Errorf("%w (the kernel has scheduler %s)", err, name)
 			}
 		}
@@ -116,9 +116,9 @@ func explain(c Change, err error) error {
 	if !errors.As(err, &errno) {
 		return err
 	}
-	onServer := c.Op == AddServer || c.Op == EditServer
+	onService := c.Op == AddServer || c.Op == EditServer
 	switch {
-	case errno == unix.ENOENT && onServer:
+	case errno == unix.ENOENT && onService:
 		return fmt.Errorf("this kernel has no IPVS scheduler %q: run modprobe ip_vs_%s on the "+
 			"node, or choose another scheduler: %w",
 			c.Scheduler.Name, c.Scheduler.Name, err)
@@ -129,7 +129,7 @@ func explain(c Change, err error) error {
 	case errno == unix.EAFNOSUPPORT:
 		return fmt.Errorf("this kernel's IPVS has no %s (CONFIG_IP_VS_IPV6): %w",
 			family(c.Frontend.Addr), err)
-	case errno == unix.EPROTONOSUPPORT || errno == unix.EFAULT && onServer:
+	case errno == unix.EPROTONOSUPPORT || errno == unix.EFAULT && onService:
 		return fmt.Errorf("this kernel's IPVS does not balance %s (CONFIG_IP_VS_PROTO_%s): %w",
 			c.Frontend.Proto, c.Frontend.Proto, err)
 	default:

@@ -12,26 +12,26 @@ const benchBackends = 10
 
 var benchSizes = []int{1000, 10000}
 
-func benchServers(n int) []model.VirtualService {
-	servers := make([]model.VirtualService, n)
-	for i := range servers {
+func benchServices(n int) []model.VirtualService {
+	virtualServices := make([]model.VirtualService, n)
+	for i := range virtualServices {
 		addr := netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)})
-		servers[i] = model.VirtualService{
+		virtualServices[i] = model.VirtualService{
 			Frontend:  model.Frontend{Addr: addr, Port: 80, Proto: model.TCP},
 			Scheduler: model.MaglevByPort,
 		}
 		for j := range benchBackends {
 			b := netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(2 + j), byte(i >> 8),
 				byte(i)}), 8080)
-			servers[i].Backends = append(servers[i].Backends, model.Backend{Addr: b, Weight: 1})
+			virtualServices[i].Backends = append(virtualServices[i].Backends, model.Backend{Addr: b, Weight: 1})
 		}
 	}
-	return servers
+	return virtualServices
 }
 
-// changed returns a copy of the servers with one drained backend in the middle server.
-func changed(servers []model.VirtualService) []model.VirtualService {
-	other := append([]model.VirtualService(nil), servers...)
+// changed returns a copy of the virtual services with one drained backend in the middle virtual service.
+func changed(virtualServices []model.VirtualService) []model.VirtualService {
+	other := append([]model.VirtualService(nil), virtualServices...)
 	middle := &other[len(other)/2]
 	middle.Backends = append([]model.Backend(nil), middle.Backends...)
 	middle.Backends[0].Weight = 0
@@ -40,16 +40,16 @@ func changed(servers []model.VirtualService) []model.VirtualService {
 
 func BenchmarkDiff(b *testing.B) {
 	for _, n := range benchSizes {
-		servers := benchServers(n)
-		copies := benchServers(n)
-		other := changed(servers)
+		virtualServices := benchServices(n)
+		copies := benchServices(n)
+		other := changed(virtualServices)
 		for _, c := range []struct {
 			name       string
 			want, have []model.VirtualService
 			changes    int
 		}{
-			{"unchanged", servers, copies, 0},
-			{"cold", servers, nil, n * (1 + benchBackends)},
+			{"unchanged", virtualServices, copies, 0},
+			{"cold", virtualServices, nil, n * (1 + benchBackends)},
 			{"one", other, copies, 1},
 		} {
 			b.Run(fmt.Sprintf("%s/frontends=%d", c.name, n), func(b *testing.B) {
@@ -64,17 +64,17 @@ func BenchmarkDiff(b *testing.B) {
 	}
 }
 
-// BenchmarkKernel measures a kernel with ip_vs: adding all servers, a resync without changes, and a
+// BenchmarkKernel measures a kernel with ip_vs: adding all virtual services, a resync without changes, and a
 // single change. The cost of a single change must not depend on the size of the table.
 func BenchmarkKernel(b *testing.B) {
 	for _, n := range benchSizes {
-		servers := benchServers(n)
-		other := changed(servers)
+		virtualServices := benchServices(n)
+		other := changed(virtualServices)
 		b.Run(fmt.Sprintf("cold/frontends=%d", n), func(b *testing.B) {
 			k := real(b)
 			b.ReportAllocs()
 			for b.Loop() {
-				apply(b, k, servers...)
+				apply(b, k, virtualServices...)
 				b.StopTimer()
 				apply(b, k)
 				b.StartTimer()
@@ -82,20 +82,20 @@ func BenchmarkKernel(b *testing.B) {
 		})
 		b.Run(fmt.Sprintf("unchanged/frontends=%d", n), func(b *testing.B) {
 			k := real(b)
-			apply(b, k, servers...)
+			apply(b, k, virtualServices...)
 			b.ReportAllocs()
 			for b.Loop() {
-				if applied := apply(b, k, servers...); applied != 0 {
+				if applied := apply(b, k, virtualServices...); applied != 0 {
 					b.Fatalf("%d writes", applied)
 				}
 			}
 		})
 		b.Run(fmt.Sprintf("one/frontends=%d", n), func(b *testing.B) {
 			k := real(b)
-			apply(b, k, servers...)
+			apply(b, k, virtualServices...)
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
-				want := [][]model.VirtualService{other, servers}[i%2][n/2]
+				want := [][]model.VirtualService{other, virtualServices}[i%2][n/2]
 				have, found, err := k.VirtualService(want.Frontend)
 				if err != nil || !found {
 					b.Fatal(found, err)

@@ -9,7 +9,7 @@ import (
 // Op is the operation of a Change.
 type Op uint8
 
-// The operations on a virtual server and on its backends.
+// The operations on a virtual service and on its backends.
 const (
 	AddServer Op = iota + 1
 	EditServer
@@ -40,7 +40,7 @@ type Change struct {
 	Backend     model.Backend   // for AddBackend, EditBackend and DeleteBackend
 }
 
-func (c Change) server() model.VirtualService {
+func (c Change) virtualService() model.VirtualService {
 	return model.VirtualService{Frontend: c.Frontend, Scheduler: c.Scheduler, Persistence: c.Persistence}
 }
 

@@ -11,9 +11,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Connections returns the number of connections of each backend of a server. The number includes
+// Connections returns the number of connections of each backend of a virtual service. The number includes
 // opening and closing connections (ActiveConn and InActConn in ipvsadm), because a client may
-// close its side and still wait for an answer. If the server does not exist, the result is empty.
+// close its side and still wait for an answer. If the virtual service does not exist, the result is empty.
 func (k *Kernel) Connections(f model.Frontend) (map[netip.AddrPort]int, error) {
 	service, err := toService(model.VirtualService{Frontend: f})
 	if err != nil {
@@ -54,7 +54,7 @@ func (f *Fake) Connections(frontend model.Frontend) (map[netip.AddrPort]int, err
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	counts := map[netip.AddrPort]int{}
-	for _, b := range f.servers[frontend].Backends {
+	for _, b := range f.virtualServices[frontend].Backends {
 		counts[b.Addr] = f.connections[frontend][b.Addr]
 	}
 	return counts, nil

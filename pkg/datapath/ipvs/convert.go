@@ -41,10 +41,10 @@ var protocolNames = map[uint16]model.Protocol{
 	unix.IPPROTO_TCP: model.TCP, unix.IPPROTO_UDP: model.UDP, unix.IPPROTO_SCTP: model.SCTP,
 }
 
-// toService converts a server to the kernel's form. The scheduler and the persistence matter only
+// toService converts a virtual service to the kernel's form. The scheduler and the persistence matter only
 // for writes.
-func toService(server model.VirtualService) (*ipvs.Service, error) {
-	f, s := server.Frontend, server.Scheduler
+func toService(vs model.VirtualService) (*ipvs.Service, error) {
+	f, s := vs.Frontend, vs.Scheduler
 	proto, ok := protocols[f.Proto]
 	if !ok && f.Mark == 0 {
 		return nil, fmt.Errorf("frontend %s has protocol %q: IPVS balances TCP, UDP and SCTP",
@@ -58,8 +58,9 @@ func toService(server model.VirtualService) (*ipvs.Service, error) {
 		Address: f.Addr.AsSlice(), Port: f.Port, Protocol: proto,
 		SchedName: s.Name, Flags: s.Flags,
 	}
-	if server.Persistence > 0 {
-		service.Flags, service.Timeout = service.Flags|flagPersistent, server.Persistence
+	if vs.Persistence > 0 {
+		service.Flags = service.Flags | flagPersistent
+		service.Timeout = vs.Persistence
 	}
 	if f.Addr.Is6() {
 		service.Netmask = netmask6
@@ -94,33 +95,35 @@ func fromService(s *ipvs.Service) (model.VirtualService, bool) {
 	proto, supported := protocolNames[s.Protocol]
 	frontend := model.Frontend{Addr: addr, Port: s.Port, Proto: proto}
 	if mark := model.Mark(s.FWMark); mark != 0 {
-		valid, supported = mark.IsOurs(), true
-		frontend = model.Frontend{Addr: nobody(s.AddressFamily == unix.AF_INET), Mark: mark}
+		valid = mark.IsOurs()
+		supported = true
+		frontend = model.Frontend{Addr: unspecifiedAddr(s.AddressFamily == unix.AF_INET), Mark: mark}
 	}
 	if !valid || !supported {
 		return model.VirtualService{}, false
 	}
-	server := model.VirtualService{
+	vs := model.VirtualService{
 		Frontend: frontend,
 		Scheduler: model.Scheduler{Name: s.SchedName,
 			Flags: s.Flags &^ (flagHashed | flagPersistent)},
 	}
 	if s.Flags&flagPersistent != 0 {
-		server.Persistence = s.Timeout
+		vs.Persistence = s.Timeout
 	}
-	return server, true
+	return vs, true
 }
 
-// nobody returns the address that stands for an unknown VIP.
-func nobody(is4 bool) netip.Addr {
+// unspecifiedAddr returns the address that stands for an unknown VIP.
+func unspecifiedAddr(is4 bool) netip.Addr {
 	if is4 {
 		return netip.IPv4Unspecified()
 	}
 	return netip.IPv6Unspecified()
 }
 
-// Named returns the kernel's servers, sorted, with the frontends of the wanted servers that have the
-// same mark. Servers with another mark of Fairlead keep an unspecified address.
+// Named returns the kernel's virtual services, sorted. The kernel knows a virtual service with a firewall mark
+// only by its mark, so Named gives it the frontend of the wanted virtual service with the same mark. Those with
+// another mark of Fairlead keep an unspecified address.
 func Named(have, want []model.VirtualService) []model.VirtualService {
 	names := map[model.Frontend]model.Frontend{}
 	for i := range want {

@@ -30,11 +30,18 @@ type Counter struct {
 
 // Further commands and attributes of linux/ip_vs.h.
 const (
-	cmdGetService, cmdGetDest = 4, 8
+	cmdGetService = 4
+	cmdGetDest    = 8
 
-	attrServiceMark, attrServiceStats64, attrDestStats64 = 5, 12, 12
+	attrServiceMark    = 5
+	attrServiceStats64 = 12
+	attrDestStats64    = 12
 
-	attrConnections, attrPacketsIn, attrPacketsOut, attrBytesIn, attrBytesOut = 1, 2, 3, 4, 5
+	attrConnections = 1
+	attrPacketsIn   = 2
+	attrPacketsOut  = 3
+	attrBytesIn     = 4
+	attrBytesOut    = 5
 )
 
 // OpenCounter opens the counters of a network namespace: see Config.Namespace.
@@ -61,12 +68,12 @@ func (c *Counter) Close() { c.socket.Close() }
 // Key returns a frontend as the kernel knows it: a service with a mark has neither address nor port.
 func Key(f model.Frontend) model.Frontend {
 	if f.Mark != 0 {
-		return model.Frontend{Addr: nobody(f.Addr.Is4()), Mark: f.Mark}
+		return model.Frontend{Addr: unspecifiedAddr(f.Addr.Is4()), Mark: f.Mark}
 	}
 	return f
 }
 
-// Services returns the counters of all services, by Key. The kernel answers in portions, and takes
+// Services returns the counters of all services, by Key. The kernel answers in several messages, and takes
 // changes between them. So a service may be missing if others are removed meanwhile.
 func (c *Counter) Services() (map[model.Frontend]Counters, error) {
 	all := map[model.Frontend]Counters{}
@@ -77,7 +84,7 @@ func (c *Counter) Services() (map[model.Frontend]Counters, error) {
 			Addr: at.Addr(), Port: at.Port(), Proto: protocolNames[uint16(a.number(attrServiceProtocol))],
 		}
 		if mark := model.Mark(a.number(attrServiceMark)); mark != 0 {
-			f = model.Frontend{Addr: nobody(is4), Mark: mark}
+			f = model.Frontend{Addr: unspecifiedAddr(is4), Mark: mark}
 		}
 		all[f] = countersOf(a[attrServiceStats64])
 	})

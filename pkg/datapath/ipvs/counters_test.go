@@ -21,8 +21,8 @@ func openCounter(t *testing.T) *Counter {
 }
 
 func TestKernelCountsServicesAndBackends(t *testing.T) {
-	k, server := real(t), flowServer(model.MaglevByPort, 1)
-	backend := server.Backends[0].Addr
+	k, vs := real(t), flowService(model.MaglevByPort, 1)
+	backend := vs.Backends[0].Addr
 	if err := netnstest.Dummy("eth0", "10.9.0.1/32", "10.9.1.1/32", "10.9.2.1/32"); err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,7 @@ func TestKernelCountsServicesAndBackends(t *testing.T) {
 	}
 	marked := six
 	marked.Frontend = six.Outside()
-	apply(t, k, server, six, marked)
+	apply(t, k, vs, six, marked)
 	for port := range 2 {
 		if name, err := flow(20000 + port); name != "1" {
 			t.Fatalf("answer %q, error %v", name, err)
@@ -55,7 +55,7 @@ func TestKernelCountsServicesAndBackends(t *testing.T) {
 	c := openCounter(t)
 	var services map[model.Frontend]Counters
 	netnstest.Eventually(t, "the kernel's update of its counters", time.Minute, func() bool {
-		backends, _ := c.Backends(flowVIP) // the loop below checks the error
+		backends, _ := c.Backends(flowVIP) // the code below checks the error
 		services, err = c.Services()
 		if err != nil {
 			t.Fatal(err)
@@ -64,7 +64,7 @@ func TestKernelCountsServicesAndBackends(t *testing.T) {
 	})
 	// 28 bytes of headers, and "who" or "1".
 	want := map[model.Frontend]Counters{flowVIP: {Connections: 2, PacketsIn: 2, PacketsOut: 2, BytesIn: 62, BytesOut: 58}}
-	for _, s := range []model.VirtualService{server, six, marked} {
+	for _, s := range []model.VirtualService{vs, six, marked} {
 		backends, err := c.Backends(s.Frontend)
 		whole, hasService := services[Key(s.Frontend)]
 		one, hasBackend := backends[s.Backends[0].Addr]
@@ -77,13 +77,13 @@ func TestKernelCountsServicesAndBackends(t *testing.T) {
 	}
 }
 
-// The kernel sends 500 services in several portions, so the dump is unfinished during the write.
+// The kernel sends 500 services in several messages, so the dump is unfinished during the write.
 func TestKernelTakesChangesDuringADumpOfCounters(t *testing.T) {
-	k, servers := real(t), benchServers(500)
-	for i := range servers {
-		servers[i].Scheduler, servers[i].Backends = model.Scheduler{Name: "rr"}, nil
+	k, virtualServices := real(t), benchServices(500)
+	for i := range virtualServices {
+		virtualServices[i].Scheduler, virtualServices[i].Backends = model.Scheduler{Name: "rr"}, nil
 	}
-	apply(t, k, servers...)
+	apply(t, k, virtualServices...)
 	seen := 0
 	err := openCounter(t).dump(cmdGetService, nil, func(attributes) {
 		seen++
@@ -91,7 +91,7 @@ func TestKernelTakesChangesDuringADumpOfCounters(t *testing.T) {
 			apply(t, k)
 		}
 	})
-	if err != nil || seen == 0 || seen >= len(servers) {
-		t.Errorf("the dump has %d of %d services that were removed at its start, error %v", seen, len(servers), err)
+	if err != nil || seen == 0 || seen >= len(virtualServices) {
+		t.Errorf("the dump has %d of %d services that were removed at its start, error %v", seen, len(virtualServices), err)
 	}
 }

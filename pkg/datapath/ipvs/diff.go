@@ -8,22 +8,23 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Diff returns the changes that turn the existing servers into the wanted servers. An unwanted
-// server is deleted only if its address is owned. A wanted server is updated even if another
-// program created the server.
+// Diff returns the changes that turn the existing virtual services into the wanted virtual services. An unwanted
+// virtual service is deleted only if its address is owned. A wanted virtual service is updated even if another
+// program created the virtual service.
 //
 // The order of the changes depends only on the contents of the arguments. Frontends are in
 // ascending order. Within a frontend, changes that add capacity come before changes that remove
-// capacity, unless the scheduler's table is too small for both. Deletions of whole servers come last.
+// capacity, unless the scheduler's table is too small for both. Deletions of whole virtual services come last.
 func Diff(want, have []model.VirtualService, owned func(netip.Addr) bool) []Change {
-	want, have = model.Sorted(want, model.CompareVirtualServices), model.Sorted(have, model.CompareVirtualServices)
+	want = model.Sorted(want, model.CompareVirtualServices)
+	have = model.Sorted(have, model.CompareVirtualServices)
 	var changes, deletes []Change
 	for w, h := range model.Pairs(want, have, model.CompareVirtualServices) {
 		switch {
 		case len(h) == 0:
-			changes = addServer(changes, w[0])
+			changes = addVirtualService(changes, w[0])
 		case len(w) > 0:
-			changes = edit(changes, w[0], h[0])
+			changes = editVirtualService(changes, w[0], h[0])
 		case owned(h[0].Addr):
 			deletes = append(deletes, Change{Op: DeleteServer, Frontend: h[0].Frontend})
 		}
@@ -36,8 +37,8 @@ func sortedBackends(backends []model.Backend) []model.Backend {
 	return model.Sorted(backends, model.Backend.Compare)
 }
 
-// addServer adds a server and its backends.
-func addServer(changes []Change, s model.VirtualService) []Change {
+// addVirtualService adds a virtual service and its backends.
+func addVirtualService(changes []Change, s model.VirtualService) []Change {
 	changes = append(changes, Change{Op: AddServer, Frontend: s.Frontend, Scheduler: s.Scheduler,
 		Persistence: s.Persistence})
 	for _, b := range sortedBackends(s.Backends) {
@@ -64,8 +65,9 @@ func addBackend(changes []Change, s model.VirtualService, b model.Backend) []Cha
 	return append(changes, Change{Op: AddBackend, Frontend: s.Frontend, Backend: b})
 }
 
-// edit changes a server in place. Deleting and adding the server would break its connections.
-func edit(changes []Change, want, have model.VirtualService) []Change {
+// editVirtualService changes a virtual service in place. Deleting and adding the virtual service would break its
+// connections.
+func editVirtualService(changes []Change, want, have model.VirtualService) []Change {
 	if want.Equal(have) {
 		return changes
 	}
@@ -94,16 +96,16 @@ func edit(changes []Change, want, have model.VirtualService) []Change {
 	return slices.Concat(changes, added, edits, deletes)
 }
 
-// After returns the server of a frontend after some changes of that frontend. have holds the server
+// After returns the virtual service of a frontend after some changes of that frontend. have holds the virtual service
 // before, if any.
 func After(have []model.VirtualService, changes []Change) []model.VirtualService {
 	if len(changes) == 0 {
 		return have
 	}
 	backends := map[netip.AddrPort]model.Backend{}
-	var server model.VirtualService
+	var vs model.VirtualService
 	for _, before := range have {
-		server = before
+		vs = before
 		for _, b := range before.Backends {
 			backends[b.Addr] = b
 		}
@@ -111,7 +113,7 @@ func After(have []model.VirtualService, changes []Change) []model.VirtualService
 	for _, c := range changes {
 		switch c.Op {
 		case AddServer, EditServer:
-			server = c.server()
+			vs = c.virtualService()
 		case DeleteServer:
 			return nil
 		case AddBackend, EditBackend:
@@ -120,6 +122,6 @@ func After(have []model.VirtualService, changes []Change) []model.VirtualService
 			delete(backends, c.Backend.Addr)
 		}
 	}
-	server.Backends = slices.SortedFunc(maps.Values(backends), model.Backend.Compare)
-	return []model.VirtualService{server}
+	vs.Backends = slices.SortedFunc(maps.Values(backends), model.Backend.Compare)
+	return []model.VirtualService{vs}
 }

@@ -24,7 +24,7 @@ func backend(addrPort string, weight uint16) model.Backend {
 	return model.Backend{Addr: netip.MustParseAddrPort(addrPort), Weight: weight}
 }
 
-func server(f model.Frontend, s model.Scheduler, backends ...model.Backend) model.VirtualService {
+func virtualService(f model.Frontend, s model.Scheduler, backends ...model.Backend) model.VirtualService {
 	return model.VirtualService{Frontend: f, Scheduler: s, Backends: backends}
 }
 
@@ -51,15 +51,15 @@ func TestDiff(t *testing.T) {
 	}{
 		"no servers need no change": {},
 		"equal servers need no change": {
-			want: []model.VirtualService{server(vip, rr, a, b)},
-			have: []model.VirtualService{server(vip, rr, a, b)},
+			want: []model.VirtualService{virtualService(vip, rr, a, b)},
+			have: []model.VirtualService{virtualService(vip, rr, a, b)},
 		},
 		"the order of the arguments does not matter": {
-			want: []model.VirtualService{server(other, rr), server(vip, rr, b, a)},
-			have: []model.VirtualService{server(vip, rr, a, b), server(other, rr)},
+			want: []model.VirtualService{virtualService(other, rr), virtualService(vip, rr, b, a)},
+			have: []model.VirtualService{virtualService(vip, rr, a, b), virtualService(other, rr)},
 		},
 		"a new server is added before its backends, which are sorted": {
-			want: []model.VirtualService{server(vip, rr, b, a)},
+			want: []model.VirtualService{virtualService(vip, rr, b, a)},
 			changes: []string{
 				"add server 10.0.0.100:80/TCP scheduler rr flags 0x0",
 				"add backend 10.0.0.21:8080 weight 1 of 10.0.0.100:80/TCP",
@@ -67,18 +67,18 @@ func TestDiff(t *testing.T) {
 			},
 		},
 		"another scheduler is set in place": {
-			want:    []model.VirtualService{server(vip, model.MaglevByPort, a)},
-			have:    []model.VirtualService{server(vip, rr, a)},
+			want:    []model.VirtualService{virtualService(vip, model.MaglevByPort, a)},
+			have:    []model.VirtualService{virtualService(vip, rr, a)},
 			changes: []string{"edit server 10.0.0.100:80/TCP scheduler mh flags 0x18"},
 		},
 		"another flag is set in place": {
-			want:    []model.VirtualService{server(vip, model.MaglevByPort, a)},
-			have:    []model.VirtualService{server(vip, model.Scheduler{Name: "mh", Flags: 8}, a)},
+			want:    []model.VirtualService{virtualService(vip, model.MaglevByPort, a)},
+			have:    []model.VirtualService{virtualService(vip, model.Scheduler{Name: "mh", Flags: 8}, a)},
 			changes: []string{"edit server 10.0.0.100:80/TCP scheduler mh flags 0x18"},
 		},
 		"a backend is replaced by adding before draining before deleting": {
-			want: []model.VirtualService{server(vip, rr, drained, c)},
-			have: []model.VirtualService{server(vip, rr, a, b)},
+			want: []model.VirtualService{virtualService(vip, rr, drained, c)},
+			have: []model.VirtualService{virtualService(vip, rr, a, b)},
 			changes: []string{
 				"add backend 10.0.0.23:8080 weight 1 of 10.0.0.100:80/TCP",
 				"edit backend 10.0.0.22:8080 weight 0 of 10.0.0.100:80/TCP",
@@ -86,35 +86,35 @@ func TestDiff(t *testing.T) {
 			},
 		},
 		"a draining backend gets a weight first with scheduler mh": {
-			want: []model.VirtualService{server(vip, model.MaglevByPort, a, drained)},
-			have: []model.VirtualService{server(vip, model.MaglevByPort, a)},
+			want: []model.VirtualService{virtualService(vip, model.MaglevByPort, a, drained)},
+			have: []model.VirtualService{virtualService(vip, model.MaglevByPort, a)},
 			changes: []string{
 				"add backend 10.0.0.22:8080 weight 1 of 10.0.0.100:80/TCP",
 				"edit backend 10.0.0.22:8080 weight 0 of 10.0.0.100:80/TCP",
 			},
 		},
 		"a draining backend is added with weight 0 with another scheduler": {
-			want: []model.VirtualService{server(vip, rr, drained)}, have: []model.VirtualService{server(vip, rr)},
+			want: []model.VirtualService{virtualService(vip, rr, drained)}, have: []model.VirtualService{virtualService(vip, rr)},
 			changes: []string{"add backend 10.0.0.22:8080 weight 0 of 10.0.0.100:80/TCP"},
 		},
 		"an owned server that is not wanted is deleted last": {
-			want: []model.VirtualService{server(other, rr)}, have: []model.VirtualService{server(vip, rr, a)},
+			want: []model.VirtualService{virtualService(other, rr)}, have: []model.VirtualService{virtualService(vip, rr, a)},
 			owned: everything,
 			changes: []string{"add server 10.0.0.101:80/TCP scheduler rr flags 0x0",
 				"delete server 10.0.0.100:80/TCP"},
 		},
 		"a server of another program stays": {
-			have: []model.VirtualService{server(vip, rr, a)},
+			have: []model.VirtualService{virtualService(vip, rr, a)},
 		},
 		"a wanted server of another program is changed": {
-			want: []model.VirtualService{server(vip, rr, a)}, have: []model.VirtualService{server(vip, rr, b)},
+			want: []model.VirtualService{virtualService(vip, rr, a)}, have: []model.VirtualService{virtualService(vip, rr, b)},
 			changes: []string{"add backend 10.0.0.21:8080 weight 1 of 10.0.0.100:80/TCP",
 				"delete backend 10.0.0.22:8080 of 10.0.0.100:80/TCP"},
 		},
 		"the same port of another protocol is another server": {
-			want: []model.VirtualService{server(model.Frontend{Addr: vip.Addr, Port: 80,
+			want: []model.VirtualService{virtualService(model.Frontend{Addr: vip.Addr, Port: 80,
 				Proto: model.UDP}, rr)},
-			have:    []model.VirtualService{server(vip, rr)},
+			have:    []model.VirtualService{virtualService(vip, rr)},
 			changes: []string{"add server 10.0.0.100:80/UDP scheduler rr flags 0x0"},
 		},
 	}
@@ -138,7 +138,7 @@ func TestDiffConverges(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	fake := NewFake()
 	for round := range 300 {
-		want := randomServers(random)
+		want := randomServices(random)
 		have, err := fake.VirtualServices()
 		if err != nil {
 			t.Fatal(err)
@@ -157,13 +157,13 @@ func TestDiffConverges(t *testing.T) {
 	}
 }
 
-func randomServers(random *rand.Rand) []model.VirtualService {
-	var servers []model.VirtualService
+func randomServices(random *rand.Rand) []model.VirtualService {
+	var virtualServices []model.VirtualService
 	for i := range 5 {
 		if random.IntN(3) == 0 {
 			continue
 		}
-		s := server(tcp(fmt.Sprintf("10.0.0.%d:80", 100+i)),
+		s := virtualService(tcp(fmt.Sprintf("10.0.0.%d:80", 100+i)),
 			[]model.Scheduler{rr, model.MaglevByPort}[random.IntN(2)])
 		for j := range 4 {
 			if random.IntN(2) == 0 {
@@ -171,12 +171,12 @@ func randomServers(random *rand.Rand) []model.VirtualService {
 					uint16(random.IntN(3))))
 			}
 		}
-		servers = append(servers, s)
+		virtualServices = append(virtualServices, s)
 	}
-	return servers
+	return virtualServices
 }
 
-// The kernel ignores changes of a server with more backends than its scheduler's table has slots.
+// The kernel ignores changes of a virtual service with more backends than its scheduler's table has slots.
 func TestDiffNeverOverflowsTheTableOfAScheduler(t *testing.T) {
 	pods := func(network int) (out []model.Backend) {
 		for i := range 3000 {
@@ -184,8 +184,8 @@ func TestDiffNeverOverflowsTheTableOfAScheduler(t *testing.T) {
 		}
 		return out
 	}
-	have := server(tcp("10.0.0.100:80"), model.MaglevByPort, pods(1)...)
-	want := server(tcp("10.0.0.100:80"), model.MaglevByPort, pods(2)...)
+	have := virtualService(tcp("10.0.0.100:80"), model.MaglevByPort, pods(1)...)
+	want := virtualService(tcp("10.0.0.100:80"), model.MaglevByPort, pods(2)...)
 	count := len(have.Backends)
 	for _, change := range Diff([]model.VirtualService{want}, []model.VirtualService{have}, nothing) {
 		switch change.Op {
@@ -201,12 +201,12 @@ func TestDiffNeverOverflowsTheTableOfAScheduler(t *testing.T) {
 	}
 }
 
-// After must predict what the kernel has when the changes of a server stop halfway.
-func TestAfterPredictsTheServer(t *testing.T) {
+// After must predict what the kernel has when the changes of a virtual service stop halfway.
+func TestAfterPredictsTheVirtualService(t *testing.T) {
 	random := rand.New(rand.NewPCG(3, 4))
 	fake := NewFake()
 	for range 500 {
-		want, frontend := randomServers(random), tcp("10.0.0.100:80")
+		want, frontend := randomServices(random), tcp("10.0.0.100:80")
 		want = slices.DeleteFunc(want, func(s model.VirtualService) bool { return s.Frontend != frontend })
 		have, _ := fake.VirtualServices()
 		changes := Diff(want, have, everything)
@@ -222,9 +222,9 @@ func TestAfterPredictsTheServer(t *testing.T) {
 }
 
 func TestDiffDoesNotChangeItsArguments(t *testing.T) {
-	want := []model.VirtualService{server(tcp("10.0.0.2:80"), rr, backend("10.0.1.2:80", 1),
-		backend("10.0.1.1:80", 1)), server(tcp("10.0.0.1:80"), rr)}
-	before := []model.VirtualService{server(want[0].Frontend, rr, slices.Clone(want[0].Backends)...),
+	want := []model.VirtualService{virtualService(tcp("10.0.0.2:80"), rr, backend("10.0.1.2:80", 1),
+		backend("10.0.1.1:80", 1)), virtualService(tcp("10.0.0.1:80"), rr)}
+	before := []model.VirtualService{virtualService(want[0].Frontend, rr, slices.Clone(want[0].Backends)...),
 		want[1]}
 	Diff(want, nil, everything)
 	if !want[0].Equal(before[0]) || !want[1].Equal(before[1]) {

@@ -13,20 +13,20 @@ import (
 
 // Fake simulates a Kernel in memory for tests. It rejects the same changes as the kernel.
 type Fake struct {
-	mu      sync.Mutex
-	servers map[model.Frontend]model.VirtualService
-	writes  []Change
-	fail    func(Change) error
-	missing []string // schedulers
+	mu              sync.Mutex
+	virtualServices map[model.Frontend]model.VirtualService
+	writes          []Change
+	fail            func(Change) error
+	missing         []string // schedulers
 
 	connections map[model.Frontend]map[netip.AddrPort]int // see Connect
 }
 
-// NewFake returns a Fake with the given servers.
-func NewFake(servers ...model.VirtualService) *Fake {
-	f := &Fake{servers: map[model.Frontend]model.VirtualService{}}
-	for _, s := range servers {
-		f.servers[s.Frontend] = s
+// NewFake returns a Fake with the given virtual services.
+func NewFake(virtualServices ...model.VirtualService) *Fake {
+	f := &Fake{virtualServices: map[model.Frontend]model.VirtualService{}}
+	for _, s := range virtualServices {
+		f.virtualServices[s.Frontend] = s
 	}
 	return f
 }
@@ -59,27 +59,27 @@ func (f *Fake) Writes() []Change {
 func (f *Fake) VirtualServices() ([]model.VirtualService, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	servers := make([]model.VirtualService, 0, len(f.servers))
-	for _, s := range f.servers {
-		servers = append(servers, copyOf(s))
+	virtualServices := make([]model.VirtualService, 0, len(f.virtualServices))
+	for _, s := range f.virtualServices {
+		virtualServices = append(virtualServices, copyOf(s))
 	}
-	return model.Sorted(servers, model.CompareVirtualServices), nil
+	return model.Sorted(virtualServices, model.CompareVirtualServices), nil
 }
 
 // VirtualService behaves like Kernel.VirtualService.
 func (f *Fake) VirtualService(frontend model.Frontend) (model.VirtualService, bool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	s, ok := f.servers[frontend]
+	s, ok := f.virtualServices[frontend]
 	return copyOf(s), ok, nil
 }
 
 // Frontends behaves like Kernel.Frontends.
 func (f *Fake) Frontends() ([]model.Frontend, error) {
-	servers, err := f.VirtualServices()
-	frontends := make([]model.Frontend, 0, len(servers))
-	for _, server := range servers {
-		frontends = append(frontends, server.Frontend)
+	virtualServices, err := f.VirtualServices()
+	frontends := make([]model.Frontend, 0, len(virtualServices))
+	for _, vs := range virtualServices {
+		frontends = append(frontends, vs.Frontend)
 	}
 	return frontends, err
 }
@@ -103,7 +103,7 @@ func (f *Fake) apply(c Change) error {
 	var err error
 	switch c.Op {
 	case AddServer, EditServer, DeleteServer:
-		err = f.writeServer(c)
+		err = f.writeVirtualService(c)
 	default:
 		err = f.writeBackend(c)
 	}
@@ -113,13 +113,13 @@ func (f *Fake) apply(c Change) error {
 	return explain(c, err)
 }
 
-func (f *Fake) writeServer(c Change) error {
-	if _, err := toService(c.server()); err != nil {
+func (f *Fake) writeVirtualService(c Change) error {
+	if _, err := toService(c.virtualService()); err != nil {
 		return err
 	}
-	s, exists := f.servers[c.Frontend]
+	s, exists := f.virtualServices[c.Frontend]
 	if c.Op == DeleteServer {
-		delete(f.servers, c.Frontend)
+		delete(f.virtualServices, c.Frontend)
 		return nil
 	}
 	if c.Op == EditServer && !exists {
@@ -128,8 +128,10 @@ func (f *Fake) writeServer(c Change) error {
 	if slices.Contains(f.missing, c.Scheduler.Name) {
 		return unix.ENOENT
 	}
-	s.Frontend, s.Scheduler, s.Persistence = c.Frontend, c.Scheduler, c.Persistence
-	f.servers[c.Frontend] = s
+	s.Frontend = c.Frontend
+	s.Scheduler = c.Scheduler
+	s.Persistence = c.Persistence
+	f.virtualServices[c.Frontend] = s
 	return nil
 }
 
@@ -137,7 +139,7 @@ func (f *Fake) writeBackend(c Change) error {
 	if err := checkFamily(c.Frontend, c.Backend); err != nil {
 		return err
 	}
-	s, exists := f.servers[c.Frontend]
+	s, exists := f.virtualServices[c.Frontend]
 	if !exists && c.Op == DeleteBackend {
 		return nil
 	}
@@ -159,7 +161,7 @@ func (f *Fake) writeBackend(c Change) error {
 	default:
 		return fmt.Errorf("%s is not a change", c.Op)
 	}
-	f.servers[c.Frontend] = s
+	f.virtualServices[c.Frontend] = s
 	return nil
 }
 

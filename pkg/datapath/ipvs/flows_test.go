@@ -23,7 +23,7 @@ func flowBackend(i int, weight uint16) model.Backend {
 		Weight: weight}
 }
 
-func flowServer(scheduler model.Scheduler, weights ...uint16) model.VirtualService {
+func flowService(scheduler model.Scheduler, weights ...uint16) model.VirtualService {
 	s := model.VirtualService{Frontend: flowVIP, Scheduler: scheduler}
 	for i, weight := range weights {
 		s.Backends = append(s.Backends, flowBackend(i+1, weight))
@@ -31,7 +31,7 @@ func flowServer(scheduler model.Scheduler, weights ...uint16) model.VirtualServi
 	return s
 }
 
-// mapping applies a history of states of one server to a fresh node. It returns the backend of each
+// mapping applies a history of states of one virtual service to a fresh node. It returns the backend of each
 // flow in the last state, by source port. The backend is empty if the flow gets no answer.
 func mapping(t *testing.T, history ...model.VirtualService) []string {
 	t.Helper()
@@ -118,16 +118,16 @@ func TestKernelAllNodesSendAFlowToTheSameBackend(t *testing.T) {
 	drained := []uint16{1, 1, 0, 1, 1, 1, 1, 1}
 	heavier := []uint16{3, 1, 0, 1, 1, 5, 1, 1}
 	for name, history := range map[string][]model.VirtualService{
-		"after a drain": {flowServer(model.MaglevByPort, all...),
-			flowServer(model.MaglevByPort, drained...)},
-		"after a drain and its end": {flowServer(model.MaglevByPort, all...),
-			flowServer(model.MaglevByPort, drained...), flowServer(model.MaglevByPort, all...)},
-		"after a change of weights": {flowServer(model.MaglevByPort, all...),
-			flowServer(model.MaglevByPort, heavier...)},
-		"after another scheduler": {flowServer(rr, all...),
-			flowServer(model.MaglevByPort, drained...)},
-		"after a drain, by source address only": {flowServer(model.Maglev, all...),
-			flowServer(model.Maglev, drained...)},
+		"after a drain": {flowService(model.MaglevByPort, all...),
+			flowService(model.MaglevByPort, drained...)},
+		"after a drain and its end": {flowService(model.MaglevByPort, all...),
+			flowService(model.MaglevByPort, drained...), flowService(model.MaglevByPort, all...)},
+		"after a change of weights": {flowService(model.MaglevByPort, all...),
+			flowService(model.MaglevByPort, heavier...)},
+		"after another scheduler": {flowService(rr, all...),
+			flowService(model.MaglevByPort, drained...)},
+		"after a drain, by source address only": {flowService(model.Maglev, all...),
+			flowService(model.Maglev, drained...)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			seen := mapping(t, history...)
@@ -141,12 +141,12 @@ func TestKernelAllNodesSendAFlowToTheSameBackend(t *testing.T) {
 		})
 	}
 	// A different order of the backends gives a different table, so the comparison is meaningful.
-	last := flowServer(model.MaglevByPort, all...)
+	last := flowService(model.MaglevByPort, all...)
 	without := last
 	without.Backends = last.Backends[1:]
 	t.Logf("%d of %d flows get another backend where the first one was added last",
 		moved(mapping(t, last), mapping(t, without, last)), flows)
-	if moved(mapping(t, last), mapping(t, flowServer(rr, all...))) == 0 {
+	if moved(mapping(t, last), mapping(t, flowService(rr, all...))) == 0 {
 		t.Error("the schedulers rr and mh map all flows alike: the comparison is meaningless")
 	}
 }

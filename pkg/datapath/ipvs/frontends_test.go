@@ -32,7 +32,7 @@ func BenchmarkKernelFrontends(b *testing.B) {
 	for _, n := range benchSizes {
 		b.Run(fmt.Sprintf("frontends=%d", n), func(b *testing.B) {
 			k := real(b)
-			apply(b, k, benchServers(n)...)
+			apply(b, k, benchServices(n)...)
 			for b.Loop() {
 				if frontends, err := k.Frontends(); err != nil || len(frontends) != n {
 					b.Fatal(len(frontends), err)

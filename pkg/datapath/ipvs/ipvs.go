@@ -1,4 +1,4 @@
-// Package ipvs programs the IPVS virtual servers of one network namespace.
+// Package ipvs programs the IPVS virtual services of one network namespace.
 //
 // The package owns the IPVS services with Fairlead's VIPs as address, and the destinations of
 // these services. The package never deletes a service with an address that the caller does not own

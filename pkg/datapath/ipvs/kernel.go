@@ -97,7 +97,8 @@ func (k *Kernel) call(f func(handle) error) error {
 	}
 	err := k.session.run(k.deadline, f)
 	if errors.Is(err, ErrDeadline) {
-		k.abandoned, k.session = k.session, nil
+		k.abandoned = k.session
+		k.session = nil
 	}
 	if errors.Is(err, unix.EPERM) {
 		return fmt.Errorf("%w: %w", ErrNotPermitted, err)
@@ -105,32 +106,32 @@ func (k *Kernel) call(f func(handle) error) error {
 	return err
 }
 
-// VirtualServices returns all TCP, UDP and SCTP virtual servers of the namespace with their backends,
-// sorted by frontend. The result includes servers of other programs.
+// VirtualServices returns all TCP, UDP and SCTP virtual services of the namespace with their backends,
+// sorted by frontend. The result includes virtual services of other programs.
 func (k *Kernel) VirtualServices() ([]model.VirtualService, error) {
 	services, err := k.services()
 	if err != nil {
 		return nil, err
 	}
-	servers := make([]model.VirtualService, 0, len(services))
+	virtualServices := make([]model.VirtualService, 0, len(services))
 	for _, service := range services {
-		server, ok := fromService(service)
+		vs, ok := fromService(service)
 		if !ok {
 			continue
 		}
-		server.Backends, err = k.backends(service)
+		vs.Backends, err = k.backends(service)
 		if err != nil {
 			return nil, fmt.Errorf("list the destinations of IPVS service %s: %w",
-				frontend(server.Frontend), err)
+				frontend(vs.Frontend), err)
 		}
-		servers = append(servers, server)
+		virtualServices = append(virtualServices, vs)
 	}
-	slices.SortFunc(servers, func(a, b model.VirtualService) int { return a.Compare(b.Frontend) })
-	return servers, nil
+	slices.SortFunc(virtualServices, func(a, b model.VirtualService) int { return a.Compare(b.Frontend) })
+	return virtualServices, nil
 }
 
-// Frontends returns the sorted frontends of all TCP, UDP and SCTP virtual servers of the
-// namespace, including servers of other programs. Frontends is much cheaper than Servers, because
+// Frontends returns the sorted frontends of all TCP, UDP and SCTP virtual services of the
+// namespace, including virtual services of other programs. Frontends is much cheaper than VirtualServices, because
 // it makes one request and reads no destinations.
 func (k *Kernel) Frontends() ([]model.Frontend, error) {
 	services, err := k.services()
@@ -139,8 +140,8 @@ func (k *Kernel) Frontends() ([]model.Frontend, error) {
 	}
 	frontends := make([]model.Frontend, 0, len(services))
 	for _, service := range services {
-		if server, ok := fromService(service); ok {
-			frontends = append(frontends, server.Frontend)
+		if vs, ok := fromService(service); ok {
+			frontends = append(frontends, vs.Frontend)
 		}
 	}
 	slices.SortFunc(frontends, model.Frontend.Compare)
@@ -159,8 +160,8 @@ func (k *Kernel) services() ([]*ipvs.Service, error) {
 	return services, nil
 }
 
-// VirtualService returns one virtual server with its backends, or false if the server does not exist. The
-// kernel finds the server in a hash table, so the cost does not depend on the number of servers.
+// VirtualService returns one virtual service with its backends, or false if the virtual service does not exist. The
+// kernel finds the virtual service in a hash table, so the cost does not depend on the number of virtual services.
 func (k *Kernel) VirtualService(f model.Frontend) (model.VirtualService, bool, error) {
 	key, err := toService(model.VirtualService{Frontend: f})
 	if err != nil {
@@ -177,18 +178,18 @@ func (k *Kernel) VirtualService(f model.Frontend) (model.VirtualService, bool, e
 	if err != nil {
 		return model.VirtualService{}, false, fmt.Errorf("read IPVS service %s: %w", frontend(f), err)
 	}
-	server, ok := fromService(service)
+	vs, ok := fromService(service)
 	if !ok {
 		return model.VirtualService{}, false, fmt.Errorf("read IPVS service %s: the kernel answered "+
 			"with %+v", frontend(f), service)
 	}
-	server.Frontend = f
-	server.Backends, err = k.backends(key)
+	vs.Frontend = f
+	vs.Backends, err = k.backends(key)
 	if err != nil {
 		return model.VirtualService{}, false, fmt.Errorf("list the destinations of IPVS service %s: %w",
 			frontend(f), err)
 	}
-	return server, true, nil
+	return vs, true, nil
 }
 
 func (k *Kernel) backends(service *ipvs.Service) ([]model.Backend, error) {

@@ -115,7 +115,7 @@ func TestApplyExplainsKernelErrors(t *testing.T) {
 			Backend: b}, unix.EEXIST, "", []string{"new destination", "set destination"}},
 		"a missing scheduler is named": {Change{Op: AddServer, Frontend: f,
 			Scheduler: model.Scheduler{Name: "ovf"}}, unix.ENOENT, "modprobe ip_vs_ovf",
-			slices.Repeat([]string{"new service"}, 1+len(substitutes))},
+			slices.Repeat([]string{"new service"}, 1+len(fallbackSchedulers))},
 		"adding a backend without a server fails": {Change{Op: AddBackend, Frontend: f, Backend: b},
 			unix.ESRCH, "no such server", []string{"new destination"}},
 		"a missing capability is named": {Change{Op: AddServer, Frontend: f}, unix.EPERM,
@@ -157,8 +157,8 @@ func TestApplyContinuesAfterAFailedChange(t *testing.T) {
 		}
 		return nil
 	})
-	applied, err := k.Apply(Diff([]model.VirtualService{server(bad, rr, backend("10.0.1.1:80", 1)),
-		server(good, rr, backend("10.0.1.1:80", 1))}, nil, nothing))
+	applied, err := k.Apply(Diff([]model.VirtualService{virtualService(bad, rr, backend("10.0.1.1:80", 1)),
+		virtualService(good, rr, backend("10.0.1.1:80", 1))}, nil, nothing))
 	if applied != 2 {
 		t.Errorf("%d changes applied, want the 2 of the other server", applied)
 	}

@@ -16,7 +16,7 @@ import (
 const probeMark uint32 = 0x0fa17ead
 
 // probe adds a service for a firewall mark with the default scheduler, reads the service back and
-// removes it. Without IPVS, the messages of the library reach no receiver, and the library takes
+// removes it. Without IPVS, the messages of the library reach no handler in the kernel, and the library takes
 // the kernel's empty acknowledgement for success. Only reading a single service back reveals that
 // IPVS is missing.
 func (k *Kernel) probe() error {
@@ -27,20 +27,20 @@ func (k *Kernel) probe() error {
 	return err
 }
 
-// substitutes are the schedulers that suit most Services, best first.
-var substitutes = []string{"wrr", "rr", "wlc", "lc", "sh"}
+// fallbackSchedulers are the schedulers that suit most Services, best first.
+var fallbackSchedulers = []string{"wrr", "rr", "wlc", "lc", "sh"}
 
-// RemoveSchedulers tells whether the kernel lacks the default scheduler, and which scheduler it has instead.
+// MissingModule reports whether the kernel lacks the default scheduler, and which scheduler it has instead.
 func (k *Kernel) MissingModule() model.MissingModule {
 	if !errors.Is(k.tryScheduler(model.Scheduler{Name: model.Maglev.Name}), unix.ENOENT) { // Apply reports other errors
 		return model.MissingModule{}
 	}
-	return model.MissingModule{Module: model.ModuleMaglev, Instead: k.substitute()}
+	return model.MissingModule{Module: model.ModuleMaglev, Instead: k.fallbackScheduler()}
 }
 
-// substitute returns a scheduler that the kernel has, or "".
-func (k *Kernel) substitute() string {
-	for _, name := range substitutes {
+// fallbackScheduler returns a scheduler that the kernel has, or "".
+func (k *Kernel) fallbackScheduler() string {
+	for _, name := range fallbackSchedulers {
 		if k.tryScheduler(model.Scheduler{Name: name}) == nil {
 			return name
 		}
@@ -79,7 +79,7 @@ func (k *Kernel) tryScheduler(scheduler model.Scheduler) error {
 			return fmt.Errorf("remove a service: %w", err)
 		}
 		if errno := unix.Errno(0); readErr != nil && !errors.As(readErr, &errno) {
-			return ErrNoIPVS // no answer, so the message reached no receiver
+			return ErrNoIPVS // no answer, so the message reached no handler
 		}
 		if readErr != nil {
 			return fmt.Errorf("read a service back: %w", readErr)

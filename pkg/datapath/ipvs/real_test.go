@@ -93,15 +93,15 @@ func TestKernelProbeLeavesNoService(t *testing.T) {
 	}
 }
 
-func TestKernelServersAreReadBackAsApplied(t *testing.T) {
+func TestKernelVirtualServicesAreReadBackAsApplied(t *testing.T) {
 	k := real(t)
 	v6 := model.Frontend{Addr: netip.MustParseAddr("fd00::100"), Port: 80, Proto: model.TCP}
 	udp := model.Frontend{Addr: netip.MustParseAddr("10.0.0.100"), Port: 53, Proto: model.UDP}
 	sctp := model.Frontend{Addr: netip.MustParseAddr("fd00::100"), Port: 80, Proto: model.SCTP}
 	want := []model.VirtualService{
-		server(udp, model.Scheduler{Name: "wlc"}, backend("10.0.1.1:53", 255),
+		virtualService(udp, model.Scheduler{Name: "wlc"}, backend("10.0.1.1:53", 255),
 			backend("10.0.1.1:54", 256), backend("10.0.1.2:53", 65535)),
-		server(tcp("10.0.0.100:80"), model.MaglevByPort, backend("10.0.1.1:8080", 0),
+		virtualService(tcp("10.0.0.100:80"), model.MaglevByPort, backend("10.0.1.1:8080", 0),
 			backend("10.0.1.2:8080", 1)),
 		{
 			Frontend: tcp("10.0.0.100:443"), Scheduler: model.Maglev, Persistence: 10800,
@@ -112,9 +112,9 @@ func TestKernelServersAreReadBackAsApplied(t *testing.T) {
 					MaxConnections: 1000},
 			},
 		},
-		server(sctp, model.Scheduler{Name: "sh", Flags: model.FlagPort}),
-		server(v6, rr, backend("[fd00::1]:8080", 1), backend("[fd00::2]:8080", 300)),
-		server(tcp("[fd00::100]:443"), rr,
+		virtualService(sctp, model.Scheduler{Name: "sh", Flags: model.FlagPort}),
+		virtualService(v6, rr, backend("[fd00::1]:8080", 1), backend("[fd00::2]:8080", 300)),
+		virtualService(tcp("[fd00::100]:443"), rr,
 			model.Backend{Addr: netip.MustParseAddrPort("10.0.1.1:443"), Weight: 1,
 				Forwarding: model.Tunnel},
 			model.Backend{Addr: netip.MustParseAddrPort("[fd00::1]:443"), Weight: 2,
@@ -151,7 +151,7 @@ func TestKernelServersAreReadBackAsApplied(t *testing.T) {
 
 func TestKernelGivesIPv6ServicesTheWholeNetmask(t *testing.T) {
 	k := real(t)
-	apply(t, k, server(tcp("[fd00::100]:80"), rr), server(tcp("10.0.0.100:80"), rr))
+	apply(t, k, virtualService(tcp("[fd00::100]:80"), rr), virtualService(tcp("10.0.0.100:80"), rr))
 	err := k.call(func(h handle) error {
 		services, err := h.GetServices()
 		for _, s := range services {
@@ -167,17 +167,17 @@ func TestKernelGivesIPv6ServicesTheWholeNetmask(t *testing.T) {
 	}
 }
 
-func TestKernelServerAndBackendAreEditedInPlace(t *testing.T) {
+func TestKernelVirtualServiceAndBackendAreEditedInPlace(t *testing.T) {
 	k := real(t)
 	f := tcp("10.0.0.100:80")
 	a, b := backend("10.0.1.1:80", 1), backend("10.0.1.2:80", 1)
-	apply(t, k, server(f, rr, a, b))
+	apply(t, k, virtualService(f, rr, a, b))
 	drained := backend("10.0.1.1:80", 0)
 	have, _, err := k.VirtualService(f)
 	if err != nil {
 		t.Fatal(err)
 	}
-	changes := Diff([]model.VirtualService{server(f, model.MaglevByPort, drained, b)}, []model.VirtualService{have},
+	changes := Diff([]model.VirtualService{virtualService(f, model.MaglevByPort, drained, b)}, []model.VirtualService{have},
 		everything)
 	for _, c := range changes {
 		if c.Op != EditServer && c.Op != EditBackend {
@@ -188,7 +188,7 @@ func TestKernelServerAndBackendAreEditedInPlace(t *testing.T) {
 		t.Fatal(err)
 	}
 	have, _, _ = k.VirtualService(f)
-	if !have.Equal(server(f, model.MaglevByPort, drained, b)) {
+	if !have.Equal(virtualService(f, model.MaglevByPort, drained, b)) {
 		t.Errorf("after the changes the server is %v", have)
 	}
 }
@@ -196,7 +196,7 @@ func TestKernelServerAndBackendAreEditedInPlace(t *testing.T) {
 func TestKernelEditsForwardingAndPersistenceInPlace(t *testing.T) {
 	k := real(t)
 	f := tcp("[fd00::100]:80")
-	wants := []model.VirtualService{server(f, model.Maglev, backend("[fd00::1]:80", 1))}
+	wants := []model.VirtualService{virtualService(f, model.Maglev, backend("[fd00::1]:80", 1))}
 	for _, forwarding := range []model.Forwarding{model.Tunnel, model.Direct, model.Masquerade} {
 		next := wants[len(wants)-1]
 		next.Persistence += 60
@@ -206,11 +206,11 @@ func TestKernelEditsForwardingAndPersistenceInPlace(t *testing.T) {
 		}}
 		wants = append(wants, next)
 	}
-	over4 := server(f, model.Maglev, model.Backend{Addr: netip.MustParseAddrPort("10.0.1.1:80"),
+	over4 := virtualService(f, model.Maglev, model.Backend{Addr: netip.MustParseAddrPort("10.0.1.1:80"),
 		Weight: 1, Forwarding: model.Tunnel})
-	heavier := server(f, model.Maglev, model.Backend{Addr: netip.MustParseAddrPort("10.0.1.1:80"),
+	heavier := virtualService(f, model.Maglev, model.Backend{Addr: netip.MustParseAddrPort("10.0.1.1:80"),
 		Weight: 7, Forwarding: model.Tunnel})
-	for _, want := range append(wants, over4, heavier, server(f, model.Maglev)) {
+	for _, want := range append(wants, over4, heavier, virtualService(f, model.Maglev)) {
 		apply(t, k, want)
 		if have, _, err := k.VirtualService(f); err != nil || !have.Equal(want) {
 			t.Errorf("the server is %v, want %v; error %v", have, want, err)
@@ -228,7 +228,7 @@ func TestKernelChangesTheSchedulerInPlace(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want := server(f, scheduler, a, drained)
+		want := virtualService(f, scheduler, a, drained)
 		if found {
 			changes := Diff([]model.VirtualService{want}, []model.VirtualService{have}, everything)
 			if len(changes) != 1 || changes[0].Op != EditServer {
@@ -270,7 +270,7 @@ func TestKernelApplyIsIdempotent(t *testing.T) {
 	if applied, err := k.Apply(changes); applied != len(changes) || err != nil {
 		t.Errorf("%d of %d applied, error %v", applied, len(changes), err)
 	}
-	want := server(f, model.MaglevByPort, backend("10.0.1.1:80", 2))
+	want := virtualService(f, model.MaglevByPort, backend("10.0.1.1:80", 2))
 	if have, _, _ := k.VirtualService(f); !have.Equal(want) {
 		t.Errorf("the server is %v, want %v", have, want)
 	}
@@ -287,9 +287,9 @@ func TestKernelApplyIsIdempotent(t *testing.T) {
 	}
 }
 
-func TestKernelLeavesForeignServersAlone(t *testing.T) {
+func TestKernelLeavesForeignVirtualServicesAlone(t *testing.T) {
 	k := real(t)
-	theirs := server(tcp("192.0.2.1:80"), rr, backend("192.0.2.9:80", 7))
+	theirs := virtualService(tcp("192.0.2.1:80"), rr, backend("192.0.2.9:80", 7))
 	apply(t, k, theirs)
 	mark := &ipvs.Service{AddressFamily: unix.AF_INET, Netmask: netmask4, FWMark: 42,
 		SchedName: "rr"}
@@ -297,7 +297,7 @@ func TestKernelLeavesForeignServersAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	ours := func(a netip.Addr) bool { return a == netip.MustParseAddr("10.0.0.100") }
-	for _, want := range [][]model.VirtualService{{server(tcp("10.0.0.100:80"), rr)}, nil} {
+	for _, want := range [][]model.VirtualService{{virtualService(tcp("10.0.0.100:80"), rr)}, nil} {
 		have, err := k.VirtualServices()
 		if err != nil {
 			t.Fatal(err)

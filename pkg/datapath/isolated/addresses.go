@@ -314,9 +314,11 @@ func ignoreMissing(err error) error {
 func (k *Kernel) hostRoute(vip netip.Addr) *netlink.Route {
 	route := &netlink.Route{LinkIndex: k.links.host, Dst: hostNet(vip), Protocol: protocol}
 	if vip.Is4() {
-		route.Gw, route.Src = Inside4.Addr().AsSlice(), Fence.Addr().AsSlice()
+		route.Gw = Inside4.Addr().AsSlice()
+		route.Src = Fence.Addr().AsSlice()
 	} else {
-		route.Gw, route.Src = Inside6.Addr().AsSlice(), Host6.Addr().AsSlice()
+		route.Gw = Inside6.Addr().AsSlice()
+		route.Src = Host6.Addr().AsSlice()
 	}
 	return route
 }

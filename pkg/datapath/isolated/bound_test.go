@@ -59,7 +59,7 @@ func TestIncompleteBindingsHaveNoInterface(t *testing.T) {
 func TestLifetimesAreRoundedUpToSeconds(t *testing.T) {
 	for d, want := range map[time.Duration]int{
 		0: 1, time.Millisecond: 1, time.Second: 1, 1001 * time.Millisecond: 2, 3 * time.Second: 3,
-		time.Hour: BeatMax,
+		time.Hour: MaxKeepaliveSeconds,
 	} {
 		if got := wholeSeconds(d); got != want {
 			t.Errorf("%s are %d s, want %d", d, got, want)

@@ -3,7 +3,7 @@
 //
 // The namespace contains the VIPs, IPVS and the nftables table inet fairlead. Nothing on the host
 // (kube-proxy, ipvsadm -C, a CNI plugin) can change them there. For each held VIP the host has a
-// route into the namespace through a pair of veths, and a proxy neighbour entry on the LAN
+// route into the namespace through a pair of veths, and a proxy neighbour entry (proxy ARP, proxy NDP) on the LAN
 // interface. Because of this entry the kernel answers ARP requests and neighbour solicitations for
 // the VIP.
 //
@@ -23,7 +23,7 @@
 //
 // IPv6: the kernel answers neighbour solicitations by proxy even without a route (ndisc_recv_ns in
 // net/ipv6/ndisc.c). The table of nftables.Outside therefore drops solicitations for our VIPs, unless a
-// datagram to Beat has arrived recently. The port of the datagram says for how many seconds it
+// datagram to KeepaliveAddr has arrived recently. The port of the datagram says for how many seconds it
 // counts. A new speaker process cannot read this state. It looks at the IPv4 fence instead, which
 // has the same lifetime.
 package isolated
@@ -55,9 +55,9 @@ var (
 // connections to VIPs use it as source address.
 var Fence = netip.MustParsePrefix("169.254.74.77/32")
 
-// Beat is the destination of the datagrams that keep IPv6 VIPs answering. The port is the number
-// of seconds, at most BeatMax.
-var Beat = Host6.Addr()
+// KeepaliveAddr is the destination of the datagrams that keep IPv6 VIPs answering. The port is the number of
+// seconds, at most MaxKeepaliveSeconds.
+var KeepaliveAddr = Host6.Addr()
 
 // Mark is the packet mark that leads replies back into the namespace if the backend saw the client's
 // address, within model.RouteMask. MarkTable is the routing table for marked packets.
@@ -73,5 +73,5 @@ const oldMark = 0x2000
 // addresses (0).
 const markPriority = 74
 
-// BeatMax is longer than the right to announce a VIP can last.
-const BeatMax = 10
+// MaxKeepaliveSeconds is longer than the permit to announce a VIP can last.
+const MaxKeepaliveSeconds = 10

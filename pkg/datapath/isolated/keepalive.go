@@ -29,7 +29,7 @@ func (k *keepalive) send(lifetime time.Duration) error {
 		k.conn = conn
 	}
 	until := time.Now().Add(time.Duration(seconds) * time.Second)
-	_, err := k.conn.WriteToUDPAddrPort([]byte{0}, netip.AddrPortFrom(Beat, uint16(seconds)))
+	_, err := k.conn.WriteToUDPAddrPort([]byte{0}, netip.AddrPortFrom(KeepaliveAddr, uint16(seconds)))
 	if errors.Is(err, unix.EPERM) {
 		k.expires = until
 		return nil
@@ -50,7 +50,7 @@ func (k *keepalive) close() {
 	}
 }
 
-// wholeSeconds rounds up and returns between 1 and BeatMax seconds.
+// wholeSeconds rounds up and returns between 1 and MaxKeepaliveSeconds seconds.
 func wholeSeconds(d time.Duration) int {
-	return min(max(1, int((d+time.Second-1)/time.Second)), BeatMax)
+	return min(max(1, int((d+time.Second-1)/time.Second)), MaxKeepaliveSeconds)
 }

@@ -80,7 +80,7 @@ const linkMTU = 65535
 
 // ensureLink creates the link between the namespaces if necessary, and corrects its settings.
 func (k *Kernel) ensureLink() error {
-	host, inside, err := k.findEnds()
+	host, inside, err := k.findVethEnds()
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (k *Kernel) ensureLink() error {
 			return fmt.Errorf("add link %s into network namespace %s: %w",
 				HostLink, k.space.path, err)
 		}
-		host, inside, err = k.findEnds()
+		host, inside, err = k.findVethEnds()
 		if err != nil {
 			return err
 		}
@@ -119,8 +119,8 @@ func (k *Kernel) ensureLink() error {
 	return k.routeMarkedPackets()
 }
 
-// findEnds returns both ends of the link. Ends that do not belong together are removed.
-func (k *Kernel) findEnds() (host, inside netlink.Link, err error) {
+// findVethEnds returns both ends of the link. Ends that do not belong together are removed.
+func (k *Kernel) findVethEnds() (host, inside netlink.Link, err error) {
 	host, err = findLink(k.host, HostLink)
 	if err != nil {
 		return nil, nil, err
@@ -268,7 +268,10 @@ func markRule(is6 bool, mark, mask uint32) *netlink.Rule {
 	if is6 {
 		rule.Family = netlink.FAMILY_V6
 	}
-	rule.Mark, rule.Mask, rule.Table, rule.Priority = mark, &mask, MarkTable, markPriority
+	rule.Mark = mark
+	rule.Mask = &mask
+	rule.Table = MarkTable
+	rule.Priority = markPriority
 	return rule
 }
 

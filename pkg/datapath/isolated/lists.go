@@ -90,13 +90,13 @@ func destinations(routes []netlink.Route) map[netip.Addr]bool {
 func (k *Kernel) proxyEntries() ([]netlink.Neigh, error) {
 	var all []netlink.Neigh
 	for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
-		some, err := dump(func() ([]netlink.Neigh, error) {
+		entries, err := dump(func() ([]netlink.Neigh, error) {
 			return k.host.NeighProxyList(0, family)
 		})
 		if err != nil {
 			return nil, fmt.Errorf("list the proxy neighbour entries: %w", err)
 		}
-		all = append(all, some...)
+		all = append(all, entries...)
 	}
 	return all, nil
 }

@@ -51,8 +51,7 @@ func Remove(path string, ours []netip.Addr) (removed []string, err error) {
 		if !ok || !slices.Contains(ours, addr.Unmap()) {
 			continue
 		}
-		if err := ignoreMissing(handle.NeighDel(proxyEntry(addr.Unmap(), n.LinkIndex))); err !=
-			nil {
+		if err := ignoreMissing(handle.NeighDel(proxyEntry(addr.Unmap(), n.LinkIndex))); err != nil {
 			failures = append(failures,
 				fmt.Errorf("remove the proxy neighbour entry of %s: %w", addr, err))
 			continue

@@ -18,11 +18,11 @@ import (
 // returns the failures. The lifetime is rounded up to whole seconds, at least 1 s, because the
 // kernel counts in seconds. Hundreds of VIPs need only a few writes.
 //
-// The addresses are deprecated (preferred_lft 0), so that the kernel never chooses an IPv6 VIP as
-// source address. For IPv4 see order.go. The addresses skip duplicate address detection, because the detection would delay the
-// first answer by a second. The addresses add no route for their prefix.
+// The addresses are deprecated (preferred_lft 0), so that the kernel never chooses an IPv6 VIP as source
+// address. For IPv4 see address_order.go. The addresses skip duplicate address detection, because the detection
+// would delay the first answer by a second. The addresses add no route for their prefix.
 //
-// The loopback interface has the addresses of IPv6 VIPs: see ipv6.go.
+// The loopback interface has the addresses of IPv6 VIPs: see proxy_ndp.go.
 //
 // If the address on the interface belongs to the node itself, Bind does not change the address,
 // and the VIP fails: see Own.
@@ -31,11 +31,11 @@ import (
 // kernel would otherwise send packets to the previous holder for a second.
 func (k *Kernel) Bind(bindings []model.Binding, lifetime time.Duration) map[netip.Addr]error {
 	located, missing := k.resolve(bindings)
-	failed := k.startAnswering(onlyIPv6(located))
+	failed := k.startProxyNDP(onlyIPv6(located))
 	adding := without(located, failed)
-	maps.Copy(failed, k.write(homes(adding), addOrder(lifetime)))
+	maps.Copy(failed, k.write(onAddressInterface(adding), addOp(lifetime)))
 	k.rebind(adding, lifetime, failed)
-	maps.Copy(failed, k.write(without(located, failed), forgetNeighbourOrder))
+	maps.Copy(failed, k.write(without(located, failed), deleteNeighbourOp))
 	for _, b := range bindings {
 		if err := missing[b.Interface]; err != nil {
 			failed[b.Addr] = fmt.Errorf("bind %s on %s: %w", b.Addr, b.Interface, err)
@@ -44,8 +44,8 @@ func (k *Kernel) Bind(bindings []model.Binding, lifetime time.Duration) map[neti
 	return failed
 }
 
-func without(vips []placed, failed map[netip.Addr]error) []placed {
-	return slices.DeleteFunc(slices.Clone(vips), func(a placed) bool {
+func without(vips []indexedBinding, failed map[netip.Addr]error) []indexedBinding {
+	return slices.DeleteFunc(slices.Clone(vips), func(a indexedBinding) bool {
 		return failed[a.Addr] != nil
 	})
 }
@@ -54,9 +54,9 @@ func without(vips []placed, failed map[netip.Addr]error) []placed {
 // IPv4 VIPs that came before the node's own addresses at the last call of Bound go behind.
 func (k *Kernel) Refresh(bindings []model.Binding, lifetime time.Duration) error {
 	located, missing := k.resolve(bindings)
-	k.moveBehind(located)
-	failed := k.write(homes(located), replaceOrder(lifetime))
-	maps.Copy(failed, k.answer(onlyIPv6(located), *k.answered.Load()))
+	k.removeVIPsInFront(located)
+	failed := k.write(onAddressInterface(located), replaceOp(lifetime))
+	maps.Copy(failed, k.addProxyNDP(onlyIPv6(located), *k.answered.Load()))
 	failures := slices.Collect(maps.Values(failed))
 	for name, err := range missing {
 		failures = append(failures, fmt.Errorf("refresh the addresses on %s: %w", name, err))
@@ -66,7 +66,7 @@ func (k *Kernel) Refresh(bindings []model.Binding, lifetime time.Duration) error
 
 // resolve looks up each interface once. The results are the bindings with their interface index,
 // and the errors by interface name.
-func (k *Kernel) resolve(bindings []model.Binding) (located []placed, missing map[string]error) {
+func (k *Kernel) resolve(bindings []model.Binding) (located []indexedBinding, missing map[string]error) {
 	indices := map[string]int{}
 	missing = map[string]error{}
 	for _, b := range bindings {
@@ -81,7 +81,7 @@ func (k *Kernel) resolve(bindings []model.Binding) (located []placed, missing ma
 			}
 			indices[b.Interface] = link.Attrs().Index
 		}
-		located = append(located, placed{b, indices[b.Interface]})
+		located = append(located, indexedBinding{b, indices[b.Interface]})
 	}
 	return located, missing
 }
@@ -89,7 +89,7 @@ func (k *Kernel) resolve(bindings []model.Binding) (located []placed, missing ma
 // Unbind removes VIPs from their interfaces and returns the failures. It succeeds if the address or
 // the interface does not exist. Hundreds of VIPs need only a few writes.
 func (k *Kernel) Unbind(bindings []model.Binding) map[netip.Addr]error {
-	complete, err := k.expand(bindings)
+	complete, err := k.expandIncomplete(bindings)
 	if err != nil {
 		failed := map[netip.Addr]error{}
 		for _, b := range bindings {
@@ -99,11 +99,11 @@ func (k *Kernel) Unbind(bindings []model.Binding) map[netip.Addr]error {
 	}
 	located, missing := k.resolve(complete)
 	failed := k.unbindIPv6(onlyIPv6(located))
-	maps.Copy(failed, k.write(slices.DeleteFunc(located, isIPv6), removeOrder))
+	maps.Copy(failed, k.write(slices.DeleteFunc(located, isIPv6), removeOp))
 	for _, b := range bindings {
 		if err := missing[b.Interface]; err != nil &&
 			!errors.As(err, &netlink.LinkNotFoundError{}) {
-			failed[b.Addr] = removeOrder.failure(b, err)
+			failed[b.Addr] = removeOp.failure(b, err)
 		}
 	}
 	return failed

@@ -12,12 +12,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Fairlead's dummy devices have VIPs that the node does not announce to its neighbours. They get no
-// neighbour requests (IPv4 needs arp_ignore=1: see package sysctl). Calico takes an address of the newest
-// device for the node's own, unless the name of the device begins with a word such as dummy.
+// Fairlead's dummy devices have the VIPs that the node does not announce on the LAN. The node answers no ARP or
+// NDP for them (IPv4 needs arp_ignore=1: see package sysctl). Calico takes an address of the newest device for
+// the node's own, unless the name of the device begins with a word such as dummy.
 const (
-	// receiverName has the VIPs that this node serves as a backend.
-	receiverName = "dummy-fl-back"
+	// dsrDevice has the VIPs that this node serves as a DSR backend.
+	dsrDevice = "dummy-fl-back"
 	// DefaultRouted and StandaloneRouted have the VIPs that routers send to a speaker, and to fairlead-lb.
 	DefaultRouted    = "dummy-fl-bgp"
 	StandaloneRouted = "dummy-fl-lb"
@@ -25,10 +25,10 @@ const (
 
 // oldNames are the names of the devices in commits 1c6cc59 and fffd278.
 var oldNames = map[string]string{
-	receiverName: "fairlead", DefaultRouted: "fairlead-bgp", StandaloneRouted: "fairlead-lb",
+	dsrDevice: "fairlead", DefaultRouted: "fairlead-bgp", StandaloneRouted: "fairlead-lb",
 }
 
-// isOurs reports whether a device is one of Fairlead's dummy devices, or an end of the loop.
+// isOurs reports whether a device is one of Fairlead's dummy devices, or a veth of the policy loop.
 func isOurs(name string) bool {
 	for now, old := range oldNames {
 		if name == now || name == old {

@@ -13,16 +13,16 @@ import (
 
 // Fake simulates a Kernel in memory for tests. A lifetime ends only when a test calls Expire.
 type Fake struct {
-	mu         sync.Mutex
-	interfaces []Interface
-	own        []netip.Addr
-	routed     []netip.Addr
-	bound      map[model.Binding]time.Duration
-	writes     []string
-	receivers  []model.DSRBackend
-	unwrapped  []netip.Addr
-	fail       func(model.Binding) error
-	changed    chan struct{} // closed at the next change of links or addresses
+	mu          sync.Mutex
+	interfaces  []Interface
+	own         []netip.Addr
+	routed      []netip.Addr
+	bound       map[model.Binding]time.Duration
+	writes      []string
+	dsrBackends []model.DSRBackend
+	decapVIPs   []netip.Addr
+	fail        func(model.Binding) error
+	changed     chan struct{} // closed at the next change of links or addresses
 }
 
 // NewFake returns a node with the given interfaces.
@@ -163,13 +163,13 @@ func (f *Fake) Unbind(bindings []model.Binding) map[netip.Addr]error {
 	for _, b := range bindings {
 		if f.fail != nil {
 			if err := f.fail(b); err != nil {
-				failed[b.Addr] = removeOrder.failure(b, err)
+				failed[b.Addr] = removeOp.failure(b, err)
 				continue
 			}
 		}
 		if _, ok := f.bound[b]; ok {
 			delete(f.bound, b)
-			f.writes = append(f.writes, fmt.Sprintf(removeOrder.verb, b.Addr, b.Interface))
+			f.writes = append(f.writes, fmt.Sprintf(removeOp.verb, b.Addr, b.Interface))
 			f.change()
 		}
 	}
@@ -177,13 +177,13 @@ func (f *Fake) Unbind(bindings []model.Binding) map[netip.Addr]error {
 }
 
 // ConfigureDSR behaves like Kernel.ConfigureDSR.
-func (f *Fake) ConfigureDSR(receivers []model.DSRBackend) (changed int, err error) {
+func (f *Fake) ConfigureDSR(dsrBackends []model.DSRBackend) (changed int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if slices.Equal(f.receivers, receivers) {
+	if slices.Equal(f.dsrBackends, dsrBackends) {
 		return 0, nil
 	}
-	f.receivers = slices.Clone(receivers)
+	f.dsrBackends = slices.Clone(dsrBackends)
 	return 1, nil
 }
 
@@ -191,10 +191,10 @@ func (f *Fake) ConfigureDSR(receivers []model.DSRBackend) (changed int, err erro
 func (f *Fake) ConfigureDecap(vips, _ []netip.Addr) (changed int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if slices.Equal(f.unwrapped, vips) {
+	if slices.Equal(f.decapVIPs, vips) {
 		return 0, nil
 	}
-	f.unwrapped = slices.Clone(vips)
+	f.decapVIPs = slices.Clone(vips)
 	return 1, nil
 }
 
@@ -210,8 +210,8 @@ func (f *Fake) OtherTunnels() bool { return false }
 // SyncRoutesToHolders behaves like Kernel.SyncRoutesToHolders on a node without the interfaces.
 func (f *Fake) SyncRoutesToHolders([]model.Binding) (changed int, err error) { return 0, nil }
 
-// EnsurePolicyLoop behaves like Kernel.EnsurePolicyLoop on a node without routes to its pods. A failure of the binding of the
-// first pod on model.LoopOut is a failure of the loop.
+// EnsurePolicyLoop behaves like Kernel.EnsurePolicyLoop on a node without routes to its pods. A failure of the
+// binding of the first pod on model.LoopOut is a failure of the policy loop.
 func (f *Fake) EnsurePolicyLoop(pods []netip.Addr) (loop model.PolicyLoop, changed int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -234,18 +234,18 @@ func (f *Fake) LinkTo(to netip.Addr) string {
 // PodLinks behaves like Kernel.PodLinks on a node without pods.
 func (f *Fake) PodLinks() ([]string, error) { return nil, nil }
 
-// Unwrapped returns the VIPs of the last call of Unwrap.
+// Unwrapped returns the VIPs of the last call of ConfigureDecap.
 func (f *Fake) Unwrapped() []netip.Addr {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.unwrapped
+	return f.decapVIPs
 }
 
-// Receivers returns the receivers of the last call of Receive.
+// Receivers returns the DSR backends of the last call of ConfigureDSR.
 func (f *Fake) Receivers() []model.DSRBackend {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.receivers
+	return f.dsrBackends
 }
 
 // Route behaves like Kernel.Route.

@@ -37,7 +37,8 @@ func (k *Kernel) DefaultGateways() (gateways []model.Gateway, err error) {
 			for _, hop := range append(route.MultiPath,
 				&netlink.NexthopInfo{Gw: route.Gw, Via: route.Via, LinkIndex: route.LinkIndex}) {
 				if gateway, ok := gatewayOf(hop); ok {
-					gateway.ForIPv6, gateway.Backup = family == netlink.FAMILY_V6, backup
+					gateway.ForIPv6 = family == netlink.FAMILY_V6
+					gateway.Backup = backup
 					gateways = append(gateways, gateway)
 				}
 			}

@@ -28,9 +28,9 @@ type Kernel struct {
 	writes  *nl.NetlinkSocket // sends many addresses at once, unlike the handle
 
 	prepare func(name string) error
-	// IPv6 addresses for which the kernel answered by proxy at the last look
+	// the proxy NDP entries, as last listed
 	answered atomic.Pointer[map[model.Binding]bool]
-	// IPv4 VIPs that came before the node's own addresses at the last look: see order.go
+	// IPv4 VIPs that came before the node's own addresses at the last Bound: see address_order.go
 	front atomic.Pointer[[]model.Binding]
 
 	// RoutedName is the dummy device for the VIPs that routers send to this node. Two programs on
@@ -41,9 +41,9 @@ type Kernel struct {
 // callTimeout ends a request whose answer was lost. A request takes microseconds.
 const callTimeout = 5 * time.Second
 
-// New opens the interfaces of the calling thread's network namespace. Bind and Refresh call prepare
-// with the name of an interface, so that the kernel answers there for IPv6 VIPs by proxy: see
-// sysctl.Sysctls. A caller that binds no VIPs needs no prepare.
+// New opens the interfaces of the calling thread's network namespace. Bind and Refresh call prepare with the
+// name of an interface, to turn on proxy NDP there: see sysctl.Sysctls. A caller that binds no VIPs needs no
+// prepare.
 func New(prepare func(name string) error) (*Kernel, error) {
 	handle, err := netlink.NewHandle(unix.NETLINK_ROUTE)
 	if err != nil {
@@ -53,7 +53,7 @@ func New(prepare func(name string) error) (*Kernel, error) {
 		handle.Close()
 		return nil, fmt.Errorf("set the timeout of a netlink socket: %w", err)
 	}
-	writes, err := newWrites()
+	writes, err := openWriteSocket()
 	if err != nil {
 		handle.Close()
 		return nil, err
@@ -171,11 +171,11 @@ func (k *Kernel) Bound() ([]model.Binding, error) {
 		return nil, err
 	}
 	names := interfaceNames(links)
-	proxies, err := k.proxies(names)
+	proxies, err := k.listProxyNDP(names)
 	if err != nil {
 		return nil, err
 	}
-	front := inFront(addresses, names)
+	front := vipsInFront(addresses, names)
 	k.front.Store(&front)
 	var bound []model.Binding
 	local := map[netip.Addr]bool{}
@@ -192,7 +192,7 @@ func (k *Kernel) Bound() ([]model.Binding, error) {
 		}
 		bound = append(bound, model.Binding{Addr: p.Addr(), Interface: name})
 	}
-	return slices.Compact(model.Sorted(append(bound, combine(local, proxies)...), model.Binding.Compare)), nil
+	return slices.Compact(model.Sorted(append(bound, combineIPv6Bindings(local, proxies)...), model.Binding.Compare)), nil
 }
 
 func (k *Kernel) link(name string) (netlink.Link, error) {

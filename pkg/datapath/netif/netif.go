@@ -1,17 +1,16 @@
-// Package netif adds VIPs to interfaces of one network namespace, removes VIPs, and lists the
-// interfaces.
+// Package netif adds VIPs to interfaces of one network namespace, removes VIPs, and lists the interfaces. It
+// also has the devices, routes and routing rules for DSR, tunnel decapsulation, BGP and the policy loop.
 //
-// The package owns the /32 and /128 addresses that the caller owns, their neighbour entries, and
-// Fairlead's own devices with their addresses, routes and routing rules. The package touches no other
-// address, no other route, and no neighbour entry of other addresses. The package also brings tunnel
-// devices up and down again, and changes no other device.
+// The package owns the /32 and /128 addresses that the caller owns, their neighbour entries, and Fairlead's own
+// devices with their addresses, routes and routing rules. The package touches no other address, no other route,
+// and no neighbour entry of other addresses. The package also brings tunnel devices up and down again, and
+// changes no other device.
 //
-// The package does not promise that a VIP stays on an interface. Every address has a lifetime.
-// After the lifetime the kernel removes the address within a second, so the VIPs of a killed or
-// frozen speaker disappear without help. To keep an address, the caller must refresh the address.
+// The package does not promise that a VIP stays on an interface. Every address has a lifetime. After the
+// lifetime the kernel removes the address within a second, so the VIPs of a killed or frozen speaker disappear
+// without help. To keep an address, the caller must refresh the address.
 //
-// A Kernel works in the network namespace of the thread that calls New. Watch must run in the same
-// namespace.
+// A Kernel works in the network namespace of the thread that calls New. Watch must run in the same namespace.
 package netif
 
 import (

@@ -257,10 +257,10 @@ func TestKernelWatchReportsChangesButNoRefreshes(t *testing.T) {
 		"binding":    func() error { return bindOne(k, vip, 30*time.Second) },
 		"refreshing": func() error { return k.Refresh([]model.Binding{vip}, 30*time.Second) },
 	} {
-		time.Sleep(5 * settle) // until the calls for earlier changes are over
+		time.Sleep(5 * debounce) // until the calls for earlier changes are over
 		before := calls.Load()
 		space.Do(f)
-		time.Sleep(5 * settle)
+		time.Sleep(5 * debounce)
 		if n := calls.Load() - before; n != 0 {
 			t.Errorf("%s a VIP made %d calls", what, n)
 		}
@@ -274,14 +274,14 @@ func TestKernelWatchReportsChangesButNoRefreshes(t *testing.T) {
 		{"a new network", func() error { return netnstest.Address("eth0", "10.1.0.1/24") }},
 		{"an address like a VIP", func() error { return netnstest.Address("eth0", "10.0.0.200/32") }},
 	} {
-		time.Sleep(5 * settle)
+		time.Sleep(5 * debounce)
 		before := calls.Load()
 		space.Do(change.make)
 		netnstest.Eventually(t, "a call for "+change.what, 10*time.Second, func() bool {
 			return calls.Load() > before
 		})
 	}
-	time.Sleep(5 * settle)
+	time.Sleep(5 * debounce)
 	before := calls.Load()
 	const changes = 50
 	space.Do(func() (err error) {
@@ -290,7 +290,7 @@ func TestKernelWatchReportsChangesButNoRefreshes(t *testing.T) {
 		}
 		return err
 	})
-	time.Sleep(5 * settle)
+	time.Sleep(5 * debounce)
 	if n := calls.Load() - before; n == 0 || n > changes/2 {
 		t.Errorf("%d changes at once made %d calls", changes, n)
 	}

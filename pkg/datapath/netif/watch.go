@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	// settle is the time for which Watch collects changes before it calls notify. A link that comes
+	// debounce is the time for which Watch collects changes before it calls notify. A link that comes
 	// up sends several changes in a row.
-	settle = 20 * time.Millisecond
-	// settleOwn is the same for changes that are probably Fairlead's own. Reading everything again
+	debounce = 20 * time.Millisecond
+	// debounceOwn is the same for changes that are probably Fairlead's own. Reading everything again
 	// would delay the VIP for which Fairlead made them.
-	settleOwn = 500 * time.Millisecond
+	debounceOwn = 500 * time.Millisecond
 	// resubscribeAfter is the delay before Watch subscribes again after a lost or failed
 	// subscription. Until then Watch calls notify at the same interval. A caller that lists the
 	// interfaces on every call thus notices changes in time.
@@ -56,7 +56,10 @@ func watchOnce(ctx context.Context, notify func()) {
 		return
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-	defer func() { stop(); _ = conn.Close() }()
+	defer func() {
+		stop()
+		_ = conn.Close()
+	}()
 	if filter, err := bpf.Assemble(withoutRefreshes); err != nil || conn.SetBPF(filter) != nil {
 		return
 	}
@@ -70,9 +73,9 @@ func watchOnce(ctx context.Context, notify func()) {
 			return
 		}
 		for _, m := range messages {
-			at := time.Now().Add(settle)
+			at := time.Now().Add(debounce)
 			if looksLikeOwnWork(m) {
-				at = time.Now().Add(settleOwn)
+				at = time.Now().Add(debounceOwn)
 			}
 			if due.IsZero() || at.Before(due) {
 				due = at
@@ -111,9 +114,9 @@ func attributeOf(attributes []byte, kind uint16) []byte {
 	return nil
 }
 
-// withoutRefreshes makes the kernel keep refreshes of VIPs to itself: see looksBound. There may be
-// thousands a second. The offsets are those of struct nlmsghdr, ifaddrmsg and ifa_cacheinfo. The
-// program reads numbers in the order of the network.
+// withoutRefreshes is a BPF filter that drops the notifications about refreshed VIPs in the kernel: see
+// looksBound. There may be thousands a second. The offsets are those of struct nlmsghdr, ifaddrmsg and
+// ifa_cacheinfo. The filter reads numbers in network byte order.
 var withoutRefreshes = []bpf.Instruction{
 	bpf.LoadAbsolute{Off: 4, Size: 2}, // nlmsg_type
 	bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: networkOrder(unix.RTM_NEWADDR), SkipTrue: 12},

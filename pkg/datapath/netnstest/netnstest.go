@@ -33,14 +33,14 @@ func Require(t testing.TB) {
 func Enter(t testing.TB) {
 	t.Helper()
 	Require(t)
-	if err := fresh(); err != nil {
+	if err := enterNewNamespace(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// fresh locks the goroutine to its thread and moves the thread into a new namespace. The thread is
+// enterNewNamespace locks the goroutine to its thread and moves the thread into a new namespace. The thread is
 // never unlocked. It ends with the goroutine, so that no other goroutine can run in the namespace.
-func fresh() error {
+func enterNewNamespace() error {
 	runtime.LockOSThread()
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		return fmt.Errorf("make a network namespace (needs root): %w", err)
@@ -70,8 +70,8 @@ func New(t testing.TB) *Space {
 	t.Helper()
 	Require(t)
 	s := &Space{t: t}
-	elsewhere(func() error {
-		if err := fresh(); err != nil {
+	onTemporaryThread(func() error {
+		if err := enterNewNamespace(); err != nil {
 			return err
 		}
 		var err error
@@ -86,8 +86,8 @@ func New(t testing.TB) *Space {
 	return s
 }
 
-// elsewhere runs f on a temporary thread and fails the test if f returns an error.
-func elsewhere(f func() error, t testing.TB) {
+// onTemporaryThread runs f on a temporary thread and fails the test if f returns an error.
+func onTemporaryThread(f func() error, t testing.TB) {
 	t.Helper()
 	done := make(chan error, 1)
 	go func() {
@@ -104,7 +104,7 @@ func elsewhere(f func() error, t testing.TB) {
 // work outside. Goroutines that f starts are not in the namespace: use Go for them.
 func (s *Space) Do(f func() error) {
 	s.t.Helper()
-	elsewhere(func() error {
+	onTemporaryThread(func() error {
 		if err := netns.Set(s.handle); err != nil {
 			return err
 		}

@@ -13,7 +13,7 @@ type Fake struct {
 // NewFake returns sysctls. The pending ones still need to be changed.
 func NewFake(pending ...string) *Fake { return &Fake{pending: pending} }
 
-// FailWith makes Apply and Receive return err. Nil ends the failures.
+// FailWith makes Apply and the Configure methods return err. Nil ends the failures.
 func (f *Fake) FailWith(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -40,6 +40,7 @@ func (f *Fake) Apply() (changed []string, err error) {
 	if f.err != nil {
 		return nil, f.err
 	}
-	changed, f.pending = f.pending, nil
+	changed = f.pending
+	f.pending = nil
 	return changed, nil
 }

@@ -30,9 +30,11 @@ func (s *Sysctls) survey(want setting) Finding {
 	current, err := s.read(want.path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && want.ifMissing != "":
-		finding.State, finding.Detail = AtStart, "the kernel module is not loaded yet"
+		finding.State = AtStart
+		finding.Detail = "the kernel module is not loaded yet"
 	case err != nil:
-		finding.State, finding.Detail = NeedsYou, err.Error()
+		finding.State = NeedsYou
+		finding.Detail = err.Error()
 	case current == want.value:
 	case unix.Access(s.file(want.path), unix.W_OK) != nil:
 		finding.State = NeedsYou

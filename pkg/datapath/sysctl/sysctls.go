@@ -88,15 +88,15 @@ const (
 
 // requiredSettings returns all settings except those of IPv6 forwarding.
 func (s *Sysctls) requiredSettings() []setting {
-	required := s.possible(s.settingsOfSide())
+	required := s.withoutUnavailable(s.settingsOfSide())
 	if found, err := s.read(halfClosed.path); err == nil && found != halfClosedDefault && found != halfClosed.value {
 		return required // an administrator chose another value
 	}
 	return append(required, halfClosed)
 }
 
-// possible removes the settings of IPVS from a list if the kernel has none.
-func (s *Sysctls) possible(settings []setting) []setting {
+// withoutUnavailable removes the settings of IPVS from a list if the kernel has none.
+func (s *Sysctls) withoutUnavailable(settings []setting) []setting {
 	return slices.DeleteFunc(settings, func(setting setting) bool { return s.NoIPVS && setting.ifMissing == noIPVS })
 }
 
@@ -119,19 +119,22 @@ func (s *Sysctls) settingsOfSide() []setting {
 			conf(s.Link+"/send_redirects", "0", outbound),
 		})
 	default:
-		return slices.Concat(settings, s.existing(loopSettings))
+		return slices.Concat(settings, s.ofExistingDevices(policyLoopSettings))
 	}
 }
 
-// Proxy makes the kernel answer immediately for VIPs on an interface, although they are reached
-// through another interface.
+// Proxy makes the kernel answer at once by proxy ARP and proxy NDP for VIPs on an interface, although they are
+// reached through another interface.
 func (s *Sysctls) Proxy(name string) error {
 	_, err := s.set(setting{
 		path: "ipv4/neigh/" + name + "/proxy_delay", value: "0", why: answersAtOnce,
 	})
-	if disabled, absent := s.read("ipv6/conf/" + name + "/disable_ipv6"); err != nil ||
-		absent != nil || disabled != "0" {
+	if err != nil {
 		return err
+	}
+	disabled, err := s.read("ipv6/conf/" + name + "/disable_ipv6")
+	if hasIPv6 := err == nil && disabled == "0"; !hasIPv6 {
+		return nil
 	}
 	return s.AnswerIPv6(name)
 }
@@ -142,8 +145,8 @@ const (
 	answersNeighbours = "neighbour solicitations for VIPs are answered"
 )
 
-// AnswerIPv6 makes the kernel answer for IPv6 VIPs on an interface without an address there: see
-// package netif. The kernel answers by proxy only on interfaces that forward packets (ndisc_recv_ns
+// AnswerIPv6 turns on proxy NDP, so that the kernel answers for IPv6 VIPs on an interface without an address
+// there: see package netif. The kernel answers by proxy only on interfaces that forward packets (ndisc_recv_ns
 // in net/ipv6/ndisc.c).
 func (s *Sysctls) AnswerIPv6(name string) error {
 	conf := "ipv6/conf/" + name + "/"

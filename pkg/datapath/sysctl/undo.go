@@ -28,8 +28,8 @@ func (s *Sysctls) recordChange(path, old, new string) error {
 	if err != nil {
 		return err
 	}
-	entry, noted := changes[path]
-	if !noted {
+	entry, recorded := changes[path]
+	if !recorded {
 		entry.Was = old
 	}
 	entry.Set = new

@@ -17,12 +17,13 @@ func inUserNamespace(proc string) bool {
 	return err == nil && namespace != hostUsers // a kernel without user namespaces has no link
 }
 
-// UserNamespaceRemedy says how to get out of one.
+// UserNamespaceRemedy says how to get out of a user namespace.
 const UserNamespaceRemedy = "use a virtual machine or a privileged container"
 
 // withoutIPVS names the cause in the finding about IPVS. Neither a module nor a capability would help.
 func withoutIPVS(finding Finding) Finding {
-	finding.State, finding.Remedy = NeedsYou, UserNamespaceRemedy
+	finding.State = NeedsYou
+	finding.Remedy = UserNamespaceRemedy
 	finding.Detail = "the kernel refuses IPVS in a user namespace, such as an unprivileged container"
 	return finding
 }

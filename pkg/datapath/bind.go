@@ -1,0 +1,143 @@
+package datapath
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// readBoundVIPs lists the bound VIPs. Listing thousands of VIPs takes long. So it returns the cached list if the
+// wanted VIPs did not change, all were bound, and the cache is valid. Refresh and the watch on interfaces report
+// missing VIPs.
+func (s *step) readBoundVIPs() ([]model.Binding, error) {
+	s.mu.Lock()
+	bound := s.bound
+	s.mu.Unlock()
+	s.bindingsUnchanged = s.settled && s.cache[LayerAddresses] == cacheValid &&
+		slices.Equal(s.want.Bindings, s.applied.Bindings) &&
+		len(bound) == len(s.want.Bindings)
+	if s.bindingsUnchanged {
+		return bound, nil
+	}
+	have, err := s.kernel.Addresses.Bound()
+	if err != nil {
+		s.Invalidate(LayerAddresses)
+	}
+	return have, err
+}
+
+// unbindUnwantedVIPs stops the announcements of unwanted VIPs, and then unbinds the VIPs.
+func (s *step) unbindUnwantedVIPs(have []model.Binding) {
+	if s.bindingsUnchanged {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	staying := intersect(s.want.Bindings, have)
+	s.kernel.Announcer.Set(staying)
+	if !s.settled {
+		return
+	}
+	s.bound = staying
+	_, unbind := netif.Diff(s.want.Bindings, have, s.owned)
+	failed := s.kernel.Addresses.Unbind(unbind)
+	for addr, err := range failed {
+		s.vipErrs = append(s.vipErrs, err)
+		s.Invalidate(LayerAddresses)
+		s.outcome.Failed[addr] = err
+	}
+	s.outcome.Writes += len(unbind) - len(failed)
+	s.kernel.Announcer.Ask(
+		slices.DeleteFunc(unbind, func(b model.Binding) bool { return failed[b.Addr] != nil }),
+	)
+}
+
+// boundAtOnce is how many VIPs the datapath binds before the first announcement. Refresh waits for
+// the binding of at most boundAtOnce VIPs.
+const boundAtOnce = 64
+
+// bindAndAnnounceVIPs binds and announces the wanted VIPs, except VIPs with a failed lower layer.
+func (s *step) bindAndAnnounceVIPs(have []model.Binding) {
+	if s.bindingsUnchanged {
+		return
+	}
+	there := model.SetOf(have)
+	bound := intersect(s.want.Bindings, have)
+	missing := slices.DeleteFunc(slices.Clone(s.want.Bindings), func(b model.Binding) bool {
+		return there[b] || s.outcome.Failed[b.Addr] != nil || s.waiting[b.Addr]
+	})
+	for chunk := range slices.Chunk(missing, boundAtOnce) {
+		bound = s.bindChunk(bound, chunk)
+		s.kernel.Announcer.Set(bound)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.bound = intersect(s.want.Bindings, bound) // in the order of the plan
+	s.outcome.Bound = s.bound
+	s.kernel.Announcer.Set(s.bound)
+}
+
+// bindChunk binds the missing VIPs and returns all bound VIPs.
+func (s *step) bindChunk(bound, missing []model.Binding) []model.Binding {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	lifetime := s.lifetime()
+	if lifetime <= 0 {
+		return bound // the permit to announce has lapsed, so the next plan will not want these VIPs
+	}
+	if taken := s.lastHoldersOfSNATVIPs(missing); len(taken) > 0 {
+		if err := s.kernel.Table.RecordTakeovers(taken); err != nil {
+			s.errs = append(s.errs, err)
+		}
+	}
+	failed := s.kernel.Addresses.Bind(missing, lifetime)
+	for _, binding := range missing {
+		if err := failed[binding.Addr]; err != nil {
+			s.vipErrs = append(s.vipErrs, err)
+			s.Invalidate(LayerAddresses)
+			s.outcome.Failed[binding.Addr] = err
+			continue
+		}
+		s.outcome.Writes++
+		s.reportAddressRepair(binding)
+		bound = append(bound, binding)
+		s.newlyBound = append(s.newlyBound, binding.Addr)
+	}
+	s.bound = bound
+	return bound
+}
+
+// lastHoldersOfSNATVIPs returns the addresses of the last holders, for the VIPs that are the SNAT source of
+// connections to backends.
+func (s *step) lastHoldersOfSNATVIPs(bindings []model.Binding) map[netip.Addr][]netip.Addr {
+	taken := map[netip.Addr][]netip.Addr{}
+	seesVIP := func(t model.SNAT) bool { return t.Source == model.FromVIP }
+	for _, binding := range bindings {
+		if vip := s.want.VIPs.Find(binding.Addr); vip != nil && slices.ContainsFunc(vip.SNATs, seesVIP) {
+			if holders := s.lastHolders(binding.Addr); len(holders) > 0 {
+				taken[binding.Addr] = holders
+			}
+		}
+	}
+	return taken
+}
+
+// reportAlreadyBound puts the VIPs that were bound before this Apply into the outcome. They stay announced
+// although a lower layer failed.
+func (s *step) reportAlreadyBound(have []model.Binding) {
+	s.outcome.Bound = intersect(s.want.Bindings, have)
+}
+
+// intersect lists the wanted bindings that exist.
+func intersect(want, have []model.Binding) []model.Binding {
+	there := model.SetOf(have)
+	var out []model.Binding
+	for _, binding := range want {
+		if there[binding] {
+			out = append(out, binding)
+		}
+	}
+	return out
+}

@@ -1,0 +1,38 @@
+package datapath
+
+import "maps"
+
+// cacheValidity says whether the state that the datapath remembers of a layer still matches the kernel. Reading
+// a layer with thousands of VIPs takes long, so Apply reads a layer only if its cache is not valid.
+type cacheValidity int
+
+const (
+	cacheUnknown cacheValidity = iota // there was no Apply yet, or the last Apply did not finish the layer
+	cacheStale                        // another program may have changed the state that the last Apply left
+	cacheValid                        // the layer has the state that the last Apply left
+)
+
+// Invalidate makes the next Apply read and repair some layers. Invalidate may run at the same time as Apply.
+// The Apply after the running Apply then reads the layers.
+func (d *Datapath) Invalidate(layers ...Layer) { d.lowerValidity(cacheStale, layers...) }
+
+// lowerValidity lowers the cache validity of some layers to at most limit.
+func (d *Datapath) lowerValidity(limit cacheValidity, layers ...Layer) {
+	d.knownMu.Lock()
+	defer d.knownMu.Unlock()
+	for _, layer := range layers {
+		d.nextValidity[layer] = min(d.nextValidity[layer], limit)
+	}
+}
+
+// takeValidity returns the cache validity of each layer for an Apply that begins. The caches count as valid
+// afterwards, unless the Apply fails or Invalidate is called meanwhile.
+func (d *Datapath) takeValidity() map[Layer]cacheValidity {
+	d.knownMu.Lock()
+	defer d.knownMu.Unlock()
+	before := maps.Clone(d.nextValidity)
+	for _, layer := range Layers {
+		d.nextValidity[layer] = cacheValid
+	}
+	return before
+}

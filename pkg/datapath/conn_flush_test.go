@@ -1,0 +1,258 @@
+package datapath
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// count returns the number of backends that IPVS has for a VIP's virtual service.
+func (f *fakes) count(t *testing.T, addr netip.Addr) int {
+	t.Helper()
+	services, err := f.ipvs.VirtualServices()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, service := range services {
+		if service.Addr == addr {
+			return len(service.Backends)
+		}
+	}
+	t.Fatalf("the kernel has no server of %s", addr)
+	return 0
+}
+
+// connect gives each backend of some virtual services one connection.
+func (f *fakes) connect(services ...model.VirtualService) {
+	for _, service := range services {
+		for _, backend := range service.Backends {
+			f.ipvs.Connect(service.Frontend, backend.Addr, 1)
+		}
+	}
+}
+
+// mixed returns a state with three backends of vip4: masqueraded as the node, masqueraded as the
+// VIP, and forwarded unchanged.
+func mixed(state model.NodeState) model.NodeState {
+	vips := virtualService(vip4, 80, "10.87.1.1:80", "10.87.1.2:80", "10.244.1.2:80")
+	vips.Backends[1].Forwarding = model.Direct
+	state.VIPs[0].VirtualServices[0] = vips
+	state.VIPs[0].SNATs = []model.SNAT{
+		{VIP: vip4, Proto: model.TCP, Backend: vips.Backends[0].Addr, Source: model.FromVIP},
+	}
+	return state
+}
+
+// TestConnectionsOfAReleasedVIPAreFlushed checks that a released VIP loses its masqueraded
+// backends for a moment. The datapath must report neither a repair nor damage.
+func TestConnectionsOfAReleasedVIPAreFlushed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		d := f.datapath()
+		apply(t, d, mixed(holder()))
+		f.connect(mixed(holder()).VIPs.VirtualServices()...)
+		outcome := apply(t, d, mixed(standby()))
+		if four, six := f.count(t, vip4), f.count(t, vip6); four != 3 || six != 1 ||
+			outcome.ReapplyAfter != flushAfter {
+			t.Errorf(
+				"right after the release: %d and %d backends, not 3 and 1; reapply after %s",
+				four,
+				six,
+				outcome.ReapplyAfter,
+			)
+		}
+		time.Sleep(outcome.ReapplyAfter)
+		outcome = apply(t, d, mixed(standby()))
+		if four, six := f.count(t, vip4), f.count(t, vip6); four != 2 || six != 0 {
+			t.Errorf(
+				"while connections are forgotten: %d and %d backends, not 2 and 0",
+				four,
+				six,
+			)
+		}
+		if outcome.ReapplyAfter != flushFor {
+			t.Errorf("next Apply after %s, want %s", outcome.ReapplyAfter, flushFor)
+		}
+		if again := apply(t, d, mixed(standby())); again.Writes != 0 {
+			t.Errorf("%d writes before the connections are forgotten", again.Writes)
+		}
+		if damaged := d.Compare(context.Background()); damaged != "" {
+			t.Errorf("Compare reports damage: %s", damaged)
+		}
+		time.Sleep(outcome.ReapplyAfter)
+		outcome = apply(t, d, mixed(standby()))
+		if four, six := f.count(t, vip4), f.count(t, vip6); four != 3 || six != 1 ||
+			outcome.ReapplyAfter != 0 {
+			t.Errorf(
+				"in the end: %d and %d backends, not 3 and 1; reapply after %s",
+				four,
+				six,
+				outcome.ReapplyAfter,
+			)
+		}
+		if len(outcome.Repairs) > 0 {
+			t.Errorf("reported as repairs: %v", outcome.Repairs)
+		}
+	})
+}
+
+// TestReacquiredVIPHasItsBackendsAtOnce expects the backends in IPVS before the VIP is bound.
+func TestReacquiredVIPHasItsBackendsAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		d := f.datapath()
+		apply(t, d, holder())
+		f.connect(holder().VIPs.VirtualServices()...)
+		time.Sleep(apply(t, d, standby()).ReapplyAfter)
+		apply(t, d, standby())
+		apply(t, d, holder())
+		if four, six := f.count(t, vip4), f.count(t, vip6); four != 2 || six != 1 {
+			t.Errorf("the holder has %d and %d backends, not 2 and 1", four, six)
+		}
+	})
+}
+
+// TestConnectionsOfAnExpiredVIPAreFlushed removes the VIPs, like the kernel at the end of a
+// lifetime or like another program.
+func TestConnectionsOfAnExpiredVIPAreFlushed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		d := f.datapath()
+		apply(t, d, holder())
+		f.connect(holder().VIPs.VirtualServices()...)
+		f.addresses.Unbind(holder().Bindings)
+		d.Invalidate(LayerAddresses)
+		time.Sleep(apply(t, d, standby()).ReapplyAfter)
+		apply(t, d, standby())
+		if four := f.count(t, vip4); four != 0 {
+			t.Errorf("there are %d backends, not 0", four)
+		}
+	})
+}
+
+// TestReleasedVIPWithoutConnectionsCausesNoWrites has a VIP without connections and a VIP whose
+// connections go on after the release.
+func TestReleasedVIPWithoutConnectionsCausesNoWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		d := f.datapath()
+		apply(t, d, mixed(holder()))
+		goesOn := mixed(holder()).VIPs.VirtualServices()[0]
+		goesOn.Backends = goesOn.Backends[:2]
+		f.connect(goesOn)
+		time.Sleep(apply(t, d, mixed(standby())).ReapplyAfter)
+		if outcome := apply(t, d, mixed(standby())); outcome.Writes != 0 ||
+			outcome.ReapplyAfter != 0 {
+			t.Errorf(
+				"%d writes, next Apply after %s",
+				outcome.Writes,
+				outcome.ReapplyAfter,
+			)
+		}
+	})
+}
+
+// TestConnectionsOfAVIPExpiredWithoutASpeakerAreFlushed kills the speaker, and the kernel removes
+// the VIPs. A VIP without connections was not on this node.
+func TestConnectionsOfAVIPExpiredWithoutASpeakerAreFlushed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		apply(t, f.datapath(), holder())
+		f.addresses.Unbind(holder().Bindings)
+		f.connect(holder().VIPs.VirtualServices()[0])
+		d := f.datapath()
+		outcome := apply(t, d, standby())
+		if outcome.ReapplyAfter != flushAfter || outcome.Writes != 0 {
+			t.Errorf(
+				"%d writes, next Apply after %s, want %s",
+				outcome.Writes,
+				outcome.ReapplyAfter,
+				flushAfter,
+			)
+		}
+		time.Sleep(outcome.ReapplyAfter)
+		time.Sleep(apply(t, d, standby()).ReapplyAfter)
+		if four, six := f.count(t, vip4), f.count(t, vip6); four != 0 || six != 1 {
+			t.Errorf("the expired VIPs have %d and %d backends, want 0 and 1", four, six)
+		}
+		apply(t, d, standby())
+		if four := f.count(t, vip4); four != 2 {
+			t.Errorf("in the end there are %d backends, want 2", four)
+		}
+	})
+}
+
+// TestConnectionsOfManyEarlierVIPsAreFlushedInBatches checks that a takeover does not wait for
+// the connection counts of thousands of VIPs.
+func TestConnectionsOfManyEarlierVIPsAreFlushedInBatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		var many model.NodeState
+		addr := netip.MustParseAddr("10.87.240.0")
+		for ; len(many.VIPs) < 2*flushedAtOnce; addr = addr.Next() {
+			many.VIPs = append(many.VIPs, model.Serving(virtualService(addr, 80, "10.244.1.2:8080"))...)
+		}
+		apply(t, f.datapath(), many)
+		f.connect(many.VIPs.VirtualServices()...)
+		first, last := many.VIPs[0].Addr, many.VIPs[len(many.VIPs)-1].Addr
+		d := f.datapath()
+		apply(t, d, many)
+		for lot, want := range [][2]int{{0, 1}, {0, 0}} {
+			time.Sleep(flushAfter)
+			apply(t, d, many)
+			if have := [2]int{f.count(t, first), f.count(t, last)}; have != want {
+				t.Errorf(
+					"after lot %d the first and the last VIP have %v backends, not %v",
+					lot+1,
+					have,
+					want,
+				)
+			}
+		}
+	})
+}
+
+// TestLocalConnectionsToNewlyBoundVIPsAreFlushedOnce expects a flush for VIPs bound by the speaker, but not for VIPs
+// already bound at the start.
+func TestLocalConnectionsToNewlyBoundVIPsAreFlushedOnce(t *testing.T) {
+	f := newFakes(nftables.NewFake())
+	d := f.datapath()
+	apply(t, d, holder())
+	restarted := f.datapath()
+	apply(t, restarted, holder())
+	for _, each := range []*Datapath{d, d, restarted} {
+		if err := each.FlushLocalConnections(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if flushed := f.table.Diverted(); !slices.Equal(flushed, []netip.Addr{vip4, vip6}) {
+		t.Errorf("diverted: %v", flushed)
+	}
+}
+
+// TestOnlyATakenOverVIPRecordsTheLastHolder checks that connections to a new VIP survive the next
+// move. The last holder's addresses are recorded only for a VIP that another node held, and only
+// if backends see the VIP as source.
+func TestOnlyATakenOverVIPRecordsTheLastHolder(t *testing.T) {
+	last := []netip.Addr{netip.MustParseAddr("10.87.0.2")}
+	for name, test := range map[string]struct {
+		last []netip.Addr
+		want int
+	}{"a new VIP": {nil, 0}, "a VIP of another node": {last, 1}} {
+		t.Run(name, func(t *testing.T) {
+			f := newFakes(nftables.NewFake())
+			f.lastHolder = test.last
+			apply(t, f.datapath(), mixed(holder()))
+			taken := f.table.Taken()
+			if len(taken) != test.want || !slices.Equal(taken[vip4], test.last) {
+				t.Errorf("VIPs with a last holder: %v, want %d VIP", taken, test.want)
+			}
+		})
+	}
+}

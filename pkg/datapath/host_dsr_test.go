@@ -1,0 +1,143 @@
+package datapath_test
+
+import (
+	"fmt"
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// forwardTo gives a VIP a virtual service with both backends, at these addresses. forbid makes the backends
+// refuse the holder's tunnels.
+func (n *network) forwardTo(vip netip.Addr, forwarding model.Forwarding, addrs []string) (forbid func()) {
+	f := model.Frontend{Addr: vip, Port: 80, Proto: model.TCP}
+	service := model.VirtualService{Frontend: f, Scheduler: model.Scheduler{Name: "rr"}}
+	hostPort(n.t, n.backends[1], vip, 80, 8081)
+	states := map[*node]model.NodeState{}
+	for i, backend := range n.backends {
+		backend.Serve([]int{80, 8081}[i], fmt.Sprintf("b%d", i+1))
+		backend.Serve(22, "sshd")
+		addr := netip.MustParseAddr(addrs[i])
+		dsr := model.DSRBackend{Frontend: f}
+		var state model.NodeState
+		if forwarding == model.Tunnel {
+			dsr.TunnelEndpoint = addr
+			state.TunnelEndpoints = []netip.Addr{addr}
+			state.TunnelPeers = []netip.Addr{netip.MustParseAddr(holders[0]), netip.MustParseAddr(holders[1])}
+		}
+		state.VIPs = model.VIPs{{Addr: vip, DSRBackends: []model.DSRBackend{dsr}}}
+		node := newNode(n.t, backend)
+		node.apply(state)
+		if again := node.apply(state); again.Writes > 0 || len(again.Bound) > 0 {
+			n.t.Errorf("a second time the backend has %d writes, and has bound %v", again.Writes, again.Bound)
+		}
+		states[node] = state
+		service.Backends = append(service.Backends,
+			model.Backend{Addr: netip.AddrPortFrom(addr, 80), Weight: 1, Forwarding: forwarding})
+	}
+	n.services = []model.VirtualService{service}
+	n.apply()
+	return func() {
+		for node, state := range states {
+			state.TunnelPeers = nil
+			node.apply(state)
+		}
+	}
+}
+
+// The test covers each way of forwarding that leaves packets unchanged.
+func TestKernelDirectAndTunnelBackendsSeeTheClient(t *testing.T) {
+	netnstest.Require(t)
+	for name, test := range map[string]struct {
+		vip        string
+		forwarding model.Forwarding
+		backends   []string // addresses of the two backends
+	}{
+		"direct IPv4":           {vips[0], model.Direct, []string{"10.0.0.21", "10.0.0.22"}},
+		"direct IPv6":           {vips[1], model.Direct, []string{"fd00::21", "fd00::22"}},
+		"tunnel IPv4":           {vips[0], model.Tunnel, []string{"10.0.0.21", "10.0.0.22"}},
+		"tunnel IPv6":           {vips[1], model.Tunnel, []string{"fd00::21", "fd00::22"}},
+		"tunnel IPv6 over IPv4": {vips[1], model.Tunnel, []string{"10.0.0.21", "10.0.0.22"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n, vip := newNetwork(t), netip.MustParseAddr(test.vip)
+			forbid := n.forwardTo(vip, test.forwarding, test.backends)
+			client := clients[0]
+			if vip.Is6() {
+				client = clients[1]
+			}
+			n.await(client, test.vip)
+			answers := map[string]int{}
+			for range 6 {
+				name, seen, err := n.client.Ask("tcp", client, test.vip, 80)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if seen != client {
+					t.Errorf("the backend saw %s, want the client, %s", seen, client)
+				}
+				answers[name]++
+			}
+			if answers["b1"] != 3 || answers["b2"] != 3 {
+				t.Errorf("answers %v, want 3 of each backend", answers)
+			}
+			if name, _, err := n.client.AskBriefly("tcp", client, test.vip, 22); err == nil {
+				t.Errorf("port 22 of the VIP: %s answered", name)
+			}
+			forbid()
+			_, _, err := n.client.AskBriefly("tcp", client, test.vip, 80)
+			if tunnel := test.forwarding == model.Tunnel; tunnel == (err == nil) {
+				t.Errorf("the holder is no allowed sender, tunnel %v: error %v", tunnel, err)
+			}
+		})
+	}
+}
+
+// await waits until both backends of a VIP have answered. The kernel activates new IPv6 addresses
+// in the background, and hosts must first find their neighbours.
+func (n *network) await(client, vip string) {
+	answered := map[string]bool{}
+	netnstest.Eventually(n.t, vip+" answers", 30*time.Second, func() bool {
+		// Eventually asks again
+		if name, _, err := n.client.AskBriefly("tcp", client, vip, 80); err == nil {
+			answered[name] = true
+		}
+		return len(answered) == 2
+	})
+}
+
+// hostPort forwards a port of the second backend to another port, like the CNI plugin portmap.
+func hostPort(t testing.TB, backend *netnstest.Space, vip netip.Addr, port, to int) {
+	family, addr := "ip", "10.0.0.22"
+	if vip.Is6() {
+		family, addr = "ip6", "[fd00::22]"
+	}
+	run(t, backend, fmt.Sprintf("table inet others {\nchain pre {\ntype nat hook prerouting "+
+		"priority dstnat\n"+
+		"fib daddr type local tcp dport %d dnat %s to %s:%d\n}\n}\n", port, family, addr, to), "nft", "-f", "-")
+}
+
+// The client is no node, and has tunnels to a backend that takes Fairlead's tunnels.
+func TestKernelTunnelsOfOtherProgramsGoOn(t *testing.T) {
+	n, vip := newNetwork(t), netip.MustParseAddr(vips[0])
+	n.forwardTo(vip, model.Tunnel, []string{"10.0.0.21", "10.0.0.22"})
+	for i, backend := range []string{"10.0.0.21", "10.0.0.22"} {
+		run(t, n.client, "", "sh", "-ec", fmt.Sprintf("ip link add to%d up type ipip local 10.0.0.10 remote %s; "+
+			"ip route add 10.8.%[1]d.1 dev to%[1]d", i, backend))
+		n.backends[i].Address("lo", fmt.Sprintf("10.8.%d.1/32", i))
+	}
+	run(t, n.backends[0], "", "sh", "-ec", "ip link add theirs up type ipip local 10.0.0.21 remote 10.0.0.10")
+	if _, _, err := n.client.Ask("tcp", "10.0.0.10", "10.8.0.1", 22); err != nil {
+		t.Errorf("another program's tunnel: %v", err)
+	}
+	if name, _, err := n.client.AskBriefly("tcp", "10.0.0.10", "10.8.1.1", 22); err == nil {
+		t.Errorf("%s answered through a device that only Fairlead brought up", name)
+	}
+	run(t, n.client, "", "ip", "route", "add", vips[0], "dev", "to1")
+	if name, _, err := n.client.AskBriefly("tcp", "10.0.0.10", vips[0], 80); err == nil {
+		t.Errorf("%s answered a packet for the VIP that a stranger had wrapped", name)
+	}
+}

@@ -1,0 +1,94 @@
+package datapath_test
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// translated returns the connections to port 80 of VIPs, with the translation by the holder.
+func (n *network) translated() (flows []*netlink.ConntrackFlow) {
+	n.t.Helper()
+	n.holder.Do(func() error {
+		for _, family := range []netlink.InetFamily{unix.AF_INET, unix.AF_INET6} {
+			all, err := netlink.ConntrackTableList(netlink.ConntrackTable, family)
+			if err != nil {
+				return err
+			}
+			for _, flow := range all {
+				if vip, ok := netip.AddrFromSlice(flow.Forward.DstIP); ok &&
+					flow.Forward.DstPort == 80 && slices.Contains(vips, vip.Unmap().String()) {
+					flows = append(flows, flow)
+				}
+			}
+		}
+		return nil
+	})
+	return flows
+}
+
+// sendFrom sends something from a port of an address.
+func sendFrom(t *testing.T, space *netnstest.Space, proto, from, to string) {
+	t.Helper()
+	err := space.Try(func() error {
+		dialer := net.Dialer{
+			Timeout:   10 * time.Second,
+			LocalAddr: net.UDPAddrFromAddrPort(netip.MustParseAddrPort(from)),
+		}
+		if proto == "tcp" {
+			dialer.LocalAddr = net.TCPAddrFromAddrPort(netip.MustParseAddrPort(from))
+		}
+		conn, err := dialer.Dial(proto, to)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = conn.Close() }()
+		_, err = conn.Write([]byte("who"))
+		return err
+	})
+	if err != nil {
+		t.Fatalf("%s from %s to %s: %v", proto, from, to, err)
+	}
+}
+
+// The previous holder may take answers to its old translated ports for its own. The new holder
+// must therefore avoid these ports, and no others.
+func TestKernelNewHolderAvoidsEarlierSNATPorts(t *testing.T) {
+	n := buildHost(t)
+	elsewhere := []string{"10.0.0.101", "fd00::101"}
+	n.backends[0].Address("eth0", "10.0.0.101/24", "fd00::101/64")
+	n.closed = model.Closed(netip.MustParseAddr(elsewhere[0]), netip.MustParseAddr(elsewhere[1]))
+	n.apply()
+	const asked, other = 41000, 42000
+	for i, vip := range vips {
+		for _, proto := range []string{"tcp", "udp"} {
+			sendFrom(t, n.holder, proto, netip.AddrPortFrom(netip.MustParseAddr(holders[i]),
+				asked).String(), net.JoinHostPort(elsewhere[i], "8080"))
+			for _, port := range []uint16{asked, other} {
+				sendFrom(t, n.client, proto, netip.AddrPortFrom(netip.MustParseAddr(clients[i]),
+					port).String(), net.JoinHostPort(vip, "80"))
+			}
+		}
+	}
+	var flows []*netlink.ConntrackFlow
+	netnstest.Eventually(t, "all connections are tracked", time.Minute, func() bool {
+		flows = n.translated()
+		return len(flows) >= 8
+	})
+	for _, flow := range flows {
+		switch source := flow.Reverse.DstPort; {
+		case flow.Forward.SrcPort == other && source != other:
+			t.Errorf("source port %d differs from the client's port: %v", source, flow)
+		case flow.Forward.SrcPort == asked && (source < 1024 || source >= 32768):
+			t.Errorf("source port %d, want 1024 to 32767: %v", source, flow)
+		}
+	}
+}

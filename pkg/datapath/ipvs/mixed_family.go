@@ -1,0 +1,137 @@
+package ipvs
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/moby/ipvs"
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"github.com/vishvananda/netns"
+	"golang.org/x/sys/unix"
+)
+
+// mixedFamilyHandle extends the library's handle. The library cannot write a destination with a
+// different address family than the service, for example an IPv6 service with a tunnel over IPv4.
+// Without the family, the kernel reads 10.0.0.1 as a00:1::.
+type mixedFamilyHandle struct {
+	*ipvs.Handle
+	family uint16 // generic netlink family of IPVS; 0 until the first write
+	socket *nl.SocketHandle
+}
+
+// openHandle opens the sockets in the network namespace at a path. If the path is empty, it uses
+// the namespace of the calling thread.
+func openHandle(namespace string) (handle, error) {
+	library, err := ipvs.New(namespace)
+	if err != nil {
+		return nil, err
+	}
+	socket, err := openSocket(namespace)
+	if err != nil {
+		library.Close()
+		return nil, err
+	}
+	return &mixedFamilyHandle{Handle: library, socket: socket}, nil
+}
+
+// openSocket opens a socket for generic netlink, in the same namespace as openHandle.
+func openSocket(namespace string) (_ *nl.SocketHandle, err error) {
+	ns := netns.None()
+	if namespace != "" {
+		ns, err = netns.GetFromPath(namespace)
+		if err != nil {
+			return nil, err
+		}
+		defer func() { _ = ns.Close() }() // opened only for reading
+	}
+	socket, err := nl.SubscribeAt(ns, netns.None(), unix.NETLINK_GENERIC)
+	if err != nil {
+		return nil, err
+	}
+	return &nl.SocketHandle{Socket: socket}, nil
+}
+
+func (h *mixedFamilyHandle) Close() {
+	h.Handle.Close()
+	h.socket.Close()
+}
+
+func (h *mixedFamilyHandle) NewDestination(s *ipvs.Service, d *ipvs.Destination) error {
+	if d.AddressFamily == s.AddressFamily {
+		return h.Handle.NewDestination(s, d)
+	}
+	return h.write(cmdNewDest, s, d)
+}
+
+func (h *mixedFamilyHandle) UpdateDestination(s *ipvs.Service, d *ipvs.Destination) error {
+	if d.AddressFamily == s.AddressFamily {
+		return h.Handle.UpdateDestination(s, d)
+	}
+	return h.write(cmdSetDest, s, d)
+}
+
+func (h *mixedFamilyHandle) DelDestination(s *ipvs.Service, d *ipvs.Destination) error {
+	if d.AddressFamily == s.AddressFamily {
+		return h.Handle.DelDestination(s, d)
+	}
+	return h.write(cmdDelDest, s, d)
+}
+
+// Commands and attributes of the generic netlink interface of IPVS (linux/ip_vs.h).
+const (
+	cmdNewDest = 5
+	cmdSetDest = 6
+	cmdDelDest = 7
+
+	// The top-level attributes of a command.
+	attrService = 1
+	attrDest    = 2
+
+	attrServiceFamily   = 1
+	attrServiceProtocol = 2
+	attrServiceAddress  = 3
+	attrServicePort     = 4
+
+	attrDestAddress    = 1
+	attrDestPort       = 2
+	attrDestForwarding = 3
+	attrDestWeight     = 4
+	attrDestUpper      = 5
+	attrDestLower      = 6
+	attrDestFamily     = 11
+)
+
+// write sends one command for a destination and waits for the kernel's answer.
+func (h *mixedFamilyHandle) write(command uint8, s *ipvs.Service, d *ipvs.Destination) error {
+	if h.family == 0 {
+		family, err := netlink.GenlFamilyGet("IPVS")
+		if err != nil {
+			return fmt.Errorf("look up IPVS in generic netlink: %w", err)
+		}
+		h.family = family.ID
+	}
+	service := nl.NewRtAttr(attrService|unix.NLA_F_NESTED, nil)
+	service.AddRtAttr(attrServiceFamily, nl.Uint16Attr(s.AddressFamily))
+	service.AddRtAttr(attrServiceProtocol, nl.Uint16Attr(s.Protocol))
+	service.AddRtAttr(attrServiceAddress, s.Address)
+	service.AddRtAttr(attrServicePort, bigEndian(s.Port))
+	dest := nl.NewRtAttr(attrDest|unix.NLA_F_NESTED, nil)
+	dest.AddRtAttr(attrDestAddress, d.Address)
+	dest.AddRtAttr(attrDestPort, bigEndian(d.Port))
+	dest.AddRtAttr(attrDestForwarding, nl.Uint32Attr(d.ConnectionFlags))
+	dest.AddRtAttr(attrDestWeight, nl.Uint32Attr(uint32(d.Weight)))
+	dest.AddRtAttr(attrDestUpper, nl.Uint32Attr(d.UpperThreshold))
+	dest.AddRtAttr(attrDestLower, nl.Uint32Attr(d.LowerThreshold))
+	dest.AddRtAttr(attrDestFamily, nl.Uint16Attr(d.AddressFamily))
+
+	request := nl.NewNetlinkRequest(int(h.family), unix.NLM_F_ACK)
+	request.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_GENERIC: h.socket}
+	request.AddData(&nl.Genlmsg{Command: command, Version: 1})
+	request.AddData(service)
+	request.AddData(dest)
+	_, err := request.Execute(unix.NETLINK_GENERIC, 0)
+	return err
+}
+
+func bigEndian(port uint16) []byte { return binary.BigEndian.AppendUint16(nil, port) }

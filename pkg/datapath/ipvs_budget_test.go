@@ -1,0 +1,155 @@
+package datapath
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// slowKernel returns a node whose kernel takes a millisecond for each write to IPVS.
+func slowKernel() (*fakes, *Datapath) {
+	f := newFakes(nftables.NewFake())
+	f.ipvs.FailOn(func(ipvs.Change) error { time.Sleep(time.Millisecond); return nil })
+	return f, f.datapath()
+}
+
+// large returns the virtual services of a VIP with 10 ports and 200 pods. Each generation has other pods.
+func large(vip netip.Addr, generation int) (services []model.VirtualService) {
+	var backends []string
+	for i := range 200 {
+		backends = append(backends, fmt.Sprintf("10.244.%d.%d:8080", generation, i))
+	}
+	for port := range uint16(10) {
+		services = append(services, virtualService(vip, 1000+port, backends...))
+	}
+	return services
+}
+
+// finish applies a state until nothing is postponed, and returns the time of the longest Apply.
+func finish(t *testing.T, d *Datapath, want model.NodeState) (longest time.Duration) {
+	t.Helper()
+	for range 1000 {
+		started := time.Now()
+		outcome := apply(t, d, want)
+		longest = max(longest, time.Since(started))
+		if outcome.ReapplyAfter == 0 {
+			return longest
+		}
+		time.Sleep(outcome.ReapplyAfter)
+	}
+	t.Fatal("the datapath never finishes")
+	return 0
+}
+
+func TestSmallVIPDoesNotWaitForALargeVIP(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, d := slowKernel()
+		want := holder()
+		small := want.VIPs.VirtualServices()[1]
+		want.VIPs = model.Serving(append(large(vip4, 1), small)...)
+		apply(t, d, model.NodeState{})
+		outcome := apply(t, d, want)
+		has, _, _ := f.ipvs.VirtualService(small.Frontend)
+		if !slices.Equal(outcome.Bound, want.Bindings[1:]) || !has.Equal(small) {
+			t.Errorf("first bound VIPs are %v, want the small VIP; its server is %v", outcome.Bound, has)
+		}
+		if longest := finish(t, d, want); longest > 2*ipvsBudget {
+			t.Errorf("an Apply took %v", longest)
+		}
+		services, _ := f.ipvs.VirtualServices()
+		if !slices.EqualFunc(services, want.VIPs.VirtualServices(), model.VirtualService.Equal) || len(f.bound(t)) != 2 {
+			t.Errorf("in the end there are %d servers and %v is bound", len(services), f.bound(t))
+		}
+	})
+}
+
+// A takeover needs no change of IPVS, because standbys have the same services.
+func TestTakeoverDoesNotWaitForALargeVIP(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, d := slowKernel()
+		want := standby()
+		small := want.VIPs.VirtualServices()[1]
+		want.VIPs = model.Serving(append(large(vip4, 1), small)...)
+		finish(t, d, want)
+		want.VIPs = model.Serving(append(large(vip4, 2), small)...)
+		want.Bindings = holder().Bindings[1:]
+		started := time.Now()
+		if outcome := apply(t, d, want); len(outcome.Bound) != 1 || time.Since(started) > 3*budgetBesideTakeover {
+			t.Errorf("after %v, %v is bound", time.Since(started), outcome.Bound)
+		}
+	})
+}
+
+// The VIP itself is bound with the services that exist, although pods changed meanwhile.
+func TestTakeoverOfALargeVIPDoesNotWaitForItsChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, d := slowKernel()
+		want := standby()
+		want.VIPs = model.Serving(append(large(vip4, 1), want.VIPs.VirtualServices()[1])...)
+		finish(t, d, want)
+		services := large(vip4, 1)
+		for i := range services { // every third pod is another
+			pods := slices.Clone(services[i].Backends)
+			for j := 0; j < len(pods); j += 3 {
+				pods[j].Addr = netip.AddrPortFrom(pods[j].Addr.Addr(), 9090)
+			}
+			services[i].Backends = pods
+		}
+		want = with(want, services...)
+		want.Bindings = holder().Bindings[:1]
+		if outcome := apply(t, d, want); len(outcome.Bound) != 1 || outcome.ReapplyAfter == 0 {
+			t.Errorf("%v is bound, and the next Apply follows after %v", outcome.Bound, outcome.ReapplyAfter)
+		}
+	})
+}
+
+// A VIP that changes all the time leaves time for a VIP that changes for the first time, even if
+// the latter needs more writes.
+func TestVIPsThatChangeAllTheTimeGoLast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, d := slowKernel()
+		want := standby()
+		other := want.VIPs.VirtualServices()[1]
+		want.VIPs = model.Serving(append(large(vip4, 1), other)...)
+		finish(t, d, want)
+		for i := range 300 {
+			other.Backends = append(slices.Clip(other.Backends), model.Backend{
+				Addr: netip.MustParseAddrPort(fmt.Sprintf("[fd00::%d]:80", i)), Weight: 1,
+			})
+		}
+		slices.SortFunc(other.Backends, model.Backend.Compare)
+		for generation := range 6 {
+			busy := large(vip4, 1)
+			for i := range busy {
+				busy[i].Backends = busy[i].Backends[:190-generation] // 10 ports × 10 writes, again and again
+			}
+			want.VIPs = model.Serving(slices.Concat(busy, []model.VirtualService{other})...)
+			apply(t, d, want)
+		}
+		if has, _, _ := f.ipvs.VirtualService(other.Frontend); !has.Equal(other) {
+			t.Errorf("the other VIP has %d of %d backends", len(has.Backends), len(other.Backends))
+		}
+	})
+}
+
+// A node that gave a VIP away removes the VIP's backends for a moment: see releases.
+func TestReleaseOfALargeVIPDoesNotDelayOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, d := slowKernel()
+		want := holder()
+		want.VIPs = model.Serving(append(large(vip4, 1), want.VIPs.VirtualServices()[1])...)
+		finish(t, d, want)
+		f.connect(want.VIPs.VirtualServices()...)
+		want.Bindings = nil
+		if longest := finish(t, d, want); longest > 3*ipvsBudget {
+			t.Errorf("an Apply took %v", longest)
+		}
+	})
+}

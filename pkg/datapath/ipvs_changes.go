@@ -1,0 +1,84 @@
+package datapath
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// changedVirtualServices lists the frontends whose IPVS virtual services must change. Without a valid cache it
+// reads and compares all virtual services. Otherwise it compares with the last Apply, so that one change costs
+// the same at any size of the IPVS table.
+func (s *step) changedVirtualServices() ([]serviceChange, error) {
+	if s.cache[LayerIPVS] == cacheValid {
+		changes := diffVirtualServices(s.applied.VIPs, s.want.VIPs)
+		changes = slices.DeleteFunc(changes, s.removesKubeProxyService)
+		return append(changes, s.sweepStaleKubeProxyServices()...), nil
+	}
+	have, err := s.kernel.IPVS.VirtualServices()
+	if err != nil {
+		return nil, err
+	}
+	wanted := s.want.VIPs.VirtualServices()
+	have = s.marks.withoutForeign(ipvs.Named(have, wanted))
+	clear(s.marks) // forgets the marks of services that are gone
+	s.marks.add(have)
+	s.marks.add(wanted)
+	if !s.settled {
+		have = slices.DeleteFunc(have, func(service model.VirtualService) bool {
+			return slices.Contains(s.obsolete, service.Addr) ||
+				s.want.VIPs.Find(service.Addr).IsDSRBackend(service.Frontend)
+		})
+	}
+	changes := diffVirtualServices(model.Serving(have...), s.want.VIPs)
+	return slices.DeleteFunc(changes, func(c serviceChange) bool {
+		return len(c.want) == 0 && !s.owned(c.frontend.Addr) || s.removesKubeProxyService(c)
+	}), nil
+}
+
+// ipvsWritesFor returns the IPVS writes that a frontend needs. It reads the frontend's virtual service first,
+// unless the last Apply ran out of time in the middle of this frontend. Reading a thousand backends takes as
+// long as a hundred writes.
+func (s *step) ipvsWritesFor(change *serviceChange) ([]ipvs.Change, error) {
+	if s.cache[LayerIPVS] != cacheValid {
+		writes := ipvs.Diff(change.want, change.have, anyAddress)
+		s.reportIPVSRepairs(writes)
+		return writes, nil
+	}
+	if !s.unfinishedFrontends[change.frontend] {
+		service, found, err := s.kernel.IPVS.VirtualService(change.frontend)
+		if err != nil {
+			return nil, err
+		}
+		change.have = nil
+		if found {
+			change.have = []model.VirtualService{service}
+		}
+	}
+	return ipvs.Diff(change.want, change.have, anyAddress), nil
+}
+
+// serviceChange is a frontend whose virtual service changes. want holds the new virtual service, and is empty
+// for a removed frontend. have holds the old one, and is empty for a new frontend.
+type serviceChange struct {
+	frontend   model.Frontend
+	want, have []model.VirtualService
+}
+
+// diffVirtualServices lists the frontends whose virtual services differ between two states.
+func diffVirtualServices(before, now model.VIPs) (out []serviceChange) {
+	var none model.VIP
+	for old, vip := range now.Since(before) {
+		old = cmp.Or(old, &none)
+		vip = cmp.Or(vip, &none)
+		for have, want := range model.Pairs(old.VirtualServices, vip.VirtualServices, model.CompareVirtualServices) {
+			if !slices.EqualFunc(have, want, model.VirtualService.Equal) {
+				frontend := slices.Concat(have, want)[0].Frontend
+				out = append(out, serviceChange{frontend: frontend, want: want, have: have})
+			}
+		}
+	}
+	return out
+}

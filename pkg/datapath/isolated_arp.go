@@ -1,0 +1,101 @@
+package datapath
+
+import (
+	"errors"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// arpAddresses are VIPs of an isolated datapath that are also bound on the host's LAN interface, so that the
+// host answers ARP requests for them. Usually the host answers by proxy ARP, which works only for addresses that
+// it does not have. But kube-proxy in ipvs mode gives it the VIPs with service proxy frontends, on a device that
+// answers no requests. IPv6 needs no such addresses.
+type arpAddresses struct {
+	host Host
+
+	mu     sync.Mutex
+	wanted map[netip.Addr]bool
+	// stillServed are the wanted VIPs that the datapath still serves. An address on the host would
+	// take their packets before kube-proxy is ready, so it waits until kube-proxy has bound the VIP.
+	stillServed map[netip.Addr]bool
+	bound       map[netip.Addr]model.Binding
+}
+
+// want sets which VIPs need an address on the host, and removes the other addresses. The next refresh adds new
+// ones.
+func (h *arpAddresses) want(state model.NodeState) error {
+	h.mu.Lock()
+	h.wanted = map[netip.Addr]bool{}
+	h.stillServed = map[netip.Addr]bool{}
+	for _, frontend := range state.KubeProxyIPVSFrontends {
+		h.wanted[frontend.Addr] = frontend.Addr.Is4()
+		if _, served := state.VIPs.Find(frontend.Addr).VirtualService(frontend); served {
+			h.stillServed[frontend.Addr] = true
+		}
+	}
+	unwanted := slices.DeleteFunc(slices.Collect(maps.Values(h.bound)), func(b model.Binding) bool { return h.wanted[b.Addr] })
+	h.mu.Unlock()
+	return joinFailures(h.unbind(unwanted))
+}
+
+// bind adds the host's addresses for bound VIPs, or prolongs their lifetimes. It returns the failures.
+func (h *arpAddresses) bind(bindings []model.Binding, lifetime time.Duration) map[netip.Addr]error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	bindings = slices.DeleteFunc(slices.Clone(bindings), func(b model.Binding) bool {
+		return !h.wanted[b.Addr] || h.stillServed[b.Addr] && h.host.LinkTo(b.Addr) != ""
+	})
+	if len(bindings) == 0 {
+		return nil
+	}
+	failed := h.host.Bind(bindings, lifetime)
+	for _, binding := range bindings {
+		if failed[binding.Addr] == nil {
+			h.bound[binding.Addr] = binding
+		}
+	}
+	return failed
+}
+
+// unbind removes the host's addresses for VIPs, and returns the failures.
+func (h *arpAddresses) unbind(bindings []model.Binding) map[netip.Addr]error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	var leaving []model.Binding
+	for _, binding := range bindings {
+		if address, has := h.bound[binding.Addr]; has {
+			leaving = append(leaving, address)
+			delete(h.bound, binding.Addr) // if it stays, its lifetime ends
+		}
+	}
+	if len(leaving) == 0 {
+		return nil
+	}
+	return h.host.Unbind(leaving)
+}
+
+func joinFailures(failed map[netip.Addr]error) error {
+	return errors.Join(slices.Collect(maps.Values(failed))...)
+}
+
+func (a hostAddresses) Bind(bindings []model.Binding, lifetime time.Duration) map[netip.Addr]error {
+	failed := a.VIPs.Bind(bindings, lifetime)
+	bound := slices.DeleteFunc(slices.Clone(bindings), func(b model.Binding) bool { return failed[b.Addr] != nil })
+	maps.Copy(failed, a.arp.bind(bound, lifetime))
+	return failed
+}
+
+func (a hostAddresses) Refresh(bindings []model.Binding, lifetime time.Duration) error {
+	return errors.Join(a.VIPs.Refresh(bindings, lifetime), joinFailures(a.arp.bind(bindings, lifetime)))
+}
+
+func (a hostAddresses) Unbind(bindings []model.Binding) map[netip.Addr]error {
+	failed := a.VIPs.Unbind(bindings)
+	maps.Copy(failed, a.arp.unbind(bindings))
+	return failed
+}

@@ -1,0 +1,59 @@
+package netif
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Route gives the VIPs that routers send to this node a lifetime, and removes all others. With
+// lifetime 0 Route only removes. The result is the number of VIPs that were added or removed.
+// Without VIPs the device does not exist, nor any rule of Discard.
+// If only some VIPs fail, the error is model.Failures.
+func (k *Kernel) Route(vips []netip.Addr, lifetime time.Duration) (changed int, err error) {
+	if len(vips) == 0 {
+		changed, err = k.deleteDummy(k.RoutedName)
+		return changed, cmp.Or(err, k.Discard(nil, nil))
+	}
+	link, err := k.dummy(k.RoutedName, lifetime > 0)
+	if link == nil {
+		return 0, err
+	}
+	have, err := dump(func() ([]netlink.Addr, error) {
+		return k.handle.AddrList(link, netlink.FAMILY_ALL)
+	})
+	if err != nil {
+		return 0, fmt.Errorf("list the addresses of %s: %w", k.RoutedName, err)
+	}
+	missing := model.SetOf(vips)
+	place := func(addr netip.Addr) indexedBinding {
+		return indexedBinding{model.Binding{Addr: addr, Interface: k.RoutedName}, link.Attrs().Index}
+	}
+	var leaving, staying []indexedBinding
+	for _, a := range have {
+		p, ok := prefixOf(a.IPNet)
+		switch {
+		case !ok || p.Addr().IsLinkLocalUnicast():
+		case missing[p.Addr()]:
+			delete(missing, p.Addr())
+		default:
+			leaving = append(leaving, place(p.Addr()))
+		}
+	}
+	failures := model.Failures(k.write(leaving, removeOp))
+	if lifetime == 0 {
+		return len(leaving), failures.Err()
+	}
+	for _, vip := range vips {
+		staying = append(staying, place(vip))
+	}
+	maps.Copy(failures, k.write(staying, replaceOp(lifetime)))
+	maps.DeleteFunc(missing, func(vip netip.Addr, _ bool) bool { return failures[vip] != nil })
+	return len(leaving) + len(missing), cmp.Or(k.replaceOldDummy(link, vips, failures), failures.Err())
+}

@@ -1,0 +1,98 @@
+package netif
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// ConfigureDSR sets the addresses of the dummy device to the VIPs that this node serves as a backend with direct
+// virtual service return (DSR). Without addresses the device does not exist. ConfigureDSR also brings up the tunnel
+// devices that decapsulate packets for the VIPs. ReleaseTunnels takes them down again. The result is the number
+// of changes. If only some VIPs fail, the error is model.Failures.
+func (k *Kernel) ConfigureDSR(dsrBackends []model.DSRBackend) (changed int, err error) {
+	var want []netip.Addr
+	tunnels := map[string][]netip.Addr{}
+	for _, backend := range dsrBackends {
+		want = append(want, backend.Addr)
+		if backend.TunnelEndpoint.IsValid() {
+			name := tunnelFor(backend.Addr, backend.TunnelEndpoint)
+			tunnels[name] = append(tunnels[name], backend.Addr)
+		}
+	}
+	slices.SortFunc(want, netip.Addr.Compare)
+	want = slices.Compact(want)
+	if len(want) == 0 {
+		return k.deleteDummy(dsrDevice)
+	}
+	link, err := k.dummy(dsrDevice, true)
+	if err != nil {
+		return 0, err
+	}
+	failures := model.Failures{}
+	for name, vips := range tunnels {
+		up, err := k.bringUpTunnel(name)
+		changed += up
+		if err != nil {
+			for _, vip := range vips {
+				failures[vip] = err
+			}
+		}
+	}
+	made, err := k.setAddresses(link, want, failures)
+	if err == nil {
+		err = k.replaceOldDummy(link, want, failures)
+	}
+	return changed + made, cmp.Or(err, failures.Err())
+}
+
+// setAddresses sets the addresses of a device, without a lifetime, and adds to the failures.
+func (k *Kernel) setAddresses(
+	link netlink.Link, want []netip.Addr, failures model.Failures,
+) (changed int, err error) {
+	have, err := dump(func() ([]netlink.Addr, error) {
+		return k.handle.AddrList(link, netlink.FAMILY_ALL)
+	})
+	if err != nil {
+		return 0, fmt.Errorf("list the addresses of %s: %w", dsrDevice, err)
+	}
+	var leaving []indexedBinding
+	existing := map[netip.Addr]bool{}
+	for _, a := range have {
+		p, ok := prefixOf(a.IPNet)
+		if !ok || p.Addr().IsLinkLocalUnicast() {
+			continue
+		}
+		if model.Has(want, p.Addr()) {
+			existing[p.Addr()] = true
+			continue
+		}
+		changed++
+		leaving = append(leaving, indexedBinding{
+			model.Binding{Addr: p.Addr(), Interface: dsrDevice}, link.Attrs().Index,
+		})
+	}
+	maps.Copy(failures, k.write(leaving, removeOp))
+	for _, vip := range want {
+		if existing[vip] {
+			continue
+		}
+		addr := address(model.Binding{Addr: vip})
+		addr.Flags = unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE
+		addr.ValidLft, addr.PreferedLft = math.MaxInt32, 0 // deprecated, as on the holder
+		if err := k.handle.AddrReplace(link, addr); err != nil {
+			failures[vip] = fmt.Errorf("add %s to %s: %w", vip, dsrDevice, err)
+			continue
+		}
+		changed++
+	}
+	return changed, nil
+}

@@ -1,0 +1,203 @@
+package netif
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// indexedBinding is a binding with the index of its interface.
+type indexedBinding struct {
+	model.Binding
+	index int
+}
+
+// writesAtOnce is the number of addresses in one datagram. The kernel may answer each with an error,
+// which takes about 1 kB of the socket's 208 kB. A full socket loses the answers to later writes, too.
+const writesAtOnce = 64
+
+// openWriteSocket opens the socket for write.
+func openWriteSocket() (*nl.NetlinkSocket, error) {
+	socket, err := nl.Subscribe(unix.NETLINK_ROUTE) // without multicast groups
+	if err != nil {
+		return nil, fmt.Errorf("open a netlink socket to write addresses: %w", err)
+	}
+	timeout := unix.NsecToTimeval(callTimeout.Nanoseconds())
+	if err := socket.SetReceiveTimeout(&timeout); err != nil {
+		socket.Close()
+		return nil, fmt.Errorf("set the timeout of a netlink socket: %w", err)
+	}
+	return socket, nil
+}
+
+// operation is a kind of netlink request that write sends for each address of a list.
+type operation struct {
+	verb    string // format of the error text, such as "bind %s on %s"
+	request func(indexedBinding) *nl.NetlinkRequest
+	ignored []error // errors of the kernel that count as success
+}
+
+// addOp adds addresses for a lifetime. It fails with EEXIST if an address exists.
+func addOp(lifetime time.Duration) operation {
+	return operation{verb: "bind %s on %s", request: func(a indexedBinding) *nl.NetlinkRequest {
+		return addAddressRequest(a, lifetime, unix.NLM_F_EXCL)
+	}}
+}
+
+// replaceOp adds addresses for a lifetime, or sets the lifetime of existing addresses.
+func replaceOp(lifetime time.Duration) operation {
+	return operation{verb: "bind %s on %s", request: func(a indexedBinding) *nl.NetlinkRequest {
+		return addAddressRequest(a, lifetime, unix.NLM_F_REPLACE)
+	}}
+}
+
+// removeOp removes addresses.
+var removeOp = operation{verb: "unbind %s from %s", request: removeAddressRequest,
+	ignored: []error{unix.EADDRNOTAVAIL, unix.ENODEV}}
+
+// deleteNeighbourOp removes the neighbour entries of addresses.
+var deleteNeighbourOp = operation{verb: "forget the neighbour %s on %s",
+	request: func(a indexedBinding) *nl.NetlinkRequest { return neighbourRequest(a, unix.RTM_DELNEIGH, 0) },
+	ignored: []error{unix.ENOENT}}
+
+// write executes an operation and returns the failures.
+func (k *Kernel) write(addresses []indexedBinding, op operation) map[netip.Addr]error {
+	k.writing.Lock()
+	defer k.writing.Unlock()
+	failed := map[netip.Addr]error{}
+	for chunk := range slices.Chunk(addresses, writesAtOnce) {
+		if err := k.writeChunk(chunk, op, failed); err != nil {
+			for _, a := range chunk {
+				failed[a.Addr] = op.failure(a.Binding, err)
+			}
+		}
+	}
+	return failed
+}
+
+// writeChunk sends a message for each address in one datagram. The kernel processes the messages
+// in order. The kernel answers failed messages and the last message, because the last message
+// requests an acknowledgement. If writeChunk returns an error, the results are unknown.
+func (k *Kernel) writeChunk(addresses []indexedBinding, op operation, failed map[netip.Addr]error) error {
+	var datagram []byte
+	sent := map[uint32]indexedBinding{}
+	var last uint32
+	for i, a := range addresses {
+		request := op.request(a)
+		if i == len(addresses)-1 {
+			request.Flags |= unix.NLM_F_ACK
+			last = request.Seq
+		}
+		sent[request.Seq] = a
+		datagram = append(datagram, request.Serialize()...)
+	}
+	if err := unix.Sendto(k.writes.GetFd(), datagram, 0,
+		&unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
+		return fmt.Errorf("send %d addresses to the kernel: %w", len(addresses), err)
+	}
+	for {
+		answers, _, err := k.writes.Receive()
+		if err != nil {
+			return fmt.Errorf("wait for the kernel to take %d addresses: %w", len(addresses), err)
+		}
+		for _, answer := range answers {
+			a, found := sent[answer.Header.Seq] // otherwise a late answer to an earlier request
+			if !found || answer.Header.Type != unix.NLMSG_ERROR {
+				continue
+			}
+			code := syscall.Errno(-int32(nl.NativeEndian().Uint32(answer.Data)))
+			if code != 0 && !slices.Contains(op.ignored, error(code)) {
+				failed[a.Addr] = op.failure(a.Binding, code)
+			}
+			if answer.Header.Seq == last {
+				return nil
+			}
+		}
+	}
+}
+
+// addAddressRequest returns the message that adds an address (rtnetlink(7)). The flag decides what happens
+// if the address exists.
+func addAddressRequest(a indexedBinding, lifetime time.Duration, existing int) *nl.NetlinkRequest {
+	// The preferred lifetime is 0: see Bind.
+	life := nl.IfaCacheInfo{IfaCacheinfo: unix.IfaCacheinfo{Valid: uint32(seconds(lifetime))}}
+	request := nl.NewNetlinkRequest(unix.RTM_NEWADDR, unix.NLM_F_CREATE|existing)
+	for _, part := range []nl.NetlinkRequestData{
+		addressHeader(a),
+		nl.NewRtAttr(unix.IFA_LOCAL, a.Addr.AsSlice()),
+		nl.NewRtAttr(unix.IFA_ADDRESS, a.Addr.AsSlice()),
+		nl.NewRtAttr(unix.IFA_FLAGS, nl.Uint32Attr(unix.IFA_F_NODAD|unix.IFA_F_NOPREFIXROUTE)),
+		nl.NewRtAttr(unix.IFA_CACHEINFO, life.Serialize()),
+	} {
+		request.AddData(part)
+	}
+	return request
+}
+
+// removeAddressRequest returns the message that removes exactly the address from addition. Without IFA_ADDRESS
+// the kernel ignores the prefix length. The kernel would then remove the first equal IPv4 address,
+// perhaps the node's own.
+func removeAddressRequest(a indexedBinding) *nl.NetlinkRequest {
+	request := nl.NewNetlinkRequest(unix.RTM_DELADDR, 0)
+	request.AddData(addressHeader(a))
+	request.AddData(nl.NewRtAttr(unix.IFA_LOCAL, a.Addr.AsSlice()))
+	request.AddData(nl.NewRtAttr(unix.IFA_ADDRESS, a.Addr.AsSlice()))
+	return request
+}
+
+// neighbourRequest returns a message about the neighbour entry of an address. The message type decides
+// whether the kernel adds or removes the entry. The flags are NTF_* of rtnetlink(7).
+func neighbourRequest(a indexedBinding, message int, flags uint8) *nl.NetlinkRequest {
+	request := nl.NewNetlinkRequest(message, 0)
+	if message == unix.RTM_NEWNEIGH {
+		request.Flags |= unix.NLM_F_CREATE | unix.NLM_F_REPLACE
+	}
+	request.AddData(&netlink.Ndmsg{
+		Family: uint8(family(a.Addr)), Index: uint32(a.index), State: netlink.NUD_PERMANENT,
+		Flags: flags,
+	})
+	request.AddData(nl.NewRtAttr(unix.NDA_DST, a.Addr.AsSlice()))
+	return request
+}
+
+func family(addr netip.Addr) int {
+	if addr.Is6() {
+		return unix.AF_INET6
+	}
+	return unix.AF_INET
+}
+
+func addressHeader(a indexedBinding) *nl.IfAddrmsg {
+	message := nl.NewIfAddrmsg(family(a.Addr))
+	message.Prefixlen = uint8(a.Addr.BitLen())
+	message.Index = uint32(a.index)
+	return message
+}
+
+// seconds rounds up to whole seconds, at least 1.
+func seconds(d time.Duration) int {
+	return max(1, int((d+time.Second-1)/time.Second))
+}
+
+func (o operation) failure(b model.Binding, err error) error {
+	err = fmt.Errorf(o.verb+": %w", b.Addr, b.Interface, err)
+	switch {
+	case errors.Is(err, unix.EPERM):
+		return fmt.Errorf("%w: CAP_NET_ADMIN is missing (add NET_ADMIN to the container's "+
+			"capabilities)", err)
+	case b.Addr.Is6() && (errors.Is(err, unix.EACCES) || errors.Is(err, unix.EOPNOTSUPP)):
+		return fmt.Errorf("%w: IPv6 is disabled there: sysctl net.ipv6.conf.%s.disable_ipv6=0", err,
+			b.Interface)
+	default:
+		return err
+	}
+}

@@ -1,0 +1,96 @@
+package netif
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// serviceDevices get the addresses of Services from kube-proxy in ipvs mode, and from the service proxy
+// of kube-router. VIPs may be among these addresses.
+var serviceDevices = []string{model.KubeProxyDevice, "kube-dummy-if"}
+
+// Own returns the sorted addresses that belong to the node itself: the addresses of all
+// interfaces, including addresses from other programs such as keepalived. Fairlead's VIPs,
+// loopback addresses and link-local addresses are left out.
+func (k *Kernel) Own() ([]netip.Addr, error) {
+	links, err := k.links()
+	if err != nil {
+		return nil, err
+	}
+	addresses, err := k.addresses()
+	if err != nil {
+		return nil, err
+	}
+	ours := map[int]bool{}
+	for _, l := range links {
+		ours[l.Attrs().Index] = isOurs(l.Attrs().Name) || slices.Contains(serviceDevices, l.Attrs().Name)
+	}
+	own := []netip.Addr{}
+	for _, a := range addresses {
+		p, ok := prefixOf(a.IPNet)
+		addr := p.Addr()
+		if !ok || ours[a.LinkIndex] || looksBound(a) || addr == oldPlaceholder || addr.IsLoopback() ||
+			addr.IsLinkLocalUnicast() {
+			continue
+		}
+		own = append(own, addr)
+	}
+	slices.SortFunc(own, netip.Addr.Compare)
+	return slices.Compact(own), nil
+}
+
+// looksBound reports whether an address looks like a VIP from Bind: a /32 or /128 with a lifetime,
+// a preferred lifetime of 0 and no route for the prefix. Addresses from people and other programs
+// differ in at least one property.
+func looksBound(a netlink.Addr) bool {
+	p, ok := prefixOf(a.IPNet)
+	return ok && p.IsSingleIP() && a.Peer == nil && a.Flags&unix.IFA_F_NOPREFIXROUTE != 0 &&
+		a.PreferedLft == 0 && uint32(a.ValidLft) != math.MaxUint32
+}
+
+// rebind extends the lifetimes of VIPs that Bind could not add because the address exists. If the
+// existing address does not look like a VIP, it belongs to the node. Then rebind does not change
+// the address, and the VIP fails.
+func (k *Kernel) rebind(vips []indexedBinding, lifetime time.Duration, failed map[netip.Addr]error) {
+	there := slices.DeleteFunc(slices.Clone(vips), func(a indexedBinding) bool {
+		return !errors.Is(failed[a.Addr], unix.EEXIST)
+	})
+	if len(there) == 0 {
+		return
+	}
+	bound, err := k.Bound()
+	if err != nil {
+		return // keep the failures
+	}
+	var ours []indexedBinding
+	for _, a := range there {
+		if slices.ContainsFunc(bound, func(b model.Binding) bool {
+			return b == a.Binding || b == model.Binding{Addr: a.Addr} // incomplete
+		}) {
+			ours = append(ours, a)
+			delete(failed, a.Addr)
+			continue
+		}
+		failed[a.Addr] = &OwnAddressError{a.Binding}
+	}
+	for addr, err := range k.write(onAddressInterface(ours), replaceOp(lifetime)) {
+		failed[addr] = err
+	}
+}
+
+// OwnAddressError means that Bind refused a VIP because the address belongs to the node.
+type OwnAddressError struct{ model.Binding }
+
+func (e *OwnAddressError) Error() string {
+	return fmt.Sprintf("bind %s on %s: the address is the node's own; use another address for "+
+		"the VIP, or remove the address from the interface", e.Addr, e.Interface)
+}

@@ -1,0 +1,228 @@
+package netif
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Linux lists the newest IPv6 address of an interface first. Many programs take the first address
+// of the LAN's interface for the node's own address, such as kubelet without --node-ip
+// (ResolveBindAddress in k8s.io/apimachinery/pkg/util/net) and Calico. Therefore the loopback
+// interface has the addresses of IPv6 VIPs. On the LAN's interface each VIP has a proxy neighbour
+// entry. With the entry, the kernel answers neighbour solicitations (ndisc_recv_ns in
+// net/ipv6/ndisc.c).
+//
+// A proxy entry has no lifetime. The table of package nftables drops the answer if the node does not
+// have the address any more.
+
+// loopback is the index of lo in every network namespace (LOOPBACK_IFINDEX in include/net/flow.h).
+const loopback = 1
+
+// onAddressInterface returns the VIPs with the index of the interface that has their address: lo for IPv6.
+func onAddressInterface(vips []indexedBinding) []indexedBinding {
+	vips = slices.Clone(vips)
+	for i, vip := range vips {
+		if vip.Addr.Is6() {
+			vips[i].index = loopback
+		}
+	}
+	return vips
+}
+
+func isIPv6(a indexedBinding) bool { return a.Addr.Is6() }
+
+func onlyIPv6(vips []indexedBinding) []indexedBinding {
+	return slices.DeleteFunc(slices.Clone(vips), func(a indexedBinding) bool { return !isIPv6(a) })
+}
+
+// findOp looks up addresses on an interface. A missing address counts as a failure.
+var findOp = operation{verb: "find %s on %s", request: func(a indexedBinding) *nl.NetlinkRequest {
+	request := nl.NewNetlinkRequest(unix.RTM_GETADDR, 0)
+	request.AddData(addressHeader(a))
+	request.AddData(nl.NewRtAttr(unix.IFA_ADDRESS, a.Addr.AsSlice()))
+	return request
+}}
+
+// addProxyNDPOp adds proxy NDP entries, so that the kernel answers neighbour solicitations for the addresses.
+var addProxyNDPOp = operation{verb: "answer for %s on %s", request: func(a indexedBinding) *nl.NetlinkRequest {
+	return neighbourRequest(a, unix.RTM_NEWNEIGH, netlink.NTF_PROXY)
+}}
+
+// removeProxyNDPOp undoes addProxyNDPOp.
+var removeProxyNDPOp = operation{verb: "stop answering for %s on %s", ignored: []error{unix.ENOENT},
+	request: func(a indexedBinding) *nl.NetlinkRequest {
+		return neighbourRequest(a, unix.RTM_DELNEIGH, netlink.NTF_PROXY)
+	}}
+
+// startProxyNDP adds the proxy NDP entries of IPv6 VIPs that are about to be bound, and returns the failures. A
+// VIP with the node's own address fails.
+func (k *Kernel) startProxyNDP(vips []indexedBinding) map[netip.Addr]error {
+	failed := map[netip.Addr]error{}
+	_, own, err := k.findOnLANInterface(vips)
+	for _, vip := range vips {
+		if err != nil {
+			failed[vip.Addr] = err
+		} else if slices.Contains(own, vip) {
+			failed[vip.Addr] = &OwnAddressError{vip.Binding}
+		}
+	}
+	maps.Copy(failed, k.addProxyNDP(without(vips, failed), nil))
+	return failed
+}
+
+// addProxyNDP adds the proxy NDP entries of IPv6 VIPs on their interfaces, and returns the failures. It skips
+// known entries.
+func (k *Kernel) addProxyNDP(vips []indexedBinding, known map[model.Binding]bool) map[netip.Addr]error {
+	failed := map[netip.Addr]error{}
+	prepared := map[string]error{}
+	var missing []indexedBinding
+	for _, vip := range vips {
+		if _, done := prepared[vip.Interface]; !done && k.prepare != nil {
+			prepared[vip.Interface] = k.prepare(vip.Interface)
+		}
+		if err := prepared[vip.Interface]; err != nil {
+			failed[vip.Addr] = addProxyNDPOp.failure(vip.Binding, err)
+		} else if !known[vip.Binding] {
+			missing = append(missing, vip)
+		}
+	}
+	maps.Copy(failed, k.write(missing, addProxyNDPOp))
+	return failed
+}
+
+// listProxyNDP returns the IPv6 addresses of all proxy entries, including the entries of other
+// programs.
+func (k *Kernel) listProxyNDP(names map[int]string) ([]model.Binding, error) {
+	entries, err := dump(func() ([]netlink.Neigh, error) {
+		return k.handle.NeighProxyList(0, netlink.FAMILY_V6)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list the proxy neighbour entries: %w", err)
+	}
+	known := make(map[model.Binding]bool, len(entries))
+	var proxies []model.Binding
+	for _, entry := range entries {
+		if addr, ok := netip.AddrFromSlice(entry.IP); ok {
+			binding := model.Binding{Addr: addr, Interface: names[entry.LinkIndex]}
+			known[binding] = true
+			proxies = append(proxies, binding)
+		}
+	}
+	k.answered.Store(&known)
+	return proxies, nil
+}
+
+// combineIPv6Bindings returns the IPv6 VIPs from the addresses on lo and the proxy entries. A VIP that lacks
+// the address or the entry, or has several entries, has no interface in the result.
+func combineIPv6Bindings(local map[netip.Addr]bool, proxies []model.Binding) []model.Binding {
+	var bound []model.Binding
+	entries := map[netip.Addr]int{}
+	for _, proxy := range proxies {
+		entries[proxy.Addr]++
+	}
+	for _, proxy := range proxies {
+		if !local[proxy.Addr] || entries[proxy.Addr] > 1 {
+			proxy.Interface = ""
+		}
+		bound = append(bound, proxy)
+	}
+	for addr := range local {
+		if entries[addr] == 0 {
+			bound = append(bound, model.Binding{Addr: addr})
+		}
+	}
+	return bound
+}
+
+// findOnLANInterface returns the IPv6 VIPs whose address is on the LAN's interface: VIPs of an earlier version
+// of Fairlead, and addresses that belong to the node.
+func (k *Kernel) findOnLANInterface(vips []indexedBinding) (earlier, own []indexedBinding, err error) {
+	absent := k.write(vips, findOp)
+	there := map[indexedBinding]bool{}
+	for _, vip := range vips {
+		if err := absent[vip.Addr]; err == nil {
+			there[vip] = true
+		} else if !errors.Is(err, unix.EADDRNOTAVAIL) {
+			return nil, nil, err
+		}
+	}
+	if len(there) == 0 {
+		return nil, nil, nil
+	}
+	addresses, err := k.addresses()
+	bound := map[netip.Addr]int{}
+	for _, a := range addresses {
+		if p, ok := prefixOf(a.IPNet); ok && a.LinkIndex != loopback && looksBound(a) {
+			bound[p.Addr()] = a.LinkIndex
+		}
+	}
+	for vip := range there {
+		if bound[vip.Addr] == vip.index {
+			earlier = append(earlier, vip)
+		} else {
+			own = append(own, vip)
+		}
+	}
+	return earlier, own, err
+}
+
+// unbindIPv6 removes IPv6 VIPs and returns the failures.
+func (k *Kernel) unbindIPv6(vips []indexedBinding) map[netip.Addr]error {
+	failed := k.write(vips, removeProxyNDPOp)
+	maps.Copy(failed, k.write(onAddressInterface(vips), removeOp))
+	earlier, _, err := k.findOnLANInterface(vips)
+	for _, vip := range vips {
+		if err != nil {
+			failed[vip.Addr] = err
+		}
+	}
+	maps.Copy(failed, k.write(earlier, removeOp))
+	return failed
+}
+
+// expandIncomplete replaces each IPv6 VIP without an interface by one binding per proxy entry.
+func (k *Kernel) expandIncomplete(bindings []model.Binding) ([]model.Binding, error) {
+	incomplete := func(b model.Binding) bool { return b.Interface == "" }
+	if !slices.ContainsFunc(bindings, incomplete) {
+		return bindings, nil
+	}
+	links, err := k.links()
+	if err != nil {
+		return nil, err
+	}
+	proxies, err := k.listProxyNDP(interfaceNames(links))
+	if err != nil {
+		return nil, err
+	}
+	var expanded []model.Binding
+	for _, b := range bindings {
+		if !incomplete(b) {
+			expanded = append(expanded, b)
+			continue
+		}
+		expanded = append(expanded, model.Binding{Addr: b.Addr, Interface: "lo"})
+		for _, proxy := range proxies {
+			if proxy.Addr == b.Addr {
+				expanded = append(expanded, proxy)
+			}
+		}
+	}
+	return expanded, nil
+}
+
+func interfaceNames(links []netlink.Link) map[int]string {
+	names := make(map[int]string, len(links))
+	for _, l := range links {
+		names[l.Attrs().Index] = l.Attrs().Name
+	}
+	return names
+}

@@ -1,0 +1,109 @@
+package netif
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// probeTTL lets a packet of LacksRoute reach a node through two layers of routers, and little more.
+	probeTTL = 6
+	// probeProtocol is for experiments (RFC 3692). Nodes drop it.
+	probeProtocol = 253
+	probeTimeout  = 500 * time.Millisecond
+)
+
+// LacksRoute sends one probe packet for a VIP to a router on a link, and reports whether ICMP says that there is
+// no route, or that the TTL ran out. Silence proves nothing. from is an address of this node.
+func (k *Kernel) LacksRoute(name string, router, from, vip netip.Addr) (bool, error) {
+	hop, err := k.neighbourAddress(name, router)
+	if err != nil {
+		return false, err
+	}
+	network := "ip4:1"
+	protocol := uint16(unix.ETH_P_IP)
+	if vip.Is6() {
+		network = "ip6:58"
+		protocol = unix.ETH_P_IPV6
+	}
+	hop.Protocol = binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, protocol))
+	icmp, err := net.ListenIP(network, &net.IPAddr{IP: from.AsSlice()})
+	if err != nil {
+		return false, fmt.Errorf("listen for ICMP: %w", err)
+	}
+	defer func() { _ = icmp.Close() }()
+	// The node has the VIP itself, so the packet must bypass its routing tables.
+	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return false, fmt.Errorf("open a packet socket: %w", err)
+	}
+	defer func() { _ = unix.Close(fd) }()
+	packet, addresses := routeProbePacket(from, vip)
+	err = errors.Join(unix.Sendto(fd, packet, 0, hop), icmp.SetReadDeadline(time.Now().Add(probeTimeout)))
+	for buffer := make([]byte, 256); err == nil; {
+		var n int
+		n, _, err = icmp.ReadFrom(buffer)
+		if err == nil && bytes.Contains(buffer[:n], addresses) &&
+			saysNoRoute(vip.Is4(), buffer[0], buffer[1]) {
+			return true, nil
+		}
+	}
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return false, nil
+	}
+	return false, fmt.Errorf("ask %s for %s: %w", router, vip, err)
+}
+
+// neighbourAddress returns the link-layer address of a host with which the node has a connection.
+func (k *Kernel) neighbourAddress(name string, addr netip.Addr) (*unix.SockaddrLinklayer, error) {
+	link, err := k.link(name)
+	if err != nil {
+		return nil, err
+	}
+	all, err := k.neighbours(link)
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(all, func(n netlink.Neigh) bool { return n.IP.Equal(addr.AsSlice()) })
+	if i < 0 || len(all[i].HardwareAddr) == 0 {
+		return nil, fmt.Errorf("%s is no neighbour on %s", addr, name)
+	}
+	hop := &unix.SockaddrLinklayer{Ifindex: link.Attrs().Index}
+	hop.Halen = uint8(copy(hop.Addr[:], all[i].HardwareAddr))
+	return hop, nil
+}
+
+// routeProbePacket returns a packet with the 8 bytes of data that ICMP quotes, and its two addresses.
+func routeProbePacket(from, to netip.Addr) (packet, addresses []byte) {
+	addresses = append(from.AsSlice(), to.AsSlice()...)
+	data := make([]byte, 8)
+	if to.Is6() {
+		return slices.Concat([]byte{0x60, 0, 0, 0, 0, 8, probeProtocol, probeTTL}, addresses, data), addresses
+	}
+	packet = slices.Concat([]byte{0x45, 0, 0, 28, 0, 0, 0x40, 0, probeTTL, probeProtocol, 0, 0}, addresses, data)
+	var sum uint32 // RFC 1071
+	for word := range slices.Chunk(packet, 2) {
+		sum += uint32(binary.BigEndian.Uint16(word))
+	}
+	binary.BigEndian.PutUint16(packet[10:], ^uint16((sum-1)%0xffff+1))
+	return packet, addresses
+}
+
+// saysNoRoute reports whether an ICMP type and code are "time exceeded", or a kind of "unreachable" that is
+// about routes and not about firewalls (RFC 792, RFC 4443).
+func saysNoRoute(is4 bool, kind, code byte) bool {
+	if is4 {
+		return kind == 11 || kind == 3 && code <= 1
+	}
+	return kind == 3 || kind == 1 && code == 0
+}

@@ -1,0 +1,47 @@
+package netif
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// holderRoutesPriority is the priority of the routing rules of SyncRoutesToHolders.
+const holderRoutesPriority = 78
+
+// SyncRoutesToHolders sends packets for VIPs that arrive at the interface of a VIP back through this interface, to the
+// holder. Otherwise they would return to the router. The result is the number of changes.
+func (k *Kernel) SyncRoutesToHolders(vips []model.Binding) (changed int, err error) {
+	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
+		var routes []netlink.Route
+		var names []string
+		for _, vip := range vips {
+			if family(vip.Addr) != ipFamily {
+				continue
+			}
+			if link, err := k.link(vip.Interface); err == nil { // else no packet arrives there
+				routes = append(routes, hostRoute(vip.Addr, link.Attrs().Index, unix.RT_SCOPE_LINK, unix.RTN_UNICAST))
+				names = append(names, vip.Interface)
+			}
+		}
+		made, failure := k.setRoutingTable(ipFamily, k.holderRoutesTable(), holderRoutesPriority, names, routes)
+		changed += made
+		err = errors.Join(err, failure)
+	}
+	if err != nil {
+		err = fmt.Errorf("pass packets on to the holders of VIPs: %w", err)
+	}
+	return changed, err
+}
+
+// holderRoutesTable returns the routing table of SyncRoutesToHolders. Two programs on one node need two tables.
+func (k *Kernel) holderRoutesTable() int {
+	if k.RoutedName == DefaultRouted {
+		return 7478
+	}
+	return 7479
+}

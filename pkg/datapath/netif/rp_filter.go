@@ -1,0 +1,68 @@
+package netif
+
+import (
+	"context"
+	"encoding/binary"
+	"time"
+
+	"github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// Attributes of RTM_NEWNETCONF, and the size of the header before them (linux/netconf.h).
+const (
+	netconfForwarding = 2
+	netconfRPFilter   = 3
+	netconfHeader     = 4
+)
+
+// strictAgainAfter limits the work if another program insists on its value.
+const strictAgainAfter = 10 * time.Millisecond
+
+// WatchFilters calls notify as soon as a program makes the reverse path filter of a device strict (rp_filter=1),
+// until the context ends. On RHEL 9 udev does so for each new device, a moment after Fairlead has set it up.
+// WatchFilters may miss a change, and must run in the namespace of the Kernel.
+func (k *Kernel) WatchFilters(ctx context.Context, notify func()) {
+	for ctx.Err() == nil {
+		watchFiltersOnce(ctx, notify)
+		select {
+		case <-ctx.Done():
+		case <-time.After(resubscribeAfter):
+		}
+	}
+}
+
+func watchFiltersOnce(ctx context.Context, notify func()) {
+	conn, err := netlink.Dial(unix.NETLINK_ROUTE, &netlink.Config{Groups: 1 << (unix.RTNLGRP_IPV4_NETCONF - 1)})
+	if err != nil {
+		return
+	}
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	defer func() {
+		stop()
+		_ = conn.Close()
+	}()
+	for {
+		messages, err := conn.Receive()
+		if err != nil {
+			return
+		}
+		for _, m := range messages {
+			if turnsStrict(m) {
+				notify()
+				time.Sleep(strictAgainAfter)
+			}
+		}
+	}
+}
+
+// turnsStrict reports whether a message announces a change to rp_filter=1. The message for a new device does not
+// count. It has all settings, so the attribute for forwarding gives it away.
+func turnsStrict(m netlink.Message) bool {
+	if m.Header.Type != unix.RTM_NEWNETCONF || len(m.Data) < netconfHeader {
+		return false
+	}
+	attributes := m.Data[netconfHeader:]
+	value := attributeOf(attributes, netconfRPFilter)
+	return len(value) == 4 && binary.NativeEndian.Uint32(value) == 1 && attributeOf(attributes, netconfForwarding) == nil
+}

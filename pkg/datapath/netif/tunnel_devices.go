@@ -1,0 +1,227 @@
+package netif
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// The kernel's loose reverse path filter accepts packets from a device without an IPv4 address only if
+// all filters are off (fib_frontend.c, last_resort). So such a device gets a placeholder. Placeholders are
+// link-local, so no program takes one for the node's address. They also record whether Fairlead brought
+// the device up.
+var (
+	placeholder       = netip.AddrFrom4([4]byte{169, 254, 74, 80})
+	placeholderRaised = netip.AddrFrom4([4]byte{169, 254, 74, 81})
+	// oldPlaceholder is that of commits 1c6cc59 and fffd278.
+	oldPlaceholder = netip.AddrFrom4([4]byte{192, 0, 0, 8})
+)
+
+// aliasRaised is the second record that Fairlead brought a tunnel device up. Calico without IPIP removes all
+// addresses of tunl0 at each start. Released speakers know only the address.
+const aliasRaised = "brought up by Fairlead"
+
+var tunnelNames = []string{"tunl0", "ip6tnl0", "sit0"}
+
+// tunnelFor returns the device that decapsulates a VIP's packets at an outer address: the fallback
+// device of the tunnel type. The device accepts packets from all senders. The kernel creates the
+// device when it loads the tunnel module.
+func tunnelFor(vip, outer netip.Addr) string {
+	switch {
+	case outer.Is6():
+		return "ip6tnl0"
+	case vip.Is4():
+		return "tunl0"
+	default:
+		return "sit0"
+	}
+}
+
+// tunnelLink returns a tunnel device. If the device is missing, tunnelLink adds the device, and the
+// kernel loads the module.
+func (k *Kernel) tunnelLink(name string) (netlink.Link, error) {
+	link, err := k.link(name)
+	if !errors.As(err, &netlink.LinkNotFoundError{}) {
+		return link, err
+	}
+	attrs := netlink.LinkAttrs{Name: name}
+	module := "ipip"
+	var add netlink.Link = &netlink.Iptun{LinkAttrs: attrs}
+	switch name {
+	case "ip6tnl0":
+		add = &netlink.Ip6tnl{LinkAttrs: attrs}
+		module = "ip6_tunnel"
+	case "sit0":
+		add = &netlink.Sittun{LinkAttrs: attrs}
+		module = "sit"
+	}
+	refused := k.handle.LinkAdd(add) // also if another program has added the device
+	link, err = k.link(name)
+	if err != nil {
+		return nil, fmt.Errorf("%w: run modprobe %s on the node", cmp.Or(refused, err), module)
+	}
+	return link, nil
+}
+
+// bringUpTunnel brings up a tunnel device.
+func (k *Kernel) bringUpTunnel(name string) (changed int, err error) {
+	link, err := k.tunnelLink(name)
+	if err != nil {
+		return 0, fmt.Errorf("device %s for tunnelled packets: %w", name, err)
+	}
+	if link.Attrs().RawFlags&unix.IFF_UP == 0 {
+		if err := errors.Join(k.addPlaceholder(link, placeholderRaised), k.handle.LinkSetUp(link)); err != nil {
+			return 0, fmt.Errorf("bring up device %s for tunnelled packets: %w", name, err)
+		}
+		changed++
+	}
+	numbered, err := k.ensureIPv4(link)
+	if err != nil {
+		return changed + numbered, err
+	}
+	recorded, err := k.recordRaised(link)
+	return changed + numbered + recorded, err
+}
+
+// recordRaised sets the alias of a device that Fairlead brought up, unless the device has an alias.
+func (k *Kernel) recordRaised(link netlink.Link) (changed int, err error) {
+	if link.Attrs().Alias != "" {
+		return 0, nil
+	}
+	have, err := k.classifyAddresses(link)
+	if err != nil || !have.raised {
+		return 0, err
+	}
+	if err := k.handle.LinkSetAlias(link, aliasRaised); err != nil {
+		return 0, fmt.Errorf("set the alias of device %s: %w", link.Attrs().Name, err)
+	}
+	return 1, nil
+}
+
+// ensureIPv4 adds a placeholder to a device without an IPv4 address. From a device that Fairlead brought
+// up, it removes the addresses that programs could take for the node's.
+func (k *Kernel) ensureIPv4(link netlink.Link) (changed int, err error) {
+	have, err := k.classifyAddresses(link)
+	switch {
+	case err != nil:
+		return 0, err
+	case have.raised && len(have.misleading) > 0:
+		return 1, errors.Join(k.addPlaceholder(link, placeholderRaised), k.removeAll(link, have.misleading))
+	case len(have.placeholders) == 0 && !slices.ContainsFunc(have.foreign, netip.Addr.Is4):
+		if have.raised {
+			return 1, k.addPlaceholder(link, placeholderRaised)
+		}
+		return 1, k.addPlaceholder(link, placeholder)
+	}
+	return 0, nil
+}
+
+// ReleaseTunnels removes the placeholders from the tunnel devices. A device that Fairlead brought up goes
+// down, because it would decapsulate packets of all senders. It stays up if another program has given it an
+// address since.
+func (k *Kernel) ReleaseTunnels() (changed int, err error) {
+	for _, name := range tunnelNames {
+		link, missing := k.link(name)
+		if missing != nil {
+			continue
+		}
+		have, failure := k.classifyAddresses(link)
+		if failure == nil && (have.raised || len(have.placeholders) > 0) {
+			changed++
+			if have.raised && len(have.foreign) == 0 {
+				failure = k.handle.LinkSetDown(link)
+			}
+			if have.raised {
+				have.placeholders = append(have.placeholders, have.misleading...)
+			}
+			failure = errors.Join(failure, k.removeAll(link, have.placeholders))
+			if failure == nil && link.Attrs().Alias == aliasRaised {
+				failure = k.handle.LinkSetAlias(link, "")
+			}
+		}
+		if failure != nil {
+			err = errors.Join(err, fmt.Errorf("release device %s: %w", name, failure))
+		}
+	}
+	return changed, err
+}
+
+// OwnTunnels returns the tunnel devices that no other program uses. They are missing or down, or Fairlead
+// brought them up and no program has given them an address.
+func (k *Kernel) OwnTunnels() []string {
+	return slices.DeleteFunc(slices.Clone(tunnelNames), func(name string) bool {
+		link, err := k.link(name)
+		if err != nil || link.Attrs().RawFlags&unix.IFF_UP == 0 {
+			return false
+		}
+		have, err := k.classifyAddresses(link)
+		return err != nil || !have.raised || len(have.foreign) > 0
+	})
+}
+
+// OtherTunnels reports whether another program has a tunnel device for IP in IP, such as flannel.ipip.
+func (k *Kernel) OtherTunnels() bool {
+	links, _ := k.links() // a tunnel probe notices lost packets
+	return slices.ContainsFunc(links, func(link netlink.Link) bool {
+		return (link.Type() == "ipip" || link.Type() == "ip6tnl") && !slices.Contains(tunnelNames, link.Attrs().Name)
+	})
+}
+
+// deviceAddresses are the addresses of a device that may have placeholders.
+type deviceAddresses struct {
+	placeholders []netlink.Addr
+	// misleading are oldPlaceholder, and the IPv4-compatible addresses that the kernel gives sit0.
+	misleading []netlink.Addr
+	foreign    []netip.Addr
+	raised     bool // Fairlead brought the device up
+}
+
+var compatible = netip.MustParsePrefix("::/96")
+
+func (k *Kernel) classifyAddresses(link netlink.Link) (have deviceAddresses, err error) {
+	all, err := dump(func() ([]netlink.Addr, error) { return k.handle.AddrList(link, netlink.FAMILY_ALL) })
+	have.raised = link.Attrs().Alias == aliasRaised
+	for _, a := range all {
+		p, _ := prefixOf(a.IPNet)
+		switch addr := p.Addr(); {
+		case addr == placeholder || addr == placeholderRaised:
+			have.placeholders = append(have.placeholders, a)
+			have.raised = have.raised || addr == placeholderRaised
+		case addr == oldPlaceholder && a.Scope == unix.RT_SCOPE_HOST:
+			have.misleading = append(have.misleading, a)
+			have.raised = true
+		case compatible.Contains(addr):
+			have.misleading = append(have.misleading, a)
+		case addr.Is4() || !addr.IsLinkLocalUnicast():
+			have.foreign = append(have.foreign, addr)
+		}
+	}
+	return have, err
+}
+
+func (k *Kernel) addPlaceholder(link netlink.Link, which netip.Addr) error {
+	addr := address(model.Binding{Addr: which})
+	addr.Scope = unix.RT_SCOPE_HOST
+	addr.Flags = unix.IFA_F_NOPREFIXROUTE
+	if err := k.handle.AddrAdd(link, addr); err != nil && !errors.Is(err, unix.EEXIST) {
+		return fmt.Errorf("add %s to %s: %w", which, link.Attrs().Name, err)
+	}
+	return nil
+}
+
+func (k *Kernel) removeAll(link netlink.Link, addresses []netlink.Addr) (err error) {
+	for _, a := range addresses {
+		if failure := k.handle.AddrDel(link, &netlink.Addr{IPNet: a.IPNet}); failure != nil &&
+			!errors.Is(failure, unix.EADDRNOTAVAIL) {
+			err = errors.Join(err, fmt.Errorf("remove %s from %s: %w", a.IP, link.Attrs().Name, failure))
+		}
+	}
+	return err
+}

@@ -1,0 +1,153 @@
+package netif
+
+import (
+	"net/netip"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+func ip(t *testing.T, args string) string {
+	t.Helper()
+	out, err := exec.Command("ip", strings.Fields(args)...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("ip %s: %v: %s", args, err, out)
+	}
+	return string(out)
+}
+
+var allTunnels = []model.DSRBackend{
+	dsrBackend("10.9.9.9", "10.0.0.1"), dsrBackend("fd09::9", "10.0.0.1"), dsrBackend("fd09::9", "fd00::1"),
+}
+
+func TestKernelTunnelDevicesAreLeftAsTheyWere(t *testing.T) {
+	for name, before := range map[string]string{
+		"down": "link set lo up", "up": "link set tunl0 up", "with an address": "address add 10.7.0.1/32 dev ip6tnl0",
+	} {
+		t.Run(name, func(t *testing.T) {
+			k := real(t)
+			ip(t, before)
+			if name == "with an address" {
+				ip(t, "link set ip6tnl0 up")
+			}
+			state := func() string {
+				return ip(t, "-br -4 address") + ip(t, "-br -6 address show scope global") + ip(t, "-br link show up")
+			}
+			was := state()
+			_, err := k.ConfigureDSR(allTunnels)
+			check(t, err)
+			for line := range strings.Lines(ip(t, "-o address")) {
+				fields := strings.Fields(line)
+				addr, _ := netip.ParsePrefix(fields[3])
+				if addr.Addr().IsGlobalUnicast() && !strings.HasPrefix(fields[1], "dummy") &&
+					!strings.Contains(was, fields[3]) {
+					t.Errorf("a program could take this for the node's address: %s", line)
+				}
+			}
+			_, err = k.ConfigureDSR(nil)
+			check(t, err)
+			_, err = k.ReleaseTunnels()
+			check(t, err)
+			if now := state(); now != was {
+				t.Errorf("before:\n%safter:\n%s", was, now)
+			}
+		})
+	}
+}
+
+func TestKernelTunnelDeviceStaysOursWithoutItsAddresses(t *testing.T) {
+	for name, before := range map[string][]string{
+		"this speaker raised it":       nil,
+		"a released speaker raised it": {"link set tunl0 up", "address add 169.254.74.81/32 dev tunl0 scope host"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			k := real(t)
+			for _, command := range before {
+				ip(t, command)
+			}
+			_, err := k.ConfigureDSR(allTunnels)
+			check(t, err)
+			ip(t, "-4 address flush dev tunl0")
+			if !slices.Contains(k.OwnTunnels(), "tunl0") {
+				t.Error("tunl0 counts as another program's")
+			}
+			_, err = k.ConfigureDSR(allTunnels)
+			check(t, err)
+			if now := ip(t, "address show tunl0"); !strings.Contains(now, placeholderRaised.String()) {
+				t.Errorf("a released speaker would lack its record:\n%s", now)
+			}
+			ip(t, "-4 address flush dev tunl0")
+			_, err = k.ReleaseTunnels()
+			check(t, err)
+			if now := ip(t, "link show tunl0"); strings.Contains(now, "UP") || strings.Contains(now, "alias") {
+				t.Errorf("tunl0 is not as it was:\n%s", now)
+			}
+		})
+	}
+}
+
+func TestKernelDevicesOfEarlierReleasesAreReplaced(t *testing.T) {
+	k := real(t)
+	for _, command := range []string{
+		"link add fairlead up type dummy", "address add 10.9.9.9/32 dev fairlead",
+		"link add fairlead-bgp up type dummy", "address add fd08::8/128 dev fairlead-bgp nodad",
+		"link add fairlead-lb up type dummy",
+		"link set ip6tnl0 up", "address add 192.0.0.8/32 dev ip6tnl0 scope host",
+	} {
+		ip(t, command)
+	}
+	routed := []netip.Addr{netip.MustParseAddr("fd08::8")}
+	if _, err := k.Route(routed, 0); err != nil || !strings.Contains(ip(t, "address"), "fd08::8") {
+		t.Errorf("the VIP left the old device before the new one had it; error %v", err)
+	}
+	_, err := k.Route(routed, time.Minute)
+	check(t, err)
+	if route := ip(t, "route get fd08::8"); !strings.HasPrefix(route, "local") {
+		t.Errorf("the VIP is not local: %s", route)
+	}
+	_, err = k.ConfigureDSR(allTunnels)
+	check(t, err)
+	all := ip(t, "-br address")
+	for word, want := range map[string]bool{
+		"fairlead": false, "fairlead-bgp": false, "192.0.0.8/32": false, "fairlead-lb": true, "10.9.9.9/32": true,
+	} {
+		if slices.Contains(strings.Fields(all), word) != want {
+			t.Errorf("%q exists: %v, in\n%s", word, !want, all)
+		}
+	}
+}
+
+func TestKernelPodLinksLeadOnlyToPods(t *testing.T) {
+	k := real(t)
+	for _, name := range []string{"pod", "gated", "lan", "router", "port", "mixed"} {
+		ip(t, "link add "+name+" type veth peer name other netns "+elsewhere(t))
+		ip(t, "link set "+name+" up")
+	}
+	for _, command := range []string{
+		"address add 10.244.1.1/32 dev gated", "address add 10.5.0.1/24 dev lan",
+		"route add 10.6.0.0/16 via 169.254.1.1 dev router onlink", "link add here type veth peer name there",
+		"link add pods up type bridge", "link set port master pods", "address add 10.245.0.1/24 dev pods",
+		"link add wired up type bridge", "link set mixed master wired", "link set eth0 master wired",
+	} {
+		ip(t, command)
+	}
+	links, err := k.PodLinks()
+	if want := []string{"gated", "pod", "pods"}; !slices.Equal(links, want) || err != nil {
+		t.Errorf("links %q, want %q; error %v", links, want, err)
+	}
+}
+
+// elsewhere returns the ID of a process in a new network namespace.
+func elsewhere(t *testing.T) string {
+	sleep := exec.Command("sleep", "600")
+	sleep.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
+	check(t, sleep.Start())
+	t.Cleanup(func() { _ = sleep.Process.Kill(); _ = sleep.Wait() })
+	return strconv.Itoa(sleep.Process.Pid)
+}

@@ -1,0 +1,155 @@
+package datapath
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// findObsoleteVIPs lists the recorded VIPs that are not wanted any more.
+func (s *step) findObsoleteVIPs() {
+	s.obsolete = nil
+	for old, now := range s.want.VIPs.Since(s.record) {
+		if now == nil {
+			s.obsolete = append(s.obsolete, old.Addr)
+		}
+	}
+}
+
+// remainingObsoleteVIPs lists the obsolete VIPs that are not removed yet. They stay in the table, which records
+// that they are Fairlead's.
+func (s *step) remainingObsoleteVIPs() []netip.Addr {
+	if !s.settled {
+		return s.obsolete
+	}
+	var out []netip.Addr
+	for _, addr := range s.obsolete {
+		if s.outcome.Failed[addr] != nil {
+			out = append(out, addr)
+		}
+	}
+	return out
+}
+
+// transitionTable returns the table for the time while virtual services change. Obsolete VIPs stay in the
+// table until their virtual services are gone. A new port of a bound VIP stays closed until its virtual service
+// exists, because the host itself may listen on the port. A port that the last Apply postponed stays
+// closed, too. Otherwise each Apply would open and close the port.
+func (s *step) transitionTable(have []model.Binding) model.NodeState {
+	var changing model.VIPs
+	for old, vip := range s.want.VIPs.Since(s.table.VIPs) {
+		if vip == nil {
+			continue
+		}
+		// After a restart, earlier speakers have already opened the open ports.
+		reachable := s.applied != nil &&
+			(model.Binds(have, vip.Addr) || s.waiting[vip.Addr] || s.hasRoutedVIP(vip.Addr))
+		var services []model.VirtualService
+		proxied := slices.Clone(vip.ServiceProxyFrontends)
+		for _, service := range vip.VirtualServices {
+			was, exists := old.VirtualService(service.Frontend)
+			if service.Mark != 0 && len(s.table.VIPs) > 0 && !was.TakesConnections() {
+				service.Backends = nil // until it has backends, IPVS finds the virtual service by address
+			}
+			if exists || !reachable || service.Mark != 0 {
+				services = append(services, service)
+			} else if old.UsesServiceProxy(service.Frontend) { // the service proxy serves meanwhile
+				proxied = append(proxied, service.Frontend)
+			}
+		}
+		vip = vip.WithVirtualServices(services)
+		vip.ServiceProxyFrontends = model.Sorted(proxied, model.Frontend.Compare)
+		vip.InternalServiceProxyFrontends = slices.DeleteFunc(slices.Clone(vip.InternalServiceProxyFrontends), func(f model.Frontend) bool {
+			_, served := vip.VirtualService(f)
+			return !served
+		})
+		changing = append(changing, vip)
+	}
+	state := s.tableState(s.obsolete)
+	state.VIPs = state.VIPs.With(changing...)
+	return state
+}
+
+// tableState returns the table for the wanted state and the obsolete VIPs.
+func (s *step) tableState(leaving []netip.Addr) model.NodeState {
+	return model.NodeState{VIPs: s.want.VIPs.With(model.Closed(leaving...)...), Shared: s.want.Shared}
+}
+
+// syncNFTables changes the nftables table to a state and updates the record of VIPs.
+func (s *step) syncNFTables(ctx context.Context, state model.NodeState) error {
+	same := nftables.Equal(s.table, state) &&
+		slices.Equal(s.table.KubeProxyIPVSFrontends, state.KubeProxyIPVSFrontends) // see arpAddresses
+	changedByOthers := same && s.cache[LayerNFTables] == cacheStale
+	if s.cache[LayerNFTables] == cacheValid {
+		if same {
+			s.rememberTable(state)
+			return nil
+		}
+		if err := s.kernel.Table.Apply(ctx, s.table, state); err == nil {
+			s.outcome.Writes++
+			s.rememberTable(state)
+			return nil
+		}
+		changedByOthers = true // another program changed the table
+	}
+	changed, err := s.kernel.Table.Sync(ctx, state)
+	if err != nil {
+		return fmt.Errorf("program nftables: %w", err)
+	}
+	if changed {
+		s.outcome.Writes++
+	}
+	if changed && changedByOthers {
+		s.reportTableRepair()
+	}
+	s.cache[LayerNFTables] = cacheValid
+	s.tableRead = true
+	s.rememberTable(state)
+	return nil
+}
+
+func (s *step) rememberTable(state model.NodeState) {
+	for _, vip := range state.VIPs.Since(s.table.VIPs) {
+		if vip != nil {
+			s.marks.add(vip.VirtualServices)
+		}
+	}
+	s.table = state
+	s.record = state.VIPs
+	if s.record == nil {
+		s.record = model.VIPs{} // the record is known to be empty
+	}
+}
+
+// readRecordAndApplySysctls reads from the nftables table which VIPs and marks are Fairlead's. It also sets the
+// sysctls, because all other layers need them.
+func (s *step) readRecordAndApplySysctls(ctx context.Context) error {
+	// After the first read the last written record counts, even if another program deleted the
+	// table.
+	if s.record == nil {
+		owned, err := s.kernel.Table.Owned(ctx)
+		if err != nil {
+			return fmt.Errorf("read which VIPs are ours: %w", err)
+		}
+		used, err := s.kernel.Table.Marks()
+		if err != nil {
+			return fmt.Errorf("read which marks are ours: %w", err)
+		}
+		s.record = model.Closed(owned...)
+		s.marks = marksOf(used...)
+	}
+	changed, err := s.applySysctls()
+	s.outcome.Writes += len(changed)
+	s.reportSysctlRepairs(changed)
+	return err
+}
+
+// owned reports whether Fairlead may change an address or its virtual services. An obsolete virtual service with
+// one of Fairlead's firewall marks has the unspecified address.
+func (s *step) owned(addr netip.Addr) bool {
+	return addr.IsUnspecified() || s.record.Find(addr) != nil || s.want.VIPs.Find(addr) != nil
+}

@@ -1,0 +1,125 @@
+package datapath
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// localPods is what the kernel last said about the pods of this node.
+type localPods struct {
+	wanted  []netip.Addr // the argument of the last EnsurePolicyLoop
+	loop    model.PolicyLoop
+	bypass  error // why the policy loop lacks some of the wanted pods
+	refused bool  // the kernel did not know the rules of the policy loop
+
+	links      []string
+	linksKnown bool
+}
+
+// ensurePolicyLoop sets up the policy loop, which leads connections to pods of this node through the forward
+// hook, where NetworkPolicies apply: see model.LoopOut. It adds to the wanted state what only the kernel knows
+// about the pods: their interfaces and the source IPs of the routes to them. If the policy loop fails, IPVS
+// sends to the pods directly.
+func (s *step) ensurePolicyLoop(ctx context.Context) {
+	pods := s.want.Pods
+	known := &s.localPods
+	rulesNeedPodLinks := len(s.want.PodTunnels) > 0 || slices.ContainsFunc(s.want.VIPs, func(vip *model.VIP) bool {
+		return len(vip.SourceRanges) > 0 || len(vip.InternalServiceProxyFrontends) > 0
+	})
+	links := s.podLinks(rulesNeedPodLinks || slices.ContainsFunc(pods, netip.Addr.IsUnspecified))
+	if len(links) == 0 && slices.ContainsFunc(pods, netip.Addr.IsUnspecified) {
+		pods = slices.DeleteFunc(slices.Clone(pods), netip.Addr.IsUnspecified)
+	}
+	if s.cache[LayerAddresses] != cacheValid || !slices.Equal(known.wanted, pods) {
+		known.wanted = pods
+		known.loop, known.bypass = s.configurePolicyLoop(ctx, pods)
+	}
+	s.want.Pods = known.loop.Pods
+	s.want.PodSourceIPs = known.loop.SourceIPs
+	s.outcome.PolicyBypass = known.bypass
+	if rulesNeedPodLinks {
+		s.want.PodLinks = links
+	}
+	if slices.ContainsFunc(s.want.Pods, netip.Addr.IsUnspecified) {
+		s.want.LoopLinks = links
+	}
+}
+
+// podLinks returns the interfaces of pods, if they are needed.
+func (s *step) podLinks(needed bool) []string {
+	known := &s.localPods
+	if !needed {
+		known.linksKnown = false
+		return nil
+	}
+	if s.cache[LayerAddresses] != cacheValid || !known.linksKnown {
+		links, err := s.kernel.Addresses.PodLinks()
+		known.linksKnown = err == nil
+		if err != nil {
+			s.vipErrs = append(s.vipErrs, err)
+		} else {
+			known.links = links
+		}
+	}
+	// Clients arrive where VIPs are bound, even if the interface has no network.
+	links := slices.Clone(known.links)
+	for i, b := range s.want.Bindings {
+		if i == 0 || b.Interface != s.want.Bindings[i-1].Interface {
+			links = slices.DeleteFunc(links, func(name string) bool { return name == b.Interface })
+		}
+	}
+	return links
+}
+
+// configurePolicyLoop programs the devices, routes and sysctls of the policy loop. After the kernel has refused
+// its nftables rules, it first checks them again.
+func (s *step) configurePolicyLoop(ctx context.Context, pods []netip.Addr) (model.PolicyLoop, error) {
+	var refused error
+	if len(pods) > 0 && s.localPods.refused {
+		refused = CheckPolicyLoop(ctx, s.kernel.Table)
+		if refused != nil {
+			pods = nil
+		}
+		s.localPods.refused = refused != nil
+	}
+	loop, made, err := s.kernel.Addresses.EnsurePolicyLoop(pods)
+	s.outcome.Writes += made
+	if made > 0 && len(loop.Pods) > 0 {
+		changed, err := s.applySysctls() // a new device has no settings yet
+		s.outcome.Writes += len(changed)
+		if err != nil {
+			return model.PolicyLoop{}, err
+		}
+	}
+	if refused != nil {
+		return loop, refused
+	}
+	return loop, err
+}
+
+// disableRefusedPolicyLoop runs after a failed write of the nftables table. If the rules of the policy loop are
+// the cause, it turns the policy loop off and returns true. A check before the first write would delay the first
+// pod of every node.
+func (s *step) disableRefusedPolicyLoop(ctx context.Context) bool {
+	known := &s.localPods
+	if len(s.want.Pods) == 0 || known.refused || CheckPolicyLoop(ctx, s.kernel.Table) == nil ||
+		s.kernel.Table.Check(ctx, model.NodeState{}) != nil {
+		return false
+	}
+	known.refused = true
+	known.wanted = nil
+	return true
+}
+
+// CheckPolicyLoop reports an error if the kernel refuses the rules of the policy loop: see model.LoopOut.
+func CheckPolicyLoop(ctx context.Context, table Table) error {
+	sample := model.NodeState{Shared: model.Shared{Pods: []netip.Addr{netip.IPv4Unspecified()}}}
+	if err := table.Check(ctx, sample); err != nil {
+		return fmt.Errorf("the kernel refuses %w: run a kernel with CONFIG_NF_CONNTRACK_ZONES", err)
+	}
+	return nil
+}

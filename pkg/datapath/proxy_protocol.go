@@ -1,0 +1,15 @@
+package datapath
+
+// ensureRelaySysctl sets tcp_tw_reuse as soon as a VIP needs the PROXY protocol relay. Without the sysctl the
+// relay only takes fewer connections a second, so a failure concerns no VIP.
+func (s *step) ensureRelaySysctl() {
+	if !s.want.UsesRelay || s.relaySysctlSet && s.cache[LayerSysctls] == cacheValid {
+		return
+	}
+	changed, err := s.kernel.Sysctls.ConfigureRelay()
+	s.outcome.Writes += len(changed)
+	s.relaySysctlSet = true
+	if err != nil {
+		s.vipErrs = append(s.vipErrs, err)
+	}
+}

@@ -1,0 +1,225 @@
+package datapath
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Other programs also change the node's kernel state: kube-proxy, other users of IPVS, network
+// managers, and people at a shell. Check notices most damage within a quarter of a second and
+// costs next to nothing. The next Apply then reads the kernel, restores the wanted state and
+// reports repairs. Check does not notice changed backends or set elements. Compare finds such
+// changes with each resync.
+
+// Layer is a kind of kernel state, named as in metrics and messages.
+type Layer string
+
+// The layers.
+const (
+	LayerSysctls   Layer = "sysctls"
+	LayerNFTables  Layer = "nftables"
+	LayerIPVS      Layer = "ipvs"
+	LayerAddresses Layer = "addresses"
+)
+
+// Layers lists every layer, in the order in which a VIP comes up.
+var Layers = []Layer{LayerSysctls, LayerNFTables, LayerIPVS, LayerAddresses}
+
+// Repair counts the changes of one layer that another program had undone and Fairlead made again.
+type Repair struct {
+	Count   int
+	Example string
+}
+
+// Repairs holds the repairs by layer.
+type Repairs map[Layer]Repair
+
+func (r Repairs) add(of Layer, example string) {
+	now := r[of]
+	now.Count++
+	if now.Count == 1 {
+		now.Example = example
+	}
+	r[of] = now
+}
+
+// dumpShare limits the cost of listing the IPVS services. If a list takes 10 ms, the next list
+// follows 500 ms later.
+const dumpShare = 50
+
+// expectation is the kernel state that Check and Compare expect.
+type expectation struct {
+	services  func() []model.VirtualService
+	table     model.NodeState
+	hostPorts hostPorts
+}
+
+// expect sets the expectation. Nil means that the kernel state is changing or unknown.
+func (d *Datapath) expect(want *expectation) {
+	d.knownMu.Lock()
+	defer d.knownMu.Unlock()
+	d.expected = want
+}
+
+func (d *Datapath) expectation() *expectation {
+	d.knownMu.Lock()
+	defer d.knownMu.Unlock()
+	return d.expected
+}
+
+// Check returns the layer that another program seems to have changed since the last Apply, or "".
+// The result is also "" if the kernel cannot be read, or while Apply runs. The next Check or the
+// resync then finds the damage. Only one goroutine may call Check and RepairSysctls. Both may run
+// at the same time as Apply.
+func (d *Datapath) Check() (damaged Layer) {
+	expected := d.expectation()
+	if expected == nil {
+		return ""
+	}
+	if table, err := d.kernel.Table.Intact(); err == nil && !table {
+		damaged = LayerNFTables
+	} else if !d.virtualServicesIntact(expected.services()) {
+		damaged = LayerIPVS
+	} else if d.hostPortsChanged(expected.hostPorts) {
+		damaged = LayerNFTables
+	}
+	if d.expectation() != expected {
+		return ""
+	}
+	return damaged
+}
+
+// Compare checks the whole nftables table and all IPVS services. Reading thousands of services
+// takes seconds, and longer on a busy node. Compare may therefore run at the same time as Apply
+// and Check, and neither waits for Compare.
+func (d *Datapath) Compare(ctx context.Context) (damaged Layer) {
+	expected := d.expectation()
+	if expected == nil {
+		return ""
+	}
+	// An unreadable layer counts as damaged: the next Apply fails in the same way and reports the
+	// reason.
+	if asWanted, err := d.kernel.Table.Verify(ctx, expected.table); err != nil || !asWanted {
+		damaged = LayerNFTables
+	} else if have, err := d.kernel.IPVS.VirtualServices(); err != nil ||
+		len(ipvs.Diff(expected.services(), ipvs.Named(d.withoutKubeProxyServices(have, expected.table), expected.services()),
+			expected.owned)) > 0 {
+		damaged = LayerIPVS
+	}
+	if d.expectation() != expected {
+		return ""
+	}
+	return damaged
+}
+
+// owned reports whether an address is one of the VIPs.
+func (e *expectation) owned(addr netip.Addr) bool {
+	return e.table.VIPs.Find(addr) != nil
+}
+
+// virtualServicesIntact looks for the first and the last IPVS service. Other programs usually empty the
+// whole IPVS table or all services of one family, and the first and the last service cover both
+// families. As often as dumpShare allows, virtualServicesIntact looks for all services.
+func (d *Datapath) virtualServicesIntact(want []model.VirtualService) bool {
+	if len(want) == 0 {
+		return true
+	}
+	for _, service := range []model.VirtualService{want[0], want[len(want)-1]} {
+		if _, found, err := d.kernel.IPVS.VirtualService(service.Frontend); err == nil && !found {
+			return false
+		}
+	}
+	started := time.Now()
+	if started.Before(d.nextDump) {
+		return true
+	}
+	have, err := d.kernel.IPVS.Frontends()
+	d.nextDump = started.Add(dumpShare * time.Since(started))
+	if err != nil {
+		return true
+	}
+	for _, service := range want {
+		if service.Mark != 0 {
+			continue // the list has other names for these: see ipvs.Named
+		}
+		i, found := slices.BinarySearchFunc(have, service.Frontend, model.Frontend.Compare)
+		if !found {
+			return false
+		}
+		have = have[i+1:]
+	}
+	return true
+}
+
+// RepairSysctls restores the sysctls that another program changed since the last Apply, and
+// returns their names. It leaves out the reverse path filters, which udev resets on each new device.
+func (d *Datapath) RepairSysctls() (Repairs, error) {
+	repairs := Repairs{}
+	if d.expectation() == nil {
+		return repairs, nil
+	}
+	changed, err := d.applySysctls()
+	for _, name := range changed {
+		if !strings.HasSuffix(name, ".rp_filter") {
+			repairs.add(LayerSysctls, name)
+		}
+	}
+	return repairs, err
+}
+
+func (d *Datapath) applySysctls() ([]string, error) {
+	d.sysctls.Lock()
+	defer d.sysctls.Unlock()
+	return d.kernel.Sysctls.Apply()
+}
+
+// The functions below report repairs. A write is a repair if an earlier Apply had already made the same change.
+
+func (s *step) reportSysctlRepairs(changed []string) {
+	if s.cache[LayerSysctls] == cacheStale && len(changed) > 0 {
+		s.outcome.Repairs.add(LayerSysctls, strings.Join(changed, ", "))
+	}
+}
+
+func (s *step) reportIPVSRepairs(changes []ipvs.Change) {
+	before := s.applied
+	if before == nil {
+		return
+	}
+	for _, change := range changes {
+		then, had := before.VIPs.Find(change.Frontend.Addr).VirtualService(change.Frontend)
+		now, wants := s.want.VIPs.Find(change.Frontend.Addr).VirtualService(change.Frontend)
+		if had && wants && then.Equal(now) {
+			s.outcome.Repairs.add(LayerIPVS, change.String())
+		}
+	}
+}
+
+func (s *step) reportTableRepair() { s.outcome.Repairs.add(LayerNFTables, "table inet fairlead") }
+
+// reportAddressRepair reports a repair if a bound VIP was missing before the end of its lifetime. The
+// caller holds mu.
+func (s *step) reportAddressRepair(binding model.Binding) {
+	if slices.Contains(s.outcome.Bound, binding) && time.Now().Before(s.livesUntil) {
+		s.outcome.Repairs.add(LayerAddresses, describeBinding(binding))
+	}
+}
+
+// vanishedVIPs lists the bound VIPs that vanished from all interfaces before the end of their lifetime.
+// The caller holds mu.
+func (d *Datapath) vanishedVIPs(have []model.Binding) []model.Binding {
+	if !time.Now().Before(d.livesUntil) {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(d.bound),
+		func(b model.Binding) bool { return model.Binds(have, b.Addr) })
+}
+
+func describeBinding(b model.Binding) string { return fmt.Sprintf("%s on %s", b.Addr, b.Interface) }

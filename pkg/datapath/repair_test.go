@@ -1,0 +1,296 @@
+package datapath
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+func (f *fakes) change(t *testing.T, changes ...ipvs.Change) {
+	t.Helper()
+	if _, err := f.ipvs.Apply(changes); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestForeignChangesAreRepairedAndReported(t *testing.T) {
+	three := holder()
+	three = with(three, virtualService(vip4, 443, "10.244.1.2:8443"))
+	remove := func(services ...model.VirtualService) func(*testing.T, *fakes) {
+		return func(t *testing.T, f *fakes) {
+			for _, s := range services {
+				f.change(t, ipvs.Change{Op: ipvs.DeleteServer, Frontend: s.Frontend})
+			}
+		}
+	}
+	for name, test := range map[string]struct {
+		damage  func(*testing.T, *fakes)
+		check   Layer // the result of Check; "": only Compare finds the damage
+		compare Layer // the result of Compare, if it differs from check
+		want    string
+	}{
+		"all IPVS services deleted": {
+			damage: remove(three.VIPs.VirtualServices()...), check: LayerIPVS, want: "ipvs",
+		},
+		"IPVS services of one family deleted": {
+			damage: remove(three.VIPs.VirtualServices()[2]), check: LayerIPVS, want: "ipvs",
+		},
+		"IPVS service in the middle of the list deleted": {
+			damage: remove(three.VIPs.VirtualServices()[1]), check: LayerIPVS, want: "ipvs",
+		},
+		"backend deleted": {
+			compare: LayerIPVS, want: "ipvs",
+			damage: func(t *testing.T, f *fakes) {
+				s := three.VIPs.VirtualServices()[0]
+				f.change(t, ipvs.Change{
+					Op: ipvs.DeleteBackend, Frontend: s.Frontend, Backend: s.Backends[0],
+				})
+			},
+		},
+		"weight of a backend changed": {
+			compare: LayerIPVS, want: "ipvs",
+			damage: func(t *testing.T, f *fakes) {
+				s := three.VIPs.VirtualServices()[0]
+				s.Backends[0].Weight = 9
+				f.change(t, ipvs.Change{
+					Op: ipvs.EditBackend, Frontend: s.Frontend, Backend: s.Backends[0],
+				})
+				s.Backends[0].Weight = 1
+			},
+		},
+		"nftables table deleted": {
+			damage: func(_ *testing.T, f *fakes) { f.table.Vanish() },
+			check:  LayerNFTables, want: "nftables",
+		},
+		"element of an nftables set deleted": {
+			compare: LayerNFTables, want: "nftables",
+			damage: func(t *testing.T, f *fakes) {
+				err := f.table.Apply(t.Context(), model.NodeState{}, model.NodeState{VIPs: model.Closed(vip4, vip6)})
+				if err != nil {
+					t.Fatal(err)
+				}
+			},
+		},
+		"all layers damaged": {
+			check: LayerNFTables, want: "ipvs nftables",
+			damage: func(t *testing.T, f *fakes) {
+				f.table.Vanish()
+				remove(three.VIPs.VirtualServices()...)(t, f)
+			},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFakes(nftables.NewFake())
+			d := f.datapath()
+			if outcome := apply(t, d, three); len(outcome.Repairs) != 0 || d.Check() != "" {
+				t.Fatalf("after the first Apply repairs are %v", outcome.Repairs)
+			}
+			test.damage(t, f)
+			d.nextDump = d.nextDump.AddDate(0, 0, -1)
+			if got := d.Check(); got != test.check {
+				t.Errorf("Check says %q, want %q", got, test.check)
+			}
+			damaged := d.Compare(t.Context())
+			if want := cmp.Or(test.compare, test.check); damaged != want {
+				t.Errorf("Compare says %q, want %q", damaged, want)
+			}
+			if damaged == LayerIPVS {
+				d.Invalidate(LayerIPVS)
+			} else {
+				d.Invalidate(Layers...)
+			}
+			outcome := apply(t, d, three)
+			if got := layersOf(outcome.Repairs); got != test.want {
+				t.Errorf("repaired: %q, want %q", got, test.want)
+			}
+			services, _ := f.ipvs.VirtualServices()
+			if !slices.EqualFunc(services, three.VIPs.VirtualServices(), model.VirtualService.Equal) ||
+				!slices.Equal(f.table.State().VIPs.Addrs(), three.VIPs.Addrs()) ||
+				d.Check() != "" ||
+				d.Compare(t.Context()) != "" {
+				t.Errorf(
+					"after the repair there are IPVS services %v and VIPs %v",
+					services,
+					f.table.State().VIPs,
+				)
+			}
+			d.Invalidate(Layers...)
+			if outcome := apply(t, d, three); len(outcome.Repairs) != 0 || outcome.Writes != 0 {
+				t.Errorf(
+					"the next Apply reports repairs %v in %d writes",
+					outcome.Repairs,
+					outcome.Writes,
+				)
+			}
+		})
+	}
+}
+
+func layersOf(repairs Repairs) string {
+	var out []string
+	for _, of := range slices.Sorted(maps.Keys(repairs)) {
+		out = append(out, string(of))
+	}
+	return strings.Join(out, " ")
+}
+
+func TestPlannedChangesAreNotReportedAsRepairs(t *testing.T) {
+	f := newFakes(nftables.NewFake())
+	d := f.datapath()
+	apply(t, d, standby())
+	d.Invalidate(Layers...)
+	more := holder()
+	more = with(more, virtualService(vip6, 443, "[fd00:244:1::2]:8443"))
+	if outcome := apply(t, d, more); len(outcome.Repairs) != 0 || outcome.Writes == 0 {
+		t.Errorf("a new plan was reported as repairs %v in %d writes", outcome.Repairs,
+			outcome.Writes)
+	}
+	if outcome := apply(t, f.datapath(), standby()); len(outcome.Repairs) != 0 {
+		t.Errorf("a new speaker reported repairs %v", outcome.Repairs)
+	}
+}
+
+func TestRemovedVIPIsBoundAgain(t *testing.T) {
+	f := newFakes(nftables.NewFake())
+	d := f.datapath()
+	want := holder()
+	apply(t, d, want)
+	refresh := func(repaired string, complete bool) {
+		t.Helper()
+		repairs, there, err := d.Refresh()
+		if layersOf(repairs) != repaired || there != complete || err != nil {
+			t.Errorf(
+				"Refresh repaired %q, all VIPs present: %v, error %v; want %q, %v",
+				layersOf(repairs),
+				there,
+				err,
+				repaired,
+				complete,
+			)
+		}
+		if !slices.Equal(f.bound(t), want.Bindings) {
+			t.Errorf("bound VIPs are %v", f.bound(t))
+		}
+	}
+	remove := func() {
+		t.Helper()
+		if failed := f.addresses.Unbind(want.Bindings[:1]); len(failed) > 0 {
+			t.Fatal(failed)
+		}
+	}
+	refresh("", true)
+	remove()
+	refresh("addresses", false) // even while an Apply runs
+	if got := layersOf(apply(t, d, want).Repairs); got != "" {
+		t.Errorf("repaired a second time: %q", got)
+	}
+	remove()
+	d.Invalidate(LayerAddresses)
+	if got := layersOf(apply(t, d, want).Repairs); got != "addresses" {
+		t.Errorf("repaired: %q", got)
+	}
+	refresh("", true)
+	d.livesUntil = d.livesUntil.AddDate(0, 0, -1)
+	remove()
+	if repairs, _, err := d.Refresh(); len(repairs) != 0 || err != nil ||
+		len(f.bound(t)) == len(want.Bindings) {
+		t.Errorf(
+			"an expired VIP was bound again without a plan: repairs %v, error %v",
+			repairs,
+			err,
+		)
+	}
+	if got := layersOf(apply(t, d, want).Repairs); got != "" {
+		t.Errorf("an expired VIP is reported as repaired: %q", got)
+	}
+}
+
+// tunable is a set of sysctls that another program may change.
+type tunable struct{ wrong []string }
+
+func (s *tunable) Apply() (changed []string, err error) {
+	changed, s.wrong = s.wrong, nil
+	return changed, nil
+}
+
+func (s *tunable) ConfigureDSR() ([]string, error)            { return nil, nil }
+func (s *tunable) ConfigureRelay() ([]string, error)          { return nil, nil }
+func (s *tunable) ConfigureDecap(_, _ bool) ([]string, error) { return nil, nil }
+
+func TestForeignSysctlChangesAreReverted(t *testing.T) {
+	sysctls := &tunable{wrong: []string{"net.ipv4.ip_forward"}}
+	f := newFakes(nftables.NewFake())
+	d := New(Kernel{
+		Sysctls: sysctls, Table: f.table, IPVS: f.ipvs, Addresses: f.addresses,
+		Announcer: f.announcer,
+	}, f.datapath().permitLeft, f.datapath().lastHolders)
+	if repairs, err := d.RepairSysctls(); len(repairs) != 0 || err != nil ||
+		len(sysctls.wrong) == 0 {
+		t.Errorf("before the first Apply: repairs %v, error %v", repairs, err)
+	}
+	if outcome := apply(t, d, holder()); len(outcome.Repairs) != 0 || len(sysctls.wrong) != 0 {
+		t.Errorf("the first Apply: repairs %v, still wrong %v", outcome.Repairs, sysctls.wrong)
+	}
+	sysctls.wrong = []string{"net.ipv4.conf.veth-fl-in.rp_filter", "net.ipv4.vs.conntrack"}
+	repairs, err := d.RepairSysctls()
+	if want := (Repairs{LayerSysctls: {Count: 1, Example: "net.ipv4.vs.conntrack"}}); !maps.Equal(
+		repairs,
+		want,
+	) ||
+		err != nil {
+		t.Errorf("repairs %v, error %v; want %v", repairs, err, want)
+	}
+}
+
+// TestUnwantedVIPsAreRemovedEvenIfTheTableWasDeleted deletes the nftables table. The datapath
+// still knows its own VIPs, and removes unwanted VIPs.
+func TestUnwantedVIPsAreRemovedEvenIfTheTableWasDeleted(t *testing.T) {
+	f := newFakes(nftables.NewFake())
+	d := f.datapath()
+	apply(t, d, holder())
+	f.table.Vanish()
+	d.Invalidate(Layers...)
+	apply(t, d, model.NodeState{})
+	if services, _ := f.ipvs.VirtualServices(); len(services) != 0 || len(f.bound(t)) != 0 {
+		t.Errorf("kernel state left: services %v, addresses %v", services, f.bound(t))
+	}
+}
+
+// slowTable is a table whose comparison waits for the test and then reports damage.
+type slowTable struct {
+	*nftables.Fake
+	reading, may chan struct{}
+}
+
+func (s slowTable) Verify(context.Context, model.NodeState) (bool, error) {
+	close(s.reading)
+	<-s.may
+	return false, nil
+}
+
+// TestTakeoverDoesNotWaitForTheTableComparison also checks that the result of an older comparison
+// is void after an Apply.
+func TestTakeoverDoesNotWaitForTheTableComparison(t *testing.T) {
+	f := newFakes(nftables.NewFake())
+	d := f.datapath()
+	table := slowTable{f.table, make(chan struct{}), make(chan struct{})}
+	d.kernel.Table = table
+	apply(t, d, standby())
+	damaged := make(chan Layer)
+	go func() { damaged <- d.Compare(t.Context()) }()
+	<-table.reading
+	if outcome := apply(t, d, holder()); len(outcome.Bound) != len(holder().Bindings) {
+		t.Errorf("bound VIPs are %v", outcome.Bound)
+	}
+	close(table.may)
+	if got := <-damaged; got != "" {
+		t.Errorf("Compare reports %q for an outdated state", got)
+	}
+}

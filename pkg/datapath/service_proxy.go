@@ -1,0 +1,135 @@
+package datapath
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Some frontends are served by the cluster's service proxy and not by Fairlead's IPVS. Most service proxies DNAT
+// a connection before IPVS could see it. kube-proxy in ipvs mode is different: it binds the VIP on every node
+// (see strict_arp.go), and makes a virtual service of its own for the frontend.
+
+// handoverGrace is how long a virtual service stays after its frontend went to the service proxy. The service
+// proxy learns of the change later than the speaker, and IPVS gets the connections that it does not take yet.
+const handoverGrace = 10 * time.Second
+
+// keepIPVSUntilServiceProxyReady keeps virtual services in the wanted state for handoverGrace after their
+// frontends went to the service proxy.
+func (s *step) keepIPVSUntilServiceProxyReady() {
+	var kept model.VIPs
+	deadlines := map[netip.Addr]time.Time{}
+	for old, vip := range s.want.VIPs.Since(s.before) {
+		if old == nil || vip == nil || len(vip.ServiceProxyFrontends) == 0 {
+			continue
+		}
+		services := slices.DeleteFunc(slices.Clone(old.VirtualServices), func(service model.VirtualService) bool {
+			// kube-proxy in ipvs mode adopts the virtual service. Backends of Direct and Tunnel no longer have the VIP.
+			return !vip.UsesServiceProxy(service.Frontend) || s.belongsToKubeProxy(&s.want, service.Frontend) ||
+				slices.ContainsFunc(service.Backends, func(b model.Backend) bool { return b.Forwarding != model.Masquerade })
+		})
+		until, began := s.handoverUntil[vip.Addr]
+		if !began {
+			until = time.Now().Add(handoverGrace)
+		}
+		if len(services) == 0 || !time.Now().Before(until) {
+			continue
+		}
+		both := vip.WithVirtualServices(model.Sorted(append(services, vip.VirtualServices...), model.CompareVirtualServices))
+		both.SNATs = slices.Compact(model.Sorted(slices.Concat(vip.SNATs, old.SNATs), model.SNAT.Compare))
+		kept = append(kept, both)
+		deadlines[vip.Addr] = until
+		s.reapplyAt(until)
+	}
+	s.handoverUntil = deadlines
+	if len(kept) > 0 {
+		s.want.VIPs = s.want.VIPs.With(kept...)
+		s.want.Pods = slices.Compact(model.Sorted(slices.Concat(s.want.Pods, s.table.Pods), netip.Addr.Compare))
+	}
+}
+
+// queueSwitchedFrontends hands FlushLocalConnections the frontends that this Apply has moved from IPVS to the
+// service proxy, or back.
+func (s *step) queueSwitchedFrontends() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for old, vip := range s.want.VIPs.Since(s.before) {
+		if old == nil || vip == nil {
+			continue
+		}
+		frontends := slices.Concat(old.ServiceProxyFrontends, vip.ServiceProxyFrontends)
+		for _, f := range slices.Compact(model.Sorted(frontends, model.Frontend.Compare)) {
+			_, had := old.VirtualService(f)
+			if _, has := vip.VirtualService(f); had != has {
+				s.switchedFrontends = append(s.switchedFrontends, f)
+			}
+		}
+	}
+}
+
+// belongsToKubeProxy reports whether the virtual service of a frontend is kube-proxy's.
+func (d *Datapath) belongsToKubeProxy(state *model.NodeState, frontend model.Frontend) bool {
+	_, found := slices.BinarySearchFunc(state.KubeProxyIPVSFrontends, frontend, model.Frontend.Compare)
+	return found && !d.kernel.Isolated
+}
+
+// removesKubeProxyService reports whether a change would remove an IPVS service of kube-proxy.
+func (s *step) removesKubeProxyService(change serviceChange) bool {
+	return len(change.want) == 0 && s.belongsToKubeProxy(&s.want, change.frontend)
+}
+
+// staleKubeProxyServices are frontends that have left model.Shared.KubeProxyIPVSFrontends. Fairlead must remove
+// their virtual services, because kube-proxy never removes those in its excludeCIDRs. If kube-proxy lags behind
+// the speaker, it even makes them again, so Fairlead repeats the removal every sweepEvery for sweepFor.
+type staleKubeProxyServices struct {
+	until map[model.Frontend]time.Time
+	next  time.Time // of the next sweep
+}
+
+const (
+	sweepEvery = 5 * time.Second
+	sweepFor   = time.Minute
+)
+
+// trackStaleKubeProxyServices records the frontends that this Apply takes from kube-proxy.
+func (s *step) trackStaleKubeProxyServices() {
+	for was, is := range model.Changes(s.table.KubeProxyIPVSFrontends, s.want.KubeProxyIPVSFrontends, model.Frontend.Compare) {
+		if !is.Addr.IsValid() && !s.kernel.Isolated {
+			s.staleKubeProxy.until[was] = time.Now().Add(sweepFor)
+			s.staleKubeProxy.next = time.Now()
+		}
+	}
+	if len(s.staleKubeProxy.until) > 0 && s.cache[LayerIPVS] != cacheValid {
+		s.reapplyAt(time.Now().Add(sweepEvery))
+	}
+}
+
+// sweepStaleKubeProxyServices returns the removals of stale virtual services, if a sweep is due. It spares an
+// address that is no VIP any more but is still on the node: kube-proxy still uses it, perhaps for another load
+// balancer.
+func (s *step) sweepStaleKubeProxyServices() (removals []serviceChange) {
+	stale := &s.staleKubeProxy
+	now := time.Now()
+	if !now.Before(stale.next) {
+		stale.next = now.Add(sweepEvery)
+		for f, until := range stale.until {
+			_, wanted := s.want.VIPs.Find(f.Addr).VirtualService(f)
+			if wanted || s.belongsToKubeProxy(&s.want, f) || now.After(until) {
+				delete(stale.until, f)
+			} else if s.owned(f.Addr) || s.kernel.Addresses.LinkTo(f.Addr) != "" {
+				removals = append(removals, serviceChange{frontend: f})
+			}
+		}
+	}
+	if len(stale.until) > 0 {
+		s.reapplyAt(stale.next)
+	}
+	return removals
+}
+
+// withoutKubeProxyServices removes the IPVS services of kube-proxy from a list.
+func (d *Datapath) withoutKubeProxyServices(services []model.VirtualService, state model.NodeState) []model.VirtualService {
+	return slices.DeleteFunc(services, func(service model.VirtualService) bool { return d.belongsToKubeProxy(&state, service.Frontend) })
+}

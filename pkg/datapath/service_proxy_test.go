@@ -1,0 +1,103 @@
+package datapath
+
+import (
+	"net/netip"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+var (
+	serviceProxyPort = model.Frontend{Addr: netip.MustParseAddr("192.0.2.77"), Port: 53, Proto: model.UDP}
+	serviceProxyPod  = model.Backend{Addr: netip.MustParseAddrPort("10.244.1.7:53"), Weight: 1}
+)
+
+func serviceProxyState() model.NodeState {
+	return model.NodeState{VIPs: model.VIPs{{Addr: serviceProxyPort.Addr, ServiceProxyFrontends: []model.Frontend{serviceProxyPort}}}}
+}
+
+func TestUDPFlowsAreFlushedWhenIPVSLeavesOrTakesTheirPort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		d := f.datapath()
+		balanced := model.NodeState{VIPs: model.Serving(
+			model.VirtualService{Frontend: serviceProxyPort, Scheduler: model.Maglev, Backends: []model.Backend{serviceProxyPod}})}
+		step := func(state model.NodeState, wantServer bool, wantRestarts int) {
+			t.Helper()
+			apply(t, d, state)
+			if err := d.FlushLocalConnections(); err != nil {
+				t.Fatal(err)
+			}
+			_, has, _ := f.ipvs.VirtualService(serviceProxyPort)
+			if restarts := len(f.table.Restarted()); has != wantServer || restarts != wantRestarts {
+				t.Errorf("server %v and %d restarts, want %v and %d", has, restarts, wantServer, wantRestarts)
+			}
+			if !slices.Contains(f.table.Open(), serviceProxyPort) {
+				t.Error("the port is closed")
+			}
+		}
+		step(balanced, true, 0)
+		step(serviceProxyState(), true, 0)
+		time.Sleep(handoverGrace - time.Millisecond)
+		step(serviceProxyState(), true, 0)
+		time.Sleep(time.Millisecond)
+		step(serviceProxyState(), false, 1)
+		step(balanced, true, 2)
+	})
+}
+
+func TestTheIPVSServiceOfKubeProxyStaysWhileKubeProxyServesItsPort(t *testing.T) {
+	proxied := model.VirtualService{Frontend: serviceProxyPort, Scheduler: model.Scheduler{Name: "rr"}, Backends: []model.Backend{serviceProxyPod}}
+	f := newFakes(nftables.NewFake())
+	f.ipvs = ipvs.NewFake(proxied)
+	d := f.datapath()
+	planned := serviceProxyState()
+	planned.KubeProxyIPVSFrontends = planned.VIPs.ServiceProxyFrontends()
+	for _, state := range []model.NodeState{planned, {Shared: planned.Shared}, planned} { // the node rests in between
+		d.Invalidate(Layers...)
+		apply(t, d, state)
+		if service, _, _ := f.ipvs.VirtualService(serviceProxyPort); !service.Equal(proxied) {
+			t.Errorf("kube-proxy's service is %+v", service)
+		}
+		if damaged := d.Compare(t.Context()); damaged != "" {
+			t.Errorf("layer %s counts as damaged", damaged)
+		}
+	}
+	apply(t, d, model.NodeState{})
+	if _, found, _ := f.ipvs.VirtualService(serviceProxyPort); found {
+		t.Error("the service outlives its VIP, and kube-proxy with excludeCIDRs never removes it")
+	}
+}
+
+func TestAnIPVSServiceThatKubeProxyMakesLateIsRemoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		proxied := model.VirtualService{Frontend: serviceProxyPort, Scheduler: model.Scheduler{Name: "rr"}}
+		f := newFakes(nftables.NewFake())
+		d := f.datapath()
+		planned := serviceProxyState()
+		planned.KubeProxyIPVSFrontends = planned.VIPs.ServiceProxyFrontends()
+		apply(t, d, planned)
+		wait := apply(t, d, model.NodeState{}).ReapplyAfter
+		if _, err := f.ipvs.Apply(ipvs.Diff([]model.VirtualService{proxied}, nil, anyAddress)); err != nil {
+			t.Fatal(err)
+		}
+		for _, own := range [][]netip.Addr{{serviceProxyPort.Addr}, nil} { // kube-proxy's device has the address
+			f.addresses.SetOwn(own...)
+			time.Sleep(wait)
+			wait = apply(t, d, model.NodeState{}).ReapplyAfter
+			if _, found, _ := f.ipvs.VirtualService(serviceProxyPort); found != (own != nil) {
+				t.Errorf("the node has the addresses %v, and the service: %v", own, found)
+			}
+		}
+		time.Sleep(sweepFor)
+		wait = apply(t, d, model.NodeState{}).ReapplyAfter
+		if wait != 0 {
+			t.Errorf("the next sweep comes after %v, want none", wait)
+		}
+	})
+}

@@ -1,0 +1,17 @@
+package datapath
+
+// ensureStrictARP keeps the node from answering ARP requests for the VIPs that kube-proxy in ipvs mode has
+// bound, as kube-proxy's own setting strictARP does. The sysctls (arp_ignore, arp_announce) are the same as for
+// DSR.
+func (s *step) ensureStrictARP() {
+	if len(s.want.KubeProxyIPVSFrontends) == 0 ||
+		s.cache[LayerAddresses] == cacheValid && len(s.applied.KubeProxyIPVSFrontends) > 0 {
+		return
+	}
+	changed, err := s.kernel.Sysctls.ConfigureDSR()
+	s.outcome.Writes += len(changed)
+	if err != nil {
+		s.vipErrs = append(s.vipErrs, err)
+		s.Invalidate(LayerAddresses)
+	}
+}

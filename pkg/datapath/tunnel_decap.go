@@ -1,0 +1,108 @@
+package datapath
+
+import (
+	"errors"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// decapState is the last result of syncTunnelDecap.
+type decapState struct {
+	vips, endpoints []netip.Addr
+	sctp            bool // a pod that sees the source IP of its clients has an SCTP port
+	failures        model.TunnelFailures
+	err             error
+}
+
+// readTunnelDeviceOwners adds to the wanted state which tunnel devices only Fairlead uses, and whether another
+// program has IP-in-IP devices.
+func (s *step) readTunnelDeviceOwners() {
+	if len(s.want.TunnelEndpoints) == 0 {
+		s.ownTunnelDevices = nil
+		s.otherTunnels = false
+	} else if s.ownTunnelDevices == nil || s.cache[LayerAddresses] != cacheValid {
+		s.ownTunnelDevices = s.kernel.Addresses.OwnTunnels()
+		s.otherTunnels = s.kernel.Addresses.OtherTunnels()
+	}
+	s.want.OwnTunnelDevices = s.ownTunnelDevices
+	s.want.OtherTunnels = s.otherTunnels
+}
+
+// syncTunnelDecap lets this node decapsulate the packets that other nodes send through tunnels to its pods. A
+// failure concerns no VIP: the other nodes then masquerade connections to these pods.
+func (s *step) syncTunnelDecap() {
+	var want decapState
+	for _, tunnel := range s.want.PodTunnels {
+		if tunnel.Pod.IsUnspecified() {
+			want.endpoints = append(want.endpoints, tunnel.Endpoint)
+		}
+	}
+	for _, vip := range s.want.VIPs {
+		for i := range vip.VirtualServices {
+			f := &vip.VirtualServices[i].Frontend
+			if f.Mark == 0 {
+				continue
+			}
+			want.sctp = want.sctp || f.Proto == model.SCTP
+			if len(want.endpoints) > 0 {
+				want.vips = append(want.vips, f.Addr)
+			}
+		}
+	}
+	want.vips = slices.Compact(want.vips)
+	last := &s.decap
+	if s.cache[LayerAddresses] != cacheValid || last.err != nil || want.sctp != last.sctp ||
+		!slices.Equal(want.vips, last.vips) || !slices.Equal(want.endpoints, last.endpoints) {
+		s.configureDecap(&want)
+		if len(s.want.TunnelEndpoints) == 0 && s.settled && !s.hasTunnelBackends() {
+			made, err := s.kernel.Addresses.ReleaseTunnels()
+			s.outcome.Writes += made
+			if err != nil {
+				s.vipErrs = append(s.vipErrs, err)
+			}
+		}
+		*last = want
+	}
+	s.outcome.TunnelEndpoints = last.endpoints
+	if len(last.endpoints) == 0 {
+		s.outcome.Unwrapping = last.err
+	} else {
+		s.outcome.TunnelFailures = last.failures
+	}
+}
+
+// configureDecap programs the kernel, and removes the tunnel endpoints of each address family that fails.
+func (s *step) configureDecap(want *decapState) {
+	made, err := s.kernel.Addresses.ConfigureDecap(want.vips, want.endpoints)
+	s.outcome.Writes += made
+	var working []netip.Addr
+	for _, endpoint := range want.endpoints {
+		if failure := model.FailureOf(err, endpoint); failure != nil {
+			want.failures = append(want.failures, model.TunnelFailure{IPv6: endpoint.Is6(), Why: failure.Error()})
+		} else {
+			working = append(working, endpoint)
+		}
+	}
+	changed, errSysctls := s.kernel.Sysctls.ConfigureDecap(len(working) > 0, want.sctp)
+	s.outcome.Writes += len(changed)
+	want.endpoints = working
+	want.err = errors.Join(err, errSysctls)
+	if errSysctls != nil {
+		want.endpoints = nil
+	}
+}
+
+// hasTunnelBackends reports whether any backend gets its packets in a tunnel. This node may then have been such
+// a backend a moment ago, and the last holder may still send packets here.
+func (s *step) hasTunnelBackends() bool {
+	for _, vip := range s.want.VIPs {
+		for _, service := range vip.VirtualServices {
+			if slices.ContainsFunc(service.Backends, func(b model.Backend) bool { return b.Forwarding == model.Tunnel }) {
+				return true
+			}
+		}
+	}
+	return false
+}
