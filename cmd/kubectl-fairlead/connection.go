@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/fairlead/fairlead/pkg/diagnose/collect"
 	"github.com/fairlead/fairlead/pkg/kube"
 )
 
@@ -40,8 +41,16 @@ func (c *connection) addFlags(flags *pflag.FlagSet) {
 		"namespace in which Fairlead runs")
 }
 
-// connect creates the clients.
-func (c *connection) connect() error {
+// connect returns a reader of the cluster.
+func (c *connection) connect() (*collect.Reader, error) {
+	if err := c.createClients(); err != nil {
+		return nil, err
+	}
+	return &collect.Reader{Clients: c.clients, SystemNamespace: c.systemNamespace, DefaultNamespace: c.namespace, Now: c.now}, nil
+}
+
+// createClients reads the kubeconfig, unless the clients exist.
+func (c *connection) createClients() error {
 	if c.clients != nil {
 		return nil
 	}
@@ -71,11 +80,11 @@ type clockTransport struct {
 	connection *connection
 }
 
-func (d *clockTransport) RoundTrip(request *http.Request) (*http.Response, error) {
-	response, err := d.next.RoundTrip(request)
+func (t *clockTransport) RoundTrip(request *http.Request) (*http.Response, error) {
+	response, err := t.next.RoundTrip(request)
 	if err == nil {
 		if date, err := http.ParseTime(response.Header.Get("Date")); err == nil {
-			d.connection.clockOffset.Store(int64(time.Until(date)))
+			t.connection.clockOffset.Store(int64(time.Until(date)))
 		}
 	}
 	return response, err

@@ -35,13 +35,14 @@ current-context: b
 	if err := flags.Parse([]string{"--kubeconfig", file, "--context", "a"}); err != nil {
 		t.Fatal(err)
 	}
-	if err := conn.connect(); err != nil {
+	reader, err := conn.connect()
+	if err != nil {
 		t.Fatal(err)
 	}
 	if conn.namespace != "shop" {
 		t.Errorf("namespace %q is not the one of the context", conn.namespace)
 	}
-	if _, err := conn.facts(t.Context()); err == nil ||
+	if _, err := reader.Facts(t.Context()); err == nil ||
 		!strings.Contains(err.Error(), "read VIPs") {
 		t.Errorf("%v", err)
 	}

@@ -1,5 +1,5 @@
-// Command kubectl-fairlead is a plugin of kubectl. It explains where VIPs are, moves them, and
-// converts resources of other load balancers.
+// Command kubectl-fairlead is a plugin of kubectl. It shows Fairlead's status and traffic, explains where VIPs are,
+// tests and moves them, writes bug reports and router configurations, and converts resources of other load balancers.
 package main
 
 import (
@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/fairlead/fairlead/pkg/diagnose/collect"
+	"github.com/fairlead/fairlead/pkg/diagnose/move"
 	"github.com/fairlead/fairlead/pkg/model/printable"
 	"github.com/fairlead/fairlead/pkg/version"
 )
@@ -38,12 +40,16 @@ func (e *exitError) Unwrap() error { return e.err }
 
 // statusOf returns the exit status for an error.
 func statusOf(err error) int {
-	var end *exitError
-	switch {
-	case err == nil:
+	if err == nil {
 		return 0
-	case errors.As(err, &end):
-		return end.status
+	}
+	if exit, found := errors.AsType[*exitError](err); found {
+		return exit.status
+	}
+	_, pending := errors.AsType[*collect.PendingError](err)
+	_, notMoved := errors.AsType[*move.FailedError](err)
+	if pending || notMoved {
+		return statusUnhealthy
 	}
 	return statusError
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/diagnose/move"
 )
 
 const rebalanceLong = `Spreads VIPs evenly over the nodes that may hold them. VIPs do not return on
@@ -54,22 +54,23 @@ func runRebalance(
 	ctx context.Context, out io.Writer, conn *connection, pool string, dryRun bool,
 	timeout time.Duration,
 ) error {
-	if err := conn.connect(); err != nil {
-		return err
-	}
-	facts, err := conn.facts(ctx)
+	reader, err := conn.connect()
 	if err != nil {
 		return err
 	}
-	mover := mover{connection: conn, cluster: explain.New(facts), out: out, timeout: timeout}
-	if err := mover.checkFacts(facts); err != nil {
+	facts, err := reader.Facts(ctx)
+	if err != nil {
 		return err
 	}
-	moves, err := mover.cluster.Rebalance(pool)
+	mover, err := move.New(reader.Clients, facts, out, timeout)
+	if err != nil {
+		return err
+	}
+	moves, err := mover.Cluster.Rebalance(pool)
 	if err != nil {
 		return &exitError{statusUnhealthy, err}
 	}
-	for _, speaker := range mover.cluster.FailingSpeakers() {
+	for _, speaker := range mover.Cluster.FailingSpeakers() {
 		fmt.Fprintf(out, "Node %s gets no VIPs: %s.\n", speaker.Node, speaker.Reason)
 	}
 	if len(moves) == 0 {
@@ -77,15 +78,15 @@ func runRebalance(
 		return nil
 	}
 	fmt.Fprintf(out, "%d of %d VIPs will move:\n", len(moves), len(facts.VIPs))
-	for _, move := range moves {
-		fmt.Fprintf(out, "  %s from %s to %s\n", mover.cluster.VIP(move.VIP).Spec.Address,
-			mover.cluster.Holder(move.VIP), move.To.Node)
+	for _, planned := range moves {
+		fmt.Fprintf(out, "  %s from %s to %s\n", mover.Cluster.VIP(planned.VIP).Spec.Address,
+			mover.Cluster.Holder(planned.VIP), planned.To.Node)
 	}
 	if dryRun {
 		return nil
 	}
-	for _, move := range moves {
-		if err := mover.move(ctx, move.VIP, move.To.Node); err != nil {
+	for _, planned := range moves {
+		if err := mover.Move(ctx, planned.VIP, planned.To.Node); err != nil {
 			return err
 		}
 	}

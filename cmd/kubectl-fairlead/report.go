@@ -22,12 +22,18 @@ a password. Names and addresses stay: look into the archive before you publish i
 What cannot be read is listed, also in the archive, and does not stop the rest. The exit status
 is 0 if the archive was written, and 2 if not.`
 
-// logLines is how many lines of a log a report has by default.
-const logLines = 5000
+// defaultLogLines is how many lines of a log a report has by default.
+const defaultLogLines = 5000
+
+// reportOptions are the flags of report.
+type reportOptions struct {
+	output, file string
+	nodes        []string
+	logLines     int64
+}
 
 func reportCommand(conn *connection) *cobra.Command {
-	var output, file string
-	gatherer := &gatherer{connection: conn}
+	var o reportOptions
 	cmd := &cobra.Command{
 		Use:     "report",
 		Short:   "Writes one archive for a bug report, without Secrets and passwords",
@@ -35,49 +41,50 @@ func reportCommand(conn *connection) *cobra.Command {
 		Example: "  kubectl fairlead report\n  kubectl fairlead report --nodes node-1,node-2 --file bug.tar.gz",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := checkOutput(output); err != nil {
+			if err := checkOutput(o.output); err != nil {
 				return err
 			}
-			if gatherer.lines < 1 {
-				return fmt.Errorf("--log-lines=%d: must be at least 1, for example %d", gatherer.lines, logLines)
+			if o.logLines < 1 {
+				return fmt.Errorf("--log-lines=%d: must be at least 1, for example %d", o.logLines, defaultLogLines)
 			}
-			if file == "" {
-				file = "fairlead-report-" + time.Now().UTC().Format("20060102-150405") + ".tar.gz"
+			if o.file == "" {
+				o.file = "fairlead-report-" + time.Now().UTC().Format("20060102-150405") + ".tar.gz"
 			}
-			return runReport(cmd, gatherer, file, output)
+			return o.run(cmd, conn)
 		},
 	}
 	conn.addFlags(cmd.Flags())
-	cmd.Flags().StringVarP(&output, "output", "o", "", "json or yaml, for the list of contents; empty for text")
-	cmd.Flags().StringVarP(&file, "file", "f", "", "new file for the archive; if empty, fairlead-report-TIME.tar.gz")
-	cmd.Flags().StringSliceVar(&gatherer.only, "nodes", nil,
+	cmd.Flags().StringVarP(&o.output, "output", "o", "", "json or yaml, for the list of contents; empty for text")
+	cmd.Flags().StringVarP(&o.file, "file", "f", "", "new file for the archive; if empty, fairlead-report-TIME.tar.gz")
+	cmd.Flags().StringSliceVar(&o.nodes, "nodes", nil,
 		"comma-separated nodes whose speakers' logs, tables and checks the archive gets; if empty, all")
-	cmd.Flags().Int64Var(&gatherer.lines, "log-lines", logLines, "how many of the last lines of each log")
+	cmd.Flags().Int64Var(&o.logLines, "log-lines", defaultLogLines, "how many of the last lines of each log")
 	return cmd
 }
 
-func runReport(cmd *cobra.Command, g *gatherer, name, output string) error {
-	if err := g.connect(); err != nil {
+func (o reportOptions) run(cmd *cobra.Command, conn *connection) error {
+	reader, err := conn.connect()
+	if err != nil {
 		return err
 	}
-	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	file, err := os.OpenFile(o.file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return fmt.Errorf("create the archive: %w: name a new file with --file", err)
 	}
-	g.archive = bugreport.New(file, time.Now())
-	err = g.gather(cmd.Context())
-	contents, errArchive := g.archive.Close()
+	archive := bugreport.New(file, time.Now())
+	err = reader.BugReport(cmd.Context(), archive, o.nodes, o.logLines)
+	contents, errArchive := archive.Close()
 	if err := errors.Join(err, errArchive, file.Close()); err != nil {
-		return errors.Join(err, os.Remove(name))
+		return errors.Join(err, os.Remove(o.file))
 	}
-	if output != "" {
+	if o.output != "" {
 		return encode(cmd.OutOrStdout(), struct {
 			Archive string `json:"archive"`
 			bugreport.Contents
-		}{name, contents}, output)
+		}{o.file, contents}, o.output)
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "Wrote %s with %d files. It has names and addresses: look into it before "+
-		"you publish it.\n", name, len(contents.Files))
+		"you publish it.\n", o.file, len(contents.Files))
 	const shown = 10
 	for _, line := range contents.Unread[:min(len(contents.Unread), shown)] {
 		fmt.Fprintln(cmd.OutOrStdout(), "Not read:", line)

@@ -1,21 +1,16 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/netip"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/config/routerconfig"
 	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
@@ -34,8 +29,9 @@ const routerExample = `  kubectl fairlead router-config --asn 64513
 
 // routerOptions are the argument and the flags of router-config.
 type routerOptions struct {
-	peer, router, link, running, format string
-	asn                                 uint32
+	routerconfig.Options
+	// router and runningFile are the flags from which Router and Running come.
+	router, runningFile string
 }
 
 func routerCommand(conn *connection) *cobra.Command {
@@ -50,83 +46,63 @@ func routerCommand(conn *connection) *cobra.Command {
 			if err := o.validate(); err != nil {
 				return err
 			}
-			if err := conn.connect(); err != nil {
-				return err
-			}
-			o.peer = strings.Join(args, "")
+			o.Peer = strings.Join(args, "")
 			return o.print(cmd, conn)
 		},
 	}
 	flags := cmd.Flags()
 	conn.addFlags(flags)
-	flags.Uint32Var(&o.asn, "asn", 0, "AS number of the router; if 0, spec.asn of the BGPPeer is used")
-	flags.StringVar(&o.format, "format", formatFRR, "frr, or bird for BIRD 2")
+	flags.Uint32Var(&o.ASN, "asn", 0, "AS number of the router; if 0, spec.asn of the BGPPeer is used")
+	flags.StringVar((*string)(&o.Format), "format", string(routerconfig.FRR), "frr, or bird for BIRD 2")
 	flags.StringVar(&o.router, "router", "", "address of the router, if the nodes reach their routers in "+
 		"different ways; if empty, the result is for all routers")
-	flags.StringVar(&o.link, "interface", "", "interface of the router that leads to the nodes, for "+
+	flags.StringVar(&o.Interface, "interface", "", "interface of the router that leads to the nodes, for "+
 		"sessions between link-local addresses")
-	flags.StringVar(&o.running, "running", "", "file with the router's present configuration, or - for "+
+	flags.StringVar(&o.runningFile, "running", "", "file with the router's present configuration, or - for "+
 		"standard input; the result then removes the nodes and prefix lists that are gone")
 	return cmd
 }
 
-// The values of --format.
-const (
-	formatFRR  = "frr"
-	formatBIRD = "bird"
-)
-
 func (o routerOptions) validate() error {
 	switch {
-	case o.format != formatFRR && o.format != formatBIRD:
-		return fmt.Errorf("--format %q is not known: write %s or %s", o.format, formatFRR, formatBIRD)
-	case o.format == formatBIRD && o.running != "":
+	case o.Format != routerconfig.FRR && o.Format != routerconfig.BIRD:
+		return fmt.Errorf("--format %q is not known: write %s or %s", o.Format, routerconfig.FRR, routerconfig.BIRD)
+	case o.Format == routerconfig.BIRD && o.runningFile != "":
 		return errors.New("--running is only for FRR: leave it out, and replace BIRD's whole file by the result")
 	}
 	return nil
 }
 
 func (o routerOptions) print(cmd *cobra.Command, conn *connection) error {
-	running, err := readRunning(o.running, cmd.InOrStdin())
+	reader, err := conn.connect()
 	if err != nil {
 		return err
 	}
-	var facts explain.Facts
-	if err := conn.readNodes(cmd.Context(), &facts); err != nil {
-		return fmt.Errorf("read Nodes: %w", err)
-	}
-	if err := conn.readLeases(cmd.Context(), &facts); err != nil {
-		facts.Unread = append(facts.Unread, err.Error()+": the neighbours are the addresses of the Node objects")
-	}
-	configs, err := o.configs(cmd.Context(), conn, facts)
+	o.Running, err = readRunning(o.runningFile, cmd.InOrStdin())
 	if err != nil {
 		return err
 	}
-	doubts, paths, mixed := facts.Unread, 0, false
-	for _, config := range configs {
-		doubts, paths = append(doubts, config.doubts(o.format)...), paths+len(config.neighbours)
-		mixed = mixed || config.peer.Spec.LocalASN != configs[0].peer.Spec.LocalASN
+	o.Router, err = netip.ParseAddr(o.router)
+	if err != nil && o.router != "" {
+		return fmt.Errorf("--router %q is not an IP address: write the address of the router", o.router)
 	}
-	if running != "" && len(doubts) > 0 { // a neighbour that works might be among the removed ones
-		running, doubts = "", append(doubts, "--running: until then the result removes nothing")
+	cluster, err := reader.BGPCluster(cmd.Context())
+	if err != nil {
+		return err
 	}
-	head, format := frrHead, routerConfig.frr
-	if o.format == formatBIRD {
-		head, format = birdHead(paths), routerConfig.bird
+	text, warnings, err := routerconfig.Generate(cluster, o.Options)
+	if err != nil {
+		return err
 	}
-	fmt.Fprint(cmd.OutOrStdout(), head)
-	for _, config := range configs {
-		config.paths, config.mixed, config.running = paths, mixed, running
-		fmt.Fprint(cmd.OutOrStdout(), format(config))
-	}
-	for _, doubt := range doubts {
-		fmt.Fprintln(cmd.ErrOrStderr(), printable.Line(doubt))
+	fmt.Fprint(cmd.OutOrStdout(), text)
+	for _, warning := range warnings {
+		fmt.Fprintln(cmd.ErrOrStderr(), printable.Line(warning))
 	}
 	return nil
 }
 
-// runningMost limits the configuration of a router.
-const runningMost = 64 << 20
+// maxRunningSize limits the configuration of a router.
+const maxRunningSize = 64 << 20
 
 // readRunning reads the file of the flag --running.
 func readRunning(name string, in io.Reader) (string, error) {
@@ -141,7 +117,7 @@ func readRunning(name string, in io.Reader) (string, error) {
 		defer func() { _ = file.Close() }()
 		in = file
 	}
-	text, err := io.ReadAll(io.LimitReader(in, runningMost))
+	text, err := io.ReadAll(io.LimitReader(in, maxRunningSize))
 	if err == nil && !strings.Contains("\n"+string(text), "\nrouter bgp ") {
 		err = errors.New("no line begins with router bgp: give the output of show running-config")
 	}
@@ -149,86 +125,4 @@ func readRunning(name string, in io.Reader) (string, error) {
 		return "", fmt.Errorf("--running %s: %w", name, err)
 	}
 	return string(text), nil
-}
-
-// configs returns a configuration for each BGPPeer that the options select.
-func (o routerOptions) configs(ctx context.Context, conn *connection, facts explain.Facts) (out []routerConfig, err error) {
-	router, err := netip.ParseAddr(o.router)
-	if err != nil && o.router != "" {
-		return nil, fmt.Errorf("--router %q is not an IP address: write the address of the router", o.router)
-	}
-	peers, pools, err := readRouting(ctx, conn)
-	if err != nil {
-		return nil, err
-	}
-	peers = slices.DeleteFunc(peers, func(peer v1alpha1.BGPPeer) bool { return o.peer != "" && peer.Name != o.peer })
-	if len(peers) == 0 {
-		return nil, fmt.Errorf("there is no BGPPeer %s: create one (docs/tasks/bgp.md), or look at kubectl get "+
-			"bgppeers.fairlead.dev", o.peer)
-	}
-	for i := range peers {
-		config := routerConfig{peer: &peers[i], asn: o.asn, pools: pools, link: o.link}
-		config.neighbours, err = neighboursOf(config.peer, facts, router)
-		if err != nil {
-			return nil, err
-		}
-		if router.IsValid() && len(config.neighbours) == 0 {
-			continue
-		}
-		if config.asn == 0 && config.peer.Spec.ASN == nil {
-			return nil, fmt.Errorf("BGPPeer %s accepts routers with any AS number: name the AS number of "+
-				"the router, for example --asn=64513", config.peer.Name)
-		} else if config.asn == 0 {
-			config.asn = uint32(*config.peer.Spec.ASN)
-		}
-		out = append(out, config)
-	}
-	if len(out) == 0 {
-		return nil, fmt.Errorf("--router: no node has the router %s: compare it with spec.addresses of the "+
-			"BGPPeers, or with the default gateways of the nodes", router)
-	}
-	return out, nil
-}
-
-func readRouting(ctx context.Context, conn *connection) ([]v1alpha1.BGPPeer, []v1alpha1.VIPPool, error) {
-	api := conn.clients.Fairlead.FairleadV1alpha1()
-	peers, err := api.BGPPeers().List(ctx, metav1.ListOptions{})
-	if apierrors.IsNotFound(err) {
-		return nil, nil, fmt.Errorf("this cluster has no resource BGPPeer: install this version of Fairlead, "+
-			"with its definitions: %w", err)
-	}
-	if err != nil {
-		return nil, nil, fmt.Errorf("read BGPPeers: %w", err)
-	}
-	pools, err := api.VIPPools().List(ctx, metav1.ListOptions{})
-	if err != nil {
-		return nil, nil, fmt.Errorf("read VIPPools: %w", err)
-	}
-	return peers.Items, pools.Items, nil
-}
-
-// doubts says why the configuration may not work. Each kind names its first node.
-func (f routerConfig) doubts(format string) (out []string) {
-	far := map[netip.Addr]bool{}
-	for _, kind := range []struct {
-		applies func(neighbour) bool
-		text    string
-	}{
-		{func(n neighbour) bool { return !n.addr.IsValid() }, "has not told from which address its sessions " +
-			"come: look at kubectl get bgppeers.fairlead.dev, and run the command again"},
-		{func(n neighbour) bool { return n.isLinkLocal() && f.link == "" },
-			"has a link-local address: name the router's interface to the nodes with --interface"},
-		{func(n neighbour) bool {
-			before, seen := far[n.addr]
-			far[n.addr] = n.far
-			return seen && before != n.far && f.peer.Spec.BFD
-		}, "is on a link of only some routers, and BFD differs for them: choose a router with --router"},
-		{func(n neighbour) bool { return format == formatBIRD && f.peer.Spec.BFD && n.far && !n.router.IsValid() },
-			"has several routers that are hops away, and BIRD needs its own address for BFD: choose a router with --router"},
-	} {
-		if i := slices.IndexFunc(f.neighbours, kind.applies); i >= 0 {
-			out = append(out, fmt.Sprintf("BGPPeer %s: node %s %s", f.peer.Name, f.neighbours[i].node, kind.text))
-		}
-	}
-	return out
 }

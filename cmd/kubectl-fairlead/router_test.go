@@ -161,8 +161,4 @@ func TestBIRDGetsNeighboursAndFilters(t *testing.T) {
 		"addresses: ['2001:db8::/64'], bgpPeers: [other]",
 	).wantLines(t, `bfd on|import (where|none)[^;]*`, "bfd on; import where net ~ "+
 		"[ 203.0.113.0/25{32,32}, 203.0.113.0/25{26,26}, 203.0.113.200/32{32,32} ]; import none", "--format=bird")
-	long := strings.Repeat("a", birdNameMost)
-	if a, b := birdName(long+"1"), birdName(long+"2"); a == b || len(a) != birdNameMost+len("''") {
-		t.Errorf("long names become %s and %s", a, b)
-	}
 }

@@ -30,8 +30,8 @@ func TestStatusWaitsAndTellsByItsExitStatus(t *testing.T) {
 		"all is well":         {args: []string{"-o", "json"}, text: `"healthy": true`},
 		"nothing is there":    {"vips", undefined, 1, nil, statusUnhealthy, 0, "Fairlead is not installed"},
 		"a right is missing":  {"pods", forbidden, 9, []string{"--wait"}, statusError, 0, "pods is forbidden: no: the roles"},
-		"Fairlead comes late": {"vips", undefined, 2, []string{"--wait"}, 0, 2 * lookEvery, "reports no problem"},
-		"the server is late":  {"services", errors.New("refused"), 1, []string{"--wait"}, 0, lookEvery, "reports no problem"},
+		"Fairlead comes late": {"vips", undefined, 2, []string{"--wait"}, 0, 2 * pollInterval, "reports no problem"},
+		"the server is late":  {"services", errors.New("refused"), 1, []string{"--wait"}, 0, pollInterval, "reports no problem"},
 		"Fairlead never comes": {"vips", undefined, 99, []string{"--wait", "--timeout=3s"}, statusUnhealthy,
 			3 * time.Second, "not installed"},
 	} {

@@ -27,8 +27,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/kube"
 )
 
-// speak starts the speakers of some nodes. On n1 the only backend of shop/web has an outcome.
-func (f *fakeCluster) speak(t *testing.T, outcome connectivity.Outcome, nodes ...string) {
+// startSpeakers starts the speakers of some nodes. On n1 the only backend of shop/web has an outcome.
+func (f *fakeCluster) startSpeakers(t *testing.T, outcome connectivity.Outcome, nodes ...string) {
 	for _, node := range nodes {
 		saw := &connectivity.VIPFindings{Asked: true, MAC: "02:01"}
 		if node == "n1" {
@@ -65,14 +65,14 @@ func TestTestEndsInTimeWithTheStatusOfWhatItSaw(t *testing.T) {
 		"a sound Service":           {"web", connectivity.Answered, all, 0, "shop/web [2001:db8::10]:80/TCP\n"},
 		"a reservation":             {"shop", connectivity.Answered, all, 0, "10.1.0.1:8080: from n1: accepts connections"},
 		"a wrong port":              {"shop/web", connectivity.Refused, all, 1, "10.1.0.1:8080 refuses connections"},
-		"a dead neighbour":          {"192.0.2.10", connectivity.Answered, all[:1], 0, "untried  ARP"},
+		"dead nodes on the LAN":     {"192.0.2.10", connectivity.Answered, all[:1], 0, "untried  ARP"},
 		"a dead holder":             {"web", "", all[1:], 2, "node n1: its speaker did not answer"},
 		"a Service without address": {"poor", "", all, 1, "VIPPool lan is exhausted"},
 		"a missing right":           {"web", "", nil, 2, "nodequeries.fairlead.dev is forbidden"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f, started := newFakeCluster(), time.Now()
-			f.speak(t, test.outcome, test.speakers...)
+			f.startSpeakers(t, test.outcome, test.speakers...)
 			if test.speakers == nil {
 				f.fairlead.PrependReactor("create", "nodequeries", forbidding)
 			}
@@ -105,8 +105,8 @@ func TestTestAsksFewOfManyNodes(t *testing.T) {
 		for _, query := range asked.(*v1alpha1.NodeQueryList).Items {
 			questions[query.Spec.Node]++
 		}
-		if len(questions) != 1+askedNeighbours || questions["n1"] != 2 {
-			t.Errorf("questions %v, want the silent holder and two neighbours in both rounds", questions)
+		if len(questions) != 3 || questions["n1"] != 2 {
+			t.Errorf("questions %v, want the silent holder and two other nodes of its LAN in both rounds", questions)
 		}
 	})
 }
@@ -115,7 +115,7 @@ func TestReportHasWhatCanBeReadAndListsTheRest(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "report.tar.gz")
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster()
-		f.speak(t, "", "n1", "n2")
+		f.startSpeakers(t, "", "n1", "n2")
 		f.core.PrependReactor("list", "events", forbidding)
 		f.core.Tracker().Add(speakerPod())
 		out, status, err := f.run(t, "report", "--file", file, "-o", "json")

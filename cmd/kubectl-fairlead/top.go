@@ -1,17 +1,10 @@
 package main
 
 import (
-	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
-
-	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/diagnose/explain"
-	"github.com/fairlead/fairlead/pkg/kube"
-	"github.com/fairlead/fairlead/pkg/model"
 )
 
 const topLong = `Measures the traffic of each port of each Service for 4 seconds, and prints the rates,
@@ -44,7 +37,11 @@ func topCommand(conn *connection) *cobra.Command {
 			if timeout < 5*time.Second {
 				return fmt.Errorf("--timeout=%s: give at least 5s, because speakers measure for 4 s", timeout)
 			}
-			top, err := conn.measure(cmd.Context(), args, timeout)
+			reader, err := conn.connect()
+			if err != nil {
+				return err
+			}
+			top, err := reader.Top(cmd.Context(), args, conn.overrides.Context.Namespace, timeout)
 			if err != nil {
 				return err
 			}
@@ -63,47 +60,4 @@ func topCommand(conn *connection) *cobra.Command {
 	cmd.Flags().StringVarP(&output, "output", "o", "", "json or yaml; empty for text")
 	cmd.Flags().DurationVar(&timeout, "timeout", 30*time.Second, "how long to wait for the speakers")
 	return cmd
-}
-
-// measure asks the speakers for the traffic of the Service or VIP in args, or of all.
-func (c *connection) measure(ctx context.Context, args []string, timeout time.Duration) (*explain.Top, error) {
-	if err := c.connect(); err != nil {
-		return nil, err
-	}
-	facts, err := c.facts(ctx)
-	if err != nil {
-		return nil, err
-	}
-	namespace := c.overrides.Context.Namespace
-	chosen := func(_ *v1alpha1.VIP, s v1alpha1.ServiceReference) bool {
-		return namespace == "" || s.Namespace == namespace
-	}
-	if len(args) > 0 {
-		names, service, err := c.findVIPs(ctx, facts, args[0])
-		if err != nil {
-			return nil, err
-		}
-		chosen = func(vip *v1alpha1.VIP, s v1alpha1.ServiceReference) bool {
-			return slices.Contains(names, vip.Name) &&
-				(service.Name == "" || s.Namespace == service.Namespace && s.Name == service.Name)
-		}
-	}
-	if facts.Slices == nil && slices.ContainsFunc(facts.VIPs, func(vip *v1alpha1.VIP) bool {
-		return slices.ContainsFunc(vip.Spec.Frontends,
-			func(f v1alpha1.Frontend) bool { return f.Forwarding == v1alpha1.ForwardTransparent })
-	}) {
-		noteUnread(&facts, c.readSlices(ctx, &facts), "all nodes are asked")
-	}
-	top := explain.NewTop(facts, chosen)
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	replies, err := kube.Ask[[]model.Rate](ctx, c.clients, top.Nodes(), model.TopicTraffic, struct{}{})
-	if err != nil {
-		return nil, err
-	}
-	for _, node := range top.Nodes() {
-		top.Add(node, replies[node].Answer, replies[node].Err)
-	}
-	top.Sort()
-	return top, nil
 }

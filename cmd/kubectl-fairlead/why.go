@@ -1,14 +1,11 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 )
@@ -57,40 +54,27 @@ func whyCommand(conn *connection) *cobra.Command {
 }
 
 func runWhy(cmd *cobra.Command, conn *connection, arg, output string) error {
-	ctx := cmd.Context()
-	if err := conn.connect(); err != nil {
-		return err
-	}
-	facts, err := conn.facts(ctx)
+	reader, err := conn.connect()
 	if err != nil {
 		return err
 	}
-	names, asked, err := conn.findVIPs(ctx, facts, arg)
+	answers, err := reader.Why(cmd.Context(), arg)
 	if err != nil {
 		return err
 	}
-	service := conn.readService(ctx, &facts, asked)
-	noteUnread(&facts, conn.readPools(ctx, &facts), "the conditions of the pool are not shown")
-	conn.readEvents(ctx, &facts, names)
-	cluster, healthy := explain.New(facts), true
-	var answers []explain.Answer
-	for _, name := range names {
-		answer := cluster.ExplainFor(cluster.VIP(name), service)
-		answers, healthy = append(answers, answer), healthy && answer.Healthy
-	}
-	if err := write(cmd.OutOrStdout(), answers, output); err != nil {
+	if err := writeAnswers(cmd.OutOrStdout(), answers, output); err != nil {
 		return err
 	}
-	if !healthy {
+	if slices.ContainsFunc(answers, func(answer explain.Answer) bool { return !answer.Healthy }) {
 		return &exitError{status: statusUnhealthy}
 	}
 	return nil
 }
 
-// write prints answers: as text separated by empty lines, or as one object with a list.
-func write(w io.Writer, answers []explain.Answer, output string) error {
+// writeAnswers prints answers: as text separated by empty lines, or as one object with a list.
+func writeAnswers(w io.Writer, answers []explain.Answer, output string) error {
 	if output == "" {
-		for i, answer := range troubledFirst(answers) {
+		for i, answer := range unhealthyFirst(answers) {
 			if i > 0 {
 				fmt.Fprintln(w)
 			}
@@ -103,28 +87,15 @@ func write(w io.Writer, answers []explain.Answer, output string) error {
 	return encode(w, map[string]any{"vips": answers}, output)
 }
 
-// troubledFirst keeps the verdict on one address of a Service from hiding a problem of the other.
-func troubledFirst(answers []explain.Answer) []explain.Answer {
-	var troubled, healthy []explain.Answer
+// unhealthyFirst keeps the verdict on one address of a Service from hiding a problem of the other.
+func unhealthyFirst(answers []explain.Answer) []explain.Answer {
+	var unhealthy, healthy []explain.Answer
 	for _, answer := range answers {
 		if answer.Healthy {
 			healthy = append(healthy, answer)
 		} else {
-			troubled = append(troubled, answer)
+			unhealthy = append(unhealthy, answer)
 		}
 	}
-	return append(troubled, healthy...)
-}
-
-// readService returns nil for an empty name. A Service that cannot be read has only its name.
-func (c *connection) readService(ctx context.Context, facts *explain.Facts, name types.NamespacedName) *corev1.Service {
-	if name.Name == "" {
-		return nil
-	}
-	service, err := c.clients.Core.CoreV1().Services(name.Namespace).Get(ctx, name.Name, metav1.GetOptions{})
-	if err != nil {
-		noteUnread(facts, err, "target ports are not shown")
-		return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: name.Namespace, Name: name.Name}}
-	}
-	return service
+	return append(unhealthy, healthy...)
 }

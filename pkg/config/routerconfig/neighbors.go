@@ -1,36 +1,31 @@
-package main
+package routerconfig
 
 import (
 	"fmt"
 	"net/netip"
 	"slices"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/diagnose/explain"
-	"github.com/fairlead/fairlead/pkg/election"
-	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// neighbour is a session of a node, as a router sees it.
-type neighbour struct {
+// neighbor is a session of a node, as a router sees it.
+type neighbor struct {
 	node string
 	// addr is the address from which the session comes. It is invalid if nobody knows the address.
 	addr netip.Addr
-	// far says that addr is not on a link of the router.
-	far bool
+	// multihop says that addr is not on a link of the router.
+	multihop bool
 	// router is the other end of the session. It is invalid if there are several.
 	router netip.Addr
 }
 
-func (n neighbour) isLinkLocal() bool { return n.addr.Is6() && n.addr.IsLinkLocalUnicast() }
+func (n neighbor) isLinkLocal() bool { return n.addr.Is6() && n.addr.IsLinkLocalUnicast() }
 
-// neighboursOf returns the sessions of the nodes of a BGPPeer with all its routers, or with one.
-func neighboursOf(peer *v1alpha1.BGPPeer, facts explain.Facts, only netip.Addr) (out []neighbour, err error) {
-	for _, node := range facts.Nodes {
+// neighborsOf returns the sessions of the nodes of a BGPPeer with all its routers, or with one.
+func neighborsOf(peer *v1alpha1.BGPPeer, nodes []Node, only netip.Addr) (out []neighbor, err error) {
+	for _, node := range nodes {
 		applies, err := plan.PeersWith(peer, node.Labels)
 		if err != nil {
 			return nil, fmt.Errorf("BGPPeer %s: %w", peer.Name, err)
@@ -38,16 +33,16 @@ func neighboursOf(peer *v1alpha1.BGPPeer, facts explain.Facts, only netip.Addr) 
 		if !applies {
 			continue
 		}
-		info, first := facts.Heartbeats[node.Name].Info, len(out)
-		for _, session := range sessionsOf(peer, info) {
+		first := len(out)
+		for _, session := range sessionsOf(peer, node) {
 			if only.IsValid() && session.Router.WithZone("") != only.WithZone("") {
 				continue
 			}
 			if !session.Local.IsValid() {
-				session.Local = likelySource(peer, session.Router, node, info)
+				session.Local = likelySource(peer, session.Router, node)
 			}
-			next := neighbour{node.Name, session.Local, isFar(peer, session, info), session.Router}
-			same := slices.IndexFunc(out[first:], func(n neighbour) bool { return n.addr == next.addr && n.far == next.far })
+			next := neighbor{node.Name, session.Local, isMultihop(peer, session, node), session.Router}
+			same := slices.IndexFunc(out[first:], func(n neighbor) bool { return n.addr == next.addr && n.multihop == next.multihop })
 			if same < 0 {
 				out = append(out, next)
 			} else if out[first+same].router != next.router {
@@ -59,22 +54,22 @@ func neighboursOf(peer *v1alpha1.BGPPeer, facts explain.Facts, only netip.Addr) 
 }
 
 // sessionsOf returns the sessions that a speaker reports for a BGPPeer, and those that it has yet to try.
-func sessionsOf(peer *v1alpha1.BGPPeer, info election.Info) (out []model.BGPSession) {
+func sessionsOf(peer *v1alpha1.BGPPeer, node Node) (out []model.BGPSession) {
 	var routers []netip.Addr
 	for _, text := range peer.Spec.Addresses {
 		if router, err := plan.RouterOf(text); err == nil {
 			routers = append(routers, router)
 		}
 	}
-	reported := slices.DeleteFunc(slices.Clone(info.Sessions), func(s model.BGPSession) bool {
+	reported := slices.DeleteFunc(slices.Clone(node.Sessions), func(s model.BGPSession) bool {
 		return s.Peer != peer.Name || !s.Router.IsValid()
 	})
 	if len(routers) == 0 && len(reported) > 0 {
 		return reported
 	}
 	if len(routers) == 0 {
-		routers = slices.DeleteFunc(slices.Clone(info.Gateways), func(gateway netip.Addr) bool {
-			return gateway.Is6() && slices.ContainsFunc(info.Gateways, netip.Addr.Is4)
+		routers = slices.DeleteFunc(slices.Clone(node.Gateways), func(gateway netip.Addr) bool {
+			return gateway.Is6() && slices.ContainsFunc(node.Gateways, netip.Addr.Is4)
 		})
 	}
 	for _, router := range routers {
@@ -91,11 +86,11 @@ func sessionsOf(peer *v1alpha1.BGPPeer, info election.Info) (out []model.BGPSess
 }
 
 // likelySource returns the address from which a session comes in most networks, for a speaker that has
-// not told it. The result is invalid if only the node can know it.
-func likelySource(peer *v1alpha1.BGPPeer, router netip.Addr, node *corev1.Node, info election.Info) netip.Addr {
-	known := kube.NodeAddresses(node)
+// not reported it. The result is invalid if only the node can know it.
+func likelySource(peer *v1alpha1.BGPPeer, router netip.Addr, node Node) netip.Addr {
+	known := node.StatusAddresses
 	if source, err := netip.ParseAddr(peer.Spec.SourceAddress); err == nil {
-		if len(info.Addresses) > 0 && !slices.Contains(info.Addresses, source) {
+		if len(node.Addresses) > 0 && !slices.Contains(node.Addresses, source) {
 			return netip.Addr{}
 		}
 		return source
@@ -104,8 +99,8 @@ func likelySource(peer *v1alpha1.BGPPeer, router netip.Addr, node *corev1.Node, 
 		return netip.Addr{}
 	}
 	is4 := router.Is4() || !router.IsValid() && slices.ContainsFunc(known, netip.Addr.Is4)
-	link := linkTo(router, info)
-	candidates := slices.DeleteFunc(slices.Concat(known, info.Addresses), func(addr netip.Addr) bool {
+	link := networksOnLinkTo(router, node)
+	candidates := slices.DeleteFunc(slices.Concat(known, node.Addresses), func(addr netip.Addr) bool {
 		return !contains(link, addr)
 	})
 	for _, addr := range slices.Concat(candidates, known) {
@@ -116,23 +111,23 @@ func likelySource(peer *v1alpha1.BGPPeer, router netip.Addr, node *corev1.Node, 
 	return netip.Addr{}
 }
 
-// isFar reports whether the two ends of a session are on different links. The speaker decides in the same
+// isMultihop reports whether the two ends of a session are on different links. The speaker decides in the same
 // way whether BFD crosses routers.
-func isFar(peer *v1alpha1.BGPPeer, session model.BGPSession, info election.Info) bool {
+func isMultihop(peer *v1alpha1.BGPPeer, session model.BGPSession, node Node) bool {
 	router, chosen := session.Router, peer.Spec.SourceAddress+peer.Spec.SourceInterface != ""
-	link := linkTo(router, info)
+	link := networksOnLinkTo(router, node)
 	switch {
-	case !router.IsValid() || router.IsLinkLocalUnicast() || len(info.Interfaces)+len(info.Gateways) == 0:
+	case !router.IsValid() || router.IsLinkLocalUnicast() || len(node.Interfaces)+len(node.Gateways) == 0:
 		return false
 	case link != nil:
 		return chosen && !contains(link, session.Local)
 	}
-	return chosen || !slices.Contains(info.Gateways, router)
+	return chosen || !slices.Contains(node.Gateways, router)
 }
 
-// linkTo returns the networks of the node's interface that has a router on its link.
-func linkTo(router netip.Addr, info election.Info) []netip.Prefix {
-	for _, item := range info.Interfaces {
+// networksOnLinkTo returns the networks of the node's interface that has a router on its link.
+func networksOnLinkTo(router netip.Addr, node Node) []netip.Prefix {
+	for _, item := range node.Interfaces {
 		if contains(item.Prefixes, router) {
 			return item.Prefixes
 		}

@@ -1,4 +1,4 @@
-package main
+package routerconfig
 
 import (
 	"crypto/sha256"
@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	ranges "github.com/fairlead/fairlead/pkg/model/iprange"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
 // routeSet is the routes of one length within a network.
@@ -46,7 +46,7 @@ func prefixLists(peer *v1alpha1.BGPPeer, pools []v1alpha1.VIPPool) (name, text s
 		if routes.network.Addr().Is4() {
 			command = "ip"
 		}
-		entries[command] = append(entries[command], "permit "+routesIn(routes.network, routes.length))
+		entries[command] = append(entries[command], "permit "+prefixListEntry(routes.network, routes.length))
 	}
 	var b strings.Builder
 	for _, command := range []string{"ip", "ipv6"} {
@@ -59,12 +59,12 @@ func prefixLists(peer *v1alpha1.BGPPeer, pools []v1alpha1.VIPPool) (name, text s
 		}
 	}
 	sum := sha256.Sum256([]byte(b.String()))
-	name = fmt.Sprintf("%s-%x", groupOf(peer), sum[:4])
+	name = fmt.Sprintf("%s-%x", peerGroupOf(peer), sum[:4])
 	return name, strings.ReplaceAll(b.String(), "NAME", name)
 }
 
-// routesIn describes the routes of one length within a network.
-func routesIn(network netip.Prefix, length int) string {
+// prefixListEntry describes the routes of one length within a network.
+func prefixListEntry(network netip.Prefix, length int) string {
 	switch length {
 	case network.Bits():
 		return network.String()
@@ -76,29 +76,30 @@ func routesIn(network netip.Prefix, length int) string {
 
 // networksOf returns the fewest networks that cover exactly the valid addresses of a pool.
 func networksOf(p *v1alpha1.VIPPool) (out []netip.Prefix) {
-	var all []ranges.Range
+	var all []iprange.Range
 	for _, entry := range p.Spec.Addresses {
-		if r, err := ranges.ParseRange(string(entry)); err == nil {
+		if r, err := iprange.ParseRange(string(entry)); err == nil {
 			all = append(all, r)
 		}
 	}
-	for _, r := range ranges.NewSet(all...).Ranges() {
+	for _, r := range iprange.NewSet(all...).Ranges() {
 		out = append(out, prefixesOf(r)...)
 	}
 	return out
 }
 
 // prefixesOf returns the fewest networks that cover exactly a range.
-func prefixesOf(r ranges.Range) (out []netip.Prefix) {
+func prefixesOf(r iprange.Range) (out []netip.Prefix) {
 	for first := r.First; first.IsValid() && !r.Last.Less(first); {
 		bits := first.BitLen()
 		end := first
 		for bits > 0 {
-			wider, err := ranges.ParseRange(netip.PrefixFrom(first, bits-1).Masked().String())
+			wider, err := iprange.ParseRange(netip.PrefixFrom(first, bits-1).Masked().String())
 			if err != nil || wider.First != first || r.Last.Less(wider.Last) {
 				break
 			}
-			bits, end = bits-1, wider.Last
+			bits--
+			end = wider.Last
 		}
 		out = append(out, netip.PrefixFrom(first, bits))
 		first = end.Next()

@@ -1,4 +1,4 @@
-package main
+package collect
 
 import (
 	"cmp"
@@ -28,17 +28,17 @@ const (
 	// externalTrafficPolicy Local each has other backends, so more are asked.
 	askedAnnouncers      = 5
 	askedLocalAnnouncers = 50
-	// askedNeighbours is how many nodes ask for a VIP by ARP or NDP.
-	askedNeighbours = 2
+	// askedLANNodes is how many nodes send an ARP or NDP probe for a VIP.
+	askedLANNodes = 2
 	// askedPodNodes is how many nodes try their own pods at first. The nodes of failed pods follow.
 	askedPodNodes = 3
 )
 
-// wayTo returns the way to a VIP, and the nodes to ask. A node that serves comes first.
-func (t *tester) wayTo(cluster *explain.Cluster, vip *v1alpha1.VIP) (way *connectivity.Way, asked []string) {
+// planVIP returns what to test of a VIP, and the nodes to ask. A node that serves comes first.
+func (t *tester) planVIP(cluster *explain.Cluster, vip *v1alpha1.VIP) (way *connectivity.Way, asked []string) {
 	var service *corev1.Service
 	if namespace, name, named := strings.Cut(t.question.Service, "/"); named {
-		service = t.seen.Services[t.question.Service].Object
+		service = t.facts.Services[t.question.Service].Object
 		if service == nil {
 			service = &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}
 		}
@@ -48,23 +48,25 @@ func (t *tester) wayTo(cluster *explain.Cluster, vip *v1alpha1.VIP) (way *connec
 	way.Frontends, _ = t.question.Frontends(vip)
 	if answer.Node != "" && vip.Status.Node != "" {
 		way.Holder = answer.Node
-		asked = append([]string{way.Holder}, t.neighbours(vip, answer)...)
+		asked = append([]string{way.Holder}, t.nodesOnLAN(vip, answer)...)
 		if len(asked) > 1 {
-			way.Client, way.Next = asked[1], len(answer.Next) > 0 && answer.Next[0].Node == asked[1]
+			way.Client = asked[1]
+			way.Next = len(answer.Next) > 0 && answer.Next[0].Node == asked[1]
 		}
 	}
 	for _, announcer := range answer.Announced {
 		way.Announcers = append(way.Announcers, announcer.Node)
 	}
-	if vip.Spec.ByBGP() && len(t.nodes) > 0 {
-		way.Client = cmp.Or(way.Client, t.nodes[0])
-		return way, append(asked, t.nodes...)
+	if vip.Spec.ByBGP() && len(t.options.Nodes) > 0 {
+		way.Client = cmp.Or(way.Client, t.options.Nodes[0])
+		return way, append(asked, t.options.Nodes...)
 	}
-	most, announcers := askedAnnouncers, slices.Clone(way.Announcers)
+	limit := askedAnnouncers
+	announcers := slices.Clone(way.Announcers)
 	if slices.ContainsFunc(way.Frontends, func(f *v1alpha1.Frontend) bool {
 		return f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
 	}) {
-		most = askedLocalAnnouncers
+		limit = askedLocalAnnouncers
 	}
 	if len(announcers) == 0 { // nodes without a session serve, too
 		for _, unrouted := range slices.Concat(answer.Unrouted, answer.Withheld) {
@@ -75,16 +77,16 @@ func (t *tester) wayTo(cluster *explain.Cluster, vip *v1alpha1.VIP) (way *connec
 	if !vip.Spec.OnLAN() && len(announcers) > 0 { // other nodes may have no route to the VIP, and need none
 		way.Client = announcers[0]
 	}
-	return way, append(asked, announcers[:min(len(announcers), most)]...)
+	return way, append(asked, announcers[:min(len(announcers), limit)]...)
 }
 
 // nodesOfPods returns some nodes that have ready pods of the Services, and a speaker.
 func (t *tester) nodesOfPods() (nodes []string) {
-	for _, service := range t.seen.Services {
+	for _, service := range t.facts.Services {
 		for _, slice := range service.Slices {
 			for _, endpoint := range slice.Endpoints {
 				node := *cmp.Or(endpoint.NodeName, new(""))
-				_, lives := t.seen.Speakers[node]
+				_, lives := t.facts.Speakers[node]
 				if lives && *cmp.Or(endpoint.Conditions.Ready, new(true)) && !slices.Contains(nodes, node) && len(nodes) < askedPodNodes {
 					nodes = append(nodes, node)
 				}
@@ -94,20 +96,20 @@ func (t *tester) nodesOfPods() (nodes []string) {
 	return nodes
 }
 
-// neighbours returns nodes that can ask for a VIP on its LAN, the next candidates first.
-func (t *tester) neighbours(vip *v1alpha1.VIP, answer explain.Answer) (nodes []string) {
+// nodesOnLAN returns nodes that can send an ARP or NDP probe for a VIP, the next candidates first.
+func (t *tester) nodesOnLAN(vip *v1alpha1.VIP, answer explain.Answer) (nodes []string) {
 	addr, _ := netip.ParseAddr(vip.Spec.Address) // the API server has checked it
 	var others []string
 	for _, next := range answer.Next {
 		others = append(others, next.Node)
 	}
-	for i, node := range append(others, slices.Sorted(maps.Keys(t.seen.Speakers))...) {
+	for i, node := range append(others, slices.Sorted(maps.Keys(t.facts.Speakers))...) {
 		named := vip.Spec.Interfaces
 		if i >= len(others) {
 			named = nil // the interface of that name may be on another LAN
 		}
-		if _, err := plan.Interface(t.seen.Speakers[node].Interfaces, addr, named); err == nil &&
-			node != answer.Node && !slices.Contains(nodes, node) && len(nodes) < askedNeighbours {
+		if _, err := plan.Interface(t.facts.Speakers[node].Interfaces, addr, named); err == nil &&
+			node != answer.Node && !slices.Contains(nodes, node) && len(nodes) < askedLANNodes {
 			nodes = append(nodes, node)
 		}
 	}
@@ -116,20 +118,20 @@ func (t *tester) neighbours(vip *v1alpha1.VIP, answer explain.Answer) (nodes []s
 
 // readServices reads the Services of the selected frontends, their EndpointSlices, and the NetworkPolicies.
 func (t *tester) readServices(ctx context.Context, cluster *explain.Cluster, names []string) {
-	t.seen.Services = map[string]connectivity.Service{}
+	t.facts.Services = map[string]connectivity.Service{}
 	policies := sync.OnceValues(func() (*networkingv1.NetworkPolicyList, error) {
 		namespace, _, _ := strings.Cut(t.question.Service, "/")
 		cached := metav1.ListOptions{ResourceVersion: "0"}
-		list, err := t.clients.Core.NetworkingV1().NetworkPolicies("").List(ctx, cached)
+		list, err := t.Clients.Core.NetworkingV1().NetworkPolicies("").List(ctx, cached)
 		if apierrors.IsForbidden(err) && namespace != "" {
-			return t.clients.Core.NetworkingV1().NetworkPolicies(namespace).List(ctx, cached)
+			return t.Clients.Core.NetworkingV1().NetworkPolicies(namespace).List(ctx, cached)
 		}
 		return list, err
 	})
 	for _, name := range names {
 		frontends, _ := t.question.Frontends(cluster.VIP(name))
 		for _, f := range frontends {
-			if _, known := t.seen.Services[connectivity.ServiceOf(f)]; known {
+			if _, known := t.facts.Services[connectivity.ServiceOf(f)]; known {
 				continue
 			}
 			service, err := t.readBackends(ctx, f.Service.Namespace, f.Service.Name)
@@ -138,9 +140,9 @@ func (t *tester) readServices(ctx context.Context, cluster *explain.Cluster, nam
 			} else {
 				service.PoliciesUnread = true
 			}
-			t.seen.Services[connectivity.ServiceOf(f)] = service
+			t.facts.Services[connectivity.ServiceOf(f)] = service
 			if err != nil {
-				t.seen.Unread = append(t.seen.Unread, err.Error()+": backends lack the names of their pods, or the "+
+				t.facts.Unread = append(t.facts.Unread, err.Error()+": backends lack the names of their pods, or the "+
 					"reason why there are none")
 			}
 		}
@@ -148,7 +150,7 @@ func (t *tester) readServices(ctx context.Context, cluster *explain.Cluster, nam
 }
 
 func (t *tester) readBackends(ctx context.Context, namespace, name string) (service connectivity.Service, err error) {
-	list, err := t.clients.Core.DiscoveryV1().EndpointSlices(namespace).List(ctx,
+	list, err := t.Clients.Core.DiscoveryV1().EndpointSlices(namespace).List(ctx,
 		metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + "=" + name})
 	if err != nil {
 		return service, err
@@ -162,11 +164,12 @@ func (t *tester) readBackends(ctx context.Context, namespace, name string) (serv
 	}
 	if pod != nil {
 		// The pod only gives hints, so the right to read it may be missing.
-		if found, err := t.clients.Core.CoreV1().Pods(namespace).Get(ctx, pod.Name, metav1.GetOptions{}); err == nil {
-			service.PodPorts, service.PodLabels = declaredPorts(found), found.Labels
+		if found, err := t.Clients.Core.CoreV1().Pods(namespace).Get(ctx, pod.Name, metav1.GetOptions{}); err == nil {
+			service.PodPorts = declaredPorts(found)
+			service.PodLabels = found.Labels
 		}
 	}
-	object, err := t.clients.Core.CoreV1().Services(namespace).Get(ctx, name, metav1.GetOptions{})
+	object, err := t.Clients.Core.CoreV1().Services(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err == nil {
 		service.Object = object
 	}
@@ -175,7 +178,7 @@ func (t *tester) readBackends(ctx context.Context, namespace, name string) (serv
 
 // declaredPorts lists the ports of a pod's containers.
 func declaredPorts(pod *corev1.Pod) string {
-	const most = 8
+	const limit = 8
 	var ports []string
 	for _, container := range pod.Spec.Containers {
 		for _, port := range container.Ports {
@@ -185,5 +188,5 @@ func declaredPorts(pod *corev1.Pod) string {
 	if len(ports) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("pod %s declares %s", pod.Name, strings.Join(ports[:min(len(ports), most)], ", "))
+	return fmt.Sprintf("pod %s declares %s", pod.Name, strings.Join(ports[:min(len(ports), limit)], ", "))
 }

@@ -1,0 +1,130 @@
+package routerconfig
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+const frrHeader = `! A Linux router sends all connections of a client to one node. To spread them by port, run there:
+!   sysctl -w net.ipv4.fib_multipath_hash_policy=3 net.ipv4.fib_multipath_hash_fields=0x37
+!   sysctl -w net.ipv6.fib_multipath_hash_policy=3 net.ipv6.fib_multipath_hash_fields=0x37
+`
+
+// minPaths is the least value for maximum-paths. Every build of FRR accepts it.
+const minPaths = 16
+
+// frr returns the configuration in the format of FRR. Every line may be given to a router again, and then changes
+// nothing.
+func (c peerConfig) frr() string {
+	var b strings.Builder
+	group := peerGroupOf(c.peer)
+	list, lists := prefixLists(c.peer, c.pools)
+	fmt.Fprintf(&b, "! BGPPeer %s: its nodes have AS number %d\n%s", c.peer.Name, c.peer.Spec.LocalASN, lists)
+	if slices.ContainsFunc(c.neighbors, func(n neighbor) bool { return n.multihop }) {
+		b.WriteString("! The nodes are not on a link of the router, so its default route may lead to them.\n" +
+			"ip nht resolve-via-default\nipv6 nht resolve-via-default\n")
+	}
+	fmt.Fprintf(&b, "route-map %s-out deny 10\nexit\n!\nrouter bgp %d\n", group, c.asn)
+	if c.mixedASNs {
+		b.WriteString(" bgp bestpath as-path multipath-relax\n")
+	}
+	sessions := c.frrNeighbors()
+	b.WriteString(c.removeStaleNeighbors(sessions) + sessions)
+	for _, family := range []string{"ipv4", "ipv6"} {
+		fmt.Fprintf(&b, " !\n address-family %s unicast\n", family)
+		// The filters come first, so that no route passes without them.
+		for _, setting := range []string{"prefix-list " + list + " in", "route-map " + group + "-out out", "activate"} {
+			fmt.Fprintf(&b, "  neighbor %s %s\n", group, setting)
+		}
+		fmt.Fprintf(&b, "  maximum-paths %d\n  maximum-paths ibgp %[1]d\n exit-address-family\n",
+			max(c.paths, minPaths))
+	}
+	b.WriteString("exit\n!\n" + c.removeStalePrefixLists(list))
+	return b.String()
+}
+
+// frrNeighbors returns the lines of the peer group and its neighbors.
+func (c peerConfig) frrNeighbors() string {
+	var b strings.Builder
+	group, spec := peerGroupOf(c.peer), c.peer.Spec
+	line := func(format string, args ...any) { fmt.Fprintf(&b, " neighbor "+format+"\n", args...) }
+	line("%s peer-group", group)
+	line("%s remote-as %d", group, spec.LocalASN)
+	hold := cmp.Or(spec.HoldSeconds, v1alpha1.DefaultHoldSeconds)
+	line("%s timers %d %d", group, max(hold/3, 1), hold)
+	if spec.BFD {
+		line("%s bfd", group)
+	}
+	if c.hasLinkLocal() {
+		line("%s capability extended-nexthop", group)
+	}
+	fmt.Fprintf(&b, " ! If Secret %s has a password for the BGPPeer:\n", c.secret)
+	fmt.Fprintf(&b, " ! neighbor %s password PASSWORD\n", group)
+	for _, n := range c.neighbors {
+		if !n.addr.IsValid() {
+			fmt.Fprintf(&b, " ! node %s: its address is not known\n", n.node)
+			continue
+		}
+		fmt.Fprintf(&b, " ! node %s\n", n.node)
+		line("%s peer-group %s", n.addr, group)
+		if n.multihop && c.asn != uint32(spec.LocalASN) {
+			line("%s ebgp-multihop", n.addr)
+		}
+		if n.isLinkLocal() && c.routerInterface != "" {
+			line("%s interface %s", n.addr, c.routerInterface)
+		}
+	}
+	return b.String()
+}
+
+// removeStaleNeighbors returns the commands that remove the members of the peer group, and their settings, that the
+// running configuration has and the new lines in sessions lack.
+func (c peerConfig) removeStaleNeighbors(sessions string) string {
+	var b strings.Builder
+	ours := map[string]bool{peerGroupOf(c.peer): true}
+	inside := false // of the router's own "router bgp" block
+	wanted := map[string]bool{}
+	for line := range strings.Lines(sessions) {
+		wanted[strings.TrimSpace(line)] = true
+	}
+	for line := range strings.Lines(c.running) {
+		words := strings.Fields(line)
+		if strings.HasPrefix(line, "router ") {
+			inside = strings.Join(words, " ") == fmt.Sprint("router bgp ", c.asn)
+		}
+		if !inside || len(words) < 3 || words[0] != "neighbor" {
+			continue
+		}
+		name, setting := words[1], words[2]
+		switch {
+		case setting == "peer-group" && len(words) == 4 && words[3] == peerGroupOf(c.peer):
+			ours[name] = wanted[strings.Join(words, " ")]
+			if !ours[name] {
+				fmt.Fprintf(&b, " no neighbor %s\n", name)
+			}
+		case ours[name] && (setting == "bfd" || setting == "ebgp-multihop") && len(words) <= 4 &&
+			!wanted[strings.Join(words[:3], " ")] && (len(words) == 3 || words[3] == "255"):
+			fmt.Fprintf(&b, " no neighbor %s %s\n", name, setting)
+		}
+	}
+	return b.String()
+}
+
+// removeStalePrefixLists returns the commands that remove the earlier prefix lists of the group.
+func (c peerConfig) removeStalePrefixLists(list string) string {
+	earlier := regexp.MustCompile(`(?m)^ip(?:v6)? prefix-list (` + regexp.QuoteMeta(peerGroupOf(c.peer)) +
+		`(?:-[0-9a-f]{8})?) `)
+	var commands []string
+	for _, match := range earlier.FindAllStringSubmatch(c.running, -1) {
+		if match[1] != list {
+			commands = append(commands, "no "+strings.TrimSpace(match[0])+"\n")
+		}
+	}
+	slices.Sort(commands)
+	return strings.Join(slices.Compact(commands), "")
+}

@@ -1,0 +1,178 @@
+// Package routerconfig generates the BGP configuration of a router for FRR or BIRD 2, for kubectl fairlead
+// router-config: a neighbor for each node, prefix lists for the pools, ECMP multipath and BFD. It only computes text.
+package routerconfig
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Format is the syntax of a routing daemon.
+type Format string
+
+// The formats. BIRD means BIRD 2.
+const (
+	FRR  Format = "frr"
+	BIRD Format = "bird"
+)
+
+// Cluster is what a router's configuration depends on.
+type Cluster struct {
+	Peers []v1alpha1.BGPPeer
+	Pools []v1alpha1.VIPPool
+	Nodes []Node
+	// Secret names the Secret with the passwords of the sessions.
+	Secret string
+	// Unread says what could not be read, and so may make the list of neighbors wrong.
+	Unread []string
+}
+
+// Node is a Node object, and what its speaker reports.
+type Node struct {
+	Name   string
+	Labels map[string]string
+	// StatusAddresses are in the Node object. The other fields are empty if the node has no speaker.
+	StatusAddresses []netip.Addr
+	Addresses       []netip.Addr
+	Interfaces      []model.Interface
+	Gateways        []netip.Addr
+	Sessions        []model.BGPSession
+}
+
+// Options describe the router.
+type Options struct {
+	Format Format
+	// Peer selects one BGPPeer by name, and Router one router by address. Without them all are selected.
+	Peer   string
+	Router netip.Addr
+	// ASN is the router's AS number. With 0, spec.asn of each BGPPeer is used.
+	ASN uint32
+	// Interface is the router's interface to neighbors with link-local addresses.
+	Interface string
+	// Running is FRR's running configuration. If it is set, the result removes stale neighbors and prefix lists.
+	Running string
+}
+
+// Generate returns the configuration of a router, and warnings that say why it may not work.
+func Generate(cluster Cluster, options Options) (text string, warnings []string, err error) {
+	configs, err := peerConfigs(cluster, options)
+	if err != nil {
+		return "", nil, err
+	}
+	warnings = slices.Clone(cluster.Unread)
+	paths := 0
+	mixedASNs := false
+	for _, config := range configs {
+		warnings = append(warnings, config.warnings(options.Format)...)
+		paths += len(config.neighbors)
+		mixedASNs = mixedASNs || config.peer.Spec.LocalASN != configs[0].peer.Spec.LocalASN
+	}
+	if options.Running != "" && len(warnings) > 0 { // a neighbor that works might be among the removed ones
+		options.Running = ""
+		warnings = append(warnings, "--running: until then the result removes nothing")
+	}
+	header, render := frrHeader, peerConfig.frr
+	if options.Format == BIRD {
+		header, render = birdHeader(paths), peerConfig.bird
+	}
+	parts := []string{header}
+	for _, config := range configs {
+		config.paths = paths
+		config.mixedASNs = mixedASNs
+		config.running = options.Running
+		parts = append(parts, render(config))
+	}
+	return strings.Join(parts, ""), warnings, nil
+}
+
+// peerConfigs returns a configuration for each BGPPeer that the options select.
+func peerConfigs(cluster Cluster, options Options) (configs []peerConfig, err error) {
+	peers := slices.DeleteFunc(slices.Clone(cluster.Peers), func(peer v1alpha1.BGPPeer) bool {
+		return options.Peer != "" && peer.Name != options.Peer
+	})
+	if len(peers) == 0 {
+		return nil, fmt.Errorf("there is no BGPPeer %s: create one (docs/tasks/bgp.md), or look at kubectl get "+
+			"bgppeers.fairlead.dev", options.Peer)
+	}
+	for i := range peers {
+		config := peerConfig{
+			peer: &peers[i], asn: options.ASN, pools: cluster.Pools, secret: cluster.Secret, routerInterface: options.Interface,
+		}
+		config.neighbors, err = neighborsOf(config.peer, cluster.Nodes, options.Router)
+		if err != nil {
+			return nil, err
+		}
+		if options.Router.IsValid() && len(config.neighbors) == 0 {
+			continue
+		}
+		if config.asn == 0 && config.peer.Spec.ASN == nil {
+			return nil, fmt.Errorf("BGPPeer %s accepts routers with any AS number: name the AS number of "+
+				"the router, for example --asn=64513", config.peer.Name)
+		}
+		if config.asn == 0 {
+			config.asn = uint32(*config.peer.Spec.ASN)
+		}
+		configs = append(configs, config)
+	}
+	if len(configs) == 0 {
+		return nil, fmt.Errorf("--router: no node has the router %s: compare it with spec.addresses of the "+
+			"BGPPeers, or with the default gateways of the nodes", options.Router)
+	}
+	return configs, nil
+}
+
+// warnings says why the configuration may not work. Each kind of warning names only the first node to which it applies.
+func (c peerConfig) warnings(format Format) (out []string) {
+	multihop := map[netip.Addr]bool{}
+	for _, kind := range []struct {
+		applies func(neighbor) bool
+		text    string
+	}{
+		{func(n neighbor) bool { return !n.addr.IsValid() }, "has not told from which address its sessions " +
+			"come: look at kubectl get bgppeers.fairlead.dev, and run the command again"},
+		{func(n neighbor) bool { return n.isLinkLocal() && c.routerInterface == "" },
+			"has a link-local address: name the router's interface to the nodes with --interface"},
+		{func(n neighbor) bool {
+			before, seen := multihop[n.addr]
+			multihop[n.addr] = n.multihop
+			return seen && before != n.multihop && c.peer.Spec.BFD
+		}, "is on a link of only some routers, and BFD differs for them: choose a router with --router"},
+		{func(n neighbor) bool { return format == BIRD && c.peer.Spec.BFD && n.multihop && !n.router.IsValid() },
+			"has several routers that are hops away, and BIRD needs its own address for BFD: choose a router with --router"},
+	} {
+		if i := slices.IndexFunc(c.neighbors, kind.applies); i >= 0 {
+			out = append(out, fmt.Sprintf("BGPPeer %s: node %s %s", c.peer.Name, c.neighbors[i].node, kind.text))
+		}
+	}
+	return out
+}
+
+// peerConfig is the configuration of a router for one BGPPeer.
+type peerConfig struct {
+	peer      *v1alpha1.BGPPeer
+	asn       uint32
+	pools     []v1alpha1.VIPPool
+	neighbors []neighbor
+	// routerInterface is the router's interface to neighbors with link-local addresses.
+	routerInterface string
+	// secret names the Secret with the passwords.
+	secret string
+	// paths counts the neighbors of all BGPPeers, and mixedASNs says that their AS numbers differ.
+	paths     int
+	mixedASNs bool
+	// running is the present configuration of the router, if it is known.
+	running string
+}
+
+func peerGroupOf(peer *v1alpha1.BGPPeer) string { return "fairlead-" + peer.Name }
+
+// hasLinkLocal reports whether a neighbor may lack an IPv4 address on its link. The next hop of its IPv4 routes is
+// then an IPv6 address (RFC 8950).
+func (c peerConfig) hasLinkLocal() bool {
+	return slices.ContainsFunc(c.neighbors, neighbor.isLinkLocal)
+}

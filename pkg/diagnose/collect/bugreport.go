@@ -1,0 +1,240 @@
+package collect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/diagnose/bugreport"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/version"
+)
+
+const (
+	// ownLabel selects the workloads and pods of Fairlead.
+	ownLabel = "app.kubernetes.io/name=fairlead"
+	// listTimeout limits a list of objects, and nodeTimeout what comes from a node, which may be dead.
+	listTimeout = time.Minute
+	nodeTimeout = 15 * time.Second
+	// So many logs are read, and so many speakers are asked, at a time.
+	logsAtOnce  = 16
+	nodesAtOnce = 100
+)
+
+// reportWriter reads a cluster into an archive.
+type reportWriter struct {
+	*Reader
+	onlyNodes []string // nodes; empty: all
+	logLines  int64
+	archive   *bugreport.Archive
+
+	// used has "KIND NAMESPACE/NAME" of the Services and ConfigMaps that concern Fairlead.
+	used     map[string]bool
+	speakers []string // nodes
+}
+
+// BugReport fills an archive. It takes logs and tables from the given nodes, or without any from all, and of each log
+// the last logLines lines. It fails only if the API server cannot be reached.
+func (r *Reader) BugReport(ctx context.Context, archive *bugreport.Archive, nodes []string, logLines int64) error {
+	server, err := r.Clients.Core.Discovery().ServerVersion()
+	_, answered := errors.AsType[*apierrors.StatusError](err)
+	switch {
+	case err == nil:
+		archive.AddText("versions.txt", fmt.Sprintf("kubectl fairlead %s\nKubernetes %s\n", version.String(), server))
+	case answered:
+		archive.Lacks("the version of Kubernetes", err)
+	default:
+		return fmt.Errorf("reach the API server: %w", err)
+	}
+	w := &reportWriter{Reader: r, onlyNodes: nodes, logLines: logLines, archive: archive, used: map[string]bool{}}
+	pods := w.addInstallation(ctx)
+	w.addAddresses(ctx)
+	addList(ctx, w, "events", w.Clients.Core.CoreV1().Events("").List, "", func(list *corev1.EventList) {
+		list.Items = slices.DeleteFunc(list.Items, func(e corev1.Event) bool { return !w.isRelevant(&e) })
+	})
+	w.addLogs(ctx, pods)
+	w.addNodes(ctx)
+	return nil
+}
+
+// addList adds the objects of a resource that have a label. visit sees the list first, and may shorten it.
+func addList[L runtime.Object](
+	ctx context.Context, w *reportWriter, resource string,
+	read func(context.Context, metav1.ListOptions) (L, error), label string, visit ...func(L),
+) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	list, err := read(ctx, metav1.ListOptions{LabelSelector: label})
+	if err != nil {
+		w.archive.Lacks(resource, err)
+		return
+	}
+	for _, f := range visit {
+		f(list)
+	}
+	w.archive.AddList(resource, list)
+}
+
+// addInstallation adds the workloads, Leases and Nodes, and returns the pods of Fairlead.
+func (w *reportWriter) addInstallation(ctx context.Context) (pods []corev1.Pod) {
+	core, system := w.Clients.Core, w.SystemNamespace
+	addList(ctx, w, "daemonsets", core.AppsV1().DaemonSets(system).List, ownLabel)
+	addList(ctx, w, "deployments", core.AppsV1().Deployments(system).List, ownLabel)
+	addList(ctx, w, "pods", core.CoreV1().Pods(system).List, ownLabel, func(list *corev1.PodList) { pods = list.Items })
+	addList(ctx, w, "nodes", core.CoreV1().Nodes().List, "", func(list *corev1.NodeList) {
+		for _, node := range list.Items {
+			w.speakers = append(w.speakers, node.Name)
+		}
+	})
+	addList(ctx, w, "leases", core.CoordinationV1().Leases(system).List, "", func(list *coordinationv1.LeaseList) {
+		w.speakers = nil // a node without a heartbeat has no speaker
+		for _, lease := range list.Items {
+			if node, is := strings.CutPrefix(lease.Name, election.HeartbeatName("")); is {
+				w.speakers = append(w.speakers, node)
+			}
+		}
+		if len(w.speakers) == 0 {
+			w.archive.Lacks("speakers", fmt.Errorf("namespace %s has no Lease of a speaker: if Fairlead runs in "+
+				"another namespace, set --system-namespace", system))
+		}
+	})
+	return pods
+}
+
+// addAddresses adds Fairlead's resources, and the objects that ask for addresses.
+func (w *reportWriter) addAddresses(ctx context.Context) {
+	own, core := w.Clients.Fairlead.FairleadV1alpha1(), w.Clients.Core
+	addList(ctx, w, "vippools", own.VIPPools().List, "")
+	addList(ctx, w, "bgppeers", own.BGPPeers().List, "")
+	configMaps := map[string]bool{}
+	addList(ctx, w, "vips", own.VIPs().List, "", func(list *v1alpha1.VIPList) {
+		for _, vip := range list.Items {
+			for _, f := range vip.Spec.Frontends {
+				w.used["Service "+f.Service.Namespace+"/"+f.Service.Name] = true
+			}
+			for _, owner := range vip.Spec.Owners {
+				if owner.Kind == v1alpha1.OwnerConfigMap {
+					configMaps[owner.Namespace+"/"+owner.Name] = true
+				}
+			}
+		}
+	})
+	addList(ctx, w, "services", core.CoreV1().Services("").List, "", func(list *corev1.ServiceList) {
+		list.Items = slices.DeleteFunc(list.Items, func(s corev1.Service) bool {
+			name := "Service " + s.Namespace + "/" + s.Name
+			w.used[name] = w.used[name] || s.Spec.Type == corev1.ServiceTypeLoadBalancer
+			return !w.used[name]
+		})
+	})
+	addList(ctx, w, "endpointslices", core.DiscoveryV1().EndpointSlices("").List, discoveryv1.LabelServiceName,
+		func(list *discoveryv1.EndpointSliceList) {
+			list.Items = slices.DeleteFunc(list.Items, func(s discoveryv1.EndpointSlice) bool {
+				return !w.used["Service "+s.Namespace+"/"+s.Labels[discoveryv1.LabelServiceName]]
+			})
+		})
+	for _, name := range slices.Sorted(maps.Keys(configMaps)) {
+		namespace, short, _ := strings.Cut(name, "/")
+		addList(ctx, w, "configmaps/"+name, func(ctx context.Context, _ metav1.ListOptions) (*corev1.ConfigMapList, error) {
+			item, err := core.CoreV1().ConfigMaps(namespace).Get(ctx, short, metav1.GetOptions{})
+			if err != nil {
+				return nil, err
+			}
+			return &corev1.ConfigMapList{Items: []corev1.ConfigMap{*item}}, nil
+		}, "")
+	}
+}
+
+// isRelevant reports whether an event is by Fairlead, or about its pods, its Services or a Node.
+func (w *reportWriter) isRelevant(event *corev1.Event) bool {
+	about := event.InvolvedObject
+	return strings.HasPrefix(event.Source.Component, "fairlead-") || about.Kind == "Node" ||
+		about.Namespace == w.SystemNamespace && strings.HasPrefix(about.Name, "fairlead-") ||
+		w.used[about.Kind+" "+about.Namespace+"/"+about.Name]
+}
+
+// addLogs adds the logs of Fairlead's containers, and of their last runs.
+func (w *reportWriter) addLogs(ctx context.Context, pods []corev1.Pod) {
+	var group errgroup.Group
+	group.SetLimit(logsAtOnce)
+	for _, pod := range pods {
+		component := pod.Labels["app.kubernetes.io/component"]
+		if (component == "speaker" || component == "relay") && len(w.onlyNodes) > 0 &&
+			!slices.Contains(w.onlyNodes, pod.Spec.NodeName) {
+			continue
+		}
+		statuses := slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses)
+		for _, container := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
+			if !bugreport.IsOwnCommand(container.Command) {
+				continue
+			}
+			group.Go(func() error {
+				w.addLog(ctx, pod.Name, container.Name, false)
+				return nil
+			})
+			if slices.ContainsFunc(statuses, func(s corev1.ContainerStatus) bool {
+				return s.Name == container.Name && s.RestartCount > 0
+			}) {
+				group.Go(func() error {
+					w.addLog(ctx, pod.Name, container.Name, true)
+					return nil
+				})
+			}
+		}
+	}
+	_ = group.Wait() // the archive has the errors
+}
+
+func (w *reportWriter) addLog(ctx context.Context, pod, container string, previous bool) {
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	name := "logs/" + pod + "/" + container + ".log"
+	if previous {
+		name = "logs/" + pod + "/" + container + ".previous.log"
+	}
+	result := w.Clients.Core.CoreV1().Pods(w.SystemNamespace).GetLogs(pod,
+		&corev1.PodLogOptions{Container: container, Previous: previous, TailLines: &w.logLines}).Do(ctx)
+	if text, err := result.Raw(); err != nil {
+		w.archive.Lacks(name, result.Error()) // has the message of the API server
+	} else {
+		w.archive.AddText(name, string(text))
+	}
+}
+
+// addNodes adds what the speakers know about their nodes.
+func (w *reportWriter) addNodes(ctx context.Context) {
+	nodes := w.speakers
+	if len(w.onlyNodes) > 0 {
+		nodes = slices.Compact(slices.Sorted(slices.Values(w.onlyNodes)))
+	}
+	for batch := range slices.Chunk(nodes, nodesAtOnce) {
+		ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+		replies, err := kube.Ask[bugreport.Node](ctx, w.Clients, batch, bugreport.Topic, nil)
+		cancel()
+		if err != nil {
+			w.archive.Lacks(fmt.Sprintf("the tables and checks of %d nodes", len(batch)), err)
+		}
+		for node, reply := range replies {
+			if reply.Err != nil {
+				w.archive.Lacks("the table and check of node "+node, reply.Err)
+			}
+			for name, text := range reply.Answer.Files {
+				w.archive.AddText("nodes/"+node+path.Clean("/"+name), text)
+			}
+		}
+	}
+}

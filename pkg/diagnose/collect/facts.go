@@ -1,0 +1,193 @@
+// Package collect reads the cluster for the commands of kubectl fairlead: why, status, top, test, report and
+// router-config. It lists objects with the user's rights, and asks speakers by NodeQueries. The packages explain and
+// connectivity judge what it has read. It writes nothing but NodeQueries.
+package collect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/kube"
+)
+
+// Reader reads one cluster.
+type Reader struct {
+	Clients *kube.Clients
+	// SystemNamespace is where Fairlead runs. DefaultNamespace is for Services that are named without a namespace.
+	SystemNamespace, DefaultNamespace string
+	// Now returns the time on the API server's clock.
+	Now func() time.Time
+}
+
+// Facts reads the state of the cluster. Only VIPs are required; missing rights for other objects
+// are noted in Unread.
+func (r *Reader) Facts(ctx context.Context) (explain.Facts, error) {
+	facts := explain.Facts{Events: map[string][]corev1.Event{}}
+	needsSlices, err := r.readVIPs(ctx, &facts)
+	if err != nil {
+		return facts, fmt.Errorf("read VIPs: %w", err)
+	}
+	recordUnread(&facts, r.readNodes(ctx, &facts), "candidates and excluded nodes are not shown")
+	facts.Now = r.Now() // heartbeats must not age while later requests take their time
+	recordUnread(&facts, r.readLeases(ctx, &facts),
+		"the holder is taken from the VIP's status; moves, speakers and other nodes are not shown")
+	if facts.Heartbeats != nil && len(facts.Heartbeats) == 0 {
+		facts.Unread = append(facts.Unread, fmt.Sprintf("namespace %s has no Lease of a speaker: "+
+			"if Fairlead runs in another namespace, set --system-namespace", r.SystemNamespace))
+	}
+	if needsSlices {
+		recordUnread(&facts, r.readSlices(ctx, &facts),
+			"other nodes are not shown for Services with externalTrafficPolicy Local")
+	}
+	return facts, nil
+}
+
+// recordUnread records a failed request, and what the output lacks because of it. It does nothing without an error.
+func recordUnread(facts *explain.Facts, err error, consequence string) {
+	if err != nil {
+		facts.Unread = append(facts.Unread, fmt.Sprintf("%v: %s", err, consequence))
+	}
+}
+
+// readVIPs also reports whether EndpointSlices decide the candidates of any VIP.
+func (r *Reader) readVIPs(ctx context.Context, facts *explain.Facts) (needsSlices bool, err error) {
+	vips, err := r.Clients.Fairlead.FairleadV1alpha1().VIPs().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return false, err
+	}
+	for i := range vips.Items {
+		vip := &vips.Items[i]
+		if _, err := viprequest.ParseVIPName(vip.Name); err != nil || vip.DeletionTimestamp != nil {
+			continue
+		}
+		facts.VIPs = append(facts.VIPs, vip)
+		needsSlices = needsSlices || slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
+			return f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal || vip.Spec.WithdrawWithoutBackends
+		})
+	}
+	slices.SortFunc(facts.VIPs, func(a, b *v1alpha1.VIP) int {
+		return cmp.Compare(a.Name, b.Name)
+	})
+	return needsSlices, nil
+}
+
+func (r *Reader) readPools(ctx context.Context, facts *explain.Facts) error {
+	list, err := r.Clients.Fairlead.FairleadV1alpha1().VIPPools().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return err
+	}
+	facts.Pools = make(map[string]*v1alpha1.VIPPool, len(list.Items))
+	for i := range list.Items {
+		facts.Pools[list.Items[i].Name] = &list.Items[i]
+	}
+	return nil
+}
+
+// readNodeEvents reads what speakers have said about their Nodes.
+func (r *Reader) readNodeEvents(ctx context.Context, facts *explain.Facts) error {
+	list, err := r.Clients.Core.CoreV1().Events(metav1.NamespaceDefault).List(ctx,
+		metav1.ListOptions{FieldSelector: "involvedObject.kind=Node,source=fairlead-speaker"})
+	if err != nil {
+		return err
+	}
+	facts.NodeEvents = map[string][]corev1.Event{}
+	for _, event := range list.Items {
+		facts.NodeEvents[event.InvolvedObject.Name] = append(facts.NodeEvents[event.InvolvedObject.Name], event)
+	}
+	return nil
+}
+
+func (r *Reader) readNodes(ctx context.Context, facts *explain.Facts) error {
+	list, err := r.Clients.Core.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return err
+	}
+	facts.Nodes = make([]*corev1.Node, 0, len(list.Items))
+	for i := range list.Items {
+		facts.Nodes = append(facts.Nodes, &list.Items[i])
+	}
+	return nil
+}
+
+func (r *Reader) readLeases(ctx context.Context, facts *explain.Facts) error {
+	list, err := r.Clients.Core.CoordinationV1().Leases(r.SystemNamespace).List(ctx,
+		metav1.ListOptions{LabelSelector: election.LabelLease})
+	if err != nil {
+		return err
+	}
+	facts.Heartbeats = map[string]election.Heartbeat{}
+	facts.HolderLeases = map[string]election.Holding{}
+	successions := election.Successions{}
+	for i := range list.Items {
+		lease := &list.Items[i]
+		if node, isHeartbeat := strings.CutPrefix(lease.Name,
+			election.HeartbeatName("")); isHeartbeat {
+			heartbeat, err := election.ReadHeartbeat(node, lease)
+			err = errors.Join(err, successions.Read(node, lease))
+			if err != nil {
+				facts.Unread = append(facts.Unread,
+					fmt.Sprintf("Lease %s/%s: %v", lease.Namespace, lease.Name, err))
+			}
+			facts.Heartbeats[node] = heartbeat
+		}
+	}
+	for i := range list.Items {
+		lease := &list.Items[i]
+		if vip, isHolderLease := strings.CutPrefix(lease.Name,
+			election.HolderLeaseName("")); isHolderLease &&
+			lease.Labels[election.LabelLease] == election.KindHolder {
+			facts.HolderLeases[vip] = election.ReadHolder(lease, successions)
+		}
+	}
+	return nil
+}
+
+func (r *Reader) readSlices(ctx context.Context, facts *explain.Facts) error {
+	all := r.Clients.Core.DiscoveryV1().EndpointSlices(metav1.NamespaceAll)
+	list, err := all.List(ctx, metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName})
+	if err != nil {
+		return err
+	}
+	facts.Slices = map[types.NamespacedName][]*discoveryv1.EndpointSlice{}
+	for i := range list.Items {
+		slice := &list.Items[i]
+		service := types.NamespacedName{
+			Namespace: slice.Namespace, Name: slice.Labels[discoveryv1.LabelServiceName],
+		}
+		facts.Slices[service] = append(facts.Slices[service], slice)
+	}
+	return nil
+}
+
+// readEvents reads the events of VIPs and nodes. Events of cluster-scoped objects are in the default
+// namespace.
+func (r *Reader) readEvents(ctx context.Context, facts *explain.Facts, vips []string) {
+	for _, vip := range vips {
+		selector := fields.Set{
+			"involvedObject.kind": "VIP", "involvedObject.name": vip,
+		}.AsSelector().String()
+		list, err := r.Clients.Core.CoreV1().Events(metav1.NamespaceDefault).List(ctx,
+			metav1.ListOptions{FieldSelector: selector})
+		if err != nil {
+			recordUnread(facts, err, "recent events are not shown")
+			return
+		}
+		facts.Events[vip] = list.Items
+	}
+	recordUnread(facts, r.readNodeEvents(ctx, facts), "repairs on the nodes are not shown")
+}

@@ -1,0 +1,91 @@
+package collect
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+)
+
+// FindVIPs returns the names of the VIPs that arg stands for: an address in any notation, the name
+// of a VIP or of a reservation, or a Service. A Service stands for all its VIPs, and is returned too.
+func (r *Reader) FindVIPs(
+	ctx context.Context, facts explain.Facts, arg string,
+) (names []string, service types.NamespacedName, err error) {
+	exists := func(name string) ([]string, types.NamespacedName, error) {
+		if !slices.ContainsFunc(facts.VIPs,
+			func(vip *v1alpha1.VIP) bool { return vip.Name == name }) {
+			return nil, service, fmt.Errorf("there is no VIP %s: kubectl get vips.fairlead.dev lists all VIPs", arg)
+		}
+		return []string{name}, service, nil
+	}
+	if addr, err := netip.ParseAddr(arg); err == nil {
+		return exists(viprequest.VIPName(addr.Unmap()))
+	}
+	if _, err := viprequest.ParseVIPName(arg); err == nil {
+		return exists(arg)
+	}
+	namespace, name, qualified := strings.Cut(arg, "/")
+	if !qualified {
+		namespace, name = r.DefaultNamespace, arg
+		reservation, err := r.Clients.Fairlead.FairleadV1alpha1().VIPs().Get(ctx, arg,
+			metav1.GetOptions{})
+		if addr, errParse := netip.ParseAddr(reservedAddr(reservation, err)); errParse == nil {
+			return exists(viprequest.VIPName(addr))
+		}
+	}
+	for _, vip := range facts.VIPs {
+		if slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
+			return f.Service.Namespace == namespace && f.Service.Name == name
+		}) {
+			names = append(names, vip.Name)
+		}
+	}
+	if len(names) > 0 {
+		return names, types.NamespacedName{Namespace: namespace, Name: name}, nil
+	}
+	return nil, service, r.explainMissingVIP(ctx, namespace, name)
+}
+
+// reservedAddr returns the address of a reservation, or an empty string if there is no such
+// reservation.
+func reservedAddr(reservation *v1alpha1.VIP, err error) string {
+	if err != nil {
+		return ""
+	}
+	return reservation.Spec.Address
+}
+
+// explainMissingVIP says why a Service has no VIP. If the Service exists, the error is a PendingError.
+func (r *Reader) explainMissingVIP(ctx context.Context, namespace, name string) error {
+	service, err := r.Clients.Core.CoreV1().Services(namespace).Get(ctx, name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		return fmt.Errorf("there is no VIP, no reservation and no Service %[2]s/%[1]s with the "+
+			"name %[1]s: give an address, or a Service as namespace/name",
+			name, namespace, name)
+	}
+	if err != nil {
+		return fmt.Errorf("look why Service %s/%s has no VIP: %w", namespace, name, err)
+	}
+	s := statusReader{Reader: r, installation: explain.Installation{Namespace: r.SystemNamespace}}
+	s.recordRead("vippools", s.readPools(ctx, &s.facts))
+	s.readDeployments(ctx)
+	s.facts.Now = s.Now()
+	s.readLeader(ctx)
+	text := fmt.Sprintf("Service %s/%s has no VIP: %s", namespace, name, explain.Pending(s.facts, s.installation, service))
+	return &PendingError{text}
+}
+
+// PendingError says why an existing Service has no VIP.
+type PendingError struct{ message string }
+
+func (e *PendingError) Error() string { return e.message }

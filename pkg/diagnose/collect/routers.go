@@ -1,0 +1,53 @@
+package collect
+
+import (
+	"context"
+	"fmt"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/routerconfig"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/kube"
+)
+
+// BGPCluster reads what the configuration of a router depends on.
+func (r *Reader) BGPCluster(ctx context.Context) (routerconfig.Cluster, error) {
+	var facts explain.Facts
+	if err := r.readNodes(ctx, &facts); err != nil {
+		return routerconfig.Cluster{}, fmt.Errorf("read Nodes: %w", err)
+	}
+	recordUnread(&facts, r.readLeases(ctx, &facts), "the neighbours are the addresses of the Node objects")
+	peers, pools, err := r.readPeersAndPools(ctx)
+	if err != nil {
+		return routerconfig.Cluster{}, err
+	}
+	cluster := routerconfig.Cluster{Peers: peers, Pools: pools, Secret: kube.BGPSecret, Unread: facts.Unread}
+	for _, node := range facts.Nodes {
+		info := facts.Heartbeats[node.Name].Info
+		cluster.Nodes = append(cluster.Nodes, routerconfig.Node{
+			Name: node.Name, Labels: node.Labels, StatusAddresses: kube.NodeAddresses(node),
+			Addresses: info.Addresses, Interfaces: info.Interfaces, Gateways: info.Gateways, Sessions: info.Sessions,
+		})
+	}
+	return cluster, nil
+}
+
+func (r *Reader) readPeersAndPools(ctx context.Context) ([]v1alpha1.BGPPeer, []v1alpha1.VIPPool, error) {
+	api := r.Clients.Fairlead.FairleadV1alpha1()
+	peers, err := api.BGPPeers().List(ctx, metav1.ListOptions{})
+	if apierrors.IsNotFound(err) {
+		return nil, nil, fmt.Errorf("this cluster has no resource BGPPeer: install this version of Fairlead, "+
+			"with its definitions: %w", err)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("read BGPPeers: %w", err)
+	}
+	pools, err := api.VIPPools().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, nil, fmt.Errorf("read VIPPools: %w", err)
+	}
+	return peers.Items, pools.Items, nil
+}

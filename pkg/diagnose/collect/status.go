@@ -1,0 +1,131 @@
+package collect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/version"
+)
+
+// statusReader reads an installation once.
+type statusReader struct {
+	*Reader
+	facts        explain.Facts
+	installation explain.Installation
+	refused      bool // the caller lacks a right
+}
+
+// statusTimeout limits one reading of the status, so that a silent API server does not outlast --timeout for long.
+const statusTimeout = time.Minute
+
+// Status reads and judges the installation. refused says that the user lacks a right, so that another attempt is useless.
+func (r *Reader) Status(ctx context.Context, ignoreServices bool) (status explain.Status, refused bool, err error) {
+	s := statusReader{Reader: r}
+	status, err = s.readStatus(ctx, ignoreServices)
+	return status, s.refused, err
+}
+
+func (s *statusReader) readStatus(ctx context.Context, ignoreServices bool) (explain.Status, error) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	s.installation = explain.Installation{Namespace: s.SystemNamespace, Plugin: version.String(), IgnoreServices: ignoreServices}
+	// Services come before VIPs, and VIPs before Leases, in the order in which a change spreads: an object that a
+	// later list lacks would look like a problem.
+	services, err := s.Clients.Core.CoreV1().Services(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
+	if answer := apierrors.APIStatus(nil); err != nil && (!errors.As(err, &answer) || apierrors.IsUnauthorized(err)) {
+		s.refused = apierrors.IsUnauthorized(err)
+		return explain.Status{}, fmt.Errorf("ask the API server: %w", err)
+	}
+	if s.recordRead("services", err) {
+		s.installation.Services = nonNil(services.Items)
+	}
+	needsSlices, err := s.readVIPs(ctx, &s.facts)
+	if s.recordRead("vips", err) || apierrors.IsNotFound(err) {
+		s.facts.VIPs = nonNil(s.facts.VIPs)
+	}
+	if needsSlices {
+		s.recordRead("endpointslices", s.readSlices(ctx, &s.facts))
+	}
+	err = s.readPools(ctx, &s.facts)
+	if !s.recordRead("vippools", err) && apierrors.IsNotFound(err) {
+		s.facts.Pools = map[string]*v1alpha1.VIPPool{}
+	}
+	peers, err := s.Clients.Fairlead.FairleadV1alpha1().BGPPeers().List(ctx, metav1.ListOptions{})
+	switch {
+	case s.recordRead("bgppeers", err):
+		s.installation.Peers = nonNil(peers.Items)
+	case apierrors.IsNotFound(err):
+		s.installation.Peers = []v1alpha1.BGPPeer{}
+	}
+	s.recordRead("nodes", s.readNodes(ctx, &s.facts))
+	s.recordRead("events", s.readNodeEvents(ctx, &s.facts))
+	s.readWorkloads(ctx)
+	s.facts.Now = s.Now()
+	s.recordRead("leases", s.readLeases(ctx, &s.facts))
+	s.readLeader(ctx)
+	return explain.Survey(s.facts, s.installation), nil
+}
+
+func (s *statusReader) readLeader(ctx context.Context) {
+	lease, err := s.Clients.Core.CoordinationV1().Leases(s.SystemNamespace).Get(ctx, "fairlead-controller", metav1.GetOptions{})
+	switch {
+	case apierrors.IsNotFound(err):
+		s.installation.Leader = &coordinationv1.Lease{}
+	case s.recordRead("leases", err):
+		s.installation.Leader = lease
+	}
+}
+
+// ownWorkloads selects the workloads of Fairlead.
+var ownWorkloads = metav1.ListOptions{LabelSelector: ownLabel}
+
+func (s *statusReader) readDeployments(ctx context.Context) {
+	deployments, err := s.Clients.Core.AppsV1().Deployments(s.SystemNamespace).List(ctx, ownWorkloads)
+	if s.recordRead("deployments", err) {
+		s.installation.Deployments = nonNil(deployments.Items)
+	}
+}
+
+func (s *statusReader) readWorkloads(ctx context.Context) {
+	s.readDeployments(ctx)
+	daemonSets, err := s.Clients.Core.AppsV1().DaemonSets(s.SystemNamespace).List(ctx, ownWorkloads)
+	if s.recordRead("daemonsets", err) {
+		s.installation.DaemonSets = nonNil(daemonSets.Items)
+	}
+	pods, err := s.Clients.Core.CoreV1().Pods(s.SystemNamespace).List(ctx, ownWorkloads)
+	if s.recordRead("pods", err) {
+		s.installation.Pods = pods.Items
+	}
+}
+
+// recordRead reports whether a request succeeded, and records a failure.
+func (s *statusReader) recordRead(resource string, err error) bool {
+	switch {
+	case err == nil:
+		return true
+	case apierrors.IsNotFound(err):
+		s.installation.Undefined = append(s.installation.Undefined, resource)
+	case apierrors.IsForbidden(err):
+		s.refused = true
+		recordUnread(&s.facts, err, "the roles fairlead-on-call have the right")
+	default:
+		recordUnread(&s.facts, fmt.Errorf("read %s: %w", resource, err), "try again")
+	}
+	return false
+}
+
+// nonNil turns nil into an empty list, because package explain takes nil for a list that could not be read.
+func nonNil[T any](list []T) []T {
+	if list == nil {
+		return []T{}
+	}
+	return list
+}

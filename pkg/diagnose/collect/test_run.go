@@ -1,0 +1,114 @@
+package collect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/kube"
+)
+
+// speakerPort is the default port of a speaker's metrics.
+const speakerPort = 7473
+
+// TestOptions are the flags of kubectl fairlead test.
+type TestOptions struct {
+	// Nodes are the nodes to askNodes, of those that announce the VIP by BGP. If it is empty, some are chosen.
+	Nodes []string
+	// NoConnect says that this machine is no client.
+	NoConnect bool
+	Request   connectivity.Request
+}
+
+// tester prepares and runs one connectivity test.
+type tester struct {
+	*Reader
+	options  TestOptions
+	question connectivity.Question
+	facts    connectivity.Facts
+}
+
+// Test reads the cluster, and tests the connectivity of the VIPs that arg stands for: see FindVIPs.
+func (r *Reader) Test(ctx context.Context, arg string, options TestOptions) (connectivity.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, connectivity.Timeout) // deleting the NodeQueries may take a second more
+	defer cancel()
+	t := &tester{Reader: r, options: options, facts: connectivity.Facts{Request: options.Request}}
+	read, err := t.Facts(ctx)
+	if err != nil {
+		return connectivity.Result{}, err
+	}
+	names, service, err := t.FindVIPs(ctx, read, arg)
+	if _, pending := errors.AsType[*PendingError](err); pending {
+		return connectivity.Result{Subject: arg, Broken: true, Summary: "Broken: " + err.Error(), Paths: []connectivity.Path{}}, nil
+	}
+	if err != nil {
+		return connectivity.Result{}, err
+	}
+	cluster := explain.New(read)
+	if service.Name == "" {
+		t.question.VIP = names[0]
+		t.facts.Subject = cluster.VIP(names[0]).Spec.Address
+	} else {
+		t.question.Service = service.String()
+		t.facts.Subject = service.String()
+	}
+	t.facts.Unread = read.Unread
+	t.facts.Speakers = cluster.Speakers()
+	for _, node := range t.options.Nodes {
+		if _, lives := t.facts.Speakers[node]; !lives && read.Heartbeats != nil {
+			return connectivity.Result{}, fmt.Errorf("--nodes has %q, where no speaker runs: kubectl fairlead why %s lists "+
+				"the nodes", node, arg)
+		}
+	}
+	return t.run(ctx, cluster, read, names), nil
+}
+
+// run chooses the nodes to askNodes, and tests the VIPs with the given names.
+func (t *tester) run(ctx context.Context, cluster *explain.Cluster, read explain.Facts, names []string) connectivity.Result {
+	t.readServices(ctx, cluster, names)
+	var nodes []string
+	for _, name := range names {
+		way, asked := t.planVIP(cluster, cluster.VIP(name))
+		way.RoutesUnread = way.VIP.Spec.ByBGP() && !cluster.KnowsNodes(way.VIP)
+		addr, _ := netip.ParseAddr(way.VIP.Spec.Address) // the API server has checked it
+		way.Beside = speakerAddress(read, asked, addr)
+		t.facts.Ways = append(t.facts.Ways, way)
+		nodes = append(nodes, asked...)
+	}
+	nodes = slices.Compact(slices.Sorted(slices.Values(append(nodes, t.nodesOfPods()...))))
+	test := connectivity.Test{Facts: t.facts, Question: t.question, Nodes: nodes, Ask: t.askNodes, Connect: !t.options.NoConnect}
+	return test.Run(ctx)
+}
+
+// speakerAddress returns the speaker's port on the first node, in the family of a VIP, or an invalid one.
+func speakerAddress(read explain.Facts, nodes []string, vip netip.Addr) netip.AddrPort {
+	for _, node := range read.Nodes {
+		for _, addr := range kube.NodeAddresses(node) {
+			if len(nodes) > 0 && node.Name == nodes[0] && addr.Is4() == vip.Is4() {
+				return netip.AddrPortFrom(addr, speakerPort)
+			}
+		}
+	}
+	return netip.AddrPort{}
+}
+
+// askNodes returns the findings of some nodes.
+func (t *tester) askNodes(ctx context.Context, nodes []string, question connectivity.Question) connectivity.Replies {
+	replies, err := kube.Ask[connectivity.Findings](ctx, t.Clients, nodes, connectivity.Topic, question)
+	found := connectivity.Replies{Findings: map[string]connectivity.Findings{}, Failures: map[string]error{}, Err: err}
+	for _, node := range nodes {
+		switch reply := replies[node]; {
+		case err != nil:
+			found.Failures[node] = errors.New("it was not asked")
+		case reply.Err != nil:
+			found.Failures[node] = reply.Err
+		default:
+			found.Findings[node] = reply.Answer
+		}
+	}
+	return found
+}

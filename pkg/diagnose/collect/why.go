@@ -1,0 +1,45 @@
+package collect
+
+import (
+	"context"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+)
+
+// Why explains each VIP that arg stands for: see FindVIPs.
+func (r *Reader) Why(ctx context.Context, arg string) ([]explain.Answer, error) {
+	facts, err := r.Facts(ctx)
+	if err != nil {
+		return nil, err
+	}
+	names, serviceName, err := r.FindVIPs(ctx, facts, arg)
+	if err != nil {
+		return nil, err
+	}
+	service := r.readService(ctx, &facts, serviceName)
+	recordUnread(&facts, r.readPools(ctx, &facts), "the conditions of the pool are not shown")
+	r.readEvents(ctx, &facts, names)
+	cluster := explain.New(facts)
+	var answers []explain.Answer
+	for _, name := range names {
+		answers = append(answers, cluster.ExplainFor(cluster.VIP(name), service))
+	}
+	return answers, nil
+}
+
+// readService returns nil for an empty name. A Service that cannot be read has only its name.
+func (r *Reader) readService(ctx context.Context, facts *explain.Facts, name types.NamespacedName) *corev1.Service {
+	if name.Name == "" {
+		return nil
+	}
+	service, err := r.Clients.Core.CoreV1().Services(name.Namespace).Get(ctx, name.Name, metav1.GetOptions{})
+	if err != nil {
+		recordUnread(facts, err, "target ports are not shown")
+		return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: name.Namespace, Name: name.Name}}
+	}
+	return service
+}

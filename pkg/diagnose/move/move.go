@@ -1,0 +1,178 @@
+// Package move hands a VIP over to another node, for kubectl fairlead move and rebalance. It sets the annotation
+// fairlead.dev/move-to, waits until the VIP's status names the node, and removes the annotation again.
+package move
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/kube"
+)
+
+const (
+	pollInterval = 200 * time.Millisecond
+	// cancelTimeout bounds the removal of the annotation.
+	cancelTimeout = 10 * time.Second
+)
+
+// FailedError says that a move was refused, or did not happen in time. Other errors come from the API server.
+type FailedError struct{ Err error }
+
+func (e *FailedError) Error() string { return e.Err.Error() }
+
+func (e *FailedError) Unwrap() error { return e.Err }
+
+// Mover moves VIPs to other nodes.
+type Mover struct {
+	// Cluster is the state before the first move.
+	Cluster *explain.Cluster
+
+	clients *kube.Clients
+	out     io.Writer
+	timeout time.Duration
+}
+
+// New returns a Mover that waits up to timeout for each VIP, and writes a line about each to out. Moves need complete
+// facts, so it fails if anything could not be read.
+func New(clients *kube.Clients, facts explain.Facts, out io.Writer, timeout time.Duration) (*Mover, error) {
+	if len(facts.Unread) > 0 {
+		return nil, errors.New("nothing was moved, because some data could not be read: " + strings.Join(facts.Unread, "; "))
+	}
+	return &Mover{Cluster: explain.New(facts), clients: clients, out: out, timeout: timeout}, nil
+}
+
+// MoveAll moves VIPs to a node, one after the other. It checks all of them before the first one moves.
+func (m *Mover) MoveAll(ctx context.Context, names []string, node string) error {
+	for _, name := range names {
+		if err := m.Cluster.CheckMove(m.Cluster.VIP(name), node); err != nil {
+			return &FailedError{err}
+		}
+	}
+	for _, name := range names {
+		if err := m.Move(ctx, name, node); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Move moves a VIP to a node and prints the result. It always removes the annotation.
+func (m *Mover) Move(ctx context.Context, name, node string) (err error) {
+	vip, err := m.get(ctx, name)
+	if err != nil {
+		return err
+	}
+	addr := vip.Spec.Address
+	from := cmp.Or(vip.Status.Node, m.Cluster.Holder(name))
+	if err := m.Cluster.CheckMove(vip, node); err != nil {
+		return &FailedError{err}
+	}
+	if vip.Status.Node == node {
+		fmt.Fprintf(m.out, "%s is already on %s\n", addr, node)
+		return nil
+	}
+	defer func() {
+		err = errors.Join(err, m.cancelRequest(context.WithoutCancel(ctx), name, node))
+	}()
+	started := time.Now()
+	if err := m.requestMove(ctx, name, node); err != nil {
+		return err
+	}
+	if err := m.waitForMove(ctx, name, node); err != nil {
+		return &FailedError{fmt.Errorf("%s did not move from %s to %s: %w; "+
+			"kubectl fairlead why %s shows its state",
+			addr, from, node, err, addr)}
+	}
+	fmt.Fprintf(m.out, "%s moved from %s to %s in %s\n",
+		addr, from, node, time.Since(started).Round(100*time.Millisecond))
+	return nil
+}
+
+func (m *Mover) get(ctx context.Context, name string) (*v1alpha1.VIP, error) {
+	vip, err := m.clients.Fairlead.FairleadV1alpha1().VIPs().Get(ctx, name,
+		metav1.GetOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("read VIP %s: %w", name, err)
+	}
+	return vip, nil
+}
+
+func (m *Mover) requestMove(ctx context.Context, name, node string) error {
+	patch, err := json.Marshal(
+		map[string]any{
+			"metadata": map[string]any{
+				"annotations": map[string]any{v1alpha1.AnnotationMoveTo: node},
+			},
+		},
+	)
+	if err != nil {
+		return err
+	}
+	_, err = m.clients.Fairlead.FairleadV1alpha1().VIPs().Patch(ctx, name,
+		types.MergePatchType, patch, metav1.PatchOptions{})
+	if err != nil {
+		return fmt.Errorf("request the move of VIP %s: %w", name, err)
+	}
+	return nil
+}
+
+// waitForMove waits until the status of a VIP names the node.
+func (m *Mover) waitForMove(ctx context.Context, name, node string) error {
+	limited, cancel := context.WithTimeoutCause(ctx, m.timeout,
+		fmt.Errorf("timed out after %s", m.timeout))
+	defer cancel()
+	var failed error
+	for {
+		vip, err := m.get(limited, name)
+		switch {
+		case err == nil && vip.Status.Node == node:
+			return nil
+		case apierrors.IsNotFound(err):
+			return err
+		case err != nil && limited.Err() == nil:
+			failed = err
+		}
+		select {
+		case <-limited.Done():
+			return errors.Join(context.Cause(limited), failed)
+		case <-time.After(pollInterval):
+		}
+	}
+}
+
+// cancelRequest removes the annotation, unless its value has changed.
+func (m *Mover) cancelRequest(ctx context.Context, name, node string) error {
+	ctx, cancel := context.WithTimeout(ctx, cancelTimeout)
+	defer cancel()
+	path := "/metadata/annotations/" + strings.ReplaceAll(v1alpha1.AnnotationMoveTo, "/", "~1")
+	patch, err := json.Marshal([]map[string]string{
+		{"op": "test", "path": path, "value": node}, {"op": "remove", "path": path},
+	})
+	if err != nil {
+		return err
+	}
+	_, err = m.clients.Fairlead.FairleadV1alpha1().VIPs().Patch(ctx, name,
+		types.JSONPatchType, patch, metav1.PatchOptions{})
+	if err == nil || apierrors.IsNotFound(err) {
+		return nil
+	}
+	if vip, again := m.get(ctx, name); again == nil &&
+		vip.Annotations[v1alpha1.AnnotationMoveTo] != node {
+		return nil
+	}
+	return fmt.Errorf("VIP %s still has annotation %s=%s and moves to this node whenever "+
+		"possible: remove the annotation with kubectl annotate vips.fairlead.dev %s %s-: %w",
+		name, v1alpha1.AnnotationMoveTo, node, name, v1alpha1.AnnotationMoveTo, err)
+}
