@@ -80,7 +80,8 @@ func runConvert(cmd *cobra.Command, files []string) error {
 		if err != nil {
 			return err
 		}
-		inputs, size = append(inputs, input), size+len(input.YAML)
+		inputs = append(inputs, input)
+		size = size + len(input.YAML)
 	}
 	result, err := convert.Convert(inputs...)
 	if err != nil {

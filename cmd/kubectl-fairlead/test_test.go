@@ -30,7 +30,7 @@ import (
 // startSpeakers starts the speakers of some nodes. On n1 the only backend of shop/web has an outcome.
 func (f *fakeCluster) startSpeakers(t *testing.T, outcome connectivity.Outcome, nodes ...string) {
 	for _, node := range nodes {
-		saw := &connectivity.VIPFindings{Asked: true, MAC: "02:01"}
+		saw := &connectivity.VIPFindings{Probed: true, MAC: "02:01"}
 		if node == "n1" {
 			saw = &connectivity.VIPFindings{Serves: true, Network: netip.MustParsePrefix("192.0.2.0/24"),
 				Ports: map[string]*connectivity.PortFindings{"80/TCP": {Backends: []connectivity.Backend{

@@ -51,7 +51,8 @@ func (c peerConfig) frr() string {
 // frrNeighbors returns the lines of the peer group and its neighbors.
 func (c peerConfig) frrNeighbors() string {
 	var b strings.Builder
-	group, spec := peerGroupOf(c.peer), c.peer.Spec
+	group := peerGroupOf(c.peer)
+	spec := c.peer.Spec
 	line := func(format string, args ...any) { fmt.Fprintf(&b, " neighbor "+format+"\n", args...) }
 	line("%s peer-group", group)
 	line("%s remote-as %d", group, spec.LocalASN)

@@ -114,7 +114,8 @@ func likelySource(peer *v1alpha1.BGPPeer, router netip.Addr, node Node) netip.Ad
 // isMultihop reports whether the two ends of a session are on different links. The speaker decides in the same
 // way whether BFD crosses routers.
 func isMultihop(peer *v1alpha1.BGPPeer, session model.BGPSession, node Node) bool {
-	router, chosen := session.Router, peer.Spec.SourceAddress+peer.Spec.SourceInterface != ""
+	router := session.Router
+	chosen := peer.Spec.SourceAddress+peer.Spec.SourceInterface != ""
 	link := networksOnLinkTo(router, node)
 	switch {
 	case !router.IsValid() || router.IsLinkLocalUnicast() || len(node.Interfaces)+len(node.Gateways) == 0:

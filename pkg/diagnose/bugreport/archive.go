@@ -1,5 +1,5 @@
-// Package bugreport writes the archive of kubectl fairlead report. Everything on its way into the archive
-// loses what may be a password. The package reads nothing itself, and does not hide names and addresses.
+// Package bugreport writes the archive of kubectl fairlead report. It redacts whatever may be a password
+// or a token. The package reads nothing itself, and does not hide names and addresses.
 package bugreport
 
 import (
@@ -61,13 +61,14 @@ func (a *Archive) AddList(resource string, list runtime.Object) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var documents []string
-	objects, err := a.secrets.clean(list)
+	objects, err := a.secrets.redactList(list)
 	for _, object := range objects {
 		text, errText := yaml.Marshal(object.Object)
-		documents, err = append(documents, string(text)), errors.Join(err, errText)
+		documents = append(documents, string(text))
+		err = errors.Join(err, errText)
 	}
 	if err != nil {
-		a.lacks(resource, err)
+		a.addUnread(resource, err)
 		return
 	}
 	a.add("objects/"+resource+".yaml", strings.Join(documents, "---\n"))
@@ -77,18 +78,18 @@ func (a *Archive) AddList(resource string, list runtime.Object) {
 func (a *Archive) AddText(name, text string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.add(name, a.secrets.hide(text, ""))
+	a.add(name, a.secrets.redact(text, ""))
 }
 
-// Lacks notes that something could not be read.
-func (a *Archive) Lacks(what string, err error) {
+// AddUnread records that something could not be read.
+func (a *Archive) AddUnread(what string, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.lacks(what, err)
+	a.addUnread(what, err)
 }
 
-func (a *Archive) lacks(what string, err error) {
-	a.contents.Unread = append(a.contents.Unread, printable.Line(a.secrets.hide(what+": "+err.Error(), "")))
+func (a *Archive) addUnread(what string, err error) {
+	a.contents.Unread = append(a.contents.Unread, printable.Line(a.secrets.redact(what+": "+err.Error(), "")))
 }
 
 func (a *Archive) add(name, text string) {

@@ -83,7 +83,7 @@ func TestArchivesHaveNoPasswords(t *testing.T) {
 		a.AddList("pods", parsed[corev1.PodList](t, pods))
 		a.AddList("vippools", pools)
 		a.AddText("log", log)
-		a.Lacks("kept-thing", errors.New("https://me:hunter40@kept-server is down"))
+		a.AddUnread("kept-thing", errors.New("https://me:hunter40@kept-server is down"))
 	})
 	all := ""
 	for name, text := range files {

@@ -57,7 +57,7 @@ func (r *Reader) BugReport(ctx context.Context, archive *bugreport.Archive, node
 	case err == nil:
 		archive.AddText("versions.txt", fmt.Sprintf("kubectl fairlead %s\nKubernetes %s\n", version.String(), server))
 	case answered:
-		archive.Lacks("the version of Kubernetes", err)
+		archive.AddUnread("the version of Kubernetes", err)
 	default:
 		return fmt.Errorf("reach the API server: %w", err)
 	}
@@ -81,7 +81,7 @@ func addList[L runtime.Object](
 	defer cancel()
 	list, err := read(ctx, metav1.ListOptions{LabelSelector: label})
 	if err != nil {
-		w.archive.Lacks(resource, err)
+		w.archive.AddUnread(resource, err)
 		return
 	}
 	for _, f := range visit {
@@ -92,7 +92,8 @@ func addList[L runtime.Object](
 
 // addInstallation adds the workloads, Leases and Nodes, and returns the pods of Fairlead.
 func (w *reportWriter) addInstallation(ctx context.Context) (pods []corev1.Pod) {
-	core, system := w.Clients.Core, w.SystemNamespace
+	core := w.Clients.Core
+	system := w.SystemNamespace
 	addList(ctx, w, "daemonsets", core.AppsV1().DaemonSets(system).List, ownLabel)
 	addList(ctx, w, "deployments", core.AppsV1().Deployments(system).List, ownLabel)
 	addList(ctx, w, "pods", core.CoreV1().Pods(system).List, ownLabel, func(list *corev1.PodList) { pods = list.Items })
@@ -109,7 +110,7 @@ func (w *reportWriter) addInstallation(ctx context.Context) (pods []corev1.Pod) 
 			}
 		}
 		if len(w.speakers) == 0 {
-			w.archive.Lacks("speakers", fmt.Errorf("namespace %s has no Lease of a speaker: if Fairlead runs in "+
+			w.archive.AddUnread("speakers", fmt.Errorf("namespace %s has no Lease of a speaker: if Fairlead runs in "+
 				"another namespace, set --system-namespace", system))
 		}
 	})
@@ -118,7 +119,8 @@ func (w *reportWriter) addInstallation(ctx context.Context) (pods []corev1.Pod) 
 
 // addAddresses adds Fairlead's resources, and the objects that ask for addresses.
 func (w *reportWriter) addAddresses(ctx context.Context) {
-	own, core := w.Clients.Fairlead.FairleadV1alpha1(), w.Clients.Core
+	own := w.Clients.Fairlead.FairleadV1alpha1()
+	core := w.Clients.Core
 	addList(ctx, w, "vippools", own.VIPPools().List, "")
 	addList(ctx, w, "bgppeers", own.BGPPeers().List, "")
 	configMaps := map[string]bool{}
@@ -209,7 +211,7 @@ func (w *reportWriter) addLog(ctx context.Context, pod, container string, previo
 	result := w.Clients.Core.CoreV1().Pods(w.SystemNamespace).GetLogs(pod,
 		&corev1.PodLogOptions{Container: container, Previous: previous, TailLines: &w.logLines}).Do(ctx)
 	if text, err := result.Raw(); err != nil {
-		w.archive.Lacks(name, result.Error()) // has the message of the API server
+		w.archive.AddUnread(name, result.Error()) // has the message of the API server
 	} else {
 		w.archive.AddText(name, string(text))
 	}
@@ -226,11 +228,11 @@ func (w *reportWriter) addNodes(ctx context.Context) {
 		replies, err := kube.Ask[bugreport.Node](ctx, w.Clients, batch, bugreport.Topic, nil)
 		cancel()
 		if err != nil {
-			w.archive.Lacks(fmt.Sprintf("the tables and checks of %d nodes", len(batch)), err)
+			w.archive.AddUnread(fmt.Sprintf("the tables and checks of %d nodes", len(batch)), err)
 		}
 		for node, reply := range replies {
 			if reply.Err != nil {
-				w.archive.Lacks("the table and check of node "+node, reply.Err)
+				w.archive.AddUnread("the table and check of node "+node, reply.Err)
 			}
 			for name, text := range reply.Answer.Files {
 				w.archive.AddText("nodes/"+node+path.Clean("/"+name), text)

@@ -71,7 +71,7 @@ func (s *statusReader) readStatus(ctx context.Context, ignoreServices bool) (exp
 	s.facts.Now = s.Now()
 	s.recordRead("leases", s.readLeases(ctx, &s.facts))
 	s.readLeader(ctx)
-	return explain.Survey(s.facts, s.installation), nil
+	return explain.NewStatus(s.facts, s.installation), nil
 }
 
 func (s *statusReader) readLeader(ctx context.Context) {

@@ -30,7 +30,7 @@ const (
 	askedLocalAnnouncers = 50
 	// askedLANNodes is how many nodes send an ARP or NDP probe for a VIP.
 	askedLANNodes = 2
-	// askedPodNodes is how many nodes try their own pods at first. The nodes of failed pods follow.
+	// askedPodNodes is how many nodes probe their own pods at first. The nodes of failed pods follow.
 	askedPodNodes = 3
 )
 
@@ -51,7 +51,7 @@ func (t *tester) planVIP(cluster *explain.Cluster, vip *v1alpha1.VIP) (way *conn
 		asked = append([]string{way.Holder}, t.nodesOnLAN(vip, answer)...)
 		if len(asked) > 1 {
 			way.Client = asked[1]
-			way.Next = len(answer.Next) > 0 && answer.Next[0].Node == asked[1]
+			way.ClientIsNextHolder = len(answer.Next) > 0 && answer.Next[0].Node == asked[1]
 		}
 	}
 	for _, announcer := range answer.Announced {

@@ -75,7 +75,7 @@ func (t *tester) run(ctx context.Context, cluster *explain.Cluster, read explain
 		way, asked := t.planVIP(cluster, cluster.VIP(name))
 		way.RoutesUnread = way.VIP.Spec.ByBGP() && !cluster.KnowsNodes(way.VIP)
 		addr, _ := netip.ParseAddr(way.VIP.Spec.Address) // the API server has checked it
-		way.Beside = speakerAddress(read, asked, addr)
+		way.NodeAddr = speakerAddress(read, asked, addr)
 		t.facts.Ways = append(t.facts.Ways, way)
 		nodes = append(nodes, asked...)
 	}

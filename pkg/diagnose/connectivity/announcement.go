@@ -10,51 +10,53 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// offLink judges a VIP on the LAN that is in no network of its interface, unless the caller has reached it.
-func (j *judge) offLink() []Step {
-	holder := j.saw[j.Holder]
+// offLinkSteps judges a VIP on the LAN that is in no network of its interface, unless the caller has reached it.
+func (j *judge) offLinkSteps() []Step {
+	holder := j.vipByNode[j.Holder]
 	if holder == nil || !holder.Serves || holder.Network.IsValid() || len(j.Announcers) > 0 ||
 		j.call.reached() || j.call.Outcome == Refused {
 		return nil
 	}
-	s := step(stepRouters, Warning, "the address is in no network of node %s", j.Holder)
-	if holder.Unrouted != "" {
-		s.State, s.Seen = Broken, s.Seen+", and gateway "+holder.Unrouted+" says that it has no route"
-	} else if j.call.Outcome == Unreached && !j.call.Stranger {
+	s := newStep(stepRouters, Warning, "the address is in no network of node %s", j.Holder)
+	if holder.GatewayWithoutRoute != "" {
+		s.State = Broken
+		s.Seen += ", and gateway " + holder.GatewayWithoutRoute + " says that it has no route"
+	} else if j.call.Outcome == Unreached && !j.call.NoPathToNodes {
 		s.State = Broken
 	}
 	return []Step{s.because(reason.OffLink.For(holder.Interface))}
 }
 
-// neighbours judges who answers for the address by ARP or NDP.
-func (j *judge) neighbours() Step {
+// arpStep judges who answers for the address by ARP or NDP.
+func (j *judge) arpStep() Step {
 	name := "NDP"
 	if j.addr.Is4() {
 		name = "ARP"
 	}
 	if j.Holder == "" {
-		return step(name, Broken, "no node answers for the address").because(j.verdict())
+		return newStep(name, Broken, "no node answers for the address").because(j.verdict())
 	}
 	var heard, unheard []string
 	mac := ""
-	for _, node := range slices.Sorted(maps.Keys(j.saw)) {
-		switch saw := j.saw[node]; {
+	for _, node := range slices.Sorted(maps.Keys(j.vipByNode)) {
+		switch saw := j.vipByNode[node]; {
 		case saw.MAC != "" && (node == j.Holder || j.isForeign(saw.MAC)):
-			return step(name, Broken, "%s answers %s, and node %s holds the address", saw.MAC, node, j.Holder).
+			return newStep(name, Broken, "%s answers %s, and node %s holds the address", saw.MAC, node, j.Holder).
 				because(reason.AnsweredByOther.For(saw.MAC))
 		case saw.MAC != "":
-			heard, mac = append(heard, node), saw.MAC
-		case saw.Asked && node != j.Holder && !saw.Serves:
+			heard = append(heard, node)
+			mac = saw.MAC
+		case saw.Probed && node != j.Holder && !saw.Serves:
 			unheard = append(unheard, node)
 		}
 	}
 	switch {
 	case len(heard) > 0:
-		return step(name, OK, "node %s holds the address, and %s answers %s", cmp.Or(j.ownerOf(mac), j.Holder), mac, list(heard))
+		return newStep(name, OK, "node %s holds the address, and %s answers %s", cmp.Or(j.ownerOf(mac), j.Holder), mac, listNames(heard))
 	case len(unheard) > 0:
-		return step(name, j.doubt(), "nobody answers %s", list(unheard)).because(reason.Unanswered.For(j.Holder))
+		return newStep(name, j.brokenUnlessCallerPasses(), "nobody answers %s", listNames(unheard)).because(reason.Unanswered.For(j.Holder))
 	}
-	return step(name, Untried, "node %s holds the address, and no other node of its network has asked", j.Holder)
+	return newStep(name, Untried, "node %s holds the address, and no other node of its network has asked", j.Holder)
 }
 
 // isForeign reports whether a MAC address is known to belong to no node.
@@ -72,10 +74,10 @@ func (j *judge) ownerOf(mac string) string {
 	return ""
 }
 
-// routers judges which routers were sent the route, and whether they use it.
-func (j *judge) routers() Step {
+// routersStep judges which routers were sent the route, and whether they use it.
+func (j *judge) routersStep() Step {
 	if j.RoutesUnread {
-		return step(stepRouters, Untried, "the nodes that announce the address could not be read")
+		return newStep(stepRouters, Untried, "the nodes that announce the address could not be read")
 	}
 	if len(j.Announcers) == 0 {
 		found := j.verdict()
@@ -84,22 +86,23 @@ func (j *judge) routers() Step {
 		} else if !j.Verdict.Found() {
 			found.Sentence = reason.NoRoute.Sentence
 		}
-		return step(stepRouters, Broken, "no router was sent the route").because(found)
+		return newStep(stepRouters, Broken, "no router was sent the route").because(found)
 	}
-	routers, lacking := j.sent()
-	sent := step(stepRouters, OK, "%s sent the route to %s", list(j.Announcers), list(routers))
+	routers, withoutRoute := j.routersWithRoute()
+	sent := newStep(stepRouters, OK, "%s sent the route to %s", listNames(j.Announcers), listNames(routers))
 	for _, node := range j.serving {
-		if network := j.saw[node].Network; network.IsValid() && !j.VIP.Spec.OnLAN() {
+		if network := j.vipByNode[node].Network; network.IsValid() && !j.VIP.Spec.OnLAN() {
 			sent.State = Broken
 			return sent.because(reason.RoutedInLAN.For(network))
 		}
 	}
-	if len(lacking) > 0 {
-		sent.State, sent.Seen = Warning, sent.Seen+"; "+list(lacking)+" says that it has no route"
-		if len(lacking) == len(routers) {
-			sent.State = j.doubt()
+	if len(withoutRoute) > 0 {
+		sent.State = Warning
+		sent.Seen += "; " + listNames(withoutRoute) + " says that it has no route"
+		if len(withoutRoute) == len(routers) {
+			sent.State = j.brokenUnlessCallerPasses()
 		}
-		return sent.because(reason.FilteredRoute.For(list(lacking)))
+		return sent.because(reason.FilteredRoute.For(listNames(withoutRoute)))
 	}
 	if problem := j.routeProblem(); problem != "" {
 		sent.State = Warning
@@ -108,36 +111,36 @@ func (j *judge) routers() Step {
 	return sent
 }
 
-// sent returns the routers that have got the route, and those that do not use it. What a node has just seen
+// routersWithRoute returns the routers that have got the route, and those that do not use it. What a node has just seen
 // counts more than its heartbeat.
-func (j *judge) sent() (routers, lacking []string) {
-	lacks := map[string]bool{}
+func (j *judge) routersWithRoute() (routers, withoutRoute []string) {
+	lacksRoute := map[string]bool{}
 	for _, node := range j.Announcers {
 		for _, session := range plan.SessionsOf(j.VIP.Spec.BGPPeers, j.Speakers[node].Sessions) {
 			if session.Carries(j.addr) {
 				router := session.Router.String()
-				lacks[router] = lacks[router] || slices.Contains(session.Unused, j.addr)
+				lacksRoute[router] = lacksRoute[router] || slices.Contains(session.Unused, j.addr)
 			}
 		}
 	}
 	for _, node := range j.serving {
-		for _, router := range j.saw[node].Routers {
-			lacks[router] = lacks[router] && !j.call.reached()
+		for _, router := range j.vipByNode[node].Routers {
+			lacksRoute[router] = lacksRoute[router] && !j.call.reached()
 		}
 	}
 	for _, node := range j.serving {
-		for _, router := range j.saw[node].Lacking {
-			lacks[router] = true
+		for _, router := range j.vipByNode[node].RoutersWithoutRoute {
+			lacksRoute[router] = true
 		}
 	}
-	routers = slices.Sorted(maps.Keys(lacks))
-	return routers, slices.DeleteFunc(slices.Clone(routers), func(router string) bool { return !lacks[router] })
+	routers = slices.Sorted(maps.Keys(lacksRoute))
+	return routers, slices.DeleteFunc(slices.Clone(routers), func(router string) bool { return !lacksRoute[router] })
 }
 
 // routeProblem returns the first problem of a node that was asked, or else the first session that is down.
 func (j *judge) routeProblem() string {
 	for _, node := range j.serving {
-		if problem := j.saw[node].RouteProblem; problem != "" && (len(j.Announcers) == 0 || slices.Contains(j.Announcers, node)) {
+		if problem := j.vipByNode[node].RouteProblem; problem != "" && (len(j.Announcers) == 0 || slices.Contains(j.Announcers, node)) {
 			return "node " + node + ": " + problem
 		}
 	}

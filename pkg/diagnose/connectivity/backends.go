@@ -16,22 +16,22 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// tried is what all nodes saw of one backend.
-type tried struct {
+// probedBackend is what all nodes saw of one backend.
+type probedBackend struct {
 	addr      netip.AddrPort
 	pod, node string // may be empty
 	tunnel    bool
-	// by has the try of each node.
-	by map[string]Backend
+	// byNode has the probe of each node.
+	byNode map[string]Backend
 	// Of the nodes that serve, answers lists those that got an answer, and fails those that did not. worst is the
-	// try of the first of these, or else any try.
+	// probe of the first node that failed, or else any probe.
 	answers, fails []string
 	worst          Backend
-	// dead is the try of a node that takes the backend's node for dead, if there is one.
+	// dead is the probe of a node that takes the backend's node for dead, if there is one.
 	dead Backend
 }
 
-func (t *tried) shortName() string {
+func (t *probedBackend) shortName() string {
 	switch {
 	case t.pod != "":
 		return "pod " + t.pod
@@ -41,7 +41,7 @@ func (t *tried) shortName() string {
 	return t.addr.String()
 }
 
-func (t *tried) name() string {
+func (t *probedBackend) name() string {
 	switch {
 	case t.pod != "" && t.node != "":
 		return fmt.Sprintf("pod %s (%s) on %s", t.pod, t.addr, t.node)
@@ -51,10 +51,10 @@ func (t *tried) name() string {
 	return t.addr.String()
 }
 
-// byTunnel reports whether clients reach the pod by another way than the node that has tried it.
-func (t *tried) byTunnel() bool { return t.worst.Tunnel && !t.worst.HasVIP }
+// byTunnel reports whether clients reach the pod through a pod tunnel, and so by another path than the node's probe.
+func (t *probedBackend) byTunnel() bool { return t.worst.Tunnel && !t.worst.DSR }
 
-func (t *tried) add(node string, b Backend) {
+func (t *probedBackend) add(node string, b Backend) {
 	if b.DeadNode != "" {
 		t.dead = b
 	}
@@ -68,16 +68,17 @@ func (t *tried) add(node string, b Backend) {
 		}
 	default:
 		t.fails = append(t.fails, node)
-		if len(t.fails) == 1 || t.worst.Out && !b.Out {
+		if len(t.fails) == 1 || t.worst.Excluded && !b.Excluded {
 			t.worst = b
 		}
 	}
 }
 
-// gather returns the backends of the frontend, sorted by address. The tries of nodes that do not serve are only
+// collectBackends returns the backends of the frontend, sorted by address. The probes of nodes that do not serve are only
 // for comparison, unless no node that serves has answered.
-func (j *judge) gather() []*tried {
-	all, nodes := map[netip.AddrPort]*tried{}, slices.Sorted(maps.Keys(j.ports))
+func (j *judge) collectBackends() []*probedBackend {
+	all := map[netip.AddrPort]*probedBackend{}
+	nodes := slices.Sorted(maps.Keys(j.ports))
 	deciding := j.serving
 	if len(deciding) == 0 {
 		deciding = nodes
@@ -85,7 +86,7 @@ func (j *judge) gather() []*tried {
 	for _, node := range deciding {
 		for _, b := range j.ports[node].Backends {
 			if all[b.Addr] == nil {
-				all[b.Addr] = &tried{addr: b.Addr, worst: b, by: map[string]Backend{}}
+				all[b.Addr] = &probedBackend{addr: b.Addr, worst: b, byNode: map[string]Backend{}}
 			}
 			all[b.Addr].add(node, b)
 		}
@@ -93,70 +94,73 @@ func (j *judge) gather() []*tried {
 	for _, node := range nodes {
 		for _, b := range j.ports[node].Backends {
 			if t := all[b.Addr]; t != nil {
-				t.by[node] = b
+				t.byNode[node] = b
 			}
 		}
 	}
-	owners := j.owners()
+	owners := j.ownersByAddress()
 	for _, t := range all {
 		t.pod, t.node = owners[t.addr.Addr()].pod, owners[t.addr.Addr()].node
 	}
-	return slices.SortedFunc(maps.Values(all), func(a, b *tried) int { return a.addr.Compare(b.addr) })
+	return slices.SortedFunc(maps.Values(all), func(a, b *probedBackend) int { return a.addr.Compare(b.addr) })
 }
 
-func (j *judge) backendAt(addr netip.AddrPort) *tried {
-	i, found := slices.BinarySearchFunc(j.tried, addr, func(t *tried, addr netip.AddrPort) int { return t.addr.Compare(addr) })
+func (j *judge) backendAt(addr netip.AddrPort) *probedBackend {
+	i, found := slices.BinarySearchFunc(j.backends, addr, func(t *probedBackend, addr netip.AddrPort) int { return t.addr.Compare(addr) })
 	if !found {
 		return nil
 	}
-	return j.tried[i]
+	return j.backends[i]
 }
 
-// owners returns the pods and nodes that have addresses.
-func (j *judge) owners() map[netip.Addr]tried {
-	owners := map[netip.Addr]tried{}
+// ownersByAddress returns the pods and nodes that have addresses.
+func (j *judge) ownersByAddress() map[netip.Addr]probedBackend {
+	owners := map[netip.Addr]probedBackend{}
 	for node, info := range j.Speakers {
 		for _, addr := range info.Addresses {
-			owners[addr] = tried{node: node}
+			owners[addr] = probedBackend{node: node}
 		}
 	}
-	for _, slice := range j.slices() {
+	for _, slice := range j.endpointSlices() {
 		for _, endpoint := range slice.Endpoints {
-			addr, err := netip.ParseAddr(cmp.Or(endpoint.Addresses...))
+			addr, err := netip.ParseAddr(firstAddress(endpoint))
 			if err == nil && endpoint.TargetRef != nil {
-				owners[addr] = tried{pod: endpoint.TargetRef.Name, node: *cmp.Or(endpoint.NodeName, new(string))}
+				owners[addr] = probedBackend{pod: endpoint.TargetRef.Name, node: *cmp.Or(endpoint.NodeName, new(string))}
 			}
 		}
 	}
 	return owners
 }
 
-func (j *judge) kind() v1alpha1.BackendKind {
+func (j *judge) backendKind() v1alpha1.BackendKind {
 	return cmp.Or(cmp.Or(j.frontend.Backends, &v1alpha1.Backends{}).Kind, v1alpha1.BackendPods)
 }
 
-// slices returns the EndpointSlices that list the backends of the frontend.
-func (j *judge) slices() []*discoveryv1.EndpointSlice {
-	family := map[bool]discoveryv1.AddressType{true: discoveryv1.AddressTypeIPv4, false: discoveryv1.AddressTypeIPv6}
+// endpointSlices returns the EndpointSlices that list the backends of the frontend.
+func (j *judge) endpointSlices() []*discoveryv1.EndpointSlice {
+	family := discoveryv1.AddressTypeIPv6
+	if j.addr.Is4() {
+		family = discoveryv1.AddressTypeIPv4
+	}
 	return slices.DeleteFunc(slices.Clone(j.Services[ServiceOf(j.frontend)].Slices), func(s *discoveryv1.EndpointSlice) bool {
-		return s.AddressType != family[j.addr.Is4()] || j.kind() != v1alpha1.BackendPods
+		return s.AddressType != family || j.backendKind() != v1alpha1.BackendPods
 	})
 }
 
-// backends makes a step for each backend.
-func (j *judge) backends() (steps []Step) {
-	all := j.tried
-	if len(all) == 0 && j.hasOnlyDummy() {
-		return j.dummy()
+// backendSteps makes a step for each backend.
+func (j *judge) backendSteps() (steps []Step) {
+	all := j.backends
+	if len(all) == 0 && j.hasOnlyDummyEndpoint() {
+		return j.dummyEndpointSteps()
 	}
 	if len(all) == 0 {
 		if found, certain := j.whyNoBackend(); certain || len(j.serving) > 0 && j.ports[j.serving[0]].Unplanned == "" {
-			return []Step{step(stepBackend, Broken, "there is none").because(found)}
+			return []Step{newStep(stepBackend, Broken, "there is none").because(found)}
 		}
-		return []Step{step(stepBackend, Untried, "no node has tried any")}
+		return []Step{newStep(stepBackend, Untried, "no node has tried any")}
 	}
 	for _, t := range all {
-		s := j.backend(t)
+		s := j.backendStep(t)
 		s.Backend, s.Pod = t.addr.String(), t.pod
 		steps = append(steps, s)
 	}
@@ -164,49 +168,51 @@ func (j *judge) backends() (steps []Step) {
 }
 
 func (j *judge) anyAnswers() bool {
-	return slices.ContainsFunc(j.tried, func(t *tried) bool { return len(t.answers) > 0 })
+	return slices.ContainsFunc(j.backends, func(t *probedBackend) bool { return len(t.answers) > 0 })
 }
 
-func (j *judge) backend(t *tried) Step {
+func (j *judge) backendStep(t *probedBackend) Step {
 	seen := func(state State, format string, args ...any) Step {
-		return step(stepBackend, state, "%s: %s", t.name(), fmt.Sprintf(format, args...))
+		return newStep(stepBackend, state, "%s: %s", t.name(), fmt.Sprintf(format, args...))
 	}
-	failed := seen(Broken, "from %s: %s", list(t.fails), t.worst.Detail)
-	own, clientsPass := t.by[t.node], j.passes(j.call) || !j.callerFails() && j.passes(j.nodeCall())
+	failed := seen(Broken, "from %s: %s", listNames(t.fails), t.worst.Detail)
+	own := t.byNode[t.node]
+	clientsPass := j.passes(j.call) || !j.callerFails() && j.passes(j.nodeCall())
 	switch {
 	case t.dead.DeadNode != "":
-		return t.onDeadNode()
+		return t.deadNodeStep()
 	case len(t.fails) == 0 && len(t.answers) == 0:
 		return seen(Untried, "%s", t.worst.Detail)
 	case len(t.fails) == 0:
-		return seen(OK, "from %s: %s", list(t.answers), cmp.Or(t.worst.Detail, acceptsConnections))
-	case t.worst.Out && j.anyAnswers():
-		failed.State, failed.Seen = Warning, failed.Seen+"; it gets no connections"
-		return failed.because(j.whyOut(t))
+		return seen(OK, "from %s: %s", listNames(t.answers), cmp.Or(t.worst.Detail, acceptsConnections))
+	case t.worst.Excluded && j.anyAnswers():
+		failed.State = Warning
+		failed.Seen += "; it gets no connections"
+		return failed.because(j.whyExcluded(t))
 	case t.worst.Symptom != "" && j.Request.Path != "" && j.passes(j.call):
-		return seen(OK, "from %s: %s", list(t.fails), acceptsConnections) // clients ask for another path than nodes
+		return seen(OK, "from %s: %s", listNames(t.fails), acceptsConnections) // clients ask for another path than nodes
 	case t.worst.Symptom == ServerError && !j.anyAnswers():
 		failed.State = Warning
 	case t.byTunnel() && own.Outcome == Answered && !j.policies.admitNobody:
 		return seen(OK, "from its own node: %s; clients come by tunnel", cmp.Or(own.Detail, acceptsConnections))
 	case t.byTunnel() && own.Outcome == NotTried && t.worst.Symptom == "" && j.policiesMayExcludeNodes():
-		return seen(Untried, "from %s: %s; clients come by tunnel, and %s", list(t.fails), t.worst.Detail, j.policies.selecting("the pod"))
-	case j.frontend.HealthCheck == nil && (t.worst.HasVIP || t.byTunnel() && own.Outcome == NotTried) &&
-		(clientsPass || j.frontend.Protocol != corev1.ProtocolTCP && t.worst.HasVIP && !j.callerFails()):
+		return seen(Untried, "from %s: %s; clients come by tunnel, and %s", listNames(t.fails), t.worst.Detail, j.policies.describe("the pod"))
+	case j.frontend.HealthCheck == nil && (t.worst.DSR || t.byTunnel() && own.Outcome == NotTried) &&
+		(clientsPass || j.frontend.Protocol != corev1.ProtocolTCP && t.worst.DSR && !j.callerFails()):
 		failed.State = Warning
 		return failed.because(reason.OtherWay.For(t.name()))
-	case len(j.fullNodes(t.node, t.fails[0])) > 0 && t.worst.Outcome == Unreached:
+	case len(j.nodesWithFullConntrack(t.node, t.fails[0])) > 0 && t.worst.Outcome == Unreached:
 		failed.State = Failed
 		return failed
 	}
 	return failed.because(j.whyFails(t, t.fails[0], t.worst))
 }
 
-// onDeadNode only warns if clients notice nothing: the backend is left out, or answers after all.
-func (t *tried) onDeadNode() Step {
-	s := step(stepBackend, Warning, "%s: node %s does not answer pings", t.name(), t.dead.DeadNode)
+// deadNodeStep only warns if clients notice nothing: the backend is left out, or answers after all.
+func (t *probedBackend) deadNodeStep() Step {
+	s := newStep(stepBackend, Warning, "%s: node %s does not answer pings", t.name(), t.dead.DeadNode)
 	switch {
-	case t.dead.Out:
+	case t.dead.Excluded:
 		s.Seen += "; it gets no connections"
 	case t.dead.Outcome != Answered:
 		s.State = Broken
@@ -224,12 +230,13 @@ func (j *judge) podPorts() string {
 // whyNoBackend says why the frontend may have no backend, and whether the EndpointSlices prove it.
 func (j *judge) whyNoBackend() (found reason.Finding, certain bool) {
 	service := j.Services[ServiceOf(j.frontend)].Object
-	if j.kind() != v1alpha1.BackendPods {
-		return reason.NoServer.For("", j.kind()), false
-	} else if service == nil {
+	if j.backendKind() != v1alpha1.BackendPods {
+		return reason.NoServer.For("", j.backendKind()), false
+	}
+	if service == nil {
 		return reason.NoBackend.For(""), false
 	}
-	endpoints, ready, unready := j.endpoints()
+	endpoints, ready, unready := j.countEndpoints()
 	var target intstr.IntOrString
 	for _, port := range service.Spec.Ports {
 		if port.Name == j.frontend.PortName && port.Protocol == j.frontend.Protocol {
@@ -240,7 +247,7 @@ func (j *judge) whyNoBackend() (found reason.Finding, certain bool) {
 	case ready:
 		return reason.NoBackend.For(""), false
 	case len(unready) > 0:
-		return reason.PodsNotReady.For(list(unready)), true
+		return reason.PodsNotReady.For(listNames(unready)), true
 	case endpoints > 0 && len(service.Spec.Selector) > 0 && target.Type == intstr.String:
 		return reason.UnknownTargetPort.For(target.StrVal, j.podPorts()), true
 	case endpoints > 0:
@@ -251,9 +258,9 @@ func (j *judge) whyNoBackend() (found reason.Finding, certain bool) {
 	return reason.NoPod.For("", labels.FormatLabels(service.Spec.Selector)), true
 }
 
-// endpoints counts all endpoints of the Service. The other results are about those with the frontend's port.
-func (j *judge) endpoints() (all int, anyReady bool, unready []string) {
-	for _, slice := range j.slices() {
+// countEndpoints counts all endpoints of the Service. The other results are about those with the frontend's port.
+func (j *judge) countEndpoints() (all int, anyReady bool, unready []string) {
+	for _, slice := range j.endpointSlices() {
 		all += len(slice.Endpoints)
 		if !slices.ContainsFunc(slice.Ports, func(p discoveryv1.EndpointPort) bool {
 			return *cmp.Or(p.Name, new(string)) == j.frontend.PortName &&
@@ -266,9 +273,16 @@ func (j *judge) endpoints() (all int, anyReady bool, unready []string) {
 				anyReady = true
 			} else {
 				name := cmp.Or(endpoint.TargetRef, &corev1.ObjectReference{}).Name
-				unready = append(unready, cmp.Or(name, cmp.Or(endpoint.Addresses...)))
+				unready = append(unready, cmp.Or(name, firstAddress(endpoint)))
 			}
 		}
 	}
 	return all, anyReady, unready
+}
+
+func firstAddress(endpoint discoveryv1.Endpoint) string {
+	if len(endpoint.Addresses) == 0 {
+		return ""
+	}
+	return endpoint.Addresses[0]
 }

@@ -37,26 +37,27 @@ type Call struct {
 	Symptom Symptom `json:"symptom,omitempty"`
 	// Detail says what went wrong, why the frontend was not tried, or what it did beyond accepting connections.
 	Detail string `json:"detail,omitempty"`
-	// ProbePassed counts the connections of Tried that got an answer. An older speaker counts nothing.
-	Tried       int `json:"tried,omitempty"`
-	ProbePassed int `json:"passed,omitempty"`
-	// Stranger says that the machine reaches neither the VIP nor the node behind it.
-	Stranger bool `json:"-"`
+	// Passed counts the connections of Tried that got an answer. An older speaker counts nothing.
+	Tried  int `json:"tried,omitempty"`
+	Passed int `json:"passed,omitempty"`
+	// NoPathToNodes says that the machine reaches neither the VIP nor the node behind it, like a laptop outside the
+	// network.
+	NoPathToNodes bool `json:"-"`
 
 	check model.Check // of the caller
 }
 
 // reached reports whether anything has accepted a connection.
-func (c Call) reached() bool { return c.Outcome == Answered || c.ProbePassed > 0 || c.Symptom != "" }
+func (c Call) reached() bool { return c.Outcome == Answered || c.Passed > 0 || c.Symptom != "" }
 
 func (c Call) String() string {
 	switch {
 	case c.Outcome == NotTried || c.Tried == 0:
 		return cmp.Or(c.Detail, acceptsConnections)
 	case c.Outcome == Answered:
-		return fmt.Sprintf("%d of %d: %s", c.ProbePassed, c.Tried, cmp.Or(c.Detail, acceptsConnections))
-	case c.ProbePassed > 0:
-		return fmt.Sprintf("only %d of %d pass; the others: %s", c.ProbePassed, c.Tried, c.Detail)
+		return fmt.Sprintf("%d of %d: %s", c.Passed, c.Tried, cmp.Or(c.Detail, acceptsConnections))
+	case c.Passed > 0:
+		return fmt.Sprintf("only %d of %d pass; the others: %s", c.Passed, c.Tried, c.Detail)
 	}
 	return fmt.Sprintf("0 of %d pass: %s", c.Tried, c.Detail)
 }
@@ -73,7 +74,7 @@ func Source(to netip.Addr) netip.Addr {
 	return local.AddrPort().Addr().Unmap().WithZone("")
 }
 
-// callPlan says how to call a frontend.
+// callPlan says how to connect to a frontend.
 type callPlan struct {
 	target  model.Target
 	count   int
@@ -81,14 +82,14 @@ type callPlan struct {
 	relayed bool
 }
 
-// callFor plans up to so many connections. They stay far below a limit of the backends.
-func (q Question) callFor(vip netip.Addr, f *v1alpha1.Frontend, most int) callPlan {
+// planCall plans up to limit connections. They stay far below the backends' maxConnections.
+func (q Question) planCall(vip netip.Addr, f *v1alpha1.Frontend, limit int) callPlan {
 	if f.Backends != nil && f.Backends.MaxConnections > 0 {
-		most = min(most, int(f.Backends.MaxConnections)/10)
+		limit = min(limit, int(f.Backends.MaxConnections)/10)
 	}
 	p := callPlan{
 		target: model.Target{Addr: netip.AddrPortFrom(vip, uint16(f.Port)), Check: q.requestFor(f)},
-		count:  max(1, min(most, callsPerPort)), span: callSpan, relayed: f.ProxyProtocol != "",
+		count:  max(1, min(limit, callsPerPort)), span: callSpan, relayed: f.ProxyProtocol != "",
 	}
 	p.target.Check.Timeout = callTimeout
 	if q.Trace {
@@ -100,40 +101,42 @@ func (q Question) callFor(vip netip.Addr, f *v1alpha1.Frontend, most int) callPl
 	return p
 }
 
-// call connects to a frontend from different ports. Every second request is large.
-func (t *tries) call(ctx context.Context, p callPlan) Call {
-	from := t.source(p.target.Addr.Addr())
+// callFrontend connects to a frontend from different ports. Every second request is large.
+func (c *connector) callFrontend(ctx context.Context, p callPlan) Call {
+	from := c.source(p.target.Addr.Addr())
 	switch {
 	case !from.IsValid():
 		return Call{Detail: "it has no route to " + p.target.Addr.Addr().String()}
 	case p.target.Check.Type == "":
 		return Call{From: from, Detail: "the test sends no SCTP"}
 	}
-	turn, cancel := context.WithTimeout(ctx, startWithin)
+	startCtx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
-	results := make([]result, p.count)
+	results := make([]attemptResult, p.count)
 	started := time.Now()
 	var work sync.WaitGroup
 	for i := range results {
 		results[i].detail = "there are too many ports to try"
-		pause(turn, p.span*time.Duration(i+1)/time.Duration(p.count)-time.Since(started))
-		if t.limit.Wait(turn) != nil {
+		pause(startCtx, p.span*time.Duration(i+1)/time.Duration(p.count)-time.Since(started))
+		if c.limit.Wait(startCtx) != nil {
 			break
 		}
 		work.Go(func() {
 			if p.relayed { // the relay accepts every connection
-				results[i] = t.exchange(ctx, p.target, paddingOf(i)).excusing(p.target.Check)
+				results[i] = c.exchange(ctx, p.target, paddingOf(i)).excuseMissingSNI(p.target.Check)
 			} else {
-				results[i] = t.attempt(ctx, p.target, paddingOf(i)).excusing(p.target.Check)
+				results[i] = c.attempt(ctx, p.target, paddingOf(i)).excuseMissingSNI(p.target.Check)
 			}
 		})
 	}
 	work.Wait()
-	call := tally(results)
-	call.From, call.check = from, p.target.Check
+	call := summarizeAttempts(results)
+	call.From = from
+	call.check = p.target.Check
 	return call
 }
 
+// paddingOf makes every second request large.
 func paddingOf(connection int) int { return largePadding * (1 - connection%2) }
 
 func pause(ctx context.Context, length time.Duration) {
@@ -143,34 +146,40 @@ func pause(ctx context.Context, length time.Duration) {
 	}
 }
 
-// tally counts results. Silence after a datagram is a failure only if other datagrams get a reply.
-func tally(results []result) Call {
-	replies := slices.ContainsFunc(results, func(r result) bool { return r.outcome == Answered })
+// summarizeAttempts makes one Call of the results of its connections. Silence after a datagram is a failure only if
+// other datagrams get a reply.
+func summarizeAttempts(results []attemptResult) Call {
+	replies := slices.ContainsFunc(results, func(r attemptResult) bool { return r.outcome == Answered })
 	var call Call
-	var passed, failed result
-	onlyLargeStall, stalls := true, 0
+	var passed, failed attemptResult
+	onlyLargeStall := true
+	stalls := 0
 	for i, r := range results {
 		if r.quiet && replies {
-			r = result{outcome: Unreached, detail: "UDP: no reply"}
+			r = attemptResult{outcome: Unreached, detail: "UDP: no reply"}
 		}
 		switch {
 		case r.outcome == NotTried && !r.quiet:
 			continue
 		case r.outcome == Answered:
-			call.ProbePassed, passed = call.ProbePassed+1, r
+			call.Passed++
+			passed = r
 		case !r.quiet:
-			onlyLargeStall, stalls = onlyLargeStall && r.symptom == Stalled && paddingOf(i) > 0, stalls+1
+			onlyLargeStall = onlyLargeStall && r.symptom == Stalled && paddingOf(i) > 0
+			stalls++
 			if failed.outcome == NotTried || failed.symptom == ServerError {
 				failed = r
 			}
 		}
 		call.Tried++
 	}
-	const byChance = 3 // so many may all be large
-	if onlyLargeStall && stalls > byChance && call.ProbePassed > 0 {
+	const byChance = 3 // so many failed requests may all be large by chance
+	if onlyLargeStall && stalls > byChance && call.Passed > 0 {
 		failed = largeFails
 	}
 	shown := cmp.Or(failed, passed, results[0])
-	call.Outcome, call.Symptom, call.Detail = shown.outcome, shown.symptom, shown.detail
+	call.Outcome = shown.outcome
+	call.Symptom = shown.symptom
+	call.Detail = shown.detail
 	return call
 }

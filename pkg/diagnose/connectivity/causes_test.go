@@ -22,32 +22,36 @@ var (
 )
 
 // n2 returns the findings of node n2, which has the pod web-2 and gets an answer from it.
-func (s *scene) n2() *PortFindings {
-	if s.witness.Ports == nil {
-		s.witness.Ports = map[string]*PortFindings{"80/TCP": {Backends: []Backend{{Addr: web2, Outcome: Answered}}}}
+func (s *fixture) n2() *PortFindings {
+	if s.other.Ports == nil {
+		s.other.Ports = map[string]*PortFindings{"80/TCP": {Backends: []Backend{{Addr: web2, Outcome: Answered}}}}
 	}
-	return s.witness.Ports["80/TCP"]
+	return s.other.Ports["80/TCP"]
 }
 
-func (s *scene) onNode(node string, change func(*Findings)) {
+func (s *fixture) onNode(node string, change func(*Findings)) {
 	found := s.Findings[node]
 	change(&found)
 	s.Findings[node] = found
 }
 
 // trace lets both nodes trace.
-func (s *scene) trace(n1, n2 []Passage) {
-	s.port.Passages, s.n2().Passages = n1, n2
+func (s *fixture) trace(n1, n2 []TracedFlow) {
+	s.port.Traces, s.n2().Traces = n1, n2
 	for node := range s.Findings {
 		s.onNode(node, func(f *Findings) { f.Traced = true })
 	}
 }
 
-func (s *scene) share() { s.silent(); s.call.Tried, s.call.ProbePassed = 20, 14 }
+func (s *fixture) someConnectionsFail() { s.silent(); s.call.Tried, s.call.Passed = 20, 14 }
 
-func (s *scene) cutOff(outcome Outcome) { s.share(); s.n2(); s.port.Backends[1].Outcome = outcome }
+func (s *fixture) cutOff(outcome Outcome) {
+	s.someConnectionsFail()
+	s.n2()
+	s.port.Backends[1].Outcome = outcome
+}
 
-func (s *scene) policy(name string, spec networkingv1.NetworkPolicySpec) {
+func (s *fixture) policy(name string, spec networkingv1.NetworkPolicySpec) {
 	service := s.Services["shop/web"]
 	service.Object.Namespace = "shop"
 	service.Policies = append(service.Policies,
@@ -60,70 +64,70 @@ func selecting(key, value string) *metav1.LabelSelector {
 }
 
 // onlyClients lets web-2 get its clients by tunnel, and refuse other nodes.
-func (s *scene) onlyClients() {
+func (s *fixture) onlyClients() {
 	s.frontend.Forwarding, s.way.Client = v1alpha1.ForwardTransparent, "n2"
 	s.port.Backends[1].Outcome, s.port.Backends[1].Tunnel = Refused, true
 	s.n2().Client = &Call{From: netip.MustParseAddr("192.0.2.2"), Outcome: Refused, Tried: 20}
 	s.policy("clients", networkingv1.NetworkPolicySpec{Ingress: []networkingv1.NetworkPolicyIngressRule{{}}})
-	s.trace(nil, []Passage{{Stage: model.StageDropped, Server: web2, Client: holderIP, Rule: denying}})
+	s.trace(nil, []TracedFlow{{Stage: model.StageDropped, Server: web2, Client: holderIP, Rule: denying}})
 }
 
-func (s *scene) symptom(symptom Symptom, backends ...int) {
+func (s *fixture) symptom(symptom Symptom, backends ...int) {
 	s.call.Outcome, s.call.Symptom = Unhealthy, symptom
 	for _, i := range backends {
 		s.port.Backends[i].Outcome, s.port.Backends[i].Symptom = Unhealthy, symptom
 	}
 }
 
-func (s *scene) delegated(own Call) {
-	s.frontend.Forwarding, s.port.Proxy = v1alpha1.ForwardServiceProxy, &own
+func (s *fixture) byServiceProxy(own Call) {
+	s.frontend.Forwarding, s.port.ServiceProxy = v1alpha1.ForwardServiceProxy, &own
 }
 
 func TestACauseNeedsEvidenceFromThePodsNode(t *testing.T) {
 	const cutOff = "failed this machine, broken backend"
-	sent := []Passage{{Stage: model.StageLeft, Server: web2, Client: holderIP}}
-	arrived := Passage{Stage: model.StageArrived, Server: web2, Client: holderIP}
-	drop := Passage{Stage: model.StageDropped, Server: web2, Client: holderIP, Rule: denying}
-	judgeAll(t, map[string]judged{
-		"it refuses its own node": {func(s *scene) { s.cutOff(Refused); s.n2().Backends[0].Outcome = Refused },
+	sent := []TracedFlow{{Stage: model.StageLeft, Server: web2, Client: holderIP}}
+	arrived := TracedFlow{Stage: model.StageArrived, Server: web2, Client: holderIP}
+	drop := TracedFlow{Stage: model.StageDropped, Server: web2, Client: holderIP, Rule: denying}
+	judgeAll(t, map[string]judgeCase{
+		"it refuses its own node": {func(s *fixture) { s.cutOff(Refused); s.n2().Backends[0].Outcome = Refused },
 			cutOff, "pod web-2 is ready and does not listen"},
-		"it is silent for its own node": {func(s *scene) { s.cutOff(Unreached); s.n2().Backends[0].Outcome = Unreached },
+		"it is silent for its own node": {func(s *fixture) { s.cutOff(Unreached); s.n2().Backends[0].Outcome = Unreached },
 			cutOff, "does not even answer its own node"},
-		"a policy, and no trace": {func(s *scene) { s.cutOff(Refused); s.policy("deny", networkingv1.NetworkPolicySpec{}) },
+		"a policy, and no trace": {func(s *fixture) { s.cutOff(Refused); s.policy("deny", networkingv1.NetworkPolicySpec{}) },
 			cutOff, "answers its own node, and not node n1: NetworkPolicy deny selects the pod, and admits nobody"},
-		"a policy, and its drop": {func(s *scene) {
+		"a policy, and its drop": {func(s *fixture) {
 			s.cutOff(Refused)
 			s.policy("deny", networkingv1.NetworkPolicySpec{PodSelector: *selecting("tier", "front")})
-			s.trace(sent, []Passage{arrived, drop})
+			s.trace(sent, []TracedFlow{arrived, drop})
 		}, cutOff, "node n2 drops packets of 192.0.2.1 to pod web-2: NetworkPolicy deny may select the pod"},
-		"a policy for other pods, and a drop": {func(s *scene) {
+		"a policy for other pods, and a drop": {func(s *fixture) {
 			s.cutOff(Refused)
 			s.policy("db", networkingv1.NetworkPolicySpec{PodSelector: *selecting("app", "db")})
-			s.trace(sent, []Passage{arrived, drop})
+			s.trace(sent, []TracedFlow{arrived, drop})
 		}, cutOff, "by the rule with handle 7 in table ip filter, chain cali-deny"},
-		"an innocent policy, and a broken overlay": {func(s *scene) {
+		"an innocent policy, and a broken overlay": {func(s *fixture) {
 			s.cutOff(Unreached)
 			s.policy("deny", networkingv1.NetworkPolicySpec{})
 			s.trace(sent, nil)
 		}, cutOff, "the packets leave n1, and do not arrive at n2"},
-		"a node that does not forward": {func(s *scene) {
+		"a node that does not forward": {func(s *fixture) {
 			s.cutOff(Unreached)
-			s.trace(sent, []Passage{arrived})
+			s.trace(sent, []TracedFlow{arrived})
 			s.onNode("n2", func(f *Findings) { f.Drops = []string{dropCounters["IpInAddrErrors"]} })
 		}, cutOff, "no answer leaves it; counters of n2 show that packets for others are dropped"},
-		"a pod without a route": {func(s *scene) { s.cutOff(Unreached); s.trace(sent, append(sent, arrived)) }, cutOff, "look inside the pod"},
-		"a pod that loses packets": {func(s *scene) {
-			s.share()
-			s.trace([]Passage{{Stage: model.StageLeft, Server: web2, Client: holderIP, Repeated: true}}, nil)
+		"a pod without a route": {func(s *fixture) { s.cutOff(Unreached); s.trace(sent, append(sent, arrived)) }, cutOff, "look inside the pod"},
+		"a pod that loses packets": {func(s *fixture) {
+			s.someConnectionsFail()
+			s.trace([]TracedFlow{{Stage: model.StageLeft, Server: web2, Client: holderIP, Retransmitted: true}}, nil)
 		}, "broken this machine", "packets to or from pod web-2"},
-		"a drop of the next holder's try, while clients fail elsewhere": {func(s *scene) {
+		"a drop of the next holder's try, while clients fail elsewhere": {func(s *fixture) {
 			s.silent()
 			s.way.Client = "n2"
 			web1 := s.port.Backends[0].Addr
-			s.trace([]Passage{{Stage: model.StageDropped, Server: web1, Client: farIP, Rule: denying}},
-				[]Passage{{Stage: model.StageLeft, Server: web1, Client: farIP}})
+			s.trace([]TracedFlow{{Stage: model.StageDropped, Server: web1, Client: farIP, Rule: denying}},
+				[]TracedFlow{{Stage: model.StageLeft, Server: web1, Client: farIP}})
 		}, "broken this machine", "no packet of 172.16.0.9 arrives"},
-		"it listens in one family": {func(s *scene) {
+		"it listens in one family": {func(s *fixture) {
 			s.port.Backends[0].Outcome = Refused
 			other := vipWith(*s.frontend)
 			other.Name, other.Spec.Address = "six", "2001:db8::10"
@@ -137,20 +141,20 @@ func TestACauseNeedsEvidenceFromThePodsNode(t *testing.T) {
 			}}
 		}, "broken backend", "for IPv6, and not for IPv4"},
 
-		"a policy that admits only clients": {(*scene).onlyClients, "untried from a node, untried tunnel", "clients come by tunnel"},
-		"the same without the caller": {func(s *scene) { s.onlyClients(); *s.call = Call{} },
+		"a policy that admits only clients": {(*fixture).onlyClients, "untried from a node, untried tunnel", "clients come by tunnel"},
+		"the same without the caller": {func(s *fixture) { s.onlyClients(); *s.call = Call{} },
 			"untried this machine, untried from a node, untried tunnel", "No client has tried the VIP"},
-		"the same with an older speaker": {func(s *scene) { s.onlyClients(); s.witness.Ports = nil },
+		"the same with an older speaker": {func(s *fixture) { s.onlyClients(); s.other.Ports = nil },
 			"untried tunnel, untried backend", "NetworkPolicy clients selects the pod"},
-		"the same with a health check": {func(s *scene) { s.onlyClients(); s.port.Backends[1].Out = true },
+		"the same with a health check": {func(s *fixture) { s.onlyClients(); s.port.Backends[1].Excluded = true },
 			"untried from a node, untried tunnel, warning backend", "health checks come from the nodes: node n2 drops"},
-		"a policy that admits nobody by tunnel": {func(s *scene) {
+		"a policy that admits nobody by tunnel": {func(s *fixture) {
 			s.onlyClients()
 			*s.call, s.Services["shop/web"].Policies[0].Spec.Ingress = Call{}, nil
 		}, "untried this machine, failed from a node, untried tunnel, broken backend", "admits nobody"},
 
-		"only the next holder is cut off": {func(s *scene) {
-			s.way.Client, s.way.Next = "n2", true
+		"only the next holder is cut off": {func(s *fixture) {
+			s.way.Client, s.way.ClientIsNextHolder = "n2", true
 			s.n2().Backends = append(s.n2().Backends, Backend{Addr: s.port.Backends[0].Addr, Outcome: Unreached})
 		}, "warning next holder", "answers its own node, and not node n2"},
 	})
@@ -158,18 +162,18 @@ func TestACauseNeedsEvidenceFromThePodsNode(t *testing.T) {
 
 func TestRequestsTellMoreThanHandshakes(t *testing.T) {
 	const all = "failed this machine, broken backend, broken backend"
-	judgeAll(t, map[string]judged{
-		"a missing header":    {func(s *scene) { s.symptom(NeedsHeader, 0, 1) }, all, "expects the PROXY protocol"},
-		"an unwanted header":  {func(s *scene) { s.symptom(RefusesHeader, 0, 1) }, all, "does not expect it"},
-		"all servers hang":    {func(s *scene) { s.symptom(Stalled, 0, 1) }, all, "possible are servers that hang"},
-		"one server hangs":    {func(s *scene) { s.symptom(Stalled, 0) }, "failed this machine, broken backend", "unlike the other"},
-		"an MTU behind nodes": {func(s *scene) { s.symptom(LargeFails, 1) }, "failed this machine, broken backend", "between node n1 and pod web-2"},
-		"an MTU before nodes": {func(s *scene) { s.symptom(LargeFails) }, "broken this machine", "large packets get lost between this machine"},
-		"no page at /":        {func(s *scene) { s.symptom(ServerError, 0, 1) }, "warning backend, warning backend", "name one with --http"},
-		"one server has errors": {func(s *scene) { s.symptom(ServerError, 1); s.call.ProbePassed = 10 },
+	judgeAll(t, map[string]judgeCase{
+		"a missing header":    {func(s *fixture) { s.symptom(NeedsProxyProtocol, 0, 1) }, all, "expects the PROXY protocol"},
+		"an unwanted header":  {func(s *fixture) { s.symptom(RefusesProxyProtocol, 0, 1) }, all, "does not expect it"},
+		"all servers hang":    {func(s *fixture) { s.symptom(Stalled, 0, 1) }, all, "possible are servers that hang"},
+		"one server hangs":    {func(s *fixture) { s.symptom(Stalled, 0) }, "failed this machine, broken backend", "unlike the other"},
+		"an MTU behind nodes": {func(s *fixture) { s.symptom(LargeFails, 1) }, "failed this machine, broken backend", "between node n1 and pod web-2"},
+		"an MTU before nodes": {func(s *fixture) { s.symptom(LargeFails) }, "broken this machine", "large packets get lost between this machine"},
+		"no page at /":        {func(s *fixture) { s.symptom(ServerError, 0, 1) }, "warning backend, warning backend", "name one with --http"},
+		"one server has errors": {func(s *fixture) { s.symptom(ServerError, 1); s.call.Passed = 10 },
 			"failed this machine, broken backend", "pod web-2 gets the requests"},
-		"errors at the user's path": {func(s *scene) { s.symptom(ServerError); s.Request.Path = "/up" }, "broken this machine", "with an error"},
-		"errors only at another path": {func(s *scene) {
+		"errors at the user's path": {func(s *fixture) { s.symptom(ServerError); s.Request.Path = "/up" }, "broken this machine", "with an error"},
+		"errors only at another path": {func(s *fixture) {
 			s.symptom(ServerError, 0, 1)
 			s.Request.Path, s.call.Outcome, s.call.Symptom = "/up", Answered, ""
 		}, "", ""},
@@ -177,66 +181,69 @@ func TestRequestsTellMoreThanHandshakes(t *testing.T) {
 }
 
 func TestKernelsTellHowFarClientsCome(t *testing.T) {
-	caller := func(stage model.Stage, answer bool) []Passage {
-		return []Passage{{Stage: stage, Server: vipPort, Client: netip.MustParseAddr("172.16.0.9"), Answer: answer, Repeated: true}}
+	caller := func(stage model.Stage, answer bool) []TracedFlow {
+		return []TracedFlow{{Stage: stage, Server: vipPort, Client: netip.MustParseAddr("172.16.0.9"), Reply: answer, Retransmitted: true}}
 	}
-	dropOf := func(client netip.Addr) []Passage {
-		return []Passage{{Stage: model.StageDropped, Server: vipPort, Client: client, Rule: denying}}
+	dropOf := func(client netip.Addr) []TracedFlow {
+		return []TracedFlow{{Stage: model.StageDropped, Server: vipPort, Client: client, Rule: denying}}
 	}
-	judgeAll(t, map[string]judged{
-		"a share fails":   {(*scene).share, "broken this machine", "only 14 of 20 pass"},
-		"nothing arrives": {func(s *scene) { s.silent(); s.trace(nil, nil) }, "broken this machine", "no packet of 172.16.0.9 arrives at n1"},
-		"no answer":       {func(s *scene) { s.silent(); s.trace(caller(model.StageArrived, false), nil) }, "broken this machine", "iptables-legacy"},
-		"answers of the pod's node get lost": {func(s *scene) {
-			s.share()
+	judgeAll(t, map[string]judgeCase{
+		"a share fails":   {(*fixture).someConnectionsFail, "broken this machine", "only 14 of 20 pass"},
+		"nothing arrives": {func(s *fixture) { s.silent(); s.trace(nil, nil) }, "broken this machine", "no packet of 172.16.0.9 arrives at n1"},
+		"no answer":       {func(s *fixture) { s.silent(); s.trace(caller(model.StageArrived, false), nil) }, "broken this machine", "iptables-legacy"},
+		"answers of the pod's node get lost": {func(s *fixture) {
+			s.someConnectionsFail()
 			s.trace(caller(model.StageArrived, false), caller(model.StageLeft, true))
 		}, "broken this machine", "answers from the VIP leave n2"},
-		"no route back, so the caller seems far away": {func(s *scene) {
+		"no route back, so the caller seems far away": {func(s *fixture) {
 			s.silent()
 			s.trace(caller(model.StageArrived, false), nil)
-			s.call.Stranger, s.holder.WaysBack = true, map[netip.Addr]WayBack{s.call.From: {Problem: "network is unreachable"}}
+			s.call.NoPathToNodes, s.holder.ReturnRoutes = true, map[netip.Addr]WayBack{s.call.From: {Problem: "network is unreachable"}}
 		}, "broken this machine", "n1 has no route back to the client 172.16.0.9"},
-		"a rule that no reading finds": {func(s *scene) { s.silent(); s.trace(dropOf(s.call.From), nil) },
+		"a rule that no reading finds": {func(s *fixture) { s.silent(); s.trace(dropOf(s.call.From), nil) },
 			"failed this machine, broken firewall", "chain cali-deny drops packets of 172.16.0.9 to the VIP"},
-		"the caller is behind NAT":      {func(s *scene) { s.silent(); s.trace(dropOf(farIP), nil) }, "failed this machine, broken firewall", "203.0.113.9"},
-		"only real clients are dropped": {func(s *scene) { s.firewall(false); s.trace(dropOf(farIP), nil) }, "warning firewall", "203.0.113.9"},
-		"unwanted clients are dropped":  {func(s *scene) { s.firewall(true, farIP); s.trace(dropOf(farIP), nil) }, "", "chosen clients"},
-		"a node is the only client": {func(s *scene) {
+		"the caller is behind NAT":      {func(s *fixture) { s.silent(); s.trace(dropOf(farIP), nil) }, "failed this machine, broken firewall", "203.0.113.9"},
+		"only real clients are dropped": {func(s *fixture) { s.firewall(false); s.trace(dropOf(farIP), nil) }, "warning firewall", "203.0.113.9"},
+		"unwanted clients are dropped":  {func(s *fixture) { s.firewall(true, farIP); s.trace(dropOf(farIP), nil) }, "", "chosen clients"},
+		"a node is the only client": {func(s *fixture) {
 			*s.call, s.way.Client, s.n2().Client = Call{}, "n2", &Call{From: farIP, Outcome: Refused, Tried: 20}
 			s.trace(dropOf(farIP), nil)
 		}, "untried this machine, failed from a node, broken firewall", "cali-deny"},
 
-		"conntrack is full": {func(s *scene) {
+		"conntrack is full": {func(s *fixture) {
 			s.cutOff(Unreached)
 			s.onNode("n1", func(f *Findings) { f.Conntrack, f.ConntrackMax = 1000, 1000 })
 		}, "failed this machine, broken conntrack, failed backend", "nf_conntrack_max"},
-		"conntrack is crowded": {func(s *scene) { s.onNode("n1", func(f *Findings) { f.Conntrack, f.ConntrackMax = 910, 1000 }) },
+		"conntrack is crowded": {func(s *fixture) { s.onNode("n1", func(f *Findings) { f.Conntrack, f.ConntrackMax = 910, 1000 }) },
 			"warning conntrack", "910 of 1000"},
-		"the relay is full": {func(s *scene) { s.symptom(Closed); s.frontend.ProxyProtocol, s.port.RelayResets = v1alpha1.ProxyV1, 6 },
+		"the relay is full": {func(s *fixture) {
+			s.symptom(Closed)
+			s.frontend.ProxyProtocol, s.port.RelayResets = v1alpha1.ProxyV1, 6
+		},
 			"failed this machine, broken relay", "at its limit"},
-		"another program takes the port": {func(s *scene) { s.port.Strays = []netip.Addr{farIP} }, "broken tables", "translates connections"},
-		"kube-proxy has an old pod": {func(s *scene) {
-			s.share()
-			s.delegated(*s.call)
-			s.port.Strays = []netip.Addr{web2.Addr(), farIP}
+		"another program takes the port": {func(s *fixture) { s.port.UnknownBackends = []netip.Addr{farIP} }, "broken tables", "translates connections"},
+		"kube-proxy has an old pod": {func(s *fixture) {
+			s.someConnectionsFail()
+			s.byServiceProxy(*s.call)
+			s.port.UnknownBackends = []netip.Addr{web2.Addr(), farIP}
 		}, "failed this machine, untried firewall, broken service proxy", "to 203.0.113.9, which is no endpoint"},
-		"kube-proxy loses a share": {func(s *scene) { s.share(); s.delegated(*s.call) }, "failed this machine, untried firewall, broken service proxy", "kube-proxy"},
+		"kube-proxy loses a share": {func(s *fixture) { s.someConnectionsFail(); s.byServiceProxy(*s.call) }, "failed this machine, untried firewall, broken service proxy", "kube-proxy"},
 
-		"real clients get no answer by another gateway": {func(s *scene) {
+		"real clients get no answer by another gateway": {func(s *fixture) {
 			s.routed()
-			s.port.HalfOpen, s.holder.WaysBack = map[netip.Addr]int{farIP: 8}, map[netip.Addr]WayBack{farIP: {Link: "eth0", Gateway: holderIP}}
+			s.port.HalfOpen, s.holder.ReturnRoutes = map[netip.Addr]int{farIP: 8}, map[netip.Addr]WayBack{farIP: {Link: "eth0", Gateway: holderIP}}
 		}, "broken return route", "requests come from router 10.9.0.1"},
-		"real clients get answers of one node only": {func(s *scene) {
+		"real clients get answers of one node only": {func(s *fixture) {
 			s.n2().HalfOpen, s.port.Served, s.port.Completed = map[netip.Addr]int{farIP: 8}, []netip.Addr{farIP}, 16
 		}, "broken return route", "leave n2, and do not reach the client 203.0.113.9, unlike those of n1"},
-		"kube-proxy fails the clients in the cluster": {func(s *scene) {
+		"kube-proxy fails the clients in the cluster": {func(s *fixture) {
 			s.frontend.InternalTraffic, s.way.Client = v1alpha1.InternalServiceProxy, "n2"
 			s.n2().Client = &Call{From: farIP, Outcome: Refused, Tried: 20}
 		}, "warning from a node", "kube-proxy or its replacement runs on n2"},
-		"one client does not go on": {func(s *scene) { s.port.HalfOpen = map[netip.Addr]int{farIP: 8} }, "warning return route", "forged"},
-		"a scanner":                 {func(s *scene) { s.port.HalfOpen = map[netip.Addr]int{farIP: 2} }, "", ""},
+		"one client does not go on": {func(s *fixture) { s.port.HalfOpen = map[netip.Addr]int{farIP: 8} }, "warning return route", "forged"},
+		"a scanner":                 {func(s *fixture) { s.port.HalfOpen = map[netip.Addr]int{farIP: 2} }, "", ""},
 
-		"a policy for egress to the pods": {func(s *scene) {
+		"a policy for egress to the pods": {func(s *fixture) {
 			s.Services["shop/web"].Object.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IPMode: new(corev1.LoadBalancerIPModeProxy)}}
 			pods := networkingv1.NetworkPolicyPeer{PodSelector: selecting("app", "web")}
 			vip := networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "192.0.2.0/24"}}

@@ -13,55 +13,56 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// passes reports whether all connections of a call got an answer. Sound servers may answer a path that the
+// passes reports whether all connections of a call got an answer. Healthy servers may answer a path that the
 // test has chosen with a status of 500 or more.
 func (j *judge) passes(c Call) bool {
-	return c.Outcome == Answered || c.Symptom == ServerError && c.ProbePassed == 0 && j.Request.Path == ""
+	return c.Outcome == Answered || c.Symptom == ServerError && c.Passed == 0 && j.Request.Path == ""
 }
 
 func (j *judge) fails(c Call) bool { return c.Outcome != NotTried && !j.passes(c) }
 
 // callerFails reports whether this machine fails although it could be a client.
 func (j *judge) callerFails() bool {
-	return j.fails(j.call) && (!j.call.Stranger || j.hasArrived(j.call.From))
+	return j.fails(j.call) && (!j.call.NoPathToNodes || j.hasArrived(j.call.From))
 }
 
 func (j *judge) hasArrived(client netip.Addr) bool {
-	return len(j.passages(func(p passed) bool { return p.Client == client })) > 0
+	return len(j.flows(func(p nodeFlow) bool { return p.Client == client })) > 0
 }
 
 // nodeCall returns the connections of the node that is a client.
 func (j *judge) nodeCall() Call {
-	return j.expecting(*cmp.Or(cmp.Or(j.ports[j.Client], &PortFindings{}).Client, &Call{}))
+	return j.judgeUDPSilence(*cmp.Or(cmp.Or(j.ports[j.Client], &PortFindings{}).Client, &Call{}))
 }
 
-// expecting takes silence after datagrams for a failure if all backends reply to the same datagram of the holder,
-// and cannot tell the two senders apart.
-func (j *judge) expecting(call Call) Call {
-	if call.Detail == quietDetail && len(j.tried) > 0 && !j.showsClients() &&
-		!slices.ContainsFunc(j.tried, func(t *tried) bool { return t.worst.Detail != repliesDetail }) {
-		call.Outcome, call.Detail = Unreached, "UDP: no reply, although the backends reply"
+// judgeUDPSilence takes silence after datagrams for a failure if all backends reply to the same datagram from the
+// holder, and cannot tell the two senders apart.
+func (j *judge) judgeUDPSilence(call Call) Call {
+	if call.Detail == quietDetail && len(j.backends) > 0 && !j.keepsSourceIP() &&
+		!slices.ContainsFunc(j.backends, func(t *probedBackend) bool { return t.worst.Detail != repliesDetail }) {
+		call.Outcome = Unreached
+		call.Detail = "UDP: no reply, although the backends reply"
 	}
 	return call
 }
 
-// nodeClient names that node, and says if its connections go past Fairlead.
-func (j *judge) nodeClient() string {
+// describeNodeClient names that node, and says if its connections go past Fairlead.
+func (j *judge) describeNodeClient() string {
 	if j.frontend.InternalTraffic == v1alpha1.InternalServiceProxy {
 		return j.Client + " by its service proxy"
 	}
 	return j.Client
 }
 
-// showsClients reports whether backends can tell clients outside the cluster from nodes.
-func (j *judge) showsClients() bool {
+// keepsSourceIP reports whether backends see the source IP of clients, and so can tell them from nodes.
+func (j *judge) keepsSourceIP() bool {
 	f := j.frontend
 	return !isMasqueraded(f) || f.Forwarding == v1alpha1.ForwardTransparent ||
 		f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
 }
 
 func (j *judge) policiesMayExcludeNodes() bool {
-	return j.showsClients() && (len(j.policies.names) > 0 || j.policies.unread) && !j.policies.admitNobody
+	return j.keepsSourceIP() && (len(j.policies.names) > 0 || j.policies.unread) && !j.policies.admitNobody
 }
 
 // nodeMayBeExcluded reports whether somebody has chosen the clients, perhaps without the nodes.
@@ -69,14 +70,14 @@ func (j *judge) nodeMayBeExcluded() bool {
 	return j.policiesMayExcludeNodes() || slices.ContainsFunc(j.serving, func(node string) bool { return j.ports[node].Firewall.Selective })
 }
 
-// clients judges the connections to the VIP. If they fail, one of the later steps may explain it.
-func (j *judge) clients(later []Step) []Step {
-	caller := j.caller(anyBroken(later))
+// clientSteps judges the connections to the VIP. If they fail, one of the later steps may explain it.
+func (j *judge) clientSteps(later []Step) []Step {
+	caller := j.callerStep(anyBroken(later))
 	call := j.nodeCall()
 	if call == (Call{}) {
 		return []Step{caller}
 	}
-	s := step(stepNodeClient, OK, "%s: %s", j.nodeClient(), call)
+	s := newStep(stepNodeClient, OK, "%s: %s", j.describeNodeClient(), call)
 	switch {
 	case j.passes(call):
 	case call.Outcome == NotTried:
@@ -84,28 +85,31 @@ func (j *judge) clients(later []Step) []Step {
 	case anyBroken(later) || caller.State == Broken:
 		s.State = Failed
 	case call.Symptom != "" && j.Request.Path != "" && j.passes(j.call):
-		s.Seen = j.nodeClient() + ": " + acceptsConnections // clients ask for another path than nodes
+		s.Seen = j.describeNodeClient() + ": " + acceptsConnections // clients ask for another path than nodes
 	case j.nodeMayBeExcluded() && call.Symptom == "":
-		s.State, s.Seen = Untried, s.Seen+"; a NetworkPolicy or a firewall chooses the clients, and nodes need not be among them"
+		s.State = Untried
+		s.Seen += "; a NetworkPolicy or a firewall chooses the clients, and nodes need not be among them"
 	case j.frontend.InternalTraffic == v1alpha1.InternalServiceProxy:
-		s.State = j.doubt()
+		s.State = j.brokenUnlessCallerPasses()
 		s = s.because(reason.PartialServiceProxy.For(j.Client))
 	default:
-		s.State = j.doubt()
+		s.State = j.brokenUnlessCallerPasses()
 		s = s.because(j.whyLost(call, "node "+j.Client))
 	}
 	return []Step{caller, s}
 }
 
-func (j *judge) caller(explained bool) Step {
-	call, ranges := j.call, rangesOf(j.addr, j.frontend)
-	seen := func(state State) Step { return step(stepCaller, state, "from %s: %s", call.From, call) }
-	untried := step(stepCaller, Untried, "%s", call.Detail)
-	if call.Stranger {
+// callerStep judges the connections of this machine. explained says that a later step is broken.
+func (j *judge) callerStep(explained bool) Step {
+	call := j.call
+	ranges := sourceRangesOf(j.addr, j.frontend)
+	seen := func(state State) Step { return newStep(stepCaller, state, "from %s: %s", call.From, call) }
+	untried := newStep(stepCaller, Untried, "%s", call.Detail)
+	if call.NoPathToNodes {
 		untried.Seen = seen(Untried).Seen + ", and it does not reach the nodes either"
 	}
 	if len(ranges) > 0 {
-		untried.Seen += "; the port admits only " + list(j.frontend.ClientRanges())
+		untried.Seen += "; the port admits only " + listNames(j.frontend.ClientRanges())
 	}
 	switch {
 	case call.reached() && !j.isAnnounced():
@@ -119,53 +123,54 @@ func (j *judge) caller(explained bool) Step {
 	case !j.callerFails():
 		return untried
 	case call.From == j.addr && !isMasqueraded(j.frontend):
-		return step(stepCaller, Untried, "it has the VIP itself, so the backends cannot answer it")
+		return newStep(stepCaller, Untried, "it has the VIP itself, so the backends cannot answer it")
 	case !call.reached() && len(ranges) > 0 && !slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return p.Contains(call.From) }):
-		return seen(Broken).because(reason.OutsideRanges.For(call.From, list(j.frontend.ClientRanges())))
+		return seen(Broken).because(reason.OutsideRanges.For(call.From, listNames(j.frontend.ClientRanges())))
 	case len(j.serving) == 0:
-		return seen(Broken).because(reason.Unexplained.For(j.unseen()))
+		return seen(Broken).because(reason.Unexplained.For(j.whyUnseen()))
 	}
 	return seen(Broken).because(j.whyLost(call, "this machine"))
 }
 
 // whyLost says how far the packets of a client came, if no other step explains its failure.
 func (j *judge) whyLost(call Call, who string) reason.Finding {
-	at := func(stage model.Stage, answer, repeated bool) []passed {
-		return j.passages(func(p passed) bool {
-			return p.Client == call.From && p.Stage == stage && p.Answer == answer && (p.Repeated || !repeated)
+	at := func(stage model.Stage, answer, repeated bool) []nodeFlow {
+		return j.flows(func(p nodeFlow) bool {
+			return p.Client == call.From && p.Stage == stage && p.Reply == answer && (p.Retransmitted || !repeated)
 		})
 	}
-	unheard, unanswered := at(model.StageLeft, true, true), at(model.StageArrived, false, true)
+	lostReplies := at(model.StageLeft, true, true)
+	unanswered := at(model.StageArrived, false, true)
 	lossy := j.lossyBackends()
-	own := slices.DeleteFunc(at(model.StageDropped, false, false), passed.isForeignDrop)
-	unrouted := j.withoutWayBack(call.From)
+	ownDrops := slices.DeleteFunc(at(model.StageDropped, false, false), nodeFlow.isForeignDrop)
+	unrouted := j.nodeWithoutReturnRoute(call.From)
 	switch {
 	case call.Symptom == LargeFails:
-		return reason.LargePacketsLost.For(who, "the backends", j.counted(j.serving...))
+		return reason.LargePacketsLost.For(who, "the backends", j.describeDropCounters(j.serving...))
 	case call.Symptom == ServerError:
 		return reason.ServerErrors.For("the Service")
-	case len(own) > 0:
-		return reason.OwnRuleDrops.For(own[0].node, who, own[0].Rule.Own)
+	case len(ownDrops) > 0:
+		return reason.OwnRuleDrops.For(ownDrops[0].node, who, ownDrops[0].Rule.Own)
 	case unrouted != "":
-		return reason.NoWayBack.For(unrouted, call.From, j.saw[unrouted].WaysBack[call.From].Problem)
-	case len(unheard) > 0 && call.Symptom == "":
-		return reason.AnswersLost.For(list(nodesOf(unheard)), who, j.wayBack(unheard[0].node, call.From))
-	case len(lossy) > 0 && len(lossy) < len(j.tried):
-		return reason.LossyBackend.For(list(lossy))
+		return reason.NoWayBack.For(unrouted, call.From, j.vipByNode[unrouted].ReturnRoutes[call.From].Problem)
+	case len(lostReplies) > 0 && call.Symptom == "":
+		return reason.AnswersLost.For(listNames(nodesOf(lostReplies)), who, j.describeRoute(lostReplies[0].node, call.From))
+	case len(lossy) > 0 && len(lossy) < len(j.backends):
+		return reason.LossyBackend.For(listNames(lossy))
 	case call.Symptom != "":
-		return reason.BreaksOff.For(who, j.counted(j.serving...))
-	case len(unanswered) > 0 || call.Outcome == Refused && j.hasArrived(call.From) && call.ProbePassed == 0:
+		return reason.BreaksOff.For(who, j.describeDropCounters(j.serving...))
+	case len(unanswered) > 0 || call.Outcome == Refused && j.hasArrived(call.From) && call.Passed == 0:
 		nodes := nodesOf(at(model.StageArrived, false, len(unanswered) > 0))
-		return reason.LostInNode.For(who, list(nodes), j.counted(nodes...), j.policies.orElse())
+		return reason.LostInNode.For(who, listNames(nodes), j.describeDropCounters(nodes...), j.policies.asPossibleCause())
 	case j.allTrace() && !j.hasArrived(call.From) && !call.reached():
-		return reason.NeverArrives.For(call.From, list(j.serving))
+		return reason.NeverArrives.For(call.From, listNames(j.serving))
 	}
-	return reason.LostOnTheWay.For(who, j.counted(j.serving...), j.policies.orElse())
+	return reason.LostOnTheWay.For(who, j.describeDropCounters(j.serving...), j.policies.asPossibleCause())
 }
 
 // lossyBackends names the backends to which a node that serves has sent first packets again.
 func (j *judge) lossyBackends() (names []string) {
-	for _, p := range j.passages(func(p passed) bool { return p.Repeated && !p.Answer && slices.Contains(j.serving, p.node) }) {
+	for _, p := range j.flows(func(p nodeFlow) bool { return p.Retransmitted && !p.Reply && slices.Contains(j.serving, p.node) }) {
 		if t := j.backendAt(p.Server); t != nil && !t.byTunnel() && !slices.Contains(names, t.name()) {
 			names = append(names, t.name())
 		}
@@ -178,11 +183,11 @@ func (j *judge) allTrace() bool {
 	return !slices.ContainsFunc(slices.Concat(j.serving, j.Announcers), func(node string) bool { return !j.Findings[node].Traced })
 }
 
-// counted tells which counters of lost packets have risen on some nodes, as the end of a sentence.
-func (j *judge) counted(nodes ...string) (text string) {
+// describeDropCounters tells which counters of lost packets have risen on some nodes, as the end of a sentence.
+func (j *judge) describeDropCounters(nodes ...string) (text string) {
 	for _, node := range nodes {
 		if drops := j.Findings[node].Drops; len(drops) > 0 {
-			return fmt.Sprintf("; counters of %s show that %s", node, list(drops))
+			return fmt.Sprintf("; counters of %s show that %s", node, listNames(drops))
 		}
 	}
 	return ""

@@ -1,10 +1,11 @@
-// Package connectivity tries the way of a client to the backends of a Service, for kubectl fairlead test and
-// fairlead-lb test. A Node tries its part of the way, the caller and one other node connect to the VIP as
-// clients, and Judge makes steps of what they saw. If anything fails, Run tries again while the kernels trace the
-// packets. A step names a cause only with evidence.
+// Package connectivity is the connectivity test of kubectl fairlead test and fairlead-lb test. It checks the path
+// from a client to the backends of a Service: ARP, NDP or BGP, conntrack, firewalls, IPVS, tunnels, NetworkPolicies,
+// and the backends themselves. Each Node probes its part of the path, the caller and one other node connect to the
+// VIP as clients, and Judge turns the findings into steps. If anything fails, Run probes again while nftables traces
+// the packets. A step names a cause only with evidence.
 //
 // A Node connects only to the selected frontends and their backends. It changes nothing but a table that selects
-// packets for a trace. The package does not promise that other clients reach a VIP.
+// packets for the trace. The package does not promise that other clients reach a VIP.
 package connectivity
 
 import (
@@ -25,18 +26,19 @@ type Question struct {
 	VIP     string `json:"vip,omitempty"`
 	// Callers are the caller's addresses. The node compares them with the rules of its firewalls.
 	Callers []netip.Addr `json:"callers,omitempty"`
-	// Standby makes a node try the backends of VIPs that another node holds.
+	// Standby makes a node probe the backends of VIPs that another node holds.
 	Standby bool `json:"standby,omitempty"`
-	// Thorough asks for requests beyond the handshake, for the tries of a node's own pods, and for what conntrack
-	// knows. Plugins that do not set it would misread these findings.
+	// Thorough asks for requests beyond the handshake, for probes of a node's own pods, and for conntrack entries.
+	// Older plugins do not set it, and would misread these findings.
 	Thorough bool `json:"thorough,omitempty"`
-	// Clients has the node that connects to a VIP as a client, by the name of the VIP. It also tries the backends.
+	// Clients names the node that connects to a VIP as a client, by the name of the VIP. That node also probes the
+	// backends.
 	Clients map[string]string `json:"clients,omitempty"`
 	// Schemes has http, https or "" by "port/protocol", where appProtocol or the user overrules the frontend.
 	// The key "" stands for all TCP ports. Host is the name in requests.
 	Schemes map[string]string `json:"schemes,omitempty"`
 	Host    string            `json:"host,omitempty"`
-	// Trace lets the kernel trace packets. All those of the clients in Traced count, and a sample of others.
+	// Trace turns on the nftables trace. It records all packets of the clients in Traced, and a sample of the others.
 	Trace  bool         `json:"trace,omitempty"`
 	Traced []netip.Addr `json:"traced,omitempty"`
 }
@@ -74,9 +76,9 @@ type Findings struct {
 	// Conntrack counts the entries of the node's table, which holds ConntrackMax.
 	Conntrack    int `json:"conntrack,omitempty"`
 	ConntrackMax int `json:"conntrackMax,omitempty"`
-	// Traced says that the ports have Passages. Untraced says why the kernel has refused the trace.
-	Traced   bool   `json:"traced,omitempty"`
-	Untraced string `json:"untraced,omitempty"`
+	// Traced says that the ports have Traces. TraceError says why the kernel has refused the trace.
+	Traced     bool   `json:"traced,omitempty"`
+	TraceError string `json:"untraced,omitempty"`
 	// Drops explains the kernel's counters of lost packets that have risen during the trace.
 	Drops []string `json:"drops,omitempty"`
 }
@@ -88,17 +90,17 @@ type VIPFindings struct {
 	// Interface is where the node has the VIP or would have it. Network is the interface's network with the VIP.
 	Interface string       `json:"interface,omitempty"`
 	Network   netip.Prefix `json:"network,omitzero"`
-	// Asked says that the node asked for the VIP by ARP or NDP. MAC has answered.
-	Asked bool   `json:"asked,omitempty"`
-	MAC   string `json:"mac,omitempty"`
-	// Routers were sent the route by this node. Those in Lacking said by ICMP that they have none.
-	Routers      []string `json:"routers,omitempty"`
-	Lacking      []string `json:"lacking,omitempty"`
-	RouteProblem string   `json:"routeProblem,omitempty"`
-	// Unrouted is a gateway that said by ICMP that it has no route, for a VIP outside the networks of its link.
-	Unrouted string `json:"unrouted,omitempty"`
-	// WaysBack has the routes to the callers, to the clients of half-open connections, and to silent backends.
-	WaysBack map[netip.Addr]WayBack `json:"waysBack,omitempty"`
+	// Probed says that the node sent an ARP or NDP probe for the VIP. MAC is the host that answered.
+	Probed bool   `json:"asked,omitempty"`
+	MAC    string `json:"mac,omitempty"`
+	// Routers were sent the route by this node. RoutersWithoutRoute said by ICMP that they have none.
+	Routers             []string `json:"routers,omitempty"`
+	RoutersWithoutRoute []string `json:"lacking,omitempty"`
+	RouteProblem        string   `json:"routeProblem,omitempty"`
+	// GatewayWithoutRoute said by ICMP that it has no route to a VIP that is outside the networks of its link.
+	GatewayWithoutRoute string `json:"unrouted,omitempty"`
+	// ReturnRoutes has the routes to the callers, to the clients of half-open connections, and to silent backends.
+	ReturnRoutes map[netip.Addr]WayBack `json:"waysBack,omitempty"`
 	// Ports has the frontends by "port/protocol".
 	Ports map[string]*PortFindings `json:"ports,omitempty"`
 }
@@ -106,8 +108,8 @@ type VIPFindings struct {
 // PortFindings are what a node saw of one frontend.
 type PortFindings struct {
 	Firewall Firewall `json:"firewall"`
-	// Answers names a chain that drops answers of the backends.
-	Answers Firewall `json:"answers,omitzero"`
+	// ReplyFirewall names a chain that drops the replies of the backends.
+	ReplyFirewall Firewall `json:"answers,omitzero"`
 	// Unplanned says why the node's plan lacks the frontend, and Missing what the kernel lacks of the plan.
 	Unplanned string `json:"unplanned,omitempty"`
 	Missing   string `json:"missing,omitempty"`
@@ -115,41 +117,43 @@ type PortFindings struct {
 	NoRelay model.RelayProblem `json:"noRelay,omitempty"`
 	// Active counts the backends that get connections in the kernel.
 	Active int `json:"active,omitempty"`
-	// Proxy has the node's own connections to the frontend if the service proxy balances it, and Client otherwise.
-	Proxy  *Call `json:"proxy,omitempty"`
-	Client *Call `json:"client,omitempty"`
+	// ServiceProxy has the node's own connections to the frontend if the service proxy balances it, and Client
+	// otherwise.
+	ServiceProxy *Call `json:"proxy,omitempty"`
+	Client       *Call `json:"client,omitempty"`
 	// Remarks say where the forwarding differs from the settings of the Service.
 	Remarks  []string  `json:"remarks,omitempty"`
 	Backends []Backend `json:"backends,omitempty"`
 	// RelayResets counts the connections of the Service for which the relay had no room during the test.
 	RelayResets int64 `json:"relayResets,omitempty"`
-	// HalfOpen counts by client the connections that have got an answer, and did not acknowledge it during the
-	// test. Completed counts the connections that have, and Served names some of their clients.
+	// HalfOpen counts by client the connections that got a SYN-ACK, and did not acknowledge it during the test.
+	// Completed counts the connections that finished their handshake, and Served names some of their clients.
 	HalfOpen  map[netip.Addr]int `json:"halfOpen,omitempty"`
 	Completed int                `json:"completed,omitempty"`
 	Served    []netip.Addr       `json:"served,omitempty"`
-	// Strays are no backends of the plan, and have got new connections of the frontend.
-	Strays   []netip.Addr `json:"strays,omitempty"`
-	Passages []Passage    `json:"passages,omitempty"`
+	// UnknownBackends got new connections of the frontend although the plan lacks them, as after the DNAT of another
+	// program.
+	UnknownBackends []netip.Addr `json:"strays,omitempty"`
+	Traces          []TracedFlow `json:"passages,omitempty"`
 }
 
-// WayBack is the route of answers to a client. Problem says why there is none.
+// WayBack is the route of replies to a client. Problem says why there is none.
 type WayBack struct {
 	Link    string     `json:"link,omitempty"`
 	Gateway netip.Addr `json:"gateway,omitzero"`
 	Problem string     `json:"problem,omitempty"`
 }
 
-// Passage stands for the traced packets between a client and a server at one stage.
-type Passage struct {
+// TracedFlow sums up the traced packets between a client and a server at one stage of a node.
+type TracedFlow struct {
 	Stage model.Stage `json:"stage"`
-	// Server is the frontend or a backend. Answer says that the packets are from it.
+	// Server is the frontend or a backend. Reply says that the packets come from it.
 	Server netip.AddrPort `json:"server"`
 	Client netip.Addr     `json:"client"`
-	Answer bool           `json:"answer,omitempty"`
+	Reply  bool           `json:"answer,omitempty"`
 	Rule   model.Rule     `json:"rule,omitzero"`
-	// Repeated says that a connection had to send its first packet again.
-	Repeated bool `json:"repeated,omitempty"`
+	// Retransmitted says that a connection had to send its SYN or SYN-ACK again.
+	Retransmitted bool `json:"repeated,omitempty"`
 }
 
 // Firewall tells what the firewalls of a node do with the first packet of a client.
@@ -181,27 +185,27 @@ type Symptom string
 
 // The symptoms. The last three compare two requests.
 const (
-	Closed        Symptom = "closed"
-	Stalled       Symptom = "stalled"
-	ServerError   Symptom = "serverError"
-	LargeFails    Symptom = "largeFails"
-	NeedsHeader   Symptom = "needsHeader"
-	RefusesHeader Symptom = "refusesHeader"
+	Closed               Symptom = "closed"
+	Stalled              Symptom = "stalled"
+	ServerError          Symptom = "serverError"
+	LargeFails           Symptom = "largeFails"
+	NeedsProxyProtocol   Symptom = "needsHeader"
+	RefusesProxyProtocol Symptom = "refusesHeader"
 )
 
-// Backend is the try of one backend from one node.
+// Backend is the result of one node's probe of one backend.
 type Backend struct {
 	Addr    netip.AddrPort `json:"addr"`
 	Outcome Outcome        `json:"outcome,omitempty"`
 	// Detail says what went wrong, why the backend was not tried, or what it did beyond accepting a connection.
 	Detail  string  `json:"detail,omitempty"`
 	Symptom Symptom `json:"symptom,omitempty"`
-	// Out says that the backend gets no new connections.
-	Out bool `json:"out,omitempty"`
+	// Excluded says that the backend gets no new connections, because of its health check or its dead node.
+	Excluded bool `json:"out,omitempty"`
 	// DeadNode names the node of the backend if it does not answer pings.
 	DeadNode string `json:"deadNode,omitempty"`
-	// HasVIP says that packets of clients reach the backend with the VIP as destination, and Tunnel that they
-	// travel in a tunnel.
-	HasVIP bool `json:"hasVIP,omitempty"`
+	// DSR says that packets of clients reach the backend with the VIP as destination. Tunnel says that they are
+	// encapsulated.
+	DSR    bool `json:"hasVIP,omitempty"`
 	Tunnel bool `json:"tunnel,omitempty"`
 }

@@ -16,12 +16,13 @@ type judge struct {
 	frontend *v1alpha1.Frontend // nil if the VIP has none
 	addr     netip.Addr
 	call     Call
-	// saw has what the nodes saw of the VIP, and ports of the frontend. Of these nodes, serving serve the VIP.
-	saw     map[string]*VIPFindings
-	ports   map[string]*PortFindings
-	serving []string
-	// tried has the backends, and policies the NetworkPolicies that select them.
-	tried       []*tried
+	// vipByNode has what each node saw of the VIP, and ports what it saw of the frontend. serving lists those of these
+	// nodes that serve the VIP.
+	vipByNode map[string]*VIPFindings
+	ports     map[string]*PortFindings
+	serving   []string
+	// backends has the probed backends, and policies the NetworkPolicies that select them.
+	backends    []*probedBackend
 	policies    policies
 	otherFamily *judge // see answersAt
 }
@@ -29,14 +30,14 @@ type judge struct {
 func newJudge(facts *Facts, way *Way, frontend *v1alpha1.Frontend) *judge {
 	j := &judge{
 		Facts: facts, Way: way, frontend: frontend, addr: addressOf(way.VIP), call: Call{Detail: "left out by --no-connect"},
-		saw: map[string]*VIPFindings{}, ports: map[string]*PortFindings{},
+		vipByNode: map[string]*VIPFindings{}, ports: map[string]*PortFindings{},
 	}
 	for _, node := range slices.Sorted(maps.Keys(facts.Findings)) {
 		saw := facts.Findings[node].VIPs[way.VIP.Name]
 		if saw == nil {
 			continue
 		}
-		j.saw[node] = saw
+		j.vipByNode[node] = saw
 		if frontend != nil && saw.Ports[portOf(frontend)] != nil {
 			j.ports[node] = saw.Ports[portOf(frontend)]
 		}
@@ -45,7 +46,8 @@ func newJudge(facts *Facts, way *Way, frontend *v1alpha1.Frontend) *judge {
 		}
 	}
 	if frontend != nil {
-		j.tried, j.policies = j.gather(), facts.Services[ServiceOf(frontend)].ingressPolicies()
+		j.backends = j.collectBackends()
+		j.policies = facts.Services[ServiceOf(frontend)].ingressPolicies()
 	}
 	return j
 }
@@ -53,28 +55,31 @@ func newJudge(facts *Facts, way *Way, frontend *v1alpha1.Frontend) *judge {
 func (j *judge) path() Path {
 	path := Path{Address: j.VIP.Spec.Address, unknown: len(j.serving) == 0 && !j.call.reached()}
 	if j.VIP.Spec.OnLAN() {
-		path.Steps = append(j.offLink(), j.neighbours())
+		path.Steps = append(j.offLinkSteps(), j.arpStep())
 	}
 	if j.VIP.Spec.ByBGP() {
-		path.Steps = append(path.Steps, j.routers())
+		path.Steps = append(path.Steps, j.routersStep())
 	}
 	if f := j.frontend; f != nil {
-		path.Service, path.Port, path.Protocol = ServiceOf(f), f.Port, string(f.Protocol)
-		backends := j.backends()
-		path.Steps = slices.Concat(path.Steps, j.conntrack(), j.firewalls(anyBroken(backends)), j.relay(), j.ofEachNode(stepTables, j.tables),
-			j.serviceProxy(backends), j.tunnels(), backends, j.waysBack(), j.nextHolder(), j.podsAsClients())
-		path.Steps = append(j.clients(path.Steps), path.Steps...)
-		path.depth, path.clients = j.depth(), j.clientNames()
+		path.Service = ServiceOf(f)
+		path.Port = f.Port
+		path.Protocol = string(f.Protocol)
+		backends := j.backendSteps()
+		path.Steps = slices.Concat(path.Steps, j.conntrackSteps(), j.firewallSteps(anyBroken(backends)), j.relaySteps(), j.stepsPerNode(stepTables, j.tablesStep),
+			j.serviceProxySteps(backends), j.tunnelSteps(), backends, j.returnRouteSteps(), j.nextHolderSteps(), j.egressPolicySteps())
+		path.Steps = append(j.clientSteps(path.Steps), path.Steps...)
+		path.depth = j.probeDepth()
+		path.clients = j.clientNames()
 	}
-	path.Steps = append(path.Steps, j.signs()...)
-	path.doubtful = j.isDoubtful(path.Steps)
+	path.Steps = append(path.Steps, j.livenessSteps()...)
+	path.needsSecondRound = j.needsSecondRound(path.Steps)
 	return path
 }
 
 func (j *judge) isAnnounced() bool { return j.Holder != "" || len(j.Announcers) > 0 || j.RoutesUnread }
 
-// unseen says why no node that serves has answered.
-func (j *judge) unseen() string {
+// whyUnseen says why no node that serves has answered.
+func (j *judge) whyUnseen() string {
 	for _, node := range append([]string{j.Holder}, j.Announcers...) {
 		if err := j.Failures[node]; err != nil {
 			return "node " + node + ": " + err.Error()
@@ -95,30 +100,34 @@ func anyBroken(steps []Step) bool {
 	return slices.ContainsFunc(steps, func(s Step) bool { return s.State == Broken && s.Name != stepTunnel })
 }
 
-// doubt returns the state of a fault that keeps clients away. If the caller got all its answers, it does not.
-func (j *judge) doubt() State {
+// brokenUnlessCallerPasses returns the state of a fault that should keep clients away. If the caller got all its
+// answers, the fault is only a warning.
+func (j *judge) brokenUnlessCallerPasses() State {
 	if j.passes(j.call) {
 		return Warning
 	}
 	return Broken
 }
 
-// ofEachNode makes one step for all nodes that serve and see the same, and one for those that were not seen.
-func (j *judge) ofEachNode(name string, of func(node string, port *PortFindings) Step) (steps []Step) {
+// stepsPerNode makes one step for all nodes that serve and see the same, and one for those that were not seen.
+func (j *judge) stepsPerNode(name string, of func(node string, port *PortFindings) Step) (steps []Step) {
 	if len(j.serving) == 0 {
-		return []Step{step(name, Untried, "%s", j.unseen())}
+		return []Step{newStep(name, Untried, "%s", j.whyUnseen())}
 	}
 	var nodes [][]string
 	for _, node := range j.serving {
 		s := of(node, j.ports[node])
 		i := slices.IndexFunc(steps, func(other Step) bool { return other.State == s.State && other.Seen == s.Seen })
 		if i < 0 {
-			i, steps, nodes = len(steps), append(steps, s), append(nodes, nil)
+			i = len(steps)
+			steps = append(steps, s)
+			nodes = append(nodes, nil)
 		}
 		nodes[i] = append(nodes[i], node)
 	}
 	for i := range steps {
-		steps[i].Name, steps[i].Seen = name, list(nodes[i])+": "+steps[i].Seen
+		steps[i].Name = name
+		steps[i].Seen = listNames(nodes[i]) + ": " + steps[i].Seen
 	}
 	unseen := slices.DeleteFunc(slices.Clone(j.Announcers), func(node string) bool { return slices.Contains(j.serving, node) })
 	if j.Holder != "" && !slices.Contains(j.serving, j.Holder) && !slices.Contains(unseen, j.Holder) {
@@ -127,38 +136,40 @@ func (j *judge) ofEachNode(name string, of func(node string, port *PortFindings)
 	if len(unseen) > 0 && name == stepTables {
 		why := "not asked; choose nodes with --nodes"
 		if slices.ContainsFunc(unseen, func(node string) bool { return j.Failures[node] != nil }) {
-			why = j.unseen()
+			why = j.whyUnseen()
 		}
-		steps = append(steps, step(stepOthers, Untried, "%s: %s", list(unseen), why))
+		steps = append(steps, newStep(stepOthers, Untried, "%s: %s", listNames(unseen), why))
 	}
 	return steps
 }
 
-func (j *judge) tables(node string, port *PortFindings) Step {
+// tablesStep judges whether nftables and IPVS of a node have the frontend.
+func (j *judge) tablesStep(node string, port *PortFindings) Step {
 	switch {
 	case port.Unplanned != "":
-		return step("", Broken, "the port is closed").because(reason.Unplanned.For(port.Unplanned))
+		return newStep("", Broken, "the port is closed").because(reason.Unplanned.For(port.Unplanned))
 	case port.Missing != "":
-		return step("", Broken, "%s", port.Missing).because(reason.KernelLacks.For(node))
-	case port.Proxy != nil:
-		return step("", OK, "the port is open for the service proxy")
-	case len(j.straysOf(port)) > 0:
-		return step("", Broken, "connections go to %s, which is no backend", list(j.straysOf(port))).
+		return newStep("", Broken, "%s", port.Missing).because(reason.KernelLacks.For(node))
+	case port.ServiceProxy != nil:
+		return newStep("", OK, "the port is open for the service proxy")
+	case len(j.unknownBackendsOf(port)) > 0:
+		return newStep("", Broken, "connections go to %s, which is no backend", listNames(j.unknownBackendsOf(port))).
 			because(reason.Diverted.For(node))
 	case port.Active == 1:
-		return step("", OK, "the port is open, and IPVS has 1 backend")
+		return newStep("", OK, "the port is open, and IPVS has 1 backend")
 	}
-	return step("", OK, "the port is open, and IPVS has %d backends", port.Active)
+	return newStep("", OK, "the port is open, and IPVS has %d backends", port.Active)
 }
 
-// signs judges whether the nodes that were asked hear the other speakers, and whether all hear the holder.
-func (j *judge) signs() []Step {
+// livenessSteps judges whether the nodes that were asked get the liveness messages of the other speakers, and whether
+// all get those of the holder.
+func (j *judge) livenessSteps() []Step {
 	for _, node := range slices.Sorted(maps.Keys(j.Speakers)) {
 		info := j.Speakers[node]
-		if info.UnheardCount > 0 && (j.saw[node] != nil || slices.Contains(info.Unheard, j.Holder)) {
-			found := reason.Unheard.For(list(info.Unheard), info.LivenessPort)
+		if info.UnheardCount > 0 && (j.vipByNode[node] != nil || slices.Contains(info.Unheard, j.Holder)) {
+			found := reason.Unheard.For(listNames(info.Unheard), info.LivenessPort)
 			found.Sentence = "node " + node + ": " + found.Sentence
-			return []Step{step(stepSigns, Warning, "%s misses %d of the running speakers on UDP port %d", node,
+			return []Step{newStep(stepLiveness, Warning, "%s misses %d of the running speakers on UDP port %d", node,
 				info.UnheardCount, info.LivenessPort).because(found)}
 		}
 	}

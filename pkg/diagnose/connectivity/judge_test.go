@@ -19,27 +19,27 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// scene has the facts of a sound Service with two pods. Node n1 holds its VIP, and n2 has asked for it.
-type scene struct {
+// fixture has the facts of a healthy Service with two pods. Node n1 holds its VIP, and n2 has asked for it.
+type fixture struct {
 	Facts
-	way             *Way
-	frontend        *v1alpha1.Frontend
-	call            *Call
-	holder, witness *VIPFindings
-	port            *PortFindings
-	slice           *discoveryv1.EndpointSlice
+	way           *Way
+	frontend      *v1alpha1.Frontend
+	call          *Call
+	holder, other *VIPFindings
+	port          *PortFindings
+	slice         *discoveryv1.EndpointSlice
 }
 
-func newScene() *scene {
+func newFixture() *fixture {
 	vip := vipWith(frontend("web", 80, "TCP"))
-	s := &scene{frontend: &vip.Spec.Frontends[0], slice: sliceOf(1, 2), witness: &VIPFindings{Asked: true, MAC: "02:01"}}
+	s := &fixture{frontend: &vip.Spec.Frontends[0], slice: sliceOf(1, 2), other: &VIPFindings{Probed: true, MAC: "02:01"}}
 	s.way = &Way{VIP: vip, Frontends: []*v1alpha1.Frontend{s.frontend}, Holder: "n1",
 		Calls: []Call{{From: netip.MustParseAddr("172.16.0.9"), Outcome: Answered}}}
 	s.call, s.port = &s.way.Calls[0], &PortFindings{Active: 2, Backends: []Backend{
 		{Addr: netip.MustParseAddrPort("10.1.0.1:8080"), Outcome: Answered},
 		{Addr: netip.MustParseAddrPort("10.1.0.2:8080"), Outcome: Answered},
 	}}
-	s.holder = &VIPFindings{Serves: true, Asked: true, Interface: "eth0", Network: netip.MustParsePrefix("192.0.2.0/24"),
+	s.holder = &VIPFindings{Serves: true, Probed: true, Interface: "eth0", Network: netip.MustParsePrefix("192.0.2.0/24"),
 		Ports: map[string]*PortFindings{"80/TCP": s.port}}
 	service := &corev1.Service{Spec: corev1.ServiceSpec{Selector: map[string]string{"app": "web"},
 		Ports: []corev1.ServicePort{{Protocol: "TCP", TargetPort: intstr.FromString("htpp")}}}}
@@ -49,171 +49,171 @@ func newScene() *scene {
 		Speakers: map[string]election.Info{"n1": {Interfaces: []model.Interface{{MAC: "02:01"}}}, "n2": {}},
 		Findings: map[string]Findings{
 			"n1": {VIPs: map[string]*VIPFindings{testVIP: s.holder}},
-			"n2": {VIPs: map[string]*VIPFindings{testVIP: s.witness}},
+			"n2": {VIPs: map[string]*VIPFindings{testVIP: s.other}},
 		},
 	}
 	return s
 }
 
-func (s *scene) silent() { s.call.Outcome, s.call.Detail = Unreached, "no answer" }
+func (s *fixture) silent() { s.call.Outcome, s.call.Detail = Unreached, "no answer" }
 
-func (s *scene) routed() {
+func (s *fixture) routed() {
 	s.way.VIP.Spec.Announce, s.way.Holder, s.way.Announcers = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}, "", []string{"n1"}
 	s.holder.Network, s.holder.Routers = netip.Prefix{}, []string{"10.9.0.1"}
 }
 
-func (s *scene) holderIsMute() {
+func (s *fixture) holderDoesNotAnswer() {
 	delete(s.Findings, "n1")
 	s.Failures["n1"] = errors.New("its speaker did not answer")
 }
 
-func (s *scene) firewall(selective bool, dropped ...netip.Addr) {
+func (s *fixture) firewall(selective bool, dropped ...netip.Addr) {
 	s.port.Firewall = Firewall{Chain: "chain in", Remedy: "open it", Dropped: dropped, Selective: selective}
 }
 
-func (s *scene) clients() []netip.Addr { return clientsOf(addressOf(s.way.VIP), s.frontend) }
+func (s *fixture) clients() []netip.Addr { return sampleClients(addressOf(s.way.VIP), s.frontend) }
 
-// judged is a change of the scene, the steps that are then not ok, and a part of the text.
-type judged struct {
-	change      func(*scene)
+// judgeCase is a change of the scene, the steps that are then not ok, and a part of the text.
+type judgeCase struct {
+	change      func(*fixture)
 	steps, text string
 }
 
-var cases = map[string]judged{
-	"a sound Service":        {func(*scene) {}, "", "pods web-1, web-2: from n1: accepts connections"},
-	"a sound Service by BGP": {(*scene).routed, "", "n1 sent the route to 10.9.0.1"},
+var cases = map[string]judgeCase{
+	"a healthy Service":        {func(*fixture) {}, "", "pods web-1, web-2: from n1: accepts connections"},
+	"a healthy Service by BGP": {(*fixture).routed, "", "n1 sent the route to 10.9.0.1"},
 
-	"a port with a header": {func(s *scene) { s.frontend.ProxyProtocol = v1alpha1.ProxyV1 }, "", "listens on port 7477"},
-	"a holder without a relay": {func(s *scene) {
+	"a port with a header": {func(s *fixture) { s.frontend.ProxyProtocol = v1alpha1.ProxyV1 }, "", "listens on port 7477"},
+	"a holder without a relay": {func(s *fixture) {
 		s.silent()
 		s.frontend.ProxyProtocol, s.port.NoRelay = v1alpha1.ProxyV1, model.RelayMissing
 	}, "failed this machine, broken relay", "manifests/relay"},
-	"a holder that knows no header": {func(s *scene) {
+	"a holder that knows no header": {func(s *fixture) {
 		s.silent()
 		s.frontend.ProxyProtocol = v1alpha1.ProxyV1
 		s.Speakers["n1"] = election.Info{Interfaces: s.Speakers["n1"].Interfaces, NoRelay: model.RelayUnknown}
 	}, "failed this machine, broken relay", "finish the upgrade"},
 
-	"a caller without a route": {func(s *scene) { *s.call = Call{Detail: "it has no route"} },
+	"a caller without a route": {func(s *fixture) { *s.call = Call{Detail: "it has no route"} },
 		"untried this machine", "No step is broken. Untried: this machine."},
-	"a caller far from the nodes": {func(s *scene) { s.silent(); s.call.Stranger = true },
+	"a caller far from the nodes": {func(s *fixture) { s.silent(); s.call.NoPathToNodes = true },
 		"untried this machine", "does not reach the nodes either"},
-	"a caller outside the source ranges": {func(s *scene) { s.silent(); s.frontend.SourceRanges = []string{"10.78.0.0/16"} },
+	"a caller outside the source ranges": {func(s *fixture) { s.silent(); s.frontend.SourceRanges = []string{"10.78.0.0/16"} },
 		"broken this machine", "172.16.0.9 is outside the source ranges of the port (10.78.0.0/16)"},
-	"a caller that gets no answer": {(*scene).silent, "broken this machine", "between this machine and the nodes"},
-	"an address in another network": {func(s *scene) { s.silent(); s.holder.Network = netip.Prefix{} },
+	"a caller that gets no answer": {(*fixture).silent, "broken this machine", "between this machine and the nodes"},
+	"an address in another network": {func(s *fixture) { s.silent(); s.holder.Network = netip.Prefix{} },
 		"failed this machine, broken routers", "in no network of eth0"},
-	"an address that the gateway does not know": {func(s *scene) {
-		*s.call, s.holder.Network, s.holder.Unrouted = Call{}, netip.Prefix{}, "10.9.0.1"
+	"an address that the gateway does not know": {func(s *fixture) {
+		*s.call, s.holder.Network, s.holder.GatewayWithoutRoute = Call{}, netip.Prefix{}, "10.9.0.1"
 	}, "untried this machine, broken routers", "gateway 10.9.0.1 says that it has no route"},
-	"an address in another network, and a caller far away": {func(s *scene) {
+	"an address in another network, and a caller far away": {func(s *fixture) {
 		s.silent()
-		s.call.Stranger, s.holder.Network = true, netip.Prefix{}
+		s.call.NoPathToNodes, s.holder.Network = true, netip.Prefix{}
 	}, "untried this machine, warning routers", "only clients with a route"},
-	"an address in another network that is routed": {func(s *scene) { s.holder.Network = netip.Prefix{} }, "", ""},
+	"an address in another network that is routed": {func(s *fixture) { s.holder.Network = netip.Prefix{} }, "", ""},
 
-	"a pod on a dead node": {func(s *scene) {
-		s.port.Backends[1].Outcome, s.port.Backends[1].Out, s.port.Backends[1].DeadNode = Unreached, true, "n3"
+	"a pod on a dead node": {func(s *fixture) {
+		s.port.Backends[1].Outcome, s.port.Backends[1].Excluded, s.port.Backends[1].DeadNode = Unreached, true, "n3"
 	}, "warning backend", "node n3 is dead"},
-	"the only pod on a dead node": {func(s *scene) {
+	"the only pod on a dead node": {func(s *fixture) {
 		s.silent()
 		s.port.Backends = []Backend{{Addr: s.port.Backends[0].Addr, Outcome: Unreached, DeadNode: "n3"}}
 	}, "failed this machine, broken backend", "node n3 is dead"},
-	"a silent pod on a node that nobody pings": {func(s *scene) {
+	"a silent pod on a node that nobody pings": {func(s *fixture) {
 		s.port.Backends[1].Outcome, s.slice.Endpoints[1].NodeName = Unreached, new("n3")
 	}, "broken backend", "does not reach pod web-2 (10.1.0.2:8080) on n3"},
 
-	"no holder": {func(s *scene) {
+	"no holder": {func(s *fixture) {
 		s.silent()
 		s.way.Holder, s.way.Verdict, s.Findings = "", reason.NoLocalPod.For(), nil
 	}, "failed this machine, broken ARP, untried firewall, untried tables, untried backend", "set the policy to Cluster"},
-	"another host answers":               {func(s *scene) { s.witness.MAC = "02:66" }, "broken ARP", "another host (02:66)"},
-	"only the holder hears another host": {func(s *scene) { s.holder.MAC = "02:66" }, "broken ARP", "another host (02:66)"},
-	"a switch drops ARP": {func(s *scene) { s.silent(); s.witness.MAC = "" },
+	"another host answers":               {func(s *fixture) { s.other.MAC = "02:66" }, "broken ARP", "another host (02:66)"},
+	"only the holder hears another host": {func(s *fixture) { s.holder.MAC = "02:66" }, "broken ARP", "another host (02:66)"},
+	"a switch drops ARP": {func(s *fixture) { s.silent(); s.other.MAC = "" },
 		"failed this machine, broken ARP", "port security"},
-	"a holder without neighbours": {func(s *scene) { delete(s.Findings, "n2") }, "untried ARP", ""},
+	"a holder without neighbours": {func(s *fixture) { delete(s.Findings, "n2") }, "untried ARP", ""},
 
-	"a router refuses the route": {func(s *scene) { s.routed(); s.silent(); s.holder.Lacking = s.holder.Routers },
+	"a router refuses the route": {func(s *fixture) { s.routed(); s.silent(); s.holder.RoutersWithoutRoute = s.holder.Routers },
 		"failed this machine, broken routers", "filter admit the pool"},
-	"an address by BGP in the nodes' network": {func(s *scene) { s.routed(); s.holder.Network = netip.MustParsePrefix("192.0.2.0/24") },
+	"an address by BGP in the nodes' network": {func(s *fixture) { s.routed(); s.holder.Network = netip.MustParsePrefix("192.0.2.0/24") },
 		"broken routers", "add LAN to spec.announce"},
-	"another node has no session": {func(s *scene) {
+	"another node has no session": {func(s *fixture) {
 		s.routed()
 		s.Speakers["n3"] = election.Info{Sessions: []model.BGPSession{{Problem: "the router refuses"}}}
 	}, "warning routers", "node n3: the router refuses"},
-	"no right to read the announcers": {func(s *scene) {
+	"no right to read the announcers": {func(s *fixture) {
 		s.routed()
 		s.way.Announcers, s.way.RoutesUnread, s.Findings = nil, true, nil
 	}, "untried routers, untried firewall, untried tables, untried backend", "could not be read"},
-	"hundreds of announcers": {func(s *scene) {
+	"hundreds of announcers": {func(s *fixture) {
 		s.routed()
 		for i := range 300 {
 			s.way.Announcers = append(s.way.Announcers, fmt.Sprint("m", i))
 		}
 	}, "untried other nodes", "m0, m1, m2 and 297 more: not asked"},
 
-	"a firewall that admits only the caller's network": {func(s *scene) { s.firewall(false, s.clients()...) },
+	"a firewall that admits only the caller's network": {func(s *fixture) { s.firewall(false, s.clients()...) },
 		"broken firewall", "open it"},
-	"a firewall that drops answers": {func(s *scene) { s.silent(); s.port.Answers = Firewall{Chain: "chain on", Remedy: "open it"} },
+	"a firewall that drops answers": {func(s *fixture) { s.silent(); s.port.ReplyFirewall = Firewall{Chain: "chain on", Remedy: "open it"} },
 		"failed this machine, broken firewall", "drops answers of the backends in chain on"},
-	"an answer that passes in spite of the rules": {func(s *scene) {
-		s.port.Answers = Firewall{Chain: "chain on", Remedy: "open it"}
+	"an answer that passes in spite of the rules": {func(s *fixture) {
+		s.port.ReplyFirewall = Firewall{Chain: "chain on", Remedy: "open it"}
 	}, "warning firewall", "drops answers"},
-	"an answer to the holder itself": {func(s *scene) {
-		s.call.From, s.port.Answers = addressOf(s.way.VIP), Firewall{Chain: "chain on", Remedy: "open it"}
+	"an answer to the holder itself": {func(s *fixture) {
+		s.call.From, s.port.ReplyFirewall = addressOf(s.way.VIP), Firewall{Chain: "chain on", Remedy: "open it"}
 	}, "broken firewall", "drops answers"},
-	"a firewall that admits chosen clients": {func(s *scene) { s.firewall(true, s.clients()...) }, "", "chosen clients"},
-	"a firewall that has not chosen the caller": {func(s *scene) { s.silent(); s.firewall(true, s.call.From) },
+	"a firewall that admits chosen clients": {func(s *fixture) { s.firewall(true, s.clients()...) }, "", "chosen clients"},
+	"a firewall that has not chosen the caller": {func(s *fixture) { s.silent(); s.firewall(true, s.call.From) },
 		"failed this machine, broken firewall", "drops packets of 172.16.0.9"},
-	"a firewall that admits the LAN": {func(s *scene) { s.firewall(false, s.clients()[0]) }, "warning firewall", "some clients"},
-	"a firewall with unknown rules":  {func(s *scene) { s.firewall(false) }, "untried firewall", "cannot follow"},
-	"an empty IPVS":                  {func(s *scene) { s.port.Missing = "IPVS has no service" }, "broken tables", "IPVS has no service"},
+	"a firewall that admits the LAN": {func(s *fixture) { s.firewall(false, s.clients()[0]) }, "warning firewall", "some clients"},
+	"a firewall with unknown rules":  {func(s *fixture) { s.firewall(false) }, "untried firewall", "cannot follow"},
+	"an empty IPVS":                  {func(s *fixture) { s.port.Missing = "IPVS has no service" }, "broken tables", "IPVS has no service"},
 
-	"tunnels pass their trials": {func(s *scene) {
+	"tunnels pass their probes": {func(s *fixture) {
 		s.frontend.Forwarding, s.port.Backends[1].Tunnel = v1alpha1.ForwardTransparent, true
 		s.Speakers["n2"] = election.Info{ProbesTunnels: true, TunnelEndpoints: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}
 	}, "", "to n2: the last trials have passed"},
-	"tunnels without trials": {func(s *scene) {
+	"tunnels without probes": {func(s *fixture) {
 		s.port.Backends[1].Tunnel = true
 		s.Speakers["n2"] = election.Info{ProbesTunnels: true, SkipsTunnelProbes: true, TunnelEndpoints: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}
 	}, "untried tunnel", "to n2"},
-	"the network plugin rules tunnels out": {func(s *scene) {
+	"the network plugin rules tunnels out": {func(s *fixture) {
 		s.frontend.Forwarding, s.port.Remarks = v1alpha1.ForwardTransparent, []string{"port 80/TCP is masqueraded"}
 		s.Speakers["n2"] = election.Info{TunnelError: plan.ErrSkipsNetfilter.Error()}
 	}, "warning forwarding", "is masqueraded"},
-	"a firewall drops tunnels": {func(s *scene) {
+	"a firewall drops tunnels": {func(s *fixture) {
 		s.frontend.Forwarding = v1alpha1.ForwardTransparent
 		s.Speakers["n2"] = election.Info{TunnelFailures: model.TunnelFailures{{Why: "a firewall drops them: admit protocol 4"}}}
 	}, "broken tunnel", "admit protocol 4"},
-	"another Service has closed tunnels": {func(s *scene) {
+	"another Service has closed tunnels": {func(s *fixture) {
 		s.Speakers["n2"] = election.Info{TunnelFailures: model.TunnelFailures{{Why: "a firewall drops them"}}}
 	}, "", ""},
 
-	"a wrong targetPort": {func(s *scene) {
+	"a wrong targetPort": {func(s *fixture) {
 		s.call.Outcome, s.port.Backends[0].Outcome, s.port.Backends[1].Outcome = Refused, Refused, Refused
 	}, "failed this machine, broken backend, broken backend", "no pod listens on port 8080, to which targetPort"},
-	"a misspelt targetPort": {func(s *scene) { s.port.Backends, s.slice.Ports = nil, nil }, "broken backend", `named "htpp"`},
-	"no pod":                {func(s *scene) { s.port.Backends, s.slice.Endpoints = nil, nil }, "broken backend", `"app=web"`},
-	"no ready pod": {func(s *scene) {
+	"a misspelt targetPort": {func(s *fixture) { s.port.Backends, s.slice.Ports = nil, nil }, "broken backend", `named "htpp"`},
+	"no pod":                {func(s *fixture) { s.port.Backends, s.slice.Endpoints = nil, nil }, "broken backend", `"app=web"`},
+	"no ready pod": {func(s *fixture) {
 		s.port.Backends, s.slice.Endpoints = nil, s.slice.Endpoints[:1]
 		s.slice.Endpoints[0].Conditions.Ready = new(false)
 	}, "broken backend", "no pod is ready: web-1"},
-	"one pod does not listen": {func(s *scene) { s.port.Backends[1].Outcome = Refused }, "broken backend", "refuses node n1, and the cause is unknown"},
-	"one pod is cut off":      {func(s *scene) { s.port.Backends[1].Outcome = Unreached }, "broken backend", "n1 does not reach pod web-2"},
-	"a check keeps one pod out": {func(s *scene) { s.port.Backends[1].Outcome, s.port.Backends[1].Out = Refused, true },
+	"one pod does not listen": {func(s *fixture) { s.port.Backends[1].Outcome = Refused }, "broken backend", "refuses node n1, and the cause is unknown"},
+	"one pod is cut off":      {func(s *fixture) { s.port.Backends[1].Outcome = Unreached }, "broken backend", "n1 does not reach pod web-2"},
+	"a check keeps one pod out": {func(s *fixture) { s.port.Backends[1].Outcome, s.port.Backends[1].Excluded = Refused, true },
 		"warning backend", "it gets no connections"},
-	"a server that listens only on the VIP": {func(s *scene) { s.port.Backends[1].Outcome, s.port.Backends[1].HasVIP = Refused, true },
+	"a server that listens only on the VIP": {func(s *fixture) { s.port.Backends[1].Outcome, s.port.Backends[1].DSR = Refused, true },
 		"warning backend", "listens only on the VIP"},
-	"a problem that only the status has": {func(s *scene) { s.way.Verdict = reason.Contested.For(testVIP, "02:66") },
+	"a problem that only the status has": {func(s *fixture) { s.way.Verdict = reason.Contested.For(testVIP, "02:66") },
 		"broken status", "02:66"},
 
-	"an older speaker": {(*scene).holderIsMute, "untried firewall, untried tables, untried backend", "No step is broken"},
-	"an older speaker, and a caller without a route": {func(s *scene) { s.holderIsMute(); *s.call = Call{} },
+	"an older speaker": {(*fixture).holderDoesNotAnswer, "untried firewall, untried tables, untried backend", "No step is broken"},
+	"an older speaker, and a caller without a route": {func(s *fixture) { s.holderDoesNotAnswer(); *s.call = Call{} },
 		"untried this machine, untried firewall, untried tables, untried backend", "Unknown: nothing was seen"},
-	"port 7475 is closed": {func(s *scene) {
+	"port 7475 is closed": {func(s *fixture) {
 		s.Speakers["n2"] = election.Info{LivenessPort: 7475, Unheard: []string{"n1"}, UnheardCount: 1}
 	}, "warning signs of life", "open UDP port 7475"},
-	"port 7475 is closed between other nodes": {func(s *scene) {
+	"port 7475 is closed between other nodes": {func(s *fixture) {
 		s.Speakers["n3"] = election.Info{LivenessPort: 7475, Unheard: []string{"n4"}, UnheardCount: 1}
 	}, "", ""},
 }
@@ -229,10 +229,10 @@ func textOf(t *testing.T, result Result) string {
 
 func TestJudgeNamesTheBrokenStep(t *testing.T) { judgeAll(t, cases) }
 
-func judgeAll(t *testing.T, cases map[string]judged) {
+func judgeAll(t *testing.T, cases map[string]judgeCase) {
 	t.Helper()
 	for name, test := range cases {
-		s := newScene()
+		s := newFixture()
 		test.change(s)
 		result := Judge(s.Facts)
 		var steps []string
@@ -254,7 +254,7 @@ func judgeAll(t *testing.T, cases map[string]judged) {
 }
 
 func TestTextOfHundredsOfPodsFitsAScreen(t *testing.T) {
-	s := newScene()
+	s := newFixture()
 	*s.slice, s.port.Backends = *sliceOf(1, 500), nil
 	s.slice.Endpoints[499].TargetRef.Name = "last\n\x1b[2J"
 	for _, endpoint := range s.slice.Endpoints {
@@ -268,7 +268,7 @@ func TestTextOfHundredsOfPodsFitsAScreen(t *testing.T) {
 }
 
 func TestEqualPortsShareTheirLinesBelowTheVerdict(t *testing.T) {
-	s := newScene()
+	s := newFixture()
 	for port := int32(81); port < 180; port++ {
 		f, findings := frontend("web", port, "TCP"), *s.port
 		findings.Backends = slices.Clone(findings.Backends)
@@ -288,7 +288,7 @@ func TestEqualPortsShareTheirLinesBelowTheVerdict(t *testing.T) {
 
 func TestClientsComeFromTheSourceRanges(t *testing.T) {
 	f := &v1alpha1.Frontend{SourceRanges: []string{"10.0.0.0/16", "192.0.2.7/32", "2001:db8::/32", "192.0.2.8/31"}}
-	if got := fmt.Sprint(clientsOf(netip.MustParseAddr(testVIP), f)); got != "[10.0.128.0 192.0.2.7 192.0.2.9]" {
+	if got := fmt.Sprint(sampleClients(netip.MustParseAddr(testVIP), f)); got != "[10.0.128.0 192.0.2.7 192.0.2.9]" {
 		t.Errorf("the clients are %s", got)
 	}
 }

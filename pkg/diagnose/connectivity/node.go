@@ -17,10 +17,10 @@ import (
 )
 
 const (
-	// maxVIPs limits the VIPs of one question, and so the packets to neighbours and routers.
+	// maxVIPs limits the VIPs of one question, and so the ARP, NDP and ICMP probes.
 	maxVIPs = 32
-	// askTimes is how often a node asks its neighbours for a VIP. A busy host answers late.
-	askTimes = 4
+	// addressProbes is how many ARP or NDP probes a node sends for a VIP. A busy host answers late.
+	addressProbes = 4
 	// repairTime is what a speaker gets to bring its plan into the kernel, or to repair it.
 	repairTime = time.Second
 )
@@ -29,7 +29,7 @@ const (
 type Speaker interface {
 	// VIPs returns all VIPs.
 	VIPs() []*v1alpha1.VIP
-	// Part returns the last plan of a VIP, or nil.
+	// VIPPlan returns the last plan of a VIP, or nil.
 	VIPPlan(vip string) *plan.VIPPlan
 	// OwnPods returns the pods of a frontend on this node.
 	OwnPods(*v1alpha1.VIP, *v1alpha1.Frontend) []netip.AddrPort
@@ -37,7 +37,7 @@ type Speaker interface {
 	Route(vip *v1alpha1.VIP) (routers []string, problems string)
 }
 
-// Kernel reads the state of a node, and asks its neighbours. Several goroutines call the methods.
+// Kernel reads the state of a node, and sends ARP, NDP and ICMP probes. Several goroutines call the methods.
 type Kernel interface {
 	Interfaces() ([]model.Interface, error)
 	// Ask returns the hosts that answer for addresses by ARP or NDP.
@@ -65,18 +65,18 @@ type Kernel interface {
 
 // Node answers questions about one node.
 type Node struct {
-	name    string
-	speaker Speaker
-	kernel  Kernel
-	tries   *tries
+	name      string
+	speaker   Speaker
+	kernel    Kernel
+	connector *connector
 }
 
 // NewNode returns a Node. All its questions share one limit of connections.
 func NewNode(name string, speaker Speaker, kernel Kernel) *Node {
-	return &Node{name: name, speaker: speaker, kernel: kernel, tries: newTries()}
+	return &Node{name: name, speaker: speaker, kernel: kernel, connector: newConnector()}
 }
 
-// Answer tries the node's part of the way, within five seconds.
+// Answer probes the node's part of the path, within five seconds.
 func (n *Node) Answer(ctx context.Context, q Question) (Findings, error) {
 	if q.Service == "" && q.VIP == "" {
 		return Findings{}, errors.New("the question names neither a Service nor a VIP")
@@ -89,134 +89,137 @@ func (n *Node) AnswerOwner(ctx context.Context, q Question) (Findings, error) {
 	return n.answer(ctx, q, math.MaxInt)
 }
 
-func (n *Node) answer(ctx context.Context, q Question, mostVIPs int) (Findings, error) {
+func (n *Node) answer(ctx context.Context, q Question, vipLimit int) (Findings, error) {
 	interfaces, err := n.kernel.Interfaces()
 	if err != nil {
 		return Findings{}, err
 	}
 	findings := Findings{VIPs: map[string]*VIPFindings{}}
-	var looks []*look
+	var probes []*vipProbe
 	for _, vip := range n.speaker.VIPs() {
 		frontends, selected := q.Frontends(vip)
-		if !selected || len(looks) == mostVIPs {
+		if !selected || len(probes) == vipLimit {
 			continue
 		}
 		findings.VIPs[vip.Name] = &VIPFindings{Ports: map[string]*PortFindings{}}
-		looks = append(looks, &look{
+		probes = append(probes, &vipProbe{
 			Node: n, question: q, vip: vip, addr: addressOf(vip), frontends: frontends, interfaces: interfaces,
-			part: n.speaker.VIPPlan(vip.Name), found: findings.VIPs[vip.Name],
+			vipPlan: n.speaker.VIPPlan(vip.Name), found: findings.VIPs[vip.Name],
 		})
 	}
-	try := func() {
+	runProbes := func() {
 		var work sync.WaitGroup
-		for _, look := range looks {
-			look.start(ctx, &work)
+		for _, p := range probes {
+			p.start(ctx, &work)
 		}
 		work.Wait()
 	}
-	if q.Thorough && len(looks) > 0 {
-		n.observe(ctx, q, looks, &findings, try)
+	if q.Thorough && len(probes) > 0 {
+		n.observe(ctx, q, probes, &findings, runProbes)
 	} else {
-		try()
+		runProbes()
 	}
 	return findings, nil
 }
 
-// look is the work for one VIP. Each of its goroutines writes other fields of found.
-type look struct {
+// vipProbe is a node's work for one VIP. Each of its goroutines writes other fields of found.
+type vipProbe struct {
 	*Node
 	question   Question
 	vip        *v1alpha1.VIP
 	addr       netip.Addr
 	frontends  []*v1alpha1.Frontend
 	interfaces []model.Interface
-	part       *plan.VIPPlan // may be nil
+	vipPlan    *plan.VIPPlan // may be nil
 	found      *VIPFindings
 }
 
-func (l *look) start(ctx context.Context, work *sync.WaitGroup) {
-	part := l.part
-	l.found.Serves = part != nil && part.Serves()
-	link, network := l.linkOf(l.addr)
-	if l.vip.Spec.OnLAN() {
-		link, _ = plan.Interface(l.interfaces, l.addr, l.vip.Spec.Interfaces) // the node may be elsewhere
-		work.Go(func() { l.askNeighbours(ctx, link) })
+// start begins all probes of the VIP.
+func (v *vipProbe) start(ctx context.Context, work *sync.WaitGroup) {
+	vipPlan := v.vipPlan
+	v.found.Serves = vipPlan != nil && vipPlan.Serves()
+	link, network := v.linkOf(v.addr)
+	if v.vip.Spec.OnLAN() {
+		link, _ = plan.Interface(v.interfaces, v.addr, v.vip.Spec.Interfaces) // the node may be elsewhere
+		work.Go(func() { v.probeAddress(ctx, link) })
 	}
-	l.found.Interface, l.found.Network = link, network
-	if l.vip.Spec.ByBGP() && l.found.Serves {
-		l.found.Routers, l.found.RouteProblem = l.speaker.Route(l.vip)
-		work.Go(l.askRouters)
-	} else if l.found.Serves && !network.IsValid() {
-		work.Go(l.askGateway)
+	v.found.Interface = link
+	v.found.Network = network
+	if v.vip.Spec.ByBGP() && v.found.Serves {
+		v.found.Routers, v.found.RouteProblem = v.speaker.Route(v.vip)
+		work.Go(v.probeRouters)
+	} else if v.found.Serves && !network.IsValid() {
+		work.Go(v.probeGateway)
 	}
-	isClient := l.question.Clients[l.vip.Name] == l.name && l.name != ""
-	balances := part != nil && (l.found.Serves || l.question.Standby || isClient)
-	if !balances && !l.question.Thorough {
+	isClient := v.question.Clients[v.vip.Name] == v.name && v.name != ""
+	balances := vipPlan != nil && (v.found.Serves || v.question.Standby || isClient)
+	if !balances && !v.question.Thorough {
 		return
 	}
-	for _, f := range l.frontends {
+	for _, f := range v.frontends {
 		port := &PortFindings{}
-		l.found.Ports[portOf(f)] = port
+		v.found.Ports[portOf(f)] = port
 		if balances {
-			port.Backends = backendsOf(part, keyOf(l.addr, f), f.HealthCheck)
-			l.startPort(ctx, work, f, port, isClient)
+			port.Backends = backendsOf(vipPlan, keyOf(v.addr, f), f.HealthCheck)
+			v.startPort(ctx, work, f, port, isClient)
 		}
-		l.addOwnPods(f, port)
-		work.Go(func() { l.tries.backends(ctx, port.Backends, l.methodFor(f)) })
+		v.addOwnPods(f, port)
+		work.Go(func() { v.connector.probeBackends(ctx, port.Backends, v.methodFor(f)) })
 	}
 	if balances {
-		work.Go(func() { l.screen(part) })
+		work.Go(func() { v.checkFirewalls(vipPlan) })
 	}
 }
 
-// startPort looks at a frontend of a node that serves it, or may soon.
-func (l *look) startPort(ctx context.Context, work *sync.WaitGroup, f *v1alpha1.Frontend, port *PortFindings, isClient bool) {
-	key := keyOf(l.addr, f)
-	port.NoRelay = l.part.NoRelay
-	port.Remarks = plan.RemarksOn(l.part.Remarks, types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name})
-	work.Go(func() { l.readTables(ctx, key, port) })
+// startPort begins the probes of a frontend on a node that serves it, or may do so after a failover.
+func (v *vipProbe) startPort(ctx context.Context, work *sync.WaitGroup, f *v1alpha1.Frontend, port *PortFindings, isClient bool) {
+	key := keyOf(v.addr, f)
+	port.NoRelay = v.vipPlan.NoRelay
+	port.Remarks = plan.RemarksOn(v.vipPlan.Remarks, types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name})
+	work.Go(func() { v.checkKernelTables(ctx, key, port) })
 	call := func() *Call {
-		found := l.tries.call(ctx, l.question.callFor(l.addr, f, nodeCalls/len(l.frontends)))
+		found := v.connector.callFrontend(ctx, v.question.planCall(v.addr, f, nodeCalls/len(v.frontends)))
 		return &found
 	}
 	switch {
-	case l.part.State.UsesServiceProxy(key):
-		work.Go(func() { port.Proxy = call() })
-	case !isClient || f.IsDelegated() || l.part.State == nil:
-	case slices.Contains(l.part.State.DeniedLocally, key):
+	case v.vipPlan.State.UsesServiceProxy(key):
+		work.Go(func() { port.ServiceProxy = call() })
+	case !isClient || f.IsDelegated() || v.vipPlan.State == nil:
+	case slices.Contains(v.vipPlan.State.DeniedLocally, key):
 		port.Client = &Call{Detail: "the source ranges exclude the node"}
-	case !isMasqueraded(f) && (l.found.Serves || l.part.State.IsDSRBackend(key)):
+	case !isMasqueraded(f) && (v.found.Serves || v.vipPlan.State.IsDSRBackend(key)):
 		port.Client = &Call{Detail: "it has the VIP itself, so the backends cannot answer it"}
 	default:
 		work.Go(func() { port.Client = call() })
 	}
 }
 
-// addOwnPods adds the node's own pods to the backends. No NetworkPolicy and no network stands between the two.
-func (l *look) addOwnPods(f *v1alpha1.Frontend, port *PortFindings) {
-	if !l.question.Thorough || l.found.Serves {
+// addOwnPods adds the node's own pods to the backends. No NetworkPolicy and no network stands between a node and its
+// pods, so a failure there is the pod's.
+func (v *vipProbe) addOwnPods(f *v1alpha1.Frontend, port *PortFindings) {
+	if !v.question.Thorough || v.found.Serves {
 		return
 	}
-	for _, pod := range l.speaker.OwnPods(l.vip, f) {
+	for _, pod := range v.speaker.OwnPods(v.vip, f) {
 		if !slices.ContainsFunc(port.Backends, func(b Backend) bool { return b.Addr == pod }) {
 			port.Backends = append(port.Backends, Backend{Addr: pod})
 		}
 	}
 }
 
-// methodFor returns how the node tries the backends of a frontend.
-func (l *look) methodFor(f *v1alpha1.Frontend) method {
-	m := method{proto: model.Protocol(f.Protocol), check: l.question.requestFor(f), once: l.question.Trace}
+// methodFor returns how the node probes the backends of a frontend.
+func (v *vipProbe) methodFor(f *v1alpha1.Frontend) probeMethod {
+	m := probeMethod{proto: model.Protocol(f.Protocol), check: v.question.requestFor(f), noRetry: v.question.Trace}
 	m.check.ProxyProtocol = plan.ProxyProtocolOf(f)
-	if l.part != nil {
-		m.checks = checksOf(l.part, keyOf(l.addr, f), f.HealthCheck)
+	if v.vipPlan != nil {
+		m.checks = checksOf(v.vipPlan, keyOf(v.addr, f), f.HealthCheck)
 	}
 	return m
 }
 
 // linkOf returns the interface that has the network of an address.
-func (l *look) linkOf(addr netip.Addr) (string, netip.Prefix) {
-	for _, item := range l.interfaces {
+func (v *vipProbe) linkOf(addr netip.Addr) (string, netip.Prefix) {
+	for _, item := range v.interfaces {
 		if i := slices.IndexFunc(item.Prefixes, func(p netip.Prefix) bool { return p.Contains(addr) }); i >= 0 {
 			return item.Name, item.Prefixes[i].Masked()
 		}
@@ -224,45 +227,46 @@ func (l *look) linkOf(addr netip.Addr) (string, netip.Prefix) {
 	return addr.Zone(), netip.Prefix{}
 }
 
-// askNeighbours asks who has the VIP. The holder hears only other hosts, so it asks once.
-func (l *look) askNeighbours(ctx context.Context, link string) {
-	for i := 0; i < askTimes && link != ""; i++ {
-		hosts, err := l.kernel.Ask(ctx, []model.Binding{{Addr: l.addr, Interface: link}})
+// probeAddress finds out by ARP or NDP which host has the VIP. The holder hears only other hosts, so it sends one
+// probe.
+func (v *vipProbe) probeAddress(ctx context.Context, link string) {
+	for i := 0; i < addressProbes && link != ""; i++ {
+		hosts, err := v.kernel.Ask(ctx, []model.Binding{{Addr: v.addr, Interface: link}})
 		if err != nil {
 			return
 		}
-		l.found.Asked = true
-		if !hosts[l.addr].Probing {
-			l.found.MAC = hosts[l.addr].MAC
+		v.found.Probed = true
+		if !hosts[v.addr].Probing {
+			v.found.MAC = hosts[v.addr].MAC
 		}
-		if l.found.MAC != "" || l.found.Serves {
+		if v.found.MAC != "" || v.found.Serves {
 			return
 		}
 	}
 }
 
-// askRouters asks the routers on the node's links whether they use the route.
-func (l *look) askRouters() {
-	lacking := slices.Clone(l.found.Routers)
+// probeRouters asks the routers on the node's links whether they use the route.
+func (v *vipProbe) probeRouters() {
+	lacking := slices.Clone(v.found.Routers)
 	var work sync.WaitGroup
 	for i, name := range lacking {
 		work.Go(func() {
 			router, _ := netip.ParseAddr(name) // an invalid address has no link
-			if link, _ := l.linkOf(router); link == "" || !l.lacksRoute(link, router) {
+			if link, _ := v.linkOf(router); link == "" || !v.lacksRoute(link, router) {
 				lacking[i] = ""
 			}
 		})
 	}
 	work.Wait()
-	l.found.Lacking = slices.DeleteFunc(lacking, func(name string) bool { return name == "" })
+	v.found.RoutersWithoutRoute = slices.DeleteFunc(lacking, func(name string) bool { return name == "" })
 }
 
-// askGateway asks the gateway on the VIP's link whether it has a route to the VIP.
-func (l *look) askGateway() {
-	for _, gateway := range l.kernel.Gateways() {
-		if gateway.Interface == l.found.Interface && gateway.ForIPv6 == l.addr.Is6() && !gateway.Backup {
-			if l.lacksRoute(gateway.Interface, gateway.Addr) {
-				l.found.Unrouted = gateway.Addr.String()
+// probeGateway asks the gateway on the VIP's link whether it has a route to the VIP.
+func (v *vipProbe) probeGateway() {
+	for _, gateway := range v.kernel.Gateways() {
+		if gateway.Interface == v.found.Interface && gateway.ForIPv6 == v.addr.Is6() && !gateway.Backup {
+			if v.lacksRoute(gateway.Interface, gateway.Addr) {
+				v.found.GatewayWithoutRoute = gateway.Addr.String()
 			}
 			return
 		}
@@ -270,51 +274,54 @@ func (l *look) askGateway() {
 }
 
 // lacksRoute asks again if a router says no, because a router needs a moment for a new route.
-func (l *look) lacksRoute(link string, router netip.Addr) bool {
-	if !l.kernel.LacksRoute(link, router, l.addr) {
+func (v *vipProbe) lacksRoute(link string, router netip.Addr) bool {
+	if !v.kernel.LacksRoute(link, router, v.addr) {
 		return false
 	}
 	time.Sleep(repairTime)
-	return l.kernel.LacksRoute(link, router, l.addr)
+	return v.kernel.LacksRoute(link, router, v.addr)
 }
 
-// readTables compares the kernel with the plan. Only a difference that lasts counts.
-func (l *look) readTables(ctx context.Context, key model.Frontend, port *PortFindings) {
-	l.compare(key, port)
+// checkKernelTables compares the kernel with the plan. Only a difference that lasts counts.
+func (v *vipProbe) checkKernelTables(ctx context.Context, key model.Frontend, port *PortFindings) {
+	v.compareWithPlan(key, port)
 	if port.Unplanned+port.Missing == "" {
 		return
 	}
 	select {
 	case <-ctx.Done():
 	case <-time.After(repairTime):
-		l.compare(key, port)
+		v.compareWithPlan(key, port)
 	}
 }
 
-func (l *look) compare(key model.Frontend, port *PortFindings) {
-	port.Unplanned, port.Missing, port.Active = "", "", 0
-	part := l.speaker.VIPPlan(l.vip.Name)
-	if part == nil {
-		part = &plan.VIPPlan{}
+// compareWithPlan records once what the plan or the kernel lacks of a frontend.
+func (v *vipProbe) compareWithPlan(key model.Frontend, port *PortFindings) {
+	port.Unplanned = ""
+	port.Missing = ""
+	port.Active = 0
+	vipPlan := v.speaker.VIPPlan(v.vip.Name)
+	if vipPlan == nil {
+		vipPlan = &plan.VIPPlan{}
 	}
-	planned, found := part.State.VirtualService(key)
+	planned, found := vipPlan.State.VirtualService(key)
 	switch {
-	case !found && part.State.IsDSRBackend(key), !l.found.Serves:
+	case !found && vipPlan.State.IsDSRBackend(key), !v.found.Serves:
 		return
-	case part.State.UsesServiceProxy(key):
-		if err := l.kernel.Opens(key); err != nil {
+	case vipPlan.State.UsesServiceProxy(key):
+		if err := v.kernel.Opens(key); err != nil {
 			port.Missing = err.Error()
 		}
 		return
-	case !found && part.Problem != nil:
-		port.Unplanned = part.Problem.Error()
+	case !found && vipPlan.Problem != nil:
+		port.Unplanned = vipPlan.Problem.Error()
 		return
 	case !found:
 		port.Unplanned = "the speaker has not planned the port yet"
 		return
 	}
-	server, err := l.kernel.Server(key)
-	for _, backend := range server.Backends {
+	service, err := v.kernel.Server(key)
+	for _, backend := range service.Backends {
 		if backend.Weight > 0 {
 			port.Active++
 		}

@@ -59,7 +59,7 @@ type fakeNode struct {
 	reply    func(target model.Target, padding int) (healthcheck.Reply, error) // nil: status 200, and silence for UDP
 	own      []netip.AddrPort
 	traced   []model.TraceEvent
-	tracked  [][]model.ConntrackEntry // for each look at conntrack
+	tracked  [][]model.ConntrackEntry // for each conntrack dump
 	gauges   []Gauges                 // for each reading
 	repaired time.Time                // until then IPVS is empty
 
@@ -134,8 +134,8 @@ func (f *fakeNode) Server(key model.Frontend) (model.VirtualService, error) {
 
 func (f *fakeNode) node() *Node {
 	n := NewNode("n1", f, f)
-	n.tries.source = func(netip.Addr) netip.Addr { return netip.MustParseAddr("192.0.2.1") }
-	n.tries.request = func(_ context.Context, target model.Target, padding int) (healthcheck.Reply, error) {
+	n.connector.source = func(netip.Addr) netip.Addr { return netip.MustParseAddr("192.0.2.1") }
+	n.connector.request = func(_ context.Context, target model.Target, padding int) (healthcheck.Reply, error) {
 		f.mu.Lock()
 		f.targets = append(f.targets, target)
 		f.mu.Unlock()
@@ -147,7 +147,7 @@ func (f *fakeNode) node() *Node {
 		}
 		return healthcheck.Reply{Any: true, Status: 200}, nil
 	}
-	n.tries.check = func(_ context.Context, target model.Target) (err error) {
+	n.connector.check = func(_ context.Context, target model.Target) (err error) {
 		f.mu.Lock()
 		f.targets = append(f.targets, target)
 		f.mu.Unlock()
@@ -257,7 +257,7 @@ func TestNodeTellsFailuresApart(t *testing.T) {
 		var got []Outcome
 		for _, b := range f.test(t, Question{VIP: testVIP}).Ports["80/TCP"].Backends {
 			got = append(got, b.Outcome)
-			if b.Out != (b.Outcome == Unhealthy) {
+			if b.Excluded != (b.Outcome == Unhealthy) {
 				t.Errorf("wrong use of backend %+v", b)
 			}
 		}

@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// How far the tries of a port went.
+// How far the probes of a port went.
 const (
 	depthRequest   = "whole HTTP requests with a large packet"
 	depthHandshake = "only handshakes (--http PATH sends requests)"
@@ -16,14 +16,16 @@ const (
 	depthCheck     = "only health checks"
 )
 
-// depth says how far the tries of the frontend went, or returns "" if there were none.
-func (j *judge) depth() string {
-	details, tried := []string{j.call.Detail, j.nodeCall().Detail}, j.call.Tried > 0
-	for _, t := range j.tried {
-		details, tried = append(details, t.worst.Detail), tried || t.worst.Outcome != NotTried || t.worst.Detail == quietDetail
+// probeDepth says how far the probes of the frontend went, or returns "" if there were none.
+func (j *judge) probeDepth() string {
+	details := []string{j.call.Detail, j.nodeCall().Detail}
+	probed := j.call.Tried > 0
+	for _, t := range j.backends {
+		details = append(details, t.worst.Detail)
+		probed = probed || t.worst.Outcome != NotTried || t.worst.Detail == quietDetail
 	}
 	switch {
-	case !tried:
+	case !probed:
 		return ""
 	case j.frontend.Protocol == corev1.ProtocolUDP && (j.call.Tried > 0 || j.frontend.HealthCheck == nil):
 		return depthDatagram
@@ -43,26 +45,26 @@ func (j *judge) clientNames() (names []string) {
 		names = append(names, "this machine")
 	}
 	if call := j.nodeCall(); j.passes(call) || j.fails(call) && !j.nodeMayBeExcluded() {
-		names = append(names, "node "+j.nodeClient())
+		names = append(names, "node "+j.describeNodeClient())
 	}
 	return names
 }
 
-// isDoubtful reports whether a second round may change the steps, or explain them.
-func (j *judge) isDoubtful(steps []Step) bool {
+// needsSecondRound reports whether a second round may change the steps, or explain them.
+func (j *judge) needsSecondRound(steps []Step) bool {
 	unsure := slices.ContainsFunc(j.serving, func(node string) bool {
 		return j.ports[node] != nil && j.ports[node].Firewall.Chain != "" && len(j.ports[node].Firewall.Dropped) == 0
 	})
 	return unsure || slices.ContainsFunc(steps, func(s Step) bool {
 		return s.State == Broken && s.Name != stepTunnel && s.Name != stepStatus ||
-			s.State == Warning && s.Name != stepSigns && s.Name != stepForwarding && s.Name != stepRouters
+			s.State == Warning && s.Name != stepLiveness && s.Name != stepForwarding && s.Name != stepRouters
 	}) || j.frontend != nil && j.fails(j.call)
 }
 
-// untraced says why the first node has refused a trace, or returns "".
-func (f Facts) untraced() string {
+// traceError says why the first node has refused a trace, or returns "".
+func (f Facts) traceError() string {
 	for _, node := range slices.Sorted(maps.Keys(f.Findings)) {
-		if why := f.Findings[node].Untraced; why != "" {
+		if why := f.Findings[node].TraceError; why != "" {
 			return " Node " + node + " could not " + why + "."
 		}
 	}
@@ -93,5 +95,5 @@ func proofOf(paths []Path, untraced string) string {
 	if len(clients) == 0 {
 		return text + " No client has tried the VIP." + untraced
 	}
-	return text + " Clients were " + list(clients) + "; others may meet other routes, firewalls and NetworkPolicies." + untraced
+	return text + " Clients were " + listNames(clients) + "; others may meet other routes, firewalls and NetworkPolicies." + untraced
 }

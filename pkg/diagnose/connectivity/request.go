@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	// largePadding makes a request fill a packet of 1,500 bytes. Servers take headers of 4 KiB at least.
+	// largePadding makes a request fill a packet of 1,500 bytes, which shows MTU problems. Servers take headers of at
+	// least 4 KiB.
 	largePadding = 2000
 	// refusedOnWindows is WSAECONNREFUSED.
 	refusedOnWindows   = syscall.Errno(10061)
@@ -34,8 +35,8 @@ const (
 // RequestUsage describes the flag --http.
 const RequestUsage = "send GET requests for this `PATH` to each TCP port; a URL such as https://NAME/PATH also sets TLS and the host name"
 
-// Request is the value of the flag --http. Only the caller asks for the path: the right to question speakers shall
-// not open every page of every pod.
+// Request is the value of the flag --http. Only the caller requests the path, because the right to query speakers
+// must not open every page of every pod.
 type Request struct{ Scheme, Host, Path string }
 
 // ParseRequest reads a path, or a URL whose host is only a name for the request. An empty text is no request.
@@ -59,7 +60,8 @@ func isHost(text string) bool {
 
 // addSchemes tells the nodes what the user and the Service say about the ports.
 func (q *Question) addSchemes(request Request, service *corev1.Service) {
-	q.Schemes, q.Host = map[string]string{}, request.Host
+	q.Schemes = map[string]string{}
+	q.Host = request.Host
 	if request.Path != "" {
 		q.Schemes[""] = request.Scheme
 	}
@@ -68,14 +70,15 @@ func (q *Question) addSchemes(request Request, service *corev1.Service) {
 	}
 	known := map[string]string{"http": schemeHTTP, "kubernetes.io/ws": schemeHTTP, "https": schemeHTTPS, "kubernetes.io/wss": schemeHTTPS}
 	for _, port := range service.Spec.Ports {
-		const most = 120 // a question has up to 4,096 bytes
-		if port.AppProtocol != nil && len(q.Schemes) < most {
+		const limit = 120 // a question has up to 4,096 bytes
+		if port.AppProtocol != nil && len(q.Schemes) < limit {
 			q.Schemes[fmt.Sprintf("%d/%s", port.Port, port.Protocol)] = known[strings.ToLower(*port.AppProtocol)]
 		}
 	}
 }
 
-// schemeOf returns what a TCP port says of itself by its health check, its name or its number, or "".
+// schemeOf returns http or https if the health check, the name or the number of a TCP port suggests it, and otherwise
+// "".
 func schemeOf(f *v1alpha1.Frontend) string {
 	words := strings.Split(f.PortName, "-")
 	switch {
@@ -85,15 +88,19 @@ func schemeOf(f *v1alpha1.Frontend) string {
 		return schemeHTTP
 	case checksOwnPort(f, v1alpha1.CheckGRPC), slices.Contains([]string{"tcp", "tls", "grpc", "h2c"}, words[0]):
 		return ""
+	case f.Port == 80:
+		return schemeHTTP
+	case f.Port == 443:
+		return schemeHTTPS
 	}
-	return map[int32]string{80: schemeHTTP, 443: schemeHTTPS}[f.Port]
+	return ""
 }
 
 func checksOwnPort(f *v1alpha1.Frontend, kind v1alpha1.HealthCheckType) bool {
 	return f.HealthCheck != nil && f.HealthCheck.Type == kind && f.HealthCheck.Port == 0
 }
 
-// requestFor returns the most that is safe to send to a frontend and its backends: a GET request, a handshake, or
+// requestFor returns the limit that is safe to send to a frontend and its backends: a GET request, a handshake, or
 // a datagram. The type is empty for SCTP.
 func (q Question) requestFor(f *v1alpha1.Frontend) model.Check {
 	switch {
@@ -104,12 +111,12 @@ func (q Question) requestFor(f *v1alpha1.Frontend) model.Check {
 	case f.Protocol != corev1.ProtocolTCP:
 		return model.Check{}
 	}
-	scheme, told := q.Schemes[portOf(f)]
-	if !told {
+	scheme, given := q.Schemes[portOf(f)]
+	if !given {
 		scheme = schemeOf(f)
 	}
-	if wished, all := q.Schemes[""]; all && (wished != "" || scheme == "") {
-		scheme = cmp.Or(wished, schemeHTTP)
+	if requested, all := q.Schemes[""]; all && (requested != "" || scheme == "") {
+		scheme = cmp.Or(requested, schemeHTTP)
 	}
 	if scheme == "" || !q.Thorough {
 		return model.Check{Type: model.CheckTCP}
@@ -127,8 +134,8 @@ func (q Question) requestFor(f *v1alpha1.Frontend) model.Check {
 	return check
 }
 
-// result is the outcome of one connection.
-type result struct {
+// attemptResult is the outcome of one connection.
+type attemptResult struct {
 	outcome Outcome
 	symptom Symptom
 	detail  string
@@ -136,24 +143,25 @@ type result struct {
 	quiet   bool // a datagram got neither a reply nor an error
 }
 
-var largeFails = result{outcome: Unhealthy, symptom: LargeFails, detail: "small requests get an answer, and large ones none"}
+var largeFails = attemptResult{outcome: Unhealthy, symptom: LargeFails, detail: "small requests get an answer, and large ones none"}
 
 // attempt makes one connection.
-func (t *tries) attempt(ctx context.Context, target model.Target, padding int) result {
+func (c *connector) attempt(ctx context.Context, target model.Target, padding int) attemptResult {
 	if target.Check.Type == model.CheckTCP || target.Check.Reply != "" {
-		return resultOf(ctx, t.check(ctx, target))
+		return resultOf(ctx, c.check(ctx, target))
 	}
-	return t.exchange(ctx, target, padding)
+	return c.exchange(ctx, target, padding)
 }
 
-func (t *tries) exchange(ctx context.Context, target model.Target, padding int) result {
-	reply, err := t.request(ctx, target, padding)
+// exchange sends a request or a datagram, and waits for the reply.
+func (c *connector) exchange(ctx context.Context, target model.Target, padding int) attemptResult {
+	reply, err := c.request(ctx, target, padding)
 	found := resultOf(ctx, err)
 	found.status = reply.Status
 	switch isUDP := target.Check.Type == model.CheckUDP; {
 	case err != nil:
 	case isUDP && !reply.Any:
-		return result{quiet: true, detail: quietDetail}
+		return attemptResult{quiet: true, detail: quietDetail}
 	case isUDP:
 		found.detail = repliesDetail
 	case reply.Status >= http.StatusInternalServerError:
@@ -167,31 +175,32 @@ func (t *tries) exchange(ctx context.Context, target model.Target, padding int) 
 	return found
 }
 
-// excusing takes a closed connection for sound if the request had no name for TLS. Many gateways close these.
-func (r result) excusing(check model.Check) result {
+// excuseMissingSNI takes a closed connection for healthy if the TLS request had no server name (SNI). Many gateways
+// close such connections.
+func (r attemptResult) excuseMissingSNI(check model.Check) attemptResult {
 	if r.symptom == Closed && check.Type == model.CheckHTTPS && check.Host == "" {
-		return result{outcome: Answered, detail: acceptsConnections + ", and closes them without a name for TLS"}
+		return attemptResult{outcome: Answered, detail: acceptsConnections + ", and closes them without a name for TLS"}
 	}
 	return r
 }
 
-func resultOf(ctx context.Context, err error) result {
+func resultOf(ctx context.Context, err error) attemptResult {
 	_, byKernel := errors.AsType[syscall.Errno](err)
 	switch {
 	case err == nil:
-		return result{outcome: Answered}
+		return attemptResult{outcome: Answered}
 	case ctx.Err() != nil:
-		return result{detail: "no time was left"}
+		return attemptResult{detail: "no time was left"}
 	case errors.Is(err, healthcheck.ErrNotMade):
-		return result{detail: err.Error()}
+		return attemptResult{detail: err.Error()}
 	case errors.Is(err, healthcheck.ErrClosed):
-		return result{outcome: Unhealthy, symptom: Closed, detail: err.Error()}
+		return attemptResult{outcome: Unhealthy, symptom: Closed, detail: err.Error()}
 	case errors.Is(err, healthcheck.ErrStalled):
-		return result{outcome: Unhealthy, symptom: Stalled, detail: err.Error()}
+		return attemptResult{outcome: Unhealthy, symptom: Stalled, detail: err.Error()}
 	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, refusedOnWindows):
-		return result{outcome: Refused, detail: err.Error()}
+		return attemptResult{outcome: Refused, detail: err.Error()}
 	case byKernel || errors.Is(err, healthcheck.ErrNoAnswer):
-		return result{outcome: Unreached, detail: err.Error()}
+		return attemptResult{outcome: Unreached, detail: err.Error()}
 	}
-	return result{outcome: Unhealthy, detail: err.Error()}
+	return attemptResult{outcome: Unhealthy, detail: err.Error()}
 }

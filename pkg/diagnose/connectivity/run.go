@@ -17,12 +17,12 @@ import (
 const (
 	// Timeout limits a test.
 	Timeout = 8500 * time.Millisecond
-	// firstRoundTime is how long the second round waits for the first, whose tries take up to 4.3 s.
+	// firstRoundTime is how long the second round waits for the first, whose probes take up to 4.3 s.
 	firstRoundTime = 4500 * time.Millisecond
-	// callsAtOnce limits the ports that the caller tries at a time.
+	// callsAtOnce limits the ports to which the caller connects at a time.
 	callsAtOnce = 200
-	// mostSuspects limits the nodes of failed pods that only the second round asks.
-	mostSuspects = 8
+	// maxNodesOfFailedPods limits the nodes of failed pods that only the second round asks.
+	maxNodesOfFailedPods = 8
 )
 
 // Replies are the answers of nodes to one question. Err says why none could be asked.
@@ -34,7 +34,7 @@ type Replies struct {
 
 // Test is one run of the command.
 type Test struct {
-	// Facts has what is known without a try.
+	// Facts has what is known before any packet is sent.
 	Facts
 	Question Question
 	// Nodes are those to ask, and Ask asks them.
@@ -43,46 +43,49 @@ type Test struct {
 	// Connect lets this machine connect to the VIPs.
 	Connect bool
 
-	tries *tries
+	connector *connector
 }
 
-// round is all that was seen in one round of tries. calls has the Calls of each Way.
+// round is all that was seen in one round of probes. calls has the Calls of each Way.
 type round struct {
 	Replies
 	calls [][]Call
 }
 
-// Run tries all ways. If anything fails, a second round tries again while the kernels trace the packets. It tells
+// Run tests all VIPs. If anything fails, a second round probes again while the kernels trace the packets. That tells
 // a fault from a pause of a busy machine, and finds the cause.
 func (t *Test) Run(ctx context.Context) Result {
 	t.prepare()
 	firstDone := make(chan round, 1)
-	go func() { firstDone <- t.round(ctx, t.Nodes, t.Question) }()
-	again, nodes := t.Question, t.Nodes
-	again.Trace = true
+	go func() { firstDone <- t.runRound(ctx, t.Nodes, t.Question) }()
+	nodes := t.Nodes
+	traced := t.Question
+	traced.Trace = true
 	select {
 	case first := <-firstDone:
-		if result := t.judge(first); !isDoubtful(result) {
+		if result := t.judge(first); !needsSecondRound(result) {
 			return result
 		}
 		firstDone <- first
-		nodes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(nodes, t.suspects()))))
+		nodes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(nodes, t.nodesOfFailedPods()))))
 	case <-time.After(firstRoundTime):
 	}
-	second := t.round(ctx, nodes, again)
-	return t.judge(merge(<-firstDone, second))
+	second := t.runRound(ctx, nodes, traced)
+	return t.judge(mergeRounds(<-firstDone, second))
 }
 
+// prepare completes the question: the schemes of the ports, the clients, and the addresses to trace.
 func (t *Test) prepare() {
-	if t.tries == nil {
-		t.tries = newTries()
-		t.tries.limit = rate.NewLimiter(rate.Inf, 0) // callerCalls is the limit
+	if t.connector == nil {
+		t.connector = newConnector()
+		t.connector.limit = rate.NewLimiter(rate.Inf, 0) // callerCalls is the limit
 	}
 	q := &t.Question
-	q.Thorough, q.Clients = true, map[string]string{}
+	q.Thorough = true
+	q.Clients = map[string]string{}
 	q.addSchemes(t.Request, t.Services[q.Service].Object)
 	for _, way := range t.Ways {
-		if from := t.tries.source(addressOf(way.VIP)); t.Connect && from.IsValid() && !slices.Contains(q.Callers, from) {
+		if from := t.connector.source(addressOf(way.VIP)); t.Connect && from.IsValid() && !slices.Contains(q.Callers, from) {
 			q.Callers = append(q.Callers, from)
 		}
 		if way.Client != "" {
@@ -93,59 +96,65 @@ func (t *Test) prepare() {
 	for _, node := range slices.Compact(slices.Sorted(maps.Values(q.Clients))) {
 		q.Traced = append(q.Traced, t.Speakers[node].Addresses...)
 	}
-	q.Traced = q.Traced[:min(len(q.Traced), mostNamed)]
+	q.Traced = q.Traced[:min(len(q.Traced), maxNamed)]
 }
 
-func (t *Test) round(ctx context.Context, nodes []string, q Question) (r round) {
+// runRound asks the nodes, and meanwhile connects from this machine.
+func (t *Test) runRound(ctx context.Context, nodes []string, q Question) (r round) {
 	var work sync.WaitGroup
 	work.Go(func() { r.Replies = t.Ask(ctx, nodes, q) })
 	if t.Connect {
 		if q.Trace {
 			pause(ctx, traceLead)
 		}
-		r.calls = t.call(ctx, q)
+		r.calls = t.callFrontends(ctx, q)
 	}
 	work.Wait()
 	return r
 }
 
-// call connects from this machine to all frontends.
-func (t *Test) call(ctx context.Context, q Question) [][]Call {
-	ports, calls := 0, make([][]Call, len(t.Ways))
+// callFrontends connects from this machine to all frontends.
+func (t *Test) callFrontends(ctx context.Context, q Question) [][]Call {
+	calls := make([][]Call, len(t.Ways))
+	ports := 0
 	for _, way := range t.Ways {
 		ports += len(way.Frontends)
 	}
 	var group errgroup.Group
 	group.SetLimit(callsAtOnce)
-	strangers := make([]bool, len(t.Ways))
+	noPath := make([]bool, len(t.Ways))
 	for w, way := range t.Ways {
-		if q.Trace && way.Beside.IsValid() {
+		if q.Trace && way.NodeAddr.IsValid() {
 			group.Go(func() error {
-				target := model.Target{Addr: way.Beside, Check: model.Check{Type: model.CheckTCP, Timeout: callTimeout}}
-				strangers[w] = t.tries.attempt(ctx, target, 0).outcome == Unreached
+				target := model.Target{Addr: way.NodeAddr, Check: model.Check{Type: model.CheckTCP, Timeout: callTimeout}}
+				noPath[w] = t.connector.attempt(ctx, target, 0).outcome == Unreached
 				return nil
 			})
 		}
 		calls[w] = make([]Call, len(way.Frontends))
 		for i, f := range way.Frontends {
-			plan := q.callFor(addressOf(way.VIP), f, callerCalls/ports)
+			plan := q.planCall(addressOf(way.VIP), f, callerCalls/ports)
 			if t.Request.Path != "" && plan.target.Check.Path != "" {
 				plan.target.Check.Path = t.Request.Path
 			}
-			group.Go(func() error { calls[w][i] = t.tries.call(ctx, plan); return nil })
+			group.Go(func() error {
+				calls[w][i] = t.connector.callFrontend(ctx, plan)
+				return nil
+			})
 		}
 	}
 	_ = group.Wait() // the calls have the errors
 	for w := range calls {
 		for i := range calls[w] {
-			calls[w][i].Stranger = strangers[w]
+			calls[w][i].NoPathToNodes = noPath[w]
 		}
 	}
 	return calls
 }
 
 func (t *Test) judge(r round) Result {
-	t.Findings, t.Failures = r.Findings, r.Failures
+	t.Findings = r.Findings
+	t.Failures = r.Failures
 	for w, calls := range r.calls {
 		t.Ways[w].Calls = calls
 	}
@@ -154,23 +163,24 @@ func (t *Test) judge(r round) Result {
 		result.Unread = append(slices.Clone(result.Unread), r.Err.Error())
 	}
 	if r.Err != nil && !result.Broken {
-		result.Healthy, result.Summary = false, "Unknown: the speakers could not be asked."
+		result.Healthy = false
+		result.Summary = "Unknown: the speakers could not be asked."
 	}
 	return result
 }
 
-// isDoubtful reports whether a second round may change the result, or explain it.
-func isDoubtful(result Result) bool {
-	return slices.ContainsFunc(result.Paths, func(p Path) bool { return p.doubtful })
+// needsSecondRound reports whether a second round may change the result, or explain it.
+func needsSecondRound(result Result) bool {
+	return slices.ContainsFunc(result.Paths, func(p Path) bool { return p.needsSecondRound })
 }
 
-// suspects returns the nodes of pods that have failed.
-func (t *Test) suspects() (nodes []string) {
+// nodesOfFailedPods returns the nodes of pods that have failed.
+func (t *Test) nodesOfFailedPods() (nodes []string) {
 	for _, way := range t.Ways {
 		for _, f := range way.Frontends {
-			for _, b := range newJudge(&t.Facts, way, f).tried {
+			for _, b := range newJudge(&t.Facts, way, f).backends {
 				_, lives := t.Speakers[b.node]
-				if len(b.fails) > 0 && lives && b.dead.DeadNode == "" && !slices.Contains(nodes, b.node) && len(nodes) < mostSuspects {
+				if len(b.fails) > 0 && lives && b.dead.DeadNode == "" && !slices.Contains(nodes, b.node) && len(nodes) < maxNodesOfFailedPods {
 					nodes = append(nodes, b.node)
 				}
 			}
@@ -179,12 +189,12 @@ func (t *Test) suspects() (nodes []string) {
 	return nodes
 }
 
-// merge returns the second round, completed by the first. Silence counts only if neither round got an answer.
-func merge(first, second round) round {
+// mergeRounds returns the second round, completed by the first. Silence counts only if neither round got an answer.
+func mergeRounds(first, second round) round {
 	for w := range second.calls {
 		for i, later := range second.calls[w] {
 			call := *mergeCalls(&first.calls[w][i], &later)
-			call.Stranger = later.Stranger && call.Outcome != Refused && !call.reached()
+			call.NoPathToNodes = later.NoPathToNodes && call.Outcome != Refused && !call.reached()
 			second.calls[w][i] = call
 		}
 	}
@@ -199,13 +209,14 @@ func merge(first, second round) round {
 			delete(second.Failures, node)
 		}
 		for name, vip := range later.VIPs {
-			vip.complete(earlier.VIPs[name])
+			vip.mergeEarlier(earlier.VIPs[name])
 		}
 	}
 	return second
 }
 
-func (v *VIPFindings) complete(earlier *VIPFindings) {
+// mergeEarlier adds what only the first round has seen.
+func (v *VIPFindings) mergeEarlier(earlier *VIPFindings) {
 	if earlier == nil || earlier.Serves != v.Serves {
 		return
 	}
@@ -214,22 +225,25 @@ func (v *VIPFindings) complete(earlier *VIPFindings) {
 	}
 	for name, port := range v.Ports {
 		if was := earlier.Ports[name]; was != nil {
-			port.complete(was)
+			port.mergeEarlier(was)
 		}
 	}
 }
 
-func (p *PortFindings) complete(earlier *PortFindings) {
-	p.Client, p.Proxy = mergeCalls(earlier.Client, p.Client), mergeCalls(earlier.Proxy, p.Proxy)
+func (p *PortFindings) mergeEarlier(earlier *PortFindings) {
+	p.Client = mergeCalls(earlier.Client, p.Client)
+	p.ServiceProxy = mergeCalls(earlier.ServiceProxy, p.ServiceProxy)
 	p.RelayResets += earlier.RelayResets
-	tries := map[netip.AddrPort]Backend{}
+	earlierByAddr := map[netip.AddrPort]Backend{}
 	for _, b := range earlier.Backends {
-		tries[b.Addr] = b
+		earlierByAddr[b.Addr] = b
 	}
 	for i := range p.Backends {
 		b := &p.Backends[i]
-		if was := tries[b.Addr]; was.Outcome != NotTried && (b.Outcome == NotTried || was.Outcome == Answered && isSilence(b.Outcome, b.Symptom)) {
-			b.Outcome, b.Detail, b.Symptom = was.Outcome, was.Detail, was.Symptom
+		if was := earlierByAddr[b.Addr]; was.Outcome != NotTried && (b.Outcome == NotTried || was.Outcome == Answered && isSilence(b.Outcome, b.Symptom)) {
+			b.Outcome = was.Outcome
+			b.Detail = was.Detail
+			b.Symptom = was.Symptom
 		}
 	}
 }

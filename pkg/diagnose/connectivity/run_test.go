@@ -26,7 +26,7 @@ func (f *fakeNode) run(t *testing.T, request Request) (text string, rounds int32
 	node, way, started := f.node(), &Way{VIP: f.vip, Holder: "n1"}, time.Now()
 	way.Frontends, _ = Question{}.Frontends(f.vip)
 	test := Test{
-		Facts: Facts{Ways: []*Way{way}, Request: request}, Question: Question{VIP: testVIP}, Connect: true, tries: f.node().tries,
+		Facts: Facts{Ways: []*Way{way}, Request: request}, Question: Question{VIP: testVIP}, Connect: true, connector: f.node().connector,
 		Ask: func(ctx context.Context, _ []string, q Question) Replies {
 			asked.Add(1)
 			found, err := node.Answer(ctx, q)
@@ -62,7 +62,7 @@ func TestRunFindsWhatOneHandshakeMisses(t *testing.T) {
 		rounds   int32
 		want     []string
 	}{
-		"a sound Service":   {"TCP", nil, 1, []string{"No step is broken", "20 of 20: answers GET / with status 200", "80/TCP: whole HTTP requests"}},
+		"a healthy Service": {"TCP", nil, 1, []string{"No step is broken", "20 of 20: answers GET / with status 200", "80/TCP: whole HTTP requests"}},
 		"a quiet UDP port":  {"UDP", nil, 1, []string{"No step is broken", "silence proves nothing", "80/UDP: only datagrams"}},
 		"a closed UDP port": {"UDP", failIf(syscall.ECONNREFUSED, always), 2, []string{"Broken", "0 of 20 pass: connection refused"}},
 		"a UDP port that is silent only at the VIP": {"UDP", func(target model.Target, _ int) (healthcheck.Reply, error) {
@@ -149,11 +149,11 @@ func TestNodeReportsWhatItsKernelNoticed(t *testing.T) {
 			gauges:  []Gauges{{RelayResets: map[string]int64{"shop/web": 2}}, {RelayResets: map[string]int64{"shop/web": 5}}},
 		}
 		port := f.test(t, Question{VIP: testVIP, Thorough: true, Trace: true}).Ports["80/TCP"]
-		want := []Passage{
-			{Stage: model.StageArrived, Server: vipPort, Client: farIP, Repeated: true}, {Stage: model.StageArrived, Server: web2, Client: farIP},
+		want := []TracedFlow{
+			{Stage: model.StageArrived, Server: vipPort, Client: farIP, Retransmitted: true}, {Stage: model.StageArrived, Server: web2, Client: farIP},
 		}
-		if !slices.Equal(port.Passages, want) || port.HalfOpen[farIP] != 1 || port.Completed != 1 || port.RelayResets != 3 ||
-			!slices.Equal(port.Strays, []netip.Addr{farIP}) || !slices.Equal(f.connections(), []string{"HTTP 10.1.0.2:8080"}) {
+		if !slices.Equal(port.Traces, want) || port.HalfOpen[farIP] != 1 || port.Completed != 1 || port.RelayResets != 3 ||
+			!slices.Equal(port.UnknownBackends, []netip.Addr{farIP}) || !slices.Equal(f.connections(), []string{"HTTP 10.1.0.2:8080"}) {
 			t.Errorf("the findings are %+v after connections to %q", port, f.connections())
 		}
 	})

@@ -17,25 +17,25 @@ const shownBackends = 8
 // with equal results share their lines. The first broken step of a path has its cause, and so has each warning.
 func (r Result) Write(w io.Writer) error {
 	p := &printer{explained: map[string]bool{}}
-	p.line(r.Summary)
+	p.printLine(r.Summary)
 	if i := slices.IndexFunc(r.Paths, func(path Path) bool { return path.firstBroken() != nil }); i >= 0 {
 		first := r.Paths[i].firstBroken()
-		p.line("Cause:  " + first.Cause)
-		p.line("Remedy: " + first.Remedy)
+		p.printLine("Cause:  " + first.Cause)
+		p.printLine("Remedy: " + first.Remedy)
 		p.explained[first.Cause] = true
 	}
-	for _, paths := range alike(r.Paths) {
-		p.line("")
-		p.paths(paths)
+	for _, paths := range groupEqualPaths(r.Paths) {
+		p.printLine("")
+		p.printPaths(paths)
 	}
 	if len(r.Unread) > 0 || r.Proof != "" {
-		p.line("")
+		p.printLine("")
 	}
 	for _, unread := range r.Unread {
-		p.line("Not read: " + unread)
+		p.printLine("Not read: " + unread)
 	}
 	if r.Proof != "" {
-		p.line(r.Proof)
+		p.printLine(r.Proof)
 	}
 	_, err := io.WriteString(w, p.String())
 	return err
@@ -46,21 +46,24 @@ type printer struct {
 	explained map[string]bool // causes, and remedies of warnings
 }
 
-func (p *printer) line(text string) { p.WriteString(printable.Line(text) + "\n") }
+func (p *printer) printLine(text string) { p.WriteString(printable.Line(text) + "\n") }
 
-func (p *printer) step(state State, name, seen string) {
+func (p *printer) printStep(state State, name, seen string) {
 	fmt.Fprintf(p, "  %-8s %-13s %s\n", state, name, printable.Line(seen))
 }
 
-// paths prints the steps of the first of some equal paths.
-func (p *printer) paths(paths []Path) {
-	path, title := paths[0], paths[0].name()
+// printPaths prints the steps of the first of some equal paths.
+func (p *printer) printPaths(paths []Path) {
+	path := paths[0]
+	title := paths[0].name()
 	if len(paths) > 1 {
 		title = path.Address + ", ports " + portsOf(paths)
 	}
-	p.line(strings.TrimSpace(path.Service + " " + title))
-	lines, hidden, first := map[State]int{}, map[State]int{}, true
-	for _, steps := range group(path.Steps, backendKey) {
+	p.printLine(strings.TrimSpace(path.Service + " " + title))
+	lines := map[State]int{}
+	hidden := map[State]int{}
+	first := true // no broken step has been printed yet
+	for _, steps := range groupBy(path.Steps, backendKey) {
 		s := steps[0]
 		if s.Backend != "" {
 			lines[s.State]++
@@ -69,37 +72,38 @@ func (p *printer) paths(paths []Path) {
 			hidden[s.State] += len(steps)
 			continue
 		}
-		p.step(s.State, s.Name, seenOf(steps, len(paths) > 1))
+		p.printStep(s.State, s.Name, seenOf(steps, len(paths) > 1))
 		if !p.explained[s.Cause] && (s.State == Broken && first || s.State == Warning && !p.explained[s.Remedy]) {
 			p.explained[s.Cause], p.explained[s.Remedy] = true, true
-			p.step("", "  cause:", s.Cause)
-			p.step("", "  remedy:", s.Remedy)
+			p.printStep("", "  cause:", s.Cause)
+			p.printStep("", "  remedy:", s.Remedy)
 		}
 		first = first && s.State != Broken
 	}
 	for _, state := range []State{Broken, Warning, Failed, Untried, OK} {
 		if hidden[state] > 0 {
-			p.step(state, stepBackend, fmt.Sprintf("%d more: -o json lists them", hidden[state]))
+			p.printStep(state, stepBackend, fmt.Sprintf("%d more: -o json lists them", hidden[state]))
 		}
 	}
 }
 
-// group joins the items with equal keys, in the order of their first ones.
-func group[T any](items []T, key func(T) string) (groups [][]T) {
+// groupBy joins the items with equal keys, in the order of their first ones.
+func groupBy[T any](items []T, key func(T) string) (groups [][]T) {
 	index := map[string]int{}
 	for _, item := range items {
 		k := key(item)
 		if _, known := index[k]; !known {
-			index[k], groups = len(groups), append(groups, nil)
+			index[k] = len(groups)
+			groups = append(groups, nil)
 		}
 		groups[index[k]] = append(groups[index[k]], item)
 	}
 	return groups
 }
 
-// alike joins the paths that differ only in their ports.
-func alike(paths []Path) [][]Path {
-	return group(paths, func(path Path) string {
+// groupEqualPaths joins the paths that differ only in their ports.
+func groupEqualPaths(paths []Path) [][]Path {
+	return groupBy(paths, func(path Path) string {
 		var key strings.Builder
 		fmt.Fprintln(&key, path.Service, path.Address)
 		for _, s := range path.Steps {
@@ -138,23 +142,24 @@ func seenOf(steps []Step, severalPorts bool) string {
 	_, seen, _ := strings.Cut(steps[0].Seen, ": ")
 	switch {
 	case steps[0].Pod == "":
-		return list(names) + ": " + seen
+		return listNames(names) + ": " + seen
 	case len(steps) == 1:
 		return "pod " + names[0] + ": " + seen
 	}
-	return "pods " + list(names) + ": " + seen
+	return "pods " + listNames(names) + ": " + seen
 }
 
 // portsOf names the ports of some paths, with ranges such as 80-89/TCP.
 func portsOf(paths []Path) string {
 	var names []string
-	for _, same := range group(paths, func(p Path) string { return p.Protocol }) {
+	for _, same := range groupBy(paths, func(p Path) string { return p.Protocol }) {
 		var ports []int32
 		for _, path := range same {
 			ports = append(ports, path.Port)
 		}
 		slices.Sort(ports)
-		for ports = slices.Compact(ports); len(ports) > 0; {
+		ports = slices.Compact(ports)
+		for len(ports) > 0 {
 			run := 1
 			for run < len(ports) && ports[run] == ports[run-1]+1 {
 				run++
@@ -163,8 +168,9 @@ func portsOf(paths []Path) string {
 			if run > 1 {
 				name += fmt.Sprint("-", ports[run-1])
 			}
-			names, ports = append(names, name+"/"+same[0].Protocol), ports[run:]
+			names = append(names, name+"/"+same[0].Protocol)
+			ports = ports[run:]
 		}
 	}
-	return list(names)
+	return listNames(names)
 }

@@ -1,6 +1,7 @@
-// Package explain explains which node holds a VIP, for what reason, and which nodes could take over. It
-// also judges a whole installation. The package uses the same computations as the speakers, on data
-// that users of the cluster may read. It sends no packet, so it never knows whether clients get answers.
+// Package explain computes the output of kubectl fairlead why, status and top: which node holds a VIP and why, which
+// nodes could take over, why a Service is pending, and whether the installation is healthy. It uses the same
+// computations as the speakers, on the objects that package collect has read. It sends no packet, so it never knows
+// whether clients get answers.
 package explain
 
 import (
@@ -44,10 +45,10 @@ type Facts struct {
 
 // Cluster is the state derived from Facts.
 type Cluster struct {
-	facts    Facts
-	live     map[string]bool   // also the resting speakers, unless their nodes are gone or not Ready
-	holders  map[string]string // live holders by VIP
-	machines []plan.NodeInfo
+	facts   Facts
+	live    map[string]bool   // also the resting speakers, unless their nodes are gone or not Ready
+	holders map[string]string // live holders by VIP
+	nodes   []plan.NodeInfo
 	// Only New fills in the rest.
 	candidates map[string]plan.Candidacy
 	vips       []election.VIP
@@ -56,7 +57,7 @@ type Cluster struct {
 // New determines the live speakers, and the holder and the candidates of every VIP.
 func New(facts Facts) *Cluster {
 	c := newCluster(facts)
-	for i, candidacy := range new(plan.Planner).Candidates(facts.VIPs, c.machines, c.endpoints) {
+	for i, candidacy := range new(plan.Planner).Candidates(facts.VIPs, c.nodes, c.endpoints) {
 		vip := facts.VIPs[i]
 		c.candidates[vip.Name] = *candidacy
 		c.vips = append(c.vips, election.VIP{
@@ -81,7 +82,7 @@ func newCluster(facts Facts) *Cluster {
 		if facts.Heartbeats[node.Name].Info.Resting && kube.NodeReady(node) {
 			c.live[node.Name] = true
 		}
-		c.machines = append(c.machines, kube.NodeInfo(node, facts.Heartbeats[node.Name].Info.NodeInfo(c.live[node.Name])))
+		c.nodes = append(c.nodes, kube.NodeInfo(node, facts.Heartbeats[node.Name].Info.NodeInfo(c.live[node.Name])))
 	}
 	for _, vip := range facts.VIPs {
 		c.recordHolder(vip)
@@ -179,8 +180,8 @@ func (c *Cluster) speakerProblem(node string) string {
 	return ""
 }
 
-// resting counts the speakers that rest.
-func (c *Cluster) resting() (count int) {
+// countResting counts the speakers that rest.
+func (c *Cluster) countResting() (count int) {
 	for node := range c.live {
 		if c.facts.Heartbeats[node].Info.Resting {
 			count++
@@ -239,7 +240,8 @@ func (c *Cluster) CheckMove(vip *v1alpha1.VIP, node string) error {
 // Rebalance returns moves that spread VIPs evenly over all nodes. Only VIPs of the given pool
 // move, or VIPs of all pools if the name is empty. VIPs with a requested move stay in place.
 func (c *Cluster) Rebalance(pool string) ([]election.Move, error) {
-	vips, found := slices.Clone(c.vips), false
+	vips := slices.Clone(c.vips)
+	found := false
 	for node, heartbeat := range c.facts.Heartbeats {
 		if c.live[node] && heartbeat.Restarting {
 			return nil, fmt.Errorf("the speaker of node %s is being replaced and will get its "+

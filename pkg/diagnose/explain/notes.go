@@ -26,66 +26,68 @@ func (n Note) String() string {
 	if len(n.Objects) == 0 {
 		return n.Message
 	}
-	return some(n.Objects, len(n.Objects)) + ": " + n.Message
+	return listNames(n.Objects, len(n.Objects)) + ": " + n.Message
 }
 
 // Notes have each message once, so that a thousand nodes with one fault take one line.
 type Notes []Note
 
 // add notes a message about an object. The object may be empty. An empty message is left out.
-func (l *Notes) add(object, message string) {
+func (ns *Notes) add(object, message string) {
 	if message == "" {
 		return
 	}
-	i := slices.IndexFunc(*l, func(n Note) bool { return n.Message == message })
+	i := slices.IndexFunc(*ns, func(n Note) bool { return n.Message == message })
 	if i < 0 {
-		i, *l = len(*l), append(*l, Note{Message: message})
+		i = len(*ns)
+		*ns = append(*ns, Note{Message: message})
 	}
-	if objects := (*l)[i].Objects; object != "" && (len(objects) == 0 || objects[len(objects)-1] != object) {
-		(*l)[i].Objects = append((*l)[i].Objects, object)
+	if objects := (*ns)[i].Objects; object != "" && (len(objects) == 0 || objects[len(objects)-1] != object) {
+		(*ns)[i].Objects = append((*ns)[i].Objects, object)
 	}
 }
 
-// namedMost limits the names in one line of text.
-const namedMost = 5
+// maxNamed limits the names in one line of text.
+const maxNamed = 5
 
-// some lists the first names of a number of objects.
-func some(names []string, count int) string {
-	names = names[:min(len(names), namedMost)]
+// listNames lists the first few names of count objects, as in "n1, n2, n3, n4, n5 and 7 more".
+func listNames(names []string, count int) string {
+	names = names[:min(len(names), maxNamed)]
 	if more := count - len(names); more > 0 {
 		return fmt.Sprintf("%s and %d more", strings.Join(names, ", "), more)
 	}
 	return strings.Join(names, ", ")
 }
 
-// group divides a list by a key, in the order of the first item of each group.
-func group[T any](all []T, key func(T) string) (groups [][]T) {
-	places := map[string]int{}
+// groupBy divides a list by a key, in the order of the first item of each group.
+func groupBy[T any](all []T, key func(T) string) (groups [][]T) {
+	index := map[string]int{}
 	for _, item := range all {
 		name := key(item)
-		if _, known := places[name]; !known {
-			places[name] = len(groups)
+		if _, known := index[name]; !known {
+			index[name] = len(groups)
 			groups = append(groups, nil)
 		}
-		groups[places[name]] = append(groups[places[name]], item)
+		groups[index[name]] = append(groups[index[name]], item)
 	}
 	return groups
 }
 
-// nodeNotes collects what is known against the nodes that announce a VIP, and the rules against it on the next ones.
+// nodeNotes collects what may harm a VIP on the nodes that announce it, and the firewall rules that block it on the
+// next candidates.
 func (c *Cluster) nodeNotes(a *Answer) (notes Notes) {
 	nodes := mapLines(a.Announced, func(a Announcer) string { return a.Node })
 	if a.Node != "" && !slices.Contains(nodes, a.Node) {
 		nodes = slices.Insert(nodes, 0, a.Node)
 	}
 	for _, node := range nodes {
-		notes.add(node, c.unheard(node))
-		c.blockers(node, a.Address, &notes)
-		c.hazards(node, &notes)
+		notes.add(node, c.livenessProblem(node))
+		c.noteBlockedVIPs(node, a.Address, &notes)
+		c.noteNodeHazards(node, &notes)
 	}
 	for _, next := range a.Next {
 		if !slices.Contains(nodes, next.Node) {
-			c.blockers(next.Node, a.Address, &notes)
+			c.noteBlockedVIPs(next.Node, a.Address, &notes)
 		}
 	}
 	addr, _ := netip.ParseAddr(a.Address) // an invalid address has no holder
@@ -98,14 +100,14 @@ func (c *Cluster) nodeNotes(a *Answer) (notes Notes) {
 	return notes
 }
 
-// unheard says from which living speakers a node gets no answers to its liveness probes, or returns "".
-func (c *Cluster) unheard(node string) string {
+// livenessProblem says from which living speakers a node gets no answers to its liveness probes, or returns "".
+func (c *Cluster) livenessProblem(node string) string {
 	info := c.facts.Heartbeats[node].Info
 	if info.UnheardCount == 0 {
 		return ""
 	}
-	names := some(info.Unheard, info.UnheardCount)
-	if info.UnheardCount > 1 && info.UnheardCount >= len(c.live)-c.resting()-1 {
+	names := listNames(info.Unheard, info.UnheardCount)
+	if info.UnheardCount > 1 && info.UnheardCount >= len(c.live)-c.countResting()-1 {
 		names = "any other node"
 	}
 	return reason.Unheard.For(names, info.LivenessPort).String()
@@ -128,17 +130,17 @@ const (
 	eventFirewall = "InputFirewall"
 )
 
-// blockers notes the rules of a node's firewall against an address, or with "" against any VIP.
-func (c *Cluster) blockers(node, address string, notes *Notes) {
-	for _, blocker := range c.facts.Heartbeats[node].Info.BlockedVIPs {
-		if address == "" || address == blocker.VIP.String() {
-			notes.add(node, reason.Blocked.For(blocker.VIP, blocker.Reason).String())
+// noteBlockedVIPs notes the rules of a node's firewall against an address, or with "" against any VIP.
+func (c *Cluster) noteBlockedVIPs(node, address string, notes *Notes) {
+	for _, blocked := range c.facts.Heartbeats[node].Info.BlockedVIPs {
+		if address == "" || address == blocked.VIP.String() {
+			notes.add(node, reason.Blocked.For(blocked.VIP, blocked.Reason).String())
 		}
 	}
 }
 
-// hazards notes what may harm the VIPs of a node: a firewall, the network plugin, and other programs.
-func (c *Cluster) hazards(node string, notes *Notes) {
+// noteNodeHazards notes what may harm the VIPs of a node: a firewall, the network plugin, and other programs.
+func (c *Cluster) noteNodeHazards(node string, notes *Notes) {
 	info := c.facts.Heartbeats[node].Info
 	if len(info.Firewalls) > 0 {
 		notes.add(node, reason.Firewall.For(strings.Join(info.Firewalls, "; ")).String())
@@ -146,7 +148,7 @@ func (c *Cluster) hazards(node string, notes *Notes) {
 	if info.PolicyBypass != "" {
 		notes.add(node, reason.Bypassed.For(info.PolicyBypass).String())
 	}
-	for _, event := range events(c.facts.NodeEvents[node]) {
+	for _, event := range latestEvents(c.facts.NodeEvents[node]) {
 		// An older speaker names a firewall only in an event, which stays when the firewall is gone.
 		if (event.Reason == eventRepaired || event.Reason == eventFirewall && info.Version == "") &&
 			c.facts.Now.Sub(event.At.Time) < time.Hour {

@@ -25,24 +25,24 @@ func Pending(facts Facts, in Installation, service *corev1.Service) string {
 	case service.DeletionTimestamp != nil:
 		return "it is being deleted"
 	case allocated != nil && allocated.Status != metav1.ConditionTrue:
-		return allocated.Reason + ": " + in.refusal(&facts, allocated)
-	case allocated == nil && !in.rules().Ours(service):
-		return in.otherClass(service)
+		return allocated.Reason + ": " + in.whyRefused(&facts, allocated)
+	case allocated == nil && !in.serviceRules().Ours(service):
+		return in.whyOtherClass(service)
 	}
-	return in.unattended(&facts)
+	return in.whyUnattended(&facts)
 }
 
-// rules returns which Services the controllers serve.
-func (in *Installation) rules() viprequest.Rules {
+// serviceRules returns the rules by which the controllers choose their Services.
+func (in *Installation) serviceRules() viprequest.Rules {
 	classless, err := strconv.ParseBool(in.controllerFlag("--classless", "true"))
 	return viprequest.Rules{
 		Class: in.controllerFlag("--load-balancer-class", viprequest.DefaultClass), Classless: classless || err != nil,
 	}
 }
 
-// otherClass says why the controllers leave a Service of type LoadBalancer alone.
-func (in *Installation) otherClass(service *corev1.Service) string {
-	class := in.rules().Class
+// whyOtherClass says why the controllers leave a Service of type LoadBalancer alone.
+func (in *Installation) whyOtherClass(service *corev1.Service) string {
+	class := in.serviceRules().Class
 	cause := "it has no spec.loadBalancerClass, and the controllers run with --classless=false"
 	if own := service.Spec.LoadBalancerClass; own != nil {
 		cause = fmt.Sprintf("its spec.loadBalancerClass is %q, and Fairlead serves %q", *own, class)
@@ -63,17 +63,17 @@ func meansFairlead(service *corev1.Service) bool {
 	return class != nil && strings.HasPrefix(*class, v1alpha1.GroupName+"/")
 }
 
-// refusal returns why the controller gave a Service no address. Without a controller the cause may be long gone.
-func (in *Installation) refusal(facts *Facts, allocated *metav1.Condition) string {
-	if absent := in.noController(facts); absent != "" {
+// whyRefused returns why the controller gave a Service no address. Without a controller the cause may be long gone.
+func (in *Installation) whyRefused(facts *Facts, allocated *metav1.Condition) string {
+	if absent := in.whyNoController(facts); absent != "" {
 		return allocated.Message + "; that may be out of date, because " + absent
 	}
 	return allocated.Message
 }
 
-// unattended says why no controller has given a Service an address, or refused it.
-func (in *Installation) unattended(facts *Facts) string {
-	cause := in.noController(facts)
+// whyUnattended says why no controller has given a Service an address, or refused it.
+func (in *Installation) whyUnattended(facts *Facts) string {
+	cause := in.whyNoController(facts)
 	if cause == "" {
 		cause = "no controller has given it one yet: if that lasts, see " + in.controllerLogs()
 	}
@@ -83,13 +83,13 @@ func (in *Installation) unattended(facts *Facts) string {
 	return cause
 }
 
-// noController says that no controller works, with the remedy. The result is empty if one works, or if that is unknown.
-func (in *Installation) noController(facts *Facts) string {
+// whyNoController says that no controller works, with the remedy. The result is empty if one works, or if that is unknown.
+func (in *Installation) whyNoController(facts *Facts) string {
 	switch {
 	case in.Leader == nil || in.Deployments == nil || election.LivingHolder(in.Leader, facts.Now) != "":
 		return ""
 	case len(in.Deployments) == 0:
-		return "no controller runs: " + in.missing("Deployment fairlead-controller")
+		return "no controller runs: " + in.describeMissing("Deployment fairlead-controller")
 	case isScaledToZero(&in.Deployments[0]):
 		return fmt.Sprintf("no controller runs: Deployment %s/%s has 0 replicas: scale it up", in.Namespace, in.Deployments[0].Name)
 	case in.controllerFlag("--leader-elect", "true") == "false":

@@ -57,7 +57,7 @@ func TestAPendingServiceGetsItsReason(t *testing.T) {
 			w.service.Status.Conditions = []metav1.Condition{{Type: conditionAllocated, Message: "exhausted"}}
 		}, "exhausted; that may be out of date, because no controller works"},
 	} {
-		facts, in := soundCluster(1)
+		facts, in := healthyCluster(1)
 		service := webService()
 		test.change(world{&facts, &in, service})
 		if got := Pending(facts, in, service); !strings.Contains(got, test.want) {

@@ -45,22 +45,22 @@ type Port struct {
 
 // portLines has one line for the ports of a Service that are served in the same way.
 func portLines(all []Port) []string {
-	return mapLines(group(all, func(p Port) string { return p.Service + p.way() }), func(same []Port) string {
+	return mapLines(groupBy(all, func(p Port) string { return p.Service + p.describeForwarding() }), func(same []Port) string {
 		numbers := mapLines(same, func(p Port) string { return fmt.Sprintf("%d/%s", p.Port, p.Protocol) })
-		text := some(numbers, len(numbers)) + " to " + same[0].Service
+		text := listNames(numbers, len(numbers)) + " to " + same[0].Service
 		targets := mapLines(same, func(p Port) string { return cmp.Or(p.TargetPort, "unknown") })
 		switch {
 		case slices.ContainsFunc(same, func(p Port) bool { return p.TargetPort != same[0].TargetPort }):
-			text += ", targetPorts " + some(targets, len(targets))
+			text += ", targetPorts " + listNames(targets, len(targets))
 		case same[0].TargetPort != "":
 			text += ", targetPort " + same[0].TargetPort
 		}
-		return text + same[0].way()
+		return text + same[0].describeForwarding()
 	})
 }
 
-// way describes how a port is served.
-func (p Port) way() (text string) {
+// describeForwarding describes how a port is served.
+func (p Port) describeForwarding() (text string) {
 	if p.Backends != v1alpha1.BackendPods {
 		text += ", backends of kind " + string(p.Backends)
 	}
@@ -74,13 +74,13 @@ func (p Port) way() (text string) {
 	case p.Uncertain:
 		text += " or by Masquerade"
 	case len(p.MasqueradedOn) > 0:
-		text += " (by Masquerade to " + some(p.MasqueradedOn, len(p.MasqueradedOn)) + ")"
+		text += " (by Masquerade to " + listNames(p.MasqueradedOn, len(p.MasqueradedOn)) + ")"
 	}
 	if p.ProxyProtocol != "" {
 		text += ", with the PROXY protocol " + string(p.ProxyProtocol)
 	}
 	if len(p.SourceRanges) > 0 {
-		text += "; only for clients in " + some(p.SourceRanges, len(p.SourceRanges))
+		text += "; only for clients in " + listNames(p.SourceRanges, len(p.SourceRanges))
 	}
 	if p.InternalTraffic == v1alpha1.InternalServiceProxy {
 		text += "; pods and nodes connect through kube-proxy"
@@ -98,7 +98,8 @@ func (c *Cluster) ports(vip *v1alpha1.VIP, service *corev1.Service) (out []Port)
 		name, ports, _ := strings.Cut(entry, " ")
 		unserved[name] = strings.Fields(ports)
 	}
-	remarked, nodes := map[string]bool{}, c.liveNodes()
+	remarked := map[string]bool{}
+	nodes := c.liveNodes()
 	for _, f := range vip.Spec.Frontends {
 		name := types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name}
 		p := Port{
@@ -114,32 +115,34 @@ func (c *Cluster) ports(vip *v1alpha1.VIP, service *corev1.Service) (out []Port)
 		ports, listed := unserved[p.Service]
 		p.Unserved = listed && (len(ports) == 0 || slices.Contains(ports, number))
 		p.MasqueradedOn = slices.DeleteFunc(slices.Clone(nodes),
-			func(node string) bool { return p.Local || c.closure(node, vip, &f) == "" })
+			func(node string) bool { return p.Local || c.tunnelFailure(node, vip, &f) == "" })
 		named := plan.IsMasqueraded(kube.Remarks(vip), &f)
-		p.settle(named, remarked[p.Service], len(nodes))
+		p.resolveForwarding(named, remarked[p.Service], len(nodes))
 		remarked[p.Service] = remarked[p.Service] || named && p.Wanted != ""
 		out = append(out, p)
 	}
 	return out
 }
 
-// settle finds the forwarding in force. named says that the holder reports a problem with the forwarding of
+// resolveForwarding finds the forwarding in force. named says that the holder reports a problem with the forwarding of
 // the port, and earlier that it masquerades an earlier port of the Service.
-func (p *Port) settle(named, earlier bool, nodes int) {
+func (p *Port) resolveForwarding(named, earlier bool, nodes int) {
 	closed := len(p.MasqueradedOn)
 	allPorts := p.Forwarding == v1alpha1.ForwardTransparent || p.Forwarding == v1alpha1.ForwardServiceProxy
 	switch {
 	case p.Forwarding == v1alpha1.ForwardMasquerade, closed > 0 && closed < nodes:
 	case closed > 0 || named || earlier && allPorts:
-		p.Forwarding, p.Wanted, p.MasqueradedOn = v1alpha1.ForwardMasquerade, p.Forwarding, nil
+		p.Wanted = p.Forwarding
+		p.Forwarding = v1alpha1.ForwardMasquerade
+		p.MasqueradedOn = nil
 	default:
 		p.Uncertain = earlier // Direct and Tunnel depend on the number of the port
 	}
 }
 
-// closure returns why a node takes no packets in tunnels for a frontend that needs them, or "".
-func (c *Cluster) closure(node string, vip *v1alpha1.VIP, f *v1alpha1.Frontend) string {
-	addr, _ := netip.ParseAddr(vip.Spec.Address) // an invalid address has no closure
+// tunnelFailure returns why a node takes no packets in tunnels for a frontend that needs them, or "".
+func (c *Cluster) tunnelFailure(node string, vip *v1alpha1.VIP, f *v1alpha1.Frontend) string {
+	addr, _ := netip.ParseAddr(vip.Spec.Address) // an invalid address matches no tunnel failure
 	info := c.facts.Heartbeats[node].Info
 	closed := info.TunnelFailures.Of(model.Frontend{Addr: addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)})
 	switch f.Forwarding {

@@ -15,8 +15,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// tell changes what the speakers of some nodes say in their heartbeats.
-func (f *Facts) tell(change func(*election.Info), nodes ...string) {
+// changeHeartbeats changes what the speakers of some nodes say in their heartbeats.
+func (f *Facts) changeHeartbeats(change func(*election.Info), nodes ...string) {
 	for _, node := range nodes {
 		heartbeat := f.Heartbeats[node]
 		change(&heartbeat.Info)
@@ -65,20 +65,20 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 			want: "instead of Direct\n            443/TCP to shop/web, targetPort 8080, by Direct or by Masquerade\n"},
 		"all tunnels are closed": {change: func(f *Facts) {
 			f.forward(v1alpha1.ForwardTunnel, "")
-			f.tell(func(i *election.Info) { i.TunnelFailures = model.TunnelFailures{{Why: "dropped"}} }, "n2", "n3", "n4")
+			f.changeHeartbeats(func(i *election.Info) { i.TunnelFailures = model.TunnelFailures{{Why: "dropped"}} }, "n2", "n3", "n4")
 		}, want: "by Masquerade instead of Tunnel\n"},
 		"another Service of the address has no backend": {change: share("shop/mail"),
 			want: "443/TCP to shop/mail, by Masquerade; no backend is ready\n"},
 		"this Service has no backend": {change: share("shop/web"), unhealthy: true,
 			want: "192.0.2.10 refuses connections: no backend is ready"},
 		"a firewall": {change: func(f *Facts) {
-			f.tell(func(i *election.Info) { i.Firewalls = []string{"chain in"} }, "n2", "n3")
+			f.changeHeartbeats(func(i *election.Info) { i.Firewalls = []string{"chain in"} }, "n2", "n3")
 		}, want: "Node:       n2: its firewall (chain in) drops"},
 		"a dead node": {change: func(f *Facts) {
-			f.tell(func(i *election.Info) { i.DeadNodes = []string{"n3"} }, "n2")
+			f.changeHeartbeats(func(i *election.Info) { i.DeadNodes = []string{"n3"} }, "n2")
 		}, want: "Dead:       node n3 is dead: it has stopped answering pings"},
 		"a closed port": {change: func(f *Facts) {
-			f.tell(func(i *election.Info) { i.LivenessPort, i.UnheardCount, i.Unheard = 7475, 1, []string{"n3"} }, "n2")
+			f.changeHeartbeats(func(i *election.Info) { i.LivenessPort, i.UnheardCount, i.Unheard = 7475, 1, []string{"n3"} }, "n2")
 		}, want: "n2: its liveness probes get no answer from n3, so a failover takes seconds longer: open UDP port 7475"},
 		"a hundred ports share a line": {change: func(f *Facts) {
 			for i := range int32(98) {
@@ -91,12 +91,12 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 			want: " n5, n6: no speaker runs there\n"},
 		"pods see the addresses of an overlay": {change: func(f *Facts) {
 			for node, addr := range map[string]string{"n2": "10.244.2.0", "n3": "fd00:244:3::", "n4": "10.244.4.0"} {
-				f.tell(func(i *election.Info) { i.SourceIPs = []netip.Addr{netip.MustParseAddr(addr)} }, node)
+				f.changeHeartbeats(func(i *election.Info) { i.SourceIPs = []netip.Addr{netip.MustParseAddr(addr)} }, node)
 			}
 		}, want: "Source IPs: the pods see, and must admit: 10.244.2.0\n            not known for n3\n"},
 		"pods see their clients": {change: func(f *Facts) {
 			f.forward(v1alpha1.ForwardTransparent, "")
-			f.tell(func(i *election.Info) { i.SourceIPs = []netip.Addr{netip.MustParseAddr("10.244.2.0")} }, "n2")
+			f.changeHeartbeats(func(i *election.Info) { i.SourceIPs = []netip.Addr{netip.MustParseAddr("10.244.2.0")} }, "n2")
 		}, want: "each port)\nHeld by:"},
 		"the relay passes by policies": {change: func(f *Facts) { f.VIPs[0].Spec.Frontends[0].ProxyProtocol = v1alpha1.ProxyV2 },
 			want: "Policies:   no NetworkPolicy keeps clients from ports with the PROXY protocol"},
@@ -105,14 +105,14 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 			f.VIPs[0].Spec.Frontends[0].SourceRanges = []string{"10.78.0.0/16"}
 		}, want: "each port)\nHeld by:"},
 		"a rule against the address": {change: func(f *Facts) {
-			f.tell(func(i *election.Info) {
+			f.changeHeartbeats(func(i *election.Info) {
 				i.BlockedVIPs = []model.VIPProblem{{VIP: netip.MustParseAddr("192.0.2.9")}, {VIP: netip.MustParseAddr("192.0.2.10"), Reason: "chain in"}}
 			}, "n2", "n3")
 		}, want: "Node:       n2, n3: its firewall has a rule that drops or rejects packets to 192.0.2.10, in chain in"},
 		"a repair":      {change: repaired(time.Minute), want: "Node:       n2: within the last hour, damage\n"},
 		"an old repair": {change: repaired(2 * time.Hour), want: "for 8m\nMoved:"},
 		"the address is of another network": {change: func(f *Facts) {
-			f.tell(func(i *election.Info) { i.Interfaces[0].Prefixes[0] = netip.MustParsePrefix("10.0.0.0/8") }, "n2")
+			f.changeHeartbeats(func(i *election.Info) { i.Interfaces[0].Prefixes[0] = netip.MustParsePrefix("10.0.0.0/8") }, "n2")
 		}, want: "n2: the address is in no network of eth0"},
 		"the pool has a remark": {change: func(f *Facts) {
 			f.Pools = map[string]*v1alpha1.VIPPool{"lan": pool(metav1.ConditionTrue, "", "addresses are available; a remark")}

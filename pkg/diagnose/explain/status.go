@@ -65,36 +65,36 @@ type Part struct {
 // Programs select parts by these names.
 const (
 	partServices = "Services"
-	partSigns    = "Signs of life"
+	partLiveness = "Signs of life"
 )
 
-// Survey judges an installation.
-func Survey(facts Facts, in Installation) Status {
+// NewStatus judges an installation.
+func NewStatus(facts Facts, in Installation) Status {
 	c := newCluster(facts)
 	s := Status{Unread: facts.Unread}
 	leases := facts.Heartbeats != nil
 	for _, topic := range []struct {
 		name  string
 		known bool
-		fill  func(*Part, *Installation)
+		check func(*Part, *Installation)
 	}{
-		{"Controllers", in.Leader != nil && in.Deployments != nil, c.controllers},
-		{"Speakers", leases && facts.Nodes != nil && in.DaemonSets != nil, c.speakers},
-		{"Versions", leases, c.versions},
-		{"Pools", facts.Pools != nil, c.pools},
-		{"BGP sessions", leases && in.Peers != nil, c.sessions},
-		{partSigns, leases, c.signs},
-		{"Tunnels", leases && facts.VIPs != nil, c.tunnels},
-		{partRelays, leases && facts.VIPs != nil, c.relays},
-		{partServices, in.Services != nil && facts.VIPs != nil, c.services},
+		{"Controllers", in.Leader != nil && in.Deployments != nil, c.checkControllers},
+		{"Speakers", leases && facts.Nodes != nil && in.DaemonSets != nil, c.checkSpeakers},
+		{"Versions", leases, c.checkVersions},
+		{"Pools", facts.Pools != nil, c.checkPools},
+		{"BGP sessions", leases && in.Peers != nil, c.checkBGPSessions},
+		{partLiveness, leases, c.checkLiveness},
+		{"Tunnels", leases && facts.VIPs != nil, c.checkTunnels},
+		{partRelays, leases && facts.VIPs != nil, c.checkRelays},
+		{partServices, in.Services != nil && facts.VIPs != nil, c.checkServices},
 	} {
 		if topic.name == partRelays && !c.usesRelays(&in) {
 			continue
 		}
 		part := Part{Name: topic.name, State: StateUnknown, Summary: "not read"}
 		if topic.known {
-			topic.fill(&part, &in)
-			in.judge(&part)
+			topic.check(&part, &in)
+			in.setState(&part)
 		}
 		s.Parts = append(s.Parts, part)
 	}
@@ -102,15 +102,17 @@ func Survey(facts Facts, in Installation) Status {
 	return s
 }
 
-// judge sets the state of a part that was read.
-func (in *Installation) judge(part *Part) {
-	// The relay is optional. Where it is not installed, only the wish of a Service misses it.
+// setState sets the state of a part that was read.
+func (in *Installation) setState(part *Part) {
+	// The relay is optional. Where it is not installed, it is missing only for a Service that asks for it.
 	ofServices := part.Name == partServices || part.Name == partRelays && !slices.ContainsFunc(in.DaemonSets, isRelay)
 	switch {
 	case len(part.Problems) == 0:
 		part.State = StateOK
 	case in.IgnoreServices && ofServices:
-		part.State, part.Problems, part.Notes = StateIgnored, nil, slices.Concat(part.Problems, part.Notes)
+		part.State = StateIgnored
+		part.Notes = slices.Concat(part.Problems, part.Notes)
+		part.Problems = nil
 	default:
 		part.State = StateProblem
 	}
@@ -135,14 +137,16 @@ func (s *Status) summarize(in *Installation) {
 	case len(s.Unread) > 0:
 		s.Summary = "Fairlead's state is unknown: some objects could not be read."
 	case slices.ContainsFunc(s.Parts, func(p Part) bool { return p.State == StateIgnored }):
-		s.Healthy, s.Summary = true, "Fairlead reports no problem of its own. Some Services have problems, which are ignored."
+		s.Healthy = true
+		s.Summary = "Fairlead reports no problem of its own. Some Services have problems, which are ignored."
 	default:
-		s.Healthy, s.Summary = true, "Fairlead reports no problem."
+		s.Healthy = true
+		s.Summary = "Fairlead reports no problem."
 	}
 }
 
-// count returns a number with its noun.
-func count(n int, noun string) string {
+// countNoun returns a number with its noun.
+func countNoun(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}

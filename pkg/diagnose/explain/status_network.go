@@ -11,12 +11,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-func (c *Cluster) sessions(p *Part, in *Installation) {
-	all, established, used := 0, 0, map[string]bool{}
+func (c *Cluster) checkBGPSessions(p *Part, in *Installation) {
+	var all, established int
+	used := map[string]bool{}
 	for _, node := range c.liveNodes() {
 		info := c.facts.Heartbeats[node].Info
 		for _, session := range info.Sessions {
-			all, used[session.Peer] = all+1, true
+			all++
+			used[session.Peer] = true
 			if session.Problem == "" {
 				established++
 			}
@@ -62,13 +64,13 @@ func (c *Cluster) appliesToAny(peer *v1alpha1.BGPPeer) bool {
 	})
 }
 
-func (c *Cluster) signs(p *Part, _ *Installation) {
+func (c *Cluster) checkLiveness(p *Part, _ *Installation) {
 	// The node that misses the most peers is the likeliest cause.
 	nodes := c.liveNodes()
 	slices.SortStableFunc(nodes, func(a, b string) int {
 		return c.facts.Heartbeats[b].Info.UnheardCount - c.facts.Heartbeats[a].Info.UnheardCount
 	})
-	asking, unanswered, port := 0, 0, 0
+	var probing, unanswered, port int
 	for _, node := range nodes {
 		switch info := c.facts.Heartbeats[node].Info; {
 		case info.Resting:
@@ -77,31 +79,35 @@ func (c *Cluster) signs(p *Part, _ *Installation) {
 		case info.LivenessPort == 0:
 			p.Notes.add(node, "its speaker has --gossip-port=0, so a failover takes seconds longer")
 		case info.UnheardCount > 0:
-			asking, unanswered, port = asking+1, unanswered+1, info.LivenessPort
-			p.Problems.add(node, c.unheard(node))
+			probing++
+			unanswered++
+			port = info.LivenessPort
+			p.Problems.add(node, c.livenessProblem(node))
 		default:
-			asking, port = asking+1, info.LivenessPort
+			probing++
+			port = info.LivenessPort
 		}
 	}
 	switch {
-	case asking == 0:
+	case probing == 0:
 		p.Summary = "no speaker reports on them"
 	case unanswered == 0:
-		p.Summary = fmt.Sprintf("all are answered, between %s on UDP port %d", count(asking, "speaker"), port)
+		p.Summary = fmt.Sprintf("all are answered, between %s on UDP port %d", countNoun(probing, "speaker"), port)
 	default:
-		p.Summary = fmt.Sprintf("some get no answer, at %d of %s on UDP port %d", unanswered, count(asking, "speaker"), port)
+		p.Summary = fmt.Sprintf("some get no answer, at %d of %s on UDP port %d", unanswered, countNoun(probing, "speaker"), port)
 	}
 }
 
-func (c *Cluster) tunnels(p *Part, _ *Installation) {
-	uses := func(way v1alpha1.Forwarding) bool {
+func (c *Cluster) checkTunnels(p *Part, _ *Installation) {
+	uses := func(forwarding v1alpha1.Forwarding) bool {
 		return slices.ContainsFunc(c.facts.VIPs, func(vip *v1alpha1.VIP) bool {
 			return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
-				return f.Forwarding == way && f.ExternalTrafficPolicy != corev1.ServiceExternalTrafficPolicyLocal
+				return f.Forwarding == forwarding && f.ExternalTrafficPolicy != corev1.ServiceExternalTrafficPolicyLocal
 			})
 		})
 	}
-	transparent, open := uses(v1alpha1.ForwardTransparent), 0
+	transparent := uses(v1alpha1.ForwardTransparent)
+	open := 0
 	const effect = "connections to its backends are masqueraded: "
 	for _, node := range c.liveNodes() {
 		info := c.facts.Heartbeats[node].Info
@@ -110,13 +116,13 @@ func (c *Cluster) tunnels(p *Part, _ *Installation) {
 		} else if len(info.TunnelEndpoints) > 0 && len(info.TunnelFailures) == 0 {
 			open++
 		}
-		for _, closure := range info.TunnelFailures {
-			p.Problems.add(node, effect+closure.Why)
+		for _, failure := range info.TunnelFailures {
+			p.Problems.add(node, effect+failure.Why)
 		}
 	}
 	switch {
 	case open > 0 && transparent:
-		p.Summary = "open to " + count(open, "node")
+		p.Summary = "open to " + countNoun(open, "node")
 	case len(p.Problems) > 0:
 		p.Summary = "some are closed"
 	case transparent || uses(v1alpha1.ForwardTunnel): // heartbeats list only the tunnels to pods

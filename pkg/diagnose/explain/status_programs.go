@@ -21,8 +21,8 @@ import (
 // labelComponent tells the pods of controllers from those of speakers.
 const labelComponent = "app.kubernetes.io/component"
 
-// missing says that a workload is not in the namespace.
-func (in *Installation) missing(workload string) string {
+// describeMissing says that a workload is not in the namespace.
+func (in *Installation) describeMissing(workload string) string {
 	return fmt.Sprintf("namespace %s has no %s: apply the manifests, or name another namespace by --system-namespace",
 		in.Namespace, workload)
 }
@@ -43,7 +43,7 @@ func (in *Installation) controllerFlag(name, value string) string {
 	return value
 }
 
-func (c *Cluster) controllers(p *Part, in *Installation) {
+func (c *Cluster) checkControllers(p *Part, in *Installation) {
 	for _, resource := range in.Undefined {
 		// The first release has no BGPPeers.
 		if resource != "bgppeers" || slices.ContainsFunc(c.liveNodes(), func(node string) bool {
@@ -57,7 +57,7 @@ func (c *Cluster) controllers(p *Part, in *Installation) {
 		p.Summary = "the leader is " + leader
 	case len(in.Deployments) == 0:
 		p.Summary = "none runs"
-		p.Problems.add("", in.missing("Deployment fairlead-controller"))
+		p.Problems.add("", in.describeMissing("Deployment fairlead-controller"))
 	case in.controllerFlag("--leader-elect", "true") == "false":
 		p.Summary = "leader election is off"
 	default:
@@ -77,14 +77,14 @@ func (c *Cluster) controllers(p *Part, in *Installation) {
 		}
 	}
 	for i := range in.Pods {
-		if pod := &in.Pods[i]; pod.Labels[labelComponent] == "controller" && !isOver(pod) {
+		if pod := &in.Pods[i]; pod.Labels[labelComponent] == "controller" && !isTerminated(pod) {
 			p.Problems.add(pod.Name, podProblem(pod))
 		}
 	}
 }
 
-// isOver reports whether a pod is ending, or has ended and stays for the record.
-func isOver(pod *corev1.Pod) bool {
+// isTerminated reports whether a pod is ending, or has ended and stays for the record.
+func isTerminated(pod *corev1.Pod) bool {
 	return pod.DeletionTimestamp != nil || pod.Status.Phase == corev1.PodFailed || pod.Status.Phase == corev1.PodSucceeded
 }
 
@@ -116,14 +116,15 @@ func podProblem(pod *corev1.Pod) string {
 	return "the pod is not ready: see its log"
 }
 
-func (c *Cluster) speakers(p *Part, in *Installation) {
+func (c *Cluster) checkSpeakers(p *Part, in *Installation) {
 	pods := map[string]*corev1.Pod{}
 	for i := range in.Pods {
-		if pod := &in.Pods[i]; pod.Labels[labelComponent] == "speaker" && (pods[pod.Spec.NodeName] == nil || !isOver(pod)) {
+		if pod := &in.Pods[i]; pod.Labels[labelComponent] == "speaker" && (pods[pod.Spec.NodeName] == nil || !isTerminated(pod)) {
 			pods[pod.Spec.NodeName] = pod
 		}
 	}
-	wanted, working, daemons := 0, 0, slices.DeleteFunc(slices.Clone(in.DaemonSets), isRelay)
+	var wanted, working int
+	daemons := slices.DeleteFunc(slices.Clone(in.DaemonSets), isRelay)
 	dead := c.deadNodes()
 	for _, node := range c.facts.Nodes {
 		p.Problems.add(node.Name, c.takenByCalico(node))
@@ -145,10 +146,10 @@ func (c *Cluster) speakers(p *Part, in *Installation) {
 		working++
 		if info := c.facts.Heartbeats[node.Name].Info; len(info.FailedVIPs) > 0 {
 			p.Problems.add(node.Name, fmt.Sprintf("its speaker cannot serve %s: see kubectl fairlead why %s",
-				count(len(info.FailedVIPs), "VIP"), info.FailedVIPs[0]))
+				countNoun(len(info.FailedVIPs), "VIP"), info.FailedVIPs[0]))
 		}
-		c.blockers(node.Name, "", &p.Notes)
-		c.hazards(node.Name, &p.Notes)
+		c.noteBlockedVIPs(node.Name, "", &p.Notes)
+		c.noteNodeHazards(node.Name, &p.Notes)
 		p.Notes.add(node.Name, plan.DescribeMissingModule(c.facts.Heartbeats[node.Name].Info.MissingModule).String())
 	}
 	desired := 0
@@ -156,12 +157,12 @@ func (c *Cluster) speakers(p *Part, in *Installation) {
 		desired += int(d.Status.DesiredNumberScheduled)
 	}
 	p.Summary = fmt.Sprintf("%d of %d work", working, max(wanted, desired))
-	if resting := c.resting(); resting > 0 {
+	if resting := c.countResting(); resting > 0 {
 		p.Summary += fmt.Sprintf("; %d of them rest, and are judged by their pods and Nodes", resting)
 	}
 	switch {
 	case wanted == 0 && len(daemons) == 0:
-		p.Problems.add("", in.missing("DaemonSet fairlead-speaker"))
+		p.Problems.add("", in.describeMissing("DaemonSet fairlead-speaker"))
 	case wanted == 0 || wanted < desired:
 		p.Problems.add("", "pods of speakers are missing: see kubectl -n "+in.Namespace+" describe daemonset fairlead-speaker")
 	}
@@ -205,7 +206,7 @@ func (c *Cluster) speakerFault(node string, pod *corev1.Pod) string {
 	return ""
 }
 
-func (c *Cluster) versions(p *Part, in *Installation) {
+func (c *Cluster) checkVersions(p *Part, in *Installation) {
 	nodes := map[string][]string{}
 	for _, node := range c.liveNodes() {
 		if info := c.facts.Heartbeats[node].Info; info.Version != "" || len(info.Interfaces) > 0 {
@@ -216,7 +217,7 @@ func (c *Cluster) versions(p *Part, in *Installation) {
 	var texts []string
 	versions := slices.Sorted(maps.Keys(nodes))
 	for _, version := range versions {
-		texts = append(texts, count(len(nodes[version]), "speaker")+" "+version)
+		texts = append(texts, countNoun(len(nodes[version]), "speaker")+" "+version)
 		if len(versions) > 1 {
 			p.Problems = append(p.Problems, Note{nodes[version], "speaker " + version + ", unlike others: finish the upgrade"})
 		}

@@ -23,20 +23,20 @@ func (c *Cluster) usesRelays(in *Installation) bool {
 	return slices.ContainsFunc(in.DaemonSets, isRelay) || slices.ContainsFunc(c.facts.VIPs, plan.NeedsRelay)
 }
 
-// knowsNoHeader reports whether an older speaker keeps ports of a Service closed, or with nil of any Service. Its
-// status says that they lack backends.
-func (c *Cluster) knowsNoHeader(node string, vip *v1alpha1.VIP, service *corev1.Service) bool {
+// predatesProxyProtocol reports whether a speaker is too old for the PROXY protocol, and so keeps ports of a Service
+// closed (with nil: of any Service). The VIP's status then says wrongly that they lack backends.
+func (c *Cluster) predatesProxyProtocol(node string, vip *v1alpha1.VIP, service *corev1.Service) bool {
 	return c.facts.Heartbeats[node].Info.NoRelay == model.RelayUnknown &&
 		slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
 			return f.NeedsHeader() && (service == nil || f.Service.Namespace == service.Namespace && f.Service.Name == service.Name)
 		})
 }
 
-// relays judges the relays for the PROXY protocol. Speakers look for them only while a VIP needs one.
-func (c *Cluster) relays(p *Part, in *Installation) {
+// checkRelays judges the relays for the PROXY protocol. Speakers look for them only while a VIP needs one.
+func (c *Cluster) checkRelays(p *Part, in *Installation) {
 	failed := map[string]bool{}
 	for i := range in.Pods {
-		if pod := &in.Pods[i]; pod.Labels[labelComponent] == "relay" && !isOver(pod) && podProblem(pod) != "" {
+		if pod := &in.Pods[i]; pod.Labels[labelComponent] == "relay" && !isTerminated(pod) && podProblem(pod) != "" {
 			failed[pod.Spec.NodeName] = true
 			p.Problems.add(pod.Spec.NodeName, podProblem(pod))
 		}
@@ -45,12 +45,14 @@ func (c *Cluster) relays(p *Part, in *Installation) {
 	if !slices.ContainsFunc(c.facts.VIPs, plan.NeedsRelay) {
 		return
 	}
-	nodes, working := c.liveNodes(), 0
+	nodes := c.liveNodes()
+	working := 0
 	for _, node := range nodes {
-		if lack := reason.ForRelayProblem(c.facts.Heartbeats[node].Info.NoRelay); !lack.Found() {
+		problem := reason.ForRelayProblem(c.facts.Heartbeats[node].Info.NoRelay)
+		if !problem.Found() {
 			working++
 		} else if !failed[node] {
-			p.Problems.add(node, lack.String())
+			p.Problems.add(node, problem.String())
 		}
 	}
 	p.Summary = fmt.Sprintf("%d of %d speakers have a relay for the PROXY protocol", working, len(nodes))

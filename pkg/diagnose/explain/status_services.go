@@ -20,11 +20,11 @@ import (
 const conditionAllocated = viprequest.ConditionAllocated
 
 const (
-	unseen    = "no controller has looked at it yet"
-	noAddress = "it has no address: "
+	notReconciled = "no controller has looked at it yet"
+	noAddress     = "it has no address: "
 )
 
-func (c *Cluster) pools(p *Part, _ *Installation) {
+func (c *Cluster) checkPools(p *Part, _ *Installation) {
 	var texts []string
 	for _, name := range slices.Sorted(maps.Keys(c.facts.Pools)) {
 		pool := c.facts.Pools[name]
@@ -40,7 +40,7 @@ func (c *Cluster) pools(p *Part, _ *Installation) {
 		}
 		switch ready := meta.FindStatusCondition(pool.Status.Conditions, v1alpha1.PoolReady); {
 		case ready == nil || ready.ObservedGeneration < pool.Generation:
-			p.Problems.add(name, unseen)
+			p.Problems.add(name, notReconciled)
 		case ready.Reason == v1alpha1.PoolReasonExhausted: // a problem only of a Service that waits
 			p.Notes.add(name, "the pool is full: "+ready.Message)
 		case ready.Status != metav1.ConditionTrue:
@@ -49,28 +49,31 @@ func (c *Cluster) pools(p *Part, _ *Installation) {
 			p.Notes.add(name, ready.Message)
 		}
 	}
-	p.Summary = some(texts[:min(len(texts), partLines)], len(texts))
+	p.Summary = listNames(texts[:min(len(texts), partLines)], len(texts))
 	if len(texts) == 0 {
 		p.Summary = "none"
 		p.Notes.add("", "create a VIPPool, from which Services get their addresses")
 	}
 }
 
-func (c *Cluster) services(p *Part, in *Installation) {
-	vips, routes := map[string][]*v1alpha1.VIP{}, c.routing()
+func (c *Cluster) checkServices(p *Part, in *Installation) {
+	vips := map[string][]*v1alpha1.VIP{}
+	routes := c.summarizeRoutes()
 	for _, vip := range c.facts.VIPs {
-		for _, name := range services(vip) {
+		for _, name := range servicesOf(vip) {
 			vips[name] = append(vips[name], vip)
 		}
 		c.addressProblems(p, vip, routes)
 	}
-	rules, all, troubled := in.rules(), 0, 0
+	rules := in.serviceRules()
+	var all, troubled int
 	for i := range in.Services {
 		service := &in.Services[i]
 		name := service.Namespace + "/" + service.Name
 		if len(vips[name]) == 0 && !rules.Ours(service) {
 			if in.notePending(p, service) {
-				all, troubled = all+1, troubled+1
+				all++
+				troubled++
 			}
 			continue
 		}
@@ -85,7 +88,7 @@ func (c *Cluster) services(p *Part, in *Installation) {
 		for _, vip := range vips[name] {
 			p.Notes.add(name, reason.OpenRelay(vip, name).String())
 		}
-		if isDelegated(service, vips[name]) {
+		if usesServiceProxy(service, vips[name]) {
 			p.Notes.add(name, "the service proxy balances it, which kubectl fairlead test tries")
 		}
 	}
@@ -106,16 +109,17 @@ func (in *Installation) notePending(p *Part, service *corev1.Service) bool {
 		len(service.Status.LoadBalancer.Ingress) > 0 {
 		return false
 	}
-	notes, ours := &p.Notes, meansFairlead(service) && len(in.Deployments) > 0
+	notes := &p.Notes
+	ours := meansFairlead(service) && len(in.Deployments) > 0
 	if ours {
 		notes = &p.Problems
 	}
-	notes.add(service.Namespace+"/"+service.Name, noAddress+in.otherClass(service))
+	notes.add(service.Namespace+"/"+service.Name, noAddress+in.whyOtherClass(service))
 	return ours
 }
 
-// isDelegated reports whether Fairlead has left an address of a Service to the service proxy.
-func isDelegated(service *corev1.Service, vips []*v1alpha1.VIP) bool {
+// usesServiceProxy reports whether Fairlead has left an address of a Service to the service proxy.
+func usesServiceProxy(service *corev1.Service, vips []*v1alpha1.VIP) bool {
 	return slices.ContainsFunc(vips, func(vip *v1alpha1.VIP) bool {
 		return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
 			return f.IsDelegated() && f.Service.Namespace == service.Namespace && f.Service.Name == service.Name
@@ -125,15 +129,15 @@ func isDelegated(service *corev1.Service, vips []*v1alpha1.VIP) bool {
 
 // serviceProblems says why a Service has no address, is not served, or is served otherwise than it asks.
 func (c *Cluster) serviceProblems(
-	in *Installation, service *corev1.Service, vips []*v1alpha1.VIP, routes routing,
+	in *Installation, service *corev1.Service, vips []*v1alpha1.VIP, routes routeSummary,
 ) (out []string) {
 	switch allocated := meta.FindStatusCondition(service.Status.Conditions, conditionAllocated); {
 	case allocated != nil && allocated.Status != metav1.ConditionTrue:
-		out = append(out, noAddress+in.refusal(&c.facts, allocated))
+		out = append(out, noAddress+in.whyRefused(&c.facts, allocated))
 	case allocated != nil && allocated.Reason == v1alpha1.VIPReasonNotAsWished:
 		out = append(out, allocated.Message)
 	case len(vips) == 0:
-		out = append(out, noAddress+in.unattended(&c.facts))
+		out = append(out, noAddress+in.whyUnattended(&c.facts))
 	}
 	for _, vip := range vips {
 		if found := c.verdict(vip, service, routes); found.Found() {
@@ -144,9 +148,9 @@ func (c *Cluster) serviceProblems(
 }
 
 // addressProblems notes the problems of a VIP that no Service shows.
-func (c *Cluster) addressProblems(p *Part, vip *v1alpha1.VIP, routes routing) {
+func (c *Cluster) addressProblems(p *Part, vip *v1alpha1.VIP, routes routeSummary) {
 	name := "VIP " + vip.Spec.Address
-	for _, problem := range problems(vip) {
+	for _, problem := range problemsOf(vip) {
 		if problem.Condition == v1alpha1.VIPMapped {
 			p.Problems.add(name, problem.Message)
 		}
@@ -158,14 +162,14 @@ func (c *Cluster) addressProblems(p *Part, vip *v1alpha1.VIP, routes routing) {
 	}
 }
 
-// routing is what the heartbeats say about all routes.
-type routing struct {
+// routeSummary is what the heartbeats say about all routes.
+type routeSummary struct {
 	established bool            // at least one session
 	unused      map[string]bool // by address: a router does not use the route
 }
 
-func (c *Cluster) routing() routing {
-	r := routing{unused: map[string]bool{}}
+func (c *Cluster) summarizeRoutes() routeSummary {
+	r := routeSummary{unused: map[string]bool{}}
 	for node := range c.live {
 		for _, session := range c.facts.Heartbeats[node].Info.Sessions {
 			r.established = r.established || session.Problem == ""
@@ -177,16 +181,16 @@ func (c *Cluster) routing() routing {
 	return r
 }
 
-// verdict is the finding of ExplainFor. The routes of one VIP take a look at each node, so the status of a VIP
-// by BGP counts unless a heartbeat contradicts it.
-func (c *Cluster) verdict(vip *v1alpha1.VIP, service *corev1.Service, routes routing) reason.Finding {
+// verdict is the finding of ExplainFor. Finding the announcers of one VIP costs a pass over all nodes, so for a VIP
+// by BGP its status counts unless a heartbeat contradicts it.
+func (c *Cluster) verdict(vip *v1alpha1.VIP, service *corev1.Service, routes routeSummary) reason.Finding {
 	a := Answer{Address: vip.Spec.Address, Node: c.holders[vip.Name]}
 	switch {
 	case vip.Spec.OnLAN() || c.checkFacts(vip) != nil:
 	case routes.unused[a.Address]:
-		c.routes(&a, vip, plan.Candidates(vip, c.machines, c.endpoints))
+		c.addAnnouncers(&a, vip, plan.Candidates(vip, c.nodes, c.endpoints))
 	case !routes.established:
-		a.routed = true // and nobody announces it
+		a.bgpOnly = true // and nobody announces it
 	}
 	return c.judge(&a, vip, service)
 }

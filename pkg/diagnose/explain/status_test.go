@@ -25,14 +25,14 @@ func pool(status metav1.ConditionStatus, reason, message string) *v1alpha1.VIPPo
 	}}
 }
 
-// soundCluster has the nodes n1, n2 and so on, and the VIP of testFacts.
-func soundCluster(nodes int) (Facts, Installation) {
+// healthyCluster has the nodes n1, n2 and so on, and the VIP of testFacts.
+func healthyCluster(nodes int) (Facts, Installation) {
 	f := testFacts()
 	f.Nodes, f.Pools = nil, map[string]*v1alpha1.VIPPool{"lan": pool(metav1.ConditionTrue, "", "addresses are available")}
 	for i := range nodes {
 		name := fmt.Sprint("n", i+1)
 		f.Nodes, f.Heartbeats[name] = append(f.Nodes, node(name)), liveHeartbeat(name)
-		f.tell(func(i *election.Info) { i.Version, i.LivenessPort = "v2", 7475 }, name)
+		f.changeHeartbeats(func(i *election.Info) { i.Version, i.LivenessPort = "v2", 7475 }, name)
 	}
 	controllers := appsv1.Deployment{Spec: appsv1.DeploymentSpec{Replicas: new(int32(2))},
 		Status: appsv1.DeploymentStatus{ObservedGeneration: 1, Replicas: 2, ReadyReplicas: 2, UpdatedReplicas: 2}}
@@ -103,19 +103,19 @@ var statusCases = map[string]struct {
 	}, "", "no VIP needs the PROXY protocol"},
 	"a node lacks its relay": {func(f *Facts, _ *Installation) {
 		f.VIPs[0].Spec.Frontends[0].Protocol, f.VIPs[0].Spec.Frontends[0].ProxyProtocol = corev1.ProtocolTCP, v1alpha1.ProxyV2
-		f.tell(func(i *election.Info) { i.NoRelay = model.RelayMissing }, "n1")
+		f.changeHeartbeats(func(i *election.Info) { i.NoRelay = model.RelayMissing }, "n1")
 	}, "Relays", "3 of 4 speakers have a relay for the PROXY protocol\n  ! n1: no relay"},
 	"Services are ignored, and so is the relay that one asks for": {func(f *Facts, in *Installation) {
 		in.IgnoreServices, f.VIPs[0].Status.Unserved = true, "shop/web"
 		f.VIPs[0].Spec.Frontends[0].ProxyProtocol = v1alpha1.ProxyV2
-		f.tell(func(i *election.Info) { i.NoRelay = model.RelayMissing }, "n1")
+		f.changeHeartbeats(func(i *election.Info) { i.NoRelay = model.RelayMissing }, "n1")
 	}, "", "note: shop/web: 192.0.2.10 refuses connections"},
 	"Services are ignored, and an installed relay is not": {func(f *Facts, in *Installation) {
 		in.IgnoreServices, f.VIPs[0].Spec.Frontends[0].ProxyProtocol = true, v1alpha1.ProxyV2
 		in.DaemonSets = append(in.DaemonSets, appsv1.DaemonSet{
 			ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{labelComponent: "relay"}},
 		})
-		f.tell(func(i *election.Info) { i.NoRelay = model.RelayMissing }, "n1")
+		f.changeHeartbeats(func(i *election.Info) { i.NoRelay = model.RelayMissing }, "n1")
 	}, "Relays", "! n1: no relay"},
 	"Services are ignored, and speakers are not": {func(f *Facts, in *Installation) {
 		in.IgnoreServices = true
@@ -135,7 +135,7 @@ var statusCases = map[string]struct {
 		f.Heartbeats["n1"], f.Nodes[0].Spec.Taints = election.Heartbeat{}, []corev1.Taint{{Key: "gpu"}}
 	}, "", "3 of 3 work"},
 	"a speaker has just started": {func(f *Facts, _ *Installation) {
-		f.tell(func(i *election.Info) { *i = election.Info{} }, "n1")
+		f.changeHeartbeats(func(i *election.Info) { *i = election.Info{} }, "n1")
 	}, "Speakers", "n1: its speaker has not programmed the node yet"},
 	"an image is missing": {func(_ *Facts, in *Installation) {
 		in.Pods = speakerPod("n1", corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "ErrImagePull"}})
@@ -148,12 +148,12 @@ var statusCases = map[string]struct {
 		f.Nodes[1].Annotations = map[string]string{"projectcalico.org/IPv4Address": "192.0.2.10/32"}
 	}, "Speakers", "work\n  ! n2: Calico has taken VIP 192.0.2.10"},
 	"a firewall may be right": {func(f *Facts, _ *Installation) {
-		f.tell(func(i *election.Info) { i.Firewalls = []string{"ufw"} }, "n1", "n2")
+		f.changeHeartbeats(func(i *election.Info) { i.Firewalls = []string{"ufw"} }, "n1", "n2")
 	}, "", "note: n1, n2: its firewall (ufw)"},
-	"an upgrade is under way": {func(f *Facts, _ *Installation) { f.tell(func(i *election.Info) { i.Version = "" }, "n1") },
+	"an upgrade is under way": {func(f *Facts, _ *Installation) { f.changeHeartbeats(func(i *election.Info) { i.Version = "" }, "n1") },
 		"Versions", "n1: speaker of an earlier release, unlike others"},
 	"all speakers are older than the plugin": {func(f *Facts, _ *Installation) {
-		f.tell(func(i *election.Info) { i.Version, i.LivenessPort = "", 0 }, "n1", "n2", "n3", "n4")
+		f.changeHeartbeats(func(i *election.Info) { i.Version, i.LivenessPort = "", 0 }, "n1", "n2", "n3", "n4")
 	}, "", "does not tell whether its liveness probes are answered"},
 	"a pool is full": {func(f *Facts, _ *Installation) {
 		f.Pools["lan"] = pool(metav1.ConditionFalse, v1alpha1.PoolReasonExhausted, "add a range")
@@ -162,32 +162,32 @@ var statusCases = map[string]struct {
 		f.Pools["lan"] = pool(metav1.ConditionFalse, v1alpha1.PoolReasonInvalid, "bad range")
 	}, "Pools", "! lan: bad range"},
 	"a session is down": {func(f *Facts, _ *Installation) {
-		f.tell(func(i *election.Info) {
+		f.changeHeartbeats(func(i *election.Info) {
 			i.Sessions = []model.BGPSession{{Peer: "fabric", Router: netip.MustParseAddr("192.0.2.1"), Problem: "refused"}}
 		}, "n1", "n3")
 	}, "BGP sessions", "n1, n3: BGPPeer fabric: no session with 192.0.2.1: refused"},
 	"a router has no graceful restart": {func(f *Facts, _ *Installation) {
-		f.tell(func(i *election.Info) {
+		f.changeHeartbeats(func(i *election.Info) {
 			i.Sessions = []model.BGPSession{{Peer: "fabric", Router: netip.MustParseAddr("192.0.2.1"), NoRestart: true}}
 		}, "n1", "n3")
 	}, "", "n1, n3: BGPPeer fabric: router 192.0.2.1 has graceful restart off"},
 	"a BGPPeer is new": {func(_ *Facts, in *Installation) { in.Peers = []v1alpha1.BGPPeer{{}} },
 		"BGP sessions", "no speaker has tried a session yet"},
 	"a node is dead, and its heartbeat not late yet": {func(f *Facts, _ *Installation) {
-		f.tell(func(i *election.Info) { i.DeadNodes = []string{"n4"} }, "n1", "n2")
+		f.changeHeartbeats(func(i *election.Info) { i.DeadNodes = []string{"n4"} }, "n1", "n2")
 	}, "Speakers", "3 of 4 work\n  ! node n4 is dead"},
 	"a port is closed": {func(f *Facts, _ *Installation) {
-		f.tell(func(i *election.Info) { i.UnheardCount, i.Unheard = 1, []string{"n4"} }, "n1", "n2", "n3")
-		f.tell(func(i *election.Info) { i.UnheardCount = 3 }, "n4")
+		f.changeHeartbeats(func(i *election.Info) { i.UnheardCount, i.Unheard = 1, []string{"n4"} }, "n1", "n2", "n3")
+		f.changeHeartbeats(func(i *election.Info) { i.UnheardCount = 3 }, "n4")
 	}, "Signs of life", "7475\n  ! n4: its liveness probes get no answer from any other node"},
 	"tunnels cannot work, and nobody needs them": {func(f *Facts, _ *Installation) {
-		f.tell(func(i *election.Info) { i.TunnelError = "no ipip" }, "n1")
+		f.changeHeartbeats(func(i *election.Info) { i.TunnelError = "no ipip" }, "n1")
 	}, "", "no Service needs any"},
 	"tunnels lead to nodes": {func(f *Facts, _ *Installation) { f.forward(v1alpha1.ForwardTunnel, "") },
 		"", "no node reports a failed tunnel probe"},
 	"tunnels cannot work": {func(f *Facts, _ *Installation) {
 		f.forward(v1alpha1.ForwardTransparent, "")
-		f.tell(func(i *election.Info) { i.TunnelError = "no ipip" }, "n1")
+		f.changeHeartbeats(func(i *election.Info) { i.TunnelError = "no ipip" }, "n1")
 	}, "Tunnels", "n1: connections to its backends are masqueraded: no ipip"},
 	"a Service has no backend": {func(f *Facts, _ *Installation) { f.VIPs[0].Status.Unserved = "shop/web" },
 		"Services", "shop/web: 192.0.2.10 refuses connections"},
@@ -203,7 +203,7 @@ var statusCases = map[string]struct {
 	}, "Services", "no router knows it"},
 	"a router does not use a route": {func(f *Facts, _ *Installation) {
 		f.VIPs[0].Spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
-		f.tell(func(i *election.Info) {
+		f.changeHeartbeats(func(i *election.Info) {
 			i.Sessions = []model.BGPSession{{Router: netip.MustParseAddr("192.0.2.1"), Unused: []netip.Addr{netip.MustParseAddr("192.0.2.10")}}}
 		}, "n1")
 	}, "BGP sessions Services", "shop/web: 192.0.2.10 does not answer here"},
@@ -222,11 +222,11 @@ var statusCases = map[string]struct {
 	}, "Services", "problems with 1 of 2\n  ! shop/new: it has no address: its spec.loadBalancerClass is"},
 }
 
-func TestSurveyNamesEachProblem(t *testing.T) {
+func TestStatusNamesEachProblem(t *testing.T) {
 	for name, test := range statusCases {
-		facts, in := soundCluster(4)
+		facts, in := healthyCluster(4)
 		test.change(&facts, &in)
-		status := Survey(facts, in)
+		status := NewStatus(facts, in)
 		if text := statusText(t, status, false); strings.Join(status.Troubled(), " ") != test.troubled ||
 			status.Healthy != (test.troubled == "") || !strings.Contains(text, test.text) {
 			t.Errorf("%s: healthy %v; want problems of %q, and %q in\n%s", name, status.Healthy, test.troubled, test.text, text)
@@ -235,9 +235,9 @@ func TestSurveyNamesEachProblem(t *testing.T) {
 }
 
 func TestStatusOfAThousandNodesFitsOnAScreen(t *testing.T) {
-	facts, in := soundCluster(1000)
+	facts, in := healthyCluster(1000)
 	for i, node := range facts.Nodes {
-		facts.tell(func(info *election.Info) {
+		facts.changeHeartbeats(func(info *election.Info) {
 			info.Sessions = []model.BGPSession{{Problem: fmt.Sprint("fault ", i)}}
 			info.UnheardCount, info.Firewalls = 999, []string{"ufw"}
 		}, node.Name)
@@ -245,7 +245,7 @@ func TestStatusOfAThousandNodesFitsOnAScreen(t *testing.T) {
 			Type: conditionAllocated, Message: fmt.Sprint(i, strings.Repeat("long", 500)),
 		}))
 	}
-	status := Survey(facts, in)
+	status := NewStatus(facts, in)
 	lines := strings.Split(statusText(t, status, false), "\n")
 	if len(lines) > 30 || slices.ContainsFunc(lines, func(line string) bool { return len(line) > 2*lineLength }) {
 		t.Errorf("%d lines:\n%s", len(lines), strings.Join(lines, "\n"))

@@ -18,15 +18,15 @@ const (
 	lineLength   = 400
 )
 
-// untried follows a verdict without a problem. A rule of a firewall for one VIP shows in no object.
-const untried = "Whether clients get answers was not tried"
+// notTestedHint follows a verdict without a problem, because no object shows a firewall rule that drops one VIP.
+const notTestedHint = "Whether clients get answers was not tried"
 
 // worstFirst is the order of the parts in the text.
 var worstFirst = []State{StateProblem, StateUnknown, StateIgnored, StateOK}
 
 // titleOf returns what the text calls a part.
 func titleOf(name string) string {
-	if name == partSigns {
+	if name == partLiveness {
 		return "Liveness probes"
 	}
 	return name
@@ -38,7 +38,7 @@ func (s *Status) Write(w io.Writer, all bool) error {
 	var b strings.Builder
 	b.WriteString(s.Summary + "\n")
 	if s.Healthy {
-		b.WriteString(untried + ": kubectl fairlead test NAMESPACE/SERVICE does that.\n")
+		b.WriteString(notTestedHint + ": kubectl fairlead test NAMESPACE/SERVICE does that.\n")
 	}
 	b.WriteString("\n")
 	for _, part := range slices.SortedStableFunc(slices.Values(s.Parts), func(a, b Part) int {
@@ -64,8 +64,8 @@ func (s *Status) Write(w io.Writer, all bool) error {
 	return err
 }
 
-func (l Notes) lines(prefix string, all bool) []string {
-	return mapLines(l.acrossAddresses(), func(n Note) string {
+func (ns Notes) lines(prefix string, all bool) []string {
+	return mapLines(ns.mergeAddresses(), func(n Note) string {
 		text := n.String()
 		switch {
 		case all && len(n.Objects) > 0:
@@ -77,8 +77,8 @@ func (l Notes) lines(prefix string, all bool) []string {
 	})
 }
 
-// acrossAddresses joins the notes that give several addresses the same verdict: see reason.Finding.About.
-func (l Notes) acrossAddresses() Notes {
+// mergeAddresses joins the notes that give several addresses the same verdict: see reason.Finding.About.
+func (ns Notes) mergeAddresses() Notes {
 	verdictOf := func(n Note) string {
 		first, verdict, _ := strings.Cut(n.Message, " ")
 		if _, err := netip.ParseAddr(first); err != nil {
@@ -87,7 +87,7 @@ func (l Notes) acrossAddresses() Notes {
 		return verdict
 	}
 	var out Notes
-	for _, notes := range group(l, verdictOf) {
+	for _, notes := range groupBy(ns, verdictOf) {
 		if len(notes) == 1 {
 			out = append(out, notes[0])
 			continue

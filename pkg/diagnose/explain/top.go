@@ -33,8 +33,8 @@ type Top struct {
 type PortTraffic struct {
 	Service string `json:"service"`
 	model.Rate
-	// Delegated says that the service proxy balances the port, so no speaker counts its traffic.
-	Delegated bool `json:"delegated,omitempty"`
+	// ServiceProxy says that the service proxy balances the port, so no speaker counts its traffic.
+	ServiceProxy bool `json:"delegated,omitempty"`
 	// Nodes got packets from clients.
 	Nodes []string `json:"nodes,omitempty"`
 }
@@ -54,22 +54,22 @@ func NewTop(facts Facts, chosen func(*v1alpha1.VIP, v1alpha1.ServiceReference) b
 			name := model.Frontend{Addr: addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)}.Name()
 			t.index[name] = len(t.Ports)
 			t.Ports = append(t.Ports, PortTraffic{
-				Service: service.String(), Rate: model.Rate{Frontend: name}, Delegated: f.IsDelegated(),
+				Service: service.String(), Rate: model.Rate{Frontend: name}, ServiceProxy: f.IsDelegated(),
 			})
 			counted = counted || !f.IsDelegated()
 			if f.Forwarding == v1alpha1.ForwardTransparent {
-				t.ask(c, c.nodesOfPods(service)...) // they count the answers
+				t.addNodes(c, c.nodesOfPods(service)...) // they count the answers
 			}
 		}
 		if counted {
-			t.ask(c, c.entries(vip)...)
+			t.addNodes(c, c.ingressNodes(vip)...)
 		}
 	}
 	return t
 }
 
-// ask notes nodes that may count traffic. A kernel unwraps packets without its speaker.
-func (t *Top) ask(c *Cluster, nodes ...string) {
+// addNodes adds nodes that may count traffic. A kernel decapsulates packets without its speaker.
+func (t *Top) addNodes(c *Cluster, nodes ...string) {
 	for _, node := range nodes {
 		if _, known := t.nodes[node]; known || node == "" {
 			continue
@@ -81,8 +81,8 @@ func (t *Top) ask(c *Cluster, nodes ...string) {
 	}
 }
 
-// entries returns the nodes that get the packets of clients for a VIP.
-func (c *Cluster) entries(vip *v1alpha1.VIP) []string {
+// ingressNodes returns the nodes that get the packets of clients for a VIP.
+func (c *Cluster) ingressNodes(vip *v1alpha1.VIP) []string {
 	nodes := []string{c.holders[vip.Name]}
 	switch {
 	case !vip.Spec.ByBGP():
@@ -90,7 +90,7 @@ func (c *Cluster) entries(vip *v1alpha1.VIP) []string {
 	case c.checkFacts(vip) != nil:
 		return append(nodes, c.allNodes()...)
 	}
-	candidacy := plan.Candidates(vip, c.machines, c.endpoints)
+	candidacy := plan.Candidates(vip, c.nodes, c.endpoints)
 	return slices.Concat(nodes, slices.Collect(maps.Keys(candidacy.Ranks)), candidacy.NonAnnouncers)
 }
 
@@ -110,7 +110,7 @@ func (c *Cluster) nodesOfPods(service types.NamespacedName) (nodes []string) {
 }
 
 func (c *Cluster) allNodes() []string {
-	return append(c.liveNodes(), mapLines(c.machines, func(m plan.NodeInfo) string { return m.Name })...)
+	return append(c.liveNodes(), mapLines(c.nodes, func(m plan.NodeInfo) string { return m.Name })...)
 }
 
 // Nodes returns the nodes to ask, sorted.
@@ -130,8 +130,10 @@ func (t *Top) Add(node string, rates []model.Rate, err error) {
 		}
 		p := &t.Ports[i]
 		p.Connections += rate.Connections
-		p.PacketsIn, p.BytesIn = p.PacketsIn+rate.PacketsIn, p.BytesIn+rate.BytesIn
-		p.PacketsOut, p.BytesOut = p.PacketsOut+rate.PacketsOut, p.BytesOut+rate.BytesOut
+		p.PacketsIn += rate.PacketsIn
+		p.BytesIn += rate.BytesIn
+		p.PacketsOut += rate.PacketsOut
+		p.BytesOut += rate.BytesOut
 		p.OneWay = (p.OneWay || rate.OneWay) && p.PacketsOut == 0
 		if rate.PacketsIn > 0 {
 			p.Nodes = append(p.Nodes, node)
@@ -151,7 +153,7 @@ func (t *Top) Write(w io.Writer) error {
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(table, "SERVICE\tPORT\tCONNS/S\tPKTS/S IN\tPKTS/S OUT\tBYTES/S IN\tBYTES/S OUT\tNODES")
 	for _, p := range t.Ports {
-		if p.Delegated {
+		if p.ServiceProxy {
 			fmt.Fprintf(table, "%s\t%s\t-\t-\t-\t-\t-\tnot counted: ServiceProxy\n",
 				printable.Line(p.Service), printable.Line(p.Frontend))
 			continue
@@ -162,7 +164,7 @@ func (t *Top) Write(w io.Writer) error {
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", printable.Line(p.Service), printable.Line(p.Frontend),
 			model.Amount(p.Connections), model.Amount(p.PacketsIn), packets, model.Amount(p.BytesIn), bytes,
-			printable.Line(cmp.Or(some(p.Nodes, len(p.Nodes)), "-")))
+			printable.Line(cmp.Or(listNames(p.Nodes, len(p.Nodes)), "-")))
 	}
 	if err := table.Flush(); err != nil {
 		return err

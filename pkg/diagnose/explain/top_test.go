@@ -40,11 +40,11 @@ func TestTopAsksOnlyNodesThatCount(t *testing.T) {
 	}
 }
 
-func TestTopMissesANodeThatUnwrapsWithoutItsSpeaker(t *testing.T) {
+func TestTopMissesANodeThatDecapsulatesWithoutItsSpeaker(t *testing.T) {
 	facts := testFacts()
 	facts.forward(v1alpha1.ForwardTransparent, "")
 	facts.Slices = nil // any node may have pods
-	facts.tell(func(i *election.Info) { i.TunnelEndpoints = []netip.Addr{netip.MustParseAddr("192.0.2.1")} }, "n1")
+	facts.changeHeartbeats(func(i *election.Info) { i.TunnelEndpoints = []netip.Addr{netip.MustParseAddr("192.0.2.1")} }, "n1")
 	if missing := NewTop(facts, everyPort).Missing; len(missing) != 1 || missing[0].String() != "n1: no speaker runs there" {
 		t.Errorf("missing: %v", missing)
 	}

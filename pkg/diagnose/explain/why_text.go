@@ -19,7 +19,7 @@ import (
 // topics are left out.
 func (a Answer) Write(w io.Writer) error {
 	var b strings.Builder
-	b.WriteString(a.Summary + "\n" + printable.Line(a.hint()) + "\n\n")
+	b.WriteString(a.Summary + "\n" + printable.Line(a.testHint()) + "\n\n")
 	for _, section := range []struct {
 		title string
 		lines []string
@@ -69,30 +69,30 @@ func (a Answer) Write(w io.Writer) error {
 const sectionLines = 20
 
 // shorten replaces the end of a long list by a line that names the flag for the whole list.
-func shorten(lines []string, most int, flag string) []string {
-	if len(lines) <= most+1 {
+func shorten(lines []string, limit int, flag string) []string {
+	if len(lines) <= limit+1 {
 		return lines
 	}
-	return append(lines[:most:most], fmt.Sprintf("%d more: see %s", len(lines)-most, flag))
+	return append(lines[:limit:limit], fmt.Sprintf("%d more: see %s", len(lines)-limit, flag))
 }
 
-// hint names the command that sends packets.
-func (a Answer) hint() string {
-	return untried + ": kubectl fairlead test " + cmp.Or(a.subject, a.Address) + " does that."
+// testHint names the command that sends packets.
+func (a Answer) testHint() string {
+	return notTestedHint + ": kubectl fairlead test " + cmp.Or(a.subject, a.Address) + " does that."
 }
 
 // exclusionLines has one line for the nodes with the same reason.
 func exclusionLines(all []Exclusion) []string {
-	return mapLines(group(all, func(e Exclusion) string { return e.Reason }), func(same []Exclusion) string {
+	return mapLines(groupBy(all, func(e Exclusion) string { return e.Reason }), func(same []Exclusion) string {
 		return Note{mapLines(same, func(e Exclusion) string { return e.Node }), same[0].Reason}.String()
 	})
 }
 
 // announcerLines has one line for the nodes that announce in the same way.
 func announcerLines(all []Announcer) []string {
-	way := func(a Announcer) string { return strings.TrimPrefix(a.String(), a.Node) }
-	return mapLines(group(all, way), func(same []Announcer) string {
-		return some(mapLines(same, func(a Announcer) string { return a.Node }), len(same)) + way(same[0])
+	routersOf := func(a Announcer) string { return strings.TrimPrefix(a.String(), a.Node) }
+	return mapLines(groupBy(all, routersOf), func(same []Announcer) string {
+		return listNames(mapLines(same, func(a Announcer) string { return a.Node }), len(same)) + routersOf(same[0])
 	})
 }
 
@@ -114,9 +114,7 @@ func mapLines[T any](all []T, text func(T) string) (out []string) {
 
 // ago returns the time since an event as text. Node clocks may be ahead, so negative times count
 // as zero.
-func (a Answer) ago(
-	at metav1.Time,
-) string {
+func (a Answer) ago(at metav1.Time) string {
 	return duration.HumanDuration(max(0, a.now.Sub(at.Time)))
 }
 
@@ -133,7 +131,7 @@ func (a Answer) backends() string {
 
 func (a Answer) heldBy() string {
 	switch {
-	case a.routed, a.Node == "" && a.Healthy:
+	case a.bgpOnly, a.Node == "" && a.Healthy:
 		return ""
 	case a.Node == "":
 		return "nobody"
@@ -183,14 +181,14 @@ func (a Answer) nextTitle() string {
 // or empty if no node is excluded.
 func (a Answer) next() string {
 	if len(a.Next) == 0 {
-		if len(a.Excluded) == 0 || a.routed {
+		if len(a.Excluded) == 0 || a.bgpOnly {
 			return ""
 		}
 		return "nobody"
 	}
 	return strings.Join(shorten(mapLines(a.Next, func(c Candidate) string {
-		if c.Obstacle != "" {
-			return fmt.Sprintf("%s (%s)", c.Node, c.Obstacle)
+		if c.Drawback != "" {
+			return fmt.Sprintf("%s (%s)", c.Node, c.Drawback)
 		}
 		return c.Node
 	}), sectionLines, "-o json"), ", then ")
@@ -200,7 +198,7 @@ func (a Answer) resting() string {
 	if a.Resting == 0 {
 		return ""
 	}
-	return count(a.Resting, "more node") + ", to be called if candidates fail, or by kubectl fairlead move"
+	return countNoun(a.Resting, "more node") + ", to be called if candidates fail, or by kubectl fairlead move"
 }
 
 func (a Answer) preferred() string {

@@ -34,10 +34,10 @@ func (a Announcer) String() string {
 	return strings.Join(append([]string{text}, a.Problems...), "; ")
 }
 
-// routes finds the nodes that announce a VIP by BGP, and why other nodes do not.
-func (c *Cluster) routes(a *Answer, vip *v1alpha1.VIP, candidacy plan.Candidacy) {
-	a.routed = !vip.Spec.OnLAN()
-	if a.routed {
+// addAnnouncers finds the nodes that announce a VIP by BGP, and why other nodes do not.
+func (c *Cluster) addAnnouncers(a *Answer, vip *v1alpha1.VIP, candidacy plan.Candidacy) {
+	a.bgpOnly = !vip.Spec.OnLAN()
+	if a.bgpOnly {
 		for _, node := range slices.Sorted(maps.Keys(candidacy.Excluded)) {
 			if _, announces := candidacy.Ranks[node]; !announces {
 				text := cmp.Or(c.speakerProblem(node), candidacy.Excluded[node].Sentence)
@@ -46,14 +46,15 @@ func (c *Cluster) routes(a *Answer, vip *v1alpha1.VIP, candidacy plan.Candidacy)
 		}
 	}
 	addr, err := netip.ParseAddr(vip.Spec.Address)
-	a.refusal = c.refusal(vip, addr)
+	a.refusal = c.whyNotAnnounced(vip, addr)
 	if err != nil || a.refusal.Found() {
 		return
 	}
 	for _, node := range slices.Sorted(maps.Keys(candidacy.Ranks)) {
 		info := c.facts.Heartbeats[node].Info
 		routers, withheld := plan.RoutersFor(addr, vip.Spec.BGPPeers, info.Sessions, info.WithheldRoutes)
-		announcer, missing := Announcer{Node: node, Routers: routers}, []string(nil)
+		announcer := Announcer{Node: node, Routers: routers}
+		var missing []string
 		for _, session := range plan.SessionsOf(vip.Spec.BGPPeers, info.Sessions) {
 			if session.Problem == "" && session.BFDProblem != "" {
 				announcer.Problems = append(announcer.Problems, plan.Describe(session))
@@ -80,11 +81,11 @@ func (c *Cluster) routes(a *Answer, vip *v1alpha1.VIP, candidacy plan.Candidacy)
 			a.Unrouted = append(a.Unrouted, Exclusion{node, strings.Join(missing, "; ")})
 		}
 	}
-	c.unusedRoutes(a, addr)
+	c.addUnusedRoutes(a, addr)
 }
 
-// unusedRoutes finds the routers that do not use the route of a VIP.
-func (c *Cluster) unusedRoutes(a *Answer, vip netip.Addr) {
+// addUnusedRoutes finds the routers that do not use the route of a VIP.
+func (c *Cluster) addUnusedRoutes(a *Answer, vip netip.Addr) {
 	unused := map[string]bool{}
 	for _, node := range slices.Sorted(maps.Keys(c.live)) {
 		for _, session := range c.facts.Heartbeats[node].Info.Sessions {
@@ -94,13 +95,13 @@ func (c *Cluster) unusedRoutes(a *Answer, vip netip.Addr) {
 			}
 		}
 	}
-	a.unused = !slices.ContainsFunc(a.Announced, func(announcer Announcer) bool {
+	a.routeUnused = !slices.ContainsFunc(a.Announced, func(announcer Announcer) bool {
 		return slices.ContainsFunc(announcer.Routers, func(router string) bool { return !unused[router] })
 	})
 }
 
-// refusal finds why no node announces a VIP by BGP although nodes could.
-func (c *Cluster) refusal(vip *v1alpha1.VIP, addr netip.Addr) reason.Finding {
+// whyNotAnnounced finds why no node announces a VIP by BGP although nodes could.
+func (c *Cluster) whyNotAnnounced(vip *v1alpha1.VIP, addr netip.Addr) reason.Finding {
 	if found := reason.Judge(vip, nil); found.Reason == reason.NodeAddress || found.Reason == reason.Taken {
 		return found
 	}
@@ -108,17 +109,17 @@ func (c *Cluster) refusal(vip *v1alpha1.VIP, addr netip.Addr) reason.Finding {
 		return reason.Finding{}
 	}
 	for _, node := range slices.Sorted(maps.Keys(c.live)) {
-		for _, occupant := range c.facts.Heartbeats[node].Info.AddressConflicts {
-			if occupant.VIP == addr {
-				return reason.Occupied.For(addr, occupant.Describe(node))
+		for _, conflict := range c.facts.Heartbeats[node].Info.AddressConflicts {
+			if conflict.VIP == addr {
+				return reason.Occupied.For(addr, conflict.Describe(node))
 			}
 		}
 	}
 	return reason.Finding{}
 }
 
-// announcers counts the nodes that announce a VIP by BGP, in words.
-func (a *Answer) announcers() string {
+// describeAnnouncers counts the nodes that announce a VIP by BGP, in words.
+func (a *Answer) describeAnnouncers() string {
 	if len(a.Announced) == 1 {
 		return "one node announces it by BGP"
 	}

@@ -73,11 +73,11 @@ type Answer struct {
 	// Verdict is the finding behind Summary.
 	Verdict reason.Finding `json:"-"`
 
-	now     metav1.Time
-	subject string         // the Service to test
-	routed  bool           // nodes announce the VIP by BGP alone
-	unused  bool           // no router uses the route that it has got
-	refusal reason.Finding // why no node announces the VIP by BGP although nodes could
+	now         metav1.Time
+	subject     string         // the Service to test
+	bgpOnly     bool           // nodes announce the VIP by BGP alone
+	routeUnused bool           // no router uses the route that it has got
+	refusal     reason.Finding // why no node announces the VIP by BGP although nodes could
 }
 
 // Problem is a condition that reports a problem.
@@ -102,10 +102,10 @@ type MoveTo struct {
 	Refused string `json:"refused,omitempty"`
 }
 
-// Candidate is a node that may hold the VIP. Obstacle says why other candidates come first.
+// Candidate is a node that may hold the VIP. Drawback says why other candidates come first.
 type Candidate struct {
 	Node     string `json:"node"`
-	Obstacle string `json:"against,omitempty"`
+	Drawback string `json:"against,omitempty"`
 }
 
 // Exclusion is a node that cannot be used, with the reason.
@@ -131,8 +131,8 @@ func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer 
 	a := Answer{
 		VIP: vip.Name, Address: vip.Spec.Address, Pool: vip.Spec.Pool,
 		Backends: vip.Status.Backends, DeadNodes: slices.Sorted(maps.Keys(c.deadNodes())),
-		Node: c.holders[vip.Name], Problems: problems(vip), Services: services(vip),
-		Events: events(c.facts.Events[vip.Name]), Unread: c.facts.Unread,
+		Node: c.holders[vip.Name], Problems: problemsOf(vip), Services: servicesOf(vip),
+		Events: latestEvents(c.facts.Events[vip.Name]), Unread: c.facts.Unread,
 		now: metav1.NewTime(c.facts.Now),
 	}
 	if a.Node != "" && a.Node == vip.Status.Node {
@@ -146,13 +146,13 @@ func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer 
 	}
 	if c.checkFacts(vip) == nil {
 		if vip.Spec.OnLAN() {
-			c.candidacy(&a, vip)
+			c.addCandidates(&a, vip)
 		}
 		if vip.Spec.ByBGP() {
-			c.routes(&a, vip, c.candidates[vip.Name])
+			c.addAnnouncers(&a, vip, c.candidates[vip.Name])
 		}
 	}
-	a.Speakers = append(c.FailingSpeakers(), c.untunnelled(vip)...)
+	a.Speakers = append(c.FailingSpeakers(), c.nodesWithFailedTunnels(vip)...)
 	if service != nil {
 		a.subject = service.Namespace + "/" + service.Name
 	}
@@ -160,12 +160,14 @@ func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer 
 	if service == nil && len(a.Services) > 0 {
 		a.subject = a.Services[0]
 	}
-	a.Ports, a.NodeNotes = c.ports(vip, service), c.nodeNotes(&a)
+	a.Ports = c.ports(vip, service)
+	a.NodeNotes = c.nodeNotes(&a)
 	a.SourceIPs = c.sourceIPs(&a, vip)
 	a.PoolConditions = poolConditions(c.facts.Pools[vip.Spec.Pool])
 	found := c.judge(&a, vip, service)
 	a.Verdict = found
-	a.Healthy, a.Summary = !found.Found(), a.sound()
+	a.Healthy = !found.Found()
+	a.Summary = a.healthySummary()
 	if found.Found() {
 		a.Summary = found.About(a.Address) + "."
 	}
@@ -182,12 +184,13 @@ func (c *Cluster) FailingSpeakers() (out []Exclusion) {
 	return out
 }
 
-// untunnelled lists the nodes whose backends do not see the clients of a VIP, although they should.
-func (c *Cluster) untunnelled(vip *v1alpha1.VIP) (out []Exclusion) {
+// nodesWithFailedTunnels lists the nodes whose backends should see the source IP of clients, and do not because their
+// tunnels fail.
+func (c *Cluster) nodesWithFailedTunnels(vip *v1alpha1.VIP) (out []Exclusion) {
 	for _, node := range c.liveNodes() {
 		text := ""
 		for _, f := range vip.Spec.Frontends {
-			if why := c.closure(node, vip, &f); why != "" && f.Forwarding == v1alpha1.ForwardTransparent {
+			if why := c.tunnelFailure(node, vip, &f); why != "" && f.Forwarding == v1alpha1.ForwardTransparent {
 				text = "its pods do not see clients: " + why
 			} else if why != "" {
 				text = "it does not see clients: " + why
@@ -200,17 +203,17 @@ func (c *Cluster) untunnelled(vip *v1alpha1.VIP) (out []Exclusion) {
 	return out
 }
 
-// candidacy fills in the candidates of a VIP, and the excluded nodes.
-func (c *Cluster) candidacy(a *Answer, vip *v1alpha1.VIP) {
+// addCandidates fills in the candidates of a VIP, and the excluded nodes.
+func (c *Cluster) addCandidates(a *Answer, vip *v1alpha1.VIP) {
 	candidacy := c.candidates[vip.Name]
 	for _, node := range election.TakeoverOrder(c.vips, c.holders, c.live, vip.Name) {
-		obstacle := candidacy.Excluded[node].Sentence
-		if obstacle == "" && c.facts.Heartbeats[node].Restarting {
-			obstacle = c.speakerProblem(node)
-		} else if obstacle == "" && c.facts.Heartbeats[node].Info.Spare {
-			obstacle = reason.Spare.Sentence
+		drawback := candidacy.Excluded[node].Sentence
+		if drawback == "" && c.facts.Heartbeats[node].Restarting {
+			drawback = c.speakerProblem(node)
+		} else if drawback == "" && c.facts.Heartbeats[node].Info.Spare {
+			drawback = reason.Spare.Sentence
 		}
-		a.Next = append(a.Next, Candidate{node, obstacle})
+		a.Next = append(a.Next, Candidate{node, drawback})
 	}
 	for _, node := range slices.Sorted(maps.Keys(candidacy.Excluded)) {
 		if text := c.exclusionReason(vip, node); text != "" {
@@ -228,15 +231,16 @@ func (c *Cluster) candidacy(a *Answer, vip *v1alpha1.VIP) {
 
 // judge finds what keeps clients from a VIP. The Leases are newer than the status, so they come first.
 func (c *Cluster) judge(a *Answer, vip *v1alpha1.VIP, service *corev1.Service) reason.Finding {
-	last, found := vip.Status.Node, reason.Judge(vip, service)
+	last := vip.Status.Node
+	found := reason.Judge(vip, service)
 	explained := last == "" && found.Reason != reason.NotAnnounced
 	switch {
-	case a.routed && a.refusal.Found():
+	case a.bgpOnly && a.refusal.Found():
 		return a.refusal
-	case a.routed && len(a.Announced) == 0 && !explained:
+	case a.bgpOnly && len(a.Announced) == 0 && !explained:
 		return reason.NoRoute.For()
-	case a.routed && len(a.Announced) > 0 && a.unused:
-		return reason.RouteUnused.For(a.announcers())
+	case a.bgpOnly && len(a.Announced) > 0 && a.routeUnused:
+		return reason.RouteUnused.For(a.describeAnnouncers())
 	case !vip.Spec.OnLAN():
 	case a.Node == "" && last != "" && c.speakerProblem(last) != "":
 		return reason.HolderLost.For(last, c.speakerProblem(last))
@@ -244,27 +248,29 @@ func (c *Cluster) judge(a *Answer, vip *v1alpha1.VIP, service *corev1.Service) r
 		return reason.NoHolder.For()
 	case a.Node != "" && last == "" && found.Reason != reason.Taken:
 		return reason.NotYet.For(a.Node)
-	case found.Found() && c.knowsNoHeader(a.Node, vip, service):
+	case found.Found() && c.predatesProxyProtocol(a.Node, vip, service):
 		return reason.NoHeader.As(reason.NoRelayAnywhere.For(a.Node, reason.RelayUnknown.For()).String())
 	}
 	return found
 }
 
-// sound is the summary of a VIP without a problem. Nobody has seen that the VIP answers.
-func (a *Answer) sound() string {
-	backends, nodes := strings.Replace(a.Backends, "/", " of ", 1)+" backends", "node "+a.Node+" holds it"
+// healthySummary is the summary of a VIP without a problem. It does not say that the VIP answers, because no packet
+// was sent.
+func (a *Answer) healthySummary() string {
+	backends := strings.Replace(a.Backends, "/", " of ", 1) + " backends"
+	nodes := "node " + a.Node + " holds it"
 	if len(a.Services) > 1 {
-		backends += " of its " + count(len(a.Services), "Service")
+		backends += " of its " + countNoun(len(a.Services), "Service")
 	}
-	if a.routed {
-		nodes = a.announcers()
+	if a.bgpOnly {
+		nodes = a.describeAnnouncers()
 	} else if a.Node == "" { // the Leases could not be read
 		nodes = "its nodes announce it by BGP"
 	}
 	return fmt.Sprintf("%s %s: %s, and %s are ready.", a.Address, reason.Announced.Effect, nodes, backends)
 }
 
-func problems(vip *v1alpha1.VIP) (out []Problem) {
+func problemsOf(vip *v1alpha1.VIP) (out []Problem) {
 	for _, condition := range vip.Status.Conditions {
 		badStatus := metav1.ConditionFalse
 		if condition.Type == v1alpha1.VIPConflict {
@@ -279,7 +285,7 @@ func problems(vip *v1alpha1.VIP) (out []Problem) {
 	return out
 }
 
-func services(vip *v1alpha1.VIP) (out []string) {
+func servicesOf(vip *v1alpha1.VIP) (out []string) {
 	for _, frontend := range vip.Spec.Frontends {
 		out = append(out, frontend.Service.Namespace+"/"+frontend.Service.Name)
 	}
@@ -287,8 +293,8 @@ func services(vip *v1alpha1.VIP) (out []string) {
 	return slices.Compact(out)
 }
 
-// events returns the latest events, oldest first.
-func events(all []corev1.Event) []Event {
+// latestEvents returns the latest events, oldest first.
+func latestEvents(all []corev1.Event) []Event {
 	out := make([]Event, 0, len(all))
 	for _, event := range all {
 		at := event.LastTimestamp

@@ -13,7 +13,7 @@ import (
 type SourceIPs struct {
 	// Addresses are those of the nodes that may serve the VIP now, sorted.
 	Addresses []netip.Addr `json:"addresses"`
-	// Unknown names the nodes that tell no address: their speakers are older, or have no pod to reach yet.
+	// Unknown names the nodes that report no address: their speakers are older, or have no pod to reach yet.
 	Unknown []string `json:"unknown,omitempty"`
 }
 
@@ -23,7 +23,7 @@ func (p Port) seesNodes() bool {
 	return p.Backends == v1alpha1.BackendPods && (p.ProxyProtocol != "" || masqueraded && !p.Local)
 }
 
-// sourceIPs returns the addresses that the pods of a VIP see. The result is nil if they see clients, or no node tells.
+// sourceIPs returns the addresses that the pods of a VIP see. The result is nil if they see clients, or no node reports any.
 func (c *Cluster) sourceIPs(a *Answer, vip *v1alpha1.VIP) *SourceIPs {
 	addr, err := netip.ParseAddr(a.Address)
 	if err != nil || !slices.ContainsFunc(a.Ports, Port.seesNodes) {
@@ -34,10 +34,10 @@ func (c *Cluster) sourceIPs(a *Answer, vip *v1alpha1.VIP) *SourceIPs {
 	slices.Sort(nodes)
 	var out SourceIPs
 	for _, node := range slices.Compact(nodes) {
-		told := slices.DeleteFunc(slices.Clone(c.facts.Heartbeats[node].Info.SourceIPs),
+		reported := slices.DeleteFunc(slices.Clone(c.facts.Heartbeats[node].Info.SourceIPs),
 			func(source netip.Addr) bool { return source.Is4() != addr.Is4() })
-		out.Addresses = append(out.Addresses, told...)
-		if len(told) == 0 {
+		out.Addresses = append(out.Addresses, reported...)
+		if len(reported) == 0 {
 			out.Unknown = append(out.Unknown, node)
 		}
 	}
@@ -59,7 +59,7 @@ func (a Answer) sourceIPLines() []string {
 		lines[0] = "the pods see, and must admit and trust for the PROXY header: " + list
 	}
 	if unknown := a.SourceIPs.Unknown; len(unknown) > 0 {
-		lines = append(lines, "not known for "+some(unknown, len(unknown)))
+		lines = append(lines, "not known for "+listNames(unknown, len(unknown)))
 	}
 	if a.Resting > 0 {
 		lines = append(lines, "a resting node uses addresses of the same kind when it is called")

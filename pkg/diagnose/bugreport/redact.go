@@ -27,8 +27,8 @@ func newSecrets() *secrets {
 	return &secrets{values: map[string]map[string]bool{}, names: map[string]bool{}}
 }
 
-// clean returns the objects of a list without their secrets.
-func (s *secrets) clean(list runtime.Object) (objects []unstructured.Unstructured, err error) {
+// redactList returns the objects of a list without their secrets.
+func (s *secrets) redactList(list runtime.Object) (objects []unstructured.Unstructured, err error) {
 	err = meta.EachListItem(list, func(item runtime.Object) error {
 		fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(item)
 		if err != nil {
@@ -37,17 +37,18 @@ func (s *secrets) clean(list runtime.Object) (objects []unstructured.Unstructure
 		object := unstructured.Unstructured{Object: fields}
 		objects = append(objects, object)
 		s.names[object.GetName()], s.names[object.GetNamespace()] = true, true
-		switch found := removeFields(fields); item.(type) {
+		found := removeFields(fields)
+		switch item.(type) {
 		case *corev1.Pod, *appsv1.DaemonSet, *appsv1.Deployment: // of Fairlead, whose logs may have these values
 			s.remember("", found)
-		default: // a tenant chooses no word that the files of others lose
+		default: // so that a tenant cannot choose a word that is then redacted from the files of others
 			s.remember(object.GetNamespace(), found)
 		}
 		return nil
 	})
 	for _, object := range objects {
 		namespace := object.GetNamespace()
-		replaceTexts(object.Object, func(text string) string { return s.hide(text, namespace) })
+		replaceTexts(object.Object, func(text string) string { return s.redact(text, namespace) })
 	}
 	return objects, err
 }
@@ -64,8 +65,8 @@ func (s *secrets) remember(namespace string, values []string) {
 	}
 }
 
-// hide removes the secrets from a text of a namespace, or of none ("").
-func (s *secrets) hide(text, namespace string) string {
+// redact removes the secrets from a text of a namespace, or of none ("").
+func (s *secrets) redact(text, namespace string) string {
 	var values []string
 	for _, scope := range slices.Compact([]string{"", namespace}) {
 		for value := range s.values[scope] {
@@ -76,16 +77,16 @@ func (s *secrets) hide(text, namespace string) string {
 	}
 	slices.SortFunc(values, func(a, b string) int { return len(b) - len(a) }) // one may be a part of another
 	for _, value := range values {
-		text = s.hideValue(text, value)
+		text = s.redactValue(text, value)
 	}
 	for _, pattern := range patterns {
 		text = pattern.ReplaceAllString(text, "${1}"+removed)
 	}
-	return s.hideAssigned(text)
+	return s.redactAssignments(text)
 }
 
-// hideValue removes a value wherever it is no part of a name or of an address.
-func (s *secrets) hideValue(text, value string) string {
+// redactValue removes a value wherever it is no part of a name or of an address.
+func (s *secrets) redactValue(text, value string) string {
 	var b strings.Builder
 	for from := 0; ; {
 		at := strings.Index(text[from:], value)
@@ -103,9 +104,9 @@ func (s *secrets) hideValue(text, value string) string {
 	}
 }
 
-// hideAssigned removes the values behind words such as "password=". The end of "shop/token-service: no backend" is no
+// redactAssignments removes the values behind words such as "password=". The end of "shop/token-service: no backend" is no
 // value.
-func (s *secrets) hideAssigned(text string) string {
+func (s *secrets) redactAssignments(text string) string {
 	var b strings.Builder
 	from := 0
 	for _, at := range assignment.FindAllStringSubmatchIndex(text, -1) {

@@ -14,7 +14,7 @@ func TestPortsThatAnOlderHolderClosesAskForTheUpgrade(t *testing.T) {
 	vip := facts.VIPs[0]
 	vip.Spec.Frontends[0].ProxyProtocol, vip.Status.Unserved = v1alpha1.ProxyV1, "shop/web 80/TCP"
 	vip.Spec.Frontends[0].SourceRanges = []string{v1alpha1.OnlyWithHeader}
-	facts.tell(func(i *election.Info) { i.NoRelay = model.RelayUnknown }, "n2")
+	facts.changeHeartbeats(func(i *election.Info) { i.NoRelay = model.RelayUnknown }, "n2")
 	answer := New(facts).ExplainFor(vip, webService())
 	if answer.Healthy || !strings.Contains(answer.Summary, "node n2: its speaker is too old for the PROXY protocol: finish the upgrade") {
 		t.Errorf("the summary is %q", answer.Summary)

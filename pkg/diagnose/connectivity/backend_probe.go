@@ -20,75 +20,78 @@ import (
 )
 
 const (
-	// backendsPerSecond is how many backends a node tries, for all questions together, also in a burst. Each
+	// backendsPerSecond is how many backends a node probes, for all questions together, also in a burst. Each
 	// gets two connections at most.
 	backendsPerSecond = 200
-	// startWithin is how long a backend waits for its turn. Later ones stay untried.
+	// startWithin is how long a backend waits for its startCtx. Later ones stay untried.
 	startWithin = 1500 * time.Millisecond
 	// connectTimeout limits a connection. It covers one repetition of the SYN (RFC 6298, section 2.1).
 	connectTimeout = 1400 * time.Millisecond
 )
 
-// tries connects to backends and frontends at a bounded rate.
-type tries struct {
+// connector connects to backends and frontends at a bounded rate.
+type connector struct {
 	limit   *rate.Limiter
 	check   func(context.Context, model.Target) error
 	request func(ctx context.Context, target model.Target, padding int) (healthcheck.Reply, error)
 	source  func(to netip.Addr) netip.Addr
 }
 
-func newTries() *tries {
-	return &tries{limit: rate.NewLimiter(backendsPerSecond, backendsPerSecond), check: healthcheck.Once, request: healthcheck.Request, source: Source}
+func newConnector() *connector {
+	return &connector{limit: rate.NewLimiter(backendsPerSecond, backendsPerSecond), check: healthcheck.Once, request: healthcheck.Request, source: Source}
 }
 
 // backendsOf returns the backends of a frontend that get connections, or would without their health check
 // and their dead node.
-func backendsOf(part *plan.VIPPlan, key model.Frontend, spec *v1alpha1.HealthCheck) []Backend {
-	server := serverOf(part, key)
-	checks, tunnelled := checksOf(part, key, spec), tunnelledOf(part, key)
-	dead := deadNodesOf(part, key)
+func backendsOf(vipPlan *plan.VIPPlan, key model.Frontend, spec *v1alpha1.HealthCheck) []Backend {
+	service := virtualServiceOf(vipPlan, key)
+	checks := checksOf(vipPlan, key, spec)
+	tunnelled := tunnelledOf(vipPlan, key)
+	dead := deadNodesOf(vipPlan, key)
 	var backends []Backend
-	for _, b := range server.Backends {
+	for _, b := range service.Backends {
 		if b.Weight > 0 || checks[b.Addr].Down || dead[b.Addr] != "" {
 			backends = append(backends, Backend{
-				Addr: b.Addr, Out: b.Weight == 0, HasVIP: b.Forwarding != model.Masquerade,
+				Addr: b.Addr, Excluded: b.Weight == 0, DSR: b.Forwarding != model.Masquerade,
 				Tunnel: b.Forwarding == model.Tunnel || tunnelled[b.Addr], DeadNode: dead[b.Addr],
 			})
 			delete(dead, b.Addr)
 		}
 	}
 	for _, addr := range slices.SortedFunc(maps.Keys(dead), netip.AddrPort.Compare) { // IPVS lacks them
-		backends = append(backends, Backend{Addr: addr, Out: true, DeadNode: dead[addr]})
+		backends = append(backends, Backend{Addr: addr, Excluded: true, DeadNode: dead[addr]})
 	}
 	return backends
 }
 
-// method says how to try the backends of a frontend.
-type method struct {
+// probeMethod says how to probe the backends of a frontend.
+type probeMethod struct {
 	proto  model.Protocol
 	check  model.Check // see Question.requestFor
 	checks map[netip.AddrPort]plan.CheckedBackend
-	// once leaves out the second try after silence.
-	once bool
+	// noRetry leaves out the second attempt after silence.
+	noRetry bool
 }
 
-// backends tries backends, and writes the outcomes into them.
-func (t *tries) backends(ctx context.Context, backends []Backend, m method) {
-	turn, cancel := context.WithTimeout(ctx, startWithin)
+// probeBackends probes backends, and writes the outcomes into them.
+func (c *connector) probeBackends(ctx context.Context, backends []Backend, m probeMethod) {
+	startCtx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
 	var work sync.WaitGroup
-	for _, i := range rand.Perm(len(backends)) { // of too many backends, each node tries others
+	for _, i := range rand.Perm(len(backends)) { // of too many backends, each node probes others
 		b := &backends[i]
 		_, checked := m.checks[b.Addr]
 		switch {
 		case m.proto == model.SCTP && !checked:
 			b.Detail = string(m.proto) + " without a health check"
-		case t.limit.Wait(turn) != nil:
+		case c.limit.Wait(startCtx) != nil:
 			b.Detail = fmt.Sprintf("a node tries %d backends a second", backendsPerSecond)
 		default:
 			work.Go(func() {
-				found := t.try(ctx, b.Addr, m)
-				b.Outcome, b.Detail, b.Symptom = found.outcome, found.detail, found.symptom
+				found := c.probeBackend(ctx, b.Addr, m)
+				b.Outcome = found.outcome
+				b.Detail = found.detail
+				b.Symptom = found.symptom
 			})
 		}
 	}
@@ -96,9 +99,9 @@ func (t *tries) backends(ctx context.Context, backends []Backend, m method) {
 }
 
 // deadNodesOf returns the node of each backend of a frontend that is on a dead node.
-func deadNodesOf(part *plan.VIPPlan, key model.Frontend) map[netip.AddrPort]string {
+func deadNodesOf(vipPlan *plan.VIPPlan, key model.Frontend) map[netip.AddrPort]string {
 	nodes := map[netip.AddrPort]string{}
-	for _, dead := range part.Dead {
+	for _, dead := range vipPlan.Dead {
 		if dead.Frontend == key {
 			nodes[dead.Backend] = dead.Node
 		}
@@ -106,10 +109,10 @@ func deadNodesOf(part *plan.VIPPlan, key model.Frontend) map[netip.AddrPort]stri
 	return nodes
 }
 
-// checksOf returns the health checks of a frontend's backends. A Part has those of all its frontends.
-func checksOf(part *plan.VIPPlan, key model.Frontend, spec *v1alpha1.HealthCheck) map[netip.AddrPort]plan.CheckedBackend {
+// checksOf returns the health checks of a frontend's backends. A VIPPlan has those of all its frontends.
+func checksOf(vipPlan *plan.VIPPlan, key model.Frontend, spec *v1alpha1.HealthCheck) map[netip.AddrPort]plan.CheckedBackend {
 	checks := map[netip.AddrPort]plan.CheckedBackend{}
-	for _, c := range part.Checked {
+	for _, c := range vipPlan.Checked {
 		if spec != nil && (c.Target.Check.Type == model.CheckType(spec.Type) || spec.Type == "") &&
 			(spec.Port == 0 && c.Target.Addr == c.Backend && c.Target.Check.Type.Transport() == key.Proto ||
 				spec.Port != 0 && c.Target.Addr.Port() == uint16(spec.Port)) {
@@ -120,72 +123,73 @@ func checksOf(part *plan.VIPPlan, key model.Frontend, spec *v1alpha1.HealthCheck
 }
 
 // tunnelledOf returns the pods that get packets of clients outside the cluster through a tunnel.
-func tunnelledOf(part *plan.VIPPlan, key model.Frontend) map[netip.AddrPort]bool {
+func tunnelledOf(vipPlan *plan.VIPPlan, key model.Frontend) map[netip.AddrPort]bool {
 	tunnelled := map[netip.AddrPort]bool{}
-	if part.State == nil {
+	if vipPlan.State == nil {
 		return tunnelled
 	}
-	if i := slices.IndexFunc(part.State.VirtualServices, func(s model.VirtualService) bool {
+	if i := slices.IndexFunc(vipPlan.State.VirtualServices, func(s model.VirtualService) bool {
 		return s.ByAddress() == key && s.Mark != 0 && !s.Mark.IsDecap()
 	}); i >= 0 {
-		for _, b := range part.State.VirtualServices[i].Backends {
+		for _, b := range vipPlan.State.VirtualServices[i].Backends {
 			tunnelled[b.Addr] = b.Forwarding == model.Tunnel
 		}
 	}
 	return tunnelled
 }
 
-// try makes one connection to a backend, and a second if that tells more. Silence gets a second try, because a
+// probeBackend makes one connection to a backend, and a second if that tells more. Silence gets a second attempt, because a
 // busy node may miss its deadline. A check that the speaker sees failing is repeated for its reason.
-func (t *tries) try(ctx context.Context, addr netip.AddrPort, m method) result {
+func (c *connector) probeBackend(ctx context.Context, addr netip.AddrPort, m probeMethod) attemptResult {
 	checked, hasCheck := m.checks[addr]
 	target := model.Target{Addr: addr, Check: m.check}
 	target.Check.Timeout = connectTimeout
-	attempt := func() result { return t.attempt(ctx, target, largePadding) }
+	attempt := func() attemptResult { return c.attempt(ctx, target, largePadding) }
 	if m.proto != model.TCP && hasCheck {
-		attempt = func() result { return t.once(ctx, checked.Target) }
+		attempt = func() attemptResult { return c.runHealthCheck(ctx, checked.Target) }
 	}
 	found := attempt()
 	switch {
-	case found.outcome == Unreached && !m.once:
+	case found.outcome == Unreached && !m.noRetry:
 		found = attempt()
 	case found.symptom == Stalled:
-		if t.attempt(ctx, target, 0).outcome == Answered {
+		if c.attempt(ctx, target, 0).outcome == Answered {
 			found = largeFails
 		}
 	case found.symptom == Closed || found.status == http.StatusBadRequest:
-		found = t.withOtherHeader(ctx, target, found)
+		found = c.retryTogglingProxyProtocol(ctx, target, found)
 	case checked.Down && m.proto == model.TCP && (found.outcome == Answered || found.symptom != ""):
-		found = t.once(ctx, checked.Target)
+		found = c.runHealthCheck(ctx, checked.Target)
 		if found.outcome != Answered && found.outcome != NotTried {
 			found.outcome = Unhealthy
 		}
 	}
 	if found.outcome == Unreached && m.proto != model.TCP && !checked.Down && checked.Target.Check.Timeout > connectTimeout {
-		return result{detail: "its health check takes longer than the test waits"}
+		return attemptResult{detail: "its health check takes longer than the test waits"}
 	}
-	return found.excusing(target.Check)
+	return found.excuseMissingSNI(target.Check)
 }
 
-// withOtherHeader repeats a failed request with a header of the PROXY protocol, or without it.
-func (t *tries) withOtherHeader(ctx context.Context, target model.Target, first result) result {
-	found := result{outcome: Unhealthy, symptom: RefusesHeader, detail: "answers only without a header of the PROXY protocol"}
+// retryTogglingProxyProtocol repeats a failed request with a header of the PROXY protocol, or without it.
+func (c *connector) retryTogglingProxyProtocol(ctx context.Context, target model.Target, first attemptResult) attemptResult {
+	found := attemptResult{outcome: Unhealthy, symptom: RefusesProxyProtocol, detail: "answers only without a header of the PROXY protocol"}
 	if target.Check.ProxyProtocol == 0 {
-		found.symptom, found.detail = NeedsHeader, "answers only after a header of the PROXY protocol"
+		found.symptom = NeedsProxyProtocol
+		found.detail = "answers only after a header of the PROXY protocol"
 		target.Check.ProxyProtocol = 1
 	} else {
 		target.Check.ProxyProtocol = 0
 	}
-	if second := t.attempt(ctx, target, largePadding); second.status == 0 || second.status == http.StatusBadRequest {
+	if second := c.attempt(ctx, target, largePadding); second.status == 0 || second.status == http.StatusBadRequest {
 		return first
 	}
 	return found
 }
 
-// once makes a health check.
-func (t *tries) once(ctx context.Context, target model.Target) result {
+// runHealthCheck makes a health check.
+func (c *connector) runHealthCheck(ctx context.Context, target model.Target) attemptResult {
 	target.Check.Timeout = min(target.Check.Timeout, connectTimeout)
-	found := resultOf(ctx, t.check(ctx, target))
+	found := resultOf(ctx, c.check(ctx, target))
 	if found.outcome == Answered {
 		found.detail = "passes its health check"
 	}

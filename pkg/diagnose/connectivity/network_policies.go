@@ -15,19 +15,22 @@ import (
 // rules: packets tell what the network plugin makes of them.
 type policies struct {
 	names []string
-	// unsure says that one selects by a label that is unknown, admitNobody that none has a rule.
+	// unsure says that one selects by a label that is unknown, admitNobody that none has a rule, and unread that the
+	// user may not list them.
 	unsure, admitNobody, unread bool
 }
 
 func (s Service) ingressPolicies() policies {
-	found, rules := policies{unread: s.PoliciesUnread}, 0
+	found := policies{unread: s.PoliciesUnread}
+	rules := 0
 	for _, policy := range s.Policies {
 		types := policy.Spec.PolicyTypes
 		if s.Object == nil || policy.Namespace != s.Object.Namespace || len(types) > 0 && !slices.Contains(types, networkingv1.PolicyTypeIngress) {
 			continue
 		}
 		if may, sure := s.isSelected(&policy.Spec.PodSelector); may {
-			found.names, rules = append(found.names, policy.Name), rules+len(policy.Spec.Ingress)
+			found.names = append(found.names, policy.Name)
+			rules += len(policy.Spec.Ingress)
 			found.unsure = found.unsure || !sure
 		}
 	}
@@ -57,39 +60,39 @@ func (s Service) isSelected(by *metav1.LabelSelector) (may, sure bool) {
 	return true, sure
 }
 
-// selecting says which policies select something.
-func (p policies) selecting(what string) string {
+// describe says which policies select something.
+func (p policies) describe(what string) string {
 	switch {
 	case len(p.names) == 0:
 		return "you may not list the NetworkPolicies that select " + what
 	case p.unsure:
-		return "NetworkPolicy " + list(p.names) + " may select " + what
+		return "NetworkPolicy " + listNames(p.names) + " may select " + what
 	case p.admitNobody:
-		return "NetworkPolicy " + list(p.names) + " selects " + what + ", and admits nobody"
+		return "NetworkPolicy " + listNames(p.names) + " selects " + what + ", and admits nobody"
 	}
-	return "NetworkPolicy " + list(p.names) + " selects " + what
+	return "NetworkPolicy " + listNames(p.names) + " selects " + what
 }
 
-// orElse adds the policies to a list of what remains possible.
-func (p policies) orElse() string {
+// asPossibleCause adds the policies to a list of what remains possible.
+func (p policies) asPossibleCause() string {
 	if len(p.names) == 0 && !p.unread {
 		return ""
 	}
-	return "; also, " + p.selecting("the pods")
+	return "; also, " + p.describe("the pods")
 }
 
-// admission says whom a NetworkPolicy must admit.
-func (j *judge) admission(source string) string {
-	if j.showsClients() {
+// ingressRemedy says whom a NetworkPolicy must admit.
+func (j *judge) ingressRemedy(source string) string {
+	if j.keepsSourceIP() {
 		return "if " + source + " should reach the pods, admit it by an ipBlock; if this machine is no client, test with --no-connect"
 	}
 	return "admit the clients, and the addresses from which nodes reach pods (here " + source + "), by an ipBlock. " +
 		"With an overlay network these are in the networks of pods"
 }
 
-// podsAsClients names the policies for egress that admit only the pods of the Service, or only its VIP. With ipMode
+// egressPolicySteps names the policies for egress that admit only the pods of the Service, or only its VIP. With ipMode
 // Proxy the network plugin sees the VIP, and on the holder also the pod.
-func (j *judge) podsAsClients() []Step {
+func (j *judge) egressPolicySteps() []Step {
 	service := j.Services[ServiceOf(j.frontend)]
 	if service.Object == nil || !slices.ContainsFunc(service.Object.Status.LoadBalancer.Ingress, func(i corev1.LoadBalancerIngress) bool {
 		return i.IPMode != nil && *i.IPMode == corev1.LoadBalancerIPModeProxy
@@ -105,8 +108,8 @@ func (j *judge) podsAsClients() []Step {
 	if len(names) == 0 {
 		return nil
 	}
-	return []Step{step(stepPods, Untried, "NetworkPolicy %s admits egress to only one of the VIP and its pods. To reach the VIP "+
-		"from all nodes, its pods need both, or internalTraffic: ServiceProxy in the pool", list(names))}
+	return []Step{newStep(stepPods, Untried, "NetworkPolicy %s admits egress to only one of the VIP and its pods. To reach the VIP "+
+		"from all nodes, its pods need both, or internalTraffic: ServiceProxy in the pool", listNames(names))}
 }
 
 // admitsHalf reports whether a policy names the pods of the Service and not the VIP, or the reverse.
@@ -120,7 +123,7 @@ func (j *judge) admitsHalf(service Service, policy networkingv1.NetworkPolicy) b
 			named = named || service.isPeer(peer, policy.Namespace)
 			vip = vip || admits(peer.IPBlock, j.addr)
 			pods = pods || peer.NamespaceSelector != nil && peer.PodSelector == nil ||
-				len(j.tried) > 0 && admits(peer.IPBlock, j.tried[0].addr.Addr())
+				len(j.backends) > 0 && admits(peer.IPBlock, j.backends[0].addr.Addr())
 		}
 	}
 	return named && !vip || vip && !named && !pods

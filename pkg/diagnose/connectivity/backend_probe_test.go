@@ -15,22 +15,22 @@ func TestBackendsOfDeadNodesAreListedWhetherIPVSHasThemOrNot(t *testing.T) {
 	pod := func(last byte) netip.AddrPort {
 		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 1, 0, last}), 8080)
 	}
-	part := &plan.VIPPlan{
+	vipPlan := &plan.VIPPlan{
 		State: model.Serving(model.VirtualService{Frontend: key, Backends: []model.Backend{{Addr: pod(1), Weight: 1}, {Addr: pod(2)}}})[0],
 		Dead: []model.DeadBackend{
 			{Frontend: key, Backend: pod(2), Node: "n2"}, {Frontend: key, Backend: pod(3), Node: "n3"},
 			{Frontend: model.Frontend{Addr: key.Addr, Port: 81, Proto: model.TCP}, Backend: pod(4), Node: "n3"},
 		},
 	}
-	tries := newTries()
+	tries := newConnector()
 	tries.check = func(context.Context, model.Target) error { return nil }
 	want := []Backend{
 		{Addr: pod(1), Outcome: Answered},
-		{Addr: pod(2), Outcome: Answered, Out: true, DeadNode: "n2"},
-		{Addr: pod(3), Outcome: Answered, Out: true, DeadNode: "n3"},
+		{Addr: pod(2), Outcome: Answered, Excluded: true, DeadNode: "n2"},
+		{Addr: pod(3), Outcome: Answered, Excluded: true, DeadNode: "n3"},
 	}
-	got := backendsOf(part, key, nil)
-	tries.backends(t.Context(), got, method{proto: model.TCP, check: model.Check{Type: model.CheckTCP}})
+	got := backendsOf(vipPlan, key, nil)
+	tries.probeBackends(t.Context(), got, probeMethod{proto: model.TCP, check: model.Check{Type: model.CheckTCP}})
 	if !slices.Equal(got, want) {
 		t.Errorf("backends %+v, want %+v", got, want)
 	}

@@ -36,16 +36,18 @@ type Facts struct {
 type Way struct {
 	VIP       *v1alpha1.VIP
 	Frontends []*v1alpha1.Frontend
-	// Verdict is what the objects say against the VIP, without any try.
+	// Verdict is what the objects say against the VIP, before any packet is sent.
 	Verdict reason.Finding
 	// Holder has the VIP on the LAN. Announcers have sent its route to routers.
 	Holder     string
 	Announcers []string
-	// Client is the node that connects as a client. Next says that it would hold the VIP next.
-	Client string
-	Next   bool
-	// Beside is a port of a node that serves. It tells a caller that is far away from a VIP that is silent.
-	Beside netip.AddrPort
+	// Client is the node that connects as a client. ClientIsNextHolder says that it would hold the VIP after a
+	// failover.
+	Client             string
+	ClientIsNextHolder bool
+	// NodeAddr is an open port of a node that serves. A caller that reaches neither it nor the VIP is outside the
+	// network, and proves nothing.
+	NodeAddr netip.AddrPort
 	// RoutesUnread says that the announcers are unknown, for want of a right.
 	RoutesUnread bool
 	// Calls has one for each frontend. Nil: the caller has not tried.
@@ -81,25 +83,25 @@ const (
 
 // Names of steps.
 const (
-	stepCaller     = "this machine"
-	stepNodeClient = "from a node"
-	stepConntrack  = "conntrack"
-	stepWayBack    = "return route"
-	stepNext       = "next holder"
-	stepPods       = "from pods"
-	stepRouters    = "routers"
-	stepFirewall   = "firewall"
-	stepTables     = "tables"
-	stepProxy      = "service proxy"
-	stepTunnel     = "tunnel"
-	stepForwarding = "forwarding"
-	stepOthers     = "other nodes"
-	stepBackend    = "backend"
-	stepSigns      = "signs of life"
-	stepStatus     = "status"
+	stepCaller       = "this machine"
+	stepNodeClient   = "from a node"
+	stepConntrack    = "conntrack"
+	stepReturnRoute  = "return route"
+	stepNextHolder   = "next holder"
+	stepPods         = "from pods"
+	stepRouters      = "routers"
+	stepFirewall     = "firewall"
+	stepTables       = "tables"
+	stepServiceProxy = "service proxy"
+	stepTunnel       = "tunnel"
+	stepForwarding   = "forwarding"
+	stepOthers       = "other nodes"
+	stepBackend      = "backend"
+	stepLiveness     = "signs of life"
+	stepStatus       = "status"
 )
 
-// Step is a part of the way. Programs read it as JSON: fields may be added, and keep their meaning.
+// Step is a part of the path. Programs read it as JSON: fields may be added, and keep their meaning.
 type Step struct {
 	Name  string `json:"step"`
 	State State  `json:"state"`
@@ -112,7 +114,7 @@ type Step struct {
 	Pod     string `json:"pod,omitempty"`
 }
 
-func step(name string, state State, format string, args ...any) Step {
+func newStep(name string, state State, format string, args ...any) Step {
 	return Step{Name: name, State: state, Seen: fmt.Sprintf(format, args...)}
 }
 
@@ -121,7 +123,7 @@ func (s Step) because(found reason.Finding) Step {
 	return s
 }
 
-// Path is the way to one port of one address. A VIP without frontends has one Path without a port.
+// Path is the path to one port of one address. A VIP without frontends has one Path without a port.
 type Path struct {
 	Service  string `json:"service,omitempty"`
 	Address  string `json:"address"`
@@ -129,9 +131,9 @@ type Path struct {
 	Protocol string `json:"protocol,omitempty"`
 	Steps    []Step `json:"steps"`
 
-	unknown  bool // neither the caller nor a node that serves has seen anything
-	doubtful bool // a second round may change the steps
-	// depth says how far the tries went, and clients who has connected.
+	unknown          bool // neither the caller nor a node that serves has seen anything
+	needsSecondRound bool // a second round may change the steps
+	// depth says how far the probes went, and clients who has connected.
 	depth   string
 	clients []string
 }
@@ -159,7 +161,7 @@ type Result struct {
 	Healthy bool   `json:"healthy"`
 	Broken  bool   `json:"broken"`
 	Summary string `json:"summary"`
-	// Proof says how far the tries went.
+	// Proof says how far the probes went.
 	Proof  string   `json:"proof,omitempty"`
 	Paths  []Path   `json:"paths"`
 	Unread []string `json:"unread,omitempty"`
@@ -173,7 +175,7 @@ func Judge(facts Facts) Result {
 		for i, f := range way.Frontends {
 			j := newJudge(&facts, way, f)
 			if way.Calls != nil {
-				j.call = j.expecting(way.Calls[i])
+				j.call = j.judgeUDPSilence(way.Calls[i])
 			}
 			paths = append(paths, j.path())
 		}
@@ -183,12 +185,12 @@ func Judge(facts Facts) Result {
 		if way.Verdict.Found() && len(way.Frontends) > 0 &&
 			!slices.ContainsFunc(paths, func(p Path) bool { return p.firstBroken() != nil }) {
 			paths[0].Steps = append(paths[0].Steps,
-				step(stepStatus, Broken, "the status of the VIP has a problem").because(way.verdict()))
+				newStep(stepStatus, Broken, "the status of the VIP has a problem").because(way.verdict()))
 		}
 		result.Paths = append(result.Paths, paths...)
 	}
-	result.conclude()
-	result.Proof = proofOf(result.Paths, facts.untraced())
+	result.summarize()
+	result.Proof = proofOf(result.Paths, facts.traceError())
 	return result
 }
 
@@ -209,7 +211,8 @@ func (w *Way) verdict() reason.Finding {
 	return found
 }
 
-func (r *Result) conclude() {
+// summarize sets Healthy, Broken and Summary from the steps.
+func (r *Result) summarize() {
 	var broken, unknown []string
 	others := map[State]map[string]bool{Warning: {}, Untried: {}}
 	for _, path := range r.Paths {
@@ -224,13 +227,14 @@ func (r *Result) conclude() {
 			}
 		}
 	}
-	r.Broken, r.Healthy = len(broken) > 0, len(broken)+len(unknown) == 0
+	r.Broken = len(broken) > 0
+	r.Healthy = len(broken)+len(unknown) == 0
 	switch {
 	case r.Broken:
-		r.Summary = "Broken: " + list(broken) + "."
+		r.Summary = "Broken: " + listNames(broken) + "."
 		return
 	case len(unknown) > 0:
-		r.Summary = "Unknown: nothing was seen of " + list(unknown) + "."
+		r.Summary = "Unknown: nothing was seen of " + listNames(unknown) + "."
 		return
 	}
 	r.Summary = "No step is broken."
@@ -244,11 +248,11 @@ func (r *Result) conclude() {
 	}
 }
 
-// list names the first few items, and counts the others.
-func list(items []string) string {
-	const most = 4
-	if len(items) <= most {
+// listNames names the first few items, and counts the others.
+func listNames(items []string) string {
+	const limit = 4
+	if len(items) <= limit {
 		return strings.Join(items, ", ")
 	}
-	return fmt.Sprintf("%s and %d more", strings.Join(items[:most-1], ", "), len(items)-most+1)
+	return fmt.Sprintf("%s and %d more", strings.Join(items[:limit-1], ", "), len(items)-limit+1)
 }

@@ -1,0 +1,144 @@
+package connectivity
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+const (
+	// From these shares of its limit, in percent, the conntrack table is full, and nearly full.
+	fullConntrack, nearlyFullConntrack = 98, 90
+	// minHalfOpen half-open connections are no accident. Each of their clients must have two, which the forged
+	// addresses of a SYN flood have not.
+	minHalfOpen = 5
+	// They break a port if they are more than one of brokenShare connections.
+	brokenShare = 5
+)
+
+func (f Findings) conntrackAbove(percent int) bool {
+	return f.ConntrackMax > 0 && 100*f.Conntrack >= percent*f.ConntrackMax
+}
+
+// nodesWithFullConntrack returns those of some nodes whose table of conntrack is full.
+func (j *judge) nodesWithFullConntrack(nodes ...string) []string {
+	return slices.DeleteFunc(nodes, func(node string) bool { return !j.Findings[node].conntrackAbove(fullConntrack) })
+}
+
+// conntrackSteps judges the conntrack tables of the nodes that were asked. A full one is broken if a probe through it
+// has failed.
+func (j *judge) conntrackSteps() (steps []Step) {
+	for _, node := range slices.Sorted(maps.Keys(j.ports)) {
+		found := j.Findings[node]
+		if !found.conntrackAbove(nearlyFullConntrack) {
+			continue
+		}
+		onPath := slices.Contains(j.serving, node)
+		fails := j.fails(j.call) || j.fails(j.nodeCall())
+		for _, t := range j.backends {
+			onPath = onPath || t.node == node
+			fails = fails || len(t.fails) > 0
+		}
+		s := newStep(stepConntrack, Warning, "%s: the table has %d of %d entries", node, found.Conntrack, found.ConntrackMax)
+		if onPath && fails && found.conntrackAbove(fullConntrack) {
+			s.State = Broken
+		}
+		steps = append(steps, s.because(reason.ConntrackFull.For(node)))
+	}
+	return steps
+}
+
+// unknownBackendsOf returns the addresses that have got connections, and that no EndpointSlice lists.
+func (j *judge) unknownBackendsOf(port *PortFindings) (unknown []string) {
+	if !isMasqueraded(j.frontend) {
+		return nil // a backend may hand the VIP to a host port
+	}
+	if len(port.UnknownBackends) == 0 || len(port.Backends) == 0 || j.frontend.IsDelegated() && len(j.endpointSlices()) == 0 {
+		return nil
+	}
+	owners := j.ownersByAddress()
+	for _, addr := range port.UnknownBackends {
+		if owners[addr].pod == "" {
+			unknown = append(unknown, addr.String())
+		}
+	}
+	slices.Sort(unknown)
+	return unknown
+}
+
+// returnRouteSteps judges the half-open connections of real clients, as after asymmetric routing. They tell of
+// clients in places from which the test cannot connect.
+func (j *judge) returnRouteSteps() []Step {
+	var nodes, clients []string
+	var example netip.Addr
+	stuck, completed := 0, 0
+	for _, node := range slices.Sorted(maps.Keys(j.ports)) {
+		port := j.ports[node]
+		completed += port.Completed
+		for _, client := range slices.SortedFunc(maps.Keys(port.HalfOpen), netip.Addr.Compare) {
+			if port.HalfOpen[client] < 2 || client == j.call.From || j.isNodeAddress(client) {
+				continue
+			}
+			if stuck == 0 {
+				example = client
+			}
+			stuck += port.HalfOpen[client]
+			nodes = append(nodes, node)
+			clients = append(clients, client.String())
+		}
+	}
+	if stuck < minHalfOpen {
+		return nil
+	}
+	nodes = slices.Compact(nodes)
+	clients = slices.Compact(slices.Sorted(slices.Values(clients)))
+	s := newStep(stepReturnRoute, Warning, "%s: %d connections of %s have got an answer, and do not acknowledge it", listNames(nodes), stuck, listNames(clients))
+	found, sure := j.whyHalfOpen(nodes, example)
+	if sure && brokenShare*stuck > stuck+completed {
+		s.State = Broken
+	}
+	return []Step{s.because(found)}
+}
+
+// whyHalfOpen says why a client of some nodes does not finish its handshakes, and whether there is evidence of a
+// fault.
+func (j *judge) whyHalfOpen(nodes []string, client netip.Addr) (found reason.Finding, sure bool) {
+	saw := j.vipByNode[nodes[0]]
+	route := j.describeRoute(nodes[0], client)
+	served := slices.DeleteFunc(slices.Sorted(maps.Keys(j.ports)), func(node string) bool {
+		return !slices.Contains(j.ports[node].Served, client)
+	})
+	switch back := saw.ReturnRoutes[client]; {
+	case back.Problem != "":
+		return reason.NoWayBack.For(nodes[0], client, back.Problem), true
+	case len(saw.Routers) > 0 && back.Gateway.IsValid() && !slices.Contains(saw.Routers, back.Gateway.WithZone("").String()):
+		return reason.OtherGateway.For(listNames(saw.Routers), client, route), true
+	case len(served) > 0 && !slices.ContainsFunc(served, func(node string) bool { return slices.Contains(nodes, node) }):
+		return reason.AnswersLost.For(listNames(nodes), "the client "+client.String()+", unlike those of "+listNames(served), route), true
+	}
+	return reason.HalfOpen.For(listNames(nodes), client, route), false
+}
+
+// nodeWithoutReturnRoute returns a node that has got packets of a client and has no route to it, or "".
+func (j *judge) nodeWithoutReturnRoute(client netip.Addr) string {
+	for _, node := range nodesOf(j.flows(func(p nodeFlow) bool { return p.Client == client })) {
+		if j.vipByNode[node].ReturnRoutes[client].Problem != "" {
+			return node
+		}
+	}
+	return ""
+}
+
+// describeRoute names the route from a node to a client, as the end of a sentence.
+func (j *judge) describeRoute(node string, client netip.Addr) string {
+	switch back := j.vipByNode[node].ReturnRoutes[client]; {
+	case back.Gateway.IsValid():
+		return fmt.Sprintf(" (by gateway %s on %s)", back.Gateway, back.Link)
+	case back.Link != "":
+		return fmt.Sprintf(" (on %s)", back.Link)
+	}
+	return ""
+}

@@ -1,0 +1,184 @@
+package connectivity
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// nodeFlow is a TracedFlow with the node that has traced it.
+type nodeFlow struct {
+	TracedFlow
+	node string
+}
+
+// flows returns the traced flows of the frontend that match, sorted by node.
+func (j *judge) flows(matches func(nodeFlow) bool) (found []nodeFlow) {
+	for _, node := range slices.Sorted(maps.Keys(j.ports)) {
+		for _, p := range j.ports[node].Traces {
+			if matches(nodeFlow{p, node}) {
+				found = append(found, nodeFlow{p, node})
+			}
+		}
+	}
+	return found
+}
+
+func (p nodeFlow) isForeignDrop() bool { return p.Stage == model.StageDropped && p.Rule.Own == "" }
+
+func (p nodeFlow) chain() string {
+	return fmt.Sprintf("table %s %s, chain %s", p.Rule.Family, p.Rule.Table, p.Rule.Chain)
+}
+
+func nodesOf(flows []nodeFlow) (nodes []string) {
+	for _, p := range flows {
+		nodes = append(nodes, p.node)
+	}
+	return slices.Compact(nodes)
+}
+
+// firewallSteps judges the rules that have dropped traced packets. If no drop matters, it judges by reading the
+// rules. Drops on the way to a broken backend are left to the step of that backend.
+func (j *judge) firewallSteps(backendBroken bool) (steps []Step) {
+	reported := map[string]bool{}
+	for _, state := range []State{Broken, Warning} {
+		for _, p := range j.flows(func(p nodeFlow) bool { return p.isForeignDrop() && j.stateOfDrop(p) == state }) {
+			if !reported[p.node] && (!backendBroken || j.backendAt(p.Server) == nil) {
+				reported[p.node] = true
+				steps = append(steps, newStep(stepFirewall, state, "%s: %s drops %s", p.node, p.chain(), j.describePackets(p)).because(j.whyDropped(p)))
+			}
+		}
+	}
+	if anyBroken(steps) {
+		return steps
+	}
+	read := j.stepsPerNode(stepFirewall, j.firewallRulesStep)
+	if len(steps) > 0 {
+		read = slices.DeleteFunc(read, func(s Step) bool { return s.State != Broken })
+	}
+	return append(steps, read...)
+}
+
+// stateOfDrop says what a dropped packet means for clients. The result is OK if no client takes that path, or if the
+// step of a backend reports the drop.
+func (j *judge) stateOfDrop(p nodeFlow) State {
+	backend := j.backendAt(p.Server)
+	node := j.nodeCall()
+	switch {
+	case backend != nil && len(backend.fails) > 0 && !backend.byTunnel(), backend != nil && j.isProbeOfNextHolder(p):
+		return OK
+	case p.Client == j.call.From && j.callerFails():
+		return Broken
+	case p.Client == node.From && j.fails(node) && !j.nodeMayBeExcluded():
+		return j.brokenUnlessCallerPasses()
+	case backend != nil && !j.keepsSourceIP() && j.fails(j.call) && !j.call.NoPathToNodes:
+		return Broken
+	case backend != nil, p.Client == j.call.From, j.isNodeAddress(p.Client):
+		return OK
+	case j.callerFails() && !j.hasArrived(j.call.From): // it may be the caller, behind NAT
+		return Broken
+	case j.ports[p.node].Firewall.Selective:
+		return OK
+	}
+	return Warning
+}
+
+// isProbeOfNextHolder reports whether a packet went straight from the next holder to a backend that it does not reach.
+// The node's connections to the VIP may look the same.
+func (j *judge) isProbeOfNextHolder(p nodeFlow) bool {
+	return !slices.Contains(j.serving, j.Client) && (p.Client != j.nodeCall().From || !j.fails(j.nodeCall()) || j.callerFails()) &&
+		len(j.flows(func(sent nodeFlow) bool {
+			return sent.node == j.Client && sent.Stage == model.StageLeft && sent.Server == p.Server && sent.Client == p.Client
+		})) > 0 && p.node != j.Client
+}
+
+func (j *judge) isNodeAddress(addr netip.Addr) bool {
+	for _, info := range j.Speakers {
+		if slices.Contains(info.Addresses, addr) {
+			return true
+		}
+	}
+	return addr == j.nodeCall().From
+}
+
+// describePackets names the packets of a flow, as in "packets of 192.0.2.7 to the VIP".
+func (j *judge) describePackets(p nodeFlow) string {
+	server := "the VIP"
+	if backend := j.backendAt(p.Server); backend != nil {
+		server = backend.shortName()
+	}
+	if p.Reply {
+		return fmt.Sprintf("answers of %s to %s", server, p.Client)
+	}
+	return fmt.Sprintf("packets of %s to %s", p.Client, server)
+}
+
+// whyDropped returns the cause and the remedy of a drop.
+func (j *judge) whyDropped(p nodeFlow) reason.Finding {
+	backend := j.backendAt(p.Server)
+	port := j.ports[p.node]
+	if backend != nil && backend.node == p.node && !p.Reply && len(j.policies.names) > 0 {
+		return reason.PolicyDrops.For(p.node, j.describePackets(p), j.policies.describe("the pod"), j.ingressRemedy(p.Client.String()))
+	}
+	rule := "the policy of " + p.chain()
+	if p.Rule.Handle != 0 {
+		rule = fmt.Sprintf("the rule with handle %d in %s", p.Rule.Handle, p.chain())
+	}
+	remedy := ""
+	if p.Reply && port.ReplyFirewall.Chain == p.chain() {
+		remedy = port.ReplyFirewall.Remedy
+	} else if !p.Reply && backend == nil && port.Firewall.Chain == p.chain() {
+		remedy = port.Firewall.Remedy
+	}
+	return reason.RuleDrops.For(p.node, j.describePackets(p), rule, cmp.Or(remedy, fmt.Sprintf(
+		"let the firewall or the network plugin that wrote the chain accept them; on %s, nft -a list chain %s %s %s shows it",
+		p.node, p.Rule.Family, p.Rule.Table, p.Rule.Chain)))
+}
+
+// firewallRulesStep judges the rules of a node by reading them. Only that tells of clients from whose addresses the
+// test cannot connect.
+func (j *judge) firewallRulesStep(node string, port *PortFindings) Step {
+	firewall := port.Firewall
+	drops := func(client netip.Addr) bool { return slices.Contains(firewall.Dropped, client) }
+	clients := sampleClients(j.addr, j.frontend)
+	all := !slices.ContainsFunc(clients, func(client netip.Addr) bool { return !drops(client) })
+	found := func(state State, whose string) Step {
+		return newStep("", state, "%s drops packets of %s", firewall.Chain, whose).
+			because(reason.FirewallDrops.For(node, whose, firewall.Chain, firewall.Remedy))
+	}
+	switch {
+	case port.ServiceProxy != nil:
+		return newStep("", Untried, "the service proxy decides which rules its packets pass")
+	case firewall.Unread != "":
+		return newStep("", Untried, "%s", firewall.Unread)
+	case (!all || firewall.Selective) && port.ReplyFirewall.Chain != "":
+		return j.droppedRepliesStep(node, port.ReplyFirewall)
+	case firewall.Chain == "":
+		return newStep("", OK, "no rule of nftables drops the packets")
+	case len(firewall.Dropped) == 0:
+		return newStep("", Untried, "%s may drop other clients, by rules that the test cannot follow", firewall.Chain)
+	case all && !firewall.Selective && (!j.call.reached() || len(j.frontend.ClientRanges()) == 0):
+		return found(Broken, "clients")
+	case drops(j.call.From) && j.callerFails() && !j.call.reached():
+		return found(Broken, j.call.From.String())
+	case firewall.Selective || !slices.ContainsFunc(clients, drops):
+		return newStep("", OK, "%s admits chosen clients", firewall.Chain)
+	}
+	return found(Warning, "some clients")
+}
+
+// droppedRepliesStep only warns if the caller got an answer through the node. A caller with the VIP as its own
+// address is on that node, and its answers are not forwarded.
+func (j *judge) droppedRepliesStep(node string, firewall Firewall) Step {
+	state := Broken
+	if j.call.reached() && j.call.From != j.addr {
+		state = Warning
+	}
+	return newStep("", state, "%s drops answers of the backends", firewall.Chain).
+		because(reason.AnswersDropped.For(node, firewall.Chain, firewall.Remedy))
+}

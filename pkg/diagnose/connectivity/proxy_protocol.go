@@ -1,0 +1,35 @@
+package connectivity
+
+import (
+	"cmp"
+
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+const stepRelay = "relay"
+
+// relaySteps judges the relays of the nodes that serve, if the backends expect a header of the PROXY protocol.
+func (j *judge) relaySteps() []Step {
+	if plan.ProxyProtocolOf(j.frontend) == 0 {
+		return nil
+	}
+	return j.stepsPerNode(stepRelay, func(node string, port *PortFindings) Step {
+		problem := cmp.Or(port.NoRelay, j.Speakers[node].NoRelay) // an older speaker tells nothing
+		found := reason.ForRelayProblem(problem)
+		switch {
+		case problem == model.RelayStopping:
+			return newStep("", Warning, "%s", found.Sentence).because(found)
+		case problem != "":
+			return newStep("", Broken, "nothing writes the header").because(found)
+		case port.RelayResets > 0:
+			return newStep("", Broken, "the relay has reset %d connections for want of room", port.RelayResets).
+				because(reason.RelayFull.For(node))
+		case port.Unplanned != "":
+			return newStep("", Untried, "the port is closed")
+		}
+		return newStep("", OK, "the relay listens on port %d, and writes headers of the PROXY protocol %s",
+			plan.ProxyProtocolOf(j.frontend).RelayPort(), j.frontend.ProxyProtocol)
+	})
+}

@@ -1,0 +1,68 @@
+package connectivity
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// No rule tells whether the service proxy (kube-proxy or its replacement) takes a frontend, because each proxy
+// has other rules. So the node connects to the frontend. If the proxy leaves the connection alone,
+// Fairlead's rules drop it.
+
+// virtualServiceOf returns the backends of a frontend, whoever balances them.
+func virtualServiceOf(vipPlan *plan.VIPPlan, key model.Frontend) model.VirtualService {
+	if i := slices.IndexFunc(vipPlan.ServiceProxyEndpoints, func(s model.VirtualService) bool { return s.Frontend == key }); i >= 0 {
+		return vipPlan.ServiceProxyEndpoints[i]
+	}
+	service, _ := vipPlan.State.VirtualService(key)
+	return service
+}
+
+// serviceProxySteps judges the nodes' own connections to a frontend of the service proxy. An older speaker makes none.
+func (j *judge) serviceProxySteps(backends []Step) []Step {
+	if !j.frontend.IsDelegated() {
+		return nil
+	}
+	backendFails := !j.hasOnlyDummyEndpoint() && anyBroken(backends)
+	return j.stepsPerNode(stepServiceProxy, func(node string, port *PortFindings) Step {
+		call := j.judgeUDPSilence(*cmp.Or(port.ServiceProxy, &Call{}))
+		unknown := j.unknownBackendsOf(port)
+		switch {
+		case port.ServiceProxy == nil:
+			return newStep("", Untried, "its speaker has not left the port to the service proxy")
+		case len(unknown) > 0:
+			return newStep("", Broken, "it sends connections to %s, which is no endpoint of the Service", listNames(unknown)).
+				because(reason.StaleServiceProxy.For(node))
+		case j.passes(call):
+			return newStep("", OK, "it takes the node's connections to the port")
+		case call.Outcome == NotTried:
+			return newStep("", Untried, "%s", call.Detail)
+		case backendFails:
+			return newStep("", Failed, "%s", call)
+		case len(j.frontend.SourceRanges) > 0:
+			return newStep("", Untried, "%s, and the source ranges may exclude the node", call)
+		case j.policiesMayExcludeNodes():
+			return newStep("", Untried, "%s, and %s", call, j.policies.describe("the pods"))
+		case call.reached():
+			return newStep("", j.brokenUnlessCallerPasses(), "%s", call).because(reason.PartialServiceProxy.For(node))
+		}
+		return newStep("", j.brokenUnlessCallerPasses(), "%s", call).because(reason.NoServiceProxy.For(node))
+	})
+}
+
+func (j *judge) hasOnlyDummyEndpoint() bool {
+	return j.backendKind() == v1alpha1.BackendPods && plan.HasOnlyDummy(j.Services[ServiceOf(j.frontend)].Slices)
+}
+
+// dummyEndpointSteps judges a Service whose only endpoint is Cilium's dummy, so that only Cilium knows its backends.
+func (j *judge) dummyEndpointSteps() []Step {
+	if j.frontend.IsDelegated() {
+		return []Step{newStep(stepBackend, Untried, "the endpoint is a dummy, and Cilium knows the backends")}
+	}
+	return []Step{newStep(stepBackend, Broken, "there is none").because(reason.OnlyDummy.For())}
+}

@@ -1,0 +1,236 @@
+package connectivity
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+const (
+	// observeTime is the least time between two conntrack dumps. A normal handshake is over by then.
+	observeTime = time.Second
+	// traceTime is the least length of a trace. Probes begin after traceLead, when the other nodes trace, too.
+	traceTime = 2600 * time.Millisecond
+	traceLead = 500 * time.Millisecond
+	// maxNamed limits the clients and unknown backends that findings name, and maxTraced the servers of a trace.
+	maxNamed  = 16
+	maxTraced = 2000
+)
+
+// Gauges are counters of a node.
+type Gauges struct {
+	Conntrack, ConntrackMax int
+	// Counters are those of nstat. RelayResets counts by Service the connections for which the relay had no room.
+	Counters    map[string]int64
+	RelayResets map[string]int64
+}
+
+// dropCounters explains the counters of nstat that count lost packets.
+var dropCounters = map[string]string{
+	"TcpExtIPReversePathFilter": "the reverse path filter (rp_filter) drops packets",
+	"IpInAddrErrors":            "packets for others are dropped, as without net.ipv4.ip_forward",
+	"Ip6InAddrErrors":           "packets for others are dropped, as without net.ipv6.conf.all.forwarding",
+	"IpExtInNoRoutes":           "IPv4 packets find no route",
+	"Ip6InNoRoutes":             "IPv6 packets find no route",
+	"IpFragFails":               "IPv4 packets exceed an MTU",
+	"Ip6InTooBigErrors":         "IPv6 packets exceed an MTU",
+	"TcpExtListenDrops":         "a server of the node has a full listen queue",
+}
+
+// observe runs the probes, and adds what the kernel has noticed meanwhile.
+func (n *Node) observe(ctx context.Context, q Question, probes []*vipProbe, findings *Findings, runProbes func()) {
+	var vips []netip.Addr
+	for _, v := range probes {
+		vips = append(vips, v.addr)
+	}
+	started := time.Now()
+	length := observeTime
+	gauges := n.kernel.Gauges()
+	before, _ := n.kernel.Tracked(vips)
+	endTrace := func() []model.TraceEvent { return nil }
+	if q.Trace {
+		endTrace = n.startTrace(ctx, q, probes, findings)
+		length = traceTime
+		pause(ctx, traceLead)
+	}
+	runProbes()
+	pause(ctx, length-time.Since(started))
+	traced := endTrace()
+	now := n.kernel.Gauges()
+	after, all := n.kernel.Tracked(vips)
+	findings.Conntrack = max(gauges.Conntrack, now.Conntrack)
+	findings.ConntrackMax = now.ConntrackMax
+	for _, name := range slices.Sorted(maps.Keys(dropCounters)) {
+		if q.Trace && now.Counters[name] > gauges.Counters[name] {
+			findings.Drops = append(findings.Drops, dropCounters[name])
+		}
+	}
+	earlier, later := byFrontend(before), byFrontend(after)
+	for _, v := range probes {
+		for _, f := range v.frontends {
+			key := keyOf(v.addr, f)
+			port := v.found.Ports[portOf(f)]
+			port.RelayResets = max(0, now.RelayResets[ServiceOf(f)]-gauges.RelayResets[ServiceOf(f)])
+			port.Traces = flowsOf(traced, key.Proto, v.serversOf(f))
+			port.addConntrack(earlier[key], later[key], all, v.serversOf(f))
+		}
+		v.addReturnRoutes()
+	}
+}
+
+// startTrace begins a trace, and returns the function that ends it.
+func (n *Node) startTrace(ctx context.Context, q Question, probes []*vipProbe, findings *Findings) func() []model.TraceEvent {
+	servers := map[netip.Addr]bool{}
+	for _, v := range probes {
+		servers[v.addr] = true
+		for _, f := range v.frontends {
+			for server := range v.serversOf(f) {
+				if len(servers) < maxTraced {
+					servers[server.Addr()] = true
+				}
+			}
+		}
+	}
+	collect, err := n.kernel.Trace(slices.Collect(maps.Keys(servers)), q.Traced[:min(len(q.Traced), maxNamed)])
+	ctx, cancel := context.WithCancel(ctx)
+	var traced []model.TraceEvent
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if err == nil {
+			traced, err = collect(ctx)
+		}
+	}()
+	return func() []model.TraceEvent {
+		cancel()
+		<-done
+		findings.Traced = err == nil
+		if err != nil {
+			findings.TraceError = err.Error()
+		}
+		return traced
+	}
+}
+
+// serversOf maps each address that the packets of a frontend have in this node, before and after DNAT, to the
+// frontend or to a backend.
+func (v *vipProbe) serversOf(f *v1alpha1.Frontend) map[netip.AddrPort]netip.AddrPort {
+	frontend := netip.AddrPortFrom(v.addr, uint16(f.Port))
+	servers := map[netip.AddrPort]netip.AddrPort{frontend: frontend}
+	if version := plan.ProxyProtocolOf(f); version != 0 {
+		servers[netip.AddrPortFrom(v.addr, version.RelayPort())] = frontend
+	}
+	backends := v.speaker.OwnPods(v.vip, f)
+	for _, vipPlan := range []*plan.VIPPlan{v.vipPlan, v.speaker.VIPPlan(v.vip.Name)} { // pods come and go during a test
+		for _, b := range virtualServiceOf(cmp.Or(vipPlan, &plan.VIPPlan{}), keyOf(v.addr, f)).Backends {
+			backends = append(backends, b.Addr)
+		}
+	}
+	for _, backend := range backends {
+		const loopBit = 0x8000 // in the port that conntrack records: see pkg/datapath/nftables/rules/loop.nft
+		servers[netip.AddrPortFrom(backend.Addr(), backend.Port()^loopBit)] = backend
+		servers[backend] = backend
+	}
+	return servers
+}
+
+// flowsOf sums up the traced packets of some servers.
+func flowsOf(traced []model.TraceEvent, proto model.Protocol, servers map[netip.AddrPort]netip.AddrPort) (flows []TracedFlow) {
+	type connection struct {
+		TracedFlow
+		port uint16
+	}
+	index := map[TracedFlow]int{}
+	begun := map[connection]time.Time{}
+	for _, packet := range traced {
+		p := TracedFlow{Stage: packet.Stage, Rule: packet.Rule, Server: servers[packet.To]}
+		client := packet.From
+		if !p.Server.IsValid() {
+			p.Server = servers[packet.From]
+			p.Reply = true
+			client = packet.To
+		}
+		if !p.Server.IsValid() || packet.Proto != proto {
+			continue
+		}
+		p.Client = client.Addr()
+		if _, known := index[p]; !known {
+			index[p] = len(flows)
+			flows = append(flows, p)
+		}
+		if !packet.First {
+			continue
+		}
+		// A packet may pass a stage twice at once, as in a bridge. TCP repeats a SYN after a second.
+		if first, again := begun[connection{p, client.Port()}]; !again {
+			begun[connection{p, client.Port()}] = packet.At
+		} else if packet.At.Sub(first) > time.Second/2 {
+			flows[index[p]].Retransmitted = true
+		}
+	}
+	return flows
+}
+
+func byFrontend(tracked []model.ConntrackEntry) map[model.Frontend][]model.ConntrackEntry {
+	sorted := map[model.Frontend][]model.ConntrackEntry{}
+	for _, t := range tracked {
+		sorted[t.To] = append(sorted[t.To], t)
+	}
+	return sorted
+}
+
+// addConntrack compares two conntrack dumps. If they are incomplete (all is false), only an unanswered entry is
+// surely new.
+func (p *PortFindings) addConntrack(before, after []model.ConntrackEntry, all bool, servers map[netip.AddrPort]netip.AddrPort) {
+	earlier := map[netip.AddrPort]model.Progress{}
+	known := map[netip.Addr]bool{}
+	for _, t := range before {
+		earlier[t.Client] = t.Progress
+	}
+	for server := range servers {
+		known[server.Addr()] = true
+	}
+	p.HalfOpen = map[netip.Addr]int{}
+	for _, t := range after {
+		progress, old := earlier[t.Client]
+		switch client := t.Client.Addr(); {
+		case t.Progress == model.ProgressCompleted:
+			p.Completed++
+			if len(p.Served) < maxNamed && !slices.Contains(p.Served, client) {
+				p.Served = append(p.Served, client)
+			}
+		case t.Progress == model.ProgressHalfOpen && progress == t.Progress && (p.HalfOpen[client] > 0 || len(p.HalfOpen) < maxNamed):
+			p.HalfOpen[client]++
+		}
+		if !old && (all || t.Progress == model.ProgressUnanswered) && !known[t.Server] && len(p.UnknownBackends) < maxNamed {
+			known[t.Server] = true
+			p.UnknownBackends = append(p.UnknownBackends, t.Server)
+		}
+	}
+}
+
+// addReturnRoutes probes up the routes to the clients that the findings name, and to silent backends.
+func (v *vipProbe) addReturnRoutes() {
+	clients := slices.Clone(v.question.Traced[:min(len(v.question.Traced), maxNamed)])
+	for _, port := range v.found.Ports {
+		clients = slices.AppendSeq(clients, maps.Keys(port.HalfOpen))
+		for _, b := range port.Backends {
+			if b.Outcome == Unreached && len(clients) < 2*maxNamed {
+				clients = append(clients, b.Addr.Addr())
+			}
+		}
+	}
+	v.found.ReturnRoutes = map[netip.Addr]WayBack{}
+	for _, client := range clients {
+		if _, known := v.found.ReturnRoutes[client]; !known && client.BitLen() == v.addr.BitLen() {
+			v.found.ReturnRoutes[client] = v.kernel.WayBack(v.addr, client)
+		}
+	}
+}
