@@ -17,21 +17,25 @@ import (
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// outcome says what the kernel does with a valid transaction.
-type outcome bool
+// commitMode says what the kernel does with a valid transaction.
+type commitMode bool
 
-const commit, rehearse outcome = true, false
+const (
+	commit commitMode = true
+	dryRun commitMode = false // the kernel only validates the transaction
+)
 
-// change makes a difference in one transaction.
-func (k *kernel) change(l *layout, d difference, how outcome) error {
+// change applies a difference to the table in one transaction.
+func (k *kernel) change(l *layout, d difference, how commitMode) error {
 	b := &batch{table: k.table, lastSet: 1 << 16} // above the IDs of the compiled sets
-	b.frame(unix.NFNL_MSG_BATCH_BEGIN)
+	b.addBoundary(unix.NFNL_MSG_BATCH_BEGIN)
 	b.addDifference(l, d)
 	if how == commit {
-		b.frame(unix.NFNL_MSG_BATCH_END)
+		b.addBoundary(unix.NFNL_MSG_BATCH_END)
 	}
 	return k.send(b)
 }
@@ -62,7 +66,7 @@ type batch struct {
 	err     error
 }
 
-// send sends the batch, and returns the kernel's first complaint. The kernel has done all its work when
+// send sends the batch, and returns the kernel's first error. The kernel has done all its work when
 // the system call returns, and answers nothing but errors.
 func (b *batch) send(fd int) (first error) {
 	if err := unix.Sendto(fd, b.data, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
@@ -90,8 +94,8 @@ func (b *batch) describe(sequence uint32) string {
 		return "the transaction"
 	}
 	m := b.data[b.starts[sequence]:]
-	attributes := m[unix.SizeofNlMsghdr+nfgenmsg : binary.NativeEndian.Uint32(m)]
-	name := func(kind uint16) string { return textOf(attribute(attributes, kind)) }
+	attributes := m[unix.SizeofNlMsghdr+nfnetlink.HeaderLen : binary.NativeEndian.Uint32(m)]
+	name := func(kind uint16) string { return nfnetlink.String(attributes, kind) }
 	switch binary.NativeEndian.Uint16(m[4:]) ^ unix.NFNL_SUBSYS_NFTABLES<<8 {
 	case unix.NFT_MSG_NEWRULE:
 		return fmt.Sprintf("rule %q of chain %s", commentOf(attributes), name(unix.NFTA_RULE_CHAIN))
@@ -110,13 +114,13 @@ func (b *batch) addDifference(l *layout, d difference) {
 	}
 	if d.replace {
 		const tableUserdata = 6 // NFTA_TABLE_USERDATA
-		b.add(unix.NFT_MSG_NEWTABLE, func(e *netlink.AttributeEncoder) { e.Bytes(tableUserdata, note(l.comment)) })
+		b.add(unix.NFT_MSG_NEWTABLE, func(e *netlink.AttributeEncoder) { e.Bytes(tableUserdata, encodeComment(l.comment)) })
 		b.addCompiled(l, l.sets)
 		b.addSaved()
 	}
 	unused := b.addParts(l, d)
 	for _, chain := range slices.Sorted(maps.Keys(d.newRanges)) {
-		b.addRanges(chain, l.stamp(rangesPurpose), d.newRanges[chain])
+		b.addRanges(chain, l.versionedComment(rangesComment), d.newRanges[chain])
 	}
 	for _, set := range d.emptied {
 		b.addNamed(unix.NFT_MSG_DELSETELEM, unix.NFTA_SET_ELEM_LIST_SET, set)
@@ -138,7 +142,8 @@ func (b *batch) addParts(l *layout, d difference) (unused []string) {
 	if len(d.newParts)+len(d.oldParts) == 0 {
 		return nil
 	}
-	before, wanted := chainsOf(l.among(d.keptParts, d.oldParts)), l.among(d.keptParts, d.newParts)
+	before := chainsOf(l.partsIn(d.keptParts, d.oldParts))
+	wanted := l.partsIn(d.keptParts, d.newParts)
 	for _, chain := range before {
 		b.addNamed(unix.NFT_MSG_DELRULE, unix.NFTA_RULE_CHAIN, chain)
 	}
@@ -147,7 +152,7 @@ func (b *batch) addParts(l *layout, d difference) (unused []string) {
 		for i, chain := range p.chains {
 			if !exists[chain] {
 				exists[chain] = true
-				b.addCompiled(l, p.declared[i:i+1])
+				b.addCompiled(l, p.chainMessages[i:i+1])
 			}
 		}
 	}
@@ -157,29 +162,34 @@ func (b *batch) addParts(l *layout, d difference) (unused []string) {
 	return except(before, chainsOf(wanted))
 }
 
-// frame adds the begin or the end of the transaction.
-func (b *batch) frame(kind uint16) {
-	b.message(kind, unix.NLM_F_REQUEST, []byte{unix.AF_UNSPEC, unix.NFNETLINK_V0, 0, unix.NFNL_SUBSYS_NFTABLES})
+// addBoundary adds the message that begins or ends the transaction.
+func (b *batch) addBoundary(kind uint16) {
+	b.addMessage(kind, unix.NLM_F_REQUEST, []byte{unix.AF_UNSPEC, unix.NFNETLINK_V0, 0, unix.NFNL_SUBSYS_NFTABLES})
 }
 
-func (b *batch) message(kind, flags uint16, body []byte) {
-	order, start := binary.NativeEndian, len(b.data)
+// addMessage adds a netlink header (struct nlmsghdr) and a body.
+func (b *batch) addMessage(kind, flags uint16, body []byte) {
+	order := binary.NativeEndian
+	b.starts = append(b.starts, len(b.data))
+	sequence := len(b.starts) - 1
 	b.data = order.AppendUint32(b.data, uint32(unix.SizeofNlMsghdr+len(body)))
-	b.data = order.AppendUint16(order.AppendUint16(b.data, kind), flags)
-	b.data = order.AppendUint32(order.AppendUint32(b.data, uint32(len(b.starts))), 0)
-	b.data, b.starts = append(b.data, body...), append(b.starts, start)
+	b.data = order.AppendUint16(b.data, kind)
+	b.data = order.AppendUint16(b.data, flags)
+	b.data = order.AppendUint32(b.data, uint32(sequence))
+	b.data = order.AppendUint32(b.data, 0) // the port ID
+	b.data = append(b.data, body...)
 }
 
 // tableAttribute is the attribute that names the table, in messages of all kinds.
 const tableAttribute = 1
 
-// add adds a request. fill adds the attributes behind the name of the table.
-func (b *batch) add(kind uint16, fill func(*netlink.AttributeEncoder)) {
+// add adds a request. encode adds the attributes behind the name of the table.
+func (b *batch) add(kind uint16, encode func(*netlink.AttributeEncoder)) {
 	e := netlink.NewAttributeEncoder()
 	e.ByteOrder = binary.BigEndian
 	e.String(tableAttribute, b.table)
-	if fill != nil {
-		fill(e)
+	if encode != nil {
+		encode(e)
 	}
 	attributes, err := e.Encode()
 	b.err = cmp.Or(b.err, err)
@@ -190,7 +200,7 @@ func (b *batch) add(kind uint16, fill func(*netlink.AttributeEncoder)) {
 	case unix.NFT_MSG_NEWTABLE, unix.NFT_MSG_NEWCHAIN, unix.NFT_MSG_NEWSET, unix.NFT_MSG_NEWSETELEM:
 		flags |= unix.NLM_F_CREATE
 	}
-	b.message(unix.NFNL_SUBSYS_NFTABLES<<8|kind, flags,
+	b.addMessage(unix.NFNL_SUBSYS_NFTABLES<<8|kind, flags,
 		append([]byte{unix.NFPROTO_INET, unix.NFNETLINK_V0, 0, 0}, attributes...))
 }
 
@@ -201,8 +211,8 @@ func (b *batch) addNamed(kind, attribute uint16, name string) {
 // addCompiled adds messages of nft, with the name of this table, and with the version in each rule.
 func (b *batch) addCompiled(l *layout, messages []message) {
 	for _, m := range messages {
-		if m.idle {
-			b.addIdle(l, m)
+		if m.noop {
+			b.addNoopRule(l, m)
 			continue
 		}
 		b.add(m.kind, func(e *netlink.AttributeEncoder) {
@@ -210,7 +220,7 @@ func (b *batch) addCompiled(l *layout, messages []message) {
 			b.err = cmp.Or(b.err, err)
 			for _, a := range attributes {
 				if m.kind == unix.NFT_MSG_NEWRULE && a.Type == unix.NFTA_RULE_USERDATA {
-					a.Data = note(l.stamp(commentOf(m.attributes)))
+					a.Data = encodeComment(l.versionedComment(commentOf(m.attributes)))
 				}
 				if a.Type != tableAttribute {
 					e.Bytes(a.Type, a.Data)
@@ -220,14 +230,16 @@ func (b *batch) addCompiled(l *layout, messages []message) {
 	}
 }
 
-// note returns a comment in the form that nft reads.
-func note(comment string) []byte { return userdata.AppendString(nil, userdata.TypeComment, comment) }
+// encodeComment returns a comment in the form that nft reads.
+func encodeComment(comment string) []byte {
+	return userdata.AppendString(nil, userdata.TypeComment, comment)
+}
 
 func (b *batch) addRule(chain, comment string, expressions ...expr.Any) {
 	b.add(unix.NFT_MSG_NEWRULE, func(e *netlink.AttributeEncoder) {
 		e.String(unix.NFTA_RULE_CHAIN, chain)
-		e.Bytes(unix.NFTA_RULE_USERDATA, note(comment))
-		nest(e, unix.NFTA_RULE_EXPRESSIONS, func(e *netlink.AttributeEncoder) {
+		e.Bytes(unix.NFTA_RULE_USERDATA, encodeComment(comment))
+		nfnetlink.Nest(e, unix.NFTA_RULE_EXPRESSIONS, func(e *netlink.AttributeEncoder) {
 			for _, expression := range expressions {
 				e.Do(unix.NLA_F_NESTED|unix.NFTA_LIST_ELEM,
 					func() ([]byte, error) { return expr.Marshal(unix.NFPROTO_INET, expression) })
@@ -236,12 +248,8 @@ func (b *batch) addRule(chain, comment string, expressions ...expr.Any) {
 	})
 }
 
-func nest(e *netlink.AttributeEncoder, kind uint16, fill func(*netlink.AttributeEncoder)) {
-	e.Nested(kind, func(inner *netlink.AttributeEncoder) error { fill(inner); return nil })
-}
-
-// entry is an element as the kernel has it. A network takes two entries.
-type entry struct {
+// rawElement is an element as the kernel has it. A network takes two entries.
+type rawElement struct {
 	key   []byte
 	value string // see element
 	ends  bool   // the key is the first address behind a network
@@ -251,58 +259,59 @@ type entry struct {
 func (b *batch) addElements(kind uint16, elements []element) {
 	for len(elements) > 0 {
 		set := elements[0].set
-		var entries []entry
+		var entries []rawElement
 		for ; len(elements) > 0 && elements[0].set == set; elements = elements[1:] {
-			switch e := elements[0]; {
+			e := elements[0]
+			switch {
 			case e.network.IsValid():
-				entries = append(entries, bordersOf(e.network)...)
+				entries = append(entries, intervalOf(e.network)...)
 			case kind == unix.NFT_MSG_DELSETELEM:
-				entries = append(entries, entry{key: e.key()})
+				entries = append(entries, rawElement{key: e.key()})
 			default:
-				entries = append(entries, entry{key: e.key(), value: e.value})
+				entries = append(entries, rawElement{key: e.key(), value: e.value})
 			}
 		}
 		b.addEntries(kind, set, 0, entries)
 	}
 }
 
-// entriesAtOnce is the number of entries in one message. An attribute holds 64 kB, and an entry has up
+// entriesPerMessage is the number of entries in one message. An attribute holds 64 kB, and an entry has up
 // to 128 bytes.
-const entriesAtOnce = 500
+const entriesPerMessage = 500
 
 // addEntries adds requests for the entries of a set. Only an anonymous set needs its ID.
-func (b *batch) addEntries(kind uint16, set string, id uint32, entries []entry) {
-	for chunk := range slices.Chunk(entries, entriesAtOnce) {
+func (b *batch) addEntries(kind uint16, set string, id uint32, entries []rawElement) {
+	for chunk := range slices.Chunk(entries, entriesPerMessage) {
 		b.add(kind, func(e *netlink.AttributeEncoder) {
 			e.String(unix.NFTA_SET_ELEM_LIST_SET, set)
 			if id != 0 {
 				e.Uint32(unix.NFTA_SET_ELEM_LIST_SET_ID, id)
 			}
-			nest(e, unix.NFTA_SET_ELEM_LIST_ELEMENTS, func(e *netlink.AttributeEncoder) {
+			nfnetlink.Nest(e, unix.NFTA_SET_ELEM_LIST_ELEMENTS, func(e *netlink.AttributeEncoder) {
 				for _, entry := range chunk {
-					nest(e, unix.NFTA_LIST_ELEM, entry.encode)
+					nfnetlink.Nest(e, unix.NFTA_LIST_ELEM, entry.encode)
 				}
 			})
 		})
 	}
 }
 
-func (entry entry) encode(e *netlink.AttributeEncoder) {
-	nest(e, unix.NFTA_SET_ELEM_KEY, func(e *netlink.AttributeEncoder) { e.Bytes(unix.NFTA_DATA_VALUE, entry.key) })
+func (entry rawElement) encode(e *netlink.AttributeEncoder) {
+	nfnetlink.EncodeKey(e, entry.key)
 	if entry.ends {
 		e.Uint32(unix.NFTA_SET_ELEM_FLAGS, unix.NFT_SET_ELEM_INTERVAL_END)
 	}
 	if entry.value == "" {
 		return
 	}
-	nest(e, unix.NFTA_SET_ELEM_DATA, func(e *netlink.AttributeEncoder) {
+	nfnetlink.Nest(e, unix.NFTA_SET_ELEM_DATA, func(e *netlink.AttributeEncoder) {
 		if chain, jumps := strings.CutPrefix(entry.value, "jump "); jumps {
-			nest(e, unix.NFTA_DATA_VERDICT, func(e *netlink.AttributeEncoder) {
+			nfnetlink.Nest(e, unix.NFTA_DATA_VERDICT, func(e *netlink.AttributeEncoder) {
 				e.Int32(unix.NFTA_VERDICT_CODE, unix.NFT_JUMP)
 				e.String(unix.NFTA_VERDICT_CHAIN, chain)
 			})
 		} else if text, isSize := strings.CutPrefix(entry.value, sizePrefix); isSize {
-			size, _ := strconv.ParseUint(text, 10, 16) // appendSizes has written it
+			size, _ := strconv.ParseUint(text, 10, 16) // appendTunnelSizes has written it
 			e.Uint16(unix.NFTA_DATA_VALUE, uint16(size))
 		} else if mark, err := strconv.ParseUint(entry.value, 10, 32); err == nil {
 			e.Bytes(unix.NFTA_DATA_VALUE, binary.NativeEndian.AppendUint32(nil, uint32(mark)))

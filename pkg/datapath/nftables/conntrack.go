@@ -12,6 +12,8 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 )
 
 // flow is a conntrack entry: the source and destination of packets in both directions. The ports
@@ -23,10 +25,10 @@ type flow struct {
 	tcpState           uint8 // only for TCP (linux/netfilter/nf_conntrack_tcp.h)
 }
 
-// forget removes the matching connections from the conntrack table of the calling thread's
-// namespace. A node may have millions of connections. So forget checks every connection as it
+// deleteFlows removes the matching connections from the conntrack table of the calling thread's
+// namespace. A node may have millions of connections. So deleteFlows checks every connection as it
 // arrives from the kernel, and stores only the matches.
-func forget(match func(flow) bool) error {
+func deleteFlows(match func(flow) bool) error {
 	// All requests share one socket, because opening and closing a socket takes milliseconds.
 	socket, err := nl.GetNetlinkSocketAt(netns.None(), netns.None(), unix.NETLINK_NETFILTER)
 	if err != nil {
@@ -35,7 +37,7 @@ func forget(match func(flow) bool) error {
 	defer socket.Close()
 	sockets := map[int]*nl.SocketHandle{unix.NETLINK_NETFILTER: {Socket: socket}}
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
-		if err := forgetFamily(family, sockets, match); err != nil {
+		if err := deleteFlowsOfFamily(family, sockets, match); err != nil {
 			return fmt.Errorf("remove connections from conntrack: %w (needed: module "+
 				"nf_conntrack_netlink)", err)
 		}
@@ -43,7 +45,7 @@ func forget(match func(flow) bool) error {
 	return nil
 }
 
-func forgetFamily(family uint8, sockets map[int]*nl.SocketHandle, match func(flow) bool) error {
+func deleteFlowsOfFamily(family uint8, sockets map[int]*nl.SocketHandle, match func(flow) bool) error {
 	request := func(operation, flags int) *nl.NetlinkRequest {
 		req := nl.NewNetlinkRequest(int(netlink.ConntrackTable)<<8|operation, flags)
 		req.Sockets = sockets
@@ -63,8 +65,8 @@ func forgetFamily(family uint8, sockets map[int]*nl.SocketHandle, match func(flo
 	for _, attributes := range matching {
 		req := request(nl.IPCTNL_MSG_CT_DELETE, unix.NLM_F_ACK)
 		req.AddRawData(attributes)
-		if _, err := req.Execute(unix.NETLINK_NETFILTER, 0); err != nil && !errors.Is(err,
-			fs.ErrNotExist) {
+		_, err := req.Execute(unix.NETLINK_NETFILTER, 0)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			failed = errors.Join(failed, err)
 		}
 	}
@@ -73,16 +75,16 @@ func forgetFamily(family uint8, sockets map[int]*nl.SocketHandle, match func(flo
 
 // parseFlow parses the attributes of a connection (linux/netfilter/nfnetlink_conntrack.h).
 func parseFlow(attributes []byte) (f flow) {
-	eachAttribute(attributes, func(kind uint16, value []byte) {
+	nfnetlink.EachAttribute(attributes, func(kind uint16, value []byte) {
 		switch kind {
 		case nl.CTA_TUPLE_ORIG:
 			f.proto, f.src, f.dst = parseTuple(value)
 		case nl.CTA_TUPLE_REPLY:
 			_, f.replySrc, f.replyDst = parseTuple(value)
 		case nl.CTA_PROTOINFO:
-			eachAttribute(value, func(kind uint16, value []byte) {
+			nfnetlink.EachAttribute(value, func(kind uint16, value []byte) {
 				if kind == nl.CTA_PROTOINFO_TCP {
-					eachAttribute(value, func(kind uint16, value []byte) {
+					nfnetlink.EachAttribute(value, func(kind uint16, value []byte) {
 						if kind == nl.CTA_PROTOINFO_TCP_STATE && len(value) > 0 {
 							f.tcpState = value[0]
 						}
@@ -98,10 +100,10 @@ func parseFlow(attributes []byte) (f flow) {
 func parseTuple(attributes []byte) (proto uint8, src, dst netip.AddrPort) {
 	var from, to netip.Addr
 	var ports [2]uint16
-	eachAttribute(attributes, func(kind uint16, value []byte) {
+	nfnetlink.EachAttribute(attributes, func(kind uint16, value []byte) {
 		switch kind {
 		case nl.CTA_TUPLE_IP:
-			eachAttribute(value, func(kind uint16, value []byte) {
+			nfnetlink.EachAttribute(value, func(kind uint16, value []byte) {
 				switch kind {
 				case nl.CTA_IP_V4_SRC, nl.CTA_IP_V6_SRC:
 					from, _ = netip.AddrFromSlice(value)
@@ -110,7 +112,7 @@ func parseTuple(attributes []byte) (proto uint8, src, dst netip.AddrPort) {
 				}
 			})
 		case nl.CTA_TUPLE_PROTO:
-			eachAttribute(value, func(kind uint16, value []byte) {
+			nfnetlink.EachAttribute(value, func(kind uint16, value []byte) {
 				switch {
 				case kind == nl.CTA_PROTO_NUM && len(value) > 0:
 					proto = value[0]
@@ -123,19 +125,4 @@ func parseTuple(attributes []byte) (proto uint8, src, dst netip.AddrPort) {
 		}
 	})
 	return proto, netip.AddrPortFrom(from, ports[0]), netip.AddrPortFrom(to, ports[1])
-}
-
-// eachAttribute calls visit for every netlink attribute (linux/netlink.h, struct nlattr), and
-// ignores a truncated attribute at the end.
-func eachAttribute(attributes []byte, visit func(kind uint16, value []byte)) {
-	for len(attributes) >= unix.SizeofNlAttr {
-		size := int(nl.NativeEndian().Uint16(attributes))
-		if size < unix.SizeofNlAttr || size > len(attributes) {
-			return
-		}
-		visit(nl.NativeEndian().Uint16(attributes[2:])&nl.NLA_TYPE_MASK,
-			attributes[unix.SizeofNlAttr:size])
-		attributes = attributes[min((size+unix.NLA_ALIGNTO-1)&^(unix.NLA_ALIGNTO-1),
-			len(attributes)):]
-	}
 }

@@ -11,37 +11,37 @@ import (
 
 // content is the part of the table that depends on the state.
 type content struct {
-	elements []element          // sorted, without duplicates
-	ranges   map[string]clients // by the chain of the source ranges
-	parts    []string           // of the layout, in its order
+	elements []element               // sorted, without duplicates
+	ranges   map[string]sourceRanges // by the chain of the source ranges
+	parts    []string                // of the layout, in its order
 }
 
 // partsOf returns the parts of the table that a state needs. A node without VIPs needs none, so its packets
 // meet no hook.
 func partsOf(s model.NodeState) (parts []string) {
 	tunnels := len(s.TunnelEndpoints)+len(s.PodTunnels) > 0
-	delegated := slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.ServiceProxyFrontends) > 0 })
-	internal := slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.InternalServiceProxyFrontends) > 0 })
+	serviceProxy := slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.ServiceProxyFrontends) > 0 })
+	internalTraffic := slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.InternalServiceProxyFrontends) > 0 })
 	for _, part := range []struct {
 		name   string
 		needed bool
 	}{
-		{"ranges", slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.SourceRanges) > 0 })},
+		{"source-ranges", slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.SourceRanges) > 0 })},
 		{"tunnels", tunnels},
 		{"transparent", len(s.PodTunnels) > 0},
-		// The loop shows that the kernel has conntrack zones.
+		// These rules need conntrack zones. If the policy loop works (s.Pods), the kernel has them.
 		{"hairpin", len(s.PodTunnels) > 0 && len(s.Pods) > 0 &&
 			slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.DeniedLocally) > 0 })},
-		{"trial", tunnels || s.Encapsulates},
-		{"beside", tunnels && s.OtherTunnels},
-		{"oversize", tunnels && s.TunnelMTU.FragmentFrom > 0},
-		{"routed", s.Multipath},
+		{"tunnel-probe", tunnels || s.Encapsulates},
+		{"other-tunnels", tunnels && s.OtherTunnels},
+		{"fragment", tunnels && s.TunnelMTU.FragmentFrom > 0},
+		{"pmtu", s.Multipath},
 		{"loop", len(s.Pods) > 0},
 		{"relay", s.UsesRelay},
-		{"delegated", internal || delegated}, // has the probes for host ports
-		{"internal", internal},
+		{"service-proxy", internalTraffic || serviceProxy}, // has the probes for host ports
+		{"internal-traffic", internalTraffic},
 		{"hostports", len(s.HostPortRedirects) > 0},
-		{"untracked", len(s.Untracked) > 0},
+		{"dsr-notrack", len(s.Untracked) > 0},
 	} {
 		if part.needed {
 			parts = append(parts, part.name)
@@ -50,11 +50,11 @@ func partsOf(s model.NodeState) (parts []string) {
 	if len(parts)+len(s.VIPs) == 0 {
 		return nil
 	}
-	return withBasic(parts)
+	return withBaseParts(parts)
 }
 
-// withBasic adds the parts that all others need.
-func withBasic(parts []string) []string {
+// withBaseParts adds the parts that all others need.
+func withBaseParts(parts []string) []string {
 	return slices.Concat([]string{"base"}, parts, []string{"hooks"})
 }
 
@@ -63,9 +63,9 @@ func contentOf(s model.NodeState) (content, error) {
 	return content{elements, rangesOf(s), partsOf(s)}, err
 }
 
-// changing returns the contents of the table for two states, without the unchanged VIPs. If source
+// changedContents returns the contents of the table for two states, without the unchanged VIPs. If source
 // ranges differ, their lists are complete, because many VIPs may share a list.
-func changing(from, to model.NodeState) (old, wanted content, err error) {
+func changedContents(from, to model.NodeState) (old, wanted content, err error) {
 	if from.Multipath != to.Multipath { // concerns the elements of all VIPs
 		old, err = contentOf(from)
 		if err == nil {
@@ -77,7 +77,8 @@ func changing(from, to model.NodeState) (old, wanted content, err error) {
 	before.Multipath, now.Multipath = from.Multipath, to.Multipath
 	var none model.VIP
 	for was, is := range to.VIPs.Since(from.VIPs) {
-		before.VIPs, now.VIPs = appendIfSet(before.VIPs, was), appendIfSet(now.VIPs, is)
+		before.VIPs = appendIfSet(before.VIPs, was)
+		now.VIPs = appendIfSet(now.VIPs, is)
 		if old.ranges == nil &&
 			!slices.Equal(cmp.Or(was, &none).SourceRanges, cmp.Or(is, &none).SourceRanges) {
 			old.ranges, wanted.ranges = rangesOf(from), rangesOf(to)
@@ -89,7 +90,8 @@ func changing(from, to model.NodeState) (old, wanted content, err error) {
 		before.PodTunnels, now.PodTunnels = nil, nil // one for each pod, and few change
 		for was, is := range model.Changes(onePerPod(from.PodTunnels), onePerPod(to.PodTunnels),
 			model.PodTunnel.Compare) {
-			before.PodTunnels, now.PodTunnels = appendIfSet(before.PodTunnels, was), appendIfSet(now.PodTunnels, is)
+			before.PodTunnels = appendIfSet(before.PodTunnels, was)
+			now.PodTunnels = appendIfSet(now.PodTunnels, is)
 		}
 	}
 	old.elements, err = elementsOf(before)
@@ -109,17 +111,17 @@ func appendIfSet[T comparable](list []T, item T) []T {
 
 // Equal reports whether two states need the same table.
 func Equal(a, b model.NodeState) bool {
-	old, wanted, err := changing(a, b)
-	return err == nil && wanted.minus(old).size() == 0
+	old, wanted, err := changedContents(a, b)
+	return err == nil && wanted.diffFrom(old).size() == 0
 }
 
 // rangesOf returns the source ranges of each chain.
-func rangesOf(s model.NodeState) map[string]clients {
-	chains := map[string]clients{}
+func rangesOf(s model.NodeState) map[string]sourceRanges {
+	chains := map[string]sourceRanges{}
 	name := rangesNames()
 	for _, vip := range s.VIPs {
 		for _, r := range vip.SourceRanges {
-			chains[name(r.Networks)] = clients{r.Networks, vip.Addr.Is4()}
+			chains[name(r.Networks)] = sourceRanges{r.Networks, vip.Addr.Is4()}
 		}
 	}
 	return chains
@@ -133,36 +135,43 @@ type difference struct {
 	replace   bool // begin with a table that has only empty sets
 	keptParts []string
 	newParts  []string
-	newRanges map[string]clients
+	newRanges map[string]sourceRanges
 	// emptied are the sets of networks that change. They get all their elements anew, because
 	// kernels differ in how they treat overlaps with networks that the same transaction deletes.
 	emptied       []string
 	deletes, adds []element
-	oldRanges     map[string]clients
+	oldRanges     map[string]sourceRanges
 	oldParts      []string
 }
 
-// minus returns the changes from an existing content to c.
-func (c content) minus(have content) (d difference) {
-	without := func(all, some map[string]clients) map[string]clients {
+// diffFrom returns the changes from an existing content to c.
+func (c content) diffFrom(have content) (d difference) {
+	without := func(all, removed map[string]sourceRanges) map[string]sourceRanges {
 		rest := maps.Clone(all)
-		maps.DeleteFunc(rest, func(chain string, _ clients) bool {
-			_, found := some[chain]
+		maps.DeleteFunc(rest, func(chain string, _ sourceRanges) bool {
+			_, found := removed[chain]
 			return found
 		})
 		return rest
 	}
-	d.newRanges, d.oldRanges = without(c.ranges, have.ranges), without(have.ranges, c.ranges)
-	d.newParts, d.oldParts = except(c.parts, have.parts), except(have.parts, c.parts)
+	d.newRanges = without(c.ranges, have.ranges)
+	d.oldRanges = without(have.ranges, c.ranges)
+	d.newParts = except(c.parts, have.parts)
+	d.oldParts = except(have.parts, c.parts)
 	d.keptParts = except(c.parts, d.newParts)
 	for old, wanted := range model.Pairs(have.elements, c.elements, element.compare) {
 		if len(old) == len(wanted) {
 			continue
 		}
-		if e := cmp.Or(cmp.Or(old...), cmp.Or(wanted...)); e.network.IsValid() {
-			d.emptied = append(d.emptied, e.set)
+		changed := old
+		if len(changed) == 0 {
+			changed = wanted
+		}
+		if changed[0].network.IsValid() {
+			d.emptied = append(d.emptied, changed[0].set)
 		} else {
-			d.deletes, d.adds = append(d.deletes, old...), append(d.adds, wanted...)
+			d.deletes = append(d.deletes, old...)
+			d.adds = append(d.adds, wanted...)
 		}
 	}
 	d.emptied = slices.Compact(d.emptied)
@@ -176,8 +185,8 @@ func (c content) minus(have content) (d difference) {
 	return d
 }
 
-func except(all, some []string) []string {
-	return slices.DeleteFunc(slices.Clone(all), func(name string) bool { return slices.Contains(some, name) })
+func except(all, removed []string) []string {
+	return slices.DeleteFunc(slices.Clone(all), func(name string) bool { return slices.Contains(removed, name) })
 }
 
 // size is the number of parts, chains, sets and elements that change.

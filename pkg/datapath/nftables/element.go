@@ -15,7 +15,7 @@ import (
 
 // Names of the sets and maps, for IPv4 and IPv6. The files in the directory rules explain them.
 const (
-	vips4, vips6, asked          = "vips4", "vips6", "asked6"
+	vips4, vips6, asked6         = "vips4", "vips6", "asked6"
 	exposed4, exposed6           = "exposed4", "exposed6"
 	services4, services6         = "services4", "services6"
 	restricted4, restricted6     = "restricted4", "restricted6"
@@ -42,12 +42,6 @@ const (
 	quoted4, quoted6             = "quoted4", "quoted6"
 	segments                     = "segments"
 	usedMarks, fitting           = "marks", "fitting"
-)
-
-// Chains that translate the source, for IPv4 and IPv6.
-var (
-	fromVIP    = [2]string{"fromvip4", "fromvip6"}
-	fromClient = [2]string{"fromclient4", "fromclient6"}
 )
 
 // element is an element of a set or map. Fields that the set does not have are zero.
@@ -91,7 +85,9 @@ func elementsOf(s model.NodeState) ([]element, error) {
 			}
 			elements = append(elements, frontendElement(f, services4, services6))
 		}
-		elements = appendTranslations(appendForwarding(appendAccess(elements, vip), vip), vip)
+		elements = appendAccess(elements, vip)
+		elements = appendForwarding(elements, vip)
+		elements = appendSNATs(elements, vip)
 		elements = appendRelayed(elements, vip)
 		if s.Multipath {
 			quoted := addressElement(vip.Addr, quoted4, quoted6)
@@ -105,20 +101,20 @@ func elementsOf(s model.NodeState) ([]element, error) {
 
 // openPorts returns the frontends of a VIP that clients may reach.
 func openPorts(vip *model.VIP) (open []model.Frontend) {
-	for _, server := range vip.VirtualServices {
-		if server.Mark == 0 {
-			open = append(open, server.Frontend)
+	for _, service := range vip.VirtualServices {
+		if service.Mark == 0 {
+			open = append(open, service.Frontend)
 		}
 	}
-	for _, receiver := range vip.DSRBackends {
-		open = append(open, receiver.Frontend)
+	for _, backend := range vip.DSRBackends {
+		open = append(open, backend.Frontend)
 	}
 	return append(open, vip.ServiceProxyFrontends...)
 }
 
 // appendAccess adds the elements that record a VIP, and say who may connect.
 func appendAccess(elements []element, vip *model.VIP) []element {
-	elements = append(elements, addressElement(vip.Addr, vips4, vips6), addressElement(vip.Addr, inner4, asked))
+	elements = append(elements, addressElement(vip.Addr, vips4, vips6), addressElement(vip.Addr, inner4, asked6))
 	if vip.Exposed {
 		elements = append(elements, addressElement(vip.Addr, exposed4, exposed6))
 	}
@@ -134,15 +130,16 @@ func appendAccess(elements []element, vip *model.VIP) []element {
 	return elements
 }
 
-// appendForwarding adds the elements for frontends that do more than masquerade. Packets that keep the
-// VIP may reach sockets of this node. TCP in tunnels gets smaller segments. A server with a mark gets
-// packets only while a backend takes new connections; otherwise IPVS finds the server by address.
+// appendForwarding adds the elements for frontends that do more than masquerade: DSR, tunnels and the service
+// proxy. DSR packets keep the VIP as destination, and may reach sockets of this node. TCP in tunnels gets a
+// smaller MSS. A virtual service with a firewall mark gets packets only while a backend takes new connections;
+// otherwise IPVS finds the virtual service by address.
 func appendForwarding(elements []element, vip *model.VIP) []element {
 	keepsVIP := func(b model.Backend) bool { return b.Forwarding != model.Masquerade }
-	for _, server := range vip.VirtualServices {
-		f := server.Frontend
+	for _, service := range vip.VirtualServices {
+		f := service.Frontend
 		if f.Mark == 0 {
-			if slices.ContainsFunc(server.Backends, keepsVIP) {
+			if slices.ContainsFunc(service.Backends, keepsVIP) {
 				elements = append(elements, frontendElement(f, sockets4, sockets6),
 					frontendElement(f, onesided4, onesided6))
 			}
@@ -156,7 +153,7 @@ func appendForwarding(elements []element, vip *model.VIP) []element {
 			elements = append(elements, frontendElement(f, onesided4, onesided6))
 		}
 		mark.value = fmt.Sprint(uint32(f.Mark))
-		if server.TakesConnections() {
+		if service.TakesConnections() {
 			elements = append(elements, mark)
 		}
 	}
@@ -171,37 +168,6 @@ func appendForwarding(elements []element, vip *model.VIP) []element {
 			frontendElement(r.Frontend, sockets4, sockets6))
 		if r.TunnelEndpoint.IsValid() {
 			elements = append(elements, frontendElement(r.Frontend, tunnelled4, tunnelled6))
-		}
-	}
-	return elements
-}
-
-// appendTranslations adds the elements that choose the source address for a backend. If a backend
-// of a VIP has two sources, the VIP takes precedence, because answers to the VIP always reach the
-// holder.
-func appendTranslations(elements []element, vip *model.VIP) []element {
-	seen := map[element]bool{}
-	for _, source := range []struct {
-		model.SNATSource
-		chains [2]string
-	}{{model.FromVIP, fromVIP}, {model.FromClient, fromClient}} {
-		for _, t := range vip.SNATs {
-			if t.Source != source.SNATSource {
-				continue
-			}
-			e := frontendElement(model.Frontend{Addr: t.VIP, Port: t.Backend.Port(), Proto: t.Proto},
-				translations4, translations6)
-			e.backend = t.Backend.Addr()
-			if seen[e] {
-				continue
-			}
-			seen[e] = true
-			e.value = "jump " + byFamily(t.VIP, source.chains[0], source.chains[1])
-			elements = append(elements, e)
-			if t.Source == model.FromClient {
-				elements = append(elements, element{set: byFamily(t.VIP, backends4, backends6),
-					addr: t.VIP, backend: e.backend})
-			}
 		}
 	}
 	return elements
@@ -230,18 +196,20 @@ func appendShared(elements []element, s model.Shared) []element {
 	}
 	for _, pod := range s.Pods {
 		elements = append(elements, addressElement(pod, pods4, pods6))
-		if origin, known := s.PodSourceIPs[pod]; known {
+		if sourceIP, known := s.PodSourceIPs[pod]; known {
 			elements = append(elements,
-				element{set: byFamily(pod, origins4, origins6), addr: pod, value: origin.String()},
-				element{set: byFamily(pod, pairs4, pairs6), addr: pod, backend: origin})
+				element{set: byFamily(pod, origins4, origins6), addr: pod, value: sourceIP.String()},
+				element{set: byFamily(pod, pairs4, pairs6), addr: pod, backend: sourceIP})
 		}
 	}
-	return appendSizes(appendUntracked(appendDetours(elements, s.HostPortRedirects), s.Untracked), s)
+	elements = appendHostPortRedirects(elements, s.HostPortRedirects)
+	elements = appendUntracked(elements, s.Untracked)
+	return appendTunnelSizes(elements, s)
 }
 
-// appendSizes adds the elements that limit the packets in tunnels. A segment leaves room for the longest
+// appendTunnelSizes adds the elements that limit the packets in tunnels. A segment leaves room for the longest
 // header of a tunnel (IPv6, 40 bytes), and for the IP and TCP headers of its own packet.
-func appendSizes(elements []element, s model.Shared) []element {
+func appendTunnelSizes(elements []element, s model.Shared) []element {
 	segment := func(family uint8, mtu, headers int) element {
 		return element{set: segments, proto: family, value: fmt.Sprint(sizePrefix, cmp.Or(mtu, model.EthernetMTU)-40-headers)}
 	}
@@ -258,9 +226,9 @@ func appendSizes(elements []element, s model.Shared) []element {
 // sizePrefix begins the value of an element that is a number of two bytes.
 const sizePrefix = "size "
 
-// onePerPod leaves out further nodes of a pod. The kernel would refuse the whole transaction.
-func onePerPod(carriers []model.PodTunnel) []model.PodTunnel {
-	return slices.CompactFunc(slices.Clone(carriers), func(a, b model.PodTunnel) bool { return a.Pod == b.Pod })
+// onePerPod keeps the first tunnel of each pod. The kernel would refuse the whole transaction for a duplicate key.
+func onePerPod(tunnels []model.PodTunnel) []model.PodTunnel {
+	return slices.CompactFunc(slices.Clone(tunnels), func(a, b model.PodTunnel) bool { return a.Pod == b.Pod })
 }
 
 // markKey returns a mark in the form of an address: both have 4 bytes.

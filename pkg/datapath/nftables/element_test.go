@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-var objects = slices.DeleteFunc(slices.Clone(mainLayout.objects), func(o object) bool { return o.timed })
+var objects = slices.DeleteFunc(slices.Clone(mainLayout.setInfos), func(o setInfo) bool { return o.timed })
 
 // attributesOf returns the attributes of an element as the kernel lists them.
 func attributesOf(t testing.TB, key []byte) []byte {
@@ -33,16 +33,16 @@ func TestElementKeysAreDecodedAsEncoded(t *testing.T) {
 	}
 	for _, e := range elements {
 		if e.network.IsValid() {
-			continue // see bordersOf
+			continue // see intervalOf
 		}
 		attributes := attributesOf(t, e.key())
-		got, _, ok := mainLayout.named(e.set)[0].parse(attributes)
+		got, _, ok := mainLayout.setsNamed(e.set)[0].parse(attributes)
 		e.value = ""
 		if !ok || got != e {
 			t.Errorf("%v is decoded as %v, valid %v", e, got, ok)
 		}
 		for _, key := range [][]byte{nil, e.key()[:max(len(e.key())-4, 0)], append(e.key(), 0, 0, 0, 0)} {
-			if got, _, ok := mainLayout.named(e.set)[0].parse(attributesOf(t, key)); ok {
+			if got, _, ok := mainLayout.setsNamed(e.set)[0].parse(attributesOf(t, key)); ok {
 				t.Errorf("set %s: the invalid key %x is decoded as %v", e.set, key, got)
 			}
 		}

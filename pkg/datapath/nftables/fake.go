@@ -21,18 +21,19 @@ type Fake struct {
 	err    error
 	refuse func(model.NodeState) error
 
-	hostPorts []model.Frontend
-	diverted  []netip.Addr
-	restarted []model.Frontend
-	died      []model.DeadBackend
-	taken     map[netip.Addr][]netip.Addr
+	hostPorts    []model.Frontend
+	flushedVIPs  []netip.Addr
+	flushedUDP   []model.Frontend
+	deadBackends []model.DeadBackend
+	takeovers    map[netip.Addr][]netip.Addr
 }
 
 // NewFake returns a host without the table, or with a table of the given state.
 func NewFake(state ...model.NodeState) *Fake {
-	f := &Fake{taken: map[netip.Addr][]netip.Addr{}}
+	f := &Fake{takeovers: map[netip.Addr][]netip.Addr{}}
 	for _, s := range state {
-		f.exists, f.state = true, s
+		f.exists = true
+		f.state = s
 		f.have, f.err = elementsOf(s)
 	}
 	return f
@@ -95,7 +96,13 @@ func (f *Fake) Writes() int {
 func (f *Fake) Vanish() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.exists, f.have, f.state = false, nil, model.NodeState{}
+	f.removeTable()
+}
+
+func (f *Fake) removeTable() {
+	f.exists = false
+	f.have = nil
+	f.state = model.NodeState{}
 }
 
 // Intact behaves like Table.Intact.
@@ -129,8 +136,8 @@ func (f *Fake) Owned(context.Context) ([]netip.Addr, error) {
 
 // Marks behaves like Table.Marks.
 func (f *Fake) Marks() (marks []model.Mark, err error) {
-	for _, server := range f.State().VIPs.VirtualServices() {
-		marks = appendIfSet(marks, server.Mark)
+	for _, service := range f.State().VIPs.VirtualServices() {
+		marks = appendIfSet(marks, service.Mark)
 	}
 	return marks, nil
 }
@@ -163,7 +170,9 @@ func (f *Fake) write(want model.NodeState) (changed bool, err error) {
 	if err := f.check(want); err != nil {
 		return false, err
 	}
-	f.exists, f.have, f.state = true, wanted, want
+	f.exists = true
+	f.have = wanted
+	f.state = want
 	f.writes++
 	return true, nil
 }
@@ -172,15 +181,15 @@ func (f *Fake) write(want model.NodeState) (changed bool, err error) {
 func (f *Fake) RecordTakeovers(from map[netip.Addr][]netip.Addr) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	maps.Copy(f.taken, from)
+	maps.Copy(f.takeovers, from)
 	return nil
 }
 
-// Taken returns the VIPs of all calls of Take.
+// Taken returns the VIPs of all calls of RecordTakeovers.
 func (f *Fake) Taken() map[netip.Addr][]netip.Addr {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return maps.Clone(f.taken)
+	return maps.Clone(f.takeovers)
 }
 
 // FirewallUsesConntrack behaves like Table.FirewallUsesConntrack on a node without a firewall.
@@ -213,22 +222,22 @@ func (f *Fake) HostPorts(probes []model.Frontend) ([]model.Frontend, error) {
 func (f *Fake) FlushLocalConnections(vips []netip.Addr) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.diverted = append(f.diverted, vips...)
+	f.flushedVIPs = append(f.flushedVIPs, vips...)
 	return f.err
 }
 
-// Diverted returns the VIPs of all calls of Divert.
+// Diverted returns the VIPs of all calls of FlushLocalConnections.
 func (f *Fake) Diverted() []netip.Addr {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.diverted)
+	return slices.Clone(f.flushedVIPs)
 }
 
 // ForgetUnanswered records the backends.
 func (f *Fake) ForgetUnanswered(dead []model.DeadBackend) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.died = append(f.died, dead...)
+	f.deadBackends = append(f.deadBackends, dead...)
 	return f.err
 }
 
@@ -236,22 +245,22 @@ func (f *Fake) ForgetUnanswered(dead []model.DeadBackend) error {
 func (f *Fake) Died() []model.DeadBackend {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.died)
+	return slices.Clone(f.deadBackends)
 }
 
 // FlushUDPFlows records the frontends.
 func (f *Fake) FlushUDPFlows(frontends []model.Frontend) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.restarted = append(f.restarted, frontends...)
+	f.flushedUDP = append(f.flushedUDP, frontends...)
 	return f.err
 }
 
-// Restarted returns the frontends of all calls of Restart.
+// Restarted returns the frontends of all calls of FlushUDPFlows.
 func (f *Fake) Restarted() []model.Frontend {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.restarted)
+	return slices.Clone(f.flushedUDP)
 }
 
 // Delete behaves like Table.Delete.
@@ -264,6 +273,7 @@ func (f *Fake) Delete(context.Context) error {
 	if f.exists {
 		f.writes++
 	}
-	f.exists, f.synced, f.have, f.state = false, false, nil, model.NodeState{}
+	f.removeTable()
+	f.synced = false
 	return nil
 }

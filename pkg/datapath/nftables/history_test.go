@@ -58,7 +58,7 @@ func randomVIP(random *rand.Rand, addr netip.Addr) *model.VIP {
 	vip := &model.VIP{Addr: addr}
 	for _, port := range []uint16{80, 443} {
 		f := model.Frontend{Addr: addr, Port: port, Proto: []model.Protocol{model.TCP, model.UDP}[random.IntN(2)]}
-		vip.VirtualServices = append(vip.VirtualServices, servers(model.Forwarding(random.IntN(3)), f)...)
+		vip.VirtualServices = append(vip.VirtualServices, virtualServices(model.Forwarding(random.IntN(3)), f)...)
 		vip.SNATs = append(vip.SNATs, model.SNAT{
 			VIP: addr, Proto: f.Proto, Backend: netip.AddrPortFrom(addr.Next(), 8080), Source: model.SNATSource(random.IntN(3)),
 		})
@@ -72,7 +72,7 @@ func randomVIP(random *rand.Rand, addr netip.Addr) *model.VIP {
 			networks = append(networks, p.String())
 		}
 		if len(networks) > 0 {
-			vip.SourceRanges = append(vip.SourceRanges, from(f, networks...)...)
+			vip.SourceRanges = append(vip.SourceRanges, rangesFrom(f, networks...)...)
 		}
 	}
 	return vip
@@ -80,7 +80,7 @@ func randomVIP(random *rand.Rand, addr netip.Addr) *model.VIP {
 
 func TestOnlyElementsOfTheChangedVIPAreCompared(t *testing.T) {
 	all := benchLists(10)
-	have, want, err := changing(all, model.NodeState{VIPs: all.VIPs[1:9]})
+	have, want, err := changedContents(all, model.NodeState{VIPs: all.VIPs[1:9]})
 	if err != nil || len(have.elements) != 10 || len(want.elements) != 0 { // vips4, inner4, services4, restricted4, sources4
 		t.Errorf("%v and %v are compared, want five elements of each removed VIP: %v", have.elements, want.elements, err)
 	}

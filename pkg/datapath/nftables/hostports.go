@@ -15,9 +15,9 @@ import (
 )
 
 // Host ports are rules of iptables, of iptables-legacy or of nftables, in any form. So the package reads none of
-// them. It lets the first packet of a connection arrive on lo, and rules/delegated.nft records where it would go.
+// them. It lets the first packet of a connection arrive on lo, and rules/service-proxy.nft records where it would go.
 
-// Names of the sets and maps of rules/delegated.nft and rules/hostports.nft.
+// Names of the sets and maps of rules/service-proxy.nft and rules/hostports.nft.
 const (
 	hostPorts4, hostPorts6 = "hostports4", "hostports6"
 	detoured4, detoured6   = "detoured4", "detoured6"
@@ -29,15 +29,15 @@ const (
 // HostPorts sends a probe to each of some ports of this node. It returns the ports that other programs have lately
 // translated, sorted, each with the new destination as its address. A result may come only with the next call.
 //
-// Probes need a table with a delegated frontend. The first call with probes must be in a thread of the namespace.
+// Probes need a table with a frontend of the service proxy. The first call with probes must be in a thread of the namespace.
 // HostPorts may run at the same time as the other methods.
 func (t *Table) HostPorts(probes []model.Frontend) (found []model.Frontend, err error) {
 	for _, probe := range probes {
-		if err := t.prober.send(probe); err != nil {
+		if err := t.hostPortProber.send(probe); err != nil {
 			return nil, fmt.Errorf("look for a host port at %s: %w", netip.AddrPortFrom(probe.Addr, probe.Port), err)
 		}
 	}
-	elements, err := t.recorded(hostPorts4, hostPorts6)
+	elements, err := t.ownedElements(hostPorts4, hostPorts6)
 	for _, e := range elements {
 		for proto, number := range protocols {
 			if number == e.proto {
@@ -48,13 +48,13 @@ func (t *Table) HostPorts(probes []model.Frontend) (found []model.Frontend, err 
 	return model.Sorted(found, model.Frontend.Compare), err
 }
 
-// prober keeps its socket, because closing a packet socket takes milliseconds.
-type prober struct {
+// hostPortProber keeps its socket, because closing a packet socket takes milliseconds.
+type hostPortProber struct {
 	mu     sync.Mutex
 	socket *os.File
 }
 
-func (p *prober) send(to model.Frontend) error {
+func (p *hostPortProber) send(to model.Frontend) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.socket == nil {
@@ -86,7 +86,7 @@ func probeFor(to model.Frontend) []byte {
 	return append(header, payload...)
 }
 
-// firstSegment returns what conntrack takes for the begin of a connection. Both ports are the frontend's.
+// firstSegment returns what conntrack takes for the first packet of a connection. Both ports are the frontend's.
 func firstSegment(to model.Frontend, addresses []byte) []byte {
 	segment := binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint16(nil, to.Port), to.Port)
 	checksumAt := 6
@@ -96,7 +96,8 @@ func firstSegment(to model.Frontend, addresses []byte) []byte {
 		binary.LittleEndian.PutUint32(segment[8:], crc32.Checksum(segment, crc32.MakeTable(crc32.Castagnoli)))
 		return segment
 	case model.TCP: // a SYN
-		segment, checksumAt = append(segment, 0, 0, 0, 0, 0, 0, 0, 0, 0x50, 0x02, 1, 0, 0, 0, 0, 0), 16
+		segment = append(segment, 0, 0, 0, 0, 0, 0, 0, 0, 0x50, 0x02, 1, 0, 0, 0, 0, 0)
+		checksumAt = 16
 	case model.UDP:
 		segment = append(segment, 0, 8, 0, 0)
 	}
@@ -114,18 +115,21 @@ func checksum(data []byte) uint16 {
 	return ^uint16(sum % 0xffff)
 }
 
-// appendDetours adds the elements that keep connections of the service proxy from host ports.
-func appendDetours(elements []element, detours []model.HostPortRedirect) []element {
-	for _, d := range detours {
-		for _, stranger := range d.HostPortPods {
-			elements = append(elements, element{set: byFamily(d.Addr, strangers4, strangers6), addr: d.Addr, backend: stranger})
+// appendHostPortRedirects adds the elements that redirect connections of the service proxy to a NodePort, past a host port
+// with the same number.
+func appendHostPortRedirects(elements []element, redirects []model.HostPortRedirect) []element {
+	for _, r := range redirects {
+		for _, pod := range r.HostPortPods {
+			elements = append(elements, element{set: byFamily(r.Addr, strangers4, strangers6), addr: r.Addr, backend: pod})
 		}
-		if d.NodePort == 0 {
+		if r.NodePort == 0 {
 			continue
 		}
-		port, node := frontendElement(d.Frontend, nodePorts4, nodePorts6), addressElement(d.Addr, nodes4, nodes6)
-		port.value, node.value = fmt.Sprint(sizePrefix, d.NodePort), d.Node.String()
-		elements = append(elements, frontendElement(d.Frontend, detoured4, detoured6), port, node)
+		port := frontendElement(r.Frontend, nodePorts4, nodePorts6)
+		port.value = fmt.Sprint(sizePrefix, r.NodePort)
+		node := addressElement(r.Addr, nodes4, nodes6)
+		node.value = r.Node.String()
+		elements = append(elements, frontendElement(r.Frontend, detoured4, detoured6), port, node)
 	}
 	return elements
 }

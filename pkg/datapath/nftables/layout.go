@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 )
 
 //go:generate go -C rules run ./compile
@@ -29,28 +31,29 @@ type layout struct {
 	comment string
 	// version is a hash of the text. The comment of every rule contains the version. The kernel lists
 	// rules in a form of its own, so a comparison with the messages here is impossible.
-	version string
-	sets    []message // of all parts: a set without rules costs nothing
-	objects []object
-	parts   []*part
+	version  string
+	sets     []message // of all parts: a set without rules costs nothing
+	setInfos []setInfo
+	parts    []*part
 	// readOnly says that no rule writes into a header.
 	readOnly bool
 }
 
-// part is a group of rules that come and go together. Parts may share a chain, but each has one of its own.
+// part is a file of the directory rules: a group of rules that are added and removed together. Parts may share a
+// chain, but each has one of its own.
 type part struct {
-	name     string
-	declared []message // its chains
-	messages []message // its rules, and their anonymous sets
-	chains   []string
-	rules    map[string][]string // the comments of each chain's rules
+	name          string
+	chainMessages []message // its chains
+	messages      []message // its rules, and their anonymous sets
+	chains        []string
+	rules         map[string][]string // the comments of each chain's rules
 }
 
 // message is a request of nft (linux/netfilter/nf_tables.h, nf_tables_msg_types).
 type message struct {
 	kind       uint16
 	attributes []byte
-	idle       bool // a rule that does nothing: see withoutWrites
+	noop       bool // a rule that does nothing: see withoutWrites
 }
 
 // readLayout reads a file of the command compile. A test checks that the file is complete.
@@ -58,13 +61,16 @@ func readLayout(compiled, comment string) *layout {
 	l := &layout{comment: comment}
 	for line := range strings.Lines(compiled) {
 		first, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
-		if first == "source" {
+		switch first {
+		case "source":
 			l.version = rest[:8]
-		} else if first == "part" {
+		case "part":
 			l.parts = append(l.parts, &part{name: rest, rules: map[string][]string{}})
-		} else if kind, err := strconv.ParseUint(first, 10, 8); err == nil {
-			attributes, _ := hex.DecodeString(rest)
-			l.add(message{kind: uint16(kind), attributes: attributes})
+		default:
+			if kind, err := strconv.ParseUint(first, 10, 8); err == nil {
+				attributes, _ := hex.DecodeString(rest)
+				l.add(message{kind: uint16(kind), attributes: attributes})
+			}
 		}
 	}
 	return l
@@ -75,36 +81,36 @@ func (l *layout) add(m message) {
 	p := l.parts[len(l.parts)-1]
 	switch m.kind {
 	case unix.NFT_MSG_NEWSET:
-		if flags := numberOf(attribute(m.attributes, unix.NFTA_SET_FLAGS)); flags&unix.NFT_SET_ANONYMOUS == 0 {
+		if flags := nfnetlink.Number(m.attributes, unix.NFTA_SET_FLAGS); flags&unix.NFT_SET_ANONYMOUS == 0 {
 			l.sets = append(l.sets, m)
-			if o := objectOf(m.attributes, flags); o.name != savedSet {
-				l.objects = append(l.objects, o)
+			if o := parseSetInfo(m.attributes, flags); o.name != savedSet {
+				l.setInfos = append(l.setInfos, o)
 			}
 			return
 		}
 	case unix.NFT_MSG_NEWCHAIN:
-		p.chains = append(p.chains, textOf(attribute(m.attributes, unix.NFTA_CHAIN_NAME)))
-		p.declared = append(p.declared, m)
+		p.chains = append(p.chains, nfnetlink.String(m.attributes, unix.NFTA_CHAIN_NAME))
+		p.chainMessages = append(p.chainMessages, m)
 		return
 	case unix.NFT_MSG_NEWRULE:
-		chain := textOf(attribute(m.attributes, unix.NFTA_RULE_CHAIN))
-		p.rules[chain] = append(p.rules[chain], l.stamp(commentOf(m.attributes)))
+		chain := nfnetlink.String(m.attributes, unix.NFTA_RULE_CHAIN)
+		p.rules[chain] = append(p.rules[chain], l.versionedComment(commentOf(m.attributes)))
 	}
 	p.messages = append(p.messages, m)
 }
 
-// stamp returns the comment of a rule in the kernel.
-func (l *layout) stamp(purpose string) string {
+// versionedComment returns the comment of a rule in the kernel, such as "open ports (rules d2844441)".
+func (l *layout) versionedComment(purpose string) string {
 	return fmt.Sprintf("%s (rules %s)", purpose, l.version)
 }
 
-// named returns some sets and maps.
-func (l *layout) named(names ...string) []object {
-	return slices.DeleteFunc(slices.Clone(l.objects), func(o object) bool { return !slices.Contains(names, o.name) })
+// setsNamed returns the sets and maps with the given names.
+func (l *layout) setsNamed(names ...string) []setInfo {
+	return slices.DeleteFunc(slices.Clone(l.setInfos), func(o setInfo) bool { return !slices.Contains(names, o.name) })
 }
 
-// among returns the parts that are in one of the lists, in the order of the layout.
-func (l *layout) among(lists ...[]string) []*part {
+// partsIn returns the parts that are in one of the lists, in the order of the layout.
+func (l *layout) partsIn(lists ...[]string) []*part {
 	names := slices.Concat(lists...)
 	return slices.DeleteFunc(slices.Clone(l.parts), func(p *part) bool { return !slices.Contains(names, p.name) })
 }
@@ -137,18 +143,19 @@ func (l *layout) recognize(rules map[string][]string) (have content, intact bool
 			have.parts = append(have.parts, p.name)
 		}
 	}
-	have.ranges = map[string]clients{}
-	expected := rulesOf(l.among(have.parts))
+	have.ranges = map[string]sourceRanges{}
+	expected := rulesOf(l.partsIn(have.parts))
 	for chain := range rules {
 		if strings.HasPrefix(chain, rangesPrefix) {
-			have.ranges[chain], expected[chain] = clients{}, []string{l.stamp(rangesPurpose)}
+			have.ranges[chain] = sourceRanges{}
+			expected[chain] = []string{l.versionedComment(rangesComment)}
 		}
 	}
 	return have, maps.EqualFunc(rules, expected, slices.Equal)
 }
 
-// object is a set or a map.
-type object struct {
+// setInfo is a set or a map.
+type setInfo struct {
 	name     string
 	fields   []field // of the key
 	values   field   // of a map
@@ -183,16 +190,16 @@ func (f field) size() int {
 	return 4
 }
 
-func objectOf(attributes []byte, flags uint64) object {
-	o := object{
-		name:     textOf(attribute(attributes, unix.NFTA_SET_NAME)),
-		values:   field(numberOf(attribute(attributes, unix.NFTA_SET_DATA_TYPE))),
+func parseSetInfo(attributes []byte, flags uint64) setInfo {
+	o := setInfo{
+		name:     nfnetlink.String(attributes, unix.NFTA_SET_NAME),
+		values:   field(nfnetlink.Number(attributes, unix.NFTA_SET_DATA_TYPE)),
 		networks: flags&unix.NFT_SET_INTERVAL != 0, timed: flags&unix.NFT_SET_TIMEOUT != 0,
 	}
-	for key := numberOf(attribute(attributes, unix.NFTA_SET_KEY_TYPE)); key != 0; key >>= 6 {
+	for key := nfnetlink.Number(attributes, unix.NFTA_SET_KEY_TYPE); key != 0; key >>= 6 {
 		o.fields = slices.Insert(o.fields, 0, field(key&0x3f))
 	}
-	if o.fields[0] == numberField && numberOf(attribute(attributes, unix.NFTA_SET_KEY_LEN)) == 16 {
+	if o.fields[0] == numberField && nfnetlink.Number(attributes, unix.NFTA_SET_KEY_LEN) == 16 {
 		o.fields[0] = ipv6Field
 	}
 	return o

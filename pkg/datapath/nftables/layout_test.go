@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/fairlead/fairlead/pkg/datapath/firewall"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -57,6 +58,16 @@ func TestKernelTablesWithoutVIPsHaveNoChains(t *testing.T) {
 		}
 		if chains := nft(t, "list chains"); strings.Contains(chains, "chain") != (len(state.VIPs) > 0) {
 			t.Errorf("with %d VIPs there are these chains:\n%s", len(state.VIPs), chains)
+		}
+	}
+}
+
+func TestKernelOwnChainsAreNoDropChains(t *testing.T) {
+	table, _ := realTable(t)
+	synced(t, table, example)
+	for _, hook := range []string{"input", "forward"} {
+		if found, err := firewall.DropChains(t.Context(), hook); len(found) > 0 || err != nil {
+			t.Errorf("hook %s: found %v; error %v", hook, found, err)
 		}
 	}
 }

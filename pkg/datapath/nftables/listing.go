@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 )
 
 // Listing is the part of a table that depends on the state, in the words of nft.
@@ -32,10 +34,14 @@ func (f *Fake) List() Listing {
 		Ranges: map[string]string{},
 	}
 	for _, e := range f.have {
-		out.Elements[e.set] = append(out.Elements[e.set], mainLayout.named(e.set)[0].format(e))
+		out.Elements[e.set] = append(out.Elements[e.set], mainLayout.setsNamed(e.set)[0].format(e))
 	}
 	for chain, c := range rangesOf(f.state) {
-		out.Ranges[chain] = fmt.Sprintf("%s saddr { %s } accept", map[bool]string{true: "ip", false: "ip6"}[c.ipv4],
+		family := "ip6"
+		if c.ipv4 {
+			family = "ip"
+		}
+		out.Ranges[chain] = fmt.Sprintf("%s saddr { %s } accept", family,
 			strings.ReplaceAll(strings.Trim(fmt.Sprint(c.networks.Prefixes()), "[]"), " ", ", "))
 	}
 	return out
@@ -53,20 +59,27 @@ func (l Listing) String() string {
 	return text
 }
 
-func (o object) format(e element) string {
+// The words of nft for the numbers of address families and protocols.
+var (
+	familyKeywords   = map[uint8]string{2: "ipv4", 10: "ipv6"}
+	protocolKeywords = map[uint8]string{6: "tcp", 17: "udp", 132: "sctp"}
+)
+
+// format returns an element as nft lists it.
+func (o setInfo) format(e element) string {
 	var key []string
 	for i, f := range o.fields {
 		switch {
 		case o.networks:
 			key = append(key, e.network.String())
 		case f == familyField:
-			key = append(key, map[uint8]string{2: "ipv4", 10: "ipv6"}[e.proto])
+			key = append(key, familyKeywords[e.proto])
 		case f == protocolField:
-			key = append(key, map[uint8]string{6: "tcp", 17: "udp", 132: "sctp"}[e.proto])
+			key = append(key, protocolKeywords[e.proto])
 		case f == portField:
 			key = append(key, fmt.Sprint(e.port))
 		case f == linkField:
-			key = append(key, fmt.Sprintf("%q", textOf(e.addr.AsSlice())))
+			key = append(key, fmt.Sprintf("%q", nfnetlink.String(e.addr.AsSlice())))
 		case f == markField:
 			key = append(key, fmt.Sprintf("%#x", binary.NativeEndian.Uint32(e.addr.AsSlice())))
 		case i > 0:

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // nft must list the elements as they are meant.
@@ -15,7 +17,7 @@ func TestKernelElementsAreReadableForNft(t *testing.T) {
 	listed := strings.Join(strings.Fields(ruleset(t)), " ")
 	for _, want := range []string{
 		"10.0.0.100 . udp . 53", "fd00::100 . sctp . 36412", "{ 10.244.0.0/16 }", `"bond0.100"`,
-		"10.244.2.2 : 10.0.0.2", "10.0.0.100 . 10.0.0.1 . tcp . 80 : jump fromvip4",
+		"10.244.2.2 : 10.0.0.2", "10.0.0.100 . 10.0.0.1 . tcp . 80 : jump snat-to-vip4",
 		fmt.Sprintf("10.0.0.100 . tcp . 80 : %#x", uint32(web4.Outside().Mark)),
 		"ip saddr { 192.0.2.0/24, 198.51.100.7 } accept", "ip6 saddr 2001:db8::/32 accept", "ipv4 : 1420",
 	} {
@@ -29,4 +31,17 @@ func TestKernelElementsAreReadableForNft(t *testing.T) {
 		t.Fatal(err)
 	}
 	nft(t, "-f", saved)
+}
+
+func TestKernelTableTellsWhichFrontendsAreOpen(t *testing.T) {
+	table, _ := realTable(t)
+	synced(t, table, example)
+	for _, service := range example.VIPs.VirtualServices() {
+		for port, want := range map[uint16]bool{service.Port: true, 1: false} {
+			frontend := model.Frontend{Addr: service.Addr, Port: port, Proto: service.Proto}
+			if open, err := table.Opens(frontend); open != want || err != nil {
+				t.Errorf("%s: open %v, want %v; error %v", frontend.Name(), open, want, err)
+			}
+		}
+	}
 }

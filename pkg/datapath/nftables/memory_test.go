@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 )
 
 // memory is a table in memory. Like the kernel it refuses a whole transaction for one wrong request.
@@ -15,14 +17,14 @@ type memory struct {
 }
 
 func (m *memory) rules() (map[string][]string, error) {
-	rules := rulesOf(mainLayout.among(m.parts))
+	rules := rulesOf(mainLayout.partsIn(m.parts))
 	for chain := range m.ranges {
-		rules[chain] = []string{mainLayout.stamp(rangesPurpose)}
+		rules[chain] = []string{mainLayout.versionedComment(rangesComment)}
 	}
 	return rules, nil
 }
 
-func (m *memory) elements(of object) ([]element, error) {
+func (m *memory) elements(of setInfo) ([]element, error) {
 	if !m.exists {
 		return nil, fs.ErrNotExist
 	}
@@ -31,8 +33,8 @@ func (m *memory) elements(of object) ([]element, error) {
 
 func (m *memory) contains(string, []byte) (bool, error) { return false, nil }
 
-func (m *memory) change(_ *layout, d difference, how outcome) error {
-	next := memory{exists: d.replace, content: content{ranges: map[string]clients{}}}
+func (m *memory) change(_ *layout, d difference, how commitMode) error {
+	next := memory{exists: d.replace, content: content{ranges: map[string]sourceRanges{}}}
 	if !d.replace && !d.remove {
 		if !m.exists {
 			return fs.ErrNotExist
@@ -79,7 +81,7 @@ func (m *memory) lines() (lines []string) {
 	for _, e := range m.content.elements {
 		line := fmt.Sprintln(e.set, e.addr, e.backend, e.network, e.proto, e.port, ":", e.value)
 		if e.set == uplinks || e.set == podLinks {
-			line = e.set + " " + textOf(e.addr.AsSlice())
+			line = e.set + " " + nfnetlink.String(e.addr.AsSlice())
 		}
 		lines = append(lines, unset.Replace(line))
 	}
@@ -92,24 +94,24 @@ var unset = strings.NewReplacer(" invalid IP", "", " invalid Prefix", "", " 0 0"
 
 // counting counts the transactions, and how often the table was read.
 type counting struct {
-	direct
+	tableIO
 	runs, reads int
 }
 
 func (c *counting) rules() (map[string][]string, error) {
 	c.reads++
-	return c.direct.rules()
+	return c.tableIO.rules()
 }
 
-func (c *counting) change(l *layout, d difference, how outcome) error {
+func (c *counting) change(l *layout, d difference, how commitMode) error {
 	c.runs++
-	return c.direct.change(l, d, how)
+	return c.tableIO.change(l, d, how)
 }
 
 func newFake() (*Table, *counting, *memory) {
 	fake := &memory{}
-	count := &counting{direct: fake}
+	count := &counting{tableIO: fake}
 	forget := func(func(flow) bool) error { return nil }
 	return &Table{&table{name: DefaultTable, layout: mainLayout, kernel: count,
-		guard: guard{marks: &fakeMarks{}}, forget: forget}}, count, fake
+		changeDetector: changeDetector{fingerprints: &fakeFingerprints{}}, deleteFlows: forget}}, count, fake
 }

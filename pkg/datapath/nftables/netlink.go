@@ -7,28 +7,27 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"sync"
-	"time"
 
 	"github.com/google/nftables/userdata"
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 )
 
 // kernel reads and changes a table by netlink.
 type kernel struct {
 	table    string
+	queries  *nfnetlink.Conn
 	writes   *netlink.Conn
-	capacity int        // of the buffer of writes, in bytes
-	mu       sync.Mutex // held from a request until its last answer
-	queries  *netlink.Conn
+	capacity int // of the send buffer of writes, in bytes
 }
 
 // openKernel opens sockets for an inet table in the calling thread's namespace.
 func openKernel(table string) (*kernel, error) {
-	queries, err := netlink.Dial(unix.NETLINK_NETFILTER, nil)
+	queries, err := nfnetlink.Dial()
 	if err != nil {
-		return nil, fmt.Errorf("open a netlink socket for nftables: %w", err)
+		return nil, err
 	}
 	writes, err := netlink.Dial(unix.NETLINK_NETFILTER, nil)
 	if err != nil {
@@ -39,114 +38,38 @@ func openKernel(table string) (*kernel, error) {
 	return &kernel{table: table, writes: writes, capacity: 64 << 10, queries: queries}, nil
 }
 
-func (k *kernel) close() { _, _ = k.writes.Close(), k.queries.Close() }
-
-// text is a string attribute of a request.
-type text struct {
-	kind  uint16
-	value string
-}
-
-// nfgenmsg is the length of struct nfgenmsg (linux/netfilter/nfnetlink.h). The attributes follow
-// this struct.
-const nfgenmsg = 4
-
-// query sends a request and calls visit with the attributes of each answer.
-func (k *kernel) query(
-	message uint16, family byte, flags netlink.HeaderFlags, visit func([]byte), texts ...text,
-) error {
-	encoder := netlink.NewAttributeEncoder()
-	for _, t := range texts {
-		encoder.String(t.kind, t.value)
-	}
-	attributes, err := encoder.Encode()
-	if err != nil {
-		return err
-	}
-	return k.ask(message, family, flags, visit, attributes)
-}
-
-// ask is like query, with encoded attributes.
-func (k *kernel) ask(
-	message uint16, family byte, flags netlink.HeaderFlags, visit func([]byte), attributes []byte,
-) error {
-	answers, err := k.exchange(netlink.Message{
-		Header: netlink.Header{Type: netlink.HeaderType(unix.NFNL_SUBSYS_NFTABLES<<8 | message),
-			Flags: netlink.Request | flags},
-		Data: append([]byte{family, unix.NFNETLINK_V0, 0, 0}, attributes...),
-	})
-	for _, answer := range answers {
-		if len(answer.Data) >= nfgenmsg {
-			visit(answer.Data[nfgenmsg:])
-		}
-	}
-	return err
-}
-
-// answerWithin ends a request whose answer was lost. A request takes microseconds, and a list of
-// 10,000 elements some milliseconds.
-const answerWithin = 5 * time.Second
-
-// exchange sends a request and waits for its answer. It ignores late answers to earlier requests.
-func (k *kernel) exchange(request netlink.Message) ([]netlink.Message, error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if err := k.queries.SetDeadline(time.Now().Add(answerWithin)); err != nil {
-		return nil, err
-	}
-	sent, err := k.queries.Send(request)
-	for err == nil {
-		var answers []netlink.Message
-		answers, err = k.queries.Receive()
-		if err == nil && (len(answers) == 0 ||
-			answers[0].Header.Sequence == sent.Header.Sequence) {
-			return answers, nil
-		}
-	}
-	return nil, err
+func (k *kernel) close() {
+	_ = k.writes.Close()
+	_ = k.queries.Close()
 }
 
 // rules returns the comments of the rules of each chain. Without the table the result is empty.
 func (k *kernel) rules() (map[string][]string, error) {
 	rules := map[string][]string{}
-	err := k.query(unix.NFT_MSG_GETRULE, unix.NFPROTO_INET, netlink.Dump, func(attributes []byte) {
-		chain := textOf(attribute(attributes, unix.NFTA_RULE_CHAIN))
+	err := k.queries.Query(unix.NFT_MSG_GETRULE, unix.NFPROTO_INET, netlink.Dump, func(attributes []byte) {
+		chain := nfnetlink.String(attributes, unix.NFTA_RULE_CHAIN)
 		rules[chain] = append(rules[chain], commentOf(attributes))
-	}, text{unix.NFTA_RULE_TABLE, k.table})
+	}, nfnetlink.StringAttr(unix.NFTA_RULE_TABLE, k.table))
 	return rules, err
 }
 
 // commentOf returns the comment of a rule.
 func commentOf(attributes []byte) string {
-	comment, _ := userdata.GetString(attribute(attributes, unix.NFTA_RULE_USERDATA), userdata.TypeComment)
+	comment, _ := userdata.GetString(nfnetlink.Attribute(attributes, unix.NFTA_RULE_USERDATA), userdata.TypeComment)
 	return comment
-}
-
-// attribute returns the value of an attribute, or nil. Several kinds lead into nested attributes.
-func attribute(attributes []byte, kinds ...uint16) []byte {
-	for _, wanted := range kinds {
-		var found []byte
-		eachAttribute(attributes, func(kind uint16, value []byte) {
-			if kind == wanted {
-				found = value
-			}
-		})
-		attributes = found
-	}
-	return attributes
 }
 
 // elements returns the elements of a set or map, in any order. The error is errForeign if this
 // package would not have written an element.
-func (k *kernel) elements(of object) (elements []element, err error) {
+func (k *kernel) elements(of setInfo) (elements []element, err error) {
 	var starts, ends []netip.Addr // of networks
-	failed := k.query(unix.NFT_MSG_GETSETELEM, unix.NFPROTO_INET, netlink.Dump,
+	failed := k.queries.Query(unix.NFT_MSG_GETSETELEM, unix.NFPROTO_INET, netlink.Dump,
 		func(attributes []byte) {
-			eachAttribute(attributes, func(kind uint16, list []byte) {
+			nfnetlink.EachAttribute(attributes, func(kind uint16, list []byte) {
 				if kind != unix.NFTA_SET_ELEM_LIST_ELEMENTS {
 					return
 				}
-				eachAttribute(list, func(_ uint16, attributes []byte) {
+				nfnetlink.EachAttribute(list, func(_ uint16, attributes []byte) {
 					e, flags, ok := of.parse(attributes)
 					switch {
 					case !ok:
@@ -160,7 +83,7 @@ func (k *kernel) elements(of object) (elements []element, err error) {
 					}
 				})
 			})
-		}, text{unix.NFTA_SET_ELEM_LIST_TABLE, k.table}, text{unix.NFTA_SET_ELEM_LIST_SET, of.name})
+		}, nfnetlink.StringAttr(unix.NFTA_SET_ELEM_LIST_TABLE, k.table), nfnetlink.StringAttr(unix.NFTA_SET_ELEM_LIST_SET, of.name))
 	for _, start := range starts {
 		network, ok := networkFrom(start, append(ends, starts...))
 		if !ok {
@@ -173,20 +96,8 @@ func (k *kernel) elements(of object) (elements []element, err error) {
 
 // contains reports whether a set has a key. A missing set has none.
 func (k *kernel) contains(set string, key []byte) (bool, error) {
-	e := netlink.NewAttributeEncoder()
-	e.String(unix.NFTA_SET_ELEM_LIST_TABLE, k.table)
-	e.String(unix.NFTA_SET_ELEM_LIST_SET, set)
-	nest(e, unix.NFTA_SET_ELEM_LIST_ELEMENTS, func(e *netlink.AttributeEncoder) {
-		nest(e, unix.NFTA_LIST_ELEM, entry{key: key}.encode)
-	})
-	attributes, err := e.Encode()
-	if err == nil {
-		err = k.ask(unix.NFT_MSG_GETSETELEM, unix.NFPROTO_INET, 0, func([]byte) {}, attributes)
-	}
-	if errors.Is(err, unix.ENOENT) {
-		return false, nil
-	}
-	return err == nil, err
+	element, err := k.queries.LookupElement(unix.NFPROTO_INET, k.table, set, key)
+	return element != nil, err
 }
 
 // errForeign reports an element that this package would not have written.
@@ -195,17 +106,17 @@ var errForeign = errors.New("the set has an element that was not written by Fair
 // parse parses the attributes of an element (linux/netfilter/nf_tables.h, nft_set_elem_attributes).
 // The kernel pads each field of a concatenation to four bytes. ok is false if the key has not the
 // fields of the set.
-func (o object) parse(attributes []byte) (e element, flags uint32, ok bool) {
+func (o setInfo) parse(attributes []byte) (e element, flags uint32, ok bool) {
 	var key []byte
 	e.set = o.name
-	eachAttribute(attributes, func(kind uint16, value []byte) {
+	nfnetlink.EachAttribute(attributes, func(kind uint16, value []byte) {
 		switch kind {
 		case unix.NFTA_SET_ELEM_KEY:
-			eachAttribute(value, func(_ uint16, value []byte) { key = value })
+			nfnetlink.EachAttribute(value, func(_ uint16, value []byte) { key = value })
 		case unix.NFTA_SET_ELEM_DATA:
-			eachAttribute(value, func(_ uint16, value []byte) { e.value = o.valueOf(value) })
+			nfnetlink.EachAttribute(value, func(_ uint16, value []byte) { e.value = o.valueOf(value) })
 		case unix.NFTA_SET_ELEM_FLAGS:
-			flags = uint32(numberOf(value))
+			flags = uint32(nfnetlink.Number(value))
 		}
 	})
 	for _, field := range o.fields {
@@ -221,7 +132,8 @@ func (o object) parse(attributes []byte) (e element, flags uint32, ok bool) {
 		case portField:
 			e.port = binary.BigEndian.Uint16(value)
 		default:
-			if addr, _ := netip.AddrFromSlice(value); e.addr.IsValid() {
+			addr, _ := netip.AddrFromSlice(value)
+			if e.addr.IsValid() {
 				e.backend = addr
 			} else {
 				e.addr = addr
@@ -245,14 +157,14 @@ func (e element) key() []byte {
 }
 
 // valueOf returns the value of a map's element as the package writes it.
-func (o object) valueOf(data []byte) string {
+func (o setInfo) valueOf(data []byte) string {
 	switch {
 	case o.values == verdictField:
 		return verdictOf(data)
 	case o.values == markField && len(data) == 4:
 		return fmt.Sprint(binary.NativeEndian.Uint32(data))
 	case o.values == numberField || o.values == portField:
-		return fmt.Sprint(sizePrefix, numberOf(data))
+		return fmt.Sprint(sizePrefix, nfnetlink.Number(data))
 	}
 	addr, _ := netip.AddrFromSlice(data)
 	return addr.String()
@@ -261,16 +173,16 @@ func (o object) valueOf(data []byte) string {
 // verdictOf returns a verdict in the notation of nft. Fairlead only writes jumps.
 func verdictOf(attributes []byte) (verdict string) {
 	chain := ""
-	eachAttribute(attributes, func(kind uint16, value []byte) {
+	nfnetlink.EachAttribute(attributes, func(kind uint16, value []byte) {
 		switch kind {
 		case unix.NFTA_VERDICT_CODE:
-			if code := int32(numberOf(value)); code == unix.NFT_JUMP {
+			if code := int32(nfnetlink.Number(value)); code == unix.NFT_JUMP {
 				verdict = "jump"
 			} else {
 				verdict = fmt.Sprint(code)
 			}
 		case unix.NFTA_VERDICT_CHAIN:
-			chain = " " + textOf(value)
+			chain = " " + nfnetlink.String(value)
 		}
 	})
 	return verdict + chain
@@ -293,14 +205,4 @@ func networkFrom(start netip.Addr, borders []netip.Addr) (network netip.Prefix, 
 		}
 	}
 	return network, network.Contains(last)
-}
-
-func textOf(value []byte) string { return string(bytes.TrimRight(value, "\x00")) }
-
-// numberOf returns a number in network byte order.
-func numberOf(value []byte) (number uint64) {
-	for _, b := range value {
-		number = number<<8 | uint64(b)
-	}
-	return number
 }

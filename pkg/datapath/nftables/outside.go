@@ -15,11 +15,10 @@ const OutsideTable = "fairlead-outside"
 // outsideParts are the rules of that table while it has a VIP.
 var outsideParts = []string{"outside"}
 
-// Outside is the table "inet fairlead-outside" on the host of an isolated datapath. The table
-// translates the source of packets from the namespace of the datapath, because the addresses in
-// the namespace are unknown outside. The table also stops the host from answering for IPv6 VIPs
-// without permission. The sets vips4 and vips6 record the VIPs on the host. The methods behave
-// like the methods of Table.
+// Outside is the table "inet fairlead-outside" on the host of an isolated datapath. The table masquerades packets
+// from the namespace of the datapath, because the addresses in the namespace are unknown outside. The table also
+// stops the host from answering neighbor solicitations for IPv6 VIPs without a permit. The sets vips4 and vips6
+// record the VIPs on the host. The methods behave like the methods of Table.
 type Outside struct {
 	*table
 	inside []netip.Addr
@@ -36,7 +35,7 @@ func NewOutside(inside ...netip.Addr) (*Outside, error) {
 
 // Check asks the kernel to validate all rules without applying them.
 func (o *Outside) Check(context.Context) error {
-	if err := o.adapt(outsideParts); err != nil {
+	if err := o.validateOrAdapt(outsideParts); err != nil {
 		return fmt.Errorf("the kernel refuses a rule that isolated placement needs: %w (needed: "+
 			"CAP_NET_ADMIN, and nf_tables with NAT)", err)
 	}
@@ -48,19 +47,19 @@ func (o *Outside) Check(context.Context) error {
 // connections that began without the rules from conntrack. The host then answers for IPv6 VIPs
 // again after the next datagram.
 func (o *Outside) Sync(_ context.Context, want model.VIPs) (changed bool, err error) {
-	return o.syncTo(recordOf(want), o.leaking)
+	return o.syncTo(outsideContentOf(want), o.lacksMasquerade)
 }
 
 // Verify behaves like Table.Verify, with the VIPs that Sync wrote.
 func (o *Outside) Verify(_ context.Context, want model.VIPs) (bool, error) {
-	return o.verify(func() (bool, error) { return o.has(recordOf(want)) })
+	return o.verify(func() (bool, error) { return o.hasContent(outsideContentOf(want)) })
 }
 
-// recordOf returns the content of the table for a list of VIPs.
-func recordOf(vips model.VIPs) (c content) {
+// outsideContentOf returns the content of the table for a list of VIPs.
+func outsideContentOf(vips model.VIPs) (c content) {
 	for _, vip := range vips {
 		c.parts = outsideParts
-		c.elements = append(c.elements, addressElement(vip.Addr, vips4, vips6), addressElement(vip.Addr, inner4, asked))
+		c.elements = append(c.elements, addressElement(vip.Addr, vips4, vips6), addressElement(vip.Addr, inner4, asked6))
 		for _, f := range vip.ServiceProxyFrontends {
 			c.elements = append(c.elements, frontendElement(f, "delegated4", "delegated6"))
 		}

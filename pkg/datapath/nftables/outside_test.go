@@ -47,13 +47,13 @@ func TestKernelOutsideTableRecordsTheVIPs(t *testing.T) {
 			t.Errorf("table %s: exists %v, error %v", name, exists, err)
 		}
 	}
-	asked := nft(t, "list", "set", "inet", OutsideTable, asked)
+	asked := nft(t, "list", "set", "inet", OutsideTable, asked6)
 	if !strings.Contains(asked, "0xfd000000000000000000000000000001") ||
 		!strings.Contains(asked, "0xfd0000000000000000000000000ff0002") &&
 			!strings.Contains(asked, "0xfd000000000000000000000000ff0002") {
 		t.Errorf("set of solicited addresses: %s", asked)
 	}
-	nft(t, "flush", "chain", "inet", OutsideTable, "input")
+	nft(t, "flush", "chain", "inet", OutsideTable, "filter-input")
 	if !sync(b, c) || sync(b, c) {
 		t.Error("Sync did not restore a removed rule")
 	}
@@ -67,9 +67,9 @@ func TestKernelOutsideTableRecordsTheVIPs(t *testing.T) {
 	}
 }
 
-// TestKernelBeatDatagramSetsTheFenceTimeout checks that the port of the datagram sets the timeout.
+// TestKernelKeepaliveDatagramSetsTheFenceTimeout checks that the port of the datagram sets the timeout.
 // The sender gets EPERM.
-func TestKernelBeatDatagramSetsTheFenceTimeout(t *testing.T) {
+func TestKernelKeepaliveDatagramSetsTheFenceTimeout(t *testing.T) {
 	netnstest.Enter(t)
 	o, err := NewOutside(inside...)
 	if err != nil {
@@ -105,12 +105,12 @@ func TestKernelBeatDatagramSetsTheFenceTimeout(t *testing.T) {
 	}
 }
 
-func TestTheHostMasqueradesOnlyDelegatedPortsThatStillHaveAServer(t *testing.T) {
+func TestTheHostMasqueradesOnlyServiceProxyPortsThatStillHaveAVirtualService(t *testing.T) {
 	vip := netip.MustParseAddr("192.0.2.1")
 	served, left := model.Frontend{Addr: vip, Port: 80, Proto: model.TCP}, model.Frontend{Addr: vip, Port: 81, Proto: model.TCP}
 	vips := model.Serving(model.VirtualService{Frontend: served})
 	vips[0].ServiceProxyFrontends = []model.Frontend{served, left}
-	handed := slices.DeleteFunc(recordOf(vips).elements, func(e element) bool { return e.set != "handed4" })
+	handed := slices.DeleteFunc(outsideContentOf(vips).elements, func(e element) bool { return e.set != "handed4" })
 	if len(handed) != 1 || handed[0].port != served.Port {
 		t.Errorf("set handed4 has %+v, want port %d", handed, served.Port)
 	}

@@ -14,18 +14,18 @@ import (
 type table struct {
 	name   string
 	layout *layout
-	kernel direct
-	guard
-	forget func(match func(flow) bool) error
-	prober prober
+	kernel tableIO
+	changeDetector
+	deleteFlows    func(match func(flow) bool) error
+	hostPortProber hostPortProber
 }
 
-// direct reads and changes a table: see kernel.
-type direct interface {
+// tableIO reads and changes a table. The type kernel implements it, and tests have one in memory.
+type tableIO interface {
 	rules() (map[string][]string, error)
-	elements(object) ([]element, error)
+	elements(setInfo) ([]element, error)
 	contains(set string, key []byte) (bool, error)
-	change(*layout, difference, outcome) error
+	change(*layout, difference, commitMode) error
 }
 
 func open(name string, l *layout) (*table, error) {
@@ -37,13 +37,14 @@ func open(name string, l *layout) (*table, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &table{name: name, layout: l, kernel: kernel, guard: guard{marks: kernel}, forget: forget}, nil
+	return &table{name: name, layout: l, kernel: kernel, changeDetector: changeDetector{fingerprints: kernel},
+		deleteFlows: deleteFlows}, nil
 }
 
 // Owned returns the sorted VIPs in the table. They record what Fairlead owns on this host. Without
 // the table the result is empty.
 func (t *table) Owned(context.Context) ([]netip.Addr, error) {
-	elements, err := t.recorded(vips4, vips6)
+	elements, err := t.ownedElements(vips4, vips6)
 	if err != nil {
 		return nil, err
 	}
@@ -63,25 +64,25 @@ func (t *table) read() (have content, intact bool, err error) {
 	}
 	rules, err := t.kernel.rules()
 	if err != nil {
-		return content{}, false, t.failed("read", err)
+		return content{}, false, t.wrapError("read", err)
 	}
 	have, intact = t.layout.recognize(rules)
 	if intact {
-		have.elements, intact, err = t.list(slices.DeleteFunc(slices.Clone(t.layout.objects),
-			func(o object) bool { return o.timed }))
+		have.elements, intact, err = t.listElements(slices.DeleteFunc(slices.Clone(t.layout.setInfos),
+			func(o setInfo) bool { return o.timed }))
 	}
 	return have, intact, err
 }
 
-// has reports whether the table has a content.
-func (t *table) has(want content) (bool, error) {
+// hasContent reports whether the table has a content.
+func (t *table) hasContent(want content) (bool, error) {
 	have, intact, err := t.read()
-	return intact && want.minus(have).size() == 0, err
+	return intact && want.diffFrom(have).size() == 0, err
 }
 
-// list returns the sorted elements of sets and maps. intact is false if a set is missing, or has an
+// listElements returns the sorted elements of sets and maps. intact is false if a set is missing, or has an
 // element that this package would not write.
-func (t *table) list(objects []object) (elements []element, intact bool, err error) {
+func (t *table) listElements(objects []setInfo) (elements []element, intact bool, err error) {
 	intact = true
 	for _, object := range objects {
 		found, err := t.kernel.elements(object)
@@ -89,7 +90,7 @@ func (t *table) list(objects []object) (elements []element, intact bool, err err
 		case errors.Is(err, fs.ErrNotExist) || errors.Is(err, errForeign):
 			intact = false
 		case err != nil:
-			return nil, false, t.failed("read "+object.name+" of", err)
+			return nil, false, t.wrapError("read "+object.name+" of", err)
 		}
 		elements = append(elements, found...)
 	}
@@ -97,9 +98,9 @@ func (t *table) list(objects []object) (elements []element, intact bool, err err
 	return elements, intact, nil
 }
 
-// syncTo reads the table and changes it to a content. If the table has to be replaced, syncTo removes
-// the connections that began without the rules from conntrack.
-func (t *table) syncTo(want content, begun func(flow) bool) (changed bool, err error) {
+// syncTo reads the table and changes it to a content. If the table has to be replaced, syncTo removes the stale
+// connections from conntrack: those that began without the rules.
+func (t *table) syncTo(want content, stale func(flow) bool) (changed bool, err error) {
 	return t.sync(func() (bool, error) {
 		have, intact, err := t.read()
 		if err != nil {
@@ -109,25 +110,25 @@ func (t *table) syncTo(want content, begun func(flow) bool) (changed bool, err e
 			return t.write(have, want)
 		}
 		if err := t.build(want, commit); err != nil {
-			return true, t.failed("build", err)
+			return true, t.wrapError("build", err)
 		}
-		return true, t.forget(begun)
+		return true, t.deleteFlows(stale)
 	})
 }
 
 // write changes the table from one content to another in one transaction, and reports whether a
 // change was necessary.
 func (t *table) write(have, want content) (changed bool, err error) {
-	d := want.minus(have)
+	d := want.diffFrom(have)
 	if d.size() == 0 {
 		return false, nil
 	}
-	return true, t.failed("change", t.kernel.change(t.layout, d, commit))
+	return true, t.wrapError("change", t.kernel.change(t.layout, d, commit))
 }
 
 // build replaces the table in one transaction, so no packet sees empty sets.
-func (t *table) build(want content, how outcome) error {
-	d := want.minus(content{})
+func (t *table) build(want content, how commitMode) error {
+	d := want.diffFrom(content{})
 	d.replace, d.emptied = true, nil
 	return t.kernel.change(t.layout, d, how)
 }
@@ -137,10 +138,10 @@ func (t *table) Delete(context.Context) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.last = nil
-	return t.failed("delete", t.kernel.change(t.layout, difference{remove: true}, commit))
+	return t.wrapError("delete", t.kernel.change(t.layout, difference{remove: true}, commit))
 }
 
-func (t *table) failed(action string, err error) error {
+func (t *table) wrapError(action string, err error) error {
 	if err == nil {
 		return nil
 	}

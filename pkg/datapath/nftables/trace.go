@@ -16,6 +16,7 @@ import (
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -27,15 +28,15 @@ const (
 	// Chains with these priorities are before and behind those of all known programs.
 	firstPriority, lastPriority = -500, 500
 	traceBuffer                 = 8 << 20
-	flagFIN, flagRST            = 1, 4
+	flagFIN, flagSYN, flagRST   = 1, 2, 4
 )
 
-// Trace lets the kernel tell the way of packets through all tables, as nft monitor trace does. Its own table
-// only selects the packets, and changes no verdict.
+// Trace reports the path of packets through all tables, as nft monitor trace does. Its own table only selects the
+// packets, and changes no verdict.
 type Trace struct {
-	kernel *kernel
-	own    string // the name of Fairlead's table
-	events *netlink.Conn
+	kernel   *kernel
+	ownTable string // the name of Fairlead's table
+	events   *netlink.Conn
 	// packets has the headers by the ID of a packet. Only the first event of each base chain carries them.
 	packets map[uint64]model.TraceEvent
 }
@@ -55,10 +56,10 @@ func StartTrace(own string, servers, clients []netip.Addr) (*Trace, error) {
 	// The kernel drops the events that the socket cannot hold.
 	_ = events.SetReadBuffer(traceBuffer)
 	_ = events.SetOption(netlink.NoENOBUFS, true)
-	t := &Trace{kernel: k, own: cmp.Or(own, DefaultTable), events: events, packets: map[uint64]model.TraceEvent{}}
+	t := &Trace{kernel: k, ownTable: cmp.Or(own, DefaultTable), events: events, packets: map[uint64]model.TraceEvent{}}
 	if err := k.send(traceTable(k.table, servers, clients)); err != nil {
 		t.close()
-		if lacksOwners() {
+		if lacksTableOwners() {
 			return nil, ErrNoTrace
 		}
 		return nil, fmt.Errorf("trace packets: %w (needed: module nft_limit)", err)
@@ -69,19 +70,19 @@ func StartTrace(own string, servers, clients []netip.Addr) (*Trace, error) {
 // ErrNoTrace is the error of a kernel that would keep the table of a killed speaker.
 var ErrNoTrace = errors.New("trace packets: that needs Linux 5.12")
 
-// lacksOwners reports whether the kernel refuses a table with an owner.
-func lacksOwners() bool {
+// lacksTableOwners reports whether the kernel refuses a table with an owner.
+func lacksTableOwners() bool {
 	k, err := openKernel("")
 	if err != nil {
 		return false
 	}
 	defer k.close()
-	return k.send(ownedTable("fairlead-test")) != nil // without its end the transaction is a rehearsal
+	return k.send(ownedTable("fairlead-test")) != nil // without its end the transaction is a dry run
 }
 
 func ownedTable(name string) *batch {
 	b := &batch{table: name}
-	b.frame(unix.NFNL_MSG_BATCH_BEGIN)
+	b.addBoundary(unix.NFNL_MSG_BATCH_BEGIN)
 	b.add(unix.NFT_MSG_NEWTABLE, func(e *netlink.AttributeEncoder) { e.Uint32(unix.NFTA_TABLE_FLAGS, tableOwner) })
 	return b
 }
@@ -117,7 +118,7 @@ func traceTable(name string, servers, clients []netip.Addr) *batch {
 	for _, chain := range []string{string(model.StageArrived), "sent"} {
 		b.addRule(chain, "all packets", &expr.Verdict{Kind: expr.VerdictJump, Chain: "select"})
 	}
-	b.frame(unix.NFNL_MSG_BATCH_END)
+	b.addBoundary(unix.NFNL_MSG_BATCH_END)
 	return b
 }
 
@@ -125,7 +126,7 @@ func (b *batch) addHook(chain string, hook uint32, priority int32) {
 	b.add(unix.NFT_MSG_NEWCHAIN, func(e *netlink.AttributeEncoder) {
 		e.String(unix.NFTA_CHAIN_NAME, chain)
 		e.String(unix.NFTA_CHAIN_TYPE, "filter")
-		nest(e, unix.NFTA_CHAIN_HOOK, func(e *netlink.AttributeEncoder) {
+		nfnetlink.Nest(e, unix.NFTA_CHAIN_HOOK, func(e *netlink.AttributeEncoder) {
 			e.Uint32(unix.NFTA_HOOK_HOOKNUM, hook)
 			e.Int32(unix.NFTA_HOOK_PRIORITY, priority)
 		})
@@ -135,7 +136,8 @@ func (b *batch) addHook(chain string, hook uint32, priority int32) {
 // addSelection adds the sets and rules of one family. source is the offset of the source address in the header.
 func (b *batch) addSelection(family byte, key field, source uint32, servers, clients []netip.Addr) {
 	size := uint32(key.size())
-	serverSet, clientSet := b.addAddresses("servers", key, servers), b.addAddresses("clients", key, clients)
+	serverSet := b.addAddresses("servers", key, servers)
+	clientSet := b.addAddresses("clients", key, clients)
 	in := func(offset uint32, set string) []expr.Any {
 		return []expr.Any{
 			&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: size},
@@ -163,18 +165,18 @@ func (b *batch) addAddresses(prefix string, key field, addresses []netip.Addr) s
 		e.Uint32(unix.NFTA_SET_KEY_TYPE, uint32(key))
 		e.Uint32(unix.NFTA_SET_KEY_LEN, uint32(key.size()))
 	})
-	var entries []entry
+	var entries []rawElement
 	for _, addr := range addresses {
 		if addr.BitLen() == 8*key.size() {
-			entries = append(entries, entry{key: addr.AsSlice()})
+			entries = append(entries, rawElement{key: addr.AsSlice()})
 		}
 	}
 	b.addEntries(unix.NFT_MSG_NEWSETELEM, name, 0, entries)
 	return name
 }
 
-// Follow returns what the kernel tells until the context ends, and then removes the trace. It leaves out
-// the packets that end a connection, since firewalls drop late ones.
+// Follow collects the events of the kernel until the context ends, and then removes the trace. It leaves out FIN
+// and RST packets, since firewalls drop late ones.
 func (t *Trace) Follow(ctx context.Context) (traced []model.TraceEvent, err error) {
 	defer t.close()
 	defer context.AfterFunc(ctx, func() { _ = t.events.SetReadDeadline(time.Unix(1, 0)) })()
@@ -187,7 +189,7 @@ func (t *Trace) Follow(ctx context.Context) (traced []model.TraceEvent, err erro
 			return traced, fmt.Errorf("read the trace of nftables: %w", err)
 		}
 		for _, message := range messages {
-			if packet := t.read(message.Data); packet.Stage != "" && packet.Proto != "" {
+			if packet := t.parseEvent(message.Data); packet.Stage != "" && packet.Proto != "" {
 				packet.At = time.Now()
 				traced = append(traced, packet)
 			}
@@ -195,35 +197,37 @@ func (t *Trace) Follow(ctx context.Context) (traced []model.TraceEvent, err erro
 	}
 }
 
-// read parses an event (net/netfilter/nf_tables_trace.c). Most events have no Stage.
-func (t *Trace) read(message []byte) model.TraceEvent {
-	if len(message) < nfgenmsg {
+// parseEvent parses an event (net/netfilter/nf_tables_trace.c). Most events have no Stage.
+func (t *Trace) parseEvent(message []byte) model.TraceEvent {
+	if len(message) < nfnetlink.HeaderLen {
 		return model.TraceEvent{}
 	}
-	event := message[nfgenmsg:]
-	id := numberOf(attribute(event, unix.NFTA_TRACE_ID))
-	if network := attribute(event, unix.NFTA_TRACE_NETWORK_HEADER); network != nil {
-		t.packets[id] = parseHeaders(network, attribute(event, unix.NFTA_TRACE_TRANSPORT_HEADER))
+	event := message[nfnetlink.HeaderLen:]
+	id := nfnetlink.Number(event, unix.NFTA_TRACE_ID)
+	if network := nfnetlink.Attribute(event, unix.NFTA_TRACE_NETWORK_HEADER); network != nil {
+		t.packets[id] = parseHeaders(network, nfnetlink.Attribute(event, unix.NFTA_TRACE_TRANSPORT_HEADER))
 	}
-	packet, policy := t.packets[id], attribute(event, unix.NFTA_TRACE_POLICY)
+	packet := t.packets[id]
+	policy := nfnetlink.Attribute(event, unix.NFTA_TRACE_POLICY)
 	rule := model.Rule{
-		Family: familyNames[message[0]], Table: textOf(attribute(event, unix.NFTA_TRACE_TABLE)),
-		Chain: textOf(attribute(event, unix.NFTA_TRACE_CHAIN)), Handle: numberOf(attribute(event, unix.NFTA_TRACE_RULE_HANDLE)),
+		Family: nfnetlink.FamilyName(message[0]), Table: nfnetlink.String(event, unix.NFTA_TRACE_TABLE),
+		Chain: nfnetlink.String(event, unix.NFTA_TRACE_CHAIN), Handle: nfnetlink.Number(event, unix.NFTA_TRACE_RULE_HANDLE),
 	}
 	switch {
 	case rule.Table == t.kernel.table && policy != nil && rule.Chain != "sent":
 		packet.Stage = model.Stage(rule.Chain)
-	case isDrop(policy), isDrop(attribute(event, unix.NFTA_TRACE_VERDICT, unix.NFTA_VERDICT_CODE)):
-		if rule.Table == t.own || rule.Table == OutsideTable {
-			rule.Own = t.purposeOf(rule)
+	case nfnetlink.IsDrop(policy), nfnetlink.IsDrop(nfnetlink.Attribute(event, unix.NFTA_TRACE_VERDICT, unix.NFTA_VERDICT_CODE)):
+		if rule.Table == t.ownTable || rule.Table == OutsideTable {
+			rule.Own = t.ruleComment(rule)
 		}
-		packet.Stage, packet.Rule = model.StageDropped, rule
+		packet.Stage = model.StageDropped
+		packet.Rule = rule
 	}
 	return packet
 }
 
-// purposeOf returns the comment of one of Fairlead's rules, without the version.
-func (t *Trace) purposeOf(rule model.Rule) string {
+// ruleComment returns the comment of one of Fairlead's rules, without the version.
+func (t *Trace) ruleComment(rule model.Rule) string {
 	e := netlink.NewAttributeEncoder()
 	e.ByteOrder = binary.BigEndian
 	e.String(unix.NFTA_RULE_TABLE, rule.Table)
@@ -232,13 +236,14 @@ func (t *Trace) purposeOf(rule model.Rule) string {
 	comment := ""
 	if attributes, err := e.Encode(); err == nil {
 		// The rule may be gone by now.
-		_ = t.kernel.ask(unix.NFT_MSG_GETRULE, unix.NFPROTO_INET, 0, func(r []byte) { comment = commentOf(r) }, attributes)
+		_ = t.kernel.queries.QueryEncoded(unix.NFT_MSG_GETRULE, unix.NFPROTO_INET, 0, func(r []byte) { comment = commentOf(r) }, attributes)
 	}
 	comment, _, _ = strings.Cut(comment, " (")
 	return cmp.Or(comment, rule.Chain)
 }
 
-// parseHeaders returns a packet without a protocol unless it is of TCP or UDP, and ends no connection.
+// parseHeaders returns the addresses and ports of a packet. Proto stays empty for FIN and RST packets, and for
+// protocols other than TCP and UDP.
 func parseHeaders(network, transport []byte) (packet model.TraceEvent) {
 	var protocol byte
 	var addresses []byte
@@ -256,9 +261,11 @@ func parseHeaders(network, transport []byte) (packet model.TraceEvent) {
 	packet.To = netip.AddrPortFrom(to, binary.BigEndian.Uint16(transport[2:]))
 	switch {
 	case protocol == unix.IPPROTO_UDP:
-		packet.Proto, packet.First = model.UDP, true
+		packet.Proto = model.UDP
+		packet.First = true
 	case protocol == unix.IPPROTO_TCP && len(transport) > 13 && transport[13]&(flagFIN|flagRST) == 0:
-		packet.Proto, packet.First = model.TCP, transport[13]&flagSYN != 0
+		packet.Proto = model.TCP
+		packet.First = transport[13]&flagSYN != 0
 	}
 	return packet
 }

@@ -27,8 +27,8 @@ const version = "v1.0.6"
 // tables names the texts of each table. The rules of a chain come in the order of the texts.
 var tables = map[string][]string{
 	"fairlead": {
-		"base", "ranges", "tunnels", "transparent", "hairpin", "trial", "beside", "oversize", "routed", "loop",
-		"relay", "delegated", "internal", "hostports", "untracked", "hooks",
+		"base", "source-ranges", "tunnels", "transparent", "hairpin", "tunnel-probe", "other-tunnels", "fragment", "pmtu",
+		"loop", "relay", "service-proxy", "internal-traffic", "hostports", "dsr-notrack", "hooks",
 	},
 	"outside": {"outside"},
 }
@@ -57,16 +57,17 @@ func compile(file string, parts []string) error {
 	if old, err := os.ReadFile(file); err == nil && bytes.HasPrefix(old, out) {
 		return nil
 	}
-	messages, err := send(source)
+	messages, err := captureMessages(source)
 	if err != nil {
 		return err
 	}
 	for _, m := range messages {
 		kind := binary.LittleEndian.Uint16(m[4:])
 		switch {
-		case kind>>8 != unix.NFNL_SUBSYS_NFTABLES: // the begin or the end of the batch
+		case kind>>8 != unix.NFNL_SUBSYS_NFTABLES: // the start or the end of the batch
 		case kind&0xff == unix.NFT_MSG_NEWTABLE:
-			out, parts = fmt.Appendf(out, "part %s\n", parts[0]), parts[1:]
+			out = fmt.Appendf(out, "part %s\n", parts[0])
+			parts = parts[1:]
 		default:
 			out = fmt.Appendf(out, "%d %x\n", kind&0xff, m[unix.SizeofNlMsghdr+4:])
 		}
@@ -74,25 +75,26 @@ func compile(file string, parts []string) error {
 	return os.WriteFile(file, out, 0o644)
 }
 
-// send returns the messages that nft sends for a text. nft only checks them, in an empty network
+// captureMessages returns the messages that nft sends for a text. nft only checks them, in an empty network
 // namespace. The verdict of this machine's kernel does not matter: the kernel tests try the rules.
-func send(source []byte) ([][]byte, error) {
+func captureMessages(source []byte) ([][]byte, error) {
 	if found, _ := exec.Command("nft", "--version").Output(); !bytes.Contains(found, []byte(version+" ")) {
 		return nil, fmt.Errorf("nft %s is needed, and nft --version says %q: run make generate on Debian 12 "+
 			"with the package nftables", version, found)
 	}
 	command := exec.Command("unshare", "--map-root-user", "--net", "nft", "--check", "--debug=mnl", "-f", "-")
-	var complaints strings.Builder
-	command.Stdin, command.Stderr = bytes.NewReader(source), &complaints
+	var stderr strings.Builder
+	command.Stdin = bytes.NewReader(source)
+	command.Stderr = &stderr
 	dump, _ := command.Output()
 	var batch [][]byte
-	for _, m := range parse(string(dump)) {
+	for _, m := range parseDump(string(dump)) {
 		if batch != nil || binary.LittleEndian.Uint16(m[4:]) == unix.NFNL_MSG_BATCH_BEGIN {
 			batch = append(batch, m)
 		}
 	}
 	if batch == nil {
-		return nil, fmt.Errorf("nft has sent nothing: %s", complaints.String())
+		return nil, fmt.Errorf("nft has sent nothing: %s", stderr.String())
 	}
 	return batch, nil
 }
@@ -105,9 +107,12 @@ var (
 	data      = regexp.MustCompile(`^\| ((?:[0-9a-f]{2} ){4}) \|`)
 )
 
-// parse returns the messages of a dump. Their headers have nothing but the type.
-func parse(dump string) (messages [][]byte) {
-	number := func(text string) uint16 { n, _ := strconv.ParseUint(text, 10, 16); return uint16(n) }
+// parseDump returns the messages of a dump. Their headers have nothing but the type.
+func parseDump(dump string) (messages [][]byte) {
+	number := func(text string) uint16 {
+		n, _ := strconv.ParseUint(text, 10, 16)
+		return uint16(n)
+	}
 	flag := map[string]uint16{"N": unix.NLA_F_NESTED, "B": unix.NLA_F_NET_BYTEORDER}
 	for line := range strings.Lines(colour.ReplaceAllString(dump, "")) {
 		var word []byte

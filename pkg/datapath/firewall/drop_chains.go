@@ -1,0 +1,90 @@
+package firewall
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
+)
+
+// DropChain is a chain of another program that drops or rejects a packet unless a rule of the chain
+// accepts the packet. Fairlead's rules cannot override the chain, because a packet needs the approval
+// of every chain of a hook.
+type DropChain struct {
+	Family, Table, Chain string
+	rules                string // the attributes of all rules
+}
+
+func (d DropChain) String() string {
+	return fmt.Sprintf("table %s %s, chain %s", d.Family, d.Table, d.Chain)
+}
+
+// Names reports whether a rule of the chain names the interface.
+func (d DropChain) Names(link string) bool { return strings.Contains(d.rules, link+"\x00") }
+
+// AcceptVIPs returns the remedy for a chain of the input hook that drops packets to VIPs.
+func (d DropChain) AcceptVIPs() string {
+	const what = "let the chain accept packets to the VIPs (Fairlead closes all other ports): "
+	if d.Table == "firewalld" {
+		return what + "firewall-cmd --permanent --add-rich-rule='rule family=ipv4 destination address=NETWORK " +
+			"accept' (or family=ipv6), and firewall-cmd --reload"
+	}
+	address := "ip"
+	if d.Family == "ip6" {
+		address = "ip6"
+	}
+	return fmt.Sprintf(what+"nft insert rule %s %s %s %s daddr NETWORK accept, and add the same rule to the "+
+		"configuration of the firewall (ufw allow to NETWORK)", d.Family, d.Table, d.Chain, address)
+}
+
+// AcceptAnswers returns the remedy for a chain of the forward hook that drops answers of backends.
+func (d DropChain) AcceptAnswers() string {
+	command := fmt.Sprintf("nft insert rule %s %s %s ct state established,related accept", d.Family, d.Table, d.Chain)
+	program := iptablesPrograms[d.Family]
+	if program != "" && d.Chain == "FORWARD" {
+		command = program + " -I FORWARD -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT"
+	}
+	return "let the chain accept established connections: " + command + ", and add the same rule to the " +
+		"configuration of the firewall"
+}
+
+// iptablesPrograms has the program that manages the tables of each family.
+var iptablesPrograms = map[string]string{"ip": "iptables", "ip6": "ip6tables"}
+
+var hooks = map[string]uint64{"input": unix.NF_INET_LOCAL_IN, "forward": unix.NF_INET_FORWARD}
+
+// DropChains returns the chains of a hook (forward or input) that have the policy drop, or whose last
+// rule drops or rejects all packets.
+func DropChains(_ context.Context, hook string) (found []DropChain, err error) {
+	conn, err := nfnetlink.Dial()
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = conn.Close() }()
+	chains, err := listChains(conn)
+	if err != nil {
+		return nil, err
+	}
+	for _, chain := range chains {
+		if !chain.isBase || chain.hook != hooks[hook] {
+			continue
+		}
+		d := chain.dropChain()
+		var allRules, lastRule []byte
+		err := eachRule(conn, chain.chainID, func(rule []byte) {
+			lastRule = rule
+			allRules = append(allRules, nfnetlink.Attribute(rule, unix.NFTA_RULE_EXPRESSIONS)...)
+		})
+		if err != nil {
+			return nil, fmt.Errorf("list %s of nftables: %w", d, err)
+		}
+		d.rules = string(allRules)
+		if chain.policyDrop || dropsAll(nfnetlink.Expressions(lastRule)) {
+			found = append(found, d)
+		}
+	}
+	return found, nil
+}

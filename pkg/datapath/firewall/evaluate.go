@@ -1,0 +1,182 @@
+package firewall
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
+)
+
+// Verdict tells what the firewalls of other programs do with a Packet.
+type Verdict struct {
+	// Chain drops the packets of the clients in Dropped. If there are none, Chain may drop them, by rules
+	// of which this package cannot tell whether they match. It is zero if no chain does either.
+	Chain   DropChain
+	Dropped []netip.Addr
+	// Selective says that the chain admits other clients to this frontend on purpose: by default, or by a
+	// rule that names the address or the port.
+	Selective bool
+}
+
+// Ruleset evaluates the rules of other programs for a packet, without sending it. It reads each chain once.
+type Ruleset struct {
+	conn         *nfnetlink.Conn
+	filterChains []chainInfo                          // the base chains of the type filter
+	rules        map[chainID][][]nfnetlink.Expression // of the chains that were read
+	err          error                                // the first failure to read a chain
+}
+
+const (
+	// maxJumps is NFT_JUMP_STACK_SIZE.
+	maxJumps = 16
+	// maxRules bounds the work for a packet.
+	maxRules = 100_000
+)
+
+// Open lists the chains of all tables except ownTable. An empty name stands for the table of a speaker.
+func Open(ownTable string) (*Ruleset, error) {
+	conn, err := nfnetlink.Dial()
+	if err != nil {
+		return nil, err
+	}
+	r := &Ruleset{conn: conn, rules: map[chainID][][]nfnetlink.Expression{}}
+	chains, err := listChains(conn)
+	if err != nil {
+		r.Close()
+		return nil, err
+	}
+	ownTable = cmp.Or(ownTable, nfnetlink.DefaultTable)
+	for _, chain := range chains {
+		if chain.table != ownTable && chain.kind == "filter" {
+			r.filterChains = append(r.filterChains, chain)
+		}
+	}
+	return r, nil
+}
+
+// Close closes the socket.
+func (r *Ruleset) Close() { _ = r.conn.Close() }
+
+// Screen evaluates the rules for the packets of some clients, and returns the chain that drops most of them.
+func (r *Ruleset) Screen(packet Packet, clients []netip.Addr) (worst Verdict, err error) {
+	for _, chain := range r.filterChains {
+		if !packet.traverses(chain) {
+			continue
+		}
+		packet := packet.seenBy(chain)
+		rules := r.rulesOf(chain.chainID)
+		dropsByDefault := chain.policyDrop || len(rules) > 0 && dropsAll(rules[len(rules)-1])
+		found := Verdict{Chain: chain.dropChain()}
+		mayDrop := false
+		for _, client := range clients {
+			packet.client = client
+			possible := r.evaluateBaseChain(chain, packet)
+			if possible == dropped {
+				found.Dropped = append(found.Dropped, client)
+			}
+			mayDrop = mayDrop || possible&dropped != 0
+		}
+		if len(found.Dropped) > len(worst.Dropped) {
+			packet.client = netip.Addr{}
+			possible := r.evaluateBaseChain(chain, packet)
+			found.Selective = possible&acceptedByDestination != 0 || !dropsByDefault && possible != dropped
+			worst = found
+		} else if mayDrop && worst.Chain == (DropChain{}) {
+			worst = found
+		}
+	}
+	return worst, r.err
+}
+
+// outcomes is the set of things that may happen to a packet in a chain. It has several members if a rule
+// depends on something unknown, such as a rate limit.
+type outcomes uint8
+
+const (
+	dropped outcomes = 1 << iota
+	accepted
+	acceptedByDestination // after a rule that matched the packet's destination address or port
+	returned
+)
+
+// evaluateBaseChain applies the rules of a base chain to a packet, and then the chain's policy.
+func (r *Ruleset) evaluateBaseChain(chain chainInfo, packet Packet) outcomes {
+	t := &traversal{ruleset: r, packet: packet}
+	possible := t.evaluateChain(chain.chainID, false, 0)
+	switch {
+	case possible&returned == 0:
+		return possible
+	case chain.policyDrop:
+		return possible&^returned | dropped
+	}
+	return possible&^returned | accepted
+}
+
+// rulesOf returns the rules of a chain, and reads them at the first call.
+func (r *Ruleset) rulesOf(chain chainID) [][]nfnetlink.Expression {
+	rules, known := r.rules[chain]
+	if known {
+		return rules
+	}
+	err := eachRule(r.conn, chain, func(rule []byte) { rules = append(rules, nfnetlink.Expressions(rule)) })
+	if err != nil && r.err == nil {
+		r.err = fmt.Errorf("list chain %s of table %s of nftables: %w", chain.name, chain.table, err)
+	}
+	r.rules[chain] = rules
+	return rules
+}
+
+// traversal is the way of one packet through a base chain and the chains that it jumps to.
+type traversal struct {
+	ruleset   *Ruleset
+	packet    Packet
+	rulesSeen int
+}
+
+// evaluateChain follows the packet through a chain. If a rule may match or not, it follows both ways.
+// matchedDestination says that a rule on the way here matched the packet's destination.
+func (t *traversal) evaluateChain(chain chainID, matchedDestination bool, depth int) (possible outcomes) {
+	for _, rule := range t.ruleset.rulesOf(chain) {
+		t.rulesSeen++
+		if t.rulesSeen > maxRules || depth > maxJumps {
+			return dropped | accepted
+		}
+		r := &ruleState{traversal: t, chain: chain, matchedDestination: matchedDestination, verdict: unix.NFT_CONTINUE}
+		r.evaluateRule(rule)
+		if r.mismatch {
+			continue
+		}
+		next := chainID{chain.family, chain.table, r.target}
+		switch r.verdict {
+		case unix.NFT_CONTINUE, unix.NFT_BREAK:
+			continue
+		case unix.NFT_RETURN:
+			possible |= returned
+		case unix.NFT_GOTO:
+			possible |= t.evaluateChain(next, r.matchedDestination, depth+1)
+		case unix.NFT_JUMP:
+			inner := t.evaluateChain(next, r.matchedDestination, depth+1)
+			possible |= inner &^ returned
+			if inner&returned != 0 {
+				continue
+			}
+		case verdictDrop:
+			possible |= dropped
+		case verdictAccept:
+			if r.matchedDestination {
+				possible |= acceptedByDestination
+			} else {
+				possible |= accepted
+			}
+		default:
+			possible |= dropped | accepted
+		}
+		if !r.unsure {
+			return possible
+		}
+	}
+	return possible | returned
+}

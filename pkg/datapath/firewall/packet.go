@@ -1,0 +1,141 @@
+package firewall
+
+import (
+	"encoding/binary"
+	"net/netip"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Packet is the first packet of a client's connection to a frontend, or the answer to it.
+type Packet struct {
+	To model.Frontend
+	// ProxyProtocol is set if the packet goes to the PROXY protocol relay. Chains after prerouting see the relay's port.
+	ProxyProtocol model.ProxyProtocol
+	// In is the interface on which the packet arrives, and Index its number. Both may be unknown.
+	In    string
+	Index int
+	// Out is the interface to which the node forwards the packet. Empty: the VIP is local.
+	Out string
+	// AnswerOf makes the packet the answer of a backend, which the node forwards. Out may then be unknown.
+	AnswerOf netip.AddrPort
+
+	client  netip.Addr // invalid: any client
+	relayed bool       // DNAT has changed the port to that of the PROXY protocol relay
+}
+
+const (
+	// ipvsPriority is where IPVS takes packets from the input hook. It takes answers from the forward hook at
+	// the next priority (ip_vs_ops4).
+	ipvsPriority = 99
+	// dnatPriority is where the kernel runs all DNAT chains (NF_IP_PRI_NAT_DST).
+	dnatPriority = -100
+)
+
+// protocolNumbers has the IANA protocol numbers.
+var protocolNumbers = map[model.Protocol]uint8{
+	model.TCP: unix.IPPROTO_TCP, model.UDP: unix.IPPROTO_UDP, model.SCTP: unix.IPPROTO_SCTP,
+}
+
+// seenBy returns the packet as a chain sees it.
+func (p Packet) seenBy(chain chainInfo) Packet {
+	if p.ProxyProtocol != 0 && (chain.hook != unix.NF_INET_PRE_ROUTING || chain.priority > dnatPriority) {
+		p.To.Port = p.ProxyProtocol.RelayPort()
+		p.relayed = true
+	}
+	return p
+}
+
+// traverses reports whether the packet meets a chain before IPVS or the relay.
+func (p Packet) traverses(chain chainInfo) bool {
+	if chain.family != unix.NFPROTO_INET && chain.family != p.family() {
+		return false
+	}
+	if p.AnswerOf.IsValid() {
+		return chain.hook == unix.NF_INET_FORWARD && chain.priority <= ipvsPriority
+	}
+	return chain.hook == unix.NF_INET_PRE_ROUTING || p.Out != "" && chain.hook == unix.NF_INET_FORWARD ||
+		p.Out == "" && chain.hook == unix.NF_INET_LOCAL_IN && (chain.priority < ipvsPriority || p.ProxyProtocol != 0)
+}
+
+func (p Packet) family() byte {
+	if p.To.Addr.Is4() {
+		return unix.NFPROTO_IPV4
+	}
+	return unix.NFPROTO_IPV6
+}
+
+// stateAndFlags returns the packet's state in conntrack, and its flags if it is TCP.
+func (p Packet) stateAndFlags() (state uint16, flags byte) {
+	if p.AnswerOf.IsValid() {
+		return stateEstablished, flagSYN | flagACK
+	}
+	return stateNew, flagSYN
+}
+
+// header returns the IP header or the transport header.
+func (p Packet) header(base uint64) []cell {
+	header := make([]cell, 40)
+	protocol := protocolNumbers[p.To.Proto]
+	from := cells(false, p.client.AsSlice()...)
+	to := cells(true, p.To.Addr.AsSlice()...)
+	port := p.To.Port
+	portAt := 2
+	if p.AnswerOf.IsValid() {
+		to = from
+		from = cells(true, p.AnswerOf.Addr().AsSlice()...)
+		port = p.AnswerOf.Port()
+		portAt = 0
+	}
+	switch base {
+	case unix.NFT_PAYLOAD_NETWORK_HEADER:
+		protocolAt, sourceAt := 6, 8
+		if p.To.Addr.Is4() {
+			protocolAt, sourceAt = 9, 12
+		}
+		copy(header[protocolAt:], cells(false, protocol))
+		copy(header[sourceAt:], from)
+		copy(header[sourceAt+p.To.Addr.BitLen()/8:], to)
+	case unix.NFT_PAYLOAD_TRANSPORT_HEADER:
+		copy(header[portAt:], cells(true, byte(port>>8), byte(port)))
+		if _, flags := p.stateAndFlags(); protocol == unix.IPPROTO_TCP {
+			copy(header[13:], cells(false, flags))
+		}
+	}
+	return header
+}
+
+// meta returns the value of a key of the expression meta, or nil.
+func (p Packet) meta(key uint64) []byte {
+	switch {
+	case key == unix.NFT_META_NFPROTO:
+		return []byte{p.family()}
+	case key == unix.NFT_META_L4PROTO:
+		return []byte{protocolNumbers[p.To.Proto]}
+	case key == unix.NFT_META_PKTTYPE:
+		return []byte{unix.PACKET_HOST}
+	case key == unix.NFT_META_IIF && p.Index != 0:
+		return binary.NativeEndian.AppendUint32(nil, uint32(p.Index))
+	case key == unix.NFT_META_IIFNAME && p.In != "":
+		return append([]byte(p.In), make([]byte, unix.IFNAMSIZ)...)[:unix.IFNAMSIZ]
+	case key == unix.NFT_META_OIFNAME && p.Out != "":
+		return append([]byte(p.Out), make([]byte, unix.IFNAMSIZ)...)[:unix.IFNAMSIZ]
+	}
+	return nil
+}
+
+// conntrack returns the value of a key of the expression ct, or nil.
+func (p Packet) conntrack(key uint64) []byte {
+	state, _ := p.stateAndFlags()
+	switch {
+	case key == unix.NFT_CT_STATE:
+		return binary.NativeEndian.AppendUint32(nil, uint32(state))
+	case key == unix.NFT_CT_STATUS && p.relayed:
+		return binary.NativeEndian.AppendUint32(nil, statusDNAT)
+	case key == unix.NFT_CT_STATUS && state == stateNew:
+		return make([]byte, 4)
+	}
+	return nil
+}

@@ -1,0 +1,258 @@
+package firewall
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/google/nftables/xt"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
+)
+
+// Values of linux/netfilter.h, linux/netfilter/nf_conntrack_common.h and RFC 9293.
+const (
+	verdictDrop      = 0
+	verdictAccept    = 1
+	verdictUnknown   = 3 // as NF_QUEUE: a program decides
+	stateEstablished = 2
+	stateNew         = 8
+	statesOfNAT      = 0xc0 // of iptables: SNAT and DNAT
+	stateDNAT        = 0x80
+	statusDNAT       = 0x20
+	flagSYN          = 2
+	flagACK          = 16
+)
+
+// cell is a byte of a packet or of a register. Its value may be unknown, like that of the client's port.
+type cell struct {
+	value       byte
+	known       bool
+	destination bool // part of the address or the port of the frontend, or of the backend that answers
+}
+
+func cells(destination bool, values ...byte) (out []cell) {
+	for _, value := range values {
+		out = append(out, cell{value, true, destination})
+	}
+	return out
+}
+
+// ruleState evaluates the expressions of one rule as the kernel would (net/netfilter/nf_tables_core.c).
+type ruleState struct {
+	*traversal
+	chain              chainID
+	registers          [80]cell
+	mismatch           bool // a condition is false
+	unsure             bool // a condition may be false
+	matchedDestination bool // a condition has matched the destination address or port
+	verdict            int32
+	target             string // of a jump
+}
+
+// evaluateRule evaluates expressions until a condition is false.
+func (r *ruleState) evaluateRule(rule []nfnetlink.Expression) {
+	for _, e := range rule {
+		r.evaluateExpression(e.Name, e.Data)
+		if r.mismatch {
+			return
+		}
+	}
+}
+
+func (r *ruleState) evaluateExpression(name string, data []byte) {
+	number := func(kind uint16) uint64 { return nfnetlink.Number(data, kind) }
+	value := func(kind uint16) []byte { return nfnetlink.Attribute(data, kind, unix.NFTA_DATA_VALUE) }
+	switch name {
+	case "counter", "log", "notrack":
+	case "payload":
+		header := r.packet.header(number(unix.NFTA_PAYLOAD_BASE))
+		from := min(number(unix.NFTA_PAYLOAD_OFFSET), uint64(len(header)))
+		size := number(unix.NFTA_PAYLOAD_LEN)
+		r.store(number(unix.NFTA_PAYLOAD_DREG), append(header[from:], make([]cell, size)...)[:size])
+	case "meta":
+		r.store(number(unix.NFTA_META_DREG), cells(false, r.packet.meta(number(unix.NFTA_META_KEY))...))
+	case "ct":
+		r.store(number(unix.NFTA_CT_DREG), cells(false, r.packet.conntrack(number(unix.NFTA_CT_KEY))...))
+	case "bitwise":
+		mask, xor := value(unix.NFTA_BITWISE_MASK), value(unix.NFTA_BITWISE_XOR)
+		result := slices.Clone(r.load(number(unix.NFTA_BITWISE_SREG), min(len(mask), len(xor))))
+		for i := range result {
+			result[i].value = result[i].value&mask[i] ^ xor[i]
+		}
+		r.store(number(unix.NFTA_BITWISE_DREG), result)
+	case "cmp":
+		r.compare(data)
+	case "range":
+		from, to := value(unix.NFTA_RANGE_FROM_DATA), value(unix.NFTA_RANGE_TO_DATA)
+		r.applyCondition(number(unix.NFTA_RANGE_SREG), len(from), number(unix.NFTA_RANGE_OP) == unix.NFT_RANGE_NEQ,
+			func(have []byte) bool { return bytes.Compare(have, from) >= 0 && bytes.Compare(have, to) <= 0 })
+	case "lookup":
+		r.lookup(data)
+	case "match":
+		r.matchIptables(nfnetlink.String(data, unix.NFTA_MATCH_NAME), uint32(number(unix.NFTA_MATCH_REV)),
+			nfnetlink.Attribute(data, unix.NFTA_MATCH_INFO))
+	case "immediate":
+		r.setVerdict(nfnetlink.Attribute(data, unix.NFTA_IMMEDIATE_DATA))
+		r.store(number(unix.NFTA_IMMEDIATE_DREG), nil)
+	case "reject":
+		r.verdict = verdictDrop
+	case "target": // of iptables
+		switch nfnetlink.String(data, unix.NFTA_TARGET_NAME) {
+		case "NFQUEUE":
+			r.verdict = verdictUnknown
+		case "REJECT":
+			r.verdict = verdictDrop
+		}
+	case "queue":
+		r.verdict = verdictUnknown
+	default:
+		r.unsure = true
+		r.registers = [80]cell{}
+	}
+}
+
+// compare evaluates an expression cmp.
+func (r *ruleState) compare(data []byte) {
+	wanted := nfnetlink.Attribute(data, unix.NFTA_CMP_DATA, unix.NFTA_DATA_VALUE)
+	op := nfnetlink.Number(data, unix.NFTA_CMP_OP)
+	r.applyCondition(nfnetlink.Number(data, unix.NFTA_CMP_SREG), len(wanted), op == unix.NFT_CMP_NEQ, func(have []byte) bool {
+		order := bytes.Compare(have, wanted)
+		switch op {
+		case unix.NFT_CMP_EQ, unix.NFT_CMP_NEQ: // applyCondition inverts the latter
+			return order == 0
+		case unix.NFT_CMP_LT:
+			return order < 0
+		case unix.NFT_CMP_LTE:
+			return order <= 0
+		case unix.NFT_CMP_GT:
+			return order > 0
+		case unix.NFT_CMP_GTE:
+			return order >= 0
+		}
+		return false
+	})
+}
+
+// load returns the first bytes of a register. Register 0 has the verdict, and no bytes.
+func (r *ruleState) load(register uint64, size int) []cell {
+	at := int(register) * 16
+	if register >= unix.NFT_REG32_00 {
+		at = 16 + int(register-unix.NFT_REG32_00)*4
+	}
+	if register == unix.NFT_REG_VERDICT || at+size > len(r.registers) {
+		return make([]cell, size)
+	}
+	return r.registers[at : at+size]
+}
+
+// store writes a value, padded to four bytes. Without a value the register is unknown.
+func (r *ruleState) store(register uint64, value []cell) {
+	if len(value) == 0 {
+		clear(r.load(register, 16))
+		return
+	}
+	value = append(value, cells(false, make([]byte, -len(value)&3)...)...)
+	copy(r.load(register, len(value)), value)
+}
+
+// applyCondition applies a condition to a register.
+func (r *ruleState) applyCondition(register uint64, size int, inverted bool, holds func([]byte) bool) {
+	have := make([]byte, size)
+	destination := false
+	for i, c := range r.load(register, size) {
+		have[i] = c.value
+		destination = destination || c.destination
+		if !c.known {
+			r.unsure = true
+			return
+		}
+	}
+	r.mismatch = holds(have) == inverted
+	r.matchedDestination = r.matchedDestination || destination && !inverted
+}
+
+// setVerdict takes the verdict from data, if it is one.
+func (r *ruleState) setVerdict(data []byte) {
+	if verdict := nfnetlink.Attribute(data, unix.NFTA_DATA_VERDICT); verdict != nil {
+		r.verdict = int32(nfnetlink.Number(verdict, unix.NFTA_VERDICT_CODE))
+		r.target = nfnetlink.String(verdict, unix.NFTA_VERDICT_CHAIN)
+	}
+}
+
+// lookup asks the kernel whether a set or a map has the value of a register.
+func (r *ruleState) lookup(data []byte) {
+	set := nfnetlink.String(data, unix.NFTA_LOOKUP_SET)
+	size := 0
+	err := r.ruleset.conn.Query(unix.NFT_MSG_GETSET, r.chain.family, 0,
+		func(answer []byte) { size = int(nfnetlink.Number(answer, unix.NFTA_SET_KEY_LEN)) },
+		nfnetlink.StringAttr(unix.NFTA_SET_TABLE, r.chain.table), nfnetlink.StringAttr(unix.NFTA_SET_NAME, set))
+	result := nfnetlink.Attribute(data, unix.NFTA_LOOKUP_DREG)
+	if result != nil && nfnetlink.Number(result) == unix.NFT_REG_VERDICT {
+		r.verdict = verdictUnknown // until the element is known
+	}
+	inverted := nfnetlink.Number(data, unix.NFTA_LOOKUP_FLAGS)&unix.NFT_LOOKUP_F_INV != 0
+	if err == nil {
+		r.applyCondition(nfnetlink.Number(data, unix.NFTA_LOOKUP_SREG), size, inverted, func(key []byte) bool {
+			var element []byte
+			element, err = r.ruleset.conn.LookupElement(r.chain.family, r.chain.table, set, key)
+			r.setVerdict(nfnetlink.Attribute(element, unix.NFTA_SET_ELEM_DATA))
+			return element != nil
+		})
+	}
+	r.store(nfnetlink.Number(result), nil)
+	if err != nil {
+		r.mismatch = false
+		r.unsure = true
+	}
+}
+
+// matchIptables evaluates the most common matches of iptables.
+func (r *ruleState) matchIptables(name string, revision uint32, data []byte) {
+	state, flags := r.packet.stateAndFlags()
+	info, _ := xt.Unmarshal(name, xt.TableFamily(r.packet.family()), revision, data) // nil is unknown
+	switch info := info.(type) {
+	case *xt.Comment:
+	case *xt.AddrTypeV1:
+		plain := info.Source == 0 && info.Flags == 0 && r.packet.Out == "" && state == stateNew
+		r.mismatch = plain && info.Dest&uint16(xt.AddrTypeLocal) == 0
+		r.unsure = r.unsure || !plain
+	case *xt.Tcp:
+		r.matchPorts(info.SrcPorts, info.DstPorts, info.InvFlags == 0 && info.Option == 0)
+		r.mismatch = r.mismatch || info.InvFlags == 0 && flags&info.FlagsMask != info.FlagsCmp
+	case *xt.Udp:
+		r.matchPorts(info.SrcPorts, info.DstPorts, info.InvFlags == 0)
+	case *xt.ConntrackMtinfo3:
+		if state == stateEstablished && info.StateMask&statesOfNAT != 0 && info.StateMask&state == 0 {
+			r.unsure = true
+			return
+		}
+		if r.packet.relayed {
+			state |= stateDNAT
+		}
+		r.mismatch = info.MatchFlags&uint16(xt.ConntrackState) != 0 &&
+			(info.StateMask&state != 0) == (info.InvertFlags&uint16(xt.ConntrackState) != 0)
+		r.unsure = r.unsure || info.MatchFlags&^uint16(xt.ConntrackState|xt.ConntrackStateAlias) != 0
+	default:
+		r.mismatch = name == "rt" // clients send no routing header
+		r.unsure = true
+	}
+}
+
+// matchPorts evaluates --sport and --dport of iptables. plain is false if the match has inversions or options.
+func (r *ruleState) matchPorts(source, destination [2]uint16, plain bool) {
+	if !plain {
+		r.unsure = true
+		return
+	}
+	client, server := source, destination
+	port := r.packet.To.Port
+	if r.packet.AnswerOf.IsValid() {
+		client, server = destination, source
+		port = r.packet.AnswerOf.Port()
+	}
+	anyPort := [2]uint16{0, 0xffff}
+	r.mismatch = port < server[0] || port > server[1]
+	r.unsure = r.unsure || client != anyPort
+	r.matchedDestination = r.matchedDestination || server != anyPort
+}

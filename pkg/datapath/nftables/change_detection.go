@@ -1,0 +1,231 @@
+package nftables
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
+)
+
+// fingerprint identifies a state of the table. Comparing fingerprints shows whether another program changed the
+// table, and costs only one message to the kernel.
+type fingerprint struct {
+	generation uint32 // number of transactions in the namespace, by all programs
+	verified   uint32 // generation in which all elements were correct; 0 if unknown
+	useCounts  []useCount
+}
+
+// useCount is a table or a chain with the number of objects that use it, such as rules and jumps.
+// The kernel never reuses a handle.
+type useCount struct {
+	name   string
+	handle uint64
+	use    uint32
+}
+
+// fingerprintReader reads the parts of a fingerprint from the kernel.
+type fingerprintReader interface {
+	generation() (uint32, error)
+	// useCounts returns the table and its chains, sorted by handle, or nil if the table does not exist.
+	useCounts() ([]useCount, error)
+}
+
+// changeDetector detects changes of a table by other programs.
+type changeDetector struct {
+	fingerprints fingerprintReader
+
+	mu   sync.Mutex   // held during changes of the table and by Intact
+	last *fingerprint // state after the last Sync; nil if unknown
+}
+
+// Intact reports whether the table still has the chains that Sync left, with the same numbers of
+// rules. Before the first Sync the result is true. If no program has changed a rule of the
+// namespace, Intact needs only one message to the kernel. Verify checks the elements of the sets,
+// Intact does not. Intact may run in any thread, at the same time as other methods.
+func (d *changeDetector) Intact() (bool, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.intact()
+}
+
+func (d *changeDetector) intact() (bool, error) {
+	if d.last == nil {
+		return true, nil
+	}
+	generation, err := d.fingerprints.generation()
+	if err != nil || generation == d.last.generation {
+		return true, err
+	}
+	useCounts, err := d.fingerprints.useCounts()
+	if err != nil {
+		return true, err
+	}
+	if !slices.Equal(useCounts, d.last.useCounts) {
+		return false, nil
+	}
+	d.last.generation = generation
+	return true, nil
+}
+
+// verify reports whether the whole table is correct. Before the first Sync the result is true.
+// verify reads the table only if a program changed a rule of the namespace since the last
+// successful verification. Reading takes long, so verify does not hold mu meanwhile. If another
+// method changes the table at the same time, the result is meaningless.
+func (d *changeDetector) verify(read func() (asWanted bool, err error)) (bool, error) {
+	d.mu.Lock()
+	last := d.last
+	if last == nil {
+		d.mu.Unlock()
+		return true, nil
+	}
+	before, err := d.fingerprints.generation()
+	unchanged := last.verified == before
+	d.mu.Unlock()
+	if unchanged || err != nil {
+		return true, err
+	}
+	asWanted, err := read()
+	if err != nil || !asWanted {
+		return false, err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if after, err := d.fingerprints.generation(); err == nil && after == before && d.last == last {
+		last.verified = before
+	}
+	return true, nil
+}
+
+// change runs a change by this package. The change may also alter the use counts of chains, because
+// elements of maps refer to chains. Intact must still notice earlier changes by other programs.
+func (d *changeDetector) change(run func() (changed bool, err error)) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	intact, err := d.intact()
+	intact = intact && err == nil && d.last != nil
+	verified := intact && d.last.verified == d.last.generation
+	before := d.last
+	changed, err := run()
+	if err != nil {
+		return err
+	}
+	if intact {
+		d.recordFingerprint()
+	}
+	if verified {
+		d.confirmElements(before.generation, changed)
+	}
+	return nil
+}
+
+// confirmElements records that all elements are correct, unless another program made a transaction
+// since the given generation, when the elements were correct or were read. The caller holds mu.
+func (d *changeDetector) confirmElements(before uint32, changed bool) {
+	if changed {
+		before++
+	}
+	if d.last != nil && d.last.generation == before {
+		d.last.verified = before
+	}
+}
+
+// sync runs a function that reads and changes the table, and then records the state of the table.
+func (d *changeDetector) sync(run func() (changed bool, err error)) (changed bool, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.last = nil
+	before, errGeneration := d.fingerprints.generation()
+	changed, err = run()
+	if err != nil {
+		return changed, err
+	}
+	d.recordFingerprint()
+	if errGeneration == nil {
+		d.confirmElements(before, changed)
+	}
+	return changed, nil
+}
+
+// recordFingerprint records the state of the corrected table. After a failure, Intact always returns
+// true. The caller holds mu.
+func (d *changeDetector) recordFingerprint() {
+	d.last = nil
+	generation, err := d.fingerprints.generation()
+	if err != nil {
+		return
+	}
+	if useCounts, err := d.fingerprints.useCounts(); err == nil && useCounts != nil {
+		d.last = &fingerprint{generation: generation, useCounts: useCounts}
+	}
+}
+
+// tableHandle is NFTA_TABLE_HANDLE (linux/netfilter/nf_tables.h). Package unix lacks the constant.
+const tableHandle = 4
+
+func (k *kernel) generation() (generation uint32, err error) {
+	found := false
+	err = k.queries.Query(unix.NFT_MSG_GETGEN, unix.AF_UNSPEC, 0, func(attributes []byte) {
+		nfnetlink.EachAttribute(attributes, func(kind uint16, value []byte) {
+			if kind == unix.NFTA_GEN_ID {
+				generation = uint32(nfnetlink.Number(value))
+				found = true
+			}
+		})
+	})
+	if err == nil && !found {
+		err = errors.New("the kernel's answer has none")
+	}
+	if err != nil {
+		return 0, fmt.Errorf("read the generation of the nftables rules: %w", err)
+	}
+	return generation, nil
+}
+
+func (k *kernel) useCounts() (useCounts []useCount, err error) {
+	err = k.queries.Query(unix.NFT_MSG_GETTABLE, unix.NFPROTO_INET, 0, func(attributes []byte) {
+		table, _ := parseUseCount(attributes, unix.NFTA_TABLE_NAME, tableHandle, unix.NFTA_TABLE_USE, 0)
+		useCounts = append(useCounts, table)
+	}, nfnetlink.StringAttr(unix.NFTA_TABLE_NAME, k.table))
+	if errors.Is(err, unix.ENOENT) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("look for nftables table inet %s: %w", k.table, err)
+	}
+	err = k.queries.Query(unix.NFT_MSG_GETCHAIN, unix.NFPROTO_INET, netlink.Dump, func(attributes []byte) {
+		chain, table := parseUseCount(attributes, unix.NFTA_CHAIN_NAME, unix.NFTA_CHAIN_HANDLE,
+			unix.NFTA_CHAIN_USE, unix.NFTA_CHAIN_TABLE)
+		if table == k.table {
+			useCounts = append(useCounts, chain)
+		}
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list the nftables chains: %w", err)
+	}
+	slices.SortFunc(useCounts, func(a, b useCount) int { return cmp.Compare(a.handle, b.handle) })
+	return useCounts, nil
+}
+
+// parseUseCount parses a table or a chain. The parameters are the numbers of the attributes. For a chain,
+// parseUseCount also returns the table of the chain.
+func parseUseCount(attributes []byte, name, handle, use, table uint16) (c useCount, of string) {
+	nfnetlink.EachAttribute(attributes, func(kind uint16, value []byte) {
+		switch kind {
+		case name:
+			c.name = nfnetlink.String(value)
+		case handle:
+			c.handle = nfnetlink.Number(value)
+		case use:
+			c.use = uint32(nfnetlink.Number(value))
+		case table:
+			of = nfnetlink.String(value)
+		}
+	})
+	return c, of
+}

@@ -1,0 +1,105 @@
+package nftables
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// NAT rules apply only to the first packet of a connection, and conntrack remembers the result. A
+// connection that began without the table is never translated. The backend's answers bypass this
+// node, and retries of the client do not help. Therefore Sync removes such connections from
+// conntrack when it restores the table. The next packet then counts as a first packet.
+
+// lacksSNAT reports whether a connection keeps its source address and may still be starting. A
+// TCP connection is no longer starting if conntrack has seen more than a SYN.
+func (f flow) lacksSNAT() bool {
+	if f.proto == unix.IPPROTO_TCP && f.tcpState != nl.TCP_CONNTRACK_SYN_SENT {
+		return false
+	}
+	return f.replyDst.Addr() == f.src.Addr()
+}
+
+// lackingSNAT matches the connections that IPVS forwards for VIPs of a state without the necessary SNAT.
+func lackingSNAT(state model.NodeState) func(flow) bool {
+	return func(f flow) bool {
+		vip := state.VIPs.Find(f.dst.Addr())
+		if vip == nil || f.replySrc.Addr() == vip.Addr || !f.lacksSNAT() {
+			return false
+		}
+		for proto, number := range protocols {
+			if number == f.proto {
+				return !slices.Contains(vip.SNATs, model.SNAT{VIP: vip.Addr,
+					Backend: f.replySrc, Proto: proto, Source: model.FromClient})
+			}
+		}
+		return false
+	}
+}
+
+// FlushLocalConnections removes old connections from conntrack: this node and its pods sent them to VIPs while
+// another node held the VIPs. conntrack keeps the translation of the first packet, so later
+// packets would bypass IPVS. After the removal the next packet counts as a first packet. FlushLocalConnections
+// may run at the same time as the other methods.
+func (t *Table) FlushLocalConnections(vips []netip.Addr) error {
+	return t.deleteFlows(unbalanced(vips))
+}
+
+// unbalanced matches connections to VIPs without balancing by IPVS on this node: the answers come
+// from the frontend, not from a backend or the relay.
+func unbalanced(vips []netip.Addr) func(flow) bool {
+	isVIP := model.SetOf(vips)
+	return func(f flow) bool { return isVIP[f.dst.Addr()] && f.replySrc == f.dst }
+}
+
+// lacksMasquerade matches connections that left the namespace of an isolated datapath with an address that
+// is unknown outside.
+func (o *Outside) lacksMasquerade(f flow) bool {
+	return slices.Contains(o.inside, f.src.Addr()) && f.lacksSNAT()
+}
+
+// FlushUDPFlows removes the UDP flows of frontends from conntrack, after the frontends went from IPVS to the service
+// proxy or back. A flow lasts as long as its client sends, and would keep a path that nobody maintains. FlushUDPFlows
+// may run at the same time as the other methods.
+func (t *table) FlushUDPFlows(frontends []model.Frontend) error {
+	ports := map[netip.AddrPort]bool{}
+	for _, f := range frontends {
+		if f.Proto == model.UDP {
+			ports[netip.AddrPortFrom(f.Addr, f.Port)] = true
+		}
+	}
+	if len(ports) == 0 {
+		return nil
+	}
+	return t.deleteFlows(func(f flow) bool { return f.proto == unix.IPPROTO_UDP && ports[f.dst] })
+}
+
+// ForgetUnanswered removes the conntrack entries that would delay new connections after the death of backends.
+//
+// A client may reuse the source port of a connection to a backend whose weight is now 0. IPVS then chooses another
+// backend, but drops the first SYN if conntrack still has the old entry (net/netfilter/ipvs/ip_vs_core.c,
+// ip_vs_conn_uses_old_conntrack). An entry without an answer lasts for two minutes, and with DSR no entry has an
+// answer. ForgetUnanswered may run at the same time as the other methods.
+func (t *Table) ForgetUnanswered(dead []model.DeadBackend) error {
+	return t.deleteFlows(unanswered(dead))
+}
+
+// unanswered matches the TCP connections in SYN_SENT that lead to dead backends, and those that their frontends
+// forward by DSR. DSR connections may lead to any backend, and need no entry.
+func unanswered(dead []model.DeadBackend) func(flow) bool {
+	frontends, backends := map[netip.AddrPort]bool{}, map[netip.AddrPort]bool{}
+	for _, d := range dead {
+		frontends[netip.AddrPortFrom(d.Frontend.Addr, d.Frontend.Port)] = true
+		backends[d.Backend] = true
+	}
+	return func(f flow) bool {
+		if f.proto != unix.IPPROTO_TCP || f.tcpState != nl.TCP_CONNTRACK_SYN_SENT || !frontends[f.dst] {
+			return false
+		}
+		return backends[f.replySrc] || f.replySrc == f.dst && f.replyDst == f.src
+	}
+}

@@ -1,0 +1,69 @@
+package nftables
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"github.com/vishvananda/netns"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// maxListedEntries limits the entries that Tracked reads. A node may have millions.
+const maxListedEntries = 50_000
+
+// Tracked returns the conntrack entries of connections to some addresses, in the calling thread's network
+// namespace. Of a large table it reads only the beginning, and all is false.
+func Tracked(to []netip.Addr) (tracked []model.ConntrackEntry, all bool, err error) {
+	socket, err := nl.GetNetlinkSocketAt(netns.None(), netns.None(), unix.NETLINK_NETFILTER)
+	if err != nil {
+		return nil, false, fmt.Errorf("read conntrack: %w", err)
+	}
+	defer socket.Close()
+	request := nl.NewNetlinkRequest(int(netlink.ConntrackTable)<<8|nl.IPCTNL_MSG_CT_GET, unix.NLM_F_DUMP)
+	request.AddData(&nl.Nfgenmsg{NfgenFamily: unix.AF_UNSPEC, Version: nl.NFNETLINK_V0})
+	if err := socket.Send(request); err != nil {
+		return nil, false, fmt.Errorf("read conntrack: %w", err)
+	}
+	for read := 0; read < maxListedEntries; {
+		messages, _, err := socket.Receive()
+		if err != nil {
+			return nil, false, fmt.Errorf("read conntrack: %w", err)
+		}
+		for _, message := range messages {
+			kind := message.Header.Type
+			if kind == unix.NLMSG_DONE || kind == unix.NLMSG_ERROR {
+				return tracked, kind == unix.NLMSG_DONE, nil
+			}
+			f := parseFlow(message.Data[min(len(message.Data), nfnetlink.HeaderLen):])
+			if slices.Contains(to, f.dst.Addr()) {
+				tracked = append(tracked, f.toEntry())
+			}
+		}
+		read += len(messages)
+	}
+	return tracked, false, nil
+}
+
+func (f flow) toEntry() model.ConntrackEntry {
+	tracked := model.ConntrackEntry{Client: f.src, To: model.Frontend{Addr: f.dst.Addr(), Port: f.dst.Port()}, Server: f.replySrc.Addr()}
+	for name, number := range protocols {
+		if number == f.proto {
+			tracked.To.Proto = name
+		}
+	}
+	switch {
+	case f.tcpState == nl.TCP_CONNTRACK_SYN_SENT:
+		tracked.Progress = model.ProgressUnanswered
+	case f.tcpState == nl.TCP_CONNTRACK_SYN_RECV:
+		tracked.Progress = model.ProgressHalfOpen
+	case f.tcpState >= nl.TCP_CONNTRACK_ESTABLISHED && f.tcpState <= nl.TCP_CONNTRACK_TIME_WAIT:
+		tracked.Progress = model.ProgressCompleted
+	}
+	return tracked
+}

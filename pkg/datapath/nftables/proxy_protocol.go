@@ -1,0 +1,27 @@
+package nftables
+
+import (
+	"fmt"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Names of the sets and maps of rules/relay.nft.
+const (
+	headed4, headed6 = "headed4", "headed6"
+	relays4, relays6 = "relays4", "relays6"
+)
+
+// appendRelayed adds the elements that send the clients of frontends to the PROXY protocol relay.
+func appendRelayed(elements []element, vip *model.VIP) []element {
+	for _, r := range vip.Relayed {
+		to := frontendElement(r.Frontend, relays4, relays6)
+		port := r.ProxyProtocol.RelayPort()
+		if r.Refused {
+			port = 0
+		}
+		to.value = fmt.Sprint(sizePrefix, port)
+		elements = append(elements, frontendElement(r.Frontend, headed4, headed6), to)
+	}
+	return elements
+}

@@ -1,0 +1,114 @@
+package nftables
+
+import (
+	"errors"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// everything returns a state that needs all parts of the table, and fills all its sets.
+func everything() model.NodeState {
+	s := model.NodeState{VIPs: slices.Clone(example.VIPs), Shared: example.Shared}
+	s.OwnTunnelDevices, s.LoopLinks = []string{"tunl0"}, []string{"cali1"}
+	s.TunnelPeers = addrs("10.0.0.1", "fd00::1")
+	s.PodSourceIPs = map[netip.Addr]netip.Addr{s.Pods[0]: s.TunnelPeers[0], s.Pods[1]: s.TunnelPeers[1]}
+	for i, addr := range addrs("10.0.0.101", "fd00::101") {
+		tcp, udp := model.Frontend{Addr: addr, Port: 80, Proto: model.TCP}, model.Frontend{Addr: addr, Port: 53, Proto: model.UDP}
+		s.VIPs = s.VIPs.With(&model.VIP{
+			Addr: addr, Exposed: true, VirtualServices: virtualServices(model.Direct, tcp, tcp.Outside(), tcp.Decap()),
+			ServiceProxyFrontends: []model.Frontend{udp}, DeniedLocally: []model.Frontend{tcp}, Relayed: []model.Relayed{{Frontend: tcp, ProxyProtocol: 1}},
+			InternalServiceProxyFrontends: []model.Frontend{tcp},
+			SNATs: []model.SNAT{{
+				VIP: addr, Backend: netip.AddrPortFrom(s.Pods[i], 80), Proto: model.TCP, Source: model.FromClient,
+			}},
+		})
+		s.Untracked = append(slices.Clone(s.Untracked), tcp)
+		s.HostPortRedirects = append(s.HostPortRedirects, model.HostPortRedirect{
+			Frontend: udp, NodePort: 30053, Node: s.TunnelPeers[i], HostPortPods: s.Pods[i : i+1],
+		})
+	}
+	return s
+}
+
+func TestEverythingHasAllPartsAndElements(t *testing.T) {
+	all, err := contentOf(everything())
+	if err != nil || len(all.parts) != len(mainLayout.parts) {
+		t.Errorf("the parts are %v, error %v", all.parts, err)
+	}
+	for _, o := range mainLayout.setInfos {
+		if !o.timed && !slices.ContainsFunc(all.elements, func(e element) bool { return e.set == o.name }) {
+			t.Errorf("no test saves an element of %s", o.name)
+		}
+	}
+}
+
+// saveAndLoad does what a host does that keeps its ruleset in a file.
+func saveAndLoad(t *testing.T, program string) {
+	t.Helper()
+	listing, err := exec.Command(program, "list", "ruleset").Output()
+	file := filepath.Join(t.TempDir(), "nftables.conf")
+	if err := errors.Join(err, os.WriteFile(file, append([]byte("flush ruleset\n"), listing...), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.Command(program, "-f", file).CombinedOutput(); err != nil {
+		t.Fatalf("%s refuses its own listing: %v: %s", program, err, out)
+	}
+}
+
+func TestKernelASavedRulesetLoadsAndIsReplaced(t *testing.T) {
+	t.Run("the nft of this machine", func(t *testing.T) { testSavedRuleset(t, "nft") })
+	t.Run("a newer nft", func(t *testing.T) {
+		newer, err := exec.Command("../../../e2e/nft/get.sh", "cached").Output()
+		if err != nil {
+			t.Skip("needs the program that e2e/nft/get.sh downloads")
+		}
+		testSavedRuleset(t, strings.TrimSpace(string(newer)))
+	})
+}
+
+func testSavedRuleset(t *testing.T, program string) {
+	table, _ := realTable(t)
+	outside, err := NewOutside()
+	if err != nil {
+		t.Fatal(err)
+	}
+	state := everything()
+	syncBoth := func() [2]bool {
+		changed, err := outside.Sync(t.Context(), state.VIPs)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return [2]bool{changed, synced(t, table, state)}
+	}
+	syncBoth()
+	if err := table.RecordTakeovers(map[netip.Addr][]netip.Addr{web4.Addr: state.TunnelPeers, web6.Addr: state.TunnelPeers}); err != nil {
+		t.Fatal(err)
+	}
+	saveAndLoad(t, program)
+	for _, stale := range []interface {
+		Intact() (bool, error)
+		ownedElements(...string) ([]element, error)
+	}{table, outside} {
+		intact, errIntact := stale.Intact()
+		vips, err := stale.ownedElements(vips4, vips6)
+		if err := errors.Join(errIntact, err); intact || len(vips) > 0 || err != nil {
+			t.Errorf("the stale table is intact: %v, and records %v; error %v", intact, vips, err)
+		}
+	}
+	if got := [2][2]bool{syncBoth(), syncBoth()}; got != [2][2]bool{{true, true}, {false, false}} {
+		t.Errorf("two Syncs of both tables have written: %v, want only the first", got)
+	}
+	owned, err := table.Owned(t.Context())
+	if diff := cmp.Diff(state.VIPs.Addrs(), owned, compareAddrs); diff != "" || err != nil {
+		t.Errorf("error %v, owned (-want +got):\n%s", err, diff)
+	}
+}

@@ -1,0 +1,66 @@
+package nftables
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// By default, chains snat4 and snat6 of rules/base.nft masquerade what IPVS forwards, so a backend sees this node.
+// The maps translations4 and translations6 have the exceptions, and jump to these chains.
+var (
+	snatToVIPChains    = [2]string{"snat-to-vip4", "snat-to-vip6"}
+	keepSourceIPChains = [2]string{"keep-source-ip4", "keep-source-ip6"}
+)
+
+// appendSNATs adds the elements that choose the source address for a backend. If a backend
+// of a VIP has two sources, the VIP takes precedence, because answers to the VIP always reach the
+// holder.
+func appendSNATs(elements []element, vip *model.VIP) []element {
+	seen := map[element]bool{}
+	for _, source := range []struct {
+		model.SNATSource
+		chains [2]string
+	}{{model.FromVIP, snatToVIPChains}, {model.FromClient, keepSourceIPChains}} {
+		for _, snat := range vip.SNATs {
+			if snat.Source != source.SNATSource {
+				continue
+			}
+			e := frontendElement(model.Frontend{Addr: snat.VIP, Port: snat.Backend.Port(), Proto: snat.Proto},
+				translations4, translations6)
+			e.backend = snat.Backend.Addr()
+			if seen[e] {
+				continue
+			}
+			seen[e] = true
+			e.value = "jump " + byFamily(snat.VIP, source.chains[0], source.chains[1])
+			elements = append(elements, e)
+			if snat.Source == model.FromClient {
+				elements = append(elements, element{set: byFamily(snat.VIP, backends4, backends6),
+					addr: snat.VIP, backend: e.backend})
+			}
+		}
+	}
+	return elements
+}
+
+// RecordTakeovers records the VIPs that this node takes over, with the last holders' addresses. A last holder
+// may still have the VIP, and would keep the answers of its own backends. So for four seconds, new
+// connections to these backends have this node's address as source, not the VIP.
+func (t *Table) RecordTakeovers(from map[netip.Addr][]netip.Addr) error {
+	var elements []element
+	for vip, holders := range from {
+		for _, holder := range holders {
+			if holder.Is4() == vip.Is4() {
+				elements = append(elements,
+					element{set: byFamily(vip, taken4, taken6), addr: vip, backend: holder})
+			}
+		}
+	}
+	slices.SortFunc(elements, element.compare)
+	elements = slices.Compact(elements)
+	return t.change(func() (bool, error) {
+		return true, t.wrapError("change", t.kernel.change(t.layout, difference{adds: elements}, commit))
+	})
+}

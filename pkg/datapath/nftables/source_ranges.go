@@ -1,0 +1,111 @@
+package nftables
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"net/netip"
+	"strings"
+
+	"github.com/google/nftables/expr"
+	"github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Frontends with the same source ranges share one list. The list is a chain with one rule, and the
+// rule accepts clients in the networks. A map sends the packets of a frontend to its chain.
+//
+// The name of the chain is a hash of the networks. The rule contains the networks in an anonymous
+// set, and nftables cannot change an anonymous set. Therefore the name of the chain and the
+// comment of the rule identify the list, and a changed list becomes a new chain. For a moment a
+// packet may reach the new chain before the rule is active. The packet is then dropped.
+
+// rangesPrefix is the prefix of the names of chains with source ranges.
+const rangesPrefix = "ranges-"
+
+// rangesName returns the name of the chain for a list of networks. Users choose the networks, so
+// the name needs a collision-resistant hash.
+func rangesName(networks model.Networks) string {
+	hash := sha256.Sum256([]byte(networks))
+	return fmt.Sprintf("%s%x", rangesPrefix, hash[:16])
+}
+
+// rangesNames returns a version of rangesName that caches its last result. The frontends of a
+// Service have the same networks.
+func rangesNames() func(model.Networks) string {
+	var last model.Networks
+	var name string
+	return func(networks model.Networks) string {
+		if name == "" || networks != last {
+			last = networks
+			name = rangesName(networks)
+		}
+		return name
+	}
+}
+
+// sourceRanges is a list of source ranges of one address family.
+type sourceRanges struct {
+	networks model.Networks
+	ipv4     bool
+}
+
+// rangesComment is the comment of the rule in a chain of source ranges.
+const rangesComment = "source ranges"
+
+// addRanges adds a chain with the rule "ip saddr { NETWORKS } accept", or "ip6 saddr".
+func (b *batch) addRanges(chain, comment string, c sourceRanges) {
+	key, family, offset := ipv6Field, byte(unix.NFPROTO_IPV6), uint32(8) // of the source in the header
+	if c.ipv4 {
+		key, family, offset = ipv4Field, unix.NFPROTO_IPV4, 12
+	}
+	const anonymous = "__set%d" // the kernel chooses the number
+	b.lastSet++
+	id := b.lastSet
+	b.add(unix.NFT_MSG_NEWSET, func(e *netlink.AttributeEncoder) {
+		e.String(unix.NFTA_SET_NAME, anonymous)
+		e.Uint32(unix.NFTA_SET_ID, id)
+		e.Uint32(unix.NFTA_SET_FLAGS, unix.NFT_SET_ANONYMOUS|unix.NFT_SET_CONSTANT|unix.NFT_SET_INTERVAL)
+		e.Uint32(unix.NFTA_SET_KEY_TYPE, uint32(key))
+		e.Uint32(unix.NFTA_SET_KEY_LEN, uint32(key.size()))
+	})
+	var borders []rawElement
+	for text := range strings.SplitSeq(string(c.networks), ", ") {
+		network, err := netip.ParsePrefix(text)
+		if err != nil {
+			b.err = err
+			return
+		}
+		more := intervalOf(network)
+		if n := len(borders); n > 0 && bytes.Equal(borders[n-1].key, more[0].key) {
+			// Adjacent networks become one interval.
+			borders = borders[:n-1]
+			more = more[1:]
+		}
+		borders = append(borders, more...)
+	}
+	b.addEntries(unix.NFT_MSG_NEWSETELEM, anonymous, id, borders)
+	b.addNamed(unix.NFT_MSG_NEWCHAIN, unix.NFTA_CHAIN_NAME, chain)
+	b.addRule(chain, comment,
+		&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{family}},
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset,
+			Len: uint32(key.size())},
+		&expr.Lookup{SourceRegister: 1, SetName: anonymous, SetID: id},
+		&expr.Verdict{Kind: expr.VerdictAccept})
+}
+
+// intervalOf returns the first address of a network, and the first address behind, if there is one.
+func intervalOf(network netip.Prefix) []rawElement {
+	last := network.Addr().AsSlice()
+	for bit := network.Bits(); bit < 8*len(last); bit++ {
+		last[bit/8] |= 0x80 >> (bit % 8)
+	}
+	borders := []rawElement{{key: network.Addr().AsSlice()}}
+	if end, _ := netip.AddrFromSlice(last); end.Next().IsValid() {
+		borders = append(borders, rawElement{key: end.Next().AsSlice(), ends: true})
+	}
+	return borders
+}
