@@ -79,8 +79,8 @@ func (b *balancer) keepsVIPs() bool {
 	return !b.elector.CanHandOver()
 }
 
-// inherit tells the elector which VIPs an earlier process of this host left bound.
-func (b *balancer) inherit(ctx context.Context) error {
+// inheritBoundVIPs tells the elector which VIPs an earlier process of this host left bound.
+func (b *balancer) inheritBoundVIPs(ctx context.Context) error {
 	owned, err := b.layers.Owned(ctx)
 	if err != nil {
 		return err

@@ -55,14 +55,14 @@ checks only the file.`,
 			if fileOnly {
 				return nil
 			}
-			this := thisHost(content)
+			this := checkHostListed(content)
 			if len(args) > 0 && this.State == sysctl.NeedsYou {
 				fmt.Fprintln(w, "The file does not list this host, so only the file was checked.")
 				return nil
 			}
 			fmt.Fprintln(w)
 			findings := setup.Survey(cmd.Context(), config.host(), schedulers(content))
-			findings = append(findings, this, freeAddresses(content), certificates(cmd.Context(), content))
+			findings = append(findings, this, checkFreeAddresses(content), checkCertificates(cmd.Context(), content))
 			return setup.Report(w, findings)
 		},
 	}
@@ -81,8 +81,8 @@ func schedulers(content *standalone.Content) []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// thisHost checks whether the file lists this host.
-func thisHost(content *standalone.Content) sysctl.Finding {
+// checkHostListed checks whether the file lists this host.
+func checkHostListed(content *standalone.Content) sysctl.Finding {
 	finding := sysctl.Finding{What: "hosts", State: sysctl.OK, Why: "the file must list this host"}
 	interfaces, err := netif.New(nil)
 	if err != nil {
@@ -93,7 +93,7 @@ func thisHost(content *standalone.Content) sysctl.Finding {
 	own, err := interfaces.Own()
 	if err != nil {
 		finding.State, finding.Detail = sysctl.Note, err.Error()
-	} else if !listed(content.Hosts, own) {
+	} else if !listsHost(content.Hosts, own) {
 		finding.State = sysctl.NeedsYou
 		finding.Detail = fmt.Sprintf("%s lists no address of this host", content.Path)
 		finding.Remedy = fmt.Sprintf("add one of %v to hosts", own)
@@ -101,8 +101,8 @@ func thisHost(content *standalone.Content) sysctl.Finding {
 	return finding
 }
 
-// freeAddresses checks whether a VIP has the address of a network or of a router of this host.
-func freeAddresses(content *standalone.Content) sysctl.Finding {
+// checkFreeAddresses checks whether a VIP has the address of a network or of a router of this host.
+func checkFreeAddresses(content *standalone.Content) sysctl.Finding {
 	finding := sysctl.Finding{
 		What: "addresses", State: sysctl.OK, Why: "no VIP may have the address of a network or of a router",
 	}
@@ -144,8 +144,8 @@ func freeAddresses(content *standalone.Content) sysctl.Finding {
 // certificateTimeout limits a TLS handshake with an API server.
 const certificateTimeout = 2 * time.Second
 
-// certificates checks whether the API servers of a control plane have certificates for the VIP.
-func certificates(ctx context.Context, content *standalone.Content) sysctl.Finding {
+// checkCertificates checks whether the API servers of a control plane have certificates for the VIP.
+func checkCertificates(ctx context.Context, content *standalone.Content) sysctl.Finding {
 	finding := sysctl.Finding{
 		What: "certificates", State: sysctl.OK,
 		Why: "clients of the control plane connect to the VIP, and check the certificate for its address",
@@ -159,7 +159,7 @@ func certificates(ctx context.Context, content *standalone.Content) sysctl.Findi
 			}
 			for _, item := range content.Hosts {
 				for _, addr := range item.Addresses {
-					if err := certifies(ctx, addr, frontend.Backends.Port, vip.Spec.Address); err != nil {
+					if err := verifyCertificate(ctx, addr, frontend.Backends.Port, vip.Spec.Address); err != nil {
 						invalid = append(invalid, err.Error())
 					}
 				}
@@ -174,9 +174,9 @@ func certificates(ctx context.Context, content *standalone.Content) sysctl.Findi
 	return finding
 }
 
-// certifies returns an error if the certificate of an API server is not valid for the VIP. An API
+// verifyCertificate returns an error if the certificate of an API server is not valid for the VIP. An API
 // server that does not run is no error.
-func certifies(ctx context.Context, addr netip.Addr, port int32, vip string) error {
+func verifyCertificate(ctx context.Context, addr netip.Addr, port int32, vip string) error {
 	if netip.MustParseAddr(vip).Is4() != addr.Is4() {
 		return nil
 	}

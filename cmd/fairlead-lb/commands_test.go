@@ -102,7 +102,7 @@ func TestStatusFailsWhileAVIPIsNotAnnounced(t *testing.T) {
 	held := standalone.VIPStatus{Address: "192.0.2.1", Holder: "lb1"}
 	for _, bad := range []standalone.VIPStatus{{}, {Holder: "BGP", Unrouted: true}} {
 		bad.Address, bad.Why = "192.0.2.2", "the cause"
-		err := unheld(standalone.Status{VIPs: []standalone.VIPStatus{held, bad}})
+		err := checkAllAnnounced(standalone.Status{VIPs: []standalone.VIPStatus{held, bad}})
 		if err == nil || err.Error() != "1 of 2 VIPs are not announced; 192.0.2.2: the cause" {
 			t.Errorf("%+v: %v", bad, err)
 		}

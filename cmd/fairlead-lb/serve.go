@@ -105,20 +105,20 @@ func serve(ctx context.Context, config Config) error {
 	if err != nil {
 		return err
 	}
-	if !listed(content.Hosts, b.own) {
+	if !listsHost(content.Hosts, b.own) {
 		return fmt.Errorf("%s: hosts: none of the listed addresses is an address of this host (%v): "+
 			"add one of these", content.Path, b.own)
 	}
 	registry := kube.NewRegistry()
 	b.build(config, registry, logger)
-	if err := b.inherit(ctx); err != nil {
+	if err := b.inheritBoundVIPs(ctx); err != nil {
 		return err
 	}
-	b.use(content)
+	b.applyFile(content)
 	return b.run(ctx, config, registry, reload)
 }
 
-func listed(hosts []viprequest.Host, own []netip.Addr) bool {
+func listsHost(hosts []viprequest.Host, own []netip.Addr) bool {
 	return slices.ContainsFunc(hosts, func(h viprequest.Host) bool { return standalone.IsHost(h, own) })
 }
 
@@ -134,8 +134,8 @@ func (b *balancer) listedAddresses() (addresses []string) {
 	return addresses
 }
 
-// use puts a new content into force. nil means that the file is invalid now.
-func (b *balancer) use(content *standalone.Content) {
+// applyFile puts a new content into force. nil means that the file is invalid now.
+func (b *balancer) applyFile(content *standalone.Content) {
 	b.invalid.Store(content == nil)
 	if content == nil {
 		return
@@ -168,7 +168,7 @@ func (b *balancer) run(
 	group.Go(func() error { return ops.Run(working) })
 	control := standalone.Control{Status: b.statusWithTraffic, Move: b.move, Test: b.test}
 	group.Go(func() error { return control.Serve(working, config.Node.StateDir) })
-	group.Go(func() error { standalone.Follow(working, file, reload, b.use); return nil })
+	group.Go(func() error { standalone.Follow(working, file, reload, b.applyFile); return nil })
 	group.Go(func() error {
 		defer stop()
 		return b.speaker.Run(ctx)

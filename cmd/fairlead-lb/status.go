@@ -46,7 +46,7 @@ The exit status is 1 while no host has a VIP, or while this host announces a VIP
 				encoder.SetIndent("", "  ")
 				err = encoder.Encode(status)
 			}
-			return cmp.Or(err, unheld(status))
+			return cmp.Or(err, checkAllAnnounced(status))
 		},
 	}
 	command.Flags().StringVarP(&output, "output", "o", "table", "form of the output: table or json")
@@ -59,8 +59,8 @@ func withoutHolder(status standalone.Status) []standalone.VIPStatus {
 		func(vip standalone.VIPStatus) bool { return vip.Holder != "" && !vip.Unrouted })
 }
 
-// unheld returns an error if a VIP has no holder.
-func unheld(status standalone.Status) error {
+// checkAllAnnounced returns an error if a VIP has no holder.
+func checkAllAnnounced(status standalone.Status) error {
 	bad := withoutHolder(status)
 	if len(bad) == 0 {
 		return nil
@@ -87,7 +87,7 @@ func (b *balancer) status() standalone.Status {
 			item.Holder, item.Why = "", reason.ForHosts(verdict.String())
 		} else if !vip.Spec.OnLAN() {
 			item.Holder = v1alpha1.BGPNode
-			item.Why, item.Unrouted = b.routes(vip)
+			item.Why, item.Unrouted = b.describeRoutes(vip)
 		}
 		if part := b.speaker.VIPPlan(vip.Name); part != nil {
 			item.NoRelay = reason.ForHosts(reason.ForRelayProblem(part.NoRelay).String())
@@ -108,8 +108,8 @@ func (b *balancer) status() standalone.Status {
 	return status
 }
 
-// routes says to which routers this host announces a VIP by BGP, and why not to others.
-func (b *balancer) routes(vip *v1alpha1.VIP) (text string, unrouted bool) {
+// describeRoutes says to which routers this host announces a VIP by BGP, and why not to others.
+func (b *balancer) describeRoutes(vip *v1alpha1.VIP) (text string, unrouted bool) {
 	routers, problems := b.speaker.Route(vip)
 	problems = reason.ForHosts(problems)
 	if len(routers) == 0 {

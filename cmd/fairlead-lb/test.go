@@ -107,7 +107,7 @@ func (b *balancer) wayTo(vip *v1alpha1.VIP) *connectivity.Way {
 	case vip.Spec.OnLAN() && way.Holder == "":
 		way.Verdict = reason.NoHolder.As(b.elector.Why(vip.Name))
 	case vip.Spec.ByBGP() && len(way.Announcers) == 0:
-		text, _ := b.routes(vip)
+		text, _ := b.describeRoutes(vip)
 		way.Verdict = reason.NoRoute.As(text)
 	}
 	return way
@@ -130,7 +130,7 @@ func forHosts(result connectivity.Result) connectivity.Result {
 		for k := range result.Paths[i].Steps {
 			step := &result.Paths[i].Steps[k]
 			for _, text := range []*string{&step.Seen, &step.Cause, &step.Remedy} {
-				*text = word.ReplaceAllStringFunc(words.Replace(reason.ForHosts(*text)), func(match string) string {
+				*text = nodeWord.ReplaceAllStringFunc(words.Replace(reason.ForHosts(*text)), func(match string) string {
 					return strings.Replace(match, "node", "host", 1)
 				})
 			}
@@ -139,5 +139,5 @@ func forHosts(result connectivity.Result) connectivity.Result {
 	return result
 }
 
-// word matches the word node, but not a name such as node-1.
-var word = regexp.MustCompile(`\bnode(s|'s|s')?( |$)`)
+// nodeWord matches the word node, but not a name such as node-1.
+var nodeWord = regexp.MustCompile(`\bnode(s|'s|s')?( |$)`)

@@ -12,9 +12,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker/setup"
 )
 
-// apiServer finds speakers that reach the API server by a VIP of their own. After all speakers
+// checkAPIServer finds speakers that reach the API server by a VIP of their own. After all speakers
 // stop at once, no node has the VIP, and no speaker can learn that it should hold the VIP.
-func apiServer(ctx context.Context, l *setup.Layers, client kube.ClientConfig) sysctl.Finding {
+func checkAPIServer(ctx context.Context, l *setup.Layers, client kube.ClientConfig) sysctl.Finding {
 	finding := sysctl.Finding{What: "API server", State: sysctl.OK, Why: "speakers must reach it before any node holds a VIP"}
 	config, err := client.RESTConfig()
 	if err != nil {

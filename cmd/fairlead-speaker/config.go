@@ -24,7 +24,7 @@ type Config struct {
 	OnStop         string
 	GossipPort     int
 	Candidates     int
-	TrustTunnels   bool
+	NoTunnelProbes bool
 	NoNodePing     bool
 	Host           setup.Node
 }
@@ -81,7 +81,7 @@ func (c *Config) AddFlags(flags *pflag.FlagSet) {
 	flags.IntVar(&c.Candidates, "candidates", 16,
 		"number of nodes that take part in the election for a pool, the same on all nodes; the other speakers rest. "+
 			"0 lets all speakers take part")
-	flags.BoolVar(&c.TrustTunnels, "no-tunnel-trial", false,
+	flags.BoolVar(&c.NoTunnelProbes, "no-tunnel-trial", false,
 		"take packets in tunnels without trying them: if something drops them, connections hang")
 	flags.BoolVar(&c.NoNodePing, "no-node-ping", false,
 		"do not ping the nodes of backends: a dead node's backends get connections until Kubernetes or a health check notices")

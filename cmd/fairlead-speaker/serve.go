@@ -30,7 +30,7 @@ func serve(ctx context.Context, config Config) error {
 	ctx = klog.NewContext(ctx, logger)
 	installation := &kube.Installation{}
 	defer config.Host.RecordTunnelFailures(nil)
-	if err := work(ctx, config, installation); err != nil || !installation.Removed() {
+	if err := runSpeaker(ctx, config, installation); err != nil || !installation.Removed() {
 		return err
 	}
 	logger.Info("Fairlead is being uninstalled, removing all state from this node")
@@ -39,8 +39,8 @@ func serve(ctx context.Context, config Config) error {
 	return setup.Cleanup(ctx, &config.Host)
 }
 
-// work runs a speaker until ctx ends and the speaker has released its VIPs.
-func work(ctx context.Context, config Config, installation *kube.Installation) error {
+// runSpeaker runs a speaker until ctx ends and the speaker has released its VIPs.
+func runSpeaker(ctx context.Context, config Config, installation *kube.Installation) error {
 	logger := klog.FromContext(ctx)
 	layers, err := setup.Open(&config.Host)
 	if err != nil {
@@ -75,8 +75,8 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		Clock: election.BootTime, Notify: notify, MayRest: config.Candidates > 0,
 		Transform: kube.StripManagedFields, Metrics: election.NewMetrics(registry),
 	}
-	peers := connect(config, cluster, layers, announcer, &settings, &elector, &trials)
-	elector, trials = election.New(settings), newTrials(config, layers, peers, &agent)
+	peers := newLivenessMonitor(config, cluster, layers, announcer, &settings, &elector, &trials)
+	elector, trials = election.New(settings), newTunnelProber(config, layers, peers, &agent)
 	relays := speaker.NewProxyRelay("fairlead-speaker", notify, registry, config.Traffic.On())
 	agent = speaker.New(speaker.Config{
 		Node: config.Node, Cluster: cluster, Elector: elector, Recorder: recorder, TunnelProber: trials, PMTU: pmtu.New(),
@@ -95,7 +95,7 @@ func work(ctx context.Context, config Config, installation *kube.Installation) e
 		KeepVIPs: func(ctx context.Context) bool {
 			return config.OnStop != onStopHandOver && !cluster.InMaintenance(ctx, config.Node)
 		},
-		Metrics: speaker.NewMetrics(registry), Liveness: newSigns(config, peers, elector, notify, registry),
+		Metrics: speaker.NewMetrics(registry), Liveness: newLivenessReporter(config, peers, elector, notify, registry),
 		RestChanged: speaker.FitHeap, Removed: installation.Removed, Version: version.String(), Roster: speaker.NewRosterConfig(elector, config.Candidates),
 	})
 	topics := newTopics(config, agent, layers.Meter(agent, config.Traffic, registry, logger),

@@ -8,9 +8,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// A VIP waits for a resting node to be called and to come: at most keepFor with its last candidates, and
+// A VIP waits for a resting node to be called and to come: at most keepCandidatesFor with its last candidates, and
 // at most placeWithin without a first holder.
-const keepFor, placeWithin = comeWithin + 5*time.Second, 5 * time.Second
+const keepCandidatesFor, placeWithin = joinTimeout + 5*time.Second, 5 * time.Second
 
 // noCandidates is the candidacy of all VIPs for a resting speaker.
 var noCandidates = &plan.Candidacy{}
@@ -20,7 +20,7 @@ var noCandidates = &plan.Candidacy{}
 func (s *Speaker) fillCandidates(vips []*v1alpha1.VIP, status election.Status, now time.Time) {
 	if status.Resting {
 		for _, r := range s.table.all() {
-			r.candidacy, r.awaits = nil, (waiting{})
+			r.candidacy, r.awaits = nil, (restingWait{})
 			if r.admitted() {
 				r.candidacy = noCandidates
 			}
@@ -38,15 +38,15 @@ func (s *Speaker) fillCandidates(vips []*v1alpha1.VIP, status election.Status, n
 	fillAdmitted(&s.table, s.planner.Candidates(vips, s.nodes.awake, s.cluster.EndpointSlices), func(r *row, next *plan.Candidacy) {
 		switch {
 		case len(s.nodes.resting) == 0 || next == nil:
-			r.awaits = waiting{}
+			r.awaits = restingWait{}
 		case !r.awaits.until.IsZero():
 		case (r.candidacy == nil || r.candidacy == noCandidates) && r.vip.Status.Node == "":
-			r.awaits = waiting{now.Add(placeWithin), true}
+			r.awaits = restingWait{now.Add(placeWithin), true}
 		case r.candidacy != nil && r.candidacy.Exists(r.vip) && !next.Exists(r.vip):
-			r.awaits = waiting{until: now.Add(keepFor)}
+			r.awaits = restingWait{until: now.Add(keepCandidatesFor)}
 		}
 		if !now.Before(r.awaits.until) || !r.awaits.isNew && next.Exists(r.vip) || !restsBetter(r.vip, next) {
-			r.awaits = waiting{}
+			r.awaits = restingWait{}
 		}
 		s.replanIn(r.awaits.until.Sub(now))
 		if r.awaits.until.IsZero() || r.awaits.isNew {
@@ -55,8 +55,8 @@ func (s *Speaker) fillCandidates(vips []*v1alpha1.VIP, status election.Status, n
 	})
 }
 
-// waiting is the time for which a VIP waits for a resting node. The zero value does not wait.
-type waiting struct {
+// restingWait is the time for which a VIP waits for a resting node. The zero value does not wait.
+type restingWait struct {
 	until time.Time
 	isNew bool // the VIP has no holder yet
 }

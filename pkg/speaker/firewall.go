@@ -19,8 +19,8 @@ const reasonInputFirewall = "InputFirewall"
 // default and later starts again causes a new event.
 type firewalls struct {
 	// nil: no chain can drop packets before IPVS
-	droppers func(context.Context) ([]firewall.DropChain, error)
-	reported atomic.Pointer[[]string]
+	dropChains func(context.Context) ([]firewall.DropChain, error)
+	reported   atomic.Pointer[[]string]
 }
 
 // publishedChains limits the chains in a heartbeat. A firewall has one for each address family.
@@ -42,10 +42,10 @@ func (f *firewalls) published() []string {
 
 // report makes an event for every new chain, and reports whether the chains have changed.
 func (f *firewalls) report(ctx context.Context, node *corev1.Node, recorder Recorder) bool {
-	if f.droppers == nil {
+	if f.dropChains == nil {
 		return false
 	}
-	droppers, err := f.droppers(ctx)
+	droppers, err := f.dropChains(ctx)
 	if err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot read the firewall chains of this node")
 		return false

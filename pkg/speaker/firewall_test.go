@@ -13,7 +13,7 @@ import (
 
 func TestFirewallThatMayBlockVIPsIsReportedOnce(t *testing.T) {
 	var found []firewall.DropChain
-	f := firewalls{droppers: func(context.Context) ([]firewall.DropChain, error) { return found, nil }}
+	f := firewalls{dropChains: func(context.Context) ([]firewall.DropChain, error) { return found, nil }}
 	node, events := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}, &fakeRecorder{}
 	ufw := firewall.DropChain{Family: "ip", Table: "filter", Chain: "INPUT"}
 	for _, step := range []struct {

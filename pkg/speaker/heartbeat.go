@@ -55,12 +55,14 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	info := election.Info{
 		Interfaces: last.Interfaces, FailedVIPs: last.FailedVIPs, FailureCauses: last.FailureCauses, BackendsUnreachable: last.BackendsUnreachable,
 		WithheldRoutes: last.WithheldRoutes, Addresses: s.own[:min(len(s.own), publishedAddresses)],
-		Sessions: s.routing.sessions(), AddressConflicts: s.occupants.published(), Gateways: s.routing.gateways.published(),
+		Sessions: s.routing.sessions(), AddressConflicts: s.bgpConflicts.Published(), Gateways: s.routing.gateways.published(),
 	}
 	if s.nodes.changed || changed.touch(func(was, now *row) bool { return was.vip != now.vip }) {
 		info.Interfaces = interfacesFor(rows, s.interfaces)
 	}
-	if changed.touch(func(was, now *row) bool { return was.unfit != now.unfit || was.unreached() != now.unreached() }) {
+	if changed.touch(func(was, now *row) bool {
+		return was.cannotServe != now.cannotServe || was.backendsUnreachable() != now.backendsUnreachable()
+	}) {
 		info.FailedVIPs, info.FailureCauses, info.BackendsUnreachable = findingsOf(rows)
 	}
 	if changed.touch(func(was, now *row) bool { return was.route != now.route }) {
@@ -69,10 +71,10 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	if outcome.PolicyBypass != nil {
 		info.PolicyBypass = outcome.PolicyBypass.Error()
 	}
-	info.Version, info.Firewalls, info.NoRelay = s.config.Version, s.firewalls.published(), s.relay.lack
-	info.MissingModule, info.ProxyUsesIPVS, info.Isolated = s.lack(), s.proxyUsesIPVS, s.config.Isolated
-	info.BlockedVIPs = s.publishedBlockers()
-	info.DeadNodes = s.deadNodes.told[:min(len(s.deadNodes.told), publishedDeadNodes)]
+	info.Version, info.Firewalls, info.NoRelay = s.config.Version, s.firewalls.published(), s.relay.problem
+	info.MissingModule, info.ProxyUsesIPVS, info.Isolated = s.lastMissingModule(), s.proxyUsesIPVS, s.config.Isolated
+	info.BlockedVIPs = s.publishedBlockedVIPs()
+	info.DeadNodes = s.deadNodes.reported[:min(len(s.deadNodes.reported), publishedDeadNodes)]
 	if s.config.Liveness != nil {
 		s.config.Liveness.Describe(&info)
 	}
@@ -94,8 +96,8 @@ func (s *Speaker) describePods(info *election.Info) {
 	s.replanIn(again)
 }
 
-// unreached reports whether all backends of the VIP fail their checks from this node, or need a relay that it lacks.
-func (r *row) unreached() bool {
+// backendsUnreachable reports whether all backends of the VIP fail their checks from this node, or need a relay that it lacks.
+func (r *row) backendsUnreachable() bool {
 	checked := r.planned().Checked
 	return r.planned().NoRelay != "" || len(checked) > 0 && !slices.ContainsFunc(checked, func(b plan.CheckedBackend) bool { return !b.Down })
 }
@@ -103,15 +105,15 @@ func (r *row) unreached() bool {
 // findingsOf lists what only this node knows about its VIPs: see election.Info.
 func findingsOf(rows []*row) (unfit []string, causes []model.VIPProblem, unreached []string) {
 	for _, r := range rows {
-		if r.unreached() {
+		if r.backendsUnreachable() {
 			unreached = append(unreached, r.vip.Name)
 		}
-		if !r.unfit.Found() {
+		if !r.cannotServe.Found() {
 			continue
 		}
 		unfit = append(unfit, r.vip.Name)
 		if len(causes) < publishedCauses {
-			text := r.unfit.String()
+			text := r.cannotServe.String()
 			causes = append(causes, model.VIPProblem{VIP: r.addr, Reason: strings.ToValidUTF8(text[:min(len(text), causeBytes)], "")})
 		}
 	}

@@ -54,8 +54,8 @@ func TestHeartbeatListsTheInterfacesThatCanHoldAVIP(t *testing.T) {
 	}
 }
 
-func TestHeartbeatLimitsTheCausesButNamesAllUnfitVIPs(t *testing.T) {
-	rows := slices.Repeat([]*row{{vip: routedVIP(vip4), addr: vip4, unfit: reason.Refused.For(strings.Repeat("ü", 1000))}}, 100)
+func TestHeartbeatLimitsTheCausesButNamesAllFailedVIPs(t *testing.T) {
+	rows := slices.Repeat([]*row{{vip: routedVIP(vip4), addr: vip4, cannotServe: reason.Refused.For(strings.Repeat("ü", 1000))}}, 100)
 	unfit, causes, _ := findingsOf(rows)
 	if len(unfit) != 100 || len(causes) != publishedCauses || len(causes[0].Reason) > causeBytes || !utf8.ValidString(causes[0].Reason) {
 		t.Errorf("%d unfit VIPs, and the causes %q", len(unfit), causes)

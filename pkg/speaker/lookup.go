@@ -26,7 +26,7 @@ import (
 func (s *Speaker) VIPs() []*v1alpha1.VIP { return s.cluster.VIPs() }
 
 // VIPPlan returns the plan of a VIP, or nil.
-func (s *Speaker) VIPPlan(vip string) *plan.VIPPlan { return s.table.find(vip).part }
+func (s *Speaker) VIPPlan(vip string) *plan.VIPPlan { return s.table.find(vip).vipPlan }
 
 // OwnPods returns the pods of a frontend on this node.
 func (s *Speaker) OwnPods(vip *v1alpha1.VIP, frontend *v1alpha1.Frontend) []netip.AddrPort {
@@ -44,7 +44,7 @@ func (s *Speaker) Verdict(vip string) (verdict reason.Finding, refused bool) {
 // Backends describes the backends of a VIP from the view of this node: "ready/all", with the
 // reason for the first backend that is down. The result is empty for an unknown VIP.
 func (s *Speaker) Backends(vip string) string {
-	part := s.table.find(vip).part
+	part := s.table.find(vip).vipPlan
 	if part == nil {
 		return ""
 	}
@@ -61,7 +61,7 @@ func (s *Speaker) Backends(vip string) string {
 func (s *Speaker) Route(vip *v1alpha1.VIP) (routers []string, problems string) {
 	r, sessions := s.table.find(vip.Name), *cmp.Or(s.sessions.Load(), new([]model.BGPSession))
 	routers, why := plan.RoutersFor(r.addr, vip.Spec.BGPPeers, sessions,
-		[]model.VIPProblem{{VIP: r.addr, Reason: cmp.Or(r.unfit.String(), r.route.withheld)}})
+		[]model.VIPProblem{{VIP: r.addr, Reason: cmp.Or(r.cannotServe.String(), r.route.withheld)}})
 	if r == noRow {
 		routers, why = nil, plan.ReasonPending
 	}
@@ -83,10 +83,10 @@ func (s *Speaker) WriteTable(w io.Writer) error {
 	fmt.Fprintln(out, "VIP\tCANDIDATES\tROLE\tBACKENDS\tKERNEL\tROUTE\tVERDICT")
 	for _, r := range s.table.published() {
 		backends := ""
-		if r.part != nil && r.candidacy != noCandidates {
-			backends = r.part.Backends.String()
+		if r.vipPlan != nil && r.candidacy != noCandidates {
+			backends = r.vipPlan.Backends.String()
 		}
-		cells := []string{r.vip.Spec.Address, r.candidates(), r.role(s.config.Node), backends, r.kernel(), r.route.String(), r.outcome()}
+		cells := []string{r.vip.Spec.Address, r.candidates(), r.role(s.config.Node), backends, r.kernelState(), r.route.String(), r.outcome()}
 		for i, cell := range cells {
 			cells[i] = cmp.Or(printable.Line(cell), "-")
 		}
@@ -128,7 +128,7 @@ func (r *row) role(node string) string {
 	return ""
 }
 
-func (r *row) kernel() string {
+func (r *row) kernelState() string {
 	switch {
 	case r.bound != "":
 		return "bound"
@@ -136,9 +136,9 @@ func (r *row) kernel() string {
 		return "routed"
 	case r.failure != "":
 		return "refused"
-	case r.planned().State != nil && !r.part.IsBackendOnly():
+	case r.planned().State != nil && !r.vipPlan.IsBackendOnly():
 		return "tables"
-	case r.planned().State != nil && !r.part.IsEmpty():
+	case r.planned().State != nil && !r.vipPlan.IsEmpty():
 		return "own pods"
 	}
 	return ""

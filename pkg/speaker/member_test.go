@@ -24,7 +24,7 @@ func newMember(
 	if err != nil {
 		t.Fatal(err)
 	}
-	config.Node, config.Cluster, config.Recorder = "n1", cluster, forgetful{}
+	config.Node, config.Cluster, config.Recorder = "n1", cluster, noEvents{}
 	config.Elector = election.New(election.Config{
 		Node: "n1", Namespace: "fairlead-system", Client: leases, Timing: timing,
 		Clock: election.BootTime, Notify: notify, Transform: kube.StripManagedFields,

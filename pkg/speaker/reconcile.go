@@ -30,38 +30,38 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 
 	// Which VIPs may this node program? Which nodes may hold each VIP, and which node holds it?
 	s.replanAfter = 0
-	if status.Resting != s.standing.resting && s.config.RestChanged != nil {
+	if status.Resting != s.role.resting && s.config.RestChanged != nil {
 		defer s.config.RestChanged(status.Resting)
 	}
-	settled, vips := s.admit(status), t.admitted()
+	settled, vips := s.beginTable(status), t.admitted()
 	s.fillCandidates(vips, status, started)
 	s.sendCandidates(status)
-	s.probeClaims(status)
+	s.probeNewVIPsEarly(status)
 	s.startHeartbeat()
 	status.Settled = settled
-	if err := s.drains.load(); err != nil {
+	if err := s.drains.Load(); err != nil {
 		return err
 	}
-	s.replanIn(s.routing.plan(&s.nodes, s.interfaces, s.own, started))
+	s.replanIn(s.routing.planRoutes(&s.nodes, s.interfaces, s.own, started))
 
 	// What should the kernel have?
-	s.deadNodes.read(ctx, s.nodes.machines)
+	s.deadNodes.readPings(ctx, s.nodes.all)
 	s.readChecks(status)
 	result := s.planner.Node(s.snapshot(vips))
-	fillAdmitted(t, result.VIPPlans, func(r *row, part *plan.VIPPlan) { r.part = part })
+	fillAdmitted(t, result.VIPPlans, func(r *row, part *plan.VIPPlan) { r.vipPlan = part })
 	s.replanIn(result.ReplanAfter)
-	admitted, err := s.conflicts.admit(vips, result.State.Bindings)
+	admitted, err := s.lanConflicts.Admit(vips, result.State.Bindings)
 	if err != nil {
 		return err
 	}
-	result.State.Bindings, result.State.TunnelMTU = admitted, s.tunnelSizes()
-	result.State.KubeProxyIPVSFrontends = s.proxyBound()
+	result.State.Bindings, result.State.TunnelMTU = admitted, s.tunnelMTU()
+	result.State.KubeProxyIPVSFrontends = s.kubeProxyIPVSFrontends()
 	s.publishHeld(result.State.Bindings, status.Leaving)
-	s.routing.retain(ctx, cutOff(status))
+	s.routing.withdrawStaleRoutes(ctx, cutOffPenalty(status))
 
 	// What has it got?
 	outcome, err := s.datapath.Apply(ctx, result.State, status.Settled)
-	wake(s.divertNow)
+	wake(s.flushNow)
 	s.replanIn(outcome.ReapplyAfter)
 	s.fillKernel(outcome)
 	s.announceRoutes(ctx, outcome, status)
@@ -69,23 +69,23 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 		klog.FromContext(ctx).V(2).Info("Changed kernel state", "writes", outcome.Writes, "held",
 			len(outcome.Bound), "took", time.Since(started))
 	}
-	s.drains.update(vips, outcome.Bound, result)
-	s.tell(ctx, outcome, status)
-	s.config.Metrics.reconciled(time.Since(started), outcome, err)
+	s.drains.Update(vips, outcome.Bound, result)
+	s.publishChanges(ctx, outcome, status)
+	s.config.Metrics.recordReconcile(time.Since(started), outcome, err)
 	s.ready.Store(status.Settled)
 	return err
 }
 
-// standing is the speaker's part in the election.
-type standing struct {
+// electionRole is the speaker's part in the election.
+type electionRole struct {
 	settled, resting bool // see election.Status
 	stint            int
 	first            bool             // see office
 	roster           *election.Roster // only while the speaker rests
 }
 
-func standingOf(status election.Status, node string) standing {
-	now := standing{settled: status.Settled, resting: status.Resting, stint: status.Stint}
+func electionRoleOf(status election.Status, node string) electionRole {
+	now := electionRole{settled: status.Settled, resting: status.Resting, stint: status.Stint}
 	if status.Resting {
 		now.roster = status.Roster
 	} else if status.Settled {
@@ -94,70 +94,70 @@ func standingOf(status election.Status, node string) standing {
 	return now
 }
 
-// admit begins the table, and fills the columns that depend on no plan. The result says whether the
+// beginTable begins the table, and fills the columns that depend on no plan. The result says whether the
 // speaker knows enough to remove VIPs from the kernel and to open sessions.
-func (s *Speaker) admit(status election.Status) (settled bool) {
+func (s *Speaker) beginTable(status election.Status) (settled bool) {
 	t := &s.table
 	t.begin(s.cluster.VIPs())
-	now := standingOf(status, s.config.Node)
-	t.redo, s.standing = t.redo || s.standing != now, now
+	now := electionRoleOf(status, s.config.Node)
+	t.redo, s.role = t.redo || s.role != now, now
 	s.readRelay()
 	s.readNodes(status)
-	s.conflicts.updateNodes(status)
-	s.replanIn(s.ownAddresses.fill(t, s.nodes.machines, s.routing.listPeers(), now.roster, time.Now()))
+	s.lanConflicts.UpdateNodes(status)
+	s.replanIn(s.ownAddresses.fill(t, s.nodes.all, s.routing.listPeers(), now.roster, time.Now()))
 	s.holdings.fill(t, status)
 	if !status.Settled || s.routing.bgp.Router == nil {
 		return status.Settled
 	}
-	return !s.occupants.fill(t, &s.nodes, status.Speakers, &s.ownAddresses.nodes, time.Now())
+	return !s.fillRouteDenied(status.Speakers)
 }
 
 // fillKernel fills the columns of the kernel, and that of conflicts.
 func (s *Speaker) fillKernel(outcome datapath.Outcome) {
-	t, rivals := &s.table, s.conflicts.findings()
+	t, rivals := &s.table, s.lanConflicts.Findings()
 	fillByAddress(t, outcome.Routed, func(addr netip.Addr) netip.Addr { return addr },
 		func(r *row, addr netip.Addr) { r.routed = addr.IsValid() })
 	fillByAddress(t, outcome.Bound, func(b model.Binding) netip.Addr { return b.Addr }, func(r *row, b model.Binding) {
-		r.bound, r.failure, r.unfit = b.Interface, "", reason.Finding{}
+		r.bound, r.failure, r.cannotServe = b.Interface, "", reason.Finding{}
 		if err := outcome.Failed[r.addr]; err != nil {
 			r.failure = err.Error()
 			if r.bound == "" {
-				r.unfit = reason.Refused.For(err)
+				r.cannotServe = reason.Refused.For(err)
 			}
 		}
 		r.conflict = rivals[r.addr]
 		if !r.conflict.Found() {
-			r.conflict = s.occupants.findings[r.addr]
+			r.conflict = s.bgpConflicts.Finding(r.addr)
 		}
 	})
 }
 
-// tell commits the table, and passes the changed rows to the checks, the other speakers, the API server
+// publishChanges commits the table, and passes the changed rows to the checks, the other speakers, the API server
 // and the metrics.
-func (s *Speaker) tell(ctx context.Context, outcome datapath.Outcome, status election.Status) {
+func (s *Speaker) publishChanges(ctx context.Context, outcome datapath.Outcome, status election.Status) {
 	redo := s.table.redo
-	changed := s.table.commit(s.judge(status))
+	changed := s.table.commit(s.verdictFiller(status))
 	s.checks.update(changed)
 	if s.checks.pods.hasUnjudged(s.checks.down) {
 		s.Notify()
 	}
-	s.deadNodes.watch(changed, &s.nodes)
+	s.deadNodes.updatePingTargets(changed, &s.nodes)
 	s.deadNodes.report(changed, s.table.published(), status.Speakers)
-	if changed.touch(func(was, now *row) bool { return was.part != now.part }) {
-		s.ports.update(s.table.published())
+	if changed.touch(func(was, now *row) bool { return was.vipPlan != now.vipPlan }) {
+		s.healthServer.Update(s.table.publishedPlans())
 		wake(s.sourceIPs.wakeUp)
 	}
 	s.repairs.report(ctx, outcome.Repairs)
 	s.warnOfHostPorts(outcome)
 	s.warnOfCalico(outcome)
-	s.routing.tell()
-	known := &others{s.config.Node, s.elector, s.cluster, &s.table, s.nodes.machines, status.Speakers}
+	s.routing.reportSessionChanges()
+	known := &clusterView{s.config.Node, s.elector, s.cluster, &s.table, s.nodes.all, status.Speakers}
 	s.shareOutcome(outcome, known, status.Settled)
 	s.sendHeartbeat(changed, redo, outcome)
-	s.roll.offer(s.nodes.machines, s.table.published(), status)
+	s.roster.setInputs(s.nodes.all, s.table.published(), status)
 	s.reporter.report(changed)
 	s.checks.report(changed)
-	s.config.Metrics.count(changed)
+	s.config.Metrics.updateGauges(changed)
 }
 
 // replanIn asks for another reconcile after a time, unless one is planned earlier. 0 means never.

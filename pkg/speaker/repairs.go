@@ -44,8 +44,8 @@ var remedies = map[datapath.Layer]string{
 		"bound again. Look for the program that manages the addresses of this node",
 }
 
-// remedyProxy is the message for datapath.LayerIPVS if kube-proxy runs in ipvs mode.
-const remedyProxy = "kube-proxy in ipvs mode (interface " + model.KubeProxyDevice + ") removes the IPVS " +
+// remedyKubeProxy is the message for datapath.LayerIPVS if kube-proxy runs in ipvs mode.
+const remedyKubeProxy = "kube-proxy in ipvs mode (interface " + model.KubeProxyDevice + ") removes the IPVS " +
 	"services of VIPs at every sync. Fairlead restored them, but connections fail meanwhile. " +
 	"Pass the networks of the VIPs to kube-proxy as --ipvs-exclude-cidrs, and set " +
 	"--nodeport-addresses=primary (KubeProxyConfiguration: ipvs.excludeCIDRs, nodePortAddresses)"
@@ -98,8 +98,8 @@ func (b *repairReporter) eventDue(layer datapath.Layer) bool {
 func (b *repairReporter) remedy(layer datapath.Layer) string {
 	if layer == datapath.LayerIPVS {
 		interfaces, err := b.config.Kernel.Addresses.Interfaces()
-		if err == nil && hasProxyDevice(interfaces) {
-			return remedyProxy
+		if err == nil && hasKubeProxyDevice(interfaces) {
+			return remedyKubeProxy
 		}
 	}
 	return remedies[layer]
@@ -127,7 +127,7 @@ func (s *Speaker) watchKernel(ctx context.Context) {
 		case <-s.repairNow:
 			s.repairSysctls(ctx)
 		case <-ticker.C:
-			s.doubtLayer(s.datapath.Check())
+			s.invalidateLayer(s.datapath.Check())
 			if n%checksPerSysctls == 0 {
 				s.repairSysctls(ctx)
 			}
@@ -144,9 +144,9 @@ func (s *Speaker) repairSysctls(ctx context.Context) {
 	}
 }
 
-// filterUpdated restores the reverse path filters at once, because a strict one drops packets of clients. Those of
+// rpFilterUpdated restores the reverse path filters at once, because a strict one drops packets of clients. Those of
 // tunnel devices are set together with the devices.
-func (s *Speaker) filterUpdated() {
+func (s *Speaker) rpFilterUpdated() {
 	wake(s.repairNow)
 	s.datapath.Invalidate(datapath.LayerAddresses)
 	s.Notify()
@@ -160,22 +160,22 @@ func (s *Speaker) resync(ctx context.Context) {
 	}
 	s.datapath.Invalidate(datapath.LayerAddresses)
 	s.interfacesChanged.Store(true)
-	s.readPlugin(ctx)
-	s.readLack()
+	s.readNetworkPlugin(ctx)
+	s.readMissingModule()
 	wake(s.sourceIPs.wakeUp)
 	s.Notify()
-	s.doubtLayer(s.datapath.Compare(ctx))
-	s.readBlockers(ctx)
+	s.invalidateLayer(s.datapath.Compare(ctx))
+	s.readBlockedVIPs(ctx)
 	if s.firewalls.report(ctx, s.repairs.node(), s.config.Recorder) {
 		s.Notify()
 	}
 }
 
-// doubtLayer makes the next Apply read and repair a damaged layer. "" has no effect. A program
+// invalidateLayer makes the next Apply read and repair a damaged layer. "" has no effect. A program
 // that changed the nftables table may have changed every layer, so the speaker then doubts all
 // layers. After a change of IPVS alone the speaker does not read the nftables table, because
 // reading a large table takes long.
-func (s *Speaker) doubtLayer(damaged datapath.Layer) {
+func (s *Speaker) invalidateLayer(damaged datapath.Layer) {
 	switch damaged {
 	case "":
 		return

@@ -99,12 +99,12 @@ func TestAStrictFilterIsRepairedBeforeTheNextCheck(t *testing.T) {
 		sysctls := &countedSysctls{Sysctls: f.sysctls}
 		s := &Speaker{repairNow: make(chan struct{}, 1), repairs: &repairReporter{}}
 		s.datapath = datapath.New(datapath.Kernel{
-			Sysctls: sysctls, Table: f.table, IPVS: f.servers, Addresses: f.addresses, Announcer: f.announcer,
-		}, func() time.Duration { return f.right }, func(netip.Addr) []netip.Addr { return nil })
+			Sysctls: sysctls, Table: f.table, IPVS: f.ipvs, Addresses: f.addresses, Announcer: f.announcer,
+		}, func() time.Duration { return f.permit }, func(netip.Addr) []netip.Addr { return nil })
 		apply(t, s.datapath, holder())
 		before := sysctls.applied.Load()
 		go s.watchKernel(t.Context())
-		s.filterUpdated()
+		s.rpFilterUpdated()
 		synctest.Wait()
 		if sysctls.applied.Load() == before {
 			t.Error("the sysctls wait for the next check")

@@ -20,7 +20,7 @@ const extraLifetime = 2 * time.Second
 // predecessor's request to wait for a next speaker, and only a speaker that has joined can ask again.
 func (s *Speaker) finishJoining(ctx context.Context) {
 	joined := func(context.Context) (bool, error) { return !s.elector.Status().Joining, nil }
-	_ = wait.PollUntilContextTimeout(ctx, coalesceFor, joinLimit, true, joined) // shutDown logs the outcome
+	_ = wait.PollUntilContextTimeout(ctx, coalesceFor, firstHeartbeatTimeout, true, joined) // shutDown logs the outcome
 }
 
 // keepsVIPs reports whether the VIPs stay on the node when the speaker stops. The VIPs also stay
@@ -48,7 +48,7 @@ func (s *Speaker) shutDown(ctx context.Context, stays bool) {
 	}
 	// Compute the VIPs from the plan: soon after its start, the speaker may not have applied
 	// anything yet.
-	s.admit(status)
+	s.beginTable(status)
 	held := plan.Node(s.snapshot(s.table.admitted())).State.Bindings
 	// The write to the API server may take longer than the current lifetimes.
 	if err := s.datapath.ExtendLifetimes(held, withdrawTimeout); err != nil {
@@ -76,7 +76,7 @@ func (s *Speaker) withdraw(ctx context.Context) {
 	logger := klog.FromContext(ctx)
 	s.announceable.Store(nil)
 	s.routing.withdraw(ctx)
-	s.admit(election.Status{Resting: s.standing.resting, Roster: s.standing.roster})
+	s.beginTable(election.Status{Resting: s.role.resting, Roster: s.role.roster})
 	s.routing.served = nil
 	result := plan.Node(s.snapshot(s.table.admitted()))
 	if _, err := s.datapath.Apply(ctx, result.State, true); err != nil {

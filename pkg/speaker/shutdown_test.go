@@ -66,7 +66,7 @@ func memberOn(t *testing.T, f *fakes, leases *corefake.Clientset) *Speaker {
 		Kernel: datapath.Kernel{
 			Sysctls:   f.sysctls,
 			Table:     f.table,
-			IPVS:      f.servers,
+			IPVS:      f.ipvs,
 			Addresses: f.addresses,
 			Announcer: f.announcer,
 		},

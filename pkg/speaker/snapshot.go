@@ -18,15 +18,15 @@ import (
 
 // nodes is what the speaker knows about all nodes.
 type nodes struct {
-	facts    facts
-	machines []plan.NodeInfo // from facts, sorted by name
+	inputs nodeInputs
+	all    []plan.NodeInfo // from facts, sorted by name
 	// awake and resting divide the machines. Those without a speaker are awake.
 	awake, resting []plan.NodeInfo
 	changed        bool // in this reconcile
 }
 
-// facts are the inputs of the machines. election.Status explains speakers and reported.
-type facts struct {
+// nodeInputs are the inputs of the machines. election.Status explains speakers and reported.
+type nodeInputs struct {
 	nodes              []*corev1.Node
 	speakers, reported map[string]election.Info
 	silent             []string
@@ -35,18 +35,18 @@ type facts struct {
 
 // readNodes combines the Node objects with the heartbeats of their speakers.
 func (s *Speaker) readNodes(status election.Status) {
-	n, now := &s.nodes, facts{s.cluster.Nodes(), status.Speakers, status.Reported, status.Silent, plan.NodeInfo{
+	n, now := &s.nodes, nodeInputs{s.cluster.Nodes(), status.Speakers, status.Reported, status.Silent, plan.NodeInfo{
 		Interfaces: s.interfaces, Own: s.own, Gateways: s.routing.gateways.published(),
-		FailedVIPs: s.info.FailedVIPs, FailureCauses: s.info.FailureCauses, NoRelay: s.relay.against,
-		MissingModule:   s.lack(),
+		FailedVIPs: s.info.FailedVIPs, FailureCauses: s.info.FailureCauses, NoRelay: s.relay.candidacyProblem,
+		MissingModule:   s.lastMissingModule(),
 		TunnelEndpoints: status.Reported[s.config.Node].TunnelEndpoints, TunnelFailures: status.Speakers[s.config.Node].TunnelFailures,
 		Spare: status.Speakers[s.config.Node].Spare, Resting: status.Resting, Sessions: model.Established(s.info.Sessions),
 	}}
-	n.changed = s.table.redo || !reflect.DeepEqual(n.facts, now)
+	n.changed = s.table.redo || !reflect.DeepEqual(n.inputs, now)
 	if !n.changed {
 		return
 	}
-	n.facts, n.machines = now, make([]plan.NodeInfo, 0, len(now.nodes))
+	n.inputs, n.all = now, make([]plan.NodeInfo, 0, len(now.nodes))
 	for _, node := range now.nodes {
 		_, alive := status.Speakers[node.Name]
 		told := status.Reported[node.Name].NodeInfo(alive)
@@ -55,13 +55,13 @@ func (s *Speaker) readNodes(status election.Status) {
 		} else if _, silent := slices.BinarySearch(now.silent, node.Name); silent {
 			told.Sessions = nil // another node shall announce in its place
 		}
-		n.machines = append(n.machines, kube.NodeInfo(node, told))
+		n.all = append(n.all, kube.NodeInfo(node, told))
 	}
 	rests := func(m plan.NodeInfo) bool { return m.Resting }
-	n.awake, n.resting = n.machines, nil
-	if !status.Resting && slices.ContainsFunc(n.machines, rests) {
-		n.awake, n.resting = nil, make([]plan.NodeInfo, 0, len(n.machines))
-		for _, machine := range n.machines {
+	n.awake, n.resting = n.all, nil
+	if !status.Resting && slices.ContainsFunc(n.all, rests) {
+		n.awake, n.resting = nil, make([]plan.NodeInfo, 0, len(n.all))
+		for _, machine := range n.all {
 			if machine.Resting {
 				machine.Resting = false // as it would be
 				n.resting = append(n.resting, machine)
@@ -106,7 +106,7 @@ func (s *Speaker) readInterfaces() (err error) {
 		}
 	}
 	s.reannounce(interfaces)
-	s.interfaces, s.own, s.proxyUsesIPVS = interfaces, own, hasProxyDevice(found)
+	s.interfaces, s.own, s.proxyUsesIPVS = interfaces, own, hasKubeProxyDevice(found)
 	s.datapath.Invalidate(datapath.LayerAddresses)
 	return nil
 }
@@ -122,13 +122,13 @@ func (s *Speaker) readChecks(status election.Status) {
 // snapshot returns the input of the plan.
 func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 	return plan.Snapshot{
-		VIPs: vips, Slices: s.cluster.EndpointSlices, Node: s.config.Node, Nodes: s.nodes.machines,
+		VIPs: vips, Slices: s.cluster.EndpointSlices, Node: s.config.Node, Nodes: s.nodes.all,
 		Interfaces: s.interfaces, Routers: s.routers(), Held: s.holdings.held, Routed: s.routing.served,
-		Down: s.checks.down, Excused: s.checks.excused, Previous: s.drains.planned, DrainProgress: s.drains.progress,
-		DrainRound: s.drains.nextRound(), PolicyBypass: s.info.PolicyBypass, NoRelay: s.relay.lack,
-		Resting: s.standing.resting, Reports: s.standing.first,
+		Down: s.checks.down, Excused: s.checks.excused, Previous: s.drains.Planned(), DrainProgress: s.drains.Progress,
+		DrainRound: s.drains.NextRound(), PolicyBypass: s.info.PolicyBypass, NoRelay: s.relay.problem,
+		Resting: s.role.resting, Reports: s.role.first,
 		Isolated: s.config.Isolated, SkipsNetfilter: s.skipsNetfilter.Load(),
-		MissingModule: s.lack(), ProxyUsesIPVS: s.proxyUsesIPVS, DeadNodes: s.deadNodes.byHost,
+		MissingModule: s.lastMissingModule(), ProxyUsesIPVS: s.proxyUsesIPVS, DeadNodes: s.deadNodes.byHost,
 	}
 }
 
@@ -136,7 +136,7 @@ func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 func (s *Speaker) lastHolders(vip netip.Addr) (addresses []netip.Addr) {
 	for _, node := range s.elector.Holders(viprequest.VIPName(vip)) {
 		if node != s.config.Node {
-			addresses = append(addresses, s.nodes.facts.reported[node].Addresses...)
+			addresses = append(addresses, s.nodes.inputs.reported[node].Addresses...)
 		}
 	}
 	return addresses

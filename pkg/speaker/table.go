@@ -22,39 +22,39 @@ type row struct {
 
 	// refusal says why no node may program the VIP. barred says that another machine may have the
 	// address, so that the VIP gets no route.
-	refusal reason.Finding
-	barred  bool
+	refusal     reason.Finding
+	routeDenied bool
 
 	// The election. candidacy and part are nil unless the VIP is admitted.
 	candidacy     *plan.Candidacy
-	awaits        waiting
+	awaits        restingWait
 	held, leaving bool
 
-	route route
-	part  *plan.VIPPlan
+	route   route
+	vipPlan *plan.VIPPlan
 
 	// The kernel.
 	bound   string // the interface
 	routed  bool   // the kernel takes packets of routers
 	failure string // why the kernel lacks a part of the plan
-	// unfit says why this node cannot serve the VIP. The heartbeat tells the other nodes.
-	unfit    reason.Finding
-	conflict reason.Finding // with a host outside the cluster
+	// cannotServe says why this node cannot serve the VIP. The heartbeat tells the other nodes.
+	cannotServe reason.Finding
+	conflict    reason.Finding // with a host outside the cluster
 
 	// verdict is empty if only another node can tell. reports says that this node writes the status, and
-	// tellsBackends that it makes the events about backends.
-	verdict                reason.Finding
-	reports, tellsBackends bool
+	// reportsBackends that it makes the events about backends.
+	verdict                  reason.Finding
+	reports, reportsBackends bool
 }
 
 // route has the columns of a VIP by BGP.
 type route struct {
-	wanted      bool // the node should announce the VIP
-	rank        int
-	communities string
-	alone       bool // no other node announces the VIP, and the pool tells of no other site
+	wanted        bool // the node should announce the VIP
+	rank          int
+	communities   string
+	soleAnnouncer bool // no other node announces the VIP, and the pool tells of no other site
 	plan.RouteShape
-	idle bool // the VIP gets no route for lack of healthy backends
+	lacksBackends bool // the VIP gets no route for lack of healthy backends
 	// served says that the kernel must take packets of routers. It stays true for a moment after the route.
 	served      bool
 	servedUntil time.Time
@@ -65,13 +65,13 @@ type route struct {
 // admitted reports whether the node may program the VIP. No rule may stand between the node and a machine
 // that has the address of a VIP by BGP.
 func (r *row) admitted() bool {
-	return r.vip != nil && !r.refusal.Found() && (!r.barred || r.vip.Spec.OnLAN())
+	return r.vip != nil && !r.refusal.Found() && (!r.routeDenied || r.vip.Spec.OnLAN())
 }
 
-// noPart is the plan of a VIP without a plan.
-var noPart = &plan.VIPPlan{}
+// noPlan is the plan of a VIP without a plan.
+var noPlan = &plan.VIPPlan{}
 
-func (r *row) planned() *plan.VIPPlan { return cmp.Or(r.part, noPart) }
+func (r *row) planned() *plan.VIPPlan { return cmp.Or(r.vipPlan, noPlan) }
 
 // noRow stands for a VIP before it came, and after it went.
 var noRow = &row{}
@@ -223,6 +223,17 @@ func (t *table) published() []*row {
 		return *rows
 	}
 	return nil
+}
+
+// publishedPlans yields the plan of each published row.
+func (t *table) publishedPlans() iter.Seq[*plan.VIPPlan] {
+	return func(yield func(*plan.VIPPlan) bool) {
+		for _, r := range t.published() {
+			if !yield(r.planned()) {
+				return
+			}
+		}
+	}
 }
 
 // find returns a published row, or noRow.

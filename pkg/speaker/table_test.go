@@ -53,3 +53,15 @@ func TestTheChangesOfATableAddUpToItsRows(t *testing.T) {
 		}
 	}
 }
+
+// The VIP must stay in the election, because its holder probes, and reports the conflict.
+func TestOnlyAVIPOnTheLANIsAdmittedWithoutARoute(t *testing.T) {
+	r := row{vip: routedVIP(vip4), routeDenied: true}
+	if r.admitted() {
+		t.Error("the node programs a VIP by BGP whose address another host may have")
+	}
+	r.vip.Spec.Announce = append(r.vip.Spec.Announce, v1alpha1.AnnounceLAN)
+	if !r.admitted() {
+		t.Error("the election does not know a VIP that is also announced on the LAN")
+	}
+}

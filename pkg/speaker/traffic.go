@@ -16,7 +16,7 @@ func (s *Speaker) Ports() (ports []traffic.Port) {
 	slices.SortFunc(rows, func(a, b *row) int { return a.addr.Compare(b.addr) })
 	states := make(model.VIPs, len(rows))
 	for i, r := range rows {
-		states[i] = r.part.State
+		states[i] = r.vipPlan.State
 	}
 	states.SeparateMarks()
 	for i, r := range rows {

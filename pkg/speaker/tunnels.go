@@ -15,28 +15,28 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// others describes the other nodes at the time of one reconcile. The packages tunnel and toobig read the
+// clusterView describes the other nodes at the time of one reconcile. The packages tunnel and toobig read the
 // description from their own goroutines, so the lists must not change.
-type others struct {
+type clusterView struct {
 	self     string
 	elector  Elector
 	cluster  Cluster
 	table    *table
-	machines []plan.NodeInfo // sorted by name
+	nodes    []plan.NodeInfo // sorted by name
 	speakers map[string]election.Info
 }
 
 // Entries implements tunnelprobe.Cluster.
-func (o *others) Entries(vip netip.Addr) []string {
+func (o *clusterView) Entries(vip netip.Addr) []string {
 	holders := o.elector.Holders(viprequest.VIPName(vip))
 	if row := o.table.find(viprequest.VIPName(vip)); row.candidacy == noCandidates {
 		holders = []string{cmp.Or(o.cluster.VIP(row.vip.Name), row.vip).Status.Node} // a resting speaker has no Leases
 	}
-	return append(o.routes(vip), holders[:min(len(holders), 1)]...)
+	return append(o.announcerNames(vip), holders[:min(len(holders), 1)]...)
 }
 
-// routes returns the nodes that announce a VIP by BGP.
-func (o *others) routes(vip netip.Addr) []string {
+// announcerNames returns the nodes that announce a VIP by BGP.
+func (o *clusterView) announcerNames(vip netip.Addr) []string {
 	if candidacy := o.table.find(viprequest.VIPName(vip)).candidacy; candidacy != nil {
 		return slices.Collect(maps.Keys(candidacy.Ranks))
 	}
@@ -44,8 +44,8 @@ func (o *others) routes(vip netip.Addr) []string {
 }
 
 // Partners implements tunnelprobe.Cluster.
-func (o *others) Partners() (nodes []string) {
-	for _, machine := range o.machines {
+func (o *clusterView) Partners() (nodes []string) {
+	for _, machine := range o.nodes {
 		if machine.Name != o.self && o.speakers[machine.Name].ProbesTunnels {
 			nodes = append(nodes, machine.Name)
 		}
@@ -53,31 +53,31 @@ func (o *others) Partners() (nodes []string) {
 	return nodes
 }
 
-func (o *others) machine(node string) *plan.NodeInfo {
-	i, found := slices.BinarySearchFunc(o.machines, node,
+func (o *clusterView) nodeInfo(node string) *plan.NodeInfo {
+	i, found := slices.BinarySearchFunc(o.nodes, node,
 		func(m plan.NodeInfo, name string) int { return strings.Compare(m.Name, name) })
 	if !found {
 		return &plan.NodeInfo{}
 	}
-	return &o.machines[i]
+	return &o.nodes[i]
 }
 
 // Addresses implements tunnelprobe.Cluster.
-func (o *others) Addresses(node string) []netip.Addr {
-	machine := o.machine(node)
+func (o *clusterView) Addresses(node string) []netip.Addr {
+	machine := o.nodeInfo(node)
 	return slices.Concat(machine.Addresses, machine.Own)
 }
 
 // LivedSince implements tunnelprobe.Cluster.
-func (o *others) LivedSince(node string, within time.Duration) bool {
+func (o *clusterView) LivedSince(node string, within time.Duration) bool {
 	silent, known := o.elector.Status().SilentFor[node]
 	return known && silent < within
 }
 
 // Announcers implements pmtu.Nodes.
-func (o *others) Announcers(vip netip.Addr) (addresses []netip.Addr) {
-	for _, node := range o.routes(vip) {
-		if addr := o.machine(node).Address(vip.Is4()); node != o.self && addr.IsValid() {
+func (o *clusterView) Announcers(vip netip.Addr) (addresses []netip.Addr) {
+	for _, node := range o.announcerNames(vip) {
+		if addr := o.nodeInfo(node).Address(vip.Is4()); node != o.self && addr.IsValid() {
 			addresses = append(addresses, addr)
 		}
 	}
@@ -85,33 +85,33 @@ func (o *others) Announcers(vip netip.Addr) (addresses []netip.Addr) {
 }
 
 // IsNode implements pmtu.Nodes.
-func (o *others) IsNode(addr netip.Addr) bool {
-	return slices.ContainsFunc(o.machines, func(m plan.NodeInfo) bool {
+func (o *clusterView) IsNode(addr netip.Addr) bool {
+	return slices.ContainsFunc(o.nodes, func(m plan.NodeInfo) bool {
 		return slices.Contains(m.Addresses, addr) || slices.Contains(m.Own, addr)
 	})
 }
 
 // shareOutcome tells the trials of tunnels and the relay of ICMP errors what the kernel has now.
-func (s *Speaker) shareOutcome(outcome datapath.Outcome, known *others, settled bool) {
+func (s *Speaker) shareOutcome(outcome datapath.Outcome, known *clusterView, settled bool) {
 	if s.config.PMTU != nil && len(outcome.Routed) > 0 {
 		s.config.PMTU.Set(known)
 	}
 	if table := outcome.Table; s.config.TunnelProber != nil && settled {
 		table.Encapsulates = table.Encapsulates || len(table.TunnelEndpoints) > 0 // a node whose devices fail can still be a partner
-		table.TunnelEndpoints = endsToTry(outcome)
+		table.TunnelEndpoints = endpointsToProbe(outcome)
 		s.config.TunnelProber.Set(table, known)
 	}
 }
 
-// endsToTry returns the node's addresses for packets in tunnels, in the address families that the kernel unwraps.
-func endsToTry(outcome datapath.Outcome) []netip.Addr {
+// endpointsToProbe returns the node's addresses for packets in tunnels, in the address families that the kernel unwraps.
+func endpointsToProbe(outcome datapath.Outcome) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(outcome.Table.TunnelEndpoints), func(end netip.Addr) bool {
 		return outcome.Unwrapping != nil || outcome.TunnelFailures.Of(model.Frontend{Addr: end}) != ""
 	})
 }
 
-// tunnelSizes returns what the trials know about the size of packets.
-func (s *Speaker) tunnelSizes() model.TunnelMTU {
+// tunnelMTU returns what the trials know about the size of packets.
+func (s *Speaker) tunnelMTU() model.TunnelMTU {
 	if s.config.TunnelProber == nil {
 		return model.TunnelMTU{}
 	}
@@ -136,7 +136,7 @@ func (s *Speaker) describeTunnels(info *election.Info, outcome datapath.Outcome)
 	info.ProbesTunnels, info.SkipsTunnelProbes = s.config.TunnelProber.IsPartner(), s.config.TunnelProber.IsDisabled()
 	info.TunnelFailures = slices.Concat(info.TunnelFailures, result.TunnelFailures)
 	info.TunnelEndpoints = slices.DeleteFunc(slices.Clone(info.TunnelEndpoints), func(end netip.Addr) bool { return !result.Open(end) })
-	for _, end := range endsToTry(outcome) {
+	for _, end := range endpointsToProbe(outcome) {
 		untried := !result.Probed(end)
 		info.Unprobed4, info.Unprobed6 = info.Unprobed4 || untried && end.Is4(), info.Unprobed6 || untried && end.Is6()
 	}

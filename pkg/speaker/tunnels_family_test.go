@@ -20,7 +20,7 @@ func TestAFamilyWithoutItsTunnelDeviceIsClosedAlone(t *testing.T) {
 	if info.TunnelError != "" || !info.Unprobed4 || info.Unprobed6 || info.TunnelFailures.Of(model.Frontend{Addr: ends[1]}) == "" {
 		t.Errorf("the heartbeat says %+v", info)
 	}
-	if got := endsToTry(outcome); !slices.Equal(got, ends[:1]) {
+	if got := endpointsToProbe(outcome); !slices.Equal(got, ends[:1]) {
 		t.Errorf("trials use %v, want %v", got, ends[:1])
 	}
 }

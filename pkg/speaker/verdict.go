@@ -12,46 +12,46 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// office is what a speaker does for all nodes. The live speaker whose node name sorts first reports the
+// clusterDuties is what a speaker does for all nodes. The live speaker whose node name sorts first reports the
 // VIPs by BGP, and those that no node can hold.
-type office struct {
+type clusterDuties struct {
 	first   bool
 	noRoute reason.Finding // why no router knows any VIP
 }
 
-// judge returns the function that fills the last columns of a row. If the verdicts of all rows may
+// verdictFiller returns the function that fills the last columns of a row. If the verdicts of all rows may
 // have changed, it tells the table.
-func (s *Speaker) judge(status election.Status) func(*row) {
-	now := office{first: s.standing.first}
+func (s *Speaker) verdictFiller(status election.Status) func(*row) {
+	now := clusterDuties{first: s.role.first}
 	if now.first {
 		now.noRoute = s.reportRouting(status)
 	}
-	s.table.redo, s.office = s.table.redo || s.office != now || now.first && s.nodes.changed, now
+	s.table.redo, s.duties = s.table.redo || s.duties != now || now.first && s.nodes.changed, now
 	return func(r *row) {
 		r.verdict, r.reports = reason.Finding{}, now.first
 		switch {
 		case !r.admitted():
 			// A host of fairlead-lb has only its own log.
 			r.verdict, r.reports = cmp.Or(r.refusal, r.conflict), now.first || s.config.TakesNodeAddresses
-		case r.part.State == nil: // an event has the problem
+		case r.vipPlan.State == nil: // an event has the problem
 		case r.awaits.isNew && r.bound == "", r.candidacy == noCandidates:
 		case !r.vip.Spec.OnLAN():
 			if now.first {
-				r.verdict = judgeRouted(r, now.noRoute, status.Speakers)
+				r.verdict = bgpVerdict(r, now.noRoute, status.Speakers)
 			}
 		case len(r.candidacy.Nodes) == 0: // a holder is about to give the VIP up, and its report might come last
-			r.verdict = nobody(reason.NoCandidate, r.candidacy)
+			r.verdict = noNodeVerdict(reason.NoCandidate, r.candidacy)
 		case r.bound != "" && !r.leaving: // the next holder reports a leaving VIP
 			r.verdict, r.reports = reason.Announced.For(s.config.Node, r.bound), true
 		case r.conflict.Reason == reason.Taken:
 			r.verdict, r.reports = r.conflict, true
 		}
-		r.reports, r.tellsBackends = r.reports && r.verdict.Found(), r.bound != "" || now.first && r.routed
+		r.reports, r.reportsBackends = r.reports && r.verdict.Found(), r.bound != "" || now.first && r.routed
 	}
 }
 
-// nobody is the verdict on a VIP for which all nodes are excluded.
-func nobody(kind *reason.Reason, candidacy *plan.Candidacy) reason.Finding {
+// noNodeVerdict is the verdict on a VIP for which all nodes are excluded.
+func noNodeVerdict(kind *reason.Reason, candidacy *plan.Candidacy) reason.Finding {
 	found := kind.For(cmp.Or(candidacy.String(), "the cluster has no nodes"))
 	if candidacy.LacksPods {
 		return reason.NoLocalPod.As(found.String())
@@ -59,11 +59,11 @@ func nobody(kind *reason.Reason, candidacy *plan.Candidacy) reason.Finding {
 	return found
 }
 
-// judgeRouted returns the verdict on a VIP by BGP alone. noRoute concerns all such VIPs.
-func judgeRouted(r *row, noRoute reason.Finding, speakers map[string]election.Info) reason.Finding {
+// bgpVerdict returns the verdict on a VIP by BGP alone. noRoute concerns all such VIPs.
+func bgpVerdict(r *row, noRoute reason.Finding, speakers map[string]election.Info) reason.Finding {
 	switch {
 	case len(r.candidacy.Ranks) == 0:
-		return nobody(reason.NoAnnouncer, r.candidacy)
+		return noNodeVerdict(reason.NoAnnouncer, r.candidacy)
 	case noRoute.Found():
 		return noRoute
 	}
@@ -91,8 +91,8 @@ func (r *row) status(node string) kube.VIPReport {
 	report := kube.VIPReport{
 		Services: services(r.vip), Reason: r.verdict.Reason.Code, Message: r.verdict.String(), Conflict: r.conflict.String(),
 	}
-	if r.part != nil {
-		report.Backends, report.Unserved, report.Remarks = r.part.Backends.String(), r.part.Unserved, r.remarks()
+	if r.vipPlan != nil {
+		report.Backends, report.Unserved, report.Remarks = r.vipPlan.Backends.String(), r.vipPlan.Unserved, r.remarks()
 	}
 	switch r.verdict.Reason {
 	case reason.Announced:
@@ -103,7 +103,7 @@ func (r *row) status(node string) kube.VIPReport {
 	return report
 }
 
-// remarks are for the owners of the Services: see plan.VIPPlan.
+// remarks are for the owners of the Services: see planRoutes.VIPPlan.
 func (r *row) remarks() string { return plan.RelayRemarks(r.planned().Remarks, r.vip, r.candidacy) }
 
 // warning says what keeps the node from serving all of a VIP, or is empty.
@@ -111,7 +111,7 @@ func (r *row) warning() string {
 	if problem := r.planned().Problem; problem != nil {
 		return problem.Error()
 	}
-	return cmp.Or(r.failure, r.route.withheld, r.unfit.String())
+	return cmp.Or(r.failure, r.route.withheld, r.cannotServe.String())
 }
 
 // services lists the Services of a VIP's frontends without duplicates.

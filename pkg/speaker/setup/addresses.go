@@ -16,7 +16,7 @@ func (n *Node) addresses(kernel *netif.Kernel) datapath.Addresses {
 		kernel.RoutedName = netif.StandaloneRouted
 		return besideSpeaker{kernel}
 	case n.NoLoop:
-		return withoutLoop{kernel}
+		return withoutPolicyLoop{kernel}
 	}
 	return kernel
 }
@@ -32,14 +32,14 @@ func (besideSpeaker) EnsurePolicyLoop([]netip.Addr) (model.PolicyLoop, int, erro
 	return model.PolicyLoop{}, 0, nil
 }
 
-var errNoLoop = errors.New("its speaker has the flag --no-policy-loop: remove the flag, or use --placement=isolated")
+var errNoPolicyLoop = errors.New("its speaker has the flag --no-policy-loop: remove the flag, or use --placement=isolated")
 
-type withoutLoop struct{ *netif.Kernel }
+type withoutPolicyLoop struct{ *netif.Kernel }
 
-func (w withoutLoop) EnsurePolicyLoop(pods []netip.Addr) (model.PolicyLoop, int, error) {
+func (w withoutPolicyLoop) EnsurePolicyLoop(pods []netip.Addr) (model.PolicyLoop, int, error) {
 	_, changed, err := w.Kernel.EnsurePolicyLoop(nil)
 	if len(pods) > 0 {
-		err = errors.Join(errNoLoop, err)
+		err = errors.Join(errNoPolicyLoop, err)
 	}
 	return model.PolicyLoop{}, changed, err
 }

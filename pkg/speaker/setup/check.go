@@ -19,8 +19,8 @@ import (
 
 // settings looks at the settings of IPVS, and at the sysctls.
 func (s survey) settings() (findings []sysctl.Finding) {
-	if s.servers != nil {
-		findings = append(buckets(bucketFile), idleTimeout(s.servers.ForeseeIdleTimeout))
+	if s.ipvs != nil {
+		findings = append(connTableFindings(bucketFile), idleTimeout(s.ipvs.ForeseeIdleTimeout))
 	}
 	return append(findings, s.sysctls()...)
 }
@@ -47,7 +47,7 @@ func (s survey) sysctls() []sysctl.Finding {
 	if !s.node.Isolated() {
 		return s.sysctlsOf("", "").Survey()
 	}
-	if s.space == nil {
+	if s.namespace == nil {
 		return nil // nothing to look at; that is a finding of its own
 	}
 	if _, err := net.InterfaceByName(isolated.HostLink); err != nil {
@@ -57,7 +57,7 @@ func (s survey) sysctls() []sysctl.Finding {
 		}}
 	}
 	findings := s.outsideSysctls().Survey()
-	err := s.space.Do(func() error {
+	err := s.namespace.Do(func() error {
 		for _, finding := range s.sysctlsOf(sysctl.Inside, isolated.InsideLink).Survey() {
 			finding.What += " (inside)"
 			findings = append(findings, finding)
@@ -78,35 +78,35 @@ func (s survey) sysctls() []sysctl.Finding {
 	return findings
 }
 
-// neighbours checks other programs on this node.
-func (s survey) neighbours(ctx context.Context) []sysctl.Finding {
-	findings := s.droppers(ctx)
+// otherPrograms checks other programs on this node.
+func (s survey) otherPrograms(ctx context.Context) []sysctl.Finding {
+	findings := s.forwardFirewalls(ctx)
 	if !s.node.Isolated() {
 		findings = append(findings, s.inputFirewall(ctx), s.tunnels())
 	}
 	if !s.node.standalone() {
-		findings = append(append(findings, s.node.trials()...), s.policies(ctx))
+		findings = append(append(findings, s.node.tunnelProbeFindings()...), s.networkPolicies(ctx))
 	}
 	return append(findings, returnPaths(), s.kubeProxy())
 }
 
-// findDroppers lists the firewalls of a hook. There are none before nf_tables is loaded.
-func (s survey) findDroppers(ctx context.Context, hook string) ([]firewall.DropChain, error) {
+// findDropChains lists the firewalls of a hook. There are none before nf_tables is loaded.
+func (s survey) findDropChains(ctx context.Context, hook string) ([]firewall.DropChain, error) {
 	if s.table == nil && (s.modules.mayLoad("nf_tables") || s.modules.state("nf_tables") == moduleMissing) {
 		return nil, nil
 	}
 	return firewall.DropChains(ctx, hook)
 }
 
-// droppers looks for firewalls that drop forwarded packets. All chains of a hook must accept a
+// forwardFirewalls looks for firewalls that drop forwarded packets. All chains of a hook must accept a
 // packet, so Fairlead's own table cannot override another chain.
-func (s survey) droppers(ctx context.Context) []sysctl.Finding {
+func (s survey) forwardFirewalls(ctx context.Context) []sysctl.Finding {
 	finding := sysctl.Finding{
 		What:  "forwarding firewalls",
 		State: sysctl.OK,
 		Why:   "packets to and from backends must pass",
 	}
-	droppers, err := s.findDroppers(ctx, "forward")
+	droppers, err := s.findDropChains(ctx, "forward")
 	if err != nil {
 		finding.State, finding.Detail = sysctl.Note, err.Error()
 		return []sysctl.Finding{finding}
@@ -146,7 +146,7 @@ func returnPaths() sysctl.Finding {
 		State: sysctl.OK,
 		Why:   "answers to clients behind routers must leave through the interface of the VIP",
 	}
-	detours, err := findDetours()
+	detours, err := findAsymmetricRoutes()
 	if err != nil {
 		finding.State, finding.Detail = sysctl.Note, err.Error()
 	}
@@ -170,7 +170,7 @@ func returnPaths() sysctl.Finding {
 	return finding
 }
 
-func findDetours() ([]netif.AsymmetricRoute, error) {
+func findAsymmetricRoutes() ([]netif.AsymmetricRoute, error) {
 	interfaces, err := netif.New(nil)
 	if err != nil {
 		return nil, err
@@ -186,7 +186,7 @@ func (s survey) inputFirewall(ctx context.Context) sysctl.Finding {
 		State: sysctl.OK,
 		Why:   "packets from clients to VIPs must pass",
 	}
-	droppers, err := s.findDroppers(ctx, "input")
+	droppers, err := s.findDropChains(ctx, "input")
 	if err != nil {
 		finding.State, finding.Detail = sysctl.Note, err.Error()
 	} else if len(droppers) > 0 {

@@ -43,7 +43,7 @@ func removeFromHost(ctx context.Context, node *Node) (removed []string, err erro
 	}
 	shared, errShared := nftables.Exists(ctx, other)
 	if errShared == nil && !shared && !l.noIPVS {
-		errShared = l.servers.ResetIdleTimeout()
+		errShared = l.ipvs.ResetIdleTimeout()
 	}
 	return removed, errors.Join(err, errShared)
 }
@@ -56,7 +56,7 @@ func removeIsolated(ctx context.Context, node *Node) (removed []string, err erro
 	if err != nil {
 		return nil, err
 	}
-	present, err := isolated.Present(node.space())
+	present, err := isolated.Present(node.namespacePath())
 	if err != nil || !present && !recorded {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func removeIsolated(ctx context.Context, node *Node) (removed []string, err erro
 	if err != nil {
 		return nil, err
 	}
-	removed, stays := isolated.Remove(node.space(), owned)
+	removed, stays := isolated.Remove(node.namespacePath(), owned)
 	if stays != nil && !errors.Is(stays, isolated.ErrStays) {
 		return removed, stays
 	}

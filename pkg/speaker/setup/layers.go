@@ -20,23 +20,23 @@ import (
 
 // Layers holds the opened parts of the kernel, in either placement.
 type Layers struct {
-	node    *Node
-	Host    *netif.Kernel   // the node's own interfaces
-	servers *ipvs.Kernel    // in the datapath's namespace; nil if the kernel has no IPVS
-	table   *nftables.Table // in the datapath's namespace
-	noIPVS  bool
-	lock    *os.File // see Node.lock
+	node   *Node
+	Host   *netif.Kernel   // the node's own interfaces
+	ipvs   *ipvs.Kernel    // in the datapath's namespace; nil if the kernel has no IPVS
+	table  *nftables.Table // in the datapath's namespace
+	noIPVS bool
+	lock   *os.File // see Node.lock
 	// Only in isolated placement:
-	space   *isolated.Space
-	joint   *isolated.Kernel
-	outside *nftables.Outside
+	namespace    *isolated.Space
+	isolatedLink *isolated.Kernel
+	outside      *nftables.Outside
 }
 
 // Open checks that this node meets the requirements of the datapath and opens the layers. The error
 // lists all missing requirements.
 func Open(node *Node) (*Layers, error) {
 	out := &Layers{node: node}
-	findings := out.require()
+	findings := out.checkRequirements()
 	if missing := sysctl.Missing(findings); len(missing) > 0 {
 		out.Close()
 		return nil, errors.New("this host lacks what Fairlead needs:\n" + sysctl.Render(missing))
@@ -60,13 +60,13 @@ func (l *Layers) checks() sysctl.Config {
 	return sysctl.Config{
 		Isolated: true,
 		Namespace: func() (made bool, err error) {
-			there, err := isolated.Exists(l.node.space())
+			there, err := isolated.Exists(l.node.namespacePath())
 			if err == nil {
-				l.space, err = isolated.Open(l.node.space())
+				l.namespace, err = isolated.Open(l.node.namespacePath())
 			}
 			return !there, err
 		},
-		IPVS: func() error { return l.openIPVS(l.node.space()) },
+		IPVS: func() error { return l.openIPVS(l.node.namespacePath()) },
 		NFTables: func() (err error) {
 			l.outside, err = newOutside()
 			if err != nil {
@@ -75,10 +75,10 @@ func (l *Layers) checks() sysctl.Config {
 			if err := l.outside.Check(context.Background()); err != nil {
 				return err
 			}
-			if l.space == nil {
+			if l.namespace == nil {
 				return nil // that is a finding of its own
 			}
-			return l.space.Do(func() (err error) { l.table, err = nftables.New(l.node.Table); return err })
+			return l.namespace.Do(func() (err error) { l.table, err = nftables.New(l.node.Table); return err })
 		},
 	}
 }
@@ -92,13 +92,13 @@ func (l *Layers) open() (err error) {
 	if err != nil {
 		return fmt.Errorf("open the node's interfaces: %w", err)
 	}
-	if l.servers != nil {
-		if _, err := l.servers.RaiseIdleTimeout(); err != nil {
+	if l.ipvs != nil {
+		if _, err := l.ipvs.RaiseIdleTimeout(); err != nil {
 			return err
 		}
 	}
-	if l.space != nil {
-		l.joint, err = isolated.New(l.space, l.outsideSysctls().Proxy)
+	if l.namespace != nil {
+		l.isolatedLink, err = isolated.New(l.namespace, l.outsideSysctls().Proxy)
 	}
 	return err
 }
@@ -109,7 +109,7 @@ func (l *Layers) outsideSysctls() *sysctl.Sysctls {
 
 // Kernel returns the layers of the datapath.
 func (l *Layers) Kernel(announcer datapath.Announcer) datapath.Kernel {
-	if l.space == nil {
+	if l.namespace == nil {
 		return datapath.Kernel{
 			Sysctls: l.sysctlsOf("", ""), Table: l.table, IPVS: l.balancer(),
 			Addresses: l.node.addresses(l.Host),
@@ -117,10 +117,10 @@ func (l *Layers) Kernel(announcer datapath.Announcer) datapath.Kernel {
 		}
 	}
 	return datapath.Isolated{
-		Inside: l.space.Do, Sysctls: l.sysctlsOf(sysctl.Inside, isolated.InsideLink),
+		Inside: l.namespace.Do, Sysctls: l.sysctlsOf(sysctl.Inside, isolated.InsideLink),
 		Table: l.table, IPVS: l.balancer(),
 		OutsideSysctls: l.outsideSysctls(), OutsideTable: l.outside,
-		Host: l.Host, VIPs: l.joint, Link: isolated.HostLink,
+		Host: l.Host, VIPs: l.isolatedLink, Link: isolated.HostLink,
 	}.Kernel(announcer)
 }
 
@@ -130,8 +130,8 @@ func (l *Layers) Owned(ctx context.Context) (vips []netip.Addr, err error) {
 		return nil, nil
 	}
 	read := func() (err error) { vips, err = l.table.Owned(ctx); return err }
-	if l.space != nil {
-		return vips, l.space.Do(read)
+	if l.namespace != nil {
+		return vips, l.namespace.Do(read)
 	}
 	return vips, read()
 }
@@ -169,14 +169,14 @@ func (l *Layers) LeaveOther(ctx context.Context) error {
 
 // Close closes the sockets.
 func (l *Layers) Close() {
-	if l.joint != nil {
-		l.joint.Close()
+	if l.isolatedLink != nil {
+		l.isolatedLink.Close()
 	}
-	if l.space != nil {
-		l.space.Close()
+	if l.namespace != nil {
+		l.namespace.Close()
 	}
-	if l.servers != nil {
-		l.servers.Close()
+	if l.ipvs != nil {
+		l.ipvs.Close()
 	}
 	if l.Host != nil {
 		l.Host.Close()

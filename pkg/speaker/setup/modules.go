@@ -94,8 +94,8 @@ func (m *modules) mayLoad(names ...string) bool {
 	return m.loads && len(m.with(names, moduleLoadable, moduleUnknown)) > 0
 }
 
-// installing returns the remedy for modules that the kernel lacks.
-func installing(names []string) string {
+// modprobeRemedy returns the remedy for modules that the kernel lacks.
+func modprobeRemedy(names []string) string {
 	return "run modprobe -a " + strings.Join(names, " ") + " on the host; if that fails, install the kernel's " +
 		"extra modules, or boot a kernel that has them"
 }

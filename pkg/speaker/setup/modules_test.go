@@ -14,7 +14,7 @@ import (
 // kernelFiles returns the files of a kernel that has loaded no module. Its index has all modules but some.
 func kernelFiles(without ...string) fstest.MapFS {
 	var index strings.Builder
-	for _, name := range slices.Concat(prepared, []string{"ip_vs", "dummy", "sit"}) {
+	for _, name := range slices.Concat(preparedModules, []string{"ip_vs", "dummy", "sit"}) {
 		if !slices.Contains(without, name) {
 			index.WriteString("kernel/net/" + name + ".ko.xz: kernel/lib/libcrc32c.ko.xz\n")
 		}
@@ -84,7 +84,7 @@ func TestAFailedStartNamesTheMissingModule(t *testing.T) {
 	for _, files := range []fstest.MapFS{kernelFiles("nft_masq"), inContainer} {
 		for refusal, blamed := range map[error]bool{unix.ENOENT: true, unix.EPERM: false} {
 			l := &Layers{node: &Node{}}
-			table := sysctl.Render(l.judge(sysctl.Config{NFTables: func() error { return refusal }}, readModules(files)))
+			table := sysctl.Render(l.runChecks(sysctl.Config{NFTables: func() error { return refusal }}, readModules(files)))
 			if strings.Contains(table, "modprobe -a nft_masq on") != blamed {
 				t.Errorf("after %v, want the module named: %t\n%s", refusal, blamed, table)
 			}

@@ -65,8 +65,8 @@ func (n *Node) Validate() error {
 // Isolated reports whether the datapath has a network namespace of its own.
 func (n *Node) Isolated() bool { return n.Placement == placementIsolated }
 
-// space returns the mount path of the isolated datapath's namespace.
-func (n *Node) space() string { return filepath.Join(n.StateDir, "netns") }
+// namespacePath returns the mount path of the isolated datapath's namespace.
+func (n *Node) namespacePath() string { return filepath.Join(n.StateDir, "netns") }
 
 // sysctls returns the sysctls of one side. An empty side means the host's sysctls in host
 // placement.

@@ -92,8 +92,8 @@ func findProcess(proc string, program *cobra.Command) string {
 	return ""
 }
 
-// signWithin limits the wait for a running program.
-const signWithin = 3 * time.Second
+// runningTimeout limits the wait for a running program.
+const runningTimeout = 3 * time.Second
 
 // findState looks for the lock, and for the socket on which fairlead-lb answers its commands.
 func (n *Node) findState() string {
@@ -101,7 +101,7 @@ func (n *Node) findState() string {
 		return "it has locked " + n.StateDir
 	}
 	socket := filepath.Join(n.StateDir, "socket")
-	conn, err := net.DialTimeout("unix", socket, signWithin)
+	conn, err := net.DialTimeout("unix", socket, runningTimeout)
 	if err != nil {
 		return ""
 	}
@@ -113,10 +113,10 @@ func (n *Node) findState() string {
 // accepts the connection and stays silent may be a frozen speaker.
 func findMetrics(ctx context.Context, address netip.AddrPort, prefix string) string {
 	client := http.Client{
-		Timeout: signWithin, Transport: &http.Transport{DisableKeepAlives: true}, // without a proxy
+		Timeout: runningTimeout, Transport: &http.Transport{DisableKeepAlives: true}, // without a proxy
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
-	conn, err := net.DialTimeout("tcp", address.String(), signWithin)
+	conn, err := net.DialTimeout("tcp", address.String(), runningTimeout)
 	if err != nil {
 		return "" // nothing listens, or a firewall drops the packets
 	}

@@ -28,15 +28,15 @@ func schedulerModules[S ~string](schedulers []S) (names []string) {
 	return names
 }
 
-// lacking sorts out the modules of schedulers that the kernel has or can load.
-func (s survey) lacking(names []string) (missing, unknown []string) {
+// missingSchedulers sorts out the modules of schedulers that the kernel has or can load.
+func (s survey) missingSchedulers(names []string) (missing, unknown []string) {
 	missing = s.modules.with(names, moduleMissing)
 	for _, name := range s.modules.with(names, moduleUnknown) {
-		if s.servers == nil || s.modules.mayLoad(name) {
+		if s.ipvs == nil || s.modules.mayLoad(name) {
 			unknown = append(unknown, name)
 			continue
 		}
-		has, err := s.servers.HasScheduler(strings.TrimPrefix(name, schedulerPrefix))
+		has, err := s.ipvs.HasScheduler(strings.TrimPrefix(name, schedulerPrefix))
 		if err != nil {
 			unknown = append(unknown, name)
 		} else if !has {
@@ -46,24 +46,24 @@ func (s survey) lacking(names []string) (missing, unknown []string) {
 	return missing, unknown
 }
 
-// judgeSchedulers looks for the modules of schedulers. ifMissing is the state without one of them.
-func (s survey) judgeSchedulers(finding sysctl.Finding, names []string, ifMissing sysctl.State) sysctl.Finding {
-	missing, unknown := s.lacking(names)
+// schedulerFinding looks for the modules of schedulers. ifMissing is the state without one of them.
+func (s survey) schedulerFinding(finding sysctl.Finding, names []string, ifMissing sysctl.State) sysctl.Finding {
+	missing, unknown := s.missingSchedulers(names)
 	switch {
 	case len(missing) > 0:
-		finding.State, finding.Detail = ifMissing, hasNo(missing)
+		finding.State, finding.Detail = ifMissing, describeMissing(missing)
 	case len(unknown) > 0:
-		finding.State, finding.Detail = sysctl.Note, notLoaded(unknown)
+		finding.State, finding.Detail = sysctl.Note, describeNotLoaded(unknown)
 	default:
 		finding.State = sysctl.OK
 		return finding
 	}
-	finding.Remedy = "choose another scheduler, or " + installing(append(missing, unknown...))
+	finding.Remedy = "choose another scheduler, or " + modprobeRemedy(append(missing, unknown...))
 	return finding
 }
 
 // hasIPVS reports whether the kernel has IPVS or can load it. Otherwise that is a finding of its own.
-func (s survey) hasIPVS() bool { return s.servers != nil || s.modules.state("ip_vs") == moduleLoadable }
+func (s survey) hasIPVS() bool { return s.ipvs != nil || s.modules.state("ip_vs") == moduleLoadable }
 
 // poolSchedulers looks for all schedulers that pools may name.
 func (s survey) poolSchedulers() []sysctl.Finding {
@@ -72,10 +72,10 @@ func (s survey) poolSchedulers() []sysctl.Finding {
 	}
 	others := slices.DeleteFunc(schedulerModules(v1alpha1.Schedulers), func(name string) bool { return name == model.ModuleMaglev })
 	return []sysctl.Finding{
-		s.judgeSchedulers(sysctl.Finding{
+		s.schedulerFinding(sysctl.Finding{
 			What: "IPVS scheduler mh", Why: "for pools without a scheduler, and for forwarding Transparent",
 		}, []string{model.ModuleMaglev}, sysctl.Note),
-		s.judgeSchedulers(sysctl.Finding{What: "IPVS schedulers", Why: "for pools with another scheduler than mh"}, others, sysctl.Note),
+		s.schedulerFinding(sysctl.Finding{What: "IPVS schedulers", Why: "for pools with another scheduler than mh"}, others, sysctl.Note),
 	}
 }
 
@@ -85,7 +85,7 @@ func (s survey) fileSchedulers(schedulers []string) []sysctl.Finding {
 		return nil
 	}
 	finding := sysctl.Finding{What: "IPVS schedulers", Why: "for " + strings.Join(schedulers, ", ")}
-	return []sysctl.Finding{s.judgeSchedulers(finding, schedulerModules(schedulers), sysctl.NeedsYou)}
+	return []sysctl.Finding{s.schedulerFinding(finding, schedulerModules(schedulers), sysctl.NeedsYou)}
 }
 
 // loadCommandName is the command of the process in which schedulerLoader loads a scheduler.

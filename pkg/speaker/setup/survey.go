@@ -33,7 +33,7 @@ func Findings(ctx context.Context, node *Node, more ...func(*Layers) sysctl.Find
 	s := survey{&Layers{node: node}, hostModules()}
 	defer s.Close()
 	findings := s.requirements()
-	findings = slices.Concat(findings, s.poolSchedulers(), s.settings(), s.neighbours(ctx))
+	findings = slices.Concat(findings, s.poolSchedulers(), s.settings(), s.otherPrograms(ctx))
 	for _, find := range more {
 		findings = append(findings, find(s.Layers))
 	}
@@ -45,7 +45,7 @@ func Survey(ctx context.Context, node *Node, schedulers []string) []sysctl.Findi
 	s := survey{&Layers{node: node}, hostModules()}
 	defer s.Close()
 	findings := s.requirements()
-	return slices.Concat(findings, s.fileSchedulers(schedulers), s.settings(), s.neighbours(ctx))
+	return slices.Concat(findings, s.fileSchedulers(schedulers), s.settings(), s.otherPrograms(ctx))
 }
 
 // Report writes findings. The error says how many need a person.
@@ -57,7 +57,7 @@ func Report(w io.Writer, findings []sysctl.Finding) error {
 	return nil
 }
 
-// requirements finds what Layers.require finds, and opens the layers that exist.
+// requirements finds what Layers.checkRequirements finds, and opens the layers that exist.
 func (s survey) requirements() []sysctl.Finding {
 	checks := s.checks()
 	checks.Namespace, checks.IPVS = s.findNamespace, s.findIPVS
@@ -66,25 +66,25 @@ func (s survey) requirements() []sysctl.Finding {
 	if !tried {
 		checks.NFTables = nil
 	}
-	findings := s.judge(checks, s.modules)
+	findings := s.runChecks(checks, s.modules)
 	for i := range findings {
 		switch finding := &findings[i]; {
 		case finding.State != sysctl.OK:
-		case finding.What == itemNamespace && s.space == nil:
+		case finding.What == itemNamespace && s.namespace == nil:
 			finding.State, finding.Detail = sysctl.AtStart, "it does not exist yet: fairlead-speaker prepare creates it"
-		case finding.What == itemIPVS && s.servers == nil:
+		case finding.What == itemIPVS && s.ipvs == nil:
 			finding.State, finding.Detail = sysctl.AtStart, "the module ip_vs is not loaded yet"
 		case finding.What == itemNFTables:
-			s.judgeNFTModules(finding, tried)
+			s.addNFTModuleState(finding, tried)
 		}
 	}
 	return append(findings, kernelVersion(s.modules.release), s.deviceModules())
 }
 
 func (s survey) findNamespace() (made bool, err error) {
-	there, err := isolated.Exists(s.node.space())
+	there, err := isolated.Exists(s.node.namespacePath())
 	if there {
-		s.space, err = isolated.Open(s.node.space())
+		s.namespace, err = isolated.Open(s.node.namespacePath())
 	}
 	return false, err
 }
@@ -101,31 +101,31 @@ func (s survey) findIPVS() error {
 		return ipvs.ErrNoIPVS
 	}
 	var config ipvs.Config
-	if s.space != nil {
-		config.Namespace = s.space.Path()
+	if s.namespace != nil {
+		config.Namespace = s.namespace.Path()
 	}
 	servers := ipvs.Unchecked(config)
 	if _, err := servers.ForeseeIdleTimeout(); err != nil {
 		servers.Close()
 		return err
 	}
-	s.servers = servers
+	s.ipvs = servers
 	return nil
 }
 
-// judgeNFTModules adds what the modules tell to a finding without a problem. tried says that the kernel
+// addNFTModuleState adds what the modules tell to a finding without a problem. tried says that the kernel
 // has accepted the basic rules.
-func (s survey) judgeNFTModules(finding *sysctl.Finding, tried bool) {
+func (s survey) addNFTModuleState(finding *sysctl.Finding, tried bool) {
 	missing, unknown := s.modules.with(nftModules, moduleMissing), s.modules.with(nftModules, moduleUnknown)
 	switch {
 	case len(missing) > 0:
-		finding.State, finding.Detail, finding.Remedy = sysctl.NeedsYou, hasNo(missing), installing(missing)
+		finding.State, finding.Detail, finding.Remedy = sysctl.NeedsYou, describeMissing(missing), modprobeRemedy(missing)
 		if tried {
 			finding.State = sysctl.Note
 		}
 	case tried:
 	case len(unknown) > 0:
-		finding.State, finding.Detail, finding.Remedy = sysctl.Note, notLoaded(unknown), installing(unknown)
+		finding.State, finding.Detail, finding.Remedy = sysctl.Note, describeNotLoaded(unknown), modprobeRemedy(unknown)
 	default:
 		finding.State = sysctl.AtStart
 		finding.Detail = "modules are not loaded yet: " + strings.Join(s.modules.with(nftModules, moduleLoadable), ", ")
@@ -140,15 +140,17 @@ func blameModules(finding *sysctl.Finding, refusal error, m *modules) {
 	missing, unknown := m.with(nftModules, moduleMissing), m.with(nftModules, moduleUnknown)
 	switch {
 	case len(missing) > 0:
-		finding.Detail, finding.Remedy = hasNo(missing)+": "+finding.Detail, installing(missing)
+		finding.Detail, finding.Remedy = describeMissing(missing)+": "+finding.Detail, modprobeRemedy(missing)
 	case len(unknown) > 0 && m.loads:
-		finding.Detail, finding.Remedy = notLoaded(unknown)+": "+finding.Detail, installing(unknown)
+		finding.Detail, finding.Remedy = describeNotLoaded(unknown)+": "+finding.Detail, modprobeRemedy(unknown)
 	}
 }
 
-func hasNo(modules []string) string { return "the kernel has no module " + strings.Join(modules, ", ") }
+func describeMissing(modules []string) string {
+	return "the kernel has no module " + strings.Join(modules, ", ")
+}
 
-func notLoaded(modules []string) string {
+func describeNotLoaded(modules []string) string {
 	return "modules are not loaded, unless they are built in: " + strings.Join(modules, ", ")
 }
 
@@ -181,12 +183,12 @@ func (s survey) deviceModules() sysctl.Finding {
 	missing, unknown := s.modules.with(names, moduleMissing), s.modules.with(names, moduleUnknown)
 	switch {
 	case len(missing) > 0:
-		finding.State, finding.Detail, finding.Remedy = sysctl.Note, hasNo(missing), installing(missing)
+		finding.State, finding.Detail, finding.Remedy = sysctl.Note, describeMissing(missing), modprobeRemedy(missing)
 		if s.node.Isolated() && slices.Contains(missing, "veth") {
 			finding.State = sysctl.NeedsYou
 		}
 	case len(unknown) > 0 && s.modules.loads:
-		finding.Detail = notLoaded(unknown) + "; the kernel loads them on demand, if it has them"
+		finding.Detail = describeNotLoaded(unknown) + "; the kernel loads them on demand, if it has them"
 	}
 	return finding
 }

@@ -52,7 +52,7 @@ func (l *Layers) Meter(
 ) *traffic.Meter {
 	namespace := ""
 	if l.node.Isolated() {
-		namespace = l.node.space()
+		namespace = l.node.namespacePath()
 	}
 	meter := traffic.New(traffic.Config{
 		Open: func() (traffic.Counter, error) {

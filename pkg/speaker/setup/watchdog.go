@@ -17,8 +17,8 @@ import (
 // VIPs for other nodes, and shows the fault as a restart.
 const (
 	watchEvery = 10 * time.Second
-	// blockedLooks is how often in a row a thread must be found blocked, after the first time: for a minute.
-	blockedLooks = 6
+	// blockedSamples is how often in a row a thread must be found blocked, after the first time: for a minute.
+	blockedSamples = 6
 )
 
 // networkCalls are the system calls that may wait for the kernel's network code. A wait for a disk does not
@@ -28,15 +28,15 @@ var networkCalls = []int{
 	unix.SYS_SETSOCKOPT, unix.SYS_UNSHARE,
 }
 
-// wait is one wait of a thread. A thread that ran in between has another count of context switches.
-type wait struct{ thread, switches string }
+// threadWait is one wait of a thread. A thread that ran in between has another count of context switches.
+type threadWait struct{ thread, switches string }
 
 // watchThreads returns an error when a thread is blocked in the kernel for good, and nil when the context
 // ends. tasks is /proc/self/task (proc(5)).
 func watchThreads(ctx context.Context, tasks fs.FS) error {
 	ticker := time.NewTicker(watchEvery)
 	defer ticker.Stop()
-	looks := map[wait]int{}
+	looks := map[threadWait]int{}
 	for {
 		select {
 		case <-ctx.Done():
@@ -44,20 +44,20 @@ func watchThreads(ctx context.Context, tasks fs.FS) error {
 		case <-ticker.C:
 		}
 		before := looks
-		looks = map[wait]int{}
+		looks = map[threadWait]int{}
 		for _, w := range blockedThreads(tasks) {
 			looks[w] = before[w] + 1
-			if looks[w] > blockedLooks {
+			if looks[w] > blockedSamples {
 				function, _ := fs.ReadFile(tasks, w.thread+"/wchan") // only for the message
 				return fmt.Errorf("a call has been blocked in the kernel for %v (function %q), so the program ends: see dmesg "+
-					"for the task that holds the lock, and reboot the node if this repeats", blockedLooks*watchEvery, function)
+					"for the task that holds the lock, and reboot the node if this repeats", blockedSamples*watchEvery, function)
 			}
 		}
 	}
 }
 
 // blockedThreads lists the threads that sleep uninterruptibly in one of the networkCalls.
-func blockedThreads(tasks fs.FS) (waits []wait) {
+func blockedThreads(tasks fs.FS) (waits []threadWait) {
 	threads, _ := fs.ReadDir(tasks, ".") // without procfs nothing is watched
 	for _, thread := range threads {
 		status, _ := fs.ReadFile(tasks, thread.Name()+"/status") // the thread may have ended
@@ -71,7 +71,7 @@ func blockedThreads(tasks fs.FS) (waits []wait) {
 			continue
 		}
 		_, switches, _ := strings.Cut(string(status), "\nvoluntary_ctxt_switches:")
-		waits = append(waits, wait{thread.Name(), switches})
+		waits = append(waits, threadWait{thread.Name(), switches})
 	}
 	return waits
 }

@@ -1,0 +1,63 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"net/netip"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/tunnelprobe"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/election/liveness"
+	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/speaker"
+	"github.com/fairlead/fairlead/pkg/speaker/setup"
+)
+
+// newLivenessMonitor lets the elector ask the speakers of other nodes for signs of life, and ask on the LAN for
+// the VIPs of a silent node. The result is nil if --gossip-port is 0. elector and trials may be nil
+// until the result runs.
+func newLivenessMonitor(
+	config Config, cluster *kube.Cluster, layers *setup.Layers, announcer datapath.Announcer,
+	settings *election.Config, elector **election.Elector, trials **tunnelprobe.Prober,
+) *liveness.Monitor {
+	if config.GossipPort == 0 {
+		return nil
+	}
+	peers := liveness.New(liveness.Config{
+		Node: config.Node, Port: config.GossipPort, Clock: settings.Clock,
+		Addresses: func() map[string]netip.Addr { return kube.PeerAddresses(cluster.Nodes(), config.Node) },
+		News:      func(peer string) election.LivenessMessage { return (*elector).News(peer) },
+		Asked:     func() { (*elector).CheckAPI() },
+		Notify:    func() { (*elector).Decide() },
+		Told: func(peer string, note json.RawMessage) {
+			if *trials != nil {
+				(*trials).Told(peer, note)
+			}
+		},
+	})
+	settings.Liveness = peers
+	settings.Search = func(ctx context.Context, vips []string) (election.Answers, error) {
+		users, err := layers.Search(ctx, announcer, cluster.VIP, vips)
+		return speaker.Answers(vips, users, err), err
+	}
+	settings.Witness = func(ctx context.Context, vips []string) (bool, error) {
+		return layers.Witness(ctx, cluster.VIP, vips)
+	}
+	return peers
+}
+
+// newLivenessReporter returns nil if peers is nil.
+func newLivenessReporter(
+	config Config, peers *liveness.Monitor, elector *election.Elector, notify func(),
+	registry prometheus.Registerer,
+) *liveness.Reporter {
+	if peers == nil {
+		return nil
+	}
+	return liveness.NewReporter(liveness.ReporterConfig{
+		Port: config.GossipPort, Reach: peers.Reach, Status: elector.Status, Clock: election.BootTime, Notify: notify,
+	}, registry)
+}

@@ -1,0 +1,111 @@
+package liveness
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+const (
+	// reporterInterval is the time between two checks of the peers. A peer must be unheard at two checks: a speaker
+	// that returns may renew its heartbeat a moment before it answers.
+	reporterInterval = 2 * time.Second
+	// heartbeatMargin is how long after an unanswered liveness probe a heartbeat proves that the peer lived. The
+	// last heartbeat of a dead peer may arrive late.
+	heartbeatMargin = 3 * time.Second
+	// publishedUnheardPeers limits the names in a heartbeat.
+	publishedUnheardPeers = 3
+)
+
+// ReporterConfig configures a Reporter.
+type ReporterConfig struct {
+	// Port is the UDP port of the liveness messages.
+	Port int
+	// Reach and Status are those of the Monitor and of the elector.
+	Reach  func() map[string]election.PeerLiveness
+	Status func() election.Status
+	Clock  func() election.Instant
+	// Notify is called after the result of Describe has changed.
+	Notify func()
+}
+
+// Reporter finds the peers that renew their heartbeats but answer no liveness probe: a firewall or the like closes
+// the UDP port of the liveness messages. Nothing fails until a node dies, and then its VIPs move late.
+type Reporter struct {
+	config   ReporterConfig
+	suspects map[string]bool
+	unheard  atomic.Pointer[[]string]
+}
+
+// NewReporter returns a Reporter without unheard peers, and registers its metric.
+func NewReporter(config ReporterConfig, registry prometheus.Registerer) *Reporter {
+	r := &Reporter{config: config}
+	r.unheard.Store(new([]string))
+	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "fairlead_speaker_unheard_peers",
+		Help: "Speakers that renew their heartbeats and send this one no signs of life: UDP port 7475 is closed.",
+	}, func() float64 { return float64(len(*r.unheard.Load())) }))
+	return r
+}
+
+// Describe fills in the part of a heartbeat about peer liveness.
+func (r *Reporter) Describe(info *election.Info) {
+	unheard := *r.unheard.Load()
+	info.LivenessPort = r.config.Port
+	info.Unheard, info.UnheardCount = unheard[:min(len(unheard), publishedUnheardPeers)], len(unheard)
+}
+
+// Run checks the peers until the context ends.
+func (r *Reporter) Run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(reporterInterval):
+			r.checkPeers(klog.FromContext(ctx))
+		}
+	}
+}
+
+func (r *Reporter) checkPeers(logger klog.Logger) {
+	var status election.Status // read only if a peer is silent
+	var unheard []string
+	suspects := map[string]bool{}
+	for node, peer := range r.config.Reach() {
+		unanswered := r.config.Clock().Sub(peer.UnansweredAt)
+		if peer.UnansweredAt == 0 || unanswered < heartbeatMargin {
+			continue
+		}
+		if status.Speakers == nil {
+			status = r.config.Status()
+		}
+		info, alive := status.Speakers[node]
+		silent, known := status.SilentFor[node]
+		if !alive || info.Gossips || !known || silent > unanswered-heartbeatMargin {
+			continue
+		}
+		suspects[node] = true
+		if r.suspects[node] {
+			unheard = append(unheard, node)
+		}
+	}
+	r.suspects = suspects
+	slices.Sort(unheard)
+	if before := *r.unheard.Swap(&unheard); slices.Equal(before, unheard) {
+		return
+	}
+	if len(unheard) == 0 {
+		logger.Info("All living peers send signs of life again")
+	} else {
+		logger.Info("Living peers send no signs of life", "count", len(unheard),
+			"problem", reason.Unheard.For(unheard[0], r.config.Port).String())
+	}
+	r.config.Notify()
+}

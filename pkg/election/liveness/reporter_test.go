@@ -1,0 +1,53 @@
+package liveness
+
+import (
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/election"
+)
+
+func TestOnlyLivingPeersWithoutAnswersAreUnheard(t *testing.T) {
+	now := election.Instant(0).Add(time.Hour)
+	for name, test := range map[string]struct {
+		unanswered, silent time.Duration // since the first open question, and since the last heartbeat
+		gossips, dead      bool
+		want               int
+	}{
+		"the port is closed":                   {unanswered: 8 * time.Second, silent: time.Second, want: 1},
+		"an answer is late":                    {unanswered: 2 * time.Second},
+		"the peer died, and its Lease is left": {unanswered: 20 * time.Second, silent: 19 * time.Second},
+		"the peer is dead":                     {unanswered: time.Minute, silent: 40 * time.Second, dead: true},
+		"the peer knows no signs of life":      {unanswered: time.Minute, gossips: true},
+	} {
+		status := election.Status{
+			Speakers: map[string]election.Info{}, SilentFor: map[string]time.Duration{"n2": test.silent},
+		}
+		if !test.dead {
+			status.Speakers["n2"] = election.Info{Gossips: test.gossips}
+		}
+		peers, notified := map[string]election.PeerLiveness{"n2": {UnansweredAt: now.Add(-test.unanswered)}, "n3": {}}, 0
+		reporter := NewReporter(ReporterConfig{
+			Port: 7475, Reach: func() map[string]election.PeerLiveness { return peers },
+			Status: func() election.Status { return status }, Clock: func() election.Instant { return now },
+			Notify: func() { notified++ },
+		}, prometheus.NewRegistry())
+		for check, want := range []int{0, test.want, test.want, 0} {
+			if check == 3 {
+				peers["n2"] = election.PeerLiveness{}
+			}
+			var info election.Info
+			reporter.checkPeers(klog.Logger{})
+			reporter.Describe(&info)
+			if info.UnheardCount != want || len(info.Unheard) != want {
+				t.Errorf("%s: look %d misses %v, want %d peers", name, check, info.Unheard, want)
+			}
+		}
+		if notified != 2*test.want {
+			t.Errorf("%s: %d notifications, want %d", name, notified, 2*test.want)
+		}
+	}
+}

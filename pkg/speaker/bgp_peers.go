@@ -1,0 +1,216 @@
+package speaker
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/announce/bgp"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// sessionRequest is a session that a BGPPeer asks for.
+type sessionRequest struct {
+	name, sourceInterface string // of the BGPPeer
+	bgp.Peer
+}
+
+// findPeers finds the routers of this node.
+func (r *routing) findPeers(
+	machines []plan.NodeInfo, interfaces []model.Interface, own []netip.Addr,
+) {
+	if r.bgp.Router == nil {
+		return
+	}
+	i := slices.IndexFunc(machines, func(m plan.NodeInfo) bool { return m.Name == r.config.Node })
+	if i < 0 {
+		return // the Node object is missing for a moment
+	}
+	faults := r.failedSessions
+	r.failedSessions = nil
+	fail := func(peer string, router netip.Addr, problem string) {
+		fault := model.BGPSession{
+			Peer: peer, Router: router, Problem: problem, Since: time.Now().UTC().Truncate(time.Second),
+		}
+		for _, last := range faults {
+			if last.Peer == fault.Peer && last.Router == router && last.Problem == problem {
+				fault.Since = last.Since
+			}
+		}
+		r.failedSessions = append(r.failedSessions, fault)
+	}
+	r.addresses.update(own, machines[i].Addresses)
+	winners, losers := r.onePerRouter(r.sessionRequests(machines[i], interfaces, fail))
+	r.peers, r.peerNames = nil, map[netip.Addr]string{}
+	for _, c := range winners {
+		r.peerNames[c.Router], r.peers = c.name, append(r.peers, c.Peer)
+	}
+	for _, c := range losers {
+		if other := r.peerNames[c.Router]; other != c.name {
+			fail(c.name, c.Router, fmt.Sprintf("BGPPeer %s already asks for this session: remove the "+
+				"router from one of the two, or limit them by spec.nodeSelector", other))
+		}
+	}
+	id := r.node.ID
+	r.node = bgpNodeOf(machines[i], r.peers, interfaces, own)
+	if slices.Contains(own, id) {
+		r.node.ID = id // another identifier would end all sessions
+	}
+	r.findLinks(winners, interfaces)
+}
+
+// sessionRequests lists the sessions that BGPPeers ask of this node, those of older BGPPeers first.
+func (r *routing) sessionRequests(
+	machine plan.NodeInfo, interfaces []model.Interface, fail func(peer string, router netip.Addr, problem string),
+) (claims []sessionRequest) {
+	for _, peer := range slices.SortedStableFunc(slices.Values(r.listPeers()), olderPeer) {
+		if applies, err := plan.PeersWith(peer, machine.Labels); !applies || err != nil {
+			continue // the status of the BGPPeer has the error
+		}
+		routers, err := r.routers(peer)
+		if err != nil {
+			fail(peer.Name, netip.Addr{}, err.Error())
+		}
+		for _, router := range routers {
+			if c, err := r.sessionRequestOf(peer, router, interfaces); err != nil {
+				fail(peer.Name, router, err.Error())
+			} else {
+				claims = append(claims, c)
+			}
+		}
+	}
+	return claims
+}
+
+// listPeers returns the BGPPeers.
+func (r *routing) listPeers() []*v1alpha1.BGPPeer {
+	if r.bgp.Router == nil {
+		return nil
+	}
+	return r.bgp.Peers.List()
+}
+
+func olderPeer(a, b *v1alpha1.BGPPeer) int {
+	return a.CreationTimestamp.Compare(b.CreationTimestamp.Time)
+}
+
+// onePerRouter splits claims into one for each router and the others. The first claim wins, unless
+// another is for exactly the established session. So neither a changed BGPPeer nor an entry that was
+// inserted into a file ends a working session.
+func (r *routing) onePerRouter(claims []sessionRequest) (winners, losers []sessionRequest) {
+	working := map[netip.Addr]bool{}
+	for _, session := range r.bgp.Router.Sessions() {
+		working[session.Router] = session.Problem == ""
+	}
+	works := func(c sessionRequest) bool { return working[c.Router] && slices.Contains(r.peers, c.Peer) }
+	for _, c := range claims {
+		taken := slices.ContainsFunc(winners, func(w sessionRequest) bool { return w.Router == c.Router })
+		if taken || !works(c) &&
+			slices.ContainsFunc(claims, func(o sessionRequest) bool { return o.Router == c.Router && works(o) }) {
+			losers = append(losers, c)
+		} else {
+			winners = append(winners, c)
+		}
+	}
+	return winners, losers
+}
+
+// routers returns the routers of this node that a BGPPeer names. An error concerns only other entries.
+func (r *routing) routers(peer *v1alpha1.BGPPeer) (routers []netip.Addr, err error) {
+	if len(peer.Spec.Addresses) == 0 {
+		routers, err = r.gateways.routers()
+		if err == nil && len(routers) == 0 {
+			err = errors.New("the node has no default gateway: list the routers in spec.addresses")
+		}
+		return routers, err
+	}
+	for _, text := range peer.Spec.Addresses {
+		if router, invalid := plan.RouterOf(text); invalid == nil {
+			routers = append(routers, router)
+		} else {
+			err = invalid
+		}
+	}
+	return routers, err
+}
+
+// sessionRequestOf returns the settings of a session.
+func (r *routing) sessionRequestOf(
+	peer *v1alpha1.BGPPeer, router netip.Addr, interfaces []model.Interface,
+) (sessionRequest, error) {
+	spec := peer.Spec
+	source, err := r.addresses.sourceOf(spec, router)
+	link := r.linkOf(router, interfaces)
+	near := router.IsLinkLocalUnicast() ||
+		link != "" && (!source.IsValid() || slices.Contains(r.addresses.of(link), source))
+	out := sessionRequest{name: peer.Name, sourceInterface: spec.SourceInterface, Peer: bgp.Peer{
+		Router: router, Source: source, LocalASN: uint32(spec.LocalASN), BFD: spec.BFD, Near: near,
+		Password:  r.bgp.Peers.Password(peer.Name),
+		Hold:      time.Duration(cmp.Or(spec.HoldSeconds, v1alpha1.DefaultHoldSeconds)) * time.Second,
+		NoRestart: spec.GracefulRestart != nil && !*spec.GracefulRestart,
+	}}
+	if spec.ASN != nil {
+		out.ASN = uint32(*spec.ASN)
+	}
+	return out, err
+}
+
+// networksAround returns the networks of the interfaces that have an address on their link.
+func networksAround(interfaces []model.Interface, addr netip.Addr) (networks []netip.Prefix) {
+	for _, item := range interfaces {
+		if slices.ContainsFunc(item.Prefixes, func(p netip.Prefix) bool { return p.Contains(addr) }) {
+			networks = append(networks, item.Prefixes...)
+		}
+	}
+	return networks
+}
+
+// bgpNodeOf returns the node's addresses for the routers. The best address is on the interface to the
+// first possible router, so that a later BGPPeer changes nothing. Of several addresses there, the one
+// that Kubernetes knows comes first.
+func bgpNodeOf(
+	machine plan.NodeInfo, peers []bgp.Peer, interfaces []model.Interface, own []netip.Addr,
+) bgp.Node {
+	var places [][]netip.Prefix
+	for _, peer := range peers {
+		places = append(places, networksAround(interfaces, peer.Router))
+	}
+	places = append(places, []netip.Prefix{
+		netip.PrefixFrom(netip.IPv4Unspecified(), 0), netip.PrefixFrom(netip.IPv6Unspecified(), 0),
+	})
+	choose := func(is4 bool) netip.Addr {
+		for _, networks := range places {
+			for _, addr := range slices.Concat(machine.Addresses, own) {
+				if addr.Is4() == is4 &&
+					slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(addr) }) {
+					return addr
+				}
+			}
+		}
+		return netip.Addr{}
+	}
+	node := bgp.Node{IPv4: choose(true), IPv6: choose(false)}
+	node.ID = node.IPv4
+	if !node.ID.IsValid() {
+		node.ID = hashedID(machine.Name)
+	}
+	return node
+}
+
+// hashedID returns a BGP identifier for a node without IPv4. Some routers take only a unicast address.
+func hashedID(name string) netip.Addr {
+	hash := fnv.New32a()
+	hash.Write([]byte(name)) // never fails
+	id := [4]byte(binary.BigEndian.AppendUint32(nil, hash.Sum32()|1))
+	if id[0] == 0 || id[0] == 127 || id[0] >= 224 {
+		id[0] ^= 64
+	}
+	return netip.AddrFrom4(id)
+}

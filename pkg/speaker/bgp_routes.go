@@ -1,0 +1,132 @@
+package speaker
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/announce/bgp"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// buildRoutes returns the routes for the VIPs that the kernel serves.
+func (r *routing) buildRoutes(worse int) (routes []bgp.Route) {
+	aggregates := map[netip.Prefix]bgp.Route{}
+	for v := range r.routes() {
+		only, some := r.routersOf(v)
+		if !some || v.route.lacksBackends || !v.routed {
+			continue
+		}
+		single := bgp.Route{VIP: v.addr, Rank: v.route.rank + worse, Communities: v.route.communities, Only: only}
+		if network := v.route.Aggregate; network.IsValid() {
+			aggregates[network] = mergeIntoAggregate(aggregates[network], single)
+		}
+		if v.route.Single {
+			routes = append(routes, single)
+		}
+	}
+	networks := slices.SortedFunc(maps.Keys(aggregates), netip.Prefix.Compare)
+	r.discardUnusedAddresses(networks)
+	for _, network := range networks {
+		whole := aggregates[network]
+		whole.VIP, whole.Bits = network.Addr(), network.Bits()
+		routes = append(routes, whole)
+	}
+	return routes
+}
+
+// mergeIntoAggregate adds a VIP to its aggregate, which has the worst rank of its VIPs, and all their routers and
+// communities.
+func mergeIntoAggregate(whole, part bgp.Route) bgp.Route {
+	if !whole.VIP.IsValid() {
+		return part
+	}
+	union := func(a, b string) string {
+		if a == b || a == "" || b == "" {
+			return cmp.Or(a, b)
+		}
+		return strings.Join(slices.Compact(slices.Sorted(strings.SplitSeq(a+","+b, ","))), ",")
+	}
+	if whole.Only == "" || part.Only == "" {
+		whole.Only, part.Only = "", ""
+	}
+	whole.Rank, whole.Only = max(whole.Rank, part.Rank), union(whole.Only, part.Only)
+	whole.Communities = union(whole.Communities, part.Communities)
+	return whole
+}
+
+// routersOf returns bgp.Route.Only for a VIP, and false if the node has none of its routers.
+func (r *routing) routersOf(v *row) (only string, some bool) {
+	named, left := v.vip.Spec.BGPPeers, r.withdrawnFrom
+	if v.route.soleAnnouncer {
+		left = nil
+	}
+	if len(named)+len(left) == 0 {
+		return "", true
+	}
+	var routers []string
+	for _, peer := range r.peers {
+		if (len(named) == 0 || slices.Contains(named, r.peerNames[peer.Router])) && !slices.Contains(left, peer.Router) {
+			routers = append(routers, peer.Router.String())
+		}
+	}
+	return strings.Join(routers, ","), len(routers) > 0
+}
+
+// discarded is what the kernel drops for aggregates.
+type discarded struct {
+	networks []netip.Prefix
+	links    []string
+	at       time.Time
+	err      error
+}
+
+// discardUnusedAddresses keeps packets for unused addresses of aggregates from going back to the routers. It repeats
+// its work, because other programs remove routing rules. An error must not take the route from the VIPs.
+func (r *routing) discardUnusedAddresses(networks []netip.Prefix) {
+	last := r.discarded
+	current := len(networks) == 0 || slices.Equal(last.links, r.links) && time.Since(last.at) < routingRefreshEvery
+	if !last.at.IsZero() && slices.Equal(last.networks, networks) && current {
+		return
+	}
+	err := r.bgp.Network.Discard(networks, r.links)
+	r.discarded = discarded{networks, r.links, time.Now(), err}
+	if v := r.anyRoute(func(v *row) bool { return v.route.Aggregate.IsValid() }); v != nil && err != nil && last.err == nil {
+		r.warn(v.vip, fmt.Errorf("packets for unused addresses of the aggregate go back to the "+
+			"router: %w: remove spec.aggregate from the pool", err))
+	}
+}
+
+// fillRouteShapes fills the aggregates, and makes one event for each that cannot be announced.
+func (r *routing) fillRouteShapes(machines []plan.NodeInfo) {
+	var rows []*row
+	var vips []*v1alpha1.VIP
+	warned := map[string]bool{}
+	for was, v := range r.table.all() {
+		if was.route.Problem != nil {
+			warned[was.route.Problem.Error()] = true
+		}
+		if v.candidacy != nil && v.candidacy.Ranks != nil {
+			rows, vips = append(rows, v), append(vips, v.vip)
+		}
+	}
+	for i, shape := range plan.RouteShapes(vips, machines, r.listPeers()) {
+		rows[i].route.RouteShape = shape
+		if shape.Problem != nil && !warned[shape.Problem.Error()] {
+			warned[shape.Problem.Error()] = true
+			r.warn(vips[i], shape.Problem)
+		}
+	}
+}
+
+func (r *routing) warn(vip *v1alpha1.VIP, problem error) {
+	r.config.Recorder.Event(vip, corev1.EventTypeWarning, v1alpha1.VIPReasonFailed,
+		fmt.Sprintf("node %s: %v", r.config.Node, problem))
+}

@@ -1,0 +1,190 @@
+package speaker
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/announce/bgp"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// edgeVIP returns VIP 198.51.100.N, whose connections continue through other nodes.
+func edgeVIP(n byte, changes ...func(*v1alpha1.VIPSpec)) *v1alpha1.VIP {
+	vip := routedVIP(netip.AddrFrom4([4]byte{198, 51, 100, n}))
+	vip.Spec.Communities, vip.Spec.Frontends = nil, []v1alpha1.Frontend{{Forwarding: v1alpha1.ForwardTransparent}}
+	for _, change := range changes {
+		change(&vip.Spec)
+	}
+	return vip
+}
+
+func aggregated(spec *v1alpha1.VIPSpec) { spec.Aggregate = &v1alpha1.Aggregate{IPv4Length: 24} }
+
+func withLocalPods(spec *v1alpha1.VIPSpec) {
+	spec.Frontends[0].ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
+}
+
+// String lists the routes as "LAST BYTE/BITS rank RANK ROUTERS".
+func (f *fakeRouter) String() string {
+	var texts []string
+	for _, route := range f.routes {
+		texts = append(texts,
+			strings.TrimSpace(fmt.Sprintf(".%d/%d rank %d %s", route.VIP.As4()[3], route.Bits, route.Rank, route.Only)))
+	}
+	return strings.Join(texts, "; ")
+}
+
+func TestPoolsChooseRoutersAndAggregates(t *testing.T) {
+	to := func(peer string) func(*v1alpha1.VIPSpec) {
+		return func(spec *v1alpha1.VIPSpec) { spec.Pool, spec.BGPPeers = peer, []string{peer} }
+	}
+	for want, vips := range map[string][]*v1alpha1.VIP{
+		".1/0 rank 0 10.87.254.2; .3/0 rank 0": {edgeVIP(1, to("b")), edgeVIP(2, to("nobody")), edgeVIP(3)},
+		".0/24 rank 0":                         {edgeVIP(1, aggregated), edgeVIP(2, aggregated)},
+		".2/0 rank 0; .0/24 rank 0":            {edgeVIP(1, aggregated), edgeVIP(2, aggregated, withLocalPods)},
+		".1/0 rank 0 10.87.254.1; .2/0 rank 0 10.87.254.2; .0/24 rank 0 10.87.254.1,10.87.254.2": {
+			edgeVIP(1, aggregated, to("a")), edgeVIP(2, aggregated, to("b")),
+		},
+	} {
+		r, router, _ := testRouting(bgpPeer("a", "10.87.254.1"), bgpPeer("b"))
+		announceAll(t, r, vips...)
+		discarded := r.bgp.Network.(*fakeNetwork).discarded
+		if router.String() != want || strings.Contains(want, "/24") != (discarded == "[198.51.100.0/24] [eth0]") {
+			t.Errorf("routes %q, want %q; discarded: %s", router, want, discarded)
+		}
+	}
+}
+
+func TestAnAggregateAroundARouterIsNotAnnounced(t *testing.T) {
+	r, router, log := testRouting(bgpPeer("fabric", "198.51.100.254"))
+	announceAll(t, r, edgeVIP(1, aggregated), edgeVIP(2, aggregated))
+	if router.String() != ".1/0 rank 0; .2/0 rank 0" || len(log.events) != 1 ||
+		!strings.Contains(log.events[0], "198.51.100.0/24 contains 198.51.100.254, a router of BGPPeer fabric") {
+		t.Errorf("routes %q, events %q", router, log.events)
+	}
+}
+
+func TestAStoppingSpeakerPreparesItsRoutes(t *testing.T) {
+	for name, test := range map[string]struct {
+		cause   model.StopReason
+		bfd     bool
+		want    string
+		hurried bool
+	}{
+		"it is replaced":           {model.StopReplaced, true, ".1/0 rank 0; .2/0 rank 0", false},
+		"the node shuts down":      {model.StopShutdown, false, "", false},
+		"it cannot tell":           {model.StopUnknown, false, ".1/0 rank 0; .2/0 rank 0", true},
+		"it cannot tell, with BFD": {model.StopUnknown, true, ".1/0 rank 3; .2/0 rank 0", true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r, router, _ := testRouting(bgpPeer("fabric"))
+			router.sessions = []bgp.Session{{Router: router2, BFDUp: test.bfd}}
+			r.bgp.WhyStopped = func(context.Context) model.StopReason { return test.cause }
+			announceAll(t, r, edgeVIP(1), edgeVIP(2, withLocalPods))
+			r.prepareStop(t.Context())
+			if router.String() != test.want || router.hurried != test.hurried {
+				t.Errorf("%s: routes %q, hurried: %t", name, router, router.hurried)
+			}
+		})
+	}
+}
+
+func TestAStoppingSpeakerLeavesRoutersWithoutGracefulRestart(t *testing.T) {
+	for name, test := range map[string]struct {
+		off, alone bool
+		want       string
+	}{
+		"one router lacks it":          {false, false, ".1/0 rank 0 10.87.254.2"},
+		"the other BGPPeer has it off": {true, false, ""},
+		"no other node has the route":  {true, true, ".1/0 rank 0"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			second := bgpPeer("b")
+			second.Spec.GracefulRestart = new(!test.off)
+			r, router, _ := testRouting(bgpPeer("a", "10.87.254.1"), second)
+			router.sessions = []bgp.Session{{Router: router1, NoRestart: true}, {Router: router2}}
+			r.bgp.WhyStopped = func(context.Context) model.StopReason { return model.StopReplaced }
+			announceAll(t, r, edgeVIP(1))
+			for v := range r.routes() {
+				v.route.soleAnnouncer = test.alone
+			}
+			r.prepareStop(t.Context())
+			if router.String() != test.want {
+				t.Errorf("%s: routes %q, want %q", name, router, test.want)
+			}
+		})
+	}
+}
+
+func TestASessionComesFromTheSourceOfItsBGPPeer(t *testing.T) {
+	for _, test := range []struct{ router, address, link, want string }{
+		{"10.87.254.1", "10.87.0.1", "", "10.87.0.1 near"},
+		{"10.87.254.1", "", "lo", "172.16.0.1 far"},
+		{"fd87::fe", "", "eth0", "fd87::1 near"},
+		{"fe80::1%eth0", "", "eth0", "invalid IP near"},
+		{"fe80::1", "", "", "write fe80::1%eth0"},
+		{"10.87.254.1", "10.87.0.2", "", "the node does not have 10.87.0.2"},
+		{"10.87.254.1", "fd87::1", "", "no address of the router's family"},
+		{"fd87::fe", "", "lo", "no interface lo with an address of the router's family"},
+	} {
+		peer := bgpPeer("fabric", v1alpha1.RouterAddress(test.router))
+		peer.Spec.SourceAddress, peer.Spec.SourceInterface = test.address, test.link
+		r, _, _ := testRouting(peer)
+		got := fmt.Sprint(r.failedSessions)
+		for _, p := range r.peers {
+			got = fmt.Sprint(p.Source, " ", map[bool]string{true: "near", false: "far"}[p.Near])
+		}
+		if !strings.Contains(got, test.want) {
+			t.Errorf("%+v: got %s", test, got)
+		}
+	}
+}
+
+func TestABackupGatewayIsNoRouterAndNoVIP(t *testing.T) {
+	six := model.Gateway{Addr: netip.MustParseAddr("fd87::fe"), ForIPv6: true}
+	g := gateways{known: true, all: []model.Gateway{{Addr: router1}, {Addr: router2, Backup: true}, six}}
+	if routers, _ := g.routers(); !slices.Equal(routers, []netip.Addr{router1}) || len(g.published()) != 3 {
+		t.Errorf("routers %v, published %v", routers, g.published())
+	}
+}
+
+func TestAHashedIdentifierIsAUnicastAddress(t *testing.T) {
+	for i := range 2000 {
+		if id := hashedID(fmt.Sprint("node-", i)); id.As4()[0] == 0 || id.As4()[0] >= 224 || id.IsLoopback() {
+			t.Fatalf("node-%d has the identifier %s", i, id)
+		}
+	}
+}
+
+func TestOneNodeFindsTheRoutesThatARouterDoesNotUse(t *testing.T) {
+	r, router, _ := testRouting(bgpPeer("fabric", "10.87.254.1"))
+	router.sessions = []bgp.Session{{Router: router1, Sent: 2}}
+	network, now := r.bgp.Network.(*fakeNetwork), time.Now()
+	network.lacking = []netip.Addr{netip.MustParseAddr("198.51.100.2")}
+	announceAll(t, r, edgeVIP(1), edgeVIP(2))
+	expect := func(asked int, speakers map[string]election.Info) {
+		t.Helper()
+		r.scheduleRouteChecks(speakers)
+		for range 10 {
+			r.routeChecker.probeNext(t.Context(), network, now)
+		}
+		if got := r.sessions()[0].Unused; !slices.Equal(got, network.lacking) || network.asked != asked {
+			t.Errorf("unused are %v after %d packets, want %v after %d", got, network.asked, network.lacking, asked)
+		}
+	}
+	expect(2*answersNeeded, nil)
+	network.lacking, now = nil, now.Add(recheckMissingAfter)
+	expect(3*answersNeeded, nil)
+	now = now.Add(recheckPresentAfter)
+	expect(3*answersNeeded, map[string]election.Info{"n0": {Sessions: r.sessions()}})
+}

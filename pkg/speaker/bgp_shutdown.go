@@ -1,0 +1,93 @@
+package speaker
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/announce/bgp"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// reconnectTimeout limits the wait for new sessions. A router may refuse the first attempt after a session.
+const reconnectTimeout = 6 * time.Second
+
+// prepareStop prepares the routes for a stop that leaves the VIPs in the kernel. Routers keep the routes of an
+// ended process whatever BFD says. That is right for a speaker that is replaced, and wrong for a reboot.
+func (r *routing) prepareStop(ctx context.Context) {
+	if !r.announces() || len(r.peers) == 0 {
+		return
+	}
+	cause := model.StopUnknown
+	if r.bgp.WhyStopped != nil {
+		cause = r.bgp.WhyStopped(ctx)
+	}
+	switch logger := klog.FromContext(ctx); cause {
+	case model.StopReplaced:
+		r.withdrawWithoutGracefulRestart(ctx)
+	case model.StopShutdown:
+		logger.Info("Withdrawing all BGP routes, because the pod is not replaced: the node shuts down")
+		r.withdraw(ctx)
+	case model.StopUnknown:
+		logger.Info("Preparing the BGP routes for a new speaker and for a reboot")
+		r.withdrawWithoutGracefulRestart(ctx)
+		if err := r.prepareUnknownStop(ctx); err != nil {
+			logger.Error(err, "Routers may send packets to this node after a reboot", "for", bgp.RestartTime)
+		}
+	}
+}
+
+// withdrawWithoutGracefulRestart withdraws the routes from the routers that forget them when the session ends. So these
+// routers change to other nodes by an ordinary update. A route that no other node announces stays to the end.
+func (r *routing) withdrawWithoutGracefulRestart(ctx context.Context) {
+	for _, session := range r.bgp.Router.Sessions() {
+		off := slices.ContainsFunc(r.peers, func(p bgp.Peer) bool { return p.Router == session.Router && p.NoRestart })
+		if session.Problem == "" && (session.NoRestart || off) {
+			r.withdrawnFrom = append(r.withdrawnFrom, session.Router)
+		}
+	}
+	if len(r.withdrawnFrom) == 0 || r.anyRoute(func(v *row) bool { return !v.route.soleAnnouncer }) == nil {
+		return
+	}
+	klog.FromContext(ctx).Info("Withdrawing BGP routes from routers without graceful restart", "routers", r.withdrawnFrom)
+	r.announce(ctx, r.rankPenalty)
+	time.Sleep(withdrawGrace) // until the routers use other nodes
+}
+
+// prepareUnknownStop does what suits both a new speaker and a reboot: routers shall keep the routes no longer than
+// their hold time. BFD would notice a loss of power sooner than a new speaker starts. So with BFD routers
+// shall prefer other nodes at once, where connections continue there.
+func (r *routing) prepareUnknownStop(ctx context.Context) error {
+	bfd := slices.ContainsFunc(r.bgp.Router.Sessions(), func(s bgp.Session) bool { return s.BFDUp })
+	moves := func(v *row) bool { return bfd && plan.ContinuesElsewhere(v.vip) && v.planned().Remarks == "" }
+	fixed := map[netip.Prefix]bool{} // aggregates that must stay for one of their VIPs
+	for v := range r.routes() {
+		fixed[v.route.Aggregate] = fixed[v.route.Aggregate] || !v.route.Single && !moves(v)
+	}
+	stay, move := false, false
+	for v := range r.routes() {
+		switch {
+		case v.route.soleAnnouncer && !v.route.Aggregate.IsValid(): // routers have no other node
+		case moves(v) && !fixed[v.route.Aggregate]:
+			v.route.rank, move = v.route.rank+plan.RankStopping, true
+		default:
+			stay = true
+		}
+	}
+	r.announce(ctx, r.rankPenalty)
+	if stay {
+		ctx, cancel := context.WithTimeout(ctx, reconnectTimeout)
+		defer cancel()
+		if err := r.bgp.Router.Hurry(ctx); err != nil {
+			return err
+		}
+	}
+	if stay || move {
+		time.Sleep(withdrawGrace) // until the routers have the routes
+	}
+	return nil
+}

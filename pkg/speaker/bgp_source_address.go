@@ -1,0 +1,121 @@
+package speaker
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// addressBook has the node's own addresses by interface. It asks the kernel once after each change.
+type addressBook struct {
+	network Network
+	own     []netip.Addr
+	known   []netip.Addr // to Kubernetes
+	on      map[string][]netip.Addr
+}
+
+func (b *addressBook) update(own, known []netip.Addr) {
+	if b.on == nil || !model.Same(b.own, own) || !slices.Equal(b.known, known) {
+		b.own, b.known, b.on = own, known, map[string][]netip.Addr{}
+	}
+}
+
+// of returns the addresses of an interface without VIPs. Those that Kubernetes knows come first.
+func (b *addressBook) of(name string) []netip.Addr {
+	if found, asked := b.on[name]; asked {
+		return found
+	}
+	all, err := b.network.AddressesOf(name)
+	if err != nil {
+		return nil // the node has no such interface
+	}
+	var found []netip.Addr
+	for _, addr := range slices.Concat(b.known, all) {
+		if slices.Contains(all, addr) && slices.Contains(b.own, addr) && !slices.Contains(found, addr) {
+			found = append(found, addr)
+		}
+	}
+	b.on[name] = found
+	return found
+}
+
+// sourceOf returns the address from which a session must come. It is invalid if the kernel may choose.
+func (b *addressBook) sourceOf(spec v1alpha1.BGPPeerSpec, router netip.Addr) (netip.Addr, error) {
+	if router.Is6() && router.IsLinkLocalUnicast() && router.Zone() == "" {
+		return netip.Addr{}, fmt.Errorf("a link-local address needs the interface of the node: write "+
+			"%s%%eth0 or the like in spec.addresses", router)
+	}
+	if name := spec.SourceInterface; name != "" && name != router.Zone() {
+		for _, addr := range b.of(name) {
+			if addr.Is4() == router.Is4() {
+				return addr, nil
+			}
+		}
+		return netip.Addr{}, fmt.Errorf("spec.sourceInterface: the node has no interface %s with an address "+
+			"of the router's family: add one, or name another interface", name)
+	}
+	if spec.SourceAddress == "" {
+		return netip.Addr{}, nil
+	}
+	source, err := netip.ParseAddr(spec.SourceAddress)
+	source = source.Unmap()
+	switch {
+	case err != nil || source.Is4() != router.Is4():
+		return netip.Addr{}, fmt.Errorf("spec.sourceAddress: %q is no address of the router's family: write "+
+			"one, or list routers of its family in spec.addresses", spec.SourceAddress)
+	case source.IsLinkLocalUnicast() && router.Zone() != "":
+		return source.WithZone(router.Zone()), nil
+	case !slices.Contains(b.own, source):
+		return netip.Addr{}, fmt.Errorf("spec.sourceAddress: the node does not have %s: select its node by "+
+			"spec.nodeSelector, or use spec.sourceInterface", source)
+	}
+	return source, nil
+}
+
+// linkOf returns the interface that has an address on its link, or "". A node may have an address
+// without a network, and only its default gateway on the link.
+func (r *routing) linkOf(addr netip.Addr, interfaces []model.Interface) string {
+	for _, item := range interfaces {
+		if slices.ContainsFunc(item.Prefixes, func(p netip.Prefix) bool { return p.Contains(addr) }) {
+			return item.Name
+		}
+	}
+	gateways, _ := r.gateways.list() // a BGPPeer that needs the gateways reports the error
+	if i := slices.IndexFunc(gateways, func(g model.Gateway) bool { return g.Addr == addr }); i >= 0 {
+		return gateways[i].Interface
+	}
+	return addr.Zone()
+}
+
+// findLinks finds the next hops for each router, and the interfaces on which packets of routers arrive.
+func (r *routing) findLinks(claims []sessionRequest, interfaces []model.Interface) {
+	links := map[string]bool{}
+	gateways, _ := r.gateways.list()
+	for _, gateway := range gateways {
+		links[gateway.Interface] = true
+	}
+	locals := map[netip.Addr]netip.Addr{}
+	for _, session := range r.bgp.Router.Sessions() {
+		locals[session.Router] = session.Local
+	}
+	r.node.Near, r.routerLinks = map[netip.Addr][]netip.Addr{}, map[netip.Addr]string{}
+	for _, c := range claims {
+		link := r.linkOf(c.Router, interfaces)
+		r.routerLinks[c.Router] = link
+		if link == "" {
+			link = r.linkOf(locals[c.Router], interfaces)
+		}
+		for _, name := range []string{c.sourceInterface, link} {
+			if name != "" {
+				r.node.Near[c.Router] = append(r.node.Near[c.Router], r.addresses.of(name)...)
+			}
+		}
+		links[link] = true
+	}
+	delete(links, "")
+	r.links = slices.Sorted(maps.Keys(links))
+}

@@ -1,0 +1,345 @@
+package conflict
+
+import (
+	"context"
+	"iter"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+const (
+	// reportWait is how long a node outside the network of a new VIP waits for reports of conflicts.
+	reportWait = 2 * time.Second
+	// startWait limits how long a new speaker changes nothing, because it waits for probes or reports.
+	startWait = reportWait + time.Second
+	// watchEvery is how often one node probes for a VIP that the cluster serves, as holders do.
+	watchEvery = 30 * time.Second
+	// publishedConflicts limits the conflicts in a heartbeat.
+	publishedConflicts = 256
+)
+
+// BGPDetector keeps the node from announcing the address of a living host as a VIP by BGP. It knows only VIPs in a
+// network of some node, because ARP and NDP reach no further.
+//
+// Each node of that network probes before it serves a new VIP, and names a conflicting host in its heartbeat. The
+// other nodes wait for such a report. Of several nodes with one finding, the first by name goes on probing. A VIP
+// that the cluster already serves stays, and a later conflict is only reported.
+type BGPDetector struct {
+	config    Config
+	isForeign func(mac string) bool // the MAC address belongs to no node
+	wakeUp    chan struct{}         // buffered: a probe is due
+
+	// The reconcile goroutine uses these fields.
+	links    plan.Links
+	began    time.Time                     // of the first call of Update
+	findings map[netip.Addr]reason.Finding // for VIPs without a holder that reports the conflict
+
+	mu      sync.Mutex
+	watched map[netip.Addr]*bgpAddress
+}
+
+// bgpAddress is the state of a VIP by BGP in a network of a node.
+type bgpAddress struct {
+	vip       *v1alpha1.VIP
+	iface     string // of this node in the VIP's network, if any
+	firstNode string // the first living node in the VIP's network, if any
+
+	served      bool
+	yieldsUntil time.Time // a conflicting host still gets the address: see yieldFor
+	conflict    string    // describes the last known conflict
+
+	due          time.Time // of the next probe, or the end of the wait for reports; zero: not planned
+	probing      bool
+	probed       bool                  // a probe has ended since another node last reported a conflict
+	found        model.AddressConflict // by this node
+	probesNeeded int                   // probes without an answer until found is forgotten
+}
+
+// NewBGPDetector returns a detector that probes nothing before Run. isForeign is LANDetector.IsForeign.
+func NewBGPDetector(config Config, isForeign func(mac string) bool) *BGPDetector {
+	return &BGPDetector{
+		config: config, isForeign: isForeign, wakeUp: make(chan struct{}, 1),
+		watched: map[netip.Addr]*bgpAddress{}, findings: map[netip.Addr]reason.Finding{},
+	}
+}
+
+// VIP is a VIP that the cluster may program.
+type VIP struct {
+	Object *v1alpha1.VIP
+	Addr   netip.Addr
+	// Routed says that this node's kernel already takes packets of routers for the VIP.
+	Routed bool
+}
+
+// BGPInput is what a reconcile knows about the cluster.
+type BGPInput struct {
+	// Nodes are read only if NodesChanged is set, and VIPs only if one of the two flags is.
+	Nodes                     []plan.NodeInfo
+	VIPs                      iter.Seq[VIP]
+	NodesChanged, VIPsChanged bool
+	// Resting says that this speaker rests, and so probes nothing.
+	Resting  bool
+	Speakers map[string]election.Info
+	// Owners has the addresses of nodes.
+	Owners *plan.OwnAddresses
+}
+
+// Update returns the VIPs that must get no route, because another host has the address or may have it. starting
+// says that a new speaker does not know yet which VIPs of its predecessor may stay. It denies none meanwhile.
+func (d *BGPDetector) Update(in BGPInput, now time.Time) (denied map[netip.Addr]bool, starting bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if in.NodesChanged {
+		d.links = plan.Links{}
+		if !in.Resting {
+			d.links = plan.LinksOf(in.Nodes, d.config.Node)
+		}
+	}
+	if in.NodesChanged || in.VIPsChanged {
+		d.trackVIPs(in.VIPs)
+	}
+	if d.updateVIPs(in.Speakers, in.Owners, now) {
+		return nil, true
+	}
+	denied = map[netip.Addr]bool{}
+	for addr, state := range d.watched {
+		if !state.served {
+			denied[addr] = true
+		}
+	}
+	return denied, false
+}
+
+// Finding describes the conflict of a VIP that has no holder to report it. Only the caller of Update may call it.
+func (d *BGPDetector) Finding(addr netip.Addr) reason.Finding { return d.findings[addr] }
+
+// trackVIPs finds the VIPs to watch. The caller holds mu.
+func (d *BGPDetector) trackVIPs(vips iter.Seq[VIP]) {
+	before := d.watched
+	d.watched = map[netip.Addr]*bgpAddress{}
+	for item := range vips {
+		vip, addr := item.Object, item.Addr
+		if !vip.Spec.ByBGP() || !addr.IsValid() {
+			continue
+		}
+		iface, first := d.links.Around(addr, vip)
+		state := before[addr]
+		if first == "" && (state == nil || state.conflict == "" || state.served) {
+			continue
+		}
+		if state == nil {
+			state = &bgpAddress{served: item.Routed || meta.IsStatusConditionTrue(vip.Status.Conditions, v1alpha1.VIPHeld)}
+		}
+		if state.iface != iface {
+			state.due = time.Time{}
+			state.probed = false
+			state.found = model.AddressConflict{}
+		}
+		state.vip = vip
+		state.iface, state.firstNode = iface, first
+		d.watched[addr] = state
+	}
+}
+
+// nodeReport is a conflict with the node that found it.
+type nodeReport struct {
+	model.AddressConflict
+	node string
+}
+
+// reportsOf returns the report of the first other node for each address.
+func reportsOf(speakers map[string]election.Info, self string) map[netip.Addr]nodeReport {
+	reports := map[netip.Addr]nodeReport{}
+	for node, info := range speakers {
+		for _, conflict := range info.AddressConflicts {
+			if known, exists := reports[conflict.VIP]; node != self && (!exists || node < known.node) {
+				reports[conflict.VIP] = nodeReport{conflict, node}
+			}
+		}
+	}
+	return reports
+}
+
+// updateVIPs decides which VIPs this node may serve: see Update. The caller holds mu.
+func (d *BGPDetector) updateVIPs(
+	speakers map[string]election.Info, owners *plan.OwnAddresses, now time.Time,
+) (starting bool) {
+	if d.began.IsZero() {
+		d.began = now
+	}
+	reports := reportsOf(speakers, d.config.Node)
+	clear(d.findings)
+	for addr, state := range d.watched {
+		conflict := d.describeConflict(state, reports[addr])
+		if owner, owned := owners.Owner(addr); owned && owner.IsNode() {
+			conflict = "it is " + owner.Describe(addr) // see speaker.Config.TakesNodeAddresses
+		}
+		d.decideServing(state, conflict, now)
+		if d.scheduleProbe(state, reports[addr].node != "", now) {
+			wake(d.wakeUp)
+		}
+		if state.conflict != "" && !state.vip.Spec.OnLAN() {
+			d.findings[addr] = state.finding()
+		}
+		starting = starting || !state.served && state.conflict == "" && now.Sub(d.began) < startWait
+	}
+	return starting
+}
+
+// describeConflict describes the conflict that this node or another one has found, or returns "".
+func (d *BGPDetector) describeConflict(state *bgpAddress, other nodeReport) string {
+	if other.node != "" && other.node < d.config.Node || state.found.MAC != "" && !d.isForeign(state.found.MAC) {
+		state.found = model.AddressConflict{}
+	}
+	switch {
+	case state.found.MAC != "":
+		other = nodeReport{state.found, d.config.Node}
+	case other.node != "":
+		state.probed, state.due = false, time.Time{}
+	default:
+		return ""
+	}
+	return other.Describe(other.node)
+}
+
+// decideServing lets the node serve a VIP, or stop to serve it.
+func (d *BGPDetector) decideServing(state *bgpAddress, conflict string, now time.Time) {
+	waited := state.iface == "" && !state.due.IsZero() && !now.Before(state.due)
+	switch {
+	case conflict != "":
+		isNew := state.conflict == ""
+		state.served = state.served && !now.Before(state.yieldsUntil)
+		state.conflict = conflict
+		if isNew && state.found.MAC != "" && !state.vip.Spec.OnLAN() {
+			d.config.Found.Inc()
+			if state.served { // otherwise the refusal makes the event
+				d.config.Recorder.Event(state.vip, corev1.EventTypeWarning, v1alpha1.VIPReasonConflict, state.finding().String())
+			}
+		}
+	case state.served:
+		state.conflict = ""
+	case state.probed || waited:
+		state.served = true
+		state.conflict = ""
+		state.yieldsUntil = now.Add(yieldFor)
+	}
+}
+
+// scheduleProbe plans the next probe or the wait for reports, and reports whether a probe is due at once.
+func (d *BGPDetector) scheduleProbe(state *bgpAddress, reported bool, now time.Time) bool {
+	switch {
+	case state.firstNode == "": // no node can tell whether the conflicting host has left
+		state.due = time.Time{}
+	case state.probing || !state.due.IsZero():
+	case state.found.MAC != "":
+		state.due = now.Add(probeInterval)
+	case reported:
+	case !state.served && state.iface == "":
+		state.due = now.Add(reportWait)
+	case !state.served && !state.probed:
+		state.due = now
+		return true
+	case state.served && state.firstNode == d.config.Node && !state.vip.Spec.OnLAN():
+		state.due = now.Add(watchEvery)
+	}
+	return false
+}
+
+func (state *bgpAddress) finding() reason.Finding {
+	kind := reason.Occupied
+	if state.served {
+		kind = reason.Shadowed
+	}
+	return kind.For(state.vip.Spec.Address, state.conflict)
+}
+
+// Published lists the conflicts that this node found, for the heartbeat.
+func (d *BGPDetector) Published() (all []model.AddressConflict) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, state := range d.watched {
+		if state.found.MAC != "" && state.conflict != "" {
+			all = append(all, state.found)
+		}
+	}
+	slices.SortFunc(all, func(a, b model.AddressConflict) int { return a.VIP.Compare(b.VIP) })
+	return all[:min(len(all), publishedConflicts)]
+}
+
+// Run probes the due addresses until the context ends.
+func (d *BGPDetector) Run(ctx context.Context) {
+	ticker := time.NewTicker(conflictCheckEvery)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-d.wakeUp:
+		case <-ticker.C:
+		}
+		if d.probeDue(ctx, time.Now()) {
+			d.config.Notify()
+		}
+	}
+}
+
+// probeDue sends ARP or NDP probes for the due addresses, and reports whether a probe or a wait has ended. If a probe cannot be
+// sent, the address counts as free, as for a held VIP.
+func (d *BGPDetector) probeDue(ctx context.Context, now time.Time) (ended bool) {
+	d.mu.Lock()
+	due := map[model.Binding]*bgpAddress{}
+	for addr, state := range d.watched {
+		switch {
+		case state.due.IsZero() || state.due.After(now):
+		case state.iface != "":
+			state.probing = true
+			due[model.Binding{Addr: addr, Interface: state.iface}] = state
+		case !state.served:
+			ended = true
+		}
+	}
+	d.mu.Unlock()
+	if len(due) == 0 {
+		return ended
+	}
+	found, err := d.config.Announcer.Probe(ctx, slices.Collect(maps.Keys(due)))
+	if ctx.Err() != nil {
+		return false
+	}
+	if err != nil {
+		klog.FromContext(ctx).Error(err, "Cannot probe addresses, announcing VIPs by BGP without a probe")
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for b, state := range due {
+		state.probing, state.due = false, time.Time{}
+		if state.iface != b.Interface {
+			continue
+		}
+		// All nodes probe at the same time, so a host that only probes is no conflict.
+		if claim, used := found[b.Addr]; used && !claim.Probing {
+			state.found = model.AddressConflict{VIP: b.Addr, MAC: claim.MAC, Interface: b.Interface}
+			state.probesNeeded = freeProbes
+		} else {
+			state.probesNeeded--
+			if state.probesNeeded <= 0 {
+				state.found = model.AddressConflict{}
+			}
+		}
+		state.probed = true
+	}
+	return true
+}

@@ -1,0 +1,142 @@
+package conflict
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/fairlead/fairlead/pkg/announce/layer2"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+const (
+	foreignMAC = "02:00:00:00:00:99"
+	peerMAC    = "02:00:00:00:00:02"
+)
+
+var vip4, vip6 = netip.MustParseAddr("10.87.2.10"), netip.MustParseAddr("fd87::2:10")
+
+var both = []model.Binding{{Addr: vip4, Interface: "eth0"}, {Addr: vip6, Interface: "eth0"}}
+
+// lan is node n1 with its peer n2 on a network with foreign hosts. synctest controls the clock.
+type lan struct {
+	*testing.T
+	*LANDetector
+	kernel   *fakes
+	events   *fakeRecorder
+	vips     []*v1alpha1.VIP
+	notified atomic.Int32
+}
+
+func newLAN(t *testing.T) *lan {
+	l := &lan{
+		T:      t,
+		kernel: newFakes(),
+		events: &fakeRecorder{},
+	}
+	l.LANDetector = NewLANDetector(Config{
+		Node: "n1", Recorder: l.events, Found: newCounter(), Notify: func() { l.notified.Add(1) },
+		Addresses: l.kernel.addresses, Announcer: l.kernel.announcer,
+		Holders: func(string) []string { return nil }, Status: func() election.Status { return election.Status{} },
+	})
+	l.UpdateNodes(election.Status{Speakers: map[string]election.Info{
+		"n2": {Interfaces: []model.Interface{{Name: "eth0", MAC: peerMAC}}},
+	}})
+	for _, b := range both {
+		l.vips = append(l.vips, &v1alpha1.VIP{
+			ObjectMeta: metav1.ObjectMeta{Name: b.Addr.String()},
+			Spec:       v1alpha1.VIPSpec{Address: b.Addr.String()},
+		})
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		l.LANDetector.Run(ctx)
+	}()
+	t.Cleanup(func() { cancel(); <-done })
+	return l
+}
+
+// admits fails the test unless exactly the wanted addresses may be bound after all due probes.
+func (l *lan) admits(want ...netip.Addr) {
+	l.Helper()
+	var admitted []model.Binding
+	for range 2 { // the first call starts the probes
+		var err error
+		admitted, err = l.Admit(l.vips, both)
+		if err != nil {
+			l.Fatal(err)
+		}
+		synctest.Wait()
+	}
+	if got := addressesOf(admitted); !slices.Equal(got, want) {
+		l.Fatalf("admitted %v, want %v", got, want)
+	}
+}
+
+func addressesOf(bindings []model.Binding) (addrs []netip.Addr) {
+	for _, b := range bindings {
+		addrs = append(addrs, b.Addr)
+	}
+	return addrs
+}
+
+// recordedEvents returns the events.
+func (l *lan) recordedEvents() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.events.events)
+}
+
+// message names the conflicting hosts for an address. refused says that the speaker does not bind it.
+func (l *lan) message(addr netip.Addr) (text string, refused bool) {
+	found := l.Findings()[addr]
+	return found.String(), found.Reason == reason.Taken
+}
+
+func addressClaim(addr netip.Addr, mac string) model.AddressClaim {
+	return model.AddressClaim{Addr: addr, Interface: "eth0", MAC: mac, At: time.Now()}
+}
+
+func later(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
+type fakeRecorder struct{ events []string }
+
+func (r *fakeRecorder) Event(object runtime.Object, kind, reason, message string) {
+	r.events = append(r.events,
+		fmt.Sprintf("%s %s %s: %s", object.(metav1.Object).GetName(), kind, reason, message))
+}
+
+type fakes struct {
+	addresses *netif.Fake
+	announcer *layer2.Fake
+}
+
+func newFakes() *fakes {
+	eth0 := netif.Interface{Name: "eth0", Up: true, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.87.0.0/16")}}
+	return &fakes{
+		addresses: netif.NewFake(eth0),
+		announcer: layer2.NewFake(layer2.Config{Allowed: func(netip.Addr) bool { return true }}),
+	}
+}
+
+func newCounter() prometheus.Counter {
+	return prometheus.NewCounter(prometheus.CounterOpts{Name: "conflicts_total"})
+}

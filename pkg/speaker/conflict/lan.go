@@ -1,0 +1,357 @@
+package conflict
+
+import (
+	"context"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+const (
+	// probeInterval is the time between two probes of an address with a conflict. Two clusters that want
+	// the same address may probe at the same time. The random addition of up to probeJitter
+	// separates the next probes, and one cluster finds the address free.
+	probeInterval = 10 * time.Second
+	probeJitter   = 2 * time.Second
+	// freeProbes is how many probes in a row must find an address with a conflict free. The other host
+	// may be a node of another cluster with the same pool. During a failover there, the address
+	// only seems to be free.
+	freeProbes = 2
+	// recentlyHeld is how long a VIP may be bound without a probe after the last heartbeat of its
+	// holder. No other cluster takes the address so fast: see freeProbes.
+	recentlyHeld = probeInterval
+	// yieldFor is how long after a successful probe the node still gives up an address to another
+	// host. The probe may have missed the host: both hosts may have probed at the same time, or an
+	// answer may have been lost. The first announcements reveal the conflict. The announcements
+	// take half of yieldFor (package layer2), and a busy node may start late. After yieldFor the
+	// node defends the address.
+	yieldFor = 10 * time.Second
+	// conflictExpiry is how long a VIP has a conflict after the last packet of the other
+	// host. The announcer probes for silent hosts with each refresh, every 30 s, and one answer
+	// may get lost.
+	conflictExpiry = time.Minute
+	// conflictCheckEvery is how often the speaker looks for due probes and expired conflicts.
+	conflictCheckEvery = time.Second
+)
+
+// LANDetector keeps the speaker from binding addresses of other hosts, and reports these hosts. If no node held a
+// VIP recently, it sends ARP or NDP probes in the background before the VIP is bound. A VIP that moves within the
+// cluster is bound without a probe, because a probe would delay the failover. The holder of a VIP defends the
+// address.
+type LANDetector struct {
+	config Config
+	wakeUp chan struct{} // buffered: a probe is due
+	// foundFree has an element after a probe has found an address free.
+	foundFree chan struct{}
+
+	mu            sync.Mutex
+	addresses     map[netip.Addr]*lanAddress
+	nodeMACs      map[string][]string      // last known MAC addresses of each node of the cluster
+	renewed       map[string]time.Time     // last heartbeat of each other node
+	releasedAt    map[netip.Addr]time.Time // when this node last released an address
+	electorProbes bool                     // the elector sends ARP or NDP probes before it takes a VIP
+	provisional   map[string]bool          // the elector has probed these VIPs
+}
+
+// NewLANDetector returns a detector that probes nothing before Run.
+func NewLANDetector(config Config) *LANDetector {
+	return &LANDetector{
+		config: config,
+		wakeUp: make(chan struct{}, 1), foundFree: make(chan struct{}, 1), addresses: map[netip.Addr]*lanAddress{},
+		nodeMACs: map[string][]string{}, renewed: map[string]time.Time{},
+		releasedAt: map[netip.Addr]time.Time{},
+	}
+}
+
+// FoundFree receives after a probe has found an address free.
+func (c *LANDetector) FoundFree() <-chan struct{} { return c.foundFree }
+
+// UpdateNodes records the last heartbeats of other nodes and the MAC addresses of the cluster.
+// MAC addresses of a node without a speaker stay known, because the node's kernel may answer for
+// a while.
+func (c *LANDetector) UpdateNodes(status election.Status) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.electorProbes = status.Probed
+	c.provisional = model.SetOf(status.Provisional)
+	for node, silent := range status.SilentFor {
+		c.renewed[node] = time.Now().Add(-silent)
+	}
+	for node, info := range status.Speakers {
+		if len(info.Interfaces) == 0 {
+			continue // the speaker has just started
+		}
+		macs := c.nodeMACs[node][:0:0]
+		for _, item := range info.Interfaces {
+			if item.MAC != "" {
+				macs = append(macs, item.MAC)
+			}
+		}
+		c.nodeMACs[node] = macs
+	}
+}
+
+// isForeignLocked reports whether a MAC address belongs to no node of the cluster. The caller holds the
+// lock.
+func (c *LANDetector) isForeignLocked(mac string) bool {
+	for _, macs := range c.nodeMACs {
+		if slices.Contains(macs, mac) {
+			return false
+		}
+	}
+	return true
+}
+
+// IsForeign reports whether a MAC address belongs to no node of the cluster.
+func (c *LANDetector) IsForeign(mac string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.isForeignLocked(mac)
+}
+
+// blocksBinding reports whether a host that answers for an address prevents the binding of the VIP. A former
+// holder does not, because its answers end when it unbinds the VIP. Any other node of the cluster does, because it
+// uses the address for another purpose. A node that only probes does not: while this speaker is slow, its peers
+// probe for the VIP. The caller holds the lock.
+func (c *LANDetector) blocksBinding(state *lanAddress, claim model.AddressClaim) bool {
+	if claim.Probing && !c.isForeignLocked(claim.MAC) {
+		return false
+	}
+	formerHolders := []string{c.config.Node}
+	if state.vip != nil {
+		formerHolders = append(append(formerHolders, state.vip.Status.Node), c.config.Holders(state.vip.Name)...)
+	}
+	return !slices.ContainsFunc(
+		formerHolders,
+		func(node string) bool { return slices.Contains(c.nodeMACs[node], claim.MAC) },
+	)
+}
+
+// Admit returns the bindings that are allowed now, and starts probes for the rest. When a probe
+// has ended, the detector calls Config.Notify.
+func (c *LANDetector) Admit(vips []*v1alpha1.VIP, bindings []model.Binding) ([]model.Binding, error) {
+	added, err := c.newAddresses(vips, bindings)
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.Copy(c.addresses, added)
+	admitted := make([]model.Binding, 0, len(bindings))
+	probeDue := false
+	for _, b := range bindings {
+		state := c.addresses[b.Addr]
+		state.earlyProbeAt = time.Time{}
+		if state.binding != b { // the VIP moved to another interface, with other hosts
+			state.binding = b
+			state.probing, state.nextProbe = false, time.Time{}
+		}
+		if state.free {
+			admitted = append(admitted, b)
+		} else if !state.probing && state.nextProbe.IsZero() {
+			state.nextProbe = time.Now()
+			probeDue = true
+		}
+	}
+	c.dropUnwanted(bindings)
+	if probeDue {
+		wake(c.wakeUp)
+	}
+	return admitted, nil
+}
+
+// dropUnwanted forgets unwanted addresses, and records the time of their release. The caller holds
+// the lock.
+func (c *LANDetector) dropUnwanted(wanted []model.Binding) {
+	now := time.Now()
+	maps.DeleteFunc(c.releasedAt,
+		func(_ netip.Addr, at time.Time) bool { return now.Sub(at) >= recentlyHeld })
+	if len(c.addresses) == len(wanted) {
+		return
+	}
+	for addr, state := range c.addresses {
+		if model.Binds(wanted, addr) || state.isEarlyProbe() {
+			continue
+		}
+		if state.free {
+			c.releasedAt[addr] = now
+		}
+		delete(c.addresses, addr)
+	}
+}
+
+// heldRecently reports whether this node or the node in the VIP's status held the address a moment
+// ago. Otherwise another host may have taken the address during a long outage of the cluster. The
+// caller holds the lock.
+func (c *LANDetector) heldRecently(addr netip.Addr, node string) bool {
+	return time.Since(c.releasedAt[addr]) < recentlyHeld ||
+		time.Since(c.renewed[node]) < recentlyHeld
+}
+
+// newAddresses returns the state of each newly wanted address. An address is free at once if
+// already bound, if a node held the VIP recently, or if the elector has probed it.
+func (c *LANDetector) newAddresses(
+	vips []*v1alpha1.VIP,
+	bindings []model.Binding,
+) (map[netip.Addr]*lanAddress, error) {
+	added := map[netip.Addr]*lanAddress{}
+	c.mu.Lock()
+	c.dropStaleEarlyProbes(time.Now())
+	for _, b := range bindings {
+		if state := c.addresses[b.Addr]; state == nil || state.isEarlyProbe() && state.binding != b {
+			added[b.Addr] = &lanAddress{binding: b, hosts: map[string]*foreignHost{}}
+		}
+	}
+	c.mu.Unlock()
+	if len(added) == 0 {
+		return nil, nil
+	}
+	bound, err := c.config.Addresses.Bound()
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range bound {
+		if state := added[b.Addr]; state != nil && state.binding == b {
+			state.free = true
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, vip := range vips {
+		addr, err := netip.ParseAddr(vip.Spec.Address)
+		if state := added[addr]; err == nil && state != nil {
+			state.vip = vip
+			state.free = state.free || c.electorProbes || c.provisional[vip.Name] || c.heldRecently(addr, vip.Status.Node)
+		}
+	}
+	return added, nil
+}
+
+// Run probes all due addresses at once until the context ends. A new probe does not wait for a
+// running probe.
+func (c *LANDetector) Run(ctx context.Context) {
+	var work sync.WaitGroup
+	defer work.Wait()
+	ticker := time.NewTicker(conflictCheckEvery)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-c.wakeUp:
+		case <-ticker.C:
+		}
+		now := time.Now()
+		if c.expireHosts(now) {
+			c.config.Notify()
+		}
+		if due := c.dueProbes(now); len(due) > 0 {
+			work.Go(func() { c.probe(ctx, due) })
+		}
+	}
+}
+
+// dueProbes returns the bindings to probe now.
+func (c *LANDetector) dueProbes(now time.Time) (due []model.Binding) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, state := range c.addresses {
+		if !state.free && !state.probing && !state.nextProbe.IsZero() &&
+			!state.nextProbe.After(now) && (!state.isEarlyProbe() || now.Sub(state.earlyProbeAt) < earlyProbeLasts) {
+			state.probing = true
+			due = append(due, state.binding)
+		}
+	}
+	return due
+}
+
+// probe looks for other hosts that use the addresses. If a probe cannot be sent, the VIP is bound
+// nevertheless: the node cannot send announcements either, so the VIP disturbs no host.
+func (c *LANDetector) probe(ctx context.Context, bindings []model.Binding) {
+	found, err := c.config.Announcer.Probe(ctx, bindings)
+	if ctx.Err() != nil {
+		return
+	}
+	if err != nil {
+		klog.FromContext(ctx).Error(err, "Cannot probe addresses, binding VIPs without a probe")
+	}
+	if len(found) > 0 {
+		c.UpdateNodes(c.config.Status()) // a node may have joined during the probe
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	defer c.config.Notify()
+	for _, b := range bindings {
+		state := c.addresses[b.Addr]
+		if state == nil || state.binding != b || !state.probing {
+			continue // not wanted any more, or moved
+		}
+		state.probing, state.nextProbe = false, time.Time{}
+		if claim, used := found[b.Addr]; used && c.blocksBinding(state, claim) {
+			c.addHost(state, claim)
+			state.probesNeeded = freeProbes
+		} else if state.probesNeeded > 0 {
+			state.probesNeeded--
+		}
+		if state.probesNeeded > 0 {
+			state.nextProbe = nextProbeTime()
+			continue
+		}
+		state.free, state.foundFree = true, time.Now()
+		wake(c.foundFree)
+		for mac := range state.hosts {
+			c.removeHost(state, mac)
+		}
+	}
+}
+
+func nextProbeTime() time.Time { return time.Now().Add(probeInterval + rand.N(probeJitter)) }
+
+// HandleAddressClaim handles an ARP or NDP packet in which another host uses or probes a VIP. Several goroutines
+// may call it.
+func (c *LANDetector) HandleAddressClaim(claim model.AddressClaim) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	state := c.addresses[claim.Addr]
+	if state == nil || state.binding.Interface != claim.Interface {
+		return
+	}
+	if !state.free {
+		return // only probes decide whether the address can be bound
+	}
+	if !c.isForeignLocked(claim.MAC) {
+		// The old holder answers for the VIP until it unbinds the VIP. This node sends a probe
+		// after its first announcement (RFC 4862, section 5.4.3), and the old holder's kernel
+		// answers the probe to all neighbours. After unbinding, the old holder sends a probe. In
+		// both cases neighbours may know the old MAC address, so this node announces the VIP
+		// again. The same applies to a second holder: the node that keeps the VIP announces the
+		// VIP when the other lets go.
+		c.config.Announcer.Repeat(state.binding)
+		return
+	}
+	if c.electorProbes && claim.Probing {
+		return // the elector of another host probes before that host takes a VIP
+	}
+	yields := !claim.Probing && time.Since(state.foundFree) < yieldFor
+	if yields {
+		state.free = false
+		state.probesNeeded = freeProbes
+		state.nextProbe = nextProbeTime()
+	}
+	if c.addHost(state, claim) || yields {
+		c.config.Notify()
+	}
+	// The kernel or the announcer answers probes of other hosts.
+	if !claim.Probing && !yields {
+		c.config.Announcer.Defend(state.binding)
+	}
+}

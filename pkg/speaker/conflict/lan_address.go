@@ -1,0 +1,130 @@
+package conflict
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+const (
+	// maxHosts limits how many hosts are remembered for one address. Without the limit, a host
+	// that makes up MAC addresses could fill the memory.
+	maxHosts = 16
+	// maxNamedHosts limits how many hosts a message names.
+	maxNamedHosts = 3
+)
+
+// lanAddress is the conflict state of a VIP on the LAN that this node holds or wants.
+type lanAddress struct {
+	binding      model.Binding
+	vip          *v1alpha1.VIP
+	earlyProbeAt time.Time               // when the node began to acquire the VIP; zero after it has got the VIP
+	free         bool                    // this node may bind the address
+	foundFree    time.Time               // when a probe found the address free; zero: never probed
+	probing      bool                    // a probe is running
+	nextProbe    time.Time               // when to probe again; zero: not planned
+	probesNeeded int                     // successful probes that are still needed
+	hosts        map[string]*foreignHost // foreign hosts heard recently, by MAC address
+}
+
+// foreignHost is another host that uses or probes the address of a VIP.
+type foreignHost struct {
+	iface    string
+	lastSeen time.Time
+	uses     bool // false: the host has only probed the address
+}
+
+func (state *lanAddress) finding(node string) reason.Finding {
+	var hosts []string
+	for _, mac := range slices.Sorted(maps.Keys(state.hosts)) {
+		use := "asks for it"
+		if state.hosts[mac].uses {
+			use = "uses it"
+		}
+		hosts = append(hosts, fmt.Sprintf("host %s %s (heard on %s of node %s)", mac, use, state.hosts[mac].iface, node))
+	}
+	if more := len(hosts) - maxNamedHosts; more > 0 {
+		hosts = append(hosts[:maxNamedHosts], fmt.Sprintf("%d more", more))
+	}
+	kind := reason.Taken
+	if state.free {
+		kind = reason.Contested
+	}
+	return kind.For(state.binding.Addr, strings.Join(hosts, ", "))
+}
+
+// Findings describes the conflicting hosts of each address that has any.
+func (c *LANDetector) Findings() (all map[netip.Addr]reason.Finding) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for addr, state := range c.addresses {
+		if len(state.hosts) > 0 && !state.isEarlyProbe() {
+			if all == nil {
+				all = map[netip.Addr]reason.Finding{}
+			}
+			all[addr] = state.finding(c.config.Node)
+		}
+	}
+	return all
+}
+
+// addHost remembers a foreign host and makes an event if the host is new. changed says that the
+// message about the address changes. The caller holds the lock.
+func (c *LANDetector) addHost(state *lanAddress, claim model.AddressClaim) (changed bool) {
+	if host := state.hosts[claim.MAC]; host != nil {
+		changed = !host.uses && !claim.Probing
+		host.iface, host.lastSeen = claim.Interface, claim.At
+		host.uses = host.uses || !claim.Probing
+		return changed
+	}
+	if len(state.hosts) == maxHosts {
+		return false
+	}
+	state.hosts[claim.MAC] = &foreignHost{
+		iface:    claim.Interface,
+		lastSeen: claim.At,
+		uses:     !claim.Probing,
+	}
+	c.config.Found.Inc()
+	c.recordEvent(state, corev1.EventTypeWarning, v1alpha1.VIPReasonConflict,
+		state.finding(c.config.Node).String())
+	return true
+}
+
+// removeHost forgets a foreign host and makes an event. The caller holds the lock.
+func (c *LANDetector) removeHost(state *lanAddress, mac string) {
+	delete(state.hosts, mac)
+	c.recordEvent(state, corev1.EventTypeNormal, v1alpha1.VIPReasonNoConflict,
+		fmt.Sprintf("node %s: host %s does not use the address any more", c.config.Node, mac))
+}
+
+func (c *LANDetector) recordEvent(state *lanAddress, kind, code, message string) {
+	if state.vip != nil {
+		c.config.Recorder.Event(state.vip, kind, code, message)
+	}
+}
+
+// expireHosts forgets the foreign hosts that were silent for conflictExpiry. expired says that at
+// least one host was forgotten.
+func (c *LANDetector) expireHosts(now time.Time) (expired bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, state := range c.addresses {
+		for mac, host := range state.hosts {
+			if now.Sub(host.lastSeen) >= conflictExpiry {
+				c.removeHost(state, mac)
+				expired = true
+			}
+		}
+	}
+	return expired
+}

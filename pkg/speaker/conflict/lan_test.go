@@ -1,0 +1,349 @@
+package conflict
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/election"
+)
+
+func TestNewVIPIsProbedBeforeItIsBound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLAN(t)
+		if first, err := l.Admit(l.vips, both); err != nil || len(first) != 0 {
+			t.Fatalf("before the probe admitted %v, error %v", first, err)
+		}
+		l.admits(vip4, vip6)
+		if probed := l.kernel.announcer.Probed(); len(probed) != 2 {
+			t.Errorf("probed %v, want each VIP once", probed)
+		}
+		if n := l.notified.Load(); n == 0 || len(l.recordedEvents()) != 0 {
+			t.Errorf("%d notifications, events %v", n, l.recordedEvents())
+		}
+	})
+}
+
+func TestFailoverSkipsTheProbe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLAN(t)
+		l.vips[0].Status.Node = "n2" // n2 has just died
+		if failed := l.kernel.addresses.Bind(both[1:2], time.Minute); len(failed) > 0 {
+			t.Fatal(failed)
+		}
+		l.UpdateNodes(
+			election.Status{SilentFor: map[string]time.Duration{"n2": election.DefaultTiming().TTake}},
+		)
+		if admitted, err := l.Admit(l.vips, both); err != nil || !slices.Equal(admitted, both) {
+			t.Fatalf("admitted %v, error %v", admitted, err)
+		}
+		later(time.Minute)
+		if probed := l.kernel.announcer.Probed(); len(probed) != 0 {
+			t.Errorf("probed %v, want no probe", probed)
+		}
+	})
+}
+
+func TestVIPProbedByTheElectorIsNotProbedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLAN(t)
+		l.UpdateNodes(election.Status{Probed: true})
+		if admitted, err := l.Admit(l.vips, both); err != nil || !slices.Equal(admitted, both) {
+			t.Fatalf("admitted %v, error %v", admitted, err)
+		}
+		later(time.Minute)
+		if probed := l.kernel.announcer.Probed(); len(probed) != 0 {
+			t.Errorf("probed %v, want no probe", probed)
+		}
+	})
+}
+
+// TestVIPWithoutARecentHolderIsProbed has VIPs whose status still names the last holder.
+// Another cluster may have taken the addresses meanwhile.
+func TestVIPWithoutARecentHolderIsProbed(t *testing.T) {
+	for name, c := range map[string]struct {
+		holder string
+		silent map[string]time.Duration
+	}{
+		"VIP released by this node":    {"n1", map[string]time.Duration{"n2": 0}},
+		"holder without any heartbeat": {"n3", map[string]time.Duration{"n2": 0}},
+		"holder that died long ago":    {"n2", map[string]time.Duration{"n2": recentlyHeld}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := newLAN(t)
+				for _, vip := range l.vips {
+					vip.Status.Node = c.holder
+				}
+				l.UpdateNodes(election.Status{SilentFor: c.silent})
+				l.kernel.announcer.Use(addressClaim(vip4, foreignMAC))
+				l.admits(vip6)
+				if text, refused := l.message(vip4); !refused ||
+					!strings.Contains(text, foreignMAC) {
+					t.Errorf("refused: %v, the message is %q", refused, text)
+				}
+			})
+		})
+	}
+}
+
+// TestVIPReleasedAMomentAgoIsNotProbed releases VIPs as during a short outage of the API server.
+func TestVIPReleasedAMomentAgoIsNotProbed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLAN(t)
+		for gone, asked := range map[time.Duration]int{recentlyHeld / 2: 0, recentlyHeld: 2} {
+			l.admits(vip4, vip6)
+			if _, err := l.Admit(l.vips, nil); err != nil {
+				t.Fatal(err)
+			}
+			l.kernel.announcer.Probed()
+			later(gone)
+			l.admits(vip4, vip6)
+			if probed := l.kernel.announcer.Probed(); len(probed) != asked {
+				t.Errorf("%v after the release probed %v, want %d addresses", gone, probed,
+					asked)
+			}
+		}
+	})
+}
+
+func TestAddressInUseIsNotBoundUntilItIsFree(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLAN(t)
+		l.kernel.announcer.Use(addressClaim(vip4, foreignMAC))
+		// n2 held the VIP and has not unbound the VIP yet. The election chooses the next holder.
+		l.kernel.announcer.Use(addressClaim(vip6, peerMAC))
+		l.vips[1].Status.Node = "n2"
+		l.admits(vip6)
+		text, refused := l.message(vip4)
+		for _, part := range []string{vip4.String(), foreignMAC, "eth0", "n1", "spec.exclude", "not announced"} {
+			if !refused || !strings.Contains(text, part) {
+				t.Errorf("refused: %v; the message lacks %q: %s", refused, part, text)
+			}
+		}
+		if text, _ := l.message(vip6); text != "" {
+			t.Errorf("the IPv6 VIP has the conflict message %s", text)
+		}
+		if n := len(l.Findings()); n != 1 {
+			t.Errorf("there are %v conflicts, want 1", n)
+		}
+		l.kernel.announcer.Probed()
+		later(2 * time.Minute)
+		if n := len(l.kernel.announcer.Probed()); n < 9 || n > 12 {
+			t.Errorf("%d probes in 2 minutes, want 9 to 12", n)
+		}
+		if len(l.recordedEvents()) != 1 {
+			t.Errorf("events %v", l.recordedEvents())
+		}
+		l.kernel.announcer.Free(vip4)
+		later(probeInterval - conflictCheckEvery)
+		l.admits(vip6) // another cluster may be in the middle of a failover
+		before := l.notified.Load()
+		later(2*(probeInterval+probeJitter+conflictCheckEvery) - probeInterval)
+		if l.notified.Load() == before {
+			t.Error("there is no notification that the address is free")
+		}
+		l.admits(vip4, vip6)
+		if n := len(l.Findings()); n != 0 {
+			t.Errorf("%v conflicts are left", n)
+		}
+		if len(l.recordedEvents()) != 2 ||
+			!strings.Contains(l.recordedEvents()[1], "Normal NoConflict") {
+			t.Errorf("events %v", l.recordedEvents())
+		}
+	})
+}
+
+// TestASearchingPeerCausesNoConflict: n2 asks for the VIPs, because this speaker was slow to answer.
+func TestASearchingPeerCausesNoConflict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLAN(t)
+		search := addressClaim(vip4, peerMAC)
+		search.Probing = true
+		l.kernel.announcer.Use(search)
+		l.admits(vip4, vip6)
+	})
+}
+
+// In TestClusterNodeThatNeverHeldAVIPCausesAConflict, a peer uses the address for another purpose,
+// such as the cluster's control plane.
+func TestClusterNodeThatNeverHeldAVIPCausesAConflict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLAN(t)
+		// n2 handed vip6 over, and the VIP's status is out of date.
+		l.config.Holders = func(vip string) []string {
+			if vip == vip6.String() {
+				return []string{"n1", "n2"}
+			}
+			return []string{"n1", ""}
+		}
+		l.kernel.announcer.Use(addressClaim(vip4, peerMAC))
+		l.kernel.announcer.Use(addressClaim(vip6, peerMAC))
+		l.admits(vip6)
+		if text, refused := l.message(vip4); !refused || !strings.Contains(text, peerMAC) {
+			t.Errorf("refused: %v, the message is %q", refused, text)
+		}
+	})
+}
+
+// In TestSpeakerYieldsANewVIPToAForeignHost, one foreign host probed at the same time, and the
+// answer of another foreign host was lost.
+func TestSpeakerYieldsANewVIPToAForeignHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLAN(t)
+		l.admits(vip4, vip6)
+		l.kernel.announcer.Set(both)
+		probe := addressClaim(vip6, foreignMAC)
+		probe.Probing = true
+		l.HandleAddressClaim(probe) // this node answers
+		l.HandleAddressClaim(addressClaim(vip4, foreignMAC))
+		if defended := l.kernel.announcer.Defended(); len(defended) != 0 || l.notified.Load() == 0 {
+			t.Errorf("defended %v, %d notifications", defended, l.notified.Load())
+		}
+		l.admits(vip6)
+		if text, refused := l.message(vip4); !refused || !strings.Contains(text, foreignMAC) {
+			t.Errorf("refused: %v, the message is %q", refused, text)
+		}
+		// the foreign host released the address, too
+		later(freeProbes * (probeInterval + probeJitter + conflictCheckEvery))
+		l.admits(vip4, vip6)
+	})
+}
+
+func TestHolderDefendsAVIPAndReportsTheConflict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLAN(t)
+		l.admits(vip4, vip6)
+		later(yieldFor)
+		l.kernel.announcer.Set(both)
+		l.HandleAddressClaim(addressClaim(vip4, peerMAC)) // the last announcement of the old holder
+		if text, _ := l.message(vip4); text != "" || len(l.kernel.announcer.Defended()) != 0 {
+			t.Errorf("an announcement of a cluster node causes the conflict %s", text)
+		}
+		if repeated := l.kernel.announcer.Repeated(); len(repeated) != 1 ||
+			repeated[0].Addr != vip4 {
+			t.Errorf("after the old holder announced the IPv4 VIP, the new one repeated %v",
+				repeated)
+		}
+		for range 50 {
+			l.HandleAddressClaim(addressClaim(vip4, foreignMAC))
+			later(time.Second)
+		}
+		if n := len(l.kernel.announcer.Defended()); n != 50 { // the announcer limits the rate
+			t.Errorf("defended %d times", n)
+		}
+		text, refused := l.message(vip4)
+		if refused || !strings.Contains(text, foreignMAC) || !strings.Contains(text, "defended") {
+			t.Errorf("refused: %v; the message is: %s", refused, text)
+		}
+		if want := []string{"10.87.2.10 Warning AddressConflict: " + text}; !slices.Equal(
+			l.recordedEvents(),
+			want,
+		) {
+			t.Errorf("events %q, want %q", l.recordedEvents(), want)
+		}
+		l.admits(vip4, vip6) // this node keeps the VIP
+		later(conflictExpiry)
+		if text, _ := l.message(vip4); text != "" ||
+			len(l.Findings()) != 0 {
+			t.Errorf("the conflict has not ended a minute after the last packet: %s", text)
+		}
+		if len(l.recordedEvents()) != 2 ||
+			!strings.Contains(l.recordedEvents()[1], "Normal NoConflict") {
+			t.Errorf("events %v", l.recordedEvents())
+		}
+	})
+}
+
+// TestHolderAnnouncesAVIPWhenASecondHolderLetsGo passes the probe that a node sends after it
+// unbound a VIP. Both kinds of electors need the announcement.
+func TestHolderAnnouncesAVIPWhenASecondHolderLetsGo(t *testing.T) {
+	for _, probed := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newLAN(t)
+			l.UpdateNodes(election.Status{Probed: probed})
+			l.admits(vip4, vip6)
+			l.kernel.announcer.Set(both)
+			for _, mac := range []string{peerMAC, foreignMAC} {
+				probe := addressClaim(vip4, mac)
+				probe.Probing = true
+				l.HandleAddressClaim(probe)
+			}
+			if repeated := l.kernel.announcer.Repeated(); !slices.Equal(repeated, both[:1]) {
+				t.Errorf("the elector asks on the LAN: %v; announced anew: %v", probed, repeated)
+			}
+		})
+	}
+}
+
+func TestProbeFromAForeignHostIsReportedButNotDefended(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLAN(t)
+		l.admits(vip4, vip6)
+		later(yieldFor)
+		l.kernel.announcer.Set(both)
+		probe := addressClaim(vip6, foreignMAC)
+		probe.Probing = true
+		l.HandleAddressClaim(probe)
+		if text, _ := l.message(vip6); !strings.Contains(text, "asks for it") ||
+			len(l.kernel.announcer.Defended()) != 0 {
+			t.Errorf("the message is: %s", text)
+		}
+		l.HandleAddressClaim(addressClaim(vip6, foreignMAC))
+		l.HandleAddressClaim(probe)
+		if text, _ := l.message(vip6); !strings.Contains(text, "uses it") ||
+			len(l.kernel.announcer.Defended()) != 1 {
+			t.Errorf("after the host used the address the message is: %s", text)
+		}
+	})
+}
+
+func TestConflictEventsForManyMACAddressesAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLAN(t)
+		l.admits(vip4, vip6)
+		later(yieldFor)
+		for i := range 1000 {
+			l.HandleAddressClaim(
+				addressClaim(
+					vip4,
+					"02:00:00:00:"+string(
+						rune('a'+i/100),
+					)+string(
+						rune('0'+i/10%10),
+					)+":0"+string(
+						rune('0'+i%10),
+					),
+				),
+			)
+		}
+		if n := len(l.recordedEvents()); n != maxHosts {
+			t.Errorf("%d events, want %d", n, maxHosts)
+		}
+		if text, _ := l.message(vip4); !strings.Contains(text, "13 more") || len(text) > 600 {
+			t.Errorf("the message is: %s", text)
+		}
+	})
+}
+
+func TestConflictOfAReleasedVIPIsForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLAN(t)
+		l.kernel.announcer.Use(addressClaim(vip4, foreignMAC))
+		l.admits(vip6)
+		if _, err := l.Admit(l.vips, nil); err != nil {
+			t.Fatal(err)
+		}
+		if text, _ := l.message(vip4); text != "" ||
+			len(l.Findings()) != 0 {
+			t.Errorf("a released VIP has the conflict message %s", text)
+		}
+		l.kernel.announcer.Probed()
+		later(time.Minute)
+		if probed := l.kernel.announcer.Probed(); len(probed) != 0 {
+			t.Errorf("probed %v, want no probe", probed)
+		}
+	})
+}

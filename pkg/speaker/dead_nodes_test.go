@@ -1,0 +1,34 @@
+package speaker
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+func TestASpeakerPingsTheNodesOfBackendsAndAFewWitnesses(t *testing.T) {
+	var machines []plan.NodeInfo
+	for i := range 1000 {
+		machines = append(machines, plan.NodeInfo{
+			Name: fmt.Sprintf("n%03d", i), Ready: i != 998, Addresses: []netip.Addr{netip.MustParseAddr(fmt.Sprint("fd00::", i))},
+		})
+	}
+	for hosts, want := range map[string]string{
+		"":               "",
+		"n995 fd99::1":   "",
+		"n500 fd00::600": "n000 n001 n002 n003 n004 n500 n600 n996 n997 n999",
+	} {
+		d := newDeadNodes(Config{Node: "n995"})
+		for host := range strings.FieldsSeq(hosts) {
+			d.hosts[host] = 1
+		}
+		if got := strings.Join(slices.Sorted(maps.Keys(d.chooseNodesToPing(machines))), " "); got != want {
+			t.Errorf("with backends on %q the speaker pings %q, want %q", hosts, got, want)
+		}
+	}
+}

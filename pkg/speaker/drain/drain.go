@@ -1,0 +1,266 @@
+// Package drain tracks connection draining: backends that get no new connections but keep their established ones.
+// It counts their connections in IPVS, and probes pods that no EndpointSlice lists any more. Package plan decides
+// from that when a backend is removed.
+package drain
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// countEvery is how often the speaker counts the connections of draining backends. No client
+// waits for the end of a drain.
+const countEvery = time.Second
+
+// Tracker records the backends of the last plan, and since when a backend drains or is down. It
+// also notices the end of a draining backend's last connection. After a restart, the speaker reads
+// the backends from the kernel, and the drain times start again.
+type Tracker struct {
+	ipvs       datapath.IPVS
+	podAnswers func(context.Context, model.Target) bool // whether a pod is alive: see podAnswers
+	notify     func()
+	recorder   Recorder
+	gauge      prometheus.Gauge
+
+	loaded  bool
+	planned model.VIPs // of the last plan; at first the kernel's virtual services
+
+	mu       sync.Mutex
+	draining map[backendKey]*backendState
+	ended    bool // a drain ended since the last round
+	round    int
+	roundAt  time.Time
+
+	listed []plan.Drain // of the last plan, as is bound
+	bound  []model.Binding
+}
+
+// backendKey identifies a backend of a frontend.
+type backendKey struct {
+	frontend model.Frontend
+	backend  netip.AddrPort
+}
+
+// backendState is the state of a backend that drains or is down.
+type backendState struct {
+	since time.Time
+	// the backend drains, and the node announces the VIP, so the node can count the connections
+	held          bool
+	connections   int // result of the last count
+	empty         bool
+	pod           plan.PodPhase
+	proxyProtocol model.ProxyProtocol // that the backend expects
+	unanswered    int                 // attempts in a row without an answer from the pod
+}
+
+// Recorder makes events, as record.EventRecorder of client-go does.
+type Recorder interface {
+	Event(object runtime.Object, kind, reason, message string)
+}
+
+// Config configures a Tracker.
+type Config struct {
+	IPVS     datapath.IPVS
+	Recorder Recorder
+	// Draining is set to the number of draining backends.
+	Draining prometheus.Gauge
+	// Notify is called when a drain has ended. It must not block.
+	Notify func()
+	// Probe replaces the connections to draining pods. Nil outside tests.
+	Probe func(context.Context, model.Target) error
+}
+
+// NewTracker returns a Tracker that counts nothing before Run.
+func NewTracker(config Config) *Tracker {
+	d := &Tracker{
+		ipvs: config.IPVS, podAnswers: podAnswers, notify: config.Notify,
+		recorder: config.Recorder, gauge: config.Draining,
+		draining: map[backendKey]*backendState{},
+	}
+	if config.Probe != nil {
+		d.podAnswers = func(ctx context.Context, pod model.Target) bool { return config.Probe(ctx, pod) == nil }
+	}
+	return d
+}
+
+// Load reads the backends that an earlier speaker left in the kernel. Only the reconcile
+// goroutine calls Load, Planned, Progress and Update.
+func (d *Tracker) Load() error {
+	if d.loaded {
+		return nil
+	}
+	services, err := d.ipvs.VirtualServices()
+	if err != nil {
+		return err
+	}
+	d.planned, d.loaded = model.Serving(services...), true
+	return nil
+}
+
+// Planned returns the VIPs of the last plan, or at first those in the kernel.
+func (d *Tracker) Planned() model.VIPs { return d.planned }
+
+// Progress returns for how long a backend has drained, and whether its connections have ended: see
+// plan.Snapshot.DrainProgress.
+func (d *Tracker) Progress(item plan.Drain) (since time.Duration, empty bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	known := d.draining[backendKey{item.Frontend, item.Backend}]
+	if known == nil {
+		return 0, false
+	}
+	gone := item.Pod == plan.PodUnlisted && known.pod == plan.PodTerminating
+	if item.WhilePodLives && (known.held || item.Anywhere) {
+		return 0, known.empty || gone
+	}
+	return time.Since(known.since), known.empty || gone
+}
+
+// NextRound returns a number that changes when a drain has ended, and once in countEvery. A rolling
+// update leaves thousands of draining backends, and the speaker must not plan them at every event.
+func (d *Tracker) NextRound() int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if now := time.Now(); d.ended || d.round == 0 || now.Sub(d.roundAt) >= countEvery {
+		d.ended, d.roundAt = false, now
+		d.round++
+	}
+	return d.round
+}
+
+// Update takes over the draining backends of an applied plan. It reports backends with open
+// connections at the deadline.
+func (d *Tracker) Update(vips []*v1alpha1.VIP, bound []model.Binding, result plan.Result) {
+	d.planned = result.State.VIPs
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if slices.Equal(d.listed, result.Draining) && slices.Equal(d.bound, bound) &&
+		len(result.Overdue) == 0 {
+		return
+	}
+	d.listed, d.bound = result.Draining, bound
+	before := d.draining
+	d.draining = make(map[backendKey]*backendState, len(result.Draining))
+	draining := 0
+	for _, item := range result.Draining {
+		key := backendKey{item.Frontend, item.Backend}
+		known := before[key]
+		if known == nil {
+			known = &backendState{since: time.Now()}
+		}
+		known.held = model.Binds(bound, item.Frontend.Addr) && !item.Down && !item.Anywhere
+		known.pod = item.Pod
+		known.proxyProtocol = d.planned.Find(item.Frontend.Addr).ProxyProtocolOf(item.Frontend)
+		d.draining[key] = known
+		if !item.Down {
+			draining++
+		}
+	}
+	d.gauge.Set(float64(draining))
+	for _, item := range result.Overdue {
+		if known := before[backendKey{item.Frontend, item.Backend}]; known != nil && known.held &&
+			known.connections > 0 {
+			d.reportDeadline(vips, item, known.connections)
+		}
+	}
+}
+
+// reportDeadline makes an event about a backend that was removed with open connections.
+func (d *Tracker) reportDeadline(vips []*v1alpha1.VIP, item plan.Drain, connections int) {
+	address := item.Frontend.Addr.String()
+	i := slices.IndexFunc(vips, func(vip *v1alpha1.VIP) bool { return vip.Spec.Address == address })
+	if i < 0 {
+		return
+	}
+	d.recorder.Event(
+		vips[i],
+		corev1.EventTypeWarning,
+		v1alpha1.VIPReasonDrainEnded,
+		fmt.Sprintf(
+			"%s was removed from port %d/%s with %d connections left: drainSeconds (%.0f) were over",
+			item.Backend,
+			item.Frontend.Port,
+			item.Frontend.Proto,
+			connections,
+			item.Limit.Seconds(),
+		),
+	)
+}
+
+// countShare limits the time for counting. If a count takes a second, the next count follows ten
+// seconds later. Each count reads all backends of a frontend, and IPVS answers one request at a time.
+const countShare = 10
+
+// Run counts connections until the context ends.
+func (d *Tracker) Run(ctx context.Context) {
+	timer := time.NewTimer(countEvery)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		}
+		started := time.Now()
+		if err := d.countConnections(); err != nil {
+			klog.FromContext(ctx).Error(err,
+				"Cannot count connections, backends drain until their deadline")
+		}
+		timer.Reset(max(countEvery, countShare*time.Since(started)))
+	}
+}
+
+// countConnections reads the connections of frontends with draining backends. Other frontends cost nothing.
+func (d *Tracker) countConnections() error {
+	d.mu.Lock()
+	frontends := map[model.Frontend]bool{}
+	for key, backend := range d.draining {
+		if backend.held && !backend.empty {
+			frontends[key.frontend] = true
+		}
+	}
+	d.mu.Unlock()
+	for frontend := range frontends {
+		counts, err := d.ipvs.Connections(frontend)
+		if err != nil {
+			return err
+		}
+		if d.setCounts(frontend, counts) {
+			d.notify()
+		}
+	}
+	return nil
+}
+
+// setCounts stores the connection counts of a frontend. ended says that the last connection of a
+// backend has ended.
+func (d *Tracker) setCounts(frontend model.Frontend, counts map[netip.AddrPort]int) (ended bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for key, backend := range d.draining {
+		connections, there := counts[key.backend]
+		if key.frontend != frontend || !there || !backend.held || backend.empty {
+			continue
+		}
+		backend.connections = connections
+		if connections == 0 {
+			backend.empty = true
+			d.ended, ended = true, true
+		}
+	}
+	return ended
+}

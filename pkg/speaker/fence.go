@@ -1,0 +1,115 @@
+package speaker
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// vipSet holds the VIPs that the node may announce: the held VIPs without the leaving VIPs.
+type vipSet struct {
+	bindings []model.Binding
+	leaving  []string
+	addrs    map[netip.Addr]bool
+}
+
+// MayAnnounce reports whether the node may announce an address now.
+func (s *Speaker) MayAnnounce(addr netip.Addr) bool {
+	held := s.announceable.Load()
+	return held != nil && held.addrs[addr] && s.remainingPermit() > 0
+}
+
+// remainingPermit returns how much longer the node may announce VIPs.
+func (s *Speaker) remainingPermit() time.Duration {
+	return s.elector.RightUntil().Sub(s.config.Clock())
+}
+
+// publishHeld allows the announcer to announce the held VIPs, except the leaving VIPs.
+func (s *Speaker) publishHeld(bindings []model.Binding, leaving []string) {
+	if held := s.announceable.Load(); held != nil && slices.Equal(held.bindings, bindings) &&
+		slices.Equal(held.leaving, leaving) {
+		return
+	}
+	addrs := make(map[netip.Addr]bool, len(bindings))
+	for _, binding := range bindings {
+		addrs[binding.Addr] = true
+	}
+	for _, name := range leaving {
+		if addr, err := viprequest.ParseVIPName(name); err == nil {
+			delete(addrs, addr)
+		}
+	}
+	s.announceable.Store(&vipSet{bindings: bindings, leaving: leaving, addrs: addrs})
+}
+
+// HandleAddressClaim processes a sighting of the announcer: another host used or probed an address of
+// this node. HandleAddressClaim does not block.
+func (s *Speaker) HandleAddressClaim(sighting model.AddressClaim) {
+	s.lanConflicts.HandleAddressClaim(sighting)
+	if !sighting.Probing {
+		s.elector.HeardAnnouncement(viprequest.VIPName(sighting.Addr), sighting.MAC)
+	}
+}
+
+// Answers turns the result of a probe for some VIPs into what the election needs. A host that only probes is no
+// answer, because the speakers of other nodes probe for the same VIPs.
+func Answers(vips []string, users map[string]model.AddressClaim, err error) election.Answers {
+	answers := election.Answers{}
+	for _, name := range vips {
+		addr, _ := viprequest.ParseVIPName(name) // the name came from an address
+		if user, found := users[name]; found && !user.Probing {
+			answers[name] = user.MAC
+		} else if model.FailureOf(err, addr) != nil {
+			answers[name] = ""
+		}
+	}
+	return answers
+}
+
+// fence prolongs the lifetimes of the bound VIPs while the node may announce the VIPs. It works at
+// regular intervals, and at once after interfaces changed.
+func (s *Speaker) fence(ctx context.Context) {
+	ticker := time.NewTicker(fenceEvery)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+			if !s.datapath.RefreshDue() {
+				continue
+			}
+		case <-s.fenceNow:
+		}
+		repairs, complete, err := s.datapath.Refresh()
+		s.repairs.report(ctx, repairs)
+		if err != nil {
+			klog.FromContext(ctx).Error(err, "Cannot prolong the lifetime of VIPs")
+		}
+		if err != nil || !complete {
+			s.Notify()
+		}
+	}
+}
+
+// flushLocalConnections redirects existing connections of this node to newly bound VIPs.
+func (s *Speaker) flushLocalConnections(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.flushNow:
+		}
+		if err := s.datapath.FlushLocalConnections(); err != nil {
+			klog.FromContext(ctx).Error(err,
+				"Cannot redirect this node's own connections to newly bound VIPs")
+		}
+	}
+}

@@ -1,0 +1,215 @@
+package speaker
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/healthcheck"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/drain"
+)
+
+type fakeRecorder struct{ events []string }
+
+func (r *fakeRecorder) Event(object runtime.Object, kind, reason, message string) {
+	r.events = append(r.events,
+		fmt.Sprintf("%s %s %s: %s", object.(metav1.Object).GetName(), kind, reason, message))
+}
+
+// node runs a speaker's steps from the snapshot to the kernel without an API server.
+type node struct {
+	*testing.T
+	kernel   *fakes
+	datapath *datapath.Datapath
+	checker  *healthcheck.Fake
+	events   *fakeRecorder
+	metrics  *prometheus.Registry
+	table    *table
+	checks   *checks
+	drains   *drain.Tracker
+	vip      *v1alpha1.VIP
+	nodes    []plan.NodeInfo
+}
+
+// ingress returns node n3 with one VIP. The backends are port 8080 of n1 and n2. The health checks
+// use port 1936.
+func ingress(t *testing.T) *node {
+	n := &node{
+		T:       t,
+		kernel:  newFakes(nftables.NewFake()),
+		checker: healthcheck.NewFake(),
+		events:  &fakeRecorder{},
+	}
+	n.start()
+	n.vip = &v1alpha1.VIP{
+		ObjectMeta: metav1.ObjectMeta{Name: vip4.String()},
+		Spec: v1alpha1.VIPSpec{
+			Address: vip4.String(),
+			Frontends: []v1alpha1.Frontend{{
+				Port: 80, Protocol: corev1.ProtocolTCP,
+				Backends:    &v1alpha1.Backends{Kind: v1alpha1.BackendNodes, Port: 8080},
+				HealthCheck: &v1alpha1.HealthCheck{Type: v1alpha1.CheckHTTP, Port: 1936},
+			}},
+		},
+	}
+	for i := range 2 {
+		n.nodes = append(n.nodes, plan.NodeInfo{
+			Name: fmt.Sprintf("n%d", i+1), Ready: true,
+			Addresses: []netip.Addr{netip.MustParseAddr(fmt.Sprintf("10.87.0.%d", i+1))},
+		})
+	}
+	return n
+}
+
+// start replaces the speaker with a new speaker that knows only the kernel state.
+func (n *node) start() {
+	n.metrics, n.table = prometheus.NewRegistry(), &table{}
+	config := Config{
+		Recorder: n.events,
+		Metrics:  NewMetrics(n.metrics),
+		Kernel:   datapath.Kernel{IPVS: n.kernel.ipvs},
+	}
+	n.datapath, n.checks = n.kernel.datapath(), newChecks(config, n.checker)
+	n.drains = drain.NewTracker(drain.Config{
+		IPVS: n.kernel.ipvs, Recorder: n.events, Draining: config.Metrics.draining, Notify: func() {},
+	})
+}
+
+// reconcile runs one reconcile and returns the weights of the backends in IPVS.
+func (n *node) reconcile(holds bool) []string {
+	n.Helper()
+	interfaces := []model.Interface{
+		{Name: "eth0", Prefixes: []netip.Prefix{netip.MustParsePrefix("10.87.0.0/16")}},
+	}
+	vips := []*v1alpha1.VIP{n.vip}
+	if err := n.drains.Load(); err != nil {
+		n.Fatal(err)
+	}
+	result := plan.Node(plan.Snapshot{
+		VIPs: vips, Nodes: n.nodes, Node: "n3", Interfaces: interfaces,
+		Held: map[string]bool{n.vip.Name: holds},
+		Down: n.checker.Down(), Previous: n.drains.Planned(), DrainProgress: n.drains.Progress,
+	})
+	outcome := apply(n.T, n.datapath, result.State)
+	n.drains.Update(vips, outcome.Bound, result)
+	n.table.begin(vips)
+	n.table.rows[0].vipPlan, n.table.rows[0].reportsBackends = result.VIPPlans[0], holds
+	changed := n.table.commit(func(*row) {})
+	n.checks.update(changed)
+	n.checks.report(changed)
+	services, err := n.kernel.ipvs.VirtualServices()
+	if err != nil || len(services) != 1 {
+		n.Fatalf("servers %v, error %v", services, err)
+	}
+	var out []string
+	for _, b := range services[0].Backends {
+		out = append(out, fmt.Sprintf("%s %d", b.Addr, b.Weight))
+	}
+	return out
+}
+
+// target returns the health check target with this address.
+func (n *node) target(addr string) model.Target {
+	n.Helper()
+	for target := range n.checker.Targets() {
+		if target.Addr == netip.MustParseAddrPort(addr) {
+			return target
+		}
+	}
+	n.Fatalf("%s is not checked; checked are %v", addr, n.checker.Targets())
+	return model.Target{}
+}
+
+func (n *node) gauge(name string) float64 {
+	n.Helper()
+	families, err := n.metrics.Gather()
+	if err != nil {
+		n.Fatal(err)
+	}
+	for _, family := range families {
+		if family.GetName() == name {
+			return family.GetMetric()[0].GetGauge().GetValue()
+		}
+	}
+	n.Fatalf("no metric %s", name)
+	return 0
+}
+
+func TestStandbyChecksBackendsAndOnlyTheHolderReports(t *testing.T) {
+	n := ingress(t)
+	n.reconcile(false)
+	n.checker.Fail(n.target("10.87.0.2:1936"), "HTTP GET /: connection refused")
+	if got := n.reconcile(false); !slices.Equal(
+		got,
+		[]string{"10.87.0.1:8080 1", "10.87.0.2:8080 0"},
+	) {
+		t.Errorf("a standby has the backends %v", got)
+	}
+	if len(n.events.events) != 0 {
+		t.Errorf("a standby recorded the events %q", n.events.events)
+	}
+	n.reconcile(true)
+	n.reconcile(true)
+	if len(n.events.events) != 1 || !strings.Contains(n.events.events[0], " BackendDown: ") {
+		t.Errorf("a new holder recorded the events %q, want one event BackendDown",
+			n.events.events)
+	}
+	n.checker.Fail(n.target("10.87.0.2:1936"), "")
+	n.reconcile(true)
+	if len(n.events.events) != 2 {
+		t.Errorf("events %q, want a second one for the recovery", n.events.events)
+	}
+}
+
+func TestRemovedBackendsAreNotChecked(t *testing.T) {
+	n := ingress(t)
+	n.reconcile(true)
+	n.nodes = n.nodes[:1]
+	n.reconcile(true)
+	if len(n.checker.Targets()) != 1 {
+		t.Errorf("the targets are %v after a node was removed", n.checker.Targets())
+	}
+	n.vip.Spec.Frontends[0].HealthCheck = nil
+	n.reconcile(true)
+	if len(n.checker.Targets()) != 0 {
+		t.Errorf("the targets are %v after the health check was removed", n.checker.Targets())
+	}
+}
+
+func TestMissingIPVSSchedulerIsReportedWithTheRemedy(t *testing.T) {
+	n := ingress(t)
+	n.kernel.ipvs.RemoveSchedulers("lblc")
+	want := holder()
+	want.VIPs[0].VirtualServices[0].Scheduler = model.Scheduler{Name: "lblc"}
+	outcome, err := n.datapath.Apply(context.Background(), want, true)
+	for _, text := range []string{fmt.Sprint(err), fmt.Sprint(outcome.Failed[vip4])} {
+		for _, part := range []string{vip4.String(), `scheduler "lblc"`, "modprobe ip_vs_lblc"} {
+			if !strings.Contains(text, part) {
+				t.Errorf("%q does not say %q", text, part)
+			}
+		}
+	}
+	if len(outcome.Bound) != 1 || outcome.Bound[0].Addr != vip6 {
+		t.Errorf("bound are %v, want only the IPv6 VIP", outcome.Bound)
+	}
+	// A working VIP keeps its scheduler.
+	apply(t, n.datapath, holder())
+	outcome, err = n.datapath.Apply(context.Background(), want, true)
+	if err == nil ||
+		len(outcome.Bound) != 2 {
+		t.Errorf("bound are %v, error %v", outcome.Bound, err)
+	}
+}

@@ -1,0 +1,197 @@
+// Package healthserver serves the healthCheckNodePort of Services with externalTrafficPolicy Local. On that port,
+// every node reports its number of ready pods of the Service, so that load balancers outside the cluster can
+// choose nodes. Usually kube-proxy or its replacement serves the port. If no program on the node does, the
+// speaker does.
+package healthserver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"net"
+	"net/http"
+	"strconv"
+	"sync"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+const (
+	// kubeProxyHealth is the port of kube-proxy's own health (--healthz-bind-address). If the
+	// port is open, the speaker leaves all healthCheckNodePorts to kube-proxy, also ports that
+	// kube-proxy has not opened yet.
+	kubeProxyHealth = 10256
+	// unservedFor is how long a port must be unserved before the speaker serves it. Another
+	// program may still be starting.
+	unservedFor = 30 * time.Second
+	// portCheckEvery is how often the speaker checks the ports. While the speaker serves a port,
+	// the interval is portCheckEveryServing, to free the port for kube-proxy in time. kube-proxy
+	// opens its own health port first. Then kube-proxy reads the API, programs the node, and opens
+	// the healthCheckNodePorts. If a port is still taken, kube-proxy tries again only at the next
+	// change, perhaps an hour later (k8s.io/kubernetes/pkg/proxy/healthcheck, SyncServices;
+	// proxy/util, FullSyncPeriod).
+	portCheckEvery        = time.Second
+	portCheckEveryServing = 50 * time.Millisecond
+)
+
+// Server serves the healthCheckNodePorts that no other program serves.
+type Server struct {
+	isOpen func(port int32) bool // reports whether a port of this node is open
+	now    func() time.Time
+
+	mu   sync.Mutex
+	want map[int32]plan.Local
+
+	servers       map[int32]*http.Server // used only by Run, as is unservedSince
+	unservedSince map[int32]time.Time    // when a port was first found unserved
+}
+
+// New returns a Server that opens no port before Run.
+func New() *Server {
+	return &Server{
+		isOpen:        isOpen,
+		now:           time.Now,
+		servers:       map[int32]*http.Server{},
+		unservedSince: map[int32]time.Time{},
+	}
+}
+
+// Update takes the ports and pod counts from the plan.
+func (h *Server) Update(plans iter.Seq[*plan.VIPPlan]) {
+	want := map[int32]plan.Local{}
+	for vipPlan := range plans {
+		for _, local := range vipPlan.Local {
+			if _, known := want[local.Port]; !known {
+				want[local.Port] = local
+			}
+		}
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.want = want
+}
+
+func (h *Server) localPods(port int32) (plan.Local, bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	pods, wanted := h.want[port]
+	return pods, wanted
+}
+
+// Run serves the ports until the context ends.
+func (h *Server) Run(ctx context.Context) {
+	timer := time.NewTimer(portCheckEvery)
+	defer timer.Stop()
+	defer h.closeUnless(func(int32) bool { return false })
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		}
+		h.checkPorts(ctx)
+		next := portCheckEvery
+		if len(h.servers) > 0 {
+			next = portCheckEveryServing
+		}
+		timer.Reset(next)
+	}
+}
+
+// checkPorts opens and closes ports.
+func (h *Server) checkPorts(ctx context.Context) {
+	h.mu.Lock()
+	ports := make([]int32, 0, len(h.want))
+	for port := range h.want {
+		ports = append(ports, port)
+	}
+	h.mu.Unlock()
+	kubeProxyRuns := len(ports) > 0 && h.isOpen(kubeProxyHealth)
+	h.closeUnless(func(port int32) bool { _, wanted := h.localPods(port); return wanted && !kubeProxyRuns })
+	for port := range h.unservedSince {
+		if _, wanted := h.localPods(port); !wanted || kubeProxyRuns {
+			delete(h.unservedSince, port)
+		}
+	}
+	if kubeProxyRuns {
+		return
+	}
+	for _, port := range ports {
+		switch {
+		case h.servers[port] != nil:
+		case h.isOpen(port):
+			delete(h.unservedSince, port)
+		case h.unservedSince[port].IsZero():
+			h.unservedSince[port] = h.now()
+		case h.now().Sub(h.unservedSince[port]) >= unservedFor:
+			h.serve(ctx, port)
+		}
+	}
+}
+
+func (h *Server) serve(ctx context.Context, port int32) {
+	logger := klog.FromContext(ctx).WithValues("port", port)
+	listener, err := net.Listen("tcp", ":"+strconv.Itoa(int(port)))
+	if err != nil {
+		logger.V(2).
+			Info("Cannot listen on the healthCheckNodePort", "error", err)
+		delete(h.unservedSince, port) // another program opened the port
+		return
+	}
+	server := kube.NewServer(h.handler(port))
+	h.servers[port] = server
+	logger.Info("Serving the healthCheckNodePort, because no other program does")
+	go func() {
+		if err := server.Serve(kube.Bounded(listener)); !errors.Is(err, http.ErrServerClosed) {
+			logger.Error(err, "Stopped serving the healthCheckNodePort")
+		}
+	}()
+}
+
+func (h *Server) closeUnless(stays func(port int32) bool) {
+	for port, server := range h.servers {
+		if !stays(port) {
+			_ = server.Close() // a health server has no state to save
+			delete(h.servers, port)
+		}
+	}
+}
+
+// handler answers like kube-proxy (k8s.io/kubernetes/pkg/proxy/healthcheck): with status 200 if
+// the node has pods of the Service, else with 503.
+func (h *Server) handler(port int32) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		pods, _ := h.localPods(port)
+		w.Header().Set("Content-Type", "application/json")
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		w.Header().Set("X-Load-Balancing-Endpoint-Weight", strconv.Itoa(pods.Pods))
+		if pods.Pods == 0 {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+		_, _ = fmt.Fprintf(
+			w,
+			`{"service":{"namespace":%q,"name":%q},"localEndpoints":%d,"serviceProxyHealthy":true}`+"\n",
+			pods.Service.Namespace,
+			pods.Service.Name,
+			pods.Pods,
+		) // the client may be gone
+	})
+}
+
+// isOpen reports whether a program listens on a port of this node's loopback addresses.
+func isOpen(port int32) bool {
+	for _, host := range []string{"127.0.0.1", "::1"} {
+		conn, err := net.DialTimeout("tcp", net.JoinHostPort(host, strconv.Itoa(int(port))),
+			time.Second)
+		if err == nil {
+			_ = conn.Close() // the port is open, and nothing was sent
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,35 @@
+package speaker
+
+import (
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// reasonHostPort is the reason of the events of warnOfHostPorts.
+const reasonHostPort = "HostPort"
+
+// warnOfHostPorts makes an event for each delegated frontend that this node serves, and that has no way past a
+// host port.
+func (s *Speaker) warnOfHostPorts(outcome datapath.Outcome) {
+	blocked := map[model.Frontend]bool{}
+	for _, d := range outcome.Table.HostPortRedirects {
+		if d.NodePort != 0 || len(d.HostPortPods) == 0 ||
+			!model.Binds(outcome.Bound, d.Addr) && !slices.Contains(outcome.Routed, d.Addr) {
+			continue
+		}
+		blocked[d.Frontend] = true
+		if vip := s.cluster.VIP(viprequest.VIPName(d.Addr)); vip != nil && !s.hostPortBlocked[d.Frontend] {
+			s.config.Recorder.Event(vip, corev1.EventTypeWarning, reasonHostPort, fmt.Sprintf(
+				"on node %s a host port sends port %d/%s of all addresses to %s, and the node drops the connections "+
+					"of this VIP that it takes: set spec.allocateLoadBalancerNodePorts of the Service to true, or "+
+					"choose another forwarding and internalTraffic than ServiceProxy", s.config.Node, d.Port, d.Proto, d.HostPortPods[0]))
+		}
+	}
+	s.hostPortBlocked = blocked
+}

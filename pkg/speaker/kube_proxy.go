@@ -1,0 +1,43 @@
+package speaker
+
+import (
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// hasKubeProxyDevice reports whether kube-proxy runs in ipvs mode.
+func hasKubeProxyDevice(interfaces []netif.Interface) bool {
+	return slices.ContainsFunc(interfaces, func(i netif.Interface) bool { return i.Name == model.KubeProxyDevice })
+}
+
+// kubeProxyIPVSFrontends returns model.Shared.KubeProxyIPVSFrontends. kube-proxy also binds the VIPs that this node does not plan.
+func (s *Speaker) kubeProxyIPVSFrontends() (frontends []model.Frontend) {
+	if !s.proxyUsesIPVS {
+		return nil
+	}
+	for _, r := range s.table.all() {
+		for i := range r.vip.Spec.Frontends {
+			if f := &r.vip.Spec.Frontends[i]; f.IsDelegated() {
+				frontends = append(frontends, model.Frontend{Addr: r.addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)})
+			}
+		}
+	}
+	return model.Sorted(frontends, model.Frontend.Compare)
+}
+
+// readMissingModule finds out what the kernel lacks. Somebody may have loaded a module since the last call.
+func (s *Speaker) readMissingModule() {
+	if s.config.MissingModule != nil {
+		s.missingModule.Store(new(s.config.MissingModule()))
+	}
+}
+
+// lastMissingModule returns the last result of readMissingModule.
+func (s *Speaker) lastMissingModule() model.MissingModule {
+	if lack := s.missingModule.Load(); lack != nil {
+		return *lack
+	}
+	return model.MissingModule{}
+}

@@ -1,0 +1,162 @@
+package speaker
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	apiruntime "k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
+	corefake "k8s.io/client-go/kubernetes/fake"
+
+	"github.com/fairlead/fairlead/pkg/announce/layer2"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/election"
+	fairleadfake "github.com/fairlead/fairlead/pkg/generated/clientset/versioned/fake"
+	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// cluster has node n1 with a speaker and node n2 without a speaker.
+type cluster struct {
+	*testing.T
+	kernel  *fakes
+	clients *kube.Clients
+	leases  *corefake.Clientset
+}
+
+// startSpeaker runs the speaker of n1 until the test ends. The cluster has one VIP for each
+// address in vips. table is the nftables table of an earlier speaker.
+func startSpeaker(t *testing.T, table model.NodeState, own []netip.Addr, vips ...netip.Addr) *cluster {
+	var core, ours []apiruntime.Object
+	for _, node := range []string{"1", "2"} {
+		core = append(
+			core,
+			&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n" + node}, Status: corev1.NodeStatus{
+				Conditions: []corev1.NodeCondition{
+					{Type: corev1.NodeReady, Status: corev1.ConditionTrue},
+				},
+				Addresses: []corev1.NodeAddress{
+					{Type: corev1.NodeInternalIP, Address: "10.87.0." + node},
+				},
+			}},
+		)
+	}
+	for _, addr := range vips {
+		ours = append(ours, &v1alpha1.VIP{
+			ObjectMeta: metav1.ObjectMeta{
+				Name:       addr.String(),
+				UID:        types.UID(addr.String()),
+				Generation: 1,
+			}, Spec: v1alpha1.VIPSpec{Address: addr.String()},
+		})
+	}
+	fairlead, leases := fairleadfake.NewSimpleClientset(ours...), corefake.NewSimpleClientset()
+	forwardEvents(&fairlead.Fake, fairlead.Tracker(), "vips", new(sync.Mutex))
+	forwardEvents(&leases.Fake, leases.Tracker(), "leases", new(sync.Mutex))
+	c := &cluster{T: t, kernel: newFakes(nftables.NewFake(table)), leases: leases,
+		clients: &kube.Clients{Core: corefake.NewSimpleClientset(core...), Fairlead: fairlead}}
+	c.kernel.addresses.SetOwn(own...)
+	speaker := newMember(t, Config{
+		Kernel: datapath.Kernel{
+			Sysctls: c.kernel.sysctls, Table: c.kernel.table, IPVS: c.kernel.ipvs,
+			Addresses: c.kernel.addresses,
+			Announcer: silent{
+				layer2.New(layer2.Config{Allowed: func(netip.Addr) bool { return false }}),
+			},
+		},
+		WatchInterfaces: c.kernel.addresses.Watch,
+	}, c.clients, leases, patient())
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error, 1)
+	go func() { ended <- speaker.Run(ctx) }()
+	t.Cleanup(func() {
+		cancel()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	})
+	return c
+}
+
+// eventually waits until exactly the held VIPs are bound and in the table, and until the status of
+// each refused VIP names the owner of the address.
+func (c *cluster) eventually(held []netip.Addr, refused map[netip.Addr]string) {
+	c.Helper()
+	var state string
+	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
+		var wrong []string
+		if bound := addressesOf(c.kernel.bound(c.T)); !slices.Equal(bound, held) {
+			wrong = append(wrong, fmt.Sprintf("bound are %v", bound))
+		}
+		if closed := c.kernel.table.State().VIPs.Addrs(); !slices.Equal(closed, held) {
+			wrong = append(wrong, fmt.Sprintf("ports are closed of %v", closed))
+		}
+		for addr, node := range refused {
+			vip, err := c.clients.Fairlead.FairleadV1alpha1().VIPs().Get(c.Context(), addr.String(),
+				metav1.GetOptions{})
+			if err != nil {
+				c.Fatal(err)
+			}
+			condition := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
+			if condition == nil || condition.Status != metav1.ConditionFalse ||
+				condition.Reason != v1alpha1.VIPReasonNodeAddress ||
+				!strings.Contains(condition.Message, "address of node "+node) ||
+				vip.Status.Node != "" {
+				wrong = append(
+					wrong,
+					fmt.Sprintf(
+						"VIP %s, an address of node %s, is on node %q and has condition %v",
+						addr,
+						node,
+						vip.Status.Node,
+						condition,
+					),
+				)
+			}
+		}
+		state = strings.Join(wrong, "; ")
+		if state == "" {
+			return
+		}
+	}
+	c.Fatal(state)
+}
+
+func TestVIPWithANodeAddressIsRefused(t *testing.T) {
+	n1, n2, controlPlane := netip.MustParseAddr(
+		"10.87.0.1",
+	), netip.MustParseAddr(
+		"10.87.0.2",
+	), netip.MustParseAddr(
+		"10.87.0.100",
+	)
+	left := model.NodeState{VIPs: model.Closed(n1, n2, controlPlane)} // left by an older speaker
+	own := []netip.Addr{n1, controlPlane}
+	c := startSpeaker(t, left, own, n1, n2, controlPlane, vip4)
+	c.eventually([]netip.Addr{vip4}, map[netip.Addr]string{n1: "n1", n2: "n2", controlPlane: "n1"})
+	lease, err := c.leases.CoordinationV1().Leases("fairlead-system").Get(t.Context(),
+		election.HeartbeatName("n1"), metav1.GetOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if heartbeat, err := election.ReadHeartbeat("n1", lease); err != nil ||
+		!slices.Equal(heartbeat.Info.Addresses, own) {
+		t.Errorf("the heartbeat has the addresses %v, want %v; error %v", heartbeat.Info.Addresses,
+			own, err)
+	}
+
+	// somebody gave the node the address of a held VIP
+	c.kernel.addresses.SetOwn(n1, controlPlane, vip4)
+	c.eventually(nil, map[netip.Addr]string{n1: "n1", n2: "n2", controlPlane: "n1", vip4: "n1"})
+}

@@ -1,0 +1,122 @@
+package speaker
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/fairlead/fairlead/pkg/datapath/proxyproto"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// ProxyRelay is the node's relay for the PROXY protocol: see proxyproto.Watcher. It must call Notify when the result of
+// Lack changes.
+type ProxyRelay interface {
+	Run(context.Context)
+	SetServices(model.RelayServices)
+	Problem() model.RelayProblem
+}
+
+// peersReportWithin is the time in which the other speakers tell that they lack a relay, too.
+const peersReportWithin = 2 * time.Second
+
+// relayState is what the speaker knows about the relay of its node.
+type relayState struct {
+	needed bool
+	since  time.Time // zero if the relay was needed from the start
+	// candidacyProblem is the lack that counts against this node as a candidate. At first the node does not know that
+	// others have a relay, and moves no VIP there.
+	problem, candidacyProblem model.RelayProblem
+}
+
+// readRelay finds out whether the node lacks a relay that a VIP needs.
+func (s *Speaker) readRelay() {
+	watcher, r := s.config.ProxyRelay, &s.relay
+	needs := func(r *row) bool { return r.vip != nil && plan.NeedsRelay(r.vip) }
+	if s.table.differs(func(was, now *row) bool { return was.vip != now.vip && (needs(was) || needs(now)) }) {
+		services := plan.RelayServices(s.cluster.VIPs())
+		if !r.needed && s.heartbeatStarted {
+			r.since = time.Now()
+		}
+		r.needed = len(services) > 0
+		if watcher != nil && !s.config.Isolated {
+			watcher.SetServices(services)
+		}
+	}
+	switch {
+	case !r.needed:
+		r.problem = ""
+	case s.config.Isolated:
+		r.problem = model.RelayIsolated
+	case watcher == nil:
+		r.problem = model.RelayMissing
+	default:
+		r.problem = watcher.Problem()
+	}
+	r.candidacyProblem = r.problem
+	if left := peersReportWithin - time.Since(r.since); r.problem != "" && left > 0 {
+		r.candidacyProblem = ""
+		s.replanIn(left)
+	}
+}
+
+// relayMetrics exports the counts of the node's relays. Old and new relays run together, so they could not share
+// a port for metrics.
+type relayMetrics struct {
+	watcher                     *proxyproto.Watcher
+	byService                   bool
+	up, open, accepted, failure *prometheus.Desc
+}
+
+// NewProxyRelay returns the watcher of a program, and registers its metrics. They have no series while no VIP needs
+// the relay, and none for each Service unless byService is set.
+func NewProxyRelay(program string, notify func(), registry prometheus.Registerer, byService bool) *proxyproto.Watcher {
+	service := []string{"service_namespace", "service_name"}
+	m := &relayMetrics{
+		watcher: proxyproto.NewWatcher(program, notify), byService: byService,
+		up: prometheus.NewDesc("fairlead_relay_up",
+			"1 if this node has a relay for the PROXY protocol, 0 if it lacks one. Exists while a VIP needs it.", nil, nil),
+		open: prometheus.NewDesc("fairlead_relay_open_connections", "Connections in the relays of this node.", service, nil),
+		accepted: prometheus.NewDesc("fairlead_relay_connections_total",
+			"Clients that reached the relays of this node.", service, nil),
+		failure: prometheus.NewDesc("fairlead_relay_failed_connections_total",
+			"Connections that a relay has reset, by reason: limit, stalled, backend or resources.",
+			[]string{"service_namespace", "service_name", "reason"}, nil),
+	}
+	registry.MustRegister(m)
+	return m.watcher
+}
+
+// Describe implements prometheus.Collector.
+func (m *relayMetrics) Describe(ch chan<- *prometheus.Desc) {
+	for _, desc := range []*prometheus.Desc{m.up, m.open, m.accepted, m.failure} {
+		ch <- desc
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (m *relayMetrics) Collect(ch chan<- prometheus.Metric) {
+	all, up := m.watcher.Counts(), 0.0
+	if len(all) == 0 {
+		return
+	}
+	if m.watcher.Problem() == "" {
+		up = 1
+	}
+	ch <- prometheus.MustNewConstMetric(m.up, prometheus.GaugeValue, up)
+	if !m.byService {
+		return
+	}
+	for service, counts := range all {
+		namespace, name, _ := strings.Cut(service, "/")
+		ch <- prometheus.MustNewConstMetric(m.open, prometheus.GaugeValue, float64(counts.Open), namespace, name)
+		ch <- prometheus.MustNewConstMetric(m.accepted, prometheus.CounterValue, float64(counts.Accepted), namespace, name)
+		for _, failure := range proxyproto.Failures {
+			ch <- prometheus.MustNewConstMetric(m.failure, prometheus.CounterValue, float64(counts.Failed[failure]),
+				namespace, name, string(failure))
+		}
+	}
+}

@@ -1,0 +1,202 @@
+package speaker
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+const (
+	// rosterEvery is how often a speaker looks whether it leads, and whether the called nodes have come.
+	// rosterPause is the shortest time between two rosters. Each goes to all nodes.
+	rosterEvery, rosterPause = time.Second, 100 * time.Millisecond
+	// heardWithin is longer than the time between two renewals of an idle speaker. A leader must have been
+	// heard within leadsWithin. Without signs of life several speakers lead at times, and agree.
+	heardWithin, leadsWithin = 12 * time.Second, 3 * time.Second
+	// joinTimeout is how long a called node may be unheard. Then another one is called for joinBackoff.
+	joinTimeout, joinBackoff = 10 * time.Second, 5 * time.Minute
+)
+
+// RosterConfig lets a speaker choose the nodes that take part in the election.
+type RosterConfig struct {
+	// Size is the number of nodes for a pool.
+	Size int
+	// Set is election.Elector.SetRoster.
+	Set func(leads bool, wanted *election.Roster, from election.Status)
+}
+
+// NewRosterConfig returns the Roll of an elector, or nil if size is 0.
+func NewRosterConfig(elector *election.Elector, size int) *RosterConfig {
+	if size == 0 {
+		return nil
+	}
+	return &RosterConfig{size, elector.SetRoster}
+}
+
+// rosterWriter makes the roster, if this speaker is the first by name of those that take part. It has a goroutine of its
+// own, because it looks at all nodes, and no takeover may wait for that.
+type rosterWriter struct {
+	config Config
+	wakeUp chan struct{}
+	inputs atomic.Pointer[rosterInputs]
+
+	// Only run uses the rest.
+	unheardSince map[string]time.Time // since when each called node is unheard
+	last         rosterKey
+}
+
+// rosterInputs is the outcome of a reconcile.
+type rosterInputs struct {
+	nodes []plan.NodeInfo
+	rows  []*row
+}
+
+// rosterKey tells whether the roster may have changed.
+type rosterKey struct {
+	facts  *rosterInputs
+	roster *election.Roster
+	absent int
+}
+
+func newRosterWriter(config Config) *rosterWriter {
+	return &rosterWriter{config: config, wakeUp: make(chan struct{}, 1), unheardSince: map[string]time.Time{}}
+}
+
+// setInputs passes the outcome of a reconcile. A speaker that rests, or is in a small cluster, has nothing to do.
+func (r *rosterWriter) setInputs(machines []plan.NodeInfo, rows []*row, status election.Status) {
+	if status.Resting || !status.Settled || len(machines) <= plan.MinRosterSize && status.Roster == nil {
+		r.inputs.Store(nil)
+		return
+	}
+	r.inputs.Store(&rosterInputs{machines, rows})
+	wake(r.wakeUp)
+}
+
+func (r *rosterWriter) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		var tick <-chan time.Time
+		if facts := r.inputs.Load(); facts != nil {
+			r.updateRoster(ctx, facts, time.Now())
+			tick = time.After(rosterEvery)
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(rosterPause):
+		}
+		select {
+		case <-ctx.Done():
+		case <-r.wakeUp:
+		case <-tick:
+		}
+	}
+}
+
+func (r *rosterWriter) updateRoster(ctx context.Context, facts *rosterInputs, now time.Time) {
+	status := r.config.Elector.Status()
+	absent := r.absentNodes(status, now) // the next leader needs to know
+	if !r.leads(status) {
+		r.last = rosterKey{}
+		r.config.Roster.Set(false, nil, status)
+		return
+	}
+	if input := (rosterKey{facts, status.Roster, len(absent)}); input != r.last {
+		if len(absent) > r.last.absent {
+			klog.FromContext(ctx).Info("Called nodes do not take part, calling others", "nodes", slices.Sorted(maps.Keys(absent)))
+		}
+		r.last = input
+		r.config.Roster.Set(true, r.buildRoster(facts, status, absent), status)
+	}
+}
+
+func (r *rosterWriter) heardFrom(status election.Status, node string, within time.Duration) bool {
+	silent, known := status.SilentFor[node]
+	return node == r.config.Node || known && silent < within
+}
+
+// leads reports whether this speaker is the first. Spare speakers come last, because they may rest soon.
+func (r *rosterWriter) leads(status election.Status) bool {
+	self := status.Speakers[r.config.Node]
+	for node, info := range status.Speakers {
+		before := self.Spare && !info.Spare || self.Spare == info.Spare && node < r.config.Node
+		if before && info.FollowsRoster && r.heardFrom(status, node, leadsWithin) {
+			return false
+		}
+	}
+	return status.Settled && !status.Resting
+}
+
+// absentNodes returns the nodes that were called and did not come. A resting node gives no sign when it dies.
+func (r *rosterWriter) absentNodes(status election.Status, now time.Time) map[string]bool {
+	if status.Roster != nil {
+		for node, member := range status.Roster.Members {
+			if _, missed := r.unheardSince[node]; member.Called && !missed {
+				r.unheardSince[node] = now
+			} else if member.Absent && !missed {
+				r.unheardSince[node] = now.Add(-joinTimeout)
+			}
+		}
+	}
+	absent := map[string]bool{}
+	for node, since := range r.unheardSince {
+		switch missed := now.Sub(since); {
+		case r.heardFrom(status, node, heardWithin):
+			delete(r.unheardSince, node)
+		case missed >= joinTimeout+joinBackoff:
+			if status.Roster == nil || !status.Roster.Members[node].Absent || status.Roster.Includes(node) {
+				delete(r.unheardSince, node)
+			}
+		case missed >= joinTimeout:
+			absent[node] = true
+		case !status.Roster.Includes(node):
+			delete(r.unheardSince, node)
+		}
+	}
+	return absent
+}
+
+// buildRoster returns the roster, or nil if all speakers shall take part.
+func (r *rosterWriter) buildRoster(facts *rosterInputs, status election.Status, absent map[string]bool) *election.Roster {
+	roster := &election.Roster{Members: map[string]election.Member{}}
+	call := plan.RosterInput{
+		VIPs: make([]*v1alpha1.VIP, 0, len(facts.rows)), Slices: r.config.Cluster.EndpointSlices,
+		Size: r.config.Roster.Size, Before: map[string]bool{},
+	}
+	for _, machine := range facts.nodes {
+		if machine.Interfaces != nil && !absent[machine.Name] {
+			call.Nodes = append(call.Nodes, machine)
+			call.Before[machine.Name] = !machine.Resting && status.Roster == nil || status.Roster != nil && status.Roster.Includes(machine.Name)
+		}
+	}
+	for _, row := range facts.rows {
+		if row.refusal.Found() || !row.admitted() && row.conflict.Found() {
+			roster.Withheld = append(roster.Withheld, row.vip.Name)
+		}
+		if vip := r.config.Cluster.VIP(row.vip.Name); vip != nil && !row.refusal.Found() { // with its latest status
+			call.VIPs = append(call.VIPs, vip)
+		}
+	}
+	called := call.Choose()
+	if len(called) == len(call.Nodes) {
+		return nil
+	}
+	for i := range facts.nodes {
+		machine := &facts.nodes[i]
+		if info, lives := status.Speakers[machine.Name]; lives || called[machine.Name] || absent[machine.Name] {
+			roster.Members[machine.Name] = election.Member{
+				Called: called[machine.Name], Absent: absent[machine.Name], Lives: lives, ProbesTunnels: info.ProbesTunnels,
+				Addresses: slices.DeleteFunc([]netip.Addr{machine.Address(true), machine.Address(false)},
+					func(addr netip.Addr) bool { return !addr.IsValid() || slices.Contains(machine.Addresses, addr) }),
+			}
+		}
+	}
+	return roster
+}

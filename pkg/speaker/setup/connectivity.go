@@ -1,0 +1,198 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/firewall"
+	"github.com/fairlead/fairlead/pkg/datapath/isolated"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/datapath/proxyproto"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Prober returns what answers the questions of the command test about this node.
+func (l *Layers) Prober(name string, speaker connectivity.Speaker, announcer datapath.Announcer, relays *proxyproto.Watcher) *connectivity.Node {
+	return connectivity.NewNode(name, speaker, testKernel{l, announcer, relays})
+}
+
+// testKernel implements connectivity.Kernel.
+type testKernel struct {
+	*Layers
+	announcer datapath.Announcer
+	relays    *proxyproto.Watcher
+}
+
+func (p testKernel) Trace(servers, clients []netip.Addr) (func(context.Context) ([]model.TraceEvent, error), error) {
+	trace, err := nftables.StartTrace(p.node.Table, servers, clients)
+	if err != nil {
+		return nil, err
+	}
+	return trace.Follow, nil
+}
+
+func (p testKernel) Tracked(vips []netip.Addr) ([]model.ConntrackEntry, bool) {
+	tracked, all, _ := nftables.Tracked(vips) // without entries no step is made of them
+	return tracked, all
+}
+
+func (p testKernel) Gauges() connectivity.Gauges {
+	gauges := connectivity.Gauges{Counters: sysctl.Counters(), RelayResets: map[string]int64{}}
+	gauges.Conntrack, gauges.ConntrackMax = sysctl.Conntrack()
+	for service, counts := range p.relays.Counts() {
+		gauges.RelayResets[service] = counts.Failed[proxyproto.OverLimit] + counts.Failed[proxyproto.Exhausted]
+	}
+	return gauges
+}
+
+func (p testKernel) WayBack(vip, client netip.Addr) connectivity.WayBack {
+	link, gateway, err := p.Host.WayBack(vip, client)
+	switch {
+	case errors.Is(err, syscall.EINVAL):
+		return connectivity.WayBack{Problem: "a blackhole route"}
+	case err != nil:
+		return connectivity.WayBack{Problem: err.Error()}
+	}
+	return connectivity.WayBack{Link: link, Gateway: gateway}
+}
+
+func (p testKernel) Interfaces() (interfaces []model.Interface, err error) {
+	found, err := p.Host.Interfaces()
+	for _, item := range found {
+		if item.Up && item.Name != isolated.HostLink {
+			interfaces = append(interfaces, model.Interface{Name: item.Name, Prefixes: item.Prefixes, MAC: item.MAC.String()})
+		}
+	}
+	return interfaces, err
+}
+
+func (p testKernel) Ask(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
+	return p.announcer.Probe(ctx, bindings)
+}
+
+func (p testKernel) Gateways() []model.Gateway {
+	gateways, _ := p.Host.DefaultGateways() // then none is asked
+	return gateways
+}
+
+func (p testKernel) LacksRoute(link string, router, vip netip.Addr) bool {
+	own, _ := p.Host.AddressesOf(link) // without an address the router cannot answer
+	i := slices.IndexFunc(own, func(a netip.Addr) bool { return a.Is4() == vip.Is4() && a.IsGlobalUnicast() && a != vip })
+	if i < 0 {
+		return false
+	}
+	lacks, _ := p.Host.LacksRoute(link, router, own[i], vip) // an error proves as little as silence
+	return lacks
+}
+
+func (p testKernel) Server(frontend model.Frontend) (model.VirtualService, error) {
+	server, found, err := p.balancer().VirtualService(frontend)
+	if err != nil {
+		return server, err
+	} else if !found {
+		return server, errors.New("IPVS has no service for the port")
+	}
+	return server, p.Opens(frontend)
+}
+
+func (p testKernel) Opens(frontend model.Frontend) error {
+	if open, err := p.table.Opens(frontend); err != nil {
+		return err
+	} else if !open {
+		return errors.New("the port is not open in nftables")
+	}
+	if !p.node.Isolated() && lacksAddress(frontend.Addr) {
+		return errors.New("no interface has the address")
+	}
+	return nil
+}
+
+// lacksAddress reports whether the kernel refuses a socket at an address.
+func lacksAddress(addr netip.Addr) bool {
+	socket, err := net.ListenUDP("udp", &net.UDPAddr{IP: addr.AsSlice()})
+	if err == nil {
+		_ = socket.Close() // nothing was sent
+	}
+	return errors.Is(err, syscall.EADDRNOTAVAIL)
+}
+
+func (p testKernel) Screen(link string, vip *model.VIP, clients map[model.Frontend][]netip.Addr) map[model.Frontend]connectivity.Firewall {
+	packet := firewall.Packet{In: link}
+	if item, err := net.InterfaceByName(link); err == nil {
+		packet.Index = item.Index
+	}
+	if p.node.Isolated() {
+		packet.Out = isolated.HostLink
+	}
+	firewalls, err := firewall.Open(p.node.Table)
+	if err == nil {
+		defer firewalls.Close()
+	}
+	results := make(map[model.Frontend]connectivity.Firewall, len(clients))
+	for packet.To = range clients {
+		var found firewall.Verdict
+		packet.ProxyProtocol = vip.ProxyProtocolOf(packet.To)
+		if err == nil {
+			found, err = firewalls.Screen(packet, clients[packet.To])
+		}
+		switch {
+		case err != nil:
+			results[packet.To] = connectivity.Firewall{Unread: err.Error()}
+		case found.Chain.Table != "":
+			results[packet.To] = connectivity.Firewall{
+				Chain: found.Chain.String(), Remedy: firewallRemedy(found.Chain, packet),
+				Dropped: found.Dropped, Selective: found.Selective,
+			}
+		}
+	}
+	return results
+}
+
+func (p testKernel) ScreenAnswers(link string, to model.Frontend, backends []netip.AddrPort, clients []netip.Addr) connectivity.Firewall {
+	if p.node.Isolated() {
+		return connectivity.Firewall{} // the host forwards both directions, and Screen has seen the chains
+	}
+	firewalls, err := firewall.Open(p.node.Table)
+	if err != nil {
+		return connectivity.Firewall{} // Screen reports the error
+	}
+	defer firewalls.Close()
+	for _, backend := range backends {
+		packet := firewall.Packet{To: to, In: p.Host.LinkTo(backend.Addr()), Out: link, AnswerOf: backend}
+		if packet.In == "" {
+			continue // the node does not forward its own answers
+		}
+		if found, err := firewalls.Screen(packet, clients); err == nil && len(found.Dropped) == len(clients) {
+			remedy := found.Chain.AcceptAnswers()
+			if !p.node.standalone() {
+				remedy += "; the chain must also pass new connections to the networks of pods"
+			}
+			return connectivity.Firewall{Chain: found.Chain.String(), Remedy: remedy, Dropped: found.Dropped}
+		}
+	}
+	return connectivity.Firewall{}
+}
+
+// firewallRemedy returns how a chain admits a packet.
+func firewallRemedy(chain firewall.DropChain, packet firewall.Packet) string {
+	if packet.Out != "" {
+		return fmt.Sprintf("let the chain accept packets from and to interface %s (fairlead-speaker check has the rules)", packet.Out)
+	}
+	remedy := strings.ReplaceAll(chain.AcceptVIPs(), "NETWORK", packet.To.Addr.String())
+	if packet.To.Addr.Is6() {
+		remedy = strings.NewReplacer(" ip daddr", " ip6 daddr", "family=ipv4", "family=ipv6").Replace(remedy)
+	}
+	if packet.ProxyProtocol != 0 {
+		remedy += fmt.Sprintf("; firewalls see the port of the relay, %d/TCP, instead of port %d", packet.ProxyProtocol.RelayPort(), packet.To.Port)
+	}
+	return strings.Replace(remedy, " (or family=ipv6)", "", 1)
+}

@@ -1,0 +1,80 @@
+package setup
+
+import (
+	"errors"
+
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// A speaker starts on a kernel without IPVS, because VIPs with forwarding ServiceProxy need none.
+// fairlead-lb has no service proxy.
+
+// balancer is the IPVS of the datapath, or ipvs.None.
+type balancer interface {
+	datapath.IPVS
+	MissingModule() model.MissingModule
+}
+
+func (l *Layers) balancer() balancer {
+	if l.ipvs == nil {
+		return ipvs.None{}
+	}
+	return l.ipvs
+}
+
+// MissingModule tells what the kernel lacks for pools with default settings.
+func (l *Layers) MissingModule() model.MissingModule { return l.balancer().MissingModule() }
+
+func (l *Layers) openIPVS(namespace string) (err error) {
+	l.ipvs, err = ipvs.New(ipvs.Config{Namespace: namespace, Load: new(schedulerLoader).load})
+	l.noIPVS = (errors.Is(err, ipvs.ErrNoIPVS) || err != nil && sysctl.InUserNamespace()) && !l.node.standalone()
+	return err
+}
+
+// Names of the findings of sysctl.Check.
+const itemNamespace, itemIPVS, itemNFTables = "network namespace", "IPVS", "nftables"
+
+// checkRequirements opens the layers, and returns a finding for each requirement.
+func (l *Layers) checkRequirements() []sysctl.Finding { return l.runChecks(l.checks(), hostModules()) }
+
+// runChecks runs checks, and says what the lack of a module means.
+func (l *Layers) runChecks(checks sysctl.Config, m *modules) []sysctl.Finding {
+	var refusal error
+	if try := checks.NFTables; try != nil {
+		checks.NFTables = func() error { refusal = try(); return refusal }
+	}
+	findings := sysctl.Check(checks)
+	for i := range findings {
+		switch finding := &findings[i]; {
+		case finding.What == itemIPVS && l.noIPVS && sysctl.InUserNamespace():
+			finding.State = sysctl.Note
+			finding.Detail += ", so this node serves only VIPs with forwarding ServiceProxy"
+		case finding.What == itemIPVS && l.noIPVS:
+			finding.State, finding.Remedy = sysctl.Note, plan.DescribeMissingModule(l.MissingModule()).Remedy
+			finding.Detail = "the kernel has no IPVS (module ip_vs), so this node serves only VIPs with forwarding ServiceProxy"
+		case finding.What == itemNFTables:
+			blameModules(finding, refusal, m)
+		}
+	}
+	return findings
+}
+
+// answerIPv6 prepares an interface for IPv6 VIPs. Without the rule of chain answering, the node would go on
+// answering for the VIPs of a dead speaker.
+func (l *Layers) answerIPv6(link string) error {
+	if l.table != nil && !l.table.Rewrites() {
+		return errors.New("in a user namespace this kernel refuses a rule that IPv6 VIPs on a LAN need: announce " +
+			"the VIP by BGP, or " + sysctl.UserNamespaceRemedy)
+	}
+	return l.sysctlsOf("", "").AnswerIPv6(link)
+}
+
+func (l *Layers) sysctlsOf(side sysctl.Side, link string) *sysctl.Sysctls {
+	sysctls := l.node.sysctls(side, link)
+	sysctls.NoIPVS = l.noIPVS
+	return sysctls
+}

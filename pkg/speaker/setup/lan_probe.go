@@ -1,0 +1,104 @@
+package setup
+
+import (
+	"context"
+	"net/netip"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// Search asks on the LAN for VIPs, and returns the hosts that answer. find returns a VIP by name, or
+// nil. If only some VIPs cannot be asked for, the error is model.Failures.
+func (l *Layers) Search(
+	ctx context.Context, announcer datapath.Announcer, find func(string) *v1alpha1.VIP, vips []string,
+) (map[string]model.AddressClaim, error) {
+	names, bindings, failures, err := l.findBindings(find, vips)
+	if err != nil {
+		return nil, err
+	}
+	sightings, err := announcer.Probe(ctx, bindings)
+	users := make(map[string]model.AddressClaim, len(sightings))
+	for addr, sighting := range sightings {
+		users[names[addr]] = sighting
+	}
+	for addr := range names {
+		if err := model.FailureOf(err, addr); err != nil {
+			failures[addr] = err
+		}
+	}
+	return users, failures.Err()
+}
+
+// Answers reports whether another host on the LAN answers for an address by ARP or NDP.
+func (l *Layers) Answers(ctx context.Context, announcer datapath.Announcer, addr netip.Addr) (bool, error) {
+	interfaces, err := l.networks()
+	if err != nil {
+		return false, err
+	}
+	device, err := plan.Interface(interfaces, addr, nil)
+	if err != nil {
+		return false, err
+	}
+	sightings, err := announcer.Probe(ctx, []model.Binding{{Addr: addr, Interface: device}})
+	sighting, found := sightings[addr]
+	return found && !sighting.Probing, err // a third host may ask at the same time
+}
+
+// networks returns the interfaces of this node with their networks.
+func (l *Layers) networks() (interfaces []model.Interface, err error) {
+	found, err := l.Host.Interfaces()
+	for _, item := range found {
+		interfaces = append(interfaces, model.Interface{Name: item.Name, Prefixes: item.Prefixes})
+	}
+	return interfaces, err
+}
+
+// Witness reports whether another host answers on the interface of any of some VIPs.
+func (l *Layers) Witness(ctx context.Context, find func(string) *v1alpha1.VIP, vips []string) (bool, error) {
+	_, bindings, _, err := l.findBindings(find, vips)
+	if err != nil {
+		return false, err
+	}
+	asked := map[string]bool{}
+	for _, b := range bindings {
+		if asked[b.Interface] {
+			continue
+		}
+		asked[b.Interface] = true
+		if answers, err := l.Host.NeighbourAnswers(ctx, b.Interface); answers || err != nil {
+			return answers, err
+		}
+	}
+	return false, nil
+}
+
+// findBindings finds the interface of each VIP. names has the names of the VIPs in bindings.
+func (l *Layers) findBindings(
+	find func(string) *v1alpha1.VIP, vips []string,
+) (names map[netip.Addr]string, bindings []model.Binding, failures model.Failures, err error) {
+	interfaces, err := l.networks()
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	names, failures = map[netip.Addr]string{}, model.Failures{}
+	for _, name := range vips {
+		vip := find(name)
+		if vip == nil {
+			continue // it was deleted a moment ago
+		}
+		addr, err := netip.ParseAddr(vip.Spec.Address)
+		if err != nil {
+			return nil, nil, nil, err
+		}
+		device, err := plan.Interface(interfaces, addr, vip.Spec.Interfaces)
+		if err != nil {
+			failures[addr] = err
+			continue
+		}
+		names[addr], bindings = name, append(bindings, model.Binding{Addr: addr, Interface: device})
+	}
+	return names, bindings, failures, nil
+}

@@ -1,0 +1,50 @@
+package setup
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// ProbePassed reports whether the kernel has seen the packet of a trial at a step: see package tunnelprobe.
+func (l *Layers) ProbePassed(step model.ProbeStep, number uint32) (bool, error) {
+	return l.table.ProbePassed(step, number)
+}
+
+// tunnelFailuresFile returns the file in which the speaker tells Check why trials of tunnels fail.
+func (n *Node) tunnelFailuresFile() string { return filepath.Join(n.StateDir, "tunnels") }
+
+// RecordTunnelFailures stores the failures of the speaker's trials for Check. The heartbeat has them too, so a
+// failure to store them does no harm.
+func (n *Node) RecordTunnelFailures(closures model.TunnelFailures) {
+	var lines []string
+	for _, c := range closures {
+		which := strings.Join(c.Frontends, ", ")
+		if which == "" {
+			which = map[bool]string{false: "IPv4", true: "IPv6"}[c.IPv6]
+		}
+		lines = append(lines, which+": "+c.Why)
+	}
+	if len(lines) == 0 {
+		_ = os.Remove(n.tunnelFailuresFile())
+	} else if os.MkdirAll(n.StateDir, 0o755) == nil {
+		_ = os.WriteFile(n.tunnelFailuresFile(), []byte(strings.Join(lines, "\n")), 0o644)
+	}
+}
+
+// tunnelProbeFindings returns a finding for each failure of the speaker's trials.
+func (n *Node) tunnelProbeFindings() (findings []sysctl.Finding) {
+	recorded, _ := os.ReadFile(n.tunnelFailuresFile()) // there is no file without a failure
+	for line := range strings.Lines(string(recorded)) {
+		which, why, _ := strings.Cut(strings.TrimSpace(line), ": ")
+		cause, remedy, _ := strings.Cut(why, ": ")
+		findings = append(findings, sysctl.Finding{
+			What: "trial of tunnels", State: sysctl.Note, Why: "backends see their clients only through tunnels",
+			Detail: "this node takes no packets in tunnels for " + which + ": " + cause, Remedy: remedy,
+		})
+	}
+	return findings
+}
