@@ -20,6 +20,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/speaker"
 	"github.com/fairlead/fairlead/pkg/speaker/setup"
+	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
 // build makes the elector and the speaker.
@@ -53,12 +54,16 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		KeepVIPs:           func(context.Context) bool { return b.keepsVIPs() },
 		Metrics:            speaker.NewMetrics(registry),
 	})
-	b.meter = b.layers.Meter(b.speaker, config.Traffic, registry, logger)
-	b.prober = b.layers.Prober(b.name, b.speaker, announcer, relays)
+	b.host = &standalone.Host{
+		Name: b.name, Speaker: b.speaker, Elector: b.elector,
+		Meter:  b.layers.Meter(b.speaker, config.Traffic, registry, logger),
+		Prober: b.layers.Prober(b.name, b.speaker, announcer, relays),
+		File:   b.file.Load, FileValid: func() bool { return !b.invalid.Load() }, Addresses: b.listedAddresses,
+	}
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_lb_vips_without_holder",
 		Help: "VIPs of the file that no host has, or that this host announces by BGP to no router.",
-	}, func() float64 { return float64(len(withoutHolder(b.status()))) }))
+	}, func() float64 { return float64(len(withoutHolder(b.host.Status()))) }))
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_lb_file_valid",
 		Help: "1, or 0 if the file with the VIPs changed and has errors.",

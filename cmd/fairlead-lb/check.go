@@ -1,30 +1,12 @@
 package main
 
 import (
-	"cmp"
-	"context"
-	"crypto/tls"
-	"errors"
 	"fmt"
-	"maps"
-	"net"
-	"net/netip"
-	"os"
-	"slices"
-	"strconv"
-	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
-	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/model/reason"
-	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/speaker/setup"
-	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
 func checkCommand(config *Config) *cobra.Command {
@@ -55,148 +37,17 @@ checks only the file.`,
 			if fileOnly {
 				return nil
 			}
-			this := checkHostListed(content)
+			this := content.CheckHostListed()
 			if len(args) > 0 && this.State == sysctl.NeedsYou {
 				fmt.Fprintln(w, "The file does not list this host, so only the file was checked.")
 				return nil
 			}
 			fmt.Fprintln(w)
-			findings := setup.Survey(cmd.Context(), config.host(), schedulers(content))
-			findings = append(findings, this, checkFreeAddresses(content), checkCertificates(cmd.Context(), content))
+			findings := setup.Survey(cmd.Context(), config.host(), content.Schedulers())
+			findings = append(findings, this, content.CheckFreeAddresses(), content.CheckCertificates(cmd.Context()))
 			return setup.Report(w, findings)
 		},
 	}
 	command.Flags().BoolVar(&fileOnly, "file-only", false, "check only the file, not this host")
 	return command
-}
-
-// schedulers returns the schedulers that the frontends of a file need.
-func schedulers(content *standalone.Content) []string {
-	names := map[string]bool{}
-	for _, vip := range content.VIPs {
-		for _, frontend := range vip.Spec.Frontends {
-			names[cmp.Or(string(frontend.Scheduler), model.MaglevByPort.Name)] = true
-		}
-	}
-	return slices.Sorted(maps.Keys(names))
-}
-
-// checkHostListed checks whether the file lists this host.
-func checkHostListed(content *standalone.Content) sysctl.Finding {
-	finding := sysctl.Finding{What: "hosts", State: sysctl.OK, Why: "the file must list this host"}
-	interfaces, err := netif.New(nil)
-	if err != nil {
-		finding.State, finding.Detail = sysctl.Note, err.Error()
-		return finding
-	}
-	defer interfaces.Close()
-	own, err := interfaces.Own()
-	if err != nil {
-		finding.State, finding.Detail = sysctl.Note, err.Error()
-	} else if !listsHost(content.Hosts, own) {
-		finding.State = sysctl.NeedsYou
-		finding.Detail = fmt.Sprintf("%s lists no address of this host", content.Path)
-		finding.Remedy = fmt.Sprintf("add one of %v to hosts", own)
-	}
-	return finding
-}
-
-// checkFreeAddresses checks whether a VIP has the address of a network or of a router of this host.
-func checkFreeAddresses(content *standalone.Content) sysctl.Finding {
-	finding := sysctl.Finding{
-		What: "addresses", State: sysctl.OK, Why: "no VIP may have the address of a network or of a router",
-	}
-	interfaces, err := netif.New(nil)
-	if err != nil {
-		finding.State, finding.Detail = sysctl.Note, err.Error()
-		return finding
-	}
-	defer interfaces.Close()
-	found, err := interfaces.Interfaces()
-	gateways, errGateways := interfaces.Gateways()
-	if err := errors.Join(err, errGateways); err != nil {
-		finding.State, finding.Detail = sysctl.Note, err.Error()
-		return finding
-	}
-	name, _ := os.Hostname() // only for the message
-	this := plan.NodeInfo{Name: name, Gateways: gateways}
-	for _, item := range found {
-		if item.Up {
-			this.Interfaces = append(this.Interfaces, model.Interface{Prefixes: item.Prefixes})
-		}
-	}
-	var owners plan.OwnAddresses
-	owners.See([]plan.NodeInfo{this}, content.Peers, time.Now())
-	var taken []string
-	for _, vip := range content.VIPs {
-		addr := netip.MustParseAddr(vip.Spec.Address)
-		if owner, owned := owners.Owner(addr); owned && !owner.Admits(vip) {
-			taken = append(taken, fmt.Sprintf("%s is %s", addr, reason.ForHosts(owner.Describe(addr))))
-		}
-	}
-	if len(taken) > 0 {
-		finding.State, finding.Detail = sysctl.NeedsYou, strings.Join(taken, "; ")
-		finding.Remedy = "use another address for the VIP in " + content.Path
-	}
-	return finding
-}
-
-// certificateTimeout limits a TLS handshake with an API server.
-const certificateTimeout = 2 * time.Second
-
-// checkCertificates checks whether the API servers of a control plane have certificates for the VIP.
-func checkCertificates(ctx context.Context, content *standalone.Content) sysctl.Finding {
-	finding := sysctl.Finding{
-		What: "certificates", State: sysctl.OK,
-		Why: "clients of the control plane connect to the VIP, and check the certificate for its address",
-	}
-	var invalid []string
-	for _, vip := range content.VIPs {
-		for _, frontend := range vip.Spec.Frontends {
-			if frontend.HealthCheck == nil || frontend.HealthCheck.Type != v1alpha1.CheckHTTPS ||
-				frontend.Backends == nil || frontend.Backends.Kind != v1alpha1.BackendNodes {
-				continue
-			}
-			for _, item := range content.Hosts {
-				for _, addr := range item.Addresses {
-					if err := verifyCertificate(ctx, addr, frontend.Backends.Port, vip.Spec.Address); err != nil {
-						invalid = append(invalid, err.Error())
-					}
-				}
-			}
-		}
-	}
-	if len(invalid) > 0 {
-		finding.State, finding.Detail = sysctl.NeedsYou, strings.Join(invalid, "; ")
-		finding.Remedy = "add the VIP to apiServer.certSANs of kubeadm's ClusterConfiguration, remove " +
-			"apiserver.crt and apiserver.key, and run kubeadm init phase certs apiserver"
-	}
-	return finding
-}
-
-// verifyCertificate returns an error if the certificate of an API server is not valid for the VIP. An API
-// server that does not run is no error.
-func verifyCertificate(ctx context.Context, addr netip.Addr, port int32, vip string) error {
-	if netip.MustParseAddr(vip).Is4() != addr.Is4() {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, certificateTimeout)
-	defer cancel()
-	address := net.JoinHostPort(addr.String(), strconv.Itoa(int(port)))
-	dialer := tls.Dialer{Config: &tls.Config{
-		InsecureSkipVerify: true, // the authority is unknown here, and nothing is sent
-	}}
-	conn, err := dialer.DialContext(ctx, "tcp", address)
-	if err != nil {
-		return nil
-	}
-	defer func() { _ = conn.Close() }() // nothing was sent
-	state, ok := conn.(*tls.Conn)
-	if !ok || len(state.ConnectionState().PeerCertificates) == 0 {
-		return errors.New("the API server at " + address + " has no certificate")
-	}
-	if err := state.ConnectionState().PeerCertificates[0].VerifyHostname(vip); err != nil {
-		return fmt.Errorf("the API server at %s: %w", address, err)
-	}
-	return nil
 }

@@ -55,7 +55,11 @@ func moveCommand(config *Config) *cobra.Command {
 		Short: "Moves a VIP from this host to another host; run it on the host that has the VIP",
 		Args:  cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return move(cmd.Context(), cmd.OutOrStdout(), config.Node.StateDir, append(args, "")[:2])
+			host := ""
+			if len(args) > 1 {
+				host = args[1]
+			}
+			return move(cmd.Context(), cmd.OutOrStdout(), config.Node.StateDir, args[0], host)
 		},
 	}
 }

@@ -15,9 +15,6 @@ import (
 	"golang.org/x/sync/errgroup"
 	"k8s.io/klog/v2"
 
-	"github.com/fairlead/fairlead/pkg/config/viprequest"
-	"github.com/fairlead/fairlead/pkg/datapath/traffic"
-	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
 	"github.com/fairlead/fairlead/pkg/election/leaseless"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/speaker"
@@ -70,8 +67,7 @@ type balancer struct {
 	cluster *standalone.Cluster
 	elector *leaseless.Elector
 	speaker *speaker.Speaker
-	meter   *traffic.Meter
-	prober  *connectivity.Node
+	host    *standalone.Host
 	peers   standalone.Peers
 	file    atomic.Pointer[standalone.Content] // in force
 	invalid atomic.Bool                        // the file has changed and has errors
@@ -105,7 +101,7 @@ func serve(ctx context.Context, config Config) error {
 	if err != nil {
 		return err
 	}
-	if !listsHost(content.Hosts, b.own) {
+	if !content.ListsHost(b.own) {
 		return fmt.Errorf("%s: hosts: none of the listed addresses is an address of this host (%v): "+
 			"add one of these", content.Path, b.own)
 	}
@@ -116,10 +112,6 @@ func serve(ctx context.Context, config Config) error {
 	}
 	b.applyFile(content)
 	return b.run(ctx, config, registry, reload)
-}
-
-func listsHost(hosts []viprequest.Host, own []netip.Addr) bool {
-	return slices.ContainsFunc(hosts, func(h viprequest.Host) bool { return standalone.IsHost(h, own) })
 }
 
 // listedAddresses returns the addresses of this host in the file.
@@ -166,9 +158,12 @@ func (b *balancer) run(
 	working, stop := context.WithCancel(context.WithoutCancel(ctx)) // until the VIPs are handed over
 	defer stop()
 	group.Go(func() error { return ops.Run(working) })
-	control := standalone.Control{Status: b.statusWithTraffic, Move: b.move, Test: b.test}
+	control := standalone.Control{Status: b.host.StatusWithTraffic, Move: b.host.Move, Test: b.host.Test}
 	group.Go(func() error { return control.Serve(working, config.Node.StateDir) })
-	group.Go(func() error { standalone.Follow(working, file, reload, b.applyFile); return nil })
+	group.Go(func() error {
+		standalone.Follow(working, file, reload, b.applyFile)
+		return nil
+	})
 	group.Go(func() error {
 		defer stop()
 		return b.speaker.Run(ctx)

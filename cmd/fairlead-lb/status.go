@@ -6,18 +6,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net/netip"
 	"slices"
-	"strings"
 	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/util/duration"
 
-	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/election"
-	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
@@ -66,56 +61,6 @@ func checkAllAnnounced(status standalone.Status) error {
 		return nil
 	}
 	return fmt.Errorf("%d of %d VIPs are not announced; %s: %s", len(bad), len(status.VIPs), bad[0].Address, bad[0].Why)
-}
-
-// status describes the VIPs and hosts for the commands of this host.
-func (b *balancer) status() standalone.Status {
-	file := b.file.Load()
-	status := standalone.Status{File: file.Path, Valid: !b.invalid.Load()}
-	for _, vip := range file.VIPs {
-		item := standalone.VIPStatus{
-			Address: vip.Spec.Address, Backends: b.speaker.Backends(vip.Name),
-			Why: b.elector.Why(vip.Name),
-		}
-		var since election.Instant
-		item.Holder, since = b.elector.Holder(vip.Name)
-		if since > 0 {
-			item.Seconds = election.BootTime().Sub(since).Seconds()
-		}
-		verdict, refused := b.speaker.Verdict(vip.Name)
-		if refused || item.Holder == "" && verdict.Found() && vip.Spec.OnLAN() {
-			item.Holder, item.Why = "", reason.ForHosts(verdict.String())
-		} else if !vip.Spec.OnLAN() {
-			item.Holder = v1alpha1.BGPNode
-			item.Why, item.Unrouted = b.describeRoutes(vip)
-		}
-		if part := b.speaker.VIPPlan(vip.Name); part != nil {
-			item.NoRelay = reason.ForHosts(reason.ForRelayProblem(part.NoRelay).String())
-		}
-		status.VIPs = append(status.VIPs, item)
-	}
-	for _, host := range b.elector.Peers() {
-		status.Hosts = append(status.Hosts, standalone.HostStatus{
-			Name: cmp.Or(host.Host, "-"), Address: host.Addresses[0].String(), Heard: host.Host != "",
-			SilentSeconds: host.SilentFor.Seconds(), Deaf: host.Deaf, SameFile: host.SameFile,
-		})
-	}
-	this := standalone.HostStatus{Name: b.name, This: true, Heard: true, SameFile: true}
-	if own := b.listedAddresses(); len(own) > 0 {
-		this.Address = own[0]
-	}
-	status.Hosts = slices.Insert(status.Hosts, 0, this)
-	return status
-}
-
-// describeRoutes says to which routers this host announces a VIP by BGP, and why not to others.
-func (b *balancer) describeRoutes(vip *v1alpha1.VIP) (text string, unrouted bool) {
-	routers, problems := b.speaker.Route(vip)
-	problems = reason.ForHosts(problems)
-	if len(routers) == 0 {
-		return cmp.Or(problems, "this host has no router: list addresses in bgp, or add a default route"), true
-	}
-	return strings.TrimSuffix("this host announces it to "+strings.Join(routers, ", ")+"; "+problems, "; "), false
 }
 
 func humanDuration(seconds float64) string {
@@ -171,39 +116,10 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 }
 
 // move asks the running fairlead-lb to move a VIP.
-func move(ctx context.Context, w io.Writer, stateDir string, args []string) error {
-	if err := standalone.AskMove(ctx, stateDir, args[0], args[1]); err != nil {
+func move(ctx context.Context, w io.Writer, stateDir, vip, host string) error {
+	if err := standalone.AskMove(ctx, stateDir, vip, host); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(w, "%s moves: fairlead-lb status shows the result\n", args[0])
+	_, err := fmt.Fprintf(w, "%s moves: fairlead-lb status shows the result\n", vip)
 	return err
-}
-
-// move moves a VIP. The user names the VIP by its address.
-func (b *balancer) move(address, host string) error {
-	vip, err := findVIP(b.file.Load(), address)
-	if err != nil {
-		return err
-	}
-	if !vip.Spec.OnLAN() {
-		return fmt.Errorf("all hosts announce %s by BGP, so there is nothing to move: stop "+
-			"fairlead-lb on the host that shall get no connections", vip.Spec.Address)
-	}
-	return b.elector.Move(vip.Name, host)
-}
-
-// findVIP returns the VIP of a file that has an address.
-func findVIP(file *standalone.Content, address string) (*v1alpha1.VIP, error) {
-	addr, err := netip.ParseAddr(address)
-	if err != nil {
-		return nil, fmt.Errorf("%q is no IP address: name a VIP of %s", address, file.Path)
-	}
-	var known []string
-	for _, item := range file.VIPs {
-		if item.Spec.Address == addr.String() {
-			return item, nil
-		}
-		known = append(known, item.Spec.Address)
-	}
-	return nil, fmt.Errorf("%s is no VIP of %s: name one of %s", addr, file.Path, strings.Join(known, ", "))
 }

@@ -9,29 +9,6 @@ import (
 	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
-// statusWithTraffic adds the counters of this host to the VIPs of the status.
-func (b *balancer) statusWithTraffic() standalone.Status {
-	status := b.status()
-	reading, err := b.meter.Read()
-	if err != nil {
-		status.TrafficError = err.Error()
-	}
-	ports := map[string][]standalone.PortTraffic{}
-	for _, row := range reading.Rows {
-		if addr := row.Frontend.Addr.String(); !row.Backend.IsValid() {
-			ports[addr] = append(ports[addr], standalone.PortTraffic{
-				Port: row.Frontend.Port, Protocol: string(row.Frontend.Proto), Connections: row.Connections,
-				PacketsIn: row.PacketsIn, PacketsOut: row.PacketsOut, BytesIn: row.BytesIn, BytesOut: row.BytesOut,
-				OneWay: row.OneWay,
-			})
-		}
-	}
-	for i, vip := range status.VIPs {
-		status.VIPs[i].Traffic = ports[vip.Address]
-	}
-	return status
-}
-
 // writeTraffic prints a table of the ports, unless this host serves none.
 func writeTraffic(w io.Writer, status standalone.Status) error {
 	if status.TrafficError != "" {

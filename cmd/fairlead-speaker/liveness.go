@@ -16,12 +16,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker/setup"
 )
 
-// newLivenessMonitor lets the elector ask the speakers of other nodes for signs of life, and ask on the LAN for
-// the VIPs of a silent node. The result is nil if --gossip-port is 0. elector and trials may be nil
+// newLivenessMonitor lets the elector exchange liveness messages with the speakers of other nodes, and send ARP or
+// NDP probes for the VIPs of a silent node. The result is nil if --gossip-port is 0. elector and prober may be nil
 // until the result runs.
 func newLivenessMonitor(
 	config Config, cluster *kube.Cluster, layers *setup.Layers, announcer datapath.Announcer,
-	settings *election.Config, elector **election.Elector, trials **tunnelprobe.Prober,
+	settings *election.Config, elector **election.Elector, prober **tunnelprobe.Prober,
 ) *liveness.Monitor {
 	if config.GossipPort == 0 {
 		return nil
@@ -33,8 +33,8 @@ func newLivenessMonitor(
 		Asked:     func() { (*elector).CheckAPI() },
 		Notify:    func() { (*elector).Decide() },
 		Told: func(peer string, note json.RawMessage) {
-			if *trials != nil {
-				(*trials).Told(peer, note)
+			if *prober != nil {
+				(*prober).Told(peer, note)
 			}
 		},
 	})

@@ -69,7 +69,7 @@ func checkCommand() *cobra.Command {
 				return err
 			}
 			return setup.Check(cmd.Context(), &config, func(l *setup.Layers) sysctl.Finding {
-				return checkAPIServer(cmd.Context(), l, client)
+				return l.CheckAPIServer(cmd.Context(), client)
 			})
 		},
 	}

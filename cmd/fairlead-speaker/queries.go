@@ -34,7 +34,7 @@ type reporter struct {
 
 func (r *reporter) report(ctx context.Context, _ struct{}) (bugreport.Node, error) {
 	findings := setup.Findings(ctx, &r.config.Host, func(l *setup.Layers) sysctl.Finding {
-		return checkAPIServer(ctx, l, r.config.Kube)
+		return l.CheckAPIServer(ctx, r.config.Kube)
 	})
 	var table strings.Builder
 	err := r.agent.WriteTable(&table)

@@ -68,18 +68,15 @@ func runSpeaker(ctx context.Context, config Config, installation *kube.Installat
 		return err
 	}
 	var elector *election.Elector
-	var trials *tunnelprobe.Prober
-	announcer, settings := setup.NewAnnouncer(logger, &agent), election.Config{
-		Node: config.Node, Namespace: config.Namespace, Client: leaseClients.Core,
-		Timing: election.DefaultTiming(), Policy: election.Policy(config.OnAPIOutage),
-		Clock: election.BootTime, Notify: notify, MayRest: config.Candidates > 0,
-		Transform: kube.StripManagedFields, Metrics: election.NewMetrics(registry),
-	}
-	peers := newLivenessMonitor(config, cluster, layers, announcer, &settings, &elector, &trials)
-	elector, trials = election.New(settings), newTunnelProber(config, layers, peers, &agent)
+	var prober *tunnelprobe.Prober
+	announcer := setup.NewAnnouncer(logger, &agent)
+	settings := electionConfig(config, leaseClients, registry, notify)
+	peers := newLivenessMonitor(config, cluster, layers, announcer, &settings, &elector, &prober)
+	elector = election.New(settings)
+	prober = newTunnelProber(config, layers, peers, &agent)
 	relays := speaker.NewProxyRelay("fairlead-speaker", notify, registry, config.Traffic.On())
 	agent = speaker.New(speaker.Config{
-		Node: config.Node, Cluster: cluster, Elector: elector, Recorder: recorder, TunnelProber: trials, PMTU: pmtu.New(),
+		Node: config.Node, Cluster: cluster, Elector: elector, Recorder: recorder, TunnelProber: prober, PMTU: pmtu.New(),
 		Kernel:          layers.Kernel(announcer),
 		ProxyRelay:      relays,
 		Pinger:          newPinger(config, peers, notify),
@@ -103,6 +100,16 @@ func runSpeaker(ctx context.Context, config Config, installation *kube.Installat
 	return runAgent(ctx, config, registry, agent, peers,
 		func(ctx context.Context) error { return installation.Watch(ctx, clients.Core, config.Namespace) },
 		func(ctx context.Context) error { return topics.Answer(ctx, clients, config.Node) })
+}
+
+// electionConfig returns the settings of the elector, without those of newLivenessMonitor.
+func electionConfig(config Config, leaseClients *kube.Clients, registry *prometheus.Registry, notify func()) election.Config {
+	return election.Config{
+		Node: config.Node, Namespace: config.Namespace, Client: leaseClients.Core,
+		Timing: election.DefaultTiming(), Policy: election.Policy(config.OnAPIOutage),
+		Clock: election.BootTime, Notify: notify, MayRest: config.Candidates > 0,
+		Transform: kube.StripManagedFields, Metrics: election.NewMetrics(registry),
+	}
 }
 
 // skipsNetfilter returns a function that reports whether the node's network plugin sends packets of pods

@@ -7,11 +7,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker/setup"
 )
 
-// newTunnelProber returns the trials of the node's tunnels, and nil for an isolated datapath. peers may be nil.
+// newTunnelProber returns the prober of the node's tunnels, and nil for an isolated datapath. peers may be nil.
 // agent may be nil until the result runs.
 func newTunnelProber(
 	config Config, layers *setup.Layers, peers *liveness.Monitor, agent **speaker.Speaker,
-) (trials *tunnelprobe.Prober) {
+) (prober *tunnelprobe.Prober) {
 	if config.Host.Isolated() {
 		return nil
 	}
@@ -20,7 +20,7 @@ func newTunnelProber(
 		ProbePassed: layers.ProbePassed, Way: layers.Host.Way, Send: tunnelprobe.Send,
 		Changed: func() {
 			(*agent).Notify()
-			config.Host.RecordTunnelFailures(trials.Result().TunnelFailures)
+			config.Host.RecordTunnelFailures(prober.Result().TunnelFailures)
 		},
 		Failed: func() { (*agent).InvalidateKernel() },
 	}

@@ -18,8 +18,8 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 )
 
-// Announcement is a packet that claims an address: an ARP request or reply from the address, or a
-// neighbour advertisement.
+// Announcement is a packet that claims an address: an ARP request or reply from the address, such as a gratuitous
+// ARP, or a neighbor advertisement.
 type Announcement struct {
 	At   time.Duration // since 1970, by the clock of all of the lab
 	Addr netip.Addr

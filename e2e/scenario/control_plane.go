@@ -8,7 +8,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 )
 
-// Members lists the nodes' parts of the control plane. Only a lab with --control-planes has any.
+// Members lists the nodes that run an API server and an etcd member. Only a lab with --control-planes has any.
 func (s *Scenario) Members(ctx context.Context) ([]cluster.Member, error) {
 	lab, ok := s.Cluster.(*cluster.Lab)
 	if !ok {
@@ -17,7 +17,7 @@ func (s *Scenario) Members(ctx context.Context) ([]cluster.Member, error) {
 	return lab.Members(ctx)
 }
 
-// NeedMembers skips a test unless so many nodes have a part of the control plane.
+// NeedMembers skips a test unless so many nodes are members of the control plane.
 func (s *Scenario) NeedMembers(t testing.TB, count int) {
 	t.Helper()
 	members, err := s.Members(t.Context())

@@ -10,7 +10,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 )
 
-// Death says what the holder of a Site takes with it when it loses power. It always has a pod.
+// Death says what else fails when the holder of a Site loses power. One of the pods always does.
 type Death struct {
 	// Pinned means that all connections of speakers and controllers lead to the holder's API server.
 	Pinned bool

@@ -38,7 +38,7 @@ func (s *Scenario) Gone(ctx context.Context, addresses ...netip.Addr) error {
 			return err
 		}
 		for _, node := range nodes {
-			traces, err := look(ctx, s.Cluster, node,
+			traces, err := findInKernel(ctx, s.Cluster, node,
 				append(kernelStates, kernelState{"proxy neighbour entry", "ip neigh show proxy"}),
 				addresses)
 			if err != nil {
@@ -69,10 +69,10 @@ var kernelStates = []kernelState{
 func Traces(
 	ctx context.Context, c cluster.Cluster, node string, addresses ...netip.Addr,
 ) (traces []string, err error) {
-	return look(ctx, c, node, kernelStates, addresses)
+	return findInKernel(ctx, c, node, kernelStates, addresses)
 }
 
-func look(
+func findInKernel(
 	ctx context.Context, c cluster.Cluster, node string, states []kernelState,
 	addresses []netip.Addr,
 ) (traces []string, err error) {

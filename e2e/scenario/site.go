@@ -118,7 +118,7 @@ func (s *Scenario) CheckOneHolder(ctx context.Context, addr netip.Addr) error {
 	}
 	var bound []string
 	for _, node := range nodes {
-		traces, err := look(ctx, s.Cluster, node, kernelStates[:1], []netip.Addr{addr})
+		traces, err := findInKernel(ctx, s.Cluster, node, kernelStates[:1], []netip.Addr{addr})
 		if err != nil {
 			return err
 		}

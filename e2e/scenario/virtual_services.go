@@ -10,7 +10,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 )
 
-// Server is the IPVS state of a TCP frontend on a node.
+// Server is the IPVS virtual service of a TCP frontend on a node.
 type Server struct {
 	Scheduler string
 	// Weights are the weights of the backends.

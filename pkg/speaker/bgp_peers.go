@@ -24,33 +24,35 @@ type sessionRequest struct {
 
 // findPeers finds the routers of this node.
 func (r *routing) findPeers(
-	machines []plan.NodeInfo, interfaces []model.Interface, own []netip.Addr,
+	nodes []plan.NodeInfo, interfaces []model.Interface, own []netip.Addr,
 ) {
 	if r.bgp.Router == nil {
 		return
 	}
-	i := slices.IndexFunc(machines, func(m plan.NodeInfo) bool { return m.Name == r.config.Node })
+	i := slices.IndexFunc(nodes, func(m plan.NodeInfo) bool { return m.Name == r.config.Node })
 	if i < 0 {
 		return // the Node object is missing for a moment
 	}
-	faults := r.failedSessions
+	before := r.failedSessions
 	r.failedSessions = nil
 	fail := func(peer string, router netip.Addr, problem string) {
 		fault := model.BGPSession{
 			Peer: peer, Router: router, Problem: problem, Since: time.Now().UTC().Truncate(time.Second),
 		}
-		for _, last := range faults {
+		for _, last := range before {
 			if last.Peer == fault.Peer && last.Router == router && last.Problem == problem {
 				fault.Since = last.Since
 			}
 		}
 		r.failedSessions = append(r.failedSessions, fault)
 	}
-	r.addresses.update(own, machines[i].Addresses)
-	winners, losers := r.onePerRouter(r.sessionRequests(machines[i], interfaces, fail))
-	r.peers, r.peerNames = nil, map[netip.Addr]string{}
+	r.addresses.update(own, nodes[i].Addresses)
+	winners, losers := r.onePerRouter(r.sessionRequests(nodes[i], interfaces, fail))
+	r.peers = nil
+	r.peerNames = map[netip.Addr]string{}
 	for _, c := range winners {
-		r.peerNames[c.Router], r.peers = c.name, append(r.peers, c.Peer)
+		r.peerNames[c.Router] = c.name
+		r.peers = append(r.peers, c.Peer)
 	}
 	for _, c := range losers {
 		if other := r.peerNames[c.Router]; other != c.name {
@@ -59,7 +61,7 @@ func (r *routing) findPeers(
 		}
 	}
 	id := r.node.ID
-	r.node = bgpNodeOf(machines[i], r.peers, interfaces, own)
+	r.node = bgpNodeOf(nodes[i], r.peers, interfaces, own)
 	if slices.Contains(own, id) {
 		r.node.ID = id // another identifier would end all sessions
 	}
@@ -68,10 +70,10 @@ func (r *routing) findPeers(
 
 // sessionRequests lists the sessions that BGPPeers ask of this node, those of older BGPPeers first.
 func (r *routing) sessionRequests(
-	machine plan.NodeInfo, interfaces []model.Interface, fail func(peer string, router netip.Addr, problem string),
-) (claims []sessionRequest) {
+	nodeInfo plan.NodeInfo, interfaces []model.Interface, fail func(peer string, router netip.Addr, problem string),
+) (requests []sessionRequest) {
 	for _, peer := range slices.SortedStableFunc(slices.Values(r.listPeers()), olderPeer) {
-		if applies, err := plan.PeersWith(peer, machine.Labels); !applies || err != nil {
+		if applies, err := plan.PeersWith(peer, nodeInfo.Labels); !applies || err != nil {
 			continue // the status of the BGPPeer has the error
 		}
 		routers, err := r.routers(peer)
@@ -82,11 +84,11 @@ func (r *routing) sessionRequests(
 			if c, err := r.sessionRequestOf(peer, router, interfaces); err != nil {
 				fail(peer.Name, router, err.Error())
 			} else {
-				claims = append(claims, c)
+				requests = append(requests, c)
 			}
 		}
 	}
-	return claims
+	return requests
 }
 
 // listPeers returns the BGPPeers.
@@ -101,19 +103,19 @@ func olderPeer(a, b *v1alpha1.BGPPeer) int {
 	return a.CreationTimestamp.Compare(b.CreationTimestamp.Time)
 }
 
-// onePerRouter splits claims into one for each router and the others. The first claim wins, unless
+// onePerRouter splits requests into one for each router and the others. The first one wins, unless
 // another is for exactly the established session. So neither a changed BGPPeer nor an entry that was
 // inserted into a file ends a working session.
-func (r *routing) onePerRouter(claims []sessionRequest) (winners, losers []sessionRequest) {
+func (r *routing) onePerRouter(requests []sessionRequest) (winners, losers []sessionRequest) {
 	working := map[netip.Addr]bool{}
 	for _, session := range r.bgp.Router.Sessions() {
 		working[session.Router] = session.Problem == ""
 	}
 	works := func(c sessionRequest) bool { return working[c.Router] && slices.Contains(r.peers, c.Peer) }
-	for _, c := range claims {
+	for _, c := range requests {
 		taken := slices.ContainsFunc(winners, func(w sessionRequest) bool { return w.Router == c.Router })
 		if taken || !works(c) &&
-			slices.ContainsFunc(claims, func(o sessionRequest) bool { return o.Router == c.Router && works(o) }) {
+			slices.ContainsFunc(requests, func(o sessionRequest) bool { return o.Router == c.Router && works(o) }) {
 			losers = append(losers, c)
 		} else {
 			winners = append(winners, c)
@@ -176,7 +178,7 @@ func networksAround(interfaces []model.Interface, addr netip.Addr) (networks []n
 // first possible router, so that a later BGPPeer changes nothing. Of several addresses there, the one
 // that Kubernetes knows comes first.
 func bgpNodeOf(
-	machine plan.NodeInfo, peers []bgp.Peer, interfaces []model.Interface, own []netip.Addr,
+	nodeInfo plan.NodeInfo, peers []bgp.Peer, interfaces []model.Interface, own []netip.Addr,
 ) bgp.Node {
 	var places [][]netip.Prefix
 	for _, peer := range peers {
@@ -187,7 +189,7 @@ func bgpNodeOf(
 	})
 	choose := func(is4 bool) netip.Addr {
 		for _, networks := range places {
-			for _, addr := range slices.Concat(machine.Addresses, own) {
+			for _, addr := range slices.Concat(nodeInfo.Addresses, own) {
 				if addr.Is4() == is4 &&
 					slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(addr) }) {
 					return addr
@@ -199,7 +201,7 @@ func bgpNodeOf(
 	node := bgp.Node{IPv4: choose(true), IPv6: choose(false)}
 	node.ID = node.IPv4
 	if !node.ID.IsValid() {
-		node.ID = hashedID(machine.Name)
+		node.ID = hashedID(nodeInfo.Name)
 	}
 	return node
 }

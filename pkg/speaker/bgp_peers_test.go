@@ -103,8 +103,8 @@ func TestWithheldRoutesArePublishedAndDelayNoOther(t *testing.T) {
 }
 
 func TestAddressesOfRoutersAndNetworksAreRefused(t *testing.T) {
-	machine := thisNode
-	machine.Own, machine.Gateways = machine.Addresses, []netip.Addr{router2}
+	nodeInfo := thisNode
+	nodeInfo.Own, nodeInfo.Gateways = nodeInfo.Addresses, []netip.Addr{router2}
 	lan, both := []v1alpha1.Announcement(nil), []v1alpha1.Announcement{v1alpha1.AnnounceLAN, v1alpha1.AnnounceBGP}
 	for _, test := range []struct {
 		address      string
@@ -133,7 +133,7 @@ func TestAddressesOfRoutersAndNetworksAreRefused(t *testing.T) {
 		}}
 		var rows table
 		rows.begin([]*v1alpha1.VIP{vip})
-		o.fill(&rows, []plan.NodeInfo{machine}, []*v1alpha1.BGPPeer{bgpPeer("fabric", "10.87.254.1")}, nil, time.Now())
+		o.fill(&rows, []plan.NodeInfo{nodeInfo}, []*v1alpha1.BGPPeer{bgpPeer("fabric", "10.87.254.1")}, nil, time.Now())
 		if r := rows.rows[0]; r.admitted() != (test.owner == "") || !strings.Contains(r.refusal.Sentence, test.owner) {
 			t.Errorf("%+v: refused: %v", test, r.refusal)
 		}

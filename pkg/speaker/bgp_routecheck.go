@@ -19,80 +19,83 @@ const (
 	routeProbeEvery = time.Second
 	// answersNeeded is how many equal answers make a verdict. A router needs a moment for a new route.
 	answersNeeded = 2
-	// The time until the next question, for a route that a router lacks and for any other.
+	// The time until the next probe, for a route that a router lacks and for any other.
 	recheckMissingAfter = 5 * time.Second
 	recheckPresentAfter = 5 * time.Minute
 )
 
-// routeChecker finds the routes that a router has got and does not use. BGP does not tell. So one node of
-// each router hands the router packets for the VIPs, and listens for ICMP errors.
+// routeChecker finds the routes that a router has received and does not use, for example because of an import
+// filter. BGP does not tell. So one node of each router sends the router probe packets for the VIPs, and listens
+// for ICMP errors.
 type routeChecker struct {
 	mu     sync.Mutex
 	checks map[routeQuery]*routeCheck
 }
 
-// routeQuery asks whether a router has a route. A new session makes new questions.
+// routeQuery asks whether a router has a route to a VIP. A new BGP session makes new queries.
 type routeQuery struct {
 	link              string
 	router, from, vip netip.Addr
 	since             time.Time
 }
 
+// routeCheck is the state of a query.
 type routeCheck struct {
 	lacksRoute   bool
-	lastAnswer   bool // answer
-	equalAnswers int  // answers in a row
+	lastAnswer   bool
+	equalAnswers int // in a row
 	due          time.Time
 }
 
-// scheduleRouteChecks sets the questions: the VIPs that were sent to the routers whose first node this is.
+// scheduleRouteChecks sets the queries: the VIPs that were sent to the routers whose first node by name this is.
 func (r *routing) scheduleRouteChecks(speakers map[string]election.Info) {
-	var questions []routeQuery
+	var queries []routeQuery
 	for _, session := range r.sessions() {
 		link := r.routerLinks[session.Router]
 		if link == "" || session.Problem != "" || hasEarlierNode(speakers, r.config.Node, session.Router) {
 			continue
 		}
-		sessions, own := []model.BGPSession{session}, r.addresses.of(link)
+		sessions := []model.BGPSession{session}
+		own := r.addresses.of(link)
 		for v := range r.routes() {
-			i := slices.IndexFunc(own, func(a netip.Addr) bool { return a.Is4() == v.addr.Is4() })
+			i := slices.IndexFunc(own, func(c netip.Addr) bool { return c.Is4() == v.addr.Is4() })
 			if i >= 0 && session.Carries(v.addr) && v.route.withheld == "" && v.routed &&
 				len(plan.SessionsOf(v.vip.Spec.BGPPeers, sessions)) > 0 {
-				questions = append(questions, routeQuery{link, session.Router, own[i], v.addr, session.Since})
+				queries = append(queries, routeQuery{link, session.Router, own[i], v.addr, session.Since})
 			}
 		}
 	}
-	r.routeChecker.setQueries(questions)
+	r.routeChecker.setQueries(queries)
 }
 
 func hasEarlierNode(speakers map[string]election.Info, self string, router netip.Addr) bool {
-	asks := func(s model.BGPSession) bool { return s.Router == router && s.Sent > 0 }
+	hasRoutes := func(s model.BGPSession) bool { return s.Router == router && s.Sent > 0 }
 	for node, info := range speakers {
-		if node < self && slices.ContainsFunc(info.Sessions, asks) {
+		if node < self && slices.ContainsFunc(info.Sessions, hasRoutes) {
 			return true
 		}
 	}
 	return false
 }
 
-func (a *routeChecker) setQueries(questions []routeQuery) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	before := a.checks
-	a.checks = make(map[routeQuery]*routeCheck, len(questions))
-	for _, q := range questions {
-		a.checks[q] = before[q]
+func (c *routeChecker) setQueries(queries []routeQuery) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	before := c.checks
+	c.checks = make(map[routeQuery]*routeCheck, len(queries))
+	for _, q := range queries {
+		c.checks[q] = before[q]
 		if before[q] == nil {
-			a.checks[q] = &routeCheck{}
+			c.checks[q] = &routeCheck{}
 		}
 	}
 }
 
 // unusedRoutes lists the VIPs for which a router has no route, as many as a heartbeat takes.
-func (a *routeChecker) unusedRoutes(router netip.Addr) (vips []netip.Addr) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for q, v := range a.checks {
+func (c *routeChecker) unusedRoutes(router netip.Addr) (vips []netip.Addr) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for q, v := range c.checks {
 		if v.lacksRoute && q.router == router {
 			vips = append(vips, q.vip)
 		}
@@ -101,8 +104,8 @@ func (a *routeChecker) unusedRoutes(router netip.Addr) (vips []netip.Addr) {
 	return vips[:min(len(vips), publishedWithheld)]
 }
 
-// run asks the routers until the context ends, and calls notify after a new verdict.
-func (a *routeChecker) run(ctx context.Context, network Network, notify func()) {
+// run probes the routers until the context ends, and calls notify after a new verdict.
+func (c *routeChecker) run(ctx context.Context, network Network, notify func()) {
 	ticker := time.NewTicker(routeProbeEvery)
 	defer ticker.Stop()
 	for {
@@ -110,25 +113,25 @@ func (a *routeChecker) run(ctx context.Context, network Network, notify func()) 
 		case <-ctx.Done():
 			return
 		case now := <-ticker.C:
-			if a.probeNext(ctx, network, now) {
+			if c.probeNext(ctx, network, now) {
 				notify()
 			}
 		}
 	}
 }
 
-// probeNext asks the most urgent question, and reports whether its verdict changed. A question that lacks only
-// its last answer comes first, and then one that was never asked.
-func (a *routeChecker) probeNext(ctx context.Context, network Network, now time.Time) (changed bool) {
+// probeNext probes for the most urgent query, and reports whether its verdict changed. A query that lacks only its
+// last answer comes first, and then one that was never probed.
+func (c *routeChecker) probeNext(ctx context.Context, network Network, now time.Time) (changed bool) {
 	var q routeQuery
 	var v *routeCheck
-	a.mu.Lock()
-	for other, w := range a.checks {
+	c.mu.Lock()
+	for other, w := range c.checks {
 		if !w.due.After(now) && (v == nil || w.due.Before(v.due) || w.due.Equal(v.due) && w.equalAnswers > v.equalAnswers) {
 			q, v = other, w
 		}
 	}
-	a.mu.Unlock()
+	c.mu.Unlock()
 	if v == nil {
 		return false
 	}
@@ -136,16 +139,19 @@ func (a *routeChecker) probeNext(ctx context.Context, network Network, now time.
 	if err != nil {
 		klog.FromContext(ctx).V(3).Info("Cannot find out whether a router uses a route", "err", err)
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if lacks != v.lastAnswer {
 		v.lastAnswer, v.equalAnswers = lacks, 0
 	}
-	v.equalAnswers, v.due = v.equalAnswers+1, (time.Time{})
+	v.equalAnswers++
+	v.due = time.Time{}
 	if v.equalAnswers < answersNeeded {
 		return false
 	}
-	changed, v.lacksRoute, v.due = v.lacksRoute != lacks, lacks, now.Add(recheckPresentAfter)
+	changed = v.lacksRoute != lacks
+	v.lacksRoute = lacks
+	v.due = now.Add(recheckPresentAfter)
 	if lacks {
 		v.due = now.Add(recheckMissingAfter)
 	}

@@ -17,14 +17,14 @@ import (
 )
 
 // buildRoutes returns the routes for the VIPs that the kernel serves.
-func (r *routing) buildRoutes(worse int) (routes []bgp.Route) {
+func (r *routing) buildRoutes(penalty int) (routes []bgp.Route) {
 	aggregates := map[netip.Prefix]bgp.Route{}
 	for v := range r.routes() {
-		only, some := r.routersOf(v)
-		if !some || v.route.lacksBackends || !v.routed {
+		only, hasRouter := r.routersOf(v)
+		if !hasRouter || v.route.lacksBackends || !v.routed {
 			continue
 		}
-		single := bgp.Route{VIP: v.addr, Rank: v.route.rank + worse, Communities: v.route.communities, Only: only}
+		single := bgp.Route{VIP: v.addr, Rank: v.route.rank + penalty, Communities: v.route.communities, Only: only}
 		if network := v.route.Aggregate; network.IsValid() {
 			aggregates[network] = mergeIntoAggregate(aggregates[network], single)
 		}
@@ -35,18 +35,18 @@ func (r *routing) buildRoutes(worse int) (routes []bgp.Route) {
 	networks := slices.SortedFunc(maps.Keys(aggregates), netip.Prefix.Compare)
 	r.discardUnusedAddresses(networks)
 	for _, network := range networks {
-		whole := aggregates[network]
-		whole.VIP, whole.Bits = network.Addr(), network.Bits()
-		routes = append(routes, whole)
+		aggregate := aggregates[network]
+		aggregate.VIP, aggregate.Bits = network.Addr(), network.Bits()
+		routes = append(routes, aggregate)
 	}
 	return routes
 }
 
 // mergeIntoAggregate adds a VIP to its aggregate, which has the worst rank of its VIPs, and all their routers and
 // communities.
-func mergeIntoAggregate(whole, part bgp.Route) bgp.Route {
-	if !whole.VIP.IsValid() {
-		return part
+func mergeIntoAggregate(aggregate, single bgp.Route) bgp.Route {
+	if !aggregate.VIP.IsValid() {
+		return single
 	}
 	union := func(a, b string) string {
 		if a == b || a == "" || b == "" {
@@ -54,26 +54,28 @@ func mergeIntoAggregate(whole, part bgp.Route) bgp.Route {
 		}
 		return strings.Join(slices.Compact(slices.Sorted(strings.SplitSeq(a+","+b, ","))), ",")
 	}
-	if whole.Only == "" || part.Only == "" {
-		whole.Only, part.Only = "", ""
+	if aggregate.Only == "" || single.Only == "" {
+		aggregate.Only, single.Only = "", ""
 	}
-	whole.Rank, whole.Only = max(whole.Rank, part.Rank), union(whole.Only, part.Only)
-	whole.Communities = union(whole.Communities, part.Communities)
-	return whole
+	aggregate.Rank = max(aggregate.Rank, single.Rank)
+	aggregate.Only = union(aggregate.Only, single.Only)
+	aggregate.Communities = union(aggregate.Communities, single.Communities)
+	return aggregate
 }
 
 // routersOf returns bgp.Route.Only for a VIP, and false if the node has none of its routers.
-func (r *routing) routersOf(v *row) (only string, some bool) {
-	named, left := v.vip.Spec.BGPPeers, r.withdrawnFrom
+func (r *routing) routersOf(v *row) (only string, hasRouter bool) {
+	named := v.vip.Spec.BGPPeers
+	withdrawn := r.withdrawnFrom
 	if v.route.soleAnnouncer {
-		left = nil
+		withdrawn = nil
 	}
-	if len(named)+len(left) == 0 {
+	if len(named)+len(withdrawn) == 0 {
 		return "", true
 	}
 	var routers []string
 	for _, peer := range r.peers {
-		if (len(named) == 0 || slices.Contains(named, r.peerNames[peer.Router])) && !slices.Contains(left, peer.Router) {
+		if (len(named) == 0 || slices.Contains(named, r.peerNames[peer.Router])) && !slices.Contains(withdrawn, peer.Router) {
 			routers = append(routers, peer.Router.String())
 		}
 	}
@@ -105,7 +107,7 @@ func (r *routing) discardUnusedAddresses(networks []netip.Prefix) {
 }
 
 // fillRouteShapes fills the aggregates, and makes one event for each that cannot be announced.
-func (r *routing) fillRouteShapes(machines []plan.NodeInfo) {
+func (r *routing) fillRouteShapes(nodes []plan.NodeInfo) {
 	var rows []*row
 	var vips []*v1alpha1.VIP
 	warned := map[string]bool{}
@@ -117,7 +119,7 @@ func (r *routing) fillRouteShapes(machines []plan.NodeInfo) {
 			rows, vips = append(rows, v), append(vips, v.vip)
 		}
 	}
-	for i, shape := range plan.RouteShapes(vips, machines, r.listPeers()) {
+	for i, shape := range plan.RouteShapes(vips, nodes, r.listPeers()) {
 		rows[i].route.RouteShape = shape
 		if shape.Problem != nil && !warned[shape.Problem.Error()] {
 			warned[shape.Problem.Error()] = true

@@ -78,7 +78,7 @@ type routing struct {
 	bgp    BGP // empty: no VIP is announced by BGP
 
 	table     *table
-	served    map[string]bool // the column, for the plan
+	served    map[string]bool // the column route.served by name of VIP, for the plan
 	nodeCount int             // in the cluster
 
 	rankPenalty  int // at the last announcement
@@ -108,7 +108,8 @@ func newRouting(config Config, t *table) *routing {
 		statusQueue: newPeerReports(), gateways: &gateways{},
 	}
 	if config.BGP != nil {
-		r.gateways.read, r.addresses.network = config.BGP.Network.DefaultGateways, config.BGP.Network
+		r.gateways.read = config.BGP.Network.DefaultGateways
+		r.addresses.network = config.BGP.Network
 	}
 	if config.BGP != nil && !config.Isolated {
 		r.bgp = *config.BGP
@@ -180,12 +181,15 @@ func (r *routing) planRoutes(nodes *nodes, interfaces []model.Interface, own []n
 // fillRoute decides whether the node announces a VIP, and whether its kernel serves the VIP for routers. A VIP
 // that the node may no longer serve stays for a moment.
 func (r *routing) fillRoute(v *row, now time.Time) {
-	route, admitted := &v.route, v.addr.IsValid() && !v.routeDenied
+	route := &v.route
+	admitted := v.addr.IsValid() && !v.routeDenied
 	route.rank, route.wanted = v.candidacy.Ranks[r.config.Node]
 	route.soleAnnouncer = len(v.candidacy.Ranks) == 1 && !v.vip.Spec.WithdrawWithoutBackends
 	route.wanted = route.wanted && admitted
 	if !route.wanted {
-		route.lacksBackends, route.blocked, route.withheld = false, "", ""
+		route.lacksBackends = false
+		route.blocked = ""
+		route.withheld = ""
 	}
 	switch {
 	case admitted && v.candidacy.Serves(r.config.Node) && !route.lacksBackends:
@@ -219,9 +223,9 @@ func joinCommunities(communities []v1alpha1.Community) string {
 	return strings.Join(texts, ",")
 }
 
-// announce announces exactly the VIPs that the kernel serves. worse is added to the rank of all
+// announce announces exactly the VIPs that the kernel serves. penalty is added to the rank of all
 // routes.
-func (r *routing) announce(ctx context.Context, worse int) {
+func (r *routing) announce(ctx context.Context, penalty int) {
 	if r.bgp.Router == nil || !r.open && len(r.peers) == 0 {
 		return
 	}
@@ -235,8 +239,8 @@ func (r *routing) announce(ctx context.Context, worse int) {
 		}
 		r.open = true
 	}
-	r.rankPenalty = worse
-	routes := r.buildRoutes(worse)
+	r.rankPenalty = penalty
+	routes := r.buildRoutes(penalty)
 	if err := r.bgp.Router.Set(r.node, r.peers, routes); err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot announce all VIPs by BGP, will retry")
 	}
@@ -245,9 +249,9 @@ func (r *routing) announce(ctx context.Context, worse int) {
 }
 
 // withdrawStaleRoutes withdraws the routes that the kernel is about to forget.
-func (r *routing) withdrawStaleRoutes(ctx context.Context, worse int) {
+func (r *routing) withdrawStaleRoutes(ctx context.Context, penalty int) {
 	if r.open && r.table.differs(func(was, now *row) bool { return was.routed && !now.route.served }) {
-		r.announce(ctx, worse)
+		r.announce(ctx, penalty)
 	}
 }
 
@@ -270,7 +274,7 @@ func (r *routing) announces() bool {
 	return r.open && r.anyRoute(func(*row) bool { return true }) != nil
 }
 
-// cutOffPenalty returns the rank of a node that may lack the rest of the cluster, and 0 for any other. If
+// cutOffPenalty returns the rank of a node that may be cut off from the cluster, and 0 for any other. If
 // most nodes are really dead, the others have the same rank, and routers use all of them.
 func cutOffPenalty(status election.Status) int {
 	silent := 0

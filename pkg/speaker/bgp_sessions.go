@@ -121,13 +121,13 @@ type peerReports struct {
 func newPeerReports() *peerReports { return &peerReports{wakeUp: make(chan struct{}, 1)} }
 
 // reportPeers queues the statuses of the BGPPeers.
-func (r *routing) reportPeers(machines []plan.NodeInfo, sessions map[string][]model.BGPSession) {
+func (r *routing) reportPeers(nodes []plan.NodeInfo, sessions map[string][]model.BGPSession) {
 	if r.bgp.Router == nil {
 		return
 	}
 	wanted := map[*v1alpha1.BGPPeer]v1alpha1.BGPPeerStatus{}
 	for _, peer := range r.bgp.Peers.List() {
-		if status := plan.PeerStatus(peer, machines, sessions); status != peer.Status {
+		if status := plan.PeerStatus(peer, nodes, sessions); status != peer.Status {
 			wanted[peer] = status
 		}
 	}
@@ -139,7 +139,7 @@ func (r *routing) reportPeers(machines []plan.NodeInfo, sessions map[string][]mo
 	}
 }
 
-// run watches the BGPPeers, writes their statuses and asks the routers until the context ends.
+// run watches the BGPPeers, writes their statuses and checks the routes of the routers until the context ends.
 func (r *routing) run(ctx context.Context, notify func()) {
 	if r.bgp.Router == nil {
 		return

@@ -59,8 +59,9 @@ func (r *routing) withdrawWithoutGracefulRestart(ctx context.Context) {
 }
 
 // prepareUnknownStop does what suits both a new speaker and a reboot: routers shall keep the routes no longer than
-// their hold time. BFD would notice a loss of power sooner than a new speaker starts. So with BFD routers
-// shall prefer other nodes at once, where connections continue there.
+// their hold time, so the sessions are opened again with a short graceful restart time. BFD would notice a loss of
+// power sooner than a new speaker starts. So with BFD routers shall prefer other nodes at once, if connections
+// continue there.
 func (r *routing) prepareUnknownStop(ctx context.Context) error {
 	bfd := slices.ContainsFunc(r.bgp.Router.Sessions(), func(s bgp.Session) bool { return s.BFDUp })
 	moves := func(v *row) bool { return bfd && plan.ContinuesElsewhere(v.vip) && v.planned().Remarks == "" }
@@ -73,7 +74,8 @@ func (r *routing) prepareUnknownStop(ctx context.Context) error {
 		switch {
 		case v.route.soleAnnouncer && !v.route.Aggregate.IsValid(): // routers have no other node
 		case moves(v) && !fixed[v.route.Aggregate]:
-			v.route.rank, move = v.route.rank+plan.RankStopping, true
+			v.route.rank += plan.RankStopping
+			move = true
 		default:
 			stay = true
 		}

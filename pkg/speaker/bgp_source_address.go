@@ -20,7 +20,8 @@ type addressBook struct {
 
 func (b *addressBook) update(own, known []netip.Addr) {
 	if b.on == nil || !model.Same(b.own, own) || !slices.Equal(b.known, known) {
-		b.own, b.known, b.on = own, known, map[string][]netip.Addr{}
+		b.own, b.known = own, known
+		b.on = map[string][]netip.Addr{}
 	}
 }
 

@@ -18,7 +18,9 @@ const publishedWithheld = 32
 func (r *routing) fillBlocked(outcome datapath.Outcome) (changed bool) {
 	for v := range r.routes() {
 		idle := v.vip.Spec.WithdrawWithoutBackends && !v.planned().HasBackends()
-		changed, v.route.lacksBackends, v.route.blocked = changed || v.route.lacksBackends != idle, idle, ""
+		changed = changed || v.route.lacksBackends != idle
+		v.route.lacksBackends = idle
+		v.route.blocked = ""
 		if err := outcome.Unplaced[v.addr]; err != nil {
 			v.route.blocked = err.Error()
 		} else if v.failure != "" {
@@ -45,17 +47,17 @@ func (r *routing) fillWithheld() {
 func withheldOf(rows []*row) (all []model.VIPProblem) {
 	for _, family := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
 		var list []model.VIPProblem
-		some := false // routes are announced
+		announcesAny := false // routes are announced
 		for _, r := range rows {
 			switch {
 			case !r.route.wanted || r.addr.Is4() != family.Is4():
 			case r.route.withheld == "":
-				some = true
+				announcesAny = true
 			default:
 				list = append(list, model.VIPProblem{VIP: r.addr, Reason: r.route.withheld})
 			}
 		}
-		if len(list) > publishedWithheld && !some {
+		if len(list) > publishedWithheld && !announcesAny {
 			list = []model.VIPProblem{{VIP: family, Reason: list[0].Reason}}
 		}
 		all = append(all, list[:min(len(list), publishedWithheld)]...)

@@ -8,8 +8,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// A VIP waits for a resting node to be called and to come: at most keepCandidatesFor with its last candidates, and
-// at most placeWithin without a first holder.
+// A VIP waits for a resting node to get on the roster and to join the election: at most keepCandidatesFor with its
+// last candidates, and at most placeWithin without a first holder.
 const keepCandidatesFor, placeWithin = joinTimeout + 5*time.Second, 5 * time.Second
 
 // noCandidates is the candidacy of all VIPs for a resting speaker.
@@ -20,7 +20,8 @@ var noCandidates = &plan.Candidacy{}
 func (s *Speaker) fillCandidates(vips []*v1alpha1.VIP, status election.Status, now time.Time) {
 	if status.Resting {
 		for _, r := range s.table.all() {
-			r.candidacy, r.awaits = nil, (restingWait{})
+			r.candidacy = nil
+			r.awaits = restingWait{}
 			if r.admitted() {
 				r.candidacy = noCandidates
 			}

@@ -32,7 +32,7 @@ type deadNodes struct {
 	hosts   map[string]int // number of VIPs for each of plan.VIPPlan.Hosts
 	watched map[string][]netip.Addr
 	result  *nodeping.Result
-	byHost  map[string]string // see planRoutes.Snapshot.DeadNodes
+	byHost  map[string]string // see plan.Snapshot.DeadNodes
 	// reported has the dead nodes with backends of VIPs that this node reports, sorted.
 	reported []string
 	first    bool // isFirstLiving at the last report
@@ -43,7 +43,7 @@ func newDeadNodes(config Config) *deadNodes {
 }
 
 // readPings takes over the result of the pings.
-func (d *deadNodes) readPings(ctx context.Context, machines []plan.NodeInfo) {
+func (d *deadNodes) readPings(ctx context.Context, nodeInfos []plan.NodeInfo) {
 	if d.config.Pinger == nil || d.config.Pinger.Result() == d.result {
 		return
 	}
@@ -57,16 +57,16 @@ func (d *deadNodes) readPings(ctx context.Context, machines []plan.NodeInfo) {
 	d.byHost = map[string]string{}
 	for _, node := range d.result.Dead {
 		d.byHost[node] = node
-		if i, found := findNode(machines, node); found {
-			for _, addr := range machines[i].Addresses {
+		if i, found := findNode(nodeInfos, node); found {
+			for _, addr := range nodeInfos[i].Addresses {
 				d.byHost[addr.String()] = node
 			}
 		}
 	}
 }
 
-func findNode(machines []plan.NodeInfo, node string) (int, bool) {
-	return slices.BinarySearchFunc(machines, node, func(m plan.NodeInfo, node string) int { return strings.Compare(m.Name, node) })
+func findNode(nodeInfos []plan.NodeInfo, node string) (int, bool) {
+	return slices.BinarySearchFunc(nodeInfos, node, func(m plan.NodeInfo, node string) int { return strings.Compare(m.Name, node) })
 }
 
 // updatePingTargets chooses the nodes to ping, according to the changed plans.
@@ -104,20 +104,20 @@ func (d *deadNodes) updatePingTargets(changed changes, all *nodes) {
 
 // chooseNodesToPing returns the other nodes with backends, and the witnesses. These follow this node by name, so that
 // no node is the witness of all.
-func (d *deadNodes) chooseNodesToPing(machines []plan.NodeInfo) map[string][]netip.Addr {
-	self, _ := findNode(machines, d.config.Node)
+func (d *deadNodes) chooseNodesToPing(nodeInfos []plan.NodeInfo) map[string][]netip.Addr {
+	self, _ := findNode(nodeInfos, d.config.Node)
 	chosen, needed := map[string][]netip.Addr{}, false
-	for i := range machines {
-		machine := &machines[(self+i)%len(machines)]
-		hasBackends := d.hosts[machine.Name] > 0 ||
-			slices.ContainsFunc(machine.Addresses, func(addr netip.Addr) bool { return d.hosts[addr.String()] > 0 })
-		if machine.Name == d.config.Node || !hasBackends && (!machine.Ready || len(chosen) >= witnesses) {
+	for i := range nodeInfos {
+		nodeInfo := &nodeInfos[(self+i)%len(nodeInfos)]
+		hasBackends := d.hosts[nodeInfo.Name] > 0 ||
+			slices.ContainsFunc(nodeInfo.Addresses, func(addr netip.Addr) bool { return d.hosts[addr.String()] > 0 })
+		if nodeInfo.Name == d.config.Node || !hasBackends && (!nodeInfo.Ready || len(chosen) >= witnesses) {
 			continue
 		}
-		addresses := slices.DeleteFunc([]netip.Addr{machine.Address(true), machine.Address(false)},
+		addresses := slices.DeleteFunc([]netip.Addr{nodeInfo.Address(true), nodeInfo.Address(false)},
 			func(addr netip.Addr) bool { return !addr.IsValid() })
 		if len(addresses) > 0 {
-			chosen[machine.Name] = addresses
+			chosen[nodeInfo.Name] = addresses
 			needed = needed || hasBackends
 		}
 	}
@@ -141,12 +141,12 @@ func (d *deadNodes) report(changed changes, rows []*row, speakers map[string]ele
 		}
 	}
 	for _, node := range d.config.Cluster.Nodes() {
-		_, told := slices.BinarySearch(d.reported, node.Name)
+		_, reported := slices.BinarySearch(d.reported, node.Name)
 		switch {
-		case dead[node.Name] && !told:
+		case dead[node.Name] && !reported:
 			d.config.Recorder.Event(node, corev1.EventTypeWarning, reasonNodeDead,
 				"node "+d.config.Node+": "+reason.DeadNode.For(node.Name).String())
-		case told && !dead[node.Name] && d.answersPings(node.Name):
+		case reported && !dead[node.Name] && d.answersPings(node.Name):
 			d.config.Recorder.Event(node, corev1.EventTypeNormal, reasonNodeAlive,
 				"node "+d.config.Node+": node "+node.Name+" answers again, and its backends get connections")
 		}
@@ -155,7 +155,7 @@ func (d *deadNodes) report(changed changes, rows []*row, speakers map[string]ele
 }
 
 // isFirstLiving reports whether nodes are dead, and among them all whose names sort before this one. The
-// first speaker reports the VIPs by BGP, and keeps that office for half a minute after its death.
+// first speaker reports the VIPs by BGP, and keeps that duty for half a minute after its death.
 func (d *deadNodes) isFirstLiving(speakers map[string]election.Info) bool {
 	if len(d.byHost) == 0 {
 		return false
@@ -172,7 +172,7 @@ func (d *deadNodes) answersPings(node string) bool {
 	return d.watched[node] != nil && !slices.Contains(d.result.Dead, node) && !slices.Contains(d.result.Unknown, node)
 }
 
-// deadBackends returns the backends on dead nodes, if it is this node's job to tell.
+// deadBackends returns the VIP's backends on dead nodes, if this node is the one that reports them.
 func (r *row) deadBackends(firstLiving bool) []model.DeadBackend {
 	if r.reportsBackends || r.reports || firstLiving && r.routed {
 		return r.planned().Dead

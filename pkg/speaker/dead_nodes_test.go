@@ -12,9 +12,9 @@ import (
 )
 
 func TestASpeakerPingsTheNodesOfBackendsAndAFewWitnesses(t *testing.T) {
-	var machines []plan.NodeInfo
+	var nodes []plan.NodeInfo
 	for i := range 1000 {
-		machines = append(machines, plan.NodeInfo{
+		nodes = append(nodes, plan.NodeInfo{
 			Name: fmt.Sprintf("n%03d", i), Ready: i != 998, Addresses: []netip.Addr{netip.MustParseAddr(fmt.Sprint("fd00::", i))},
 		})
 	}
@@ -27,7 +27,7 @@ func TestASpeakerPingsTheNodesOfBackendsAndAFewWitnesses(t *testing.T) {
 		for host := range strings.FieldsSeq(hosts) {
 			d.hosts[host] = 1
 		}
-		if got := strings.Join(slices.Sorted(maps.Keys(d.chooseNodesToPing(machines))), " "); got != want {
+		if got := strings.Join(slices.Sorted(maps.Keys(d.chooseNodesToPing(nodes))), " "); got != want {
 			t.Errorf("with backends on %q the speaker pings %q, want %q", hosts, got, want)
 		}
 	}

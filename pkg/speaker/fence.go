@@ -49,12 +49,12 @@ func (s *Speaker) publishHeld(bindings []model.Binding, leaving []string) {
 	s.announceable.Store(&vipSet{bindings: bindings, leaving: leaving, addrs: addrs})
 }
 
-// HandleAddressClaim processes a sighting of the announcer: another host used or probed an address of
-// this node. HandleAddressClaim does not block.
-func (s *Speaker) HandleAddressClaim(sighting model.AddressClaim) {
-	s.lanConflicts.HandleAddressClaim(sighting)
-	if !sighting.Probing {
-		s.elector.HeardAnnouncement(viprequest.VIPName(sighting.Addr), sighting.MAC)
+// HandleAddressClaim processes an ARP or NDP packet in which another host used or probed an address of this node.
+// It does not block.
+func (s *Speaker) HandleAddressClaim(claim model.AddressClaim) {
+	s.lanConflicts.HandleAddressClaim(claim)
+	if !claim.Probing {
+		s.elector.HeardAnnouncement(viprequest.VIPName(claim.Addr), claim.MAC)
 	}
 }
 

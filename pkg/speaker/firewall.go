@@ -45,19 +45,20 @@ func (f *firewalls) report(ctx context.Context, node *corev1.Node, recorder Reco
 	if f.dropChains == nil {
 		return false
 	}
-	droppers, err := f.dropChains(ctx)
+	chains, err := f.dropChains(ctx)
 	if err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot read the firewall chains of this node")
 		return false
 	}
-	before, names := f.chains(), []string(nil)
-	for _, dropper := range droppers {
-		name := dropper.String()
+	before := f.chains()
+	var names []string
+	for _, chain := range chains {
+		name := chain.String()
 		names = append(names, name)
 		if !slices.Contains(before, name) {
 			recorder.Event(node, corev1.EventTypeWarning, reasonInputFirewall, "node "+node.Name+
 				": the firewall in "+name+" drops packets that no rule accepts. VIPs on this node answer only "+
-				"if a rule accepts their packets: "+dropper.AcceptVIPs())
+				"if a rule accepts their packets: "+chain.AcceptVIPs())
 		}
 	}
 	f.reported.Store(&names)

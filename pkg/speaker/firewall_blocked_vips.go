@@ -10,14 +10,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// maxBlockedVIPs limits the VIPs with a rule of a firewall in a heartbeat.
+// maxBlockedVIPs limits how many VIPs a heartbeat lists as blocked by a firewall rule.
 const maxBlockedVIPs = 8
 
 // readBlockedVIPs finds the rules of firewalls against single VIPs that this node serves, or may serve next.
 func (s *Speaker) readBlockedVIPs(ctx context.Context) {
 	var vips []netip.Addr
 	for _, r := range s.table.published() {
-		if part := r.planned(); part.State != nil && !part.IsBackendOnly() {
+		if vipPlan := r.planned(); vipPlan.State != nil && !vipPlan.IsBackendOnly() {
 			vips = append(vips, r.addr)
 		}
 	}

@@ -6,8 +6,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// reannounce announces VIPs at once on interfaces that came up or changed their MAC address.
-// Otherwise the VIPs would wait for the announcer's next refresh, up to 30 s.
+// reannounce sends gratuitous ARP and unsolicited neighbor advertisements at once for the VIPs on interfaces that
+// came up or changed their MAC address. Otherwise the VIPs would wait for the announcer's next refresh, up to 30
+// s.
 func (s *Speaker) reannounce(now []model.Interface) {
 	for _, item := range now {
 		known := slices.ContainsFunc(s.interfaces, func(before model.Interface) bool {

@@ -29,7 +29,7 @@ type checks struct {
 	recorder Recorder
 	targets  map[model.Target]int // number of backends for each target
 	pods     *podChecks
-	// down and excused are those of plan.Snapshot.
+	// down and excused become plan.Snapshot.Down and plan.Snapshot.Excused.
 	down, excused map[model.Target]bool
 }
 
@@ -40,8 +40,8 @@ func newChecks(config Config, checker Checker) *checks {
 // update starts and stops health checks according to the changed plans.
 func (c *checks) update(changed changes) {
 	wanted := map[model.Target]bool{}
-	count := func(part *plan.VIPPlan, by int) {
-		for _, item := range part.Checked {
+	count := func(vipPlan *plan.VIPPlan, by int) {
+		for _, item := range vipPlan.Checked {
 			c.targets[item.Target] += by
 			c.pods.count(item, by)
 			wanted[item.Target] = true

@@ -9,14 +9,14 @@ import (
 // little garbage, so collecting early costs little. Go's default of 100 would double the heap on most nodes.
 const restingGCPercent, defaultGCPercent = 15, 100
 
-// FitHeap sets the garbage collector of the process for a rest, or for its end, unless GOGC is set. It is
+// FitHeap sets the garbage collector of the process for a speaker that begins or ends to rest, unless GOGC is set. It is
 // the Config.RestChanged of a program with one speaker.
 func FitHeap(resting bool) {
 	switch {
 	case os.Getenv("GOGC") != "":
 	case resting:
 		debug.SetGCPercent(restingGCPercent)
-		debug.FreeOSMemory() // of the first lists, or of the election
+		debug.FreeOSMemory() // the garbage of the first lists from the API server, or of the election
 	default:
 		debug.SetGCPercent(defaultGCPercent)
 	}

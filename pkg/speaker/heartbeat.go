@@ -43,7 +43,8 @@ func (s *Speaker) startHeartbeat() {
 // sendHeartbeat tells the election and the other speakers about the node after an Apply. A list of the
 // last heartbeat stays unless its column has changed, or redo is set.
 func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Outcome) {
-	last, rows := s.info, s.table.published()
+	last := s.info
+	rows := s.table.published()
 	if redo || changed.touch(func(was, now *row) bool { return was.bound != now.bound }) {
 		names := make(map[string]bool, len(outcome.Bound))
 		for _, binding := range outcome.Bound {
@@ -71,8 +72,12 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	if outcome.PolicyBypass != nil {
 		info.PolicyBypass = outcome.PolicyBypass.Error()
 	}
-	info.Version, info.Firewalls, info.NoRelay = s.config.Version, s.firewalls.published(), s.relay.problem
-	info.MissingModule, info.ProxyUsesIPVS, info.Isolated = s.lastMissingModule(), s.proxyUsesIPVS, s.config.Isolated
+	info.Version = s.config.Version
+	info.Firewalls = s.firewalls.published()
+	info.NoRelay = s.relay.problem
+	info.MissingModule = s.lastMissingModule()
+	info.ProxyUsesIPVS = s.proxyUsesIPVS
+	info.Isolated = s.config.Isolated
 	info.BlockedVIPs = s.publishedBlockedVIPs()
 	info.DeadNodes = s.deadNodes.reported[:min(len(s.deadNodes.reported), publishedDeadNodes)]
 	if s.config.Liveness != nil {
@@ -92,32 +97,34 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 // describePods fills in the verdicts on the node's own pods, and the addresses that pods see.
 func (s *Speaker) describePods(info *election.Info) {
 	checks, again := s.checks.pods.describe(s.checks.checker.Down(), s.config.Clock())
-	info.PodChecks, info.SourceIPs = checks, s.sourceIPs.published(s.own)
+	info.PodChecks = checks
+	info.SourceIPs = s.sourceIPs.published(s.own)
 	s.replanIn(again)
 }
 
-// backendsUnreachable reports whether all backends of the VIP fail their checks from this node, or need a relay that it lacks.
+// backendsUnreachable reports whether all backends of the VIP fail their checks from this node, or need a
+// PROXY protocol relay that it lacks.
 func (r *row) backendsUnreachable() bool {
 	checked := r.planned().Checked
 	return r.planned().NoRelay != "" || len(checked) > 0 && !slices.ContainsFunc(checked, func(b plan.CheckedBackend) bool { return !b.Down })
 }
 
 // findingsOf lists what only this node knows about its VIPs: see election.Info.
-func findingsOf(rows []*row) (unfit []string, causes []model.VIPProblem, unreached []string) {
+func findingsOf(rows []*row) (failed []string, causes []model.VIPProblem, unreachable []string) {
 	for _, r := range rows {
 		if r.backendsUnreachable() {
-			unreached = append(unreached, r.vip.Name)
+			unreachable = append(unreachable, r.vip.Name)
 		}
 		if !r.cannotServe.Found() {
 			continue
 		}
-		unfit = append(unfit, r.vip.Name)
+		failed = append(failed, r.vip.Name)
 		if len(causes) < publishedCauses {
 			text := r.cannotServe.String()
 			causes = append(causes, model.VIPProblem{VIP: r.addr, Reason: strings.ToValidUTF8(text[:min(len(text), causeBytes)], "")})
 		}
 	}
-	return unfit, causes, unreached
+	return failed, causes, unreachable
 }
 
 // interfacesFor returns the interfaces that can hold a VIP: interfaces that a VIP names, and interfaces

@@ -14,8 +14,8 @@ import (
 // reasonHostPort is the reason of the events of warnOfHostPorts.
 const reasonHostPort = "HostPort"
 
-// warnOfHostPorts makes an event for each delegated frontend that this node serves, and that has no way past a
-// host port.
+// warnOfHostPorts makes an event for each service proxy frontend that this node serves, if a hostPort of a pod
+// takes its packets and there is no node port to redirect them to.
 func (s *Speaker) warnOfHostPorts(outcome datapath.Outcome) {
 	blocked := map[model.Frontend]bool{}
 	for _, d := range outcome.Table.HostPortRedirects {

@@ -44,8 +44,7 @@ type Elector interface {
 	SetInfo(info election.Info)
 	// SetBound passes the names of the bound VIPs.
 	SetBound(vips map[string]bool)
-	// RightUntil returns when the right to announce VIPs ends, unless the elector prolongs the
-	// right.
+	// RightUntil returns when the permit to announce VIPs ends, unless the elector prolongs it.
 	RightUntil() election.Instant
 	// Holders lists the last known holders of a VIP. Names may repeat or be empty.
 	Holders(vip string) []string

@@ -28,7 +28,8 @@ func (s *Speaker) warnOfKubelet(bound []model.Binding) {
 	message := fmt.Sprintf("kubelet and kubeadm on node %s would take this VIP for the node's address: "+
 		"start kubelet with --node-ip, and kubeadm with an advertiseAddress", s.config.Node)
 	if alone := aloneBesideCalico(bound, s.interfaces); !mistaken.IsValid() && alone.Addr.IsValid() {
-		mistaken, message = alone.Addr, fmt.Sprintf("Calico on node %s may take this VIP for the node's address, "+
+		mistaken = alone.Addr
+		message = fmt.Sprintf("Calico on node %s may take this VIP for the node's address, "+
 			"because interface %s has no IPv4 network: give the interface an address, or set Calico's "+
 			"IP_AUTODETECTION_METHOD=kubernetes-internal-ip", s.config.Node, alone.Interface)
 	}
@@ -48,8 +49,8 @@ func (s *Speaker) warnOfCalico(outcome datapath.Outcome) {
 		return
 	}
 	addresses := slices.Clone(outcome.Routed)
-	for _, receiver := range outcome.Table.VIPs.DSRBackends() {
-		addresses = append(addresses, receiver.Addr)
+	for _, backend := range outcome.Table.VIPs.DSRBackends() {
+		addresses = append(addresses, backend.Addr)
 	}
 	addr := firstInNetworkOf(s.interfaces, addresses)
 	if !addr.IsValid() {
@@ -81,7 +82,8 @@ func firstInNetworkOf(interfaces []model.Interface, addresses []netip.Addr) neti
 // aloneBesideCalico returns an IPv4 VIP on an interface without an IPv4 network, if the node has pods of
 // Calico. Calico takes the first address of the newest interface that has one.
 func aloneBesideCalico(bound []model.Binding, interfaces []model.Interface) model.Binding {
-	calico, bare := false, map[string]bool{}
+	calico := false
+	bare := map[string]bool{}
 	for _, item := range interfaces {
 		calico = calico || isOfCalico(item)
 		bare[item.Name] = !slices.ContainsFunc(item.Prefixes, func(p netip.Prefix) bool { return p.Addr().Is4() })

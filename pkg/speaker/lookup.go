@@ -44,22 +44,26 @@ func (s *Speaker) Verdict(vip string) (verdict reason.Finding, refused bool) {
 // Backends describes the backends of a VIP from the view of this node: "ready/all", with the
 // reason for the first backend that is down. The result is empty for an unknown VIP.
 func (s *Speaker) Backends(vip string) string {
-	part := s.table.find(vip).vipPlan
-	if part == nil {
+	vipPlan := s.table.find(vip).vipPlan
+	if vipPlan == nil {
 		return ""
 	}
-	for _, item := range part.Checked {
+	for _, item := range vipPlan.Checked {
 		if item.Down {
-			return fmt.Sprintf("%s: %s: %s", part.Backends, describeBackend(item),
+			return fmt.Sprintf("%s: %s: %s", vipPlan.Backends, describeBackend(item),
 				s.checks.checker.Verdict(item.Target).Reason)
 		}
 	}
-	return part.Backends.String()
+	return vipPlan.Backends.String()
 }
 
 // Route returns the routers to which this node announces a VIP, and what keeps the route from others.
 func (s *Speaker) Route(vip *v1alpha1.VIP) (routers []string, problems string) {
-	r, sessions := s.table.find(vip.Name), *cmp.Or(s.sessions.Load(), new([]model.BGPSession))
+	r := s.table.find(vip.Name)
+	var sessions []model.BGPSession
+	if last := s.sessions.Load(); last != nil {
+		sessions = *last
+	}
 	routers, why := plan.RoutersFor(r.addr, vip.Spec.BGPPeers, sessions,
 		[]model.VIPProblem{{VIP: r.addr, Reason: cmp.Or(r.cannotServe.String(), r.route.withheld)}})
 	if r == noRow {

@@ -20,11 +20,11 @@ type ownAddresses struct {
 }
 
 // fill fills the column refusal, and returns when to call it again even if nothing changed, or 0.
-// A resting speaker lacks the heartbeats, and passes the roster.
+// A resting speaker lacks the heartbeats, so it passes the roster, which lists the refused VIPs.
 func (o *ownAddresses) fill(
-	t *table, machines []plan.NodeInfo, peers []*v1alpha1.BGPPeer, roster *election.Roster, now time.Time,
+	t *table, nodes []plan.NodeInfo, peers []*v1alpha1.BGPPeer, roster *election.Roster, now time.Time,
 ) time.Duration {
-	changed, again := o.nodes.See(machines, peers, now)
+	changed, again := o.nodes.See(nodes, peers, now)
 	for was, r := range t.all() {
 		if !changed && !t.redo && was.vip == r.vip {
 			continue

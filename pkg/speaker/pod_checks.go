@@ -40,7 +40,7 @@ type podPlace struct {
 type podFailure struct {
 	since   election.Instant
 	excused bool
-	// unreportedSince is when the pod's node stopped telling verdicts, or 0.
+	// unreportedSince is when the pod's node stopped publishing verdicts, or 0.
 	unreportedSince election.Instant
 }
 
@@ -110,7 +110,8 @@ func (p *podChecks) excuse(
 	down map[model.Target]bool, status election.Status, dead map[string]string, now election.Instant,
 ) (excused map[model.Target]bool, again time.Duration) {
 	last := p.failures
-	p.failures, excused = map[model.Target]podFailure{}, map[model.Target]bool{}
+	p.failures = map[model.Target]podFailure{}
+	excused = map[model.Target]bool{}
 	for target := range down {
 		node := p.others[target].node
 		if node == "" {
@@ -130,7 +131,8 @@ func (p *podChecks) excuse(
 	return excused, again
 }
 
-// hasUnjudged reports whether the last plan has made a failed target the business of another node.
+// hasUnjudged reports whether a failed target has become a pod of another node with the last plan, so that excuse
+// must run again.
 func (p *podChecks) hasUnjudged(down map[model.Target]bool) bool {
 	for target := range down {
 		if _, judged := p.failures[target]; !judged && p.others[target].node != "" {
@@ -163,8 +165,8 @@ func (f *podFailure) updateExcuse(pod netip.AddrPort, node string, status electi
 	return lasts
 }
 
-// podChecksOf returns the verdicts of a node's speaker, or nil, and for how long they count without news of it.
-// A resting speaker sends no news.
+// podChecksOf returns the verdicts of a node's speaker, or nil, and for how long they count without a new heartbeat.
+// A resting speaker renews none.
 func podChecksOf(node string, status election.Status) (*model.PodChecks, time.Duration) {
 	info := status.Reported[node]
 	if info.Resting {

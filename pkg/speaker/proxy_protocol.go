@@ -13,28 +13,29 @@ import (
 )
 
 // ProxyRelay is the node's relay for the PROXY protocol: see proxyproto.Watcher. It must call Notify when the result of
-// Lack changes.
+// Problem changes.
 type ProxyRelay interface {
 	Run(context.Context)
 	SetServices(model.RelayServices)
 	Problem() model.RelayProblem
 }
 
-// peersReportWithin is the time in which the other speakers tell that they lack a relay, too.
+// peersReportWithin is the time in which the other speakers report that they lack a relay, too.
 const peersReportWithin = 2 * time.Second
 
 // relayState is what the speaker knows about the relay of its node.
 type relayState struct {
 	needed bool
 	since  time.Time // zero if the relay was needed from the start
-	// candidacyProblem is the lack that counts against this node as a candidate. At first the node does not know that
-	// others have a relay, and moves no VIP there.
+	// problem says why the node has no working relay. candidacyProblem is the one that counts against this node as a
+	// candidate. It is empty at first: the node does not know yet that others have a relay, and moves no VIP there.
 	problem, candidacyProblem model.RelayProblem
 }
 
 // readRelay finds out whether the node lacks a relay that a VIP needs.
 func (s *Speaker) readRelay() {
-	watcher, r := s.config.ProxyRelay, &s.relay
+	watcher := s.config.ProxyRelay
+	r := &s.relay
 	needs := func(r *row) bool { return r.vip != nil && plan.NeedsRelay(r.vip) }
 	if s.table.differs(func(was, now *row) bool { return was.vip != now.vip && (needs(was) || needs(now)) }) {
 		services := plan.RelayServices(s.cluster.VIPs())
@@ -99,7 +100,8 @@ func (m *relayMetrics) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (m *relayMetrics) Collect(ch chan<- prometheus.Metric) {
-	all, up := m.watcher.Counts(), 0.0
+	all := m.watcher.Counts()
+	up := 0.0
 	if len(all) == 0 {
 		return
 	}

@@ -19,7 +19,8 @@ import (
 // reconcile fills the table from the current cluster, and applies the plan once. Only datapath.Apply
 // changes the kernel.
 func (s *Speaker) reconcile(ctx context.Context) error {
-	started, t := time.Now(), &s.table
+	started := time.Now()
+	t := &s.table
 	if err := s.readInterfaces(); err != nil {
 		return err
 	}
@@ -33,7 +34,8 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	if status.Resting != s.role.resting && s.config.RestChanged != nil {
 		defer s.config.RestChanged(status.Resting)
 	}
-	settled, vips := s.beginTable(status), t.admitted()
+	settled := s.beginTable(status)
+	vips := t.admitted()
 	s.fillCandidates(vips, status, started)
 	s.sendCandidates(status)
 	s.probeNewVIPsEarly(status)
@@ -48,18 +50,19 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	s.deadNodes.readPings(ctx, s.nodes.all)
 	s.readChecks(status)
 	result := s.planner.Node(s.snapshot(vips))
-	fillAdmitted(t, result.VIPPlans, func(r *row, part *plan.VIPPlan) { r.vipPlan = part })
+	fillAdmitted(t, result.VIPPlans, func(r *row, vipPlan *plan.VIPPlan) { r.vipPlan = vipPlan })
 	s.replanIn(result.ReplanAfter)
 	admitted, err := s.lanConflicts.Admit(vips, result.State.Bindings)
 	if err != nil {
 		return err
 	}
-	result.State.Bindings, result.State.TunnelMTU = admitted, s.tunnelMTU()
+	result.State.Bindings = admitted
+	result.State.TunnelMTU = s.tunnelMTU()
 	result.State.KubeProxyIPVSFrontends = s.kubeProxyIPVSFrontends()
 	s.publishHeld(result.State.Bindings, status.Leaving)
 	s.routing.withdrawStaleRoutes(ctx, cutOffPenalty(status))
 
-	// What has it got?
+	// Apply the plan, and record what the kernel has now.
 	outcome, err := s.datapath.Apply(ctx, result.State, status.Settled)
 	wake(s.flushNow)
 	s.replanIn(outcome.ReapplyAfter)
@@ -76,11 +79,11 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	return err
 }
 
-// electionRole is the speaker's part in the election.
+// electionRole is the speaker's role in the election.
 type electionRole struct {
 	settled, resting bool // see election.Status
 	stint            int
-	first            bool             // see office
+	first            bool             // see clusterDuties
 	roster           *election.Roster // only while the speaker rests
 }
 
@@ -100,7 +103,8 @@ func (s *Speaker) beginTable(status election.Status) (settled bool) {
 	t := &s.table
 	t.begin(s.cluster.VIPs())
 	now := electionRoleOf(status, s.config.Node)
-	t.redo, s.role = t.redo || s.role != now, now
+	t.redo = t.redo || s.role != now
+	s.role = now
 	s.readRelay()
 	s.readNodes(status)
 	s.lanConflicts.UpdateNodes(status)
@@ -114,18 +118,21 @@ func (s *Speaker) beginTable(status election.Status) (settled bool) {
 
 // fillKernel fills the columns of the kernel, and that of conflicts.
 func (s *Speaker) fillKernel(outcome datapath.Outcome) {
-	t, rivals := &s.table, s.lanConflicts.Findings()
+	t := &s.table
+	conflicts := s.lanConflicts.Findings()
 	fillByAddress(t, outcome.Routed, func(addr netip.Addr) netip.Addr { return addr },
 		func(r *row, addr netip.Addr) { r.routed = addr.IsValid() })
 	fillByAddress(t, outcome.Bound, func(b model.Binding) netip.Addr { return b.Addr }, func(r *row, b model.Binding) {
-		r.bound, r.failure, r.cannotServe = b.Interface, "", reason.Finding{}
+		r.bound = b.Interface
+		r.failure = ""
+		r.cannotServe = reason.Finding{}
 		if err := outcome.Failed[r.addr]; err != nil {
 			r.failure = err.Error()
 			if r.bound == "" {
 				r.cannotServe = reason.Refused.For(err)
 			}
 		}
-		r.conflict = rivals[r.addr]
+		r.conflict = conflicts[r.addr]
 		if !r.conflict.Found() {
 			r.conflict = s.bgpConflicts.Finding(r.addr)
 		}
@@ -151,8 +158,11 @@ func (s *Speaker) publishChanges(ctx context.Context, outcome datapath.Outcome, 
 	s.warnOfHostPorts(outcome)
 	s.warnOfCalico(outcome)
 	s.routing.reportSessionChanges()
-	known := &clusterView{s.config.Node, s.elector, s.cluster, &s.table, s.nodes.all, status.Speakers}
-	s.shareOutcome(outcome, known, status.Settled)
+	view := &clusterView{
+		self: s.config.Node, elector: s.elector, cluster: s.cluster, table: &s.table,
+		nodes: s.nodes.all, speakers: status.Speakers,
+	}
+	s.shareOutcome(outcome, view, status.Settled)
 	s.sendHeartbeat(changed, redo, outcome)
 	s.roster.setInputs(s.nodes.all, s.table.published(), status)
 	s.reporter.report(changed)

@@ -65,39 +65,39 @@ func newRepairReporter(config Config, nodes func() []*corev1.Node) *repairReport
 	return &repairReporter{config: config, nodes: nodes, lastEvent: map[datapath.Layer]time.Time{}}
 }
 
-func (b *repairReporter) report(ctx context.Context, repairs datapath.Repairs) {
+func (r *repairReporter) report(ctx context.Context, repairs datapath.Repairs) {
 	for _, layer := range datapath.Layers {
 		repair, repaired := repairs[layer]
 		if !repaired {
 			continue
 		}
-		b.config.Metrics.repairs.WithLabelValues(string(layer)).Inc()
-		remedy := b.remedy(layer)
+		r.config.Metrics.repairs.WithLabelValues(string(layer)).Inc()
+		remedy := r.remedy(layer)
 		klog.FromContext(ctx).
 			Info("Repaired kernel state that another program changed", "layer", layer,
 				"repairs", repair.Count, "first", repair.Example, "remedy", remedy)
-		if b.eventDue(layer) {
-			b.config.Recorder.Event(b.node(), corev1.EventTypeWarning, reasonRepaired,
-				"node "+b.config.Node+": "+remedy)
+		if r.eventDue(layer) {
+			r.config.Recorder.Event(r.node(), corev1.EventTypeWarning, reasonRepaired,
+				"node "+r.config.Node+": "+remedy)
 		}
 	}
 }
 
 // eventDue reports whether a new event about a layer is due.
-func (b *repairReporter) eventDue(layer datapath.Layer) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (r *repairReporter) eventDue(layer datapath.Layer) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	now := time.Now()
-	if last, reported := b.lastEvent[layer]; reported && now.Sub(last) < repairEventEvery {
+	if last, reported := r.lastEvent[layer]; reported && now.Sub(last) < repairEventEvery {
 		return false
 	}
-	b.lastEvent[layer] = now
+	r.lastEvent[layer] = now
 	return true
 }
 
-func (b *repairReporter) remedy(layer datapath.Layer) string {
+func (r *repairReporter) remedy(layer datapath.Layer) string {
 	if layer == datapath.LayerIPVS {
-		interfaces, err := b.config.Kernel.Addresses.Interfaces()
+		interfaces, err := r.config.Kernel.Addresses.Interfaces()
 		if err == nil && hasKubeProxyDevice(interfaces) {
 			return remedyKubeProxy
 		}
@@ -106,13 +106,13 @@ func (b *repairReporter) remedy(layer datapath.Layer) string {
 }
 
 // node returns the speaker's Node, or an object with only the name if the Node is unknown.
-func (b *repairReporter) node() *corev1.Node {
-	for _, node := range b.nodes() {
-		if node.Name == b.config.Node {
+func (r *repairReporter) node() *corev1.Node {
+	for _, node := range r.nodes() {
+		if node.Name == r.config.Node {
 			return node
 		}
 	}
-	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: b.config.Node}}
+	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: r.config.Node}}
 }
 
 // watchKernel checks regularly whether other programs changed the kernel state, and starts a
@@ -172,7 +172,7 @@ func (s *Speaker) resync(ctx context.Context) {
 }
 
 // invalidateLayer makes the next Apply read and repair a damaged layer. "" has no effect. A program
-// that changed the nftables table may have changed every layer, so the speaker then doubts all
+// that changed the nftables table may have changed every layer, so the speaker then invalidates all
 // layers. After a change of IPVS alone the speaker does not read the nftables table, because
 // reading a large table takes long.
 func (s *Speaker) invalidateLayer(damaged datapath.Layer) {

@@ -16,13 +16,14 @@ import (
 )
 
 const (
-	// rosterEvery is how often a speaker looks whether it leads, and whether the called nodes have come.
-	// rosterPause is the shortest time between two rosters. Each goes to all nodes.
+	// rosterEvery is how often a speaker checks whether it leads, and whether the nodes on the roster have joined.
+	// rosterPause is the shortest time between two rosters, because each goes to all nodes.
 	rosterEvery, rosterPause = time.Second, 100 * time.Millisecond
 	// heardWithin is longer than the time between two renewals of an idle speaker. A leader must have been
-	// heard within leadsWithin. Without signs of life several speakers lead at times, and agree.
+	// heard within leadsWithin. Without liveness messages several speakers lead at times, and agree.
 	heardWithin, leadsWithin = 12 * time.Second, 3 * time.Second
-	// joinTimeout is how long a called node may be unheard. Then another one is called for joinBackoff.
+	// joinTimeout is how long a node on the roster may send no heartbeat. After that another node replaces it for
+	// joinBackoff.
 	joinTimeout, joinBackoff = 10 * time.Second, 5 * time.Minute
 )
 
@@ -34,7 +35,7 @@ type RosterConfig struct {
 	Set func(leads bool, wanted *election.Roster, from election.Status)
 }
 
-// NewRosterConfig returns the Roll of an elector, or nil if size is 0.
+// NewRosterConfig returns the RosterConfig of an elector, or nil if size is 0.
 func NewRosterConfig(elector *election.Elector, size int) *RosterConfig {
 	if size == 0 {
 		return nil
@@ -43,14 +44,14 @@ func NewRosterConfig(elector *election.Elector, size int) *RosterConfig {
 }
 
 // rosterWriter makes the roster, if this speaker is the first by name of those that take part. It has a goroutine of its
-// own, because it looks at all nodes, and no takeover may wait for that.
+// own, because it reads all nodes, and no takeover may wait for that.
 type rosterWriter struct {
 	config Config
 	wakeUp chan struct{}
 	inputs atomic.Pointer[rosterInputs]
 
 	// Only run uses the rest.
-	unheardSince map[string]time.Time // since when each called node is unheard
+	unheardSince map[string]time.Time // since when each node on the roster is unheard
 	last         rosterKey
 }
 
@@ -60,9 +61,9 @@ type rosterInputs struct {
 	rows  []*row
 }
 
-// rosterKey tells whether the roster may have changed.
+// rosterKey changes whenever the roster may have changed.
 type rosterKey struct {
-	facts  *rosterInputs
+	inputs *rosterInputs
 	roster *election.Roster
 	absent int
 }
@@ -72,20 +73,20 @@ func newRosterWriter(config Config) *rosterWriter {
 }
 
 // setInputs passes the outcome of a reconcile. A speaker that rests, or is in a small cluster, has nothing to do.
-func (r *rosterWriter) setInputs(machines []plan.NodeInfo, rows []*row, status election.Status) {
-	if status.Resting || !status.Settled || len(machines) <= plan.MinRosterSize && status.Roster == nil {
+func (r *rosterWriter) setInputs(nodes []plan.NodeInfo, rows []*row, status election.Status) {
+	if status.Resting || !status.Settled || len(nodes) <= plan.MinRosterSize && status.Roster == nil {
 		r.inputs.Store(nil)
 		return
 	}
-	r.inputs.Store(&rosterInputs{machines, rows})
+	r.inputs.Store(&rosterInputs{nodes, rows})
 	wake(r.wakeUp)
 }
 
 func (r *rosterWriter) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		var tick <-chan time.Time
-		if facts := r.inputs.Load(); facts != nil {
-			r.updateRoster(ctx, facts, time.Now())
+		if inputs := r.inputs.Load(); inputs != nil {
+			r.updateRoster(ctx, inputs, time.Now())
 			tick = time.After(rosterEvery)
 		}
 		select {
@@ -100,7 +101,7 @@ func (r *rosterWriter) run(ctx context.Context) {
 	}
 }
 
-func (r *rosterWriter) updateRoster(ctx context.Context, facts *rosterInputs, now time.Time) {
+func (r *rosterWriter) updateRoster(ctx context.Context, inputs *rosterInputs, now time.Time) {
 	status := r.config.Elector.Status()
 	absent := r.absentNodes(status, now) // the next leader needs to know
 	if !r.leads(status) {
@@ -108,12 +109,12 @@ func (r *rosterWriter) updateRoster(ctx context.Context, facts *rosterInputs, no
 		r.config.Roster.Set(false, nil, status)
 		return
 	}
-	if input := (rosterKey{facts, status.Roster, len(absent)}); input != r.last {
+	if key := (rosterKey{inputs, status.Roster, len(absent)}); key != r.last {
 		if len(absent) > r.last.absent {
 			klog.FromContext(ctx).Info("Called nodes do not take part, calling others", "nodes", slices.Sorted(maps.Keys(absent)))
 		}
-		r.last = input
-		r.config.Roster.Set(true, r.buildRoster(facts, status, absent), status)
+		r.last = key
+		r.config.Roster.Set(true, r.buildRoster(inputs, status, absent), status)
 	}
 }
 
@@ -134,7 +135,8 @@ func (r *rosterWriter) leads(status election.Status) bool {
 	return status.Settled && !status.Resting
 }
 
-// absentNodes returns the nodes that were called and did not come. A resting node gives no sign when it dies.
+// absentNodes returns the nodes that are on the roster and did not join. That is how the death of a resting node
+// shows, because it sends no heartbeats.
 func (r *rosterWriter) absentNodes(status election.Status, now time.Time) map[string]bool {
 	if status.Roster != nil {
 		for node, member := range status.Roster.Members {
@@ -164,37 +166,37 @@ func (r *rosterWriter) absentNodes(status election.Status, now time.Time) map[st
 }
 
 // buildRoster returns the roster, or nil if all speakers shall take part.
-func (r *rosterWriter) buildRoster(facts *rosterInputs, status election.Status, absent map[string]bool) *election.Roster {
+func (r *rosterWriter) buildRoster(inputs *rosterInputs, status election.Status, absent map[string]bool) *election.Roster {
 	roster := &election.Roster{Members: map[string]election.Member{}}
-	call := plan.RosterInput{
-		VIPs: make([]*v1alpha1.VIP, 0, len(facts.rows)), Slices: r.config.Cluster.EndpointSlices,
+	choice := plan.RosterInput{
+		VIPs: make([]*v1alpha1.VIP, 0, len(inputs.rows)), Slices: r.config.Cluster.EndpointSlices,
 		Size: r.config.Roster.Size, Before: map[string]bool{},
 	}
-	for _, machine := range facts.nodes {
-		if machine.Interfaces != nil && !absent[machine.Name] {
-			call.Nodes = append(call.Nodes, machine)
-			call.Before[machine.Name] = !machine.Resting && status.Roster == nil || status.Roster != nil && status.Roster.Includes(machine.Name)
+	for _, nodeInfo := range inputs.nodes {
+		if nodeInfo.Interfaces != nil && !absent[nodeInfo.Name] {
+			choice.Nodes = append(choice.Nodes, nodeInfo)
+			choice.Before[nodeInfo.Name] = !nodeInfo.Resting && status.Roster == nil || status.Roster != nil && status.Roster.Includes(nodeInfo.Name)
 		}
 	}
-	for _, row := range facts.rows {
+	for _, row := range inputs.rows {
 		if row.refusal.Found() || !row.admitted() && row.conflict.Found() {
 			roster.Withheld = append(roster.Withheld, row.vip.Name)
 		}
 		if vip := r.config.Cluster.VIP(row.vip.Name); vip != nil && !row.refusal.Found() { // with its latest status
-			call.VIPs = append(call.VIPs, vip)
+			choice.VIPs = append(choice.VIPs, vip)
 		}
 	}
-	called := call.Choose()
-	if len(called) == len(call.Nodes) {
+	chosen := choice.Choose()
+	if len(chosen) == len(choice.Nodes) {
 		return nil
 	}
-	for i := range facts.nodes {
-		machine := &facts.nodes[i]
-		if info, lives := status.Speakers[machine.Name]; lives || called[machine.Name] || absent[machine.Name] {
-			roster.Members[machine.Name] = election.Member{
-				Called: called[machine.Name], Absent: absent[machine.Name], Lives: lives, ProbesTunnels: info.ProbesTunnels,
-				Addresses: slices.DeleteFunc([]netip.Addr{machine.Address(true), machine.Address(false)},
-					func(addr netip.Addr) bool { return !addr.IsValid() || slices.Contains(machine.Addresses, addr) }),
+	for i := range inputs.nodes {
+		nodeInfo := &inputs.nodes[i]
+		if info, lives := status.Speakers[nodeInfo.Name]; lives || chosen[nodeInfo.Name] || absent[nodeInfo.Name] {
+			roster.Members[nodeInfo.Name] = election.Member{
+				Called: chosen[nodeInfo.Name], Absent: absent[nodeInfo.Name], Lives: lives, ProbesTunnels: info.ProbesTunnels,
+				Addresses: slices.DeleteFunc([]netip.Addr{nodeInfo.Address(true), nodeInfo.Address(false)},
+					func(addr netip.Addr) bool { return !addr.IsValid() || slices.Contains(nodeInfo.Addresses, addr) }),
 			}
 		}
 	}

@@ -19,13 +19,13 @@ import (
 // nodes is what the speaker knows about all nodes.
 type nodes struct {
 	inputs nodeInputs
-	all    []plan.NodeInfo // from facts, sorted by name
-	// awake and resting divide the machines. Those without a speaker are awake.
+	all    []plan.NodeInfo // from inputs, sorted by name
+	// awake and resting divide all. Those without a speaker are awake.
 	awake, resting []plan.NodeInfo
 	changed        bool // in this reconcile
 }
 
-// nodeInputs are the inputs of the machines. election.Status explains speakers and reported.
+// nodeInputs are the inputs of nodes.all. election.Status explains speakers and reported.
 type nodeInputs struct {
 	nodes              []*corev1.Node
 	speakers, reported map[string]election.Info
@@ -35,7 +35,8 @@ type nodeInputs struct {
 
 // readNodes combines the Node objects with the heartbeats of their speakers.
 func (s *Speaker) readNodes(status election.Status) {
-	n, now := &s.nodes, nodeInputs{s.cluster.Nodes(), status.Speakers, status.Reported, status.Silent, plan.NodeInfo{
+	n := &s.nodes
+	now := nodeInputs{s.cluster.Nodes(), status.Speakers, status.Reported, status.Silent, plan.NodeInfo{
 		Interfaces: s.interfaces, Own: s.own, Gateways: s.routing.gateways.published(),
 		FailedVIPs: s.info.FailedVIPs, FailureCauses: s.info.FailureCauses, NoRelay: s.relay.candidacyProblem,
 		MissingModule:   s.lastMissingModule(),
@@ -46,27 +47,28 @@ func (s *Speaker) readNodes(status election.Status) {
 	if !n.changed {
 		return
 	}
-	n.inputs, n.all = now, make([]plan.NodeInfo, 0, len(now.nodes))
+	n.inputs = now
+	n.all = make([]plan.NodeInfo, 0, len(now.nodes))
 	for _, node := range now.nodes {
 		_, alive := status.Speakers[node.Name]
-		told := status.Reported[node.Name].NodeInfo(alive)
+		info := status.Reported[node.Name].NodeInfo(alive)
 		if node.Name == s.config.Node {
-			told = now.self
+			info = now.self
 		} else if _, silent := slices.BinarySearch(now.silent, node.Name); silent {
-			told.Sessions = nil // another node shall announce in its place
+			info.Sessions = nil // another node shall announce in its place
 		}
-		n.all = append(n.all, kube.NodeInfo(node, told))
+		n.all = append(n.all, kube.NodeInfo(node, info))
 	}
 	rests := func(m plan.NodeInfo) bool { return m.Resting }
 	n.awake, n.resting = n.all, nil
 	if !status.Resting && slices.ContainsFunc(n.all, rests) {
 		n.awake, n.resting = nil, make([]plan.NodeInfo, 0, len(n.all))
-		for _, machine := range n.all {
-			if machine.Resting {
-				machine.Resting = false // as it would be
-				n.resting = append(n.resting, machine)
+		for _, node := range n.all {
+			if node.Resting {
+				node.Resting = false // as it would be after joining
+				n.resting = append(n.resting, node)
 			} else {
-				n.awake = append(n.awake, machine)
+				n.awake = append(n.awake, node)
 			}
 		}
 	}
@@ -106,7 +108,9 @@ func (s *Speaker) readInterfaces() (err error) {
 		}
 	}
 	s.reannounce(interfaces)
-	s.interfaces, s.own, s.proxyUsesIPVS = interfaces, own, hasKubeProxyDevice(found)
+	s.interfaces = interfaces
+	s.own = own
+	s.proxyUsesIPVS = hasKubeProxyDevice(found)
 	s.datapath.Invalidate(datapath.LayerAddresses)
 	return nil
 }

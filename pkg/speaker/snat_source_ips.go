@@ -14,13 +14,13 @@ import (
 const (
 	// publishedSourceIPs is enough for the node's own pods and those of other nodes, in both families.
 	publishedSourceIPs = 8
-	// sourceIPsPause is the shortest time between two looks at all backends.
+	// sourceIPsPause is the shortest time between two passes over all backends.
 	sourceIPsPause = 2 * time.Second
 	// blockBits is the size of the smallest usual network of a node's pods, Calico's: 64 addresses share a route.
 	blockBits = 6
 )
 
-// sourceIPs finds the addresses that pods see if this node masquerades. On an overlay they are those of the
+// sourceIPs finds the addresses that pods see as source IP if this node masquerades (SNAT). On an overlay they are those of the
 // plugin's devices, which no Node object lists. An address stays for as long as the node has it, so that pods
 // which come and go cause no heartbeat.
 type sourceIPs struct {
@@ -48,7 +48,8 @@ func (s *Speaker) findSourceIPs(ctx context.Context) {
 		case <-s.sourceIPs.wakeUp:
 		}
 		if time.Now().After(forgetAt) {
-			asked, forgetAt = map[netip.Prefix]bool{}, time.Now().Add(resyncEvery)
+			asked = map[netip.Prefix]bool{}
+			forgetAt = time.Now().Add(resyncEvery)
 		}
 		before := len(found)
 		for _, r := range s.table.published() {
@@ -77,8 +78,8 @@ func sourceIPsOf(r *row, asked map[netip.Prefix]bool, sourceIP func(netip.Addr) 
 		if f.Backends != nil && f.Backends.Kind != "" && f.Backends.Kind != v1alpha1.BackendPods {
 			continue
 		}
-		server, _ := state.VirtualService(model.Frontend{Addr: r.addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)})
-		for _, backend := range server.Backends {
+		service, _ := state.VirtualService(model.Frontend{Addr: r.addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)})
+		for _, backend := range service.Backends {
 			pod := backend.Addr.Addr()
 			block := netip.PrefixFrom(pod, pod.BitLen()-blockBits).Masked()
 			if asked[block] {

@@ -20,12 +20,12 @@ type row struct {
 	vip  *v1alpha1.VIP
 	addr netip.Addr // invalid if the object has no valid address
 
-	// refusal says why no node may program the VIP. barred says that another machine may have the
-	// address, so that the VIP gets no route.
+	// refusal says why no node may program the VIP. routeDenied says that another host may have the address, so that
+	// the VIP gets no route.
 	refusal     reason.Finding
 	routeDenied bool
 
-	// The election. candidacy and part are nil unless the VIP is admitted.
+	// The election. candidacy and vipPlan are nil unless the VIP is admitted.
 	candidacy     *plan.Candidacy
 	awaits        restingWait
 	held, leaving bool
@@ -52,7 +52,7 @@ type route struct {
 	wanted        bool // the node should announce the VIP
 	rank          int
 	communities   string
-	soleAnnouncer bool // no other node announces the VIP, and the pool tells of no other site
+	soleAnnouncer bool // no other node announces the VIP, and the pool does not withdraw routes without backends
 	plan.RouteShape
 	lacksBackends bool // the VIP gets no route for lack of healthy backends
 	// served says that the kernel must take packets of routers. It stays true for a moment after the route.
@@ -62,7 +62,7 @@ type route struct {
 	blocked, withheld string
 }
 
-// admitted reports whether the node may program the VIP. No rule may stand between the node and a machine
+// admitted reports whether the node may program the VIP. No rule may stand between the node and a host
 // that has the address of a VIP by BGP.
 func (r *row) admitted() bool {
 	return r.vip != nil && !r.refusal.Found() && (!r.routeDenied || r.vip.Spec.OnLAN())
@@ -90,7 +90,8 @@ type table struct {
 
 // begin makes the rows match the VIPs of the cluster. Columns keep their values.
 func (t *table) begin(vips []*v1alpha1.VIP) {
-	t.redo, t.open = t.redo || t.open || t.last.Load() == nil, true // a reconcile may end halfway
+	t.redo = t.redo || t.open || t.last.Load() == nil // the last reconcile may have ended halfway
+	t.open = true
 	same := func(r row, vip *v1alpha1.VIP) bool {
 		return r.vip == vip || r.vip.Name == vip.Name && r.vip.Spec.Address == vip.Spec.Address
 	}
@@ -104,7 +105,9 @@ func (t *table) begin(vips []*v1alpha1.VIP) {
 }
 
 func (t *table) rebuild(vips []*v1alpha1.VIP) {
-	rows, was, old := make([]row, len(vips)), make([]*row, len(vips)), 0
+	rows := make([]row, len(vips))
+	was := make([]*row, len(vips))
+	old := 0
 	for i, vip := range vips {
 		for ; old < len(t.rows) && t.rows[old].vip.Name < vip.Name; old++ {
 			t.gone = append(t.gone, t.was[old])
@@ -119,7 +122,10 @@ func (t *table) rebuild(vips []*v1alpha1.VIP) {
 		}
 		rows[i].vip = vip
 	}
-	t.gone, t.rows, t.was, t.byAddress = append(t.gone, t.was[old:]...), rows, was, t.byAddress[:0]
+	t.gone = append(t.gone, t.was[old:]...)
+	t.rows = rows
+	t.was = was
+	t.byAddress = t.byAddress[:0]
 	for i := range rows {
 		if rows[i].addr.IsValid() {
 			t.byAddress = append(t.byAddress, &rows[i])
@@ -206,14 +212,17 @@ func (t *table) commit(judge func(*row)) (changed changes) {
 			judge(r)
 			if *r != *t.was[i] {
 				now := new(*r)
-				changed, t.was[i] = append(changed, change{t.was[i], now}), now
+				changed = append(changed, change{t.was[i], now})
+				t.was[i] = now
 			}
 		}
 	}
 	if len(changed) > 0 || t.redo {
 		t.last.Store(new(slices.Clone(t.was)))
 	}
-	t.gone, t.redo, t.open = nil, false, false
+	t.gone = nil
+	t.redo = false
+	t.open = false
 	return changed
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// clusterView describes the other nodes at the time of one reconcile. The packages tunnel and toobig read the
+// clusterView describes the other nodes at the time of one reconcile. The packages tunnelprobe and pmtu read the
 // description from their own goroutines, so the lists must not change.
 type clusterView struct {
 	self     string
@@ -27,57 +27,57 @@ type clusterView struct {
 }
 
 // Entries implements tunnelprobe.Cluster.
-func (o *clusterView) Entries(vip netip.Addr) []string {
-	holders := o.elector.Holders(viprequest.VIPName(vip))
-	if row := o.table.find(viprequest.VIPName(vip)); row.candidacy == noCandidates {
-		holders = []string{cmp.Or(o.cluster.VIP(row.vip.Name), row.vip).Status.Node} // a resting speaker has no Leases
+func (v *clusterView) Entries(vip netip.Addr) []string {
+	holders := v.elector.Holders(viprequest.VIPName(vip))
+	if row := v.table.find(viprequest.VIPName(vip)); row.candidacy == noCandidates {
+		holders = []string{cmp.Or(v.cluster.VIP(row.vip.Name), row.vip).Status.Node} // a resting speaker has no Leases
 	}
-	return append(o.announcerNames(vip), holders[:min(len(holders), 1)]...)
+	return append(v.announcerNames(vip), holders[:min(len(holders), 1)]...)
 }
 
 // announcerNames returns the nodes that announce a VIP by BGP.
-func (o *clusterView) announcerNames(vip netip.Addr) []string {
-	if candidacy := o.table.find(viprequest.VIPName(vip)).candidacy; candidacy != nil {
+func (v *clusterView) announcerNames(vip netip.Addr) []string {
+	if candidacy := v.table.find(viprequest.VIPName(vip)).candidacy; candidacy != nil {
 		return slices.Collect(maps.Keys(candidacy.Ranks))
 	}
 	return nil
 }
 
 // Partners implements tunnelprobe.Cluster.
-func (o *clusterView) Partners() (nodes []string) {
-	for _, machine := range o.nodes {
-		if machine.Name != o.self && o.speakers[machine.Name].ProbesTunnels {
-			nodes = append(nodes, machine.Name)
+func (v *clusterView) Partners() (nodes []string) {
+	for _, nodeInfo := range v.nodes {
+		if nodeInfo.Name != v.self && v.speakers[nodeInfo.Name].ProbesTunnels {
+			nodes = append(nodes, nodeInfo.Name)
 		}
 	}
 	return nodes
 }
 
-func (o *clusterView) nodeInfo(node string) *plan.NodeInfo {
-	i, found := slices.BinarySearchFunc(o.nodes, node,
+func (v *clusterView) nodeInfo(node string) *plan.NodeInfo {
+	i, found := slices.BinarySearchFunc(v.nodes, node,
 		func(m plan.NodeInfo, name string) int { return strings.Compare(m.Name, name) })
 	if !found {
 		return &plan.NodeInfo{}
 	}
-	return &o.nodes[i]
+	return &v.nodes[i]
 }
 
 // Addresses implements tunnelprobe.Cluster.
-func (o *clusterView) Addresses(node string) []netip.Addr {
-	machine := o.nodeInfo(node)
-	return slices.Concat(machine.Addresses, machine.Own)
+func (v *clusterView) Addresses(node string) []netip.Addr {
+	info := v.nodeInfo(node)
+	return slices.Concat(info.Addresses, info.Own)
 }
 
 // LivedSince implements tunnelprobe.Cluster.
-func (o *clusterView) LivedSince(node string, within time.Duration) bool {
-	silent, known := o.elector.Status().SilentFor[node]
+func (v *clusterView) LivedSince(node string, within time.Duration) bool {
+	silent, known := v.elector.Status().SilentFor[node]
 	return known && silent < within
 }
 
 // Announcers implements pmtu.Nodes.
-func (o *clusterView) Announcers(vip netip.Addr) (addresses []netip.Addr) {
-	for _, node := range o.announcerNames(vip) {
-		if addr := o.nodeInfo(node).Address(vip.Is4()); node != o.self && addr.IsValid() {
+func (v *clusterView) Announcers(vip netip.Addr) (addresses []netip.Addr) {
+	for _, node := range v.announcerNames(vip) {
+		if addr := v.nodeInfo(node).Address(vip.Is4()); node != v.self && addr.IsValid() {
 			addresses = append(addresses, addr)
 		}
 	}
@@ -85,13 +85,13 @@ func (o *clusterView) Announcers(vip netip.Addr) (addresses []netip.Addr) {
 }
 
 // IsNode implements pmtu.Nodes.
-func (o *clusterView) IsNode(addr netip.Addr) bool {
-	return slices.ContainsFunc(o.nodes, func(m plan.NodeInfo) bool {
+func (v *clusterView) IsNode(addr netip.Addr) bool {
+	return slices.ContainsFunc(v.nodes, func(m plan.NodeInfo) bool {
 		return slices.Contains(m.Addresses, addr) || slices.Contains(m.Own, addr)
 	})
 }
 
-// shareOutcome tells the trials of tunnels and the relay of ICMP errors what the kernel has now.
+// shareOutcome tells the tunnel prober and the PMTU forwarder what the kernel has now.
 func (s *Speaker) shareOutcome(outcome datapath.Outcome, known *clusterView, settled bool) {
 	if s.config.PMTU != nil && len(outcome.Routed) > 0 {
 		s.config.PMTU.Set(known)
@@ -103,14 +103,14 @@ func (s *Speaker) shareOutcome(outcome datapath.Outcome, known *clusterView, set
 	}
 }
 
-// endpointsToProbe returns the node's addresses for packets in tunnels, in the address families that the kernel unwraps.
+// endpointsToProbe returns the node's tunnel endpoints in the address families that the kernel decapsulates.
 func endpointsToProbe(outcome datapath.Outcome) []netip.Addr {
-	return slices.DeleteFunc(slices.Clone(outcome.Table.TunnelEndpoints), func(end netip.Addr) bool {
-		return outcome.Unwrapping != nil || outcome.TunnelFailures.Of(model.Frontend{Addr: end}) != ""
+	return slices.DeleteFunc(slices.Clone(outcome.Table.TunnelEndpoints), func(endpoint netip.Addr) bool {
+		return outcome.Unwrapping != nil || outcome.TunnelFailures.Of(model.Frontend{Addr: endpoint}) != ""
 	})
 }
 
-// tunnelMTU returns what the trials know about the size of packets.
+// tunnelMTU returns what the tunnel probes have found out about the MTU.
 func (s *Speaker) tunnelMTU() model.TunnelMTU {
 	if s.config.TunnelProber == nil {
 		return model.TunnelMTU{}
@@ -133,12 +133,14 @@ func (s *Speaker) describeTunnels(info *election.Info, outcome datapath.Outcome)
 		return
 	}
 	result := s.config.TunnelProber.Result()
-	info.ProbesTunnels, info.SkipsTunnelProbes = s.config.TunnelProber.IsPartner(), s.config.TunnelProber.IsDisabled()
+	info.ProbesTunnels = s.config.TunnelProber.IsPartner()
+	info.SkipsTunnelProbes = s.config.TunnelProber.IsDisabled()
 	info.TunnelFailures = slices.Concat(info.TunnelFailures, result.TunnelFailures)
-	info.TunnelEndpoints = slices.DeleteFunc(slices.Clone(info.TunnelEndpoints), func(end netip.Addr) bool { return !result.Open(end) })
-	for _, end := range endpointsToProbe(outcome) {
-		untried := !result.Probed(end)
-		info.Unprobed4, info.Unprobed6 = info.Unprobed4 || untried && end.Is4(), info.Unprobed6 || untried && end.Is6()
+	info.TunnelEndpoints = slices.DeleteFunc(slices.Clone(info.TunnelEndpoints), func(endpoint netip.Addr) bool { return !result.Open(endpoint) })
+	for _, endpoint := range endpointsToProbe(outcome) {
+		unprobed := !result.Probed(endpoint)
+		info.Unprobed4 = info.Unprobed4 || unprobed && endpoint.Is4()
+		info.Unprobed6 = info.Unprobed6 || unprobed && endpoint.Is6()
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// clusterDuties is what a speaker does for all nodes. The live speaker whose node name sorts first reports the
+// clusterDuties are what a speaker does for all nodes. The live speaker whose node name sorts first reports the
 // VIPs by BGP, and those that no node can hold.
 type clusterDuties struct {
 	first   bool
@@ -26,7 +26,8 @@ func (s *Speaker) verdictFiller(status election.Status) func(*row) {
 	if now.first {
 		now.noRoute = s.reportRouting(status)
 	}
-	s.table.redo, s.duties = s.table.redo || s.duties != now || now.first && s.nodes.changed, now
+	s.table.redo = s.table.redo || s.duties != now || now.first && s.nodes.changed
+	s.duties = now
 	return func(r *row) {
 		r.verdict, r.reports = reason.Finding{}, now.first
 		switch {
@@ -46,7 +47,8 @@ func (s *Speaker) verdictFiller(status election.Status) func(*row) {
 		case r.conflict.Reason == reason.Taken:
 			r.verdict, r.reports = r.conflict, true
 		}
-		r.reports, r.reportsBackends = r.reports && r.verdict.Found(), r.bound != "" || now.first && r.routed
+		r.reports = r.reports && r.verdict.Found()
+		r.reportsBackends = r.bound != "" || now.first && r.routed
 	}
 }
 
@@ -92,7 +94,9 @@ func (r *row) status(node string) kube.VIPReport {
 		Services: services(r.vip), Reason: r.verdict.Reason.Code, Message: r.verdict.String(), Conflict: r.conflict.String(),
 	}
 	if r.vipPlan != nil {
-		report.Backends, report.Unserved, report.Remarks = r.vipPlan.Backends.String(), r.vipPlan.Unserved, r.remarks()
+		report.Backends = r.vipPlan.Backends.String()
+		report.Unserved = r.vipPlan.Unserved
+		report.Remarks = r.remarks()
 	}
 	switch r.verdict.Reason {
 	case reason.Announced:
@@ -103,7 +107,7 @@ func (r *row) status(node string) kube.VIPReport {
 	return report
 }
 
-// remarks are for the owners of the Services: see planRoutes.VIPPlan.
+// remarks are for the owners of the Services: see plan.VIPPlan.
 func (r *row) remarks() string { return plan.RelayRemarks(r.planned().Remarks, r.vip, r.candidacy) }
 
 // warning says what keeps the node from serving all of a VIP, or is empty.

@@ -127,7 +127,8 @@ func (r *reporter) writeAll(ctx context.Context) bool {
 			defer func() { <-slots }()
 			if err := r.write(ctx, name); err != nil && ctx.Err() == nil {
 				r.mu.Lock()
-				r.pending[name], failure = true, err
+				r.pending[name] = true
+				failure = err
 				r.mu.Unlock()
 			}
 		})

@@ -60,7 +60,7 @@ type PortTraffic struct {
 	PacketsOut  uint64 `json:"packetsOut"`
 	BytesIn     uint64 `json:"bytesIn"`
 	BytesOut    uint64 `json:"bytesOut"`
-	// OneWay says that backends answer the clients directly, so that Out is unknown.
+	// OneWay says that backends answer the clients directly (DSR), so that Out is unknown.
 	OneWay bool `json:"oneWay,omitempty"`
 }
 
@@ -86,7 +86,7 @@ type Control struct {
 	Status func() Status
 	// Move moves a VIP to another host. An empty name leaves the choice to the program.
 	Move func(vip, host string) error
-	// Test tries the ways to a VIP, or without one to all VIPs. With connect it also connects to them.
+	// Test runs the connectivity test for a VIP, or without one for all VIPs. With connect it also connects to them.
 	Test func(ctx context.Context, vip string, connect bool, request connectivity.Request) (connectivity.Result, error)
 }
 
@@ -135,12 +135,12 @@ func (c *Control) Serve(ctx context.Context, stateDir string) error {
 func (c *Control) serveTest(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), connectivity.Timeout)
 	defer cancel()
-	wish, err := connectivity.ParseRequest(r.FormValue("http"))
+	httpRequest, err := connectivity.ParseRequest(r.FormValue("http"))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	result, err := c.Test(ctx, r.FormValue("vip"), r.FormValue("connect") == "true", wish)
+	result, err := c.Test(ctx, r.FormValue("vip"), r.FormValue("connect") == "true", httpRequest)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
@@ -185,19 +185,19 @@ func request(
 ) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	asked, err := http.NewRequestWithContext(ctx, method, "http://fairlead-lb"+path,
+	req, err := http.NewRequestWithContext(ctx, method, "http://fairlead-lb"+path,
 		strings.NewReader(form.Encode()))
 	if err != nil {
 		return nil, err
 	}
-	asked.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	client := http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "unix", socketPath(stateDir))
 		},
 	}}
-	response, err := client.Do(asked)
+	response, err := client.Do(req)
 	if err != nil {
 		return nil, fmt.Errorf("ask the fairlead-lb of this host: %w (does it run? in a container, use "+
 			"docker exec CONTAINER fairlead-lb status)", err)

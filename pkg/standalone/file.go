@@ -75,7 +75,9 @@ func load(path string) ([]byte, error) {
 }
 
 func parse(path string, raw []byte) (*Content, error) {
-	content, name, text := &Content{Path: path, raw: raw}, filepath.Base(path), raw
+	content := &Content{Path: path, raw: raw}
+	name := filepath.Base(path)
+	text := raw
 	isAlive := convert.IsAlive(raw)
 	if isAlive {
 		converted, notes, err := convert.Alive(name, raw)
@@ -109,7 +111,8 @@ func digest(file viprequest.HostFile) (string, error) {
 		vips[i] = vip.DeepCopy()
 		vips[i].Spec.Interfaces = nil
 	}
-	file.VIPs, file.Peers = vips, slices.Clone(file.Peers)
+	file.VIPs = vips
+	file.Peers = slices.Clone(file.Peers)
 	for i, peer := range file.Peers {
 		file.Peers[i] = peer.DeepCopy()
 		spec := &file.Peers[i].Spec
@@ -128,7 +131,8 @@ func digest(file viprequest.HostFile) (string, error) {
 // with each new content, and with nil if the file has become invalid: the last valid content then
 // stays in force. After a signal the log says what became of the file in any case.
 func Follow(ctx context.Context, last *Content, reload <-chan os.Signal, use func(*Content)) {
-	logger, seen := klog.FromContext(ctx).WithValues("file", last.Path), last.raw
+	logger := klog.FromContext(ctx).WithValues("file", last.Path)
+	seen := last.raw
 	ticker := time.NewTicker(checkFileEvery)
 	defer ticker.Stop()
 	for {

@@ -17,7 +17,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// settings looks at the settings of IPVS, and at the sysctls.
+// settings checks the settings of IPVS, and the sysctls.
 func (s survey) settings() (findings []sysctl.Finding) {
 	if s.ipvs != nil {
 		findings = append(connTableFindings(bucketFile), idleTimeout(s.ipvs.ForeseeIdleTimeout))
@@ -85,7 +85,8 @@ func (s survey) otherPrograms(ctx context.Context) []sysctl.Finding {
 		findings = append(findings, s.inputFirewall(ctx), s.tunnels())
 	}
 	if !s.node.standalone() {
-		findings = append(append(findings, s.node.tunnelProbeFindings()...), s.networkPolicies(ctx))
+		findings = append(findings, s.node.tunnelProbeFindings()...)
+		findings = append(findings, s.networkPolicies(ctx))
 	}
 	return append(findings, returnPaths(), s.kubeProxy())
 }
@@ -106,12 +107,12 @@ func (s survey) forwardFirewalls(ctx context.Context) []sysctl.Finding {
 		State: sysctl.OK,
 		Why:   "packets to and from backends must pass",
 	}
-	droppers, err := s.findDropChains(ctx, "forward")
+	chains, err := s.findDropChains(ctx, "forward")
 	if err != nil {
 		finding.State, finding.Detail = sysctl.Note, err.Error()
 		return []sysctl.Finding{finding}
 	}
-	for _, d := range droppers {
+	for _, d := range chains {
 		if s.node.Isolated() && d.Names(isolated.HostLink) {
 			continue
 		}
@@ -146,24 +147,24 @@ func returnPaths() sysctl.Finding {
 		State: sysctl.OK,
 		Why:   "answers to clients behind routers must leave through the interface of the VIP",
 	}
-	detours, err := findAsymmetricRoutes()
+	routes, err := findAsymmetricRoutes()
 	if err != nil {
 		finding.State, finding.Detail = sysctl.Note, err.Error()
 	}
-	for _, detour := range detours {
+	for _, route := range routes {
 		finding.State = sysctl.Note
 		finding.Detail += fmt.Sprintf(
 			"VIPs in %s on %s answer clients behind routers through %s, and routers or hosts with rp_filter=1 drop "+
 				"such answers; ",
-			detour.Network,
-			detour.Interface,
-			cmp.Or(detour.Answers, "no route"),
+			route.Network,
+			route.Interface,
+			cmp.Or(route.Answers, "no route"),
 		)
 		finding.Remedy = fmt.Sprintf(
 			"give the network a default route of its own, also after a restart: "+
 				"ip route add default via GATEWAY dev %s table 100; ip rule add from %s table 100",
-			detour.Interface,
-			detour.Network,
+			route.Interface,
+			route.Network,
 		)
 	}
 	finding.Detail = strings.TrimSuffix(finding.Detail, "; ")
@@ -186,13 +187,13 @@ func (s survey) inputFirewall(ctx context.Context) sysctl.Finding {
 		State: sysctl.OK,
 		Why:   "packets from clients to VIPs must pass",
 	}
-	droppers, err := s.findDropChains(ctx, "input")
+	chains, err := s.findDropChains(ctx, "input")
 	if err != nil {
 		finding.State, finding.Detail = sysctl.Note, err.Error()
-	} else if len(droppers) > 0 {
+	} else if len(chains) > 0 {
 		finding.State = sysctl.Note
-		finding.Detail = droppers[0].String() + " drops packets that no rule accepts"
-		finding.Remedy = droppers[0].AcceptVIPs()
+		finding.Detail = chains[0].String() + " drops packets that no rule accepts"
+		finding.Remedy = chains[0].AcceptVIPs()
 	}
 	return finding
 }

@@ -19,9 +19,11 @@ func removeFromHost(ctx context.Context, node *Node) (removed []string, err erro
 		return nil, err
 	}
 	defer addresses.Close()
-	if there, err := nftables.Exists(ctx, node.Table); err != nil {
+	hasTable, err := nftables.Exists(ctx, node.Table)
+	if err != nil {
 		return nil, err
-	} else if !there { // without the record no other state is known to be Fairlead's
+	}
+	if !hasTable { // without the record no other state is known to be Fairlead's
 		return datapath.RemoveDevices(node.addresses(addresses))
 	}
 	table, err := nftables.New(node.Table)

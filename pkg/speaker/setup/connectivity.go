@@ -20,7 +20,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Prober returns what answers the questions of the command test about this node.
+// Prober returns this node's side of the connectivity test (kubectl fairlead test, fairlead-lb test).
 func (l *Layers) Prober(name string, speaker connectivity.Speaker, announcer datapath.Announcer, relays *proxyproto.Watcher) *connectivity.Node {
 	return connectivity.NewNode(name, speaker, testKernel{l, announcer, relays})
 }
@@ -95,19 +95,22 @@ func (p testKernel) LacksRoute(link string, router, vip netip.Addr) bool {
 }
 
 func (p testKernel) Server(frontend model.Frontend) (model.VirtualService, error) {
-	server, found, err := p.balancer().VirtualService(frontend)
+	service, found, err := p.balancer().VirtualService(frontend)
 	if err != nil {
-		return server, err
-	} else if !found {
-		return server, errors.New("IPVS has no service for the port")
+		return service, err
 	}
-	return server, p.Opens(frontend)
+	if !found {
+		return service, errors.New("IPVS has no service for the port")
+	}
+	return service, p.Opens(frontend)
 }
 
 func (p testKernel) Opens(frontend model.Frontend) error {
-	if open, err := p.table.Opens(frontend); err != nil {
+	open, err := p.table.Opens(frontend)
+	if err != nil {
 		return err
-	} else if !open {
+	}
+	if !open {
 		return errors.New("the port is not open in nftables")
 	}
 	if !p.node.Isolated() && lacksAddress(frontend.Addr) {
@@ -182,7 +185,7 @@ func (p testKernel) ScreenAnswers(link string, to model.Frontend, backends []net
 	return connectivity.Firewall{}
 }
 
-// firewallRemedy returns how a chain admits a packet.
+// firewallRemedy says which rule makes a chain accept a packet.
 func firewallRemedy(chain firewall.DropChain, packet firewall.Packet) string {
 	if packet.Out != "" {
 		return fmt.Sprintf("let the chain accept packets from and to interface %s (fairlead-speaker check has the rules)", packet.Out)

@@ -41,11 +41,14 @@ const itemNamespace, itemIPVS, itemNFTables = "network namespace", "IPVS", "nfta
 // checkRequirements opens the layers, and returns a finding for each requirement.
 func (l *Layers) checkRequirements() []sysctl.Finding { return l.runChecks(l.checks(), hostModules()) }
 
-// runChecks runs checks, and says what the lack of a module means.
+// runChecks runs the checks, and explains the findings that a missing kernel module causes.
 func (l *Layers) runChecks(checks sysctl.Config, m *modules) []sysctl.Finding {
 	var refusal error
-	if try := checks.NFTables; try != nil {
-		checks.NFTables = func() error { refusal = try(); return refusal }
+	if check := checks.NFTables; check != nil {
+		checks.NFTables = func() error {
+			refusal = check()
+			return refusal
+		}
 	}
 	findings := sysctl.Check(checks)
 	for i := range findings {
@@ -63,7 +66,7 @@ func (l *Layers) runChecks(checks sysctl.Config, m *modules) []sysctl.Finding {
 	return findings
 }
 
-// answerIPv6 prepares an interface for IPv6 VIPs. Without the rule of chain answering, the node would go on
+// answerIPv6 prepares an interface for IPv6 VIPs. Without the nftables rule that filters neighbor advertisements, the node would go on
 // answering for the VIPs of a dead speaker.
 func (l *Layers) answerIPv6(link string) error {
 	if l.table != nil && !l.table.Rewrites() {

@@ -33,7 +33,7 @@ func loadIPVS(ctx context.Context) {
 	_ = exec.CommandContext(ctx, "modprobe", args...).Run()
 }
 
-// connTableFindings judges the size of the table. It finds nothing if the kernel does not tell the size.
+// connTableFindings checks the size of the IPVS connection table. It finds nothing if the kernel does not tell the size.
 func connTableFindings(file string) []sysctl.Finding {
 	text, _ := os.ReadFile(file)
 	bits, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 5)

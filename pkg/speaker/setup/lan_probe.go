@@ -10,8 +10,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// Search asks on the LAN for VIPs, and returns the hosts that answer. find returns a VIP by name, or
-// nil. If only some VIPs cannot be asked for, the error is model.Failures.
+// Search sends ARP or NDP probes for VIPs, and returns the hosts that answer. find returns a VIP by name, or
+// nil. If only some VIPs cannot be probed, the error is model.Failures.
 func (l *Layers) Search(
 	ctx context.Context, announcer datapath.Announcer, find func(string) *v1alpha1.VIP, vips []string,
 ) (map[string]model.AddressClaim, error) {
@@ -19,10 +19,10 @@ func (l *Layers) Search(
 	if err != nil {
 		return nil, err
 	}
-	sightings, err := announcer.Probe(ctx, bindings)
-	users := make(map[string]model.AddressClaim, len(sightings))
-	for addr, sighting := range sightings {
-		users[names[addr]] = sighting
+	claims, err := announcer.Probe(ctx, bindings)
+	users := make(map[string]model.AddressClaim, len(claims))
+	for addr, claim := range claims {
+		users[names[addr]] = claim
 	}
 	for addr := range names {
 		if err := model.FailureOf(err, addr); err != nil {
@@ -42,9 +42,9 @@ func (l *Layers) Answers(ctx context.Context, announcer datapath.Announcer, addr
 	if err != nil {
 		return false, err
 	}
-	sightings, err := announcer.Probe(ctx, []model.Binding{{Addr: addr, Interface: device}})
-	sighting, found := sightings[addr]
-	return found && !sighting.Probing, err // a third host may ask at the same time
+	claims, err := announcer.Probe(ctx, []model.Binding{{Addr: addr, Interface: device}})
+	claim, found := claims[addr]
+	return found && !claim.Probing, err // a third host may probe at the same time
 }
 
 // networks returns the interfaces of this node with their networks.
@@ -62,12 +62,12 @@ func (l *Layers) Witness(ctx context.Context, find func(string) *v1alpha1.VIP, v
 	if err != nil {
 		return false, err
 	}
-	asked := map[string]bool{}
+	probed := map[string]bool{}
 	for _, b := range bindings {
-		if asked[b.Interface] {
+		if probed[b.Interface] {
 			continue
 		}
-		asked[b.Interface] = true
+		probed[b.Interface] = true
 		if answers, err := l.Host.NeighbourAnswers(ctx, b.Interface); answers || err != nil {
 			return answers, err
 		}
@@ -98,7 +98,8 @@ func (l *Layers) findBindings(
 			failures[addr] = err
 			continue
 		}
-		names[addr], bindings = name, append(bindings, model.Binding{Addr: addr, Interface: device})
+		names[addr] = name
+		bindings = append(bindings, model.Binding{Addr: addr, Interface: device})
 	}
 	return names, bindings, failures, nil
 }

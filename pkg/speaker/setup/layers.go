@@ -54,17 +54,17 @@ func (l *Layers) checks() sysctl.Config {
 	if !l.node.Isolated() {
 		return sysctl.Config{
 			IPVS:     func() error { return l.openIPVS("") },
-			NFTables: func() (err error) { l.table, err = nftables.New(l.node.Table); return err },
+			NFTables: l.openTable,
 		}
 	}
 	return sysctl.Config{
 		Isolated: true,
 		Namespace: func() (made bool, err error) {
-			there, err := isolated.Exists(l.node.namespacePath())
+			existed, err := isolated.Exists(l.node.namespacePath())
 			if err == nil {
 				l.namespace, err = isolated.Open(l.node.namespacePath())
 			}
-			return !there, err
+			return !existed, err
 		},
 		IPVS: func() error { return l.openIPVS(l.node.namespacePath()) },
 		NFTables: func() (err error) {
@@ -78,9 +78,14 @@ func (l *Layers) checks() sysctl.Config {
 			if l.namespace == nil {
 				return nil // that is a finding of its own
 			}
-			return l.namespace.Do(func() (err error) { l.table, err = nftables.New(l.node.Table); return err })
+			return l.namespace.Do(l.openTable)
 		},
 	}
+}
+
+func (l *Layers) openTable() (err error) {
+	l.table, err = nftables.New(l.node.Table)
+	return err
 }
 
 func newOutside() (*nftables.Outside, error) {
@@ -129,7 +134,10 @@ func (l *Layers) Owned(ctx context.Context) (vips []netip.Addr, err error) {
 	if l.table == nil {
 		return nil, nil
 	}
-	read := func() (err error) { vips, err = l.table.Owned(ctx); return err }
+	read := func() (err error) {
+		vips, err = l.table.Owned(ctx)
+		return err
+	}
 	if l.namespace != nil {
 		return vips, l.namespace.Do(read)
 	}

@@ -1,5 +1,7 @@
-// Package setup opens, checks and cleans the kernel state of a node for the programs that balance
-// connections.
+// Package setup prepares the kernel of a node for fairlead-speaker and fairlead-lb. It loads kernel modules,
+// checks the requirements (the command check), opens IPVS, nftables and the interfaces, and removes all state
+// again (the command cleanup). It also has what both programs share around the speaker: signals, the watchdog, and
+// ARP and NDP probes for the election.
 package setup
 
 import (
@@ -16,7 +18,7 @@ type Node struct {
 	Placement  string
 	ProcSysNet string
 	StateDir   string
-	// NoLoop sends packets to pods of this node directly: see model.LoopOut.
+	// NoLoop sends packets to pods of this node directly, without the policy loop: see model.LoopOut.
 	NoLoop bool
 	// Table is the name of the nftables table. Empty: the name for speakers.
 	Table string

@@ -43,12 +43,12 @@ func Run(command *cobra.Command) int {
 	return 0
 }
 
-// NewAnnouncer returns an announcer. The agent may be made later, but before the first
-// announcement.
+// NewAnnouncer returns the sender of gratuitous ARP and unsolicited neighbor advertisements. The agent may be made
+// later, but before the first announcement.
 func NewAnnouncer(logger klog.Logger, agent **speaker.Speaker) datapath.Announcer {
 	return layer2.New(layer2.Config{
 		Allowed: func(addr netip.Addr) bool { return (*agent).MayAnnounce(addr) },
-		Seen:    func(sighting model.AddressClaim) { (*agent).HandleAddressClaim(sighting) },
+		Seen:    func(claim model.AddressClaim) { (*agent).HandleAddressClaim(claim) },
 		OnError: func(binding model.Binding, err error) {
 			if err != nil {
 				logger.Error(err, "Cannot announce the VIP, will retry", "vip", binding.Addr,

@@ -50,26 +50,26 @@ func (n *Node) isLocked() bool {
 }
 
 // RefuseWhileRunning returns an error if the program of a command serves this node. Released programs take no
-// lock, and a container may see neither their processes nor their files. So there are several signs.
+// lock, and a container may see neither their processes nor their files. So several checks look for them.
 func RefuseWhileRunning(ctx context.Context, node *Node, program *cobra.Command) error {
 	port, prefix := SpeakerMetricsPort, "fairlead_speaker_"
-	way := "take the node out of the DaemonSet fairlead-speaker first (docs/operate/maintenance.md#clean-a-node). " +
+	remedy := "take the node out of the DaemonSet fairlead-speaker first (docs/operate/maintenance.md#clean-a-node). " +
 		"An uninstallation needs no cleanup: each speaker cleans its node"
 	if node.standalone() {
 		port, prefix = StandaloneMetricsPort, "fairlead_lb_"
-		way = "end it first, by systemctl stop fairlead-lb, by docker stop, or by removing the manifest of its static pod"
+		remedy = "end it first, by systemctl stop fairlead-lb, by docker stop, or by removing the manifest of its static pod"
 	}
-	sign := cmp.Or(findProcess("/proc", program), node.findState())
+	evidence := cmp.Or(findProcess("/proc", program), node.findState())
 	for _, loopback := range []string{"127.0.0.1", "::1"} {
-		if sign == "" {
-			sign = findMetrics(ctx, netip.AddrPortFrom(netip.MustParseAddr(loopback), port), prefix)
+		if evidence == "" {
+			evidence = findMetrics(ctx, netip.AddrPortFrom(netip.MustParseAddr(loopback), port), prefix)
 		}
 	}
-	if sign == "" {
+	if evidence == "" {
 		return nil
 	}
 	return fmt.Errorf("nothing was removed, because the program is running on this host (%s), and its clients would "+
-		"lose requests: %s", sign, way)
+		"lose requests: %s", evidence, remedy)
 }
 
 // findProcess looks for the program without a subcommand, in the network namespace of this process.

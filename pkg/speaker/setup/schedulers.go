@@ -28,7 +28,8 @@ func schedulerModules[S ~string](schedulers []S) (names []string) {
 	return names
 }
 
-// missingSchedulers sorts out the modules of schedulers that the kernel has or can load.
+// missingSchedulers returns the scheduler modules that the kernel neither has nor can load, and those of which
+// that is unknown.
 func (s survey) missingSchedulers(names []string) (missing, unknown []string) {
 	missing = s.modules.with(names, moduleMissing)
 	for _, name := range s.modules.with(names, moduleUnknown) {

@@ -16,7 +16,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 )
 
-// survey looks at a node. It changes nothing, and makes no request for which the kernel could load a
+// survey checks a node. It changes nothing, and makes no request for which the kernel could load a
 // module: a node may deadlock on that (see ipvs.DeadlockingSchedulers), and modules stay.
 type survey struct {
 	*Layers // only those that exist already
@@ -82,8 +82,8 @@ func (s survey) requirements() []sysctl.Finding {
 }
 
 func (s survey) findNamespace() (made bool, err error) {
-	there, err := isolated.Exists(s.node.namespacePath())
-	if there {
+	found, err := isolated.Exists(s.node.namespacePath())
+	if found {
 		s.namespace, err = isolated.Open(s.node.namespacePath())
 	}
 	return false, err
@@ -119,13 +119,15 @@ func (s survey) addNFTModuleState(finding *sysctl.Finding, tried bool) {
 	missing, unknown := s.modules.with(nftModules, moduleMissing), s.modules.with(nftModules, moduleUnknown)
 	switch {
 	case len(missing) > 0:
-		finding.State, finding.Detail, finding.Remedy = sysctl.NeedsYou, describeMissing(missing), modprobeRemedy(missing)
+		finding.State = sysctl.NeedsYou
+		finding.Detail, finding.Remedy = describeMissing(missing), modprobeRemedy(missing)
 		if tried {
 			finding.State = sysctl.Note
 		}
 	case tried:
 	case len(unknown) > 0:
-		finding.State, finding.Detail, finding.Remedy = sysctl.Note, describeNotLoaded(unknown), modprobeRemedy(unknown)
+		finding.State = sysctl.Note
+		finding.Detail, finding.Remedy = describeNotLoaded(unknown), modprobeRemedy(unknown)
 	default:
 		finding.State = sysctl.AtStart
 		finding.Detail = "modules are not loaded yet: " + strings.Join(s.modules.with(nftModules, moduleLoadable), ", ")
@@ -183,7 +185,8 @@ func (s survey) deviceModules() sysctl.Finding {
 	missing, unknown := s.modules.with(names, moduleMissing), s.modules.with(names, moduleUnknown)
 	switch {
 	case len(missing) > 0:
-		finding.State, finding.Detail, finding.Remedy = sysctl.Note, describeMissing(missing), modprobeRemedy(missing)
+		finding.State = sysctl.Note
+		finding.Detail, finding.Remedy = describeMissing(missing), modprobeRemedy(missing)
 		if s.node.Isolated() && slices.Contains(missing, "veth") {
 			finding.State = sysctl.NeedsYou
 		}

@@ -9,24 +9,27 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// ProbePassed reports whether the kernel has seen the packet of a trial at a step: see package tunnelprobe.
+// ProbePassed reports whether the kernel has seen the packet of a tunnel probe at a step: see package tunnelprobe.
 func (l *Layers) ProbePassed(step model.ProbeStep, number uint32) (bool, error) {
 	return l.table.ProbePassed(step, number)
 }
 
-// tunnelFailuresFile returns the file in which the speaker tells Check why trials of tunnels fail.
+// tunnelFailuresFile returns the file in which the speaker tells Check why tunnel probes fail.
 func (n *Node) tunnelFailuresFile() string { return filepath.Join(n.StateDir, "tunnels") }
 
-// RecordTunnelFailures stores the failures of the speaker's trials for Check. The heartbeat has them too, so a
+// RecordTunnelFailures stores the failures of the speaker's tunnel probes for Check. The heartbeat has them too, so a
 // failure to store them does no harm.
-func (n *Node) RecordTunnelFailures(closures model.TunnelFailures) {
+func (n *Node) RecordTunnelFailures(failures model.TunnelFailures) {
 	var lines []string
-	for _, c := range closures {
-		which := strings.Join(c.Frontends, ", ")
+	for _, failure := range failures {
+		which := strings.Join(failure.Frontends, ", ")
 		if which == "" {
-			which = map[bool]string{false: "IPv4", true: "IPv6"}[c.IPv6]
+			which = "IPv4"
+			if failure.IPv6 {
+				which = "IPv6"
+			}
 		}
-		lines = append(lines, which+": "+c.Why)
+		lines = append(lines, which+": "+failure.Why)
 	}
 	if len(lines) == 0 {
 		_ = os.Remove(n.tunnelFailuresFile())
@@ -35,7 +38,7 @@ func (n *Node) RecordTunnelFailures(closures model.TunnelFailures) {
 	}
 }
 
-// tunnelProbeFindings returns a finding for each failure of the speaker's trials.
+// tunnelProbeFindings returns a finding for each failure of the speaker's tunnel probes.
 func (n *Node) tunnelProbeFindings() (findings []sysctl.Finding) {
 	recorded, _ := os.ReadFile(n.tunnelFailuresFile()) // there is no file without a failure
 	for line := range strings.Lines(string(recorded)) {

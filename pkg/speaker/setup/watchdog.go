@@ -36,18 +36,18 @@ type threadWait struct{ thread, switches string }
 func watchThreads(ctx context.Context, tasks fs.FS) error {
 	ticker := time.NewTicker(watchEvery)
 	defer ticker.Stop()
-	looks := map[threadWait]int{}
+	samples := map[threadWait]int{}
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-ticker.C:
 		}
-		before := looks
-		looks = map[threadWait]int{}
+		before := samples
+		samples = map[threadWait]int{}
 		for _, w := range blockedThreads(tasks) {
-			looks[w] = before[w] + 1
-			if looks[w] > blockedSamples {
+			samples[w] = before[w] + 1
+			if samples[w] > blockedSamples {
 				function, _ := fs.ReadFile(tasks, w.thread+"/wchan") // only for the message
 				return fmt.Errorf("a call has been blocked in the kernel for %v (function %q), so the program ends: see dmesg "+
 					"for the task that holds the lock, and reboot the node if this repeats", blockedSamples*watchEvery, function)

@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"context"
@@ -9,12 +9,11 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/kube"
-	"github.com/fairlead/fairlead/pkg/speaker/setup"
 )
 
-// checkAPIServer finds speakers that reach the API server by a VIP of their own. After all speakers
+// CheckAPIServer finds speakers that reach the API server by a VIP of their own. After all speakers
 // stop at once, no node has the VIP, and no speaker can learn that it should hold the VIP.
-func checkAPIServer(ctx context.Context, l *setup.Layers, client kube.ClientConfig) sysctl.Finding {
+func (l *Layers) CheckAPIServer(ctx context.Context, client kube.ClientConfig) sysctl.Finding {
 	finding := sysctl.Finding{What: "API server", State: sysctl.OK, Why: "speakers must reach it before any node holds a VIP"}
 	config, err := client.RESTConfig()
 	if err != nil {

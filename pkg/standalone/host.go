@@ -1,0 +1,141 @@
+package standalone
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/datapath/traffic"
+	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/election/leaseless"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// Speaker is what a Host reads of the speaker: see speaker.Speaker.
+type Speaker interface {
+	Backends(vip string) string
+	Verdict(vip string) (verdict reason.Finding, refused bool)
+	VIPPlan(vip string) *plan.VIPPlan
+	Route(vip *v1alpha1.VIP) (routers []string, problems string)
+}
+
+// Host answers the commands status, move and test for a running fairlead-lb: see Control.
+type Host struct {
+	Name    string
+	Speaker Speaker
+	Elector *leaseless.Elector
+	Meter   *traffic.Meter
+	Prober  *connectivity.Node
+	// File returns the content in force. FileValid is false if the file has changed and has errors.
+	File      func() *Content
+	FileValid func() bool
+	// Addresses returns the addresses of this host in the file.
+	Addresses func() []string
+}
+
+// Status describes the VIPs and hosts for the commands of this host.
+func (h *Host) Status() Status {
+	file := h.File()
+	status := Status{File: file.Path, Valid: h.FileValid()}
+	for _, vip := range file.VIPs {
+		item := VIPStatus{
+			Address: vip.Spec.Address, Backends: h.Speaker.Backends(vip.Name),
+			Why: h.Elector.Why(vip.Name),
+		}
+		var since election.Instant
+		item.Holder, since = h.Elector.Holder(vip.Name)
+		if since > 0 {
+			item.Seconds = election.BootTime().Sub(since).Seconds()
+		}
+		verdict, refused := h.Speaker.Verdict(vip.Name)
+		if refused || item.Holder == "" && verdict.Found() && vip.Spec.OnLAN() {
+			item.Holder, item.Why = "", reason.ForHosts(verdict.String())
+		} else if !vip.Spec.OnLAN() {
+			item.Holder = v1alpha1.BGPNode
+			item.Why, item.Unrouted = h.describeRoutes(vip)
+		}
+		if vipPlan := h.Speaker.VIPPlan(vip.Name); vipPlan != nil {
+			item.NoRelay = reason.ForHosts(reason.ForRelayProblem(vipPlan.NoRelay).String())
+		}
+		status.VIPs = append(status.VIPs, item)
+	}
+	for _, host := range h.Elector.Peers() {
+		status.Hosts = append(status.Hosts, HostStatus{
+			Name: cmp.Or(host.Host, "-"), Address: host.Addresses[0].String(), Heard: host.Host != "",
+			SilentSeconds: host.SilentFor.Seconds(), Deaf: host.Deaf, SameFile: host.SameFile,
+		})
+	}
+	this := HostStatus{Name: h.Name, This: true, Heard: true, SameFile: true}
+	if own := h.Addresses(); len(own) > 0 {
+		this.Address = own[0]
+	}
+	status.Hosts = slices.Insert(status.Hosts, 0, this)
+	return status
+}
+
+// describeRoutes says to which routers this host announces a VIP by BGP, and why not to others.
+func (h *Host) describeRoutes(vip *v1alpha1.VIP) (text string, unrouted bool) {
+	routers, problems := h.Speaker.Route(vip)
+	problems = reason.ForHosts(problems)
+	if len(routers) == 0 {
+		return cmp.Or(problems, "this host has no router: list addresses in bgp, or add a default route"), true
+	}
+	return strings.TrimSuffix("this host announces it to "+strings.Join(routers, ", ")+"; "+problems, "; "), false
+}
+
+// StatusWithTraffic adds the counters of this host to the VIPs of the status.
+func (h *Host) StatusWithTraffic() Status {
+	status := h.Status()
+	reading, err := h.Meter.Read()
+	if err != nil {
+		status.TrafficError = err.Error()
+	}
+	ports := map[string][]PortTraffic{}
+	for _, row := range reading.Rows {
+		if addr := row.Frontend.Addr.String(); !row.Backend.IsValid() {
+			ports[addr] = append(ports[addr], PortTraffic{
+				Port: row.Frontend.Port, Protocol: string(row.Frontend.Proto), Connections: row.Connections,
+				PacketsIn: row.PacketsIn, PacketsOut: row.PacketsOut, BytesIn: row.BytesIn, BytesOut: row.BytesOut,
+				OneWay: row.OneWay,
+			})
+		}
+	}
+	for i, vip := range status.VIPs {
+		status.VIPs[i].Traffic = ports[vip.Address]
+	}
+	return status
+}
+
+// Move moves a VIP. The user names the VIP by its address.
+func (h *Host) Move(address, host string) error {
+	vip, err := findVIP(h.File(), address)
+	if err != nil {
+		return err
+	}
+	if !vip.Spec.OnLAN() {
+		return fmt.Errorf("all hosts announce %s by BGP, so there is nothing to move: stop "+
+			"fairlead-lb on the host that shall get no connections", vip.Spec.Address)
+	}
+	return h.Elector.Move(vip.Name, host)
+}
+
+// findVIP returns the VIP of a file that has an address.
+func findVIP(file *Content, address string) (*v1alpha1.VIP, error) {
+	addr, err := netip.ParseAddr(address)
+	if err != nil {
+		return nil, fmt.Errorf("%q is no IP address: name a VIP of %s", address, file.Path)
+	}
+	var known []string
+	for _, item := range file.VIPs {
+		if item.Spec.Address == addr.String() {
+			return item, nil
+		}
+		known = append(known, item.Spec.Address)
+	}
+	return nil, fmt.Errorf("%s is no VIP of %s: name one of %s", addr, file.Path, strings.Join(known, ", "))
+}
