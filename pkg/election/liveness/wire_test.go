@@ -1,0 +1,24 @@
+package liveness
+
+import (
+	"encoding/json"
+	"testing"
+)
+
+// Released speakers exchange these datagrams with new ones during an upgrade. A renamed key gets lost between
+// decoding and encoding.
+func TestLivenessMessagesKeepTheirJSONKeys(t *testing.T) {
+	for _, released := range []string{
+		`{"version":1,"nonce":7,"lacksAPI":true,"missed":["a"]}`,
+		`{"version":1,"nonce":7,"answer":true,"hasAPI":true,"lacksAPI":true,"unrevokedEpoch":"epoch1"}`,
+		`{"version":2,"nonce":0,"note":{"any":"JSON"}}`,
+	} {
+		var m message
+		if err := json.Unmarshal([]byte(released), &m); err != nil {
+			t.Fatal(err)
+		}
+		if written := string(m.encode()); written != released {
+			t.Errorf("wrote %s, want %s", written, released)
+		}
+	}
+}
