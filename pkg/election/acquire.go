@@ -13,7 +13,7 @@ func (d *decider) placeVIPs() {
 	if !d.view.Registered {
 		return
 	}
-	d.isStranded = d.stranded()
+	d.renewalsTooSlow = d.renewalsTimeOut()
 	place := newPlacement(d.view.VIPs, d.working, d.unreachable)
 	place.serving = d.provisionalHolders()
 	var free, moving []VIP
@@ -21,7 +21,7 @@ func (d *decider) placeVIPs() {
 		node, held := d.holderOf(vip.Name)
 		own := held && node == d.view.Self.Node
 		switch {
-		case own && (d.mustLeave(vip) || d.mustMove(vip) || d.isStranded):
+		case own && (d.mustLeave(vip) || d.mustMove(vip) || d.renewalsTooSlow):
 			moving = append(moving, vip)
 		case own && (d.isHandedOver(vip) || d.isGivenUp(vip)):
 			// This VIP was to leave and stays after all. The result of the last write is unknown,
@@ -161,7 +161,7 @@ func (d *decider) deleteLeasesOfGoneVIPs() {
 			continue
 		}
 		_, held := d.holderOf(name)
-		if d.isHolder(name) || !held && !d.view.Stopping && d.rank(name) == 0 {
+		if d.isHolder(name) || !held && !d.view.Stopping && d.rankAmongWorking(name) == 0 {
 			d.out.Delete = append(d.out.Delete, name)
 		}
 	}

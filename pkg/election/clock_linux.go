@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// BootTime reads the clock since boot, which also counts while the machine is suspended
-// (clock_gettime(2)). So a speaker that was suspended finds that its right has ended.
+// BootTime reads the clock since boot, which also counts while the node is suspended (clock_gettime(2)). So a speaker
+// that was suspended finds that its permit has ended.
 func BootTime() Instant {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {

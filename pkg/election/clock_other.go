@@ -4,6 +4,6 @@ package election
 
 import "time"
 
-// BootTime serves the plugin of kubectl, which computes with elections but takes part in none.
-// Speakers run only on Linux.
+// BootTime exists here for the kubectl plugin, which imports this package but takes part in no election. Speakers run
+// only on Linux.
 func BootTime() Instant { return Instant(time.Since(processStart) + beforeBoot) }

@@ -13,50 +13,53 @@ func Decide(now Instant, timing Timing, view View) Decision {
 	d.findQuorum()
 	d.watchHolders()
 	d.watchSuspects()
-	d.out.WatchPeers = d.watched()
-	d.search()
-	d.readSigns()
-	d.findRight()
+	d.out.WatchPeers = d.peersToWatch()
+	d.searchSilentHolders()
+	d.classifyPeers()
+	d.findPermit()
 	d.followProvisional()
-	d.keepQuorum()
+	d.refreshQuorum()
 	d.revokeDeadHolders()
 	d.placeVIPs()
 	d.listHeld()
-	d.recordHolder()
+	d.pickHolderToRecord()
 	d.recordProvisional()
 	d.giveUpVIPs()
 	d.scheduleRenewal()
-	d.out.Alive, d.out.CutOff, d.out.Wake = d.alive, !d.majority, d.wake
+	d.out.Alive = d.alive
+	d.out.CutOff = !d.majority
+	d.out.Wake = d.wake
 	return d.out
 }
 
 type decider struct {
-	now         Instant
-	timing      Timing
-	view        View
-	holders     map[string]Instant  // when the newest holder Lease of each holder was seen
-	majority    bool                // most peers answer the speaker, of those that ever did
-	heardAt     Instant             // the last answer of an undoubted peer; never without several peers
-	alive       map[string]bool     // nodes whose speakers live, including this one
-	working     map[string]bool     // living speakers without those that restart
-	unreachable map[string]bool     // nodes that should get no VIP: see findUnreachable
-	nearNodes   map[string][]string // by holder: the candidates of its first VIP
-	moving      map[string]bool     // VIPs of the node that another node should have
-	holderDied  bool                // a peer that holds VIPs is dead
-	isStranded  bool                // the result of stranded
-	out         Decision
-	wake        Instant
+	now             Instant
+	timing          Timing
+	view            View
+	holders         map[string]Instant  // when the newest holder Lease of each holder was seen
+	majority        bool                // of the peers that ever answered, most still do
+	heardAt         Instant             // the last answer of an unsuspected peer; never without several peers
+	alive           map[string]bool     // nodes whose speakers live, including this one
+	working         map[string]bool     // living speakers without those that restart
+	unreachable     map[string]bool     // nodes that should get no VIP: see findUnreachable
+	nearNodes       map[string][]string // by holder: the candidates of its first VIP
+	moving          map[string]bool     // VIPs of the node that another node should have
+	holderDied      bool                // a peer that holds VIPs is dead
+	renewalsTooSlow bool                // the result of renewalsTimeOut
+	out             Decision
+	wake            Instant
 
-	watchedHolders []string        // that this node would revoke first
+	watchedHolders []string        // the holders that this node would revoke first
 	suspects       map[string]bool // see watchSuspects
-	gone           map[string]bool // of the suspects: see isGone
+	gone           map[string]bool // the suspects that are gone from the LAN: see isGone
 	quorumAt       Instant         // when the speaker last had a quorum; 0: never
 	quorumWanted   Instant         // a takeover waits for a quorum of this time or later
 	peerReturned   bool            // a lost peer answers again
 	tied           bool            // the quorum depends on a witness
 }
 
-// wakeAt notes an instant at which the decision may change.
+// wakeAt schedules the next decision for an instant at which the result may change, unless an earlier one is
+// scheduled.
 func (d *decider) wakeAt(at Instant) {
 	if at > d.now && at < d.wake {
 		d.wake = at
@@ -74,39 +77,39 @@ func newestLeases(leases map[string]HolderLease) map[string]Instant {
 	return newest
 }
 
-// findRight finds the end of the node's right to announce its VIPs: TSelf after the start of its
-// last renewal, or later by the policy Hold.
-func (d *decider) findRight() {
+// findPermit finds the end of the node's permit to announce its VIPs: TSelf after the start of its last renewal, or
+// later by the policy Hold.
+func (d *decider) findPermit() {
 	if !d.view.Registered {
 		return
 	}
 	own := d.view.RenewedAt.Add(d.timing.TSelf)
-	d.out.RightUntil = max(own, d.view.RightUntil, d.extendRight())
-	d.out.Unconfirmed = d.out.RightUntil > own
+	d.out.PermitUntil = max(own, d.view.PermitUntil, d.extendPermit())
+	d.out.Unconfirmed = d.out.PermitUntil > own
 	d.wakeAt(own)
-	d.wakeAt(d.out.RightUntil)
-	d.askPeers()
+	d.wakeAt(d.out.PermitUntil)
+	d.scheduleLivenessProbes()
 }
 
-// hasRight reports whether the node may announce its VIPs now.
-func (d *decider) hasRight() bool { return d.view.Registered && d.now < d.out.RightUntil }
+// hasPermit reports whether the node may announce its VIPs now.
+func (d *decider) hasPermit() bool { return d.view.Registered && d.now < d.out.PermitUntil }
 
-// confirmed reports whether the node's own renewal gives the right now. The policy Hold may have
-// extended the right as well: with a slow API server every renewal is late.
-func (d *decider) confirmed() bool {
+// hasFreshRenewal reports whether the node's own last renewal is recent enough to give the permit now. The policy Hold
+// may have extended the permit as well: with a slow API server every renewal is late.
+func (d *decider) hasFreshRenewal() bool {
 	return d.view.Registered && d.now < d.view.RenewedAt.Add(d.timing.TSelf)
 }
 
 // listHeld lists the VIPs to hold.
 func (d *decider) listHeld() {
-	if !d.hasRight() && d.out.ProvisionalUntil == 0 {
+	if !d.hasPermit() && d.out.ProvisionalUntil == 0 {
 		return
 	}
 	for _, vip := range d.view.VIPs {
 		if d.holdsProvisionally(vip.Name) {
 			d.out.Hold = append(d.out.Hold, vip.Name)
 			d.out.HeldProvisionally = append(d.out.HeldProvisionally, vip.Name)
-		} else if d.hasRight() {
+		} else if d.hasPermit() {
 			d.listHeldByLease(vip)
 		}
 	}
@@ -115,17 +118,17 @@ func (d *decider) listHeld() {
 // listHeldByLease lists a VIP if the node holds it by its Lease, or hands it over.
 func (d *decider) listHeldByLease(vip VIP) {
 	p, elsewhere := d.out.Provisional[vip.Name]
-	heard, contested := d.view.Conflicts[vip.Name]
-	if contested {
+	heard, conflict := d.view.Conflicts[vip.Name]
+	if conflict {
 		ends := heard.Add(d.timing.HandOverMin)
 		d.wakeAt(ends)
 		if d.now >= ends || p.Vacant {
 			return
 		}
 	}
-	leaving := d.isHandedOver(vip) || d.endsProvisional(vip.Name) || d.moving[vip.Name] && d.confirmed() ||
-		contested && d.isHolder(vip.Name)
-	if leaving || d.isHolder(vip.Name) && !elsewhere && !d.isGivenUp(vip) && d.keeps(vip) {
+	leaving := d.isHandedOver(vip) || d.endsProvisional(vip.Name) || d.moving[vip.Name] && d.hasFreshRenewal() ||
+		conflict && d.isHolder(vip.Name)
+	if leaving || d.isHolder(vip.Name) && !elsewhere && !d.isGivenUp(vip) && d.keepsVIP(vip) {
 		d.out.Hold = append(d.out.Hold, vip.Name)
 	}
 	if leaving {
@@ -133,9 +136,9 @@ func (d *decider) listHeldByLease(vip VIP) {
 	}
 }
 
-// keeps reports whether the holder of a VIP keeps the VIP: the node may hold the VIP, or another
+// keepsVIP reports whether the holder of a VIP keeps the VIP: the node may hold the VIP, or another
 // node is about to get the VIP.
-func (d *decider) keeps(vip VIP) bool {
+func (d *decider) keepsVIP(vip VIP) bool {
 	return !d.mustLeave(vip) || d.moving[vip.Name]
 }
 
@@ -160,9 +163,9 @@ func (d *decider) mustLeave(vip VIP) bool {
 // isCandidate reports whether the node may hold a VIP.
 func (d *decider) isCandidate(vip VIP) bool { return slices.Contains(vip.Candidates, d.view.Self.Node) }
 
-// renewEvery returns the time between renewals. A node renews as often as a holder while it still
-// serves VIPs that it handed over, and once more afterwards: people would take the speaker for dead
-// between the end of a holder's heartbeat and the next renewal of an idle speaker.
+// renewEvery returns the time between renewals. A node renews as often as a holder while it still serves VIPs that it
+// handed over, and once more afterwards. Otherwise the speaker would be displayed as dead between the expiry of its
+// short holder's heartbeat and its first renewal as an idle speaker.
 func (d *decider) renewEvery() time.Duration {
 	_, holds := d.holders[d.view.Self.Node]
 	if holds || len(d.view.HandedOver) > 0 || d.view.RenewedAsHolder {
@@ -183,7 +186,7 @@ func (d *decider) scheduleRenewal() {
 		// The API server answers others, so the connection of the renewal may be dead. But this node may
 		// also be slow, and an abort costs a new connection. So each attempt gets as much time as the
 		// attempts before, and twice the time of the last successful renewal.
-		every = d.timing.AskEvery
+		every = d.timing.ProbeEvery
 		spent := d.view.AttemptedAt.Sub(d.view.RenewedAt) - d.timing.RenewEvery
 		abort := d.view.AttemptedAt.Add(max(every, spent, 2*d.view.RenewalTook))
 		d.out.AbortRenewal = d.now >= abort

@@ -67,7 +67,7 @@ func TestDecide(t *testing.T) {
 		"a dead epoch without VIPs is not revoked, so VIPs of the revoked epoch before stay free": {
 			change: func(v *View) {
 				v.Peers["b"] = Peer{Identity: Identity{"b", "2"}, RevokedEpoch: "1", Version: "22", VersionSeen: 90 * second, EpochSeen: 90 * second}
-				v.AttemptedAt, v.Reach, v.Searches = 99*second+second/2, map[string]PeerLiveness{"b": ended, "c": answering}, gone
+				v.AttemptedAt, v.Liveness, v.Searches = 99*second+second/2, map[string]PeerLiveness{"b": ended, "c": answering}, gone
 			},
 			want: outcome{Hold: "[10.0.0.1]", Acquire: "[10.0.0.2]"},
 		},
@@ -218,15 +218,15 @@ func list(names []string) string {
 	return fmt.Sprint(names)
 }
 
-// TestLateRenewalAnswerLeavesTimeForTheNextRenewal has a renewal that took almost TSelf. The right
-// from the renewal would end before the next renewal could succeed.
+// TestLateRenewalAnswerLeavesTimeForTheNextRenewal has a renewal that took almost TSelf. The permit from the renewal
+// would end before the next renewal could succeed.
 func TestLateRenewalAnswerLeavesTimeForTheNextRenewal(t *testing.T) {
 	view := scene()
 	view.Policy, view.RenewedAt, view.AttemptedAt = Hold, 97*second+second/5, 97*second+second/5
-	view.RightUntil, view.Reach = 100*second+second/10, map[string]PeerLiveness{"b": answering, "c": answering}
+	view.PermitUntil, view.Liveness = 100*second+second/10, map[string]PeerLiveness{"b": answering, "c": answering}
 	d := Decide(100*second, DefaultTiming(), view)
-	if want := view.RenewedAt.Add(4300 * time.Millisecond); !d.Renew || !d.AskPeers || d.RightUntil < want {
-		t.Errorf("renews: %v, asks peers: %v, right until %v, want %v at least", d.Renew, d.AskPeers, d.RightUntil, want)
+	if want := view.RenewedAt.Add(4300 * time.Millisecond); !d.Renew || !d.ProbePeers || d.PermitUntil < want {
+		t.Errorf("renews: %v, asks peers: %v, right until %v, want %v at least", d.Renew, d.ProbePeers, d.PermitUntil, want)
 	}
 }
 

@@ -30,9 +30,9 @@ type Config struct {
 	Clock func() Instant
 	// Policy is Hold if empty.
 	Policy Policy
-	// Liveness asks the peers for signs of life. Nil: only heartbeats tell who lives.
+	// Liveness sends liveness probes to the peers. If it is nil, only heartbeats show who lives.
 	Liveness Liveness
-	// Search asks on the LAN for VIPs, and returns who answers, also beside an error. May be nil.
+	// Search sends ARP or NDP probes for VIPs, and returns who answers, also beside an error. May be nil.
 	Search func(ctx context.Context, vips []string) (Answers, error)
 	// Witness reports whether any other host answers on the LAN of some VIPs. May be nil.
 	Witness func(ctx context.Context, vips []string) (bool, error)
@@ -42,7 +42,7 @@ type Config struct {
 	Transform cache.TransformFunc
 	// Metrics may be nil.
 	Metrics *Metrics
-	// MayRest lets the speaker rest while the Roster does not call it.
+	// MayRest lets the speaker rest while it is not on the Roster.
 	MayRest bool
 }
 
@@ -58,14 +58,14 @@ type Elector struct {
 
 	mu           sync.Mutex
 	state        *State
-	read         bool // the watch has shown all Leases
-	skipsChanged bool // since the neighbours were told
+	leasesSynced bool // the watch has shown all Leases
+	skipsChanged bool // since the last call of Liveness.Skip
 	abortRenewal context.CancelFunc
 }
 
-// pauseMost bounds the pause after a decision. The pause is as long as the decision took. A
-// decision with 10,000 VIPs takes a tenth of pauseMost.
-const pauseMost = 100 * time.Millisecond
+// maxPause bounds the pause after a decision. The pause is as long as the decision took. A
+// decision with 10,000 VIPs takes a tenth of maxPause.
+const maxPause = 100 * time.Millisecond
 
 // failureLogEvery limits how often the log says that a Lease cannot be written.
 const failureLogEvery = 10 * time.Second
@@ -99,7 +99,9 @@ func (e *Elector) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if e.rests() {
 			e.decideWhile(ctx, true)
-		} else if err := e.takePart(ctx); err != nil {
+			continue
+		}
+		if err := e.takePart(ctx); err != nil {
 			return err
 		}
 	}
@@ -114,7 +116,10 @@ func (e *Elector) takePart(ctx context.Context) error {
 	}
 	defer watch.stop()
 	if watch.await(ctx) {
-		e.update(func(Instant) { e.read, e.state.signals.StatusChanged = true, true })
+		e.update(func(Instant) {
+			e.leasesSynced = true
+			e.state.signals.StatusChanged = true
+		})
 		e.decideWhile(ctx, false)
 	}
 	return nil
@@ -128,20 +133,20 @@ func (e *Elector) rests() bool {
 
 // decideWhile makes decisions as long as the speaker rests, or as long as it does not.
 func (e *Elector) decideWhile(ctx context.Context, rests bool) {
-	e.config.Metrics.rests(rests)
+	e.config.Metrics.setResting(rests)
 	for ctx.Err() == nil && e.rests() == rests {
 		started := time.Now()
 		pause := e.step(ctx)
 		// The watch needs the lock of step for each Lease. The pause gives the watch as much time
 		// as the decision took. Otherwise each of thousands of Leases would cause a decision.
-		sleep(ctx, nil, min(time.Since(started), pauseMost))
+		sleep(ctx, nil, min(time.Since(started), maxPause))
 		sleep(ctx, e.decide, max(pause-time.Since(started), time.Millisecond))
 	}
 }
 
 // sleep returns after a time, a signal or the end of the context.
-func sleep(ctx context.Context, signal <-chan struct{}, most time.Duration) {
-	timer := time.NewTimer(most)
+func sleep(ctx context.Context, signal <-chan struct{}, limit time.Duration) {
+	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():
@@ -155,15 +160,16 @@ func (e *Elector) update(change func(now Instant)) {
 	e.mu.Lock()
 	change(e.config.Clock())
 	signals := e.state.TakeSignals()
-	e.read, e.skipsChanged = e.read && !e.state.Rests(), e.skipsChanged || signals.RestingChanged
+	e.leasesSynced = e.leasesSynced && !e.state.Rests()
+	e.skipsChanged = e.skipsChanged || signals.RestingChanged
 	e.mu.Unlock()
 	if signals.StatusChanged {
 		e.config.Notify()
 	}
 	if signals.Revoked {
-		e.config.Metrics.revoked()
+		e.config.Metrics.countRevocation()
 	}
-	e.config.Metrics.judged(signals.Signs, signals.Judged)
+	e.config.Metrics.countPeerStates(signals.PeerStates, signals.PeerStateChanges)
 	if signals.Decide {
 		select {
 		case e.decide <- struct{}{}:
@@ -177,17 +183,19 @@ func (e *Elector) update(change func(now Instant)) {
 func (e *Elector) step(ctx context.Context) (pause time.Duration) {
 	var step Step
 	var skipped func(node string) bool
-	reach := e.reach()
+	liveness := e.peerLiveness()
 	e.update(func(now Instant) {
-		e.state.SetReach(reach)
+		e.state.SetLiveness(liveness)
 		step = e.state.Next(now)
 		pause = step.Wake.Sub(now)
-		e.config.Metrics.holdsProvisionally(len(e.state.status.Provisional))
+		e.config.Metrics.setProvisionalVIPs(len(e.state.status.Provisional))
 		if step.AbortRenewal && e.abortRenewal != nil {
 			e.abortRenewal()
 		}
 		if e.skipsChanged || e.state.signals.RestingChanged {
-			skipped, e.skipsChanged, e.state.signals.RestingChanged = e.state.Skipped(), false, false
+			skipped = e.state.Skipped()
+			e.skipsChanged = false
+			e.state.signals.RestingChanged = false
 		}
 	})
 	if e.config.Liveness != nil {
@@ -195,20 +203,20 @@ func (e *Elector) step(ctx context.Context) (pause time.Duration) {
 			e.config.Liveness.Skip(skipped)
 		}
 		e.config.Liveness.Watch(step.WatchPeers)
-		if step.AskPeers {
-			e.config.Liveness.AskAll(step.LacksAPI, step.Missed)
+		if step.ProbePeers {
+			e.config.Liveness.ProbeAll(step.LacksAPI, step.Missed)
 		}
 	}
-	e.askLAN(ctx, step)
+	e.startLANProbes(ctx, step)
 	for _, request := range step.Requests {
 		e.start(ctx, request)
 	}
 	return pause
 }
 
-// reach returns what is known about the peers by now. Call it without the lock, because answers to
-// peers need the lock.
-func (e *Elector) reach() map[string]PeerLiveness {
+// peerLiveness returns the current liveness of the peers. Call it without the lock, because replies to the peers'
+// probes need the lock.
+func (e *Elector) peerLiveness() map[string]PeerLiveness {
 	if e.config.Liveness == nil {
 		return nil
 	}
@@ -217,14 +225,14 @@ func (e *Elector) reach() map[string]PeerLiveness {
 
 // start sends a request and its follow-up requests in a goroutine.
 func (e *Elector) start(ctx context.Context, request *Request) {
-	limited, cancel := context.WithTimeout(ctx, request.limit(e.config.Timing))
+	limited, cancel := context.WithTimeout(ctx, request.timeout(e.config.Timing))
 	if request.key == keyRenew {
 		e.abortRenewal = cancel
 	}
 	e.work.Go(func() {
 		defer cancel()
-		err := e.carryOut(limited, request)
-		e.config.Metrics.wrote(request.key, err)
+		err := e.sendWithFollowUps(limited, request)
+		e.config.Metrics.countWrite(request.key, err)
 		switch logger := klog.FromContext(ctx); {
 		case err == nil || ctx.Err() != nil:
 		case errors.Is(err, ErrConflict):
@@ -237,8 +245,8 @@ func (e *Elector) start(ctx context.Context, request *Request) {
 	})
 }
 
-// carryOut sends a request and then its follow-up requests.
-func (e *Elector) carryOut(ctx context.Context, request *Request) error {
+// sendWithFollowUps sends a request and then its follow-up requests.
+func (e *Elector) sendWithFollowUps(ctx context.Context, request *Request) error {
 	for {
 		lease, err := e.send(ctx, request)
 		var next *Request

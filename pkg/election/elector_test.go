@@ -80,17 +80,17 @@ type member struct {
 	stop func()
 }
 
-// told are Neighbours that know what a test tells them.
-type told struct {
-	reach atomic.Pointer[map[string]PeerLiveness]
+// fakeLiveness is a Liveness that reports what a test has set.
+type fakeLiveness struct {
+	liveness atomic.Pointer[map[string]PeerLiveness]
 }
 
-func (*told) Watch([]string)         {}
-func (*told) AskAll(bool, []string)  {}
-func (*told) Skip(func(string) bool) {}
+func (*fakeLiveness) Watch([]string)          {}
+func (*fakeLiveness) ProbeAll(bool, []string) {}
+func (*fakeLiveness) Skip(func(string) bool)  {}
 
-func (t *told) Reach() map[string]PeerLiveness {
-	if reach := t.reach.Load(); reach != nil {
+func (t *fakeLiveness) Reach() map[string]PeerLiveness {
+	if reach := t.liveness.Load(); reach != nil {
 		return *reach
 	}
 	return nil
@@ -98,7 +98,7 @@ func (t *told) Reach() map[string]PeerLiveness {
 
 func join(t *testing.T, client *fake.Clientset, node string) *member {
 	t.Helper()
-	e := New(Config{Node: node, Namespace: namespace, Client: client, Timing: quick(), Clock: BootTime, Notify: func() {}, Liveness: &told{}})
+	e := New(Config{Node: node, Namespace: namespace, Client: client, Timing: quick(), Clock: BootTime, Notify: func() {}, Liveness: &fakeLiveness{}})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- e.Run(ctx) }()
@@ -176,12 +176,12 @@ func TestNoSilenceIsReportedForAPeerNeverSeenAlive(t *testing.T) {
 	}
 }
 
-func TestSilenceCountsFromTheLastSignOfLife(t *testing.T) {
+func TestSilenceCountsFromTheLastRenewalOrReply(t *testing.T) {
 	now := Instant(time.Hour)
 	s := newState("a", quick())
 	ago := func(d time.Duration) Instant { return now.Add(-d) }
 	s.renewalsSeen = map[string]Instant{"b": ago(time.Second), "c": ago(time.Second), "d": ago(time.Second)}
-	s.SetReach(map[string]PeerLiveness{
+	s.SetLiveness(map[string]PeerLiveness{
 		"c": {HeardAt: now}, "d": {HeardAt: ago(2 * time.Second)},
 		"e": {HeardAt: now}, "f": {HeardAt: ago(3 * time.Second)}, "g": {UnansweredAt: ago(time.Second)},
 	})
@@ -208,7 +208,7 @@ func TestStandbyTakesOverAfterTheHolderResigns(t *testing.T) {
 	}
 }
 
-func TestRevokedSpeakerLosesItsRightAndBeginsANewEpoch(t *testing.T) {
+func TestRevokedSpeakerLosesItsPermitAndBeginsANewEpoch(t *testing.T) {
 	client := newAPI()
 	a := join(t, client, "a")
 	eventually(t, "speaker a holds the VIP", a.holds)
@@ -284,7 +284,7 @@ func TestOldVerdictDoesNotRevokeARestartedSpeaker(t *testing.T) {
 		return other.state.view.Peers[node].Grace > 0
 	})
 	heard := BootTime()
-	other.config.Liveness.(*told).reach.Store(&map[string]PeerLiveness{node: {HeardAt: heard, UnansweredAt: heard + 1, Refused: true}})
+	other.config.Liveness.(*fakeLiveness).liveness.Store(&map[string]PeerLiveness{node: {HeardAt: heard, UnansweredAt: heard + 1, Refused: true}})
 	other.Decide()
 	again := join(t, client, node)
 	eventually(t, "the restarted speaker holds the VIP", again.holds)

@@ -6,37 +6,39 @@ import (
 	"slices"
 )
 
-// A planned move leaves no gap. The holder writes another living candidate into the holder Lease,
-// and then serves the VIP without announcements until all neighbours know the successor.
+// A planned move leaves no gap. The holder writes another living candidate into the holder Lease. It then serves the
+// VIP, without sending gratuitous ARP, until the ARP and NDP caches of all neighbours have the successor.
 
-// mustMove reports whether a person wants a VIP of the node on another node, and the other node
-// can have the VIP.
+// mustMove reports whether a user has asked to move a VIP of the node to another node, and the other node can have the
+// VIP.
 func (d *decider) mustMove(vip VIP) bool {
 	to := vip.MoveTo
 	return to != "" && to != d.view.Self.Node && slices.Contains(vip.Candidates, to) &&
 		d.working[to] && !d.unreachable[to] && d.view.Peers[to].Epoch != ""
 }
 
-// stranded reports whether the node has lost its right, and no peer will take its VIPs: its renewals
-// reach the API server, so its heartbeat lives, but the answers come too late.
-func (d *decider) stranded() bool {
+// renewalsTimeOut reports whether the node has lost its permit, and no peer will take its VIPs: its renewals reach the
+// API server, so its heartbeat lives, but the responses come too late.
+func (d *decider) renewalsTimeOut() bool {
 	lost := d.view.LostAt
-	return !d.hasRight() && lost > d.view.RenewedAt.Add(d.timing.TTake) &&
+	return !d.hasPermit() && lost > d.view.RenewedAt.Add(d.timing.TTake) &&
 		d.now < lost.Add(d.timing.TTake) && d.peerHasAPI()
 }
 
 // handOver hands a VIP of the node over to the next candidate, if there is one.
 func (d *decider) handOver(vip VIP, place *placement) {
-	others, cause := vip, vip.LeaveReason
+	others := vip
+	cause := vip.LeaveReason
 	others.Candidates = slices.DeleteFunc(slices.Clone(vip.Candidates), func(node string) bool {
 		return node == d.view.Self.Node
 	})
 	switch {
 	case d.mustMove(vip):
-		others.Candidates, cause = []string{vip.MoveTo}, "it was to move to "+vip.MoveTo
+		others.Candidates = []string{vip.MoveTo}
+		cause = "it was to move to " + vip.MoveTo
 	case d.view.Stopping:
 		cause = "its speaker ended"
-	case d.isStranded:
+	case d.renewalsTooSlow:
 		cause = "the API server answers its speaker too slowly"
 	}
 	order := place.assign(others)
@@ -44,7 +46,7 @@ func (d *decider) handOver(vip VIP, place *placement) {
 		return
 	}
 	d.moving[vip.Name] = true
-	if d.confirmed() || d.isStranded {
+	if d.hasFreshRenewal() || d.renewalsTooSlow {
 		reason := fmt.Sprintf("node %s handed it over: %s", d.view.Self.Node, cause)
 		to := d.view.Peers[order[0]].Identity
 		d.out.HandOver = append(d.out.HandOver, Move{VIP: vip.Name, To: to, Reason: reason})
@@ -87,10 +89,10 @@ func (s *State) forgetHandedOver(now Instant) {
 	})
 }
 
-// HeardAnnouncement handles an announcement of a VIP by the host with a MAC address.
+// HeardAnnouncement handles a gratuitous ARP or neighbor advertisement for a VIP from the host with a MAC address.
 //
-// If the right of the node does not rest on its own renewal, the other host may be the next holder: see
-// heardRival.
+// If the permit of the node does not come from its own renewal, the other host may be the next holder: see
+// resolveSplitBrain.
 //
 // After a handover, the node ignores announcements for HandOverMin after the first announcement,
 // and stops serving the VIP at the next announcement. By then all neighbours know the successor.
@@ -98,7 +100,7 @@ func (s *State) forgetHandedOver(now Instant) {
 // neighbour would get no answer until the next announcement.
 func (s *State) HeardAnnouncement(now Instant, vip, mac string) {
 	successor := s.view.Leases[vip].Holder
-	s.heardRival(now, vip, mac)
+	s.resolveSplitBrain(now, vip, mac)
 	if _, handedOver := s.view.HandedOver[vip]; !handedOver || successor == s.view.Self {
 		return
 	}

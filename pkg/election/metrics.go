@@ -53,17 +53,17 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 			Help: "VIPs that this node took over without the API server, and that no Lease has confirmed yet.",
 		}),
 	}
-	for _, sign := range []PeerState{Alive, Refused, Silent} {
-		m.peers.WithLabelValues(string(sign))
+	for _, state := range []PeerState{Alive, Refused, Silent} {
+		m.peers.WithLabelValues(string(state))
 	}
-	for _, sign := range []PeerState{Refused, Silent} {
-		m.verdicts.WithLabelValues(string(sign))
+	for _, state := range []PeerState{Refused, Silent} {
+		m.verdicts.WithLabelValues(string(state))
 	}
 	registry.MustRegister(m.writes, m.revocations, m.peers, m.verdicts, m.doubts, m.resting, m.provisional)
 	return m
 }
 
-func (m *Metrics) wrote(key string, err error) {
+func (m *Metrics) countWrite(key string, err error) {
 	if m == nil || key == keyCheck { // a check only reads
 		return
 	}
@@ -83,37 +83,36 @@ func (m *Metrics) wrote(key string, err error) {
 	m.writes.WithLabelValues(kind, result).Inc()
 }
 
-func (m *Metrics) revoked() {
+func (m *Metrics) countRevocation() {
 	if m != nil {
 		m.revocations.Inc()
 	}
 }
 
-func (m *Metrics) holdsProvisionally(vips int) {
+func (m *Metrics) setProvisionalVIPs(vips int) {
 	if m != nil {
 		m.provisional.Set(float64(vips))
 	}
 }
 
-// judged counts the peers by their signs of life. changes lists what some peers were, and what they
-// are now.
-func (m *Metrics) judged(signs map[string]PeerState, changes [][2]PeerState) {
-	if m == nil || signs == nil {
+// countPeerStates counts the peers by their liveness state. Each of changes is the old and the new state of a peer.
+func (m *Metrics) countPeerStates(states map[string]PeerState, changes [][2]PeerState) {
+	if m == nil || states == nil {
 		return
 	}
 	counts := map[PeerState]int{Alive: 0, Refused: 0, Silent: 0}
-	for _, sign := range signs {
-		if sign == Doubted {
-			sign = Alive
+	for _, state := range states {
+		if state == Suspected {
+			state = Alive
 		}
-		counts[sign]++
+		counts[state]++
 	}
-	for sign, count := range counts {
-		m.peers.WithLabelValues(string(sign)).Set(float64(count))
+	for state, count := range counts {
+		m.peers.WithLabelValues(string(state)).Set(float64(count))
 	}
 	for _, change := range changes {
 		switch before, after := change[0], change[1]; {
-		case before == Doubted && after == Alive:
+		case before == Suspected && after == Alive:
 			m.doubts.Inc()
 		case !before.isDead() && after.isDead():
 			m.verdicts.WithLabelValues(string(after)).Inc()
@@ -121,8 +120,8 @@ func (m *Metrics) judged(signs map[string]PeerState, changes [][2]PeerState) {
 	}
 }
 
-// rests notes whether the speaker rests.
-func (m *Metrics) rests(rests bool) {
+// setResting records whether the speaker rests.
+func (m *Metrics) setResting(rests bool) {
 	switch {
 	case m == nil:
 	case rests:

@@ -41,7 +41,8 @@ func (s *State) observe(now Instant, lease *coordinationv1.Lease) {
 	vip, ok := strings.CutPrefix(lease.Name, holderPrefix)
 	if ok && lease.Labels[LabelLease] == KindHolder {
 		seen := readHolderLease(lease)
-		seen.Holder, seen.Seen = s.successions.holder(vip, seen), now
+		seen.Holder = s.successions.holder(vip, seen)
+		seen.Seen = now
 		// After a takeover, hundreds of Leases only record the successor that every speaker knows.
 		last := s.view.Leases[vip]
 		records := last.Recorded != last.Holder && seen.Recorded == last.Holder && seen.Holder == last.Holder
@@ -59,12 +60,13 @@ func (s *State) observe(now Instant, lease *coordinationv1.Lease) {
 	}
 }
 
-// observeOwn notices that the speaker's epoch was revoked, or that a handover at once began its
-// next epoch.
+// observeOwn notices that the speaker's epoch was revoked, or that a handover of many VIPs in one write began its next
+// epoch.
 func (s *State) observeOwn(now Instant, heartbeat *coordinationv1.Lease) {
 	self := parseIdentity(heartbeat.Spec.HolderIdentity)
 	if self.Epoch != "" && self == s.nextSelf {
-		s.view.Self, s.nextSelf = self, Identity{}
+		s.view.Self = self
+		s.nextSelf = Identity{}
 		s.signals.Decide = true
 	}
 	if s.view.Registered && self != s.view.Self {
@@ -74,8 +76,7 @@ func (s *State) observeOwn(now Instant, heartbeat *coordinationv1.Lease) {
 	s.view.WrittenAt = now
 }
 
-// endEpoch ends the speaker's right to all VIPs, because its epoch was revoked. The next renewal
-// begins a new epoch.
+// endEpoch ends the speaker's permit to all VIPs, because its epoch was revoked. The next renewal begins a new epoch.
 func (s *State) endEpoch(now Instant) {
 	cause := map[string]string{}
 	if own := s.ownHeartbeat(); own != nil {
@@ -84,8 +85,10 @@ func (s *State) endEpoch(now Instant) {
 	s.logger.Info("Epoch revoked, releasing all VIPs and starting a new one",
 		"node", s.view.Self.Node, "epoch", s.view.Self.Epoch, "vips", len(s.status.Hold),
 		"by", cause[annotationRevokedBy], "reason", cause[AnnotationReason])
-	s.view.Registered, s.view.RevokedAt = false, now
-	s.view.Self.Epoch, s.nextSelf = "", Identity{}
+	s.view.Registered = false
+	s.view.RevokedAt = now
+	s.view.Self.Epoch = ""
+	s.nextSelf = Identity{}
 	clear(s.view.HandedOver) // or the next epoch would bind these VIPs again
 	s.view.Provisional = nil
 	s.signals.Revoked = true
@@ -132,7 +135,8 @@ func (s *State) observePeer(now Instant, node string, heartbeat *coordinationv1.
 // setPeerInfo records the description of a peer. The silence of a resting peer means nothing.
 func (s *State) setPeerInfo(node string, info Info) {
 	s.signals.RestingChanged = s.signals.RestingChanged || s.peerInfos[node].Resting != info.Resting
-	s.peerInfos[node], s.reported = info, nil
+	s.peerInfos[node] = info
+	s.reported = nil
 	if info.Resting {
 		delete(s.renewalsSeen, node)
 	}
@@ -154,7 +158,8 @@ func (s *State) observeDeletion(now Instant, lease *coordinationv1.Lease) {
 		s.endEpoch(now)
 	}
 	if peer, known := s.view.Peers[node]; ok && known {
-		peer.Version, peer.VersionSeen = "", now
+		peer.Version = ""
+		peer.VersionSeen = now
 		s.view.Peers[node] = peer
 		s.signals.StatusChanged = true
 		if info := s.peerInfos[node]; info.Resting {

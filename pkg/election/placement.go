@@ -24,12 +24,12 @@ type placement struct {
 
 func newPlacement(vips []VIP, alive, unreachable map[string]bool) *placement {
 	p := &placement{vips: vips, alive: alive, unreachable: unreachable, load: map[string]int{}}
-	p.share = sync.OnceValue(p.even) // usually there is nothing to assign
+	p.share = sync.OnceValue(p.evenShare) // usually there is nothing to assign
 	return p
 }
 
-// even returns the share of each reachable node that may hold any VIP.
-func (p *placement) even() int {
+// evenShare returns how many VIPs each node would have if they were spread evenly over the reachable candidates.
+func (p *placement) evenShare() int {
 	nodes := map[string]bool{}
 	for _, vip := range p.vips {
 		for _, node := range vip.Candidates {
@@ -60,7 +60,7 @@ func (p *placement) assign(vip VIP) []string {
 		return nil
 	}
 	order := rankedNodes(vip.Name, living)
-	most := order // the nodes with equal preference
+	best := order // the nodes with equal preference
 	if len(vip.Weights) > 0 || len(p.unreachable) > 0 {
 		prefer := func(a, b string) int {
 			if p.unreachable[a] != p.unreachable[b] {
@@ -74,18 +74,18 @@ func (p *placement) assign(vip VIP) []string {
 		slices.SortStableFunc(order, prefer)
 		lower := func(node string) bool { return prefer(node, order[0]) != 0 }
 		if i := slices.IndexFunc(order, lower); i > 0 {
-			most = order[:i]
+			best = order[:i]
 		}
 	}
 	below := func(limit int) int {
-		return slices.IndexFunc(most, func(node string) bool { return p.load[node] < limit })
+		return slices.IndexFunc(best, func(node string) bool { return p.load[node] < limit })
 	}
 	first := below(p.share())
 	if first < 0 {
 		first = below(p.share() + 1)
 	}
 	if first < 0 {
-		least := slices.MinFunc(most, func(a, b string) int {
+		least := slices.MinFunc(best, func(a, b string) int {
 			return cmp.Compare(p.load[a], p.load[b])
 		})
 		first = slices.Index(order, least)

@@ -13,7 +13,7 @@ import (
 //     the order in which a revocation would name them. A candidate with a quorum takes the VIP if nobody answers.
 //     Otherwise the MAC address of the answer tells which node to watch from then on.
 //   - Keep. The node keeps the VIP while it has a quorum, also if the holder in the Lease returns.
-//   - Yield. Of two nodes that announce the VIP one stops: see State.heardRival.
+//   - Yield. Of two nodes that announce the VIP one stops: see State.resolveSplitBrain.
 //
 // All of this ends when the Lease names the node, or another living node.
 
@@ -31,8 +31,8 @@ type Provisional struct {
 	// ProbeAt is when to probe next; never while a probe runs. ProbedAt is the start of the last probe, and FreeAt
 	// its end if nobody answered.
 	ProbeAt, ProbedAt, FreeAt Instant
-	// ConflictFrom and ConflictAt are the first and the last of a row of announcements by other hosts, while this node
-	// serves the VIP.
+	// ConflictFrom and ConflictAt are the first and the last of a series of announcements by other hosts, while this
+	// node serves the VIP (split brain).
 	ConflictFrom, ConflictAt Instant
 }
 
@@ -41,7 +41,7 @@ func (p Provisional) servedBy(node string) bool { return p.Node == node && !p.Va
 
 // mayHoldProvisionally reports whether the speaker's settings allow VIPs without a Lease.
 func (d *decider) mayHoldProvisionally() bool {
-	return d.view.Policy == Hold && d.view.Registered && d.view.Reach != nil
+	return d.view.Policy == Hold && d.view.Registered && d.view.Liveness != nil
 }
 
 // nodeOf returns the node that serves a VIP or served it last.
@@ -58,21 +58,21 @@ func (d *decider) watchSuspects() {
 	if !d.mayHoldProvisionally() {
 		return
 	}
-	doubted := func(node string) bool {
-		at := d.view.Reach[node].doubtedFrom(d.timing)
+	suspected := func(node string) bool {
+		at := d.view.Liveness[node].suspectedFrom(d.timing)
 		d.wakeAt(at)
 		return d.now >= at
 	}
-	if len(d.view.Provisional) == 0 && !slices.ContainsFunc(slices.Collect(maps.Keys(d.holders)), doubted) {
+	if len(d.view.Provisional) == 0 && !slices.ContainsFunc(slices.Collect(maps.Keys(d.holders)), suspected) {
 		return
 	}
 	d.suspects = map[string]bool{}
 	for _, vip := range d.view.VIPs {
 		node := d.nodeOf(vip.Name)
-		if d.suspects[node] || !d.view.Peers[node].stands() {
+		if d.suspects[node] || !d.view.Peers[node].isUnrevoked() {
 			continue
 		}
-		if (node != d.view.Leases[vip.Name].Holder.Node || doubted(node)) && d.isCandidate(vip) {
+		if (node != d.view.Leases[vip.Name].Holder.Node || suspected(node)) && d.isCandidate(vip) {
 			d.suspects[node] = true
 		}
 	}
@@ -80,17 +80,17 @@ func (d *decider) watchSuspects() {
 
 // isGone reports whether a peer is silent, and nobody answers for its VIPs.
 func (d *decider) isGone(node string) bool {
-	silent := d.view.Reach[node].silentFrom(d.timing)
+	silent := d.view.Liveness[node].silentFrom(d.timing)
 	d.wakeAt(silent)
-	return d.now >= silent && d.hasAnswered(d.view.Peers[node]) && d.goneFrom(node) != never && !d.prevails(node)
+	return d.now >= silent && d.hasAnswered(d.view.Peers[node]) && d.goneFrom(node) != never && !d.keepsVIPsByLease(node)
 }
 
-// prevails reports whether a silent peer keeps its VIPs by the Leases: it still renews its heartbeat, and this
+// keepsVIPsByLease reports whether a silent peer keeps its VIPs by the Leases: it still renews its heartbeat, and this
 // speaker reaches too few peers to revoke it. One renewal proves nothing, because the watch may bring it late.
-func (d *decider) prevails(node string) bool {
+func (d *decider) keepsVIPsByLease(node string) bool {
 	peer := d.view.Peers[node]
 	late := peer.VersionSeen.Add(d.timing.LateAfter)
-	renews := peer.stands() && peer.PreviousSeen > d.view.Reach[node].silentFrom(d.timing) &&
+	renews := peer.isUnrevoked() && peer.PreviousSeen > d.view.Liveness[node].silentFrom(d.timing) &&
 		peer.VersionSeen.Sub(peer.PreviousSeen) > d.timing.RenewEvery/2
 	if d.majority || !renews || d.now >= late {
 		return false
@@ -99,9 +99,9 @@ func (d *decider) prevails(node string) bool {
 	return true
 }
 
-// provisionalRight returns until when the node may serve VIPs without a Lease. A speaker that lacks the API server
-// while a peer has it misses what the Leases decide, so its right ends before the right from its last renewal could.
-func (d *decider) provisionalRight() Instant {
+// provisionalPermit returns until when the node may serve VIPs without a Lease. A speaker that lacks the API server
+// while a peer has it misses what the Leases decide, so its permit ends before the permit from its last renewal could.
+func (d *decider) provisionalPermit() Instant {
 	if d.view.LeftOutAt > 0 {
 		return min(d.quorumEnds(), d.view.LeftOutAt.Add(d.timing.HoldFor-d.timing.TSelf))
 	}
@@ -120,7 +120,7 @@ func (d *decider) followProvisional() {
 		}
 	}
 	_, holds := d.holders[d.view.Self.Node]
-	if len(d.view.Provisional) == 0 && len(d.gone) == 0 && (!holds || d.hasRight()) {
+	if len(d.view.Provisional) == 0 && len(d.gone) == 0 && (!holds || d.hasPermit()) {
 		return
 	}
 	d.out.Provisional = map[string]Provisional{}
@@ -139,7 +139,7 @@ func (d *decider) followProvisional() {
 	d.rankSuccessors(vacated)
 	for _, vip := range d.view.VIPs {
 		if p, known := d.out.Provisional[vip.Name]; known {
-			d.out.Provisional[vip.Name] = d.pursue(vip.Name, p)
+			d.out.Provisional[vip.Name] = d.advanceProvisional(vip.Name, p)
 		}
 	}
 }
@@ -150,28 +150,30 @@ func (d *decider) provisionalOf(vip VIP) (Provisional, bool) {
 	p, known := d.view.Provisional[vip.Name]
 	if !known {
 		// A successor may learn of its succession while its own renewals get no answer.
-		lapsed := holder == self && !d.hasRight() && !d.isGivenUp(vip)
+		lapsed := holder == self && !d.hasPermit() && !d.isGivenUp(vip)
 		p = Provisional{Holder: holder, Node: holder.Node, ProbeAt: never}
 		return p, (lapsed || d.gone[holder.Node]) && d.isCandidate(vip)
 	}
 	moved := holder != p.Holder && holder.Node != "" && holder.Node != self.Node && !d.gone[holder.Node]
 	p.Holder = holder
-	if p.Vacant && d.answers(d.view.Reach[p.Node]) {
-		p.Vacant, p.ProbeAt, p.FreeAt = false, d.now.Add(d.timing.TSelf), 0
+	if p.Vacant && d.peerAnswers(d.view.Liveness[p.Node]) {
+		p.Vacant = false
+		p.ProbeAt = d.now.Add(d.timing.TSelf)
+		p.FreeAt = 0
 	}
 	switch {
-	case moved, !d.isCandidate(vip), d.prevails(holder.Node):
+	case moved, !d.isCandidate(vip), d.keepsVIPsByLease(holder.Node):
 		return p, false
 	case holder != self:
 		return p, holder.Node == self.Node || !p.servedBy(holder.Node)
 	case p.Vacant || p.Node == self.Node:
-		return p, !d.confirmed()
+		return p, !d.hasFreshRenewal()
 	}
 	// After an outage the provisional holder gets the time to lose one request, and to write the Lease.
 	waited := d.view.ResumedAt.Add(2 * d.timing.TSelf)
 	d.wakeAt(waited)
 	// A slow renewal may succeed after a later request has failed. The outage then ends with the next renewal.
-	resumed := d.confirmed() && d.view.FailedAt <= d.view.RenewedAt
+	resumed := d.hasFreshRenewal() && d.view.FailedAt <= d.view.RenewedAt
 	return p, !resumed || d.now < waited
 }
 
@@ -192,7 +194,7 @@ func (d *decider) rankSuccessors(vacated []VIP) {
 	self := d.view.Self.Node
 	living := maps.Clone(d.working)
 	maps.DeleteFunc(living, func(node string, _ bool) bool {
-		return d.now >= d.view.Reach[node].silentFrom(d.timing)
+		return d.now >= d.view.Liveness[node].silentFrom(d.timing)
 	})
 	living[self] = true
 	place := newPlacement(d.view.VIPs, living, nil)
@@ -210,20 +212,20 @@ func (d *decider) rankSuccessors(vacated []VIP) {
 			p.Rank++
 		}
 		// The third and all later successors probe together at first, only to learn who has the VIP.
-		p.ProbeAt = d.turn(p.Since, min(p.Rank, 2))
+		p.ProbeAt = d.successorTurn(p.Since, min(p.Rank, 2))
 		d.out.Provisional[vip.Name] = p
 	}
 }
 
-// turn returns when a successor of some rank may probe for a vacant VIP and take it. Usually the revocation
+// successorTurn returns when a successor of some rank may probe for a vacant VIP and take it. Usually the revocation
 // arrives before the first successor has ended its probe.
-func (d *decider) turn(vacant Instant, rank int) Instant {
+func (d *decider) successorTurn(vacant Instant, rank int) Instant {
 	return vacant.Add(d.timing.RevokeDelay) + Instant(rank)*Instant(d.timing.RankDelay)
 }
 
-// pursue probes for a VIP, takes it, or keeps it.
-func (d *decider) pursue(vip string, p Provisional) Provisional {
-	until := d.provisionalRight()
+// advanceProvisional probes for a VIP, takes it, or keeps it.
+func (d *decider) advanceProvisional(vip string, p Provisional) Provisional {
+	until := d.provisionalPermit()
 	switch {
 	case p.servedBy(d.view.Self.Node):
 		if d.peerReturned { // it may still have the VIP, and the next announcement is up to 30 s away
@@ -234,7 +236,7 @@ func (d *decider) pursue(vip string, p Provisional) Provisional {
 	case d.mayTake(p) && d.now < until:
 		p = Provisional{Holder: p.Holder, Node: d.view.Self.Node, Since: d.now, ProbeAt: never}
 	default:
-		return d.probe(vip, p)
+		return d.probeIfDue(vip, p)
 	}
 	d.out.ProvisionalUntil = max(until, d.view.ProvisionalUntil)
 	d.wakeAt(d.out.ProvisionalUntil)
@@ -245,28 +247,31 @@ func (d *decider) pursue(vip string, p Provisional) Provisional {
 // newer than the start of the probe: otherwise the node may have been cut off meanwhile.
 func (d *decider) mayTake(p Provisional) bool {
 	return p.Vacant && p.FreeAt > 0 && d.now < p.FreeAt.Add(d.timing.Silence) &&
-		p.ProbedAt >= d.turn(p.Since, p.Rank) && d.quorumAt >= p.ProbedAt
+		p.ProbedAt >= d.successorTurn(p.Since, p.Rank) && d.quorumAt >= p.ProbedAt
 }
 
-// probe starts the next probe for a VIP when it is due.
-func (d *decider) probe(vip string, p Provisional) Provisional {
+// probeIfDue starts the next probe for a VIP when it is due.
+func (d *decider) probeIfDue(vip string, p Provisional) Provisional {
 	if p.Vacant {
 		d.quorumWanted = max(d.quorumWanted, p.Since, p.ProbedAt)
 	}
 	if p.FreeAt > 0 {
-		p.ProbeAt = max(p.FreeAt.Add(d.timing.Silence), d.turn(p.Since, p.Rank))
+		p.ProbeAt = max(p.FreeAt.Add(d.timing.Silence), d.successorTurn(p.Since, p.Rank))
 	}
 	d.wakeAt(p.ProbeAt)
-	fresh := max(p.Since, d.now.Add(-2*d.timing.AskEvery))
-	if d.now < p.ProbeAt || d.quorumAt < fresh || d.now >= d.provisionalRight() {
+	fresh := max(p.Since, d.now.Add(-2*d.timing.ProbeEvery))
+	if d.now < p.ProbeAt || d.quorumAt < fresh || d.now >= d.provisionalPermit() {
 		return p
 	}
-	d.out.Probe, d.quorumWanted = append(d.out.Probe, vip), d.now
-	p.ProbeAt, p.ProbedAt, p.FreeAt = never, d.now, 0
+	d.out.Probe = append(d.out.Probe, vip)
+	d.quorumWanted = d.now
+	p.ProbeAt = never
+	p.ProbedAt = d.now
+	p.FreeAt = 0
 	return p
 }
 
-// holdsProvisionally reports whether the node serves a VIP without a right from the Leases.
+// holdsProvisionally reports whether the node serves a VIP without a permit from the Leases.
 func (d *decider) holdsProvisionally(vip string) bool {
 	return d.out.Provisional[vip].servedBy(d.view.Self.Node) && d.now < d.out.ProvisionalUntil
 }
@@ -283,7 +288,7 @@ func (d *decider) endsProvisional(vip string) bool {
 func (d *decider) provisionalHolders() map[string]string {
 	nodes := map[string]string{}
 	for vip, p := range d.out.Provisional {
-		if !p.Vacant && (p.Node == d.view.Self.Node || d.answers(d.view.Reach[p.Node])) {
+		if !p.Vacant && (p.Node == d.view.Self.Node || d.peerAnswers(d.view.Liveness[p.Node])) {
 			nodes[vip] = p.Node
 		}
 	}
@@ -293,7 +298,7 @@ func (d *decider) provisionalHolders() map[string]string {
 // recordProvisional writes the holder Leases of provisional VIPs whose old holder has returned. A holder that stays
 // dead is revoked instead, with this node as successor.
 func (d *decider) recordProvisional() {
-	if !d.confirmed() || len(d.out.Provisional) == 0 {
+	if !d.hasFreshRenewal() || len(d.out.Provisional) == 0 {
 		return
 	}
 	for _, vip := range d.view.VIPs {
@@ -301,15 +306,15 @@ func (d *decider) recordProvisional() {
 			continue
 		}
 		node, held := d.holderOf(vip.Name)
-		if held && d.answers(d.view.Reach[node]) {
+		if held && d.peerAnswers(d.view.Liveness[node]) {
 			reason := "node " + node + " was gone from the LAN while the API server did not answer"
 			d.out.Acquire = append(d.out.Acquire, Move{VIP: vip.Name, To: d.view.Self, Reason: reason})
 		}
 	}
 }
 
-// watched returns the peers whose silence the node should notice at once, sorted.
-func (d *decider) watched() []string {
+// peersToWatch returns the peers whose silence the node should notice at once, sorted.
+func (d *decider) peersToWatch() []string {
 	all := slices.AppendSeq(slices.Clone(d.watchedHolders), maps.Keys(d.suspects))
 	slices.SortFunc(all, cmp.Compare)
 	return slices.Compact(all)

@@ -12,7 +12,7 @@ func TestAReturnedHolderWaitsUntilTheOutageIsOver(t *testing.T) {
 	for failedAt, want := range map[Instant]bool{99*second + second/2: false, 50 * second: true} {
 		view := scene()
 		view.Policy, view.FailedAt = Hold, failedAt
-		view.Reach = map[string]PeerLiveness{"b": answering, "c": answering}
+		view.Liveness = map[string]PeerLiveness{"b": answering, "c": answering}
 		view.Provisional = map[string]Provisional{vip: {Holder: view.Self, Node: "b", ProbeAt: 110 * second}}
 		if holds := slices.Contains(Decide(100*second, DefaultTiming(), view).Hold, vip); holds != want {
 			t.Errorf("a request failed at %v: node a holds the VIP: %t, want %t", failedAt, holds, want)

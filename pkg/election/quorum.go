@@ -12,11 +12,11 @@ import (
 // A peer that stays silent while the speaker has a quorum is lost, and no member until it answers again. So
 // nodes may die one after the other, down to the last one. A node that loses most peers at once has no quorum.
 
-// Witness is the question whether another host of the LAN answers.
+// Witness is the state of the ARP or NDP probe that asks whether any other host of the LAN answers.
 type Witness struct {
-	// AskedAt is the start of the last question, and HeardAt that of the last question with an answer.
-	AskedAt, HeardAt Instant
-	Running          bool
+	// ProbedAt is the start of the last probe, and HeardAt that of the last probe with an answer.
+	ProbedAt, HeardAt Instant
+	Running           bool
 }
 
 // findQuorum finds when the speaker last had a quorum, and the lost peers.
@@ -24,12 +24,14 @@ func (d *decider) findQuorum() {
 	if !d.mayHoldProvisionally() {
 		return
 	}
-	heard := append(make([]Instant, 0, len(d.view.Peers)+1), d.now) // of each member, the last question that it answered
+	// heard has, for each member, when the last probe that it answered was sent.
+	heard := make([]Instant, 0, len(d.view.Peers)+1)
+	heard = append(heard, d.now)
 	var silent []string
 	answering := 1
 	for node, peer := range d.view.Peers {
-		reach := d.view.Reach[node]
-		answers := d.answers(reach)
+		liveness := d.view.Liveness[node]
+		answers := d.peerAnswers(liveness)
 		switch {
 		case !answers && !d.wasAlive(peer):
 			continue
@@ -38,11 +40,11 @@ func (d *decider) findQuorum() {
 			continue
 		case !answers:
 			silent = append(silent, node)
-		case d.now < reach.doubtedFrom(d.timing):
+		case d.now < liveness.suspectedFrom(d.timing):
 			answering++
 		}
 		d.peerReturned = d.peerReturned || d.view.Lost[node]
-		heard = append(heard, reach.SaidAt)
+		heard = append(heard, liveness.ProbeSentAt)
 	}
 	slices.SortFunc(heard, func(a, b Instant) int { return cmp.Compare(b, a) })
 	members := len(heard)
@@ -56,7 +58,7 @@ func (d *decider) findQuorum() {
 	}
 	d.tied = 2*answering == members || members == 1 && len(d.out.Lost) > 0
 	for _, node := range silent {
-		if d.quorumAt >= d.view.Reach[node].silentFrom(d.timing) {
+		if d.quorumAt >= d.view.Liveness[node].silentFrom(d.timing) {
 			d.markLost(node)
 		}
 	}
@@ -71,7 +73,7 @@ func (d *decider) markLost(node string) {
 
 // wasAlive reports whether a peer lived at the speaker's last renewal, as far as the Leases tell.
 func (d *decider) wasAlive(peer Peer) bool {
-	return peer.stands() && d.view.RenewedAt < d.heartbeatExpiry(peer)
+	return peer.isUnrevoked() && d.view.RenewedAt < d.heartbeatExpiry(peer)
 }
 
 // quorumEnds returns how long the last quorum lets the node serve: as long as a late renewal would.
@@ -82,25 +84,26 @@ func (d *decider) quorumEnds() Instant {
 	return d.quorumAt.Add(d.timing.TTake * 9 / 10)
 }
 
-// keepQuorum asks the peers and the witness, as long as the node's VIPs or its next takeover depend on them.
-func (d *decider) keepQuorum() {
+// refreshQuorum repeats the probes of the peers and of the witness, as long as the node's VIPs or its next takeover
+// depend on them.
+func (d *decider) refreshQuorum() {
 	if len(d.out.Provisional) == 0 && !d.out.LacksAPI {
 		return
 	}
-	// due reports whether a question from some time ago must be repeated.
+	// due reports whether a probe from some time ago must be repeated.
 	due := func(asked Instant) bool {
-		d.wakeAt(asked.Add(d.timing.AskEvery))
-		return asked < d.quorumWanted || d.now >= asked.Add(d.timing.AskEvery)
+		d.wakeAt(asked.Add(d.timing.ProbeEvery))
+		return asked < d.quorumWanted || d.now >= asked.Add(d.timing.ProbeEvery)
 	}
-	if due(d.view.AskedAt) {
-		d.out.AskPeers = true
-		d.wakeAt(d.now.Add(d.timing.AskEvery))
+	if due(d.view.PeersProbedAt) {
+		d.out.ProbePeers = true
+		d.wakeAt(d.now.Add(d.timing.ProbeEvery))
 	}
-	if d.tied && !d.view.Witness.Running && due(d.view.Witness.AskedAt) {
+	if d.tied && !d.view.Witness.Running && due(d.view.Witness.ProbedAt) {
 		d.out.Witness = d.witnessVIPs()
 	}
-	if d.quorumAt < d.quorumWanted && d.now < d.quorumWanted.Add(d.timing.AskEvery) {
-		d.wakeAt(d.now.Add(d.timing.RevokeDelay / 2)) // a prompt answer wakes nobody
+	if d.quorumAt < d.quorumWanted && d.now < d.quorumWanted.Add(d.timing.ProbeEvery) {
+		d.wakeAt(d.now.Add(d.timing.RevokeDelay / 2)) // a timely reply triggers no decision
 	}
 }
 
@@ -108,7 +111,7 @@ func (d *decider) keepQuorum() {
 func (d *decider) witnessVIPs() (vips []string) {
 	for _, vip := range d.view.VIPs {
 		_, concerned := d.out.Provisional[vip.Name]
-		if len(vips) < searchMost && (concerned || len(d.out.Provisional) == 0 && d.isHolder(vip.Name)) {
+		if len(vips) < maxSearchVIPs && (concerned || len(d.out.Provisional) == 0 && d.isHolder(vip.Name)) {
 			vips = append(vips, vip.Name)
 		}
 	}
@@ -118,8 +121,9 @@ func (d *decider) witnessVIPs() (vips []string) {
 // Witnessed handles the result of Step.Witness: whether another host of the LAN answered.
 func (s *State) Witnessed(answered bool) {
 	witness := &s.view.Witness
-	witness.Running, s.signals.Decide = false, true
+	witness.Running = false
+	s.signals.Decide = true
 	if answered {
-		witness.HeardAt = witness.AskedAt
+		witness.HeardAt = witness.ProbedAt
 	}
 }

@@ -33,7 +33,7 @@ type Request struct {
 	Verb  Verb
 	Lease *coordinationv1.Lease
 
-	key     string // see State.start; empty for requests that Next did not ask for
+	key     string // see State.startRequest; empty for requests that Next did not ask for
 	started Instant
 	// answered handles the answer, and returns the follow-up request, if any.
 	answered answerFunc
@@ -51,11 +51,11 @@ const (
 	keyCheck  = "check"
 )
 
-// limit returns how long a request may take. After TSelf a renewal gives no right any more, even if
-// it succeeds. A peer waits for the result of a check.
-func (r *Request) limit(timing Timing) time.Duration {
+// timeout returns how long a request may take. After TSelf a renewal gives no permit any more, even if it succeeds. A
+// check gets less time, because a peer waits for its result.
+func (r *Request) timeout(timing Timing) time.Duration {
 	if r.key == keyCheck {
-		return 2 * timing.AskEvery
+		return 2 * timing.ProbeEvery
 	}
 	return timing.TSelf
 }
@@ -82,10 +82,10 @@ type requests struct {
 	lastHolderWrite Instant
 }
 
-// start adds the request made by prepare to a step. No request is added while a request with the
+// startRequest adds the request made by prepare to a step. No request is added while a request with the
 // same key is under way or failed a moment ago, or while too many holder Leases are being written.
 // The decision after the next answer then starts the request if still needed.
-func (s *State) start(now Instant, step *Step, key string, prepare func() *Request) {
+func (s *State) startRequest(now Instant, step *Step, key string, prepare func() *Request) {
 	if s.requests.underWay[key] || isHolderLease(key) && s.requests.holderWrites == maxWrites {
 		return
 	}
@@ -94,7 +94,8 @@ func (s *State) start(now Instant, step *Step, key string, prepare func() *Reque
 		return
 	}
 	request := prepare()
-	request.key, request.started = key, now
+	request.key = key
+	request.started = now
 	s.requests.underWay[key] = true
 	if isHolderLease(key) {
 		s.requests.holderWrites++
@@ -110,17 +111,18 @@ func (s *State) Answered(
 ) (*Request, error) {
 	next, err := request.answered(now, lease, err)
 	if next != nil {
-		next.key, next.started = request.key, request.started
+		next.key = request.key
+		next.started = request.started
 		return next, nil
 	}
 	if request.key != "" {
-		s.finish(now, request, err)
+		s.finishRequest(now, request, err)
 	}
 	return nil, err
 }
 
-// finish records the end of a request from Next.
-func (s *State) finish(now Instant, request *Request, err error) {
+// finishRequest records the end of a request from Next.
+func (s *State) finishRequest(now Instant, request *Request, err error) {
 	switch key := request.key; {
 	case err == nil || errors.Is(err, ErrConflict):
 		s.view.ReachedAt = max(s.view.ReachedAt, request.started)
@@ -157,8 +159,8 @@ func getLease(name string, answered answerFunc) *Request {
 	return &Request{Verb: Get, Lease: lease, answered: answered}
 }
 
-// changed returns a copy of a Lease to change, or a new Lease if there is none.
-func changed(lease *coordinationv1.Lease) *coordinationv1.Lease {
+// copyOrNewLease returns a copy of a Lease to change, or a new Lease if there is none.
+func copyOrNewLease(lease *coordinationv1.Lease) *coordinationv1.Lease {
 	if lease == nil {
 		return &coordinationv1.Lease{}
 	}

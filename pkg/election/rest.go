@@ -8,11 +8,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// A speaker that the roster does not call is spare. A spare speaker keeps its VIPs, and is the last choice for
-// other VIPs.
+// A speaker that is not on the roster is spare. A spare speaker keeps its VIPs, and is the last choice for other VIPs.
 //
-// A spare speaker without VIPs rests. A resting speaker has ended its epoch, and watches only the roster. It
-// exchanges no signs of life. So the election treats a rest as the end of a speaker, and a wake as a start.
+// A spare speaker without VIPs rests. A resting speaker has ended its epoch, and watches only the roster. It exchanges
+// no liveness messages. So the election treats a rest as the end of a speaker, and a wake as a start.
 //
 // The heartbeat of a resting speaker still describes the node. The speaker writes the heartbeat when the
 // description changes.
@@ -20,17 +19,17 @@ import (
 // restingCheck is how often a resting speaker reads its heartbeat, in case somebody deleted it.
 const restingCheck = 10 * time.Minute
 
-// restState is the speaker's way to and from rest.
+// restState tracks when the speaker begins and ends a rest.
 type restState struct {
 	allowed bool
 	rests   bool
 	stint   int // counts the changes of rests
 	// spareSince is 0 while the speaker is not spare. idleSince is 0 unless it also holds nothing.
 	spareSince, idleSince Instant
-	// The speaker takes part until stayUntil, because the roster was not renewed. deserted says that it
-	// has just found that out.
-	stayUntil Instant
-	deserted  bool
+	// The speaker takes part until stayUntil, because nobody renewed the roster. deserted says that it has just found
+	// that out.
+	stayUntil       Instant
+	rosterAbandoned bool
 	// askedAt is when the speaker last tried to read the roster.
 	askedAt Instant
 	// written is the description in the resting heartbeat, as of writtenAt.
@@ -51,28 +50,33 @@ func (s *State) IsOnRoster() bool {
 	return !s.rest.allowed || roster.Includes(self) || roster.Members[self].Absent
 }
 
-// StartAtRest lets a new speaker rest unless it is called, or its heartbeat shows that the node may have VIPs.
+// StartAtRest lets a new speaker rest unless it is on the roster, or its heartbeat shows that the node may have VIPs.
 // own may be nil.
 func (s *State) StartAtRest(own *coordinationv1.Lease) {
 	if !s.IsOnRoster() && (own == nil || own.Spec.HolderIdentity == nil && own.Annotations[annotationSuccessors] == "") {
-		s.restart(true, own)
+		s.resetElection(true, own)
 	}
 }
 
-// restart forgets the election, and keeps what the speaker has told the State.
-func (s *State) restart(rests bool, own *coordinationv1.Lease) {
+// resetElection forgets all state of the election, and keeps what the speaker has passed in: its info, the VIPs and the
+// bound VIPs. The roster stays, too.
+func (s *State) resetElection(rests bool, own *coordinationv1.Lease) {
 	next := NewState(s.view.Self.Node, s.timing, s.view.Policy, s.wallClock, s.logger)
-	next.info, next.participates, next.boundVIPs, next.view.VIPs = s.info, s.participates, s.boundVIPs, s.view.VIPs
+	next.info = s.info
+	next.participates = s.participates
+	next.boundVIPs = s.boundVIPs
+	next.view.VIPs = s.view.VIPs
 	next.rest = restState{allowed: true, rests: rests, stint: s.rest.stint + 1, stayUntil: s.rest.stayUntil}
-	next.roster, next.roster.leads = s.roster, false
-	next.signals = Signals{StatusChanged: true, Decide: true, RestingChanged: true, Signs: map[string]PeerState{}}
+	next.roster = s.roster
+	next.roster.leads = false
+	next.signals = Signals{StatusChanged: true, Decide: true, RestingChanged: true, PeerStates: map[string]PeerState{}}
 	if own != nil {
 		next.leases[own.Name] = own
 	}
 	*s = *next
 }
 
-// findSpare notes whether the speaker is spare, and tells the peers of a change.
+// findSpare records whether the speaker is spare, and renews the heartbeat to tell the peers of a change.
 func (s *State) findSpare(now Instant) {
 	if spare := !s.IsOnRoster() && now >= s.rest.stayUntil; spare != (s.rest.spareSince > 0) {
 		s.rest.spareSince = 0
@@ -106,7 +110,7 @@ func (s *State) restIfIdle(now Instant, step *Step) {
 	if len(s.requests.underWay) == 0 && s.view.FailedAt <= s.view.RenewedAt && own != nil &&
 		own.Annotations[annotationSuccessors] == "" {
 		s.logger.Info("Resting, because enough other nodes can hold the VIPs")
-		s.restart(true, own)
+		s.resetElection(true, own)
 		*step = Step{Wake: now}
 	}
 }
@@ -123,16 +127,16 @@ func (s *State) nextAtRest(now Instant) Step {
 	switch {
 	case s.view.Stopping:
 		return step
-	case s.IsOnRoster() || s.rest.deserted:
+	case s.IsOnRoster() || s.rest.rosterAbandoned:
 		if len(s.requests.underWay) == 0 {
 			s.logger.Info("Taking part in the election", "called", s.IsOnRoster())
-			s.restart(false, nil)
+			s.resetElection(false, nil)
 			step.Wake = now
 		}
 		return step
 	}
-	if due := max(s.roster.seenAt, s.rest.askedAt).Add(s.patience()); now >= due {
-		s.start(now, &step, RosterName, func() *Request { return s.checkRoster(now) })
+	if due := max(s.roster.seenAt, s.rest.askedAt).Add(s.rosterTimeout()); now >= due {
+		s.startRequest(now, &step, RosterName, func() *Request { return s.checkRoster(now) })
 	} else {
 		step.Wake = due
 	}
@@ -140,21 +144,23 @@ func (s *State) nextAtRest(now Instant) Step {
 		return step
 	}
 	due := s.rest.writtenAt.Add(restingCheck)
-	if s.rest.written != s.infoAfter(s.ownHeartbeat()).encode() || now >= due {
-		s.start(now, &step, keyRenew, func() *Request { return getLease(HeartbeatName(s.view.Self.Node), s.writeResting) })
+	if s.rest.written != s.nextHeartbeatInfo(s.ownHeartbeat()).encode() || now >= due {
+		s.startRequest(now, &step, keyRenew, func() *Request { return getLease(HeartbeatName(s.view.Self.Node), s.writeResting) })
 	} else {
 		step.Wake = min(step.Wake, due)
 	}
 	return step
 }
 
-// patience returns how long the roster may stay unchanged. It differs between nodes, so that few of them wake.
-func (s *State) patience() time.Duration {
+// rosterTimeout returns how long the roster may stay unchanged before a resting speaker reads it. The time differs
+// between nodes, so that few of them wake.
+func (s *State) rosterTimeout() time.Duration {
 	every := s.timing.RosterEvery
 	return 7*every/3 + time.Duration(mix(fnv(fnvOffset, s.view.Self.Node))%uint64(every))
 }
 
-// checkRoster returns the request that tells an outage from the end of all speakers that took part.
+// checkRoster returns the request that reads an unrenewed roster. If the read fails, the API server is away. If the
+// roster is still the same, all speakers that took part have ended.
 func (s *State) checkRoster(now Instant) *Request {
 	s.rest.askedAt = now
 	return getLease(RosterName, func(now Instant, found *coordinationv1.Lease, err error) (*Request, error) {
@@ -164,7 +170,8 @@ func (s *State) checkRoster(now Instant) *Request {
 		s.RosterChanged(now, found)
 		if s.roster.seenAt < s.rest.askedAt {
 			// Until then the dead speakers have expired, and a new roster has come.
-			s.rest.deserted, s.rest.stayUntil = true, now.Add(2*s.timing.IdleExpiry)
+			s.rest.rosterAbandoned = true
+			s.rest.stayUntil = now.Add(2 * s.timing.IdleExpiry)
 		}
 		return nil, nil
 	})
@@ -176,12 +183,15 @@ func (s *State) writeResting(now Instant, last *coordinationv1.Lease, err error)
 	if err != nil {
 		return nil, fmt.Errorf("read heartbeat: %w", err)
 	}
-	lease, info := changed(last), s.infoAfter(last)
+	lease := copyOrNewLease(last)
+	info := s.nextHeartbeatInfo(last)
 	answered := func(now Instant, written *coordinationv1.Lease, err error) (*Request, error) {
 		if err != nil {
 			return nil, fmt.Errorf("write heartbeat: %w", err)
 		}
-		s.leases[written.Name], s.rest.written, s.rest.writtenAt = written, info.encode(), now
+		s.leases[written.Name] = written
+		s.rest.written = info.encode()
+		s.rest.writtenAt = now
 		return nil, nil
 	}
 	if last != nil && last.Spec.HolderIdentity == nil && last.Annotations[annotationSpeaker] == info.encode() {
@@ -200,15 +210,18 @@ func (s *State) describeMembers(now Instant, status *Status) {
 	for node, member := range s.roster.current.Members {
 		if member.Lives && node != s.view.Self.Node {
 			info := Info{ProbesTunnels: member.ProbesTunnels, Addresses: member.Addresses}
-			status.Speakers[node], status.Reported[node], status.SilentFor[node] = info, info, now.Sub(s.roster.seenAt)
+			status.Speakers[node] = info
+			status.Reported[node] = info
+			status.SilentFor[node] = now.Sub(s.roster.seenAt)
 		}
 	}
 }
 
-// Skipped returns a function that reports whether the speaker exchanges no signs of life with a node. Any
+// Skipped returns a function that reports whether the speaker exchanges no liveness messages with a node. Any
 // goroutine may call that function.
 func (s *State) Skipped() func(node string) bool {
-	all, resting := s.rest.rests, map[string]bool{}
+	all := s.rest.rests
+	resting := map[string]bool{}
 	for node, info := range s.peerInfos {
 		if info.Resting {
 			resting[node] = true

@@ -23,29 +23,31 @@ const (
 	rosterRetry = 5 * time.Second
 )
 
-// Roster says which speakers shall take part in the election. The others rest: see rest.go. Without a
-// roster all speakers take part. No right to a VIP depends on the roster, so speakers may see different ones.
+// Roster says which speakers shall take part in the election. The others rest: see rest.go. Without a roster all
+// speakers take part. No permit to a VIP depends on the roster, so speakers may see different ones.
 type Roster struct {
-	// Members are the nodes that are called or absent, or whose speakers live and do not rest. A large
-	// roster may lack the latter.
+	// Members are the nodes that are on the roster or absent, or whose speakers live and do not rest. A large roster
+	// may lack the latter.
 	Members map[string]Member `json:"members"`
-	// Withheld names the VIPs with the address of another machine. A resting speaker cannot find them.
+	// Withheld names the VIPs with an address conflict. A resting speaker cannot detect these conflicts itself.
 	Withheld []string `json:"withheld,omitempty"`
 }
 
 // Member is what a resting speaker needs to know about another node.
 type Member struct {
+	// Called says that the node is on the roster.
 	Called bool `json:"called,omitempty"`
-	// Absent says that the node was called and did not come. If its speaker lives after all, it takes part.
+	// Absent says that the node was put on the roster and sent no heartbeat. If its speaker lives after all, it takes
+	// part.
 	Absent bool `json:"absent,omitempty"`
 	Lives  bool `json:"lives,omitempty"`
-	// ProbesTunnels is that of Info.
+	// ProbesTunnels is a copy of Info.ProbesTunnels.
 	ProbesTunnels bool `json:"tries,omitempty"`
-	// Addresses may send packets in tunnels, and are not in the Node object.
+	// Addresses are the node's addresses as a tunnel peer that are not in the Node object.
 	Addresses []netip.Addr `json:"addresses,omitempty"`
 }
 
-// Includes reports whether a node is called.
+// Includes reports whether a node is on the roster. Without a roster every node is.
 func (r *Roster) Includes(node string) bool { return r == nil || r.Members[node].Called }
 
 // ReadRoster reads the Lease RosterName. The result is nil for a damaged one.
@@ -57,8 +59,8 @@ func ReadRoster(lease *coordinationv1.Lease) *Roster {
 	return &roster
 }
 
-// encode returns "" for no roster. A speaker that is not called rests soon, and matters to resting speakers only as
-// a sender of tunnels. So after an upgrade, when all speakers live, a large cluster does without these members.
+// encode returns "" for no roster. A speaker that is not on the roster rests soon, and matters to resting speakers
+// only as a tunnel peer. So after an upgrade, when all speakers live, a large cluster leaves these members out.
 func (r *Roster) encode() string {
 	if r == nil {
 		return ""
@@ -87,7 +89,8 @@ type rosterState struct {
 	current *Roster               // the same pointer while the content is the same
 	seenAt  Instant               // of the version
 
-	// wanted follows from basis. The speaker writes it while it leads, and basis is current.
+	// wanted is the roster to write, and basis the roster that it was derived from. The speaker writes wanted while it
+	// leads, and basis is current.
 	leads     bool
 	wanted    string
 	basis     *Roster
@@ -109,7 +112,8 @@ func (s *State) RosterChanged(now Instant, lease *coordinationv1.Lease) {
 		return
 	}
 	before := r.text()
-	r.lease, r.seenAt = lease, now
+	r.lease = lease
+	r.seenAt = now
 	if r.text() == before {
 		return
 	}
@@ -117,7 +121,8 @@ func (s *State) RosterChanged(now Instant, lease *coordinationv1.Lease) {
 	if lease != nil {
 		r.current = ReadRoster(lease)
 	}
-	s.signals.Decide, s.signals.StatusChanged = true, true
+	s.signals.Decide = true
+	s.signals.StatusChanged = true
 }
 
 // SetRoster makes the speaker write a roster, or delete it (nil). from is the status from which the caller
@@ -125,24 +130,32 @@ func (s *State) RosterChanged(now Instant, lease *coordinationv1.Lease) {
 func (s *State) SetRoster(leads bool, wanted *Roster, from Status) {
 	r := &s.roster
 	if text := wanted.encode(); r.leads != leads || r.wanted != text || r.basis != from.Roster {
-		r.leads, r.wanted, r.basis, s.signals.Decide = leads, text, from.Roster, true
+		r.leads = leads
+		r.wanted = text
+		r.basis = from.Roster
+		s.signals.Decide = true
 	}
 }
 
-// keepRoster writes the wanted roster, and renews the roster as a sign that somebody takes part. Speakers
+// syncRoster writes the wanted roster, and renews the roster as a sign that somebody takes part. Speakers
 // that do not lead renew it later.
-func (s *State) keepRoster(now Instant, step *Step) {
+func (s *State) syncRoster(now Instant, step *Step) {
 	r := &s.roster
 	if !s.rest.allowed || !s.view.Registered || s.view.Stopping || s.view.FailedAt > s.view.RenewedAt {
 		return
 	}
-	text, due := r.text(), r.seenAt.Add(s.timing.RosterEvery)
+	text := r.text()
+	due := r.seenAt.Add(s.timing.RosterEvery)
 	switch {
 	case r.leads && r.basis == r.current && r.wanted != text:
 		// An outage makes idle peers look dead until they have renewed their heartbeats.
-		if calm := s.view.ResumedAt.Add(s.timing.HoldFor); s.view.ResumedAt == 0 || now >= calm {
+		calm := s.view.ResumedAt.Add(s.timing.HoldFor)
+		if s.view.ResumedAt == 0 || now >= calm {
 			text, due = r.wanted, now
-		} else if step.Wake = min(step.Wake, calm); r.current == nil {
+			break
+		}
+		step.Wake = min(step.Wake, calm)
+		if r.current == nil {
 			return
 		}
 	case r.current == nil:
@@ -155,7 +168,7 @@ func (s *State) keepRoster(now Instant, step *Step) {
 		step.Wake = min(step.Wake, due)
 		return
 	}
-	s.start(now, step, RosterName, func() *Request { return s.writeRoster(text) })
+	s.startRequest(now, step, RosterName, func() *Request { return s.writeRoster(text) })
 }
 
 // writeRoster returns the request that writes a roster, or deletes it ("").
@@ -174,10 +187,11 @@ func (s *State) writeRoster(text string) *Request {
 	if text == "" {
 		return &Request{Verb: Delete, Lease: last, answered: answered}
 	}
-	lease := changed(last)
+	lease := copyOrNewLease(last)
 	lease.Name = RosterName
 	setKind(lease, RosterName)
-	lease.Annotations[annotationRoster], lease.Annotations[annotationAuthor] = text, *s.view.Self.text()
+	lease.Annotations[annotationRoster] = text
+	lease.Annotations[annotationAuthor] = *s.view.Self.text()
 	lease.Spec.RenewTime = new(metav1.NewMicroTime(s.wallClock()))
 	return &Request{Verb: Write, Lease: lease, answered: answered}
 }

@@ -25,7 +25,7 @@ func TestALargeClusterHasARoster(t *testing.T) {
 			}
 			wanted.Members[fmt.Sprintf("%040d", i)] = member
 		}
-		lease := changed(nil)
+		lease := copyOrNewLease(nil)
 		setKind(lease, RosterName)
 		lease.Annotations[annotationRoster] = wanted.encode()
 		lease.Annotations[annotationAuthor] = fmt.Sprintf("%0253d/%064d", 0, 0)

@@ -37,7 +37,7 @@ type sim struct {
 	takeovers int           // VIPs that changed hands
 	overlap   time.Duration // the longest time in which an old holder announced a VIP beside another node
 	rests     int           // how often a speaker began to rest
-	firewall  bool          // drops all questions between speakers
+	firewall  bool          // drops all probes between speakers
 
 	provisional int // how often a node took a VIP provisionally
 }
@@ -46,9 +46,9 @@ type sim struct {
 type setup struct {
 	nodes, vips int
 	policy      Policy
-	signs       bool          // the speakers ask each other for signs of life
+	liveness    bool          // the speakers send each other liveness probes
 	split       bool          // the network of the VIPs is split, so that no node hears another's announcements
-	old         int           // so many speakers have an older release, and answer no questions
+	old         int           // so many speakers have an older release, and answer no probes
 	slow        int           // one of so many messages takes up to 2 s while faults strike; 0: none
 	servers     int           // so many nodes have an API server; 0: it runs elsewhere
 	alone       bool          // the LAN has no other host than the nodes
@@ -64,7 +64,7 @@ type broken struct {
 	wallClocks             bool
 	heedRevoked            bool // writes of a revoked speaker count
 	successionsUnwatched   bool // the speaker that revokes uses the succession at once
-	renewRevoked           bool // a renewal that is answered after the revocation was seen gives a right
+	renewRevoked           bool // a renewal that is answered after the revocation was seen gives a permit
 	lanSilent              bool // nobody answers on the LAN for the VIPs of a silent holder
 	neverCutOff            bool // a speaker takes all its other peers to answer
 	believesStrangers      bool // silence counts for peers that never answered
@@ -83,7 +83,7 @@ type simNode struct {
 	offset      time.Duration
 	down        bool          // frozen, later thawed with its old state; or ended
 	ended       bool          // the process was killed; the next process knows nothing
-	off         bool          // the machine has no power
+	off         bool          // the node has no power
 	old         bool          // see setup
 	watchStalls time.Duration // until when its watch leads to a dead API server
 	writeStalls time.Duration // the same for its other requests
@@ -94,9 +94,9 @@ type simNode struct {
 	starvedAt   time.Duration
 	renewal     *call
 	inbox       []delivery // what the watch will bring, in order
-	reach       map[string]PeerLiveness
+	liveness    map[string]PeerLiveness
 	asked       map[string]time.Duration // when the node last asked each peer
-	hold        map[string]bool          // the VIPs that the node has until its right ends
+	hold        map[string]bool          // the VIPs that the node has until its permit ends
 	leaving     map[string]bool
 	provisional map[string]bool
 	deposed     map[string]uint64        // versions of holder Leases in which a provisional holder took the place of this node
@@ -156,7 +156,7 @@ func (s *sim) begin(n *simNode) {
 	n.hold, n.provisional = nil, nil
 	n.down, n.ended, n.synced, n.renewal, n.inbox = false, false, false, nil, nil
 	n.lately = lately{heard: map[string]Instant{}}
-	n.reach, n.asked, n.since = map[string]PeerLiveness{}, map[string]time.Duration{}, map[string]time.Duration{}
+	n.liveness, n.asked, n.since = map[string]PeerLiveness{}, map[string]time.Duration{}, map[string]time.Duration{}
 	s.list(n)
 }
 
@@ -193,8 +193,8 @@ func (s *sim) after(d time.Duration, do func()) {
 	heap.Push(&s.queue, event{s.now + d, s.order, do})
 }
 
-// delay returns how long a message is on its way. A slow message is a fault: a renewal that takes
-// longer than TSelf in both directions rightly gives no right.
+// delay returns how long a message is on its way. A slow message is a fault: a renewal that takes longer than TSelf in
+// both directions rightly gives no permit.
 func (s *sim) delay() time.Duration {
 	if s.setup.slow > 0 && s.now < s.calm && s.rng.IntN(s.setup.slow) == 0 {
 		return time.Duration(s.rng.Int64N(int64(2 * time.Second)))
@@ -215,8 +215,8 @@ func (s *sim) tick(n *simNode) {
 func (s *sim) step(n *simNode) {
 	s.overhear(n)
 	s.noteOutage(n)
-	if s.setup.signs && !n.old {
-		n.state.SetReach(s.breakReach(n))
+	if s.setup.liveness && !n.old {
+		n.state.SetLiveness(s.breakLiveness(n))
 	}
 	peers := n.state.view.Peers
 	n.state.view.Peers = s.breakPeers(n)
@@ -243,8 +243,8 @@ func (s *sim) step(n *simNode) {
 		}
 	}
 	maps.DeleteFunc(n.since, func(vip string, _ time.Duration) bool { return !n.hold[vip] || n.leaving[vip] })
-	if s.setup.signs && !n.old {
-		s.askPeers(n, step)
+	if s.setup.liveness && !n.old {
+		s.probePeers(n, step)
 	}
 	if step.AbortRenewal && n.renewal != nil {
 		if !n.renewal.over {

@@ -81,8 +81,8 @@ func oneAnnounces(s *sim) func() error {
 	}
 }
 
-// oneUnrevokedNodeAnnounces fails when two nodes may announce the same VIP by the Leases although neither
-// was revoked. Wrong verdicts by signs of life are no excuse, because the Leases must prevent a second holder.
+// oneUnrevokedNodeAnnounces fails when two nodes may announce the same VIP by the Leases although neither was revoked.
+// Wrong verdicts by liveness messages are no excuse, because the Leases must prevent a second holder.
 func oneUnrevokedNodeAnnounces(s *sim) func() error {
 	return func() error {
 		for _, vip := range s.vips {

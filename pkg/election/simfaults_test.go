@@ -117,7 +117,7 @@ func (s *sim) strike(f fault) {
 		}
 		s.learnCandidates()
 	case isCalled:
-		s.toggleCall(n)
+		s.toggleOnRoster(n)
 	case isFirewalled:
 		s.firewall = true
 	case apiAway:

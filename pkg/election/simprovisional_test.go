@@ -56,7 +56,7 @@ func stayOn(t *testing.T, s *sim) func() error {
 // clusters plays a test for clusters of some sizes, after every VIP has got a holder.
 func clusters(t *testing.T, sizes []int, with setup, play func(*testing.T, *sim)) {
 	t.Helper()
-	with.policy, with.signs, with.pause = Hold, true, promptly
+	with.policy, with.liveness, with.pause = Hold, true, promptly
 	for _, with.nodes = range sizes {
 		with.vips = min(with.nodes+1, 6)
 		for _, seed := range seeds(t)[:1+2*(runs(t)-1)/uint64(with.nodes)] {
@@ -182,11 +182,11 @@ func outages(seed uint64, nodes int) []fault {
 	return faults
 }
 
-func TestOverlapWithProvisionalHoldersIsBounded(t *testing.T) {
+func TestSplitBrainWithProvisionalHoldersIsBounded(t *testing.T) {
 	t.Parallel()
 	taken := 0
 	for _, seed := range seeds(t) {
-		with := setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, signs: true, slow: 20, servers: int(seed / 4 % 2)}
+		with := setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, liveness: true, slow: 20, servers: int(seed / 4 % 2)}
 		once := func(faults []fault) error {
 			s := newSim(seed, with)
 			s.play(faults)
@@ -222,7 +222,7 @@ func TestWhoTakesNothingProvisionally(t *testing.T) {
 		"a node beside a holder without processor": {setup{nodes: 3}, []fault{{0, 0, isStarved}, {2 * time.Second, 0, isStarved}}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			test.with.signs, test.with.vips = true, 1
+			test.with.liveness, test.with.vips = true, 1
 			for seed := range min(runs(t), 4) {
 				s := newSim(seed, test.with)
 				s.playFor(t, begun, oneAnnounces(s))

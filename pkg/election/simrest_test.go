@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// toggleCall changes whether the roster calls a node. One node stays called.
-func (s *sim) toggleCall(n *simNode) {
+// toggleOnRoster puts a node on the roster, or takes it off. One node stays on the roster.
+func (s *sim) toggleOnRoster(n *simNode) {
 	next, anyCalled := &Roster{Members: map[string]Member{}}, false
 	for _, node := range s.nodes {
 		called := s.roster.Includes(node.name) != (node == n)
@@ -19,7 +19,7 @@ func (s *sim) toggleCall(n *simNode) {
 	}
 }
 
-// spareWeights returns the weights that package plan gives to the nodes that are not called.
+// spareWeights returns the weights that package plan gives to the nodes that are not on the roster.
 func (s *sim) spareWeights() map[string]int {
 	weights := map[string]int{}
 	for _, node := range s.nodes {
@@ -32,7 +32,7 @@ func (s *sim) spareWeights() map[string]int {
 
 // changeStint does what Elector does when a rest begins or ends.
 func (s *sim) changeStint(n *simNode) {
-	n.hold, n.leaving, n.reach = nil, nil, map[string]PeerLiveness{}
+	n.hold, n.leaving, n.liveness = nil, nil, map[string]PeerLiveness{}
 	if n.state.Rests() {
 		s.rests++
 		return
@@ -65,14 +65,14 @@ func TestSimulatedRostersNeverGiveTwoHolders(t *testing.T) {
 	kinds := []faultKind{freezes, isKilled, losesAPI, isSlow, heals, isCordoned, isWanted, apiAway}
 	for old := range 2 {
 		playRosters(t, setup{policy: Release, old: old, slow: 20}, oneAnnounces, kinds...)
-		playRosters(t, setup{policy: Release, old: old, signs: true}, oneUnrevokedNodeAnnounces, append(kinds, losesLAN)...)
+		playRosters(t, setup{policy: Release, old: old, liveness: true}, oneUnrevokedNodeAnnounces, append(kinds, losesLAN)...)
 	}
 }
 
 func TestSimulatedRostersMoveNothing(t *testing.T) {
 	t.Parallel()
 	for old := range 2 {
-		playRosters(t, setup{policy: Hold, old: old, signs: true},
+		playRosters(t, setup{policy: Hold, old: old, liveness: true},
 			func(s *sim) func() error { return both(alwaysServed(s), unmoved(s)) })
 	}
 }
@@ -81,10 +81,10 @@ func TestSimulatedRostersMoveNothing(t *testing.T) {
 func restingFour(t *testing.T) *sim {
 	t.Helper()
 	const called = 3
-	s := newSim(2, setup{nodes: 7, vips: 4, policy: Hold, signs: true, rosters: true})
+	s := newSim(2, setup{nodes: 7, vips: 4, policy: Hold, liveness: true, rosters: true})
 	for _, n := range s.nodes[called:] {
 		n.cordoned = true // so that it keeps no VIP from the start
-		s.toggleCall(n)
+		s.toggleOnRoster(n)
 	}
 	if err := s.run(40*time.Second, alwaysServed(s)); err != nil {
 		t.Fatal(err)

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestNoTwoNodesHaveTheRightToAnnounceOneVIP(t *testing.T) {
+func TestNoTwoNodesHaveThePermitToAnnounceOneVIP(t *testing.T) {
 	t.Parallel()
 	playAll(t, setup{policy: Release, slow: 20}, oneAnnounces, allHeld, freezes, losesAPI, losesLAN, heals, isCordoned, apiAway)
 }
@@ -16,8 +16,8 @@ func TestSimulationDetectsABrokenProtocol(t *testing.T) {
 		return func(seed uint64) []fault { return schedule(seed, 4, simFaults, kinds...) }
 	}
 	leases := setup{nodes: 4, vips: 4, policy: Release, slow: 4}
-	signs := setup{nodes: 4, vips: 4, policy: Release, slow: 2, signs: true}
-	hold := setup{nodes: 4, vips: 4, policy: Hold, signs: true}
+	signs := setup{nodes: 4, vips: 4, policy: Release, slow: 2, liveness: true}
+	hold := setup{nodes: 4, vips: 4, policy: Hold, liveness: true}
 	two, mixed, split := hold, hold, hold
 	two.nodes, mixed.old, split.split = 2, 1, true
 	usual := atRandom(freezes, losesAPI, heals)
@@ -62,9 +62,9 @@ func TestSimulationDetectsABrokenProtocol(t *testing.T) {
 	}
 }
 
-// behindAFirewall returns faults: one of two speakers is cut off from the API server while a
-// firewall drops all questions. For the speaker, the other speaker may have died together with the
-// API server. Only the announcements of the other speaker tell that it lives.
+// behindAFirewall returns faults: one of two speakers is cut off from the API server while a firewall drops all
+// probes. For the speaker, the other speaker may have died together with the API server. Only the announcements of the
+// other speaker tell that it lives.
 func behindAFirewall(seed uint64) (out []fault) {
 	out = append(out, fault{at: 8 * time.Second, kind: isFirewalled})
 	for at := 10 * time.Second; at < simFaults; at += 40 * time.Second {
@@ -77,7 +77,7 @@ func behindAFirewall(seed uint64) (out []fault) {
 func TestACutOffHolderStopsWhenItHearsTheOtherOfTwoSpeakers(t *testing.T) {
 	t.Parallel()
 	for seed := range runs(t) {
-		s := newSim(seed, setup{nodes: 2, vips: 4, policy: Hold, signs: true})
+		s := newSim(seed, setup{nodes: 2, vips: 4, policy: Hold, liveness: true})
 		s.play(behindAFirewall(seed))
 		if err := s.run(simEnd, overlapBounded(s)); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
@@ -88,16 +88,16 @@ func TestACutOffHolderStopsWhenItHearsTheOtherOfTwoSpeakers(t *testing.T) {
 	}
 }
 
-// TestTwoUnrevokedNodesNeverAnnounceOneVIP checks that two nodes announce the same VIP only if
-// either node was revoked. Neither signs of life nor the policy Hold may change the rule, even if
-// nodes die during a handover and messages take long.
+// TestTwoUnrevokedNodesNeverAnnounceOneVIP checks that two nodes announce the same VIP only if either node was
+// revoked. Neither liveness messages nor the policy Hold may change the rule, even if nodes die during a handover and
+// messages take long.
 func TestTwoUnrevokedNodesNeverAnnounceOneVIP(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []Policy{Hold, Release} {
-		playAll(t, setup{policy: policy, signs: true, slow: 4}, oneUnrevokedNodeAnnounces, allHeld, freezes, isKilled, losesAPI, losesLAN, heals, isCordoned, apiAway)
+		playAll(t, setup{policy: policy, liveness: true, slow: 4}, oneUnrevokedNodeAnnounces, allHeld, freezes, isKilled, losesAPI, losesLAN, heals, isCordoned, apiAway)
 	}
 	for seed := range runs(t) {
-		s := newSim(seed, setup{nodes: 4, vips: 4, policy: Release, slow: 2, signs: true})
+		s := newSim(seed, setup{nodes: 4, vips: 4, policy: Release, slow: 2, liveness: true})
 		s.play(dieWhileHanding(seed))
 		if err := s.run(simEnd, oneUnrevokedNodeAnnounces(s)); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
@@ -109,21 +109,21 @@ func TestTwoUnrevokedNodesNeverAnnounceOneVIP(t *testing.T) {
 // the node must go to nodes within reach, and stay there as long as most nodes are within reach.
 func TestNoVIPStaysOutOfReach(t *testing.T) {
 	t.Parallel()
-	playAll(t, setup{policy: Hold, signs: true, slow: 20}, withinReach, allHeld, losesLAN, heals)
+	playAll(t, setup{policy: Hold, liveness: true, slow: 20}, withinReach, allHeld, losesLAN, heals)
 }
 
 // TestACutOffSpeakerRevokesNobody cuts speakers off from their peers, but not from the API server.
 func TestACutOffSpeakerRevokesNobody(t *testing.T) {
 	t.Parallel()
-	playAll(t, setup{policy: Hold, signs: true}, soundUnrevoked, allHeld, losesLAN, heals)
+	playAll(t, setup{policy: Hold, liveness: true}, soundUnrevoked, allHeld, losesLAN, heals)
 }
 
-// TestAStarvedSpeakerKeepsItsVIPs takes the processor from speakers, again and again. Their kernels
-// serve all the time. A speaker of an older release answers no questions, and keeps its VIPs too.
+// TestAStarvedSpeakerKeepsItsVIPs takes the processor from speakers, again and again. Their kernels serve all the
+// time. A speaker of an older release answers no probes, and keeps its VIPs too.
 func TestAStarvedSpeakerKeepsItsVIPs(t *testing.T) {
 	t.Parallel()
 	for old := range 2 {
-		playAll(t, setup{policy: Hold, signs: true, old: old}, unmoved, allHeld, isStarved)
+		playAll(t, setup{policy: Hold, liveness: true, old: old}, unmoved, allHeld, isStarved)
 	}
 }
 
@@ -141,7 +141,7 @@ func killOneByOne(seed uint64) (out []fault) {
 func TestAKilledSpeakerLeavesNoGap(t *testing.T) {
 	t.Parallel()
 	for seed := range runs(t) {
-		s := newSim(seed, setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, signs: true})
+		s := newSim(seed, setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, liveness: true})
 		s.play(killOneByOne(seed))
 		if err := s.run(simEnd, alwaysServed(s)); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
@@ -157,15 +157,15 @@ func TestAKilledSpeakerLeavesNoGap(t *testing.T) {
 func TestAPIServerOutageMovesNoVIP(t *testing.T) {
 	t.Parallel()
 	still := func(s *sim) func() error { return both(both(oneAnnounces(s), alwaysServed(s)), unmoved(s)) }
-	playAll(t, setup{policy: Hold, signs: true}, still, allHeld, apiAway)
+	playAll(t, setup{policy: Hold, liveness: true}, still, allHeld, apiAway)
 }
 
 // TestAFrozenNodeLosesItsVIPsDuringAnAPIOutage: while the API server is away, one node after the other freezes for
-// longer than its right lasts. Its VIPs go to other nodes, and stay there after the thaw.
+// longer than its permit lasts. Its VIPs go to other nodes, and stay there after the thaw.
 func TestAFrozenNodeLosesItsVIPsDuringAnAPIOutage(t *testing.T) {
 	t.Parallel()
 	for seed := range runs(t) {
-		s := newSim(seed, setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, signs: true, pause: promptly})
+		s := newSim(seed, setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, liveness: true, pause: promptly})
 		faults := []fault{{at: 10 * time.Second, kind: apiAway}}
 		for at := 12 * time.Second; at < simFaults; at += 16 * time.Second {
 			node := int(at/time.Second) / 16 % len(s.nodes)
@@ -179,11 +179,12 @@ func TestAFrozenNodeLosesItsVIPsDuringAnAPIOutage(t *testing.T) {
 	}
 }
 
-// TestAThawedNodeAnnouncesItsVIPsAgainDuringAnAPIOutage: no other node can take the VIPs, because the LAN has no witness.
+// TestAThawedNodeAnnouncesItsVIPsAgainDuringAnAPIOutage: no other node can take the VIPs, because the LAN has no
+// witness.
 func TestAThawedNodeAnnouncesItsVIPsAgainDuringAnAPIOutage(t *testing.T) {
 	t.Parallel()
 	for seed := range runs(t) {
-		s := newSim(seed, setup{nodes: 2, vips: 4, policy: Hold, signs: true, alone: true})
+		s := newSim(seed, setup{nodes: 2, vips: 4, policy: Hold, liveness: true, alone: true})
 		s.playFor(t, begun, oneAnnounces(s))
 		stay := stayOn(t, s)
 		s.play([]fault{{0, 0, apiAway}, {2 * time.Second, 0, freezes}, {14 * time.Second, 0, freezes}})
@@ -199,7 +200,7 @@ func TestPlannedMovesLeaveNoGap(t *testing.T) {
 	moved := 0
 	served := func(s *sim) func() error { return both(oneAnnounces(s), alwaysServed(s)) }
 	count := func(s *sim) error { moved += s.takeovers; return allHeld(s) }
-	playAll(t, setup{policy: Hold, signs: true}, served, count, isCordoned)
+	playAll(t, setup{policy: Hold, liveness: true}, served, count, isCordoned)
 	if moved == 0 {
 		t.Error("no VIP moved")
 	}

@@ -9,7 +9,7 @@ import (
 // if all is set, the other speakers too.
 func slowed(t *testing.T, seed uint64, lag time.Duration, all bool) (s *sim, holder *simNode) {
 	t.Helper()
-	s = newSim(seed, setup{nodes: 3, vips: 1, policy: Hold, signs: true})
+	s = newSim(seed, setup{nodes: 3, vips: 1, policy: Hold, liveness: true})
 	s.playFor(t, begun, oneAnnounces(s))
 	holder = s.announcing(s.vips[0])[0]
 	for _, n := range s.nodes {
@@ -76,6 +76,6 @@ func TestAHolderWhoseRenewalsAreWrittenButAnsweredTooLateHandsOver(t *testing.T)
 
 func TestSlowAnswersGiveNoVIPTwoUnrevokedHolders(t *testing.T) {
 	t.Parallel()
-	playAll(t, setup{policy: Hold, signs: true}, oneUnrevokedNodeAnnounces, allHeld,
+	playAll(t, setup{policy: Hold, liveness: true}, oneUnrevokedNodeAnnounces, allHeld,
 		isSlow, isSlow, isCordoned, isWanted, isKilled, heals)
 }

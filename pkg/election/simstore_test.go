@@ -77,7 +77,7 @@ func (s *sim) start(n *simNode, request *Request) {
 		n.renewal = c
 	}
 	s.send(n, c)
-	s.after(request.limit(s.timing), func() { s.giveUp(n, c) })
+	s.after(request.timeout(s.timing), func() { s.giveUp(n, c) })
 }
 
 func (s *sim) giveUp(n *simNode, c *call) {
@@ -257,9 +257,9 @@ func (s *sim) deliver(n *simNode) {
 	}
 }
 
-// serves reports whether a node has a VIP bound now. The kernel of a frozen node keeps the VIP
-// until the node's right ends on the node's own clock. The last decision of a node is a moment old:
-// the node releases a VIP as soon as the node sees a new holder.
+// serves reports whether a node has a VIP bound now. The kernel of a frozen node keeps the VIP until the node's permit
+// ends on the node's own clock. The last decision of a node is a moment old: the node releases a VIP as soon as the
+// node sees a new holder.
 func (s *sim) serves(n *simNode, vip string) bool {
 	view := &n.state.view
 	if n.off || !n.hold[vip] || !view.Registered {
@@ -268,7 +268,7 @@ func (s *sim) serves(n *simNode, vip string) bool {
 	if n.provisional[vip] {
 		return s.clock(n) < n.state.status.RightUntil
 	}
-	return s.clock(n) < view.RightUntil && (n.leaving[vip] || view.Leases[vip].Holder == view.Self)
+	return s.clock(n) < view.PermitUntil && (n.leaving[vip] || view.Leases[vip].Holder == view.Self)
 }
 
 // announces reports whether a node has a VIP bound, and may announce the VIP.

@@ -16,21 +16,21 @@ import (
 type State struct {
 	timing Timing
 	logger klog.Logger
-	// wallClock gives the times for people in Leases. The election never compares these times.
+	// wallClock gives the times that Leases have for display. The election never compares these times.
 	wallClock func() time.Time
 
 	view    View
 	status  Status
 	signals Signals
 
-	info         Info                 // of the node
-	participates bool                 // SetInfo was called
-	vipsKnown    bool                 // SetVIPs was called after the peers were known
-	boundVIPs    map[string]bool      // in the kernel; nil until the datapath reported
-	aliveNodes   map[string]bool      // at the last decision
-	rightEnded   bool                 // at the last decision
-	signs        map[string]PeerState // of the peers at the last decision
-	apiWanted    bool                 // see CheckAPI
+	info           Info                 // of the node
+	participates   bool                 // SetInfo was called
+	vipsKnown      bool                 // SetVIPs was called after the peers were known
+	boundVIPs      map[string]bool      // in the kernel; nil until the datapath reported
+	aliveNodes     map[string]bool      // at the last decision
+	permitEnded    bool                 // at the last decision
+	peerStates     map[string]PeerState // of the peers at the last decision
+	apiCheckWanted bool                 // see CheckAPI
 
 	// previousEnded is when the previous process of the node had ended at the latest: see joinsAt.
 	previousEnded Instant
@@ -61,10 +61,10 @@ type Signals struct {
 	Revoked       bool // a peer revoked the speaker's epoch
 	// RestingChanged says that the speaker or a peer began or ended a rest: see Skipped.
 	RestingChanged bool
-	// Signs says how each peer appears, after a decision. Judged lists the changes: what some peers
-	// were, and what they are.
-	Signs  map[string]PeerState
-	Judged [][2]PeerState
+	// PeerStates has the state of each peer, after a decision. PeerStateChanges lists the changes, each as the old and
+	// the new state of a peer.
+	PeerStates       map[string]PeerState
+	PeerStateChanges [][2]PeerState
 }
 
 // Step lists the actions that follow from a decision.
@@ -73,15 +73,14 @@ type Step struct {
 	Requests []*Request
 	// AbortRenewal says to cancel the renewal under way, because no answer would come.
 	AbortRenewal bool
-	// AskPeers, LacksAPI, Missed and WatchPeers are for Neighbours: see Decision.
-	AskPeers, LacksAPI bool
-	Missed, WatchPeers []string
-	// Search lists VIPs to ask for on the LAN, by the silent holder. Pass the result to
-	// State.Searched.
+	// ProbePeers, LacksAPI, Missed and WatchPeers are for Liveness: see Decision.
+	ProbePeers, LacksAPI bool
+	Missed, WatchPeers   []string
+	// Search lists VIPs to probe by ARP or NDP, by the silent holder. Pass the result to State.Searched.
 	Search map[string][]string
-	// Probe lists further VIPs to ask for. Pass the result to State.Probed.
+	// Probe lists further VIPs to probe by ARP or NDP. Pass the result to State.Probed.
 	Probe []string
-	// Witness lists VIPs on whose LAN to ask for any other host. Pass the result to State.Witnessed.
+	// Witness lists VIPs on whose LAN to probe for any other host. Pass the result to State.Witnessed.
 	Witness []string
 	// Wake is when to call Next again if nothing happens.
 	Wake Instant
@@ -129,36 +128,38 @@ func (s *State) Next(now Instant) Step {
 	s.findSpare(now)
 	s.forgetHandedOver(now)
 	decision := Decide(now, s.timing, s.view)
-	s.logEndOfRight(now, decision)
+	s.logEndOfPermit(now, decision)
 	if len(decision.Hold) > len(s.status.Hold)+s.timing.HandOverSingly {
 		s.announcingUntil = now.Add(s.timing.HandOverMax)
 	}
 	s.setHeld(decision)
 	s.setProvisional(now, decision)
 	if !maps.Equal(s.aliveNodes, decision.Alive) {
-		s.aliveNodes, s.signals.StatusChanged = decision.Alive, true
+		s.aliveNodes = decision.Alive
+		s.signals.StatusChanged = true
 	}
 	if s.view.Registered && !s.status.Settled {
-		s.status.Settled, s.signals.StatusChanged = true, true
+		s.status.Settled = true
+		s.signals.StatusChanged = true
 	}
 	s.status.Joining = !s.status.Settled
-	if decision.AskPeers {
-		s.view.AskedAt = now
+	if decision.ProbePeers {
+		s.view.PeersProbedAt = now
 	}
 	s.view.CutOffAt = min(s.view.CutOffAt, now)
 	if decision.CutOff {
 		s.view.CutOffAt = never
 	}
-	s.readSigns(decision.Signs)
+	s.recordPeerStates(decision.PeerStates)
 	s.startSearches(now, decision)
 	step := Step{
 		AbortRenewal: decision.AbortRenewal, Search: decision.Search, Wake: decision.Wake,
-		AskPeers: decision.AskPeers, LacksAPI: decision.LacksAPI, WatchPeers: decision.WatchPeers,
+		ProbePeers: decision.ProbePeers, LacksAPI: decision.LacksAPI, WatchPeers: decision.WatchPeers,
 		Missed: decision.Missed, Probe: decision.Probe, Witness: decision.Witness,
 	}
 	s.startRequests(now, decision, &step)
 	s.checkAPI(now, &step)
-	s.keepRoster(now, &step)
+	s.syncRoster(now, &step)
 	s.restIfIdle(now, &step)
 	return step
 }
@@ -166,13 +167,13 @@ func (s *State) Next(now Instant) Step {
 // startRequests adds the requests that carry out a decision.
 func (s *State) startRequests(now Instant, decision Decision, step *Step) {
 	if decision.Renew {
-		s.start(now, step, keyRenew, func() *Request {
+		s.startRequest(now, step, keyRenew, func() *Request {
 			s.view.AttemptedAt = now
 			return s.renew(now, decision.HandOverAtOnce)
 		})
 	}
 	for _, revocation := range decision.Revoke {
-		s.start(now, step, HeartbeatName(revocation.Node), func() *Request {
+		s.startRequest(now, step, HeartbeatName(revocation.Node), func() *Request {
 			return s.revoke(revocation)
 		})
 	}
@@ -181,22 +182,22 @@ func (s *State) startRequests(now Instant, decision Decision, step *Step) {
 	}
 	for _, move := range decision.Record {
 		s.view.RecordedAt = now
-		s.start(now, step, keyRecord, func() *Request { return s.writeHolder(now, move) })
+		s.startRequest(now, step, keyRecord, func() *Request { return s.writeHolder(now, move) })
 	}
 	moves := decision.HandOver
 	if s.vipsKnown {
 		moves = slices.Concat(decision.Acquire, moves)
 	}
 	for _, move := range moves {
-		s.start(now, step, HolderLeaseName(move.VIP), func() *Request {
+		s.startRequest(now, step, HolderLeaseName(move.VIP), func() *Request {
 			return s.writeHolder(now, move)
 		})
 	}
 	for _, vip := range slices.DeleteFunc(decision.GiveUp, s.isBound) {
-		s.start(now, step, HolderLeaseName(vip), func() *Request { return s.giveUp(vip) })
+		s.startRequest(now, step, HolderLeaseName(vip), func() *Request { return s.giveUp(vip) })
 	}
 	for _, vip := range slices.DeleteFunc(decision.Delete, s.isBound) {
-		s.start(now, step, HolderLeaseName(vip), func() *Request { return s.deleteHolder(vip) })
+		s.startRequest(now, step, HolderLeaseName(vip), func() *Request { return s.deleteHolder(vip) })
 	}
 }
 
@@ -206,9 +207,11 @@ func (s *State) setHeld(decision Decision) {
 		!slices.Equal(s.status.Leaving, decision.Leaving) {
 		s.signals.StatusChanged = true
 	}
-	s.status.Hold, s.status.Leaving = decision.Hold, decision.Leaving
+	s.status.Hold = decision.Hold
+	s.status.Leaving = decision.Leaving
 	s.status.Provisional = decision.HeldProvisionally
-	s.status.RightUntil, s.view.RightUntil = max(decision.RightUntil, decision.ProvisionalUntil), decision.RightUntil
+	s.status.RightUntil = max(decision.PermitUntil, decision.ProvisionalUntil)
+	s.view.PermitUntil = decision.PermitUntil
 }
 
 // SetVIPs sets the existing VIPs with their candidates, in the order of their names. from is the
@@ -217,7 +220,8 @@ func (s *State) setHeld(decision Decision) {
 // VIPs.
 func (s *State) SetVIPs(now Instant, vips []VIP, from Status) {
 	if from.Settled && from.Stint == s.rest.stint && !s.vipsKnown {
-		s.vipsKnown, s.signals.Decide = true, true
+		s.vipsKnown = true
+		s.signals.Decide = true
 	}
 	seen := make(map[string]Instant, len(s.view.VIPs))
 	for _, vip := range s.view.VIPs {
@@ -232,7 +236,8 @@ func (s *State) SetVIPs(now Instant, vips []VIP, from Status) {
 		changed = changed || !vips[i].equal(s.view.VIPs[i])
 	}
 	if changed {
-		s.view.VIPs, s.signals.Decide = vips, true
+		s.view.VIPs = vips
+		s.signals.Decide = true
 	}
 }
 
@@ -243,11 +248,15 @@ func (s *State) SetInfo(info Info) {
 		s.info.encode() == info.encode() {
 		return
 	}
-	s.info, s.participates = info, true
+	s.info = info
+	s.participates = true
 	s.renewAtOnce()
 }
 
-func (s *State) renewAtOnce() { s.view.AttemptedAt, s.signals.Decide = 0, true }
+func (s *State) renewAtOnce() {
+	s.view.AttemptedAt = 0
+	s.signals.Decide = true
+}
 
 // isBound reports whether the node may still have a VIP bound.
 func (s *State) isBound(vip string) bool { return s.boundVIPs == nil || s.boundVIPs[vip] }
@@ -256,7 +265,8 @@ func (s *State) isBound(vip string) bool { return s.boundVIPs == nil || s.boundV
 // has unbound the VIP.
 func (s *State) SetBound(bound map[string]bool) {
 	if s.boundVIPs == nil || !maps.Equal(s.boundVIPs, bound) {
-		s.boundVIPs, s.signals.Decide = bound, true
+		s.boundVIPs = bound
+		s.signals.Decide = true
 	}
 }
 

@@ -23,7 +23,7 @@ func complete(s *State, now Instant, request *Request, store *leaseStore) (lease
 	return lease, err
 }
 
-func TestRenewalAnsweredAfterTheRevocationGivesNoRight(t *testing.T) {
+func TestRenewalAnsweredAfterTheRevocationGivesNoPermit(t *testing.T) {
 	s, store := newState("a", DefaultTiming()), &leaseStore{leases: map[string]*coordinationv1.Lease{}}
 	written, err := complete(s, second, s.renew(second, nil), store)
 	if err != nil || !s.view.Registered {
@@ -126,8 +126,8 @@ func TestRevokedSpeakerDoesNotBindALeavingVIPAgain(t *testing.T) {
 	}
 }
 
-// TestLastSpeakerLeavesNoHolderLease stops a speaker without a successor for its VIP. The speaker
-// first gives the VIP up, and then deletes the Lease while its right lasts.
+// TestLastSpeakerLeavesNoHolderLease stops a speaker without a successor for its VIP. The speaker first gives the VIP
+// up, and then deletes the Lease while its permit lasts.
 func TestLastSpeakerLeavesNoHolderLease(t *testing.T) {
 	const vip = "10.0.0.1"
 	s, store := newState("a", DefaultTiming()), &leaseStore{leases: map[string]*coordinationv1.Lease{}}
@@ -168,7 +168,7 @@ func TestASearchCountsAgainWhenMostPeersAnswer(t *testing.T) {
 	s, now := newState("a", DefaultTiming()), 100*second
 	s.participates, s.view = true, scene()
 	s.view.Searches, s.view.CutOffAt = maps.Clone(gone), now-second/2
-	s.SetReach(map[string]PeerLiveness{"b": quiet, "c": answering})
+	s.SetLiveness(map[string]PeerLiveness{"b": quiet, "c": answering})
 	if d := Decide(now, s.timing, s.view); len(d.Revoke) > 0 {
 		t.Fatalf("revokes %v after a search from the time without peers", d.Revoke)
 	}

@@ -29,12 +29,11 @@ type Status struct {
 	Roster *Roster
 	// Speakers are the infos of all living speakers by node, including this speaker.
 	Speakers map[string]Info
-	// Reported are the last infos of all speakers by node. The speaker may be dead: the node keeps
-	// its addresses, and its kernel unwraps packets without the speaker. The caller must not change the map.
+	// Reported are the last infos of all speakers by node. The speaker may be dead: the node keeps its addresses, and
+	// its kernel decapsulates packets without the speaker. The caller must not change the map.
 	Reported map[string]Info
-	// SilentFor is how long each peer gave no sign of life: no renewal, and no answer to a peer.
-	// Dead speakers are included, except for speakers that were already dead when this speaker
-	// started.
+	// SilentFor is how long each peer has neither renewed its heartbeat nor answered a liveness probe. Dead speakers
+	// are included, except for speakers that were already dead when this speaker started.
 	SilentFor map[string]time.Duration
 	// Silent names the peers that have stopped answering, in order. A peer without VIPs counts as alive for longer.
 	Silent []string
@@ -42,8 +41,8 @@ type Status struct {
 	// so the infos of other speakers may be out of date. A change of these two causes no notification.
 	RenewedAt Instant
 	LacksAPI  bool
-	// Probed says that the elector asked on the LAN before it took the VIPs in Hold. Then the
-	// caller need not ask again.
+	// Probed says that the elector sent ARP or NDP probes before it took the VIPs in Hold. Then the caller need not
+	// probe again.
 	Probed bool
 }
 
@@ -53,7 +52,8 @@ func (s *State) Status(now Instant) Status {
 	if s.reported == nil {
 		s.reported = maps.Clone(s.peerInfos)
 	}
-	status.Speakers, status.Reported = map[string]Info{}, s.reported
+	status.Speakers = map[string]Info{}
+	status.Reported = s.reported
 	if !s.view.Registered || s.rest.rests {
 		status.Reported = maps.Clone(s.reported) // it gets more entries below
 	}
@@ -63,17 +63,20 @@ func (s *State) Status(now Instant) Status {
 		}
 	}
 	if own := s.ownHeartbeat(); own != nil && !s.view.Registered && s.rest.written == "" {
-		// An earlier speaker of this node wrote it. The kernel still unwraps packets.
+		// An earlier speaker of this node wrote it. The kernel still decapsulates packets.
 		if info, err := decodeInfo(own.Annotations[annotationSpeaker]); err == nil {
 			status.Reported[s.view.Self.Node] = info
 		}
 	}
 	if s.participates {
-		status.Speakers[s.view.Self.Node] = s.describe()
+		status.Speakers[s.view.Self.Node] = s.currentInfo()
 	}
 	status.SilentFor = s.silentFor(now)
-	status.RenewedAt, status.LacksAPI = s.view.RenewedAt, s.view.FailedAt > s.view.RenewedAt
-	status.Resting, status.Stint, status.Roster = s.rest.rests, s.rest.stint, s.roster.current
+	status.RenewedAt = s.view.RenewedAt
+	status.LacksAPI = s.view.FailedAt > s.view.RenewedAt
+	status.Resting = s.rest.rests
+	status.Stint = s.rest.stint
+	status.Roster = s.roster.current
 	if s.rest.rests {
 		s.describeMembers(now, &status)
 	}
@@ -101,9 +104,9 @@ func (s *State) silentFor(now Instant) map[string]time.Duration {
 	for node, at := range s.renewalsSeen {
 		silent[node] = now.Sub(at)
 	}
-	for node, reach := range s.view.Reach {
-		unheard := now.Sub(reach.HeardAt)
-		if renewed, known := silent[node]; reach.HeardAt > 0 && (!known || unheard < renewed) {
+	for node, liveness := range s.view.Liveness {
+		unheard := now.Sub(liveness.HeardAt)
+		if renewed, known := silent[node]; liveness.HeardAt > 0 && (!known || unheard < renewed) {
 			silent[node] = unheard
 		}
 	}

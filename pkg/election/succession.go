@@ -23,8 +23,8 @@ import (
 type Succession struct {
 	// Successors get the VIPs, by name of the VIP.
 	Successors map[string]Identity
-	// Reason is why the epoch was revoked. WrittenAt is the time of the revocation by the author's
-	// clock. Both are for people.
+	// Reason is why the epoch was revoked. WrittenAt is the time of the revocation by the author's clock. Both are for
+	// display.
 	Reason    string
 	WrittenAt time.Time
 	// Version is the resourceVersion of the heartbeat when the succession was written.
@@ -58,7 +58,8 @@ func (s Successions) lineage(vip string, lease HolderLease) (revoked []Identity)
 		if !ok {
 			break
 		}
-		holder, revoked = successor, append(revoked, holder)
+		revoked = append(revoked, holder)
+		holder = successor
 	}
 	return revoked
 }

@@ -107,11 +107,11 @@ func TestRevocationNamesOnlyReachableCandidatesAsSuccessors(t *testing.T) {
 	if load[a] < 2 || load[c] < 2 {
 		t.Errorf("successors are not spread evenly: %v", load)
 	}
-	view.Reach = map[string]PeerLiveness{"b": quiet, "c": quiet}
+	view.Liveness = map[string]PeerLiveness{"b": quiet, "c": quiet}
 	if d := Decide(100*second, DefaultTiming(), view); len(d.Revoke) != 1 || len(d.Revoke[0].Successors) > 0 {
 		t.Errorf("a speaker that reaches no peer names successors: %v", d.Revoke)
 	}
-	view.Reach = map[string]PeerLiveness{"b": quiet, "c": quiet, "d": answering, "e": answering}
+	view.Liveness = map[string]PeerLiveness{"b": quiet, "c": quiet, "d": answering, "e": answering}
 	view.Peers["c"] = Peer{Identity: c, Version: "30", VersionSeen: 99 * second, EpochSeen: 99 * second} // restarted after the verdict
 	for _, node := range []string{"d", "e"} {
 		view.Peers[node] = Peer{Identity: Identity{node, "1"}, Version: "9", VersionSeen: 99 * second}

@@ -9,13 +9,13 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 )
 
-// successors chooses the successors for the VIPs of a peer that the speaker revokes. An
+// chooseSuccessors chooses the successors for the VIPs of a peer that the speaker revokes. An
 // unreachable node is no successor, because clients could not reach the VIPs there. A speaker that
 // does not reach most peers cannot tell which nodes are unreachable. Such a speaker names no
-// successors, and candidates acquire the VIPs.
-func (d *decider) successors(dead Identity, place *placement) map[string]Identity {
+// chooseSuccessors, and candidates acquire the VIPs.
+func (d *decider) chooseSuccessors(dead Identity, place *placement) map[string]Identity {
 	out, size := map[string]Identity{}, 0
-	if d.view.Reach != nil && !d.majority {
+	if d.view.Liveness != nil && !d.majority {
 		return out
 	}
 	for _, vip := range d.view.VIPs {
@@ -43,10 +43,10 @@ func (d *decider) successors(dead Identity, place *placement) map[string]Identit
 // succession. These writes are not urgent.
 const recordEvery = 20 * time.Millisecond
 
-// recordHolder picks a VIP held by a succession, to write its holder Lease. The writes begin after
+// pickHolderToRecord picks a VIP held by a succession, to write its holder Lease. The writes begin after
 // the takeover.
-func (d *decider) recordHolder() {
-	if !d.confirmed() {
+func (d *decider) pickHolderToRecord() {
+	if !d.hasFreshRenewal() {
 		return
 	}
 	for _, vip := range d.view.VIPs {
@@ -118,7 +118,7 @@ func (s *State) succeedSelf(now Instant, handOver []Move) Succession {
 	for _, move := range handOver {
 		if _, held := succession.Successors[move.VIP]; held {
 			succession.Successors[move.VIP] = move.To
-			s.noteHandedOver(now, move.VIP)
+			s.recordHandedOver(now, move.VIP)
 		}
 	}
 	return succession
@@ -155,7 +155,8 @@ func (s *State) replaceSuccessions(now Instant, node string, successions Success
 	maps.Copy(s.successions, successions)
 	for vip, lease := range s.view.Leases {
 		if holder := s.successions.holder(vip, lease); holder != lease.Holder {
-			lease.Holder, lease.Seen = holder, now
+			lease.Holder = holder
+			lease.Seen = now
 			s.view.Leases[vip] = lease
 		}
 	}

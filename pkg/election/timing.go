@@ -2,8 +2,8 @@ package election
 
 import "time"
 
-// Instant is a time on this machine's clock, suspended time included: see BootTime.
-// Instants of different machines cannot be compared.
+// Instant is a time on this node's clock, suspended time included: see BootTime. Instants of different nodes cannot be
+// compared.
 type Instant time.Duration
 
 // Sub is the time from other to t.
@@ -14,8 +14,7 @@ func (t Instant) Add(d time.Duration) Instant { return t + Instant(d) }
 
 // Timing holds the protocol's durations and limits. All speakers of a cluster must have the same.
 type Timing struct {
-	// TSelf is how long a successful renewal gives the right to announce, counted from the start of
-	// the renewal.
+	// TSelf is how long a successful renewal gives the permit to announce, counted from the start of the renewal.
 	TSelf time.Duration
 	// TTake is how long a heartbeat must be unchanged before peers may revoke the speaker.
 	// TTake/TSelf bounds by how much clock rates may differ.
@@ -38,14 +37,14 @@ type Timing struct {
 	// LateAfter is when the heartbeat of a holder counts as late. A speaker whose peers are mostly
 	// silent believes only after this time that a holder is gone.
 	LateAfter time.Duration
-	// Silence is how long a peer must leave a question unanswered to count as silent. If its answers
-	// were slow lately, the time is longer, at most SilenceMost.
-	Silence, SilenceMost time.Duration
-	// SearchEvery is the time between two searches on the LAN for the VIPs of a silent holder.
+	// Silence is how long a peer must leave a liveness probe unanswered to count as silent. If its answers were slow
+	// lately, the time is longer, at most MaxSilence.
+	Silence, MaxSilence time.Duration
+	// SearchEvery is the time between two ARP or NDP searches for the VIPs of a silent holder.
 	SearchEvery time.Duration
-	// AskEvery is how often a speaker without the API server asks its peers whether the API server
+	// ProbeEvery is how often a speaker without the API server asks its peers whether the API server
 	// answers them.
-	AskEvery time.Duration
+	ProbeEvery time.Duration
 	// HandOverMin and HandOverMax bound how long a node serves a VIP after it handed the VIP over.
 	// The node ignores announcements of the successor for HandOverMin after the first, because a
 	// neighbour that just learnt an address ignores the next announcement (see package layer2).
@@ -76,7 +75,7 @@ const (
 	// Hold keeps the VIPs as long as the API server answers neither this speaker nor enough
 	// reachable peers. The speaker and these peers must be more than half of all speakers.
 	Hold Policy = "Hold"
-	// Release releases the VIPs once the right has ended.
+	// Release releases the VIPs once the permit has ended.
 	Release Policy = "Release"
 )
 
@@ -92,10 +91,10 @@ func DefaultTiming() Timing {
 		RevokeDelay:    50 * time.Millisecond, // some writes of a Lease
 		RankDelay:      400 * time.Millisecond,
 		LateAfter:      1600 * time.Millisecond, // a renewal may take 600 ms
-		Silence:        400 * time.Millisecond,  // and up to 100 ms before the first question
-		SilenceMost:    800 * time.Millisecond,
+		Silence:        400 * time.Millisecond,  // and up to 100 ms before the first probe
+		MaxSilence:     800 * time.Millisecond,
 		SearchEvery:    150 * time.Millisecond, // a search takes 140 ms
-		AskEvery:       500 * time.Millisecond,
+		ProbeEvery:     500 * time.Millisecond,
 		HandOverMin:    2 * time.Second,
 		HandOverMax:    5 * time.Second,
 		HandOverSingly: 16, // as many as are written at once

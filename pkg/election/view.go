@@ -57,7 +57,7 @@ type VIP struct {
 	// Weights prefers candidates: only living candidates with the highest weight are chosen.
 	// Missing nodes weigh 0.
 	Weights map[string]int
-	// MoveTo is the node a person wants to hold the VIP.
+	// MoveTo is the node to which a user has asked to move the VIP.
 	MoveTo string
 	// LeaveReason is the reason why the node may not hold the VIP, if any.
 	LeaveReason string
@@ -97,16 +97,16 @@ type View struct {
 	// ResumedAt is when the API server answered again after an outage. The speaker may have missed
 	// renewals of its peers until then.
 	ResumedAt Instant
-	// AskedAt is when the speaker last asked all peers for a sign of life.
-	AskedAt Instant
+	// ProbedAt is when the speaker last sent a liveness probe to all peers.
+	PeersProbedAt Instant
 	// CutOffAt is until when most peers did not answer the speaker; never: they still do not.
 	CutOffAt Instant
 	// RecordedAt is when the speaker last started to record a VIP it holds by a succession.
 	RecordedAt Instant
 	// FullAt is when the speaker's heartbeat last had no room for another succession.
 	FullAt Instant
-	// RightUntil is Decision.RightUntil of the last decision.
-	RightUntil Instant
+	// PermitUntil is Decision.PermitUntil of the last decision.
+	PermitUntil Instant
 	// LeftOutAt is since when the API server answers a peer, and not this speaker; 0: that is not so.
 	LeftOutAt Instant
 
@@ -116,23 +116,22 @@ type View struct {
 	Lost             map[string]bool
 	Witness          Witness
 
-	// Conflicts are the VIPs that another host announced after the right from the last renewal had
-	// ended, with the time of the first announcement. The node serves them without announcements for
-	// HandOverMin, and releases them.
+	// Conflicts are the VIPs that another host announced after the permit from the last renewal had ended, with the
+	// time of the first announcement. The node serves them without announcements for HandOverMin, and releases them.
 	Conflicts map[string]Instant
 	// HandedOver are the VIPs that the node handed over and still serves, with the start of the
 	// last handover request.
 	HandedOver map[string]Instant
 	// SuccessorHeard is when the node last heard a successor announce any VIP the node handed over.
 	SuccessorHeard map[Identity]Instant
-	// GivenUp are the versions of holder Leases, by VIP, in which the speaker gave the VIP up. The
-	// Leases give no right any more, because another node may have the VIP before the answer comes.
+	// GivenUp are the versions of holder Leases, by VIP, in which the speaker gave the VIP up. The Leases give no
+	// permit any more, because another node may have the VIP before the answer comes.
 	GivenUp map[string]string
 
-	// Reach tells which peers answer this speaker, by node. Nil: nobody asks, and only heartbeats
+	// Liveness is the liveness of the peers, by node. If it is nil, no liveness probes are sent, and only heartbeats
 	// count.
-	Reach map[string]PeerLiveness
-	// Searches are the searches on the LAN for the VIPs of silent holders, by node.
+	Liveness map[string]PeerLiveness
+	// Searches are the ARP or NDP searches for the VIPs of silent holders, by node.
 	Searches map[string]Search
 	// Peers are the peers by node.
 	Peers map[string]Peer
@@ -144,13 +143,13 @@ type View struct {
 
 // Decision lists the next actions of a speaker.
 type Decision struct {
-	// Hold names the VIPs to hold until RightUntil. The node may announce the VIPs, except for the
+	// Hold names the VIPs to hold until PermitUntil. The node may announce the VIPs, except for the
 	// VIPs in Leaving.
-	Hold       []string
-	RightUntil Instant
+	Hold        []string
+	PermitUntil Instant
 	// Leaving names the VIPs the node hands over, and serves until their successors announce them.
 	Leaving []string
-	// Unconfirmed says that RightUntil is later than the speaker's own renewals allow, by the
+	// Unconfirmed says that PermitUntil is later than the speaker's own renewals allow, by the
 	// policy Hold.
 	Unconfirmed bool
 
@@ -159,27 +158,27 @@ type Decision struct {
 	Provisional       map[string]Provisional
 	HeldProvisionally []string
 	ProvisionalUntil  Instant
-	// Probe lists the VIPs of Provisional to ask for on the LAN.
+	// Probe lists the VIPs of Provisional to probe by ARP or NDP.
 	Probe []string
-	// Lost are the peers that count for no quorum. Witness lists VIPs on whose LAN to ask for any other host.
+	// Lost are the peers that count for no quorum. Witness lists VIPs on whose LAN to probe for any other host.
 	Lost    map[string]bool
 	Witness []string
 	// LeftOut says that the API server answers a peer, and not this speaker.
 	LeftOut bool
 
-	// AskPeers says to ask all peers for a sign of life. LacksAPI says that the API server does not
-	// answer this speaker.
-	AskPeers, LacksAPI bool
-	// Missed names the holders whose silence is the reason to ask.
+	// ProbePeers says to send a liveness probe to all peers. LacksAPI says that the API server does not answer this
+	// speaker.
+	ProbePeers, LacksAPI bool
+	// Missed names the holders whose silence is the reason for the probes.
 	Missed []string
 	// WatchPeers names the peers whose silence the node should notice at once, sorted.
 	WatchPeers []string
-	// Search lists VIPs to ask for on the LAN, by the silent holder.
+	// Search lists VIPs to probe by ARP or NDP, by the silent holder.
 	Search map[string][]string
 	// CutOff says that most peers do not answer the speaker.
 	CutOff bool
-	// Signs says how each peer appears that has ever answered.
-	Signs map[string]PeerState
+	// PeerStates has the state of each peer that has ever answered.
+	PeerStates map[string]PeerState
 
 	// Renew says to renew the heartbeat. AbortRenewal says to cancel the renewal under way.
 	Renew, AbortRenewal bool

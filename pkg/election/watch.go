@@ -23,7 +23,8 @@ func (e *Elector) watch(
 	factory := informers.NewSharedInformerFactoryWithOptions(e.config.Client, 0,
 		informers.WithNamespace(e.config.Namespace), informers.WithTransform(e.config.Transform),
 		informers.WithTweakListOptions(func(options *metav1.ListOptions) {
-			options.LabelSelector, options.FieldSelector = selectors.LabelSelector, selectors.FieldSelector
+			options.LabelSelector = selectors.LabelSelector
+			options.FieldSelector = selectors.FieldSelector
 		}))
 	pass := func(object any, to func(Instant, *coordinationv1.Lease)) {
 		if tombstone, ok := object.(cache.DeletedFinalStateUnknown); ok {
@@ -41,15 +42,19 @@ func (e *Elector) watch(
 	if err != nil {
 		return nil, err
 	}
-	watching, stop := context.WithCancel(context.WithoutCancel(ctx))
+	watching, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	factory.StartWithContext(watching)
-	return &leaseWatch{registration.HasSynced, func() { stop(); factory.Shutdown() }}, nil
+	stop := func() {
+		cancel()
+		factory.Shutdown()
+	}
+	return &leaseWatch{synced: registration.HasSynced, stop: stop}, nil
 }
 
 // await reports whether the watch has shown all its Leases before the context ended.
 func (w *leaseWatch) await(ctx context.Context) bool {
 	for !w.synced() && ctx.Err() == nil {
-		sleep(ctx, nil, 5*awaitEvery) // client-go would look every 100 ms
+		sleep(ctx, nil, 5*awaitEvery) // client-go would poll every 100 ms
 	}
 	return ctx.Err() == nil
 }
@@ -61,11 +66,11 @@ func (e *Elector) watchRoster(ctx context.Context) (*leaseWatch, error) {
 	if err != nil {
 		return nil, err
 	}
-	called := true
+	onRoster := true
 	if watch.await(ctx) {
-		e.update(func(Instant) { called = e.state.IsOnRoster() })
+		e.update(func(Instant) { onRoster = e.state.IsOnRoster() })
 	}
-	if called {
+	if onRoster {
 		return watch, nil
 	}
 	limited, cancel := context.WithTimeout(ctx, e.config.Timing.TSelf)

@@ -88,7 +88,8 @@ func (c *ClientConfig) RESTConfig() (*rest.Config, error) {
 			return nil, fmt.Errorf("--kubeconfig=%s: %w", c.Kubeconfig, err)
 		}
 	}
-	config.QPS, config.Burst = c.QPS, c.Burst
+	config.QPS = c.QPS
+	config.Burst = c.Burst
 	if c.UserAgent != "" {
 		config.UserAgent = c.UserAgent
 	} else {
@@ -118,7 +119,7 @@ func NewClients(config *rest.Config) (*Clients, error) {
 
 // newHTTPClient returns a client whose connections notice a silent server: see SilenceLimit.
 func newHTTPClient(config *rest.Config) (*http.Client, error) {
-	pingSoon()
+	setHTTP2PingTimes()
 	config = rest.CopyConfig(config)
 	d := &dialer{dial: dialTCP, usesTLS: rest.IsConfigTransportTLS(*config)}
 	if config.Dial != nil {

@@ -184,7 +184,7 @@ func TestOneLostRenewalEndsAllIdleConnections(t *testing.T) {
 	}
 }
 
-func TestAnUnansweredAttemptToConnectGetsCompany(t *testing.T) {
+func TestAnUnansweredDialGetsAParallelAttempt(t *testing.T) {
 	t.Parallel()
 	var attempts atomic.Int32
 	living, _ := net.Pipe()

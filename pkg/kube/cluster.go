@@ -143,14 +143,14 @@ func (c *Cluster) EndpointSlices(service types.NamespacedName) []*discoveryv1.En
 	return c.slices.list(service)
 }
 
-// maintainedTimeout limits the request for a Node.
-const maintainedTimeout = time.Second
+// lookupTimeout limits the request for a Node.
+const lookupTimeout = time.Second
 
 // InMaintenance reports whether a node is being drained, shuts down according to kubelet, or has the
 // label for maintenance. It asks the API server, because drains cordon a node only a moment before
 // they stop its pods. Without an answer it returns false.
 func (c *Cluster) InMaintenance(ctx context.Context, name string) bool {
-	ctx, cancel := context.WithTimeout(ctx, maintainedTimeout)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	node, err := c.clients.Core.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{})
 	if err != nil {

@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// A machine that loses power ends no connection, and the Service `kubernetes` keeps its endpoint for a while.
-// So connections to the API server must notice silence, and a new connection may lead to the dead server again.
+// A node that loses power ends no connection, and the Service `kubernetes` keeps its endpoint for a while. So
+// connections to the API server must notice silence, and a new connection may lead to the dead server again.
 
-// SilenceLimit is how long a connection to an API server may be silent although it was asked. A slow server is not
-// silent: it answers pings without etcd.
+// SilenceLimit is how long a connection to an API server may stay silent in spite of an HTTP/2 ping. A slow server is
+// not silent: it answers pings without etcd.
 const SilenceLimit = pingAfter + pingTimeout
 
 const (
@@ -27,13 +27,13 @@ const (
 	// dialAgainAfter is when another attempt starts beside those without an answer, as in RFC 8305. Each attempt
 	// has another source port, so the service proxy chooses anew. The kernel of a slow server answers at once.
 	dialAgainAfter = 300 * time.Millisecond
-	// greetingMost is the limit of net/http for a TLS handshake.
-	greetingMost = 10 * time.Second
+	// maxHandshakeTime is the limit of net/http for a TLS handshake.
+	maxHandshakeTime = 10 * time.Second
 )
 
-// pingSoon sets the times of the pings. client-go takes them only from the environment, where a person may
-// have set others.
-var pingSoon = sync.OnceFunc(func() {
+// setHTTP2PingTimes sets the times of the HTTP/2 pings. client-go takes them only from the environment, where a user
+// may have set others.
+var setHTTP2PingTimes = sync.OnceFunc(func() {
 	for name, after := range map[string]time.Duration{
 		"HTTP2_READ_IDLE_TIMEOUT_SECONDS": pingAfter, "HTTP2_PING_TIMEOUT_SECONDS": pingTimeout,
 	} {
@@ -88,30 +88,30 @@ func (d *dialer) DialContext(ctx context.Context, network, address string) (net.
 			if r.err != nil || !d.usesTLS {
 				return r.conn, r.err
 			}
-			return d.awaitGreeting(r.conn), nil
+			return d.limitHandshake(r.conn), nil
 		case <-time.After(dialAgainAfter):
 		}
 	}
 }
 
-// awaitGreeting limits the wait for the first byte: a proxy accepts connections for a dead server, too. An
+// limitHandshake limits the wait for the first byte: a proxy accepts connections for a dead server, too. An
 // overloaded server gets twice the time after each failure, or no handshake would ever end.
-func (d *dialer) awaitGreeting(conn net.Conn) net.Conn {
-	limit := min(pingTimeout<<min(d.unanswered.Load(), 2), greetingMost)
-	return &greetedConn{Conn: conn, dialer: d, limit: limit}
+func (d *dialer) limitHandshake(conn net.Conn) net.Conn {
+	limit := min(pingTimeout<<min(d.unanswered.Load(), 2), maxHandshakeTime)
+	return &handshakeConn{Conn: conn, dialer: d, limit: limit}
 }
 
-// greetedConn is a connection whose first Read has a limit.
-type greetedConn struct {
+// handshakeConn is a connection whose first Read has a limit.
+type handshakeConn struct {
 	net.Conn
 	dialer  *dialer
 	limit   time.Duration
-	greeted atomic.Bool
+	started atomic.Bool
 }
 
-// Read is that of net.Conn.
-func (c *greetedConn) Read(data []byte) (int, error) {
-	if c.greeted.Swap(true) {
+// Read implements net.Conn.
+func (c *handshakeConn) Read(data []byte) (int, error) {
+	if c.started.Swap(true) {
 		return c.Conn.Read(data)
 	}
 	started := time.Now()

@@ -15,9 +15,10 @@ import (
 // SpeakerDaemonSet is the name of the DaemonSet that runs speakers, in every way of installing them.
 const SpeakerDaemonSet = "fairlead-speaker"
 
-// Installation knows whether somebody uninstalls Fairlead: whether the API server said that the speakers' DaemonSet or their
-// namespace is deleted, or is being deleted. Silence, errors and missing rights say nothing, so that no outage looks like an
-// uninstallation. The watch has to run before: an uninstallation may take the speakers' rights first.
+// Installation knows whether somebody uninstalls Fairlead: whether the API server said that the speakers' DaemonSet or
+// their namespace is deleted, or is being deleted. Silence, errors and missing RBAC permissions do not count, so that
+// no outage looks like an uninstallation. The watch has to run before: an uninstallation may remove the speakers'
+// permissions first.
 type Installation struct {
 	mu      sync.Mutex
 	deleted map[string]bool // by kind
@@ -32,8 +33,8 @@ func (i *Installation) Removed() bool {
 
 // Watch follows the DaemonSet and the namespace until the context ends.
 func (i *Installation) Watch(ctx context.Context, client kubernetes.Interface, namespace string) error {
-	daemonSets := factoryOfOne(client, namespace, SpeakerDaemonSet)
-	namespaces := factoryOfOne(client, metav1.NamespaceAll, namespace)
+	daemonSets := singleObjectFactory(client, namespace, SpeakerDaemonSet)
+	namespaces := singleObjectFactory(client, metav1.NamespaceAll, namespace)
 	for kind, informer := range map[string]cache.SharedIndexInformer{
 		"DaemonSet": daemonSets.Apps().V1().DaemonSets().Informer(),
 		"Namespace": namespaces.Core().V1().Namespaces().Informer(),
@@ -69,8 +70,8 @@ func (i *Installation) handler(kind string) cache.ResourceEventHandler {
 	}
 }
 
-// factoryOfOne makes informers that see one object, by which rights that name the object are enough.
-func factoryOfOne(client kubernetes.Interface, namespace, name string) informers.SharedInformerFactory {
+// singleObjectFactory makes informers that see one object, so that an RBAC rule with resourceNames is enough.
+func singleObjectFactory(client kubernetes.Interface, namespace, name string) informers.SharedInformerFactory {
 	return informers.NewSharedInformerFactoryWithOptions(client, 0, informers.WithNamespace(namespace),
 		informers.WithTweakListOptions(func(options *metav1.ListOptions) {
 			options.FieldSelector = fields.OneTermEqualSelector(metav1.ObjectNameField, name).String()

@@ -34,7 +34,8 @@ func (s *sortedList[T]) list() []T {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.changes) > 0 {
-		s.all, s.changes = applyChanges(s.all, s.changes), nil
+		s.all = applyChanges(s.all, s.changes)
+		s.changes = nil
 	}
 	return s.all
 }
@@ -86,7 +87,8 @@ func applyChanges[T metav1.Object](all []T, changes map[string]T) []T {
 	merged := make([]T, 0, len(all)+len(changes))
 	for _, name := range slices.Sorted(maps.Keys(changes)) {
 		i, found := slices.BinarySearchFunc(all, name, compareName[T])
-		merged, all = append(merged, all[:i]...), all[i:]
+		merged = append(merged, all[:i]...)
+		all = all[i:]
 		if found {
 			all = all[1:]
 		}

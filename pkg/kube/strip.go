@@ -29,12 +29,13 @@ func stripUnusedFields(object any) (any, error) {
 	case *discoveryv1.EndpointSlice:
 		stripSlice(object)
 	case *v1alpha1.VIP:
-		object.Labels, object.OwnerReferences = nil, nil
+		object.Labels = nil
+		object.OwnerReferences = nil
 	}
 	return StripManagedFields(object)
 }
 
-func identity(of *metav1.ObjectMeta) metav1.ObjectMeta {
+func minimalMeta(of *metav1.ObjectMeta) metav1.ObjectMeta {
 	return metav1.ObjectMeta{
 		Name: of.Name, Namespace: of.Namespace, UID: of.UID, ResourceVersion: of.ResourceVersion, Labels: of.Labels,
 	}
@@ -45,13 +46,13 @@ func stripNode(node *corev1.Node) {
 	if NodeReady(node) {
 		conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
 	}
-	node.ObjectMeta = identity(&node.ObjectMeta)
+	node.ObjectMeta = minimalMeta(&node.ObjectMeta)
 	node.Spec = corev1.NodeSpec{Unschedulable: node.Spec.Unschedulable, PodCIDRs: node.Spec.PodCIDRs}
 	node.Status = corev1.NodeStatus{Conditions: conditions, Addresses: node.Status.Addresses}
 }
 
 func stripSlice(slice *discoveryv1.EndpointSlice) {
-	slice.ObjectMeta = identity(&slice.ObjectMeta)
+	slice.ObjectMeta = minimalMeta(&slice.ObjectMeta)
 	slice.Endpoints = slices.Clone(slice.Endpoints) // the decoder leaves up to half of the list empty
 	for i, e := range slice.Endpoints {
 		slice.Endpoints[i] = discoveryv1.Endpoint{Addresses: e.Addresses, Conditions: e.Conditions, NodeName: e.NodeName}

@@ -42,7 +42,8 @@ type VIPReport struct {
 func WriteVIPStatus(
 	ctx context.Context, client versioned.Interface, vip *v1alpha1.VIP, report VIPReport,
 ) error {
-	report.Message, report.Conflict = printable.Line(report.Message), printable.Line(report.Conflict)
+	report.Message = printable.Line(report.Message)
+	report.Conflict = printable.Line(report.Conflict)
 	err := retry.RetryOnConflict(retry.DefaultRetry, func() error {
 		err := writeVIPStatus(ctx, client, vip, report)
 		if !apierrors.IsConflict(err) {
@@ -74,8 +75,10 @@ func writeVIPStatus(
 			status.Since = &metav1.Time{Time: time.Now()}
 		}
 	}
-	status.Node, status.Interface = report.Node, report.Interface
-	status.Services, status.Backends = report.Services, report.Backends
+	status.Node = report.Node
+	status.Interface = report.Interface
+	status.Services = report.Services
+	status.Backends = report.Backends
 	status.Unserved = report.Unserved
 	condition := metav1.Condition{
 		Type:               v1alpha1.VIPHeld,
@@ -133,7 +136,8 @@ func setConflict(
 		if meta.FindStatusCondition(*conditions, v1alpha1.VIPConflict) == nil {
 			return false
 		}
-		condition.Status, condition.Reason = metav1.ConditionFalse, v1alpha1.VIPReasonNoConflict
+		condition.Status = metav1.ConditionFalse
+		condition.Reason = v1alpha1.VIPReasonNoConflict
 		condition.Message = "no host outside the cluster has used the address recently"
 	}
 	return meta.SetStatusCondition(conditions, condition)
@@ -151,7 +155,8 @@ func setServed(conditions *[]metav1.Condition, generation int64, report VIPRepor
 		if report.Backends == "" || meta.FindStatusCondition(*conditions, v1alpha1.VIPServed) == nil {
 			return false
 		}
-		condition.Status, condition.Reason = metav1.ConditionTrue, v1alpha1.VIPReasonServed
+		condition.Status = metav1.ConditionTrue
+		condition.Reason = v1alpha1.VIPReasonServed
 		condition.Message = "every port has a ready backend"
 	}
 	return meta.SetStatusCondition(conditions, condition)

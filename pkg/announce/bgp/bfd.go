@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// bfdLookEvery is how often the speaker looks for another BFD program.
-	bfdLookEvery = 2 * time.Second
-	// bfdRest is how long the ports must be free until the speaker takes them back. The other program
-	// may only restart.
-	bfdRest = time.Minute
+	// bfdCheckInterval is how often the speaker checks for another BFD program.
+	bfdCheckInterval = 2 * time.Second
+	// bfdReclaimAfter is how long the ports must be free until the speaker takes them back. The other program may just
+	// be restarting.
+	bfdReclaimAfter = time.Minute
 	// bfdStart is how long BFD may take to come up after the session. Until then both ends send one
 	// packet in a second.
 	bfdStart = 5 * time.Second
@@ -32,25 +32,25 @@ const (
 		"router-config), open UDP ports 3784 and 4784 of the node, or set bfd to false"
 )
 
-// bfdPorts follows whether another program of the node speaks BFD. gobgp and FRR both let others share
-// their ports, and the kernel then gives all packets to one of them, without an error.
+// bfdPorts tracks whether another program of the node speaks BFD. gobgp and FRR both let others share their ports, and
+// the kernel then gives all packets to one of them, without an error.
 type bfdPorts struct {
-	foreign      func() bool // another program has a port now
-	taken        bool
-	looked, seen time.Time
+	foreign              func() bool // another program has a port now
+	taken                bool
+	checkedAt, foreignAt time.Time
 }
 
 // yieldBFD switches BFD off while another program has its ports, and on afterwards. The BGP sessions stay.
 func (s *Speaker) yieldBFD(peers []Peer, now time.Time) error {
 	b := &s.bfd
-	if now.Sub(b.looked) < bfdLookEvery || !slices.ContainsFunc(peers, func(p Peer) bool { return p.BFD }) {
+	if now.Sub(b.checkedAt) < bfdCheckInterval || !slices.ContainsFunc(peers, func(p Peer) bool { return p.BFD }) {
 		return nil
 	}
-	b.looked = now
+	b.checkedAt = now
 	if b.foreign() {
-		b.seen = now
+		b.foreignAt = now
 	}
-	taken := now.Sub(b.seen) < bfdRest
+	taken := now.Sub(b.foreignAt) < bfdReclaimAfter
 	if taken == b.taken {
 		return nil
 	}
@@ -61,7 +61,7 @@ func (s *Speaker) yieldBFD(peers []Peer, now time.Time) error {
 			continue
 		}
 		if _, err := s.server.UpdatePeer(context.Background(),
-			&api.UpdatePeerRequest{Peer: s.config(peer)}); err != nil {
+			&api.UpdatePeerRequest{Peer: s.peerConfig(peer)}); err != nil {
 			failures = append(failures, fmt.Errorf("switch BFD with %s: %w", peer.Router, err))
 		}
 	}

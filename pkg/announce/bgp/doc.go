@@ -1,4 +1,5 @@
-// Package bgp announces VIPs to routers by BGP (RFC 4271), with graceful restart (RFC 4724).
+// Package bgp announces VIPs to routers by BGP (RFC 4271), with graceful restart (RFC 4724), BFD (RFC 5880),
+// communities, AS path prepending and TCP MD5 passwords (RFC 2385).
 //
 // The package opens sessions, and never listens for sessions. It rejects every route of a router,
 // and announces only the routes that the caller sets. Without peers nothing runs: no goroutine, no

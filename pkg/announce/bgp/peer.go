@@ -9,7 +9,7 @@ import (
 	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
 )
 
-// Peer is a router.
+// Peer is a BGP neighbor: a router, with the settings of the session.
 type Peer struct {
 	// Router has its interface as zone if it is a link-local address.
 	Router netip.Addr
@@ -46,10 +46,11 @@ func (p Peer) local() netip.Addr {
 	return local.AddrPort().Addr().Unmap().WithZone("")
 }
 
-// config returns the settings of a session for both families.
-func (s *Speaker) config(p Peer) *api.Peer {
-	hold, restart := uint64(p.Hold/time.Second), RestartTime
-	if s.hurried {
+// peerConfig returns the settings of a session for both families.
+func (s *Speaker) peerConfig(p Peer) *api.Peer {
+	hold := uint64(p.Hold / time.Second)
+	restart := RestartTime
+	if s.shortRestartTime {
 		restart = min(restart, p.Hold)
 	}
 	peer := &api.Peer{
@@ -80,7 +81,7 @@ func (s *Speaker) config(p Peer) *api.Peer {
 			MpGracefulRestart: &api.MpGracefulRestart{
 				Config: &api.MpGracefulRestartConfig{Enabled: !p.NoRestart},
 			},
-			PrefixLimits: &api.PrefixLimit{Family: familyOf(is4), MaxPrefixes: routesMost},
+			PrefixLimits: &api.PrefixLimit{Family: familyOf(is4), MaxPrefixes: maxPrefixes},
 		})
 	}
 	if p.BFD && !s.bfd.taken {
@@ -93,7 +94,7 @@ func (s *Speaker) config(p Peer) *api.Peer {
 	return peer
 }
 
-// families has the answers to "is it IPv4?".
+// families lists IPv4 and IPv6, as values for the parameters named is4.
 var families = [...]bool{true, false}
 
 func familyOf(is4 bool) *api.Family {

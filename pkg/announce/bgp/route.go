@@ -33,18 +33,19 @@ func (r Route) isFor(router netip.Addr) bool {
 	return r.Only == "" || slices.Contains(strings.Split(r.Only, ","), router.String())
 }
 
-// setRoutes announces and withdraws routes. A route that cannot be announced is withheld. retag says
-// that the routers may be others than before.
+// setRoutes announces and withdraws routes. A route that cannot be announced is withheld. retag says that the set of
+// routers may have changed.
 func (s *Speaker) setRoutes(routes []Route, retag bool) error {
-	hasHop := map[bool]bool{}
+	var hasHop4, hasHop6 bool
 	for _, e := range s.exports {
-		hasHop[true], hasHop[false] = hasHop[true] || e.hop4.IsValid(), hasHop[false] || e.hop6.IsValid()
+		hasHop4 = hasHop4 || e.hop4.IsValid()
+		hasHop6 = hasHop6 || e.hop6.IsValid()
 	}
 	wanted := make(map[netip.Prefix]Route, len(routes))
 	s.withheld = map[netip.Addr]error{}
 	var changed, gone []*apiutil.Path
 	for _, route := range routes {
-		if !hasHop[route.VIP.Is4()] {
+		if is4 := route.VIP.Is4(); is4 && !hasHop4 || !is4 && !hasHop6 {
 			s.withheld[route.VIP] = errNoNextHop
 			continue
 		}
@@ -66,7 +67,7 @@ func (s *Speaker) setRoutes(routes []Route, retag bool) error {
 			gone = append(gone, path)
 		}
 	}
-	// New routes come first, because they may replace others: an aggregate its VIPs.
+	// New routes come first, because they may replace others, as an aggregate replaces the host routes of its VIPs.
 	if len(changed) > 0 {
 		if _, err := s.server.AddPath(apiutil.AddPathRequest{Paths: changed}); err != nil {
 			return fmt.Errorf("announce %d routes: %w", len(changed), err)
@@ -85,12 +86,12 @@ func (s *Speaker) setRoutes(routes []Route, retag bool) error {
 }
 
 func (s *Speaker) countWanted() {
-	s.wanted = make(map[netip.Addr]tally, len(s.exports))
+	s.wanted = make(map[netip.Addr]routeCounts, len(s.exports))
 	for router := range s.exports {
-		count := tally{}
+		count := routeCounts{}
 		for _, route := range s.routes {
 			if route.isFor(router) {
-				count[route.VIP.Is4()]++
+				count.add(route.VIP.Is4(), 1)
 			}
 		}
 		s.wanted[router] = count
@@ -127,7 +128,7 @@ func (r Route) path(exports map[netip.Addr]export) (*apiutil.Path, error) {
 	}
 	attributes := append(communities(r.Communities),
 		bgp.NewPathAttributeOrigin(bgp.BGP_ORIGIN_ATTR_TYPE_IGP), next,
-		bgp.NewPathAttributeLocalPref(uint32(preference-min(r.Rank, rankMost))))
+		bgp.NewPathAttributeLocalPref(uint32(preference-min(r.Rank, maxRank))))
 	var tags []bgp.ExtendedCommunityInterface
 	for router, e := range exports {
 		if !r.isFor(router) {

@@ -54,39 +54,39 @@ func TestASessionNamesTheFamilyThatTheRouterLacks(t *testing.T) {
 }
 
 func TestASecondAddressOfARouterYields(t *testing.T) {
-	first, twin := Peer{Router: vip4}, Peer{Router: vip4.Next()}
+	first, duplicate := Peer{Router: vip4}, Peer{Router: vip4.Next()}
 	s := New(klog.Background(), func() {})
 	state := func(peer Peer, now bgp.FSMState) {
-		s.log.changed(apiutil.Peer{State: apiutil.PeerState{NeighborAddress: peer.Router, SessionState: now, RouterID: loopback}}, time.Now())
+		s.sessions.recordState(apiutil.Peer{State: apiutil.PeerState{NeighborAddress: peer.Router, SessionState: now, RouterID: loopback}}, time.Now())
 	}
 	expect := func(when string, want int, peers ...Peer) {
 		t.Helper()
-		s.findTwins(peers)
-		if len(s.twins) != want || want > 0 && s.twins[twin] != first {
-			t.Errorf("%s: twins %v, want %d", when, s.twins, want)
+		s.findDuplicateRouters(peers)
+		if len(s.duplicates) != want || want > 0 && s.duplicates[duplicate] != first {
+			t.Errorf("%s: twins %v, want %d", when, s.duplicates, want)
 		}
 	}
 	collide := func(peer Peer) {
-		s.log.failed(peer.Router, func(s *session) string {
-			return s.rejected(bgp.BGP_ERROR_CEASE, bgp.BGP_ERROR_SUB_CONNECTION_COLLISION_RESOLUTION)
+		s.sessions.recordFailure(peer.Router, func(s *session) string {
+			return s.explainReceivedNotification(bgp.BGP_ERROR_CEASE, bgp.BGP_ERROR_SUB_CONNECTION_COLLISION_RESOLUTION)
 		})
 	}
-	s.log.opening(first)
-	s.log.opening(twin)
+	s.sessions.recordOpening(first)
+	s.sessions.recordOpening(duplicate)
 	state(first, bgp.BGP_FSM_ESTABLISHED)
-	collide(twin)
-	expect("the collision ended no session", 0, first, twin)
+	collide(duplicate)
+	expect("the collision ended no session", 0, first, duplicate)
 	state(first, bgp.BGP_FSM_IDLE)
-	expect("it ended the first session", 1, first, twin)
-	expect("the first peer is gone", 0, twin)
+	expect("it ended the first session", 1, first, duplicate)
+	expect("the first peer is gone", 0, duplicate)
 
-	s.log.opening(twin)
-	state(twin, bgp.BGP_FSM_ESTABLISHED)
-	state(twin, bgp.BGP_FSM_IDLE)
-	expect("a router with two links restarts", 0, first, twin)
+	s.sessions.recordOpening(duplicate)
+	state(duplicate, bgp.BGP_FSM_ESTABLISHED)
+	state(duplicate, bgp.BGP_FSM_IDLE)
+	expect("a router with two links restarts", 0, first, duplicate)
 	collide(first)
-	state(twin, bgp.BGP_FSM_ESTABLISHED)
-	expect("the twin has the routes", 0, first, twin)
-	state(twin, bgp.BGP_FSM_IDLE)
-	expect("the twin has lost the session", 1, first, twin)
+	state(duplicate, bgp.BGP_FSM_ESTABLISHED)
+	expect("the twin has the routes", 0, first, duplicate)
+	state(duplicate, bgp.BGP_FSM_IDLE)
+	expect("the twin has lost the session", 1, first, duplicate)
 }

@@ -16,18 +16,9 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// RestartTime is how long a router keeps the routes of a node whose process ended without a
-// farewell. It is long enough for an upgrade of the program.
-const RestartTime = 30 * time.Second
-
-// endOfRIBTime limits how long a new process waits for the routes of its routers before it
-// announces its own (RFC 4724, section 4.1). During this time an OPEN message says that the node
-// still forwards packets. The first attempt to connect starts within a second.
-const endOfRIBTime = 5 * time.Second
-
-// routesMost is the number of routes of each family that a router may send. The package rejects the
+// maxPrefixes is the number of routes of each family that a router may send. The package rejects the
 // routes, but keeps them in memory.
-const routesMost = 10_000
+const maxPrefixes = 10_000
 
 // Node describes the node towards the routers.
 type Node struct {
@@ -41,21 +32,21 @@ type Node struct {
 
 // Speaker keeps sessions with routers. Several goroutines may call its methods.
 type Speaker struct {
-	logger klog.Logger
-	log    *sessions // has its own lock, because the server calls it during Set
+	logger   klog.Logger
+	sessions *sessions // has its own lock, because the server calls it during Set
 
-	mu      sync.Mutex
-	server  *server.BgpServer // nil without peers
-	node    Node
-	peers   map[netip.Addr]Peer
-	twins   map[Peer]Peer // see findTwins
-	bfd     bfdPorts
-	hurried bool // see Hurry
+	mu               sync.Mutex
+	server           *server.BgpServer // nil without peers
+	node             Node
+	peers            map[netip.Addr]Peer
+	duplicates       map[Peer]Peer // see findDuplicateRouters
+	bfd              bfdPorts
+	shortRestartTime bool // see Hurry
 
 	exports map[netip.Addr]export // by router
 	lastTag uint32
 	routes  map[netip.Prefix]Route
-	wanted  map[netip.Addr]tally // routes for each router
+	wanted  map[netip.Addr]routeCounts // routes for each router
 	// withheld has the routes that cannot be announced. Each call of Set makes a new map.
 	withheld map[netip.Addr]error
 }
@@ -64,7 +55,7 @@ type Speaker struct {
 // block.
 func New(logger klog.Logger, notify func()) *Speaker {
 	return &Speaker{
-		logger: logger, log: newSessions(logger, notify), twins: map[Peer]Peer{},
+		logger: logger, sessions: newSessions(logger, notify), duplicates: map[Peer]Peer{},
 		bfd: bfdPorts{foreign: foreignBFD},
 	}
 }
@@ -73,7 +64,7 @@ func New(logger klog.Logger, notify func()) *Speaker {
 // are left. The routers get the routes in the order of announcement, but Set does not wait for the
 // routers. A route or a peer that cannot work fails alone: see Withheld and Sessions.
 //
-// Set also looks at the sessions. So call it after each notification, and every few seconds.
+// Set also polls the state of the sessions. So call it after each notification, and every few seconds.
 func (s *Speaker) Set(node Node, peers []Peer, routes []Route) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -82,8 +73,8 @@ func (s *Speaker) Set(node Node, peers []Peer, routes []Route) error {
 
 func (s *Speaker) set(node Node, peers []Peer, routes []Route) error {
 	if s.server != nil && (len(peers) == 0 || s.node.ID != node.ID) {
-		s.server.Stop() // with a farewell, so that the routers forget all routes
-		s.forget()
+		s.server.Stop() // with a Cease NOTIFICATION, so that the routers forget all routes
+		s.forgetServer()
 	}
 	if len(peers) == 0 {
 		return nil
@@ -94,7 +85,7 @@ func (s *Speaker) set(node Node, peers []Peer, routes []Route) error {
 		}
 	}
 	s.node = node
-	s.findTwins(peers)
+	s.findDuplicateRouters(peers)
 	wanted := make(map[netip.Addr]Peer, len(peers))
 	for _, peer := range peers {
 		wanted[peer.Router] = peer
@@ -107,13 +98,13 @@ func (s *Speaker) set(node Node, peers []Peer, routes []Route) error {
 	// forgets what is missing.
 	now := time.Now()
 	return errors.Join(s.setRoutes(routes, changed), s.yieldBFD(peers, now), s.setPeers(wanted, now),
-		s.observe(now))
+		s.pollSessions(now))
 }
 
 // start starts a BGP server that neither listens nor accepts routes.
 func (s *Speaker) start(node Node, asn uint32) error {
 	ctx := context.Background()
-	s.server = server.NewBgpServer(server.LoggerOption(s.log.logger(), nil))
+	s.server = server.NewBgpServer(server.LoggerOption(s.sessions.logger(), nil))
 	go s.server.Serve()
 	err := s.server.StartBgp(ctx, &api.StartBgpRequest{
 		Global: &api.Global{Asn: asn, RouterId: node.ID.String(), ListenPort: -1},
@@ -127,27 +118,32 @@ func (s *Speaker) start(node Node, asn uint32) error {
 	}
 	if err != nil {
 		s.server.Stop()
-		s.forget()
+		s.forgetServer()
 		return fmt.Errorf("start BGP: %w", err)
 	}
 	s.peers = map[netip.Addr]Peer{}
 	return nil
 }
 
-// forget forgets a server that has stopped.
-func (s *Speaker) forget() {
-	s.server, s.peers, s.exports, s.routes, s.wanted, s.withheld = nil, nil, nil, nil, nil, nil
-	s.log.keep(nil)
+// forgetServer forgets a server that has stopped.
+func (s *Speaker) forgetServer() {
+	s.server = nil
+	s.peers = nil
+	s.exports = nil
+	s.routes = nil
+	s.wanted = nil
+	s.withheld = nil
+	s.sessions.forgetAllBut(nil)
 }
 
 // setPeers opens and closes sessions. A changed peer gets a new session.
 func (s *Speaker) setPeers(wanted map[netip.Addr]Peer, now time.Time) error {
-	s.log.keep(slices.Collect(maps.Keys(wanted)))
+	s.sessions.forgetAllBut(slices.Collect(maps.Keys(wanted)))
 	var failures []error
 	for router, peer := range s.peers {
-		_, twin := s.twins[peer]
-		stays := wanted[router] == peer && !twin
-		if stays && !s.log.hangs(router, now) {
+		_, duplicate := s.duplicates[peer]
+		stays := wanted[router] == peer && !duplicate
+		if stays && !s.sessions.hangs(router, now) {
 			continue
 		}
 		if err := s.server.DeletePeer(context.Background(),
@@ -157,21 +153,21 @@ func (s *Speaker) setPeers(wanted map[netip.Addr]Peer, now time.Time) error {
 		}
 		delete(s.peers, router)
 		if !stays {
-			s.log.forget(router)
+			s.sessions.forget(router)
 		}
 	}
 	for router, peer := range wanted {
 		if _, there := s.peers[router]; there {
 			continue
 		}
-		s.log.opening(peer)
-		if first, twin := s.twins[peer]; twin {
-			s.log.failed(router, func(*session) string { return twinProblem(first) })
+		s.sessions.recordOpening(peer)
+		if first, duplicate := s.duplicates[peer]; duplicate {
+			s.sessions.recordFailure(router, func(*session) string { return duplicateProblem(first) })
 			continue
 		}
 		if err := s.server.AddPeer(context.Background(),
-			&api.AddPeerRequest{Peer: s.config(peer)}); err != nil {
-			s.log.failed(router, func(*session) string {
+			&api.AddPeerRequest{Peer: s.peerConfig(peer)}); err != nil {
+			s.sessions.recordFailure(router, func(*session) string {
 				return fmt.Sprintf("the session cannot be opened: %v: correct the BGPPeer", err)
 			})
 			continue
@@ -186,7 +182,7 @@ func (s *Speaker) peerChanged(event *apiutil.WatchEventMessage_PeerEvent, at tim
 	if event.Type != apiutil.PEER_EVENT_STATE {
 		return
 	}
-	s.log.changed(event.Peer, at)
+	s.sessions.recordState(event.Peer, at)
 	if event.Peer.State.AdminState == api.PeerState_ADMIN_STATE_PFX_CT {
 		time.AfterFunc(time.Minute, func() { s.retry(event.Peer.State.NeighborAddress) })
 	}
@@ -206,4 +202,4 @@ func (s *Speaker) retry(router netip.Addr) {
 }
 
 // Sessions returns the state of all sessions, sorted by router.
-func (s *Speaker) Sessions() []Session { return s.log.list() }
+func (s *Speaker) Sessions() []Session { return s.sessions.list() }

@@ -37,7 +37,7 @@ type router struct {
 	port uint16
 }
 
-// newRouter starts a router with AS number 64513 on loopback. change may modify its neighbour.
+// newRouter starts a router with AS number 64513 on loopback. change may modify its neighbor.
 func newRouter(t *testing.T, asn uint32, change func(*api.Peer)) *router {
 	t.Helper()
 	return newRouterAt(t, loopback, asn, change)
@@ -292,22 +292,22 @@ func TestMissingSessionsHaveAReason(t *testing.T) {
 func TestAKernelWithoutPasswordsSaysSo(t *testing.T) {
 	refusal := "dial tcp 192.0.2.1:179: " + os.NewSyscallError("setSockOpt", unix.ENOPROTOOPT).Error()
 	secured := session{peer: Peer{Password: "right"}}
-	if got := secured.refused(refusal); !strings.Contains(got, "CONFIG_TCP_MD5SIG") {
+	if got := secured.explainConnectError(refusal); !strings.Contains(got, "CONFIG_TCP_MD5SIG") {
 		t.Errorf("problem %q", got)
 	}
 }
 
-// TestALinkLocalGatewayNeedsAnotherAddress because routers have neighbours with global addresses.
+// TestALinkLocalGatewayNeedsAnotherAddress because routers have neighbors with global addresses.
 func TestALinkLocalGatewayNeedsAnotherAddress(t *testing.T) {
 	gateway := session{peer: Peer{Router: netip.MustParseAddr("fe80::1%eth0")}}
-	if got := gateway.closed(); !strings.Contains(got, "another address of the router in spec.addresses") {
+	if got := gateway.explainClose(); !strings.Contains(got, "another address of the router in spec.addresses") {
 		t.Errorf("problem %q", got)
 	}
 }
 
 // TestARouterWithoutAnIdentifierHasAReason because FRR has none in a network without IPv4.
 func TestARouterWithoutAnIdentifierHasAReason(t *testing.T) {
-	got := new(session).rejects(bgp.BGP_ERROR_OPEN_MESSAGE_ERROR, bgp.BGP_ERROR_SUB_BAD_BGP_IDENTIFIER)
+	got := new(session).explainSentNotification(bgp.BGP_ERROR_OPEN_MESSAGE_ERROR, bgp.BGP_ERROR_SUB_BAD_BGP_IDENTIFIER)
 	if !strings.Contains(got, "the router has no BGP identifier") {
 		t.Errorf("problem %q", got)
 	}

@@ -18,7 +18,7 @@ var ownMAC, otherMAC = mac, net.HardwareAddr{2, 0, 0, 0, 0, 8}
 
 func TestGratuitousARPIsARequestAndAReply(t *testing.T) {
 	vip := netip.MustParseAddr("10.0.0.100")
-	all, err := frames(vip, mac, false)
+	all, err := announcementFrames(vip, mac, false)
 	if err != nil || len(all) != 2 {
 		t.Fatalf("%d frames, error %v", len(all), err)
 	}
@@ -41,7 +41,7 @@ func TestGratuitousARPIsARequestAndAReply(t *testing.T) {
 func TestNeighbourAdvertisementHasOverrideAndRouterFlags(t *testing.T) {
 	vip := netip.MustParseAddr("fd00::100")
 	for _, router := range []bool{false, true} {
-		all, err := frames(vip, mac, router)
+		all, err := announcementFrames(vip, mac, router)
 		if err != nil || len(all) != 1 {
 			t.Fatalf("%d frames, error %v", len(all), err)
 		}
@@ -92,7 +92,7 @@ func checksum(ip []byte) uint32 {
 }
 
 func TestNeighbourAdvertisementGoesToAllNodes(t *testing.T) {
-	all, err := frames(netip.MustParseAddr("fd00::100"), mac, false)
+	all, err := announcementFrames(netip.MustParseAddr("fd00::100"), mac, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,7 +142,7 @@ func TestProbeFramesHaveNoSourceAddress(t *testing.T) {
 }
 
 func TestFramesRejectAnInvalidAddress(t *testing.T) {
-	if _, err := frames(netip.Addr{}, mac, false); err == nil {
+	if _, err := announcementFrames(netip.Addr{}, mac, false); err == nil {
 		t.Error("an invalid address gives no error")
 	}
 }

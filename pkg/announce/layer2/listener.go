@@ -27,9 +27,11 @@ type listener struct {
 func (p *packetLink) listenFor(s *socket, b model.Binding) (err error) {
 	if b.Addr.Is4() {
 		s.arp, err = p.listener(s, s.arp, b.Interface, unix.ETH_P_ARP, arpFilter)
-	} else if s.ndp, err = p.listener(s, s.ndp, b.Interface, unix.ETH_P_IPV6,
-		ndpFilter); err == nil {
-		err = s.ndp.join(b.Addr)
+	} else {
+		s.ndp, err = p.listener(s, s.ndp, b.Interface, unix.ETH_P_IPV6, ndpFilter)
+		if err == nil {
+			err = s.ndp.join(b.Addr)
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("listen on %s for other users of %s: %w", b.Interface, b.Addr, err)
@@ -112,8 +114,8 @@ func (l *listener) catchUp(name string, monitor *monitor) {
 	})
 }
 
-// catchUp lets no answer wait in a socket while a probe ends: on a busy machine, the goroutines that
-// read may be late.
+// catchUp reads all waiting frames before a probe ends, so that no answer is missed: on a busy node, the goroutines
+// that read may be late.
 func (p *packetLink) catchUp() {
 	for name, s := range p.sockets {
 		s.arp.catchUp(name, p.monitor)
@@ -140,7 +142,8 @@ func (p *packetLink) isOwnMAC(mac macAddr) bool {
 	if err != nil {
 		return false
 	}
-	p.macs, p.macsReadAt = map[macAddr]bool{}, time.Now()
+	p.macs = map[macAddr]bool{}
+	p.macsReadAt = time.Now()
 	for _, ifi := range interfaces {
 		if len(ifi.HardwareAddr) == len(mac) {
 			p.macs[macAddr(ifi.HardwareAddr)] = true

@@ -77,7 +77,9 @@ func (s *schedule) defend(b model.Binding, now time.Time) bool {
 	if e == nil || !e.defended.IsZero() && now.Sub(e.defended) < defendInterval {
 		return false
 	}
-	e.nextAt, e.defended, e.defence = now, now, true
+	e.nextAt = now
+	e.defended = now
+	e.defence = true
 	heap.Fix(&s.queue, e.index)
 	return true
 }
@@ -96,7 +98,8 @@ func (s *schedule) repeat(b model.Binding, now time.Time) bool {
 	if earliest := e.repeated.Add(repeatInterval); earliest.After(now) {
 		e.nextAt = earliest
 	}
-	e.sent, e.repeated = 0, e.nextAt
+	e.sent = 0
+	e.repeated = e.nextAt
 	heap.Fix(&s.queue, e.index)
 	return true
 }
@@ -104,9 +107,9 @@ func (s *schedule) repeat(b model.Binding, now time.Time) bool {
 // markSent schedules the next announcement of a binding. It reports whether to probe for other
 // users of the address now: after the last announcement of a burst and after every refresh. A
 // defence is not followed by a probe, because the probe would provoke the other host again.
-func (s *schedule) markSent(b model.Binding, now time.Time) (ask bool) {
+func (s *schedule) markSent(b model.Binding, now time.Time) (probe bool) {
 	e := s.entries[b]
-	answered := e.defence
+	wasDefence := e.defence
 	e.defence = false
 	e.sent++
 	switch {
@@ -118,7 +121,7 @@ func (s *schedule) markSent(b model.Binding, now time.Time) (ask bool) {
 		e.nextAt = wholeSecond(now.Add(refreshInterval))
 	}
 	heap.Fix(&s.queue, e.index)
-	return e.sent >= burstCount && !answered
+	return e.sent >= burstCount && !wasDefence
 }
 
 // wholeSecond rounds a time down, and keeps its monotonic reading. Refreshes then go out in batches.
@@ -129,7 +132,8 @@ func wholeSecond(t time.Time) time.Time { return t.Add(-time.Duration(t.Nanoseco
 // announcement succeeds.
 func (s *schedule) retryLater(b model.Binding, now time.Time) {
 	e := s.entries[b]
-	e.nextAt, e.sent = now.Add(burstInterval), 0
+	e.nextAt = now.Add(burstInterval)
+	e.sent = 0
 	heap.Fix(&s.queue, e.index)
 }
 
@@ -147,7 +151,8 @@ func firstRefresh(addr netip.Addr) time.Duration {
 func (s *schedule) restart(name string, now time.Time) {
 	for b, e := range s.entries {
 		if b.Interface == name {
-			e.nextAt, e.sent = now, 0
+			e.nextAt = now
+			e.sent = 0
 			heap.Fix(&s.queue, e.index)
 		}
 	}
@@ -167,7 +172,8 @@ func (q queue) Less(i, j int) bool {
 
 func (q queue) Swap(i, j int) {
 	q[i], q[j] = q[j], q[i]
-	q[i].index, q[j].index = i, j
+	q[i].index = i
+	q[j].index = j
 }
 
 func (q *queue) Push(x any) {

@@ -1,6 +1,6 @@
-// Package leaseless elects the holder of each VIP without a Kubernetes API server. A file lists the
-// hosts, and the hosts exchange messages ten times a second. In the comments, "the host" is the
-// host of an Elector, and a peer is another host of the file.
+// Package leaseless is the failover of fairlead-lb: it elects the holder of each VIP without a Kubernetes API server,
+// where others use VRRP. A file lists the hosts, and the hosts exchange heartbeats by UDP ten times a second. In the
+// comments, "the host" is the host of an Elector, and a peer is another host of the file.
 //
 // The rules:
 //
@@ -15,13 +15,12 @@
 //     of the others.
 //  4. Move. The holder names a successor, and serves the VIP until all neighbours know the
 //     successor.
-//  5. Fence. The right to hold VIPs ends 3 s after the last step of the elector. The kernel of a
+//  5. Fence. The permit to hold VIPs ends 3 s after the last step of the elector. The kernel of a
 //     killed or frozen process then removes the VIPs.
 //
-// There is no quorum: with two hosts, the survivor must serve alone. Two holders damage nothing,
-// because a load balancer stores nothing. If the LAN splits, each side has a holder. Two hosts may
-// keep a VIP for good in one case: the LAN was split, and a firewall has dropped all messages
-// between the hosts since their processes started.
+// There is no quorum: with two hosts, the survivor must serve alone. A split brain damages nothing, because a load
+// balancer stores nothing. If the LAN splits, each side has a holder. Two hosts may keep a VIP for good in one case:
+// the LAN was split, and a firewall has dropped all messages between the hosts since their processes started.
 //
 // Type state has the rules, without a socket, a lock or a clock. Elector connects a state with the
 // peers and with the speaker. The package never touches the datapath.
@@ -30,54 +29,53 @@ package leaseless
 import "time"
 
 const (
-	// beatEvery is the time between two messages of a host.
-	beatEvery = 100 * time.Millisecond
-	// If a program has ended and does not start again within endedFor, another host takes its VIPs,
-	// although the kernel answers for them until the right ends: in 2 s at the earliest.
+	// heartbeatInterval is the time between two messages of a host.
+	heartbeatInterval = 100 * time.Millisecond
+	// If a program has ended and does not start again within endedFor, another host takes its VIPs, although the
+	// kernel answers for them until the permit ends: in 2 s at the earliest.
 	endedFor = 2200 * time.Millisecond
-	// silence is the time after which an unheard peer counts as dead. If the LAN loses 20 % of all
-	// packets, five messages in a row get lost every five minutes. The question on the LAN then
-	// prevents a takeover.
-	silence = 500 * time.Millisecond
-	// Messages name the peers heard within recently. recently is less than silence: otherwise the
-	// news of a third host would delay a takeover.
-	recently = 300 * time.Millisecond
+	// peerTimeout is the time after which an unheard peer counts as dead. If the LAN loses 20 % of all packets, five
+	// messages in a row get lost every five minutes. The ARP or NDP probe then prevents a takeover.
+	peerTimeout = 500 * time.Millisecond
+	// Messages name the peers heard within heardWindow. That is less than peerTimeout: otherwise the indirect report
+	// of a third host would delay a takeover.
+	heardWindow = 300 * time.Millisecond
 	// listenFor is the time between the start of a host and its first takeover.
 	listenFor = time.Second
-	// Each next host of the list takes a VIP rankDelay later, so that the host before can ask on
-	// the LAN and send a message.
+	// Each next host of the list takes a VIP rankDelay later, so that the host before can probe by ARP or NDP and send
+	// a message.
 	rankDelay = 300 * time.Millisecond
-	// questionTime is the time for a question on the LAN. Probe of package layer2 takes 140 ms.
-	questionTime = 200 * time.Millisecond
-	// askAgainAfter is the pause between two questions while a neighbour answers for a VIP. Each
-	// next host of the list waits askStagger longer. If two hosts that do not hear each other asked
-	// at the same time, each would take the other for a user of the VIP.
-	askAgainAfter = 250 * time.Millisecond
-	askStagger    = 70 * time.Millisecond
-	// answerLasts is how long the answer to a question counts.
+	// probeTime is the time for an ARP or NDP probe. Probe of package layer2 takes 140 ms.
+	probeTime = 200 * time.Millisecond
+	// reprobeAfter is the pause between two probes while a neighbour answers for a VIP. Each next host of the list
+	// waits probeStagger longer. If two hosts that do not hear each other asked at the same time, each would take the
+	// other for a user of the VIP.
+	reprobeAfter = 250 * time.Millisecond
+	probeStagger = 70 * time.Millisecond
+	// answerLasts is how long the answer to a probe counts.
 	answerLasts = 300 * time.Millisecond
 	// If the answers for a VIP name a holder that was silent for outdatedAfter, the host pings the
-	// VIP: see state.maybeOutdated. A killed holder loses its VIPs within rightLasts.
+	// VIP: see state.maybeOutdated. A killed holder loses its VIPs within permitLasts.
 	outdatedAfter = 5 * time.Second
-	// tellAfter is how long a neighbour answers for a VIP before the log names the neighbour. Two
+	// logConflictAfter is how long a neighbour answers for a VIP before the log names the neighbour. Two
 	// hosts that ask at the same time take each other for users of the VIP for a moment.
-	tellAfter = time.Second
+	logConflictAfter = time.Second
 	// A peer counts as deaf if its messages do not name the host for deafFor. If both hold a VIP,
 	// the host then releases the VIP.
 	deafFor = 400 * time.Millisecond
-	// A peer that hears no host receives nothing if unansweredMost questions in a row get no answer.
-	// The host then asks again every askPeerEvery, and also after an answer.
-	unansweredMost = 2
-	askPeerEvery   = time.Second
-	// The right to hold VIPs ends rightLasts after the last step. The kernel counts the lifetimes
-	// of addresses in whole seconds, which gives 3 s.
-	rightLasts = 3500 * time.Millisecond
-	// After a step that is stallMost late, the host ignores messages for drainFor, because the
+	// A peer that hears no host receives nothing if maxUnanswered probes in a row get no answer. The host then asks
+	// again every peerProbeInterval, and also after an answer.
+	maxUnanswered     = 2
+	peerProbeInterval = time.Second
+	// The permit to hold VIPs ends permitLasts after the last step. The kernel counts the lifetimes of addresses in
+	// whole seconds, which gives 3 s.
+	permitLasts = 3500 * time.Millisecond
+	// After a step that is maxStall late, the host ignores messages for drainFor, because the
 	// socket still holds messages from the time of the stall.
-	stallMost = time.Second
-	drainFor  = 50 * time.Millisecond
-	// A holder without a reachable backend moves the VIP after unreachedFor.
-	unreachedFor = time.Second
+	maxStall = time.Second
+	drainFor = 50 * time.Millisecond
+	// A holder without a reachable backend moves the VIP after noBackendFor.
+	noBackendFor = time.Second
 	// A named successor must report the takeover within acceptWithin.
 	acceptWithin = time.Second
 	// The old holder serves a VIP until it hears an announcement of the successor at least
@@ -85,9 +83,9 @@ const (
 	// second (package layer2). Without announcements the old holder stops after handOverMax.
 	handOverMin = 2 * time.Second
 	handOverMax = 5 * time.Second
-	// Two announcements within rivalWindow prove that a VIP has a second holder. A single
+	// Two announcements within conflictWindow prove that a VIP has a second holder. A single
 	// announcement may come from a switch that answers for a dead host.
-	rivalWindow = 3 * time.Second
+	conflictWindow = 3 * time.Second
 	// After a takeover the host yields to unknown hosts for newFor. Later the host defends the VIP.
 	newFor = 10 * time.Second
 	// A silent host stays in Status.Speakers for presentFor.

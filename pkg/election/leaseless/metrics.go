@@ -34,10 +34,11 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 
 // count sets the gauges.
 func (m *Metrics) count(peers []Peer) {
-	counts, files := map[string]float64{labelHeard: 0, labelDeaf: 0, labelSilent: 0}, 0.0
+	counts := map[string]float64{labelHeard: 0, labelDeaf: 0, labelSilent: 0}
+	files := 0.0
 	for _, p := range peers {
 		switch {
-		case p.SilentFor >= silence:
+		case p.SilentFor >= peerTimeout:
 			counts[labelSilent]++
 		case p.Deaf:
 			counts[labelDeaf]++

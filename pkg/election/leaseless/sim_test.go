@@ -26,8 +26,8 @@ type sim struct {
 	queue []event
 	// ghosts are the dead hosts for which the switches answer, by VIP.
 	ghosts map[string]*simHost
-	// machine is the VIP that a machine outside the file has. The machine answers no ping.
-	machine string
+	// foreignVIP is the VIP that a foreign host outside the file has. The host answers no ping.
+	foreignVIP string
 	// client is where a client sends its packets for each VIP. The client reaches all hosts.
 	client map[string]*simHost
 	trace  func(format string, args ...any)
@@ -50,7 +50,7 @@ type setup struct {
 
 // broken breaks one rule on purpose. The breaks are outside state: they change the input or output.
 type broken struct {
-	lanSilent bool // no host answers questions on the LAN
+	lanSilent bool // no host answers ARP or NDP probes
 	believes  bool // every answer on the LAN counts, also the answer of a switch
 	impatient bool // no answer on the LAN counts for longer than outdatedAfter
 	early     bool // a process decides before it knows the addresses of its host
@@ -79,7 +79,7 @@ type simHost struct {
 	addr    netip.Addr
 	state   *state
 	clock   time.Duration // ahead of the simulation
-	on      bool          // the machine has power
+	on      bool          // the host has power
 	runs    bool          // the process exists
 	frozen  bool
 	far     bool // reaches no backend
@@ -91,7 +91,7 @@ type simHost struct {
 	bound   map[string]time.Duration // until when the kernel has each VIP
 	calls   map[string]*calls        // announcements
 	asks    map[string]time.Duration // until when the host asks for each VIP
-	used    map[string]time.Duration // since when another machine answers for each VIP
+	used    map[string]time.Duration // since when another host answers for each VIP
 }
 
 // calls are the announcements of one VIP: see package layer2.
@@ -158,7 +158,7 @@ func (s *sim) hears(to, from *simHost) bool {
 	return s.lan[from.index][to.index] && !s.drops[from.index][to.index]
 }
 
-// start starts the process of a host, and the machine if it has no power.
+// start starts the process of a host, and powers the host on if it is off.
 func (s *sim) start(h *simHost) {
 	h.on, h.runs, h.frozen, h.began, h.wake, h.inbox = true, true, false, s.now, 0, nil
 	h.calls, h.asks, h.used = map[string]*calls{}, map[string]time.Duration{}, map[string]time.Duration{}
@@ -229,17 +229,17 @@ func (s *sim) work(h *simHost) {
 	if s.now >= h.wake {
 		next := h.state.next(s.time(h))
 		h.wake = time.Duration(next.wake) - h.clock
-		if next.beat != nil {
-			s.send(h, *next.beat)
+		if next.heartbeat != nil {
+			s.send(h, *next.heartbeat)
 		}
-		for _, vip := range next.ask {
-			s.ask(h, vip)
+		for _, vip := range next.probe {
+			s.probeVIP(h, vip)
 		}
 		for _, vip := range next.ping {
 			s.ping(h, vip)
 		}
-		for _, addr := range next.askPeers {
-			s.askPeer(h, addr)
+		for _, addr := range next.probePeers {
+			s.probePeer(h, addr)
 		}
 		if next.changed {
 			state := h.state
@@ -263,10 +263,9 @@ func (s *sim) work(h *simHost) {
 	}
 }
 
-// bind gives a VIP the lifetime that the host's right allows, in whole seconds (package datapath,
-// lifetime).
+// bind gives a VIP the lifetime that the host's permit allows, in whole seconds (package datapath, lifetime).
 func (s *sim) bind(h *simHost, vip string) {
-	right := h.state.rightUntil().Sub(s.time(h))
+	right := h.state.permitUntil().Sub(s.time(h))
 	if s.setup.broken.fenceless {
 		right = time.Hour
 	}
@@ -316,8 +315,8 @@ func (s *sim) deliver(h *simHost, do func()) {
 
 func (s *sim) thaw(h *simHost) {
 	h.frozen, h.wake = false, 0
-	if s.now-h.stopped >= rightLasts {
-		h.began = s.now // like a start: see state.begin
+	if s.now-h.stopped >= permitLasts {
+		h.began = s.now // like a start: see state.handleStartOrStall
 	}
 	if s.rng.IntN(2) == 0 {
 		s.work(h) // before the process reads the waiting events
@@ -328,7 +327,7 @@ func (s *sim) thaw(h *simHost) {
 	h.inbox = nil
 }
 
-func (s *sim) send(from *simHost, b beat) {
+func (s *sim) send(from *simHost, b heartbeat) {
 	for _, to := range s.hosts {
 		if to == from || !s.hears(to, from) || s.lost() {
 			continue
@@ -336,30 +335,30 @@ func (s *sim) send(from *simHost, b beat) {
 		if state := from.state; to.on && !to.runs && s.near(to, from) && !s.setup.broken.refusalsUnseen {
 			s.after(time.Millisecond, func() {
 				if from.state == state {
-					s.deliver(from, func() { state.refused(s.time(from), to.addr) })
+					s.deliver(from, func() { state.recordRefusal(s.time(from), to.addr) })
 				}
 			})
 		}
 		s.after(s.upTo(20*time.Millisecond), func() {
-			s.deliver(to, func() { to.state.heard(s.time(to), from.addr, s.tamper(to, b)) })
+			s.deliver(to, func() { to.state.recordHeartbeat(s.time(to), from.addr, s.tamper(to, b)) })
 		})
 	}
 }
 
 // tamper breaks rules about messages.
-func (s *sim) tamper(to *simHost, b beat) beat {
+func (s *sim) tamper(to *simHost, b heartbeat) heartbeat {
 	if s.setup.broken.allHear {
-		b.Hears = map[string]claims{to.name: nil}
+		b.Hears = map[string]costs{to.name: nil}
 	}
 	if s.setup.broken.noHearsay {
-		heard := map[string]claims{}
+		heard := map[string]costs{}
 		for host := range b.Hears {
 			heard[host] = nil
 		}
 		b.Hears = heard
 	}
 	if s.setup.broken.unopposed {
-		held := claims{}
+		held := costs{}
 		for vip, claim := range b.Holds {
 			if !to.state.vips[vip].held {
 				held[vip] = claim

@@ -37,12 +37,12 @@ func (s *sim) settle() *simHost {
 	return s.hosts[max(i, 0)]
 }
 
-// TestNoHostTakesTheAddressOfAnotherMachine gives a VIP to a machine that serves none of its ports,
-// and answers no ping.
-func TestNoHostTakesTheAddressOfAnotherMachine(t *testing.T) {
+// TestNoHostTakesTheAddressOfAForeignHost gives a VIP to a foreign host that serves none of its ports, and answers no
+// ping.
+func TestNoHostTakesTheAddressOfAForeignHost(t *testing.T) {
 	playCases(t, 50, broken{impatient: true}, func(s *sim) string {
 		vip := s.vips[0]
-		s.machine = vip
+		s.foreignVIP = vip
 		for range 20 {
 			for end := s.now + s.upTo(4*time.Second); s.now < end; s.step() {
 				if names := s.holders(vip); len(names) > 0 {
@@ -52,7 +52,7 @@ func TestNoHostTakesTheAddressOfAnotherMachine(t *testing.T) {
 			s.fault()
 		}
 		s.heal()
-		s.machine = ""
+		s.foreignVIP = ""
 		s.settle()
 		if len(s.holders(vip)) != 1 {
 			return "no host took the VIP after the machine had left"
@@ -61,14 +61,14 @@ func TestNoHostTakesTheAddressOfAnotherMachine(t *testing.T) {
 	})
 }
 
-// TestHostYieldsToAMachineThatItOverlooked lets a machine answer a moment after a takeover.
-func TestHostYieldsToAMachineThatItOverlooked(t *testing.T) {
+// TestHostYieldsToAForeignHostThatItOverlooked lets a foreign host answer a moment after a takeover.
+func TestHostYieldsToAForeignHostThatItOverlooked(t *testing.T) {
 	for seed := range uint64(20) {
 		s := newSim(seed, setup{hosts: 2})
 		for len(s.holders(s.vips[0])) == 0 {
 			s.step()
 		}
-		s.machine = s.vips[0]
+		s.foreignVIP = s.vips[0]
 		for end := s.now + newFor; s.now < end; s.step() {
 		}
 		if names := s.holders(s.vips[0]); len(names) > 0 {

@@ -111,13 +111,13 @@ func (w *watch) check(s *sim) error {
 	return nil
 }
 
-// isPuzzled reports whether a switch answers for a dead host, and no living host knows that the dead
-// host had the VIP. For the hosts, the answers then come from a machine that uses the VIP.
+// isPuzzled reports whether a switch answers for a dead host, and no living host knows that the dead host had the VIP.
+// For the hosts, the answers then come from a foreign host that uses the VIP.
 func (s *sim) isPuzzled(vip string) bool {
 	ghost := s.ghosts[vip]
 	return ghost != nil && !ghost.on && !slices.ContainsFunc(s.hosts, func(h *simHost) bool {
 		_, p := h.state.hostOf(ghost.mac())
-		return h.lives() && p != nil && p.had(vip) && p.at > h.state.vips[vip].rivalAt
+		return h.lives() && p != nil && p.had(vip) && p.at > h.state.vips[vip].conflictAt
 	})
 }
 
@@ -140,7 +140,7 @@ func (s *sim) hear(a, b *simHost) bool {
 	})
 }
 
-// seemsToReceiveNothing reports whether a host hears no host, and cannot answer the questions of another.
+// seemsToReceiveNothing reports whether a host hears no host, and cannot answer the probes of another.
 func (s *sim) seemsToReceiveNothing(h, asking *simHost) bool {
 	return !s.near(h, asking) && !slices.ContainsFunc(s.hosts, func(other *simHost) bool {
 		return other != h && other.lives() && s.hears(h, other)
@@ -340,8 +340,8 @@ func TestFailoverAfterPowerLossTakesLessThanASecond(t *testing.T) {
 	}
 }
 
-// TestFirewallBetweenHostsMovesNoVIP drops all messages between hosts. Only the question on the LAN
-// then keeps VIPs on their hosts, so a LAN without answers must break the test.
+// TestFirewallBetweenHostsMovesNoVIP drops all messages between hosts. Only the probe on the LAN then keeps VIPs on
+// their hosts, so a LAN without answers must break the test.
 func TestFirewallBetweenHostsMovesNoVIP(t *testing.T) {
 	for _, silent := range []bool{false, true} {
 		moved := 0

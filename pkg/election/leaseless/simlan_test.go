@@ -8,14 +8,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// This file has the LAN of the simulation: questions, announcements and faults.
+// This file has the LAN of the simulation: probes, announcements and faults.
 
-const machineMAC = "02:machine"
+const foreignMAC = "02:machine"
 
-// ask asks on the LAN for a VIP, three times.
-func (s *sim) ask(h *simHost, vip string) {
+// probeVIP sends ARP or NDP probes for a VIP, three times.
+func (s *sim) probeVIP(h *simHost, vip string) {
 	state := h.state
-	h.asks[vip] = s.now + questionTime
+	h.asks[vip] = s.now + probeTime
 	user := model.AddressClaim{Probing: true}
 	for i := range 3 {
 		s.after(time.Duration(i)*60*time.Millisecond, func() {
@@ -32,12 +32,12 @@ func (s *sim) ask(h *simHost, vip string) {
 			if ghost := s.ghosts[vip]; ghost != nil && ghost != h {
 				user = model.AddressClaim{MAC: ghost.mac()}
 			}
-			if vip == s.machine {
-				user = model.AddressClaim{MAC: machineMAC}
+			if vip == s.foreignVIP {
+				user = model.AddressClaim{MAC: foreignMAC}
 			}
 		})
 	}
-	s.after(questionTime, func() {
+	s.after(probeTime, func() {
 		if h.state != state {
 			return
 		}
@@ -48,13 +48,13 @@ func (s *sim) ask(h *simHost, vip string) {
 		used = used && (!s.setup.broken.impatient || s.now < h.used[vip]+outdatedAfter)
 		s.deliver(h, func() {
 			used = used && !state.isCompetitor(s.time(h), user)
-			state.answered(s.time(h), vip, used, user.MAC)
+			state.recordProbeResult(s.time(h), vip, used, user.MAC)
 		})
 	})
 }
 
-// askPeer asks on the LAN for the address of a host, three times.
-func (s *sim) askPeer(h *simHost, addr netip.Addr) {
+// probePeer sends ARP or NDP probes for the address of a host, three times.
+func (s *sim) probePeer(h *simHost, addr netip.Addr) {
 	state, answered := h.state, s.setup.broken.allReceive
 	for i := range 3 {
 		s.after(time.Duration(i)*60*time.Millisecond, func() {
@@ -63,9 +63,9 @@ func (s *sim) askPeer(h *simHost, addr netip.Addr) {
 			}
 		})
 	}
-	s.after(questionTime, func() {
+	s.after(probeTime, func() {
 		if h.state == state {
-			s.deliver(h, func() { state.peerAnswered(s.time(h), addr, answered && !s.setup.broken.noneReceives) })
+			s.deliver(h, func() { state.recordPeerProbeResult(s.time(h), addr, answered && !s.setup.broken.noneReceives) })
 		}
 	})
 }
@@ -79,7 +79,7 @@ func (s *sim) ping(h *simHost, vip string) {
 	}
 	s.after(pings*pingEvery, func() {
 		if h.state == state {
-			s.deliver(h, func() { state.answered(s.time(h), vip, answered, "") })
+			s.deliver(h, func() { state.recordProbeResult(s.time(h), vip, answered, "") })
 		}
 	})
 }
@@ -124,8 +124,8 @@ func (s *sim) announce(h *simHost, vip string, c *calls) {
 	if !s.lost() {
 		s.client[vip] = h
 	}
-	if vip == s.machine && c.count >= 5 { // the host then asks for other users of the VIP
-		h.state.heardAnnouncement(s.time(h), vip, machineMAC)
+	if vip == s.foreignVIP && c.count >= 5 { // the host then asks for other users of the VIP
+		h.state.heardAnnouncement(s.time(h), vip, foreignMAC)
 	}
 	for _, other := range s.hosts {
 		if other == h || !other.lives() || !s.lan[h.index][other.index] || s.lost() ||

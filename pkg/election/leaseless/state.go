@@ -21,29 +21,29 @@ type state struct {
 	seq    uint64
 	digest string
 
-	listed   []netip.Addr      // the addresses of all hosts, in order
-	info     election.Info     // of this host
-	informed bool              // info is known
-	own      []netip.Addr      // the listed addresses of this host
-	ownNames map[string]bool   // all addresses of this host, as names of VIPs
-	macs     []string          // of this host
-	vips     map[string]*vip   // by name
-	names    []string          // of vips, in order
-	barred   map[string]string // why this host may not hold a VIP
-	unfit    []string          // the VIPs in barred, in order
-	peers    map[string]*peer  // by host
-	bound    map[string]bool   // VIPs that an earlier process of this host left bound
-	living   []living          // the peers that were heard at the last step, in order
-	says     []hearsay         // the news of the living peers about silent hosts
+	listed          []netip.Addr      // the addresses of all hosts, in order
+	info            election.Info     // of this host
+	informed        bool              // info is known
+	own             []netip.Addr      // the listed addresses of this host
+	ownNames        map[string]bool   // all addresses of this host, as names of VIPs
+	macs            []string          // of this host
+	vips            map[string]*vip   // by name
+	names           []string          // of vips, in order
+	ineligible      map[string]string // why this host may not hold a VIP
+	failedVIPs      []string          // the VIPs in ineligible, in order
+	peers           map[string]*peer  // by host
+	bound           map[string]bool   // VIPs that an earlier process of this host left bound
+	living          []living          // the peers that were heard at the last step, in order
+	indirectReports []indirectReport  // what the living peers report about silent hosts
 
-	began     election.Instant // when this host began to listen
-	steppedAt election.Instant
-	drainedAt election.Instant // when the sockets no longer hold messages from a stall
-	beatAt    election.Instant // when the next message is due
-	present   int              // peers in Status.Speakers
-	holding   int              // VIPs in the last message
-	stopping  bool
-	changed   bool // the status changed since the last step
+	began       election.Instant // when this host began to listen
+	steppedAt   election.Instant
+	drainedAt   election.Instant // when the sockets no longer hold messages from a stall
+	heartbeatAt election.Instant // when the next message is due
+	present     int              // peers in Status.Speakers
+	holding     int              // VIPs in the last message
+	stopping    bool
+	changed     bool // the status changed since the last step
 }
 
 // vip is the knowledge of the host about one VIP.
@@ -54,13 +54,13 @@ type vip struct {
 	since election.Instant // when this host took the VIP
 	why   string           // why this host took or released the VIP
 
-	unreachedAt election.Instant // since when this host reaches no backend; 0: a backend is reached
-	move        move
+	noBackendSince election.Instant // since when this host reaches no backend; 0: a backend is reached
+	move           move
 
-	freeAt   election.Instant // when the VIP became free, or will be free
-	lastHost string           // the last other host that had the VIP
-	question question
-	rivalAt  election.Instant // when another host last announced the VIP that this host holds
+	freeAt     election.Instant // when the VIP became free, or will be free
+	lastHost   string           // the last other host that had the VIP
+	probe      lanProbe
+	conflictAt election.Instant // when another host last announced the VIP that this host holds
 }
 
 // move is the handover of a held VIP.
@@ -72,24 +72,24 @@ type move struct {
 	failed   string           // the last successor that did not take the VIP
 }
 
-// question holds the results of the host's questions on the LAN about a VIP.
-type question struct {
-	asking   bool             // a question is under way
-	ping     bool             // the last question is a ping
-	nextAt   election.Instant // the earliest time of the next question
-	freeAt   election.Instant // when a question got no answer; 0: never
+// lanProbe holds the results of the host's ARP or NDP probes about a VIP.
+type lanProbe struct {
+	running  bool             // a probe is under way
+	ping     bool             // the last probe is a ping
+	nextAt   election.Instant // the earliest time of the next probe
+	freeAt   election.Instant // when a probe got no answer; 0: never
 	usedAt   election.Instant // since when the same host answers; 0: no host answers
-	usedBy   string           // the MAC address of this host; empty: the question failed
+	usedBy   string           // the MAC address of this host; empty: the probe failed
 	pingedAt election.Instant // when a ping was last answered; 0: never
-	told     bool             // the log names the host that answers
+	logged   bool             // the log names the host that answers
 }
 
 // peer is another host of the file.
 type peer struct {
-	beat beat             // the last message
-	from netip.Addr       // where the last message came from
-	at   election.Instant // when the last message came
-	deaf election.Instant // since when the messages do not name this host; 0: they name it
+	heartbeat heartbeat        // the last message
+	from      netip.Addr       // where the last message came from
+	at        election.Instant // when the last message came
+	deafSince election.Instant // since when the messages do not name this host; 0: they name it
 	// refusedAt is when the kernel of the host last said that no program takes messages.
 	refusedAt election.Instant
 	reception reception // empty while the peer hears a host
@@ -98,13 +98,13 @@ type peer struct {
 // isDeaf reports whether the peer does not hear the host. A slow peer, or some lost messages, cause
 // shorter gaps.
 func (p *peer) isDeaf(now election.Instant) bool {
-	return p.deaf > 0 && now >= p.deaf.Add(deafFor)
+	return p.deafSince > 0 && now >= p.deafSince.Add(deafFor)
 }
 
 // had reports whether the peer had a VIP when it was last heard.
 func (p *peer) had(vip string) bool {
-	_, holds := p.beat.Holds[vip]
-	_, leaving := p.beat.Leaving[vip]
+	_, holds := p.heartbeat.Holds[vip]
+	_, leaving := p.heartbeat.Leaving[vip]
 	return holds || leaving
 }
 
@@ -114,23 +114,24 @@ type living struct {
 	*peer
 }
 
-// hearsay is the news of a peer about a silent host.
-type hearsay struct {
+// indirectReport is what a peer reports about a host that this host does not hear.
+type indirectReport struct {
 	by    living
 	host  string
-	holds claims
+	holds costs
 }
 
 func newState(host string, epoch uint64, logger klog.Logger) *state {
 	return &state{
 		logger: logger, host: host, epoch: epoch, vips: map[string]*vip{}, peers: map[string]*peer{},
-		barred: map[string]string{},
+		ineligible: map[string]string{},
 	}
 }
 
 // setHosts passes the content of the file: the addresses of the possible holders of each VIP.
 func (s *state) setHosts(order map[string][]netip.Addr, digest string) {
-	vips, listed := make(map[string]*vip, len(order)), map[netip.Addr]bool{}
+	vips := make(map[string]*vip, len(order))
+	listed := map[netip.Addr]bool{}
 	for name, hosts := range order {
 		vips[name] = s.vips[name]
 		if vips[name] == nil {
@@ -141,7 +142,9 @@ func (s *state) setHosts(order map[string][]netip.Addr, digest string) {
 			listed[addr] = true
 		}
 	}
-	s.vips, s.names, s.digest = vips, slices.Sorted(maps.Keys(vips)), digest
+	s.vips = vips
+	s.names = slices.Sorted(maps.Keys(vips))
+	s.digest = digest
 	s.listed = slices.SortedFunc(maps.Keys(listed), netip.Addr.Compare)
 	s.findOwn()
 	s.changed = true
@@ -149,21 +152,24 @@ func (s *state) setHosts(order map[string][]netip.Addr, digest string) {
 
 // setInfo passes the speaker's facts about the host.
 func (s *state) setInfo(now election.Instant, info election.Info) {
-	s.info, s.informed = info, true
+	s.info = info
+	s.informed = true
 	s.findOwn()
-	s.findUnfit()
+	s.findFailedVIPs()
 	for name, v := range s.vips {
 		if !slices.Contains(info.BackendsUnreachable, name) {
-			v.unreachedAt = 0
-		} else if v.unreachedAt == 0 {
-			v.unreachedAt = now
+			v.noBackendSince = 0
+		} else if v.noBackendSince == 0 {
+			v.noBackendSince = now
 		}
 	}
 }
 
 // findOwn finds the host in the file. Hosts answer for VIPs on the network of the listed addresses.
 func (s *state) findOwn() {
-	s.own, s.macs, s.ownNames = nil, nil, map[string]bool{}
+	s.own = nil
+	s.macs = nil
+	s.ownNames = map[string]bool{}
 	for _, addr := range s.info.Addresses {
 		s.ownNames[viprequest.VIPName(addr)] = true
 	}
@@ -184,36 +190,36 @@ func (s *state) findOwn() {
 
 // setVIPs passes the VIPs that the host may hold.
 func (s *state) setVIPs(vips []election.VIP) {
-	clear(s.barred)
+	clear(s.ineligible)
 	for _, item := range vips {
 		if !slices.Contains(item.Candidates, s.host) {
-			s.barred[item.Name] = item.LeaveReason
+			s.ineligible[item.Name] = item.LeaveReason
 		}
 	}
-	s.findUnfit()
+	s.findFailedVIPs()
 }
 
-// isOwn reports whether another program, such as keepalived, has the address of a VIP on the host.
-// The host then answers for the VIP on the LAN, and must not ask there.
+// isOwn reports whether another program, such as keepalived, has the address of a VIP on the host. The host then
+// answers for the VIP on the LAN, and must not probe for it.
 func (s *state) isOwn(vip string) bool { return s.ownNames[vip] }
 
-// findUnfit lists the VIPs that peers must not hand over to the host.
-func (s *state) findUnfit() {
-	s.unfit = slices.Sorted(maps.Keys(s.barred))
+// findFailedVIPs lists the VIPs that peers must not hand over to the host.
+func (s *state) findFailedVIPs() {
+	s.failedVIPs = slices.Sorted(maps.Keys(s.ineligible))
 	for _, name := range s.names {
-		if s.isOwn(name) && !slices.Contains(s.unfit, name) {
-			s.unfit = append(s.unfit, name)
+		if s.isOwn(name) && !slices.Contains(s.failedVIPs, name) {
+			s.failedVIPs = append(s.failedVIPs, name)
 		}
 	}
 }
 
-// heard records a message, and reports whether the host should act on the message at once.
-func (s *state) heard(now election.Instant, from netip.Addr, b beat) (news bool) {
-	if s.steppedAt > 0 && now >= s.steppedAt.Add(stallMost) || now < s.drainedAt {
+// recordHeartbeat records a message, and reports whether the host should act on the message at once.
+func (s *state) recordHeartbeat(now election.Instant, from netip.Addr, b heartbeat) (urgent bool) {
+	if s.steppedAt > 0 && now >= s.steppedAt.Add(maxStall) || now < s.drainedAt {
 		return false // the message may be old
 	}
 	p := s.peers[b.Host]
-	if p != nil && p.beat.Epoch == b.Epoch && b.Seq <= p.beat.Seq {
+	if p != nil && p.heartbeat.Epoch == b.Epoch && b.Seq <= p.heartbeat.Seq {
 		return false // a host with two addresses sends every message twice
 	}
 	// Forget an earlier host with the same address, and unknown VIPs. Otherwise strangers could use
@@ -222,27 +228,29 @@ func (s *state) heard(now election.Instant, from netip.Addr, b beat) (news bool)
 		return other.from == from && name != b.Host
 	})
 	maps.DeleteFunc(b.Holds, func(name string, _ int) bool { return s.vips[name] == nil })
-	s.changed = s.changed || p != nil && !slices.Equal(p.beat.MACs, b.MACs)
+	s.changed = s.changed || p != nil && !slices.Equal(p.heartbeat.MACs, b.MACs)
 	if s.alive(now, p) {
-		news = !maps.Equal(p.beat.Holds, b.Holds) || !maps.Equal(p.beat.Leaving, b.Leaving)
+		urgent = !maps.Equal(p.heartbeat.Holds, b.Holds) || !maps.Equal(p.heartbeat.Leaving, b.Leaving)
 	} else {
-		p, news = &peer{}, true
+		p, urgent = &peer{}, true
 		s.peers[b.Host] = p
 	}
 	if _, hears := b.Hears[s.host]; hears {
-		p.deaf = 0
-	} else if p.deaf == 0 {
-		p.deaf = now
+		p.deafSince = 0
+	} else if p.deafSince == 0 {
+		p.deafSince = now
 	}
-	p.beat, p.from, p.at = b, from, now
+	p.heartbeat = b
+	p.from = from
+	p.at = now
 	if !p.hearsNobody() {
 		p.reception = reception{}
 	}
-	return news
+	return urgent
 }
 
-// refused records that a host has no program that takes messages.
-func (s *state) refused(now election.Instant, from netip.Addr) {
+// recordRefusal records that a host has no program that takes messages.
+func (s *state) recordRefusal(now election.Instant, from netip.Addr) {
 	for _, p := range s.peers {
 		if p.from == from {
 			p.refusedAt = now
@@ -250,9 +258,9 @@ func (s *state) refused(now election.Instant, from netip.Addr) {
 	}
 }
 
-// alive reports whether a host was heard within silence.
+// alive reports whether a host was heard within peerTimeout.
 func (s *state) alive(now election.Instant, p *peer) bool {
-	return p != nil && now < p.at.Add(silence)
+	return p != nil && now < p.at.Add(peerTimeout)
 }
 
 // heardAnnouncement handles a neighbour's announcement of a VIP of the host.
@@ -269,14 +277,14 @@ func (s *state) heardAnnouncement(now election.Instant, name, mac string) {
 		}
 		return
 	}
-	again := v.rivalAt > 0 && now < v.rivalAt.Add(rivalWindow)
-	v.rivalAt = now
+	again := v.conflictAt > 0 && now < v.conflictAt.Add(conflictWindow)
+	v.conflictAt = now
 	host, p := s.hostOf(mac)
 	switch {
 	case p == nil && now < v.since.Add(newFor):
 		s.release(now, name, v, "machine "+mac+" has the address")
 	case p == nil || s.alive(now, p) || !again: // messages decide; one announcement is no proof
-	case position(v.order, p.beat.Addresses) < position(v.order, s.own):
+	case position(v.order, p.heartbeat.Addresses) < position(v.order, s.own):
 		s.release(now, name, v, host+" announces the VIP, and its messages do not arrive")
 	}
 }
@@ -284,7 +292,7 @@ func (s *state) heardAnnouncement(now election.Instant, name, mac string) {
 // hostOf returns the host with a MAC address.
 func (s *state) hostOf(mac string) (string, *peer) {
 	for name, p := range s.peers {
-		if slices.Contains(p.beat.MACs, mac) {
+		if slices.Contains(p.heartbeat.MACs, mac) {
 			return name, p
 		}
 	}
@@ -302,8 +310,8 @@ func position(order, addresses []netip.Addr) int {
 	return len(order)
 }
 
-// others lists the addresses of the peers.
-func (s *state) others() []netip.Addr {
+// peerAddresses lists the addresses of the peers.
+func (s *state) peerAddresses() []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(s.listed), func(addr netip.Addr) bool {
 		return slices.Contains(s.own, addr)
 	})

@@ -43,33 +43,33 @@ func newPlace(t *testing.T, bound ...string) *place {
 }
 
 // hears passes a message of a host that hears lb2.
-func (p *place) hears(host byte, change func(*beat)) {
+func (p *place) hears(host byte, change func(*heartbeat)) {
 	p.seq++
-	b := beat{
-		Version: beatVersion, Host: "lb" + string('0'+rune(host)), Seq: p.seq, File: "file",
-		Addresses: []netip.Addr{address(host)}, Hears: map[string]claims{"lb2": nil},
+	b := heartbeat{
+		Version: heartbeatVersion, Host: "lb" + string('0'+rune(host)), Seq: p.seq, File: "file",
+		Addresses: []netip.Addr{address(host)}, Hears: map[string]costs{"lb2": nil},
 	}
 	if change != nil {
 		change(&b)
 	}
-	p.heard(p.now, address(host), b)
+	p.recordHeartbeat(p.now, address(host), b)
 	p.next(p.now)
 }
 
-// pass lets time pass. Questions for VIPs meanwhile get no answer, and all peers receive.
+// pass lets time pass. Probes for VIPs meanwhile get no answer, and all peers receive.
 func (p *place) pass(d time.Duration) {
 	for end := p.now.Add(d); p.now < end; {
 		next := p.next(p.now)
-		for _, vip := range slices.Concat(next.ask, next.ping) {
-			p.answered(p.now, vip, false, "")
+		for _, vip := range slices.Concat(next.probe, next.ping) {
+			p.recordProbeResult(p.now, vip, false, "")
 		}
-		for _, addr := range next.askPeers {
-			p.peerAnswered(p.now, addr, true)
+		for _, addr := range next.probePeers {
+			p.recordPeerProbeResult(p.now, addr, true)
 		}
 		p.now = min(max(next.wake, p.now.Add(time.Millisecond)), end)
 	}
-	for _, addr := range p.next(p.now).askPeers {
-		p.peerAnswered(p.now, addr, true)
+	for _, addr := range p.next(p.now).probePeers {
+		p.recordPeerProbeResult(p.now, addr, true)
 	}
 }
 
@@ -80,7 +80,7 @@ func (p *place) holds(want bool, when string) {
 	}
 }
 
-func holdsVIP(b *beat) { b.Holds = claims{testVIP: 0} }
+func holdsVIP(b *heartbeat) { b.Holds = costs{testVIP: 0} }
 
 func TestSingleHostTakesTheVIPAfterListening(t *testing.T) {
 	p := newPlace(t)
@@ -102,10 +102,10 @@ func TestSilentHolderIsReplacedAfterHalfASecond(t *testing.T) {
 	p := newPlace(t)
 	for range 20 {
 		p.hears(3, holdsVIP)
-		p.pass(beatEvery)
+		p.pass(heartbeatInterval)
 	}
 	p.holds(false, "while lb3 holds it")
-	p.pass(silence - beatEvery - time.Millisecond)
+	p.pass(peerTimeout - heartbeatInterval - time.Millisecond)
 	p.holds(false, "before lb3 was silent for long enough")
 	p.pass(2 * time.Millisecond)
 	p.holds(true, "after lb3 was silent")
@@ -123,7 +123,7 @@ func TestPeerThatStartsIsNoStranger(t *testing.T) {
 	if p.isCompetitor(p.now, model.AddressClaim{MAC: peerMAC}) {
 		t.Error("an answer for the VIP does not count")
 	}
-	p.hears(3, func(b *beat) { b.MACs = []string{"02:00:00:00:00:03"} })
+	p.hears(3, func(b *heartbeat) { b.MACs = []string{"02:00:00:00:00:03"} })
 	if p.isCompetitor(p.now, asking) {
 		t.Error("the question of a stranger does not count, although all peers are known")
 	}
@@ -131,15 +131,15 @@ func TestPeerThatStartsIsNoStranger(t *testing.T) {
 
 func TestStalledProcessLosesItsVIPs(t *testing.T) {
 	p := newPlace(t, testVIP)
-	p.now = p.now.Add(rightLasts - 1)
+	p.now = p.now.Add(permitLasts - 1)
 	p.next(p.now)
 	if len(p.status(p.now).Hold) == 0 {
 		t.Fatal("released the VIP while it had the right to it")
 	}
-	if p.rightUntil() != p.now.Add(rightLasts) {
+	if p.permitUntil() != p.now.Add(permitLasts) {
 		t.Error("a step did not prolong the right")
 	}
-	p.now = p.now.Add(rightLasts)
+	p.now = p.now.Add(permitLasts)
 	p.next(p.now)
 	p.holds(false, "after the right ended")
 }
@@ -149,8 +149,8 @@ func TestStalledProcessLosesItsVIPs(t *testing.T) {
 func TestMessagesFromTheTimeOfAStallDoNotCount(t *testing.T) {
 	p := newPlace(t)
 	p.hears(3, holdsVIP)
-	handsOver := func(b *beat) { b.Leaving = map[string]handOver{testVIP: {To: "lb2"}} }
-	p.now = p.now.Add(stallMost)
+	handsOver := func(b *heartbeat) { b.Leaving = map[string]handOver{testVIP: {To: "lb2"}} }
+	p.now = p.now.Add(maxStall)
 	for range 2 { // before and after the first step
 		p.hears(3, handsOver)
 		p.holds(false, "after an old message")
@@ -163,33 +163,33 @@ func TestMessagesFromTheTimeOfAStallDoNotCount(t *testing.T) {
 func TestHolderYieldsOnlyToABetterHolder(t *testing.T) {
 	for name, test := range map[string]struct {
 		host   byte
-		say    func(*beat)
+		say    func(*heartbeat)
 		within time.Duration
 		yields bool
 	}{
 		"yields to an earlier host": {1, holdsVIP, 0, true},
-		"stays despite a later host": {3, func(b *beat) {
-			b.Holds = claims{testVIP: 2}
+		"stays despite a later host": {3, func(b *heartbeat) {
+			b.Holds = costs{testVIP: 2}
 		}, time.Second, false},
-		"yields to a later host with a better rating": {3, func(b *beat) {
-			b.Holds = claims{testVIP: 0}
+		"yields to a later host with a better rating": {3, func(b *heartbeat) {
+			b.Holds = costs{testVIP: 0}
 		}, 0, true},
-		"stays despite an earlier host without backends": {1, func(b *beat) {
-			b.Holds = claims{testVIP: farFromBackends}
+		"stays despite an earlier host without backends": {1, func(b *heartbeat) {
+			b.Holds = costs{testVIP: noBackendCost}
 		}, time.Second, false},
-		"yields to a host that does not hear this host": {3, func(b *beat) {
-			b.Holds, b.Hears = claims{testVIP: 2}, nil
+		"yields to a host that does not hear this host": {3, func(b *heartbeat) {
+			b.Holds, b.Hears = costs{testVIP: 2}, nil
 		}, deafFor, true},
-		"yields to an earlier host that a third host reports": {3, func(b *beat) {
-			b.Hears["lb1"] = claims{testVIP: 0}
-		}, recently, true},
-		"stays despite a report about this host": {3, func(b *beat) {
-			b.Hears["lb2"] = claims{testVIP: 0}
+		"yields to an earlier host that a third host reports": {3, func(b *heartbeat) {
+			b.Hears["lb1"] = costs{testVIP: 0}
+		}, heardWindow, true},
+		"stays despite a report about this host": {3, func(b *heartbeat) {
+			b.Hears["lb2"] = costs{testVIP: 0}
 		}, time.Second, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newPlace(t, testVIP)
-			for end := p.now.Add(test.within); p.now < end; p.pass(beatEvery) {
+			for end := p.now.Add(test.within); p.now < end; p.pass(heartbeatInterval) {
 				p.hears(test.host, test.say)
 				p.holds(true, "before the last message")
 			}
@@ -200,7 +200,7 @@ func TestHolderYieldsOnlyToABetterHolder(t *testing.T) {
 }
 
 func TestCompetingAnnouncementsMakeAHolderYieldOrStay(t *testing.T) {
-	withMAC := func(b *beat) { b.MACs = []string{peerMAC} }
+	withMAC := func(b *heartbeat) { b.MACs = []string{peerMAC} }
 	for name, test := range map[string]struct {
 		known  byte // the host with the MAC address; 0: none
 		age    time.Duration
@@ -240,7 +240,7 @@ func TestRefusedMoveNamesTheReason(t *testing.T) {
 	wantProblem(t, p.moveTo(p.now, testVIP, "lb2"), "already")
 	wantProblem(t, p.moveTo(p.now, testVIP, "lb1"), "silent")
 	wantProblem(t, p.moveTo(p.now, testVIP, ""), "no other host")
-	p.hears(3, func(b *beat) { b.Unfit = []string{testVIP} })
+	p.hears(3, func(b *heartbeat) { b.FailedVIPs = []string{testVIP} })
 	wantProblem(t, p.moveTo(p.now, testVIP, "lb3"), "cannot take")
 	p.hears(3, nil)
 	if err := p.moveTo(p.now, testVIP, ""); err != nil {
@@ -265,7 +265,7 @@ func TestHolderKeepsTheVIPIfNoSuccessorAcceptsIt(t *testing.T) {
 		if got := p.vips[testVIP].move.To; got != successor {
 			t.Fatalf("the successor is %q, want %s", got, successor)
 		}
-		for end := p.now.Add(acceptWithin); p.now < end; p.pass(beatEvery) {
+		for end := p.now.Add(acceptWithin); p.now < end; p.pass(heartbeatInterval) {
 			p.hears(1, nil)
 			p.hears(3, nil)
 		}
@@ -276,15 +276,15 @@ func TestHolderKeepsTheVIPIfNoSuccessorAcceptsIt(t *testing.T) {
 
 func TestPeerListShowsSilentAndDeafPeers(t *testing.T) {
 	p := newPlace(t)
-	for end := p.now.Add(deafFor); p.now < end; p.pass(beatEvery) {
+	for end := p.now.Add(deafFor); p.now < end; p.pass(heartbeatInterval) {
 		if peers := p.listPeers(p.now); len(peers) == 2 && peers[1].Deaf {
 			t.Error("a peer counts as deaf after a short gap")
 		}
-		p.hears(3, func(b *beat) { b.File, b.Hears = "other", nil })
+		p.hears(3, func(b *heartbeat) { b.File, b.Hears = "other", nil })
 	}
 	peers := p.listPeers(p.now)
 	if len(peers) != 2 || peers[0].Host != "" || peers[0].Addresses[0] != address(1) ||
-		peers[1].Host != "lb3" || peers[1].SameFile || !peers[1].Deaf || peers[1].SilentFor != beatEvery {
+		peers[1].Host != "lb3" || peers[1].SameFile || !peers[1].Deaf || peers[1].SilentFor != heartbeatInterval {
 		t.Errorf("got %+v", peers)
 	}
 }
@@ -301,9 +301,9 @@ func TestVIPOfAnotherProgramIsLeftAlone(t *testing.T) {
 		want bool
 	}{{[]netip.Addr{addr}, false}, {[]netip.Addr{addr, vip}, true}} {
 		s.setInfo(0, election.Info{Addresses: test.own})
-		if barred := s.barrier(name, s.vips[name]) != ""; barred != test.want ||
-			slices.Contains(s.unfit, name) != test.want {
-			t.Errorf("own addresses %v: barred %v, unfit %v", test.own, barred, s.unfit)
+		if ineligible := s.whyIneligible(name, s.vips[name]) != ""; ineligible != test.want ||
+			slices.Contains(s.failedVIPs, name) != test.want {
+			t.Errorf("own addresses %v: barred %v, unfit %v", test.own, ineligible, s.failedVIPs)
 		}
 	}
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// message returns the next message to the peers.
-func (s *state) message(now election.Instant) beat {
+// nextHeartbeat returns the next message to the peers.
+func (s *state) nextHeartbeat(now election.Instant) heartbeat {
 	s.seq++
-	b := beat{
-		Version: beatVersion, Host: s.host, Epoch: s.epoch, Seq: s.seq, File: s.digest,
+	b := heartbeat{
+		Version: heartbeatVersion, Host: s.host, Epoch: s.epoch, Seq: s.seq, File: s.digest,
 		Addresses: s.own, MACs: s.macs, Stopping: s.stopping,
-		Unfit: s.unfit, Unreached: s.info.BackendsUnreachable,
-		Holds: make(claims, s.holding), Leaving: map[string]handOver{}, Hears: map[string]claims{},
+		FailedVIPs: s.failedVIPs, BackendsUnreachable: s.info.BackendsUnreachable,
+		Holds: make(costs, s.holding), Leaving: map[string]handOver{}, Hears: map[string]costs{},
 	}
 	for _, name := range s.names {
 		switch v := s.vips[name]; {
@@ -25,17 +25,17 @@ func (s *state) message(now election.Instant) beat {
 		case v.move.To != "":
 			b.Leaving[name] = v.move.handOver
 		default:
-			b.Holds[name] = s.claim(v)
+			b.Holds[name] = s.cost(v)
 		}
 	}
 	s.holding = len(b.Holds)
 	for host, p := range s.peers {
 		switch {
-		case now >= p.at.Add(recently):
+		case now >= p.at.Add(heardWindow):
 		case p.receivesNothing():
-			b.Hears[host] = claims{}
+			b.Hears[host] = costs{}
 		default:
-			b.Hears[host] = p.beat.Holds
+			b.Hears[host] = p.heartbeat.Holds
 		}
 	}
 	return b
@@ -44,7 +44,7 @@ func (s *state) message(now election.Instant) beat {
 // status returns the outcome of the election for the host.
 func (s *state) status(now election.Instant) election.Status {
 	out := election.Status{
-		Settled: s.steppedAt > 0, RightUntil: s.rightUntil(), Probed: true,
+		Settled: s.steppedAt > 0, RightUntil: s.permitUntil(), Probed: true,
 		Speakers:  map[string]election.Info{s.host: s.info},
 		Reported:  map[string]election.Info{s.host: s.info},
 		SilentFor: map[string]time.Duration{},
@@ -58,11 +58,12 @@ func (s *state) status(now election.Instant) election.Status {
 		}
 	}
 	for host, p := range s.peers {
-		info := election.Info{Addresses: p.beat.Addresses, FailedVIPs: p.beat.Unfit}
-		for _, mac := range p.beat.MACs {
+		info := election.Info{Addresses: p.heartbeat.Addresses, FailedVIPs: p.heartbeat.FailedVIPs}
+		for _, mac := range p.heartbeat.MACs {
 			info.Interfaces = append(info.Interfaces, model.Interface{MAC: mac})
 		}
-		out.Reported[host], out.SilentFor[host] = info, now.Sub(p.at)
+		out.Reported[host] = info
+		out.SilentFor[host] = now.Sub(p.at)
 		if now < p.at.Add(presentFor) {
 			out.Speakers[host] = info
 		}
@@ -70,11 +71,11 @@ func (s *state) status(now election.Instant) election.Status {
 	return out
 }
 
-func (s *state) rightUntil() election.Instant {
+func (s *state) permitUntil() election.Instant {
 	if s.steppedAt == 0 {
 		return 0
 	}
-	return s.steppedAt.Add(rightLasts)
+	return s.steppedAt.Add(permitLasts)
 }
 
 // countPresent counts the peers in Status.Speakers.
@@ -93,7 +94,7 @@ func (s *state) holder(now election.Instant, name string) (string, election.Inst
 		return s.host, v.since
 	}
 	for host, p := range s.peers {
-		if _, holds := p.beat.Holds[name]; holds && s.alive(now, p) && !p.receivesNothing() {
+		if _, holds := p.heartbeat.Holds[name]; holds && s.alive(now, p) && !p.receivesNothing() {
 			return host, 0
 		}
 	}
@@ -125,11 +126,11 @@ func (s *state) reason(now election.Instant, name string) string {
 	if host, _ := s.holder(now, name); host != "" {
 		return host + " holds it"
 	}
-	if barrier := s.barrier(name, v); barrier != "" {
-		return "this host cannot hold it: " + barrier
+	if why := s.whyIneligible(name, v); why != "" {
+		return "this host cannot hold it: " + why
 	}
-	if v.question.usedAt > 0 {
-		return s.reasonToWait(now, v.question.usedBy)
+	if v.probe.usedAt > 0 {
+		return s.reasonToWait(now, v.probe.usedBy)
 	}
 	return "no host holds it yet"
 }
@@ -166,10 +167,10 @@ type Peer struct {
 func (s *state) listPeers(now election.Instant) (out []Peer) {
 	known := slices.Clone(s.own)
 	for host, p := range s.peers {
-		known = append(known, p.beat.Addresses...)
+		known = append(known, p.heartbeat.Addresses...)
 		out = append(out, Peer{
-			Host: host, Addresses: p.beat.Addresses, SilentFor: now.Sub(p.at), Deaf: p.isDeaf(now),
-			SameFile: p.beat.File == s.digest,
+			Host: host, Addresses: p.heartbeat.Addresses, SilentFor: now.Sub(p.at), Deaf: p.isDeaf(now),
+			SameFile: p.heartbeat.File == s.digest,
 		})
 	}
 	for _, addr := range s.listed {

@@ -11,34 +11,34 @@ import (
 )
 
 const (
-	// version is the version of questions and answers, and noteVersion that of notes. Speakers ignore
-	// other versions.
-	version, noteVersion = 1, 2
-	// remembered is the number of stored questions for each peer. With askAgain they last for more
-	// than insist.
-	remembered = 64
+	// version is the version of probes and answers, and noteVersion that of notes. Speakers ignore other versions.
+	version     = 1
+	noteVersion = 2
+	// probesKept is the number of stored probes for each peer. With retryInterval they last for more than retryWindow.
+	probesKept = 64
 	// refusalLasts is how long a refusal counts. A kernel sends six refusals at once, and then one
 	// a second (icmp_ratelimit).
 	refusalLasts = 3 * time.Second
-	// lackLasts is longer than the time between two questions of a speaker without the API server.
-	lackLasts = 3 * time.Second
-	// slownessHalves is the time in which faster answers halve Reach.Slowest.
-	slownessHalves = 3400 * time.Millisecond
-	// awayAfter is the silence after which a peer was away, and not slow. Questions wait in a frozen
-	// process, or for the peer's MAC address. Their late answers say nothing about the next answer.
+	// noAPIWindow is how long this speaker counts as one without the API server after a probe that said so. It is
+	// longer than the time between two such probes.
+	noAPIWindow = 3 * time.Second
+	// slowestHalfLife is the half-life of PeerLiveness.Slowest while replies are faster.
+	slowestHalfLife = 3400 * time.Millisecond
+	// awayAfter is the silence after which a peer was away, and not slow. Probes wait in a frozen process, or for the
+	// peer's MAC address. Their late answers say nothing about the next answer.
 	awayAfter = 1500 * time.Millisecond
 )
 
-// message is a question, the answer to a question, or a note.
+// message is a probe, the answer to a probe, or a note.
 type message struct {
 	Version int `json:"version"`
-	// Nonce is the random number of the question.
+	// Nonce is the random number of the probe.
 	Nonce  uint64 `json:"nonce"`
 	Answer bool   `json:"answer,omitempty"`
-	// LacksAPI of a question asks the peer to find out whether it reaches the API server.
+	// LacksAPI in a probe asks the peer to find out whether it reaches the API server.
 	election.LivenessMessage
-	// Missed names holders that do not answer the sender of a question. Only some nodes watch a holder, and
-	// its successor may be any other.
+	// Missed names holders that do not answer the sender of a probe. Only some nodes watch a holder, and its successor
+	// may be any other.
 	Missed []string        `json:"missed,omitempty"`
 	Note   json.RawMessage `json:"note,omitempty"`
 }
@@ -55,112 +55,117 @@ func (m message) encode() []byte {
 	return data
 }
 
-// peer is the speaker of another node. Neighbours.mu protects it.
+// peer is the speaker of another node. Monitor.mu protects it.
 type peer struct {
-	name      string
-	reach     election.PeerLiveness
-	dueAt     election.Instant // of the next question
-	refusedAt election.Instant
-	lacksTill election.Instant // until when this speaker counts as one without the API server
-	backAt    election.Instant // when the peer last answered after it was away
-	doubted   bool             // the peer was silent at the last look
-	questions [remembered]question
-	asked     int // questions so far
+	name       string
+	state      election.PeerLiveness
+	dueAt      election.Instant // of the next probe
+	refusedAt  election.Instant
+	noAPIUntil election.Instant // until when this speaker counts as one without the API server
+	backAt     election.Instant // when the peer last answered after it was away
+	suspected  bool             // the peer was silent at the last check
+	probes     [probesKept]sentProbe
+	probeCount int // probes so far
 }
 
-type question struct {
+type sentProbe struct {
 	nonce uint64
 	at    election.Instant
 }
 
-// newPeer returns a peer that nobody has asked. The first question comes within spread.
+// newPeer returns a peer that was never probed. Its first probe is due at a random time within spread.
 func newPeer(name string, now election.Instant, spread time.Duration) *peer {
 	return &peer{name: name, dueAt: now.Add(rand.N(spread))}
 }
 
-// showedUp handles a question of the peer, and reports whether the next question to the peer comes
-// earlier. A question is easy to forge, and so no sign of life. But a peer that starts or returns
-// should count at once, because the next failure may come soon.
-func (p *peer) showedUp() bool {
-	if p.reach.UnansweredAt == 0 || p.reach.HeardAt > 0 && !p.doubted {
+// handleProbe handles a probe from the peer, and reports whether the next probe to the peer comes earlier. A probe is
+// easy to forge, and so does not prove that the peer lives. But a peer that starts or returns should count at once,
+// because the next failure may come soon.
+func (p *peer) handleProbe() bool {
+	if p.state.UnansweredAt == 0 || p.state.HeardAt > 0 && !p.suspected {
 		return false
 	}
-	last := p.questions[(p.asked-1)%remembered].at
-	p.dueAt = min(p.dueAt, last.Add(askAgain))
+	last := p.probes[(p.probeCount-1)%probesKept].at
+	p.dueAt = min(p.dueAt, last.Add(retryInterval))
 	return true
 }
 
-// ask returns the next question.
-func (p *peer) ask(now election.Instant, lacksAPI bool) message {
-	q := question{nonce: rand.Uint64(), at: now}
-	p.questions[p.asked%remembered] = q
-	p.asked++
+// nextProbe records and returns the next probe.
+func (p *peer) nextProbe(now election.Instant, lacksAPI bool) message {
+	q := sentProbe{nonce: rand.Uint64(), at: now}
+	p.probes[p.probeCount%probesKept] = q
+	p.probeCount++
 	if lacksAPI {
-		p.lacksTill = now.Add(lackLasts)
+		p.noAPIUntil = now.Add(noAPIWindow)
 	}
-	if p.reach.UnansweredAt == 0 {
-		p.reach.UnansweredAt = now
+	if p.state.UnansweredAt == 0 {
+		p.state.UnansweredAt = now
 	}
 	return message{Nonce: q.nonce, LivenessMessage: election.LivenessMessage{LacksAPI: lacksAPI}}
 }
 
 // silentFor returns how long the peer has not answered.
 func (p *peer) silentFor(now election.Instant) time.Duration {
-	if p.reach.UnansweredAt == 0 {
+	if p.state.UnansweredAt == 0 {
 		return 0
 	}
-	return now.Sub(p.reach.UnansweredAt)
+	return now.Sub(p.state.UnansweredAt)
 }
 
-// pause returns the time until the next question if the last question gets no answer.
-func (p *peer) pause(now election.Instant, watched bool, others time.Duration) time.Duration {
+// nextInterval returns the time until the next probe if the last probe gets no answer.
+func (p *peer) nextInterval(now election.Instant, watched bool, others time.Duration) time.Duration {
 	silent := p.silentFor(now)
 	switch {
-	case watched && !p.reach.Refused && p.reach.Slowest < askEvery && silent >= askEvery &&
-		silent < insist:
-		return askAgain
-	case watched, p.reach.HeardAt > 0 && silent < others:
-		return askEvery
+	case watched && !p.state.Refused && p.state.Slowest < probeInterval && silent >= probeInterval &&
+		silent < retryWindow:
+		return retryInterval
+	case watched, p.state.HeardAt > 0 && silent < others:
+		return probeInterval
 	}
 	return others
 }
 
-// look notes that the peer became silent, or that its host does not refuse any more. It reports
-// whether that is news.
-func (p *peer) look(now election.Instant) (news bool) {
-	if p.reach.Refused && now >= p.refusedAt.Add(refusalLasts) {
-		p.reach.Refused, news = false, true
+// checkTimeouts records that the peer became silent, or that its host no longer refuses probes. It reports whether
+// either has just happened.
+func (p *peer) checkTimeouts(now election.Instant) (changed bool) {
+	if p.state.Refused && now >= p.refusedAt.Add(refusalLasts) {
+		p.state.Refused = false
+		changed = true
 	}
-	if p.doubted || p.reach.HeardAt == 0 || p.silentFor(now) < max(askEvery, p.reach.Slowest) {
-		return news
+	if p.suspected || p.state.HeardAt == 0 || p.silentFor(now) < max(probeInterval, p.state.Slowest) {
+		return changed
 	}
-	p.doubted = true
+	p.suspected = true
 	return true
 }
 
-// answered records an answer, and reports whether it brings news.
-func (p *peer) answered(now election.Instant, m message) (news bool) {
-	for _, q := range p.questions {
+// handleReply records a reply, and reports whether it changes anything that the election should know.
+func (p *peer) handleReply(now election.Instant, m message) (changed bool) {
+	for _, q := range p.probes {
 		if q.nonce != m.Nonce || q.at == 0 {
 			continue
 		}
-		r := &p.reach
-		news = p.doubted || r.HeardAt == 0 || r.Refused
+		r := &p.state
+		changed = p.suspected || r.HeardAt == 0 || r.Refused
 		if p.silentFor(now) > awayAfter {
 			p.backAt = now
 		}
-		left := math.Exp2(-float64(now.Sub(r.HeardAt)) / float64(slownessHalves))
+		left := math.Exp2(-float64(now.Sub(r.HeardAt)) / float64(slowestHalfLife))
 		r.Slowest = time.Duration(float64(r.Slowest) * left)
 		if q.at >= p.backAt {
 			r.Slowest = max(r.Slowest, now.Sub(q.at))
 		}
-		p.doubted, r.HeardAt, r.UnansweredAt, r.Refused = false, now, 0, false
-		if q.at > r.SaidAt {
+		p.suspected = false
+		r.HeardAt = now
+		r.UnansweredAt = 0
+		r.Refused = false
+		if q.at > r.ProbeSentAt {
 			// An idle peer has the API server for a moment after each renewal. That matters only in an outage.
-			news = news || r.LivenessMessage != m.LivenessMessage && (now < p.lacksTill || r.LacksAPI || m.LacksAPI)
-			r.LivenessMessage, r.SaidAt = m.LivenessMessage, q.at
+			changed = changed || r.LivenessMessage != m.LivenessMessage && (now < p.noAPIUntil || r.LacksAPI || m.LacksAPI)
+			r.LivenessMessage = m.LivenessMessage
+			r.ProbeSentAt = q.at
 		}
-		return news
+		return changed
 	}
 	return false // the answer is forged, or too late
 }
@@ -174,27 +179,30 @@ func (n *Monitor) receive(d Datagram) {
 		}
 		return // the sender has another version
 	}
-	now, news, name := n.config.Clock(), false, ""
+	now := n.config.Clock()
+	changed := false
+	name := ""
 	n.mu.Lock()
 	socket, p := n.socket, n.peers[d.From]
 	if p != nil {
 		name = p.name
 		switch {
 		case d.Refused:
-			news = !p.reach.Refused
-			p.reach.Refused, p.refusedAt = true, now
+			changed = !p.state.Refused
+			p.state.Refused = true
+			p.refusedAt = now
 		case m.Answer:
-			news = p.answered(now, m)
-			if !n.watched[name] && p.reach.UnansweredAt == 0 { // the question needs no repetition
-				p.dueAt = p.reach.SaidAt.Add(n.othersEvery())
+			changed = p.handleReply(now, m)
+			if !n.watched[name] && p.state.UnansweredAt == 0 { // the probe needs no repetition
+				p.dueAt = p.state.ProbeSentAt.Add(n.intervalForUnwatched())
 			}
-		case p.showedUp():
+		case p.handleProbe():
 			n.wakeUp()
 		}
-		n.askSoon(m.Missed)
+		n.probeSoon(m.Missed)
 	}
 	n.mu.Unlock()
-	if news {
+	if changed {
 		n.config.Notify()
 	}
 	if p == nil || socket == nil || d.Refused || m.Answer {
@@ -204,15 +212,15 @@ func (n *Monitor) receive(d Datagram) {
 		n.config.Asked()
 	}
 	answer := message{Nonce: m.Nonce, Answer: true, LivenessMessage: n.config.News(name)}
-	// A lost answer is nothing new: the peer asks again.
+	// A lost reply does no harm: the peer probes again.
 	_ = socket.Send(netip.AddrPortFrom(d.From, uint16(n.config.Port)), answer.encode())
 }
 
-// askSoon asks the nodes that a peer misses, unless a question is under way. The caller holds mu.
-func (n *Monitor) askSoon(nodes []string) {
-	for _, node := range nodes[:min(len(nodes), missedMost)] {
-		if p := n.peers[n.addresses[node].Unmap()]; p != nil && p.reach.UnansweredAt == 0 {
-			p.dueAt = min(p.dueAt, p.reach.SaidAt.Add(askEvery))
+// probeSoon probes the nodes that a peer misses, unless a probe is under way. The caller holds mu.
+func (n *Monitor) probeSoon(nodes []string) {
+	for _, node := range nodes[:min(len(nodes), maxMissed)] {
+		if p := n.peers[n.addresses[node].Unmap()]; p != nil && p.state.UnansweredAt == 0 {
+			p.dueAt = min(p.dueAt, p.state.ProbeSentAt.Add(probeInterval))
 			n.wakeUp()
 		}
 	}

@@ -18,16 +18,16 @@ const (
 	// NearHops is the TTL or hop limit of all datagrams. Every router lowers the value, so only
 	// datagrams from the LAN arrive with NearHops (RFC 5082).
 	NearHops = 255
-	// DataMost is the largest datagram of UDP over IPv4 (RFC 768, RFC 791).
-	DataMost = 65507
-	// The kernel reports refusals of earlier datagrams at the next call, whatever the call is for.
-	// errorsMost bounds how many such reports a call gets over.
-	errorsMost = 8
-	// restAfterError is the pause after the poller could not wait for a socket.
-	restAfterError = 10 * time.Millisecond
+	// MaxDatagramSize is the largest datagram of UDP over IPv4 (RFC 768, RFC 791).
+	MaxDatagramSize = 65507
+	// The kernel reports refusals of earlier datagrams at the next system call, whatever the call is for.
+	// maxSkippedErrors bounds how many such errors a read or a send skips.
+	maxSkippedErrors = 8
+	// pauseAfterError is the pause after the poller could not wait for a socket.
+	pauseAfterError = 10 * time.Millisecond
 )
 
-// Datagram is a received datagram, or the news that a host refused one.
+// Datagram is a received datagram, or the ICMP error by which a host refused one.
 type Datagram struct {
 	// From is the sender, or the host that refused a datagram.
 	From netip.Addr
@@ -72,7 +72,7 @@ func Listen(
 		return nil, errors.Join(err, conn.Close())
 	}
 	return &Socket{
-		conn: conn, raw: raw, handle: handle, data: make([]byte, DataMost), oob: make([]byte, 256),
+		conn: conn, raw: raw, handle: handle, data: make([]byte, MaxDatagramSize), oob: make([]byte, 256),
 	}, nil
 }
 
@@ -97,16 +97,19 @@ func setOptions(network string, raw syscall.RawConn) (err error) {
 // Run handles datagrams until the socket is closed.
 func (s *Socket) Run() {
 	for {
-		err := s.raw.Read(func(fd uintptr) bool { s.read(int(fd)); return false })
+		err := s.raw.Read(func(fd uintptr) bool {
+			s.read(int(fd))
+			return false
+		})
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		time.Sleep(restAfterError)
+		time.Sleep(pauseAfterError)
 	}
 }
 
-// CatchUp handles everything that has arrived so far. Run may be late on a busy machine, and
-// silence means nothing while datagrams wait in the socket.
+// CatchUp handles everything that has arrived so far. Run may be late on a busy host, and silence means nothing while
+// datagrams wait in the socket.
 func (s *Socket) CatchUp() {
 	_ = s.raw.Control(func(fd uintptr) { s.read(int(fd)) }) // fails only for a closed socket
 }
@@ -116,7 +119,7 @@ func (s *Socket) read(fd int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, queue := range []int{0, unix.MSG_ERRQUEUE} {
-		for failed := 0; failed < errorsMost; {
+		for failed := 0; failed < maxSkippedErrors; {
 			size, oobSize, _, from, err := unix.Recvmsg(fd, s.data, s.oob, queue|unix.MSG_DONTWAIT)
 			if errors.Is(err, unix.EAGAIN) {
 				break
@@ -166,16 +169,24 @@ func refusedBy(data []byte, host netip.Addr) bool {
 		address4 = 16 + 4 // struct sockaddr_in
 		address6 = 16 + 8 // struct sockaddr_in6
 	)
-	at := map[byte]int{unix.SO_EE_ORIGIN_ICMP: address4, unix.SO_EE_ORIGIN_ICMP6: address6}
-	sender := host.AsSlice()
-	return len(data) > origin && binary.NativeEndian.Uint32(data) == uint32(unix.ECONNREFUSED) &&
-		at[data[origin]] > 0 && len(data) >= at[data[origin]]+len(sender) &&
-		bytes.HasPrefix(data[at[data[origin]]:], sender)
+	if len(data) <= origin || binary.NativeEndian.Uint32(data) != uint32(unix.ECONNREFUSED) {
+		return false
+	}
+	var at int
+	switch data[origin] {
+	case unix.SO_EE_ORIGIN_ICMP:
+		at = address4
+	case unix.SO_EE_ORIGIN_ICMP6:
+		at = address6
+	default:
+		return false
+	}
+	return len(data) >= at && bytes.HasPrefix(data[at:], host.AsSlice())
 }
 
 // Send sends a datagram.
 func (s *Socket) Send(to netip.AddrPort, data []byte) (err error) {
-	for range errorsMost {
+	for range maxSkippedErrors {
 		_, err = s.conn.WriteToUDPAddrPort(data, to)
 		if err == nil {
 			return nil

@@ -1,0 +1,69 @@
+package bgp
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net/netip"
+)
+
+// logger returns a logger for gobgp. gobgp tells only its logger why an attempt to open a session
+// failed.
+func (s *sessions) logger() *slog.Logger { return slog.New(&logHandler{sessions: s}) }
+
+// logHandler reads the log of gobgp.
+type logHandler struct {
+	*sessions
+	router netip.Addr // invalid: the line is not about a router
+}
+
+// Enabled returns true, because gobgp logs failed attempts at the lowest level.
+func (*logHandler) Enabled(context.Context, slog.Level) bool { return true }
+
+// WithGroup returns the same listener, because gobgp uses no groups.
+func (l *logHandler) WithGroup(string) slog.Handler { return l }
+
+// WithAttrs returns a listener for the lines about a router.
+func (l *logHandler) WithAttrs(attributes []slog.Attr) slog.Handler {
+	for _, attribute := range attributes {
+		if router, err := netip.ParseAddr(attribute.Value.String()); err == nil {
+			return &logHandler{sessions: l.sessions, router: router}
+		}
+	}
+	return l
+}
+
+// Handle finds out why an attempt to open a session failed. A test fails if gobgp changes its log.
+func (l *logHandler) Handle(_ context.Context, record slog.Record) error {
+	attribute := func(key string) (found slog.Value) {
+		record.Attrs(func(a slog.Attr) bool {
+			if a.Key == key {
+				found = a.Value
+			}
+			return a.Key != key
+		})
+		return found
+	}
+	switch {
+	case record.Message == "sync finished" || record.Message == "Set state to UP":
+		l.notify() // the first routes are sent, or BFD is up
+	case !l.router.IsValid():
+		if record.Level >= slog.LevelWarn {
+			l.klog.Info("Message of the BGP library", "message", record.Message,
+				"error", cmp.Or(attribute("Error").String(), attribute("Err").String()))
+		}
+	case record.Message == "outgoing connection established":
+		l.recordConnected(l.router)
+	case record.Message == "failed to connect":
+		l.recordFailure(l.router, func(s *session) string { return s.explainConnectError(attribute("Error").String()) })
+	case record.Message == "outgoing connection IO error":
+		l.recordFailure(l.router, (*session).explainClose)
+	case record.Message == "sent notification":
+		code, sub := attribute("Code").Int64(), attribute("Subcode").Int64()
+		l.recordFailure(l.router, func(s *session) string { return s.explainSentNotification(uint8(code), uint8(sub)) })
+	case record.Message == "received notification":
+		code, sub := attribute("Code").Int64(), attribute("Subcode").Int64()
+		l.recordFailure(l.router, func(s *session) string { return s.explainReceivedNotification(uint8(code), uint8(sub)) })
+	}
+	return nil
+}

@@ -1,0 +1,66 @@
+package bgp
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/osrg/gobgp/v4/api"
+)
+
+// RestartTime is the restart time of graceful restart: how long a router keeps the routes of a node whose process
+// ended without a Cease NOTIFICATION. It is long enough for an upgrade of the program.
+const RestartTime = 30 * time.Second
+
+// endOfRIBTime limits how long a new process waits for the routes of its routers before it
+// announces its own (RFC 4724, section 4.1). During this time an OPEN message says that the node
+// still forwards packets. The first attempt to connect starts within a second.
+const endOfRIBTime = 5 * time.Second
+
+// Hurry shortens the restart time of graceful restart: after the process has ended, the routers keep the routes only
+// for the hold time, not for RestartTime. Call it last. Only the OPEN message of a session carries the restart time.
+// Therefore it ends the sessions as a restart does, and returns when new ones have repeated all routes.
+func (s *Speaker) Hurry(ctx context.Context) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	peers := s.sessions.gracefulRestartPeers()
+	if !slices.ContainsFunc(peers, func(p Peer) bool { return p.Hold < RestartTime }) {
+		return nil
+	}
+	routes := slices.Collect(maps.Values(s.routes))
+	if err := s.server.StopBgp(ctx, &api.StopBgpRequest{AllowGracefulRestart: true}); err != nil {
+		return fmt.Errorf("end the sessions: %w", err)
+	}
+	s.forgetServer()
+	s.shortRestartTime = true
+	for i := range peers {
+		peers[i].BFD = false // it would end with the process, perhaps before the session
+	}
+	for {
+		if err := s.set(s.node, peers, routes); err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(s.sessions.list(), func(s Session) bool { return s.Problem != "" || s.Pending }) {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("wait for new sessions: %w", ctx.Err())
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
+}
+
+// gracefulRestartPeers lists the routers that would keep the routes of this process by graceful restart.
+func (s *sessions) gracefulRestartPeers() (peers []Peer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, known := range s.all {
+		if known.Problem == "" && known.capabilities.gracefulRestart && !known.peer.NoRestart {
+			peers = append(peers, known.peer)
+		}
+	}
+	return peers
+}

@@ -1,0 +1,156 @@
+package bgp
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"github.com/osrg/gobgp/v4/api"
+)
+
+const (
+	// openTime is how long a router may be silent in a new connection until the session names this as
+	// its problem. After hangTime the node tries anew: gobgp alone would wait for four minutes.
+	openTime = 3 * time.Second
+	hangTime = 15 * time.Second
+)
+
+// routeCounts counts routes by family.
+type routeCounts struct{ ipv4, ipv6 int }
+
+func (t *routeCounts) add(is4 bool, routes int) {
+	if is4 {
+		t.ipv4 += routes
+	} else {
+		t.ipv6 += routes
+	}
+}
+
+func (t *routeCounts) of(is4 bool) int {
+	if is4 {
+		return t.ipv4
+	}
+	return t.ipv6
+}
+
+// sessionStats are the counters and the BFD state that gobgp has for a session.
+type sessionStats struct {
+	wanted, sent routeCounts
+	export       export
+	bfdUp        bool
+	bfdTaken     bool
+}
+
+// pollSessions polls what gobgp has no event for: sent routes, BFD, and routers that send no OPEN message.
+func (s *Speaker) pollSessions(now time.Time) error {
+	ctx := context.Background()
+	all := map[string]*sessionStats{}
+	for router := range s.peers {
+		all[router.String()] = &sessionStats{
+			wanted: s.wanted[router], export: s.exports[router], bfdTaken: s.bfd.taken,
+		}
+	}
+	if err := s.server.ListPeer(ctx, &api.ListPeerRequest{EnableAdvertised: true}, func(peer *api.Peer) {
+		for _, family := range peer.GetAfiSafis() {
+			if f, state := all[peer.GetState().GetNeighborAddress()], family.GetState(); f != nil {
+				f.sent.add(state.GetFamily().GetAfi() == api.Family_AFI_IP, int(state.GetAdvertised()))
+			}
+		}
+	}); err != nil {
+		return fmt.Errorf("count the routes that were sent: %w", err)
+	}
+	s.server.ListBfdPeer(ctx, func(router string, state *api.BfdPeerState) {
+		if f := all[router]; f != nil {
+			f.bfdUp = state.GetSessionState() == api.BfdSessionState_BFD_SESSION_STATE_UP
+		}
+	})
+	s.sessions.mu.Lock()
+	defer s.sessions.mu.Unlock()
+	for router, known := range s.sessions.all {
+		if f := all[router.String()]; f != nil {
+			known.applyStats(f, now)
+		}
+	}
+	return nil
+}
+
+func (s *session) applyStats(f *sessionStats, now time.Time) {
+	s.Sent = f.sent.ipv4 + f.sent.ipv6
+	s.Wanted = f.wanted.ipv4 + f.wanted.ipv6
+	s.Pending = false
+	s.BFDUp = false
+	s.BFDProblem = ""
+	if s.Problem != "" {
+		s.Local = s.peer.local()
+		if s.silentFor(now) > openTime {
+			s.Problem = s.explainSilence()
+		}
+		return
+	}
+	extended := f.export.hop4.IsUnspecified() && s.Router.Is6()
+	carries := func(is4 bool) bool {
+		hop := f.export.hop(is4)
+		if is4 && extended {
+			return s.capabilities.ipv4 && s.capabilities.extendedNextHop
+		}
+		return hop.IsValid() && (is4 && s.capabilities.ipv4 || !is4 && s.capabilities.ipv6)
+	}
+	s.NoIPv4 = !carries(true)
+	s.NoIPv6 = !carries(false)
+	s.NoHop = s.NoIPv4 && s.capabilities.ipv4 || s.NoIPv6 && s.capabilities.ipv6
+	s.NoExtendedHop = extended && s.capabilities.ipv4 && !s.capabilities.extendedNextHop
+	for _, is4 := range families {
+		s.Pending = s.Pending || carries(is4) && f.sent.of(is4) < f.wanted.of(is4)
+	}
+	switch {
+	case !s.peer.BFD:
+	case f.bfdTaken:
+		s.BFDProblem = bfdTaken
+		s.bfdSince = now
+	case f.bfdUp:
+		s.BFDUp = true
+		s.bfdSince = now
+	case now.Sub(s.Since) > bfdStart && now.Sub(s.bfdSince) > bfdStart:
+		s.BFDProblem = bfdSilent
+	}
+}
+
+// silentFor returns for how long the router has not answered the OPEN message of a connection.
+func (s *session) silentFor(now time.Time) time.Duration {
+	if s.connectedAt.IsZero() {
+		return 0
+	}
+	return now.Sub(s.connectedAt)
+}
+
+// explainSilence explains a connection in which no message of the router arrives. The kernel of a router answers
+// the first packet with the usual TTL, and its BGP program then lowers the TTL to 1.
+func (s *session) explainSilence() string {
+	const text = "the router takes the connection and sends nothing: "
+	if s.peer.Near {
+		return text + "look whether its BGP program works"
+	}
+	return text + "it is not on a link of the node, so allow more hops there (FRR: ebgp-multihop)"
+}
+
+// hangs reports whether an attempt to open a session should be given up. It does so once for an attempt.
+func (s *sessions) hangs(router netip.Addr, now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	known := s.all[router]
+	if known == nil || known.silentFor(now) < hangTime {
+		return false
+	}
+	known.connectedAt = time.Time{}
+	return true
+}
+
+// recordConnected records that the node has sent its OPEN message in a new connection.
+func (s *sessions) recordConnected(router netip.Addr) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if known := s.all[router]; known != nil && known.Problem != "" {
+		known.connectedAt = time.Now()
+	}
+}

@@ -1,0 +1,223 @@
+package layer2
+
+import (
+	"bytes"
+	"encoding/binary"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mdlayher/arp"
+	"github.com/mdlayher/ndp"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// macAddr is an Ethernet address that can be compared and used as a map key.
+type macAddr [6]byte
+
+func (m macAddr) String() string { return net.HardwareAddr(m[:]).String() }
+
+// claimKey identifies an address claim, the ARP or NDP packet of another host, regardless of its time.
+type claimKey struct {
+	binding model.Binding
+	mac     macAddr
+	probing bool
+}
+
+func (key claimKey) claim(at time.Time) model.AddressClaim {
+	return model.AddressClaim{
+		Addr: key.binding.Addr, Interface: key.binding.Interface, MAC: key.mac.String(),
+		Probing: key.probing,
+		At:      at,
+	}
+}
+
+// maxPending bounds the address claims that wait for the goroutine of Run. A host that sends packets with made-up
+// addresses must not use up memory.
+const maxPending = 1 << 16
+
+// monitor collects address claims of watched addresses. All listening goroutines share it.
+type monitor struct {
+	wakeUp func()
+
+	mu      sync.RWMutex
+	watched map[model.Binding]int // how many callers watch the binding
+	pending map[claimKey]time.Time
+}
+
+func newMonitor(wakeUp func()) *monitor {
+	return &monitor{
+		wakeUp: wakeUp, watched: map[model.Binding]int{}, pending: map[claimKey]time.Time{},
+	}
+}
+
+func (m *monitor) watch(bindings []model.Binding) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, b := range bindings {
+		m.watched[b]++
+	}
+}
+
+func (m *monitor) unwatch(bindings []model.Binding) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, b := range bindings {
+		m.watched[b]--
+		if m.watched[b] <= 0 {
+			delete(m.watched, b)
+		}
+	}
+}
+
+// receive handles a frame that arrived on an interface. On a busy LAN most frames concern
+// unwatched addresses and cost only a map lookup.
+func (m *monitor) receive(name string, frame []byte) {
+	addr, ok := subjectAddr(frame)
+	if !ok {
+		return
+	}
+	b := model.Binding{Addr: addr, Interface: name}
+	m.mu.RLock()
+	watched := m.watched[b] > 0
+	m.mu.RUnlock()
+	if !watched {
+		return
+	}
+	mac, probing := senderOf(frame)
+	m.queueClaim(claimKey{binding: b, mac: mac, probing: probing})
+}
+
+// queueClaim queues a claim of a watched address for the goroutine of Run.
+func (m *monitor) queueClaim(key claimKey) {
+	m.mu.Lock()
+	if m.watched[key.binding] > 0 && len(m.pending) < maxPending {
+		m.pending[key] = time.Now()
+	}
+	m.mu.Unlock()
+	m.wakeUp()
+}
+
+// takePending returns the address claims since the last call.
+func (m *monitor) takePending() map[claimKey]time.Time {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.pending) == 0 {
+		return nil
+	}
+	pending := m.pending
+	m.pending = map[claimKey]time.Time{}
+	return pending
+}
+
+// subjectAddr returns the address that a frame is about: the address of the sender or, for a
+// probe, the address that the sender asks for. The frame has passed a filter.
+func subjectAddr(frame []byte) (netip.Addr, bool) {
+	switch {
+	case isARP(frame) && len(frame) >= arpLen:
+		addr := netip.AddrFrom4([4]byte(frame[atARPSender:]))
+		if addr.IsUnspecified() &&
+			binary.BigEndian.Uint16(frame[atARPOp:]) == uint16(arp.OperationRequest) {
+			addr = netip.AddrFrom4([4]byte(frame[atARPTarget:]))
+		}
+		return addr, true
+	case !isARP(frame) && len(frame) >= ndpLen:
+		return netip.AddrFrom16([16]byte(frame[atTarget:])), true
+	default:
+		return netip.Addr{}, false
+	}
+}
+
+func isARP(frame []byte) bool {
+	return len(frame) >= headerLen &&
+		binary.BigEndian.Uint16(frame[2*len(broadcast):]) == unix.ETH_P_ARP
+}
+
+// senderOf returns the MAC address that neighbours would learn from a frame, and whether the
+// sender only probes for the address.
+func senderOf(frame []byte) (mac macAddr, probing bool) {
+	if isARP(frame) {
+		return macAddr(frame[atARPSenderHW:]),
+			bytes.Equal(frame[atARPSender:atARPSender+4], make([]byte, 4))
+	}
+	mac = macAddr(frame[len(broadcast):])
+	if frame[atICMP] == solicitationType {
+		return mac, true
+	}
+	message, err := ndp.ParseMessage(frame[atICMP:])
+	na, ok := message.(*ndp.NeighborAdvertisement)
+	if err != nil || !ok {
+		return mac, false
+	}
+	for _, option := range na.Options {
+		if lla, ok := option.(*ndp.LinkLayerAddress); ok && lla.Direction == ndp.Target &&
+			len(lla.Addr) == len(mac) {
+			mac = macAddr(lla.Addr)
+		}
+	}
+	return mac, false
+}
+
+// claimReportInterval is the minimum time between two calls of Config.Seen for the same host and
+// address.
+const claimReportInterval = time.Second
+
+// processClaims reports new address claims to Config.Seen, and ends the probe sessions whose time is over.
+func (a *Announcer) processClaims() {
+	now := time.Now()
+	a.catchUp(now)
+	maps.DeleteFunc(a.reported, func(_ claimKey, at time.Time) bool {
+		return now.Sub(at) >= claimReportInterval
+	})
+	pending := a.monitor.takePending()
+	a.dispatchClaims(pending)
+	for key, at := range pending {
+		if _, reported := a.reported[key]; !reported {
+			a.reported[key] = now
+			a.seen(key.claim(at))
+		}
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.finishSessions(now)
+}
+
+// catchUp makes sure that the address claims include all answers to a probe that ends now.
+func (a *Announcer) catchUp(now time.Time) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if slices.ContainsFunc(a.sessions, func(s *probeSession) bool { return s.isOver(now) }) {
+		a.link.catchUp()
+	}
+}
+
+// dispatchClaims removes this host's own packets from the address claims, hands the rest to the probe sessions, and
+// answers probes for announced addresses.
+func (a *Announcer) dispatchClaims(pending map[claimKey]time.Time) {
+	if len(pending) == 0 {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	maps.DeleteFunc(pending, func(key claimKey, _ time.Time) bool {
+		return a.link.isOwnMAC(key.mac)
+	})
+	for key, at := range pending {
+		for _, s := range a.sessions {
+			s.receive(key, at)
+		}
+		if key.probing && key.binding.Addr.Is4() && a.schedule.entries[key.binding] != nil {
+			// The kernel answers ARP probes for its own addresses, but not for addresses that it
+			// answers by proxy ARP, as an isolated datapath does (net/ipv4/arp.c, arp_process).
+			// For IPv6 the kernel answers both (net/ipv6/ndisc.c). A second answer does no harm.
+			// An answer that cannot be sent is not retried, because the prober sends several
+			// probes.
+			_ = a.link.answerProbe(key.binding, key.mac, a.allowed)
+		}
+	}
+}

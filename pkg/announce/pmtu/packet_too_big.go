@@ -1,0 +1,155 @@
+// Package pmtu keeps path MTU discovery working behind ECMP. It forwards the ICMP errors "fragmentation needed" and
+// "packet too big" to the other nodes that announce a VIP by BGP.
+//
+// A router picks a node for an error by the error's own addresses (RFC 7690), so mostly a node that does not know the
+// connection. If IPVS here does not take an error, the error goes to all other nodes of the VIP. Their kernels give it
+// the VIP as destination again (pkg/datapath/nftables/rules/routed.nft), and the one with the connection hands it to
+// the backend.
+package pmtu
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/net/ipv4"
+	"golang.org/x/net/ipv6"
+	"golang.org/x/time/rate"
+	"k8s.io/klog/v2"
+)
+
+const (
+	// packetsPerSecond limits what a node sends, for each family. Anybody can forge errors.
+	packetsPerSecond = 1000
+	// repeatAfter is the time for which further errors of a connection are left out. A sender gets one for
+	// each packet in flight.
+	repeatAfter = 200 * time.Millisecond
+)
+
+// Nodes tells where errors go. Any goroutine may call the methods.
+type Nodes interface {
+	// Announcers returns an address of each other node that announces a VIP by BGP, in the VIP's family.
+	Announcers(vip netip.Addr) []netip.Addr
+	// IsNode reports whether an address belongs to a node.
+	IsNode(addr netip.Addr) bool
+}
+
+// Forwarder is the PMTU forwarder. The zero value is not ready: see New.
+type Forwarder struct {
+	nodes  atomic.Pointer[Nodes]
+	needed chan struct{}
+	need   func()
+}
+
+// New returns a Forwarder that opens no socket before Set.
+func New() *Forwarder {
+	f := &Forwarder{needed: make(chan struct{})}
+	f.need = sync.OnceFunc(func() { close(f.needed) })
+	return f
+}
+
+// Set passes the nodes. Call it while this node has VIPs by BGP.
+func (f *Forwarder) Set(nodes Nodes) {
+	f.nodes.Store(&nodes)
+	f.need()
+}
+
+// Run works until the context ends.
+func (f *Forwarder) Run(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+		return
+	case <-f.needed:
+	}
+	var families sync.WaitGroup
+	for _, network := range []string{"ip4:1", "ip6:58"} {
+		conn, err := listen(ctx, network)
+		if err != nil { // a node may lack IPv6
+			klog.FromContext(ctx).Info("Cannot pass ICMP errors on to other nodes", "network", network,
+				"problem", err.Error())
+			continue
+		}
+		context.AfterFunc(ctx, func() { _ = conn.Close() })
+		families.Go(func() { f.serve(conn) })
+	}
+	families.Wait()
+}
+
+func listen(ctx context.Context, network string) (net.PacketConn, error) {
+	conn, err := new(net.ListenConfig).ListenPacket(ctx, network, "")
+	if err != nil {
+		return nil, err
+	}
+	if network == "ip4:1" {
+		var filter ipv4.ICMPFilter
+		filter.SetAll(true)
+		filter.Accept(ipv4.ICMPTypeDestinationUnreachable)
+		err = ipv4.NewPacketConn(conn).SetICMPFilter(&filter)
+	} else {
+		var filter ipv6.ICMPFilter
+		filter.SetAll(true)
+		filter.Accept(ipv6.ICMPTypePacketTooBig)
+		err = ipv6.NewPacketConn(conn).SetICMPFilter(&filter)
+	}
+	if err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	return conn, nil
+}
+
+// serve forwards the errors that arrive at a socket, until the socket is closed.
+func (f *Forwarder) serve(conn net.PacketConn) {
+	limiter := rate.NewLimiter(packetsPerSecond, 5*packetsPerSecond)
+	buffer := make([]byte, 1500)
+	recent, since := map[connection]bool{}, time.Now()
+	for {
+		size, source, err := conn.ReadFrom(buffer)
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if time.Since(since) > repeatAfter {
+			recent, since = map[connection]bool{}, time.Now()
+		}
+		from, isIP := source.(*net.IPAddr)
+		c, ok := connectionOf(buffer[:size])
+		if err != nil || !isIP || !ok || recent[c] || limiter.Tokens() < 1 {
+			continue
+		}
+		nodes := *f.nodes.Load()
+		if sender, _ := netip.AddrFromSlice(from.IP); nodes.IsNode(sender.Unmap()) {
+			continue // another node has forwarded it
+		}
+		if others := nodes.Announcers(c.vip); len(others) > 0 && limiter.AllowN(time.Now(), len(others)) {
+			recent[c] = true
+			for _, node := range others {
+				_, _ = conn.WriteTo(buffer[:size], &net.IPAddr{IP: node.AsSlice()}) // if it is lost, the backend causes another
+			}
+		}
+	}
+}
+
+// connection names the connection of a packet that was too big.
+type connection struct {
+	vip, client netip.Addr
+	ports       [4]byte
+}
+
+// connectionOf reads the packet in an error (RFC 1191, RFC 4443).
+func connectionOf(message []byte) (c connection, ok bool) {
+	const header, fragmentationNeeded = 8, 4
+	switch {
+	case len(message) >= header+ipv4.HeaderLen+4 && message[header]>>4 == 4 &&
+		message[0] == byte(ipv4.ICMPTypeDestinationUnreachable) && message[1] == fragmentationNeeded:
+		p := message[header:]
+		return connection{netip.AddrFrom4([4]byte(p[12:])), netip.AddrFrom4([4]byte(p[16:])), [4]byte(p[20:])}, true
+	case len(message) >= header+ipv6.HeaderLen+4 && message[header]>>4 == 6 &&
+		message[0] == byte(ipv6.ICMPTypePacketTooBig):
+		p := message[header:]
+		return connection{netip.AddrFrom16([16]byte(p[8:])), netip.AddrFrom16([16]byte(p[24:])), [4]byte(p[40:])}, true
+	}
+	return connection{}, false
+}

@@ -1,0 +1,123 @@
+package election
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+)
+
+// This file has the methods by which a speaker uses its Elector.
+
+// Status returns the outcome of the election as of now.
+func (e *Elector) Status() (status Status) {
+	liveness := e.peerLiveness()
+	e.update(func(now Instant) {
+		e.state.SetLiveness(liveness)
+		status = e.state.Status(now)
+		status.Unread = !e.leasesSynced && !status.Resting
+	})
+	return status
+}
+
+// Holders calls State.Holders.
+func (e *Elector) Holders(vip string) (nodes []string) {
+	e.update(func(Instant) { nodes = e.state.Holders(vip) })
+	return nodes
+}
+
+// RightUntil returns when the permit to announce VIPs ends, unless Run prolongs the permit.
+func (e *Elector) RightUntil() Instant {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.state.status.RightUntil
+}
+
+// Busy reports whether the node takes VIPs over now. Other requests should wait.
+func (e *Elector) Busy() (busy bool) {
+	e.update(func(now Instant) { busy = e.state.takingOver(now) })
+	return busy
+}
+
+// SetVIPs calls State.SetVIPs.
+func (e *Elector) SetVIPs(vips []VIP, from Status) {
+	e.update(func(now Instant) { e.state.SetVIPs(now, vips, from) })
+}
+
+// SetInfo calls State.SetInfo.
+func (e *Elector) SetInfo(info Info) { e.update(func(Instant) { e.state.SetInfo(info) }) }
+
+// SetRoster calls State.SetRoster.
+func (e *Elector) SetRoster(leads bool, wanted *Roster, from Status) {
+	e.update(func(Instant) { e.state.SetRoster(leads, wanted, from) })
+}
+
+// SetBound calls State.SetBound.
+func (e *Elector) SetBound(bound map[string]bool) {
+	e.update(func(Instant) { e.state.SetBound(bound) })
+}
+
+// HeardAnnouncement calls State.HeardAnnouncement.
+func (e *Elector) HeardAnnouncement(vip, mac string) {
+	e.update(func(now Instant) { e.state.HeardAnnouncement(now, vip, mac) })
+}
+
+// HandOverAll calls State.HandOverAll. The handover is complete when Status holds no VIP.
+func (e *Elector) HandOverAll() { e.update(func(Instant) { e.state.HandOverAll() }) }
+
+// News calls State.News.
+func (e *Elector) News(peer string) (message LivenessMessage) {
+	e.update(func(now Instant) { message = e.state.News(now, peer) })
+	return message
+}
+
+// CheckAPI calls State.CheckAPI.
+func (e *Elector) CheckAPI() { e.update(func(Instant) { e.state.CheckAPI() }) }
+
+// Decide makes the speaker decide soon, because a peer fell silent or its liveness message changed.
+func (e *Elector) Decide() { e.update(func(Instant) { e.state.signals.Decide = true }) }
+
+// AnnounceRestart tells the peers to wait for the next process of the node, for as long as
+// Timing.RestartGrace. The result is the end of this time by the node's own clock. Call it after
+// Run has returned, instead of Resign.
+func (e *Elector) AnnounceRestart(ctx context.Context) (Instant, error) {
+	started := e.config.Clock()
+	var request *Request
+	var err error
+	e.update(func(Instant) { request, err = e.state.announceRestart() })
+	if err != nil {
+		return 0, err
+	}
+	if err := e.sendWithFollowUps(ctx, request); err != nil {
+		return 0, fmt.Errorf("tell the others that this speaker restarts: %w", err)
+	}
+	return started.Add(e.config.Timing.RestartGrace), nil
+}
+
+// Resign deletes the speaker's holder Leases and heartbeat, so that other speakers need not wait.
+// Call it after Run has returned and the datapath has released everything.
+func (e *Elector) Resign(ctx context.Context) error {
+	var deletions []*Request
+	e.update(func(now Instant) { deletions = e.state.releaseAll(now) })
+	failed := make([]error, len(deletions)+1)
+	var work sync.WaitGroup
+	slots := make(chan struct{}, maxWrites)
+	for i, request := range deletions {
+		work.Go(func() {
+			slots <- struct{}{}
+			defer func() { <-slots }()
+			if err := e.sendWithFollowUps(ctx, request); err != nil {
+				failed[i] = fmt.Errorf("delete holder Lease %s: %w", request.Lease.Name, err)
+			}
+		})
+	}
+	work.Wait()
+	var heartbeat *Request
+	e.update(func(Instant) { heartbeat = e.state.endHeartbeat() })
+	if heartbeat != nil {
+		if err := e.sendWithFollowUps(ctx, heartbeat); err != nil {
+			failed[len(deletions)] = fmt.Errorf("end heartbeat of node %s: %w", e.config.Node, err)
+		}
+	}
+	return errors.Join(failed...)
+}

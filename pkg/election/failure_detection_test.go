@@ -1,0 +1,183 @@
+package election
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+)
+
+// What a speaker knows at instant 100 s: the peer answers; the peer has been silent for a second, and its node refuses
+// probes; nobody answers for the VIPs of the peer.
+var (
+	answering = PeerLiveness{HeardAt: 99*second + 9*second/10}
+	quiet     = PeerLiveness{HeardAt: 99*second - second/10, UnansweredAt: 99 * second}
+	ended     = PeerLiveness{HeardAt: quiet.HeardAt, UnansweredAt: quiet.UnansweredAt, Refused: true}
+	gone      = map[string]Search{"b": {StartedAt: 99*second + second/5, FreeFrom: 99*second + second/5, FreeAt: 99*second + second/3}}
+)
+
+func TestDecideByPeerLiveness(t *testing.T) {
+	checkDecisions(t, decisions{
+		"a speaker that restarts is not revoked within its grace": {
+			change: func(v *View) { v.Peers["b"] = stale(restarts(v.Peers["b"]), 80*second) },
+			want:   outcome{Hold: "[10.0.0.1]"},
+		},
+		"a speaker that restarts is not revoked while a host answers for its VIPs": {
+			change: func(v *View) {
+				v.Peers["b"] = restarts(v.Peers["b"])
+				v.Liveness = map[string]PeerLiveness{"b": ended, "c": answering}
+			},
+			want: outcome{Hold: "[10.0.0.1]"},
+		},
+		"a speaker that restarts is revoked if its machine is gone": {
+			change: func(v *View) {
+				v.Peers["b"] = restarts(v.Peers["b"])
+				v.Liveness, v.Searches = map[string]PeerLiveness{"b": quiet, "c": answering}, gone
+			},
+			want: outcome{Hold: "[10.0.0.1]", Revoke: "[b 20]"},
+		},
+		"a peer whose process ended is revoked at once": {
+			change: func(v *View) { v.Liveness = map[string]PeerLiveness{"b": ended, "c": {}} },
+			want:   outcome{Hold: "[10.0.0.1]", Revoke: "[b 20]"},
+		},
+		"a peer that refuses questions and never answered one is not revoked": {
+			change: func(v *View) {
+				v.Liveness, v.Searches = map[string]PeerLiveness{"b": {UnansweredAt: 50 * second, Refused: true}, "c": answering}, gone
+			},
+			want: outcome{Hold: "[10.0.0.1]"},
+		},
+		"a silent peer is revoked at once if nobody answers for its VIPs": {
+			change: func(v *View) { v.Liveness, v.Searches = map[string]PeerLiveness{"b": quiet, "c": answering}, gone },
+			want:   outcome{Hold: "[10.0.0.1]", Revoke: "[b 20]"},
+		},
+		"a silent peer is not revoked while a host answers for its VIPs": {
+			change: func(v *View) { v.Liveness = map[string]PeerLiveness{"b": quiet, "c": answering} },
+			want:   outcome{Hold: "[10.0.0.1]"},
+		},
+		"one search is enough for a slow peer whose heartbeat is late": {
+			change: func(v *View) {
+				slow := quiet
+				slow.Slowest, v.Peers["b"] = 3*time.Second, stale(v.Peers["b"], 97*second)
+				v.Liveness, v.Searches = map[string]PeerLiveness{"b": slow, "c": answering}, gone
+			},
+			want: outcome{Hold: "[10.0.0.1]", Revoke: "[b 20]"},
+		},
+		"an answer for the VIPs of a peer may take as long as the last answers of the peer": {
+			change: func(v *View) {
+				slow := quiet
+				slow.Slowest = 100 * time.Millisecond
+				v.Liveness, v.Searches = map[string]PeerLiveness{"b": slow, "c": answering}, gone
+			},
+			want: outcome{Hold: "[10.0.0.1]"},
+		},
+		"a speaker whose only peer is silent does not revoke the peer while its heartbeat is fresh": {
+			change: func(v *View) { v.Liveness, v.Searches = map[string]PeerLiveness{"b": quiet}, gone },
+			want:   outcome{Hold: "[10.0.0.1]"},
+		},
+		"a speaker whose only peer is silent revokes the peer when its heartbeat is late": {
+			change: func(v *View) {
+				v.Liveness, v.Searches = map[string]PeerLiveness{"b": quiet}, gone
+				v.Peers["b"] = stale(v.Peers["b"], 98*second)
+			},
+			want: outcome{Hold: "[10.0.0.1]", Revoke: "[b 20]"},
+		},
+		"a speaker revokes nobody before another peer has answered again": {
+			change: func(v *View) {
+				v.Liveness, v.Searches = map[string]PeerLiveness{"b": quiet, "c": {HeardAt: quiet.HeardAt}}, gone
+			},
+			want: outcome{Hold: "[10.0.0.1]"},
+		},
+		"a speaker whose link was back for a moment revokes nobody": {
+			change: func(v *View) {
+				v.CutOffAt = 99*second + second/6
+				v.Liveness, v.Searches = map[string]PeerLiveness{"b": quiet, "c": {HeardAt: v.CutOffAt}}, gone
+			},
+			want: outcome{Hold: "[10.0.0.1]"},
+		},
+		"a speaker whose peers are all silent revokes nobody": {
+			change: func(v *View) {
+				v.Liveness, v.Searches = map[string]PeerLiveness{"b": quiet, "c": quiet}, gone
+				v.Peers["b"] = stale(v.Peers["b"], 98*second)
+			},
+			want: outcome{Hold: "[10.0.0.1]"},
+		},
+		"a silent peer is not revoked if no other node may hold its VIPs": {
+			change: func(v *View) {
+				v.VIPs[1].Candidates = []string{"b"}
+				v.Liveness, v.Searches = map[string]PeerLiveness{"b": quiet, "c": answering}, gone
+			},
+			want: outcome{Hold: "[10.0.0.1]"},
+		},
+		"a silent peer is not revoked if no reachable node may hold its VIPs": {
+			change: func(v *View) {
+				v.VIPs[1].Candidates = []string{"b", "c"}
+				for _, node := range []string{"d", "e"} {
+					v.Peers[node] = Peer{Identity: Identity{node, "1"}, Version: "40", VersionSeen: 99 * second, EpochSeen: 10 * second}
+				}
+				v.Liveness, v.Searches = map[string]PeerLiveness{"b": quiet, "c": quiet, "d": answering, "e": answering}, gone
+			},
+			want: outcome{Hold: "[10.0.0.1]"},
+		},
+		"a silent peer is revoked after TTake even if no other node may hold its VIPs": {
+			change: func(v *View) {
+				v.VIPs[1].Candidates = []string{"b"}
+				v.Peers["b"] = stale(v.Peers["b"], 95*second)
+				v.Liveness = map[string]PeerLiveness{"b": quiet, "c": answering}
+			},
+			want: outcome{Hold: "[10.0.0.1]", Revoke: "[b 20]"},
+		},
+		"the silence of a peer does not count for an epoch that began later": {
+			change: func(v *View) {
+				peer := v.Peers["b"]
+				peer.EpochSeen = 99*second + second/2
+				v.Peers["b"] = peer
+				v.Liveness = map[string]PeerLiveness{"b": ended, "c": answering}
+			},
+			want: outcome{Hold: "[10.0.0.1]"},
+		},
+	})
+}
+
+// TestHolderIsWatchedByItsHighestRankedPeers expects that a holder is watched only by the first
+// speakers to revoke the holder.
+func TestHolderIsWatchedByItsHighestRankedPeers(t *testing.T) {
+	nodes := []string{"a", "b", "c", "d", "e", "f"}
+	watched := map[string][]string{}
+	for _, self := range nodes {
+		view := scene()
+		view.Self = Identity{self, "1"}
+		view.Peers = map[string]Peer{}
+		for _, node := range nodes {
+			if node != self {
+				view.Peers[node] = Peer{Identity: Identity{node, "1"}, Version: "1", VersionSeen: 99 * second}
+			}
+		}
+		view.Peers["e"] = restarts(view.Peers["e"])
+		delete(view.Peers, self)
+		view.Leases, view.VIPs = map[string]HolderLease{}, []VIP{{Name: "10.0.0.1", Candidates: []string{"f"}}}
+		for i, owner := range []string{"a", "b", "e"} {
+			view.Leases[fmt.Sprint("10.0.0.", i)] = HolderLease{Holder: Identity{owner, "1"}, Version: "1", Seen: 90 * second}
+		}
+		for _, node := range Decide(100*second, DefaultTiming(), view).WatchPeers {
+			watched[node] = append(watched[node], self)
+		}
+	}
+	for _, owner := range []string{"a", "b", "e"} {
+		able := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return node == owner || node == "e" })
+		want := rankedNodes(owner, able)[:watchersPerHolder]
+		if owner == "b" { // f may hold its VIP
+			want = append([]string{"f"}, rankedNodes(owner, []string{"a", "c", "d"})...)[:watchersPerHolder]
+		}
+		// A restarting speaker does not know yet that its peers expect no watch.
+		got := slices.DeleteFunc(watched[owner], func(node string) bool { return node == "e" })
+		slices.Sort(want)
+		if !slices.Equal(got, want) {
+			t.Errorf("holder %s is watched by %v, want %v", owner, got, want)
+		}
+	}
+	for _, node := range []string{"c", "d", "f"} {
+		if watched[node] != nil {
+			t.Errorf("%s is idle, but is watched by %v", node, watched[node])
+		}
+	}
+}

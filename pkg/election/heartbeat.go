@@ -1,0 +1,277 @@
+package election
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// ownHeartbeat returns the last known version of the speaker's heartbeat Lease, or nil.
+func (s *State) ownHeartbeat() *coordinationv1.Lease {
+	return s.leases[HeartbeatName(s.view.Self.Node)]
+}
+
+// renew writes the speaker's heartbeat. The permit from the renewal counts from started, a time before the request is
+// sent. If there are VIPs to hand over at once, the write also ends the epoch and names the successors of the VIPs.
+// The speaker keeps its other VIPs under its next epoch.
+func (s *State) renew(started Instant, handOver []Move) *Request {
+	if own := s.ownHeartbeat(); own != nil {
+		return s.writeHeartbeat(started, own, handOver)
+	}
+	found := func(_ Instant, last *coordinationv1.Lease, err error) (*Request, error) {
+		if err != nil {
+			return nil, fmt.Errorf("read heartbeat: %w", err)
+		}
+		return s.writeHeartbeat(started, last, nil), nil
+	}
+	return getLease(HeartbeatName(s.view.Self.Node), found)
+}
+
+// writeHeartbeat returns the request that writes a renewal. The request changes the last version
+// of the heartbeat, which may be nil.
+func (s *State) writeHeartbeat(
+	started Instant, last *coordinationv1.Lease, handOver []Move,
+) *Request {
+	self := s.view.Self
+	info := s.nextHeartbeatInfo(last)
+	lifetime := s.timing.IdleExpiry
+	succession := s.succeedSelf(started, handOver)
+	if len(succession.Successors) > 0 {
+		self = s.nextSelf
+	}
+	if !s.view.Registered {
+		self.Epoch = continuedEpoch(self.Node, last)
+	}
+	if s.view.Stopping {
+		info = Info{} // The node is no candidate any more.
+	}
+	_, holds := newestLeases(s.view.Leases)[self.Node]
+	if holds {
+		lifetime = s.timing.TTake
+	}
+	lease := copyOrNewLease(last)
+	successions := s.successionsToKeep(last)
+	if len(succession.Successors) > 0 {
+		successions[parseIdentity(lease.Spec.HolderIdentity)] = succession
+		clearHolder(lease, self.Node, succession.Reason)
+	}
+	fillHeartbeat(lease, self, info, lifetime, metav1.NewMicroTime(s.wallClock()))
+	writeSuccessions(lease, successions)
+	answered := func(now Instant, written *coordinationv1.Lease, err error) (*Request, error) {
+		if errors.Is(err, ErrConflict) {
+			return getLease(lease.Name, s.renewalConflicted), nil
+		}
+		if err != nil {
+			return nil, fmt.Errorf("renew heartbeat: %w", err)
+		}
+		s.view.RenewedAsHolder = holds
+		return nil, s.renewed(now, started, self, written)
+	}
+	return &Request{Verb: Write, Lease: lease, answered: answered}
+}
+
+// currentInfo returns the info of the node, with the speaker's state towards the roster.
+func (s *State) currentInfo() Info {
+	info := s.info
+	info.FollowsRoster = s.rest.allowed
+	info.Spare = s.rest.spareSince > 0
+	info.Resting = s.rest.rests
+	return info
+}
+
+// nextHeartbeatInfo returns the info for the next heartbeat. For a family whose tunnels are not probed yet, it keeps
+// the tunnel endpoints and failures of the last heartbeat. last may be nil.
+func (s *State) nextHeartbeatInfo(last *coordinationv1.Lease) Info {
+	info := s.currentInfo()
+	if last == nil || !info.Unprobed4 && !info.Unprobed6 {
+		return info
+	}
+	before, _ := decodeInfo(last.Annotations[annotationSpeaker]) // a damaged heartbeat says nothing
+	unprobed := func(ipv6 bool) bool {
+		if ipv6 {
+			return info.Unprobed6
+		}
+		return info.Unprobed4
+	}
+	info.TunnelEndpoints = slices.Clone(info.TunnelEndpoints)
+	info.TunnelFailures = slices.Clone(info.TunnelFailures)
+	for _, end := range before.TunnelEndpoints {
+		if unprobed(end.Is6()) {
+			info.TunnelEndpoints = append(info.TunnelEndpoints, end)
+		}
+	}
+	for _, closure := range before.TunnelFailures {
+		if unprobed(closure.IPv6) {
+			info.TunnelFailures = append(info.TunnelFailures, closure)
+		}
+	}
+	slices.SortFunc(info.TunnelEndpoints, netip.Addr.Compare)
+	return info
+}
+
+// continuedEpoch returns the epoch of a starting speaker. The speaker continues the epoch of the
+// node's previous process unless the epoch was revoked, because the VIPs are still in the kernel
+// and the holder Leases are still valid.
+func continuedEpoch(node string, last *coordinationv1.Lease) string {
+	if last != nil {
+		previous := parseIdentity(last.Spec.HolderIdentity)
+		if previous.Node == node && previous.Epoch != "" {
+			return previous.Epoch
+		}
+	}
+	return newEpoch()
+}
+
+// renewed handles a successful renewal.
+func (s *State) renewed(now, started Instant, self Identity, written *coordinationv1.Lease) error {
+	if s.view.FailedAt > s.view.RenewedAt && started >= s.view.FailedAt {
+		s.view.ResumedAt = now
+	}
+	if !s.Knows(written) {
+		s.leases[written.Name] = written
+	}
+	own := s.ownHeartbeat()
+	if parseIdentity(own.Spec.HolderIdentity) != self {
+		return ErrConflict // A peer revoked the epoch, and the watch was faster than the answer.
+	}
+	// The successions of the node's earlier epochs count before the speaker acquires anything.
+	s.readSuccessions(now, self.Node, own)
+	s.view.Self = self
+	s.view.Registered = true
+	s.nextSelf = Identity{}
+	s.view.RenewedAt = started
+	s.view.RenewalTook = now.Sub(started)
+	clear(s.view.Conflicts)
+	return nil
+}
+
+// renewalConflicted handles the current heartbeat after a renewal met another version. Either an
+// earlier renewal was written although its answer was lost, or the epoch was revoked.
+func (s *State) renewalConflicted(
+	now Instant, found *coordinationv1.Lease, err error,
+) (*Request, error) {
+	if err != nil {
+		return nil, fmt.Errorf("read heartbeat after a conflict: %w", err)
+	}
+	if found == nil {
+		if own := s.ownHeartbeat(); own != nil {
+			s.forgetLease(own)
+		}
+		if s.view.Registered {
+			s.endEpoch(now)
+		}
+		return nil, ErrConflict
+	}
+	s.leases[found.Name] = found
+	s.readSuccessions(now, s.view.Self.Node, found)
+	s.observeOwn(now, found)
+	if !s.view.Registered {
+		return nil, ErrConflict
+	}
+	s.view.AttemptedAt = 0
+	s.nextSelf = Identity{}
+	return nil, nil
+}
+
+// announceRestart tells the peers to wait for the next process of the node for Timing.RestartGrace.
+func (s *State) announceRestart() (*Request, error) {
+	own, self := s.ownHeartbeat(), s.view.Self
+	if !s.view.Registered || own == nil {
+		return nil, errors.New("this speaker has no heartbeat")
+	}
+	write := func(last *coordinationv1.Lease) *Request {
+		lease := last.DeepCopy()
+		now := metav1.NewMicroTime(s.wallClock())
+		fillHeartbeat(lease, self, s.nextHeartbeatInfo(last), s.timing.RestartGrace, now)
+		markRestarting(lease, s.timing.RestartGrace)
+		return &Request{Verb: Write, Lease: lease, answered: noFollowUp}
+	}
+	request := write(own)
+	request.answered = func(_ Instant, _ *coordinationv1.Lease, err error) (*Request, error) {
+		if !errors.Is(err, ErrConflict) {
+			return nil, err
+		}
+		// The last renewal may have been written although the election ended before its answer
+		// came.
+		found := func(_ Instant, last *coordinationv1.Lease, err error) (*Request, error) {
+			if err != nil {
+				return nil, err
+			}
+			if last == nil || parseIdentity(last.Spec.HolderIdentity) != self {
+				return nil, ErrConflict
+			}
+			return write(last), nil
+		}
+		return getLease(own.Name, found), nil
+	}
+	return request, nil
+}
+
+// endHeartbeat returns the request that deletes the speaker's heartbeat, or nil if there is no
+// heartbeat. If peers hold VIPs by a succession in the heartbeat, the request only ends the epoch.
+func (s *State) endHeartbeat() *Request {
+	own := s.ownHeartbeat()
+	if own == nil {
+		return nil
+	}
+	s.view.Registered = false // The speaker ends its epoch itself, no peer revokes it.
+	successions := s.successionsToKeep(own)
+	if len(successions) == 0 {
+		return s.deleteLease(own)
+	}
+	lease := own.DeepCopy()
+	node := s.view.Self.Node
+	clearHolder(lease, node, fmt.Sprintf("the speaker of node %s ended", node))
+	writeSuccessions(lease, successions)
+	return &Request{Verb: Write, Lease: lease, answered: noFollowUp}
+}
+
+// noFollowUp handles a response that changes no state and needs no follow-up request.
+func noFollowUp(_ Instant, _ *coordinationv1.Lease, err error) (*Request, error) { return nil, err }
+
+// revoke ends the epoch of a dead peer if the heartbeat still has the last seen version.
+func (s *State) revoke(revocation Revocation) *Request {
+	seen := s.leases[HeartbeatName(revocation.Node)]
+	lease := seen.DeepCopy()
+	successions := s.successionsToKeep(seen)
+	clearHolder(lease, s.view.Self.Node, revocation.Reason)
+	if len(revocation.Successors) > 0 {
+		successions[revocation.Identity] = Succession{
+			Successors: revocation.Successors, Reason: revocation.Reason, WrittenAt: s.wallClock(),
+		}
+	}
+	if !successions.fits() {
+		delete(successions, revocation.Identity)
+	}
+	writeSuccessions(lease, successions)
+	answered := func(now Instant, written *coordinationv1.Lease, err error) (*Request, error) {
+		if errors.Is(err, ErrConflict) {
+			return getLease(lease.Name, s.revocationConflicted(revocation.Identity)), nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		s.logger.Info("Revoked the epoch of a peer, its VIPs go to successors",
+			"peer", revocation.Node, "epoch", revocation.Epoch, "reason", revocation.Reason,
+			"vips", len(revocation.Successors))
+		s.view.AnsweredAt = now
+		return &Request{Verb: Await, Lease: written, answered: noFollowUp}, nil
+	}
+	return &Request{Verb: Write, Lease: lease, answered: answered}
+}
+
+// revocationConflicted handles the heartbeat of a peer that the speaker failed to revoke. Either
+// the peer lives: after an outage of the API server the watch lags for up to half a minute. Or
+// another speaker revoked the peer first. Then the speaker waits for the watch: see Succession.
+func (s *State) revocationConflicted(peer Identity) answerFunc {
+	return func(now Instant, found *coordinationv1.Lease, err error) (*Request, error) {
+		if err == nil && found != nil && parseIdentity(found.Spec.HolderIdentity) == peer {
+			s.observe(now, found)
+		}
+		return nil, ErrConflict
+	}
+}

@@ -1,0 +1,146 @@
+package election
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// Info describes a speaker's node to the peers, as JSON in an annotation of the heartbeat. Each change
+// costs a write, and an event for all speakers. Older speakers leave out what they do not know.
+type Info struct {
+	// Interfaces that can carry VIPs.
+	Interfaces []model.Interface `json:"-"`
+	// Addresses are the node's own addresses, in order.
+	Addresses []netip.Addr `json:"addresses,omitempty"`
+	// TunnelEndpoints are the addresses at which the node decapsulates packets for its pods.
+	TunnelEndpoints []netip.Addr `json:"ends,omitempty"`
+	// TunnelFailures say for which frontends the node's tunnel probes fail.
+	TunnelFailures model.TunnelFailures `json:"closures,omitempty"`
+	// Unprobed4 and Unprobed6 say to copy the TunnelEndpoints and TunnelFailures of a family from the last heartbeat.
+	// The kernel decapsulates packets without a speaker, so they stay valid until a tunnel probe of the new speaker
+	// has a result.
+	Unprobed4, Unprobed6 bool `json:"-"`
+	// ProbesTunnels says that the speaker takes part in the tunnel probes of other nodes.
+	ProbesTunnels bool `json:"tries,omitempty"`
+	// SkipsTunnelProbes says that the speaker does not probe the tunnels to its own node.
+	SkipsTunnelProbes bool `json:"trusting,omitempty"`
+	// TunnelError says why the node cannot decapsulate packets, if a VIP needs that.
+	TunnelError string `json:"obstacle,omitempty"`
+	// PolicyBypass says why packets to pods of the node do not pass the forward hook.
+	PolicyBypass string `json:"bypass,omitempty"`
+	// NoRelay says why the node's PROXY protocol relay does not work.
+	NoRelay model.RelayProblem `json:"noRelay,omitempty"`
+	// FailedVIPs names the VIPs that the node cannot serve, in order. FailureCauses says why, for the first few.
+	FailedVIPs    []string           `json:"unfit,omitempty"`
+	FailureCauses []model.VIPProblem `json:"causes,omitempty"`
+	// MissingModule is the module that the kernel lacks. The node is no candidate for the VIPs that need it.
+	MissingModule model.MissingModule `json:"lack,omitzero"`
+	// ProxyUsesIPVS says that kube-proxy runs in ipvs mode, and Isolated that the datapath has a namespace of its own.
+	ProxyUsesIPVS bool `json:"proxyUsesIPVS,omitempty"`
+	Isolated      bool `json:"isolated,omitempty"`
+	// BackendsUnreachable names the VIPs whose backends all fail their checks from this node, in order.
+	BackendsUnreachable []string `json:"-"`
+	// PodChecks is nil if the node checks no pod for other nodes.
+	PodChecks *model.PodChecks `json:"podChecks,omitempty"`
+	// SourceIPs are the addresses that pods see if the node masquerades.
+	SourceIPs []netip.Addr `json:"sourceIPs,omitempty"`
+	// Sessions are the node's BGP sessions.
+	Sessions []model.BGPSession `json:"bgp,omitempty"`
+	// WithheldRoutes are the routes that the node does not announce in its sessions.
+	WithheldRoutes []model.VIPProblem `json:"withheld,omitempty"`
+	// AddressConflicts are the other hosts that the node found at the addresses of VIPs that are announced by BGP.
+	AddressConflicts []model.AddressConflict `json:"occupants,omitempty"`
+	// Gateways are the node's default gateways.
+	Gateways []netip.Addr `json:"gateways,omitempty"`
+	// Version is the release of the speaker. It is empty until the speaker has programmed its node.
+	Version string `json:"version,omitempty"`
+	// Firewalls names the first chains of the node that drop packets unless a rule accepts them.
+	Firewalls []string `json:"firewalls,omitempty"`
+	// BlockedVIPs names the first VIPs against which a firewall of the node has a rule, each with the chain.
+	BlockedVIPs []model.VIPProblem `json:"blockers,omitempty"`
+	// LivenessPort is the UDP port of the liveness messages; 0: none.
+	LivenessPort int `json:"signsPort,omitempty"`
+	// UnheardCount counts the living speakers that send this one no liveness messages. Unheard names the first.
+	UnheardCount int      `json:"unheardCount,omitempty"`
+	Unheard      []string `json:"unheard,omitempty"`
+	// DeadNodes names the first dead nodes with backends of the VIPs that this speaker reports.
+	DeadNodes []string `json:"deadNodes,omitempty"`
+	// FollowsRoster says that the speaker follows the Roster. Spare and Resting are its states if it is not on the
+	// roster. The election fills in all three.
+	FollowsRoster bool `json:"follows,omitempty"`
+	Spare         bool `json:"spare,omitempty"`
+	Resting       bool `json:"resting,omitempty"`
+	// Gossips says that the speaker is of the first release, which gossips and exchanges no liveness messages.
+	Gossips bool `json:"-"`
+}
+
+// NodeInfo returns the fields of a plan.NodeInfo that a speaker reports. kube.NodeInfo adds the rest. Addresses and
+// tunnels outlive the speaker, and a node without a speaker holds no VIP.
+func (i Info) NodeInfo(alive bool) plan.NodeInfo {
+	node := plan.NodeInfo{
+		Own: i.Addresses, Gateways: i.Gateways, TunnelEndpoints: i.TunnelEndpoints, TunnelFailures: i.TunnelFailures,
+	}
+	if alive || i.Resting {
+		node.Spare = i.Spare
+		node.Resting = i.Resting
+		node.Sessions = model.Established(i.Sessions)
+		node.Interfaces = i.Interfaces
+		node.FailedVIPs = i.FailedVIPs
+		node.FailureCauses = i.FailureCauses
+		node.TunnelError = i.TunnelError
+		node.PolicyBypass = i.PolicyBypass
+		node.NoRelay = i.NoRelay
+		node.MissingModule = i.MissingModule
+	}
+	return node
+}
+
+// wireInfo adds the fields that have another form in a heartbeat.
+type wireInfo struct {
+	Networks map[string][]netip.Prefix `json:"interfaces"`     // by interface
+	MACs     map[string]string         `json:"macs,omitempty"` // by interface
+	Info
+	Liveness bool `json:"signsOfLife,omitempty"`
+	// ProxyProtocol says that the speaker knows the PROXY protocol.
+	ProxyProtocol bool `json:"headers,omitempty"`
+}
+
+func (i Info) encode() string {
+	wire := wireInfo{Networks: map[string][]netip.Prefix{}, MACs: map[string]string{}, Info: i, Liveness: !i.Gossips}
+	wire.ProxyProtocol = i.NoRelay != model.RelayUnknown
+	for _, item := range i.Interfaces {
+		wire.Networks[item.Name] = item.Prefixes
+		if item.MAC != "" {
+			wire.MACs[item.Name] = item.MAC
+		}
+	}
+	text, err := json.Marshal(wire)
+	if err != nil {
+		return "{}" // strings and prefixes always have a JSON form
+	}
+	return string(text)
+}
+
+func decodeInfo(text string) (Info, error) {
+	var wire wireInfo
+	if err := json.Unmarshal([]byte(text), &wire); err != nil {
+		return Info{}, fmt.Errorf("read annotation %s: %w", annotationSpeaker, err)
+	}
+	info := wire.Info
+	info.Interfaces = []model.Interface{}
+	info.Gossips = !wire.Liveness
+	if !wire.ProxyProtocol {
+		info.NoRelay = model.RelayUnknown
+	}
+	for _, name := range slices.Sorted(maps.Keys(wire.Networks)) {
+		info.Interfaces = append(info.Interfaces,
+			model.Interface{Name: name, Prefixes: wire.Networks[name], MAC: wire.MACs[name]})
+	}
+	return info, nil
+}

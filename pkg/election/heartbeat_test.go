@@ -1,0 +1,41 @@
+package election
+
+import (
+	"net/netip"
+	"reflect"
+	"testing"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// A new speaker must not take the tunnels from its node before it has tried them.
+func TestAHeartbeatKeepsTheTunnelsOfAnUnprobedFamily(t *testing.T) {
+	end4, end6 := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fd00::1")
+	before := Info{
+		TunnelEndpoints: []netip.Addr{end4, end6}, TunnelFailures: model.TunnelFailures{{IPv6: true, Frontends: []string{"port"}, Why: "old"}},
+	}
+	last := &coordinationv1.Lease{}
+	fillHeartbeat(last, Identity{"a", "1"}, before, time.Minute, metav1.NowMicro())
+	closed4 := model.TunnelFailure{Why: "new"}
+	for name, test := range map[string]struct{ set, want Info }{
+		"both untried": {Info{Unprobed4: true, Unprobed6: true}, before},
+		"IPv4 fails": {
+			Info{Unprobed6: true, TunnelFailures: model.TunnelFailures{closed4}},
+			Info{TunnelEndpoints: []netip.Addr{end6}, TunnelFailures: model.TunnelFailures{closed4, before.TunnelFailures[0]}},
+		},
+		"no VIP needs tunnels": {},
+	} {
+		s := NewState("a", DefaultTiming(), Hold, time.Now, klog.Logger{})
+		s.SetInfo(test.set)
+		written, err := ReadHeartbeat("a", s.writeHeartbeat(second, last, nil).Lease)
+		if got := written.Info; err != nil || !reflect.DeepEqual(got.TunnelEndpoints, test.want.TunnelEndpoints) ||
+			!reflect.DeepEqual(got.TunnelFailures, test.want.TunnelFailures) {
+			t.Errorf("%s: ends %v, closures %v, error %v", name, got.TunnelEndpoints, got.TunnelFailures, err)
+		}
+	}
+}

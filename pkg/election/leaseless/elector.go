@@ -1,0 +1,212 @@
+package leaseless
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Config configures an Elector.
+type Config struct {
+	// Host is the name of this host. The name must be unique on the LAN.
+	Host string
+	// Port is the UDP port of all hosts.
+	Port int
+	// Clock is election.BootTime outside tests.
+	Clock func() election.Instant
+	// Notify is called, from any goroutine, when Status has changed. Notify must not block.
+	Notify func()
+	// Probe sends ARP or NDP probes for VIPs, and returns the other users of the VIPs.
+	Probe func(ctx context.Context, vips []string) (map[string]model.AddressClaim, error)
+	// Answers reports whether a host answers for an address by ARP or NDP.
+	Answers func(ctx context.Context, addr netip.Addr) (bool, error)
+	// Ping reports whether a host answers pings to a VIP: see Ping.
+	Ping func(ctx context.Context, vip netip.Addr) (bool, error)
+	// Metrics may be nil.
+	Metrics *Metrics
+}
+
+// probeTimeout bounds how long an ARP or NDP probe may take.
+const probeTimeout = 2 * time.Second
+
+// Elector decides which VIPs the host holds. It implements speaker.Elector.
+type Elector struct {
+	config Config
+	decide chan struct{} // has an element when state.next may return something new
+	link   *link
+	work   sync.WaitGroup
+
+	mu           sync.Mutex
+	state        *state
+	codecs       map[netip.Addr]*codec // by sender
+	sameNameHost netip.Addr            // the address of another host with the name of this host
+}
+
+// New returns an Elector. Call SetHosts and SetBound before Run. The host keeps the bound VIPs of
+// its last process.
+func New(config Config) *Elector {
+	e := &Elector{
+		config: config, decide: make(chan struct{}, 1), codecs: map[netip.Addr]*codec{},
+		state: newState(config.Host, rand.Uint64(), klog.Background()),
+	}
+	e.link = newLink(config.Port, e.receive, func(host netip.Addr) {
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		e.state.recordRefusal(config.Clock(), host)
+	})
+	return e
+}
+
+// Run takes part in the election until the context ends. The host then keeps its VIPs.
+func (e *Elector) Run(ctx context.Context) error {
+	defer e.link.close()
+	defer e.work.Wait()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-e.decide:
+		case <-timer.C:
+		}
+		timer.Reset(e.step(ctx))
+	}
+}
+
+// step decides, carries out the decision, and returns the time until the next decision. An event
+// may make Run decide earlier.
+func (e *Elector) step(ctx context.Context) time.Duration {
+	e.mu.Lock()
+	now := e.config.Clock()
+	next := e.state.next(now)
+	own, hosts := e.state.own, e.state.peerAddresses()
+	if next.heartbeat != nil && e.config.Metrics != nil {
+		e.config.Metrics.count(e.state.listPeers(now))
+	}
+	e.mu.Unlock()
+	if next.changed {
+		e.config.Notify()
+	}
+	e.link.open(ctx, own)
+	if next.heartbeat != nil {
+		e.link.send(ctx, hosts, *next.heartbeat)
+	}
+	if len(next.probe) > 0 {
+		e.work.Go(func() { e.probeVIPs(ctx, next.probe) })
+	}
+	for _, vip := range next.ping {
+		e.work.Go(func() { e.ping(ctx, vip) })
+	}
+	for _, addr := range next.probePeers {
+		e.work.Go(func() { e.probePeer(ctx, addr) })
+	}
+	return next.wake.Sub(e.config.Clock())
+}
+
+// update changes the state and makes Run decide again.
+func (e *Elector) update(change func(now election.Instant)) {
+	e.mu.Lock()
+	change(e.config.Clock())
+	e.mu.Unlock()
+	e.wake()
+}
+
+func (e *Elector) wake() {
+	select {
+	case e.decide <- struct{}{}:
+	default:
+	}
+}
+
+// probeVIPs sends ARP or NDP probes for VIPs. If the probe fails, the VIPs count as used.
+func (e *Elector) probeVIPs(ctx context.Context, vips []string) {
+	limited, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	users, err := e.config.Probe(limited, vips)
+	if err != nil && ctx.Err() == nil {
+		klog.FromContext(ctx).Error(err, "Cannot ask on the LAN for VIPs, will retry")
+	}
+	e.update(func(now election.Instant) {
+		for _, vip := range vips {
+			user, found := users[vip]
+			addr, _ := viprequest.ParseVIPName(vip) // the file has only addresses
+			used := found && !e.state.isCompetitor(now, user) || model.FailureOf(err, addr) != nil
+			e.state.recordProbeResult(now, vip, used, user.MAC)
+		}
+	})
+}
+
+// ping pings a VIP. If the ping cannot be sent, the VIP counts as used.
+func (e *Elector) ping(ctx context.Context, vip string) {
+	limited, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	addr, err := viprequest.ParseVIPName(vip)
+	used := true
+	if err == nil {
+		used, err = e.config.Ping(limited, addr)
+	}
+	if err != nil && ctx.Err() == nil {
+		klog.FromContext(ctx).Error(err, "Cannot ping a VIP, will retry", "vip", addressOf(vip))
+	}
+	e.update(func(now election.Instant) { e.state.recordProbeResult(now, vip, used || err != nil, "") })
+}
+
+// receive handles a datagram from the LAN. Senders outside the file are ignored.
+func (e *Elector) receive(ctx context.Context, from netip.Addr, data []byte) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if !slices.Contains(e.state.listed, from) || slices.Contains(e.state.own, from) {
+		return
+	}
+	if e.codecs[from] == nil {
+		e.codecs[from] = &codec{}
+	}
+	switch message, err := e.codecs[from].decode(data); {
+	case err != nil:
+		klog.FromContext(ctx).V(2).Info("Ignoring a message", "from", from, "problem", err.Error())
+	case message.Host == e.config.Host:
+		if e.sameNameHost != from {
+			e.sameNameHost = from
+			klog.FromContext(ctx).Error(nil, "Another host has the name of this host: the hosts "+
+				"ignore each other. Rename one of them", "name", message.Host, "address", from)
+		}
+	case e.state.recordHeartbeat(e.config.Clock(), from, message):
+		e.wake()
+	}
+}
+
+// AnnounceRestart returns the end of the time in which the next process of the host may keep the
+// VIPs. There is nothing to announce: peers take no VIP while the host's kernel answers.
+func (e *Elector) AnnounceRestart(context.Context) (election.Instant, error) {
+	return e.config.Clock().Add(restartGrace), nil
+}
+
+// Resign tells the peers that the host has released all VIPs. Unbind the VIPs first.
+func (e *Elector) Resign(ctx context.Context) error {
+	e.mu.Lock()
+	now := e.config.Clock()
+	e.state.resign(now)
+	message := e.state.nextHeartbeat(now)
+	own := e.state.own
+	hosts := e.state.peerAddresses()
+	e.mu.Unlock()
+	e.link.open(ctx, own)
+	defer e.link.close()
+	if len(e.link.sockets) < len(own) {
+		return fmt.Errorf("tell the other hosts that host %s ends: see the errors before",
+			e.config.Host)
+	}
+	e.link.send(ctx, hosts, message)
+	return nil
+}

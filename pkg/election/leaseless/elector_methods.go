@@ -1,0 +1,111 @@
+package leaseless
+
+import (
+	"net/netip"
+
+	"github.com/fairlead/fairlead/pkg/election"
+)
+
+// The methods in this file are for a speaker and its commands.
+
+// SetHosts passes the content of the file. order lists the addresses of the possible holders of
+// each VIP, the preferred host first. A host may have several addresses in the list. Equal files
+// have equal digests.
+func (e *Elector) SetHosts(order map[string][]netip.Addr, digest string) {
+	e.update(func(election.Instant) { e.state.setHosts(order, digest) })
+}
+
+// Status returns the outcome of the election as of now.
+func (e *Elector) Status() election.Status {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.state.status(e.config.Clock())
+}
+
+// SetVIPs tells which VIPs the host can hold. Candidates among the peers are ignored, because every
+// host reports for itself.
+func (e *Elector) SetVIPs(vips []election.VIP, _ election.Status) {
+	e.update(func(election.Instant) { e.state.setVIPs(vips) })
+}
+
+// SetInfo describes the host. The addresses in info identify the host in the file.
+func (e *Elector) SetInfo(info election.Info) {
+	e.update(func(now election.Instant) { e.state.setInfo(now, info) })
+}
+
+// SetBound passes the bound VIPs. Only the first call counts, because the speaker may report its own
+// VIPs before the first step of the elector: see New.
+func (e *Elector) SetBound(vips map[string]bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.state.bound == nil {
+		e.state.bound = vips
+	}
+}
+
+// RightUntil returns when the permit to hold VIPs ends, unless Run prolongs the permit.
+func (e *Elector) RightUntil() election.Instant {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.state.permitUntil()
+}
+
+// Holders lists the peers that had a VIP when they were last heard. The list includes the host if
+// the host has the VIP.
+func (e *Elector) Holders(vip string) (hosts []string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.state.holders(vip)
+}
+
+// Holder returns the name of the holder of a VIP, or "". since is the time of the takeover if the
+// host is the holder, else 0.
+func (e *Elector) Holder(vip string) (host string, since election.Instant) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.state.holder(e.config.Clock(), vip)
+}
+
+// HeardAnnouncement says that the neighbour with a MAC address announced a VIP of the host.
+func (e *Elector) HeardAnnouncement(vip, mac string) {
+	e.update(func(now election.Instant) { e.state.heardAnnouncement(now, vip, mac) })
+}
+
+// Busy is false, because an Elector sends no requests to an API server.
+func (e *Elector) Busy() bool { return false }
+
+// Claims returns nothing, because the elector itself probes by ARP or NDP before it takes a VIP.
+func (e *Elector) Claims() []string { return nil }
+
+// HandOverAll moves all VIPs to peers. The handover is complete when Status holds no VIP. A VIP
+// without a possible successor stays.
+func (e *Elector) HandOverAll() { e.update(func(election.Instant) { e.state.stopping = true }) }
+
+// CanHandOver reports whether a peer could take a VIP of the host. Otherwise a stopping speaker
+// should leave the VIPs bound for the next process.
+func (e *Elector) CanHandOver() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.state.canHandOver()
+}
+
+// Peers lists the other hosts of the file.
+func (e *Elector) Peers() []Peer {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.state.listPeers(e.config.Clock())
+}
+
+// Move hands a VIP of the host over to a peer. If no peer is named, the next peer of the list gets
+// the VIP.
+func (e *Elector) Move(vip, host string) (err error) {
+	e.update(func(now election.Instant) { err = e.state.moveTo(now, vip, host) })
+	return err
+}
+
+// Why returns the reason why the host holds a VIP, or why not.
+func (e *Elector) Why(vip string) string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.state.reason(e.config.Clock(), vip)
+}

@@ -1,0 +1,81 @@
+package leaseless
+
+import (
+	"context"
+	"net/netip"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/election"
+)
+
+// A peer that hears no host may be behind a firewall, and serve its VIPs well. Or its link is one-way, and it receives
+// no packets at all. Such a peer takes all other hosts for dead, and holds all VIPs. The other hosts probe the peer's
+// address by ARP or NDP, which firewalls let pass. Without an answer they ignore which VIPs the peer says it holds.
+
+// reception holds the results of the probes for the address of a peer that hears no host.
+type reception struct {
+	probing    netip.Addr       // the address in the open probe, if any. A peer may send from several.
+	nextAt     election.Instant // the earliest time of the next probe
+	answered   bool             // the peer answered, and has not missed maxUnanswered probes since
+	unanswered int              // probes in a row
+}
+
+// hearsNobody reports whether the last message of the peer names no host.
+func (p *peer) hearsNobody() bool { return len(p.heartbeat.Hears) == 0 }
+
+// receivesNothing reports whether the peer only sends.
+func (p *peer) receivesNothing() bool { return p.reception.unanswered >= maxUnanswered }
+
+// receives reports whether the peer is known to receive packets.
+func (p *peer) receives() bool { return !p.hearsNobody() || p.reception.answered }
+
+// schedulePeerProbes schedules ARP or NDP probes for the addresses of the peers that hear no host.
+func (s *state) schedulePeerProbes(now election.Instant, out *step) {
+	for _, p := range s.peers {
+		r := &p.reception
+		if !s.alive(now, p) || !p.hearsNobody() || r.probing.IsValid() {
+			continue
+		}
+		if due := max(p.deafSince.Add(deafFor), r.nextAt); now < due {
+			out.wakeAt(due)
+			continue
+		}
+		r.probing = p.from
+		out.probePeers = append(out.probePeers, p.from)
+	}
+}
+
+// recordPeerProbeResult records the result of a probe for the address of a peer.
+func (s *state) recordPeerProbeResult(now election.Instant, addr netip.Addr, answered bool) {
+	for host, p := range s.peers {
+		r := &p.reception
+		if r.probing != addr {
+			continue
+		}
+		if answered {
+			*r = reception{answered: true, nextAt: now.Add(peerProbeInterval)}
+			continue
+		}
+		r.probing = netip.Addr{}
+		r.unanswered++
+		if p.receivesNothing() {
+			r.answered = false
+			r.nextAt = now.Add(peerProbeInterval)
+		}
+		if r.unanswered == maxUnanswered {
+			s.logger.Info("Ignoring the VIPs of a host that sends but receives nothing: check its link", "peer", host)
+		}
+	}
+}
+
+// probePeer sends ARP or NDP probes for the address of a peer. If the probe fails, it counts as answered.
+func (e *Elector) probePeer(ctx context.Context, addr netip.Addr) {
+	limited, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	answered, err := e.config.Answers(limited, addr)
+	if err != nil {
+		klog.FromContext(ctx).V(2).Info("Cannot ask on the LAN for a host", "address", addr, "problem", err.Error())
+	}
+	e.update(func(now election.Instant) { e.state.recordPeerProbeResult(now, addr, answered || err != nil) })
+}

@@ -1,0 +1,115 @@
+package leaseless
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/election/liveness"
+)
+
+// openEvery is the time between two attempts to open a missing socket.
+const openEvery = time.Second
+
+// link exchanges messages with the peers. Each listed address of the host has a socket.
+type link struct {
+	port    int
+	receive func(ctx context.Context, from netip.Addr, data []byte)
+	ended   func(host netip.Addr) // the program of a host does not run
+	work    sync.WaitGroup
+
+	sockets map[netip.Addr]*liveness.Socket
+	codec   codec
+	triedAt time.Time
+	failing map[netip.AddrPort]bool // destinations of failed messages, for the log
+	refused map[netip.Addr]bool     // addresses without a socket, for the log
+}
+
+func newLink(
+	port int, receive func(context.Context, netip.Addr, []byte), ended func(netip.Addr),
+) *link {
+	return &link{
+		port: port, receive: receive, ended: ended, sockets: map[netip.Addr]*liveness.Socket{},
+		failing: map[netip.AddrPort]bool{}, refused: map[netip.Addr]bool{},
+	}
+}
+
+// open makes the sockets match the host's addresses.
+func (l *link) open(ctx context.Context, own []netip.Addr) {
+	logger := klog.FromContext(ctx)
+	for addr, s := range l.sockets {
+		if !slices.Contains(own, addr) {
+			_ = s.Close() // ends its goroutine
+			delete(l.sockets, addr)
+		}
+	}
+	if len(l.sockets) == len(own) || time.Since(l.triedAt) < openEvery {
+		return
+	}
+	l.triedAt = time.Now()
+	for _, addr := range own {
+		if l.sockets[addr] != nil {
+			continue
+		}
+		at := netip.AddrPortFrom(addr, uint16(l.port))
+		s, err := liveness.Listen(ctx, at, func(d liveness.Datagram) { l.handleDatagram(ctx, d) })
+		if err != nil {
+			if !l.refused[addr] {
+				logger.Error(err, "Cannot listen to the other hosts, will retry", "address", addr)
+			}
+			l.refused[addr] = true
+			continue
+		}
+		delete(l.refused, addr)
+		l.sockets[addr] = s
+		l.work.Go(s.Run)
+	}
+}
+
+// handleDatagram passes a message on, unless it comes from outside the LAN.
+func (l *link) handleDatagram(ctx context.Context, d liveness.Datagram) {
+	switch {
+	case d.Refused:
+		l.ended(d.From)
+	case d.Hops == liveness.NearHops:
+		l.receive(ctx, d.From, d.Data)
+	}
+}
+
+// send sends a message to peers, from the socket of the same family.
+func (l *link) send(ctx context.Context, hosts []netip.Addr, message heartbeat) {
+	data, err := l.codec.encode(message)
+	if err != nil {
+		klog.FromContext(ctx).Error(err, "Cannot encode a message to the other hosts")
+		return
+	}
+	for own, s := range l.sockets {
+		for _, host := range hosts {
+			if host.Is4() != own.Is4() {
+				continue
+			}
+			to := netip.AddrPortFrom(host, uint16(l.port))
+			err := s.Send(to, data)
+			if err != nil && !l.failing[to] {
+				err = fmt.Errorf("send a message from %s: %w", own, err)
+				klog.FromContext(ctx).Error(err, "Cannot reach another host, will retry", "to", to)
+			}
+			l.failing[to] = err != nil
+		}
+	}
+}
+
+// close closes all sockets and waits for their goroutines.
+func (l *link) close() {
+	for addr, s := range l.sockets {
+		_ = s.Close()
+		delete(l.sockets, addr)
+	}
+	l.work.Wait()
+	l.triedAt = time.Time{}
+}

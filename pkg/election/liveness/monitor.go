@@ -1,0 +1,338 @@
+// Package liveness is the fast failure detection between hosts. It exchanges liveness messages by UDP, and notices
+// within half a second that a program or its host is gone.
+//
+// Speakers and fairlead-lb share Socket. A Socket shows whether a datagram passed a router (TTL security), and whether
+// a host refused a datagram because no program listens there (ICMP port unreachable). Only speakers use Monitor, which
+// sends liveness probes to the other speakers and reports who replies. The package decides nothing about VIPs: see
+// package election. Monitor also carries the control messages of package tunnelprobe ("notes") between two speakers.
+//
+// Nothing is signed. A reply repeats the nonce of its probe, so only a host that sees the probe can forge the reply.
+// On a switched LAN a host sees the probes of others only by ARP or NDP spoofing. With such spoofing the host could
+// take the VIPs themselves.
+package liveness
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/netip"
+	"sync"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Config configures a Monitor. All fields but Listen are required.
+type Config struct {
+	// Node is the name of this node.
+	Node string
+	// Port is the UDP port of all speakers.
+	Port int
+	// Clock is election.BootTime outside tests.
+	Clock func() election.Instant
+	// Addresses returns an address of each node by name, this node included. An address may be
+	// missing while it is unknown.
+	Addresses func() map[string]netip.Addr
+	// News returns the content of this speaker's reply to a peer.
+	News func(peer string) election.LivenessMessage
+	// Asked is called when a peer without the API server asks whether this speaker reaches it. The next result of News
+	// should say so.
+	Asked func()
+	// Notify is called after Reach has changed in a way that may need a decision. It must not
+	// block, and any goroutine may call it.
+	Notify func()
+	// Told gets the note that a peer has passed to Tell. It must not block.
+	Told func(peer string, note json.RawMessage)
+	// Listen replaces the function Listen. Nil outside tests.
+	Listen func(context.Context, netip.AddrPort, func(Datagram)) (Conn, error)
+}
+
+// Conn has the methods of a Socket.
+type Conn interface {
+	Run()
+	CatchUp()
+	Send(to netip.AddrPort, data []byte) error
+	Close() error
+}
+
+const (
+	// probeInterval is the time between two probes to a watched peer, and to a peer that did not answer the last
+	// probe.
+	probeInterval = 100 * time.Millisecond
+	// A watched peer that did not answer for probeInterval is probed again every retryInterval, until retryWindow has
+	// passed. So a few lost datagrams do not look like a dead peer. If the peer took longer than probeInterval for a
+	// reply lately, more probes would only give a busy node more work.
+	retryInterval = 25 * time.Millisecond
+	retryWindow   = 500 * time.Millisecond
+	// All other peers are probed every unwatchedInterval. In a large cluster the interval is intervalPerPeer for each
+	// peer.
+	unwatchedInterval = time.Second
+	intervalPerPeer   = 5 * time.Millisecond
+	// maxMissed bounds the nodes that a probe names, so that it fits into one packet.
+	maxMissed = 3
+	// openEvery is the time between two attempts to open the socket. The address of a node may be
+	// new. The speaker also looks for new addresses of nodes that often.
+	openEvery = time.Second
+)
+
+// Monitor knows which speakers answer this speaker. It implements election.Liveness.
+type Monitor struct {
+	config Config
+	wake   chan struct{} // has an element when probes may be due
+
+	mu        sync.Mutex
+	socket    Conn                  // nil while nothing is bound
+	peers     map[netip.Addr]*peer  // without the skipped nodes
+	addresses map[string]netip.Addr // of the nodes
+	names     map[netip.Addr]string // of the other nodes
+	skipped   func(node string) bool
+	watched   map[string]bool
+	probeAll  bool     // probe all peers now
+	lacksAPI  bool     // the next probes say that the API server does not answer this speaker
+	missed    []string // the next probes name these nodes
+}
+
+// New returns a Monitor that has not sent anything yet.
+func New(config Config) *Monitor {
+	if config.Listen == nil {
+		config.Listen = func(ctx context.Context, at netip.AddrPort, handle func(Datagram)) (Conn, error) {
+			return Listen(ctx, at, handle)
+		}
+	}
+	return &Monitor{
+		config: config, wake: make(chan struct{}, 1), peers: map[netip.Addr]*peer{},
+		skipped: func(string) bool { return false },
+	}
+}
+
+// Run sends and answers liveness probes until the context ends.
+func (n *Monitor) Run(ctx context.Context) error {
+	logger := klog.FromContext(ctx)
+	lastError := ""
+	for ctx.Err() == nil {
+		own := n.readAddresses()
+		if !own.IsValid() {
+			n.sleep(ctx, probeInterval) // a starting speaker gets the Nodes in a moment
+			continue
+		}
+		err := n.serve(ctx, own)
+		if err == nil {
+			lastError = ""
+			continue
+		}
+		if err.Error() != lastError {
+			lastError = err.Error()
+			logger.Error(err, "Cannot listen to other speakers, will retry; until then only "+
+				"Leases reveal dead speakers", "address", own, "port", n.config.Port)
+		}
+		n.sleep(ctx, openEvery)
+	}
+	return nil
+}
+
+// serve sends and answers liveness probes until the context ends or the node's address changes.
+func (n *Monitor) serve(ctx context.Context, own netip.Addr) error {
+	at := netip.AddrPortFrom(own, uint16(n.config.Port))
+	socket, err := n.config.Listen(ctx, at, n.receive)
+	if err != nil {
+		return fmt.Errorf("listen on %s by UDP: %w", at, err)
+	}
+	n.setSocket(socket)
+	var work sync.WaitGroup
+	work.Go(socket.Run)
+	defer func() {
+		n.setSocket(nil)
+		_ = socket.Close() // ends socket.Run
+		work.Wait()
+	}()
+	for checkedAt := time.Now(); ctx.Err() == nil; {
+		if time.Since(checkedAt) >= openEvery {
+			checkedAt = time.Now()
+			if n.readAddresses() != own {
+				return nil
+			}
+		}
+		n.sleep(ctx, n.sendDueProbes(ctx, socket))
+	}
+	return nil
+}
+
+// sleep returns after a time, a signal or the end of the context.
+func (n *Monitor) sleep(ctx context.Context, limit time.Duration) {
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+	case <-n.wake:
+	case <-timer.C:
+	}
+}
+
+func (n *Monitor) wakeUp() {
+	select {
+	case n.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (n *Monitor) setSocket(socket Conn) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.socket = socket
+}
+
+// readAddresses makes the peers match the nodes of the cluster, and returns the address of this
+// node.
+func (n *Monitor) readAddresses() netip.Addr {
+	addresses := n.config.Addresses()
+	own := addresses[n.config.Node].Unmap()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !maps.Equal(n.addresses, addresses) {
+		n.addresses = addresses
+		n.names = make(map[netip.Addr]string, len(addresses))
+		for name, addr := range addresses {
+			addr = addr.Unmap()
+			if name != n.config.Node && addr != own {
+				n.names[addr] = name
+			}
+		}
+		n.choosePeers()
+	}
+	return own
+}
+
+// choosePeers makes a peer of each node that is not skipped. The caller holds mu.
+func (n *Monitor) choosePeers() {
+	peers := map[netip.Addr]*peer{}
+	for addr, name := range n.names {
+		if !n.skipped(name) {
+			peers[addr] = n.peers[addr]
+		}
+	}
+	for addr, p := range peers {
+		if name := n.names[addr]; p == nil || p.name != name {
+			peers[addr] = newPeer(name, n.config.Clock(), time.Duration(len(peers)+1)*intervalPerPeer)
+		}
+	}
+	n.peers = peers
+}
+
+// Skip sets the nodes that get neither probes nor answers. Notes pass nevertheless.
+func (n *Monitor) Skip(skipped func(node string) bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.skipped = skipped
+	n.choosePeers()
+	n.wakeUp()
+}
+
+// Watch sets the peers whose silence this speaker should notice at once.
+func (n *Monitor) Watch(nodes []string) {
+	watched := model.SetOf(nodes)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, p := range n.peers {
+		if watched[p.name] && !n.watched[p.name] {
+			p.dueAt = 0
+			n.wakeUp()
+		}
+	}
+	n.watched = watched
+}
+
+// ProbeAll probes all peers now. lacksAPI says that the API server does not answer this speaker. The peers then probe
+// the missed nodes themselves.
+func (n *Monitor) ProbeAll(lacksAPI bool, missed []string) {
+	n.mu.Lock()
+	n.probeAll = true
+	n.lacksAPI = lacksAPI
+	n.missed = append(n.missed, missed[:min(len(missed), maxMissed-len(n.missed))]...)
+	n.mu.Unlock()
+	n.wakeUp()
+}
+
+// Tell sends a note, a control message of package tunnelprobe, to the speaker of a node, once. Older speakers ignore
+// it.
+func (n *Monitor) Tell(node string, note json.RawMessage) {
+	n.mu.Lock()
+	socket, to := n.socket, n.addresses[node]
+	n.mu.Unlock()
+	if socket != nil && to.IsValid() {
+		// The caller notices a lost note by the missing answer.
+		_ = socket.Send(netip.AddrPortFrom(to, uint16(n.config.Port)), message{Note: note}.encode())
+	}
+}
+
+// Reach returns the current liveness of the peers, by node.
+func (n *Monitor) Reach() map[string]election.PeerLiveness {
+	n.mu.Lock()
+	socket := n.socket
+	n.mu.Unlock()
+	if socket != nil {
+		socket.CatchUp()
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	out := make(map[string]election.PeerLiveness, len(n.peers))
+	for _, p := range n.peers {
+		out[p.name] = p.state
+	}
+	return out
+}
+
+// intervalForUnwatched returns the time between two probes to a peer that answers and is not watched. The caller holds
+// mu.
+func (n *Monitor) intervalForUnwatched() time.Duration {
+	return max(unwatchedInterval, time.Duration(len(n.peers))*intervalPerPeer)
+}
+
+// sendDueProbes sends all probes that are due, and returns the time until the next probe.
+func (n *Monitor) sendDueProbes(ctx context.Context, socket Conn) time.Duration {
+	probes, next := n.dueProbes()
+	for addr, probe := range probes {
+		n.send(ctx, socket, addr, probe)
+	}
+	return next.Sub(n.config.Clock())
+}
+
+// dueProbes returns the probes to send now, and when to call it again.
+func (n *Monitor) dueProbes() (probes map[netip.Addr]message, next election.Instant) {
+	now := n.config.Clock()
+	changed := false
+	probes, next = map[netip.Addr]message{}, now.Add(probeInterval)
+	n.mu.Lock()
+	if len(n.peers) == 0 {
+		next = now.Add(openEvery)
+	}
+	for addr, p := range n.peers {
+		if now >= p.dueAt || n.probeAll {
+			probe := p.nextProbe(now, n.lacksAPI)
+			probe.Missed = n.missed
+			probes[addr] = probe
+			p.dueAt = now.Add(p.nextInterval(now, n.watched[p.name], n.intervalForUnwatched()))
+		}
+		next = min(next, p.dueAt)
+		changed = p.checkTimeouts(now) || changed
+	}
+	n.probeAll = false
+	n.lacksAPI = false
+	n.missed = nil
+	n.mu.Unlock()
+	if changed {
+		n.config.Notify()
+	}
+	return probes, next
+}
+
+// send sends a message. Errors are logged only at a high verbosity, because the missing reply shows them anyway.
+func (n *Monitor) send(ctx context.Context, socket Conn, to netip.Addr, m message) {
+	err := socket.Send(netip.AddrPortFrom(to, uint16(n.config.Port)), m.encode())
+	if err != nil {
+		klog.FromContext(ctx).V(4).Info("Cannot send to a speaker", "to", to, "problem", err.Error())
+	}
+}

@@ -1,0 +1,308 @@
+package liveness
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/election"
+)
+
+// testPort is the port of the speakers on the loopback interface.
+const testPort = 37475
+
+// speakers are speakers that exchange real datagrams. Each has an address of the loopback interface.
+type speakers struct {
+	*testing.T
+	addresses map[string]netip.Addr
+}
+
+type speaker struct {
+	*Monitor
+	stop  func()
+	asked atomic.Int32 // how often a peer asked about the API server
+}
+
+func newSpeakers(t *testing.T, names ...string) *speakers {
+	s := &speakers{T: t, addresses: map[string]netip.Addr{}}
+	for i, name := range names {
+		s.addresses[name] = netip.AddrFrom4([4]byte{127, 0, 75, byte(i + 1)})
+	}
+	return s
+}
+
+// start starts the speaker of a node. The speaker says that it has not revoked the epoch of a peer.
+func (s *speakers) start(name string) *speaker {
+	out := &speaker{}
+	out.Monitor = New(Config{
+		Node: name, Port: testPort, Clock: election.BootTime,
+		Addresses: func() map[string]netip.Addr { return s.addresses },
+		News: func(peer string) election.LivenessMessage {
+			return election.LivenessMessage{UnrevokedEpoch: name + " of " + peer}
+		},
+		Asked: func() { out.asked.Add(1) }, Notify: func() {},
+	})
+	ctx, cancel := context.WithCancel(s.Context())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if err := out.Run(ctx); err != nil {
+			s.Error(err)
+		}
+	}()
+	out.stop = sync.OnceFunc(func() { cancel(); <-done })
+	s.Cleanup(out.stop)
+	return out
+}
+
+func (s *speakers) eventually(what string, done func() bool) {
+	s.Helper()
+	for end := time.Now().Add(time.Minute); !done(); time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(end) {
+			s.Fatalf("this did not happen within a minute: %s", what)
+		}
+	}
+}
+
+func (s *speaker) hears(peer string) bool {
+	state := s.Reach()[peer]
+	return state.HeardAt > 0 && !state.Refused && election.BootTime().Sub(state.HeardAt) < 2*time.Second
+}
+
+func TestSpeakersHearEachOtherAndNoticeTheEndOfAProcess(t *testing.T) {
+	s := newSpeakers(t, "a", "b", "c")
+	a, b := s.start("a"), s.start("b")
+	s.eventually("a and b hear each other", func() bool { return a.hears("b") && b.hears("a") })
+	if news := a.Reach()["b"].UnrevokedEpoch; news != "b of a" {
+		t.Errorf("b said %q", news)
+	}
+	s.eventually("the machine of c refuses questions", func() bool { return a.Reach()["c"].Refused })
+	if a.Reach()["c"].HeardAt > 0 {
+		t.Error("a heard c, which does not run")
+	}
+
+	a.ProbeAll(true, nil)
+	s.eventually("b learns that a lacks the API server", func() bool { return b.asked.Load() > 0 })
+
+	a.Watch([]string{"b"})
+	b.stop()
+	s.eventually("a notices that the process of b has ended", func() bool {
+		state := a.Reach()["b"]
+		return state.Refused && state.UnansweredAt > 0
+	})
+	b = s.start("b")
+	s.eventually("a and b hear each other again", func() bool { return a.hears("b") && b.hears("a") })
+}
+
+// place is the knowledge of a speaker about one peer, with a virtual clock.
+type place struct {
+	*Monitor
+	now  election.Instant
+	peer *peer
+	news int
+}
+
+var peerAddr = netip.MustParseAddr("192.0.2.2")
+
+func newPlace() *place {
+	p := &place{now: 1}
+	p.Monitor = New(Config{Clock: func() election.Instant { return p.now }, Notify: func() { p.news++ }})
+	p.peer = newPeer("b", p.now, intervalPerPeer)
+	p.peers[peerAddr] = p.peer
+	return p
+}
+
+// answer lets a host answer the last probe after a while.
+func (p *place) answer(from netip.Addr, after time.Duration, change func(*message)) {
+	nonce := p.peer.probes[(p.peer.probeCount-1)%probesKept].nonce
+	p.now = p.now.Add(after)
+	m := message{Nonce: nonce, Answer: true}
+	if change != nil {
+		change(&m)
+	}
+	p.receive(Datagram{From: from, Hops: NearHops, Data: m.encode()})
+}
+
+func TestOnlyAReplyToAProbeProvesLiveness(t *testing.T) {
+	for name, test := range map[string]struct {
+		from   netip.Addr
+		change func(*message)
+		want   bool
+	}{
+		"an answer": {peerAddr, nil, true},
+		"an answer with another number, as a host that cannot see the question would forge it": {
+			peerAddr, func(m *message) { m.Nonce++ }, false,
+		},
+		"an answer without a number":            {peerAddr, func(m *message) { m.Nonce = 0 }, false},
+		"an answer from a host that is no node": {netip.MustParseAddr("192.0.2.9"), nil, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newPlace()
+			p.peer.nextProbe(p.now, false)
+			p.answer(test.from, time.Millisecond, test.change)
+			if heard := p.peer.state.HeardAt > 0; heard != test.want {
+				t.Errorf("heard: %v, want %v", heard, test.want)
+			}
+		})
+	}
+}
+
+func TestSilenceCountsFromTheFirstUnansweredProbe(t *testing.T) {
+	p := newPlace()
+	p.peer.nextProbe(p.now, false)
+	p.answer(peerAddr, 3*time.Millisecond, nil)
+	if p.peer.state.UnansweredAt != 0 || p.peer.state.Slowest != 3*time.Millisecond || p.news != 1 {
+		t.Errorf("after an answer: %+v, news %d", p.peer.state, p.news)
+	}
+	first := p.now.Add(time.Second)
+	for p.now = first; p.now < first.Add(retryWindow); p.now = p.now.Add(p.peer.nextInterval(p.now, true, unwatchedInterval)) {
+		p.peer.nextProbe(p.now, false)
+		p.peer.checkTimeouts(p.now)
+	}
+	if p.peer.state.UnansweredAt != first || !p.peer.suspected || p.peer.probeCount < 15 {
+		t.Errorf("after %v of silence: %+v, %d questions", retryWindow, p.peer.state, p.peer.probeCount)
+	}
+	if pause := p.peer.nextInterval(p.now, true, unwatchedInterval); pause != probeInterval {
+		t.Errorf("the next question to a silent peer comes after %v", pause)
+	}
+	p.peer.state.Slowest = probeInterval
+	if pause := p.peer.nextInterval(first.Add(probeInterval), true, unwatchedInterval); pause != probeInterval {
+		t.Errorf("the next question to a slow peer comes after %v", pause)
+	}
+	p.answer(peerAddr, 0, nil)
+	if p.peer.suspected || p.news != 2 {
+		t.Errorf("an answer after silence is no news: %d", p.news)
+	}
+}
+
+func TestOnlyAPeerThatWasNotAwayCountsAsSlow(t *testing.T) {
+	p := newPlace()
+	first := p.peer.nextProbe(p.now, false)
+	p.now = p.now.Add(awayAfter)
+	p.peer.nextProbe(p.now, false)
+	p.answer(peerAddr, 300*time.Millisecond, func(m *message) { m.Nonce = first.Nonce })
+	p.answer(peerAddr, 0, nil)
+	if slowest := p.peer.state.Slowest; slowest != 0 {
+		t.Errorf("questions that waited for the peer make it slow by %v", slowest)
+	}
+	p.peer.nextProbe(p.now, false)
+	p.answer(peerAddr, 300*time.Millisecond, nil)
+	if p.peer.state.Slowest != 300*time.Millisecond {
+		t.Errorf("an answer after 300 ms makes the peer slow by %v", p.peer.state.Slowest)
+	}
+	p.now = p.now.Add(slowestHalfLife)
+	p.peer.nextProbe(p.now, false)
+	p.answer(peerAddr, 0, nil)
+	if p.peer.state.Slowest != 150*time.Millisecond {
+		t.Errorf("%v later the peer is slow by %v, want 150 ms", slowestHalfLife, p.peer.state.Slowest)
+	}
+}
+
+func TestASilentPeerThatProbesIsProbedSoon(t *testing.T) {
+	p, probe := newPlace(), Datagram{From: peerAddr, Data: message{Nonce: 1}.encode()}
+	asked := p.now
+	p.peer.nextProbe(asked, false)
+	p.peer.dueAt = asked.Add(unwatchedInterval)
+	p.receive(probe)
+	if p.peer.dueAt != asked.Add(retryInterval) || p.peer.state.HeardAt > 0 {
+		t.Errorf("asked again after %v, with %+v", p.peer.dueAt.Sub(asked), p.peer.state)
+	}
+	p.answer(peerAddr, 0, nil)
+	p.peer.dueAt = asked.Add(unwatchedInterval)
+	p.receive(probe)
+	if p.peer.dueAt != asked.Add(unwatchedInterval) {
+		t.Errorf("a peer that answers is asked again after %v", p.peer.dueAt.Sub(asked))
+	}
+}
+
+// probesIn counts the probes to each peer in a period. The peers answer at once, or not at all.
+func (p *place) probesIn(period time.Duration, answer bool) map[netip.Addr]int {
+	counts := map[netip.Addr]int{}
+	for end := p.now.Add(period); p.now < end; {
+		probes, next := p.dueProbes()
+		for addr, probe := range probes {
+			counts[addr]++
+			if answer {
+				p.receive(Datagram{From: addr, Data: message{Nonce: probe.Nonce, Answer: true}.encode()})
+			}
+		}
+		p.now = next
+	}
+	return counts
+}
+
+func TestOnlyWatchedPeersAreProbedOften(t *testing.T) {
+	for peers, want := range map[int]int{2: 10, 100: 10, 1000: 2} { // probes to a peer in 10 s
+		p := newPlace()
+		other := peerAddr
+		for i := range peers - 1 {
+			other = other.Next()
+			p.peers[other] = newPeer(fmt.Sprint("n", i), p.now, intervalPerPeer)
+		}
+		p.Watch([]string{"b"})
+		p.probesIn(time.Second, true)
+		counts := p.probesIn(10*time.Second, true)
+		if counts[peerAddr] != 100 || counts[other] != want {
+			t.Errorf("%d peers: %d questions in 10 s to a watched peer and %d to another, want 100 and %d",
+				peers, counts[peerAddr], counts[other], want)
+		}
+		if got := p.probesIn(p.intervalForUnwatched()+time.Second, false)[other]; got < 10 {
+			t.Errorf("%d peers: only %d questions to a peer that stopped answering", peers, got)
+		}
+	}
+}
+
+func TestRefusalsCountForSomeSeconds(t *testing.T) {
+	p := newPlace()
+	p.receive(Datagram{From: peerAddr, Refused: true})
+	if !p.peer.state.Refused || p.news != 1 {
+		t.Fatalf("after a refusal: %+v, news %d", p.peer.state, p.news)
+	}
+	if p.peer.checkTimeouts(p.now.Add(refusalLasts-1)) || !p.peer.checkTimeouts(p.now.Add(refusalLasts)) || p.peer.state.Refused {
+		t.Error("a refusal counts for another time than refusalLasts")
+	}
+}
+
+// FuzzDatagrams passes arbitrary datagrams of a peer. They must neither crash the speaker nor be
+// taken for an answer.
+func FuzzDatagrams(f *testing.F) {
+	f.Add(message{Nonce: 1, Answer: true, LivenessMessage: election.LivenessMessage{LacksAPI: true}}.encode())
+	f.Add([]byte(fmt.Sprintf(`{"version":%d,"answer":true}`, version)))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		p := newPlace()
+		p.receive(Datagram{From: peerAddr, Data: data})
+		if p.peer.state.HeardAt > 0 {
+			t.Errorf("%q counts as an answer, but nobody asked", data)
+		}
+	})
+}
+
+func TestWhetherAPeerHasTheAPIServerNotifiesOnlyInAnOutage(t *testing.T) {
+	for lacksAPI, want := range map[bool]int{false: 0, true: 10} {
+		p, now, news := newPeer("b", 0, time.Second), election.Instant(time.Second), 0
+		for i := range 11 {
+			now = now.Add(time.Second)
+			probe := p.nextProbe(now, lacksAPI && i%2 == 0)
+			if p.handleReply(now, message{Nonce: probe.Nonce, LivenessMessage: election.LivenessMessage{HasAPI: i%2 == 0}}) && i > 0 {
+				news++
+			}
+		}
+		if news != want {
+			t.Errorf("this speaker lacks the API server: %t: %d of 10 changes are news, want %d", lacksAPI, news, want)
+		}
+	}
+}
+
+func TestAPeerThatMissesANodeMakesTheSpeakerProbeIt(t *testing.T) {
+	p := newPlace()
+	p.addresses = map[string]netip.Addr{p.peer.name: peerAddr}
+	p.peer.state.ProbeSentAt, p.peer.dueAt = p.now, p.now.Add(unwatchedInterval)
+	p.probeSoon([]string{"unknown", p.peer.name})
+	if wait := p.peer.dueAt.Sub(p.now); wait != probeInterval {
+		t.Errorf("the next question comes %v after the last, want %v", wait, probeInterval)
+	}
+}

@@ -1,0 +1,283 @@
+package election
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+)
+
+// Liveness sends liveness probes to the speakers of other nodes: see package liveness.
+type Liveness interface {
+	// Watch sets the peers whose silence the speaker should notice at once.
+	Watch(nodes []string)
+	// ProbeAll probes all peers now. lacksAPI says that the API server does not answer this speaker. The peers then
+	// probe the missed nodes themselves.
+	ProbeAll(lacksAPI bool, missed []string)
+	// Skip sets the nodes that get neither probes nor answers.
+	Skip(skipped func(node string) bool)
+	// Reach returns the current liveness of the peers, by node.
+	Reach() map[string]PeerLiveness
+}
+
+// LivenessMessage is what a speaker reports about itself in each liveness probe and reply.
+type LivenessMessage struct {
+	// HasAPI says that the API server answered the speaker a moment ago.
+	HasAPI bool `json:"hasAPI,omitempty"`
+	// LacksAPI says that the API server does not answer the speaker. The speaker then treats no heartbeat as expired
+	// until HoldFor after the outage: see View.ResumedAt.
+	LacksAPI bool `json:"lacksAPI,omitempty"`
+	// UnrevokedEpoch is the epoch of the probing peer if the speaker cannot have revoked the epoch. Only a speaker
+	// without the API server sets it.
+	UnrevokedEpoch string `json:"unrevokedEpoch,omitempty"`
+}
+
+// PeerLiveness is what the speaker knows about a peer from liveness probes and their replies.
+type PeerLiveness struct {
+	// HeardAt is when the peer last answered; 0: never. Silence counts only after a first answer,
+	// because a speaker of an older release does not answer at all.
+	HeardAt Instant
+	// UnansweredAt is when the speaker sent its first probe since; 0: none.
+	UnansweredAt Instant
+	// Slowest is the longest time that the peer took for an answer lately.
+	Slowest time.Duration
+	// Refused says that the peer's node answers probes with ICMP port unreachable: the process has ended.
+	Refused bool
+	// LivenessMessage is the last reply. ProbeSentAt is when the speaker sent the probe that it answers; 0: never.
+	LivenessMessage
+	ProbeSentAt Instant
+}
+
+// replyTimeout returns how long a probe may stay unanswered before the peer counts as silent.
+func (r PeerLiveness) replyTimeout(timing Timing) time.Duration {
+	return min(max(timing.Silence, 3*r.Slowest), timing.MaxSilence)
+}
+
+// suspectedFrom returns when the speaker begins to suspect that the peer is dead. By the time of silentFrom, the other
+// peers have answered their liveness probes, and the LAN its ARP or NDP probes.
+func (r PeerLiveness) suspectedFrom(timing Timing) Instant {
+	return r.unansweredFor(r.replyTimeout(timing) / 2)
+}
+
+// silentFrom returns when the peer counts as silent if it gives no answer until then.
+func (r PeerLiveness) silentFrom(timing Timing) Instant {
+	return r.unansweredFor(r.replyTimeout(timing))
+}
+
+func (r PeerLiveness) unansweredFor(wait time.Duration) Instant {
+	if r.HeardAt == 0 || r.UnansweredAt == 0 {
+		return never
+	}
+	return r.UnansweredAt.Add(wait)
+}
+
+// Search is a series of ARP or NDP probes for the VIPs of a silent holder. While any host answers for one of the VIPs,
+// the kernel of the holder lives and serves.
+type Search struct {
+	// StartedAt is the start of the last probe. Running says that no result has come yet.
+	StartedAt Instant
+	Running   bool
+	// FreeFrom is the start of the first probe without an answer since the last answer, and FreeAt the end of the last
+	// such probe. Both are 0 after an answer.
+	FreeFrom, FreeAt Instant
+}
+
+// goneFrom returns when a silent peer was gone from the LAN: nobody answered for its VIPs for long
+// enough. If the peer answered slowly lately, the network may be slow, and the speaker searches up to
+// three times. One search is enough if the heartbeat is late as well, as that of a frozen speaker.
+func (d *decider) goneFrom(node string) Instant {
+	search, liveness := d.view.Searches[node], d.view.Liveness[node]
+	late := search.FreeAt >= d.view.Peers[node].VersionSeen.Add(d.timing.LateAfter)
+	if search.FreeAt == 0 || search.FreeFrom < max(liveness.UnansweredAt, d.connectedAt()) ||
+		!late && search.FreeAt.Sub(search.FreeFrom) < min(2*liveness.Slowest, 2*d.timing.SearchEvery) {
+		return never
+	}
+	return search.FreeAt
+}
+
+// connectedAt returns since when most peers answer the speaker. What happened before says nothing about
+// a silent peer, because this node was cut off. The result is 0 while this node may be cut off.
+func (d *decider) connectedAt() Instant {
+	if !d.majority {
+		return 0
+	}
+	return min(d.view.CutOffAt, d.now)
+}
+
+// missedFrom returns when a peer's reply is overdue. The speaker then probes all peers, to learn whether it is cut off
+// itself. It probes again after it was cut off, because the link may be back for a moment only.
+func (d *decider) missedFrom(liveness PeerLiveness) Instant {
+	wait := liveness.replyTimeout(d.timing) / 4
+	return max(liveness.unansweredFor(wait), d.connectedAt().Add(wait))
+}
+
+// maxSearchVIPs is the number of VIPs in a search. One VIP may be unbound although the holder lives.
+const maxSearchVIPs = 4
+
+// searchSilentHolders looks for the VIPs of the watched holders that do not answer. If a host answers for a VIP,
+// the speaker waits: the process of the holder is frozen or lacks processor time. The next search is a
+// second later, or when the heartbeat is late as well, because the kernel soon removes the VIPs of a
+// frozen process. The first answer may also have been the last announcement of a holder that sends
+// and does not receive. During a restart, the kernel keeps the VIPs.
+func (d *decider) searchSilentHolders() {
+	for _, node := range d.out.WatchPeers {
+		peer := d.view.Peers[node]
+		liveness := d.view.Liveness[node]
+		last := d.view.Searches[node]
+		ended := liveness.Refused && peer.Grace == 0
+		at := liveness.suspectedFrom(d.timing)
+		if last.Running || ended && !d.suspects[node] || !d.hasAnswered(peer) || d.goneFrom(node) != never || at == never {
+			continue
+		}
+		if ended { // its kernel answers, and a revocation needs no search
+			at = liveness.silentFrom(d.timing).Add(d.timing.Silence)
+		}
+		if last.StartedAt >= liveness.UnansweredAt { // not the first search of this silence
+			rarely := last.StartedAt.Add(d.timing.RenewEvery)
+			at = last.StartedAt.Add(d.timing.SearchEvery)
+			if last.FreeAt == 0 {
+				at = min(max(at, peer.VersionSeen.Add(d.timing.LateAfter)), rarely)
+			}
+			if peer.Grace > 0 {
+				at = rarely
+			}
+		}
+		d.wakeAt(at)
+		if d.now < at {
+			continue
+		}
+		if vips := d.vipsToSearch(peer.Identity); len(vips) > 0 {
+			if d.out.Search == nil {
+				d.out.Search = map[string][]string{}
+			}
+			d.out.Search[node] = vips
+		}
+	}
+}
+
+// vipsToSearch returns some VIPs of a holder that are on the LAN of this node.
+func (d *decider) vipsToSearch(holder Identity) (vips []string) {
+	for _, vip := range d.view.VIPs {
+		has := d.view.Leases[vip.Name].Holder == holder || d.view.Provisional[vip.Name].Node == holder.Node
+		if len(vips) < maxSearchVIPs && has && d.isCandidate(vip) {
+			vips = append(vips, vip.Name)
+		}
+	}
+	return vips
+}
+
+// PeerState is the state of a peer according to its liveness messages.
+type PeerState string
+
+// States of a peer. Their values are labels of the metrics.
+const (
+	Alive PeerState = "alive"
+	// Suspected is a peer that did not answer in time, and may live nevertheless.
+	Suspected PeerState = "doubted"
+	// Refused is a peer whose process has ended on a living node. Silent is any other dead peer.
+	Refused PeerState = "refused"
+	Silent  PeerState = "silent"
+)
+
+// classifyPeers derives the PeerState of each peer that has ever answered.
+func (d *decider) classifyPeers() {
+	d.out.PeerStates = make(map[string]PeerState, len(d.view.Liveness))
+	for node, liveness := range d.view.Liveness {
+		if d.now >= liveness.unansweredFor(liveness.replyTimeout(d.timing)/8) {
+			d.wakeAt(liveness.silentFrom(d.timing))
+		}
+		_, holds := d.holders[node]
+		switch {
+		case liveness.HeardAt == 0:
+		case d.now < liveness.suspectedFrom(d.timing):
+			d.out.PeerStates[node] = Alive
+		case d.now < liveness.silentFrom(d.timing):
+			d.out.PeerStates[node] = Suspected
+		case liveness.Refused:
+			d.out.PeerStates[node] = Refused
+		case holds && d.alive[node]:
+			d.out.PeerStates[node] = Suspected
+		default:
+			d.out.PeerStates[node] = Silent
+		}
+	}
+}
+
+// SetLiveness sets the current liveness of the peers. Call it before Next.
+func (s *State) SetLiveness(liveness map[string]PeerLiveness) { s.view.Liveness = liveness }
+
+// startSearches records the searches that begin now, and forgets the searches for holders that answer again.
+func (s *State) startSearches(now Instant, decision Decision) {
+	maps.DeleteFunc(s.view.Searches, func(node string, last Search) bool {
+		return !last.Running && s.view.Liveness[node].UnansweredAt == 0
+	})
+	for node := range decision.Search {
+		last := s.view.Searches[node]
+		if last.FreeFrom < s.view.Liveness[node].UnansweredAt ||
+			!decision.CutOff && last.FreeFrom < s.view.CutOffAt {
+			last.FreeFrom, last.FreeAt = 0, 0 // of an earlier silence, or of a time without peers
+		}
+		last.StartedAt = now
+		last.Running = true
+		s.view.Searches[node] = last
+	}
+}
+
+// forgetSearch forgets that nobody answered for the VIPs of a node.
+func (s *State) forgetSearch(node string) {
+	if search, known := s.view.Searches[node]; known {
+		search.FreeFrom = 0
+		search.FreeAt = 0
+		s.view.Searches[node] = search
+	}
+}
+
+// Searched handles the result of a search for the VIPs of a silent holder.
+func (s *State) Searched(now Instant, node string, answers Answers) {
+	search := s.view.Searches[node]
+	search.Running = false
+	if s.answersFor(node, answers) {
+		search.FreeFrom = 0
+		search.FreeAt = 0
+	} else {
+		search.FreeFrom = cmp.Or(search.FreeFrom, search.StartedAt)
+		search.FreeAt = now
+	}
+	s.view.Searches[node] = search
+	s.signals.Decide = true
+}
+
+// recordPeerStates stores the states of the peers, and logs which peers died and which live again.
+func (s *State) recordPeerStates(states map[string]PeerState) {
+	for node, state := range states {
+		last := cmp.Or(s.peerStates[node], Alive)
+		if last == state {
+			continue
+		}
+		s.signals.PeerStateChanges = append(s.signals.PeerStateChanges, [2]PeerState{last, state})
+		switch {
+		case last.isDead() && !state.isDead():
+			s.logger.Info("Peer answers again", "peer", node)
+		case !last.isDead() && state == Refused:
+			s.logger.Info("Peer is dead", "peer", node, "reason",
+				"the node refuses questions, so the speaker has ended")
+		case !last.isDead() && state == Silent:
+			s.logger.Info("Peer is dead", "peer", node, "reason", "the node does not answer")
+		}
+	}
+	var silent []string
+	for node, state := range states {
+		if state.isDead() {
+			silent = append(silent, node)
+		}
+	}
+	slices.Sort(silent)
+	if !slices.Equal(s.status.Silent, silent) {
+		s.status.Silent = silent
+		s.signals.StatusChanged = true
+	}
+	s.peerStates = states
+	s.signals.PeerStates = states
+}
+
+func (s PeerState) isDead() bool { return s == Refused || s == Silent }

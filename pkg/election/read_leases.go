@@ -1,0 +1,118 @@
+package election
+
+import (
+	"maps"
+	"strings"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+)
+
+// Heartbeat is the content of a heartbeat Lease, for display. The election never uses the times.
+type Heartbeat struct {
+	// Identity is the speaker's node and epoch. The epoch is empty after a revocation.
+	Identity Identity
+	Info     Info
+	// Renewed is when the Lease was last written. The time is by the API server's clock if the API
+	// server recorded the write, otherwise by the writer's clock.
+	Renewed time.Time
+	// Lifetime is how long the heartbeat is valid without a renewal.
+	Lifetime time.Duration
+	// Restarting says that the speaker is being replaced and asked peers to wait.
+	Restarting bool
+	// RevokedBy is the node whose speaker revoked the epoch.
+	RevokedBy, RevokedReason string
+}
+
+// readSlack is added to Lifetime, because the API server's record of a write and its Date header
+// are in whole seconds.
+const readSlack = 2 * time.Second
+
+// Overdue reports whether a speaker missed its renewals, and since when.
+func (h Heartbeat) Overdue(now time.Time) (since time.Time, overdue bool) {
+	return h.Renewed, now.After(h.Renewed.Add(h.Lifetime + readSlack))
+}
+
+// ReadHeartbeat reads the heartbeat Lease of a node's speaker.
+func ReadHeartbeat(node string, lease *coordinationv1.Lease) (Heartbeat, error) {
+	info, err := decodeInfo(lease.Annotations[annotationSpeaker])
+	out := Heartbeat{
+		Identity:   Identity{Node: node, Epoch: parseIdentity(lease.Spec.HolderIdentity).Epoch},
+		Info:       info,
+		Restarting: restartGrace(lease) > 0, Renewed: lastWrite(lease),
+		RevokedBy:     lease.Annotations[annotationRevokedBy],
+		RevokedReason: lease.Annotations[AnnotationReason],
+	}
+	if seconds := lease.Spec.LeaseDurationSeconds; seconds != nil {
+		out.Lifetime = time.Duration(*seconds) * time.Second
+	}
+	return out, err
+}
+
+// LivingHolder returns the holder of any Lease, or "" if the holder has missed its renewals.
+func LivingHolder(lease *coordinationv1.Lease, now time.Time) string {
+	holder, seconds := lease.Spec.HolderIdentity, lease.Spec.LeaseDurationSeconds
+	if holder == nil || seconds == nil || now.After(lastWrite(lease).Add(time.Duration(*seconds)*time.Second+readSlack)) {
+		return ""
+	}
+	return *holder
+}
+
+// lastWrite returns when a Lease was last written. The API server records this time for each
+// writer, by its own clock.
+func lastWrite(lease *coordinationv1.Lease) (last time.Time) {
+	for _, entry := range lease.ManagedFields {
+		if entry.Time != nil && entry.Time.After(last) {
+			last = entry.Time.Time
+		}
+	}
+	if last.IsZero() && lease.Spec.RenewTime != nil {
+		last = lease.Spec.RenewTime.Time
+	}
+	return last
+}
+
+// Holding is the content of the holder Lease of a VIP, for display.
+type Holding struct {
+	Holder Identity
+	// Since is when the holder got the VIP, by the clock of the speaker that decided the move.
+	Since time.Time
+	// Previous is the node that held the VIP before. Reason is why the VIP moved. Both are empty
+	// if unknown.
+	Previous, Reason string
+}
+
+// ReadHolder reads the holder Lease of a VIP. The Lease may be nil. If the recorded epoch was
+// revoked, the holder is the successor.
+func ReadHolder(lease *coordinationv1.Lease, successions Successions) Holding {
+	if lease == nil {
+		return Holding{}
+	}
+	vip := strings.TrimPrefix(lease.Name, holderPrefix)
+	recorded := readHolderLease(lease)
+	out := Holding{
+		Holder:   recorded.Holder,
+		Previous: lease.Annotations[AnnotationPrevious],
+		Reason:   lease.Annotations[AnnotationReason],
+	}
+	if at := lease.Spec.AcquireTime; at != nil {
+		out.Since = at.Time
+	}
+	for _, revoked := range successions.lineage(vip, recorded) {
+		succession := successions[revoked]
+		out.Holder = succession.Successors[vip]
+		if out.Holder.Node != revoked.Node { // else the node keeps the VIP under its next epoch
+			out.Since = succession.WrittenAt
+			out.Reason = succession.Reason
+			out.Previous = revoked.Node
+		}
+	}
+	return out
+}
+
+// Read adds the successions in the heartbeat Lease of a node's speaker.
+func (s Successions) Read(node string, heartbeat *coordinationv1.Lease) error {
+	successions, err := decodeSuccessions(node, heartbeat)
+	maps.Copy(s, successions)
+	return err
+}

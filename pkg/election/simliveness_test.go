@@ -1,0 +1,172 @@
+package election
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+// This file has the probes between speakers, and the searches on the LAN.
+
+// probePeers sends probes to the peers: often to the watched and the silent ones, once a second to the
+// others, and to all if the decision says so.
+func (s *sim) probePeers(n *simNode, step Step) {
+	skipped := n.state.Skipped()
+	for _, other := range s.nodes {
+		if skipped(other.name) && n.state.rest.allowed {
+			delete(n.liveness, other.name)
+			continue
+		}
+		liveness := n.liveness[other.name]
+		due := step.ProbePeers || slices.Contains(step.WatchPeers, other.name) ||
+			liveness.UnansweredAt > 0 || s.now-n.asked[other.name] >= time.Second
+		if other == n || !due {
+			continue
+		}
+		asked := s.clock(n)
+		n.asked[other.name] = s.now
+		if liveness.UnansweredAt == 0 {
+			liveness.UnansweredAt = asked
+			n.liveness[other.name] = liveness
+		}
+		s.after(s.livenessDelay(), func() { s.deliverProbe(n, other, asked, step) })
+	}
+	state := n.state
+	for node, vips := range step.Search {
+		s.search(n, vips, func(answers Answers) { state.Searched(s.clock(n), node, answers) })
+	}
+	if len(step.Probe) > 0 {
+		s.search(n, step.Probe, func(answers Answers) {
+			if s.setup.broken.probesUnanswered {
+				answers = nil
+			}
+			state.Probed(s.clock(n), step.Probe, answers)
+		})
+	}
+	if len(step.Witness) > 0 {
+		s.after(s.livenessDelay(), func() {
+			answered := !n.lanCut && !s.setup.alone || s.setup.broken.witnessAlways
+			s.whenUp(n, func() { state.Witnessed(answered) })
+		})
+	}
+}
+
+// livenessDelay returns how long a datagram between two nodes is on its way.
+func (s *sim) livenessDelay() time.Duration {
+	return time.Duration(s.rng.Int64N(int64(30 * time.Millisecond)))
+}
+
+// deliverProbe brings a probe to a node, and the answer back.
+func (s *sim) deliverProbe(n, other *simNode, asked Instant, step Step) {
+	asker := n.state
+	answer := func(change func(*PeerLiveness)) {
+		s.after(s.livenessDelay(), func() {
+			s.whenUp(n, func() {
+				if liveness := n.liveness[other.name]; n.state == asker && !n.lanCut {
+					change(&liveness)
+					n.liveness[other.name] = liveness
+				}
+			})
+		})
+	}
+	switch {
+	case other.lanCut || other.off || n.lanCut || s.firewall:
+	case other.ended || other.old:
+		answer(func(r *PeerLiveness) { r.Refused = !s.setup.broken.refusalsUnseen })
+	case !other.down && !other.state.Rests():
+		if step.LacksAPI {
+			other.state.CheckAPI()
+		}
+		for _, missed := range step.Missed {
+			other.asked[missed] = 0
+		}
+		message := other.state.News(s.clock(other), n.name)
+		if s.setup.broken.allLackAPI {
+			message = LivenessMessage{LacksAPI: true, UnrevokedEpoch: asker.view.Self.Epoch}
+		}
+		answer(func(r *PeerLiveness) {
+			now := s.clock(n)
+			r.HeardAt, r.UnansweredAt, r.Refused = now, 0, false
+			r.Slowest = max(now.Sub(asked), r.Slowest*98/100)
+			if asked > r.ProbeSentAt {
+				r.LivenessMessage, r.ProbeSentAt = message, asked
+			}
+		})
+	}
+}
+
+// whenUp does something as soon as a node is not frozen. Datagrams wait in the socket.
+func (s *sim) whenUp(n *simNode, do func()) {
+	if n.down {
+		s.after(50*time.Millisecond, func() { s.whenUp(n, do) })
+		return
+	}
+	do()
+}
+
+// search sends ARP or NDP probes for VIPs, three times in 140 ms. The kernels of frozen and ended processes answer,
+// too.
+func (s *sim) search(n *simNode, vips []string, done func(Answers)) {
+	answers := Answers{}
+	for round := range time.Duration(3) {
+		s.after(round*40*time.Millisecond, func() {
+			for _, vip := range vips {
+				for _, other := range s.serving(vip) {
+					if other != n && !other.lanCut && !n.lanCut && !s.setup.broken.lanSilent {
+						answers[vip] = other.mac()
+						s.repeat(vip, n, other)
+					}
+				}
+			}
+		})
+	}
+	s.after(140*time.Millisecond, func() { s.whenUp(n, func() { done(answers) }) })
+}
+
+// repeat lets two nodes that have a VIP begin their announcements again, because they heard each other.
+func (s *sim) repeat(vip string, a, b *simNode) {
+	if s.announces(a, vip) && s.announces(b, vip) {
+		a.since[vip], b.since[vip] = s.now, s.now
+	}
+}
+
+// breakLiveness returns what a node knows about its peers, unless setup.broken asks for a mistake.
+func (s *sim) breakLiveness(n *simNode) map[string]PeerLiveness {
+	out, now := maps.Clone(n.liveness), s.clock(n)
+	for node, liveness := range out {
+		if s.setup.broken.believesStrangers && liveness.HeardAt == 0 {
+			liveness.HeardAt = now
+			out[node] = liveness
+		}
+	}
+	if s.setup.broken.neverCutOff {
+		for i := range 9 {
+			out[fmt.Sprint("x", i)] = PeerLiveness{HeardAt: now}
+		}
+	}
+	return out
+}
+
+// breakPeers returns the heartbeats that a node knows, unless setup.broken asks for a mistake.
+func (s *sim) breakPeers(n *simNode) map[string]Peer {
+	if s.setup.broken.outagesForgotten {
+		n.state.view.ResumedAt = 0
+	}
+	peers, now := n.state.view.Peers, s.clock(n)
+	if !s.setup.broken.acquireWithoutRevoking && !s.setup.broken.neverCutOff {
+		return peers
+	}
+	out := maps.Clone(peers)
+	for name, peer := range peers {
+		if s.setup.broken.acquireWithoutRevoking && now.Sub(peer.VersionSeen) > s.timing.TSelf/2 {
+			peer.Epoch, peer.RevokedEpoch = "", peer.Epoch
+			out[name] = peer
+		}
+	}
+	for i := 0; s.setup.broken.neverCutOff && i < 9; i++ {
+		name := fmt.Sprint("x", i)
+		out[name] = Peer{Identity: Identity{name, "1"}, Version: "1", VersionSeen: now, EpochSeen: 1}
+	}
+	return out
+}

@@ -1,0 +1,168 @@
+package kube
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"sync"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/informers"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/generated/informers/externalversions"
+	"github.com/fairlead/fairlead/pkg/model/printable"
+)
+
+// BGPSecret is the Secret with the passwords of BGP sessions. The key is the name of the BGPPeer.
+const BGPSecret = "fairlead-bgp"
+
+// BGPPeers watches the BGPPeers, and their passwords as soon as there is a BGPPeer. Nothing else waits
+// for the watches: a cluster may lack the definition of BGPPeers for a while after an upgrade.
+type BGPPeers struct {
+	clients   *Clients
+	namespace string
+	notify    func()
+	secrets   informers.SharedInformerFactory
+	watched   sync.Once
+
+	mu             sync.Mutex
+	peers          sortedList[*v1alpha1.BGPPeer]
+	passwords      map[string][]byte
+	passwordsKnown bool // the passwords are known
+}
+
+// NewBGPPeers returns BGPPeers that call notify after every change. notify must not block.
+func NewBGPPeers(clients *Clients, namespace string, notify func()) *BGPPeers {
+	return &BGPPeers{
+		clients: clients, namespace: namespace, notify: notify,
+		secrets: singleObjectFactory(clients.Core, namespace, BGPSecret),
+	}
+}
+
+// Run watches until the context ends.
+func (p *BGPPeers) Run(ctx context.Context) error {
+	factory := externalversions.NewSharedInformerFactoryWithOptions(p.clients.Fairlead, 0,
+		externalversions.WithTransform(StripManagedFields))
+	informer := factory.Fairlead().V1alpha1().BGPPeers().Informer()
+	put := func(name string, peer *v1alpha1.BGPPeer) {
+		p.peers.put(name, peer)
+		if peer != nil {
+			p.watched.Do(func() { p.watchPasswords(ctx) })
+		}
+	}
+	_, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
+		AddFunc: func(object any) {
+			if peer, ok := object.(*v1alpha1.BGPPeer); ok {
+				put(peer.Name, peer)
+				p.notify()
+			}
+		},
+		UpdateFunc: func(old, now any) {
+			before, _ := old.(*v1alpha1.BGPPeer)
+			peer, ok := now.(*v1alpha1.BGPPeer)
+			if !ok {
+				return
+			}
+			put(peer.Name, peer)
+			if before == nil || before.Generation != peer.Generation {
+				p.notify() // otherwise only the status changed
+			}
+		},
+		DeleteFunc: func(object any) {
+			if gone, ok := object.(cache.DeletedFinalStateUnknown); ok {
+				object = gone.Obj
+			}
+			if peer, ok := object.(*v1alpha1.BGPPeer); ok {
+				put(peer.Name, nil)
+				p.notify()
+			}
+		},
+	})
+	if err != nil {
+		return fmt.Errorf("watch BGPPeers: %w", err)
+	}
+	factory.StartWithContext(ctx)
+	<-ctx.Done()
+	factory.Shutdown()
+	p.secrets.Shutdown()
+	return nil
+}
+
+// watchPasswords follows the Secret until the context ends.
+func (p *BGPPeers) watchPasswords(ctx context.Context) {
+	informer := p.secrets.Core().V1().Secrets().Informer()
+	set := func(object any) {
+		if secret, ok := object.(*corev1.Secret); ok {
+			p.setPasswords(secret.Data)
+		}
+	}
+	registration, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
+		AddFunc: set, UpdateFunc: func(_, now any) { set(now) },
+		DeleteFunc: func(any) { p.setPasswords(nil) },
+	})
+	if err != nil {
+		return // a new informer takes every handler
+	}
+	p.secrets.StartWithContext(ctx)
+	go func() {
+		if cache.WaitForCacheSync(ctx.Done(), registration.HasSynced) {
+			p.mu.Lock()
+			p.passwordsKnown = true
+			p.mu.Unlock()
+			p.notify()
+		}
+	}()
+}
+
+func (p *BGPPeers) setPasswords(passwords map[string][]byte) {
+	p.mu.Lock()
+	p.passwords = passwords
+	p.mu.Unlock()
+	p.notify()
+}
+
+// List returns the BGPPeers, sorted by name. Until the passwords are known, List returns none.
+func (p *BGPPeers) List() []*v1alpha1.BGPPeer {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.passwordsKnown {
+		return nil
+	}
+	return p.peers.list()
+}
+
+// Password returns the password for the sessions of a BGPPeer, or "". Editors and commands often
+// add a line end, which belongs to no password.
+func (p *BGPPeers) Password(peer string) string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return strings.TrimRight(string(p.passwords[peer]), "\r\n")
+}
+
+// WriteStatus writes the status of a BGPPeer, unless the object has the status already.
+func (p *BGPPeers) WriteStatus(
+	ctx context.Context, peer *v1alpha1.BGPPeer, status v1alpha1.BGPPeerStatus,
+) error {
+	status.Problem = printable.Line(status.Problem)
+	if peer.Status == status {
+		return nil
+	}
+	patch, err := json.Marshal(map[string]any{"status": map[string]any{
+		"sessions": status.Sessions, "problem": status.Problem, "routes": status.Routes, "bfd": status.BFD,
+	}})
+	if err != nil {
+		return fmt.Errorf("encode the status of BGPPeer %s: %w", peer.Name, err)
+	}
+	_, err = p.clients.Fairlead.FairleadV1alpha1().BGPPeers().Patch(ctx, peer.Name,
+		types.MergePatchType, patch, metav1.PatchOptions{}, "status")
+	if err != nil && !apierrors.IsNotFound(err) {
+		return fmt.Errorf("write the status of BGPPeer %s: %w", peer.Name, err)
+	}
+	return nil
+}

@@ -1,0 +1,142 @@
+package kube
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+)
+
+// opsShutdownTimeout bounds requests that are still running when the program ends.
+const opsShutdownTimeout = 2 * time.Second
+
+// OpsConfig configures the HTTP server for operators.
+type OpsConfig struct {
+	// Address to listen on, as host:port. Port 0 selects a free port.
+	Address string
+	// NodeIPs are the node's addresses. If Address has no host, the server listens on NodeIPs and
+	// on loopback, or on all addresses if NodeIPs is empty.
+	NodeIPs []string
+	// Gatherer provides the metrics for /metrics.
+	Gatherer prometheus.Gatherer
+	// Live is called for /healthz. An error means that the process needs a restart. Nil means
+	// always alive.
+	Live func() error
+	// Ready is called for /readyz. An error says what is still missing. Nil means always ready.
+	Ready func() error
+}
+
+// Ops serves /metrics, /healthz and /readyz.
+type Ops struct {
+	listeners []net.Listener
+	server    *http.Server
+}
+
+// ListenOps binds the addresses, so that an address in use causes an error immediately. Run serves
+// requests.
+func ListenOps(config OpsConfig) (*Ops, error) {
+	addresses, err := config.addresses()
+	if err != nil {
+		return nil, err
+	}
+	ops := &Ops{}
+	for _, address := range addresses {
+		listener, err := net.Listen("tcp", address)
+		if errors.Is(err, syscall.EADDRNOTAVAIL) && len(ops.listeners) > 0 {
+			continue // the node lost one of its addresses, or an IPv6 address is tentative
+		}
+		if err != nil {
+			ops.close()
+			return nil, fmt.Errorf("listen for metrics and probes on %q: %w; choose another with --metrics-address", address, err)
+		}
+		ops.listeners = append(ops.listeners, Bounded(listener))
+	}
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", promhttp.HandlerFor(config.Gatherer, promhttp.HandlerOpts{CoalesceGather: true}))
+	mux.Handle("GET /healthz", healthHandler(config.Live))
+	mux.Handle("GET /readyz", healthHandler(config.Ready))
+	ops.server = NewServer(mux)
+	return ops, nil
+}
+
+// addresses lists where to listen. The address that the kubelet probes comes first.
+func (c OpsConfig) addresses() ([]string, error) {
+	host, port, err := net.SplitHostPort(c.Address)
+	if err != nil {
+		return nil, fmt.Errorf("--metrics-address is %q, want host:port or :port: %w", c.Address, err)
+	}
+	if host != "" || len(c.NodeIPs) == 0 {
+		return []string{c.Address}, nil
+	}
+	hosts := slices.Clone(c.NodeIPs)
+	for _, text := range c.NodeIPs {
+		addr, err := netip.ParseAddr(text)
+		if err != nil {
+			return nil, fmt.Errorf("--node-ips has %q: list addresses of this node, with commas between: %w", text, err)
+		}
+		loopback := "127.0.0.1"
+		if addr.Is6() {
+			loopback = "::1"
+		}
+		hosts = append(hosts, loopback)
+	}
+	var out []string
+	for _, host := range hosts {
+		if address := net.JoinHostPort(host, port); !slices.Contains(out, address) {
+			out = append(out, address)
+		}
+	}
+	return out, nil
+}
+
+func (o *Ops) close() {
+	for _, listener := range o.listeners {
+		_ = listener.Close() // no client was served yet
+	}
+}
+
+// Addr is the first address that was bound.
+func (o *Ops) Addr() net.Addr { return o.listeners[0].Addr() }
+
+// Run serves until ctx ends, then lets running requests finish for 2 s and returns nil. Any other
+// end is an error.
+func (o *Ops) Run(ctx context.Context) error {
+	failed := make(chan error, len(o.listeners))
+	for _, listener := range o.listeners {
+		go func() { failed <- o.server.Serve(listener) }()
+	}
+	select {
+	case err := <-failed:
+		return fmt.Errorf("serve metrics and probes on %s: %w", o.Addr(), err)
+	case <-ctx.Done():
+	}
+	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), opsShutdownTimeout)
+	defer cancel()
+	if err := o.server.Shutdown(grace); err != nil {
+		_ = o.server.Close() // requests outlived their grace period
+	}
+	if err := <-failed; !errors.Is(err, http.ErrServerClosed) {
+		return fmt.Errorf("stop serving metrics and probes on %s: %w", o.Addr(), err)
+	}
+	return nil
+}
+
+func healthHandler(check func() error) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if check != nil {
+			if err := check(); err != nil {
+				http.Error(w, err.Error(), http.StatusServiceUnavailable)
+				return
+			}
+		}
+		fmt.Fprintln(w, "ok")
+	})
+}

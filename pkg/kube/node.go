@@ -1,0 +1,84 @@
+package kube
+
+import (
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// NodeInfo adds the properties of a Node object to what the node's speaker reported: see election.Info.NodeInfo.
+func NodeInfo(node *corev1.Node, reported plan.NodeInfo) plan.NodeInfo {
+	info := reported
+	info.Name = node.Name
+	info.Labels = node.Labels
+	info.Ready = NodeReady(node)
+	info.Cordoned = node.Spec.Unschedulable
+	info.Addresses = NodeAddresses(node)
+	info.PodNetworks = PodNetworks(node)
+	for _, named := range node.Status.Addresses {
+		addr, err := netip.ParseAddr(named.Address)
+		// kubelet reads the internal address from an interface, and may read a VIP there.
+		isVIP := named.Type == corev1.NodeInternalIP && len(reported.Own) > 0
+		if err == nil && !isVIP && !slices.Contains(reported.Own, addr) {
+			info.Named = append(info.Named, addr)
+		}
+	}
+	return info
+}
+
+// NodeReady reports whether the Node's Ready condition is True.
+func NodeReady(node *corev1.Node) bool {
+	for _, condition := range node.Status.Conditions {
+		if condition.Type == corev1.NodeReady {
+			return condition.Status == corev1.ConditionTrue
+		}
+	}
+	return false
+}
+
+// PodNetworks returns the pod networks of a node, if Kubernetes assigns them.
+func PodNetworks(node *corev1.Node) (out []netip.Prefix) {
+	for _, cidr := range node.Spec.PodCIDRs {
+		if prefix, err := netip.ParsePrefix(cidr); err == nil {
+			out = append(out, prefix.Masked())
+		}
+	}
+	return out
+}
+
+// NodeAddresses returns the addresses of a node, internal addresses first.
+func NodeAddresses(node *corev1.Node) []netip.Addr {
+	var out []netip.Addr
+	for _, kind := range []corev1.NodeAddressType{corev1.NodeInternalIP, corev1.NodeExternalIP} {
+		for _, address := range node.Status.Addresses {
+			if addr, err := netip.ParseAddr(address.Address); err == nil && address.Type == kind {
+				out = append(out, addr)
+			}
+		}
+	}
+	return out
+}
+
+// PeerAddresses returns an address for each node, in the family of the first address of node self.
+// Nodes without an address in the family are left out.
+func PeerAddresses(nodes []*corev1.Node, self string) map[string]netip.Addr {
+	var own netip.Addr
+	for _, node := range nodes {
+		if addresses := NodeAddresses(node); node.Name == self && len(addresses) > 0 {
+			own = addresses[0]
+		}
+	}
+	out := make(map[string]netip.Addr, len(nodes))
+	for _, node := range nodes {
+		for _, addr := range NodeAddresses(node) {
+			if own.IsValid() && addr.Is4() == own.Is4() {
+				out[node.Name] = addr
+				break
+			}
+		}
+	}
+	return out
+}

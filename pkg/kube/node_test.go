@@ -1,0 +1,59 @@
+package kube
+
+import (
+	"fmt"
+	"net/netip"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+func TestNodeInfoHasAddressesFromSpeakerAndNode(t *testing.T) {
+	node := &corev1.Node{Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{
+		{Type: corev1.NodeHostName, Address: "n1"},
+		{Type: corev1.NodeInternalIP, Address: "10.0.0.1"},
+		{Type: corev1.NodeInternalIP, Address: "fd00::100"},
+		{Type: corev1.NodeExternalIP, Address: "192.0.2.1"}, // translated on the way to it
+	}}}
+	for name, c := range map[string]struct {
+		found []netip.Addr
+		want  string
+	}{
+		"node without a speaker":                {nil, "[] [10.0.0.1 fd00::100 192.0.2.1]"},
+		"kubelet reports a VIP as node address": {[]netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("172.17.0.1")}, "[10.0.0.1 172.17.0.1] [192.0.2.1]"},
+	} {
+		info := NodeInfo(node, plan.NodeInfo{Own: c.found})
+		if got := fmt.Sprint(info.Own, info.Named); got != c.want {
+			t.Errorf("%s: %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestSpeakersPeerOverOneAddressFamily(t *testing.T) {
+	node := func(name string, addresses ...string) *corev1.Node {
+		n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}
+		for _, a := range addresses {
+			n.Status.Addresses = append(n.Status.Addresses,
+				corev1.NodeAddress{Type: corev1.NodeInternalIP, Address: a})
+		}
+		return n
+	}
+	dual, four, six := node("dual", "192.0.2.1", "2001:db8::1"), node("four",
+		"192.0.2.2"), node("six", "2001:db8::3")
+	second := node("second", "2001:db8::4", "192.0.2.4")
+	all := []*corev1.Node{dual, four, six, second, node("none")}
+	for self, want := range map[string]string{
+		"dual":    "map[dual:192.0.2.1 four:192.0.2.2 second:192.0.2.4]",
+		"six":     "map[dual:2001:db8::1 second:2001:db8::4 six:2001:db8::3]",
+		"second":  "map[dual:2001:db8::1 second:2001:db8::4 six:2001:db8::3]",
+		"none":    "map[]",
+		"unknown": "map[]",
+	} {
+		if got := fmt.Sprint(PeerAddresses(all, self)); got != want {
+			t.Errorf("%s: got %s, want %s", self, got, want)
+		}
+	}
+}
