@@ -15,11 +15,11 @@ import (
 // allocate creates or joins a VIP object for each address that the allocator finds. After an error,
 // the addresses stay pending until the next attempt.
 func (c *Controller) allocate(
-	ctx context.Context, t tenant, r *ipam.Request,
+	ctx context.Context, b binding, r *ipam.Request,
 ) (vips []*v1alpha1.VIP, failures []ipam.Failure, err error) {
 	allocations, failures := c.allocator.Allocate(r)
 	for _, allocation := range allocations {
-		vip, err := c.occupy(ctx, t, allocation)
+		vip, err := c.createOrJoinVIP(ctx, b, allocation)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -32,14 +32,14 @@ func (c *Controller) allocate(
 	return vips, failures, nil
 }
 
-// occupy creates the VIP object of an address: this is the allocation. If the cache has the object,
-// the tenant joins the other tenants. If only the API server has the object, the creation fails, and
-// the tenant tries again after the cache has shown it to the allocator.
-func (c *Controller) occupy(
-	ctx context.Context, t tenant, allocation ipam.Allocation,
+// createOrJoinVIP creates the VIP object of an address: this is the allocation. If the cache has the object, the
+// requester joins the other requesters of the VIP. If only the API server has the object, the creation fails,
+// and the requester tries again after the cache has shown it to the allocator.
+func (c *Controller) createOrJoinVIP(
+	ctx context.Context, b binding, allocation ipam.Allocation,
 ) (*v1alpha1.VIP, error) {
 	name := viprequest.VIPName(allocation.Address)
-	made, exists := c.vip(name)
+	stored, exists := c.vip(name)
 	var err error
 	switch {
 	case !exists:
@@ -47,22 +47,22 @@ func (c *Controller) occupy(
 			Name: name, Labels: map[string]string{v1alpha1.LabelManagedBy: v1alpha1.ManagedBy},
 		}}
 		vip.Spec.Pool = allocation.Pool
-		vip.Spec, _ = c.specFor(t, vip, allocation.Address)
-		made, err = c.config.Fairlead.FairleadV1alpha1().VIPs().Create(ctx, vip,
+		vip.Spec, _ = c.specFor(b, vip, allocation.Address)
+		stored, err = c.config.Fairlead.FairleadV1alpha1().VIPs().Create(ctx, vip,
 			metav1.CreateOptions{})
-		c.writes.answered(name, err)
+		c.writes.recordResponse(name, err)
 		if err == nil {
-			c.writes.add(t.requester, resourceVIPs, made.ResourceVersion)
+			c.writes.recordWrite(b.requester, resourceVIPs, stored.ResourceVersion)
 		}
-	case allocation.MayJoin && made.DeletionTimestamp == nil && t.obstacle(made) == "":
-		made, _, err = c.syncVIP(ctx, t, made)
+	case allocation.MayJoin && stored.DeletionTimestamp == nil && b.joinRefusal(stored) == "":
+		stored, _, err = c.syncVIP(ctx, b, stored)
 	default:
-		err = errBehind // the address looked free
+		err = errStaleCache // the address looked free
 	}
 	if err != nil {
-		return nil, fmt.Errorf("create VIP %s for %s: %w", name, t.requester, err)
+		return nil, fmt.Errorf("create VIP %s for %s: %w", name, b.requester, err)
 	}
 	klog.FromContext(ctx).Info("Allocated address", "address", allocation.Address,
-		"pool", allocation.Pool, "for", t.requester)
-	return made, nil
+		"pool", allocation.Pool, "for", b.requester)
+	return stored, nil
 }

@@ -86,8 +86,8 @@ func (b *bench) holds(name string, addr netip.Addr) {
 	}
 	vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: viprequest.VIPName(addr), UID: types.UID(addr.String()),
 		Labels: map[string]string{v1alpha1.LabelManagedBy: v1alpha1.ManagedBy}}}
-	vip.Spec, _ = b.specFor(serviceTenant(request, &ipam.Request{Requester: ipam.Service(keyOf(svc))}), vip, addr)
-	svc.Status.LoadBalancer.Ingress = b.ingress(svc, []*v1alpha1.VIP{vip})
+	vip.Spec, _ = b.specFor(serviceBinding(request, &ipam.Request{Requester: ipam.Service(keyOf(svc))}), vip, addr)
+	svc.Status.LoadBalancer.Ingress = b.ingressEntries(svc, []*v1alpha1.VIP{vip})
 	_ = b.services.Add(svc)
 	_ = b.vipIndex.Add(vip)
 	b.vipChanged(nil, vip)
@@ -108,7 +108,7 @@ func (b *bench) cycle(name string) {
 	}
 	_ = b.core.Tracker().Delete(corev1.SchemeGroupVersion.WithResource("services"), "default", name)
 	_ = b.services.Delete(svc)
-	b.serviceGone(svc)
+	b.serviceDeleted(svc)
 	vip := b.event(ctx, nil)
 	if err := b.reconcileService(ctx, key); err != nil {
 		b.Fatal(err)
@@ -118,7 +118,7 @@ func (b *bench) cycle(name string) {
 		b.Fatal(err)
 	}
 	_ = b.vipIndex.Delete(vip)
-	b.vipGone(vip)
+	b.vipDeleted(vip)
 	b.core.ClearActions()
 	b.fairlead.ClearActions()
 	for b.serviceQueue.Len() > 0 {

@@ -246,9 +246,9 @@ func (c *chaos) check(write string) {
 		return
 	}
 	for _, svc := range services {
-		for _, addr := range addressesOf(svc) {
+		for _, addr := range publishedAddresses(svc) {
 			has := slices.ContainsFunc(vips, func(vip *v1alpha1.VIP) bool {
-				now, _ := uses(vip, ipam.Service(keyOf(svc)), svc.UID)
+				now, _ := usesVIP(vip, ipam.Service(keyOf(svc)), svc.UID)
 				return vip.Name == viprequest.VIPName(addr) && now
 			})
 			if !has {
@@ -271,7 +271,7 @@ func (c *chaos) remember(write string, vips []*v1alpha1.VIP, services []*corev1.
 	for _, svc := range services {
 		if svc.Name == name {
 			condition := meta.FindStatusCondition(svc.Status.Conditions, ServiceAllocated)
-			write += fmt.Sprint(" ", svc.UID, " rv", svc.ResourceVersion, addressesOf(svc), svc.Spec.Type, svc.Spec.Ports[0].Port, svc.Spec.IPFamilies,
+			write += fmt.Sprint(" ", svc.UID, " rv", svc.ResourceVersion, publishedAddresses(svc), svc.Spec.Type, svc.Spec.Ports[0].Port, svc.Spec.IPFamilies,
 				*svc.Spec.IPFamilyPolicy, svc.Annotations, condition)
 		}
 	}
@@ -337,15 +337,15 @@ func (c *chaos) settled() {
 		_, asksAddress := svc.Annotations[viprequest.AnnotationAddresses]
 		_, asksPool := svc.Annotations[viprequest.AnnotationPool]
 		dual := len(svc.Spec.IPFamilies) > 1
-		if len(addressesOf(svc)) == 0 && !asksAddress && !asksPool && !dual && svc.Spec.IPFamilies[0] == corev1.IPv4Protocol && !full4 {
+		if len(publishedAddresses(svc)) == 0 && !asksAddress && !asksPool && !dual && svc.Spec.IPFamilies[0] == corev1.IPv4Protocol && !full4 {
 			c.Errorf("Service %s has no address, although not all are allocated: %v",
 				svc.Name, used)
 		}
 		if condition := meta.FindStatusCondition(svc.Status.Conditions, ServiceAllocated); condition == nil {
 			c.Errorf("Service %s has no condition Allocated", svc.Name)
-		} else if (condition.Status == metav1.ConditionTrue) != (len(addressesOf(svc)) > 0) && *svc.Spec.IPFamilyPolicy != corev1.IPFamilyPolicyRequireDualStack {
+		} else if (condition.Status == metav1.ConditionTrue) != (len(publishedAddresses(svc)) > 0) && *svc.Spec.IPFamilyPolicy != corev1.IPFamilyPolicyRequireDualStack {
 			c.Errorf("Service %s has the addresses %v and the condition Allocated=%s",
-				svc.Name, addressesOf(svc), condition.Status)
+				svc.Name, publishedAddresses(svc), condition.Status)
 		}
 	}
 }
@@ -358,7 +358,7 @@ func (c *chaos) checkWanted(vip *v1alpha1.VIP, services []*corev1.Service) {
 		}
 		alive := slices.ContainsFunc(services, func(svc *corev1.Service) bool {
 			return svc.Name == f.Service.Name && string(svc.UID) == f.Service.UID && svc.Spec.Type == corev1.ServiceTypeLoadBalancer &&
-				slices.Contains(addressesOf(svc), netip.MustParseAddr(vip.Spec.Address))
+				slices.Contains(publishedAddresses(svc), netip.MustParseAddr(vip.Spec.Address))
 		})
 		if !alive {
 			c.Errorf("VIP %s has a frontend of Service %s, which is deleted or does not show the address", vip.Name, f.Service.Name)
@@ -387,7 +387,7 @@ func (c *chaos) state() string {
 		lines = append(lines, fmt.Sprintf("%s %s %v", vip.Name, spec, err))
 	}
 	for _, svc := range services {
-		lines = append(lines, fmt.Sprint(svc.Name, addressesOf(svc), meta.FindStatusCondition(svc.Status.Conditions, ServiceAllocated)))
+		lines = append(lines, fmt.Sprint(svc.Name, publishedAddresses(svc), meta.FindStatusCondition(svc.Status.Conditions, ServiceAllocated)))
 	}
 	slices.Sort(lines)
 	return strings.Join(lines, "\n")

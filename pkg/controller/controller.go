@@ -25,22 +25,22 @@ import (
 // Waits between attempts at one object. After a conflict, the first retry follows at once. No wait
 // is longer than a user would watch an object.
 const (
-	retryFirst = 5 * time.Millisecond
-	retryMost  = 30 * time.Second
+	minRetryDelay = 5 * time.Millisecond
+	maxRetryDelay = 30 * time.Second
 )
 
 // Controller allocates addresses for Services, and writes VIP objects and statuses.
 type Controller struct {
-	config    Config
-	metrics   *metrics
-	allocator *ipam.Allocator
-	maps      *configMaps
-	nodes     nodeAddresses
-	ranges    clusterRanges
-	writes    *ownWrites
-	disputes  disputes
-	warned    sync.Map // the last event about externalIPs, by Service
-	watchdog  *leaderelection.HealthzAdaptor
+	config             Config
+	metrics            *metrics
+	allocator          *ipam.Allocator
+	configMaps         *configMaps
+	nodes              nodeAddresses
+	ranges             clusterRanges
+	writes             *ownWrites
+	statusConflicts    statusConflicts
+	externalIPWarnings sync.Map // the last warning about externalIPs, by Service
+	watchdog           *leaderelection.HealthzAdaptor
 
 	coreInformers informers.SharedInformerFactory
 	ourInformers  externalversions.SharedInformerFactory
@@ -54,10 +54,10 @@ type Controller struct {
 	service func(key string) (*corev1.Service, bool)
 	vip     func(name string) (*v1alpha1.VIP, bool)
 
-	serviceQueue workqueue.TypedRateLimitingInterface[types.NamespacedName]
-	poolQueue    workqueue.TypedRateLimitingInterface[poolItem]
-	vipQueue     workqueue.TypedRateLimitingInterface[string]
-	mapQueue     workqueue.TypedRateLimitingInterface[types.NamespacedName]
+	serviceQueue   workqueue.TypedRateLimitingInterface[types.NamespacedName]
+	poolQueue      workqueue.TypedRateLimitingInterface[poolItem]
+	vipQueue       workqueue.TypedRateLimitingInterface[string]
+	configMapQueue workqueue.TypedRateLimitingInterface[types.NamespacedName]
 }
 
 // New creates a controller and its informers. The controller sends no request before Run.
@@ -67,26 +67,26 @@ func New(config Config) (*Controller, error) {
 		return nil, err
 	}
 	c := &Controller{config: config, writes: newOwnWrites(config.Now),
-		disputes: disputes{byService: map[types.NamespacedName]*dispute{}}}
+		statusConflicts: statusConflicts{byService: map[types.NamespacedName]*statusConflict{}}}
 	c.watchdog = leaderelection.NewLeaderHealthzAdaptor(renewDeadline)
 	c.allocator = ipam.NewAllocator(ipam.Events{
-		Wake:        c.wake,
-		PoolChanged: c.poolChanges,
+		Wake:        c.enqueueRequester,
+		PoolChanged: c.enqueuePoolStatus,
 	})
 	var err error
 	c.metrics, err = newMetrics(config.Registry, c.allocator,
-		func() float64 { return float64(c.maps.count()) })
+		func() float64 { return float64(c.configMaps.countProblems()) })
 	if err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}
 	c.serviceQueue = newQueue(c.metrics, queueServices, workqueue.Queue[types.NamespacedName](newFairQueue()))
 	c.poolQueue = newQueue(c.metrics, queuePools, workqueue.DefaultQueue[poolItem]())
 	c.vipQueue = newQueue(c.metrics, queueVIPs, workqueue.DefaultQueue[string]())
-	c.mapQueue = newQueue(c.metrics, queueConfigMaps, workqueue.DefaultQueue[types.NamespacedName]())
-	if err := c.watch(); err != nil {
+	c.configMapQueue = newQueue(c.metrics, queueConfigMaps, workqueue.DefaultQueue[types.NamespacedName]())
+	if err := c.setUpInformers(); err != nil {
 		return nil, fmt.Errorf("set up informers: %w", err)
 	}
-	if err := config.Registry.Register(newUnheldCollector(c.vipIndex)); err != nil {
+	if err := config.Registry.Register(newNoHolderCollector(c.vipIndex)); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}
 	return c, nil
@@ -107,34 +107,34 @@ func newQueue[T comparable](
 		MetricsProvider: m.queues, Queue: items})
 	delaying := workqueue.NewTypedDelayingQueueWithConfig(workqueue.TypedDelayingQueueConfig[T]{
 		Name: name, MetricsProvider: m.queues, Queue: queue})
-	limiter := workqueue.NewTypedItemExponentialFailureRateLimiter[T](retryFirst, retryMost)
+	limiter := workqueue.NewTypedItemExponentialFailureRateLimiter[T](minRetryDelay, maxRetryDelay)
 	return workqueue.NewTypedRateLimitingQueueWithConfig(limiter,
 		workqueue.TypedRateLimitingQueueConfig[T]{DelayingQueue: delaying})
 }
 
-// poolChanges schedules a write of a pool's status.
-func (c *Controller) poolChanges(name string) {
+// enqueuePoolStatus schedules a write of a pool's status.
+func (c *Controller) enqueuePoolStatus(name string) {
 	c.poolQueue.AddAfter(poolItem{name: name}, statusDelay)
 }
 
-// wake queues a requester.
-func (c *Controller) wake(requester ipam.Requester) {
+// enqueueRequester adds a requester to the queue of its kind.
+func (c *Controller) enqueueRequester(requester ipam.Requester) {
 	switch requester.Kind {
 	case ipam.KindService:
 		c.serviceQueue.Add(requester.NamespacedName)
 	case ipam.KindConfigMap:
-		c.mapQueue.Add(requester.NamespacedName)
+		c.configMapQueue.Add(requester.NamespacedName)
 	case ipam.KindReservation:
 		c.vipQueue.Add(requester.Name)
 	}
 }
 
-// enqueueMaps queues the ConfigMaps that own VIPs. A ConfigMap may have been deleted while no
+// enqueueConfigMaps queues the ConfigMaps that own VIPs. A ConfigMap may have been deleted while no
 // controller ran.
-func (c *Controller) enqueueMaps() {
+func (c *Controller) enqueueConfigMaps() {
 	for _, object := range c.vipIndex.List() {
 		if vip, ok := object.(*v1alpha1.VIP); ok {
-			c.enqueueTenantsOf(vip)
+			c.enqueueRequestersOf(vip)
 		}
 	}
 }
@@ -143,7 +143,7 @@ func (c *Controller) shutDown() {
 	c.serviceQueue.ShutDown()
 	c.poolQueue.ShutDown()
 	c.vipQueue.ShutDown()
-	c.mapQueue.ShutDown()
+	c.configMapQueue.ShutDown()
 }
 
 // Ready returns an error until the caches are filled. Then this replica can take over.
@@ -161,28 +161,28 @@ func (c *Controller) Live() error { return c.watchdog.Check(nil) }
 // Run works until ctx ends. Then Run stops all workers and informers, and returns nil. After any
 // other end, Run returns an error, and the process should restart.
 func (c *Controller) Run(ctx context.Context) error {
-	informing, stop := context.WithCancel(ctx)
-	mapsEnded := func() {}
+	informersCtx, stop := context.WithCancel(ctx)
+	waitForConfigMaps := func() {}
 	defer func() {
 		stop()
 		c.shutDown()
-		mapsEnded()
+		waitForConfigMaps()
 		c.coreInformers.Shutdown()
 		c.ourInformers.Shutdown()
 		c.nodes.factory.Shutdown()
 	}()
-	c.coreInformers.StartWithContext(informing)
-	c.ourInformers.StartWithContext(informing)
-	c.nodes.factory.StartWithContext(informing)
+	c.coreInformers.StartWithContext(informersCtx)
+	c.ourInformers.StartWithContext(informersCtx)
+	c.nodes.factory.StartWithContext(informersCtx)
 	if !cache.WaitForCacheSync(ctx.Done(), c.synced...) {
 		return nil // only the end of ctx ends the wait
 	}
-	mapsEnded = c.maps.start(informing, c.enqueueMaps)
+	waitForConfigMaps = c.configMaps.start(informersCtx, c.enqueueConfigMaps)
 	c.ready.Store(true)
 	klog.FromContext(ctx).Info("Caches are filled")
 	if c.config.Election == nil {
-		c.work(ctx)
+		c.runWorkers(ctx)
 		return nil
 	}
-	return c.lead(ctx)
+	return c.runLeaderElection(ctx)
 }

@@ -1,6 +1,7 @@
-// Package controller allocates addresses for Services of type LoadBalancer. The package creates,
-// updates and deletes VIP objects for Services, ConfigMaps and reservations, and writes the status
-// of Services, VIPPools and VIPs. Events, conditions and metrics report the results.
+// Package controller allocates the external IPs of Services of type LoadBalancer (IPAM). The package
+// creates, updates and deletes VIP objects for Services, ConfigMaps and reservations, which it calls
+// requesters. It writes the status of Services (status.loadBalancer.ingress, with the ipMode), VIPPools
+// and VIPs. Events, conditions and metrics report the results. Replicas use leader election.
 //
 // Creating the VIP object is the allocation: the name of the object is the address, and the API
 // server accepts no two objects of one name. pkg/controller/ipam chooses the address from memory. The

@@ -30,10 +30,12 @@ func (q *fairQueue) Push(item types.NamespacedName) {
 // Pop implements workqueue.Queue.
 func (q *fairQueue) Pop() types.NamespacedName {
 	namespace := q.turns[0]
-	item, rest := q.items[namespace][0], q.items[namespace][1:]
+	item := q.items[namespace][0]
+	rest := q.items[namespace][1:]
 	q.turns = q.turns[1:]
 	if len(rest) > 0 {
-		q.items[namespace], q.turns = rest, append(q.turns, namespace)
+		q.items[namespace] = rest
+		q.turns = append(q.turns, namespace)
 	} else {
 		delete(q.items, namespace)
 	}

@@ -12,21 +12,21 @@ import (
 // With internalTraffic ServiceProxy the status of a Service has ipMode VIP, and kube-proxy takes the connections
 // of pods and nodes. ipMode belongs to the address, so the setting holds for all ports of a Service or for none.
 
-// proxySupport is what the heartbeats say about kube-proxy beside the speakers.
-type proxySupport struct {
+// kubeProxyFacts sums up what the heartbeats of all speakers report about kube-proxy and their placement.
+type kubeProxyFacts struct {
 	known    bool // some speaker has written a heartbeat
 	ipvsMode bool
 	isolated bool
 }
 
-func (p *proxySupport) add(info election.Info) {
+func (p *kubeProxyFacts) add(info election.Info) {
 	p.known = true
 	p.ipvsMode = p.ipvsMode || info.ProxyUsesIPVS
 	p.isolated = p.isolated || info.Isolated
 }
 
 // refusal says why kube-proxy cannot be limited to internal traffic in this cluster, or returns "".
-func (p *proxySupport) refusal() string {
+func (p *kubeProxyFacts) refusal() string {
 	switch {
 	case p == nil || !p.known:
 		return "no speaker has started yet"
@@ -38,8 +38,8 @@ func (p *proxySupport) refusal() string {
 	return ""
 }
 
-// internalRefusal says why kube-proxy cannot take the internal traffic of a frontend, or returns "".
-func internalRefusal(f v1alpha1.Frontend) string {
+// frontendInternalTrafficRefusal says why kube-proxy cannot take the internal traffic of a frontend, or returns "".
+func frontendInternalTrafficRefusal(f v1alpha1.Frontend) string {
 	switch {
 	case f.NeedsHeader():
 		return "kube-proxy writes no header of the PROXY protocol"
@@ -56,57 +56,58 @@ func internalRefusal(f v1alpha1.Frontend) string {
 	return ""
 }
 
-// balancedFor reports whether Fairlead balances a frontend, and a Service has its address in the status.
-func (t tenant) balancedFor(f v1alpha1.Frontend) bool {
-	return t.owns(f) && f.ConfigMap == "" && !f.IsDelegated()
+// isBalancedByFairlead reports whether a frontend belongs to the Service of the binding (not to a ConfigMap), and
+// Fairlead rather than kube-proxy balances it.
+func (b binding) isBalancedByFairlead(f v1alpha1.Frontend) bool {
+	return b.owns(f) && f.ConfigMap == "" && !f.IsDelegated()
 }
 
-// internalTrafficRefusal says why kube-proxy cannot take the internal traffic of a tenant, or returns "".
-func (c *Controller) internalTrafficRefusal(t tenant, frontends []v1alpha1.Frontend) string {
+// internalTrafficRefusal says why kube-proxy cannot take the internal traffic of a requester, or returns "".
+func (c *Controller) internalTrafficRefusal(b binding, frontends []v1alpha1.Frontend) string {
 	refusal := ""
 	for _, f := range frontends {
-		if !t.balancedFor(f) {
+		if !b.isBalancedByFairlead(f) {
 			continue
 		}
-		if own := internalRefusal(f); own != "" {
-			return own
+		if ofFrontend := frontendInternalTrafficRefusal(f); ofFrontend != "" {
+			return ofFrontend
 		}
-		refusal = c.nodes.proxy.Load().refusal()
+		refusal = c.nodes.kubeProxy.Load().refusal()
 	}
 	return refusal
 }
 
-// settleInternalTraffic sets the field internalTraffic in the frontends of a tenant. If the pool was deleted, a
-// Service keeps what it had.
-func (c *Controller) settleInternalTraffic(t tenant, frontends, previous []v1alpha1.Frontend, pool *v1alpha1.VIPPool) {
-	wanted := slices.ContainsFunc(previous, leavesInternalTraffic)
+// applyInternalTraffic sets the field internalTraffic in the frontends of a requester. If the pool was
+// deleted, a Service keeps what it had.
+func (c *Controller) applyInternalTraffic(b binding, frontends, previous []v1alpha1.Frontend, pool *v1alpha1.VIPPool) {
+	wanted := slices.ContainsFunc(previous, usesServiceProxyInternally)
 	if pool != nil {
 		wanted = pool.Spec.InternalTraffic == v1alpha1.InternalServiceProxy
 	}
-	if !wanted || c.internalTrafficRefusal(t, frontends) != "" {
+	if !wanted || c.internalTrafficRefusal(b, frontends) != "" {
 		return
 	}
 	for i, f := range frontends {
-		if t.balancedFor(f) {
+		if b.isBalancedByFairlead(f) {
 			frontends[i].InternalTraffic = v1alpha1.InternalServiceProxy
 		}
 	}
 }
 
-func leavesInternalTraffic(f v1alpha1.Frontend) bool {
+func usesServiceProxyInternally(f v1alpha1.Frontend) bool {
 	return f.InternalTraffic == v1alpha1.InternalServiceProxy
 }
 
 // internalTrafficNote tells the owner of a Service why the setting of its pool does not apply, or returns "". That
 // is no fault: one pool serves Services of all kinds.
-func (c *Controller) internalTrafficNote(t tenant, vips []*v1alpha1.VIP) string {
+func (c *Controller) internalTrafficNote(b binding, vips []*v1alpha1.VIP) string {
 	for _, vip := range vips {
 		addr, _ := ipam.AddressOf(vip) // an invalid address is in no pool
 		pool := c.allocator.PoolOf(addr, vip.Spec.Pool)
 		if pool == nil || pool.Spec.InternalTraffic != v1alpha1.InternalServiceProxy {
 			continue
 		}
-		if refusal := c.internalTrafficRefusal(t, vip.Spec.Frontends); refusal != "" {
+		if refusal := c.internalTrafficRefusal(b, vip.Spec.Frontends); refusal != "" {
 			return fmt.Sprintf("; pods and nodes connect through Fairlead although VIPPool %q has internalTraffic "+
 				"ServiceProxy, because %s", pool.Name, refusal)
 		}

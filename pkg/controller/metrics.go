@@ -44,13 +44,13 @@ func newMetrics(
 		Name: "fairlead_controller_waiting_services",
 		Help: "Services and reservations that wait for an address.",
 	}, func() float64 { return float64(a.WaitingCount()) })
-	bad := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+	configMapProblems := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_controller_configmap_problems",
 		Help: "Entries of ConfigMaps that the controller cannot serve as written.",
 	}, problems)
 	var errs []error
 	for _, c := range []prometheus.Collector{
-		m.allocations, m.duration, m.leader, waiting, bad, newPoolCollector(a),
+		m.allocations, m.duration, m.leader, waiting, configMapProblems, newPoolCollector(a),
 	} {
 		errs = append(errs, registry.Register(c))
 	}

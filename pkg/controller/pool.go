@@ -20,37 +20,37 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
-// statusDelay collects several allocations into one write of a pool's status. Each pool gets at
-// most five writes a second, and no person reads faster.
+// statusDelay batches several allocations into one write of a pool's status. Each pool gets at most five
+// writes a second.
 const statusDelay = 200 * time.Millisecond
 
 // poolItem is a task about pools and their addresses. Exactly one field is set.
 type poolItem struct {
-	rebuild bool   // read all pools again
-	nodes   bool   // check whether addresses of nodes changed
-	name    string // write the status of a pool
+	reload bool   // read all pools again
+	nodes  bool   // check whether addresses of nodes changed
+	name   string // write the status of a pool
 }
 
 func (c *Controller) reconcilePool(ctx context.Context, item poolItem) error {
 	switch {
-	case item.rebuild:
-		c.rebuild(ctx)
+	case item.reload:
+		c.reloadPools(ctx)
 		return nil
 	case item.nodes:
-		return c.followNodes(ctx)
+		return c.syncNodeAddresses(ctx)
 	default:
 		return c.writePoolStatus(ctx, item.name)
 	}
 }
 
-// rebuild reads the pools, and queues every tenant of a VIP, because VIPs copy the settings of their
+// reloadPools reads the pools, and queues the requesters of all VIPs, because VIPs copy the settings of their
 // pools.
-func (c *Controller) rebuild(ctx context.Context) {
+func (c *Controller) reloadPools(ctx context.Context) {
 	c.readPools(ctx)
-	c.enqueueExternal()
+	c.enqueueServicesWithExternalIPs()
 	for _, object := range c.vipIndex.List() {
 		if vip, ok := object.(*v1alpha1.VIP); ok {
-			c.enqueueTenantsOf(vip)
+			c.enqueueRequestersOf(vip)
 		}
 	}
 }
@@ -83,31 +83,31 @@ func (c *Controller) writePoolStatus(ctx context.Context, name string) error {
 		return nil // the allocator will soon read the new version of the pool
 	}
 	changed := object.DeepCopy()
-	c.fillStatus(p, changed)
+	c.setPoolStatus(p, changed)
 	if equality.Semantic.DeepEqual(object.Status, changed.Status) {
 		return nil
 	}
 	updated, err := c.config.Fairlead.FairleadV1alpha1().VIPPools().UpdateStatus(ctx, changed,
 		metav1.UpdateOptions{})
 	if err != nil {
-		return fmt.Errorf("write the status of VIPPool %s: %w", name, orBehind(err))
+		return fmt.Errorf("write the status of VIPPool %s: %w", name, staleIfNotFound(err))
 	}
 	c.recordPoolEvent(object, updated)
 	return nil
 }
 
-// fillStatus sets the status of a copy of a pool.
-func (c *Controller) fillStatus(p ipam.PoolStatus, object *v1alpha1.VIPPool) {
-	object.Status.IPv4, object.Status.IPv6 = shownUsage(p.Usage, iprange.IPv4),
-		shownUsage(p.Usage, iprange.IPv6)
-	set := func(kind string, status metav1.ConditionStatus, reason, message string) {
+// setPoolStatus sets the status of a copy of a pool.
+func (c *Controller) setPoolStatus(p ipam.PoolStatus, object *v1alpha1.VIPPool) {
+	object.Status.IPv4 = familyUsage(p.Usage, iprange.IPv4)
+	object.Status.IPv6 = familyUsage(p.Usage, iprange.IPv6)
+	setCondition := func(kind string, status metav1.ConditionStatus, reason, message string) {
 		meta.SetStatusCondition(&object.Status.Conditions, metav1.Condition{Type: kind,
 			Status: status, Reason: reason, Message: printable.Line(message),
 			ObservedGeneration: object.Generation,
 			LastTransitionTime: metav1.NewTime(c.config.Now())})
 	}
 	if object.DeletionTimestamp != nil {
-		set(v1alpha1.PoolReady, metav1.ConditionFalse, v1alpha1.PoolReasonDeleting,
+		setCondition(v1alpha1.PoolReady, metav1.ConditionFalse, v1alpha1.PoolReasonDeleting,
 			"the pool is being deleted, and gives no address; Services keep their addresses")
 		return
 	}
@@ -115,29 +115,29 @@ func (c *Controller) fillStatus(p ipam.PoolStatus, object *v1alpha1.VIPPool) {
 	if p.Excluded != "" {
 		message += "; " + p.Excluded
 	}
-	for _, problem := range c.routingProblems(object) {
+	for _, problem := range c.bgpProblems(object) {
 		message += "; " + problem
 	}
-	set(v1alpha1.PoolReady, status, reason, clip(message))
+	setCondition(v1alpha1.PoolReady, status, reason, truncateMessage(message))
 	if p.Reason == v1alpha1.PoolReasonOverlap {
-		set(v1alpha1.PoolOverlap, metav1.ConditionTrue, p.Reason, clip(p.Problem))
+		setCondition(v1alpha1.PoolOverlap, metav1.ConditionTrue, p.Reason, truncateMessage(p.Problem))
 	} else {
-		set(v1alpha1.PoolOverlap, metav1.ConditionFalse, v1alpha1.PoolReasonDisjoint,
+		setCondition(v1alpha1.PoolOverlap, metav1.ConditionFalse, v1alpha1.PoolReasonDisjoint,
 			"no older pool has any of its addresses")
 	}
 	if full, free := fullFamilies(p); len(full) > 0 {
-		set(v1alpha1.PoolExhausted, metav1.ConditionTrue, v1alpha1.PoolReasonExhausted,
+		setCondition(v1alpha1.PoolExhausted, metav1.ConditionTrue, v1alpha1.PoolReasonExhausted,
 			strings.Join(full, "; "))
 	} else if len(free) == 0 {
-		set(v1alpha1.PoolExhausted, metav1.ConditionFalse, v1alpha1.PoolReasonInvalid,
+		setCondition(v1alpha1.PoolExhausted, metav1.ConditionFalse, v1alpha1.PoolReasonInvalid,
 			"no entry of spec.addresses is valid")
 	} else {
-		set(v1alpha1.PoolExhausted, metav1.ConditionFalse, v1alpha1.PoolReasonReady,
+		setCondition(v1alpha1.PoolExhausted, metav1.ConditionFalse, v1alpha1.PoolReasonReady,
 			strings.Join(free, " and ")+" addresses are available")
 	}
 }
 
-func shownUsage(usage map[iprange.Family]iprange.Usage, family iprange.Family) *v1alpha1.FamilyUsage {
+func familyUsage(usage map[iprange.Family]iprange.Usage, family iprange.Family) *v1alpha1.FamilyUsage {
 	u, ok := usage[family]
 	if !ok {
 		return nil
@@ -195,5 +195,5 @@ func (c *Controller) recordPoolEvent(old, object *v1alpha1.VIPPool) {
 	if after.Status != metav1.ConditionTrue {
 		kind = corev1.EventTypeWarning
 	}
-	c.config.Recorder.Event(object, kind, after.Reason, clip(after.Message))
+	c.config.Recorder.Event(object, kind, after.Reason, truncateMessage(after.Message))
 }

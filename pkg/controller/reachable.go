@@ -31,8 +31,8 @@ const (
 	announceDelay = 30 * time.Second
 )
 
-// reportFaults makes the condition Reachable of a Service match its VIPs.
-func (c *Controller) reportFaults(ctx context.Context, svc *corev1.Service) error {
+// syncReachableCondition makes the condition Reachable of a Service match its VIPs.
+func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Service) error {
 	key := keyOf(svc)
 	var code string
 	var faults []string
@@ -44,12 +44,13 @@ func (c *Controller) reportFaults(ctx context.Context, svc *corev1.Service) erro
 			return nil
 		}
 		if found.Found() {
-			code, faults = cmp.Or(code, found.Reason.Code), append(faults, found.About(vip.Spec.Address))
+			code = cmp.Or(code, found.Reason.Code)
+			faults = append(faults, found.About(vip.Spec.Address))
 		}
 	}
-	shown := meta.FindStatusCondition(svc.Status.Conditions, ServiceReachable)
+	current := meta.FindStatusCondition(svc.Status.Conditions, ServiceReachable)
 	if len(faults) == 0 {
-		if shown == nil {
+		if current == nil {
 			return nil
 		}
 		conditions := slices.Clone(svc.Status.Conditions)
@@ -66,7 +67,7 @@ func (c *Controller) reportFaults(ctx context.Context, svc *corev1.Service) erro
 	}
 	condition := metav1.Condition{
 		Type: ServiceReachable, Status: metav1.ConditionFalse, Reason: code,
-		Message:            clip(strings.Join(faults, "; ")),
+		Message:            truncateMessage(strings.Join(faults, "; ")),
 		LastTransitionTime: metav1.NewTime(c.config.Now()),
 	}
 	conditions := slices.Clone(svc.Status.Conditions)
@@ -80,7 +81,8 @@ func (c *Controller) reportFaults(ctx context.Context, svc *corev1.Service) erro
 	return nil
 }
 
-// faultOf finds what keeps clients from a Service at a VIP. With wait > 0 it is too early to say.
+// faultOf finds why clients cannot reach a Service at a VIP. If wait > 0, the VIP is too new or its
+// conditions changed too recently, and the caller must ask again after that time.
 func (c *Controller) faultOf(vip *v1alpha1.VIP, svc *corev1.Service) (found reason.Finding, wait time.Duration) {
 	now := c.config.Now()
 	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
@@ -104,19 +106,20 @@ func (c *Controller) faultOf(vip *v1alpha1.VIP, svc *corev1.Service) (found reas
 	return reason.Judge(vip, svc), 0
 }
 
-// sameFaults reports whether two states of a VIP say the same about what keeps clients from it.
+// sameFaults reports whether two versions of a VIP give the same reasons why clients cannot reach it.
 func sameFaults(old, vip *v1alpha1.VIP) bool {
 	if old.Status.Unserved != vip.Status.Unserved || !sameRemarks(old, vip) {
 		return false
 	}
 	for _, kind := range []string{v1alpha1.VIPHeld, v1alpha1.VIPConflict, v1alpha1.VIPServed} {
-		a, b := meta.FindStatusCondition(old.Status.Conditions, kind),
-			meta.FindStatusCondition(vip.Status.Conditions, kind)
+		a := meta.FindStatusCondition(old.Status.Conditions, kind)
+		b := meta.FindStatusCondition(vip.Status.Conditions, kind)
 		healthy := metav1.ConditionTrue
 		if kind == v1alpha1.VIPConflict {
 			healthy = metav1.ConditionFalse
 		}
-		aFault, bFault := a != nil && a.Status != healthy, b != nil && b.Status != healthy
+		aFault := a != nil && a.Status != healthy
+		bFault := b != nil && b.Status != healthy
 		if aFault != bFault || aFault && (a.Reason != b.Reason || a.Message != b.Message) {
 			return false
 		}

@@ -16,37 +16,38 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// kind tells reconcile where to find a requester, what the requester wants, and where to report.
-type kind[T metav1.Object] struct {
+// requesterKind holds the steps of reconcile that differ between Services, ConfigMaps and reservations: where to find
+// the object, what it requests, and where to report.
+type requesterKind[T metav1.Object] struct {
 	cached func() (T, bool)
-	// read returns the object from the API server.
-	read func(context.Context) (T, error)
-	// asks reports whether the object asks for addresses.
-	asks func(T) bool
+	// getLive returns the object from the API server.
+	getLive func(context.Context) (T, error)
+	// wantsAddresses reports whether the object requests addresses.
+	wantsAddresses func(T) bool
 	// serve gives the object its addresses, and reports the result. The VIPs are those that it has.
 	serve func(context.Context, T, []*v1alpha1.VIP) error
-	// end reports that the object loses all its VIPs. A deleted object is nil.
-	end func(context.Context, T, []*v1alpha1.VIP) error
+	// stopServing reports that the object loses all its VIPs. A deleted object is nil.
+	stopServing func(context.Context, T, []*v1alpha1.VIP) error
 }
 
 // reconcile allocates the addresses that a requester asks for, and releases the others.
 func reconcile[T metav1.Object](
-	ctx context.Context, c *Controller, r ipam.Requester, k kind[T],
+	ctx context.Context, c *Controller, r ipam.Requester, k requesterKind[T],
 ) error {
-	if err := c.writes.wait(r); err != nil {
+	if err := c.writes.checkObserved(r); err != nil {
 		return err
 	}
-	c.writes.waitForOthers()
+	c.writes.waitForVIPEvents()
 	vips := c.vipsOf(r)
 	object, exists := k.cached()
-	asks := exists && k.asks(object)
+	asks := exists && k.wantsAddresses(object)
 	if len(vips) > 0 && (!asks || slices.ContainsFunc(vips, func(vip *v1alpha1.VIP) bool {
-		_, earlier := uses(vip, r, object.GetUID())
+		_, earlier := usesVIP(vip, r, object.GetUID())
 		return earlier
 	})) {
 		// The cache may be older than the VIPs, for example after another leader created the VIPs.
 		// A live read must confirm that the controller may release an address.
-		live, err := k.read(ctx)
+		live, err := k.getLive(ctx)
 		switch {
 		case apierrors.IsNotFound(err):
 			var none T
@@ -54,38 +55,38 @@ func reconcile[T metav1.Object](
 		case err != nil:
 			return fmt.Errorf("read %s before releasing its addresses: %w", r, err)
 		default:
-			object, asks = live, k.asks(live)
+			object, asks = live, k.wantsAddresses(live)
 		}
 	}
 	if !asks {
 		c.allocator.Withdraw(r)
-		if err := k.end(ctx, object, vips); err != nil {
+		if err := k.stopServing(ctx, object, vips); err != nil {
 			return err
 		}
-		return c.release(ctx, r, vips)
+		return c.releaseVIPs(ctx, r, vips)
 	}
 	earlier, own := partition(vips, func(vip *v1alpha1.VIP) bool {
-		now, _ := uses(vip, r, object.GetUID())
+		now, _ := usesVIP(vip, r, object.GetUID())
 		return now
 	})
-	if err := c.release(ctx, r, earlier); err != nil {
+	if err := c.releaseVIPs(ctx, r, earlier); err != nil {
 		return err
 	}
 	return k.serve(ctx, object, own)
 }
 
-// uses reports whether a requester uses a VIP, and whether an earlier object of the same name does.
+// usesVIP reports whether a requester uses a VIP, and whether an earlier object of the same name does.
 // A person who writes a frontend by hand may leave out the UID.
-func uses(vip *v1alpha1.VIP, r ipam.Requester, uid types.UID) (now, earlier bool) {
-	see := func(user ipam.Requester, has string) {
-		now = now || user == r && (has == "" || has == string(uid))
-		earlier = earlier || user == r && has != "" && has != string(uid)
+func usesVIP(vip *v1alpha1.VIP, r ipam.Requester, uid types.UID) (now, earlier bool) {
+	check := func(user ipam.Requester, userUID string) {
+		now = now || user == r && (userUID == "" || userUID == string(uid))
+		earlier = earlier || user == r && userUID != "" && userUID != string(uid)
 	}
 	for _, f := range vip.Spec.Frontends {
-		see(ipam.RequesterOfFrontend(f), f.Service.UID)
+		check(ipam.RequesterOfFrontend(f), f.Service.UID)
 	}
 	for _, o := range vip.Spec.Owners {
-		see(ipam.RequesterOfOwner(o), o.UID)
+		check(ipam.RequesterOfOwner(o), o.UID)
 	}
 	return now, earlier
 }
@@ -99,7 +100,7 @@ func (c *Controller) vipsOf(r ipam.Requester) []*v1alpha1.VIP {
 func (c *Controller) vipsBy(index, key string) (vips []*v1alpha1.VIP) {
 	objects, err := c.vipIndex.ByIndex(index, key)
 	if err != nil {
-		return nil // the index exists since watch: no other error is possible
+		return nil // setUpInformers added the index: no other error is possible
 	}
 	for _, object := range objects {
 		if vip, ok := object.(*v1alpha1.VIP); ok && vip.DeletionTimestamp == nil {
@@ -110,11 +111,11 @@ func (c *Controller) vipsBy(index, key string) (vips []*v1alpha1.VIP) {
 	return vips
 }
 
-// release removes a requester from VIPs.
-func (c *Controller) release(ctx context.Context, r ipam.Requester, vips []*v1alpha1.VIP) error {
+// releaseVIPs removes a requester from VIPs.
+func (c *Controller) releaseVIPs(ctx context.Context, r ipam.Requester, vips []*v1alpha1.VIP) error {
 	var errs []error
 	for _, vip := range vips {
-		errs = append(errs, c.leave(ctx, r, vip))
+		errs = append(errs, c.leaveVIP(ctx, r, vip))
 	}
 	if err := errors.Join(errs...); err != nil || len(vips) == 0 {
 		return err

@@ -17,22 +17,22 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
-// reconcileReservation reconciles a VIP object whose name is no address.
+// reconcileReservation reconciles a reservation: a VIP object whose name is not an address.
 func (c *Controller) reconcileReservation(ctx context.Context, name string) error {
-	return reconcile(ctx, c, ipam.Reservation(name), kind[*v1alpha1.VIP]{
+	return reconcile(ctx, c, ipam.Reservation(name), requesterKind[*v1alpha1.VIP]{
 		cached: func() (*v1alpha1.VIP, bool) { return c.vip(name) },
-		read: func(ctx context.Context) (*v1alpha1.VIP, error) {
+		getLive: func(ctx context.Context) (*v1alpha1.VIP, error) {
 			return c.config.Fairlead.FairleadV1alpha1().VIPs().Get(ctx, name, metav1.GetOptions{})
 		},
-		asks:  func(vip *v1alpha1.VIP) bool { return vip.DeletionTimestamp == nil },
-		serve: c.bind,
-		end:   func(context.Context, *v1alpha1.VIP, []*v1alpha1.VIP) error { return nil },
+		wantsAddresses: func(vip *v1alpha1.VIP) bool { return vip.DeletionTimestamp == nil },
+		serve:          c.serveReservation,
+		stopServing:    func(context.Context, *v1alpha1.VIP, []*v1alpha1.VIP) error { return nil },
 	})
 }
 
-// bind gives a reservation its address: the address that the reservation names, or the address that
+// serveReservation gives a reservation its address: the address that the reservation names, or the address that
 // the reservation has, or a free address.
-func (c *Controller) bind(
+func (c *Controller) serveReservation(
 	ctx context.Context, reservation *v1alpha1.VIP, own []*v1alpha1.VIP,
 ) error {
 	r, err := c.reservationRequest(reservation, own)
@@ -41,8 +41,8 @@ func (c *Controller) bind(
 		return c.reportReservation(ctx, reservation, metav1.ConditionFalse,
 			v1alpha1.VIPReasonUnbound, err.Error())
 	}
-	t := reservationTenant(reservation, r)
-	vips, failures, err := c.allocate(ctx, t, r)
+	b := reservationBinding(reservation, r)
+	vips, failures, err := c.allocate(ctx, b, r)
 	if err != nil {
 		return err
 	}
@@ -56,14 +56,14 @@ func (c *Controller) bind(
 		}))
 		vips = own[at : at+1]
 	}
-	bound, _, err := c.syncVIP(ctx, t, vips[0])
+	bound, _, err := c.syncVIP(ctx, b, vips[0])
 	if err != nil {
 		return err
 	}
 	if reservation.Spec.Address == "" {
 		named := reservation.DeepCopy()
 		named.Spec.Address = bound.Spec.Address
-		reservation, err = c.updateVIP(ctx, t.requester, named)
+		reservation, err = c.updateVIP(ctx, b.requester, named)
 		if err != nil {
 			return err
 		}
@@ -71,7 +71,7 @@ func (c *Controller) bind(
 	surplus := slices.DeleteFunc(own, func(vip *v1alpha1.VIP) bool {
 		return vip.Name == bound.Name
 	})
-	err = c.release(ctx, t.requester, surplus)
+	err = c.releaseVIPs(ctx, b.requester, surplus)
 	message := "has " + bound.Spec.Address
 	if len(reservation.Spec.Frontends) > 0 {
 		message += "; frontends of a reservation are not served: let Services ask for the " +
@@ -100,7 +100,8 @@ func (c *Controller) reservationRequest(
 			func(vip *v1alpha1.VIP) bool { return vip.Name == viprequest.VIPName(parsed.First) }) {
 			return r, nil
 		}
-		want.Address, want.Family = parsed.First, parsed.Family()
+		want.Address = parsed.First
+		want.Family = parsed.Family()
 	case len(own) > 0:
 		return r, nil
 	default:
@@ -109,7 +110,8 @@ func (c *Controller) reservationRequest(
 			want.Family = c.allocator.DefaultFamily(reservation.Spec.Pool)
 		}
 	}
-	r.Addresses, r.Families = []ipam.AddressRequest{want}, []iprange.Family{want.Family}
+	r.Addresses = []ipam.AddressRequest{want}
+	r.Families = []iprange.Family{want.Family}
 	return r, nil
 }
 
@@ -119,23 +121,23 @@ func (c *Controller) reportReservation(
 	ctx context.Context, reservation *v1alpha1.VIP, status metav1.ConditionStatus,
 	reason, message string,
 ) error {
-	changed, err := c.writeCondition(ctx, ipam.Reservation(reservation.Name), reservation,
+	changed, err := c.writeVIPCondition(ctx, ipam.Reservation(reservation.Name), reservation,
 		metav1.Condition{Type: v1alpha1.VIPBound, Status: status, Reason: reason,
-			Message: clip(message)})
+			Message: truncateMessage(message)})
 	if changed && err == nil {
 		kind := corev1.EventTypeNormal
 		if status != metav1.ConditionTrue {
 			kind = corev1.EventTypeWarning
 		}
-		c.config.Recorder.Event(reservation, kind, reason, clip(message))
+		c.config.Recorder.Event(reservation, kind, reason, truncateMessage(message))
 	}
 	return err
 }
 
-// writeCondition sets a condition of a VIP object, and reports whether the condition changed.
+// writeVIPCondition sets a condition of a VIP object, and reports whether the condition changed.
 // Speakers write the status too: if a speaker overwrites the condition, the controller writes it
 // again.
-func (c *Controller) writeCondition(
+func (c *Controller) writeVIPCondition(
 	ctx context.Context, r ipam.Requester, vip *v1alpha1.VIP, condition metav1.Condition,
 ) (bool, error) {
 	status := vip.Status.DeepCopy()
@@ -143,5 +145,5 @@ func (c *Controller) writeCondition(
 	condition.LastTransitionTime = metav1.NewTime(c.config.Now())
 	condition.Message = printable.Line(condition.Message)
 	meta.SetStatusCondition(&status.Conditions, condition)
-	return c.writeStatus(ctx, r, vip, *status)
+	return c.writeVIPStatus(ctx, r, vip, *status)
 }

@@ -17,7 +17,7 @@ import (
 
 // reconcileService reconciles a Service that Fairlead serves, or served until now.
 func (c *Controller) reconcileService(ctx context.Context, key types.NamespacedName) error {
-	return reconcile(ctx, c, ipam.Service(key), kind[*corev1.Service]{
+	return reconcile(ctx, c, ipam.Service(key), requesterKind[*corev1.Service]{
 		cached: func() (*corev1.Service, bool) {
 			svc, exists := c.service(key.String())
 			if !exists {
@@ -26,7 +26,7 @@ func (c *Controller) reconcileService(ctx context.Context, key types.NamespacedN
 			newest := *svc // patchStatus replaces it
 			return &newest, true
 		},
-		read: func(ctx context.Context) (*corev1.Service, error) {
+		getLive: func(ctx context.Context) (*corev1.Service, error) {
 			svc, err := c.config.Core.CoreV1().Services(key.Namespace).Get(ctx, key.Name,
 				metav1.GetOptions{})
 			if err == nil {
@@ -34,38 +34,38 @@ func (c *Controller) reconcileService(ctx context.Context, key types.NamespacedN
 			}
 			return svc, err
 		},
-		asks: c.config.Rules.Ours,
+		wantsAddresses: c.config.Rules.Ours,
 		serve: func(ctx context.Context, svc *corev1.Service, own []*v1alpha1.VIP) error {
-			if err := c.serve(ctx, svc, own); err != nil {
+			if err := c.serveService(ctx, svc, own); err != nil {
 				return err
 			}
-			return c.reportFaults(ctx, svc)
+			return c.syncReachableCondition(ctx, svc)
 		},
-		end: func(ctx context.Context, svc *corev1.Service, vips []*v1alpha1.VIP) error {
-			c.disputes.forget(key)
-			c.disputes.published(key, nil)
+		stopServing: func(ctx context.Context, svc *corev1.Service, vips []*v1alpha1.VIP) error {
+			c.statusConflicts.forget(key)
+			c.statusConflicts.recordPublished(key, nil)
 			c.warnOfExternalIPs(key, svc)
 			if svc == nil {
 				return nil
 			}
 			if len(vips) > 0 {
-				if err := c.publish(ctx, svc, withoutAddresses(svc, vips), nil, vips); err != nil {
+				if err := c.publishServiceStatus(ctx, svc, withoutAddresses(svc, vips), nil, vips); err != nil {
 					return err
 				}
 			}
-			return c.reportFaults(ctx, svc)
+			return c.syncReachableCondition(ctx, svc)
 		},
 	})
 }
 
-// serve reconciles the VIPs and the status of a Service that Fairlead serves.
-func (c *Controller) serve(ctx context.Context, svc *corev1.Service, own []*v1alpha1.VIP) error {
+// serveService reconciles the VIPs and the status of a Service that Fairlead serves.
+func (c *Controller) serveService(ctx context.Context, svc *corev1.Service, own []*v1alpha1.VIP) error {
 	request, err := c.config.Rules.Request(svc)
 	if err == nil {
 		err = c.checkLimits(request, own)
 	}
 	if err == nil {
-		err = c.provide(ctx, svc, request, own)
+		err = c.allocateForService(ctx, svc, request, own)
 		if !apierrors.IsInvalid(err) {
 			return err
 		}
@@ -79,14 +79,14 @@ func (c *Controller) serve(ctx context.Context, svc *corev1.Service, own []*v1al
 	}
 	if len(own) == 0 {
 		c.allocator.Withdraw(ipam.Service(keyOf(svc)))
-		return c.publish(ctx, svc, svc.Status.LoadBalancer.Ingress, c.invalidCondition(err), nil)
+		return c.publishServiceStatus(ctx, svc, svc.Status.LoadBalancer.Ingress, c.invalidCondition(err), nil)
 	}
-	return c.provide(ctx, svc, earlierRequest(svc, own, err), own)
+	return c.allocateForService(ctx, svc, earlierRequest(svc, own, err), own)
 }
 
-// earlierRequest returns what a Service with an invalid value keeps. The limits of the pool still
-// apply to it: a mistake in an annotation must not keep an address or a backend that the operator
-// forbids.
+// earlierRequest returns the last valid request of a Service that now has an invalid value, rebuilt from its
+// VIPs. The limits of the pool still apply to it: a mistake in an annotation must not keep an address or a
+// backend that the operator forbids.
 func earlierRequest(svc *corev1.Service, own []*v1alpha1.VIP, invalid error) viprequest.Request {
 	frontends := map[corev1.IPFamily][]v1alpha1.Frontend{}
 	for _, vip := range own {
@@ -100,48 +100,49 @@ func earlierRequest(svc *corev1.Service, own []*v1alpha1.VIP, invalid error) vip
 	return viprequest.Earlier(svc, frontends, invalid)
 }
 
-// provide allocates the missing addresses of a Service, and writes the result.
-func (c *Controller) provide(
+// allocateForService allocates the missing addresses of a Service, and writes the result.
+func (c *Controller) allocateForService(
 	ctx context.Context, svc *corev1.Service, request viprequest.Request, own []*v1alpha1.VIP,
 ) error {
-	p := c.plan(svc, request, own)
-	t := serviceTenant(request, &p.request)
-	t.shown = addressesOf(svc)
-	created, failures, err := c.allocate(ctx, t, &p.request)
+	p := c.planAllocation(svc, request, own)
+	b := serviceBinding(request, &p.request)
+	b.published = publishedAddresses(svc)
+	created, failures, err := c.allocate(ctx, b, &p.request)
 	if err != nil {
 		return err
 	}
-	p.adopt(created)
+	p.addAllocated(created)
 	if len(failures) > 0 {
-		p.giveUp(c.allocator.Deadlocked(ipam.Service(keyOf(svc))))
+		p.releaseFamilies(c.allocator.Deadlocked(ipam.Service(keyOf(svc))))
 	}
 	if request.RequireAll && len(p.current) < len(request.Families) {
 		p.dropUnpublished(svc)
 	}
-	return c.settle(ctx, svc, request, t, &p, failures)
+	return c.applyPlan(ctx, svc, request, b, &p, failures)
 }
 
-// settle writes the VIPs, then the status of the Service. It releases surplus VIPs last, after the
+// applyPlan writes the VIPs, then the status of the Service. It releases surplus VIPs last, after the
 // status no longer shows their addresses.
-func (c *Controller) settle(
-	ctx context.Context, svc *corev1.Service, request viprequest.Request, t tenant, p *plan,
+func (c *Controller) applyPlan(
+	ctx context.Context, svc *corev1.Service, request viprequest.Request, b binding, p *allocationPlan,
 	failures []ipam.Failure,
 ) error {
-	vips := p.ordered(request.Families)
+	vips := p.orderedVIPs(request.Families)
 	var conflicts []string
 	for i, vip := range vips {
-		guest, notes := c.yieldHolder(t, vip, &p.request)
-		synced, clashes, err := c.syncVIP(ctx, guest, vip)
+		effective, notes := c.suspendLocalPolicy(b, vip, &p.request)
+		synced, portConflicts, err := c.syncVIP(ctx, effective, vip)
 		if err != nil {
 			return err
 		}
-		vips[i], conflicts = synced, slices.Concat(conflicts, notes, clashes)
+		vips[i] = synced
+		conflicts = slices.Concat(conflicts, notes, portConflicts)
 	}
-	entries := c.ingress(svc, vips)
+	entries := c.ingressEntries(svc, vips)
 	if len(vips) == 0 && len(p.surplus) == 0 && !c.allocator.HasPools() {
 		entries = svc.Status.LoadBalancer.Ingress // a backup or the CRD may bring the pools back
 	}
-	wait, rival := c.answerRival(ctx, svc, entries)
+	wait, otherWriter := c.backOffFromOverwrite(ctx, svc, entries)
 	if wait > 0 && len(p.surplus) == 0 {
 		c.serviceQueue.AddAfter(keyOf(svc), wait)
 		return nil
@@ -154,17 +155,17 @@ func (c *Controller) settle(
 			problems = append(problems, closed)
 		}
 	}
-	if rival != "" {
-		problems = append(problems, rival)
+	if otherWriter != "" {
+		problems = append(problems, otherWriter)
 	}
 	problems = append(problems, remarksOn(keyOf(svc), vips...)...)
-	request.Notices = slices.Concat(request.Notices, c.externalNotices(svc, vips))
-	condition := c.conditionFor(request, vips, failures, problems)
+	request.Notices = slices.Concat(request.Notices, c.externalIPNotices(svc, vips))
+	condition := c.allocatedCondition(request, vips, failures, problems)
 	noteOpenRelay(condition, keyOf(svc), vips)
-	condition.Message += c.internalTrafficNote(t, vips)
-	if err := c.publish(ctx, svc, entries, condition, p.surplus); err != nil {
+	condition.Message += c.internalTrafficNote(b, vips)
+	if err := c.publishServiceStatus(ctx, svc, entries, condition, p.surplus); err != nil {
 		return err
 	}
-	c.disputes.published(keyOf(svc), entries)
-	return c.release(ctx, t.requester, p.surplus)
+	c.statusConflicts.recordPublished(keyOf(svc), entries)
+	return c.releaseVIPs(ctx, b.requester, p.surplus)
 }

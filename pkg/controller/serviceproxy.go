@@ -18,14 +18,14 @@ import (
 // of the Service at this address, for all pods. So the forwarding needs the permission of the pool, and holds
 // for all ports of a Service or for none.
 
-func asksForProxy(f v1alpha1.Frontend) bool { return f.Forwarding == v1alpha1.ForwardServiceProxy }
+func wantsServiceProxy(f v1alpha1.Frontend) bool { return f.Forwarding == v1alpha1.ForwardServiceProxy }
 
-// proxyRefusal says why a Service may not choose ServiceProxy, or returns "". If the pool was deleted, a
+// serviceProxyRefusal says why a Service may not choose ServiceProxy, or returns "". If the pool was deleted, a
 // Service keeps what it had.
-func proxyRefusal(pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) string {
+func serviceProxyRefusal(pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) string {
 	const annotation = "annotation " + viprequest.AnnotationForwarding + ` "ServiceProxy"`
 	switch {
-	case pool == nil && !slices.ContainsFunc(previous, asksForProxy):
+	case pool == nil && !slices.ContainsFunc(previous, wantsServiceProxy):
 		return annotation + " is for addresses of a pool that allows it: make a VIPPool of the address with " +
 			"spec.allowServiceProxy"
 	case pool == nil || pool.Spec.AllowServiceProxy || pool.Spec.Forwarding == v1alpha1.ForwardServiceProxy:
@@ -35,15 +35,20 @@ func proxyRefusal(pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) string {
 		"spec.allowServiceProxy; until then the forwarding of the pool applies", annotation, pool.Name)
 }
 
-// settleDelegation decides about the frontends of a tenant that ask for ServiceProxy, and changes them in
-// place. crowded says that another Service has a port of the tenant. The result names what has no effect.
-func settleDelegation(t tenant, frontends []v1alpha1.Frontend, crowded bool) (problems []string) {
-	needsHeader := slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool { return t.owns(f) && f.NeedsHeader() })
+// applyServiceProxy decides about the frontends of a requester that ask for ServiceProxy, and changes them in
+// place. portConflict says that another Service has a port of the requester. The result names what has no
+// effect.
+func applyServiceProxy(b binding, frontends []v1alpha1.Frontend, portConflict bool) (problems []string) {
+	needsProxyProtocol := slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool {
+		return b.owns(f) && f.NeedsHeader()
+	})
 	// Without its pool, a new port of a Service has no forwarding.
-	all := t.owner == nil && slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool { return t.owns(f) && asksForProxy(f) })
+	allPorts := b.owner == nil && slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool {
+		return b.owns(f) && wantsServiceProxy(f)
+	})
 	for i := range frontends {
 		f := &frontends[i]
-		if !t.owns(*f) || !all && !asksForProxy(*f) {
+		if !b.owns(*f) || !allPorts && !wantsServiceProxy(*f) {
 			continue
 		}
 		f.Forwarding = v1alpha1.ForwardServiceProxy
@@ -52,15 +57,16 @@ func settleDelegation(t tenant, frontends []v1alpha1.Frontend, crowded bool) (pr
 		case f.ConfigMap != "":
 			problem = fmt.Sprintf("the service proxy knows no addresses of ConfigMaps: let Service %s ask for the "+
 				"address as one of type LoadBalancer", keyOfReference(f.Service))
-		case needsHeader:
+		case needsProxyProtocol:
 			problem = "the service proxy writes no header of the PROXY protocol: remove proxyProtocol, or choose Masquerade"
-		case crowded:
+		case portConflict:
 			problem = "the service proxy would also take the port that another Service has: remove that port"
 		}
 		if problem != "" {
-			f.Forwarding, problem = v1alpha1.ForwardMasquerade, "forwarding ServiceProxy has no effect, and connections "+
-				"are masqueraded, because "+problem
-		} else if names := dropBalancing(f); len(names) > 0 {
+			f.Forwarding = v1alpha1.ForwardMasquerade
+			problem = "forwarding ServiceProxy has no effect, and connections " +
+				"are masqueraded, because " + problem
+		} else if names := dropIPVSSettings(f); len(names) > 0 {
 			problem = fmt.Sprintf("with forwarding ServiceProxy these settings of the pool or the annotations have no "+
 				"effect: %s; remove them, or choose another forwarding", strings.Join(names, ", "))
 		}
@@ -71,8 +77,8 @@ func settleDelegation(t tenant, frontends []v1alpha1.Frontend, crowded bool) (pr
 	return problems
 }
 
-// dropBalancing removes the settings of IPVS from a frontend, and returns their names.
-func dropBalancing(f *v1alpha1.Frontend) (names []string) {
+// dropIPVSSettings removes the settings of IPVS from a frontend, and returns their names.
+func dropIPVSSettings(f *v1alpha1.Frontend) (names []string) {
 	toPods := f.Backends == nil || equality.Semantic.DeepEqual(*f.Backends, v1alpha1.Backends{Kind: v1alpha1.BackendPods})
 	for name, set := range map[string]bool{
 		"backends": !toPods, "drainSeconds": f.DrainSeconds != nil, "healthCheck": f.HealthCheck != nil,
@@ -82,7 +88,10 @@ func dropBalancing(f *v1alpha1.Frontend) (names []string) {
 			names = append(names, name)
 		}
 	}
-	f.Backends, f.DrainSeconds, f.HealthCheck, f.Scheduler = nil, nil, nil, ""
+	f.Backends = nil
+	f.DrainSeconds = nil
+	f.HealthCheck = nil
+	f.Scheduler = ""
 	slices.Sort(names)
 	return names
 }
@@ -97,7 +106,7 @@ func ipMode(svc *corev1.Service, vip *v1alpha1.VIP) corev1.LoadBalancerIPMode {
 	mode := corev1.LoadBalancerIPModeProxy
 	for _, f := range vip.Spec.Frontends {
 		own := ipam.RequesterOfFrontend(f) == ipam.Service(keyOf(svc))
-		if own && (f.IsDelegated() || leavesInternalTraffic(f)) {
+		if own && (f.IsDelegated() || usesServiceProxyInternally(f)) {
 			mode = corev1.LoadBalancerIPModeVIP
 		} else if slices.ContainsFunc(svc.Spec.Ports,
 			func(p corev1.ServicePort) bool { return p.Port == f.Port && p.Protocol == f.Protocol }) {
@@ -107,8 +116,8 @@ func ipMode(svc *corev1.Service, vip *v1alpha1.VIP) corev1.LoadBalancerIPMode {
 	return mode
 }
 
-// delegatedText lists the addresses of a status that the service proxy serves.
-func delegatedText(entries []corev1.LoadBalancerIngress) string {
+// serviceProxyAddresses lists the addresses of a status that the service proxy serves.
+func serviceProxyAddresses(entries []corev1.LoadBalancerIngress) string {
 	var addrs []string
 	for _, entry := range entries {
 		if entry.IPMode != nil && *entry.IPMode == corev1.LoadBalancerIPModeVIP {

@@ -10,7 +10,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-func TestOnePortWithAHeaderKeepsAllPortsFromTheServiceProxy(t *testing.T) {
+func TestOnePortWithProxyProtocolKeepsAllPortsFromTheServiceProxy(t *testing.T) {
 	svc := &corev1.Service{}
 	svc.Namespace, svc.Name = "shop", "web"
 	own := v1alpha1.ServiceReference{Namespace: "shop", Name: "web"}
@@ -19,7 +19,7 @@ func TestOnePortWithAHeaderKeepsAllPortsFromTheServiceProxy(t *testing.T) {
 		{Service: own, Port: 80, Protocol: corev1.ProtocolTCP, Forwarding: v1alpha1.ForwardServiceProxy},
 	}
 	frontends[1].ProxyProtocol = v1alpha1.ProxyV2
-	problems := settleDelegation(tenant{requester: ipam.Service(keyOf(svc))}, frontends, false)
+	problems := applyServiceProxy(binding{requester: ipam.Service(keyOf(svc))}, frontends, false)
 	if len(problems) != 1 || !strings.Contains(problems[0], "PROXY protocol") {
 		t.Errorf("problems %q, want one about the header", problems)
 	}

@@ -12,17 +12,21 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// fromPool copies the settings of a pool to a VIP. If a user created the VIP, fromPool keeps the
+// copyPoolSettings copies the settings of a pool to a VIP. If a user created the VIP, copyPoolSettings keeps the
 // nodes and interfaces that the user chose. networks are those of the nodes.
-func fromPool(spec *v1alpha1.VIPSpec, pool *v1alpha1.VIPPool, managed bool, networks []netip.Prefix) {
+func copyPoolSettings(spec *v1alpha1.VIPSpec, pool *v1alpha1.VIPPool, managed bool, networks []netip.Prefix) {
 	if pool == nil {
 		return
 	}
 	settings := pool.Spec.DeepCopy()
-	spec.Pool, spec.UntrustedTenants = pool.Name, settings.UntrustedTenants
-	spec.Announce, spec.Communities = settings.Announce, settings.Communities
-	spec.BGPPeers, spec.WithdrawWithoutBackends = settings.BGPPeers, settings.WithdrawWithoutBackends
-	spec.Aggregate, spec.MaxAnnouncers = aggregateOf(settings, spec.Address, networks), settings.MaxAnnouncers
+	spec.Pool = pool.Name
+	spec.UntrustedTenants = settings.UntrustedTenants
+	spec.Announce = settings.Announce
+	spec.Communities = settings.Communities
+	spec.BGPPeers = settings.BGPPeers
+	spec.WithdrawWithoutBackends = settings.WithdrawWithoutBackends
+	spec.Aggregate = aggregateOf(settings, spec.Address, networks)
+	spec.MaxAnnouncers = settings.MaxAnnouncers
 	if managed || spec.Interfaces == nil {
 		spec.Interfaces = settings.Interfaces
 	}
@@ -34,23 +38,23 @@ func fromPool(spec *v1alpha1.VIPSpec, pool *v1alpha1.VIPPool, managed bool, netw
 	}
 }
 
-// withSettings fills the settings that a Service leaves open with the settings of the VIP's pool.
+// withPoolSettings fills the settings that a Service leaves open with the settings of the VIP's pool.
 // If the pool was deleted, the frontend keeps its old settings. The result names a setting that the
 // Service may not choose.
-func withSettings(
+func withPoolSettings(
 	frontend v1alpha1.Frontend, pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend,
 ) (v1alpha1.Frontend, string) {
 	problem := ""
-	if refusal := proxyRefusal(pool, previous); asksForProxy(frontend) && refusal != "" {
+	if refusal := serviceProxyRefusal(pool, previous); wantsServiceProxy(frontend) && refusal != "" {
 		frontend.Forwarding, problem = "", refusal
 	}
 	if chosen := frontend.Backends; chosen != nil && !allowsKind(pool, chosen.Kind) {
 		if !sameBackends(pool, chosen) {
-			problem = cmp.Or(problem, whyNotChoose(pool, chosen))
+			problem = cmp.Or(problem, backendsRefusal(pool, chosen))
 		}
 		frontend.Backends = nil // use the backends of the pool
 	}
-	if frontend.Backends == nil && opensNodes(pool, frontend.Port) {
+	if frontend.Backends == nil && exposesNodePort(pool, frontend.Port) {
 		problem = cmp.Or(problem, fmt.Sprintf("port %s reaches no port of the nodes, only the "+
 			"Service's pods: VIPPool %s serves the ports 80 and 443 of its nodes; ask the "+
 			"administrator of the pool to set spec.backends.port, or to add Nodes to "+
@@ -59,7 +63,7 @@ func withSettings(
 		frontend.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendPods}
 	}
 	if pool != nil {
-		frontend = filled(frontend, v1alpha1.Frontend{
+		frontend = withDefaultsFrom(frontend, v1alpha1.Frontend{
 			Scheduler: pool.Spec.Scheduler, Forwarding: pool.Spec.Forwarding,
 			Backends: pool.Spec.Backends, HealthCheck: pool.Spec.HealthCheck,
 			DrainSeconds: pool.Spec.DrainSeconds,
@@ -71,13 +75,14 @@ func withSettings(
 		return f.Port == frontend.Port && f.Protocol == frontend.Protocol
 	})
 	if old >= 0 {
-		frontend = filled(frontend, previous[old])
+		frontend = withDefaultsFrom(frontend, previous[old])
 	}
 	return frontend, problem
 }
 
-// defaultForwarding lets connections continue when routers send them to another node, if that is
-// possible. For other frontends the result is empty, which means Masquerade.
+// defaultForwarding returns Transparent for pods behind a BGP pool with the scheduler mh or none, so that
+// connections survive when ECMP routers send them to another node. For other frontends the result is empty,
+// which means Masquerade.
 func defaultForwarding(frontend v1alpha1.Frontend, pool *v1alpha1.VIPPool) v1alpha1.Forwarding {
 	toPods := frontend.Backends == nil || frontend.Backends.Kind == v1alpha1.BackendPods
 	if slices.Contains(pool.Spec.Announce, v1alpha1.AnnounceBGP) && toPods &&
@@ -87,8 +92,8 @@ func defaultForwarding(frontend v1alpha1.Frontend, pool *v1alpha1.VIPPool) v1alp
 	return ""
 }
 
-// filled returns a frontend whose empty settings come from another frontend.
-func filled(frontend, from v1alpha1.Frontend) v1alpha1.Frontend {
+// withDefaultsFrom returns a frontend whose empty settings come from another frontend.
+func withDefaultsFrom(frontend, from v1alpha1.Frontend) v1alpha1.Frontend {
 	frontend.Scheduler = cmp.Or(frontend.Scheduler, from.Scheduler)
 	frontend.Forwarding = cmp.Or(frontend.Forwarding, from.Forwarding)
 	if frontend.Backends == nil {
@@ -97,9 +102,11 @@ func filled(frontend, from v1alpha1.Frontend) v1alpha1.Frontend {
 	if frontend.HealthCheck == nil {
 		frontend.HealthCheck = from.HealthCheck.DeepCopy()
 	} else if from.HealthCheck != nil { // only a pool decides about failed backends
-		check, pool := *frontend.HealthCheck, from.HealthCheck.DeepCopy()
-		check.Quorum, check.WhenAllFail, check.LastResort = pool.Quorum, pool.WhenAllFail,
-			pool.LastResort
+		check := *frontend.HealthCheck
+		pool := from.HealthCheck.DeepCopy()
+		check.Quorum = pool.Quorum
+		check.WhenAllFail = pool.WhenAllFail
+		check.LastResort = pool.LastResort
 		frontend.HealthCheck = &check
 	}
 	if frontend.DrainSeconds == nil && from.DrainSeconds != nil {
@@ -127,28 +134,28 @@ func sameBackends(pool *v1alpha1.VIPPool, chosen *v1alpha1.Backends) bool {
 	if pool == nil || pool.Spec.Backends == nil {
 		return false
 	}
-	own := pool.Spec.Backends
-	return own.Kind == chosen.Kind && (chosen.Port == 0 || chosen.Port == own.Port) &&
+	ofPool := pool.Spec.Backends
+	return ofPool.Kind == chosen.Kind && (chosen.Port == 0 || chosen.Port == ofPool.Port) &&
 		(chosen.NodeSelector == nil ||
-			equality.Semantic.DeepEqual(own.NodeSelector, chosen.NodeSelector))
+			equality.Semantic.DeepEqual(ofPool.NodeSelector, chosen.NodeSelector))
 }
 
-// nodePorts are the ports of nodes that Services reach through a pool of kind Nodes without a port:
-// the ports of an ingress proxy. Any other port may be a kubelet's.
-var nodePorts = []int32{80, 443}
+// ingressPorts are the ports of nodes that Services reach through a pool with backends of kind Nodes and no
+// port: the ports of an ingress proxy. Any other port may be that of a kubelet.
+var ingressPorts = []int32{80, 443}
 
-// opensNodes reports whether the backends of a pool would open a port of the nodes that the pool's
+// exposesNodePort reports whether the backends of a pool would open a port of the nodes that the pool's
 // administrator did not name.
-func opensNodes(pool *v1alpha1.VIPPool, port int32) bool {
+func exposesNodePort(pool *v1alpha1.VIPPool, port int32) bool {
 	if pool == nil || pool.Spec.Backends == nil {
 		return false
 	}
-	own := pool.Spec.Backends
-	return own.Kind == v1alpha1.BackendNodes && own.Port == 0 &&
-		!slices.Contains(nodePorts, port) && !allowsKind(pool, v1alpha1.BackendNodes)
+	ofPool := pool.Spec.Backends
+	return ofPool.Kind == v1alpha1.BackendNodes && ofPool.Port == 0 &&
+		!slices.Contains(ingressPorts, port) && !allowsKind(pool, v1alpha1.BackendNodes)
 }
 
-func whyNotChoose(pool *v1alpha1.VIPPool, chosen *v1alpha1.Backends) string {
+func backendsRefusal(pool *v1alpha1.VIPPool, chosen *v1alpha1.Backends) string {
 	switch {
 	case pool == nil:
 		return fmt.Sprintf("annotation %s %q is for addresses of a pool that allows it: make a "+

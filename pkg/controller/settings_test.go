@@ -54,7 +54,7 @@ func TestFrontendsGetTheSettingsOfTheirPool(t *testing.T) {
 
 	had := frontend()
 	bare := v1alpha1.Frontend{Port: had.Port, Protocol: had.Protocol}
-	if kept, _ := withSettings(bare, nil, []v1alpha1.Frontend{had}); kept.Scheduler != "rr" || kept.Backends.Port != 8080 || kept.HealthCheck.Port != 1936 ||
+	if kept, _ := withPoolSettings(bare, nil, []v1alpha1.Frontend{had}); kept.Scheduler != "rr" || kept.Backends.Port != 8080 || kept.HealthCheck.Port != 1936 ||
 		kept.DrainSeconds == nil {
 		t.Errorf("without its pool the frontend has only the settings %+v", kept)
 	}
@@ -66,7 +66,7 @@ func TestVIPsFollowTheSwitchForUntrustedTenants(t *testing.T) {
 		var spec v1alpha1.VIPSpec
 		for _, on := range []bool{true, false} {
 			pool.Spec.UntrustedTenants = on
-			fromPool(&spec, pool, managed, nil)
+			copyPoolSettings(&spec, pool, managed, nil)
 			if spec.UntrustedTenants != on {
 				t.Errorf("managed %t: the VIP has untrustedTenants %t, its pool %t", managed, spec.UntrustedTenants, on)
 			}
@@ -97,7 +97,7 @@ func TestServiceChoosesOnlyBackendKindsAllowedByItsPool(t *testing.T) {
 		"Pods not in serviceBackends": {v1alpha1.BackendPods, open, v1alpha1.BackendStatic, "add Pods to its spec.serviceBackends"},
 		"Nodes, without a pool":       {v1alpha1.BackendNodes, nil, "", "make a VIPPool of the address with Nodes in spec.serviceBackends"},
 	} {
-		got, problem := withSettings(of(test.kind), test.pool, nil)
+		got, problem := withPoolSettings(of(test.kind), test.pool, nil)
 		kind := v1alpha1.BackendKind("")
 		if got.Backends != nil {
 			kind = got.Backends.Kind
@@ -141,7 +141,7 @@ func TestPoolRestrictsThePortsOfNodeBackends(t *testing.T) {
 		if test.listed {
 			pool.Spec.ServiceBackends = []v1alpha1.BackendKind{v1alpha1.BackendNodes}
 		}
-		got, problem := withSettings(v1alpha1.Frontend{Port: test.port, Protocol: corev1.ProtocolTCP, Backends: test.chosen}, pool, nil)
+		got, problem := withPoolSettings(v1alpha1.Frontend{Port: test.port, Protocol: corev1.ProtocolTCP, Backends: test.chosen}, pool, nil)
 		if diff := cmp.Diff(test.want, got.Backends); diff != "" || (problem == "") != (test.problem == "") || !strings.Contains(problem, test.problem) {
 			t.Errorf("%s: problem %q, want %q; backends (-want +got):\n%s", name, problem, test.problem, diff)
 		}
@@ -152,7 +152,7 @@ func TestPoolDecidesWhatHappensWhenAllBackendsFail(t *testing.T) {
 	pool := &v1alpha1.VIPPool{Spec: v1alpha1.VIPPoolSpec{HealthCheck: &v1alpha1.HealthCheck{
 		Type: v1alpha1.CheckTCP, Port: 1936, Quorum: 2, WhenAllFail: v1alpha1.FailClosed, LastResort: []string{"192.0.2.80:80"},
 	}}}
-	got, _ := withSettings(v1alpha1.Frontend{HealthCheck: &v1alpha1.HealthCheck{Type: v1alpha1.CheckHTTP, Path: "/healthz"}}, pool, nil)
+	got, _ := withPoolSettings(v1alpha1.Frontend{HealthCheck: &v1alpha1.HealthCheck{Type: v1alpha1.CheckHTTP, Path: "/healthz"}}, pool, nil)
 	want := &v1alpha1.HealthCheck{
 		Type: v1alpha1.CheckHTTP, Path: "/healthz", Quorum: 2, WhenAllFail: v1alpha1.FailClosed, LastResort: []string{"192.0.2.80:80"},
 	}
@@ -246,11 +246,11 @@ func TestPodsBehindRoutersSeeTheirClients(t *testing.T) {
 		"another way":       {v1alpha1.Frontend{Forwarding: v1alpha1.ForwardMasquerade}, v1alpha1.ForwardMasquerade},
 		"nodes":             {v1alpha1.Frontend{Backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodePort}}, ""},
 	} {
-		if got, _ := withSettings(test.frontend, pool, nil); got.Forwarding != test.want {
+		if got, _ := withPoolSettings(test.frontend, pool, nil); got.Forwarding != test.want {
 			t.Errorf("%s: forwarding %q, want %q", name, got.Forwarding, test.want)
 		}
 	}
-	if got, _ := withSettings(v1alpha1.Frontend{}, &v1alpha1.VIPPool{}, nil); got.Forwarding != "" {
+	if got, _ := withPoolSettings(v1alpha1.Frontend{}, &v1alpha1.VIPPool{}, nil); got.Forwarding != "" {
 		t.Errorf("on the LAN: forwarding %q", got.Forwarding)
 	}
 }

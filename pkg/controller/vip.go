@@ -12,27 +12,27 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// syncVIP updates the spec of a VIP object for a tenant, and names the ports that other tenants
-// already have.
+// syncVIP updates the spec of a VIP object for a binding, and names the ports that other requesters already
+// have.
 func (c *Controller) syncVIP(
-	ctx context.Context, t tenant, vip *v1alpha1.VIP,
+	ctx context.Context, b binding, vip *v1alpha1.VIP,
 ) (*v1alpha1.VIP, []string, error) {
 	addr, ok := ipam.AddressOf(vip)
 	if !ok {
 		return vip, nil, nil
 	}
-	spec, conflicts := c.specFor(t, vip, addr)
+	spec, conflicts := c.specFor(b, vip, addr)
 	if equality.Semantic.DeepEqual(spec, vip.Spec) && !c.writes.isUnanswered(vip.Name) {
 		return vip, conflicts, nil
 	}
-	if t.crowdedOut(spec) {
-		return vip, nil, fmt.Errorf("%s has no port left on VIP %s: %w", t.requester, vip.Name,
-			errBehind)
+	if b.hasNoPortLeft(spec) {
+		return vip, nil, fmt.Errorf("%s has no port left on VIP %s: %w", b.requester, vip.Name,
+			errStaleCache)
 	}
 	changed := vip.DeepCopy()
-	recordArrival(changed, t)
+	recordJoin(changed, b)
 	changed.Spec = spec
-	synced, err := c.updateVIP(ctx, t.requester, changed)
+	synced, err := c.updateVIP(ctx, b.requester, changed)
 	return synced, conflicts, err
 }
 
@@ -42,17 +42,17 @@ func (c *Controller) updateVIP(
 ) (*v1alpha1.VIP, error) {
 	updated, err := c.config.Fairlead.FairleadV1alpha1().VIPs().Update(ctx, vip,
 		metav1.UpdateOptions{})
-	c.writes.answered(vip.Name, err)
+	c.writes.recordResponse(vip.Name, err)
 	if err != nil {
-		return nil, fmt.Errorf("update VIP %s: %w", vip.Name, orBehind(err))
+		return nil, fmt.Errorf("update VIP %s: %w", vip.Name, staleIfNotFound(err))
 	}
-	c.writes.add(r, resourceVIPs, updated.ResourceVersion)
+	c.writes.recordWrite(r, resourceVIPs, updated.ResourceVersion)
 	return updated, nil
 }
 
-// writeStatus writes the status of a VIP object for a requester, and reports whether the status
+// writeVIPStatus writes the status of a VIP object for a requester, and reports whether the status
 // changed.
-func (c *Controller) writeStatus(
+func (c *Controller) writeVIPStatus(
 	ctx context.Context, r ipam.Requester, vip *v1alpha1.VIP, status v1alpha1.VIPStatus,
 ) (bool, error) {
 	if equality.Semantic.DeepEqual(status, vip.Status) {
@@ -63,17 +63,17 @@ func (c *Controller) writeStatus(
 	updated, err := c.config.Fairlead.FairleadV1alpha1().VIPs().UpdateStatus(ctx, changed,
 		metav1.UpdateOptions{})
 	if err != nil {
-		return false, fmt.Errorf("write the status of VIP %s: %w", vip.Name, orBehind(err))
+		return false, fmt.Errorf("write the status of VIP %s: %w", vip.Name, staleIfNotFound(err))
 	}
-	c.writes.add(r, resourceVIPs, updated.ResourceVersion)
+	c.writes.recordWrite(r, resourceVIPs, updated.ResourceVersion)
 	return true, nil
 }
 
-// leave removes a requester from a VIP. If nobody else uses the VIP, leave frees the address, unless
+// leaveVIP removes a requester from a VIP. If nobody else uses the VIP, leaveVIP frees the address, unless
 // a user created the VIP object.
-func (c *Controller) leave(ctx context.Context, r ipam.Requester, vip *v1alpha1.VIP) error {
+func (c *Controller) leaveVIP(ctx context.Context, r ipam.Requester, vip *v1alpha1.VIP) error {
 	if r.Kind == ipam.KindConfigMap {
-		c.maps.problemsOf(vip.Name, r.NamespacedName, nil)
+		c.configMaps.recordVIPProblems(vip.Name, r.NamespacedName, nil)
 	}
 	frontends := slices.DeleteFunc(slices.Clone(vip.Spec.Frontends), func(f v1alpha1.Frontend) bool {
 		byHand := f.ConfigMap == "" && f.Service.UID == "" // until the Service takes it over
@@ -86,10 +86,11 @@ func (c *Controller) leave(ctx context.Context, r ipam.Requester, vip *v1alpha1.
 	case len(frontends) == len(vip.Spec.Frontends) && len(owners) == len(vip.Spec.Owners):
 		return nil
 	case len(frontends) == 0 && len(owners) == 0 && isManaged(vip):
-		return c.free(ctx, r, vip)
+		return c.freeAddress(ctx, r, vip)
 	}
 	changed := vip.DeepCopy()
-	changed.Spec.Frontends, changed.Spec.Owners = frontends, owners
+	changed.Spec.Frontends = frontends
+	changed.Spec.Owners = owners
 	if isManaged(vip) && !slices.ContainsFunc(owners,
 		func(o v1alpha1.Owner) bool { return o.Kind == v1alpha1.OwnerVIP }) {
 		changed.Spec.Namespace = "" // the namespace came from a reservation

@@ -11,9 +11,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// maxBehind is the longest time for which a reconcile waits for events. A watch that is so far behind
+// maxCacheLag is the longest time for which a reconcile waits for events. A watch that is so far behind
 // is broken. Then the API server refuses writes that are based on an old version.
-const maxBehind = time.Minute
+const maxCacheLag = time.Minute
 
 // The resources that the controller writes for requesters.
 const (
@@ -21,10 +21,10 @@ const (
 	resourceVIPs     = "vips"
 )
 
-// ownWrites has the controller's writes for each requester until their events arrive. A reconcile
-// that does not see what the last one wrote would allocate a second address, or repeat a write.
-// Kubernetes' own controllers wait in the same way (KEP-5647), for the version of an informer's
-// store. Here the event handlers count, because they tell the allocator which addresses are in use.
+// ownWrites tracks the controller's writes for each requester until their watch events arrive. A reconcile
+// that does not see what the last one wrote would allocate a second address, or repeat a write. Kubernetes'
+// own controllers wait in the same way (KEP-5647), for the version of an informer's store. This controller
+// waits for its event handlers instead, because they tell the allocator which addresses are in use.
 type ownWrites struct {
 	now func() time.Time
 
@@ -48,8 +48,8 @@ func newOwnWrites(now func() time.Time) *ownWrites {
 		unanswered: map[string]bool{}}
 }
 
-// add records the version of an object that the controller wrote for a requester.
-func (w *ownWrites) add(r ipam.Requester, resource, version string) {
+// recordWrite records the version of an object that the controller wrote for a requester.
+func (w *ownWrites) recordWrite(r ipam.Requester, resource, version string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.unseen[r] = append(w.unseen[r], ownWrite{resource, version, w.now()})
@@ -58,26 +58,26 @@ func (w *ownWrites) add(r ipam.Requester, resource, version string) {
 	}
 }
 
-// othersMost is the longest time for which a reconcile waits for the events of other requesters.
-const othersMost = time.Second
+// vipEventsTimeout is the longest time for which a reconcile waits for the events of other requesters.
+const vipEventsTimeout = time.Second
 
-// waitForOthers waits until the allocator knows all VIP objects that the controller wrote so far.
+// waitForVIPEvents waits until the allocator knows all VIP objects that the controller wrote so far.
 // Otherwise a Service would not share the address of a Service that got it a moment ago. The events
 // arrive within milliseconds.
-func (w *ownWrites) waitForOthers() {
+func (w *ownWrites) waitForVIPEvents() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	newest := w.newest
-	for began := time.Now(); isOlder(w.seen[resourceVIPs], newest) &&
-		time.Since(began) < othersMost; {
+	began := time.Now()
+	for isOlder(w.seen[resourceVIPs], newest) && time.Since(began) < vipEventsTimeout {
 		w.mu.Unlock()
 		time.Sleep(time.Millisecond)
 		w.mu.Lock()
 	}
 }
 
-// see records the version of an object in an event.
-func (w *ownWrites) see(resource, version string) {
+// observeEvent records the version of an object in an event.
+func (w *ownWrites) observeEvent(resource, version string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if isOlder(w.seen[resource], version) {
@@ -85,13 +85,13 @@ func (w *ownWrites) see(resource, version string) {
 	}
 }
 
-// wait returns errBehind until the events of all writes for a requester have arrived.
-func (w *ownWrites) wait(r ipam.Requester) error {
+// checkObserved returns errStaleCache until the events of all writes for a requester have arrived.
+func (w *ownWrites) checkObserved(r ipam.Requester) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, write := range w.unseen[r] {
-		if isOlder(w.seen[write.resource], write.version) && w.now().Sub(write.at) < maxBehind {
-			return errBehind
+		if isOlder(w.seen[write.resource], write.version) && w.now().Sub(write.at) < maxCacheLag {
+			return errStaleCache
 		}
 	}
 	delete(w.unseen, r)
@@ -107,8 +107,8 @@ func isOlder(version, than string) bool {
 	return err == nil && order < 0
 }
 
-// answered records the result of a write of a VIP object. A refusal proves that nothing was written.
-func (w *ownWrites) answered(vip string, err error) {
+// recordResponse records the result of a write of a VIP object. A refusal proves that nothing was written.
+func (w *ownWrites) recordResponse(vip string, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var status apierrors.APIStatus

@@ -34,12 +34,12 @@ func TestNoWriteIsRepeatedWhileEventsAreLate(t *testing.T) {
 
 func TestTheFirstWriteOfAClusterIsWaitedFor(t *testing.T) {
 	writes, r := newOwnWrites(time.Now), ipam.Reservation("first")
-	writes.add(r, resourceVIPs, "7")
-	if err := writes.wait(r); !errors.Is(err, errBehind) {
-		t.Errorf("before any event: %v, want %v", err, errBehind)
+	writes.recordWrite(r, resourceVIPs, "7")
+	if err := writes.checkObserved(r); !errors.Is(err, errStaleCache) {
+		t.Errorf("before any event: %v, want %v", err, errStaleCache)
 	}
-	writes.see(resourceVIPs, "7")
-	if err := writes.wait(r); err != nil {
+	writes.observeEvent(resourceVIPs, "7")
+	if err := writes.checkObserved(r); err != nil {
 		t.Errorf("after the event: %v", err)
 	}
 }

@@ -88,7 +88,7 @@ func ownKeyFor(name string) string {
 // fieldValue is a value of a Service, with the name of its field.
 type fieldValue struct{ value, field string }
 
-// from reports whether one of some annotations has the value.
+// from reports whether the value comes from one of the named annotations.
 func (f fieldValue) from(names ...string) bool {
 	return slices.Contains(names, strings.TrimPrefix(f.field, "annotation "))
 }
@@ -114,23 +114,25 @@ func (r Rules) annotations(svc *corev1.Service) (f requestFields) {
 			case found.value == "":
 				found = v
 			case !hasAll(found.value, v.value):
-				f.notice(v, "has no effect", found.field+" takes precedence; remove one of the two")
+				f.addNotice(v, "has no effect", found.field+" takes precedence; remove one of the two")
 			}
 		}
 		return found
 	}
-	f.addresses, f.pool = first(addressFields), first(poolFields)
-	f.shareKey, f.shareNamespaces = first(shareKeyFields), first(namespaceFields)
+	f.addresses = first(addressFields)
+	f.pool = first(poolFields)
+	f.shareKey = first(shareKeyFields)
+	f.shareNamespaces = first(namespaceFields)
 	f.adaptCilium(svc)
 	return f
 }
 
-func (f *requestFields) notice(v fieldValue, problem, remedy string) {
+func (f *requestFields) addNotice(v fieldValue, problem, remedy string) {
 	f.notices = append(f.notices, (&Error{v.field, v.value, problem, remedy}).Error())
 }
 
-// items splits a list at its commas.
-func items(list string) (out []string) {
+// splitList splits a list at its commas.
+func splitList(list string) (out []string) {
 	for item := range strings.SplitSeq(list, ",") {
 		item = strings.TrimSpace(item)
 		if item != "" {
@@ -140,15 +142,15 @@ func items(list string) (out []string) {
 	return out
 }
 
-// hasAll reports whether a list has all items of another list.
+// hasFamilies reports whether a list has all items of another list.
 func hasAll(list, other string) bool {
-	have := items(list)
-	return !slices.ContainsFunc(items(other), func(item string) bool { return !slices.Contains(have, item) })
+	have := splitList(list)
+	return !slices.ContainsFunc(splitList(other), func(item string) bool { return !slices.Contains(have, item) })
 }
 
 // share returns the conditions under which the Service shares its addresses. MetalLB's key applies
 // across namespaces only if Rules.ForeignSharing is set. Otherwise the key applies within the
-// namespace, like Fairlead's own key. Keys are easy to guess, and a stranger on the address could
+// namespace, like Fairlead's own key. Keys are easy to guess, and another tenant on the address could
 // get a TLS certificate for the Service's host name.
 func (f requestFields) share(svc *corev1.Service, foreignSharing bool) (*v1alpha1.Share, error) {
 	if f.shareKey.value == "" {
@@ -160,7 +162,7 @@ func (f requestFields) share(svc *corev1.Service, foreignSharing bool) (*v1alpha
 		return nil, nil
 	}
 	share := &v1alpha1.Share{Key: f.shareKey.value, Backends: localBackends(svc),
-		Namespaces: items(f.shareNamespaces.value)}
+		Namespaces: splitList(f.shareNamespaces.value)}
 	if foreignSharing && f.shareKey.from(metalLBShareKey, metalLBOldShareKey) {
 		share.Namespaces = []string{everyNamespace}
 	}
@@ -170,7 +172,7 @@ func (f requestFields) share(svc *corev1.Service, foreignSharing bool) (*v1alpha
 
 const everyNamespace = "*"
 
-// maxSelector is the length from which a selector is known by its hash.
+// maxSelector is the length above which a selector is replaced by its hash.
 const maxSelector = 256
 
 // localBackends identifies the backends of a Service with externalTrafficPolicy Local. Without a
@@ -198,9 +200,9 @@ func Disagreement(a, b v1alpha1.Frontend) string {
 			slices.Contains(share.Namespaces, everyNamespace)
 	}
 	other := "Service " + b.Service.Namespace + "/" + b.Service.Name
-	stranger := a.Service.Namespace != b.Service.Namespace &&
+	hidden := a.Service.Namespace != b.Service.Namespace &&
 		(b.Share == nil || !allows(b.Share, a.Service.Namespace))
-	if stranger {
+	if hidden {
 		other = "a Service of another namespace"
 	}
 	switch {
@@ -208,7 +210,7 @@ func Disagreement(a, b v1alpha1.Frontend) string {
 		return other + " already uses port " + PortString(a)
 	case b.Share == nil:
 		return other + " does not share the address: it has no annotation " + AnnotationShareKey
-	case stranger:
+	case hidden:
 		return other + " uses the address and does not share it with this namespace: both " +
 			"Services need annotation " + AnnotationShareNamespaces
 	case a.Share == nil:

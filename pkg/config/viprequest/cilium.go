@@ -17,7 +17,7 @@ func (f *requestFields) adaptCilium(svc *corev1.Service) {
 	hasKey := annotation(svc, ciliumShareKey) == f.shareKey.value ||
 		annotation(svc, ciliumOldShareKey) == f.shareKey.value
 	if f.shareNamespaces.from(ciliumNamespaces, ciliumOldNamespaces) && (f.shareKey.value == "" || !hasKey) {
-		f.notice(f.shareNamespaces, "has no effect", "it is for the key of annotation "+ciliumShareKey+
+		f.addNotice(f.shareNamespaces, "has no effect", "it is for the key of annotation "+ciliumShareKey+
 			"; add that key, or use annotation "+AnnotationShareNamespaces)
 		f.shareNamespaces = fieldValue{}
 	}
@@ -27,8 +27,8 @@ func (f *requestFields) adaptCilium(svc *corev1.Service) {
 // that the Service has, or else the first. If the list has no such address and the Service has none
 // either, the list stays as it is, and is an error.
 func (f *requestFields) chooseAddresses(svc *corev1.Service) {
-	has := svc.Status.LoadBalancer.Ingress
-	listed := items(f.addresses.value)
+	ingress := svc.Status.LoadBalancer.Ingress
+	listed := splitList(f.addresses.value)
 	var chosen []string
 	for _, family := range families(svc) {
 		best := ""
@@ -38,8 +38,8 @@ func (f *requestFields) chooseAddresses(svc *corev1.Service) {
 				addr.IsUnspecified() {
 				continue
 			}
-			shown := func(entry corev1.LoadBalancerIngress) bool { return entry.IP == addr.String() }
-			if best == "" || slices.ContainsFunc(has, shown) {
+			isPublished := func(entry corev1.LoadBalancerIngress) bool { return entry.IP == addr.String() }
+			if best == "" || slices.ContainsFunc(ingress, isPublished) {
 				best = text
 			}
 		}
@@ -47,13 +47,13 @@ func (f *requestFields) chooseAddresses(svc *corev1.Service) {
 			chosen = append(chosen, best)
 		}
 	}
-	if len(chosen) == 0 && len(has) == 0 {
+	if len(chosen) == 0 && len(ingress) == 0 {
 		return
 	}
 	value := strings.Join(chosen, ",")
 	rest := slices.DeleteFunc(listed, func(text string) bool { return slices.Contains(chosen, text) })
 	if len(rest) > 0 {
-		f.notice(fieldValue{strings.Join(rest, ","), f.addresses.field + ":"}, "has no effect",
+		f.addNotice(fieldValue{strings.Join(rest, ","), f.addresses.field + ":"}, "has no effect",
 			"list one IP address for each family of spec.ipFamilies")
 	}
 	f.addresses.value = value

@@ -23,16 +23,16 @@ type Mapping struct {
 	Keys []string
 	// Targets are in the order of their lines.
 	Targets []Target
-	// Unsure means that a line of the address is invalid, so Targets may be incomplete.
-	Unsure bool
-	// Alone says that the value is empty: the address is for other programs of the nodes.
-	Alone bool
+	// Incomplete means that a line of the address is invalid, so Targets may be incomplete.
+	Incomplete bool
+	// EmptyValue says that the value is empty: the address is for other programs of the nodes.
+	EmptyValue bool
 }
 
 // OpensPorts reports whether every port of the address is open to other programs of the holder. A
 // value with only comments opens no ports, because a person may have put a Service aside in a
 // comment.
-func (m *Mapping) OpensPorts() bool { return m.Alone && len(m.Targets) == 0 && !m.Unsure }
+func (m *Mapping) OpensPorts() bool { return m.EmptyValue && len(m.Targets) == 0 && !m.Incomplete }
 
 // Target is one Service on an address, with all its ports.
 type Target struct {
@@ -47,9 +47,9 @@ type Method string
 // The forwarding methods. TUN exists in keepalived, but not in kube-keepalived-vip.
 const (
 	MethodDefault Method = ""      // the setting of the Service or the pool
-	MethodNAT     Method = "NAT"   // masquerading, for all endpoints
-	MethodDR      Method = "DR"    // direct server return, for endpoints with the address
-	MethodTUN     Method = "TUN"   // direct server return through a tunnel
+	MethodNAT     Method = "NAT"   // masquerading (SNAT), for all endpoints
+	MethodDR      Method = "DR"    // direct server return (DSR), for endpoints with the address
+	MethodTUN     Method = "TUN"   // DSR through a tunnel
 	MethodPROXY   Method = "PROXY" // version 1 of the PROXY protocol
 )
 
@@ -86,10 +86,10 @@ func FromConfigMap(data map[string]string) ([]Mapping, error) {
 	found := map[netip.Addr]*Mapping{}
 	var errs []error
 	for _, key := range slices.Sorted(maps.Keys(data)) {
-		keyAddr, keyErr := parseAddress(numbered.ReplaceAllString(key, "$1"))
+		keyAddr, keyErr := parseAddress(prefixedAddress.ReplaceAllString(key, "$1"))
 		if keyErr == nil {
 			m := mappingOf(found, keyAddr, key)
-			m.Alone = m.Alone || strings.TrimSpace(data[key]) == ""
+			m.EmptyValue = m.EmptyValue || strings.TrimSpace(data[key]) == ""
 		}
 		separator := func(r rune) bool { return r == '\n' || r == ',' }
 		for line := range strings.FieldsFuncSeq(data[key], separator) {
@@ -111,9 +111,9 @@ func FromConfigMap(data map[string]string) ([]Mapping, error) {
 	return out, errors.Join(errs...)
 }
 
-// numbered matches an IPv4 address after a prefix. kube-keepalived-vip allows such prefixes so that
+// prefixedAddress matches an IPv4 address after a prefix. kube-keepalived-vip allows such prefixes so that
 // several keys can name the same address (1-192.0.2.10, 2-192.0.2.10).
-var numbered = regexp.MustCompile(`^\w+-(\d+\.\d+\.\d+\.\d+)$`)
+var prefixedAddress = regexp.MustCompile(`^\w+-(\d+\.\d+\.\d+\.\d+)$`)
 
 // mappingOf returns the mapping of an address and creates it if necessary.
 func mappingOf(found map[netip.Addr]*Mapping, addr netip.Addr, key string) *Mapping {
@@ -138,7 +138,9 @@ func readLine(
 		if err != nil {
 			return &LineError{key, line, "has no valid address before =", err.Error()}
 		}
-		addr, keyErr, rest = parsed, nil, strings.TrimSpace(after)
+		addr = parsed
+		keyErr = nil
+		rest = strings.TrimSpace(after)
 	}
 	if keyErr != nil {
 		return &LineError{key, line, "has no address, and its key is not an address",
@@ -147,12 +149,12 @@ func readLine(
 	}
 	m := mappingOf(found, addr, key)
 	if rest == "" {
-		m.Alone = true
+		m.EmptyValue = true
 		return nil
 	}
 	target, err := parseTarget(key, line, rest)
 	if err != nil {
-		m.Unsure = true
+		m.Incomplete = true
 		return err
 	}
 	if !slices.ContainsFunc(m.Targets, func(t Target) bool { return t.Service == target.Service }) {
@@ -198,15 +200,16 @@ func (t Target) Frontends(
 		return nil, err
 	}
 	ranges, errRanges := sourceRanges(svc)
-	template, errSettings := settings(svc)
-	headers, errHeaders := headersOf(svc)
-	if err := errors.Join(errRanges, errSettings, errHeaders); err != nil {
+	template, errSettings := frontendSettings(svc)
+	proxyProtocol, errProxyProtocol := parseProxyProtocol(svc)
+	if err := errors.Join(errRanges, errSettings, errProxyProtocol); err != nil {
 		return nil, err
 	}
 	template.Service = v1alpha1.ServiceReference{Namespace: svc.Namespace, Name: svc.Name}
-	template.ConfigMap, template.SourceRanges = configMap, familyRanges(ranges, family)
+	template.ConfigMap = configMap
+	template.SourceRanges = familyRanges(ranges, family)
 	if forwarding, ok := methods[t.Method]; ok {
 		template.Forwarding = forwarding
 	}
-	return headers.mapped(t.Method).apply(frontends(template, svc.Spec.Ports)), nil
+	return proxyProtocol.forMethod(t.Method).apply(frontendsForPorts(template, svc.Spec.Ports)), nil
 }

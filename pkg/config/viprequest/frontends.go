@@ -27,14 +27,16 @@ func CompareFrontends(a, b v1alpha1.Frontend) int {
 // PortString returns the port of a frontend for messages, for example "80/TCP".
 func PortString(f v1alpha1.Frontend) string { return fmt.Sprintf("%d/%s", f.Port, f.Protocol) }
 
-// frontends returns a copy of the template for every port. To save memory, the copies share the
+// frontendsForPorts returns a copy of the template for every port. To save memory, the copies share the
 // data that the template points to. Callers must not change the shared data.
-func frontends(template v1alpha1.Frontend, ports []corev1.ServicePort) []v1alpha1.Frontend {
+func frontendsForPorts(template v1alpha1.Frontend, ports []corev1.ServicePort) []v1alpha1.Frontend {
 	out := make([]v1alpha1.Frontend, 0, len(ports))
 	for _, port := range ports {
 		f := template
-		f.Port, f.Protocol, f.PortName, f.NodePort = port.Port,
-			cmp.Or(port.Protocol, corev1.ProtocolTCP), port.Name, port.NodePort
+		f.Port = port.Port
+		f.Protocol = cmp.Or(port.Protocol, corev1.ProtocolTCP)
+		f.PortName = port.Name
+		f.NodePort = port.NodePort
 		out = append(out, f)
 	}
 	SortFrontends(out)

@@ -24,14 +24,14 @@ const (
 	// maxText limits the labels, the selector and the annotations of a Service together, in bytes.
 	// Kubernetes itself has no limit but that of etcd, and the controller keeps all Services in memory.
 	maxText = 32 << 10
-	// maxVIP limits what the ports of a Service take in a VIP object, in bytes. etcd accepts objects
+	// maxVIPSize limits what the ports of a Service take in a VIP object, in bytes. etcd accepts objects
 	// of up to 1.5 MiB.
-	maxVIP = 1_400_000
-	// frontendText is about what a frontend without settings takes there.
-	frontendText = 300
-	// shownValue limits how much of a value an error repeats, in bytes, so that an event has room
+	maxVIPSize = 1_400_000
+	// frontendSize is the approximate size of a frontend without settings in a VIP object.
+	frontendSize = 300
+	// maxShownValue limits how much of a value an error repeats, in bytes, so that an event has room
 	// for the remedy.
-	shownValue = 200
+	maxShownValue = 200
 )
 
 // annotationRefused holds the error of checkSize for a Service that Trim cut. It exists
@@ -57,7 +57,7 @@ func Trim(svc *corev1.Service) {
 	if err == nil {
 		return
 	}
-	if textOf(svc.Labels) > maxText {
+	if textSize(svc.Labels) > maxText {
 		svc.Labels = nil
 	}
 	maps.DeleteFunc(svc.Annotations, func(name, value string) bool {
@@ -67,7 +67,9 @@ func Trim(svc *corev1.Service) {
 		svc.Annotations = map[string]string{}
 	}
 	svc.Annotations[annotationRefused] = err.Error()
-	svc.Spec.Ports, svc.Spec.LoadBalancerSourceRanges, svc.Spec.Selector = nil, nil, nil
+	svc.Spec.Ports = nil
+	svc.Spec.LoadBalancerSourceRanges = nil
+	svc.Spec.Selector = nil
 }
 
 // isRead reports whether Fairlead may read an annotation.
@@ -76,7 +78,7 @@ func isRead(name string) bool {
 		slices.Contains(foreignKeys, name)
 }
 
-func textOf(values map[string]string) (size int) {
+func textSize(values map[string]string) (size int) {
 	for key, value := range values {
 		size += len(key) + len(value)
 	}
@@ -88,8 +90,8 @@ func checkSize(svc *corev1.Service) error {
 	if text := svc.Annotations[annotationRefused]; text != "" {
 		return errors.New(text)
 	}
-	text := textOf(svc.Labels) + textOf(svc.Spec.Selector)
-	repeated := frontendText // by each frontend
+	text := textSize(svc.Labels) + textSize(svc.Spec.Selector)
+	repeated := frontendSize // by each frontend
 	for _, name := range slices.Sorted(maps.Keys(svc.Annotations)) {
 		value := svc.Annotations[name]
 		if !isRead(name) {
@@ -99,23 +101,25 @@ func checkSize(svc *corev1.Service) error {
 			return &Error{"annotation " + name, value, fmt.Sprintf("has %d bytes", len(value)),
 				fmt.Sprintf("write at most %d", maxAnnotation)}
 		}
-		text, repeated = text+len(value), repeated+len(value)
+		text += len(value)
+		repeated += len(value)
 	}
 	if text > maxText {
 		return fmt.Errorf("metadata.labels, spec.selector and the annotations for Fairlead have %d "+
 			"bytes together: write at most %d", text, maxText)
 	}
-	ports, ranges := len(svc.Spec.Ports), len(svc.Spec.LoadBalancerSourceRanges)
+	ports := len(svc.Spec.Ports)
+	ranges := len(svc.Spec.LoadBalancerSourceRanges)
 	if ports*ranges > maxRangesOfPorts {
 		return &Error{"spec.loadBalancerSourceRanges", strconv.Itoa(ranges) + " ranges",
 			fmt.Sprintf("are too many for %d ports", ports),
 			fmt.Sprintf("use fewer ranges or fewer ports, or divide the ports among several "+
 				"Services (at most %d ports times ranges)", maxRangesOfPorts)}
 	}
-	if size := ports * repeated; size > maxVIP {
+	if size := ports * repeated; size > maxVIPSize {
 		return fmt.Errorf("spec.ports: %d ports with the annotations for Fairlead take %d bytes, and "+
 			"a VIP has room for %d: write shorter annotations, or divide the ports among several "+
-			"Services", ports, size, maxVIP)
+			"Services", ports, size, maxVIPSize)
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ var foreignDomains = []string{
 	"inwinstack.com",
 }
 
-// foreignStatus are the beginnings of annotations that other load balancers write themselves. Such
+// foreignStatus are the prefixes of annotations that other load balancers write themselves. Such
 // an annotation asks for nothing.
 var foreignStatus = []string{
 	"metallb.io/ip-allocated-from-pool", "metallb.universe.tf/ip-allocated-from-pool",

@@ -19,7 +19,7 @@ const maxProblems = 100
 type Problems struct {
 	// File is the name of the file in all errors.
 	File string
-	// Notes name parts of the file that have no effect, or another than people may expect.
+	// Notes name parts of the file that have no effect, or a surprising one.
 	Notes []string
 
 	errs  []error
@@ -61,19 +61,19 @@ func (p *Problems) AddAt(line int, path, format string, args ...any) {
 		return
 	}
 	p.paths = append(p.paths, path)
-	p.errs = append(p.errs, errors.New(p.say(line, path, format, args...)))
+	p.errs = append(p.errs, errors.New(p.formatMessage(line, path, format, args...)))
 }
 
-// note adds a note about a part of the file.
-func (p *Problems) note(path, format string, args ...any) {
+// addNote adds a note about a part of the file.
+func (p *Problems) addNote(path, format string, args ...any) {
 	if p.original != nil {
-		p.original.note(p.placeOf(path), format, args...)
+		p.original.addNote(p.placeOf(path), format, args...)
 		return
 	}
-	p.Notes = append(p.Notes, p.say(p.lineOf(path), path, format, args...))
+	p.Notes = append(p.Notes, p.formatMessage(p.lineOf(path), path, format, args...))
 }
 
-func (p *Problems) say(line int, path, format string, args ...any) string {
+func (p *Problems) formatMessage(line int, path, format string, args ...any) string {
 	where := p.File
 	if line > 0 {
 		where += fmt.Sprintf(", line %d", line)

@@ -34,17 +34,18 @@ type Request struct {
 	// Share lists the conditions for the sharing of the Service's addresses. Share is nil if the
 	// Service does not share its addresses.
 	Share *v1alpha1.Share
-	// Invalid says why the request is an earlier one: the Service has an invalid value since.
+	// Invalid is the error of a Service that has an invalid value now. The request is then its last valid
+	// one: see Earlier.
 	Invalid error
 	// Notices name the values of the Service that have no effect, each with a remedy.
 	Notices []string
 
 	earlier map[corev1.IPFamily][]v1alpha1.Frontend // instead of ports and settings
 
-	ports        []corev1.ServicePort
-	settings     v1alpha1.Frontend
-	sourceRanges []netip.Prefix
-	headers      headers
+	ports         []corev1.ServicePort
+	settings      v1alpha1.Frontend
+	sourceRanges  []netip.Prefix
+	proxyProtocol proxyProtocolRequest
 }
 
 // Error reports an invalid value of a Service. The text names the field, the value and the remedy.
@@ -57,8 +58,8 @@ type Error struct {
 
 func (e *Error) Error() string {
 	value := e.Value
-	if len(value) > shownValue {
-		value = strings.ToValidUTF8(value[:shownValue], "") + "…"
+	if len(value) > maxShownValue {
+		value = strings.ToValidUTF8(value[:maxShownValue], "") + "…"
 	}
 	return fmt.Sprintf("%s %q %s: %s", e.Field, value, e.Problem, e.Remedy)
 }
@@ -87,13 +88,13 @@ func (r Rules) Request(svc *corev1.Service) (Request, error) {
 		return Request{}, &Error{"spec.ports", "", "has no port",
 			"add the ports that clients connect to"}
 	}
-	var errs [5]error
-	errs[0] = request.readAddresses(fields.addresses)
-	request.sourceRanges, errs[1] = sourceRanges(svc)
-	request.Share, errs[2] = fields.share(svc, r.ForeignSharing)
-	request.settings, errs[3] = settings(svc)
-	request.headers, errs[4] = headersOf(svc)
-	if err := errors.Join(errs[:]...); err != nil {
+	errAddresses := request.readAddresses(fields.addresses)
+	var errRanges, errShare, errSettings, errProxyProtocol error
+	request.sourceRanges, errRanges = sourceRanges(svc)
+	request.Share, errShare = fields.share(svc, r.ForeignSharing)
+	request.settings, errSettings = frontendSettings(svc)
+	request.proxyProtocol, errProxyProtocol = parseProxyProtocol(svc)
+	if err := errors.Join(errAddresses, errRanges, errShare, errSettings, errProxyProtocol); err != nil {
 		return Request{}, err
 	}
 	return request, nil
@@ -137,7 +138,8 @@ func (r *Request) readAddresses(requested fieldValue) error {
 	if requested.value == "" {
 		return nil
 	}
-	r.AddressField, r.Addresses = requested.field, map[corev1.IPFamily]netip.Addr{}
+	r.AddressField = requested.field
+	r.Addresses = map[corev1.IPFamily]netip.Addr{}
 	for part := range strings.SplitSeq(requested.value, ",") {
 		fail := func(problem, remedy string) error {
 			return &Error{requested.field, requested.value, problem, remedy}
@@ -181,10 +183,11 @@ func (r Request) Size() (ports, sourceRanges int) { return len(r.ports), len(r.s
 // protocol.
 func (r Request) Frontends(family corev1.IPFamily) []v1alpha1.Frontend {
 	if r.Invalid != nil {
-		return keepingHeaders(slices.Clone(r.earlier[family]))
+		return pinProxyProtocol(slices.Clone(r.earlier[family]))
 	}
 	template := r.settings
-	template.Service, template.Share, template.SourceRanges = r.Service, r.Share,
-		familyRanges(r.sourceRanges, family)
-	return r.headers.apply(frontends(template, r.ports))
+	template.Service = r.Service
+	template.Share = r.Share
+	template.SourceRanges = familyRanges(r.sourceRanges, family)
+	return r.proxyProtocol.apply(frontendsForPorts(template, r.ports))
 }

@@ -41,7 +41,7 @@ type schema struct {
 	clusterOnly []string
 	// whenEmpty says what a field without a value, or an empty list, means.
 	whenEmpty string
-	// expectsFields says that an object without fields is no missing object.
+	// expectsFields says that a null value counts as an empty object, whose required fields are then missing.
 	expectsFields bool
 }
 
@@ -96,8 +96,8 @@ func (s *schema) onlyInClusters(fields ...string) {
 // excerpt returns a value for an error. Long values are cut.
 func excerpt(value any) string {
 	text, _ := json.Marshal(value)
-	if len(text) > shownValue {
-		return strings.ToValidUTF8(string(text[:shownValue]), "") + "…"
+	if len(text) > maxShownValue {
+		return strings.ToValidUTF8(string(text[:maxShownValue]), "") + "…"
 	}
 	return string(text)
 }
@@ -144,25 +144,26 @@ func (s *schema) check(p *Problems, path string, node *goyaml.Node) any {
 func (s *schema) checkObject(p *Problems, path string, object *goyaml.Node) any {
 	out := map[string]any{}
 	for _, f := range p.fieldsOf(path, object) {
-		at, property := dot(path, f.Name), cmp.Or(s.Properties[f.Name], s.AdditionalProperties)
-		p.lines[at] = f.Line
+		fieldPath := joinPath(path, f.Name)
+		property := cmp.Or(s.Properties[f.Name], s.AdditionalProperties)
+		p.lines[fieldPath] = f.Line
 		switch {
 		case property != nil && yamlfile.IsNull(f.Value) && property.expectsFields:
-			out[f.Name] = property.checkObject(p, at, &goyaml.Node{})
+			out[f.Name] = property.checkObject(p, fieldPath, &goyaml.Node{})
 		case property != nil && yamlfile.IsNull(f.Value):
-			property.checkEmpty(p, at)
+			property.checkEmpty(p, fieldPath)
 			if property.Type == "array" {
 				out[f.Name] = []any{}
 			}
 		case property != nil:
-			out[f.Name] = property.check(p, at, f.Value)
+			out[f.Name] = property.check(p, fieldPath, f.Value)
 		case slices.Contains(s.clusterOnly, f.Name):
-			p.Add(at, "the field is about objects of a cluster, which a file does not have: "+
+			p.Add(fieldPath, "the field is about objects of a cluster, which a file does not have: "+
 				"remove the field")
 		case yamlfile.Lookalike(f.Name) != "":
-			p.Add(at, "the name contains %s", yamlfile.Lookalike(f.Name))
+			p.Add(fieldPath, "the name contains %s", yamlfile.Lookalike(f.Name))
 		default:
-			p.Add(at, "the field is unknown: %s",
+			p.Add(fieldPath, "the field is unknown: %s",
 				Suggest(f.Name, slices.Sorted(maps.Keys(s.Properties))))
 		}
 	}
@@ -173,7 +174,7 @@ func (s *schema) checkObject(p *Problems, path string, object *goyaml.Node) any 
 	}
 	for _, name := range s.Required {
 		if _, isSet := out[name]; !isSet {
-			p.Add(dot(path, name), "the field is missing: add it")
+			p.Add(joinPath(path, name), "the field is missing: add it")
 		}
 	}
 	return out
@@ -182,7 +183,7 @@ func (s *schema) checkObject(p *Problems, path string, object *goyaml.Node) any 
 // checkEmpty adds a note about a field without a value, for example because all its entries are
 // comments.
 func (s *schema) checkEmpty(p *Problems, path string) {
-	p.note(path, "the field is empty: %s", cmp.Or(s.whenEmpty, "it has no effect"))
+	p.addNote(path, "the field is empty: %s", cmp.Or(s.whenEmpty, "it has no effect"))
 }
 
 func (s *schema) checkList(p *Problems, path string, list *goyaml.Node) any {
@@ -198,12 +199,12 @@ func (s *schema) checkList(p *Problems, path string, list *goyaml.Node) any {
 	}
 	out, seen := make([]any, len(entries)), map[any]bool{}
 	for i, entry := range entries {
-		out[i] = s.Items.check(p, at(path, i), entry)
+		out[i] = s.Items.check(p, indexPath(path, i), entry)
 		if s.ListType != "set" {
 			continue
 		}
 		if text, ok := out[i].(string); ok && seen[text] {
-			p.Add(at(path, i), "%s is listed twice: remove one", excerpt(text))
+			p.Add(indexPath(path, i), "%s is listed twice: remove one", excerpt(text))
 		} else if ok {
 			seen[text] = true
 		}
@@ -216,9 +217,8 @@ func (s *schema) checkText(p *Problems, path string, node *goyaml.Node) any {
 	name, _, _ := strings.Cut(path[strings.LastIndex(path, ".")+1:], "[")
 	length := utf8.RuneCountInString(text)
 	const quoted = goyaml.SingleQuotedStyle | goyaml.DoubleQuotedStyle
-	if i := slices.IndexFunc(s.Enum, func(word string) bool {
-		return strings.EqualFold(word, text)
-	}); i >= 0 {
+	i := slices.IndexFunc(s.Enum, func(word string) bool { return strings.EqualFold(word, text) })
+	if i >= 0 {
 		return s.Enum[i]
 	}
 	switch {
@@ -241,18 +241,19 @@ func (s *schema) checkText(p *Problems, path string, node *goyaml.Node) any {
 // checkNumber reads a whole number. Zeros in front are an error, because they make a number octal
 // for some programs.
 func (s *schema) checkNumber(p *Problems, path, text string) any {
-	least, most := float64(math.MinInt32), float64(math.MaxInt32)
+	minimum := float64(math.MinInt32)
+	maximum := float64(math.MaxInt32)
 	if s.Minimum != nil {
-		least = *s.Minimum
+		minimum = *s.Minimum
 	}
 	if s.Maximum != nil {
-		most = *s.Maximum
+		maximum = *s.Maximum
 	}
 	number, err := strconv.Atoi(text)
-	if err != nil || strconv.Itoa(number) != text || float64(number) < least ||
-		float64(number) > most {
+	if err != nil || strconv.Itoa(number) != text || float64(number) < minimum ||
+		float64(number) > maximum {
 		p.Add(path, "%s is not possible: write a whole number from %.0f to %.0f", excerpt(text),
-			least, most)
+			minimum, maximum)
 		return nil
 	}
 	return number
@@ -260,7 +261,7 @@ func (s *schema) checkNumber(p *Problems, path, text string) any {
 
 // Similar reports whether a person may have misspelt a name.
 func Similar(word, name string) bool {
-	return difference(strings.ToLower(word), strings.ToLower(name)) < 3
+	return editDistance(strings.ToLower(word), strings.ToLower(name)) < 3
 }
 
 // Suggest returns the remedy for an unknown name: the known name that differs in at most two
@@ -268,7 +269,7 @@ func Similar(word, name string) bool {
 func Suggest(word string, known []string) string {
 	best, distance := "", 3
 	for _, candidate := range known {
-		if d := difference(strings.ToLower(word), strings.ToLower(candidate)); d < distance {
+		if d := editDistance(strings.ToLower(word), strings.ToLower(candidate)); d < distance {
 			best, distance = candidate, d
 		}
 	}
@@ -278,9 +279,9 @@ func Suggest(word string, known []string) string {
 	return "use one of " + strings.Join(known, ", ")
 }
 
-// difference returns how many characters must be inserted, removed or replaced to turn a into b
+// editDistance returns how many characters must be inserted, removed or replaced to turn a into b
 // (the Levenshtein distance). Words with very different lengths count as entirely different.
-func difference(a, b string) int {
+func editDistance(a, b string) int {
 	if len(a) > len(b)+2 || len(b) > len(a)+2 {
 		return max(len(a), len(b))
 	}

@@ -40,19 +40,19 @@ const (
 	defaultAffinity = corev1.DefaultClientIPServiceAffinitySeconds
 )
 
-// settings returns the common settings of all frontends of a Service. The error joins one *Error
+// frontendSettings returns the common settings of all frontends of a Service. The error joins one *Error
 // per invalid value.
-func settings(svc *corev1.Service) (v1alpha1.Frontend, error) {
+func frontendSettings(svc *corev1.Service) (v1alpha1.Frontend, error) {
 	var out v1alpha1.Frontend
-	var errs [4]error
-	out.Backends, errs[0] = backends(svc)
-	out.HealthCheck, errs[3] = healthCheck(svc)
-	out.Forwarding, errs[1] = oneOf(svc, AnnotationForwarding, v1alpha1.ForwardMasquerade,
+	var errBackends, errForwarding, errScheduler, errHealthCheck error
+	out.Backends, errBackends = parseBackends(svc)
+	out.HealthCheck, errHealthCheck = parseHealthCheck(svc)
+	out.Forwarding, errForwarding = oneOf(svc, AnnotationForwarding, v1alpha1.ForwardMasquerade,
 		v1alpha1.ForwardDirect, v1alpha1.ForwardTunnel, v1alpha1.ForwardTransparent, v1alpha1.ForwardServiceProxy)
-	out.Scheduler, errs[2] = oneOf(svc, AnnotationScheduler, v1alpha1.Schedulers...)
+	out.Scheduler, errScheduler = oneOf(svc, AnnotationScheduler, v1alpha1.Schedulers...)
 	if svc.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal {
-		out.ExternalTrafficPolicy, out.HealthCheckNodePort = svc.Spec.ExternalTrafficPolicy,
-			svc.Spec.HealthCheckNodePort
+		out.ExternalTrafficPolicy = svc.Spec.ExternalTrafficPolicy
+		out.HealthCheckNodePort = svc.Spec.HealthCheckNodePort
 	}
 	if svc.Spec.SessionAffinity == corev1.ServiceAffinityClientIP {
 		out.AffinitySeconds = defaultAffinity
@@ -61,7 +61,7 @@ func settings(svc *corev1.Service) (v1alpha1.Frontend, error) {
 			out.AffinitySeconds = min(*config.ClientIP.TimeoutSeconds, maxAffinity)
 		}
 	}
-	return out, errors.Join(errs[:]...)
+	return out, errors.Join(errBackends, errForwarding, errScheduler, errHealthCheck)
 }
 
 func annotation(svc *corev1.Service, name string) string {
@@ -86,14 +86,15 @@ func oneOf[T ~string](svc *corev1.Service, name string, words ...T) (T, error) {
 		"use one of " + strings.Join(valid, ", ")}
 }
 
-// backends returns the backends that a Service requests, or nil if the setting of the pool applies.
-func backends(svc *corev1.Service) (*v1alpha1.Backends, error) {
+// parseBackends returns the backends that a Service requests, or nil if the setting of the pool applies.
+func parseBackends(svc *corev1.Service) (*v1alpha1.Backends, error) {
 	kind, err := oneOf(svc, AnnotationBackend, v1alpha1.BackendPods, v1alpha1.BackendNodePort,
 		v1alpha1.BackendNodes)
 	if err != nil {
 		return nil, err
 	}
-	port, nodes := annotation(svc, AnnotationBackendPort), annotation(svc, AnnotationBackendNodes)
+	port := annotation(svc, AnnotationBackendPort)
+	nodes := annotation(svc, AnnotationBackendNodes)
 	switch {
 	case port != "" && kind != v1alpha1.BackendNodes:
 		return nil, &Error{"annotation " + AnnotationBackendPort, port,

@@ -21,7 +21,7 @@ type Allocator struct {
 	mu         sync.Mutex
 	pools      []*vipPool                    // in the order in which Allocate tries them
 	owners     map[netip.Addr]nodeplan.Owner // nodes and networks whose addresses no Service gets
-	vouched    map[netip.Addr]bool           // owned addresses that need not rest on one speaker's word
+	confirmed  map[netip.Addr]bool           // owned addresses with more evidence than one speaker's report
 	ranges     []ClusterRange
 	namespaces map[string]map[string]string // labels by namespace
 	vips       map[netip.Addr]*v1alpha1.VIP // the newest known versions: never written
@@ -31,14 +31,14 @@ type Allocator struct {
 
 	published   map[netip.Addr][]Requester // addresses that the statuses of Services show
 	publishedOf map[Requester][]netip.Addr // the same, by Service
-	external    external
+	externalIPs externalIPIndex
 
 	sharing   map[string]map[netip.Addr]int // number of frontends by share key and address
 	waiting   []*Request                    // by age
 	waitingOf map[Requester]*Request
 	freed     map[netip.Addr]*v1alpha1.VIP // VIPs without a Service, during the reuse delay
-	// held counts the uses of each address by the Services of a namespace.
-	held map[string]map[netip.Addr]int
+	// byNamespace counts the uses of each address by the Services of a namespace.
+	byNamespace map[string]map[netip.Addr]int
 }
 
 // Events are the calls by which the Allocator reports changes. The Allocator is locked during a
@@ -63,8 +63,8 @@ func NewAllocator(events Events) *Allocator {
 		sharing:     map[string]map[netip.Addr]int{},
 		waitingOf:   map[Requester]*Request{},
 		freed:       map[netip.Addr]*v1alpha1.VIP{},
-		held:        map[string]map[netip.Addr]int{},
-		external: external{
+		byNamespace: map[string]map[netip.Addr]int{},
+		externalIPs: externalIPIndex{
 			services: map[netip.Addr][]Requester{}, byService: map[Requester][]netip.Addr{},
 			byNamespace: map[string][]netip.Addr{},
 		},
@@ -88,7 +88,7 @@ func (a *Allocator) SetPools(objects []*v1alpha1.VIPPool) {
 	for addr := range a.pending {
 		a.markUsed(addr)
 	}
-	a.serveAll()
+	a.serveAllWaiting()
 }
 
 // SetNamespace records the labels of a namespace, which pools may select. Labels are nil if the
@@ -101,7 +101,7 @@ func (a *Allocator) SetNamespace(name string, labels map[string]string) {
 		return
 	}
 	a.namespaces[name] = labels
-	a.serve(len(a.waiting), func(r *Request) bool { return r.Requester.Namespace == name })
+	a.serveWaiting(len(a.waiting), func(r *Request) bool { return r.Requester.Namespace == name })
 }
 
 // markUsed marks an address in every pool with the address. Only overlapping pools share addresses.
@@ -143,12 +143,12 @@ func (a *Allocator) Observe(vip *v1alpha1.VIP) {
 	old := a.vips[addr]
 	a.vips[addr] = vip
 	a.countUsers(addr, vip, 1)
-	var eased []string
+	var releasedBy []string
 	if old == nil {
 		a.markUsed(addr)
 	} else {
 		a.countUsers(addr, old, -1)
-		eased = namespacesOf(old)
+		releasedBy = namespacesOf(old)
 	}
 	arrived := false
 	for _, r := range slices.Clone(a.pending[addr]) {
@@ -160,9 +160,9 @@ func (a *Allocator) Observe(vip *v1alpha1.VIP) {
 	switch {
 	case old != nil && (old.Spec.FreedAt == nil) != (vip.Spec.FreedAt == nil):
 		// Requesters that wait for any address report how many addresses are freed.
-		a.serve(maxNewReasons, func(*Request) bool { return true })
+		a.serveWaiting(maxNewReasons, func(*Request) bool { return true })
 	case arrived, old != nil && !sameUsers(old, vip):
-		a.serveAt(addr, eased...)
+		a.serveWaitingFor(addr, releasedBy...)
 	}
 }
 
@@ -170,7 +170,7 @@ func (a *Allocator) Observe(vip *v1alpha1.VIP) {
 func (a *Allocator) countUsers(addr netip.Addr, vip *v1alpha1.VIP, n int) {
 	a.countSharing(addr, vip.Spec.Frontends, n)
 	for _, namespace := range namespacesOf(vip) {
-		a.countHeld(namespace, addr, n)
+		a.countNamespaceUse(namespace, addr, n)
 	}
 	if newest := a.vips[addr]; newest != nil && newest.Spec.FreedAt != nil {
 		a.freed[addr] = newest
@@ -191,7 +191,7 @@ func (a *Allocator) Forget(name string) {
 		delete(a.vips, addr)
 		a.countUsers(addr, old, -1)
 		a.markFree(addr)
-		a.serveAt(addr, namespacesOf(old)...)
+		a.serveWaitingFor(addr, namespacesOf(old)...)
 	}
 }
 
@@ -240,7 +240,7 @@ func (a *Allocator) SetPublished(service Requester, addrs []netip.Addr) {
 		a.published[addr] = append(a.published[addr], service)
 	}
 	for _, addr := range withdrawn {
-		a.serveAt(addr)
+		a.serveWaitingFor(addr)
 	}
 }
 
@@ -254,7 +254,8 @@ func (a *Allocator) Allocate(r *Request) (allocations []Allocation, failures []F
 	returned := a.dropPending(r.Requester)
 	allocations, failures = a.allocate(r)
 	if rest := r.Without(allocations); len(failures) > 0 {
-		rest.message, rest.limited = Messages(failures), isLimited(failures)
+		rest.message = Messages(failures)
+		rest.limited = isLimited(failures)
 		a.addWaiting(rest)
 	}
 	a.serveReturned(r.Requester, returned)
@@ -272,7 +273,7 @@ func (a *Allocator) Withdraw(requester Requester) {
 // serveReturned gives the addresses that a requester returned to waiting requesters.
 func (a *Allocator) serveReturned(requester Requester, returned []netip.Addr) {
 	for _, addr := range returned {
-		a.serveAt(addr, requester.Namespace)
+		a.serveWaitingFor(addr, requester.Namespace)
 	}
 }
 
@@ -290,7 +291,7 @@ func (a *Allocator) addPending(r *Request, addr netip.Addr) {
 	a.pending[addr] = append(a.pending[addr], r)
 	a.pendingOf[r.Requester] = append(a.pendingOf[r.Requester], addr)
 	a.countSharing(addr, r.Frontends, 1)
-	a.countHeld(r.Requester.Namespace, addr, 1)
+	a.countNamespaceUse(r.Requester.Namespace, addr, 1)
 }
 
 // removePending reverses addPending.
@@ -302,7 +303,7 @@ func (a *Allocator) removePending(requester Requester, addr netip.Addr) {
 		return
 	}
 	a.countSharing(addr, a.pending[addr][at].Frontends, -1)
-	a.countHeld(requester.Namespace, addr, -1)
+	a.countNamespaceUse(requester.Namespace, addr, -1)
 	a.pending[addr] = slices.Delete(a.pending[addr], at, at+1)
 	if len(a.pending[addr]) == 0 {
 		delete(a.pending, addr)

@@ -16,7 +16,7 @@ import (
 func (a *Allocator) allocate(r *Request) (allocations []Allocation, failures []Failure) {
 	missing := false
 	for i := range r.Addresses {
-		allocation, fail := a.find(r, &r.Addresses[i])
+		allocation, fail := a.findAddress(r, &r.Addresses[i])
 		if fail != nil {
 			failures = append(failures, *fail)
 			missing = missing || !r.Addresses[i].Replaces
@@ -32,10 +32,10 @@ func (a *Allocator) allocate(r *Request) (allocations []Allocation, failures []F
 	return allocations, failures
 }
 
-// find chooses one address. If the requester names an address, find tries only the named address.
-// Otherwise find tries, in this order: the earlier address of the Service, a shared address, a
+// findAddress chooses one address. If the requester names an address, it tries only the named address.
+// Otherwise it tries, in this order: the earlier address of the Service, a shared address, a
 // freed address of the Service's namespace, and the lowest free address of each pool.
-func (a *Allocator) find(r *Request, want *AddressRequest) (Allocation, *Failure) {
+func (a *Allocator) findAddress(r *Request, want *AddressRequest) (Allocation, *Failure) {
 	if want.Address.IsValid() {
 		return a.findRequested(r, want)
 	}
@@ -54,7 +54,7 @@ func (a *Allocator) find(r *Request, want *AddressRequest) (Allocation, *Failure
 	}
 	var limited *vipPool
 	for _, p := range pools {
-		if a.atLimit(p, r, want, netip.Addr{}) {
+		if a.atNamespaceLimit(p, r, want, netip.Addr{}) {
 			limited = cmp.Or(limited, p)
 			continue
 		}
@@ -64,9 +64,9 @@ func (a *Allocator) find(r *Request, want *AddressRequest) (Allocation, *Failure
 	}
 	if limited != nil {
 		return Allocation{}, &Failure{want.Family, ResultLimited,
-			describeLimit(limited, r, want.Family)}
+			describeNamespaceLimit(limited, r, want.Family)}
 	}
-	return Allocation{}, a.exhausted(want, pools)
+	return Allocation{}, a.exhaustedFailure(want, pools)
 }
 
 // findRequested allocates the address that the requester names, or says why not.
@@ -78,7 +78,7 @@ func (a *Allocator) findRequested(r *Request, want *AddressRequest) (Allocation,
 		return fail(ResultOwned, "is %s; ask for another address, or for none",
 			owner.Describe(want.Address))
 	}
-	if use := a.describeRange(want.Address); use != "" {
+	if use := a.describeClusterRange(want.Address); use != "" {
 		return fail(ResultOwned, "is %s; ask for another address, or for none", use)
 	}
 	name, failure := a.poolOfRequested(r, want)
@@ -91,7 +91,7 @@ func (a *Allocator) findRequested(r *Request, want *AddressRequest) (Allocation,
 		}
 	}
 	if a.vips[want.Address] != nil || len(a.pending[want.Address]) > 0 {
-		if why := a.obstacle(want.Address, r); why != "" {
+		if why := a.joinRefusal(want.Address, r); why != "" {
 			if r.shareKey() == "" {
 				why = "is taken by " + a.describeUser(want.Address, r)
 			} else {
@@ -100,19 +100,19 @@ func (a *Allocator) findRequested(r *Request, want *AddressRequest) (Allocation,
 			return fail(ResultTaken, "%s; ask for another address, or for none", why)
 		}
 	}
-	if other, shown := a.shownByOther(want.Address, r); shown {
+	if other, published := a.publishedByOther(want.Address, r); published {
 		return fail(ResultTaken, "is taken by %s; ask for another address, or for none",
 			a.describeRequester(other, r))
 	}
-	if why := a.describeExternal(want.Address, r); why != "" {
+	if why := a.describeExternalIP(want.Address, r); why != "" {
 		return fail(ResultTaken, "%s", why)
 	}
 	return Allocation{Family: want.Family, Address: want.Address, Pool: name, MayJoin: true}, nil
 }
 
-// shownByOther returns a Service whose status shows an address without a VIP object. The controller is
-// about to create the object again. Until then only the Services that shared the address may have it.
-func (a *Allocator) shownByOther(addr netip.Addr, r *Request) (other Requester, shown bool) {
+// publishedByOther returns another Service whose status shows an address that has no VIP object. The controller
+// is about to create the object again. Until then only the Services that shared the address may have it.
+func (a *Allocator) publishedByOther(addr netip.Addr, r *Request) (other Requester, published bool) {
 	services := a.published[addr]
 	at := slices.IndexFunc(services, func(service Requester) bool { return service != r.Requester })
 	if at < 0 || a.vips[addr] != nil || r.shareKey() != "" && slices.Contains(services, r.Requester) {
@@ -124,45 +124,45 @@ func (a *Allocator) shownByOther(addr netip.Addr, r *Request) (other Requester, 
 // poolOfRequested returns the name of the pool that may give the requester the requested address.
 // The name is empty for a reservation outside all pools.
 func (a *Allocator) poolOfRequested(r *Request, want *AddressRequest) (string, *Failure) {
-	var in, unusable, without *vipPool
+	var pool, unusable, excluding *vipPool
 	for _, p := range a.pools {
 		switch {
 		case !p.whole.Contains(want.Address):
 		case !p.set.Contains(want.Address):
-			without = p
+			excluding = p
 		case p.usable():
-			in = p
+			pool = p
 		default:
 			unusable = p
 		}
 	}
 	switch {
-	case in == nil && r.Requester.isReservation() && want.Pool == "":
+	case pool == nil && r.Requester.isReservation() && want.Pool == "":
 		return "", nil // an administrator may reserve any address
-	case in == nil && unusable != nil:
+	case pool == nil && unusable != nil:
 		return "", want.fail(ResultNotInPool, "is in VIPPool %q alone, which gives no address: %s",
 			unusable.name(), unusable.describeProblem())
-	case in == nil && without != nil:
+	case pool == nil && excluding != nil:
 		return "", want.fail(ResultNotInPool, "is left out of VIPPool %q by spec.exclude, avoidBuggyIPs or "+
 			"avoidGatewayIPs; ask for another address (%s)",
-			without.name(), a.describePool(without, r))
-	case in == nil:
+			excluding.name(), a.describePool(excluding, r))
+	case pool == nil:
 		return "", want.fail(ResultNotInPool, "is in no VIPPool; ask for an address of one, or add it to "+
 			"one (%s)",
 			a.describePools(r))
-	case want.Pool != "" && want.Pool != in.name():
+	case want.Pool != "" && want.Pool != pool.name():
 		return "", want.fail(ResultNotInPool, "is in VIPPool %q, but %s asks for %q; change one of the two",
-			in.name(), want.PoolField, want.Pool)
-	case !a.serves(in, r):
+			pool.name(), want.PoolField, want.Pool)
+	case !a.serves(pool, r):
 		return "", want.fail(ResultNotInPool, "is in VIPPool %q, which is for other Services (%s)",
-			in.name(), a.describeLimits(in, r))
-	case r.Size.Excess(in.object) != "":
-		return "", want.fail(ResultNotInPool, "cannot be had: %s", r.Size.Excess(in.object))
-	case a.atLimit(in, r, want, want.Address):
+			pool.name(), a.describeRestrictions(pool, r))
+	case r.Size.Excess(pool.object) != "":
+		return "", want.fail(ResultNotInPool, "cannot be had: %s", r.Size.Excess(pool.object))
+	case a.atNamespaceLimit(pool, r, want, want.Address):
 		return "", want.fail(ResultLimited, "cannot be had: %s",
-			describeLimit(in, r, want.Family))
+			describeNamespaceLimit(pool, r, want.Family))
 	}
-	return in.name(), nil
+	return pool.name(), nil
 }
 
 // candidatePools lists the pools for a requester without a named address, in the order of
@@ -181,10 +181,10 @@ func (a *Allocator) candidatePools(r *Request, want *AddressRequest) ([]*vipPool
 			return fail("%s, which gives no address: %s", asks, a.pools[at].describeProblem())
 		case !a.serves(a.pools[at], r):
 			return fail("%s, which is for other Services (%s); ask for another pool",
-				asks, a.describeLimits(a.pools[at], r))
+				asks, a.describeRestrictions(a.pools[at], r))
 		case r.Size.Excess(a.pools[at].object) != "":
 			return fail("%s: %s", asks, r.Size.Excess(a.pools[at].object))
-		case !a.pools[at].has(want.Family):
+		case !a.pools[at].hasFamily(want.Family):
 			return fail("%s, which has no %s address (%s); add a range, or ask for another pool",
 				asks, want.Family, a.describePool(a.pools[at], r))
 		}
@@ -193,7 +193,7 @@ func (a *Allocator) candidatePools(r *Request, want *AddressRequest) ([]*vipPool
 	var pools []*vipPool
 	excess := ""
 	for _, p := range a.pools {
-		if p.usable() && p.autoAssign() && p.has(want.Family) && a.serves(p, r) {
+		if p.usable() && p.autoAssign() && p.hasFamily(want.Family) && a.serves(p, r) {
 			if text := r.Size.Excess(p.object); text != "" {
 				excess = cmp.Or(excess, text)
 				continue
@@ -211,7 +211,7 @@ func (a *Allocator) candidatePools(r *Request, want *AddressRequest) ([]*vipPool
 	}
 	if len(r.Families) > 1 {
 		slices.SortStableFunc(pools, func(a, b *vipPool) int {
-			return cmp.Or(a.rank(b), trueFirst(a.hasAll(r.Families), b.hasAll(r.Families)))
+			return cmp.Or(a.comparePriority(b), trueFirst(a.hasFamilies(r.Families), b.hasFamilies(r.Families)))
 		})
 	}
 	return pools, nil
@@ -221,15 +221,15 @@ func (a *Allocator) candidatePools(r *Request, want *AddressRequest) ([]*vipPool
 // the address.
 func (a *Allocator) findEarlier(r *Request, want *AddressRequest) (Allocation, bool) {
 	addr := want.Earlier
-	_, shown := a.shownByOther(addr, r)
-	if !addr.IsValid() || shown || a.isKeptFrom(r.Requester, addr) {
+	_, published := a.publishedByOther(addr, r)
+	if !addr.IsValid() || published || a.isKeptFrom(r.Requester, addr) {
 		return Allocation{}, false
 	}
 	for _, p := range a.pools {
 		allowed := p.usable() && (want.Pool == "" || want.Pool == p.name()) &&
 			p.set.Contains(addr) &&
-			a.serves(p, r) && r.Size.Excess(p.object) == "" && !a.atLimit(p, r, want, addr)
-		if allowed && (p.free.Free(addr) || a.obstacle(addr, r) == "") {
+			a.serves(p, r) && r.Size.Excess(p.object) == "" && !a.atNamespaceLimit(p, r, want, addr)
+		if allowed && (p.free.Free(addr) || a.joinRefusal(addr, r) == "") {
 			return Allocation{
 				Family: want.Family, Address: addr, Pool: p.name(), MayJoin: true,
 			}, true
@@ -251,7 +251,7 @@ func (a *Allocator) findShared(
 			continue
 		}
 		at := slices.IndexFunc(pools, func(p *vipPool) bool { return p.set.Contains(addr) })
-		if at >= 0 && a.obstacle(addr, r) == "" && !a.atLimit(pools[at], r, want, addr) {
+		if at >= 0 && a.joinRefusal(addr, r) == "" && !a.atNamespaceLimit(pools[at], r, want, addr) {
 			best = Allocation{Family: want.Family, Address: addr, Pool: pools[at].name(),
 				MayJoin: true}
 		}
@@ -281,7 +281,7 @@ func (a *Allocator) lowestFree(
 		if slices.ContainsFunc(a.published[addr], func(r Requester) bool { return r != requester }) {
 			continue
 		}
-		if len(a.external.services[addr]) == 0 {
+		if len(a.externalIPs.services[addr]) == 0 {
 			return addr, true
 		}
 		if !listed.IsValid() && !a.isKeptFrom(requester, addr) {
@@ -291,11 +291,11 @@ func (a *Allocator) lowestFree(
 	return listed, listed.IsValid()
 }
 
-// obstacle says why a requester cannot share an address with its present and future users. The
+// joinRefusal says why a requester cannot share an address with its present and future users. The
 // result is "" if the requester can.
-func (a *Allocator) obstacle(addr netip.Addr, r *Request) string {
+func (a *Allocator) joinRefusal(addr netip.Addr, r *Request) string {
 	if vip := a.vips[addr]; vip != nil {
-		if why := Obstacle(vip, r); why != "" {
+		if why := JoinRefusal(vip, r); why != "" {
 			return why
 		}
 	}
@@ -313,8 +313,8 @@ func (a *Allocator) obstacle(addr netip.Addr, r *Request) string {
 	return ""
 }
 
-// Obstacle says why a requester cannot join the users of a VIP; "" if the requester can.
-func Obstacle(vip *v1alpha1.VIP, r *Request) string {
+// JoinRefusal says why a requester cannot join the users of a VIP; "" if the requester can.
+func JoinRefusal(vip *v1alpha1.VIP, r *Request) string {
 	if r.Requester.isReservation() {
 		for _, other := range RequestersOf(vip) {
 			if other.isReservation() && other != r.Requester {
@@ -323,7 +323,7 @@ func Obstacle(vip *v1alpha1.VIP, r *Request) string {
 		}
 		return ""
 	}
-	if !admits(vip, r) {
+	if !allowsNamespace(vip, r) {
 		return "the address is kept for another namespace"
 	}
 	if slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts }) {
@@ -344,7 +344,7 @@ func disagreement(mine, others []v1alpha1.Frontend, except Requester) string {
 	if len(mine) == 0 {
 		return ""
 	}
-	clash, skip := "", false
+	portConflict, skip := "", false
 	for i, o := range others {
 		if i == 0 || o.Service != others[i-1].Service || o.ConfigMap != others[i-1].ConfigMap {
 			skip = RequesterOfFrontend(o) == except
@@ -354,12 +354,12 @@ func disagreement(mine, others []v1alpha1.Frontend, except Requester) string {
 				}
 			}
 		}
-		if skip || clash != "" {
+		if skip || portConflict != "" {
 			continue
 		}
 		if at, same := slices.BinarySearchFunc(mine, o, viprequest.CompareFrontends); same {
-			clash = viprequest.Disagreement(mine[at], o)
+			portConflict = viprequest.Disagreement(mine[at], o)
 		}
 	}
-	return clash
+	return portConflict
 }

@@ -25,13 +25,13 @@ func (a *Allocator) CoverageOf(addr netip.Addr, named string, r *Request) Covera
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	owner, owned := a.owners[addr]
-	owned = owned && a.vouched[addr]
+	owned = owned && a.confirmed[addr]
 	ofNode := owned && owner.IsNode()
 	if owned && owner.IsRouter() { // unlike a node, a router never gives the address up
 		return Coverage{Reassign: true, Message: fmt.Sprintf("%s is %s, and no node announces it: ask for "+
 			"another address", addr, owner.Describe(addr))}
 	}
-	var from, foreign *vipPool
+	var from, forOthers *vipPool
 	for _, p := range a.pools {
 		if p.name() == named {
 			from = p
@@ -42,18 +42,18 @@ func (a *Allocator) CoverageOf(addr netip.Addr, named string, r *Request) Covera
 		if r == nil || a.serves(p, r) {
 			return Coverage{Covered: true}
 		}
-		foreign = p
+		forOthers = p
 	}
 	out := Coverage{Reassign: from != nil && from.object.Spec.Reclaim == v1alpha1.ReclaimReassign}
 	switch {
 	case ofNode:
 		out.Message = fmt.Sprintf("%s is %s, and no node announces it: remove the address from the node, "+
 			"or ask for another address", addr, owner.Describe(addr))
-	case a.describeRange(addr) != "":
-		out.Message = fmt.Sprintf("%s is %s: ask for another address", addr, a.describeRange(addr))
-	case foreign != nil:
+	case a.describeClusterRange(addr) != "":
+		out.Message = fmt.Sprintf("%s is %s: ask for another address", addr, a.describeClusterRange(addr))
+	case forOthers != nil:
 		out.Message = fmt.Sprintf("%s is in VIPPool %q, which is for other Services now (%s)",
-			addr, foreign.name(), a.describeLimits(foreign, r))
+			addr, forOthers.name(), a.describeRestrictions(forOthers, r))
 	case from == nil:
 		out.Message = fmt.Sprintf("%s is in no VIPPool any more (%s)", addr, a.describePools(r))
 	case from.deleting():
@@ -80,7 +80,7 @@ func (a *Allocator) DefaultFamily(named string) iprange.Family {
 	family := iprange.IPv4
 	for _, p := range a.pools {
 		if named == "" && p.usable() && p.autoAssign() || named == p.name() {
-			if p.has(iprange.IPv4) {
+			if p.hasFamily(iprange.IPv4) {
 				return iprange.IPv4
 			}
 			family = iprange.IPv6

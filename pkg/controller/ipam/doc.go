@@ -1,4 +1,5 @@
-// Package ipam chooses the addresses of Services and reservations.
+// Package ipam is the IP address management (IPAM) of the controller: it chooses the addresses of
+// Services and reservations from the address pools (VIPPools).
 //
 // The Allocator knows all pools, all VIP objects, and all requesters that wait for an address. An
 // address becomes an allocation when the caller has created its VIP object. Until then the address

@@ -17,15 +17,15 @@ import (
 type vipPool struct {
 	object *v1alpha1.VIPPool // of the informer: never written
 	set    iprange.Set       // without what is excluded or avoided
-	whole  iprange.Set       // with it
-	// allowed is the set with the addresses of nodes and of their networks.
+	whole  iprange.Set       // all of spec.addresses
+	// allowed is set before the addresses of nodes, their networks and routers are removed.
 	allowed iprange.Set
 	free    *iprange.Allocator
 	// excluded names the addresses that belong to nodes, networks and the cluster; "" if the pool
 	// has none.
 	excluded string
 	// reason (one of v1alpha1) and problem say why the pool gives no address; "" if the pool is
-	// right.
+	// valid.
 	reason, problem string
 
 	namespaceSelectors, serviceSelectors []labels.Selector
@@ -43,16 +43,16 @@ func (p *vipPool) autoAssign() bool {
 	return p.object.Spec.AutoAssign == nil || *p.object.Spec.AutoAssign
 }
 
-// has reports whether the pool contains any address of a family, free or not.
-func (p *vipPool) has(family iprange.Family) bool { return p.set.Capacity(family).Sign() > 0 }
+// hasFamily reports whether the pool contains any address of a family, free or not.
+func (p *vipPool) hasFamily(family iprange.Family) bool { return p.set.Capacity(family).Sign() > 0 }
 
-// hasAll reports whether the pool contains addresses of all the families.
-func (p *vipPool) hasAll(families []iprange.Family) bool {
-	return !slices.ContainsFunc(families, func(f iprange.Family) bool { return !p.has(f) })
+// hasFamilies reports whether the pool contains addresses of all the families.
+func (p *vipPool) hasFamilies(families []iprange.Family) bool {
+	return !slices.ContainsFunc(families, func(f iprange.Family) bool { return !p.hasFamily(f) })
 }
 
-// limited reports whether the pool is for some Services only.
-func (p *vipPool) limited() bool {
+// isRestricted reports whether the pool is for some Services only.
+func (p *vipPool) isRestricted() bool {
 	return len(p.object.Spec.Namespaces) > 0 || len(p.namespaceSelectors) > 0 ||
 		len(p.serviceSelectors) > 0
 }
@@ -87,35 +87,35 @@ func anyMatches(selectors []labels.Selector, set map[string]string) bool {
 // overlaps an older pool gives no address, even if the older pool gives no address either. So the
 // state of a pool does not depend on the problems of other pools. Pools in deletion do not count.
 func resolvePools(objects []*v1alpha1.VIPPool) []*vipPool {
-	states := make([]*vipPool, 0, len(objects))
+	pools := make([]*vipPool, 0, len(objects))
 	for _, object := range objects {
-		states = append(states, readPool(object))
+		pools = append(pools, readPool(object))
 	}
-	slices.SortFunc(states, olderFirst)
-	for i, state := range states {
-		for _, older := range states[:i] {
+	slices.SortFunc(pools, olderFirst)
+	for i, p := range pools {
+		for _, older := range pools[:i] {
 			if older.deleting() {
 				continue
 			}
-			if shared, overlap := iprange.Overlap(state.set, older.set); overlap {
-				state.reason = v1alpha1.PoolReasonOverlap
-				state.problem = fmt.Sprintf("%s shares %s with %s of the older VIPPool %q; "+
+			if shared, overlap := iprange.Overlap(p.set, older.set); overlap {
+				p.reason = v1alpha1.PoolReasonOverlap
+				p.problem = fmt.Sprintf("%s shares %s with %s of the older VIPPool %q; "+
 					"remove it from one of them",
 					shared.A, shared.Common, shared.B, older.name())
 				break
 			}
 		}
 	}
-	slices.SortFunc(states, func(a, b *vipPool) int {
-		return cmp.Or(a.rank(b), cmp.Compare(a.name(), b.name()))
+	slices.SortFunc(pools, func(a, b *vipPool) int {
+		return cmp.Or(a.comparePriority(b), cmp.Compare(a.name(), b.name()))
 	})
-	return states
+	return pools
 }
 
-// rank compares two pools by priority and limits: the part of the order that all Services share.
-func (p *vipPool) rank(other *vipPool) int {
+// comparePriority compares two pools by priority and limits: the part of the order that all Services share.
+func (p *vipPool) comparePriority(other *vipPool) int {
 	return cmp.Or(cmp.Compare(other.object.Spec.Priority, p.object.Spec.Priority),
-		trueFirst(p.limited(), other.limited()))
+		trueFirst(p.isRestricted(), other.isRestricted()))
 }
 
 func trueFirst(a, b bool) int {
@@ -131,10 +131,11 @@ func trueFirst(a, b bool) int {
 
 // readPool reads the fields of a pool. readPool does not compare the pool with other pools.
 func readPool(object *v1alpha1.VIPPool) *vipPool {
-	state := &vipPool{object: object}
+	p := &vipPool{object: object}
 	invalid := func(field string, err error) {
-		state.reason, state.problem = v1alpha1.PoolReasonInvalid, fmt.Sprintf("%s: %v", field, err)
-		state.set, state.whole = iprange.Set{}, iprange.Set{}
+		p.reason = v1alpha1.PoolReasonInvalid
+		p.problem = fmt.Sprintf("%s: %v", field, err)
+		p.set, p.whole = iprange.Set{}, iprange.Set{}
 	}
 	whole, err := parseRanges(object.Spec.Addresses)
 	excluded, errExclude := parseRanges(object.Spec.Exclude)
@@ -145,10 +146,11 @@ func readPool(object *v1alpha1.VIPPool) *vipPool {
 	if object.Spec.AvoidGatewayIPs {
 		avoid |= iprange.AvoidGateway
 	}
-	state.whole, state.set = whole, whole.Without(excluded).Avoiding(avoid)
+	p.whole = whole
+	p.set = whole.Without(excluded).Avoiding(avoid)
 	var errNamespaces, errServices error
-	state.namespaceSelectors, errNamespaces = parseSelectors(object.Spec.NamespaceSelectors)
-	state.serviceSelectors, errServices = parseSelectors(object.Spec.ServiceSelectors)
+	p.namespaceSelectors, errNamespaces = parseSelectors(object.Spec.NamespaceSelectors)
+	p.serviceSelectors, errServices = parseSelectors(object.Spec.ServiceSelectors)
 	switch {
 	case err != nil:
 		invalid("spec.addresses", err)
@@ -158,12 +160,12 @@ func readPool(object *v1alpha1.VIPPool) *vipPool {
 		invalid("spec.namespaceSelectors", errNamespaces)
 	case errServices != nil:
 		invalid("spec.serviceSelectors", errServices)
-	case !state.has(iprange.IPv4) && !state.has(iprange.IPv6):
+	case !p.hasFamily(iprange.IPv4) && !p.hasFamily(iprange.IPv6):
 		invalid("spec.exclude",
 			fmt.Errorf("spec.addresses has no address left: exclude less, or add a range"))
 	}
-	state.free = iprange.NewAllocator(state.set)
-	return state
+	p.free = iprange.NewAllocator(p.set)
+	return p
 }
 
 func parseRanges(ranges []v1alpha1.AddressRange) (iprange.Set, error) {
@@ -194,7 +196,7 @@ func olderFirst(a, b *vipPool) int {
 type PoolStatus struct {
 	Pool  *v1alpha1.VIPPool                // the version that the Allocator read: never written
 	Usage map[iprange.Family]iprange.Usage // only the families of the pool's addresses
-	// Reason and Problem say why the pool gives no address; "" if the pool is right.
+	// Reason and Problem say why the pool gives no address; "" if the pool is valid.
 	Reason, Problem string
 	// Excluded names the addresses that belong to nodes, networks and the cluster; "" if the pool has
 	// none.

@@ -39,16 +39,15 @@ func (a *Allocator) WaitingCount() int {
 	return len(a.waiting)
 }
 
-// serveAll allocates free addresses to waiting requesters after pools changed. Every requester with
+// serveAllWaiting allocates free addresses to waiting requesters after pools changed. Every requester with
 // a new reason for waiting reports the reason.
-func (a *Allocator) serveAll() {
-	a.serve(len(a.waiting), func(*Request) bool { return true })
+func (a *Allocator) serveAllWaiting() {
+	a.serveWaiting(len(a.waiting), func(*Request) bool { return true })
 }
 
-// serveAt allocates an address to waiting requesters after the users of the address changed. The
-// namespaces are those that gave the address back: their Services may have reached the limit of a
-// pool before.
-func (a *Allocator) serveAt(addr netip.Addr, eased ...string) {
+// serveWaitingFor allocates an address to waiting requesters after the users of the address changed. releasedBy are
+// the namespaces that gave the address back: their Services may have reached the limit of a pool before.
+func (a *Allocator) serveWaitingFor(addr netip.Addr, releasedBy ...string) {
 	if len(a.waiting) == 0 {
 		return
 	}
@@ -68,26 +67,26 @@ func (a *Allocator) serveAt(addr netip.Addr, eased ...string) {
 			return r.AllOrNothing || a.sharing[r.shareKey()][addr] > 0
 		}
 	}
-	a.serve(maxNewReasons, func(r *Request) bool {
+	a.serveWaiting(maxNewReasons, func(r *Request) bool {
 		for i := range r.Addresses {
 			if mayHave(r, &r.Addresses[i]) {
 				return true
 			}
 		}
-		return r.limited && slices.Contains(eased, r.Requester.Namespace)
+		return r.limited && slices.Contains(releasedBy, r.Requester.Namespace)
 	})
 }
 
-// serve allocates free addresses to the waiting requesters that may get one, the oldest first, and
+// serveWaiting allocates free addresses to the waiting requesters that may get one, the oldest first, and
 // wakes the requesters. The allocation happens before the requester wakes, so that no younger
-// requester can take the address first. After a failure, serve skips all requests with the same
+// requester can take the address first. After a failure, serveWaiting skips all requests with the same
 // requestKey, so that a long queue costs little. At most newReasons requesters wake because they
 // wait for a new reason.
-func (a *Allocator) serve(newReasons int, may func(*Request) bool) {
+func (a *Allocator) serveWaiting(newReasons int, isCandidate func(*Request) bool) {
 	failed := map[requestKey]Failure{}
 	var served []Requester
 	for _, r := range a.waiting {
-		if !may(r) {
+		if !isCandidate(r) {
 			continue
 		}
 		failures, known := a.knownFailures(r, failed)
@@ -144,7 +143,7 @@ func (a *Allocator) keyFor(r *Request, want *AddressRequest) requestKey {
 func (a *Allocator) knownFailures(
 	r *Request, failed map[requestKey]Failure,
 ) (failures []Failure, known bool) {
-	if r.shareKey() != "" || a.exceedsAny(r) || len(a.external.byService[r.Requester]) > 0 {
+	if r.shareKey() != "" || a.exceedsAny(r) || len(a.externalIPs.byService[r.Requester]) > 0 {
 		return nil, false
 	}
 	for i := range r.Addresses {

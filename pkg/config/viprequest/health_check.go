@@ -1,0 +1,94 @@
+package viprequest
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/yaml"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// minCheckInterval is the shortest interval that a Service may set, in seconds. The limit exists
+// because every node checks every backend.
+const minCheckInterval = 5
+
+// serviceCheck has the fields of a health check that a Service may set. These fields affect only
+// the port for the Service's connections. The remaining fields of v1alpha1.HealthCheck can affect
+// hosts and ports of others, so only a pool may set them.
+type serviceCheck struct {
+	Type               v1alpha1.HealthCheckType `json:"type,omitempty"`
+	Path               string                   `json:"path,omitempty"`
+	Host               string                   `json:"host,omitempty"`
+	ExpectedCodes      []v1alpha1.StatusCodes   `json:"expectedCodes,omitempty"`
+	GRPCService        string                   `json:"grpcService,omitempty"`
+	IntervalSeconds    int32                    `json:"intervalSeconds,omitempty"`
+	TimeoutSeconds     int32                    `json:"timeoutSeconds,omitempty"`
+	Rise               int32                    `json:"rise,omitempty"`
+	Fall               int32                    `json:"fall,omitempty"`
+	RemoveAfterSeconds *int32                   `json:"removeAfterSeconds,omitempty"`
+}
+
+// serviceCheckFields are the names of the fields of serviceCheck.
+var serviceCheckFields = []string{"type", "path", "host", "expectedCodes", "grpcService",
+	"intervalSeconds", "timeoutSeconds", "rise", "fall", "removeAfterSeconds"}
+
+// poolCheckFields are the fields of v1alpha1.HealthCheck that only a pool may set.
+var poolCheckFields = []string{"port", "bodyContains", "verifyCertificate", "caBundle", "payload",
+	"expectedReply", "retrySeconds", "quorum", "whenAllFail", "lastResort"}
+
+// yamlReference matches an anchor (&name) or an alias (*name) at a position where YAML allows it.
+var yamlReference = regexp.MustCompile(`(^|[\s\[{,:])[&*]`)
+
+// parseHealthCheck reads the health check of a Service. It returns nil if the Service has none, and the
+// check of the pool then applies. The API server validates the values when the controller writes
+// the VIP.
+func parseHealthCheck(svc *corev1.Service) (*v1alpha1.HealthCheck, error) {
+	text := annotation(svc, AnnotationHealthCheck)
+	if text == "" {
+		return nil, nil
+	}
+	fail := func(problem, remedy string) (*v1alpha1.HealthCheck, error) {
+		return nil, &Error{"annotation " + AnnotationHealthCheck, text, problem, remedy}
+	}
+	if yamlReference.MatchString(text) {
+		return fail("has a YAML anchor (&) or alias (*)", "replace each alias by its value")
+	}
+	fields := map[string]json.RawMessage{}
+	if err := yaml.UnmarshalStrict([]byte(text), &fields); err != nil {
+		return fail("is not a health check ("+err.Error()+")",
+			"use the form {type: HTTP, path: /healthz}")
+	}
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		switch {
+		case slices.Contains(poolCheckFields, name):
+			return fail("has the field "+name+", which only a pool may set",
+				"remove the field, or ask the administrator of the VIPPool to set "+
+					"spec.healthCheck."+name)
+		case !slices.Contains(serviceCheckFields, name):
+			return fail(fmt.Sprintf("has the unknown field %q", name),
+				"use the fields "+strings.Join(serviceCheckFields, ", "))
+		}
+	}
+	var check serviceCheck
+	if err := yaml.UnmarshalStrict([]byte(text), &check); err != nil {
+		return fail("is not a health check ("+err.Error()+")",
+			"use the form {type: HTTP, path: /healthz, intervalSeconds: 10}")
+	}
+	if _, isSet := fields["intervalSeconds"]; isSet && check.IntervalSeconds < minCheckInterval {
+		return fail(fmt.Sprintf("has intervalSeconds %d", check.IntervalSeconds),
+			fmt.Sprintf("write %d or more, or ask the administrator of the VIPPool to set "+
+				"spec.healthCheck.intervalSeconds", minCheckInterval))
+	}
+	return &v1alpha1.HealthCheck{
+		Type: check.Type, Path: check.Path, Host: check.Host, ExpectedCodes: check.ExpectedCodes,
+		GRPCService: check.GRPCService, IntervalSeconds: check.IntervalSeconds,
+		TimeoutSeconds: check.TimeoutSeconds, Rise: check.Rise, Fall: check.Fall,
+		RemoveAfterSeconds: check.RemoveAfterSeconds,
+	}, nil
+}

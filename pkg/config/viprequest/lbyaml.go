@@ -1,0 +1,357 @@
+package viprequest
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/yaml"
+
+	"github.com/fairlead/fairlead/manifests"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// HostFile is the content of lb.yaml, which describes VIPs outside a cluster.
+type HostFile struct {
+	// Hosts are in the order of the file.
+	Hosts []Host
+	// VIPs are sorted by name. VIPName returns the names.
+	VIPs []*v1alpha1.VIP
+	// Order maps the name of a VIP to the addresses of the hosts that may hold the VIP, preferred
+	// hosts first. All addresses of a host follow in sequence.
+	// VIPs that are only announced by BGP have no order: all hosts have them.
+	Order map[string][]netip.Addr
+	// Peers name the routers for VIPs by BGP, and Passwords the passwords of the sessions, by the name
+	// of the peer.
+	Peers     []*v1alpha1.BGPPeer `json:",omitempty"`
+	Passwords map[string]string   `json:"-"`
+	// Notes name parts of the file that have no effect, or a surprising one.
+	Notes []string `json:"-"`
+}
+
+// Host is an entry of hosts in lb.yaml: a host that can hold VIPs.
+type Host struct{ Addresses []netip.Addr }
+
+// fileNamespace is the namespace of the Services that frontends of a file refer to. No such Service
+// exists. The text identifies the VIP in statuses and messages: "lb.yaml/shop".
+const fileNamespace = "lb.yaml"
+
+// fileVIP is a VIP as a file describes it.
+type fileVIP struct {
+	Name       string   `json:"name"`
+	Address    string   `json:"address"`
+	Hosts      []string `json:"hosts"`
+	Interfaces []string `json:"interfaces"`
+	// Frontends is nil if the file has no such field, and all ports are open then.
+	Frontends   []v1alpha1.Frontend     `json:"frontends"`
+	Announce    []v1alpha1.Announcement `json:"announce"`
+	Communities []v1alpha1.Community    `json:"communities"`
+	BGPPeers    []string                `json:"bgpPeers"`
+	Aggregate   *v1alpha1.Aggregate     `json:"aggregate"`
+	Withdraw    bool                    `json:"withdrawWithoutBackends"`
+
+	path, addressPath string   // in the file
+	entries           []string // the paths of the frontends, for the VIP of a control plane
+	addr              netip.Addr
+}
+
+// frontendPath returns the path of a frontend in the file.
+func (v *fileVIP) frontendPath(index int) string {
+	if v.entries != nil {
+		return v.entries[index]
+	}
+	return indexPath(v.path+".frontends", index)
+}
+
+// namePattern is the form of names. They appear in lists that are separated by commas.
+var namePattern = regexp.MustCompile(`^[^\s,/]{1,63}$`)
+
+// interfacePattern is the form of interfaces. The kernel allows 15 characters (IFNAMSIZ in linux/if.h).
+var interfacePattern = regexp.MustCompile(`^[^\s/]{1,15}$`)
+
+// fileSchema describes lb.yaml. VIPs have the fields of VIP objects, with the same defaults.
+var fileSchema = sync.OnceValue(func() *schema {
+	number := func(n float64) *float64 { return &n }
+	text := &schema{Type: "string"}
+	list := &schema{Type: "array", Items: text}
+
+	vip := specSchema(manifests.VIPs)
+	vip.onlyInClusters("pool", "family", "namespace", "freedAt", "owners", "nodeSelector",
+		"preferredNodes")
+	vip.Required = []string{"address"}
+	vip.Properties["hosts"] = list
+	vip.Properties["name"] = &schema{Type: "string", Pattern: namePattern}
+	vip.Properties["interfaces"].Items = &schema{Type: "string", Pattern: interfacePattern}
+
+	vip.Properties["frontends"].whenEmpty = "all ports of the VIP are closed. List the open ports, " +
+		"or remove the field to open all ports of the host"
+	frontend := vip.Properties["frontends"].Items
+	frontend.onlyInClusters("service", "portName", "nodePort", "configMap", "share",
+		"externalTrafficPolicy", "healthCheckNodePort")
+	frontend.Required = []string{"port", "backends"}
+	// The same limits as sessionAffinityConfig of a Service.
+	affinity := frontend.Properties["affinitySeconds"]
+	affinity.Minimum = number(0)
+	affinity.Maximum = number(86400)
+
+	forwarding := frontend.Properties["forwarding"]
+	forwarding.clusterOnly = []string{string(v1alpha1.ForwardServiceProxy)}
+	forwarding.Enum = slices.DeleteFunc(forwarding.Enum, func(way string) bool {
+		return way == string(v1alpha1.ForwardTransparent) || way == string(v1alpha1.ForwardServiceProxy) // both need pods
+	})
+
+	frontend.Properties["sourceRanges"].whenEmpty = "all clients may connect"
+	frontend.Properties["healthCheck"].whenEmpty = "the backends are not checked"
+
+	backends := frontend.Properties["backends"]
+	backends.onlyInClusters("nodeSelector")
+	kind := backends.Properties["kind"]
+	kind.Enum = []string{string(v1alpha1.BackendStatic), string(v1alpha1.BackendNodes)}
+	kind.Default = string(v1alpha1.BackendStatic)
+	return &schema{
+		Type: "object", Required: []string{"hosts"},
+		Properties: map[string]*schema{
+			"hosts": list, "controlPlane": list, "vips": {Type: "array", Items: vip},
+			"bgp": {Type: "array", Items: peerSchema()},
+		},
+	}
+})
+
+// specSchema returns the schema of the field spec from a CustomResourceDefinition.
+func specSchema(text []byte) *schema {
+	var definition struct {
+		Spec struct {
+			Versions []struct {
+				Schema struct {
+					OpenAPIV3Schema *schema `json:"openAPIV3Schema"`
+				} `json:"schema"`
+			} `json:"versions"`
+		} `json:"spec"`
+	}
+	if err := yaml.Unmarshal(text, &definition); err != nil {
+		panic(err) // the text is a constant
+	}
+	return definition.Spec.Versions[0].Schema.OpenAPIV3Schema.Properties["spec"]
+}
+
+// ParseHostFile reads lb.yaml. The name of the file appears in errors. The error joins the errors
+// of all fields, with the place, the value, the problem and the remedy.
+func ParseHostFile(name string, data []byte) (*HostFile, error) {
+	return parseHostFile(&Problems{File: name}, data)
+}
+
+// CheckConverted checks an lb.yaml that was made from the file of p. Errors and notes name the fields
+// of that file: place returns the path there of a field of lb.yaml.
+func (p *Problems) CheckConverted(lb []byte, place func(path string) string) {
+	_, _ = parseHostFile(&Problems{original: p, place: place}, lb) // p has the errors
+}
+
+func parseHostFile(p *Problems, data []byte) (*HostFile, error) {
+	var content struct {
+		Hosts        []string   `json:"hosts"`
+		ControlPlane []string   `json:"controlPlane"`
+		VIPs         []fileVIP  `json:"vips"`
+		BGP          []filePeer `json:"bgp"`
+	}
+	p.read(data, fileSchema(), &content)
+	file := &HostFile{Hosts: p.parseHosts(content.Hosts), Order: map[string][]netip.Addr{}}
+	file.Peers, file.Passwords = p.parseBGPPeers(content.BGP, len(file.Hosts))
+	vips := p.parseControlPlane(content.ControlPlane)
+	for i, vip := range content.VIPs {
+		vip.path = indexPath("vips", i)
+		vip.addressPath = vip.path + ".address"
+		vip.addr = p.parseAddress(vip.addressPath, vip.Address)
+		vips = append(vips, vip)
+	}
+	if len(vips) == 0 {
+		p.Add("", "the file has no VIP: add vips, or controlPlane")
+	}
+	if addresses := countAddresses(file.Hosts); addresses*len(vips) > maxOrder {
+		p.Add("", "the file has %d addresses of hosts and %d VIPs, and their product may be at most %d: "+
+			"split hosts and VIPs into several files", addresses, len(vips), maxOrder)
+		return nil, p.Err()
+	}
+	file.checkVIPs(p, vips)
+	p.noteVIPs(vips, len(file.Peers) > 0)
+	for i, vip := range vips {
+		object := vip.object()
+		file.VIPs = append(file.VIPs, object)
+		file.checkRoutes(p, vip, object)
+		if object.Spec.OnLAN() {
+			file.Order[object.Name] = file.order(p, i, vip)
+		}
+	}
+	if err := p.Err(); err != nil {
+		return nil, err
+	}
+	slices.SortFunc(file.VIPs, func(a, b *v1alpha1.VIP) int { return cmp.Compare(a.Name, b.Name) })
+	file.Notes = p.Notes
+	return file, nil
+}
+
+// maxOrder limits the entries of HostFile.Order, which lists the hosts for each VIP: to about 100 MB.
+const maxOrder = 4_000_000
+
+func countAddresses(hosts []Host) (count int) {
+	for _, host := range hosts {
+		count += len(host.Addresses)
+	}
+	return count
+}
+
+// object returns the VIP as speakers read it. A VIP without the field frontends opens all its ports
+// to the servers of the host.
+func (v *fileVIP) object() *v1alpha1.VIP {
+	name := cmp.Or(v.Name, v.addr.String())
+	vip := &v1alpha1.VIP{
+		ObjectMeta: metav1.ObjectMeta{Name: VIPName(v.addr)},
+		Spec: v1alpha1.VIPSpec{
+			Address: v.addr.String(), Interfaces: v.Interfaces, Frontends: v.Frontends,
+			Announce: v.Announce, Communities: v.Communities, BGPPeers: v.BGPPeers,
+			Aggregate: v.Aggregate, WithdrawWithoutBackends: v.Withdraw,
+		},
+	}
+	for i := range vip.Spec.Frontends {
+		vip.Spec.Frontends[i].Service = v1alpha1.ServiceReference{
+			Namespace: fileNamespace, Name: name,
+		}
+	}
+	SortFrontends(vip.Spec.Frontends)
+	if v.Frontends == nil {
+		vip.Spec.Owners = []v1alpha1.Owner{{Kind: v1alpha1.OwnerVIP, Name: name, OpenPorts: true}}
+	}
+	return vip
+}
+
+// order returns the addresses of the hosts that may hold a VIP. Without an order of its own, the
+// first VIP prefers the first host, the second VIP the second host, and so on.
+func (f *HostFile) order(p *Problems, index int, vip fileVIP) (out []netip.Addr) {
+	if len(f.Hosts) == 0 {
+		return nil
+	}
+	if len(vip.Hosts) == 0 {
+		first := index % len(f.Hosts)
+		for _, host := range slices.Concat(f.Hosts[first:], f.Hosts[:first]) {
+			out = append(out, host.Addresses...)
+		}
+		return out
+	}
+	for i, text := range vip.Hosts {
+		path := indexPath(vip.path+".hosts", i)
+		addr := p.parseAddress(path, text)
+		n := slices.IndexFunc(f.Hosts, func(host Host) bool {
+			return slices.Contains(host.Addresses, addr)
+		})
+		switch {
+		case !addr.IsValid():
+		case n < 0:
+			p.Add(path, "%s is not the address of a host: add it to hosts at the top", addr)
+		case slices.Contains(out, addr):
+			p.Add(path, "the host of %s is listed twice: remove one", addr)
+		default:
+			out = append(out, f.Hosts[n].Addresses...)
+		}
+	}
+	return out
+}
+
+// controlPlanePort is the port of the API servers that kubeadm sets up.
+const controlPlanePort = 6443
+
+// parseControlPlane returns the VIPs in front of the API servers of the hosts. Each entry is an address
+// with an optional port. Entries with the same address are ports of one VIP.
+func (p *Problems) parseControlPlane(entries []string) (vips []fileVIP) {
+	index := map[netip.Addr]int{}
+	for i, entry := range entries {
+		path := indexPath("controlPlane", i)
+		port := int32(controlPlanePort)
+		if withPort, err := netip.ParseAddrPort(entry); err == nil && withPort.Port() > 0 {
+			entry = withPort.Addr().String()
+			port = int32(withPort.Port())
+		}
+		if host, isPort := strings.CutSuffix(entry, fmt.Sprintf(":%d", controlPlanePort)); isPort {
+			if _, err := netip.ParseAddr(host); err == nil { // 2001:db8::10:6443
+				p.Add(path, "%s may be an address, or an address with a port: write [%s]:%d or [%s]:%[3]d",
+					entry, host, controlPlanePort, entry)
+			}
+		}
+		addr := p.parseAddress(path, entry)
+		n, known := index[addr]
+		if !known {
+			n = len(vips)
+			index[addr] = n
+			vips = append(vips,
+				fileVIP{Name: "control-plane", path: path, addressPath: path, addr: addr})
+		}
+		vips[n].Frontends = append(vips[n].Frontends, apiServerFrontend(port))
+		vips[n].entries = append(vips[n].entries, path)
+	}
+	return vips
+}
+
+// apiServerFrontend returns a frontend for the API servers of the hosts. The check accepts status 401
+// from an API server that allows no anonymous requests, and 403 from an API server without roles.
+func apiServerFrontend(port int32) v1alpha1.Frontend {
+	removeAfter := int32(5)
+	return v1alpha1.Frontend{
+		Port: port, Protocol: corev1.ProtocolTCP,
+		Backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes, Port: controlPlanePort},
+		HealthCheck: &v1alpha1.HealthCheck{
+			Type: v1alpha1.CheckHTTPS, Path: "/readyz",
+			ExpectedCodes:   []v1alpha1.StatusCodes{"200", "401", "403"},
+			IntervalSeconds: 1, TimeoutSeconds: 2, Rise: 1, Fall: 2,
+			RemoveAfterSeconds: &removeAfter,
+		},
+	}
+}
+
+// parseHosts reads the entries of hosts: the addresses of one host per entry, separated by commas.
+func (p *Problems) parseHosts(entries []string) (hosts []Host) {
+	seen := map[netip.Addr]bool{}
+	if len(entries) == 0 {
+		p.Add("hosts", "the list is empty: write the addresses of the hosts that may hold VIPs")
+	}
+	for i, entry := range entries {
+		var host Host
+		for text := range strings.SplitSeq(entry, ",") {
+			addr := p.parseAddress(indexPath("hosts", i), strings.TrimSpace(text))
+			if seen[addr] {
+				p.Add(indexPath("hosts", i), "%s is listed twice: remove one", addr)
+			}
+			if addr.IsValid() {
+				seen[addr] = true
+				host.Addresses = append(host.Addresses, addr)
+			}
+		}
+		if slices.ContainsFunc(host.Addresses, host.hasOtherInSubnet) {
+			// If the file lists other hosts, this entry may really be one host with two addresses.
+			report := p.addNote
+			if len(entries) == 1 {
+				report = p.Add
+			}
+			report(indexPath("hosts", i), "%s are in one network, so they are hardly one host: write a text for "+
+				"each host, or only one address of the host", entry)
+		}
+		hosts = append(hosts, host)
+	}
+	return hosts
+}
+
+// hasOtherInSubnet reports whether the host has another address in the subnet of addr. A file has no prefix
+// lengths, so hasOtherInSubnet assumes /24 and /64.
+func (h Host) hasOtherInSubnet(addr netip.Addr) bool {
+	length := 64
+	if addr.Is4() {
+		length = 24
+	}
+	network := netip.PrefixFrom(addr, length).Masked()
+	return slices.ContainsFunc(h.Addresses, func(other netip.Addr) bool {
+		return other != addr && network.Contains(other)
+	})
+}

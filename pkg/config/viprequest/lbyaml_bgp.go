@@ -1,0 +1,182 @@
+package viprequest
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/manifests"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// filePeer is an entry of bgp: the settings of a BGPPeer, its name, and the password of its sessions.
+type filePeer struct {
+	v1alpha1.BGPPeerSpec
+	Name     string `json:"name"`
+	Password string `json:"password"`
+}
+
+func peerSchema() *schema {
+	peer := specSchema(manifests.BGPPeers)
+	peer.onlyInClusters("nodeSelector")
+	peer.Properties["password"] = &schema{Type: "string"}
+	peer.Properties["name"] = &schema{Type: "string", Pattern: namePattern}
+	return peer
+}
+
+// parseBGPPeers returns a BGPPeer for each entry of bgp. An entry without a name is named after its path: bgp[0].
+func (p *Problems) parseBGPPeers(entries []filePeer, hosts int) ([]*v1alpha1.BGPPeer, map[string]string) {
+	var peers []*v1alpha1.BGPPeer
+	passwords := map[string]string{}
+	named := map[netip.Addr]string{} // the invalid address stands for the default gateways
+	for i, entry := range entries {
+		path := indexPath("bgp", i)
+		for j, text := range entry.Addresses {
+			place := indexPath(path+".addresses", j)
+			if router := p.parseRouter(place, string(text)); router.IsValid() {
+				p.checkRouterOnce(named, place, router, router.String()+" is")
+			}
+		}
+		if len(entry.Addresses) == 0 {
+			p.checkRouterOnce(named, path, netip.Addr{}, "the default gateways are")
+		}
+		p.checkASN(path+".localASN", &entry.LocalASN)
+		p.checkASN(path+".asn", entry.ASN)
+		p.checkSource(path, entry, hosts)
+		name := cmp.Or(entry.Name, path)
+		if _, taken := passwords[name]; taken {
+			p.Add(path+".name", "%s is the name of an earlier entry: choose another", excerpt(name))
+		}
+		peers = append(peers,
+			&v1alpha1.BGPPeer{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: entry.BGPPeerSpec})
+		passwords[name] = entry.Password
+	}
+	return peers, passwords
+}
+
+// parseRouter reads the address of a router, which may be link-local.
+func (p *Problems) parseRouter(path, text string) netip.Addr {
+	addr, err := netip.ParseAddr(text)
+	if err != nil || !addr.IsLinkLocalUnicast() || addr.Unmap().Is4() {
+		return p.parseAddress(path, text)
+	}
+	if !interfacePattern.MatchString(addr.Zone()) {
+		p.Add(path, "%s is link-local: add the interface that leads to the router, as in %s%%eth0",
+			excerpt(text), addr.WithZone(""))
+	}
+	return addr
+}
+
+// checkSource checks what the schema of a BGPPeer says in CEL about the source of sessions.
+func (p *Problems) checkSource(path string, entry filePeer, hosts int) {
+	if entry.SourceAddress == "" {
+		return
+	}
+	path += ".sourceAddress"
+	source := p.parseAddress(path, entry.SourceAddress)
+	switch {
+	case !source.IsValid():
+	case entry.SourceInterface != "":
+		p.Add(path, "%s and sourceInterface both choose the address from which sessions come: remove one "+
+			"of the two", source)
+	case slices.ContainsFunc(entry.Addresses, func(router v1alpha1.RouterAddress) bool {
+		return strings.Contains(string(router), ":") != source.Is6()
+	}):
+		p.Add(path, "%s and all addresses must be of one family: write an entry for each family", source)
+	case hosts > 1:
+		p.addNote(path, "only one host has %s: write its own address into the file of each host, or use "+
+			"sourceInterface", source)
+	}
+}
+
+// checkRouterOnce records the path of a router in the file, or adds a note if an earlier entry has the router.
+func (p *Problems) checkRouterOnce(named map[netip.Addr]string, path string, router netip.Addr, subject string) {
+	if first := named[router]; first != "" {
+		p.addNote(path, "%s also in %s, and a router takes one session from a host: remove one of the two",
+			subject, first)
+		return
+	}
+	named[router] = path
+}
+
+// checkASN checks what the schema of an AS number says in CEL.
+func (p *Problems) checkASN(path string, asn *v1alpha1.ASN) {
+	if asn != nil && (*asn == 23456 || *asn == 65535) {
+		p.Add(path, "%d is reserved (RFC 6793, RFC 7300): use the AS number of your hosts or routers, or "+
+			"a private one (64512 to 65534)", *asn)
+	}
+}
+
+// checkRoutes checks the settings for BGP of a VIP.
+func (f *HostFile) checkRoutes(p *Problems, vip fileVIP, object *v1alpha1.VIP) {
+	if object.Spec.ByBGP() && len(f.Peers) == 0 {
+		p.Add(vip.path+".announce", "BGP needs routers: add bgp: [{localASN: 64512}] at the top, with the "+
+			"AS number of the hosts")
+	}
+	for _, peer := range f.Peers {
+		if slices.ContainsFunc(peer.Spec.Addresses, func(text v1alpha1.RouterAddress) bool {
+			router, err := netip.ParseAddr(string(text))
+			return err == nil && router == vip.addr
+		}) {
+			p.addNote(vip.addressPath, "%s is a router of %s, so no host takes it: choose an address that no "+
+				"machine has", vip.addr, peer.Name)
+		}
+	}
+	if !object.Spec.OnLAN() && len(vip.Hosts) > 0 {
+		p.Add(vip.path+".hosts", "all hosts announce a VIP by BGP: remove the field")
+	}
+	f.checkPeersOf(p, vip)
+	f.checkAggregate(p, vip)
+	for i, community := range vip.Communities {
+		numbers := strings.Split(string(community), ":")
+		bits := 16
+		valid := len(numbers) == 2 || len(numbers) == 3
+		if len(numbers) == 3 {
+			bits = 32
+		}
+		for _, number := range numbers {
+			_, err := strconv.ParseUint(number, 10, bits)
+			valid = valid && err == nil
+		}
+		if !valid {
+			p.Add(indexPath(vip.path+".communities", i), "%s must be two numbers up to 65535 (64512:100), or "+
+				"three numbers up to 4294967295 (64512:1:100)", excerpt(string(community)))
+		}
+	}
+}
+
+// checkPeersOf checks that the routers of a VIP exist.
+func (f *HostFile) checkPeersOf(p *Problems, vip fileVIP) {
+	for i, name := range vip.BGPPeers {
+		if _, exists := f.Passwords[name]; !exists {
+			p.Add(indexPath(vip.path+".bgpPeers", i), "%s is not the name of an entry of bgp: correct it, or add the "+
+				"field name to the entry", excerpt(name))
+		}
+	}
+}
+
+// checkAggregate refuses a route that would attract the packets for a host or a router.
+func (f *HostFile) checkAggregate(p *Problems, vip fileVIP) {
+	route := vip.Aggregate.Around(vip.addr)
+	if !route.IsValid() || route.IsSingleIP() {
+		return
+	}
+	var inUse []netip.Addr
+	for _, host := range f.Hosts {
+		inUse = append(inUse, host.Addresses...)
+	}
+	for _, peer := range f.Peers {
+		for _, text := range peer.Spec.Addresses {
+			router, _ := netip.ParseAddr(string(text)) // no route contains an invalid address
+			inUse = append(inUse, router)
+		}
+	}
+	if i := slices.IndexFunc(inUse, route.Contains); i >= 0 {
+		p.Add(vip.path+".aggregate", "%s contains %s, the address of a host or router: raise the length, or "+
+			"take a VIP of another network", route, inUse[i])
+	}
+}

@@ -1,0 +1,186 @@
+package viprequest
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// indexPath returns the path of an entry of a list: "vips[0]".
+func indexPath(path string, index int) string { return fmt.Sprintf("%s[%d]", path, index) }
+
+// parseAddress parses the address of a host, a router, a backend or a VIP. After an error the result is not valid.
+func (p *Problems) parseAddress(path, text string) netip.Addr {
+	addr, err := netip.ParseAddr(text)
+	switch {
+	case err != nil:
+		p.Add(path, "%s is not an IP address: write for example 192.0.2.10 or 2001:db8::10",
+			excerpt(text))
+	case addr.Is4In6():
+		p.Add(path, "%s is an IPv4-mapped IPv6 address: write %s", excerpt(text), addr.Unmap())
+	case addr.Zone() != "" || !addr.IsGlobalUnicast():
+		p.Add(path, "%s cannot be reached from other networks: write a unicast address without a "+
+			"zone", excerpt(text))
+	default:
+		return addr
+	}
+	return netip.Addr{}
+}
+
+// checkVIPs checks what the schema cannot express: how addresses and fields fit together.
+func (f *HostFile) checkVIPs(p *Problems, vips []fileVIP) {
+	paths := map[netip.Addr]string{}
+	for _, vip := range vips {
+		if first := paths[vip.addr]; first != "" && vip.addr.IsValid() {
+			p.Add(vip.addressPath, "%s is also the address of %s: write all its ports in one entry",
+				vip.addr, p.placeOf(first))
+		}
+		paths[vip.addr] = vip.path
+		if f.hasAddress(vip.addr) {
+			p.Add(vip.addressPath, "%s is the address of a host: choose an address that no machine has",
+				vip.addr)
+		}
+	}
+	for n := range vips {
+		vip, ports := &vips[n], map[string]bool{}
+		for i := range vip.Frontends {
+			frontend := &vip.Frontends[i]
+			port, path := PortString(*frontend), vip.frontendPath(i)
+			if ports[port] {
+				p.Add(path, "port %s is listed twice: remove one", port)
+			}
+			ports[port] = true
+			if !vip.addr.IsValid() || frontend.Backends == nil {
+				continue
+			}
+			f.checkFrontend(p, path, vip.addr, frontend)
+			p.checkProxyProtocol(path, frontend, vip.Frontends)
+			for j, text := range frontend.Backends.Addresses {
+				if addr, err := netip.ParseAddr(text); err == nil && paths[addr] != "" {
+					p.Add(indexPath(path+".backends.addresses", j), "%s is a VIP: write the address of a "+
+						"server", addr)
+				}
+			}
+		}
+	}
+}
+
+func (f *HostFile) hasAddress(addr netip.Addr) bool {
+	return slices.ContainsFunc(f.Hosts, func(host Host) bool {
+		return slices.Contains(host.Addresses, addr)
+	})
+}
+
+func (f *HostFile) checkFrontend(
+	p *Problems, path string, vip netip.Addr, frontend *v1alpha1.Frontend,
+) {
+	f.checkBackends(p, path+".backends", vip, frontend)
+	if port := frontend.Backends.Port; port != 0 && port != frontend.Port &&
+		frontend.Forwarding != "" && frontend.Forwarding != v1alpha1.ForwardMasquerade {
+		p.Add(path+".forwarding", "%s cannot change the port from %d to %d: let the backends "+
+			"listen on port %[2]d, or use Masquerade", frontend.Forwarding, frontend.Port, port)
+	}
+	for i, text := range frontend.SourceRanges {
+		prefix, err := netip.ParsePrefix(text)
+		if err != nil || prefix.Addr().Is4() != vip.Is4() {
+			p.Add(indexPath(path+".sourceRanges", i), "%s is not a network of family %s: write a CIDR of "+
+				"this family, or remove it", excerpt(text), FamilyOf(vip))
+		}
+	}
+	if frontend.HealthCheck == nil {
+		return
+	}
+	path += ".healthCheck"
+	for _, problem := range checkConflicts(frontend.HealthCheck) {
+		p.Add(path, "%s", problem)
+	}
+	transport := model.CheckType(frontend.HealthCheck.Type).Transport()
+	if frontend.HealthCheck.Port == 0 && model.Protocol(frontend.Protocol) != transport {
+		p.Add(path, "type %s cannot check a port of protocol %s: set port to one that the check can "+
+			"use", frontend.HealthCheck.Type, frontend.Protocol)
+	}
+	for i, text := range frontend.HealthCheck.LastResort {
+		addr, err := netip.ParseAddrPort(text)
+		if err != nil || addr.Port() == 0 || addr.Addr().Is4() != vip.Is4() {
+			p.Add(indexPath(path+".lastResort", i), "%s is not an address of family %s with a port: write "+
+				"one, or remove it", excerpt(text), FamilyOf(vip))
+		}
+	}
+}
+
+// checkBackends checks the backends of a frontend.
+func (f *HostFile) checkBackends(
+	p *Problems, path string, vip netip.Addr, frontend *v1alpha1.Frontend,
+) {
+	backends := frontend.Backends
+	if backends.Kind == v1alpha1.BackendNodes {
+		if !slices.ContainsFunc(f.Hosts, func(host Host) bool {
+			return slices.ContainsFunc(host.Addresses, func(a netip.Addr) bool {
+				return a.Is4() == vip.Is4()
+			})
+		}) {
+			p.Add(path, "no host has an address of family %s: add one to hosts", FamilyOf(vip))
+		}
+		if len(backends.Addresses) > 0 || len(backends.Weights) > 0 {
+			p.Add(path, "addresses and weights are for kind Static: set kind to Static, or remove "+
+				"these fields")
+		}
+		return
+	}
+	if len(backends.Addresses) == 0 {
+		p.Add(path, "kind Static needs addresses: list the backends there")
+	}
+	// A tunnel can carry IPv6 packets to backends that have only IPv4 addresses.
+	isIPv6 := func(text string) bool { return strings.Contains(text, ":") }
+	want4 := vip.Is4() || frontend.Forwarding == v1alpha1.ForwardTunnel &&
+		!slices.ContainsFunc(backends.Addresses, isIPv6)
+	var known []netip.Addr
+	for i, text := range backends.Addresses {
+		path := indexPath(path+".addresses", i)
+		addr := p.parseAddress(path, text)
+		switch {
+		case !addr.IsValid():
+		case addr.Is4() != want4:
+			p.Add(path, "%s is not of the VIP's family, %s: remove it, or write another VIP for it",
+				addr, FamilyOf(vip))
+		}
+		known = append(known, addr)
+	}
+	for text := range backends.Weights {
+		if addr, err := netip.ParseAddr(text); err != nil || !slices.Contains(known, addr) {
+			p.Add(path+".weights", "%s is not in addresses: add it there, or remove the weight",
+				excerpt(text))
+		}
+	}
+}
+
+// checkConflicts lists the fields of a health check that contradict its type. The messages are the
+// same as in the rules of v1alpha1.HealthCheck.
+func checkConflicts(c *v1alpha1.HealthCheck) (messages []string) {
+	http := c.Type == v1alpha1.CheckHTTP || c.Type == v1alpha1.CheckHTTPS
+	for _, rule := range []struct {
+		broken  bool
+		message string
+	}{
+		{!http && (c.Path != "" || c.Host != "" || len(c.ExpectedCodes) > 0 || c.BodyContains != ""),
+			"path, host, expectedCodes and bodyContains are for the types HTTP and HTTPS: set type " +
+				"to one of them, or remove these fields"},
+		{c.Type != v1alpha1.CheckHTTPS && c.VerifyCertificate, "verifyCertificate is for type " +
+			"HTTPS: set type to HTTPS, or remove verifyCertificate"},
+		{!c.VerifyCertificate && c.CABundle != "", "caBundle is only used to verify certificates: " +
+			"set verifyCertificate to true, or remove caBundle"},
+		{c.Type != v1alpha1.CheckUDP && len(c.Payload)+len(c.ExpectedReply) > 0, "payload and " +
+			"expectedReply are for type UDP: set type to UDP, or remove these fields"},
+		{c.Type != v1alpha1.CheckGRPC && c.GRPCService != "", "grpcService is for type GRPC: set " +
+			"type to GRPC, or remove grpcService"},
+	} {
+		if rule.broken {
+			messages = append(messages, rule.message)
+		}
+	}
+	return messages
+}

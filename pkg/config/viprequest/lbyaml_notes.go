@@ -1,0 +1,50 @@
+package viprequest
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// noteVIPs adds notes about surprising defaults of VIPs, and about settings without effect. Each kind has one
+// note, however many VIPs it concerns.
+func (p *Problems) noteVIPs(vips []fileVIP, hasRouters bool) {
+	byBGP := func(vip fileVIP) bool { return slices.Contains(vip.Announce, v1alpha1.AnnounceBGP) }
+	if vip, which := firstMatchingVIP(vips, func(v fileVIP) bool { return v.Frontends == nil }); vip != nil {
+		p.addNote(vip.path+".frontends", "the field is missing: all ports of %s are open to the servers of the "+
+			"host. To close the others, list the open ports", which)
+	}
+	for _, field := range []struct {
+		name  string
+		isSet func(fileVIP) bool
+	}{
+		{"communities", func(v fileVIP) bool { return len(v.Communities) > 0 }},
+		{"bgpPeers", func(v fileVIP) bool { return len(v.BGPPeers) > 0 }},
+		{"aggregate", func(v fileVIP) bool { return v.Aggregate != nil }},
+		{"withdrawWithoutBackends", func(v fileVIP) bool { return v.Withdraw }},
+	} {
+		if vip, which := firstMatchingVIP(vips, func(v fileVIP) bool { return field.isSet(v) && !byBGP(v) }); vip != nil {
+			p.addNote(vip.path+"."+field.name, "the field has no effect on %s: add announce: [BGP]", which)
+		}
+	}
+	if vip, which := firstMatchingVIP(vips, func(v fileVIP) bool { return v.Withdraw && len(v.Frontends) == 0 }); vip != nil {
+		p.addNote(vip.path+".withdrawWithoutBackends", "there are no backends for %s: add frontends with "+
+			"backends and a healthCheck", which)
+	}
+	if hasRouters && !slices.ContainsFunc(vips, byBGP) {
+		p.addNote("bgp", "the routers learn no VIP: add announce: [BGP] to their VIPs")
+	}
+}
+
+// firstMatchingVIP returns the first VIP that matches, or nil, and a text for all matches: "192.0.2.10 and 2 more".
+func firstMatchingVIP(vips []fileVIP, matches func(fileVIP) bool) (first *fileVIP, which string) {
+	vips = slices.DeleteFunc(slices.Clone(vips), func(vip fileVIP) bool { return !matches(vip) })
+	switch len(vips) {
+	case 0:
+		return nil, ""
+	case 1:
+		return &vips[0], vips[0].addr.String()
+	}
+	return &vips[0], fmt.Sprintf("%s and %d more", vips[0].addr, len(vips)-1)
+}

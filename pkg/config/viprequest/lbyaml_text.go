@@ -1,0 +1,134 @@
+package viprequest
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	goyaml "go.yaml.in/yaml/v3"
+
+	"github.com/fairlead/fairlead/pkg/config/yamlfile"
+)
+
+// FileLimit is the limit of an lb.yaml or an alive.yaml, with all its documents. 2,000 VIPs with two
+// ports of ten backends have about 1 MB and 110,000 values.
+var FileLimit = yamlfile.Limit{MiB: 4, Values: 500_000}
+
+// FieldsOf returns the fields at the top of a configuration file, or nil if the file is not YAML.
+func FieldsOf(data []byte) (names []string) {
+	p := &Problems{}
+	for _, document := range (&yamlfile.Reader{Limit: FileLimit}).Peek(data) {
+		if document.Kind != goyaml.MappingNode {
+			break
+		}
+		for _, field := range p.fieldsOf("", document) {
+			names = append(names, field.Name)
+		}
+	}
+	return names
+}
+
+// parse returns the content of a file in YAML. After an error, or without any content, the result is
+// nil.
+func (p *Problems) parse(data []byte) *goyaml.Node {
+	documents, err := (&yamlfile.Reader{Limit: FileLimit}).Read(data)
+	var mistake *yamlfile.Error
+	if errors.As(err, &mistake) {
+		p.AddAt(mistake.Line, "", "%s", mistake.Cause)
+	}
+	if len(documents) == 0 {
+		return nil
+	}
+	p.text = strings.Split(string(yamlfile.ToUTF8(data)), "\n")
+	if documents[0].Kind != goyaml.MappingNode {
+		return documents[0]
+	}
+	return p.mergeDocuments(documents)
+}
+
+// mergeDocuments returns the fields of all documents as one object. If several documents have a list, the result
+// has all entries. The documents stay as they are, because aliases may name their parts.
+func (p *Problems) mergeDocuments(documents []*goyaml.Node) *goyaml.Node {
+	root := &goyaml.Node{Kind: goyaml.MappingNode}
+	lists := map[string]*goyaml.Node{}
+	for _, document := range documents {
+		if document.Kind != goyaml.MappingNode {
+			p.AddAt(document.Line, "", "a second document begins here, and not both have fields: write "+
+				"fields (name: value)")
+			continue
+		}
+		for _, f := range p.fieldsOf("", document) {
+			value := yamlfile.Resolve(f.Value)
+			if list := lists[f.Name]; list != nil && value.Kind == goyaml.SequenceNode {
+				list.Content = append(list.Content, value.Content...)
+				continue
+			}
+			if value.Kind == goyaml.SequenceNode {
+				value = &goyaml.Node{Kind: value.Kind, Line: value.Line, Content: slices.Clone(value.Content)}
+				lists[f.Name] = value
+			}
+			name := &goyaml.Node{Kind: goyaml.ScalarNode, Value: f.Name, Line: f.Line}
+			root.Content = append(root.Content, name, value)
+		}
+	}
+	return root
+}
+
+// fieldsOf returns the fields of an object, and adds the errors.
+func (p *Problems) fieldsOf(path string, object *goyaml.Node) []yamlfile.Field {
+	return yamlfile.Fields(object, func(f yamlfile.Field, cause string) {
+		p.AddAt(f.Line, joinPath(path, f.Name), "%s", cause)
+	})
+}
+
+// joinPath returns the path of a field of an object: "vips[0].address".
+func joinPath(path, name string) string {
+	if path == "" {
+		return name
+	}
+	return path + "." + name
+}
+
+// Text is a text of a file in which line breaks count, with the places of its lines.
+type Text struct {
+	Value string `json:"value"`
+	// Line is the number in the file of the line before the text's first line.
+	Line int `json:"line"`
+	// OneLine says that the whole text counts as the line after Line.
+	OneLine bool `json:"oneLine"`
+}
+
+// LineOf returns the number in the file of a line of the text, which begins with 1.
+func (t Text) LineOf(line int) int {
+	if t.OneLine {
+		return t.Line + 1
+	}
+	return t.Line + line
+}
+
+// textSize reads a text with its lines. YAML joins the lines of a folded block (>), so they are taken
+// from the file.
+func (p *Problems) textOf(node *goyaml.Node) Text {
+	switch {
+	case node.Style&goyaml.LiteralStyle != 0:
+		return Text{Value: node.Value, Line: node.Line}
+	case node.Style&goyaml.FoldedStyle == 0:
+		return Text{Value: node.Value, Line: node.Line - 1, OneLine: true}
+	}
+	var value strings.Builder
+	indent := -1
+	for _, line := range p.text[node.Line:] {
+		rest := strings.TrimLeft(line, " ")
+		if strings.TrimSpace(rest) != "" {
+			if indent < 0 {
+				indent = len(line) - len(rest)
+			}
+			if len(line)-len(rest) < indent {
+				break
+			}
+		}
+		fmt.Fprintln(&value, rest)
+	}
+	return Text{Value: value.String(), Line: node.Line}
+}

@@ -1,0 +1,105 @@
+package viprequest
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// NoProxyProtocol is the proxyProtocol of a frontend whose Service turns the PROXY protocol off, whatever its pool
+// says. No VIP object has the value.
+const NoProxyProtocol v1alpha1.ProxyProtocol = "none"
+
+// proxyProtocolRequest is the parsed AnnotationProxyProtocol. The zero value leaves all ports to the pool.
+type proxyProtocolRequest struct {
+	version v1alpha1.ProxyProtocol
+	ports   []int32 // nil: all
+}
+
+func parseProxyProtocol(svc *corev1.Service) (proxyProtocolRequest, error) {
+	text := annotation(svc, AnnotationProxyProtocol)
+	fail := func(problem, remedy string) (proxyProtocolRequest, error) {
+		return proxyProtocolRequest{}, &Error{"annotation " + AnnotationProxyProtocol, text, problem, remedy}
+	}
+	version, list, hasPorts := strings.Cut(text, ":")
+	request := proxyProtocolRequest{version: v1alpha1.ProxyProtocol(strings.ToLower(strings.TrimSpace(version)))}
+	switch {
+	case text == "", request.version == NoProxyProtocol && !hasPorts:
+	case request.version != v1alpha1.ProxyV1 && request.version != v1alpha1.ProxyV2, hasPorts && len(splitList(list)) == 0:
+		return fail("is not a valid value", "use v1, v2 or none, or a version with ports, as in v2:80,443")
+	}
+	for _, item := range splitList(list) {
+		port, err := strconv.ParseUint(item, 10, 16)
+		if err != nil || !slices.ContainsFunc(svc.Spec.Ports, func(p corev1.ServicePort) bool {
+			return p.Port == int32(port) && (p.Protocol == "" || p.Protocol == corev1.ProtocolTCP)
+		}) {
+			return fail(fmt.Sprintf("names %.20q, which is no TCP port of the Service", item), "use numbers of spec.ports[].port")
+		}
+		request.ports = append(request.ports, int32(port))
+	}
+	return request, nil
+}
+
+// apply sets the proxyProtocol of the TCP frontends.
+func (r proxyProtocolRequest) apply(frontends []v1alpha1.Frontend) []v1alpha1.Frontend {
+	for i := range frontends {
+		f := &frontends[i]
+		switch {
+		case f.Protocol != corev1.ProtocolTCP:
+		case r.ports == nil || slices.Contains(r.ports, f.Port):
+			f.ProxyProtocol = r.version
+		default:
+			f.ProxyProtocol = NoProxyProtocol
+		}
+	}
+	return frontends
+}
+
+// forMethod returns the request for an entry of a ConfigMap. :PROXY means version 1 for all ports, as in
+// kube-keepalived-vip, unless the annotation names a version.
+func (r proxyProtocolRequest) forMethod(method Method) proxyProtocolRequest {
+	if method == MethodPROXY && (r.version == "" || r.version == NoProxyProtocol) {
+		return proxyProtocolRequest{version: v1alpha1.ProxyV1}
+	}
+	return r
+}
+
+// pinProxyProtocol turns the frontends of a VIP object back into a request. TCP frontends without the PROXY
+// protocol get NoProxyProtocol, so that the setting of the pool does not turn it on.
+func pinProxyProtocol(frontends []v1alpha1.Frontend) []v1alpha1.Frontend {
+	for i := range frontends {
+		if f := &frontends[i]; f.Protocol == corev1.ProtocolTCP && !f.NeedsHeader() {
+			f.ProxyProtocol = NoProxyProtocol
+		}
+	}
+	return frontends
+}
+
+// checkProxyProtocol checks the proxyProtocol of a frontend in lb.yaml. all are the frontends of its VIP.
+func (p *Problems) checkProxyProtocol(path string, f *v1alpha1.Frontend, all []v1alpha1.Frontend) {
+	if f.ProxyProtocol == "" {
+		return
+	}
+	path += ".proxyProtocol"
+	port := int32(model.RelayPortV1)
+	if f.ProxyProtocol == v1alpha1.ProxyV2 {
+		port = model.RelayPortV2
+	}
+	switch {
+	case f.Protocol != corev1.ProtocolTCP:
+		p.Add(path, "%s is for TCP, and the port has protocol %s: remove the field", f.ProxyProtocol, f.Protocol)
+	case f.Forwarding != "" && f.Forwarding != v1alpha1.ForwardMasquerade:
+		p.Add(path, "%s needs forwarding Masquerade, not %s: remove one of the two fields", f.ProxyProtocol, f.Forwarding)
+	case f.AffinitySeconds > 0 || string(f.Scheduler) == model.SourceHash.Name:
+		p.Add(path, "with %s IPVS sees only one client, the relay: remove affinitySeconds, and use another scheduler "+
+			"than sh", f.ProxyProtocol)
+	case slices.ContainsFunc(all, func(o v1alpha1.Frontend) bool { return o.Port == port && o.Protocol == f.Protocol }):
+		p.Add(path, "the relay needs port %d of the VIP for %s, and a frontend has it: use another port", port, f.ProxyProtocol)
+	}
+}

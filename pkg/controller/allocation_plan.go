@@ -1,0 +1,276 @@
+package controller
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+)
+
+// allocationPlan is the difference between the VIPs of a Service and its request: the VIPs to keep, the
+// surplus VIPs, and the addresses that are missing.
+type allocationPlan struct {
+	current map[iprange.Family]*v1alpha1.VIP
+	surplus []*v1alpha1.VIP // VIPs of an unwanted family, and second VIPs of a family
+	request ipam.Request
+	// notes name the problems of addresses that the Service keeps.
+	notes []string
+}
+
+// publishedAddresses returns the addresses in the status of a Service.
+func publishedAddresses(svc *corev1.Service) []netip.Addr {
+	var addrs []netip.Addr
+	for _, ingress := range svc.Status.LoadBalancer.Ingress {
+		if addr, err := netip.ParseAddr(ingress.IP); err == nil {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs
+}
+
+// allocatedBefore returns the addresses that a Service had before a backup. Users can write the
+// annotation, so the addresses are only a preference: other Services may get them.
+func allocatedBefore(svc *corev1.Service) []netip.Addr {
+	var addrs []netip.Addr
+	for text := range strings.SplitSeq(svc.Annotations[viprequest.AnnotationAllocated], ",") {
+		if addr, err := netip.ParseAddr(text); err == nil {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs
+}
+
+// planAllocation compares the request of a Service with the VIP objects of the Service.
+func (c *Controller) planAllocation(svc *corev1.Service, request viprequest.Request, own []*v1alpha1.VIP) allocationPlan {
+	p := allocationPlan{current: map[iprange.Family]*v1alpha1.VIP{}, request: ipam.Request{
+		Requester: ipam.Service(keyOf(svc)), Created: svc.CreationTimestamp.Time,
+		AllOrNothing: request.RequireAll, Labels: request.Labels,
+		Frontends: request.Frontends(request.Families[0]), Size: ipam.SizeOf(request.Size()),
+	}}
+	for _, f := range request.Families {
+		p.request.Families = append(p.request.Families, iprange.Family(f))
+	}
+	published := publishedAddresses(svc)
+	earlier := published
+	if len(published) == 0 {
+		earlier = allocatedBefore(svc)
+	}
+	byFamily := map[iprange.Family][]*v1alpha1.VIP{}
+	for _, vip := range own {
+		if addr, ok := ipam.AddressOf(vip); ok {
+			byFamily[iprange.FamilyOf(addr)] = append(byFamily[iprange.FamilyOf(addr)], vip)
+		}
+	}
+	for _, family := range p.request.Families {
+		want := ipam.AddressRequest{
+			Family: family, Address: request.Addresses[corev1.IPFamily(family)], Pool: request.Pool,
+			AddressField: request.AddressField, PoolField: request.PoolField,
+		}
+		vips := byFamily[family]
+		delete(byFamily, family)
+		vips, crowded := partition(vips, func(vip *v1alpha1.VIP) bool {
+			return allPortsTaken(vip, &p.request)
+		})
+		p.surplus = append(p.surplus, crowded...)
+		if len(vips) > 0 {
+			best := c.chooseVIPToKeep(vips, want, published)
+			p.current[family] = vips[best]
+			p.surplus = append(p.surplus, slices.Delete(slices.Clone(vips), best, best+1)...)
+			if c.satisfies(vips[best], want) && !c.mustMove(vips[best], &p) {
+				continue
+			}
+			want.Replaces = true
+		}
+		if at := slices.IndexFunc(earlier,
+			func(a netip.Addr) bool { return iprange.FamilyOf(a) == family }); at >= 0 {
+			want.Earlier = earlier[at]
+		}
+		p.request.Addresses = append(p.request.Addresses, want)
+	}
+	for _, vips := range byFamily {
+		p.surplus = append(p.surplus, vips...)
+	}
+	return p
+}
+
+// allPortsTaken reports whether other Services have every port of a request on a VIP. Then the Service
+// has no frontend there, and needs another address.
+func allPortsTaken(vip *v1alpha1.VIP, r *ipam.Request) bool {
+	others := slices.DeleteFunc(slices.Clone(vip.Spec.Frontends), func(f v1alpha1.Frontend) bool {
+		return keyOfReference(f.Service) == r.Requester.NamespacedName
+	})
+	return !slices.ContainsFunc(r.Frontends, func(mine v1alpha1.Frontend) bool {
+		return !hasPortConflict(others, mine)
+	})
+}
+
+// partition splits a list by a condition.
+func partition[T any](list []T, is func(T) bool) (no, yes []T) {
+	for _, x := range list {
+		if is(x) {
+			yes = append(yes, x)
+		} else {
+			no = append(no, x)
+		}
+	}
+	return no, yes
+}
+
+// chooseVIPToKeep chooses one of several VIP objects of a family: a VIP that satisfies the request, else a VIP
+// whose address the status shows, else the first VIP by name. A Service has several VIPs of a
+// family only after two controllers worked at the same time.
+func (c *Controller) chooseVIPToKeep(vips []*v1alpha1.VIP, want ipam.AddressRequest, published []netip.Addr) int {
+	best, bestScore := 0, -1
+	for i, vip := range vips {
+		score := 0
+		if c.satisfies(vip, want) {
+			score += 2
+		}
+		if addr, ok := ipam.AddressOf(vip); ok && slices.Contains(published, addr) {
+			score++
+		}
+		if score > bestScore {
+			best, bestScore = i, score
+		}
+	}
+	return best
+}
+
+// satisfies reports whether a VIP satisfies a request. Every VIP satisfies a request that names no
+// address and no pool.
+func (c *Controller) satisfies(vip *v1alpha1.VIP, want ipam.AddressRequest) bool {
+	addr, ok := ipam.AddressOf(vip)
+	if !ok || want.Address.IsValid() && addr != want.Address {
+		return false
+	}
+	return want.Pool == "" || want.Pool == c.poolName(vip, addr)
+}
+
+// poolName returns the name of the pool whose settings apply to a VIP.
+func (c *Controller) poolName(vip *v1alpha1.VIP, addr netip.Addr) string {
+	if p := c.allocator.PoolOf(addr, vip.Spec.Pool); p != nil {
+		return p.Name
+	}
+	return vip.Spec.Pool
+}
+
+// mustMove reports whether a Service must move from a VIP to another. The Service moves if no pool
+// covers the address and the policy of the pool is Reassign. The Service also moves if an earlier
+// Service on the VIP does not agree to share. If no pool covers the address, the plan notes the
+// problem.
+func (c *Controller) mustMove(vip *v1alpha1.VIP, p *allocationPlan) bool {
+	addr, ok := ipam.AddressOf(vip)
+	if !ok {
+		return false
+	}
+	if len(c.refusingSharers(vip, &p.request)) > 0 {
+		return true
+	}
+	cover := c.allocator.CoverageOf(addr, vip.Spec.Pool, &p.request)
+	if !cover.Covered && vip.Spec.Pool != "" {
+		p.notes = append(p.notes, cover.Message)
+		return cover.Reassign
+	}
+	return false
+}
+
+// hasPortConflict reports whether one of the frontends has the same port and protocol as another frontend. On a shared
+// address, such a port stays closed for the later Service, which keeps the address.
+func hasPortConflict(frontends []v1alpha1.Frontend, other v1alpha1.Frontend) bool {
+	return slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool {
+		return f.Port == other.Port && f.Protocol == other.Protocol
+	})
+}
+
+// addAllocated adds VIPs after they were created or joined. Replaced VIPs become surplus.
+func (p *allocationPlan) addAllocated(created []*v1alpha1.VIP) {
+	for _, vip := range created {
+		addr, ok := ipam.AddressOf(vip)
+		if !ok {
+			continue
+		}
+		family := iprange.FamilyOf(addr)
+		if old := p.current[family]; old != nil && old.Name != vip.Name {
+			p.surplus = append(p.surplus, old)
+			p.notes = nil // the notes were about the old address
+		}
+		p.current[family] = vip
+		// The Service may have joined a surplus VIP again.
+		p.surplus = slices.DeleteFunc(p.surplus, func(s *v1alpha1.VIP) bool {
+			return s.Name == vip.Name
+		})
+	}
+}
+
+// dropUnpublished makes all VIPs surplus that the status does not show, because the Service
+// requires both families and got one. An address in the status stays: clients may use the address,
+// and a release would break their connections.
+func (p *allocationPlan) dropUnpublished(svc *corev1.Service) {
+	published := publishedAddresses(svc)
+	for family, vip := range p.current {
+		if addr, ok := ipam.AddressOf(vip); ok && !slices.Contains(published, addr) {
+			p.surplus = append(p.surplus, vip)
+			delete(p.current, family)
+		}
+	}
+}
+
+// releaseFamilies makes the VIPs of some families surplus, so that other Services can have them.
+func (p *allocationPlan) releaseFamilies(families []iprange.Family) {
+	for _, family := range families {
+		if vip := p.current[family]; vip != nil {
+			p.surplus = append(p.surplus, vip)
+			delete(p.current, family)
+		}
+	}
+}
+
+// orderedVIPs returns the VIPs in the order of the Service's families.
+func (p *allocationPlan) orderedVIPs(families []corev1.IPFamily) []*v1alpha1.VIP {
+	var vips []*v1alpha1.VIP
+	for _, f := range families {
+		if vip := p.current[iprange.Family(f)]; vip != nil {
+			vips = append(vips, vip)
+		}
+	}
+	return vips
+}
+
+// requestOf returns the request for the addresses that a Service lacks, before the workers start.
+// The result is nil if the Service lacks no address, or if the request is invalid.
+func (c *Controller) requestOf(svc *corev1.Service) *ipam.Request {
+	request, err := c.config.Rules.Request(svc)
+	if err != nil {
+		return nil // the reconcile of the Service reports the error
+	}
+	r := ipam.Service(keyOf(svc))
+	_, own := partition(c.vipsOf(r), func(vip *v1alpha1.VIP) bool {
+		now, _ := usesVIP(vip, r, svc.UID)
+		return now
+	})
+	if p := c.planAllocation(svc, request, own); len(p.request.Addresses) > 0 {
+		return &p.request
+	}
+	return nil
+}
+
+// checkLimits returns an error if a Service has an address and exceeds a limit of the address's
+// pool.
+func (c *Controller) checkLimits(request viprequest.Request, own []*v1alpha1.VIP) error {
+	for _, vip := range own {
+		addr, ok := ipam.AddressOf(vip)
+		if p := c.allocator.PoolOf(addr, vip.Spec.Pool); ok && p != nil {
+			if text := ipam.SizeOf(request.Size()).Excess(p); text != "" {
+				return fmt.Errorf("%s; until then the Service keeps %s as it is", text, addr)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,155 @@
+package controller
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+)
+
+// binding describes what a requester puts on a VIP: the frontends of a Service, the frontends and the
+// owner entry of a ConfigMap, or the owner entry of a reservation.
+type binding struct {
+	requester ipam.Requester
+	// frontends returns the requester's frontends for an address of a family.
+	frontends func(corev1.IPFamily) []v1alpha1.Frontend
+	// published has the addresses in the status of a Service.
+	published []netip.Addr
+	// owner is the requester's owner entry, or nil.
+	owner *v1alpha1.Owner
+	// namespace limits the address of a reservation to the Services of a namespace. "" means no
+	// limit.
+	namespace string
+	// keepsOldFrontends keeps the requester's old frontends besides the new frontends, because a line of the
+	// ConfigMap is invalid.
+	keepsOldFrontends bool
+	// joinRefusal says why the requester cannot join the other users of a VIP. The result is "" if it
+	// can.
+	joinRefusal func(*v1alpha1.VIP) string
+}
+
+// serviceBinding returns the binding that puts the frontends of a Service on a VIP.
+func serviceBinding(request viprequest.Request, r *ipam.Request) binding {
+	return binding{requester: r.Requester, frontends: request.Frontends,
+		joinRefusal: func(vip *v1alpha1.VIP) string { return ipam.JoinRefusal(vip, r) }}
+}
+
+// reservationBinding returns the binding that keeps a VIP for a reservation.
+func reservationBinding(reservation *v1alpha1.VIP, r *ipam.Request) binding {
+	return binding{
+		requester: r.Requester,
+		frontends: func(corev1.IPFamily) []v1alpha1.Frontend { return nil },
+		owner: &v1alpha1.Owner{Kind: v1alpha1.OwnerVIP, Name: reservation.Name,
+			UID: string(reservation.UID)},
+		namespace:   reservation.Spec.Namespace,
+		joinRefusal: func(vip *v1alpha1.VIP) string { return ipam.JoinRefusal(vip, r) },
+	}
+}
+
+// owns reports whether the requester put a frontend on a VIP.
+func (b binding) owns(f v1alpha1.Frontend) bool { return ipam.RequesterOfFrontend(f) == b.requester }
+
+// allPortsTaken reports whether a Service has no frontend in the new spec of a VIP, because other
+// Services have all its ports.
+func (b binding) hasNoPortLeft(spec v1alpha1.VIPSpec) bool {
+	return b.owner == nil && !slices.ContainsFunc(spec.Frontends, b.owns)
+}
+
+// isManaged reports whether the controller created a VIP object. The controller may delete only
+// such objects.
+func isManaged(vip *v1alpha1.VIP) bool {
+	return vip.Labels[v1alpha1.LabelManagedBy] == v1alpha1.ManagedBy
+}
+
+// specFor returns the spec of a VIP with a binding: the settings of the pool, the requester's frontends, and
+// the unchanged frontends of other requesters. If another requester has a port already, specFor leaves the
+// port to that requester and names the conflict. The VIP keeps its settings if the pool was deleted, and
+// keeps the settings that a user wrote into a VIP object that the controller did not create.
+func (c *Controller) specFor(
+	b binding, vip *v1alpha1.VIP, addr netip.Addr,
+) (spec v1alpha1.VIPSpec, conflicts []string) {
+	spec = *vip.Spec.DeepCopy()
+	spec.Address = cmp.Or(spec.Address, addr.String())
+	if spec.FreedAt != nil { // the address has a requester again
+		spec.FreedAt, spec.Namespace = nil, ""
+	}
+	if b.owner != nil && b.owner.Kind == v1alpha1.OwnerVIP && isManaged(vip) {
+		spec.Namespace = b.namespace
+	}
+	p := c.allocator.PoolOf(addr, vip.Spec.Pool)
+	copyPoolSettings(&spec, p, isManaged(vip), c.nodes.knownNetworks())
+	var old, others []v1alpha1.Frontend
+	for _, f := range spec.Frontends {
+		if b.owns(f) {
+			old = append(old, f)
+		} else {
+			others = append(others, f)
+		}
+	}
+	previous := old
+	if vip.Spec.Pool == "" {
+		previous = nil // no setting came from a pool
+	}
+	others, conflicts = b.mergeFrontends(others, addr, p, previous)
+	c.applyInternalTraffic(b, others, previous, p)
+	if b.keepsOldFrontends {
+		others = slices.Concat(others, slices.DeleteFunc(old, func(f v1alpha1.Frontend) bool {
+			return hasPortConflict(others, f)
+		}))
+	}
+	spec.Frontends = others
+	viprequest.SortFrontends(spec.Frontends)
+	if b.owner != nil {
+		at := slices.IndexFunc(spec.Owners, func(o v1alpha1.Owner) bool {
+			return ipam.RequesterOfOwner(o) == b.requester
+		})
+		if at >= 0 {
+			spec.Owners[at] = *b.owner
+		} else {
+			spec.Owners = append(spec.Owners, *b.owner)
+		}
+	}
+	return spec, conflicts
+}
+
+// mergeFrontends adds the requester's frontends to those of other requesters, with the settings of a pool. previous are
+// the requester's frontends so far.
+func (b binding) mergeFrontends(
+	others []v1alpha1.Frontend, addr netip.Addr, p *v1alpha1.VIPPool, previous []v1alpha1.Frontend,
+) (all []v1alpha1.Frontend, conflicts []string) {
+	portConflict := false
+	for _, f := range b.frontends(corev1.IPFamily(iprange.FamilyOf(addr))) {
+		f.InternalTraffic = "" // a Service with an invalid value brings its earlier frontends
+		f, problem := withPoolSettings(f, p, previous)
+		f, ofProxyProtocol := withProxyProtocol(f, p, previous)
+		problem = cmp.Or(problem, ofProxyProtocol)
+		at := slices.IndexFunc(others, func(o v1alpha1.Frontend) bool {
+			return o.Port == f.Port && o.Protocol == f.Protocol
+		})
+		switch {
+		case relayPortConflict(f, others) != "":
+			portConflict = true
+			problem = relayPortConflict(f, others)
+		case at < 0:
+			others = append(others, f)
+		case keyOfReference(others[at].Service) != keyOfReference(f.Service):
+			portConflict = true
+			problem = fmt.Sprintf("port %s of %s is that of Service %s; "+
+				"use another port, or another address",
+				viprequest.PortString(f), addr, keyOfReference(others[at].Service))
+		case ipam.RequesterOfFrontend(f).Kind == ipam.KindService: // mapped to its own address
+			others[at] = f
+		}
+		if problem != "" && !slices.Contains(conflicts, problem) {
+			conflicts = append(conflicts, problem)
+		}
+	}
+	return others, append(conflicts, applyServiceProxy(b, others, portConflict)...)
+}

@@ -1,0 +1,282 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+)
+
+// Reasons of events about ConfigMaps.
+const (
+	// ReasonMapped (Normal) names a new address and its Services.
+	ReasonMapped = "Mapped"
+	// ReasonUnmapped (Normal) names released addresses.
+	ReasonUnmapped = "Unmapped"
+	// ReasonBadEntry (Warning) names a key, the problem of its value, and the remedy. The other
+	// entries keep working.
+	ReasonBadEntry = "BadEntry"
+)
+
+// reconcileConfigMap reconciles the VIPs of a ConfigMap with its entries.
+func (c *Controller) reconcileConfigMap(ctx context.Context, key types.NamespacedName) error {
+	cm, known := c.configMaps.get(key)
+	if !known {
+		return nil // the informer has not listed the ConfigMaps yet, and will queue them all
+	}
+	return reconcile(ctx, c, ipam.ConfigMap(key), requesterKind[*corev1.ConfigMap]{
+		cached: func() (*corev1.ConfigMap, bool) { return cm, cm != nil },
+		getLive: func(ctx context.Context) (*corev1.ConfigMap, error) {
+			return c.configMaps.getLive(ctx, c.config.Core, key)
+		},
+		wantsAddresses: c.configMaps.matches,
+		serve:          c.mapAddresses,
+		stopServing: func(context.Context, *corev1.ConfigMap, []*v1alpha1.VIP) error {
+			c.configMaps.forget(key)
+			return nil
+		},
+	})
+}
+
+// mapAddresses maps the addresses that a ConfigMap names, and releases the others that it has.
+func (c *Controller) mapAddresses(
+	ctx context.Context, cm *corev1.ConfigMap, own []*v1alpha1.VIP,
+) error {
+	r := ipam.ConfigMap(types.NamespacedName{Namespace: cm.Namespace, Name: cm.Name})
+	mappings, err := viprequest.FromConfigMap(cm.Data)
+	problems := splitErrors(err)
+	c.configMaps.indexMappings(r.NamespacedName, mappings)
+	var errs []error
+	for i := range mappings {
+		found, err := c.mapAddress(ctx, cm, r, &mappings[i])
+		problems = append(problems, found...)
+		errs = append(errs, err)
+		own = slices.DeleteFunc(own, func(vip *v1alpha1.VIP) bool {
+			return vip.Name == viprequest.VIPName(mappings[i].Addr)
+		})
+	}
+	err = c.releaseVIPs(ctx, r, own)
+	if err == nil && len(own) > 0 {
+		c.config.Recorder.Event(cm, corev1.EventTypeNormal, ReasonUnmapped,
+			truncateMessage("released "+listAddresses(own)))
+	}
+	err = errors.Join(append(errs, err)...)
+	if onlyConflicts(err) {
+		return err // the next attempt knows all problems
+	}
+	for _, text := range c.configMaps.recordProblems(r.NamespacedName, problems) {
+		c.config.Recorder.Event(cm, corev1.EventTypeWarning, ReasonBadEntry, truncateMessage(text))
+	}
+	return err
+}
+
+func splitErrors(err error) (texts []string) {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		for _, e := range joined.Unwrap() {
+			texts = append(texts, e.Error())
+		}
+	}
+	return texts
+}
+
+// mapAddress reconciles one VIP with the entries of a ConfigMap. It reports problems on the
+// ConfigMap and on the VIP.
+func (c *Controller) mapAddress(
+	ctx context.Context, cm *corev1.ConfigMap, r ipam.Requester, m *viprequest.Mapping,
+) (problems []string, err error) {
+	prefix := fmt.Sprintf("key %q: ", m.Keys[0])
+	if why := describeUnusable(m.Addr); why != "" {
+		return []string{prefix + why}, nil
+	}
+	if why := c.allocator.DescribeOwner(m.Addr); why != "" {
+		return []string{prefix + why}, nil
+	}
+	frontends, problems := c.mappedFrontends(m, r.NamespacedName)
+	b := mappingBinding(r, m, frontends)
+	vip, problem, err := c.ensureMappedVIP(ctx, cm, b, m)
+	if apierrors.IsInvalid(err) {
+		return append(problems, prefix+err.Error()), nil
+	}
+	if err != nil {
+		return problems, err
+	}
+	if vip == nil {
+		return append(problems, prefix+problem), nil
+	}
+	vip, conflicts, err := c.syncVIP(ctx, b, vip)
+	if apierrors.IsInvalid(err) { // because of an annotation of a Service
+		return append(problems, prefix+err.Error()), nil
+	}
+	if err != nil {
+		return problems, err
+	}
+	for _, text := range conflicts {
+		problems = append(problems, prefix+text)
+	}
+	problems = append(problems, c.mappedNotices(m, vip)...)
+	condition := metav1.Condition{Type: v1alpha1.VIPMapped, Status: metav1.ConditionTrue,
+		Reason:  v1alpha1.VIPReasonMapped,
+		Message: "the VIP serves all entries of ConfigMaps for its address"}
+	if text := c.configMaps.recordVIPProblems(vip.Name, r.NamespacedName, problems); text != "" {
+		condition.Status = metav1.ConditionFalse
+		condition.Reason = v1alpha1.VIPReasonNotMapped
+		condition.Message = truncateMessage(text)
+	}
+	_, err = c.writeVIPCondition(ctx, r, vip, condition)
+	return problems, err
+}
+
+// mappedNotices names the annotations and settings of mapped Services that have no effect.
+func (c *Controller) mappedNotices(m *viprequest.Mapping, vip *v1alpha1.VIP) (problems []string) {
+	for _, target := range m.Targets {
+		svc, exists := c.service(target.Service.String())
+		if !exists {
+			continue
+		}
+		for _, text := range append(remarksOn(target.Service, vip), c.config.Rules.MappedNotices(svc)...) {
+			problems = append(problems, fmt.Sprintf("key %q: Service %s: %s", target.Key, target.Service, text))
+		}
+	}
+	return problems
+}
+
+// describeUnusable says why no client could connect to an address. The result is "" if clients can.
+func describeUnusable(addr netip.Addr) string {
+	if _, err := iprange.ParseRange(addr.String()); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// ensureMappedVIP finds or creates the VIP object of a mapped address. If another requester has the
+// address, the VIP is nil, and the text names the problem.
+func (c *Controller) ensureMappedVIP(
+	ctx context.Context, cm *corev1.ConfigMap, b binding, m *viprequest.Mapping,
+) (*v1alpha1.VIP, string, error) {
+	if vip, exists := c.vip(viprequest.VIPName(m.Addr)); exists {
+		has := vip.DeletionTimestamp == nil && slices.Contains(ipam.RequestersOf(vip), b.requester)
+		why := b.joinRefusal(vip)
+		switch {
+		case why != "" && has: // the ConfigMap no longer names the Service that has the address
+			return nil, ipam.DescribeConflict(vip, why), c.leaveVIP(ctx, b.requester, vip)
+		case why != "": // a change of the VIP queues the ConfigMap
+			return nil, ipam.DescribeConflict(vip, why), nil
+		case has:
+			return vip, "", nil
+		}
+	}
+	allocation := ipam.Allocation{Family: iprange.FamilyOf(m.Addr), Address: m.Addr, MayJoin: true}
+	if p := c.allocator.PoolOf(m.Addr, ""); p != nil {
+		allocation.Pool = p.Name
+	}
+	vip, err := c.createOrJoinVIP(ctx, b, allocation)
+	if err != nil {
+		return nil, "", err
+	}
+	names := make([]string, 0, len(m.Targets))
+	for _, target := range m.Targets {
+		names = append(names, target.Service.String())
+	}
+	klog.FromContext(ctx).Info("Mapped address", "address", m.Addr, "services", names)
+	what := "no Service: the address is bound, and answers no port"
+	switch {
+	case m.OpensPorts():
+		what = "no Service: all ports are open to other programs of the node that holds it"
+	case len(names) > 0:
+		what = "Service " + strings.Join(names, ", ")
+	}
+	c.config.Recorder.Eventf(cm, corev1.EventTypeNormal, ReasonMapped, "%s is up for %s", m.Addr,
+		what)
+	return vip, "", nil
+}
+
+// mappingBinding returns the binding for the entries of a ConfigMap for one address.
+func mappingBinding(r ipam.Requester, m *viprequest.Mapping, frontends []v1alpha1.Frontend) binding {
+	return binding{
+		requester: r,
+		frontends: func(corev1.IPFamily) []v1alpha1.Frontend { return frontends },
+		owner: &v1alpha1.Owner{Kind: v1alpha1.OwnerConfigMap, Namespace: r.Namespace, Name: r.Name,
+			OpenPorts: m.OpensPorts()},
+		keepsOldFrontends: m.Incomplete,
+		joinRefusal: func(vip *v1alpha1.VIP) string {
+			for _, f := range vip.Spec.Frontends {
+				if ipam.RequesterOfFrontend(f).Kind == ipam.KindService &&
+					!slices.ContainsFunc(m.Targets, func(target viprequest.Target) bool {
+						return target.Service == keyOfReference(f.Service)
+					}) {
+					return "it is that of Service " + keyOfReference(f.Service).String()
+				}
+			}
+			return ""
+		},
+	}
+}
+
+// mappedFrontends returns the frontends of the Services that a ConfigMap maps to an address. If a
+// Service is missing, the address still serves the other Services.
+func (c *Controller) mappedFrontends(
+	m *viprequest.Mapping, key types.NamespacedName,
+) (frontends []v1alpha1.Frontend, problems []string) {
+	family := viprequest.FamilyOf(m.Addr)
+	// The owner of a mapped Service may be a tenant, who could add any number of ports.
+	excess := func(svc *corev1.Service) string {
+		size := ipam.SizeOf(len(svc.Spec.Ports), len(svc.Spec.LoadBalancerSourceRanges))
+		return size.Excess(c.allocator.PoolOf(m.Addr, ""))
+	}
+	for _, target := range m.Targets {
+		addProblem := func(format string, args ...any) {
+			problems = append(problems, fmt.Sprintf("key %q: Service %s ", target.Key,
+				target.Service)+fmt.Sprintf(format, args...))
+		}
+		svc, exists := c.service(target.Service.String())
+		if !exists {
+			addProblem("does not exist: create it, or correct the line; %s stays up", m.Addr)
+			continue
+		}
+		if svc.Spec.Type == corev1.ServiceTypeExternalName {
+			addProblem("is of type ExternalName and has no endpoints: map a Service with pods; %s stays up "+
+				"and answers no port for it", m.Addr)
+			continue
+		}
+		ofTarget, err := target.Frontends(svc, family, key.String())
+		switch {
+		case err != nil:
+			addProblem("cannot be used: %v", err)
+		case excess(svc) != "":
+			addProblem("cannot be used: %s", excess(svc))
+			continue
+		case len(ofTarget) == 0:
+			addProblem("has no port: add the ports that are to answer on %s", m.Addr)
+		case len(svc.Spec.IPFamilies) > 0 && !slices.Contains(svc.Spec.IPFamilies, family):
+			addProblem("has no %s endpoints, and %s is %s: add %s to its spec.ipFamilies", family, m.Addr,
+				family, family)
+		case viprequest.DescribeClosed(ofTarget, family) != "":
+			addProblem("is closed: %s", viprequest.DescribeClosed(ofTarget, family))
+		}
+		for _, f := range ofTarget {
+			if other := slices.IndexFunc(frontends, func(o v1alpha1.Frontend) bool {
+				return hasPortConflict([]v1alpha1.Frontend{o}, f)
+			}); other >= 0 {
+				addProblem("has port %s, and so has Service %s of the same address: use two addresses",
+					viprequest.PortString(f),
+					keyOfReference(frontends[other].Service))
+				continue
+			}
+			frontends = append(frontends, f)
+		}
+	}
+	return frontends, problems
+}

@@ -1,0 +1,71 @@
+package controller
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+)
+
+// externalIPs returns the addresses in spec.externalIPs of a Service.
+func externalIPs(svc *corev1.Service) (addrs []netip.Addr) {
+	for _, text := range svc.Spec.ExternalIPs[:min(len(svc.Spec.ExternalIPs), ipam.MaxExternalIPs)] {
+		if addr, err := netip.ParseAddr(text); err == nil && !slices.Contains(addrs, addr.Unmap()) {
+			addrs = append(addrs, addr.Unmap())
+		}
+	}
+	return addrs
+}
+
+// externalIPNotices returns a notice if spec.externalIPs of a Service has an address of a pool. The notice says
+// how to request the first such address. There is no notice if the Service already has the VIP of the
+// address, or if a ConfigMap opens all ports of the address for kube-proxy.
+func (c *Controller) externalIPNotices(svc *corev1.Service, own []*v1alpha1.VIP) []string {
+	for _, addr := range externalIPs(svc) {
+		pool := c.allocator.PoolFor(svc.Namespace, addr)
+		has := slices.ContainsFunc(own, func(vip *v1alpha1.VIP) bool { return vip.Name == viprequest.VIPName(addr) })
+		vip, exists := c.vip(viprequest.VIPName(addr))
+		open := exists && slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts })
+		if pool == "" || has || open {
+			continue
+		}
+		remedy := fmt.Sprintf("set annotation %s: %s", viprequest.AnnotationAddresses, addr)
+		if !c.config.Rules.Ours(svc) {
+			remedy += " on a Service of type LoadBalancer that Fairlead serves"
+		}
+		return []string{fmt.Sprintf("Fairlead does not announce spec.externalIPs: to get %s from VIPPool %q, %s, and "+
+			"remove the address from spec.externalIPs", addr, pool, remedy)}
+	}
+	return nil
+}
+
+// warnOfExternalIPs records the notice about spec.externalIPs as an event. It is for a Service that Fairlead
+// does not serve, which has no condition to carry the notice. svc is nil after the deletion of the Service.
+func (c *Controller) warnOfExternalIPs(key types.NamespacedName, svc *corev1.Service) {
+	var notices []string
+	if svc != nil {
+		notices = c.externalIPNotices(svc, nil)
+	}
+	if len(notices) == 0 {
+		c.externalIPWarnings.Delete(key)
+		return
+	}
+	if last, _ := c.externalIPWarnings.Swap(key, notices[0]); last != notices[0] {
+		c.config.Recorder.Event(svc, corev1.EventTypeWarning, ReasonExternalIP, notices[0])
+	}
+}
+
+// enqueueServicesWithExternalIPs queues the Services with externalIPs after pools changed.
+func (c *Controller) enqueueServicesWithExternalIPs() {
+	for _, object := range c.serviceIndex.List() {
+		if svc, ok := object.(*corev1.Service); ok && len(svc.Spec.ExternalIPs) > 0 {
+			c.serviceQueue.Add(keyOf(svc))
+		}
+	}
+}

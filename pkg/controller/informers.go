@@ -1,0 +1,323 @@
+package controller
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/informers"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+	"github.com/fairlead/fairlead/pkg/generated/informers/externalversions"
+)
+
+// Indices of VIP objects: by requester, and by the Services of all frontends.
+const (
+	indexRequester = "requester"
+	indexServed    = "served"
+)
+
+func keyOf(svc *corev1.Service) types.NamespacedName {
+	return types.NamespacedName{Namespace: svc.Namespace, Name: svc.Name}
+}
+
+func keyOfReference(ref v1alpha1.ServiceReference) types.NamespacedName {
+	return types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
+}
+
+// trimCachedObject removes the fields of cached objects that the controller neither reads nor writes.
+func trimCachedObject(object any) (any, error) {
+	if accessor, err := meta.Accessor(object); err == nil {
+		accessor.SetManagedFields(nil)
+	}
+	if svc, ok := object.(*corev1.Service); ok { // the controller only patches Services
+		viprequest.Trim(svc)
+	}
+	if node, ok := object.(*corev1.Node); ok {
+		node.Annotations = nil
+		node.Spec = corev1.NodeSpec{PodCIDRs: node.Spec.PodCIDRs}
+		node.Status = corev1.NodeStatus{Addresses: node.Status.Addresses}
+	}
+	return object, nil
+}
+
+// setUpInformers creates the informers with their indices and handlers.
+func (c *Controller) setUpInformers() error {
+	c.coreInformers = informers.NewSharedInformerFactoryWithOptions(c.config.Core, c.config.Resync,
+		informers.WithTransform(trimCachedObject))
+	c.ourInformers = externalversions.NewSharedInformerFactoryWithOptions(c.config.Fairlead, 0,
+		externalversions.WithTransform(trimCachedObject))
+	services := c.coreInformers.Core().V1().Services()
+	pools := c.ourInformers.Fairlead().V1alpha1().VIPPools()
+	vips := c.ourInformers.Fairlead().V1alpha1().VIPs()
+	namespaces := c.coreInformers.Core().V1().Namespaces()
+	c.serviceIndex = services.Informer().GetIndexer()
+	c.vipIndex = vips.Informer().GetIndexer()
+	c.poolLister = pools.Lister()
+	c.service = fromIndex[*corev1.Service](c.serviceIndex)
+	c.vip = fromIndex[*v1alpha1.VIP](c.vipIndex)
+	if err := vips.Informer().AddIndexers(cache.Indexers{indexRequester: requestersOfVIP,
+		indexServed: servedByVIP}); err != nil {
+		return err
+	}
+	if err := c.watchNodes(); err != nil {
+		return err
+	}
+	return c.addEventHandlers(services.Informer(), namespaces.Informer(), pools.Informer(), vips.Informer())
+}
+
+func (c *Controller) addEventHandlers(services, namespaces, pools, vips cache.SharedIndexInformer) error {
+	for _, add := range []struct {
+		informer cache.SharedIndexInformer
+		handler  cache.ResourceEventHandler
+	}{
+		{services, handler[*corev1.Service]{c.serviceChanged, c.serviceDeleted}},
+		{namespaces, handler[*corev1.Namespace]{c.namespaceChanged, c.namespaceDeleted}},
+		{pools, handler[*v1alpha1.VIPPool]{c.poolChanged, c.poolDeleted}},
+		{vips, handler[*v1alpha1.VIP]{c.vipChanged, c.vipDeleted}},
+	} {
+		registration, err := add.informer.AddEventHandler(add.handler)
+		if err != nil {
+			return err
+		}
+		c.synced = append(c.synced, registration.HasSynced)
+	}
+	var err error
+	c.configMaps, err = newConfigMaps(c.config.Core, c.config.ConfigMaps,
+		handler[*corev1.ConfigMap]{c.configMapChanged, c.configMapDeleted})
+	return err
+}
+
+// handler is a cache.ResourceEventHandler for one type. For a new object, changed gets the zero
+// value as old.
+type handler[T any] struct {
+	changed func(old, object T)
+	deleted func(object T)
+}
+
+// OnAdd implements cache.ResourceEventHandler.
+func (h handler[T]) OnAdd(object any, _ bool) {
+	if o, ok := object.(T); ok {
+		var none T
+		h.changed(none, o)
+	}
+}
+
+// OnUpdate implements cache.ResourceEventHandler.
+func (h handler[T]) OnUpdate(old, object any) {
+	o, ok := old.(T)
+	if n, also := object.(T); ok && also {
+		h.changed(o, n)
+	}
+}
+
+// OnDelete implements cache.ResourceEventHandler.
+func (h handler[T]) OnDelete(object any) {
+	if unknown, ok := object.(cache.DeletedFinalStateUnknown); ok {
+		object = unknown.Obj
+	}
+	if o, ok := object.(T); ok {
+		h.deleted(o)
+	}
+}
+
+func fromIndex[T any](index cache.Indexer) func(string) (T, bool) {
+	return func(key string) (T, bool) {
+		object, exists, err := index.GetByKey(key)
+		typed, ok := object.(T)
+		return typed, exists && err == nil && ok
+	}
+}
+
+func requestersOfVIP(object any) (keys []string, err error) {
+	if vip, ok := object.(*v1alpha1.VIP); ok {
+		for _, r := range ipam.RequestersOf(vip) {
+			keys = append(keys, r.String())
+		}
+	}
+	return keys, nil
+}
+
+func servedByVIP(object any) (keys []string, err error) {
+	if vip, ok := object.(*v1alpha1.VIP); ok {
+		for _, f := range vip.Spec.Frontends {
+			keys = append(keys, keyOfReference(f.Service).String())
+		}
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys), nil
+}
+
+func (c *Controller) serviceChanged(old, svc *corev1.Service) {
+	key := keyOf(svc)
+	if c.ranges.observeService(svc) {
+		c.poolQueue.Add(poolItem{nodes: true})
+	}
+	var published []netip.Addr
+	if c.config.Rules.Ours(svc) {
+		published = publishedAddresses(svc)
+	}
+	c.allocator.SetPublished(ipam.Service(key), published)
+	c.allocator.SetExternalIPs(ipam.Service(key), externalIPs(svc))
+	c.writes.observeEvent(resourceServices, svc.ResourceVersion)
+	isRelevant := func(s *corev1.Service) bool {
+		return s != nil && (c.config.Rules.Ours(s) || len(s.Spec.ExternalIPs) > 0)
+	}
+	if isRelevant(svc) || isRelevant(old) || len(c.vipsOf(ipam.Service(key))) > 0 {
+		c.serviceQueue.Add(key)
+	}
+	if old == nil || !equality.Semantic.DeepEqual(old.Spec, svc.Spec) ||
+		!maps.Equal(old.Annotations, svc.Annotations) || !maps.Equal(old.Labels, svc.Labels) {
+		c.enqueueConfigMapsOf(key)
+	}
+}
+
+func (c *Controller) serviceDeleted(svc *corev1.Service) {
+	key := keyOf(svc)
+	c.allocator.SetPublished(ipam.Service(key), nil)
+	c.allocator.SetExternalIPs(ipam.Service(key), nil)
+	c.serviceQueue.Add(key)
+	c.enqueueConfigMapsOf(key)
+}
+
+func (c *Controller) enqueueConfigMapsOf(service types.NamespacedName) {
+	for _, key := range c.configMaps.withService(service) {
+		c.configMapQueue.Add(key)
+	}
+}
+
+func (c *Controller) configMapChanged(old, cm *corev1.ConfigMap) {
+	if old == nil || !maps.Equal(old.Data, cm.Data) {
+		c.configMapQueue.Add(types.NamespacedName{Namespace: cm.Namespace, Name: cm.Name})
+	}
+}
+
+func (c *Controller) configMapDeleted(cm *corev1.ConfigMap) {
+	c.configMapQueue.Add(types.NamespacedName{Namespace: cm.Namespace, Name: cm.Name})
+}
+
+func (c *Controller) namespaceChanged(old, ns *corev1.Namespace) {
+	if old == nil || !maps.Equal(old.Labels, ns.Labels) {
+		labels := ns.Labels
+		if labels == nil {
+			labels = map[string]string{}
+		}
+		c.allocator.SetNamespace(ns.Name, labels)
+		if old != nil { // other pools may select the namespace now
+			c.poolQueue.Add(poolItem{reload: true})
+		}
+	}
+}
+
+func (c *Controller) namespaceDeleted(ns *corev1.Namespace) { c.allocator.SetNamespace(ns.Name, nil) }
+
+func (c *Controller) vipChanged(old, vip *v1alpha1.VIP) {
+	c.allocator.Observe(vip)
+	c.writes.observeEvent(resourceVIPs, vip.ResourceVersion)
+	if old == nil || !sameFaults(old, vip) || len(old.Spec.Frontends) != len(vip.Spec.Frontends) {
+		c.enqueueServedBy(old)
+		c.enqueueServedBy(vip)
+	}
+	if old != nil && equality.Semantic.DeepEqual(old.Spec, vip.Spec) &&
+		old.DeletionTimestamp == vip.DeletionTimestamp && sameRemarks(old, vip) {
+		if !sameConditions(old, vip) || vip.Spec.FreedAt != nil {
+			c.vipQueue.Add(vip.Name)
+		}
+		return // a speaker wrote the status
+	}
+	c.enqueueRequestersOf(old)
+	c.enqueueRequestersOf(vip)
+	if old == nil {
+		c.enqueuePoolStatusesOf(vip)
+	}
+}
+
+// enqueueServedBy queues the Services of all frontends of a VIP, including the frontends of
+// ConfigMaps.
+func (c *Controller) enqueueServedBy(vip *v1alpha1.VIP) {
+	if vip == nil {
+		return
+	}
+	for i, f := range vip.Spec.Frontends {
+		if i == 0 || vip.Spec.Frontends[i-1].Service != f.Service {
+			c.serviceQueue.Add(keyOfReference(f.Service))
+		}
+	}
+}
+
+func (c *Controller) vipDeleted(vip *v1alpha1.VIP) {
+	c.enqueueServedBy(vip)
+	c.allocator.Forget(vip.Name)
+	c.writes.observeEvent(resourceVIPs, vip.ResourceVersion)
+	c.enqueueRequestersOf(vip)
+	c.enqueuePoolStatusesOf(vip)
+}
+
+// sameConditions reports whether two versions of a VIP have the same conditions of the controller.
+// Speakers write the status too, and may overwrite these conditions.
+func sameConditions(old, vip *v1alpha1.VIP) bool {
+	for _, kind := range []string{v1alpha1.VIPCovered, v1alpha1.VIPMapped, v1alpha1.VIPBound} {
+		a := meta.FindStatusCondition(old.Status.Conditions, kind)
+		b := meta.FindStatusCondition(vip.Status.Conditions, kind)
+		if !equality.Semantic.DeepEqual(a, b) {
+			return false
+		}
+	}
+	return true
+}
+
+// enqueueRequestersOf queues all objects that depend on a VIP object: its Services, its owners, and the
+// ConfigMaps that map the address. The VIP itself is queued if no Service reconciles all of the VIP. The
+// allocator wakes the requesters that wait for the address.
+func (c *Controller) enqueueRequestersOf(vip *v1alpha1.VIP) {
+	if vip == nil {
+		return
+	}
+	for _, requester := range ipam.RequestersOf(vip) {
+		c.enqueueRequester(requester)
+	}
+	addr, ok := ipam.AddressOf(vip)
+	if !ok || !servesServices(vip) || len(vip.Spec.Owners) > 0 {
+		c.vipQueue.Add(vip.Name)
+	} else if _, outdated := c.coveredCondition(vip, addr); outdated {
+		c.vipQueue.Add(vip.Name)
+	}
+	for _, key := range c.configMaps.withAddress(addr) {
+		c.configMapQueue.Add(key)
+	}
+}
+
+// enqueuePoolStatusesOf schedules writes of the statuses of a VIP's pools.
+func (c *Controller) enqueuePoolStatusesOf(vip *v1alpha1.VIP) {
+	addr, ok := ipam.AddressOf(vip)
+	if !ok {
+		return
+	}
+	names := c.allocator.PoolsWith(addr)
+	if !slices.Contains(names, vip.Spec.Pool) {
+		names = append(names, vip.Spec.Pool) // the pool that the address came from
+	}
+	for _, name := range names {
+		c.enqueuePoolStatus(name)
+	}
+}
+
+func (c *Controller) poolChanged(old, object *v1alpha1.VIPPool) {
+	if old == nil || !equality.Semantic.DeepEqual(old.Spec, object.Spec) || old.UID != object.UID ||
+		(old.DeletionTimestamp == nil) != (object.DeletionTimestamp == nil) {
+		c.poolQueue.Add(poolItem{reload: true}) // reloadPools also queues every status
+		return
+	}
+	// Usually the controller wrote this status itself. If another program wrote the status, the
+	// delay limits how often the two programs overwrite each other.
+	c.poolQueue.AddAfter(poolItem{name: object.Name}, statusDelay)
+}
+
+func (c *Controller) poolDeleted(*v1alpha1.VIPPool) { c.poolQueue.Add(poolItem{reload: true}) }

@@ -1,0 +1,156 @@
+package ipam
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// maxNamed is the number of pools that a message names. The message of an event has 1024 characters
+// (k8s.io/apimachinery/pkg/apis/meta/v1 and core/v1 validation of events).
+const maxNamed = 5
+
+// fail returns the failure of a request that names an address.
+func (want *AddressRequest) fail(result, format string, args ...any) *Failure {
+	text := fmt.Sprintf("%s: %s ", want.AddressField, want.Address) + fmt.Sprintf(format, args...)
+	return &Failure{want.Family, result, text}
+}
+
+// exhaustedFailure says that none of the pools has a free address.
+func (a *Allocator) exhaustedFailure(want *AddressRequest, pools []*vipPool) *Failure {
+	var counts []string
+	for i, p := range pools {
+		if i == maxNamed {
+			counts = append(counts, fmt.Sprintf("and %d more", len(pools)-i))
+			break
+		}
+		u := p.free.Usage(want.Family)
+		text := fmt.Sprintf("VIPPool %q: %s of %s allocated", p.name(), u.Allocated, u.Capacity)
+		if kept := a.countKept(p, want.Family); kept > 0 {
+			text += fmt.Sprintf(", %d of them freed and kept for their namespaces for %d s", kept,
+				p.reuseDelay())
+		}
+		if listed := a.countExternalIPs(p, want.Family); listed > 0 {
+			text += fmt.Sprintf(", and %d in spec.externalIPs of Services", listed)
+		}
+		counts = append(counts, text)
+	}
+	return &Failure{want.Family, ResultExhausted, fmt.Sprintf("no %s address is free (%s); "+
+		"add a range to a pool, or delete a Service that no longer needs its address", want.Family,
+		strings.Join(counts, ", "))}
+}
+
+// describeProblem says why the pool gives no address.
+func (p *vipPool) describeProblem() string {
+	if p.reason != "" {
+		return p.reason + ": " + p.problem
+	}
+	return "the pool is being deleted"
+}
+
+// describePools describes the pools. A Service reads only about pools for its namespace. If r is
+// nil, the text describes all pools.
+func (a *Allocator) describePools(r *Request) string {
+	if len(a.pools) == 0 {
+		return "no VIPPool exists"
+	}
+	var names []string
+	others := 0
+	for _, p := range a.pools {
+		switch {
+		case r != nil && !r.Requester.isReservation() &&
+			!a.servesNamespace(p, r.Requester.Namespace):
+			others++
+		case len(names) < maxNamed:
+			names = append(names, a.describePool(p, r))
+		case len(names) == maxNamed:
+			names = append(names, "and more")
+		}
+	}
+	if others > 0 {
+		names = append(names, fmt.Sprintf("%d for other namespaces", others))
+	}
+	return "pools: " + strings.Join(names, "; ")
+}
+
+// describePool names a pool, the first ranges of the pool, and the limits that keep Services out.
+func (a *Allocator) describePool(p *vipPool, r *Request) string {
+	var facts []string
+	for i, r := range p.set.Ranges() {
+		if i == maxNamed {
+			facts = append(facts, "…")
+			break
+		}
+		facts = append(facts, r.String())
+	}
+	if len(facts) == 0 && p.usable() {
+		facts = append(facts, "has only excluded addresses: see its condition Ready")
+	}
+	if !p.autoAssign() {
+		facts = append(facts, "autoAssign false")
+	}
+	if limits := a.describeRestrictions(p, r); limits != "" {
+		facts = append(facts, "for "+limits)
+	}
+	if !p.usable() {
+		facts = append(facts, "not usable: "+cmp.Or(p.reason, "being deleted"))
+	}
+	return fmt.Sprintf("%q %s", p.name(), strings.Join(facts, ", "))
+}
+
+// describeRestrictions says which Services a pool is for; "" if the pool is for all. A Service does not
+// read the names of other namespaces.
+func (a *Allocator) describeRestrictions(p *vipPool, r *Request) string {
+	var namespaces, services []string
+	for _, s := range p.serviceSelectors {
+		services = append(services, fmt.Sprintf("Services with %q", s))
+	}
+	if r != nil && !r.Requester.isReservation() {
+		if !a.servesNamespace(p, r.Requester.Namespace) {
+			return "other namespaces"
+		}
+		return strings.Join(services, " or ")
+	}
+	if spec := p.object.Spec; len(spec.Namespaces) > 0 {
+		namespaces = append(namespaces, "namespaces "+strings.Join(spec.Namespaces, ", "))
+	}
+	for _, s := range p.namespaceSelectors {
+		namespaces = append(namespaces, fmt.Sprintf("namespaces with %q", s))
+	}
+	return strings.Join(slices.DeleteFunc([]string{strings.Join(namespaces, " or "),
+		strings.Join(services, " or ")},
+		func(s string) bool { return s == "" }), " and ")
+}
+
+// describeUser names the requester that has an address or is about to get the address. A Service
+// reads only names of its own namespace.
+func (a *Allocator) describeUser(addr netip.Addr, r *Request) string {
+	if vip := a.vips[addr]; vip != nil {
+		ofOtherNamespace := func(f v1alpha1.Frontend) bool {
+			return f.Service.Namespace != r.Requester.Namespace
+		}
+		if !r.Requester.isReservation() && slices.ContainsFunc(vip.Spec.Frontends, ofOtherNamespace) {
+			return "a Service of another namespace"
+		}
+		return describeUsers(vip)
+	}
+	for _, other := range a.pending[addr] {
+		if other.Requester != r.Requester {
+			return a.describeRequester(other.Requester, r)
+		}
+	}
+	return "another Service"
+}
+
+// describeRequester names a requester in a message for another requester.
+func (a *Allocator) describeRequester(other Requester, r *Request) string {
+	if !r.Requester.isReservation() && !other.isReservation() &&
+		other.Namespace != r.Requester.Namespace {
+		return "a Service of another namespace"
+	}
+	return other.String()
+}

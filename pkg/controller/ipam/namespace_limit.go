@@ -1,0 +1,91 @@
+package ipam
+
+import (
+	"fmt"
+	"net/netip"
+	"reflect"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+)
+
+// namespacesOf lists the namespaces whose Services have a VIP: as users, or during the reuse delay.
+func namespacesOf(vip *v1alpha1.VIP) (namespaces []string) {
+	if vip.Spec.FreedAt != nil && vip.Spec.Namespace != "" {
+		return []string{vip.Spec.Namespace}
+	}
+	for i, f := range vip.Spec.Frontends {
+		if i > 0 && f.Service == vip.Spec.Frontends[i-1].Service {
+			continue
+		}
+		if RequesterOfFrontend(f).Kind == KindService && !slices.Contains(namespaces, f.Service.Namespace) {
+			namespaces = append(namespaces, f.Service.Namespace)
+		}
+	}
+	return namespaces
+}
+
+// sameUsers reports whether two versions of a VIP admit the same requesters.
+func sameUsers(a, b *v1alpha1.VIP) bool {
+	return a.Spec.Namespace == b.Spec.Namespace &&
+		(a.Spec.FreedAt == nil) == (b.Spec.FreedAt == nil) &&
+		slices.Equal(a.Spec.Owners, b.Spec.Owners) &&
+		slices.EqualFunc(a.Spec.Frontends, b.Spec.Frontends, func(a, b v1alpha1.Frontend) bool {
+			return a.Port == b.Port && a.Protocol == b.Protocol && a.Service == b.Service &&
+				a.ConfigMap == b.ConfigMap && reflect.DeepEqual(a.Share, b.Share)
+		})
+}
+
+// countNamespaceUse adds n to the number of uses of an address by a namespace.
+func (a *Allocator) countNamespaceUse(namespace string, addr netip.Addr, n int) {
+	counts := a.byNamespace[namespace]
+	if counts == nil {
+		counts = map[netip.Addr]int{}
+		a.byNamespace[namespace] = counts
+	}
+	counts[addr] += n
+	if counts[addr] == 0 {
+		delete(counts, addr)
+	}
+	if len(counts) == 0 {
+		delete(a.byNamespace, namespace)
+	}
+}
+
+// atNamespaceLimit reports whether the namespace of a requester has as many addresses of a pool as the pool
+// allows. An address that the namespace has already is no further address, and an address that the
+// requester replaces does not count.
+func (a *Allocator) atNamespaceLimit(p *vipPool, r *Request, want *AddressRequest, addr netip.Addr) bool {
+	limit := int(p.object.Spec.MaxAddressesPerNamespace)
+	held := a.byNamespace[r.Requester.Namespace]
+	if limit == 0 || r.Requester.isReservation() || len(held) < limit || held[addr] > 0 {
+		return false
+	}
+	count := 0
+	for other := range held {
+		replaced := want.Replaces && a.isOnlyUser(r.Requester, other)
+		if !replaced && iprange.FamilyOf(other) == want.Family && p.set.Contains(other) {
+			count++
+		}
+	}
+	return count >= limit
+}
+
+func (a *Allocator) isOnlyUser(requester Requester, addr netip.Addr) bool {
+	vip := a.vips[addr]
+	return vip != nil && slices.Equal(RequestersOf(vip), []Requester{requester})
+}
+
+// describeNamespaceLimit says that a namespace has as many addresses of a pool as the pool allows.
+func describeNamespaceLimit(p *vipPool, r *Request, family iprange.Family) string {
+	return fmt.Sprintf("namespace %s has %d %s addresses of VIPPool %q, the most that its "+
+		"spec.maxAddressesPerNamespace allows (freed addresses count for %d s): delete a Service "+
+		"that no longer needs its address, or ask the administrator of the pool to raise the limit",
+		r.Requester.Namespace, p.object.Spec.MaxAddressesPerNamespace, family, p.name(),
+		p.reuseDelay())
+}
+
+func isLimited(failures []Failure) bool {
+	return slices.ContainsFunc(failures, func(f Failure) bool { return f.Result == ResultLimited })
+}

@@ -1,0 +1,104 @@
+package ipam
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+)
+
+// A freed address has no Service. During the reuse delay, the controller keeps the address for the
+// namespace of the last Service, even in a full pool: clients still connect to the address, and
+// would reach whoever fills the pool. The VIP object records the delay in spec.freedAt, so that the
+// next leader keeps the address too.
+
+func formatTime(t time.Time) string { return t.UTC().Format("15:04:05 UTC") }
+
+// KeptUntil returns the time at which the reuse delay of a VIP ends. The result is zero if there
+// is no delay: the VIP has a user, no Service had the address, or no pool gives the address any
+// more.
+func (a *Allocator) KeptUntil(vip *v1alpha1.VIP) time.Time {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.keptUntilLocked(vip)
+}
+
+func (a *Allocator) keptUntilLocked(vip *v1alpha1.VIP) time.Time {
+	addr, ok := AddressOf(vip)
+	if !ok || vip.Spec.FreedAt == nil || vip.Spec.Namespace == "" {
+		return time.Time{}
+	}
+	for _, p := range a.pools {
+		if delay := p.reuseDelay(); p.usable() && p.set.Contains(addr) && delay > 0 {
+			return vip.Spec.FreedAt.Add(time.Duration(delay) * time.Second)
+		}
+	}
+	return time.Time{}
+}
+
+// reuseDelay returns the reuse delay of the pool in seconds.
+func (p *vipPool) reuseDelay() int32 {
+	if p.object.Spec.ReuseDelaySeconds == nil {
+		return 0
+	}
+	return *p.object.Spec.ReuseDelaySeconds
+}
+
+// countKept counts the addresses that a pool keeps for their namespaces.
+func (a *Allocator) countKept(p *vipPool, family iprange.Family) (count int) {
+	if p.reuseDelay() == 0 {
+		return 0
+	}
+	for addr := range a.freed {
+		if iprange.FamilyOf(addr) == family && p.set.Contains(addr) && len(a.pending[addr]) == 0 {
+			count++
+		}
+	}
+	return count
+}
+
+// findFreed finds the lowest freed address that the pools keep for the namespace of the requester.
+func (a *Allocator) findFreed(
+	r *Request, want *AddressRequest, pools []*vipPool,
+) (Allocation, bool) {
+	var best Allocation
+	for addr, vip := range a.freed {
+		if iprange.FamilyOf(addr) != want.Family || vip.Spec.Namespace != r.Requester.Namespace ||
+			best.Address.IsValid() && best.Address.Less(addr) {
+			continue
+		}
+		at := slices.IndexFunc(pools, func(p *vipPool) bool { return p.set.Contains(addr) })
+		// The address counts for the limit of the namespace already.
+		if at >= 0 && a.joinRefusal(addr, r) == "" && !a.isKeptFrom(r.Requester, addr) {
+			best = Allocation{Family: want.Family, Address: addr, Pool: pools[at].name(),
+				MayJoin: true}
+		}
+	}
+	return best, best.Address.IsValid()
+}
+
+// describeNamespace says why a Service cannot have an address that is kept for another namespace;
+// "" if the Service can.
+func (a *Allocator) describeNamespace(vip *v1alpha1.VIP, r *Request) string {
+	switch {
+	case allowsNamespace(vip, r):
+		return ""
+	case vip.Spec.FreedAt == nil:
+		return "is reserved for another namespace; ask for another address, or ask an " +
+			"administrator to change spec.namespace of VIP " + vip.Name
+	case a.keptUntilLocked(vip).IsZero():
+		return "was just given back by a Service of another namespace; wait"
+	default:
+		return fmt.Sprintf("was given back by a Service of another namespace, and is kept for "+
+			"that namespace until %s; wait, or ask for another address",
+			formatTime(a.keptUntilLocked(vip)))
+	}
+}
+
+// allowsNamespace reports whether the namespace of a VIP allows the address to a requester.
+func allowsNamespace(vip *v1alpha1.VIP, r *Request) bool {
+	return vip.Spec.Namespace == "" || vip.Spec.Namespace == r.Requester.Namespace ||
+		r.Requester.isReservation()
+}

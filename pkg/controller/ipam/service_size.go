@@ -1,0 +1,49 @@
+package ipam
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// Size counts the parts of a Service that pools limit.
+type Size struct{ ports, sourceRanges int }
+
+// SizeOf returns the size of a Service with these numbers of ports and source ranges.
+func SizeOf(ports, sourceRanges int) Size { return Size{ports, sourceRanges} }
+
+// Excess names the limit of a pool that a Service exceeds, and the remedy; "" if the Service fits.
+// An address in no pool (nil) has the default limits.
+func (s Size) Excess(p *v1alpha1.VIPPool) string {
+	describe := func(count int, what string, limit int32, field string) string {
+		if p.Name == "" {
+			return fmt.Sprintf("the Service has %d %s, and an address in no VIPPool allows %d: "+
+				"use fewer, or put the address into a VIPPool with a larger %s", count, what, limit,
+				field)
+		}
+		return fmt.Sprintf("the Service has %d %s, and VIPPool %q allows %d: use fewer, or ask "+
+			"the administrator of the pool to raise %s", count, what, p.Name, limit, field)
+	}
+	if p == nil {
+		p = &v1alpha1.VIPPool{}
+	}
+	maxPorts := cmp.Or(p.Spec.MaxPorts, v1alpha1.DefaultMaxPorts)
+	maxRanges := cmp.Or(p.Spec.MaxSourceRanges, v1alpha1.DefaultMaxSourceRanges)
+	switch {
+	case s.ports > int(maxPorts):
+		return describe(s.ports, "ports", maxPorts, "spec.maxPorts")
+	case s.sourceRanges > int(maxRanges):
+		return describe(s.sourceRanges, "source ranges", maxRanges, "spec.maxSourceRanges")
+	}
+	return ""
+}
+
+// exceedsAny reports whether a request exceeds a limit of any pool. The failure of such a request
+// says nothing about smaller requests.
+func (a *Allocator) exceedsAny(r *Request) bool {
+	return slices.ContainsFunc(a.pools, func(p *vipPool) bool {
+		return r.Size.Excess(p.object) != ""
+	})
+}

@@ -1,0 +1,86 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/tools/leaderelection"
+	"k8s.io/client-go/tools/leaderelection/resourcelock"
+	"k8s.io/klog/v2"
+)
+
+// errLeaseLost ends a replica that lost the Lease. The last writes of the replica were safe, because
+// each write names the version that it replaces.
+var errLeaseLost = errors.New("lost the leader election's Lease")
+
+// runLeaderElection waits until this replica is elected, and works while it leads. When ctx ends, it stops the
+// workers before it releases the Lease. So the next leader starts after the last write of this
+// leader.
+func (c *Controller) runLeaderElection(ctx context.Context) error {
+	working := make(chan struct{}, 1) // full while the work runs, and after ctx has ended
+	electionCtx, stopLeading := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopLeading()
+	elector, err := c.newElector(leaderelection.LeaderCallbacks{
+		OnStartedLeading: func(elected context.Context) {
+			select {
+			case working <- struct{}{}:
+				defer func() { <-working }()
+			default:
+				return
+			}
+			workCtx, stop := context.WithCancel(elected)
+			defer stop()
+			defer context.AfterFunc(ctx, stop)()
+			c.runWorkers(workCtx)
+		},
+		OnStoppedLeading: func() {},
+		OnNewLeader: func(identity string) {
+			klog.FromContext(ctx).Info("Leader elected", "identity", identity,
+				"this", identity == c.config.Election.Identity)
+		},
+	})
+	if err != nil {
+		return err
+	}
+	electionEnded := make(chan struct{})
+	go func() {
+		defer close(electionEnded)
+		elector.Run(electionCtx)
+	}()
+	select {
+	case <-ctx.Done():
+	case <-electionEnded:
+		err = errLeaseLost
+	}
+	working <- struct{}{} // waits for the end of the work, or prevents its start
+	stopLeading()
+	<-electionEnded
+	return err
+}
+
+func (c *Controller) newElector(
+	callbacks leaderelection.LeaderCallbacks,
+) (*leaderelection.LeaderElector, error) {
+	e := c.config.Election
+	elector, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
+		Lock: &resourcelock.LeaseLock{
+			LeaseMeta:  metav1.ObjectMeta{Namespace: e.Namespace, Name: e.Name},
+			Client:     e.Client.CoordinationV1(),
+			LockConfig: resourcelock.ResourceLockConfig{Identity: e.Identity},
+		},
+		Name:            e.Name,
+		LeaseDuration:   leaseDuration,
+		RenewDeadline:   renewDeadline,
+		RetryPeriod:     retryPeriod,
+		ReleaseOnCancel: true,
+		WatchDog:        c.watchdog,
+		Callbacks:       callbacks,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("set up leader election with Lease %s/%s: %w",
+			e.Namespace, e.Name, err)
+	}
+	return elector, nil
+}

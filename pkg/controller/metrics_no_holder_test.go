@@ -1,0 +1,45 @@
+package controller
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+func TestMetricNamesVIPsWithoutHolder(t *testing.T) {
+	store, used := cache.NewStore(cache.MetaNamespaceKeyFunc), []v1alpha1.Frontend{{Port: 80}}
+	for addr, vip := range map[string]v1alpha1.VIP{
+		"192.0.2.1": {Spec: v1alpha1.VIPSpec{Frontends: used}, Status: v1alpha1.VIPStatus{Node: "n1"}},
+		"192.0.2.2": {Spec: v1alpha1.VIPSpec{Frontends: used}, Status: v1alpha1.VIPStatus{
+			Conditions: []metav1.Condition{{Type: v1alpha1.VIPHeld, Reason: v1alpha1.VIPReasonNoCandidate}},
+		}},
+		"192.0.2.3": {Spec: v1alpha1.VIPSpec{Owners: []v1alpha1.Owner{{OpenPorts: true}}}},
+		"192.0.2.4": {Spec: v1alpha1.VIPSpec{FreedAt: &metav1.Time{}}},
+		"192.0.2.5": {}, // a reservation
+	} {
+		vip.Name, vip.Spec.Address = addr, addr
+		if err := store.Add(&vip); err != nil {
+			t.Fatal(err)
+		}
+	}
+	registry := prometheus.NewPedanticRegistry()
+	registry.MustRegister(newNoHolderCollector(store))
+	families, err := registry.Gather()
+	if err != nil || len(families) != 1 {
+		t.Fatalf("%v, error %v", families, err)
+	}
+	var got []string
+	for _, metric := range families[0].GetMetric() {
+		for _, label := range metric.GetLabel() {
+			got = append(got, label.GetValue())
+		}
+	}
+	if text, want := strings.Join(got, " "), "NoCandidate 192.0.2.2 Unreported 192.0.2.3"; text != want {
+		t.Errorf("%q, want %q", text, want)
+	}
+}

@@ -1,0 +1,126 @@
+package controller
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+)
+
+// bgpProblems says which settings for BGP of a pool do not work as they are written.
+func (c *Controller) bgpProblems(object *v1alpha1.VIPPool) (problems []string) {
+	spec, networks := &object.Spec, c.nodes.knownNetworks()
+	if !slices.Contains(spec.Announce, v1alpha1.AnnounceBGP) {
+		if unused := settingsForBGP(spec); unused != "" {
+			problems = append(problems, fmt.Sprintf("without BGP the pool does not use %s: add BGP to "+
+				"spec.announce", unused))
+		}
+		return problems
+	}
+	missing := slices.DeleteFunc(slices.Clone(spec.BGPPeers), func(name string) bool {
+		_, err := c.nodes.bgpPeers.Get(name)
+		return err == nil
+	})
+	if len(missing) > 0 {
+		problems = append(problems, fmt.Sprintf("spec.bgpPeers: there is no BGPPeer %s: create it, or "+
+			"correct the name (kubectl get bgppeers.fairlead.dev)", strings.Join(missing, ", ")))
+	}
+	problems = append(problems, describeOnLinkAddresses(object, networks), describeUnaggregated(spec, networks))
+	return slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
+}
+
+// enqueuePoolsOf queues the pools that name a BGPPeer that came or went.
+func (c *Controller) enqueuePoolsOf(peer *v1alpha1.BGPPeer) {
+	objects, _ := c.poolLister.List(labels.Everything()) // a list from memory: nothing can fail
+	for _, object := range objects {
+		if slices.Contains(object.Spec.BGPPeers, peer.Name) {
+			c.enqueuePoolStatus(object.Name)
+		}
+	}
+}
+
+// settingsForBGP names the fields of a pool that are set, and only concern routes.
+func settingsForBGP(spec *v1alpha1.VIPPoolSpec) string {
+	var names []string
+	for name, isSet := range map[string]bool{
+		"spec.aggregate": spec.Aggregate != nil, "spec.bgpPeers": len(spec.BGPPeers) > 0,
+		"spec.communities":             len(spec.Communities) > 0,
+		"spec.maxAnnouncers":           spec.MaxAnnouncers > 0,
+		"spec.withdrawWithoutBackends": spec.WithdrawWithoutBackends,
+	} {
+		if isSet {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return strings.Join(names, ", ")
+}
+
+// describeUnaggregated says why some addresses of a pool do not get its aggregate route, or returns "". It is enough
+// to test the first and last address of each range, and the first address of each network of the nodes: if
+// any address gets no aggregate, one of these gets none.
+func describeUnaggregated(spec *v1alpha1.VIPPoolSpec, networks []netip.Prefix) string {
+	if spec.Aggregate == nil {
+		return ""
+	}
+	addresses := rangesOf(spec)
+	var edges []netip.Addr
+	for _, r := range addresses.Ranges() {
+		edges = append(edges, r.First, r.Last)
+	}
+	for _, network := range networks {
+		if addresses.Contains(network.Addr()) {
+			edges = append(edges, network.Addr())
+		}
+	}
+	for _, addr := range edges {
+		if problem := whyNotAnnounce(spec.Aggregate.Around(addr), addresses, networks); problem != "" {
+			return "spec.aggregate: " + problem + "; until then its VIPs have single routes"
+		}
+	}
+	return ""
+}
+
+// aggregateOf returns the aggregate of a pool for one of its VIPs. The result is nil if the route would
+// attract packets for other hosts.
+func aggregateOf(spec *v1alpha1.VIPPoolSpec, address string, networks []netip.Prefix) *v1alpha1.Aggregate {
+	addr, err := netip.ParseAddr(address)
+	if spec.Aggregate == nil || err != nil ||
+		whyNotAnnounce(spec.Aggregate.Around(addr), rangesOf(spec), networks) != "" {
+		return nil
+	}
+	return spec.Aggregate
+}
+
+// whyNotAnnounce says why nodes must not announce a route for the addresses of a pool, or returns "".
+func whyNotAnnounce(route netip.Prefix, addresses iprange.Set, networks []netip.Prefix) string {
+	if route.IsSingleIP() {
+		return ""
+	}
+	if i := slices.IndexFunc(networks, route.Overlaps); i >= 0 {
+		return fmt.Sprintf("%s has addresses of the nodes' network %s: take addresses of another network",
+			route, networks[i])
+	}
+	covered, err := iprange.Parse([]string{route.String()})
+	if err != nil || len(covered.Without(addresses).Ranges()) > 0 {
+		return fmt.Sprintf("%s is wider than the pool: raise the length, or add the whole network to "+
+			"spec.addresses", route)
+	}
+	return ""
+}
+
+// rangesOf returns the valid entries of spec.addresses. The condition Ready names the others.
+func rangesOf(spec *v1alpha1.VIPPoolSpec) iprange.Set {
+	var ranges []iprange.Range
+	for _, entry := range spec.Addresses {
+		if r, err := iprange.ParseRange(string(entry)); err == nil {
+			ranges = append(ranges, r)
+		}
+	}
+	return iprange.NewSet(ranges...)
+}

@@ -1,0 +1,55 @@
+package controller
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+	nodeplan "github.com/fairlead/fairlead/pkg/plan"
+)
+
+// nodeNetworks returns the networks in which the nodes have the addresses of their Node objects,
+// sorted.
+func nodeNetworks(nodes []*corev1.Node, infos []nodeplan.NodeInfo) (out []netip.Prefix) {
+	for i, node := range nodes {
+		addresses := kube.NodeAddresses(node)
+		for _, item := range infos[i].Interfaces {
+			for _, network := range item.Prefixes {
+				if slices.ContainsFunc(addresses, network.Contains) {
+					out = append(out, network.Masked())
+				}
+			}
+		}
+	}
+	slices.SortFunc(out, netip.Prefix.Compare)
+	return slices.Compact(out)
+}
+
+// describeOnLinkAddresses says which addresses of a BGP-only pool the hosts of the nodes' networks cannot
+// reach, or returns "". The hosts resolve an address of their own subnet by ARP or NDP, and never send its
+// packets to a router.
+func describeOnLinkAddresses(object *v1alpha1.VIPPool, networks []netip.Prefix) string {
+	announce := object.Spec.Announce
+	if len(announce) == 0 || slices.Contains(announce, v1alpha1.AnnounceLAN) {
+		return ""
+	}
+	for _, entry := range object.Spec.Addresses {
+		r, err := iprange.ParseRange(string(entry))
+		if err != nil {
+			continue // the condition Ready has the error
+		}
+		for _, network := range networks {
+			if network.Contains(r.First) || r.Contains(network.Addr()) {
+				return fmt.Sprintf("hosts in the nodes' network %s cannot reach %s, because they ask for "+
+					"it by ARP, not the router: add LAN to spec.announce, or take addresses of another "+
+					"network", network, entry)
+			}
+		}
+	}
+	return ""
+}

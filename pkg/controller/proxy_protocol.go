@@ -1,0 +1,71 @@
+package controller
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	nodeplan "github.com/fairlead/fairlead/pkg/plan"
+)
+
+// withProxyProtocol sets the PROXY protocol of a frontend that already has its other settings. Backends of the kinds
+// Nodes and Static belong to the pool, so only the pool knows whether they expect a PROXY protocol header. A
+// port that requests a header and does not get one stays closed. The result problem names a request that does
+// not apply.
+func withProxyProtocol(
+	f v1alpha1.Frontend, pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend,
+) (_ v1alpha1.Frontend, problem string) {
+	if f.Protocol != corev1.ProtocolTCP {
+		return f, ""
+	}
+	requested := f.ProxyProtocol
+	ofPool := viprequest.NoProxyProtocol
+	samePort := func(o v1alpha1.Frontend) bool { return viprequest.CompareFrontends(o, f) == 0 }
+	if pool != nil {
+		ofPool = cmp.Or(pool.Spec.ProxyProtocol, ofPool)
+	} else if at := slices.IndexFunc(previous, samePort); at >= 0 {
+		ofPool = cmp.Or(previous[at].ProxyProtocol, ofPool)
+	}
+	f.ProxyProtocol = cmp.Or(requested, ofPool)
+	needsRelay := f.ProxyProtocol != viprequest.NoProxyProtocol || len(f.ClientRanges()) < len(f.SourceRanges)
+	b := f.Backends
+	poolDecides := b != nil && (b.Kind == v1alpha1.BackendNodes || b.Kind == v1alpha1.BackendStatic)
+	if poolDecides && f.ProxyProtocol != ofPool {
+		problem = fmt.Sprintf("port %s asks for PROXY protocol %s, and for backends of kind %s only spec.proxyProtocol of "+
+			"the VIPPool decides (%s): make both the same", viprequest.PortString(f), requested, b.Kind, ofPool)
+		f.ProxyProtocol = ofPool
+		needsRelay = true
+	}
+	if f.ProxyProtocol == viprequest.NoProxyProtocol {
+		f.ProxyProtocol = ""
+	}
+	if needsRelay {
+		f.SourceRanges = slices.Concat(f.ClientRanges(), []string{v1alpha1.OnlyWithHeader})
+		if slices.Contains([]v1alpha1.Forwarding{v1alpha1.ForwardTransparent, v1alpha1.ForwardDirect, v1alpha1.ForwardTunnel},
+			f.Forwarding) {
+			f.Forwarding = v1alpha1.ForwardMasquerade
+		}
+	}
+	return f, problem
+}
+
+// relayPortConflict says why a frontend cannot join the other frontends of a VIP, or returns "" if it can. The PROXY
+// protocol relay listens on a port of the VIP, so no frontend may use that port while another one needs the
+// relay.
+func relayPortConflict(f v1alpha1.Frontend, others []v1alpha1.Frontend) string {
+	for i := range others {
+		taken := &others[i]
+		if nodeplan.TakesRelayPort(&f, taken) {
+			taken = &f
+		} else if !nodeplan.TakesRelayPort(taken, &f) {
+			continue
+		}
+		return fmt.Sprintf("port %s stays closed: an address with the PROXY protocol can have no port %s, which the "+
+			"relay needs; use another port, or another address", viprequest.PortString(f), viprequest.PortString(*taken))
+	}
+	return ""
+}

@@ -1,0 +1,57 @@
+package controller
+
+import (
+	"context"
+	"fmt"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+)
+
+// freeAddress marks a VIP without requesters as freed. If a Service had the address, its namespace may have it again
+// during the reuse delay. The VIP object loses its frontends first and is deleted later, because speakers go
+// on serving a VIP whose object disappears with its frontends.
+func (c *Controller) freeAddress(ctx context.Context, r ipam.Requester, vip *v1alpha1.VIP) error {
+	freed := vip.DeepCopy()
+	now := metav1.NewTime(c.config.Now()).Rfc3339Copy()
+	freed.Spec.FreedAt, freed.Spec.Namespace = &now, ""
+	for _, f := range vip.Spec.Frontends {
+		if ipam.RequesterOfFrontend(f).Kind == ipam.KindService {
+			freed.Spec.Namespace = f.Service.Namespace
+			break
+		}
+	}
+	freed.Spec.Frontends, freed.Spec.Owners = nil, nil
+	_, err := c.updateVIP(ctx, r, freed)
+	return err
+}
+
+// endReuseDelay deletes a VIP object without requesters once its reuse delay is over. Until then the
+// status of the VIP says why no node holds the VIP.
+func (c *Controller) endReuseDelay(
+	ctx context.Context, r ipam.Requester, vip *v1alpha1.VIP,
+) error {
+	until := c.allocator.KeptUntil(vip)
+	left := until.Sub(c.config.Now())
+	if left <= 0 {
+		err := c.config.Fairlead.FairleadV1alpha1().VIPs().Delete(ctx, vip.Name, metav1.DeleteOptions{
+			Preconditions: &metav1.Preconditions{UID: &vip.UID,
+				ResourceVersion: &vip.ResourceVersion},
+		})
+		if err != nil && !apierrors.IsNotFound(err) {
+			return fmt.Errorf("delete VIP %s: %w", vip.Name, err)
+		}
+		return nil
+	}
+	c.vipQueue.AddAfter(vip.Name, left)
+	_, err := c.writeVIPStatus(ctx, r, vip, v1alpha1.VIPStatus{Conditions: []metav1.Condition{{
+		Type: v1alpha1.VIPHeld, Status: metav1.ConditionFalse, Reason: v1alpha1.VIPReasonFreed,
+		LastTransitionTime: *vip.Spec.FreedAt,
+		Message: fmt.Sprintf("no Service uses the address; namespace %s may have it again until %s",
+			vip.Spec.Namespace, until.UTC().Format("15:04:05 UTC")),
+	}}})
+	return err
+}

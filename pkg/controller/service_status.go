@@ -1,0 +1,156 @@
+package controller
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+)
+
+// ingressEntries returns the entries for the status of a Service. For a Service without an address, it
+// removes only the entries of Fairlead: entries of another load balancer stay, because Fairlead has
+// no address to replace them.
+func (c *Controller) ingressEntries(
+	svc *corev1.Service, vips []*v1alpha1.VIP,
+) []corev1.LoadBalancerIngress {
+	if len(vips) == 0 {
+		return slices.DeleteFunc(slices.Clone(svc.Status.LoadBalancer.Ingress),
+			func(entry corev1.LoadBalancerIngress) bool { return c.isFairleadEntry(svc, entry) })
+	}
+	entries := make([]corev1.LoadBalancerIngress, 0, len(vips))
+	for _, vip := range vips {
+		entries = append(entries, corev1.LoadBalancerIngress{IP: vip.Spec.Address, IPMode: new(ipMode(svc, vip))})
+	}
+	return entries
+}
+
+// isFairleadEntry reports whether Fairlead wrote an entry. Such an entry has the ipMode Proxy, an
+// address of a pool, or an address that the Service's annotation records.
+func (c *Controller) isFairleadEntry(svc *corev1.Service, entry corev1.LoadBalancerIngress) bool {
+	if entry.IPMode != nil && *entry.IPMode == corev1.LoadBalancerIPModeProxy {
+		return true
+	}
+	addr, err := netip.ParseAddr(entry.IP)
+	return err == nil && (len(c.allocator.PoolsWith(addr)) > 0 || slices.Contains(allocatedBefore(svc), addr))
+}
+
+// withoutAddresses returns the entries of a Service's status without the addresses of VIPs.
+func withoutAddresses(svc *corev1.Service, vips []*v1alpha1.VIP) []corev1.LoadBalancerIngress {
+	return slices.DeleteFunc(slices.Clone(svc.Status.LoadBalancer.Ingress),
+		func(entry corev1.LoadBalancerIngress) bool {
+			return slices.ContainsFunc(vips, func(vip *v1alpha1.VIP) bool {
+				return vip.Spec.Address == entry.IP
+			})
+		})
+}
+
+// publishServiceStatus writes the addresses and the condition of a Service to its status; nil removes the
+// condition. If nothing changed, it writes nothing. The write fails if the Service has a newer
+// version. Changes become events. The status records the last reported condition, so another leader
+// does not repeat the event.
+func (c *Controller) publishServiceStatus(
+	ctx context.Context, svc *corev1.Service, entries []corev1.LoadBalancerIngress,
+	condition *metav1.Condition, released []*v1alpha1.VIP,
+) error {
+	conditions := slices.Clone(svc.Status.Conditions)
+	before := meta.FindStatusCondition(svc.Status.Conditions, ServiceAllocated)
+	unchanged := true
+	if condition == nil {
+		meta.RemoveStatusCondition(&conditions, ServiceAllocated)
+	} else {
+		unchanged = !meta.SetStatusCondition(&conditions, *condition)
+	}
+	moved := !equality.Semantic.DeepEqual(svc.Status.LoadBalancer.Ingress, entries)
+	recorded := svc.Annotations[viprequest.AnnotationAllocated]
+	allocated := recorded
+	if condition == nil {
+		allocated = ""
+	} else if text := allocatedText(svc, entries, condition.Status == metav1.ConditionTrue); text != "" {
+		allocated = text
+	}
+	if !moved && unchanged && allocated == recorded && (condition != nil || before == nil) {
+		if condition == nil || len(released) == 0 {
+			return nil
+		}
+		// The answer to an earlier write may have been lost. Then the cached status is out of date,
+		// and the real status may still show an address that is about to be released. Any
+		// successful write proves that the cached version is the newest, and makes a delayed
+		// earlier write fail.
+		condition.Message = truncateMessage("releases " + listAddresses(released) + "; " + condition.Message)
+		unchanged = !meta.SetStatusCondition(&conditions, *condition)
+	}
+	var annotations map[string]any
+	if allocated != recorded { // one write can change both the status and metadata
+		annotations = map[string]any{viprequest.AnnotationAllocated: allocated}
+		if allocated == "" {
+			annotations[viprequest.AnnotationAllocated] = nil // removes the annotation (RFC 7396)
+		}
+	}
+	err := c.patchStatus(ctx, svc, annotations, map[string]any{
+		"loadBalancer": map[string]any{"ingress": orNull(entries)},
+		"conditions":   orNull(conditions),
+	})
+	if err != nil {
+		return err
+	}
+	c.recordServiceEvents(svc, condition, unchanged, moved, released)
+	return nil
+}
+
+// patchStatus changes the status and the annotations of a Service unless somebody wrote the Service
+// since. Then svc is the new version.
+func (c *Controller) patchStatus(
+	ctx context.Context, svc *corev1.Service, annotations, status map[string]any,
+) error {
+	metadata := map[string]any{"uid": svc.UID, "resourceVersion": svc.ResourceVersion}
+	if annotations != nil {
+		metadata["annotations"] = annotations
+	}
+	patch, err := json.Marshal(map[string]any{"metadata": metadata, "status": status})
+	if err != nil {
+		return fmt.Errorf("encode the status of Service %s/%s: %w", svc.Namespace, svc.Name, err)
+	}
+	updated, err := c.config.Core.CoreV1().Services(svc.Namespace).
+		Patch(ctx, svc.Name, types.MergePatchType, patch, metav1.PatchOptions{}, "status")
+	if err != nil {
+		return fmt.Errorf("write the status of Service %s/%s: %w", svc.Namespace, svc.Name,
+			staleIfNotFound(err))
+	}
+	viprequest.Trim(updated)
+	c.writes.recordWrite(ipam.Service(keyOf(svc)), resourceServices, updated.ResourceVersion)
+	*svc = *updated
+	return nil
+}
+
+// allocatedText lists the addresses of a status that Fairlead wrote, for AnnotationAllocated. The argument
+// all says that Fairlead wrote all entries.
+func allocatedText(svc *corev1.Service, entries []corev1.LoadBalancerIngress, all bool) string {
+	var addrs []string
+	for _, entry := range entries {
+		if all || entry.IPMode != nil && *entry.IPMode == corev1.LoadBalancerIPModeProxy ||
+			slices.Contains(strings.Split(svc.Annotations[viprequest.AnnotationAllocated], ","), entry.IP) {
+			addrs = append(addrs, entry.IP)
+		}
+	}
+	return strings.Join(addrs, ",")
+}
+
+// orNull turns an empty list into null, because null removes a field in a merge patch (RFC 7396).
+func orNull[T any](list []T) []T {
+	if len(list) == 0 {
+		return nil
+	}
+	return list
+}

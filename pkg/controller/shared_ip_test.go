@@ -1,0 +1,99 @@
+package controller
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+)
+
+func older(svc *corev1.Service) { svc.CreationTimestamp.Time = time.Now().Add(-time.Hour) }
+
+func stopsSharing(svc *corev1.Service) { delete(svc.Annotations, viprequest.AnnotationShareKey) }
+
+// hostAndGuest lets Service host have 192.0.2.0, and an older Service join it.
+func hostAndGuest(t *testing.T, addresses string, guest ...func(*corev1.Service)) (w *world, stop func()) {
+	t.Helper()
+	w = newWorld(t)
+	w.pool("a", 0, addresses)
+	_, stop = w.start()
+	w.create(service("host", "IPv4", shares("k")))
+	w.wantIngress("host", "192.0.2.0")
+	w.create(service("guest", "IPv4", append(guest, shares("k"), port(81), older)...))
+	w.wantIngress("guest", "192.0.2.0")
+	return w, stop
+}
+
+func TestFirstServiceKeepsASharedAddress(t *testing.T) {
+	for name, change := range map[string]func(*world){
+		"the guest stops sharing": func(w *world) { w.edit("guest", stopsSharing) },
+		"the guest changes keys":  func(w *world) { w.edit("guest", shares("l")) },
+		"the guest becomes Local": func(w *world) { w.edit("guest", local("x")) },
+		"the host stops sharing":  func(w *world) { w.edit("host", stopsSharing) },
+		"the guest stops sharing, and wants the host's port too": func(w *world) {
+			w.edit("guest", func(svc *corev1.Service) {
+				stopsSharing(svc)
+				svc.Spec.Ports = append(svc.Spec.Ports, corev1.ServicePort{Name: "b", Port: 80, Protocol: corev1.ProtocolTCP})
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, stop := hostAndGuest(t, "192.0.2.0/29")
+			stop() // another leader knows the order, too
+			change(w)
+			w.start()
+			w.wantIngress("guest", "192.0.2.1")
+			w.wantIngress("host", "192.0.2.0")
+		})
+	}
+}
+
+func TestServiceThatComesBackIsTheLast(t *testing.T) {
+	w, _ := hostAndGuest(t, "192.0.2.0/29")
+	w.edit("host", func(svc *corev1.Service) { svc.Spec.Type = corev1.ServiceTypeClusterIP })
+	w.wantVIPs("192.0.2.0=guest")
+	w.edit("host", func(svc *corev1.Service) { svc.Spec.Type = corev1.ServiceTypeLoadBalancer })
+	w.wantVIPs("192.0.2.0=host+guest")
+	w.edit("host", stopsSharing)
+	w.wantVIPs("192.0.2.0=guest 192.0.2.1=host")
+}
+
+// A guest that asks for the shared address by name cannot move.
+func TestLaterSharerThatCannotMoveHarmsNobody(t *testing.T) {
+	w, _ := hostAndGuest(t, "192.0.2.0/29", wantsAddress("192.0.2.0"))
+	w.create(service("third", "IPv4", shares("k"), port(82)))
+	w.wantIngress("third", "192.0.2.0")
+	w.edit("guest", local("x"))
+	w.wantCondition("guest", "True NotAsWished", "externalTrafficPolicy Local has no effect at 192.0.2.0")
+	w.quiet()
+	w.wantVIPs("192.0.2.0=host+guest+third")
+	for _, f := range w.vips()[0].Spec.Frontends {
+		if f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal {
+			t.Errorf("Service %s lets only its own nodes hold the VIP", f.Service.Name)
+		}
+	}
+}
+
+func TestWaitingServiceDoesNotGetTheAddressOfALostVIP(t *testing.T) {
+	for i, wish := range []func(*corev1.Service){
+		wantsAddress("192.0.2.0"), annotated(viprequest.AnnotationAllocated, "192.0.2.0"),
+	} {
+		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			w := newWorld(t)
+			w.pool("a", 0, "192.0.2.0")
+			w.start()
+			w.create(service("host", "IPv4"))
+			w.wantIngress("host", "192.0.2.0")
+			w.create(service("waits", "IPv4", shares("k"), wish, older))
+			w.wantCondition("waits", "False")
+			if err := w.fairlead.FairleadV1alpha1().VIPs().Delete(w.ctx, "192.0.2.0", metav1.DeleteOptions{}); err != nil {
+				t.Fatal(err)
+			}
+			w.wantVIPs("192.0.2.0=host")
+		})
+	}
+}

@@ -1,0 +1,172 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+)
+
+// Another load balancer may write the status of the same Services, for example ServiceLB, which K3s starts by
+// default. Neither program gives up, so the controller restores the status with a growing backoff. The
+// backoff is a fraction of the time that the conflict has lasted: the number of writes grows only with the
+// logarithm of the time, and after the other program stops, the status is right again soon.
+const (
+	restoreBackoffDivisor = 8
+	minRestoreBackoff     = time.Second
+	maxRestoreBackoff     = 5 * time.Minute
+	// reportedOverwrites is the number of overwrites after which the Service names the other
+	// program. A person who edits the status by hand does so once.
+	reportedOverwrites = 2
+	// statusConflictTimeout is how long a status must stay as the controller wrote it to end a conflict.
+	statusConflictTimeout = time.Minute
+)
+
+// statusConflict records that another program overwrites the status of a Service.
+type statusConflict struct {
+	began      time.Time
+	overwrites int
+	restoreAt  time.Time // when the controller writes the status back; zero after the write
+	restored   time.Time // when the controller last wrote the status back
+	report     string    // for the condition of the Service
+}
+
+// statusConflicts holds the statusConflict of each Service for all workers. Only one worker at a time uses the entry
+// of a Service.
+type statusConflicts struct {
+	mu        sync.Mutex
+	byService map[types.NamespacedName]*statusConflict
+	// serviceProxyAddresses has, by Service, the addresses with ipMode VIP that the controller published
+	// last. A Service without such an address has no entry.
+	serviceProxyAddresses sync.Map
+}
+
+// recordPublished records the status of a Service, to tell a change of the forwarding from an overwrite.
+func (s *statusConflicts) recordPublished(service types.NamespacedName, entries []corev1.LoadBalancerIngress) {
+	if text := serviceProxyAddresses(entries); text != "" {
+		s.serviceProxyAddresses.Store(service, text)
+	} else {
+		s.serviceProxyAddresses.Delete(service)
+	}
+}
+
+// changesIPMode reports whether the controller itself is about to change the ipMode of a Service.
+func (s *statusConflicts) changesIPMode(service types.NamespacedName, entries []corev1.LoadBalancerIngress) bool {
+	last, _ := s.serviceProxyAddresses.Load(service)
+	text, _ := last.(string)
+	return text != serviceProxyAddresses(entries)
+}
+
+// forService returns the conflict about the status of a Service. If there is no conflict, the result has no
+// overwrites.
+func (s *statusConflicts) forService(service types.NamespacedName) *statusConflict {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	found := s.byService[service]
+	if found == nil {
+		found = &statusConflict{}
+		s.byService[service] = found
+	}
+	return found
+}
+
+// isStatusOverwritten reports whether another program replaced the addresses that the controller had
+// written to the status of a Service.
+func isStatusOverwritten(svc *corev1.Service, entries []corev1.LoadBalancerIngress) bool {
+	return len(entries) > 0 &&
+		svc.Annotations[viprequest.AnnotationAllocated] == allocatedText(svc, entries, false) &&
+		meta.FindStatusCondition(svc.Status.Conditions, ServiceAllocated) != nil &&
+		!equality.Semantic.DeepEqual(svc.Status.LoadBalancer.Ingress, entries)
+}
+
+// backOffFromOverwrite backs off if another program has overwritten the status of a Service. The result wait is the
+// time until the controller restores the status. The result report names the other program, for the condition
+// of the Service.
+func (c *Controller) backOffFromOverwrite(
+	ctx context.Context, svc *corev1.Service, entries []corev1.LoadBalancerIngress,
+) (wait time.Duration, report string) {
+	now, key := c.config.Now(), keyOf(svc)
+	conflict := c.statusConflicts.forService(key)
+	if !isStatusOverwritten(svc, entries) || c.statusConflicts.changesIPMode(key, entries) {
+		conflict.restoreAt = time.Time{}
+		if left := conflict.restored.Add(statusConflictTimeout).Sub(now); left > 0 {
+			c.serviceQueue.AddAfter(key, left)
+			return 0, conflict.report
+		}
+		c.statusConflicts.forget(key)
+		return 0, ""
+	}
+	if conflict.overwrites == 0 {
+		conflict.began = now
+	}
+	if conflict.restoreAt.IsZero() {
+		conflict.overwrites++
+		conflict.restoreAt = now
+		if conflict.overwrites > 1 {
+			backoff := now.Sub(conflict.began) / restoreBackoffDivisor
+			conflict.restoreAt = now.Add(min(max(backoff, minRestoreBackoff), maxRestoreBackoff))
+		}
+	}
+	wait = conflict.restoreAt.Sub(now)
+	if wait > 0 {
+		return wait, conflict.report
+	}
+	if conflict.overwrites >= reportedOverwrites && conflict.report == "" {
+		conflict.report = c.describeStatusWriter(ctx, svc)
+	}
+	conflict.restoreAt, conflict.restored = time.Time{}, now
+	return 0, conflict.report
+}
+
+// describeStatusWriter names the program that wrote the addresses in the status last.
+func (c *Controller) describeStatusWriter(ctx context.Context, svc *corev1.Service) string {
+	manager := ""
+	// The cache has no managed fields.
+	live, err := c.config.Core.CoreV1().Services(svc.Namespace).Get(ctx, svc.Name,
+		metav1.GetOptions{})
+	if err != nil {
+		klog.FromContext(ctx).Error(err, "Cannot find out who overwrites the status of the Service")
+	} else {
+		manager = writerOfAddresses(live.ManagedFields)
+	}
+	return fmt.Sprintf("another load balancer (field manager %q) overwrites status.loadBalancer; "+
+		"switch it off for this Service (K3s: start the servers with --disable=servicelb), or "+
+		"create the Service again with spec.loadBalancerClass %q, which other load balancers "+
+		"leave alone", cmp.Or(manager, "unknown"), c.config.Rules.Class)
+}
+
+// writerOfAddresses returns the last field manager that wrote status.loadBalancer.ingress.
+func writerOfAddresses(fields []metav1.ManagedFieldsEntry) (manager string) {
+	var last metav1.Time
+	for _, entry := range fields {
+		if entry.FieldsV1 == nil ||
+			!strings.Contains(entry.FieldsV1.GetRawString(), `"f:ingress"`) {
+			continue
+		}
+		if manager == "" || entry.Time != nil && last.Before(entry.Time) {
+			manager = entry.Manager
+			if entry.Time != nil {
+				last = *entry.Time
+			}
+		}
+	}
+	return manager
+}
+
+// forget ends the conflict about a Service.
+func (s *statusConflicts) forget(service types.NamespacedName) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.byService, service)
+}

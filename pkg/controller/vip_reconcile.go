@@ -1,0 +1,78 @@
+package controller
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+
+	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+)
+
+// reconcileVIP reconciles the parts of a VIP object that no Service reconciles: reservations, VIPs
+// whose last requester was deleted, and the settings and the coverage of VIPs without a Service.
+func (c *Controller) reconcileVIP(ctx context.Context, name string) error {
+	addr, err := viprequest.ParseVIPName(name)
+	if err != nil {
+		return c.reconcileReservation(ctx, name)
+	}
+	r := ipam.Reservation(name)
+	if err := c.writes.checkObserved(r); err != nil {
+		return err
+	}
+	vip, exists := c.vip(name)
+	if !exists || vip.DeletionTimestamp != nil {
+		return nil
+	}
+	if len(vip.Spec.Frontends) == 0 && len(vip.Spec.Owners) == 0 && isManaged(vip) {
+		return c.endReuseDelay(ctx, r, vip)
+	}
+	if !servesServices(vip) {
+		spec := *vip.Spec.DeepCopy()
+		copyPoolSettings(&spec, c.allocator.PoolOf(addr, spec.Pool), isManaged(vip), c.nodes.knownNetworks())
+		if !equality.Semantic.DeepEqual(spec, vip.Spec) {
+			changed := vip.DeepCopy()
+			changed.Spec = spec
+			vip, err = c.updateVIP(ctx, r, changed)
+			if err != nil {
+				return err
+			}
+		}
+	}
+	if condition, outdated := c.coveredCondition(vip, addr); outdated {
+		_, err = c.writeVIPCondition(ctx, r, vip, condition)
+	}
+	return err
+}
+
+// servesServices reports whether a VIP has a Service, whose reconcile updates the VIP.
+func servesServices(vip *v1alpha1.VIP) bool {
+	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
+		return ipam.RequesterOfFrontend(f).Kind == ipam.KindService && f.Service.UID != ""
+	})
+}
+
+// coveredCondition returns the condition Covered of a VIP, and whether the controller must write the
+// condition. A VIP that never lost its pool has no such condition.
+func (c *Controller) coveredCondition(
+	vip *v1alpha1.VIP, addr netip.Addr,
+) (condition metav1.Condition, outdated bool) {
+	condition = metav1.Condition{Type: v1alpha1.VIPCovered, Status: metav1.ConditionTrue,
+		Reason: v1alpha1.VIPReasonInPool, Message: "a pool holds the address"}
+	current := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPCovered)
+	if cover := c.allocator.CoverageOf(addr, vip.Spec.Pool, nil); vip.Spec.Pool != "" &&
+		!cover.Covered {
+		condition.Status = metav1.ConditionFalse
+		condition.Reason = v1alpha1.VIPReasonNotInPool
+		condition.Message = truncateMessage(cover.Message)
+	} else if current == nil {
+		return condition, false
+	}
+	return condition, current == nil || current.Status != condition.Status ||
+		current.Message != condition.Message
+}

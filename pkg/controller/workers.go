@@ -1,0 +1,147 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/client-go/util/workqueue"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+)
+
+// itemTimeout bounds the reconcile of one object, in case requests hang. The reconcile does not
+// stop with the process's context, so that no object is left between two writes.
+const itemTimeout = 10 * time.Second
+
+// runWorkers reconciles all objects until ctx ends, and returns after all workers stopped.
+func (c *Controller) runWorkers(ctx context.Context) {
+	c.metrics.leader.Set(1)
+	defer c.metrics.leader.Set(0)
+	c.syncClusterRanges(ctx)
+	if err := c.syncNodeAddresses(ctx); err != nil {
+		klog.FromContext(ctx).Error(err, "Read addresses of nodes failed, will retry")
+	}
+	c.reloadPools(ctx) // before any allocation
+	c.enqueueAll()
+	var workers sync.WaitGroup
+	for range c.config.Workers {
+		workers.Go(func() { runWorker(ctx, c, queueServices, c.serviceQueue, c.reconcileService) })
+		workers.Go(func() { runWorker(ctx, c, queueVIPs, c.vipQueue, c.reconcileVIP) })
+	}
+	workers.Go(func() { runWorker(ctx, c, queuePools, c.poolQueue, c.reconcilePool) })
+	workers.Go(func() { runWorker(ctx, c, queueConfigMaps, c.configMapQueue, c.reconcileConfigMap) })
+	workers.Go(func() { wait.UntilWithContext(ctx, c.syncClusterRanges, clusterRangesInterval) })
+	<-ctx.Done()
+	c.shutDown()
+	workers.Wait()
+}
+
+// enqueueAll queues every Service and reservation, the oldest first. Before the first worker
+// starts, enqueueAll passes all requests for addresses to the allocator in that order.
+func (c *Controller) enqueueAll() {
+	var services []*corev1.Service
+	var requests []*ipam.Request
+	for _, object := range c.serviceIndex.List() {
+		svc, ok := object.(*corev1.Service)
+		if !ok {
+			continue
+		}
+		services = append(services, svc)
+		if !c.config.Rules.Ours(svc) {
+			continue // another load balancer reads its annotations
+		}
+		if r := c.requestOf(svc); r != nil {
+			requests = append(requests, r)
+		}
+	}
+	for _, object := range c.vipIndex.List() {
+		vip, ok := object.(*v1alpha1.VIP)
+		if !ok {
+			continue
+		}
+		c.enqueueRequestersOf(vip)
+		if _, isAddress := ipam.AddressOf(vip); !isAddress && vip.DeletionTimestamp == nil {
+			own := c.vipsOf(ipam.Reservation(vip.Name))
+			if r, err := c.reservationRequest(vip, own); err == nil && len(r.Addresses) > 0 {
+				requests = append(requests, r)
+			}
+		}
+	}
+	slices.SortFunc(requests, ipam.CompareAge)
+	for _, r := range requests {
+		c.allocator.Allocate(r)
+	}
+	slices.SortFunc(services, func(a, b *corev1.Service) int {
+		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time),
+			cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
+	})
+	for _, svc := range services {
+		c.serviceQueue.Add(keyOf(svc))
+	}
+}
+
+// runWorker reconciles the items of a queue until the queue is shut down.
+func runWorker[T comparable](ctx context.Context, c *Controller, name string,
+	queue workqueue.TypedRateLimitingInterface[T],
+	reconcile func(context.Context, T) error) {
+	duration := c.metrics.duration.WithLabelValues(name)
+	for {
+		item, shutdown := queue.Get()
+		if shutdown {
+			return
+		}
+		if ctx.Err() != nil { // the next leader queues the rest itself
+			queue.Done(item)
+			continue
+		}
+		logger := klog.LoggerWithValues(klog.FromContext(ctx), "queue", name, "item", item)
+		itemCtx, cancel := context.WithTimeout(klog.NewContext(context.WithoutCancel(ctx), logger),
+			itemTimeout)
+		start := c.config.Now()
+		err := reconcile(itemCtx, item)
+		duration.Observe(c.config.Now().Sub(start).Seconds())
+		cancel()
+		switch {
+		case err == nil:
+			queue.Forget(item)
+		case onlyConflicts(err):
+			logger.V(2).Info("Object changed during the reconcile, will retry", "reason", err)
+			queue.AddRateLimited(item)
+		default:
+			logger.Error(err, "Reconcile failed, will retry")
+			queue.AddRateLimited(item)
+		}
+		queue.Done(item)
+	}
+}
+
+// errStaleCache says that the cache is older than an answer of the API server. The reconcile is
+// retried.
+var errStaleCache = errors.New("the cache is behind the API server")
+
+// staleIfNotFound returns errStaleCache if a write failed because the object is gone.
+func staleIfNotFound(err error) error {
+	if apierrors.IsNotFound(err) {
+		return errStaleCache
+	}
+	return err
+}
+
+// onlyConflicts reports whether an error has no other cause than an old cache.
+func onlyConflicts(err error) bool {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		return !slices.ContainsFunc(joined.Unwrap(), func(e error) bool {
+			return !onlyConflicts(e)
+		})
+	}
+	return errors.Is(err, errStaleCache) || apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err)
+}
