@@ -61,11 +61,11 @@ func serve(ctx context.Context, o *options) error {
 	}
 	// Events and the leader election have clients with a separate rate limit. So a renewal of the
 	// Lease never waits for allocations, and allocations never wait for events.
-	aside, err := kube.NewClients(config)
+	separate, err := kube.NewClients(config)
 	if err != nil {
 		return err
 	}
-	recorder, err := kube.NewEventRecorder(ctx, aside.Core, component, o.hostname)
+	recorder, err := kube.NewEventRecorder(ctx, separate.Core, component, o.hostname)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func serve(ctx context.Context, o *options) error {
 	}
 	if o.leaderElect {
 		settings.Election = &controller.Election{
-			Client: aside.Core, Namespace: o.namespace, Name: component, Identity: o.identity,
+			Client: separate.Core, Namespace: o.namespace, Name: component, Identity: o.identity,
 		}
 	}
 	c, err := controller.New(settings)
@@ -93,7 +93,10 @@ func serve(ctx context.Context, o *options) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return ops.Run(ctx) })
 	group.Go(func() error { return c.Run(ctx) })
-	group.Go(func() error { kube.SweepQueries(ctx, clients); return nil })
+	group.Go(func() error {
+		kube.SweepQueries(ctx, clients)
+		return nil
+	})
 	klog.FromContext(ctx).Info("Started", "metrics", ops.Addr().String(), "class", o.rules.Class,
 		"classless", o.rules.Classless, "configMaps", o.configMaps)
 	return group.Wait()

@@ -28,17 +28,17 @@ var errVersion = errors.New("the version was asked for")
 
 // options has the values of the command line flags.
 type options struct {
-	client         kube.ClientConfig
-	rules          viprequest.Rules
-	workers        int
-	metricsAddress string
-	namespace      string
-	leaderElect    bool
-	identity       string
-	hostname       string
-	maps           []string
-	mapSelector    string
-	configMaps     []controller.ConfigMapSource
+	client            kube.ClientConfig
+	rules             viprequest.Rules
+	workers           int
+	metricsAddress    string
+	namespace         string
+	leaderElect       bool
+	identity          string
+	hostname          string
+	configMapNames    []string
+	configMapSelector string
+	configMaps        []controller.ConfigMapSource
 }
 
 // flags returns the flags that set the options.
@@ -57,12 +57,12 @@ func (o *options) flags() *pflag.FlagSet {
 	flags.BoolVar(&o.rules.ForeignSharing, "metallb-sharing-across-namespaces", false,
 		"let Services of different namespaces share an address if metallb.io/allow-shared-ip "+
 			"is equal, like MetalLB; by default, only Services of one namespace can share")
-	flags.StringSliceVar(&o.maps, "vip-configmap", nil,
+	flags.StringSliceVar(&o.configMapNames, "vip-configmap", nil,
 		"ConfigMap (namespace/name) that maps addresses to Services: each key is an address, "+
 			"each value names a Service (namespace/service); may be repeated")
-	flags.StringSliceVar(&o.maps, "services-configmap", nil,
+	flags.StringSliceVar(&o.configMapNames, "services-configmap", nil,
 		"the same as --vip-configmap, by the name of the flag in kube-keepalived-vip")
-	flags.StringVar(&o.mapSelector, "vip-configmap-selector", "",
+	flags.StringVar(&o.configMapSelector, "vip-configmap-selector", "",
 		"label selector for ConfigMaps in --namespace that map addresses like --vip-configmap")
 	flags.IntVar(&o.workers, "workers", controller.DefaultWorkers,
 		"number of Services that the controller reconciles at once")
@@ -134,7 +134,7 @@ func (o *options) validate() error {
 
 // readConfigMaps reads the flags that select ConfigMaps.
 func (o *options) readConfigMaps() error {
-	for _, text := range o.maps {
+	for _, text := range o.configMapNames {
 		namespace, name, ok := strings.Cut(text, "/")
 		if !ok || len(validation.IsDNS1123Label(namespace)) > 0 ||
 			len(validation.IsDNS1123Subdomain(name)) > 0 {
@@ -144,13 +144,13 @@ func (o *options) readConfigMaps() error {
 		o.configMaps = append(o.configMaps, controller.ConfigMapSource{Namespace: namespace,
 			Name: name})
 	}
-	if o.mapSelector == "" {
+	if o.configMapSelector == "" {
 		return nil
 	}
-	selector, err := labels.Parse(o.mapSelector)
+	selector, err := labels.Parse(o.configMapSelector)
 	if err != nil {
 		return fmt.Errorf("--vip-configmap-selector=%q: %w; write for example %s=true",
-			o.mapSelector, err, labelMaps)
+			o.configMapSelector, err, labelMaps)
 	}
 	if o.namespace == "" {
 		return errors.New("--vip-configmap-selector looks in --namespace, which is empty: name " +

@@ -16,11 +16,11 @@ import (
 // everything that at least one advertisement allows. An empty list means no restriction.
 type advertisement struct {
 	nodes       []metav1.LabelSelector
-	services    choice
+	services    selectorList
 	interfaces  []string
 	communities []v1alpha1.Community
 	aggregate   v1alpha1.Aggregate
-	// nodeField, serviceField and interfaceField are the places in the source.
+	// nodeField, serviceField and interfaceField are the fields of the source.
 	nodeField, serviceField, interfaceField *node
 	// limits are all fields that restrict the advertisement.
 	limits []*node
@@ -35,36 +35,38 @@ func (a *advertisement) includes(other *advertisement) bool {
 	if len(a.interfaces) > 0 && (len(other.interfaces) == 0 || !subset(other.interfaces, a.interfaces)) {
 		return false
 	}
-	return choiceOf(a.nodes).covers(choiceOf(other.nodes)) && a.services.covers(other.services) &&
+	return selectorListOf(a.nodes).covers(selectorListOf(other.nodes)) && a.services.covers(other.services) &&
 		len(unique(slices.Concat(a.communities, other.communities))) == len(a.communities)
 }
 
-// way is all advertisements of a pool on the LAN, or all by BGP.
-type way struct {
+// advertisementSet is all layer 2 advertisements of a pool, or all its BGP advertisements.
+type advertisementSet struct {
 	all []*advertisement
 	// services are the Services of the pool that one of the advertisements chooses.
-	services choice
+	services selectorList
 }
 
-// wayOf returns the advertisements that apply to Services of the pool, without those that others include.
-func (d *poolDraft) wayOf(advertisements []*advertisement) (w way) {
-	var chosen choice
+// advertisementSetOf returns the advertisements that apply to Services of the pool, without those that others include.
+func (d *poolDraft) advertisementSetOf(advertisements []*advertisement) (s advertisementSet) {
+	var chosen selectorList
 	for _, a := range advertisements {
-		if _, ok := d.services.and(a.services); !ok {
+		if _, ok := d.services.intersect(a.services); !ok {
 			continue
 		}
-		a.used, d.limits, chosen = true, append(d.limits, a.limits...), append(chosen, a.services.each()...)
-		if !slices.ContainsFunc(w.all, func(b *advertisement) bool { return b.includes(a) }) {
-			w.all = append(slices.DeleteFunc(w.all, a.includes), a)
+		a.used = true
+		d.limits = append(d.limits, a.limits...)
+		chosen = append(chosen, a.services.orEverything()...)
+		if !slices.ContainsFunc(s.all, func(b *advertisement) bool { return b.includes(a) }) {
+			s.all = append(slices.DeleteFunc(s.all, a.includes), a)
 		}
 	}
-	w.services, _ = d.services.and(chosen.merged())
-	return w
+	s.services, _ = d.services.intersect(chosen.merged())
+	return s
 }
 
 // nodes returns the nodes of all advertisements.
-func (w way) nodes() (nodes []metav1.LabelSelector) {
-	for _, a := range w.all {
+func (s advertisementSet) nodes() (nodes []metav1.LabelSelector) {
+	for _, a := range s.all {
 		if len(a.nodes) == 0 {
 			return nil
 		}
@@ -73,17 +75,17 @@ func (w way) nodes() (nodes []metav1.LabelSelector) {
 	return nodes
 }
 
-// announce converts the advertisements of a pool, and reports whether it has one. Fairlead announces all
-// addresses of a pool in the same ways, so the pool gives addresses only to the Services that may be
-// announced in these ways.
-func (d *poolDraft) announce(onLAN, byBGP []*advertisement) bool {
-	lan, bgp := d.wayOf(onLAN), d.wayOf(byBGP)
+// applyAdvertisements converts the advertisements of a pool, and reports whether it has one. Fairlead announces all
+// addresses of a pool alike, on the LAN, by BGP or both. So the pool gives addresses only to the Services
+// that the source allows to be announced like that.
+func (d *poolDraft) applyAdvertisements(onLAN, byBGP []*advertisement) bool {
+	lan, bgp := d.advertisementSetOf(onLAN), d.advertisementSetOf(byBGP)
 	d.routes = slices.DeleteFunc(slices.Clone(byBGP), func(a *advertisement) bool {
-		_, applies := d.services.and(a.services)
+		_, applies := d.services.intersect(a.services)
 		return !applies
 	})
 	if len(lan.all) > 0 && len(bgp.all) > 0 {
-		lan, bgp = d.reconcile(lan, bgp)
+		lan, bgp = d.alignLANAndBGP(lan, bgp)
 	}
 	for _, a := range slices.Concat(lan.all, bgp.all) {
 		if !a.services.covers(d.services) && (len(lan.all) > 0 && !lan.services.covers(d.services) ||
@@ -93,73 +95,75 @@ func (d *poolDraft) announce(onLAN, byBGP []*advertisement) bool {
 		}
 	}
 	if len(bgp.all) > 0 {
-		d.services, d.spec.Announce = bgp.services, []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
-		d.byBGP(bgp)
+		d.services = bgp.services
+		d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
+		d.applyBGP(bgp)
 	}
 	if len(lan.all) > 0 {
 		d.services = lan.services
 		if len(bgp.all) > 0 {
 			d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceLAN, v1alpha1.AnnounceBGP}
 		}
-		d.onLAN(lan)
+		d.applyLAN(lan)
 	}
 	return len(lan.all)+len(bgp.all) > 0
 }
 
-// reconcile makes both ways agree on Services and nodes, or drops one.
-func (d *poolDraft) reconcile(lan, bgp way) (way, way) {
+// alignLANAndBGP makes the layer 2 and the BGP advertisements agree on Services and nodes, or drops one of the two
+// sets.
+func (d *poolDraft) alignLANAndBGP(lan, bgp advertisementSet) (advertisementSet, advertisementSet) {
 	o := d.from.object()
-	both, possible := lan.services.and(bgp.services)
+	both, possible := lan.services.intersect(bgp.services)
 	switch {
-	case bgp.all[0].nodeField != nil && !choiceOf(lan.nodes()).merged().same(choiceOf(bgp.nodes()).merged()):
-		o.remark("has BGPAdvertisements and L2Advertisements for different nodes",
+	case bgp.all[0].nodeField != nil && !selectorListOf(lan.nodes()).merged().same(selectorListOf(bgp.nodes()).merged()):
+		o.noteObject("has BGPAdvertisements and L2Advertisements for different nodes",
 			"the pool is announced on the LAN alone; create another pool for BGP")
 	case possible && lan.services.withoutExceptions().same(bgp.services.withoutExceptions()):
-		return way{lan.all, both}, way{bgp.all, both}
+		return advertisementSet{lan.all, both}, advertisementSet{bgp.all, both}
 	case bgp.services.covers(lan.services):
-		o.remark("has only some Services on the LAN, and more by BGP",
+		o.noteObject("has only some Services on the LAN, and more by BGP",
 			"the pool is announced by BGP alone; create another pool for the LAN")
-		return way{}, bgp
+		return advertisementSet{}, bgp
 	default:
-		o.remark("has other Services by BGP than on the LAN",
+		o.noteObject("has other Services by BGP than on the LAN",
 			"the pool is announced on the LAN alone; create another pool for BGP")
 	}
-	return lan, way{}
+	return lan, advertisementSet{}
 }
 
-func (d *poolDraft) byBGP(w way) {
-	d.spec.Communities = w.communities()
-	if w.differs(func(a *advertisement) any { return a.services }) &&
-		w.differs(func(a *advertisement) any { return []any{a.nodes, a.communities} }) {
-		d.from.object().remark("has advertisements whose Services differ in nodes or communities ("+w.names()+")",
+func (d *poolDraft) applyBGP(s advertisementSet) {
+	d.spec.Communities = s.communities()
+	if s.differs(func(a *advertisement) any { return a.services }) &&
+		s.differs(func(a *advertisement) any { return []any{a.nodes, a.communities} }) {
+		d.from.object().noteObject("has advertisements whose Services differ in nodes or communities ("+s.names()+")",
 			"all Services of the pool get the nodes and communities of all; create a pool for each")
 	}
-	d.selectNodes(w.all[0].nodeField, w.nodes())
+	d.selectNodes(s.all[0].nodeField, s.nodes())
 }
 
-func (d *poolDraft) onLAN(w way) {
-	o, first := d.from.object(), w.all[0]
+func (d *poolDraft) applyLAN(s advertisementSet) {
+	o, first := d.from.object(), s.all[0]
 	differences := 0
 	for _, part := range []func(*advertisement) any{
 		func(a *advertisement) any { return a.nodes },
 		func(a *advertisement) any { return sortedSet(a.interfaces) },
 		func(a *advertisement) any { return a.services },
 	} {
-		if w.differs(part) {
+		if s.differs(part) {
 			differences++
 		}
 	}
 	if differences > 1 {
-		o.remark(fmt.Sprintf("has %ss that differ in two of nodes, interfaces and Services (%s)",
-			first.object().Kind, w.names()),
+		o.noteObject(fmt.Sprintf("has %ss that differ in two of nodes, interfaces and Services (%s)",
+			first.object().Kind, s.names()),
 			fmt.Sprintf("the pool uses the settings of %s; create a pool for each of the others",
 				first.object().Name))
-		w.all = w.all[:1]
-		if services, ok := d.services.and(first.services); ok {
+		s.all = s.all[:1]
+		if services, ok := d.services.intersect(first.services); ok {
 			d.services = services
 		}
 	}
-	for _, a := range w.all {
+	for _, a := range s.all {
 		d.spec.Interfaces = unique(append(d.spec.Interfaces, a.interfaces...))
 	}
 	if len(d.spec.Interfaces) > 1 {
@@ -167,18 +171,18 @@ func (d *poolDraft) onLAN(w way) {
 			"are several interfaces, and all of them answer",
 			"Fairlead uses the first one that exists on the node; list the best interface first")
 	}
-	d.selectNodes(first.nodeField, w.nodes())
+	d.selectNodes(first.nodeField, s.nodes())
 }
 
-func (w way) differs(part func(*advertisement) any) bool {
-	return slices.ContainsFunc(w.all, func(a *advertisement) bool {
-		return !reflect.DeepEqual(part(a), part(w.all[0]))
+func (s advertisementSet) differs(part func(*advertisement) any) bool {
+	return slices.ContainsFunc(s.all, func(a *advertisement) bool {
+		return !reflect.DeepEqual(part(a), part(s.all[0]))
 	})
 }
 
-func (w way) names() string {
+func (s advertisementSet) names() string {
 	var names []string
-	for _, a := range w.all {
+	for _, a := range s.all {
 		names = append(names, a.object().Name)
 	}
 	return strings.Join(unique(names), ", ")
@@ -200,7 +204,7 @@ func noteUnusedAdvertisements(all ...*advertisement) {
 	for _, a := range all {
 		if !a.used {
 			o := a.object()
-			o.to.add(Note{o.String(), a.serviceField.parent.path(), "", "applies to no pool of the input",
+			o.collector.add(Note{o.String(), a.serviceField.parent.path(), "", "applies to no pool of the input",
 				"convert it together with its pools"})
 		}
 	}
@@ -219,7 +223,13 @@ func communitiesOf(named map[string]string, fields ...*node) (out []v1alpha1.Com
 		}
 		value = strings.TrimPrefix(value, "large:")
 		numbers := strings.Split(value, ":")
-		bits := map[int]int{2: 16, 3: 32}[len(numbers)]
+		bits := 0
+		switch len(numbers) {
+		case 2:
+			bits = 16
+		case 3: // a large community
+			bits = 32
+		}
 		if bits == 0 || slices.ContainsFunc(numbers, func(text string) bool {
 			_, err := strconv.ParseUint(text, 10, bits)
 			return err != nil

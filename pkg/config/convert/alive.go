@@ -75,7 +75,7 @@ var instancesField = regexp.MustCompile(`(?m)^[\s{"'\x{FEFF}]*instances\b`)
 // fields, with the place and the remedy.
 func Alive(name string, data []byte) (lb []byte, notes []string, err error) {
 	if !IsAlive(data) && !instancesField.Match(data) {
-		return nil, nil, fmt.Errorf("%s: %s", name, expected(data))
+		return nil, nil, fmt.Errorf("%s: %s", name, describeNotAlive(data))
 	}
 	a := &alive{Problems: viprequest.Problems{File: name}}
 	var content struct {
@@ -86,7 +86,7 @@ func Alive(name string, data []byte) (lb []byte, notes []string, err error) {
 		a.Add("instances", "the list is empty: add a VIP")
 	}
 	for i, instance := range content.Instances {
-		a.instance(fmt.Sprintf("instances[%d]", i), instance)
+		a.convertInstance(fmt.Sprintf("instances[%d]", i), instance)
 	}
 	if err := a.Err(); err != nil {
 		return nil, nil, err
@@ -103,7 +103,7 @@ func Alive(name string, data []byte) (lb []byte, notes []string, err error) {
 	if err := encoder.Encode(a.file); err != nil {
 		return nil, nil, fmt.Errorf("%s: write lb.yaml: %w", name, err)
 	}
-	a.CheckConverted(out.Bytes(), inAlive)
+	a.CheckConverted(out.Bytes(), alivePathOf)
 	if err := a.Err(); err != nil {
 		return nil, nil, err
 	}
@@ -113,8 +113,8 @@ func Alive(name string, data []byte) (lb []byte, notes []string, err error) {
 // haproxyBind matches a port of haproxy on all addresses of the host.
 var haproxyBind = regexp.MustCompile(`(?m)^\s*bind\s+(?:\*|0\.0\.0\.0|::|\[::\])?:(\d+)`)
 
-// expected says what Alive reads, and what to do with the file of another program.
-func expected(data []byte) string {
+// describeNotAlive says what Alive reads, and what to do with the file of another program.
+func describeNotAlive(data []byte) string {
 	text := "the file is no alive.yaml, which is YAML with the field instances, a list of VIPs. For a " +
 		"file of another program, such as keepalived.conf or haproxy.cfg, write an lb.yaml yourself " +
 		"(see docs/tasks/standalone.md)"
@@ -125,8 +125,8 @@ func expected(data []byte) string {
 	return text
 }
 
-// places are the fields of alive.yaml that become fields of lb.yaml.
-var places = []struct {
+// alivePaths maps the paths of lb.yaml back to the fields of alive.yaml that they came from.
+var alivePaths = []struct {
 	lb    *regexp.Regexp
 	alive string
 }{
@@ -145,9 +145,9 @@ var places = []struct {
 	{regexp.MustCompile(`^hosts.*`), "instances"},
 }
 
-// inAlive returns the field of alive.yaml that became a field of lb.yaml.
-func inAlive(path string) string {
-	for _, p := range places {
+// alivePathOf returns the field of alive.yaml that became a field of lb.yaml.
+func alivePathOf(path string) string {
+	for _, p := range alivePaths {
 		path = p.lb.ReplaceAllString(path, p.alive)
 	}
 	return path
@@ -159,7 +159,7 @@ type alive struct {
 	file  lbFile
 	hosts [][]netip.Addr
 	notes []string
-	// backends counts the servers of all ports.
+	// backends counts the backends of all ports.
 	backends int
 	// losesConnections says that a scheduler of the file does not choose the same backend on every
 	// host.
@@ -180,19 +180,19 @@ const maxHosts = 2000
 // unusableName matches the characters that the name of a VIP in lb.yaml must not contain.
 var unusableName = regexp.MustCompile(`[\s,/]+`)
 
-func (a *alive) instance(path string, in aliveInstance) {
+func (a *alive) convertInstance(path string, in aliveInstance) {
 	a.noteUnused(in)
 	vip := lbVIP{Address: in.VIP.VIP, Name: unusableName.ReplaceAllString(in.VIP.Name, "-")}
 	if in.VIP.Interface != "" {
 		vip.Interfaces = []string{in.VIP.Interface}
 	}
-	a.address(path+".vip.vip", in.VIP.VIP)
+	a.parseAddress(path+".vip.vip", in.VIP.VIP)
 	if len(in.VIP.Peer) == 0 {
 		a.Add(path+".vip.peer", "the list is empty: write the addresses of all hosts that may hold "+
 			"the VIP")
 	}
 	for i, text := range in.VIP.Peer {
-		if addr := a.address(fmt.Sprintf("%s.vip.peer[%d]", path, i), text); addr.IsValid() {
+		if addr := a.parseAddress(fmt.Sprintf("%s.vip.peer[%d]", path, i), text); addr.IsValid() {
 			a.addHost(addr)
 		}
 		if len(a.hosts) > maxHosts {
@@ -206,9 +206,9 @@ func (a *alive) instance(path string, in aliveInstance) {
 				"the host itself use the VIP")
 		}
 		for i, text := range in.IPVS.IPs {
-			a.address(fmt.Sprintf("%s.ipvs.ips[%d]", path, i), text)
+			a.parseAddress(fmt.Sprintf("%s.ipvs.ips[%d]", path, i), text)
 		}
-		// lb.yaml repeats the servers for each port.
+		// lb.yaml repeats the backends for each port.
 		a.backends += len(in.IPVS.IPs) * len(in.IPVS.Ports)
 		if a.backends > viprequest.FileLimit.Values {
 			a.Add(path+".ipvs", "the ports of the file have more than %d servers together: remove some",
@@ -216,7 +216,7 @@ func (a *alive) instance(path string, in aliveInstance) {
 		}
 		for i, port := range in.IPVS.Ports {
 			vip.Frontends = append(vip.Frontends,
-				a.port(fmt.Sprintf("%s.ipvs.ports[%d]", path, i), in.IPVS.IPs, port))
+				a.convertPort(fmt.Sprintf("%s.ipvs.ports[%d]", path, i), in.IPVS.IPs, port))
 		}
 	}
 	a.file.VIPs = append(a.file.VIPs, vip)
@@ -236,7 +236,7 @@ func (a *alive) noteUnused(in aliveInstance) {
 	}
 }
 
-func (a *alive) address(path, text string) netip.Addr {
+func (a *alive) parseAddress(path, text string) netip.Addr {
 	addr, err := netip.ParseAddr(text)
 	if err != nil {
 		a.Add(path, "%q is not an IP address: write for example 192.0.2.10 or 2001:db8::10",

@@ -37,7 +37,7 @@ func convertCilium(all *collector, objects []*object) {
 	c := &cilium{collector: all}
 	objects = sortedByName(objects)
 	for _, o := range ofKind(objects, "CiliumL2AnnouncementPolicy") {
-		c.policy(o.get("spec"))
+		c.convertL2Policy(o.get("spec"))
 	}
 	for _, o := range ofKind(objects, "ConfigMap") {
 		routable := o.get("data.enable-no-service-endpoints-routable")
@@ -47,7 +47,7 @@ func convertCilium(all *collector, objects []*object) {
 	c.readBGP(objects)
 	first := len(c.result.Pools)
 	for _, o := range ofKind(objects, "CiliumLoadBalancerIPPool") {
-		c.pool(o)
+		c.convertPool(o)
 	}
 	noteUnusedAdvertisements(slices.Concat(c.lan, c.bgp)...)
 	c.noteNodes(c.result.Pools[first:])
@@ -65,13 +65,13 @@ func ciliumServices(field *node) *advertisement {
 				return r.Operator == metav1.LabelSelectorOpNotIn && slices.Equal(r.Values, []string{ciliumAll})
 			})
 	}
-	return &advertisement{services: choiceOf(selectors), serviceField: field, limits: []*node{field}}
+	return &advertisement{services: selectorListOf(selectors), serviceField: field, limits: []*node{field}}
 }
 
 // plainName finds names among the regular expressions for interfaces.
 var plainName = regexp.MustCompile(`^\^?([a-zA-Z0-9_-]{1,15})\$?$`)
 
-func (c *cilium) policy(spec *node) {
+func (c *cilium) convertL2Policy(spec *node) {
 	if !spec.get("loadBalancerIPs").flag() {
 		spec.note("announces no addresses of load balancers, because loadBalancerIPs is not true",
 			"the policy is left out")
@@ -80,8 +80,10 @@ func (c *cilium) policy(spec *node) {
 	spec.get("externalIPs").noEquivalent("Fairlead does not announce spec.externalIPs of Services; ask "+
 		"for these addresses with the annotation fairlead.dev/addresses", "false")
 	a := ciliumServices(spec.get("serviceSelector"))
-	a.nodeField, a.interfaceField = spec.get("nodeSelector"), spec.get("interfaces")
-	a.nodes, a.limits = validSelectors(a.nodeField), append(a.limits, a.nodeField, a.interfaceField)
+	a.nodeField = spec.get("nodeSelector")
+	a.interfaceField = spec.get("interfaces")
+	a.nodes = validSelectors(a.nodeField)
+	a.limits = append(a.limits, a.nodeField, a.interfaceField)
 	for _, pattern := range a.interfaceField.items() {
 		if name := plainName.FindStringSubmatch(pattern.text()); name != nil {
 			a.interfaces = append(a.interfaces, name[1])
@@ -94,12 +96,14 @@ func (c *cilium) policy(spec *node) {
 	c.lan = append(c.lan, a)
 }
 
-func (c *cilium) pool(o *object) {
+func (c *cilium) convertPool(o *object) {
 	spec := o.get("spec")
-	selector, disabled, ends := spec.get("serviceSelector"), spec.get("disabled"), spec.get("allowFirstLastIPs")
+	selector := spec.get("serviceSelector")
+	disabled := spec.get("disabled")
+	ends := spec.get("allowFirstLastIPs")
 	d := poolDraft{
 		from: spec, name: o.Name, addressField: spec.get("blocks"), excludeField: spec.get("blocks"),
-		limits: []*node{selector, disabled, ends}, services: choice{requirementsOf(selectorOf(selector))},
+		limits: []*node{selector, disabled, ends}, services: selectorList{requirementsOf(selectorOf(selector))},
 	}
 	withoutEnds := !ends.flag() && ends.isSet()
 	for _, block := range slices.Concat(d.addressField.items(), spec.get("cidrs").items()) {
@@ -117,15 +121,15 @@ func (c *cilium) pool(o *object) {
 		d.spec.AutoAssign = new(bool)
 		disabled.note("has no equivalent", "the pool gives addresses only to Services that ask for it")
 	}
-	if !d.announce(c.lan, c.bgp) {
-		o.remark("is not announced by any object of the input",
+	if !d.applyAdvertisements(c.lan, c.bgp) {
+		o.noteObject("is not announced by any object of the input",
 			"the pool is announced on the LAN; convert it together with CiliumBGPAdvertisements and "+
 				"CiliumL2AnnouncementPolicies")
 	}
 	for _, part := range c.byFamily(d) {
-		part.route(c.routersFor(strings.Join(part.addresses, ",")), false)
+		part.setBGPPeers(c.routersFor(strings.Join(part.addresses, ",")), false)
 		if c.withdraws {
-			part.withdraw()
+			part.setWithdrawWithoutBackends()
 		}
 		if part.splitNamespaces() {
 			c.addPool(part)
@@ -136,14 +140,15 @@ func (c *cilium) pool(o *object) {
 // splitNamespaces converts selectors that name the namespace of a Service like a label. A selector by the
 // name of a Service cannot be converted, and the pool is left out.
 func (d *poolDraft) splitNamespaces() bool {
-	var services, namespaces choice
+	var services, namespaces selectorList
 	for i, selector := range d.services {
-		services, namespaces = append(services, nil), append(namespaces, nil)
+		services = append(services, nil)
+		namespaces = append(namespaces, nil)
 		for _, r := range selector {
 			switch r.Key {
 			case ciliumServiceName:
 				field := d.limits[max(0, slices.IndexFunc(d.limits, func(limit *node) bool {
-					return strings.Contains(limit.shown(), ciliumServiceName)
+					return strings.Contains(limit.displayValue(), ciliumServiceName)
 				}))]
 				field.noteValue(strings.Join(r.Values, ","), "selects Services by name",
 					"pool "+d.name+" is left out; create a VIPPool with autoAssign: false, and set the "+
@@ -158,10 +163,11 @@ func (d *poolDraft) splitNamespaces() bool {
 		}
 	}
 	if services.varies() && namespaces.varies() {
-		d.from.object().remark("is announced for other labels in each namespace",
+		d.from.object().noteObject("is announced for other labels in each namespace",
 			"the pool uses the first selector; create a pool for each of the others")
 		services, namespaces = services[:1], namespaces[:1]
 	}
-	d.services, d.spec.NamespaceSelectors = services.merged(), namespaces.merged().selectors()
+	d.services = services.merged()
+	d.spec.NamespaceSelectors = namespaces.merged().selectors()
 	return true
 }

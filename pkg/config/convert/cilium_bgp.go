@@ -12,7 +12,7 @@ import (
 type ciliumRouter struct {
 	from  *node
 	name  string
-	nodes choice
+	nodes selectorList
 	// learns are the advertisements that Cilium sends to the router, by family. Without the objects that
 	// say so, learns is nil.
 	learns map[string][]*advertisement
@@ -22,12 +22,13 @@ type ciliumRouter struct {
 func (c *cilium) readBGP(objects []*object) {
 	for _, o := range ofKind(objects, "CiliumBGPAdvertisement") {
 		for _, entry := range o.get("spec.advertisements").items() {
-			c.advertisement(entry)
+			c.convertAdvertisement(entry)
 		}
 	}
 	configs, hasFamilies := map[string]*object{}, false
 	for _, o := range ofKind(objects, "CiliumBGPPeerConfig") {
-		configs[o.Name], hasFamilies = o, hasFamilies || o.get("spec.families").isSet()
+		configs[o.Name] = o
+		hasFamilies = hasFamilies || o.get("spec.families").isSet()
 	}
 	c.sources = ciliumSources(objects)
 	clusters := ofKind(objects, "CiliumBGPClusterConfig")
@@ -36,21 +37,21 @@ func (c *cilium) readBGP(objects []*object) {
 		for _, instance := range o.get("spec.bgpInstances").items() {
 			instance.get("name").ignore()
 			for _, peer := range instance.get("peers").items() {
-				c.peer(instance, peer, configs, complete)
+				c.convertPeer(instance, peer, configs, complete)
 			}
 		}
 	}
 	if len(clusters) > 0 {
-		c.bgp = slices.DeleteFunc(c.bgp, c.reachesNobody)
+		c.bgp = slices.DeleteFunc(c.bgp, c.reachesNoRouter)
 	}
 	for _, o := range ofKind(objects, "CiliumBGPPeeringPolicy") {
 		for i, router := range o.get("spec.virtualRouters").items() {
-			c.virtualRouter(router, fmt.Sprintf("%s-%d", o.Name, i))
+			c.convertVirtualRouter(router, fmt.Sprintf("%s-%d", o.Name, i))
 		}
 	}
 }
 
-func (c *cilium) reachesNobody(a *advertisement) bool {
+func (c *cilium) reachesNoRouter(a *advertisement) bool {
 	for _, router := range c.routers {
 		if router.learns == nil || slices.Contains(router.learns["ipv4"], a) ||
 			slices.Contains(router.learns["ipv6"], a) {
@@ -61,8 +62,9 @@ func (c *cilium) reachesNobody(a *advertisement) bool {
 	return true
 }
 
-// notePods says what becomes of the other routes that Cilium announces in the same sessions.
-func notePods(field *node) {
+// notePodRoutes adds a note about the routes to pod or node networks that Cilium announces in the same BGP
+// sessions.
+func notePodRoutes(field *node) {
 	field.note("announces networks of pods or nodes, which Fairlead does not",
 		"a router accepts one session from a node: leave this router to Cilium, with the pools, or use "+
 			"another one for Fairlead")
@@ -76,16 +78,16 @@ func announcesLoadBalancers(kinds *node) bool {
 	return slices.Contains(kinds.texts(), "LoadBalancerIP")
 }
 
-// wellKnown are the numbers of communities with names (RFC 1997, RFC 3765, RFC 7999, RFC 8326).
-var wellKnown = map[string]string{
+// wellKnownCommunities are the numbers of communities with names (RFC 1997, RFC 3765, RFC 7999, RFC 8326).
+var wellKnownCommunities = map[string]string{
 	"no-export": "65535:65281", "no-advertise": "65535:65282", "no-export-subconfed": "65535:65283",
 	"no-peer": "65535:65284", "blackhole": "65535:666", "planned-shut": "65535:0",
 }
 
-func (c *cilium) advertisement(entry *node) {
+func (c *cilium) convertAdvertisement(entry *node) {
 	if kind := entry.get("advertisementType"); kind.text() != "Service" {
 		entry.ignore()
-		notePods(kind)
+		notePodRoutes(kind)
 		return
 	}
 	if !announcesLoadBalancers(entry.get("service.addresses")) {
@@ -96,18 +98,20 @@ func (c *cilium) advertisement(entry *node) {
 		selector.note("is missing, so Cilium announces no Service", "the advertisement is left out")
 		return
 	}
-	a, named := ciliumServices(selector), entry.get("attributes.communities")
-	a.communities = communitiesOf(wellKnown, slices.Concat(
+	a := ciliumServices(selector)
+	named := entry.get("attributes.communities")
+	a.communities = communitiesOf(wellKnownCommunities, slices.Concat(
 		named.get("standard").items(), named.get("large").items(), named.get("wellKnown").items())...)
 	entry.get("attributes.localPreference").noEquivalent(remedyPreference)
 	a.aggregate = aggregateOf(entry.get("service.aggregationLengthIPv4"), entry.get("service.aggregationLengthIPv6"))
 	c.bgp = append(c.bgp, a)
 }
 
-// peer converts a router of a CiliumBGPClusterConfig. complete says that the input has advertisements,
+// convertPeer converts a router of a CiliumBGPClusterConfig. complete says that the input has advertisements,
 // and families that select them.
-func (c *cilium) peer(instance, peer *node, configs map[string]*object, complete bool) {
-	name, reference := peer.get("name").text(), peer.get("peerConfigRef")
+func (c *cilium) convertPeer(instance, peer *node, configs map[string]*object, complete bool) {
+	name := peer.get("name").text()
+	reference := peer.get("peerConfigRef")
 	reference.get("group").ignore(groupCilium)
 	reference.get("kind").ignore("CiliumBGPPeerConfig")
 	config := &node{parent: reference}
@@ -124,7 +128,7 @@ func (c *cilium) peer(instance, peer *node, configs map[string]*object, complete
 			Problem: "the input does not say which advertisements the routers get, so they get all pools",
 			Remedy:  "convert it together with CiliumBGPAdvertisements, and the families that select them"})
 	default:
-		router.learns = c.learns(config.get("families"))
+		router.learns = c.advertisementsByFamily(config.get("families"))
 		if len(router.learns) == 0 {
 			peer.ignore()
 			peer.noteValue(name, "gets no advertisement of Services (families of its CiliumBGPPeerConfig)",
@@ -134,18 +138,21 @@ func (c *cilium) peer(instance, peer *node, configs map[string]*object, complete
 	}
 	d := ciliumSession(config, config.get("timers"), config.get("transport"))
 	d.name, d.localASN = name, instance.get("localASN")
-	d.asn, d.router = peer.get("peerASN"), peer.get("peerAddress")
+	d.asn = peer.get("peerASN")
+	d.router = peer.get("peerAddress")
 	if discovery := peer.get("autoDiscovery"); !d.router.isSet() && discovery.exists() {
 		d.gateways = true
 		discovery.get("mode").ignore("DefaultGateway")
 		discovery.get("defaultGateway.addressFamily").noEquivalent(
 			"a node takes its gateways for IPv6 only if it has none for IPv4; set spec.addresses", "ipv4")
 	}
-	config.get("ebgpMultihop").ignore() // sessions of Fairlead always cross routers
-	d.source, d.sourceInterface = peer.get("localAddress"), config.get("transport.sourceInterface")
+	config.get("ebgpMultihop").ignore() // sessions of Fairlead are always multihop
+	d.source = peer.get("localAddress")
+	d.sourceInterface = config.get("transport.sourceInterface")
 	if enabled := config.get("bfd.enabled"); !enabled.flag() && enabled.isSet() {
 		config.get("bfd").ignore()
-	} else if d.bfd = enabled.flag(); d.bfd {
+	} else if enabled.flag() {
+		d.bfd = true
 		config.get("bfd.transmitIntervalMilliseconds").noEquivalent(remedyBFD, "300")
 		config.get("bfd.receiveIntervalMilliseconds").noEquivalent(remedyBFD, "300")
 		config.get("bfd.detectionMultiplier").noEquivalent(remedyBFD, "3")
@@ -153,11 +160,12 @@ func (c *cilium) peer(instance, peer *node, configs map[string]*object, complete
 	c.addRouter(d, router, c.sources[ciliumPeer{instance.get("name").value, name}]...)
 }
 
-// learns returns the advertisements that the families of a CiliumBGPPeerConfig select.
-func (c *cilium) learns(families *node) map[string][]*advertisement {
+// advertisementsByFamily returns the advertisements that the families of a CiliumBGPPeerConfig select.
+func (c *cilium) advertisementsByFamily(families *node) map[string][]*advertisement {
 	out := map[string][]*advertisement{}
 	for _, family := range families.items() {
-		afi, field := family.get("afi"), family.get("advertisements")
+		afi := family.get("afi")
+		field := family.get("advertisements")
 		if afi.value != "ipv4" && afi.value != "ipv6" || family.get("safi").value != "unicast" {
 			continue
 		}
@@ -165,7 +173,7 @@ func (c *cilium) learns(families *node) map[string][]*advertisement {
 		family.get("safi").ignore()
 		for _, selector := range validSelectors(field) {
 			for _, a := range c.bgp {
-				if field.exists() && field.unclear() == nil && matches(selector, a.object().labels()) {
+				if field.exists() && field.unconvertedPart() == nil && matches(selector, a.object().labels()) {
 					out[afi.value] = append(out[afi.value], a)
 				}
 			}
@@ -174,7 +182,7 @@ func (c *cilium) learns(families *node) map[string][]*advertisement {
 	return out
 }
 
-// ciliumSession reads the settings of a session. Before v1.16 the three nodes are one.
+// ciliumSession reads the settings of a session. Before v1.16 the three arguments are the same object.
 func ciliumSession(session, timers, transport *node) peerDraft {
 	timers.get("connectRetryTimeSeconds").noEquivalent(remedyTime, "120")
 	timers.get("keepAliveTimeSeconds").ignore("30")
@@ -188,21 +196,23 @@ func ciliumSession(session, timers, transport *node) peerDraft {
 
 func (c *cilium) addRouter(d peerDraft, router ciliumRouter, sources ...*node) {
 	nodes := router.from.object().get("spec.nodeSelector")
-	d.nodes, d.limits = validSelectors(nodes), []*node{nodes}
+	d.nodes = validSelectors(nodes)
+	d.limits = []*node{nodes}
 	for _, part := range d.bySource(sources) {
 		if name, ok := c.addPeer(part); ok {
-			router.name, router.nodes = name, choiceOf(part.nodes)
+			router.name, router.nodes = name, selectorListOf(part.nodes)
 			c.routers = append(c.routers, router)
 		}
 	}
 }
 
-// virtualRouter converts a part of a CiliumBGPPeeringPolicy, the resource before v1.16.
-func (c *cilium) virtualRouter(from *node, name string) {
+// convertVirtualRouter converts a part of a CiliumBGPPeeringPolicy, the resource before v1.16.
+func (c *cilium) convertVirtualRouter(from *node, name string) {
 	if pods := from.get("exportPodCIDR"); pods.flag() {
-		notePods(pods)
+		notePodRoutes(pods)
 	}
-	selector, kinds := from.get("serviceSelector"), from.get("serviceAdvertisements")
+	selector := from.get("serviceSelector")
+	kinds := from.get("serviceAdvertisements")
 	if !selector.exists() || kinds.isSet() && !announcesLoadBalancers(kinds) {
 		from.get("localASN").ignore()
 		from.get("neighbors").note("get no address of a load balancer (serviceSelector)",
@@ -214,8 +224,10 @@ func (c *cilium) virtualRouter(from *node, name string) {
 	learns := map[string][]*advertisement{"ipv4": {a}, "ipv6": {a}}
 	for i, neighbor := range from.get("neighbors").items() {
 		d := ciliumSession(neighbor, neighbor, neighbor)
-		d.name, d.localASN = fmt.Sprintf("%s-%d", name, i), from.get("localASN")
-		d.asn, d.router = neighbor.get("peerASN"), neighbor.get("peerAddress")
+		d.name = fmt.Sprintf("%s-%d", name, i)
+		d.localASN = from.get("localASN")
+		d.asn = neighbor.get("peerASN")
+		d.router = neighbor.get("peerAddress")
 		d.router.value, _, _ = strings.Cut(d.router.value, "/")
 		neighbor.get("eBGPMultihopTTL").ignore()
 		c.addRouter(d, ciliumRouter{from: neighbor, learns: learns})
@@ -227,7 +239,7 @@ func (c *cilium) noteNodes(pools []v1alpha1.VIPPool) {
 	for _, p := range pools {
 		if nodes := p.Spec.NodeSelector; nodes != nil && slices.Contains(p.Spec.Announce, v1alpha1.AnnounceBGP) &&
 			slices.ContainsFunc(c.routers, func(router ciliumRouter) bool {
-				return !(choice{requirementsOf(*nodes)}).covers(router.nodes)
+				return !(selectorList{requirementsOf(*nodes)}).covers(router.nodes)
 			}) {
 			c.add(Note{Object: "VIPPool/" + p.Name, Field: "spec.nodeSelector",
 				Problem: "comes from a CiliumL2AnnouncementPolicy, and in Fairlead it limits BGP, too",
@@ -261,9 +273,11 @@ func (c *cilium) byFamily(d poolDraft) []poolDraft {
 	}) {
 		return []poolDraft{d}
 	}
-	six := d
-	six.name, six.addresses, six.exclude = d.name+"-ipv6", slices.DeleteFunc(slices.Clone(d.addresses), isIPv4), nil
+	ipv6 := d
+	ipv6.name = d.name + "-ipv6"
+	ipv6.addresses = slices.DeleteFunc(slices.Clone(d.addresses), isIPv4)
+	ipv6.exclude = nil
 	d.addresses = slices.DeleteFunc(d.addresses, isIPv6)
-	d.from.object().remark("has other routers for IPv6 than for IPv4", "its IPv6 addresses are in pool "+six.name)
-	return []poolDraft{d, six}
+	d.from.object().noteObject("has other routers for IPv6 than for IPv4", "its IPv6 addresses are in pool "+ipv6.name)
+	return []poolDraft{d, ipv6}
 }

@@ -34,7 +34,7 @@ func (d peerDraft) bySource(sources []*node) []peerDraft {
 	if len(sources) == 0 {
 		return []peerDraft{d}
 	}
-	only := func(operator metav1.LabelSelectorOperator, names ...string) peerDraft {
+	forHostnames := func(operator metav1.LabelSelectorOperator, names ...string) peerDraft {
 		var selector metav1.LabelSelector
 		if len(d.nodes) > 0 { // Cilium has one selector
 			selector = *d.nodes[0].DeepCopy()
@@ -49,9 +49,12 @@ func (d peerDraft) bySource(sources []*node) []peerDraft {
 	var drafts []peerDraft
 	for _, source := range sources {
 		name := source.object().Name
-		own := only(metav1.LabelSelectorOpIn, name)
-		own.name, own.source, own.sourceInterface = d.name+"-"+name, source, nil
-		names, drafts = append(names, name), append(drafts, own)
+		own := forHostnames(metav1.LabelSelectorOpIn, name)
+		own.name = d.name + "-" + name
+		own.source = source
+		own.sourceInterface = nil
+		names = append(names, name)
+		drafts = append(drafts, own)
 	}
-	return slices.Insert(drafts, 0, only(metav1.LabelSelectorOpNotIn, names...))
+	return slices.Insert(drafts, 0, forHostnames(metav1.LabelSelectorOpNotIn, names...))
 }

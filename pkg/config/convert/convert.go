@@ -42,7 +42,7 @@ type balancer struct {
 	// convert receives all objects of the load balancer at once, because some objects refer to
 	// others.
 	convert func(*collector, []*object)
-	// internalTraffic is the way that the cluster's own pods took to the load balancer's addresses.
+	// internalTraffic says how the cluster's own pods reached the load balancer's addresses.
 	internalTraffic v1alpha1.InternalTraffic
 }
 
@@ -71,7 +71,7 @@ func Convert(inputs ...Input) (Result, error) {
 		objects = append(objects, found...)
 	}
 	objects = removeDuplicates(objects)
-	var shares []share
+	var spans []resultSpan
 	for _, b := range balancers {
 		var own []*object
 		objects = slices.DeleteFunc(objects, func(o *object) bool {
@@ -87,15 +87,18 @@ func Convert(inputs ...Input) (Result, error) {
 		for i := pools; i < len(c.result.Pools); i++ {
 			c.result.Pools[i].Spec.InternalTraffic = b.internalTraffic
 		}
-		shares = append(shares, share{[2]int{pools, len(c.result.Pools)}, [2]int{peers, len(c.result.Peers)}})
+		spans = append(spans, resultSpan{
+			pools: [2]int{pools, len(c.result.Pools)},
+			peers: [2]int{peers, len(c.result.Peers)},
+		})
 		for _, o := range own {
-			o.noteRest()
+			o.noteUnusedFields()
 		}
 	}
 	if len(c.invalid) > 0 {
 		return Result{}, errors.Join(c.invalid...)
 	}
-	c.keepRoutersApart(shares)
+	c.restrictPoolsToOwnRouters(spans)
 	c.noteUnknown(objects)
 	c.noteOverlaps()
 	return c.result, nil
@@ -117,12 +120,13 @@ type collector struct {
 // add adds a note once.
 func (c *collector) add(note Note) {
 	if !c.notes[note] {
-		c.notes[note], c.result.Notes = true, append(c.result.Notes, note)
+		c.notes[note] = true
+		c.result.Notes = append(c.result.Notes, note)
 	}
 }
 
-// noteRest reports the unused fields of an object, without those that are no settings.
-func (o *object) noteRest() {
+// noteUnusedFields reports the unused fields of an object, without those that are no settings.
+func (o *object) noteUnusedFields() {
 	ignoreFieldsOf[metav1.TypeMeta](o.node)
 	ignoreFieldsOf[metav1.ObjectMeta](o.peek("metadata"))
 	o.peek("status").ignore()
@@ -141,7 +145,7 @@ func removeDuplicates(objects []*object) []*object {
 			return false
 		}
 		if !first.peek("spec").equal(o.peek("spec")) || !first.peek("data").equal(o.peek("data")) {
-			o.remark("appears twice in the input", "the first one is converted; remove the other")
+			o.noteObject("appears twice in the input", "the first one is converted; remove the other")
 		}
 		return true
 	})
@@ -152,19 +156,19 @@ func removeDuplicates(objects []*object) []*object {
 func (c *collector) noteUnknown(objects []*object) {
 	byKind := map[string][]string{}
 	for _, o := range objects {
-		balances := slices.Contains([]string{groupMetalLB, groupPureLB, groupInwinSTACK}, o.group()) ||
+		ofBalancer := slices.Contains([]string{groupMetalLB, groupPureLB, groupInwinSTACK}, o.group()) ||
 			o.group() == groupCilium && strings.Contains(o.Kind, "BGP")
-		if balances && o.peek("spec").isSet() {
-			o.noteRest()
+		if ofBalancer && o.peek("spec").isSet() {
+			o.noteUnusedFields()
 			continue
 		}
 		byKind[o.Kind] = append(byKind[o.Kind], strings.TrimPrefix(o.String(), o.Kind+"/"))
 	}
 	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
-		const most = 5
+		const maxNames = 5
 		names := byKind[kind]
-		if len(names) > most {
-			names = append(names[:most], fmt.Sprintf("and %d more", len(names)-most))
+		if len(names) > maxNames {
+			names = append(names[:maxNames], fmt.Sprintf("and %d more", len(names)-maxNames))
 		}
 		c.add(Note{Problem: fmt.Sprintf("not converted: kind %s (%s)", kind, strings.Join(names, ", "))})
 	}

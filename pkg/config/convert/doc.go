@@ -1,13 +1,14 @@
-// Package convert converts resources of other load balancers to Fairlead. Address pools become
-// VIPPools, reserved addresses become VIPs, and the address map of kube-keepalived-vip becomes the
-// ConfigMap that Fairlead reads. Alive converts a configuration file of a load balancer outside a
-// cluster.
+// Package convert migrates the configuration of other load balancers to Fairlead: MetalLB, kube-vip, Cilium,
+// PureLB, inwinSTACK and kube-keepalived-vip. Address pools become VIPPools, BGP neighbors become BGPPeers,
+// reserved addresses become VIPs, and the address map of kube-keepalived-vip becomes the ConfigMap that
+// Fairlead reads. Alive converts alive.yaml, the keepalived configuration of a load balancer outside a
+// cluster, to lb.yaml.
 //
-// The package is pure: text in, objects and notes out. It has one file for each load balancer with
-// the meaning of its fields. These files read the input through nodes, which record their use, and
-// every field that nobody used gets a note. So a field that a load balancer adds later gets one, too.
+// The package is pure: text in, objects and notes out. It has files for each load balancer with the meaning
+// of its fields. These files read the input through a tree of YAML nodes (type node), which record their use,
+// and every field that nobody used gets a note. So a field that a load balancer adds later gets one, too.
 //
 // No restriction is dropped in silence. If a restriction has no exact equivalent, the result is more
-// restrictive or leaves the object out. Where Fairlead cannot be that narrow, a note says what becomes
-// wider. Converted pools may share addresses; a note reports the overlap.
+// restrictive or leaves the object out. Where Fairlead cannot be that narrow, a note says what becomes wider.
+// Converted pools may share addresses; a note reports the overlap.
 package convert

@@ -33,7 +33,9 @@ func convertInwinSTACK(c *collector, objects []*object) {
 // inwinPool reads a Pool of any version. v1alpha1 has only ipRange. The first v1 used address and
 // autoAssignToNamespace instead of addresses and assignToNamespace.
 func inwinPool(spec *node, name string) poolDraft {
-	addresses, filter, ignored := spec.get("addresses"), spec.get("filterIPs"), spec.get("ignoreNamespaces")
+	addresses := spec.get("addresses")
+	filter := spec.get("filterIPs")
+	ignored := spec.get("ignoreNamespaces")
 	d := poolDraft{
 		from: spec, name: name, addresses: addresses.texts(), addressField: addresses,
 		exclude: filter.texts(), excludeField: filter, limits: []*node{ignored, filter},
@@ -43,11 +45,13 @@ func inwinPool(spec *node, name string) poolDraft {
 	}
 	for _, older := range []*node{spec.get("address"), spec.get("ipRange")} {
 		if older.isSet() && len(d.addresses) == 0 {
-			d.addresses, d.addressField = strings.Split(older.text(), ","), older
+			d.addresses = strings.Split(older.text(), ",")
+			d.addressField = older
 		}
 	}
 	// v1alpha1 assigns addresses to every namespace, later versions only on request.
-	assigns, assigned := spec.get("assignToNamespace").flag(), spec.get("autoAssignToNamespace").flag()
+	assigns := spec.get("assignToNamespace").flag()
+	assigned := spec.get("autoAssignToNamespace").flag()
 	if !assigns && !assigned && !spec.get("ipRange").isSet() {
 		d.spec.AutoAssign = new(bool)
 	}
@@ -102,12 +106,12 @@ func (c *collector) reservationName(o *object) string {
 	want, namespace := o.Name, o.Namespace
 	problem := ""
 	if _, err := viprequest.ParseVIPName(objectName(want)); err == nil {
-		want, problem = "claim-"+want,
-			"is an address, but such names belong to the VIPs of the controller"
+		want = "claim-" + want
+		problem = "is an address, but such names belong to the VIPs of the controller"
 	}
 	if namespace != "" && c.reservationNames[want] > 0 {
-		want, problem = want+"-"+namespace,
-			"is used in several namespaces, but VIPs have no namespace"
+		want = want + "-" + namespace
+		problem = "is used in several namespaces, but VIPs have no namespace"
 	}
 	name, changed := c.uniqueName(c.reservationNames, want)
 	problem = cmp.Or(problem, changed)

@@ -49,12 +49,14 @@ func convertKubeVIP(c *collector, objects []*object) {
 		if o.isConfigMap() {
 			continue
 		}
-		switch pods := readKubeVIPPods(o); {
-		case !pods.convert():
+		pods := readKubeVIPPods(o)
+		announcesServices := pods.convert()
+		switch {
+		case !announcesServices:
 		case first == nil:
 			first = pods
 		default:
-			o.remark("announces Services, too", "the pools get the settings of "+first.from.String())
+			o.noteObject("announces Services, too", "the pools get the settings of "+first.from.String())
 		}
 	}
 	for _, o := range ofKind(objects, "ConfigMap") {
@@ -84,11 +86,11 @@ func (k *kubeVIP) convert() {
 	converted := map[string]bool{}
 	// The global pool comes last, because kube-vip uses it last.
 	for _, namespace := range slices.Sorted(maps.Keys(namespaces)) {
-		if namespace != kubeVIPGlobal && k.pool(namespace) {
+		if namespace != kubeVIPGlobal && k.convertPool(namespace) {
 			converted[namespace] = true
 		}
 	}
-	if namespaces[kubeVIPGlobal] && k.pool(kubeVIPGlobal) && len(converted) > 0 {
+	if namespaces[kubeVIPGlobal] && k.convertPool(kubeVIPGlobal) && len(converted) > 0 {
 		k.data[k.addressKey(kubeVIPGlobal)].noteValue("",
 			fmt.Sprintf("is not used by kube-vip for namespaces with their own addresses (%s), but Fairlead "+
 				"uses it when these addresses run out", strings.Join(slices.Sorted(maps.Keys(converted)), ", ")),
@@ -113,8 +115,8 @@ func (k *kubeVIP) addressKey(namespace string) string {
 	return ""
 }
 
-// pool converts the addresses of a namespace, or the global addresses.
-func (k *kubeVIP) pool(namespace string) bool {
+// convertPool converts the addresses of a namespace, or the global addresses.
+func (k *kubeVIP) convertPool(namespace string) bool {
 	key := k.addressKey(namespace)
 	if unread := k.data[kubeVIPRange+namespace]; unread != nil && unread.name != key && unread.isSet() {
 		unread.note("is ignored by kube-vip, because a CIDR takes precedence",
@@ -144,7 +146,7 @@ func (k *kubeVIP) pool(namespace string) bool {
 		}
 	}
 	if k.pods != nil {
-		k.pods.announce(&d)
+		k.pods.applyToPool(&d)
 	}
 	_, ok := k.addPool(d)
 	return ok

@@ -7,17 +7,18 @@ import (
 	"strings"
 )
 
-// routers converts the routers of kube-vip.
-func (k *kubeVIPPods) routers() {
-	c := k.from.to
+// convertRouters converts the routers of kube-vip.
+func (k *kubeVIPPods) convertRouters() {
+	c := k.from.collector
 	d := peerDraft{
 		localASN: k.setting("bgp_as", "localAS"), hold: k.setting("bgp_hold_time", "bgpHoldTimer"),
 		keepalive: k.setting("bgp_keepalive_interval", "bgpKeepAliveInterval"),
 	}
 	d.keepalive.ignore("10")
 	d.nodes, d.limits = k.nodes()
-	k.setting("bgp_multihop", "multihop").ignore() // sessions of Fairlead always cross routers
-	d.source, d.sourceInterface = k.setting("bgp_sourceip", "sourceIP"), k.setting("bgp_sourceif", "sourceIF")
+	k.setting("bgp_multihop", "multihop").ignore() // sessions of Fairlead are always multihop
+	d.source = k.setting("bgp_sourceip", "sourceIP")
+	d.sourceInterface = k.setting("bgp_sourceif", "sourceIF")
 	k.setting("bgp_routerid", "bgpRouterID").noEquivalent(remedyID)
 	k.env.get("bgp_routerinterface").noEquivalent(remedyID)
 	add := func() {
@@ -26,7 +27,8 @@ func (k *kubeVIPPods) routers() {
 	}
 	d.router = k.setting("bgp_peeraddress", "peerAddress")
 	if d.router.isSet() {
-		d.asn, d.password = k.setting("bgp_peeras", "peerAS"), k.setting("bgp_peerpass", "peerPass")
+		d.asn = k.setting("bgp_peeras", "peerAS")
+		d.password = k.setting("bgp_peerpass", "peerPass")
 		add()
 	}
 	list := k.setting("bgp_peers", "bgppeers")
@@ -44,7 +46,8 @@ func (k *kubeVIPPods) routers() {
 func readKubeVIPPeer(entry *node, text string, d *peerDraft) bool {
 	address, rest, _ := strings.Cut(text, ":")
 	if end := strings.Index(text, "]:"); end > 0 {
-		address, rest = strings.Trim(text[:end], "["), text[end+2:]
+		address = strings.Trim(text[:end], "[")
+		rest = text[end+2:]
 	}
 	fields := make([]string, 7)
 	copy(fields, strings.SplitN(rest, ":", len(fields)))
@@ -53,7 +56,8 @@ func readKubeVIPPeer(entry *node, text string, d *peerDraft) bool {
 			"the router is left out; write 192.0.2.1:AS or [2001:db8::1]:AS")
 		return false
 	}
-	d.router, d.asn = entry.add("address", address), entry.add("AS", fields[0])
+	d.router = entry.add("address", address)
+	d.asn = entry.add("AS", fields[0])
 	d.password = entry.add("password", fields[1])
 	if port, err := strconv.ParseUint(fields[3], 10, 16); err == nil && port != 179 {
 		entry.add("port", fields[3]).noteValue(fields[3], "has no equivalent", remedyPort)

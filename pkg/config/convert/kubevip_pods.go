@@ -33,10 +33,10 @@ func kubeVIPContainer(o *object) *node {
 		return nil
 	}
 	switches := []string{"vip_arp", "bgp_enable", "cp_enable", "svc_enable"}
-	for _, container := range pod.peek("containers").parts {
+	for _, container := range pod.peek("containers").children {
 		image := container.peek("image").value
 		image, _, _ = strings.Cut(image[strings.LastIndex(image, "/")+1:], ":")
-		if image == "kube-vip" || slices.ContainsFunc(container.peek("env").parts, func(variable *node) bool {
+		if image == "kube-vip" || slices.ContainsFunc(container.peek("env").children, func(variable *node) bool {
 			return slices.Contains(switches, variable.peek("name").value)
 		}) {
 			return container
@@ -55,14 +55,15 @@ func readKubeVIPPods(o *object) *kubeVIPPods {
 	}
 	ignoreFieldsOf[corev1.PodSpec](k.pod, "containers", "nodeSelector", "affinity")
 	ignoreFieldsOf[corev1.Container](container, "command", "args", "env", "envFrom")
-	for _, other := range container.parent.parts {
+	for _, other := range container.parent.children {
 		if other != container {
 			other.noteValue(other.peek("name").value, "is another container", "it is not converted")
 		}
 	}
 	// Notes name a variable as env.NAME, and a flag as args.--NAME.
 	k.env, k.args = o.add("env", ""), o.add("args", "")
-	k.env.kind, k.args.kind = goyaml.MappingNode, goyaml.MappingNode
+	k.env.kind = goyaml.MappingNode
+	k.args.kind = goyaml.MappingNode
 	k.readVariables(container.get("env").items())
 	k.readFlags(slices.Concat(container.get("command").items(), container.get("args").items()))
 	return k
@@ -126,9 +127,9 @@ func isOn(n *node) bool {
 	return on
 }
 
-// kubeVIPUsual are the settings that concern only kube-vip's own election, logs and metrics, and the
+// kubeVIPIgnored are the settings that concern only kube-vip's own election, logs and metrics, and the
 // defaults of its generated manifests. See node.ignore for the values.
-var kubeVIPUsual = map[string][]string{
+var kubeVIPIgnored = map[string][]string{
 	"vip_leaderelection": nil, "svc_election": nil, "vip_leasename": nil, "svc_leasename": nil,
 	"cp_namespace": nil, "vip_nodename": nil, "vip_loglevel": nil, "prometheus_server": nil,
 	"--leaderElection": nil, "--servicesElection": nil, "--inCluster": nil,
@@ -142,15 +143,16 @@ var kubeVIPUsual = map[string][]string{
 
 // convert converts the routers, and reports whether the pods announce Services.
 func (k *kubeVIPPods) convert() bool {
-	for _, setting := range slices.Concat(k.env.parts, k.args.parts) {
-		if values, usual := kubeVIPUsual[setting.name]; usual {
+	for _, setting := range slices.Concat(k.env.children, k.args.children) {
+		if values, usual := kubeVIPIgnored[setting.name]; usual {
 			setting.ignore(values...)
 		}
 		if !setting.isSecret() {
 			setting.ignore("false") // the default of every switch
 		}
 	}
-	services, controlPlane := k.setting("svc_enable", "services"), k.setting("cp_enable", "controlplane")
+	services := k.setting("svc_enable", "services")
+	controlPlane := k.setting("cp_enable", "controlplane")
 	if isOn(controlPlane) {
 		k.noteControlPlane(controlPlane)
 	}
@@ -159,11 +161,11 @@ func (k *kubeVIPPods) convert() bool {
 		k.setting("vip_interface", "interface").ignore()
 		k.pod.get("nodeSelector").ignore()
 		k.pod.get("affinity").ignore()
-		k.from.remark("announces no Services, because svc_enable is not true", "its settings are left out")
+		k.from.noteObject("announces no Services, because svc_enable is not true", "its settings are left out")
 		return false
 	}
 	if k.byBGP() {
-		k.routers()
+		k.convertRouters()
 	}
 	return true
 }
@@ -192,14 +194,14 @@ const (
 	labelMaster       = "node-role.kubernetes.io/master"
 )
 
-// nodes returns the selectors of the nodes on which kube-vip runs, and their places.
+// nodes returns the selectors of the nodes on which kube-vip runs, and their fields in the source.
 func (k *kubeVIPPods) nodes() (selectors []metav1.LabelSelector, limits []*node) {
 	labels := k.pod.get("nodeSelector")
 	required := k.pod.get("affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution")
 	// Label selectors cannot compare numbers. Such terms stay unused, as matchFields does.
 	selectors = validSelectors(slices.DeleteFunc(slices.Clone(required.get("nodeSelectorTerms").items()),
 		func(term *node) bool {
-			return slices.ContainsFunc(term.peek("matchExpressions").parts, func(r *node) bool {
+			return slices.ContainsFunc(term.peek("matchExpressions").children, func(r *node) bool {
 				return slices.Contains([]string{"Gt", "Lt"}, r.peek("operator").value)
 			})
 		})...)
@@ -221,19 +223,19 @@ func (k *kubeVIPPods) nodes() (selectors []metav1.LabelSelector, limits []*node)
 	}
 	for _, label := range []string{labelControlPlane, labelMaster} {
 		if slices.ContainsFunc(selectors, hasLabel(label)) {
-			k.from.remark("runs on control planes, so the result selects nodes by the label "+label,
+			k.from.noteObject("runs on control planes, so the result selects nodes by the label "+label,
 				"with kubeadm these nodes announce nothing; remove their label "+
 					"node.kubernetes.io/exclude-from-external-load-balancers, or the selectors")
 		}
 	}
 	if k.from.Kind == "Pod" {
-		k.from.remark("does not say on which other nodes kube-vip runs", "set spec.nodeSelector of the result")
+		k.from.noteObject("does not say on which other nodes kube-vip runs", "set spec.nodeSelector of the result")
 	}
 	return selectors, []*node{required, labels}
 }
 
-// announce gives a pool the ways, the nodes and the interface of the pods.
-func (k *kubeVIPPods) announce(d *poolDraft) {
+// applyToPool gives a pool the announcements (LAN, BGP), the nodes and the interface of the pods.
+func (k *kubeVIPPods) applyToPool(d *poolDraft) {
 	k.hasPool = true
 	selectors, limits := k.nodes()
 	d.selectNodes(limits[0], selectors)
@@ -245,7 +247,8 @@ func (k *kubeVIPPods) announce(d *poolDraft) {
 			d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceLAN, v1alpha1.AnnounceBGP}
 		}
 	}
-	own, common := k.setting("vip_servicesinterface", "serviceInterface"), k.setting("vip_interface", "interface")
+	own := k.setting("vip_servicesinterface", "serviceInterface")
+	common := k.setting("vip_interface", "interface")
 	// Without ARP the interface only carries the addresses, and Fairlead has a device for that.
 	if name := cmp.Or(own.text(), common.text()); name != "" && onLAN && d.spec.Interfaces == nil {
 		if !own.isSet() {
@@ -261,7 +264,7 @@ func (k *kubeVIPPods) noteNoPool() {
 	if k.byBGP() {
 		remedy += " with announce: [BGP]"
 	}
-	k.from.remark("announces Services, but the input has no addresses for them", remedy)
+	k.from.noteObject("announces Services, but the input has no addresses for them", remedy)
 	for _, field := range []*node{k.pod.get("nodeSelector"), k.pod.get("affinity.nodeAffinity")} {
 		if field.isSet() && !k.byBGP() { // BGPPeers have the nodes
 			field.note("limits the nodes, and there is no pool to limit", "set spec.nodeSelector of your VIPPool")

@@ -51,7 +51,8 @@ func convertMetalLB(c *collector, objects []*object) {
 	for _, o := range ofKind(sorted, "L2Advertisement") {
 		a := readAdvertisement(o.get("spec"))
 		a.interfaceField = o.get("spec.interfaces")
-		a.interfaces, a.limits = interfaceNames(a.interfaceField.items()...), append(a.limits, a.interfaceField)
+		a.interfaces = interfaceNames(a.interfaceField.items()...)
+		a.limits = append(a.limits, a.interfaceField)
 		m.l2 = append(m.l2, a)
 	}
 	for _, o := range ofKind(sorted, "BGPAdvertisement") {
@@ -60,17 +61,19 @@ func convertMetalLB(c *collector, objects []*object) {
 	for _, o := range ofKind(sorted, "BFDProfile") {
 		o.get("spec").note("is not converted", remedyBFD)
 	}
-	peers, pools := ofKind(sorted, "BGPPeer"), ofKind(objects, "IPAddressPool")
-	m.peers(peers)
-	m.complete, m.priority = len(m.l2)+len(m.bgp)+len(peers) > 0, convertPriorities(pools)
+	peers := ofKind(sorted, "BGPPeer")
+	pools := ofKind(objects, "IPAddressPool")
+	m.convertPeers(peers)
+	m.complete = len(m.l2)+len(m.bgp)+len(peers) > 0
+	m.priority = convertPriorities(pools)
 	for _, o := range objects {
 		switch o.Kind {
 		case "IPAddressPool":
-			m.pool(o)
+			m.convertPool(o)
 		case "AddressPool":
-			m.oldPool(o.get("spec"), o.Name)
+			m.convertLegacyPool(o.get("spec"), o.Name)
 		case "ConfigMap":
-			m.config(o.get("data." + metallbKey))
+			m.convertConfigMap(o.get("data." + metallbKey))
 		}
 	}
 	m.noteMissing(pools)
@@ -78,13 +81,15 @@ func convertMetalLB(c *collector, objects []*object) {
 
 // readAdvertisement reads the pools, the Services and the nodes of an advertisement of any kind.
 func readAdvertisement(spec *node) *metallbAdvertisement {
-	pools, poolSelectors := spec.get("ipAddressPools"), spec.get("ipAddressPoolSelectors")
-	nodes, services := spec.get("nodeSelectors"), spec.get("serviceSelectors")
+	pools := spec.get("ipAddressPools")
+	poolSelectors := spec.get("ipAddressPoolSelectors")
+	nodes := spec.get("nodeSelectors")
+	services := spec.get("serviceSelectors")
 	pools.texts()
 	return &metallbAdvertisement{
 		advertisement: advertisement{
 			nodes: validSelectors(nodes.items()...), nodeField: nodes,
-			services: choiceOf(validSelectors(services.items()...)), serviceField: services,
+			services: selectorListOf(validSelectors(services.items()...)), serviceField: services,
 			limits: []*node{pools, poolSelectors, nodes, services},
 		},
 		pools: pools.items(), poolSelectors: validSelectors(poolSelectors.items()...),
@@ -148,7 +153,8 @@ const maxPriority = 1_000_000
 
 // metallbPool reads what the pools of all versions have.
 func metallbPool(spec *node, name string) poolDraft {
-	addresses, autoAssign := spec.get("addresses"), spec.get("autoAssign")
+	addresses := spec.get("addresses")
+	autoAssign := spec.get("autoAssign")
 	d := poolDraft{
 		from: spec, name: name, addresses: addresses.texts(), addressField: addresses,
 		limits: []*node{autoAssign}, spec: v1alpha1.VIPPoolSpec{AvoidBuggyIPs: spec.get("avoidBuggyIPs").flag()},
@@ -159,20 +165,20 @@ func metallbPool(spec *node, name string) poolDraft {
 	return d
 }
 
-// pool converts an IPAddressPool together with its advertisements.
-func (m *metallb) pool(o *object) {
+// convertPool converts an IPAddressPool together with its advertisements.
+func (m *metallb) convertPool(o *object) {
 	d := metallbPool(o.get("spec"), o.Name)
-	m.allocation(o.get("spec.serviceAllocation"), &d)
-	if !d.announce(advertisementsOf(o, m.l2), advertisementsOf(o, m.bgp)) && m.complete {
-		o.remark("has no advertisement in the input, so MetalLB does not announce it",
+	m.convertServiceAllocation(o.get("spec.serviceAllocation"), &d)
+	if !d.applyAdvertisements(advertisementsOf(o, m.l2), advertisementsOf(o, m.bgp)) && m.complete {
+		o.noteObject("has no advertisement in the input, so MetalLB does not announce it",
 			"Fairlead will announce it on the LAN; set spec.announce, or remove the pool if you do not want that")
 	}
-	m.route(&d)
+	m.setRouters(&d)
 	m.addPool(d)
 }
 
-// allocation converts the field serviceAllocation.
-func (m *metallb) allocation(from *node, d *poolDraft) {
+// convertServiceAllocation converts the field serviceAllocation.
+func (m *metallb) convertServiceAllocation(from *node, d *poolDraft) {
 	d.limits = slices.Insert(d.limits, 0, from)
 	priority := from.get("priority")
 	if priority.number() < 0 {
@@ -182,8 +188,8 @@ func (m *metallb) allocation(from *node, d *poolDraft) {
 	d.spec.Priority = m.priority[priority.number()]
 	d.spec.Namespaces = from.get("namespaces").texts()
 	d.spec.NamespaceSelectors = selectorsOf(from.get("namespaceSelectors"))
-	d.services = choiceOf(selectorsOf(from.get("serviceSelectors")))
-	if from.exists() && from.unclear() == nil && d.spec.AutoAssign == nil &&
+	d.services = selectorListOf(selectorsOf(from.get("serviceSelectors")))
+	if from.exists() && from.unconvertedPart() == nil && d.spec.AutoAssign == nil &&
 		len(d.spec.Namespaces)+len(d.spec.NamespaceSelectors)+len(d.services) == 0 {
 		d.spec.AutoAssign = new(bool)
 		from.noteValue("", "selects no Services, so MetalLB uses the pool only on request",
@@ -191,22 +197,23 @@ func (m *metallb) allocation(from *node, d *poolDraft) {
 	}
 }
 
-// oldPool converts an AddressPool or a pool of the ConfigMap. Both contain their own announcement
+// convertLegacyPool converts an AddressPool or a pool of the ConfigMap. Both contain their own announcement
 // settings.
-func (m *metallb) oldPool(spec *node, name string) {
-	d, protocol := metallbPool(spec, name), spec.get("protocol")
+func (m *metallb) convertLegacyPool(spec *node, name string) {
+	d := metallbPool(spec, name)
+	protocol := spec.get("protocol")
 	protocol.ignore("layer2", "bgp")
 	if strings.EqualFold(protocol.value, "bgp") {
 		d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
 		for _, entry := range spec.get("bgpAdvertisements").items() {
 			d.routes = append(d.routes, &advertisement{})
-			m.attributes(entry, d.routes[len(d.routes)-1])
+			m.readRouteAttributes(entry, d.routes[len(d.routes)-1])
 		}
-		d.spec.Communities = (way{all: d.routes}).communities()
+		d.spec.Communities = (advertisementSet{all: d.routes}).communities()
 		if len(d.routes) > 0 {
-			d.aggregate(d.routes)
+			d.setAggregate(d.routes)
 		}
-		d.withdraw()
+		d.setWithdrawWithoutBackends()
 	}
 	m.addPool(d)
 }

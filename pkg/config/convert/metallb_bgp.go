@@ -6,15 +6,15 @@ import (
 
 func (m *metallb) readBGP(spec *node) {
 	a := readAdvertisement(spec)
-	m.attributes(spec, &a.advertisement)
+	m.readRouteAttributes(spec, &a.advertisement)
 	a.peers = spec.get("peers")
 	a.peers.texts()
 	a.limits = append(a.limits, a.peers)
 	m.bgp = append(m.bgp, a)
 }
 
-// attributes reads the attributes of routes.
-func (m *metallb) attributes(from *node, a *advertisement) {
+// readRouteAttributes reads the attributes of routes.
+func (m *metallb) readRouteAttributes(from *node, a *advertisement) {
 	a.aggregate = aggregateOf(from.get("aggregationLength"), from.get("aggregationLengthV6"))
 	from.get("localPref").noEquivalent(remedyPreference, "0")
 	a.communities = communitiesOf(m.named, from.get("communities").items()...)
@@ -22,15 +22,15 @@ func (m *metallb) attributes(from *node, a *advertisement) {
 
 // reaches reports whether the advertisement is for a BGPPeer.
 func (a *metallbAdvertisement) reaches(peer string) bool {
-	return len(a.peers.parts) == 0 ||
-		slices.ContainsFunc(a.peers.parts, func(name *node) bool { return name.value == peer })
+	return len(a.peers.children) == 0 ||
+		slices.ContainsFunc(a.peers.children, func(name *node) bool { return name.value == peer })
 }
 
-// peers converts the BGPPeers. A router that learns nothing is left out. Pools keep the names of routers
+// convertPeers converts the BGPPeers. A router that learns nothing is left out. Pools keep the names of routers
 // that the result lacks, because their BGPPeers may come later.
-func (m *metallb) peers(all []*object) {
+func (m *metallb) convertPeers(all []*object) {
 	converted := map[string]bool{}
-	add := func(peer, name string, nodes choice) {
+	add := func(peer, name string, nodes selectorList) {
 		gets := map[*advertisement]bool{}
 		for _, a := range m.bgp {
 			gets[&a.advertisement] = a.reaches(peer)
@@ -42,14 +42,14 @@ func (m *metallb) peers(all []*object) {
 		learns := slices.ContainsFunc(m.bgp, func(a *metallbAdvertisement) bool { return a.reaches(o.Name) })
 		if len(m.bgp) > 0 && !learns {
 			o.get("spec").ignore()
-			o.remark("is in spec.peers of no BGPAdvertisement, so the router learns no address",
+			o.noteObject("is in spec.peers of no BGPAdvertisement, so the router learns no address",
 				"the router is left out")
-		} else if name, ok := m.peer(o.get("spec"), o.Name); ok {
-			add(o.Name, name, choiceOf(validSelectors(o.get("spec.nodeSelectors").items()...)))
+		} else if name, ok := m.convertPeer(o.get("spec"), o.Name); ok {
+			add(o.Name, name, selectorListOf(validSelectors(o.get("spec.nodeSelectors").items()...)))
 		}
 	}
 	for _, a := range m.bgp {
-		for _, peer := range a.peers.parts {
+		for _, peer := range a.peers.children {
 			if !converted[peer.value] {
 				name, _ := m.uniqueName(m.peerNames, peer.value)
 				add(peer.value, name, nil)
@@ -60,17 +60,17 @@ func (m *metallb) peers(all []*object) {
 	}
 }
 
-// route gives a pool its routers. MetalLB announces an address only while it has a ready endpoint.
-func (m *metallb) route(d *poolDraft) {
+// setRouters gives a pool its routers. MetalLB announces an address only while it has a ready endpoint.
+func (m *metallb) setRouters(d *poolDraft) {
 	forAll := slices.ContainsFunc(m.bgp, func(a *metallbAdvertisement) bool {
-		return len(a.peers.parts) == 0 && slices.Contains(d.routes, &a.advertisement)
+		return len(a.peers.children) == 0 && slices.Contains(d.routes, &a.advertisement)
 	})
-	d.route(m.routers, !forAll)
-	d.withdraw()
+	d.setBGPPeers(m.routers, !forAll)
+	d.setWithdrawWithoutBackends()
 }
 
-// peer converts a router: the spec of a BGPPeer, or an entry of the ConfigMap.
-func (m *metallb) peer(spec *node, name string) (string, bool) {
+// convertPeer converts a router: the spec of a BGPPeer, or an entry of the ConfigMap.
+func (m *metallb) convertPeer(spec *node, name string) (string, bool) {
 	nodes := spec.get("nodeSelectors")
 	d := peerDraft{
 		name: name, localASN: spec.get("myASN"), asn: spec.get("peerASN"), router: spec.get("peerAddress"),
@@ -102,7 +102,7 @@ func (m *metallb) peer(spec *node, name string) (string, bool) {
 	spec.get("connectTime").noEquivalent(remedyTime)
 	spec.get("routerID").noEquivalent(remedyID)
 	spec.get("interface").noEquivalent("Fairlead needs the address of the router, such as fe80::1%eth0")
-	// Sessions of Fairlead always cross routers, and carry both families.
+	// Sessions of Fairlead are always multihop, and carry both families.
 	spec.get("ebgpMultiHop").ignore()
 	spec.get("dualStackAddressFamily").ignore()
 	spec.get("disableMP").ignore("false")

@@ -22,15 +22,15 @@ func isMetalLBConfig(o *object) bool {
 		(o.Name == "config" && o.Namespace == "metallb-system" || metallbField.MatchString(config.value))
 }
 
-func (m *metallb) config(text *node) {
+func (m *metallb) convertConfigMap(text *node) {
 	text.expect(goyaml.ScalarNode, "a text")
-	if err := m.embed(text); err != nil {
+	if err := m.parseEmbeddedYAML(text); err != nil {
 		text.fail(err)
 		return
 	}
 	documents := []*node{text}
 	if text.kind == goyaml.SequenceNode {
-		documents = text.parts
+		documents = text.children
 	}
 	routers := 0
 	for _, config := range documents {
@@ -39,11 +39,11 @@ func (m *metallb) config(text *node) {
 		}
 		for _, peer := range config.get("peers").items() {
 			routers++
-			m.peer(peer, fmt.Sprintf("router-%d", routers))
+			m.convertPeer(peer, fmt.Sprintf("router-%d", routers))
 		}
 		config.get("bfd-profiles").noEquivalent(remedyBFD)
 		for _, pool := range config.get("address-pools").items() {
-			m.oldPool(pool, pool.get("name").text())
+			m.convertLegacyPool(pool, pool.get("name").text())
 		}
 	}
 }

@@ -34,13 +34,13 @@ type poolDraft struct {
 	from *node
 	name string
 	// addresses and exclude have the notation of the source. addressField and excludeField are their
-	// places there.
+	// fields there.
 	addresses, exclude         []string
 	addressField, excludeField *node
 	// limits are the fields that restrict the pool. The first one restricts who gets an address.
 	limits []*node
 	// services are the Services that get an address.
-	services choice
+	services selectorList
 	// routes are the advertisements by BGP that apply to the pool.
 	routes []*advertisement
 	// spec contains the settings that are already converted.
@@ -52,10 +52,11 @@ type poolDraft struct {
 // adds a note, and ok is false.
 func (c *collector) addPool(d poolDraft) (name string, ok bool) {
 	spec, o := d.spec, d.from.object()
-	spec.Addresses = ranges(d.addressField, d.addresses)
-	spec.Exclude = ranges(d.excludeField, d.exclude)
-	spec.Namespaces, spec.ServiceSelectors = unique(spec.Namespaces), d.services.selectors()
-	if !understood(d.limits, "pool "+d.name) {
+	spec.Addresses = parseRanges(d.addressField, d.addresses)
+	spec.Exclude = parseRanges(d.excludeField, d.exclude)
+	spec.Namespaces = unique(spec.Namespaces)
+	spec.ServiceSelectors = d.services.selectors()
+	if !allLimitsConverted(d.limits, "pool "+d.name) {
 		return "", false
 	}
 	if len(spec.Addresses) == 0 {
@@ -85,17 +86,19 @@ func (c *collector) addPool(d poolDraft) (name string, ok bool) {
 	return name, true
 }
 
-// ranges parses addresses and adds a note for every invalid address.
-func ranges(field *node, texts []string) []v1alpha1.AddressRange {
+// parseRanges parses addresses and adds a note for every invalid address.
+func parseRanges(field *node, texts []string) []v1alpha1.AddressRange {
 	var ranges []iprange.Range
 	var out []v1alpha1.AddressRange
 	for _, text := range texts {
 		r, err := iprange.ParseRange(maskNetwork(text))
-		if problem := (*iprange.ParseError)(nil); errors.As(err, &problem) {
+		var problem *iprange.ParseError
+		if errors.As(err, &problem) {
 			field.noteValue(text, problem.Problem, problem.Remedy)
 			continue
 		}
-		ranges, out = append(ranges, r), append(out, v1alpha1.AddressRange(formatRange(text, r)))
+		ranges = append(ranges, r)
+		out = append(out, v1alpha1.AddressRange(formatRange(text, r)))
 	}
 	out = unique(out)
 	if len(out) <= maxRanges {
@@ -184,7 +187,8 @@ func unique[T comparable](values []T) (out []T) {
 	seen := map[T]bool{}
 	for _, v := range values {
 		if !seen[v] {
-			seen[v], out = true, append(out, v)
+			seen[v] = true
+			out = append(out, v)
 		}
 	}
 	return out

@@ -72,11 +72,12 @@ func (c *collector) purelbGroup(o *object, pools *node, agents []*object) {
 	var nodes []metav1.LabelSelector
 	for _, agent := range agents {
 		field := agent.get("spec.nodeSelector")
-		nodes, d.limits = append(nodes, validSelectors(field)...), append(d.limits, field)
+		nodes = append(nodes, validSelectors(field)...)
+		d.limits = append(d.limits, field)
 	}
 	d.selectNodes(d.limits[len(d.limits)-1], nodes)
 	if name, ok := c.addPool(d); ok && onRequest {
-		o.remark("is selected by the annotation purelb.io/service-group: "+o.Name,
+		o.noteObject("is selected by the annotation purelb.io/service-group: "+o.Name,
 			"set the annotation on these Services to fairlead.dev/pool: "+name)
 	}
 }

@@ -26,7 +26,7 @@ type Input struct {
 // object is an object of the input.
 type object struct {
 	*node
-	to *collector
+	collector *collector
 
 	APIVersion, Kind, Name, Namespace string
 }
@@ -48,17 +48,17 @@ func (o *object) String() string {
 	return o.Kind + "/" + o.Namespace + "/" + o.Name
 }
 
-// remark adds a note about the object as a whole.
-func (o *object) remark(problem, remedy string) { o.noteValue("", problem, remedy) }
+// noteObject adds a note about the object as a whole.
+func (o *object) noteObject(problem, remedy string) { o.noteValue("", problem, remedy) }
 
 func (o *object) labels() map[string]string { return labelsOf(o.get("metadata.labels")) }
 
 func (o *object) isConfigMap() bool { return o.Kind == "ConfigMap" && o.group() == "" }
 
-// hasKey reports whether the object is a ConfigMap with such a key.
-func (o *object) hasKey(such func(string) bool) bool {
+// hasKey reports whether the object is a ConfigMap with a key that matches.
+func (o *object) hasKey(matches func(string) bool) bool {
 	return o.isConfigMap() &&
-		slices.ContainsFunc(o.peek("data").parts, func(entry *node) bool { return such(entry.name) })
+		slices.ContainsFunc(o.peek("data").children, func(entry *node) bool { return matches(entry.name) })
 }
 
 // read returns all objects of an input, including the items of lists.
@@ -84,12 +84,13 @@ func (c *collector) read(input Input) (objects []*object, err error) {
 // appendObjects takes the kind from the list.
 func (c *collector) appendObjects(objects []*object, n *node, list *object) (_ []*object, err error) {
 	o := &object{
-		node: n, to: c, APIVersion: n.peek("apiVersion").value, Kind: n.peek("kind").value,
+		node: n, collector: c, APIVersion: n.peek("apiVersion").value, Kind: n.peek("kind").value,
 		Name: n.peek("metadata").peek("name").value, Namespace: n.peek("metadata").peek("namespace").value,
 	}
 	n.parent, n.owner = nil, o
 	if o.Kind == "" && o.APIVersion == "" {
-		o.Kind, o.APIVersion = strings.TrimSuffix(list.Kind, "List"), list.APIVersion
+		o.Kind = strings.TrimSuffix(list.Kind, "List")
+		o.APIVersion = list.APIVersion
 	}
 	items := n.peek("items")
 	switch {
@@ -104,7 +105,7 @@ func (c *collector) appendObjects(objects []*object, n *node, list *object) (_ [
 	case !strings.HasSuffix(o.Kind, "List") || items.kind != goyaml.SequenceNode:
 		return append(objects, o), nil
 	}
-	for i, item := range items.parts {
+	for i, item := range items.children {
 		objects, err = c.appendObjects(objects, item, o)
 		if err != nil {
 			return nil, fmt.Errorf("items[%d]: %w", i, err)
@@ -113,8 +114,8 @@ func (c *collector) appendObjects(objects []*object, n *node, list *object) (_ [
 	return objects, nil
 }
 
-// embed replaces a text in YAML by its content. Several documents become a list.
-func (c *collector) embed(n *node) error {
+// parseEmbeddedYAML replaces a text in YAML by its content. Several documents become a list.
+func (c *collector) parseEmbeddedYAML(n *node) error {
 	documents, err := c.reader.Read([]byte(n.value))
 	if err != nil {
 		return err
@@ -127,8 +128,10 @@ func (c *collector) embed(n *node) error {
 	if err != nil {
 		return err
 	}
-	n.kind, n.value, n.parts = read.kind, read.value, read.parts
-	for _, part := range n.parts {
+	n.kind = read.kind
+	n.value = read.value
+	n.children = read.children
+	for _, part := range n.children {
 		part.parent = n
 	}
 	return nil
@@ -139,7 +142,7 @@ func (n *node) equal(other *node) bool {
 	if n.kind != other.kind || n.value != other.value {
 		return false
 	}
-	mine, theirs := n.parts, other.parts
+	mine, theirs := n.children, other.children
 	if n.kind == goyaml.MappingNode {
 		mine, theirs = n.fields(), other.fields()
 	}

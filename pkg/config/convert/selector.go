@@ -21,7 +21,7 @@ func labelsOf(n *node) map[string]string {
 	return out
 }
 
-// selectorOf reads a label selector. What it does not know stays unused, see understood.
+// selectorOf reads a label selector. Unknown fields stay unused, see allLimitsConverted.
 func selectorOf(n *node) metav1.LabelSelector {
 	out := metav1.LabelSelector{MatchLabels: labelsOf(n.get("matchLabels"))}
 	for _, r := range n.get("matchExpressions").items() {
@@ -127,8 +127,8 @@ var opposites = map[metav1.LabelSelectorOperator]metav1.LabelSelectorOperator{
 	metav1.LabelSelectorOpDoesNotExist: metav1.LabelSelectorOpExists,
 }
 
-// and returns the requirements of both. If no object can meet both, ok is false.
-func (t requirements) and(other requirements) (both requirements, ok bool) {
+// intersect returns the requirements of both. If no object can meet both, ok is false.
+func (t requirements) intersect(other requirements) (both requirements, ok bool) {
 	both = slices.Clone(t)
 	for _, r := range other {
 		if !t.implies(requirements{r}) {
@@ -179,7 +179,7 @@ func (t requirements) selector() *metav1.LabelSelector {
 // anyOf combines alternative selectors into a single selector; nil matches everything. Without an
 // equivalent selector, the result is the first selector, and exact is false.
 func anyOf(selectors []metav1.LabelSelector) (selector *metav1.LabelSelector, exact bool) {
-	all := choiceOf(selectors).merged()
+	all := selectorListOf(selectors).merged()
 	if len(all) == 0 {
 		return nil, true
 	}

@@ -12,14 +12,14 @@ import (
 )
 
 // note adds a note with the path and the value of the node.
-func (n *node) note(problem, remedy string) { n.noteValue(n.shown(), problem, remedy) }
+func (n *node) note(problem, remedy string) { n.noteValue(n.displayValue(), problem, remedy) }
 
 // noteValue is note with another value, which must not be a password. A note about a whole object leaves
 // its fields to noteUnused.
 func (n *node) noteValue(value, problem, remedy string) {
 	o := n.object()
 	n.noted = n.parent != nil
-	o.to.add(Note{o.String(), n.path(), value, problem, remedy})
+	o.collector.add(Note{o.String(), n.path(), value, problem, remedy})
 }
 
 // noEquivalent adds a note if the node is set, and has none of the usual values.
@@ -36,16 +36,16 @@ func (n *node) noEquivalent(remedy string, usual ...string) {
 func (n *node) noteUnused() {
 	switch {
 	case n.used || n.noted || !n.isSet():
-	case n.isTouched() || n.kind == goyaml.MappingNode && len(n.shown()) > valueLength:
-		for _, part := range n.parts {
+	case n.isTouched() || n.kind == goyaml.MappingNode && len(n.displayValue()) > valueLength:
+		for _, part := range n.children {
 			part.noteUnused()
 		}
-	case n.kind == goyaml.SequenceNode && len(n.shown()) > valueLength && len(n.parts[0].parts) > 0:
-		for _, item := range n.parts {
+	case n.kind == goyaml.SequenceNode && len(n.displayValue()) > valueLength && len(n.children[0].children) > 0:
+		for _, item := range n.children {
 			item.noteUnused()
 		}
-	case n.meant() != "":
-		n.note("is not converted", "did you mean "+n.meant()+"?")
+	case n.intendedName() != "":
+		n.note("is not converted", "did you mean "+n.intendedName()+"?")
 	default:
 		n.note("is not converted", "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings")
 	}
@@ -53,33 +53,34 @@ func (n *node) noteUnused() {
 
 // isTouched reports whether the conversion has looked at a part of the node.
 func (n *node) isTouched() bool {
-	return len(n.asked) > 0 && len(n.parts) > 0 || slices.ContainsFunc(n.parts, func(part *node) bool {
+	return len(n.lookedUp) > 0 && len(n.children) > 0 || slices.ContainsFunc(n.children, func(part *node) bool {
 		return part.used || part.noted || part.isTouched()
 	})
 }
 
-// meant returns the name that the conversion looked for, if the name of the node is a misspelling of it.
-func (n *node) meant() string {
+// intendedName returns the name that the conversion looked for, if the name of the node is a misspelling of it.
+func (n *node) intendedName() string {
 	const short = 4 // a name of this length is similar to too many others
-	if n.parent == nil || slices.ContainsFunc(n.parent.asked, func(name string) bool {
-		return plain(name) == plain(n.name)
+	if n.parent == nil || slices.ContainsFunc(n.parent.lookedUp, func(name string) bool {
+		return normalizeName(name) == normalizeName(n.name)
 	}) {
 		return ""
 	}
-	for _, name := range n.parent.asked {
-		if len(name) > short && viprequest.Similar(plain(n.name), plain(name)) {
+	for _, name := range n.parent.lookedUp {
+		if len(name) > short && viprequest.Similar(normalizeName(n.name), normalizeName(name)) {
 			return name
 		}
 	}
 	return ""
 }
 
-// unclear returns the part of a limit that the conversion has not used, or a field with almost the name
-// of the limit, or of a missing field above it. Without such a part the result is nil.
-func (n *node) unclear() *node {
-	for at := n; at.parent != nil && len(at.parent.asked) > 0; at = at.parent {
-		for _, other := range at.parent.parts {
-			if !other.used && plain(other.meant()) == plain(at.name) && other.isSet() {
+// unconvertedPart is for a field that restricts a pool or a router. It returns a child that the conversion has not
+// used, or a field whose name is a misspelling of this field, or of a missing field above it. If the whole
+// restriction was converted, the result is nil.
+func (n *node) unconvertedPart() *node {
+	for at := n; at.parent != nil && len(at.parent.lookedUp) > 0; at = at.parent {
+		for _, other := range at.parent.children {
+			if !other.used && normalizeName(other.intendedName()) == normalizeName(at.name) && other.isSet() {
 				return other
 			}
 		}
@@ -97,7 +98,7 @@ func (n *node) firstUnused() *node {
 	if !n.isTouched() {
 		return n
 	}
-	for _, part := range n.parts {
+	for _, part := range n.children {
 		if unused := part.firstUnused(); unused != nil {
 			return unused
 		}
@@ -105,14 +106,14 @@ func (n *node) firstUnused() *node {
 	return nil
 }
 
-// understood reports whether the conversion has used all of these limits. If not, the result would allow
+// allLimitsConverted reports whether the conversion has used all of these limits. If not, the result would allow
 // too much, and a note says that it is left out.
-func understood(limits []*node, result string) bool {
+func allLimitsConverted(limits []*node, result string) bool {
 	all := true
 	for _, limit := range limits {
-		if part := limit.unclear(); part != nil {
+		if part := limit.unconvertedPart(); part != nil {
 			remedy := result + " is left out; correct or remove the field"
-			if name := part.meant(); name != "" {
+			if name := part.intendedName(); name != "" {
 				remedy = result + " is left out; did you mean " + name + "?"
 			}
 			part.note("is a limit that cannot be converted", remedy)
@@ -122,7 +123,7 @@ func understood(limits []*node, result string) bool {
 	return all
 }
 
-// ignoreFieldsOf ignores the fields that a type of Kubernetes has, but for some. Fields that the type
+// ignoreFieldsOf ignores the fields of a Kubernetes type, except the named ones. Fields that the type
 // does not have are misspelt or wrongly indented, and get their notes.
 func ignoreFieldsOf[T any](n *node, except ...string) {
 	for field := range reflect.TypeFor[T]().Fields() {
@@ -144,8 +145,8 @@ var (
 // hiddenValue stands for a value that may be a password.
 const hiddenValue = "(hidden)"
 
-// shown returns the beginning of a value in one line, without passwords.
-func (n *node) shown() string {
+// displayValue returns the beginning of a value in one line, without passwords.
+func (n *node) displayValue() string {
 	for above := n.parent; above != nil && above.parent != nil; above = above.parent {
 		if above.isSecret() && n.isSet() {
 			return hiddenValue
@@ -180,7 +181,7 @@ func (n *node) write(b *strings.Builder) {
 	if n.kind == goyaml.MappingNode {
 		before, end = "{", "}"
 	}
-	for _, part := range n.parts {
+	for _, part := range n.children {
 		if b.Len() > 4*valueLength { // a character has up to 4 bytes
 			break
 		}

@@ -25,7 +25,8 @@ func Fields(object *goyaml.Node, report func(f Field, cause string)) (fields []F
 		if _, known := lines[f.Name]; known {
 			return false
 		}
-		lines[f.Name], fields = f.Line, append(fields, f)
+		lines[f.Name] = f.Line
+		fields = append(fields, f)
 		return true
 	}
 	for i := 0; i+1 < len(object.Content); i += 2 {
@@ -45,11 +46,13 @@ func Fields(object *goyaml.Node, report func(f Field, cause string)) (fields []F
 
 // mergedFields returns the fields of the object, or of the list of objects, behind a merge key.
 func mergedFields(key Field, report func(Field, string)) (fields []Field) {
-	switch value := Resolve(key.Value); value.Kind {
+	value := Resolve(key.Value)
+	switch value.Kind {
 	case goyaml.MappingNode:
 		return Fields(value, report)
 	case goyaml.SequenceNode:
-		for _, key.Value = range value.Content {
+		for _, item := range value.Content {
+			key.Value = item
 			fields = append(fields, mergedFields(key, report)...)
 		}
 	default:

@@ -12,7 +12,8 @@ import (
 // need --- between the values. If the text is no such stream, use is not called.
 func eachJSON(data []byte, use func(*goyaml.Node) error) (isJSON bool, err error) {
 	values := 0
-	for decoder := json.NewDecoder(bytes.NewReader(data)); ; values++ {
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	for ; ; values++ {
 		rest := bytes.TrimLeft(data[decoder.InputOffset():], " \t\n")
 		if len(rest) == 0 {
 			break
@@ -27,7 +28,7 @@ func eachJSON(data []byte, use func(*goyaml.Node) error) (isJSON bool, err error
 				"the value that begins here is not valid JSON: " + err.Error()}
 		}
 	}
-	s := &stream{Decoder: json.NewDecoder(bytes.NewReader(data)), data: data, line: 1}
+	s := &jsonStream{Decoder: json.NewDecoder(bytes.NewReader(data)), data: data, line: 1}
 	s.UseNumber()
 	for range values {
 		node, err := s.value()
@@ -41,8 +42,8 @@ func eachJSON(data []byte, use func(*goyaml.Node) error) (isJSON bool, err error
 	return true, nil
 }
 
-// stream reads valid JSON.
-type stream struct {
+// jsonStream reads valid JSON.
+type jsonStream struct {
 	*json.Decoder
 	data []byte
 	// line is the number of the line at offset.
@@ -51,7 +52,7 @@ type stream struct {
 }
 
 // value returns the node that YAML would give for the next value.
-func (s *stream) value() (*goyaml.Node, error) {
+func (s *jsonStream) value() (*goyaml.Node, error) {
 	token, err := s.Token()
 	if err != nil {
 		return nil, err
@@ -63,7 +64,9 @@ func (s *stream) value() (*goyaml.Node, error) {
 	case nil:
 		node.Value = "null"
 	case string:
-		node.Value, node.Tag, node.Style = token, "!!str", goyaml.DoubleQuotedStyle
+		node.Value = token
+		node.Tag = "!!str"
+		node.Style = goyaml.DoubleQuotedStyle
 	case json.Delim:
 		node.Kind = goyaml.SequenceNode
 		if token == '{' {

@@ -61,8 +61,9 @@ type Reader struct {
 // Read returns the documents of a text that are not empty. An error is an *Error.
 func (r *Reader) Read(data []byte) ([]*goyaml.Node, error) {
 	documents, err := r.read(data)
-	if known := (*Error)(nil); err != nil && !errors.As(err, &known) {
-		line, cause := explain(ToUTF8(data), err)
+	var known *Error
+	if err != nil && !errors.As(err, &known) {
+		line, cause := locateSyntaxError(ToUTF8(data), err)
 		return nil, &Error{line, "the file is not valid YAML: " + cause}
 	}
 	return documents, err
@@ -71,7 +72,7 @@ func (r *Reader) Read(data []byte) ([]*goyaml.Node, error) {
 // Peek is Read without the search for the line of a mistake, which takes the time of many reads.
 // After a mistake the result is nil.
 func (r *Reader) Peek(data []byte) []*goyaml.Node {
-	documents, _ := r.read(data) // nil says it
+	documents, _ := r.read(data) // the documents are nil after an error
 	return documents
 }
 
@@ -82,7 +83,7 @@ func (r *Reader) read(data []byte) (documents []*goyaml.Node, err error) {
 	}
 	data = ToUTF8(data)
 	// The parser builds a whole document before anybody can count its values.
-	if separators(data) > 2*r.Limit.Values {
+	if countSeparators(data) > 2*r.Limit.Values {
 		return nil, tooLarge("%d values or lines", r.Limit.Values)
 	}
 	add := func(document *goyaml.Node) error {
@@ -101,20 +102,22 @@ func (r *Reader) read(data []byte) (documents []*goyaml.Node, err error) {
 	return documents, nil
 }
 
-func tooLarge(format string, most int) error {
-	return &Error{Cause: "the file is too large: write at most " + fmt.Sprintf(format, most)}
+func tooLarge(format string, limit int) error {
+	return &Error{Cause: "the file is too large: write at most " + fmt.Sprintf(format, limit)}
 }
 
-// separators counts what may begin a value. Each begins a few values at most, and a usual value has at
-// most two.
-func separators(data []byte) (count int) {
+// countSeparators counts the line breaks, commas, brackets and list markers of a text, as an estimate of the
+// number of its values before parsing. Each separator begins a few values at most, and a usual value has at
+// most two separators.
+func countSeparators(data []byte) (count int) {
 	for _, separator := range []string{"\n", ",", "[", "{", "- ", "? "} {
 		count += bytes.Count(data, []byte(separator))
 	}
 	return count
 }
 
-// count adds a value to the sums. The text of the value counts only if an alias repeats it.
+// count adds a value and its children to the totals of the Reader. The text of the value counts only if an
+// alias repeats it.
 func (r *Reader) count(node *goyaml.Node, depth int, repeated bool) error {
 	if depth > maxDepth {
 		return tooDeep(node.Line)
@@ -147,7 +150,8 @@ func tooDeep(line int) error {
 
 // eachYAML calls use for each document, until the first error.
 func eachYAML(data []byte, use func(*goyaml.Node) error) error {
-	for decoder := goyaml.NewDecoder(bytes.NewReader(data)); ; {
+	decoder := goyaml.NewDecoder(bytes.NewReader(data))
+	for {
 		var document goyaml.Node
 		if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
 			return nil

@@ -1,5 +1,6 @@
-// Package iprange does the arithmetic of address pools. It parses address specifications into sorted
-// disjoint ranges, detects overlapping pools, and allocates and releases single addresses.
+// Package iprange does the arithmetic of address pools. It parses CIDRs, ranges and single IP
+// addresses into sorted disjoint ranges, detects overlapping pools, and allocates and releases single
+// addresses.
 //
 // The package is pure: it owns no object, reads no clock, logs nothing, and imports only the
 // standard library. Memory grows with the number of holes between allocated addresses, not with

@@ -45,11 +45,11 @@ func (r Range) String() string {
 		return r.First.String()
 	}
 	first, last := toUint128(r.First), toUint128(r.Last)
-	host := bits.LeadingZeros64(first.hi ^ last.hi)
-	if host == 64 {
-		host += bits.LeadingZeros64(first.lo ^ last.lo)
+	commonBits := bits.LeadingZeros64(first.hi ^ last.hi)
+	if commonBits == 64 {
+		commonBits += bits.LeadingZeros64(first.lo ^ last.lo)
 	}
-	length := host - (128 - r.First.BitLen()) // number of leading bits that both ends share
+	length := commonBits - (128 - r.First.BitLen()) // number of leading bits that both ends share
 	if p := netip.PrefixFrom(r.First, length); p.Masked() == p && lastOf(p) == r.Last {
 		return p.String()
 	}
@@ -190,15 +190,15 @@ func intersect(a, b Range) (Range, bool) {
 // lastOf returns the highest address of a network.
 func lastOf(p netip.Prefix) netip.Addr {
 	w := toUint128(p.Masked().Addr())
-	host := p.Addr().BitLen() - p.Bits()
+	hostBits := p.Addr().BitLen() - p.Bits()
 	switch {
-	case host >= 128:
+	case hostBits >= 128:
 		w = uint128{^uint64(0), ^uint64(0)}
-	case host >= 64:
+	case hostBits >= 64:
 		w.lo = ^uint64(0)
-		w.hi |= 1<<(host-64) - 1
+		w.hi |= 1<<(hostBits-64) - 1
 	default:
-		w.lo |= 1<<host - 1
+		w.lo |= 1<<hostBits - 1
 	}
 	return w.addr(FamilyOf(p.Addr()))
 }

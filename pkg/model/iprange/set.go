@@ -64,8 +64,8 @@ func (s Set) Without(other Set) Set {
 		for j < len(other.ranges) && other.ranges[j].Last.Less(r.First) {
 			j++
 		}
-		left, any := r, true
-		for k := j; any && k < len(other.ranges); k++ {
+		left, hasRest := r, true
+		for k := j; hasRest && k < len(other.ranges); k++ {
 			common, ok := intersect(left, other.ranges[k])
 			if !ok {
 				break
@@ -73,12 +73,12 @@ func (s Set) Without(other Set) Set {
 			if left.First.Less(common.First) {
 				rest = append(rest, Range{left.First, common.First.Prev()})
 			}
-			any = common.Last.Less(left.Last)
-			if any {
+			hasRest = common.Last.Less(left.Last)
+			if hasRest {
 				left.First = common.Last.Next()
 			}
 		}
-		if any {
+		if hasRest {
 			rest = append(rest, left)
 		}
 	}

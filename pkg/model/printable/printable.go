@@ -1,10 +1,9 @@
-// Package printable makes text safe to show. Tenants write names, annotations and addresses, and
-// messages repeat them. Escape sequences in such text would move the cursor of a terminal or change
-// its colours, and a line break would forge a line of a log or a table.
+// Package printable escapes control characters, against terminal and log injection. Tenants write names,
+// annotations and addresses, and messages repeat them. Escape sequences in such text would move the cursor of
+// a terminal or change its colours, and a line break would forge a line of a log or a table.
 //
-// Text for people passes this package once, on its way out: kube.EventRecorder, the writers of
-// conditions, kube.AddLogFlags, and the standard output of the programs. Code that makes a message
-// need not think of it.
+// Text for people passes this package once, on its way out: kube.EventRecorder, the writers of conditions,
+// kube.AddLogFlags, and the standard output of the programs. Code that makes a message need not think of it.
 package printable
 
 import (
@@ -40,13 +39,13 @@ func (w writer) Write(text []byte) (int, error) {
 // escape replaces characters that are not printable, except the kept characters. Bytes that are not
 // UTF-8 become U+FFFD.
 func escape(text, kept string) string {
-	shown := func(r rune) bool { return unicode.IsPrint(r) || strings.ContainsRune(kept, r) }
-	if utf8.ValidString(text) && strings.IndexFunc(text, func(r rune) bool { return !shown(r) }) < 0 {
+	isSafe := func(r rune) bool { return unicode.IsPrint(r) || strings.ContainsRune(kept, r) }
+	if utf8.ValidString(text) && strings.IndexFunc(text, func(r rune) bool { return !isSafe(r) }) < 0 {
 		return text
 	}
 	var out strings.Builder
 	for _, r := range text { // yields U+FFFD for invalid bytes
-		if shown(r) {
+		if isSafe(r) {
 			out.WriteRune(r)
 			continue
 		}

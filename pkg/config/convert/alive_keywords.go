@@ -16,8 +16,8 @@ var checkers = map[string]struct {
 	"HTTP_GET": {v1alpha1.CheckHTTP, 3}, "SSL_GET": {v1alpha1.CheckHTTPS, 3},
 }
 
-// valuesOf are the least and the most values of keywords. Other keywords have one value.
-var valuesOf = map[string][2]int{
+// valueCounts has the minimum and the maximum number of values of keywords. Other keywords have one value.
+var valueCounts = map[string][2]int{
 	"lb_algo": {1, 1}, "lvs_sched": {1, 1}, "protocol": {1, 1}, "quorum": {1, 1},
 	"delay_loop": {1, 1}, "connect_timeout": {1, 1}, "connect_port": {1, 1}, "retry": {1, 1},
 	"nb_get_retry": {1, 1}, "delay_before_retry": {1, 1}, "virtualhost": {1, 1}, "path": {1, 1},
@@ -37,8 +37,8 @@ var valuesOf = map[string][2]int{
 var forChecks = []string{"sorry_server", "quorum", "delay_loop", "connect_timeout", "retry", "nb_get_retry",
 	"delay_before_retry", "virtualhost", "inhibit_on_failure"}
 
-// optional matches the values that may be missing: numbers, truth values, and the types of tunnels.
-var optional = regexp.MustCompile(
+// optionalValue matches the values that may be missing: numbers, truth values, and the types of tunnels.
+var optionalValue = regexp.MustCompile(
 	`^([0-9].*|yes|no|on|off|true|false|type|ipip|gre|gue|port|nocsum|csum|remcsum)$`)
 
 // withoutEffect are keywords that a conversion leaves out, with the reason.
@@ -64,8 +64,8 @@ var withoutEffect = map[string]string{
 	"hashed":           "keepalived ignores it, too",
 }
 
-// impossible are keywords without an equivalent, with the problem and the remedy.
-var impossible = map[string]string{
+// unsupportedKeywords are keywords without an equivalent, with the problem and the remedy.
+var unsupportedKeywords = map[string]string{
 	"MISC_CHECK":              "runs a program, which Fairlead does not: use HTTP_GET or TCP_CHECK",
 	"SMTP_CHECK":              "is not available: use TCP_CHECK",
 	"DNS_CHECK":               "is not available: use UDP_CHECK",

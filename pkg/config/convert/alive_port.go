@@ -54,22 +54,22 @@ type portReader struct {
 	check lbCheck
 	// retries and retryAfter are negative until a keyword sets them.
 	retries, retryAfter int32
-	// weight of every server. keepalived compares the sum with the quorum.
+	// weight of every real server. keepalived compares the sum with the quorum.
 	weight int32
 	// forChecks are the keywords that were read and concern only checks.
 	forChecks []string
 }
 
-// port converts a port. Missing settings get keepalived's defaults.
-func (a *alive) port(path string, ips []string, in alivePort) lbFrontend {
+// convertPort converts a port. Missing settings get keepalived's defaults.
+func (a *alive) convertPort(path string, ips []string, in alivePort) lbFrontend {
 	out := lbFrontend{
 		Port: in.Port, Scheduler: "wlc",
 		Backends: lbBackends{Kind: string(v1alpha1.BackendStatic), Addresses: ips},
 	}
 	r := &portReader{alive: a, out: &out, retries: -1, retryAfter: -1, weight: 1,
 		check: lbCheck{IntervalSeconds: 60, TimeoutSeconds: 5, Rise: 1}}
-	r.read(path+".virtual_server_config", in.VirtualServerConfig, r.virtualServer)
-	r.read(path+".raw_check", in.RawCheck, r.realServer)
+	r.read(path+".virtual_server_config", in.VirtualServerConfig, r.readVirtualServer)
+	r.read(path+".raw_check", in.RawCheck, r.readRealServer)
 	a.losesConnections = a.losesConnections || out.Scheduler != "mh" && out.Scheduler != "sh"
 	if r.check.Type == "" {
 		for _, keyword := range r.forChecks {
@@ -92,7 +92,7 @@ func (a *alive) port(path string, ips []string, in alivePort) lbFrontend {
 // read reads a text of keepalived.conf(5).
 func (r *portReader) read(path string, text viprequest.Text, interpret func(statement)) {
 	r.path, r.text = path, text
-	if word := hidden(text); word != "" {
+	if word := keywordInComment(text); word != "" {
 		r.AddAt(text.LineOf(1), path, "%s is in a comment, which ends with the text: write the text as a "+
 			"block (|), with the comment in a line of its own", word)
 	}
@@ -100,26 +100,27 @@ func (r *portReader) read(path string, text viprequest.Text, interpret func(stat
 	for _, m := range misplaced {
 		r.AddAt(text.LineOf(m.line), path, "%s", m.problem)
 	}
-	r.each(statements, interpret)
+	r.readBlock(statements, interpret)
 }
 
-// hidden returns a keyword behind a comment in the same line, if YAML joined the lines of the text.
-func hidden(text viprequest.Text) string {
+// keywordInComment returns a keyword that follows a comment in the same line, or "". That happens if YAML joined the
+// lines of the text: the comment then swallows the rest.
+func keywordInComment(text viprequest.Text) string {
 	value := strings.TrimSpace(text.Value)
 	comment := strings.IndexAny(value, "#!")
 	if !text.OneLine || comment < 0 || strings.Contains(value, "\n") {
 		return ""
 	}
 	for word := range strings.FieldsSeq(value[comment:]) {
-		if _, isKeyword := valuesOf[word]; isKeyword {
+		if _, isKeyword := valueCounts[word]; isKeyword {
 			return word
 		}
 	}
 	return ""
 }
 
-// each interprets the statements of a block.
-func (r *portReader) each(block []statement, interpret func(statement)) {
+// readBlock interprets the statements of a block.
+func (r *portReader) readBlock(block []statement, interpret func(statement)) {
 	last := map[string]int{}
 	// A check inherits the settings beside it, also those that follow it.
 	isCheck := func(s statement) bool { return checkers[s.keyword].kind != "" }
@@ -129,7 +130,7 @@ func (r *portReader) each(block []statement, interpret func(statement)) {
 		last[s.keyword] = i
 	}
 	for i, s := range block {
-		if s.braces && valuesOf[s.keyword][1] > 0 && impossible[s.keyword] == "" {
+		if s.braces && valueCounts[s.keyword][1] > 0 && unsupportedKeywords[s.keyword] == "" {
 			r.fail(s, "has a block, but needs a value: remove the braces")
 		}
 		if slices.Contains(forChecks, s.keyword) {
@@ -154,8 +155,8 @@ func (s statement) value() string {
 	return s.values[0]
 }
 
-// virtualServer reads a keyword of a virtual_server block.
-func (r *portReader) virtualServer(s statement) {
+// readVirtualServer reads a keyword of a virtual_server block.
+func (r *portReader) readVirtualServer(s statement) {
 	switch s.keyword {
 	case "lb_algo", "lvs_sched":
 		r.out.Scheduler = strings.ToLower(s.value())
@@ -163,7 +164,7 @@ func (r *portReader) virtualServer(s statement) {
 			r.fail(s, "has the value %q: use rr, wrr, lc, wlc, sh or mh", shorten(s.value()))
 		}
 	case "lb_kind", "lvs_method":
-		r.forwarding(s)
+		r.readForwarding(s)
 	case "protocol":
 		switch protocol := strings.ToUpper(s.value()); protocol {
 		case "TCP":
@@ -180,25 +181,25 @@ func (r *portReader) virtualServer(s statement) {
 	case "quorum":
 		r.check.Quorum = r.number(s, 1, 1000)
 	case "sorry_server":
-		r.sorryServer(s)
+		r.readSorryServer(s)
 	default:
-		r.common(s, "lb_algo", "lb_kind", "protocol", "persistence_timeout", "quorum",
+		r.readCommon(s, "lb_algo", "lb_kind", "protocol", "persistence_timeout", "quorum",
 			"sorry_server")
 	}
 }
 
-func (r *portReader) forwarding(s statement) {
-	ways := map[string]v1alpha1.Forwarding{
+func (r *portReader) readForwarding(s statement) {
+	methods := map[string]v1alpha1.Forwarding{
 		"NAT": "", "DR": v1alpha1.ForwardDirect, "TUN": v1alpha1.ForwardTunnel,
 	}
-	way, ok := ways[strings.ToUpper(s.value())]
+	method, ok := methods[strings.ToUpper(s.value())]
 	if !ok || len(s.values) > 1 && !slices.Equal(s.values[1:], []string{"type", "ipip"}) {
 		r.fail(s, "has the value %q: use NAT, DR or TUN", shorten(strings.Join(s.values, " ")))
 	}
-	r.out.Forwarding = string(way)
+	r.out.Forwarding = string(method)
 }
 
-func (r *portReader) sorryServer(s statement) {
+func (r *portReader) readSorryServer(s statement) {
 	addr, err := netip.ParseAddr(s.value())
 	port := uint64(r.out.Port)
 	if err == nil && len(s.values) > 1 {
@@ -210,22 +211,22 @@ func (r *portReader) sorryServer(s statement) {
 	r.check.LastResort = []string{netip.AddrPortFrom(addr, uint16(port)).String()}
 }
 
-// realServer reads a keyword of a real_server block. The block contains the check.
-func (r *portReader) realServer(s statement) {
+// readRealServer reads a keyword of a real_server block. The block contains the check.
+func (r *portReader) readRealServer(s statement) {
 	checker, ok := checkers[s.keyword]
 	if s.keyword == "lvs_method" {
-		r.forwarding(s)
+		r.readForwarding(s)
 		return
 	}
 	if !ok {
-		r.common(s, slices.Sorted(maps.Keys(checkers))...)
+		r.readCommon(s, slices.Sorted(maps.Keys(checkers))...)
 		return
 	}
 	if r.check.Type != "" {
 		r.fail(s, "is a second check of the port, but Fairlead makes one: remove it")
 	}
 	r.check.Type = string(checker.kind)
-	r.each(s.block, func(setting statement) { r.checker(setting, checker.kind) })
+	r.readBlock(s.block, func(setting statement) { r.readCheckSetting(setting, checker.kind) })
 	// "retry" counts additional checks, so keepalived takes a server out after one more.
 	r.check.Fall = 2
 	if r.retries >= 0 {
@@ -251,8 +252,8 @@ func isHTTP(kind v1alpha1.HealthCheckType) bool {
 	return kind == v1alpha1.CheckHTTP || kind == v1alpha1.CheckHTTPS
 }
 
-// checker reads a keyword in the block of a check.
-func (r *portReader) checker(s statement, kind v1alpha1.HealthCheckType) {
+// readCheckSetting reads a keyword in the block of a check.
+func (r *portReader) readCheckSetting(s statement, kind v1alpha1.HealthCheckType) {
 	switch {
 	case s.keyword == "connect_port":
 		r.check.Port = r.number(s, 1, math.MaxUint16)
@@ -260,26 +261,26 @@ func (r *portReader) checker(s statement, kind v1alpha1.HealthCheckType) {
 		if r.check.Path != "" {
 			r.fail(s, "is a second page, but Fairlead asks for one: remove it")
 		}
-		r.each(s.block, r.url)
+		r.readBlock(s.block, r.readURL)
 	default:
-		r.common(s, "connect_port", "url")
+		r.readCommon(s, "connect_port", "url")
 	}
 }
 
-func (r *portReader) url(s statement) {
+func (r *portReader) readURL(s statement) {
 	switch s.keyword {
 	case "path":
 		r.check.Path = s.value()
 	case "status_code":
 		r.check.ExpectedCodes = s.values
 	default:
-		r.common(s, "path", "status_code")
+		r.readCommon(s, "path", "status_code")
 	}
 }
 
-// common reads a keyword that several blocks may contain. The innermost block decides, as in
+// readCommon reads a keyword that several blocks may contain. The innermost block decides, as in
 // keepalived. known are the other keywords of the block.
-func (r *portReader) common(s statement, known ...string) {
+func (r *portReader) readCommon(s statement, known ...string) {
 	switch s.keyword {
 	case "delay_loop":
 		r.check.IntervalSeconds = r.number(s, 1, 3600)
@@ -302,7 +303,7 @@ func (r *portReader) common(s statement, known ...string) {
 	default:
 		if reason := withoutEffect[s.keyword]; reason != "" {
 			r.note("%s has no effect: %s", s.keyword, reason)
-		} else if problem := impossible[s.keyword]; problem != "" {
+		} else if problem := unsupportedKeywords[s.keyword]; problem != "" {
 			r.fail(s, "%s", problem)
 		} else {
 			r.fail(s, "is unknown here: %s", viprequest.Suggest(s.keyword, append(known, "delay_loop",
@@ -314,11 +315,11 @@ func (r *portReader) common(s statement, known ...string) {
 
 // number reads a number or a time in seconds. keepalived allows fractions of seconds, and number
 // rounds up.
-func (r *portReader) number(s statement, least, most int32) int32 {
+func (r *portReader) number(s statement, minimum, maximum int32) int32 {
 	number, err := strconv.ParseFloat(s.value(), 64)
-	if err != nil || !(math.Ceil(number) >= float64(least) && number <= float64(most)) {
-		r.fail(s, "has the value %q: write a number from %d to %d", shorten(s.value()), least, most)
-		return least
+	if err != nil || !(math.Ceil(number) >= float64(minimum) && number <= float64(maximum)) {
+		r.fail(s, "has the value %q: write a number from %d to %d", shorten(s.value()), minimum, maximum)
+		return minimum
 	}
 	return int32(math.Ceil(number))
 }

@@ -16,28 +16,28 @@ type statement struct {
 	block   []statement
 }
 
-// takes reports whether a word can be a value of the statement. Otherwise the word begins another
+// acceptsValue reports whether a word can be a value of the statement. Otherwise the word begins another
 // statement: people also write several settings in one line.
-func (s *statement) takes(word string) bool {
-	number, special := valuesOf[s.keyword]
+func (s *statement) acceptsValue(word string) bool {
+	limits, special := valueCounts[s.keyword]
 	if !special {
-		number = [2]int{1, 1}
+		limits = [2]int{1, 1}
 	}
-	return len(s.values) < number[0] || len(s.values) < number[1] && optional.MatchString(word)
+	return len(s.values) < limits[0] || len(s.values) < limits[1] && optionalValue.MatchString(word)
 }
 
 // parseBraces reads a text in the syntax of keepalived.conf(5). Comments begin with # or !, and
 // quotes hold a value together. Misplaced braces and quotes are listed with their lines.
-func parseBraces(text string) (statements []statement, misplaced []mistake) {
+func parseBraces(text string) (statements []statement, misplaced []syntaxError) {
 	// open are the blocks that contain the current line, the outermost first.
 	open := []*statement{{}}
-	number := 0
+	lineNumber := 0
 	for line := range strings.Lines(text) {
-		number++
+		lineNumber++
 		words, closed := splitWords(line)
 		if !closed {
 			misplaced = append(misplaced,
-				mistake{number, "a quote has no end: add \" in the same line"})
+				syntaxError{lineNumber, "a quote has no end: add \" in the same line"})
 			continue
 		}
 		var last *statement // of this line
@@ -46,17 +46,19 @@ func parseBraces(text string) (statements []statement, misplaced []mistake) {
 			switch {
 			case word == "{" && len(block.block) == 0:
 				misplaced = append(misplaced,
-					mistake{number, "a block has no keyword: write one before {"})
+					syntaxError{lineNumber, "a block has no keyword: write one before {"})
 				return nil, misplaced
 			case word == "{":
-				open, last = append(open, &block.block[len(block.block)-1]), nil
+				open = append(open, &block.block[len(block.block)-1])
+				last = nil
 				open[len(open)-1].braces = true
 			case word == "}" && len(open) == 1:
-				misplaced = append(misplaced, mistake{number, "} ends no block: remove it"})
+				misplaced = append(misplaced, syntaxError{lineNumber, "} ends no block: remove it"})
 			case word == "}":
-				open, last = open[:len(open)-1], nil
-			case last == nil || !last.takes(word):
-				block.block = append(block.block, statement{line: number, keyword: word})
+				open = open[:len(open)-1]
+				last = nil
+			case last == nil || !last.acceptsValue(word):
+				block.block = append(block.block, statement{line: lineNumber, keyword: word})
 				last = &block.block[len(block.block)-1]
 			default:
 				last.values = append(last.values, word)
@@ -64,14 +66,14 @@ func parseBraces(text string) (statements []statement, misplaced []mistake) {
 		}
 	}
 	for _, block := range open[1:] {
-		misplaced = append(misplaced, mistake{block.line,
+		misplaced = append(misplaced, syntaxError{block.line,
 			fmt.Sprintf("the block of %s has no end: add }", shorten(block.keyword))})
 	}
 	return open[0].block, misplaced
 }
 
-// mistake is an error in a line of a text.
-type mistake struct {
+// syntaxError is an error in a line of a text.
+type syntaxError struct {
 	line    int
 	problem string
 }
@@ -81,7 +83,7 @@ type mistake struct {
 func splitWords(line string) (words []string, closed bool) {
 	var word strings.Builder
 	quoted, started := false, false
-	end := func() {
+	endWord := func() {
 		if started {
 			words = append(words, word.String())
 		}
@@ -91,22 +93,23 @@ func splitWords(line string) (words []string, closed bool) {
 	for _, r := range line {
 		switch {
 		case r == '"':
-			quoted, started = !quoted, true
+			quoted = !quoted
+			started = true
 		case quoted:
 			word.WriteRune(r)
 		case r == '#' || r == '!':
-			end()
+			endWord()
 			return words, true
 		case unicode.IsSpace(r):
-			end()
+			endWord()
 		case r == '{' || r == '}':
-			end()
+			endWord()
 			words = append(words, string(r))
 		default:
 			word.WriteRune(r)
 			started = true
 		}
 	}
-	end()
+	endWord()
 	return words, !quoted
 }

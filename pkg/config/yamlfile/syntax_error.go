@@ -9,10 +9,10 @@ import (
 	goyaml "go.yaml.in/yaml/v3"
 )
 
-// explain finds the line and the cause of a mistake in YAML. The parser names the line where the
-// block with the mistake begins. The mistake is in the first line after which the parser gives the
-// same message, whatever follows.
-func explain(data []byte, err error) (line int, cause string) {
+// locateSyntaxError finds the line and the cause of a YAML syntax error. The parser names only the line where the
+// enclosing block begins. So locateSyntaxError parses ever longer beginnings of the text, by binary search: the error
+// is in the last line of the shortest one that fails with the same message.
+func locateSyntaxError(data []byte, err error) (line int, cause string) {
 	lines := bytes.SplitAfter(data, []byte("\n"))
 	line = 1 + sort.Search(len(lines)-1, func(i int) bool {
 		found := eachYAML(bytes.Join(lines[:i+1], nil), func(*goyaml.Node) error { return nil })
@@ -61,8 +61,8 @@ var lookalikes = map[rune]string{
 	'\uFF1A': "a full-width colon (U+FF1A): type : instead",
 }
 
-// Lookalike names the first character of a text that people take for another character, with the
-// remedy.
+// Lookalike describes the first character of a text that looks like another one (a no-break space, a
+// typographic quote), with the remedy. The result is "" if the text has none.
 func Lookalike(text string) string {
 	for _, r := range text {
 		if name := lookalikes[r]; name != "" {

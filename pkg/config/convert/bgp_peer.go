@@ -38,7 +38,7 @@ type peerDraft struct {
 	source, sourceInterface, graceful *node
 	// gateways says that the routers are the default gateways of the nodes.
 	gateways, bfd bool
-	// nodes select the nodes that open sessions. limits are their places in the source.
+	// nodes select the nodes that open sessions. limits are their fields in the source.
 	nodes  []metav1.LabelSelector
 	limits []*node
 }
@@ -51,7 +51,7 @@ func (c *collector) addPeer(d peerDraft) (name string, ok bool) {
 	}
 	d.password.ignore() // it gets its note below, if the router is converted
 	spec, ok := d.spec()
-	if !ok || !understood(d.limits, "router "+d.name) {
+	if !ok || !allLimitsConverted(d.limits, "router "+d.name) {
 		return "", false
 	}
 	d.setSource(&spec)

@@ -12,22 +12,23 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
 )
 
-// node is a part of an object: fields, a list, or a single value. It records whether the conversion used
-// it, and noteUnused reports the rest. So read a node only where its value has an effect.
+// node is a YAML node of an object, not a Kubernetes Node: fields, a list, or a single value. It records
+// whether the conversion used it, and noteUnused reports the rest. So read a node only where its value has an
+// effect.
 //
 // A missing field is a node, too. It has its path, and reads as empty.
 type node struct {
 	parent *node
 	owner  *object // of the node without a parent
 	// name is the name of the field, or the index in brackets.
-	name  string
-	kind  goyaml.Kind // 0 without a value
-	value string
-	parts []*node
+	name     string
+	kind     goyaml.Kind // 0 without a value
+	value    string
+	children []*node
 
-	// asked are the names of the fields that the conversion looked for.
-	asked []string
-	// used and noted apply to all parts.
+	// lookedUp are the names of the fields that the conversion looked for.
+	lookedUp []string
+	// used and noted apply to all children.
 	used, noted bool
 }
 
@@ -49,19 +50,21 @@ func newNode(parent *node, name string, from *goyaml.Node) (n *node, err error) 
 			fields = append(fields, yamlfile.Field{Name: index(i), Value: entry})
 		}
 	}
-	n.parts = make([]*node, len(fields))
+	n.children = make([]*node, len(fields))
 	for i := 0; i < len(fields) && err == nil; i++ {
-		n.parts[i], err = newNode(n, fields[i].Name, fields[i].Value)
+		n.children[i], err = newNode(n, fields[i].Name, fields[i].Value)
 	}
 	return n, err
 }
 
 func index(i int) string { return "[" + strconv.Itoa(i) + "]" }
 
-// add adds a part that the file has in another syntax, for example in a variable.
+// add adds a child that the file has in another syntax, for example in a variable.
 func (n *node) add(name, value string) *node {
 	part := &node{parent: n, name: name, kind: goyaml.ScalarNode, value: value}
-	n.kind, n.value, n.parts = goyaml.MappingNode, "", append(n.parts, part)
+	n.kind = goyaml.MappingNode
+	n.value = ""
+	n.children = append(n.children, part)
 	return part
 }
 
@@ -82,58 +85,59 @@ func (n *node) path() string {
 	return n.parent.path() + "." + n.name
 }
 
-// isSet reports whether the node or one of its parts has a value.
-func (n *node) isSet() bool { return n.value != "" || slices.ContainsFunc(n.parts, (*node).isSet) }
+// isSet reports whether the node or one of its children has a value.
+func (n *node) isSet() bool { return n.value != "" || slices.ContainsFunc(n.children, (*node).isSet) }
 
 // exists reports whether the file has the node. An empty selector exists, and selects everything.
 func (n *node) exists() bool { return n.kind != 0 }
 
-// plain is the same for the spellings of a name: myASN, myAsn and my-asn.
-func plain(name string) string { return strings.ToLower(strings.ReplaceAll(name, "-", "")) }
+// normalizeName returns the same text for all spellings of a name: myASN, myAsn and my-asn.
+func normalizeName(name string) string { return strings.ToLower(strings.ReplaceAll(name, "-", "")) }
 
-// peek returns a field of any node, and leaves no trace.
+// peek returns a field of any node. Unlike get, it does not check the type of n, and does not record that the
+// conversion looked for the field.
 func (n *node) peek(name string) *node {
-	i := slices.IndexFunc(n.parts, func(part *node) bool { return part.name == name })
+	i := slices.IndexFunc(n.children, func(part *node) bool { return part.name == name })
 	if i < 0 {
-		want := plain(name)
-		i = slices.IndexFunc(n.parts, func(part *node) bool { return plain(part.name) == want })
+		want := normalizeName(name)
+		i = slices.IndexFunc(n.children, func(part *node) bool { return normalizeName(part.name) == want })
 	}
 	if i < 0 {
 		return &node{parent: n, name: name}
 	}
-	return n.parts[i]
+	return n.children[i]
 }
 
 // get returns the field at a path such as "timers.holdTimeSeconds".
 func (n *node) get(path string) *node {
 	for name := range strings.SplitSeq(path, ".") {
 		n.expect(goyaml.MappingNode, "fields (name: value)")
-		if !slices.Contains(n.asked, name) {
-			n.asked = append(n.asked, name)
+		if !slices.Contains(n.lookedUp, name) {
+			n.lookedUp = append(n.lookedUp, name)
 		}
 		n = n.peek(name)
 	}
 	return n
 }
 
-// expect returns the parts of a node. If the node is of another kind, the conversion fails.
+// expect returns the children of a node. If the node is of another kind, the conversion fails.
 func (n *node) expect(kind goyaml.Kind, form string) []*node {
 	if n.exists() && n.kind != kind {
-		n.wrong(form)
+		n.failWrongType(form)
 		return nil
 	}
-	return n.parts
+	return n.children
 }
 
-func (n *node) wrong(form string) {
-	n.fail(fmt.Errorf("%q has the wrong type: write %s", shorten(n.shown()), form))
+func (n *node) failWrongType(form string) {
+	n.fail(fmt.Errorf("%q has the wrong type: write %s", shorten(n.displayValue()), form))
 }
 
 // fail records an invalid object. The conversion then fails, because a cluster contains no invalid
 // objects.
 func (n *node) fail(err error) {
-	if o := n.object(); !n.noted && len(o.to.invalid) < maxErrors {
-		o.to.invalid = append(o.to.invalid, fmt.Errorf("read %s: %s: %w", o, n.path(), err))
+	if o := n.object(); !n.noted && len(o.collector.invalid) < maxErrors {
+		o.collector.invalid = append(o.collector.invalid, fmt.Errorf("read %s: %s: %w", o, n.path(), err))
 	}
 	n.noted = true
 }
@@ -165,7 +169,7 @@ func (n *node) texts() (out []string) {
 func (n *node) number() int64 {
 	number, err := strconv.ParseInt(n.text(), 10, 64)
 	if err != nil && n.isSet() {
-		n.wrong("a whole number")
+		n.failWrongType("a whole number")
 	}
 	return number
 }
@@ -173,7 +177,7 @@ func (n *node) number() int64 {
 func (n *node) flag() bool {
 	on, ok := yamlfile.Truth(n.text())
 	if !ok && n.isSet() {
-		n.wrong("true or false")
+		n.failWrongType("true or false")
 	}
 	return on
 }
@@ -185,7 +189,7 @@ func (n *node) duration() time.Duration {
 	}
 	duration, err := time.ParseDuration(n.value)
 	if err != nil && n.isSet() {
-		n.wrong("a time such as 90s")
+		n.failWrongType("a time such as 90s")
 	}
 	return duration
 }

@@ -11,7 +11,7 @@ import (
 // router is a BGPPeer of the result.
 type router struct {
 	name  string
-	nodes choice
+	nodes selectorList
 	// gets reports whether the source sends an advertisement to the router.
 	gets func(*advertisement) bool
 }
@@ -43,8 +43,8 @@ func (d *poolDraft) lengthsOf(a *advertisement) (out v1alpha1.Aggregate) {
 	return out
 }
 
-// aggregate gives the pool the narrowest routes of its advertisements, and returns their lengths.
-func (d *poolDraft) aggregate(all []*advertisement) v1alpha1.Aggregate {
+// setAggregate gives the pool the narrowest routes of its advertisements, and returns their lengths.
+func (d *poolDraft) setAggregate(all []*advertisement) v1alpha1.Aggregate {
 	narrower := func(a, b int32) int32 {
 		if min(a, b) == 0 {
 			return 0
@@ -55,7 +55,7 @@ func (d *poolDraft) aggregate(all []*advertisement) v1alpha1.Aggregate {
 	for _, a := range all[1:] {
 		other := d.lengthsOf(a)
 		if other != d.lengthsOf(all[0]) {
-			d.from.object().remark("has advertisements with different aggregation lengths",
+			d.from.object().noteObject("has advertisements with different aggregation lengths",
 				"pool "+d.name+" has only the narrowest routes; aggregate these on the routers")
 		}
 		lengths.IPv4Length = narrower(lengths.IPv4Length, other.IPv4Length)
@@ -67,26 +67,26 @@ func (d *poolDraft) aggregate(all []*advertisement) v1alpha1.Aggregate {
 	return lengths
 }
 
-// route sets the routes of a pool by BGP, and the routers that learn them. All addresses of a pool have
+// setBGPPeers sets the routes of a pool by BGP, and the routers that learn them. All addresses of a pool have
 // the same routers, so a router that got only a part of the pool does not get the pool. If named is
 // false, the list is left out where it would have all routers.
-func (d *poolDraft) route(routers []router, named bool) {
+func (d *poolDraft) setBGPPeers(routers []router, named bool) {
 	if !slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP) {
 		return
 	}
-	o, lengths := d.from.object(), d.aggregate(d.routes)
+	o, lengths := d.from.object(), d.setAggregate(d.routes)
 	for _, r := range routers {
 		own := slices.DeleteFunc(slices.Clone(d.routes), func(a *advertisement) bool { return !r.gets(a) })
 		switch {
 		case len(own) == 0:
-		case len(own) == len(d.routes) || d.isWithin(own, lengths, r.nodes):
+		case len(own) == len(d.routes) || d.isAllowedBy(own, lengths, r.nodes):
 			d.spec.BGPPeers = append(d.spec.BGPPeers, r.name)
-			if len(way{all: own}.communities()) < len(d.spec.Communities) {
-				o.remark("has other communities for router "+r.name+" than for others",
+			if len(advertisementSet{all: own}.communities()) < len(d.spec.Communities) {
+				o.noteObject("has other communities for router "+r.name+" than for others",
 					"all routers of pool "+d.name+" get all its communities")
 			}
 		default:
-			o.remark("is announced to router "+r.name+" only for some Services, nodes or aggregation lengths",
+			o.noteObject("is announced to router "+r.name+" only for some Services, nodes or aggregation lengths",
 				"this router does not learn pool "+d.name+"; create another pool with the router in spec.bgpPeers")
 		}
 	}
@@ -99,55 +99,56 @@ func (d *poolDraft) route(routers []router, named bool) {
 			nobody += "-else"
 		}
 		d.spec.BGPPeers = []string{nobody}
-		o.remark("has no router that gets all of pool "+d.name,
+		o.noteObject("has no router that gets all of pool "+d.name,
 			"Services keep their addresses, and no router learns them; replace "+nobody+" in spec.bgpPeers")
 	}
 }
 
-// withdraw lets a pool by BGP have no route without backends. Nodes would then announce single addresses
-// beside an aggregate, which the source does not.
-func (d *poolDraft) withdraw() {
+// setWithdrawWithoutBackends sets withdrawWithoutBackends for a BGP pool, unless it has an aggregate. Nodes
+// would then announce single addresses beside the aggregate, which the source does not do.
+func (d *poolDraft) setWithdrawWithoutBackends() {
 	if d.spec.Aggregate != nil {
-		d.from.object().remark("withdraws the aggregate of pool "+d.name+" while no Service has an endpoint",
+		d.from.object().noteObject("withdraws the aggregate of pool "+d.name+" while no Service has an endpoint",
 			"the aggregate stays; set spec.withdrawWithoutBackends if the routers may also get single addresses")
 		return
 	}
 	d.spec.WithdrawWithoutBackends = slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP)
 }
 
-// isWithin reports whether some advertisements allow all that the pool would send to a router from the
+// isAllowedBy reports whether some advertisements allow all that the pool would send to a router from the
 // nodes that have a session with it.
-func (d *poolDraft) isWithin(own []*advertisement, lengths v1alpha1.Aggregate, nodes choice) bool {
+func (d *poolDraft) isAllowedBy(own []*advertisement, lengths v1alpha1.Aggregate, nodes selectorList) bool {
 	if selector := d.spec.NodeSelector; selector != nil {
-		var some bool
-		nodes, some = nodes.and(choice{requirementsOf(*selector)})
-		if !some {
+		var overlap bool
+		nodes, overlap = nodes.intersect(selectorList{requirementsOf(*selector)})
+		if !overlap {
 			return true
 		}
 	}
-	var services choice
+	var services selectorList
 	own = slices.DeleteFunc(slices.Clone(own), func(a *advertisement) bool { return d.lengthsOf(a) != lengths })
 	for _, a := range own {
-		services = append(services, a.services.each()...)
+		services = append(services, a.services.orEverything()...)
 	}
 	return len(own) > 0 && services.merged().covers(d.services) &&
-		choiceOf(way{all: own}.nodes()).merged().covers(nodes)
+		selectorListOf(advertisementSet{all: own}.nodes()).merged().covers(nodes)
 }
 
 // communities returns the communities of all advertisements.
-func (w way) communities() (out []v1alpha1.Community) {
-	for _, a := range w.all {
+func (s advertisementSet) communities() (out []v1alpha1.Community) {
+	for _, a := range s.all {
 		out = append(out, a.communities...)
 	}
 	return unique(out)
 }
 
-// share is the part of the result that comes from one load balancer.
-type share struct{ pools, peers [2]int }
+// resultSpan has the first and the end index of the pools and of the BGPPeers that come from one load balancer.
+type resultSpan struct{ pools, peers [2]int }
 
-// keepRoutersApart keeps the pools of each load balancer from the routers of the others.
-func (c *collector) keepRoutersApart(shares []share) {
-	for _, s := range shares {
+// restrictPoolsToOwnRouters sets spec.bgpPeers, so that the pools of one load balancer are not announced to the
+// routers of another.
+func (c *collector) restrictPoolsToOwnRouters(spans []resultSpan) {
+	for _, s := range spans {
 		var names []string
 		for _, peer := range c.result.Peers[s.peers[0]:s.peers[1]] {
 			names = append(names, peer.Name)

@@ -1,0 +1,85 @@
+package convert
+
+import (
+	"slices"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// selectorList is a list of label selectors, of which an object must match one. As in the resources, an empty list
+// selects everything.
+type selectorList []requirements
+
+func selectorListOf(selectors []metav1.LabelSelector) (out selectorList) {
+	for _, s := range selectors {
+		out = append(out, requirementsOf(s))
+	}
+	return out
+}
+
+// orEverything returns the selectors, of which there is at least one.
+func (c selectorList) orEverything() []requirements {
+	if len(c) == 0 {
+		return []requirements{nil}
+	}
+	return c
+}
+
+// covers reports whether c selects everything that other selects.
+func (c selectorList) covers(other selectorList) bool {
+	return !slices.ContainsFunc(other.orEverything(), func(r requirements) bool {
+		return !slices.ContainsFunc(c.orEverything(), r.implies)
+	})
+}
+
+func (c selectorList) same(other selectorList) bool { return c.covers(other) && other.covers(c) }
+
+// varies reports whether the selectors differ.
+func (c selectorList) varies() bool {
+	return slices.ContainsFunc(c, func(r requirements) bool { return !c[:1].same(selectorList{r}) })
+}
+
+// intersect returns the selectors for the objects that both lists select. If there is no such object, ok is false.
+// The result is cut off once it is too long for a pool.
+func (c selectorList) intersect(other selectorList) (both selectorList, ok bool) {
+	if other.covers(c) {
+		return c, true
+	}
+	for _, mine := range c.orEverything() {
+		for _, theirs := range other.orEverything() {
+			if r, ok := mine.intersect(theirs); ok && len(both) <= maxSelectors {
+				both = append(both, r)
+			}
+		}
+	}
+	return both, len(both) > 0
+}
+
+// withoutExceptions returns the list without the requirements that exclude some objects.
+func (c selectorList) withoutExceptions() (out selectorList) {
+	for _, selector := range c {
+		out = append(out, slices.DeleteFunc(slices.Clone(selector), func(r metav1.LabelSelectorRequirement) bool {
+			return r.Operator == metav1.LabelSelectorOpNotIn || r.Operator == metav1.LabelSelectorOpDoesNotExist
+		}))
+	}
+	return out
+}
+
+// merged returns an equivalent list with as few selectors as mergeOne finds.
+func (c selectorList) merged() selectorList {
+	for merged := true; merged; {
+		c, merged = mergeOne(c)
+	}
+	return c
+}
+
+// selectors returns the list as a field of a resource.
+func (c selectorList) selectors() (out []metav1.LabelSelector) {
+	for _, r := range c {
+		if len(r) == 0 {
+			return nil
+		}
+		out = append(out, *r.selector())
+	}
+	return out
+}
