@@ -56,7 +56,7 @@ func reservationBinding(reservation *v1alpha1.VIP, r *ipam.Request) binding {
 // owns reports whether the requester put a frontend on a VIP.
 func (b binding) owns(f v1alpha1.Frontend) bool { return ipam.RequesterOfFrontend(f) == b.requester }
 
-// allPortsTaken reports whether a Service has no frontend in the new spec of a VIP, because other
+// hasNoPortLeft reports whether a Service has no frontend in the new spec of a VIP, because other
 // Services have all its ports.
 func (b binding) hasNoPortLeft(spec v1alpha1.VIPSpec) bool {
 	return b.owner == nil && !slices.ContainsFunc(spec.Frontends, b.owns)

@@ -142,7 +142,7 @@ func splitList(list string) (out []string) {
 	return out
 }
 
-// hasFamilies reports whether a list has all items of another list.
+// hasAll reports whether a list has all items of another list.
 func hasAll(list, other string) bool {
 	have := splitList(list)
 	return !slices.ContainsFunc(splitList(other), func(item string) bool { return !slices.Contains(have, item) })

@@ -107,7 +107,7 @@ func (t Text) LineOf(line int) int {
 	return t.Line + line
 }
 
-// textSize reads a text with its lines. YAML joins the lines of a folded block (>), so they are taken
+// textOf reads a text with its lines. YAML joins the lines of a folded block (>), so they are taken
 // from the file.
 func (p *Problems) textOf(node *goyaml.Node) Text {
 	switch {
