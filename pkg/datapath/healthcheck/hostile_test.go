@@ -137,10 +137,10 @@ func TestFailureReasonIsShortAndPrintable(t *testing.T) {
 
 func TestLocalErrorsAreNoBackendFailures(t *testing.T) {
 	for _, errno := range localErrnos {
-		err := explain(t.Context(), target(80), "TCP connect", &net.OpError{Op: "dial", Err: errno})
+		err := describeFailure(t.Context(), target(80), "TCP connect", &net.OpError{Op: "dial", Err: errno})
 		wantError(t, err, ErrNotMade.Error()+": "+errno.Error())
 	}
-	if err := explain(t.Context(), target(80), "TCP connect",
+	if err := describeFailure(t.Context(), target(80), "TCP connect",
 		syscall.ECONNREFUSED); err.Error() != "TCP connect: connection refused" {
 		t.Errorf("a backend that refuses: %v", err)
 	}

@@ -51,7 +51,8 @@ func (p *prober) checkHTTP(ctx context.Context, target model.Target) error {
 	request.Header.Set("User-Agent", userAgent)
 	request.Host = check.Host // if empty, the host of the URL is used
 	transport := transportTo(target)
-	transport.DisableKeepAlives, transport.TLSClientConfig = true, tlsConfig
+	transport.DisableKeepAlives = true
+	transport.TLSClientConfig = tlsConfig
 	defer transport.CloseIdleConnections()
 	response, err := transport.RoundTrip(request) // follows no redirections and knows no proxy
 	if err != nil {
@@ -61,7 +62,7 @@ func (p *prober) checkHTTP(ctx context.Context, target model.Target) error {
 	if !check.Codes.Has(response.StatusCode) {
 		return failure(statusText(response.StatusCode))
 	}
-	return search(response.Body, check.Body)
+	return searchBody(response.Body, check.Body)
 }
 
 // statusText returns the name of an HTTP status code. The text that the backend sent with the code
@@ -70,9 +71,9 @@ func statusText(code int) string {
 	return strings.TrimSpace(fmt.Sprintf("status %d %s", code, http.StatusText(code)))
 }
 
-// search returns an error if the body does not contain the text. Without a text, search reads the
+// searchBody returns an error if the body does not contain the text. Without a text, search reads the
 // start of the body and ignores the content.
-func search(body io.Reader, text string) error {
+func searchBody(body io.Reader, text string) error {
 	if text == "" {
 		_, _ = io.CopyN(io.Discard, body, maxBody)
 		return nil
@@ -157,7 +158,7 @@ func (p *prober) tlsConfig(check model.Check) (*tls.Config, error) {
 	config := &tls.Config{ServerName: strings.Trim(name, "[]"), InsecureSkipVerify: !check.Verify}
 	if check.CAs != "" {
 		var err error
-		config.RootCAs, err = p.authorities.pool(check.CAs)
+		config.RootCAs, err = p.cas.pool(check.CAs)
 		if err != nil {
 			return nil, err
 		}
@@ -168,13 +169,13 @@ func (p *prober) tlsConfig(check model.Check) (*tls.Config, error) {
 // maxBundles limits the cache of parsed certificate bundles. Pools rarely use more at a time.
 const maxBundles = 64
 
-// authorities caches parsed certificate bundles.
-type authorities struct {
+// caCache caches parsed certificate bundles.
+type caCache struct {
 	mu    sync.Mutex
 	pools map[string]*x509.CertPool // by PEM text; nil for a bundle without valid certificates
 }
 
-func (a *authorities) pool(bundle string) (*x509.CertPool, error) {
+func (a *caCache) pool(bundle string) (*x509.CertPool, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	pool, cached := a.pools[bundle]

@@ -17,21 +17,22 @@ import (
 )
 
 // prober runs checks. Several goroutines may use a prober.
-type prober struct{ authorities authorities }
+type prober struct{ cas caCache }
 
 // probe runs one check, which ends at the deadline of the context. The error text appears in
 // events.
 func (p *prober) probe(ctx context.Context, target model.Target) error {
-	switch check := target.Check; check.Type {
+	check := target.Check
+	switch check.Type {
 	case model.CheckHTTP, model.CheckHTTPS:
-		return explain(ctx, target, fmt.Sprintf("%s GET %s", check.Type, check.Path),
+		return describeFailure(ctx, target, fmt.Sprintf("%s GET %s", check.Type, check.Path),
 			p.checkHTTP(ctx, target))
 	case model.CheckUDP:
-		return explain(ctx, target, "UDP", checkUDP(ctx, target))
+		return describeFailure(ctx, target, "UDP", checkUDP(ctx, target))
 	case model.CheckGRPC:
-		return explain(ctx, target, "gRPC health", checkGRPC(ctx, target))
+		return describeFailure(ctx, target, "gRPC health", checkGRPC(ctx, target))
 	case model.CheckTCP:
-		return explain(ctx, target, "TCP connect", checkTCP(ctx, target))
+		return describeFailure(ctx, target, "TCP connect", checkTCP(ctx, target))
 	}
 	// There is no default case, so that the linter reports a type without a check.
 	return fmt.Errorf("%w: health check type %q is unknown", ErrNotMade, target.Check.Type)
@@ -64,7 +65,7 @@ func dial(ctx context.Context, target model.Target) (*net.TCPConn, error) {
 		return nil, err
 	}
 	_ = conn.SetLinger(0) // if this fails, the check still works
-	if err := writeHeader(conn, target.Check.ProxyProtocol); err != nil {
+	if err := writeProxyHeader(conn, target.Check.ProxyProtocol); err != nil {
 		_ = conn.Close()
 		return nil, err
 	}
@@ -88,10 +89,10 @@ var ErrNoAnswer = errors.New("no answer")
 var localErrnos = []syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM,
 	syscall.EADDRNOTAVAIL}
 
-// explain returns a short error text for a failed check. Equal failures get equal texts, without
+// describeFailure returns a short error text for a failed check. Equal failures get equal texts, without
 // local port numbers. The text contains nothing that the backend sent, because tenants can read
 // events.
-func explain(ctx context.Context, target model.Target, operation string, err error) error {
+func describeFailure(ctx context.Context, target model.Target, operation string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -112,12 +113,12 @@ func explain(ctx context.Context, target model.Target, operation string, err err
 		return fmt.Errorf("%s: %w", operation, answer)
 	}
 	return fmt.Errorf("%s: %s", operation,
-		cmp.Or(explainTLS(err), "the answer is invalid or too long"))
+		cmp.Or(describeTLSFailure(err), "the answer is invalid or too long"))
 }
 
-// explainTLS returns the reason why TLS failed, without the names in the backend's certificate. It
+// describeTLSFailure returns the reason why TLS failed, without the names in the backend's certificate. It
 // returns an empty string if the error is not a TLS error.
-func explainTLS(err error) string {
+func describeTLSFailure(err error) string {
 	const unverified = "tls: failed to verify certificate: x509: "
 	var record tls.RecordHeaderError
 	var alert tls.AlertError

@@ -25,7 +25,7 @@ var (
 	ErrStalled = errors.New("accepts the connection, and then is silent")
 )
 
-// Reply is what a server has sent. It repeats none of its bytes.
+// Reply is what a server has sent. It contains none of the server's bytes.
 type Reply struct {
 	// Any says that there was a reply. Status is 0 unless the reply is of HTTP/1.
 	Any    bool
@@ -40,20 +40,21 @@ func Request(ctx context.Context, target model.Target, padding int) (Reply, erro
 	defer cancel()
 	if target.Check.Type == model.CheckUDP {
 		reply, err := sendDatagram(ctx, target)
-		return reply, explain(ctx, target, "UDP", err)
+		return reply, describeFailure(ctx, target, "UDP", err)
 	}
 	conn, err := dial(ctx, target)
 	if errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
 		return Reply{}, ErrClosed
-	} else if err != nil {
-		return Reply{}, explain(ctx, target, "TCP connect", err)
+	}
+	if err != nil {
+		return Reply{}, describeFailure(ctx, target, "TCP connect", err)
 	}
 	defer func() { _ = conn.Close() }()
 	if target.Check.Type == model.CheckTCP {
 		return Reply{}, awaitReset(conn)
 	}
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
-	reply, err := get(conn, target, padding)
+	reply, err := sendGET(conn, target, padding)
 	switch {
 	case err == nil:
 		return reply, nil
@@ -63,7 +64,7 @@ func Request(ctx context.Context, target model.Target, padding int) (Reply, erro
 	return reply, ErrClosed
 }
 
-// resetWithin is the time in which a relay resets a connection that it cannot serve.
+// resetWithin is the time in which the PROXY protocol relay resets a connection that it cannot serve.
 const resetWithin = 200 * time.Millisecond
 
 func awaitReset(conn net.Conn) error {
@@ -91,10 +92,11 @@ func sendDatagram(ctx context.Context, target model.Target) (Reply, error) {
 	return Reply{Any: err == nil}, err
 }
 
-// get takes any bytes for a reply: the port may speak another protocol, or want a certificate.
-func get(conn net.Conn, target model.Target, padding int) (Reply, error) {
-	heard := &heardConn{Conn: conn}
-	conn = heard
+// sendGET sends the request. Any bytes count as a reply, because the port may speak another protocol, or want a client
+// certificate.
+func sendGET(conn net.Conn, target model.Target, padding int) (Reply, error) {
+	tracked := &readTrackingConn{Conn: conn}
+	conn = tracked
 	if target.Check.Type == model.CheckHTTPS {
 		config, _ := new(prober).tlsConfig(model.Check{Type: model.CheckHTTPS, Host: target.Check.Host}) // only CAs fail
 		conn = tls.Client(conn, config)
@@ -108,7 +110,7 @@ func get(conn net.Conn, target model.Target, padding int) (Reply, error) {
 	}
 	if err != nil {
 		silentInTLS := target.Check.Type == model.CheckHTTPS && errors.Is(err, os.ErrDeadlineExceeded)
-		if heard.any && !silentInTLS {
+		if tracked.gotBytes && !silentInTLS {
 			return Reply{Any: true}, nil
 		}
 		return Reply{}, err
@@ -119,14 +121,14 @@ func get(conn net.Conn, target model.Target, padding int) (Reply, error) {
 	return Reply{Any: true, Status: response.StatusCode}, err
 }
 
-// heardConn remembers whether the peer has sent anything.
-type heardConn struct {
+// readTrackingConn remembers whether the peer has sent anything.
+type readTrackingConn struct {
 	net.Conn
-	any bool
+	gotBytes bool
 }
 
-func (c *heardConn) Read(buffer []byte) (int, error) {
+func (c *readTrackingConn) Read(buffer []byte) (int, error) {
 	n, err := c.Conn.Read(buffer)
-	c.any = c.any || n > 0
+	c.gotBytes = c.gotBytes || n > 0
 	return n, err
 }

@@ -3,18 +3,18 @@ package healthcheck
 import "net/netip"
 
 const (
-	// mostChecks limits the memory of hanging checks, which need about 10 KiB each. Checks that get
+	// checksCeiling limits the memory of hanging checks, which need about 10 KiB each. Checks that get
 	// an answer need few slots: 5,000 checks per second that take 2 ms each use ten slots at a
 	// time.
-	mostChecks = 4096
-	// fewestChecks is the minimum for a process with a very low limit of open files.
-	fewestChecks = 16
+	checksCeiling = 4096
+	// checksFloor is the minimum for a process with a very low limit of open files.
+	checksFloor = 16
 )
 
 // maxChecks returns the maximum number of concurrent checks. Each check needs a file descriptor,
 // and half of the descriptors stay free for other purposes.
 func maxChecks() int {
-	return int(max(min(openFilesLimit()/2, mostChecks), fewestChecks))
+	return int(max(min(openFilesLimit()/2, checksCeiling), checksFloor))
 }
 
 // slots limits the number of concurrent checks. In a network that does not answer, each check
@@ -85,7 +85,7 @@ func (s *slots) free(state *state) bool {
 	n := s.networks[networkOf(state.target.Addr.Addr())]
 	n.used--
 	s.used--
-	s.forget(n)
+	s.removeIfUnused(n)
 	return len(s.waiting) > 0
 }
 
@@ -104,7 +104,7 @@ func (s *slots) resume() *state {
 		s.waiting = append(s.waiting[:i], s.waiting[i+1:]...)
 		n.listed = false
 		if len(n.waiting) == 0 {
-			s.forget(n)
+			s.removeIfUnused(n)
 			continue
 		}
 		state := n.waiting[0]
@@ -120,8 +120,8 @@ func (s *slots) resume() *state {
 	return nil
 }
 
-// forget removes the network if it has no running and no waiting checks.
-func (s *slots) forget(n *network) {
+// removeIfUnused removes the network if it has no running and no waiting checks.
+func (s *slots) removeIfUnused(n *network) {
 	if n.used == 0 && len(n.waiting) == 0 && !n.listed {
 		delete(s.networks, n.prefix)
 	}

@@ -40,7 +40,8 @@ func (s *state) record(err error) bool {
 		s.verdict.Reason = reason(err)
 	}
 	if failed == s.verdict.Down {
-		s.checked, s.streak = true, 0
+		s.checked = true
+		s.streak = 0
 		return false
 	}
 	s.streak++
@@ -51,7 +52,8 @@ func (s *state) record(err error) bool {
 	if s.checked && s.streak < needed {
 		return false
 	}
-	s.checked, s.streak = true, 0
+	s.checked = true
+	s.streak = 0
 	s.verdict = Verdict{Down: failed}
 	if failed {
 		s.verdict.Reason = reason(err)
@@ -84,6 +86,7 @@ func (q *queue) Pop() any {
 	old := *q
 	s := old[len(old)-1]
 	old[len(old)-1] = nil
-	*q, s.index = old[:len(old)-1], unqueued
+	*q = old[:len(old)-1]
+	s.index = unqueued
 	return s
 }

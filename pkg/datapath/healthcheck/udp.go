@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// silence is the time after which an unanswered datagram counts as accepted, if the check
+	// udpSilenceTimeout is the time after which an unanswered datagram counts as accepted, if the check
 	// expects no reply. The ICMP error of a host with a closed port arrives after one round trip,
 	// which is much shorter in any cluster.
-	silence = 500 * time.Millisecond
+	udpSilenceTimeout = 500 * time.Millisecond
 	// maxReply limits how much of a reply is searched. It is larger than an Ethernet frame.
 	maxReply = 4 << 10
 )
@@ -30,7 +30,7 @@ func checkUDP(ctx context.Context, target model.Target) error {
 	}
 	defer func() { _ = conn.Close() }()
 	if target.Check.Reply == "" {
-		if err := conn.SetReadDeadline(time.Now().Add(silence)); err != nil {
+		if err := conn.SetReadDeadline(time.Now().Add(udpSilenceTimeout)); err != nil {
 			return err
 		}
 	}

@@ -185,8 +185,8 @@ func TestTruncatedConntrackMessageIsNoFlow(t *testing.T) {
 	}
 }
 
-// TestKernelFlushLocalConnectionsRemovesOnlyUnbalancedConnections checks that FlushLocalConnections removes a connection to a
-// VIP only if another node answered for the VIP.
+// TestKernelFlushLocalConnectionsRemovesOnlyUnbalancedConnections checks that FlushLocalConnections removes a
+// connection to a VIP only if another node answered for the VIP.
 func TestKernelFlushLocalConnectionsRemovesOnlyUnbalancedConnections(t *testing.T) {
 	table, _ := realTable(t)
 	vips := addrs("10.0.0.100", "fd00::100")
@@ -215,8 +215,8 @@ func TestKernelFlushLocalConnectionsRemovesOnlyUnbalancedConnections(t *testing.
 	}
 }
 
-// BenchmarkKernelFlushLocalConnections calls FlushLocalConnections for an address without connections, on a node with many
-// connections to other addresses.
+// BenchmarkKernelFlushLocalConnections calls FlushLocalConnections for an address without connections, on a node
+// with many connections to other addresses.
 func BenchmarkKernelFlushLocalConnections(b *testing.B) {
 	table, _ := realTable(b)
 	const connections = 20_000 // the lab's guest has no room for 100,000

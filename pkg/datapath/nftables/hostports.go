@@ -29,8 +29,8 @@ const (
 // HostPorts sends a probe to each of some ports of this node. It returns the ports that other programs have lately
 // translated, sorted, each with the new destination as its address. A result may come only with the next call.
 //
-// Probes need a table with a frontend of the service proxy. The first call with probes must be in a thread of the namespace.
-// HostPorts may run at the same time as the other methods.
+// Probes need a table with a frontend of the service proxy. The first call with probes must be in a thread of the
+// namespace. HostPorts may run at the same time as the other methods.
 func (t *Table) HostPorts(probes []model.Frontend) (found []model.Frontend, err error) {
 	for _, probe := range probes {
 		if err := t.hostPortProber.send(probe); err != nil {
@@ -115,8 +115,8 @@ func checksum(data []byte) uint16 {
 	return ^uint16(sum % 0xffff)
 }
 
-// appendHostPortRedirects adds the elements that redirect connections of the service proxy to a NodePort, past a host port
-// with the same number.
+// appendHostPortRedirects adds the elements that redirect connections of the service proxy to a NodePort, past a
+// host port with the same number.
 func appendHostPortRedirects(elements []element, redirects []model.HostPortRedirect) []element {
 	for _, r := range redirects {
 		for _, pod := range r.HostPortPods {

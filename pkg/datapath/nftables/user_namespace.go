@@ -17,8 +17,8 @@ import (
 // Rewrites reports whether the table has its rules that write into headers.
 func (t *table) Rewrites() bool { return !t.layout.readOnly }
 
-// validateOrAdapt asks the kernel to validate some parts. If the kernel forbids writes into headers, the table does without
-// those rules from then on.
+// validateOrAdapt asks the kernel to validate some parts. If the kernel forbids writes into headers, the table
+// does without those rules from then on.
 func (t *table) validateOrAdapt(parts []string) error {
 	refused := t.build(content{parts: parts}, dryRun)
 	if !errors.Is(refused, unix.EPERM) {

@@ -1,5 +1,5 @@
-// Package nodeping finds dead nodes by ICMP echo. The kernel of a node answers, so a speaker that is killed,
-// frozen, busy or absent makes no difference.
+// Package nodeping finds dead nodes by ping (ICMP echo), so that their backends get no new connections. The kernel
+// of a node answers, so a speaker that is killed, frozen, busy or absent makes no difference.
 //
 // The package counts unanswered pings, and never the time. So a stall of this process proves nothing. It
 // does not promise that the pods of a living node answer.
@@ -26,8 +26,8 @@ const (
 	// A node that misses a ping gets retries pings at each tick. It is suspect after suspectTicks, and dead
 	// after deadTicks. So 33 pings in a row must get lost.
 	retries, suspectTicks, deadTicks = 4, 3, 9
-	// graceTicks pass without a verdict after most nodes were silent. When a link returns, the kernel asks
-	// for each neighbour only once a second (retrans_time_ms).
+	// graceTicks pass without a verdict after most nodes were silent. When a link returns, the kernel sends an ARP
+	// or NDP request for each neighbour only once a second (retrans_time_ms).
 	graceTicks = 30
 	// A silent node gets a Check every checkTicks. After filteredAfter checks that it passes without an answer
 	// to a ping, a firewall drops the pings.
@@ -120,7 +120,7 @@ func (p *Pinger) Run(ctx context.Context) {
 			continue
 		}
 		ticker := time.NewTicker(tickEvery) // it drops the ticks of a stall
-		for p.step(ctx, conn) {
+		for p.runTick(ctx, conn) {
 			await(ctx, ticker.C)
 		}
 		ticker.Stop()
@@ -135,36 +135,36 @@ func await[T any](ctx context.Context, signal <-chan T) {
 	}
 }
 
-// step is one tick. It reports whether another one must follow.
-func (p *Pinger) step(ctx context.Context, conn Conn) bool {
+// runTick is one tick. It reports whether another one must follow.
+func (p *Pinger) runTick(ctx context.Context, conn Conn) bool {
 	p.tick++
-	p.follow()
+	p.applyWatchedNodes()
 	for _, addr := range conn.Replies() {
 		if n := p.byAddress[addr]; n != nil {
-			n.replied(addr)
+			n.recordReply(addr)
 		}
 	}
 	for _, n := range p.nodes {
 		n.readCheck()
 	}
-	if p.mostMiss(deadTicks) {
+	if p.mostAreSilent(deadTicks) {
 		p.graceEnd = p.tick + graceTicks
 	}
 	// If this node is cut off, the others fall silent one after the other.
-	trusted := p.tick >= p.graceEnd && !p.mostMiss(suspectTicks)
-	p.judge(trusted)
+	connected := p.tick >= p.graceEnd && !p.mostAreSilent(suspectTicks)
+	p.publishResult(connected)
 	every := max(pingTicks, (len(p.nodes)+pingsPerTick-1)/pingsPerTick)
 	for i, n := range p.nodes {
-		n.ping(conn, (p.tick+i)%every == 0, trusted)
-		if trusted && n.known && n.missed >= suspectTicks && p.tick >= n.checkAt {
-			p.check(ctx, n)
+		n.ping(conn, (p.tick+i)%every == 0, connected)
+		if connected && n.answersPings && n.missed >= suspectTicks && p.tick >= n.checkAt {
+			p.startChecks(ctx, n)
 		}
 	}
 	return len(p.nodes) > 0 && ctx.Err() == nil
 }
 
-// follow takes over the nodes of Watch. A node with new addresses is a new node.
-func (p *Pinger) follow() {
+// applyWatchedNodes applies the nodes of Watch. A node with new addresses is a new node.
+func (p *Pinger) applyWatchedNodes() {
 	wanted := p.wanted.Load()
 	if wanted == p.applied {
 		return
@@ -173,28 +173,31 @@ func (p *Pinger) follow() {
 	for _, n := range p.nodes {
 		before[n.name] = n
 	}
-	p.applied, p.nodes, p.byAddress = wanted, nil, map[netip.Addr]*node{}
+	p.applied = wanted
+	p.nodes = nil
+	p.byAddress = map[netip.Addr]*node{}
 	for _, name := range slices.Sorted(maps.Keys(*wanted)) {
-		n, addresses := before[name], (*wanted)[name]
+		n := before[name]
+		addresses := (*wanted)[name]
 		if n == nil || !slices.Equal(n.addresses, addresses) {
 			n = &node{name: name, addresses: addresses}
 		}
 		p.nodes = append(p.nodes, n)
 		for _, addr := range addresses {
 			if other := p.byAddress[addr]; other != nil {
-				other.known = false // the replies go to one of the two
+				other.answersPings = false // the replies go to one of the two
 			}
 			p.byAddress[addr] = n
 		}
 	}
 }
 
-// mostMiss reports whether more than half of the nodes are silent for some ticks. This node counts as
+// mostAreSilent reports whether more than half of the nodes are silent for some ticks. This node counts as
 // one that answers.
-func (p *Pinger) mostMiss(ticks int) bool {
+func (p *Pinger) mostAreSilent(ticks int) bool {
 	all, silent := 1, 0
 	for _, n := range p.nodes {
-		if !n.known {
+		if !n.answersPings {
 			continue
 		}
 		all++
@@ -205,12 +208,13 @@ func (p *Pinger) mostMiss(ticks int) bool {
 	return 2*silent > all
 }
 
-// judge publishes the result. Unless the silence is trusted, no further node dies.
-func (p *Pinger) judge(trusted bool) {
+// publishResult publishes the result. connected says that this node reaches most others. Without that, no further node
+// counts as dead.
+func (p *Pinger) publishResult(connected bool) {
 	var now Result
 	for _, n := range p.nodes {
 		silent := n.missed >= deadTicks
-		n.dead = silent && n.known && (trusted || n.dead && p.tick >= p.graceEnd)
+		n.dead = silent && n.answersPings && (connected || n.dead && p.tick >= p.graceEnd)
 		switch {
 		case n.dead:
 			now.Dead = append(now.Dead, n.name)
@@ -225,8 +229,8 @@ func (p *Pinger) judge(trusted bool) {
 	}
 }
 
-// check starts the Checks of a node.
-func (p *Pinger) check(ctx context.Context, n *node) {
+// startChecks starts the Checks of a node.
+func (p *Pinger) startChecks(ctx context.Context, n *node) {
 	n.checkAt = p.tick + checkTicks
 	addr := n.addresses[n.answering]
 	for _, check := range p.config.Checks {

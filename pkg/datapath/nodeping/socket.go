@@ -16,10 +16,10 @@ import (
 
 const (
 	// bufferBytes is the size of each buffer of a socket. Pings that wait for the MAC address of a dead node
-	// take place in the send buffer, and must leave some for the living nodes.
+	// take room in the send buffer, and must leave some for the living nodes.
 	bufferBytes = 4 << 20
-	// repliesMost bounds the work of one call during a flood.
-	repliesMost = 20_000
+	// maxRepliesPerCall bounds the work of one call during a flood.
+	maxRepliesPerCall = 20_000
 	// icmpFilter is ICMP_FILTER of linux/icmp.h, and echoHeader the size of the header (RFC 792).
 	icmpFilter, echoHeader = 1, 8
 )
@@ -45,12 +45,12 @@ func Open() (*Socket, error) {
 		s.Close()
 		return nil, fmt.Errorf("open a socket for ICMPv6: %w", err)
 	}
-	s.tune()
+	s.setOptions()
 	return s, nil
 }
 
-// tune keeps all but echo replies out, and enlarges the buffers. The socket also works without both.
-func (s *Socket) tune() {
+// setOptions keeps all but echo replies out, and enlarges the buffers. The socket also works without both.
+func (s *Socket) setOptions() {
 	_ = unix.SetsockoptInt(s.v4, unix.SOL_RAW, icmpFilter, ^(1 << ipv4.ICMPTypeEchoReply))
 	var blocked unix.ICMPv6Filter
 	for i := range blocked.Data {
@@ -68,10 +68,13 @@ func (s *Socket) tune() {
 // to a node ends with the node.
 func (s *Socket) Send(to netip.Addr) error {
 	s.echo.Seq++
-	fd, message := s.v6, icmp.Message{Type: ipv6.ICMPTypeEchoRequest, Body: &s.echo}
+	fd := s.v6
+	message := icmp.Message{Type: ipv6.ICMPTypeEchoRequest, Body: &s.echo}
 	var addr unix.Sockaddr = &unix.SockaddrInet6{Addr: to.As16()}
 	if to.Unmap().Is4() {
-		fd, message.Type, addr = s.v4, ipv4.ICMPTypeEcho, &unix.SockaddrInet4{Addr: to.As4()}
+		fd = s.v4
+		message.Type = ipv4.ICMPTypeEcho
+		addr = &unix.SockaddrInet4{Addr: to.As4()}
 	}
 	packet, err := message.Marshal(nil) // for IPv6 the kernel fills in the checksum
 	if err != nil {
@@ -88,7 +91,7 @@ func (s *Socket) Send(to netip.Addr) error {
 func (s *Socket) Replies() (senders []netip.Addr) {
 	var buffer [128]byte
 	for _, fd := range []int{s.v4, s.v6} {
-		for range repliesMost {
+		for range maxRepliesPerCall {
 			size, from, err := unix.Recvfrom(fd, buffer[:], 0)
 			if err != nil {
 				break

@@ -11,8 +11,8 @@ import (
 const (
 	// bufferSize is the most that is copied at once, and so the most that the relay keeps for a slow peer.
 	bufferSize = 128 << 10
-	// copiesInARow limits a busy connection, so that the others of its loop get their turn.
-	copiesInARow = 4
+	// maxCopiesPerTurn limits a busy connection, so that the others of its loop get their turn.
+	maxCopiesPerTurn = 4
 	// smallestWindow is what any peer takes without reading (include/net/sock.h, SOCK_MIN_RCVBUF).
 	smallestWindow = 1 << 10
 )
@@ -25,12 +25,12 @@ type connection struct {
 	client, backend side
 	share           *share
 	slots           int       // of the share
-	waiting         int       // the backlog at the last sweep
-	active          time.Time // when bytes last moved on; at first the start
+	lastBacklog     int       // the backlog at the last sweep
+	lastActive      time.Time // when bytes last moved on; at first the start
 	connected       bool
-	lasts           bool // the sockets have the options for a long connection
+	longLived       bool // the sockets have the options for a long connection
 	closed          bool
-	waits           bool // for its next turn in the loop
+	queued          bool // for its next turn in the loop
 }
 
 // side is one socket of a connection. The kernel reports only changes (EPOLLET), so the side remembers them.
@@ -38,32 +38,36 @@ type side struct {
 	*connection
 	fd                 int
 	readable, writable bool
-	// exact says that a short read proves nothing: an end, an error or urgent data follows.
-	exact bool
-	// ended says that the relay has read all that the peer has sent, and told that the peer was sent a FIN.
-	ended, told bool
-	// gone says that the peer takes nothing any more, and cut that it has sent no FIN before.
-	gone, cut bool
+	// readToEnd says that a FIN, an error or urgent data is pending. A short read then does not prove that the
+	// socket is empty.
+	readToEnd bool
+	// eof says that the relay has read all that the peer has sent. finSent says that the relay has sent the peer a
+	// FIN.
+	eof, finSent bool
+	// gone says that the peer accepts no more bytes. aborted says that it went without sending a FIN.
+	gone, aborted bool
 	// header and unsent wait to be sent to the peer.
 	header, unsent []byte
 	// sent counts the bytes for the peer that went to the socket, and discarded those that came too late.
 	sent, discarded int
 }
 
-// note records an event of the socket.
-func (s *side) note(events uint32) {
-	s.exact = s.exact || events&(unix.EPOLLRDHUP|unix.EPOLLHUP|unix.EPOLLERR|unix.EPOLLPRI) != 0
-	s.readable = s.readable || s.exact || events&unix.EPOLLIN != 0
+// recordEvents records an event of the socket.
+func (s *side) recordEvents(events uint32) {
+	s.readToEnd = s.readToEnd || events&(unix.EPOLLRDHUP|unix.EPOLLHUP|unix.EPOLLERR|unix.EPOLLPRI) != 0
+	s.readable = s.readable || s.readToEnd || events&unix.EPOLLIN != 0
 	if events&unix.EPOLLERR != 0 {
-		s.lose()
+		s.markGone()
 	} else if events&unix.EPOLLOUT != 0 {
 		s.writable = true
 	}
 }
 
-// lose records that the peer is gone. The socket still has what the peer has sent.
-func (s *side) lose() {
-	s.gone, s.readable, s.exact = true, true, true
+// markGone records that the peer is gone. The socket still has what the peer has sent.
+func (s *side) markGone() {
+	s.gone = true
+	s.readable = true
+	s.readToEnd = true
 	s.discarded += len(s.unsent)
 	s.header, s.unsent = nil, nil
 }
@@ -74,14 +78,15 @@ func (c *connection) advance(buffer []byte, now time.Time) (more bool) {
 		c.connected = true
 		_ = setOptions(c.backend.fd, noDelay) // fails only for a broken socket
 	}
-	up, down := c.copy(&c.client, &c.backend, buffer, now), c.copy(&c.backend, &c.client, buffer, now)
+	up := c.copy(&c.client, &c.backend, buffer, now)
+	down := c.copy(&c.backend, &c.client, buffer, now)
 	c.connected = c.connected || c.client.sent > 0 // the first event may bring an answer and a reset
 	if c.client.sent+c.backend.sent > unsentLimit {
-		c.prepareToLast()
+		c.setLongLivedOptions()
 	}
-	if !c.copied() || !c.short() || c.lasts {
-		c.client.passEnd(&c.backend)
-		c.backend.passEnd(&c.client)
+	if !c.copied() || !c.kernelCanFinish() || c.longLived {
+		c.client.forwardFIN(&c.backend)
+		c.backend.forwardFIN(&c.client)
 	}
 	return up || down
 }
@@ -92,53 +97,57 @@ func (c *connection) copied() bool {
 	return c.backend.hasAllOf(&c.client) && c.client.hasAllOf(&c.backend)
 }
 
-func (s *side) hasAllOf(from *side) bool { return s.gone || from.ended && len(s.unsent) == 0 }
+// hasAllOf reports whether the socket has all bytes of the other side that its peer can still get.
+func (s *side) hasAllOf(from *side) bool { return s.gone || from.eof && len(s.unsent) == 0 }
 
-// short reports whether the kernel can finish a copied connection alone. It gives a closed socket up if the
+// kernelCanFinish reports whether the kernel can finish a copied connection alone. It gives a closed socket up if the
 // peer's window stays shut for some minutes (tcp_orphan_retries), and a reset discards what a socket has.
-func (c *connection) short() bool {
+func (c *connection) kernelCanFinish() bool {
 	return !c.client.gone && !c.backend.gone && max(c.client.sent, c.backend.sent) <= smallestWindow
 }
 
-// arrived reports whether a copied connection may be closed.
-func (c *connection) arrived() bool {
-	return c.short() || c.client.acknowledged() && c.backend.acknowledged()
+// delivered reports whether a copied connection may be closed.
+func (c *connection) delivered() bool {
+	return c.kernelCanFinish() || c.client.acknowledged() && c.backend.acknowledged()
 }
 
-func (s *side) acknowledged() bool { return s.gone || queued(s.fd, unix.SIOCOUTQ) == 0 }
+func (s *side) acknowledged() bool { return s.gone || queuedBytes(s.fd, unix.SIOCOUTQ) == 0 }
 
-// endsInOrder reports whether the peer may take the connection for a good one: it has been sent all, and none
-// of its own bytes were lost.
-func (s *side) endsInOrder(other *side) bool {
-	lost := other.discarded > 0 || other.gone && !other.told && queued(other.fd, unix.SIOCOUTQ) > 0
-	return s.copied() && !other.cut && !lost
+// closesGracefully reports whether the peer gets a FIN and no reset: it has been sent everything, and none of its own
+// bytes were lost.
+func (s *side) closesGracefully(other *side) bool {
+	lost := other.discarded > 0 || other.gone && !other.finSent && queuedBytes(other.fd, unix.SIOCOUTQ) > 0
+	return s.copied() && !other.aborted && !lost
 }
 
-// sendsInVain reports whether a peer goes on sending although the other is gone.
-func (c *connection) sendsInVain() bool { return c.client.discarded+c.backend.discarded > slotSize }
+// sendsToGonePeer reports whether a peer goes on sending although the other is gone.
+func (c *connection) sendsToGonePeer() bool { return c.client.discarded+c.backend.discarded > slotSize }
 
-func (s *side) passEnd(to *side) {
-	if s.cut || to.gone || to.told || !to.hasAllOf(s) {
+// forwardFIN sends a FIN to the other side, once this side has sent one and all its bytes are copied.
+func (s *side) forwardFIN(to *side) {
+	if s.aborted || to.gone || to.finSent || !to.hasAllOf(s) {
 		return
 	}
-	if s.lasts {
+	if s.longLived {
 		resetAtClose(to.fd, false)
 	}
-	to.told = true
-	endStream(to.fd)
+	to.finSent = true
+	sendFIN(to.fd)
 }
 
 // copy copies one direction. The header shares a packet with the first bytes of the client, if they are there.
 // Bytes for a peer that is gone are discarded, because their sender may read only when it has sent them all.
 func (c *connection) copy(from, to *side, buffer []byte, now time.Time) (more bool) {
-	for range copiesInARow {
+	for range maxCopiesPerTurn {
 		if !to.writable && !to.gone {
 			return false
 		}
 		data := to.unsent
 		if len(data) == 0 {
 			n := copy(buffer, to.header)
-			data, to.header = buffer[:n+from.receive(buffer[n:])], nil
+			n += from.receive(buffer[n:])
+			data = buffer[:n]
+			to.header = nil
 		}
 		switch {
 		case len(data) == 0:
@@ -146,7 +155,7 @@ func (c *connection) copy(from, to *side, buffer []byte, now time.Time) (more bo
 		case to.gone:
 			to.discarded += len(data)
 		case to.send(data) > 0:
-			c.active = now
+			c.lastActive = now
 		}
 	}
 	return true
@@ -168,8 +177,8 @@ func (s *side) send(data []byte) int {
 	if err != nil && !errors.Is(err, unix.EAGAIN) {
 		// The kernel reports an error once, and the next read looks like a FIN. A reset behind a FIN is EPIPE
 		// (net/ipv4/tcp_input.c, tcp_reset).
-		s.cut = s.cut || !s.ended && !errors.Is(err, unix.EPIPE)
-		s.lose()
+		s.aborted = s.aborted || !s.eof && !errors.Is(err, unix.EPIPE)
+		s.markGone()
 	}
 	return n
 }
@@ -177,38 +186,40 @@ func (s *side) send(data []byte) int {
 // receive returns the number of bytes that it has read. The kernel reports an error behind the last byte, and
 // none behind a FIN.
 func (s *side) receive(buffer []byte) int {
-	if !s.readable || s.ended {
+	if !s.readable || s.eof {
 		return 0
 	}
 	n, err := transfer(unix.SYS_RECVFROM, s.fd, buffer)
 	if err != nil && (s.gone || !errors.Is(err, unix.EAGAIN)) {
-		s.cut = true
-		s.lose()
+		s.aborted = true
+		s.markGone()
 	}
-	s.ended = n == 0 && (err == nil || s.cut)
-	s.readable = n == len(buffer) || n > 0 && s.exact
+	s.eof = n == 0 && (err == nil || s.aborted)
+	s.readable = n == len(buffer) || n > 0 && s.readToEnd
 	return n
 }
 
-// prepareToLast sets the options that would cost a short connection a third of its system calls. If the relay
-// is killed, a peer must not take a part of its stream for the whole.
-func (c *connection) prepareToLast() {
-	if c.lasts {
+// setLongLivedOptions sets keepalive and buffer options, which would cost a short connection a third of its system
+// calls. It also makes a close send a reset: if the relay is killed, a peer must not take a part of its stream for
+// the whole.
+func (c *connection) setLongLivedOptions() {
+	if c.longLived {
 		return
 	}
-	c.lasts = true
+	c.longLived = true
 	// Both fail only for a broken socket.
-	_ = setOptions(c.backend.fd, lasting...)
+	_ = setOptions(c.backend.fd, longLivedOptions...)
 	_ = setOptions(c.backend.fd, option{unix.SOL_SOCKET, unix.SO_RCVBUF, backendWindow})
-	resetAtClose(c.client.fd, !c.client.told)
-	resetAtClose(c.backend.fd, !c.backend.told)
+	resetAtClose(c.client.fd, !c.client.finSent)
+	resetAtClose(c.backend.fd, !c.backend.finSent)
 }
 
 // backlog returns the bytes that wait for slow peers, in the relay and in its sockets.
 func (c *connection) backlog() (bytes int) {
-	for _, way := range [][2]*side{{&c.client, &c.backend}, {&c.backend, &c.client}} {
-		if from, to := way[0], way[1]; !to.gone && (!to.writable || from.ended) {
-			bytes += cap(to.unsent) + queued(from.fd, unix.SIOCINQ) + queued(to.fd, unix.SIOCOUTQ)
+	for _, direction := range [][2]*side{{&c.client, &c.backend}, {&c.backend, &c.client}} {
+		from, to := direction[0], direction[1]
+		if !to.gone && (!to.writable || from.eof) {
+			bytes += cap(to.unsent) + queuedBytes(from.fd, unix.SIOCINQ) + queuedBytes(to.fd, unix.SIOCOUTQ)
 		}
 	}
 	return bytes

@@ -16,29 +16,31 @@ import (
 
 // Relays and speakers meet at abstract Unix sockets. These belong to the network namespace, so they need no
 // volume and no port, and no firewall drops them. Each side asks the kernel for the user of the other. A speaker
-// sends an order once a second, and the relay answers with a report. Both are JSON, and may be of different
+// sends a request once a second, and the relay answers with a report. Both are JSON, and may be of different
 // releases: only add fields.
 
-// place is where the relays of a node are.
-type place struct {
+// controlSockets describes the control sockets of a node: their names, and the users at both ends.
+type controlSockets struct {
 	prefix                 string
 	relayUser, speakerUser uint32
 }
 
-var nodePlace = place{prefix: "@fairlead-relay/", relayUser: model.RelayUser}
+var nodeControlSockets = controlSockets{prefix: "@fairlead-relay/", relayUser: model.RelayUser}
 
-// seats is the number of names. A node has several relays while old ones serve their last connections.
-const seats = 8
+// maxRelays is the number of socket names. A node has several relays while old ones serve their last connections.
+const maxRelays = 8
 
-type order struct {
+// request is what a speaker sends to a relay.
+type request struct {
 	// Speaker tells a speaker from fairlead-lb.
 	Speaker string `json:"speaker"`
 	// Services is nil if they have not changed.
 	Services model.RelayServices `json:"services,omitempty"`
-	// Relieved says that another relay listens, and does not stop.
-	Relieved bool `json:"relieved,omitempty"`
+	// HasSuccessor says that another relay listens, and does not stop.
+	HasSuccessor bool `json:"relieved,omitempty"`
 }
 
+// report is the answer of a relay.
 type report struct {
 	Stopping bool `json:"stopping,omitempty"`
 	Closed   bool `json:"closed,omitempty"` // the ports
@@ -46,12 +48,12 @@ type report struct {
 	Counts map[string]Counts `json:"counts,omitempty"`
 }
 
-func (p place) name(seat int) string { return fmt.Sprint(p.prefix, seat) }
+func (p controlSockets) name(index int) string { return fmt.Sprint(p.prefix, index) }
 
-// listen takes the first free seat.
-func (p place) listen() (listener *net.UnixListener, err error) {
-	for seat := range seats {
-		listener, err = net.ListenUnix("unix", &net.UnixAddr{Name: p.name(seat)})
+// listen takes the first free socket name.
+func (p controlSockets) listen() (listener *net.UnixListener, err error) {
+	for index := range maxRelays {
+		listener, err = net.ListenUnix("unix", &net.UnixAddr{Name: p.name(index)})
 		if err == nil {
 			return listener, nil
 		}
@@ -60,21 +62,21 @@ func (p place) listen() (listener *net.UnixListener, err error) {
 		err, p.prefix)
 }
 
-// dial returns a connection to the relay at a seat, or nil.
-func (p place) dial(seat int) *net.UnixConn {
-	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: p.name(seat)})
+// dial returns a connection to the relay at the socket name with an index, or nil.
+func (p controlSockets) dial(index int) *net.UnixConn {
+	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: p.name(index)})
 	if err != nil {
 		return nil
 	}
-	if !isOf(conn, p.relayUser) {
+	if !peerIsUser(conn, p.relayUser) {
 		_ = conn.Close()
 		return nil
 	}
 	return conn
 }
 
-// isOf reports whether the peer of a connection is a process of a user.
-func isOf(conn *net.UnixConn, user uint32) (is bool) {
+// peerIsUser reports whether the peer of a connection is a process of a user.
+func peerIsUser(conn *net.UnixConn, user uint32) (is bool) {
 	if raw, err := conn.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
 			peer, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
@@ -84,41 +86,44 @@ func isOf(conn *net.UnixConn, user uint32) (is bool) {
 	return is
 }
 
-// answerSpeakers works until the context ends.
-func (r *Relay) answerSpeakers(ctx context.Context, listener *net.UnixListener) {
+// serveSpeakers works until the context ends.
+func (r *Relay) serveSpeakers(ctx context.Context, listener *net.UnixListener) {
 	defer context.AfterFunc(ctx, func() { _ = listener.Close() })()
 	var work sync.WaitGroup
 	defer work.Wait()
 	for {
-		switch conn, err := listener.AcceptUnix(); {
+		conn, err := listener.AcceptUnix()
+		switch {
 		case errors.Is(err, net.ErrClosed):
 			return
 		case err != nil:
 			time.Sleep(acceptPause)
-		case isOf(conn, r.place.speakerUser):
-			work.Go(func() { r.answer(ctx, conn) })
+		case peerIsUser(conn, r.control.speakerUser):
+			work.Go(func() { r.serveSpeaker(ctx, conn) })
 		default:
 			_ = conn.Close()
 		}
 	}
 }
 
-func (r *Relay) answer(ctx context.Context, conn net.Conn) {
+func (r *Relay) serveSpeaker(ctx context.Context, conn net.Conn) {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	defer func() { _ = conn.Close() }()
 	r.speakers.Add(1)
 	defer r.speakers.Add(-1)
-	orders, reports, last := json.NewDecoder(conn), json.NewEncoder(conn), map[string]Counts{}
+	requests := json.NewDecoder(conn)
+	reports := json.NewEncoder(conn)
+	last := map[string]Counts{}
 	for {
-		var o order
-		if orders.Decode(&o) != nil {
+		var req request
+		if requests.Decode(&req) != nil {
 			return
 		}
-		r.relieved.Store(o.Relieved)
-		if o.Services != nil {
-			r.shares.setServices(o.Speaker, o.Services)
+		r.hasSuccessor.Store(req.HasSuccessor)
+		if req.Services != nil {
+			r.shares.setServices(req.Speaker, req.Services)
 		}
-		if reports.Encode(report{Stopping: r.stopping.Load(), Closed: !r.listens(), Counts: r.shares.since(last)}) != nil {
+		if reports.Encode(report{Stopping: r.stopping.Load(), Closed: !r.isListening(), Counts: r.shares.changedCounts(last)}) != nil {
 			return
 		}
 	}

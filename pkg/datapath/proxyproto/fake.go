@@ -9,16 +9,16 @@ import (
 
 // Fake replaces a Watcher in tests. Its node has a relay unless the test says otherwise.
 type Fake struct {
-	mu     sync.Mutex
-	needed bool
-	lack   model.RelayProblem
+	mu      sync.Mutex
+	needed  bool
+	problem model.RelayProblem
 }
 
 // SetLack sets the state of the node's relay. The caller notifies the speaker.
-func (f *Fake) SetLack(lack model.RelayProblem) {
+func (f *Fake) SetLack(problem model.RelayProblem) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.lack = lack
+	f.problem = problem
 }
 
 // SetServices works like Watcher.SetServices.
@@ -35,7 +35,7 @@ func (f *Fake) Problem() model.RelayProblem {
 	if !f.needed {
 		return ""
 	}
-	return f.lack
+	return f.problem
 }
 
 // Run returns at once.

@@ -1,6 +1,7 @@
-// Package proxyproto writes headers of the PROXY protocol, which IPVS cannot. nftables sends the clients of some
-// frontends to the relay. The relay connects to the same VIP and port, so IPVS chooses the backend. Then it
-// writes the header, and copies both streams.
+// Package proxyproto is the PROXY protocol relay, which tells backends the source IP of a client in a header of
+// version 1 or 2. IPVS cannot write such a header. nftables sends the clients of some frontends to the relay. The
+// relay connects to the same VIP and port, so IPVS chooses the backend. Then it writes the header, and copies both
+// streams.
 //
 // The relay is a process of its own, without configuration and without privileges. It knows no backend. A
 // Watcher in the speaker finds the relays of its node, tells them the Service of each frontend, and gets their
@@ -33,10 +34,10 @@ const (
 	maxLoops = 4
 	// spareFiles are the descriptors for other things than connections.
 	spareFiles = 64
-	// handshakes is how long a relay listens beside its successor, for clients that have already got its SYN-ACK.
-	handshakes = time.Second
-	// moveWithin is what a speaker gets to move the VIPs away after leaveAfter.
-	moveWithin = 4 * time.Second
+	// handshakeGrace is how long a relay listens beside its successor, for clients that have already got its SYN-ACK.
+	handshakeGrace = time.Second
+	// vipMoveTime is what a speaker gets to move the VIPs away after successorTimeout.
+	vipMoveTime = 4 * time.Second
 )
 
 // Config configures a relay.
@@ -50,18 +51,18 @@ type Config struct {
 // Relay is the relay of a node.
 type Relay struct {
 	config    Config
-	place     place
+	control   controlSockets
 	listeners map[int]model.ProxyProtocol // by descriptor
 	shares    *shares
-	room      int64 // the connections that the limit of open files allows
+	maxOpen   int64 // the connections that the limit of open files allows
 	// frontendOf returns the address and port that the client of a socket asked for.
 	frontendOf func(fd int, is4 bool) (netip.AddrPort, error)
 
 	// ports is held for writing while the listeners are closed.
-	ports    sync.RWMutex
-	stopping atomic.Bool
-	relieved atomic.Bool // another relay takes the new connections
-	speakers atomic.Int32
+	ports        sync.RWMutex
+	stopping     atomic.Bool
+	hasSuccessor atomic.Bool // another relay takes the new connections
+	speakers     atomic.Int32
 }
 
 // Listen opens the ports of the relay. It fails if another program has one of them.
@@ -70,20 +71,20 @@ func Listen(config Config) (*Relay, error) {
 		return nil, fmt.Errorf("the relay runs as user %d, and nftables knows it as user %d: start it as that user, "+
 			"or as root", user, model.RelayUser)
 	}
-	return listen(config, nodePlace, map[model.ProxyProtocol]uint16{1: model.RelayPortV1, 2: model.RelayPortV2})
+	return listen(config, nodeControlSockets, map[model.ProxyProtocol]uint16{1: model.RelayPortV1, 2: model.RelayPortV2})
 }
 
-func listen(config Config, where place, ports map[model.ProxyProtocol]uint16) (*Relay, error) {
+func listen(config Config, control controlSockets, ports map[model.ProxyProtocol]uint16) (*Relay, error) {
 	var files unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
 		return nil, fmt.Errorf("read the limit of open files: %w", err)
 	}
-	room := int64(min(uint64(config.MaxConnections), (max(files.Cur, spareFiles)-spareFiles)/2))
+	maxOpen := int64(min(uint64(config.MaxConnections), (max(files.Cur, spareFiles)-spareFiles)/2))
 	r := &Relay{
-		config: config, place: where, listeners: map[int]model.ProxyProtocol{}, shares: newShares(config.MaxConnections, room),
-		room: room, frontendOf: translatedFrom,
+		config: config, control: control, listeners: map[int]model.ProxyProtocol{}, shares: newShares(config.MaxConnections, maxOpen),
+		maxOpen: maxOpen, frontendOf: originalDestination,
 	}
-	for header, port := range ports {
+	for version, port := range ports {
 		fd, err := listenOn(port)
 		if errors.Is(err, unix.EADDRINUSE) {
 			err = fmt.Errorf("%w: another program has the port (ss -ltnp sport %d), give it another one", err, port)
@@ -92,7 +93,7 @@ func listen(config Config, where place, ports map[model.ProxyProtocol]uint16) (*
 			r.closePorts()
 			return nil, fmt.Errorf("listen on TCP port %d: %w", port, err)
 		}
-		r.listeners[fd] = header
+		r.listeners[fd] = version
 	}
 	return r, nil
 }
@@ -101,7 +102,7 @@ func listen(config Config, where place, ports map[model.ProxyProtocol]uint16) (*
 func (r *Relay) Run(ctx context.Context) error {
 	defer r.closePorts()
 	logger := klog.FromContext(ctx)
-	control, err := r.place.listen()
+	control, err := r.control.listen()
 	if err != nil {
 		return err
 	}
@@ -111,13 +112,16 @@ func (r *Relay) Run(ctx context.Context) error {
 	for range min(runtime.GOMAXPROCS(0), maxLoops) {
 		group.Go(func() error { return r.runLoop(working) })
 	}
-	group.Go(func() error { r.answerSpeakers(working, control); return nil })
-	logger.Info("Starting the relay", "maxConnections", r.room)
+	group.Go(func() error {
+		r.serveSpeakers(working, control)
+		return nil
+	})
+	logger.Info("Starting the relay", "maxConnections", r.maxOpen)
 	select {
 	case <-ctx.Done():
-		logger.Info("Stopping after the last connection", "connections", r.shares.open(), "within", r.config.DrainTimeout)
+		logger.Info("Stopping after the last connection", "connections", r.shares.openConnections(), "within", r.config.DrainTimeout)
 		r.drain(working)
-		logger.Info("Stopped", "connectionsCut", r.shares.open())
+		logger.Info("Stopped", "connectionsCut", r.shares.openConnections())
 	case <-working.Done():
 	}
 	stop()
@@ -132,23 +136,24 @@ func (r *Relay) drain(ctx context.Context) {
 	defer cancel()
 	ticker := time.NewTicker(100 * time.Millisecond)
 	defer ticker.Stop()
-	began, needed := time.Now(), time.Now()
+	began := time.Now()
+	lastNeeded := began
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
 		}
-		if !r.relieved.Load() {
-			needed = time.Now()
+		if !r.hasSuccessor.Load() {
+			lastNeeded = time.Now()
 		}
-		replaced := time.Since(needed) > handshakes
+		replaced := time.Since(lastNeeded) > handshakeGrace
 		if replaced {
 			r.closePorts()
 		}
 		waited := time.Since(began)
-		if r.shares.open() == 0 &&
-			(replaced || waited > leaveAfter+moveWithin || waited > handshakes && r.speakers.Load() == 0) {
+		if r.shares.openConnections() == 0 &&
+			(replaced || waited > successorTimeout+vipMoveTime || waited > handshakeGrace && r.speakers.Load() == 0) {
 			return
 		}
 	}
@@ -163,7 +168,7 @@ func (r *Relay) closePorts() {
 	clear(r.listeners)
 }
 
-func (r *Relay) listens() bool {
+func (r *Relay) isListening() bool {
 	r.ports.RLock()
 	defer r.ports.RUnlock()
 	return len(r.listeners) > 0

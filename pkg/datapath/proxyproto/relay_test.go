@@ -44,7 +44,7 @@ func eventually(t *testing.T, what string, holds func() bool) {
 // host is loopback with relays. There is no conntrack: a client of 127.0.0.N asks for the backend at that address.
 type host struct {
 	*testing.T
-	place    place
+	place    controlSockets
 	ports    map[model.ProxyProtocol]uint16
 	backends [3]*net.TCPListener // of 127.0.0.1 to 127.0.0.3
 }
@@ -52,7 +52,7 @@ type host struct {
 func newHost(t *testing.T) *host {
 	t.Parallel()
 	user := uint32(os.Geteuid())
-	h := &host{T: t, place: place{"@" + rand.Text() + "/", user, user}, ports: map[model.ProxyProtocol]uint16{1: 0, 2: 0}}
+	h := &host{T: t, place: controlSockets{"@" + rand.Text() + "/", user, user}, ports: map[model.ProxyProtocol]uint16{1: 0, 2: 0}}
 	for i := range h.backends {
 		h.backends[i] = must(net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(i+1))}))
 		t.Cleanup(func() { h.backends[i].Close() })
@@ -137,7 +137,7 @@ func (h *host) wantReset(conn io.Reader, err error) {
 // watch runs a Watcher for which the first two frontends are of one Service.
 func (h *host) watch() *Watcher {
 	w := NewWatcher("test", func() {})
-	w.place = h.place
+	w.control = h.place
 	var work sync.WaitGroup
 	work.Go(func() { w.Run(h.Context()) })
 	h.Cleanup(work.Wait)
@@ -182,16 +182,16 @@ func TestAResetStaysAReset(t *testing.T) {
 	client.SetLinger(0)
 	client.Close()
 	h.wantReset(backend.stream, nil)
-	eventually(t, "the relay has no connection", func() bool { return r.shares.open() == 0 })
+	eventually(t, "the relay has no connection", func() bool { return r.shares.openConnections() == 0 })
 }
 
-func TestOnlyATranslatedPortIsAFrontend(t *testing.T) {
+func TestOnlyADNATedPortIsAFrontend(t *testing.T) {
 	h := newHost(t)
 	client := must(net.Dial("tcp", h.frontend(0).String()))
 	defer client.Close()
 	file := must(must(h.backends[0].AcceptTCP()).File())
 	defer file.Close()
-	if frontend, err := translatedFrom(int(file.Fd()), true); err == nil {
+	if frontend, err := originalDestination(int(file.Fd()), true); err == nil {
 		t.Errorf("the relay would connect to %s for a client of its own port", frontend)
 	}
 }
@@ -214,7 +214,7 @@ func TestAServiceLeavesRoomForOthers(t *testing.T) {
 	eventually(t, fmt.Sprint("the counts are ", want), func() bool { return fmt.Sprint(w.Counts()) == fmt.Sprint(want) })
 	client.SetLinger(0)
 	client.Close()
-	eventually(t, "the connection has ended", func() bool { return r.shares.open() == 4 })
+	eventually(t, "the connection has ended", func() bool { return r.shares.openConnections() == 4 })
 	h.connect(0, 2)
 }
 
@@ -262,10 +262,10 @@ func TestANewRelayTakesOverAndTheOldOneFinishes(t *testing.T) {
 		c, b := h.connect(2, 2)
 		c.Close()
 		b.Close()
-		return !old.listens()
+		return !old.isListening()
 	})
-	if w.Problem() != "" || !successor.listens() || old.shares.open() != 2 {
-		t.Errorf("the lack is %q, and the old relay has %d connections; want none and 2", w.Problem(), old.shares.open())
+	if w.Problem() != "" || !successor.isListening() || old.shares.openConnections() != 2 {
+		t.Errorf("the lack is %q, and the old relay has %d connections; want none and 2", w.Problem(), old.shares.openConnections())
 	}
 	fmt.Fprintln(client, "still here")
 	must(backend.stream.ReadString('\n'))

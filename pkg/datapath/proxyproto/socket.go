@@ -18,7 +18,7 @@ const (
 	unsentLimit = 128 << 10
 	// backendWindow bounds what a backend may send ahead of a slow client. The kernel doubles it.
 	backendWindow = 192 << 10
-	// A vanished peer is noticed after a minute. The probes also keep the connection in IPVS, which forgets it
+	// A vanished peer is noticed after a minute. The keepalive probes also keep the connection in IPVS, which forgets it
 	// after 15 silent minutes.
 	keepaliveIdle, keepaliveEvery, keepaliveCount = 30, 10, 3
 )
@@ -27,8 +27,8 @@ type option struct{ level, name, value int }
 
 var (
 	noDelay = option{unix.IPPROTO_TCP, unix.TCP_NODELAY, 1}
-	// lasting are the options that only matter for a long or large connection.
-	lasting = []option{
+	// longLivedOptions are the options that only matter for a long or large connection.
+	longLivedOptions = []option{
 		{unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, unsentLimit}, {unix.IPPROTO_TCP, unix.TCP_KEEPIDLE, keepaliveIdle},
 		{unix.IPPROTO_TCP, unix.TCP_KEEPINTVL, keepaliveEvery}, {unix.IPPROTO_TCP, unix.TCP_KEEPCNT, keepaliveCount},
 		{unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1},
@@ -62,7 +62,7 @@ func newSocket(family int) (int, error) {
 // as an index, and ignores it while there is one socket (socket(7), SO_ATTACH_REUSEPORT_CBPF).
 func listenOn(port uint16) (int, error) {
 	options := append([]option{{unix.SOL_SOCKET, unix.SO_REUSEADDR, 1}, {unix.SOL_SOCKET, unix.SO_REUSEPORT, 1}, noDelay},
-		lasting...)
+		longLivedOptions...)
 	var everywhere unix.Sockaddr = &unix.SockaddrInet6{Port: int(port)}
 	fd, err := newSocket(unix.AF_INET6)
 	if errors.Is(err, unix.EAFNOSUPPORT) {
@@ -113,10 +113,10 @@ func accept(listener int) (int, netip.AddrPort, error) {
 
 var errNoFrontend = errors.New("the client has not asked for a frontend")
 
-// translatedFrom asks conntrack for the frontend of a client. Fairlead's rule changes only the port. Any other
+// originalDestination asks conntrack for the frontend of a client. Fairlead's rule changes only the port. Any other
 // connection was meant for the relay's own port, or is a Service's with this port as its endpoint. The relay
 // would call itself for these.
-func translatedFrom(fd int, is4 bool) (netip.AddrPort, error) {
+func originalDestination(fd int, is4 bool) (netip.AddrPort, error) {
 	level := unix.SOL_IPV6 // IP6T_SO_ORIGINAL_DST has the same number
 	if is4 {
 		level = unix.SOL_IP
@@ -169,14 +169,14 @@ func transfer(call uintptr, fd int, data []byte) (int, error) {
 	return int(n), nil
 }
 
-// queued returns the bytes that wait in a socket. queue is SIOCINQ or SIOCOUTQ.
-func queued(fd int, queue uint) int {
+// queuedBytes returns the bytes that wait in a socket. queue is SIOCINQ or SIOCOUTQ.
+func queuedBytes(fd int, queue uint) int {
 	bytes, _ := unix.IoctlGetUint32(fd, queue) // a broken socket keeps nothing
 	return int(bytes)
 }
 
-// endStream sends a FIN. If the connection is broken, an event follows.
-func endStream(fd int) { _, _, _ = unix.RawSyscall(unix.SYS_SHUTDOWN, uintptr(fd), unix.SHUT_WR, 0) }
+// sendFIN sends a FIN. If the connection is broken, an event follows.
+func sendFIN(fd int) { _, _, _ = unix.RawSyscall(unix.SYS_SHUTDOWN, uintptr(fd), unix.SHUT_WR, 0) }
 
 func closeSocket(fd int) { _, _, _ = unix.RawSyscall(unix.SYS_CLOSE, uintptr(fd), 0, 0) }
 
@@ -196,8 +196,8 @@ func resetAtClose(fd int, on bool) {
 		uintptr(unsafe.Pointer(&linger)), unsafe.Sizeof(linger), 0)
 }
 
-// ready returns the events that have happened, without waiting.
-func ready(epoll uintptr, events []unix.EpollEvent) []unix.EpollEvent {
+// pollEvents returns the events that have happened, without waiting.
+func pollEvents(epoll uintptr, events []unix.EpollEvent) []unix.EpollEvent {
 	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, epoll, uintptr(unsafe.Pointer(&events[0])),
 		uintptr(len(events)), 0, 0, 0)
 	if errno != 0 {

@@ -45,7 +45,7 @@ func (h *host) direct() [2]peer {
 func (p peer) flush() {
 	left := 1
 	for deadline := time.Now().Add(patience); left > 0 && time.Now().Before(deadline); time.Sleep(2 * time.Millisecond) {
-		must(p.SyscallConn()).Control(func(fd uintptr) { left = queued(int(fd), unix.SIOCOUTQ) })
+		must(p.SyscallConn()).Control(func(fd uintptr) { left = queuedBytes(int(fd), unix.SIOCOUTQ) })
 	}
 }
 
@@ -175,7 +175,7 @@ func TestPeersGetWhatADirectConnectionWouldGiveThem(t *testing.T) {
 		}
 	}
 	plays.Wait()
-	eventually(t, "the relay has no connection", func() bool { return r.shares.open() == 0 })
+	eventually(t, "the relay has no connection", func() bool { return r.shares.openConnections() == 0 })
 }
 
 // answered returns a client that has not read a long answer yet, and its backend.
@@ -205,12 +205,12 @@ func TestTheRelayKeepsItsSocketsUntilAllHasArrived(t *testing.T) {
 	client, backend := h.answered()
 	client.CloseWrite()
 	must(backend.read())
-	time.Sleep(2 * sweepEvery)
-	if r.shares.open() != 1 {
+	time.Sleep(2 * sweepInterval)
+	if r.shares.openConnections() != 1 {
 		t.Error("the relay has left the end of the answer to the kernel")
 	}
 	h.wantAnswer(client)
-	eventually(t, "the relay has no connection", func() bool { return r.shares.open() == 0 })
+	eventually(t, "the relay has no connection", func() bool { return r.shares.openConnections() == 0 })
 }
 
 func TestAClientThatReadsOnlyAfterItsUploadGetsAnEarlyAnswer(t *testing.T) {
@@ -246,10 +246,10 @@ func TestAKilledRelayResetsUnfinishedStreams(t *testing.T) {
 		return fd
 	}
 	c.client = side{connection: c, fd: take(finished[0])}
-	c.backend = side{connection: c, fd: take(unfinished[0]), ended: true}
-	c.prepareToLast()
+	c.backend = side{connection: c, fd: take(unfinished[0]), eof: true}
+	c.setLongLivedOptions()
 	must(transfer(unix.SYS_SENDTO, c.client.fd, noise()[:100]))
-	c.backend.passEnd(&c.client)
+	c.backend.forwardFIN(&c.client)
 	closeSocket(c.client.fd)
 	closeSocket(c.backend.fd)
 	if got, end := finished[1].read(); got != "100 bytes, intact: true" || end != nil {

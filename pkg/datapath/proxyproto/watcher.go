@@ -13,50 +13,50 @@ import (
 )
 
 const (
-	// askEvery is how often a Watcher looks for new relays, and asks the known ones. It notices the end of a
+	// pollInterval is how often a Watcher looks for new relays, and asks the known ones. It notices the end of a
 	// relay at once.
-	askEvery = time.Second
-	// silentAfter is the number of unanswered orders after which a relay counts as frozen. A count, unlike a
+	pollInterval = time.Second
+	// maxUnanswered is the number of unanswered requests after which a relay counts as frozen. A count, unlike a
 	// time, does not blame the relay for a pause of the speaker.
-	silentAfter = 5
-	// leaveAfter is how long the successor of a stopping relay may take before the VIPs move.
-	leaveAfter = 3 * time.Second
+	maxUnanswered = 5
+	// successorTimeout is how long the successor of a stopping relay may take before the VIPs move.
+	successorTimeout = 3 * time.Second
 )
 
 // Watcher is the speaker's view of the relays of its node. It does nothing while no frontend needs a relay.
 type Watcher struct {
 	speaker string
-	place   place
+	control controlSockets
 	notify  func()
 	wake    chan struct{}
 	work    sync.WaitGroup
 
 	mu       sync.Mutex
 	services model.RelayServices
-	links    [seats]*link
-	lack     model.RelayProblem
+	links    [maxRelays]*link
+	problem  model.RelayProblem
 	totals   map[string]Counts // without Open
 }
 
 // link is the connection to one relay.
 type link struct {
-	conn       net.Conn
-	orders     chan order // holds one
-	told       bool       // the present services
-	unanswered int
-	stopsSince time.Time
-	closed     bool
-	counts     map[string]Counts
+	conn          net.Conn
+	requests      chan request // holds one
+	hasServices   bool         // the relay has got the present services
+	unanswered    int
+	stoppingSince time.Time
+	closed        bool
+	counts        map[string]Counts
 }
 
 // NewWatcher returns a Watcher for a program, which has a name of its own on the host. notify is called when
-// the result of Lack changes.
+// the result of Problem changes.
 func NewWatcher(program string, notify func()) *Watcher {
-	return &Watcher{speaker: program, place: nodePlace, notify: notify, wake: make(chan struct{}, 1),
+	return &Watcher{speaker: program, control: nodeControlSockets, notify: notify, wake: make(chan struct{}, 1),
 		totals: map[string]Counts{}}
 }
 
-// SetServices sets the frontends that need a relay. Lack is up to date when it returns, so a new speaker changes
+// SetServices sets the frontends that need a relay. Problem is up to date when it returns, so a new speaker changes
 // no rule of the last one. It waits for no relay.
 func (w *Watcher) SetServices(services model.RelayServices) {
 	w.mu.Lock()
@@ -72,11 +72,14 @@ func (w *Watcher) SetServices(services model.RelayServices) {
 	w.totals = totals
 	for _, l := range w.links {
 		if l != nil {
-			l.told = false
-			maps.DeleteFunc(l.counts, func(name string, _ Counts) bool { _, needed := totals[name]; return !needed })
+			l.hasServices = false
+			maps.DeleteFunc(l.counts, func(name string, _ Counts) bool {
+				_, needed := totals[name]
+				return !needed
+			})
 		}
 	}
-	w.look()
+	w.syncLinks()
 	select {
 	case w.wake <- struct{}{}:
 	default:
@@ -87,7 +90,7 @@ func (w *Watcher) SetServices(services model.RelayServices) {
 func (w *Watcher) Problem() model.RelayProblem {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.lack
+	return w.problem
 }
 
 // Counts returns the counts of each Service, summed over all relays that the Watcher has seen.
@@ -111,8 +114,8 @@ func (w *Watcher) Counts() map[string]Counts {
 func (w *Watcher) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		var next <-chan time.Time
-		if w.ask() {
-			next = time.After(askEvery)
+		if w.pollRelays() {
+			next = time.After(pollInterval)
 		}
 		select {
 		case <-ctx.Done():
@@ -124,24 +127,25 @@ func (w *Watcher) Run(ctx context.Context) {
 	w.work.Wait()
 }
 
-// ask sends each relay an order, and reports whether any is needed.
-func (w *Watcher) ask() (needed bool) {
+// pollRelays sends each relay a request, and reports whether any is needed.
+func (w *Watcher) pollRelays() (needed bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.look()
+	w.syncLinks()
 	for _, l := range w.links {
 		if l == nil {
 			continue
 		}
-		o := order{Speaker: w.speaker, Relieved: slices.ContainsFunc(w.links[:], func(other *link) bool {
-			return other != nil && other != l && other.unanswered <= 1 && other.counts != nil && other.stopsSince.IsZero()
-		})}
-		if !l.told {
-			o.Services = w.services
+		hasSuccessor := slices.ContainsFunc(w.links[:], func(other *link) bool {
+			return other != nil && other != l && other.unanswered <= 1 && other.counts != nil && other.stoppingSince.IsZero()
+		})
+		req := request{Speaker: w.speaker, HasSuccessor: hasSuccessor}
+		if !l.hasServices {
+			req.Services = w.services
 		}
 		select {
-		case l.orders <- o:
-			l.told = true
+		case l.requests <- req:
+			l.hasServices = true
 		default:
 		}
 		l.unanswered++
@@ -149,74 +153,77 @@ func (w *Watcher) ask() (needed bool) {
 	return len(w.services) > 0
 }
 
-// look connects to new relays, or leaves all if none is needed. The caller holds mu.
-func (w *Watcher) look() {
-	for seat, l := range w.links {
+// syncLinks connects to new relays, or disconnects from all if none is needed. The caller holds mu.
+func (w *Watcher) syncLinks() {
+	for index, l := range w.links {
 		if len(w.services) == 0 {
-			w.drop(seat, l)
+			w.disconnect(index, l)
 		} else if l == nil {
-			w.connect(seat)
+			w.connect(index)
 		}
 	}
-	w.judge()
+	w.updateProblem()
 }
 
-func (w *Watcher) connect(seat int) {
-	conn := w.place.dial(seat)
+func (w *Watcher) connect(index int) {
+	conn := w.control.dial(index)
 	if conn == nil {
 		return
 	}
-	l := &link{conn: conn, orders: make(chan order, 1)}
-	w.links[seat] = l
+	l := &link{conn: conn, requests: make(chan request, 1)}
+	w.links[index] = l
 	w.work.Go(func() {
-		for o := range l.orders {
-			_ = json.NewEncoder(conn).Encode(o) // the reader notices the end
+		for req := range l.requests {
+			_ = json.NewEncoder(conn).Encode(req) // the reader notices the end
 		}
 	})
 	w.work.Go(func() {
-		for reports := json.NewDecoder(conn); w.read(l, reports); {
+		reports := json.NewDecoder(conn)
+		for w.readReport(l, reports) {
 		}
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.drop(seat, l)
-		for other := range w.links { // a successor may have come since the last look
-			if other != seat && w.links[other] == nil && len(w.services) > 0 {
+		w.disconnect(index, l)
+		for other := range w.links { // a successor may have come since the last syncLinks
+			if other != index && w.links[other] == nil && len(w.services) > 0 {
 				w.connect(other)
 			}
 		}
-		w.judge()
+		w.updateProblem()
 	})
 }
 
-func (w *Watcher) drop(seat int, l *link) {
-	if l != nil && w.links[seat] == l {
-		w.links[seat] = nil
-		close(l.orders)
+func (w *Watcher) disconnect(index int, l *link) {
+	if l != nil && w.links[index] == l {
+		w.links[index] = nil
+		close(l.requests)
 		_ = l.conn.Close()
 	}
 }
 
-// read waits for a report, and returns false at the end of the connection.
-func (w *Watcher) read(l *link, reports *json.Decoder) bool {
+// readReport waits for a report, and returns false at the end of the connection.
+func (w *Watcher) readReport(l *link, reports *json.Decoder) bool {
 	var r report
 	if reports.Decode(&r) != nil {
 		return false
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	l.unanswered, l.closed = 0, r.Closed
-	if r.Stopping && l.stopsSince.IsZero() {
-		l.stopsSince = time.Now()
+	l.unanswered = 0
+	l.closed = r.Closed
+	if r.Stopping && l.stoppingSince.IsZero() {
+		l.stoppingSince = time.Now()
 	}
 	if l.counts == nil {
 		l.counts = map[string]Counts{}
 	}
 	for name, now := range r.Counts {
 		if total, needed := w.totals[name]; needed {
-			w.totals[name], l.counts[name] = total.plus(now, l.counts[name]), now
+			w.totals[name] = total.plus(now, l.counts[name])
+			l.counts[name] = now
 		}
 	}
-	w.judge()
+	w.updateProblem()
 	return true
 }
 
@@ -232,25 +239,26 @@ func (c Counts) plus(now, before Counts) Counts {
 	return c
 }
 
-// judge finds the lack. A frozen relay counts even beside a sound one, because it may get the connections.
-func (w *Watcher) judge() {
-	var lack model.RelayProblem
+// updateProblem sets the result of Problem. A frozen relay counts even beside a working one, because it may get
+// the connections.
+func (w *Watcher) updateProblem() {
+	var problem model.RelayProblem
 	if len(w.services) > 0 {
-		lack = model.RelayMissing
+		problem = model.RelayMissing
 	}
 	for _, l := range w.links {
 		switch {
-		case l == nil || l.closed || lack == model.RelaySilent:
-		case l.unanswered > silentAfter:
-			lack = model.RelaySilent
-		case l.stopsSince.IsZero() || time.Since(l.stopsSince) < leaveAfter:
-			lack = ""
-		case lack == model.RelayMissing:
-			lack = model.RelayStopping
+		case l == nil || l.closed || problem == model.RelaySilent:
+		case l.unanswered > maxUnanswered:
+			problem = model.RelaySilent
+		case l.stoppingSince.IsZero() || time.Since(l.stoppingSince) < successorTimeout:
+			problem = ""
+		case problem == model.RelayMissing:
+			problem = model.RelayStopping
 		}
 	}
-	if w.lack != lack {
-		w.lack = lack
+	if w.problem != problem {
+		w.problem = problem
 		w.notify()
 	}
 }

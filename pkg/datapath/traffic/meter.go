@@ -1,8 +1,9 @@
-// Package traffic turns the counters of IPVS into the traffic of each port of a VIP on this node.
+// Package traffic turns the counters of IPVS into traffic metrics: the connections, packets and bytes of each port
+// of a VIP on this node.
 //
-// The sum over all nodes counts each packet once. A packet from a client counts on the node that got it
-// first, and an answer on the node that translates it. With forwarding Transparent, that is the node of the pod.
-// With Direct and Tunnel no node sees the answers.
+// The sum over all nodes counts each packet once. A packet from a client counts on the node that got it first, and
+// an answer on the node where IPVS gives it the VIP as source. With forwarding Transparent, that is the node of
+// the pod. With DSR (Direct and Tunnel) no node sees the answers.
 //
 // The package only reads, and only when it is asked. It shares neither a lock nor a socket with the datapath.
 package traffic
@@ -21,11 +22,11 @@ import (
 // Port is a frontend that this node has in IPVS.
 type Port struct {
 	Service types.NamespacedName
-	// Servers are the IPVS services of the frontend: up to three, see model.Mark.
+	// Servers are the IPVS virtual services of the frontend: up to three, see model.Mark.
 	Servers []model.VirtualService
 	// Held says that this node is the holder of the VIP.
 	Held bool
-	// OneWay says that backends answer the clients directly.
+	// OneWay says that backends answer the clients directly (DSR).
 	OneWay bool
 }
 
@@ -53,7 +54,7 @@ type Row struct {
 	// Backend is invalid in the row of the whole port.
 	Backend netip.AddrPort
 	ipvs.Counters
-	// OneWay says that this node cannot count the answers.
+	// OneWay says that this node cannot count the answers, because of DSR.
 	OneWay bool
 	// Active says that this node holds the VIP, or that the counters rose within activeFor.
 	Active bool
@@ -112,11 +113,13 @@ func (m *Meter) read(age time.Duration) (Reading, error) {
 		return Reading{}, err
 	}
 	for _, port := range m.config.Ports() {
-		if err := r.read(port, m.config.Backends); err != nil {
+		if err := r.readPort(port, m.config.Backends); err != nil {
 			return Reading{}, err
 		}
 	}
-	m.last, m.tallies, m.endedAt = r.Reading, r.tallies, time.Now()
+	m.last = r.Reading
+	m.tallies = r.tallies
+	m.endedAt = time.Now()
 	return m.last, nil
 }
 
@@ -135,40 +138,44 @@ func (r *reader) tally(key tallyKey, service types.NamespacedName) *tally {
 		t = &tally{}
 	}
 	if t.service != service { // the kernel's counters go on if another Service gets the port
-		t.service, t.total = service, ipvs.Counters{}
+		t.service = service
+		t.total = ipvs.Counters{}
 	}
 	r.tallies[key] = t
 	return t
 }
 
-// read adds the rows of a port.
-func (r *reader) read(port Port, backends bool) error {
+// readPort adds the rows of a port.
+func (r *reader) readPort(port Port, backends bool) error {
 	row := Row{Service: port.Service, Frontend: port.Servers[0].ByAddress()}
-	whole := r.tally(tallyKey{frontend: row.Frontend}, port.Service)
+	portTally := r.tally(tallyKey{frontend: row.Frontend}, port.Service)
 	// The kernel may update the counters of backends a moment after those of their service.
-	lately := whole.unsettled
-	for _, server := range port.Servers {
-		if now, found := r.services[ipvs.Key(server.Frontend)]; found && whole.add(server.Mark, now) {
-			whole.roseAt, lately = r.At, true
+	recentTraffic := portTally.unsettled
+	for _, virtualService := range port.Servers {
+		now, found := r.services[ipvs.Key(virtualService.Frontend)]
+		if found && portTally.add(virtualService.Mark, now) {
+			portTally.roseAt = r.At
+			recentTraffic = true
 		}
 	}
-	whole.unsettled = lately && r.At.Sub(whole.roseAt) < 2*ipvs.CountEvery
-	if !port.Held && whole.total == (ipvs.Counters{}) {
+	portTally.unsettled = recentTraffic && r.At.Sub(portTally.roseAt) < 2*ipvs.CountEvery
+	if !port.Held && portTally.total == (ipvs.Counters{}) {
 		return nil
 	}
-	row.Counters, row.OneWay = whole.total, port.OneWay && whole.total.PacketsOut == 0
-	row.Active = port.Held || r.At.Sub(whole.roseAt) < activeFor
+	row.Counters = portTally.total
+	row.OneWay = port.OneWay && portTally.total.PacketsOut == 0
+	row.Active = port.Held || r.At.Sub(portTally.roseAt) < activeFor
 	r.Rows = append(r.Rows, row)
 	if !backends {
 		return nil
 	}
-	return r.readBackends(row, port, lately)
+	return r.readBackends(row, port, recentTraffic)
 }
 
-// readBackends adds rows for the backends of a port. It asks the kernel only if the port had traffic lately.
-func (r *reader) readBackends(row Row, port Port, lately bool) error {
+// readBackends adds rows for the backends of a port. It asks the kernel only if the port had traffic recently.
+func (r *reader) readBackends(row Row, port Port, recentTraffic bool) error {
 	counted := make([]map[netip.AddrPort]ipvs.Counters, len(port.Servers))
-	for i := 0; lately && i < len(counted); i++ {
+	for i := 0; recentTraffic && i < len(counted); i++ {
 		var err error
 		counted[i], err = r.counter.Backends(port.Servers[i].Frontend)
 		if err != nil {
@@ -177,12 +184,13 @@ func (r *reader) readBackends(row Row, port Port, lately bool) error {
 	}
 	for _, backend := range port.Servers[0].Backends {
 		t := r.tally(tallyKey{row.Frontend, backend.Addr}, row.Service)
-		for i, server := range port.Servers {
+		for i, virtualService := range port.Servers {
 			if now, found := counted[i][backend.Addr]; found {
-				t.add(server.Mark, now)
+				t.add(virtualService.Mark, now)
 			}
 		}
-		row.Backend, row.Counters = backend.Addr, t.total
+		row.Backend = backend.Addr
+		row.Counters = t.total
 		if port.Held || t.total != (ipvs.Counters{}) {
 			r.Rows = append(r.Rows, row)
 		}

@@ -67,12 +67,14 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		if !row.Active {
 			continue
 		}
-		d, f := c.ports, row.Frontend
+		d := c.ports
+		f := row.Frontend
 		labels := []string{
 			row.Service.Namespace, row.Service.Name, f.Addr.String(), strconv.Itoa(int(f.Port)), string(f.Proto),
 		}
 		if row.Backend.IsValid() {
-			d, labels = c.backend, append(labels, row.Backend.String())
+			d = c.backend
+			labels = append(labels, row.Backend.String())
 		}
 		send(d.connections, row.Connections, labels...)
 		labels = append(labels, "in")

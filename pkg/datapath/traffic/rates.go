@@ -33,9 +33,10 @@ func (m *Meter) Rates(ctx context.Context) ([]model.Rate, error) {
 			before[row.Frontend] = row.Counters
 		}
 	}
-	rates, seconds := []model.Rate{}, second.At.Sub(first.At).Seconds()
+	rates := []model.Rate{}
+	seconds := second.At.Sub(first.At).Seconds()
 	for _, row := range second.Rows {
-		more := since(before[row.Frontend], row.Counters)
+		more := counterDelta(before[row.Frontend], row.Counters)
 		if row.Backend.IsValid() || more == (ipvs.Counters{}) {
 			continue
 		}

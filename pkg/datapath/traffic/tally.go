@@ -18,7 +18,7 @@ type tally struct {
 	// unsettled says that the counters of the backends may still rise for the same traffic.
 	unsettled bool
 	// The last counters of each IPVS service.
-	byAddress, outside, unwrapped ipvs.Counters
+	byAddress, outside, decap ipvs.Counters
 }
 
 // add takes the counters of the IPVS service with a mark, and reports whether they have changed.
@@ -28,11 +28,11 @@ func (t *tally) add(mark model.Mark, now ipvs.Counters) bool {
 	case mark == 0:
 		last = &t.byAddress
 	case mark.IsDecap():
-		last = &t.unwrapped
+		last = &t.decap
 	}
-	more := since(*last, now)
+	more := counterDelta(*last, now)
 	*last = now
-	if !mark.IsDecap() { // else the node that wrapped the packets has counted them
+	if !mark.IsDecap() { // else the node that encapsulated the packets has counted them
 		t.total.Connections += more.Connections
 		t.total.PacketsIn += more.PacketsIn
 		t.total.BytesIn += more.BytesIn
@@ -42,8 +42,8 @@ func (t *tally) add(mark model.Mark, now ipvs.Counters) bool {
 	return more != ipvs.Counters{}
 }
 
-// since returns what was counted between two readings. If any counter fell, all have begun again at 0.
-func since(last, now ipvs.Counters) ipvs.Counters {
+// counterDelta returns what was counted between two readings. If any counter fell, all have begun again at 0.
+func counterDelta(last, now ipvs.Counters) ipvs.Counters {
 	if now.Connections < last.Connections || now.PacketsIn < last.PacketsIn || now.PacketsOut < last.PacketsOut ||
 		now.BytesIn < last.BytesIn || now.BytesOut < last.BytesOut {
 		return now

@@ -11,68 +11,71 @@ import (
 )
 
 const (
-	// batch is the number of frontends in a trial. Their request fits into a packet.
-	batch = 8
-	// mostClosed is the number of failing frontends that a heartbeat lists. With more, the family is closed.
-	mostClosed = 128
-	// mtuLasts is how long a small MTU counts. Another partner may not know of it. The kernel remembers
+	// frontendsPerRound is the number of frontends in a round. Their request fits into a packet.
+	frontendsPerRound = 8
+	// maxFailingFrontends is the number of failing frontends that a heartbeat lists. With more, the whole family
+	// counts as failed.
+	maxFailingFrontends = 128
+	// mtuLifetime is how long a small MTU counts. Another partner may not know of it. The kernel remembers
 	// the MTU of a path as long.
-	mtuLasts = 10 * time.Minute
+	mtuLifetime = 10 * time.Minute
 )
 
-// family is what the trials of one address family have shown.
-type family struct {
-	end    netip.Addr
-	due    time.Time
-	served bool // the node had backends at the last trial
-	tried  bool
+// familyState is what the rounds of one address family have shown.
+type familyState struct {
+	endpoint    netip.Addr
+	due         time.Time
+	hadBackends bool // the node had backends at the last round
+	probed      bool
 
-	trials  int                    // so far
-	triedIn map[model.Frontend]int // the last trial of each frontend
-	// anchor is in every trial. It passed last, or it showed the failure of the family.
+	rounds    int                    // so far
+	lastRound map[model.Frontend]int // the last round of each frontend
+	// anchor is the frontend that is in every round, to show quickly whether the family works. It is the one that
+	// passed last, or that showed the failure of the family.
 	anchor model.Frontend
-	// suspect is the partner of a failure that may be the partner's. Only this node can disprove it.
+	// suspect is the partner of the last failure, if the cause may lie with that partner. Only a round with the
+	// same partner can disprove the failure.
 	suspect string
 
-	closed  string                     // why no frontend works
-	failing map[model.Frontend]failure // of single frontends
+	familyFailure string                     // why no frontend works
+	failing       map[model.Frontend]failure // of single frontends
 
 	mtu   int // 0: unknown
 	mtuAt time.Time
 
-	// The trials in a row whose partners were silent.
-	silent      int
-	silentSince time.Time
+	// The rounds in a row whose partners were silent.
+	silentRounds int
+	silentSince  time.Time
 }
 
-// choose returns the frontends of the next trial: the anchor, and those that have waited longest.
-func (f *family) choose(targets []target) []target {
-	f.trials++
-	triedIn := make(map[model.Frontend]int, len(targets))
+// chooseTargets returns the frontends of the next round: the anchor, and those that have waited longest.
+func (f *familyState) chooseTargets(targets []target) []target {
+	f.rounds++
+	lastRound := make(map[model.Frontend]int, len(targets))
 	for _, t := range targets {
-		triedIn[t.Frontend] = f.triedIn[t.Frontend]
+		lastRound[t.Frontend] = f.lastRound[t.Frontend]
 	}
-	if _, exists := triedIn[f.anchor]; exists {
-		triedIn[f.anchor] = -1
+	if _, exists := lastRound[f.anchor]; exists {
+		lastRound[f.anchor] = -1
 	}
 	maps.DeleteFunc(f.failing, func(frontend model.Frontend, _ failure) bool {
-		_, exists := triedIn[frontend]
+		_, exists := lastRound[frontend]
 		return !exists
 	})
-	slices.SortStableFunc(targets, func(a, b target) int { return cmp.Compare(triedIn[a.Frontend], triedIn[b.Frontend]) })
-	targets = targets[:min(len(targets), batch)]
+	slices.SortStableFunc(targets, func(a, b target) int { return cmp.Compare(lastRound[a.Frontend], lastRound[b.Frontend]) })
+	targets = targets[:min(len(targets), frontendsPerRound)]
 	for _, t := range targets {
-		triedIn[t.Frontend] = f.trials
+		lastRound[t.Frontend] = f.rounds
 	}
-	f.triedIn = triedIn
+	f.lastRound = lastRound
 	return targets
 }
 
-// partner returns the node for the next trial, or "". Nodes that send packets here take turns. If there
+// choosePartner returns the node for the next round, or "". Nodes that send packets here take turns. If there
 // are none, any node may be the next holder.
-func (f *family) partner(w *work, targets []target, self string) string {
-	able := slices.DeleteFunc(w.cluster.Partners(), func(node string) bool {
-		return !first(w.cluster.Addresses(node), f.end.Is6()).IsValid()
+func (f *familyState) choosePartner(w *probeInput, targets []target, self string) string {
+	candidates := slices.DeleteFunc(w.cluster.Partners(), func(node string) bool {
+		return !firstOfFamily(w.cluster.Addresses(node), f.endpoint.Is6()).IsValid()
 	})
 	entries := map[string]bool{}
 	for _, t := range targets {
@@ -80,22 +83,26 @@ func (f *family) partner(w *work, targets []target, self string) string {
 			entries[node] = true
 		}
 	}
-	if isEntry := func(node string) bool { return entries[node] }; slices.ContainsFunc(able, isEntry) {
-		able = slices.DeleteFunc(able, func(node string) bool { return !isEntry(node) })
+	isEntry := func(node string) bool { return entries[node] }
+	if slices.ContainsFunc(candidates, isEntry) {
+		candidates = slices.DeleteFunc(candidates, func(node string) bool { return !isEntry(node) })
 	}
 	switch {
-	case len(able) == 0:
+	case len(candidates) == 0:
 		return ""
-	case slices.Contains(able, f.suspect) && f.silent == 0:
+	case slices.Contains(candidates, f.suspect) && f.silentRounds == 0:
 		return f.suspect
 	}
-	after, _ := slices.BinarySearch(able, self) // so the nodes do not all begin with the same partner
-	return able[(after+f.trials)%len(able)]
+	after, _ := slices.BinarySearch(candidates, self) // so the nodes do not all begin with the same partner
+	return candidates[(after+f.rounds)%len(candidates)]
 }
 
-// record notes the result of a trial.
-func (f *family) record(w *work, partner string, probes []*probe) {
-	f.tried, f.closed, f.suspect, f.anchor = true, "", "", model.Frontend{}
+// recordRound stores the result of a round.
+func (f *familyState) recordRound(w *probeInput, partner string, probes []*probe) {
+	f.probed = true
+	f.familyFailure = ""
+	f.suspect = ""
+	f.anchor = model.Frontend{}
 	if f.failing == nil {
 		f.failing = map[model.Frontend]failure{}
 	}
@@ -116,38 +123,40 @@ func (f *family) record(w *work, partner string, probes []*probe) {
 		if why.partner != "" && why.step != model.StepClientACK {
 			f.suspect = partner
 		}
-		if why.concernsAll() {
-			f.closed, f.anchor = why.explain(f.end.Is6()), p.Frontend
+		if why.concernsAllFrontends() {
+			f.familyFailure = why.explain(f.endpoint.Is6())
+			f.anchor = p.Frontend
 			return
 		}
 		f.failing[p.Frontend] = why
 	}
-	if !f.anchor.Addr.IsValid() || len(f.failing) > mostClosed {
+	if !f.anchor.Addr.IsValid() || len(f.failing) > maxFailingFrontends {
 		example := slices.MinFunc(slices.Collect(maps.Keys(f.failing)), model.Frontend.Compare)
-		f.closed = f.failing[example].explain(f.end.Is6())
+		f.familyFailure = f.failing[example].explain(f.endpoint.Is6())
 	}
 }
 
-// limit notes the MTU of a way to this node. 0 means that there is no way.
-func (f *family) limit(mtu int) {
+// recordMTU records the MTU of a route to this node. 0 means that there is no route.
+func (f *familyState) recordMTU(mtu int) {
 	mtu = min(mtu, model.EthernetMTU)
 	if mtu > 0 &&
-		(mtu <= cmp.Or(f.mtu, model.EthernetMTU) || time.Since(f.mtuAt) > mtuLasts) {
-		f.mtu, f.mtuAt = mtu, time.Now()
+		(mtu <= cmp.Or(f.mtu, model.EthernetMTU) || time.Since(f.mtuAt) > mtuLifetime) {
+		f.mtu = mtu
+		f.mtuAt = time.Now()
 	}
 }
 
-// closures returns the failures for the heartbeat. Frontends with the same failure share an entry.
-func (f *family) closures() (out model.TunnelFailures) {
-	if f.closed != "" {
-		return model.TunnelFailures{{IPv6: f.end.Is6(), Why: f.closed}}
+// tunnelFailures returns the failures for the heartbeat. Frontends with the same failure share an entry.
+func (f *familyState) tunnelFailures() (out model.TunnelFailures) {
+	if f.familyFailure != "" {
+		return model.TunnelFailures{{IPv6: f.endpoint.Is6(), Why: f.familyFailure}}
 	}
 	index := map[failure]int{}
 	for _, frontend := range slices.SortedFunc(maps.Keys(f.failing), model.Frontend.Compare) {
 		why := f.failing[frontend]
 		if _, known := index[why]; !known {
 			index[why] = len(out)
-			out = append(out, model.TunnelFailure{IPv6: f.end.Is6(), Why: why.explain(f.end.Is6())})
+			out = append(out, model.TunnelFailure{IPv6: f.endpoint.Is6(), Why: why.explain(f.endpoint.Is6())})
 		}
 		out[index[why]].Frontends = append(out[index[why]].Frontends, frontend.Name())
 	}

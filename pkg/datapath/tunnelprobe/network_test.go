@@ -17,13 +17,13 @@ import (
 
 var vip4, vip6 = netip.MustParseAddr("198.51.100.1"), netip.MustParseAddr("fd51::1")
 
-// faults say what a network does to the packets of trials. The functions may be nil.
+// faults say what a network does to the probes. The functions may be nil.
 type faults struct {
 	// drops reports whether a packet between two nodes is lost before a step.
 	drops func(from, to string, step model.ProbeStep, port uint16, size int) bool
-	// delay returns how long a note takes, or less than 0 if it is lost.
+	// delay returns how long a message takes, or less than 0 if it is lost.
 	delay func(from, to string) time.Duration
-	// frozen is a node that shows no sign of life.
+	// frozen is a node that sends no liveness messages.
 	frozen string
 	// podMTU is the MTU of the routes to pods of other nodes.
 	podMTU int
@@ -31,7 +31,7 @@ type faults struct {
 	closesTCP bool
 }
 
-// network joins the trials of some nodes, and plays their kernels. Each node has a pod for each port.
+// network joins the Probers of some nodes, and plays their kernels. Each node has a pod for each port.
 type network struct {
 	*testing.T
 	nodes   map[string]*Prober
@@ -62,7 +62,7 @@ func newNetwork(t *testing.T, nodes, entries, ports int, start faults) *network 
 	n.entries = n.names[:entries]
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
-	t.Cleanup(func() { cancel(); running.Wait(); time.Sleep(time.Minute) }) // for late notes
+	t.Cleanup(func() { cancel(); running.Wait(); time.Sleep(time.Minute) }) // for late messages
 	for name, trials := range n.nodes {
 		var servers []model.VirtualService
 		for port := range ports {
@@ -95,7 +95,7 @@ func (n *network) newNode(name string) *Prober {
 			if pods := n.now().podMTU; pods > 0 && (to.String() == "10.244.0.2" || to.String() == "fd44::2") {
 				mtu = pods
 			}
-			return mtu, first(addressesOf(name), to.Is6())
+			return mtu, firstOfFamily(addressesOf(name), to.Is6())
 		},
 	})
 }
@@ -140,12 +140,12 @@ func (n *network) send(from string, packet []byte) error {
 	case proto == unix.IPPROTO_UDP:
 	case proto != unix.IPPROTO_TCP:
 		_, _, body = parse(body)
-		steps = append([]model.ProbeStep{sent}, way...)
+		steps = append([]model.ProbeStep{stepSent}, probeSteps...)
 	case n.now().closesTCP:
 		return nil
 	case body[13] == syn|ack:
-		steps = []model.ProbeStep{accepted, model.StepAnswered}
-	case be.Uint16(body) == trialPort:
+		steps = []model.ProbeStep{stepSYNACK, model.StepAnswered}
+	case be.Uint16(body) == probePort:
 	case body[13] == syn:
 		steps = []model.ProbeStep{model.StepClientSYN}
 	default:
@@ -155,9 +155,9 @@ func (n *network) send(from string, packet []byte) error {
 	defer n.mu.Unlock()
 	for _, step := range steps {
 		if n.faults.drops != nil && n.faults.drops(from, nodeOf(to), step, be.Uint16(body[2:]), len(packet)) {
-			return map[bool]error{true: unix.EPERM}[step == sent]
+			return map[bool]error{true: unix.EPERM}[step == stepSent]
 		}
-		n.passed[fmt.Sprint(nodeOf(to), step, be.Uint32(body[constantAt+4:]))] = true
+		n.passed[fmt.Sprint(nodeOf(to), step, be.Uint32(body[magicOffset+4:]))] = true
 	}
 	return nil
 }

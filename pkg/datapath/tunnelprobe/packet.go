@@ -11,12 +11,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// What pkg/datapath/nftables/rules/trial.nft looks for. The random number follows the constant.
+// What pkg/datapath/nftables/rules/tunnel-probe.nft looks for. The random number follows the magic number.
 const (
-	trialConstant = 0xfa7a11ed
-	constantAt    = 36 // behind the longest header: SCTP's with the start of an INIT
-	trialHops     = 255
-	trialPort     = 7475
+	probeMagic  = 0xfa7a11ed
+	magicOffset = 36 // behind the longest header: SCTP's with the start of an INIT
+	probeTTL    = 255
+	probePort   = 7475
 )
 
 const ipv4Header, ipv6Header = 20, 40
@@ -26,37 +26,46 @@ var be = binary.BigEndian
 // Flags of TCP (RFC 9293, section 3.1).
 const syn, ack = 0x02, 0x10
 
-// shape describes a packet of a trial.
-type shape struct {
+// packetSpec describes a probe packet.
+type packetSpec struct {
 	from, to netip.AddrPort
 	proto    model.Protocol
 	flags    byte // of TCP
 }
 
-// opening returns the first packet of a client's connection.
-func opening(p wanted, number uint32, size int) []byte {
-	return shape{netip.AddrPortFrom(p.Client, trialPort), netip.AddrPortFrom(p.VIP, p.Port), p.Proto, syn}.
+// clientPacket returns the first packet of a client's connection.
+func clientPacket(p requestedPacket, number uint32, size int) []byte {
+	return packetSpec{netip.AddrPortFrom(p.Client, probePort), netip.AddrPortFrom(p.VIP, p.Port), p.Proto, syn}.
 		packet(number, size)
 }
 
-// packet returns the packet with a number. It has a size of at least what it needs.
-func (s shape) packet(number uint32, size int) []byte {
-	from, to, header := s.from.Addr(), s.to.Addr(), ipv4Header
+// packet returns the packet with a random number. It is padded to size, if that is larger than the packet.
+func (s packetSpec) packet(number uint32, size int) []byte {
+	from, to := s.from.Addr(), s.to.Addr()
+	header := ipv4Header
 	if to.Is6() {
 		header = ipv6Header
 	}
-	body := make([]byte, max(size-header, constantAt+8)&^3)
+	body := make([]byte, max(size-header, magicOffset+8)&^3)
 	be.PutUint16(body, s.from.Port())
 	be.PutUint16(body[2:], s.to.Port())
-	be.PutUint32(body[constantAt:], trialConstant)
-	be.PutUint32(body[constantAt+4:], number)
+	be.PutUint32(body[magicOffset:], probeMagic)
+	be.PutUint32(body[magicOffset+4:], number)
 	proto := byte(unix.IPPROTO_UDP)
 	switch s.proto {
 	case model.TCP:
-		proto, body[12], body[13], body[14] = unix.IPPROTO_TCP, 5<<4, s.flags, 0xff
+		proto = unix.IPPROTO_TCP
+		body[12] = 5 << 4 // data offset
+		body[13] = s.flags
+		body[14] = 0xff // window
 		be.PutUint16(body[16:], checksum(pseudoHeader(from, to, proto, body), body))
 	case model.SCTP: // a chunk INIT (RFC 9260) with a parameter of padding (RFC 4820)
-		proto, body[12], body[19], body[21], body[25], body[27] = unix.IPPROTO_SCTP, 1, 1, 1, 1, 1
+		proto = unix.IPPROTO_SCTP
+		body[12] = 1 // chunk type
+		body[19] = 1 // initiate tag
+		body[21] = 1 // receiver window
+		body[25] = 1 // outbound streams
+		body[27] = 1 // inbound streams
 		be.PutUint16(body[14:], uint16(len(body)-12))
 		be.PutUint32(body[32:], 0x8005<<16|uint32(len(body)-32))
 		binary.LittleEndian.PutUint32(body[8:], crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli)))
@@ -67,23 +76,23 @@ func (s shape) packet(number uint32, size int) []byte {
 	return withHeader(from, to, proto, body)
 }
 
-// wrap puts a packet into a tunnel of its own family.
-func wrap(from, to netip.Addr, packet []byte) []byte {
+// encapsulate puts a packet into a tunnel of its own family.
+func encapsulate(from, to netip.Addr, packet []byte) []byte {
 	if to.Is4() {
 		return withHeader(from, to, unix.IPPROTO_IPIP, packet)
 	}
 	return withHeader(from, to, unix.IPPROTO_IPV6, packet)
 }
 
-// withHeader returns a packet that routers must not split.
+// withHeader returns a packet that routers must not fragment.
 func withHeader(from, to netip.Addr, proto byte, body []byte) []byte {
 	if to.Is6() {
-		start := append(be.AppendUint16([]byte{6 << 4, 0, 0, 0}, uint16(len(body))), proto, trialHops)
+		start := append(be.AppendUint16([]byte{6 << 4, 0, 0, 0}, uint16(len(body))), proto, probeTTL)
 		return slices.Concat(start, from.AsSlice(), to.AsSlice(), body)
 	}
 	const dontFragment = 0x40
 	start := be.AppendUint16([]byte{4<<4 | ipv4Header/4, 0}, uint16(ipv4Header+len(body)))
-	header := slices.Concat(start, []byte{0, 0, dontFragment, 0, trialHops, proto, 0, 0}, from.AsSlice(), to.AsSlice())
+	header := slices.Concat(start, []byte{0, 0, dontFragment, 0, probeTTL, proto, 0, 0}, from.AsSlice(), to.AsSlice())
 	be.PutUint16(header[10:], checksum(header))
 	return append(header, body...)
 }
@@ -106,9 +115,11 @@ func checksum(parts ...[]byte) uint16 {
 
 // Send sends a packet with its IP header, by a raw socket.
 func Send(packet []byte) error {
-	family, to := unix.AF_INET, unix.Sockaddr(&unix.SockaddrInet4{Addr: [4]byte(packet[16:])})
+	family := unix.AF_INET
+	var to unix.Sockaddr = &unix.SockaddrInet4{Addr: [4]byte(packet[16:])}
 	if packet[0]>>4 == 6 {
-		family, to = unix.AF_INET6, &unix.SockaddrInet6{Addr: [16]byte(packet[24:])}
+		family = unix.AF_INET6
+		to = &unix.SockaddrInet6{Addr: [16]byte(packet[24:])}
 	}
 	socket, err := unix.Socket(family, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.IPPROTO_RAW)
 	if err != nil {

@@ -1,4 +1,5 @@
-// Package healthcheck checks whether backends answer.
+// Package healthcheck runs active health checks of backends: TCP, UDP, HTTP, HTTPS and gRPC. It does not serve the
+// healthCheckNodePort of a Service: package healthserver does.
 //
 // The package owns the goroutines that run the checks and the connections that the checks open, in
 // the network namespace of the process. The package changes no other state.
@@ -98,7 +99,8 @@ func New(config Config) *Checker {
 func (c *Checker) Change(targets map[model.Target]bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	added, atAddress := false, map[netip.Addr]time.Duration{}
+	added := false
+	atAddress := map[netip.Addr]time.Duration{}
 	for target, wanted := range targets {
 		existing := c.states[target]
 		switch {
@@ -111,7 +113,7 @@ func (c *Checker) Change(targets map[model.Target]bool) {
 			heap.Push(&c.queue, state)
 			added = true
 		case !wanted && existing != nil:
-			c.drop(existing)
+			c.stopChecking(existing)
 			delete(c.states, target)
 			c.down.set(target, false)
 		}
@@ -121,8 +123,8 @@ func (c *Checker) Change(targets map[model.Target]bool) {
 	}
 }
 
-// drop removes a target from the queue and cancels its running check.
-func (c *Checker) drop(state *state) {
+// stopChecking removes a target from the queue and cancels its running check.
+func (c *Checker) stopChecking(state *state) {
 	state.dropped = true
 	if state.index != unqueued {
 		heap.Remove(&c.queue, state.index)
@@ -173,7 +175,7 @@ func (c *Checker) Run(ctx context.Context) {
 		case <-timer.C:
 		}
 		c.mu.Lock()
-		for state := c.next(); state != nil; state = c.next() {
+		for state := c.nextDue(); state != nil; state = c.nextDue() {
 			checking, stop := context.WithTimeout(ctx, state.target.Check.Timeout)
 			state.stop = stop
 			late := time.Since(state.due)
@@ -186,9 +188,9 @@ func (c *Checker) Run(ctx context.Context) {
 	}
 }
 
-// next returns a target whose check may start now, or nil. A target that is due but gets no slot
+// nextDue returns a target whose check may start now, or nil. A target that is due but gets no slot
 // waits until its network may use another slot.
-func (c *Checker) next() *state {
+func (c *Checker) nextDue() *state {
 	if state := c.slots.resume(); state != nil {
 		return state
 	}
@@ -222,9 +224,10 @@ func (c *Checker) check(ctx context.Context, state *state, late time.Duration) {
 			changed = state.record(err)
 			c.down.set(state.target, state.verdict.Down)
 		}
-		state.due = started.Add(pause(state.target.Check.Interval))
-		if retry := state.target.Check.Retry; retry > 0 && state.streak > 0 {
-			state.due = time.Now().Add(pause(retry))
+		state.due = started.Add(withJitter(state.target.Check.Interval))
+		retry := state.target.Check.Retry
+		if retry > 0 && state.streak > 0 {
+			state.due = time.Now().Add(withJitter(retry))
 		}
 		heap.Push(&c.queue, state)
 		wake = wake || state.index == 0
@@ -248,7 +251,7 @@ func (c *Checker) logNotMade(ctx context.Context, err error) {
 	}
 }
 
-// pause returns the interval with random jitter.
-func pause(interval time.Duration) time.Duration {
+// withJitter returns the interval with random jitter.
+func withJitter(interval time.Duration) time.Duration {
 	return time.Duration(float64(interval) * (1 - jitter + 2*jitter*rand.Float64()))
 }

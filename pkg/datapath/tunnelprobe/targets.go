@@ -7,8 +7,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// work is the argument of Trials.Set.
-type work struct {
+// probeInput has the arguments of Prober.Set.
+type probeInput struct {
 	model.NodeState
 	cluster Cluster
 }
@@ -19,10 +19,11 @@ type target struct {
 	backend netip.Addr // one on this node, if there is any
 }
 
-// end returns an address at which the node takes packets of a family in tunnels.
-func (w *work) end(is6 bool) netip.Addr { return first(w.TunnelEndpoints, is6) }
+// endpoint returns a tunnel endpoint of this node in a family.
+func (w *probeInput) endpoint(is6 bool) netip.Addr { return firstOfFamily(w.TunnelEndpoints, is6) }
 
-func first(addresses []netip.Addr, is6 bool) netip.Addr {
+// firstOfFamily returns the first global unicast address of a family, or an invalid address.
+func firstOfFamily(addresses []netip.Addr, is6 bool) netip.Addr {
 	i := slices.IndexFunc(addresses, func(a netip.Addr) bool { return a.Is6() == is6 && a.IsGlobalUnicast() })
 	if i < 0 {
 		return netip.Addr{}
@@ -30,9 +31,9 @@ func first(addresses []netip.Addr, is6 bool) netip.Addr {
 	return addresses[i]
 }
 
-// served yields the frontends of a family with a backend on this node. Tunnels with another family
+// localTargets yields the frontends of a family with a backend on this node. Tunnels with another family
 // outside than inside are left out.
-func (w *work) served(is6 bool) func(yield func(target) bool) {
+func (w *probeInput) localTargets(is6 bool) func(yield func(target) bool) {
 	return func(yield func(target) bool) {
 		for _, vip := range w.VIPs {
 			if vip.Addr.Is6() != is6 {
@@ -54,21 +55,22 @@ func (w *work) served(is6 bool) func(yield func(target) bool) {
 	}
 }
 
-func (w *work) hasBackends(is6 bool) bool {
-	for range w.served(is6) {
+func (w *probeInput) hasBackends(is6 bool) bool {
+	for range w.localTargets(is6) {
 		return true
 	}
 	return false
 }
 
-// targets returns the frontends to try. A node without backends tries one frontend that could get some.
-func (w *work) targets(is6 bool) []target {
-	if all := slices.Collect(w.served(is6)); len(all) > 0 {
+// targets returns the frontends to probe. A node without backends probes one frontend that could get some.
+func (w *probeInput) targets(is6 bool) []target {
+	if all := slices.Collect(w.localTargets(is6)); len(all) > 0 {
 		return all
 	}
 	for _, vip := range w.VIPs {
 		for i := range vip.VirtualServices {
-			if s := &vip.VirtualServices[i]; s.Mark != 0 && vip.Addr.Is6() == is6 {
+			s := &vip.VirtualServices[i]
+			if s.Mark != 0 && vip.Addr.Is6() == is6 {
 				return []target{{Frontend: s.ByAddress()}}
 			}
 		}
@@ -76,15 +78,24 @@ func (w *work) targets(is6 bool) []target {
 	return nil
 }
 
-// Made-up clients. Routers forward nothing to these addresses (RFC 7600, RFC 6666).
-var strangers = map[bool]netip.Addr{
-	false: netip.MustParseAddr("192.0.0.8"), true: netip.MustParseAddr("100::7475"),
+// The addresses of simulated clients. Routers forward nothing to them (RFC 7600, RFC 6666).
+var (
+	simulatedClient4 = netip.MustParseAddr("192.0.0.8")
+	simulatedClient6 = netip.MustParseAddr("100::7475")
+)
+
+func simulatedClient(is6 bool) netip.Addr {
+	if is6 {
+		return simulatedClient6
+	}
+	return simulatedClient4
 }
 
-// client returns a client of a frontend, or no address if this node could answer none. The client is a
-// stranger if possible, because a firewall may admit nodes and no clients.
-func (t *Prober) client(w *work, f model.Frontend, partner netip.Addr) netip.Addr {
-	candidates := []netip.Addr{strangers[f.Addr.Is6()], partner}
+// chooseClient returns the source IP for the probes of a frontend, or no address if this node has a route to none that
+// the source ranges admit. It prefers a simulated client to the partner, because a firewall may admit nodes and no
+// clients.
+func (pr *Prober) chooseClient(w *probeInput, f model.Frontend, partner netip.Addr) netip.Addr {
+	candidates := []netip.Addr{simulatedClient(f.Addr.Is6()), partner}
 	for _, ranges := range w.VIPs.Find(f.Addr).SourceRanges {
 		if ranges.Frontend != f {
 			continue
@@ -98,7 +109,8 @@ func (t *Prober) client(w *work, f model.Frontend, partner netip.Addr) netip.Add
 		})
 	}
 	for _, addr := range candidates {
-		if mtu, _ := t.config.Way(addr); mtu > 0 && addr.IsGlobalUnicast() && w.VIPs.Find(addr) == nil &&
+		mtu, _ := pr.config.Way(addr)
+		if mtu > 0 && addr.IsGlobalUnicast() && w.VIPs.Find(addr) == nil &&
 			(addr.Is6() || addr.As4()[0] != 0) {
 			return addr
 		}

@@ -51,11 +51,13 @@ func (c Counts) equal(other Counts) bool {
 type shares struct {
 	mu   sync.Mutex
 	free int
-	// assured are the slots that count as free in any case. Open connections may grow and take all others.
-	assured int
-	// room is the number of further connections for which the process has descriptors. It is shared in the same way.
-	room int
-	// services is by the speaker that has told it. A speaker and fairlead-lb may share a host.
+	// reservedSlots are the slots that count as free in any case. Open connections may grow and take all others.
+	reservedSlots int
+	// freeConnections is the number of further connections for which the process has descriptors. It is shared in the
+	// same way.
+	freeConnections int
+	// services has the Service of each frontend, by the program that has sent the list. A speaker and fairlead-lb
+	// may share a host.
 	services   map[string]model.RelayServices
 	byName     map[string]*share
 	namespaces map[string]*usage
@@ -78,7 +80,7 @@ func (s *share) load() usage {
 
 func newShares(slots int, room int64) *shares {
 	return &shares{
-		free: slots, assured: slots / 32, room: int(room),
+		free: slots, reservedSlots: slots / 32, freeConnections: int(room),
 		services: map[string]model.RelayServices{}, byName: map[string]*share{}, namespaces: map[string]*usage{},
 	}
 }
@@ -105,14 +107,14 @@ func (s *shares) shareOf(frontend netip.AddrPort) *share {
 	return s.byName[name]
 }
 
-// take adds to a share, or gives back. The caller holds mu.
-func (s *shares) take(own *share, slots, connections int) {
+// addUsage adds to a share, or gives back. The caller holds mu.
+func (s *shares) addUsage(own *share, slots, connections int) {
 	own.slots += slots
 	own.Open += int64(connections)
 	own.namespace.slots += slots
 	own.namespace.connections += connections
 	s.free -= slots
-	s.room -= connections
+	s.freeConnections -= connections
 }
 
 // admit returns the share of a new connection, or nil.
@@ -121,11 +123,12 @@ func (s *shares) admit(frontend netip.AddrPort) *share {
 	defer s.mu.Unlock()
 	own := s.shareOf(frontend)
 	own.Accepted++
-	if load := own.load(); load.slots >= max(s.free, s.assured) || load.connections >= s.room {
+	load := own.load()
+	if load.slots >= max(s.free, s.reservedSlots) || load.connections >= s.freeConnections {
 		own.Failed[OverLimit]++
 		return nil
 	}
-	s.take(own, 1, 1)
+	s.addUsage(own, 1, 1)
 	return own
 }
 
@@ -133,15 +136,15 @@ func (s *shares) admit(frontend netip.AddrPort) *share {
 func (s *shares) charge(own *share, slots int) (exceeds bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.take(own, slots, 0)
-	return own.load().slots > max(s.free, s.assured)
+	s.addUsage(own, slots, 0)
+	return own.load().slots > max(s.free, s.reservedSlots)
 }
 
 // release ends a connection. The failure may be empty.
 func (s *shares) release(own *share, slots int, failure Failure) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.take(own, -slots, -1)
+	s.addUsage(own, -slots, -1)
 	if failure != "" {
 		own.Failed[failure]++
 	}
@@ -166,7 +169,7 @@ func (s *shares) setServices(speaker string, services model.RelayServices) {
 	maps.DeleteFunc(s.namespaces, func(_ string, namespace *usage) bool { return !used[namespace] })
 }
 
-func (s *shares) open() (connections int64) {
+func (s *shares) openConnections() (connections int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, own := range s.byName {
@@ -175,16 +178,18 @@ func (s *shares) open() (connections int64) {
 	return connections
 }
 
-// since returns the counts that differ from the last ones, and brings these up to date.
-func (s *shares) since(last map[string]Counts) map[string]Counts {
+// changedCounts returns the counts that differ from the last ones, and brings these up to date.
+func (s *shares) changedCounts(last map[string]Counts) map[string]Counts {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	changed := map[string]Counts{}
 	maps.DeleteFunc(last, func(name string, _ Counts) bool { return s.byName[name] == nil })
 	for name, own := range s.byName {
-		if counts := own.Counts; !counts.equal(last[name]) {
+		counts := own.Counts
+		if !counts.equal(last[name]) {
 			counts.Failed = maps.Clone(counts.Failed)
-			changed[name], last[name] = counts, counts
+			changed[name] = counts
+			last[name] = counts
 		}
 	}
 	return changed

@@ -24,7 +24,8 @@ func (d *downSet) set(target model.Target, down bool) {
 		return
 	}
 	if d.shared || d.targets == nil {
-		d.targets, d.shared = maps.Clone(d.targets), false
+		d.targets = maps.Clone(d.targets)
+		d.shared = false
 	}
 	if d.targets == nil {
 		d.targets = map[model.Target]bool{}

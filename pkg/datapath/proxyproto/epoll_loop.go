@@ -16,23 +16,24 @@ import (
 )
 
 const (
-	// sweepEvery is how often a loop looks at all its connections.
-	sweepEvery = time.Second
-	// connectTimeout covers three repetitions of the SYN.
+	// sweepInterval is how often a loop looks at all its connections.
+	sweepInterval = time.Second
+	// connectTimeout covers three retransmissions of the SYN.
 	connectTimeout = 10 * time.Second
-	// stalledAfter is how long a peer may read nothing while its Service has more than its share.
-	stalledAfter = 5 * time.Second
-	// inVainFor is how long a peer may read nothing while it sends to one that is gone.
-	inVainFor = 10 * time.Second
-	// pollEvery is how often a loop looks for the last acknowledgement of a connection, which causes no event.
+	// stallTimeout is how long a peer may read nothing while its Service has more than its share.
+	stallTimeout = 5 * time.Second
+	// discardTimeout is how long a peer may read nothing while it sends to one that is gone.
+	discardTimeout = 10 * time.Second
+	// ackPollInterval is how often a loop looks for the last acknowledgement of a connection, which causes no event.
 	// After a silent second the sweeps look.
-	pollEvery = 10 * time.Millisecond
+	ackPollInterval = 10 * time.Millisecond
 	// acceptPause is the wait after the node had no descriptor or memory for a client.
 	acceptPause = 10 * time.Millisecond
 )
 
-// loop serves connections in one goroutine, with one buffer. So an idle connection takes only its sockets.
-type loop struct {
+// epollLoop serves connections by epoll in one goroutine, with one buffer. So an idle connection takes only its
+// sockets.
+type epollLoop struct {
 	*Relay
 	epoll   int
 	sides   map[int32]*side // by descriptor
@@ -44,27 +45,27 @@ type loop struct {
 
 // runLoop serves until the context ends, and then ends its connections.
 func (r *Relay) runLoop(ctx context.Context) error {
-	l := &loop{Relay: r, sides: map[int32]*side{}, buffer: make([]byte, bufferSize)}
-	file, err := l.open()
+	l := &epollLoop{Relay: r, sides: map[int32]*side{}, buffer: make([]byte, bufferSize)}
+	file, err := l.openEpoll()
 	if err != nil {
 		return fmt.Errorf("wait for clients: %w", err)
 	}
 	defer func() { _ = file.Close() }()
 	raw, err := file.SyscallConn()
 	events := make([]unix.EpollEvent, 256)
-	nextSweep := time.Now().Add(sweepEvery)
+	nextSweep := time.Now().Add(sweepInterval)
 	for err == nil && ctx.Err() == nil {
 		next := nextSweep
-		_ = file.SetReadDeadline(next) // open has seen it work
+		_ = file.SetReadDeadline(next) // openEpoll has seen it work
 		err = raw.Read(func(fd uintptr) (due bool) {
 			for l.now = time.Now(); l.now.Before(next); l.now = time.Now() {
-				happened := ready(fd, events)
+				happened := pollEvents(fd, events)
 				if len(happened)+len(l.waiting) == 0 {
 					return false // Go's scheduler waits for the next event
 				}
-				l.handle(happened)
-				if len(l.ending) > 0 && next.Sub(l.now) > pollEvery {
-					next = l.now.Add(pollEvery)
+				l.handleEvents(happened)
+				if len(l.ending) > 0 && next.Sub(l.now) > ackPollInterval {
+					next = l.now.Add(ackPollInterval)
 					_ = file.SetReadDeadline(next)
 				}
 			}
@@ -73,10 +74,10 @@ func (r *Relay) runLoop(ctx context.Context) error {
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			err = nil
 		}
-		l.poll()
+		l.queueEnding()
 		if !time.Now().Before(nextSweep) {
 			l.sweep()
-			nextSweep = time.Now().Add(sweepEvery)
+			nextSweep = time.Now().Add(sweepInterval)
 		}
 	}
 	for _, s := range l.sides {
@@ -85,7 +86,7 @@ func (r *Relay) runLoop(ctx context.Context) error {
 	return err
 }
 
-func (l *loop) open() (file *os.File, err error) {
+func (l *epollLoop) openEpoll() (file *os.File, err error) {
 	l.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
 		return nil, err
@@ -104,17 +105,18 @@ func (l *loop) open() (file *os.File, err error) {
 	return file, err
 }
 
-func (l *loop) watch(fd int, events uint32) error {
+func (l *epollLoop) watch(fd int, events uint32) error {
 	return unix.EpollCtl(l.epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: events, Fd: int32(fd)})
 }
 
-// handle takes new clients last, because they may get the descriptors of connections that have just ended.
-func (l *loop) handle(events []unix.EpollEvent) {
+// handleEvents serves the connections that have events. It accepts new clients last, because they may get the
+// descriptors of connections that have just ended.
+func (l *epollLoop) handleEvents(events []unix.EpollEvent) {
 	listeners := make([]int, 0, 2)
 	for _, event := range events {
 		if s := l.sides[event.Fd]; s != nil {
-			s.note(event.Events)
-			l.queue(s.connection)
+			s.recordEvents(event.Events)
+			l.enqueue(s.connection)
 		} else {
 			listeners = append(listeners, int(event.Fd))
 		}
@@ -122,48 +124,55 @@ func (l *loop) handle(events []unix.EpollEvent) {
 	turn := l.waiting
 	l.waiting = l.waiting[:0] // each connection of the turn adds itself at most
 	for _, c := range turn {
-		c.waits = false
+		c.queued = false
 		if c.closed {
 			continue
 		}
 		more := c.advance(l.buffer, l.now)
-		switch copied := c.copied(); {
-		case copied && c.arrived():
+		copied := c.copied()
+		switch {
+		case copied && c.delivered():
 			l.end(c)
 		case more:
-			l.queue(c)
-		case copied && l.now.Sub(c.active) < sweepEvery:
+			l.enqueue(c)
+		case copied && l.now.Sub(c.lastActive) < sweepInterval:
 			l.ending = append(l.ending, c)
 		}
 	}
 	clear(turn[len(l.waiting):])
 	for _, fd := range listeners {
-		l.accept(fd, 1+len(turn)/4)
+		l.acceptClients(fd, 1+len(turn)/4)
 	}
 }
 
-func (l *loop) queue(c *connection) {
-	if !c.waits {
-		c.waits, l.waiting = true, append(l.waiting, c)
+func (l *epollLoop) enqueue(c *connection) {
+	if !c.queued {
+		c.queued = true
+		l.waiting = append(l.waiting, c)
 	}
 }
 
-// poll gives the connections that wait for their last acknowledgement a turn.
-func (l *loop) poll() {
+// queueEnding gives the connections that wait for their last acknowledgement a turn.
+func (l *epollLoop) queueEnding() {
 	for _, c := range l.ending {
-		l.queue(c)
+		l.enqueue(c)
 	}
 	l.ending = nil
 }
 
-// accept takes some clients. The listener has another event if more are waiting.
-func (l *loop) accept(listener, most int) {
+// acceptClients accepts clients up to a limit. The listener has another event if more are waiting.
+func (l *epollLoop) acceptClients(listener, limit int) {
 	l.ports.RLock()
 	defer l.ports.RUnlock()
-	for header := l.listeners[listener]; header != 0 && most > 0; most-- {
-		switch fd, client, err := accept(listener); {
+	version := l.listeners[listener]
+	if version == 0 { // the port is closed
+		return
+	}
+	for range limit {
+		fd, client, err := accept(listener)
+		switch {
 		case err == nil:
-			l.begin(fd, client, header)
+			l.connectBackend(fd, client, version)
 		case errors.Is(err, unix.EAGAIN):
 			return
 		case !errors.Is(err, unix.ECONNABORTED):
@@ -173,19 +182,20 @@ func (l *loop) accept(listener, most int) {
 	}
 }
 
-// begin connects a client with its frontend, or resets it.
-func (l *loop) begin(fd int, client netip.AddrPort, version model.ProxyProtocol) {
+// connectBackend connects a client with its frontend, or resets it.
+func (l *epollLoop) connectBackend(fd int, client netip.AddrPort, version model.ProxyProtocol) {
 	frontend, err := l.frontendOf(fd, client.Addr().Is4())
 	if err != nil {
 		reset(fd)
 		return
 	}
-	c := &connection{share: l.shares.admit(frontend), slots: 1, active: l.now}
+	c := &connection{share: l.shares.admit(frontend), slots: 1, lastActive: l.now}
 	if c.share == nil {
 		reset(fd)
 		return
 	}
-	c.client, c.backend = side{connection: c, fd: fd}, side{connection: c}
+	c.client = side{connection: c, fd: fd}
+	c.backend = side{connection: c}
 	c.backend.header, err = proxyproto.HeaderProxyFromAddrs(byte(version), net.TCPAddrFromAddrPort(client),
 		net.TCPAddrFromAddrPort(frontend)).Format()
 	if err == nil {
@@ -197,23 +207,24 @@ func (l *loop) begin(fd int, client netip.AddrPort, version model.ProxyProtocol)
 		return
 	}
 	const changes = unix.EPOLLIN | unix.EPOLLOUT | unix.EPOLLRDHUP | unix.EPOLLPRI | unix.EPOLLET
-	l.sides[int32(fd)], l.sides[int32(c.backend.fd)] = &c.client, &c.backend
+	l.sides[int32(fd)] = &c.client
+	l.sides[int32(c.backend.fd)] = &c.backend
 	if errors.Join(l.watch(fd, changes), l.watch(c.backend.fd, changes)) != nil {
 		l.close(c, Exhausted)
 	}
 }
 
 // end closes a connection without a failure of the relay's own.
-func (l *loop) end(c *connection) {
-	if !c.connected && c.backend.exact {
+func (l *epollLoop) end(c *connection) {
+	if !c.connected && c.backend.readToEnd {
 		l.close(c, NoBackend)
 	} else {
 		l.close(c, "")
 	}
 }
 
-func (l *loop) close(c *connection, failure Failure) {
-	inOrder := [2]bool{c.client.endsInOrder(&c.backend), c.backend.endsInOrder(&c.client)}
+func (l *epollLoop) close(c *connection, failure Failure) {
+	inOrder := [2]bool{c.client.closesGracefully(&c.backend), c.backend.closesGracefully(&c.client)}
 	for i, s := range []*side{&c.client, &c.backend} {
 		delete(l.sides, int32(s.fd))
 		if inOrder[i] && failure == "" {
@@ -227,7 +238,7 @@ func (l *loop) close(c *connection, failure Failure) {
 }
 
 // sweep ends connections that get no backend, and charges slow ones for their memory.
-func (l *loop) sweep() {
+func (l *epollLoop) sweep() {
 	l.now = time.Now()
 	for _, s := range l.sides {
 		c := s.connection
@@ -235,23 +246,25 @@ func (l *loop) sweep() {
 			continue
 		}
 		backlog := c.backlog()
-		if backlog < c.waiting {
-			c.active = l.now
+		if backlog < c.lastBacklog {
+			c.lastActive = l.now
 		}
-		silent, slots := l.now.Sub(c.active), 1+backlog/slotSize
+		silent := l.now.Sub(c.lastActive)
+		slots := 1 + backlog/slotSize
 		exceeds := (slots > 1 || c.slots > 1) && l.shares.charge(c.share, slots-c.slots)
-		c.slots, c.waiting = slots, backlog
+		c.slots = slots
+		c.lastBacklog = backlog
 		switch {
 		case !c.connected && silent > connectTimeout:
 			l.close(c, NoBackend)
-		case exceeds && slots > 1 && silent > stalledAfter:
+		case exceeds && slots > 1 && silent > stallTimeout:
 			l.close(c, Stalled)
-		case c.sendsInVain() && silent > inVainFor:
+		case c.sendsToGonePeer() && silent > discardTimeout:
 			l.close(c, Stalled)
 		case c.copied():
-			l.queue(c)
+			l.enqueue(c)
 		default:
-			c.prepareToLast()
+			c.setLongLivedOptions()
 		}
 	}
 }

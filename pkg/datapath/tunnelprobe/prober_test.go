@@ -10,25 +10,25 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// dropping loses all packets at a step of n003's trials.
+// dropping loses all packets at a step of n003's rounds.
 func dropping(at model.ProbeStep) faults {
 	return faults{drops: func(from, to string, step model.ProbeStep, _ uint16, _ int) bool {
-		if step == model.StepAnswered || step == accepted || step == model.StepClientACK {
+		if step == model.StepAnswered || step == stepSYNACK || step == model.StepClientACK {
 			return step == at && from == "n003"
 		}
 		return step == at && to == "n003"
 	}}
 }
 
-func TestANodeStepsBackWithinTenSecondsAndReturns(t *testing.T) {
+func TestANodeReportsATunnelFailureWithinTenSecondsAndReturns(t *testing.T) {
 	for want, fault := range map[string]faults{
-		"node n001 cannot send them (operation not permitted)": dropping(sent),
+		"node n001 cannot send them (operation not permitted)": dropping(stepSent),
 		"those from node n001 do not arrive":                   dropping(model.StepArrived),
 		"a firewall drops them before":                         dropping(model.StepDecapsulated),
 		"a reverse path filter":                                dropping(model.StepRouted),
 		"a firewall drops the packets from":                    dropping(model.StepAdmitted),
 		"drops packets with the VIP as source":                 dropping(model.StepAnswered),
-		"drops a SYN-ACK on its way to node n001":              dropping(accepted),
+		"drops a SYN-ACK on its way to node n001":              dropping(stepSYNACK),
 		"node n001 admits a client's SYN and drops its ACK":    dropping(model.StepClientACK),
 		"those for an MTU of 1500 do not": {drops: func(_, to string, step model.ProbeStep, _ uint16, size int) bool {
 			return to == "n003" && step == model.StepArrived && size > 1400
@@ -40,7 +40,7 @@ func TestANodeStepsBackWithinTenSecondsAndReturns(t *testing.T) {
 		t.Run(want, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newNetwork(t, 3, 1, 1, faults{})
-				time.Sleep(hurryEvery)
+				time.Sleep(retryInterval)
 				n.wantOpen(0, n.names...)
 				n.set(fault)
 				n.wantOpen(10*time.Second, "n001", "n002")
@@ -58,11 +58,11 @@ func TestANodeStepsBackWithinTenSecondsAndReturns(t *testing.T) {
 	}
 }
 
-func TestNoTunnelIsOpenBeforeItsTrial(t *testing.T) {
+func TestNoTunnelIsOpenBeforeItsProbe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t, 3, 1, 1, dropping(model.StepAdmitted))
 		for range 100 {
-			time.Sleep(hurryEvery)
+			time.Sleep(retryInterval)
 			for _, end := range addressesOf("n003") {
 				if n.nodes["n003"].Result().Open(end) {
 					t.Fatalf("%s is open", end)
@@ -72,22 +72,22 @@ func TestNoTunnelIsOpenBeforeItsTrial(t *testing.T) {
 	})
 }
 
-func TestOnlyANodeWithoutBackendsWaitsWithItsFirstTrial(t *testing.T) {
+func TestOnlyANodeWithoutBackendsWaitsWithItsFirstProbe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t, 3, 1, 1, faults{})
 		for _, name := range []string{"n002", "n003"} {
 			n.nodes[name].Set(model.NodeState{}, view{n, name})
 		}
-		time.Sleep(tryEvery)
-		served := n.nodes["n001"].work.Load().NodeState
+		time.Sleep(probeInterval)
+		served := n.nodes["n001"].input.Load().NodeState
 		served.TunnelEndpoints = addressesOf("n002")
 		n.nodes["n002"].Set(served, view{n, "n002"})
 		n.nodes["n003"].Set(model.NodeState{Shared: model.Shared{TunnelEndpoints: addressesOf("n003")}}, view{n, "n003"})
-		time.Sleep(hurryEvery)
+		time.Sleep(retryInterval)
 		if !n.nodes["n002"].Result().Probed4 || n.nodes["n003"].Result().Probed4 {
 			t.Errorf("results with a backend %+v, and without %+v", n.nodes["n002"].Result(), n.nodes["n003"].Result())
 		}
-		time.Sleep(idleFirst)
+		time.Sleep(idleStartDelay)
 		if !n.nodes["n003"].Result().Probed4 {
 			t.Error("the node without backends makes no trial")
 		}
@@ -117,7 +117,7 @@ func TestSlowNodesAndLostPacketsCloseNoTunnel(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newNetwork(t, 3, 1, 1, faults{})
-				time.Sleep(hurryEvery)
+				time.Sleep(retryInterval)
 				n.set(fault)
 				n.wantOpen(2*time.Minute, "n002", "n003")
 			})
@@ -156,7 +156,7 @@ func TestOneBrokenEntryKeepsATunnelClosed(t *testing.T) {
 	})
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t, 5, 2, 1, broken)
-		time.Sleep(hurryEvery)
+		time.Sleep(retryInterval)
 		n.wantOpen(30*time.Second, n.names...) // n004 is no entry
 	})
 }
@@ -183,7 +183,7 @@ func TestOnlyTheEntryThatDroppedAnACKOpensThePortAgain(t *testing.T) {
 	})
 }
 
-func TestSizesFollowThePartnersRouteToThePods(t *testing.T) {
+func TestTunnelMTUFollowsThePartnersRouteToThePods(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t, 2, 1, 1, faults{podMTU: 1450})
 		wantSizes := func(after time.Duration, mtu int) {
@@ -193,23 +193,23 @@ func TestSizesFollowThePartnersRouteToThePods(t *testing.T) {
 				t.Errorf("sizes %+v, want MTU %d", got, mtu)
 			}
 		}
-		wantSizes(hurryEvery, 1450)
+		wantSizes(retryInterval, 1450)
 		n.set(faults{podMTU: 1280})
 		wantSizes(10*time.Second, 1280)
 		if v4, v6 := n.closed("n002", 80); v4 != "" || !strings.Contains(v6, "IPv6 in a tunnel needs 1320") {
 			t.Errorf("with MTU 1280, IPv4 is closed for %q, and IPv6 for %q", v4, v6)
 		}
 		n.set(faults{podMTU: 1450})
-		wantSizes(mtuLasts+10*time.Second, 1450)
+		wantSizes(mtuLifetime+10*time.Second, 1450)
 		n.wantOpen(0, "n002")
 	})
 }
 
-func TestTheNotesOfANodeDoNotGrowWithTheCluster(t *testing.T) {
+func TestTheMessagesOfANodeDoNotGrowWithTheCluster(t *testing.T) {
 	for _, nodes := range []int{3, 100} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newNetwork(t, nodes, nodes, 20, faults{})
-			time.Sleep(5*tryEvery - time.Millisecond)
+			time.Sleep(5*probeInterval - time.Millisecond)
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			if want := nodes * 5 * 2 * 2; n.requests != want { // a request and a reply for each family
@@ -219,8 +219,8 @@ func TestTheNotesOfANodeDoNotGrowWithTheCluster(t *testing.T) {
 	}
 }
 
-// FuzzNotes gives a partner any note. It must send packets only for its VIPs, and only to the node that asks.
-func FuzzNotes(f *testing.F) {
+// FuzzMessages gives a partner any message. It must send packets only for its VIPs, and only to the node that asks.
+func FuzzMessages(f *testing.F) {
 	f.Add(`{"request":{"to":"10.0.0.2","mtu":1500,"packets":[{"vip":"198.51.100.1","proto":"SCTP","client":"192.0.0.8"}]}}`)
 	f.Add(`{"request":{"to":"10.0.0.3","mtu":1500,"packets":[{"vip":"198.51.100.1","client":"192.0.0.8"}]}}`)
 	f.Add(`{"request":{"to":"10.0.0.2","mtu":-5,"packets":[{"vip":"10.0.0.3","client":"192.0.0.8"},{"vip":"fd51::1"}]}}`)
@@ -239,7 +239,7 @@ func FuzzNotes(f *testing.F) {
 		partner.Set(model.NodeState{VIPs: model.Closed(vip4, vip6), Shared: model.Shared{Encapsulates: true}}, view{n, "n001"})
 		partner.Told("n002", []byte(text))
 		if len(partner.requests) > 0 {
-			partner.carryOut("n002", (<-partner.requests).note)
+			partner.handleRequest("n002", (<-partner.requests).body)
 		}
 	})
 }

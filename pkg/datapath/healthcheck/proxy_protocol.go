@@ -8,9 +8,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// writeHeader begins a connection for a backend that expects the PROXY protocol. Version 2 has the command LOCAL
+// writeProxyHeader begins a connection for a backend that expects the PROXY protocol. Version 2 has the command LOCAL
 // for checks. In version 1 a check names its own addresses, as those of HAProxy do.
-func writeHeader(conn net.Conn, version model.ProxyProtocol) error {
+func writeProxyHeader(conn net.Conn, version model.ProxyProtocol) error {
 	header := &proxyproto.Header{Version: 2, Command: proxyproto.LOCAL}
 	switch version {
 	case 0:

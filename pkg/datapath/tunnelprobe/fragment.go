@@ -1,0 +1,160 @@
+package tunnelprobe
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/mdlayher/packet"
+	"golang.org/x/net/bpf"
+	"golang.org/x/sys/unix"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// The node at which an IPv6 datagram enters the cluster reassembles its fragments, and the datagram leaves the
+// tunnel in one piece. IPVS sends no IPv6 packet that is larger than the MTU of the pod's link, unless it came in
+// fragments. So the speaker captures such datagrams on the tunnel device, and sends them to its own node again, in
+// fragments. pkg/datapath/nftables/rules/fragment.nft drops the original.
+
+// fragmentData is the data in a fragment. With both headers it fits every link.
+const fragmentData = 1232
+
+// fragmenter fragments datagrams while a pod of this node needs it.
+type fragmenter struct {
+	prober    *Prober
+	from      int // see model.TunnelMTU.FragmentFrom
+	device    int
+	conn      *packet.Conn
+	ended     chan struct{}
+	lastError string
+}
+
+// sync starts or stops the fragmenter as the node's pods need it.
+func (s *fragmenter) sync(ctx context.Context) {
+	from, pods := 0, 0
+	for target := range s.prober.input.Load().localTargets(true) {
+		if target.Proto != model.UDP {
+			continue
+		}
+		mtu, _ := s.prober.config.Way(target.backend)
+		if mtu > 0 && (from == 0 || fragmentThreshold(mtu) < from) {
+			from = fragmentThreshold(mtu)
+		}
+		pods++
+		if pods == frontendsPerRound { // the pods of a node have the same MTU
+			break
+		}
+	}
+	if from == 0 {
+		s.stop()
+		return
+	}
+	device, err := net.InterfaceByName("ip6tnl0")
+	if err != nil || from == s.from && device.Index == s.device {
+		return
+	}
+	s.stop()
+	err = s.start(device, from)
+	if err != nil && err.Error() != s.lastError {
+		s.lastError = err.Error()
+		klog.FromContext(ctx).Error(err, "Cannot split large IPv6 datagrams from tunnels, will retry")
+	}
+}
+
+// fragmentThreshold returns the length of a payload from which datagrams are fragmented for a link.
+func fragmentThreshold(mtu int) int { return max(min(mtu, 9000)-ipv6Header+1, 1248) &^ 7 }
+
+func (s *fragmenter) start(device *net.Interface, from int) error {
+	filter, err := bpf.Assemble([]bpf.Instruction{
+		bpf.LoadAbsolute{Off: 6, Size: 1}, // the next header
+		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.IPPROTO_UDP, SkipTrue: 3},
+		bpf.LoadAbsolute{Off: 4, Size: 2}, // the length of the payload
+		bpf.JumpIf{Cond: bpf.JumpLessThan, Val: uint32(from), SkipTrue: 1},
+		bpf.RetConstant{Val: 1 << 17},
+		bpf.RetConstant{Val: 0},
+	})
+	if err != nil {
+		return err
+	}
+	conn, err := packet.Listen(device, packet.Datagram, unix.ETH_P_IPV6, &packet.Config{Filter: filter})
+	if err != nil {
+		return err
+	}
+	ended := make(chan struct{})
+	s.conn = conn
+	s.from = from
+	s.device = device.Index
+	s.ended = ended
+	go func() {
+		defer close(ended)
+		buffer := make([]byte, 1<<17)
+		for {
+			size, _, err := conn.ReadFrom(buffer)
+			switch {
+			case err == nil:
+				s.prober.resendInFragments(buffer[:size])
+			case errors.Is(err, os.ErrDeadlineExceeded):
+				return
+			default: // the device is down
+				time.Sleep(retryInterval)
+			}
+		}
+	}()
+	return nil
+}
+
+func (s *fragmenter) stop() {
+	if s.conn != nil {
+		_ = s.conn.SetReadDeadline(time.Now()) // fails only for a closed socket
+		<-s.ended
+		_ = s.conn.Close()
+	}
+	s.conn = nil
+	s.from = 0
+}
+
+// resendInFragments sends a datagram for a pod of this node through the tunnel again, in fragments.
+func (pr *Prober) resendInFragments(datagram []byte) {
+	if len(datagram) < ipv6Header+8 || datagram[7] == probeTTL {
+		return
+	}
+	w := pr.input.Load()
+	vip := w.VIPs.Find(netip.AddrFrom16([16]byte(datagram[24:])))
+	port := be.Uint16(datagram[ipv6Header+2:])
+	// ip6tnl0 takes nothing from an address of its own node.
+	other := slices.IndexFunc(w.TunnelPeers, func(addr netip.Addr) bool {
+		return addr.Is6() && !slices.Contains(w.cluster.Addresses(pr.config.Node), addr)
+	})
+	if vip == nil || other < 0 || !w.endpoint(true).IsValid() || !slices.ContainsFunc(vip.VirtualServices, func(s model.VirtualService) bool {
+		return s.Mark.IsDecap() && s.Proto == model.UDP && s.Port == port
+	}) {
+		return
+	}
+	for _, fragment := range fragments(datagram, rand.Uint32()) {
+		_ = pr.config.Send(encapsulate(w.TunnelPeers[other], w.endpoint(true), fragment)) // like any lost datagram
+	}
+}
+
+// fragments splits an IPv6 packet without extension headers (RFC 8200, section 4.5).
+func fragments(packet []byte, id uint32) (out [][]byte) {
+	header, payload := packet[:ipv6Header], packet[ipv6Header:]
+	for offset := 0; offset < len(payload); offset += fragmentData {
+		data := payload[offset:min(offset+fragmentData, len(payload))]
+		position := uint16(offset)
+		if offset+len(data) < len(payload) {
+			position |= 1 // more fragments follow
+		}
+		fragment := slices.Concat(header, be.AppendUint32(be.AppendUint16([]byte{header[6], 0}, position), id), data)
+		fragment[6] = unix.IPPROTO_FRAGMENT
+		be.PutUint16(fragment[4:], uint16(8+len(data)))
+		out = append(out, fragment)
+	}
+	return out
+}

@@ -1,0 +1,231 @@
+// Package tunnelprobe finds out whether IPIP and IPv6-in-IPv6 packets reach this node, and measures the MTU of
+// these tunnels. Forwarding Tunnel and Transparent (DSR) depend on them.
+//
+// A tunnel probe needs a partner: another node that sends encapsulated packets to this node. The probes run in
+// rounds. In a round the partner sends one packet of full size for each of some frontends. Each packet looks like
+// the first packet of a client. This node's kernel records how far the packet gets, and drops it right before IPVS
+// (pkg/datapath/nftables/rules/tunnel-probe.nft). This node also sends an answer with the VIP as source, and the
+// partner's kernel records its arrival. For TCP the answer is a SYN-ACK, and a client's ACK follows: see
+// handshake.go.
+//
+// A round counts only if the partner confirms that the packets were sent. So a slow node keeps its tunnels. A node
+// runs one round at a time for each address family, however large the cluster is.
+//
+// The package also fragments IPv6 datagrams that leave a tunnel too large for a pod: see fragment.go.
+package tunnelprobe
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+const (
+	// probeInterval is the pause between two rounds of a node with backends. A node without backends probes every
+	// idleInterval, so that the first backend finds a result.
+	probeInterval, idleInterval = 2 * time.Second, 30 * time.Second
+	// idleStartDelay is the pause before the first round of a node without backends. The nodes are still
+	// programming the VIP that needs the tunnels, and a partner without the VIP sends nothing.
+	idleStartDelay = 500 * time.Millisecond
+	// retryInterval is the pause while a family has no result, or its partners are silent.
+	retryInterval = 100 * time.Millisecond
+)
+
+// Config configures a Prober.
+type Config struct {
+	// Node is the name of this node, and Port the UDP port of the speakers.
+	Node string
+	Port int
+	// Tell sends a message to the speaker of a node, which passes it to Prober.Told. If Tell is nil, the speakers
+	// have no UDP port, and all tunnels count as working.
+	Tell func(node string, note json.RawMessage)
+	// Disabled makes all tunnels to this node count as working. The node still is a partner of others.
+	Disabled bool
+	// ProbePassed reports whether the kernel has seen the packet with a number at a step.
+	ProbePassed func(step model.ProbeStep, number uint32) (bool, error)
+	// Way returns the MTU and the source address of the route to another host, or 0.
+	Way func(to netip.Addr) (mtu int, source netip.Addr)
+	// Send sends a packet with its IP header.
+	Send func(packet []byte) error
+	// Changed is called after Result has changed. Failed is called when a probe is lost for the first time:
+	// another program may have changed the kernel's state. Both must not block.
+	Changed, Failed func()
+}
+
+// Cluster tells what the speaker knows about other nodes. Any goroutine may call the methods.
+type Cluster interface {
+	// Entries returns the nodes at which the packets of clients for a VIP enter the cluster.
+	Entries(vip netip.Addr) []string
+	// Partners returns the other nodes whose speakers are alive and take part in tunnel probes, sorted.
+	Partners() []string
+	// Addresses returns the addresses of a node, preferred ones first.
+	Addresses(node string) []netip.Addr
+	// LivedSince reports whether the speaker of a node is known to have been alive within a time.
+	LivedSince(node string, within time.Duration) bool
+}
+
+// Result is what the probes have shown.
+type Result struct {
+	// Probed4 and Probed6 say that the family has a result.
+	Probed4, Probed6 bool
+	TunnelFailures   model.TunnelFailures
+	TunnelMTU        model.TunnelMTU
+}
+
+// Probed reports whether the family of an address has a result.
+func (r *Result) Probed(addr netip.Addr) bool {
+	return addr.Is4() && r.Probed4 || addr.Is6() && r.Probed6
+}
+
+// Open reports whether a tunnel endpoint of this node works for some frontend.
+func (r *Result) Open(endpoint netip.Addr) bool {
+	return r.Probed(endpoint) && !slices.ContainsFunc(r.TunnelFailures, func(c model.TunnelFailure) bool {
+		return c.IPv6 == endpoint.Is6() && len(c.Frontends) == 0
+	})
+}
+
+// Prober probes the tunnels to this node, and is a partner in the probes of other nodes.
+type Prober struct {
+	config      Config
+	input       atomic.Pointer[probeInput]
+	result      atomic.Pointer[Result]
+	requests    chan received[*request]
+	lastReplyAt atomic.Pointer[time.Time] // when the last reply came, even a late one
+	lanes       [2]lane                   // IPv4 and IPv6
+
+	mu sync.Mutex // held while the result changes
+}
+
+// lane has the channels of the goroutine that probes one address family.
+type lane struct {
+	wake    chan struct{}
+	replies chan received[*reply]
+}
+
+// New returns a Prober that does nothing before Run.
+func New(config Config) *Prober {
+	pr := &Prober{config: config, requests: make(chan received[*request], 256)}
+	for i := range pr.lanes {
+		pr.lanes[i] = lane{make(chan struct{}, 1), make(chan received[*reply], 16)}
+	}
+	pr.input.Store(&probeInput{})
+	pr.result.Store(&Result{})
+	pr.lastReplyAt.Store(&time.Time{})
+	return pr
+}
+
+func (pr *Prober) lane(is6 bool) lane {
+	if is6 {
+		return pr.lanes[1]
+	}
+	return pr.lanes[0]
+}
+
+// Set passes the content of the node's nftables table. It does not block.
+func (pr *Prober) Set(table model.NodeState, cluster Cluster) {
+	pr.input.Store(&probeInput{table, cluster})
+	for _, l := range pr.lanes {
+		offer(l.wake, struct{}{})
+	}
+}
+
+// Result returns the latest result. The caller must not change it.
+func (pr *Prober) Result() *Result { return pr.result.Load() }
+
+// IsPartner reports whether this node is a partner in the probes of others.
+func (pr *Prober) IsPartner() bool { return pr.config.Tell != nil }
+
+// IsDisabled reports whether the tunnels to this node count as working without a probe.
+func (pr *Prober) IsDisabled() bool { return pr.config.Disabled }
+
+// Run works until the context ends.
+func (pr *Prober) Run(ctx context.Context) {
+	var jobs sync.WaitGroup
+	jobs.Go(func() { pr.probeFamily(ctx, false) })
+	jobs.Go(func() { pr.probeFamily(ctx, true) })
+	pr.serveRequests(ctx)
+	jobs.Wait()
+}
+
+// probeFamily runs the rounds of a family until the context ends.
+func (pr *Prober) probeFamily(ctx context.Context, is6 bool) {
+	f := &familyState{}
+	fragmenter := &fragmenter{prober: pr}
+	defer fragmenter.stop()
+	for ctx.Err() == nil {
+		w := pr.input.Load()
+		endpoint := w.endpoint(is6)
+		hasBackends := w.hasBackends(is6)
+		if endpoint != f.endpoint {
+			isFirstEndpoint := endpoint.IsValid() && !f.endpoint.IsValid()
+			f = &familyState{endpoint: endpoint}
+			if isFirstEndpoint {
+				f.due = time.Now().Add(idleStartDelay)
+			}
+		}
+		if hasBackends && !f.hadBackends || !time.Now().Before(f.due) {
+			pause := idleInterval
+			if endpoint.IsValid() && !pr.runRound(ctx, w, f) {
+				pause = retryInterval
+			} else if hasBackends {
+				pause = probeInterval
+			}
+			f.hadBackends = hasBackends
+			f.due = time.Now().Add(pause)
+			if is6 {
+				fragmenter.sync(ctx)
+			}
+			pr.publishResult(f, is6, fragmenter.from)
+		}
+		sleep(ctx, nil, retryInterval/5) // a busy cluster changes the input all the time
+		sleep(ctx, pr.lane(is6).wake, time.Until(f.due))
+	}
+}
+
+// publishResult puts the state of a family into the result.
+func (pr *Prober) publishResult(f *familyState, is6 bool, fragmentFrom int) {
+	pr.mu.Lock()
+	defer pr.mu.Unlock()
+	last := pr.result.Load()
+	next := *last
+	others := slices.DeleteFunc(slices.Clone(last.TunnelFailures), func(c model.TunnelFailure) bool { return c.IPv6 == is6 })
+	if is6 {
+		next.Probed6 = f.probed
+		next.TunnelMTU.MTU6 = f.mtu
+		next.TunnelMTU.FragmentFrom = fragmentFrom
+		next.TunnelFailures = slices.Concat(others, f.tunnelFailures())
+	} else {
+		next.Probed4 = f.probed
+		next.TunnelMTU.MTU4 = f.mtu
+		next.TunnelFailures = slices.Concat(f.tunnelFailures(), others)
+	}
+	if !reflect.DeepEqual(last, &next) {
+		pr.result.Store(&next)
+		pr.config.Changed()
+	}
+}
+
+// sleep returns after a time, a signal or the end of the context.
+func sleep(ctx context.Context, signal <-chan struct{}, timeout time.Duration) {
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+	case <-signal:
+	case <-timer.C:
+	}
+}
+
+// silentPartnerFailure returns the tunnel failure for a partner that is alive and never replies.
+func (pr *Prober) silentPartnerFailure(node string) string {
+	return fmt.Sprintf("the tunnels cannot be tried, because the speaker of node %s lives and does not answer: "+
+		"open UDP port %d between the nodes", node, pr.config.Port)
+}
