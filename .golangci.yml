@@ -35,9 +35,9 @@ linters:
           deny:
             - {pkg: github.com/moby/ipvs, desc: only pkg/datapath/ipvs talks to IPVS}
         nft:
-          files: ["**/pkg/**", "!**/pkg/datapath/nftables/**"]
+          files: ["**/pkg/**", "!**/pkg/datapath/nftables/**", "!**/pkg/datapath/firewall/**", "!**/pkg/datapath/internal/**"]
           deny:
-            - {pkg: github.com/google/nftables, desc: only pkg/datapath/nftables talks to nftables}
+            - {pkg: github.com/google/nftables, desc: only the packages nftables and firewall talk to nftables}
     forbidigo:
       forbid:
         - pattern: ^(klog\.(Info|Error|Warning|Fatal|Exit).*)$

@@ -44,8 +44,8 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		Kernel:          b.layers.Kernel(announcer),
 		ProxyRelay:      relays,
 		WatchInterfaces: b.layers.Host.Watch,
-		WatchFilters:    b.layers.Host.WatchFilters,
-		InputDroppers:   b.layers.InputDroppers(),
+		WatchFilters:    b.layers.Host.WatchRPFilters,
+		InputDropChains: b.layers.InputDropChains(),
 		BGP: &speaker.BGP{
 			Peers: &b.peers, Router: bgp.New(logger, func() { b.speaker.Notify() }),
 			Network: b.layers.Host,

@@ -29,12 +29,12 @@ func newLivenessMonitor(
 	peers := liveness.New(liveness.Config{
 		Node: config.Node, Port: config.GossipPort, Clock: settings.Clock,
 		Addresses: func() map[string]netip.Addr { return kube.PeerAddresses(cluster.Nodes(), config.Node) },
-		News:      func(peer string) election.LivenessMessage { return (*elector).News(peer) },
-		Asked:     func() { (*elector).CheckAPI() },
+		Reply:     func(peer string) election.LivenessMessage { return (*elector).LivenessReply(peer) },
+		CheckAPI:  func() { (*elector).CheckAPI() },
 		Notify:    func() { (*elector).Decide() },
-		Told: func(peer string, note json.RawMessage) {
+		OnNote: func(peer string, note json.RawMessage) {
 			if *prober != nil {
-				(*prober).Told(peer, note)
+				(*prober).HandleMessage(peer, note)
 			}
 		},
 	})
@@ -58,6 +58,6 @@ func newLivenessReporter(
 		return nil
 	}
 	return liveness.NewReporter(liveness.ReporterConfig{
-		Port: config.GossipPort, Reach: peers.Reach, Status: elector.Status, Clock: election.BootTime, Notify: notify,
+		Port: config.GossipPort, PeerLiveness: peers.PeerLiveness, Status: elector.Status, Clock: election.BootTime, Notify: notify,
 	}, registry)
 }

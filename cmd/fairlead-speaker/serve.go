@@ -86,8 +86,8 @@ func runSpeaker(ctx context.Context, config Config, installation *kube.Installat
 		WatchInterfaces: layers.Host.Watch,
 		BlockedVIPs:     firewall.BlockedVIPs,
 		SourceIP:        layers.Host.SourceTo,
-		WatchFilters:    layers.Host.WatchFilters,
-		InputDroppers:   layers.InputDroppers(),
+		WatchFilters:    layers.Host.WatchRPFilters,
+		InputDropChains: layers.InputDropChains(),
 		BGP:             newBGP(config, clients, layers, logger, notify),
 		KeepVIPs: func(ctx context.Context) bool {
 			return config.OnStop != onStopHandOver && !cluster.InMaintenance(ctx, config.Node)

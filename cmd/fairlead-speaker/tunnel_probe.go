@@ -17,7 +17,7 @@ func newTunnelProber(
 	}
 	settings := tunnelprobe.Config{
 		Node: config.Node, Port: config.GossipPort, Disabled: config.NoTunnelProbes,
-		ProbePassed: layers.ProbePassed, Way: layers.Host.Way, Send: tunnelprobe.Send,
+		ProbePassed: layers.ProbePassed, Route: layers.Host.Way, Send: tunnelprobe.Send,
 		Changed: func() {
 			(*agent).Notify()
 			config.Host.RecordTunnelFailures(prober.Result().TunnelFailures)
@@ -25,7 +25,7 @@ func newTunnelProber(
 		Failed: func() { (*agent).InvalidateKernel() },
 	}
 	if peers != nil {
-		settings.Tell = peers.Tell
+		settings.SendMessage = peers.SendNote
 	}
 	return tunnelprobe.New(settings)
 }

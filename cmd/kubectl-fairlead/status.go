@@ -85,7 +85,7 @@ func (o statusOptions) run(cmd *cobra.Command, conn *connection) error {
 	switch {
 	case err != nil || status.Healthy:
 		return err
-	case len(status.Troubled()) > 0:
+	case len(status.PartsWithProblems()) > 0:
 		return &exitError{status: statusUnhealthy}
 	}
 	return &exitError{status: statusError}

@@ -277,7 +277,7 @@ func failMany(
 		cluster.ProbeOptions{Every: sampleEvery, Timeout: manyTimeout}, urls...)
 	must(b, err)
 	must(b, scenario.Until(ctx, func() error { return checkQuiet(probe) }))
-	stop, err := s.Hear(ctx, "client")
+	stop, err := s.RecordAnnouncements(ctx, "client")
 	must(b, err)
 	asked, injected := len(probe.Events()), time.Duration(time.Now().UnixNano())
 	must(b, c.inject(ctx, failure, node))

@@ -159,9 +159,9 @@ func (c *largeCluster) checkRoster(ctx context.Context) error {
 	want := slices.Concat(failoverNodes, kinds()["candidate"])
 	var have []string
 	for node, member := range cmp.Or(election.ReadRoster(lease), &election.Roster{}).Members {
-		if member.Called != member.Lives {
+		if member.OnRoster != member.Lives {
 			return fmt.Errorf("node %s comes or goes: %+v", node, member)
-		} else if member.Called {
+		} else if member.OnRoster {
 			have = append(have, node)
 		}
 	}

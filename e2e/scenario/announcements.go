@@ -31,9 +31,9 @@ var announcementLine = regexp.MustCompile(
 	`^([0-9]+\.[0-9]+) ([0-9a-f:]{17}) > .*(?:tell|Reply|neighbor advertisement, tgt is) ([0-9a-f.:]+)`,
 )
 
-// Hear records announcements on the LAN as seen by a host. stop ends the recording and returns the
+// RecordAnnouncements records announcements on the LAN as seen by a host. stop ends the recording and returns the
 // announcements.
-func (s *Scenario) Hear(
+func (s *Scenario) RecordAnnouncements(
 	ctx context.Context, host string,
 ) (stop func() ([]Announcement, error), err error) {
 	reader, writer := io.Pipe()

@@ -22,7 +22,7 @@ func (s *Scenario) Gone(ctx context.Context, addresses ...netip.Addr) error {
 				return errors.Join(fmt.Errorf("VIP %s still exists", addr), err)
 			}
 		}
-		claims, err := s.Claims(ctx)
+		claims, err := s.HolderLeases(ctx)
 		if err != nil {
 			return err
 		}

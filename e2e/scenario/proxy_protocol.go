@@ -14,9 +14,9 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 )
 
-// HeaderPort is where Nginx and HAProxy expect the PROXY protocol. They answer with their name, the client, and the
+// ProxyProtocolPort is where Nginx and HAProxy expect the PROXY protocol. They answer with their name, the client, and the
 // address and port that the client asked for: "nginx 10.88.0.2 10.87.11.16 80".
-const HeaderPort = 8443
+const ProxyProtocolPort = 8443
 
 // NginxLog is the file on its host in which Nginx notes the path and the client of each request.
 const NginxLog = "/run/nginx-requests"
@@ -40,7 +40,7 @@ func (s *Scenario) RunDuring(t testing.TB, host, input, command string) (stop fu
 	return stop
 }
 
-// Nginx runs Debian's nginx on a host: see HeaderPort.
+// Nginx runs Debian's nginx on a host: see ProxyProtocolPort.
 func (s *Scenario) Nginx(t testing.TB, host string) {
 	t.Helper()
 	s.RunDuring(t, host, fmt.Sprintf(`daemon off; master_process off; pid /run/nginx.pid; events {}
@@ -50,17 +50,17 @@ http {
     listen [::]:%d ipv6only=off proxy_protocol;
     return 200 "nginx $proxy_protocol_addr $proxy_protocol_server_addr $proxy_protocol_server_port\n";
   }
-}`, NginxLog, HeaderPort), "cat > /run/nginx.conf && exec nginx -e stderr -c /run/nginx.conf")
+}`, NginxLog, ProxyProtocolPort), "cat > /run/nginx.conf && exec nginx -e stderr -c /run/nginx.conf")
 }
 
-// HAProxy runs Debian's haproxy on a host: see HeaderPort.
+// HAProxy runs Debian's haproxy on a host: see ProxyProtocolPort.
 func (s *Scenario) HAProxy(t testing.TB, host string) {
 	t.Helper()
 	s.RunHAProxy(t, host, fmt.Sprintf(`frontend headers
   mode http
   bind :::%d v4v6 accept-proxy
   http-request return status 200 content-type text/plain lf-string "haproxy %%[src] %%[dst] %%[dst_port]\n"
-`, HeaderPort))
+`, ProxyProtocolPort))
 }
 
 // RunHAProxy runs haproxy with some sections of its configuration.

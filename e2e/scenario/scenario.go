@@ -170,8 +170,8 @@ func (s *Scenario) Holder(
 	return node, err
 }
 
-// Claims returns the names of all VIPs with a holder Lease.
-func (s *Scenario) Claims(ctx context.Context) (names []string, err error) {
+// HolderLeases returns the names of all VIPs with a holder Lease.
+func (s *Scenario) HolderLeases(ctx context.Context) (names []string, err error) {
 	leases, err := s.Core.CoordinationV1().Leases(SystemNamespace).List(ctx, metav1.ListOptions{
 		LabelSelector: election.LabelLease + "=" + election.KindHolder,
 	})

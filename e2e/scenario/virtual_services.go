@@ -10,28 +10,28 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 )
 
-// Server is the IPVS virtual service of a TCP frontend on a node.
-type Server struct {
+// VirtualService is the IPVS virtual service of a TCP frontend on a node.
+type VirtualService struct {
 	Scheduler string
 	// Weights are the weights of the backends.
 	Weights map[netip.AddrPort]int
 }
 
 // String lists the backends in arbitrary order.
-func (s Server) String() string {
+func (s VirtualService) String() string {
 	return fmt.Sprintf("scheduler %s, weights %v", s.Scheduler, s.Weights)
 }
 
-// ReadServer reads a TCP frontend from the output of ipvsadm on a node. It returns false if the
+// ReadVirtualService reads a TCP frontend from the output of ipvsadm on a node. It returns false if the
 // frontend does not exist.
-func ReadServer(
+func ReadVirtualService(
 	ctx context.Context, c cluster.Cluster, node string, frontend netip.AddrPort,
-) (server Server, found bool, err error) {
+) (server VirtualService, found bool, err error) {
 	text, err := c.Output(ctx, node, "sh", "-c", Everywhere("ipvsadm -Ln"))
 	if err != nil {
-		return Server{}, false, err
+		return VirtualService{}, false, err
 	}
-	server = Server{Weights: map[netip.AddrPort]int{}}
+	server = VirtualService{Weights: map[netip.AddrPort]int{}}
 	ours := false
 	for line := range strings.Lines(text) {
 		fields := strings.Fields(line)
@@ -44,11 +44,11 @@ func ReadServer(
 		case ours && len(fields) >= 4 && fields[0] == "->":
 			backend, err := netip.ParseAddrPort(fields[1])
 			if err != nil {
-				return Server{}, false, fmt.Errorf("read ipvsadm's %q: %w", line, err)
+				return VirtualService{}, false, fmt.Errorf("read ipvsadm's %q: %w", line, err)
 			}
 			server.Weights[backend], err = strconv.Atoi(fields[3])
 			if err != nil {
-				return Server{}, false, fmt.Errorf("read ipvsadm's %q: %w", line, err)
+				return VirtualService{}, false, fmt.Errorf("read ipvsadm's %q: %w", line, err)
 			}
 		}
 	}

@@ -212,7 +212,7 @@ func (p *play) cut(n *node, args []string) error {
 }
 
 func setRelay(n *node, args []string) error {
-	n.relay.SetLack(model.RelayProblem(append(args, "")[0]))
+	n.relay.SetProblem(model.RelayProblem(append(args, "")[0]))
 	n.speaker.agent.Notify()
 	return nil
 }
@@ -226,7 +226,7 @@ func damage(n *node, args []string) (err error) {
 		k.addresses.Expire(must(k.addresses.Bound())...)
 	case "ipvs":
 		for _, frontend := range must(k.servers.Frontends()) {
-			must(k.servers.Apply([]ipvs.Change{{Op: ipvs.DeleteServer, Frontend: frontend}}))
+			must(k.servers.Apply([]ipvs.Change{{Op: ipvs.DeleteService, Frontend: frontend}}))
 		}
 	}
 	return oneOf(args[0], "nft", "addresses", "ipvs")

@@ -155,8 +155,8 @@ func (k *kernel) clone(n *node) *kernel {
 	bound := must(k.addresses.Bound())
 	c.addresses.Bind(bound, time.Second)
 	must(c.addresses.Route(k.addresses.Routed(), time.Second))
-	must(c.addresses.ConfigureDSR(k.addresses.Receivers()))
-	must(c.addresses.ConfigureDecap(k.addresses.Unwrapped(), nil))
+	must(c.addresses.ConfigureDSR(k.addresses.DSRBackends()))
+	must(c.addresses.ConfigureDecap(k.addresses.DecapVIPs(), nil))
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, b := range bound {

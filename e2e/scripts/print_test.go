@@ -41,7 +41,7 @@ func (p *play) print(args []string) (string, error) {
 	ofNode := map[string]func(*strings.Builder){
 		"ipvs": n.printIPVS, "addresses": n.printAddresses, "ruleset": n.printRuleset, "metrics": n.printMetrics,
 		"costs":     n.printCosts,
-		"conntrack": func(out *strings.Builder) { fmt.Fprintln(out, "unanswered forgotten:", n.kernel.table.Died()) },
+		"conntrack": func(out *strings.Builder) { fmt.Fprintln(out, "unanswered forgotten:", n.kernel.table.DeadBackends()) },
 		"vips":      func(out *strings.Builder) { check(n.speaker.agent.WriteTable(out)) },
 		"nft":       func(out *strings.Builder) { out.WriteString(n.kernel.table.List().String()) },
 	}
@@ -83,10 +83,10 @@ func (n *node) printAddresses(out *strings.Builder) {
 	for _, addr := range addresses.Routed() {
 		fmt.Fprintln(out, addr, "is local for routers")
 	}
-	for _, addr := range addresses.Unwrapped() {
+	for _, addr := range addresses.DecapVIPs() {
 		fmt.Fprintln(out, addr, "is local for packets from tunnels")
 	}
-	for _, r := range addresses.Receivers() {
+	for _, r := range addresses.DSRBackends() {
 		fmt.Fprint(out, r.Name(), " is local for servers of the node")
 		note(out, ", through tunnels to %s", r.TunnelEndpoint)
 		fmt.Fprintln(out)

@@ -85,7 +85,7 @@ func (s *session) Sessions() (all []bgp.Session) {
 
 func (s *session) Withheld() map[netip.Addr]error { return nil }
 
-func (s *session) Hurry(context.Context) error {
+func (s *session) ShortenRestartTime(context.Context) error {
 	s.locked(func() { s.hurried = true })
 	return nil
 }

@@ -101,14 +101,14 @@ func (p *program) connect(notify func()) {
 			}
 			return all
 		},
-		News:   func(peer string) election.LivenessMessage { return p.elector.News(peer) },
-		Asked:  func() { p.elector.CheckAPI() },
-		Notify: func() { p.elector.Decide() },
-		Told:   func(peer string, note json.RawMessage) { p.trials.Told(peer, note) },
+		Reply:    func(peer string) election.LivenessMessage { return p.elector.LivenessReply(peer) },
+		CheckAPI: func() { p.elector.CheckAPI() },
+		Notify:   func() { p.elector.Decide() },
+		OnNote:   func(peer string, note json.RawMessage) { p.trials.HandleMessage(peer, note) },
 	})
 	steps := []model.ProbeStep{model.StepArrived, model.StepDecapsulated, model.StepRouted, model.StepAdmitted, model.StepAnswered}
 	p.trials = tunnelprobe.New(tunnelprobe.Config{
-		Node: n.name, Port: speakerPort, Tell: p.peers.Tell, Send: func([]byte) error { return nil },
+		Node: n.name, Port: speakerPort, SendMessage: p.peers.SendNote, Send: func([]byte) error { return nil },
 		ProbePassed: func(at model.ProbeStep, _ uint32) (passed bool, err error) {
 			n.locked(func() {
 				passed = n.drops == "" || slices.Index(steps, at) < slices.Index(steps, n.drops) ||
@@ -116,7 +116,7 @@ func (p *program) connect(notify func()) {
 			})
 			return passed, nil
 		},
-		Way: func(to netip.Addr) (int, netip.Addr) {
+		Route: func(to netip.Addr) (int, netip.Addr) {
 			if i := slices.IndexFunc(lanNetworks, func(p netip.Prefix) bool { return p.Contains(to) }); i >= 0 {
 				return model.EthernetMTU, n.own[i]
 			}
@@ -155,7 +155,7 @@ type freezable struct {
 	process *process
 }
 
-func (f freezable) Reach() map[string]election.PeerLiveness {
+func (f freezable) PeerLiveness() map[string]election.PeerLiveness {
 	f.process.thawed()
-	return f.Monitor.Reach()
+	return f.Monitor.PeerLiveness()
 }

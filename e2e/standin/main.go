@@ -74,8 +74,8 @@ func run(args []string) error {
 	peers := liveness.New(liveness.Config{
 		Node: name, Port: signsPort, Clock: election.BootTime,
 		Addresses: func() map[string]netip.Addr { return kube.PeerAddresses(cluster.Nodes(), name) },
-		News:      func(peer string) election.LivenessMessage { return elector.News(peer) },
-		Asked:     func() { elector.CheckAPI() }, Notify: func() { elector.Decide() },
+		Reply:     func(peer string) election.LivenessMessage { return elector.LivenessReply(peer) },
+		CheckAPI:  func() { elector.CheckAPI() }, Notify: func() { elector.Decide() },
 	})
 	elector = election.New(election.Config{
 		Node: name, Namespace: namespace, Client: leases.Core, Timing: election.DefaultTiming(),

@@ -32,7 +32,7 @@ func wantServer(
 		}
 		for _, node := range nodes {
 			want := weights(node, holder)
-			server, _, err := scenario.ReadServer(ctx, s.Cluster, node,
+			server, _, err := scenario.ReadVirtualService(ctx, s.Cluster, node,
 				netip.AddrPortFrom(addr, 80))
 			if err != nil {
 				return err

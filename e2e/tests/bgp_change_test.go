@@ -66,7 +66,7 @@ func TestAPoolMovesFromTheLANToBGP(t *testing.T) {
 // notOnLAN waits until no node holds the VIPs on the LAN.
 func notOnLAN(ctx context.Context, s *scenario.Scenario, addresses []netip.Addr) error {
 	return scenario.Until(ctx, func() error {
-		claims, err := s.Claims(ctx)
+		claims, err := s.HolderLeases(ctx)
 		if err == nil && len(claims) > 0 {
 			err = errors.New("there are still holder Leases")
 		}

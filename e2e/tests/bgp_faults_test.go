@@ -228,7 +228,7 @@ func TestACordonAfterPodsWereAdded(t *testing.T) {
 	for _, addr := range r.addresses {
 		for _, node := range everyNode {
 			must(t, scenario.Until(ctx, func() error {
-				server, _, err := scenario.ReadServer(ctx, r.Cluster, node, netip.AddrPortFrom(addr, 9000))
+				server, _, err := scenario.ReadVirtualService(ctx, r.Cluster, node, netip.AddrPortFrom(addr, 9000))
 				if err == nil && len(server.Weights) != 4 {
 					err = fmt.Errorf("%s has %s for %s, want 4 pods", node, server, addr)
 				}

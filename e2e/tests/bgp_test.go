@@ -77,7 +77,7 @@ func TestOneAddressThroughAllNodes(t *testing.T) {
 		}))
 		enterEverywhere(t, s, addr, "n1", "n2", "n3")
 	}
-	claims, err := s.Claims(ctx)
+	claims, err := s.HolderLeases(ctx)
 	must(t, err)
 	for _, claim := range claims {
 		t.Errorf("there is a holder Lease %s for an address that all nodes announce", claim)

@@ -163,7 +163,7 @@ func (r *rivalCluster) waitForRefusal(t *testing.T, addr netip.Addr, node string
 // addresses.
 func (r *rivalCluster) wantOnlyAnnouncer(t *testing.T, addresses []netip.Addr, action func()) {
 	t.Helper()
-	stop, err := r.Hear(t.Context(), "client")
+	stop, err := r.RecordAnnouncements(t.Context(), "client")
 	must(t, err)
 	action()
 	heard, err := stop()

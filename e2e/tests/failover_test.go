@@ -32,7 +32,7 @@ func failHolder(
 			must(t, s.Fault(context.Background(), cluster.Heal, node))
 		}
 	})
-	stop, err := s.Hear(ctx, "client")
+	stop, err := s.RecordAnnouncements(ctx, "client")
 	must(t, err)
 	seen = s.ProbeDuring(t, addr, func(ctx context.Context) error {
 		for _, kind := range append([]cluster.FaultKind{fault}, also...) {

@@ -59,7 +59,7 @@ func TestProxyProtocolWithoutACluster(t *testing.T) {
 	file := "hosts: ['10.87.0.2,fd87::2', '10.87.0.3,fd87::3']\nvips:\n"
 	for i, vip := range vips {
 		file += fmt.Sprintf("- {address: '%s', frontends: [{port: 80, proxyProtocol: v%d, backends: {addresses: ['%s'], port: %d}}]}\n",
-			vip, i+1, s.HostAddress(t, "router", vip.Is4()), scenario.HeaderPort)
+			vip, i+1, s.HostAddress(t, "router", vip.Is4()), scenario.ProxyProtocolPort)
 	}
 	for _, host := range hosts {
 		s.BalanceDuring(t, host, "/run/lb.yaml", file)

@@ -41,7 +41,7 @@ func newProxied(t *testing.T, s *scenario.Scenario) *proxied {
 	return &proxied{s, exposePods(t, s, scenario.Service("proxied", func(service *corev1.Service) {
 		service.Annotations = map[string]string{viprequest.AnnotationProxyProtocol: "v2:80,90"}
 		service.Spec.Ports = []corev1.ServicePort{
-			{Name: "header", Port: 80, TargetPort: intstr.FromInt32(scenario.HeaderPort)},
+			{Name: "header", Port: 80, TargetPort: intstr.FromInt32(scenario.ProxyProtocolPort)},
 			{Name: "plain", Port: 81, TargetPort: intstr.FromInt32(8080)},
 			{Name: "lines", Port: 90, TargetPort: intstr.FromInt32(9000)},
 		}
@@ -120,7 +120,7 @@ func wantPlugin(t *testing.T, command string, texts ...string) {
 func TestProxyProtocol(t *testing.T) {
 	s, ctx := connect(t)
 	s.TemporaryPool(t, func(spec *v1alpha1.VIPPoolSpec) {
-		spec.HealthCheck = &v1alpha1.HealthCheck{Type: v1alpha1.CheckHTTP, Path: "/check", Port: scenario.HeaderPort, Fall: 10}
+		spec.HealthCheck = &v1alpha1.HealthCheck{Type: v1alpha1.CheckHTTP, Path: "/check", Port: scenario.ProxyProtocolPort, Fall: 10}
 	})
 	p := newProxied(t, s)
 	must(t, moveAll(withTimeout(ctx, t), s, p.addresses, "n1"))
@@ -215,7 +215,7 @@ func (p *proxied) mapsWithVersion1(t *testing.T) {
 	_, err := p.CreateService(ctx, scenario.Service("mapped", func(service *corev1.Service) {
 		service.Annotations = map[string]string{viprequest.AnnotationHealthCheck: "{type: HTTP, path: /mapped, fall: 10}"}
 		service.Spec.Type, service.Spec.Selector["app"] = corev1.ServiceTypeClusterIP, "proxied"
-		service.Spec.Ports[0].TargetPort = intstr.FromInt32(scenario.HeaderPort)
+		service.Spec.Ports[0].TargetPort = intstr.FromInt32(scenario.ProxyProtocolPort)
 	}))
 	must(t, err)
 	_, err = maps.Create(ctx, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-vips"}, Data: map[string]string{

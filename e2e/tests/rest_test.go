@@ -36,7 +36,7 @@ func TestRestingNodesServeTheirPodsAndWake(t *testing.T) {
 	waitForStatus(t, "", "5 of 5 work; 2 of them rest", "all are answered, between 3 speakers")
 	must(t, scenario.Until(withTimeout(ctx, t), func() error {
 		out, failed, err := runPlugin(ctx, t, "test", "default/late")
-		if err != nil || !strings.Contains(out, "to n4: the last trials have passed") {
+		if err != nil || !strings.Contains(out, "to n4: the last tunnel probes have passed") {
 			return errors.Join(err, fmt.Errorf("kubectl fairlead test:\n%s%s", out, failed))
 		}
 		return nil

@@ -69,7 +69,7 @@ func waitForStatus(t *testing.T, troubled string, texts ...string) {
 		}
 		var text strings.Builder
 		must(t, status.Write(&text, true))
-		if (failed != nil) != (troubled != "") || troubled != "" && !slices.Contains(status.Troubled(), troubled) ||
+		if (failed != nil) != (troubled != "") || troubled != "" && !slices.Contains(status.PartsWithProblems(), troubled) ||
 			slices.ContainsFunc(texts, func(part string) bool { return !strings.Contains(text.String(), part) }) {
 			return fmt.Errorf("want a problem of %q, and %q, in\n%s", troubled, texts, &text)
 		}

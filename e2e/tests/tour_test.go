@@ -94,7 +94,7 @@ func setUpTour(t *testing.T, s *scenario.Scenario) []*tourStop {
 			annotations[viprequest.AnnotationPool] = s.TemporaryPool(t, scenario.OnNodes("n1", "n2"), stop.pool)
 		}
 		if stop.name == "relay" {
-			annotations[viprequest.AnnotationProxyProtocol], target = "v2", scenario.HeaderPort
+			annotations[viprequest.AnnotationProxyProtocol], target = "v2", scenario.ProxyProtocolPort
 		}
 		_, err := s.CreateService(ctx, scenario.Service(stop.name, func(service *corev1.Service) {
 			service.Annotations, service.Spec.Selector = annotations, map[string]string{"app": "tour"}

@@ -98,7 +98,7 @@ func TestTunnelsStepBackAndReturn(t *testing.T) {
 	for _, addr := range addresses {
 		of2, of3 := "drops packets with the VIP as source", "a firewall drops the packets from tunl0"
 		if addr.Is6() {
-			of2, of3 = "a firewall drops them before ip6tnl0 unwraps them", "a reverse path filter"
+			of2, of3 = "a firewall drops them before ip6tnl0 decapsulates them", "a reverse path filter"
 		}
 		waitForWhy(withTimeout(ctx, t), t, addr.String(), of2, of3)
 		if checked := strings.Join(strings.Fields(runSpeaker(t, s, "n3", "check")), " "); !strings.Contains(checked, of3) {
@@ -109,7 +109,7 @@ func TestTunnelsStepBackAndReturn(t *testing.T) {
 	undo2()
 	undo3()
 	wantSeenAs("far")
-	if checked := runSpeaker(t, s, "n3", "check"); strings.Contains(checked, "trial of tunnels") {
+	if checked := runSpeaker(t, s, "n3", "check"); strings.Contains(checked, "tunnel probes") {
 		t.Errorf("check on n3 still names a failure:\n%s", checked)
 	}
 }

@@ -75,7 +75,7 @@ func (s *step) addRoutedVIPs() {
 		s.reapplyAt(s.retry)
 	}
 	s.outcome.Routed = s.placed
-	s.outcome.Unplaced = s.unplaced
+	s.outcome.RoutedFailures = s.unplaced
 }
 
 // setRoutedVIPs puts exactly some VIPs on the dummy device. The caller holds mu.

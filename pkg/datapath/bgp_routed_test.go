@@ -89,8 +89,8 @@ func TestARoutedAddressThatTheKernelRefusesFailsAlone(t *testing.T) {
 	expect := func(routed ...netip.Addr) {
 		t.Helper()
 		outcome := apply(t, d, routedState(vip4, vip6))
-		if !slices.Equal(outcome.Routed, routed) || (outcome.Unplaced[vip6] == nil) != slices.Contains(routed, vip6) {
-			t.Errorf("routers may send %v, want %v; failures %v", outcome.Routed, routed, outcome.Unplaced)
+		if !slices.Equal(outcome.Routed, routed) || (outcome.RoutedFailures[vip6] == nil) != slices.Contains(routed, vip6) {
+			t.Errorf("routers may send %v, want %v; failures %v", outcome.Routed, routed, outcome.RoutedFailures)
 		}
 	}
 	expect(vip4)

@@ -208,7 +208,7 @@ func (d *Datapath) FlushLocalConnections() error {
 		err = errors.Join(err, d.kernel.Table.FlushUDPFlows(switched))
 	}
 	if len(died) > 0 {
-		err = errors.Join(err, d.kernel.Table.ForgetUnanswered(died))
+		err = errors.Join(err, d.kernel.Table.FlushUnanswered(died))
 	}
 	return err
 }

@@ -231,7 +231,7 @@ func TestLocalConnectionsToNewlyBoundVIPsAreFlushedOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if flushed := f.table.Diverted(); !slices.Equal(flushed, []netip.Addr{vip4, vip6}) {
+	if flushed := f.table.FlushedVIPs(); !slices.Equal(flushed, []netip.Addr{vip4, vip6}) {
 		t.Errorf("diverted: %v", flushed)
 	}
 }
@@ -249,7 +249,7 @@ func TestOnlyATakenOverVIPRecordsTheLastHolder(t *testing.T) {
 			f := newFakes(nftables.NewFake())
 			f.lastHolder = test.last
 			apply(t, f.datapath(), mixed(holder()))
-			taken := f.table.Taken()
+			taken := f.table.Takeovers()
 			if len(taken) != test.want || !slices.Equal(taken[vip4], test.last) {
 				t.Errorf("VIPs with a last holder: %v, want %d VIP", taken, test.want)
 			}

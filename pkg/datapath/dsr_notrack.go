@@ -12,7 +12,7 @@ import (
 )
 
 // The holder sees only one direction of a DSR connection, so for a frontend of model.VIP.DSRFrontends conntrack
-// only costs time and memory. The frontend skips conntrack (notrack) as soon as Untrack has seen that neither of
+// only costs time and memory. The frontend skips conntrack (notrack) as soon as UpdateNotrack has seen that neither of
 // these needs it:
 //   - Connections from a time when IPVS masqueraded them go on, and need conntrack until they end.
 //   - A firewall may have rules for new connections.
@@ -54,9 +54,9 @@ func (s *step) addNotrackFrontends() {
 	state.decisions = decisions
 }
 
-// Untrack decides which frontends skip conntrack from the next Apply on. After an error none does. Untrack may
+// UpdateNotrack decides which frontends skip conntrack from the next Apply on. After an error none does. UpdateNotrack may
 // read the whole conntrack table, and may run at the same time as Apply.
-func (d *Datapath) Untrack() error {
+func (d *Datapath) UpdateNotrack() error {
 	state := &d.notrack
 	state.mu.Lock()
 	decisions := state.decisions

@@ -45,7 +45,7 @@ func (n dsrHolder) tracks() bool {
 		})
 		return flows
 	}
-	n.holder.Do(n.node.Untrack)
+	n.holder.Do(n.node.UpdateNotrack)
 	n.node.apply(n.state)
 	before := count()
 	for range 3 { // one of them may have the port of an earlier connection

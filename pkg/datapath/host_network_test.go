@@ -51,7 +51,7 @@ func newNode(t testing.TB, space *netnstest.Space) *node {
 		sysctls := &sysctl.Sysctls{}
 		table, noTable := nftables.New("")
 		balancer, ipvsErr := ipvs.New(ipvs.Config{})
-		addresses, noAddresses := netif.New(sysctls.AnswerIPv6)
+		addresses, noAddresses := netif.New(sysctls.EnableProxyNDP)
 		if err := errors.Join(noTable, ipvsErr, noAddresses); err != nil {
 			return err
 		}

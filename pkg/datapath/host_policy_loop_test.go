@@ -203,7 +203,7 @@ func TestKernelMarksAndRulesExistOnlyForVIPs(t *testing.T) {
 	}
 	left := run(t, n.holder, "", "sh", "-c", "nft list table inet fairlead; ip rule; ip -6 rule; ip link")
 	for _, word := range []string{
-		"meta mark", "fwmark", "tunl0\"", "veth-fl", "chain carrying", "chain trial", "chain relayed", "chain early",
+		"meta mark", "fwmark", "tunl0\"", "veth-fl", "chain route-encap", "chain probe-", "chain pmtu-", "chain raw-prerouting",
 	} {
 		if strings.Contains(left, word) {
 			t.Errorf("no VIP needs %q:\n%s", word, left)

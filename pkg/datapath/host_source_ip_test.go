@@ -110,9 +110,9 @@ func TestKernelEachFamilyOfTunnelsFailsAlone(t *testing.T) {
 			run(t, n.backends[0], "", "sh", "-ec", "ip link set $0 down; ip link set $0 name gone", device)
 			out := n.podNode.apply(n.podState)
 			why := out.TunnelFailures.Of(model.Frontend{Addr: netip.MustParseAddr(vips[broken])})
-			if fmt.Sprint(out.TunnelEndpoints) != "["+podNodes[working]+"]" || out.Unwrapping != nil ||
+			if fmt.Sprint(out.TunnelEndpoints) != "["+podNodes[working]+"]" || out.DecapError != nil ||
 				len(out.TunnelFailures) != 1 || !strings.Contains(why, "run modprobe") {
-				t.Errorf("endpoints %v, closures %v, error %v", out.TunnelEndpoints, out.TunnelFailures, out.Unwrapping)
+				t.Errorf("endpoints %v, closures %v, error %v", out.TunnelEndpoints, out.TunnelFailures, out.DecapError)
 			}
 			if _, seen, err := n.client.Ask("tcp", "", vips[working], 80); err != nil || seen != clients[working] {
 				t.Errorf("VIP %s: the pod saw %q, error %v", vips[working], seen, err)

@@ -35,9 +35,9 @@ func (n *tunnelled) firstTunnelProbe() *tunnelprobe.Result {
 	for name, node := range map[string]*node{"holder": n.node, "pods": n.podNode} {
 		all[name] = tunnelprobe.New(tunnelprobe.Config{
 			Node: name, Changed: func() {}, Failed: func() {}, ProbePassed: node.table.ProbePassed,
-			Tell: func(to string, note json.RawMessage) { all[to].Told(name, note) },
-			Way:  func(netip.Addr) (int, netip.Addr) { return model.EthernetMTU, netip.Addr{} },
-			Send: func(packet []byte) error { return node.space.Try(func() error { return tunnelprobe.Send(packet) }) },
+			SendMessage: func(to string, note json.RawMessage) { all[to].HandleMessage(name, note) },
+			Route:       func(netip.Addr) (int, netip.Addr) { return model.EthernetMTU, netip.Addr{} },
+			Send:        func(packet []byte) error { return node.space.Try(func() error { return tunnelprobe.Send(packet) }) },
 		})
 	}
 	partner := n.holderState

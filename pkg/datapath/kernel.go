@@ -42,7 +42,7 @@ type Table interface {
 	RecordTakeovers(from map[netip.Addr][]netip.Addr) error
 	FlushLocalConnections([]netip.Addr) error
 	FlushUDPFlows([]model.Frontend) error
-	ForgetUnanswered([]model.DeadBackend) error
+	FlushUnanswered([]model.DeadBackend) error
 	HostPorts(probes []model.Frontend) ([]model.Frontend, error)
 	FirewallUsesConntrack() (bool, error)
 	NATedFrontends(model.Shared) (map[netip.AddrPort]bool, error)

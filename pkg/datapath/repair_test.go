@@ -26,7 +26,7 @@ func TestForeignChangesAreRepairedAndReported(t *testing.T) {
 	remove := func(services ...model.VirtualService) func(*testing.T, *fakes) {
 		return func(t *testing.T, f *fakes) {
 			for _, s := range services {
-				f.change(t, ipvs.Change{Op: ipvs.DeleteServer, Frontend: s.Frontend})
+				f.change(t, ipvs.Change{Op: ipvs.DeleteService, Frontend: s.Frontend})
 			}
 		}
 	}

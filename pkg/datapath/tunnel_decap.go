@@ -67,7 +67,7 @@ func (s *step) syncTunnelDecap() {
 	}
 	s.outcome.TunnelEndpoints = last.endpoints
 	if len(last.endpoints) == 0 {
-		s.outcome.Unwrapping = last.err
+		s.outcome.DecapError = last.err
 	} else {
 		s.outcome.TunnelFailures = last.failures
 	}

@@ -153,8 +153,8 @@ func (s *State) checkAPI(now Instant, step *Step) {
 	s.apiCheckWanted = false
 }
 
-// News returns the speaker's reply to a liveness probe of a peer.
-func (s *State) News(now Instant, peer string) LivenessMessage {
+// LivenessReply returns the speaker's reply to a liveness probe of a peer.
+func (s *State) LivenessReply(now Instant, peer string) LivenessMessage {
 	v := &s.view
 	if v.FailedAt > max(v.RenewedAt, v.ReachedAt) {
 		return LivenessMessage{LacksAPI: true, UnrevokedEpoch: v.unrevokedEpoch(peer, s.timing)}

@@ -220,7 +220,7 @@ func (e *Elector) peerLiveness() map[string]PeerLiveness {
 	if e.config.Liveness == nil {
 		return nil
 	}
-	return e.config.Liveness.Reach()
+	return e.config.Liveness.PeerLiveness()
 }
 
 // start sends a request and its follow-up requests in a goroutine.

@@ -26,11 +26,11 @@ func (e *Elector) Holders(vip string) (nodes []string) {
 	return nodes
 }
 
-// RightUntil returns when the permit to announce VIPs ends, unless Run prolongs the permit.
-func (e *Elector) RightUntil() Instant {
+// PermitUntil returns when the permit to announce VIPs ends, unless Run prolongs the permit.
+func (e *Elector) PermitUntil() Instant {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.state.status.RightUntil
+	return e.state.status.PermitUntil
 }
 
 // Busy reports whether the node takes VIPs over now. Other requests should wait.
@@ -65,9 +65,9 @@ func (e *Elector) HeardAnnouncement(vip, mac string) {
 // HandOverAll calls State.HandOverAll. The handover is complete when Status holds no VIP.
 func (e *Elector) HandOverAll() { e.update(func(Instant) { e.state.HandOverAll() }) }
 
-// News calls State.News.
-func (e *Elector) News(peer string) (message LivenessMessage) {
-	e.update(func(now Instant) { message = e.state.News(now, peer) })
+// LivenessReply calls State.LivenessReply.
+func (e *Elector) LivenessReply(peer string) (message LivenessMessage) {
+	e.update(func(now Instant) { message = e.state.LivenessReply(now, peer) })
 	return message
 }
 

@@ -89,7 +89,7 @@ func (*fakeLiveness) Watch([]string)          {}
 func (*fakeLiveness) ProbeAll(bool, []string) {}
 func (*fakeLiveness) Skip(func(string) bool)  {}
 
-func (t *fakeLiveness) Reach() map[string]PeerLiveness {
+func (t *fakeLiveness) PeerLiveness() map[string]PeerLiveness {
 	if reach := t.liveness.Load(); reach != nil {
 		return *reach
 	}
@@ -150,9 +150,9 @@ func TestStandbyTakesOverFromADeadHolder(t *testing.T) {
 	first.stop() // without a handover, as if the process was killed
 	died := BootTime()
 	eventually(t, "the standby holds the VIP", second.holds)
-	if BootTime() < first.RightUntil() {
+	if BootTime() < first.PermitUntil() {
 		t.Errorf("taken over %v before the right of the dead holder ended",
-			first.RightUntil().Sub(BootTime()))
+			first.PermitUntil().Sub(BootTime()))
 	}
 	dead := BootTime().Sub(died)
 	if silent, seen := second.Status().SilentFor[first.config.Node]; !seen || silent < dead {

@@ -16,8 +16,8 @@ type Liveness interface {
 	ProbeAll(lacksAPI bool, missed []string)
 	// Skip sets the nodes that get neither probes nor answers.
 	Skip(skipped func(node string) bool)
-	// Reach returns the current liveness of the peers, by node.
-	Reach() map[string]PeerLiveness
+	// PeerLiveness returns the current liveness of the peers, by node.
+	PeerLiveness() map[string]PeerLiveness
 }
 
 // LivenessMessage is what a speaker reports about itself in each liveness probe and reply.

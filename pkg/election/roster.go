@@ -35,8 +35,8 @@ type Roster struct {
 
 // Member is what a resting speaker needs to know about another node.
 type Member struct {
-	// Called says that the node is on the roster.
-	Called bool `json:"called,omitempty"`
+	// OnRoster says that the node is on the roster.
+	OnRoster bool `json:"called,omitempty"`
 	// Absent says that the node was put on the roster and sent no heartbeat. If its speaker lives after all, it takes
 	// part.
 	Absent bool `json:"absent,omitempty"`
@@ -48,7 +48,7 @@ type Member struct {
 }
 
 // Includes reports whether a node is on the roster. Without a roster every node is.
-func (r *Roster) Includes(node string) bool { return r == nil || r.Members[node].Called }
+func (r *Roster) Includes(node string) bool { return r == nil || r.Members[node].OnRoster }
 
 // ReadRoster reads the Lease RosterName. The result is nil for a damaged one.
 func ReadRoster(lease *coordinationv1.Lease) *Roster {
@@ -70,8 +70,8 @@ func (r *Roster) encode() string {
 		limit int
 	}{
 		{func(Member) bool { return false }, rosterBytes},
-		{func(m Member) bool { return !m.Called && !m.Absent && len(m.Addresses) == 0 }, rosterLimit},
-		{func(m Member) bool { return !m.Called && !m.Absent }, rosterLimit},
+		{func(m Member) bool { return !m.OnRoster && !m.Absent && len(m.Addresses) == 0 }, rosterLimit},
+		{func(m Member) bool { return !m.OnRoster && !m.Absent }, rosterLimit},
 	} {
 		short := Roster{Members: maps.Clone(r.Members), Withheld: r.Withheld}
 		maps.DeleteFunc(short.Members, func(_ string, m Member) bool { return step.omits(m) })

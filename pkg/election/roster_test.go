@@ -19,7 +19,7 @@ func TestALargeClusterHasARoster(t *testing.T) {
 	} {
 		wanted := &Roster{Members: map[string]Member{}}
 		for i := range test.nodes {
-			member := Member{Lives: true, ProbesTunnels: true, Called: i < test.called, Absent: i == test.called}
+			member := Member{Lives: true, ProbesTunnels: true, OnRoster: i < test.called, Absent: i == test.called}
 			if i > test.called && i <= test.called+test.senders {
 				member.Addresses = []netip.Addr{netip.MustParseAddr("2001:db8::1")}
 			}
@@ -40,7 +40,7 @@ func TestALargeClusterHasARoster(t *testing.T) {
 			t.Errorf("%s: %d members of %d, want %d", name, len(read.Members), len(wanted.Members), test.want)
 		}
 		for node, member := range wanted.Members {
-			if test.want > 0 && read.Includes(node) != member.Called {
+			if test.want > 0 && read.Includes(node) != member.OnRoster {
 				t.Fatalf("%s: the roster changes the call of node %s", name, node)
 			}
 		}

@@ -178,7 +178,7 @@ func (s *sim) learnCandidates() {
 		for _, vip := range s.vips {
 			vips = append(vips, VIP{Name: vip, Candidates: names, MoveTo: s.moveTo, Weights: s.spareWeights()})
 		}
-		node.state.SetVIPs(s.clock(node), vips, Status{Settled: true, Stint: node.state.rest.stint})
+		node.state.SetVIPs(s.clock(node), vips, Status{Settled: true, RestGeneration: node.state.rest.stint})
 	}
 }
 

@@ -81,7 +81,7 @@ func (s *sim) deliverProbe(n, other *simNode, asked Instant, step Step) {
 		for _, missed := range step.Missed {
 			other.asked[missed] = 0
 		}
-		message := other.state.News(s.clock(other), n.name)
+		message := other.state.LivenessReply(s.clock(other), n.name)
 		if s.setup.broken.allLackAPI {
 			message = LivenessMessage{LacksAPI: true, UnrevokedEpoch: asker.view.Self.Epoch}
 		}

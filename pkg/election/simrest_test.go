@@ -11,7 +11,7 @@ func (s *sim) toggleOnRoster(n *simNode) {
 	next, anyCalled := &Roster{Members: map[string]Member{}}, false
 	for _, node := range s.nodes {
 		called := s.roster.Includes(node.name) != (node == n)
-		next.Members[node.name], anyCalled = Member{Called: called}, anyCalled || called
+		next.Members[node.name], anyCalled = Member{OnRoster: called}, anyCalled || called
 	}
 	if anyCalled {
 		s.roster = next

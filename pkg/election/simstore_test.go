@@ -266,7 +266,7 @@ func (s *sim) serves(n *simNode, vip string) bool {
 		return false
 	}
 	if n.provisional[vip] {
-		return s.clock(n) < n.state.status.RightUntil
+		return s.clock(n) < n.state.status.PermitUntil
 	}
 	return s.clock(n) < view.PermitUntil && (n.leaving[vip] || view.Leases[vip].Holder == view.Self)
 }

@@ -67,7 +67,7 @@ func (s *sim) noteOutage(n *simNode) {
 			continue
 		}
 		reached++
-		if !s.lacksAPI(other) && !other.state.News(s.clock(other), n.name).LacksAPI {
+		if !s.lacksAPI(other) && !other.state.LivenessReply(s.clock(other), n.name).LacksAPI {
 			have++
 		}
 	}

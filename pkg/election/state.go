@@ -210,7 +210,7 @@ func (s *State) setHeld(decision Decision) {
 	s.status.Hold = decision.Hold
 	s.status.Leaving = decision.Leaving
 	s.status.Provisional = decision.HeldProvisionally
-	s.status.RightUntil = max(decision.PermitUntil, decision.ProvisionalUntil)
+	s.status.PermitUntil = max(decision.PermitUntil, decision.ProvisionalUntil)
 	s.view.PermitUntil = decision.PermitUntil
 }
 
@@ -219,7 +219,7 @@ func (s *State) setHeld(decision Decision) {
 // first call with a settled status: without knowledge of its peers the speaker would take all
 // VIPs.
 func (s *State) SetVIPs(now Instant, vips []VIP, from Status) {
-	if from.Settled && from.Stint == s.rest.stint && !s.vipsKnown {
+	if from.Settled && from.RestGeneration == s.rest.stint && !s.vipsKnown {
 		s.vipsKnown = true
 		s.signals.Decide = true
 	}

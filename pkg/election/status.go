@@ -7,11 +7,11 @@ import (
 
 // Status is the outcome of the election for one node.
 type Status struct {
-	// Hold names the VIPs to hold until RightUntil, in order. The node may not announce the VIPs
+	// Hold names the VIPs to hold until PermitUntil, in order. The node may not announce the VIPs
 	// in Leaving.
-	Hold       []string
-	Leaving    []string
-	RightUntil Instant
+	Hold        []string
+	Leaving     []string
+	PermitUntil Instant
 	// Provisional names the VIPs of Hold that the node took without a Lease, after a probe on the LAN.
 	Provisional []string
 	// Settled is true after the speaker has joined the election. Before, Hold is empty because the
@@ -21,10 +21,10 @@ type Status struct {
 	Joining bool
 	// Unread is true until the Leases have been read. Before, the status lacks the other speakers.
 	Unread bool
-	// Resting says that the speaker takes no part, and knows only the Roster. Stint counts how often that
+	// Resting says that the speaker takes no part, and knows only the Roster. RestGeneration counts how often that
 	// has changed.
-	Resting bool
-	Stint   int
+	Resting        bool
+	RestGeneration int
 	// Roster is nil if all speakers shall take part.
 	Roster *Roster
 	// Speakers are the infos of all living speakers by node, including this speaker.
@@ -75,7 +75,7 @@ func (s *State) Status(now Instant) Status {
 	status.RenewedAt = s.view.RenewedAt
 	status.LacksAPI = s.view.FailedAt > s.view.RenewedAt
 	status.Resting = s.rest.rests
-	status.Stint = s.rest.stint
+	status.RestGeneration = s.rest.stint
 	status.Roster = s.roster.current
 	if s.rest.rests {
 		s.describeMembers(now, &status)

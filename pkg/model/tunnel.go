@@ -33,7 +33,7 @@ func (f Frontend) Name() string {
 }
 
 // ProbeStep is a place on the way of a packet through a tunnel, at which the kernel records the packets of
-// tunnel probes: see pkg/datapath/nftables/rules/trial.nft.
+// tunnel probes: see pkg/datapath/nftables/rules/tunnel-probe.nft.
 type ProbeStep string
 
 // The steps, in the order of the way.

@@ -87,7 +87,7 @@ func TestWithheldRoutesArePublishedAndDelayNoOther(t *testing.T) {
 		planAll(r, vips...)
 		four, six := &r.table.rows[0], &r.table.rows[1]
 		four.routed = true
-		r.fillBlocked(datapath.Outcome{Unplaced: unplaced})
+		r.fillBlocked(datapath.Outcome{RoutedFailures: unplaced})
 		r.announce(t.Context(), 0)
 		if len(router.routes) != 1 {
 			t.Errorf("routes %v, want the one for IPv4 at once", router.routes)

@@ -49,7 +49,7 @@ type Router interface {
 	Set(bgp.Node, []bgp.Peer, []bgp.Route) error
 	Sessions() []bgp.Session
 	Withheld() map[netip.Addr]error
-	Hurry(context.Context) error
+	ShortenRestartTime(context.Context) error
 }
 
 // Network is what routes need of the node's kernel: see netif.Kernel.

@@ -31,7 +31,7 @@ type fakeRouter struct {
 	hurried  bool
 }
 
-func (f *fakeRouter) Hurry(context.Context) error { f.hurried = true; return nil }
+func (f *fakeRouter) ShortenRestartTime(context.Context) error { f.hurried = true; return nil }
 
 // fakeNetwork is the kernel of a node, and the routes that its routers lack.
 type fakeNetwork struct {

@@ -84,7 +84,7 @@ func (r *routing) prepareUnknownStop(ctx context.Context) error {
 	if stay {
 		ctx, cancel := context.WithTimeout(ctx, reconnectTimeout)
 		defer cancel()
-		if err := r.bgp.Router.Hurry(ctx); err != nil {
+		if err := r.bgp.Router.ShortenRestartTime(ctx); err != nil {
 			return err
 		}
 	}

@@ -21,7 +21,7 @@ func (r *routing) fillBlocked(outcome datapath.Outcome) (changed bool) {
 		changed = changed || v.route.lacksBackends != idle
 		v.route.lacksBackends = idle
 		v.route.blocked = ""
-		if err := outcome.Unplaced[v.addr]; err != nil {
+		if err := outcome.RoutedFailures[v.addr]; err != nil {
 			v.route.blocked = err.Error()
 		} else if v.failure != "" {
 			v.route.blocked = reason.Unfit.For().String() // the error may be too long for a heartbeat

@@ -44,8 +44,8 @@ type Elector interface {
 	SetInfo(info election.Info)
 	// SetBound passes the names of the bound VIPs.
 	SetBound(vips map[string]bool)
-	// RightUntil returns when the permit to announce VIPs ends, unless the elector prolongs it.
-	RightUntil() election.Instant
+	// PermitUntil returns when the permit to announce VIPs ends, unless the elector prolongs it.
+	PermitUntil() election.Instant
 	// Holders lists the last known holders of a VIP. Names may repeat or be empty.
 	Holders(vip string) []string
 	// HeardAnnouncement passes the MAC address of another host that announced a VIP of the node.

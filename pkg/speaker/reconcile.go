@@ -88,7 +88,7 @@ type electionRole struct {
 }
 
 func electionRoleOf(status election.Status, node string) electionRole {
-	now := electionRole{settled: status.Settled, resting: status.Resting, stint: status.Stint}
+	now := electionRole{settled: status.Settled, resting: status.Resting, stint: status.RestGeneration}
 	if status.Resting {
 		now.roster = status.Roster
 	} else if status.Settled {

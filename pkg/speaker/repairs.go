@@ -155,7 +155,7 @@ func (s *Speaker) rpFilterUpdated() {
 // resync compares the whole kernel state with the plan. The slow reads happen outside the main
 // loop, so that no takeover has to wait.
 func (s *Speaker) resync(ctx context.Context) {
-	if err := s.datapath.Untrack(); err != nil {
+	if err := s.datapath.UpdateNotrack(); err != nil {
 		klog.FromContext(ctx).Error(err, "All connections to VIPs pass conntrack")
 	}
 	s.datapath.Invalidate(datapath.LayerAddresses)

@@ -140,7 +140,7 @@ func (r *rosterWriter) leads(status election.Status) bool {
 func (r *rosterWriter) absentNodes(status election.Status, now time.Time) map[string]bool {
 	if status.Roster != nil {
 		for node, member := range status.Roster.Members {
-			if _, missed := r.unheardSince[node]; member.Called && !missed {
+			if _, missed := r.unheardSince[node]; member.OnRoster && !missed {
 				r.unheardSince[node] = now
 			} else if member.Absent && !missed {
 				r.unheardSince[node] = now.Add(-joinTimeout)
@@ -194,7 +194,7 @@ func (r *rosterWriter) buildRoster(inputs *rosterInputs, status election.Status,
 		nodeInfo := &inputs.nodes[i]
 		if info, lives := status.Speakers[nodeInfo.Name]; lives || chosen[nodeInfo.Name] || absent[nodeInfo.Name] {
 			roster.Members[nodeInfo.Name] = election.Member{
-				Called: chosen[nodeInfo.Name], Absent: absent[nodeInfo.Name], Lives: lives, ProbesTunnels: info.ProbesTunnels,
+				OnRoster: chosen[nodeInfo.Name], Absent: absent[nodeInfo.Name], Lives: lives, ProbesTunnels: info.ProbesTunnels,
 				Addresses: slices.DeleteFunc([]netip.Addr{nodeInfo.Address(true), nodeInfo.Address(false)},
 					func(addr netip.Addr) bool { return !addr.IsValid() || slices.Contains(nodeInfo.Addresses, addr) }),
 			}

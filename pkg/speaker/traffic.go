@@ -38,9 +38,9 @@ func portsOf(vip *v1alpha1.VIP, state *model.VIP, held bool) (ports []traffic.Po
 			end++
 		}
 		ports = append(ports, traffic.Port{
-			Service: types.NamespacedName{Namespace: frontend.Service.Namespace, Name: frontend.Service.Name},
-			Servers: state.VirtualServices[first:end], Held: held,
-			OneWay: slices.ContainsFunc(state.VirtualServices[first].Backends,
+			Service:         types.NamespacedName{Namespace: frontend.Service.Namespace, Name: frontend.Service.Name},
+			VirtualServices: state.VirtualServices[first:end], Held: held,
+			DSR: slices.ContainsFunc(state.VirtualServices[first].Backends,
 				func(b model.Backend) bool { return b.Forwarding != model.Masquerade }),
 		})
 	}

@@ -106,7 +106,7 @@ func (s *Speaker) shareOutcome(outcome datapath.Outcome, known *clusterView, set
 // endpointsToProbe returns the node's tunnel endpoints in the address families that the kernel decapsulates.
 func endpointsToProbe(outcome datapath.Outcome) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(outcome.Table.TunnelEndpoints), func(endpoint netip.Addr) bool {
-		return outcome.Unwrapping != nil || outcome.TunnelFailures.Of(model.Frontend{Addr: endpoint}) != ""
+		return outcome.DecapError != nil || outcome.TunnelFailures.Of(model.Frontend{Addr: endpoint}) != ""
 	})
 }
 
@@ -121,8 +121,8 @@ func (s *Speaker) tunnelMTU() model.TunnelMTU {
 // describeTunnels fills in where the node takes packets in tunnels, and why not.
 func (s *Speaker) describeTunnels(info *election.Info, outcome datapath.Outcome) {
 	switch {
-	case outcome.Unwrapping != nil:
-		info.TunnelError = outcome.Unwrapping.Error()
+	case outcome.DecapError != nil:
+		info.TunnelError = outcome.DecapError.Error()
 	case s.skipsNetfilter.Load():
 		info.TunnelError = plan.ErrSkipsNetfilter.Error()
 	case info.MissingModule.Module != "":

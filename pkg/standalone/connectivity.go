@@ -32,7 +32,7 @@ func (h *Host) Test(ctx context.Context, address string, connect bool, request c
 	for _, vip := range vips {
 		way := h.wayTo(vip)
 		way.Frontends, _ = test.Question.Frontends(vip)
-		test.Ways = append(test.Ways, way)
+		test.Targets = append(test.Targets, way)
 		if way.Holder != "" && way.Holder != h.Name {
 			elsewhere[way.Holder] = errors.New("it has the VIP: run fairlead-lb test there")
 		}
@@ -45,8 +45,8 @@ func (h *Host) Test(ctx context.Context, address string, connect bool, request c
 }
 
 // wayTo returns who announces a VIP, as far as this host knows.
-func (h *Host) wayTo(vip *v1alpha1.VIP) *connectivity.Way {
-	way := &connectivity.Way{VIP: vip}
+func (h *Host) wayTo(vip *v1alpha1.VIP) *connectivity.Target {
+	way := &connectivity.Target{VIP: vip}
 	verdict, refused := h.Speaker.Verdict(vip.Name)
 	if routers, _ := h.Speaker.Route(vip); vip.Spec.ByBGP() && len(routers) > 0 && !refused {
 		way.Announcers = []string{h.Name}
@@ -69,7 +69,7 @@ func (h *Host) wayTo(vip *v1alpha1.VIP) *connectivity.Way {
 // forHosts adapts the words of a result, which are about the nodes and Services of a cluster.
 func forHosts(result connectivity.Result) connectivity.Result {
 	words := strings.NewReplacer("fairlead-speaker", "fairlead-lb", "its speaker", "fairlead-lb",
-		"the speaker's", "the", "the speaker", "fairlead-lb", "no speaker makes trials", "nobody makes trials",
+		"the speaker's", "the", "the speaker", "fairlead-lb", "no speaker makes tunnel probes", "nobody makes tunnel probes",
 		"kubectl fairlead status", "fairlead-lb status", "kubectl fairlead why", "fairlead-lb status",
 		"kubectl get bgppeers.fairlead.dev has the sessions of all nodes", "see fairlead-lb status",
 		"spec.loadBalancerSourceRanges", "sourceRanges", "spec.announce", "announce", "routes, firewalls and NetworkPolicies", "routes and firewalls",

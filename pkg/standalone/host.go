@@ -101,7 +101,7 @@ func (h *Host) StatusWithTraffic() Status {
 			ports[addr] = append(ports[addr], PortTraffic{
 				Port: row.Frontend.Port, Protocol: string(row.Frontend.Proto), Connections: row.Connections,
 				PacketsIn: row.PacketsIn, PacketsOut: row.PacketsOut, BytesIn: row.BytesIn, BytesOut: row.BytesOut,
-				OneWay: row.OneWay,
+				OneWay: row.DSR,
 			})
 		}
 	}

@@ -121,7 +121,7 @@ func TestAShortenedRestartTimeKeepsRoutesForTheHoldTime(t *testing.T) {
 	t.Parallel()
 	r, s := newRouter(t, 64513, nil), newTestSpeaker(t)
 	settle(t, s, []Peer{r.peer()}, []Route{{VIP: vip4}}, isUp)
-	must(t, s.Hurry(t.Context()))
+	must(t, s.ShortenRestartTime(t.Context()))
 	eventually(t, func() error {
 		if got := r.neighbour(t).GracefulRestart.PeerRestartTime; got != 9 {
 			return fmt.Errorf("the router would keep the routes for %d s", got)

@@ -19,10 +19,10 @@ const RestartTime = 30 * time.Second
 // still forwards packets. The first attempt to connect starts within a second.
 const endOfRIBTime = 5 * time.Second
 
-// Hurry shortens the restart time of graceful restart: after the process has ended, the routers keep the routes only
+// ShortenRestartTime shortens the restart time of graceful restart: after the process has ended, the routers keep the routes only
 // for the hold time, not for RestartTime. Call it last. Only the OPEN message of a session carries the restart time.
 // Therefore it ends the sessions as a restart does, and returns when new ones have repeated all routes.
-func (s *Speaker) Hurry(ctx context.Context) error {
+func (s *Speaker) ShortenRestartTime(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	peers := s.sessions.gracefulRestartPeers()

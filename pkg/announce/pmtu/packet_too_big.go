@@ -3,7 +3,7 @@
 //
 // A router picks a node for an error by the error's own addresses (RFC 7690), so mostly a node that does not know the
 // connection. If IPVS here does not take an error, the error goes to all other nodes of the VIP. Their kernels give it
-// the VIP as destination again (pkg/datapath/nftables/rules/routed.nft), and the one with the connection hands it to
+// the VIP as destination again (pkg/datapath/nftables/rules/pmtu.nft), and the one with the connection hands it to
 // the backend.
 package pmtu
 

@@ -60,8 +60,8 @@ func Open(ownTable string) (*Ruleset, error) {
 // Close closes the socket.
 func (r *Ruleset) Close() { _ = r.conn.Close() }
 
-// Screen evaluates the rules for the packets of some clients, and returns the chain that drops most of them.
-func (r *Ruleset) Screen(packet Packet, clients []netip.Addr) (worst Verdict, err error) {
+// Evaluate evaluates the rules for the packets of some clients, and returns the chain that drops most of them.
+func (r *Ruleset) Evaluate(packet Packet, clients []netip.Addr) (worst Verdict, err error) {
 	for _, chain := range r.filterChains {
 		if !packet.traverses(chain) {
 			continue

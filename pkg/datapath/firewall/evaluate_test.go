@@ -25,7 +25,7 @@ func verdictFor(t *testing.T, packet Packet) string {
 	}
 	defer firewalls.Close()
 	packet.To = model.Frontend{Addr: netip.MustParseAddr("192.0.2.10"), Port: 80, Proto: model.TCP}
-	found, err := firewalls.Screen(packet, []netip.Addr{netip.MustParseAddr("10.1.0.1"), netip.MustParseAddr("203.0.113.1")})
+	found, err := firewalls.Evaluate(packet, []netip.Addr{netip.MustParseAddr("10.1.0.1"), netip.MustParseAddr("203.0.113.1")})
 	switch {
 	case err != nil:
 		t.Fatal(err)

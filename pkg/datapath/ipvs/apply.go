@@ -28,7 +28,7 @@ func applyAll(changes []Change, apply func(Change) error) (applied int, err erro
 		}
 		if err := apply(c); err != nil {
 			failures = append(failures, fmt.Errorf("%s: %w", c, err))
-			if c.Op == AddServer {
+			if c.Op == AddService {
 				missing = c.Frontend
 			}
 			if errors.Is(err, ErrNotPermitted) || errors.Is(err, ErrClosed) {
@@ -47,7 +47,7 @@ func (k *Kernel) apply(c Change) error {
 		return err
 	}
 	switch c.Op {
-	case AddServer, EditServer, DeleteServer:
+	case AddService, EditService, DeleteService:
 		if err := k.preloadScheduler(c.Scheduler.Name); err != nil {
 			return err
 		}
@@ -73,13 +73,13 @@ func (k *Kernel) apply(c Change) error {
 
 func writeService(h handle, op Op, s *ipvs.Service) error {
 	switch op {
-	case AddServer:
+	case AddService:
 		err := h.NewService(s)
 		if errors.Is(err, unix.EEXIST) {
 			return h.UpdateService(s)
 		}
 		return err
-	case EditServer:
+	case EditService:
 		return h.UpdateService(s)
 	default:
 		return ignoreMissing(h.DelService(s))
@@ -116,7 +116,7 @@ func explain(c Change, err error) error {
 	if !errors.As(err, &errno) {
 		return err
 	}
-	onService := c.Op == AddServer || c.Op == EditServer
+	onService := c.Op == AddService || c.Op == EditService
 	switch {
 	case errno == unix.ENOENT && onService:
 		return fmt.Errorf("this kernel has no IPVS scheduler %q: run modprobe ip_vs_%s on the "+
@@ -125,7 +125,7 @@ func explain(c Change, err error) error {
 	case errno == unix.ENOENT:
 		return fmt.Errorf("the server has no such backend: %w", err)
 	case errno == unix.ESRCH:
-		return fmt.Errorf("there is no such server: %w", err)
+		return fmt.Errorf("there is no such virtual service: %w", err)
 	case errno == unix.EAFNOSUPPORT:
 		return fmt.Errorf("this kernel's IPVS has no %s (CONFIG_IP_VS_IPV6): %w",
 			family(c.Frontend.Addr), err)

@@ -11,16 +11,16 @@ type Op uint8
 
 // The operations on a virtual service and on its backends.
 const (
-	AddServer Op = iota + 1
-	EditServer
-	DeleteServer
+	AddService Op = iota + 1
+	EditService
+	DeleteService
 	AddBackend
 	EditBackend
 	DeleteBackend
 )
 
 var opNames = map[Op]string{
-	AddServer: "add server", EditServer: "edit server", DeleteServer: "delete server",
+	AddService: "add service", EditService: "edit service", DeleteService: "delete service",
 	AddBackend: "add backend", EditBackend: "edit backend", DeleteBackend: "delete backend",
 }
 
@@ -35,8 +35,8 @@ func (o Op) String() string {
 type Change struct {
 	Op          Op
 	Frontend    model.Frontend
-	Scheduler   model.Scheduler // for AddServer and EditServer
-	Persistence uint32          // for AddServer and EditServer
+	Scheduler   model.Scheduler // for AddService and EditService
+	Persistence uint32          // for AddService and EditService
 	Backend     model.Backend   // for AddBackend, EditBackend and DeleteBackend
 }
 
@@ -49,7 +49,7 @@ func (c Change) virtualService() model.VirtualService {
 func (c Change) String() string {
 	f := frontend(c.Frontend)
 	switch c.Op {
-	case AddServer, EditServer:
+	case AddService, EditService:
 		text := fmt.Sprintf("%s %s scheduler %s flags %#x", c.Op, f, c.Scheduler.Name,
 			c.Scheduler.Flags)
 		if c.Persistence > 0 {

@@ -26,7 +26,7 @@ func Diff(want, have []model.VirtualService, owned func(netip.Addr) bool) []Chan
 		case len(w) > 0:
 			changes = editVirtualService(changes, w[0], h[0])
 		case owned(h[0].Addr):
-			deletes = append(deletes, Change{Op: DeleteServer, Frontend: h[0].Frontend})
+			deletes = append(deletes, Change{Op: DeleteService, Frontend: h[0].Frontend})
 		}
 	}
 	return append(changes, deletes...)
@@ -39,7 +39,7 @@ func sortedBackends(backends []model.Backend) []model.Backend {
 
 // addVirtualService adds a virtual service and its backends.
 func addVirtualService(changes []Change, s model.VirtualService) []Change {
-	changes = append(changes, Change{Op: AddServer, Frontend: s.Frontend, Scheduler: s.Scheduler,
+	changes = append(changes, Change{Op: AddService, Frontend: s.Frontend, Scheduler: s.Scheduler,
 		Persistence: s.Persistence})
 	for _, b := range sortedBackends(s.Backends) {
 		changes = addBackend(changes, s, b)
@@ -73,7 +73,7 @@ func editVirtualService(changes []Change, want, have model.VirtualService) []Cha
 	}
 	if !want.SameService(have) {
 		changes = append(changes, Change{
-			Op: EditServer, Frontend: want.Frontend, Scheduler: want.Scheduler,
+			Op: EditService, Frontend: want.Frontend, Scheduler: want.Scheduler,
 			Persistence: want.Persistence,
 		})
 	}
@@ -112,9 +112,9 @@ func After(have []model.VirtualService, changes []Change) []model.VirtualService
 	}
 	for _, c := range changes {
 		switch c.Op {
-		case AddServer, EditServer:
+		case AddService, EditService:
 			vs = c.virtualService()
-		case DeleteServer:
+		case DeleteService:
 			return nil
 		case AddBackend, EditBackend:
 			backends[c.Backend.Addr] = c.Backend

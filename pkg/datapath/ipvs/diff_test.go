@@ -61,7 +61,7 @@ func TestDiff(t *testing.T) {
 		"a new server is added before its backends, which are sorted": {
 			want: []model.VirtualService{virtualService(vip, rr, b, a)},
 			changes: []string{
-				"add server 10.0.0.100:80/TCP scheduler rr flags 0x0",
+				"add service 10.0.0.100:80/TCP scheduler rr flags 0x0",
 				"add backend 10.0.0.21:8080 weight 1 of 10.0.0.100:80/TCP",
 				"add backend 10.0.0.22:8080 weight 1 of 10.0.0.100:80/TCP",
 			},
@@ -69,12 +69,12 @@ func TestDiff(t *testing.T) {
 		"another scheduler is set in place": {
 			want:    []model.VirtualService{virtualService(vip, model.MaglevByPort, a)},
 			have:    []model.VirtualService{virtualService(vip, rr, a)},
-			changes: []string{"edit server 10.0.0.100:80/TCP scheduler mh flags 0x18"},
+			changes: []string{"edit service 10.0.0.100:80/TCP scheduler mh flags 0x18"},
 		},
 		"another flag is set in place": {
 			want:    []model.VirtualService{virtualService(vip, model.MaglevByPort, a)},
 			have:    []model.VirtualService{virtualService(vip, model.Scheduler{Name: "mh", Flags: 8}, a)},
-			changes: []string{"edit server 10.0.0.100:80/TCP scheduler mh flags 0x18"},
+			changes: []string{"edit service 10.0.0.100:80/TCP scheduler mh flags 0x18"},
 		},
 		"a backend is replaced by adding before draining before deleting": {
 			want: []model.VirtualService{virtualService(vip, rr, drained, c)},
@@ -100,8 +100,8 @@ func TestDiff(t *testing.T) {
 		"an owned server that is not wanted is deleted last": {
 			want: []model.VirtualService{virtualService(other, rr)}, have: []model.VirtualService{virtualService(vip, rr, a)},
 			owned: everything,
-			changes: []string{"add server 10.0.0.101:80/TCP scheduler rr flags 0x0",
-				"delete server 10.0.0.100:80/TCP"},
+			changes: []string{"add service 10.0.0.101:80/TCP scheduler rr flags 0x0",
+				"delete service 10.0.0.100:80/TCP"},
 		},
 		"a server of another program stays": {
 			have: []model.VirtualService{virtualService(vip, rr, a)},
@@ -115,7 +115,7 @@ func TestDiff(t *testing.T) {
 			want: []model.VirtualService{virtualService(model.Frontend{Addr: vip.Addr, Port: 80,
 				Proto: model.UDP}, rr)},
 			have:    []model.VirtualService{virtualService(vip, rr)},
-			changes: []string{"add server 10.0.0.100:80/UDP scheduler rr flags 0x0"},
+			changes: []string{"add service 10.0.0.100:80/UDP scheduler rr flags 0x0"},
 		},
 	}
 	for name, test := range tests {

@@ -102,7 +102,7 @@ func (f *Fake) apply(c Change) error {
 	}
 	var err error
 	switch c.Op {
-	case AddServer, EditServer, DeleteServer:
+	case AddService, EditService, DeleteService:
 		err = f.writeVirtualService(c)
 	default:
 		err = f.writeBackend(c)
@@ -118,11 +118,11 @@ func (f *Fake) writeVirtualService(c Change) error {
 		return err
 	}
 	s, exists := f.virtualServices[c.Frontend]
-	if c.Op == DeleteServer {
+	if c.Op == DeleteService {
 		delete(f.virtualServices, c.Frontend)
 		return nil
 	}
-	if c.Op == EditServer && !exists {
+	if c.Op == EditService && !exists {
 		return unix.ESRCH
 	}
 	if slices.Contains(f.missing, c.Scheduler.Name) {

@@ -11,10 +11,10 @@ func TestFakeRefusesInvalidChanges(t *testing.T) {
 	for name, c := range map[string]Change{
 		"a backend without a server": {Op: AddBackend, Frontend: f,
 			Backend: backend("10.0.1.1:80", 1)},
-		"an edit of a missing server": {Op: EditServer, Frontend: f, Scheduler: rr},
+		"an edit of a missing server": {Op: EditService, Frontend: f, Scheduler: rr},
 		"a backend of another family": {Op: AddBackend, Frontend: f,
 			Backend: backend("[fd00::1]:80", 1)},
-		"a protocol without ports": {Op: AddServer, Frontend: model.Frontend{Addr: f.Addr,
+		"a protocol without ports": {Op: AddService, Frontend: model.Frontend{Addr: f.Addr,
 			Proto: "ICMP"}},
 		"an unknown operation": {Frontend: f},
 	} {

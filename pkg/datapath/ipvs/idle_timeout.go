@@ -23,8 +23,8 @@ func (k *Kernel) RaiseIdleTimeout() (time.Duration, error) {
 	return k.replaceIdleTimeout(kernelIdleTimeout, IdleTimeout)
 }
 
-// ForeseeIdleTimeout returns what RaiseIdleTimeout would return, and changes nothing.
-func (k *Kernel) ForeseeIdleTimeout() (time.Duration, error) {
+// PredictIdleTimeout returns what RaiseIdleTimeout would return, and changes nothing.
+func (k *Kernel) PredictIdleTimeout() (time.Duration, error) {
 	found, err := k.replaceIdleTimeout(-1, 0)
 	if found == kernelIdleTimeout {
 		found = IdleTimeout

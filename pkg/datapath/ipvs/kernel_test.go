@@ -80,7 +80,7 @@ func TestHangingCallTimesOutAndItsSocketIsReplaced(t *testing.T) {
 	fresh.service = func(*ipvs.Service) error { return nil }
 	k := kernelOver(10*time.Millisecond, hung, fresh)
 	defer k.Close()
-	add := []Change{{Op: AddServer, Frontend: tcp("10.0.0.1:80"), Scheduler: rr}}
+	add := []Change{{Op: AddService, Frontend: tcp("10.0.0.1:80"), Scheduler: rr}}
 	if applied, err := k.Apply(add); applied != 0 || !errors.Is(err, ErrDeadline) {
 		t.Errorf("a call without an answer: %d applied, error %v, want %v", applied, err,
 			ErrDeadline)
@@ -103,27 +103,27 @@ func TestApplyExplainsKernelErrors(t *testing.T) {
 		says   string // empty if the change succeeds
 		writes []string
 	}{
-		"deleting a missing server succeeds": {Change{Op: DeleteServer, Frontend: f},
+		"deleting a missing server succeeds": {Change{Op: DeleteService, Frontend: f},
 			unix.ESRCH, "", []string{"delete service"}},
 		"deleting a missing backend succeeds": {Change{Op: DeleteBackend, Frontend: f,
 			Backend: b}, unix.ENOENT, "", []string{"delete destination"}},
 		"deleting a backend without a server succeeds": {Change{Op: DeleteBackend, Frontend: f,
 			Backend: b}, unix.ESRCH, "", []string{"delete destination"}},
-		"adding an existing server updates it": {Change{Op: AddServer, Frontend: f}, unix.EEXIST,
+		"adding an existing server updates it": {Change{Op: AddService, Frontend: f}, unix.EEXIST,
 			"", []string{"new service", "set service"}},
 		"adding an existing backend updates it": {Change{Op: AddBackend, Frontend: f,
 			Backend: b}, unix.EEXIST, "", []string{"new destination", "set destination"}},
-		"a missing scheduler is named": {Change{Op: AddServer, Frontend: f,
+		"a missing scheduler is named": {Change{Op: AddService, Frontend: f,
 			Scheduler: model.Scheduler{Name: "ovf"}}, unix.ENOENT, "modprobe ip_vs_ovf",
 			slices.Repeat([]string{"new service"}, 1+len(fallbackSchedulers))},
 		"adding a backend without a server fails": {Change{Op: AddBackend, Frontend: f, Backend: b},
 			unix.ESRCH, "no such server", []string{"new destination"}},
-		"a missing capability is named": {Change{Op: AddServer, Frontend: f}, unix.EPERM,
+		"a missing capability is named": {Change{Op: AddService, Frontend: f}, unix.EPERM,
 			"CAP_NET_ADMIN", []string{"new service"}},
 		"a backend of another family is refused": {Change{Op: AddBackend, Frontend: f,
 			Backend: backend("[fd00::1]:80", 1)}, nil,
 			"backend [fd00::1]:80 is IPv6 but its frontend 10.0.0.1:80/TCP is IPv4", nil},
-		"a protocol without ports is refused": {Change{Op: AddServer,
+		"a protocol without ports is refused": {Change{Op: AddService,
 			Frontend: model.Frontend{Addr: f.Addr, Proto: "ICMP"}}, nil, `protocol "ICMP"`, nil},
 	}
 	for name, test := range tests {
@@ -152,7 +152,7 @@ func TestApplyContinuesAfterAFailedChange(t *testing.T) {
 	bad, good := tcp("10.0.0.1:80"), tcp("10.0.0.2:80")
 	k := NewFake()
 	k.FailOn(func(c Change) error {
-		if c.Frontend == bad && c.Op == AddServer {
+		if c.Frontend == bad && c.Op == AddService {
 			return fmt.Errorf("no luck")
 		}
 		return nil
@@ -163,7 +163,7 @@ func TestApplyContinuesAfterAFailedChange(t *testing.T) {
 		t.Errorf("%d changes applied, want the 2 of the other server", applied)
 	}
 	if err == nil || strings.Count(err.Error(), "\n") != 0 ||
-		!strings.Contains(err.Error(), "add server 10.0.0.1:80/TCP") {
+		!strings.Contains(err.Error(), "add service 10.0.0.1:80/TCP") {
 		t.Errorf("error %q, want one line with the failed change", err)
 	}
 }
@@ -228,7 +228,7 @@ func TestAKernelWithoutMaglevNamesAnotherScheduler(t *testing.T) {
 	if got, want := k.MissingModule(), (model.MissingModule{Module: "ip_vs_mh", Instead: "rr"}); got != want {
 		t.Errorf("the kernel lacks %+v, want %+v", got, want)
 	}
-	_, err := k.Apply([]Change{{Op: AddServer, Frontend: tcp("10.0.0.1:80"), Scheduler: model.Maglev}})
+	_, err := k.Apply([]Change{{Op: AddService, Frontend: tcp("10.0.0.1:80"), Scheduler: model.Maglev}})
 	if err == nil || !strings.Contains(err.Error(), "the kernel has scheduler rr") {
 		t.Errorf("error %v, want one that names rr", err)
 	}

@@ -180,7 +180,7 @@ func TestKernelVirtualServiceAndBackendAreEditedInPlace(t *testing.T) {
 	changes := Diff([]model.VirtualService{virtualService(f, model.MaglevByPort, drained, b)}, []model.VirtualService{have},
 		everything)
 	for _, c := range changes {
-		if c.Op != EditServer && c.Op != EditBackend {
+		if c.Op != EditService && c.Op != EditBackend {
 			t.Errorf("%s: want only changes in place", c)
 		}
 	}
@@ -231,7 +231,7 @@ func TestKernelChangesTheSchedulerInPlace(t *testing.T) {
 		want := virtualService(f, scheduler, a, drained)
 		if found {
 			changes := Diff([]model.VirtualService{want}, []model.VirtualService{have}, everything)
-			if len(changes) != 1 || changes[0].Op != EditServer {
+			if len(changes) != 1 || changes[0].Op != EditService {
 				t.Errorf("from %s to %s: %v, want one edit", have.Scheduler.Name, scheduler.Name,
 					lines(changes))
 			}
@@ -244,7 +244,7 @@ func TestKernelChangesTheSchedulerInPlace(t *testing.T) {
 	}
 	// A missing scheduler changes nothing, and the error contains the remedy.
 	none := model.Scheduler{Name: "nonesuch"}
-	_, err := k.Apply([]Change{{Op: EditServer, Frontend: f, Scheduler: none}})
+	_, err := k.Apply([]Change{{Op: EditService, Frontend: f, Scheduler: none}})
 	if have, _, _ := k.VirtualService(f); have.Scheduler != model.MaglevByPort {
 		t.Errorf("the scheduler is %v", have.Scheduler)
 	}
@@ -260,9 +260,9 @@ func TestKernelApplyIsIdempotent(t *testing.T) {
 	k := real(t)
 	f, b := tcp("10.0.0.100:80"), backend("10.0.1.1:80", 1)
 	changes := []Change{
-		{Op: DeleteServer, Frontend: f}, {Op: DeleteBackend, Frontend: f, Backend: b},
-		{Op: AddServer, Frontend: f, Scheduler: rr},
-		{Op: AddServer, Frontend: f, Scheduler: model.MaglevByPort},
+		{Op: DeleteService, Frontend: f}, {Op: DeleteBackend, Frontend: f, Backend: b},
+		{Op: AddService, Frontend: f, Scheduler: rr},
+		{Op: AddService, Frontend: f, Scheduler: model.MaglevByPort},
 		{Op: DeleteBackend, Frontend: f, Backend: b},
 		{Op: AddBackend, Frontend: f, Backend: b},
 		{Op: AddBackend, Frontend: f, Backend: backend("10.0.1.1:80", 2)},
@@ -276,8 +276,8 @@ func TestKernelApplyIsIdempotent(t *testing.T) {
 	}
 	_, err := k.Apply([]Change{
 		{Op: EditBackend, Frontend: f, Backend: backend("10.0.1.9:80", 1)},
-		{Op: EditServer, Frontend: tcp("10.0.0.9:80"), Scheduler: rr},
-		{Op: AddServer, Frontend: tcp("10.0.0.9:80"), Scheduler: model.Scheduler{Name: "nonesuch"}},
+		{Op: EditService, Frontend: tcp("10.0.0.9:80"), Scheduler: rr},
+		{Op: AddService, Frontend: tcp("10.0.0.9:80"), Scheduler: model.Scheduler{Name: "nonesuch"}},
 	})
 	if !errors.Is(err, unix.ENOENT) || !errors.Is(err, unix.ESRCH) {
 		t.Errorf("error %v, want one that wraps ENOENT and ESRCH", err)
@@ -329,7 +329,7 @@ func TestKernelConcurrentCallsDoNotHang(t *testing.T) {
 			defer wg.Done()
 			f := tcp(fmt.Sprintf("10.0.0.%d:80", i+1))
 			for range 50 {
-				if _, err := k.Apply([]Change{{Op: AddServer, Frontend: f,
+				if _, err := k.Apply([]Change{{Op: AddService, Frontend: f,
 					Scheduler: rr}}); err != nil {
 					t.Error(err)
 					return

@@ -18,7 +18,7 @@ import (
 // Kernel manages the link between the host and the namespace, and the VIPs that are reachable
 // through the link. Its methods may be called concurrently and run one at a time.
 type Kernel struct {
-	space   *Space
+	space   *Namespace
 	prepare func(name string) error
 
 	mu           sync.Mutex
@@ -39,7 +39,7 @@ const callTimeout = 5 * time.Second
 
 // New links the host's network namespace, which must be that of the calling thread, to a space. It
 // calls prepare with the name of an interface before the first VIP is bound on it.
-func New(space *Space, prepare func(name string) error) (*Kernel, error) {
+func New(space *Namespace, prepare func(name string) error) (*Kernel, error) {
 	k := &Kernel{space: space, prepare: prepare, keepalive: &keepalive{}}
 	var err error
 	k.host, err = netlink.NewHandle(unix.NETLINK_ROUTE)

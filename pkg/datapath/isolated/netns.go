@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Space is a network namespace that is mounted in the file system.
-type Space struct {
+// Namespace is a network namespace that is mounted in the file system.
+type Namespace struct {
 	path  string
 	file  *os.File
 	calls chan func()
@@ -22,7 +22,7 @@ type Space struct {
 // Open opens the namespace that is mounted at path, and creates it if it does not exist. Both need
 // CAP_SYS_ADMIN. In a container, creating also needs a directory that is shared with the host
 // (mountPropagation Bidirectional).
-func Open(path string) (*Space, error) {
+func Open(path string) (*Namespace, error) {
 	exists, err := Exists(path)
 	if err == nil && !exists {
 		err = create(path)
@@ -34,7 +34,7 @@ func Open(path string) (*Space, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open network namespace %s: %w", path, err)
 	}
-	s := &Space{path: path, file: file, calls: make(chan func()), done: make(chan struct{})}
+	s := &Namespace{path: path, file: file, calls: make(chan func()), done: make(chan struct{})}
 	if err := s.start(); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
@@ -110,7 +110,7 @@ func onNewThread(f func()) {
 }
 
 // start starts the thread for Do.
-func (s *Space) start() error {
+func (s *Namespace) start() error {
 	entered := make(chan error)
 	go func() {
 		defer close(s.done)
@@ -132,17 +132,17 @@ func (s *Space) start() error {
 }
 
 // Do runs f in the namespace, one call at a time. Programs that f starts run there too.
-func (s *Space) Do(f func() error) error {
+func (s *Namespace) Do(f func() error) error {
 	done := make(chan error)
 	s.calls <- func() { done <- f() }
 	return <-done
 }
 
 // Path returns the mount point of the namespace.
-func (s *Space) Path() string { return s.path }
+func (s *Namespace) Path() string { return s.path }
 
 // Close stops the thread and leaves the namespace as it is. It must be the last call.
-func (s *Space) Close() {
+func (s *Namespace) Close() {
 	close(s.calls)
 	<-s.done
 	_ = s.file.Close() // the file was only read

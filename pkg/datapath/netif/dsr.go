@@ -15,7 +15,7 @@ import (
 )
 
 // ConfigureDSR sets the addresses of the dummy device to the VIPs that this node serves as a backend with direct
-// virtual service return (DSR). Without addresses the device does not exist. ConfigureDSR also brings up the tunnel
+// server return (DSR). Without addresses the device does not exist. ConfigureDSR also brings up the tunnel
 // devices that decapsulate packets for the VIPs. ReleaseTunnels takes them down again. The result is the number
 // of changes. If only some VIPs fail, the error is model.Failures.
 func (k *Kernel) ConfigureDSR(dsrBackends []model.DSRBackend) (changed int, err error) {

@@ -234,15 +234,15 @@ func (f *Fake) LinkTo(to netip.Addr) string {
 // PodLinks behaves like Kernel.PodLinks on a node without pods.
 func (f *Fake) PodLinks() ([]string, error) { return nil, nil }
 
-// Unwrapped returns the VIPs of the last call of ConfigureDecap.
-func (f *Fake) Unwrapped() []netip.Addr {
+// DecapVIPs returns the VIPs of the last call of ConfigureDecap.
+func (f *Fake) DecapVIPs() []netip.Addr {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.decapVIPs
 }
 
-// Receivers returns the DSR backends of the last call of ConfigureDSR.
-func (f *Fake) Receivers() []model.DSRBackend {
+// DSRBackends returns the DSR backends of the last call of ConfigureDSR.
+func (f *Fake) DSRBackends() []model.DSRBackend {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.dsrBackends

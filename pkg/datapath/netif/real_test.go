@@ -28,7 +28,7 @@ func real(t testing.TB) *Kernel {
 	t.Helper()
 	netnstest.Enter(t)
 	check(t, netnstest.Dummy("eth0", "10.0.0.1/24", "fd00::1/64"))
-	k, err := New((&sysctl.Sysctls{}).AnswerIPv6)
+	k, err := New((&sysctl.Sysctls{}).EnableProxyNDP)
 	check(t, err)
 	t.Cleanup(k.Close)
 	return k
@@ -333,7 +333,7 @@ func TestKernelBoundIPv6AddressIsUsableAtOnce(t *testing.T) {
 	space := lan.Host("fd00::1/64")
 	var k *Kernel
 	space.Do(func() (err error) {
-		k, err = New((&sysctl.Sysctls{}).AnswerIPv6)
+		k, err = New((&sysctl.Sysctls{}).EnableProxyNDP)
 		return err
 	})
 	t.Cleanup(k.Close)

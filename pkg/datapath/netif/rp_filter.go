@@ -19,10 +19,10 @@ const (
 // strictAgainAfter limits the work if another program insists on its value.
 const strictAgainAfter = 10 * time.Millisecond
 
-// WatchFilters calls notify as soon as a program makes the reverse path filter of a device strict (rp_filter=1),
+// WatchRPFilters calls notify as soon as a program makes the reverse path filter of a device strict (rp_filter=1),
 // until the context ends. On RHEL 9 udev does so for each new device, a moment after Fairlead has set it up.
-// WatchFilters may miss a change, and must run in the namespace of the Kernel.
-func (k *Kernel) WatchFilters(ctx context.Context, notify func()) {
+// WatchRPFilters may miss a change, and must run in the namespace of the Kernel.
+func (k *Kernel) WatchRPFilters(ctx context.Context, notify func()) {
 	for ctx.Err() == nil {
 		watchFiltersOnce(ctx, notify)
 		select {

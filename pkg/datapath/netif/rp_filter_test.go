@@ -19,7 +19,7 @@ func TestKernelWatchFiltersReportsOnlyAChangeToStrict(t *testing.T) {
 	ended := make(chan struct{})
 	space.Go(func() {
 		defer close(ended)
-		new(Kernel).WatchFilters(ctx, func() { calls.Add(1) })
+		new(Kernel).WatchRPFilters(ctx, func() { calls.Add(1) })
 	})
 	defer func() { cancel(); <-ended }()
 	set := func(device, value string) error {

@@ -78,13 +78,13 @@ func (t *table) FlushUDPFlows(frontends []model.Frontend) error {
 	return t.deleteFlows(func(f flow) bool { return f.proto == unix.IPPROTO_UDP && ports[f.dst] })
 }
 
-// ForgetUnanswered removes the conntrack entries that would delay new connections after the death of backends.
+// FlushUnanswered removes the conntrack entries that would delay new connections after the death of backends.
 //
 // A client may reuse the source port of a connection to a backend whose weight is now 0. IPVS then chooses another
 // backend, but drops the first SYN if conntrack still has the old entry (net/netfilter/ipvs/ip_vs_core.c,
 // ip_vs_conn_uses_old_conntrack). An entry without an answer lasts for two minutes, and with DSR no entry has an
-// answer. ForgetUnanswered may run at the same time as the other methods.
-func (t *Table) ForgetUnanswered(dead []model.DeadBackend) error {
+// answer. FlushUnanswered may run at the same time as the other methods.
+func (t *Table) FlushUnanswered(dead []model.DeadBackend) error {
 	return t.deleteFlows(unanswered(dead))
 }
 

@@ -17,9 +17,9 @@ import (
 // maxListedEntries limits the entries that Tracked reads. A node may have millions.
 const maxListedEntries = 50_000
 
-// Tracked returns the conntrack entries of connections to some addresses, in the calling thread's network
+// ConntrackEntries returns the conntrack entries of connections to some addresses, in the calling thread's network
 // namespace. Of a large table it reads only the beginning, and all is false.
-func Tracked(to []netip.Addr) (tracked []model.ConntrackEntry, all bool, err error) {
+func ConntrackEntries(to []netip.Addr) (tracked []model.ConntrackEntry, all bool, err error) {
 	socket, err := nl.GetNetlinkSocketAt(netns.None(), netns.None(), unix.NETLINK_NETFILTER)
 	if err != nil {
 		return nil, false, fmt.Errorf("read conntrack: %w", err)

@@ -185,8 +185,8 @@ func (f *Fake) RecordTakeovers(from map[netip.Addr][]netip.Addr) error {
 	return nil
 }
 
-// Taken returns the VIPs of all calls of RecordTakeovers.
-func (f *Fake) Taken() map[netip.Addr][]netip.Addr {
+// Takeovers returns the VIPs of all calls of RecordTakeovers.
+func (f *Fake) Takeovers() map[netip.Addr][]netip.Addr {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return maps.Clone(f.takeovers)
@@ -226,23 +226,23 @@ func (f *Fake) FlushLocalConnections(vips []netip.Addr) error {
 	return f.err
 }
 
-// Diverted returns the VIPs of all calls of FlushLocalConnections.
-func (f *Fake) Diverted() []netip.Addr {
+// FlushedVIPs returns the VIPs of all calls of FlushLocalConnections.
+func (f *Fake) FlushedVIPs() []netip.Addr {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.flushedVIPs)
 }
 
-// ForgetUnanswered records the backends.
-func (f *Fake) ForgetUnanswered(dead []model.DeadBackend) error {
+// FlushUnanswered records the backends.
+func (f *Fake) FlushUnanswered(dead []model.DeadBackend) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.deadBackends = append(f.deadBackends, dead...)
 	return f.err
 }
 
-// Died returns the backends of all calls of ForgetUnanswered.
-func (f *Fake) Died() []model.DeadBackend {
+// DeadBackends returns the backends of all calls of FlushUnanswered.
+func (f *Fake) DeadBackends() []model.DeadBackend {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.deadBackends)
@@ -256,8 +256,8 @@ func (f *Fake) FlushUDPFlows(frontends []model.Frontend) error {
 	return f.err
 }
 
-// Restarted returns the frontends of all calls of FlushUDPFlows.
-func (f *Fake) Restarted() []model.Frontend {
+// FlushedUDPFrontends returns the frontends of all calls of FlushUDPFlows.
+func (f *Fake) FlushedUDPFrontends() []model.Frontend {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.flushedUDP)

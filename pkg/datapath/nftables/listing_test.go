@@ -39,7 +39,7 @@ func TestKernelTableTellsWhichFrontendsAreOpen(t *testing.T) {
 	for _, service := range example.VIPs.VirtualServices() {
 		for port, want := range map[uint16]bool{service.Port: true, 1: false} {
 			frontend := model.Frontend{Addr: service.Addr, Port: port, Proto: service.Proto}
-			if open, err := table.Opens(frontend); open != want || err != nil {
+			if open, err := table.IsOpen(frontend); open != want || err != nil {
 				t.Errorf("%s: open %v, want %v; error %v", frontend.Name(), open, want, err)
 			}
 		}

@@ -134,8 +134,8 @@ func (t *Table) ProbePassed(step model.ProbeStep, number uint32) (bool, error) {
 	return passed, t.wrapError("read", err)
 }
 
-// Opens reports whether the table lets clients through to a frontend. Any goroutine may call it.
-func (t *Table) Opens(frontend model.Frontend) (bool, error) {
+// IsOpen reports whether the table lets clients through to a frontend. Any goroutine may call it.
+func (t *Table) IsOpen(frontend model.Frontend) (bool, error) {
 	e := frontendElement(frontend, services4, services6)
 	open, err := t.kernel.contains(e.set, e.key())
 	return open, t.wrapError("read", err)

@@ -14,8 +14,8 @@ type Fake struct {
 	problem model.RelayProblem
 }
 
-// SetLack sets the state of the node's relay. The caller notifies the speaker.
-func (f *Fake) SetLack(problem model.RelayProblem) {
+// SetProblem sets the state of the node's relay. The caller notifies the speaker.
+func (f *Fake) SetProblem(problem model.RelayProblem) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.problem = problem

@@ -33,12 +33,12 @@ var tunnelSettings = []setting{
 
 // policyLoopSettings let packets return through the policy loop to pods of this node: see model.LoopOut.
 var policyLoopSettings = []setting{
-	{"ipv4/conf/" + model.LoopIn + "/rp_filter", "2", "packets in the loop have the address of a client", ""},
-	{"ipv4/conf/" + model.LoopIn + "/accept_local", "1", "packets in the loop may be masqueraded", ""},
+	{"ipv4/conf/" + model.LoopIn + "/rp_filter", "2", "packets in the policy loop have the address of a client", ""},
+	{"ipv4/conf/" + model.LoopIn + "/accept_local", "1", "packets in the policy loop may be masqueraded", ""},
 }
 
 // ConfigureDSR sets strict ARP and loose reverse path filters on tunnel devices, for a backend with direct
-// virtual service return (DSR). Clients' packets reach the node through the holder or a tunnel, and replies go directly
+// server return (DSR). Clients' packets reach the node through the holder or a tunnel, and replies go directly
 // to the client. ConfigureDSR returns the names of changed sysctls, like Apply.
 func (s *Sysctls) ConfigureDSR() (changed []string, err error) {
 	return s.setAll(slices.Concat(strictARPSettings, s.ofExistingDevices(tunnelSettings)))

@@ -136,19 +136,19 @@ func (s *Sysctls) Proxy(name string) error {
 	if hasIPv6 := err == nil && disabled == "0"; !hasIPv6 {
 		return nil
 	}
-	return s.AnswerIPv6(name)
+	return s.EnableProxyNDP(name)
 }
 
-// Reasons for the settings of Proxy and AnswerIPv6.
+// Reasons for the settings of Proxy and EnableProxyNDP.
 const (
 	answersAtOnce     = "requests for VIPs are answered without delay"
 	answersNeighbours = "neighbour solicitations for VIPs are answered"
 )
 
-// AnswerIPv6 turns on proxy NDP, so that the kernel answers for IPv6 VIPs on an interface without an address
+// EnableProxyNDP turns on proxy NDP, so that the kernel answers for IPv6 VIPs on an interface without an address
 // there: see package netif. The kernel answers by proxy only on interfaces that forward packets (ndisc_recv_ns
 // in net/ipv6/ndisc.c).
-func (s *Sysctls) AnswerIPv6(name string) error {
+func (s *Sysctls) EnableProxyNDP(name string) error {
 	conf := "ipv6/conf/" + name + "/"
 	if disabled, err := s.read(conf + "disable_ipv6"); err != nil || disabled != "0" {
 		return fmt.Errorf("IPv6 is disabled there: sysctl %s=0", sysctlName(conf+"disable_ipv6"))

@@ -22,12 +22,12 @@ import (
 // Port is a frontend that this node has in IPVS.
 type Port struct {
 	Service types.NamespacedName
-	// Servers are the IPVS virtual services of the frontend: up to three, see model.Mark.
-	Servers []model.VirtualService
+	// VirtualServices are the IPVS virtual services of the frontend: up to three, see model.Mark.
+	VirtualServices []model.VirtualService
 	// Held says that this node is the holder of the VIP.
 	Held bool
-	// OneWay says that backends answer the clients directly (DSR).
-	OneWay bool
+	// DSR says that backends answer the clients directly (DSR).
+	DSR bool
 }
 
 // Counter reads the kernel, as ipvs.Counter does.
@@ -54,8 +54,8 @@ type Row struct {
 	// Backend is invalid in the row of the whole port.
 	Backend netip.AddrPort
 	ipvs.Counters
-	// OneWay says that this node cannot count the answers, because of DSR.
-	OneWay bool
+	// DSR says that this node cannot count the answers, because of DSR.
+	DSR bool
 	// Active says that this node holds the VIP, or that the counters rose within activeFor.
 	Active bool
 }
@@ -147,11 +147,11 @@ func (r *reader) tally(key tallyKey, service types.NamespacedName) *tally {
 
 // readPort adds the rows of a port.
 func (r *reader) readPort(port Port, backends bool) error {
-	row := Row{Service: port.Service, Frontend: port.Servers[0].ByAddress()}
+	row := Row{Service: port.Service, Frontend: port.VirtualServices[0].ByAddress()}
 	portTally := r.tally(tallyKey{frontend: row.Frontend}, port.Service)
 	// The kernel may update the counters of backends a moment after those of their service.
 	recentTraffic := portTally.unsettled
-	for _, virtualService := range port.Servers {
+	for _, virtualService := range port.VirtualServices {
 		now, found := r.services[ipvs.Key(virtualService.Frontend)]
 		if found && portTally.add(virtualService.Mark, now) {
 			portTally.roseAt = r.At
@@ -163,7 +163,7 @@ func (r *reader) readPort(port Port, backends bool) error {
 		return nil
 	}
 	row.Counters = portTally.total
-	row.OneWay = port.OneWay && portTally.total.PacketsOut == 0
+	row.DSR = port.DSR && portTally.total.PacketsOut == 0
 	row.Active = port.Held || r.At.Sub(portTally.roseAt) < activeFor
 	r.Rows = append(r.Rows, row)
 	if !backends {
@@ -174,17 +174,17 @@ func (r *reader) readPort(port Port, backends bool) error {
 
 // readBackends adds rows for the backends of a port. It asks the kernel only if the port had traffic recently.
 func (r *reader) readBackends(row Row, port Port, recentTraffic bool) error {
-	counted := make([]map[netip.AddrPort]ipvs.Counters, len(port.Servers))
+	counted := make([]map[netip.AddrPort]ipvs.Counters, len(port.VirtualServices))
 	for i := 0; recentTraffic && i < len(counted); i++ {
 		var err error
-		counted[i], err = r.counter.Backends(port.Servers[i].Frontend)
+		counted[i], err = r.counter.Backends(port.VirtualServices[i].Frontend)
 		if err != nil {
 			return err
 		}
 	}
-	for _, backend := range port.Servers[0].Backends {
+	for _, backend := range port.VirtualServices[0].Backends {
 		t := r.tally(tallyKey{row.Frontend, backend.Addr}, row.Service)
-		for i, virtualService := range port.Servers {
+		for i, virtualService := range port.VirtualServices {
 			if now, found := counted[i][backend.Addr]; found {
 				t.add(virtualService.Mark, now)
 			}

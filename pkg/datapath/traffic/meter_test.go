@@ -37,7 +37,7 @@ func newNode(backends bool, frontends ...model.Frontend) *node {
 	n := &node{counted: map[model.Frontend]ipvs.Counters{}}
 	n.port.Service = types.NamespacedName{Namespace: "shop", Name: "web"}
 	for _, f := range frontends {
-		n.port.Servers = append(n.port.Servers, model.VirtualService{Frontend: f, Backends: []model.Backend{{Addr: pod}}})
+		n.port.VirtualServices = append(n.port.VirtualServices, model.VirtualService{Frontend: f, Backends: []model.Backend{{Addr: pod}}})
 	}
 	n.meter = New(Config{
 		Open: func() (Counter, error) { return n, n.err }, Ports: func() []Port { return []Port{n.port} },
@@ -114,7 +114,7 @@ func TestCountersNeverFall(t *testing.T) {
 		n.count(web, 1, 1, 1)
 		n.count(web.Outside(), 1, 5, 5)
 		n.want(t, "one service began again", "service_bytes 800 800 service_connections 4294967298 service_packets 8 8")
-		n.port.Servers = n.port.Servers[:1]
+		n.port.VirtualServices = n.port.VirtualServices[:1]
 		n.want(t, "the forwarding changed", "service_bytes 800 800 service_connections 4294967298 service_packets 8 8")
 		n.port.Service.Name = "other"
 		n.count(web, 2, 2, 2)
@@ -129,7 +129,7 @@ func TestOnlyNodesThatServeHaveSeries(t *testing.T) {
 		n.want(t, "a standby", "")
 		n.port.Held = true
 		n.want(t, "a holder", "service_bytes 0 0 service_connections 0 service_packets 0 0")
-		n.port.Held, n.port.OneWay = false, true
+		n.port.Held, n.port.DSR = false, true
 		n.count(web, 1, 2, 0)
 		n.want(t, "traffic whose answers take another way", "service_bytes 200 service_connections 1 service_packets 2")
 		time.Sleep(activeFor)

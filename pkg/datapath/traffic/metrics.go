@@ -80,7 +80,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		labels = append(labels, "in")
 		send(d.packets, row.PacketsIn, labels...)
 		send(d.bytes, row.BytesIn, labels...)
-		if !row.OneWay {
+		if !row.DSR {
 			labels[len(labels)-1] = "out"
 			send(d.packets, row.PacketsOut, labels...)
 			send(d.bytes, row.BytesOut, labels...)

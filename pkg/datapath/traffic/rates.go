@@ -41,7 +41,7 @@ func (m *Meter) Rates(ctx context.Context) ([]model.Rate, error) {
 			continue
 		}
 		rates = append(rates, model.Rate{
-			Frontend: row.Frontend.Name(), OneWay: row.OneWay, Connections: float64(more.Connections) / seconds,
+			Frontend: row.Frontend.Name(), OneWay: row.DSR, Connections: float64(more.Connections) / seconds,
 			PacketsIn: float64(more.PacketsIn) / seconds, PacketsOut: float64(more.PacketsOut) / seconds,
 			BytesIn: float64(more.BytesIn) / seconds, BytesOut: float64(more.BytesOut) / seconds,
 		})

@@ -40,7 +40,7 @@ var explanations = map[model.ProbeStep]string{
 		"interfaces the MTU of the network between them",
 	stepIPv6MTU: "node PARTNER has a route with MTU DETAIL to there, and IPv6 in a tunnel needs " +
 		strconv.Itoa(minMTU6) + ": raise the MTU, or use forwarding Masquerade",
-	model.StepDecapsulated: "they arrive from node PARTNER, and a firewall drops them before DEVICE unwraps them: " +
+	model.StepDecapsulated: "they arrive from node PARTNER, and a firewall drops them before DEVICE decapsulates them: " +
 		"accept IP protocol PROTOCOL from the nodes (ufw allow from NODES, or firewall-cmd --permanent " +
 		"--add-protocol=PROTOCOL and firewall-cmd --reload)",
 	model.StepRouted: "a reverse path filter or a rule of the prerouting hook drops the packets from DEVICE: FILTER",

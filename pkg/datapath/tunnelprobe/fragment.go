@@ -43,7 +43,7 @@ func (s *fragmenter) sync(ctx context.Context) {
 		if target.Proto != model.UDP {
 			continue
 		}
-		mtu, _ := s.prober.config.Way(target.backend)
+		mtu, _ := s.prober.config.Route(target.backend)
 		if mtu > 0 && (from == 0 || fragmentThreshold(mtu) < from) {
 			from = fragmentThreshold(mtu)
 		}

@@ -83,14 +83,14 @@ func newNetwork(t *testing.T, nodes, entries, ports int, start faults) *network 
 func (n *network) newNode(name string) *Prober {
 	return New(Config{
 		Node: name, Port: 7475, Changed: func() {}, Failed: func() {},
-		Tell: func(to string, data json.RawMessage) { n.tell(name, to, data) },
-		Send: func(packet []byte) error { return n.send(name, packet) },
+		SendMessage: func(to string, data json.RawMessage) { n.tell(name, to, data) },
+		Send:        func(packet []byte) error { return n.send(name, packet) },
 		ProbePassed: func(step model.ProbeStep, number uint32) (bool, error) {
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			return n.passed[fmt.Sprint(name, step, number)], nil
 		},
-		Way: func(to netip.Addr) (int, netip.Addr) {
+		Route: func(to netip.Addr) (int, netip.Addr) {
 			mtu := 1500
 			if pods := n.now().podMTU; pods > 0 && (to.String() == "10.244.0.2" || to.String() == "fd44::2") {
 				mtu = pods
@@ -121,7 +121,7 @@ func (n *network) tell(from, to string, data json.RawMessage) {
 	}
 	n.mu.Unlock()
 	if delay >= 0 {
-		time.AfterFunc(delay, func() { n.nodes[to].Told(from, data) })
+		time.AfterFunc(delay, func() { n.nodes[to].HandleMessage(from, data) })
 	}
 }
 

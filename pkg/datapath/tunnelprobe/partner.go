@@ -67,8 +67,8 @@ type received[T any] struct {
 	body T
 }
 
-// Told handles a message from the speaker of a node. It does not block.
-func (pr *Prober) Told(node string, data json.RawMessage) {
+// HandleMessage handles a message from the speaker of a node. It does not block.
+func (pr *Prober) HandleMessage(node string, data json.RawMessage) {
 	var n message
 	if json.Unmarshal(data, &n) != nil {
 		return // of a later version
@@ -96,7 +96,7 @@ func offer[T any](queue chan T, item T) {
 
 func (pr *Prober) sendMessage(node string, n message) {
 	if data, err := json.Marshal(n); err == nil { // it has only numbers, addresses and texts
-		pr.config.Tell(node, data)
+		pr.config.SendMessage(node, data)
 	}
 }
 
@@ -119,12 +119,12 @@ func (pr *Prober) handleRequest(node string, req *request) *reply {
 		!slices.Contains(w.cluster.Addresses(node), req.To) {
 		return out
 	}
-	mtu, source := pr.config.Way(req.To)
+	mtu, source := pr.config.Route(req.To)
 	if mtu == 0 {
 		return out
 	}
 	if req.Backend.IsValid() {
-		toBackend, _ := pr.config.Way(req.Backend)
+		toBackend, _ := pr.config.Route(req.Backend)
 		mtu = min(mtu, cmp.Or(toBackend, mtu))
 	}
 	out.MTU = min(mtu, model.EthernetMTU)

@@ -44,15 +44,15 @@ type Config struct {
 	// Node is the name of this node, and Port the UDP port of the speakers.
 	Node string
 	Port int
-	// Tell sends a message to the speaker of a node, which passes it to Prober.Told. If Tell is nil, the speakers
+	// SendMessage sends a message to the speaker of a node, which passes it to Prober.HandleMessage. If SendMessage is nil, the speakers
 	// have no UDP port, and all tunnels count as working.
-	Tell func(node string, note json.RawMessage)
+	SendMessage func(node string, note json.RawMessage)
 	// Disabled makes all tunnels to this node count as working. The node still is a partner of others.
 	Disabled bool
 	// ProbePassed reports whether the kernel has seen the packet with a number at a step.
 	ProbePassed func(step model.ProbeStep, number uint32) (bool, error)
-	// Way returns the MTU and the source address of the route to another host, or 0.
-	Way func(to netip.Addr) (mtu int, source netip.Addr)
+	// Route returns the MTU and the source address of the route to another host, or 0.
+	Route func(to netip.Addr) (mtu int, source netip.Addr)
 	// Send sends a packet with its IP header.
 	Send func(packet []byte) error
 	// Changed is called after Result has changed. Failed is called when a probe is lost for the first time:
@@ -141,7 +141,7 @@ func (pr *Prober) Set(table model.NodeState, cluster Cluster) {
 func (pr *Prober) Result() *Result { return pr.result.Load() }
 
 // IsPartner reports whether this node is a partner in the probes of others.
-func (pr *Prober) IsPartner() bool { return pr.config.Tell != nil }
+func (pr *Prober) IsPartner() bool { return pr.config.SendMessage != nil }
 
 // IsDisabled reports whether the tunnels to this node count as working without a probe.
 func (pr *Prober) IsDisabled() bool { return pr.config.Disabled }

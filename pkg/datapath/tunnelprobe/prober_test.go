@@ -237,7 +237,7 @@ func FuzzMessages(f *testing.F) {
 			return nil
 		}
 		partner.Set(model.NodeState{VIPs: model.Closed(vip4, vip6), Shared: model.Shared{Encapsulates: true}}, view{n, "n001"})
-		partner.Told("n002", []byte(text))
+		partner.HandleMessage("n002", []byte(text))
 		if len(partner.requests) > 0 {
 			partner.handleRequest("n002", (<-partner.requests).body)
 		}

@@ -119,7 +119,7 @@ func (pr *Prober) runRound(ctx context.Context, w *probeInput, f *familyState) (
 func (pr *Prober) measureMTU(w *probeInput, f *familyState, partner netip.Addr) {
 	for _, addr := range []netip.Addr{partner, firstOfFamily(w.TunnelPeers, f.endpoint.Is6())} {
 		if addr.IsValid() {
-			mtu, _ := pr.config.Way(addr)
+			mtu, _ := pr.config.Route(addr)
 			f.recordMTU(mtu)
 		}
 	}

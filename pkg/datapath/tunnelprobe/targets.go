@@ -109,7 +109,7 @@ func (pr *Prober) chooseClient(w *probeInput, f model.Frontend, partner netip.Ad
 		})
 	}
 	for _, addr := range candidates {
-		mtu, _ := pr.config.Way(addr)
+		mtu, _ := pr.config.Route(addr)
 		if mtu > 0 && addr.IsGlobalUnicast() && w.VIPs.Find(addr) == nil &&
 			(addr.Is6() || addr.As4()[0] != 0) {
 			return addr

@@ -35,7 +35,7 @@ const (
 )
 
 // planVIP returns what to test of a VIP, and the nodes to ask. A node that serves comes first.
-func (t *tester) planVIP(cluster *explain.Cluster, vip *v1alpha1.VIP) (way *connectivity.Way, asked []string) {
+func (t *tester) planVIP(cluster *explain.Cluster, vip *v1alpha1.VIP) (way *connectivity.Target, asked []string) {
 	var service *corev1.Service
 	if namespace, name, named := strings.Cut(t.question.Service, "/"); named {
 		service = t.facts.Services[t.question.Service].Object
@@ -44,7 +44,7 @@ func (t *tester) planVIP(cluster *explain.Cluster, vip *v1alpha1.VIP) (way *conn
 		}
 	}
 	answer := cluster.ExplainFor(vip, service)
-	way = &connectivity.Way{VIP: vip, Verdict: answer.Verdict}
+	way = &connectivity.Target{VIP: vip, Verdict: answer.Verdict}
 	way.Frontends, _ = t.question.Frontends(vip)
 	if answer.Node != "" && vip.Status.Node != "" {
 		way.Holder = answer.Node

@@ -76,7 +76,7 @@ func (t *tester) run(ctx context.Context, cluster *explain.Cluster, read explain
 		way.RoutesUnread = way.VIP.Spec.ByBGP() && !cluster.KnowsNodes(way.VIP)
 		addr, _ := netip.ParseAddr(way.VIP.Spec.Address) // the API server has checked it
 		way.NodeAddr = speakerAddress(read, asked, addr)
-		t.facts.Ways = append(t.facts.Ways, way)
+		t.facts.Targets = append(t.facts.Targets, way)
 		nodes = append(nodes, asked...)
 	}
 	nodes = slices.Compact(slices.Sorted(slices.Values(append(nodes, t.nodesOfPods()...))))

@@ -64,7 +64,7 @@ func (j *judge) sentByOwnNode(t *probedBackend) func(nodeFlow) bool {
 // whyNotListening explains a pod that refuses its own node. It compares the pod with its address of the other family,
 // and with the other pods.
 func (j *judge) whyNotListening(t *probedBackend) reason.Finding {
-	for _, way := range j.Ways {
+	for _, way := range j.Targets {
 		i := slices.IndexFunc(way.Frontends, func(f *v1alpha1.Frontend) bool {
 			return portOf(f) == portOf(j.frontend) && f.Service == j.frontend.Service
 		})
@@ -81,7 +81,7 @@ func (j *judge) whyNotListening(t *probedBackend) reason.Finding {
 }
 
 // answersAt reports whether a pod has answered as a backend of another frontend.
-func (j *judge) answersAt(way *Way, f *v1alpha1.Frontend, pod string) bool {
+func (j *judge) answersAt(way *Target, f *v1alpha1.Frontend, pod string) bool {
 	if j.otherFamily == nil {
 		j.otherFamily = newJudge(j.Facts, way, f)
 	}

@@ -131,7 +131,7 @@ func TestACauseNeedsEvidenceFromThePodsNode(t *testing.T) {
 			s.port.Backends[0].Outcome = Refused
 			other := vipWith(*s.frontend)
 			other.Name, other.Spec.Address = "six", "2001:db8::10"
-			s.Ways = append(s.Ways, &Way{VIP: other, Frontends: []*v1alpha1.Frontend{s.frontend}, Holder: "n1"})
+			s.Targets = append(s.Targets, &Target{VIP: other, Frontends: []*v1alpha1.Frontend{s.frontend}, Holder: "n1"})
 			slice, service := sliceOf(1, 1), s.Services["shop/web"]
 			slice.AddressType, slice.Endpoints[0].Addresses[0] = discoveryv1.AddressTypeIPv6, "fd00::1"
 			service.Slices = append(service.Slices, slice)
@@ -198,7 +198,7 @@ func TestKernelsTellHowFarClientsCome(t *testing.T) {
 		"no route back, so the caller seems far away": {func(s *fixture) {
 			s.silent()
 			s.trace(caller(model.StageArrived, false), nil)
-			s.call.NoPathToNodes, s.holder.ReturnRoutes = true, map[netip.Addr]WayBack{s.call.From: {Problem: "network is unreachable"}}
+			s.call.NoPathToNodes, s.holder.ReturnRoutes = true, map[netip.Addr]ReturnRoute{s.call.From: {Problem: "network is unreachable"}}
 		}, "broken this machine", "n1 has no route back to the client 172.16.0.9"},
 		"a rule that no reading finds": {func(s *fixture) { s.silent(); s.trace(dropOf(s.call.From), nil) },
 			"failed this machine, broken firewall", "chain cali-deny drops packets of 172.16.0.9 to the VIP"},
@@ -231,7 +231,7 @@ func TestKernelsTellHowFarClientsCome(t *testing.T) {
 
 		"real clients get no answer by another gateway": {func(s *fixture) {
 			s.routed()
-			s.port.HalfOpen, s.holder.ReturnRoutes = map[netip.Addr]int{farIP: 8}, map[netip.Addr]WayBack{farIP: {Link: "eth0", Gateway: holderIP}}
+			s.port.HalfOpen, s.holder.ReturnRoutes = map[netip.Addr]int{farIP: 8}, map[netip.Addr]ReturnRoute{farIP: {Link: "eth0", Gateway: holderIP}}
 		}, "broken return route", "requests come from router 10.9.0.1"},
 		"real clients get answers of one node only": {func(s *fixture) {
 			s.n2().HalfOpen, s.port.Served, s.port.Completed = map[netip.Addr]int{farIP: 8}, []netip.Addr{farIP}, 16

@@ -100,7 +100,7 @@ type VIPFindings struct {
 	// GatewayWithoutRoute said by ICMP that it has no route to a VIP that is outside the networks of its link.
 	GatewayWithoutRoute string `json:"unrouted,omitempty"`
 	// ReturnRoutes has the routes to the callers, to the clients of half-open connections, and to silent backends.
-	ReturnRoutes map[netip.Addr]WayBack `json:"waysBack,omitempty"`
+	ReturnRoutes map[netip.Addr]ReturnRoute `json:"waysBack,omitempty"`
 	// Ports has the frontends by "port/protocol".
 	Ports map[string]*PortFindings `json:"ports,omitempty"`
 }
@@ -137,8 +137,8 @@ type PortFindings struct {
 	Traces          []TracedFlow `json:"passages,omitempty"`
 }
 
-// WayBack is the route of replies to a client. Problem says why there is none.
-type WayBack struct {
+// ReturnRoute is the route of replies to a client. Problem says why there is none.
+type ReturnRoute struct {
 	Link    string     `json:"link,omitempty"`
 	Gateway netip.Addr `json:"gateway,omitzero"`
 	Problem string     `json:"problem,omitempty"`

@@ -38,14 +38,14 @@ func (v *vipProbe) checkFirewalls(vipPlan *plan.VIPPlan) {
 			}
 		}
 	}
-	firewalls := v.kernel.Screen(v.ingressInterface(), vipPlan.State, clients)
+	firewalls := v.kernel.CheckFirewalls(v.ingressInterface(), vipPlan.State, clients)
 	const maxPorts = 16 // each reads the forward chains anew
 	for i, f := range v.frontends {
 		key := keyOf(v.addr, f)
 		port := v.found.Ports[portOf(f)]
 		port.Firewall = firewalls[key]
 		if backends := masqueradedBackends(vipPlan, key); len(backends) > 0 && i < maxPorts {
-			port.ReplyFirewall = v.kernel.ScreenAnswers(v.ingressInterface(), key, backends, clients[key])
+			port.ReplyFirewall = v.kernel.CheckReplyFirewalls(v.ingressInterface(), key, backends, clients[key])
 		}
 	}
 }

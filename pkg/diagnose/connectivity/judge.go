@@ -12,7 +12,7 @@ import (
 // judge makes the steps of one Path.
 type judge struct {
 	*Facts
-	*Way
+	*Target
 	frontend *v1alpha1.Frontend // nil if the VIP has none
 	addr     netip.Addr
 	call     Call
@@ -27,9 +27,9 @@ type judge struct {
 	otherFamily *judge // see answersAt
 }
 
-func newJudge(facts *Facts, way *Way, frontend *v1alpha1.Frontend) *judge {
+func newJudge(facts *Facts, way *Target, frontend *v1alpha1.Frontend) *judge {
 	j := &judge{
-		Facts: facts, Way: way, frontend: frontend, addr: addressOf(way.VIP), call: Call{Detail: "left out by --no-connect"},
+		Facts: facts, Target: way, frontend: frontend, addr: addressOf(way.VIP), call: Call{Detail: "left out by --no-connect"},
 		vipByNode: map[string]*VIPFindings{}, ports: map[string]*PortFindings{},
 	}
 	for _, node := range slices.Sorted(maps.Keys(facts.Findings)) {

@@ -22,7 +22,7 @@ import (
 // fixture has the facts of a healthy Service with two pods. Node n1 holds its VIP, and n2 has asked for it.
 type fixture struct {
 	Facts
-	way           *Way
+	way           *Target
 	frontend      *v1alpha1.Frontend
 	call          *Call
 	holder, other *VIPFindings
@@ -33,7 +33,7 @@ type fixture struct {
 func newFixture() *fixture {
 	vip := vipWith(frontend("web", 80, "TCP"))
 	s := &fixture{frontend: &vip.Spec.Frontends[0], slice: sliceOf(1, 2), other: &VIPFindings{Probed: true, MAC: "02:01"}}
-	s.way = &Way{VIP: vip, Frontends: []*v1alpha1.Frontend{s.frontend}, Holder: "n1",
+	s.way = &Target{VIP: vip, Frontends: []*v1alpha1.Frontend{s.frontend}, Holder: "n1",
 		Calls: []Call{{From: netip.MustParseAddr("172.16.0.9"), Outcome: Answered}}}
 	s.call, s.port = &s.way.Calls[0], &PortFindings{Active: 2, Backends: []Backend{
 		{Addr: netip.MustParseAddrPort("10.1.0.1:8080"), Outcome: Answered},
@@ -44,7 +44,7 @@ func newFixture() *fixture {
 	service := &corev1.Service{Spec: corev1.ServiceSpec{Selector: map[string]string{"app": "web"},
 		Ports: []corev1.ServicePort{{Protocol: "TCP", TargetPort: intstr.FromString("htpp")}}}}
 	s.Facts = Facts{
-		Ways: []*Way{s.way}, Failures: map[string]error{},
+		Targets: []*Target{s.way}, Failures: map[string]error{},
 		Services: map[string]Service{"shop/web": {Object: service, Slices: []*discoveryv1.EndpointSlice{s.slice}}},
 		Speakers: map[string]election.Info{"n1": {Interfaces: []model.Interface{{MAC: "02:01"}}}, "n2": {}},
 		Findings: map[string]Findings{
@@ -172,7 +172,7 @@ var cases = map[string]judgeCase{
 	"tunnels pass their probes": {func(s *fixture) {
 		s.frontend.Forwarding, s.port.Backends[1].Tunnel = v1alpha1.ForwardTransparent, true
 		s.Speakers["n2"] = election.Info{ProbesTunnels: true, TunnelEndpoints: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}
-	}, "", "to n2: the last trials have passed"},
+	}, "", "to n2: the last tunnel probes have passed"},
 	"tunnels without probes": {func(s *fixture) {
 		s.port.Backends[1].Tunnel = true
 		s.Speakers["n2"] = election.Info{ProbesTunnels: true, SkipsTunnelProbes: true, TunnelEndpoints: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}

@@ -40,27 +40,27 @@ type Speaker interface {
 // Kernel reads the state of a node, and sends ARP, NDP and ICMP probes. Several goroutines call the methods.
 type Kernel interface {
 	Interfaces() ([]model.Interface, error)
-	// Ask returns the hosts that answer for addresses by ARP or NDP.
-	Ask(context.Context, []model.Binding) (map[netip.Addr]model.AddressClaim, error)
+	// ProbeAddresses returns the hosts that answer for addresses by ARP or NDP.
+	ProbeAddresses(context.Context, []model.Binding) (map[netip.Addr]model.AddressClaim, error)
 	// Gateways returns the default gateways.
 	Gateways() []model.Gateway
 	// LacksRoute reports whether a router says that it has no route for a VIP.
 	LacksRoute(link string, router, vip netip.Addr) bool
-	// Screen tells what the firewalls do with packets of clients that arrive on an interface. The VIP may be nil.
-	Screen(link string, vip *model.VIP, clients map[model.Frontend][]netip.Addr) map[model.Frontend]Firewall
-	// ScreenAnswers returns a chain that surely drops the answers of a backend to all clients, if there is one.
-	ScreenAnswers(link string, to model.Frontend, backends []netip.AddrPort, clients []netip.Addr) Firewall
-	// Opens returns an error if the node lacks the address of a frontend, or has its port closed.
-	Opens(model.Frontend) error
-	// Server returns the IPVS service of a frontend. The error names what the kernel lacks for the frontend.
-	Server(model.Frontend) (model.VirtualService, error)
+	// CheckFirewalls tells what the firewalls do with packets of clients that arrive on an interface. The VIP may be nil.
+	CheckFirewalls(link string, vip *model.VIP, clients map[model.Frontend][]netip.Addr) map[model.Frontend]Firewall
+	// CheckReplyFirewalls returns a chain that surely drops the answers of a backend to all clients, if there is one.
+	CheckReplyFirewalls(link string, to model.Frontend, backends []netip.AddrPort, clients []netip.Addr) Firewall
+	// CheckOpen returns an error if the node lacks the address of a frontend, or has its port closed.
+	CheckOpen(model.Frontend) error
+	// VirtualService returns the IPVS service of a frontend. The error names what the kernel lacks for the frontend.
+	VirtualService(model.Frontend) (model.VirtualService, error)
 	// Trace begins to trace the packets of servers. The function returns them when its context ends.
 	Trace(servers, clients []netip.Addr) (func(context.Context) ([]model.TraceEvent, error), error)
-	// Tracked returns the conntrack entries of connections to VIPs, and whether these are all.
-	Tracked(vips []netip.Addr) (tracked []model.ConntrackEntry, all bool)
+	// Conntrack returns the conntrack entries of connections to VIPs, and whether these are all.
+	Conntrack(vips []netip.Addr) (tracked []model.ConntrackEntry, all bool)
 	// Gauges reads the counters of the kernel and the relay.
 	Gauges() Gauges
-	WayBack(vip, client netip.Addr) WayBack
+	ReturnRoute(vip, client netip.Addr) ReturnRoute
 }
 
 // Node answers questions about one node.
@@ -231,7 +231,7 @@ func (v *vipProbe) linkOf(addr netip.Addr) (string, netip.Prefix) {
 // probe.
 func (v *vipProbe) probeAddress(ctx context.Context, link string) {
 	for i := 0; i < addressProbes && link != ""; i++ {
-		hosts, err := v.kernel.Ask(ctx, []model.Binding{{Addr: v.addr, Interface: link}})
+		hosts, err := v.kernel.ProbeAddresses(ctx, []model.Binding{{Addr: v.addr, Interface: link}})
 		if err != nil {
 			return
 		}
@@ -309,7 +309,7 @@ func (v *vipProbe) compareWithPlan(key model.Frontend, port *PortFindings) {
 	case !found && vipPlan.State.IsDSRBackend(key), !v.found.Serves:
 		return
 	case vipPlan.State.UsesServiceProxy(key):
-		if err := v.kernel.Opens(key); err != nil {
+		if err := v.kernel.CheckOpen(key); err != nil {
 			port.Missing = err.Error()
 		}
 		return
@@ -320,7 +320,7 @@ func (v *vipProbe) compareWithPlan(key model.Frontend, port *PortFindings) {
 		port.Unplanned = "the speaker has not planned the port yet"
 		return
 	}
-	service, err := v.kernel.Server(key)
+	service, err := v.kernel.VirtualService(key)
 	for _, backend := range service.Backends {
 		if backend.Weight > 0 {
 			port.Active++

@@ -72,8 +72,8 @@ func (f *fakeNode) Route(*v1alpha1.VIP) ([]string, string)    { return nil, "" }
 func (f *fakeNode) LacksRoute(_ string, _, _ netip.Addr) bool { return false }
 
 func (f *fakeNode) OwnPods(*v1alpha1.VIP, *v1alpha1.Frontend) []netip.AddrPort { return f.own }
-func (f *fakeNode) WayBack(_, _ netip.Addr) WayBack                            { return WayBack{Link: "eth0"} }
-func (f *fakeNode) Tracked([]netip.Addr) ([]model.ConntrackEntry, bool) {
+func (f *fakeNode) ReturnRoute(_, _ netip.Addr) ReturnRoute                    { return ReturnRoute{Link: "eth0"} }
+func (f *fakeNode) Conntrack([]netip.Addr) ([]model.ConntrackEntry, bool) {
 	return shift(&f.tracked), true
 }
 func (f *fakeNode) Gauges() Gauges { return shift(&f.gauges) }
@@ -105,26 +105,26 @@ func (f *fakeNode) Interfaces() ([]model.Interface, error) {
 	return []model.Interface{{Name: "eth0", Prefixes: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}}}, nil
 }
 
-func (f *fakeNode) Ask(context.Context, []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
+func (f *fakeNode) ProbeAddresses(context.Context, []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
 	return map[netip.Addr]model.AddressClaim{netip.MustParseAddr(testVIP): {MAC: "02:00:00:00:00:02", Probing: !f.standby}}, nil
 }
 
-func (f *fakeNode) Screen(string, *model.VIP, map[model.Frontend][]netip.Addr) map[model.Frontend]Firewall {
+func (f *fakeNode) CheckFirewalls(string, *model.VIP, map[model.Frontend][]netip.Addr) map[model.Frontend]Firewall {
 	return nil
 }
 
-func (f *fakeNode) ScreenAnswers(string, model.Frontend, []netip.AddrPort, []netip.Addr) Firewall {
+func (f *fakeNode) CheckReplyFirewalls(string, model.Frontend, []netip.AddrPort, []netip.Addr) Firewall {
 	return Firewall{}
 }
 
-func (f *fakeNode) Opens(model.Frontend) error {
+func (f *fakeNode) CheckOpen(model.Frontend) error {
 	if time.Now().Before(f.repaired) {
 		return errors.New("the port is not open in nftables")
 	}
 	return nil
 }
 
-func (f *fakeNode) Server(key model.Frontend) (model.VirtualService, error) {
+func (f *fakeNode) VirtualService(key model.Frontend) (model.VirtualService, error) {
 	if time.Now().Before(f.repaired) {
 		return model.VirtualService{}, errors.New("IPVS has no service")
 	}

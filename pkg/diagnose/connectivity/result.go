@@ -19,7 +19,7 @@ import (
 // Facts are all that a test has read and seen.
 type Facts struct {
 	Subject string
-	Ways    []*Way
+	Targets []*Target
 	// Services are stored by "namespace/name". Speakers has the heartbeats of the living speakers, by node. Both
 	// may lack what could not be read.
 	Services map[string]Service
@@ -32,8 +32,8 @@ type Facts struct {
 	Request Request
 }
 
-// Way is a VIP with the frontends to test.
-type Way struct {
+// Target is a VIP with the frontends to test.
+type Target struct {
 	VIP       *v1alpha1.VIP
 	Frontends []*v1alpha1.Frontend
 	// Verdict is what the objects say against the VIP, before any packet is sent.
@@ -170,7 +170,7 @@ type Result struct {
 // Judge makes steps of the facts.
 func Judge(facts Facts) Result {
 	result := Result{Subject: facts.Subject, Unread: facts.Unread}
-	for _, way := range facts.Ways {
+	for _, way := range facts.Targets {
 		var paths []Path
 		for i, f := range way.Frontends {
 			j := newJudge(&facts, way, f)
@@ -195,7 +195,7 @@ func Judge(facts Facts) Result {
 }
 
 // verdict returns the Verdict with a remedy.
-func (w *Way) verdict() reason.Finding {
+func (w *Target) verdict() reason.Finding {
 	found := w.Verdict
 	if !found.Found() {
 		found = reason.NotAnnounced.For()

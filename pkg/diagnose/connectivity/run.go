@@ -84,7 +84,7 @@ func (t *Test) prepare() {
 	q.Thorough = true
 	q.Clients = map[string]string{}
 	q.addSchemes(t.Request, t.Services[q.Service].Object)
-	for _, way := range t.Ways {
+	for _, way := range t.Targets {
 		if from := t.connector.source(addressOf(way.VIP)); t.Connect && from.IsValid() && !slices.Contains(q.Callers, from) {
 			q.Callers = append(q.Callers, from)
 		}
@@ -115,15 +115,15 @@ func (t *Test) runRound(ctx context.Context, nodes []string, q Question) (r roun
 
 // callFrontends connects from this machine to all frontends.
 func (t *Test) callFrontends(ctx context.Context, q Question) [][]Call {
-	calls := make([][]Call, len(t.Ways))
+	calls := make([][]Call, len(t.Targets))
 	ports := 0
-	for _, way := range t.Ways {
+	for _, way := range t.Targets {
 		ports += len(way.Frontends)
 	}
 	var group errgroup.Group
 	group.SetLimit(callsAtOnce)
-	noPath := make([]bool, len(t.Ways))
-	for w, way := range t.Ways {
+	noPath := make([]bool, len(t.Targets))
+	for w, way := range t.Targets {
 		if q.Trace && way.NodeAddr.IsValid() {
 			group.Go(func() error {
 				target := model.Target{Addr: way.NodeAddr, Check: model.Check{Type: model.CheckTCP, Timeout: callTimeout}}
@@ -156,7 +156,7 @@ func (t *Test) judge(r round) Result {
 	t.Findings = r.Findings
 	t.Failures = r.Failures
 	for w, calls := range r.calls {
-		t.Ways[w].Calls = calls
+		t.Targets[w].Calls = calls
 	}
 	result := Judge(t.Facts)
 	if r.Err != nil {
@@ -176,7 +176,7 @@ func needsSecondRound(result Result) bool {
 
 // nodesOfFailedPods returns the nodes of pods that have failed.
 func (t *Test) nodesOfFailedPods() (nodes []string) {
-	for _, way := range t.Ways {
+	for _, way := range t.Targets {
 		for _, f := range way.Frontends {
 			for _, b := range newJudge(&t.Facts, way, f).backends {
 				_, lives := t.Speakers[b.node]

@@ -23,10 +23,10 @@ import (
 func (f *fakeNode) run(t *testing.T, request Request) (text string, rounds int32) {
 	t.Helper()
 	var asked atomic.Int32
-	node, way, started := f.node(), &Way{VIP: f.vip, Holder: "n1"}, time.Now()
+	node, way, started := f.node(), &Target{VIP: f.vip, Holder: "n1"}, time.Now()
 	way.Frontends, _ = Question{}.Frontends(f.vip)
 	test := Test{
-		Facts: Facts{Ways: []*Way{way}, Request: request}, Question: Question{VIP: testVIP}, Connect: true, connector: f.node().connector,
+		Facts: Facts{Targets: []*Target{way}, Request: request}, Question: Question{VIP: testVIP}, Connect: true, connector: f.node().connector,
 		Ask: func(ctx context.Context, _ []string, q Question) Replies {
 			asked.Add(1)
 			found, err := node.Answer(ctx, q)

@@ -53,7 +53,7 @@ func (n *Node) observe(ctx context.Context, q Question, probes []*vipProbe, find
 	started := time.Now()
 	length := observeTime
 	gauges := n.kernel.Gauges()
-	before, _ := n.kernel.Tracked(vips)
+	before, _ := n.kernel.Conntrack(vips)
 	endTrace := func() []model.TraceEvent { return nil }
 	if q.Trace {
 		endTrace = n.startTrace(ctx, q, probes, findings)
@@ -64,7 +64,7 @@ func (n *Node) observe(ctx context.Context, q Question, probes []*vipProbe, find
 	pause(ctx, length-time.Since(started))
 	traced := endTrace()
 	now := n.kernel.Gauges()
-	after, all := n.kernel.Tracked(vips)
+	after, all := n.kernel.Conntrack(vips)
 	findings.Conntrack = max(gauges.Conntrack, now.Conntrack)
 	findings.ConntrackMax = now.ConntrackMax
 	for _, name := range slices.Sorted(maps.Keys(dropCounters)) {
@@ -227,10 +227,10 @@ func (v *vipProbe) addReturnRoutes() {
 			}
 		}
 	}
-	v.found.ReturnRoutes = map[netip.Addr]WayBack{}
+	v.found.ReturnRoutes = map[netip.Addr]ReturnRoute{}
 	for _, client := range clients {
 		if _, known := v.found.ReturnRoutes[client]; !known && client.BitLen() == v.addr.BitLen() {
-			v.found.ReturnRoutes[client] = v.kernel.WayBack(v.addr, client)
+			v.found.ReturnRoutes[client] = v.kernel.ReturnRoute(v.addr, client)
 		}
 	}
 }

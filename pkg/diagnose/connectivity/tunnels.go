@@ -39,10 +39,10 @@ func (j *judge) tunnelSteps() (steps []Step) {
 			because(reason.TunnelClosed.For(distinct(closed), cmp.Or(remedy, "see fairlead-speaker check")))}
 	}
 	if len(open) > 0 {
-		steps = append(steps, newStep(stepTunnel, OK, "to %s: the last trials have passed", distinct(open)))
+		steps = append(steps, newStep(stepTunnel, OK, "to %s: the last tunnel probes have passed", distinct(open)))
 	}
 	if len(untried) > 0 {
-		steps = append(steps, newStep(stepTunnel, Untried, "to %s: no speaker makes trials there", distinct(untried)))
+		steps = append(steps, newStep(stepTunnel, Untried, "to %s: no speaker makes tunnel probes there", distinct(untried)))
 	}
 	for _, node := range j.serving {
 		remark = cmp.Or(remark, strings.Join(j.ports[node].Remarks, "; "))

@@ -62,7 +62,7 @@ func (a Answer) sourceIPLines() []string {
 		lines = append(lines, "not known for "+listNames(unknown, len(unknown)))
 	}
 	if a.Resting > 0 {
-		lines = append(lines, "a resting node uses addresses of the same kind when it is called")
+		lines = append(lines, "a resting node uses addresses of the same kind when it joins the roster")
 	}
 	return lines
 }

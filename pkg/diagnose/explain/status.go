@@ -118,8 +118,8 @@ func (in *Installation) setState(part *Part) {
 	}
 }
 
-// Troubled returns the names of the parts with a problem.
-func (s *Status) Troubled() (names []string) {
+// PartsWithProblems returns the names of the parts with a problem.
+func (s *Status) PartsWithProblems() (names []string) {
 	for _, part := range s.Parts {
 		if part.State == StateProblem {
 			names = append(names, part.Name)
@@ -129,7 +129,7 @@ func (s *Status) Troubled() (names []string) {
 }
 
 func (s *Status) summarize(in *Installation) {
-	switch troubled := s.Troubled(); {
+	switch troubled := s.PartsWithProblems(); {
 	case slices.Contains(in.Undefined, "vips") && in.Deployments != nil && len(in.Deployments)+len(in.DaemonSets) == 0:
 		s.Summary = "Fairlead is not installed in this cluster: see docs/start/install.md."
 	case len(troubled) > 0:

@@ -227,7 +227,7 @@ func TestStatusNamesEachProblem(t *testing.T) {
 		facts, in := healthyCluster(4)
 		test.change(&facts, &in)
 		status := NewStatus(facts, in)
-		if text := statusText(t, status, false); strings.Join(status.Troubled(), " ") != test.troubled ||
+		if text := statusText(t, status, false); strings.Join(status.PartsWithProblems(), " ") != test.troubled ||
 			status.Healthy != (test.troubled == "") || !strings.Contains(text, test.text) {
 			t.Errorf("%s: healthy %v; want problems of %q, and %q in\n%s", name, status.Healthy, test.troubled, test.text, text)
 		}

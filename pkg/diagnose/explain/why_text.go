@@ -198,7 +198,7 @@ func (a Answer) resting() string {
 	if a.Resting == 0 {
 		return ""
 	}
-	return countNoun(a.Resting, "more node") + ", to be called if candidates fail, or by kubectl fairlead move"
+	return countNoun(a.Resting, "more node") + ", which join the roster if candidates fail, or by kubectl fairlead move"
 }
 
 func (a Answer) preferred() string {

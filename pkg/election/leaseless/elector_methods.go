@@ -43,8 +43,8 @@ func (e *Elector) SetBound(vips map[string]bool) {
 	}
 }
 
-// RightUntil returns when the permit to hold VIPs ends, unless Run prolongs the permit.
-func (e *Elector) RightUntil() election.Instant {
+// PermitUntil returns when the permit to hold VIPs ends, unless Run prolongs the permit.
+func (e *Elector) PermitUntil() election.Instant {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.state.permitUntil()

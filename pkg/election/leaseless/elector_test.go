@@ -110,7 +110,7 @@ func (w *wire) holders(vip string, without *wireHost) (names []string) {
 	w.mu.Unlock()
 	for _, h := range hosts {
 		holds := h != without && slices.Contains(h.Status().Hold, vip)
-		if holds && h.RightUntil() > election.BootTime() {
+		if holds && h.PermitUntil() > election.BootTime() {
 			names = append(names, h.name)
 		}
 	}

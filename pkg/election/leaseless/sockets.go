@@ -76,7 +76,7 @@ func (l *link) handleDatagram(ctx context.Context, d liveness.Datagram) {
 	switch {
 	case d.Refused:
 		l.ended(d.From)
-	case d.Hops == liveness.NearHops:
+	case d.Hops == liveness.OnLinkTTL:
 		l.receive(ctx, d.From, d.Data)
 	}
 }

@@ -44,7 +44,7 @@ func (s *state) nextHeartbeat(now election.Instant) heartbeat {
 // status returns the outcome of the election for the host.
 func (s *state) status(now election.Instant) election.Status {
 	out := election.Status{
-		Settled: s.steppedAt > 0, RightUntil: s.permitUntil(), Probed: true,
+		Settled: s.steppedAt > 0, PermitUntil: s.permitUntil(), Probed: true,
 		Speakers:  map[string]election.Info{s.host: s.info},
 		Reported:  map[string]election.Info{s.host: s.info},
 		SilentFor: map[string]time.Duration{},

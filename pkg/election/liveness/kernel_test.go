@@ -46,7 +46,7 @@ func TestKernelReportsHopsAndRefusals(t *testing.T) {
 				t.Fatal("nothing happened within a minute")
 				return Datagram{}
 			}
-			if d := next(); d.From != at[0].Addr() || d.Hops != NearHops || d.Refused || string(d.Data) != "question" {
+			if d := next(); d.From != at[0].Addr() || d.Hops != OnLinkTTL || d.Refused || string(d.Data) != "question" {
 				t.Errorf("the second host got %+v", d)
 			}
 			_ = sockets[1].Close()

@@ -37,16 +37,16 @@ type Config struct {
 	// Addresses returns an address of each node by name, this node included. An address may be
 	// missing while it is unknown.
 	Addresses func() map[string]netip.Addr
-	// News returns the content of this speaker's reply to a peer.
-	News func(peer string) election.LivenessMessage
-	// Asked is called when a peer without the API server asks whether this speaker reaches it. The next result of News
+	// Reply returns the content of this speaker's reply to a peer.
+	Reply func(peer string) election.LivenessMessage
+	// CheckAPI is called when a peer without the API server asks whether this speaker reaches it. The next result of Reply
 	// should say so.
-	Asked func()
+	CheckAPI func()
 	// Notify is called after Reach has changed in a way that may need a decision. It must not
 	// block, and any goroutine may call it.
 	Notify func()
-	// Told gets the note that a peer has passed to Tell. It must not block.
-	Told func(peer string, note json.RawMessage)
+	// OnNote gets the note that a peer has passed to Tell. It must not block.
+	OnNote func(peer string, note json.RawMessage)
 	// Listen replaces the function Listen. Nil outside tests.
 	Listen func(context.Context, netip.AddrPort, func(Datagram)) (Conn, error)
 }
@@ -256,9 +256,9 @@ func (n *Monitor) ProbeAll(lacksAPI bool, missed []string) {
 	n.wakeUp()
 }
 
-// Tell sends a note, a control message of package tunnelprobe, to the speaker of a node, once. Older speakers ignore
+// SendNote sends a note, a control message of package tunnelprobe, to the speaker of a node, once. Older speakers ignore
 // it.
-func (n *Monitor) Tell(node string, note json.RawMessage) {
+func (n *Monitor) SendNote(node string, note json.RawMessage) {
 	n.mu.Lock()
 	socket, to := n.socket, n.addresses[node]
 	n.mu.Unlock()
@@ -268,8 +268,8 @@ func (n *Monitor) Tell(node string, note json.RawMessage) {
 	}
 }
 
-// Reach returns the current liveness of the peers, by node.
-func (n *Monitor) Reach() map[string]election.PeerLiveness {
+// PeerLiveness returns the current liveness of the peers, by node.
+func (n *Monitor) PeerLiveness() map[string]election.PeerLiveness {
 	n.mu.Lock()
 	socket := n.socket
 	n.mu.Unlock()

@@ -41,10 +41,10 @@ func (s *speakers) start(name string) *speaker {
 	out.Monitor = New(Config{
 		Node: name, Port: testPort, Clock: election.BootTime,
 		Addresses: func() map[string]netip.Addr { return s.addresses },
-		News: func(peer string) election.LivenessMessage {
+		Reply: func(peer string) election.LivenessMessage {
 			return election.LivenessMessage{UnrevokedEpoch: name + " of " + peer}
 		},
-		Asked: func() { out.asked.Add(1) }, Notify: func() {},
+		CheckAPI: func() { out.asked.Add(1) }, Notify: func() {},
 	})
 	ctx, cancel := context.WithCancel(s.Context())
 	done := make(chan struct{})
@@ -69,7 +69,7 @@ func (s *speakers) eventually(what string, done func() bool) {
 }
 
 func (s *speaker) hears(peer string) bool {
-	state := s.Reach()[peer]
+	state := s.PeerLiveness()[peer]
 	return state.HeardAt > 0 && !state.Refused && election.BootTime().Sub(state.HeardAt) < 2*time.Second
 }
 
@@ -77,11 +77,11 @@ func TestSpeakersHearEachOtherAndNoticeTheEndOfAProcess(t *testing.T) {
 	s := newSpeakers(t, "a", "b", "c")
 	a, b := s.start("a"), s.start("b")
 	s.eventually("a and b hear each other", func() bool { return a.hears("b") && b.hears("a") })
-	if news := a.Reach()["b"].UnrevokedEpoch; news != "b of a" {
+	if news := a.PeerLiveness()["b"].UnrevokedEpoch; news != "b of a" {
 		t.Errorf("b said %q", news)
 	}
-	s.eventually("the machine of c refuses questions", func() bool { return a.Reach()["c"].Refused })
-	if a.Reach()["c"].HeardAt > 0 {
+	s.eventually("the machine of c refuses questions", func() bool { return a.PeerLiveness()["c"].Refused })
+	if a.PeerLiveness()["c"].HeardAt > 0 {
 		t.Error("a heard c, which does not run")
 	}
 
@@ -91,7 +91,7 @@ func TestSpeakersHearEachOtherAndNoticeTheEndOfAProcess(t *testing.T) {
 	a.Watch([]string{"b"})
 	b.stop()
 	s.eventually("a notices that the process of b has ended", func() bool {
-		state := a.Reach()["b"]
+		state := a.PeerLiveness()["b"]
 		return state.Refused && state.UnansweredAt > 0
 	})
 	b = s.start("b")
@@ -124,7 +124,7 @@ func (p *place) answer(from netip.Addr, after time.Duration, change func(*messag
 	if change != nil {
 		change(&m)
 	}
-	p.receive(Datagram{From: from, Hops: NearHops, Data: m.encode()})
+	p.receive(Datagram{From: from, Hops: OnLinkTTL, Data: m.encode()})
 }
 
 func TestOnlyAReplyToAProbeProvesLiveness(t *testing.T) {

@@ -209,9 +209,9 @@ func (n *Monitor) receive(d Datagram) {
 		return
 	}
 	if m.LacksAPI {
-		n.config.Asked()
+		n.config.CheckAPI()
 	}
-	answer := message{Nonce: m.Nonce, Answer: true, LivenessMessage: n.config.News(name)}
+	answer := message{Nonce: m.Nonce, Answer: true, LivenessMessage: n.config.Reply(name)}
 	// A lost reply does no harm: the peer probes again.
 	_ = socket.Send(netip.AddrPortFrom(d.From, uint16(n.config.Port)), answer.encode())
 }
@@ -231,6 +231,6 @@ func (n *Monitor) receiveNote(from netip.Addr, note json.RawMessage) {
 	name, known := n.names[from]
 	n.mu.Unlock()
 	if known {
-		n.config.Told(name, note)
+		n.config.OnNote(name, note)
 	}
 }

@@ -28,10 +28,10 @@ const (
 type ReporterConfig struct {
 	// Port is the UDP port of the liveness messages.
 	Port int
-	// Reach and Status are those of the Monitor and of the elector.
-	Reach  func() map[string]election.PeerLiveness
-	Status func() election.Status
-	Clock  func() election.Instant
+	// PeerLiveness and Status are those of the Monitor and of the elector.
+	PeerLiveness func() map[string]election.PeerLiveness
+	Status       func() election.Status
+	Clock        func() election.Instant
 	// Notify is called after the result of Describe has changed.
 	Notify func()
 }
@@ -78,7 +78,7 @@ func (r *Reporter) checkPeers(logger klog.Logger) {
 	var status election.Status // read only if a peer is silent
 	var unheard []string
 	suspects := map[string]bool{}
-	for node, peer := range r.config.Reach() {
+	for node, peer := range r.config.PeerLiveness() {
 		unanswered := r.config.Clock().Sub(peer.UnansweredAt)
 		if peer.UnansweredAt == 0 || unanswered < heartbeatMargin {
 			continue
@@ -102,9 +102,9 @@ func (r *Reporter) checkPeers(logger klog.Logger) {
 		return
 	}
 	if len(unheard) == 0 {
-		logger.Info("All living peers send signs of life again")
+		logger.Info("All living peers answer liveness probes again")
 	} else {
-		logger.Info("Living peers send no signs of life", "count", len(unheard),
+		logger.Info("Living peers answer no liveness probes", "count", len(unheard),
 			"problem", reason.Unheard.For(unheard[0], r.config.Port).String())
 	}
 	r.config.Notify()

@@ -31,7 +31,7 @@ func TestOnlyLivingPeersWithoutAnswersAreUnheard(t *testing.T) {
 		}
 		peers, notified := map[string]election.PeerLiveness{"n2": {UnansweredAt: now.Add(-test.unanswered)}, "n3": {}}, 0
 		reporter := NewReporter(ReporterConfig{
-			Port: 7475, Reach: func() map[string]election.PeerLiveness { return peers },
+			Port: 7475, PeerLiveness: func() map[string]election.PeerLiveness { return peers },
 			Status: func() election.Status { return status }, Clock: func() election.Instant { return now },
 			Notify: func() { notified++ },
 		}, prometheus.NewRegistry())

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// NearHops is the TTL or hop limit of all datagrams. Every router lowers the value, so only
-	// datagrams from the LAN arrive with NearHops (RFC 5082).
-	NearHops = 255
+	// OnLinkTTL is the TTL or hop limit of all datagrams. Every router lowers the value, so only
+	// datagrams from the LAN arrive with OnLinkTTL (RFC 5082).
+	OnLinkTTL = 255
 	// MaxDatagramSize is the largest datagram of UDP over IPv4 (RFC 768, RFC 791).
 	MaxDatagramSize = 65507
 	// The kernel reports refusals of earlier datagrams at the next system call, whatever the call is for.
@@ -33,7 +33,7 @@ type Datagram struct {
 	From netip.Addr
 	// Refused says that no program listens on the port of the host. Then Hops and Data mean nothing.
 	Refused bool
-	// Hops is the TTL or hop limit on arrival: see NearHops.
+	// Hops is the TTL or hop limit on arrival: see OnLinkTTL.
 	Hops int
 	// Data is valid until the handler returns.
 	Data []byte
@@ -76,14 +76,14 @@ func Listen(
 	}, nil
 }
 
-// setOptions makes the socket send with NearHops, and report the hops and refusals of datagrams.
+// setOptions makes the socket send with OnLinkTTL, and report the hops and refusals of datagrams.
 func setOptions(network string, raw syscall.RawConn) (err error) {
 	level, options := unix.IPPROTO_IP, [][2]int{
-		{unix.IP_TTL, NearHops}, {unix.IP_RECVTTL, 1}, {unix.IP_RECVERR, 1},
+		{unix.IP_TTL, OnLinkTTL}, {unix.IP_RECVTTL, 1}, {unix.IP_RECVERR, 1},
 	}
 	if network == "udp6" {
 		level, options = unix.IPPROTO_IPV6, [][2]int{
-			{unix.IPV6_UNICAST_HOPS, NearHops}, {unix.IPV6_RECVHOPLIMIT, 1}, {unix.IPV6_RECVERR, 1},
+			{unix.IPV6_UNICAST_HOPS, OnLinkTTL}, {unix.IPV6_RECVHOPLIMIT, 1}, {unix.IPV6_RECVERR, 1},
 		}
 	}
 	failed := raw.Control(func(fd uintptr) {

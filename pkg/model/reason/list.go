@@ -104,8 +104,8 @@ var (
 		Remedy: "start one"}
 	Idle = &Reason{Sentence: "no backend is ready (withdrawWithoutBackends)",
 		Remedy: "look at the pods and their health checks"}
-	Rests   = &Reason{Sentence: "its speaker rests, and is called when the node is needed"}
-	Spare   = &Reason{Sentence: "it is not called, and rests when it holds nothing"}
+	Rests   = &Reason{Sentence: "its speaker rests, and joins the roster when the node is needed"}
+	Spare   = &Reason{Sentence: "it is not on the roster, and rests when it holds nothing"}
 	Surplus = &Reason{Sentence: "spec.maxAnnouncers of VIPPool %s is reached"}
 	NoIPVS  = &Reason{Sentence: "its kernel has no IPVS",
 		Remedy: "set forwarding ServiceProxy in the pool, or load module ip_vs and restart the speaker"}

@@ -15,7 +15,7 @@ func (n *Node) addresses(kernel *netif.Kernel) datapath.Addresses {
 	case n.standalone():
 		kernel.RoutedName = netif.StandaloneRouted
 		return besideSpeaker{kernel}
-	case n.NoLoop:
+	case n.NoPolicyLoop:
 		return withoutPolicyLoop{kernel}
 	}
 	return kernel

@@ -20,7 +20,7 @@ import (
 // settings checks the settings of IPVS, and the sysctls.
 func (s survey) settings() (findings []sysctl.Finding) {
 	if s.ipvs != nil {
-		findings = append(connTableFindings(bucketFile), idleTimeout(s.ipvs.ForeseeIdleTimeout))
+		findings = append(connTableFindings(bucketFile), idleTimeout(s.ipvs.PredictIdleTimeout))
 	}
 	return append(findings, s.sysctls()...)
 }

@@ -40,8 +40,8 @@ func (p testKernel) Trace(servers, clients []netip.Addr) (func(context.Context) 
 	return trace.Follow, nil
 }
 
-func (p testKernel) Tracked(vips []netip.Addr) ([]model.ConntrackEntry, bool) {
-	tracked, all, _ := nftables.Tracked(vips) // without entries no step is made of them
+func (p testKernel) Conntrack(vips []netip.Addr) ([]model.ConntrackEntry, bool) {
+	tracked, all, _ := nftables.ConntrackEntries(vips) // without entries no step is made of them
 	return tracked, all
 }
 
@@ -54,15 +54,15 @@ func (p testKernel) Gauges() connectivity.Gauges {
 	return gauges
 }
 
-func (p testKernel) WayBack(vip, client netip.Addr) connectivity.WayBack {
+func (p testKernel) ReturnRoute(vip, client netip.Addr) connectivity.ReturnRoute {
 	link, gateway, err := p.Host.WayBack(vip, client)
 	switch {
 	case errors.Is(err, syscall.EINVAL):
-		return connectivity.WayBack{Problem: "a blackhole route"}
+		return connectivity.ReturnRoute{Problem: "a blackhole route"}
 	case err != nil:
-		return connectivity.WayBack{Problem: err.Error()}
+		return connectivity.ReturnRoute{Problem: err.Error()}
 	}
-	return connectivity.WayBack{Link: link, Gateway: gateway}
+	return connectivity.ReturnRoute{Link: link, Gateway: gateway}
 }
 
 func (p testKernel) Interfaces() (interfaces []model.Interface, err error) {
@@ -75,7 +75,7 @@ func (p testKernel) Interfaces() (interfaces []model.Interface, err error) {
 	return interfaces, err
 }
 
-func (p testKernel) Ask(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
+func (p testKernel) ProbeAddresses(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
 	return p.announcer.Probe(ctx, bindings)
 }
 
@@ -94,7 +94,7 @@ func (p testKernel) LacksRoute(link string, router, vip netip.Addr) bool {
 	return lacks
 }
 
-func (p testKernel) Server(frontend model.Frontend) (model.VirtualService, error) {
+func (p testKernel) VirtualService(frontend model.Frontend) (model.VirtualService, error) {
 	service, found, err := p.balancer().VirtualService(frontend)
 	if err != nil {
 		return service, err
@@ -102,11 +102,11 @@ func (p testKernel) Server(frontend model.Frontend) (model.VirtualService, error
 	if !found {
 		return service, errors.New("IPVS has no service for the port")
 	}
-	return service, p.Opens(frontend)
+	return service, p.CheckOpen(frontend)
 }
 
-func (p testKernel) Opens(frontend model.Frontend) error {
-	open, err := p.table.Opens(frontend)
+func (p testKernel) CheckOpen(frontend model.Frontend) error {
+	open, err := p.table.IsOpen(frontend)
 	if err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func lacksAddress(addr netip.Addr) bool {
 	return errors.Is(err, syscall.EADDRNOTAVAIL)
 }
 
-func (p testKernel) Screen(link string, vip *model.VIP, clients map[model.Frontend][]netip.Addr) map[model.Frontend]connectivity.Firewall {
+func (p testKernel) CheckFirewalls(link string, vip *model.VIP, clients map[model.Frontend][]netip.Addr) map[model.Frontend]connectivity.Firewall {
 	packet := firewall.Packet{In: link}
 	if item, err := net.InterfaceByName(link); err == nil {
 		packet.Index = item.Index
@@ -145,7 +145,7 @@ func (p testKernel) Screen(link string, vip *model.VIP, clients map[model.Fronte
 		var found firewall.Verdict
 		packet.ProxyProtocol = vip.ProxyProtocolOf(packet.To)
 		if err == nil {
-			found, err = firewalls.Screen(packet, clients[packet.To])
+			found, err = firewalls.Evaluate(packet, clients[packet.To])
 		}
 		switch {
 		case err != nil:
@@ -160,7 +160,7 @@ func (p testKernel) Screen(link string, vip *model.VIP, clients map[model.Fronte
 	return results
 }
 
-func (p testKernel) ScreenAnswers(link string, to model.Frontend, backends []netip.AddrPort, clients []netip.Addr) connectivity.Firewall {
+func (p testKernel) CheckReplyFirewalls(link string, to model.Frontend, backends []netip.AddrPort, clients []netip.Addr) connectivity.Firewall {
 	if p.node.Isolated() {
 		return connectivity.Firewall{} // the host forwards both directions, and Screen has seen the chains
 	}
@@ -174,7 +174,7 @@ func (p testKernel) ScreenAnswers(link string, to model.Frontend, backends []net
 		if packet.In == "" {
 			continue // the node does not forward its own answers
 		}
-		if found, err := firewalls.Screen(packet, clients); err == nil && len(found.Dropped) == len(clients) {
+		if found, err := firewalls.Evaluate(packet, clients); err == nil && len(found.Dropped) == len(clients) {
 			remedy := found.Chain.AcceptAnswers()
 			if !p.node.standalone() {
 				remedy += "; the chain must also pass new connections to the networks of pods"

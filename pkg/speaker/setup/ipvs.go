@@ -73,7 +73,7 @@ func (l *Layers) answerIPv6(link string) error {
 		return errors.New("in a user namespace this kernel refuses a rule that IPv6 VIPs on a LAN need: announce " +
 			"the VIP by BGP, or " + sysctl.UserNamespaceRemedy)
 	}
-	return l.sysctlsOf("", "").AnswerIPv6(link)
+	return l.sysctlsOf("", "").EnableProxyNDP(link)
 }
 
 func (l *Layers) sysctlsOf(side sysctl.Side, link string) *sysctl.Sysctls {

@@ -27,7 +27,7 @@ type Layers struct {
 	noIPVS bool
 	lock   *os.File // see Node.lock
 	// Only in isolated placement:
-	namespace    *isolated.Space
+	namespace    *isolated.Namespace
 	isolatedLink *isolated.Kernel
 	outside      *nftables.Outside
 }
@@ -144,9 +144,9 @@ func (l *Layers) Owned(ctx context.Context) (vips []netip.Addr, err error) {
 	return vips, read()
 }
 
-// InputDroppers returns a function that finds firewalls between clients and IPVS. For an isolated
+// InputDropChains returns a function that finds firewalls between clients and IPVS. For an isolated
 // datapath the function is nil: the host forwards the packets, past its input hook.
-func (l *Layers) InputDroppers() func(context.Context) ([]firewall.DropChain, error) {
+func (l *Layers) InputDropChains() func(context.Context) ([]firewall.DropChain, error) {
 	if l.node.Isolated() {
 		return nil
 	}

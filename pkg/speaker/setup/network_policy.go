@@ -18,7 +18,7 @@ func (s survey) networkPolicies(ctx context.Context) sysctl.Finding {
 		return finding // the host forwards all packets, or nftables is a finding of its own
 	}
 	err := errNoPolicyLoop
-	if !s.node.NoLoop {
+	if !s.node.NoPolicyLoop {
 		err = datapath.CheckPolicyLoop(ctx, s.table)
 	}
 	if err == nil && s.modules.state("veth") == moduleMissing {

@@ -18,8 +18,8 @@ type Node struct {
 	Placement  string
 	ProcSysNet string
 	StateDir   string
-	// NoLoop sends packets to pods of this node directly, without the policy loop: see model.LoopOut.
-	NoLoop bool
+	// NoPolicyLoop sends packets to pods of this node directly, without the policy loop: see model.LoopOut.
+	NoPolicyLoop bool
 	// Table is the name of the nftables table. Empty: the name for speakers.
 	Table string
 }
@@ -43,7 +43,7 @@ func (n *Node) AddFlags(flags *pflag.FlagSet) {
 		placementHost,
 		"placement of the datapath: host (the node's network namespace) or isolated (a separate network namespace)",
 	)
-	flags.BoolVar(&n.NoLoop, "no-policy-loop", false, "send the first packets of connections directly to pods of "+
+	flags.BoolVar(&n.NoPolicyLoop, "no-policy-loop", false, "send the first packets of connections directly to pods of "+
 		"this node, not through the forward hook: plugins such as Calico then enforce no NetworkPolicy for them")
 	flags.StringVar(&n.ProcSysNet, "proc-sys-net", "/proc/sys/net",
 		"writable mount of the node's /proc/sys/net (the mount of a container is read-only)")

@@ -105,7 +105,7 @@ func (s survey) findIPVS() error {
 		config.Namespace = s.namespace.Path()
 	}
 	servers := ipvs.Unchecked(config)
-	if _, err := servers.ForeseeIdleTimeout(); err != nil {
+	if _, err := servers.PredictIdleTimeout(); err != nil {
 		servers.Close()
 		return err
 	}

@@ -45,7 +45,7 @@ func (n *Node) tunnelProbeFindings() (findings []sysctl.Finding) {
 		which, why, _ := strings.Cut(strings.TrimSpace(line), ": ")
 		cause, remedy, _ := strings.Cut(why, ": ")
 		findings = append(findings, sysctl.Finding{
-			What: "trial of tunnels", State: sysctl.Note, Why: "backends see their clients only through tunnels",
+			What: "tunnel probes", State: sysctl.Note, Why: "backends see their clients only through tunnels",
 			Detail: "this node takes no packets in tunnels for " + which + ": " + cause, Remedy: remedy,
 		})
 	}
