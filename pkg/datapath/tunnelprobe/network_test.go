@@ -155,7 +155,10 @@ func (n *network) send(from string, packet []byte) error {
 	defer n.mu.Unlock()
 	for _, step := range steps {
 		if n.faults.drops != nil && n.faults.drops(from, nodeOf(to), step, be.Uint16(body[2:]), len(packet)) {
-			return map[bool]error{true: unix.EPERM}[step == stepSent]
+			if step == stepSent {
+				return unix.EPERM
+			}
+			return nil
 		}
 		n.passed[fmt.Sprint(nodeOf(to), step, be.Uint32(body[magicOffset+4:]))] = true
 	}

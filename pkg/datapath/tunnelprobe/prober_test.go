@@ -163,12 +163,13 @@ func TestOneBrokenEntryKeepsATunnelClosed(t *testing.T) {
 
 func TestOnlyTheEntryThatDroppedAnACKOpensThePortAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		syns := 0
-		n := newNetwork(t, 4, 4, 1, faults{drops: func(_, to string, step model.ProbeStep, _ uint16, _ int) bool {
+		// Every fifth SYN between two nodes is lost. A count over all nodes could hit one probe three times in a row.
+		syns := map[[2]string]int{}
+		n := newNetwork(t, 4, 4, 1, faults{drops: func(from, to string, step model.ProbeStep, _ uint16, _ int) bool {
 			if step == model.StepClientSYN {
-				syns++
+				syns[[2]string{from, to}]++
 			}
-			return to == "n004" && step == model.StepClientACK || step == model.StepClientSYN && syns%5 == 0
+			return to == "n004" && step == model.StepClientACK || step == model.StepClientSYN && syns[[2]string{from, to}]%5 == 0
 		}})
 		time.Sleep(30 * time.Second)
 		for range 60 {

@@ -195,7 +195,7 @@ func (pr *Prober) attempt(
 	return replied
 }
 
-// sendSubstitute tries another packet in the place of lost SYN-ACKs, and sorts the probes by its result.
+// sendSubstitute tries another packet in the place of lost SYN-ACKs, and sorts the probes by whether it arrived.
 func (pr *Prober) sendSubstitute(
 	ctx context.Context, f *familyState, partner string, address netip.Addr, probes []*probe, instead packetsFunc,
 ) (arrived, lost []*probe, replied bool) {
