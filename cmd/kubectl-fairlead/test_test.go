@@ -15,6 +15,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -25,6 +26,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // startSpeakers starts the speakers of some nodes. On n1 the only backend of shop/web has an outcome.
@@ -155,4 +157,40 @@ func speakerPod() *corev1.Pod {
 		}},
 		Status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{Name: "speaker", RestartCount: 1}}},
 	}
+}
+
+func TestTestAsksTheNodesOfPodsWithAnIncompleteEgressPolicy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeCluster()
+		web, app := map[string]string{"app": "web"}, map[string]string{"app": "app"}
+		service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: corev1.ServiceSpec{Selector: web}}
+		service.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IPMode: new(corev1.LoadBalancerIPModeProxy)}}
+		policy := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "app"}}
+		policy.Spec.PodSelector.MatchLabels = app
+		policy.Spec.Egress = []networkingv1.NetworkPolicyEgressRule{
+			{To: []networkingv1.NetworkPolicyPeer{{PodSelector: &metav1.LabelSelector{MatchLabels: web}}}},
+		}
+		pod := &corev1.Pod{
+			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "app-9", Labels: app}, Spec: corev1.PodSpec{NodeName: "n9"},
+			Status: corev1.PodStatus{Phase: corev1.PodRunning, PodIPs: []corev1.PodIP{{IP: "10.9.0.2"}}},
+		}
+		for _, object := range []runtime.Object{service, policy, pod, lease(election.HeartbeatName("n9"), election.KindHeartbeat, "n9/e")} {
+			if err := f.core.Tracker().Add(object); err != nil {
+				t.Fatal(err)
+			}
+		}
+		dropped := &connectivity.PortFindings{DroppedClients: []connectivity.TracedFlow{
+			{Stage: model.StageDropped, Server: netip.MustParseAddrPort("192.0.2.10:80"), Client: netip.MustParseAddr("10.9.0.2")},
+		}}
+		go kube.Topics{connectivity.Topic: kube.Topic(func(context.Context, connectivity.Question) (connectivity.Findings, error) {
+			return connectivity.Findings{VIPs: map[string]*connectivity.VIPFindings{
+				"192.0.2.10": {Ports: map[string]*connectivity.PortFindings{"80/TCP": dropped}},
+			}}, nil
+		})}.Answer(t.Context(), &kube.Clients{Fairlead: f.fairlead}, "n9")
+		f.startSpeakers(t, connectivity.Answered, "n1", "n2", "n3")
+		out, status, err := f.run(t, "test", "shop/web", "--no-connect")
+		if status != statusUnhealthy || !strings.Contains(out, "node n9 drops the connections of pod app-9") {
+			t.Errorf("status %d, error %v\n%s", status, err, out)
+		}
+	})
 }

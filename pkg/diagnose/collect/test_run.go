@@ -79,7 +79,8 @@ func (t *tester) run(ctx context.Context, cluster *explain.Cluster, read explain
 		t.facts.Targets = append(t.facts.Targets, way)
 		nodes = append(nodes, asked...)
 	}
-	nodes = slices.Compact(slices.Sorted(slices.Values(append(nodes, t.nodesOfPods()...))))
+	t.readClientPods(ctx)
+	nodes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(nodes, t.nodesOfPods(), t.nodesOfClientPods()))))
 	test := connectivity.Test{Facts: t.facts, Question: t.question, Nodes: nodes, Ask: t.askNodes, Connect: !t.options.NoConnect}
 	return test.Run(ctx)
 }

@@ -29,6 +29,10 @@ func (j *judge) whyFails(t *probedBackend, from string, probe Backend) reason.Fi
 	drops := j.flows(func(p nodeFlow) bool {
 		return p.isForeignDrop() && p.Server == t.addr && (p.node == from || p.node == t.node)
 	})
+	// The pod's node may also drop its own clients of the VIP. A drop of the probe itself explains its failure better.
+	if i := slices.IndexFunc(drops, func(drop nodeFlow) bool { return j.hasLeft(from, drop) }); i > 0 {
+		drops[0], drops[i] = drops[i], drops[0]
+	}
 	switch {
 	case own.Outcome == Refused && t.pod != "" && !slices.ContainsFunc(drops, j.sentByOwnNode(t)):
 		return j.whyNotListening(t)
@@ -50,6 +54,13 @@ func (j *judge) whyFails(t *probedBackend, from string, probe Backend) reason.Fi
 		return reason.SilentPod.For(t.name(), j.describeDropCounters(t.node))
 	}
 	return reason.CutOff.For(from, t.name(), j.describeOtherNodes(t, from)+j.describeDropCounters(from), j.policies.asPossibleCause())
+}
+
+// hasLeft reports whether the packets of a flow have left a node.
+func (j *judge) hasLeft(node string, flow nodeFlow) bool {
+	return len(j.flows(func(sent nodeFlow) bool {
+		return sent.node == node && sent.Stage == model.StageLeft && sent.Server == flow.Server && sent.Client == flow.Client
+	})) > 0
 }
 
 // sentByOwnNode returns a filter for the packets that the node of a pod has made itself.

@@ -4,7 +4,6 @@ import (
 	"net/netip"
 	"testing"
 
-	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -100,6 +99,13 @@ func TestACauseNeedsEvidenceFromThePodsNode(t *testing.T) {
 			s.policy("deny", networkingv1.NetworkPolicySpec{PodSelector: *selecting("tier", "front")})
 			s.trace(sent, []TracedFlow{arrived, drop})
 		}, cutOff, "node n2 drops packets of 192.0.2.1 to pod web-2: NetworkPolicy deny may select the pod"},
+		"the same, and a drop of another client": {func(s *fixture) {
+			s.cutOff(Refused)
+			s.policy("deny", networkingv1.NetworkPolicySpec{})
+			other := drop
+			other.Client = farIP
+			s.trace(sent, []TracedFlow{other, arrived, drop})
+		}, cutOff, "Cause:  node n2 drops packets of 192.0.2.1 to pod web-2"},
 		"a policy for other pods, and a drop": {func(s *fixture) {
 			s.cutOff(Refused)
 			s.policy("db", networkingv1.NetworkPolicySpec{PodSelector: *selecting("app", "db")})
@@ -242,16 +248,5 @@ func TestKernelsTellHowFarClientsCome(t *testing.T) {
 		}, "warning from a node", "kube-proxy or its replacement runs on n2"},
 		"one client does not go on": {func(s *fixture) { s.port.HalfOpen = map[netip.Addr]int{farIP: 8} }, "warning return route", "forged"},
 		"a scanner":                 {func(s *fixture) { s.port.HalfOpen = map[netip.Addr]int{farIP: 2} }, "", ""},
-
-		"a policy for egress to the pods": {func(s *fixture) {
-			s.Services["shop/web"].Object.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IPMode: new(corev1.LoadBalancerIPModeProxy)}}
-			pods := networkingv1.NetworkPolicyPeer{PodSelector: selecting("app", "web")}
-			vip := networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "192.0.2.0/24"}}
-			for i, to := range [][]networkingv1.NetworkPolicyPeer{{pods}, {pods, vip}, {vip}} {
-				s.policy([]string{"pods", "both", "vip"}[i], networkingv1.NetworkPolicySpec{
-					PolicyTypes: []networkingv1.PolicyType{"Egress"}, Egress: []networkingv1.NetworkPolicyEgressRule{{To: to}},
-				})
-			}
-		}, "untried from pods", "NetworkPolicy shop/pods, shop/vip admits egress"},
 	})
 }

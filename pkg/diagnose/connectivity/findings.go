@@ -41,6 +41,8 @@ type Question struct {
 	// Trace turns on the nftables trace. It records all packets of the clients in Traced, and a sample of the others.
 	Trace  bool         `json:"trace,omitempty"`
 	Traced []netip.Addr `json:"traced,omitempty"`
+	// TraceDrops asks for DroppedClients without the other findings of a trace.
+	TraceDrops bool `json:"traceDrops,omitempty"`
 }
 
 // Frontends returns the selected frontends of a VIP, and whether the VIP is selected.
@@ -79,6 +81,8 @@ type Findings struct {
 	// Traced says that the ports have Traces. TraceError says why the kernel has refused the trace.
 	Traced     bool   `json:"traced,omitempty"`
 	TraceError string `json:"untraced,omitempty"`
+	// DropsTraced says that the ports have DroppedClients.
+	DropsTraced bool `json:"dropsTraced,omitempty"`
 	// Drops explains the kernel's counters of lost packets that have risen during the trace.
 	Drops []string `json:"drops,omitempty"`
 }
@@ -135,6 +139,9 @@ type PortFindings struct {
 	// program.
 	UnknownBackends []netip.Addr `json:"strays,omitempty"`
 	Traces          []TracedFlow `json:"passages,omitempty"`
+	// DroppedClients has the drops of real clients: their packets came for the VIP, and a rule of another program
+	// dropped them, before or after DNAT.
+	DroppedClients []TracedFlow `json:"droppedClients,omitempty"`
 }
 
 // ReturnRoute is the route of replies to a client. Problem says why there is none.

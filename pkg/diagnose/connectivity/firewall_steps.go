@@ -20,7 +20,7 @@ type nodeFlow struct {
 // flows returns the traced flows of the frontend that match, sorted by node.
 func (j *judge) flows(matches func(nodeFlow) bool) (found []nodeFlow) {
 	for _, node := range slices.Sorted(maps.Keys(j.ports)) {
-		for _, p := range j.ports[node].Traces {
+		for _, p := range slices.Concat(j.ports[node].Traces, j.ports[node].DroppedClients) {
 			if matches(nodeFlow{p, node}) {
 				found = append(found, nodeFlow{p, node})
 			}
@@ -29,7 +29,7 @@ func (j *judge) flows(matches func(nodeFlow) bool) (found []nodeFlow) {
 	return found
 }
 
-func (p nodeFlow) isForeignDrop() bool { return p.Stage == model.StageDropped && p.Rule.Own == "" }
+func (p TracedFlow) isForeignDrop() bool { return p.Stage == model.StageDropped && p.Rule.Own == "" }
 
 func (p nodeFlow) chain() string {
 	return fmt.Sprintf("table %s %s, chain %s", p.Rule.Family, p.Rule.Table, p.Rule.Chain)
@@ -50,7 +50,7 @@ func (j *judge) firewallSteps(backendBroken bool) (steps []Step) {
 		for _, p := range j.flows(func(p nodeFlow) bool { return p.isForeignDrop() && j.stateOfDrop(p) == state }) {
 			if !reported[p.node] && (!backendBroken || j.backendAt(p.Server) == nil) {
 				reported[p.node] = true
-				steps = append(steps, newStep(stepFirewall, state, "%s: %s drops %s", p.node, p.chain(), j.describePackets(p)).because(j.whyDropped(p)))
+				steps = append(steps, j.dropStep(p, state))
 			}
 		}
 	}
@@ -62,6 +62,29 @@ func (j *judge) firewallSteps(backendBroken bool) (steps []Step) {
 		read = slices.DeleteFunc(read, func(s Step) bool { return s.State != Broken })
 	}
 	return append(steps, read...)
+}
+
+// dropStep names a drop. A warning also names the other clients that the node drops, and allows for a ban on purpose.
+func (j *judge) dropStep(p nodeFlow, state State) Step {
+	s := newStep(stepFirewall, state, "%s: %s drops %s", p.node, p.chain(), j.describePackets(p)).because(j.whyDropped(p))
+	if state != Warning || j.isNodeAddress(p.Client) {
+		return s
+	}
+	others := slices.DeleteFunc(j.ports[p.node].droppedAddresses(), func(client string) bool { return client == p.Client.String() })
+	if len(others) > 0 {
+		s.Seen += "; the node also drops " + listNames(others)
+	}
+	s.Remedy = "unless that client is kept out on purpose, " + s.Remedy
+	return s
+}
+
+// droppedAddresses returns the real clients whose packets were dropped, sorted.
+func (p *PortFindings) droppedAddresses() (clients []string) {
+	for _, flow := range p.DroppedClients {
+		clients = append(clients, flow.Client.String())
+	}
+	slices.Sort(clients)
+	return slices.Compact(clients)
 }
 
 // stateOfDrop says what a dropped packet means for clients. The result is OK if no client takes that path, or if the
@@ -78,7 +101,9 @@ func (j *judge) stateOfDrop(p nodeFlow) State {
 		return j.brokenUnlessCallerPasses()
 	case backend != nil && !j.keepsSourceIP() && j.fails(j.call) && !j.call.NoPathToNodes:
 		return Broken
-	case backend != nil, p.Client == j.call.From, j.isNodeAddress(p.Client):
+	case p.Client == j.call.From, j.isNodeAddress(p.Client), j.isEgressDrop(p):
+		return OK
+	case backend != nil && !j.isBanAfterDNAT(p, backend):
 		return OK
 	case j.callerFails() && !j.hasArrived(j.call.From): // it may be the caller, behind NAT
 		return Broken
@@ -88,13 +113,18 @@ func (j *judge) stateOfDrop(p nodeFlow) State {
 	return Warning
 }
 
+// isBanAfterDNAT reports whether a client of the VIP was dropped on its way to a backend, and not by the backend's
+// NetworkPolicy, which chooses its clients on purpose.
+func (j *judge) isBanAfterDNAT(p nodeFlow, backend *probedBackend) bool {
+	return slices.Contains(j.ports[p.node].DroppedClients, p.TracedFlow) &&
+		(backend.node != p.node || len(j.policies.names) == 0 && !j.policies.unread)
+}
+
 // isProbeOfNextHolder reports whether a packet went straight from the next holder to a backend that it does not reach.
 // The node's connections to the VIP may look the same.
 func (j *judge) isProbeOfNextHolder(p nodeFlow) bool {
 	return !slices.Contains(j.serving, j.Client) && (p.Client != j.nodeCall().From || !j.fails(j.nodeCall()) || j.callerFails()) &&
-		len(j.flows(func(sent nodeFlow) bool {
-			return sent.node == j.Client && sent.Stage == model.StageLeft && sent.Server == p.Server && sent.Client == p.Client
-		})) > 0 && p.node != j.Client
+		j.hasLeft(j.Client, p) && p.node != j.Client
 }
 
 func (j *judge) isNodeAddress(addr netip.Addr) bool {
@@ -166,6 +196,8 @@ func (j *judge) firewallRulesStep(node string, port *PortFindings) Step {
 		return found(Broken, "clients")
 	case drops(j.call.From) && j.callerFails() && !j.call.reached():
 		return found(Broken, j.call.From.String())
+	case firewall.Selective && len(port.DroppedClients) > 0:
+		return newStep("", OK, "%s admits chosen clients; the node drops %s", firewall.Chain, listNames(port.droppedAddresses()))
 	case firewall.Selective || !slices.ContainsFunc(clients, drops):
 		return newStep("", OK, "%s admits chosen clients", firewall.Chain)
 	}

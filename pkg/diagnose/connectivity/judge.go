@@ -95,9 +95,10 @@ func isMasqueraded(f *v1alpha1.Frontend) bool {
 	return f.Forwarding != v1alpha1.ForwardDirect && f.Forwarding != v1alpha1.ForwardTunnel
 }
 
-// anyBroken reports whether a step keeps clients away. A broken tunnel does not.
+// anyBroken reports whether a step keeps all kinds of clients away. A broken tunnel does not, and an egress policy
+// only its pods.
 func anyBroken(steps []Step) bool {
-	return slices.ContainsFunc(steps, func(s Step) bool { return s.State == Broken && s.Name != stepTunnel })
+	return slices.ContainsFunc(steps, func(s Step) bool { return s.State == Broken && s.Name != stepTunnel && s.Name != stepPods })
 }
 
 // brokenUnlessCallerPasses returns the state of a fault that should keep clients away. If the caller got all its

@@ -2,10 +2,8 @@ package connectivity
 
 import (
 	"maps"
-	"net/netip"
 	"slices"
 
-	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -88,65 +86,4 @@ func (j *judge) ingressRemedy(source string) string {
 	}
 	return "admit the clients, and the addresses from which nodes reach pods (here " + source + "), by an ipBlock. " +
 		"With an overlay network these are in the networks of pods"
-}
-
-// egressPolicySteps names the policies for egress that admit only the pods of the Service, or only its VIP. With ipMode
-// Proxy the network plugin sees the VIP, and on the holder also the pod.
-func (j *judge) egressPolicySteps() []Step {
-	service := j.Services[ServiceOf(j.frontend)]
-	if service.Object == nil || !slices.ContainsFunc(service.Object.Status.LoadBalancer.Ingress, func(i corev1.LoadBalancerIngress) bool {
-		return i.IPMode != nil && *i.IPMode == corev1.LoadBalancerIPModeProxy
-	}) {
-		return nil
-	}
-	var names []string
-	for _, policy := range service.Policies {
-		if j.admitsHalf(service, policy) {
-			names = append(names, policy.Namespace+"/"+policy.Name)
-		}
-	}
-	if len(names) == 0 {
-		return nil
-	}
-	return []Step{newStep(stepPods, Untried, "NetworkPolicy %s admits egress to only one of the VIP and its pods. To reach the VIP "+
-		"from all nodes, its pods need both, or internalTraffic: ServiceProxy in the pool", listNames(names))}
-}
-
-// admitsHalf reports whether a policy names the pods of the Service and not the VIP, or the reverse.
-func (j *judge) admitsHalf(service Service, policy networkingv1.NetworkPolicy) bool {
-	var named, pods, vip bool
-	for _, rule := range policy.Spec.Egress {
-		if len(rule.To) == 0 && len(rule.Ports) == 0 {
-			return false
-		}
-		for _, peer := range rule.To {
-			named = named || service.isPeer(peer, policy.Namespace)
-			vip = vip || admits(peer.IPBlock, j.addr)
-			pods = pods || peer.NamespaceSelector != nil && peer.PodSelector == nil ||
-				len(j.backends) > 0 && admits(peer.IPBlock, j.backends[0].addr.Addr())
-		}
-	}
-	return named && !vip || vip && !named && !pods
-}
-
-// isPeer reports whether a rule of a policy in a namespace names the pods of the Service by their labels.
-func (s Service) isPeer(peer networkingv1.NetworkPolicyPeer, namespace string) bool {
-	if peer.PodSelector == nil {
-		return false
-	}
-	inNamespace := namespace == s.Object.Namespace
-	if peer.NamespaceSelector != nil {
-		selector, err := metav1.LabelSelectorAsSelector(peer.NamespaceSelector)
-		inNamespace = err == nil && selector.Matches(labels.Set{corev1.LabelMetadataName: s.Object.Namespace})
-	}
-	_, sure := s.isSelected(peer.PodSelector)
-	return inNamespace && sure
-}
-
-func admits(block *networkingv1.IPBlock, addr netip.Addr) bool {
-	contains := func(cidr string) bool {
-		network, err := netip.ParsePrefix(cidr)
-		return err == nil && network.Contains(addr)
-	}
-	return block != nil && contains(block.CIDR) && !slices.ContainsFunc(block.Except, contains)
 }

@@ -61,18 +61,29 @@ func (j *judge) needsSecondRound(steps []Step) bool {
 	}) || j.frontend != nil && j.fails(j.call)
 }
 
-// traceError says why the first node has refused a trace, or returns "".
-func (f Facts) traceError() string {
+// traceProof says what the test knows of the packets of real clients.
+func (f Facts) traceProof() string {
+	var traced, untraced bool
 	for _, node := range slices.Sorted(maps.Keys(f.Findings)) {
-		if why := f.Findings[node].TraceError; why != "" {
-			return " Node " + node + " could not " + why + "."
+		found := f.Findings[node]
+		serves := slices.ContainsFunc(slices.Collect(maps.Values(found.VIPs)), func(v *VIPFindings) bool { return v != nil && v.Serves })
+		switch {
+		case found.TraceError != "":
+			return " Node " + node + " could not " + found.TraceError + ". So a firewall that drops only other clients is not seen."
+		case serves && (found.DropsTraced || found.Traced):
+			traced = true
+		case serves:
+			untraced = true
 		}
 	}
-	return ""
+	if !traced || untraced {
+		return " A firewall that drops only other clients is not seen."
+	}
+	return " A firewall that drops another client is seen only if that client sends a packet during the test."
 }
 
 // proofOf says what was tried, and what was not.
-func proofOf(paths []Path, untraced string) string {
+func proofOf(paths []Path) string {
 	ports := map[string][]Path{}
 	var clients, depths []string
 	for _, path := range paths {
@@ -93,7 +104,7 @@ func proofOf(paths []Path, untraced string) string {
 		text = "No request has reached a backend."
 	}
 	if len(clients) == 0 {
-		return text + " No client has tried the VIP." + untraced
+		return text + " No client has tried the VIP."
 	}
-	return text + " Clients were " + listNames(clients) + "; others may meet other routes, firewalls and NetworkPolicies." + untraced
+	return text + " Clients were " + listNames(clients) + "; others may meet other routes, firewalls and NetworkPolicies."
 }

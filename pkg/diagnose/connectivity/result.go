@@ -65,6 +65,9 @@ type Service struct {
 	// Policies are the NetworkPolicies of the cluster, unless PoliciesUnread.
 	Policies       []networkingv1.NetworkPolicy
 	PoliciesUnread bool
+	// ClientPods has the pods of the IncompleteEgressPolicies, by PolicyName. A policy is missing if its pods could
+	// not be read.
+	ClientPods map[string][]ClientPod
 }
 
 // State is the result of a step.
@@ -190,7 +193,7 @@ func Judge(facts Facts) Result {
 		result.Paths = append(result.Paths, paths...)
 	}
 	result.summarize()
-	result.Proof = proofOf(result.Paths, facts.traceError())
+	result.Proof = proofOf(result.Paths) + facts.traceProof()
 	return result
 }
 

@@ -82,6 +82,7 @@ func (t *Test) prepare() {
 	}
 	q := &t.Question
 	q.Thorough = true
+	q.TraceDrops = true
 	q.Clients = map[string]string{}
 	q.addSchemes(t.Request, t.Services[q.Service].Object)
 	for _, way := range t.Targets {
@@ -234,6 +235,7 @@ func (p *PortFindings) mergeEarlier(earlier *PortFindings) {
 	p.Client = mergeCalls(earlier.Client, p.Client)
 	p.ServiceProxy = mergeCalls(earlier.ServiceProxy, p.ServiceProxy)
 	p.RelayResets += earlier.RelayResets
+	p.DroppedClients = append(p.DroppedClients, earlier.DroppedClients...)
 	earlierByAddr := map[netip.AddrPort]Backend{}
 	for _, b := range earlier.Backends {
 		earlierByAddr[b.Addr] = b

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
@@ -16,12 +17,18 @@ import (
 const (
 	// observeTime is the least time between two conntrack dumps. A normal handshake is over by then.
 	observeTime = time.Second
+	// A trace for dropped clients begins after dropTraceDelay, when the test's own connections are over, because
+	// their events would crowd out those of real clients. It lasts dropTraceTime: a client repeats its SYN after 1 s.
+	dropTraceDelay = time.Second
+	dropTraceTime  = 2 * time.Second
 	// traceTime is the least length of a trace. Probes begin after traceLead, when the other nodes trace, too.
 	traceTime = 2600 * time.Millisecond
 	traceLead = 500 * time.Millisecond
 	// maxNamed limits the clients and unknown backends that findings name, and maxTraced the servers of a trace.
 	maxNamed  = 16
 	maxTraced = 2000
+	// maxDroppedClients limits DroppedClients.
+	maxDroppedClients = 64
 )
 
 // Gauges are counters of a node.
@@ -60,7 +67,14 @@ func (n *Node) observe(ctx context.Context, q Question, probes []*vipProbe, find
 		length = traceTime
 		pause(ctx, traceLead)
 	}
-	runProbes()
+	var probing sync.WaitGroup
+	probing.Go(runProbes)
+	if q.TraceDrops && !q.Trace {
+		pause(ctx, dropTraceDelay)
+		endTrace = n.startTrace(ctx, q, probes, findings)
+		length = dropTraceDelay + dropTraceTime
+	}
+	probing.Wait()
 	pause(ctx, length-time.Since(started))
 	traced := endTrace()
 	now := n.kernel.Gauges()
@@ -78,7 +92,11 @@ func (n *Node) observe(ctx context.Context, q Question, probes []*vipProbe, find
 			key := keyOf(v.addr, f)
 			port := v.found.Ports[portOf(f)]
 			port.RelayResets = max(0, now.RelayResets[ServiceOf(f)]-gauges.RelayResets[ServiceOf(f)])
-			port.Traces = flowsOf(traced, key.Proto, v.serversOf(f))
+			flows := flowsOf(traced, key.Proto, v.serversOf(f))
+			port.DroppedClients = droppedClients(flows, v.addr, q.Traced)
+			if q.Trace {
+				port.Traces = flows
+			}
 			port.addConntrack(earlier[key], later[key], all, v.serversOf(f))
 		}
 		v.addReturnRoutes()
@@ -98,7 +116,12 @@ func (n *Node) startTrace(ctx context.Context, q Question, probes []*vipProbe, f
 			}
 		}
 	}
-	collect, err := n.kernel.Trace(slices.Collect(maps.Keys(servers)), q.Traced[:min(len(q.Traced), maxNamed)])
+	// A trace for dropped clients needs only first packets, so it names no client.
+	var named []netip.Addr
+	if q.Trace {
+		named = q.Traced[:min(len(q.Traced), maxNamed)]
+	}
+	collect, err := n.kernel.Trace(slices.Collect(maps.Keys(servers)), named)
 	ctx, cancel := context.WithCancel(ctx)
 	var traced []model.TraceEvent
 	done := make(chan struct{})
@@ -111,7 +134,8 @@ func (n *Node) startTrace(ctx context.Context, q Question, probes []*vipProbe, f
 	return func() []model.TraceEvent {
 		cancel()
 		<-done
-		findings.Traced = err == nil
+		findings.Traced = err == nil && q.Trace
+		findings.DropsTraced = err == nil
 		if err != nil {
 			findings.TraceError = err.Error()
 		}
@@ -176,6 +200,23 @@ func flowsOf(traced []model.TraceEvent, proto model.Protocol, servers map[netip.
 		}
 	}
 	return flows
+}
+
+// droppedClients returns the flows in which another program's rule has dropped packets of a client of the VIP. The
+// test's own clients do not count, nor do senders that went straight to a backend.
+func droppedClients(flows []TracedFlow, vip netip.Addr, own []netip.Addr) (drops []TracedFlow) {
+	usesVIP := map[netip.Addr]bool{}
+	for _, flow := range flows {
+		if !flow.Reply && flow.Server.Addr() == vip && !slices.Contains(own, flow.Client) {
+			usesVIP[flow.Client] = true
+		}
+	}
+	for _, flow := range flows {
+		if flow.isForeignDrop() && !flow.Reply && usesVIP[flow.Client] && len(drops) < maxDroppedClients {
+			drops = append(drops, flow)
+		}
+	}
+	return drops
 }
 
 func byFrontend(tracked []model.ConntrackEntry) map[model.Frontend][]model.ConntrackEntry {

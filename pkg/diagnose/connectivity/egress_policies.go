@@ -1,0 +1,274 @@
+package connectivity
+
+import (
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// With ipMode Proxy the network plugin sees the VIP as the destination of a pod's connection, and on a node that
+// serves the VIP it may also see the backend. So an egress policy that admits only one of the two can cut off a pod
+// that is meant to be a client. The policy alone is no proof: most pods that may reach the backends use the cluster
+// IP, and plugins differ. Only a traced drop of such a pod's packet makes the step broken.
+
+// egressGap says which half an egress policy lacks.
+type egressGap string
+
+const (
+	noGap     egressGap = ""
+	lacksVIP  egressGap = "the pods of the Service, and not to the VIP"
+	lacksPods egressGap = "the VIP, and not to the pods behind it"
+)
+
+const egressRemedy = "admit both in the policy, the VIP by an ipBlock and the pods by a podSelector; or admit the pods, " +
+	"and set internalTraffic: ServiceProxy in the VIPPool"
+
+var (
+	egressDrops = &reason.Reason{
+		Sentence: "NetworkPolicy %s admits egress to %s, and node %s drops the connections of pod %s", Remedy: egressRemedy,
+	}
+	egressMayDrop = &reason.Reason{
+		Sentence: "on a node that serves the VIP, most network plugins also check the connection to the pod behind it, " +
+			"so the pods of NetworkPolicy %s get no answers there",
+		Remedy: egressRemedy,
+	}
+)
+
+// ClientPod is a running pod that an egress policy selects.
+type ClientPod struct {
+	Name, Node string
+	Labels     map[string]string
+	Addrs      []netip.Addr
+}
+
+// PolicyName returns "namespace/name" of a NetworkPolicy.
+func PolicyName(policy *networkingv1.NetworkPolicy) string {
+	return policy.Namespace + "/" + policy.Name
+}
+
+// IncompleteEgressPolicies returns the NetworkPolicies that admit egress to only one of a frontend's VIP and its pods.
+func (s Service) IncompleteEgressPolicies(vip *v1alpha1.VIP, f *v1alpha1.Frontend) (found []*networkingv1.NetworkPolicy) {
+	if s.Object == nil || !slices.ContainsFunc(s.Object.Status.LoadBalancer.Ingress, func(i corev1.LoadBalancerIngress) bool {
+		return i.IPMode != nil && *i.IPMode == corev1.LoadBalancerIPModeProxy
+	}) {
+		return nil
+	}
+	frontend := keyOf(addressOf(vip), f)
+	for i := range s.Policies {
+		policy := &s.Policies[i]
+		if s.gapOf(frontend, policy.Namespace, policy.Spec.Egress) != noGap &&
+			s.gapFor(frontend, policy, policy.Spec.PodSelector.MatchLabels) != noGap {
+			found = append(found, policy)
+		}
+	}
+	return found
+}
+
+// gapFor returns the gap for a pod of a policy. Policies add up, so all that select the pod's labels count.
+func (s Service) gapFor(frontend model.Frontend, policy *networkingv1.NetworkPolicy, podLabels map[string]string) egressGap {
+	rules := slices.Clone(policy.Spec.Egress)
+	for i := range s.Policies {
+		other := &s.Policies[i]
+		if other.Namespace != policy.Namespace {
+			continue
+		}
+		selector, err := metav1.LabelSelectorAsSelector(&other.Spec.PodSelector)
+		if err == nil && selector.Matches(labels.Set(podLabels)) {
+			rules = append(rules, other.Spec.Egress...)
+		}
+	}
+	return s.gapOf(frontend, policy.Namespace, rules)
+}
+
+// gapOf returns the gap of some egress rules of a namespace. Rules that name neither the VIP nor the pods have none.
+func (s Service) gapOf(frontend model.Frontend, namespace string, rules []networkingv1.NetworkPolicyEgressRule) egressGap {
+	var namesPods, mayAdmitPods, admitsVIP bool
+	backend := s.firstBackend(frontend.Addr)
+	for _, rule := range rules {
+		toVIPPort := admitsPort(rule.Ports, int32(frontend.Port))
+		toPodPort := s.admitsPodPort(rule.Ports)
+		if len(rule.To) == 0 { // all destinations
+			admitsVIP = admitsVIP || toVIPPort
+			mayAdmitPods = mayAdmitPods || toPodPort
+		}
+		for _, peer := range rule.To {
+			wholeNamespaces := peer.NamespaceSelector != nil && peer.PodSelector == nil
+			namesPods = namesPods || toPodPort && s.isPeer(peer, namespace)
+			admitsVIP = admitsVIP || toVIPPort && admits(peer.IPBlock, frontend.Addr)
+			mayAdmitPods = mayAdmitPods || toPodPort && (wholeNamespaces || s.mayBePeer(peer, namespace) || admits(peer.IPBlock, backend))
+		}
+	}
+	switch {
+	case namesPods && !admitsVIP:
+		return lacksVIP
+	case admitsVIP && !mayAdmitPods && backend.IsValid():
+		return lacksPods
+	}
+	return noGap
+}
+
+// firstBackend returns the address of a pod in the family of a VIP, or an invalid address.
+func (s Service) firstBackend(vip netip.Addr) netip.Addr {
+	for _, slice := range s.Slices {
+		for _, endpoint := range slice.Endpoints {
+			if addr, err := netip.ParseAddr(firstAddress(endpoint)); err == nil && addr.Is4() == vip.Is4() {
+				return addr
+			}
+		}
+	}
+	return netip.Addr{}
+}
+
+// admitsPort reports whether the ports of a rule include a number. A named port never does.
+func admitsPort(ports []networkingv1.NetworkPolicyPort, number int32) bool {
+	return len(ports) == 0 || slices.ContainsFunc(ports, func(p networkingv1.NetworkPolicyPort) bool {
+		return p.Port == nil || p.Port.IntVal == number || p.EndPort != nil && p.Port.IntVal < number && number <= *p.EndPort
+	})
+}
+
+// admitsPodPort reports whether the ports of a rule may include a port of the Service's pods.
+func (s Service) admitsPodPort(ports []networkingv1.NetworkPolicyPort) bool {
+	for _, slice := range s.Slices {
+		for _, port := range slice.Ports {
+			if port.Port != nil && admitsPort(ports, *port.Port) {
+				return true
+			}
+		}
+	}
+	return len(ports) == 0 || slices.ContainsFunc(ports, func(p networkingv1.NetworkPolicyPort) bool {
+		return p.Port != nil && p.Port.Type == intstr.String
+	})
+}
+
+// egressPolicySteps judges the pods whose egress policies admit only one of the VIP and its pods.
+func (j *judge) egressPolicySteps() []Step {
+	service := j.Services[ServiceOf(j.frontend)]
+	var forVIP, others []string
+	unproven := "no drop of its pods was seen during the test"
+	for _, policy := range service.IncompleteEgressPolicies(j.VIP, j.frontend) {
+		name := PolicyName(policy)
+		pods, podsRead := service.ClientPods[name]
+		gaps := map[egressGap]bool{}
+		if !podsRead {
+			unproven = "its pods could not be listed, so step firewall names their drops only by address"
+			gaps[service.gapFor(keyOf(j.addr, j.frontend), policy, policy.Spec.PodSelector.MatchLabels)] = true
+		}
+		for _, pod := range pods {
+			gap := service.gapFor(keyOf(j.addr, j.frontend), policy, pod.Labels)
+			gaps[gap] = true
+			if drops := j.egressDropsOf(pod, gap); len(drops) > 0 {
+				s := newStep(stepPods, Broken, "pod %s on %s: %s drops %s", pod.Name, pod.Node, drops[0].chain(), j.describePackets(drops[0]))
+				return []Step{s.because(egressDrops.For(name, gap, pod.Node, pod.Name))}
+			}
+		}
+		switch {
+		case gaps[lacksPods] && namesAddress(policy, j.addr):
+			forVIP = append(forVIP, name)
+		case gaps[lacksPods] || gaps[lacksVIP]:
+			others = append(others, name)
+		}
+	}
+	switch {
+	case len(forVIP) > 0:
+		s := newStep(stepPods, Warning, "NetworkPolicy %s admits egress to %s; %s", listNames(forVIP), lacksPods, unproven)
+		return []Step{s.because(egressMayDrop.For(listNames(forVIP)))}
+	case len(others) > 0:
+		return []Step{newStep(stepPods, Untried, "NetworkPolicy %s admits egress to only one of the VIP and the pods behind it; %s. "+
+			"If its pods use the VIP, %s", listNames(others), unproven, egressRemedy)}
+	}
+	return nil
+}
+
+// egressDropsOf returns the drops of a pod's connections to the VIP, on its own node, that a gap explains.
+func (j *judge) egressDropsOf(pod ClientPod, gap egressGap) []nodeFlow {
+	port := j.ports[pod.Node]
+	if port == nil {
+		return nil
+	}
+	var drops []nodeFlow
+	for _, flow := range port.DroppedClients {
+		backend := j.backendAt(flow.Server)
+		// On the backend's own node, the drop may come from the backend's ingress policy.
+		byEgress := backend != nil && (backend.node != pod.Node || len(j.policies.names) == 0)
+		if slices.Contains(pod.Addrs, flow.Client) && (gap == lacksVIP && flow.Server.Addr() == j.addr || gap == lacksPods && byEgress) {
+			drops = append(drops, nodeFlow{flow, pod.Node})
+		}
+	}
+	return drops
+}
+
+// isEgressDrop reports whether the step of the egress policies tells of a drop.
+func (j *judge) isEgressDrop(drop nodeFlow) bool {
+	service := j.Services[ServiceOf(j.frontend)]
+	for i := range service.Policies {
+		policy := &service.Policies[i]
+		for _, pod := range service.ClientPods[PolicyName(policy)] {
+			if slices.Contains(pod.Addrs, drop.Client) &&
+				len(j.egressDropsOf(pod, service.gapFor(keyOf(j.addr, j.frontend), policy, pod.Labels))) > 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// namesAddress reports whether a policy admits a VIP by a network so small that the VIP or its pool is meant, unlike
+// 0.0.0.0/0.
+func namesAddress(policy *networkingv1.NetworkPolicy, vip netip.Addr) bool {
+	minBits := 64
+	if vip.Is4() {
+		minBits = 24
+	}
+	for _, rule := range policy.Spec.Egress {
+		for _, peer := range rule.To {
+			if !admits(peer.IPBlock, vip) {
+				continue
+			}
+			if network, err := netip.ParsePrefix(peer.IPBlock.CIDR); err == nil && network.Bits() >= minBits {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// mayBePeer reports whether a rule of a policy in a namespace may select the pods of the Service. The labels of their
+// namespace are unknown, and those of the pods may be.
+func (s Service) mayBePeer(peer networkingv1.NetworkPolicyPeer, namespace string) bool {
+	if peer.PodSelector == nil || peer.NamespaceSelector == nil && namespace != s.Object.Namespace {
+		return false
+	}
+	may, _ := s.isSelected(peer.PodSelector)
+	return may
+}
+
+// isPeer reports whether a rule of a policy in a namespace names the pods of the Service by their labels.
+func (s Service) isPeer(peer networkingv1.NetworkPolicyPeer, namespace string) bool {
+	if peer.PodSelector == nil {
+		return false
+	}
+	inNamespace := namespace == s.Object.Namespace
+	if peer.NamespaceSelector != nil {
+		selector, err := metav1.LabelSelectorAsSelector(peer.NamespaceSelector)
+		inNamespace = err == nil && selector.Matches(labels.Set{corev1.LabelMetadataName: s.Object.Namespace})
+	}
+	_, sure := s.isSelected(peer.PodSelector)
+	return inNamespace && sure
+}
+
+func admits(block *networkingv1.IPBlock, addr netip.Addr) bool {
+	contains := func(cidr string) bool {
+		network, err := netip.ParsePrefix(cidr)
+		return err == nil && network.Contains(addr)
+	}
+	return block != nil && contains(block.CIDR) && !slices.ContainsFunc(block.Except, contains)
+}

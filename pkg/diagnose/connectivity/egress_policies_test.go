@@ -1,0 +1,79 @@
+package connectivity
+
+import (
+	"net/netip"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+var (
+	appIP  = netip.MustParseAddr("10.2.0.7")
+	toPods = networkingv1.NetworkPolicyPeer{PodSelector: selecting("app", "web")}
+	toVIP  = networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: testVIP + "/32"}}
+)
+
+// egress adds a policy for the pod app-1 on node n1.
+func (s *fixture) egress(name string, rule networkingv1.NetworkPolicyEgressRule) {
+	s.policy(name, networkingv1.NetworkPolicySpec{
+		PodSelector: *selecting("app", "app"), PolicyTypes: []networkingv1.PolicyType{"Egress"},
+		Egress: []networkingv1.NetworkPolicyEgressRule{rule},
+	})
+	service := s.Services["shop/web"]
+	service.Object.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IPMode: new(corev1.LoadBalancerIPModeProxy)}}
+	service.ClientPods = map[string][]ClientPod{
+		"shop/" + name: {{Name: "app-1", Node: "n1", Labels: map[string]string{"app": "app"}, Addrs: []netip.Addr{appIP}}},
+	}
+	s.Services["shop/web"] = service
+}
+
+func to(peers ...networkingv1.NetworkPolicyPeer) networkingv1.NetworkPolicyEgressRule {
+	return networkingv1.NetworkPolicyEgressRule{To: peers}
+}
+
+// dropClient lets node n1 drop the packets of a real client of the VIP on their way to a server.
+func (s *fixture) dropClient(client netip.Addr, server netip.AddrPort) {
+	s.port.DroppedClients = append(s.port.DroppedClients, TracedFlow{Stage: model.StageDropped, Server: server, Client: client, Rule: denying})
+}
+
+func TestAnEgressPolicyIsBrokenOnlyWithADrop(t *testing.T) {
+	judgeAll(t, map[string]judgeCase{
+		"for the pods, which may be reached by the cluster IP": {func(s *fixture) { s.egress("app", to(toPods)) },
+			"untried from pods", "NetworkPolicy shop/app admits egress to only one"},
+		"for the pods, and a drop": {func(s *fixture) { s.egress("app", to(toPods)); s.dropClient(appIP, vipPort) },
+			"broken from pods", "and not to the VIP, and node n1 drops the connections of pod app-1"},
+		"for the pods, and a drop of another client": {func(s *fixture) { s.egress("app", to(toPods)); s.dropClient(farIP, vipPort) },
+			"warning firewall, untried from pods", "203.0.113.9"},
+		"for the VIP": {func(s *fixture) { s.egress("app", to(toVIP)) }, "warning from pods", "get no answers there"},
+		"for the VIP, and a drop after DNAT": {func(s *fixture) { s.egress("app", to(toVIP)); s.dropClient(appIP, web2) },
+			"broken from pods", "and not to the pods behind it, and node n1 drops"},
+		"for the VIP, without the right to list pods": {func(s *fixture) {
+			s.egress("app", to(toVIP))
+			clear(s.Services["shop/web"].ClientPods)
+			s.dropClient(appIP, web2)
+		}, "warning firewall, warning from pods", "drops packets of 10.2.0.7 to pod web-2"},
+		"for the VIP, and no pod runs": {func(s *fixture) {
+			s.egress("app", to(toVIP))
+			s.Services["shop/web"].ClientPods["shop/app"] = nil
+		}, "", ""},
+		"for the internet": {func(s *fixture) {
+			s.egress("app", to(networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "0.0.0.0/0", Except: []string{"10.0.0.0/8"}}}))
+		}, "untried from pods", ""},
+		"for both":                 {func(s *fixture) { s.egress("app", to(toPods, toVIP)) }, "", ""},
+		"for both in two policies": {func(s *fixture) { s.egress("a", to(toPods)); s.egress("b", to(toVIP)) }, "", ""},
+		"for another port of the VIP": {func(s *fixture) {
+			rule := to(toVIP)
+			rule.Ports = []networkingv1.NetworkPolicyPort{{Port: new(intstr.FromInt32(53))}}
+			s.egress("app", rule)
+		}, "", ""},
+		"it does not explain why the caller fails": {func(s *fixture) {
+			s.egress("app", to(toPods))
+			s.dropClient(appIP, vipPort)
+			s.silent()
+		}, "broken this machine, broken from pods", ""},
+	})
+}

@@ -1,0 +1,51 @@
+package connectivity
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	networkingv1 "k8s.io/api/networking/v1"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+func TestDropsOfRealClientsAreNamed(t *testing.T) {
+	judgeAll(t, map[string]judgeCase{
+		"two banned clients": {func(s *fixture) { s.dropClient(farIP, vipPort); s.dropClient(appIP, vipPort) },
+			"warning firewall", "drops packets of 203.0.113.9 to the VIP; the node also drops 10.2.0.7"},
+		"a firewall that admits chosen clients": {func(s *fixture) { s.firewall(true, farIP); s.dropClient(farIP, vipPort) },
+			"", "admits chosen clients; the node drops 203.0.113.9"},
+		"the NetworkPolicy of the backend": {func(s *fixture) {
+			s.policy("clients", networkingv1.NetworkPolicySpec{Ingress: []networkingv1.NetworkPolicyIngressRule{{}}})
+			s.dropClient(farIP, s.port.Backends[0].Addr)
+		}, "", ""},
+		"an older speaker": {func(*fixture) {}, "", "A firewall that drops only other clients is not seen."},
+	})
+}
+
+func TestRunSeesABannedClientWhileItsOwnConnectionsPass(t *testing.T) {
+	drop := func(from netip.Addr, to netip.AddrPort, own string) []model.TraceEvent {
+		rule := denying
+		rule.Own = own
+		return []model.TraceEvent{{Stage: model.StageDropped, Proto: model.TCP, From: netip.AddrPortFrom(from, 1), To: to, Rule: rule}}
+	}
+	const green = "No step is broken. Untried: ARP.\n"
+	for name, test := range map[string]struct {
+		traced []model.TraceEvent
+		want   string
+	}{
+		"a ban":                                {drop(farIP, vipPort, ""), "warning  firewall      n1: table ip filter, chain cali-deny drops packets of 203.0.113.9"},
+		"the source ranges":                    {drop(farIP, vipPort, "source ranges"), green},
+		"a sender that goes straight to a pod": {drop(farIP, web2, ""), green},
+		"no drop":                              {nil, "is seen only if that client sends a packet during the test"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := &fakeNode{vip: vipWith(frontend("web", 80, "TCP")), pods: 2, traced: test.traced}
+			if text, _ := f.run(t, Request{}); !strings.Contains(text, test.want) {
+				t.Errorf("%s: want %q in\n%s", name, test.want, text)
+			}
+		})
+	}
+}
