@@ -28,6 +28,7 @@ import (
 type fakeCluster struct {
 	core     *corefake.Clientset
 	fairlead *fake.Clientset
+	startup  time.Duration
 }
 
 const other6 = "2001-0db8-0000-0000-0000-0000-0000-0010"
@@ -91,7 +92,7 @@ func lease(name, kind, holder string) *coordinationv1.Lease {
 func (f *fakeCluster) run(t *testing.T, args ...string) (out string, status int, err error) {
 	t.Helper()
 	cmd := command(&connection{
-		clients: &kube.Clients{Core: f.core, Fairlead: f.fairlead}, namespace: "shop",
+		clients: &kube.Clients{Core: f.core, Fairlead: f.fairlead}, namespace: "shop", startup: f.startup,
 	})
 	var text bytes.Buffer
 	cmd.SetOut(&text)

@@ -21,6 +21,9 @@ type connection struct {
 	// systemNamespace is the namespace of the speakers' Leases.
 	systemNamespace string
 
+	// startup is how long the program took to reach main.
+	startup time.Duration
+
 	clients *kube.Clients
 	// namespace is used for Services that are given without a namespace.
 	namespace string

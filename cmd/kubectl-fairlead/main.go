@@ -55,7 +55,7 @@ func statusOf(err error) int {
 }
 
 func run() int {
-	root := command(&connection{})
+	root := command(&connection{startup: startupTime()})
 	root.SetOut(printable.Writer(os.Stdout))
 	err := root.Execute()
 	if err != nil && err.Error() != "" {

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"time"
+
 	"github.com/spf13/cobra"
 
 	"github.com/fairlead/fairlead/pkg/diagnose/collect"
@@ -66,10 +68,12 @@ func testCommand(conn *connection) *cobra.Command {
 }
 
 func runTest(cmd *cobra.Command, conn *connection, arg string, options collect.TestOptions, output string) error {
+	started := time.Now()
 	reader, err := conn.connect()
 	if err != nil {
 		return err
 	}
+	options.Startup = min(conn.startup+time.Since(started), maxStartup)
 	result, err := reader.Test(cmd.Context(), arg, options)
 	switch {
 	case err != nil:

@@ -159,6 +159,35 @@ func speakerPod() *corev1.Pod {
 	}
 }
 
+func TestTestEndsInTimeAfterASlowStartIfTheAPIServerHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeCluster()
+		f.startup = 2 * time.Second
+		released := make(chan struct{})
+		defer close(released)
+		f.fairlead.PrependReactor("list", "vips", func(clienttesting.Action) (bool, runtime.Object, error) {
+			<-released
+			return true, nil, errors.New("late")
+		})
+		started := time.Now()
+		_, status, err := f.run(t, "test", "shop/web", "--no-connect")
+		took := f.startup + time.Since(started)
+		if took >= 10*time.Second || status != statusError || !strings.Contains(fmt.Sprint(err), "too busy for a test") {
+			t.Errorf("status %d after %v, error %v", status, took, err)
+		}
+	})
+}
+
+func TestStartupCountsRunningAndWaitingUpToALimit(t *testing.T) {
+	for text, want := range map[string]time.Duration{
+		"200000000 1300000000 17\n": 1500 * time.Millisecond, "1 90000000000 17\n": maxStartup, "": 0,
+	} {
+		if got := parseSchedstat(text); got != want {
+			t.Errorf("%q: %v, want %v", text, got, want)
+		}
+	}
+}
+
 func TestTestAsksTheNodesOfPodsWithAnIncompleteEgressPolicy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
 	"github.com/fairlead/fairlead/pkg/diagnose/explain"
@@ -22,6 +23,8 @@ type TestOptions struct {
 	// NoConnect says that this machine is no client.
 	NoConnect bool
 	Request   connectivity.Request
+	// Startup is how long the program has taken to start. It counts against connectivity.Timeout.
+	Startup time.Duration
 }
 
 // tester prepares and runs one connectivity test.
@@ -34,19 +37,37 @@ type tester struct {
 
 // Test reads the cluster, and tests the connectivity of the VIPs that arg stands for: see FindVIPs.
 func (r *Reader) Test(ctx context.Context, arg string, options TestOptions) (connectivity.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectivity.Timeout) // deleting the NodeQueries may take a second more
+	ctx, cancel := context.WithTimeout(ctx, connectivity.Timeout-options.Startup)
 	defer cancel()
 	t := &tester{Reader: r, options: options, facts: connectivity.Facts{Request: options.Request}}
-	read, err := t.Facts(ctx)
-	if err != nil {
-		return connectivity.Result{}, err
+	// Not all of the reading heeds the context: a credential plugin does not, nor does decoding a long list.
+	var test connectivity.Test
+	prepared := make(chan error, 1)
+	go func() { prepared <- t.prepare(ctx, arg, &test) }()
+	var err error
+	select {
+	case err = <-prepared:
+	case <-ctx.Done():
+		err = fmt.Errorf("read the cluster: %w: this machine or the API server is too busy for a test within 10 s", ctx.Err())
 	}
-	names, service, err := t.FindVIPs(ctx, read, arg)
 	if _, pending := errors.AsType[*PendingError](err); pending {
 		return connectivity.Result{Subject: arg, Broken: true, Summary: "Broken: " + err.Error(), Paths: []connectivity.Path{}}, nil
 	}
 	if err != nil {
 		return connectivity.Result{}, err
+	}
+	return test.Run(ctx), nil
+}
+
+// prepare reads the cluster, and fills in the test of what arg names.
+func (t *tester) prepare(ctx context.Context, arg string, test *connectivity.Test) error {
+	read, err := t.Facts(ctx)
+	if err != nil {
+		return err
+	}
+	names, service, err := t.FindVIPs(ctx, read, arg)
+	if err != nil {
+		return err
 	}
 	cluster := explain.New(read)
 	if service.Name == "" {
@@ -60,15 +81,16 @@ func (r *Reader) Test(ctx context.Context, arg string, options TestOptions) (con
 	t.facts.Speakers = cluster.Speakers()
 	for _, node := range t.options.Nodes {
 		if _, lives := t.facts.Speakers[node]; !lives && read.Heartbeats != nil {
-			return connectivity.Result{}, fmt.Errorf("--nodes has %q, where no speaker runs: kubectl fairlead why %s lists "+
+			return fmt.Errorf("--nodes has %q, where no speaker runs: kubectl fairlead why %s lists "+
 				"the nodes", node, arg)
 		}
 	}
-	return t.run(ctx, cluster, read, names), nil
+	*test = t.planTest(ctx, cluster, read, names)
+	return nil
 }
 
-// run chooses the nodes to askNodes, and tests the VIPs with the given names.
-func (t *tester) run(ctx context.Context, cluster *explain.Cluster, read explain.Facts, names []string) connectivity.Result {
+// planTest chooses the nodes to ask about the VIPs with the given names.
+func (t *tester) planTest(ctx context.Context, cluster *explain.Cluster, read explain.Facts, names []string) connectivity.Test {
 	t.readServices(ctx, cluster, names)
 	var nodes []string
 	for _, name := range names {
@@ -81,8 +103,7 @@ func (t *tester) run(ctx context.Context, cluster *explain.Cluster, read explain
 	}
 	t.readClientPods(ctx)
 	nodes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(nodes, t.nodesOfPods(), t.nodesOfClientPods()))))
-	test := connectivity.Test{Facts: t.facts, Question: t.question, Nodes: nodes, Ask: t.askNodes, Connect: !t.options.NoConnect}
-	return test.Run(ctx)
+	return connectivity.Test{Facts: t.facts, Question: t.question, Nodes: nodes, Ask: t.askNodes, Connect: !t.options.NoConnect}
 }
 
 // speakerAddress returns the speaker's port on the first node, in the family of a VIP, or an invalid one.

@@ -28,6 +28,7 @@ const (
 	answersRequest     = "answers GET"
 	repliesDetail      = "replies to a datagram"
 	quietDetail        = "no datagram is refused, and silence proves nothing"
+	noTimeDetail       = "no time was left"
 	schemeHTTP         = "http"
 	schemeHTTPS        = "https"
 )
@@ -190,7 +191,7 @@ func resultOf(ctx context.Context, err error) attemptResult {
 	case err == nil:
 		return attemptResult{outcome: Answered}
 	case ctx.Err() != nil:
-		return attemptResult{detail: "no time was left"}
+		return attemptResult{detail: noTimeDetail}
 	case errors.Is(err, healthcheck.ErrNotMade):
 		return attemptResult{detail: err.Error()}
 	case errors.Is(err, healthcheck.ErrClosed):

@@ -2,10 +2,10 @@ package connectivity
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"net/netip"
 	"slices"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -15,10 +15,15 @@ import (
 )
 
 const (
-	// Timeout limits a test.
-	Timeout = 8500 * time.Millisecond
-	// firstRoundTime is how long the second round waits for the first, whose probes take up to 4.3 s.
-	firstRoundTime = 4500 * time.Millisecond
+	// Timeout limits a whole test, so that the command ends within 10 s.
+	Timeout = 9400 * time.Millisecond
+	// cleanupTime is the end of a test, in which no more probes run. Test.Ask may take a second to delete its queries.
+	cleanupTime = 1100 * time.Millisecond
+	// firstRoundTime is how long the second round waits for the first, whose probes take up to 4.3 s. It waits less if
+	// it would otherwise get less than secondRoundTime, but at least minFirstRoundTime.
+	firstRoundTime    = 4500 * time.Millisecond
+	minFirstRoundTime = 3500 * time.Millisecond
+	secondRoundTime   = 3600 * time.Millisecond
 	// callsAtOnce limits the ports to which the caller connects at a time.
 	callsAtOnce = 200
 	// maxNodesOfFailedPods limits the nodes of failed pods that only the second round asks.
@@ -46,31 +51,37 @@ type Test struct {
 	connector *connector
 }
 
-// round is all that was seen in one round of probes. calls has the Calls of each Way.
+// round is all that was seen in one round of probes. calls has the Calls of each Target.
 type round struct {
 	Replies
 	calls [][]Call
 }
 
-// Run tests all VIPs. If anything fails, a second round probes again while the kernels trace the packets. That tells
-// a fault from a pause of a busy machine, and finds the cause.
+// Run tests all VIPs. If anything fails, a second round probes again while the kernels trace all packets of the test.
+// That tells a fault from a pause of a busy machine, and finds the cause.
+//
+// Run returns when the context ends or after Timeout, with what it has seen by then, even if a probe or Ask hangs.
 func (t *Test) Run(ctx context.Context) Result {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	deadline, _ := ctx.Deadline()
+	probesEnd := deadline.Add(-cleanupTime)
 	t.prepare()
 	firstDone := make(chan round, 1)
-	go func() { firstDone <- t.runRound(ctx, t.Nodes, t.Question) }()
+	go func() { firstDone <- t.runRound(ctx, probesEnd, t.Nodes, t.Question) }()
 	nodes := t.Nodes
 	traced := t.Question
 	traced.Trace = true
 	select {
 	case first := <-firstDone:
-		if result := t.judge(first); !needsSecondRound(result) {
+		if result := t.judge(first); !needsSecondRound(result) || time.Now().After(probesEnd) {
 			return result
 		}
 		firstDone <- first
 		nodes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(nodes, t.nodesOfFailedPods()))))
-	case <-time.After(firstRoundTime):
+	case <-time.After(min(firstRoundTime, max(minFirstRoundTime, time.Until(probesEnd)-secondRoundTime))):
 	}
-	second := t.runRound(ctx, nodes, traced)
+	second := t.runRound(ctx, probesEnd, nodes, traced)
 	return t.judge(mergeRounds(<-firstDone, second))
 }
 
@@ -100,22 +111,56 @@ func (t *Test) prepare() {
 	q.Traced = q.Traced[:min(len(q.Traced), maxNamed)]
 }
 
-// runRound asks the nodes, and meanwhile connects from this machine.
-func (t *Test) runRound(ctx context.Context, nodes []string, q Question) (r round) {
-	var work sync.WaitGroup
-	work.Go(func() { r.Replies = t.Ask(ctx, nodes, q) })
-	if t.Connect {
-		if q.Trace {
-			pause(ctx, traceLead)
+// runRound asks the nodes, and meanwhile connects from this machine. Both are told to stop at probesEnd, and are left
+// behind when the context ends.
+func (t *Test) runRound(ctx context.Context, probesEnd time.Time, nodes []string, q Question) round {
+	probeCtx, cancel := context.WithDeadline(ctx, probesEnd)
+	defer cancel()
+	replies := make(chan Replies, 1)
+	go func() { replies <- t.Ask(probeCtx, nodes, q) }()
+	calls := make(chan [][]Call, 1)
+	go func() {
+		if q.Trace && t.Connect {
+			pause(probeCtx, traceLead)
 		}
-		r.calls = t.callFrontends(ctx, q)
+		calls <- t.callFrontends(probeCtx, q)
+	}()
+	return round{Replies: receive(ctx, replies, Replies{Err: errNoTime}), calls: receive(ctx, calls, t.lateCalls())}
+}
+
+var errNoTime = errors.New("the speakers' answers did not come in time: this machine or the API server is too busy")
+
+// receive returns the value from a channel, or late if there is none when the context ends.
+func receive[T any](ctx context.Context, from <-chan T, late T) T {
+	select {
+	case value := <-from:
+		return value
+	case <-ctx.Done():
 	}
-	work.Wait()
-	return r
+	select {
+	case value := <-from:
+		return value
+	default:
+		return late
+	}
+}
+
+// lateCalls stands for the calls of a round that did not end in time.
+func (t *Test) lateCalls() (calls [][]Call) {
+	if !t.Connect {
+		return nil
+	}
+	for _, way := range t.Targets {
+		calls = append(calls, slices.Repeat([]Call{{Detail: noTimeDetail}}, len(way.Frontends)))
+	}
+	return calls
 }
 
 // callFrontends connects from this machine to all frontends.
 func (t *Test) callFrontends(ctx context.Context, q Question) [][]Call {
+	if !t.Connect {
+		return nil
+	}
 	calls := make([][]Call, len(t.Targets))
 	ports := 0
 	for _, way := range t.Targets {

@@ -158,3 +158,30 @@ func TestNodeReportsWhatItsKernelNoticed(t *testing.T) {
 		}
 	})
 }
+
+func TestRunEndsInTimeIfItsPartsIgnoreTheContext(t *testing.T) {
+	for name, callsHang := range map[string]bool{"the question hangs": false, "the connections hang, too": true} {
+		synctest.Test(t, func(t *testing.T) {
+			released := make(chan struct{})
+			defer close(released)
+			f := &fakeNode{vip: vipWith(frontend("web", 80, "TCP")), reply: func(model.Target, int) (healthcheck.Reply, error) {
+				if callsHang {
+					<-released
+				}
+				return healthcheck.Reply{Any: true, Status: 200}, nil
+			}}
+			way := &Target{VIP: f.vip, Holder: "n1", Frontends: []*v1alpha1.Frontend{&f.vip.Spec.Frontends[0]}}
+			test := Test{Facts: Facts{Targets: []*Target{way}}, Connect: true, connector: f.node().connector}
+			test.Ask = func(context.Context, []string, Question) Replies {
+				<-released
+				return Replies{}
+			}
+			started := time.Now()
+			text := textOf(t, test.Run(t.Context()))
+			took := time.Since(started)
+			if took >= 10*time.Second || !strings.HasPrefix(text, "Unknown") || strings.Contains(text, "20 of 20") == callsHang {
+				t.Errorf("%s: after %v the text is\n%s", name, took, text)
+			}
+		})
+	}
+}
