@@ -13,7 +13,6 @@ var (
 	fenced   = regexp.MustCompile("(?ms)^ *```.*?^ *```$")
 	link     = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	heading  = regexp.MustCompile(`(?m)^#+ (.*)$`)
-	marked   = regexp.MustCompile(`<a id="([^"]+)">`)
 	named    = regexp.MustCompile(`\b(docs/[\w/-]+\.md)(?:#([\w-]+))?`)
 	unspoken = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
 )
@@ -85,9 +84,6 @@ func text(t *testing.T, page string) string {
 // anchors returns GitHub's names for the headings of a page, and the former headings of a page that has moved.
 func anchors(page string) map[string]bool {
 	out := map[string]bool{}
-	for _, match := range marked.FindAllStringSubmatch(page, -1) {
-		out[match[1]] = true
-	}
 	for _, match := range heading.FindAllStringSubmatch(page, -1) {
 		name := unspoken.ReplaceAllString(strings.ToLower(match[1]), "")
 		out[strings.ReplaceAll(name, " ", "-")] = true

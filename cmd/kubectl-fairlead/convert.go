@@ -81,7 +81,7 @@ func runConvert(cmd *cobra.Command, files []string) error {
 			return err
 		}
 		inputs = append(inputs, input)
-		size = size + len(input.YAML)
+		size += len(input.YAML)
 	}
 	result, err := convert.Convert(inputs...)
 	if err != nil {

@@ -133,21 +133,6 @@ func (n *node) target(addr string) model.Target {
 	return model.Target{}
 }
 
-func (n *node) gauge(name string) float64 {
-	n.Helper()
-	families, err := n.metrics.Gather()
-	if err != nil {
-		n.Fatal(err)
-	}
-	for _, family := range families {
-		if family.GetName() == name {
-			return family.GetMetric()[0].GetGauge().GetValue()
-		}
-	}
-	n.Fatalf("no metric %s", name)
-	return 0
-}
-
 func TestStandbyChecksBackendsAndOnlyTheHolderReports(t *testing.T) {
 	n := ingress(t)
 	n.reconcile(false)

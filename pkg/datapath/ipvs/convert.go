@@ -59,7 +59,7 @@ func toService(vs model.VirtualService) (*ipvs.Service, error) {
 		SchedName: s.Name, Flags: s.Flags,
 	}
 	if vs.Persistence > 0 {
-		service.Flags = service.Flags | flagPersistent
+		service.Flags |= flagPersistent
 		service.Timeout = vs.Persistence
 	}
 	if f.Addr.Is6() {

@@ -43,7 +43,8 @@ type epollLoop struct {
 	now     time.Time
 }
 
-// runLoop serves until the context ends, and then ends its connections.
+// runLoop serves until the context ends, and then ends its connections. It uses epoll and raw system calls: with package
+// net and splice the relay opened a third fewer connections than haproxy, and took six descriptors for each.
 func (r *Relay) runLoop(ctx context.Context) error {
 	l := &epollLoop{Relay: r, sides: map[int32]*side{}, buffer: make([]byte, bufferSize)}
 	file, err := l.openEpoll()
