@@ -67,3 +67,20 @@ func TestAChangedNodeIsNotPlannedForOtherVIPs(t *testing.T) {
 		t.Errorf("%d VIPs are planned again, and one has a pod on the node", affected)
 	}
 }
+
+// The last plan may lack the pods of a node, for example because its address was unknown.
+func TestAChangedNodeIsPlannedForItsEndpointsThatAreNoBackendsYet(t *testing.T) {
+	c := newLargeCluster(40, 4)
+	now := slices.Clone(c.Nodes)
+	now[25].TunnelEndpoints = nil
+	moved, affected := nodeChangesBetween(c.Nodes, now, c.Node), 0
+	for _, entry := range c.planner.plans.entries {
+		entry.inputs.previous = nil
+		if moved.affect(&entry.inputs, &VIPPlan{State: &model.VIP{Addr: entry.result.State.Addr}}) {
+			affected++
+		}
+	}
+	if affected != 1 {
+		t.Errorf("%d VIPs are planned again, and one has an endpoint on the node", affected)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
@@ -30,5 +31,14 @@ func TestASpeakerPingsTheNodesOfBackendsAndAFewWitnesses(t *testing.T) {
 		if got := strings.Join(slices.Sorted(maps.Keys(d.chooseNodesToPing(nodes))), " "); got != want {
 			t.Errorf("with backends on %q the speaker pings %q, want %q", hosts, got, want)
 		}
+	}
+}
+
+// Choosing the nodes to ping looks at every node of the cluster.
+func TestAReconcileWithoutChangesChoosesNoNodesToPing(t *testing.T) {
+	d := newDeadNodes(Config{Node: "n1", Pinger: &nodeping.Pinger{}})
+	all := &nodes{all: []plan.NodeInfo{{Name: "n2", Ready: true, Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}}}
+	if allocations := testing.AllocsPerRun(10, func() { d.updatePingTargets(nil, all) }); allocations > 0 {
+		t.Errorf("it takes %v allocations, want none", allocations)
 	}
 }

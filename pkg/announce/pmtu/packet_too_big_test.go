@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 // wire is a socket with some errors waiting.
@@ -14,12 +15,14 @@ type wire struct {
 	from     string
 	messages [][]byte
 	sentTo   []string
+	pause    time.Duration // before each message
 }
 
 func (w *wire) ReadFrom(buffer []byte) (int, net.Addr, error) {
 	if len(w.messages) == 0 {
 		return 0, nil, net.ErrClosed
 	}
+	time.Sleep(w.pause)
 	size := copy(buffer, w.messages[0])
 	w.messages = w.messages[1:]
 	return size, &net.IPAddr{IP: net.ParseIP(w.from)}, nil
@@ -60,12 +63,13 @@ func TestErrorsArePassedOnOnceAndAtABoundedRate(t *testing.T) {
 		wire
 		want int
 	}{
-		"from a router":      {wire{from: "10.0.0.254", messages: flood[:2]}, 4},
-		"of one connection":  {wire{from: "10.0.0.254", messages: slices.Repeat(flood[:1], 10)}, 2},
-		"from another node":  {wire{from: "10.0.0.2", messages: flood[:2]}, 0},
-		"of another address": {wire{from: "10.0.0.254", messages: [][]byte{tooBig(2, 1)}}, 0},
-		"cut off":            {wire{from: "10.0.0.254", messages: [][]byte{flood[0][:30], {}}}, 0},
-		"a flood":            {wire{from: "10.0.0.254", messages: flood}, 5 * packetsPerSecond},
+		"from a router":       {wire{from: "10.0.0.254", messages: flood[:2]}, 4},
+		"of one connection":   {wire{from: "10.0.0.254", messages: slices.Repeat(flood[:1], 10)}, 2},
+		"again after a while": {wire{from: "10.0.0.254", messages: slices.Repeat(flood[:1], 3), pause: 2 * repeatAfter}, 6},
+		"from another node":   {wire{from: "10.0.0.2", messages: flood[:2]}, 0},
+		"of another address":  {wire{from: "10.0.0.254", messages: [][]byte{tooBig(2, 1)}}, 0},
+		"cut off":             {wire{from: "10.0.0.254", messages: [][]byte{flood[0][:30], {}}}, 0},
+		"a flood":             {wire{from: "10.0.0.254", messages: flood}, 5 * packetsPerSecond},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			relay := New()
