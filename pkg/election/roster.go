@@ -23,7 +23,7 @@ const (
 	rosterRetry = 5 * time.Second
 )
 
-// Roster says which speakers shall take part in the election. The others rest: see rest.go. Without a roster all
+// Roster says which speakers shall take part in the election. The others rest: see resting.go. Without a roster all
 // speakers take part. No permit to a VIP depends on the roster, so speakers may see different ones.
 type Roster struct {
 	// Members are the nodes that are on the roster or absent, or whose speakers live and do not rest. A large roster
