@@ -44,6 +44,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		Kernel:          b.layers.Kernel(announcer),
 		ProxyRelay:      relays,
 		WatchInterfaces: b.layers.Host.Watch,
+		Gateways:        b.layers.Host,
 		WatchFilters:    b.layers.Host.WatchRPFilters,
 		InputDropChains: b.layers.InputDropChains(),
 		BGP: &speaker.BGP{

@@ -86,6 +86,7 @@ func runSpeaker(ctx context.Context, config Config, installation *kube.Installat
 		WatchInterfaces: layers.Host.Watch,
 		BlockedVIPs:     firewall.BlockedVIPs,
 		SourceIP:        layers.Host.SourceTo,
+		Gateways:        layers.Host,
 		WatchFilters:    layers.Host.WatchRPFilters,
 		InputDropChains: layers.InputDropChains(),
 		BGP:             newBGP(config, clients, layers, logger, notify),

@@ -208,7 +208,7 @@ func (p *play) cut(n *node, args []string) error {
 		n.cuts = append(n.cuts, args[0])
 		n.kernel.addresses.SetInterfaces(n.link())
 	})
-	return oneOf(args[0], "api", "lan", "carrier", "in", "out", "port", "ping", "ping4", "tcp")
+	return oneOf(args[0], "api", "lan", "carrier", "in", "out", "port", "ping", "ping4", "tcp", "gateway")
 }
 
 func setRelay(n *node, args []string) error {

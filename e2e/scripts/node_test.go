@@ -237,6 +237,16 @@ func (n *node) LacksRoute(_ string, _, _, _ netip.Addr) (lacks bool, err error) 
 	return lacks, nil
 }
 
+// ProbeGateway, ConfirmGateway and FirstGatewaySlot make a node a speaker.GatewayNeighbours.
+func (n *node) ProbeGateway(model.VIPGateway) (answered bool, err error) {
+	n.locked(func() { answered = n.sends() && n.receives() && !n.isCut("gateway") && !n.router.down })
+	return answered, nil
+}
+
+func (n *node) ConfirmGateway(model.VIPGateway, string) error { return nil }
+
+func (n *node) FirstGatewaySlot() int { return 0 }
+
 // probe is a connection of a health check.
 func (p *process) probe(ctx context.Context, target model.Target) error {
 	silent := false

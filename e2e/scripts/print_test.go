@@ -42,6 +42,7 @@ func (p *play) print(args []string) (string, error) {
 		"ipvs": n.printIPVS, "addresses": n.printAddresses, "ruleset": n.printRuleset, "metrics": n.printMetrics,
 		"costs":     n.printCosts,
 		"conntrack": func(out *strings.Builder) { fmt.Fprintln(out, "unanswered forgotten:", n.kernel.table.DeadBackends()) },
+		"flushed":   func(out *strings.Builder) { fmt.Fprintln(out, "flows of pods:", n.kernel.table.FlushedPods()) },
 		"vips":      func(out *strings.Builder) { check(n.speaker.agent.WriteTable(out)) },
 		"nft":       func(out *strings.Builder) { out.WriteString(n.kernel.table.List().String()) },
 	}
@@ -85,6 +86,12 @@ func (n *node) printAddresses(out *strings.Builder) {
 	}
 	for _, addr := range addresses.DecapVIPs() {
 		fmt.Fprintln(out, addr, "is local for packets from tunnels")
+	}
+	for _, r := range addresses.GatewayRoutes() {
+		fmt.Fprintln(out, r.VIPs, "leave through", r.Addr, "on", r.Interface)
+		for _, via := range r.ViaHolders {
+			fmt.Fprintln(out, via.VIP, "is reached through", via.Holder)
+		}
 	}
 	for _, r := range addresses.DSRBackends() {
 		fmt.Fprint(out, r.Name(), " is local for servers of the node")

@@ -67,7 +67,7 @@ func (n *node) start(policy election.Policy) {
 			Announcer: p.announcer,
 		},
 		WatchInterfaces: k.addresses.Watch, Clock: n.clock, Probe: p.probe, Metrics: speaker.NewMetrics(p.registry),
-		MissingModule: n.lack, BlockedVIPs: n.blockers, SourceIP: n.sourceIP, Pinger: p.newPinger(notify),
+		MissingModule: n.lack, BlockedVIPs: n.blockers, SourceIP: n.sourceIP, Gateways: n, Pinger: p.newPinger(notify),
 		BGP: &speaker.BGP{
 			Peers: kube.NewBGPPeers(clients, namespace, notify), Router: &session{process: process, notify: notify}, Network: n,
 			WhyStopped: func(ctx context.Context) model.StopReason {

@@ -121,6 +121,11 @@ spec:
                     minimum: 0
                     type: integer
                 type: object
+              allowEgress:
+                description: |-
+                  allowEgress lets a Service use its VIP as the source IP of its pods' connections to hosts outside the
+                  cluster, with the annotation fairlead.dev/egress. Firewalls that admit the VIP then admit these pods.
+                type: boolean
               allowServiceProxy:
                 description: |-
                   allowServiceProxy lets a Service choose ServiceProxy with the annotation
@@ -370,6 +375,35 @@ spec:
                 - Tunnel
                 - ServiceProxy
                 type: string
+              gateways:
+                description: |-
+                  gateways has the router of this pool's network, one for each address family. Packets with a VIP as source
+                  leave through this router instead of the node's routes, unless their destination is on a link of the node
+                  or in the cluster. A node without an address in the router's network needs interfaces, too.
+                items:
+                  description: |-
+                    GatewayAddress is the address of a router on a link of the nodes: "192.0.2.1", "2001:db8::1" or "fe80::1%eth1". With
+                    a prefix length ("192.0.2.1/24") it also names the network of the link, for nodes that have no address there.
+                  maxLength: 61
+                  minLength: 2
+                  type: string
+                  x-kubernetes-validations:
+                  - messageExpression: self + ' must be the IP address of a router
+                      (192.0.2.1, 2001:db8::1, fe80::1%eth1), perhaps with the prefix
+                      length of its network (192.0.2.1/24)'
+                    rule: self.matches('^((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])(/([1-9]|[12][0-9]|3[0-2]))?$')
+                      || self.matches('^[0-9A-Fa-f]*(:[0-9A-Fa-f]*){2,8}(/(12[0-8]|1[01][0-9]|[1-9][0-9]?))?$')
+                      || self.matches('^[Ff][Ee][89ABab][0-9A-Fa-f](:[0-9A-Fa-f]*){2,7}%[^[:space:]/%:]{1,15}$')
+                  - messageExpression: 'self + '' is a loopback, multicast or unspecified
+                      address: use the address of a router'''
+                    rule: '!self.matches(''^((0|127|22[4-9]|2[3-5][0-9])[.]|[0:]*1?(/.*)?$|[Ff][Ff]..:)'')'
+                maxItems: 2
+                type: array
+                x-kubernetes-list-type: atomic
+                x-kubernetes-validations:
+                - message: 'must have at most one IPv4 and one IPv6 gateway: use a
+                    second pool for another gateway'
+                  rule: size(self) < 2 || self[0].contains(':') != self[1].contains(':')
               healthCheck:
                 description: healthCheck of the backends. If empty, only the readiness
                   that Kubernetes reports decides.

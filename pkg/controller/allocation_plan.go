@@ -181,12 +181,10 @@ func (c *Controller) mustMove(vip *v1alpha1.VIP, p *allocationPlan) bool {
 	return false
 }
 
-// hasPortConflict reports whether one of the frontends has the same port and protocol as another frontend. On a shared
+// hasPortConflict reports whether one of the frontends has a port of another frontend. On a shared
 // address, such a port stays closed for the later Service, which keeps the address.
 func hasPortConflict(frontends []v1alpha1.Frontend, other v1alpha1.Frontend) bool {
-	return slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool {
-		return f.Port == other.Port && f.Protocol == other.Protocol
-	})
+	return slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool { return f.Overlaps(&other) })
 }
 
 // addAllocated adds VIPs after they were created or joined. Replaced VIPs become surplus.

@@ -97,7 +97,7 @@ func (c *Controller) specFor(
 	if vip.Spec.Pool == "" {
 		previous = nil // no setting came from a pool
 	}
-	others, conflicts = b.mergeFrontends(others, addr, p, previous)
+	others, conflicts = b.mergeFrontends(others, addr, p, previous, old)
 	c.applyInternalTraffic(b, others, previous, p)
 	if b.keepsOldFrontends {
 		others = slices.Concat(others, slices.DeleteFunc(old, func(f v1alpha1.Frontend) bool {
@@ -119,10 +119,10 @@ func (c *Controller) specFor(
 	return spec, conflicts
 }
 
-// mergeFrontends adds the requester's frontends to those of other requesters, with the settings of a pool. previous are
-// the requester's frontends so far.
+// mergeFrontends adds the requester's frontends to those of other requesters, with the settings of a pool. old are
+// the requester's frontends so far, and previous are the same if their settings came from a pool.
 func (b binding) mergeFrontends(
-	others []v1alpha1.Frontend, addr netip.Addr, p *v1alpha1.VIPPool, previous []v1alpha1.Frontend,
+	others []v1alpha1.Frontend, addr netip.Addr, p *v1alpha1.VIPPool, previous, old []v1alpha1.Frontend,
 ) (all []v1alpha1.Frontend, conflicts []string) {
 	portConflict := false
 	for _, f := range b.frontends(corev1.IPFamily(iprange.FamilyOf(addr))) {
@@ -130,15 +130,26 @@ func (b binding) mergeFrontends(
 		f, problem := withPoolSettings(f, p, previous)
 		f, ofProxyProtocol := withProxyProtocol(f, p, previous)
 		problem = cmp.Or(problem, ofProxyProtocol)
-		at := slices.IndexFunc(others, func(o v1alpha1.Frontend) bool {
-			return o.Port == f.Port && o.Protocol == f.Protocol
-		})
+		if refusal := egressRefusal(f, p, previous); refusal != "" {
+			f.Egress = nil
+			problem = cmp.Or(problem, refusal)
+		}
+		at := slices.IndexFunc(others, func(o v1alpha1.Frontend) bool { return o.Overlaps(&f) })
 		switch {
+		case portRangeRefusal(f) != "":
+			problem = portRangeRefusal(f)
 		case relayPortConflict(f, others) != "":
 			portConflict = true
 			problem = relayPortConflict(f, others)
 		case at < 0:
 			others = append(others, f)
+		case f.IsRange():
+			problem = fmt.Sprintf("port range %s of %s stays closed, because Service %s has port %s; use other ports, or "+
+				"another address", f.Ports(), addr, keyOfReference(others[at].Service), others[at].Ports())
+			if kept := keptRanges(f, old, others); len(kept) > 0 {
+				others = append(others, kept...)
+				problem += "; until then the Service keeps " + kept[0].Ports()
+			}
 		case keyOfReference(others[at].Service) != keyOfReference(f.Service):
 			portConflict = true
 			problem = fmt.Sprintf("port %s of %s is that of Service %s; "+

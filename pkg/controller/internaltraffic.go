@@ -41,6 +41,8 @@ func (p *kubeProxyFacts) refusal() string {
 // frontendInternalTrafficRefusal says why kube-proxy cannot take the internal traffic of a frontend, or returns "".
 func frontendInternalTrafficRefusal(f v1alpha1.Frontend) string {
 	switch {
+	case f.IsRange():
+		return "kube-proxy knows no port ranges"
 	case f.NeedsHeader():
 		return "kube-proxy writes no header of the PROXY protocol"
 	case f.Backends != nil && f.Backends.Kind != v1alpha1.BackendPods:

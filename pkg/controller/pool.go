@@ -115,7 +115,7 @@ func (c *Controller) setPoolStatus(p ipam.PoolStatus, object *v1alpha1.VIPPool) 
 	if p.Excluded != "" {
 		message += "; " + p.Excluded
 	}
-	for _, problem := range c.bgpProblems(object) {
+	for _, problem := range append(c.bgpProblems(object), gatewayProblems(&object.Spec, c.nodes.knownNetworks())...) {
 		message += "; " + problem
 	}
 	setCondition(v1alpha1.PoolReady, status, reason, truncateMessage(message))

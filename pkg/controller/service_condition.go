@@ -12,10 +12,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
-	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model/printable"
 	"github.com/fairlead/fairlead/pkg/model/reason"
-	nodeplan "github.com/fairlead/fairlead/pkg/plan"
 )
 
 // ServiceAllocated is a condition of Services. True means that the Service has all addresses that
@@ -118,14 +116,14 @@ func noteOpenRelay(condition *metav1.Condition, service types.NamespacedName, vi
 // remarksOn returns what the speakers of some VIPs remark about the forwarding of a Service.
 func remarksOn(service types.NamespacedName, vips ...*v1alpha1.VIP) (out []string) {
 	for _, vip := range vips {
-		for _, remark := range nodeplan.RemarksOn(kube.Remarks(vip), service) {
-			out = append(out, forOlderSpeaker(remark))
-		}
+		out = append(out, reason.RemarksOf(vip).Of(service.String()).Messages()...)
 	}
 	return slices.Compact(out) // both families may have the same remark
 }
 
-func sameRemarks(old, vip *v1alpha1.VIP) bool { return kube.Remarks(old) == kube.Remarks(vip) }
+func sameRemarks(old, vip *v1alpha1.VIP) bool {
+	return slices.Equal(reason.RemarksOf(old), reason.RemarksOf(vip))
+}
 
 func describeAllocations(vips []*v1alpha1.VIP) string {
 	parts := make([]string, len(vips))

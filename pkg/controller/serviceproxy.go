@@ -109,7 +109,9 @@ func ipMode(svc *corev1.Service, vip *v1alpha1.VIP) corev1.LoadBalancerIPMode {
 		if own && (f.IsDelegated() || usesServiceProxyInternally(f)) {
 			mode = corev1.LoadBalancerIPModeVIP
 		} else if slices.ContainsFunc(svc.Spec.Ports,
-			func(p corev1.ServicePort) bool { return p.Port == f.Port && p.Protocol == f.Protocol }) {
+			func(p corev1.ServicePort) bool {
+				return f.Overlaps(&v1alpha1.Frontend{Port: p.Port, Protocol: p.Protocol})
+			}) {
 			return corev1.LoadBalancerIPModeProxy
 		}
 	}
@@ -125,12 +127,4 @@ func serviceProxyAddresses(entries []corev1.LoadBalancerIngress) string {
 		}
 	}
 	return strings.Join(addrs, ",")
-}
-
-// forOlderSpeaker rewrites the remark of a speaker that does not know ServiceProxy. Its advice is wrong.
-func forOlderSpeaker(remark string) string {
-	if effect, _, older := strings.Cut(remark, `forwarding "ServiceProxy" is not one of`); older {
-		return effect + "the speaker of the holder is too old for forwarding ServiceProxy: upgrade it"
-	}
-	return remark
 }

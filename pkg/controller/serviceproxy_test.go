@@ -27,12 +27,3 @@ func TestOnePortWithProxyProtocolKeepsAllPortsFromTheServiceProxy(t *testing.T) 
 		t.Errorf("ipMode is %s with frontends %+v", mode, frontends)
 	}
 }
-
-func TestTheRemarkOfAnOlderSpeakerAsksForAnUpgrade(t *testing.T) {
-	const remark = `port 80/TCP is masqueraded: forwarding "ServiceProxy" is not one of Masquerade, Direct, Tunnel, ` +
-		`Transparent: set it to one of them in the pool or by annotation fairlead.dev/forwarding`
-	const want = "port 80/TCP is masqueraded: the speaker of the holder is too old for forwarding ServiceProxy: upgrade it"
-	if got := forOlderSpeaker(remark); got != want {
-		t.Errorf("got %q, want %q", got, want)
-	}
-}

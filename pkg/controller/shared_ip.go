@@ -68,7 +68,7 @@ func (c *Controller) joinedBefore(vip *v1alpha1.VIP, a, b ipam.Requester) bool {
 // mayShare reports whether the Services of two frontends agree to share an address. If they want the same port, the
 // port stays closed for the later one.
 func mayShare(a, b v1alpha1.Frontend) bool {
-	a.Port = 0
+	a.Port, a.EndPort = 0, 0
 	return viprequest.Disagreement(a, b) == ""
 }
 

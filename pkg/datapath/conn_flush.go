@@ -152,6 +152,10 @@ func (s *step) scheduleBackendRestore() {
 // the address of the VIP or of the client. Connections through pod tunnels count, too: they continue through the
 // next holder, and this node may get their port again.
 func needsFlush(vip *model.VIP, f model.Frontend, b model.Backend) bool {
+	if f.Mark.IsRange() {
+		f = f.ByAddress()
+		b.Addr = netip.AddrPortFrom(b.Addr.Addr(), f.Port)
+	}
 	if f.Mark != 0 {
 		return b.Forwarding == model.Tunnel
 	}
@@ -189,6 +193,7 @@ func withoutBackendsToFlush(vip *model.VIP) *model.VIP {
 //   - Connections of the node and its pods to newly bound VIPs, whose packets went to the last holder until now.
 //   - UDP flows of frontends that went to the service proxy or back.
 //   - Unanswered connections to dead backends.
+//   - Flows of pods whose egress has changed.
 //
 // It reads the whole conntrack table, so a call may take long. It may run at the same time as Apply.
 func (d *Datapath) FlushLocalConnections() error {
@@ -196,6 +201,8 @@ func (d *Datapath) FlushLocalConnections() error {
 	newlyBound := d.newlyBound
 	switched := d.switchedFrontends
 	died := d.deadBackends
+	pods := d.egressChanged
+	d.egressChanged = nil
 	d.newlyBound = nil
 	d.switchedFrontends = nil
 	d.deadBackends = nil
@@ -209,6 +216,9 @@ func (d *Datapath) FlushLocalConnections() error {
 	}
 	if len(died) > 0 {
 		err = errors.Join(err, d.kernel.Table.FlushUnanswered(died))
+	}
+	if len(pods) > 0 {
+		err = errors.Join(err, d.kernel.Table.FlushPodFlows(pods))
 	}
 	return err
 }

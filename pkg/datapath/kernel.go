@@ -26,6 +26,7 @@ type Sysctls interface {
 	Apply() ([]string, error)
 	ConfigureDSR() ([]string, error)
 	ConfigureRelay() ([]string, error)
+	ConfigureGateways(interfaces []string) ([]string, error)
 	ConfigureDecap(tunnels, sctp bool) ([]string, error)
 }
 
@@ -43,6 +44,7 @@ type Table interface {
 	FlushLocalConnections([]netip.Addr) error
 	FlushUDPFlows([]model.Frontend) error
 	FlushUnanswered([]model.DeadBackend) error
+	FlushPodFlows(pods []netip.Addr) error
 	HostPorts(probes []model.Frontend) ([]model.Frontend, error)
 	FirewallUsesConntrack() (bool, error)
 	NATedFrontends(model.Shared) (map[netip.AddrPort]bool, error)
@@ -72,6 +74,7 @@ type Addresses interface {
 	OwnTunnels() []string
 	OtherTunnels() bool
 	SyncRoutesToHolders([]model.Binding) (int, error)
+	SyncGatewayRoutes(gateways []model.GatewayRoute, cluster []netip.Prefix) (int, error)
 	ReleaseTunnels() (int, error)
 	EnsurePolicyLoop(pods []netip.Addr) (model.PolicyLoop, int, error)
 	PodLinks() ([]string, error)

@@ -220,9 +220,10 @@ func (s *tunable) Apply() (changed []string, err error) {
 	return changed, nil
 }
 
-func (s *tunable) ConfigureDSR() ([]string, error)            { return nil, nil }
-func (s *tunable) ConfigureRelay() ([]string, error)          { return nil, nil }
-func (s *tunable) ConfigureDecap(_, _ bool) ([]string, error) { return nil, nil }
+func (s *tunable) ConfigureDSR() ([]string, error)              { return nil, nil }
+func (s *tunable) ConfigureGateways([]string) ([]string, error) { return nil, nil }
+func (s *tunable) ConfigureRelay() ([]string, error)            { return nil, nil }
+func (s *tunable) ConfigureDecap(_, _ bool) ([]string, error)   { return nil, nil }
 
 func TestForeignSysctlChangesAreReverted(t *testing.T) {
 	sysctls := &tunable{wrong: []string{"net.ipv4.ip_forward"}}

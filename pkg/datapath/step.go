@@ -80,9 +80,11 @@ func (s *step) run(ctx context.Context) error {
 	}
 	s.queueSwitchedFrontends()
 	s.queueDeadBackends()
+	s.queueEgressChanges()
 
 	// 6. Bring up the VIPs: with gratuitous ARP or NDP on the LAN, or on the dummy device for BGP.
 	s.syncRoutesToHolders()
+	s.syncGatewayRoutes()
 	s.bindAndAnnounceVIPs(bound)
 	s.addRoutedVIPs()
 	s.syncDSRAddresses()

@@ -42,7 +42,7 @@ func (s *step) syncTunnelDecap() {
 	for _, vip := range s.want.VIPs {
 		for i := range vip.VirtualServices {
 			f := &vip.VirtualServices[i].Frontend
-			if f.Mark == 0 {
+			if f.Mark == 0 || f.Mark.IsRange() {
 				continue
 			}
 			want.sctp = want.sctp || f.Proto == model.SCTP

@@ -58,6 +58,8 @@ type Info struct {
 	AddressConflicts []model.AddressConflict `json:"occupants,omitempty"`
 	// Gateways are the node's default gateways.
 	Gateways []netip.Addr `json:"gateways,omitempty"`
+	// UnreachableGateways has spec.gateway of the VIPs whose gateway the node does not reach, in order.
+	UnreachableGateways []string `json:"unreachableGateways,omitempty"`
 	// Version is the release of the speaker. It is empty until the speaker has programmed its node.
 	Version string `json:"version,omitempty"`
 	// Firewalls names the first chains of the node that drop packets unless a rule accepts them.
@@ -96,6 +98,7 @@ func (i Info) NodeInfo(alive bool) plan.NodeInfo {
 		node.TunnelError = i.TunnelError
 		node.PolicyBypass = i.PolicyBypass
 		node.NoRelay = i.NoRelay
+		node.UnreachableGateways = i.UnreachableGateways
 		node.MissingModule = i.MissingModule
 	}
 	return node

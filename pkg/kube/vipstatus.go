@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -15,6 +16,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/generated/clientset/versioned"
 	"github.com/fairlead/fairlead/pkg/model/printable"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // VIPReport is the status of a VIP as its speaker sees it.
@@ -30,9 +32,8 @@ type VIPReport struct {
 	Conflict string
 	// Unserved lists the Services and ports without a ready backend, as in the status.
 	Unserved string
-	// Remarks is the message of the condition Forwarded. It is empty if all ports are forwarded as
-	// their settings say.
-	Remarks string
+	// Remarks are for the condition Forwarded. They are empty if all ports are forwarded as their settings say.
+	Remarks reason.Remarks
 }
 
 // WriteVIPStatus updates the status of a VIP to match the report, and writes nothing if the status
@@ -97,13 +98,13 @@ func writeVIPStatus(
 	if setServed(&status.Conditions, vip.Generation, report) {
 		changed = true
 	}
-	if setForwarded(&status.Conditions, vip.Generation, report.Remarks) {
+	if setForwarded(&status.Conditions, vip.Generation, report.Remarks.String()) {
 		changed = true
 	}
 	old := vip.Status
 	if !changed && old.Node == status.Node && old.Interface == status.Interface &&
 		old.Services == status.Services && old.Unserved == status.Unserved &&
-		old.Backends == status.Backends {
+		old.Backends == status.Backends && (len(old.ForwardingProblems) == 0 || slices.Equal(old.ForwardingProblems, report.Remarks)) {
 		return nil
 	}
 	patch, err := json.Marshal(map[string]any{
@@ -111,7 +112,7 @@ func writeVIPStatus(
 		"status": map[string]any{
 			"node": status.Node, "interface": status.Interface, "since": status.Since,
 			"services": status.Services, "backends": status.Backends, "unserved": status.Unserved,
-			"conditions": status.Conditions,
+			"conditions": status.Conditions, "forwardingProblems": report.Remarks,
 		},
 	})
 	if err != nil {
@@ -169,15 +170,7 @@ func setForwarded(conditions *[]metav1.Condition, generation int64, remarks stri
 	}
 	return meta.SetStatusCondition(conditions, metav1.Condition{
 		Type: v1alpha1.VIPForwarded, Status: metav1.ConditionFalse,
-		Reason: v1alpha1.VIPReasonNotAsWished, Message: printable.Line(remarks),
+		Reason: v1alpha1.VIPReasonNotAsWished, Message: remarks,
 		ObservedGeneration: generation,
 	})
-}
-
-// Remarks returns the VIPReport.Remarks in the status of a VIP.
-func Remarks(vip *v1alpha1.VIP) string {
-	if condition := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPForwarded); condition != nil {
-		return condition.Message
-	}
-	return ""
 }

@@ -2,6 +2,7 @@ package kube
 
 import (
 	"encoding/json"
+	"slices"
 	"testing"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/generated/clientset/versioned/fake"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // The watch has not reported the new conditions yet.
@@ -72,7 +74,7 @@ func TestStatusUpdateKeepsNewerConditions(t *testing.T) {
 func TestRemarksAreInTheStatusOnlyWhileTheyApply(t *testing.T) {
 	vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.1"}}
 	client := fake.NewSimpleClientset(vip)
-	for _, remarks := range []string{"Service default/web: port 80/TCP is masqueraded", ""} {
+	for _, remarks := range []reason.Remarks{{{Service: "default/web", Reason: "New", Message: "a new effect"}}, nil} {
 		err := WriteVIPStatus(t.Context(), client, vip, VIPReport{Node: "n1", Remarks: remarks})
 		if err != nil {
 			t.Fatal(err)
@@ -82,7 +84,7 @@ func TestRemarksAreInTheStatusOnlyWhileTheyApply(t *testing.T) {
 			t.Fatal(err)
 		}
 		has := meta.IsStatusConditionFalse(vip.Status.Conditions, v1alpha1.VIPForwarded)
-		if Remarks(vip) != remarks || has != (remarks != "") {
+		if !slices.Equal(reason.RemarksOf(vip), remarks) || has != (remarks != nil) || len(vip.Status.ForwardingProblems) != len(remarks) {
 			t.Errorf("conditions %+v, want the remarks %q", vip.Status.Conditions, remarks)
 		}
 	}

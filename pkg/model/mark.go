@@ -15,13 +15,14 @@ import (
 //
 // The marks exist only from shortly before until shortly after IPVS: see package nftables.
 
-// Mark is the mark of a packet. Fairlead's marks begin with the byte markOwner.
+// Mark is the mark of a packet. Fairlead's marks begin with the byte markOwner, and those of port ranges with rangeOwner.
 type Mark uint32
 
 const (
-	markOwner Mark = 0xfa << 24
-	ownerMask Mark = 0xff << 24
-	decap     Mark = 1
+	markOwner  Mark = 0xfa << 24
+	rangeOwner Mark = 0xfb << 24
+	ownerMask  Mark = 0xff << 24
+	decap      Mark = 1
 )
 
 // Outside returns the frontend for clients outside the cluster.
@@ -41,6 +42,13 @@ func (f Frontend) Decap() Frontend {
 	return f
 }
 
+// Range returns the frontend for the packets to a port range that have no other mark: see PortRange.
+func (f Frontend) Range() Frontend {
+	f = f.Outside()
+	f.Mark = rangeOwner | f.Mark&^ownerMask
+	return f
+}
+
 // ByAddress returns the frontend that IPVS finds by its address.
 func (f Frontend) ByAddress() Frontend {
 	f.Mark = 0
@@ -48,7 +56,10 @@ func (f Frontend) ByAddress() Frontend {
 }
 
 // IsOurs reports whether a mark may be one of Fairlead's.
-func (m Mark) IsOurs() bool { return m&ownerMask == markOwner }
+func (m Mark) IsOurs() bool { return m&ownerMask == markOwner || m.IsRange() }
+
+// IsRange reports whether a mark is that of Frontend.Range.
+func (m Mark) IsRange() bool { return m&ownerMask == rangeOwner }
 
 // IsDecap reports whether a mark is for packets that arrived through a tunnel.
 func (m Mark) IsDecap() bool { return m.IsOurs() && m&decap != 0 }
@@ -71,7 +82,7 @@ func (l VIPs) SeparateMarks() {
 				if !taken || owner == f.ByAddress() {
 					break
 				}
-				f.Mark = markOwner | (f.Mark+2)&^ownerMask
+				f.Mark = f.Mark&ownerMask | (f.Mark+2)&^ownerMask
 				l[v] = vip.WithVirtualServices(slices.Clone(l[v].VirtualServices))
 				l[v].VirtualServices[i].Frontend = f
 			}

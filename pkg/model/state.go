@@ -29,6 +29,8 @@ type VIP struct {
 	// DSRBackends and ServiceProxyFrontends are open.
 	Exposed         bool
 	VirtualServices []VirtualService
+	// PortRanges are the frontends of VirtualServices that have more than one port, or share a virtual service with a range.
+	PortRanges []PortRange
 	// DSRBackends are the frontends that the node serves as a backend. The VIP exists on the node but is
 	// not announced.
 	DSRBackends []DSRBackend
@@ -89,6 +91,14 @@ type Shared struct {
 	KubeProxyIPVSFrontends []Frontend
 	// NodePortAddresses has an address of this node for each family, while a VIP has HostPortRedirects.
 	NodePortAddresses []netip.Addr
+	// Gateways are the routers of VIPs that have their own, sorted.
+	Gateways []GatewayRoute
+	// Egress has the pods of this node that leave the cluster with a VIP as source IP, sorted, each pod once.
+	Egress []Egress
+	// ClusterNetworks has the addresses and pod networks of all nodes, if there are Gateways or Egress.
+	ClusterNetworks []netip.Prefix
+	// UsesPortRanges says that a VIP has PortRanges.
+	UsesPortRanges bool
 	// TunnelMTU comes from the tunnel probes.
 	TunnelMTU TunnelMTU
 

@@ -42,11 +42,14 @@ func (s *Snapshot) members(vip netip.Addr, frontend *v1alpha1.Frontend) ([]membe
 		backends = &v1alpha1.Backends{}
 	}
 	port := uint16(cmp.Or(backends.Port, frontend.Port))
+	if frontend.IsRange() {
+		port = uint16(frontend.Port)
+	}
 	switch backends.Kind {
 	case v1alpha1.BackendPods, "":
 		previous := s.previousPorts(keyOf(vip, frontend))
 		all := s.Slices(serviceOf(frontend))
-		members := endpoints(all, vip, frontend.PortName, frontend.Protocol, previous)
+		members := endpoints(all, vip, frontend, previous)
 		members = slices.DeleteFunc(members, func(m member) bool {
 			return !s.isUnicast(m.addr.Addr()) || m.addr.Addr() == ciliumDummy
 		})
@@ -176,19 +179,18 @@ func (s *Snapshot) previousPorts(frontend model.Frontend) (ports []uint16) {
 
 // endpoints returns the endpoints of one port of a Service in the VIP's family. previousPorts are
 // the target ports of the frontend before this plan, see renamedPort.
-func endpoints(
-	all []*discoveryv1.EndpointSlice, vip netip.Addr, portName string, protocol corev1.Protocol,
-	previousPorts []uint16,
-) []member {
+func endpoints(all []*discoveryv1.EndpointSlice, vip netip.Addr, frontend *v1alpha1.Frontend, previousPorts []uint16) []member {
 	family := discoveryv1.AddressTypeIPv6
 	if vip.Is4() {
 		family = discoveryv1.AddressTypeIPv4
 	}
 	var out []member
 	for _, slice := range all {
-		port, ok := slicePort(slice, portName, protocol)
-		if !ok {
-			port, ok = renamedPort(slice, protocol, previousPorts)
+		port, ok := slicePort(slice, frontend.PortName, frontend.Protocol)
+		if frontend.IsRange() {
+			port, ok = uint16(frontend.Port), true
+		} else if !ok {
+			port, ok = renamedPort(slice, frontend.Protocol, previousPorts)
 		}
 		if slice.AddressType != family || !ok {
 			continue

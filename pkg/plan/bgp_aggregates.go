@@ -52,7 +52,7 @@ func RouteShapes(vips []*v1alpha1.VIP, nodes []NodeInfo, peers []*v1alpha1.BGPPe
 	}
 	for i, vip := range vips {
 		shapes[i].Single = len(pools[shapes[i].Aggregate]) != 1 || failed[vip.Name] ||
-			vip.Spec.WithdrawWithoutBackends || hasLocalPods(vip)
+			vip.Spec.WithdrawWithoutBackends || hasLocalPods(vip) || HasEgress(vip)
 	}
 	return shapes
 }

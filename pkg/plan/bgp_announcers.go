@@ -132,10 +132,9 @@ func isIdle(vip *v1alpha1.VIP, endpoints func(types.NamespacedName) []*discovery
 
 // decidesCandidates returns a filter for the frontends of a VIP whose endpoints decide its candidates.
 func decidesCandidates(vip *v1alpha1.VIP) func(*v1alpha1.Frontend) bool {
-	if vip.Spec.WithdrawWithoutBackends {
-		return onPods
+	return func(f *v1alpha1.Frontend) bool {
+		return needsLocalPods(f) || f.Egress != nil || vip.Spec.WithdrawWithoutBackends && onPods(f)
 	}
-	return needsLocalPods
 }
 
 // HasBackends reports whether a port of the VIP has ready backends, and as many as its quorum.
@@ -151,7 +150,7 @@ func (p *VIPPlan) HasBackends() bool {
 func ContinuesElsewhere(vip *v1alpha1.VIP) bool {
 	return !slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
 		scheduler, err := schedulerOf(&f)
-		return err != nil || scheduler.Name != model.MaglevByPort.Name || needsLocalPods(&f) ||
+		return err != nil || scheduler.Name != model.MaglevByPort.Name || needsLocalPods(&f) || f.Egress != nil ||
 			f.Forwarding == "" || f.Forwarding == v1alpha1.ForwardMasquerade || f.Forwarding == v1alpha1.ForwardServiceProxy
 	})
 }

@@ -42,6 +42,8 @@ type NodeInfo struct {
 	PolicyBypass string
 	// NoRelay says why the node writes no headers of the PROXY protocol.
 	NoRelay model.RelayProblem
+	// UnreachableGateways has spec.gateway of the VIPs whose gateway the node does not reach.
+	UnreachableGateways []string
 	// PodNetworks of the node, if Kubernetes assigns the addresses of pods.
 	PodNetworks []netip.Prefix
 	// Ready is true if the node's condition Ready is True.
@@ -82,7 +84,11 @@ type Candidacy struct {
 	// NonAnnouncers serve a VIP by BGP without a route: they lack a pod, or enough other nodes announce the VIP.
 	NonAnnouncers []string
 	// NoRelay says why none of these nodes has the PROXY protocol relay that the VIP needs.
-	NoRelay string
+	NoRelay reason.Finding
+	// NoGateway says that none of these nodes reaches the gateway of the VIP.
+	NoGateway reason.Finding
+
+	egressPods []egressPod
 }
 
 // Exists reports whether any node may hold a VIP on the LAN, or announces a VIP that is only routed.
@@ -132,8 +138,22 @@ func candidates(
 	vip *v1alpha1.VIP, nodes []NodeInfo, networks nodeNetworks,
 	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
-	return preferringRelays(vip, nodes,
-		func(some []NodeInfo) Candidacy { return candidatesAmong(vip, some, networks, endpoints) })
+	eligible := func(some []NodeInfo) Candidacy { return candidatesAmong(vip, some, networks, endpoints) }
+	withRelay := func(some []NodeInfo) Candidacy { return preferringRelays(vip, some, eligible) }
+	withGateway := func(some []NodeInfo) Candidacy { return reachingGateway(vip, some, withRelay) }
+	if !HasEgress(vip) {
+		return withGateway(nodes)
+	}
+	// Inbound connections come first: a node with a pod and without a relay or a gateway is no choice.
+	all := withGateway(nodes)
+	index := indexNodes(nodes)
+	return followingEgressPods(vip, nodes, egressPods(vip, &index, endpoints), func(some []NodeInfo) Candidacy {
+		out := withGateway(some)
+		if out.NoRelay.Found() != all.NoRelay.Found() || out.NoGateway.Found() != all.NoGateway.Found() {
+			return Candidacy{}
+		}
+		return out
+	})
 }
 
 func candidatesAmong(
@@ -314,76 +334,4 @@ func addressOf(vip *v1alpha1.VIP) (netip.Addr, error) {
 			addr, named)
 	}
 	return addr, nil
-}
-
-// NoInterfaceError means that a node has no interface for a VIP.
-type NoInterfaceError struct {
-	VIP        netip.Addr
-	Network    netip.Prefix      // of the VIP on other nodes, if any
-	Allowed    []string          // by the pool; empty: every interface
-	Interfaces []model.Interface // of the node
-}
-
-func (e *NoInterfaceError) Error() string {
-	if len(e.Allowed) > 0 {
-		return fmt.Sprintf("none of the interfaces %s is up, and the setting interfaces allows no "+
-			"others (there are %s)",
-			strings.Join(e.Allowed, ", "), listInterfaces(e.Interfaces))
-	}
-	place := "of " + e.VIP.String()
-	if e.Network.IsValid() {
-		place = e.Network.String()
-	}
-	return fmt.Sprintf("no interface is in the network %s (there are %s): add an address "+
-		"there, or name an interface in the setting interfaces",
-		place, listInterfaces(e.Interfaces))
-}
-
-// maxListed limits the items of a list in a message. A cluster may have hundreds of nodes, and a node
-// may have an interface for each pod.
-const maxListed = 5
-
-// listInterfaces names interfaces, first those with a network.
-func listInterfaces(interfaces []model.Interface) string {
-	var names, others []string
-	for _, item := range interfaces {
-		if len(item.Prefixes) > 0 {
-			names = append(names, fmt.Sprintf("%s %v", item.Name, item.Prefixes))
-		} else {
-			others = append(others, item.Name)
-		}
-	}
-	return shorten(append(names, others...), ", ")
-}
-
-// shorten joins a list, and counts the items after the first few.
-func shorten(items []string, separator string) string {
-	if len(items) > maxListed+1 {
-		items = append(items[:maxListed:maxListed], fmt.Sprintf("and %d others", len(items)-maxListed))
-	}
-	return strings.Join(items, separator)
-}
-
-// Interface chooses the interface for a VIP: the first name in allowed that exists on the node. If
-// allowed is empty, Interface chooses the interface with the longest prefix around the VIP.
-func Interface(interfaces []model.Interface, vip netip.Addr, allowed []string) (string, error) {
-	for _, name := range allowed {
-		if slices.ContainsFunc(interfaces, func(i model.Interface) bool { return i.Name == name }) {
-			return name, nil
-		}
-	}
-	best, bits := "", -1
-	if len(allowed) == 0 {
-		for _, candidate := range interfaces {
-			for _, prefix := range candidate.Prefixes {
-				if prefix.Contains(vip) && prefix.Bits() > bits {
-					best, bits = candidate.Name, prefix.Bits()
-				}
-			}
-		}
-	}
-	if best == "" {
-		return "", &NoInterfaceError{VIP: vip, Allowed: allowed, Interfaces: interfaces}
-	}
-	return best, nil
 }

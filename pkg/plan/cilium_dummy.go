@@ -31,9 +31,6 @@ func HasOnlyDummy(all []*discoveryv1.EndpointSlice) bool {
 
 var dummyAddresses = []string{ciliumDummy.String()}
 
-// onlyDummy is the effect of a dummyProblem on a port.
-const onlyDummy = "%s has no backend"
-
 // dummyProblem tells the owner of a Service that only Cilium can serve it.
 func (s *Snapshot) dummyProblem(frontend *v1alpha1.Frontend) error {
 	if !onPods(frontend) || !HasOnlyDummy(s.Slices(serviceOf(frontend))) {

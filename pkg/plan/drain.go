@@ -24,8 +24,8 @@ type Drain struct {
 	// WhilePodLives says that Limit does not apply on the holder: connections last for as long as
 	// the pod lives, as connections through a NodePort do.
 	WhilePodLives bool
-	// Anywhere says that connections of the backend may enter through any node, so no node can tell
-	// when the last one ends. Every node then is like the holder, and counts no connections.
+	// Anywhere says that connections of the backend may enter through any node or virtual service, so no node
+	// can tell when the last one ends. Every node then is like the holder, and counts no connections.
 	Anywhere bool
 }
 
@@ -161,7 +161,7 @@ func (d *drainer) drains(addr netip.AddrPort) bool {
 	return d.continues(Drain{
 		Frontend: d.virtualService.Frontend, Backend: addr, Limit: limit, Pod: d.podPhase(addr.Addr()),
 		WhilePodLives: onPods(d.spec) && d.spec.DrainSeconds == nil,
-		Anywhere:      d.routed || d.snapshot.isTransparent(d.spec),
+		Anywhere:      d.routed || d.snapshot.isTransparent(d.spec) || d.snapshot.hasPortRanges,
 	})
 }
 

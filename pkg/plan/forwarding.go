@@ -107,11 +107,18 @@ func (s *Snapshot) interfaceToHolder(vip *v1alpha1.VIP, addr netip.Addr) string 
 // snatSource chooses the source address for packets to the backends of a frontend. Nodes and listed
 // addresses see the VIP if the VIP is in a network of this node: answers to the VIP then take the
 // same way as answers to the node.
-func (s *Snapshot) snatSource(frontend *v1alpha1.Frontend, vip netip.Addr) model.SNATSource {
+func (s *Snapshot) snatSource(frontend *v1alpha1.Frontend, vip netip.Addr, members []member) model.SNATSource {
+	offLink := func(m member) bool {
+		return !slices.ContainsFunc(s.Interfaces, func(item model.Interface) bool {
+			return inNetworkOf(item, vip) && inNetworkOf(item, m.addr.Addr())
+		})
+	}
 	switch {
 	case onPods(frontend) && isLocal(frontend):
 		return model.FromClient
 	case onPods(frontend):
+		return model.FromNode
+	case s.gateway != "" && slices.ContainsFunc(members, offLink): // their answers to the VIP would take another link
 		return model.FromNode
 	}
 	for _, candidate := range s.Interfaces {

@@ -88,7 +88,7 @@ func (in *inputs) endpoints(name types.NamespacedName) []*discoveryv1.EndpointSl
 // usesNodes reports whether the plan of a frontend uses addresses, labels or pod networks of
 // nodes. Most frontends only masquerade connections to pods.
 func usesNodes(frontend *v1alpha1.Frontend) bool {
-	return !onPods(frontend) || isLocal(frontend) || len(frontend.ClientRanges()) > 0 ||
+	return !onPods(frontend) || isLocal(frontend) || len(frontend.ClientRanges()) > 0 || frontend.IsRange() || frontend.Egress != nil ||
 		frontend.Forwarding != "" && frontend.Forwarding != v1alpha1.ForwardMasquerade && !frontend.IsDelegated()
 }
 
@@ -107,7 +107,7 @@ func withoutCandidacy(node NodeInfo) NodeInfo {
 
 // usesEndpoints reports whether the plan of a frontend uses the endpoints of its Service.
 func usesEndpoints(frontend *v1alpha1.Frontend) bool {
-	return onPods(frontend) || isLocal(frontend) || frontend.HealthCheckNodePort != 0
+	return onPods(frontend) || isLocal(frontend) || frontend.HealthCheckNodePort != 0 || frontend.Egress != nil
 }
 
 // servicesOf returns the Services of a VIP whose frontends use endpoints.

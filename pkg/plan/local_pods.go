@@ -15,7 +15,7 @@ func OwnPods(vip *v1alpha1.VIP, frontend *v1alpha1.Frontend, all []*discoveryv1.
 	if err != nil || !onPods(frontend) {
 		return nil
 	}
-	for _, m := range endpoints(all, addr, frontend.PortName, frontend.Protocol, nil) {
+	for _, m := range endpoints(all, addr, frontend, nil) {
 		serves := m.readiness != terminating && m.readiness != notServing
 		if m.node == node && serves && isTrusted(m.slice) && m.addr.Addr().IsGlobalUnicast() {
 			pods = append(pods, m.addr)

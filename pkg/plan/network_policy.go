@@ -11,9 +11,6 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// unjudged is the effect of a policyProblem on a port.
-const unjudged = "NetworkPolicies may not apply to %s, nor to other ports of the same pods"
-
 // policyLoopPods returns the backends that are pods of this node: see model.Shared.Pods. The host of an isolated
 // datapath forwards all packets anyway.
 func (s *Snapshot) policyLoopPods(

@@ -8,14 +8,16 @@ import (
 // nodeIndex finds nodes without a pass over all of them, which each frontend would repeat. The zero
 // value has no nodes.
 type nodeIndex struct {
-	byName    map[string]*NodeInfo
-	byAddress map[netip.Addr]*NodeInfo // the first with the address
+	byName       map[string]*NodeInfo
+	byAddress    map[netip.Addr]*NodeInfo // the first with the address
+	ownAddresses map[netip.Addr]bool      // that speakers have found on their nodes
 	// tunnelFailing are the nodes with TunnelFailures, and bypassing those with a PolicyBypass.
 	tunnelFailing, bypassing []*NodeInfo
 }
 
 func indexNodes(nodes []NodeInfo) nodeIndex {
 	d := nodeIndex{byName: make(map[string]*NodeInfo, len(nodes)), byAddress: map[netip.Addr]*NodeInfo{}}
+	d.ownAddresses = map[netip.Addr]bool{}
 	for i := range nodes {
 		node := &nodes[i]
 		d.byName[node.Name] = node
@@ -23,6 +25,9 @@ func indexNodes(nodes []NodeInfo) nodeIndex {
 			if d.byAddress[addr] == nil {
 				d.byAddress[addr] = node
 			}
+		}
+		for _, addr := range node.Own {
+			d.ownAddresses[addr] = true
 		}
 		if len(node.TunnelFailures) > 0 {
 			d.tunnelFailing = append(d.tunnelFailing, node)
@@ -37,6 +42,11 @@ func indexNodes(nodes []NodeInfo) nodeIndex {
 // hasAddress reports whether a node has an address.
 func (d *nodeIndex) hasAddress(node string, addr netip.Addr) bool {
 	return d.byName[node] != nil && slices.Contains(d.byName[node].Addresses, addr)
+}
+
+// isNodeAddress reports whether any node has an address.
+func (d *nodeIndex) isNodeAddress(addr netip.Addr) bool {
+	return d.byAddress[addr] != nil || d.ownAddresses[addr]
 }
 
 // families is a set of address families.

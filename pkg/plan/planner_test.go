@@ -176,7 +176,7 @@ func (h *history) verdicts() map[model.Target]bool {
 }
 
 // planned compares errors by their text, and treats nil and empty lists alike.
-var planned = cmp.Options{
+var planned = cmp.Options{cmp.AllowUnexported(Candidacy{}, egressPod{}),
 	cmp.Transformer("text", func(err error) string { return fmt.Sprint(err) }),
 	cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{}, netip.Prefix{}), cmpopts.EquateEmpty(), cmp.AllowUnexported(VIPPlan{}, backendLocation{}),
 }

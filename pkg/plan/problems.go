@@ -30,7 +30,7 @@ func (p *portProblems) add(effect string, frontend *v1alpha1.Frontend, cause err
 		(*p)[i].others++
 		return
 	}
-	port := fmt.Sprintf("port %d/%s", frontend.Port, frontend.Protocol)
+	port := "port " + frontend.Ports()
 	*p = append(*p, portProblem{effect: effect, port: port, cause: cause})
 }
 

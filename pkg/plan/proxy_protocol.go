@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"errors"
 	"maps"
 	"net/netip"
 	"slices"
@@ -15,9 +14,6 @@ import (
 
 // rankNoRelay is added to the rank of a node without a relay. So routers prefer even a node that is not Ready.
 const rankNoRelay = rankUnready + 1
-
-// unsticky is the effect of the relay on a port with affinity.
-const unsticky = "%s keeps no client at one backend"
 
 // ProxyProtocolOf returns the version of the PROXY protocol header that the relay writes for a frontend, or 0.
 func ProxyProtocolOf(frontend *v1alpha1.Frontend) model.ProxyProtocol {
@@ -47,8 +43,8 @@ func NeedsRelay(vip *v1alpha1.VIP) bool {
 // TakesRelayPort reports whether a frontend has the port to which the clients of another are sent. IPVS would give
 // these clients to the wrong backends.
 func TakesRelayPort(frontend, relayed *v1alpha1.Frontend) bool {
-	return relayed.ProxyProtocol != "" && frontend.Protocol == corev1.ProtocolTCP &&
-		frontend.Port == int32(ProxyProtocolOf(relayed).RelayPort())
+	relay := v1alpha1.Frontend{Port: int32(ProxyProtocolOf(relayed).RelayPort()), Protocol: corev1.ProtocolTCP}
+	return relayed.ProxyProtocol != "" && frontend.Overlaps(&relay)
 }
 
 // RelayServices returns the frontends that need the relay.
@@ -66,14 +62,13 @@ func RelayServices(vips []*v1alpha1.VIP) model.RelayServices {
 }
 
 // planPort plans a frontend, with the relay before it if its backends expect the PROXY protocol.
-func (s *Snapshot) planPort(
-	vip *v1alpha1.VIP, addr netip.Addr, frontend *v1alpha1.Frontend, ports int, forOwners *remarks,
-) (frontendPlan, error) {
+func (p *VIPPlan) planPort(s *Snapshot, vip *v1alpha1.VIP, frontend *v1alpha1.Frontend, ports int) (frontendPlan, error) {
+	addr := p.State.Addr
 	if frontend.IsDelegated() {
 		return s.planServiceProxy(keyOf(addr, frontend), frontend)
 	}
 	if !frontend.NeedsHeader() {
-		return s.planFrontend(vip.Name, addr, frontend, ports)
+		return s.planFrontend(vip.Name, addr, s.withRangeCheck(vip, addr, frontend), ports)
 	}
 	version := ProxyProtocolOf(frontend)
 	var problem reason.Finding
@@ -84,12 +79,12 @@ func (s *Snapshot) planPort(
 	}
 	if problem.Found() {
 		err := problem.Err()
-		forOwners.add(reason.Headerless, frontend, err)
+		p.addRemark(reason.NoRelayRuns, frontend, err)
 		return frontendPlan{}, err
 	}
 	behind := behindRelay(frontend)
 	if behind.AffinitySeconds != frontend.AffinitySeconds || behind.Scheduler != frontend.Scheduler {
-		forOwners.add(unsticky, frontend, reason.AffinityBehindRelay.For().Err())
+		p.addRemark(reason.NoAffinity, frontend, reason.AffinityBehindRelay.For().Err())
 	}
 	out, err := s.planFrontend(vip.Name, addr, behind, ports)
 	// Backends see this node. Its own connections do not take the policy loop.
@@ -152,8 +147,8 @@ func preferringRelays(vip *v1alpha1.VIP, nodes []NodeInfo, among func([]NodeInfo
 		if len(others.Nodes) > 0 || !vip.Spec.OnLAN() {
 			out.Excluded[node.Name] = found
 		}
-		if len(others.Nodes)+len(others.Ranks) == 0 && out.NoRelay == "" && node.NoRelay != model.RelayStopping {
-			out.NoRelay = reason.NoRelayAnywhere.For(node.Name, found).String()
+		if len(others.Nodes)+len(others.Ranks) == 0 && !out.NoRelay.Found() && node.NoRelay != model.RelayStopping {
+			out.NoRelay = reason.NoRelayAnywhere.For(node.Name, found)
 		}
 	}
 	for node, rank := range others.Ranks { // with maxAnnouncers, other nodes take the places
@@ -173,21 +168,4 @@ func withRelays(nodes map[string]*NodeInfo) map[string]*NodeInfo {
 	nodes = maps.Clone(nodes)
 	maps.DeleteFunc(nodes, func(_ string, m *NodeInfo) bool { return m.NoRelay != "" })
 	return nodes
-}
-
-// RelayRemarks adds to VIPPlan.Remarks that no node of a VIP has a relay. The candidacy may be nil.
-func RelayRemarks(all string, vip *v1alpha1.VIP, candidacy *Candidacy) string {
-	if candidacy == nil || candidacy.NoRelay == "" {
-		return all
-	}
-	var added remarks
-	if all != "" {
-		added.text = "; " + all
-	}
-	for i := range vip.Spec.Frontends {
-		if f := &vip.Spec.Frontends[i]; ProxyProtocolOf(f) != 0 {
-			added.add(reason.Headerless, f, errors.New(candidacy.NoRelay))
-		}
-	}
-	return added.String()
 }

@@ -1,81 +1,44 @@
 package plan
 
 import (
-	"fmt"
 	"slices"
-	"strings"
-
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-const (
-	// remarkStart begins each remark. The name of a Service and a colon follow.
-	remarkStart = "; Service "
-	// masqueraded is the effect of a forwarding that does not work.
-	masqueraded = "%s is masqueraded"
-	// maxRemarks is half of what the API server allows for the message of a condition, in bytes.
-	maxRemarks = 16 << 10
-)
-
-// remarks tell the owners of Services where the forwarding differs from the settings. Only speakers
-// know that, and speakers do not write Services. So the remarks travel to the controller as the
-// message of the VIP's condition Forwarded.
-type remarks struct {
-	text string
-	said map[remarkKey]bool
+// addRemark tells the owner of a Service about a problem, unless the cause is nil.
+func (p *VIPPlan) addRemark(effect reason.Effect, frontend *v1alpha1.Frontend, cause error) {
+	p.Remarks = p.Remarks.With(effect, frontend, cause)
 }
 
-type remarkKey struct {
-	service types.NamespacedName
-	effect  string
+// reportProblems notes the problems of a frontend for the VIP's events, and those that its Service's owner can mend.
+func (f *frontendPlan) reportProblems(frontend *v1alpha1.Frontend, problems *portProblems, p *VIPPlan) {
+	problems.add("the backends of %s are not checked", frontend, f.checkProblem)
+	problems.add(reason.Masqueraded.Format, frontend, f.forwardingProblem)
+	p.addRemark(reason.Masqueraded, frontend, f.forwardingProblem)
+	problems.add(reason.PolicyBypass.Format, frontend, f.bypassProblem)
+	p.addRemark(reason.PolicyBypass, frontend, f.bypassProblem)
+	problems.add(reason.LacksBackends.Format, frontend, f.limitProblem)
+	p.addRemark(reason.LacksBackends, frontend, f.hostNetworkProblem)
+	p.addRemark(reason.DummyBackend, frontend, f.dummyProblem)
 }
 
-// add notes a problem, unless the cause is nil. The effect has %s for the port. Of the ports of a
-// Service with the same effect, only the first gets a remark.
-func (r *remarks) add(effect string, frontend *v1alpha1.Frontend, cause error) {
-	key := remarkKey{serviceOf(frontend), effect}
-	if cause == nil || r.said[key] || len(r.text) > maxRemarks {
-		return
+// RemarksFor returns the remarks in the status of a VIP: those that follow from its candidates, and those of a node's
+// plan. node is the node that writes the status. The candidacy may be nil.
+func RemarksFor(vip *v1alpha1.VIP, planned *VIPPlan, candidacy *Candidacy, node string) (remarks reason.Remarks) {
+	if candidacy == nil {
+		return planned.Remarks
 	}
-	if r.said == nil {
-		r.said = map[remarkKey]bool{}
-	}
-	r.said[key] = true
-	r.text += fmt.Sprintf("%s%s: %s: %v", remarkStart, key.service, effectOn(effect, frontend), cause)
-}
-
-func effectOn(effect string, frontend *v1alpha1.Frontend) string {
-	return fmt.Sprintf(effect, fmt.Sprintf("port %d/%s", frontend.Port, frontend.Protocol))
-}
-
-// IsMasqueraded reports whether Part.Remarks say that connections to a frontend are masqueraded.
-func IsMasqueraded(all string, frontend *v1alpha1.Frontend) bool {
-	return slices.ContainsFunc(RemarksOn(all, serviceOf(frontend)),
-		func(remark string) bool { return strings.HasPrefix(remark, effectOn(masqueraded, frontend)) })
-}
-
-func (r *remarks) String() string { return strings.TrimPrefix(r.text, "; ") }
-
-// RemarksOn returns the remarks about one Service from Part.Remarks. The result says nothing about
-// the other Services of the VIP.
-func RemarksOn(all string, service types.NamespacedName) (out []string) {
-	for remark := range strings.SplitSeq("; "+all, remarkStart) {
-		if text, ok := strings.CutPrefix(remark, service.String()+": "); ok {
-			out = append(out, text)
+	for i := range vip.Spec.Frontends {
+		f := &vip.Spec.Frontends[i]
+		if ProxyProtocolOf(f) != 0 {
+			remarks = remarks.With(reason.NoRelayRuns, f, candidacy.NoRelay.Err())
+		}
+		remarks = remarks.With(reason.NoGateway, f, candidacy.NoGateway.Err())
+		if f.Egress != nil && planned.Remarks.Of(serviceOf(f).String()).Find(reason.NoEgress) == nil {
+			remarks = remarks.With(reason.NoEgress, f, candidacy.egressProblem(vip, serviceOf(f), node))
 		}
 	}
-	return out
-}
-
-// report notes the problems of a frontend for the VIP's events, and those that its Service's owner can mend.
-func (f *frontendPlan) report(frontend *v1alpha1.Frontend, problems *portProblems, forOwners *remarks) {
-	problems.add("the backends of %s are not checked", frontend, f.checkProblem)
-	problems.add("%s is masqueraded", frontend, f.forwardingProblem)
-	forOwners.add(masqueraded, frontend, f.forwardingProblem)
-	problems.add(unjudged, frontend, f.bypassProblem)
-	forOwners.add(unjudged, frontend, f.bypassProblem)
-	problems.add("%s lacks backends", frontend, f.limitProblem)
-	forOwners.add(onlyDummy, frontend, f.dummyProblem)
+	return slices.Concat(remarks, planned.Remarks)
 }

@@ -4,8 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"k8s.io/apimachinery/pkg/types"
-
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
@@ -24,7 +22,7 @@ func TestEachServiceOfAVIPLearnsOnlyAboutItsOwnForwarding(t *testing.T) {
 		"web-2": "port 82/TCP is masqueraded: forwarding Transparent needs scheduler mh",
 		"fine":  "",
 	} {
-		got := strings.Join(RemarksOn(all, types.NamespacedName{Namespace: "default", Name: name}), "; ")
+		got := strings.Join(all.Of("default/"+name).Messages(), "; ")
 		if !strings.HasPrefix(got, want) || strings.Count(got, "masqueraded") != strings.Count(want, "masqueraded") {
 			t.Errorf("%s: %q, want only %q", name, got, want)
 		}

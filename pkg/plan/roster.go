@@ -37,9 +37,9 @@ type rosterBuilder struct {
 	nodeChooser
 	candidatesCache candidatesCache
 	links           Links
-	byName          map[string]*NodeInfo
-	groups          map[string]*eligibleNodes
-	chosen          map[string]bool
+	nodeIndex
+	groups map[string]*eligibleNodes
+	chosen map[string]bool
 }
 
 // eligibleNodes has the nodes that may serve some VIPs with the same settings, whatever their pods and kernels are.
@@ -53,13 +53,10 @@ type eligibleNodes struct {
 func (input RosterInput) Choose() map[string]bool {
 	c := &rosterBuilder{
 		RosterInput: input, links: LinksOf(input.Nodes, ""), groups: map[string]*eligibleNodes{},
-		byName: map[string]*NodeInfo{}, chosen: map[string]bool{},
+		nodeIndex: indexNodes(input.Nodes), chosen: map[string]bool{},
 	}
 	c.nodeChooser = nodeChooser{holders: map[string]bool{}, known: func(node string) bool { return c.chosen[node] || input.Before[node] }}
 	c.candidatesCache.reset(input.Nodes)
-	for i := range input.Nodes {
-		c.byName[input.Nodes[i].Name] = &input.Nodes[i]
-	}
 	for _, vip := range input.VIPs {
 		c.holders[vip.Status.Node] = true
 	}
@@ -110,6 +107,12 @@ func (c *rosterBuilder) addNodesForVIP(vip *v1alpha1.VIP) {
 		}
 		c.add(c.choose(able, g.weights, MinRosterSize))
 	}
+	if HasEgress(vip) {
+		withPods := egressNodes(egressPods(vip, &c.nodeIndex, c.Slices))
+		onlyPods := maps.Clone(able)
+		maps.DeleteFunc(onlyPods, func(node string, _ *NodeInfo) bool { return !withPods[node] })
+		c.add(c.choose(onlyPods, g.weights, MinRosterSize))
+	}
 	// A resting node does not know whether its kernel would take the VIP. So nodes that failed to program
 	// the VIP stay on the roster, and as many others join it.
 	if c.candidatesCache.failedVIPs[vip.Name] {
@@ -141,6 +144,11 @@ func (c *rosterBuilder) addNodesForGroup(vip *v1alpha1.VIP) *eligibleNodes {
 	}
 	if NeedsRelay(vip) {
 		c.add(c.choose(withRelays(g.eligible), g.weights, MinRosterSize))
+	}
+	if vip.Spec.Gateway != "" {
+		reaching := maps.Clone(g.eligible)
+		maps.DeleteFunc(reaching, func(_ string, node *NodeInfo) bool { return node.gatewayProblem(vip.Spec.Gateway).Found() })
+		c.add(c.choose(reaching, g.weights, min(MinRosterSize, c.Size)))
 	}
 	if most := int(vip.Spec.MaxAnnouncers); vip.Spec.ByBGP() {
 		c.add(c.choose(routing, peeringWeights(vip, routing), max(c.Size, cmp.Or(most, math.MaxInt))))

@@ -89,17 +89,6 @@ func (in *inputs) untrustedSlices() map[types.NamespacedName]string {
 	return out
 }
 
-// addClosed tells the owner of a Service why its port with forwarding ServiceProxy is closed. The controller reports other
-// causes itself.
-func (r *remarks) addClosed(frontend *v1alpha1.Frontend, cause error) {
-	if reason.UntrustedSlice.Is(cause) {
-		r.add("%s stays closed", frontend, cause)
-	}
-}
-
-// besideProxy is the effect of a sharingProblem on a port.
-const besideProxy = "%s may refuse connections"
-
 // sharingProblem returns why kube-proxy disturbs a frontend that is not its own.
 func (s *Snapshot) sharingProblem(vip *v1alpha1.VIP, frontend *v1alpha1.Frontend) error {
 	if s.ProxyUsesIPVS && !frontend.IsDelegated() &&

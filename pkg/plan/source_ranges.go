@@ -1,9 +1,44 @@
 package plan
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
+
+// sourceRanges returns the ranges of the frontend's family, or none if every client may connect.
+// Ranges of the other family alone are an error: no client of this family may connect, and an empty
+// list would admit every client. deniedLocally means that this node's own processes may not connect.
+func (s *Snapshot) sourceRanges(
+	frontend model.Frontend, cidrs []string,
+) (out []model.SourceRanges, deniedLocally bool, err error) {
+	if len(cidrs) == 0 {
+		return nil, false, nil
+	}
+	var ranges []netip.Prefix
+	for _, cidr := range cidrs {
+		prefix, err := netip.ParsePrefix(cidr)
+		if err != nil {
+			return nil, false, fmt.Errorf("source range %q is not a CIDR", cidr)
+		}
+		if prefix.Addr().Is4() == frontend.Addr.Is4() {
+			ranges = append(ranges, prefix.Masked())
+		}
+	}
+	if len(ranges) == 0 {
+		return nil, false, fmt.Errorf("no source range is of its address family: %s",
+			strings.Join(cidrs, ", "))
+	}
+	more, admitsNode := s.extendToWholeNodes(ranges)
+	if admitsNode {
+		more = append(more, s.isolatedHost(frontend.Addr)...)
+	}
+	networks := model.NetworksOf(slices.Concat(ranges, more), frontend.Addr.Is4())
+	return []model.SourceRanges{{Frontend: frontend, Networks: networks}}, !admitsNode, nil
+}
 
 // extendToWholeNodes extends loadBalancerSourceRanges to whole nodes. A node and its pods are one client: if the
 // ranges contain the node's address or its pod network, node and pods may connect. admitsNode

@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -30,8 +29,7 @@ func unserved(frontends []v1alpha1.Frontend, served []bool) string {
 			services = append(services, service)
 		}
 		if len(ports[service]) < unservedPorts {
-			port := fmt.Sprintf("%d/%s", frontends[i].Port, frontends[i].Protocol)
-			ports[service] = append(ports[service], port)
+			ports[service] = append(ports[service], frontends[i].Ports())
 		}
 	}
 	slices.Sort(services)

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // VIPPlan is the plan of one VIP.
@@ -22,8 +23,8 @@ type VIPPlan struct {
 	Backends Count
 	// Unserved lists the Services and ports without a ready backend, as the status of a VIP does.
 	Unserved string
-	// Remarks say which Services are not forwarded as their settings say, and why: see RemarksOn.
-	Remarks string
+	// Remarks say which Services are not forwarded as their settings say, and why: see RemarksFor.
+	Remarks reason.Remarks
 	// Checked lists the backends with a health check, in the order of the frontends, without
 	// duplicates.
 	Checked []CheckedBackend
@@ -133,7 +134,7 @@ func (s *Snapshot) sharedState(plans []*VIPPlan) model.Shared {
 		}
 	}
 	endpoints := union(plans, func(p *VIPPlan) []netip.Addr { return p.shared.TunnelEndpoints }, netip.Addr.Compare)
-	return model.Shared{
+	shared := model.Shared{
 		MasqueradedNetworks: s.podNetworks(shown), TunnelEndpoints: endpoints, TunnelPeers: s.tunnelPeers(endpoints),
 		PodTunnels:   union(plans, func(p *VIPPlan) []model.PodTunnel { return p.shared.PodTunnels }, model.PodTunnel.Compare),
 		Pods:         union(plans, func(p *VIPPlan) []netip.Addr { return p.shared.Pods }, netip.Addr.Compare),
@@ -142,7 +143,17 @@ func (s *Snapshot) sharedState(plans []*VIPPlan) model.Shared {
 		UsesRelay:    slices.ContainsFunc(plans, func(p *VIPPlan) bool { return p.shared.UsesRelay }),
 
 		NodePortAddresses: s.nodePortAddresses(plans),
+		Gateways:          s.gatewayRoutes(plans),
+		Egress:            egressOf(plans),
+		UsesPortRanges:    slices.ContainsFunc(plans, func(p *VIPPlan) bool { return p.shared.UsesPortRanges }),
 	}
+	if len(shared.Gateways)+len(shared.Egress) > 0 {
+		shared.ClusterNetworks = s.clusterNetworks()
+	}
+	if len(shared.Gateways) > 0 && len(shared.MasqueradedNetworks) > 0 { // nodes reach the VIPs from their addresses in that VLAN
+		shared.MasqueradedNetworks = sortedUnique(slices.Concat(shared.MasqueradedNetworks, shared.ClusterNetworks), netip.Prefix.Compare)
+	}
+	return shared
 }
 
 // union joins one list of all plans. Many plans have the same list as the plan before.

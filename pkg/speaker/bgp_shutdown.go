@@ -64,7 +64,7 @@ func (r *routing) withdrawWithoutGracefulRestart(ctx context.Context) {
 // continue there.
 func (r *routing) prepareUnknownStop(ctx context.Context) error {
 	bfd := slices.ContainsFunc(r.bgp.Router.Sessions(), func(s bgp.Session) bool { return s.BFDUp })
-	moves := func(v *row) bool { return bfd && plan.ContinuesElsewhere(v.vip) && v.planned().Remarks == "" }
+	moves := func(v *row) bool { return bfd && plan.ContinuesElsewhere(v.vip) && len(v.planned().Remarks) == 0 }
 	fixed := map[netip.Prefix]bool{} // aggregates that must stay for one of their VIPs
 	for v := range r.routes() {
 		fixed[v.route.Aggregate] = fixed[v.route.Aggregate] || !v.route.Single && !moves(v)

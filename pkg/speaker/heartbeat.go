@@ -75,6 +75,7 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	info.Version = s.config.Version
 	info.Firewalls = s.firewalls.published()
 	info.NoRelay = s.relay.problem
+	info.UnreachableGateways = s.vipGateways.unreachable()
 	info.MissingModule = s.lastMissingModule()
 	info.ProxyUsesIPVS = s.proxyUsesIPVS
 	info.Isolated = s.config.Isolated
@@ -103,8 +104,11 @@ func (s *Speaker) describePods(info *election.Info) {
 }
 
 // backendsUnreachable reports whether all backends of the VIP fail their checks from this node, or need a
-// PROXY protocol relay that it lacks.
+// PROXY protocol relay that it lacks. So does a missing gateway, if no other node is known to reach it.
 func (r *row) backendsUnreachable() bool {
+	if r.candidacy != nil && r.candidacy.NoGateway.Found() {
+		return true
+	}
 	checked := r.planned().Checked
 	return r.planned().NoRelay != "" || len(checked) > 0 && !slices.ContainsFunc(checked, func(b plan.CheckedBackend) bool { return !b.Down })
 }

@@ -57,6 +57,7 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 		return err
 	}
 	result.State.Bindings = admitted
+	result.State.Gateways = s.withRoutesViaHolders(result.State.Gateways)
 	result.State.TunnelMTU = s.tunnelMTU()
 	result.State.KubeProxyIPVSFrontends = s.kubeProxyIPVSFrontends()
 	s.publishHeld(result.State.Bindings, status.Leaving)
@@ -153,6 +154,9 @@ func (s *Speaker) publishChanges(ctx context.Context, outcome datapath.Outcome, 
 	if changed.touch(func(was, now *row) bool { return was.vipPlan != now.vipPlan }) {
 		s.healthServer.Update(s.table.publishedPlans())
 		wake(s.sourceIPs.wakeUp)
+	}
+	if s.nodes.changed || changed.touch(func(was, now *row) bool { return was.hasGateway() || now.hasGateway() }) {
+		s.vipGateways.setTargets(s.table.published(), s.interfaces, len(s.nodes.all))
 	}
 	s.repairs.report(ctx, outcome.Repairs)
 	s.warnOfHostPorts(outcome)

@@ -10,7 +10,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
-	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 const (
@@ -24,31 +24,13 @@ const (
 	// repairEventEvery is the shortest time between two events about one layer. A program that
 	// damages a layer often does so all day.
 	repairEventEvery = time.Minute
-	// reasonRepaired is the reason of the events.
-	reasonRepaired = "Repaired"
 )
 
-// remedies holds the event message for each layer: the damage and its known causes.
-var remedies = map[datapath.Layer]string{
-	datapath.LayerSysctls: "another program changed sysctls that Fairlead needs. Fairlead " +
-		"restored them. Look in /etc/sysctl.d and at programs that tune this node. The log " +
-		"names the sysctls",
-	datapath.LayerNFTables: "another program deleted or changed the nftables table inet fairlead. " +
-		"Fairlead restored the table. Without it, closed ports of VIPs are open, and answers of " +
-		"backends bypass this node. Look for a program that runs nft flush ruleset, such as " +
-		"nftables.service when it starts or reloads",
-	datapath.LayerIPVS: "another program removed or changed IPVS services of VIPs. Fairlead " +
-		"restored them. kube-proxy does this when it starts in nftables mode; so do other " +
-		"programs that use IPVS, and ipvsadm -C",
-	datapath.LayerAddresses: "another program removed VIPs from their interface. The VIPs were " +
-		"bound again. Look for the program that manages the addresses of this node",
+// repairReasons has the reason for each layer.
+var repairReasons = map[datapath.Layer]*reason.Reason{
+	datapath.LayerSysctls: reason.RepairedSysctls, datapath.LayerNFTables: reason.RepairedNFTables,
+	datapath.LayerIPVS: reason.RepairedIPVS, datapath.LayerAddresses: reason.RepairedAddresses,
 }
-
-// remedyKubeProxy is the message for datapath.LayerIPVS if kube-proxy runs in ipvs mode.
-const remedyKubeProxy = "kube-proxy in ipvs mode (interface " + model.KubeProxyDevice + ") removes the IPVS " +
-	"services of VIPs at every sync. Fairlead restored them, but connections fail meanwhile. " +
-	"Pass the networks of the VIPs to kube-proxy as --ipvs-exclude-cidrs, and set " +
-	"--nodeport-addresses=primary (KubeProxyConfiguration: ipvs.excludeCIDRs, nodePortAddresses)"
 
 // repairReporter counts and logs the repairs of kernel state after changes by other programs, and
 // makes events. The events are about the Node, because the cause is on the node and the damage
@@ -72,13 +54,12 @@ func (r *repairReporter) report(ctx context.Context, repairs datapath.Repairs) {
 			continue
 		}
 		r.config.Metrics.repairs.WithLabelValues(string(layer)).Inc()
-		remedy := r.remedy(layer)
+		found := r.reasonFor(layer)
 		klog.FromContext(ctx).
 			Info("Repaired kernel state that another program changed", "layer", layer,
-				"repairs", repair.Count, "first", repair.Example, "remedy", remedy)
+				"repairs", repair.Count, "first", repair.Example, "remedy", found.Sentence)
 		if r.eventDue(layer) {
-			r.config.Recorder.Event(r.node(), corev1.EventTypeWarning, reasonRepaired,
-				"node "+r.config.Node+": "+remedy)
+			r.config.Recorder.Event(r.node(), corev1.EventTypeWarning, found.Code, "node "+r.config.Node+": "+found.Sentence)
 		}
 	}
 }
@@ -95,14 +76,14 @@ func (r *repairReporter) eventDue(layer datapath.Layer) bool {
 	return true
 }
 
-func (r *repairReporter) remedy(layer datapath.Layer) string {
+func (r *repairReporter) reasonFor(layer datapath.Layer) *reason.Reason {
 	if layer == datapath.LayerIPVS {
 		interfaces, err := r.config.Kernel.Addresses.Interfaces()
 		if err == nil && hasKubeProxyDevice(interfaces) {
-			return remedyKubeProxy
+			return reason.RepairedBesideKubeProxy
 		}
 	}
-	return remedies[layer]
+	return repairReasons[layer]
 }
 
 // node returns the speaker's Node, or an object with only the name if the Node is unknown.

@@ -39,7 +39,7 @@ func (s *Speaker) readNodes(status election.Status) {
 	now := nodeInputs{s.cluster.Nodes(), status.Speakers, status.Reported, status.Silent, plan.NodeInfo{
 		Interfaces: s.interfaces, Own: s.own, Gateways: s.routing.gateways.published(),
 		FailedVIPs: s.info.FailedVIPs, FailureCauses: s.info.FailureCauses, NoRelay: s.relay.candidacyProblem,
-		MissingModule:   s.lastMissingModule(),
+		MissingModule: s.lastMissingModule(), UnreachableGateways: s.vipGateways.unreachable(),
 		TunnelEndpoints: status.Reported[s.config.Node].TunnelEndpoints, TunnelFailures: status.Speakers[s.config.Node].TunnelFailures,
 		Spare: status.Speakers[s.config.Node].Spare, Resting: status.Resting, Sessions: model.Established(s.info.Sessions),
 	}}
@@ -131,7 +131,7 @@ func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 		Down: s.checks.down, Excused: s.checks.excused, Previous: s.drains.Planned(), DrainProgress: s.drains.Progress,
 		DrainRound: s.drains.NextRound(), PolicyBypass: s.info.PolicyBypass, NoRelay: s.relay.problem,
 		Resting: s.role.resting, Reports: s.role.first,
-		Isolated: s.config.Isolated, SkipsNetfilter: s.skipsNetfilter.Load(),
+		Isolated: s.config.Isolated, SkipsNetfilter: s.skipsNetfilter.Load(), FirstGatewaySlot: s.vipGateways.firstSlot(),
 		MissingModule: s.lastMissingModule(), ProxyUsesIPVS: s.proxyUsesIPVS, DeadNodes: s.deadNodes.byHost,
 	}
 }

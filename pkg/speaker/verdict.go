@@ -96,7 +96,7 @@ func (r *row) status(node string) kube.VIPReport {
 	if r.vipPlan != nil {
 		report.Backends = r.vipPlan.Backends.String()
 		report.Unserved = r.vipPlan.Unserved
-		report.Remarks = r.remarks()
+		report.Remarks = plan.RemarksFor(r.vip, r.vipPlan, r.candidacy, node)
 	}
 	switch r.verdict.Reason {
 	case reason.Announced:
@@ -106,9 +106,6 @@ func (r *row) status(node string) kube.VIPReport {
 	}
 	return report
 }
-
-// remarks are for the owners of the Services: see plan.VIPPlan.
-func (r *row) remarks() string { return plan.RelayRemarks(r.planned().Remarks, r.vip, r.candidacy) }
 
 // warning says what keeps the node from serving all of a VIP, or is empty.
 func (r *row) warning() string {

@@ -2,6 +2,7 @@ package speaker
 
 import (
 	"context"
+	"reflect"
 	"sync"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 const (
@@ -67,7 +69,7 @@ func (r *reporter) report(changed changes) {
 		if !now.admitted() && (!was.reports || was.verdict != now.verdict) {
 			r.config.Recorder.Event(now.vip, corev1.EventTypeWarning, status.Reason, status.Message)
 		}
-		if status != was.status(node) || !statusMatches(now.vip, status) {
+		if !reflect.DeepEqual(status, was.status(node)) || !statusMatches(now.vip, status) {
 			r.pending[now.vip.Name] = true
 			wake(r.wakeUp)
 		}
@@ -78,7 +80,7 @@ func (r *reporter) report(changed changes) {
 // Services without a backend.
 func statusMatches(vip *v1alpha1.VIP, report kube.VIPReport) bool {
 	return vip.Status.Node == report.Node && vip.Status.Backends == report.Backends &&
-		vip.Status.Unserved == report.Unserved && kube.Remarks(vip) == report.Remarks
+		vip.Status.Unserved == report.Unserved && reason.RemarksOf(vip).String() == report.Remarks.String()
 }
 
 // run writes statuses until the context ends.

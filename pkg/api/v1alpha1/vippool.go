@@ -159,6 +159,20 @@ type VIPPoolSpec struct {
 	// +optional
 	Interfaces []string `json:"interfaces,omitempty"`
 
+	// gateways has the router of this pool's network, one for each address family. Packets with a VIP as source
+	// leave through this router instead of the node's routes, unless their destination is on a link of the node
+	// or in the cluster. A node without an address in the router's network needs interfaces, too.
+	// +kubebuilder:validation:MaxItems=2
+	// +kubebuilder:validation:XValidation:rule="size(self) < 2 || self[0].contains(':') != self[1].contains(':')",message="must have at most one IPv4 and one IPv6 gateway: use a second pool for another gateway"
+	// +listType=atomic
+	// +optional
+	Gateways []GatewayAddress `json:"gateways,omitempty"`
+
+	// allowEgress lets a Service use its VIP as the source IP of its pods' connections to hosts outside the
+	// cluster, with the annotation fairlead.dev/egress. Firewalls that admit the VIP then admit these pods.
+	// +optional
+	AllowEgress bool `json:"allowEgress,omitempty"`
+
 	// nodeSelector limits the nodes that can hold VIPs of this pool. If empty, all nodes can.
 	// +optional
 	NodeSelector *metav1.LabelSelector `json:"nodeSelector,omitempty"`

@@ -145,6 +145,7 @@ func (k *kubeVIP) convertPool(namespace string) bool {
 			break
 		}
 	}
+	d.spec.AllowEgress = true // as in kube-vip, each Service may ask by annotation
 	if k.pods != nil {
 		k.pods.applyToPool(&d)
 	}

@@ -134,6 +134,8 @@ var kubeVIPIgnored = map[string][]string{
 	"cp_namespace": nil, "vip_nodename": nil, "vip_loglevel": nil, "prometheus_server": nil,
 	"--leaderElection": nil, "--servicesElection": nil, "--inCluster": nil,
 	"--prometheusHTTPServer": nil, "--log": nil,
+	// Fairlead finds the networks of the cluster itself.
+	"egress_podcidr": nil, "egress_servicecidr": nil, "egress_withnftables": nil, "egress_clean": nil, "EGRESS_CLEAN": nil,
 
 	"vip_leaseduration": {"5", "15"}, "vip_renewdeadline": {"3", "10"}, "vip_retryperiod": {"1", "2"},
 	"vip_cidr": {"32", "128", "32,128"}, "vip_subnet": {"32", "/32", "128", "/128", "32,128"},

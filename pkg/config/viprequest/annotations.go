@@ -42,19 +42,23 @@ const (
 // Annotations of other load balancers. They count unless `--foreign-annotations=false`. MetalLB and
 // Cilium renamed their annotations, and both names work.
 const (
-	metalLBAddresses    = "metallb.io/loadBalancerIPs"                // like AnnotationAddresses
-	metalLBPool         = "metallb.io/address-pool"                   // like AnnotationPool
-	metalLBShareKey     = "metallb.io/allow-shared-ip"                // like AnnotationShareKey
-	metalLBOldAddresses = "metallb.universe.tf/loadBalancerIPs"       // like AnnotationAddresses
-	metalLBOldPool      = "metallb.universe.tf/address-pool"          // like AnnotationPool
-	metalLBOldShareKey  = "metallb.universe.tf/allow-shared-ip"       // like AnnotationShareKey
-	kubeVIPAddresses    = "kube-vip.io/loadbalancerIPs"               // like AnnotationAddresses
-	ciliumAddresses     = "lbipam.cilium.io/ips"                      // like AnnotationAddresses
-	ciliumShareKey      = "lbipam.cilium.io/sharing-key"              // like AnnotationShareKey
-	ciliumNamespaces    = "lbipam.cilium.io/sharing-cross-namespace"  // like AnnotationShareNamespaces
-	ciliumOldAddresses  = "io.cilium/lb-ipam-ips"                     // like AnnotationAddresses
-	ciliumOldShareKey   = "io.cilium/lb-ipam-sharing-key"             // like AnnotationShareKey
-	ciliumOldNamespaces = "io.cilium/lb-ipam-sharing-cross-namespace" // like AnnotationShareNamespaces
+	metalLBAddresses     = "metallb.io/loadBalancerIPs"                // like AnnotationAddresses
+	metalLBPool          = "metallb.io/address-pool"                   // like AnnotationPool
+	metalLBShareKey      = "metallb.io/allow-shared-ip"                // like AnnotationShareKey
+	metalLBOldAddresses  = "metallb.universe.tf/loadBalancerIPs"       // like AnnotationAddresses
+	metalLBOldPool       = "metallb.universe.tf/address-pool"          // like AnnotationPool
+	metalLBOldShareKey   = "metallb.universe.tf/allow-shared-ip"       // like AnnotationShareKey
+	kubeVIPAddresses     = "kube-vip.io/loadbalancerIPs"               // like AnnotationAddresses
+	kubeVIPEgress        = "kube-vip.io/egress"                        // like AnnotationEgress
+	kubeVIPEgressAllowed = "kube-vip.io/egress-allowed-networks"       // limits kube-vip.io/egress to some destinations
+	kubeVIPEgressDenied  = "kube-vip.io/egress-denied-networks"        // excludes some destinations from kube-vip.io/egress
+	kubeVIPEgressPorts   = "kube-vip.io/egress-destination-ports"      // has no equivalent, so kube-vip.io/egress does not apply
+	ciliumAddresses      = "lbipam.cilium.io/ips"                      // like AnnotationAddresses
+	ciliumShareKey       = "lbipam.cilium.io/sharing-key"              // like AnnotationShareKey
+	ciliumNamespaces     = "lbipam.cilium.io/sharing-cross-namespace"  // like AnnotationShareNamespaces
+	ciliumOldAddresses   = "io.cilium/lb-ipam-ips"                     // like AnnotationAddresses
+	ciliumOldShareKey    = "io.cilium/lb-ipam-sharing-key"             // like AnnotationShareKey
+	ciliumOldNamespaces  = "io.cilium/lb-ipam-sharing-cross-namespace" // like AnnotationShareNamespaces
 )
 
 // specAddress is the field of a Service that requests an address without an annotation.
@@ -68,16 +72,17 @@ var (
 	shareKeyFields = []string{AnnotationShareKey, metalLBShareKey, metalLBOldShareKey,
 		ciliumShareKey, ciliumOldShareKey}
 	namespaceFields = []string{AnnotationShareNamespaces, ciliumNamespaces, ciliumOldNamespaces}
+	egressFields    = []string{AnnotationEgress, kubeVIPEgress, kubeVIPEgressAllowed, kubeVIPEgressDenied, kubeVIPEgressPorts}
 )
 
 // foreignKeys are the annotations that Rules.Foreign enables.
 var foreignKeys = slices.DeleteFunc(
-	slices.Concat(addressFields, poolFields, shareKeyFields, namespaceFields),
+	slices.Concat(addressFields, poolFields, shareKeyFields, namespaceFields, egressFields),
 	func(name string) bool { return name == specAddress || slices.Contains(ownKeys, name) })
 
 // ownKeyFor returns Fairlead's annotation for one of foreignKeys.
 func ownKeyFor(name string) string {
-	for _, fields := range [][]string{poolFields, shareKeyFields, namespaceFields} {
+	for _, fields := range [][]string{poolFields, shareKeyFields, namespaceFields, egressFields} {
 		if slices.Contains(fields, name) {
 			return fields[0]
 		}
@@ -206,7 +211,9 @@ func Disagreement(a, b v1alpha1.Frontend) string {
 		other = "a Service of another namespace"
 	}
 	switch {
-	case a.Port == b.Port && a.Protocol == b.Protocol:
+	case a.Overlaps(&b) && a.IsRange():
+		return other + " already uses a port of the range " + a.Ports()
+	case a.Overlaps(&b):
 		return other + " already uses port " + PortString(a)
 	case b.Share == nil:
 		return other + " does not share the address: it has no annotation " + AnnotationShareKey

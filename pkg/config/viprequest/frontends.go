@@ -25,7 +25,7 @@ func CompareFrontends(a, b v1alpha1.Frontend) int {
 }
 
 // PortString returns the port of a frontend for messages, for example "80/TCP".
-func PortString(f v1alpha1.Frontend) string { return fmt.Sprintf("%d/%s", f.Port, f.Protocol) }
+func PortString(f v1alpha1.Frontend) string { return f.Ports() }
 
 // frontendsForPorts returns a copy of the template for every port. To save memory, the copies share the
 // data that the template points to. Callers must not change the shared data.

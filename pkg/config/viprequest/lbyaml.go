@@ -44,10 +44,11 @@ const fileNamespace = "lb.yaml"
 
 // fileVIP is a VIP as a file describes it.
 type fileVIP struct {
-	Name       string   `json:"name"`
-	Address    string   `json:"address"`
-	Hosts      []string `json:"hosts"`
-	Interfaces []string `json:"interfaces"`
+	Name       string                  `json:"name"`
+	Address    string                  `json:"address"`
+	Hosts      []string                `json:"hosts"`
+	Interfaces []string                `json:"interfaces"`
+	Gateway    v1alpha1.GatewayAddress `json:"gateway"`
 	// Frontends is nil if the file has no such field, and all ports are open then.
 	Frontends   []v1alpha1.Frontend     `json:"frontends"`
 	Announce    []v1alpha1.Announcement `json:"announce"`
@@ -93,7 +94,7 @@ var fileSchema = sync.OnceValue(func() *schema {
 		"or remove the field to open all ports of the host"
 	frontend := vip.Properties["frontends"].Items
 	frontend.onlyInClusters("service", "portName", "nodePort", "configMap", "share",
-		"externalTrafficPolicy", "healthCheckNodePort")
+		"externalTrafficPolicy", "healthCheckNodePort", "egress")
 	frontend.Required = []string{"port", "backends"}
 	// The same limits as sessionAffinityConfig of a Service.
 	affinity := frontend.Properties["affinitySeconds"]
@@ -212,7 +213,7 @@ func (v *fileVIP) object() *v1alpha1.VIP {
 	vip := &v1alpha1.VIP{
 		ObjectMeta: metav1.ObjectMeta{Name: VIPName(v.addr)},
 		Spec: v1alpha1.VIPSpec{
-			Address: v.addr.String(), Interfaces: v.Interfaces, Frontends: v.Frontends,
+			Address: v.addr.String(), Interfaces: v.Interfaces, Gateway: v.Gateway, Frontends: v.Frontends,
 			Announce: v.Announce, Communities: v.Communities, BGPPeers: v.BGPPeers,
 			Aggregate: v.Aggregate, WithdrawWithoutBackends: v.Withdraw,
 		},

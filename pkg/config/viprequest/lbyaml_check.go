@@ -40,6 +40,7 @@ func (f *HostFile) checkVIPs(p *Problems, vips []fileVIP) {
 				vip.addr, p.placeOf(first))
 		}
 		paths[vip.addr] = vip.path
+		p.checkGateway(vip)
 		if f.hasAddress(vip.addr) {
 			p.Add(vip.addressPath, "%s is the address of a host: choose an address that no machine has",
 				vip.addr)
@@ -54,6 +55,7 @@ func (f *HostFile) checkVIPs(p *Problems, vips []fileVIP) {
 				p.Add(path, "port %s is listed twice: remove one", port)
 			}
 			ports[port] = true
+			p.checkPortRange(path, frontend, vip.Frontends[:i])
 			if !vip.addr.IsValid() || frontend.Backends == nil {
 				continue
 			}
@@ -66,6 +68,19 @@ func (f *HostFile) checkVIPs(p *Problems, vips []fileVIP) {
 				}
 			}
 		}
+	}
+}
+
+func (p *Problems) checkGateway(vip fileVIP) {
+	if vip.Gateway == "" || !vip.addr.IsValid() {
+		return
+	}
+	switch router, _, err := vip.Gateway.Parse(); {
+	case err != nil:
+		p.Add(vip.path+".gateway", "%v", err)
+	case router.Is4() != vip.addr.Is4() || router == vip.addr:
+		p.Add(vip.path+".gateway", "%s is no router for %s: write the %s address of the router on the VIP's link",
+			vip.Gateway, vip.addr, FamilyOf(vip.addr))
 	}
 }
 
@@ -99,7 +114,9 @@ func (f *HostFile) checkFrontend(
 		p.Add(path, "%s", problem)
 	}
 	transport := model.CheckType(frontend.HealthCheck.Type).Transport()
-	if frontend.HealthCheck.Port == 0 && model.Protocol(frontend.Protocol) != transport {
+	if frontend.HealthCheck.Port == 0 && frontend.IsRange() {
+		p.Add(path, "a port range has no port to check: set port to one on which the backends always listen")
+	} else if frontend.HealthCheck.Port == 0 && model.Protocol(frontend.Protocol) != transport {
 		p.Add(path, "type %s cannot check a port of protocol %s: set port to one that the check can "+
 			"use", frontend.HealthCheck.Type, frontend.Protocol)
 	}

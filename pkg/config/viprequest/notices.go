@@ -18,7 +18,8 @@ const maxNotices = 6
 // ownKeys are the annotations of Fairlead that people write on a Service.
 var ownKeys = []string{AnnotationAddresses, AnnotationPool, AnnotationShareKey,
 	AnnotationShareNamespaces, AnnotationBackend, AnnotationBackendPort, AnnotationBackendNodes,
-	AnnotationForwarding, AnnotationScheduler, AnnotationHealthCheck, AnnotationProxyProtocol}
+	AnnotationForwarding, AnnotationScheduler, AnnotationHealthCheck, AnnotationProxyProtocol,
+	AnnotationPortRanges, AnnotationEgress}
 
 // foreignDomains are the domains in the annotations of other load balancers. Subdomains count too.
 var foreignDomains = []string{
@@ -56,7 +57,16 @@ func (r Rules) Notices(svc *corev1.Service) []string { return r.notices(svc, tru
 // MappedNotices is Notices for a Service that a ConfigMap maps to an address. A Service of type
 // LoadBalancer has its foreign annotations for the load balancer that serves it.
 func (r Rules) MappedNotices(svc *corev1.Service) []string {
-	return r.notices(svc, svc.Spec.Type != corev1.ServiceTypeLoadBalancer)
+	if svc.Spec.Type == corev1.ServiceTypeLoadBalancer {
+		return r.notices(svc, false)
+	}
+	notices := r.notices(svc, true)
+	for _, name := range []string{AnnotationPortRanges, AnnotationEgress, kubeVIPEgress} {
+		if annotation(svc, name) != "" && (r.Foreign || name != kubeVIPEgress) {
+			notices = append(notices, "annotation "+name+" has no effect at an address of a ConfigMap: give the Service type LoadBalancer")
+		}
+	}
+	return notices
 }
 
 func (r Rules) notices(svc *corev1.Service, foreign bool) (out []string) {

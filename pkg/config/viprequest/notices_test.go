@@ -45,7 +45,7 @@ func TestAnnotationsWithoutEffectAreNamed(t *testing.T) {
 		"metallb.io/of-a-later-release":      foreign,
 		"service.cilium.io/node":             foreign,
 		"io.cilium/global-service":           foreign,
-		"kube-vip.io/egress":                 foreign,
+		"kube-vip.io/forwardUPNP":            foreign,
 		"eip.openelb.kubesphere.io/v1alpha2": foreign,
 		"loxilb.io/lbmode":                   foreign,
 

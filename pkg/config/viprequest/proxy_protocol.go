@@ -99,7 +99,9 @@ func (p *Problems) checkProxyProtocol(path string, f *v1alpha1.Frontend, all []v
 	case f.AffinitySeconds > 0 || string(f.Scheduler) == model.SourceHash.Name:
 		p.Add(path, "with %s IPVS sees only one client, the relay: remove affinitySeconds, and use another scheduler "+
 			"than sh", f.ProxyProtocol)
-	case slices.ContainsFunc(all, func(o v1alpha1.Frontend) bool { return o.Port == port && o.Protocol == f.Protocol }):
+	case slices.ContainsFunc(all, func(o v1alpha1.Frontend) bool {
+		return o.Overlaps(&v1alpha1.Frontend{Port: port, Protocol: f.Protocol})
+	}):
 		p.Add(path, "the relay needs port %d of the VIP for %s, and a frontend has it: use another port", port, f.ProxyProtocol)
 	}
 }

@@ -43,6 +43,8 @@ type Request struct {
 	earlier map[corev1.IPFamily][]v1alpha1.Frontend // instead of ports and settings
 
 	ports         []corev1.ServicePort
+	portRanges    []v1alpha1.Frontend
+	egress        []netip.Prefix // the destinations
 	settings      v1alpha1.Frontend
 	sourceRanges  []netip.Prefix
 	proxyProtocol proxyProtocolRequest
@@ -89,12 +91,16 @@ func (r Rules) Request(svc *corev1.Service) (Request, error) {
 			"add the ports that clients connect to"}
 	}
 	errAddresses := request.readAddresses(fields.addresses)
-	var errRanges, errShare, errSettings, errProxyProtocol error
+	var errRanges, errShare, errSettings, errProxyProtocol, errPortRanges error
 	request.sourceRanges, errRanges = sourceRanges(svc)
 	request.Share, errShare = fields.share(svc, r.ForeignSharing)
 	request.settings, errSettings = frontendSettings(svc)
 	request.proxyProtocol, errProxyProtocol = parseProxyProtocol(svc)
-	if err := errors.Join(errAddresses, errRanges, errShare, errSettings, errProxyProtocol); err != nil {
+	request.portRanges, errPortRanges = parsePortRanges(svc)
+	egress, notices, errEgress := r.parseEgress(svc)
+	request.egress = egress
+	request.Notices = append(request.Notices, notices...)
+	if err := errors.Join(errAddresses, errRanges, errShare, errSettings, errProxyProtocol, errPortRanges, errEgress); err != nil {
 		return Request{}, err
 	}
 	return request, nil
@@ -176,8 +182,11 @@ func (r *Request) readAddresses(requested fieldValue) error {
 	return nil
 }
 
-// Size returns the numbers of ports and source ranges of the Service, for the limits of a pool.
-func (r Request) Size() (ports, sourceRanges int) { return len(r.ports), len(r.sourceRanges) }
+// Size returns the numbers of ports and source ranges of the Service, for the limits of a pool. A port range counts
+// as one port.
+func (r Request) Size() (ports, sourceRanges int) {
+	return len(r.ports) + len(r.portRanges), len(r.sourceRanges)
+}
 
 // Frontends returns the frontends of the Service on its address of a family, sorted by port and
 // protocol.
@@ -189,5 +198,8 @@ func (r Request) Frontends(family corev1.IPFamily) []v1alpha1.Frontend {
 	template.Service = r.Service
 	template.Share = r.Share
 	template.SourceRanges = familyRanges(r.sourceRanges, family)
-	return r.proxyProtocol.apply(frontendsForPorts(template, r.ports))
+	template.Egress = egressFor(r.egress, family)
+	frontends := append(frontendsForPorts(template, r.ports), frontendsForRanges(template, r.portRanges)...)
+	SortFrontends(frontends)
+	return r.proxyProtocol.apply(frontends)
 }

@@ -30,6 +30,11 @@ const (
 	// AnnotationHealthCheck contains the fields of a health check that a Service may set, in YAML
 	// or JSON ({type: HTTP, path: /healthz}).
 	AnnotationHealthCheck = v1alpha1.GroupName + "/health-check"
+	// AnnotationPortRanges adds port ranges to the Service (10000-20000/UDP,30000-30100/TCP). Pods get each port unchanged.
+	AnnotationPortRanges = v1alpha1.GroupName + "/port-ranges"
+	// AnnotationEgress makes the VIP the source IP of the pods' connections to hosts outside the cluster: "true" for all
+	// destinations, or a list of networks. The pool must have allowEgress.
+	AnnotationEgress = v1alpha1.GroupName + "/egress"
 )
 
 // maxAffinity is the largest sessionAffinityConfig.clientIP.timeoutSeconds that the API server

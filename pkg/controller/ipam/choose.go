@@ -345,6 +345,7 @@ func disagreement(mine, others []v1alpha1.Frontend, except Requester) string {
 		return ""
 	}
 	portConflict, skip := "", false
+	hasRanges := slices.ContainsFunc(mine, func(f v1alpha1.Frontend) bool { return f.IsRange() })
 	for i, o := range others {
 		if i == 0 || o.Service != others[i-1].Service || o.ConfigMap != others[i-1].ConfigMap {
 			skip = RequesterOfFrontend(o) == except
@@ -357,7 +358,12 @@ func disagreement(mine, others []v1alpha1.Frontend, except Requester) string {
 		if skip || portConflict != "" {
 			continue
 		}
-		if at, same := slices.BinarySearchFunc(mine, o, viprequest.CompareFrontends); same {
+		at, overlaps := slices.BinarySearchFunc(mine, o, viprequest.CompareFrontends)
+		if hasRanges || o.IsRange() {
+			at = slices.IndexFunc(mine, func(f v1alpha1.Frontend) bool { return f.Overlaps(&o) })
+			overlaps = at >= 0
+		}
+		if overlaps {
 			portConflict = viprequest.Disagreement(mine[at], o)
 		}
 	}

@@ -32,7 +32,7 @@ func sameUsers(a, b *v1alpha1.VIP) bool {
 		(a.Spec.FreedAt == nil) == (b.Spec.FreedAt == nil) &&
 		slices.Equal(a.Spec.Owners, b.Spec.Owners) &&
 		slices.EqualFunc(a.Spec.Frontends, b.Spec.Frontends, func(a, b v1alpha1.Frontend) bool {
-			return a.Port == b.Port && a.Protocol == b.Protocol && a.Service == b.Service &&
+			return a.Port == b.Port && a.EndPort == b.EndPort && a.Protocol == b.Protocol && a.Service == b.Service &&
 				a.ConfigMap == b.ConfigMap && reflect.DeepEqual(a.Share, b.Share)
 		})
 }

@@ -138,7 +138,7 @@ func readPool(object *v1alpha1.VIPPool) *vipPool {
 		p.set, p.whole = iprange.Set{}, iprange.Set{}
 	}
 	whole, err := parseRanges(object.Spec.Addresses)
-	excluded, errExclude := parseRanges(object.Spec.Exclude)
+	excluded, errExclude := parseRanges(slices.Concat(object.Spec.Exclude, gatewayRanges(object)))
 	var avoid iprange.Avoid
 	if object.Spec.AvoidBuggyIPs {
 		avoid |= iprange.AvoidBuggy
@@ -275,4 +275,14 @@ func (a *Allocator) Usage() map[string]map[iprange.Family]iprange.Usage {
 		all[p.name()] = usageOf(p)
 	}
 	return all
+}
+
+// gatewayRanges returns the gateways of a pool, whose addresses no Service may get.
+func gatewayRanges(pool *v1alpha1.VIPPool) (ranges []v1alpha1.AddressRange) {
+	for _, gateway := range pool.Spec.Gateways {
+		if router, _, err := gateway.Parse(); err == nil && !router.IsLinkLocalUnicast() {
+			ranges = append(ranges, v1alpha1.AddressRange(router.String()))
+		}
+	}
+	return ranges
 }

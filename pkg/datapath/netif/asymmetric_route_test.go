@@ -2,9 +2,7 @@ package netif
 
 import (
 	"net/netip"
-	"os/exec"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
@@ -13,14 +11,8 @@ import (
 func TestKernelAsymmetricRoutesAreFound(t *testing.T) {
 	k := real(t)
 	check(t, netnstest.Dummy("eth1", "10.99.0.1/24"))
-	route := func(command string) {
-		t.Helper()
-		if out, err := exec.Command("ip", strings.Fields(command)...).CombinedOutput(); err != nil {
-			t.Fatalf("ip %s: %v: %s", command, err, out)
-		}
-	}
-	route("route add default via 10.0.0.254")
-	route("-6 route add default via fd00::254")
+	runIP(t, "route add default via 10.0.0.254")
+	runIP(t, "-6 route add default via fd00::254")
 	want := func(want ...AsymmetricRoute) {
 		t.Helper()
 		if got, err := k.AsymmetricRoutes(); !slices.Equal(got, want) || err != nil {
@@ -28,9 +20,9 @@ func TestKernelAsymmetricRoutesAreFound(t *testing.T) {
 		}
 	}
 	want(AsymmetricRoute{Network: netip.MustParsePrefix("10.99.0.0/24"), Interface: "eth1", Answers: "eth0"})
-	route("route add default via 10.99.0.254 dev eth1 table 100")
-	route("rule add from 10.99.0.0/24 table 100")
+	runIP(t, "route add default via 10.99.0.254 dev eth1 table 100")
+	runIP(t, "rule add from 10.99.0.0/24 table 100")
 	want()
-	route("-6 route del default")
+	runIP(t, "-6 route del default")
 	want(AsymmetricRoute{Network: netip.MustParsePrefix("fd00::/64"), Interface: "eth0"})
 }

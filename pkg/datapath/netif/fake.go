@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -20,6 +21,7 @@ type Fake struct {
 	bound       map[model.Binding]time.Duration
 	writes      []string
 	dsrBackends []model.DSRBackend
+	gateways    []model.GatewayRoute
 	decapVIPs   []netip.Addr
 	fail        func(model.Binding) error
 	changed     chan struct{} // closed at the next change of links or addresses
@@ -209,6 +211,24 @@ func (f *Fake) OtherTunnels() bool { return false }
 
 // SyncRoutesToHolders behaves like Kernel.SyncRoutesToHolders on a node without the interfaces.
 func (f *Fake) SyncRoutesToHolders([]model.Binding) (changed int, err error) { return 0, nil }
+
+// SyncGatewayRoutes records the gateways. Each call with other gateways counts as one change.
+func (f *Fake) SyncGatewayRoutes(gateways []model.GatewayRoute, _ []netip.Prefix) (changed int, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !reflect.DeepEqual(f.gateways, gateways) {
+		changed = 1
+	}
+	f.gateways = gateways
+	return changed, nil
+}
+
+// GatewayRoutes returns the gateways of the last call of SyncGatewayRoutes.
+func (f *Fake) GatewayRoutes() []model.GatewayRoute {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.gateways
+}
 
 // EnsurePolicyLoop behaves like Kernel.EnsurePolicyLoop on a node without routes to its pods. A failure of the
 // binding of the first pod on model.LoopOut is a failure of the policy loop.

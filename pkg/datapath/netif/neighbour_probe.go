@@ -81,7 +81,7 @@ func (k *Kernel) neighboursToProbe(link netlink.Link) ([]netlink.Neigh, error) {
 			LinkIndex: n.LinkIndex, IP: n.IP, HardwareAddr: n.HardwareAddr, State: netlink.NUD_PROBE, Flags: n.Flags & netlink.NTF_ROUTER,
 		}
 		i := slices.IndexFunc(first, func(gateway netlink.Neigh) bool { return gateway.IP.Equal(n.IP) })
-		static := n.State&(netlink.NUD_PERMANENT|netlink.NUD_NOARP) != 0 || n.Flags&netlink.NTF_EXT_LEARNED != 0
+		static := isStatic(n)
 		switch {
 		case static && i >= 0: // the entry belongs to a person or another program
 			first = slices.Delete(first, i, i+1)

@@ -6,10 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/netip"
 	"slices"
-	"strconv"
-	"strings"
 	"syscall"
 
 	"github.com/google/nftables/expr"
@@ -32,6 +29,7 @@ const (
 // change applies a difference to the table in one transaction.
 func (k *kernel) change(l *layout, d difference, how commitMode) error {
 	b := &batch{table: k.table, lastSet: 1 << 16} // above the IDs of the compiled sets
+	b.portRanges = hasPortRanges(d.keptParts, d.newParts)
 	b.addBoundary(unix.NFNL_MSG_BATCH_BEGIN)
 	b.addDifference(l, d)
 	if how == commit {
@@ -59,11 +57,12 @@ func (k *kernel) send(b *batch) error {
 
 // batch is a transaction in the form of netlink messages.
 type batch struct {
-	table   string
-	data    []byte
-	starts  []int  // of the messages in data. The index is the sequence number
-	lastSet uint32 // ID of an anonymous set
-	err     error
+	table      string
+	data       []byte
+	starts     []int  // of the messages in data. The index is the sequence number
+	lastSet    uint32 // ID of an anonymous set
+	portRanges bool   // the sets of frontends have intervals
+	err        error
 }
 
 // send sends the batch, and returns the kernel's first error. The kernel has done all its work when
@@ -115,7 +114,11 @@ func (b *batch) addDifference(l *layout, d difference) {
 	if d.replace {
 		const tableUserdata = 6 // NFTA_TABLE_USERDATA
 		b.add(unix.NFT_MSG_NEWTABLE, func(e *netlink.AttributeEncoder) { e.Bytes(tableUserdata, encodeComment(l.comment)) })
-		b.addCompiled(l, l.sets)
+		sets := l.sets
+		if b.portRanges && b.err == nil {
+			sets, b.err = withIntervals(sets)
+		}
+		b.addCompiled(l, sets)
 		b.addSaved()
 	}
 	unused := b.addParts(l, d)
@@ -222,6 +225,10 @@ func (b *batch) addCompiled(l *layout, messages []message) {
 				if m.kind == unix.NFT_MSG_NEWRULE && a.Type == unix.NFTA_RULE_USERDATA {
 					a.Data = encodeComment(l.versionedComment(commentOf(m.attributes)))
 				}
+				if m.kind == unix.NFT_MSG_NEWRULE && a.Type&^unix.NLA_F_NESTED == unix.NFTA_RULE_EXPRESSIONS && b.portRanges {
+					a.Data, err = withProtocolFromHeader(m.attributes)
+					b.err = cmp.Or(b.err, err)
+				}
 				if a.Type != tableAttribute {
 					e.Bytes(a.Type, a.Data)
 				}
@@ -245,78 +252,5 @@ func (b *batch) addRule(chain, comment string, expressions ...expr.Any) {
 					func() ([]byte, error) { return expr.Marshal(unix.NFPROTO_INET, expression) })
 			}
 		})
-	})
-}
-
-// rawElement is an element as the kernel has it. A network takes two entries.
-type rawElement struct {
-	key   []byte
-	value string // see element
-	ends  bool   // the key is the first address behind a network
-}
-
-// addElements adds requests for elements that are grouped by their set.
-func (b *batch) addElements(kind uint16, elements []element) {
-	for len(elements) > 0 {
-		set := elements[0].set
-		var entries []rawElement
-		for ; len(elements) > 0 && elements[0].set == set; elements = elements[1:] {
-			e := elements[0]
-			switch {
-			case e.network.IsValid():
-				entries = append(entries, intervalOf(e.network)...)
-			case kind == unix.NFT_MSG_DELSETELEM:
-				entries = append(entries, rawElement{key: e.key()})
-			default:
-				entries = append(entries, rawElement{key: e.key(), value: e.value})
-			}
-		}
-		b.addEntries(kind, set, 0, entries)
-	}
-}
-
-// entriesPerMessage is the number of entries in one message. An attribute holds 64 kB, and an entry has up
-// to 128 bytes.
-const entriesPerMessage = 500
-
-// addEntries adds requests for the entries of a set. Only an anonymous set needs its ID.
-func (b *batch) addEntries(kind uint16, set string, id uint32, entries []rawElement) {
-	for chunk := range slices.Chunk(entries, entriesPerMessage) {
-		b.add(kind, func(e *netlink.AttributeEncoder) {
-			e.String(unix.NFTA_SET_ELEM_LIST_SET, set)
-			if id != 0 {
-				e.Uint32(unix.NFTA_SET_ELEM_LIST_SET_ID, id)
-			}
-			nfnetlink.Nest(e, unix.NFTA_SET_ELEM_LIST_ELEMENTS, func(e *netlink.AttributeEncoder) {
-				for _, entry := range chunk {
-					nfnetlink.Nest(e, unix.NFTA_LIST_ELEM, entry.encode)
-				}
-			})
-		})
-	}
-}
-
-func (entry rawElement) encode(e *netlink.AttributeEncoder) {
-	nfnetlink.EncodeKey(e, entry.key)
-	if entry.ends {
-		e.Uint32(unix.NFTA_SET_ELEM_FLAGS, unix.NFT_SET_ELEM_INTERVAL_END)
-	}
-	if entry.value == "" {
-		return
-	}
-	nfnetlink.Nest(e, unix.NFTA_SET_ELEM_DATA, func(e *netlink.AttributeEncoder) {
-		if chain, jumps := strings.CutPrefix(entry.value, "jump "); jumps {
-			nfnetlink.Nest(e, unix.NFTA_DATA_VERDICT, func(e *netlink.AttributeEncoder) {
-				e.Int32(unix.NFTA_VERDICT_CODE, unix.NFT_JUMP)
-				e.String(unix.NFTA_VERDICT_CHAIN, chain)
-			})
-		} else if text, isSize := strings.CutPrefix(entry.value, sizePrefix); isSize {
-			size, _ := strconv.ParseUint(text, 10, 16) // appendTunnelSizes has written it
-			e.Uint16(unix.NFTA_DATA_VALUE, uint16(size))
-		} else if mark, err := strconv.ParseUint(entry.value, 10, 32); err == nil {
-			e.Bytes(unix.NFTA_DATA_VALUE, binary.NativeEndian.AppendUint32(nil, uint32(mark)))
-		} else if addr, err := netip.ParseAddr(entry.value); err == nil {
-			e.Bytes(unix.NFTA_DATA_VALUE, addr.AsSlice())
-		}
 	})
 }

@@ -33,8 +33,14 @@ func lackingSNAT(state model.NodeState) func(flow) bool {
 		}
 		for proto, number := range protocols {
 			if number == f.proto {
+				backend := f.replySrc
+				for _, r := range vip.PortRanges {
+					if r.Contains(model.Frontend{Addr: vip.Addr, Port: f.dst.Port(), Proto: proto}) {
+						backend = netip.AddrPortFrom(backend.Addr(), r.Port)
+					}
+				}
 				return !slices.Contains(vip.SNATs, model.SNAT{VIP: vip.Addr,
-					Backend: f.replySrc, Proto: proto, Source: model.FromClient})
+					Backend: backend, Proto: proto, Source: model.FromClient})
 			}
 		}
 		return false

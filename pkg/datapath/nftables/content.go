@@ -27,6 +27,7 @@ func partsOf(s model.NodeState) (parts []string) {
 		needed bool
 	}{
 		{"source-ranges", slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.SourceRanges) > 0 })},
+		{portRangesPart, s.UsesPortRanges},
 		{"tunnels", tunnels},
 		{"transparent", len(s.PodTunnels) > 0},
 		// These rules need conntrack zones. If the policy loop works (s.Pods), the kernel has them.
@@ -42,6 +43,8 @@ func partsOf(s model.NodeState) (parts []string) {
 		{"internal-traffic", internalTraffic},
 		{"hostports", len(s.HostPortRedirects) > 0},
 		{"dsr-notrack", len(s.Untracked) > 0},
+		{"egress", len(s.Egress) > 0},
+		{"gateway", len(s.Gateways) > 0},
 	} {
 		if part.needed {
 			parts = append(parts, part.name)
@@ -66,7 +69,7 @@ func contentOf(s model.NodeState) (content, error) {
 // changedContents returns the contents of the table for two states, without the unchanged VIPs. If source
 // ranges differ, their lists are complete, because many VIPs may share a list.
 func changedContents(from, to model.NodeState) (old, wanted content, err error) {
-	if from.Multipath != to.Multipath { // concerns the elements of all VIPs
+	if from.Multipath != to.Multipath || from.UsesPortRanges != to.UsesPortRanges { // concerns the elements of all VIPs
 		old, err = contentOf(from)
 		if err == nil {
 			wanted, err = contentOf(to)

@@ -51,8 +51,11 @@ type element struct {
 	backend netip.Addr
 	proto   uint8 // without an address: the address family
 	port    uint16
-	network netip.Prefix
-	value   string // only for elements of maps: a verdict, an address, a mark or a size
+	// An interval in a concatenation has further ports, or a network of backends with so many host bits.
+	morePorts uint16
+	hostBits  uint8
+	network   netip.Prefix
+	value     string // only for elements of maps: a verdict, an address, a mark or a size
 }
 
 // protocols contains the IANA protocol numbers.
@@ -65,7 +68,7 @@ func (e element) compare(other element) int {
 	}
 	if order == 0 {
 		order = cmp.Or(e.backend.Compare(other.backend), cmp.Compare(e.proto, other.proto),
-			cmp.Compare(e.port, other.port),
+			cmp.Compare(e.port, other.port), cmp.Compare(e.morePorts, other.morePorts), cmp.Compare(e.hostBits, other.hostBits),
 			strings.Compare(e.value, other.value))
 	}
 	if order == 0 && e.network != other.network { // comparing invalid prefixes is expensive
@@ -78,6 +81,7 @@ func (e element) compare(other element) int {
 func elementsOf(s model.NodeState) ([]element, error) {
 	elements := appendShared(make([]element, 0, 2*len(s.VIPs)), s.Shared)
 	for _, vip := range s.VIPs {
+		first := len(elements)
 		for _, f := range openPorts(vip) {
 			if protocols[f.Proto] == 0 {
 				return nil, fmt.Errorf("frontend %s has protocol %q: only TCP, UDP and SCTP are supported",
@@ -88,6 +92,9 @@ func elementsOf(s model.NodeState) ([]element, error) {
 		elements = appendAccess(elements, vip)
 		elements = appendForwarding(elements, vip)
 		elements = appendSNATs(elements, vip)
+		if len(vip.PortRanges) > 0 {
+			elements = append(elements[:first], extendPortRanges(elements[first:], vip)...)
+		}
 		elements = appendRelayed(elements, vip)
 		if s.Multipath {
 			quoted := addressElement(vip.Addr, quoted4, quoted6)
@@ -139,10 +146,18 @@ func appendForwarding(elements []element, vip *model.VIP) []element {
 	for _, service := range vip.VirtualServices {
 		f := service.Frontend
 		if f.Mark == 0 {
-			if slices.ContainsFunc(service.Backends, keepsVIP) {
-				elements = append(elements, frontendElement(f, sockets4, sockets6),
-					frontendElement(f, onesided4, onesided6))
+			_, isRange := vip.PortRange(f)
+			dsr := slices.ContainsFunc(service.Backends, keepsVIP)
+			if dsr {
+				elements = append(elements, frontendElement(f, onesided4, onesided6))
 			}
+			if dsr && !isRange { // a range never opens a server of the node
+				elements = append(elements, frontendElement(f, sockets4, sockets6))
+			}
+			continue
+		}
+		if f.Mark.IsRange() {
+			elements = appendRangeMark(elements, vip, service)
 			continue
 		}
 		elements = append(elements, element{set: usedMarks, addr: markKey(f.Mark)},
@@ -152,7 +167,7 @@ func appendForwarding(elements []element, vip *model.VIP) []element {
 			mark = frontendElement(f, outside4, outside6)
 			elements = append(elements, frontendElement(f, onesided4, onesided6))
 		}
-		mark.value = fmt.Sprint(uint32(f.Mark))
+		mark.value = markValue(f.Mark)
 		if service.TakesConnections() {
 			elements = append(elements, mark)
 		}
@@ -204,6 +219,8 @@ func appendShared(elements []element, s model.Shared) []element {
 	}
 	elements = appendHostPortRedirects(elements, s.HostPortRedirects)
 	elements = appendUntracked(elements, s.Untracked)
+	elements = appendGateways(elements, s.Gateways)
+	elements = appendEgress(elements, s)
 	return appendTunnelSizes(elements, s)
 }
 

@@ -23,6 +23,7 @@ type Fake struct {
 
 	hostPorts    []model.Frontend
 	flushedVIPs  []netip.Addr
+	flushedPods  []netip.Addr
 	flushedUDP   []model.Frontend
 	deadBackends []model.DeadBackend
 	takeovers    map[netip.Addr][]netip.Addr
@@ -246,6 +247,21 @@ func (f *Fake) DeadBackends() []model.DeadBackend {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.deadBackends)
+}
+
+// FlushPodFlows records the pods.
+func (f *Fake) FlushPodFlows(pods []netip.Addr) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.flushedPods = append(f.flushedPods, pods...)
+	return f.err
+}
+
+// FlushedPods returns the pods of all calls of FlushPodFlows.
+func (f *Fake) FlushedPods() []netip.Addr {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.flushedPods)
 }
 
 // FlushUDPFlows records the frontends.

@@ -194,7 +194,7 @@ func parseSetInfo(attributes []byte, flags uint64) setInfo {
 	o := setInfo{
 		name:     nfnetlink.String(attributes, unix.NFTA_SET_NAME),
 		values:   field(nfnetlink.Number(attributes, unix.NFTA_SET_DATA_TYPE)),
-		networks: flags&unix.NFT_SET_INTERVAL != 0, timed: flags&unix.NFT_SET_TIMEOUT != 0,
+		networks: flags&unix.NFT_SET_INTERVAL != 0 && flags&setConcat == 0, timed: flags&unix.NFT_SET_TIMEOUT != 0,
 	}
 	for key := nfnetlink.Number(attributes, unix.NFTA_SET_KEY_TYPE); key != 0; key >>= 6 {
 		o.fields = slices.Insert(o.fields, 0, field(key&0x3f))

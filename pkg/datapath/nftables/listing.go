@@ -76,12 +76,16 @@ func (o setInfo) format(e element) string {
 			key = append(key, familyKeywords[e.proto])
 		case f == protocolField:
 			key = append(key, protocolKeywords[e.proto])
+		case f == portField && e.morePorts > 0:
+			key = append(key, fmt.Sprintf("%d-%d", e.port, e.port+e.morePorts))
 		case f == portField:
 			key = append(key, fmt.Sprint(e.port))
 		case f == linkField:
 			key = append(key, fmt.Sprintf("%q", nfnetlink.String(e.addr.AsSlice())))
 		case f == markField:
 			key = append(key, fmt.Sprintf("%#x", binary.NativeEndian.Uint32(e.addr.AsSlice())))
+		case i > 0 && e.hostBits > 0:
+			key = append(key, e.backendNetwork().String())
 		case i > 0:
 			key = append(key, e.backend.String())
 		default:

@@ -107,22 +107,36 @@ var errForeign = errors.New("the set has an element that was not written by Fair
 // The kernel pads each field of a concatenation to four bytes. ok is false if the key has not the
 // fields of the set.
 func (o setInfo) parse(attributes []byte) (e element, flags uint32, ok bool) {
-	var key []byte
-	e.set = o.name
+	var key, endKey, data []byte
 	nfnetlink.EachAttribute(attributes, func(kind uint16, value []byte) {
 		switch kind {
 		case unix.NFTA_SET_ELEM_KEY:
 			nfnetlink.EachAttribute(value, func(_ uint16, value []byte) { key = value })
+		case elementKeyEnd:
+			nfnetlink.EachAttribute(value, func(_ uint16, value []byte) { endKey = value })
 		case unix.NFTA_SET_ELEM_DATA:
-			nfnetlink.EachAttribute(value, func(_ uint16, value []byte) { e.value = o.valueOf(value) })
+			nfnetlink.EachAttribute(value, func(_ uint16, value []byte) { data = value })
 		case unix.NFTA_SET_ELEM_FLAGS:
 			flags = uint32(nfnetlink.Number(value))
 		}
 	})
+	e, ok = o.parseKey(key)
+	if data != nil {
+		e.value = o.valueOf(data)
+	}
+	if ok && endKey != nil {
+		end, _ := o.parseKey(endKey)
+		ok = e.extendTo(end)
+	}
+	return e, flags, ok
+}
+
+func (o setInfo) parseKey(key []byte) (e element, ok bool) {
+	e.set = o.name
 	for _, field := range o.fields {
 		size := field.size()
 		if len(key) < size {
-			return e, flags, false
+			return e, false
 		}
 		value := key[:size]
 		key = key[size:]
@@ -140,7 +154,7 @@ func (o setInfo) parse(attributes []byte) (e element, flags uint32, ok bool) {
 			}
 		}
 	}
-	return e, flags, len(key) == 0
+	return e, len(key) == 0
 }
 
 // key returns the key of an element of a set without networks, as parse reads it.

@@ -16,7 +16,10 @@ import (
 )
 
 // everything returns a state that needs all parts of the table, and fills all its sets.
-func everything() model.NodeState {
+func everything() model.NodeState { return withGatewaysAndRanges(allForwardings()) }
+
+// allForwardings returns a state whose sets have no intervals of ports.
+func allForwardings() model.NodeState {
 	s := model.NodeState{VIPs: slices.Clone(example.VIPs), Shared: example.Shared}
 	s.OwnTunnelDevices, s.LoopLinks = []string{"tunl0"}, []string{"cali1"}
 	s.TunnelPeers = addrs("10.0.0.1", "fd00::1")
@@ -35,6 +38,24 @@ func everything() model.NodeState {
 		s.HostPortRedirects = append(s.HostPortRedirects, model.HostPortRedirect{
 			Frontend: udp, NodePort: 30053, Node: s.TunnelPeers[i], HostPortPods: s.Pods[i : i+1],
 		})
+	}
+	return s
+}
+
+// withGatewaysAndRanges adds a VIP of each family with a gateway, egress and a port range.
+func withGatewaysAndRanges(s model.NodeState) model.NodeState {
+	everywhere := []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("2001:db8::/32")}
+	s.UsesPortRanges = true
+	for i, addr := range addrs("10.0.0.102", "fd00::102") {
+		first := model.Frontend{Addr: addr, Port: 10000, Proto: model.UDP}
+		s.VIPs = s.VIPs.With(&model.VIP{
+			Addr: addr, VirtualServices: virtualServices(model.Masquerade, first, first.Range()),
+			PortRanges: []model.PortRange{{Frontend: first, Last: 59999, Leader: first}},
+		})
+		gateway := model.VIPGateway{Addr: addr.Next(), Interface: "dmz"}
+		s.Gateways = append(s.Gateways, model.GatewayRoute{VIPGateway: gateway, Slot: i, VIPs: []netip.Addr{addr}})
+		s.Egress = append(s.Egress, model.Egress{Pod: s.Pods[i], VIP: addr, Destinations: model.NetworksOf(everywhere, addr.Is4())})
+		s.ClusterNetworks = append(s.ClusterNetworks, netip.PrefixFrom(s.Pods[i], addr.BitLen()))
 	}
 	return s
 }
@@ -76,12 +97,16 @@ func TestKernelASavedRulesetLoadsAndIsReplaced(t *testing.T) {
 }
 
 func testSavedRuleset(t *testing.T, program string) {
+	testSavedState(t, program, allForwardings())
+	testSavedState(t, program, everything())
+}
+
+func testSavedState(t *testing.T, program string, state model.NodeState) {
 	table, _ := realTable(t)
 	outside, err := NewOutside()
 	if err != nil {
 		t.Fatal(err)
 	}
-	state := everything()
 	syncBoth := func() [2]bool {
 		changed, err := outside.Sync(t.Context(), state.VIPs)
 		if err != nil {

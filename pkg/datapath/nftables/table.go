@@ -119,6 +119,9 @@ func (t *table) syncTo(want content, stale func(flow) bool) (changed bool, err e
 // write changes the table from one content to another in one transaction, and reports whether a
 // change was necessary.
 func (t *table) write(have, want content) (changed bool, err error) {
+	if hasPortRanges(have.parts) != hasPortRanges(want.parts) {
+		return true, t.wrapError("build", t.build(want, commit))
+	}
 	d := want.diffFrom(have)
 	if d.size() == 0 {
 		return false, nil

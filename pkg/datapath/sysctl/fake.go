@@ -30,6 +30,9 @@ func (f *Fake) ConfigureDSR() ([]string, error) {
 // ConfigureRelay works like Sysctls.ConfigureRelay.
 func (f *Fake) ConfigureRelay() ([]string, error) { return f.ConfigureDSR() }
 
+// ConfigureGateways works like Sysctls.ConfigureGateways.
+func (f *Fake) ConfigureGateways([]string) ([]string, error) { return nil, nil }
+
 // ConfigureDecap works like Sysctls.ConfigureDecap.
 func (f *Fake) ConfigureDecap(_, _ bool) ([]string, error) { return f.ConfigureDSR() }
 

@@ -185,7 +185,11 @@ func (r *reader) readBackends(row Row, port Port, recentTraffic bool) error {
 	for _, backend := range port.VirtualServices[0].Backends {
 		t := r.tally(tallyKey{row.Frontend, backend.Addr}, row.Service)
 		for i, virtualService := range port.VirtualServices {
-			if now, found := counted[i][backend.Addr]; found {
+			now, found := counted[i][backend.Addr]
+			if !found { // the backends of a port range have no port
+				now, found = counted[i][netip.AddrPortFrom(backend.Addr.Addr(), 0)]
+			}
+			if found {
 				t.add(virtualService.Mark, now)
 			}
 		}

@@ -71,6 +71,7 @@ type probeMethod struct {
 	checks map[netip.AddrPort]plan.CheckedBackend
 	// noRetry leaves out the second attempt after silence.
 	noRetry bool
+	isRange bool
 }
 
 // probeBackends probes backends, and writes the outcomes into them.
@@ -88,7 +89,7 @@ func (c *connector) probeBackends(ctx context.Context, backends []Backend, m pro
 			b.Detail = fmt.Sprintf("a node tries %d backends a second", backendsPerSecond)
 		default:
 			work.Go(func() {
-				found := c.probeBackend(ctx, b.Addr, m)
+				found := c.probeBackend(ctx, b.Addr, m).excuseRefusal(m.isRange)
 				b.Outcome = found.outcome
 				b.Detail = found.detail
 				b.Symptom = found.symptom

@@ -80,6 +80,7 @@ type callPlan struct {
 	count   int
 	span    time.Duration
 	relayed bool
+	isRange bool
 }
 
 // planCall plans up to limit connections. They stay far below the backends' maxConnections.
@@ -89,7 +90,7 @@ func (q Question) planCall(vip netip.Addr, f *v1alpha1.Frontend, limit int) call
 	}
 	p := callPlan{
 		target: model.Target{Addr: netip.AddrPortFrom(vip, uint16(f.Port)), Check: q.requestFor(f)},
-		count:  max(1, min(limit, callsPerPort)), span: callSpan, relayed: f.ProxyProtocol != "",
+		count:  max(1, min(limit, callsPerPort)), span: callSpan, relayed: f.ProxyProtocol != "", isRange: f.IsRange(),
 	}
 	p.target.Check.Timeout = callTimeout
 	if q.Trace {
@@ -125,7 +126,7 @@ func (c *connector) callFrontend(ctx context.Context, p callPlan) Call {
 			if p.relayed { // the relay accepts every connection
 				results[i] = c.exchange(ctx, p.target, paddingOf(i)).excuseMissingSNI(p.target.Check)
 			} else {
-				results[i] = c.attempt(ctx, p.target, paddingOf(i)).excuseMissingSNI(p.target.Check)
+				results[i] = c.attempt(ctx, p.target, paddingOf(i)).excuseMissingSNI(p.target.Check).excuseRefusal(p.isRange)
 			}
 		})
 	}

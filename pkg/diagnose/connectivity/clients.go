@@ -144,6 +144,7 @@ func (j *judge) whyLost(call Call, who string) reason.Finding {
 	lossy := j.lossyBackends()
 	ownDrops := slices.DeleteFunc(at(model.StageDropped, false, false), nodeFlow.isForeignDrop)
 	unrouted := j.nodeWithoutReturnRoute(call.From)
+	asymmetric := j.asymmetricRouteTo(call.From)
 	switch {
 	case call.Symptom == LargeFails:
 		return reason.LargePacketsLost.For(who, "the backends", j.describeDropCounters(j.serving...))
@@ -153,6 +154,8 @@ func (j *judge) whyLost(call Call, who string) reason.Finding {
 		return reason.OwnRuleDrops.For(ownDrops[0].node, who, ownDrops[0].Rule.Own)
 	case unrouted != "":
 		return reason.NoWayBack.For(unrouted, call.From, j.vipByNode[unrouted].ReturnRoutes[call.From].Problem)
+	case asymmetric.Found() && call.Outcome == Unreached:
+		return asymmetric
 	case len(lostReplies) > 0 && call.Symptom == "":
 		return reason.AnswersLost.For(listNames(nodesOf(lostReplies)), who, j.describeRoute(lostReplies[0].node, call.From))
 	case len(lossy) > 0 && len(lossy) < len(j.backends):

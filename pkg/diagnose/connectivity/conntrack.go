@@ -1,7 +1,6 @@
 package connectivity
 
 import (
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -114,6 +113,8 @@ func (j *judge) whyHalfOpen(nodes []string, client netip.Addr) (found reason.Fin
 	switch back := saw.ReturnRoutes[client]; {
 	case back.Problem != "":
 		return reason.NoWayBack.For(nodes[0], client, back.Problem), true
+	case j.leavesByAnotherLink(nodes[0], back):
+		return reason.AsymmetricRoute.For(nodes[0], client, saw.Interface, back), true
 	case len(saw.Routers) > 0 && back.Gateway.IsValid() && !slices.Contains(saw.Routers, back.Gateway.WithZone("").String()):
 		return reason.OtherGateway.For(listNames(saw.Routers), client, route), true
 	case len(served) > 0 && !slices.ContainsFunc(served, func(node string) bool { return slices.Contains(nodes, node) }):
@@ -134,11 +135,5 @@ func (j *judge) nodeWithoutReturnRoute(client netip.Addr) string {
 
 // describeRoute names the route from a node to a client, as the end of a sentence.
 func (j *judge) describeRoute(node string, client netip.Addr) string {
-	switch back := j.vipByNode[node].ReturnRoutes[client]; {
-	case back.Gateway.IsValid():
-		return fmt.Sprintf(" (by gateway %s on %s)", back.Gateway, back.Link)
-	case back.Link != "":
-		return fmt.Sprintf(" (on %s)", back.Link)
-	}
-	return ""
+	return j.vipByNode[node].ReturnRoutes[client].String()
 }

@@ -105,6 +105,11 @@ type VIPFindings struct {
 	GatewayWithoutRoute string `json:"unrouted,omitempty"`
 	// ReturnRoutes has the routes to the callers, to the clients of half-open connections, and to silent backends.
 	ReturnRoutes map[netip.Addr]ReturnRoute `json:"waysBack,omitempty"`
+	// RemoteRoute is the route from the VIP to clients behind routers.
+	RemoteRoute ReturnRoute `json:"remoteRoute,omitzero"`
+	// EgressPods get the VIP as source IP. EgressMissing should get it, and nftables lacks them.
+	EgressPods    []netip.Addr `json:"egressPods,omitempty"`
+	EgressMissing []netip.Addr `json:"egressMissing,omitempty"`
 	// Ports has the frontends by "port/protocol".
 	Ports map[string]*PortFindings `json:"ports,omitempty"`
 }
@@ -149,6 +154,17 @@ type ReturnRoute struct {
 	Link    string     `json:"link,omitempty"`
 	Gateway netip.Addr `json:"gateway,omitzero"`
 	Problem string     `json:"problem,omitempty"`
+}
+
+// String names the route, as the end of a sentence.
+func (r ReturnRoute) String() string {
+	switch {
+	case r.Gateway.IsValid():
+		return fmt.Sprintf(" (by gateway %s on %s)", r.Gateway, r.Link)
+	case r.Link != "":
+		return fmt.Sprintf(" (on %s)", r.Link)
+	}
+	return ""
 }
 
 // TracedFlow sums up the traced packets between a client and a server at one stage of a node.

@@ -63,10 +63,12 @@ func (j *judge) path() Path {
 	if f := j.frontend; f != nil {
 		path.Service = ServiceOf(f)
 		path.Port = f.Port
+		path.EndPort = f.EndPort
 		path.Protocol = string(f.Protocol)
 		backends := j.backendSteps()
 		path.Steps = slices.Concat(path.Steps, j.conntrackSteps(), j.firewallSteps(anyBroken(backends)), j.relaySteps(), j.stepsPerNode(stepTables, j.tablesStep),
-			j.serviceProxySteps(backends), j.tunnelSteps(), backends, j.returnRouteSteps(), j.nextHolderSteps(), j.egressPolicySteps())
+			j.serviceProxySteps(backends), j.tunnelSteps(), backends, j.gatewaySteps(), j.returnRouteSteps(), j.nextHolderSteps(),
+			j.egressPolicySteps(), j.egressSteps())
 		path.Steps = append(j.clientSteps(path.Steps), path.Steps...)
 		path.depth = j.probeDepth()
 		path.clients = j.clientNames()
@@ -95,10 +97,12 @@ func isMasqueraded(f *v1alpha1.Frontend) bool {
 	return f.Forwarding != v1alpha1.ForwardDirect && f.Forwarding != v1alpha1.ForwardTunnel
 }
 
-// anyBroken reports whether a step keeps all kinds of clients away. A broken tunnel does not, and an egress policy
-// only its pods.
+// anyBroken reports whether a step keeps all kinds of clients away. A broken tunnel does not, and egress concerns only
+// pods.
 func anyBroken(steps []Step) bool {
-	return slices.ContainsFunc(steps, func(s Step) bool { return s.State == Broken && s.Name != stepTunnel && s.Name != stepPods })
+	return slices.ContainsFunc(steps, func(s Step) bool {
+		return s.State == Broken && !slices.Contains([]string{stepTunnel, stepPods, stepEgress}, s.Name)
+	})
 }
 
 // brokenUnlessCallerPasses returns the state of a fault that should keep clients away. If the caller got all its
@@ -156,6 +160,8 @@ func (j *judge) tablesStep(node string, port *PortFindings) Step {
 	case len(j.unknownBackendsOf(port)) > 0:
 		return newStep("", Broken, "connections go to %s, which is no backend", listNames(j.unknownBackendsOf(port))).
 			because(reason.Diverted.For(node))
+	case j.frontend.IsRange():
+		return newStep("", OK, "the first and the last port are open, and IPVS has the range with %d of its backends", port.Active)
 	case port.Active == 1:
 		return newStep("", OK, "the port is open, and IPVS has 1 backend")
 	}

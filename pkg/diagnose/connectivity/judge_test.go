@@ -62,6 +62,11 @@ func (s *fixture) routed() {
 	s.holder.Network, s.holder.Routers = netip.Prefix{}, []string{"10.9.0.1"}
 }
 
+func (s *fixture) withGateway(named v1alpha1.GatewayAddress, used, link string) {
+	s.way.VIP.Spec.Gateway = named
+	s.holder.RemoteRoute = ReturnRoute{Gateway: netip.MustParseAddr(used), Link: link}
+}
+
 func (s *fixture) holderDoesNotAnswer() {
 	delete(s.Findings, "n1")
 	s.Failures["n1"] = errors.New("its speaker did not answer")
@@ -82,6 +87,28 @@ type judgeCase struct {
 var cases = map[string]judgeCase{
 	"a healthy Service":        {func(*fixture) {}, "", "pods web-1, web-2: from n1: accepts connections"},
 	"a healthy Service by BGP": {(*fixture).routed, "", "n1 sent the route to 10.9.0.1"},
+
+	"a VIP with its own gateway": {func(s *fixture) { s.withGateway("192.0.2.254", "192.0.2.254", "eth0") },
+		"", "n1: answers to remote clients leave through 192.0.2.254 on eth0"},
+	"a gateway that the kernel does not use": {func(s *fixture) { s.withGateway("192.0.2.254", "10.9.0.1", "eth1") },
+		"broken gateway", "ip rule"},
+	"a gateway that does not answer": {func(s *fixture) {
+		s.withGateway("192.0.2.254", "192.0.2.254", "eth0")
+		s.Speakers["n1"] = election.Info{Interfaces: s.Speakers["n1"].Interfaces, UnreachableGateways: []string{"192.0.2.254"}}
+	}, "broken gateway", "does not reach gateway 192.0.2.254"},
+	"a second VLAN without a gateway": {func(s *fixture) { s.withGateway("", "10.9.0.1", "eth1") }, "warning gateway", "spec.gateways"},
+	"a remote caller of a second VLAN": {func(s *fixture) {
+		s.silent()
+		s.withGateway("", "10.9.0.1", "eth1")
+		s.holder.ReturnRoutes = map[netip.Addr]ReturnRoute{s.call.From: s.holder.RemoteRoute}
+	}, "broken this machine, warning gateway", "answers 172.16.0.9 by another link (by gateway 10.9.0.1 on eth1)"},
+	"a pod with egress": {func(s *fixture) {
+		s.frontend.Egress, s.holder.EgressPods = &v1alpha1.Egress{}, []netip.Addr{s.port.Backends[0].Addr.Addr()}
+	}, "", "SNAT to the VIP for 10.1.0.1"},
+	"egress that the kernel lacks": {func(s *fixture) {
+		s.frontend.Egress, s.holder.EgressMissing = &v1alpha1.Egress{}, []netip.Addr{s.port.Backends[0].Addr.Addr()}
+	}, "broken egress", "lacks the SNAT for 10.1.0.1"},
+	"a port range": {func(s *fixture) { s.frontend.EndPort = 90 }, "", "80-90/TCP: only the first port"},
 
 	"a port with a header": {func(s *fixture) { s.frontend.ProxyProtocol = v1alpha1.ProxyV1 }, "", "listens on port 7477"},
 	"a holder without a relay": {func(s *fixture) {

@@ -9,8 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"k8s.io/apimachinery/pkg/types"
-
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
@@ -54,6 +52,8 @@ type Kernel interface {
 	CheckOpen(model.Frontend) error
 	// VirtualService returns the IPVS service of a frontend. The error names what the kernel lacks for the frontend.
 	VirtualService(model.Frontend) (model.VirtualService, error)
+	// HasEgress reports whether nftables gives a pod a VIP as source IP.
+	HasEgress(pod netip.Addr) bool
 	// Trace begins to trace the packets of servers. The function returns them when its context ends.
 	Trace(servers, clients []netip.Addr) (func(context.Context) ([]model.TraceEvent, error), error)
 	// Conntrack returns the conntrack entries of connections to VIPs, and whether these are all.
@@ -151,6 +151,10 @@ func (v *vipProbe) start(ctx context.Context, work *sync.WaitGroup) {
 	} else if v.found.Serves && !network.IsValid() {
 		work.Go(v.probeGateway)
 	}
+	if v.found.Serves {
+		v.found.RemoteRoute = v.kernel.ReturnRoute(v.addr, remoteClient(v.addr))
+		v.checkEgress()
+	}
 	isClient := v.question.Clients[v.vip.Name] == v.name && v.name != ""
 	balances := vipPlan != nil && (v.found.Serves || v.question.Standby || isClient)
 	if !balances && !v.question.Thorough {
@@ -175,7 +179,7 @@ func (v *vipProbe) start(ctx context.Context, work *sync.WaitGroup) {
 func (v *vipProbe) startPort(ctx context.Context, work *sync.WaitGroup, f *v1alpha1.Frontend, port *PortFindings, isClient bool) {
 	key := keyOf(v.addr, f)
 	port.NoRelay = v.vipPlan.NoRelay
-	port.Remarks = plan.RemarksOn(v.vipPlan.Remarks, types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name})
+	port.Remarks = v.vipPlan.Remarks.Of(ServiceOf(f)).Messages()
 	work.Go(func() { v.checkKernelTables(ctx, key, port) })
 	call := func() *Call {
 		found := v.connector.callFrontend(ctx, v.question.planCall(v.addr, f, nodeCalls/len(v.frontends)))
@@ -209,7 +213,7 @@ func (v *vipProbe) addOwnPods(f *v1alpha1.Frontend, port *PortFindings) {
 
 // methodFor returns how the node probes the backends of a frontend.
 func (v *vipProbe) methodFor(f *v1alpha1.Frontend) probeMethod {
-	m := probeMethod{proto: model.Protocol(f.Protocol), check: v.question.requestFor(f), noRetry: v.question.Trace}
+	m := probeMethod{proto: model.Protocol(f.Protocol), check: v.question.requestFor(f), noRetry: v.question.Trace, isRange: f.IsRange()}
 	m.check.ProxyProtocol = plan.ProxyProtocolOf(f)
 	if v.vipPlan != nil {
 		m.checks = checksOf(v.vipPlan, keyOf(v.addr, f), f.HealthCheck)
@@ -321,6 +325,9 @@ func (v *vipProbe) compareWithPlan(key model.Frontend, port *PortFindings) {
 		return
 	}
 	service, err := v.kernel.VirtualService(key)
+	if err == nil {
+		err = v.checkPortRange(vipPlan.State, key)
+	}
 	for _, backend := range service.Backends {
 		if backend.Weight > 0 {
 			port.Active++

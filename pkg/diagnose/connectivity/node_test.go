@@ -117,6 +117,8 @@ func (f *fakeNode) CheckReplyFirewalls(string, model.Frontend, []netip.AddrPort,
 	return Firewall{}
 }
 
+func (f *fakeNode) HasEgress(netip.Addr) bool { return true }
+
 func (f *fakeNode) CheckOpen(model.Frontend) error {
 	if time.Now().Before(f.repaired) {
 		return errors.New("the port is not open in nftables")

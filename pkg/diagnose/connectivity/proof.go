@@ -27,6 +27,8 @@ func (j *judge) probeDepth() string {
 	switch {
 	case !probed:
 		return ""
+	case j.frontend.IsRange():
+		return depthRange
 	case j.frontend.Protocol == corev1.ProtocolUDP && (j.call.Tried > 0 || j.frontend.HealthCheck == nil):
 		return depthDatagram
 	case j.frontend.Protocol != corev1.ProtocolTCP:
@@ -57,7 +59,7 @@ func (j *judge) needsSecondRound(steps []Step) bool {
 	})
 	return unsure || slices.ContainsFunc(steps, func(s Step) bool {
 		return s.State == Broken && s.Name != stepTunnel && s.Name != stepStatus ||
-			s.State == Warning && s.Name != stepLiveness && s.Name != stepForwarding && s.Name != stepRouters
+			s.State == Warning && !slices.Contains([]string{stepLiveness, stepForwarding, stepRouters, stepGateway, stepEgress}, s.Name)
 	}) || j.frontend != nil && j.fails(j.call)
 }
 
@@ -94,7 +96,7 @@ func proofOf(paths []Path) string {
 			}
 		}
 	}
-	for _, depth := range []string{depthRequest, depthHandshake, depthDatagram, depthCheck} {
+	for _, depth := range []string{depthRequest, depthHandshake, depthDatagram, depthCheck, depthRange} {
 		if len(ports[depth]) > 0 {
 			depths = append(depths, portsOf(ports[depth])+": "+depth)
 		}

@@ -105,12 +105,14 @@ func checksOwnPort(f *v1alpha1.Frontend, kind v1alpha1.HealthCheckType) bool {
 // a datagram. The type is empty for SCTP.
 func (q Question) requestFor(f *v1alpha1.Frontend) model.Check {
 	switch {
-	case f.Protocol == corev1.ProtocolUDP && checksOwnPort(f, v1alpha1.CheckUDP):
+	case f.Protocol == corev1.ProtocolUDP && checksOwnPort(f, v1alpha1.CheckUDP) && !f.IsRange():
 		return model.Check{Type: model.CheckUDP, Payload: string(f.HealthCheck.Payload), Reply: string(f.HealthCheck.ExpectedReply)}
 	case f.Protocol == corev1.ProtocolUDP:
 		return model.Check{Type: model.CheckUDP}
 	case f.Protocol != corev1.ProtocolTCP:
 		return model.Check{}
+	case f.IsRange():
+		return model.Check{Type: model.CheckTCP}
 	}
 	scheme, given := q.Schemes[portOf(f)]
 	if !given {

@@ -128,9 +128,11 @@ func (s Step) because(found reason.Finding) Step {
 
 // Path is the path to one port of one address. A VIP without frontends has one Path without a port.
 type Path struct {
-	Service  string `json:"service,omitempty"`
-	Address  string `json:"address"`
-	Port     int32  `json:"port,omitempty"`
+	Service string `json:"service,omitempty"`
+	Address string `json:"address"`
+	Port    int32  `json:"port,omitempty"`
+	// EndPort is the last port of a port range.
+	EndPort  int32  `json:"endPort,omitempty"`
 	Protocol string `json:"protocol,omitempty"`
 	Steps    []Step `json:"steps"`
 
@@ -154,7 +156,11 @@ func (p Path) name() string {
 	if p.Port == 0 || err != nil {
 		return p.Address
 	}
-	return netip.AddrPortFrom(addr, uint16(p.Port)).String() + "/" + p.Protocol
+	name := netip.AddrPortFrom(addr, uint16(p.Port)).String()
+	if p.EndPort > p.Port {
+		name += fmt.Sprint("-", p.EndPort)
+	}
+	return name + "/" + p.Protocol
 }
 
 // Result is the outcome of a test.

@@ -1,6 +1,7 @@
 package connectivity
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"net/netip"
@@ -153,23 +154,18 @@ func seenOf(steps []Step, severalPorts bool) string {
 func portsOf(paths []Path) string {
 	var names []string
 	for _, same := range groupBy(paths, func(p Path) string { return p.Protocol }) {
-		var ports []int32
-		for _, path := range same {
-			ports = append(ports, path.Port)
-		}
-		slices.Sort(ports)
-		ports = slices.Compact(ports)
-		for len(ports) > 0 {
-			run := 1
-			for run < len(ports) && ports[run] == ports[run-1]+1 {
-				run++
+		slices.SortFunc(same, func(a, b Path) int { return cmp.Compare(a.Port, b.Port) })
+		for len(same) > 0 {
+			first := same[0]
+			last := first.Port
+			for ; len(same) > 0 && same[0].Port <= last+1; same = same[1:] {
+				last = max(last, same[0].Port, same[0].EndPort)
 			}
-			name := fmt.Sprint(ports[0])
-			if run > 1 {
-				name += fmt.Sprint("-", ports[run-1])
+			name := fmt.Sprint(first.Port)
+			if last > first.Port {
+				name += fmt.Sprint("-", last)
 			}
-			names = append(names, name+"/"+same[0].Protocol)
-			ports = ports[run:]
+			names = append(names, name+"/"+first.Protocol)
 		}
 	}
 	return listNames(names)

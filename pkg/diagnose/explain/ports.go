@@ -11,14 +11,15 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // Port is a frontend of a VIP.
 type Port struct {
-	Port     int32  `json:"port"`
+	Port int32 `json:"port"`
+	// EndPort is the last port of a port range.
+	EndPort  int32  `json:"endPort,omitempty"`
 	Protocol string `json:"protocol"`
 	Service  string `json:"service"`
 	// TargetPort is known if the Service was asked for, and its pods are the backends.
@@ -45,8 +46,8 @@ type Port struct {
 
 // portLines has one line for the ports of a Service that are served in the same way.
 func portLines(all []Port) []string {
-	return mapLines(groupBy(all, func(p Port) string { return p.Service + p.describeForwarding() }), func(same []Port) string {
-		numbers := mapLines(same, func(p Port) string { return fmt.Sprintf("%d/%s", p.Port, p.Protocol) })
+	return mapLines(groupBy(all, func(p Port) string { return fmt.Sprint(p.Service, p.EndPort > 0, p.describeForwarding()) }), func(same []Port) string {
+		numbers := mapLines(same, Port.name)
 		text := listNames(numbers, len(numbers)) + " to " + same[0].Service
 		targets := mapLines(same, func(p Port) string { return cmp.Or(p.TargetPort, "unknown") })
 		switch {
@@ -57,6 +58,10 @@ func portLines(all []Port) []string {
 		}
 		return text + same[0].describeForwarding()
 	})
+}
+
+func (p Port) name() string {
+	return (&v1alpha1.Frontend{Port: p.Port, EndPort: p.EndPort, Protocol: corev1.Protocol(p.Protocol)}).Ports()
 }
 
 // describeForwarding describes how a port is served.
@@ -103,7 +108,8 @@ func (c *Cluster) ports(vip *v1alpha1.VIP, service *corev1.Service) (out []Port)
 	for _, f := range vip.Spec.Frontends {
 		name := types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name}
 		p := Port{
-			Port: f.Port, Protocol: string(f.Protocol), Service: name.String(), SourceRanges: f.ClientRanges(), ProxyProtocol: f.ProxyProtocol,
+			Port: f.Port, EndPort: f.EndPort, Protocol: string(f.Protocol), Service: name.String(),
+			SourceRanges: f.ClientRanges(), ProxyProtocol: f.ProxyProtocol,
 			Backends:   cmp.Or(cmp.Or(f.Backends, &v1alpha1.Backends{}).Kind, v1alpha1.BackendPods),
 			Forwarding: cmp.Or(f.Forwarding, v1alpha1.ForwardMasquerade), InternalTraffic: f.InternalTraffic,
 		}
@@ -111,17 +117,32 @@ func (c *Cluster) ports(vip *v1alpha1.VIP, service *corev1.Service) (out []Port)
 			p.TargetPort = targetPort(service, &f)
 			p.Local = f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
 		}
-		number := fmt.Sprintf("%d/%s", f.Port, f.Protocol)
 		ports, listed := unserved[p.Service]
-		p.Unserved = listed && (len(ports) == 0 || slices.Contains(ports, number))
+		p.Unserved = listed && (len(ports) == 0 || slices.Contains(ports, f.Ports()))
 		p.MasqueradedOn = slices.DeleteFunc(slices.Clone(nodes),
 			func(node string) bool { return p.Local || c.tunnelFailure(node, vip, &f) == "" })
-		named := plan.IsMasqueraded(kube.Remarks(vip), &f)
+		remark := reason.RemarksOf(vip).Of(p.Service).Find(reason.Masqueraded)
+		named := remark != nil && remark.Port == f.Ports()
 		p.resolveForwarding(named, remarked[p.Service], len(nodes))
 		remarked[p.Service] = remarked[p.Service] || named && p.Wanted != ""
 		out = append(out, p)
 	}
 	return out
+}
+
+// egressLines has one line for each Service of a VIP with egress.
+func egressLines(vip *v1alpha1.VIP) (lines []string) {
+	for _, f := range vip.Spec.Frontends {
+		if f.Egress == nil {
+			continue
+		}
+		line := fmt.Sprintf("pods of %s/%s have the VIP as source IP toward %s", f.Service.Namespace, f.Service.Name,
+			listNames(f.Egress.Destinations, len(f.Egress.Destinations)))
+		if !slices.Contains(lines, line) {
+			lines = append(lines, line)
+		}
+	}
+	return lines
 }
 
 // resolveForwarding finds the forwarding in force. named says that the holder reports a problem with the forwarding of

@@ -37,6 +37,9 @@ type Answer struct {
 	Policies string `json:"policies,omitempty"`
 	// SourceIPs is set if pods see nodes in the place of their clients.
 	SourceIPs *SourceIPs `json:"sourceIPs,omitempty"`
+	// Gateway is the VIP's own router, and Egress says which pods have the VIP as source IP.
+	Gateway v1alpha1.GatewayAddress `json:"gateway,omitempty"`
+	Egress  []string                `json:"egress,omitempty"`
 	// PoolConditions are the conditions of the pool that report a problem or have a remark.
 	PoolConditions []Problem `json:"poolConditions,omitempty"`
 	// NodeNotes say what may harm the VIP on the nodes that announce it.
@@ -161,6 +164,8 @@ func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer 
 		a.subject = a.Services[0]
 	}
 	a.Ports = c.ports(vip, service)
+	a.Gateway = vip.Spec.Gateway
+	a.Egress = egressLines(vip)
 	a.NodeNotes = c.nodeNotes(&a)
 	a.SourceIPs = c.sourceIPs(&a, vip)
 	a.PoolConditions = poolConditions(c.facts.Pools[vip.Spec.Pool])

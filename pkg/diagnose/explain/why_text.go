@@ -30,6 +30,8 @@ func (a Answer) Write(w io.Writer) error {
 		{"Services", singleLine(strings.Join(shorten(a.Services, sectionLines, "-o json"), ", "))},
 		{"Ports", portLines(a.Ports)},
 		{"Pool", append(singleLine(a.Pool), mapLines(a.PoolConditions, func(p Problem) string { return p.Message })...)},
+		{"Gateway", singleLine(string(a.Gateway))},
+		{"Egress", a.Egress},
 		{"Backends", singleLine(a.backends())},
 		{"Source IPs", a.sourceIPLines()},
 		{"Policies", singleLine(a.Policies)},

@@ -37,7 +37,12 @@ var (
 	HalfOpen = &Reason{Sentence: "answers of %[1]s%[3]s do not reach the client %[2]s, or its address is forged",
 		Remedy: "if it is a real client, look at the route back to it, and at stateful firewalls and reverse path filters on the way"}
 	OtherGateway = &Reason{Sentence: "requests come from router %[1]s, and answers to the client %[2]s take another way%[3]s and get lost",
-		Remedy: "give that gateway a route to the clients, or give the nodes a route to the clients by the router"}
+		Remedy: "name the router in spec.gateways of the pool (lb.yaml: gateway), or give that gateway a route to the clients"}
+	AsymmetricRoute = &Reason{Sentence: "node %[1]s has the VIP on %[3]s, and answers %[2]s by another link%[4]s; stateful firewalls and " +
+		"reverse path filters drop such traffic",
+		Remedy: "if clients are behind the router on %[3]s, name it in spec.gateways of the pool (lb.yaml: gateway)"}
+	GatewayNotUsed = &Reason{Sentence: "the routing of node %[1]s does not lead from the VIP to gateway %[2]s",
+		Remedy: "look at ip rule on %[1]s: a rule of another program may come before priority 32000"}
 )
 
 // ARP, NDP and routes.
@@ -70,9 +75,10 @@ var (
 		Remedy: "look whether kube-proxy or its replacement runs on %[1]s and reaches the API server, and for a host port"}
 	PartialServiceProxy = &Reason{Sentence: "the backends answer node %[1]s, and connections through its service proxy fail",
 		Remedy: "look whether kube-proxy or its replacement runs on %[1]s and has the present endpoints"}
-	Unplanned   = &Reason{Sentence: "%s", Remedy: "correct the settings of the port"}
-	NotAsWished = &Reason{Sentence: "%s", Remedy: "follow that advice, or set the forwarding that is in force"}
-	KernelLacks = &Reason{Sentence: "the kernel of node %s lacks what its speaker has planned",
+	Unplanned        = &Reason{Sentence: "%s", Remedy: "correct the settings of the port"}
+	EgressIncomplete = &Reason{Sentence: "%s", Remedy: "follow that advice, or accept the nodes' addresses for these pods"}
+	NotAsWished      = &Reason{Sentence: "%s", Remedy: "follow that advice, or set the forwarding that is in force"}
+	KernelLacks      = &Reason{Sentence: "the kernel of node %s lacks what its speaker has planned",
 		Remedy: "read the speaker's log, and look for a program that removes IPVS services or nftables rules " +
 			"(fairlead-speaker check)"}
 	NoServiceProxy = &Reason{Sentence: "the forwarding is ServiceProxy, and no service proxy of node %[1]s takes the connections",

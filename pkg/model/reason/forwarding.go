@@ -40,3 +40,33 @@ var (
 	// The last detail says why the policy loop is missing, with a remedy.
 	NoPolicyLoop = &Reason{Sentence: "node %s sends to its pods past the forward hook, where plugins such as Calico enforce them: %s"}
 )
+
+// Why a port range does not work.
+var (
+	RangeToNodes = &Reason{Sentence: "a port range to backends of kind %s would open the servers of the nodes",
+		Remedy: "use backends of kind Pods, or list the ports in spec.ports"}
+	RangeToHostNetwork = &Reason{Sentence: "backend %s is a node, and a port range would open all its servers",
+		Remedy: "run the pod without hostNetwork, or list its ports one by one"}
+	AffinityNeedsSamePort = &Reason{Sentence: "the ports of a Service share their affinity only if the backends get each port unchanged",
+		Remedy: "set targetPort to %d"}
+)
+
+// Why a node cannot answer through the gateway of a VIP.
+var (
+	GatewayUnreachable = &Reason{Sentence: "it does not reach gateway %s",
+		Remedy: "look at the node's link to that network; a node without an address there needs spec.interfaces of the pool"}
+	NoGatewayAnywhere = &Reason{Sentence: "no node that may serve the VIP reaches gateway %s",
+		Remedy: "look at that router, and at spec.gateways; nodes without an address in its network need spec.interfaces of the pool"}
+	NoGatewayThere = &Reason{Sentence: "backends on node %s do not see their clients, because %s"}
+)
+
+// Why pods do not get the VIP as source IP.
+var (
+	NoEgressPod     = &Reason{Sentence: "no pod of Service %s runs there, and the VIP follows the pods (egress)"}
+	OtherEgressNode = &Reason{Sentence: "node %s has the VIP for the egress of Service %s"}
+	EgressElsewhere = &Reason{Sentence: "only pods of node %s get %s as source IP, and not %s",
+		Remedy: "run the pods on one node that may hold the VIP (podAffinity), or run one pod"}
+	EgressOnHostNetwork = &Reason{Sentence: "pods with hostNetwork have the address of their node (%s)", Remedy: "remove hostNetwork"}
+	EgressShared        = &Reason{Sentence: "an address that namespaces share has no egress", Remedy: "give the Service an address of its own"}
+	EgressIsolated      = &Reason{Sentence: "isolated datapaths have no egress", Remedy: "run the speakers with --placement=host"}
+)

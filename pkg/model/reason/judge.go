@@ -41,9 +41,9 @@ func judgeAnnounced(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 	case conflict != nil && conflict.Status == metav1.ConditionTrue:
 		return Contested.As(conflict.Message)
 	case service != nil:
-		return cmp.Or(headerless(vip, service.Namespace+"/"+service.Name), unserved(vip, service))
-	case headerless(vip, "").Found():
-		return headerless(vip, "")
+		return cmp.Or(withoutRelay(vip, service.Namespace+"/"+service.Name), unserved(vip, service))
+	case withoutRelay(vip, "").Found():
+		return withoutRelay(vip, "")
 	case vip.Status.Backends == "" || strings.HasPrefix(vip.Status.Backends, "0/"):
 		return cmp.Or(failedChecks(vip, vip.Spec.Frontends), NoBackend).For("")
 	}
@@ -64,7 +64,7 @@ func unserved(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 			return f.Service.Namespace != service.Namespace || f.Service.Name != service.Name
 		})
 		switch failed, kind := failedChecks(vip, frontends), backendKind(frontends); {
-		case hasOnlyDummy(vip, name):
+		case RemarksOf(vip).Of(name).Find(DummyBackend) != nil:
 			return OnlyDummy.For()
 		case failed != nil && !some:
 			return failed.For(ports)
@@ -80,14 +80,6 @@ func unserved(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 		return NoBackend.For(ports)
 	}
 	return Finding{}
-}
-
-// hasOnlyDummy reports whether the holder has remarked that about a Service.
-func hasOnlyDummy(vip *v1alpha1.VIP, service string) bool {
-	remarks := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPForwarded)
-	return remarks != nil && slices.ContainsFunc(strings.Split("; "+remarks.Message, "; Service "), func(remark string) bool {
-		return strings.HasPrefix(remark, service+": ") && strings.Contains(remark, OnlyDummy.Sentence)
-	})
 }
 
 // noPod is for a Service with a selector and without any backend. Pods that lack a named port are no

@@ -1,10 +1,6 @@
 package reason
 
 import (
-	"strings"
-
-	"k8s.io/apimachinery/pkg/api/meta"
-
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -58,9 +54,6 @@ func OpenRelay(vip *v1alpha1.VIP, service string) Finding {
 	return Finding{}
 }
 
-// Headerless is the effect of these reasons in the remarks of speakers, with %s for the port.
-const Headerless = "%s takes no connections"
-
 // ForRelayProblem returns the reason for a problem of a relay, which may be empty.
 func ForRelayProblem(problem model.RelayProblem) Finding {
 	switch problem {
@@ -79,18 +72,10 @@ func ForRelayProblem(problem model.RelayProblem) Finding {
 	}
 }
 
-// headerless finds the remark on a port that lacks its header. service is "namespace/name", or "" for any.
-func headerless(vip *v1alpha1.VIP, service string) Finding {
-	remarks := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPForwarded)
-	if remarks == nil {
-		return Finding{}
-	}
-	for remark := range strings.SplitSeq("; "+remarks.Message, "; Service ") {
-		name, text, _ := strings.Cut(remark, ": ")
-		effect, _, _ := strings.Cut(text, ": ")
-		if (service == "" || name == service) && strings.HasSuffix(effect, strings.TrimPrefix(Headerless, "%s")) {
-			return NoHeader.As(text)
-		}
+// withoutRelay finds the remark on a port that lacks its relay. service is "namespace/name", or "" for any.
+func withoutRelay(vip *v1alpha1.VIP, service string) Finding {
+	if remark := RemarksOf(vip).Of(service).Find(NoRelayRuns); remark != nil {
+		return NoHeader.As(remark.Message)
 	}
 	return Finding{}
 }

@@ -161,10 +161,7 @@ func returnPaths() sysctl.Finding {
 			cmp.Or(route.Answers, "no route"),
 		)
 		finding.Remedy = fmt.Sprintf(
-			"give the network a default route of its own, also after a restart: "+
-				"ip route add default via GATEWAY dev %s table 100; ip rule add from %s table 100",
-			route.Interface,
-			route.Network,
+			"name the router of %s in spec.gateways of its pools (lb.yaml: gateway), unless they have it", route.Network,
 		)
 	}
 	finding.Detail = strings.TrimSuffix(finding.Detail, "; ")

@@ -119,6 +119,11 @@ func (p testKernel) CheckOpen(frontend model.Frontend) error {
 	return nil
 }
 
+func (p testKernel) HasEgress(pod netip.Addr) bool {
+	found, _ := p.table.HasEgress(pod) // step tables reports a table that cannot be read
+	return found
+}
+
 // lacksAddress reports whether the kernel refuses a socket at an address.
 func lacksAddress(addr netip.Addr) bool {
 	socket, err := net.ListenUDP("udp", &net.UDPAddr{IP: addr.AsSlice()})

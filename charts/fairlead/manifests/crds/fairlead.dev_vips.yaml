@@ -322,6 +322,29 @@ spec:
                       maximum: 3600
                       minimum: 0
                       type: integer
+                    egress:
+                      description: egress is set if the pods of the Service leave
+                        the cluster with the VIP as source IP.
+                      properties:
+                        destinations:
+                          description: destinations are the networks to which connections
+                            get the VIP as source, as CIDRs of the VIP's family.
+                          items:
+                            maxLength: 43
+                            type: string
+                          maxItems: 256
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - destinations
+                      type: object
+                    endPort:
+                      description: endPort is the last port of a range that begins
+                        at port. Backends get each port of a range unchanged.
+                      format: int32
+                      maximum: 65535
+                      minimum: 1
+                      type: integer
                     externalTrafficPolicy:
                       description: |-
                         externalTrafficPolicy of the Service. With Local, only nodes with a ready pod of the Service
@@ -679,6 +702,22 @@ spec:
                 - port
                 - protocol
                 x-kubernetes-list-type: map
+              gateway:
+                description: 'gateway through which packets with the VIP as source
+                  leave the node: the pool''s gateway of the VIP''s family.'
+                maxLength: 61
+                minLength: 2
+                type: string
+                x-kubernetes-validations:
+                - messageExpression: self + ' must be the IP address of a router (192.0.2.1,
+                    2001:db8::1, fe80::1%eth1), perhaps with the prefix length of
+                    its network (192.0.2.1/24)'
+                  rule: self.matches('^((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])(/([1-9]|[12][0-9]|3[0-2]))?$')
+                    || self.matches('^[0-9A-Fa-f]*(:[0-9A-Fa-f]*){2,8}(/(12[0-8]|1[01][0-9]|[1-9][0-9]?))?$')
+                    || self.matches('^[Ff][Ee][89ABab][0-9A-Fa-f](:[0-9A-Fa-f]*){2,7}%[^[:space:]/%:]{1,15}$')
+                - messageExpression: 'self + '' is a loopback, multicast or unspecified
+                    address: use the address of a router'''
+                  rule: '!self.matches(''^((0|127|22[4-9]|2[3-5][0-9])[.]|[0:]*1?(/.*)?$|[Ff][Ff]..:)'')'
               interfaces:
                 description: interfaces of a node on which the VIP may be bound, as
                   in the pool.
@@ -937,6 +976,35 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              forwardingProblems:
+                description: forwardingProblems has the message of the condition Forwarded
+                  as values. Older speakers do not update the list.
+                items:
+                  description: ForwardingProblem says that a Service is not forwarded
+                    as its settings say.
+                  properties:
+                    message:
+                      description: message has the effect, the cause and the remedy.
+                      type: string
+                    port:
+                      description: port is the first port of the Service with this
+                        problem, as in "80/TCP". It is empty if the problem concerns
+                        no port.
+                      type: string
+                    reason:
+                      description: reason names the effect, such as Masqueraded or
+                        NoRelay.
+                      type: string
+                    service:
+                      description: service as "namespace/name".
+                      type: string
+                  required:
+                  - message
+                  - reason
+                  - service
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
               interface:
                 description: interface of the node on which the VIP is bound.
                 type: string

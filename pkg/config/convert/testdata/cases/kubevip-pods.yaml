@@ -50,6 +50,7 @@
     spec:
       addresses:
       - 192.0.2.40-192.0.2.60
+      allowEgress: true
       announce:
       - BGP
       internalTraffic: ServiceProxy
@@ -123,6 +124,7 @@
     spec:
       addresses:
       - 192.0.2.40-192.0.2.60
+      allowEgress: true
       interfaces:
       - eth1
       internalTraffic: ServiceProxy
@@ -164,6 +166,7 @@
     spec:
       addresses:
       - 192.0.2.40-192.0.2.60
+      allowEgress: true
       internalTraffic: ServiceProxy
   notes:
   - 'DaemonSet/control: env.vip_address "192.0.2.100" is the address of the API server (cp_enable), which ends with kube-vip: it is not converted. Keep kube-vip for it, with svc_enable: false, or first move it to fairlead-lb (docs/tasks/control-plane.md). A router accepts one session from a node, so kube-vip and Fairlead cannot both use BGP there'

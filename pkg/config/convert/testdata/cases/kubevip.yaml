@@ -17,6 +17,7 @@
     spec:
       addresses:
       - 192.0.2.32/29
+      allowEgress: true
       interfaces:
       - eth5
       internalTraffic: ServiceProxy
@@ -31,6 +32,7 @@
       addresses:
       - 192.0.2.216/29
       - 2001:db8::/124
+      allowEgress: true
       interfaces:
       - eth3
       internalTraffic: ServiceProxy
@@ -52,6 +54,7 @@
     spec:
       addresses:
       - 192.0.2.30-192.0.2.40
+      allowEgress: true
       internalTraffic: ServiceProxy
       namespaces:
       - dev
@@ -64,6 +67,7 @@
       addresses:
       - 192.0.2.10-192.0.2.20
       - 2001:db8::10-2001:db8::20
+      allowEgress: true
       internalTraffic: ServiceProxy
   notes:
   - 'ConfigMap/kube-system/kubevip: data.range-global is not used by kube-vip for namespaces with their own addresses (dev), but Fairlead uses it when these addresses run out: to prevent this, exclude these namespaces in spec.namespaceSelectors of the pool'
@@ -86,6 +90,7 @@
       - 192.0.2.16/31
       - 192.0.2.20
       - 2001:db8::/124
+      allowEgress: true
       exclude:
       - 192.0.2.0
       - 192.0.2.15
@@ -107,6 +112,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      allowEgress: true
       internalTraffic: ServiceProxy
   notes:
   - 'ConfigMap/kube-system/kubevip: data.range-dev "192.0.2.40-192.0.2.50" is ignored by kube-vip, because a CIDR takes precedence: the addresses are left out; add them to a pool to use them'
@@ -132,6 +138,7 @@
     spec:
       addresses:
       - 192.0.2.0/28
+      allowEgress: true
       internalTraffic: ServiceProxy
       namespaces:
       - dev
@@ -170,6 +177,7 @@
     spec:
       addresses:
       - 198.51.100.0/28
+      allowEgress: true
       announce:
       - BGP
       internalTraffic: ServiceProxy

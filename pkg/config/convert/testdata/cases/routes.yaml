@@ -254,6 +254,7 @@
     spec:
       addresses:
       - 203.0.113.0/24
+      allowEgress: true
       announce:
       - BGP
       bgpPeers:

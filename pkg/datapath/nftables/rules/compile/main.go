@@ -27,8 +27,8 @@ const version = "v1.0.6"
 // tables names the texts of each table. The rules of a chain come in the order of the texts.
 var tables = map[string][]string{
 	"fairlead": {
-		"base", "source-ranges", "tunnels", "transparent", "hairpin", "tunnel-probe", "other-tunnels", "fragment", "pmtu",
-		"loop", "relay", "service-proxy", "internal-traffic", "hostports", "dsr-notrack", "hooks",
+		"base", "source-ranges", "port-ranges", "tunnels", "transparent", "hairpin", "tunnel-probe", "other-tunnels", "fragment", "pmtu",
+		"loop", "relay", "service-proxy", "internal-traffic", "hostports", "dsr-notrack", "egress", "gateway", "hooks",
 	},
 	"outside": {"outside"},
 }

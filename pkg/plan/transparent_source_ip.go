@@ -75,6 +75,10 @@ func (f *frontendPlan) planTransparent(s *Snapshot, members []member) {
 			decap.Backends = append(decap.Backends, backend)
 			continue
 		}
+		if found := node.gatewayProblem(s.gateway); found.Found() {
+			f.forwardingProblem = reason.NoGatewayThere.For(node.Name, found).Err()
+			continue
+		}
 		end := firstOf(node.TunnelEndpoints, key.Addr.Is4())
 		if !own.IsValid() || !end.IsValid() || failure != "" {
 			if why := cmp.Or(node.TunnelError, failure); why != "" {

@@ -1,0 +1,111 @@
+package v1alpha1
+
+import corev1 "k8s.io/api/core/v1"
+
+// Frontend is one port of a VIP. Packets to the port go to the backends of one port of a Service.
+type Frontend struct {
+	// port to which clients connect.
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=65535
+	Port int32 `json:"port"`
+	// endPort is the last port of a range that begins at port. Backends get each port of a range unchanged.
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=65535
+	// +optional
+	EndPort int32 `json:"endPort,omitempty"`
+	// protocol of the port.
+	// +kubebuilder:validation:Enum=TCP;UDP;SCTP
+	// +kubebuilder:default=TCP
+	Protocol corev1.Protocol `json:"protocol"`
+	// service whose endpoints are the backends.
+	Service ServiceReference `json:"service"`
+	// portName is the name of the Service's port. EndpointSlices use the same name for the target
+	// port. The name is empty if the Service has a single port without a name.
+	// +optional
+	PortName string `json:"portName,omitempty"`
+	// nodePort of the Service's port, or 0 if the port has none.
+	// +optional
+	NodePort int32 `json:"nodePort,omitempty"`
+	// configMap that maps the Service to the VIP, as "namespace/name". If empty, the Service
+	// itself requested the address.
+	// +optional
+	ConfigMap string `json:"configMap,omitempty"`
+	// share lists the conditions under which the Service shares the VIP with other Services. If
+	// empty, the Service does not share the VIP.
+	// +optional
+	Share *Share `json:"share,omitempty"`
+	// sourceRanges are the networks whose clients may connect, as CIDRs of the VIP's family. If
+	// empty, all clients may connect. With proxyProtocol the controller adds the entry
+	// "only-with-proxy-protocol", for which older speakers keep the port closed.
+	// +listType=atomic
+	// +optional
+	SourceRanges []string `json:"sourceRanges,omitempty"`
+	// scheduler that chooses the backend of a new connection, as in the pool.
+	// +optional
+	Scheduler Scheduler `json:"scheduler,omitempty"`
+	// backends that take the connections, as in the pool. If empty, the pods of the Service take
+	// the connections.
+	// +optional
+	Backends *Backends `json:"backends,omitempty"`
+	// forwarding of packets to the backends, as in the pool.
+	// +optional
+	Forwarding Forwarding `json:"forwarding,omitempty"`
+	// internalTraffic is ServiceProxy if the pool asks for it, and it applies to the Service.
+	// +optional
+	InternalTraffic InternalTraffic `json:"internalTraffic,omitempty"`
+	// proxyProtocol is the version of the header that tells backends the client, as in the pool.
+	// +optional
+	ProxyProtocol ProxyProtocol `json:"proxyProtocol,omitempty"`
+	// externalTrafficPolicy of the Service. With Local, only nodes with a ready pod of the Service
+	// can hold the VIP. The holder sends connections only to its own pods, and the pods see the
+	// client's address. The policy applies only to backends of kind Pods.
+	// +kubebuilder:validation:Enum=Cluster;Local
+	// +optional
+	ExternalTrafficPolicy corev1.ServiceExternalTrafficPolicy `json:"externalTrafficPolicy,omitempty"`
+	// healthCheckNodePort of the Service, or 0 if the Service has none.
+	// +optional
+	HealthCheckNodePort int32 `json:"healthCheckNodePort,omitempty"`
+	// affinitySeconds is the time for which a client address keeps its backend after its last
+	// connection (sessionAffinity ClientIP of the Service). With 0, the scheduler chooses a
+	// backend for every connection.
+	// +optional
+	AffinitySeconds int32 `json:"affinitySeconds,omitempty"`
+	// healthCheck of the backends, as in the pool.
+	// +optional
+	HealthCheck *HealthCheck `json:"healthCheck,omitempty"`
+	// drainSeconds is the time for which a draining backend keeps its connections, as in the pool.
+	// +kubebuilder:validation:Minimum=0
+	// +kubebuilder:validation:Maximum=3600
+	// +optional
+	DrainSeconds *int32 `json:"drainSeconds,omitempty"`
+	// egress is set if the pods of the Service leave the cluster with the VIP as source IP.
+	// +optional
+	Egress *Egress `json:"egress,omitempty"`
+}
+
+// Share lists the conditions under which a Service shares its addresses. Two Services can share an
+// address if both have the same key and the same backends value, and each allows the namespace of
+// the other.
+type Share struct {
+	// key that both Services must have.
+	Key string `json:"key"`
+	// namespaces with which the Service shares its addresses, besides its own. "*" means all
+	// namespaces.
+	// +listType=atomic
+	// +optional
+	Namespaces []string `json:"namespaces,omitempty"`
+	// backends identifies the pods of a Service with externalTrafficPolicy Local by their selector.
+	// For all other Services, backends is empty. The holder of a shared address needs a pod of
+	// every Service, and only Services with the same pods always have pods on the same nodes.
+	// +optional
+	Backends string `json:"backends,omitempty"`
+}
+
+// Egress makes a VIP the source IP of connections from pods to hosts outside the cluster.
+type Egress struct {
+	// destinations are the networks to which connections get the VIP as source, as CIDRs of the VIP's family.
+	// +kubebuilder:validation:MaxItems=256
+	// +kubebuilder:validation:items:MaxLength=43
+	// +listType=atomic
+	Destinations []string `json:"destinations"`
+}

@@ -1,0 +1,120 @@
+package viprequest
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// maxPortRanges limits the entries of AnnotationPortRanges.
+const maxPortRanges = 32
+
+// portRangePattern matches "10000-20000/UDP" and "UDP:10000-20000" in upper case. The protocol and the last port are optional.
+var portRangePattern = regexp.MustCompile(`^(?:([A-Z]+)\s*[:/ ]\s*)?(\d+)(?:\s*-\s*(\d+))?(?:\s*/\s*([A-Z]+))?$`)
+
+// parsePortRanges returns the ranges of a Service as frontends with only ports and protocol. A port of spec.ports splits a
+// range, because it keeps its targetPort.
+func parsePortRanges(svc *corev1.Service) (ranges []v1alpha1.Frontend, err error) {
+	text := annotation(svc, AnnotationPortRanges)
+	fail := func(problem, remedy string) ([]v1alpha1.Frontend, error) {
+		return nil, &Error{"annotation " + AnnotationPortRanges, text, problem, remedy}
+	}
+	items := splitList(strings.ReplaceAll(text, "\n", ","))
+	if len(items) > maxPortRanges {
+		return fail(fmt.Sprintf("has %d ranges", len(items)), fmt.Sprintf("write at most %d", maxPortRanges))
+	}
+	for _, item := range items {
+		r, problem := parsePortRange(item)
+		if problem != "" {
+			return fail(fmt.Sprintf("contains %.40q, which %s", item, problem),
+				"write ranges of the ports 1 to 65535 with TCP, UDP or SCTP, as in 10000-20000/UDP,30000-30100/TCP")
+		}
+		if at := slices.IndexFunc(ranges, func(other v1alpha1.Frontend) bool { return r.Overlaps(&other) }); at >= 0 {
+			return fail(fmt.Sprintf("contains %s and %s, which overlap", ranges[at].Ports(), r.Ports()), "join them to one range")
+		}
+		ranges = append(ranges, r)
+	}
+	for _, port := range svc.Spec.Ports {
+		ranges = withoutPort(ranges, &v1alpha1.Frontend{Port: port.Port, Protocol: cmp.Or(port.Protocol, corev1.ProtocolTCP)})
+	}
+	return ranges, nil
+}
+
+func parsePortRange(text string) (r v1alpha1.Frontend, problem string) {
+	match := portRangePattern.FindStringSubmatch(strings.ToUpper(text))
+	if match == nil || match[1] != "" && match[4] != "" {
+		return r, "is no port range"
+	}
+	first, errFirst := strconv.ParseUint(match[2], 10, 16)
+	last, errLast := strconv.ParseUint(cmp.Or(match[3], match[2]), 10, 16)
+	r = v1alpha1.Frontend{Port: int32(first), EndPort: int32(last), Protocol: corev1.Protocol(cmp.Or(match[1], match[4], "TCP"))}
+	switch {
+	case errFirst != nil || errLast != nil || first == 0:
+		return r, "has an invalid port"
+	case last < first:
+		return r, "ends before it begins"
+	case !slices.Contains([]corev1.Protocol{corev1.ProtocolTCP, corev1.ProtocolUDP, corev1.ProtocolSCTP}, r.Protocol):
+		return r, "has an unknown protocol"
+	}
+	return r, ""
+}
+
+// withoutPort splits the range that contains a port.
+func withoutPort(ranges []v1alpha1.Frontend, port *v1alpha1.Frontend) (out []v1alpha1.Frontend) {
+	for _, r := range ranges {
+		if !r.Overlaps(port) {
+			out = append(out, r)
+			continue
+		}
+		if r.Port < port.Port {
+			out = append(out, v1alpha1.Frontend{Port: r.Port, EndPort: port.Port - 1, Protocol: r.Protocol})
+		}
+		if port.Port < r.EndPort {
+			out = append(out, v1alpha1.Frontend{Port: port.Port + 1, EndPort: r.EndPort, Protocol: r.Protocol})
+		}
+	}
+	return out
+}
+
+// frontendsForRanges returns a copy of the template for every range.
+func frontendsForRanges(template v1alpha1.Frontend, ranges []v1alpha1.Frontend) (out []v1alpha1.Frontend) {
+	for _, r := range ranges {
+		f := template
+		f.Port, f.EndPort, f.Protocol = r.Port, r.EndPort, r.Protocol
+		f.PortName = v1alpha1.PortRangeName
+		out = append(out, f)
+	}
+	return out
+}
+
+// checkPortRange checks a frontend of lb.yaml. earlier are the frontends of its VIP before it.
+func (p *Problems) checkPortRange(path string, frontend *v1alpha1.Frontend, earlier []v1alpha1.Frontend) {
+	for i := range earlier {
+		if other := &earlier[i]; other.Ports() != frontend.Ports() && other.Overlaps(frontend) {
+			p.Add(path, "%s overlaps %s: give each port to one frontend", frontend.Ports(), other.Ports())
+		}
+	}
+	if !frontend.IsRange() || frontend.Backends == nil {
+		return
+	}
+	switch {
+	case frontend.EndPort < frontend.Port:
+		p.Add(path+".endPort", "%d is below port %d: write the last port of the range", frontend.EndPort, frontend.Port)
+	case frontend.Backends.Port != 0:
+		p.Add(path+".backends.port", "%d does not apply, because backends get each port of a range unchanged: remove the field",
+			frontend.Backends.Port)
+	case frontend.ProxyProtocol != "":
+		p.Add(path+".proxyProtocol", "%s does not work with endPort: remove one of the two fields", frontend.ProxyProtocol)
+	case frontend.Backends.Kind == v1alpha1.BackendNodes:
+		p.Add(path+".backends.kind", "Nodes would open all servers of the hosts in the range: list other machines in addresses")
+	case frontend.HealthCheck != nil && len(frontend.HealthCheck.LastResort) > 0:
+		p.Add(path+".healthCheck.lastResort", "a last resort has one port, and cannot serve a range: remove the field")
+	}
+}

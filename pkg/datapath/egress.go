@@ -1,0 +1,21 @@
+package datapath
+
+import (
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// queueEgressChanges hands the pods whose SNAT has changed in the nftables table to FlushLocalConnections.
+func (s *step) queueEgressChanges() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for was, is := range model.Changes(s.egress, s.table.Egress, model.Egress.Compare) {
+		for _, egress := range []model.Egress{was, is} {
+			if egress.Pod.IsValid() && !slices.Contains(s.egressChanged, egress.Pod) {
+				s.egressChanged = append(s.egressChanged, egress.Pod)
+			}
+		}
+	}
+	s.egress = s.table.Egress
+}

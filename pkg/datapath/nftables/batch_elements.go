@@ -1,0 +1,95 @@
+package nftables
+
+import (
+	"encoding/binary"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
+)
+
+// rawElement is an element as the kernel has it. A network takes two entries.
+type rawElement struct {
+	key    []byte
+	endKey []byte // in a concatenation with intervals
+	value  string // see element
+	ends   bool   // the key is the first address behind a network
+}
+
+// addElements adds requests for elements that are grouped by their set.
+func (b *batch) addElements(kind uint16, elements []element) {
+	for len(elements) > 0 {
+		set := elements[0].set
+		var entries []rawElement
+		for ; len(elements) > 0 && elements[0].set == set; elements = elements[1:] {
+			e := elements[0]
+			if e.network.IsValid() {
+				entries = append(entries, intervalOf(e.network)...)
+				continue
+			}
+			entry := rawElement{key: e.key()}
+			if egressMaps[set] || b.portRanges && frontendSets[set] {
+				entry.endKey = e.endKey()
+			}
+			if kind != unix.NFT_MSG_DELSETELEM {
+				entry.value = e.value
+			}
+			entries = append(entries, entry)
+		}
+		b.addEntries(kind, set, 0, entries)
+	}
+}
+
+// entriesPerMessage is the number of entries in one message. An attribute holds 64 kB, and an entry has up
+// to 200 bytes.
+const entriesPerMessage = 300
+
+// addEntries adds requests for the entries of a set. Only an anonymous set needs its ID.
+func (b *batch) addEntries(kind uint16, set string, id uint32, entries []rawElement) {
+	for chunk := range slices.Chunk(entries, entriesPerMessage) {
+		b.add(kind, func(e *netlink.AttributeEncoder) {
+			e.String(unix.NFTA_SET_ELEM_LIST_SET, set)
+			if id != 0 {
+				e.Uint32(unix.NFTA_SET_ELEM_LIST_SET_ID, id)
+			}
+			nfnetlink.Nest(e, unix.NFTA_SET_ELEM_LIST_ELEMENTS, func(e *netlink.AttributeEncoder) {
+				for _, entry := range chunk {
+					nfnetlink.Nest(e, unix.NFTA_LIST_ELEM, entry.encode)
+				}
+			})
+		})
+	}
+}
+
+func (entry rawElement) encode(e *netlink.AttributeEncoder) {
+	nfnetlink.EncodeKey(e, entry.key)
+	if entry.endKey != nil {
+		nfnetlink.Nest(e, elementKeyEnd, func(e *netlink.AttributeEncoder) { e.Bytes(unix.NFTA_DATA_VALUE, entry.endKey) })
+	}
+	if entry.ends {
+		e.Uint32(unix.NFTA_SET_ELEM_FLAGS, unix.NFT_SET_ELEM_INTERVAL_END)
+	}
+	if entry.value == "" {
+		return
+	}
+	nfnetlink.Nest(e, unix.NFTA_SET_ELEM_DATA, func(e *netlink.AttributeEncoder) {
+		if chain, jumps := strings.CutPrefix(entry.value, "jump "); jumps {
+			nfnetlink.Nest(e, unix.NFTA_DATA_VERDICT, func(e *netlink.AttributeEncoder) {
+				e.Int32(unix.NFTA_VERDICT_CODE, unix.NFT_JUMP)
+				e.String(unix.NFTA_VERDICT_CHAIN, chain)
+			})
+		} else if text, isSize := strings.CutPrefix(entry.value, sizePrefix); isSize {
+			size, _ := strconv.ParseUint(text, 10, 16) // appendTunnelSizes has written it
+			e.Uint16(unix.NFTA_DATA_VALUE, uint16(size))
+		} else if mark, err := strconv.ParseUint(entry.value, 10, 32); err == nil {
+			e.Bytes(unix.NFTA_DATA_VALUE, binary.NativeEndian.AppendUint32(nil, uint32(mark)))
+		} else if addr, err := netip.ParseAddr(entry.value); err == nil {
+			e.Bytes(unix.NFTA_DATA_VALUE, addr.AsSlice())
+		}
+	})
+}

@@ -1,0 +1,72 @@
+package nftables
+
+import (
+	"net/netip"
+
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// The sets and maps of rules/egress.nft.
+const (
+	egress4, egress6           = "egress4", "egress6"
+	egressMarks4, egressMarks6 = "egressmarks4", "egressmarks6"
+	egressPods4, egressPods6   = "egresspods4", "egresspods6"
+	cluster4, cluster6         = "cluster4", "cluster6"
+)
+
+// egressMaps have intervals of destinations.
+var egressMaps = model.SetOf([]string{egress4, egress6, egressMarks4, egressMarks6})
+
+// appendEgress adds the elements for the SNAT of pods to VIPs.
+func appendEgress(elements []element, s model.Shared) []element {
+	if len(s.Egress) == 0 {
+		return elements
+	}
+	for _, network := range s.ClusterNetworks {
+		elements = append(elements, element{set: byFamily(network.Addr(), cluster4, cluster6), network: network})
+	}
+	for _, egress := range s.Egress {
+		elements = append(elements, addressElement(egress.Pod, egressPods4, egressPods6))
+		for _, network := range egress.Destinations.Prefixes() {
+			e := element{
+				set: byFamily(egress.Pod, egress4, egress6), addr: egress.Pod, backend: network.Addr(),
+				hostBits: uint8(network.Addr().BitLen() - network.Bits()), value: egress.VIP.String(),
+			}
+			elements = append(elements, e)
+			for _, gateway := range s.Gateways {
+				if model.Has(gateway.VIPs, egress.VIP) {
+					e.set = byFamily(egress.Pod, egressMarks4, egressMarks6)
+					e.value = markValue(gateway.OutboundMark())
+					elements = append(elements, e)
+				}
+			}
+		}
+	}
+	return elements
+}
+
+// HasEgress reports whether the kernel's table has SNAT to a VIP for a pod. It may run at the same time as the other methods.
+func (t *Table) HasEgress(pod netip.Addr) (bool, error) {
+	e := addressElement(pod, egressPods4, egressPods6)
+	found, err := t.kernel.contains(e.set, e.key())
+	return found, t.wrapError("read", err)
+}
+
+// FlushPodFlows removes the conntrack entries of pods whose egress has begun, ended or changed. conntrack keeps the
+// source IP of a connection's first packet. A UDP flow would keep it for as long as the pod sends, and a TCP connection
+// while it repeats its SYN. FlushPodFlows may run at the same time as the other methods.
+func (t *Table) FlushPodFlows(pods []netip.Addr) error {
+	return t.deleteFlows(restartableFlowsOf(pods))
+}
+
+// restartableFlowsOf matches the flows from some pods that have no DNAT, except for TCP connections with an answer.
+func restartableFlowsOf(pods []netip.Addr) func(flow) bool {
+	isPod := model.SetOf(pods)
+	return func(f flow) bool {
+		established := f.proto == unix.IPPROTO_TCP && f.tcpState != nl.TCP_CONNTRACK_SYN_SENT || f.proto == unix.IPPROTO_SCTP
+		return isPod[f.src.Addr()] && f.replySrc.Addr() == f.dst.Addr() && !established
+	}
+}

@@ -1,0 +1,30 @@
+package nftables
+
+import (
+	"fmt"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// The sets and maps of rules/gateway.nft.
+const (
+	outbound4, outbound6 = "outbound4", "outbound6"
+	inbound4, inbound6   = "inbound4", "inbound6"
+	gatewayLinks         = "gatewaylinks"
+)
+
+// appendGateways adds the elements that mark the packets of VIPs with their own gateway.
+func appendGateways(elements []element, gateways []model.GatewayRoute) []element {
+	for _, gateway := range gateways {
+		elements = append(elements, element{set: gatewayLinks, addr: linkKey(gateway.Interface)})
+		for _, vip := range gateway.VIPs {
+			elements = append(elements,
+				element{set: byFamily(vip, outbound4, outbound6), addr: vip, value: markValue(gateway.OutboundMark())},
+				element{set: byFamily(vip, inbound4, inbound6), addr: vip, value: markValue(gateway.InboundMark())})
+		}
+	}
+	return elements
+}
+
+// markValue returns a mark as the value of an element.
+func markValue(mark model.Mark) string { return fmt.Sprint(uint32(mark)) }

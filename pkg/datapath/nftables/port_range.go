@@ -1,0 +1,202 @@
+package nftables
+
+import (
+	"encoding/binary"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/google/nftables/expr"
+	"github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// A lookup in a set with intervals is slower than one in a hash table. So the sets of frontends have intervals only in a table
+// with the part port-ranges. The kernel cannot change the flags of a set, so the table is replaced when this part comes or goes.
+
+const (
+	portRangesPart           = "port-ranges"
+	portRanges4, portRanges6 = "portranges4", "portranges6"
+)
+
+// frontendSets are the sets that may have a port range.
+var frontendSets = model.SetOf([]string{
+	services4, services6, restricted4, restricted6, sources4, sources6, barred4, barred6, translations4, translations6,
+	onesided4, onesided6, tunnelled4, tunnelled6, outside4, outside6, unwrapped4, unwrapped6, portRanges4, portRanges6,
+})
+
+// leaderSets are the sets that lead a frontend to its marked virtual services.
+var leaderSets = model.SetOf([]string{
+	onesided4, onesided6, tunnelled4, tunnelled6, outside4, outside6, unwrapped4, unwrapped6, portRanges4, portRanges6,
+})
+
+// Numbers of linux/netfilter/nf_tables.h that package unix lacks.
+const (
+	setConcat     = 0x80 // NFT_SET_CONCAT
+	setDescConcat = 2    // NFTA_SET_DESC_CONCAT
+	setFieldLen   = 1    // NFTA_SET_FIELD_LEN
+	elementKeyEnd = 10   // NFTA_SET_ELEM_KEY_END
+)
+
+// The offsets of the protocol in the headers of IPv4 and IPv6.
+const protocolOffset, nextHeaderOffset = 9, 6
+
+func hasPortRanges(parts ...[]string) bool {
+	return slices.Contains(slices.Concat(parts...), portRangesPart)
+}
+
+// withIntervals returns the messages of the sets for a table with port ranges.
+func withIntervals(sets []message) ([]message, error) {
+	sets = slices.Clone(sets)
+	for i, m := range sets {
+		info := parseSetInfo(m.attributes, 0)
+		if !frontendSets[info.name] {
+			continue
+		}
+		e := netlink.NewAttributeEncoder()
+		e.ByteOrder = binary.BigEndian
+		nfnetlink.EachAttribute(m.attributes, func(kind uint16, value []byte) {
+			if kind != unix.NFTA_SET_FLAGS && kind != unix.NFTA_SET_DESC {
+				e.Bytes(kind, value)
+			}
+		})
+		e.Uint32(unix.NFTA_SET_FLAGS, uint32(nfnetlink.Number(m.attributes, unix.NFTA_SET_FLAGS))|unix.NFT_SET_INTERVAL|setConcat)
+		nfnetlink.Nest(e, unix.NFTA_SET_DESC, func(e *netlink.AttributeEncoder) {
+			nfnetlink.Nest(e, setDescConcat, func(e *netlink.AttributeEncoder) {
+				for _, f := range info.fields {
+					nfnetlink.Nest(e, unix.NFTA_LIST_ELEM, func(e *netlink.AttributeEncoder) { e.Uint32(setFieldLen, f.length()) })
+				}
+			})
+		})
+		attributes, err := e.Encode()
+		if err != nil {
+			return nil, err
+		}
+		sets[i].attributes = attributes
+	}
+	return sets, nil
+}
+
+// withProtocolFromHeader returns the expressions of a rule with "ip protocol" or "ip6 nexthdr" in the place of each "meta
+// l4proto" that is looked up in a set of frontends. nft 1.0.6 cannot load a rule with the latter and a set of intervals, so a host
+// with a saved ruleset would boot without its firewall. IPv6 packets with extension headers then match no frontend.
+func withProtocolFromHeader(rule []byte) ([]byte, error) {
+	expressions := nfnetlink.Expressions(rule)
+	replaced := map[int]*expr.Payload{}
+	protocolAt := -1
+	for i, e := range expressions {
+		set := nfnetlink.String(e.Data, unix.NFTA_LOOKUP_SET)
+		switch {
+		case e.Name == "meta" && nfnetlink.Number(e.Data, unix.NFTA_META_KEY) == unix.NFT_META_L4PROTO:
+			protocolAt = i
+		case e.Name == "lookup" && frontendSets[set] && protocolAt >= 0:
+			register := nfnetlink.Number(expressions[protocolAt].Data, unix.NFTA_META_DREG)
+			load := &expr.Payload{DestRegister: uint32(register), Base: expr.PayloadBaseNetworkHeader, Offset: protocolOffset, Len: 1}
+			if strings.HasSuffix(set, "6") {
+				load.Offset = nextHeaderOffset
+			}
+			replaced[protocolAt] = load
+		}
+	}
+	list := netlink.NewAttributeEncoder()
+	for i, e := range expressions {
+		if load := replaced[i]; load != nil {
+			list.Do(unix.NLA_F_NESTED|unix.NFTA_LIST_ELEM, func() ([]byte, error) { return expr.Marshal(unix.NFPROTO_INET, load) })
+			continue
+		}
+		nfnetlink.Nest(list, unix.NFTA_LIST_ELEM, func(element *netlink.AttributeEncoder) {
+			element.String(unix.NFTA_EXPR_NAME, e.Name)
+			element.Bytes(unix.NLA_F_NESTED|unix.NFTA_EXPR_DATA, e.Data)
+		})
+	}
+	return list.Encode()
+}
+
+// length returns the length of a field in bytes, without padding.
+func (f field) length() uint32 {
+	switch f {
+	case protocolField:
+		return 1
+	case portField:
+		return 2
+	default:
+		return uint32(f.size())
+	}
+}
+
+// endKey returns the last key of an element in a concatenation with intervals.
+func (e element) endKey() []byte {
+	e.port += e.morePorts
+	if e.hostBits > 0 {
+		last := e.backend.AsSlice()
+		for bit := range int(e.hostBits) {
+			last[len(last)-1-bit/8] |= 1 << (bit % 8)
+		}
+		e.backend, _ = netip.AddrFromSlice(last)
+	}
+	return e.key()
+}
+
+// extendTo sets the interval of an element by its last key, and reports whether this package could have written it.
+func (e *element) extendTo(end element) bool {
+	e.morePorts = end.port - e.port
+	for e.backend.IsValid() && int(e.hostBits) < e.backend.BitLen() && !e.backendNetwork().Contains(end.backend) {
+		e.hostBits++
+	}
+	return slices.Equal(e.endKey(), end.key())
+}
+
+func (e element) backendNetwork() netip.Prefix {
+	return netip.PrefixFrom(e.backend, e.backend.BitLen()-int(e.hostBits))
+}
+
+// appendRangeMark adds the elements for the marked virtual service of a range. While the virtual service still waits for its
+// backends, it gets no packets, because IPVS would refuse them.
+func appendRangeMark(elements []element, vip *model.VIP, service model.VirtualService) []element {
+	elements = append(elements, element{set: usedMarks, addr: markKey(service.Mark)})
+	if first, _ := vip.VirtualService(service.ByAddress()); first.TakesConnections() && !service.TakesConnections() {
+		return elements
+	}
+	mark := frontendElement(service.Frontend, portRanges4, portRanges6)
+	mark.value = markValue(service.Mark)
+	return append(elements, mark)
+}
+
+// extendPortRanges extends the elements of a VIP to its port ranges. The result may use the memory of elements.
+func extendPortRanges(elements []element, vip *model.VIP) []element {
+	keyOf := func(f model.Frontend) [2]uint16 { return [2]uint16{uint16(protocols[f.Proto]), f.Port} }
+	ranges, followers := map[[2]uint16]model.PortRange{}, map[[2]uint16][]model.Frontend{}
+	for _, r := range vip.PortRanges {
+		ranges[keyOf(r.Frontend)] = r
+		if r.Leader != r.Frontend {
+			followers[keyOf(r.Leader)] = append(followers[keyOf(r.Leader)], r.Frontend)
+		}
+	}
+	for _, e := range elements { // the loop does not see what it appends
+		if !leaderSets[e.set] {
+			continue
+		}
+		for _, follower := range followers[[2]uint16{uint16(e.proto), e.port}] {
+			e.proto, e.port = protocols[follower.Proto], follower.Port
+			elements = append(elements, e)
+		}
+	}
+	extended := map[element]bool{}
+	for i, e := range elements {
+		if r, found := ranges[[2]uint16{uint16(e.proto), e.port}]; found && frontendSets[e.set] {
+			elements[i].morePorts = r.Last - r.Port
+			e.value = ""
+			extended[e] = true
+		}
+	}
+	// The targetPort of an ordinary port may lie in a range to the same pod, and the kernel refuses overlaps.
+	return slices.DeleteFunc(elements, func(e element) bool {
+		return e.backend.IsValid() && slices.ContainsFunc(vip.PortRanges, func(r model.PortRange) bool {
+			first := element{set: e.set, addr: e.addr, backend: e.backend, proto: protocols[r.Proto], port: r.Port}
+			return e.proto == first.proto && r.Port < e.port && e.port <= r.Last && extended[first]
+		})
+	})
+}

@@ -1,0 +1,37 @@
+package datapath
+
+import (
+	"errors"
+	"reflect"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// syncGatewayRoutes sets the policy routing for VIPs with their own gateway. A failure concerns no VIP: clients on the link
+// and in the cluster still get answers.
+func (s *step) syncGatewayRoutes() {
+	want := model.Shared{Gateways: s.want.Gateways}
+	if len(want.Gateways) > 0 {
+		want.ClusterNetworks = s.want.ClusterNetworks
+	}
+	// The kernel removes the IPv4 routes of an interface together with its last address, which may be a VIP.
+	unchanged := s.cache[LayerAddresses] == cacheValid && reflect.DeepEqual(&want, s.gatewayRoutes)
+	if !s.settled || unchanged && (s.bindingsUnchanged || len(want.Gateways) == 0) {
+		return
+	}
+	var interfaces []string
+	for _, gateway := range want.Gateways {
+		if gateway.Addr.Is4() && !slices.Contains(interfaces, gateway.Interface) {
+			interfaces = append(interfaces, gateway.Interface)
+		}
+	}
+	sysctls, errSysctls := s.kernel.Sysctls.ConfigureGateways(interfaces)
+	changed, err := s.kernel.Addresses.SyncGatewayRoutes(want.Gateways, want.ClusterNetworks)
+	s.outcome.Writes += changed + len(sysctls)
+	s.gatewayRoutes = &want
+	if err := errors.Join(err, errSysctls); err != nil {
+		s.gatewayRoutes = nil
+		s.vipErrs = append(s.vipErrs, err)
+	}
+}

@@ -1,0 +1,49 @@
+package connectivity
+
+import (
+	"net/netip"
+
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+const stepEgress = "egress"
+
+// checkEgress compares the pods that should get the VIP as source IP with those in nftables.
+func (v *vipProbe) checkEgress() {
+	for _, pod := range v.vipPlan.EgressPods() {
+		if v.kernel.HasEgress(pod) {
+			v.found.EgressPods = append(v.found.EgressPods, pod)
+		} else {
+			v.found.EgressMissing = append(v.found.EgressMissing, pod)
+		}
+	}
+}
+
+// egressSteps names the pods that leave the cluster with the VIP as source IP, and warns of those that do not.
+func (j *judge) egressSteps() []Step {
+	if j.frontend.Egress == nil {
+		return nil
+	}
+	steps := j.stepsPerNode(stepEgress, func(node string, _ *PortFindings) Step {
+		switch saw := j.vipByNode[node]; {
+		case len(saw.EgressMissing) > 0:
+			return newStep("", Broken, "nftables lacks the SNAT for %s", listAddrs(saw.EgressMissing)).because(reason.KernelLacks.For(node))
+		case len(saw.EgressPods) > 0:
+			return newStep("", OK, "nftables does SNAT to the VIP for %s; no pod has tried it", listAddrs(saw.EgressPods))
+		}
+		return newStep("", Untried, "no pod there gets the VIP as source IP")
+	})
+	if remark := reason.RemarksOf(j.VIP).Of(ServiceOf(j.frontend)).Find(reason.NoEgress); remark != nil {
+		s := newStep(stepEgress, Warning, "not all pods get the VIP as source IP")
+		steps = append(steps, s.because(reason.EgressIncomplete.For(remark.Message)))
+	}
+	return steps
+}
+
+func listAddrs(addrs []netip.Addr) string {
+	var names []string
+	for _, addr := range addrs {
+		names = append(names, addr.String())
+	}
+	return listNames(names)
+}

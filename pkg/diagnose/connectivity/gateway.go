@@ -1,0 +1,67 @@
+package connectivity
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+const stepGateway = "gateway"
+
+// remoteClient returns a documentation address (RFC 5737, RFC 3849) in the place of a client behind routers. It gets no packet.
+func remoteClient(vip netip.Addr) netip.Addr {
+	if vip.Is4() {
+		return netip.MustParseAddr("203.0.113.251")
+	}
+	return netip.MustParseAddr("2001:db8:ffff:ffff::fb")
+}
+
+// gatewaySteps judges the route of answers to remote clients on each node that serves.
+func (j *judge) gatewaySteps() []Step {
+	if j.VIP.Spec.Gateway != "" {
+		return j.stepsPerNode(stepGateway, j.ownGatewayStep)
+	}
+	for _, node := range j.serving {
+		if saw := j.vipByNode[node]; j.leavesByAnotherLink(node, saw.RemoteRoute) {
+			s := newStep(stepGateway, Warning, "%s: the VIP is on %s, and answers to remote clients leave on %s", node, saw.Interface,
+				saw.RemoteRoute.Link)
+			return []Step{s.because(reason.AsymmetricRoute.For(node, "remote clients", saw.Interface, saw.RemoteRoute))}
+		}
+	}
+	return nil
+}
+
+// ownGatewayStep judges whether a node answers through the gateway of the VIP.
+func (j *judge) ownGatewayStep(node string, _ *PortFindings) Step {
+	gateway := j.VIP.Spec.Gateway
+	want, _, _ := gateway.Parse() // the API server has checked it
+	route := j.vipByNode[node].RemoteRoute
+	switch {
+	case slices.Contains(j.Speakers[node].UnreachableGateways, string(gateway)):
+		found := reason.GatewayUnreachable.For(gateway)
+		found.Sentence = "node " + node + ": " + found.Sentence
+		return newStep("", Broken, "gateway %s answers neither ARP nor NDP", gateway).because(found)
+	case j.Speakers[node].Isolated || route == ReturnRoute{}:
+		return newStep("", Untried, "the route of answers is unknown")
+	case route.Gateway != want.WithZone(""):
+		return newStep("", Broken, "answers to remote clients take another route%s", route).because(reason.GatewayNotUsed.For(node, gateway))
+	}
+	return newStep("", OK, "answers to remote clients leave through %s on %s", route.Gateway, route.Link)
+}
+
+// leavesByAnotherLink reports whether a route to a router leads away from the link on which a node has the VIP.
+func (j *judge) leavesByAnotherLink(node string, route ReturnRoute) bool {
+	saw := j.vipByNode[node]
+	return j.VIP.Spec.Gateway == "" && j.VIP.Spec.OnLAN() && saw.Interface != "" && route.Gateway.IsValid() && route.Link != saw.Interface
+}
+
+// asymmetricRouteTo finds a node that serves, and answers a client on another link than that of the VIP.
+func (j *judge) asymmetricRouteTo(client netip.Addr) reason.Finding {
+	for _, node := range j.serving {
+		if saw := j.vipByNode[node]; j.leavesByAnotherLink(node, saw.ReturnRoutes[client]) {
+			return reason.AsymmetricRoute.For(node, client, saw.Interface, saw.ReturnRoutes[client])
+		}
+	}
+	return reason.Finding{}
+}

@@ -1,0 +1,125 @@
+package reason
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/printable"
+)
+
+// Only speakers know where the forwarding of a Service differs from its settings, and speakers write no Services. So
+// they write remarks into the status of the VIP: as values in forwardingProblems for programs, and as the message of the
+// condition Forwarded for people and for released controllers.
+
+// Effect is what a problem does to a Service.
+type Effect struct {
+	// Code is the reason in the status.
+	Code string
+	// Format begins the message. It has %s for the port, unless the effect concerns the whole Service.
+	Format string
+}
+
+// The effects. Released speakers write the formats of the first group without a code, so these must not change.
+var (
+	Masqueraded  = Effect{"Masqueraded", "%s is masqueraded"}
+	PolicyBypass = Effect{"PolicyBypass", "NetworkPolicies may not apply to %s, nor to other ports of the same pods"}
+	DummyBackend = Effect{"DummyBackend", "%s has no backend"}
+	PortClosed   = Effect{"Closed", "%s stays closed"}
+	MayRefuse    = Effect{"MayRefuse", "%s may refuse connections"}
+	NoAffinity   = Effect{"NoAffinity", "%s keeps no client at one backend"}
+	NoRelayRuns  = Effect{"NoRelay", "%s takes no connections"}
+
+	LacksBackends = Effect{"LacksBackends", "%s lacks backends"}
+	OwnAffinity   = Effect{"OwnAffinity", "%s may send a client to another pod than the port ranges do"}
+	NoGateway     = Effect{"NoGateway", "clients behind the gateway get no answers"}
+	NoEgress      = Effect{"NoEgress", "pods leave the cluster with the address of their node"}
+)
+
+// On returns the effect on a port, such as "80/TCP".
+func (e Effect) On(port string) string {
+	if !e.concernsPort() {
+		return e.Format
+	}
+	return fmt.Sprintf(e.Format, "port "+port)
+}
+
+func (e Effect) concernsPort() bool { return strings.Contains(e.Format, "%s") }
+
+// Remarks are the forwarding problems of a VIP.
+type Remarks []v1alpha1.ForwardingProblem
+
+// maxRemarks is half of what the API server allows for the message of a condition, in bytes.
+const maxRemarks = 16 << 10
+
+// With returns the list with one more problem, unless the cause is nil. Of the ports of a Service with the same effect,
+// only the first gets a remark. With never changes its receiver.
+func (r Remarks) With(effect Effect, frontend *v1alpha1.Frontend, cause error) Remarks {
+	if cause == nil {
+		return r
+	}
+	service := frontend.Service.Namespace + "/" + frontend.Service.Name
+	if r.Of(service).Find(effect) != nil || len(r.String()) > maxRemarks {
+		return r
+	}
+	problem := v1alpha1.ForwardingProblem{
+		Service: service, Reason: effect.Code, Message: printable.Line(effect.On(frontend.Ports()) + ": " + cause.Error()),
+	}
+	if effect.concernsPort() {
+		problem.Port = frontend.Ports()
+	}
+	return append(slices.Clip(r), problem)
+}
+
+// Of returns the remarks about one Service ("namespace/name"), or all remarks for "".
+func (r Remarks) Of(service string) (out Remarks) {
+	for _, problem := range r {
+		if service == "" || problem.Service == service {
+			out = append(out, problem)
+		}
+	}
+	return out
+}
+
+// Find returns the first remark with an effect, or nil.
+func (r Remarks) Find(effect Effect) *v1alpha1.ForwardingProblem {
+	for i := range r {
+		if r[i].Reason == effect.Code {
+			return &r[i]
+		}
+	}
+	return nil
+}
+
+// Messages returns the message of each remark.
+func (r Remarks) Messages() (messages []string) {
+	for _, problem := range r {
+		messages = append(messages, problem.Message)
+	}
+	return messages
+}
+
+// String returns the message of the condition Forwarded.
+func (r Remarks) String() string {
+	texts := make([]string, len(r))
+	for i, problem := range r {
+		texts[i] = "Service " + problem.Service + ": " + problem.Message
+	}
+	return strings.Join(texts, "; ")
+}
+
+// RemarksOf returns the remarks in the status of a VIP. A released speaker writes only the condition, and a released
+// CustomResourceDefinition drops the values. So the values count only while they match the condition.
+func RemarksOf(vip *v1alpha1.VIP) Remarks {
+	condition := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPForwarded)
+	if condition == nil {
+		return nil
+	}
+	if values := Remarks(vip.Status.ForwardingProblems); values.String() == condition.Message {
+		return values
+	}
+	return parseReleasedRemarks(condition.Message)
+}

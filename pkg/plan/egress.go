@@ -1,0 +1,199 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// With egress the VIP goes to a node with a pod of the Service. That node does SNAT to the VIP for its pods of the Service.
+
+// egressPod is a pod of a Service with egress, ready or not.
+type egressPod struct {
+	service     types.NamespacedName
+	addr        netip.Addr
+	node        string
+	terminating bool
+	hostNetwork bool
+}
+
+// HasEgress reports whether a Service of a VIP asks for egress.
+func HasEgress(vip *v1alpha1.VIP) bool {
+	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return f.Egress != nil })
+}
+
+// isSharedByNamespaces reports whether Services of several namespaces use a VIP.
+func isSharedByNamespaces(vip *v1alpha1.VIP) bool {
+	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
+		return f.Service.Namespace != vip.Spec.Frontends[0].Service.Namespace
+	})
+}
+
+// egressPods returns the pods in the VIP's family of all Services with egress, sorted by Service and address. Only
+// EndpointSlices of Kubernetes count: others could name the pod of another tenant.
+func egressPods(
+	vip *v1alpha1.VIP, nodes *nodeIndex, endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
+) (pods []egressPod) {
+	addr, err := addressOf(vip)
+	if err != nil || isSharedByNamespaces(vip) {
+		return nil
+	}
+	for _, service := range servicesOf(vip, endpoints, func(f *v1alpha1.Frontend) bool { return f.Egress != nil }) {
+		for _, slice := range service.slices {
+			for _, endpoint := range slice.Endpoints {
+				if !isTrusted(slice) || endpoint.NodeName == nil || len(endpoint.Addresses) == 0 {
+					continue
+				}
+				pod, err := netip.ParseAddr(endpoint.Addresses[0])
+				if err == nil && pod.Is4() == addr.Is4() {
+					pods = append(pods, egressPod{
+						service: service.name, addr: pod, node: *endpoint.NodeName,
+						terminating: isTrue(endpoint.Conditions.Terminating, false), hostNetwork: nodes.isNodeAddress(pod),
+					})
+				}
+			}
+		}
+	}
+	return sortedUnique(pods, func(a, b egressPod) int {
+		return cmp.Or(cmp.Compare(a.service.String(), b.service.String()), a.addr.Compare(b.addr))
+	})
+}
+
+// egressNodes returns the nodes with pods that could use the VIP. Terminating pods count only while there are no others.
+func egressNodes(pods []egressPod) map[string]bool {
+	nodes := map[string]bool{}
+	for _, terminating := range []bool{false, true} {
+		for _, pod := range pods {
+			if !pod.hostNetwork && pod.terminating == terminating {
+				nodes[pod.node] = true
+			}
+		}
+		if len(nodes) > 0 {
+			break
+		}
+	}
+	return nodes
+}
+
+// followingEgressPods limits the candidates of a VIP to nodes with an egress pod. By BGP it leaves one node, because the
+// answers to a pod must return to the node that did SNAT. If no such node can serve, all stay for inbound connections.
+func followingEgressPods(vip *v1alpha1.VIP, nodes []NodeInfo, pods []egressPod, among func([]NodeInfo) Candidacy) Candidacy {
+	withPods := egressNodes(pods)
+	if len(withPods) == 0 {
+		out := among(nodes)
+		out.egressPods = pods
+		return out
+	}
+	service, chosen := pods[0].service, ""
+	problem := func(node *NodeInfo) reason.Finding {
+		switch {
+		case !withPods[node.Name]:
+			return reason.NoEgressPod.For(service)
+		case chosen != "" && chosen != node.Name:
+			return reason.OtherEgressNode.For(chosen, service)
+		}
+		return reason.Finding{}
+	}
+	out, _ := narrowCandidates(vip, nodes, among, problem)
+	able := map[string]*NodeInfo{}
+	for i := range nodes {
+		name := nodes[i].Name
+		if _, announces := out.Ranks[name]; announces && withPods[name] && (!vip.Spec.OnLAN() || slices.Contains(out.Nodes, name)) {
+			able[name] = &nodes[i]
+		}
+	}
+	if len(able) > 0 {
+		chosen = nodeChooser{}.choose(able, peeringWeights(vip, able), 1)[0]
+		out, _ = narrowCandidates(vip, nodes, among, problem)
+	}
+	out.egressPods = pods
+	return out
+}
+
+// egressProblem names the pods of a Service that do not get the VIP as source IP. holder is the holder of a VIP on the LAN.
+func (c *Candidacy) egressProblem(vip *v1alpha1.VIP, service types.NamespacedName, holder string) error {
+	serving := []string{holder}
+	if !vip.Spec.OnLAN() {
+		serving = slices.Sorted(maps.Keys(c.Ranks))
+	}
+	var elsewhere, onHost []string
+	for _, pod := range c.egressPods {
+		switch {
+		case pod.service != service || pod.terminating:
+		case pod.hostNetwork:
+			onHost = append(onHost, pod.addr.String())
+		case !slices.Contains(serving, pod.node):
+			elsewhere = append(elsewhere, fmt.Sprintf("%s on node %s", pod.addr, pod.node))
+		}
+	}
+	switch {
+	case len(elsewhere) > 0:
+		return reason.EgressElsewhere.For(shorten(serving, ", "), vip.Spec.Address, shorten(elsewhere, ", ")).Err()
+	case len(onHost) > 0:
+		return reason.EgressOnHostNetwork.For(shorten(onHost, ", ")).Err()
+	}
+	return nil
+}
+
+// planEgress plans the SNAT for this node's pods, if the node serves the VIP.
+func (p *VIPPlan) planEgress(s *Snapshot, vip *v1alpha1.VIP) {
+	destinations := map[types.NamespacedName]model.Networks{}
+	for i := range vip.Spec.Frontends {
+		f := &vip.Spec.Frontends[i]
+		switch {
+		case f.Egress == nil:
+		case s.Isolated:
+			p.addRemark(reason.NoEgress, f, reason.EgressIsolated.For().Err())
+		case isSharedByNamespaces(vip):
+			p.addRemark(reason.NoEgress, f, reason.EgressShared.For().Err())
+		default:
+			destinations[serviceOf(f)] = egressDestinations(f.Egress, p.State.Addr.Is4())
+		}
+	}
+	if len(destinations) == 0 || !p.Serves() {
+		return
+	}
+	for _, pod := range egressPods(vip, &s.nodeIndex, s.Slices) {
+		if pod.node == s.Node && !pod.hostNetwork && destinations[pod.service] != "" {
+			egress := model.Egress{Pod: pod.addr, VIP: p.State.Addr, Destinations: destinations[pod.service]}
+			p.shared.Egress = append(p.shared.Egress, egress)
+		}
+	}
+	if len(p.shared.Egress) > 0 {
+		p.shared.Uplinks = append(p.shared.Uplinks, s.uplinks(p.State.Addr)...)
+	}
+}
+
+// EgressPods returns the pods of this node that get the VIP as source IP.
+func (p *VIPPlan) EgressPods() (pods []netip.Addr) {
+	for _, egress := range p.shared.Egress {
+		pods = append(pods, egress.Pod)
+	}
+	return pods
+}
+
+// egressDestinations returns the valid destinations of a family.
+func egressDestinations(egress *v1alpha1.Egress, is4 bool) model.Networks {
+	var prefixes []netip.Prefix
+	for _, text := range egress.Destinations {
+		if prefix, err := netip.ParsePrefix(text); err == nil {
+			prefixes = append(prefixes, prefix)
+		}
+	}
+	return model.NetworksOf(prefixes, is4)
+}
+
+// egressOf joins the egress of all VIPs. A pod of several Services with egress gets the lowest of their VIPs.
+func egressOf(plans []*VIPPlan) []model.Egress {
+	all := union(plans, func(p *VIPPlan) []model.Egress { return p.shared.Egress }, model.Egress.Compare)
+	return slices.CompactFunc(all, func(a, b model.Egress) bool { return a.Pod == b.Pod })
+}

@@ -1,0 +1,203 @@
+package plan
+
+import (
+	"errors"
+	"net/netip"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// frontendPlan is the plan of one frontend.
+type frontendPlan struct {
+	virtualService   model.VirtualService
+	usesServiceProxy bool              // the service proxy balances, so virtualService is not for IPVS
+	routed           bool              // connections enter through all nodes
+	onlySourceRanges bool              // the kernel gets only the source ranges
+	dsrBackend       *model.DSRBackend // set if this node is a backend and the holder balances
+	tunnelEndpoint   netip.Addr        // where this node takes tunnelled packets, if at all
+	encapsulates     bool              // backends get their packets in tunnels
+	transparent      *transparent      // set if pods of all nodes see the client
+	relayed          model.Relayed     // has no PROXY protocol version unless clients go to the relay
+	nodePort         uint16            // for a host port redirect
+	endpoints        []netip.Addr      // for the same: those that may be on this node
+	snats            []model.SNAT
+	keepsSourceIP    bool         // some backends see the client
+	dsrUplinks       []string     // the uplinks, if no answer to their clients passes this node
+	pods             []netip.Addr // of this node
+	locations        []backendLocation
+	ranges           []model.SourceRanges // empty: every client may connect
+	deniedLocally    bool                 // the source ranges exclude this node's own processes
+	count            Count
+	checked          []CheckedBackend
+	hosts            []string
+	dead             []model.DeadBackend
+	shortfall        *Shortfall
+	draining         []Drain
+	overdue          []Drain
+	replanAfter      time.Duration // 0: never
+
+	internalServiceProxy bool // the service proxy takes the connections of this node and its pods
+
+	checkProblem       error // why the backends have no health check
+	forwardingProblem  error // why packets are masqueraded although the pool asks for another way
+	bypassProblem      error // why NetworkPolicies may not apply
+	dummyProblem       error // why the only endpoint is no backend
+	hostNetworkProblem error // why a port range lacks backends
+	limitProblem       error // why backends are missing
+}
+
+// isServed reports whether a backend takes new connections of the frontend.
+func (f frontendPlan) isServed() bool {
+	return f.count.Ready > 0 || f.shortfall != nil && f.shortfall.Fallback == FallbackLastResort
+}
+
+// addTo adds the frontend to the plan of its VIP. A DSR backend has no virtual service, so nothing drains on
+// this node.
+func (f frontendPlan) addTo(p *VIPPlan) {
+	p.Backends.All += f.count.All
+	p.Backends.Ready += f.count.Ready
+	if f.shortfall != nil {
+		p.Shortfalls = append(p.Shortfalls, *f.shortfall)
+	}
+	p.Checked = append(p.Checked, f.checked...)
+	p.Hosts = append(p.Hosts, f.hosts...)
+	p.Dead = append(p.Dead, f.dead...)
+	p.locations = append(p.locations, f.locations...)
+	if f.tunnelEndpoint.IsValid() {
+		p.shared.TunnelEndpoints = append(p.shared.TunnelEndpoints, f.tunnelEndpoint)
+	}
+	state := p.State
+	state.SourceRanges = append(state.SourceRanges, f.ranges...)
+	if f.deniedLocally {
+		state.DeniedLocally = append(state.DeniedLocally, f.virtualService.Frontend)
+	}
+	if f.onlySourceRanges {
+		return
+	}
+	if f.dsrBackend != nil {
+		state.DSRBackends = append(state.DSRBackends, *f.dsrBackend)
+		return
+	}
+	if f.usesServiceProxy {
+		state.ServiceProxyFrontends = append(state.ServiceProxyFrontends, f.virtualService.Frontend)
+		p.ServiceProxyEndpoints = append(p.ServiceProxyEndpoints, f.virtualService)
+	} else {
+		state.VirtualServices = append(state.VirtualServices, f.virtualService)
+	}
+	if f.virtualService.Proto == model.TCP {
+		state.Dead = append(state.Dead, f.dead...)
+	}
+	if f.internalServiceProxy {
+		state.InternalServiceProxyFrontends = append(state.InternalServiceProxyFrontends, f.virtualService.Frontend)
+	}
+	if f.usesServiceProxy || f.internalServiceProxy {
+		state.HostPortRedirects = append(state.HostPortRedirects, model.HostPortRedirect{Frontend: f.virtualService.Frontend, NodePort: f.nodePort})
+		state.Endpoints = append(state.Endpoints, f.endpoints...)
+	}
+	if f.relayed.ProxyProtocol != 0 {
+		state.Relayed = append(state.Relayed, f.relayed)
+		p.shared.UsesRelay = true
+	}
+	p.shared.Encapsulates = p.shared.Encapsulates || f.encapsulates
+	if f.transparent != nil {
+		f.transparent.addTo(p)
+	}
+	if len(f.dsrUplinks) > 0 {
+		state.DSRFrontends = append(state.DSRFrontends, f.virtualService.Frontend)
+		p.shared.Uplinks = append(p.shared.Uplinks, f.dsrUplinks...)
+	}
+	state.SNATs = append(state.SNATs, f.snats...)
+	p.keepsSourceIP = p.keepsSourceIP || f.keepsSourceIP
+	p.shared.Pods = append(p.shared.Pods, f.pods...)
+	p.draining = append(p.draining, f.draining...)
+	p.overdue = append(p.overdue, f.overdue...)
+	p.replanAfter = earlier(p.replanAfter, f.replanAfter)
+}
+
+func keyOf(addr netip.Addr, frontend *v1alpha1.Frontend) model.Frontend {
+	return model.Frontend{
+		Addr: addr, Port: uint16(frontend.Port), Proto: model.Protocol(frontend.Protocol),
+	}
+}
+
+// planFrontend plans one frontend of a VIP. ports is the number of ports that the frontend's
+// Service has on the VIP. On an error the caller leaves the frontend out, because the frontend
+// would not do what its Service or pool asks for.
+func (s *Snapshot) planFrontend(
+	vip string, addr netip.Addr, frontend *v1alpha1.Frontend, ports int,
+) (frontendPlan, error) {
+	key := keyOf(addr, frontend)
+	if s.Held[vip] || s.Routed[vip] {
+		frontend = s.effectiveTrafficPolicy(key, frontend, s.Routed[vip])
+	}
+	scheduler, errScheduler := schedulerOf(frontend)
+	ranges, deniedLocally, errRanges := s.sourceRanges(key, frontend.SourceRanges)
+	members, errBackends := s.members(addr, frontend)
+	if err := errors.Join(errScheduler, errRanges, errBackends, rangeProblem(frontend).Err()); err != nil {
+		return frontendPlan{}, err
+	}
+	out := frontendPlan{
+		virtualService: model.VirtualService{
+			Frontend: key, Scheduler: scheduler, Persistence: uint32(frontend.AffinitySeconds),
+		},
+		ranges: ranges, deniedLocally: deniedLocally, routed: s.Routed[vip], dummyProblem: s.dummyProblem(frontend),
+	}
+	members, out.hostNetworkProblem = s.withoutNodes(frontend, members)
+	members, out.limitProblem = limitMembers(members, ports, scheduler)
+	out.planChecks(s, frontend, members, ports)
+	if err := out.chooseBackends(s, frontend, members, maxBackendsWithDrains(ports, scheduler)); err != nil {
+		return frontendPlan{}, err
+	}
+	forwarding, err := s.forwarding(frontend, members, scheduler)
+	out.forwardingProblem, out.locations = err, staticTunnelLocations(members, forwarding)
+	applySettings(out.virtualService.Backends, members, frontend, forwarding)
+	fitWeights(out.virtualService.Backends, scheduler)
+	if !s.backendOnly {
+		out.avoidDeadNodes(s, members)
+	}
+	switch {
+	case s.isTransparent(frontend) && out.forwardingProblem == nil:
+		out.planTransparent(s, members)
+	case forwarding == model.Masquerade:
+		source := s.snatSource(frontend, addr, members)
+		out.snats = snatsFor(key, out.virtualService.Backends, source)
+		out.keepsSourceIP = source == model.FromClient
+	case !s.Held[vip] && !s.Routed[vip]: // otherwise this node balances
+		out.dsrBackend = s.dsrBackend(key, forwarding, members)
+		if out.dsrBackend != nil {
+			out.tunnelEndpoint = out.dsrBackend.TunnelEndpoint
+		}
+	}
+	if forwarding == model.Tunnel && out.dsrBackend == nil {
+		out.avoidFailedTunnels(s)
+	}
+	if forwarding != model.Masquerade && out.dsrBackend == nil && s.gateway != "" {
+		out.avoidNodesWithoutGateway(s)
+	}
+	if s.backendOnly {
+		out.keepLocalBackends(s, members)
+	}
+	if !frontend.IsRange() {
+		out.planDSR(s)
+	}
+	out.planInternalTraffic(s, frontend, members)
+	out.pods = s.policyLoopPods(frontend, members, out.virtualService.Backends)
+	out.bypassProblem = out.policyProblem(s, members)
+	return out, nil
+}
+
+// planChecks decides which backends this node checks.
+func (f *frontendPlan) planChecks(s *Snapshot, frontend *v1alpha1.Frontend, members []member, ports int) {
+	check, wanted, err := checkOf(frontend)
+	f.checkProblem = err
+	if wanted {
+		port := uint16(frontend.HealthCheck.Port)
+		check = limitCheckRate(check, port != 0, members, ports)
+		f.checked = s.checkedBackends(members, check, port, s.tunnelNode(f.virtualService, frontend))
+		if s.backendOnly {
+			f.checked = s.localPodChecks(frontend, members, f.checked)
+		}
+	}
+}

@@ -1,0 +1,145 @@
+package plan
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// GatewayOf returns the gateway of a VIP as a node with some interfaces reaches it. The address is invalid if the VIP has
+// no gateway, and the interface is empty if none leads there.
+func GatewayOf(vip *v1alpha1.VIP, interfaces []model.Interface) model.VIPGateway {
+	if vip.Spec.Gateway == "" {
+		return model.VIPGateway{}
+	}
+	addr, _ := addressOf(vip) // an invalid address has no family
+	router, network, err := vip.Spec.Gateway.Parse()
+	if err != nil || !addr.IsValid() || router.Is4() != addr.Is4() || router == addr {
+		return model.VIPGateway{}
+	}
+	gateway := model.VIPGateway{Addr: router.WithZone(""), Network: network}
+	// The errors mean that the node has no such interface.
+	switch {
+	case router.Zone() != "":
+		gateway.Interface, _ = Interface(interfaces, router, []string{router.Zone()})
+	case router.IsLinkLocalUnicast():
+		gateway.Interface, _ = Interface(interfaces, addr, vip.Spec.Interfaces)
+	default:
+		gateway.Interface, _ = Interface(interfaces, router, nil)
+		if gateway.Interface == "" {
+			gateway.Interface, _ = Interface(interfaces, router, vip.Spec.Interfaces)
+		}
+	}
+	return gateway
+}
+
+// gatewayProblem finds why a node cannot answer through the gateway of a VIP.
+func (n *NodeInfo) gatewayProblem(gateway v1alpha1.GatewayAddress) reason.Finding {
+	if gateway == "" || !slices.Contains(n.UnreachableGateways, string(gateway)) {
+		return reason.Finding{}
+	}
+	return reason.GatewayUnreachable.For(gateway)
+}
+
+// reachingGateway excludes the nodes that do not reach the gateway of a VIP. If no other node is left, the gateway itself
+// is probably down. The VIP then stays, for clients on the link and in the cluster.
+func reachingGateway(vip *v1alpha1.VIP, nodes []NodeInfo, among func([]NodeInfo) Candidacy) Candidacy {
+	problem := func(node *NodeInfo) reason.Finding { return node.gatewayProblem(vip.Spec.Gateway) }
+	out, narrowed := narrowCandidates(vip, nodes, among, problem)
+	if narrowed {
+		return out
+	}
+	for i := range nodes {
+		_, announces := out.Ranks[nodes[i].Name]
+		if problem(&nodes[i]).Found() && (announces || slices.Contains(out.Nodes, nodes[i].Name)) {
+			out.NoGateway = reason.NoGatewayAnywhere.For(vip.Spec.Gateway)
+			break
+		}
+	}
+	return out
+}
+
+// narrowCandidates returns the candidates among the nodes without a problem. If there are none, or no node has the
+// problem, it returns the candidates among all nodes, and false.
+func narrowCandidates(
+	vip *v1alpha1.VIP, nodes []NodeInfo, among func([]NodeInfo) Candidacy, problem func(*NodeInfo) reason.Finding,
+) (out Candidacy, narrowed bool) {
+	all := among(nodes)
+	hasProblem := func(node NodeInfo) bool { return problem(&node).Found() }
+	if !slices.ContainsFunc(nodes, hasProblem) {
+		return all, false
+	}
+	out = among(slices.DeleteFunc(slices.Clone(nodes), hasProblem))
+	if !out.Exists(vip) {
+		return all, false
+	}
+	for i := range nodes {
+		name, found := nodes[i].Name, problem(&nodes[i])
+		if !found.Found() {
+			continue
+		}
+		if other, excluded := all.Excluded[name]; excluded && other.Reason != reason.Rests && other.Reason != reason.Surplus {
+			found = other
+		}
+		out.Excluded[name] = found
+	}
+	return out, true
+}
+
+// planGateway routes the packets from a VIP through its gateway. Standbys do so, too: they pass packets on to the
+// holder, and their reverse path filters must admit them.
+func (p *VIPPlan) planGateway(s *Snapshot, vip *v1alpha1.VIP) {
+	gateway := GatewayOf(vip, s.Interfaces)
+	if gateway.Interface == "" || p.backendOnly && p.IsEmpty() {
+		return
+	}
+	p.shared.Gateways = []model.GatewayRoute{{VIPGateway: gateway, VIPs: []netip.Addr{p.State.Addr}}}
+	if len(p.shared.Uplinks) > 0 {
+		p.shared.Uplinks = append(p.shared.Uplinks, gateway.Interface)
+	}
+}
+
+// gatewayRoutes joins the gateways of all VIPs.
+func (s *Snapshot) gatewayRoutes(plans []*VIPPlan) (routes []model.GatewayRoute) {
+	vips := map[model.VIPGateway][]netip.Addr{}
+	for _, p := range plans {
+		for _, route := range p.shared.Gateways {
+			vips[route.VIPGateway] = append(vips[route.VIPGateway], route.VIPs...)
+		}
+	}
+	for _, gateway := range slices.SortedFunc(maps.Keys(vips), model.VIPGateway.Compare) {
+		routes = append(routes, model.GatewayRoute{VIPGateway: gateway, VIPs: sortedUnique(vips[gateway], netip.Addr.Compare)})
+	}
+	return model.AssignGatewaySlots(routes, s.FirstGatewaySlot)
+}
+
+// clusterNetworks returns the addresses and the pod networks of all nodes, as few prefixes.
+func (s *Snapshot) clusterNetworks() []netip.Prefix {
+	var all []netip.Prefix
+	for i := range s.Nodes {
+		node := &s.Nodes[i]
+		all = append(all, node.PodNetworks...)
+		for _, addr := range slices.Concat(node.Addresses, node.Own) {
+			all = append(all, netip.PrefixFrom(addr, addr.BitLen()))
+		}
+	}
+	return append(model.Merge(all, true), model.Merge(all, false)...)
+}
+
+// avoidNodesWithoutGateway masquerades connections to DSR backends whose answers would not reach the gateway.
+func (f *frontendPlan) avoidNodesWithoutGateway(s *Snapshot) {
+	for i, backend := range f.virtualService.Backends {
+		node := s.nodeIndex.byAddress[backend.Addr.Addr()]
+		if node == nil || node.Name == s.Node {
+			continue
+		}
+		if found := node.gatewayProblem(s.gateway); found.Found() {
+			f.virtualService.Backends[i].Forwarding = model.Masquerade
+			f.forwardingProblem = reason.NoGatewayThere.For(node.Name, found).Err()
+		}
+	}
+}

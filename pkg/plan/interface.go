@@ -1,0 +1,82 @@
+package plan
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// NoInterfaceError means that a node has no interface for a VIP.
+type NoInterfaceError struct {
+	VIP        netip.Addr
+	Network    netip.Prefix      // of the VIP on other nodes, if any
+	Allowed    []string          // by the pool; empty: every interface
+	Interfaces []model.Interface // of the node
+}
+
+func (e *NoInterfaceError) Error() string {
+	if len(e.Allowed) > 0 {
+		return fmt.Sprintf("none of the interfaces %s is up, and the setting interfaces allows no "+
+			"others (there are %s)",
+			strings.Join(e.Allowed, ", "), listInterfaces(e.Interfaces))
+	}
+	place := "of " + e.VIP.String()
+	if e.Network.IsValid() {
+		place = e.Network.String()
+	}
+	return fmt.Sprintf("no interface is in the network %s (there are %s): add an address "+
+		"there, or name an interface in the setting interfaces",
+		place, listInterfaces(e.Interfaces))
+}
+
+// maxListed limits the items of a list in a message. A cluster may have hundreds of nodes, and a node
+// may have an interface for each pod.
+const maxListed = 5
+
+// listInterfaces names interfaces, first those with a network.
+func listInterfaces(interfaces []model.Interface) string {
+	var names, others []string
+	for _, item := range interfaces {
+		if len(item.Prefixes) > 0 {
+			names = append(names, fmt.Sprintf("%s %v", item.Name, item.Prefixes))
+		} else {
+			others = append(others, item.Name)
+		}
+	}
+	return shorten(append(names, others...), ", ")
+}
+
+// shorten joins a list, and counts the items after the first few.
+func shorten(items []string, separator string) string {
+	if len(items) > maxListed+1 {
+		items = append(items[:maxListed:maxListed], fmt.Sprintf("and %d others", len(items)-maxListed))
+	}
+	return strings.Join(items, separator)
+}
+
+// Interface chooses the interface for a VIP: the first name in allowed that exists on the node. If
+// allowed is empty, Interface chooses the interface with the longest prefix around the VIP.
+func Interface(interfaces []model.Interface, vip netip.Addr, allowed []string) (string, error) {
+	for _, name := range allowed {
+		if slices.ContainsFunc(interfaces, func(i model.Interface) bool { return i.Name == name }) {
+			return name, nil
+		}
+	}
+	best, bits := "", -1
+	if len(allowed) == 0 {
+		for _, candidate := range interfaces {
+			for _, prefix := range candidate.Prefixes {
+				if prefix.Contains(vip) && prefix.Bits() > bits {
+					best, bits = candidate.Name, prefix.Bits()
+				}
+			}
+		}
+	}
+	if best == "" {
+		return "", &NoInterfaceError{VIP: vip, Allowed: allowed, Interfaces: interfaces}
+	}
+	return best, nil
+}

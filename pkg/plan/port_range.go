@@ -1,0 +1,142 @@
+package plan
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// A port range is planned like a frontend at its first port, whose backends listen on that port. addPortRanges then
+// extends it: see model.PortRange.
+
+func hasPortRanges(vip *v1alpha1.VIP) bool {
+	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return f.IsRange() })
+}
+
+// rangeProblem finds why a port range must stay closed.
+func rangeProblem(frontend *v1alpha1.Frontend) reason.Finding {
+	if frontend.IsRange() && !onPods(frontend) && frontend.Backends.Kind != v1alpha1.BackendStatic {
+		return reason.RangeToNodes.For(frontend.Backends.Kind)
+	}
+	return reason.Finding{}
+}
+
+// withoutNodes removes the backends of a port range that are nodes. The error names the first.
+func (s *Snapshot) withoutNodes(frontend *v1alpha1.Frontend, members []member) ([]member, error) {
+	isNode := func(m member) bool { return s.nodeIndex.isNodeAddress(m.addr.Addr()) }
+	if !frontend.IsRange() {
+		return members, nil
+	}
+	first := slices.IndexFunc(members, isNode)
+	if first < 0 {
+		return members, nil
+	}
+	err := reason.RangeToHostNetwork.For(members[first].addr.Addr()).Err()
+	return slices.DeleteFunc(members, isNode), err
+}
+
+// withRangeCheck returns a port range with the health check of an ordinary port of its Service. Servers open the ports of a
+// range only when they need them, so a check of the first port would fail.
+func (s *Snapshot) withRangeCheck(vip *v1alpha1.VIP, addr netip.Addr, frontend *v1alpha1.Frontend) *v1alpha1.Frontend {
+	if !frontend.IsRange() || frontend.HealthCheck == nil {
+		return frontend
+	}
+	out := frontend.DeepCopy()
+	out.HealthCheck.LastResort = nil // it listens on a port of its own
+	for i := 0; out.HealthCheck.Port == 0 && i < len(vip.Spec.Frontends); i++ {
+		sibling := &vip.Spec.Frontends[i]
+		if _, checked, _ := checkOf(sibling); !checked || sibling.IsRange() || sibling.Service != frontend.Service {
+			continue
+		}
+		if members, _ := s.members(addr, sibling); len(members) > 0 { // the sibling's plan reports the error
+			out.HealthCheck.Port = int32(members[0].addr.Port())
+		}
+	}
+	if out.HealthCheck.Port == 0 {
+		out.HealthCheck = nil
+	}
+	return out
+}
+
+// addPortRanges extends the planned frontends that are ranges, and joins the ports of a Service with session affinity.
+func (p *VIPPlan) addPortRanges(vip *v1alpha1.VIP) {
+	if !hasPortRanges(vip) {
+		return
+	}
+	state := p.State
+	for i := range vip.Spec.Frontends {
+		frontend := &vip.Spec.Frontends[i]
+		key := keyOf(state.Addr, frontend)
+		if leader := p.leaderOf(vip, frontend); leader != nil {
+			r := model.PortRange{Frontend: key, Last: uint16(frontend.LastPort()), Leader: keyOf(state.Addr, leader)}
+			state.PortRanges = append(state.PortRanges, r)
+		}
+	}
+	state.PortRanges = sortedUnique(state.PortRanges, func(a, b model.PortRange) int { return a.Compare(b.Frontend) })
+	p.shared.UsesPortRanges = len(state.PortRanges) > 0
+	var services []model.VirtualService
+	for _, service := range state.VirtualServices {
+		r, isRange := state.PortRange(service.Frontend)
+		leads := isRange && r.Leader == r.Frontend
+		if !isRange || service.Mark == 0 {
+			services = append(services, service)
+		}
+		if leads {
+			services = append(services, forAnyPort(service))
+		}
+	}
+	state.VirtualServices = sortedUnique(services, model.CompareVirtualServices)
+}
+
+// leaderOf returns the range whose virtual services take the packets of a frontend. The result is nil for a port that
+// keeps its own. A TCP range leads if there is one, because only TCP backends drain.
+func (p *VIPPlan) leaderOf(vip *v1alpha1.VIP, frontend *v1alpha1.Frontend) (leader *v1alpha1.Frontend) {
+	own, planned := p.State.VirtualService(keyOf(p.State.Addr, frontend))
+	if planned && frontend.IsRange() {
+		leader = frontend
+	}
+	if !planned || frontend.AffinitySeconds == 0 || frontend.NeedsHeader() {
+		return leader
+	}
+	leader = nil
+	for i := range vip.Spec.Frontends {
+		other := &vip.Spec.Frontends[i]
+		_, exists := p.State.VirtualService(keyOf(p.State.Addr, other))
+		if exists && other.IsRange() && other.Service == frontend.Service &&
+			(leader == nil || leader.Protocol != "TCP" && other.Protocol == "TCP") {
+			leader = other
+		}
+	}
+	if leader == nil || frontend.IsRange() {
+		return leader
+	}
+	leading, _ := p.State.VirtualService(keyOf(p.State.Addr, leader))
+	for _, backend := range own.Backends {
+		isLeaders := func(b model.Backend) bool { return b.Addr.Addr() == backend.Addr.Addr() }
+		switch {
+		case backend.Weight == 0:
+		case backend.Addr.Port() != own.Port:
+			p.addRemark(reason.OwnAffinity, frontend, reason.AffinityNeedsSamePort.For(frontend.Port).Err())
+			return nil
+		case !slices.ContainsFunc(leading.Backends, isLeaders):
+			return nil // a node, about which the range has a remark
+		}
+	}
+	return leader
+}
+
+// forAnyPort returns the marked virtual service of a range, from one of its first port.
+func forAnyPort(service model.VirtualService) model.VirtualService {
+	if service.Mark == 0 {
+		service.Frontend = service.Range()
+	}
+	service.Backends = slices.Clone(service.Backends)
+	for i, backend := range service.Backends {
+		service.Backends[i].Addr = netip.AddrPortFrom(backend.Addr.Addr(), 0)
+	}
+	service.Backends = sortedUnique(service.Backends, model.Backend.Compare)
+	return service
+}
