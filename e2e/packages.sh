@@ -5,7 +5,7 @@
 # qemu (for kernels of Debian), site (for make site)
 set -euo pipefail
 
-lab=(iproute2 iputils-ping iptables nftables ipset ipvsadm conntrack kmod procps curl openssl tcpdump ca-certificates frr bird2 nginx haproxy)
+lab=(iproute2 iputils-ping iptables nftables ipset ipvsadm conntrack kmod procps curl openssl tcpdump ca-certificates frr bird2 nginx haproxy vsftpd)
 kernel=(flex bison bc libelf-dev libssl-dev gcc make xz-utils python3)
 plugin=(containernetworking-plugins ethtool)
 # Only what ufw and firewalld need. firewall/get.sh unpacks the firewalls themselves.
@@ -51,7 +51,7 @@ fi
 rm -f "$log"
 # Debian starts these at once and at every boot. The lab starts them in networks of its own.
 if [ -d /run/systemd/system ]; then
-  for service in frr bird2 keepalived haproxy nginx; do
+  for service in frr bird2 keepalived haproxy nginx vsftpd; do
     case " ${missing[*]} " in *" $service "*) systemctl disable --now "${service%2}" || true ;; esac
   done
 fi
