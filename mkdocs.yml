@@ -42,6 +42,7 @@ nav:
           - tasks/addresses.md
           - tasks/bgp.md
           - tasks/routers.md
+          - tasks/gateway.md
           - tasks/configmaps.md
       - Traffic:
           - tasks/source-ip.md
@@ -52,6 +53,8 @@ nav:
           - tasks/internal-traffic.md
           - tasks/service-proxy.md
           - tasks/proxy-protocol.md
+          - tasks/port-ranges.md
+          - tasks/egress.md
       - Without a cluster:
           - tasks/standalone.md
           - tasks/control-plane.md
