@@ -29,7 +29,8 @@ for suite in $suites; do
     part "$0" ./e2e/kernel/debian ^TestModules || status=1
     for package; do part "$0" "$package" ^TestKernel || status=1; done
     exit $status' "$suite" "$@" | tee -a "$log" || status=1
-  bin/lab run --kernel "debian:$suite" -- bash -c "part $suite ./e2e/tests '^TestTour$'" | tee -a "$log" || status=1
+  # kube-proxy in nftables mode needs Linux 5.13.
+  bin/lab run --kernel "debian:$suite" --kube-proxy iptables -- bash -c "part $suite ./e2e/tests '^TestTour$'" | tee -a "$log" || status=1
 done
 sed -n 's/^result: //p' "$log"
 [ $status = 0 ] || echo "FAILED. A part that is missing in the table had no guest." >&2
