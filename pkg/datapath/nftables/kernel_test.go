@@ -96,6 +96,7 @@ func TestKernelCompiledRulesAreThoseOfTheTexts(t *testing.T) {
 		t.Fatal(err)
 	}
 	compiled := regexp.MustCompile(` \(rules \w+\)|\n\tcomment .*|\n\t\telements = \{[^}]*\}`).ReplaceAllString(ruleset(t), "")
+	compiled = withoutPortRangeChanges(compiled)
 	nft(t, "flush ruleset")
 	for _, l := range []*layout{mainLayout, outsideLayout} {
 		for _, p := range l.parts {
