@@ -8,7 +8,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
 func older(svc *corev1.Service) { svc.CreationTimestamp.Time = time.Now().Add(-time.Hour) }
@@ -95,5 +97,14 @@ func TestWaitingServiceDoesNotGetTheAddressOfALostVIP(t *testing.T) {
 			}
 			w.wantVIPs("192.0.2.0=host")
 		})
+	}
+}
+
+func TestNobodyRefusesToShareWithARequesterWithoutPorts(t *testing.T) {
+	vip := &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Frontends: []v1alpha1.Frontend{
+		{Port: 80, Service: v1alpha1.ServiceReference{Namespace: "default", Name: "web"}},
+	}}}
+	if refusing := (&Controller{}).refusingSharers(vip, &ipam.Request{}); len(refusing) > 0 {
+		t.Errorf("these frontends refuse: %v", refusing)
 	}
 }

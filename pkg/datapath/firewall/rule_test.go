@@ -1,6 +1,7 @@
 package firewall
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/fairlead/fairlead/pkg/model"
@@ -13,6 +14,15 @@ func TestAnInvertedMatchOfIptablesIsNoMismatch(t *testing.T) {
 		r.matchPorts([2]uint16{0, 0xffff}, [2]uint16{22, 22}, plain)
 		if r.mismatch != plain || r.unsure == plain {
 			t.Errorf("plain %v: mismatch %v, unsure %v", plain, r.mismatch, r.unsure)
+		}
+	}
+}
+
+func TestTheRemedyForAChainHasTheAddressOfItsFamily(t *testing.T) {
+	for _, family := range []string{"ip", "ip6"} {
+		got := DropChain{Family: family, Table: "filter", Chain: "INPUT"}.AcceptVIPs()
+		if want := "INPUT " + family + " daddr"; !strings.Contains(got, want) {
+			t.Errorf("the remedy is %q, want %q in it", got, want)
 		}
 	}
 }

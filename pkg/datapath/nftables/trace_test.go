@@ -65,3 +65,9 @@ func TestKernelTraceNamesTheRuleThatDrops(t *testing.T) {
 		t.Errorf("the tables after the trace are %q", out)
 	}
 }
+
+func TestATruncatedEventOfATraceIsIgnored(t *testing.T) {
+	if event := (&Trace{}).parseEvent([]byte{1}); event.Stage != "" {
+		t.Errorf("the event has the stage %q", event.Stage)
+	}
+}

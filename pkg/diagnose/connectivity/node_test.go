@@ -51,17 +51,18 @@ func sliceOf(network, pods int) *discoveryv1.EndpointSlice {
 
 // fakeNode is a speaker and a kernel. Service shop/web has its pods in 10.1.0.0/16, and any other in 10.2.0.0/16.
 type fakeNode struct {
-	vip      *v1alpha1.VIP
-	pods     int
-	standby  bool
-	down     map[model.Target]bool
-	answer   func(model.Target) error                                          // nil: all answer
-	reply    func(target model.Target, padding int) (healthcheck.Reply, error) // nil: status 200, and silence for UDP
-	own      []netip.AddrPort
-	traced   []model.TraceEvent
-	tracked  [][]model.ConntrackEntry // for each conntrack dump
-	gauges   []Gauges                 // for each reading
-	repaired time.Time                // until then IPVS is empty
+	firewallsRead bool
+	vip           *v1alpha1.VIP
+	pods          int
+	standby       bool
+	down          map[model.Target]bool
+	answer        func(model.Target) error                                          // nil: all answer
+	reply         func(target model.Target, padding int) (healthcheck.Reply, error) // nil: status 200, and silence for UDP
+	own           []netip.AddrPort
+	traced        []model.TraceEvent
+	tracked       [][]model.ConntrackEntry // for each conntrack dump
+	gauges        []Gauges                 // for each reading
+	repaired      time.Time                // until then IPVS is empty
 
 	mu      sync.Mutex
 	targets []model.Target
@@ -110,6 +111,9 @@ func (f *fakeNode) ProbeAddresses(context.Context, []model.Binding) (map[netip.A
 }
 
 func (f *fakeNode) CheckFirewalls(string, *model.VIP, map[model.Frontend][]netip.Addr) map[model.Frontend]Firewall {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.firewallsRead = true
 	return nil
 }
 
@@ -203,6 +207,9 @@ func TestNodeConnectsOnlyToBackendsOfTheService(t *testing.T) {
 	} {
 		f := &fakeNode{vip: shared, pods: 1, standby: test.standby}
 		f.test(t, test.question)
+		if f.firewallsRead != (test.want != nil) {
+			t.Errorf("%s: the node has read its firewalls: %v", name, f.firewallsRead)
+		}
 		if !slices.Equal(f.connections(), test.want) {
 			t.Errorf("%s: connections to %q, want %q", name, f.connections(), test.want)
 		}
