@@ -22,6 +22,7 @@ func Decide(now Instant, timing Timing, view View) Decision {
 	d.revokeDeadHolders()
 	d.placeVIPs()
 	d.listHeld()
+	d.probeForSplitBrain()
 	d.pickHolderToRecord()
 	d.recordProvisional()
 	d.giveUpVIPs()

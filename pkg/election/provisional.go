@@ -31,6 +31,8 @@ type Provisional struct {
 	// ProbeAt is when to probe next; never while a probe runs. ProbedAt is the start of the last probe, and FreeAt
 	// its end if nobody answered.
 	ProbeAt, ProbedAt, FreeAt Instant
+	// Missed says that Node left the last probe unanswered.
+	Missed bool
 	// ConflictFrom and ConflictAt are the first and the last of a series of announcements by other hosts, while this
 	// node serves the VIP (split brain).
 	ConflictFrom, ConflictAt Instant
@@ -208,7 +210,7 @@ func (d *decider) rankSuccessors(vacated []VIP) {
 		if p.Node != self {
 			p.Rank = slices.Index(place.assign(vip), self)
 		}
-		if p.Node == "" { // only one probe was unanswered, and no node has been silent yet
+		if p.Node == "" { // only probes were unanswered, and no node has been silent yet
 			p.Rank++
 		}
 		// The third and all later successors probe together at first, only to learn who has the VIP.
@@ -228,9 +230,6 @@ func (d *decider) advanceProvisional(vip string, p Provisional) Provisional {
 	until := d.provisionalPermit()
 	switch {
 	case p.servedBy(d.view.Self.Node):
-		if d.peerReturned { // it may still have the VIP, and the next announcement is up to 30 s away
-			d.out.Probe = append(d.out.Probe, vip)
-		}
 	case d.view.Stopping:
 		return p
 	case d.mayTake(p) && d.now < until:

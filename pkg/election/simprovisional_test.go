@@ -185,7 +185,8 @@ func outages(seed uint64, nodes int) []fault {
 func TestSplitBrainWithProvisionalHoldersIsBounded(t *testing.T) {
 	t.Parallel()
 	taken := 0
-	for _, seed := range seeds(t) {
+	const pausingPeer = 1306 // it says only now and then that it has the API server
+	for _, seed := range append(seeds(t), pausingPeer) {
 		with := setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, liveness: true, slow: 20, servers: int(seed / 4 % 2)}
 		once := func(faults []fault) error {
 			s := newSim(seed, with)

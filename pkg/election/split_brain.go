@@ -49,6 +49,9 @@ func (s *State) Probed(now Instant, vips []string, answers Answers) {
 		switch {
 		case !answered && p.Vacant:
 			p.FreeAt = now
+		case !answered && !p.Missed:
+			// The node may have died just now. Its silence then starts the takeover, which is the faster way.
+			p.ProbeAt = now.Add(s.timing.RenewEvery)
 		case !answered:
 			p.Node = ""
 		case node == "":
@@ -60,8 +63,22 @@ func (s *State) Probed(now Instant, vips []string, answers Answers) {
 			p.ProbeAt = now.Add(s.timing.HoldFor * time.Duration(max(p.Rank, 1)))
 			s.forgetSearch(node)
 		}
+		p.Missed = !answered
 		s.view.Provisional[vip] = p
 	}
+}
+
+// probeForSplitBrain probes for the VIPs that no recent renewal confirms, when a lost peer answers again. The peer
+// may have them, too, and its next announcement is up to 30 s away.
+func (d *decider) probeForSplitBrain() {
+	if !d.peerReturned {
+		return
+	}
+	if d.hasFreshRenewal() {
+		d.out.Probe = append(d.out.Probe, d.out.HeldProvisionally...)
+		return
+	}
+	d.out.Probe = append(d.out.Probe, d.out.Hold...)
 }
 
 // resolveSplitBrain resolves a split brain: another host announces a VIP that the node holds without a recent renewal.
@@ -151,10 +168,20 @@ func (s *State) setProvisional(now Instant, decision Decision) {
 		s.view.Witness.ProbedAt = now
 		s.view.Witness.Running = true
 	}
+	s.recordLeftOut(now, decision.LeftOut)
+}
+
+// recordLeftOut records since when the API server answers a peer, and not this speaker. A peer may fail to say so
+// between two of its renewals. Such a pause does not restart the time.
+func (s *State) recordLeftOut(now Instant, leftOut bool) {
+	renewed := s.view.LeftOutAt <= s.view.RenewedAt.Add(s.view.RenewalTook)
 	switch {
-	case !decision.LeftOut:
+	case leftOut:
+		s.leftOutUntil = now.Add(s.timing.RenewEvery)
+		if renewed {
+			s.view.LeftOutAt = now
+		}
+	case renewed || now >= s.leftOutUntil:
 		s.view.LeftOutAt = 0
-	case s.view.LeftOutAt <= s.view.RenewedAt.Add(s.view.RenewalTook):
-		s.view.LeftOutAt = now
 	}
 }

@@ -152,6 +152,7 @@ func overlapOnTheLANBounded(s *sim) func() error {
 func TestSplitBrainIsBounded(t *testing.T) {
 	t.Parallel()
 	worst := []uint64{241, 370, 1797} // of 2,000: 8.1 and 8.4 s on the LAN, and a holder that is cut off for a minute
+	worst = append(worst, 621)        // a lost peer returns to a holder without the API server
 	check := func(s *sim) func() error { return both(overlapBounded(s), overlapOnTheLANBounded(s)) }
 	playSeeds(t, append(seeds(t), worst...), setup{policy: Hold, liveness: true, slow: 20}, check, allHeld,
 		freezes, isKilled, losesAPI, losesLAN, heals, isCordoned, apiAway)

@@ -36,6 +36,8 @@ type State struct {
 	previousEnded Instant
 	// announcingUntil is when the node will have announced many VIPs that came at once.
 	announcingUntil Instant
+	// leftOutUntil is when View.LeftOutAt ends, unless a peer says again that it has the API server.
+	leftOutUntil Instant
 	// nextSelf is the speaker's identity after a handover at once, while the answer is missing.
 	nextSelf Identity
 	// successorHeard is when the node first heard the successor announce a VIP, by VIP.

@@ -158,7 +158,7 @@ type Decision struct {
 	Provisional       map[string]Provisional
 	HeldProvisionally []string
 	ProvisionalUntil  Instant
-	// Probe lists the VIPs of Provisional to probe by ARP or NDP.
+	// Probe lists the VIPs to probe by ARP or NDP, because they may be vacant or have two holders.
 	Probe []string
 	// Lost are the peers that count for no quorum. Witness lists VIPs on whose LAN to probe for any other host.
 	Lost    map[string]bool
