@@ -3,6 +3,7 @@ package speaker
 import (
 	"context"
 	"iter"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -213,6 +214,9 @@ func (s *Speaker) announceRoutes(ctx context.Context, outcome datapath.Outcome, 
 		s.routing.announce(ctx, cutOffPenalty(status))
 		s.routing.scheduleRouteChecks(status.Speakers)
 	}
+	if s.routing.open {
+		s.replanIn(untilCutOff(status))
+	}
 }
 
 func joinCommunities(communities []v1alpha1.Community) string {
@@ -277,14 +281,19 @@ func (r *routing) announces() bool {
 // cutOffPenalty returns the rank of a node that may be cut off from the cluster, and 0 for any other. If
 // most nodes are really dead, the others have the same rank, and routers use all of them.
 func cutOffPenalty(status election.Status) int {
-	silent := 0
-	for _, since := range status.SilentFor {
-		if since > cutOffAfter {
-			silent++
-		}
-	}
-	if silent > len(status.SilentFor)/2 {
+	if len(status.SilentFor) > 0 && untilCutOff(status) == 0 {
 		return plan.RankCutOff
 	}
 	return 0
+}
+
+// untilCutOff returns how long it takes until the node counts as cut off, if no other speaker is heard meanwhile. It is
+// 0 if the node is cut off or alone.
+func untilCutOff(status election.Status) time.Duration {
+	if len(status.SilentFor) == 0 {
+		return 0
+	}
+	silences := slices.Sorted(maps.Values(status.SilentFor))
+	ofMost := silences[(len(silences)-1)/2]
+	return max(0, cutOffAfter-ofMost)
 }

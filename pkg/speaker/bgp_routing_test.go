@@ -210,6 +210,13 @@ func TestANodeThatHearsFewOthersIsTheLastChoice(t *testing.T) {
 	}
 }
 
+func TestANodeKnowsWhenItWillCountAsCutOff(t *testing.T) {
+	silent := map[string]time.Duration{"n2": time.Minute, "n3": 11 * time.Second, "n4": 0}
+	if got := untilCutOff(election.Status{SilentFor: silent}); got != time.Second {
+		t.Errorf("the node counts as cut off in %v, want 1s", got)
+	}
+}
+
 // TestAddressesOutliveTheRoutes compares constants of two packages that do not know each other.
 func TestAddressesOutliveTheRoutes(t *testing.T) {
 	if datapath.RoutedLifetime < bgp.RestartTime+2*time.Second {
