@@ -19,6 +19,8 @@ type neighbor struct {
 	multihop bool
 	// router is the other end of the session. It is invalid if there are several.
 	router netip.Addr
+	// guessed says that the speaker has not reported addr.
+	guessed bool
 }
 
 func (n neighbor) isLinkLocal() bool { return n.addr.Is6() && n.addr.IsLinkLocalUnicast() }
@@ -38,10 +40,11 @@ func neighborsOf(peer *v1alpha1.BGPPeer, nodes []Node, only netip.Addr) (out []n
 			if only.IsValid() && session.Router.WithZone("") != only.WithZone("") {
 				continue
 			}
-			if !session.Local.IsValid() {
+			guessed := !session.Local.IsValid()
+			if guessed {
 				session.Local = likelySource(peer, session.Router, node)
 			}
-			next := neighbor{node.Name, session.Local, isMultihop(peer, session, node), session.Router}
+			next := neighbor{node.Name, session.Local, isMultihop(peer, session, node), session.Router, guessed}
 			same := slices.IndexFunc(out[first:], func(n neighbor) bool { return n.addr == next.addr && n.multihop == next.multihop })
 			if same < 0 {
 				out = append(out, next)
