@@ -302,10 +302,10 @@ func (n *Monitor) sendDueProbes(ctx context.Context, socket Conn) time.Duration 
 
 // dueProbes returns the probes to send now, and when to call it again.
 func (n *Monitor) dueProbes() (probes map[netip.Addr]message, next election.Instant) {
-	now := n.config.Clock()
+	n.mu.Lock()
+	now := n.config.Clock() // under the lock, because a quorum counts no probe that is older than its ProbeAll
 	changed := false
 	probes, next = map[netip.Addr]message{}, now.Add(probeInterval)
-	n.mu.Lock()
 	if len(n.peers) == 0 {
 		next = now.Add(openEvery)
 	}
