@@ -171,13 +171,13 @@ func (s *State) setProvisional(now Instant, decision Decision) {
 	s.recordLeftOut(now, decision.LeftOut)
 }
 
-// recordLeftOut records since when the API server answers a peer, and not this speaker. A peer may fail to say so
-// between two of its renewals. Such a pause does not restart the time.
+// recordLeftOut records since when the API server answers a peer, and not this speaker. A peer cannot say so while
+// it waits for a slow request, which takes TSelf at most. Such a pause does not restart the time.
 func (s *State) recordLeftOut(now Instant, leftOut bool) {
 	renewed := s.view.LeftOutAt <= s.view.RenewedAt.Add(s.view.RenewalTook)
 	switch {
 	case leftOut:
-		s.leftOutUntil = now.Add(s.timing.RenewEvery)
+		s.leftOutUntil = now.Add(s.timing.TSelf)
 		if renewed {
 			s.view.LeftOutAt = now
 		}
