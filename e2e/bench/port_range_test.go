@@ -52,7 +52,7 @@ func BenchmarkPortRange(b *testing.B) {
 		b.Run(c.name, func(b *testing.B) {
 			for b.Loop() {
 				b.ReportMetric(0, "ns/op")
-				b.ReportMetric(middle(rates[targets[i]]), "conn/s")
+				b.ReportMetric(median(rates[targets[i]]), "conn/s")
 				b.ReportMetric(medianRatio(rates[targets[i]], rates[targets[0]]), "of-one-port")
 				c.reportSizes(b, s)
 				b.ReportMetric(c.timeTest(b), "test-s")
@@ -123,5 +123,5 @@ func (c *rangeContender) timeFailovers(b *testing.B, s *scenario.Scenario) (mill
 		must(b, scenario.Until(ctx, func() error { return s.CheckBooted(ctx, holder) }))
 		time.Sleep(5 * time.Second) // the node becomes the successor
 	}
-	return middle(gaps)
+	return median(gaps)
 }

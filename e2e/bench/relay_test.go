@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/netip"
-	"slices"
 	"strings"
 	"testing"
 
@@ -19,7 +18,7 @@ import (
 )
 
 // BenchmarkRelay compares the relay for the PROXY protocol with haproxy and send-proxy. Both run on n1, and have the
-// same pods on n2 and n3. It fails if the relay has less than a share of haproxy's rate.
+// same pods on n2 and n3. It fails if the relay has less than a share of the faster haproxy's rate.
 func BenchmarkRelay(b *testing.B) {
 	s, ctx := connect(b)
 	s.AddRelays(b)
@@ -54,24 +53,31 @@ func BenchmarkRelay(b *testing.B) {
 		b.Run(string(m.kind), func(b *testing.B) {
 			for b.Loop() {
 				rates := ratesOf(b, s, m.kind, targets)
-				var shares []float64
-				for round, rate := range rates[targets[0]] {
-					shares = append(shares, rate/rates[targets[1]][round])
-				}
 				for i, name := range names {
-					b.ReportMetric(middle(rates[targets[i]]), name+"-"+m.unit)
+					b.ReportMetric(median(rates[targets[i]]), name+"-"+m.unit)
 				}
-				b.ReportMetric(0, "ns/op")
-				b.ReportMetric(middle(shares), "of-haproxy")
-				if middle(shares) < m.least {
-					b.Errorf("the relay has %.2f of haproxy's rate, want %.1f: %v", middle(shares), m.least, rates)
-				}
+				compareWithFaster(b, rates[targets[0]], rates[targets[1]], rates[targets[2]], m.least)
 			}
 		})
 	}
 }
 
-func middle(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
+// compareWithFaster reports the relay's ratio to the faster haproxy, without or with splice, and fails below least.
+func compareWithFaster(b *testing.B, relay, plain, splice []float64, least float64) {
+	b.Helper()
+	faster := plain
+	if median(splice) > median(plain) {
+		faster = splice
+	}
+	figures{"of-haproxy": relay}.reportRatio(b, figures{"of-haproxy": faster})
+	var shares []float64
+	for round, rate := range relay {
+		shares = append(shares, rate/faster[round])
+	}
+	if median(shares) < least {
+		b.Errorf("the relay has %.2f of the faster haproxy's rate, want %.1f: %.2f", median(shares), least, shares)
+	}
+}
 
 // relayedService returns a VIP whose ports 9000 and 9019 have headers. The ports 9100 and 9119 have none.
 func relayedService(b *testing.B, s *scenario.Scenario) netip.Addr {
@@ -105,7 +111,7 @@ func relayedService(b *testing.B, s *scenario.Scenario) netip.Addr {
 func ratesOf(b *testing.B, s *scenario.Scenario, kind load.Measure, targets []string) map[string][]float64 {
 	b.Helper()
 	out, err := s.Output(b.Context(), "client", append([]string{"lab", "load", "--measure", string(kind), "--for", "1s",
-		"--rounds", fmt.Sprint(scenario.EnvNumber(b, "FAIRLEAD_ROUNDS", 9))}, targets...)...)
+		"--rounds", fmt.Sprint(scenario.EnvNumber(b, "FAIRLEAD_ROUNDS", defaultRounds))}, targets...)...)
 	must(b, err)
 	rates := map[string][]float64{}
 	for line := range strings.Lines(out) {
