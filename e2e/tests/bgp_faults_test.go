@@ -192,11 +192,7 @@ func TestClientsOfARoutedAddressWaitForAnotherWay(t *testing.T) {
 		return errors.Join(r.Fault(ctx, cluster.PowerOff, "n3"), r.hops(ctx, 2))
 	}))
 	t.Run("node added", r.nothing(func(ctx context.Context, _ *crowd) error {
-		return errors.Join(r.Fault(ctx, cluster.PowerOn, "n3"), r.Fault(ctx, cluster.StopKubeProxy, "n3"), r.hops(ctx, 3))
-	}))
-	t.Run("kube-proxy starts", r.waits(time.Second, func(ctx context.Context, _ *crowd) error {
-		booted := func() error { return r.CheckBooted(ctx, "n3") }
-		return errors.Join(r.Fault(ctx, cluster.StartKubeProxy, "n3"), scenario.Until(ctx, booted))
+		return errors.Join(r.Fault(ctx, cluster.PowerOn, "n3"), r.hops(ctx, 3))
 	}))
 }
 

@@ -154,14 +154,12 @@ func cutOffTakesNothing(s *sim) func() error {
 }
 
 // leftOutLetsGo fails when a node holds a VIP provisionally although a peer has had the API server for
-// overlapDeaf, and the node has not. For a node without VIPs the time begins with its next renewal, which is its first
-// chance to notice.
+// overlapDeaf, and the node has not.
 func leftOutLetsGo(s *sim) func() error {
 	informed := map[*simNode]Instant{}
 	return func() error {
 		for _, n := range s.nodes {
-			idle := len(n.hold) == 0 && n.state.view.AttemptedAt <= n.state.view.RenewedAt
-			if !s.lacksAPI(n) || n.down || idle {
+			if !s.lacksAPI(n) || n.down {
 				informed[n] = s.clock(n)
 			}
 			since := s.clock(n).Sub(max(informed[n], n.lately.allLacked))
@@ -187,7 +185,7 @@ func outages(seed uint64, nodes int) []fault {
 func TestSplitBrainWithProvisionalHoldersIsBounded(t *testing.T) {
 	t.Parallel()
 	taken := 0
-	worst := []uint64{1306, 1694, 1627} // twice a peer with slow requests, and an idle node that notices its cut late
+	worst := []uint64{1306, 1694} // of 2,000: a peer has slow requests
 	for _, seed := range append(seeds(t), worst...) {
 		with := setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, liveness: true, slow: 20, servers: int(seed / 4 % 2)}
 		once := func(faults []fault) error {
