@@ -70,12 +70,9 @@ func compareWithFaster(b *testing.B, relay, plain, splice []float64, least float
 		faster = splice
 	}
 	figures{"of-haproxy": relay}.reportRatio(b, figures{"of-haproxy": faster})
-	var shares []float64
-	for round, rate := range relay {
-		shares = append(shares, rate/faster[round])
-	}
-	if median(shares) < least {
-		b.Errorf("the relay has %.2f of the faster haproxy's rate, want %.1f: %.2f", median(shares), least, shares)
+	share := medianRatio(relay, faster)
+	if share < least {
+		b.Errorf("the relay has %.2f of the faster haproxy's rate, want %.1f: %.0f against %.0f", share, least, relay, faster)
 	}
 }
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// The API server often dies together with a holder. Then a successor takes the VIP provisionally: it binds the
-// VIP first, and the Lease follows when it can. The rules are those of package leaseless:
+// The API server often dies together with a holder. Then a successor takes the VIP provisionally. The successor
+// binds the VIP first, and writes the Lease when the API server answers. The rules are those of package leaseless:
 //
 //   - Take. A VIP is vacant if its node is gone from the LAN. The candidates probe for it one after the other, in
 //     the order in which a revocation would name them. A candidate with a quorum takes the VIP if nobody answers.
@@ -87,8 +87,9 @@ func (d *decider) isGone(node string) bool {
 	return d.now >= silent && d.hasAnswered(d.view.Peers[node]) && d.goneFrom(node) != never && !d.keepsVIPsByLease(node)
 }
 
-// keepsVIPsByLease reports whether a silent peer keeps its VIPs by the Leases: it still renews its heartbeat, and this
-// speaker reaches too few peers to revoke it. One renewal proves nothing, because the watch may bring it late.
+// keepsVIPsByLease reports whether a silent peer keeps its VIPs by the Leases. Such a peer still renews its heartbeat,
+// and this speaker reaches too few peers for a revocation. The peer must have renewed twice, because the watch may
+// deliver one old renewal late.
 func (d *decider) keepsVIPsByLease(node string) bool {
 	peer := d.view.Peers[node]
 	late := peer.VersionSeen.Add(d.timing.LateAfter)

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// This file detects and resolves split brain: two nodes that announce one VIP. It has what a State learns from ARP and
-// NDP about VIPs that may be held provisionally.
+// This file detects and resolves split brain: two nodes announce one VIP. The file also handles the results of ARP and
+// NDP probes for VIPs that a node may hold provisionally.
 
 // Answers are the MAC addresses of the hosts that answer ARP or NDP probes for VIPs, by VIP. An address is empty if
 // the node could not probe.
@@ -82,7 +82,7 @@ func (d *decider) probeForSplitBrain() {
 }
 
 // resolveSplitBrain resolves a split brain: another host announces a VIP that the node holds without a recent renewal.
-// One of both must stop, and both must come to the same result. The node that stops is:
+// One of the two hosts must stop, and both hosts must choose the same one. The host that stops is:
 //
 //  1. the holder in the Lease, because the other node has taken over;
 //  2. the node that lacks the API server while the other has it;
@@ -171,8 +171,8 @@ func (s *State) setProvisional(now Instant, decision Decision) {
 	s.recordLeftOut(now, decision.LeftOut)
 }
 
-// recordLeftOut records since when the API server answers a peer, and not this speaker. A peer cannot say so while
-// it waits for a slow request, which takes TSelf at most. Such a pause does not restart the time.
+// recordLeftOut records since when the API server answers a peer, and not this speaker. A peer does not report the
+// API server during a slow request, which takes TSelf at most. So a pause shorter than TSelf does not reset LeftOutAt.
 func (s *State) recordLeftOut(now Instant, leftOut bool) {
 	renewed := s.view.LeftOutAt <= s.view.RenewedAt.Add(s.view.RenewalTook)
 	switch {

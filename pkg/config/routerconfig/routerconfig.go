@@ -135,8 +135,8 @@ func (c peerConfig) warnings(format Format) (out []string) {
 	}{
 		{func(n neighbor) bool { return !n.addr.IsValid() }, "has not told from which address its sessions " +
 			"come: look at kubectl get bgppeers.fairlead.dev, and run the command again"},
-		{func(n neighbor) bool { return n.guessed && n.multihop && n.addr.IsValid() }, "seems to be hops away from the " +
-			"router, but has not tried a session yet: run the command again in a few seconds"},
+		{func(n neighbor) bool { return n.guessed && n.multihop && n.addr.IsValid() }, "seems to need multihop, but has " +
+			"not reported a session: look at kubectl get bgppeers.fairlead.dev, and run the command again"},
 		{func(n neighbor) bool { return n.isLinkLocal() && c.routerInterface == "" },
 			"has a link-local address: name the router's interface to the nodes with --interface"},
 		{func(n neighbor) bool {

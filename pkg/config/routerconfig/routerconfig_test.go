@@ -14,13 +14,16 @@ func TestMultihopIsDoubtfulUntilTheNodeReportsItsSession(t *testing.T) {
 	own, router := netip.MustParseAddr("192.0.2.11"), netip.MustParseAddr("203.0.113.1")
 	peer := v1alpha1.BGPPeer{Spec: v1alpha1.BGPPeerSpec{LocalASN: 64512, Addresses: []v1alpha1.RouterAddress{"203.0.113.1"}}}
 	peer.Name = "tor"
-	for want, sessions := range map[bool][]model.BGPSession{true: nil, false: {{Peer: "tor", Router: router, Local: own}}} {
+	reported := []model.BGPSession{{Peer: "tor", Router: router, Local: own}}
+	for _, sessions := range [][]model.BGPSession{nil, reported} {
+		want := sessions == nil
 		node := Node{
 			Name: "n1", StatusAddresses: []netip.Addr{own}, Sessions: sessions,
 			Interfaces: []model.Interface{{Name: "eth0", Prefixes: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}}},
 		}
 		_, warnings, err := Generate(Cluster{Peers: []v1alpha1.BGPPeer{peer}, Nodes: []Node{node}}, Options{ASN: 64513})
-		if warns := strings.Contains(strings.Join(warnings, "\n"), "seems to be hops away"); err != nil || warns != want {
+		warns := strings.Contains(strings.Join(warnings, "\n"), "seems to need multihop")
+		if err != nil || warns != want {
 			t.Errorf("with the sessions %v: warnings %q and error %v, want a warning: %t", sessions, warnings, err, want)
 		}
 	}
