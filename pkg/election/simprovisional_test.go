@@ -185,7 +185,7 @@ func outages(seed uint64, nodes int) []fault {
 func TestSplitBrainWithProvisionalHoldersIsBounded(t *testing.T) {
 	t.Parallel()
 	taken := 0
-	worst := []uint64{1306, 1694} // of 2,000: a peer has slow requests
+	worst := []uint64{1306, 1694, 1627} // of 2,000: a peer has slow requests (twice); a standby notices late
 	for _, seed := range append(seeds(t), worst...) {
 		with := setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, liveness: true, slow: 20, servers: int(seed / 4 % 2)}
 		once := func(faults []fault) error {

@@ -179,9 +179,22 @@ func (s *State) recordLeftOut(now Instant, leftOut bool) {
 	case leftOut:
 		s.leftOutUntil = now.Add(s.timing.TSelf)
 		if renewed {
-			s.view.LeftOutAt = now
+			s.view.LeftOutAt = s.leftOutSince(now)
 		}
 	case renewed || now >= s.leftOutUntil:
 		s.view.LeftOutAt = 0
 	}
+}
+
+// leftOutSince returns the start of a loss of the API server that the speaker notices now. A standby renews rarely and
+// notices late, so it counts from when a holder would have noticed. Its watch shows a holder's renewal every second.
+func (s *State) leftOutSince(now Instant) Instant {
+	if len(s.status.Hold) > 0 {
+		return now
+	}
+	heard := max(s.view.ReachedAt, s.view.AnsweredAt)
+	for _, peer := range s.view.Peers {
+		heard = max(heard, peer.VersionSeen)
+	}
+	return min(now, heard.Add(s.timing.RenewEvery+s.timing.ProbeEvery))
 }
