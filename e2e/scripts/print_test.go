@@ -89,9 +89,9 @@ func (n *node) printAddresses(out *strings.Builder) {
 	}
 	for _, r := range addresses.GatewayRoutes() {
 		fmt.Fprintln(out, r.VIPs, "leave through", r.Addr, "on", r.Interface)
-		for _, via := range r.ViaHolders {
-			fmt.Fprintln(out, via.VIP, "is reached through", via.Holder)
-		}
+	}
+	for _, hop := range addresses.NextHops() {
+		fmt.Fprintln(out, hop.VIP, "is reached through", hop.Via)
 	}
 	for _, r := range addresses.DSRBackends() {
 		fmt.Fprint(out, r.Name(), " is local for servers of the node")

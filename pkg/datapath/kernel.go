@@ -74,6 +74,7 @@ type Addresses interface {
 	OwnTunnels() []string
 	OtherTunnels() bool
 	SyncRoutesToHolders([]model.Binding) (int, error)
+	SyncNextHops([]model.NextHop) (int, error)
 	SyncGatewayRoutes(gateways []model.GatewayRoute, cluster []netip.Prefix) (int, error)
 	ReleaseTunnels() (int, error)
 	EnsurePolicyLoop(pods []netip.Addr) (model.PolicyLoop, int, error)

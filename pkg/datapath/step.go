@@ -89,6 +89,7 @@ func (s *step) run(ctx context.Context) error {
 	s.addRoutedVIPs()
 	s.syncDSRAddresses()
 	s.syncTunnelDecap()
+	s.syncNextHops()
 	return errors.Join(s.errs...)
 }
 

@@ -229,6 +229,7 @@ func isRelevant(old, now any) bool {
 		const moveTo = v1alpha1.AnnotationMoveTo
 		return !ok || before.UID != now.UID || before.Generation != now.Generation ||
 			before.Annotations[moveTo] != now.Annotations[moveTo] ||
+			now.Spec.Gateway != "" && before.Status.Node != now.Status.Node || // a resting node's route leads to the holder
 			(before.DeletionTimestamp == nil) != (now.DeletionTimestamp == nil)
 	}
 	return true

@@ -91,6 +91,17 @@ func TestVIPThatWasCreatedAgainNotifies(t *testing.T) {
 	}
 }
 
+func TestANewHolderNotifiesOnlyForAVIPWithAGateway(t *testing.T) {
+	for gateway, want := range map[v1alpha1.GatewayAddress]bool{"": false, "192.0.2.254/24": true} {
+		before := &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Gateway: gateway}}
+		now := before.DeepCopy()
+		now.Status.Node = "n2"
+		if got := isRelevant(before, now); got != want {
+			t.Errorf("with gateway %q a new holder notifies: %v, want %v", gateway, got, want)
+		}
+	}
+}
+
 // Deleting the CRD deletes all VIPs with their frontends.
 func TestClusterKeepsVIPsForAWhileAfterCRDDeletion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -35,15 +35,6 @@ type GatewayRoute struct {
 	// Slot selects the routing table and the marks of the gateway: see AssignGatewaySlots.
 	Slot int
 	VIPs []netip.Addr // sorted
-	// ViaHolders has the routes to those of the VIPs that are outside the node's networks, and that another node holds.
-	ViaHolders []HolderRoute
-}
-
-// HolderRoute leads to a VIP through the address of its holder. The holder answers nodes directly, so their requests must not
-// pass the gateway either.
-type HolderRoute struct {
-	VIP, Holder netip.Addr
-	Interface   string
 }
 
 // GatewaySlots is the largest number of gateways of one program. A speaker has the first slots, and fairlead-lb the next.

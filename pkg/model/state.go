@@ -19,6 +19,14 @@ type NodeState struct {
 	// RoutesToHolders are VIPs of other nodes that are in no network of their interface. The node needs a route to
 	// pass packets on to the holder.
 	RoutesToHolders []Binding
+	// NextHops are sorted by the names of their VIP objects.
+	NextHops []NextHop
+}
+
+// NextHop leads the connections of a node and its pods to a VIP through another node, which serves the VIP.
+type NextHop struct {
+	VIP, Via  netip.Addr
+	Interface string
 }
 
 // VIP is the state of one VIP in nftables and IPVS. Nobody changes a VIP that is in a NodeState. So

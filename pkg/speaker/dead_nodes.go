@@ -28,11 +28,12 @@ const (
 // deadNodes pings the nodes with backends, on the holder and on standbys, and reports the dead ones. Only
 // the reconcile goroutine uses deadNodes.
 type deadNodes struct {
-	config  Config
-	hosts   map[string]int // number of VIPs for each of plan.VIPPlan.Hosts
-	watched map[string][]netip.Addr
-	result  *nodeping.Result
-	byHost  map[string]string // see plan.Snapshot.DeadNodes
+	config   Config
+	hosts    map[string]int  // number of VIPs for each of plan.VIPPlan.Hosts
+	nextHops map[string]bool // see nextHops.pinged
+	watched  map[string][]netip.Addr
+	result   *nodeping.Result
+	byHost   map[string]string // see plan.Snapshot.DeadNodes
 	// reported has the dead nodes with backends of VIPs that this node reports, sorted.
 	reported []string
 	first    bool // isFirstLiving at the last report
@@ -69,12 +70,13 @@ func findNode(nodeInfos []plan.NodeInfo, node string) (int, bool) {
 	return slices.BinarySearchFunc(nodeInfos, node, func(m plan.NodeInfo, node string) int { return strings.Compare(m.Name, node) })
 }
 
-// updatePingTargets chooses the nodes to ping, according to the changed plans.
-func (d *deadNodes) updatePingTargets(changed changes, all *nodes) {
+// updatePingTargets chooses the nodes to ping, according to the changed plans and the next hops.
+func (d *deadNodes) updatePingTargets(changed changes, all *nodes, nextHops map[string]bool) {
 	if d.config.Pinger == nil {
 		return
 	}
-	differs := all.changed
+	differs := all.changed || !maps.Equal(d.nextHops, nextHops)
+	d.nextHops = nextHops
 	for _, change := range changed {
 		was, now := change.was.planned().Hosts, change.now.planned().Hosts
 		if slices.Equal(was, now) {
@@ -102,23 +104,23 @@ func (d *deadNodes) updatePingTargets(changed changes, all *nodes) {
 	}
 }
 
-// chooseNodesToPing returns the other nodes with backends, and the witnesses. These follow this node by name, so that
-// no node is the witness of all.
+// chooseNodesToPing returns the other nodes with backends, the next hops, and the witnesses. These follow this node by
+// name, so that no node is the witness of all.
 func (d *deadNodes) chooseNodesToPing(nodeInfos []plan.NodeInfo) map[string][]netip.Addr {
 	self, _ := findNode(nodeInfos, d.config.Node)
 	chosen, needed := map[string][]netip.Addr{}, false
 	for i := range nodeInfos {
 		nodeInfo := &nodeInfos[(self+i)%len(nodeInfos)]
-		hasBackends := d.hosts[nodeInfo.Name] > 0 ||
+		isUsed := d.hosts[nodeInfo.Name] > 0 || d.nextHops[nodeInfo.Name] ||
 			slices.ContainsFunc(nodeInfo.Addresses, func(addr netip.Addr) bool { return d.hosts[addr.String()] > 0 })
-		if nodeInfo.Name == d.config.Node || !hasBackends && (!nodeInfo.Ready || len(chosen) >= witnesses) {
+		if nodeInfo.Name == d.config.Node || !isUsed && (!nodeInfo.Ready || len(chosen) >= witnesses) {
 			continue
 		}
 		addresses := slices.DeleteFunc([]netip.Addr{nodeInfo.Address(true), nodeInfo.Address(false)},
 			func(addr netip.Addr) bool { return !addr.IsValid() })
 		if len(addresses) > 0 {
 			chosen[nodeInfo.Name] = addresses
-			needed = needed || hasBackends
+			needed = needed || isUsed
 		}
 	}
 	if !needed {

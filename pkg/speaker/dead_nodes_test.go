@@ -38,7 +38,7 @@ func TestASpeakerPingsTheNodesOfBackendsAndAFewWitnesses(t *testing.T) {
 func TestAReconcileWithoutChangesChoosesNoNodesToPing(t *testing.T) {
 	d := newDeadNodes(Config{Node: "n1", Pinger: &nodeping.Pinger{}})
 	all := &nodes{all: []plan.NodeInfo{{Name: "n2", Ready: true, Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}}}
-	if allocations := testing.AllocsPerRun(10, func() { d.updatePingTargets(nil, all) }); allocations > 0 {
+	if allocations := testing.AllocsPerRun(10, func() { d.updatePingTargets(nil, all, nil) }); allocations > 0 {
 		t.Errorf("it takes %v allocations, want none", allocations)
 	}
 }

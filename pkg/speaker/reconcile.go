@@ -57,7 +57,7 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 		return err
 	}
 	result.State.Bindings = admitted
-	result.State.Gateways = s.withRoutesViaHolders(result.State.Gateways)
+	result.State.NextHops = s.planNextHops()
 	result.State.TunnelMTU = s.tunnelMTU()
 	result.State.KubeProxyIPVSFrontends = s.kubeProxyIPVSFrontends()
 	s.publishHeld(result.State.Bindings, status.Leaving)
@@ -149,7 +149,7 @@ func (s *Speaker) publishChanges(ctx context.Context, outcome datapath.Outcome, 
 	if s.checks.pods.hasUnjudged(s.checks.down) {
 		s.Notify()
 	}
-	s.deadNodes.updatePingTargets(changed, &s.nodes)
+	s.deadNodes.updatePingTargets(changed, &s.nodes, s.nextHops.pinged)
 	s.deadNodes.report(changed, s.table.published(), status.Speakers)
 	if changed.touch(func(was, now *row) bool { return was.vipPlan != now.vipPlan }) {
 		s.healthServer.Update(s.table.publishedPlans())

@@ -22,6 +22,7 @@ type Fake struct {
 	writes      []string
 	dsrBackends []model.DSRBackend
 	gateways    []model.GatewayRoute
+	nextHops    []model.NextHop
 	decapVIPs   []netip.Addr
 	fail        func(model.Binding) error
 	changed     chan struct{} // closed at the next change of links or addresses
@@ -211,6 +212,24 @@ func (f *Fake) OtherTunnels() bool { return false }
 
 // SyncRoutesToHolders behaves like Kernel.SyncRoutesToHolders on a node without the interfaces.
 func (f *Fake) SyncRoutesToHolders([]model.Binding) (changed int, err error) { return 0, nil }
+
+// SyncNextHops records the next hops. Each call with other ones counts as one change.
+func (f *Fake) SyncNextHops(hops []model.NextHop) (changed int, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !slices.Equal(f.nextHops, hops) {
+		changed = 1
+	}
+	f.nextHops = hops
+	return changed, nil
+}
+
+// NextHops returns the argument of the last call of SyncNextHops.
+func (f *Fake) NextHops() []model.NextHop {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.nextHops
+}
 
 // SyncGatewayRoutes records the gateways. Each call with other gateways counts as one change.
 func (f *Fake) SyncGatewayRoutes(gateways []model.GatewayRoute, _ []netip.Prefix) (changed int, err error) {

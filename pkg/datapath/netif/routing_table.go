@@ -17,9 +17,16 @@ func hostRoute(to netip.Addr, link int, scope netlink.Scope, kind int) netlink.R
 	}
 }
 
-// setRoutingTable sets the routes of a table of Fairlead, and the interfaces whose packets use the table. Rules
-// and routes have the kernel as their origin, because systemd-networkd removes others.
+// setRoutingTable sets the routes of a table of Fairlead, and the interfaces whose packets use the table.
 func (k *Kernel) setRoutingTable(family, table, priority int, from []string, routes []netlink.Route) (changed int, err error) {
+	changed, err = k.setRoutes(family, table, routes)
+	made, failure := k.setRules(family, table, priority, selector{from: from})
+	return changed + made, errors.Join(err, failure)
+}
+
+// setRoutes sets the routes of a table. Rules and routes have the kernel as their origin, because systemd-networkd
+// removes others.
+func (k *Kernel) setRoutes(family, table int, routes []netlink.Route) (changed int, err error) {
 	have, err := dump(func() ([]netlink.Route, error) {
 		return k.handle.RouteListFiltered(family, &netlink.Route{Table: table}, netlink.RT_FILTER_TABLE)
 	})
@@ -38,7 +45,7 @@ func (k *Kernel) setRoutingTable(family, table, priority int, from []string, rou
 		route.Protocol = unix.RTPROT_KERNEL
 		old := others[route.Dst.String()]
 		delete(others, route.Dst.String())
-		if old.LinkIndex == route.LinkIndex && old.Protocol == route.Protocol {
+		if old.LinkIndex == route.LinkIndex && old.Protocol == route.Protocol && old.Gw.Equal(route.Gw) {
 			continue
 		}
 		changed++
@@ -48,8 +55,8 @@ func (k *Kernel) setRoutingTable(family, table, priority int, from []string, rou
 	}
 	for _, route := range others {
 		changed++
+		route.Flags &= unix.RTNH_F_ONLINK // the kernel refuses its own flags, such as linkdown
 		err = errors.Join(err, k.handle.RouteDel(&route))
 	}
-	made, failure := k.setRules(family, table, priority, selector{from: from})
-	return changed + made, errors.Join(err, failure)
+	return changed, err
 }

@@ -77,7 +77,6 @@ func (k *Kernel) syncGatewayFamily(ipFamily int, gateways []model.GatewayRoute, 
 		if link, err := k.link(gateway.Interface); err == nil { // else the node is no candidate
 			wantRoutes = append(wantRoutes, gatewayRoutes(gateway, link.Attrs().Index, cluster)...)
 		}
-		wantRoutes = append(wantRoutes, k.routesViaHolders(gateway)...)
 		maps.Copy(wantRules, model.SetOf(k.rulesFor(gateway, replaced)))
 	}
 	changed, err = k.setGatewayRoutes(routes, wantRoutes)
@@ -162,32 +161,13 @@ func gatewayRoutes(gateway model.GatewayRoute, link int, cluster []netip.Prefix)
 	return routes
 }
 
-// routesViaHolders returns the routes for this node's own connections to the VIPs of a gateway.
-func (k *Kernel) routesViaHolders(gateway model.GatewayRoute) (routes []netlink.Route) {
-	for _, r := range gateway.ViaHolders {
-		if link, err := k.link(r.Interface); err == nil { // else the next plan lacks the route
-			routes = append(routes, netlink.Route{
-				Dst: netFromPrefix(netip.PrefixFrom(r.VIP, r.VIP.BitLen())), Gw: r.Holder.AsSlice(), LinkIndex: link.Attrs().Index,
-				Flags: unix.RTNH_F_ONLINK, Type: unix.RTN_UNICAST, Table: firstGatewayTable + gateway.Slot, Protocol: unix.RTPROT_KERNEL,
-			})
-		}
-	}
-	return routes
-}
-
 // rulesFor returns the rules of a gateway. Rules for longer prefixes come first.
 func (k *Kernel) rulesFor(gateway model.GatewayRoute, replaced []netip.Prefix) []gatewayRule {
 	first := k.firstGatewayPriority()
 	// An inbound packet has its mark only for the reverse path filter, and goes on by the node's routes.
 	rules := []gatewayRule{{priority: first, mark: gateway.InboundMark(), iif: gateway.Interface, table: unix.RT_TABLE_MAIN, suppress: -1}}
 	selectors := []gatewayRule{{mark: gateway.OutboundMark()}, {mark: gateway.InboundMark()}}
-	var vips, held []netip.Prefix
-	for _, r := range gateway.ViaHolders {
-		held = append(held, netip.PrefixFrom(r.VIP, r.VIP.BitLen()))
-	}
-	for _, network := range model.Merge(held, gateway.Addr.Is4()) {
-		rules = append(rules, gatewayRule{priority: first, to: network, table: firstGatewayTable + gateway.Slot, suppress: -1})
-	}
+	var vips []netip.Prefix
 	for _, vip := range gateway.VIPs {
 		vips = append(vips, netip.PrefixFrom(vip, vip.BitLen()))
 	}

@@ -36,8 +36,6 @@ func TestKernelRoutesFromVIPsLeadToTheirGateway(t *testing.T) {
 		{VIPGateway: gatewayOn("10.99.0.254/24"), Slot: 3, VIPs: []netip.Addr{netip.MustParseAddr("10.99.0.10")}},
 		{VIPGateway: gatewayOn("fd99::254/64"), Slot: 4, VIPs: []netip.Addr{netip.MustParseAddr("fd99::10")}},
 	}
-	other, holder := netip.MustParseAddr("fd99::11"), netip.MustParseAddr("fd00::2")
-	gateways[1].ViaHolders = []model.HolderRoute{{VIP: other, Holder: holder, Interface: "eth0"}}
 	cluster := []netip.Prefix{netip.MustParsePrefix("10.0.0.2/32"), netip.MustParsePrefix("fd00::2/128")}
 	cluster = append(cluster, netip.MustParsePrefix("10.99.0.7/32")) // a node in the DMZ
 	sync := func(gateways []model.GatewayRoute, wantChanges bool) {
@@ -60,7 +58,6 @@ func TestKernelRoutesFromVIPsLeadToTheirGateway(t *testing.T) {
 		"172.17.0.1 from 10.99.0.10": "10.99.0.10 dev eth0",
 		"10.244.2.1 from 10.99.0.10": "via 10.0.0.2 dev eth0",
 		"fd44::1 from fd99::10":      "via fd00::2 dev eth0",
-		"fd99::11":                   "via fd00::2 dev eth0",
 		"192.0.2.1 from 10.0.0.1":    "via 10.0.0.254 dev eth0",
 	} {
 		if got := runIP(t, "route get "+question); !strings.Contains(got, want) {

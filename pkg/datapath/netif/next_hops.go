@@ -1,0 +1,67 @@
+package netif
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// The rule for next hops comes behind those that make packets from tunnels local, and before those of gateways.
+const nextHopTable, nextHopPriority = 7564, firstGatewayPriority - 1
+
+// SyncNextHops sets the routes to VIPs of other nodes. The result is the number of changes.
+func (k *Kernel) SyncNextHops(hops []model.NextHop) (changed int, err error) {
+	table := nextHopTable + k.FirstGatewaySlot()/model.GatewaySlots
+	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
+		routes := k.nextHopRoutes(ipFamily, hops)
+		made, errRoutes := k.setRoutes(ipFamily, table, routes)
+		rules, errRule := k.setNextHopRule(ipFamily, table, len(routes) > 0)
+		changed += made + rules
+		err = errors.Join(err, errRoutes, errRule)
+	}
+	if err != nil {
+		err = fmt.Errorf("route to the VIPs of other nodes: %w", err)
+	}
+	return changed, err
+}
+
+func (k *Kernel) nextHopRoutes(ipFamily int, hops []model.NextHop) (routes []netlink.Route) {
+	indexes := map[string]int{}
+	for _, hop := range hops {
+		if _, known := indexes[hop.Interface]; !known {
+			indexes[hop.Interface] = 0
+			if link, err := k.link(hop.Interface); err == nil { // else the next plan lacks the route
+				indexes[hop.Interface] = link.Attrs().Index
+			}
+		}
+		if index := indexes[hop.Interface]; index > 0 && family(hop.VIP) == ipFamily {
+			route := hostRoute(hop.VIP, index, unix.RT_SCOPE_UNIVERSE, unix.RTN_UNICAST)
+			route.Gw = hop.Via.AsSlice()
+			route.Flags = unix.RTNH_F_ONLINK
+			routes = append(routes, route)
+		}
+	}
+	return routes
+}
+
+// setNextHopRule adds or deletes the rule for all packets. It costs a packet less than a rule for each VIP would.
+func (k *Kernel) setNextHopRule(ipFamily, table int, wanted bool) (changed int, err error) {
+	rule := newRule(ipFamily, table, nextHopPriority, "", unix.RTPROT_KERNEL)
+	if !wanted {
+		if k.handle.RuleDel(rule) == nil { // else there is none, or the kernel has no policy routing
+			changed++
+		}
+		return changed, nil
+	}
+	switch err := k.handle.RuleAdd(rule); {
+	case errors.Is(err, unix.EEXIST):
+		return 0, nil
+	case err != nil:
+		return 0, fmt.Errorf("add routing rule %s: %w", rule, err)
+	}
+	return 1, nil
+}

@@ -1,0 +1,16 @@
+package datapath
+
+import "slices"
+
+// syncNextHops sets the routes for this node's own connections to VIPs of other nodes. A failure concerns no VIP.
+func (s *step) syncNextHops() {
+	if !s.settled || s.cache[LayerAddresses] == cacheValid && slices.Equal(s.nextHops, s.want.NextHops) {
+		return
+	}
+	changed, err := s.kernel.Addresses.SyncNextHops(s.want.NextHops)
+	s.nextHops = s.want.NextHops
+	s.outcome.Writes += changed
+	if err != nil {
+		s.vipErrs = append(s.vipErrs, err)
+	}
+}
