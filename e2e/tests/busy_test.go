@@ -63,3 +63,17 @@ func verdictsOnNodes(t *testing.T, s *scenario.Scenario) (count int) {
 	}
 	return count
 }
+
+// TestAVIPThatIsGoneForAMomentLosesNoRequest removes the address, as the kernel does if a busy speaker prolongs it too
+// late. The client repeats its SYN, which must not take the way of the first one.
+func TestAVIPThatIsGoneForAMomentLosesNoRequest(t *testing.T) {
+	s, ctx := connect(t)
+	skipIfIsolated(t, s)
+	s.TemporaryPool(t, scenario.OnNodes("n3"))
+	addresses := webService(t, s, "lapse", "n1", "n2")
+	w := startWatch(t, s, addresses[:1])
+	remove := fmt.Sprintf("for i in $(seq 12); do ip address delete %s/32 dev eth0; sleep 0.3; done", addresses[0])
+	_, err := s.Output(ctx, "n3", "sh", "-c", remove)
+	must(t, err)
+	must(t, w.stop())
+}

@@ -281,8 +281,8 @@ func (w *watch) stop() (failed error) {
 	summaries, err := w.probe.Stop()
 	must(w.T, err)
 	for _, seen := range summaries {
-		w.Logf("%s: longest time without an answer %.0f ms, %d of %d requests failed", seen.URL,
-			seen.LongestGapMS, seen.Failed, seen.Sent)
+		w.Logf("%s: longest time without an answer %.0f ms, %d of %d requests failed; answers took %.0f ms (median), %.0f ms (99 %%)",
+			seen.URL, seen.LongestGapMS, seen.Failed, seen.Sent, seen.P50MS, seen.P99MS)
 		failed = errors.Join(failed, checkProbe(seen))
 		if w.gap > 0 {
 			failed = errors.Join(failed, checkGap(seen, w.gap))

@@ -140,5 +140,6 @@ func (d *Datapath) refreshRoutedVIPs() (Repairs, error) {
 	if err != nil || restored == 0 {
 		return nil, err
 	}
+	d.newlyBound = append(d.newlyBound, d.placed...)
 	return Repairs{LayerAddresses: {Count: restored, Example: "VIPs that routers send here"}}, nil
 }

@@ -3,6 +3,7 @@ package datapath
 import (
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/model"
@@ -107,6 +108,17 @@ func (s *step) bindChunk(bound, missing []model.Binding) []model.Binding {
 	}
 	s.bound = bound
 	return bound
+}
+
+// queueReturnedVIPs lets FlushLocalConnections remove the connections that began while a VIP was gone. Their conntrack
+// entries lack SNAT, so they would hang. A late Refresh may have added a VIP that expired just before. The caller holds mu.
+func (d *Datapath) queueReturnedVIPs(prolonged, restored []model.Binding) {
+	if late := !d.livesUntil.IsZero() && time.Now().After(d.livesUntil); late {
+		restored = slices.Concat(restored, prolonged)
+	}
+	for _, binding := range restored {
+		d.newlyBound = append(d.newlyBound, binding.Addr)
+	}
 }
 
 // lastHoldersOfSNATVIPs returns the addresses of the last holders, for the VIPs that are the SNAT source of

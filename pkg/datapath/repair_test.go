@@ -3,10 +3,12 @@ package datapath
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
@@ -209,6 +211,34 @@ func TestRemovedVIPIsBoundAgain(t *testing.T) {
 	}
 	if got := layersOf(apply(t, d, want).Repairs); got != "" {
 		t.Errorf("an expired VIP is reported as repaired: %q", got)
+	}
+}
+
+func TestConnectionsToAVIPThatWasGoneAreFlushed(t *testing.T) {
+	f := newFakes(nftables.NewFake())
+	d := f.datapath()
+	want := holder()
+	apply(t, d, want)
+	flushedByRefresh := func() int {
+		t.Helper()
+		before := len(f.table.FlushedVIPs())
+		_, _, err := d.Refresh()
+		if err := errors.Join(err, d.FlushLocalConnections()); err != nil {
+			t.Fatal(err)
+		}
+		return len(f.table.FlushedVIPs()) - before
+	}
+	flushedByRefresh() // for the takeover
+	if count := flushedByRefresh(); count > 0 {
+		t.Errorf("a timely Refresh flushes %d VIPs", count)
+	}
+	f.addresses.Expire(want.Bindings[0])
+	if count := flushedByRefresh(); count != 1 {
+		t.Errorf("a Refresh that restores one VIP flushes %d", count)
+	}
+	d.livesUntil = time.Now().Add(-time.Millisecond)
+	if count := flushedByRefresh(); count != len(want.Bindings) {
+		t.Errorf("a late Refresh flushes %d of %d VIPs", count, len(want.Bindings))
 	}
 }
 

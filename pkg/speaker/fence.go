@@ -89,6 +89,7 @@ func (s *Speaker) fence(ctx context.Context) {
 		case <-s.fenceNow:
 		}
 		repairs, complete, err := s.datapath.Refresh()
+		wake(s.flushNow)
 		s.repairs.report(ctx, repairs)
 		if err != nil {
 			klog.FromContext(ctx).Error(err, "Cannot prolong the lifetime of VIPs")
