@@ -63,11 +63,11 @@ const (
 	// probeInterval is the time between two probes to a watched peer, and to a peer that did not answer the last
 	// probe.
 	probeInterval = 100 * time.Millisecond
-	// A watched peer that did not answer for probeInterval is probed again every retryInterval, until retryWindow has
-	// passed. So a few lost datagrams do not look like a dead peer. If the peer took longer than probeInterval for a
-	// reply lately, more probes would only give a busy node more work.
+	// A watched peer whose reply is overdue is probed again every retryInterval, for retryWindow. So a few lost
+	// datagrams do not look like a dead peer. A reply is overdue after probeInterval, or after the slowest recent reply:
+	// earlier probes would only give a busy node more work.
 	retryInterval = 25 * time.Millisecond
-	retryWindow   = 500 * time.Millisecond
+	retryWindow   = 400 * time.Millisecond
 	// All other peers are probed every unwatchedInterval. In a large cluster the interval is intervalPerPeer for each
 	// peer.
 	unwatchedInterval = time.Second

@@ -159,19 +159,21 @@ func TestSilenceCountsFromTheFirstUnansweredProbe(t *testing.T) {
 		t.Errorf("after an answer: %+v, news %d", p.peer.state, p.news)
 	}
 	first := p.now.Add(time.Second)
-	for p.now = first; p.now < first.Add(retryWindow); p.now = p.now.Add(p.peer.nextInterval(p.now, true, unwatchedInterval)) {
+	for p.now = first; p.now < first.Add(probeInterval+retryWindow); p.now = p.now.Add(p.peer.nextInterval(p.now, true, unwatchedInterval)) {
 		p.peer.nextProbe(p.now, false)
 		p.peer.checkTimeouts(p.now)
 	}
 	if p.peer.state.UnansweredAt != first || !p.peer.suspected || p.peer.probeCount < 15 {
-		t.Errorf("after %v of silence: %+v, %d questions", retryWindow, p.peer.state, p.peer.probeCount)
+		t.Errorf("after %v of silence: %+v, %d questions", p.now.Sub(first), p.peer.state, p.peer.probeCount)
 	}
 	if pause := p.peer.nextInterval(p.now, true, unwatchedInterval); pause != probeInterval {
 		t.Errorf("the next question to a silent peer comes after %v", pause)
 	}
-	p.peer.state.Slowest = probeInterval
-	if pause := p.peer.nextInterval(first.Add(probeInterval), true, unwatchedInterval); pause != probeInterval {
-		t.Errorf("the next question to a slow peer comes after %v", pause)
+	p.peer.state.Slowest = 3 * probeInterval
+	for silent, want := range map[time.Duration]time.Duration{2 * probeInterval: probeInterval, 3 * probeInterval: retryInterval} {
+		if pause := p.peer.nextInterval(first.Add(silent), true, unwatchedInterval); pause != want {
+			t.Errorf("after %v of silence the next probe to a slow peer comes after %v, want %v", silent, pause, want)
+		}
 	}
 	p.answer(peerAddr, 0, nil)
 	if p.peer.suspected || p.news != 2 {

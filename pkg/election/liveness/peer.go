@@ -14,7 +14,7 @@ const (
 	// version is the version of probes and answers, and noteVersion that of notes. Speakers ignore other versions.
 	version     = 1
 	noteVersion = 2
-	// probesKept is the number of stored probes for each peer. With retryInterval they last for more than retryWindow.
+	// probesKept is the number of stored probes for each peer. With retryInterval they last for more than Timing.MaxSilence.
 	probesKept = 64
 	// refusalLasts is how long a refusal counts. A kernel sends six refusals at once, and then one
 	// a second (icmp_ratelimit).
@@ -115,9 +115,9 @@ func (p *peer) silentFor(now election.Instant) time.Duration {
 // nextInterval returns the time until the next probe if the last probe gets no answer.
 func (p *peer) nextInterval(now election.Instant, watched bool, others time.Duration) time.Duration {
 	silent := p.silentFor(now)
+	overdue := silent - max(probeInterval, p.state.Slowest)
 	switch {
-	case watched && !p.state.Refused && p.state.Slowest < probeInterval && silent >= probeInterval &&
-		silent < retryWindow:
+	case watched && !p.state.Refused && overdue >= 0 && overdue < retryWindow:
 		return retryInterval
 	case watched, p.state.HeardAt > 0 && silent < others:
 		return probeInterval
