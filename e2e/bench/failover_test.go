@@ -18,6 +18,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
 )
 
 // Hosts of the failover benchmarks (make bench-failover). The VIPs of Fairlead are on some nodes,
@@ -322,12 +323,15 @@ func (v vipContender) repair(ctx context.Context, failure failure, node string) 
 // checkSpeaker returns an error if the speaker of a node is dead, or if the heartbeat still
 // announces a restart. In that case, the new speaker does not know yet that the restart is over.
 func checkSpeaker(ctx context.Context, s *scenario.Scenario, node string) error {
-	if err := s.CheckHeartbeat(ctx, node); err != nil {
+	lease, err := s.Heartbeat(ctx, node)
+	if err != nil {
 		return err
 	}
-	lease, err := s.Heartbeat(ctx, node)
-	if err == nil && lease.Annotations[v1alpha1.GroupName+"/restarts-within"] != "" {
-		err = fmt.Errorf("the speaker of node %s restarts", node)
+	if lease.Annotations[v1alpha1.GroupName+"/restarts-within"] != "" {
+		return fmt.Errorf("the speaker of node %s restarts", node)
 	}
-	return err
+	if heartbeat, err := election.ReadHeartbeat(node, lease); err != nil || heartbeat.Info.Resting {
+		return err // a resting speaker has no epoch
+	}
+	return s.CheckHeartbeat(ctx, node)
 }
