@@ -84,7 +84,7 @@ func (c *Config) AddFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&c.NoTunnelProbes, "no-tunnel-trial", false,
 		"take packets in tunnels without trying them: if something drops them, connections hang")
 	flags.BoolVar(&c.NoNodePing, "no-node-ping", false,
-		"do not ping the nodes of backends: a dead node's backends get connections until Kubernetes or a health check notices")
+		"do not ping the nodes of backends and BGP announcers: a dead node's backends get connections until Kubernetes or a health check notices")
 	c.Traffic.AddFlag(flags)
 	kube.AddRetiredFlags(flags)
 	c.Host.AddFlags(flags)

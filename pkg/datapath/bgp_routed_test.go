@@ -120,3 +120,20 @@ func TestADSRBackendThatTheKernelRefusesFailsAlone(t *testing.T) {
 		t.Errorf("failures %v (%v), want only %s", outcome.Failed, err, vip6)
 	}
 }
+
+func TestConnectionsToARestoredRoutedVIPAreFlushed(t *testing.T) {
+	f := newFakes(nftables.NewFake())
+	d := f.datapath()
+	apply(t, d, routedState(vip4))
+	errFirst := d.FlushLocalConnections()
+	before := len(f.table.FlushedVIPs())
+	_, errRemove := f.addresses.Route(nil, 0) // by another program
+	d.refreshed = time.Time{}
+	_, _, errRefresh := d.Refresh()
+	if err := errors.Join(errFirst, errRemove, errRefresh, d.FlushLocalConnections()); err != nil {
+		t.Fatal(err)
+	}
+	if flushed := f.table.FlushedVIPs()[before:]; !slices.Equal(flushed, []netip.Addr{vip4}) {
+		t.Errorf("the connections to %v are flushed, want those to %v", flushed, vip4)
+	}
+}

@@ -11,6 +11,7 @@ func (s *step) syncNextHops() {
 	s.nextHops = s.want.NextHops
 	s.outcome.Writes += changed
 	if err != nil {
+		s.nextHops = nil // the next Apply tries again
 		s.vipErrs = append(s.vipErrs, err)
 	}
 }

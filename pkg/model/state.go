@@ -29,8 +29,8 @@ type NextHop struct {
 	Interface string
 }
 
-// VIP is the state of one VIP in nftables and IPVS. Nobody changes a VIP that is in a NodeState. So
-// the same pointer means the same state, and each layer skips it.
+// VIP is the state of one VIP in nftables and IPVS. A VIP in a NodeState is immutable. So each layer skips a VIP whose
+// pointer has not changed.
 type VIP struct {
 	Addr netip.Addr
 	// Exposed opens all ports to other programs of the holder. Otherwise only the ports of VirtualServices,

@@ -156,8 +156,8 @@ func (d *deadNodes) report(changed changes, rows []*row, speakers map[string]ele
 	d.reported = slices.Sorted(maps.Keys(dead))
 }
 
-// isFirstLiving reports whether nodes are dead, and among them all whose names sort before this one. The
-// first speaker reports the VIPs by BGP, and keeps that duty for half a minute after its death.
+// isFirstLiving reports whether some node is dead, and this speaker is the first living speaker by name. The first speaker
+// reports the BGP VIPs. A dead speaker stays the first for half a minute.
 func (d *deadNodes) isFirstLiving(speakers map[string]election.Info) bool {
 	if len(d.byHost) == 0 {
 		return false

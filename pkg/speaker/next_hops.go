@@ -8,8 +8,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// A node answers its neighbours directly. If their requests for a VIP passed a gateway, a stateful one would see only one
-// direction, and drop the connection. So a node that does not serve a VIP gets a route to a neighbour that does.
+// A node that does not serve a VIP gets a host route to a neighbour that does. The neighbour answers directly. Without
+// the route a stateful gateway would see only the requests, and drop the connection (asymmetric routing).
 
 // nextHops is the state of planNextHops.
 type nextHops struct {
@@ -40,7 +40,7 @@ func (s *Speaker) planNextHops() (hops []model.NextHop) {
 	for i, candidacy := range s.candidaciesOf(rows) {
 		r := rows[i]
 		var via plan.Neighbour
-		if r.vip.Spec.OnLAN() && r.hasGateway() {
+		if r.isHeldBehindGateway() {
 			via = s.holderAsNeighbour(r)
 		} else {
 			via = s.announcerAsNeighbour(nextHopKey{candidacy, r.addr.Is4()})
@@ -52,9 +52,17 @@ func (s *Speaker) planNextHops() (hops []model.NextHop) {
 	return hops
 }
 
+// isHeldBehindGateway reports whether a VIP has a holder and its own gateway.
+func (r *row) isHeldBehindGateway() bool { return r.hasGateway() && r.vip.Spec.OnLAN() }
+
 // needsNextHop reports whether a VIP has a gateway or BGP, and neither this node nor ARP and NDP lead to it.
 func (s *Speaker) needsNextHop(r *row) bool {
-	if r.vip == nil || !r.vip.Spec.ByBGP() && !r.hasGateway() {
+	if r.vip == nil {
+		return false
+	}
+	// Speakers without BGP, as with an isolated datapath, would send the packets to each other.
+	hasAnnouncers := r.vip.Spec.ByBGP() && s.routing.bgp.Router != nil
+	if !hasAnnouncers && !r.isHeldBehindGateway() {
 		return false
 	}
 	if r.planned().State == nil || r.held || r.route.served || r.route.wanted || r.routeDenied {

@@ -29,7 +29,7 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 		return nil // a plan without the other nodes would take the tunnels from an earlier speaker's VIPs
 	}
 
-	// Which VIPs may this node program? Which nodes may hold each VIP, and which node holds it?
+	// Find the VIPs that this node may program, and the candidates and the holder of each VIP.
 	s.replanAfter = 0
 	if status.Resting != s.role.resting && s.config.RestChanged != nil {
 		defer s.config.RestChanged(status.Resting)

@@ -19,8 +19,8 @@ const (
 	// refusalLasts is how long a refusal counts. A kernel sends six refusals at once, and then one
 	// a second (icmp_ratelimit).
 	refusalLasts = 3 * time.Second
-	// noAPIWindow is how long this speaker counts as one without the API server after a probe that said so. It is
-	// longer than the time between two such probes.
+	// noAPIWindow is how long this speaker counts as lacking the API server after sending a probe with LacksAPI. The
+	// window is longer than the time between two such probes.
 	noAPIWindow = 3 * time.Second
 	// slowestHalfLife is the half-life of PeerLiveness.Slowest while replies are faster.
 	slowestHalfLife = 3400 * time.Millisecond

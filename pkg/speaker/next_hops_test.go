@@ -1,0 +1,25 @@
+package speaker
+
+import (
+	"testing"
+
+	"github.com/fairlead/fairlead/pkg/announce/bgp"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+func TestOnlyASpeakerWithBGPRoutesToAnnouncers(t *testing.T) {
+	r := &row{
+		vip:     &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Announce: []v1alpha1.Announcement{v1alpha1.AnnounceBGP}}},
+		vipPlan: &plan.VIPPlan{State: &model.VIP{}},
+	}
+	s := &Speaker{routing: &routing{}}
+	if s.needsNextHop(r) {
+		t.Error("a speaker without BGP wants a route to an announcer")
+	}
+	s.routing.bgp.Router = &bgp.Speaker{}
+	if !s.needsNextHop(r) {
+		t.Error("a speaker with BGP wants no route to an announcer")
+	}
+}
