@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/election/liveness"
 )
 
@@ -23,5 +24,5 @@ func newPinger(config Config, peers *liveness.Monitor, notify func()) *nodeping.
 	if err == nil && port != 0 {
 		checks = append(checks, nodeping.TCP(uint16(port)))
 	}
-	return nodeping.New(nodeping.Config{Notify: notify, Checks: checks})
+	return nodeping.New(nodeping.Config{Notify: notify, Checks: checks, NeighbourLimit: sysctl.NeighbourLimit})
 }

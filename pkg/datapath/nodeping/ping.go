@@ -33,6 +33,8 @@ const (
 	// to a ping, a firewall drops the pings.
 	checkTicks, filteredAfter = 10, 3
 	checkTimeout              = checkTicks * tickEvery
+	// limitTicks pass between two calls of Config.NeighbourLimit.
+	limitTicks = 100
 	// openEvery is the time between two attempts to open the socket.
 	openEvery = 10 * time.Second
 )
@@ -53,6 +55,9 @@ type Config struct {
 	Notify func()
 	// Checks keep a node alive whose firewall begins to drop pings.
 	Checks []Check
+	// NeighbourLimit returns the size of the kernel's neighbour table, or 0 if it is unknown. A pinged node on the LAN
+	// keeps an entry, and a full table cuts this node off from new pods and clients. So pings take half of it at most.
+	NeighbourLimit func() int
 	// Open replaces the function Open. Nil outside tests.
 	Open func() (Conn, error)
 }
@@ -61,7 +66,8 @@ type Config struct {
 type Result struct {
 	// Dead nodes have answered before.
 	Dead []string
-	// Unknown nodes may live: they have never answered, a firewall drops the pings, or most nodes are silent.
+	// Unknown nodes may live: they have never answered, a firewall drops the pings, most nodes are silent, or the
+	// neighbour table has no room for them.
 	Unknown []string
 }
 
@@ -74,7 +80,9 @@ type Pinger struct {
 
 	// Only Run uses the rest.
 	applied   *map[string][]netip.Addr
-	nodes     []*node // sorted by name
+	limit     int      // the last result of Config.NeighbourLimit
+	nodes     []*node  // sorted by name
+	skipped   []string // the nodes beyond the limit, whose names follow those of nodes
 	byAddress map[netip.Addr]*node
 	tick      int
 	graceEnd  int
@@ -137,8 +145,9 @@ func await[T any](ctx context.Context, signal <-chan T) {
 
 // runTick is one tick. It reports whether another one must follow.
 func (p *Pinger) runTick(ctx context.Context, conn Conn) bool {
+	p.readNeighbourLimit()
 	p.tick++
-	p.applyWatchedNodes()
+	p.applyWatchedNodes(ctx)
 	for _, addr := range conn.Replies() {
 		if n := p.byAddress[addr]; n != nil {
 			n.recordReply(addr)
@@ -160,11 +169,37 @@ func (p *Pinger) runTick(ctx context.Context, conn Conn) bool {
 			p.startChecks(ctx, n)
 		}
 	}
-	return len(p.nodes) > 0 && ctx.Err() == nil
+	return len(*p.applied) > 0 && ctx.Err() == nil
+}
+
+// readNeighbourLimit follows an administrator who changes the limit.
+func (p *Pinger) readNeighbourLimit() {
+	if p.config.NeighbourLimit == nil || p.tick%limitTicks != 0 {
+		return
+	}
+	if limit := p.config.NeighbourLimit(); limit != p.limit {
+		p.limit = limit
+		p.applied = nil
+	}
+}
+
+// fitNeighbourTable returns the nodes that get pings, and records the others.
+func (p *Pinger) fitNeighbourTable(ctx context.Context, names []string) []string {
+	room := len(names)
+	if p.limit > 0 {
+		room = min(room, p.limit/2)
+	}
+	if room < len(names) && len(p.skipped) == 0 {
+		klog.FromContext(ctx).Error(nil, "The neighbour table is too small to ping all nodes, so the backends of a dead node may get "+
+			"connections: raise the sysctls net.ipv4.neigh.default.gc_thresh3 and net.ipv6.neigh.default.gc_thresh3",
+			"nodes", len(names), "pinged", room, "gc_thresh3", p.limit, "needed", 2*len(names))
+	}
+	p.skipped = names[room:]
+	return names[:room]
 }
 
 // applyWatchedNodes applies the nodes of Watch. A node with new addresses is a new node.
-func (p *Pinger) applyWatchedNodes() {
+func (p *Pinger) applyWatchedNodes(ctx context.Context) {
 	wanted := p.wanted.Load()
 	if wanted == p.applied {
 		return
@@ -176,7 +211,7 @@ func (p *Pinger) applyWatchedNodes() {
 	p.applied = wanted
 	p.nodes = nil
 	p.byAddress = map[netip.Addr]*node{}
-	for _, name := range slices.Sorted(maps.Keys(*wanted)) {
+	for _, name := range p.fitNeighbourTable(ctx, slices.Sorted(maps.Keys(*wanted))) {
 		n := before[name]
 		addresses := (*wanted)[name]
 		if n == nil || !slices.Equal(n.addresses, addresses) {
@@ -222,6 +257,7 @@ func (p *Pinger) publishResult(connected bool) {
 			now.Unknown = append(now.Unknown, n.name)
 		}
 	}
+	now.Unknown = append(now.Unknown, p.skipped...)
 	last := p.Result()
 	if !slices.Equal(last.Dead, now.Dead) || !slices.Equal(last.Unknown, now.Unknown) {
 		p.result.Store(&now)

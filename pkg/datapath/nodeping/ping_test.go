@@ -26,6 +26,7 @@ type network struct {
 	delay    time.Duration   // the longest time until a reply
 	stall    time.Duration   // of the next call
 	refuses  bool            // this host sends nothing
+	limit    int             // of the neighbour table
 	random   *rand.Rand
 	replies  []netip.Addr
 	sent     int
@@ -45,7 +46,7 @@ func play(t *testing.T, count int, silent []string, test func(*network)) {
 				netip.MustParseAddr(fmt.Sprintf("10.0.%d.%d", i/256, i%256)), netip.MustParseAddr(fmt.Sprint("fd00::", i)),
 			}
 		}
-		n.Pinger = New(Config{Notify: n.noteDead, Checks: []Check{n.check}, Open: func() (Conn, error) {
+		n.Pinger = New(Config{Notify: n.noteDead, Checks: []Check{n.check}, NeighbourLimit: n.neighbourLimit, Open: func() (Conn, error) {
 			n.change(func() { n.open = true })
 			return n, nil
 		}})
@@ -76,6 +77,11 @@ func (n *network) noteDead() {
 func (n *network) check(_ context.Context, node string, _ netip.Addr) (passes bool) {
 	n.change(func() { passes = n.checked[node] })
 	return passes
+}
+
+func (n *network) neighbourLimit() (limit int) {
+	n.change(func() { limit = n.limit })
+	return limit
 }
 
 func (n *network) Send(to netip.Addr) error {
@@ -264,4 +270,24 @@ func TestPingsPerSecondAreBounded(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPingsTakeHalfOfTheNeighbourTableAtMost(t *testing.T) {
+	play(t, 8, nil, func(n *network) {
+		n.change(func() { n.limit = 12 })
+		n.nobodyDies(10*time.Second, "n6", "n7")
+		n.change(func() { n.sent = 0 })
+		n.power(false, "n7")
+		n.nobodyDies(10*time.Second, "n6", "n7")
+		n.change(func() {
+			if want := 6 * 5 * 10; n.sent < want-6 || n.sent > want+6 {
+				t.Errorf("%d pings in 10 s, want %d for six nodes", n.sent, want)
+			}
+		})
+		n.power(true, "n7")
+		n.change(func() { n.limit = 16 })
+		n.nobodyDies(11 * time.Second)
+		n.power(false, "n7")
+		n.after(2*time.Second, "n7")
+	})
 }

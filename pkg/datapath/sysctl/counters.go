@@ -9,12 +9,24 @@ import (
 // Conntrack returns the entries of conntrack in the calling thread's network namespace, and their limit. Both are 0
 // if the kernel does not tell.
 func Conntrack() (entries, limit int) {
-	read := func(name string) int {
-		text, _ := os.ReadFile("/proc/sys/net/netfilter/nf_conntrack_" + name)
-		number, _ := strconv.Atoi(strings.TrimSpace(string(text)))
-		return number
+	return readNumber("netfilter/nf_conntrack_count"), readNumber("netfilter/nf_conntrack_max")
+}
+
+// NeighbourLimit returns the size of the smaller neighbour table, for ARP or NDP. All network namespaces share the
+// tables, but only the first one tells their sizes. In the others the result is 0.
+func NeighbourLimit() int {
+	arp := readNumber("ipv4/neigh/default/gc_thresh3")
+	if ndp := readNumber("ipv6/neigh/default/gc_thresh3"); ndp > 0 {
+		return min(arp, ndp)
 	}
-	return read("count"), read("max")
+	return arp
+}
+
+// readNumber returns the value of a sysctl below net, or 0.
+func readNumber(path string) int {
+	text, _ := os.ReadFile("/proc/sys/net/" + path)
+	number, _ := strconv.Atoi(strings.TrimSpace(string(text)))
+	return number
 }
 
 // Counters returns the counters of IP and TCP in the calling thread's network namespace, by their names in nstat.
