@@ -126,6 +126,10 @@ func connectStandIns(b *testing.B, s *scenario.Scenario) {
 	_, err = s.Output(b.Context(), "fabric", "sh", "-ec", "ip route add "+standInNetwork+" via 172.30.0.1; "+
 		"cd /proc/sys/net/ipv4; echo 0 >neigh/br0/proxy_delay; echo 1 >conf/br0/proxy_arp")
 	must(b, err)
+	// All real nodes share the kernel's ARP table, and each pings all stand-ins. Only a guest's fabric has the sysctl.
+	_, err = s.Output(b.Context(), "fabric", "sh", "-ec",
+		fmt.Sprintf("limit=/proc/sys/net/ipv4/neigh/default/gc_thresh3; [ ! -e $limit ] || echo %d >$limit", 8*mostStandIns))
+	must(b, err)
 }
 
 // playKubelets writes the status of each Node as often as its kubelet would, until the benchmark ends.
