@@ -14,15 +14,24 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
+func transparentOutsideOnly(spec *v1alpha1.VIPPoolSpec) {
+	spec.InternalTraffic = v1alpha1.InternalServiceProxy
+	spec.Forwarding = v1alpha1.ForwardTransparent
+}
+
+// refusesInternalTraffic reports whether the lab has kube-proxy in ipvs mode, or isolated datapaths.
+func refusesInternalTraffic(t *testing.T, s *scenario.Scenario) bool {
+	t.Helper()
+	_, noIPVSMode := s.Output(t.Context(), "n1", "ip", "link", "show", "kube-ipvs0")
+	return noIPVSMode == nil || isIsolated(t, s)
+}
+
 // TestServiceProxyTakesInternalTraffic lets kube-proxy serve pods and nodes. With forwarding Transparent a pod sees
 // the source IP of a client outside only if Fairlead balances that client.
 func TestServiceProxyTakesInternalTraffic(t *testing.T) {
 	s, ctx := connect(t)
-	s.TemporaryPool(t, scenario.OnNodes("n1"), func(spec *v1alpha1.VIPPoolSpec) {
-		spec.InternalTraffic, spec.Forwarding = v1alpha1.InternalServiceProxy, v1alpha1.ForwardTransparent
-	})
-	_, noIPVSMode := s.Output(ctx, "n1", "ip", "link", "show", "kube-ipvs0")
-	if noIPVSMode == nil || isIsolated(t, s) {
+	pool := s.TemporaryPool(t, scenario.OnNodes("n1"), transparentOutsideOnly)
+	if refusesInternalTraffic(t, s) {
 		wantInternalTrafficRefused(t, s)
 		return
 	}
@@ -38,16 +47,43 @@ func TestServiceProxyTakesInternalTraffic(t *testing.T) {
 		waitForKubeProxy(t, s, addr, "n1", "inside-n1")
 		waitForOwnAddress(t, s, "client", addr)
 	}
+	must(t, s.ChangePool(ctx, pool, scenario.OnNodes("n3")))
+	for _, addr := range addresses {
+		waitUntilHeldBy(t, s, addr, "n3")
+		waitForKubeProxy(t, s, addr, "n2", "n3", "inside-n1")
+		waitForOwnAddress(t, s, "client", addr)
+	}
 }
 
-// waitForKubeProxy waits until pods answer some clients, and IPVS on the holder n1 has got no connection of them.
+// TestServiceProxyTakesInternalTrafficByBGP is the same for a VIP that all nodes announce.
+func TestServiceProxyTakesInternalTrafficByBGP(t *testing.T) {
+	soakOnly(t, "starts a router")
+	s, ctx := connect(t)
+	if refusesInternalTraffic(t, s) {
+		t.Skip("internalTraffic ServiceProxy does not apply in this lab")
+	}
+	s.Edge(t, nil)
+	must(t, s.ChangePool(ctx, "edge", transparentOutsideOnly))
+	router := s.RouteDuring(t, "router", routerConfig(t))
+	addresses := delegatedService(t, s, "inside")
+	must(t, router.WaitForHops(withTimeout(ctx, t), 3, addresses...))
+	for _, addr := range addresses {
+		waitForKubeProxy(t, s, addr, "n1", "n3", "inside-n1", "inside-n2")
+		waitForOwnAddress(t, s, "far", addr)
+	}
+}
+
+// waitForKubeProxy waits until pods answer some clients, and IPVS has got no connection of them on any node.
 func waitForKubeProxy(t *testing.T, s *scenario.Scenario, addr netip.Addr, clients ...string) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
-	inIPVS := func() int {
-		out, err := s.Output(ctx, "n1", "ipvsadm", "-Lnc")
-		must(t, err)
-		return strings.Count(out, netip.AddrPortFrom(addr, 80).String())
+	inIPVS := func() (count int) {
+		for _, node := range everyNode {
+			out, err := s.Output(ctx, node, "ipvsadm", "-Lnc")
+			must(t, err)
+			count += strings.Count(out, netip.AddrPortFrom(addr, 80).String())
+		}
+		return count
 	}
 	for _, client := range clients {
 		must(t, scenario.Until(ctx, func() error {
