@@ -21,12 +21,13 @@ type Router struct {
 // routerScript starts the daemons of FRR with the configuration on the standard input. Linux
 // chooses the next hop by both addresses and both ports, as a router does. With hash policy 1,
 // Linux would use a random number that a virtual link carries along, and a connection could change
-// its node at any time.
+// its node at any time. Before Linux 5.14 the router hashes only the addresses.
 const routerScript = `set -e
 mkdir -p /run/frr
 cat >/run/frr/frr.conf
 chown -R frr:frr /run/frr
 for family in ipv4 ipv6; do
+  [ -e /proc/sys/net/$family/fib_multipath_hash_fields ] || continue
   sysctl -qw net.$family.fib_multipath_hash_policy=3 net.$family.fib_multipath_hash_fields=0x37
 done
 cd /run/frr

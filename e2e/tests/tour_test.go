@@ -86,7 +86,7 @@ func setUpTour(t *testing.T, s *scenario.Scenario) []*tourStop {
 		{name: "tunnel", pool: poolWith(v1alpha1.ForwardTunnel), seesClient: true},
 		{name: "service-proxy", pool: byServiceProxy},
 		{name: "relay", pool: func(spec *v1alpha1.VIPPoolSpec) { spec.Scheduler = "lblc" }, seesClient: true},
-		{name: "bgp"},
+		{name: "bgp", seesClient: true}, // BGP pools are Transparent by default
 	}
 	for _, stop := range stops {
 		annotations, target := map[string]string{viprequest.AnnotationPool: "edge"}, int32(8080)
