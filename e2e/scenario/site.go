@@ -87,10 +87,18 @@ func (s *Site) Settle(ctx context.Context) error {
 
 // CheckBooted returns an error until the speaker and kube-proxy of a node run. kube-proxy empties IPVS when it starts.
 func (s *Scenario) CheckBooted(ctx context.Context, node string) error {
+	if err := s.CheckKubeProxy(ctx, node); err != nil {
+		return err
+	}
+	return s.CheckHeartbeat(ctx, node)
+}
+
+// CheckKubeProxy returns an error until kube-proxy of a node is healthy.
+func (s *Scenario) CheckKubeProxy(ctx context.Context, node string) error {
 	if _, err := s.Output(ctx, node, "curl", "-sf", "http://localhost:10256/healthz"); err != nil {
 		return fmt.Errorf("kube-proxy of %s: %w", node, err)
 	}
-	return s.CheckHeartbeat(ctx, node)
+	return nil
 }
 
 // checkPods returns an error unless the pods of all nodes answer, and no request fails.
