@@ -20,7 +20,7 @@ import (
 const podsPort, outsidePort = 80, 81
 
 // Site is a Service without a health check, for the death of real nodes. One port leads to a pod on each node. The
-// other leads to a server outside the cluster, so that it shows only whether the VIP has a holder.
+// second port leads to a server outside the cluster, and shows only whether the VIP has a holder.
 type Site struct {
 	*Scenario
 	Addr  netip.Addr

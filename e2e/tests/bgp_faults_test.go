@@ -201,7 +201,8 @@ func TestClientsOfARoutedAddressWaitForAnotherWay(t *testing.T) {
 			r.Fault(ctx, cluster.ThawSpeaker, "n3"), r.hops(ctx, 3))
 	}))
 	t.Run("kube-proxy restarts", r.waits(time.Second, func(ctx context.Context, _ *crowd) error {
-		return errors.Join(r.Fault(ctx, cluster.RestartKubeProxy, "n3"), proxyRuns(ctx))
+		booted := func() error { return r.CheckBooted(ctx, "n3") }
+		return errors.Join(r.Fault(ctx, cluster.RestartKubeProxy, "n3"), scenario.Until(ctx, booted))
 	}))
 }
 
@@ -218,8 +219,8 @@ func TestBFDNoticesADeadNode(t *testing.T) {
 	must(t, r.hops(withTimeout(t.Context(), t), 3))
 }
 
-// TestACordonAfterPodsWereAdded breaks only older connections: those that the router sends to another node,
-// and that the scheduler would now give to a new pod.
+// TestACordonAfterPodsWereAdded lets only connections break that are older than the new pods. Such a connection breaks
+// if the router sends it to another node, whose scheduler chooses a new pod.
 func TestACordonAfterPodsWereAdded(t *testing.T) {
 	skipUnlessQuiet(t)
 	r := serveRouted(t, "grows", patientPeer, "n1", "n2")

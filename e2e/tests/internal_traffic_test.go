@@ -14,7 +14,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-func transparentOutsideOnly(spec *v1alpha1.VIPPoolSpec) {
+func internalByServiceProxy(spec *v1alpha1.VIPPoolSpec) {
 	spec.InternalTraffic = v1alpha1.InternalServiceProxy
 	spec.Forwarding = v1alpha1.ForwardTransparent
 }
@@ -30,7 +30,7 @@ func refusesInternalTraffic(t *testing.T, s *scenario.Scenario) bool {
 // the source IP of a client outside only if Fairlead balances that client.
 func TestServiceProxyTakesInternalTraffic(t *testing.T) {
 	s, ctx := connect(t)
-	pool := s.TemporaryPool(t, scenario.OnNodes("n1"), transparentOutsideOnly)
+	pool := s.TemporaryPool(t, scenario.OnNodes("n1"), internalByServiceProxy)
 	if refusesInternalTraffic(t, s) {
 		wantInternalTrafficRefused(t, s)
 		return
@@ -58,15 +58,11 @@ func TestServiceProxyTakesInternalTraffic(t *testing.T) {
 // TestServiceProxyTakesInternalTrafficByBGP is the same for a VIP that all nodes announce.
 func TestServiceProxyTakesInternalTrafficByBGP(t *testing.T) {
 	soakOnly(t, "starts a router")
-	s, ctx := connect(t)
+	s, _ := connect(t)
 	if refusesInternalTraffic(t, s) {
-		t.Skip("internalTraffic ServiceProxy does not apply in this lab")
+		t.Skip("this lab refuses internalTraffic ServiceProxy, which TestServiceProxyTakesInternalTraffic checks")
 	}
-	s.Edge(t, nil)
-	must(t, s.ChangePool(ctx, "edge", transparentOutsideOnly))
-	router := s.RouteDuring(t, "router", routerConfig(t))
-	addresses := delegatedService(t, s, "inside")
-	must(t, router.WaitForHops(withTimeout(ctx, t), 3, addresses...))
+	_, addresses := delegatedServiceByBGP(t, s, "inside", internalByServiceProxy)
 	for _, addr := range addresses {
 		waitForKubeProxy(t, s, addr, "n1", "n3", "inside-n1", "inside-n2")
 		waitForOwnAddress(t, s, "far", addr)

@@ -241,6 +241,19 @@ func TestServiceProxyComesAndGoes(t *testing.T) {
 	})
 }
 
+// delegatedServiceByBGP starts a router and a delegatedService in a BGP pool, and waits for routes to all three nodes.
+func delegatedServiceByBGP(
+	t *testing.T, s *scenario.Scenario, name string, change func(*v1alpha1.VIPPoolSpec),
+) (*scenario.Router, []netip.Addr) {
+	t.Helper()
+	s.Edge(t, nil)
+	must(t, s.ChangePool(t.Context(), "edge", change))
+	router := s.RouteDuring(t, "router", routerConfig(t))
+	addresses := delegatedService(t, s, name)
+	must(t, router.WaitForHops(withTimeout(t.Context(), t), 3, addresses...))
+	return router, addresses
+}
+
 // TestServiceProxyByBGP sends connections through all nodes, and with policy Local through those with pods.
 func TestServiceProxyByBGP(t *testing.T) {
 	soakOnly(t, "a script has the routes")
@@ -248,11 +261,7 @@ func TestServiceProxyByBGP(t *testing.T) {
 	if isolated, err := scenario.Isolated(ctx, s, "n1"); isolated || err != nil {
 		t.Skip("isolated datapaths serve no VIP by BGP", err)
 	}
-	s.Edge(t, nil)
-	must(t, s.ChangePool(ctx, "edge", byServiceProxy))
-	router := s.RouteDuring(t, "router", routerConfig(t))
-	addresses := delegatedService(t, s, "routed")
-	must(t, router.WaitForHops(withTimeout(ctx, t), 3, addresses...))
+	router, addresses := delegatedServiceByBGP(t, s, "routed", byServiceProxy)
 	for _, addr := range addresses {
 		s.WaitForAnswer(t, "far", addr, 80)
 	}

@@ -35,8 +35,8 @@ func poolWith(forwarding v1alpha1.Forwarding) func(*v1alpha1.VIPPoolSpec) {
 	}
 }
 
-// TestTour uses each part of the kernel once, in both families. It is for slow guests, so it limits no time, and
-// leaves its Services behind.
+// TestTour uses each part of the kernel once, in both families. The test is for slow guests, so it has no
+// time limits. It leaves its Services behind.
 func TestTour(t *testing.T) {
 	if os.Getenv("FAIRLEAD_TOUR") == "" {
 		t.Skip("needs a lab of its own: run make test-kernels")
