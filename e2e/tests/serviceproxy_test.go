@@ -199,7 +199,8 @@ func askLikeCilium(t *testing.T, s *scenario.Scenario, node string, addresses []
 // TestServiceProxyComesAndGoes changes the forwarding while a client connects every 20 ms. A UDP flow must
 // outlast the way on which it began.
 func TestServiceProxyComesAndGoes(t *testing.T) {
-	s, ctx := connect(t)
+	s, _ := connect(t)
+	ctx := t.Context() // every attempt waits out the handover, so each wait has its own deadline
 	s.TemporaryPool(t, byServiceProxy, scenario.OnNodes("n3"))
 	addresses := delegatedService(t, s, "switching")
 	for _, addr := range addresses {

@@ -14,7 +14,8 @@ import (
 
 // handoverGrace is how long a virtual service stays after its frontend went to the service proxy. The service
 // proxy learns of the change later than the speaker, and IPVS gets the connections that it does not take yet.
-const handoverGrace = 10 * time.Second
+// A busy kube-proxy may need two syncs of ten seconds each: the one that is running, and the one with the change.
+const handoverGrace = 30 * time.Second
 
 // keepIPVSUntilServiceProxyReady keeps virtual services in the wanted state for handoverGrace after their
 // frontends went to the service proxy.

@@ -43,7 +43,7 @@ func TestUDPFlowsAreFlushedWhenIPVSLeavesOrTakesTheirPort(t *testing.T) {
 		}
 		step(balanced, true, 0)
 		step(serviceProxyState(), true, 0)
-		time.Sleep(handoverGrace - time.Millisecond)
+		time.Sleep(30*time.Second - time.Millisecond) // as the manual promises
 		step(serviceProxyState(), true, 0)
 		time.Sleep(time.Millisecond)
 		step(serviceProxyState(), false, 1)
