@@ -22,8 +22,7 @@ func internalByServiceProxy(spec *v1alpha1.VIPPoolSpec) {
 // refusesInternalTraffic reports whether the lab has kube-proxy in ipvs mode, or isolated datapaths.
 func refusesInternalTraffic(t *testing.T, s *scenario.Scenario) bool {
 	t.Helper()
-	_, noIPVSMode := s.Output(t.Context(), "n1", "ip", "link", "show", "kube-ipvs0")
-	return noIPVSMode == nil || isIsolated(t, s)
+	return hasIPVSMode(t, s) || isIsolated(t, s)
 }
 
 // TestServiceProxyTakesInternalTraffic lets kube-proxy serve pods and nodes. With forwarding Transparent a pod sees

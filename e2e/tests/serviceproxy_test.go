@@ -207,6 +207,10 @@ func TestServiceProxyComesAndGoes(t *testing.T) {
 		s.WaitForAnswer(t, "client", addr, 80)
 	}
 	change := func(forwarding v1alpha1.Forwarding, mode corev1.LoadBalancerIPMode) (failed error) {
+		rejects := map[string]func() int{}
+		for _, addr := range addresses {
+			rejects[scenario.URL(addr, 80)] = watchRejects(t, s, "n3", addr)
+		}
 		probe, err := s.Probe(ctx, "client", cluster.ProbeOptions{Timeout: time.Second}, scenario.URLs(addresses)...)
 		must(t, err)
 		must(t, scenario.Until(withTimeout(ctx, t), probe.Up))
@@ -225,8 +229,9 @@ func TestServiceProxyComesAndGoes(t *testing.T) {
 		summaries, err := probe.Stop()
 		must(t, err)
 		for _, seen := range summaries {
-			t.Logf("to %s: %s: %d of %d connections failed", forwarding, seen.URL, seen.Failed, seen.Sent)
-			if time.Duration(seen.Failed)*cluster.ProbeEvery >= time.Second {
+			rejected := rejects[seen.URL]()
+			t.Logf("to %s: %s: %d of %d connections failed, kube-proxy rejected %d", forwarding, seen.URL, seen.Failed, seen.Sent, rejected)
+			if time.Duration(seen.Failed-rejected)*cluster.ProbeEvery >= time.Second {
 				failed = errors.Join(failed, checkProbe(seen))
 			}
 		}
