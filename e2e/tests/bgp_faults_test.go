@@ -219,8 +219,8 @@ func TestBFDNoticesADeadNode(t *testing.T) {
 	must(t, r.hops(withTimeout(t.Context(), t), 3))
 }
 
-// TestACordonAfterPodsWereAdded lets only connections break that are older than the new pods. Such a connection breaks
-// if the router sends it to another node, whose scheduler chooses a new pod.
+// TestACordonAfterPodsWereAdded adds pods, and then cordons a node. Only connections from before the new pods may break.
+// The router sends such a connection to another node, and that node's scheduler may choose a new pod.
 func TestACordonAfterPodsWereAdded(t *testing.T) {
 	skipUnlessQuiet(t)
 	r := serveRouted(t, "grows", patientPeer, "n1", "n2")

@@ -33,15 +33,17 @@ const rejectsTable = `table %[1]s rejects {
 	}
 }`
 
-// watchRejects begins to count the connections to a VIP that kube-proxy rejects on a node. It rejects them in ipvs
-// mode during a part of the sync in which it binds the address, and the lab's guest stretches that part to seconds.
-// Only an isolated datapath lets it bind the address. In other labs the count is zero, so that nothing is excused.
+// watchRejects counts the connections to a VIP that kube-proxy rejects on a node. The count explains a failed test.
+// Only kube-proxy in ipvs mode beside an isolated datapath rejects connections. In other labs the count is zero.
 func watchRejects(t *testing.T, s *scenario.Scenario, node string, addr netip.Addr) (stop func() int) {
 	t.Helper()
 	if !isIsolated(t, s) || !hasIPVSMode(t, s) {
 		return func() int { return 0 }
 	}
-	family := map[bool]string{true: "ip", false: "ip6"}[addr.Is4()]
+	family := "ip6"
+	if addr.Is4() {
+		family = "ip"
+	}
 	nft := func(command string) string {
 		out, err := s.Output(context.Background(), node, "nft", command)
 		must(t, err)

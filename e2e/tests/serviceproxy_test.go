@@ -96,8 +96,8 @@ func waitForNoServer(t *testing.T, s *scenario.Scenario, node string, addr netip
 	}))
 }
 
-// waitForProxySets waits until kube-proxy has port 80 of some addresses in its sets, if it runs in ipvs mode. It fills
-// its sets in any order. From the set of addresses to the set of ports it rejects new connections.
+// waitForProxySets waits until kube-proxy has port 80 of some addresses in its sets, if it runs in ipvs mode. kube-proxy
+// fills its sets in any order. It rejects new connections while the sets have the address but not yet the port.
 func waitForProxySets(t *testing.T, s *scenario.Scenario, node string, addresses []netip.Addr) {
 	t.Helper()
 	for _, addr := range addresses {
@@ -231,7 +231,7 @@ func TestServiceProxyComesAndGoes(t *testing.T) {
 		for _, seen := range summaries {
 			rejected := rejects[seen.URL]()
 			t.Logf("to %s: %s: %d of %d connections failed, kube-proxy rejected %d", forwarding, seen.URL, seen.Failed, seen.Sent, rejected)
-			if time.Duration(seen.Failed-rejected)*cluster.ProbeEvery >= time.Second {
+			if time.Duration(seen.Failed)*cluster.ProbeEvery >= time.Second {
 				failed = errors.Join(failed, checkProbe(seen))
 			}
 		}
@@ -280,7 +280,7 @@ func TestServiceProxyByBGP(t *testing.T) {
 }
 
 // TestAKernelWithout runs in a lab whose kernel lacks the module that FAIRLEAD_WITHOUT names. The speakers
-// serve what they can, and the advice for the other Service works.
+// serve a Service with ServiceProxy. A Service that needs the module gets advice, and following the advice works.
 func TestAKernelWithout(t *testing.T) {
 	module := os.Getenv("FAIRLEAD_WITHOUT")
 	if module == "" {

@@ -13,8 +13,8 @@ import (
 // (see strict_arp.go), and makes a virtual service of its own for the frontend.
 
 // handoverGrace is how long a virtual service stays after its frontend went to the service proxy. The service
-// proxy learns of the change later than the speaker, and IPVS gets the connections that it does not take yet.
-// A busy kube-proxy may need two syncs of ten seconds each: the one that is running, and the one with the change.
+// proxy learns of the change later than the speaker. Until then IPVS serves new connections.
+// A busy kube-proxy may need 20 seconds, because it finishes its current sync first.
 const handoverGrace = 30 * time.Second
 
 // keepIPVSUntilServiceProxyReady keeps virtual services in the wanted state for handoverGrace after their
@@ -83,7 +83,7 @@ func (s *step) removesKubeProxyService(change serviceChange) bool {
 
 // staleKubeProxyServices are frontends that have left model.Shared.KubeProxyIPVSFrontends. Fairlead must remove
 // their virtual services, because kube-proxy never removes those in its excludeCIDRs. If kube-proxy lags behind
-// the speaker, it even makes them again, so Fairlead repeats the removal every sweepEvery for sweepFor.
+// the speaker, kube-proxy creates the virtual services again. So Fairlead repeats the removal every sweepEvery for sweepFor.
 type staleKubeProxyServices struct {
 	until map[model.Frontend]time.Time
 	next  time.Time // of the next sweep
