@@ -165,7 +165,7 @@ func (d *decider) livesUntil(peer Peer) Instant {
 	return expiry
 }
 
-// deadFrom returns the time from which a peer counts as dead, and the reason.
+// deadFrom returns the time from which a peer counts as dead, and the cause.
 //
 //	liveness replies   UDP port   ARP or NDP for its VIPs   the peer is dead
 //	arrive                                                  when its heartbeat expires
@@ -183,15 +183,15 @@ func (d *decider) livesUntil(peer Peer) Instant {
 // applies only when the heartbeat of the holder is late, too. For a restarting speaker, the second
 // row never applies. A silent peer without VIPs stays alive until its heartbeat expires, but counts as
 // unreachable.
-func (d *decider) deadFrom(peer Peer) (Instant, string) {
+func (d *decider) deadFrom(peer Peer) (Instant, causeOfDeath) {
 	expiry := d.livesUntil(peer)
 	if _, holds := d.holders[peer.Node]; holds && d.hasAnswered(peer) {
 		liveness := d.view.Liveness[peer.Node]
 		at := max(liveness.UnansweredAt, d.connectedAt()).Add(d.timing.Silence)
-		reason := "the speaker of node %s ended"
+		cause := speakerEnded
 		if !liveness.Refused || peer.Grace > 0 || liveness.UnansweredAt == 0 {
 			at = max(liveness.silentFrom(d.timing), d.goneFrom(peer.Node))
-			reason = "node %s is gone from the LAN"
+			cause = goneFromLAN
 			if !d.majority {
 				at = max(at, peer.VersionSeen.Add(d.timing.LateAfter))
 			}
@@ -203,12 +203,31 @@ func (d *decider) deadFrom(peer Peer) (Instant, string) {
 			}
 		}
 		if at < expiry {
-			return at, fmt.Sprintf(reason, peer.Node)
+			return at, cause
 		}
 	}
-	unchanged := expiry.Sub(max(peer.VersionSeen, d.view.ResumedAt)).Round(time.Second)
-	return expiry,
-		fmt.Sprintf("the heartbeat of node %s did not change for %v", peer.Node, unchanged)
+	return expiry, heartbeatExpired
+}
+
+type causeOfDeath int
+
+const (
+	heartbeatExpired causeOfDeath = iota
+	speakerEnded
+	goneFromLAN
+)
+
+// describe returns the reason for the revocation of a peer.
+func (d *decider) describe(cause causeOfDeath, peer Peer) string {
+	switch cause {
+	case speakerEnded:
+		return fmt.Sprintf("the speaker of node %s ended", peer.Node)
+	case goneFromLAN:
+		return fmt.Sprintf("node %s is gone from the LAN", peer.Node)
+	default:
+		unchanged := d.livesUntil(peer).Sub(max(peer.VersionSeen, d.view.ResumedAt)).Round(time.Second)
+		return fmt.Sprintf("the heartbeat of node %s did not change for %v", peer.Node, unchanged)
+	}
 }
 
 // revokeDeadHolders revokes the epochs of dead holders. The speakers do so one after the other, so
@@ -228,13 +247,13 @@ func (d *decider) revokeDeadHolders() {
 			continue
 		}
 		d.holderDied = true
-		death, reason := d.deadFrom(peer)
+		death, cause := d.deadFrom(peer)
 		at := death.Add(time.Duration(d.revokeRank(node, len(d.working))) * d.timing.RevokeDelay)
 		if expiry := d.heartbeatExpiry(peer); at < expiry && !d.hasReplacement(peer.Identity) {
 			at = expiry
 		}
 		if d.now >= at {
-			d.out.Revoke = append(d.out.Revoke, Revocation{Peer: peer, Reason: reason})
+			d.out.Revoke = append(d.out.Revoke, Revocation{Peer: peer, Reason: d.describe(cause, peer)})
 		}
 		d.wakeAt(at)
 	}
