@@ -33,6 +33,9 @@ type sim struct {
 	calm   time.Duration // no fault strikes from then on
 	struck time.Duration // when the last fault struck
 
+	// holders has the nodes that may have each VIP in simNode.hold. The checks after each event ask only these.
+	holders map[string][]*simNode
+
 	aborted   int           // renewals that were given up before their limit
 	takeovers int           // VIPs that changed hands
 	overlap   time.Duration // the longest time in which an old holder announced a VIP beside another node
@@ -229,7 +232,8 @@ func (s *sim) step(n *simNode) {
 	}
 	n.state.view.Peers = peers
 	status := n.state.status
-	n.hold, n.leaving = setOfNames(status.Hold), setOfNames(status.Leaving)
+	s.setHold(n, setOfNames(status.Hold))
+	n.leaving = setOfNames(status.Leaving)
 	for _, vip := range status.Provisional {
 		if !n.provisional[vip] {
 			s.provisional++
@@ -254,6 +258,21 @@ func (s *sim) step(n *simNode) {
 	}
 	for _, request := range step.Requests {
 		s.start(n, request)
+	}
+}
+
+// setHold gives a node its VIPs. Only this method adds any, so that sim.holders is complete.
+func (s *sim) setHold(n *simNode, vips map[string]bool) {
+	unchanged := maps.Equal(n.hold, vips)
+	n.hold = vips
+	if unchanged {
+		return
+	}
+	s.holders = map[string][]*simNode{}
+	for _, node := range s.nodes {
+		for vip := range node.hold {
+			s.holders[vip] = append(s.holders[vip], node)
+		}
 	}
 }
 

@@ -283,7 +283,7 @@ func (s *sim) announcingByLease(vip string) []*simNode {
 }
 
 func (s *sim) nodesThat(do func(*simNode, string) bool, vip string) (nodes []*simNode) {
-	for _, n := range s.nodes {
+	for _, n := range s.holders[vip] {
 		if do(n, vip) {
 			nodes = append(nodes, n)
 		}
