@@ -22,7 +22,8 @@ func internalByServiceProxy(spec *v1alpha1.VIPPoolSpec) {
 // refusesInternalTraffic reports whether the lab has kube-proxy in ipvs mode, or isolated datapaths.
 func refusesInternalTraffic(t *testing.T, s *scenario.Scenario) bool {
 	t.Helper()
-	return hasIPVSMode(t, s) || isIsolated(t, s)
+	_, err := s.Output(t.Context(), "n1", "ip", "link", "show", "kube-ipvs0")
+	return err == nil || isIsolated(t, s)
 }
 
 // TestServiceProxyTakesInternalTraffic lets kube-proxy serve pods and nodes. With forwarding Transparent a pod sees

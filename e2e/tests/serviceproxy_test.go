@@ -96,20 +96,6 @@ func waitForNoServer(t *testing.T, s *scenario.Scenario, node string, addr netip
 	}))
 }
 
-// waitForProxySets waits until kube-proxy has port 80 of some addresses in its sets, if it runs in ipvs mode. kube-proxy
-// fills its sets in any order. It rejects new connections while the sets have the address but not yet the port.
-func waitForProxySets(t *testing.T, s *scenario.Scenario, node string, addresses []netip.Addr) {
-	t.Helper()
-	for _, addr := range addresses {
-		set := map[bool]string{true: "KUBE-LOAD-BALANCER", false: "KUBE-6-LOAD-BALANCER"}[addr.Is4()]
-		must(t, scenario.Until(withTimeout(t.Context(), t), func() error {
-			_, err := s.Output(t.Context(), node, "sh", "-c",
-				fmt.Sprintf("[ ! -e /proc/sys/net/ipv4/conf/kube-ipvs0 ] || ipset test %s %s,tcp:80 || { sleep 1; false; }", set, addr))
-			return err
-		}))
-	}
-}
-
 // TestServiceProxyServesOnlyItsPorts asks through a holder without pods, whose own servers listen on all its
 // addresses. One of them has the Service's port.
 func TestServiceProxyServesOnlyItsPorts(t *testing.T) {
@@ -207,10 +193,6 @@ func TestServiceProxyComesAndGoes(t *testing.T) {
 		s.WaitForAnswer(t, "client", addr, 80)
 	}
 	change := func(forwarding v1alpha1.Forwarding, mode corev1.LoadBalancerIPMode) (failed error) {
-		rejects := map[string]func() int{}
-		for _, addr := range addresses {
-			rejects[scenario.URL(addr, 80)] = watchRejects(t, s, "n3", addr)
-		}
 		probe, err := s.Probe(ctx, "client", cluster.ProbeOptions{Timeout: time.Second}, scenario.URLs(addresses)...)
 		must(t, err)
 		must(t, scenario.Until(withTimeout(ctx, t), probe.Up))
@@ -223,14 +205,13 @@ func TestServiceProxyComesAndGoes(t *testing.T) {
 		time.Sleep(2 * time.Second) // the probe watches the change
 		if mode == corev1.LoadBalancerIPModeVIP {
 			waitForNoServer(t, s, "n3", addresses[0])
-			waitForProxySets(t, s, "n3", addresses)
+			time.Sleep(2 * time.Second) // and the end of the handover
 		}
 		must(t, scenario.Until(withTimeout(ctx, t), probe.Up))
 		summaries, err := probe.Stop()
 		must(t, err)
 		for _, seen := range summaries {
-			rejected := rejects[seen.URL]()
-			t.Logf("to %s: %s: %d of %d connections failed, kube-proxy rejected %d", forwarding, seen.URL, seen.Failed, seen.Sent, rejected)
+			t.Logf("to %s: %s: %d of %d connections failed", forwarding, seen.URL, seen.Failed, seen.Sent)
 			if time.Duration(seen.Failed)*cluster.ProbeEvery >= time.Second {
 				failed = errors.Join(failed, checkProbe(seen))
 			}

@@ -81,8 +81,7 @@ func (s *step) tableState(leaving []netip.Addr) model.NodeState {
 
 // syncNFTables changes the nftables table to a state and updates the record of VIPs.
 func (s *step) syncNFTables(ctx context.Context, state model.NodeState) error {
-	same := nftables.Equal(s.table, state) &&
-		slices.Equal(s.table.KubeProxyIPVSFrontends, state.KubeProxyIPVSFrontends) // see arpAddresses
+	same := nftables.Equal(s.table, state) && s.sameForIsolatedHost(state)
 	changedByOthers := same && s.cache[LayerNFTables] == cacheStale
 	if s.cache[LayerNFTables] == cacheValid {
 		if same {
@@ -110,6 +109,13 @@ func (s *step) syncNFTables(ctx context.Context, state model.NodeState) error {
 	s.tableRead = true
 	s.rememberTable(state)
 	return nil
+}
+
+// sameForIsolatedHost reports whether the host of an isolated datapath needs no change for a state that has the same
+// inner table: see bothTables.
+func (s *step) sameForIsolatedHost(state model.NodeState) bool {
+	return slices.Equal(s.table.KubeProxyIPVSFrontends, state.KubeProxyIPVSFrontends) &&
+		(!s.kernel.Isolated || slices.Equal(s.table.VIPs.AwaitingServiceProxy(), state.VIPs.AwaitingServiceProxy()))
 }
 
 func (s *step) rememberTable(state model.NodeState) {

@@ -39,7 +39,7 @@ func (s *step) keepIPVSUntilServiceProxyReady() {
 			continue
 		}
 		both := vip.WithVirtualServices(model.Sorted(append(services, vip.VirtualServices...), model.CompareVirtualServices))
-		both.SNATs = slices.Compact(model.Sorted(slices.Concat(vip.SNATs, old.SNATs), model.SNAT.Compare))
+		both.SNATs = slices.Compact(model.Sorted(slices.Concat(vip.SNATs, s.snatsDuringHandover(old)), model.SNAT.Compare))
 		kept = append(kept, both)
 		deadlines[vip.Addr] = until
 		s.reapplyAt(until)
@@ -49,6 +49,15 @@ func (s *step) keepIPVSUntilServiceProxyReady() {
 		s.want.VIPs = s.want.VIPs.With(kept...)
 		s.want.Pods = slices.Compact(model.Sorted(slices.Concat(s.want.Pods, s.table.Pods), netip.Addr.Compare))
 	}
+}
+
+// snatsDuringHandover returns the SNATs of a VIP that stay for handoverGrace. Replies to the VIP would not reach an
+// isolated datapath after kube-proxy in ipvs mode has bound the VIP on the host. So those backends see the node.
+func (s *step) snatsDuringHandover(vip *model.VIP) []model.SNAT {
+	if !s.kernel.Isolated || len(s.want.KubeProxyIPVSFrontends) == 0 {
+		return vip.SNATs
+	}
+	return slices.DeleteFunc(slices.Clone(vip.SNATs), func(snat model.SNAT) bool { return snat.Source == model.FromVIP })
 }
 
 // queueSwitchedFrontends hands FlushLocalConnections the frontends that this Apply has moved from IPVS to the

@@ -1,6 +1,7 @@
 package datapath
 
 import (
+	"context"
 	"net/netip"
 	"slices"
 	"testing"
@@ -48,6 +49,43 @@ func TestUDPFlowsAreFlushedWhenIPVSLeavesOrTakesTheirPort(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		step(serviceProxyState(), false, 1)
 		step(balanced, true, 2)
+	})
+}
+
+// lastApplied remembers the last state for which a table was changed.
+type lastApplied struct {
+	Table
+	state model.NodeState
+}
+
+func (l *lastApplied) Apply(ctx context.Context, from, to model.NodeState) error {
+	l.state = to
+	return l.Table.Apply(ctx, from, to)
+}
+
+func TestTheHostOfAnIsolatedDatapathLearnsOfBothEndsOfAHandover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newFakes(nftables.NewFake()).datapath()
+		table := &lastApplied{Table: d.kernel.Table}
+		d.kernel.Table = table
+		d.kernel.Isolated = true
+		balanced := model.NodeState{VIPs: model.Serving(
+			model.VirtualService{Frontend: serviceProxyPort, Scheduler: model.Maglev, Backends: []model.Backend{serviceProxyPod}})}
+		balanced.VIPs[0].SNATs = []model.SNAT{
+			{VIP: serviceProxyPort.Addr, Proto: model.UDP, Backend: serviceProxyPod.Addr, Source: model.FromVIP},
+		}
+		apply(t, d, balanced)
+		delegated := serviceProxyState()
+		delegated.KubeProxyIPVSFrontends = []model.Frontend{serviceProxyPort}
+		apply(t, d, delegated)
+		if vips := table.state.VIPs; len(vips.AwaitingServiceProxy()) != 1 || len(vips[0].SNATs) > 0 {
+			t.Errorf("during the handover the table has %+v, want a virtual service without SNAT to the VIP", vips[0])
+		}
+		time.Sleep(handoverGrace)
+		apply(t, d, delegated)
+		if waiting := table.state.VIPs.AwaitingServiceProxy(); len(waiting) > 0 {
+			t.Errorf("after the handover the table still has %v", waiting)
+		}
 	})
 }
 

@@ -99,9 +99,11 @@ func TestKernelCompiledRulesAreThoseOfTheTexts(t *testing.T) {
 	compiled = withoutPortRangeChanges(compiled)
 	nft(t, "flush ruleset")
 	for _, l := range []*layout{mainLayout, outsideLayout} {
+		var includes []string // in one run, because parts share variables
 		for _, p := range l.parts {
-			nft(t, "-f", "rules/"+p.name+".nft")
+			includes = append(includes, `include "./rules/`+p.name+`.nft"`)
 		}
+		nft(t, strings.Join(includes, "\n"))
 	}
 	if diff := cmp.Diff(ruleset(t), compiled); diff != "" {
 		t.Errorf("ruleset (-text +compiled):\n%s", diff)

@@ -12,8 +12,9 @@ import (
 // OutsideTable is the name of the table on the host of an isolated datapath.
 const OutsideTable = "fairlead-outside"
 
-// outsideParts are the rules of that table while it has a VIP.
-var outsideParts = []string{"outside"}
+// outsideParts are all parts of that table. It has the first with any VIP, and the second while a frontend waits for
+// the service proxy.
+var outsideParts = []string{"outside", "outside-handover"}
 
 // Outside is the table "inet fairlead-outside" on the host of an isolated datapath. The table masquerades packets
 // from the namespace of the datapath, because the addresses in the namespace are unknown outside. The table also
@@ -58,13 +59,14 @@ func (o *Outside) Verify(_ context.Context, want model.VIPs) (bool, error) {
 // outsideContentOf returns the content of the table for a list of VIPs.
 func outsideContentOf(vips model.VIPs) (c content) {
 	for _, vip := range vips {
-		c.parts = outsideParts
+		c.parts = outsideParts[:1]
 		c.elements = append(c.elements, addressElement(vip.Addr, vips4, vips6), addressElement(vip.Addr, inner4, asked6))
 		for _, f := range vip.ServiceProxyFrontends {
 			c.elements = append(c.elements, frontendElement(f, "delegated4", "delegated6"))
 		}
 	}
 	for _, f := range vips.AwaitingServiceProxy() {
+		c.parts = outsideParts
 		c.elements = append(c.elements, frontendElement(f, "handed4", "handed6"))
 	}
 	slices.SortFunc(c.elements, element.compare)

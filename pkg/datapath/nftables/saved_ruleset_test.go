@@ -28,7 +28,8 @@ func allForwardings() model.NodeState {
 		tcp, udp := model.Frontend{Addr: addr, Port: 80, Proto: model.TCP}, model.Frontend{Addr: addr, Port: 53, Proto: model.UDP}
 		s.VIPs = s.VIPs.With(&model.VIP{
 			Addr: addr, Exposed: true, VirtualServices: virtualServices(model.Direct, tcp, tcp.Outside(), tcp.Decap()),
-			ServiceProxyFrontends: []model.Frontend{udp}, DeniedLocally: []model.Frontend{tcp}, Relayed: []model.Relayed{{Frontend: tcp, ProxyProtocol: 1}},
+			ServiceProxyFrontends: model.Sorted([]model.Frontend{tcp, udp}, model.Frontend.Compare), // tcp is in a handover
+			DeniedLocally:         []model.Frontend{tcp}, Relayed: []model.Relayed{{Frontend: tcp, ProxyProtocol: 1}},
 			InternalServiceProxyFrontends: []model.Frontend{tcp},
 			SNATs: []model.SNAT{{
 				VIP: addr, Backend: netip.AddrPortFrom(s.Pods[i], 80), Proto: model.TCP, Source: model.FromClient,

@@ -30,7 +30,7 @@ var tables = map[string][]string{
 		"base", "source-ranges", "port-ranges", "tunnels", "transparent", "hairpin", "tunnel-probe", "other-tunnels", "fragment", "pmtu",
 		"loop", "relay", "service-proxy", "internal-traffic", "hostports", "dsr-notrack", "egress", "gateway", "hooks",
 	},
-	"outside": {"outside"},
+	"outside": {"outside", "outside-handover"},
 }
 
 func main() {
