@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -47,6 +48,14 @@ func paste(t *testing.T, router *scenario.Router, args ...string) {
 	}
 }
 
+// sessionCounts returns for each neighbor of FRR how often its session was established and dropped.
+func sessionCounts(t *testing.T, router *scenario.Router) []string {
+	t.Helper()
+	neighbors, err := router.Show(withTimeout(t.Context(), t), "show bgp neighbors")
+	must(t, err)
+	return regexp.MustCompile(`Connections established \d+; dropped \d+`).FindAllString(neighbors, -1)
+}
+
 // TestARouterTakesItsConfigurationAgain after a family, pools and nodes came and went. The sessions and the
 // routes that stay must not be interrupted.
 func TestARouterTakesItsConfigurationAgain(t *testing.T) {
@@ -74,6 +83,7 @@ func TestARouterTakesItsConfigurationAgain(t *testing.T) {
 	must(t, router.WaitForHops(ctx, 2, four...))
 	waitUntilClientSeen(t, s, "far", four[0], 1)
 	awaitAll(t, s, "far", udpURLs(four))
+	before := sessionCounts(t, router) // FRR may reset a session while it starts
 
 	expectNothing(t, watchURLs(t, s, "far", udpURLs(four), patience, func(ctx context.Context) error {
 		setNodes(`"n1","n2","n3"`)
@@ -94,9 +104,11 @@ func TestARouterTakesItsConfigurationAgain(t *testing.T) {
 	paste(t, router, "--running", file)
 	running, err = router.Show(ctx, "show running-config", "show bgp neighbors")
 	must(t, err)
-	if strings.Contains(running, "10.87.0.3") || strings.Count(running, "\nip prefix-list ") != 1 ||
-		strings.Count(running, "Connections established 1; dropped 0") != 2 {
-		t.Errorf("want the first sessions of n1 and n2, and one list for IPv4:\n%s", running)
+	if strings.Contains(running, "10.87.0.3") || strings.Count(running, "\nip prefix-list ") != 1 {
+		t.Errorf("want only n1 and n2, and one list for IPv4:\n%s", running)
+	}
+	if after := sessionCounts(t, router); len(before) != 2 || !slices.Equal(after, before) {
+		t.Errorf("the sessions of n1 and n2 had %q, and have %q", before, after)
 	}
 	must(t, router.WaitForHops(ctx, 2, four...))
 }
