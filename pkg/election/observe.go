@@ -125,6 +125,9 @@ func (s *State) observePeer(now Instant, node string, heartbeat *coordinationv1.
 			delete(s.peerInfos, node)
 			return
 		}
+		if s.peerInfos[node].Resting && epoch != "" && s.aliveNodes != nil {
+			s.aliveNodes[node] = true // or Status would show neither a rest nor a speaker until the next decision
+		}
 		s.setPeerInfo(node, info)
 	}
 	changed := !known || last.Epoch != peer.Epoch || last.Version == "" || !sameInfo

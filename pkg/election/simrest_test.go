@@ -120,3 +120,23 @@ func TestSimulatedRestEndsWhenAllOthersHaveDied(t *testing.T) {
 		t.Fatalf("70 s after the last speaker that took part has died: %v", err)
 	}
 }
+
+// Without a speaker a node is no candidate. A holder that waits for the node would release its VIP.
+func TestAWakingPeerNeverSeemsToHaveNoSpeaker(t *testing.T) {
+	t.Parallel()
+	s := restingFour(t)
+	observer, waking := s.nodes[0], s.nodes[6]
+	s.toggleOnRoster(waking)
+	lives := false
+	s.playFor(t, 10*time.Second, func() error {
+		status := observer.state.Status(s.clock(observer))
+		_, lives = status.Speakers[waking.name]
+		if !lives && !status.Reported[waking.name].Resting {
+			return errors.New("the peer neither rests nor lives")
+		}
+		return nil
+	})
+	if !lives {
+		t.Error("the peer still rests")
+	}
+}
