@@ -129,16 +129,20 @@ func watchMove(t *testing.T, s *scenario.Scenario, rows []forwardingRow, address
 	return broken
 }
 
-// moveAll moves VIPs to n1 or n2, and waits until the other node no longer has them. A backend has a VIP on
-// another device than a holder.
+// moveAll moves VIPs to a node, and waits until no other node has them: a node keeps a VIP for a while after a
+// handover. A backend has a VIP on another device than a holder.
 func moveAll(ctx context.Context, s *scenario.Scenario, addresses []netip.Addr, node string) error {
 	for _, addr := range addresses {
 		if err := s.MoveTo(ctx, addr, node); err != nil {
 			return err
 		}
 	}
+	nodes, err := s.Nodes(ctx)
+	if err != nil {
+		return err
+	}
 	return scenario.Until(ctx, func() error {
-		for _, host := range []string{node, otherNode(node)} {
+		for _, host := range nodes {
 			out, err := s.Output(ctx, host, "sh", "-c", "ip -o addr show dev eth0; ip -o addr show dev lo")
 			for _, addr := range addresses {
 				if has := strings.Contains(out, " "+addr.String()+"/"); err != nil || has != (host == node) {
