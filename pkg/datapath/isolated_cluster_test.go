@@ -154,15 +154,19 @@ func (c *cluster) open() {
 	})
 }
 
+// apply applies the state. Like a speaker, it continues at once if IPVS has used up its time, as when it loads a module.
 func (c *cluster) apply() (out datapath.Outcome) {
 	c.t.Helper()
-	c.holder.Do(
-		func() (err error) {
+	for {
+		c.holder.Do(func() (err error) {
 			out, err = c.datapath.Apply(context.Background(), c.state, true)
 			return err
-		},
-	)
-	return out
+		})
+		if out.ReapplyAfter != time.Millisecond {
+			return out
+		}
+		c.t.Log("IPVS has postponed changes")
+	}
 }
 
 // keepRefreshing refreshes the VIPs like a living speaker, until the test ends or calls die.
