@@ -96,8 +96,8 @@ func waitForNoServer(t *testing.T, s *scenario.Scenario, node string, addr netip
 	}))
 }
 
-// TestServiceProxyServesOnlyItsPorts asks through a holder without pods, whose own servers listen on all its
-// addresses. One of them has the Service's port.
+// TestServiceProxyServesOnlyItsPorts connects through a holder without pods. Two servers on the holder listen on
+// all addresses. One server uses the port of the Service.
 func TestServiceProxyServesOnlyItsPorts(t *testing.T) {
 	s, ctx := connect(t)
 	s.TemporaryPool(t, byServiceProxy, func(spec *v1alpha1.VIPPoolSpec) {

@@ -20,8 +20,8 @@ func (s *step) findObsoleteVIPs() {
 	}
 }
 
-// remainingObsoleteVIPs lists the obsolete VIPs that are not removed yet. They stay in the table, which records
-// that they are Fairlead's.
+// remainingObsoleteVIPs lists the obsolete VIPs that are not removed yet. These VIPs stay in the nftables table,
+// because the table records which VIPs Fairlead owns.
 func (s *step) remainingObsoleteVIPs() []netip.Addr {
 	if !s.settled {
 		return s.obsolete

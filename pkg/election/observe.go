@@ -60,8 +60,8 @@ func (s *State) observe(now Instant, lease *coordinationv1.Lease) {
 	}
 }
 
-// observeOwn notices that the speaker's epoch was revoked, or that a handover of many VIPs in one write began its next
-// epoch.
+// observeOwn handles the speaker's own heartbeat. The heartbeat may show that a peer has revoked the speaker's epoch.
+// The heartbeat may also show the next epoch, after the speaker has handed over many VIPs in one write.
 func (s *State) observeOwn(now Instant, heartbeat *coordinationv1.Lease) {
 	self := parseIdentity(heartbeat.Spec.HolderIdentity)
 	if self.Epoch != "" && self == s.nextSelf {

@@ -33,7 +33,7 @@ type sim struct {
 	calm   time.Duration // no fault strikes from then on
 	struck time.Duration // when the last fault struck
 
-	// holders has the nodes that may have each VIP in simNode.hold. The checks after each event ask only these.
+	// holders is an index of simNode.hold by VIP. The checks after each event look only at the nodes in the index.
 	holders map[string][]*simNode
 
 	aborted   int           // renewals that were given up before their limit

@@ -12,8 +12,8 @@ import (
 // OutsideTable is the name of the table on the host of an isolated datapath.
 const OutsideTable = "fairlead-outside"
 
-// outsideParts are all parts of that table. It has the first with any VIP, and the second while a frontend waits for
-// the service proxy.
+// outsideParts are all parts of the host's table. Every VIP needs the first part. A frontend that waits for the
+// service proxy needs both parts.
 var outsideParts = []string{"outside", "outside-handover"}
 
 // Outside is the table "inet fairlead-outside" on the host of an isolated datapath. The table masquerades packets

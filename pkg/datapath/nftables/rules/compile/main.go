@@ -1,9 +1,9 @@
 // Command compile turns the rules of Fairlead's nftables tables from text into netlink messages. make
-// generate runs it in the directory of the texts.
+// generate runs the command in the directory of the .nft files.
 //
-// Only the program nft knows the language of rules. But nft reads the tables of all programs before it
-// writes one, and an older nft crashes on sets that a newer nft has made. So nft runs here, and not on
-// the nodes. The messages are those of an old nft, which the host's nft can read, whatever its version.
+// Only the program nft can parse the rules. Before nft writes a table, nft reads the tables of all programs.
+// An older nft crashes on sets that a newer nft has made. So nft runs at build time, and not on the nodes.
+// The messages come from an old nft. Every version of nft on a host can read the resulting tables.
 package main
 
 import (
