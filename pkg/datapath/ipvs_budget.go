@@ -27,6 +27,9 @@ const (
 	// writesPerClockCheck is the number of writes between two checks of the clock. A write takes up to a
 	// millisecond.
 	writesPerClockCheck = 8
+	// writesOfNewService replaces writesPerClockCheck at the start of a new virtual service. These writes take
+	// effect together, and are faster: see ipvs.AddsHashedService.
+	writesOfNewService = 64
 	// usageWindow is how long the time that VIPs took counts.
 	usageWindow = time.Minute
 )
@@ -203,7 +206,8 @@ func isOver(until time.Time) bool { return !until.IsZero() && !time.Now().Before
 
 // writeIPVS makes changes until a time, and returns how many it tried.
 func (s *step) writeIPVS(changes []ipvs.Change, until time.Time) (tried int, err error) {
-	for chunk := range slices.Chunk(changes, writesPerClockCheck) {
+	for tried < len(changes) {
+		chunk := firstChunk(changes[tried:])
 		made, failure := s.kernel.IPVS.Apply(chunk)
 		s.outcome.Writes += made
 		tried += len(chunk)
@@ -216,6 +220,15 @@ func (s *step) writeIPVS(changes []ipvs.Change, until time.Time) (tried int, err
 		}
 	}
 	return tried, err
+}
+
+// firstChunk returns the changes to make before the next check of the clock.
+func firstChunk(changes []ipvs.Change) []ipvs.Change {
+	size := writesPerClockCheck
+	if ipvs.AddsHashedService(changes) {
+		size = writesOfNewService
+	}
+	return changes[:min(size, len(changes))]
 }
 
 // postponeChanges returns a VIP whose unfinished virtual services are as in the kernel. The next Apply follows

@@ -70,6 +70,29 @@ func TestSmallVIPDoesNotWaitForALargeVIP(t *testing.T) {
 	})
 }
 
+// A virtual service with some of its backends would send open connections to the wrong ones.
+func TestBudgetDoesNotSplitANewServiceWithSixtyBackends(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, d := slowKernel()
+		services := large(vip4, 1)
+		for i := range services {
+			services[i].Backends = services[i].Backends[:60]
+			services[i].Scheduler = model.MaglevByPort
+		}
+		apply(t, d, model.NodeState{})
+		apply(t, d, model.NodeState{VIPs: model.Serving(services...)})
+		have, _ := f.ipvs.VirtualServices()
+		if len(have) == 0 || len(have) == len(services) {
+			t.Fatalf("%d of %d virtual services exist, want that the budget ends among them", len(have), len(services))
+		}
+		for _, service := range have {
+			if len(service.Backends) != 60 {
+				t.Errorf("%v has %d of 60 backends", service.Frontend, len(service.Backends))
+			}
+		}
+	})
+}
+
 // A takeover needs no change of IPVS, because standbys have the same services.
 func TestTakeoverDoesNotWaitForALargeVIP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

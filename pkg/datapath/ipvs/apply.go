@@ -15,6 +15,9 @@ import (
 // existing virtual service or backend updates the settings. Deleting a missing virtual service or backend succeeds.
 // The returned error joins all failures.
 func (k *Kernel) Apply(changes []Change) (applied int, err error) {
+	if AddsHashedService(changes) && k.addWithoutScheduler(changes[0]) == nil {
+		return k.completeService(changes[0], changes[1:])
+	}
 	return applyAll(changes, k.apply)
 }
 

@@ -35,6 +35,16 @@ func flowService(scheduler model.Scheduler, weights ...uint16) model.VirtualServ
 // flow in the last state, by source port. The backend is empty if the flow gets no answer.
 func mapping(t *testing.T, history ...model.VirtualService) []string {
 	t.Helper()
+	return mappingAfter(t, func(k *Kernel) {
+		for _, state := range history {
+			apply(t, k, state)
+		}
+	})
+}
+
+// mappingAfter is like mapping, for a function that programs the node.
+func mappingAfter(t *testing.T, program func(*Kernel)) []string {
+	t.Helper()
 	out := make([]string, flows)
 	netnstest.New(t).Do(func() error {
 		addresses := []string{flowVIP.Addr.String() + "/32", "10.9.2.1/32"}
@@ -66,9 +76,7 @@ func mapping(t *testing.T, history ...model.VirtualService) []string {
 			return err
 		}
 		t.Cleanup(k.Close)
-		for _, state := range history {
-			apply(t, k, state)
-		}
+		program(k)
 		for i := range out {
 			out[i], err = flow(20000 + i)
 			if err != nil {

@@ -1,0 +1,48 @@
+package ipvs
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// Packets of open connections may arrive while a virtual service is added, because another program has deleted it.
+// A hash scheduler that knows only some backends sends such packets to the wrong backend, which resets the
+// connection. So a new virtual service gets its backends first and its scheduler last. Without a scheduler IPVS
+// answers with "port unreachable", which does not end an open TCP connection (RFC 5927, section 5.2). The
+// scheduler also computes its table only once.
+
+// noScheduler is the kernel's name for no scheduler (net/netfilter/ipvs/ip_vs_ctl.c, ip_vs_add_service).
+const noScheduler = "none"
+
+// AddsHashedService reports whether changes do nothing but add one virtual service with a hash scheduler and
+// several backends. Apply makes such changes take effect together.
+func AddsHashedService(changes []Change) bool {
+	if len(changes) <= 2 || changes[0].Op != AddService || changes[0].Scheduler.Slots() == 0 {
+		return false
+	}
+	return !slices.ContainsFunc(changes, func(c Change) bool { return c.Frontend != changes[0].Frontend })
+}
+
+// addWithoutScheduler adds a virtual service that has no scheduler. It fails if the virtual service exists.
+func (k *Kernel) addWithoutScheduler(add Change) error {
+	service, err := toService(add.virtualService())
+	if err != nil {
+		return err
+	}
+	service.SchedName = noScheduler
+	return k.call(func(h handle) error { return h.NewService(service) })
+}
+
+// completeService gives the result of addWithoutScheduler its backends and its scheduler. If the kernel refuses
+// the scheduler, it deletes the virtual service.
+func (k *Kernel) completeService(add Change, backends []Change) (applied int, err error) {
+	applied, err = applyAll(backends, k.apply)
+	edit := add
+	edit.Op = EditService
+	if refused := k.apply(edit); refused != nil {
+		undeleted := k.apply(Change{Op: DeleteService, Frontend: add.Frontend})
+		return 0, errors.Join(fmt.Errorf("%s: %w", add, refused), undeleted)
+	}
+	return applied + 1, err
+}
