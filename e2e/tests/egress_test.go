@@ -128,6 +128,7 @@ func TestEgressByBGPHasOneAnnouncer(t *testing.T) {
 	s.Edge(t, func(spec *v1alpha1.BGPPeerSpec) { spec.BFD = true })
 	must(t, s.ChangePool(ctx, "edge", allowEgress))
 	router := s.RouteDuring(t, "router", routerConfig(t))
+	waitForSessions(t, s, "fabric", "3/3", "") // the announcer may change with each new session
 	s.Serve(t, "far", "http:8080")
 	vips := serviceWithPods(t, s, "mail", []string{"n1", "n2"}, nil, annotate(viprequest.AnnotationEgress, "true"))
 	announcer := func() (number string) {
