@@ -11,11 +11,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// A Service with many ports and pods keeps IPVS busy for seconds, and perhaps all the time: 10 ports with 1,000
-// pods that change every 15 s are more than 1,000 writes a second, and for each write the scheduler mh computes
-// its table again. Other VIPs must not wait. So each Apply has a time budget for IPVS, and the next Apply
-// follows at once. The VIPs that took the least time in the last minute go first, and of these the VIPs that
-// wait to be bound. While a VIP waits, the others have a smaller budget.
+// A Service with many ports and pods can keep IPVS busy all the time. Take 10 ports and 1,000 pods that change
+// every 15 s. They need more than 1,000 writes a second. The scheduler mh computes its hash table again for each write.
+//
+// Other VIPs must not wait for such a Service. So each Apply has a time budget for IPVS. The next Apply follows at
+// once. VIPs that used the least time in the last minute go first. Among equal VIPs, takeovers go first. During a
+// takeover, the other VIPs have a smaller budget.
 
 const (
 	// ipvsBudget is how long one Apply changes IPVS services.
@@ -88,8 +89,8 @@ func (c vipChanges) rank() int {
 
 func anyAddress(netip.Addr) bool { return true }
 
-// takeovers returns the VIPs that this Apply is going to bind. A VIP that the kernel refused to
-// bind is no takeover, because it may be refused forever.
+// takeovers returns the VIPs that this Apply is going to bind. The result omits a VIP that the kernel has refused to
+// bind. The kernel may refuse that VIP forever.
 func (s *step) takeovers(have []model.Binding) map[netip.Addr]bool {
 	out := map[netip.Addr]bool{}
 	if s.bindingsUnchanged {

@@ -131,8 +131,8 @@ func (s *step) rememberTable(state model.NodeState) {
 	}
 }
 
-// readRecordAndApplySysctls reads from the nftables table which VIPs and marks are Fairlead's. It also sets the
-// sysctls, because all other layers need them.
+// readRecordAndApplySysctls reads the nftables table, which records the VIPs and marks that Fairlead owns.
+// The function also sets the sysctls. All other layers depend on the sysctls.
 func (s *step) readRecordAndApplySysctls(ctx context.Context) error {
 	// After the first read the last written record counts, even if another program deleted the
 	// table.

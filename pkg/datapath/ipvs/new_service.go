@@ -6,11 +6,12 @@ import (
 	"slices"
 )
 
-// Packets of open connections may arrive while a virtual service is added, because another program has deleted it.
-// A hash scheduler that knows only some backends sends such packets to the wrong backend, which resets the
-// connection. So a new virtual service gets its backends first and its scheduler last. Without a scheduler IPVS
-// answers with "port unreachable", which does not end an open TCP connection (RFC 5927, section 5.2). The
-// scheduler also computes its table only once.
+// Another program may delete a virtual service that has open connections. Their packets keep arriving while Fairlead
+// restores the virtual service. A hash scheduler with only some backends would choose the wrong backend. That backend
+// would reset the connection.
+//
+// So a new virtual service gets the backends first and the scheduler last. Without a scheduler, IPVS answers with
+// ICMP port unreachable. This error does not end an open TCP connection (RFC 5927).
 
 // noScheduler is the kernel's name for no scheduler (net/netfilter/ipvs/ip_vs_ctl.c, ip_vs_add_service).
 const noScheduler = "none"

@@ -42,8 +42,8 @@ func main() {
 	}
 }
 
-// compile writes a line for each message: its type and its attributes. It needs no nft if the file
-// belongs to the texts already.
+// compile writes one line for each netlink message, with the message's type and attributes. If the output file
+// already matches the .nft files, compile does not run nft.
 func compile(file string, parts []string) error {
 	var source []byte
 	for _, part := range parts {
