@@ -63,11 +63,12 @@ func (d *drainer) drain(backends []model.Backend) []model.Backend {
 	backends = slices.DeleteFunc(backends, func(b model.Backend) bool {
 		return b.Weight == 0 && (!d.mayDrain(b.Addr) || !d.keepsMember(b))
 	})
+	sorted := backends // without those that the loop appends
 	for _, b := range d.previous {
 		if len(backends) >= d.maxBackends {
 			break
 		}
-		_, planned := slices.BinarySearchFunc(backends, b, model.Backend.Compare)
+		_, planned := slices.BinarySearchFunc(sorted, b, model.Backend.Compare)
 		if planned || d.readiness(b.Addr) != notServing || !d.mayDrain(b.Addr) || !d.drains(b.Addr) {
 			continue
 		}
