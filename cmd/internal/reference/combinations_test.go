@@ -29,6 +29,7 @@ var settingNames = map[compat.Settings]string{
 	compat.ECMP:            "BGP with ECMP",
 	compat.Shared:          "a VIP that namespaces share",
 	compat.ConfigMap:       "a VIP from a ConfigMap",
+	compat.NodePorts:       "`NodePort` backends",
 	compat.Isolated:        "the isolated datapath",
 }
 

@@ -40,7 +40,8 @@ const (
 	Shared // by several namespaces
 	ConfigMap
 	Isolated
-	All = 1<<iota - 1
+	NodePorts // narrows NodeBackends
+	All       = 1<<iota - 1
 )
 
 // Port is a frontend with its settings.
@@ -59,6 +60,7 @@ func Of(f *v1alpha1.Frontend) Port {
 		With(DSR, f.Forwarding == v1alpha1.ForwardDirect || f.Forwarding == v1alpha1.ForwardTunnel).
 		With(ServiceProxy, f.Forwarding == v1alpha1.ForwardServiceProxy).
 		With(NodeBackends, kind == v1alpha1.BackendNodes || kind == v1alpha1.BackendNodePort).
+		With(NodePorts, kind == v1alpha1.BackendNodePort).
 		With(StaticBackends, kind == v1alpha1.BackendStatic).
 		With(SourceHash, f.Scheduler == "sh").
 		With(OtherScheduler, f.Scheduler != "" && f.Scheduler != "mh" && f.Scheduler != "sh").
