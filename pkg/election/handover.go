@@ -44,11 +44,16 @@ func (d *decider) handOver(vip VIP, place *placement) {
 		return
 	}
 	d.moving[vip.Name] = true
-	if d.hasFreshRenewal() || d.renewalsTimeOut() {
+	if (d.hasFreshRenewal() || d.renewalsTimeOut()) && !d.seemsCutOff(order[0]) {
 		reason := fmt.Sprintf("node %s handed it over: %s", d.view.Self.Node, cause)
 		to := d.view.Peers[order[0]].Identity
 		d.out.HandOver = append(d.out.HandOver, Move{VIP: vip.Name, To: to, Reason: reason})
 	}
+}
+
+// seemsCutOff reports whether a holder neither answers nor renews. It would not learn of a handover.
+func (d *decider) seemsCutOff(node string) bool {
+	return d.holders[node] > 0 && d.isSuspect(node) && d.isPast(d.view.Peers[node].VersionSeen.Add(d.timing.LateAfter))
 }
 
 // isHandedOver reports whether the node handed a VIP over and still serves the VIP. The successor

@@ -1,6 +1,8 @@
 package election
 
 import (
+	"cmp"
+
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -12,7 +14,11 @@ func (s *State) writeHolder(now Instant, move Move) *Request {
 		s.recordHandedOver(now, move.VIP)
 	}
 	since := metav1.NewMicroTime(s.wallClock())
-	previous := s.view.Leases[move.VIP].Holder.Node
+	known := s.view.Leases[move.VIP]
+	previous := known.Holder.Node
+	if previous == "" || previous == move.To.Node { // the VIP was vacant, or its successor has restarted
+		previous = cmp.Or(known.Recorded.Node, known.Author.Node)
+	}
 	if holding := ReadHolder(last, s.successions); holding.Holder == move.To {
 		// The node got the VIP by a succession, which has the time and the reason.
 		since, previous = metav1.NewMicroTime(holding.Since), holding.Previous

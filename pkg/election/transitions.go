@@ -85,7 +85,7 @@ func (t *transition) cannotServe() bool {
 	case !t.hasFreshRenewal():
 		return t.view.Policy != Hold && t.Phase.serves()
 	}
-	return t.isNamed() && t.mustLeave(*t.vip) && !t.moving[t.vip.Name]
+	return t.isNamed() && t.mustLeave(*t.vip) && !t.moving[t.vip.Name] && !t.out.HearsNobody
 }
 
 // isPassedOn reports whether the Leases give the VIP from this node to another.

@@ -142,9 +142,15 @@ func (c *LANDetector) expireHosts(now time.Time) (expired bool) {
 	defer c.mu.Unlock()
 	for _, state := range c.addresses {
 		for mac, host := range state.hosts {
-			if now.Sub(host.lastSeen) >= conflictExpiry || state.free && !c.isForeignLocked(mac) { // its heartbeat came late
+			// The heartbeat with the MAC address of a peer may have come after the peer's packet.
+			isPeer := !c.isForeignLocked(mac) && (state.free || !c.blocksBinding(state, model.AddressClaim{MAC: mac}))
+			if isPeer || now.Sub(host.lastSeen) >= conflictExpiry {
 				c.removeHost(state, mac)
 				expired = true
+			}
+			if isPeer && !state.free && len(state.hosts) == 0 {
+				state.probesNeeded = 0
+				state.nextProbe = now
 			}
 		}
 	}
