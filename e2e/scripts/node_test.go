@@ -238,8 +238,9 @@ func (n *node) LacksRoute(_ string, _, _, _ netip.Addr) (lacks bool, err error) 
 }
 
 // ProbeGateway, AskGateway and FirstGatewaySlot make a node a speaker.GatewayNeighbours.
-func (n *node) ProbeGateway(model.VIPGateway) (answered bool, err error) {
-	n.locked(func() { answered = n.sends() && n.receives() && !n.isCut("gateway") && !n.router.down })
+func (n *node) ProbeGateway(gateway model.VIPGateway) (answered bool, err error) {
+	link := gateway.Interface
+	n.locked(func() { answered = n.sendsOn(link) && n.receivesOn(link) && !n.isCut("gateway") && !n.router.down })
 	return answered, nil
 }
 

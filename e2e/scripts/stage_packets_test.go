@@ -75,10 +75,13 @@ func (j *journey) enter(n *node) error {
 		}
 	}
 	excludes := func(r model.SourceRanges) bool { return r.Frontend == f && !isIn(r.Networks.Prefixes(), j.client) }
+	lacksRelay := func(r model.Relayed) bool {
+		return r.Frontend == f && (r.Refused || j.faults.Has(n.name, "kill-relay"))
+	}
 	switch {
 	case slices.ContainsFunc(vip.SourceRanges, excludes), !slices.Contains(n.kernel.table.Open(), f):
 		return fmt.Errorf("%s has the port closed", n.name)
-	case slices.ContainsFunc(vip.Relayed, func(r model.Relayed) bool { return r.Frontend == f && r.Refused }):
+	case slices.ContainsFunc(vip.Relayed, lacksRelay):
 		return fmt.Errorf("%s refuses clients of the relay", n.name)
 	case vip.UsesServiceProxy(f):
 		return j.proxy(n, true)

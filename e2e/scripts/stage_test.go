@@ -86,15 +86,7 @@ func (s *stage) Services() (services []*corev1.Service) {
 
 func (s *stage) SetFaults(before, after stories.Faults) {
 	s.faults = after
-	s.alter(func() {
-		s.apiDown = after.Has(stories.Cluster, "api-down")
-		s.store.full.Store(after.Has(stories.Cluster, "api-full"))
-		s.router.down = after.Has(stories.Cluster, "router-down")
-		s.writeDelay = 0
-		if after.Has(stories.Cluster, "api-slow") {
-			s.writeDelay = time.Second
-		}
-	})
+	s.alter(s.setCluster)
 	for _, n := range s.nodes {
 		s.setNode(n, before)
 	}
@@ -109,7 +101,36 @@ func (s *stage) SetFaults(before, after stories.Faults) {
 	synctest.Wait()
 }
 
+// setCluster sets the faults that belong to no node. The caller holds mu.
+func (s *stage) setCluster() {
+	has := func(kind string) bool { return s.faults.Has(stories.Cluster, kind) }
+	s.apiDown = has("api-down")
+	s.store.full.Store(has("api-full"))
+	s.router.down = has("router-down")
+	s.router.refuses = has("router-refuses")
+	s.writeDelay = 0
+	if has("api-slow") {
+		s.writeDelay = time.Second
+	}
+	s.staleUntil = time.Time{}
+	if has("stale-watches") {
+		s.staleUntil = time.Now().Add(time.Hour)
+	}
+	s.loss, s.jitter = 0, 0
+	if has("lose") {
+		s.loss, s.jitter = 0.1, 50*time.Millisecond
+	}
+	for _, addr := range s.Layout().FirstAddresses() {
+		s.strangers[addr] = has("stranger")
+	}
+}
+
 func (s *stage) setNode(n *node, before stories.Faults) {
+	if s.faults.Has(n.name, "kill-relay") {
+		check(setRelay(n, []string{"missing"}))
+	} else if before.Has(n.name, "kill-relay") {
+		check(setRelay(n, nil))
+	}
 	fault := s.faults.Speaker(n.name)
 	switch fault {
 	case before.Speaker(n.name):

@@ -50,6 +50,8 @@ var kinds = map[string]kind{
 	"freeze":  {weight: 3, takes: 6 * second},
 	"skew":    {weight: 1},
 
+	"kill-relay": {weight: 2, takes: recoveryTime, everywhere: true},
+
 	"cut-lan":          {weight: 5, takes: 2 * second, everywhere: true},
 	"cut-carrier":      {weight: 6, takes: 2 * second, everywhere: true},
 	"cut-in":           {weight: 1, takes: 2 * second},
@@ -60,6 +62,10 @@ var kinds = map[string]kind{
 	"cut-api":          {weight: 4},
 	"cut-port":         {weight: 1, everywhere: true},
 	"cut-ping":         {weight: 1, everywhere: true},
+	"cut-ping4":        {weight: 1, everywhere: true},
+	"cut-tcp":          {weight: 1, everywhere: true},
+	"cut-gateway":      {weight: 1, everywhere: true},
+	"cut-hosts":        {weight: 1, takes: recoveryTime},
 
 	"damage-ipvs":      {weight: 1, takes: 2 * second, longest: second},
 	"damage-nft":       {weight: 1, takes: 2 * second, longest: second},
@@ -69,6 +75,10 @@ var kinds = map[string]kind{
 	"api-full":        {scope: ofCluster, weight: 5},
 	"api-slow":        {scope: ofCluster, weight: 2},
 	"router-down":     {scope: ofCluster, weight: 2},
+	"router-refuses":  {scope: ofCluster, weight: 1},
+	"stale-watches":   {scope: ofCluster, weight: 2, longest: 20 * second},
+	"lose":            {scope: ofCluster, weight: 2},
+	"stranger":        {scope: ofCluster, weight: 2},
 	"kill-controller": {scope: ofCluster, weight: 2, longest: second},
 
 	"cordon":      {scope: ofNodeObject, weight: 2},
@@ -106,12 +116,12 @@ func (f Faults) Speaker(node string) string {
 
 // OnLAN reports whether packets pass in both directions at a node's first interface.
 func (f Faults) OnLAN(node string) bool {
-	return !f.Has(node, "poweroff", "cut-lan", "cut-carrier", "cut-in", "cut-out")
+	return !f.Has(node, "poweroff", "cut-lan", "cut-carrier", "cut-in", "cut-out", "cut-hosts")
 }
 
 // HasKubelet reports whether a node's kubelet runs, and reaches the API server if that works.
 func (f Faults) HasKubelet(node string) bool {
-	return f.OnLAN(node) && !f.Has(node, "shutdown", "cut-api")
+	return !f.Has(node, "poweroff", "cut-lan", "cut-carrier", "cut-in", "cut-out", "shutdown", "cut-api")
 }
 
 // steps returns the events of a story with one target each. A reboot has three equal parts: the programs have ended, the

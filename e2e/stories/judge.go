@@ -96,7 +96,7 @@ func (j *judge) followServices() {
 	}
 	tracks := map[Frontend]*track{}
 	for _, name := range j.services {
-		if j.isChanging(name) && (!j.apiWorks() || j.faults.Has(Cluster, "api-slow", "kill-controller")) {
+		if j.isChanging(name) && (!j.apiWorks() || j.faults.Has(Cluster, "api-slow", "stale-watches", "kill-controller")) {
 			j.changingUntil[name] = j.now + controllerTime + recoveryTime
 		}
 		frontends := j.frontendsOf(j.service(name))

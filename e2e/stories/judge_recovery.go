@@ -48,12 +48,16 @@ func (d *director) checkRecovery(lasting []Event) {
 	d.checkRemoval(lasting)
 }
 
-// isRecovering reports whether the manual gives a health check, a router or the next controller more than ten seconds.
+// isRecovering reports whether the manual gives a health check, a router, an address conflict or the next controller
+// more than ten seconds.
 func (d *director) isRecovering() bool {
 	for _, f := range []Fault{noAPI, {"kill-controller", Cluster}} {
 		if at, ended := d.endedAt[f]; ended && d.now < at+controllerTime+d.slack {
 			return true
 		}
+	}
+	if at, ended := d.endedAt[Fault{"stranger", Cluster}]; ended && d.now < at+conflictTime+controllerTime {
+		return true
 	}
 	return slices.ContainsFunc(d.services, func(name string) bool {
 		end := d.changedAt + d.service(name).longer(recoveryTime)

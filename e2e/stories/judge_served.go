@@ -2,6 +2,7 @@ package stories
 
 import (
 	"maps"
+	"net/netip"
 	"slices"
 	"time"
 )
@@ -11,6 +12,8 @@ const (
 	editTime, controllerTime = 6 * second, 20 * second
 	// drainTime is the default of drainSeconds.
 	drainTime = 30 * second
+	// conflictTime is how long the condition AddressConflict outlasts the other host.
+	conflictTime = 60 * second
 	// holdTime is how long a router without BFD uses a dead node, and checkTime how long a default health check takes.
 	holdTime, checkTime = 9 * second, 19 * second
 )
@@ -23,6 +26,8 @@ func (j *judge) checkServed(s service, t *track, reply Reply) {
 	switch {
 	case !j.isOpen(reply.Frontend) || !j.anyNode(func(node string) bool { return t.canServe(s, node) }):
 		outcome = "no node can serve"
+	case j.isStolen(reply.At.Addr()):
+		outcome = "another host has the address"
 	case limit >= 0:
 		outcome = limits[limit].name
 	case j.now < t.excusedUntil || j.isChanging(s.name):
@@ -51,6 +56,11 @@ func (j *judge) checkServed(s service, t *track, reply Reply) {
 	}
 }
 
+// isStolen reports whether a stranger uses an address. It takes the first one of the pool.
+func (j *judge) isStolen(addr netip.Addr) bool {
+	return j.faults.Has(Cluster, "stranger") && slices.Contains(j.stage.Layout().FirstAddresses(), addr)
+}
+
 // canServe also wants a speaker on the node. While that restarts, the kernel serves what it has.
 func (t *track) canServe(s service, node string) bool {
 	speaker := s.faults.Speaker(node)
@@ -61,7 +71,10 @@ func (t *track) mayUse(node string) bool { return t.via == nil || slices.Contain
 
 // harms reports whether a fault would also cost requests with an announcer that stays where it is.
 func (t *track) harms(s service, f Fault) bool {
-	onLAN := slices.Contains([]string{"cut-lan", "cut-carrier", "cut-in", "cut-out"}, f.Kind)
+	onLAN := slices.Contains([]string{"cut-lan", "cut-carrier", "cut-in", "cut-out", "cut-hosts"}, f.Kind)
+	if f.Kind == "kill-relay" {
+		return s.usesRelay() && t.mayUse(f.Target)
+	}
 	if s.takes(f) == 0 && f.Kind != "kill" || onLAN && s.site.Networks == 2 && !s.usesNodeAddresses() {
 		return false
 	}
@@ -154,7 +167,7 @@ func (j *judge) faultsChanged(faults Faults) {
 func (j *judge) objectChanged(name string, before, after values) {
 	const key = "fairlead.dev/share-key"
 	takes := editTime
-	for _, f := range []Fault{noAPI, {"kill-controller", Cluster}, {"api-slow", Cluster}} {
+	for _, f := range []Fault{noAPI, {"kill-controller", Cluster}, {"api-slow", Cluster}, {"stale-watches", Cluster}} {
 		if at, ended := j.endedAt[f]; ended && j.now < at+controllerTime {
 			takes = editTime + controllerTime
 		}

@@ -16,6 +16,10 @@ var limits = []limit{
 			return t.mayUse(node) && h.informed < h.restarted && h.dead > h.restarted && s.now < h.restarted+30*second
 		})
 	}},
+	{"An address conflict ends late", func(s service, t *track) bool {
+		at, ended := s.endedAt[Fault{"stranger", Cluster}]
+		return ended && t.answeredAt < at+second && s.now < at+15*second
+	}},
 	{"kube-proxy knows no dead nodes", func(s service, _ *track) bool {
 		return s.usesKubeProxy() && s.anyPod(func(p Pod) bool {
 			return s.anyNode(func(node string) bool { return s.faults.OnLAN(node) && !s.reaches(node, p.Node) }) || !s.faults.OnLAN(p.Node)
@@ -49,7 +53,7 @@ func isUnheard(s service, t *track) bool {
 		isStranger := func(node string) bool {
 			return t.mayUse(node) && s.onLink(node) && node != dead && (!h.knownTo[node] || s.editedAt[s.name] > h.alive-second)
 		}
-		return h.alive < s.now && s.hasBackendOn(dead) && s.anyNode(isStranger)
+		return t.mayUse(dead) && s.bootedAlone(dead) || h.alive < s.now && s.hasBackendOn(dead) && s.anyNode(isStranger)
 	})
 }
 
@@ -65,8 +69,14 @@ var unreported = limit{"The commands know only what speakers write", func(s serv
 		h := s.nodes[node]
 		return h.alive < s.now && s.now < h.alive+heartbeatLasts && !s.anyNode(func(other string) bool { return writes(other) && h.knownTo[other] })
 	}
-	return !s.anyNode(writes) || s.anyNode(isUnnoticed) || s.site.Nodes == 1 && s.faults.Has("n1", "cut-data")
+	return !s.anyNode(writes) || s.anyNode(isUnnoticed) || s.anyNode(s.bootedAlone) || s.site.Nodes == 1 && s.faults.Has("n1", "cut-data") ||
+		s.site.BGP() && s.faults.Has(Cluster, "router-refuses")
 }}
 
 // isNew reports whether the speaker of a node has not worked with the API server since it started.
 func (w *world) isNew(node string) bool { return w.nodes[node].informed < w.nodes[node].noSpeaker }
+
+// bootedAlone reports whether a node has lacked the pod network since its boot.
+func (w *world) bootedAlone(node string) bool {
+	return w.faults.Has(node, "cut-overlay") && w.nodes[node].alive < w.nodes[node].off+5*second
+}

@@ -80,3 +80,8 @@ type Answer struct {
 	Backend   string
 	SawClient bool
 }
+
+// FirstAddresses returns the first address of the pool in each family.
+func (l Layout) FirstAddresses() []netip.Addr {
+	return []netip.Addr{netip.MustParsePrefix(l.Pool[0]).Addr(), netip.MustParsePrefix(l.Pool[1]).Addr()}
+}

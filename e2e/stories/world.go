@@ -55,7 +55,7 @@ func (w *world) followNodes() {
 		if speaker != "" && speaker != "freeze" {
 			h.noSpeaker = w.now
 		}
-		if speaker != "" || !w.hasAPI(node) {
+		if speaker != "" || !w.hasAPI(node) || w.faults.Has(Cluster, "stale-watches") {
 			h.uninformed = w.now
 		} else if w.now > h.uninformed+3*second {
 			h.informed = w.now
@@ -184,7 +184,7 @@ func (s service) reaches(from, to string) bool {
 // canServe reports whether a node is allowed to have the VIP, is on the client's link, and reaches a living, ready backend.
 func (s service) canServe(node string) bool {
 	if s.objects[node] == nil || !selects(s.pool["nodeSelector"], node) || !s.onLink(node) ||
-		s.site.BGP() && s.faults.Has(Cluster, "router-down") {
+		s.site.BGP() && s.faults.Has(Cluster, "router-down", "router-refuses") || s.usesRelay() && s.faults.Has(node, "kill-relay") {
 		return false
 	}
 	isBackend := func(other string) bool {

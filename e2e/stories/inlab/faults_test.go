@@ -19,7 +19,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/stories"
 )
 
-// SetFaults knows all faults but skew, because the lab's nodes share a clock.
+// SetFaults ignores the faults that ../README.md calls virtual.
 func (s *stage) SetFaults(before, after stories.Faults) {
 	s.setSwitches(after)
 	for _, node := range s.story.Site.NodeNames() {
@@ -43,6 +43,8 @@ func (s *stage) SetFaults(before, after stories.Faults) {
 	s.full = after.Has(stories.Cluster, "api-full")
 }
 
+const aTenth = "numgen random mod 10 == 0 drop"
+
 // switchRules has the rules of the switches for the packets from a node, and to it.
 var switchRules = map[string][2]string{
 	"cut-lan":          {"iifname lan-NODE drop", "oifname lan-NODE drop"},
@@ -54,6 +56,10 @@ var switchRules = map[string][2]string{
 	"cut-overlay":      {`iifname data-NODE oifname "data-n*" jump overlay`, `oifname data-NODE iifname "data-n*" jump overlay`},
 	"cut-port":         {"iifname lan-NODE udp dport 7475 drop", "oifname lan-NODE udp dport 7475 drop"},
 	"cut-ping":         {"", "oifname lan-NODE icmp type echo-request drop; oifname lan-NODE icmpv6 type echo-request drop"},
+	"cut-ping4":        {"", "oifname lan-NODE icmp type echo-request drop"},
+	"cut-tcp":          {"", "oifname lan-NODE tcp dport 7475 drop"},
+	"cut-hosts":        {`iifname lan-NODE oifname { "lan-n*", "lan-client" } drop`, `oifname lan-NODE iifname { "lan-n*", "lan-client" } drop`},
+	"lose":             {"udp dport 7475 " + aTenth, "icmp type echo-request " + aTenth + "; icmpv6 type echo-request " + aTenth},
 	"router-down":      {"iifname lan-router drop", "oifname lan-router drop"},
 }
 
@@ -114,6 +120,9 @@ func (s *stage) setNode(node string, before, after stories.Faults) {
 	if has := after.Has(node, "no-pods"); has != before.Has(node, "no-pods") {
 		s.fault(either(has, cluster.KillPods, cluster.StartPods), node)
 		s.servers[node]()
+	}
+	if after.Has(node, "kill-relay") && !before.Has(node, "kill-relay") && s.hasRelay() {
+		s.fault(cluster.KillRelay, node)
 	}
 	for kind, command := range damages {
 		if after.Has(node, kind) && !before.Has(node, kind) {

@@ -54,7 +54,7 @@ func newStage(t *testing.T, story stories.Story) *stage {
 		writtenAt: time.Now(), booting: map[string]bool{},
 	}
 	s.lab, s.ctx = scenario.Connect(t)
-	if text := story.String(); strings.Contains(text, "proxyProtocol") || strings.Contains(text, "proxy-protocol") {
+	if s.hasRelay() {
 		must(t, exec.Command("kubectl", "apply", "-k", top+"/manifests/relay").Run())
 	}
 	for _, node := range story.Site.NodeNames() {
@@ -66,6 +66,11 @@ func newStage(t *testing.T, story stories.Story) *stage {
 	s.startClient()
 	go s.watchAPI()
 	return s
+}
+
+func (s *stage) hasRelay() bool {
+	text := s.story.String()
+	return strings.Contains(text, "proxyProtocol") || strings.Contains(text, "proxy-protocol")
 }
 
 func (s *stage) clientHost() string {
