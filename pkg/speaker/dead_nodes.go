@@ -99,14 +99,21 @@ func (d *deadNodes) readPings(ctx context.Context, nodeInfos []plan.NodeInfo, re
 	}
 }
 
-// withoutTunnels returns the nodes that only the pod network reaches, as when their management link fails.
-func (d *deadNodes) withoutTunnels() (nodes []string) {
+// withoutTunnels returns the nodes that only the pod network reaches, as when their management link fails. A first
+// address that has never answered counts if the heartbeat of its node has ended, too.
+func (d *deadNodes) withoutTunnels(status election.Status) (nodes []string) {
 	if d.config.Pinger == nil {
 		return nil
 	}
-	dead := d.config.Pinger.Result().Dead
-	for _, target := range dead {
-		if node, is := strings.CutSuffix(target, tunnelNetwork); is && !slices.Contains(dead, node+podNetwork) {
+	result := d.config.Pinger.Result()
+	silent := slices.Concat(result.Dead, result.Unknown)
+	for i, target := range silent {
+		node, isTunnel := strings.CutSuffix(target, tunnelNetwork)
+		if !isTunnel || slices.Contains(result.Dead, node+podNetwork) {
+			continue
+		}
+		_, lives := status.Speakers[node]
+		if i < len(result.Dead) || !lives && !status.Reported[node].Resting && !slices.Contains(silent, node+podNetwork) {
 			nodes = append(nodes, node)
 		}
 	}

@@ -38,7 +38,7 @@ type nodeInputs struct {
 // readNodes combines the Node objects with the heartbeats of their speakers.
 func (s *Speaker) readNodes(status election.Status) {
 	n := &s.nodes
-	now := nodeInputs{s.cluster.Nodes(), status.Speakers, status.Reported, status.Silent, s.deadNodes.withoutTunnels(), plan.NodeInfo{
+	now := nodeInputs{s.cluster.Nodes(), status.Speakers, status.Reported, status.Silent, s.deadNodes.withoutTunnels(status), plan.NodeInfo{
 		Interfaces: s.interfaces, Own: s.own, Gateways: s.routing.gateways.published(),
 		NodeFacts: model.NodeFacts{
 			FailedVIPs: s.info.FailedVIPs, FailureCauses: s.info.FailureCauses, NoRelay: s.relay.candidacyProblem,
