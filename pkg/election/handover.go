@@ -26,7 +26,8 @@ func (d *decider) renewalsTimeOut() bool {
 	return lost > d.view.RenewedAt.Add(d.timing.TTake) && d.now < lost.Add(d.timing.TTake) && d.peerHasAPI()
 }
 
-// handOver hands a VIP of the node over to the next candidate, if there is one.
+// handOver hands a VIP of the node over to the next candidate, if there is one. The node serves on while that
+// candidate's speaker restarts.
 func (d *decider) handOver(vip VIP, place *placement) {
 	others := vip.without(d.view.Self.Node)
 	cause := vip.LeaveReason
@@ -41,6 +42,8 @@ func (d *decider) handOver(vip VIP, place *placement) {
 	}
 	order := place.assign(others)
 	if len(order) == 0 {
+		restarts := func(node string) bool { return d.out.Alive[node] }
+		d.moving[vip.Name] = !d.view.Stopping && !d.isCandidate(vip) && slices.ContainsFunc(others.Candidates, restarts)
 		return
 	}
 	d.moving[vip.Name] = true

@@ -56,11 +56,12 @@ type LANDetector struct {
 
 	mu            sync.Mutex
 	addresses     map[netip.Addr]*lanAddress
-	nodeMACs      map[string][]string      // last known MAC addresses of each node of the cluster
-	renewed       map[string]time.Time     // last heartbeat of each other node
-	releasedAt    map[netip.Addr]time.Time // when this node last released an address
-	electorProbes bool                     // the elector sends ARP or NDP probes before it takes a VIP
-	provisional   map[string]bool          // the elector has probed these VIPs
+	nodeMACs      map[string][]string        // last known MAC addresses of each node of the cluster
+	renewed       map[string]time.Time       // last heartbeat of each other node
+	releasedAt    map[netip.Addr]time.Time   // when this node last released an address
+	unheard       map[netip.Addr]*lanAddress // no peer was heard on their link since they were added
+	electorProbes bool                       // the elector sends ARP or NDP probes before it takes a VIP
+	provisional   map[string]bool            // the elector has probed these VIPs
 }
 
 // NewLANDetector returns a detector that probes nothing before Run.
@@ -69,7 +70,7 @@ func NewLANDetector(config Config) *LANDetector {
 		config: config,
 		wakeUp: make(chan struct{}, 1), foundFree: make(chan struct{}, 1), addresses: map[netip.Addr]*lanAddress{},
 		nodeMACs: map[string][]string{}, renewed: map[string]time.Time{},
-		releasedAt: map[netip.Addr]time.Time{},
+		releasedAt: map[netip.Addr]time.Time{}, unheard: map[netip.Addr]*lanAddress{},
 	}
 }
 
@@ -152,6 +153,7 @@ func (c *LANDetector) Admit(vips []*v1alpha1.VIP, bindings []model.Binding) ([]m
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.Copy(c.addresses, added)
+	maps.Copy(c.unheard, added)
 	admitted := make([]model.Binding, 0, len(bindings))
 	probeDue := false
 	for _, b := range bindings {
@@ -192,6 +194,7 @@ func (c *LANDetector) dropUnwanted(wanted []model.Binding) {
 			c.releasedAt[addr] = now
 		}
 		delete(c.addresses, addr)
+		delete(c.unheard, addr)
 	}
 }
 
@@ -336,6 +339,7 @@ func (c *LANDetector) HandleAddressClaim(claim model.AddressClaim) {
 		if !state.isWatch(claim) {
 			c.config.Announcer.Repeat(state.binding)
 		}
+		c.repeatUnheard(claim)
 		return
 	}
 	if c.electorProbes && claim.Probing {

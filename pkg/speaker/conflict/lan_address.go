@@ -58,6 +58,18 @@ func (state *lanAddress) isWatch(claim model.AddressClaim) bool {
 	return time.Since(series.first) >= watchAfter
 }
 
+// repeatUnheard announces the other new VIPs of a link once more, when a peer is first heard there. The link may have
+// been silent until now, and a standby probes for only one VIP. The caller holds the lock.
+func (c *LANDetector) repeatUnheard(claim model.AddressClaim) {
+	delete(c.unheard, claim.Addr)
+	for addr, state := range c.unheard {
+		if state.free && state.binding.Interface == claim.Interface {
+			c.config.Announcer.Repeat(state.binding)
+			delete(c.unheard, addr)
+		}
+	}
+}
+
 // foreignHost is another host that uses or probes the address of a VIP.
 type foreignHost struct {
 	iface    string
