@@ -9,6 +9,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 )
 
 // recoveryTime is how long clients may wait when faults meet, and how long Fairlead may take to recover from the last one.
@@ -133,6 +134,12 @@ func (j *judge) isExplained(name string) bool {
 		}
 	}
 	return false
+}
+
+// isRefused reports whether a Service's condition says that its last edit does not apply.
+func (j *judge) isRefused(name string) bool {
+	stored := j.stored[name]
+	return stored != nil && meta.IsStatusConditionFalse(stored.Status.Conditions, "fairlead.dev/Allocated")
 }
 
 func (j *judge) addressesOf(name string) (addresses []netip.Addr) {

@@ -40,6 +40,9 @@ func (d *director) checkRecovery(lasting []Event) {
 	}}
 	d.play(append(restart.steps(), lasting...), 2*second)
 	d.settle(lasting)
+	if d.site.Nodes > d.site.Candidates {
+		d.play(lasting, 5*second) // a new speaker rests only after ten seconds
+	}
 	fresh := d.snapshot()
 	extra, lacking := withoutDrains(missing(recovered.state, fresh.state)), missing(fresh.state, recovered.state)
 	if slices.Equal(recovered.holders, fresh.holders) && len(extra)+len(lacking) > 0 {
@@ -63,6 +66,9 @@ func (d *director) isRecovering() bool {
 		end := d.changedAt + d.service(name).longer(recoveryTime)
 		if meta.FindStatusCondition(d.stored[name].Status.Conditions, "fairlead.dev/Reachable") != nil {
 			end += controllerTime + d.slack // it follows the VIPs only when they have been stable for ten seconds
+		}
+		if d.service(name).forwarding() == "ServiceProxy" { // IPVS drains the connections of an earlier forwarding
+			end = max(end, d.drainsUntil[name])
 		}
 		return d.isChanging(name) || d.now < end
 	})

@@ -13,7 +13,7 @@ func (j *judge) checkSettings(s service, t *track, reply Reply) {
 	if j.isChanging(s.name) || j.anyNode(func(node string) bool { return j.nodes[node].informed+editTime < j.changingUntil[s.name]+second }) {
 		return
 	}
-	if s.isClosed() && len(reply.Answers) > 0 && !j.wasDamaged() {
+	if s.isClosed() && len(reply.Answers) > 0 && !j.wasDamaged() && !j.isRefused(s.name) {
 		j.broken("settings", "%v answers a client outside its source ranges", reply.Frontend)
 	}
 	if len(j.faults) > 0 || j.now < t.movingUntil {

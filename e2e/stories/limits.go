@@ -43,7 +43,9 @@ func isUnread(s service, t *track) bool {
 	inherits := func(node string) bool {
 		return s.isNew(node) && t.mayUse(node) && s.onLink(node) && s.faults.Speaker(node) == ""
 	}
-	return t.isHarmed(s) && (!s.anyNode(succeeds) || s.anyNode(inherits))
+	routesExpire := func(node string) bool { return s.isNew(node) && s.now > s.nodes[node].informed+29*second }
+	harmed := t.isHarmed(s) || s.site.BGP() && s.anyNode(routesExpire)
+	return harmed && (!s.anyNode(succeeds) || s.anyNode(inherits))
 }
 
 // isUnheard reports whether the node of a backend has died before the serving speaker began to ping it.

@@ -58,7 +58,10 @@ func newStage(t *testing.T, story stories.Story) *stage {
 		must(t, exec.Command("kubectl", "apply", "-k", top+"/manifests/relay").Run())
 	}
 	for _, node := range story.Site.NodeNames() {
-		must(t, scenario.Until(scenario.WithTimeout(s.ctx, t), func() error { return s.lab.CheckBooted(s.ctx, node) }))
+		must(t, scenario.Until(scenario.WithTimeout(s.ctx, t), func() error { return s.lab.CheckKubeProxy(s.ctx, node) }))
+		if story.Site.Nodes <= story.Site.Candidates { // a resting speaker has no heartbeat
+			must(t, scenario.Until(scenario.WithTimeout(s.ctx, t), func() error { return s.lab.CheckHeartbeat(s.ctx, node) }))
+		}
 		s.serveOn(node)
 	}
 	s.lab.Serve(t, topology.Fabric, listens("a", "b", "c")...)
@@ -182,7 +185,7 @@ func (s *stage) SetPods(pods []stories.Pod) error {
 		s.lab.RouteDuring(s.t, topology.Router, "ip router-id 10.87.254.1\n"+config) // the router may have no IPv4 address
 		s.routed = true
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, 15*time.Second)
+	ctx, cancel := context.WithTimeout(s.ctx, time.Minute) // a slow store takes seconds for each pod
 	defer cancel()
 	for _, p := range pods {
 		var err error
