@@ -59,7 +59,7 @@ type LANDetector struct {
 	nodeMACs      map[string][]string        // last known MAC addresses of each node of the cluster
 	renewed       map[string]time.Time       // last heartbeat of each other node
 	releasedAt    map[netip.Addr]time.Time   // when this node last released an address
-	unheard       map[netip.Addr]*lanAddress // no peer was heard on their link since they were added
+	unheard       map[netip.Addr]*lanAddress // no standby was heard on their link since they were added
 	electorProbes bool                       // the elector sends ARP or NDP probes before it takes a VIP
 	provisional   map[string]bool            // the elector has probed these VIPs
 }
@@ -339,7 +339,9 @@ func (c *LANDetector) HandleAddressClaim(claim model.AddressClaim) {
 		if !state.isWatch(claim) {
 			c.config.Announcer.Repeat(state.binding)
 		}
-		c.repeatUnheard(claim)
+		if time.Since(state.series[claim.MAC].first) >= time.Second { // longer than the probes of a handover
+			c.repeatUnheard(claim)
+		}
 		return
 	}
 	if c.electorProbes && claim.Probing {

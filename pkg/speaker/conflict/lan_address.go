@@ -58,7 +58,7 @@ func (state *lanAddress) isWatch(claim model.AddressClaim) bool {
 	return time.Since(series.first) >= watchAfter
 }
 
-// repeatUnheard announces the other new VIPs of a link once more, when a peer is first heard there. The link may have
+// repeatUnheard announces the other new VIPs of a link once more, when a standby is first heard there. The link may have
 // been silent until now, and a standby probes for only one VIP. The caller holds the lock.
 func (c *LANDetector) repeatUnheard(claim model.AddressClaim) {
 	delete(c.unheard, claim.Addr)
