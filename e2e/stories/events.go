@@ -96,6 +96,11 @@ var kinds = map[string]kind{
 // Fault is something that is wrong with a node or the cluster for a time.
 type Fault struct{ Kind, Target string }
 
+// lanCuts are the faults of a node's first interface.
+var lanCuts = []string{"cut-lan", "cut-carrier", "cut-in", "cut-out", "cut-hosts"}
+
+func (f Fault) cutsLAN() bool { return slices.Contains(lanCuts, f.Kind) }
+
 // Faults are the faults of a moment.
 type Faults map[Fault]bool
 
@@ -116,7 +121,7 @@ func (f Faults) Speaker(node string) string {
 
 // OnLAN reports whether packets pass in both directions at a node's first interface.
 func (f Faults) OnLAN(node string) bool {
-	return !f.Has(node, "poweroff", "cut-lan", "cut-carrier", "cut-in", "cut-out", "cut-hosts")
+	return !f.Has(node, "poweroff") && !f.Has(node, lanCuts...)
 }
 
 // HasKubelet reports whether a node's kubelet runs, and reaches the API server if that works.

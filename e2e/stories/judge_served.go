@@ -71,11 +71,10 @@ func (t *track) mayUse(node string) bool { return t.via == nil || slices.Contain
 
 // harms reports whether a fault would also cost requests with an announcer that stays where it is.
 func (t *track) harms(s service, f Fault) bool {
-	onLAN := slices.Contains([]string{"cut-lan", "cut-carrier", "cut-in", "cut-out", "cut-hosts"}, f.Kind)
 	if f.Kind == "kill-relay" {
 		return s.usesRelay() && t.mayUse(f.Target)
 	}
-	if s.takes(f) == 0 && f.Kind != "kill" || onLAN && s.site.Networks == 2 && !s.usesNodeAddresses() {
+	if s.takes(f) == 0 && f.Kind != "kill" || f.cutsLAN() && s.site.Networks == 2 && !s.usesNodeAddresses() {
 		return false
 	}
 	return t.mayUse(f.Target) || s.hasBackendOn(f.Target)
@@ -101,6 +100,9 @@ func (j *judge) excuse(t *track, d time.Duration) {
 func (s service) takes(f Fault) time.Duration {
 	if (f.Kind == "kill" || f.Kind == "restart") && s.objects["peer"]["gracefulRestart"] == "false" {
 		return second
+	}
+	if f.cutsLAN() && s.site.Networks == 2 && s.usesNodes() { // the holder keeps the clients, and loses the way to its backends
+		return max(kinds[f.Kind].takes, kinds["cut-overlay"].takes)
 	}
 	return kinds[f.Kind].takes
 }

@@ -131,11 +131,11 @@ func (c *Cluster) checkSpeakers(p *Part, in *Installation) {
 	var wanted, working int
 	daemons := slices.DeleteFunc(slices.Clone(in.DaemonSets), isRelay)
 	dead := c.deadNodes()
+	for _, node := range slices.Sorted(maps.Keys(dead)) { // its Node object may be gone
+		p.Problems.add("", reason.DeadNode.For(node).String())
+	}
 	for _, node := range c.facts.Nodes {
 		p.Problems.add(node.Name, c.takenByCalico(node))
-		if dead[node.Name] {
-			p.Problems.add("", reason.DeadNode.For(node.Name).String())
-		}
 		if !c.live[node.Name] && pods[node.Name] == nil &&
 			!slices.ContainsFunc(daemons, func(d appsv1.DaemonSet) bool { return surelyRunsOn(&d, node) }) {
 			continue
