@@ -10,13 +10,14 @@ fail() {
 set -o errtrace
 trap 'code=$?; ((BASH_SUBSHELL)) || echo "$0: line $LINENO failed with status $code: $BASH_COMMAND" >&2' ERR
 
-# use_debian SUITE downloads the package lists of a Debian suite into the working directory, also on Ubuntu. It sets the array
-# apt to the options with which apt-get and apt-cache use these lists. The machine's own sources stay as they are.
+# use_debian SUITE [ARCHITECTURE] downloads the package lists of a Debian suite into the working directory, also on Ubuntu. It sets
+# the array apt to the options with which apt-get and apt-cache use these lists. The machine's own sources stay as they are.
 # DEBIAN_MIRROR says where the suite is. The default is the machine's mirror of Debian or deb.debian.org, and then Debian's archive.
 use_debian() {
   local own mirror mirrors keys=/usr/share/keyrings/debian-archive
   apt=(-qq -o "Dir::Etc::sourcelist=$PWD/sources.list" -o Dir::Etc::sourceparts=/dev/null -o "Dir::State::Lists=$PWD/lists"
     -o "Dir::Cache=$PWD" -o Dir::State::status=/dev/null -o Acquire::Languages=none -o APT::Sandbox::User=root)
+  [ -z "${2:-}" ] || apt+=(-o "APT::Architecture=$2" -o "APT::Architectures=$2")
   mkdir -p lists/partial
   # shellcheck disable=SC2016
   own=$(apt-get indextargets --format '$(REPO_URI)' 'Identifier: Packages' 'Origin: Debian' | awk '!/security/ && !found++')

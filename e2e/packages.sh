@@ -2,7 +2,7 @@
 # Installs the Debian packages that the lab runs on, if any is missing.
 # Usage: packages.sh SET...   sets: lab (commands on a node), kernel (to build the UML kernel),
 # plugin and firewall (for these flags of lab run), bench (what the benchmarks compare with), kind (for make e2e-kind-offline),
-# qemu (for kernels of Debian), site (for make site), alerts (for make test-alerts)
+# qemu and arm64 (for kernels of Debian), site (for make site), alerts (for make test-alerts)
 set -euo pipefail
 . "$(dirname "$0")/common.sh"
 
@@ -16,6 +16,7 @@ firewall=(python3 python3-dbus python3-gi python3-nftables gir1.2-glib-2.0 dbus)
 bench=(keepalived)
 kind=(docker.io mmdebstrap)
 qemu=(qemu-system-x86 cpio xz-utils kmod ethtool debian-archive-keyring)
+arm64=(qemu-system-arm cpio kmod debian-archive-keyring)
 site=(mkdocs mkdocs-material)
 alerts=(prometheus)
 
@@ -29,9 +30,10 @@ for set in "$@"; do
     bench) want+=("${bench[@]}") ;;
     kind) want+=("${kind[@]}") ;;
     qemu) want+=("${qemu[@]}") ;;
+    arm64) want+=("${arm64[@]}") ;;
     site) want+=("${site[@]}") ;;
     alerts) want+=("${alerts[@]}") ;;
-    *) echo "packages.sh: no set of packages is named $set (lab, kernel, plugin, firewall, bench, kind, qemu, site, alerts)" >&2; exit 2 ;;
+    *) echo "packages.sh: no set of packages is named $set (lab, kernel, plugin, firewall, bench, kind, qemu, arm64, site, alerts)" >&2; exit 2 ;;
   esac
 done
 

@@ -26,7 +26,7 @@ jobs:
             "GOCACHE=$(go env GOCACHE)" "GOMODCACHE=$(go env GOMODCACHE)" bash .ci/run
       - name: Full log of make test
         if: failure()
-        run: cat bin/test-logs/*.log || true
+        run: cat bin/test*-logs/*.log || true
       - run: sudo chown -R "$(id -u):$(id -g)" ~/.cache "$(go env GOMODCACHE)"
   kind:
     runs-on: ubuntu-24.04

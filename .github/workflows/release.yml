@@ -11,7 +11,7 @@ jobs:
     uses: ./.github/workflows/soak.yml
     with:
       # The limits of soak-lab are for a quiet machine. On a shared runner they would stop a release by chance.
-      lab: test test-neighbours test-rest-isolated
+      lab: test test-more test-neighbours test-rest-isolated
     permissions:
       contents: read
   release:
