@@ -283,6 +283,7 @@ func TestKernelWatchReportsChangesButNoRefreshes(t *testing.T) {
 	}
 	time.Sleep(5 * debounce)
 	before := calls.Load()
+	began := time.Now()
 	const changes = 50
 	space.Do(func() (err error) {
 		for i := range changes {
@@ -291,8 +292,8 @@ func TestKernelWatchReportsChangesButNoRefreshes(t *testing.T) {
 		return err
 	})
 	time.Sleep(5 * debounce)
-	if n := calls.Load() - before; n == 0 || n > changes/2 {
-		t.Errorf("%d changes at once made %d calls", changes, n)
+	if n := calls.Load() - before; n == 0 || time.Duration(n-1)*debounce > time.Since(began) {
+		t.Errorf("%d changes within %v made %d calls", changes, time.Since(began), n)
 	}
 }
 
