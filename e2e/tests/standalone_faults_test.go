@@ -71,11 +71,12 @@ func TestHostsThatStartTogetherServe(t *testing.T) {
 // host, and a command moves the VIP there.
 func TestAnotherHostIsAddedByAnEdit(t *testing.T) {
 	s, ctx := connect(t)
-	vip := netip.MustParseAddr("10.87.120.7")
+	vip := netip.MustParseAddr("10.87.120.70")
 	s.Serve(t, "n3", "http:8081")
 	const path = "/run/lb.yaml"
-	both := fmt.Sprintf(lbFile, vip)
 	flawless(t, func() error {
+		vip = vip.Next() // the second host keeps the VIP of an earlier attempt
+		both := fmt.Sprintf(lbFile, vip)
 		first := s.BalanceDuring(t, "n1", path, strings.Replace(both, "10.87.0.1, 10.87.0.2", "10.87.0.1", 1))
 		s.WaitForAnswer(t, "client", vip, 80)
 		var second *scenario.Balancer
