@@ -82,6 +82,12 @@ func (t *transition) hearsLately() bool {
 	return t.hearsSince(t.now.Add(-t.timing.RenewEvery)) || t.lastHeard() >= t.now.Add(-t.timing.TSelf)
 }
 
+// awaitsWitness reports whether a witness has had no time to answer. None is needed until a silent peer returns.
+func (t *transition) awaitsWitness() bool {
+	last := t.view.Witnesses[t.vip.Link]
+	return t.needsWitness() && (last.Running || last.StartedAt < t.now.Add(-t.timing.TSelf))
+}
+
 // isDue reports whether to repeat a probe, because it is older than some time or than ProbeEvery.
 func (d *decider) isDue(last, from Instant) bool {
 	d.wakeAt(d.now.Add(d.timing.ProbeEvery))

@@ -219,8 +219,18 @@ func (d *decider) classifyPeers() {
 	}
 }
 
-// SetLiveness sets the current liveness of the peers. Call it before Next.
-func (s *State) SetLiveness(liveness map[string]PeerLiveness) { s.view.Liveness = liveness }
+// SetLiveness sets the current liveness of the peers, and keeps the map. Call it before Next.
+//
+// The announcement of a restart counts as an answer. So a new speaker also notices if that node dies meanwhile.
+func (s *State) SetLiveness(liveness map[string]PeerLiveness) {
+	for node, known := range liveness {
+		if peer := s.view.Peers[node]; peer.Grace > 0 && known.HeardAt == 0 {
+			known.HeardAt = peer.EpochSeen
+			liveness[node] = known
+		}
+	}
+	s.view.Liveness = liveness
+}
 
 // startSearches records the searches that begin now, and forgets the searches for holders that answer again.
 func (s *State) startSearches(now Instant, decision Decision) {

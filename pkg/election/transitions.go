@@ -191,7 +191,7 @@ func (t *transition) fromAnnouncing() {
 		t.enter(Yielding, rival)
 	case heard:
 		t.enter(Defending, rival)
-	case t.view.RevokedAt > t.Since, !t.hearsLately():
+	case t.view.RevokedAt > t.Since, !t.hearsLately() && !t.awaitsWitness():
 		t.enter(Doubting, "")
 	case t.mayClaimLease():
 		if t.isFree(max(t.view.ResumedAt, t.view.ReturnedAt)) {
@@ -204,13 +204,15 @@ func (t *transition) fromAnnouncing() {
 
 // isWeakerThan says which of two nodes in a split brain yields. It is the first of these:
 //
-//  1. the holder in the Lease, if it has no recent renewal, because the other node has taken over;
+//  1. the holder in the Lease, if it has no recent renewal, because the other node has taken over. A revoked node
+//     without the API server has not: it is the previous holder;
 //  2. the node that faces a holder with the API server, or that alone lacks the API server;
 //  3. of two provisional holders, the later in the VIP's order of nodes.
 func (t *transition) isWeakerThan(rival string) bool {
 	switch t.lease.Holder.Node {
 	case t.view.Self.Node:
-		return true
+		peer, known := t.view.Peers[rival]
+		return !known || peer.isUnrevoked() || t.hasAPI(rival)
 	case rival:
 		return t.hasAPI(rival)
 	}
