@@ -16,13 +16,16 @@ type HostBackend struct {
 	TCP, SeesClients bool
 }
 
-// onePerHost sorts backends by host, and keeps the one of each that is best to connect to.
-func onePerHost(backends []HostBackend) []HostBackend {
-	rank := func(b HostBackend) int { return slices.Index([]bool{b.TCP && !b.SeesClients, b.TCP, true}, true) }
+// fewPerHost sorts backends by host. Of each host it keeps one backend that sees its clients and one that does not,
+// with TCP if possible.
+func fewPerHost(backends []HostBackend) []HostBackend {
+	rank := func(b HostBackend) int {
+		return slices.Index([]bool{b.TCP && !b.SeesClients, !b.SeesClients, b.TCP, true}, true)
+	}
 	slices.SortFunc(backends, func(a, b HostBackend) int {
 		return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(rank(a), rank(b)), a.Addr.Compare(b.Addr))
 	})
-	return slices.Clone(slices.CompactFunc(backends, func(a, b HostBackend) bool { return a.Host == b.Host }))
+	return slices.Clone(slices.CompactFunc(backends, func(a, b HostBackend) bool { return a.Host == b.Host && a.SeesClients == b.SeesClients }))
 }
 
 // host names the node of a member: its node, or else its address, which may be that of a node. The

@@ -141,7 +141,7 @@ func (p *VIPPlan) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 	errs := p.planFrontends(snapshot, vip)
 	p.Checked = distinctChecks(p.Checked)
 	p.locations = sortedUnique(p.locations, backendLocation.compare)
-	p.Hosts = onePerHost(p.Hosts)
+	p.Hosts = fewPerHost(p.Hosts)
 	orderLists(p.State)
 	p.addPortRanges(vip)
 	p.routed = snapshot.Routed[vip.Name]

@@ -28,7 +28,7 @@ type VIPPlan struct {
 	// Checked lists the backends with a health check, in the order of the frontends, without
 	// duplicates.
 	Checked []CheckedBackend
-	// Hosts has a backend of each host that this node balances to, sorted by host.
+	// Hosts has one or two backends of each host that this node balances to, sorted by host.
 	Hosts []HostBackend
 	// Dead lists the backends on dead nodes, in the order of the frontends.
 	Dead []model.DeadBackend

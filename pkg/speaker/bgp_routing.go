@@ -85,6 +85,8 @@ type routing struct {
 	waitingSince time.Time // since when the first sessions wait for the kernel
 	open         bool      // the first sessions were opened
 	gateways     *gateways
+	// inheritsUntil is when routers forget the routes of the previous speaker. It is zero from the first session on.
+	inheritsUntil time.Time
 
 	addresses      addressBook
 	routerLinks    map[netip.Addr]string // the interface of each router on a link of the node
@@ -106,7 +108,7 @@ type routing struct {
 func newRouting(config Config, t *table) *routing {
 	r := &routing{
 		config: config, table: t, reportedSessions: map[netip.Addr]bgp.Session{},
-		statusQueue: newPeerReports(), gateways: &gateways{},
+		statusQueue: newPeerReports(), gateways: &gateways{}, inheritsUntil: time.Now().Add(bgp.RestartTime),
 	}
 	if config.BGP != nil {
 		r.gateways.read = config.BGP.Network.DefaultGateways

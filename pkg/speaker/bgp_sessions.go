@@ -80,6 +80,7 @@ func (r *routing) reportSessionChanges() {
 		if known && last.Problem == session.Problem || session.Problem == bgp.Connecting {
 			continue
 		}
+		r.inheritsUntil = time.Time{}
 		i := slices.IndexFunc(peers, func(p *v1alpha1.BGPPeer) bool {
 			return p.Name == r.peerNames[session.Router]
 		})

@@ -204,11 +204,10 @@ func (d *deadNodes) refuge(r *row, status election.Status) (node string, strande
 	}
 	for _, b := range hosts {
 		silent, heard := status.SilentFor[b.Host]
-		if !heard || slices.Contains(status.Silent, b.Host) || !slices.Contains(d.result.Dead, b.Host+podNetwork) ||
-			!slices.Contains(r.candidacy.Nodes, b.Host) {
+		if !heard || slices.Contains(status.Silent, b.Host) || !slices.Contains(d.result.Dead, b.Host+podNetwork) {
 			continue
 		}
-		if silent < election.DefaultTiming().Silence {
+		if silent < election.DefaultTiming().Silence && slices.Contains(r.candidacy.Nodes, b.Host) {
 			return b.Host, true
 		}
 		stranded = true

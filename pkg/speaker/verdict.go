@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election"
@@ -17,6 +18,8 @@ import (
 type clusterDuties struct {
 	first   bool
 	noRoute reason.Finding // why no router knows any VIP
+	// inherits says that the routers still have the routes of the previous speaker, and this one has no session yet.
+	inherits bool
 }
 
 // verdictFiller returns the function that fills the last columns of a row. If the verdicts of all rows may
@@ -25,6 +28,10 @@ func (s *Speaker) verdictFiller(status election.Status) func(*row) {
 	now := clusterDuties{first: s.role.first}
 	if now.first {
 		now.noRoute = s.reportRouting(status)
+		if left := time.Until(s.routing.inheritsUntil); left > 0 && now.noRoute.Found() && !s.config.Isolated {
+			now.inherits = true
+			s.replanIn(left)
+		}
 	}
 	s.table.redo = s.table.redo || s.duties != now || now.first && s.nodes.changed
 	s.duties = now
@@ -37,7 +44,7 @@ func (s *Speaker) verdictFiller(status election.Status) func(*row) {
 		case r.vipPlan.State == nil: // an event has the problem
 		case r.awaits.isNew && r.bound == "", r.candidacy == noCandidates:
 		case !r.vip.Spec.OnLAN():
-			if now.first {
+			if now.first && (!now.inherits || r.vip.Status.Node != v1alpha1.BGPNode) {
 				r.verdict = bgpVerdict(r, now.noRoute, status.Speakers)
 			}
 		case len(r.candidacy.Nodes) == 0: // a holder is about to give the VIP up, and its report might come last
