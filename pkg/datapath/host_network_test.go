@@ -67,11 +67,17 @@ func newNode(t testing.TB, space *netnstest.Space) *node {
 	return n
 }
 
-// apply makes the kernel match a state. It compares all layers, and so repairs them.
+// apply makes the kernel match a state. It compares all layers, and so repairs them. On a slow machine Apply postpones
+// some changes, and asks for the next call at once.
 func (n *node) apply(state model.NodeState) (out datapath.Outcome) {
 	n.space.Do(func() (err error) {
 		n.Invalidate(datapath.Layers...)
 		out, err = n.Apply(context.Background(), state, true)
+		for last := out; err == nil && last.ReapplyAfter == time.Millisecond; {
+			last, err = n.Apply(context.Background(), state, true)
+			out.Bound = last.Bound
+			out.Writes += last.Writes
+		}
 		return err
 	})
 	return out
