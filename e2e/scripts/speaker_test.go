@@ -1,6 +1,7 @@
 package scripts
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/netip"
@@ -90,6 +91,7 @@ func (n *node) start(policy election.Policy) {
 	n.running.Go(func() {
 		defer stop()
 		p.ended(p.agent.Run(ctx))
+		p.thawed()
 		if p.runs() {
 			n.kill()
 		}
@@ -149,9 +151,12 @@ func (p *program) search(ctx context.Context, vips []string) (election.Answers, 
 }
 
 // witness asks the router by ARP.
-func (p *program) witness(ctx context.Context, link string, _ []netip.Addr) (answers bool, err error) {
+func (p *program) witness(ctx context.Context, link string, peers []netip.Addr) (answers bool, err error) {
 	p.locked(func() {
 		answers = (p.node.sendsOn(link) && p.node.receivesOn(link) || slices.Contains(p.node.cuts, "hosts")) && !p.router.down
+		answers = answers || slices.ContainsFunc(peers, func(peer netip.Addr) bool {
+			return p.node.linkOf(peer) == cmp.Or(link, lanInterface) && p.hostOf(peer) != nil && p.node.reaches(peer) == nil
+		})
 	})
 	if !answers {
 		return false, sleep(ctx, 155*time.Millisecond)

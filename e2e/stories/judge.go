@@ -136,6 +136,12 @@ func (j *judge) isExplained(name string) bool {
 	return false
 }
 
+// hasConflict reports whether a Service's condition says that another host has its address.
+func (j *judge) hasConflict(name string) bool {
+	c := meta.FindStatusCondition(j.stored[name].Status.Conditions, "fairlead.dev/Reachable")
+	return c != nil && c.Reason == "AddressConflict"
+}
+
 // isRefused reports whether a Service's condition says that its last edit does not apply.
 func (j *judge) isRefused(name string) bool {
 	stored := j.stored[name]

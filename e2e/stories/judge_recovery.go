@@ -44,7 +44,8 @@ func (d *director) checkRecovery(lasting []Event) {
 		d.play(lasting, 5*second) // a new speaker rests only after ten seconds
 	}
 	fresh := d.snapshot()
-	extra, lacking := withoutDrains(missing(recovered.state, fresh.state)), missing(fresh.state, recovered.state)
+	extra := recovered.withoutDrains(missing(recovered.state, fresh.state))
+	lacking := recovered.withoutDrains(missing(fresh.state, recovered.state))
 	if slices.Equal(recovered.holders, fresh.holders) && len(extra)+len(lacking) > 0 {
 		d.broken("recovers", "unlike after a fresh start, the cluster had %q, and lacked %q", extra, lacking)
 	}
@@ -159,9 +160,9 @@ func missing(lines, other []string) (found []string) {
 var draining = regexp.MustCompile(`^(n\d+): .* -r .* -w 0`)
 
 // withoutDrains leaves out the nodes on which a former backend still drains. A fresh start cannot know of it.
-func withoutDrains(lines []string) []string {
+func (s *snapshot) withoutDrains(lines []string) []string {
 	drains := map[string]bool{}
-	for _, line := range lines {
+	for _, line := range s.state {
 		if match := draining.FindStringSubmatch(line); match != nil {
 			drains[match[1]] = true
 		}

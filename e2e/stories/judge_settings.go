@@ -74,7 +74,7 @@ func (j *judge) checkEgress() {
 				j.broken("settings", "pod %s has no way out: %v", p.Name, err)
 			case owners[source] != nil && (source != vip || !s.hasEgress()):
 				j.broken("settings", "pod %s leaves with the VIP of %v", p.Name, owners[source])
-			case s.hasEgress() && together && source != vip && !j.isExplained(p.Service):
+			case s.hasEgress() && together && source != vip && !j.isExplained(p.Service) && !j.hasConflict(p.Service):
 				j.broken("settings", "pod %s leaves with %v instead of its VIP, and no condition says why", p.Name, source)
 			}
 		}

@@ -1,5 +1,7 @@
 package stories
 
+import "slices"
+
 // limit is an exception from the promise that a client is served. Its name begins an entry of the list in
 // docs/reference/limits.md.
 type limit struct {
@@ -10,6 +12,7 @@ type limit struct {
 var limits = []limit{
 	{"A speaker knows only what it has read", isUnread},
 	{"A node counts as dead only if it was heard before", isUnheard},
+	{"Some faults cannot be seen from another node", isUnseen},
 	{"Routers wait for a speaker that restarts", func(s service, t *track) bool {
 		return s.site.BGP() && s.anyNode(func(node string) bool {
 			h := s.nodes[node]
@@ -56,6 +59,19 @@ func isUnheard(s service, t *track) bool {
 			return t.mayUse(node) && s.onLink(node) && node != dead && (!h.knownTo[node] || s.editedAt[s.name] > h.alive-second)
 		}
 		return t.mayUse(dead) && s.bootedAlone(dead) || h.alive < s.now && s.hasBackendOn(dead) && s.anyNode(isStranger)
+	})
+}
+
+// isUnseen reports whether a standby has nobody left to hear, or a backend's node still answers pings and tells nothing.
+func isUnseen(s service, t *track) bool {
+	lacksWitness := s.faults.Has(Cluster, "router-down") && len(slices.DeleteFunc(s.site.NodeNames(), func(node string) bool {
+		return !s.onLink(node) || !s.faults.OnLAN(node)
+	})) < 2
+	return lacksWitness && t.isHarmed(s) || s.anyNode(func(node string) bool {
+		losesReplies := s.usesNodes() && s.usesDSR() && !s.onLink(node) && s.faults.OnLAN(node)
+		mayRest := s.site.Nodes > s.site.Candidates
+		endsUntold := s.faults.Speaker(node) == "shutdown" && s.nodes[node].untold && (mayRest || s.usesDSR() || s.site.BGP())
+		return losesReplies || endsUntold && s.hasBackendOn(node)
 	})
 }
 

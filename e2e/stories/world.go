@@ -37,6 +37,8 @@ type history struct {
 	// alive: the node and its pods could be reached. knownTo has the nodes whose speakers had heard it then, and have had power since.
 	alive, dead time.Duration
 	knownTo     map[string]bool
+	// untold says that the node shuts down, and its speaker could not write that. It ends with the power.
+	untold bool
 }
 
 // nodeGrace is the least time after which Kubernetes gives a silent node up.
@@ -49,7 +51,11 @@ func (w *world) followNodes() {
 		if (speaker == "kill" || speaker == "restart") && w.onLink(node) {
 			h.restarted = w.now
 		}
+		if !w.faults.Has(node, "shutdown") {
+			h.untold = speaker != "" || !w.hasAPI(node)
+		}
 		if speaker == "poweroff" {
+			h.untold = false
 			h.off = w.now
 		}
 		if speaker != "" && speaker != "freeze" {
@@ -141,7 +147,11 @@ func (s service) forwarding() string {
 
 // usesNodeAddresses reports whether packets may go to the first addresses of nodes.
 func (s service) usesNodeAddresses() bool {
-	return s.usesNodes() || s.site.BGP() || s.asks("forwarding", "forwarding", "Transparent", "Direct", "Tunnel")
+	return s.usesNodes() || s.site.BGP() || s.usesDSR()
+}
+
+func (s service) usesDSR() bool {
+	return s.asks("forwarding", "forwarding", "Transparent", "Direct", "Tunnel")
 }
 
 // sharers returns the Services that may have the same VIP, with the Service itself.
