@@ -53,7 +53,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 			Network: b.layers.Host,
 		},
 		TakesNodeAddresses: true,
-		KeepVIPs:           func(context.Context) bool { return b.keepsVIPs() },
+		KeepVIPs:           func(context.Context, bool) bool { return b.keepsVIPs() },
 		Metrics:            speaker.NewMetrics(registry),
 	})
 	b.host = &standalone.Host{

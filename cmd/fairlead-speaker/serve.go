@@ -109,8 +109,8 @@ func withRestarts(config Config, clients *kube.Clients, cluster *kube.Cluster, e
 	to.WhyStopped = func(ctx context.Context) model.StopReason {
 		return kube.WhyStopped(ctx, clients.Core, config.Namespace, config.Node)
 	}
-	to.KeepVIPs = func(ctx context.Context) bool {
-		return config.OnStop != onStopHandOver && !cluster.InMaintenance(ctx, config.Node)
+	to.KeepVIPs = func(ctx context.Context, alone bool) bool {
+		return config.OnStop != onStopHandOver && (alone || !cluster.InMaintenance(ctx, config.Node))
 	}
 	if election.Policy(config.OnAPIOutage) == election.Hold {
 		to.Inherit = elector.Inherit

@@ -82,7 +82,7 @@ func (n *node) start(policy election.Policy) {
 			Port: speakerPort, PeerLiveness: p.peers.PeerLiveness, Status: p.elector.Status, Clock: n.clock, Notify: notify,
 		}, p.registry),
 		Version: "scripts", Inherit: inherit, HeardProbe: p.elector.HeardProbe, GatewayTo: n.gatewayTo,
-		KeepVIPs: func(ctx context.Context) bool { return !p.cluster.InMaintenance(ctx, n.name) },
+		KeepVIPs: func(ctx context.Context, alone bool) bool { return alone || !p.cluster.InMaintenance(ctx, n.name) },
 		Removed:  func() bool { return !p.runs() },
 	})
 	n.locked(func() { n.speaker = p })

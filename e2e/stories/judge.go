@@ -201,6 +201,11 @@ func (j *judge) checkCommands() {
 		if j.isOpen(f) && j.now > t.answeredAt+noticeTime+j.slack && j.stage.Status() {
 			j.broken("truth", "%v has been silent for %v, and status is green", f, j.now-t.answeredAt)
 		}
+		if j.anyNode(func(node string) bool {
+			return t.mayUse(node) && j.nodes[node].informed+editTime < j.changingUntil[f.Service]
+		}) {
+			continue // the node serves what it read last, and the commands know the edit
+		}
 		if addr := f.At.Addr(); j.now > t.failedAt+recoveryTime+j.slack && !asked[addr] && len(j.faults) > 0 {
 			asked[addr] = true
 			if summary := j.stage.Why(addr); strings.Contains(summary, "does not answer:") {

@@ -43,6 +43,12 @@ func isUnread(s service, t *track) bool {
 		return true
 	}
 	succeeds := func(node string) bool { return t.canServe(s, node) && !isBehind(node) && !s.isNew(node) }
+	isStranded := func(node string) bool {
+		return t.mayUse(node) && s.onLink(node) && s.faults.Speaker(node) == "" && !s.canServe(node)
+	}
+	if !s.site.BGP() && s.anyNode(isStranded) && !s.anyNode(func(node string) bool { return succeeds(node) && s.hasAPI(node) }) {
+		return true
+	}
 	inherits := func(node string) bool {
 		return s.isNew(node) && t.mayUse(node) && s.onLink(node) && s.faults.Speaker(node) == ""
 	}

@@ -72,8 +72,8 @@ type Config struct {
 	// has checked listed VIPs, so with the flag the speaker refuses the addresses of networks.
 	TakesNodeAddresses bool
 	// KeepVIPs reports whether a stopping speaker leaves the VIPs to the node's next speaker.
-	// Otherwise the speaker hands the VIPs over to other nodes.
-	KeepVIPs func(context.Context) bool
+	// Otherwise the speaker hands the VIPs over to other nodes. alone says that no other node could serve one of them.
+	KeepVIPs func(ctx context.Context, alone bool) bool
 	// WhyStopped tells a shutdown of the node from a new speaker. Optional.
 	WhyStopped func(context.Context) model.StopReason
 	// Inherit and HeardProbe are methods of election.Elector. Both are optional. Without Inherit, the VIPs of the previous

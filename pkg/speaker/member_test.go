@@ -29,7 +29,7 @@ func newMember(
 		Node: "n1", Namespace: "fairlead-system", Client: leases, Timing: timing,
 		Clock: election.BootTime, Notify: notify, Transform: kube.StripManagedFields,
 	})
-	config.KeepVIPs = func(ctx context.Context) bool { return !cluster.InMaintenance(ctx, "n1") }
+	config.KeepVIPs = func(ctx context.Context, _ bool) bool { return !cluster.InMaintenance(ctx, "n1") }
 	config.Metrics = NewMetrics(prometheus.NewRegistry())
 	speaker = New(config)
 	return speaker

@@ -2,6 +2,7 @@ package speaker
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/wait"
@@ -48,7 +49,19 @@ func (s *Speaker) keepsVIPs(ctx context.Context) bool {
 	if !hasJoined(status) {
 		return true
 	}
-	return s.stopReason != model.StopShutdown && (len(status.Hold) > 0 || s.routing.announces()) && s.config.KeepVIPs(ctx)
+	serves := len(status.Hold) > 0 || s.routing.announces()
+	return s.stopReason != model.StopShutdown && serves && s.config.KeepVIPs(ctx, s.servesAlone(status))
+}
+
+// servesAlone reports whether the node has a VIP that no other living speaker could serve.
+func (s *Speaker) servesAlone(status election.Status) bool {
+	couldServe := func(node string) bool {
+		_, lives := status.Speakers[node]
+		return lives && node != s.config.Node && !slices.Contains(status.Silent, node)
+	}
+	return slices.ContainsFunc(s.table.published(), func(r *row) bool {
+		return r.routed && r.route.soleAnnouncer || r.bound != "" && !slices.ContainsFunc(r.candidacy.Nodes, couldServe)
+	})
 }
 
 // shutDown leaves the VIPs to the node's next speaker, or withdraws the VIPs.
