@@ -75,8 +75,10 @@ func (d *decider) watchLinks() {
 func (d *decider) chooseWatches() map[NodeLink]LinkWatch {
 	watches := map[NodeLink]LinkWatch{}
 	leftToOthers := map[NodeLink][]string{} // many VIPs share their candidates
+	// Until a holder has read the heartbeat of this speaker, it would take the probes for an address conflict.
+	isKnown := d.view.Settled && d.isPast(d.view.SettledAt.Add(d.timing.RenewEvery))
 	for _, vip := range d.view.VIPs {
-		if !vip.SeparateLink || d.view.Liveness == nil {
+		if !vip.SeparateLink || d.view.Liveness == nil || !isKnown {
 			continue
 		}
 		at := NodeLink{d.view.serverOf(vip.Name), vip.Link}

@@ -87,6 +87,7 @@ type View struct {
 	Policy Policy
 	// Registered is true while the speaker has an unrevoked heartbeat. For Settled see Status.
 	Registered, Settled bool
+	SettledAt           Instant
 	// Stopping is set when the speaker hands all VIPs over because it stops.
 	Stopping bool
 

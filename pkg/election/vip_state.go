@@ -102,6 +102,7 @@ func (s *State) settle(now Instant) {
 		return
 	}
 	s.view.Settled = true
+	s.view.SettledAt = now
 	s.signals.StatusChanged = true
 	for _, vip := range s.inherited {
 		s.view.States[vip] = VIPState{Phase: Doubting, Since: now, Holder: s.view.Leases[vip].Holder}
