@@ -62,7 +62,8 @@ func isUnheard(s service, t *track) bool {
 	return s.anyNode(func(dead string) bool {
 		h := s.nodes[dead]
 		isStranger := func(node string) bool {
-			return t.mayUse(node) && s.onLink(node) && node != dead && (!h.knownTo[node] || s.editedAt[s.name] > h.alive-second)
+			unasked := h.unpinged && (s.usesDSR() || s.site.BGP())
+			return t.mayUse(node) && s.onLink(node) && node != dead && (unasked || !h.knownTo[node] || s.editedAt[s.name] > h.alive-second)
 		}
 		return t.mayUse(dead) && s.bootedAlone(dead) || h.alive < s.now && s.hasBackendOn(dead) && s.anyNode(isStranger)
 	})

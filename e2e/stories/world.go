@@ -39,6 +39,8 @@ type history struct {
 	knownTo     map[string]bool
 	// untold says that the node shuts down, and its speaker could not write that. It ends with the power.
 	untold bool
+	// unpinged says that a firewall dropped pings when the node was last alive.
+	unpinged bool
 }
 
 // nodeGrace is the least time after which Kubernetes gives a silent node up.
@@ -80,6 +82,7 @@ func (w *world) followNodes() {
 func (w *world) followLife(node string, h *history) {
 	if w.onLink(node) && !w.faults.Has(node, "no-pods", "cut-overlay") {
 		h.alive = w.now
+		h.unpinged = w.faults.Has(node, "cut-ping") || w.site.Families == "ipv4" && w.faults.Has(node, "cut-ping4")
 	} else {
 		h.dead = w.now
 	}

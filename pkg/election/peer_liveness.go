@@ -305,14 +305,18 @@ func (s *State) recordPeerStates(now Instant, states map[string]PeerState) {
 			s.logger.Info("Peer is dead", "peer", node, "reason", "the node does not answer")
 		}
 	}
-	var silent []string
+	var silent, cannotWrite []string
 	for node, state := range states {
 		if state.isDead() {
 			silent = append(silent, node)
+		} else if s.view.Liveness[node].LacksAPI {
+			cannotWrite = append(cannotWrite, node)
 		}
 	}
 	slices.Sort(silent)
-	if !slices.Equal(s.status.Silent, silent) {
+	slices.Sort(cannotWrite)
+	if !slices.Equal(s.status.Silent, silent) || !slices.Equal(s.status.CannotWrite, cannotWrite) {
+		s.status.CannotWrite = cannotWrite
 		s.status.Silent = silent
 		s.signals.StatusChanged = true
 	}

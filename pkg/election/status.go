@@ -39,6 +39,8 @@ type Status struct {
 	SilentFor map[string]time.Duration
 	// Silent names the peers that have stopped answering, in order. A peer without VIPs counts as alive for longer.
 	Silent []string
+	// CannotWrite names the peers that say that they lack the API server, in order.
+	CannotWrite []string
 	// RenewedAt is when the speaker last renewed its heartbeat. LacksAPI says that a request has failed since,
 	// so the infos of other speakers may be out of date. A change of these two causes no notification.
 	RenewedAt Instant

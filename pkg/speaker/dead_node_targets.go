@@ -135,7 +135,9 @@ func (d *deadNodes) chooseTargets(all []plan.NodeInfo, status election.Status) m
 		target := nodeping.Target{Speaker: d.speakerState(node, exists, status), WasDead: d.byHost[name] != ""}
 		target.Addresses = d.podNextHop(node, rerouted)
 		if target.Addresses != nil {
-			targets[name+podNetwork] = target
+			way := target
+			way.Node = name
+			targets[name+podNetwork] = way
 			if d.backends.on(node, 1, func(b plan.HostBackend) bool { return b.SeesClients }) != nil {
 				targets[name+tunnelNetwork] = nodeping.Target{Addresses: firstAddresses(node)}
 			}

@@ -91,7 +91,11 @@ func electionRoleOf(status election.Status, node string) electionRole {
 	if status.Resting {
 		now.roster = status.Roster
 	} else if status.Settled {
-		now.first = slices.Min(slices.Collect(maps.Keys(status.Speakers))) == node
+		precedes := func(peer string) bool {
+			return peer < node && (status.LacksAPI || !slices.Contains(status.CannotWrite, peer))
+		}
+		_, lives := status.Speakers[node]
+		now.first = lives && !slices.ContainsFunc(slices.Collect(maps.Keys(status.Speakers)), precedes)
 	}
 	return now
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// clusterDuties are what a speaker does for all nodes. The live speaker whose node name sorts first reports the
+// clusterDuties are what a speaker does for all nodes. Of the live speakers that can write, the first by name reports the
 // VIPs by BGP, and those that no node can hold.
 type clusterDuties struct {
 	first   bool

@@ -13,6 +13,9 @@ type Target struct {
 	Speaker   SpeakerState
 	// WasDead makes a new target dead until it is known to be back.
 	WasDead bool
+	// Node is set if the target is only one way to a node. While that way answers pings, the Checks get this name, so
+	// that they can reach the node's programs on any way.
+	Node string
 }
 
 // SpeakerState says whether an answer of the kernel is enough.

@@ -284,12 +284,15 @@ func (p *Pinger) publishResult() {
 // startChecks starts the Checks of a node.
 func (p *Pinger) startChecks(ctx context.Context, n *node) {
 	n.checkAt = p.tick + checkTicks
-	addr := n.Addresses[n.answering]
+	name, addr := n.name, n.Addresses[n.answering]
+	if n.Node != "" && n.answersPings && n.sent <= 1 {
+		name = n.Node
+	}
 	for _, check := range p.config.Checks {
 		p.checks.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 			defer cancel()
-			n.evidence.Or(int32(check(ctx, n.name, addr)))
+			n.evidence.Or(int32(check(ctx, name, addr)))
 		})
 	}
 }
