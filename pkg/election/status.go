@@ -41,6 +41,8 @@ type Status struct {
 	Silent []string
 	// CannotWrite names the peers that say that they lack the API server, in order.
 	CannotWrite []string
+	// Revoked has the peers that lost their VIPs by a revocation, and have not returned.
+	Revoked map[string]bool
 	// RenewedAt is when the speaker last renewed its heartbeat. LacksAPI says that a request has failed since,
 	// so the infos of other speakers may be out of date. A change of these two causes no notification.
 	RenewedAt Instant
@@ -78,6 +80,7 @@ func (s *State) Status(now Instant) Status {
 	if s.participates {
 		status.Speakers[s.view.Self.Node] = s.currentInfo()
 	}
+	status.Revoked = s.revokedPeers()
 	status.SilentFor = s.silentFor(now)
 	status.RenewedAt = s.view.RenewedAt
 	status.LacksAPI = s.view.writesFail()
@@ -104,6 +107,16 @@ func (s *State) leaseHolders(vip string) []string {
 	return []string{
 		holder.Holder.Node, holder.Recorded.Node, holder.Author.Node, lease.Annotations[AnnotationPrevious],
 	}
+}
+
+func (s *State) revokedPeers() map[string]bool {
+	revoked := map[string]bool{}
+	for node, peer := range s.view.Peers {
+		if peer.Epoch == "" && peer.Version != "" && peer.RevokedEpoch != "" && !s.view.Infos[node].Resting {
+			revoked[node] = true
+		}
+	}
+	return revoked
 }
 
 func (s *State) silentFor(now Instant) map[string]time.Duration {

@@ -51,6 +51,8 @@ type NodeInfo struct {
 	// Spare and Resting say that the node is not on the roster: see RosterInput. A spare node still takes part in the
 	// election, as the last choice for a VIP. A resting node is no candidate until it joins the roster.
 	Spare, Resting bool
+	// Revoked says that the node has lost its VIPs without its speaker. So nobody has made it a DSR backend of these VIPs.
+	Revoked bool
 }
 
 // Candidacy tells which nodes may hold a VIP, and why the other nodes may not.

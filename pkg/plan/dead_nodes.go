@@ -42,7 +42,7 @@ func (m member) host() string {
 // Weight 0 keeps established connections, and the backend's slots in the table of mh and sh. So only the
 // dead node's share moves. A UDP flow would stay with the backend while its client sends, so a UDP backend
 // is removed.
-func (f *frontendPlan) avoidDeadNodes(s *Snapshot, members []member) {
+func (f *frontendPlan) avoidDeadNodes(s *Snapshot, members []member, forwarding model.Forwarding) {
 	dead := map[netip.AddrPort]bool{}
 	for _, m := range members {
 		if m.readiness != ready && m.readiness != terminating {
@@ -51,6 +51,9 @@ func (f *frontendPlan) avoidDeadNodes(s *Snapshot, members []member) {
 		host := m.host()
 		tcp := f.virtualService.Proto == model.TCP && m.addr.Port() != 0 && m.readiness == ready
 		f.hosts = append(f.hosts, HostBackend{Host: host, Addr: m.addr, TCP: tcp})
+		if node := s.nodeIndex.byName[host]; node != nil && node.Revoked && forwarding != model.Masquerade && !f.routed {
+			dead[m.addr] = true
+		}
 		if node := s.DeadNodes[host]; node != "" {
 			dead[m.addr] = true
 			f.dead = append(f.dead, model.DeadBackend{Frontend: f.virtualService.Frontend, Backend: m.addr, Node: node})

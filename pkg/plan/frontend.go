@@ -160,7 +160,7 @@ func (s *Snapshot) planFrontend(
 	applySettings(out.virtualService.Backends, members, frontend, forwarding)
 	fitWeights(out.virtualService.Backends, scheduler)
 	if !s.backendOnly {
-		out.avoidDeadNodes(s, members)
+		out.avoidDeadNodes(s, members, forwarding)
 	}
 	switch {
 	case s.isTransparent(frontend) && out.forwardingProblem == nil:

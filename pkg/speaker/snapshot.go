@@ -31,6 +31,7 @@ type nodes struct {
 type nodeInputs struct {
 	nodes              []*corev1.Node
 	speakers, reported map[string]election.Info
+	revoked            map[string]bool
 	silent, noTunnel   []string
 	self               plan.NodeInfo // the heartbeat may be late, and lists only some interfaces
 }
@@ -38,7 +39,8 @@ type nodeInputs struct {
 // readNodes combines the Node objects with the heartbeats of their speakers.
 func (s *Speaker) readNodes(status election.Status) {
 	n := &s.nodes
-	now := nodeInputs{s.cluster.Nodes(), status.Speakers, status.Reported, status.Silent, s.deadNodes.withoutTunnels(status), plan.NodeInfo{
+	noTunnel := s.deadNodes.withoutTunnels(status)
+	now := nodeInputs{s.cluster.Nodes(), status.Speakers, status.Reported, status.Revoked, status.Silent, noTunnel, plan.NodeInfo{
 		Interfaces: s.interfaces, Own: s.own, Gateways: s.routing.gateways.published(),
 		NodeFacts: model.NodeFacts{
 			FailedVIPs: s.info.FailedVIPs, FailureCauses: s.info.FailureCauses, NoRelay: s.relay.candidacyProblem,
@@ -57,6 +59,7 @@ func (s *Speaker) readNodes(status election.Status) {
 	for _, node := range now.nodes {
 		_, alive := status.Speakers[node.Name]
 		info := status.Reported[node.Name].NodeInfo(alive)
+		info.Revoked = status.Revoked[node.Name]
 		if node.Name == s.config.Node {
 			info = now.self
 		} else if _, silent := slices.BinarySearch(now.silent, node.Name); silent {
