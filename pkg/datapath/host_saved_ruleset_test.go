@@ -55,6 +55,7 @@ func TestKernelASavedTableHarmsNothing(t *testing.T) {
 				t.Errorf("port 22 of %s: %q answers, error %v", vip, name, err)
 			}
 		}
+		n.holder.Do(func() error { return netnstest.Sysctl("net/ipv4/ip_forward", "1") })
 		n.holder.Do(func() error { return netnstest.Sysctl("net/ipv6/conf/all/forwarding", "1") })
 		n.addHostPorts()
 		for _, vip := range vips {
