@@ -56,6 +56,19 @@ func (f frontendPlan) isServed() bool {
 	return f.count.Ready > 0 || f.shortfall != nil && f.shortfall.Fallback == FallbackLastResort
 }
 
+func onNodePorts(f *v1alpha1.Frontend) bool {
+	return f.Backends != nil && f.Backends.Kind == v1alpha1.BackendNodePort
+}
+
+// nodePortRefuses reports whether ready nodes get the connections, and their service proxy has no pod for them.
+func (s *Snapshot) nodePortRefuses(frontend *v1alpha1.Frontend, planned frontendPlan) bool {
+	if !onNodePorts(frontend) || planned.shortfall != nil || s.untrustedSlices[serviceOf(frontend)] != "" {
+		return false
+	}
+	members := endpoints(s.Slices(serviceOf(frontend)), planned.virtualService.Addr, frontend, nil)
+	return !slices.ContainsFunc(members, func(m member) bool { return m.readiness == ready || m.readiness == terminating })
+}
+
 // addTo adds the frontend to the plan of its VIP. A DSR backend has no virtual service, so nothing drains on
 // this node.
 func (f frontendPlan) addTo(p *VIPPlan) {

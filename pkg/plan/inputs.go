@@ -99,7 +99,7 @@ func traitsOf(f *v1alpha1.Frontend) traits {
 	followsPods := needsLocalPods(f) || f.Egress != nil
 	return traits{
 		readsNodes:     followsPods || !onPods(f) || !masquerades || len(f.ClientRanges()) > 0 || f.IsRange(),
-		readsEndpoints: followsPods || onPods(f) || isLocal(f) || f.HealthCheckNodePort != 0,
+		readsEndpoints: followsPods || onPods(f) || onNodePorts(f) || isLocal(f) || f.HealthCheckNodePort != 0,
 		followsPods:    followsPods,
 		survivesMove:   usesMaglev && !followsPods && !masquerades,
 	}

@@ -196,7 +196,7 @@ func (p *VIPPlan) planFrontends(snapshot *Snapshot, vip *v1alpha1.VIP) []error {
 		for _, rule := range port.Rules(compat.Warned) {
 			p.addRemark(rule.Effect, frontend, port.Explain(rule).Err())
 		}
-		served[i] = planned.isServed()
+		served[i] = planned.isServed() && !snapshot.nodePortRefuses(frontend, planned)
 		planned.withoutMissingModule(frontend, snapshot.MissingModule).addTo(p)
 	}
 	p.Unserved = unserved(vip.Spec.Frontends, served)
