@@ -48,7 +48,7 @@ func (s *State) writeHeartbeat(
 	}
 	info.Unbound = s.unboundVIPs(started)
 	if s.view.Stopping {
-		info = Info{ShuttingDown: info.ShuttingDown} // The node is no candidate any more.
+		info = info.stopping()
 	}
 	_, holds := newestLeases(s.view.Leases)[self.Node]
 	if holds {
@@ -243,7 +243,7 @@ func (s *State) endHeartbeat() *Request {
 	lease := own.DeepCopy()
 	node := s.view.Self.Node
 	clearHolder(lease, node, fmt.Sprintf("the speaker of node %s ended", node))
-	lease.Annotations[annotationSpeaker] = Info{ShuttingDown: s.info.ShuttingDown}.encode()
+	lease.Annotations[annotationSpeaker] = s.info.stopping().encode()
 	writeSuccessions(lease, successions)
 	return &Request{Verb: Write, Lease: lease, answered: noFollowUp}
 }

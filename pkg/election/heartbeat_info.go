@@ -20,6 +20,8 @@ type Info struct {
 	Addresses []netip.Addr `json:"addresses,omitempty"`
 	// TunnelEndpoints are the addresses at which the node decapsulates packets for its pods.
 	TunnelEndpoints []netip.Addr `json:"ends,omitempty"`
+	// StoppingMACs are the MAC addresses of a speaker that stops, and lists no Interfaces any more.
+	StoppingMACs []string `json:"stoppingMACs,omitempty"`
 	// TunnelFailures say for which frontends the node's tunnel probes fail.
 	TunnelFailures model.TunnelFailures `json:"closures,omitempty"`
 	// Unprobed4 and Unprobed6 say to copy the TunnelEndpoints and TunnelFailures of a family from the last heartbeat.
@@ -80,6 +82,20 @@ type Info struct {
 
 // maxUnbound limits Info.Unbound to some 2 kB.
 const maxUnbound = 64
+
+// MACs returns the MAC addresses of the node.
+func (i Info) MACs() []string {
+	macs := slices.Clip(i.StoppingMACs)
+	for _, item := range i.Interfaces {
+		if item.MAC != "" {
+			macs = append(macs, item.MAC)
+		}
+	}
+	return macs
+}
+
+// stopping returns the info of a node that is no candidate any more. It still serves during its handovers.
+func (i Info) stopping() Info { return Info{ShuttingDown: i.ShuttingDown, StoppingMACs: i.MACs()} }
 
 // Lacks reports whether the node is known to lack a VIP whose Lease names it.
 func (i Info) Lacks(vip string) bool { return slices.Contains(i.Unbound, vip) }

@@ -139,10 +139,8 @@ func (s *State) setPeerInfo(node string, info Info) {
 	s.signals.RestingChanged = s.signals.RestingChanged || s.view.Infos[node].Resting != info.Resting
 	s.view.Infos[node] = info
 	s.reported = nil
-	for _, item := range info.Interfaces {
-		if item.MAC != "" {
-			s.nodeWithMAC[item.MAC] = node
-		}
+	for _, mac := range info.MACs() {
+		s.nodeWithMAC[mac] = node
 	}
 	if info.Resting {
 		delete(s.renewalsSeen, node)

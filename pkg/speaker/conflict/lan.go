@@ -96,16 +96,9 @@ func (c *LANDetector) UpdateNodes(status election.Status) {
 
 func (c *LANDetector) recordMACs(infos map[string]election.Info) {
 	for node, info := range infos {
-		if len(info.Interfaces) == 0 {
-			continue // the speaker has just started
+		if macs := info.MACs(); len(macs) > 0 { // otherwise the speaker has just started
+			c.nodeMACs[node] = macs
 		}
-		macs := c.nodeMACs[node][:0:0]
-		for _, item := range info.Interfaces {
-			if item.MAC != "" {
-				macs = append(macs, item.MAC)
-			}
-		}
-		c.nodeMACs[node] = macs
 	}
 }
 
@@ -299,6 +292,10 @@ func (c *LANDetector) probe(ctx context.Context, bindings []model.Binding) {
 		state.probing, state.nextProbe = false, time.Time{}
 		if claim, used := found[b.Addr]; used && c.blocksBinding(state, claim) {
 			c.addHost(state, claim)
+			if state.probesNeeded == 0 && !c.isForeignLocked(claim.MAC) { // a node of the cluster may be about to let go
+				state.nextProbe = time.Now().Add(conflictCheckEvery)
+				continue
+			}
 			state.probesNeeded = freeProbes
 		} else if state.probesNeeded > 0 {
 			state.probesNeeded--
