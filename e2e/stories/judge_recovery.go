@@ -45,7 +45,7 @@ func (d *director) checkRecovery(lasting []Event) {
 	}
 	fresh := d.snapshot()
 	extra := recovered.withoutDrains(missing(recovered.state, fresh.state))
-	lacking := recovered.withoutDrains(missing(fresh.state, recovered.state))
+	lacking := fresh.withoutDrains(recovered.withoutDrains(missing(fresh.state, recovered.state)))
 	if slices.Equal(recovered.holders, fresh.holders) && len(extra)+len(lacking) > 0 {
 		d.broken("recovers", "unlike after a fresh start, the cluster had %q, and lacked %q", extra, lacking)
 	}
@@ -139,7 +139,8 @@ func (s *snapshot) add(o unstructured.Unstructured) {
 		s.holders = append(s.holders, node)
 	}
 	status, _ := o.Object["status"].(map[string]any)
-	s.state = append(s.state, fmt.Sprint(name, " ", status["node"], " ", status["backends"], " ", status["sessions"]))
+	node, _ := status["node"].(string)
+	s.state = append(s.state, fmt.Sprint(name, " ", node, " ", status["backends"], " ", status["sessions"]))
 	conditions, _ := status["conditions"].([]any)
 	for _, entry := range conditions {
 		c, _ := entry.(map[string]any)

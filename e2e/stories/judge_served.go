@@ -109,6 +109,9 @@ func (s service) takes(f Fault) time.Duration {
 
 // longer adds the times of routers and health checks.
 func (s service) longer(d time.Duration) time.Duration {
+	if d >= recoveryTime {
+		d += second // a revocation waits for ten seconds after an outage, and the takeover follows
+	}
 	if d >= recoveryTime && s.isChecked() {
 		d += checkTime
 	}

@@ -32,17 +32,31 @@ var limits = []limit{
 
 // isUnread reports whether a node on the way of the packets has missed a change, or no successor knows the cluster.
 func isUnread(s service, t *track) bool {
-	isBehind := func(node string) bool {
-		h := s.nodes[node]
-		return h.informed < min(s.editedAt[s.name]+second, s.now) || h.informed < h.off && !s.faults.Has(node, "no-pods")
-	}
 	forwards := func(node string) bool {
 		return s.onLink(node) && (t.mayUse(node) || s.usesNodeAddresses() && s.hasBackendOn(node))
 	}
-	if s.anyNode(func(node string) bool { return isBehind(node) && forwards(node) }) {
+	if s.anyNode(func(node string) bool { return s.isBehind(node) && forwards(node) }) {
 		return true
 	}
-	succeeds := func(node string) bool { return t.canServe(s, node) && !isBehind(node) && !s.isNew(node) }
+	mayBeRevoked := func(node string) bool {
+		at, ended := s.endedAt[Fault{"cut-api", node}]
+		return ended && t.mayUse(node) && s.nodes[node].informed < at
+	}
+	if s.faults.Has(Cluster, "stale-watches") && s.anyNode(mayBeRevoked) { // its successor has not read that
+		return true
+	}
+	return lacksSuccessor(s, t)
+}
+
+// isBehind reports whether a node has missed a change of the Service.
+func (s service) isBehind(node string) bool {
+	h := s.nodes[node]
+	return h.informed < min(s.editedAt[s.name]+second, s.now) || h.informed < h.off && !s.faults.Has(node, "no-pods")
+}
+
+// lacksSuccessor reports whether a VIP must move, and no node knows enough to take it.
+func lacksSuccessor(s service, t *track) bool {
+	succeeds := func(node string) bool { return t.canServe(s, node) && !s.isBehind(node) && !s.isNew(node) }
 	isStranded := func(node string) bool {
 		return t.mayUse(node) && s.onLink(node) && s.faults.Speaker(node) == "" && !s.canServe(node)
 	}
@@ -71,9 +85,9 @@ func isUnheard(s service, t *track) bool {
 
 // isUnseen reports whether a standby has nobody left to hear, or a backend's node still answers pings and tells nothing.
 func isUnseen(s service, t *track) bool {
-	lacksWitness := s.faults.Has(Cluster, "router-down") && len(slices.DeleteFunc(s.site.NodeNames(), func(node string) bool {
-		return !s.onLink(node) || !s.faults.OnLAN(node)
-	})) < 2
+	connected := slices.DeleteFunc(s.site.NodeNames(), func(node string) bool { return !s.onLink(node) || !s.faults.OnLAN(node) })
+	isIsolated := func(node string) bool { return s.faults.Has(node, "cut-hosts") }
+	lacksWitness := len(connected) < 2 && (s.faults.Has(Cluster, "router-down") || s.anyNode(isIsolated))
 	return lacksWitness && t.isHarmed(s) || s.anyNode(func(node string) bool {
 		losesReplies := s.usesNodes() && s.usesDSR() && !s.onLink(node) && s.faults.OnLAN(node)
 		mayRest := s.site.Nodes > s.site.Candidates
@@ -92,7 +106,11 @@ var unreported = limit{"The commands know only what speakers write", func(s serv
 	}
 	isUnnoticed := func(node string) bool {
 		h := s.nodes[node]
-		return h.alive < s.now && s.now < h.alive+heartbeatLasts && !s.anyNode(func(other string) bool { return writes(other) && h.knownTo[other] })
+		last := min(h.alive, h.spoke)
+		hasHeard := func(other string) bool {
+			return writes(other) && h.knownTo[other] && (h.alive < s.now || s.nodes[other].noSpeaker < h.spoke)
+		}
+		return last < s.now && s.now < last+heartbeatLasts && !s.anyNode(hasHeard)
 	}
 	return !s.anyNode(writes) || s.anyNode(isUnnoticed) || s.anyNode(s.bootedAlone) || s.site.Nodes == 1 && s.faults.Has("n1", "cut-data") ||
 		s.site.BGP() && s.faults.Has(Cluster, "router-refuses")

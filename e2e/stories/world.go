@@ -39,6 +39,8 @@ type history struct {
 	knownTo     map[string]bool
 	// untold says that the node shuts down, and its speaker could not write that. It ends with the power.
 	untold bool
+	// spoke is when its speaker last worked.
+	spoke time.Duration
 	// unpinged says that a firewall dropped pings when the node was last alive.
 	unpinged bool
 }
@@ -55,6 +57,9 @@ func (w *world) followNodes() {
 		}
 		if !w.faults.Has(node, "shutdown") {
 			h.untold = speaker != "" || !w.hasAPI(node)
+		}
+		if speaker == "" {
+			h.spoke = w.now
 		}
 		if speaker == "poweroff" {
 			h.untold = false
@@ -88,7 +93,7 @@ func (w *world) followLife(node string, h *history) {
 	}
 	for other, peer := range w.nodes {
 		switch {
-		case w.faults.Has(other, "poweroff"), h.alive == w.now && w.now < peer.noSpeaker+2*second:
+		case w.faults.Has(other, "poweroff"), w.now < h.alive+second && w.now < peer.noSpeaker+2*second:
 			h.knownTo[other] = false
 		case h.alive == w.now && w.now > max(h.dead, peer.dead)+second && !w.isNew(other):
 			h.knownTo[other] = true
