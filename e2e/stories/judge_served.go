@@ -101,6 +101,9 @@ func (s service) takes(f Fault) time.Duration {
 	if (f.Kind == "kill" || f.Kind == "restart") && s.objects["peer"]["gracefulRestart"] == "false" {
 		return second
 	}
+	if kinds[f.Kind].takes > 0 && len(s.sharers()) > 1 && slices.ContainsFunc(s.sharers(), service.hasEgress) { // only a heartbeat decides
+		return max(kinds[f.Kind].takes, kinds["freeze"].takes)
+	}
 	if f.cutsLAN() && s.site.Networks == 2 && s.usesNodes() { // the holder keeps the clients, and loses the way to its backends
 		return max(kinds[f.Kind].takes, kinds["cut-overlay"].takes)
 	}

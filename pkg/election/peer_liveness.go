@@ -309,7 +309,8 @@ func (s *State) recordPeerStates(now Instant, states map[string]PeerState) {
 	for node, state := range states {
 		if state.isDead() {
 			silent = append(silent, node)
-		} else if s.view.Liveness[node].LacksAPI {
+		}
+		if s.cannotWrite(node, state) {
 			cannotWrite = append(cannotWrite, node)
 		}
 	}
@@ -322,6 +323,15 @@ func (s *State) recordPeerStates(now Instant, states map[string]PeerState) {
 	}
 	s.peerStates = states
 	s.signals.PeerStates = states
+}
+
+// cannotWrite reports whether a peer says that its writes fail, or has not renewed since it fell silent.
+func (s *State) cannotWrite(node string, state PeerState) bool {
+	liveness := s.view.Liveness[node]
+	if state.isDead() {
+		return s.view.Peers[node].VersionSeen < liveness.silentFrom(s.timing)
+	}
+	return liveness.LacksAPI
 }
 
 func (s PeerState) isDead() bool { return s == Refused || s == Silent }

@@ -39,7 +39,7 @@ type Status struct {
 	SilentFor map[string]time.Duration
 	// Silent names the peers that have stopped answering, in order. A peer without VIPs counts as alive for longer.
 	Silent []string
-	// CannotWrite names the peers that say that they lack the API server, in order.
+	// CannotWrite names the peers that lack the API server or seem dead, in order.
 	CannotWrite []string
 	// Revoked has the peers that lost their VIPs by a revocation, and have not returned.
 	Revoked map[string]bool

@@ -87,6 +87,7 @@ type routing struct {
 	gateways     *gateways
 	// inheritsUntil is when routers forget the routes of the previous speaker. It is zero from the first session on.
 	inheritsUntil time.Time
+	inherited     []model.Peering // the sessions of that speaker
 
 	addresses      addressBook
 	routerLinks    map[netip.Addr]string // the interface of each router on a link of the node

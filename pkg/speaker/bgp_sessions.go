@@ -99,6 +99,19 @@ func (r *routing) reportSessionChanges() {
 	r.reportedSessions = now
 }
 
+// ownSessions returns the node's established sessions, or at first those of its previous speaker. Otherwise a new speaker
+// would give up its place among the announcers, and its first session would withdraw the routes.
+func (s *Speaker) ownSessions(status election.Status) []model.Peering {
+	if !s.heartbeatStarted {
+		s.routing.inherited = model.Established(status.Reported[s.config.Node].Sessions)
+	}
+	established := model.Established(s.info.Sessions)
+	if len(established) == 0 && time.Now().Before(s.routing.inheritsUntil) {
+		return s.routing.inherited
+	}
+	return established
+}
+
 // sessionsOf returns the sessions of all living speakers, resting or not.
 func (r *routing) sessionsOf(status election.Status) map[string][]model.BGPSession {
 	all := make(map[string][]model.BGPSession, len(status.Speakers))

@@ -47,7 +47,7 @@ func (s *Speaker) readNodes(status election.Status) {
 			MissingModule: s.lastMissingModule(), UnreachableGateways: s.vipGateways.unreachable(),
 		},
 		TunnelEndpoints: status.Reported[s.config.Node].TunnelEndpoints, TunnelFailures: status.Speakers[s.config.Node].TunnelFailures,
-		Spare: status.Speakers[s.config.Node].Spare, Resting: status.Resting, Sessions: model.Established(s.info.Sessions),
+		Spare: status.Speakers[s.config.Node].Spare, Resting: status.Resting, Sessions: s.ownSessions(status),
 	}}
 	n.changed = s.table.redo || !reflect.DeepEqual(n.inputs, now)
 	if !n.changed {
