@@ -114,7 +114,7 @@ func (t *transition) awaitsProvisionalHolder() bool {
 func (t *transition) fromStandby() {
 	node := t.lease.Holder.Node
 	unserved := node == t.view.Self.Node
-	if t.view.writesFail() && t.lease.Version != "" {
+	if t.view.writesFail() && t.lease.Seen > 0 { // also a Lease that was deleted, which a full etcd permits
 		_, held := t.holderOf(t.vip.Name)
 		unserved = unserved || !held
 	}

@@ -190,6 +190,11 @@ func (p *VIPPlan) planFrontends(snapshot *Snapshot, vip *v1alpha1.VIP) []error {
 			}
 			continue
 		}
+		// This node may reach its pods directly, while the other announcers need its NodePort and SNAT.
+		if planned.routed && onNodePorts(frontend) && isLocal(frontend) && !frontend.NeedsHeader() && planned.forwardingProblem == nil {
+			own := member{addr: netip.AddrPortFrom(snapshot.nodeAddress(p.State.Addr.Is4()), uint16(frontend.NodePort))}
+			_, planned.forwardingProblem = snapshot.forwarding(frontend, []member{own})
+		}
 		planned.reportProblems(frontend, &problems, p)
 		p.addRemark(reason.MayRefuse, frontend, snapshot.sharingProblem(vip, frontend))
 		port := snapshot.settingsOf(frontend).At(&vip.Spec)
