@@ -16,8 +16,8 @@ type HostBackend struct {
 	TCP, SeesClients bool
 }
 
-// fewPerHost sorts backends by host. Of each host it keeps one backend that sees its clients and one that does not,
-// with TCP if possible.
+// fewPerHost sorts backends by host. For each host it keeps a backend with SNAT and a backend without SNAT.
+// It prefers TCP backends.
 func fewPerHost(backends []HostBackend) []HostBackend {
 	rank := func(b HostBackend) int {
 		return slices.Index([]bool{b.TCP && !b.SeesClients, !b.SeesClients, b.TCP, true}, true)
