@@ -2,6 +2,7 @@ package election
 
 import (
 	"cmp"
+	"slices"
 	"time"
 )
 
@@ -102,9 +103,12 @@ func (t *transition) isPassedOn() bool {
 }
 
 // awaitsProvisionalHolder gives the node that took over during an outage the time to write the Lease. So the VIP moves
-// only once. A node that has handed the VIP over answers, too, and is no reason to wait.
+// only once. A node that is no candidate, or has handed the VIP over, is about to let go, and is no reason to wait.
 func (t *transition) awaitsProvisionalHolder() bool {
-	if t.Phase != Elsewhere || t.Other == "" || t.Other == t.lease.Author.Node && t.Since < t.lease.Seen.Add(t.timing.HandOverMax) {
+	if t.Phase != Elsewhere || !slices.Contains(t.vip.Candidates, t.Other) {
+		return false
+	}
+	if t.Other == t.lease.Author.Node && t.Since < t.lease.Seen.Add(t.timing.HandOverMax) {
 		return false
 	}
 	return t.view.writesFail() || !t.isPast(t.view.ResumedAt.Add(t.timing.HoldFor))
@@ -204,8 +208,8 @@ func (t *transition) fromAnnouncing() {
 
 // isWeakerThan says which of two nodes in a split brain yields. It is the first of these:
 //
-//  1. the holder in the Lease, if it has no recent renewal, because the other node has taken over. A revoked node
-//     without the API server has not: it is the previous holder;
+//  1. the holder in the Lease, if it has no recent renewal, because the other node has taken over. This does not apply
+//     if the other node is revoked and lacks the API server, because that node is the previous holder;
 //  2. the node that faces a holder with the API server, or that alone lacks the API server;
 //  3. of two provisional holders, the later in the VIP's order of nodes.
 func (t *transition) isWeakerThan(rival string) bool {
