@@ -36,7 +36,7 @@ func (e *Elector) startLANProbes(ctx context.Context, step Step) {
 }
 
 // probeVIPs sends ARP or NDP probes for VIPs. If the node cannot probe, the result is as if an unknown host had
-// answered.
+// answered. It has no timeout, because the probes for thousands of VIPs take seconds on a slow node.
 func (e *Elector) probeVIPs(ctx context.Context, vips []string) Answers {
 	if e.config.Search == nil {
 		unknown := make(Answers, len(vips))
@@ -45,9 +45,7 @@ func (e *Elector) probeVIPs(ctx context.Context, vips []string) Answers {
 		}
 		return unknown
 	}
-	limited, cancel := context.WithTimeout(ctx, e.config.Timing.TSelf)
-	defer cancel()
-	answers, err := e.config.Search(limited, vips)
+	answers, err := e.config.Search(ctx, vips)
 	e.logProbeError(ctx, err)
 	return answers
 }

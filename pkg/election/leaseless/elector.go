@@ -36,7 +36,7 @@ type Config struct {
 	Metrics *Metrics
 }
 
-// probeTimeout bounds how long an ARP or NDP probe may take.
+// probeTimeout bounds how long a ping or a probe for one address may take.
 const probeTimeout = 2 * time.Second
 
 // Elector decides which VIPs the host holds. It implements speaker.Elector.
@@ -126,11 +126,10 @@ func (e *Elector) wake() {
 	model.Wake(e.decide)
 }
 
-// probeVIPs sends ARP or NDP probes for VIPs. If the probe fails, the VIPs count as used.
+// probeVIPs sends ARP or NDP probes for VIPs. If the probe fails, the VIPs count as used. It has no timeout,
+// or a slow host would begin the probes for thousands of VIPs again and again, and take none.
 func (e *Elector) probeVIPs(ctx context.Context, vips []string) {
-	limited, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	users, err := e.config.Probe(limited, vips)
+	users, err := e.config.Probe(ctx, vips)
 	if err != nil && ctx.Err() == nil {
 		klog.FromContext(ctx).Error(err, "Cannot ask on the LAN for VIPs, will retry")
 	}

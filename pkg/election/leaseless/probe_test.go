@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net/netip"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -27,4 +29,21 @@ func TestAVIPThatCannotBeProbedBlocksNoOther(t *testing.T) {
 			t.Errorf("%s counts as free: %t, want %t", vip, free, want)
 		}
 	}
+}
+
+func TestASlowProbeCounts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := New(Config{
+			Host: "lb1", Clock: election.BootTime,
+			Probe: func(ctx context.Context, _ []string) (map[string]model.AddressClaim, error) {
+				time.Sleep(10 * time.Second)
+				return nil, ctx.Err()
+			},
+		})
+		e.SetHosts(map[string][]netip.Addr{testVIP: {loopback(0)}}, "file")
+		e.probeVIPs(t.Context(), []string{testVIP})
+		if e.state.vips[testVIP].probe.freeAt == 0 {
+			t.Error("the VIP counts as used, although nobody has answered")
+		}
+	})
 }
