@@ -107,16 +107,17 @@ func unrelatedPods(vip *model.VIP, pods []netip.Addr) []netip.Addr {
 	})
 }
 
-// hostPortsChanged probes as often as dumpShare allows, and reports whether a host port has come or gone.
+// hostPortsChanged probes as often as probePauseFactor allows, and reports whether a host port has come or gone.
 func (d *Datapath) hostPortsChanged(last hostPorts) bool {
 	started := time.Now()
 	if len(last.probes) == 0 || started.Before(d.nextProbe) {
 		return false
 	}
 	found, err := d.kernel.Table.HostPorts(last.probes)
-	d.nextProbe = started.Add(min(dumpShare*time.Since(started), longestProbePause))
+	d.nextProbe = started.Add(min(probePauseFactor*time.Since(started), longestProbePause))
 	return err == nil && !slices.Equal(found, last.found)
 }
 
+// The pause after a probe is probePauseFactor times as long as the probe.
 // longestProbePause is far less than the time for which the table remembers a host port.
-const longestProbePause = 5 * time.Second
+const probePauseFactor, longestProbePause = 50, 5 * time.Second

@@ -53,6 +53,7 @@ type Table interface {
 type IPVS interface {
 	VirtualServices() ([]model.VirtualService, error)
 	Frontends() ([]model.Frontend, error)
+	Has(model.Frontend) (bool, error)
 	VirtualService(model.Frontend) (model.VirtualService, bool, error)
 	Connections(model.Frontend) (map[netip.AddrPort]int, error)
 	Apply([]ipvs.Change) (int, error)

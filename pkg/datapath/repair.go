@@ -17,7 +17,7 @@ import (
 // managers, and people at a shell. Check notices most damage within a quarter of a second and
 // costs next to nothing. The next Apply then reads the kernel, restores the wanted state and
 // reports repairs. Check does not notice changed backends or set elements. Compare finds such
-// changes with each resync.
+// changes at a resync.
 
 // Layer is a kind of kernel state, named as in metrics and messages.
 type Layer string
@@ -51,9 +51,20 @@ func (r Repairs) add(of Layer, example string) {
 	r[of] = now
 }
 
-// dumpShare limits the cost of listing the IPVS services. If a list takes 10 ms, the next list
-// follows 500 ms later.
-const dumpShare = 50
+// IPVS sends no events, and the time to read it grows with its services. So the pause after a reading is pauseFactor times
+// as long as the reading, up to a limit: a list that takes 1 ms is repeated after 500 ms.
+const (
+	pauseFactor         = 500
+	longestListPause    = 30 * time.Second
+	longestComparePause = 5 * time.Minute
+	// Up to these numbers of services there is no pause, even on a node that is so busy that a reading takes long.
+	alwaysListed, alwaysCompared = 20, 200
+)
+
+// nextReading returns when a reading that ends now may be repeated.
+func nextReading(started time.Time, longestPause time.Duration) time.Time {
+	return started.Add(min(pauseFactor*time.Since(started), longestPause))
+}
 
 // expectation is the kernel state that Check and Compare expect.
 type expectation struct {
@@ -109,15 +120,30 @@ func (d *Datapath) Compare(ctx context.Context) (damaged Layer) {
 	// reason.
 	if asWanted, err := d.kernel.Table.Verify(ctx, expected.table); err != nil || !asWanted {
 		damaged = LayerNFTables
-	} else if have, err := d.kernel.IPVS.VirtualServices(); err != nil ||
-		len(ipvs.Diff(expected.services(), ipvs.Named(d.withoutKubeProxyServices(have, expected.table), expected.services()),
-			expected.owned)) > 0 {
+	} else if !d.backendsIntact(expected) {
 		damaged = LayerIPVS
 	}
 	if d.expectation() != expected {
 		return ""
 	}
 	return damaged
+}
+
+// backendsIntact compares all IPVS services and their backends, as often as pauseFactor allows.
+func (d *Datapath) backendsIntact(expected *expectation) bool {
+	started := time.Now()
+	if started.Before(d.nextCompare) {
+		return true
+	}
+	have, err := d.kernel.IPVS.VirtualServices()
+	have = ipvs.Named(d.withoutKubeProxyServices(have, expected.table), expected.services())
+	if err != nil || len(ipvs.Diff(expected.services(), have, expected.owned)) > 0 {
+		return false
+	}
+	if len(have) > alwaysCompared {
+		d.nextCompare = nextReading(started, longestComparePause)
+	}
+	return true
 }
 
 // owned reports whether an address is one of the VIPs.
@@ -127,7 +153,7 @@ func (e *expectation) owned(addr netip.Addr) bool {
 
 // virtualServicesIntact looks for the first and the last IPVS service. Other programs usually empty the
 // whole IPVS table or all services of one family, and the first and the last service cover both
-// families. As often as dumpShare allows, virtualServicesIntact looks for all services.
+// families. As often as pauseFactor allows, virtualServicesIntact looks for all services.
 func (d *Datapath) virtualServicesIntact(want []model.VirtualService) bool {
 	if len(want) == 0 {
 		return true
@@ -138,7 +164,7 @@ func (d *Datapath) virtualServicesIntact(want []model.VirtualService) bool {
 		if lists && want[i].Mark == 0 {
 			continue // the list shows it
 		}
-		if _, found, err := d.kernel.IPVS.VirtualService(want[i].Frontend); err == nil && !found {
+		if found, err := d.kernel.IPVS.Has(want[i].Frontend); err == nil && !found {
 			return false
 		}
 	}
@@ -146,7 +172,9 @@ func (d *Datapath) virtualServicesIntact(want []model.VirtualService) bool {
 		return true
 	}
 	have, err := d.kernel.IPVS.Frontends()
-	d.nextDump = started.Add(dumpShare * time.Since(started))
+	if len(have) > alwaysListed {
+		d.nextDump = nextReading(started, longestListPause)
+	}
 	if err != nil {
 		return true
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
@@ -95,7 +96,6 @@ func TestForeignChangesAreRepairedAndReported(t *testing.T) {
 				t.Fatalf("after the first Apply repairs are %v", outcome.Repairs)
 			}
 			test.damage(t, f)
-			d.nextDump = d.nextDump.AddDate(0, 0, -1)
 			if got := d.Check(); got != test.check {
 				t.Errorf("Check says %q, want %q", got, test.check)
 			}
@@ -332,4 +332,45 @@ func TestTakeoverDoesNotWaitForTheTableComparison(t *testing.T) {
 	if got := <-damaged; got != "" {
 		t.Errorf("Compare reports %q for an outdated state", got)
 	}
+}
+
+// slowReader takes a second to read all services.
+type slowReader struct{ *ipvs.Fake }
+
+func (r slowReader) Frontends() ([]model.Frontend, error) {
+	time.Sleep(time.Second)
+	return r.Fake.Frontends()
+}
+
+func (r slowReader) VirtualServices() ([]model.VirtualService, error) {
+	time.Sleep(time.Second)
+	return r.Fake.VirtualServices()
+}
+
+func TestALargeIPVSTableIsReadWithPauses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var services []model.VirtualService
+		for port := range uint16(300) {
+			services = append(services, virtualService(vip4, 1000+port, "10.244.1.2:8080"))
+		}
+		f := newFakes(nftables.NewFake())
+		d := f.datapath()
+		apply(t, d, model.NodeState{VIPs: model.Serving(services...)})
+		d.kernel.IPVS = slowReader{f.ipvs}
+		expect := func(when string, check, compare Layer) {
+			t.Helper()
+			if got, want := [2]Layer{d.Check(), d.Compare(t.Context())}, [2]Layer{check, compare}; got != want {
+				t.Errorf("%s Check and Compare say %q, want %q", when, got, want)
+			}
+		}
+		expect("at first", "", "")
+		f.change(t, ipvs.Change{Op: ipvs.DeleteService, Frontend: services[100].Frontend})
+		expect("during the pauses", "", "")
+		time.Sleep(30 * time.Second)
+		expect("after 30 s", LayerIPVS, "")
+		f.change(t, ipvs.Change{Op: ipvs.DeleteService, Frontend: services[0].Frontend})
+		expect("without the first service", LayerIPVS, "")
+		time.Sleep(5 * time.Minute)
+		expect("after five minutes", LayerIPVS, LayerIPVS)
+	})
 }

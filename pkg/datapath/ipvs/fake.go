@@ -74,6 +74,12 @@ func (f *Fake) VirtualService(frontend model.Frontend) (model.VirtualService, bo
 	return copyOf(s), ok, nil
 }
 
+// Has behaves like Kernel.Has.
+func (f *Fake) Has(frontend model.Frontend) (bool, error) {
+	_, found, err := f.VirtualService(frontend)
+	return found, err
+}
+
 // Frontends behaves like Kernel.Frontends.
 func (f *Fake) Frontends() ([]model.Frontend, error) {
 	virtualServices, err := f.VirtualServices()

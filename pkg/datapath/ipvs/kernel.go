@@ -163,20 +163,9 @@ func (k *Kernel) services() ([]*ipvs.Service, error) {
 // VirtualService returns one virtual service with its backends, or false if the virtual service does not exist. The
 // kernel finds the virtual service in a hash table, so the cost does not depend on the number of virtual services.
 func (k *Kernel) VirtualService(f model.Frontend) (model.VirtualService, bool, error) {
-	key, err := toService(model.VirtualService{Frontend: f})
-	if err != nil {
+	service, err := k.service(f)
+	if service == nil {
 		return model.VirtualService{}, false, err
-	}
-	var service *ipvs.Service
-	err = k.call(func(h handle) (err error) {
-		service, err = h.GetService(key)
-		return err
-	})
-	if errors.Is(err, unix.ESRCH) {
-		return model.VirtualService{}, false, nil
-	}
-	if err != nil {
-		return model.VirtualService{}, false, fmt.Errorf("read IPVS service %s: %w", frontend(f), err)
 	}
 	vs, ok := fromService(service)
 	if !ok {
@@ -184,12 +173,38 @@ func (k *Kernel) VirtualService(f model.Frontend) (model.VirtualService, bool, e
 			"with %+v", frontend(f), service)
 	}
 	vs.Frontend = f
-	vs.Backends, err = k.backends(key)
+	vs.Backends, err = k.backends(service)
 	if err != nil {
 		return model.VirtualService{}, false, fmt.Errorf("list the destinations of IPVS service %s: %w",
 			frontend(f), err)
 	}
 	return vs, true, nil
+}
+
+// Has reports whether a virtual service exists. It reads no backends.
+func (k *Kernel) Has(f model.Frontend) (bool, error) {
+	service, err := k.service(f)
+	return service != nil, err
+}
+
+// service returns nil if the service does not exist.
+func (k *Kernel) service(f model.Frontend) (*ipvs.Service, error) {
+	key, err := toService(model.VirtualService{Frontend: f})
+	if err != nil {
+		return nil, err
+	}
+	var service *ipvs.Service
+	err = k.call(func(h handle) (err error) {
+		service, err = h.GetService(key)
+		return err
+	})
+	if errors.Is(err, unix.ESRCH) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read IPVS service %s: %w", frontend(f), err)
+	}
+	return service, nil
 }
 
 func (k *Kernel) backends(service *ipvs.Service) ([]model.Backend, error) {

@@ -20,6 +20,9 @@ func (None) VirtualService(model.Frontend) (model.VirtualService, bool, error) {
 	return model.VirtualService{}, false, nil
 }
 
+// Has finds none.
+func (None) Has(model.Frontend) (bool, error) { return false, nil }
+
 // Connections counts none.
 func (None) Connections(model.Frontend) (map[netip.AddrPort]int, error) { return nil, nil }
 

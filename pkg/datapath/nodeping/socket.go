@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"syscall"
 
 	"golang.org/x/net/icmp"
@@ -30,6 +31,7 @@ const (
 type Socket struct {
 	v4, v6 int       // descriptors; v6 is negative on a kernel without IPv6
 	echo   icmp.Echo // its random data tells our replies from those for other programs
+	used   []int     // the descriptors that have sent a ping
 }
 
 // Open needs CAP_NET_RAW.
@@ -85,6 +87,9 @@ func (s *Socket) send(to netip.Addr) error {
 		message.Type = ipv4.ICMPTypeEcho
 		addr = &unix.SockaddrInet4{Addr: to.As4()}
 	}
+	if !slices.Contains(s.used, fd) {
+		s.used = append(s.used, fd)
+	}
 	packet, err := message.Marshal(nil) // for IPv6 the kernel fills in the checksum
 	if err != nil {
 		return fmt.Errorf("ping %s: %w", to, err)
@@ -98,7 +103,7 @@ func (s *Socket) send(to netip.Addr) error {
 // Replies returns the senders of all replies since the last call.
 func (s *Socket) Replies() (senders []netip.Addr) {
 	var buffer [128]byte
-	for _, fd := range []int{s.v4, s.v6} {
+	for _, fd := range s.used {
 		for range maxRepliesPerCall {
 			size, from, err := syscall.Recvfrom(fd, buffer[:], 0) // that of package unix makes a second system call
 			if err != nil {

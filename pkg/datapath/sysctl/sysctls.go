@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"golang.org/x/sys/unix"
 )
 
 // setting is a sysctl: its path below /proc/sys/net, the required value, the reason, and the cause
@@ -261,9 +263,20 @@ func (s *Sysctls) file(path string) string {
 	return filepath.Join(cmp.Or(s.Root, "/proc/sys/net"), filepath.FromSlash(path))
 }
 
+// read returns the value of a sysctl. It runs a dozen times a second, and os.ReadFile would make over twice as many system calls.
 func (s *Sysctls) read(path string) (string, error) {
-	value, err := os.ReadFile(s.file(path))
-	return strings.TrimSpace(string(value)), err
+	name := s.file(path)
+	fd, err := unix.Open(name, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return "", &fs.PathError{Op: "open", Path: name, Err: err}
+	}
+	defer unix.Close(fd)
+	var value [4096]byte
+	size, err := unix.Read(fd, value[:])
+	if err != nil {
+		return "", &fs.PathError{Op: "read", Path: name, Err: err}
+	}
+	return strings.TrimSpace(string(value[:size])), nil
 }
 
 // set writes a sysctl if it has a different value, and reads the value back.
