@@ -22,6 +22,9 @@ const (
 	tunnelNetwork = "/tunnels"
 	// A check connects to askedBackends at most, and waits nextBackendAfter before it tries another.
 	askedBackends, nextBackendAfter = 8, 50 * time.Millisecond
+	// A search for new next hops ends after fruitlessLookups nodes without one, because a takeover waits for it. All nodes
+	// have the same network plugin, and each search begins with other nodes.
+	fruitlessLookups = 32
 )
 
 // backendIndex has a backend of each VIP on each host. The checks of the pinger read it from other goroutines.
@@ -128,13 +131,18 @@ func (d *deadNodes) chooseTargets(all []plan.NodeInfo, status election.Status) m
 			nodes[node.Name] = node
 		}
 	}
-	rerouted := d.rerouted.Swap(false)
+	lookups := 0
+	if d.rerouted.Swap(false) {
+		lookups = fruitlessLookups
+	}
 	targets := map[string]nodeping.Target{}
 	for name, node := range nodes {
 		_, exists := findNode(all, name)
 		target := nodeping.Target{Speaker: d.speakerState(node, exists, status), WasDead: d.byHost[name] != ""}
-		target.Addresses = d.podNextHop(node, rerouted)
-		if target.Addresses != nil {
+		target.Addresses = d.podNextHop(node, lookups > 0)
+		if target.Addresses == nil {
+			lookups--
+		} else {
 			way := target
 			way.Node = name
 			targets[name+podNetwork] = way

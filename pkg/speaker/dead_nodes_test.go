@@ -68,4 +68,12 @@ func TestRoutesToPodsAreReadForChangedNodesAndAtAResync(t *testing.T) {
 	d.rerouted.Store(true)
 	check("at a resync", 3)
 	check("without a change", 0)
+	for i := range 100 {
+		name := fmt.Sprintf("w%03d", i)
+		all = append(all, plan.NodeInfo{Name: name, Addresses: []netip.Addr{netip.AddrFrom4([4]byte{198, 51, 100, byte(i)})}})
+		d.backends.count([]plan.HostBackend{{Host: name, Addr: netip.MustParseAddrPort("10.244.0.1:80")}}, 1)
+	}
+	check("with new nodes", 100)
+	d.rerouted.Store(true)
+	check("at a resync of a large cluster", 32)
 }

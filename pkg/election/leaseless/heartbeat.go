@@ -32,6 +32,11 @@ const MostVIPs = 2000
 // costs has the cost of each VIP of a host. The holder with the lower cost wins: see state.cost.
 type costs map[string]int
 
+// equal is fast for the same map, which the messages of a steady state share.
+func (c costs) equal(other costs) bool {
+	return reflect.ValueOf(c).Pointer() == reflect.ValueOf(other).Pointer() || maps.Equal(c, other)
+}
+
 // heartbeat is the message that a host sends to its peers ten times a second.
 type heartbeat struct {
 	// Seq counts the messages of the sender's process. It must be the first field: see codec.
@@ -68,7 +73,7 @@ type handOver struct {
 
 // repeats reports whether only the number of a message differs from that of another message.
 func (b heartbeat) repeats(last heartbeat) bool {
-	if !maps.Equal(b.Holds, last.Holds) || !maps.EqualFunc(b.Hears, last.Hears, maps.Equal) {
+	if !b.Holds.equal(last.Holds) || !maps.EqualFunc(b.Hears, last.Hears, costs.equal) {
 		return false
 	}
 	b.Seq, b.Holds, b.Hears = last.Seq, last.Holds, last.Hears // DeepEqual is slow for other maps
@@ -105,9 +110,9 @@ func (c *codec) encode(b heartbeat) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.last = b
 		_, c.rest = splitText(text)
 	}
+	c.last = b
 	text := append(fmt.Appendf(nil, "%s%d,", seqFirst, b.Seq), c.rest...)
 	if len(text) <= maxHeartbeatSize {
 		return text, nil
@@ -126,7 +131,7 @@ func (c *codec) encode(b heartbeat) ([]byte, error) {
 // gzipMagic begins every compressed text (RFC 1952).
 var gzipMagic = []byte{0x1f, 0x8b}
 
-// decode reads a datagram. The caller may change Holds of the message, and nothing else.
+// decode reads a datagram. Equal messages share their maps, which the caller must not change.
 func (c *codec) decode(data []byte) (heartbeat, error) {
 	if bytes.HasPrefix(data, gzipMagic) {
 		unpacker, err := gzip.NewReader(bytes.NewReader(data))
@@ -147,9 +152,7 @@ func (c *codec) decode(data []byte) (heartbeat, error) {
 		c.last = b
 		c.rest = bytes.Clone(rest)
 	}
-	b := c.last
-	b.Holds = maps.Clone(b.Holds)
-	return b, nil
+	return c.last, nil
 }
 
 // parseHeartbeat reads the text of a message.

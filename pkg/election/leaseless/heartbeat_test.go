@@ -10,6 +10,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"k8s.io/klog/v2"
 )
 
 func exampleHeartbeat(vips int) heartbeat {
@@ -92,8 +94,8 @@ func TestRepeatedAndChangedMessagesArriveWhole(t *testing.T) {
 		if diff := cmp.Diff([]heartbeat{want, want}, []heartbeat{got, old}, cmpopts.EquateComparable(netip.Addr{})); diff != "" {
 			t.Errorf("message %d: %s", i, diff)
 		}
-		clear(got.Holds) // as a host does whose file lacks the VIPs
-		clear(data)      // the socket uses its buffer again
+		newState("lb2", 1, klog.Background()).recordHeartbeat(1, netip.Addr{}, got) // a host whose file lacks the VIPs
+		clear(data)                                                                 // the socket uses its buffer again
 	}
 }
 

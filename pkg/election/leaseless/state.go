@@ -227,10 +227,12 @@ func (s *state) recordHeartbeat(now election.Instant, from netip.Addr, b heartbe
 	maps.DeleteFunc(s.peers, func(name string, other *peer) bool {
 		return other.from == from && name != b.Host
 	})
-	maps.DeleteFunc(b.Holds, func(name string, _ int) bool { return s.vips[name] == nil })
+	if p == nil || !b.Holds.equal(p.heartbeat.Holds) {
+		b.Holds = s.withoutUnknownVIPs(b.Holds)
+	}
 	s.changed = s.changed || p != nil && !slices.Equal(p.heartbeat.MACs, b.MACs)
 	if s.alive(now, p) {
-		urgent = !maps.Equal(p.heartbeat.Holds, b.Holds) || !maps.Equal(p.heartbeat.Leaving, b.Leaving)
+		urgent = !b.Holds.equal(p.heartbeat.Holds) || !maps.Equal(p.heartbeat.Leaving, b.Leaving)
 	} else {
 		p, urgent = &peer{}, true
 		s.peers[b.Host] = p
@@ -247,6 +249,13 @@ func (s *state) recordHeartbeat(now election.Instant, from netip.Addr, b heartbe
 		p.reception = reception{}
 	}
 	return urgent
+}
+
+// withoutUnknownVIPs returns a copy that has only VIPs of the file.
+func (s *state) withoutUnknownVIPs(holds costs) costs {
+	holds = maps.Clone(holds)
+	maps.DeleteFunc(holds, func(name string, _ int) bool { return s.vips[name] == nil })
+	return holds
 }
 
 // recordRefusal records that a host has no program that takes messages.
