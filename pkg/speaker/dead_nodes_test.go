@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
 	"github.com/fairlead/fairlead/pkg/election"
@@ -76,4 +77,21 @@ func TestRoutesToPodsAreReadForChangedNodesAndAtAResync(t *testing.T) {
 	check("with new nodes", 100)
 	d.rerouted.Store(true)
 	check("at a resync of a large cluster", 32)
+}
+
+func TestAmongManyNodesATakeoverComesBeforeChangedNodes(t *testing.T) {
+	start := time.Now()
+	n := nodes{all: make([]plan.NodeInfo, 101)}
+	check := func(after time.Duration, silent string, want time.Duration) {
+		t.Helper()
+		if got := n.waitForTakeover(election.Status{Settled: true, Silent: strings.Fields(silent)}, start.Add(after)); got != want {
+			t.Errorf("%d nodes, %q silent after %v: they wait %v, want %v", len(n.all), silent, after, got, want)
+		}
+	}
+	check(0, "", 0)
+	check(0, "n1", 500*time.Millisecond)
+	check(400*time.Millisecond, "n1 n2", 100*time.Millisecond)
+	check(500*time.Millisecond, "n1 n2 n3", 0)
+	n.all = n.all[:100]
+	check(time.Second, "n1", 0)
 }

@@ -180,7 +180,9 @@ func (s *Speaker) publishChanges(ctx context.Context, outcome datapath.Outcome, 
 	}
 	s.shareOutcome(outcome, view, status.Settled)
 	s.sendHeartbeat(changed, redo, outcome)
-	s.roster.setInputs(s.nodes.all, s.table.published(), status)
+	if s.nodes.keptUntil.IsZero() {
+		s.roster.setInputs(s.nodes.all, s.table.published(), status)
+	}
 	s.reporter.report(changed)
 	s.checks.report(changed)
 	s.config.Metrics.updateGauges(changed)

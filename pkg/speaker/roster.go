@@ -19,6 +19,8 @@ const (
 	// rosterEvery is how often a speaker checks whether it leads, and whether the nodes on the roster have joined.
 	// rosterPause is the shortest time between two rosters, because each goes to all nodes.
 	rosterEvery, rosterPause = time.Second, 100 * time.Millisecond
+	// The pause grows by rosterPauseFactor times the work for a roster, up to rosterEvery.
+	rosterPauseFactor = 20
 	// heardWithin is longer than the time between two renewals of an idle speaker. A leader must have been
 	// heard within leadsWithin. Without liveness messages several speakers lead at times, and agree.
 	heardWithin, leadsWithin = 12 * time.Second, 3 * time.Second
@@ -85,13 +87,14 @@ func (r *rosterWriter) setInputs(nodes []plan.NodeInfo, rows []*row, status elec
 func (r *rosterWriter) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		var tick <-chan time.Time
+		started := time.Now()
 		if inputs := r.inputs.Load(); inputs != nil {
-			r.updateRoster(ctx, inputs, time.Now())
+			r.updateRoster(ctx, inputs, started)
 			tick = time.After(rosterEvery)
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(rosterPause):
+		case <-time.After(min(rosterPause+rosterPauseFactor*time.Since(started), rosterEvery)):
 		}
 		select {
 		case <-ctx.Done():
@@ -170,7 +173,7 @@ func (r *rosterWriter) buildRoster(inputs *rosterInputs, status election.Status,
 	roster := &election.Roster{Members: map[string]election.Member{}}
 	choice := plan.RosterInput{
 		VIPs: make([]*v1alpha1.VIP, 0, len(inputs.rows)), Slices: r.config.Cluster.EndpointSlices,
-		Size: r.config.Roster.Size, Before: map[string]bool{},
+		Size: r.config.Roster.Size, Before: make(map[string]bool, len(inputs.nodes)), Nodes: make([]plan.NodeInfo, 0, len(inputs.nodes)),
 	}
 	for _, nodeInfo := range inputs.nodes {
 		if nodeInfo.Interfaces != nil && !absent[nodeInfo.Name] {

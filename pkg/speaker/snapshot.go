@@ -25,6 +25,24 @@ type nodes struct {
 	awake, resting []plan.NodeInfo
 	changed        bool      // in this reconcile
 	neededAt       time.Time // when the resting speaker last needed other Nodes than its own
+	// keptUntil is when the speaker reads the nodes again after the death of a peer: see waitForTakeover.
+	keptUntil time.Time
+}
+
+// Above manyNodes, a plan for changed nodes would delay a takeover. So it waits for takeoverTime after the death of a peer.
+const manyNodes, takeoverTime = 100, 500 * time.Millisecond
+
+// waitForTakeover returns how much longer the nodes stay as they are. Further deaths do not prolong that time.
+func (n *nodes) waitForTakeover(status election.Status, now time.Time) time.Duration {
+	died := len(status.Speakers) < len(n.inputs.speakers) || len(status.Silent) > len(n.inputs.silent)
+	if n.keptUntil.IsZero() && died && len(n.all) > manyNodes {
+		n.keptUntil = now.Add(takeoverTime)
+	}
+	if now.Before(n.keptUntil) && status.Settled && !status.Resting && !n.inputs.self.Resting {
+		return n.keptUntil.Sub(now)
+	}
+	n.keptUntil = time.Time{}
+	return 0
 }
 
 // nodeInputs are the inputs of nodes.all. election.Status explains speakers and reported.
@@ -39,6 +57,11 @@ type nodeInputs struct {
 // readNodes combines the Node objects with the heartbeats of their speakers.
 func (s *Speaker) readNodes(status election.Status) {
 	n := &s.nodes
+	if wait := n.waitForTakeover(status, time.Now()); wait > 0 {
+		n.changed = s.table.redo
+		s.replanIn(wait)
+		return
+	}
 	noTunnel := s.deadNodes.withoutTunnels(status)
 	now := nodeInputs{s.cluster.Nodes(), status.Speakers, status.Reported, status.Revoked, status.Silent, noTunnel, plan.NodeInfo{
 		Interfaces: s.interfaces, Own: s.own, Gateways: s.routing.gateways.published(),
