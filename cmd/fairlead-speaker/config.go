@@ -68,7 +68,8 @@ func (c *Config) AddFlags(flags *pflag.FlagSet) {
 		"on-stop",
 		onStopAuto,
 		"VIPs of this node when the speaker stops: Auto (keep them half a minute for the "+
-			"node's next speaker, or hand them over if the node shuts down or is cordoned, not Ready or in maintenance) "+
+			"node's next speaker, or hand them over if the node shuts down or is cordoned, not Ready or in maintenance; "+
+			"the only living candidate keeps them unless it shuts down) "+
 			"or HandOver (always hand them over)",
 	)
 	flags.IntVar(

@@ -79,7 +79,9 @@ func isUnheard(s service, t *track) bool {
 			unasked := h.unpinged && (s.usesDSR() || s.site.BGP())
 			return t.mayUse(node) && s.onLink(node) && node != dead && (unasked || !h.knownTo[node] || s.editedAt[s.name] > h.alive-second)
 		}
-		return t.mayUse(dead) && s.bootedAlone(dead) || h.alive < s.now && s.hasBackendOn(dead) && s.anyNode(isStranger)
+		// To a holder without the pod network, the nodes of its new backends are the dead ones.
+		isAlone := s.bootedAlone(dead) || s.faults.Has(dead, "cut-overlay") && s.editedAt[s.name] > h.alive-second
+		return t.mayUse(dead) && isAlone || h.alive < s.now && s.hasBackendOn(dead) && s.anyNode(isStranger)
 	})
 }
 

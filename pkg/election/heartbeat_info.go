@@ -65,6 +65,8 @@ type Info struct {
 	Silent []string `json:"silent,omitempty"`
 	// DeadNodes names the first dead nodes with backends of the VIPs that this speaker reports.
 	DeadNodes []string `json:"deadNodes,omitempty"`
+	// PodsUnreached names the first nodes whose address in the pod network does not answer this speaker's pings.
+	PodsUnreached []string `json:"podsUnreached,omitempty"`
 	// ShuttingDown says that the node shuts down without a drain, so its pods end although Kubernetes calls them ready.
 	ShuttingDown bool `json:"shuttingDown,omitempty"`
 	// Unbound names the first VIPs that the kernel lacks although their Leases have named the speaker for a while. The

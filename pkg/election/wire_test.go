@@ -30,7 +30,7 @@ const releasedInfo = `{
 	"occupants": [{"vip": "10.0.0.6", "mac": "02:00:00:00:00:06", "interface": "eth0"}],
 	"gateways": ["10.0.0.254"], "version": "v1", "firewalls": ["inet filter input"],
 	"blockers": [{"vip": "10.0.0.5", "reason": "inet filter input"}],
-	"signsPort": 7946, "unheardCount": 1, "unheard": ["b"], "deadNodes": ["c"],
+	"signsPort": 7946, "unheardCount": 1, "unheard": ["b"], "deadNodes": ["c"], "podsUnreached": ["c"],
 	"follows": true, "spare": true, "resting": true, "signsOfLife": true, "headers": true
 }`
 

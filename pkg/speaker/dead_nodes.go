@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
@@ -26,14 +27,15 @@ const reasonNodeDead, reasonNodeAlive = "NodeDead", "NodeAlive"
 // deadNodes pings the nodes with backends, on the holder and on standbys, and reports the dead ones. Only
 // the reconcile goroutine uses deadNodes.
 type deadNodes struct {
-	config   Config
-	backends backendIndex
-	nextHops map[string]bool // see nextHops.pinged
-	watched  map[string]nodeping.Target
-	outdated bool             // watched must be chosen again
-	result   *nodeping.Result // by target
-	byNode   nodeping.Result
-	byHost   map[string]string // see plan.Snapshot.DeadNodes
+	config    Config
+	backends  backendIndex
+	nextHops  map[string]bool // see nextHops.pinged
+	watched   map[string]nodeping.Target
+	outdated  bool             // watched must be chosen again
+	result    *nodeping.Result // by target
+	byNode    nodeping.Result
+	byHost    map[string]string // see plan.Snapshot.DeadNodes
+	changedAt time.Time         // of byHost
 	// reported has the dead nodes with backends of VIPs that this node reports, sorted.
 	reported []string
 	first    bool // isFirstLiving at the last report
@@ -87,6 +89,7 @@ func (d *deadNodes) readPings(ctx context.Context, nodeInfos []plan.NodeInfo, re
 		klog.FromContext(ctx).Info("The list of dead nodes has changed", "dead", d.byNode.Dead)
 	}
 	d.byHost = map[string]string{}
+	d.changedAt = time.Now()
 	for node := range dead {
 		if i, found := findNode(nodeInfos, node); found {
 			for _, addr := range nodeInfos[i].Addresses {
@@ -194,25 +197,62 @@ func (d *deadNodes) answersPings(node string) bool {
 	return d.backends.nodes[node] != nil && d.byHost[node] == "" && !slices.Contains(d.byNode.Unknown, node)
 }
 
-// refuge returns a candidate with a backend of a VIP, if this node holds the VIP and reaches no backend although the
-// candidate's speaker answers. One of the two is cut off from the pod network, and only the candidate can serve. stranded says
-// that the answer may change without an event.
+// refuge returns a candidate that has or reaches a backend of a VIP, if this node holds the VIP and reaches no backend
+// through the pod network. stranded says that the answer may change without an event.
 func (d *deadNodes) refuge(r *row, status election.Status) (node string, stranded bool) {
 	hosts := r.planned().Hosts
 	if !r.held || r.candidacy == nil || slices.ContainsFunc(hosts, func(b plan.HostBackend) bool { return d.byHost[b.Host] == "" }) {
 		return "", false
 	}
 	for _, b := range hosts {
-		silent, heard := status.SilentFor[b.Host]
-		if !heard || slices.Contains(status.Silent, b.Host) || !slices.Contains(d.result.Dead, b.Host+podNetwork) {
+		if slices.Contains(status.Silent, b.Host) || !slices.Contains(d.result.Dead, b.Host+podNetwork) {
 			continue
 		}
-		if silent < election.DefaultTiming().Silence && slices.Contains(r.candidacy.Nodes, b.Host) {
+		if !slices.Contains(r.candidacy.Nodes, b.Host) {
+			if other := d.candidateThatReaches(b.Host, r.candidacy.Nodes, status); other != "" {
+				return other, true
+			}
+			stranded = stranded || time.Since(d.changedAt) < peersAgreeWithin
+			continue
+		}
+		silent, heard := status.SilentFor[b.Host]
+		if heard && silent < election.DefaultTiming().Silence {
 			return b.Host, true
 		}
-		stranded = true
+		stranded = stranded || heard
 	}
 	return "", stranded
+}
+
+// podsUnreached returns election.Info.PodsUnreached.
+func (d *deadNodes) podsUnreached() (nodes []string) {
+	if d.result == nil {
+		return nil
+	}
+	for _, target := range slices.Concat(d.result.Dead, d.result.Unknown) {
+		if node, isPods := strings.CutSuffix(target, podNetwork); isPods && len(nodes) < publishedDeadNodes {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
+}
+
+// peersAgreeWithin is the time after which the heartbeats of the peers also name a node that has died.
+const peersAgreeWithin = 1500 * time.Millisecond
+
+// candidateThatReaches returns another candidate that reaches the pods of a node, or "".
+func (d *deadNodes) candidateThatReaches(dead string, candidates []string, status election.Status) string {
+	if time.Since(d.changedAt) < peersAgreeWithin {
+		return ""
+	}
+	for _, node := range candidates {
+		unreached := status.Speakers[node].PodsUnreached
+		reaches := len(unreached) < publishedDeadNodes && !slices.Contains(unreached, dead)
+		if reaches && node != d.config.Node && !slices.Contains(status.CannotWrite, node) {
+			return node
+		}
+	}
+	return ""
 }
 
 // deadBackends returns the VIP's backends on dead nodes, if this node is the one that reports them.

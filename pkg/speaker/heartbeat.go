@@ -82,6 +82,7 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	info.ProxyUsesIPVS = s.proxyUsesIPVS
 	info.Isolated = s.config.Isolated
 	info.BlockedVIPs = s.publishedBlockedVIPs()
+	info.PodsUnreached = s.deadNodes.podsUnreached()
 	info.DeadNodes = s.deadNodes.reported[:min(len(s.deadNodes.reported), publishedDeadNodes)]
 	info.Silent = s.silentSpeakers()
 	if s.config.Liveness != nil {
