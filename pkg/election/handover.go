@@ -27,7 +27,7 @@ func (d *decider) renewalsTimeOut() bool {
 }
 
 // handOver hands a VIP of the node over to the next candidate, if there is one. The node serves on while that
-// candidate's speaker restarts.
+// candidate's speaker restarts, or while its link is silent.
 func (d *decider) handOver(vip VIP, place *placement) {
 	others := vip.without(d.view.Self.Node)
 	cause := vip.LeaveReason
@@ -40,7 +40,7 @@ func (d *decider) handOver(vip VIP, place *placement) {
 	case d.isCandidate(vip):
 		cause = "the API server answers its speaker too slowly"
 	}
-	order := place.assign(others)
+	order := place.assign(d.withoutOffLink(others))
 	if len(order) == 0 {
 		restarts := func(node string) bool { return d.out.Alive[node] }
 		d.moving[vip.Name] = !d.view.Stopping && !d.isCandidate(vip) && slices.ContainsFunc(others.Candidates, restarts)

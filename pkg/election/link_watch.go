@@ -45,6 +45,18 @@ func (d *decider) isOffLink(at NodeLink) bool {
 	return d.view.Watches[at].Misses >= missesOffLink && d.view.SharedLinks[at.Link]
 }
 
+// withoutOffLink removes the candidates that have just lost their VIPs on the link, or say that they hear nobody there.
+func (d *decider) withoutOffLink(vip VIP) VIP {
+	hearsNobody := func(fault LinkFault) bool { return fault.NoWitness && fault.Holder == d.view.Self.Node }
+	for _, node := range vip.Candidates {
+		at, missed := d.view.OffLinkAt[NodeLink{node, vip.Link}]
+		if missed && !d.isPast(at.Add(d.timing.HoldFor)) || vip.SeparateLink && slices.ContainsFunc(d.view.Infos[node].LinkFaults, hearsNobody) {
+			vip = vip.without(node)
+		}
+	}
+	return vip
+}
+
 // foundSilent reports whether no host at all answers the node on a link.
 func (v *View) foundSilent(link string) bool {
 	return slices.ContainsFunc(v.LinkFaults, func(fault LinkFault) bool { return fault.Interface == link && fault.NoWitness })
@@ -130,6 +142,8 @@ func (s *State) Watched(now Instant, at NodeLink, vip string, answers Answers) {
 		watch.Misses++
 		if watch.Misses < missesOffLink {
 			watch.DueAt = now
+		} else if s.view.SharedLinks[at.Link] {
+			s.view.OffLinkAt[at] = now
 		}
 	case node == "" && watch.Foreign == vip:
 		watch.DueAt = now.Add(s.timing.HoldFor) // the holder has only this VIP, and a stranger uses the address
@@ -142,11 +156,13 @@ func (s *State) Watched(now Instant, at NodeLink, vip string, answers Answers) {
 
 // HeardProbe handles an ARP or NDP probe of the host with a MAC address.
 func (s *State) HeardProbe(link, mac string) {
+	delete(s.view.OffLinkAt, NodeLink{s.nodeWithMAC[mac], link})
 	s.view.SharedLinks[link] = s.view.SharedLinks[link] || s.nodeWithMAC[mac] != ""
 }
 
 // heardOnLink records that a peer has answered for a VIP.
 func (s *State) heardOnLink(now Instant, at NodeLink) {
+	delete(s.view.OffLinkAt, at)
 	watch, watched := s.view.Watches[at]
 	if !watched {
 		return

@@ -91,6 +91,7 @@ func NewState(
 			States: map[string]VIPState{}, Rivals: map[string]string{}, GivenUp: map[string]string{},
 			Searches: map[string]Search{}, Watches: map[NodeLink]LinkWatch{}, Infos: map[string]Info{},
 			Witnesses: map[string]Probe{}, SharedLinks: map[string]bool{},
+			OffLinkAt: map[NodeLink]Instant{},
 		},
 		successorHeard: map[string]Instant{},
 		nodeWithMAC:    map[string]string{}, renewalsSeen: map[string]Instant{},

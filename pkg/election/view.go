@@ -131,6 +131,8 @@ type View struct {
 	// Witnesses are the probes for witnesses by link. SharedLinks are the links on which a peer was ever heard.
 	Witnesses   map[string]Probe
 	SharedLinks map[string]bool
+	// OffLinkAt is when a holder was last found gone from a link, unless it has been heard there since.
+	OffLinkAt map[NodeLink]Instant
 
 	// HandedOver are the VIPs that the node handed over and still serves, with the start of the
 	// last handover request.

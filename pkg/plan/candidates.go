@@ -72,6 +72,8 @@ type Candidacy struct {
 	Ranks map[string]int
 	// NonAnnouncers serve a VIP by BGP without a route: they lack a pod, or enough other nodes announce the VIP.
 	NonAnnouncers []string
+	// reserves are cordoned or in maintenance, and become candidates when the only candidate dies.
+	reserves []string
 	// NoRelay says why none of these nodes has the PROXY protocol relay that the VIP needs.
 	NoRelay reason.Finding
 	// NoGateway says that none of these nodes reaches the gateway of the VIP.
@@ -180,6 +182,9 @@ func candidatesAmong(
 	switch {
 	case len(ready) > 0:
 		out.Nodes = ready
+		if len(ready) == 1 {
+			out.reserves = evacuated
+		}
 	case len(evacuated) > 0:
 		out.Nodes = evacuated
 	default:
