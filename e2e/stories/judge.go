@@ -193,6 +193,10 @@ func (j *judge) checkCommands() {
 	if !j.apiWorks() { // see unreported
 		noticeTime = heartbeatLasts
 	}
+	answerTime := recoveryTime
+	if j.site.BGP() { // an announcer renews its heartbeat rarely
+		answerTime = noticeTime
+	}
 	asked := map[netip.Addr]bool{}
 	for f, t := range j.tracks {
 		if j.isChanging(f.Service) || j.now < j.changedAt+2*second+j.slack {
@@ -206,7 +210,7 @@ func (j *judge) checkCommands() {
 		}) {
 			continue // the node serves what it read last, and the commands know the edit
 		}
-		if addr := f.At.Addr(); j.now > t.failedAt+recoveryTime+j.slack && !asked[addr] && len(j.faults) > 0 {
+		if addr := f.At.Addr(); j.now > t.failedAt+answerTime+j.slack && !asked[addr] && len(j.faults) > 0 {
 			asked[addr] = true
 			if summary := j.stage.Why(addr); strings.Contains(summary, "does not answer:") {
 				j.broken("truth", "%v answers, and why says: %s", f, summary)
