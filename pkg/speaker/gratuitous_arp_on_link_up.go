@@ -25,10 +25,11 @@ func (s *Speaker) reannounce(now []model.Interface) {
 	}
 }
 
-// reannounceAfterIsolation repeats the gratuitous ARP of a node that has heard no other speaker until now. Its link may
-// have been silent without a loss of carrier.
+// reannounceAfterIsolation repeats the gratuitous ARP of a node that has heard no other speaker, or no witness, until now.
+// Its link may have been silent without a loss of carrier.
 func (s *Speaker) reannounceAfterIsolation(before, now nodeInputs) {
-	if before.hasPeer(s.config.Node) || !now.hasPeer(s.config.Node) {
+	foundPeer := !before.hasPeer(s.config.Node) && now.hasPeer(s.config.Node)
+	if !foundPeer && before.returnedLinks == now.returnedLinks {
 		return
 	}
 	for _, r := range s.table.all() {

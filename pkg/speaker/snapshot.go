@@ -51,6 +51,7 @@ type nodeInputs struct {
 	speakers, reported map[string]election.Info
 	revoked            map[string]bool
 	silent, noTunnel   []string
+	returnedLinks      int
 	self               plan.NodeInfo // the heartbeat may be late, and lists only some interfaces
 }
 
@@ -63,7 +64,7 @@ func (s *Speaker) readNodes(status election.Status) {
 		return
 	}
 	noTunnel := s.deadNodes.withoutTunnels(status)
-	now := nodeInputs{s.cluster.Nodes(), status.Speakers, status.Reported, status.Revoked, status.Silent, noTunnel, plan.NodeInfo{
+	now := nodeInputs{s.cluster.Nodes(), status.Speakers, status.Reported, status.Revoked, status.Silent, noTunnel, status.ReturnedLinks, plan.NodeInfo{
 		Interfaces: s.interfaces, Own: s.own, Gateways: s.routing.gateways.published(),
 		NodeFacts: model.NodeFacts{
 			FailedVIPs: s.info.FailedVIPs, FailureCauses: s.info.FailureCauses, NoRelay: s.relay.candidacyProblem,

@@ -149,6 +149,8 @@ var errRead = errors.New("the kernel did not answer")
 
 func (failing) VirtualServices() ([]model.VirtualService, error) { return nil, errRead }
 func (failing) Frontends() ([]model.Frontend, error)             { return nil, errRead }
+func (failing) Has(model.Frontend) (bool, error)                 { return false, errRead }
+
 func (failing) VirtualService(model.Frontend) (model.VirtualService, bool, error) {
 	return model.VirtualService{}, false, errRead
 }
