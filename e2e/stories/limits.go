@@ -89,12 +89,14 @@ func isUnheard(s service, t *track) bool {
 func isUnseen(s service, t *track) bool {
 	connected := slices.DeleteFunc(s.site.NodeNames(), func(node string) bool { return !s.onLink(node) || !s.faults.OnLAN(node) })
 	isIsolated := func(node string) bool { return s.faults.Has(node, "cut-hosts") }
+	servesWithPodNetwork := func(node string) bool { return t.canServe(s, node) && !s.faults.Has(node, "cut-overlay") }
 	lacksWitness := len(connected) < 2 && (s.faults.Has(Cluster, "router-down") || s.anyNode(isIsolated))
 	return lacksWitness && t.isHarmed(s) || s.anyNode(func(node string) bool {
 		losesReplies := s.usesNodes() && s.usesDSR() && !s.onLink(node) && s.faults.OnLAN(node)
 		mayRest := s.site.Nodes > s.site.Candidates
 		endsUntold := s.faults.Speaker(node) == "shutdown" && s.nodes[node].untold && (mayRest || s.usesDSR() || s.site.BGP())
-		return losesReplies || endsUntold && s.hasBackendOn(node)
+		servesAlone := s.faults.Has(node, "cut-overlay") && !s.anyNode(servesWithPodNetwork)
+		return losesReplies || mayRest && servesAlone || endsUntold && s.hasBackendOn(node)
 	})
 }
 
