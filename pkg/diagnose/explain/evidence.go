@@ -18,6 +18,8 @@ func (c *Cluster) doubtAbout(vip *v1alpha1.VIP, byStatus reason.Finding) reason.
 	switch {
 	case c.facts.WriteError != "":
 		return reason.WritesRefused.For(c.facts.WriteError)
+	case !vip.Spec.OnLAN() && vip.Status.Node == "" && byStatus.Found():
+		return c.doubtAboutRoutes(byStatus)
 	case !known || !vip.Spec.OnLAN() || heartbeat.Info.ShuttingDown:
 		return reason.Finding{}
 	case !c.live[node] && byStatus.Reason == reason.NoCandidate:
@@ -31,6 +33,21 @@ func (c *Cluster) doubtAbout(vip *v1alpha1.VIP, byStatus reason.Finding) reason.
 		probed := c.VIP(fault.VIP)
 		if fault.Holder == node && !fault.NoWitness && probed != nil && probed.Status.Interface == vip.Status.Interface {
 			return fault.finding()
+		}
+	}
+	return reason.Finding{}
+}
+
+// Between these ages of a heartbeat, its speaker may have crashed while routers keep its routes (graceful restart).
+const staleRoutesFrom, staleRoutesUntil = 25 * time.Second, 45 * time.Second
+
+// doubtAboutRoutes returns why a VIP without an announcer may still have a route.
+func (c *Cluster) doubtAboutRoutes(byStatus reason.Finding) reason.Finding {
+	for _, node := range c.nodes {
+		heartbeat := c.facts.Heartbeats[node.Name]
+		age := c.facts.Now.Sub(heartbeat.Renewed)
+		if len(heartbeat.Info.Sessions) > 0 && !heartbeat.Info.Resting && age > staleRoutesFrom && age < staleRoutesUntil {
+			return reason.Unconfirmed.As("routers may still have a route from the silent speaker of node " + node.Name + "; " + byStatus.String())
 		}
 	}
 	return reason.Finding{}
