@@ -117,7 +117,7 @@ var unreported = limit{"The commands know only what speakers write", func(s serv
 		return last < s.now && s.now < last+heartbeatLasts && !s.anyNode(hasHeard)
 	}
 	return !s.anyNode(writes) || s.anyNode(isUnnoticed) || s.anyNode(s.bootedAlone) || s.site.Nodes == 1 && s.faults.Has("n1", "cut-data", "cut-hosts") ||
-		s.site.BGP() && s.faults.Has(Cluster, "router-refuses")
+		s.faults.Has(Cluster, "stale-watches") || s.site.BGP() && s.faults.Has(Cluster, "router-refuses")
 }}
 
 // isNew reports whether the speaker of a node has not worked with the API server since it started.

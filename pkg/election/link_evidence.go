@@ -21,8 +21,6 @@ type Probe struct {
 	By string
 	// HeardAt is the start of the last probe that a witness answered.
 	HeardAt Instant
-	// Misses counts the probes since then.
-	Misses int
 }
 
 // Uplink stands for the interfaces with a default gateway, in the place of a link's name.
@@ -119,14 +117,8 @@ func (d *decider) lacksWitness(link string) bool {
 func (s *State) Witnessed(link string, answered bool) {
 	witness := s.view.Witnesses[link]
 	witness.Running = false
-	if answered && witness.Misses > 1 {
-		s.status.ReturnedLinks++
-		s.signals.StatusChanged = true
-	}
-	witness.Misses++
 	if answered {
 		witness.HeardAt = witness.StartedAt
-		witness.Misses = 0
 	}
 	s.view.Witnesses[link] = witness
 	s.signals.Decide = true

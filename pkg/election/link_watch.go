@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -17,8 +16,6 @@ const (
 	watchersPerLink = 2
 	// missesOffLink probes in a row must stay unanswered. They have twelve packets, and take 0.56 s.
 	missesOffLink = 4
-	// A node waits awaitLinkFor for a witness on a silent link, also after the last holder there has died.
-	awaitLinkFor = 10 * time.Minute
 )
 
 // NodeLink is a peer on an interface of this node.
@@ -80,11 +77,6 @@ func (d *decider) watchLinks() {
 		fault := LinkFault{Interface: at.Link, Holder: at.Node, VIP: watch.VIP, NoWitness: d.lacksWitness(at.Link)}
 		if watch.Misses > missesOffLink+1 {
 			d.out.LinkFaults = append(d.out.LinkFaults, fault)
-		}
-	}
-	for at, missed := range d.view.OffLinkAt {
-		if d.view.Witnesses[at.Link].Misses > 0 && d.now < missed.Add(awaitLinkFor) {
-			d.askWitness(at.Link, 0)
 		}
 	}
 	slices.SortFunc(d.out.LinkFaults, func(a, b LinkFault) int { return cmp.Compare(a.VIP, b.VIP) })

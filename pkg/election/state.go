@@ -165,8 +165,7 @@ func (s *State) startProbes(now Instant, decision Decision) {
 		s.view.PeersProbedAt = now
 	}
 	for _, link := range decision.Witness {
-		last := s.view.Witnesses[link]
-		s.view.Witnesses[link] = Probe{StartedAt: now, Running: true, HeardAt: last.HeardAt, Misses: last.Misses}
+		s.view.Witnesses[link] = Probe{StartedAt: now, Running: true, HeardAt: s.view.Witnesses[link].HeardAt}
 	}
 	s.view.Watches = decision.Watches
 	s.startSearches(now, decision)

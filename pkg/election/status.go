@@ -41,8 +41,6 @@ type Status struct {
 	Silent []string
 	// CannotWrite names the peers that lack the API server or seem dead, in order.
 	CannotWrite []string
-	// ReturnedLinks counts how often a witness has answered on a link that was silent.
-	ReturnedLinks int
 	// Revoked has the peers that lost their VIPs by a revocation, and have not returned.
 	Revoked map[string]bool
 	// RenewedAt is when the speaker last renewed its heartbeat. LacksAPI says that a request has failed since,

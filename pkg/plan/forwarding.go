@@ -72,8 +72,9 @@ func (s *Snapshot) dsrBackend(
 	return &dsrBackend
 }
 
-// keepOnThisNode gives all new connections to this node's own backend, if that takes any. In BGP mode a backend's node
-// balances a forwarded packet again. Without a hash it would choose another node, and the packet would go in a circle.
+// keepOnThisNode gives all new connections to this node's own backend, if that takes any. In BGP mode and during a
+// handover a backend's node balances a forwarded packet again.
+// Without a hash it would choose another node, and the packet would go in a circle.
 func (f *frontendPlan) keepOnThisNode(s *Snapshot) {
 	backends := f.virtualService.Backends
 	isOwn := func(b model.Backend) bool { return b.Weight > 0 && s.nodeIndex.hasAddress(s.Node, b.Addr.Addr()) }

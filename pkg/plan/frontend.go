@@ -187,7 +187,7 @@ func (s *Snapshot) planFrontend(
 		if out.dsrBackend != nil {
 			out.tunnelEndpoint = out.dsrBackend.TunnelEndpoint
 		}
-	case s.Routed[vip] && scheduler.Slots() == 0:
+	case (s.Routed[vip] || s.Leaving[vip]) && scheduler.Slots() == 0:
 		out.keepOnThisNode(s)
 	}
 	if forwarding == model.Tunnel && out.dsrBackend == nil {

@@ -16,6 +16,7 @@ import (
 type inputs struct {
 	vip          *v1alpha1.VIP
 	held, routed bool
+	leaving      bool
 	backendOnly  bool
 	services     []service
 	usesNodes    bool
@@ -31,7 +32,7 @@ type service struct {
 
 func inputsOf(s *Snapshot, vip *v1alpha1.VIP, previous *model.VIP) inputs {
 	in := inputs{
-		vip: vip, held: s.Held[vip.Name], routed: s.Routed[vip.Name], backendOnly: s.isBackendOnly(vip),
+		vip: vip, held: s.Held[vip.Name], routed: s.Routed[vip.Name], leaving: s.Leaving[vip.Name], backendOnly: s.isBackendOnly(vip),
 		services: servicesOf(vip, s.Slices, usesEndpoints), previous: previous, usesNodes: s.Routed[vip.Name],
 	}
 	for i := range vip.Spec.Frontends {

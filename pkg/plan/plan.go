@@ -51,6 +51,8 @@ type Snapshot struct {
 	// Held contains the names of the VIPs for which this node is the holder. Routed contains the
 	// names of the VIPs that routers send to this node and to others.
 	Held, Routed map[string]bool
+	// Leaving contains the held VIPs that another node may have, too.
+	Leaving map[string]bool
 	// Resting says that the node takes no part in the election. Reports says that it writes the status of
 	// the VIPs by BGP. See backendOnly.go.
 	Resting, Reports bool

@@ -98,6 +98,7 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 		return !nodeChanged && !moved.affect(in, last) && (!nodesChanged || !in.choosesNodes) &&
 			(!heldChanged || in.held == snapshot.Held[vip.Name] &&
 				in.routed == snapshot.Routed[vip.Name]) &&
+			in.leaving == snapshot.Leaving[vip.Name] &&
 			(!backendOnlyChanged || in.backendOnly == snapshot.isBackendOnly(vip)) &&
 			!last.isOutdated(changedTargets, drained) && !last.hasBackendOn(changedHosts) && in.hasSpecOf(vip) &&
 			in.hasEndpointsOf(snapshot.Slices) && in.previous == previous(vip, last)

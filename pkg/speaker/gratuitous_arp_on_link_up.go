@@ -2,6 +2,7 @@ package speaker
 
 import (
 	"slices"
+	"time"
 
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -25,16 +26,34 @@ func (s *Speaker) reannounce(now []model.Interface) {
 	}
 }
 
-// reannounceAfterIsolation repeats the gratuitous ARP of a node that has heard no other speaker, or no witness, until now.
-// Its link may have been silent without a loss of carrier.
-func (s *Speaker) reannounceAfterIsolation(before, now nodeInputs) {
-	foundPeer := !before.hasPeer(s.config.Node) && now.hasPeer(s.config.Node)
-	if !foundPeer && before.returnedLinks == now.returnedLinks {
-		return
+// A node that has lost all its peers repeats its gratuitous ARP every aloneRepeatEvery, for aloneRepeatFor. With more than
+// aloneRepeatVIPs that would flood the LAN.
+const aloneRepeatEvery, aloneRepeatFor, aloneRepeatVIPs = 10 * time.Second, 2 * time.Minute, 100
+
+// reannounceAfterIsolation repeats the gratuitous ARP of a node that hears no other speaker, and once more when it hears
+// one. Its link may have been silent without a loss of carrier.
+func (s *Speaker) reannounceAfterIsolation(bound []model.Binding, now time.Time) {
+	n := &s.nodes
+	due := !n.aloneSince.IsZero()
+	if n.inputs.hasPeer(s.config.Node) {
+		n.aloneSince = time.Time{}
+	} else {
+		if n.aloneSince.IsZero() {
+			n.aloneSince = now
+		}
+		if len(n.all) < 2 || len(bound) > aloneRepeatVIPs || now.Sub(n.aloneSince) > aloneRepeatFor {
+			return
+		}
+		if now.Before(n.repeatAt) {
+			due = false
+		} else {
+			n.repeatAt = now.Add(aloneRepeatEvery)
+		}
+		s.replanIn(n.repeatAt.Sub(now))
 	}
-	for _, r := range s.table.all() {
-		if r.bound != "" {
-			s.config.Kernel.Announcer.Repeat(model.Binding{Addr: r.addr, Interface: r.bound})
+	if due {
+		for _, binding := range bound {
+			s.config.Kernel.Announcer.Repeat(binding)
 		}
 	}
 }

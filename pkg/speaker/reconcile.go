@@ -66,6 +66,7 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	wake(s.flushNow)
 	s.replanIn(outcome.ReapplyAfter)
 	s.fillKernel(outcome)
+	s.reannounceAfterIsolation(outcome.Bound, started)
 	s.announceRoutes(ctx, outcome, status)
 	if outcome.Writes > 0 {
 		klog.FromContext(ctx).V(2).Info("Changed kernel state", "writes", outcome.Writes, "held",
@@ -198,19 +199,18 @@ func (s *Speaker) replanIn(after time.Duration) {
 // holdings are the VIPs that the election gave to this node.
 type holdings struct {
 	hold, leaving []string
-	held          map[string]bool
+	held, leaves  map[string]bool
 }
 
 // fill fills the columns held and leaving.
 func (h *holdings) fill(t *table, status election.Status) {
 	changed := h.held == nil || !slices.Equal(h.hold, status.Hold) || !slices.Equal(h.leaving, status.Leaving)
 	if changed {
-		*h = holdings{status.Hold, status.Leaving, model.SetOf(status.Hold)}
+		*h = holdings{status.Hold, status.Leaving, model.SetOf(status.Hold), model.SetOf(status.Leaving)}
 	}
-	leaving := model.SetOf(status.Leaving)
 	for was, r := range t.all() {
 		if changed || was == noRow {
-			r.held, r.leaving = h.held[r.vip.Name], leaving[r.vip.Name]
+			r.held, r.leaving = h.held[r.vip.Name], h.leaves[r.vip.Name]
 		}
 	}
 }

@@ -27,6 +27,8 @@ type nodes struct {
 	neededAt       time.Time // when the resting speaker last needed other Nodes than its own
 	// keptUntil is when the speaker reads the nodes again after the death of a peer: see waitForTakeover.
 	keptUntil time.Time
+	// aloneSince is when the speaker lost its last peer, and repeatAt when its gratuitous ARP is due again.
+	aloneSince, repeatAt time.Time
 }
 
 // Above manyNodes, a plan for changed nodes would delay a takeover. So it waits for takeoverTime after the death of a peer.
@@ -51,7 +53,6 @@ type nodeInputs struct {
 	speakers, reported map[string]election.Info
 	revoked            map[string]bool
 	silent, noTunnel   []string
-	returnedLinks      int
 	self               plan.NodeInfo // the heartbeat may be late, and lists only some interfaces
 }
 
@@ -64,7 +65,7 @@ func (s *Speaker) readNodes(status election.Status) {
 		return
 	}
 	noTunnel := s.deadNodes.withoutTunnels(status)
-	now := nodeInputs{s.cluster.Nodes(), status.Speakers, status.Reported, status.Revoked, status.Silent, noTunnel, status.ReturnedLinks, plan.NodeInfo{
+	now := nodeInputs{s.cluster.Nodes(), status.Speakers, status.Reported, status.Revoked, status.Silent, noTunnel, plan.NodeInfo{
 		Interfaces: s.interfaces, Own: s.own, Gateways: s.routing.gateways.published(),
 		NodeFacts: model.NodeFacts{
 			FailedVIPs: s.info.FailedVIPs, FailureCauses: s.info.FailureCauses, NoRelay: s.relay.candidacyProblem,
@@ -77,7 +78,6 @@ func (s *Speaker) readNodes(status election.Status) {
 	if !n.changed {
 		return
 	}
-	s.reannounceAfterIsolation(n.inputs, now)
 	n.inputs = now
 	n.all = make([]plan.NodeInfo, 0, len(now.nodes))
 	for _, node := range now.nodes {
@@ -166,7 +166,7 @@ func (s *Speaker) readChecks(status election.Status) {
 func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 	return plan.Snapshot{
 		VIPs: vips, Slices: s.cluster.EndpointSlices, Node: s.config.Node, Nodes: s.nodes.all,
-		Interfaces: s.interfaces, Routers: s.routers(), Held: s.holdings.held, Routed: s.routing.served,
+		Interfaces: s.interfaces, Routers: s.routers(), Held: s.holdings.held, Leaving: s.holdings.leaves, Routed: s.routing.served,
 		Down: s.checks.down, Excused: s.checks.excused, Previous: s.drains.Planned(), DrainProgress: s.drains.Progress,
 		DrainRound: s.drains.NextRound(), PolicyBypass: s.info.PolicyBypass, NoRelay: s.relay.problem,
 		Resting: s.role.resting, Reports: s.role.first, StalePods: s.egressPods.stale,
