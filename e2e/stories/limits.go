@@ -80,7 +80,7 @@ func isUnheard(s service, t *track) bool {
 			return t.mayUse(node) && s.onLink(node) && node != dead && (unasked || !h.knownTo[node] || s.editedAt[s.name] > h.alive-second)
 		}
 		// To a holder without the pod network, the nodes of its new backends are the dead ones.
-		isAlone := s.bootedAlone(dead) || s.faults.Has(dead, "cut-overlay") && s.editedAt[s.name] > h.alive-second
+		isAlone := s.bootedWith(dead, "cut-overlay") || s.faults.Has(dead, "cut-overlay") && s.editedAt[s.name] > h.alive-second
 		return t.mayUse(dead) && isAlone || h.alive < s.now && s.hasBackendOn(dead) && s.anyNode(isStranger)
 	})
 }
@@ -116,14 +116,16 @@ var unreported = limit{"The commands know only what speakers write", func(s serv
 		}
 		return last < s.now && s.now < last+heartbeatLasts && !s.anyNode(hasHeard)
 	}
-	return !s.anyNode(writes) || s.anyNode(isUnnoticed) || s.anyNode(s.bootedAlone) || s.site.Nodes == 1 && s.faults.Has("n1", "cut-data", "cut-hosts") ||
+	bootedCutOff := func(node string) bool { return s.bootedWith(node, "cut-overlay", "cut-data", "cut-hosts") }
+	return !s.anyNode(writes) || s.anyNode(isUnnoticed) || s.anyNode(bootedCutOff) ||
+		s.site.Nodes == 1 && s.faults.Has("n1", "cut-data", "cut-hosts") ||
 		s.faults.Has(Cluster, "stale-watches") || s.site.BGP() && s.faults.Has(Cluster, "router-refuses")
 }}
 
 // isNew reports whether the speaker of a node has not worked with the API server since it started.
 func (w *world) isNew(node string) bool { return w.nodes[node].informed < w.nodes[node].noSpeaker }
 
-// bootedAlone reports whether a node has lacked the pod network since its boot.
-func (w *world) bootedAlone(node string) bool {
-	return w.faults.Has(node, "cut-overlay") && w.nodes[node].alive < w.nodes[node].off+5*second
+// bootedWith reports whether a node has had one of some faults since its boot.
+func (w *world) bootedWith(node string, kinds ...string) bool {
+	return w.faults.Has(node, kinds...) && w.nodes[node].alive < w.nodes[node].off+5*second
 }
