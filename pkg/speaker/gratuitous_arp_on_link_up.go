@@ -35,7 +35,7 @@ const aloneRepeatEvery, aloneRepeatFor, aloneRepeatVIPs = 10 * time.Second, 2 * 
 func (s *Speaker) reannounceAfterIsolation(bound []model.Binding, now time.Time) {
 	n := &s.nodes
 	due := !n.aloneSince.IsZero()
-	if n.inputs.hasPeer(s.config.Node) {
+	if s.hearsPeer() {
 		n.aloneSince = time.Time{}
 	} else {
 		if n.aloneSince.IsZero() {
@@ -58,9 +58,10 @@ func (s *Speaker) reannounceAfterIsolation(bound []model.Binding, now time.Time)
 	}
 }
 
-func (in nodeInputs) hasPeer(self string) bool {
+func (s *Speaker) hearsPeer() bool {
+	in := &s.nodes.inputs
 	for node := range in.speakers {
-		if node != self && !slices.Contains(in.silent, node) {
+		if node != s.config.Node && !slices.Contains(in.silent, node) && !slices.Contains(s.info.Unheard, node) {
 			return true
 		}
 	}

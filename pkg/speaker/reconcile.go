@@ -66,7 +66,6 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	wake(s.flushNow)
 	s.replanIn(outcome.ReapplyAfter)
 	s.fillKernel(outcome)
-	s.reannounceAfterIsolation(outcome.Bound, started)
 	s.announceRoutes(ctx, outcome, status)
 	if outcome.Writes > 0 {
 		klog.FromContext(ctx).V(2).Info("Changed kernel state", "writes", outcome.Writes, "held",
@@ -74,6 +73,7 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	}
 	s.drains.Update(vips, outcome.Bound, result)
 	s.publishChanges(ctx, outcome, status)
+	s.reannounceAfterIsolation(outcome.Bound, started)
 	s.config.Metrics.recordReconcile(time.Since(started), outcome, err)
 	s.ready.Store(status.Settled && !status.Unregistered) // a rollout stops at a speaker that may not write
 	return err
