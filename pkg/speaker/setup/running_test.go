@@ -87,3 +87,15 @@ func TestOnlyTheMetricsOfTheProgramCount(t *testing.T) {
 		}
 	}
 }
+
+func TestTheRefusalSaysHowToEndTheRunningProgram(t *testing.T) {
+	for table, remedy := range map[string]string{"": "DaemonSet fairlead-speaker", StandaloneTable: "systemctl stop fairlead-lb"} {
+		n := &Node{StateDir: t.TempDir(), Table: table}
+		lock := n.lock()
+		err := RefuseWhileRunning(t.Context(), n, &cobra.Command{Use: "no-such-program"})
+		_ = lock.Close()
+		if err == nil || !strings.Contains(err.Error(), remedy) {
+			t.Errorf("table %q: the error is %v, want one with %q", table, err, remedy)
+		}
+	}
+}
