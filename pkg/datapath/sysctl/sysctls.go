@@ -270,7 +270,7 @@ func (s *Sysctls) read(path string) (string, error) {
 	if err != nil {
 		return "", &fs.PathError{Op: "open", Path: name, Err: err}
 	}
-	defer unix.Close(fd)
+	defer func() { _ = unix.Close(fd) }() // nothing was written
 	var value [4096]byte
 	size, err := unix.Read(fd, value[:])
 	if err != nil {
