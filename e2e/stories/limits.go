@@ -77,6 +77,8 @@ func isUnheard(s service, t *track) bool {
 		h := s.nodes[dead]
 		isStranger := func(node string) bool {
 			unasked := h.unpinged && (s.usesDSR() || s.site.BGP())
+			wokeLater := s.site.Nodes > s.site.Candidates && s.nodes[node].dead > h.alive // it may have rested until its link returned
+			unasked = unasked || wokeLater
 			return t.mayUse(node) && s.onLink(node) && node != dead && (unasked || !h.knownTo[node] || s.editedAt[s.name] > h.alive-second)
 		}
 		// To a holder without the pod network, the nodes of its new backends are the dead ones.
