@@ -56,7 +56,10 @@ func (s *Speaker) HandleAddressClaim(claim model.AddressClaim) {
 	s.lanConflicts.HandleAddressClaim(claim)
 	if !claim.Probing {
 		s.elector.HeardAnnouncement(viprequest.VIPName(claim.Addr), claim.MAC)
-	} else if s.config.HeardProbe != nil {
+		return
+	}
+	s.reporter.recheck(viprequest.VIPName(claim.Addr)) // a former holder probes once
+	if s.config.HeardProbe != nil {
 		s.config.HeardProbe(claim.Interface, claim.MAC)
 	}
 }

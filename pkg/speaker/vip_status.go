@@ -76,6 +76,20 @@ func (r *reporter) report(changed changes) {
 	}
 }
 
+// recheck queues the status of a VIP that this node announces, if it names another node. In a split brain the node that
+// yields may have written last. Any goroutine may call recheck.
+func (r *reporter) recheck(name string) {
+	if row := r.find(name); row.bound == "" || !row.reports {
+		return
+	}
+	if vip := r.config.Cluster.VIP(name); vip != nil && vip.Status.Node != "" && vip.Status.Node != r.config.Node {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.pending[name] = true
+		wake(r.wakeUp)
+	}
+}
+
 // statusMatches reports whether the watched status already has the report's holder, backends, and
 // Services without a backend.
 func statusMatches(vip *v1alpha1.VIP, report kube.VIPReport) bool {
