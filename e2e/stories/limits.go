@@ -75,14 +75,15 @@ func lacksSuccessor(s service, t *track) bool {
 func isUnheard(s service, t *track) bool {
 	return s.anyNode(func(dead string) bool {
 		h := s.nodes[dead]
+		// The fault of a second node calls resting speakers, which have pinged nobody.
+		callsOthers := func(node string) bool { return node != dead && s.nodes[node].dead > h.alive }
+		beganLater := s.editedAt[s.name] > h.alive-second || s.site.Nodes > s.site.Candidates && s.anyNode(callsOthers)
 		isStranger := func(node string) bool {
 			unasked := h.unpinged && (s.usesDSR() || s.site.BGP())
-			wokeLater := s.site.Nodes > s.site.Candidates && s.nodes[node].dead > h.alive // it may have rested until its link returned
-			unasked = unasked || wokeLater
-			return t.mayUse(node) && s.onLink(node) && node != dead && (unasked || !h.knownTo[node] || s.editedAt[s.name] > h.alive-second)
+			return t.mayUse(node) && s.onLink(node) && node != dead && (unasked || !h.knownTo[node] || beganLater)
 		}
 		// To a holder without the pod network, the nodes of its new backends are the dead ones.
-		isAlone := s.bootedWith(dead, "cut-overlay") || s.faults.Has(dead, "cut-overlay") && s.editedAt[s.name] > h.alive-second
+		isAlone := s.bootedWith(dead, "cut-overlay") || s.faults.Has(dead, "cut-overlay") && beganLater
 		return t.mayUse(dead) && isAlone || h.alive < s.now && s.hasBackendOn(dead) && s.anyNode(isStranger)
 	})
 }
