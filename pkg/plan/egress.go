@@ -135,9 +135,9 @@ func followingEgressPods(vip *v1alpha1.VIP, nodes []NodeInfo, pods []egressPod, 
 	return out
 }
 
-// WithStandby returns the candidacy as a node sees it that does not hold the VIP. A node that would get the VIP after the
-// holder's death is the last candidate: its egress pod is not the first choice, or it is cordoned beside a single candidate.
-// So it watches the holder, and a failover is as fast as any other.
+// WithStandby returns the candidacy for a node that does not hold the VIP. Two kinds of node become the last candidate:
+// a node whose egress pod is not the first choice, and a cordoned node beside a single candidate. Such a node then
+// watches the holder, so a failover is as fast as any other.
 func (c *Candidacy) WithStandby(node string) *Candidacy {
 	hasPod := slices.ContainsFunc(c.egressPods, func(pod egressPod) bool { return pod.node == node && !pod.hostNetwork && !pod.terminating })
 	if (!hasPod || c.Excluded[node].Reason != reason.NoEgressPod) && !slices.Contains(c.reserves, node) {
