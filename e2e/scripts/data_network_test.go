@@ -77,8 +77,11 @@ func (n *node) reaches(addr netip.Addr) error {
 
 // connectsTo returns why a backend does not accept a connection of the node.
 func (n *node) connectsTo(backend netip.Addr) error {
-	if host := n.hostOf(backend); host != nil && host.isCut("pods") {
-		return fmt.Errorf("no pod runs on %s", host.name)
+	if host := n.hostOf(backend); host != nil && (host.isCut("pods") || host.hung) {
+		return fmt.Errorf("no pod answers on %s", host.name)
 	}
 	return n.reaches(backend)
 }
+
+// meetsPolicy reports whether a NetworkPolicy drops the node's own packets to a pod.
+func (n *node) meetsPolicy(pod netip.Addr) bool { return n.guarded[pod] && n.hostOf(pod) != n }

@@ -42,6 +42,14 @@ func (p *play) altering(usage string, change func(n *node, args []string)) comma
 	})
 }
 
+// alteringKernel makes a command that changes fields which the node's kernel follows.
+func (p *play) alteringKernel(usage string, change func(n *node, args []string)) command {
+	return p.altering(usage, func(n *node, args []string) {
+		change(n, args)
+		n.kernel.follow(n)
+	})
+}
+
 func oneOf(word string, words ...string) error {
 	if !slices.Contains(words, word) {
 		return fmt.Errorf("%q: write one of %v", word, words)
@@ -63,27 +71,16 @@ func (p *play) faultCommands() map[string]command {
 		"heal":         p.altering("", func(n *node, _ []string) { n.cuts, n.drops = nil, ""; n.kernel.addresses.SetInterfaces(n.links()...) }),
 		"drop":         p.altering(" STEP", func(n *node, args []string) { n.drops = model.ProbeStep(args[0]) }),
 		"skew":         p.altering(" TIME", func(n *node, args []string) { n.skew = must(time.ParseDuration(args[0])) }),
-		"lack":         p.altering(" [SCHEDULER...]", func(n *node, args []string) { n.lacks = args; n.kernel.servers.RemoveSchedulers(args...) }),
-		"noloop": p.altering("", func(n *node, _ []string) {
-			n.kernel.addresses.FailOn(func(b model.Binding) error {
-				if b.Interface == model.LoopOut {
-					return fmt.Errorf("run modprobe veth")
-				}
-				return nil
-			})
-		}),
-		"own": p.altering(" ADDRESS", func(n *node, args []string) {
-			n.kernel.addresses.SetOwn(append(slices.Clone(n.own), netip.MustParseAddr(args[0]))...)
-			n.kernel.addresses.SetInterfaces(n.links()...)
-		}),
-		"relay":  p.onNode(" [LACK]", setRelay),
-		"damage": p.onNode(" LAYER", damage),
-		"hostport": p.altering(" [FRONTEND...]", func(n *node, args []string) {
-			var ports []model.Frontend
+		"lack":         p.alteringKernel(" [SCHEDULER...]", func(n *node, args []string) { n.lacks = args }),
+		"noloop":       p.alteringKernel("", func(n *node, _ []string) { n.noLoop = true }),
+		"own":          p.alteringKernel(" ADDRESS", func(n *node, args []string) { n.unlisted = []netip.Addr{netip.MustParseAddr(args[0])} }),
+		"relay":        p.onNode(" [LACK]", setRelay),
+		"damage":       p.onNode(" LAYER", damage),
+		"hostport": p.alteringKernel(" [FRONTEND...]", func(n *node, args []string) {
+			n.hostPorts = nil
 			for _, arg := range args {
-				ports = append(ports, must(parseFrontend(arg)))
+				n.hostPorts = append(n.hostPorts, must(parseFrontend(arg)))
 			}
-			n.kernel.table.SetHostPorts(ports...)
 		}),
 		"connections": p.altering(" FRONTEND BACKEND COUNT", func(n *node, args []string) {
 			n.kernel.servers.Connect(must(parseFrontend(args[0])), netip.MustParseAddrPort(args[1]), must(strconv.Atoi(args[2])))

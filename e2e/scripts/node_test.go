@@ -45,6 +45,11 @@ type node struct {
 	drops   model.ProbeStep // packets in tunnels do not come this far
 	lacks   []string        // schedulers, or ip_vs
 	costs   map[string]int  // see printCosts
+
+	hung      bool         // its pods and servers do not answer
+	noLoop    bool         // the kernel refuses the devices of the policy loop
+	unlisted  []netip.Addr // its addresses that the Node lacks
+	hostPorts []model.Frontend
 }
 
 func newNode(w *world, name string) (*node, error) {
@@ -140,9 +145,23 @@ func newKernel(n *node) *kernel {
 		table: nftables.NewFake(), servers: ipvs.NewFake(), addresses: netif.NewFake(n.links()...),
 		until: map[model.Binding]time.Time{},
 	}
-	k.addresses.SetOwn(n.own...)
-	k.servers.RemoveSchedulers(n.lacks...)
+	k.follow(n)
 	return k
+}
+
+// follow gives the kernel the interfaces and the faults of its node.
+func (k *kernel) follow(n *node) {
+	k.addresses.SetOwn(slices.Concat(n.own, n.unlisted)...)
+	k.addresses.SetInterfaces(n.links()...)
+	k.servers.RemoveSchedulers(n.lacks...)
+	k.table.SetHostPorts(n.hostPorts...)
+	noLoop := n.noLoop
+	k.addresses.FailOn(func(b model.Binding) error {
+		if noLoop && b.Interface == model.LoopOut {
+			return errors.New("run modprobe veth")
+		}
+		return nil
+	})
 }
 
 func (k *kernel) clone(n *node) *kernel {
@@ -151,7 +170,7 @@ func (k *kernel) clone(n *node) *kernel {
 		c.table = nftables.NewFake(k.table.State())
 	}
 	c.servers = ipvs.NewFake(must(k.servers.VirtualServices())...)
-	c.servers.RemoveSchedulers(n.lacks...)
+	c.follow(n)
 	bound := must(k.addresses.Bound())
 	c.addresses.Bind(bound, time.Second)
 	must(c.addresses.Route(k.addresses.Routed(), time.Second))
@@ -253,10 +272,8 @@ func (p *process) probe(ctx context.Context, target model.Target) error {
 	silent := false
 	p.locked(func() {
 		p.count("checks of " + target.Addr.String())
-		silent = p.silent[target.Addr.Addr()] || p.node.connectsTo(target.Addr.Addr()) != nil
-		if pod := target.Addr.Addr(); p.guarded[pod] {
-			silent = silent || p.node.name != fmt.Sprint("n", pod.As4()[2])
-		}
+		backend := target.Addr.Addr()
+		silent = p.silent[backend] || p.node.connectsTo(backend) != nil || p.node.meetsPolicy(backend)
 	})
 	if !silent {
 		return nil

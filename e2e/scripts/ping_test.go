@@ -73,7 +73,7 @@ func (p *process) exchange(to netip.Addr, ways []string, answered func()) {
 		return
 	}
 	p.carry(func() {
-		if p.node.reaches(to) == nil && !n.isCut(ways...) {
+		if p.node.reaches(to) == nil && !n.isCut(ways...) && !p.node.meetsPolicy(to) {
 			p.carry(answered)
 		}
 	})

@@ -83,6 +83,8 @@ func (j *journey) enter(n *node) error {
 		return fmt.Errorf("%s has the port closed", n.name)
 	case slices.ContainsFunc(vip.Relayed, lacksRelay):
 		return fmt.Errorf("%s refuses clients of the relay", n.name)
+	case vip.UsesServiceProxy(f) && n.losesToHostPort(f):
+		return fmt.Errorf("a host port of %s takes the connection", n.name)
 	case vip.UsesServiceProxy(f):
 		return j.proxy(n, true)
 	}
@@ -95,10 +97,17 @@ func (j *journey) enter(n *node) error {
 	return j.arrive(n, n.sourceIP(f.Addr), f.Port, true)
 }
 
+// losesToHostPort reports whether a host port has the number of a frontend, and no rule leads past it.
+func (n *node) losesToHostPort(f model.Frontend) bool {
+	takes := func(port model.Frontend) bool { return port.Port == f.Port && port.Proto == f.Proto }
+	avoids := func(r model.HostPortRedirect) bool { return r.Frontend == f && r.NodePort != 0 }
+	return slices.ContainsFunc(n.hostPorts, takes) && !slices.ContainsFunc(n.kernel.table.State().HostPortRedirects, avoids)
+}
+
 // balance follows the backends of a virtual service.
 func (j *journey) balance(n *node, vip *model.VIP, key model.Frontend) error {
 	server, _, _ := n.kernel.servers.VirtualService(key)
-	if !server.TakesConnections() {
+	if !server.TakesConnections() || slices.Contains(n.lacks, model.ModuleIPVS) {
 		return fmt.Errorf("%s has no backend", n.name)
 	}
 	backends := slices.DeleteFunc(server.Backends, func(b model.Backend) bool { return b.Weight == 0 })
@@ -134,6 +143,8 @@ func (j *journey) forward(n *node, vip *model.VIP, key model.Frontend, b model.B
 	there := host.kernel.table.State().VIPs.Find(key.Addr)
 	_, unwraps := there.VirtualService(key.Decap())
 	switch {
+	case b.Forwarding != model.Direct && host.drops != "" && host.drops != model.StepAnswered:
+		return fmt.Errorf("%s drops packets in tunnels", host.name)
 	case !host.isOn(key.Addr):
 		return fmt.Errorf("the replies of %s do not reach the client", host.name)
 	case there.IsDSRBackend(key.ByAddress()), slices.Contains(host.own, addr) && host.choosesItself(key):
@@ -158,6 +169,9 @@ const firstNodePort = 30000
 func (j *journey) arrive(from *node, addr netip.Addr, port uint16, sawClient bool) error {
 	if err := from.connectsTo(addr); err != nil {
 		return err
+	}
+	if !sawClient && from.meetsPolicy(addr) {
+		return errors.New("a NetworkPolicy drops connections with SNAT")
 	}
 	name := "server"
 	pod := slices.IndexFunc(j.pods, func(p storyPod) bool { return p.address(addr.Is4()) == addr })

@@ -56,7 +56,18 @@ func (s *stage) SetPods(pods []stories.Pod) error {
 		}
 	})
 	s.pods = next
+	s.locked(s.guardPods)
 	return nil
+}
+
+// guardPods applies the fault policy to all pods. The caller holds mu.
+func (s *stage) guardPods() {
+	s.guarded = map[netip.Addr]bool{}
+	for _, p := range s.pods {
+		for _, ipv4 := range []bool{true, false} {
+			s.guarded[p.address(ipv4)] = s.faults.Has(stories.Cluster, "policy")
+		}
+	}
 }
 
 // followKubernetes writes the conditions of Nodes, and the EndpointSlices.

@@ -17,6 +17,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/stories"
 	"github.com/fairlead/fairlead/pkg/diagnose/collect"
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // stage plays a story in the world of the scripts.
@@ -120,9 +121,14 @@ func (s *stage) setCluster() {
 	if has("lose") {
 		s.loss, s.jitter = 0.1, 50*time.Millisecond
 	}
+	s.rejected = map[netip.Addr]bool{}
 	for _, addr := range s.Layout().FirstAddresses() {
 		s.strangers[addr] = has("stranger")
+		if has("rule") {
+			s.rejected[addr] = true
+		}
 	}
+	s.guardPods()
 }
 
 func (s *stage) setNode(n *node, before stories.Faults) {
@@ -158,8 +164,40 @@ func (s *stage) setNode(n *node, before stories.Faults) {
 		if n.kernel == nil {
 			n.kernel = newKernel(n)
 		}
-		n.kernel.addresses.SetInterfaces(n.links()...)
+		s.setKernel(n)
 	})
+}
+
+// modules has what a kernel lacks in each fault.
+var modules = map[string][]string{
+	"lack-ipvs": {model.ModuleIPVS}, "lack-mh": {"mh"}, "lack-schedulers": {"rr", "wrr", "lc", "wlc", "sh"},
+}
+
+// setKernel sets the faults of a node's kernel and of the other programs there. The caller holds mu.
+func (s *stage) setKernel(n *node) {
+	has := func(kind string) bool { return s.faults.Has(n.name, kind) }
+	n.hung, n.noLoop = has("silent"), has("noloop")
+	n.lacks, n.drops, n.unlisted, n.hostPorts = nil, "", nil, nil
+	for kind, lacks := range modules {
+		if has(kind) {
+			n.lacks = append(n.lacks, lacks...)
+		}
+	}
+	for _, step := range []model.ProbeStep{model.StepAnswered, model.StepAdmitted, model.StepArrived} {
+		if has("drop-" + string(step)) {
+			n.drops = step
+		}
+	}
+	if has("own") {
+		n.unlisted = s.Layout().FirstAddresses()
+	}
+	if has("hostport") {
+		port, _ := stories.Ports("a")
+		for _, ipv4 := range []bool{true, false} {
+			n.hostPorts = append(n.hostPorts, model.Frontend{Addr: podAddress(n.name, 99, ipv4), Port: port, Proto: model.TCP})
+		}
+	}
+	n.kernel.follow(n)
 }
 
 // moment is the time between two requests of a story's client.

@@ -107,8 +107,9 @@ func (d *dice) drawEvent(at time.Duration) {
 		e.Detail = d.setting(e.Target)
 	case "roll":
 		e.Detail = d.podNodes()
-	case "reboot", "poweroff":
-		e.For += 6 * second // no machine boots faster
+	}
+	if e.Kind == "reboot" || e.Kind == "poweroff" || k.ofKernel {
+		e.For += bootTime
 	}
 	d.Events = append(d.Events, e)
 }

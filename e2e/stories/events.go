@@ -32,12 +32,20 @@ type kind struct {
 	everywhere bool
 	// dataNetwork says that it needs a second network.
 	dataNetwork bool
+	// ofKernel says that it begins with a boot, and ends with a restart of the speaker.
+	ofKernel bool
+	// concerns selects the Services that it can harm, if these are not all.
+	concerns func(service) bool
 }
 
 func (k kind) fits(site Site) bool { return !k.dataNetwork || site.Networks == 2 }
 func (k kind) isFault() bool       { return k.scope == ofNode || k.scope == ofCluster }
 
-const second = time.Second
+const (
+	second = time.Second
+	// bootTime is the shortest time for which a machine is off, and probeTime how long tunnel probes take to notice a fault.
+	bootTime, probeTime = 6 * second, 6 * second
+)
 
 var kinds = map[string]kind{
 	"poweroff": {weight: 10, takes: 2 * second, everywhere: true},
@@ -51,6 +59,18 @@ var kinds = map[string]kind{
 	"skew":    {weight: 1},
 
 	"kill-relay": {weight: 2, takes: recoveryTime, everywhere: true},
+
+	"lack-ipvs":       {weight: 1, ofKernel: true},
+	"lack-mh":         {weight: 1, ofKernel: true},
+	"lack-schedulers": {weight: 1, ofKernel: true},
+	"noloop":          {weight: 1, ofKernel: true},
+
+	"drop-arrived":  {weight: 2, takes: probeTime, concerns: service.usesDSR, everywhere: true},
+	"drop-admitted": {weight: 1, takes: probeTime, concerns: service.usesDSR, everywhere: true},
+	"drop-answered": {weight: 1},
+	"hostport":      {weight: 1, takes: second, concerns: service.usesKubeProxy, everywhere: true},
+	"silent":        {weight: 3, takes: recoveryTime},
+	"own":           {weight: 1},
 
 	"cut-lan":          {weight: 5, takes: 2 * second, everywhere: true},
 	"cut-carrier":      {weight: 6, takes: 2 * second, everywhere: true},
@@ -79,6 +99,8 @@ var kinds = map[string]kind{
 	"stale-watches":   {scope: ofCluster, weight: 2, longest: 20 * second},
 	"lose":            {scope: ofCluster, weight: 2},
 	"stranger":        {scope: ofCluster, weight: 2},
+	"policy":          {scope: ofCluster, weight: 1},
+	"rule":            {scope: ofCluster, weight: 1},
 	"kill-controller": {scope: ofCluster, weight: 2, longest: second},
 
 	"cordon":      {scope: ofNodeObject, weight: 2},
@@ -107,6 +129,16 @@ type Faults map[Fault]bool
 // Has reports whether a target has one of some faults.
 func (f Faults) Has(target string, kinds ...string) bool {
 	return slices.ContainsFunc(kinds, func(kind string) bool { return f[Fault{kind, target}] })
+}
+
+// Any reports whether any target has one of some faults.
+func (f Faults) Any(kinds ...string) bool {
+	for fault := range f {
+		if slices.Contains(kinds, fault.Kind) {
+			return true
+		}
+	}
+	return false
 }
 
 // Speaker returns the fault that keeps the speaker of a node from working, or "".
@@ -142,6 +174,9 @@ func (s Story) steps() (steps []Event) {
 			steps = append(steps, Event{At: e.At, For: e.For, Kind: "shutdown", Target: e.Target},
 				Event{At: e.At, For: e.For, Kind: "no-pods", Target: e.Target},
 				Event{At: e.At + e.For/3, For: e.For / 3, Kind: "poweroff", Target: e.Target})
+		case kinds[e.Kind].ofKernel:
+			steps = append(steps, e, Event{At: e.At, For: bootTime, Kind: "poweroff", Target: e.Target},
+				Event{At: e.At + e.For, For: second, Kind: "restart", Target: e.Target})
 		default:
 			steps = append(steps, e)
 		}

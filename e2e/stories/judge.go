@@ -45,7 +45,8 @@ type track struct {
 func newJudge(story Story, stage Stage) *judge {
 	w := &world{
 		site: story.Site, services: story.services(), faults: Faults{}, objects: map[string]values{},
-		endedAt: map[Fault]time.Duration{}, editedAt: map[string]time.Duration{}, nodes: map[string]*history{},
+		beganAt: map[Fault]time.Duration{}, endedAt: map[Fault]time.Duration{}, editedAt: map[string]time.Duration{},
+		nodes: map[string]*history{},
 	}
 	for _, node := range w.site.NodeNames() {
 		w.objects[node] = values{}
@@ -177,6 +178,11 @@ func (j *judge) isOpen(f Frontend) bool {
 	s := j.service(f.Service)
 	lacksVIP := s.pool["backends.kind"] == "Static" && s.asks("forwarding", "forwarding", "Direct", "Tunnel") // the server does
 	mayBeRefused := f.At.Port() != port || s.usesRelay() && s.asks("backend", "backends.kind", "Nodes", "Static")
+	// A NetworkPolicy for clients drops connections with SNAT, to which Transparent falls back in many faults.
+	keepsSource := s.isLocal() || s.forwarding() == "Transparent" && len(j.faults) == 1
+	if j.faults.Has(Cluster, "policy") && (!keepsSource || s.usesRelay() || s.usesNodes() || j.isExplained(f.Service)) {
+		return false
+	}
 	return !s.isClosed() && !lacksVIP && (!mayBeRefused || !j.isExplained(f.Service))
 }
 
@@ -202,7 +208,7 @@ func (j *judge) checkCommands() {
 		if j.isChanging(f.Service) || j.now < j.changedAt+2*second+j.slack {
 			continue
 		}
-		if j.isOpen(f) && j.now > t.answeredAt+noticeTime+j.slack && j.stage.Status() {
+		if j.isOpen(f) && !hidesHungPod(j.service(f.Service)) && j.now > t.answeredAt+noticeTime+j.slack && j.stage.Status() {
 			j.broken("truth", "%v has been silent for %v, and status is green", f, j.now-t.answeredAt)
 		}
 		if j.anyNode(func(node string) bool {

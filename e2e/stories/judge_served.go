@@ -56,9 +56,9 @@ func (j *judge) checkServed(s service, t *track, reply Reply) {
 	}
 }
 
-// isStolen reports whether a stranger uses an address. It takes the first one of the pool.
+// isStolen reports whether a stranger or a node uses an address. It takes the first one of the pool.
 func (j *judge) isStolen(addr netip.Addr) bool {
-	return j.faults.Has(Cluster, "stranger") && slices.Contains(j.stage.Layout().FirstAddresses(), addr)
+	return j.faults.Any("stranger", "own") && slices.Contains(j.stage.Layout().FirstAddresses(), addr)
 }
 
 // canServe also wants a speaker on the node. While that restarts, the kernel serves what it has.
@@ -73,6 +73,9 @@ func (t *track) mayUse(node string) bool { return t.via == nil || slices.Contain
 func (t *track) harms(s service, f Fault) bool {
 	if f.Kind == "kill-relay" {
 		return s.usesRelay() && t.mayUse(f.Target)
+	}
+	if concerns := kinds[f.Kind].concerns; concerns != nil && !concerns(s) {
+		return false
 	}
 	if s.takes(f) == 0 && f.Kind != "kill" || f.cutsLAN() && s.site.Networks == 2 && !s.usesNodeAddresses() {
 		return false
@@ -151,6 +154,7 @@ func (j *judge) faultsChanged(faults Faults) {
 	}
 	for f := range faults {
 		if !j.faults[f] {
+			j.beganAt[f] = j.now
 			changed = append(changed, f)
 		}
 	}

@@ -23,6 +23,7 @@ var limits = []limit{
 		at, ended := s.endedAt[Fault{"stranger", Cluster}]
 		return ended && t.answeredAt < at+second && s.now < at+15*second
 	}},
+	{"Only a health check notices a hung pod", func(s service, _ *track) bool { return !s.isChecked() && hidesHungPod(s) }},
 	{"kube-proxy knows no dead nodes", func(s service, _ *track) bool {
 		return s.usesKubeProxy() && s.anyPod(func(p Pod) bool {
 			return s.anyNode(func(node string) bool { return s.faults.OnLAN(node) && !s.reaches(node, p.Node) }) || !s.faults.OnLAN(p.Node)
@@ -37,6 +38,15 @@ func isUnread(s service, t *track) bool {
 	}
 	if s.anyNode(func(node string) bool { return s.isBehind(node) && forwards(node) }) {
 		return true
+	}
+	for f := range s.faults {
+		// The speaker of a node finds a host port or a broken tunnel, and the others read of the tunnel.
+		hasMissed := func(node string) bool {
+			return (node == f.Target || t.mayUse(node)) && s.nodes[node].informed < s.beganAt[f]+s.takes(f)
+		}
+		if kinds[f.Kind].concerns != nil && t.harms(s, f) && s.now > s.beganAt[f]+s.takes(f) && s.anyNode(hasMissed) {
+			return true
+		}
 	}
 	mayBeRevoked := func(node string) bool {
 		at, ended := s.endedAt[Fault{"cut-api", node}]
@@ -131,4 +141,13 @@ func (w *world) isNew(node string) bool { return w.nodes[node].informed < w.node
 // bootedWith reports whether a node has had one of some faults since its boot.
 func (w *world) bootedWith(node string, kinds ...string) bool {
 	return w.faults.Has(node, kinds...) && w.nodes[node].alive < w.nodes[node].off+5*second
+}
+
+// hidesHungPod reports whether a backend hangs, and no health check has had the time to notice that.
+func hidesHungPod(s service) bool {
+	return s.anyNode(func(node string) bool {
+		f := Fault{"silent", node}
+		since := max(s.beganAt[f], s.editedAt[s.name])
+		return s.faults[f] && s.hasBackendOn(node) && (!s.isChecked() || s.usesKubeProxy() || s.now < since+checkTime+recoveryTime)
+	})
 }

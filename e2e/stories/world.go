@@ -18,8 +18,8 @@ type world struct {
 	faults    Faults
 	objects   map[string]values
 	pods      []Pod
-	// endedAt is when each fault last ended.
-	endedAt map[Fault]time.Duration
+	// beganAt and endedAt are when each fault last began and ended.
+	beganAt, endedAt map[Fault]time.Duration
 	// editedAt is when each Service last changed in the API server, with its pool, its pods or the Nodes.
 	editedAt map[string]time.Duration
 	nodes    map[string]*history
@@ -196,12 +196,19 @@ func (s service) reaches(from, to string) bool {
 	connected := func(node string) bool {
 		return s.onLink(node) && !s.faults.Has(node, "cut-overlay") && (!s.usesNodeAddresses() || s.faults.OnLAN(node))
 	}
-	return !s.faults.Has(to, "poweroff", "no-pods") && (from == to || connected(from) && connected(to))
+	return !s.faults.Has(to, "poweroff", "no-pods", "silent") && (from == to || connected(from) && connected(to))
+}
+
+// lacksModule reports whether the kernel of a node may lack a module that the Service's VIP needs.
+func (s service) lacksModule(node string) bool {
+	choosesScheduler := func(o service) bool { return o.own["fairlead.dev/scheduler"]+o.pool["scheduler"] != "" }
+	return s.faults.Has(node, "lack-ipvs", "lack-mh") ||
+		s.faults.Has(node, "lack-schedulers") && slices.ContainsFunc(s.sharers(), choosesScheduler)
 }
 
 // canServe reports whether a node is allowed to have the VIP, is on the client's link, and reaches a living, ready backend.
 func (s service) canServe(node string) bool {
-	if s.objects[node] == nil || !selects(s.pool["nodeSelector"], node) || !s.onLink(node) ||
+	if s.objects[node] == nil || !selects(s.pool["nodeSelector"], node) || !s.onLink(node) || s.lacksModule(node) ||
 		s.site.BGP() && s.faults.Has(Cluster, "router-down", "router-refuses") || s.usesRelay() && s.faults.Has(node, "kill-relay") {
 		return false
 	}
