@@ -60,7 +60,7 @@ func (d *director) isRecovering() bool {
 			return true
 		}
 	}
-	if at, ended := d.endedAt[Fault{"stranger", Cluster}]; ended && d.now < at+conflictTime+controllerTime {
+	if at, ended := d.conflictEnded(); ended && d.now < at+conflictTime+controllerTime {
 		return true
 	}
 	return slices.ContainsFunc(d.services, func(name string) bool {

@@ -20,7 +20,7 @@ var limits = []limit{
 		})
 	}},
 	{"An address conflict ends late", func(s service, t *track) bool {
-		at, ended := s.endedAt[Fault{"stranger", Cluster}]
+		at, ended := s.conflictEnded()
 		return ended && t.answeredAt < at+second && s.now < at+15*second
 	}},
 	{"Only a health check notices a hung pod", func(s service, _ *track) bool { return !s.isChecked() && hidesHungPod(s) }},

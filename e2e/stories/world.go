@@ -159,7 +159,7 @@ func (s service) usesNodeAddresses() bool {
 }
 
 func (s service) usesDSR() bool {
-	return s.asks("forwarding", "forwarding", "Transparent", "Direct", "Tunnel")
+	return s.asks("forwarding", "forwarding", "Transparent", "Direct", "Tunnel") || s.site.BGP() && s.pool["forwarding"] == ""
 }
 
 // sharers returns the Services that may have the same VIP, with the Service itself.
@@ -221,4 +221,14 @@ func (s service) canServe(node string) bool {
 		return false
 	}
 	return s.anyPod(func(p Pod) bool { return s.isReady(p) && s.reaches(node, p.Node) && (!s.isLocal() || p.Node == node) })
+}
+
+// conflictEnded returns when a stranger or a node last gave the first address of the pool up.
+func (w *world) conflictEnded() (last time.Duration, ended bool) {
+	for f, at := range w.endedAt {
+		if f.Kind == "stranger" || f.Kind == "own" {
+			last = max(last, at)
+		}
+	}
+	return last, last > 0
 }
