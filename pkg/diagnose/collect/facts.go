@@ -160,7 +160,7 @@ func (r *Reader) readLeases(ctx context.Context, facts *explain.Facts) error {
 					fmt.Sprintf("Lease %s/%s: %v", lease.Namespace, lease.Name, err))
 			}
 			facts.Heartbeats[node] = heartbeat
-			if _, late := heartbeat.Overdue(facts.Now); late && heartbeat.Identity.Epoch != "" {
+			if isLate(heartbeat, facts.Now) {
 				overdue = lease
 			}
 		}
@@ -177,7 +177,14 @@ func (r *Reader) readLeases(ctx context.Context, facts *explain.Facts) error {
 	return nil
 }
 
-// tryWrite returns why the API server refuses writes, if a heartbeat is overdue and no other is new. It asks to create that
+// isLate reports whether a speaker has missed a renewal. The heartbeat of a speaker without VIPs counts for much longer.
+func isLate(heartbeat election.Heartbeat, now time.Time) bool {
+	timing := election.DefaultTiming()
+	_, overdue := heartbeat.Overdue(now)
+	return heartbeat.Identity.Epoch != "" && (overdue || now.Sub(heartbeat.Renewed) > timing.IdleRenewEvery+timing.RenewEvery)
+}
+
+// tryWrite returns why the API server refuses writes, if a heartbeat is late and no other is new. It asks to create that
 // Lease again. The request passes the admission webhooks and etcd's quota, and then fails because the Lease exists.
 func (r *Reader) tryWrite(ctx context.Context, overdue *coordinationv1.Lease, facts *explain.Facts) string {
 	for _, heartbeat := range facts.Heartbeats {
