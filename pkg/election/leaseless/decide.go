@@ -32,14 +32,10 @@ func (s *state) next(now election.Instant) step {
 	s.findLiving(now)
 	out := step{wake: now.Add(heartbeatInterval)}
 	s.schedulePeerProbes(now, &out)
-	for _, name := range s.names {
-		v := s.vips[name]
-		if v.held {
-			s.keepOrYield(now, name, v, &out)
-		}
-		if !v.held {
-			s.takeIfFree(now, name, v, &out)
-		}
+	if s.staysAtRest(now, &out) {
+		s.skipped = true
+	} else {
+		s.decideVIPs(now, &out)
 	}
 	if present := s.countPresent(now); present != s.present {
 		s.present = present
@@ -54,6 +50,26 @@ func (s *state) next(now election.Instant) step {
 	}
 	out.wakeAt(s.heartbeatAt)
 	return out
+}
+
+// decideVIPs keeps, yields or takes each VIP.
+func (s *state) decideVIPs(now election.Instant, out *step) {
+	settled := len(s.indirectReports) == 0
+	for _, name := range s.names {
+		v := s.vips[name]
+		if s.skipped {
+			s.catchUp(v)
+		}
+		if v.held {
+			s.keepOrYield(now, name, v, out)
+		}
+		if !v.held {
+			s.takeIfFree(now, name, v, out)
+		}
+		settled = settled && s.isSettled(name, v)
+	}
+	s.skipped = false
+	s.rest = rest{began: settled, peers: len(s.living)}
 }
 
 // handleStartOrStall starts to listen after the start of the process, or after a stall in which the permit to its VIPs

@@ -41,7 +41,8 @@ type state struct {
 	drainedAt   election.Instant // when the sockets no longer hold messages from a stall
 	heartbeatAt election.Instant // when the next message is due
 	present     int              // peers in Status.Speakers
-	holding     int              // VIPs in the last message
+	rest        rest
+	skipped     bool // the last step has looked at no VIP
 	stopping    bool
 	changed     bool // the status changed since the last step
 }
@@ -205,6 +206,7 @@ func (s *state) isOwn(vip string) bool { return s.ownNames[vip] }
 
 // findFailedVIPs lists the VIPs that peers must not hand over to the host.
 func (s *state) findFailedVIPs() {
+	s.rest = rest{}
 	s.failedVIPs = slices.Sorted(maps.Keys(s.ineligible))
 	for _, name := range s.names {
 		if s.isOwn(name) && !slices.Contains(s.failedVIPs, name) {
@@ -231,6 +233,9 @@ func (s *state) recordHeartbeat(now election.Instant, from netip.Addr, b heartbe
 		b.Holds = s.withoutUnknownVIPs(b.Holds)
 	}
 	s.changed = s.changed || p != nil && !slices.Equal(p.heartbeat.MACs, b.MACs)
+	if !s.alive(now, p) || !b.repeats(p.heartbeat) {
+		s.rest = rest{}
+	}
 	if s.alive(now, p) {
 		urgent = !b.Holds.equal(p.heartbeat.Holds) || !maps.Equal(p.heartbeat.Leaving, b.Leaving)
 	} else {

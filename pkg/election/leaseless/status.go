@@ -17,18 +17,14 @@ func (s *state) nextHeartbeat(now election.Instant) heartbeat {
 		Version: heartbeatVersion, Host: s.host, Epoch: s.epoch, Seq: s.seq, File: s.digest,
 		Addresses: s.own, MACs: s.macs, Stopping: s.stopping,
 		FailedVIPs: s.failedVIPs, BackendsUnreachable: s.info.BackendsUnreachable,
-		Holds: make(costs, s.holding), Leaving: map[string]handOver{}, Hears: map[string]costs{},
+		Holds: s.rest.holds, Hears: map[string]costs{},
 	}
-	for _, name := range s.names {
-		switch v := s.vips[name]; {
-		case !v.held:
-		case v.move.To != "":
-			b.Leaving[name] = v.move.handOver
-		default:
-			b.Holds[name] = s.cost(v)
-		}
+	if b.Holds == nil || s.changed {
+		b.Holds, b.Leaving = s.listHeld()
 	}
-	s.holding = len(b.Holds)
+	if s.rest.began {
+		s.rest.holds = b.Holds
+	}
 	for host, p := range s.peers {
 		switch {
 		case now >= p.at.Add(heardWindow):
@@ -39,6 +35,21 @@ func (s *state) nextHeartbeat(now election.Instant) heartbeat {
 		}
 	}
 	return b
+}
+
+// listHeld returns the VIPs that the host keeps, and those that it hands over.
+func (s *state) listHeld() (costs, map[string]handOver) {
+	holds, leaving := costs{}, map[string]handOver{}
+	for name, v := range s.vips {
+		switch {
+		case !v.held:
+		case v.move.To != "":
+			leaving[name] = v.move.handOver
+		default:
+			holds[name] = s.cost(v)
+		}
+	}
+	return holds, leaving
 }
 
 // status returns the outcome of the election for the host.
