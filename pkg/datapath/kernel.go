@@ -66,6 +66,7 @@ type Addresses interface {
 	LinkTo(netip.Addr) string
 	PodLink(pod netip.Addr, last int) int
 	Bound() ([]model.Binding, error)
+	StillBound([]model.Binding) bool
 	Bind([]model.Binding, time.Duration) map[netip.Addr]error
 	Refresh([]model.Binding, time.Duration) error
 	Route([]netip.Addr, time.Duration) (int, error)

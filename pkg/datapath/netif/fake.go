@@ -118,6 +118,16 @@ func (f *Fake) Bound() ([]model.Binding, error) {
 	return model.Sorted(bound, model.Binding.Compare), nil
 }
 
+// StillBound behaves like Kernel.StillBound with a Watch that is never late.
+func (f *Fake) StillBound(vips []model.Binding) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return !slices.ContainsFunc(vips, func(vip model.Binding) bool {
+		_, bound := f.bound[vip]
+		return !bound
+	})
+}
+
 // Bind behaves like Kernel.Bind.
 func (f *Fake) Bind(bindings []model.Binding, lifetime time.Duration) map[netip.Addr]error {
 	f.mu.Lock()

@@ -34,6 +34,10 @@ type Kernel struct {
 	front atomic.Pointer[[]model.Binding]
 	// whether the last SyncGatewayRoutes had any
 	hasGateways atomic.Bool
+	// see StillBound
+	listed  atomic.Pointer[listing]
+	watches atomic.Bool
+	changes atomic.Int64
 
 	// RoutedName is the dummy device for the VIPs that routers send to this node. Two programs on
 	// one node need two devices. New sets DefaultRouted.
@@ -164,6 +168,7 @@ func prefixOf(n *net.IPNet) (netip.Prefix, bool) {
 // that Unbind removes all parts. The caller knows which of the returned addresses it owns. All
 // other addresses are the node's own: see Own.
 func (k *Kernel) Bound() ([]model.Binding, error) {
+	changes := k.changes.Load()
 	links, err := k.links()
 	if err != nil {
 		return nil, err
@@ -194,7 +199,9 @@ func (k *Kernel) Bound() ([]model.Binding, error) {
 		}
 		bound = append(bound, model.Binding{Addr: p.Addr(), Interface: name})
 	}
-	return slices.Compact(model.Sorted(append(bound, combineIPv6Bindings(local, proxies)...), model.Binding.Compare)), nil
+	bound = slices.Compact(model.Sorted(append(bound, combineIPv6Bindings(local, proxies)...), model.Binding.Compare))
+	k.listed.Store(&listing{changes, slices.Clone(bound), names})
+	return bound, nil
 }
 
 func (k *Kernel) link(name string) (netlink.Link, error) {

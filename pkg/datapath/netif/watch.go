@@ -63,6 +63,9 @@ func (k *Kernel) watchOnce(ctx context.Context, notify func()) {
 	if filter, err := bpf.Assemble(withoutRefreshes); err != nil || conn.SetBPF(filter) != nil {
 		return
 	}
+	k.changes.Add(1)
+	k.watches.Store(true)
+	defer k.watches.Store(false)
 	notify()
 	for due := (time.Time{}); conn.SetReadDeadline(due) == nil; {
 		messages, err := conn.Receive()
@@ -77,6 +80,7 @@ func (k *Kernel) watchOnce(ctx context.Context, notify func()) {
 			if isRoute && !k.watchesRoute(m.Data) {
 				continue
 			}
+			k.changes.Add(1)
 			at := time.Now().Add(debounce)
 			if isRoute || looksLikeOwnWork(m) { // each failover changes routes
 				at = time.Now().Add(debounceOwn)
