@@ -19,6 +19,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/controller"
+	"github.com/fairlead/fairlead/pkg/model/tick"
 )
 
 const namespace = "fairlead-system"
@@ -102,7 +103,7 @@ var errDead = errors.New("the process has ended")
 // spawn returns a new process and its context.
 func (w *world) spawn(name string, n *node) (*process, context.Context) {
 	ctx, stop := context.WithCancel(klog.NewContext(w.ctx, klog.Background().WithName(name)))
-	return &process{world: w, node: n, name: name, stop: stop}, ctx
+	return &process{world: w, node: n, name: name, stop: stop}, tick.Share(ctx)
 }
 
 // kill ends all effects of a process at once. Its goroutines end later.

@@ -28,6 +28,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/election/liveness"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model/tick"
 	"github.com/fairlead/fairlead/pkg/speaker"
 )
 
@@ -56,7 +57,7 @@ func run(args []string) error {
 	if err != nil {
 		return err
 	}
-	group, ctx := errgroup.WithContext(context.Background())
+	group, ctx := errgroup.WithContext(tick.Share(context.Background()))
 	registry := kube.NewRegistry()
 	clients, leases, err := connect(registry)
 	if err != nil {

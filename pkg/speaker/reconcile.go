@@ -66,6 +66,7 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	wake(s.flushNow)
 	s.replanIn(outcome.ReapplyAfter)
 	s.fillKernel(outcome)
+	s.noteServing(outcome)
 	s.announceRoutes(ctx, outcome, status)
 	if outcome.Writes > 0 {
 		klog.FromContext(ctx).V(2).Info("Changed kernel state", "writes", outcome.Writes, "held",

@@ -2,6 +2,7 @@ package speaker
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -10,18 +11,18 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/model/tick"
 )
 
 const (
-	// kernelCheckEvery is how often the speaker checks the kernel for changes by other programs. A
-	// repair takes less than a second: kernelCheckEvery, coalesceFor, and the time to read the
+	// kernelCheckEvery is how often a node that serves clients checks the kernel for changes by other
+	// programs. A repair takes less than a second: kernelCheckEvery, coalesceFor, and the time to read the
 	// kernel state.
-	kernelCheckEvery = 250 * time.Millisecond
-	// checksPerSysctls is the number of kernel checks for each check of the sysctls. A check of
-	// the sysctls reads about ten files.
-	checksPerSysctls = 4
+	kernelCheckEvery = 200 * time.Millisecond
+	// idleCheckEvery is the same for any other node, and for the sysctls, which are about ten files.
+	idleCheckEvery = time.Second
 	// repairEventEvery is the shortest time between two events about one layer. A program that
 	// damages a layer often does so all day.
 	repairEventEvery = time.Minute
@@ -100,15 +101,37 @@ func (r *repairReporter) node() *corev1.Node {
 // watchKernel checks regularly whether other programs changed the kernel state, and starts a
 // repair.
 func (s *Speaker) watchKernel(ctx context.Context) {
-	checks := 0
-	for ticked := range tick.Every(ctx, kernelCheckEvery, s.repairNow) {
-		if ticked {
-			checks++
-			s.invalidateLayer(s.datapath.Check())
+	clock := tick.From(ctx)
+	for slow := clock.Next(idleCheckEvery); ; {
+		var fast <-chan struct{}
+		if s.servesClients.Load() {
+			fast = clock.Next(kernelCheckEvery)
 		}
-		if !ticked || checks%checksPerSysctls == 0 {
+		select {
+		case <-ctx.Done():
+			return
+		case <-fast:
+			s.invalidateLayer(s.datapath.Check())
+		case <-slow:
+			slow = clock.Next(idleCheckEvery)
+			if fast == nil {
+				s.invalidateLayer(s.datapath.Check())
+			}
+			s.repairSysctls(ctx)
+		case <-s.repairNow:
+			s.invalidateLayer(s.datapath.Check())
 			s.repairSysctls(ctx)
 		}
+	}
+}
+
+// noteServing tells watchKernel whether packets of clients may come to this node.
+func (s *Speaker) noteServing(outcome datapath.Outcome) {
+	receives := func(vip *model.VIP) bool { return len(vip.DSRBackends) > 0 }
+	serves := len(outcome.Bound)+len(outcome.Routed)+len(outcome.Table.TunnelEndpoints) > 0 ||
+		slices.ContainsFunc(outcome.Table.VIPs, receives)
+	if s.servesClients.Swap(serves) != serves {
+		wake(s.repairNow)
 	}
 }
 

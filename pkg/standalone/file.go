@@ -20,6 +20,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 	"github.com/fairlead/fairlead/pkg/election/leaseless"
+	"github.com/fairlead/fairlead/pkg/model/tick"
 )
 
 // DefaultFiles are the default paths for Find. Users of the soft data-centre load balancer mount
@@ -132,13 +133,12 @@ func digest(file lbyaml.HostFile) (string, error) {
 func Follow(ctx context.Context, last *Content, reload <-chan os.Signal, use func(*Content)) {
 	logger := klog.FromContext(ctx).WithValues("file", last.Path)
 	seen := last.raw
-	ticker := time.NewTicker(checkFileEvery)
-	defer ticker.Stop()
+	clock := tick.From(ctx)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-clock.Next(checkFileEvery):
 		case <-reload:
 			logger.Info("Reading the file again, because of a signal")
 			seen = nil

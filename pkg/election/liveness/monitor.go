@@ -158,16 +158,32 @@ func (n *Monitor) serve(ctx context.Context, own netip.Addr) error {
 		_ = socket.Close() // ends socket.Run
 		work.Wait()
 	}()
-	for checkAt := time.Now(); ctx.Err() == nil; {
-		if now := time.Now(); !now.Before(checkAt) {
-			checkAt = now.Add(tick.Until(openEvery))
+	clock := tick.From(ctx)
+	for recheck := clock.Next(openEvery); ; {
+		var nextTick <-chan struct{}
+		if n.hasPeers() {
+			nextTick = clock.Next(probeInterval)
+		}
+		retry := n.sendDueProbes(ctx, socket)
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-n.wake:
+		case <-nextTick:
+		case <-retry:
+		case <-recheck:
+			recheck = clock.Next(openEvery)
 			if n.readAddresses() != own {
 				return nil
 			}
 		}
-		n.sleep(ctx, n.sendDueProbes(ctx, socket))
 	}
-	return nil
+}
+
+func (n *Monitor) hasPeers() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return len(n.peers) > 0
 }
 
 // sleep returns after a time, a signal or the end of the context.
@@ -309,25 +325,26 @@ func (n *Monitor) intervalForUnwatched() time.Duration {
 	return max(unwatchedInterval, time.Duration(len(n.peers))*intervalPerPeer)
 }
 
-// sendDueProbes sends all probes that are due, and returns the time until the next probe.
-func (n *Monitor) sendDueProbes(ctx context.Context, socket Conn) time.Duration {
-	probes, next := n.dueProbes()
+// sendDueProbes sends all probes that are due. The result tells when a probe is due before the next tick, or is nil.
+func (n *Monitor) sendDueProbes(ctx context.Context, socket Conn) (retry <-chan time.Time) {
+	probes, retryAfter := n.dueProbes()
+	if retryAfter > 0 {
+		retry = time.After(retryAfter)
+	}
 	for addr, probe := range probes {
 		n.send(ctx, socket, addr, probe)
 	}
-	return next.Sub(n.config.Clock())
+	return retry
 }
 
-// dueProbes returns the probes to send now, and when to call it again.
-func (n *Monitor) dueProbes() (probes map[netip.Addr]message, next election.Instant) {
+// dueProbes returns the probes to send now. retryAfter is 0 if no other probe is due before the next tick.
+func (n *Monitor) dueProbes() (probes map[netip.Addr]message, retryAfter time.Duration) {
 	n.mu.Lock()
 	now := n.config.Clock() // under the lock, because a quorum counts no probe that is older than its ProbeAll
 	changed := false
 	nextTick := now.Add(tick.Until(probeInterval))
-	probes, next = map[netip.Addr]message{}, nextTick
-	if len(n.peers) == 0 {
-		next = now.Add(tick.Until(openEvery))
-	}
+	next := nextTick
+	probes = map[netip.Addr]message{}
 	for addr, p := range n.peers {
 		// A peer that answers gets its probe early, so that the probe needs no wake-up of its own.
 		early := p.state.UnansweredAt == 0 && p.dueAt < nextTick
@@ -347,7 +364,10 @@ func (n *Monitor) dueProbes() (probes map[netip.Addr]message, next election.Inst
 	if changed {
 		n.config.Notify()
 	}
-	return probes, next
+	if next == nextTick {
+		return probes, 0
+	}
+	return probes, next.Sub(now)
 }
 
 // send sends a message. Errors are logged only at a high verbosity, because the missing reply shows them anyway.

@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model/tick"
 )
 
 // testPort is the port of the speakers on the loopback interface.
@@ -227,15 +229,16 @@ func TestASilentPeerThatProbesIsProbedSoon(t *testing.T) {
 func (p *place) probesIn(period time.Duration, answer bool) map[netip.Addr]int {
 	counts := map[netip.Addr]int{}
 	for end := p.now.Add(period); p.now < end; {
-		probes, next := p.dueProbes()
+		probes, retryAfter := p.dueProbes()
 		for addr, probe := range probes {
 			counts[addr]++
 			if answer {
 				p.receive(Datagram{From: addr, Data: message{Nonce: probe.Nonce, Answer: true}.encode()})
 			}
 		}
-		time.Sleep(next.Sub(p.now)) // ticks follow the time of day
-		p.now = next
+		pause := cmp.Or(retryAfter, tick.Until(probeInterval))
+		time.Sleep(pause) // ticks follow the time of day
+		p.now = p.now.Add(pause)
 	}
 	return counts
 }

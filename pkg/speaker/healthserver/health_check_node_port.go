@@ -86,21 +86,19 @@ func (h *Server) localPods(port int32) (plan.Local, bool) {
 
 // Run serves the ports until the context ends.
 func (h *Server) Run(ctx context.Context) {
-	timer := time.NewTimer(portCheckEvery)
-	defer timer.Stop()
 	defer h.closeUnless(func(int32) bool { return false })
-	for {
+	clock := tick.From(ctx)
+	for period := portCheckEvery; ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-timer.C:
+		case <-clock.Next(period):
 		}
 		h.checkPorts(ctx)
-		next := portCheckEvery
+		period = portCheckEvery
 		if len(h.servers) > 0 {
-			next = portCheckEveryServing
+			period = portCheckEveryServing
 		}
-		timer.Reset(tick.Until(next))
 	}
 }
 

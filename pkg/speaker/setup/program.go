@@ -18,6 +18,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/printable"
+	"github.com/fairlead/fairlead/pkg/model/tick"
 	"github.com/fairlead/fairlead/pkg/speaker"
 )
 
@@ -36,7 +37,7 @@ func Run(command *cobra.Command) int {
 	watching, stopWatching := context.WithCancel(context.Background()) // also after a signal
 	defer stopWatching()
 	go func() { ended <- watchThreads(watching, os.DirFS("/proc/self/task")) }()
-	go func() { ended <- command.ExecuteContext(ctx) }()
+	go func() { ended <- command.ExecuteContext(tick.Share(ctx)) }()
 	if err := <-ended; err != nil {
 		fmt.Fprintf(printable.Writer(os.Stderr), "%s: %v\n", command.Name(), err)
 		return 1
