@@ -206,7 +206,8 @@ func (c *largeCluster) checkCalm(b *testing.B, running standIn) error {
 	time.Sleep(2 * time.Second)
 	after, err := c.sample(b, running)
 	for node := range after {
-		if before[node][reconciles] == 0 || after[node][reconciles] > before[node][reconciles]+2 {
+		grew := func(metric string) float64 { return after[node][metric] - before[node][metric] }
+		if before[node][reconciles] == 0 || grew(reconciles) > 2 || grew(reconcileSeconds) > 0.5 {
 			return fmt.Errorf("the speaker of %s is busy", node)
 		}
 	}
@@ -225,6 +226,7 @@ const (
 	processorSeconds, residentBytes = "process_cpu_seconds_total", "process_resident_memory_bytes"
 	leaseBytes, otherBytes          = "standin_lease_bytes_total", "standin_other_bytes_total"
 	reconciles                      = "fairlead_speaker_reconcile_seconds_count"
+	reconcileSeconds                = "fairlead_speaker_reconcile_seconds_sum"
 	sampledAt                       = "at"
 )
 

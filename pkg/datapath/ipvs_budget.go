@@ -42,6 +42,7 @@ type ipvsProgress struct {
 	waiting             map[netip.Addr]bool     // VIPs that cannot be bound yet, because they lack IPVS services
 	stopped             time.Time               // when the last Apply postponed changes, or zero
 	unfinishedFrontends map[model.Frontend]bool // frontends whose changes are made in part
+	checkedAt           time.Time               // when isOver last read the clock
 }
 
 // vipChanges are the changed virtual services of one VIP.
@@ -139,6 +140,10 @@ func (s *step) syncIPVS(have []model.Binding) {
 			postponed = append(postponed, s.postponeChanges(s.want.VIPs.Find(vip.addr), unfinished))
 		}
 	}
+	if len(postponed) > 0 {
+		s.stopped = time.Now()
+		s.reapplyAt(s.stopped)
+	}
 	s.want.VIPs = s.want.VIPs.With(postponed...)
 	s.excludeRefusedVIPs()
 }
@@ -176,15 +181,15 @@ func splitRemovals(changes []serviceChange) (removed, rest []serviceChange) {
 // applyVIPChanges changes the virtual services of a VIP until a deadline, or to the end if the deadline is zero.
 // It returns the unfinished frontends, with their virtual services as they are in the kernel.
 func (s *step) applyVIPChanges(vip vipChanges, until time.Time) map[model.Frontend][]model.VirtualService {
-	started := time.Now()
 	unfinished := map[model.Frontend][]model.VirtualService{}
 	var tried []ipvs.Change
 	var failures []error
 	for _, change := range vip.changes {
-		if isOver(until) {
+		if s.isOver(until) {
 			unfinished[change.frontend] = change.have
 			continue
 		}
+		started := time.Now()
 		todo, err := s.ipvsWritesFor(&change)
 		if err != nil {
 			s.errs = append(s.errs, err)
@@ -192,6 +197,7 @@ func (s *step) applyVIPChanges(vip vipChanges, until time.Time) map[model.Fronte
 			return nil
 		}
 		done, err := s.writeIPVS(todo, until)
+		s.spent[vip.addr] += time.Since(started)
 		tried = append(tried, todo...)
 		failures = append(failures, err)
 		s.unfinishedFrontends[change.frontend] = done < len(todo)
@@ -202,11 +208,16 @@ func (s *step) applyVIPChanges(vip vipChanges, until time.Time) map[model.Fronte
 	if err := errors.Join(failures...); err != nil {
 		s.recordIPVSRefusal(vip.addr, tried, err)
 	}
-	s.spent[vip.addr] += time.Since(started)
 	return unfinished
 }
 
-func isOver(until time.Time) bool { return !until.IsZero() && !time.Now().Before(until) }
+// isOver reports whether a deadline is set and has passed. It reads no clock for the thousands of VIPs that may come after it.
+func (d *ipvsProgress) isOver(until time.Time) bool {
+	if d.checkedAt.Before(until) {
+		d.checkedAt = time.Now()
+	}
+	return !until.IsZero() && !d.checkedAt.Before(until)
+}
 
 // writeIPVS makes changes until a time, and returns how many it tried.
 func (s *step) writeIPVS(changes []ipvs.Change, until time.Time) (tried int, err error) {
@@ -222,7 +233,7 @@ func (s *step) writeIPVS(changes []ipvs.Change, until time.Time) (tried int, err
 		if failure != nil && made == 0 {
 			return len(changes), err // the virtual service could not be added, so its backends cannot either
 		}
-		if isOver(until) {
+		if s.isOver(until) {
 			break
 		}
 	}
@@ -238,8 +249,7 @@ func firstChunk(changes []ipvs.Change) []ipvs.Change {
 	return changes[:min(size, len(changes))]
 }
 
-// postponeChanges returns a VIP whose unfinished virtual services are as in the kernel. The next Apply follows
-// at once.
+// postponeChanges returns a VIP whose unfinished virtual services are as in the kernel.
 func (s *step) postponeChanges(vip *model.VIP, unfinished map[model.Frontend][]model.VirtualService) *model.VIP {
 	var services []model.VirtualService
 	for _, service := range vip.VirtualServices {
@@ -253,8 +263,6 @@ func (s *step) postponeChanges(vip *model.VIP, unfinished map[model.Frontend][]m
 			s.waiting[service.Addr] = true
 		}
 	}
-	s.stopped = time.Now()
-	s.reapplyAt(s.stopped)
 	return vip.WithVirtualServices(services)
 }
 
