@@ -14,7 +14,7 @@ import (
 )
 
 // Other programs also change the node's kernel state: kube-proxy, other users of IPVS, network
-// managers, and people at a shell. Check notices most damage within a quarter of a second and
+// managers, and people at a shell. Check notices most damage, and
 // costs next to nothing. The next Apply then reads the kernel, restores the wanted state and
 // reports repairs. Check does not notice changed backends or set elements. Compare finds such
 // changes at a resync.

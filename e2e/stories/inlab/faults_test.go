@@ -59,6 +59,7 @@ var switchRules = map[string][2]string{
 	"cut-ping4":        {"", "oifname lan-NODE icmp type echo-request drop"},
 	"cut-tcp":          {"", "oifname lan-NODE tcp dport 7475 drop"},
 	"cut-hosts":        {`iifname lan-NODE oifname { "lan-n*", "lan-client" } drop`, `oifname lan-NODE iifname { "lan-n*", "lan-client" } drop`},
+	"drop-arrived":     {"", "oifname lan-NODE meta l4proto { 4, 41 } drop"},
 	"lose":             {"udp dport 7475 " + aTenth, "icmp type echo-request " + aTenth + "; icmpv6 type echo-request " + aTenth},
 	"router-down":      {"iifname lan-router drop", "oifname lan-router drop"},
 }
@@ -116,6 +117,7 @@ func (s *stage) setNode(node string, before, after stories.Faults) {
 		before = nil
 	}
 	s.setCables(node, before, after)
+	s.setOtherPrograms(node, before, after)
 	s.setSpeaker(node, before.Speaker(node), after.Speaker(node))
 	if has := after.Has(node, "no-pods"); has != before.Has(node, "no-pods") {
 		s.fault(either(has, cluster.KillPods, cluster.StartPods), node)
@@ -128,6 +130,37 @@ func (s *stage) setNode(node string, before, after stories.Faults) {
 		if after.Has(node, kind) && !before.Has(node, kind) {
 			s.shell(node, command)
 		}
+	}
+}
+
+// nodeRules has the chains of a node's own firewall. A priority of 200 comes after IPVS and all NAT.
+var nodeRules = map[string]string{
+	"drop-admitted": `chain input { type filter hook input priority 0; iifname { "tunl0", "ip6tnl0" } drop; }`,
+	"silent": `chain servers { type filter hook input priority 200; th dport { PORTS } meta l4proto { tcp, udp } drop; }
+		chain pods { type filter hook postrouting priority 200; meta l4proto != { tcp, udp } accept
+			ip daddr 10.244.NUMBER.0/24 drop; ip6 daddr fd00:244:NUMBER::/64 drop; }`,
+}
+
+// setOtherPrograms sets the rules and the addresses that other programs have on a node.
+func (s *stage) setOtherPrograms(node string, before, after stories.Faults) {
+	var ports []string
+	for _, listen := range listens("a", "b", "c") {
+		_, port, _ := strings.Cut(listen, ":")
+		ports = append(ports, port)
+	}
+	words := strings.NewReplacer("NUMBER", node[1:], "PORTS", strings.Join(ports, ", "))
+	for kind, chains := range nodeRules {
+		if has := after.Has(node, kind); has && !before.Has(node, kind) {
+			s.shell(node, fmt.Sprintf("nft -f - <<'END'\ntable inet story-%s {\n%s\n}\nEND", kind, words.Replace(chains)))
+		} else if !has && before.Has(node, kind) {
+			s.shell(node, "nft delete table inet story-"+kind)
+		}
+	}
+	if has := after.Has(node, "own"); has && !before.Has(node, "own") {
+		first := s.Layout().FirstAddresses()
+		s.shell(node, fmt.Sprintf("ip link add story up type dummy && ip address add %v dev story && ip address add %v dev story", first[0], first[1]))
+	} else if !has && before.Has(node, "own") {
+		s.shell(node, "ip link delete story")
 	}
 }
 
