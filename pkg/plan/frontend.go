@@ -149,7 +149,10 @@ func (s *Snapshot) planFrontend(
 	vip string, addr netip.Addr, frontend *v1alpha1.Frontend, ports int,
 ) (frontendPlan, error) {
 	key := keyOf(addr, frontend)
-	frontend = s.effectiveSettings(vip, key, frontend)
+	if s.Held[vip] || s.Routed[vip] {
+		frontend = s.effectiveTrafficPolicy(key, frontend, s.Routed[vip])
+	}
+	frontend, deadNodePorts := s.withoutOwnNodePort(addr, frontend)
 	scheduler, errScheduler := schedulerOf(frontend)
 	ranges, deniedLocally, errRanges := s.sourceRanges(key, frontend.SourceRanges)
 	members, errBackends := s.members(addr, frontend)
@@ -173,7 +176,7 @@ func (s *Snapshot) planFrontend(
 	applySettings(out.virtualService.Backends, members, frontend, forwarding)
 	fitWeights(out.virtualService.Backends, scheduler)
 	if !s.backendOnly {
-		out.avoidDeadNodes(s, members, forwarding)
+		out.avoidDeadNodes(s, slices.Concat(members, deadNodePorts), forwarding)
 	}
 	switch {
 	case s.isTransparent(frontend) && out.forwardingProblem == nil:

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -51,14 +52,6 @@ func nodesWithPods(all []*discoveryv1.EndpointSlice) map[string]bool {
 	return nodes
 }
 
-// effectiveSettings returns the settings by which this node serves a frontend.
-func (s *Snapshot) effectiveSettings(vip string, key model.Frontend, frontend *v1alpha1.Frontend) *v1alpha1.Frontend {
-	if s.Held[vip] || s.Routed[vip] {
-		frontend = s.effectiveTrafficPolicy(key, frontend, s.Routed[vip])
-	}
-	return s.withoutOwnNodePort(key.Addr, frontend)
-}
-
 // effectiveTrafficPolicy returns the settings by which the holder serves a frontend. A change of
 // externalTrafficPolicy to Local moves the VIP away from a holder without pods of the Service.
 // Until the VIP has moved, the holder keeps the policy Cluster: otherwise the holder would refuse
@@ -89,18 +82,35 @@ func (s *Snapshot) effectiveTrafficPolicy(
 }
 
 // withoutOwnNodePort sends connections straight to the pods if only this node's NodePort leads to them. A node cannot use
-// its own NodePort: see answersNodePort.
-func (s *Snapshot) withoutOwnNodePort(vip netip.Addr, frontend *v1alpha1.Frontend) *v1alpha1.Frontend {
-	if !isLocal(frontend) || onPods(frontend) || frontend.Backends.Kind != v1alpha1.BackendNodePort {
-		return frontend
+// its own NodePort: see answersNodePort. The second result has the other nodes, whose return ends this.
+func (s *Snapshot) withoutOwnNodePort(vip netip.Addr, frontend *v1alpha1.Frontend) (*v1alpha1.Frontend, []member) {
+	if !onNodePorts(frontend) || frontend.IsDelegated() {
+		return frontend, nil
 	}
-	if members, err := s.members(vip, frontend); err != nil || len(members) > 0 || !nodesWithPods(s.Slices(serviceOf(frontend)))[s.Node] {
-		return frontend
+	others, err := s.members(vip, frontend)
+	lives := func(m member) bool { return m.readiness == ready && s.DeadNodes[m.node] == "" }
+	if err != nil || slices.ContainsFunc(others, lives) || !s.ownNodePortSuffices(vip, frontend, others) {
+		return frontend, nil
 	}
 	direct := frontend.DeepCopy()
 	direct.Backends = nil
+	direct.Forwarding = v1alpha1.ForwardMasquerade
 	direct.HealthCheck = nil // it is made for the NodePort
-	return direct
+	return direct, others
+}
+
+// ownNodePortSuffices reports whether this node could be the only backend of a frontend.
+func (s *Snapshot) ownNodePortSuffices(vip netip.Addr, frontend *v1alpha1.Frontend, others []member) bool {
+	withPods := nodesWithPods(s.Slices(serviceOf(frontend)))
+	maps.DeleteFunc(withPods, func(node string, _ bool) bool { return s.DeadNodes[node] != "" })
+	if len(withPods) == 0 || isLocal(frontend) && !withPods[s.Node] {
+		return false
+	}
+	if isLocal(frontend) && len(others) == 0 {
+		return true
+	}
+	self, _ := s.nodeMembers(vip, frontend, 0, func(node NodeInfo) bool { return node.Name == s.Node }) // the caller has read the selector
+	return len(self) > 0 && (frontend.HealthCheck == nil || frontend.HealthCheck.Quorum <= 1)
 }
 
 // localPods counts the ready pods of a Service on a node. EndpointSlices list a pod of a dual-stack
