@@ -52,6 +52,9 @@ func (f *frontendPlan) nodeOfPod(s *Snapshot, pod netip.AddrPort, members []memb
 		}
 	}
 	if node == nil {
+		if m.node != "" && m.readiness == ready {
+			f.forwardingProblem = reason.NoTunnelToPods.For(m.node, "it has no Node object").Err()
+		}
 		return nil
 	}
 	winner, disputed := s.disputed[addr]

@@ -135,7 +135,7 @@ func TestOnlyTheClosedFrontendsOfANodeAreMasqueraded(t *testing.T) {
 	for failure, tunnels := range map[string]int{"10.87.2.10:80/TCP": 0, "10.87.2.10:80/UDP": 1} {
 		result := planPods("n1", forwarded(v1alpha1.ForwardTransparent, nil), nodeInfo("n1"), nodeInfo("n2", func(m *NodeInfo) {
 			m.TunnelEndpoints, m.TunnelFailures = m.Addresses, model.TunnelFailures{{Frontends: []string{failure}, Why: "a firewall"}}
-		}))
+		}), nodeInfo("n3"))
 		if got := len(result.State.PodTunnels) - 1; got != tunnels || len(problems(result)) != 1-tunnels {
 			t.Errorf("with %s closed, %d pods get tunnels, and the problems are %v", failure, got, problems(result))
 		}
