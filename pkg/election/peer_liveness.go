@@ -104,7 +104,28 @@ func (d *decider) goneFrom(node string) Instant {
 		!late && search.FreeAt.Sub(search.FreeFrom) < min(2*liveness.Slowest, 2*d.timing.SearchEvery) {
 		return never
 	}
+	if link := d.doubtfulLink(node); link != "" && d.view.Witnesses[link].HeardAt < search.FreeFrom {
+		d.askWitness(link, search.FreeFrom)
+		return never
+	}
 	return search.FreeAt
+}
+
+// doubtfulLink returns the link on which the node searches for a restarting holder, if only a witness can show that the
+// link works. The holder's kernel lives, and refuses liveness probes on another network.
+func (d *decider) doubtfulLink(node string) (link string) {
+	if d.view.Peers[node].Grace == 0 || !d.view.Liveness[node].Refused {
+		return ""
+	}
+	for _, vip := range d.view.VIPs {
+		if d.view.serverOf(vip.Name) == node && d.isCandidate(vip) {
+			if !vip.SeparateLink {
+				return ""
+			}
+			link = vip.Link
+		}
+	}
+	return link
 }
 
 // connectedAt returns since when most peers answer the speaker. What happened before says nothing about
