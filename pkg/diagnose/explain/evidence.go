@@ -18,8 +18,6 @@ func (c *Cluster) doubtAbout(vip *v1alpha1.VIP, byStatus reason.Finding) reason.
 	switch {
 	case c.facts.WriteError != "":
 		return reason.WritesRefused.For(c.facts.WriteError)
-	case !vip.Spec.OnLAN() && vip.Status.Node == "" && byStatus.Found():
-		return c.doubtAboutRoutes(byStatus)
 	case !known || !vip.Spec.OnLAN() || heartbeat.Info.ShuttingDown:
 		return reason.Finding{}
 	case !c.live[node] && byStatus.Reason == reason.NoCandidate:
@@ -38,19 +36,21 @@ func (c *Cluster) doubtAbout(vip *v1alpha1.VIP, byStatus reason.Finding) reason.
 	return reason.Finding{}
 }
 
-// Between these ages of a heartbeat, its speaker may have crashed while routers keep its routes (graceful restart).
-const staleRoutesFrom, staleRoutesUntil = 25 * time.Second, 45 * time.Second
+// Between these ages of a heartbeat, routers may have the routes of its speaker. It may have crashed (graceful restart), or
+// only lack the API server.
+const staleRoutesFrom, staleRoutesUntil = 25 * time.Second, 5 * time.Minute
 
-// doubtAboutRoutes returns why a VIP without an announcer may still have a route.
-func (c *Cluster) doubtAboutRoutes(byStatus reason.Finding) reason.Finding {
+// doubtAboutRoutes replaces the finding about a VIP without an announcer, if the VIP may still have a route.
+func (c *Cluster) doubtAboutRoutes(found reason.Finding) reason.Finding {
+	dead := c.deadNodes()
 	for _, node := range c.nodes {
 		heartbeat := c.facts.Heartbeats[node.Name]
 		age := c.facts.Now.Sub(heartbeat.Renewed)
-		if len(heartbeat.Info.Sessions) > 0 && !heartbeat.Info.Resting && age > staleRoutesFrom && age < staleRoutesUntil {
-			return reason.Unconfirmed.As("routers may still have a route from the silent speaker of node " + node.Name + "; " + byStatus.String())
+		if len(heartbeat.Info.Sessions) > 0 && !heartbeat.Info.Resting && !dead[node.Name] && age > staleRoutesFrom && age < staleRoutesUntil {
+			return reason.Unconfirmed.As("routers may still have a route from the silent speaker of node " + node.Name + "; " + found.String())
 		}
 	}
-	return reason.Finding{}
+	return found
 }
 
 // linkFault is what a living speaker reports about a link.

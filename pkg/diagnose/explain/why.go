@@ -245,9 +245,11 @@ func (c *Cluster) judge(a *Answer, vip *v1alpha1.VIP, service *corev1.Service) r
 	case doubt.Found():
 		return doubt
 	case a.bgpOnly && a.refusal.Found():
-		return a.refusal
+		return c.doubtAboutRoutes(a.refusal)
 	case a.bgpOnly && len(a.Announced) == 0 && !explained:
-		return reason.NoRoute.For()
+		return c.doubtAboutRoutes(reason.NoRoute.For())
+	case !vip.Spec.OnLAN() && last == "" && found.Found():
+		return c.doubtAboutRoutes(found)
 	case a.bgpOnly && len(a.Announced) > 0 && a.routeUnused:
 		return reason.RouteUnused.For(a.describeAnnouncers())
 	case !vip.Spec.OnLAN():
