@@ -23,6 +23,8 @@ type judge struct {
 	verdict Verdict
 	tracks  map[Frontend]*track
 	stored  map[string]*corev1.Service
+	// accepted has the settings of each Service before its last edit, or before the first of several refused ones.
+	accepted map[string]values
 	// changingUntil is when an edit of a Service or of its pool has taken effect.
 	changingUntil map[string]time.Duration
 	// drainsUntil is when the connections from before such an edit have ended.
@@ -54,7 +56,7 @@ func newJudge(story Story, stage Stage) *judge {
 	}
 	return &judge{
 		world: w, stage: stage, slack: stage.Layout().Slack, tracks: map[Frontend]*track{}, changingUntil: map[string]time.Duration{},
-		drainsUntil: map[string]time.Duration{}, verdict: Verdict{Requests: map[string]int{}},
+		drainsUntil: map[string]time.Duration{}, accepted: map[string]values{}, verdict: Verdict{Requests: map[string]int{}},
 	}
 }
 

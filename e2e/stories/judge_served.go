@@ -24,7 +24,7 @@ func (j *judge) checkServed(s service, t *track, reply Reply) {
 	exempt := true
 	limit := slices.IndexFunc(limits, func(l limit) bool { return l.applies(s, t) })
 	switch {
-	case !j.isOpen(reply.Frontend) || !j.anyNode(func(node string) bool { return t.canServe(s, node) }):
+	case !j.isOpen(reply.Frontend) || !j.anyNode(func(node string) bool { return t.canServe(s, node) && t.canServe(j.asAccepted(s), node) }):
 		outcome = "no node can serve"
 	case j.isStolen(reply.At.Addr()):
 		outcome = "another host has the address"
@@ -54,6 +54,14 @@ func (j *judge) checkServed(s service, t *track, reply Reply) {
 	if j.now >= t.wrongSince+j.slack {
 		j.broken("served", "%v: %s", reply.Frontend, reply.Failure)
 	}
+}
+
+// asAccepted returns a Service with the settings that it keeps while its last edit is refused.
+func (j *judge) asAccepted(s service) service {
+	if j.isRefused(s.name) && j.accepted[s.name] != nil {
+		s.own = j.accepted[s.name]
+	}
+	return s
 }
 
 // isStolen reports whether a stranger or a node uses an address. It takes the first one of the pool.
@@ -178,6 +186,9 @@ func (j *judge) faultsChanged(faults Faults) {
 // objectChanged excuses the Services that an edit is about, and no bystander.
 func (j *judge) objectChanged(name string, before, after values) {
 	const key = "fairlead.dev/share-key"
+	if !j.isRefused(name) {
+		j.accepted[name] = before
+	}
 	takes := editTime
 	for _, f := range []Fault{noAPI, {"kill-controller", Cluster}, {"api-slow", Cluster}, {"stale-watches", Cluster}} {
 		if at, ended := j.endedAt[f]; ended && j.now < at+controllerTime {

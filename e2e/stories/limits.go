@@ -21,7 +21,8 @@ var limits = []limit{
 	}},
 	{"An address conflict ends late", func(s service, t *track) bool {
 		at, ended := s.conflictEnded()
-		return ended && t.answeredAt < at+second && s.now < at+15*second
+		mayAcquire := func(node string) bool { return s.canServe(node) && s.nodes[node].informed > at+15*second }
+		return ended && t.answeredAt < at+second && !s.anyNode(mayAcquire)
 	}},
 	{"Only a health check notices a hung pod", func(s service, _ *track) bool { return !s.isChecked() && hidesHungPod(s) }},
 	{"kube-proxy knows no dead nodes", func(s service, _ *track) bool {
@@ -76,7 +77,9 @@ func lacksSuccessor(s service, t *track) bool {
 	inherits := func(node string) bool {
 		return s.isNew(node) && t.mayUse(node) && s.onLink(node) && s.faults.Speaker(node) == ""
 	}
-	routesExpire := func(node string) bool { return s.isNew(node) && s.now > s.nodes[node].informed+29*second }
+	routesExpire := func(node string) bool {
+		return s.isNew(node) && (s.nodes[node].stoppedBlind || s.now > s.nodes[node].informed+29*second)
+	}
 	harmed := t.isHarmed(s) || s.site.BGP() && s.anyNode(routesExpire)
 	return harmed && (!s.anyNode(succeeds) || s.anyNode(inherits))
 }

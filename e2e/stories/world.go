@@ -39,6 +39,8 @@ type history struct {
 	knownTo     map[string]bool
 	// untold says that the node shuts down, and its speaker could not write that. It ends with the power.
 	untold bool
+	// stoppedBlind says that its last speaker stopped without the API server. Routers then wait only for their hold time.
+	stoppedBlind bool
 	// spoke is when its speaker last worked.
 	spoke time.Duration
 	// unpinged says that a firewall dropped pings when the node was last alive.
@@ -60,6 +62,8 @@ func (w *world) followNodes() {
 		}
 		if speaker == "" {
 			h.spoke = w.now
+		} else if w.now < h.spoke+2*second {
+			h.stoppedBlind = speaker == "restart" && !w.hasAPI(node)
 		}
 		if speaker == "poweroff" {
 			h.untold = false
@@ -214,7 +218,7 @@ func (s service) canServe(node string) bool {
 	}
 	isBackend := func(other string) bool {
 		return selects(s.pool["backends.nodeSelector"]+s.own["fairlead.dev/backend-nodes"], other) && s.reaches(node, other) &&
-			s.isReady(Pod{Node: other}) && (other != node || !s.usesKubeProxy()) &&
+			s.isReady(Pod{Node: other}) &&
 			(!s.isLocal() || s.anyPod(func(p Pod) bool { return p.Node == other && s.isReady(p) }))
 	}
 	if s.usesNodes() && !s.anyNode(isBackend) {
