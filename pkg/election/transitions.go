@@ -103,9 +103,10 @@ func (t *transition) isPassedOn() bool {
 }
 
 // awaitsProvisionalHolder gives the node that took over during an outage the time to write the Lease. So the VIP moves
-// only once. A node that is no candidate, or has handed the VIP over, is about to let go, and is no reason to wait.
+// only once. A node that is no candidate, has handed the VIP over, or exchanges no liveness messages with this one is about
+// to let go, and is no reason to wait.
 func (t *transition) awaitsProvisionalHolder() bool {
-	if t.Phase != Elsewhere || !slices.Contains(t.vip.Candidates, t.Other) {
+	if t.Phase != Elsewhere || !slices.Contains(t.vip.Candidates, t.Other) || t.isSuspect(t.Other) {
 		return false
 	}
 	if t.Other == t.lease.Author.Node && t.Since < t.lease.Seen.Add(t.timing.HandOverMax) {
