@@ -49,6 +49,14 @@ func isUnread(s service, t *track) bool {
 			return true
 		}
 	}
+	isOverdue := func(node string) bool { // a new speaker does not know since when the VIPs wait for a replacement
+		h := s.nodes[node]
+		beganLater := func(other string) bool { return other != node && s.nodes[other].noSpeaker > h.spoke }
+		return t.mayUse(node) && s.now > h.spoke+30*second && s.now < h.spoke+33*second && s.anyNode(beganLater)
+	}
+	if s.anyNode(isOverdue) {
+		return true
+	}
 	mayBeRevoked := func(node string) bool {
 		at, ended := s.endedAt[Fault{"cut-api", node}]
 		return ended && t.mayUse(node) && s.nodes[node].informed < at

@@ -41,6 +41,8 @@ type history struct {
 	untold bool
 	// stoppedBlind says that its last speaker stopped without the API server. Routers then wait only for their hold time.
 	stoppedBlind bool
+	// owned is when its last report may have had the first address of the pool.
+	owned time.Duration
 	// spoke is when its speaker last worked.
 	spoke time.Duration
 	// unpinged says that a firewall dropped pings when the node was last alive.
@@ -76,6 +78,9 @@ func (w *world) followNodes() {
 			h.uninformed = w.now
 		} else if w.now > h.uninformed+3*second {
 			h.informed = w.now
+		}
+		if w.faults.Has(node, "own") || h.informed < h.owned {
+			h.owned = w.now
 		}
 		if w.hasAPI(node) {
 			h.kubelet = w.now
@@ -229,10 +234,9 @@ func (s service) canServe(node string) bool {
 
 // conflictEnded returns when a stranger or a node last gave the first address of the pool up.
 func (w *world) conflictEnded() (last time.Duration, ended bool) {
-	for f, at := range w.endedAt {
-		if f.Kind == "stranger" || f.Kind == "own" {
-			last = max(last, at)
-		}
+	last = w.endedAt[Fault{"stranger", Cluster}]
+	for _, h := range w.nodes {
+		last = max(last, h.owned)
 	}
 	return last, last > 0
 }
