@@ -23,7 +23,8 @@ var (
 	storyFiles = flag.String("story", "../stories/testdata/*.txtar", "the files that TestKeptStories plays")
 )
 
-func playStory(t *testing.T, story stories.Story) (verdict stories.Verdict) {
+// playStory also returns the logs, without those of the programs' end.
+func playStory(t *testing.T, story stories.Story) (verdict stories.Verdict, logged string) {
 	logs.Reset()
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t.Context(), story.Site)
@@ -33,9 +34,10 @@ func playStory(t *testing.T, story stories.Story) (verdict stories.Verdict) {
 		} else if len(s.failures) > 0 {
 			verdict.Promise, verdict.How = "runs", fmt.Sprint(s.failures)
 		}
+		logged = logs.String()
 		s.end()
 	})
-	return verdict
+	return verdict, logged
 }
 
 func TestStories(t *testing.T) {
@@ -46,7 +48,7 @@ func TestStories(t *testing.T) {
 	seed, end, requests := *firstSeed, time.Now().Add(*storyTime), map[string]int{}
 	for ; time.Now().Before(end) || *storyTime == 0 && seed < *firstSeed+*storyCount; seed++ {
 		story := settings.Draw(seed)
-		verdict := playStory(t, story)
+		verdict, _ := playStory(t, story)
 		for outcome, count := range verdict.Requests {
 			requests[outcome] += count
 		}
@@ -54,7 +56,10 @@ func TestStories(t *testing.T) {
 			continue
 		}
 		if *shrink {
-			story, verdict = stories.Shrink(story, verdict, func(smaller stories.Story) stories.Verdict { return playStory(t, smaller) })
+			story, verdict = stories.Shrink(story, verdict, func(smaller stories.Story) stories.Verdict {
+				next, _ := playStory(t, smaller)
+				return next
+			})
 		}
 		t.Fail()
 		fmt.Printf("# Seed %d\n%s\n", seed, stories.Report(story, verdict))
@@ -80,8 +85,8 @@ func TestKeptStories(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if verdict := playStory(t, story); verdict.Promise != "" {
-				t.Errorf("\n%s\nThe logs:\n%s", stories.Report(story, verdict), logs.String())
+			if verdict, logged := playStory(t, story); verdict.Promise != "" {
+				t.Errorf("\n%s\nThe logs:\n%s", stories.Report(story, verdict), logged)
 			}
 		})
 	}
