@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"errors"
 	"net/netip"
 	"slices"
@@ -152,7 +153,7 @@ func (s *Snapshot) planFrontend(
 	if s.Held[vip] || s.Routed[vip] {
 		frontend = s.effectiveTrafficPolicy(key, frontend, s.Routed[vip])
 	}
-	frontend, deadNodePorts := s.withoutOwnNodePort(addr, frontend)
+	frontend, nodePorts := s.withoutOwnNodePort(addr, frontend)
 	scheduler, errScheduler := schedulerOf(frontend)
 	ranges, deniedLocally, errRanges := s.sourceRanges(key, frontend.SourceRanges)
 	members, errBackends := s.members(addr, frontend)
@@ -172,11 +173,11 @@ func (s *Snapshot) planFrontend(
 		return frontendPlan{}, err
 	}
 	forwarding, err := s.forwarding(frontend, members)
-	out.forwardingProblem, out.locations = err, staticTunnelLocations(members, forwarding)
+	out.forwardingProblem, out.locations = cmp.Or(nodePorts.forwardingProblem, err), staticTunnelLocations(members, forwarding)
 	applySettings(out.virtualService.Backends, members, frontend, forwarding)
 	fitWeights(out.virtualService.Backends, scheduler)
 	if !s.backendOnly {
-		out.avoidDeadNodes(s, slices.Concat(members, deadNodePorts), forwarding)
+		out.avoidDeadNodes(s, slices.Concat(members, nodePorts.dead), forwarding)
 	}
 	switch {
 	case s.isTransparent(frontend) && out.forwardingProblem == nil:

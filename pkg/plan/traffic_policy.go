@@ -81,26 +81,38 @@ func (s *Snapshot) effectiveTrafficPolicy(
 	return everywhere
 }
 
+// skippedNodePorts is what remains of the NodePorts of a frontend whose connections go straight to the pods.
+type skippedNodePorts struct {
+	dead              []member // their return ends this
+	forwardingProblem error
+}
+
 // withoutOwnNodePort sends connections straight to the pods if only this node's NodePort leads to them. A node cannot use
-// its own NodePort: see answersNodePort. The second result has the other nodes, whose return ends this.
-func (s *Snapshot) withoutOwnNodePort(vip netip.Addr, frontend *v1alpha1.Frontend) (*v1alpha1.Frontend, []member) {
+// its own NodePort: see answersNodePort.
+func (s *Snapshot) withoutOwnNodePort(vip netip.Addr, frontend *v1alpha1.Frontend) (*v1alpha1.Frontend, skippedNodePorts) {
 	if !onNodePorts(frontend) || frontend.IsDelegated() {
-		return frontend, nil
+		return frontend, skippedNodePorts{}
 	}
 	others, err := s.members(vip, frontend)
 	lives := func(m member) bool { return m.readiness == ready && s.DeadNodes[m.node] == "" }
-	if err != nil || slices.ContainsFunc(others, lives) || !s.ownNodePortSuffices(vip, frontend, others) {
-		return frontend, nil
+	if err != nil || slices.ContainsFunc(others, lives) {
+		return frontend, skippedNodePorts{}
+	}
+	isSelf := func(node NodeInfo) bool { return node.Name == s.Node }
+	own, _ := s.nodeMembers(vip, frontend, uint16(frontend.NodePort), isSelf) // members has read the selector
+	if !s.ownNodePortSuffices(frontend, own, others) {
+		return frontend, skippedNodePorts{}
 	}
 	direct := frontend.DeepCopy()
 	direct.Backends = nil
-	direct.Forwarding = v1alpha1.ForwardMasquerade
-	direct.HealthCheck = nil // it is made for the NodePort
-	return direct, others
+	direct.Forwarding = v1alpha1.ForwardMasquerade // as toward any NodePort
+	direct.HealthCheck = nil                       // it is made for the NodePort
+	_, problem := s.forwarding(frontend, slices.Concat(others, own))
+	return direct, skippedNodePorts{dead: others, forwardingProblem: problem}
 }
 
 // ownNodePortSuffices reports whether this node could be the only backend of a frontend.
-func (s *Snapshot) ownNodePortSuffices(vip netip.Addr, frontend *v1alpha1.Frontend, others []member) bool {
+func (s *Snapshot) ownNodePortSuffices(frontend *v1alpha1.Frontend, own, others []member) bool {
 	withPods := nodesWithPods(s.Slices(serviceOf(frontend)))
 	maps.DeleteFunc(withPods, func(node string, _ bool) bool { return s.DeadNodes[node] != "" })
 	if len(withPods) == 0 || isLocal(frontend) && !withPods[s.Node] {
@@ -109,8 +121,7 @@ func (s *Snapshot) ownNodePortSuffices(vip netip.Addr, frontend *v1alpha1.Fronte
 	if isLocal(frontend) && len(others) == 0 {
 		return true
 	}
-	self, _ := s.nodeMembers(vip, frontend, 0, func(node NodeInfo) bool { return node.Name == s.Node }) // the caller has read the selector
-	return len(self) > 0 && (frontend.HealthCheck == nil || frontend.HealthCheck.Quorum <= 1)
+	return len(own) > 0 && (frontend.HealthCheck == nil || frontend.HealthCheck.Quorum <= 1)
 }
 
 // localPods counts the ready pods of a Service on a node. EndpointSlices list a pod of a dual-stack
