@@ -74,6 +74,14 @@ func (x *backendIndex) on(node *plan.NodeInfo, limit int, passes func(plan.HostB
 	return found
 }
 
+// isFirstPod reports whether a new backend is a pod of a node that has been a backend only with its own addresses. The
+// route to the node's pods is unknown until then.
+func (x *backendIndex) isFirstPod(b plan.HostBackend) bool {
+	node := x.nodes[b.Host]
+	isPod := func(b plan.HostBackend) bool { return !slices.Contains(node.Addresses, b.Addr.Addr()) }
+	return node != nil && isPod(b) && x.on(node, 1, isPod) == nil
+}
+
 func admitsNodes(b plan.HostBackend) bool { return b.TCP && !b.SeesClients }
 
 // askBackends is a nodeping.Check. It opens TCP connections to backends of a node until one is accepted.

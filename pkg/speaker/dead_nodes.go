@@ -133,16 +133,19 @@ func (d *deadNodes) updatePingTargets(changed changes, all *nodes, nextHops map[
 	if d.config.Pinger == nil {
 		return
 	}
-	differs := all.changed || !maps.Equal(d.nextHops, nextHops) || d.outdated || d.rerouted.Load()
+	differs := all.changed || !maps.Equal(d.nextHops, nextHops) || d.outdated
 	d.nextHops = nextHops
 	for _, change := range changed {
 		if was, now := change.was.planned().Hosts, change.now.planned().Hosts; !slices.Equal(was, now) {
+			if slices.ContainsFunc(now, d.backends.isFirstPod) {
+				d.rerouted.Store(true)
+			}
 			added := d.backends.count(now, 1)
 			removed := d.backends.count(was, -1)
 			differs = differs || added || removed
 		}
 	}
-	if !differs {
+	if !differs && !d.rerouted.Load() {
 		return
 	}
 	d.outdated = false
