@@ -139,10 +139,10 @@ func (j *judge) isExplained(name string) bool {
 	return false
 }
 
-// hasConflict reports whether a Service's condition says that another host has its address.
+// hasConflict reports whether a Service's condition says that another host or a node has its address.
 func (j *judge) hasConflict(name string) bool {
 	c := meta.FindStatusCondition(j.stored[name].Status.Conditions, "fairlead.dev/Reachable")
-	return c != nil && c.Reason == "AddressConflict"
+	return c != nil && (c.Reason == "AddressConflict" || c.Reason == "NodeAddress")
 }
 
 // isRefused reports whether a Service's condition says that its last edit does not apply.

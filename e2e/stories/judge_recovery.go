@@ -134,9 +134,11 @@ func (s *snapshot) add(o unstructured.Unstructured) {
 		return
 	}
 	s.versions = append(s.versions, fmt.Sprint(name, " ", o.GetResourceVersion(), " ", o.Object["status"]))
-	if holder, found, _ := unstructured.NestedString(o.Object, "spec", "holderIdentity"); found {
+	if holder, _, _ := unstructured.NestedString(o.Object, "spec", "holderIdentity"); holder != "" {
 		node, _, _ := strings.Cut(holder, "/")
 		s.holders = append(s.holders, node)
+	} else if o.GetKind() == "Lease" {
+		return // it means the same as no Lease
 	}
 	status, _ := o.Object["status"].(map[string]any)
 	node, _ := status["node"].(string)

@@ -14,6 +14,8 @@ const (
 	drainTime = 30 * second
 	// conflictTime is how long the condition AddressConflict outlasts the other host.
 	conflictTime = 60 * second
+	// ownedTime is how long an address counts as that of a node after its speaker has reported the loss.
+	ownedTime = 20 * second
 	// holdTime is how long a router without BFD uses a dead node, and checkTime how long a default health check takes.
 	holdTime, checkTime = 9 * second, 19 * second
 )
@@ -66,7 +68,8 @@ func (j *judge) asAccepted(s service) service {
 
 // isStolen reports whether a stranger or a node uses an address. It takes the first one of the pool.
 func (j *judge) isStolen(addr netip.Addr) bool {
-	return j.faults.Any("stranger", "own") && slices.Contains(j.stage.Layout().FirstAddresses(), addr)
+	hadIt := func(node string) bool { return j.nodes[node].owned > 0 && j.now < j.nodes[node].owned+ownedTime }
+	return (j.faults.Any("stranger") || j.anyNode(hadIt)) && slices.Contains(j.stage.Layout().FirstAddresses(), addr)
 }
 
 // canServe also wants a speaker on the node. While that restarts, the kernel serves what it has.

@@ -57,11 +57,14 @@ func isUnread(s service, t *track) bool {
 	if s.anyNode(isOverdue) {
 		return true
 	}
-	mayBeRevoked := func(node string) bool {
-		at, ended := s.endedAt[Fault{"cut-api", node}]
-		return ended && t.mayUse(node) && s.nodes[node].informed < at
+	mayHaveLost := func(node string) bool {
+		at := s.endedAt[Fault{"cut-api", node}]
+		if s.usesRelay() {
+			at = max(at, s.endedAt[Fault{"kill-relay", node}])
+		}
+		return t.mayUse(node) && s.nodes[node].informed < at
 	}
-	if s.faults.Has(Cluster, "stale-watches") && s.anyNode(mayBeRevoked) { // its successor has not read that
+	if s.faults.Has(Cluster, "stale-watches") && s.anyNode(mayHaveLost) { // its successor has not read that
 		return true
 	}
 	return lacksSuccessor(s, t)
@@ -135,8 +138,12 @@ var unreported = limit{"The commands know only what speakers write", func(s serv
 	isUnnoticed := func(node string) bool {
 		h := s.nodes[node]
 		last := min(h.alive, h.spoke)
+		if h.informed < h.off { // it has not written since its boot
+			last = min(last, h.off)
+		}
 		hasHeard := func(other string) bool {
-			return writes(other) && h.knownTo[other] && (h.alive < s.now || s.nodes[other].noSpeaker < h.spoke)
+			inherits := h.alive < s.now && !s.site.BGP() // a holder's heartbeat tells the next speaker of dead nodes
+			return writes(other) && h.knownTo[other] && (inherits || s.nodes[other].noSpeaker < last)
 		}
 		return last < s.now && s.now < last+heartbeatLasts && !s.anyNode(hasHeard)
 	}
