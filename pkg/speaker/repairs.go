@@ -102,25 +102,24 @@ func (r *repairReporter) node() *corev1.Node {
 // repair.
 func (s *Speaker) watchKernel(ctx context.Context) {
 	clock := tick.From(ctx)
-	for slow := clock.Next(idleCheckEvery); ; {
-		var fast <-chan struct{}
+	for sysctlsDue := clock.Next(idleCheckEvery); ; {
+		period := idleCheckEvery
 		if s.servesClients.Load() {
-			fast = clock.Next(kernelCheckEvery)
+			period = kernelCheckEvery
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-fast:
-			s.invalidateLayer(s.datapath.Check())
-		case <-slow:
-			slow = clock.Next(idleCheckEvery)
-			if fast == nil {
-				s.invalidateLayer(s.datapath.Check())
-			}
-			s.repairSysctls(ctx)
+		case <-clock.Next(period):
 		case <-s.repairNow:
-			s.invalidateLayer(s.datapath.Check())
 			s.repairSysctls(ctx)
+		}
+		s.invalidateLayer(s.datapath.Check())
+		select {
+		case <-sysctlsDue:
+			sysctlsDue = clock.Next(idleCheckEvery)
+			s.repairSysctls(ctx)
+		default:
 		}
 	}
 }

@@ -111,3 +111,38 @@ func TestAStrictFilterIsRepairedBeforeTheNextCheck(t *testing.T) {
 		}
 	})
 }
+
+// countedTable counts how often the table is checked.
+type countedTable struct {
+	*nftables.Fake
+	checks atomic.Int32
+}
+
+func (c *countedTable) Intact() (bool, error) {
+	c.checks.Add(1)
+	return c.Fake.Intact()
+}
+
+func TestAStandbyChecksItsKernelLessOftenThanAHolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		table := &countedTable{Fake: nftables.NewFake()}
+		s := &Speaker{repairNow: make(chan struct{}, 1), repairs: &repairReporter{}}
+		s.datapath = datapath.New(datapath.Kernel{
+			Sysctls: f.sysctls, Table: table, IPVS: f.ipvs, Addresses: f.addresses, Announcer: f.announcer,
+		}, func() time.Duration { return f.permit }, func(netip.Addr) []netip.Addr { return nil })
+		go s.watchKernel(t.Context())
+		checksInASecond := func(state model.NodeState) int32 {
+			s.noteServing(apply(t, s.datapath, state))
+			synctest.Wait()
+			table.checks.Store(0)
+			time.Sleep(time.Second)
+			synctest.Wait()
+			return table.checks.Load()
+		}
+		got := [3]int32{checksInASecond(standby()), checksInASecond(holder()), checksInASecond(standby())}
+		if got != [3]int32{1, 5, 1} {
+			t.Errorf("a standby, a holder and a standby again check %v times a second", got)
+		}
+	})
+}

@@ -28,3 +28,25 @@ func TestTicksKeepTheirTimesAfterSignalsAndStalls(t *testing.T) {
 		}
 	})
 }
+
+func TestASharedClockServesAllPeriodsAndStopsWhenNobodyWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		midnight := time.Now()
+		ctx := Share(t.Context())
+		clock := From(ctx)
+		slow := From(Share(ctx)).Next(time.Second)
+		if clock.Next(time.Second) != slow {
+			t.Fatal("two users of one period have different ticks")
+		}
+		<-clock.Next(300 * time.Millisecond)
+		first := time.Since(midnight)
+		<-slow
+		if first != 300*time.Millisecond || time.Since(midnight) != time.Second {
+			t.Errorf("the ticks came after %v and %v", first, time.Since(midnight))
+		}
+		time.Sleep(2 * time.Second)
+		if clock.timer.Stop() {
+			t.Error("the timer runs although nobody waits")
+		}
+	})
+}
