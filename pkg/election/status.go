@@ -2,6 +2,7 @@ package election
 
 import (
 	"maps"
+	"slices"
 	"time"
 )
 
@@ -41,7 +42,7 @@ type Status struct {
 	Silent []string
 	// CannotWrite names the peers that lack the API server or seem dead, in order.
 	CannotWrite []string
-	// Revoked has the peers that lost their VIPs by a revocation, and have not returned.
+	// Revoked has the peers that lost their VIPs by a revocation or to a provisional holder, and have not returned.
 	Revoked map[string]bool
 	// RenewedAt is when the speaker last renewed its heartbeat. LacksAPI says that a request has failed since,
 	// so the infos of other speakers may be out of date. A change of these two causes no notification.
@@ -113,6 +114,11 @@ func (s *State) revokedPeers() map[string]bool {
 	revoked := map[string]bool{}
 	for node, peer := range s.view.Peers {
 		if peer.Epoch == "" && peer.Version != "" && peer.RevokedEpoch != "" && !s.view.Infos[node].Resting {
+			revoked[node] = true
+		}
+	}
+	for _, vip := range s.status.Provisional {
+		if node := s.view.Leases[vip].Holder.Node; slices.Contains(s.status.Silent, node) {
 			revoked[node] = true
 		}
 	}
