@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/fairlead/fairlead/e2e/cluster"
@@ -80,12 +81,12 @@ func (d *Driver) cut(kind cluster.FaultKind) func(context.Context, *node) error 
 			return nil
 		}
 		n.cuts[kind] = true
-		return d.setPort(ctx, "add", n, kind)
+		return d.setPort(ctx, "add", n, cutSets[kind])
 	}
 }
 
-func (d *Driver) setPort(ctx context.Context, verb string, n *node, kind cluster.FaultKind) error {
-	for _, set := range cutSets[kind] {
+func (d *Driver) setPort(ctx context.Context, verb string, n *node, sets []string) error {
+	for _, set := range sets {
 		element := fmt.Sprintf("{ %q }", topology.Port(n.name))
 		if err := d.do(ctx, topology.Fabric, nil, "nft", verb, "element", "bridge", "lab", set,
 			element); err != nil {
@@ -124,11 +125,14 @@ func (d *Driver) heal(ctx context.Context, n *node) error {
 
 // reconnect ends all cuts of a node.
 func (d *Driver) reconnect(ctx context.Context, n *node) error {
+	var sets []string
 	for kind := range n.cuts {
-		delete(n.cuts, kind)
-		if err := d.setPort(ctx, "delete", n, kind); err != nil {
-			return err
-		}
+		sets = append(sets, cutSets[kind]...)
+	}
+	clear(n.cuts)
+	slices.Sort(sets)
+	if err := d.setPort(ctx, "delete", n, slices.Compact(sets)); err != nil {
+		return err
 	}
 	if n.noCarrier {
 		if err := d.do(ctx, topology.Fabric, nil, "ip", "link", "set", topology.Port(n.name),
