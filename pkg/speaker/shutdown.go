@@ -96,6 +96,12 @@ func (s *Speaker) shutDown(ctx context.Context, stays bool) {
 		logger.Error(err,
 			"Cannot prolong the lifetime of VIPs, which may end before the next speaker starts")
 	}
+	if s.stopReason == model.StopUnknown { // the API server may have returned, and taken the request to wait
+		if s.findStopReason(ctx); s.stopReason == model.StopShutdown {
+			s.withdraw(ctx)
+			return
+		}
+	}
 	logger.Info("Left the VIPs to the next speaker of this node", "reservedFor",
 		left.Round(time.Second))
 }
