@@ -83,7 +83,7 @@ func (s *Snapshot) effectiveTrafficPolicy(
 
 // skippedNodePorts is what remains of the NodePorts of a frontend whose connections go straight to the pods.
 type skippedNodePorts struct {
-	dead              []member // their return ends this
+	dead              []member // the frontend uses NodePorts again when one of these nodes returns
 	forwardingProblem error
 }
 

@@ -123,8 +123,8 @@ func (d *deadNodes) accepts(ctx context.Context, backend netip.AddrPort) bool {
 	return nodeping.TCP(backend.Port())(ctx, "", backend.Addr()) == nodeping.Program
 }
 
-// chooseTargets returns the other nodes with backends, and the next hops. A node is pinged on the way that connections
-// take: at its first addresses, or at its next hop in the pod network if that answers.
+// chooseTargets returns the other nodes with backends, and the next hops. Pings take the same way as connections.
+// Pings go to a node's next hop in the pod network if the next hop answers, and else to the node's first addresses.
 func (d *deadNodes) chooseTargets(all []plan.NodeInfo, status election.Status) map[string]nodeping.Target {
 	nodes := map[string]*plan.NodeInfo{}
 	for name, node := range d.backends.nodes {

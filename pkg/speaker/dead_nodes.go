@@ -258,7 +258,7 @@ func (d *deadNodes) candidateThatReaches(dead string, candidates []string, statu
 	return ""
 }
 
-// deadBackends returns the VIP's backends on dead nodes, if this node is the one that reports them.
+// deadBackends returns the VIP's backends on dead nodes, if this node reports the VIP.
 func (r *row) deadBackends(firstLiving bool) []model.DeadBackend {
 	if r.reportsBackends || r.reports || firstLiving && r.routed {
 		return r.planned().Dead

@@ -96,7 +96,8 @@ func (s *Speaker) shutDown(ctx context.Context, stays bool) {
 		logger.Error(err,
 			"Cannot prolong the lifetime of VIPs, which may end before the next speaker starts")
 	}
-	if s.stopReason == model.StopUnknown { // the API server may have returned, and taken the request to wait
+	// The API server may have returned since the first question. Peers must not wait for a node that shuts down.
+	if s.stopReason == model.StopUnknown {
 		if s.findStopReason(ctx); s.stopReason == model.StopShutdown {
 			s.withdraw(ctx)
 			return
