@@ -68,7 +68,9 @@ func (e *Elector) HeardProbe(link, mac string) {
 }
 
 // Inherit calls State.Inherit.
-func (e *Elector) Inherit(vips []string) { e.update(func(Instant) { e.state.Inherit(vips) }) }
+func (e *Elector) Inherit(inherited Inheritance) {
+	e.update(func(Instant) { e.state.Inherit(inherited) })
+}
 
 // HandOverAll calls State.HandOverAll. The handover is complete when Status holds no VIP.
 func (e *Elector) HandOverAll() { e.update(func(Instant) { e.state.HandOverAll() }) }

@@ -29,7 +29,7 @@ type State struct {
 	boundVIPs     map[string]bool      // in the kernel; nil until the datapath reported
 	aliveNodes    map[string]bool      // at the last decision
 	peerStates    map[string]PeerState // of the peers at the last decision
-	inherited     []string             // see Inherit
+	inherited     Inheritance          // see Inherit
 	nodeWithMAC   map[string]string    // of all interfaces that peers have ever had
 	firstDecision Instant
 

@@ -91,8 +91,15 @@ func (d *decider) announcerOf(vip string) string {
 	return ""
 }
 
-// Inherit passes the VIPs that the kernel has from the node's previous speaker, and for which no other host answers.
-func (s *State) Inherit(vips []string) { s.inherited = vips }
+// Inheritance has the VIPs that the kernel has from the node's previous speaker.
+type Inheritance struct {
+	VIPs []string
+	// Probed says that no other host answers for the VIPs. Otherwise a Lease that names another node counts.
+	Probed bool
+}
+
+// Inherit passes the VIPs that the speaker keeps when it joins the election.
+func (s *State) Inherit(inherited Inheritance) { s.inherited = inherited }
 
 // settle ends the start of a speaker with its first heartbeat. If the API server refuses writes, the speaker goes on
 // with the Leases that it has read.
@@ -104,8 +111,12 @@ func (s *State) settle(now Instant) {
 	s.view.Settled = true
 	s.view.SettledAt = now
 	s.signals.StatusChanged = true
-	for _, vip := range s.inherited {
-		s.view.States[vip] = VIPState{Phase: Doubting, Since: now, Holder: s.view.Leases[vip].Holder}
+	for _, vip := range s.inherited.VIPs {
+		holder := s.view.Leases[vip].Holder
+		if !s.inherited.Probed && holder.Node != "" && holder.Node != s.view.Self.Node {
+			continue
+		}
+		s.view.States[vip] = VIPState{Phase: Doubting, Since: now, Holder: holder}
 		s.view.PermitUntil = now.Add(s.timing.TSelf)
 	}
 }

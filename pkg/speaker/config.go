@@ -78,7 +78,7 @@ type Config struct {
 	WhyStopped func(context.Context) model.StopReason
 	// Inherit and HeardProbe are methods of election.Elector. Both are optional. Without Inherit, the VIPs of the previous
 	// speaker expire unless this one joins the election in time.
-	Inherit    func(vips []string)
+	Inherit    func(election.Inheritance)
 	HeardProbe func(link, mac string)
 	// Removed reports whether Fairlead is being uninstalled. A stopping speaker then withdraws
 	// its VIPs at once.

@@ -21,8 +21,8 @@ const (
 	inheritedProbeEvery = 2 * time.Second
 )
 
-// readInheritedVIPs returns the VIPs that the node's previous speaker has left in the kernel.
-func (s *Speaker) readInheritedVIPs(ctx context.Context) []model.Binding {
+// inheritVIPs returns the VIPs that the node's previous speaker has left in the kernel, and tells the election of them.
+func (s *Speaker) inheritVIPs(ctx context.Context) []model.Binding {
 	if s.config.Inherit == nil {
 		return nil
 	}
@@ -32,7 +32,9 @@ func (s *Speaker) readInheritedVIPs(ctx context.Context) []model.Binding {
 		return nil // the first reconcile reports it
 	}
 	ours := model.SetOf(owned)
-	return slices.DeleteFunc(bound, func(b model.Binding) bool { return !ours[b.Addr] || b.Interface == "" })
+	bound = slices.DeleteFunc(bound, func(b model.Binding) bool { return !ours[b.Addr] || b.Interface == "" })
+	s.config.Inherit(election.Inheritance{VIPs: model.Map(bound, vipNameOf)})
+	return bound
 }
 
 // keepInheritedVIPs lets the kernel serve on until the speaker has joined the election, which needs the API server. A VIP
@@ -58,10 +60,8 @@ func (s *Speaker) keepInheritedVIPs(ctx context.Context, kept []model.Binding) {
 		if err := errors.Join(err, s.datapath.ExtendLifetimes(taken, extraLifetime)); err != nil {
 			klog.FromContext(ctx).Error(err, "Cannot prolong the lifetime of the previous speaker's VIPs")
 		}
-		var names []string
-		for _, b := range kept {
-			names = append(names, viprequest.VIPName(b.Addr))
-		}
-		s.config.Inherit(names)
+		s.config.Inherit(election.Inheritance{VIPs: model.Map(kept, vipNameOf), Probed: true})
 	}
 }
+
+func vipNameOf(b model.Binding) string { return viprequest.VIPName(b.Addr) }
