@@ -115,13 +115,19 @@ func (s service) takes(f Fault) time.Duration {
 	if (f.Kind == "kill" || f.Kind == "restart") && s.objects["peer"]["gracefulRestart"] == "false" {
 		return second
 	}
-	if kinds[f.Kind].takes > 0 && len(s.sharers()) > 1 && slices.ContainsFunc(s.sharers(), service.hasEgress) { // only a heartbeat decides
+	if kinds[f.Kind].takes > 0 && s.awaitsEgressNode() { // only a heartbeat decides
 		return max(kinds[f.Kind].takes, kinds["freeze"].takes)
 	}
 	if f.cutsLAN() && s.site.Networks == 2 && s.usesNodes() { // the holder keeps the clients, and loses the way to its backends
 		return max(kinds[f.Kind].takes, kinds["cut-overlay"].takes)
 	}
 	return kinds[f.Kind].takes
+}
+
+// awaitsEgressNode reports whether the VIP follows pods with egress, and its backends may be on nodes that do not stand by.
+func (s service) awaitsEgressNode() bool {
+	isExcluded := func(p Pod) bool { return !selects(s.pool["nodeSelector"], p.Node) }
+	return slices.ContainsFunc(s.sharers(), service.hasEgress) && (len(s.sharers()) > 1 || s.anyPod(isExcluded))
 }
 
 // longer adds the times of routers and health checks.
