@@ -144,9 +144,10 @@ func (d *deadNodes) chooseTargets(all []plan.NodeInfo, status election.Status) m
 		lookups = fruitlessLookups
 	}
 	targets := map[string]nodeping.Target{}
+	reportedDead := deadNodesIn(status.Speakers) // this speaker may have rested, or had no backends there
 	for name, node := range nodes {
 		_, exists := findNode(all, name)
-		target := nodeping.Target{Speaker: d.speakerState(node, exists, status), WasDead: d.byHost[name] != ""}
+		target := nodeping.Target{Speaker: d.speakerState(node, exists, status), WasDead: d.byHost[name] != "" || reportedDead[name]}
 		target.Addresses = d.podNextHop(node, lookups > 0)
 		if target.Addresses == nil {
 			lookups--

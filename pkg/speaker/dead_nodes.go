@@ -79,9 +79,7 @@ func (d *deadNodes) readPings(ctx context.Context, nodeInfos []plan.NodeInfo, re
 	d.config.Metrics.recordPings(&before, &d.byNode)
 	switch {
 	case starts:
-		for _, info := range reported {
-			maps.Copy(dead, model.SetOf(info.DeadNodes))
-		}
+		maps.Copy(dead, deadNodesIn(reported))
 		delete(dead, d.config.Node)
 	case slices.Equal(before.Dead, d.byNode.Dead):
 		return
@@ -100,6 +98,17 @@ func (d *deadNodes) readPings(ctx context.Context, nodeInfos []plan.NodeInfo, re
 		}
 		d.byHost[node] = node
 	}
+}
+
+// deadNodesIn returns the nodes that any of some heartbeats calls dead.
+func deadNodesIn(heartbeats map[string]election.Info) map[string]bool {
+	dead := map[string]bool{}
+	for _, info := range heartbeats {
+		for _, node := range info.DeadNodes {
+			dead[node] = true
+		}
+	}
+	return dead
 }
 
 // withoutTunnels returns the nodes that only the pod network reaches, as when their management link fails. A first
