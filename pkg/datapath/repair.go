@@ -151,16 +151,16 @@ func (e *expectation) owned(addr netip.Addr) bool {
 	return e.table.VIPs.Find(addr) != nil
 }
 
-// virtualServicesIntact looks for the first and the last IPVS service. Other programs usually empty the
-// whole IPVS table or all services of one family, and the first and the last service cover both
-// families. As often as pauseFactor allows, virtualServicesIntact looks for all services.
+// virtualServicesIntact looks for one IPVS service of each family, because other programs usually empty the
+// whole IPVS table or all services of one family. As often as pauseFactor allows, it looks for all services.
 func (d *Datapath) virtualServicesIntact(want []model.VirtualService) bool {
 	if len(want) == 0 {
 		return true
 	}
 	started := time.Now()
 	lists := !started.Before(d.nextDump)
-	for _, i := range slices.Compact([]int{0, len(want) - 1}) {
+	sameFamily := func(i, j int) bool { return want[i].Frontend.Addr.Is4() == want[j].Frontend.Addr.Is4() }
+	for _, i := range slices.CompactFunc([]int{0, len(want) - 1}, sameFamily) {
 		if lists && want[i].Mark == 0 {
 			continue // the list shows it
 		}
