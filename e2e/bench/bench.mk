@@ -115,14 +115,15 @@ bench-scale: setup
 
 # What speakers cost among 100, 500 and 1,000 nodes with 1,000 Services, most of them stand-ins. Needs a quiet machine.
 # NODES=500 selects a size, SERVICES=100 fewer Services, and FORWARDING=Transparent another forwarding.
+# MANIFESTS=e2e/bench/no-node-ping shows what the pings cost.
 .PHONY: bench-nodes
 bench-nodes:
 	$(setup) $(PRODUCT) $(LAB) ./e2e/standin
 	$(GO) test -run '^$$' -bench 'DecideAmongManyHolders|ChangedNode' ./pkg/election ./pkg/plan
 	set -e; for nodes in $(or $(NODES),100 500 1000); do \
 	  FAIRLEAD_E2E=1 FAIRLEAD_STANDIN=$(CURDIR)/bin/standin FAIRLEAD_NODES=$$nodes FAIRLEAD_SERVICES=$(SERVICES) \
-	  FAIRLEAD_FORWARDING=$(FORWARDING) FAIRLEAD_RUNS=5 $(GO) test -count=1 -timeout 30m -exec "$(CURDIR)/bin/lab run --nodes 4 --families ipv4 --kube-proxy none --" \
-	  -run '^$$' -bench '^BenchmarkNodes$$' -benchtime 1x ./e2e/bench; done
+	  FAIRLEAD_FORWARDING=$(FORWARDING) FAIRLEAD_RUNS=5 $(GO) test -count=1 -timeout 30m -exec "$(CURDIR)/bin/lab run --nodes 4 --families ipv4 --kube-proxy none \
+	  --manifests $(CURDIR)/$(MANIFESTS) --" -run '^$$' -bench '^BenchmarkNodes$$' -benchtime 1x ./e2e/bench; done
 
 # What electing the holders of up to 10,000 VIPs asks of the API server, beside client-go's leaderelection: some 10 minutes.
 # BENCH='by=fairlead/speakers=20' plays a part of it.
