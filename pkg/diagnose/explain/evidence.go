@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"slices"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
@@ -18,6 +19,8 @@ func (c *Cluster) doubtAbout(vip *v1alpha1.VIP, byStatus reason.Finding) reason.
 	switch {
 	case c.facts.WriteError != "":
 		return reason.WritesRefused.For(c.facts.WriteError)
+	case node == "" && vip.Spec.OnLAN():
+		return c.doubtAboutVacancy(c.facts.HolderLeases[vip.Name].Previous, byStatus)
 	case !known || !vip.Spec.OnLAN() || heartbeat.Info.ShuttingDown:
 		return reason.Finding{}
 	case !c.live[node] && byStatus.Reason == reason.NoCandidate:
@@ -34,6 +37,21 @@ func (c *Cluster) doubtAbout(vip *v1alpha1.VIP, byStatus reason.Finding) reason.
 		}
 	}
 	return reason.Finding{}
+}
+
+// doubtAboutVacancy doubts that no node can hold a VIP, if its last holder has fallen silent. That node may have recovered
+// without the API server, and serve provisionally.
+func (c *Cluster) doubtAboutVacancy(last string, byStatus reason.Finding) reason.Finding {
+	heartbeat := c.facts.Heartbeats[last]
+	lacksNode := byStatus.Reason == reason.NoCandidate || byStatus.Reason == reason.NoLocalPod
+	if !lacksNode || heartbeat.Identity.Epoch == "" || heartbeat.Restarting || c.facts.Now.Sub(heartbeat.Renewed) > staleRoutesUntil {
+		return reason.Finding{}
+	}
+	misses := func(node string) bool { return slices.Contains(c.facts.Heartbeats[node].Info.Silent, last) }
+	if c.live[last] && !slices.ContainsFunc(c.liveNodes(), misses) {
+		return reason.Finding{}
+	}
+	return reason.Unconfirmed.As(reason.Unconfirmed.For(last, "its speaker is silent").Sentence + "; " + byStatus.String())
 }
 
 // Between these ages of a heartbeat, routers may have the routes of its speaker. It may have crashed (graceful restart), or
