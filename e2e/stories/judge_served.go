@@ -130,6 +130,12 @@ func (s service) awaitsEgressNode() bool {
 	return slices.ContainsFunc(s.sharers(), service.hasEgress) && (len(s.sharers()) > 1 || s.anyPod(isExcluded))
 }
 
+// refusesAfterReturn reports whether a node that a fault has cut off announces a route before its health checks pass again.
+func (s service) refusesAfterReturn(f Fault) bool {
+	failsClosed := s.pool["healthCheck.whenAllFail"] == "Closed" && s.pool["withdrawWithoutBackends"] != "true"
+	return s.site.BGP() && failsClosed && f.cutsLAN()
+}
+
 // longer adds the times of routers and health checks.
 func (s service) longer(d time.Duration) time.Duration {
 	if d >= recoveryTime {
@@ -181,6 +187,8 @@ func (j *judge) faultsChanged(faults Faults) {
 		for _, f := range changed {
 			var takes time.Duration
 			switch {
+			case !faults[f] && s.refusesAfterReturn(f):
+				takes = recoveryTime
 			case !t.harms(s, f) && !t.isHarmed(s) && j.now >= t.excusedUntil:
 			case !j.isAlone(f) || j.now < j.editedAt[s.name]+editTime:
 				takes = recoveryTime

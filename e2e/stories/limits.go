@@ -108,6 +108,8 @@ func isUnheard(s service, t *track) bool {
 		}
 		// To a holder without the pod network, the nodes of its new backends are the dead ones.
 		isAlone := s.bootedWith(dead, "cut-overlay") || s.faults.Has(dead, "cut-overlay") && beganLater
+		hasHeard := func(node string) bool { return node != dead && h.knownTo[node] }
+		isAlone = isAlone || s.bootedWith(dead, "cut-hosts") && !s.anyNode(hasHeard)
 		return t.mayUse(dead) && isAlone || h.alive < s.now && s.hasBackendOn(dead) && s.anyNode(isStranger)
 	})
 }
