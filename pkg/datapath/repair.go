@@ -159,7 +159,7 @@ func (d *Datapath) virtualServicesIntact(want []model.VirtualService) bool {
 	}
 	started := time.Now()
 	lists := !started.Before(d.nextDump)
-	sameFamily := func(i, j int) bool { return want[i].Frontend.Addr.Is4() == want[j].Frontend.Addr.Is4() }
+	sameFamily := func(i, j int) bool { return want[i].Addr.Is4() == want[j].Addr.Is4() }
 	for _, i := range slices.CompactFunc([]int{0, len(want) - 1}, sameFamily) {
 		if lists && want[i].Mark == 0 {
 			continue // the list shows it
