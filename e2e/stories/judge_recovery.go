@@ -68,8 +68,9 @@ func (d *director) isRecovering() bool {
 		if meta.FindStatusCondition(d.stored[name].Status.Conditions, "fairlead.dev/Reachable") != nil {
 			end += controllerTime + d.slack // it follows the VIPs only when they have been stable for ten seconds
 		}
-		if d.service(name).forwarding() == "ServiceProxy" { // IPVS drains the connections of an earlier forwarding
-			end = max(end, d.drainsUntil[name])
+		// IPVS drains the connections of an earlier forwarding. A speaker may read the edit only when its fault ends.
+		if d.service(name).forwarding() == "ServiceProxy" && d.drainsUntil[name] > 0 {
+			end = max(end, d.drainsUntil[name], d.changedAt+editTime+drainTime)
 		}
 		return d.isChanging(name) || d.now < end
 	})
