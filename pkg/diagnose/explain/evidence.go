@@ -1,11 +1,13 @@
 package explain
 
 import (
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
@@ -20,7 +22,7 @@ func (c *Cluster) doubtAbout(vip *v1alpha1.VIP, byStatus reason.Finding) reason.
 	case c.facts.WriteError != "":
 		return reason.WritesRefused.For(c.facts.WriteError)
 	case node == "" && vip.Spec.OnLAN():
-		return c.doubtAboutVacancy(c.facts.HolderLeases[vip.Name].Previous, byStatus)
+		return c.doubtAboutVacancy(byStatus)
 	case !known || !vip.Spec.OnLAN() || heartbeat.Info.ShuttingDown:
 		return reason.Finding{}
 	case !c.live[node] && byStatus.Reason == reason.NoCandidate:
@@ -39,24 +41,30 @@ func (c *Cluster) doubtAbout(vip *v1alpha1.VIP, byStatus reason.Finding) reason.
 	return reason.Finding{}
 }
 
-// doubtAboutVacancy doubts that no node can hold a VIP, if its last holder has fallen silent. That node may have recovered
-// without the API server, and serve provisionally.
-func (c *Cluster) doubtAboutVacancy(last string, byStatus reason.Finding) reason.Finding {
-	heartbeat := c.facts.Heartbeats[last]
-	lacksNode := byStatus.Reason == reason.NoCandidate || byStatus.Reason == reason.NoLocalPod
-	if !lacksNode || heartbeat.Identity.Epoch == "" || heartbeat.Restarting || c.facts.Now.Sub(heartbeat.Renewed) > staleRoutesUntil {
+// doubtAboutVacancy doubts that no node may hold a VIP, if a speaker has lately fallen silent. Without the API server that
+// speaker goes by what it read last, and may serve the VIP provisionally.
+func (c *Cluster) doubtAboutVacancy(byStatus reason.Finding) reason.Finding {
+	if !slices.Contains([]*reason.Reason{reason.NoCandidate, reason.NoLocalPod, reason.NodeAddress}, byStatus.Reason) {
 		return reason.Finding{}
 	}
-	misses := func(node string) bool { return slices.Contains(c.facts.Heartbeats[node].Info.Silent, last) }
-	if c.live[last] && !slices.ContainsFunc(c.liveNodes(), misses) {
-		return reason.Finding{}
+	dead, missed := c.deadNodes(), map[string]bool{}
+	for _, node := range c.liveNodes() {
+		maps.Copy(missed, model.SetOf(c.facts.Heartbeats[node].Info.Silent))
 	}
-	return reason.Unconfirmed.As(reason.Unconfirmed.For(last, "its speaker is silent").Sentence + "; " + byStatus.String())
+	for _, node := range c.nodes {
+		heartbeat := c.facts.Heartbeats[node.Name]
+		mayServe := len(heartbeat.Info.Interfaces) > 0 && !heartbeat.Info.Resting && !heartbeat.Info.ShuttingDown && !dead[node.Name]
+		isSilent := !c.live[node.Name] || missed[node.Name]
+		if mayServe && isSilent && c.facts.Now.Sub(heartbeat.Renewed) < staleUntil {
+			return reason.Unconfirmed.As("the silent speaker of node " + node.Name + " may serve it without a Lease; " + byStatus.String())
+		}
+	}
+	return reason.Finding{}
 }
 
 // Between these ages of a heartbeat, routers may have the routes of its speaker. It may have crashed (graceful restart), or
 // only lack the API server.
-const staleRoutesFrom, staleRoutesUntil = 25 * time.Second, 5 * time.Minute
+const staleRoutesFrom, staleUntil = 25 * time.Second, 5 * time.Minute
 
 // doubtAboutRoutes replaces the finding about a VIP without an announcer, if the VIP may still have a route.
 func (c *Cluster) doubtAboutRoutes(found reason.Finding) reason.Finding {
@@ -64,7 +72,7 @@ func (c *Cluster) doubtAboutRoutes(found reason.Finding) reason.Finding {
 	for _, node := range c.nodes {
 		heartbeat := c.facts.Heartbeats[node.Name]
 		age := c.facts.Now.Sub(heartbeat.Renewed)
-		if len(heartbeat.Info.Sessions) > 0 && !heartbeat.Info.Resting && !dead[node.Name] && age > staleRoutesFrom && age < staleRoutesUntil {
+		if len(heartbeat.Info.Sessions) > 0 && !heartbeat.Info.Resting && !dead[node.Name] && age > staleRoutesFrom && age < staleUntil {
 			return reason.Unconfirmed.As("routers may still have a route from the silent speaker of node " + node.Name + "; " + found.String())
 		}
 	}
