@@ -130,10 +130,10 @@ func (s service) awaitsEgressNode() bool {
 	return slices.ContainsFunc(s.sharers(), service.hasEgress) && (len(s.sharers()) > 1 || s.anyPod(isExcluded))
 }
 
-// refusesAfterReturn reports whether a node that a fault has cut off announces a route before its health checks pass again.
+// refusesAfterReturn reports whether a node that a fault has cut off may get clients before its health checks pass again.
 func (s service) refusesAfterReturn(f Fault) bool {
-	failsClosed := s.pool["healthCheck.whenAllFail"] == "Closed" && s.pool["withdrawWithoutBackends"] != "true"
-	return s.site.BGP() && failsClosed && f.cutsLAN()
+	withdraws := s.site.BGP() && s.pool["withdrawWithoutBackends"] == "true"
+	return s.pool["healthCheck.whenAllFail"] == "Closed" && !withdraws && (f.cutsLAN() || f.Kind == "cut-hosts")
 }
 
 // longer adds the times of routers and health checks.
