@@ -133,7 +133,7 @@ func (s service) awaitsEgressNode() bool {
 // refusesAfterReturn reports whether a node that a fault has cut off may get clients before its health checks pass again.
 func (s service) refusesAfterReturn(f Fault) bool {
 	withdraws := s.site.BGP() && s.pool["withdrawWithoutBackends"] == "true"
-	return s.pool["healthCheck.whenAllFail"] == "Closed" && !withdraws && (f.cutsLAN() || f.Kind == "cut-hosts")
+	return s.pool["healthCheck.whenAllFail"] == "Closed" && !withdraws && f.cutsLAN()
 }
 
 // longer adds the times of routers and health checks.

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -119,7 +120,7 @@ func New(config Config) *Pinger {
 	return p
 }
 
-// Watch sets the nodes to ping. The caller must not change the map afterwards.
+// Watch sets the nodes to ping. A further way to a node has the name "node/way". The caller must not change the map afterwards.
 func (p *Pinger) Watch(nodes map[string]Target) {
 	p.wanted.Store(&nodes)
 	model.Wake(p.wake)
@@ -246,20 +247,24 @@ func (p *Pinger) applyWatchedNodes(ctx context.Context) {
 	}
 }
 
-// mostAreSilent reports whether more than half of the living nodes are suspect. This node counts as
+// mostAreSilent reports whether more than half of the living nodes are suspect on all their ways. This node counts as
 // one that answers.
 func (p *Pinger) mostAreSilent() bool {
-	all, silent := 1, 0
+	if !slices.ContainsFunc(p.nodes, func(n *node) bool { return n.answersPings && !n.dead && n.missed >= suspectTicks }) {
+		return false
+	}
+	all, answering := map[string]bool{}, map[string]bool{}
 	for _, n := range p.nodes {
 		if !n.answersPings || n.dead {
 			continue
 		}
-		all++
-		if n.missed >= suspectTicks {
-			silent++
+		name, _, _ := strings.Cut(n.name, "/")
+		all[name] = true
+		if n.missed < suspectTicks {
+			answering[name] = true
 		}
 	}
-	return 2*silent > all
+	return 2*(len(all)-len(answering)) > len(all)+1
 }
 
 // publishResult publishes the result.
