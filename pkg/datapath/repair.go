@@ -193,9 +193,9 @@ func (d *Datapath) virtualServicesIntact(want []model.VirtualService) bool {
 	return true
 }
 
-// RepairSysctls restores the sysctls that another program changed since the last Apply, and
-// returns their names. It leaves out the reverse path filters, which udev resets on each new device, and
-// expire_nodest_conn, which a speaker and fairlead-lb on one host both change.
+// RepairSysctls restores the sysctls that another program changed since the last Apply, and returns the repairs.
+// Reverse path filters count as no repair, because udev resets the filters on each new device. Neither does
+// expire_nodest_conn, because a speaker and fairlead-lb on one host both change that sysctl.
 func (d *Datapath) RepairSysctls() (Repairs, error) {
 	repairs := Repairs{}
 	expected := d.expectation()

@@ -37,7 +37,7 @@ type VIPState struct {
 	Since Instant
 	// Holder is the holder in the Lease at the last decision.
 	Holder Identity
-	// Other is the other node that serves the VIP, or served it last. It is empty for an unknown host.
+	// Other is the other node that serves the VIP, or served the VIP last. Other is empty for an unknown host.
 	Other string
 	// Rank is this node's place among the successors of a vacant VIP. Their turns count from TurnsFrom, which is 0
 	// while the node hears nobody.
@@ -94,7 +94,8 @@ func (d *decider) announcerOf(vip string) string {
 // Inheritance has the VIPs that the kernel has from the node's previous speaker.
 type Inheritance struct {
 	VIPs []string
-	// Probed says that no other host answers for the VIPs. Otherwise a Lease that names another node counts.
+	// Probed says that no other host answers for the VIPs. Before a probe, the speaker keeps no VIP whose Lease
+	// names another node.
 	Probed bool
 }
 

@@ -63,7 +63,7 @@ func (c *Cluster) doubtAboutVacancy(byStatus reason.Finding) reason.Finding {
 }
 
 // Between these ages of a heartbeat, routers may have the routes of its speaker. It may have crashed (graceful restart), or
-// only lack the API server.
+// only lack the API server. staleUntil also ends the doubt about a VIP without a holder.
 const staleRoutesFrom, staleUntil = 25 * time.Second, 5 * time.Minute
 
 // doubtAboutRoutes replaces the finding about a VIP without an announcer, if the VIP may still have a route.
