@@ -100,7 +100,9 @@ func isUnheard(s service, t *track) bool {
 	return s.anyNode(func(dead string) bool {
 		h := s.nodes[dead]
 		// The fault of a second node calls resting speakers, which have pinged nobody.
-		callsOthers := func(node string) bool { return node != dead && s.nodes[node].dead > h.alive }
+		callsOthers := func(node string) bool {
+			return node != dead && (s.nodes[node].dead > h.alive || (s.nodes[node].fellSilent-h.alive).Abs() < 2*second)
+		}
 		beganLater := s.editedAt[s.name] > h.alive-second || s.site.Nodes > s.site.Candidates && s.anyNode(callsOthers)
 		isStranger := func(node string) bool {
 			unasked := h.unpinged && (s.usesDSR() || s.site.BGP())

@@ -43,8 +43,8 @@ type history struct {
 	stoppedBlind bool
 	// owned is when its last report may have had the first address of the pool.
 	owned time.Duration
-	// spoke is when its speaker last worked.
-	spoke time.Duration
+	// spoke is when its speaker last worked, and fellSilent when it last ceased to.
+	spoke, fellSilent time.Duration
 	// unpinged says that a firewall dropped pings when the node was last alive.
 	unpinged bool
 }
@@ -65,6 +65,7 @@ func (w *world) followNodes() {
 		if speaker == "" {
 			h.spoke = w.now
 		} else if w.now < h.spoke+2*second {
+			h.fellSilent = h.spoke
 			h.stoppedBlind = speaker == "restart" && !w.hasAPI(node)
 		}
 		if speaker == "poweroff" {
