@@ -54,7 +54,12 @@ func isUnread(s service, t *track) bool {
 		beganLater := func(other string) bool { return other != node && s.nodes[other].noSpeaker > h.spoke }
 		return t.mayUse(node) && s.now > h.spoke+30*second && s.now < h.spoke+33*second && s.anyNode(beganLater)
 	}
-	if s.anyNode(isOverdue) {
+	keepsOwnPods := func(node string) bool { // the node shuts down while its speaker restarts
+		h := s.nodes[node]
+		isReserved := s.beganAt[Fault{"restart", node}] >= h.spoke && s.now < h.spoke+33*second
+		return t.mayUse(node) && s.hasBackendOn(node) && s.faults.Speaker(node) == "shutdown" && h.untold && isReserved
+	}
+	if s.anyNode(isOverdue) || s.anyNode(keepsOwnPods) {
 		return true
 	}
 	mayHaveLost := func(node string) bool {
