@@ -76,7 +76,7 @@ func (w *world) hasAPI() bool {
 }
 
 func (w *world) livingServers() []*node {
-	return slices.DeleteFunc(slices.Clone(w.servers), func(n *node) bool { return n.isCut("lan", "carrier") })
+	return slices.DeleteFunc(slices.Clone(w.servers), func(n *node) bool { return n.isCut("lan", "carrier", "in", "out") })
 }
 
 // loseServer is for a node that is about to lose power. All connections lead to the first living API server, and
