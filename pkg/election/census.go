@@ -1,6 +1,9 @@
 package election
 
-import "slices"
+import (
+	"maps"
+	"slices"
+)
 
 // census is what the liveness messages say about the peers as a whole. It is the only count of "most speakers", and
 // decides only how fast a speaker revokes and whom it names. No holder needs a majority.
@@ -12,6 +15,8 @@ type census struct {
 	// probedAt is the start of the last answered probe. heardAt is the last answer of an unsuspected peer; never without
 	// several peers.
 	probedAt, heardAt Instant
+	// aloneSince is when the last unrevoked peer fell silent. It is 0 without such peers, and while a peer or its kernel answers.
+	aloneSince Instant
 	// unreachable are the nodes that should get no VIP as long as other nodes can hold it.
 	unreachable map[string]bool
 }
@@ -33,6 +38,9 @@ func (d *decider) countPeers() (c census) {
 	c.majority = 2*(c.answering+1) > known+1
 	if known < 2 { // no second peer could show that this node is on the LAN
 		c.heardAt = never
+	}
+	if silences := d.silencesOfAllPeers(); len(silences) > 0 {
+		c.aloneSince = slices.Max(slices.Collect(maps.Values(silences)))
 	}
 	c.unreachable = d.findUnreachable(c.majority)
 	return c
@@ -63,25 +71,33 @@ func (d *decider) findUnreachable(majority bool) map[string]bool {
 // several peers rarely die together: the switch may have isolated the node's port, or the management network has failed.
 // So the node waits for IdleExpiry and for as long as a holder answers on its link. It can serve provisionally meanwhile.
 func (d *decider) hearsNobody() bool {
-	var silences []Instant
+	silences := d.silencesOfAllPeers()
 	holding, serving := false, false
-	for node, liveness := range d.view.Liveness {
-		peer := d.view.Peers[node]
-		if !peer.isUnrevoked() || !d.view.hasAnswered(peer) {
-			continue
-		}
-		if liveness.Refused || !d.isSuspect(node) {
-			return false
-		}
-		silences = append(silences, liveness.UnansweredAt)
+	for node := range silences {
 		holding = holding || d.holders[node] > 0
 		serving = serving || d.view.Searches[node].Answered
 	}
 	return holding && (d.lacksWitness(Uplink) || len(silences) > 1 && (serving || d.fellSilentTogether(silences)))
 }
 
-func (d *decider) fellSilentTogether(silences []Instant) bool {
-	slices.Sort(silences)
+// silencesOfAllPeers returns since when each unrevoked peer is silent, or nil if any of them or its kernel answers.
+func (d *decider) silencesOfAllPeers() map[string]Instant {
+	silences := map[string]Instant{}
+	for node, liveness := range d.view.Liveness {
+		peer := d.view.Peers[node]
+		if !peer.isUnrevoked() || !d.view.hasAnswered(peer) {
+			continue
+		}
+		if liveness.Refused || !d.isSuspect(node) {
+			return nil
+		}
+		silences[node] = liveness.UnansweredAt
+	}
+	return silences
+}
+
+func (d *decider) fellSilentTogether(byNode map[string]Instant) bool {
+	silences := slices.Sorted(maps.Values(byNode))
 	last, before := silences[len(silences)-1], silences[len(silences)-2]
 	return d.view.Policy == Hold && last < before.Add(d.timing.LateAfter) && d.now < last.Add(d.timing.IdleExpiry)
 }

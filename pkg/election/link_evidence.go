@@ -82,6 +82,12 @@ func (t *transition) hearsLately() bool {
 	return t.hearsSince(t.now.Add(-t.timing.RenewEvery)) || t.lastHeard() >= t.now.Add(-t.timing.TSelf)
 }
 
+// isDeaf reports whether the node has heard no peer and no witness for TSelf. Its renewals say nothing against that, because
+// the API server may run on this very node. If the node still sends, its gratuitous ARP takes the clients from its successor.
+func (t *transition) isDeaf() bool {
+	return t.peers.aloneSince > 0 && t.lacksWitness(Uplink) && !t.hearsLately() && t.isPast(t.peers.aloneSince.Add(t.timing.TSelf))
+}
+
 // awaitsWitness reports whether a witness has had no time to answer. None is needed until a silent peer returns.
 func (t *transition) awaitsWitness() bool {
 	last := t.view.Witnesses[t.vip.Link]

@@ -35,9 +35,17 @@ func (t *transition) advance() {
 	case t.isPassedOn():
 		t.enter(Leaving, "")
 	case t.hasLease() && t.hasFreshRenewal() && !t.awaitsProvisionalHolder():
-		t.enter(Announcing, "")
+		t.followLease()
 	default:
 		t.followLink()
+	}
+}
+
+func (t *transition) followLease() {
+	if t.isDeaf() {
+		t.enter(Doubting, "")
+	} else {
+		t.enter(Announcing, "")
 	}
 }
 
