@@ -21,6 +21,7 @@ import (
 
 // SetFaults ignores the faults that ../README.md calls virtual.
 func (s *stage) SetFaults(before, after stories.Faults) {
+	s.pinGateway(before, after)
 	s.setSwitches(after)
 	for _, node := range s.story.Site.NodeNames() {
 		s.setNode(node, before, after)
@@ -89,6 +90,21 @@ chain forward { type filter hook forward priority 0;
 }
 `, rules[0], rules[1], own[0], own[1])
 	s.shell(topology.Fabric, "nft -f - <<'END'\n"+script+"END")
+}
+
+// pinGateway gives the node of the only API server a static entry for its gateway while the node is cut off. The way to that
+// server leads through the gateway, which must not count as a witness.
+func (s *stage) pinGateway(before, after stories.Faults) {
+	isCut := func(faults stories.Faults) bool {
+		return faults.Has("n1", "cut-lan", "cut-in", "cut-out") && !faults.Has("n1", "poweroff")
+	}
+	if s.story.Site.ControlPlanes != 1 || isCut(before) == isCut(after) || before.Has("n1", "poweroff") {
+		return
+	}
+	link, err := s.lab.Output(s.ctx, topology.Fabric, "ip", "-brief", "link", "show", topology.Bridge)
+	must(s.t, err)
+	s.shell("n1", fmt.Sprintf(`{ ip -4 route show default; ip -6 route show default; } | while read -r _ _ gateway _ link _; do
+		ip neighbour replace $gateway dev $link lladdr %s nud %s; done`, strings.Fields(link)[2], either(isCut(after), "permanent", "stale")))
 }
 
 func (s *stage) shell(host, script string) {
