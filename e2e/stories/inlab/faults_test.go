@@ -21,10 +21,15 @@ import (
 
 // SetFaults ignores the faults that ../README.md calls virtual.
 func (s *stage) SetFaults(before, after stories.Faults) {
-	s.pinGateway(before, after)
+	if s.cutsOnlyServer(after) && !s.cutsOnlyServer(before) && !before.Has("n1", "poweroff") {
+		s.setGatewayEntry("permanent")
+	}
 	s.setSwitches(after)
 	for _, node := range s.story.Site.NodeNames() {
 		s.setNode(node, before, after)
+	}
+	if s.cutsOnlyServer(before) && !s.cutsOnlyServer(after) && !after.Has("n1", "poweroff") {
+		s.setGatewayEntry("stale")
 	}
 	toggle := func(kind string, begin, end cluster.FaultKind) {
 		if has := after.Has(stories.Cluster, kind); has != before.Has(stories.Cluster, kind) {
@@ -92,19 +97,18 @@ chain forward { type filter hook forward priority 0;
 	s.shell(topology.Fabric, "nft -f - <<'END'\n"+script+"END")
 }
 
-// pinGateway gives the node of the only API server a static entry for its gateway while the node is cut off. The way to that
-// server leads through the gateway, which must not count as a witness.
-func (s *stage) pinGateway(before, after stories.Faults) {
-	isCut := func(faults stories.Faults) bool {
-		return faults.Has("n1", "cut-lan", "cut-in", "cut-out") && !faults.Has("n1", "poweroff")
-	}
-	if s.story.Site.ControlPlanes != 1 || isCut(before) == isCut(after) || before.Has("n1", "poweroff") {
-		return
-	}
+// cutsOnlyServer reports whether the node of the only API server is cut off. Its way to that server leads through the gateway,
+// which must not count as a witness meanwhile.
+func (s *stage) cutsOnlyServer(faults stories.Faults) bool {
+	return s.story.Site.ControlPlanes == 1 && faults.Has("n1", "cut-lan", "cut-in", "cut-out")
+}
+
+// setGatewayEntry sets the state of the first node's neighbour entries for its gateways. A speaker probes no permanent entry.
+func (s *stage) setGatewayEntry(state string) {
 	link, err := s.lab.Output(s.ctx, topology.Fabric, "ip", "-brief", "link", "show", topology.Bridge)
 	must(s.t, err)
 	s.shell("n1", fmt.Sprintf(`{ ip -4 route show default; ip -6 route show default; } | while read -r _ _ gateway _ link _; do
-		ip neighbour replace $gateway dev $link lladdr %s nud %s; done`, strings.Fields(link)[2], either(isCut(after), "permanent", "stale")))
+		ip neighbour replace $gateway dev $link lladdr %s nud %s; done`, strings.Fields(link)[2], state))
 }
 
 func (s *stage) shell(host, script string) {
