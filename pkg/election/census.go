@@ -47,8 +47,8 @@ func (d *decider) countPeers() (c census) {
 }
 
 // findUnreachable returns the silent peers if most peers answer. Otherwise the speaker's own node is cut off. A speaker
-// also counts as cut off for a while after its epoch was revoked, because its peers may notice the failure first. So
-// does a node that hears nobody on one of its links.
+// also counts as cut off for a while after its epoch was revoked, because its peers may notice the failure first.
+// A node that hears nobody on one of its links counts as cut off, too.
 func (d *decider) findUnreachable(majority bool) map[string]bool {
 	unreachable := map[string]bool{}
 	noWitness := func(fault LinkFault) bool { return fault.NoWitness }

@@ -6,7 +6,7 @@ import (
 )
 
 // This file has what a node learns on the link of a VIP: who answers for the VIP, and whether anybody answers at all.
-// Silence proves nothing to a node that is cut off itself. So it counts only while a peer or a witness answers. A
+// Silence proves nothing to a node that is cut off itself. So silence counts only while a peer or a witness answers. A
 // witness is any other host of the link, such as the gateway.
 
 // Answers are the MAC addresses of the hosts that answer ARP or NDP probes for VIPs, by VIP. An address is empty if
@@ -82,8 +82,8 @@ func (t *transition) hearsLately() bool {
 	return t.hearsSince(t.now.Add(-t.timing.RenewEvery)) || t.lastHeard() >= t.now.Add(-t.timing.TSelf)
 }
 
-// isDeaf reports whether the node has heard no peer and no witness for TSelf. Its renewals say nothing against that, because
-// the API server may run on this very node. If the node still sends, its gratuitous ARP takes the clients from its successor.
+// isDeaf reports whether the node has heard no peer and no witness for TSelf. Renewals do not prove a working link, because
+// the API server may run on this very node. The gratuitous ARP of a deaf node would take the clients from the successor.
 func (t *transition) isDeaf() bool {
 	return t.peers.aloneSince > 0 && t.lacksWitness(Uplink) && !t.hearsLately() && t.isPast(t.peers.aloneSince.Add(t.timing.TSelf))
 }
