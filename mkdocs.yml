@@ -26,12 +26,13 @@ nav:
   - Home: README.md
   - Start:
       - Tutorial: start/tutorial.md
-      - start/quickstart.md
       - Recipes: start/recipes.md
       - Ingress and Gateway API: start/ingress.md
       - start/requirements.md
       - start/install.md
       - start/platforms.md
+      - start/networks.md
+      - FAQ: start/faq.md
   - Concepts:
       - concepts/overview.md
       - concepts/layer2.md
@@ -93,3 +94,5 @@ nav:
       - design.md
       - develop/datapath.md
       - develop/election.md
+      - develop/failure-detection.md
+      - develop/benchmarks.md

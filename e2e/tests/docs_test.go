@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	quickStart = "docs/start/quickstart.md"
+	quickStart = "docs/start/install.md"
 	// firstAddress is the address that the Service of the quick start gets in the lab.
 	firstAddress = "10.87.200.10"
 )
