@@ -2,9 +2,7 @@ package scripts
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"io"
@@ -15,20 +13,15 @@ import (
 	"strings"
 	"time"
 
-	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/serializer/protobuf"
-	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/kubernetes"
-	"k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/rest"
 
-	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/generated/clientset/versioned"
 	"github.com/fairlead/fairlead/pkg/kube"
 )
@@ -115,8 +108,7 @@ func (p *process) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	answer, err := p.serve(r, k, subresource, p.skewed(body))
 	if failure, failed := errors.AsType[*apierrors.StatusError](err); failed {
-		status := failure.Status()
-		status.APIVersion, status.Kind = "v1", "Status"
+		status := statusOf(failure)
 		response.StatusCode, answer = int(status.Code), status
 	}
 	response.Body = io.NopCloser(bytes.NewReader(must(json.Marshal(answer))))
@@ -162,6 +154,9 @@ func (p *process) serve(r *http.Request, k key, subresource string, body []byte)
 	case kinds[k.resource][0] == "":
 		return nil, apierrors.NewBadRequest("the scripts do not know the resource " + k.resource)
 	case r.Method == http.MethodGet && k.name == "":
+		if err := p.awaitVersion(r.Context(), r.URL.Query()); err != nil {
+			return nil, err
+		}
 		all, version := p.store.list(k)
 		list := emptyOf(k, "List", version)
 		list.Object["items"] = slices.DeleteFunc(all, excluding(r.URL.Query()))
@@ -204,84 +199,17 @@ func excluding(query url.Values) func(*object) bool {
 	}
 }
 
-// stream is the body of a watch.
-type stream struct {
-	bytes.Buffer
-	fill func() error // waits for events, and writes them
-	stop func()
-}
-
-// encodeEvent returns an event of a watch. Most events are of Leases, and protobuf makes them much faster.
-func encodeEvent(kind watch.EventType, o *object) []byte {
-	if o.GetKind() != "Lease" {
-		return must(json.Marshal(map[string]any{"type": kind, "object": o}))
-	}
-	raw := must(runtime.Encode(protobuf.NewSerializer(scheme.Scheme, scheme.Scheme), convert[coordinationv1.Lease](o)))
-	event := must((&metav1.WatchEvent{Type: string(kind), Object: runtime.RawExtension{Raw: raw}}).Marshal())
-	return append(binary.BigEndian.AppendUint32(nil, uint32(len(event))), event...)
-}
-
-func (s *stream) Read(data []byte) (int, error) {
-	for s.Len() == 0 {
-		if s.fill() != nil {
-			return 0, io.EOF
-		}
-	}
-	return s.Buffer.Read(data)
-}
-
-func (s *stream) Close() error {
-	s.stop()
-	return nil
-}
-
-// eventFor returns what a watch sees of a change. An object that enters or leaves its selectors is added or deleted.
-func (c change) eventFor(k key, excludes func(*object) bool) []byte {
-	if !k.covers(c.key) {
-		return nil
-	}
-	switch was, is := !excludes(cmp.Or(c.before, c.object)), !excludes(c.object); {
-	case was && is:
-		return c.event()
-	case was:
-		return encodeEvent(watch.Deleted, c.object)
-	case is:
-		return encodeEvent(watch.Added, c.object)
-	}
-	return nil
-}
-
-func (p *process) watch(ctx context.Context, k key, query url.Values) *stream {
-	ctx, stop := context.WithCancel(ctx)
-	s, excludes := &stream{stop: stop}, excluding(query)
+// awaitVersion waits in vain if a list must have a version from before a restore.
+func (p *process) awaitVersion(ctx context.Context, query url.Values) *apierrors.StatusError {
 	version, _ := strconv.Atoi(query.Get("resourceVersion"))
-	if query.Get("sendInitialEvents") == "true" {
-		var all []*object
-		all, version = p.store.list(k)
-		for _, o := range slices.DeleteFunc(all, excludes) {
-			s.Write(encodeEvent(watch.Added, o))
-		}
-		end := emptyOf(k, "", version)
-		end.SetAnnotations(map[string]string{metav1.InitialEventsAnnotationKey: "true"})
-		s.Write(encodeEvent(watch.Bookmark, end))
+	if p.store.refuseFuture(version) != nil {
+		_ = sleep(ctx, freshnessWait) // nobody reads the answer to a cancelled request
 	}
-	s.fill = func() error {
-		arrives := func() bool {
-			return p.reachesAPI() && !time.Now().Before(p.staleUntil) && len(p.store.since(version)) > 0
-		}
-		if err := p.await(ctx, arrives); err != nil {
-			return err
-		}
-		for _, c := range p.store.since(version) {
-			version++
-			if event := c.eventFor(k, excludes); event != nil {
-				s.Write(event)
-				if k.resource == "leases" && c.name != election.RosterName {
-					p.locked(func() { p.count("events of other Leases than the roster") })
-				}
-			}
-		}
-		return nil
-	}
-	return s
+	return p.store.refuseFuture(version)
+}
+
+func statusOf(failure *apierrors.StatusError) *metav1.Status {
+	status := failure.Status()
+	status.APIVersion, status.Kind = "v1", "Status"
+	return &status
 }

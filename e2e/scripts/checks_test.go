@@ -22,14 +22,16 @@ func (p *play) checkCommands() map[string]command {
 			p.pass(d)
 			return err
 		}),
-		"client":  silently("[FRONTEND...]", p.startClient),
-		"answers": silently("FRONTEND", p.answers),
-		"gap":     p.within(func(least, most time.Duration) error { return p.takeGaps(least, most) }),
-		"overlap": p.within(func(least, most time.Duration) error { return p.takeOverlaps(least, most) }),
-		"holder":  silently("ADDRESS [NODE...]", func(args []string) error { return p.expectNodes(args, p.holders) }),
-		"ways":    silently("ADDRESS [NODE...]", func(args []string) error { return p.expectNodes(args, p.ways) }),
-		"print":   {"WHAT...", p.print},
-		"show":    silently("WHAT...", p.show),
+		"client":     silently("[FRONTEND...]", p.startClient),
+		"answers":    silently("FRONTEND", p.answers),
+		"connect":    silently("FRONTEND...", p.connect),
+		"disconnect": silently("FRONTEND...", p.disconnect),
+		"gap":        p.within(func(least, most time.Duration) error { return p.takeGaps(least, most) }),
+		"overlap":    p.within(func(least, most time.Duration) error { return p.takeOverlaps(least, most) }),
+		"holder":     silently("ADDRESS [NODE...]", func(args []string) error { return p.expectNodes(args, p.holders) }),
+		"ways":       silently("ADDRESS [NODE...]", func(args []string) error { return p.expectNodes(args, p.ways) }),
+		"print":      {"WHAT...", p.print},
+		"show":       silently("WHAT...", p.show),
 	}
 }
 

@@ -26,6 +26,7 @@ type client struct {
 	overlaps map[netip.Addr]*spell
 	// proxied has the time since which kube-proxy knows of a frontend.
 	proxied map[model.Frontend]time.Time
+	open    map[model.Frontend][]*connection
 }
 
 type neighbour struct {
@@ -48,7 +49,10 @@ func (s *spell) note(problem error) {
 }
 
 func newClient() client {
-	return client{map[netip.Addr]neighbour{}, map[model.Frontend]*spell{}, map[netip.Addr]*spell{}, map[model.Frontend]time.Time{}}
+	return client{
+		neighbours: map[netip.Addr]neighbour{}, gaps: map[model.Frontend]*spell{}, overlaps: map[netip.Addr]*spell{},
+		proxied: map[model.Frontend]time.Time{}, open: map[model.Frontend][]*connection{},
+	}
 }
 
 func (c *client) learn(addr netip.Addr, mac string) {
@@ -84,6 +88,11 @@ func (w *world) look() {
 	}
 	for frontend, gap := range w.client.gaps {
 		gap.note(w.request(frontend))
+	}
+	for _, connections := range w.client.open {
+		for _, c := range connections {
+			c.follow()
+		}
 	}
 }
 

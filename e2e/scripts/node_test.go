@@ -45,6 +45,7 @@ type node struct {
 	drops   model.ProbeStep // packets in tunnels do not come this far
 	lacks   []string        // schedulers, or ip_vs
 	costs   map[string]int  // see printCosts
+	arpSent arpMeter
 
 	hung      bool         // its pods and servers do not answer
 	noLoop    bool         // the kernel refuses the devices of the policy loop

@@ -29,11 +29,15 @@ const settleTime = 3 * time.Second
 
 func (p *play) objectCommands() map[string]command {
 	return map[string]command{
-		"nodes":  silently("NODE...", p.addNodes),
-		"apply":  silently("FILE...", p.apply),
-		"patch":  silently("RESOURCE NAME YAML", func(args []string) error { return p.patch(keyOf(args[0], args[1]), args[2]) }),
-		"delete": silently("RESOURCE NAME", func(args []string) error { _, err := p.store.delete(keyOf(args[0], args[1]), nil); return err }),
-		"pods":   silently("SERVICE [POD...]", p.setPods),
+		"nodes":   silently("NODE...", p.addNodes),
+		"remove":  p.onNode("", p.removeNode),
+		"backup":  silently("", func([]string) error { p.store.backUp(); return nil }),
+		"restore": silently("REVISION", p.restoreEtcd),
+		"exists":  silently("RESOURCE NAME", func(args []string) error { _, err := p.store.get(keyOf(args[0], args[1])); return err }),
+		"apply":   silently("FILE...", p.apply),
+		"patch":   silently("RESOURCE NAME YAML", func(args []string) error { return p.patch(keyOf(args[0], args[1]), args[2]) }),
+		"delete":  silently("RESOURCE NAME", func(args []string) error { _, err := p.store.delete(keyOf(args[0], args[1]), nil); return err }),
+		"pods":    silently("SERVICE [POD...]", p.setPods),
 	}
 }
 
@@ -128,16 +132,39 @@ func (p *play) addNodes(names []string) error {
 		p.startController()
 	}
 	for _, name := range names {
-		n, err := newNode(p.world, name)
-		if err != nil {
+		if err := p.join(name); err != nil {
 			return err
 		}
-		check(p.put(fmt.Appendf(nil, nodeFormat, name, n.number, n.own[0], n.own[1])))
-		p.locked(func() { p.nodes, n.kernel = append(p.nodes, n), newKernel(n) })
-		n.start(election.Hold)
 	}
 	p.pass(settleTime)
 	return nil
+}
+
+// join boots a new machine. It may have the name of one that was removed.
+func (p *play) join(name string) error {
+	n, err := newNode(p.world, name)
+	if err != nil {
+		return err
+	}
+	check(p.put(fmt.Appendf(nil, nodeFormat, name, n.number, n.own[0], n.own[1])))
+	p.locked(func() {
+		n.kernel = newKernel(n)
+		p.nodes = slices.DeleteFunc(slices.Clone(p.nodes), func(old *node) bool { return old.name == name && old.kernel == nil })
+		p.nodes = append(p.nodes, n)
+	})
+	n.start(election.Hold)
+	return nil
+}
+
+// removeNode shuts a machine down unless it is off, and deletes its Node and the pod of its speaker.
+func (p *play) removeNode(n *node, _ []string) error {
+	if err := p.stopSpeaker(n, []string{"shutdown"}); err != nil {
+		return err
+	}
+	check(p.powerOff(n, nil))
+	must(p.store.delete(key{"pods", namespace, "speaker-" + n.name}, nil))
+	_, err := p.store.delete(keyOf("node", n.name), nil)
+	return err
 }
 
 // setPods writes the EndpointSlices of a Service. The Ith pod of the list on node nK has the addresses

@@ -127,6 +127,7 @@ func (p *play) commands() map[string]command {
 	all := p.objectCommands()
 	maps.Copy(all, p.faultCommands())
 	maps.Copy(all, p.checkCommands())
+	maps.Copy(all, p.switchCommands())
 	return all
 }
 
@@ -135,6 +136,9 @@ func (p *play) unexplained() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	errs := append([]error{p.takeGaps(0, 0), p.takeOverlaps(0, 0)}, p.failures...)
+	for f := range p.client.open {
+		errs = append(errs, p.client.disconnect(f))
+	}
 	for _, event := range p.events {
 		if strings.Contains(event, "%!") {
 			errs = append(errs, fmt.Errorf("a reason got the wrong details: %s", event))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"net"
 	"net/netip"
 	"slices"
 	"time"
@@ -51,7 +52,7 @@ func (n *node) start(policy election.Policy) {
 	p.announcer = layer2.NewOnWire(layer2.Config{
 		Allowed: func(addr netip.Addr) bool { return p.agent.MayAnnounce(addr) },
 		Seen:    func(s model.AddressClaim) { p.agent.HandleAddressClaim(s) },
-	}, p.sendFrame)
+	}, must(net.ParseMAC(n.mac)), p.sendFrame)
 	p.connect(notify)
 	p.elector = election.New(election.Config{
 		Node: n.name, Namespace: namespace, Client: clients.Core, Timing: election.DefaultTiming(), Policy: policy,

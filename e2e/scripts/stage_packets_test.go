@@ -19,15 +19,13 @@ type journey struct {
 	frontend model.Frontend
 	client   netip.Addr
 	// first is the first way through IPVS that has led to an answer.
-	first *connection
+	first *namedConnection
 }
 
-// connection is the client's long connection to a frontend.
-type connection struct {
-	entry   *node
-	service model.Frontend
-	backend netip.AddrPort
-	name    string
+// namedConnection is the client's long connection to a frontend, with the name of its backend.
+type namedConnection struct {
+	connection
+	name string
 }
 
 // ask returns what the client sees of a frontend. The caller holds mu.
@@ -46,7 +44,7 @@ func (s *stage) ask(f stories.Frontend) stories.Reply {
 		j.fail(j.enter(n))
 	}
 	if !f.UDP {
-		j.keepConnection(entries)
+		j.keepConnection()
 	}
 	return j.reply
 }
@@ -121,7 +119,7 @@ func (j *journey) balance(n *node, vip *model.VIP, key model.Frontend) error {
 		if err := j.forward(n, vip, key, b); err != nil {
 			j.fail(fmt.Errorf("%s sends connections to %v, but %w", n.name, b.Addr, err))
 		} else if j.first == nil && !key.Mark.IsDecap() && len(j.reply.Answers) == before+1 {
-			j.first = &connection{n, key, b.Addr, j.reply.Answers[before].Backend}
+			j.first = &namedConnection{connection{entry: n, vip: vip.Addr, service: key, backend: b.Addr}, j.reply.Answers[before].Backend}
 		}
 		if (server.Persistence > 0 || hashesAddress) && i != chosen && j.reply.Failure == "" {
 			j.reply.Answers = j.reply.Answers[:before]
@@ -218,21 +216,25 @@ func (j *journey) proxy(n *node, atVIP bool) error {
 }
 
 // keepConnection notices that the long connection has lost its node or its backend, and opens the next one.
-func (j *journey) keepConnection(entries []*node) {
+func (j *journey) keepConnection() {
 	f := j.reply.Frontend
-	if c := j.connections[f]; c != nil && c.entry.kernel != nil {
-		server, _, _ := c.entry.kernel.servers.VirtualService(c.service)
-		i := slices.IndexFunc(server.Backends, func(b model.Backend) bool { return b.Addr == c.backend })
-		switch {
-		case i < 0 || !slices.Contains(entries, c.entry):
+	if c := j.connections[f]; c != nil {
+		c.follow()
+		if c.broken != nil {
 			j.reply.Broken = c.name
-		case !j.silent[c.backend.Addr()] && (server.Backends[i].Weight > 0 || j.drains(c.name)):
-			c.entry.kernel.servers.Connect(c.service, c.backend, 1)
+		} else if j.goesOn(c) {
 			return
 		}
-		c.entry.kernel.servers.Connect(c.service, c.backend, 0)
+		c.setCount(0)
 	}
 	j.connections[f] = j.first
+}
+
+// goesOn reports whether both ends keep a connection. The client leaves a backend that an edit has replaced.
+func (j *journey) goesOn(c *namedConnection) bool {
+	weight, _ := c.weight()
+	isWanted := weight > 0 || j.drains(c.name) || len(j.faults) > 0
+	return isWanted && !j.silent[c.backend.Addr()]
 }
 
 func (j *journey) drains(pod string) bool {

@@ -28,13 +28,13 @@ type stage struct {
 	reader *collect.Reader
 	faults stories.Faults
 	kubernetesRoles
-	connections map[stories.Frontend]*connection
+	connections map[stories.Frontend]*namedConnection
 	converted   map[*object]*corev1.Service
 }
 
 func newStage(ctx context.Context, site stories.Site) *stage {
 	s := &stage{
-		play: &play{world: newWorld(ctx)}, site: site, connections: map[stories.Frontend]*connection{},
+		play: &play{world: newWorld(ctx)}, site: site, connections: map[stories.Frontend]*namedConnection{},
 		converted: map[*object]*corev1.Service{}, kubernetesRoles: newKubernetesRoles(),
 	}
 	s.twoNetworks, s.candidates = site.Networks == 2, site.Candidates

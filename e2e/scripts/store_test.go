@@ -34,7 +34,7 @@ func (k key) covers(other key) bool {
 		(k.name == "" || k.name == other.name)
 }
 
-// change is an entry of the store's history. Its index is one less than its resourceVersion.
+// change is an entry of the store's history.
 type change struct {
 	key
 	before, object *object
@@ -50,6 +50,11 @@ type store struct {
 	mu      sync.Mutex
 	objects map[key]*object
 	history []change
+	version int
+	era     era
+	backup  *backup
+
+	mayHaveGarbage bool
 }
 
 var errFull = apierrors.NewInternalError(errors.New("etcdserver: mvcc: database space exceeded"))
@@ -82,13 +87,14 @@ func (s *store) list(k key) (found []*object, version int) {
 		}
 	}
 	slices.SortFunc(found, func(a, b *object) int { return strings.Compare(a.GetName(), b.GetName()) })
-	return found, len(s.history)
+	return found, s.version
 }
 
-func (s *store) since(version int) []change {
+// since returns the history from an index on.
+func (s *store) since(index int) []change {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.history[version:]
+	return s.history[min(index, len(s.history)):]
 }
 
 func (s *store) create(k key, o *object) (*object, error) {
@@ -163,7 +169,9 @@ func (s *store) delete(k key, only *metav1.Preconditions) (*object, error) {
 }
 
 func (s *store) record(k key, kind watch.EventType, o *object) *object {
-	o.SetResourceVersion(strconv.Itoa(len(s.history) + 1))
+	s.version++
+	o.SetResourceVersion(strconv.Itoa(s.version))
+	s.mayHaveGarbage = s.mayHaveGarbage || kind == watch.Deleted || len(o.GetOwnerReferences()) > 0
 	event := sync.OnceValue(func() []byte { return encodeEvent(kind, o) })
 	s.objects[k], s.history = o, append(s.history, change{k, s.objects[k], o, event})
 	if kind == watch.Deleted {

@@ -51,13 +51,14 @@ type world struct {
 	rejected    map[netip.Addr]bool // all firewalls have a rule against them, which stops no packet
 	guarded     map[netip.Addr]bool // pods that answer no checks of other nodes
 	router      router
+	fabric      fabric
 	client      client
 }
 
 func newWorld(ctx context.Context) *world {
 	w := &world{
 		ctx: ctx, random: rand.New(rand.NewPCG(1, 2)), strangers: map[netip.Addr]bool{}, silent: map[netip.Addr]bool{},
-		client: newClient(), candidates: 16,
+		client: newClient(), fabric: newFabric(), candidates: 16,
 	}
 	w.store = &store{notify: w.notify, objects: map[key]*object{}}
 	w.changed.Store(new(make(chan struct{})))
@@ -207,7 +208,16 @@ func (w *world) passStep(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 	w.locked(w.look)
+	w.locked(w.doChores)
 	if !slices.ContainsFunc(w.controllers, (*process).runs) {
 		w.startController()
+	}
+}
+
+// doChores does the regular work of the switch and of Kubernetes. The caller holds mu.
+func (w *world) doChores() {
+	w.trackDevices()
+	if w.hasAPI() {
+		w.store.collectGarbage()
 	}
 }

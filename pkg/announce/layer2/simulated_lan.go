@@ -7,38 +7,52 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// NewOnWire returns an Announcer for a simulated LAN. It calls send in the place of each announcement and
-// each probe. Hear passes the packets of other hosts.
-func NewOnWire(cfg Config, send func(b model.Binding, probing bool)) *Announcer {
-	cfg.link = simulatedLink(send)
+// NewOnWire returns an Announcer for a host of a simulated LAN. It calls write with the name of an interface and an
+// Ethernet frame. Hear passes the frames of other hosts.
+func NewOnWire(cfg Config, mac net.HardwareAddr, write func(name string, frame []byte)) *Announcer {
+	cfg.link = simulatedLink{mac, write}
 	return New(cfg)
 }
 
-// Hear passes a packet of a simulated LAN.
-func (a *Announcer) Hear(s model.AddressClaim) {
-	if mac, err := net.ParseMAC(s.MAC); err == nil {
-		a.monitor.queueClaim(claimKey{model.Binding{Addr: s.Addr, Interface: s.Interface}, macAddr(mac), s.Probing})
-	}
+// Hear passes a frame of a simulated LAN that the filters of the sockets would accept.
+func (a *Announcer) Hear(name string, frame []byte) {
+	a.monitor.receive(name, frame)
 }
 
-// simulatedLink is a link without sockets. The simulated kernel answers the probes of other hosts.
-type simulatedLink func(b model.Binding, probing bool)
+// simulatedLink is a link without sockets.
+type simulatedLink struct {
+	mac   net.HardwareAddr
+	write func(name string, frame []byte)
+}
 
 func (w simulatedLink) send(b model.Binding, allowed func(netip.Addr) bool) (sent bool, err error) {
-	sent = allowed(b.Addr)
-	if sent {
-		w(b, false)
+	frames, err := announcementFrames(b.Addr, w.mac, false)
+	if err != nil || !allowed(b.Addr) {
+		return false, err
 	}
-	return sent, nil
+	for _, frame := range frames {
+		w.write(b.Interface, frame)
+	}
+	return true, nil
 }
 
 func (w simulatedLink) probe(b model.Binding) error {
-	w(b, true)
-	return nil
+	frame, err := probeFrame(b.Addr, w.mac)
+	if err == nil {
+		w.write(b.Interface, frame)
+	}
+	return err
 }
 
-func (simulatedLink) ensureSocket(string) (bool, error)                               { return false, nil }
-func (simulatedLink) answerProbe(model.Binding, macAddr, func(netip.Addr) bool) error { return nil }
-func (simulatedLink) catchUp()                                                        {}
-func (simulatedLink) isOwnMAC(macAddr) bool                                           { return false }
-func (simulatedLink) close()                                                          {}
+func (w simulatedLink) answerProbe(b model.Binding, to macAddr, allowed func(netip.Addr) bool) error {
+	frame, err := arpProbeReply(b.Addr, w.mac, to[:])
+	if err == nil && allowed(b.Addr) {
+		w.write(b.Interface, frame)
+	}
+	return err
+}
+
+func (w simulatedLink) isOwnMAC(mac macAddr) bool       { return mac == macAddr(w.mac) }
+func (simulatedLink) ensureSocket(string) (bool, error) { return false, nil }
+func (simulatedLink) catchUp()                          {}
+func (simulatedLink) close()                            {}
