@@ -7,6 +7,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/resourceversion"
+	"k8s.io/client-go/tools/cache"
 
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
@@ -27,6 +28,8 @@ const (
 // waits for its event handlers instead, because they tell the allocator which addresses are in use.
 type ownWrites struct {
 	now func() time.Time
+	// stores has the informer's store of each resource. It is filled before the informers start.
+	stores map[string]cache.Store
 
 	mu     sync.Mutex
 	seen   map[string]string // the newest version of all events, by resource
@@ -52,6 +55,7 @@ func newOwnWrites(now func() time.Time) *ownWrites {
 func (w *ownWrites) recordWrite(r ipam.Requester, resource, version string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.followStore(resource)
 	w.unseen[r] = append(w.unseen[r], ownWrite{resource, version, w.now()})
 	if resource == resourceVIPs && isOlder(w.newest, version) {
 		w.newest = version
@@ -74,6 +78,9 @@ func (w *ownWrites) waitForVIPEvents() {
 		time.Sleep(time.Millisecond)
 		w.mu.Lock()
 	}
+	if w.newest == newest {
+		w.newest = "" // after a restore of etcd the event may never come
+	}
 }
 
 // observeEvent records the version of an object in an event.
@@ -82,6 +89,19 @@ func (w *ownWrites) observeEvent(resource, version string) {
 	defer w.mu.Unlock()
 	if isOlder(w.seen[resource], version) {
 		w.seen[resource] = version
+	}
+	w.followStore(resource)
+}
+
+// followStore lets the newest version of a resource go back with its store, which is otherwise ahead of all events.
+// After a restore of etcd, new writes would else count as seen. The caller holds the lock.
+func (w *ownWrites) followStore(resource string) {
+	store, known := w.stores[resource]
+	if !known {
+		return
+	}
+	if listed := store.LastStoreSyncResourceVersion(); listed != "" && isOlder(listed, w.seen[resource]) {
+		w.seen[resource] = listed
 	}
 }
 

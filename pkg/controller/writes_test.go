@@ -10,6 +10,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/tools/cache"
 
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
@@ -41,5 +42,25 @@ func TestTheFirstWriteOfAClusterIsWaitedFor(t *testing.T) {
 	writes.observeEvent(resourceVIPs, "7")
 	if err := writes.checkObserved(r); err != nil {
 		t.Errorf("after the event: %v", err)
+	}
+}
+
+func TestWritesAreAwaitedAfterVersionsWentBack(t *testing.T) {
+	store := cache.NewStore(cache.MetaNamespaceKeyFunc)
+	w := newOwnWrites(time.Now)
+	w.stores = map[string]cache.Store{resourceVIPs: store}
+	r := ipam.Reservation("a")
+	store.Replace(nil, "900")
+	w.observeEvent(resourceVIPs, "900")
+	store.Replace(nil, "100")
+	w.observeEvent(resourceVIPs, "900") // the deletion of an object that is younger than the backup
+	w.recordWrite(r, resourceVIPs, "101")
+	if w.checkObserved(r) == nil {
+		t.Error("a write counts as seen before its event")
+	}
+	store.Bookmark("101")
+	w.observeEvent(resourceVIPs, "101")
+	if err := w.checkObserved(r); err != nil {
+		t.Errorf("after its event: %v", err)
 	}
 }

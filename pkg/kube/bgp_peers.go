@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"strings"
 	"sync"
 
@@ -70,7 +71,7 @@ func (p *BGPPeers) Run(ctx context.Context) error {
 				return
 			}
 			put(peer.Name, peer)
-			if before == nil || before.Generation != peer.Generation {
+			if before == nil || WentBack(before, peer) || !reflect.DeepEqual(before.Spec, peer.Spec) {
 				p.notify() // otherwise only the status changed
 			}
 		},

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -227,12 +228,23 @@ func isRelevant(old, now any) bool {
 			!slices.Equal(before.Spec.PodCIDRs, now.Spec.PodCIDRs)
 	case *v1alpha1.VIP:
 		before, ok := old.(*v1alpha1.VIP)
-		const moveTo = v1alpha1.AnnotationMoveTo
-		return !ok || before.UID != now.UID || before.Generation != now.Generation ||
-			before.Annotations[moveTo] != now.Annotations[moveTo] ||
-			before.Status.Node != "" && now.Status.Node == "" || // a holder corrects the report of a speaker with a stale view
-			now.Spec.Gateway != "" && before.Status.Node != now.Status.Node || // a resting node's route leads to the holder
-			(before.DeletionTimestamp == nil) != (now.DeletionTimestamp == nil)
+		return !ok || isRelevantToVIP(before, now)
 	}
 	return true
+}
+
+// isRelevantToVIP compares the specs, too: after a restore of etcd, one generation may stand for two of them.
+func isRelevantToVIP(before, now *v1alpha1.VIP) bool {
+	const moveTo = v1alpha1.AnnotationMoveTo
+	switch {
+	case before.UID != now.UID, before.Generation != now.Generation, WentBack(before, now):
+		return true
+	case before.Annotations[moveTo] != now.Annotations[moveTo], !before.DeletionTimestamp.Equal(now.DeletionTimestamp):
+		return true
+	case before.Status.Node != "" && now.Status.Node == "": // a holder corrects the report of a speaker with a stale view
+		return true
+	case now.Spec.Gateway != "" && before.Status.Node != now.Status.Node: // a resting node's route leads to the holder
+		return true
+	}
+	return !reflect.DeepEqual(&before.Spec, &now.Spec)
 }

@@ -24,10 +24,11 @@ var watchRetryBackoff = wait.Backoff{
 // RetryWatches makes watches wait for an unreachable API server instead of failing. Informers are
 // then up to date soon after an outage, however long it lasted. Without current informers,
 // speakers would not notice a node that died during the outage, and would keep a VIP that was
-// deleted. All other requests fail as usual.
+// deleted. All other requests fail as usual. After a restore of etcd, informers list again.
 func RetryWatches(config *rest.Config) *rest.Config {
 	config = rest.CopyConfig(config)
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper {
+		next = restoreTransport{next: next, backoff: watchRetryBackoff}
 		return &retryTransport{next: next, backoff: watchRetryBackoff}
 	})
 	return config

@@ -42,11 +42,14 @@ func inputsOf(s *Snapshot, vip *v1alpha1.VIP, previous *model.VIP) inputs {
 	return in
 }
 
-// hasSpecOf reports whether an object is the same VIP in the same generation. The status may
-// differ.
+// hasSpecOf reports whether an object is the same VIP with the same spec. The status may differ. The generation alone
+// does not tell, because generations repeat after a restore of etcd.
 func (in *inputs) hasSpecOf(vip *v1alpha1.VIP) bool {
-	return in.vip == vip || in.vip.UID != "" && in.vip.UID == vip.UID &&
-		in.vip.Generation == vip.Generation
+	if in.vip == vip {
+		return true
+	}
+	sameGeneration := in.vip.UID != "" && in.vip.UID == vip.UID && in.vip.Generation == vip.Generation
+	return sameGeneration && reflect.DeepEqual(&in.vip.Spec, &vip.Spec)
 }
 
 // hasEndpointsOf reports whether all Services still have the same EndpointSlices.

@@ -69,7 +69,8 @@ func (r *reporter) report(changed changes) {
 		if !now.admitted() && (!was.reports || was.verdict != now.verdict) {
 			r.config.Recorder.Event(now.vip, corev1.EventTypeWarning, status.Reason, status.Message)
 		}
-		if !reflect.DeepEqual(status, was.status(node)) || !statusMatches(now.vip, status) {
+		restored := was.vip != nil && kube.WentBack(was.vip, now.vip)
+		if restored || !reflect.DeepEqual(status, was.status(node)) || !statusMatches(now.vip, status) {
 			r.pending[now.vip.Name] = true
 			wake(r.wakeUp)
 		}
