@@ -24,6 +24,7 @@ func (c *Controller) allocate(
 			return nil, nil, err
 		}
 		vips = append(vips, vip)
+		c.warnOfRefusedSharing(r, allocation)
 		c.metrics.allocations.WithLabelValues(ipam.ResultAllocated, string(allocation.Family)).Inc()
 	}
 	for _, f := range failures {

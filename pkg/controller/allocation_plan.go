@@ -26,8 +26,12 @@ type allocationPlan struct {
 
 // publishedAddresses returns the addresses in the status of a Service.
 func publishedAddresses(svc *corev1.Service) []netip.Addr {
+	return addressesOf(svc.Status.LoadBalancer.Ingress)
+}
+
+func addressesOf(entries []corev1.LoadBalancerIngress) []netip.Addr {
 	var addrs []netip.Addr
-	for _, ingress := range svc.Status.LoadBalancer.Ingress {
+	for _, ingress := range entries {
 		if addr, err := netip.ParseAddr(ingress.IP); err == nil {
 			addrs = append(addrs, addr)
 		}
@@ -58,10 +62,7 @@ func (c *Controller) planAllocation(svc *corev1.Service, request viprequest.Requ
 		p.request.Families = append(p.request.Families, iprange.Family(f))
 	}
 	published := publishedAddresses(svc)
-	earlier := published
-	if len(published) == 0 {
-		earlier = allocatedBefore(svc)
-	}
+	earlier := earlierAddresses(svc)
 	byFamily := map[iprange.Family][]*v1alpha1.VIP{}
 	for _, vip := range own {
 		if addr, ok := ipam.AddressOf(vip); ok {
@@ -88,10 +89,7 @@ func (c *Controller) planAllocation(svc *corev1.Service, request viprequest.Requ
 			}
 			want.Replaces = true
 		}
-		if at := slices.IndexFunc(earlier,
-			func(a netip.Addr) bool { return iprange.FamilyOf(a) == family }); at >= 0 {
-			want.Earlier = earlier[at]
-		}
+		want.Earlier = firstOfFamily(earlier, family)
 		p.request.Addresses = append(p.request.Addresses, want)
 	}
 	for _, vips := range byFamily {

@@ -73,6 +73,7 @@ func New(config Config) (*Controller, error) {
 		Wake:        c.enqueueRequester,
 		PoolChanged: c.enqueuePoolStatus,
 	})
+	c.allocator.Now = config.Now
 	var err error
 	c.metrics, err = newMetrics(config.Registry, c.allocator,
 		func() float64 { return float64(c.configMaps.countProblems()) })

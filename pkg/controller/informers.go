@@ -60,6 +60,7 @@ func (c *Controller) setUpInformers() error {
 	namespaces := c.coreInformers.Core().V1().Namespaces()
 	c.serviceIndex = services.Informer().GetIndexer()
 	c.vipIndex = vips.Informer().GetIndexer()
+	c.writes.stores = map[string]cache.Store{resourceServices: c.serviceIndex, resourceVIPs: c.vipIndex}
 	c.poolLister = pools.Lister()
 	c.service = fromIndex[*corev1.Service](c.serviceIndex)
 	c.vip = fromIndex[*v1alpha1.VIP](c.vipIndex)
@@ -164,6 +165,7 @@ func (c *Controller) serviceChanged(old, svc *corev1.Service) {
 	if c.config.Rules.Ours(svc) {
 		published = publishedAddresses(svc)
 	}
+	c.allocator.ReplaceEarlier(earlierAddresses(old), earlierAddresses(svc))
 	c.allocator.SetPublished(ipam.Service(key), published)
 	c.allocator.SetExternalIPs(ipam.Service(key), externalIPs(svc))
 	c.writes.observeEvent(resourceServices, svc.ResourceVersion)
@@ -181,6 +183,7 @@ func (c *Controller) serviceChanged(old, svc *corev1.Service) {
 
 func (c *Controller) serviceDeleted(svc *corev1.Service) {
 	key := keyOf(svc)
+	c.allocator.ReplaceEarlier(earlierAddresses(svc), nil)
 	c.allocator.SetPublished(ipam.Service(key), nil)
 	c.allocator.SetExternalIPs(ipam.Service(key), nil)
 	c.serviceQueue.Add(key)

@@ -142,6 +142,10 @@ func (c *Controller) applyPlan(
 	if len(vips) == 0 && len(p.surplus) == 0 && !c.allocator.HasPools() {
 		entries = svc.Status.LoadBalancer.Ingress // a backup or the CRD may bring the pools back
 	}
+	if left := poolWait(failures); left > 0 {
+		entries = withAwaitedEntries(entries, withoutAddresses(svc, p.surplus))
+		c.serviceQueue.AddAfter(keyOf(svc), left)
+	}
 	wait, otherWriter := c.backOffFromOverwrite(ctx, svc, entries)
 	if wait > 0 && len(p.surplus) == 0 {
 		c.serviceQueue.AddAfter(keyOf(svc), wait)

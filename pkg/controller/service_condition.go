@@ -33,6 +33,10 @@ const (
 	// ReasonExternalIP (Warning) tells a Service that Fairlead does not serve how to ask for an address
 	// of a pool in its spec.externalIPs.
 	ReasonExternalIP = "ExternalIPInPool"
+	// ReasonAddressChanged (Warning) names an earlier address, and the one that replaces it.
+	ReasonAddressChanged = "AddressChanged"
+	// ReasonNotShared (Warning) says why a Service with a share key got an address of its own.
+	ReasonNotShared = "NotShared"
 	// ReasonReleased (Normal) names the addresses that a Service no longer has.
 	ReasonReleased = "Released"
 )
@@ -90,7 +94,7 @@ func (c *Controller) allocatedCondition(
 			"RequireDualStack asks for all families or none: "+failed)
 	case len(vips) == 0:
 		return c.serviceCondition(metav1.ConditionFalse, ReasonFailed, failed)
-	case text != "" && asked:
+	case text != "" && asked, poolWait(failures) > 0:
 		problems = append([]string{text}, problems...)
 		fallthrough
 	case len(problems) > 0:

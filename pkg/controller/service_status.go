@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
@@ -98,6 +99,7 @@ func (c *Controller) publishServiceStatus(
 			annotations[viprequest.AnnotationAllocated] = nil // removes the annotation (RFC 7396)
 		}
 	}
+	replacements := describeReplacements(svc, entries)
 	err := c.patchStatus(ctx, svc, annotations, map[string]any{
 		"loadBalancer": map[string]any{"ingress": orNull(entries)},
 		"conditions":   orNull(conditions),
@@ -106,6 +108,10 @@ func (c *Controller) publishServiceStatus(
 		return err
 	}
 	c.recordServiceEvents(svc, condition, unchanged, moved, released)
+	for _, text := range replacements {
+		klog.FromContext(ctx).Info("Replaced an address", "change", text)
+		c.config.Recorder.Event(svc, corev1.EventTypeWarning, ReasonAddressChanged, text)
+	}
 	return nil
 }
 
@@ -134,8 +140,8 @@ func (c *Controller) patchStatus(
 	return nil
 }
 
-// allocatedText lists the addresses of a status that Fairlead wrote, for AnnotationAllocated. The argument
-// all says that Fairlead wrote all entries.
+// allocatedText lists the addresses of a status that Fairlead wrote, and unreplacedAddresses, for AnnotationAllocated.
+// The argument all says that Fairlead wrote all entries.
 func allocatedText(svc *corev1.Service, entries []corev1.LoadBalancerIngress, all bool) string {
 	var addrs []string
 	for _, entry := range entries {
@@ -144,7 +150,7 @@ func allocatedText(svc *corev1.Service, entries []corev1.LoadBalancerIngress, al
 			addrs = append(addrs, entry.IP)
 		}
 	}
-	return strings.Join(addrs, ",")
+	return strings.Join(append(addrs, unreplacedAddresses(svc, entries)...), ",")
 }
 
 // orNull turns an empty list into null, because null removes a field in a merge patch (RFC 7396).

@@ -118,3 +118,14 @@ func (c *Controller) suspendLocalPolicy(b binding, vip *v1alpha1.VIP, r *ipam.Re
 	return b, []string{fmt.Sprintf("externalTrafficPolicy Local has no effect at %s, where another Service was first: "+
 		"ask for another address", vip.Spec.Address)}
 }
+
+// warnOfRefusedSharing tells a Service with a share key why it got an address of its own.
+func (c *Controller) warnOfRefusedSharing(r *ipam.Request, allocation ipam.Allocation) {
+	if allocation.NotShared == "" {
+		return
+	}
+	if svc, exists := c.service(r.Requester.NamespacedName.String()); exists {
+		text := fmt.Sprintf("got %s, because %s", allocation.Address, allocation.NotShared)
+		c.config.Recorder.Event(svc, corev1.EventTypeWarning, ReasonNotShared, truncateMessage(text))
+	}
+}

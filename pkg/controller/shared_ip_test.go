@@ -108,3 +108,18 @@ func TestNobodyRefusesToShareWithARequesterWithoutPorts(t *testing.T) {
 		t.Errorf("these frontends refuse: %v", refusing)
 	}
 }
+
+func TestARefusedSharingIsNamed(t *testing.T) {
+	w := newWorld(t)
+	w.pool("a", 0, "192.0.2.1/32")
+	w.start()
+	key := annotated(viprequest.AnnotationShareKey, "all")
+	w.create(service("web", "IPv4", key))
+	w.wantIngress("web", "192.0.2.1")
+	w.create(service("mail", "IPv4", key, port(25), func(svc *corev1.Service) {
+		svc.Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
+	}))
+	w.wantCondition("mail", "cannot be shared", "default/web has another policy", "Transparent")
+	w.pool("b", 0, "192.0.2.2/32")
+	w.wantEvent("Warning NotShared", "got 192.0.2.2", "has another policy")
+}

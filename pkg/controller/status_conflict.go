@@ -98,7 +98,7 @@ func (c *Controller) backOffFromOverwrite(
 ) (wait time.Duration, report string) {
 	now, key := c.config.Now(), keyOf(svc)
 	conflict := c.statusConflicts.forService(key)
-	if !isStatusOverwritten(svc, entries) || c.statusConflicts.changesIPMode(key, entries) {
+	if !isStatusOverwritten(svc, entries) || dropsFamily(svc, entries) || c.statusConflicts.changesIPMode(key, entries) {
 		conflict.restoreAt = time.Time{}
 		if left := conflict.restored.Add(statusConflictTimeout).Sub(now); left > 0 {
 			c.serviceQueue.AddAfter(key, left)

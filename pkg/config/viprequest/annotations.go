@@ -233,8 +233,18 @@ func Disagreement(a, b v1alpha1.Frontend) string {
 		return other + " is in another namespace: both Services need annotation " +
 			AnnotationShareNamespaces
 	case a.Share.Backends != b.Share.Backends:
-		return "with externalTrafficPolicy Local, only Services with the same selector can " +
-			"share an address, and " + other + " has another selector"
+		return describeLocalSharing(a.Share, b.Share, other)
 	}
 	return ""
+}
+
+// describeLocalSharing says why externalTrafficPolicy Local keeps two Services from sharing an address.
+func describeLocalSharing(a, b *v1alpha1.Share, other string) string {
+	difference := "selector or namespace"
+	if a.Backends == "" || b.Backends == "" {
+		difference = "policy"
+	}
+	return "with externalTrafficPolicy Local, only Services with the same selector and policy can share an address, and " +
+		other + " has another " + difference + ": give both the policy Cluster, and keep the clients' addresses " +
+		"with annotation " + AnnotationForwarding + "=Transparent"
 }

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
@@ -16,6 +17,8 @@ import (
 // The Allocator keeps its state in memory only. If the Allocator does not know a VIP object yet,
 // the caller's attempt to create the object fails.
 type Allocator struct {
+	// Now is the clock. It may be replaced before the first use.
+	Now    func() time.Time
 	events Events
 
 	mu         sync.Mutex
@@ -32,6 +35,9 @@ type Allocator struct {
 	published   map[netip.Addr][]Requester // addresses that the statuses of Services show
 	publishedOf map[Requester][]netip.Addr // the same, by Service
 	externalIPs externalIPIndex
+
+	earlier      map[netip.Addr]int // how many Services remember each address
+	poolsChanged time.Time
 
 	sharing   map[string]map[netip.Addr]int // number of frontends by share key and address
 	waiting   []*Request                    // by age
@@ -53,7 +59,9 @@ type Events struct {
 // NewAllocator returns an Allocator without pools.
 func NewAllocator(events Events) *Allocator {
 	return &Allocator{
+		Now:         time.Now,
 		events:      events,
+		earlier:     map[netip.Addr]int{},
 		namespaces:  map[string]map[string]string{},
 		vips:        map[netip.Addr]*v1alpha1.VIP{},
 		pending:     map[netip.Addr][]*Request{},
@@ -81,6 +89,7 @@ func (a *Allocator) SetPools(objects []*v1alpha1.VIPPool) {
 		p.allowed = p.set
 		p.excludeOwned(a.owners)
 	}
+	a.notePoolChanges(pools)
 	a.pools = pools
 	for addr := range a.vips {
 		a.markUsed(addr)

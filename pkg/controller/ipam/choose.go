@@ -3,6 +3,7 @@ package ipam
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -39,16 +40,31 @@ func (a *Allocator) findAddress(r *Request, want *AddressRequest) (Allocation, *
 	if want.Address.IsValid() {
 		return a.findRequested(r, want)
 	}
-	pools, fail := a.candidatePools(r, want)
-	if fail != nil {
-		return Allocation{}, fail
-	}
 	if allocation, ok := a.findEarlier(r, want); ok {
 		return allocation, nil
 	}
-	if allocation, ok := a.findShared(r, want, pools); ok {
-		return allocation, nil
+	pools, fail := a.candidatePools(r, want)
+	if left := a.waitForPool(r, want); left > 0 {
+		fail = a.awaitingFailure(r, want, fail)
+		fail.WaitsFor = left
 	}
+	if fail != nil {
+		return Allocation{}, fail
+	}
+	shared, refusal := a.findShared(r, want, pools)
+	if shared.Address.IsValid() {
+		return shared, nil
+	}
+	allocation, fail := a.findUnused(r, want, pools)
+	allocation.NotShared = refusal
+	if fail != nil && refusal != "" {
+		fail.Message = refusal + "; besides, " + fail.Message
+	}
+	return allocation, fail
+}
+
+// findUnused finds a freed address of the Service's namespace, or else the lowest free address of the pools.
+func (a *Allocator) findUnused(r *Request, want *AddressRequest, pools []*vipPool) (Allocation, *Failure) {
 	if allocation, ok := a.findFreed(r, want, pools); ok {
 		return allocation, nil
 	}
@@ -63,8 +79,8 @@ func (a *Allocator) findAddress(r *Request, want *AddressRequest) (Allocation, *
 		}
 	}
 	if limited != nil {
-		return Allocation{}, &Failure{want.Family, ResultLimited,
-			describeNamespaceLimit(limited, r, want.Family)}
+		return Allocation{}, &Failure{Family: want.Family, Result: ResultLimited,
+			Message: describeNamespaceLimit(limited, r, want.Family)}
 	}
 	return Allocation{}, a.exhaustedFailure(want, pools)
 }
@@ -169,7 +185,7 @@ func (a *Allocator) poolOfRequested(r *Request, want *AddressRequest) (string, *
 // preference.
 func (a *Allocator) candidatePools(r *Request, want *AddressRequest) ([]*vipPool, *Failure) {
 	fail := func(format string, args ...any) ([]*vipPool, *Failure) {
-		return nil, &Failure{want.Family, ResultNoPool, fmt.Sprintf(format, args...)}
+		return nil, &Failure{Family: want.Family, Result: ResultNoPool, Message: fmt.Sprintf(format, args...)}
 	}
 	if want.Pool != "" {
 		asks := fmt.Sprintf("%s asks for VIPPool %q", want.PoolField, want.Pool)
@@ -217,51 +233,31 @@ func (a *Allocator) candidatePools(r *Request, want *AddressRequest) ([]*vipPool
 	return pools, nil
 }
 
-// findEarlier finds the earlier address of the Service, unless the status of another Service shows
-// the address.
-func (a *Allocator) findEarlier(r *Request, want *AddressRequest) (Allocation, bool) {
-	addr := want.Earlier
-	_, published := a.publishedByOther(addr, r)
-	if !addr.IsValid() || published || a.isKeptFrom(r.Requester, addr) {
-		return Allocation{}, false
-	}
-	for _, p := range a.pools {
-		allowed := p.usable() && (want.Pool == "" || want.Pool == p.name()) &&
-			p.set.Contains(addr) &&
-			a.serves(p, r) && r.Size.Excess(p.object) == "" && !a.atNamespaceLimit(p, r, want, addr)
-		if allowed && (p.free.Free(addr) || a.joinRefusal(addr, r) == "") {
-			return Allocation{
-				Family: want.Family, Address: addr, Pool: p.name(), MayJoin: true,
-			}, true
-		}
-	}
-	return Allocation{}, false
-}
-
-// findShared finds the lowest address to share with Services of the same share key.
-func (a *Allocator) findShared(
-	r *Request, want *AddressRequest, pools []*vipPool,
-) (Allocation, bool) {
+// findShared finds the lowest address to share with Services of the same share key. Without one, refusal says why the
+// lowest address with that key cannot be shared.
+func (a *Allocator) findShared(r *Request, want *AddressRequest, pools []*vipPool) (shared Allocation, refusal string) {
 	if r.shareKey() == "" {
-		return Allocation{}, false
+		return Allocation{}, ""
 	}
-	var best Allocation
-	for addr := range a.sharing[r.shareKey()] {
-		if iprange.FamilyOf(addr) != want.Family || best.Address.IsValid() && best.Address.Less(addr) {
+	for _, addr := range slices.SortedFunc(maps.Keys(a.sharing[r.shareKey()]), netip.Addr.Compare) {
+		at := slices.IndexFunc(pools, func(p *vipPool) bool { return p.set.Contains(addr) })
+		if at < 0 || iprange.FamilyOf(addr) != want.Family {
 			continue
 		}
-		at := slices.IndexFunc(pools, func(p *vipPool) bool { return p.set.Contains(addr) })
-		if at >= 0 && a.joinRefusal(addr, r) == "" && !a.atNamespaceLimit(pools[at], r, want, addr) {
-			best = Allocation{Family: want.Family, Address: addr, Pool: pools[at].name(),
-				MayJoin: true}
+		why := a.joinRefusal(addr, r)
+		if why == "" && !a.atNamespaceLimit(pools[at], r, want, addr) {
+			return Allocation{Family: want.Family, Address: addr, Pool: pools[at].name(), MayJoin: true}, ""
+		}
+		if why != "" && refusal == "" {
+			refusal = fmt.Sprintf("the %s address with the share key %q cannot be shared: %s", want.Family, r.shareKey(), why)
 		}
 	}
-	return best, best.Address.IsValid()
+	return Allocation{}, refusal
 }
 
 // lowestFree finds the lowest free address of a pool, and skips addresses in the status of another
 // Service. Such an address has no VIP object at the moment, but clients may use the address.
-// Addresses in spec.externalIPs of Services come last, unless the pool keeps them.
+// Earlier addresses of Services come last. So do those in spec.externalIPs, unless the pool keeps them.
 func (a *Allocator) lowestFree(
 	p *vipPool, family iprange.Family, requester Requester,
 ) (netip.Addr, bool) {
@@ -281,7 +277,7 @@ func (a *Allocator) lowestFree(
 		if slices.ContainsFunc(a.published[addr], func(r Requester) bool { return r != requester }) {
 			continue
 		}
-		if len(a.externalIPs.services[addr]) == 0 {
+		if len(a.externalIPs.services[addr]) == 0 && a.earlier[addr] == 0 {
 			return addr, true
 		}
 		if !listed.IsValid() && !a.isKeptFrom(requester, addr) {

@@ -17,7 +17,7 @@ const maxNamed = 5
 // fail returns the failure of a request that names an address.
 func (want *AddressRequest) fail(result, format string, args ...any) *Failure {
 	text := fmt.Sprintf("%s: %s ", want.AddressField, want.Address) + fmt.Sprintf(format, args...)
-	return &Failure{want.Family, result, text}
+	return &Failure{Family: want.Family, Result: result, Message: text}
 }
 
 // exhaustedFailure says that none of the pools has a free address.
@@ -39,7 +39,7 @@ func (a *Allocator) exhaustedFailure(want *AddressRequest, pools []*vipPool) *Fa
 		}
 		counts = append(counts, text)
 	}
-	return &Failure{want.Family, ResultExhausted, fmt.Sprintf("no %s address is free (%s); "+
+	return &Failure{Family: want.Family, Result: ResultExhausted, Message: fmt.Sprintf("no %s address is free (%s); "+
 		"add a range to a pool, or delete a Service that no longer needs its address", want.Family,
 		strings.Join(counts, ", "))}
 }

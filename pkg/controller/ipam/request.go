@@ -41,7 +41,7 @@ type AddressRequest struct {
 	// Pool is the pool that the requester names. "" means any pool with autoAssign.
 	Pool string
 	// Earlier is the address that the Service had, by its status or by a backup. The Service gets
-	// the address again if the address is free.
+	// the address again if the address is free, and waits for its pool: see PoolWait.
 	Earlier netip.Addr
 	// Replaces is set if the requester keeps an old address of the family until the request
 	// succeeds.
@@ -59,6 +59,8 @@ type Allocation struct {
 	// MayJoin allows the requester to join an existing VIP object: the requester shares the
 	// address, or named the address.
 	MayJoin bool
+	// NotShared says why the requester did not get the address of Services with its share key.
+	NotShared string
 }
 
 // Failure says why the Allocator found no address.
@@ -66,6 +68,8 @@ type Failure struct {
 	Family  iprange.Family
 	Result  string // one of the Result constants
 	Message string // for the user: the request, the obstacle, and the remedy
+	// WaitsFor is how long the Service still waits for its earlier address. Then it must ask again.
+	WaitsFor time.Duration
 }
 
 // Results of a request: values of the label "result" of fairlead_controller_allocations_total.

@@ -99,7 +99,7 @@ func (a *Allocator) serveWaiting(newReasons int, isCandidate func(*Request) bool
 				continue
 			}
 			for i := range r.Addresses {
-				if len(failures) == len(r.Addresses) && !a.exceedsAny(r) {
+				if len(failures) == len(r.Addresses) && !a.needsOwnAttempt(r) {
 					failed[a.keyFor(r, &r.Addresses[i])] = failures[i]
 				}
 			}
@@ -137,21 +137,26 @@ func (a *Allocator) keyFor(r *Request, want *AddressRequest) requestKey {
 	return key
 }
 
-// knownFailures returns the failures of a request if requests with the same keys just failed. A
-// request always needs its own attempt if it shares an address or is too large for a pool, because
-// the ports decide. So does a Service that may get an address from its own externalIPs.
+// knownFailures returns the failures of a request if requests with the same keys just failed.
 func (a *Allocator) knownFailures(
 	r *Request, failed map[requestKey]Failure,
 ) (failures []Failure, known bool) {
-	if r.shareKey() != "" || a.exceedsAny(r) || len(a.externalIPs.byService[r.Requester]) > 0 {
+	if a.needsOwnAttempt(r) {
 		return nil, false
 	}
 	for i := range r.Addresses {
 		fail, tried := failed[a.keyFor(r, &r.Addresses[i])]
-		if r.Addresses[i].Earlier.IsValid() || !tried {
+		if !tried {
 			return nil, false
 		}
 		failures = append(failures, fail)
 	}
 	return failures, true
+}
+
+// needsOwnAttempt reports whether the result of a request depends on more than its requestKey.
+func (a *Allocator) needsOwnAttempt(r *Request) bool {
+	portsDecide := r.shareKey() != "" || a.exceedsAny(r)
+	hadAddress := slices.ContainsFunc(r.Addresses, func(want AddressRequest) bool { return want.Earlier.IsValid() })
+	return portsDecide || hadAddress || len(a.externalIPs.byService[r.Requester]) > 0
 }

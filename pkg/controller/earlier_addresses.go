@@ -1,0 +1,90 @@
+package controller
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+)
+
+// earlierAddresses returns the address that a Service had in each of its families: by its status, or else by its
+// annotation. The Service may be nil.
+func earlierAddresses(svc *corev1.Service) (earlier []netip.Addr) {
+	if svc == nil || svc.Spec.Type != corev1.ServiceTypeLoadBalancer {
+		return nil
+	}
+	known := slices.Concat(publishedAddresses(svc), allocatedBefore(svc))
+	for _, family := range []iprange.Family{iprange.IPv4, iprange.IPv6} {
+		if addr := firstOfFamily(known, family); addr.IsValid() {
+			earlier = append(earlier, addr)
+		}
+	}
+	return earlier
+}
+
+// firstOfFamily returns the first address of a family, or an invalid address.
+func firstOfFamily(addrs []netip.Addr, family iprange.Family) netip.Addr {
+	for _, addr := range addrs {
+		if iprange.FamilyOf(addr) == family {
+			return addr
+		}
+	}
+	return netip.Addr{}
+}
+
+// unreplacedAddresses returns the earlier addresses of the Service's families that a new status lacks. The annotation
+// keeps them, because the pool of one family may come long after that of the other.
+func unreplacedAddresses(svc *corev1.Service, entries []corev1.LoadBalancerIngress) (kept []string) {
+	for _, addr := range earlierAddresses(svc) {
+		wanted := slices.Contains(svc.Spec.IPFamilies, viprequest.FamilyOf(addr))
+		if wanted && !firstOfFamily(addressesOf(entries), iprange.FamilyOf(addr)).IsValid() {
+			kept = append(kept, addr.String())
+		}
+	}
+	return kept
+}
+
+// poolWait returns how long a Service still waits for the pool of an earlier address, or 0.
+func poolWait(failures []ipam.Failure) (left time.Duration) {
+	for _, failure := range failures {
+		left = max(left, failure.WaitsFor)
+	}
+	return left
+}
+
+// withAwaitedEntries returns the new entries of a Service that waits for a pool, and the old ones of the other families.
+// Clients and DNS go on using those addresses, and no other Service gets them.
+func withAwaitedEntries(entries, old []corev1.LoadBalancerIngress) []corev1.LoadBalancerIngress {
+	present := addressesOf(entries)
+	for _, entry := range old {
+		addr, err := netip.ParseAddr(entry.IP)
+		if err == nil && !firstOfFamily(present, iprange.FamilyOf(addr)).IsValid() {
+			entries = append(entries, entry)
+		}
+	}
+	return entries
+}
+
+// describeReplacements names each earlier address of a Service that a new status replaces.
+func describeReplacements(svc *corev1.Service, entries []corev1.LoadBalancerIngress) (texts []string) {
+	known := slices.Concat(publishedAddresses(svc), allocatedBefore(svc))
+	for _, addr := range addressesOf(entries) {
+		if old := firstOfFamily(known, iprange.FamilyOf(addr)); old.IsValid() && !slices.Contains(known, addr) {
+			texts = append(texts, fmt.Sprintf("%s replaces the earlier address %s: update DNS records and firewalls, "+
+				"or ask for the earlier address with annotation %s", addr, old, viprequest.AnnotationAddresses))
+		}
+	}
+	return texts
+}
+
+// dropsFamily reports whether a new status only leaves out an address that the annotation keeps.
+func dropsFamily(svc *corev1.Service, entries []corev1.LoadBalancerIngress) bool {
+	published := publishedAddresses(svc)
+	return len(entries) < len(published) && slices.Equal(published, allocatedBefore(svc))
+}

@@ -1,0 +1,91 @@
+package controller
+
+import (
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+)
+
+// showing gives a Service the status that another load balancer has left.
+func showing(addresses ...string) func(*corev1.Service) {
+	return func(svc *corev1.Service) {
+		for _, addr := range addresses {
+			svc.Status.LoadBalancer.Ingress = append(svc.Status.LoadBalancer.Ingress, corev1.LoadBalancerIngress{IP: addr})
+		}
+	}
+}
+
+// startWithClock starts a controller, and returns a function that lets the wait for pools end for a Service.
+func (w *world) startWithClock() (endWait func(name string)) {
+	var ahead atomic.Int64
+	w.start(func(c *Config) { c.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) } })
+	return func(name string) {
+		ahead.Add(int64(2 * ipam.PoolWait))
+		w.edit(name, labelled("woken", strconv.FormatInt(ahead.Load(), 10)))
+	}
+}
+
+func TestServicesWaitForThePoolsOfTheirEarlierAddresses(t *testing.T) {
+	w := newWorld(t)
+	endWait := w.startWithClock()
+	w.create(service("migrated", "IPv4", showing("198.51.100.2")))
+	w.create(service("restored", "IPv4", annotated(viprequest.AnnotationAllocated, "198.51.100.3")))
+	w.create(service("both", "IPv4 IPv6", required, showing("192.0.2.5", "2001:db8::5")))
+	endWait("migrated") // the Services are old
+	w.pool("dmz", 0, "192.0.2.0/29")
+	for _, name := range []string{"migrated", "restored", "both"} {
+		w.wantCondition(name, "False", "waits for a VIPPool that gives it its earlier address", "dmz")
+	}
+	w.wantIngress("migrated", "198.51.100.2")
+	if got := w.ingress("both"); !strings.Contains(got, "192.0.2.5") {
+		t.Errorf("the waiting Service shows only %q", got)
+	}
+	w.pool("office", 0, "198.51.100.0/29", "2001:db8::/64")
+	w.wantIngress("restored", "198.51.100.3")
+	w.wantCondition("migrated", "has 198.51.100.2")
+	w.wantCondition("both", "has 192.0.2.5", "and 2001:db8::5")
+}
+
+func TestAReplacedAddressIsAWarning(t *testing.T) {
+	w := newWorld(t)
+	w.pool("dmz", time.Hour, "192.0.2.0/29")
+	endWait := w.startWithClock()
+	w.create(service("patient", "IPv4", showing("198.51.100.2")))
+	w.wantCondition("patient", "waits for a VIPPool")
+	w.create(service("decided", "IPv4", showing("198.51.100.3"), annotated(viprequest.AnnotationPool, "dmz")))
+	w.wantEvent("Warning AddressChanged", "192.0.2.0 replaces the earlier address 198.51.100.3")
+	endWait("patient")
+	w.wantEvent("Warning AddressChanged", "192.0.2.1 replaces the earlier address 198.51.100.2")
+}
+
+func TestTheSecondFamilyIsRememberedUntilItsPoolComes(t *testing.T) {
+	w := newWorld(t)
+	w.pool("four", 0, "192.0.2.0/29")
+	endWait := w.startWithClock()
+	w.create(service("web", "IPv4 IPv6", showing("192.0.2.5", "2001:db8::5")))
+	w.wantCondition("web", ReasonNotAsWished, "earlier address 2001:db8::5")
+	w.wantIngress("web", "192.0.2.5,2001:db8::5")
+	endWait("web")
+	w.wantIngress("web", "192.0.2.5")
+	w.pool("six", 0, "2001:db8::/64")
+	w.wantIngress("web", "192.0.2.5,2001:db8::5")
+	if got := w.condition("web"); !strings.HasPrefix(got, "True Allocated") {
+		t.Errorf("the condition is %q", got)
+	}
+}
+
+func TestNewServicesLeaveEarlierAddressesToRestoredOnes(t *testing.T) {
+	w := newWorld(t)
+	w.create(service("new", "IPv4"))
+	w.create(service("restored", "IPv4", annotated(viprequest.AnnotationAllocated, "192.0.2.0")))
+	w.pool("a", 0, "192.0.2.0/29")
+	w.start()
+	w.wantVIPs("192.0.2.0=restored 192.0.2.1=new")
+}

@@ -1,0 +1,104 @@
+package ipam
+
+import (
+	"fmt"
+	"net/netip"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+)
+
+// PoolWait is how long a Service waits for the pool of its earlier address, from its own creation and from the last
+// change of any pool. In a migration or a restore, pools and Services arrive one by one. The wait is well below the five
+// minutes after which Helm gives up, because a Service may also come from a cluster with other addresses.
+const PoolWait = 2 * time.Minute
+
+// findEarlier finds the earlier address of the Service, unless the status of another Service shows
+// the address.
+func (a *Allocator) findEarlier(r *Request, want *AddressRequest) (Allocation, bool) {
+	addr := want.Earlier
+	_, published := a.publishedByOther(addr, r)
+	if !addr.IsValid() || published || a.isKeptFrom(r.Requester, addr) {
+		return Allocation{}, false
+	}
+	for _, p := range a.pools {
+		allowed := p.usable() && (want.Pool == "" || want.Pool == p.name()) &&
+			p.set.Contains(addr) &&
+			a.serves(p, r) && r.Size.Excess(p.object) == "" && !a.atNamespaceLimit(p, r, want, addr)
+		if allowed && (p.free.Free(addr) || a.joinRefusal(addr, r) == "") {
+			return Allocation{
+				Family: want.Family, Address: addr, Pool: p.name(), MayJoin: true,
+			}, true
+		}
+	}
+	return Allocation{}, false
+}
+
+// waitForPool returns how long a Service that did not get its earlier address still waits for it, or 0.
+func (a *Allocator) waitForPool(r *Request, want *AddressRequest) time.Duration {
+	if !want.Earlier.IsValid() || want.Replaces || a.isLostForGood(r, want) {
+		return 0
+	}
+	now := a.Now()
+	age := min(now.Sub(r.Created), now.Sub(a.poolsChanged))
+	return max(0, PoolWait-age)
+}
+
+// isLostForGood reports whether no further object would bring the earlier address back: somebody else has the address,
+// or a person has decided against it.
+func (a *Allocator) isLostForGood(r *Request, want *AddressRequest) bool {
+	addr := want.Earlier
+	_, published := a.publishedByOther(addr, r)
+	taken := published || a.isKeptFrom(r.Requester, addr) || a.joinRefusal(addr, r) != ""
+	if taken || a.confirmed[addr] {
+		return true
+	}
+	for _, p := range a.pools {
+		if p.name() == want.Pool {
+			return !p.allowed.Contains(addr)
+		}
+	}
+	return false
+}
+
+// awaitingFailure says that a Service waits for its earlier address. other says why it can get no other one, or is nil.
+func (a *Allocator) awaitingFailure(r *Request, want *AddressRequest, other *Failure) *Failure {
+	text := fmt.Sprintf("waits for a VIPPool that gives it its earlier address %s", want.Earlier)
+	if owner, owned := a.owners[want.Earlier]; owned {
+		text += ", which is " + owner.Describe(want.Earlier)
+	}
+	if other != nil {
+		text += "; " + other.Message
+	} else {
+		text += fmt.Sprintf(" (%s); create that pool, or name another one with annotation %s; the Service gets another "+
+			"address once no pool has changed for %.0f minutes", a.describePools(r), viprequest.AnnotationPool, PoolWait.Minutes())
+	}
+	return &Failure{Family: want.Family, Result: ResultNoPool, Message: text}
+}
+
+// notePoolChanges records the time if a pool is new, changed or gone.
+func (a *Allocator) notePoolChanges(pools []*vipPool) {
+	same := func(p, q *vipPool) bool {
+		return p.object.UID == q.object.UID && reflect.DeepEqual(&p.object.Spec, &q.object.Spec)
+	}
+	if !slices.EqualFunc(a.pools, pools, same) {
+		a.poolsChanged = a.Now()
+	}
+}
+
+// ReplaceEarlier replaces the earlier addresses that one Service remembers. Other Services get such addresses last.
+func (a *Allocator) ReplaceEarlier(before, now []netip.Addr) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, addr := range now {
+		a.earlier[addr]++
+	}
+	for _, addr := range before {
+		a.earlier[addr]--
+		if a.earlier[addr] <= 0 {
+			delete(a.earlier, addr)
+		}
+	}
+}
