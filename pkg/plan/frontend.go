@@ -214,7 +214,7 @@ func (s *Snapshot) planFrontend(
 
 // planChecks decides which backends this node checks.
 func (f *frontendPlan) planChecks(s *Snapshot, frontend *v1alpha1.Frontend, members []member, ports int) {
-	check, wanted, err := checkOf(frontend)
+	check, wanted, err := CheckOf(frontend)
 	f.checkProblem = err
 	if wanted {
 		port := uint16(frontend.HealthCheck.Port)

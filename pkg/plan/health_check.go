@@ -85,10 +85,10 @@ func distinctChecks(checked []CheckedBackend) []CheckedBackend {
 	})
 }
 
-// checkOf returns the health check for the backends of a frontend, and false if there is none. A
+// CheckOf returns the health check for the backends of a frontend, and false if there is none. A
 // check without a port uses the port of the connections, and must then use the protocol of the
 // frontend.
-func checkOf(frontend *v1alpha1.Frontend) (model.Check, bool, error) {
+func CheckOf(frontend *v1alpha1.Frontend) (model.Check, bool, error) {
 	spec := frontend.HealthCheck
 	if spec == nil {
 		return model.Check{}, false, nil

@@ -187,7 +187,7 @@ func TestBackendsOfSeveralFrontendsAreCheckedOnce(t *testing.T) {
 func TestHealthCheckDefaults(t *testing.T) {
 	frontend := web()
 	frontend.HealthCheck = &v1alpha1.HealthCheck{Type: v1alpha1.CheckHTTP}
-	got, checked, err := checkOf(&frontend)
+	got, checked, err := CheckOf(&frontend)
 	if err != nil || !checked {
 		t.Fatal(checked, err)
 	}
@@ -197,7 +197,7 @@ func TestHealthCheckDefaults(t *testing.T) {
 		t.Errorf("check %+v, want %+v", got, want)
 	}
 	frontend.HealthCheck.RetrySeconds, want.Retry = 1, time.Second
-	if got, _, _ := checkOf(&frontend); got != want {
+	if got, _, _ := CheckOf(&frontend); got != want {
 		t.Errorf("check with a retry %+v, want %+v", got, want)
 	}
 	for code, good := range map[int]bool{99: false, 199: false, 200: true, 204: true, 399: true, 400: false, 503: false, 600: false} {

@@ -2,6 +2,7 @@ package lbyaml
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -148,10 +149,10 @@ func (f *HostFile) checkBackends(
 		}) {
 			p.Add(path, "no host has an address of family %s: add one to hosts", viprequest.FamilyOf(vip))
 		}
-		if len(backends.Addresses) > 0 || len(backends.Weights) > 0 {
-			p.Add(path, "addresses and weights are for kind Static: set kind to Static, or remove "+
-				"these fields")
+		if len(backends.Addresses) > 0 {
+			p.Add(path, "addresses are for kind Static: set kind to Static, or remove the field")
 		}
+		backends.Weights = f.weightsOfHosts(p, path+".weights", backends.Weights)
 		return
 	}
 	if len(backends.Addresses) == 0 {
@@ -179,6 +180,17 @@ func (f *HostFile) checkBackends(
 				excerpt(text))
 		}
 	}
+}
+
+// weightsOfHosts gives all addresses of a host the weight that the file has for one of them.
+func (f *HostFile) weightsOfHosts(p *Problems, path string, weights map[string]v1alpha1.Weight) map[string]v1alpha1.Weight {
+	out := maps.Clone(weights)
+	for _, text := range slices.Sorted(maps.Keys(weights)) {
+		for _, addr := range f.parseHostAddress(p, path, text).Addresses {
+			out[addr.String()] = weights[text]
+		}
+	}
+	return out
 }
 
 // checkConflicts lists the fields of a health check that contradict its type. The messages are the

@@ -7,14 +7,13 @@ package lbyaml
 
 import (
 	"cmp"
-	"fmt"
 	"net/netip"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
@@ -23,7 +22,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// HostFile is the content of lb.yaml, which describes VIPs outside a cluster.
+// HostFile is the content of lb.yaml, which describes VIPs outside a cluster. Hosts compare a digest of its
+// JSON, also with hosts of other releases, so a field that a file does not use must not appear there.
 type HostFile struct {
 	// Hosts are in the order of the file.
 	Hosts []Host
@@ -33,6 +33,18 @@ type HostFile struct {
 	// hosts first. All addresses of a host follow in sequence.
 	// VIPs that are only announced by BGP have no order: all hosts have them.
 	Order map[string][]netip.Addr
+	// FailoverTimeout is how long a holder may be silent. 0 means the default.
+	FailoverTimeout time.Duration `json:",omitempty"`
+	// NoConflictDetection lets hosts take a VIP although an unknown machine answers for it.
+	NoConflictDetection bool `json:",omitempty"`
+	// Failovers has the checks, priorities and notifications of some VIPs, by name.
+	Failovers map[string]Failover `json:",omitempty"`
+	// MovesWith maps the name of a VIP to the name of the VIP whose holder it shares.
+	MovesWith map[string]string `json:",omitempty"`
+	// Networks has the networks of the VIPs with a prefix length, by name.
+	Networks map[string]netip.Prefix `json:",omitempty"`
+	// ControlPlane has the names of the VIPs of the field controlPlane.
+	ControlPlane []string `json:"-"`
 	// Peers name the routers for VIPs by BGP, and Passwords the passwords of the sessions, by the name
 	// of the peer.
 	Peers     []*v1alpha1.BGPPeer `json:",omitempty"`
@@ -62,10 +74,22 @@ type fileVIP struct {
 	BGPPeers    []string                `json:"bgpPeers"`
 	Aggregate   *v1alpha1.Aggregate     `json:"aggregate"`
 	Withdraw    bool                    `json:"withdrawWithoutBackends"`
+	OpenPorts   *bool                   `json:"openPorts"`
+	MovesWith   string                  `json:"movesWith"`
+	fileFailover
 
 	path, addressPath string   // in the file
 	entries           []string // the paths of the frontends, for the VIP of a control plane
 	addr              netip.Addr
+	network           netip.Prefix // not valid without a prefix length
+}
+
+// opensPorts reports whether the ports without a frontend lead to the servers of the host.
+func (v *fileVIP) opensPorts() bool {
+	if v.OpenPorts != nil {
+		return *v.OpenPorts
+	}
+	return v.Frontends == nil
 }
 
 // frontendPath returns the path of a frontend in the file.
@@ -95,6 +119,7 @@ var fileSchema = sync.OnceValue(func() *schema {
 		"withdrawWithoutBackends")
 	vip.Required = []string{"address"}
 	vip.Properties["hosts"] = list
+	vip.Properties["openPorts"] = &schema{Type: "boolean"}
 	vip.Properties["name"] = &schema{Type: "string", Pattern: namePattern}
 	vip.Properties["interfaces"].Items = &schema{Type: "string", Pattern: interfacePattern}
 
@@ -118,6 +143,7 @@ var fileSchema = sync.OnceValue(func() *schema {
 
 	frontend.Properties["sourceRanges"].whenEmpty = "all clients may connect"
 	frontend.Properties["healthCheck"].whenEmpty = "the backends are not checked"
+	addFailoverFields(vip, frontend.Properties["healthCheck"])
 
 	backends := frontend.Properties["backends"]
 	backends.accept("kind", "port", "addresses", "weights", "maxConnections")
@@ -128,7 +154,8 @@ var fileSchema = sync.OnceValue(func() *schema {
 		Type: "object", Required: []string{"hosts"},
 		Properties: map[string]*schema{
 			"hosts": list, "controlPlane": list, "vips": {Type: "array", Items: vip},
-			"bgp": {Type: "array", Items: peerSchema()},
+			"bgp": {Type: "array", Items: peerSchema()}, "failoverTimeout": text,
+			"conflictDetection": {Type: "boolean", Default: true},
 		},
 	}
 })
@@ -164,19 +191,25 @@ func (p *Problems) CheckConverted(lb []byte, place func(path string) string) {
 
 func parseHostFile(p *Problems, data []byte) (*HostFile, error) {
 	var content struct {
-		Hosts        []string   `json:"hosts"`
-		ControlPlane []string   `json:"controlPlane"`
-		VIPs         []fileVIP  `json:"vips"`
-		BGP          []filePeer `json:"bgp"`
+		Hosts             []string   `json:"hosts"`
+		ControlPlane      []string   `json:"controlPlane"`
+		VIPs              []fileVIP  `json:"vips"`
+		BGP               []filePeer `json:"bgp"`
+		FailoverTimeout   string     `json:"failoverTimeout"`
+		ConflictDetection bool       `json:"conflictDetection"`
 	}
 	p.read(data, fileSchema(), &content)
-	file := &HostFile{Hosts: p.parseHosts(content.Hosts), Order: map[string][]netip.Addr{}}
+	file := &HostFile{
+		Hosts: p.parseHosts(content.Hosts), FailoverTimeout: p.parseFailoverTimeout(content.FailoverTimeout),
+		Order: map[string][]netip.Addr{}, Failovers: map[string]Failover{}, MovesWith: map[string]string{},
+		Networks: map[string]netip.Prefix{}, NoConflictDetection: !content.ConflictDetection,
+	}
 	file.Peers, file.Passwords = p.parseBGPPeers(content.BGP, len(file.Hosts))
 	vips := p.parseControlPlane(content.ControlPlane)
 	for i, vip := range content.VIPs {
 		vip.path = indexPath("vips", i)
 		vip.addressPath = vip.path + ".address"
-		vip.addr = p.parseAddress(vip.addressPath, vip.Address)
+		vip.addr, vip.network = p.parseVIPAddress(vip.addressPath, vip.Address)
 		vips = append(vips, vip)
 	}
 	if len(vips) == 0 {
@@ -190,20 +223,36 @@ func parseHostFile(p *Problems, data []byte) (*HostFile, error) {
 	file.checkVIPs(p, vips)
 	p.noteVIPs(vips, len(file.Peers) > 0)
 	for i, vip := range vips {
-		object := vip.object()
-		file.VIPs = append(file.VIPs, object)
-		file.checkRoutes(p, vip, object)
-		p.noteLosses(vip.path, &object.Spec)
-		if object.Spec.OnLAN() {
-			file.Order[object.Name] = file.order(p, i, vip)
-		}
+		file.addVIP(p, i, vip)
 	}
+	file.addFailovers(p, vips)
 	if err := p.Err(); err != nil {
 		return nil, err
 	}
 	slices.SortFunc(file.VIPs, func(a, b *v1alpha1.VIP) int { return cmp.Compare(a.Name, b.Name) })
 	file.Notes = p.Notes
 	return file, nil
+}
+
+// addVIP adds the VIP with an index in the file.
+func (f *HostFile) addVIP(p *Problems, index int, vip fileVIP) {
+	object := vip.object()
+	f.VIPs = append(f.VIPs, object)
+	f.checkRoutes(p, vip, object)
+	p.noteLosses(vip.path, &object.Spec)
+	if vip.entries != nil {
+		f.ControlPlane = append(f.ControlPlane, object.Name)
+	}
+	if object.Spec.OnLAN() {
+		f.Order[object.Name] = f.order(p, index, vip)
+	}
+	switch {
+	case !vip.network.IsValid():
+	case object.Spec.OnLAN():
+		f.Networks[object.Name] = vip.network
+	default:
+		p.addNote(vip.addressPath, "the prefix length has no effect with BGP: to announce a network, use aggregate")
+	}
 }
 
 // maxOrder limits the entries of HostFile.Order, which lists the hosts for each VIP: to about 100 MB.
@@ -216,8 +265,7 @@ func countAddresses(hosts []Host) (count int) {
 	return count
 }
 
-// object returns the VIP as speakers read it. A VIP without the field frontends opens all its ports
-// to the servers of the host.
+// object returns the VIP as speakers read it.
 func (v *fileVIP) object() *v1alpha1.VIP {
 	name := cmp.Or(v.Name, v.addr.String())
 	vip := &v1alpha1.VIP{
@@ -235,7 +283,7 @@ func (v *fileVIP) object() *v1alpha1.VIP {
 		}
 	}
 	viprequest.SortFrontends(vip.Spec.Frontends)
-	if v.Frontends == nil {
+	if v.opensPorts() {
 		vip.Spec.Owners = []v1alpha1.Owner{{Kind: v1alpha1.OwnerVIP, Name: name, OpenPorts: true}}
 	}
 	return vip
@@ -256,71 +304,15 @@ func (f *HostFile) order(p *Problems, index int, vip fileVIP) (out []netip.Addr)
 	}
 	for i, text := range vip.Hosts {
 		path := indexPath(vip.path+".hosts", i)
-		addr := p.parseAddress(path, text)
-		n := slices.IndexFunc(f.Hosts, func(host Host) bool {
-			return slices.Contains(host.Addresses, addr)
-		})
-		switch {
-		case !addr.IsValid():
-		case n < 0:
-			p.Add(path, "%s is not the address of a host: add it to hosts at the top", addr)
-		case slices.Contains(out, addr):
-			p.Add(path, "the host of %s is listed twice: remove one", addr)
+		switch host := f.parseHostAddress(p, path, text); {
+		case len(host.Addresses) == 0:
+		case slices.Contains(out, host.Addresses[0]):
+			p.Add(path, "the host of %s is listed twice: remove one", text)
 		default:
-			out = append(out, f.Hosts[n].Addresses...)
+			out = append(out, host.Addresses...)
 		}
 	}
 	return out
-}
-
-// controlPlanePort is the port of the API servers that kubeadm sets up.
-const controlPlanePort = 6443
-
-// parseControlPlane returns the VIPs in front of the API servers of the hosts. Each entry is an address
-// with an optional port. Entries with the same address are ports of one VIP.
-func (p *Problems) parseControlPlane(entries []string) (vips []fileVIP) {
-	index := map[netip.Addr]int{}
-	for i, entry := range entries {
-		path := indexPath("controlPlane", i)
-		port := int32(controlPlanePort)
-		if withPort, err := netip.ParseAddrPort(entry); err == nil && withPort.Port() > 0 {
-			entry = withPort.Addr().String()
-			port = int32(withPort.Port())
-		}
-		if host, isPort := strings.CutSuffix(entry, fmt.Sprintf(":%d", controlPlanePort)); isPort {
-			if _, err := netip.ParseAddr(host); err == nil { // 2001:db8::10:6443
-				p.Add(path, "%s may be an address, or an address with a port: write [%s]:%d or [%s]:%[3]d",
-					entry, host, controlPlanePort, entry)
-			}
-		}
-		addr := p.parseAddress(path, entry)
-		n, known := index[addr]
-		if !known {
-			n = len(vips)
-			index[addr] = n
-			vips = append(vips,
-				fileVIP{Name: "control-plane", path: path, addressPath: path, addr: addr})
-		}
-		vips[n].Frontends = append(vips[n].Frontends, apiServerFrontend(port))
-		vips[n].entries = append(vips[n].entries, path)
-	}
-	return vips
-}
-
-// apiServerFrontend returns a frontend for the API servers of the hosts. The check accepts status 401
-// from an API server that allows no anonymous requests, and 403 from an API server without roles.
-func apiServerFrontend(port int32) v1alpha1.Frontend {
-	removeAfter := int32(5)
-	return v1alpha1.Frontend{
-		Port: port, Protocol: corev1.ProtocolTCP,
-		Backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes, Port: controlPlanePort},
-		HealthCheck: &v1alpha1.HealthCheck{
-			Type: v1alpha1.CheckHTTPS, Path: "/readyz",
-			ExpectedCodes:   []v1alpha1.StatusCodes{"200", "401", "403"},
-			IntervalSeconds: 1, TimeoutSeconds: 2, Rise: 1, Fall: 2,
-			RemoveAfterSeconds: &removeAfter,
-		},
-	}
 }
 
 // parseHosts reads the entries of hosts: the addresses of one host per entry, separated by commas.

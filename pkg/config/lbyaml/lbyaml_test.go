@@ -137,9 +137,9 @@ vips:
 		{"hosts without the VIP's family", "hosts: [192.0.2.1]\ncontrolPlane: [\"2001:db8::100\"]", []string{
 			"lb.yaml, line 2: controlPlane[0].backends: no host has an address of family IPv6: add one to hosts",
 		}},
-		{"weights for backends of kind Nodes",
-			frontend("backends: {kind: Nodes, weights: {a: 2}}"), []string{
-				path + "backends: addresses and weights are for kind Static: set kind to Static, or remove these fields",
+		{"the weight of an unknown host",
+			frontend("backends: {kind: Nodes, weights: {192.0.2.9: 2}}"), []string{
+				path + "backends.weights: 192.0.2.9 is not the address of a host: add it to hosts at the top",
 			}},
 		{"direct server return with another backend port",
 			frontend("forwarding: Direct, backends: {addresses: [192.0.2.20], port: 8080}"), []string{

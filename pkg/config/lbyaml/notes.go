@@ -12,7 +12,8 @@ import (
 // note, however many VIPs it concerns.
 func (p *Problems) noteVIPs(vips []fileVIP, hasRouters bool) {
 	byBGP := func(vip fileVIP) bool { return slices.Contains(vip.Announce, v1alpha1.AnnounceBGP) }
-	if vip, which := firstMatchingVIP(vips, func(v fileVIP) bool { return v.Frontends == nil }); vip != nil {
+	isOpenByDefault := func(vip fileVIP) bool { return vip.Frontends == nil && vip.OpenPorts == nil }
+	if vip, which := firstMatchingVIP(vips, isOpenByDefault); vip != nil {
 		p.addNote(vip.path+".frontends", "the field is missing: all ports of %s are open to the servers of the "+
 			"host. To close the others, list the open ports", which)
 	}

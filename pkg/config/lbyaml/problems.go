@@ -74,6 +74,10 @@ func (p *Problems) addNote(path, format string, args ...any) {
 }
 
 func (p *Problems) formatMessage(line int, path, format string, args ...any) string {
+	return p.describePlace(line, path) + ": " + fmt.Sprintf(format, args...)
+}
+
+func (p *Problems) describePlace(line int, path string) string {
 	where := p.File
 	if line > 0 {
 		where += fmt.Sprintf(", line %d", line)
@@ -81,7 +85,7 @@ func (p *Problems) formatMessage(line int, path, format string, args ...any) str
 	if path != "" {
 		where += ": " + path
 	}
-	return where + ": " + fmt.Sprintf(format, args...)
+	return where
 }
 
 // lineOf returns the line of a field, or of the object or list where the field is missing.

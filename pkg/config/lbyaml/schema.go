@@ -53,7 +53,7 @@ var examples = map[string]string{
 	"addresses": "192.0.2.20", "bodyContains": `"status":"UP"`, "expectedCodes": `"200-399"`,
 	"caBundle": "-----BEGIN CERTIFICATE-----", "grpcService": "shop.Cart", "interfaces": "eth0",
 	"host": "www.example.com", "lastResort": `"192.0.2.80:8080"`, "name": "shop, without spaces, commas and slashes",
-	"path": "/healthz", "sourceInterface": "lo", "bgpPeers": "core",
+	"path": "/healthz", "sourceInterface": "lo", "bgpPeers": "core", "interface": "eth1", "user": "nobody, or nobody:nogroup",
 }
 
 // schemaOf describes the values that json.Unmarshal reads into a Go type.

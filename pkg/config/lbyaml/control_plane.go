@@ -1,0 +1,74 @@
+package lbyaml
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// controlPlanePort is the port of the API servers that kubeadm sets up.
+const controlPlanePort = 6443
+
+// parseControlPlane returns the VIPs in front of the API servers of the hosts. Each entry is an address
+// with an optional port. Entries with the same address are ports of one VIP.
+func (p *Problems) parseControlPlane(entries []string) (vips []fileVIP) {
+	index := map[netip.Addr]int{}
+	for i, entry := range entries {
+		path := indexPath("controlPlane", i)
+		port := int32(controlPlanePort)
+		if withPort, err := netip.ParseAddrPort(entry); err == nil && withPort.Port() > 0 {
+			entry = withPort.Addr().String()
+			port = int32(withPort.Port())
+		}
+		if host, isPort := strings.CutSuffix(entry, fmt.Sprintf(":%d", controlPlanePort)); isPort {
+			if _, err := netip.ParseAddr(host); err == nil { // 2001:db8::10:6443
+				p.Add(path, "%s may be an address, or an address with a port: write [%s]:%d or [%s]:%[3]d",
+					entry, host, controlPlanePort, entry)
+			}
+		}
+		addr := p.parseAddress(path, entry)
+		n, known := index[addr]
+		if !known {
+			n = len(vips)
+			index[addr] = n
+			vips = append(vips,
+				fileVIP{Name: "control-plane", path: path, addressPath: path, addr: addr})
+		}
+		vips[n].Frontends = append(vips[n].Frontends, apiServerFrontend(port))
+		vips[n].entries = append(vips[n].entries, path)
+	}
+	return vips
+}
+
+// apiServerFrontend returns a frontend for the API servers of the hosts. The check accepts status 401
+// from an API server that allows no anonymous requests, and 403 from an API server without roles.
+func apiServerFrontend(port int32) v1alpha1.Frontend {
+	removeAfter := int32(5)
+	return v1alpha1.Frontend{
+		Port: port, Protocol: corev1.ProtocolTCP,
+		Backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes, Port: controlPlanePort},
+		HealthCheck: &v1alpha1.HealthCheck{
+			Type: v1alpha1.CheckHTTPS, Path: "/readyz",
+			ExpectedCodes:   []v1alpha1.StatusCodes{"200", "401", "403"},
+			IntervalSeconds: 1, TimeoutSeconds: 2, Rise: 1, Fall: 2,
+			RemoveAfterSeconds: &removeAfter,
+		},
+	}
+}
+
+// SetControlPlaneScheduler replaces the default scheduler for the entries of controlPlane, which cannot name one.
+func (f *HostFile) SetControlPlaneScheduler(scheduler v1alpha1.Scheduler) {
+	for _, vip := range f.VIPs {
+		if !slices.Contains(f.ControlPlane, vip.Name) {
+			continue
+		}
+		for i := range vip.Spec.Frontends {
+			vip.Spec.Frontends[i].Scheduler = scheduler
+		}
+	}
+}

@@ -1,0 +1,195 @@
+package lbyaml
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+)
+
+// Failover says when a VIP leaves a living host, and who is told. It is what keepalived has in a vrrp_instance.
+type Failover struct {
+	// Priorities has the priority of some hosts, by one of their addresses. The highest is preferred.
+	Priorities map[netip.Addr]int
+	// Preempt lets the VIP return to a host that has been preferred for PreemptDelay.
+	Preempt      bool
+	PreemptDelay time.Duration
+	Checks       []HostCheck
+	Notify       []Notification
+}
+
+// fileFailover has the fields of a VIP that become its Failover.
+type fileFailover struct {
+	Priorities          map[string]int     `json:"priorities"`
+	Preempt             bool               `json:"preempt"`
+	PreemptDelaySeconds int32              `json:"preemptDelaySeconds"`
+	HostChecks          []fileHostCheck    `json:"hostChecks"`
+	Notify              []fileNotification `json:"notify"`
+}
+
+// usedFields returns the names of the fields that have a value.
+func (f fileFailover) usedFields() []string {
+	used := map[string]bool{
+		"priorities": len(f.Priorities) > 0, "preempt": f.Preempt, "preemptDelaySeconds": f.PreemptDelaySeconds > 0,
+		"hostChecks": len(f.HostChecks) > 0, "notify": len(f.Notify) > 0,
+	}
+	maps.DeleteFunc(used, func(_ string, isUsed bool) bool { return !isUsed })
+	return slices.Sorted(maps.Keys(used))
+}
+
+// addFailoverFields extends the schema of a VIP. The limits are those of keepalived.conf(5).
+func addFailoverFields(vip, healthCheck *schema) {
+	maps.Copy(vip.Properties, map[string]*schema{
+		"priorities":          {Type: "object", AdditionalProperties: wholeNumber(1, 255)},
+		"preempt":             {Type: "boolean"},
+		"preemptDelaySeconds": wholeNumber(0, 1000),
+		"movesWith":           {Type: "string"},
+		"hostChecks":          {Type: "array", Items: hostCheckSchema(healthCheck), MaxItems: new(maxCommands)},
+		"notify":              {Type: "array", Items: notificationSchema(), MaxItems: new(maxCommands)},
+	})
+}
+
+func wholeNumber(minimum, maximum float64) *schema {
+	return &schema{Type: "integer", Minimum: &minimum, Maximum: &maximum}
+}
+
+func seconds(count int32) time.Duration { return time.Duration(count) * time.Second }
+
+// The range of failoverTimeout. The minimum is the default: five peer keepalives in a row must be missing.
+const minFailoverTimeout, maxFailoverTimeout = 500 * time.Millisecond, time.Minute
+
+// parseFailoverTimeout returns 0 for the default, so that a file means the same with and without it.
+func (p *Problems) parseFailoverTimeout(text string) time.Duration {
+	timeout, err := time.ParseDuration(text)
+	if text == "" || timeout == minFailoverTimeout {
+		return 0
+	}
+	if err != nil || timeout < minFailoverTimeout || timeout > maxFailoverTimeout {
+		p.Add("failoverTimeout", "%s is not possible: write a duration from 500ms to 60s, with its unit", excerpt(text))
+	}
+	return timeout
+}
+
+// parseVIPAddress reads an address with an optional prefix length. Without other addresses, the network is not valid.
+func (p *Problems) parseVIPAddress(path, text string) (netip.Addr, netip.Prefix) {
+	address, _, hasLength := strings.Cut(text, "/")
+	addr := p.parseAddress(path, address)
+	if !hasLength || !addr.IsValid() {
+		return addr, netip.Prefix{}
+	}
+	network, err := netip.ParsePrefix(text)
+	if err != nil || network.Bits() == 0 {
+		p.Add(path, "%s has no valid prefix length: write one from 1 to %d, or only the address", excerpt(text), addr.BitLen())
+	}
+	if network.IsSingleIP() {
+		return addr, netip.Prefix{}
+	}
+	return addr, network.Masked()
+}
+
+// addFailovers reads the fields about the holders of all VIPs. Order must be complete.
+func (f *HostFile) addFailovers(p *Problems, vips []fileVIP) {
+	byAddr := map[netip.Addr]*fileVIP{}
+	for i := range vips {
+		byAddr[vips[i].addr] = &vips[i]
+	}
+	for _, vip := range vips {
+		fields := vip.usedFields()
+		if vip.MovesWith != "" {
+			fields = append(fields, "movesWith")
+		}
+		switch {
+		case len(fields) == 0 || !vip.addr.IsValid():
+		case slices.Contains(vip.Announce, v1alpha1.AnnounceBGP):
+			p.Add(vip.path+"."+fields[0], "the field is about the one holder of a VIP, and all hosts announce %s by BGP: "+
+				"remove it. To avoid hosts without a working server, use backends of kind Nodes with a healthCheck", vip.addr)
+		case vip.MovesWith != "":
+			f.addFollower(p, vip, byAddr)
+		default:
+			f.Failovers[viprequest.VIPName(vip.addr)] = f.parseFailover(p, vip)
+		}
+	}
+}
+
+// addFollower records a VIP that moves with another.
+func (f *HostFile) addFollower(p *Problems, vip fileVIP, byAddr map[netip.Addr]*fileVIP) {
+	path := vip.path + ".movesWith"
+	addr, _ := p.parseVIPAddress(path, vip.MovesWith)
+	if !addr.IsValid() {
+		return
+	}
+	fields := vip.usedFields()
+	if len(vip.Hosts) > 0 {
+		fields = append(fields, "hosts")
+	}
+	for _, field := range fields {
+		p.Add(vip.path+"."+field, "%s moves with %s: write the field at that VIP", vip.addr, addr)
+	}
+	switch leader := byAddr[addr]; {
+	case leader == nil || addr == vip.addr:
+		p.Add(path, "%s is no other VIP of this file: write the address of one", addr)
+	case leader.MovesWith != "":
+		p.Add(path, "%s has movesWith itself: name a VIP without that field", addr)
+	case slices.Contains(leader.Announce, v1alpha1.AnnounceBGP):
+		p.Add(path, "all hosts announce %s by BGP: name a VIP with one holder", addr)
+	default:
+		name := viprequest.VIPName(vip.addr)
+		f.MovesWith[name] = viprequest.VIPName(addr)
+		f.Order[name] = f.Order[viprequest.VIPName(addr)]
+	}
+}
+
+func (f *HostFile) parseFailover(p *Problems, vip fileVIP) Failover {
+	out := Failover{
+		Priorities: f.parsePriorities(p, vip), Preempt: vip.Preempt, PreemptDelay: seconds(vip.PreemptDelaySeconds),
+	}
+	if vip.PreemptDelaySeconds > 0 && !vip.Preempt {
+		p.addNote(vip.path+".preemptDelaySeconds", "the field has no effect: add preempt: true")
+	}
+	for i, entry := range vip.HostChecks {
+		path := indexPath(vip.path+".hostChecks", i)
+		out.Checks = append(out.Checks, f.parseHostCheck(p, path, entry))
+		if entry.Weight != 0 && !vip.Preempt {
+			p.addNote(path+".weight", "without preempt, the holder keeps %s while this check fails: remove the weight, "+
+				"or add preempt: true", vip.addr)
+		}
+	}
+	for i, entry := range vip.Notify {
+		out.Notify = append(out.Notify, f.parseNotification(p, indexPath(vip.path+".notify", i), entry))
+	}
+	return out
+}
+
+func (f *HostFile) parsePriorities(p *Problems, vip fileVIP) map[netip.Addr]int {
+	path := vip.path + ".priorities"
+	priorities := map[netip.Addr]int{}
+	for _, text := range slices.Sorted(maps.Keys(vip.Priorities)) {
+		host := f.parseHostAddress(p, path, text)
+		if len(host.Addresses) == 0 {
+			continue
+		}
+		if priorities[host.Addresses[0]] != 0 {
+			p.Add(path, "the host of %s is listed twice: remove one", text)
+		}
+		priorities[host.Addresses[0]] = vip.Priorities[text]
+	}
+	return priorities
+}
+
+// parseHostAddress returns the host with an address. After an error the result has no addresses.
+func (f *HostFile) parseHostAddress(p *Problems, path, text string) Host {
+	addr := p.parseAddress(path, text)
+	for _, host := range f.Hosts {
+		if slices.Contains(host.Addresses, addr) {
+			return host
+		}
+	}
+	if addr.IsValid() {
+		p.Add(path, "%s is not the address of a host: add it to hosts at the top", addr)
+	}
+	return Host{}
+}

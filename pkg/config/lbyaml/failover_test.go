@@ -1,0 +1,78 @@
+package lbyaml
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+func TestFailoverFieldsAreRead(t *testing.T) {
+	file, err := ParseHostFile("lb.yaml", []byte(`hosts: [192.0.2.1, "192.0.2.2,2001:db8::2"]
+failoverTimeout: 3s
+vips:
+- address: 192.0.2.10/24
+  priorities: {"2001:db8::2": 101}
+  preempt: yes
+  hostChecks:
+  - {command: [/usr/bin/killall, -0, haproxy], intervalSeconds: 3, weight: -2}
+  - {type: HTTP, port: 80}
+  notify: [{command: [logger, $(STATE)]}]
+- {address: 192.0.2.11/32, movesWith: 192.0.2.10, openPorts: true, frontends: [{port: 80, backends: {kind: Nodes}}]}
+`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	failover := file.Failovers["192.0.2.10"]
+	script, server := failover.Checks[0], failover.Checks[1]
+	for fact, holds := range map[string]bool{
+		"the timeout is read":                     file.FailoverTimeout == 3*time.Second,
+		"only the first VIP has a network":        len(file.Networks) == 1 && file.Networks["192.0.2.10"].String() == "192.0.2.0/24",
+		"any address names a host":                failover.Priorities[netip.MustParseAddr("192.0.2.2")] == 101,
+		"arguments stay as they are written":      script.Probe.Command.Args[1] == "-0",
+		"a check is named after its program":      script.Name == "killall",
+		"the timeout of a check is its interval":  script.Probe.Command.Timeout == 3*time.Second,
+		"a check asks the host itself":            server.Probe.Target.Addr.String() == "127.0.0.1:80",
+		"a notification is for all states":        len(failover.Notify[0].States) == 4,
+		"VIPs that move together have one order":  slices.Equal(file.Order["192.0.2.10"], file.Order["192.0.2.11"]),
+		"the other ports of the VIP are all open": plan.IsExposed(file.VIPs[1]),
+	} {
+		if !holds {
+			t.Error("not true:", fact)
+		}
+	}
+}
+
+func TestFaultyFailoverFieldsAreRefused(t *testing.T) {
+	for fields, want := range map[string]string{
+		"hostChecks: [{}]":                            "either a command",
+		"hostChecks: [{command: [a], port: 80}]":      "either a command",
+		"hostChecks: [{type: HTTP}]":                  "port: the field is missing",
+		"hostChecks: [{port: 80, path: /}]":           "are for the types HTTP and HTTPS",
+		"hostChecks: [{port: 80, user: nobody}]":      "no command to run",
+		"hostChecks: [{port: 80, address: here}]":     "not an IP address",
+		"hostChecks: [{command: killall -0 nginx}]":   "write a list",
+		"hostChecks: [{command: [killall -0 nginx]}]": "no shell reads",
+		"notify: [{command: [./notify.sh]}]":          "neither an absolute path",
+		"notify: [{command: }]":                       "the program is missing",
+		"notify: [{command: [a], states: [UP]}]":      "use one of MASTER",
+		"priorities: {192.0.2.9: 1}":                  "not the address of a host",
+		"priorities: {192.0.2.1: 256}":                "from 1 to 255",
+		"movesWith: 192.0.2.10":                       "no other VIP",
+		"movesWith: 192.0.2.12":                       "has movesWith itself",
+		"movesWith: 192.0.2.11, preempt: true":        "write the field at that VIP",
+		"announce: [BGP], preempt: true":              "the one holder",
+		"name: a}\n- {address: 192.0.2.13/33":         "from 1 to 32",
+		"name: a}\nfailoverTimeout: 3 #":              "with its unit",
+		"name: a}\nfailoverTimeout: 100ms #":          "from 500ms to 60s",
+	} {
+		_, err := ParseHostFile("lb.yaml", []byte("hosts: [192.0.2.1]\nvips:\n- {address: 192.0.2.11}\n"+
+			"- {address: 192.0.2.12, movesWith: 192.0.2.11}\n- {address: 192.0.2.10, "+fields+"}\n"))
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s gives error %v, want %q", fields, err, want)
+		}
+	}
+}

@@ -1,0 +1,232 @@
+package lbyaml
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// Command is a program with its arguments. No shell reads them.
+type Command struct {
+	Args []string
+	// User is USER or USER:GROUP. Empty means the user of fairlead-lb.
+	User    string
+	Timeout time.Duration
+	// Place names the file, the line and the field, for errors.
+	Place string `json:"-"`
+}
+
+// Probe is what a host check does, and how often. It has a command, an interface or a target.
+type Probe struct {
+	Command    *Command
+	Interface  string
+	Target     model.Target
+	Interval   time.Duration
+	Rise, Fall int
+}
+
+// HostCheck is a check of the host itself, like keepalived's track_script.
+type HostCheck struct {
+	Name  string
+	Probe Probe
+	// Weight is added to the host's priority: if negative while the check fails, and if positive while it passes.
+	// With 0, a host whose check fails hands the VIP over.
+	Weight int
+	Hosts  HostFilter
+}
+
+// State is the role of a host for a VIP, in the words that keepalived passes to its scripts.
+type State string
+
+// A host has the VIP (Master), could take it (Backup), cannot serve it (Fault), or its program exits (Stop).
+const (
+	Master State = "MASTER"
+	Backup State = "BACKUP"
+	Fault  State = "FAULT"
+	Stop   State = "STOP"
+)
+
+// Notification is a command that runs when a host enters one of some states.
+type Notification struct {
+	Command Command
+	States  []State
+	Hosts   HostFilter
+}
+
+// HostFilter has the addresses of some hosts. Empty means all hosts.
+type HostFilter []netip.Addr
+
+// Includes reports whether the filter selects the host with some addresses.
+func (f HostFilter) Includes(own []netip.Addr) bool {
+	return len(f) == 0 || slices.ContainsFunc(f, func(addr netip.Addr) bool { return slices.Contains(own, addr) })
+}
+
+// fileCommand has the fields that checks and notifications share.
+type fileCommand struct {
+	Command []string `json:"command"`
+	User    string   `json:"user"`
+	Hosts   []string `json:"hosts"`
+}
+
+type fileHostCheck struct {
+	fileCommand
+	v1alpha1.HealthCheck
+	Name      string `json:"name"`
+	Interface string `json:"interface"`
+	Address   string `json:"address"`
+	Weight    int    `json:"weight"`
+}
+
+type fileNotification struct {
+	fileCommand
+	States         []State `json:"states"`
+	TimeoutSeconds int32   `json:"timeoutSeconds"`
+}
+
+const (
+	// maxCommands limits the checks of a VIP, and its notifications.
+	maxCommands = 64
+	// notifySeconds is the default timeout of a notification, which often starts a server.
+	notifySeconds = 60
+)
+
+var userPattern = regexp.MustCompile(`^[^\s:]+(:[^\s:]+)?$`)
+
+func commandSchema() *schema {
+	text := &schema{Type: "string"}
+	return &schema{Type: "object", Properties: map[string]*schema{
+		"command":        {Type: "array", Items: text, MinItems: new(1)},
+		"user":           {Type: "string", Pattern: userPattern},
+		"hosts":          {Type: "array", Items: text},
+		"timeoutSeconds": wholeNumber(1, 3600),
+	}}
+}
+
+// hostCheckSchema takes fields from the health check of backends, without their defaults.
+func hostCheckSchema(healthCheck *schema) *schema {
+	out := commandSchema()
+	for _, name := range []string{
+		"type", "port", "path", "host", "expectedCodes", "bodyContains", "verifyCertificate", "caBundle", "payload",
+		"expectedReply", "grpcService", "intervalSeconds", "rise", "fall",
+	} {
+		field := *healthCheck.Properties[name]
+		field.Default = nil
+		out.Properties[name] = &field
+	}
+	maps.Copy(out.Properties, map[string]*schema{
+		"name":      {Type: "string", Pattern: namePattern},
+		"interface": {Type: "string", Pattern: interfacePattern},
+		"address":   {Type: "string"},
+		"weight":    wholeNumber(-254, 254),
+	})
+	return out
+}
+
+func notificationSchema() *schema {
+	out := commandSchema()
+	out.Required = []string{"command"}
+	states := []string{string(Master), string(Backup), string(Fault), string(Stop)}
+	out.Properties["states"] = &schema{
+		Type: "array", ListType: "set", Items: &schema{Type: "string", Enum: states}, MinItems: new(1), Default: states,
+	}
+	return out
+}
+
+// asksServer reports whether the check has a field that describes a request.
+func (c fileHostCheck) asksServer() bool {
+	onlyTimes := v1alpha1.HealthCheck{
+		IntervalSeconds: c.IntervalSeconds, TimeoutSeconds: c.TimeoutSeconds, Rise: c.Rise, Fall: c.Fall,
+	}
+	return c.Address != "" || !reflect.DeepEqual(c.HealthCheck, onlyTimes)
+}
+
+// parseHostCheck reads a check. The defaults of its times and counts are those of keepalived's vrrp_script.
+func (f *HostFile) parseHostCheck(p *Problems, path string, entry fileHostCheck) HostCheck {
+	interval := cmp.Or(entry.IntervalSeconds, 1)
+	entry.TimeoutSeconds = cmp.Or(entry.TimeoutSeconds, interval)
+	probe := Probe{Interval: seconds(interval), Rise: int(cmp.Or(entry.Rise, 1)), Fall: int(cmp.Or(entry.Fall, 1))}
+	var subjects []string
+	if len(entry.Command) > 0 {
+		probe.Command = new(p.parseCommand(path, entry.fileCommand, entry.TimeoutSeconds))
+		program := entry.Command[0]
+		subjects = append(subjects, program[strings.LastIndex(program, "/")+1:])
+	} else if entry.User != "" {
+		p.Add(path+".user", "%s has no command to run: remove the field", excerpt(entry.User))
+	}
+	if entry.Interface != "" {
+		probe.Interface = entry.Interface
+		subjects = append(subjects, entry.Interface)
+	}
+	if entry.asksServer() {
+		subjects = append(subjects, fmt.Sprintf("port-%d", entry.Port))
+	}
+	if len(subjects) != 1 {
+		p.Add(path, "a check has either a command, or an interface, or a port with the fields of its type: write one of them")
+		return HostCheck{}
+	}
+	if entry.asksServer() {
+		probe.Target = p.parseTarget(path, entry)
+	}
+	return HostCheck{
+		Name: cmp.Or(entry.Name, subjects[0]), Probe: probe, Weight: entry.Weight, Hosts: f.parseHostFilter(p, path, entry.Hosts),
+	}
+}
+
+// parseTarget reads a check that asks a server.
+func (p *Problems) parseTarget(path string, entry fileHostCheck) model.Target {
+	if entry.Port == 0 {
+		p.Add(path+".port", "the field is missing: add the port of the server")
+	}
+	for _, problem := range checkConflicts(&entry.HealthCheck) {
+		p.Add(path, "%s", problem)
+	}
+	addr, err := netip.ParseAddr(cmp.Or(entry.Address, "127.0.0.1"))
+	if err != nil {
+		p.Add(path+".address", "%s is not an IP address: write for example 127.0.0.1 or \"::1\"", excerpt(entry.Address))
+	}
+	check, _, err := plan.CheckOf(&v1alpha1.Frontend{HealthCheck: &entry.HealthCheck})
+	if err != nil { // the schema has checked all other fields
+		p.Add(path+".expectedCodes", "%s has an empty range: write the lower code first", excerpt(entry.ExpectedCodes))
+	}
+	return model.Target{Addr: netip.AddrPortFrom(addr, uint16(entry.Port)), Check: check}
+}
+
+func (f *HostFile) parseNotification(p *Problems, path string, entry fileNotification) Notification {
+	return Notification{
+		Command: p.parseCommand(path, entry.fileCommand, cmp.Or(entry.TimeoutSeconds, notifySeconds)),
+		States:  entry.States, Hosts: f.parseHostFilter(p, path, entry.Hosts),
+	}
+}
+
+func (p *Problems) parseCommand(path string, entry fileCommand, timeoutSeconds int32) Command {
+	path += ".command"
+	if len(entry.Command) == 0 || entry.Command[0] == "" {
+		p.Add(path, "the program is missing: write [PROGRAM, ARGUMENT]")
+		return Command{}
+	}
+	if program := entry.Command[0]; !strings.HasPrefix(program, "/") && strings.ContainsAny(program, "/ ") {
+		p.Add(path, "%s is neither an absolute path nor the name of a program: write [PROGRAM, ARGUMENT], "+
+			"because no shell reads the command", excerpt(program))
+	}
+	return Command{
+		Args: entry.Command, User: entry.User, Timeout: seconds(timeoutSeconds),
+		Place: p.describePlace(p.lineOf(path), path),
+	}
+}
+
+func (f *HostFile) parseHostFilter(p *Problems, path string, hosts []string) (filter HostFilter) {
+	for i, text := range hosts {
+		filter = append(filter, f.parseHostAddress(p, indexPath(path+".hosts", i), text).Addresses...)
+	}
+	return filter
+}
