@@ -55,6 +55,8 @@ type Check struct {
 	// Rise and Fall are the numbers of consecutive results that turn a backend healthy and
 	// unhealthy.
 	Rise, Fall int
+	// MustPass says that a new backend gets no connections before the first result.
+	MustPass bool
 }
 
 // Target is the destination of a check. Backends with equal targets share a check.

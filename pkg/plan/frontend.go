@@ -220,6 +220,7 @@ func (f *frontendPlan) planChecks(s *Snapshot, frontend *v1alpha1.Frontend, memb
 		port := uint16(frontend.HealthCheck.Port)
 		check = limitCheckRate(check, port != 0, members, ports)
 		f.checked = s.checkedBackends(members, check, port, s.tunnelNode(f.virtualService, frontend))
+		s.markWaiting(f.virtualService.Frontend, f.checked)
 		if s.backendOnly {
 			f.checked = s.localPodChecks(frontend, members, f.checked)
 		}

@@ -36,6 +36,18 @@ func (s *Snapshot) checkedBackends(
 	return out
 }
 
+// markWaiting finds the backends that must pass their first check. A backend that got connections before goes on, so
+// neither a restart nor an edit of the check closes the port.
+func (s *Snapshot) markWaiting(frontend model.Frontend, checked []CheckedBackend) {
+	previous, _ := s.previousBackends(frontend)
+	for i, item := range checked {
+		if item.Target.Check.MustPass && !s.Judged[item.Target] {
+			n, found := slices.BinarySearchFunc(previous, model.Backend{Addr: item.Backend}, model.Backend.Compare)
+			checked[i].Waiting = !found || previous[n].Weight == 0
+		}
+	}
+}
+
 // tunnelNode returns the function that finds CheckedBackend.Node, and whether a tunnel leads there. A masqueraded
 // connection takes the same way as a check, so there only the own check counts.
 func (s *Snapshot) tunnelNode(virtualService model.VirtualService, frontend *v1alpha1.Frontend) func(member) (string, bool) {
@@ -100,6 +112,7 @@ func CheckOf(frontend *v1alpha1.Frontend) (model.Check, bool, error) {
 		Retry:    seconds(spec.RetrySeconds, 0),
 		Rise:     int(cmp.Or(spec.Rise, v1alpha1.DefaultCheckRise)),
 		Fall:     int(cmp.Or(spec.Fall, v1alpha1.DefaultCheckFall)),
+		MustPass: spec.WhenAllFail == v1alpha1.FailClosed && hasListedBackends(frontend),
 	}
 	if spec.Port == 0 && model.Protocol(frontend.Protocol) != check.Type.Transport() {
 		return model.Check{}, false, nil

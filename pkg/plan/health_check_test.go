@@ -21,15 +21,17 @@ import (
 func downAt(addresses ...string) func(*Snapshot) {
 	return func(s *Snapshot) {
 		s.Down = nil
-		down := map[model.Target]bool{}
+		down, judged := map[model.Target]bool{}, map[model.Target]bool{}
 		for _, vipPlan := range Node(*s).VIPPlans {
 			for _, checked := range vipPlan.Checked {
+				judged[checked.Target] = true
 				if slices.Contains(addresses, checked.Target.Addr.String()) {
 					down[checked.Target] = true
 				}
 			}
 		}
 		s.Down = down
+		s.Judged = judged
 	}
 }
 

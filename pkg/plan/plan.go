@@ -58,6 +58,8 @@ type Snapshot struct {
 	Resting, Reports bool
 	// Down contains the targets with a failed health check.
 	Down map[model.Target]bool
+	// Judged contains the targets with model.Check.MustPass that have a result.
+	Judged map[model.Target]bool
 	// Excused contains those of Down that pass the check of their own node. They count as up where the clients'
 	// packets take a tunnel.
 	Excused map[model.Target]bool
@@ -109,6 +111,8 @@ type CheckedBackend struct {
 	Backend netip.AddrPort
 	Target  model.Target
 	Down    bool
+	// Waiting says that the backend gets no connections until its first check has passed.
+	Waiting bool
 	// Node is the node of a pod that shall see its clients.
 	Node string
 }

@@ -28,6 +28,7 @@ type Planner struct {
 	routed            map[string]bool
 	down              map[model.Target]bool
 	excused           map[model.Target]bool
+	judged            map[model.Target]bool
 	dead              map[string]string
 	round             int
 	disputed          map[netip.Addr]string
@@ -69,9 +70,11 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 	}
 	heldChanged := !reflect.DeepEqual(p.held, snapshot.Held) ||
 		!reflect.DeepEqual(p.routed, snapshot.Routed)
+	judgedTargets := changedTargets(p.judged, snapshot.Judged)
 	excusedTargets := changedTargets(p.excused, snapshot.Excused)
 	changedTargets := changedTargets(p.down, snapshot.Down)
 	maps.Copy(changedTargets, excusedTargets)
+	maps.Copy(changedTargets, judgedTargets)
 	changedHosts := changedHosts(p.dead, snapshot.DeadNodes)
 	drained := snapshot.DrainRound == 0 || p.round != snapshot.DrainRound
 	asPlanned := slices.Equal(p.result.State.VIPs, snapshot.Previous)
@@ -79,6 +82,7 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 	p.round = snapshot.DrainRound
 	p.routed = snapshot.Routed
 	p.dead = snapshot.DeadNodes
+	p.judged = snapshot.Judged
 	p.excused = snapshot.Excused
 	if nodesChanged {
 		p.nodeIndex = indexNodes(snapshot.Nodes)

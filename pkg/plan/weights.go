@@ -16,7 +16,7 @@ import (
 // member is ready, the others have weight 1 and get new connections too, as KEP-1669 demands for
 // endpoints.
 func readyWeights(members []member, checked []CheckedBackend) ([]model.Backend, Count) {
-	down := failedBackends(checked)
+	down := backendsThat(checked, CheckedBackend.isUnusable)
 	anyReady := slices.ContainsFunc(members, func(m member) bool { return m.readiness == ready })
 	count := Count{All: len(members)}
 	var out []model.Backend
@@ -36,10 +36,13 @@ func readyWeights(members []member, checked []CheckedBackend) ([]model.Backend, 
 	return out, count
 }
 
-// failedBackends returns the backends whose health check fails, and nil if none fails.
-func failedBackends(checked []CheckedBackend) (down map[netip.AddrPort]bool) {
+func (c CheckedBackend) isDown() bool     { return c.Down }
+func (c CheckedBackend) isUnusable() bool { return c.Down || c.Waiting }
+
+// backendsThat returns the backends whose health check is in some state, and nil if there are none.
+func backendsThat(checked []CheckedBackend, matches func(CheckedBackend) bool) (down map[netip.AddrPort]bool) {
 	for _, c := range checked {
-		if !c.Down {
+		if !matches(c) {
 			continue
 		}
 		if down == nil {
@@ -160,7 +163,7 @@ func (f *frontendPlan) chooseBackends(
 		return err
 	}
 	backends, count := readyWeights(members, f.checked)
-	down := failedBackends(f.checked)
+	down := backendsThat(f.checked, CheckedBackend.isDown)
 	fallback := policy.fallback(count, len(down) > 0)
 	if fallback != "" {
 		f.shortfall = &Shortfall{
@@ -172,6 +175,7 @@ func (f *frontendPlan) chooseBackends(
 		frontendPlan: f, snapshot: s, spec: spec, members: members, policy: policy, down: down,
 		maxBackends: maxBackends,
 	}
-	f.virtualService.Backends = drainer.drain(policy.apply(backends, down, fallback))
+	unusable := backendsThat(f.checked, CheckedBackend.isUnusable)
+	f.virtualService.Backends = drainer.drain(policy.apply(backends, unusable, fallback))
 	return nil
 }

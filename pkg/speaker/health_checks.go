@@ -18,6 +18,7 @@ import (
 type Checker interface {
 	Change(map[model.Target]bool)
 	Down() map[model.Target]bool
+	Judged() map[model.Target]bool
 	Verdict(model.Target) healthcheck.Verdict
 	Run(context.Context)
 }
@@ -29,8 +30,8 @@ type checks struct {
 	recorder Recorder
 	targets  map[model.Target]int // number of backends for each target
 	pods     *podChecks
-	// down and excused become plan.Snapshot.Down and plan.Snapshot.Excused.
-	down, excused map[model.Target]bool
+	// These become the fields of plan.Snapshot with the same names.
+	down, judged, excused map[model.Target]bool
 }
 
 func newChecks(config Config, checker Checker) *checks {

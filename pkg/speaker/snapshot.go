@@ -156,6 +156,7 @@ func (s *Speaker) readInterfaces() (err error) {
 
 // readChecks reads the verdicts of the health checks for the next plan.
 func (s *Speaker) readChecks(status election.Status) {
+	s.checks.judged = s.checks.checker.Judged() // first, or a target could be judged and not yet down
 	down := s.checks.checker.Down()
 	excused, again := s.checks.pods.excuse(down, status, s.deadNodes.byHost, s.config.Clock())
 	s.checks.down, s.checks.excused = down, excused
@@ -172,6 +173,7 @@ func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 		Resting: s.role.resting, Reports: s.role.first, StalePods: s.egressPods.stale,
 		Isolated: s.config.Isolated, SkipsNetfilter: s.skipsNetfilter.Load(), FirstGatewaySlot: s.vipGateways.firstSlot(),
 		MissingModule: s.lastMissingModule(), ProxyUsesIPVS: s.proxyUsesIPVS, DeadNodes: s.deadNodes.byHost,
+		Judged: s.checks.judged,
 	}
 }
 

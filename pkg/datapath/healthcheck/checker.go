@@ -74,7 +74,8 @@ type Checker struct {
 
 	mu     sync.Mutex
 	states map[model.Target]*state // all checked targets
-	down   downSet                 // the targets that are down
+	down   targetSet               // the targets that are down
+	judged targetSet               // the targets with MustPass that have a result
 	queue  queue                   // targets that wait for their next check
 	slots  slots
 
@@ -106,6 +107,9 @@ func (c *Checker) Change(targets map[model.Target]bool) {
 		switch {
 		case wanted && existing == nil:
 			wait := rand.N(max(min(startWithin, target.Check.Interval), 1))
+			if target.Check.MustPass { // clients are refused meanwhile
+				wait = 0
+			}
 			state := &state{target: target, index: unqueued,
 				due: time.Now().Add(wait + atAddress[target.Addr.Addr()])}
 			atAddress[target.Addr.Addr()] += startGap
@@ -116,6 +120,7 @@ func (c *Checker) Change(targets map[model.Target]bool) {
 			c.stopChecking(existing)
 			delete(c.states, target)
 			c.down.set(target, false)
+			c.judged.set(target, false)
 		}
 	}
 	if added {
@@ -140,6 +145,13 @@ func (c *Checker) Down() map[model.Target]bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.down.share()
+}
+
+// Judged returns the targets with model.Check.MustPass that have a result. Nobody may change the map.
+func (c *Checker) Judged() map[model.Target]bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.judged.share()
 }
 
 // Verdict returns the verdict on a target.
@@ -214,7 +226,12 @@ func (c *Checker) check(ctx context.Context, state *state, late time.Duration) {
 		if errors.Is(err, ErrNotMade) {
 			c.logNotMade(ctx, err)
 		} else {
+			isAwaited := state.target.Check.MustPass && !state.checked
 			changed = state.record(err)
+			if isAwaited {
+				c.judged.set(state.target, true)
+				changed = true
+			}
 			c.down.set(state.target, state.verdict.Down)
 		}
 		state.due = started.Add(withJitter(state.target.Check.Interval))

@@ -58,6 +58,13 @@ func (f *Fake) Down() map[model.Target]bool {
 	return down
 }
 
+// Judged behaves like Checker.Judged after the first checks.
+func (f *Fake) Judged() map[model.Target]bool {
+	targets := f.Targets()
+	maps.DeleteFunc(targets, func(target model.Target, _ bool) bool { return !target.Check.MustPass })
+	return targets
+}
+
 // Verdict behaves like Checker.Verdict: it is empty for targets that are not checked.
 func (f *Fake) Verdict(target model.Target) Verdict {
 	f.mu.Lock()

@@ -6,21 +6,21 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// downSet is a set of targets. It is copied only if it changes after a caller received it. The zero
+// targetSet is a set of targets. It is copied only if it changes after a caller received it. The zero
 // value is an empty set.
-type downSet struct {
+type targetSet struct {
 	targets map[model.Target]bool
 	shared  bool
 }
 
 // share returns the set and marks it as shared.
-func (d *downSet) share() map[model.Target]bool {
+func (d *targetSet) share() map[model.Target]bool {
 	d.shared = true
 	return d.targets
 }
 
-func (d *downSet) set(target model.Target, down bool) {
-	if d.targets[target] == down {
+func (d *targetSet) set(target model.Target, included bool) {
+	if d.targets[target] == included {
 		return
 	}
 	if d.shared || d.targets == nil {
@@ -30,7 +30,7 @@ func (d *downSet) set(target model.Target, down bool) {
 	if d.targets == nil {
 		d.targets = map[model.Target]bool{}
 	}
-	if down {
+	if included {
 		d.targets[target] = true
 	} else {
 		delete(d.targets, target)

@@ -1,0 +1,47 @@
+package plan
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// hasListedBackends reports whether no readiness probe of Kubernetes knows the servers of a frontend.
+func hasListedBackends(frontend *v1alpha1.Frontend) bool {
+	return !onPods(frontend) && !onNodePorts(frontend)
+}
+
+// ListedBackends returns the backends of kind Static or Nodes with their configured weights.
+func ListedBackends(vip netip.Addr, frontend *v1alpha1.Frontend, nodes []NodeInfo) map[netip.AddrPort]uint16 {
+	if !hasListedBackends(frontend) {
+		return nil
+	}
+	members, _ := (&Snapshot{Nodes: nodes}).members(vip, frontend) // the plan of the VIP reports the error
+	weights := make(map[netip.AddrPort]uint16, len(members))
+	for _, m := range members {
+		weights[m.addr] = 1
+	}
+	maps.Copy(weights, weightsOf(members, frontend.Backends))
+	return weights
+}
+
+// ChecksOf returns the backends of the VIP that have the health check of a frontend.
+func (p *VIPPlan) ChecksOf(frontend *v1alpha1.Frontend) (out []CheckedBackend) {
+	want, isChecked, _ := CheckOf(frontend) // the plan of the VIP reports the error
+	if !isChecked {
+		return nil
+	}
+	for _, item := range p.Checked {
+		check := item.Target.Check
+		check.Interval = want.Interval // see limitCheckRate
+		check.Retry = want.Retry
+		check.ProxyProtocol = want.ProxyProtocol
+		port := cmp.Or(uint16(frontend.HealthCheck.Port), item.Backend.Port())
+		if check == want && item.Target.Addr.Port() == port {
+			out = append(out, item)
+		}
+	}
+	return out
+}
