@@ -31,9 +31,9 @@ func (k *Kernel) ConfigureDSR(dsrBackends []model.DSRBackend) (changed int, err 
 	slices.SortFunc(want, netip.Addr.Compare)
 	want = slices.Compact(want)
 	if len(want) == 0 {
-		return k.deleteDummy(dsrDevice)
+		return k.deleteDummy(k.dsrName())
 	}
-	link, err := k.dummy(dsrDevice, true)
+	link, err := k.dummy(k.dsrName(), true)
 	if err != nil {
 		return 0, err
 	}
@@ -62,7 +62,7 @@ func (k *Kernel) setAddresses(
 		return k.handle.AddrList(link, netlink.FAMILY_ALL)
 	})
 	if err != nil {
-		return 0, fmt.Errorf("list the addresses of %s: %w", dsrDevice, err)
+		return 0, fmt.Errorf("list the addresses of %s: %w", link.Attrs().Name, err)
 	}
 	var leaving []indexedBinding
 	existing := map[netip.Addr]bool{}
@@ -77,7 +77,7 @@ func (k *Kernel) setAddresses(
 		}
 		changed++
 		leaving = append(leaving, indexedBinding{
-			model.Binding{Addr: p.Addr(), Interface: dsrDevice}, link.Attrs().Index,
+			model.Binding{Addr: p.Addr(), Interface: link.Attrs().Name}, link.Attrs().Index,
 		})
 	}
 	maps.Copy(failures, k.write(leaving, removeOp))
@@ -89,7 +89,7 @@ func (k *Kernel) setAddresses(
 		addr.Flags = unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE
 		addr.ValidLft, addr.PreferedLft = math.MaxInt32, 0 // deprecated, as on the holder
 		if err := k.handle.AddrReplace(link, addr); err != nil {
-			failures[vip] = fmt.Errorf("add %s to %s: %w", vip, dsrDevice, err)
+			failures[vip] = fmt.Errorf("add %s to %s: %w", vip, link.Attrs().Name, err)
 			continue
 		}
 		changed++

@@ -18,6 +18,8 @@ import (
 const (
 	// dsrDevice has the VIPs that this node serves as a DSR backend.
 	dsrDevice = "dummy-fl-back"
+	// standaloneDSR is the same for fairlead-lb, which may share its host with a speaker.
+	standaloneDSR = "dummy-fl-lb-dsr"
 	// DefaultRouted and StandaloneRouted have the VIPs that routers send to a speaker, and to fairlead-lb.
 	DefaultRouted    = "dummy-fl-bgp"
 	StandaloneRouted = "dummy-fl-lb"
@@ -35,7 +37,15 @@ func isOurs(name string) bool {
 			return true
 		}
 	}
-	return name == model.LoopOut || name == model.LoopIn
+	return name == standaloneDSR || name == model.LoopOut || name == model.LoopIn
+}
+
+// dsrName returns the device of this program for DSR backends.
+func (k *Kernel) dsrName() string {
+	if k.RoutedName == StandaloneRouted {
+		return standaloneDSR
+	}
+	return dsrDevice
 }
 
 // dummy returns a dummy device. If the device does not exist, dummy creates the device if wanted is
@@ -70,6 +80,9 @@ func (k *Kernel) deleteDummy(name string) (changed int, err error) {
 }
 
 func (k *Kernel) hasOldDummy(name string) bool {
+	if oldNames[name] == "" {
+		return false
+	}
 	old, err := k.link(oldNames[name])
 	return err == nil && old.Type() == "dummy"
 }

@@ -28,6 +28,38 @@ var (
 // addresses of tunl0 at each start. Released speakers know only the address.
 const aliasRaised = "brought up by Fairlead"
 
+// deviceMarks are the placeholders and the alias of one program. A speaker and fairlead-lb may share a tunnel device.
+// Each then takes the other's placeholder for a foreign address, and so neither takes the device down nor guards it.
+type deviceMarks struct {
+	used, raised netip.Addr
+	alias        string
+}
+
+var (
+	speakerMarks    = deviceMarks{placeholder, placeholderRaised, aliasRaised}
+	standaloneMarks = deviceMarks{
+		netip.AddrFrom4([4]byte{169, 254, 74, 82}), netip.AddrFrom4([4]byte{169, 254, 74, 83}), "brought up by fairlead-lb",
+	}
+)
+
+func (m deviceMarks) has(addr netip.Addr) bool { return addr == m.used || addr == m.raised }
+
+func (k *Kernel) marks() deviceMarks {
+	if k.RoutedName == StandaloneRouted {
+		return standaloneMarks
+	}
+	return speakerMarks
+}
+
+func isRaisedMark(addr netip.Addr) bool {
+	return addr == speakerMarks.raised || addr == standaloneMarks.raised
+}
+
+// isRealIPv4 reports whether an address is of IPv4, and no placeholder.
+func isRealIPv4(addr netip.Addr) bool {
+	return addr.Is4() && !speakerMarks.has(addr) && !standaloneMarks.has(addr)
+}
+
 var tunnelNames = []string{"tunl0", "ip6tnl0", "sit0"}
 
 // tunnelFor returns the device that decapsulates a VIP's packets at an outer address: the fallback
@@ -77,7 +109,7 @@ func (k *Kernel) bringUpTunnel(name string) (changed int, err error) {
 		return 0, fmt.Errorf("device %s for tunnelled packets: %w", name, err)
 	}
 	if link.Attrs().RawFlags&unix.IFF_UP == 0 {
-		if err := errors.Join(k.addPlaceholder(link, placeholderRaised), k.handle.LinkSetUp(link)); err != nil {
+		if err := errors.Join(k.addPlaceholder(link, k.marks().raised), k.handle.LinkSetUp(link)); err != nil {
 			return 0, fmt.Errorf("bring up device %s for tunnelled packets: %w", name, err)
 		}
 		changed++
@@ -99,7 +131,7 @@ func (k *Kernel) recordRaised(link netlink.Link) (changed int, err error) {
 	if err != nil || !have.raised {
 		return 0, err
 	}
-	if err := k.handle.LinkSetAlias(link, aliasRaised); err != nil {
+	if err := k.handle.LinkSetAlias(link, k.marks().alias); err != nil {
 		return 0, fmt.Errorf("set the alias of device %s: %w", link.Attrs().Name, err)
 	}
 	return 1, nil
@@ -113,12 +145,12 @@ func (k *Kernel) ensureIPv4(link netlink.Link) (changed int, err error) {
 	case err != nil:
 		return 0, err
 	case have.raised && len(have.misleading) > 0:
-		return 1, errors.Join(k.addPlaceholder(link, placeholderRaised), k.removeAll(link, have.misleading))
-	case len(have.placeholders) == 0 && !slices.ContainsFunc(have.foreign, netip.Addr.Is4):
-		if have.raised {
-			return 1, k.addPlaceholder(link, placeholderRaised)
+		return 1, errors.Join(k.addPlaceholder(link, k.marks().raised), k.removeAll(link, have.misleading))
+	case len(have.placeholders) == 0 && !slices.ContainsFunc(have.foreign, isRealIPv4):
+		if have.raised || slices.ContainsFunc(have.foreign, isRaisedMark) { // the last program to leave takes it down
+			return 1, k.addPlaceholder(link, k.marks().raised)
 		}
-		return 1, k.addPlaceholder(link, placeholder)
+		return 1, k.addPlaceholder(link, k.marks().used)
 	}
 	return 0, nil
 }
@@ -142,7 +174,7 @@ func (k *Kernel) ReleaseTunnels() (changed int, err error) {
 				have.placeholders = append(have.placeholders, have.misleading...)
 			}
 			failure = errors.Join(failure, k.removeAll(link, have.placeholders))
-			if failure == nil && link.Attrs().Alias == aliasRaised {
+			if failure == nil && link.Attrs().Alias == k.marks().alias {
 				failure = k.handle.LinkSetAlias(link, "")
 			}
 		}
@@ -187,14 +219,14 @@ var compatible = netip.MustParsePrefix("::/96")
 
 func (k *Kernel) classifyAddresses(link netlink.Link) (have deviceAddresses, err error) {
 	all, err := dump(func() ([]netlink.Addr, error) { return k.handle.AddrList(link, netlink.FAMILY_ALL) })
-	have.raised = link.Attrs().Alias == aliasRaised
+	have.raised = link.Attrs().Alias == k.marks().alias
 	for _, a := range all {
 		p, _ := prefixOf(a.IPNet)
 		switch addr := p.Addr(); {
-		case addr == placeholder || addr == placeholderRaised:
+		case k.marks().has(addr):
 			have.placeholders = append(have.placeholders, a)
-			have.raised = have.raised || addr == placeholderRaised
-		case addr == oldPlaceholder && a.Scope == unix.RT_SCOPE_HOST:
+			have.raised = have.raised || addr == k.marks().raised
+		case addr == oldPlaceholder && a.Scope == unix.RT_SCOPE_HOST && k.marks() == speakerMarks:
 			have.misleading = append(have.misleading, a)
 			have.raised = true
 		case compatible.Contains(addr):

@@ -108,7 +108,7 @@ func looksLikeOwnWork(m netlink.Message) bool {
 	switch kind := m.Header.Type; {
 	case kind == unix.RTM_NEWADDR && len(m.Data) >= unix.SizeofIfAddrmsg:
 		addr, _ := netip.AddrFromSlice(attributeOf(m.Data[unix.SizeofIfAddrmsg:], unix.IFA_ADDRESS))
-		return addr.IsLinkLocalUnicast()
+		return addr.IsLinkLocalUnicast() && !standaloneMarks.has(addr) // a speaker must stop guarding that device
 	case kind == unix.RTM_NEWLINK && len(m.Data) >= unix.SizeofIfInfomsg:
 		name := unix.ByteSliceToString(attributeOf(m.Data[unix.SizeofIfInfomsg:], unix.IFLA_IFNAME))
 		link := nl.DeserializeIfInfomsg(m.Data)

@@ -21,13 +21,11 @@ func (n *Node) addresses(kernel *netif.Kernel) datapath.Addresses {
 	return kernel
 }
 
-// besideSpeaker leaves the devices and routes for backends and pods alone. fairlead-lb needs none of them,
+// besideSpeaker leaves the devices and routes for pods alone. fairlead-lb needs none of them,
 // and they may belong to a speaker on the same host.
 type besideSpeaker struct{ *netif.Kernel }
 
-func (besideSpeaker) ConfigureDSR([]model.DSRBackend) (int, error)  { return 0, nil }
 func (besideSpeaker) ConfigureDecap(_, _ []netip.Addr) (int, error) { return 0, nil }
-func (besideSpeaker) ReleaseTunnels() (int, error)                  { return 0, nil }
 func (besideSpeaker) EnsurePolicyLoop([]netip.Addr) (model.PolicyLoop, int, error) {
 	return model.PolicyLoop{}, 0, nil
 }

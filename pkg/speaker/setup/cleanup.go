@@ -19,6 +19,11 @@ func removeFromHost(ctx context.Context, node *Node) (removed []string, err erro
 		return nil, err
 	}
 	defer addresses.Close()
+	if node.standalone() {
+		if _, err := addresses.SyncVIPNetworks(nil); err != nil {
+			return nil, err
+		}
+	}
 	hasTable, err := nftables.Exists(ctx, node.Table)
 	if err != nil {
 		return nil, err

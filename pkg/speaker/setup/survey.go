@@ -180,7 +180,7 @@ func (s survey) deviceModules() sysctl.Finding {
 	}
 	names := []string{"dummy", "sit", "veth"}
 	if s.node.standalone() {
-		names, finding.Why = names[:1], "dummy for VIPs by BGP"
+		names, finding.Why = names[:1], "dummy for VIPs by BGP, and for Direct and Tunnel to the hosts"
 	}
 	missing, unknown := s.modules.with(names, moduleMissing), s.modules.with(names, moduleUnknown)
 	switch {
