@@ -11,12 +11,14 @@
 //     the last known holder has ended, only its kernel answers, for a moment.
 //  3. Yield. If two hosts hold a VIP and hear each other, the later in the list releases the VIP at
 //     once. If only one host hears its peer, the hearing host releases the VIP. But a peer that
-//     hears no host, and does not answer for its own address by ARP or NDP, holds nothing in the eyes
+//     hears no host, and no longer answers for its own address by ARP or NDP, holds nothing in the eyes
 //     of the others.
 //  4. Move. The holder names a successor, and serves the VIP until all neighbours know the
-//     successor.
+//     successor. It does so for a healthier peer, and with preemption for a preferred one: see preference.go.
 //  5. Fence. The permit to hold VIPs ends 3 s after the last step of the elector. The kernel of a
 //     killed or frozen process then removes the VIPs.
+//
+// Settings.FailoverTimeout lengthens all times for which a holder may be silent.
 //
 // There is no quorum: with two hosts, the survivor must serve alone. A split brain damages nothing, because a load
 // balancer stores nothing. If the LAN splits, each side has a holder. Two hosts may keep a VIP for good in one case:
@@ -67,6 +69,8 @@ const (
 	// again every peerProbeInterval, and also after an answer.
 	maxUnanswered     = 2
 	peerProbeInterval = time.Second
+	// A peer that has never answered a probe is asked every baselineInterval.
+	baselineInterval = 30 * time.Second
 	// The permit to hold VIPs ends permitLasts after the last step. The kernel counts the lifetimes of addresses in
 	// whole seconds, which gives 3 s.
 	permitLasts = 3500 * time.Millisecond
@@ -74,8 +78,10 @@ const (
 	// socket still holds messages from the time of the stall.
 	maxStall = time.Second
 	drainFor = 50 * time.Millisecond
-	// A holder without a reachable backend moves the VIP after noBackendFor.
-	noBackendFor = time.Second
+	// A degraded holder moves the VIP after degradedFor, unless the peers find the same fault meanwhile.
+	degradedFor = time.Second
+	// A peer that was heard for steadyAfter has checked its backends, and has heard of this host's VIPs.
+	steadyAfter = 2 * time.Second
 	// A named successor must report the takeover within acceptWithin.
 	acceptWithin = time.Second
 	// The old holder serves a VIP until it hears an announcement of the successor at least

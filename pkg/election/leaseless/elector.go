@@ -135,10 +135,12 @@ func (e *Elector) probeVIPs(ctx context.Context, vips []string) {
 	}
 	e.update(func(now election.Instant) {
 		for _, vip := range vips {
-			user, found := users[vip]
 			addr, _ := viprequest.ParseVIPName(vip) // the file has only addresses
-			used := found && !e.state.isCompetitor(now, user) || model.FailureOf(err, addr) != nil
-			e.state.recordProbeResult(now, vip, used, user.MAC)
+			if model.FailureOf(err, addr) != nil {
+				e.state.recordProbeResult(now, vip, true, users[vip].MAC)
+			} else {
+				e.state.recordClaim(now, vip, users[vip])
+			}
 		}
 	})
 }

@@ -15,6 +15,30 @@ func (e *Elector) SetHosts(order map[string][]netip.Addr, digest string) {
 	e.update(func(election.Instant) { e.state.setHosts(order, digest) })
 }
 
+// SetSettings passes the settings of the file. The caller must not change them afterwards.
+func (e *Elector) SetSettings(settings Settings) {
+	e.update(func(election.Instant) { e.state.setSettings(settings) })
+}
+
+// SetReports passes the results of the host's checks, by the name of the VIP. The caller must not change them afterwards.
+func (e *Elector) SetReports(reports map[string]Report) {
+	e.update(func(now election.Instant) { e.state.setReports(now, reports) })
+}
+
+// Reports returns what the living hosts of a VIP report about it, by host.
+func (e *Elector) Reports(vip string) map[string]Report {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.state.reportsAbout(vip)
+}
+
+// Role returns what the host is for a VIP.
+func (e *Elector) Role(vip string) Role {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.state.role(e.config.Clock(), vip)
+}
+
 // Status returns the outcome of the election as of now.
 func (e *Elector) Status() election.Status {
 	e.mu.Lock()
@@ -30,7 +54,7 @@ func (e *Elector) SetVIPs(vips []election.VIP, _ election.Status) {
 
 // SetInfo describes the host. The addresses in info identify the host in the file.
 func (e *Elector) SetInfo(info election.Info) {
-	e.update(func(now election.Instant) { e.state.setInfo(now, info) })
+	e.update(func(election.Instant) { e.state.setInfo(info) })
 }
 
 // SetBound passes the bound VIPs. Only the first call counts, because the speaker may report its own

@@ -1,54 +1,98 @@
 package leaseless
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/fairlead/fairlead/pkg/election"
 )
 
-// costOf returns a peer's cost for a VIP, and whether the peer may hold the VIP at all.
-func costOf(name string, v *vip, p living) (cost int, fit bool) {
-	cost = position(v.order, p.heartbeat.Addresses)
-	fit = cost < len(v.order) && !p.heartbeat.Stopping && !slices.Contains(p.heartbeat.FailedVIPs, name)
-	if slices.Contains(p.heartbeat.BackendsUnreachable, name) {
-		cost += noBackendCost
-	}
-	return cost, fit
-}
-
 // beginMove names a successor if a peer should have the VIP.
 func (s *state) beginMove(now election.Instant, name string, v *vip, out *step) {
-	why := s.whyIneligible(name, v)
-	worst := 2 * noBackendCost
-	if why == "" {
-		if v.noBackendSince == 0 {
-			return
-		}
-		if at := v.noBackendSince.Add(noBackendFor); now < at {
-			out.wakeAt(at)
-			return
-		}
-		why, worst = "it reaches no backend", noBackendCost
+	to, due := s.plannedMove(now, name, v)
+	if to.To == "" {
+		v.outrankedSince = 0
+		s.releaseIfIneligible(now, name, v)
+		return
 	}
-	if to := s.successor(name, v, worst); to != "" {
-		s.handOver(now, name, v, handOver{To: to, Why: why})
-	} else if !s.stopping && worst > noBackendCost {
+	v.outrankedSince = cmp.Or(v.outrankedSince, now)
+	if due = max(due, s.leavesAt(v)); now < due {
+		out.wakeAt(due)
+		return
+	}
+	s.handOver(now, name, v, to)
+}
+
+// releaseIfIneligible lets go of a VIP without a successor, unless the host may soon serve it again.
+func (s *state) releaseIfIneligible(now election.Instant, name string, v *vip) {
+	if why := s.whyIneligible(name, v); why != "" && !s.stopping && !v.carrier.lost {
 		s.release(now, name, v, why)
 	}
 }
 
-// successor returns the peer that should have a VIP next, or "". The successor's cost is lower than worst. A peer that
-// failed as the last successor is the last choice.
-func (s *state) successor(name string, v *vip, worst int) (best string) {
+// plannedMove returns the peer that should get a held VIP, if any, and the earliest time for the handover.
+func (s *state) plannedMove(now election.Instant, name string, v *vip) (to handOver, due election.Instant) {
+	home := s.hostOfLeader(name, v)
+	if s.canTake(now, name, v, home) {
+		return handOver{To: home, Why: "it moves with " + addressOf(v.leader)}, 0
+	}
+	if why := s.whyIneligible(name, v); why != "" {
+		return handOver{To: s.successor(name, v, anyPeer), Why: why}, 0
+	}
+	if home == s.host {
+		return handOver{}, 0
+	}
+	mine := s.ownRating(v)
+	healthier := s.successor(name, v, func(_ living, r rating) bool { return r.health < mine.health })
+	switch {
+	case healthier == "":
+		return s.plannedPreemption(now, name, v)
+	case mine.health == faulty:
+		return handOver{To: healthier, Why: "its " + s.reports[v.leader].Failure}, 0
+	}
+	return handOver{To: healthier, Why: v.whyDegraded}, v.degradedSince.Add(degradedFor)
+}
+
+// plannedPreemption is plannedMove for a holder that is as healthy as any peer.
+func (s *state) plannedPreemption(now election.Instant, name string, v *vip) (to handOver, due election.Instant) {
+	mine, report := s.ownRating(v), s.reports[v.leader]
+	host := s.successor(name, v, func(p living, r rating) bool { return s.preempts(v, r, mine, p.heartbeat.File == s.digest) })
+	if host == "" || report.Pending {
+		return handOver{}, 0
+	}
+	to = handOver{To: host, Why: host + " is preferred"}
+	if report.Failure != "" {
+		to.Why = "its " + report.Failure
+	}
+	due = cmp.Or(v.outrankedSince, now).Add(s.settings.Preempt[v.leader].Delay)
+	return to, max(due, s.peers[host].since.Add(steadyAfter))
+}
+
+// canTake reports whether a host is a living peer that would accept a VIP.
+func (s *state) canTake(now election.Instant, name string, v *vip, host string) bool {
+	p := s.peers[host]
+	if !s.alive(now, p) {
+		return false
+	}
+	_, fit := ratingOf(name, v, living{host, p})
+	return fit && p.deafSince == 0
+}
+
+func anyPeer(living, rating) bool { return true }
+
+// successor returns the best peer for a VIP among those that qualify, or "". A peer that failed as the last successor is
+// the last choice.
+func (s *state) successor(name string, v *vip, qualifies func(living, rating) bool) (best string) {
 	lowest := 0
 	for _, p := range s.living {
-		cost, fit := costOf(name, v, p)
-		if !fit || cost >= worst || p.deafSince > 0 {
+		r, fit := ratingOf(name, v, p)
+		if !fit || p.deafSince > 0 || !qualifies(p, r) {
 			continue
 		}
+		cost := r.cost()
 		if p.host == v.move.failed {
-			cost += 2 * noBackendCost
+			cost += doubtCost
 		}
 		if best == "" || better(cost, p.host, lowest, best) {
 			best, lowest = p.host, cost
@@ -106,6 +150,8 @@ func (s *state) moveTo(now election.Instant, name, host string) error {
 	switch {
 	case v == nil:
 		return fmt.Errorf("the file has no VIP %s", name)
+	case s.hostOfLeader(name, v) == s.host:
+		return s.moveTo(now, v.leader, host)
 	case !v.held:
 		holder, _ := s.holder(now, name)
 		if holder == "" {
@@ -117,26 +163,41 @@ func (s *state) moveTo(now election.Instant, name, host string) error {
 	case host == s.host:
 		return fmt.Errorf("host %s holds VIP %s already", host, name)
 	case host == "":
-		host = s.successor(name, v, 2*noBackendCost)
+		host = s.successor(name, v, anyPeer)
 		if host == "" {
 			return fmt.Errorf("no other host can take VIP %s now", name)
 		}
 	}
-	p := living{host, s.peers[host]}
-	if !s.alive(now, p.peer) {
-		return fmt.Errorf("host %s cannot take VIP %s: it is silent", host, name)
-	}
-	if _, fit := costOf(name, v, p); !fit || p.deafSince > 0 {
-		return fmt.Errorf("host %s cannot take VIP %s: see the log of %s", host, name, host)
+	if why := s.whyNoMove(now, name, v, host); why != "" {
+		return fmt.Errorf("host %s cannot take VIP %s: %s", host, name, why)
 	}
 	s.handOver(now, name, v, handOver{To: host, Why: "a command moved it"})
 	return nil
+}
+
+// whyNoMove returns why a peer would not take a VIP, or would hand it back. Otherwise the result is "".
+func (s *state) whyNoMove(now election.Instant, name string, v *vip, host string) string {
+	p := living{host, s.peers[host]}
+	if !s.alive(now, p.peer) {
+		return "it is silent"
+	}
+	theirs, _ := ratingOf(name, v, p)
+	mine, report := s.ownRating(v), p.heartbeat.Reports[v.leader]
+	switch {
+	case !s.canTake(now, name, v, host):
+		return "see the log of " + host
+	case report.Fault && mine.health != faulty:
+		return "its " + report.Failure
+	case s.preempts(v, mine, theirs, p.heartbeat.File == s.digest):
+		return "with preempt the VIP would return: stop fairlead-lb on this host, or prefer " + host + " in the file"
+	}
+	return ""
 }
 
 // canHandOver reports whether a peer could take a VIP of the host.
 func (s *state) canHandOver() bool {
 	return slices.ContainsFunc(s.names, func(name string) bool {
 		v := s.vips[name]
-		return v.held && s.successor(name, v, 2*noBackendCost) != ""
+		return v.held && s.successor(name, v, anyPeer) != ""
 	})
 }

@@ -29,7 +29,7 @@ const (
 // over to one other host.
 const MostVIPs = 2000
 
-// costs has the cost of each VIP of a host. The holder with the lower cost wins: see state.cost.
+// costs has the cost of each VIP of a host. The holder with the lower cost wins: see state.holderCost.
 type costs map[string]int
 
 // equal is fast for the same map, which the messages of a steady state share.
@@ -54,8 +54,8 @@ type heartbeat struct {
 	MACs []string `json:"macs,omitempty"`
 	// Stopping says that the sender takes no VIPs, because its process ends.
 	Stopping bool `json:"stopping,omitempty"`
-	// FailedVIPs are the VIPs that the sender cannot hold. BackendsUnreachable are the VIPs of which the sender
-	// reaches no backend.
+	// FailedVIPs are the VIPs that the sender cannot hold. BackendsUnreachable are the VIPs for which the sender
+	// is degraded or faulty.
 	FailedVIPs          []string `json:"unfit,omitempty"`
 	BackendsUnreachable []string `json:"unreached,omitempty"`
 	// Holds are the VIPs that the sender holds. Leaving are the VIPs that the sender hands over.
@@ -63,6 +63,8 @@ type heartbeat struct {
 	Leaving map[string]handOver `json:"leaving,omitempty"`
 	// Hears are the hosts that the sender heard recently, with their VIPs.
 	Hears map[string]costs `json:"hears,omitempty"`
+	// Reports has the priority of the sender and the results of its checks, by VIP.
+	Reports map[string]Report `json:"reports,omitempty"`
 }
 
 // handOver names the successor of a holder.

@@ -75,7 +75,7 @@ func TestADualStackHostThatOnlySendsLosesItsVIP(t *testing.T) {
 			Holds: costs{testVIP: 0},
 		})
 		for _, addr := range asked {
-			p.recordPeerProbeResult(p.now, addr, false)
+			p.recordPeerProbeResult(p.now, addr, i < 2) // only the first probe gets an answer
 		}
 		next := p.next(p.now)
 		asked = next.probePeers

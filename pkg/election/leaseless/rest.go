@@ -14,7 +14,9 @@ type rest struct {
 
 // staysAtRest reports whether the host may skip the VIPs in this step.
 func (s *state) staysAtRest(now election.Instant, out *step) bool {
-	if !s.rest.began || s.changed || s.stopping || len(s.living) != s.rest.peers || len(s.indirectReports) > 0 {
+	sameHost := !s.changed && !s.stopping
+	samePeers := len(s.living) == s.rest.peers && len(s.indirectReports) == 0
+	if !s.rest.began || !sameHost || !samePeers {
 		return false
 	}
 	for _, p := range s.living {
@@ -35,8 +37,12 @@ func (s *state) isSettled(name string, v *vip) bool {
 			claims++
 		}
 	}
+	if v.carrier.doubt != noDoubt {
+		return false
+	}
 	if v.held {
-		return claims == 0 && v.move.To == "" && v.noBackendSince == 0 && s.whyIneligible(name, v) == ""
+		stays := v.move.To == "" && v.outrankedSince == 0
+		return claims == 0 && stays && s.whyIneligible(name, v) == ""
 	}
 	return claims == 1 && s.namedBy(name) == ""
 }
@@ -44,6 +50,6 @@ func (s *state) isSettled(name string, v *vip) bool {
 // catchUp does for a VIP of a peer what followHolder would have done during the rest.
 func (s *state) catchUp(v *vip) {
 	if p := s.peers[v.lastHost]; p != nil && !v.held {
-		v.freeAt = p.at.Add(peerTimeout)
+		v.freeAt = p.at.Add(peerTimeout + s.extraSilence())
 	}
 }

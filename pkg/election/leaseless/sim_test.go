@@ -45,7 +45,10 @@ type setup struct {
 	ghosts bool // the switches answer for dead hosts
 	// firewall says that the firewall between two hosts drops pings, too.
 	firewall bool
-	broken   broken
+	// dropsProbes says that the switches pass no ARP or NDP probes.
+	dropsProbes bool
+	settings    Settings
+	broken      broken
 }
 
 // broken breaks one rule on purpose. The breaks are outside state: they change the input or output.
@@ -174,6 +177,7 @@ func (s *sim) start(h *simHost) {
 		}
 	}
 	h.state.setHosts(order, "")
+	h.state.setSettings(s.setup.settings)
 	h.state.informed = s.setup.broken.early
 	state := h.state
 	s.after(s.upTo(50*time.Millisecond), func() {
@@ -200,7 +204,7 @@ func (s *sim) inform(h *simHost) {
 	if h.far {
 		info.BackendsUnreachable = s.vips
 	}
-	h.state.setInfo(s.time(h), info)
+	h.state.setInfo(info)
 	h.wake = 0
 }
 

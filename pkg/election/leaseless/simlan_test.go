@@ -46,9 +46,11 @@ func (s *sim) probeVIP(h *simHost, vip string) {
 			h.used[vip] = s.now
 		}
 		used = used && (!s.setup.broken.impatient || s.now < h.used[vip]+outdatedAfter)
+		if !used || s.setup.dropsProbes {
+			user = model.AddressClaim{}
+		}
 		s.deliver(h, func() {
-			used = used && !state.isCompetitor(s.time(h), user)
-			state.recordProbeResult(s.time(h), vip, used, user.MAC)
+			state.recordClaim(s.time(h), vip, user)
 		})
 	})
 }
@@ -64,8 +66,10 @@ func (s *sim) probePeer(h *simHost, addr netip.Addr) {
 		})
 	}
 	s.after(probeTime, func() {
+		const baselinesEnd = 5 * time.Second
+		dropped := s.setup.dropsProbes || (s.setup.broken.noneReceives && s.now > baselinesEnd)
 		if h.state == state {
-			s.deliver(h, func() { state.recordPeerProbeResult(s.time(h), addr, answered && !s.setup.broken.noneReceives) })
+			s.deliver(h, func() { state.recordPeerProbeResult(s.time(h), addr, answered && !dropped) })
 		}
 	})
 }

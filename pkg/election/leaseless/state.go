@@ -1,6 +1,7 @@
 package leaseless
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -21,6 +22,9 @@ type state struct {
 	seq    uint64
 	digest string
 
+	settings Settings
+	reports  map[string]Report // of the checks of this host, by VIP
+
 	listed          []netip.Addr      // the addresses of all hosts, in order
 	info            election.Info     // of this host
 	informed        bool              // info is known
@@ -29,8 +33,10 @@ type state struct {
 	macs            []string          // of this host
 	vips            map[string]*vip   // by name
 	names           []string          // of vips, in order
+	leadersFirst    []string          // the same names, in the order of the decisions
 	ineligible      map[string]string // why this host may not hold a VIP
 	failedVIPs      []string          // the VIPs in ineligible, in order
+	unhealthyVIPs   []string          // the other VIPs for which this host is degraded or faulty, in order
 	peers           map[string]*peer  // by host
 	bound           map[string]bool   // VIPs that an earlier process of this host left bound
 	living          []living          // the peers that were heard at the last step, in order
@@ -40,22 +46,28 @@ type state struct {
 	steppedAt   election.Instant
 	drainedAt   election.Instant // when the sockets no longer hold messages from a stall
 	heartbeatAt election.Instant // when the next message is due
+	baselineAt  election.Instant // the earliest time of the next probe for a baseline
 	present     int              // peers in Status.Speakers
 	rest        rest
 	skipped     bool // the last step has looked at no VIP
+	rated       bool // rateGroups has seen the last input
 	stopping    bool
 	changed     bool // the status changed since the last step
 }
 
 // vip is the knowledge of the host about one VIP.
 type vip struct {
-	order []netip.Addr // of the hosts that may hold the VIP, the preferred first
+	order  []netip.Addr // of the hosts that may hold the VIP, the preferred first
+	leader string       // the VIP with which this one moves, or its own name
 
 	held  bool
 	since election.Instant // when this host took the VIP
 	why   string           // why this host took or released the VIP
 
-	noBackendSince election.Instant // since when this host reaches no backend; 0: a backend is reached
+	degradedSince  election.Instant // 0: this host is not degraded
+	whyDegraded    string
+	outrankedSince election.Instant // since when a peer should have the held VIP; 0: none should
+	carrier        carrier
 	move           move
 
 	freeAt     election.Instant // when the VIP became free, or will be free
@@ -73,27 +85,17 @@ type move struct {
 	failed   string           // the last successor that did not take the VIP
 }
 
-// lanProbe holds the results of the host's ARP or NDP probes about a VIP.
-type lanProbe struct {
-	running  bool             // a probe is under way
-	ping     bool             // the last probe is a ping
-	nextAt   election.Instant // the earliest time of the next probe
-	freeAt   election.Instant // when a probe got no answer; 0: never
-	usedAt   election.Instant // since when the same host answers; 0: no host answers
-	usedBy   string           // the MAC address of this host; empty: the probe failed
-	pingedAt election.Instant // when a ping was last answered; 0: never
-	logged   bool             // the log names the host that answers
-}
-
 // peer is another host of the file.
 type peer struct {
 	heartbeat heartbeat        // the last message
 	from      netip.Addr       // where the last message came from
 	at        election.Instant // when the last message came
+	since     election.Instant // when the first message came after a silence
 	deafSince election.Instant // since when the messages do not name this host; 0: they name it
 	// refusedAt is when the kernel of the host last said that no program takes messages.
 	refusedAt election.Instant
 	reception reception // empty while the peer hears a host
+	baseline  baseline
 }
 
 // isDeaf reports whether the peer does not hear the host. A slow peer, or some lost messages, cause
@@ -148,27 +150,23 @@ func (s *state) setHosts(order map[string][]netip.Addr, digest string) {
 	s.digest = digest
 	s.listed = slices.SortedFunc(maps.Keys(listed), netip.Addr.Compare)
 	s.findOwn()
+	s.findGroups()
+	s.findFailedVIPs()
 	s.changed = true
 }
 
 // setInfo passes the speaker's facts about the host.
-func (s *state) setInfo(now election.Instant, info election.Info) {
+func (s *state) setInfo(info election.Info) {
 	s.info = info
 	s.informed = true
 	s.findOwn()
 	s.findFailedVIPs()
-	for name, v := range s.vips {
-		if !slices.Contains(info.BackendsUnreachable, name) {
-			v.noBackendSince = 0
-		} else if v.noBackendSince == 0 {
-			v.noBackendSince = now
-		}
-	}
 }
 
 // findOwn finds the host in the file. Hosts answer for VIPs on the network of the listed addresses.
 func (s *state) findOwn() {
 	s.own = nil
+	known := s.macs
 	s.macs = nil
 	s.ownNames = map[string]bool{}
 	for _, addr := range s.info.Addresses {
@@ -187,6 +185,9 @@ func (s *state) findOwn() {
 			s.macs = append(s.macs, item.MAC)
 		}
 	}
+	if len(s.macs) == 0 { // without carrier: the peers must still recognize this host afterwards
+		s.macs = known
+	}
 }
 
 // setVIPs passes the VIPs that the host may hold.
@@ -195,6 +196,9 @@ func (s *state) setVIPs(vips []election.VIP) {
 	for _, item := range vips {
 		if !slices.Contains(item.Candidates, s.host) {
 			s.ineligible[item.Name] = item.LeaveReason
+		}
+		if v := s.vips[item.Name]; v != nil {
+			v.carrier.lost = item.LinkDown
 		}
 	}
 	s.findFailedVIPs()
@@ -207,6 +211,7 @@ func (s *state) isOwn(vip string) bool { return s.ownNames[vip] }
 // findFailedVIPs lists the VIPs that peers must not hand over to the host.
 func (s *state) findFailedVIPs() {
 	s.rest = rest{}
+	s.rated = false
 	s.failedVIPs = slices.Sorted(maps.Keys(s.ineligible))
 	for _, name := range s.names {
 		if s.isOwn(name) && !slices.Contains(s.failedVIPs, name) {
@@ -217,7 +222,8 @@ func (s *state) findFailedVIPs() {
 
 // recordHeartbeat records a message, and reports whether the host should act on the message at once.
 func (s *state) recordHeartbeat(now election.Instant, from netip.Addr, b heartbeat) (urgent bool) {
-	if s.steppedAt > 0 && now >= s.steppedAt.Add(maxStall) || now < s.drainedAt {
+	isStalled := s.steppedAt > 0 && now >= s.steppedAt.Add(maxStall)
+	if isStalled || now < s.drainedAt {
 		return false // the message may be old
 	}
 	p := s.peers[b.Host]
@@ -232,14 +238,18 @@ func (s *state) recordHeartbeat(now election.Instant, from netip.Addr, b heartbe
 	if p == nil || !b.Holds.equal(p.heartbeat.Holds) {
 		b.Holds = s.withoutUnknownVIPs(b.Holds)
 	}
-	s.changed = s.changed || p != nil && !slices.Equal(p.heartbeat.MACs, b.MACs)
+	if p != nil && !slices.Equal(p.heartbeat.MACs, b.MACs) {
+		s.changed = true
+	}
 	if !s.alive(now, p) || !b.repeats(p.heartbeat) {
 		s.rest = rest{}
 	}
 	if s.alive(now, p) {
-		urgent = !b.Holds.equal(p.heartbeat.Holds) || !maps.Equal(p.heartbeat.Leaving, b.Leaving)
+		urgent = !b.Holds.equal(p.heartbeat.Holds) || !maps.Equal(p.heartbeat.Leaving, b.Leaving) ||
+			!maps.Equal(p.heartbeat.Reports, b.Reports)
 	} else {
-		p, urgent = &peer{}, true
+		p = &peer{since: now, baseline: cmp.Or(p, &peer{}).baseline}
+		urgent = true
 		s.peers[b.Host] = p
 	}
 	if _, hears := b.Hears[s.host]; hears {
@@ -275,32 +285,6 @@ func (s *state) recordRefusal(now election.Instant, from netip.Addr) {
 // alive reports whether a host was heard within peerTimeout.
 func (s *state) alive(now election.Instant, p *peer) bool {
 	return p != nil && now < p.at.Add(peerTimeout)
-}
-
-// heardAnnouncement handles a neighbour's announcement of a VIP of the host.
-func (s *state) heardAnnouncement(now election.Instant, name, mac string) {
-	v := s.vips[name]
-	if v == nil || !v.held {
-		return
-	}
-	if v.move.To != "" {
-		if v.move.heardAt == 0 {
-			v.move.heardAt = now
-		} else if now >= v.move.heardAt.Add(handOverMin) {
-			s.release(now, name, v, v.move.To+" has taken the VIP over")
-		}
-		return
-	}
-	again := v.conflictAt > 0 && now < v.conflictAt.Add(conflictWindow)
-	v.conflictAt = now
-	host, p := s.hostOf(mac)
-	switch {
-	case p == nil && now < v.since.Add(newFor):
-		s.release(now, name, v, "machine "+mac+" has the address")
-	case p == nil || s.alive(now, p) || !again: // messages decide; one announcement is no proof
-	case position(v.order, p.heartbeat.Addresses) < position(v.order, s.own):
-		s.release(now, name, v, host+" announces the VIP, and its messages do not arrive")
-	}
 }
 
 // hostOf returns the host with a MAC address.

@@ -33,7 +33,7 @@ type place struct {
 func newPlace(t *testing.T, bound ...string) *place {
 	p := &place{T: t, state: newState("lb2", 1, klog.Logger{}), now: 1}
 	p.setHosts(map[string][]netip.Addr{testVIP: {address(1), address(2), address(3)}}, "file")
-	p.setInfo(p.now, election.Info{Addresses: []netip.Addr{address(2)}})
+	p.setInfo(election.Info{Addresses: []netip.Addr{address(2)}})
 	p.bound = map[string]bool{}
 	for _, vip := range bound {
 		p.bound[vip] = true
@@ -114,18 +114,26 @@ func TestSilentHolderIsReplacedAfterHalfASecond(t *testing.T) {
 	}
 }
 
-func TestPeerThatStartsIsNoStranger(t *testing.T) {
+func TestAQuestionIsNoClaim(t *testing.T) {
 	p, asking := newPlace(t), model.AddressClaim{MAC: peerMAC, Probing: true}
+	isFreeAfter := func(claim model.AddressClaim) bool {
+		p.vips[testVIP].probe.freeAt = 0
+		p.recordClaim(p.now, testVIP, claim)
+		return p.vips[testVIP].probe.freeAt > 0
+	}
+	if isFreeAfter(asking) {
+		t.Error("the host does not ask again, although an unheard host may want the VIP")
+	}
+	if !isFreeAfter(asking) {
+		t.Error("a switch that keeps asking blocks the VIP")
+	}
+	p.hears(1, nil)
 	p.hears(3, nil)
-	if !p.isCompetitor(p.now, asking) {
-		t.Error("the question of a peer that has told no MAC address counts as a use of the VIP")
+	if !isFreeAfter(asking) {
+		t.Error("a question delays the takeover, although all hosts are heard")
 	}
-	if p.isCompetitor(p.now, model.AddressClaim{MAC: peerMAC}) {
+	if isFreeAfter(model.AddressClaim{MAC: peerMAC}) {
 		t.Error("an answer for the VIP does not count")
-	}
-	p.hears(3, func(b *heartbeat) { b.MACs = []string{"02:00:00:00:00:03"} })
-	if p.isCompetitor(p.now, asking) {
-		t.Error("the question of a stranger does not count, although all peers are known")
 	}
 }
 
@@ -300,7 +308,7 @@ func TestVIPOfAnotherProgramIsLeftAlone(t *testing.T) {
 		own  []netip.Addr
 		want bool
 	}{{[]netip.Addr{addr}, false}, {[]netip.Addr{addr, vip}, true}} {
-		s.setInfo(0, election.Info{Addresses: test.own})
+		s.setInfo(election.Info{Addresses: test.own})
 		if ineligible := s.whyIneligible(name, s.vips[name]) != ""; ineligible != test.want ||
 			slices.Contains(s.failedVIPs, name) != test.want {
 			t.Errorf("own addresses %v: barred %v, unfit %v", test.own, ineligible, s.failedVIPs)

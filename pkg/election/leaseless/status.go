@@ -16,7 +16,7 @@ func (s *state) nextHeartbeat(now election.Instant) heartbeat {
 	b := heartbeat{
 		Version: heartbeatVersion, Host: s.host, Epoch: s.epoch, Seq: s.seq, File: s.digest,
 		Addresses: s.own, MACs: s.macs, Stopping: s.stopping,
-		FailedVIPs: s.failedVIPs, BackendsUnreachable: s.info.BackendsUnreachable,
+		FailedVIPs: s.failedVIPs, BackendsUnreachable: s.unhealthyVIPs, Reports: s.reports,
 		Holds: s.rest.holds, Hears: map[string]costs{},
 	}
 	if b.Holds == nil || s.changed {
@@ -46,7 +46,7 @@ func (s *state) listHeld() (costs, map[string]handOver) {
 		case v.move.To != "":
 			leaving[name] = v.move.handOver
 		default:
-			holds[name] = s.cost(v)
+			holds[name] = s.holderCost(v)
 		}
 	}
 	return holds, leaving
@@ -87,7 +87,7 @@ func (s *state) permitUntil() election.Instant {
 	if s.steppedAt == 0 {
 		return 0
 	}
-	return s.steppedAt.Add(permitLasts)
+	return s.steppedAt.Add(permitLasts + s.extraSilence())
 }
 
 // countPresent counts the peers in Status.Speakers.
@@ -132,6 +132,9 @@ func (s *state) reason(now election.Instant, name string) string {
 	if v == nil {
 		return "the file has no such VIP"
 	}
+	if v.held && v.carrier.lost {
+		return "its interface has no carrier: check the cable and the switch"
+	}
 	if v.held {
 		return v.why
 	}
@@ -144,6 +147,9 @@ func (s *state) reason(now election.Instant, name string) string {
 	if v.probe.usedAt > 0 {
 		return s.reasonToWait(now, v.probe.usedBy)
 	}
+	if now < s.silenceEnds(name, v) {
+		return v.lastHost + " has it, and has been silent for less than failoverTimeout"
+	}
 	return "no host holds it yet"
 }
 
@@ -154,7 +160,7 @@ func (s *state) reasonToWait(now election.Instant, mac string) string {
 		return "this host cannot ask on the LAN who has the address: see its log"
 	case p == nil:
 		return "machine " + mac + " answers for it: end the use of the address there, or correct " +
-			"the VIP in the file"
+			"the VIP in the file. If that is a router with proxy ARP, set conflictDetection: false"
 	case s.alive(now, p):
 		return host + " answers for it: another program there has the address"
 	default:

@@ -1,0 +1,168 @@
+package leaseless
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+var failing = Report{Fault: true, Failure: "check web fails"}
+
+// site is a simulation in which lb1 has the first VIP.
+type site struct {
+	*testing.T
+	*sim
+}
+
+// playSites plays a situation with several seeds.
+func playSites(t *testing.T, with setup, play func(s site)) {
+	t.Helper()
+	for seed := range uint64(10) {
+		s := site{t, newSim(seed, with)}
+		if holder := s.settle(); holder.index != 0 {
+			_ = s.moveAway(holder, s.vips[0]) // with preemption the VIP moves by itself
+		}
+		s.endsOn(6*time.Second, "lb1")
+		play(s)
+	}
+}
+
+func (s site) report(host int, report Report) {
+	h := s.hosts[host]
+	s.deliver(h, func() { h.state.setReports(s.time(h), map[string]Report{s.vips[0]: report}) })
+}
+
+// endsOn checks that only one host has the first VIP after a time.
+func (s site) endsOn(after time.Duration, host string) {
+	s.Helper()
+	_ = s.run(s.now+after, nil) // without watches there is no error
+	if got := s.holders(s.vips[0]); !slices.Equal(got, []string{host}) {
+		s.Fatalf("at %v the VIP is on %v, want %s", s.now, got, host)
+	}
+}
+
+// staysOn checks the same all the time.
+func (s site) staysOn(during time.Duration, host string) {
+	s.Helper()
+	for end := s.now + during; s.now < end; {
+		s.endsOn(tick, host)
+	}
+}
+
+func preempting(how Preemption) Settings {
+	return Settings{Preempt: map[string]Preemption{testVIP: how}}
+}
+
+func TestAVIPFollowsAWorkingServer(t *testing.T) {
+	playSites(t, setup{hosts: 3}, func(s site) {
+		s.report(0, failing)
+		s.endsOn(300*time.Millisecond, "lb2")
+		wantProblem(t, s.hosts[1].state.moveTo(s.time(s.hosts[1]), testVIP, "lb1"), "its check web fails")
+		s.report(1, failing)
+		s.endsOn(300*time.Millisecond, "lb3")
+		s.report(2, failing)
+		s.staysOn(10*time.Second, "lb3")
+		s.report(1, Report{})
+		s.endsOn(300*time.Millisecond, "lb2")
+		s.report(0, Report{})
+		s.staysOn(10*time.Second, "lb2")
+	})
+}
+
+func TestAFaultyHostIsTheLastToReplaceADeadOne(t *testing.T) {
+	playSites(t, setup{hosts: 3}, func(s site) {
+		s.report(1, failing)
+		s.powerOff(s.hosts[0])
+		s.endsOn(700*time.Millisecond, "lb3")
+		s.powerOff(s.hosts[2])
+		s.endsOn(700*time.Millisecond, "lb2")
+	})
+}
+
+func TestACheckWithoutAResultMovesNothing(t *testing.T) {
+	playSites(t, setup{hosts: 2, settings: preempting(Preemption{})}, func(s site) {
+		s.report(0, Report{Pending: true, Priority: 90})
+		s.report(1, Report{})
+		s.staysOn(5*time.Second, "lb1")
+		s.report(1, Report{Pending: true})
+		s.staysOn(time.Second, "lb1")
+		s.report(0, failing)
+		s.staysOn(5*time.Second, "lb1")
+	})
+}
+
+func TestAVIPReturnsToAPreferredHost(t *testing.T) {
+	playSites(t, setup{hosts: 3, settings: preempting(Preemption{ByOrder: true, Delay: 2 * time.Second})}, func(s site) {
+		wantProblem(t, s.hosts[0].state.moveTo(s.time(s.hosts[0]), testVIP, ""), "would return")
+		s.report(2, Report{Priority: 101})
+		s.staysOn(2*time.Second, "lb1")
+		s.endsOn(4*time.Second, "lb3")
+		s.report(2, Report{Priority: 99})
+		s.endsOn(6*time.Second, "lb1")
+	})
+}
+
+func TestFilesWithContraryOrdersMoveNothing(t *testing.T) {
+	playSites(t, setup{hosts: 2, settings: preempting(Preemption{ByOrder: true})}, func(s site) {
+		edited := s.hosts[0].state
+		slices.Reverse(edited.vips[testVIP].order)
+		edited.digest = "edited"
+		edited.changed = true
+		s.staysOn(10*time.Second, "lb1")
+	})
+}
+
+func TestAGroupMovesTogether(t *testing.T) {
+	const follower = "192.0.2.11"
+	playSites(t, setup{hosts: 3, settings: Settings{MovesWith: map[string]string{follower: testVIP}}}, func(s site) {
+		bothEndOn := func(host string) {
+			t.Helper()
+			s.endsOn(8*time.Second, host)
+			if got := s.holders(follower); !slices.Equal(got, []string{host}) {
+				t.Fatalf("the follower is on %v, want %s", got, host)
+			}
+		}
+		refuseFollower := func(h *simHost) {
+			h.state.ineligible[follower] = "it lacks the interface"
+			h.state.findFailedVIPs()
+		}
+		bothEndOn("lb1")
+		if err := s.moveAway(s.hosts[0], follower); err != nil {
+			t.Fatal(err)
+		}
+		bothEndOn("lb2")
+		refuseFollower(s.hosts[1])
+		bothEndOn("lb1")
+		s.powerOff(s.hosts[0])
+		bothEndOn("lb3")
+		refuseFollower(s.hosts[2])
+		s.staysOn(10*time.Second, "lb3")
+	})
+}
+
+// TestPreferencesComeToRestAfterFaults mixes random faults with random results of checks.
+func TestPreferencesComeToRestAfterFaults(t *testing.T) {
+	settings := preempting(Preemption{ByOrder: true})
+	settings.MovesWith = map[string]string{"192.0.2.11": testVIP}
+	reports := []Report{{}, failing, {Pending: true}, {Priority: 101}, {Priority: 98, Failure: failing.Failure}}
+	for seed := range runs(t) / 5 {
+		s := site{t, newSim(seed, setup{hosts: 2 + int(seed%3), settings: settings})}
+		watches := s.watch()
+		for range faults {
+			if err := s.run(s.now+s.upTo(4*time.Second), watches); err != nil {
+				t.Fatalf("seed %d: %v", seed, err)
+			}
+			s.fault()
+			s.report(s.rng.IntN(len(s.hosts)), reports[s.rng.IntN(len(reports))])
+		}
+		s.heal()
+		for i := range s.hosts {
+			s.report(i, Report{})
+		}
+		s.endsOn(calmMost, "lb1")
+		s.staysOn(5*time.Second, "lb1")
+		if got := s.holders(s.vips[1]); !slices.Equal(got, []string{"lb1"}) {
+			t.Fatalf("seed %d: the follower is on %v", seed, got)
+		}
+	}
+}

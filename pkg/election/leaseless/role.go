@@ -1,0 +1,54 @@
+package leaseless
+
+import "github.com/fairlead/fairlead/pkg/election"
+
+// Role is what a host is for a VIP.
+type Role int
+
+const (
+	// NoRole means that the host has not decided yet, or that another program of the host has the address.
+	NoRole Role = iota
+	// Holder has the VIP.
+	Holder
+	// Standby could take the VIP.
+	Standby
+	// Unfit fails a check, lacks carrier, or cannot hold the VIP for another reason.
+	Unfit
+)
+
+func (s *state) role(now election.Instant, name string) Role {
+	v := s.vips[name]
+	if v == nil || s.steppedAt == 0 || s.isOwn(name) {
+		return NoRole
+	}
+	_, isIneligible := s.ineligible[name]
+	switch report := s.reports[v.leader]; {
+	case v.carrier.lostAt > 0 && now >= s.leavesAt(v): // a peer may have taken the VIP
+		return Unfit
+	case v.held:
+		return Holder
+	case isIneligible || report.Fault:
+		return Unfit
+	case report.Pending:
+		return NoRole
+	}
+	return Standby
+}
+
+// reportsAbout returns what the living hosts of a VIP report about it, by host.
+func (s *state) reportsAbout(name string) map[string]Report {
+	v := s.vips[name]
+	if v == nil {
+		return nil
+	}
+	reports := map[string]Report{}
+	if position(v.order, s.own) < len(v.order) {
+		reports[s.host] = s.reports[v.leader]
+	}
+	for _, p := range s.living {
+		if position(v.order, p.heartbeat.Addresses) < len(v.order) {
+			reports[p.host] = p.heartbeat.Reports[v.leader]
+		}
+	}
+	return reports
+}

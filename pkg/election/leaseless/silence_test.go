@@ -1,0 +1,90 @@
+package leaseless
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/election"
+)
+
+// isolate lets no packet pass between a host and the others.
+func (s site) isolate(h *simHost) {
+	for i := range s.hosts {
+		s.lan[i][h.index] = i == h.index
+		s.lan[h.index][i] = i == h.index
+	}
+}
+
+// bounce takes the carrier from some hosts for 3 s. Their ports then stay blocked for a time, as by spanning tree.
+func (s site) bounce(blocked time.Duration, hosts ...*simHost) {
+	for _, h := range hosts {
+		s.isolate(h)
+		h.state.setVIPs([]election.VIP{{Name: testVIP, LinkDown: true}})
+		s.after(3*time.Second, func() { h.state.setVIPs([]election.VIP{{Name: testVIP, Candidates: []string{h.name}}}) })
+	}
+	s.after(3*time.Second+blocked, s.connectAll)
+}
+
+func TestALossOfCarrierLeavesTheVIPWithItsConnections(t *testing.T) {
+	playSites(t, setup{hosts: 2}, func(s site) {
+		s.bounce(0, s.hosts[0])
+		s.endsOn(10*time.Second, "lb2")
+		s.bounce(300*time.Millisecond, s.hosts...)
+		s.staysOn(10*time.Second, "lb2")
+		since := s.hosts[1].state.vips[testVIP].since
+		s.bounce(30*time.Second, s.hosts...)
+		s.endsOn(40*time.Second, "lb2")
+		s.bounce(30*time.Second, s.hosts[0])
+		s.endsOn(40*time.Second, "lb2")
+		if s.hosts[1].state.vips[testVIP].since != since {
+			t.Fatal("lb2 let go of the VIP in between")
+		}
+	})
+}
+
+func TestAHolderMayPauseForTheFailoverTimeout(t *testing.T) {
+	playSites(t, setup{hosts: 3, settings: Settings{FailoverTimeout: 6 * time.Second}}, func(s site) {
+		holder := s.hosts[0]
+		s.isolate(holder)
+		holder.frozen = true
+		s.staysOn(5*time.Second, "lb1")
+		s.connectAll()
+		s.thaw(holder)
+		s.staysOn(10*time.Second, "lb1")
+		s.powerOff(holder)
+		s.endsOn(6300*time.Millisecond, "lb2")
+	})
+}
+
+func TestTheOnlyHostKeepsItsVIPAfterAStall(t *testing.T) {
+	p := newPlace(t, testVIP)
+	p.vips[testVIP].order = p.own
+	p.now = p.now.Add(time.Minute)
+	p.next(p.now)
+	p.holds(true, "after the stall")
+}
+
+func TestDroppedProbesDoNotCountAgainstSignsOfLife(t *testing.T) {
+	playSites(t, setup{hosts: 2, dropsProbes: true}, func(s site) {
+		holder := s.hosts[0]
+		holder.runs = false
+		s.staysOn(1500*time.Millisecond, "lb1")
+		s.start(holder)
+		s.staysOn(5*time.Second, "lb1")
+		s.drops[1][0] = true
+		s.staysOn(time.Minute, "lb1")
+	})
+}
+
+func TestProxyARPNeedsTheDetectionTurnedOff(t *testing.T) {
+	s := site{t, newSim(1, setup{hosts: 1})}
+	s.foreignVIP = testVIP
+	h := s.settle()
+	if why := h.state.reason(s.time(h), testVIP); !strings.Contains(why, "proxy ARP, set conflictDetection: false") {
+		t.Error("the reason is:", why)
+	}
+	h.state.setSettings(Settings{NoConflictDetection: true})
+	s.endsOn(3*time.Second, "lb1")
+	s.staysOn(time.Minute, "lb1")
+}

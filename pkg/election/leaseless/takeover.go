@@ -1,0 +1,185 @@
+package leaseless
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/election"
+)
+
+// takeIfFree decides whether the host takes a VIP.
+func (s *state) takeIfFree(now election.Instant, name string, v *vip, out *step) {
+	s.followHolder(now, name, v)
+	if s.whyIneligible(name, v) != "" {
+		return
+	}
+	if why := s.namedBy(name); why != "" {
+		// Take no VIP that a third host holds: the next step would release the VIP, and the step
+		// after would take the VIP again. The last holder soon gives up the move.
+		if s.reasonToYield(now, name, v, out) == "" {
+			s.hold(now, name, v, why)
+		}
+		return
+	}
+	due := max(v.freeAt, max(s.began, v.carrier.returnedAt).Add(listenFor))
+	if now < due.Add(-probeTime) {
+		out.wakeAt(due.Add(-probeTime))
+		return
+	}
+	delay := time.Duration(s.rank(name, v)) * rankDelay
+	last := s.peers[v.lastHost]
+	hasEnded := last != nil && last.refusedAt > last.at && last.had(name)
+	if !hasEnded {
+		s.takeIfUnanswered(now, name, v, due.Add(delay), out)
+		return
+	}
+	// The kernel of the holder lives, whatever a probe would find, and its program may start again.
+	due = max(due, last.at.Add(endedFor+s.extraSilence())).Add(delay)
+	if now < due {
+		out.wakeAt(due)
+		return
+	}
+	s.hold(now, name, v, "the program of "+v.lastHost+" has ended")
+}
+
+// takeIfUnanswered probes for a VIP, and takes it when that is due if no machine has answered.
+func (s *state) takeIfUnanswered(now election.Instant, name string, v *vip, due election.Instant, out *step) {
+	probe := &v.probe
+	isFree := probe.freeAt > 0 && now < probe.freeAt.Add(answerLasts)
+	askAt := max(due.Add(-probeTime), probe.nextAt)
+	switch {
+	case probe.running:
+	case isFree && now >= due:
+		s.hold(now, name, v, s.reasonToTake(now, v))
+	case isFree:
+		out.wakeAt(due)
+	case now < askAt:
+		out.wakeAt(askAt)
+	default:
+		probe.running = true
+		probe.freeAt = 0
+		probe.ping = s.maybeOutdated(now, name, v)
+		if probe.ping {
+			out.ping = append(out.ping, name)
+		} else {
+			out.probe = append(out.probe, name)
+		}
+	}
+}
+
+// maybeOutdated reports whether the last answer for a VIP may come from a switch instead of the host that the answer
+// names. Some switches answer for dead hosts (ARP suppression of EVPN, RFC 9161). Only the last known holder counts as
+// dead, because any other host may use the VIP for a purpose of its own. A host that announced the VIP after its last
+// message lives behind a firewall.
+func (s *state) maybeOutdated(now election.Instant, name string, v *vip) bool {
+	probe := &v.probe
+	_, p := s.hostOf(probe.usedBy)
+	namesLastHolder := probe.usedAt > 0 && p != nil && p.had(name)
+	if !namesLastHolder || p.at <= v.conflictAt {
+		return false
+	}
+	return now >= max(probe.pingedAt, p.at.Add(s.extraSilence())).Add(outdatedAfter)
+}
+
+// whyIneligible returns why the host may not hold a VIP, or "".
+func (s *state) whyIneligible(name string, v *vip) string {
+	reason, ineligible := s.ineligible[name]
+	switch {
+	case s.stopping:
+		return "its process ends"
+	case ineligible:
+		return cmp.Or(reason, "it is no candidate")
+	case position(v.order, s.own) == len(v.order):
+		return "the file lists none of its addresses for the VIP"
+	case s.isOwn(name):
+		return "another program of this host has the address"
+	}
+	return ""
+}
+
+// followHolder computes freeAt: the time when the last holder released the VIP, or will have been
+// silent for too long.
+func (s *state) followHolder(now election.Instant, name string, v *vip) {
+	until := election.Instant(0)
+	for _, p := range s.living {
+		_, holds := p.heartbeat.Holds[name]
+		if _, leaving := p.heartbeat.Leaving[name]; holds || leaving {
+			until = max(until, p.at.Add(peerTimeout))
+			v.lastHost = p.host
+		}
+	}
+	for _, report := range s.indirectReports {
+		if _, holds := report.holds[name]; holds {
+			until = max(until, report.by.at.Add(peerTimeout))
+			v.lastHost = report.host
+		}
+	}
+	if end := s.silenceEnds(name, v); now < end {
+		until = max(until, end)
+	}
+	if until > 0 {
+		v.freeAt = until
+		v.probe.usedAt = 0
+	} else {
+		v.freeAt = min(v.freeAt, now)
+	}
+}
+
+// silenceEnds returns until when the last holder of a VIP may be silent, or 0.
+func (s *state) silenceEnds(name string, v *vip) election.Instant {
+	p := s.peers[v.lastHost]
+	if p == nil || !p.had(name) || p.receivesNothing() {
+		return 0
+	}
+	return p.at.Add(peerTimeout + s.extraSilence())
+}
+
+// namedBy returns why the host is the successor of a holder, or "".
+func (s *state) namedBy(name string) (why string) {
+	for _, p := range s.living {
+		if _, holds := p.heartbeat.Holds[name]; holds {
+			return ""
+		}
+		if leaving := p.heartbeat.Leaving[name]; leaving.To == s.host {
+			why = fmt.Sprintf("%s handed it over: %s", p.host, leaving.Why)
+		}
+	}
+	return why
+}
+
+// rank counts the peers that should take a VIP before the host. The last holder does not count: if
+// the host waits for a takeover, the last holder is silent.
+func (s *state) rank(name string, v *vip) (rank int) {
+	switch home := s.hostOfLeader(name, v); home {
+	case s.host:
+		return 0
+	case "", v.lastHost:
+	default:
+		rank++
+	}
+	mine := s.ownRating(v).cost()
+	for _, p := range s.living {
+		_, holds := p.heartbeat.Holds[name]
+		r, fit := ratingOf(name, v, p)
+		if fit && !holds && better(r.cost(), p.host, mine, s.host) {
+			rank++
+		}
+	}
+	return rank
+}
+
+// reasonToTake says why a VIP was free.
+func (s *state) reasonToTake(now election.Instant, v *vip) string {
+	switch {
+	case v.lastHost == "":
+		return "it was free"
+	case s.alive(now, s.peers[v.lastHost]) && s.peers[v.lastHost].receivesNothing():
+		return v.lastHost + " sends but receives nothing"
+	case s.alive(now, s.peers[v.lastHost]):
+		return v.lastHost + " released it"
+	case v.probe.ping:
+		return v.lastHost + " was silent, and nobody answered a ping"
+	}
+	return v.lastHost + " was silent, and nobody answered"
+}
