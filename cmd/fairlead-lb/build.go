@@ -22,6 +22,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker"
 	"github.com/fairlead/fairlead/pkg/speaker/setup"
 	"github.com/fairlead/fairlead/pkg/standalone"
+	"github.com/fairlead/fairlead/pkg/standalone/track"
 )
 
 // build makes the elector and the speaker.
@@ -61,7 +62,17 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		Meter:  b.layers.Meter(b.speaker, config.Traffic, registry, logger),
 		Prober: b.layers.Prober(b.name, b.speaker, announcer, relays),
 		File:   b.file.Load, FileValid: func() bool { return !b.invalid.Load() }, Addresses: b.listedAddresses,
+		Checks: track.NewChecks(b.elector.SetReports), OpenConnections: b.layers.OpenConnections,
 	}
+	b.host.Notifier = &track.Notifier{State: b.host.State, Priority: b.host.Checks.Priority}
+	b.addMetrics(registry)
+}
+
+func (b *balancer) addMetrics(registry *prometheus.Registry) {
+	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "fairlead_lb_host_checks_failing",
+		Help: "Host checks of the file that fail on this host.",
+	}, func() float64 { return float64(b.host.Checks.Failing()) }))
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_lb_vips_without_holder",
 		Help: "VIPs of the file that no host has, or that this host announces by BGP to no router.",

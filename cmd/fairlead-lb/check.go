@@ -19,7 +19,7 @@ func checkCommand(config *Config) *cobra.Command {
 exits with status 1 if the file has an error, or if a requirement needs your action.
 
 If you name a file that does not list this host, for example on your workstation, the command
-checks only the file.`,
+checks only the file. On a listed host, that includes the programs, users and permissions of its commands.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
@@ -43,6 +43,9 @@ checks only the file.`,
 				return nil
 			}
 			fmt.Fprintln(w)
+			if len(content.ControlPlane) > 0 {
+				content.SetControlPlaneScheduler(setup.SchedulerWithoutMaglev())
+			}
 			findings := setup.Survey(cmd.Context(), config.host(), content.Schedulers())
 			findings = append(findings, this, content.CheckFreeAddresses(), content.CheckCertificates(cmd.Context()))
 			return setup.Report(w, findings)

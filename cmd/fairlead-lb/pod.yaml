@@ -29,6 +29,8 @@ spec:
       readOnlyRootFilesystem: true
       allowPrivilegeEscalation: false
       capabilities: {drop: [ALL], add: [NET_ADMIN, NET_RAW]}
+      # SELinux would refuse an ordinary container the directories of the host.
+      seLinuxOptions: {type: spc_t}
     # There is no liveness probe: a restart helps no slow host, and the kernel removes the VIP by
     # itself if fairlead-lb hangs.
     readinessProbe:

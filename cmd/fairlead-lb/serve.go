@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 
@@ -15,11 +16,13 @@ import (
 	"golang.org/x/sync/errgroup"
 	"k8s.io/klog/v2"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election/leaseless"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/speaker"
 	"github.com/fairlead/fairlead/pkg/speaker/setup"
 	"github.com/fairlead/fairlead/pkg/standalone"
+	"github.com/fairlead/fairlead/pkg/version"
 )
 
 // Config holds the flags.
@@ -57,12 +60,17 @@ func (c *Config) read() (*standalone.Content, error) {
 			return nil, err
 		}
 	}
-	return standalone.Read(path)
+	content, err := standalone.Read(path)
+	if err != nil {
+		return nil, err
+	}
+	return content, content.CheckCommands()
 }
 
 // balancer is a running fairlead-lb.
 type balancer struct {
 	name    string // of this host
+	logger  klog.Logger
 	layers  *setup.Layers
 	cluster *standalone.Cluster
 	elector *leaseless.Elector
@@ -87,6 +95,7 @@ func serve(ctx context.Context, config Config) error {
 		return fmt.Errorf("read the name of this host: %w", err)
 	}
 	logger := klog.FromContext(ctx)
+	logger.Info("Starting fairlead-lb", "version", version.String(), "host", name, "file", content.Path, "vips", len(content.VIPs))
 	for _, note := range content.Notes {
 		logger.Info(note, "file", content.Path)
 	}
@@ -97,7 +106,7 @@ func serve(ctx context.Context, config Config) error {
 		return err
 	}
 	defer layers.Close()
-	b := &balancer{name: name, layers: layers, cluster: standalone.NewCluster(name)}
+	b := &balancer{name: name, logger: logger, layers: layers, cluster: standalone.NewCluster(name)}
 	b.own, err = layers.Host.Own()
 	if err != nil {
 		return err
@@ -133,11 +142,26 @@ func (b *balancer) applyFile(content *standalone.Content) {
 	if content == nil {
 		return
 	}
+	b.chooseControlPlaneScheduler(content)
 	b.file.Store(content)
+	b.host.Checks.Set(content.HostFile, b.own)
+	b.host.Notifier.Set(content.HostFile, b.own)
+	b.elector.SetSettings(content.Settings())
 	b.elector.SetHosts(content.Order, content.Digest)
 	otherRouters := b.peers.Set(content.HostFile)
 	if b.cluster.Set(content.HostFile, b.own) || otherRouters {
 		b.speaker.Notify()
+	}
+}
+
+// chooseControlPlaneScheduler lets controlPlane work on a kernel without the default scheduler.
+func (b *balancer) chooseControlPlaneScheduler(content *standalone.Content) {
+	if len(content.ControlPlane) == 0 {
+		return
+	}
+	if scheduler := v1alpha1.Scheduler(b.layers.MissingModule().Instead); scheduler != "" {
+		b.logger.Info("This kernel has no ip_vs_mh, so connections to the control plane break when its VIP moves", "scheduler", scheduler)
+		content.SetControlPlaneScheduler(scheduler)
 	}
 }
 
@@ -153,17 +177,22 @@ func (b *balancer) run(
 		return err
 	}
 	file := b.file.Load()
-	klog.FromContext(ctx).Info("Starting fairlead-lb", "host", b.name, "file", file.Path,
-		"vips", len(file.VIPs))
 	group, ctx := errgroup.WithContext(ctx)
 	working, stop := context.WithCancel(context.WithoutCancel(ctx)) // until the VIPs are handed over
 	defer stop()
 	group.Go(func() error { return ops.Run(working) })
 	control := standalone.Control{Status: b.host.StatusWithTraffic, Move: b.host.Move, Test: b.host.Test}
 	group.Go(func() error { return control.Serve(working, config.Node.StateDir) })
-	group.Go(func() error {
-		standalone.Follow(working, file, reload, b.applyFile)
-		return nil
+	var work sync.WaitGroup
+	defer work.Wait()
+	work.Go(func() { standalone.Follow(working, file, reload, b.applyFile) })
+	work.Go(func() { b.host.Checks.Run(working) })
+	work.Go(func() { b.host.Notifier.Run(working) })
+	work.Go(func() { b.host.RouteNetworks(working, b.layers.Host.SyncVIPNetworks) })
+	work.Go(func() {
+		if err := reportReadiness(ctx, os.Getenv("NOTIFY_SOCKET"), b.speaker.Ready); err != nil {
+			b.logger.Error(err, "Cannot tell systemd that this host is ready")
+		}
 	})
 	group.Go(func() error {
 		defer stop()

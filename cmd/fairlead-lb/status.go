@@ -22,9 +22,11 @@ func statusCommand(config *Config) *cobra.Command {
 		Use:   "status",
 		Short: "Prints which host has each VIP and why, which hosts are heard, and the traffic",
 		Long: `Prints which host has each VIP and why, which hosts are heard, and the traffic that this host
-has counted for each port.
+has counted for each port. It also lists the checks of the hosts, and each backend with its health,
+its weight and its open connections through this host.
 
-The exit status is 1 while no host has a VIP, or while this host announces a VIP by BGP to no router.`,
+The exit status is 1 while no host has a VIP, or while this host announces a VIP by BGP to no router.
+It is also 1 while the holder of a VIP fails a host check, or all backends of a port fail their checks.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if output != "table" && output != "json" {
@@ -41,7 +43,7 @@ The exit status is 1 while no host has a VIP, or while this host announces a VIP
 				encoder.SetIndent("", "  ")
 				err = encoder.Encode(status)
 			}
-			return cmp.Or(err, checkAllAnnounced(status))
+			return cmp.Or(err, checkAllAnnounced(status), checkAllHealthy(status))
 		},
 	}
 	command.Flags().StringVarP(&output, "output", "o", "table", "form of the output: table or json")
@@ -100,6 +102,9 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", host.Name, host.Address, heard, file)
 	}
 	if err := table.Flush(); err != nil {
+		return err
+	}
+	if err := writeHealth(w, status); err != nil {
 		return err
 	}
 	if err := writeTraffic(w, status); err != nil {

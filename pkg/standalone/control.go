@@ -43,6 +43,14 @@ type VIPStatus struct {
 	Why     string  `json:"why"`
 	// Backends counts the backends, as "ready/all", with the reason of the first that is down.
 	Backends string `json:"backends"`
+	// BackendList has the backends of each port.
+	BackendList []BackendStatus `json:"backendList,omitempty"`
+	// HostChecks has the living hosts, if the VIP has host checks or priorities.
+	HostChecks []HostChecksStatus `json:"hostChecks,omitempty"`
+	// Failing says that the holder fails a host check, or that all backends of a port fail their checks.
+	Failing string `json:"failing,omitempty"`
+	// NotifyError describes a notify command that failed at this host's last change.
+	NotifyError string `json:"notifyError,omitempty"`
 	// NoRelay says why this host writes no headers of the PROXY protocol, although the VIP needs them.
 	NoRelay string `json:"noRelay,omitempty"`
 	// Unrouted says that this host announces a VIP by BGP to no router.

@@ -133,6 +133,7 @@ func digest(file lbyaml.HostFile) (string, error) {
 func Follow(ctx context.Context, last *Content, reload <-chan os.Signal, use func(*Content)) {
 	logger := klog.FromContext(ctx).WithValues("file", last.Path)
 	seen := last.raw
+	var refused *Content // for its commands, which can be mended without a change of the file
 	clock := tick.From(ctx)
 	for {
 		select {
@@ -147,15 +148,22 @@ func Follow(ctx context.Context, last *Content, reload <-chan os.Signal, use fun
 		if err != nil {
 			raw = []byte(err.Error()) // an editor may be replacing the file
 		}
-		if bytes.Equal(raw, seen) {
+		isMended := refused != nil && refused.CheckCommands() == nil
+		if bytes.Equal(raw, seen) && !isMended {
 			continue
 		}
 		seen = raw
+		refused = nil
 		var content *Content
 		if err == nil {
 			content, err = parse(last.Path, raw)
 		}
+		if err == nil {
+			err = content.CheckCommands()
+		}
 		if err != nil {
+			refused = content
+			content = nil
 			logger.Error(err, "Ignoring the change of the file, the last valid content stays in force")
 		} else {
 			logger.Info("Read the file", "vips", len(content.VIPs))

@@ -12,12 +12,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/election/leaseless"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/standalone/track"
 )
 
 // Speaker is what a Host reads of the speaker: see speaker.Speaker.
 type Speaker interface {
+	Ready() error
+	BoundOn(vip string) string
+	CheckFailure(model.Target) string
 	Backends(vip string) string
 	Verdict(vip string) (verdict reason.Finding, refused bool)
 	VIPPlan(vip string) *plan.VIPPlan
@@ -26,11 +31,15 @@ type Speaker interface {
 
 // Host answers the commands status, move and test for a running fairlead-lb: see Control.
 type Host struct {
-	Name    string
-	Speaker Speaker
-	Elector *leaseless.Elector
-	Meter   *traffic.Meter
-	Prober  *connectivity.Node
+	Name     string
+	Speaker  Speaker
+	Elector  *leaseless.Elector
+	Meter    *traffic.Meter
+	Prober   *connectivity.Node
+	Checks   *track.Checks
+	Notifier *track.Notifier
+	// OpenConnections counts the connections of each backend of a virtual service.
+	OpenConnections func(model.Frontend) (map[netip.AddrPort]int, error)
 	// File returns the content in force. FileValid is false if the file has changed and has errors.
 	File      func() *Content
 	FileValid func() bool
@@ -39,8 +48,9 @@ type Host struct {
 }
 
 // Status describes the VIPs and hosts for the commands of this host.
-func (h *Host) Status() Status {
-	file := h.File()
+func (h *Host) Status() Status { return h.statusOf(h.File()) }
+
+func (h *Host) statusOf(file *Content) Status {
 	status := Status{File: file.Path, Valid: h.FileValid()}
 	for _, vip := range file.VIPs {
 		item := VIPStatus{
@@ -88,9 +98,11 @@ func (h *Host) describeRoutes(vip *v1alpha1.VIP) (text string, unrouted bool) {
 	return strings.TrimSuffix("this host announces it to "+strings.Join(routers, ", ")+"; "+problems, "; "), false
 }
 
-// StatusWithTraffic adds the counters of this host to the VIPs of the status.
+// StatusWithTraffic adds the checks and the counters of this host to the VIPs of the status.
 func (h *Host) StatusWithTraffic() Status {
-	status := h.Status()
+	file := h.File()
+	status := h.statusOf(file)
+	h.addHealth(file, &status)
 	reading, err := h.Meter.Read()
 	if err != nil {
 		status.TrafficError = err.Error()
@@ -109,6 +121,21 @@ func (h *Host) StatusWithTraffic() Status {
 		status.VIPs[i].Traffic = ports[vip.Address]
 	}
 	return status
+}
+
+// addHealth adds the host checks and the backends to the status of a file.
+func (h *Host) addHealth(file *Content, status *Status) {
+	for i, vip := range file.VIPs {
+		backends, failing, err := h.backends(vip)
+		if err != nil {
+			status.TrafficError = err.Error()
+		}
+		item := &status.VIPs[i]
+		item.BackendList = backends
+		item.HostChecks = h.hostChecks(file, vip.Name)
+		item.Failing = cmp.Or(describeFailingHolder(item.Holder, h.Elector.Reports(vip.Name)), failing)
+		item.NotifyError = h.Notifier.Failure(vip.Name)
+	}
 }
 
 // Move moves a VIP. The user names the VIP by its address.

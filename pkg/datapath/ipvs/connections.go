@@ -15,6 +15,18 @@ import (
 // opening and closing connections (ActiveConn and InActConn in ipvsadm), because a client may
 // close its side and still wait for an answer. If the virtual service does not exist, the result is empty.
 func (k *Kernel) Connections(f model.Frontend) (map[netip.AddrPort]int, error) {
+	return k.countConnections(f, func(d *ipvs.Destination) int { return d.ActiveConnections + d.InactiveConnections })
+}
+
+// OpenConnections is like Connections, but counts only established connections. IPVS calls all UDP flows inactive.
+func (k *Kernel) OpenConnections(f model.Frontend) (map[netip.AddrPort]int, error) {
+	if f.Proto == model.UDP {
+		return k.Connections(f)
+	}
+	return k.countConnections(f, func(d *ipvs.Destination) int { return d.ActiveConnections })
+}
+
+func (k *Kernel) countConnections(f model.Frontend, count func(*ipvs.Destination) int) (map[netip.AddrPort]int, error) {
 	service, err := toService(model.VirtualService{Frontend: f})
 	if err != nil {
 		return nil, err
@@ -30,7 +42,7 @@ func (k *Kernel) Connections(f model.Frontend) (map[netip.AddrPort]int, error) {
 	counts := make(map[netip.AddrPort]int, len(destinations))
 	for _, d := range destinations {
 		if addr, ok := netip.AddrFromSlice(d.Address); ok {
-			counts[netip.AddrPortFrom(addr, d.Port)] = d.ActiveConnections + d.InactiveConnections
+			counts[netip.AddrPortFrom(addr, d.Port)] = count(d)
 		}
 	}
 	return counts, nil

@@ -115,7 +115,7 @@ func TestApplyExplainsKernelErrors(t *testing.T) {
 			Backend: b}, unix.EEXIST, "", []string{"new destination", "set destination"}},
 		"a missing scheduler is named": {Change{Op: AddService, Frontend: f,
 			Scheduler: model.Scheduler{Name: "ovf"}}, unix.ENOENT, "modprobe ip_vs_ovf",
-			slices.Repeat([]string{"new service"}, 1+len(fallbackSchedulers))},
+			slices.Repeat([]string{"new service"}, 1+len(FallbackSchedulers))},
 		"adding a backend without a virtual service fails": {Change{Op: AddBackend, Frontend: f, Backend: b},
 			unix.ESRCH, "no such virtual service", []string{"new destination"}},
 		"a missing capability is named": {Change{Op: AddService, Frontend: f}, unix.EPERM,

@@ -27,8 +27,8 @@ func (k *Kernel) probe() error {
 	return err
 }
 
-// fallbackSchedulers are the schedulers that suit most Services, best first.
-var fallbackSchedulers = []string{"wrr", "rr", "wlc", "lc", "sh"}
+// FallbackSchedulers are the schedulers that suit most Services, best first.
+var FallbackSchedulers = []string{"wrr", "rr", "wlc", "lc", "sh"}
 
 // MissingModule reports whether the kernel lacks the default scheduler, and which scheduler it has instead.
 func (k *Kernel) MissingModule() model.MissingModule {
@@ -40,7 +40,7 @@ func (k *Kernel) MissingModule() model.MissingModule {
 
 // fallbackScheduler returns a scheduler that the kernel has, or "".
 func (k *Kernel) fallbackScheduler() string {
-	for _, name := range fallbackSchedulers {
+	for _, name := range FallbackSchedulers {
 		if k.tryScheduler(model.Scheduler{Name: name}) == nil {
 			return name
 		}

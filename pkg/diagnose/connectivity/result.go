@@ -191,7 +191,8 @@ func Judge(facts Facts) Result {
 		if len(paths) == 0 {
 			paths = append(paths, newJudge(&facts, way, nil).path())
 		}
-		if way.Verdict.Found() && len(way.Frontends) > 0 &&
+		hasServers := len(way.Frontends) > 0 || way.Verdict.Reason == reason.HostCheckFails
+		if way.Verdict.Found() && hasServers &&
 			!slices.ContainsFunc(paths, func(p Path) bool { return p.firstBroken() != nil }) {
 			paths[0].Steps = append(paths[0].Steps,
 				newStep(stepStatus, Broken, "the status of the VIP has a problem").because(way.verdict()))

@@ -1,0 +1,52 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"text/tabwriter"
+
+	"github.com/fairlead/fairlead/pkg/standalone"
+)
+
+// checkAllHealthy returns an error if the holder of a VIP fails a check, or all backends of a port do.
+func checkAllHealthy(status standalone.Status) error {
+	bad := slices.DeleteFunc(slices.Clone(status.VIPs), func(vip standalone.VIPStatus) bool { return vip.Failing == "" })
+	if len(bad) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%d of %d VIPs fail their checks; %s: %s", len(bad), len(status.VIPs), bad[0].Address, bad[0].Failing)
+}
+
+// writeHealth prints a table of the host checks and a table of the backends, unless they are empty.
+func writeHealth(w io.Writer, status standalone.Status) error {
+	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
+	head := "\nHOST CHECKS\tHOST\tPRIORITY\tHEALTH\n"
+	for _, vip := range status.VIPs {
+		for _, host := range vip.HostChecks {
+			fmt.Fprintf(table, "%s%s\t%s\t%d\t%s\n", head, vip.Address, host.Host, host.Priority, describeHealth(host.Health, host.Reason))
+			head = ""
+		}
+	}
+	head = "\nBACKENDS HERE\tPORT\tBACKEND\tWEIGHT\tOPEN CONNS\tHEALTH\n"
+	for _, vip := range status.VIPs {
+		for _, b := range vip.BackendList {
+			fmt.Fprintf(table, "%s%s\t%d/%s\t%s\t%d\t%d\t%s\n", head, vip.Address, b.Port, b.Protocol, b.Backend, b.Weight,
+				b.OpenConnections, describeHealth(b.Health, b.Reason))
+			head = ""
+		}
+	}
+	for _, vip := range status.VIPs {
+		if vip.NotifyError != "" {
+			fmt.Fprintf(table, "\nThe last notification for %s: %s\n", vip.Address, vip.NotifyError)
+		}
+	}
+	return table.Flush()
+}
+
+func describeHealth(health standalone.Health, reason string) string {
+	if reason == "" {
+		return string(health)
+	}
+	return string(health) + ": " + reason
+}

@@ -1,0 +1,128 @@
+package standalone
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// Health is the result of the checks of a backend or a host.
+type Health string
+
+// Pending awaits the first result. Removed is a backend that has left the file, and drains.
+const (
+	Up         Health = "up"
+	Down       Health = "down"
+	Pending    Health = "pending"
+	Unchecked  Health = "unchecked"
+	Removed    Health = "removed"
+	LastResort Health = "last resort"
+)
+
+// BackendStatus describes one backend of a port, as this host sees it.
+type BackendStatus struct {
+	Port     uint16 `json:"port"`
+	Protocol string `json:"protocol"`
+	Backend  string `json:"backend"`
+	Health   Health `json:"health"`
+	// Reason says why the backend is down.
+	Reason string `json:"reason,omitempty"`
+	// Weight is that of the file. With 0 the backend gets no new connections.
+	Weight int `json:"weight"`
+	// OpenConnections counts the established connections or the UDP flows through this host.
+	OpenConnections int `json:"openConnections"`
+}
+
+// backends lists the backends of a VIP. failing describes a port at which all fail their checks.
+func (h *Host) backends(vip *v1alpha1.VIP) (all []BackendStatus, failing string, err error) {
+	vipPlan := h.Speaker.VIPPlan(vip.Name)
+	if vipPlan == nil || vipPlan.State == nil {
+		return nil, "", nil
+	}
+	for i := range vip.Spec.Frontends {
+		frontend := &vip.Spec.Frontends[i]
+		listed := h.listedBackends(vipPlan, frontend)
+		failing = cmp.Or(failing, describeAllDown(frontend, listed))
+		err = cmp.Or(err, h.addConnections(vipPlan.State, frontend, listed))
+		for _, addr := range slices.SortedFunc(maps.Keys(listed), netip.AddrPort.Compare) {
+			item := listed[addr]
+			item.Port = uint16(frontend.Port)
+			item.Protocol = string(frontend.Protocol)
+			item.Backend = addr.String()
+			all = append(all, item)
+		}
+	}
+	return all, failing, err
+}
+
+func describeAllDown(frontend *v1alpha1.Frontend, listed map[netip.AddrPort]BackendStatus) string {
+	if len(listed) == 0 {
+		return ""
+	}
+	for _, item := range listed {
+		if item.Health != Down {
+			return ""
+		}
+	}
+	first := slices.MinFunc(slices.Collect(maps.Keys(listed)), netip.AddrPort.Compare)
+	return fmt.Sprintf("all backends of port %s fail their checks, such as %s: %s", frontend.Ports(), first, listed[first].Reason)
+}
+
+// listedBackends returns the backends that the file has for a frontend. The kernel lacks those that have failed.
+func (h *Host) listedBackends(vipPlan *plan.VIPPlan, frontend *v1alpha1.Frontend) map[netip.AddrPort]BackendStatus {
+	var hosts []plan.NodeInfo
+	for _, host := range h.File().Hosts {
+		hosts = append(hosts, plan.NodeInfo{Addresses: host.Addresses})
+	}
+	listed := map[netip.AddrPort]BackendStatus{}
+	for addr, weight := range plan.ListedBackends(vipPlan.State.Addr, frontend, hosts) {
+		listed[addr] = BackendStatus{Health: Unchecked, Weight: int(weight)}
+	}
+	for _, checked := range vipPlan.ChecksOf(frontend) {
+		item, found := listed[checked.Backend]
+		switch {
+		case !found:
+			continue
+		case checked.Down:
+			item.Health = Down
+			item.Reason = h.Speaker.CheckFailure(checked.Target)
+		case checked.Waiting:
+			item.Health = Pending
+		default:
+			item.Health = Up
+		}
+		listed[checked.Backend] = item
+	}
+	return listed
+}
+
+// addConnections counts the connections of a frontend's backends, and adds the backends that only the kernel has.
+func (h *Host) addConnections(state *model.VIP, frontend *v1alpha1.Frontend, listed map[netip.AddrPort]BackendStatus) error {
+	key := model.Frontend{Addr: state.Addr, Port: uint16(frontend.Port), Proto: model.Protocol(frontend.Protocol)}
+	for _, service := range state.VirtualServices {
+		if service.ByAddress() != key {
+			continue
+		}
+		counts, err := h.OpenConnections(service.Frontend)
+		if err != nil {
+			return err
+		}
+		for _, backend := range service.Backends {
+			addr := netip.AddrPortFrom(backend.Addr.Addr(), cmp.Or(backend.Addr.Port(), key.Port)) // a range has no port
+			unlisted := BackendStatus{Health: Removed}
+			if backend.Weight > 0 {
+				unlisted = BackendStatus{Health: LastResort, Weight: 1}
+			}
+			item := cmp.Or(listed[addr], unlisted)
+			item.OpenConnections += counts[backend.Addr]
+			listed[addr] = item
+		}
+	}
+	return nil
+}

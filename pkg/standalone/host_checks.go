@@ -1,0 +1,130 @@
+package standalone
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
+	"github.com/fairlead/fairlead/pkg/election/leaseless"
+	"github.com/fairlead/fairlead/pkg/standalone/track"
+)
+
+// HostChecksStatus has the checks of one host for a VIP.
+type HostChecksStatus struct {
+	Host string `json:"host"`
+	// Priority includes the weights of the checks.
+	Priority int    `json:"priority"`
+	Health   Health `json:"health"`
+	// Reason names a failing check. For the host that answers it names all of them, with their output.
+	Reason string `json:"reason,omitempty"`
+}
+
+// Settings returns what the file says about the election.
+func (c *Content) Settings() leaseless.Settings {
+	settings := leaseless.Settings{
+		FailoverTimeout: c.FailoverTimeout, NoConflictDetection: c.NoConflictDetection, MovesWith: c.MovesWith,
+		Preempt: map[string]leaseless.Preemption{},
+	}
+	for vip, failover := range c.Failovers {
+		if failover.Preempt {
+			settings.Preempt[vip] = leaseless.Preemption{Delay: failover.PreemptDelay, ByOrder: len(failover.Priorities) == 0}
+		}
+	}
+	return settings
+}
+
+// CheckCommands returns an error for each command that this host must not or cannot run. A workstation runs none.
+func (c *Content) CheckCommands() error {
+	if len(c.Failovers) == 0 {
+		return nil
+	}
+	addresses, err := net.InterfaceAddrs()
+	if err != nil {
+		return fmt.Errorf("list the addresses of this host: %w", err)
+	}
+	var own []netip.Addr
+	for _, address := range addresses {
+		if prefix, err := netip.ParsePrefix(address.String()); err == nil {
+			own = append(own, prefix.Addr())
+		}
+	}
+	return track.CheckCommands(c.Path, c.HostFile, own)
+}
+
+// State returns the state of this host for a VIP, or "" while it changes. A command for Master finds the address on
+// the host, and one for Backup does not.
+func (h *Host) State(vip string) lbyaml.State {
+	isBound := h.Speaker.BoundOn(vip) != ""
+	switch role := h.Elector.Role(vip); {
+	case role == leaseless.Unfit:
+		return lbyaml.Fault
+	case role == leaseless.Holder && isBound:
+		return lbyaml.Master
+	case role == leaseless.Standby && !isBound:
+		return lbyaml.Backup
+	}
+	return ""
+}
+
+// hostChecks lists the living hosts of a VIP that has checks or priorities.
+func (h *Host) hostChecks(file *Content, vip string) (out []HostChecksStatus) {
+	failover := file.Failovers[vip]
+	if len(failover.Checks) == 0 && len(failover.Priorities) == 0 {
+		return nil
+	}
+	reports := h.Elector.Reports(vip)
+	for _, host := range slices.Sorted(maps.Keys(reports)) {
+		report := reports[host]
+		item := HostChecksStatus{Host: host, Priority: cmp.Or(report.Priority, leaseless.DefaultPriority), Reason: report.Failure}
+		switch {
+		case report.Failure != "":
+			item.Health = Down
+		case report.Pending:
+			item.Health = Pending
+		case len(failover.Checks) == 0 || report == (leaseless.Report{}):
+			item.Health = Unchecked
+		default:
+			item.Health = Up
+		}
+		if host == h.Name && item.Health == Down {
+			item.Reason = describeFailures(h.Checks.Results(vip))
+		}
+		out = append(out, item)
+	}
+	return out
+}
+
+func describeFailures(results []track.Result) string {
+	var texts []string
+	for _, result := range results {
+		if result.Failure == "" {
+			continue
+		}
+		text := "check " + result.Name + " fails: " + result.Failure
+		if result.Output != "" {
+			text += " (" + result.Output + ")"
+		}
+		texts = append(texts, text)
+	}
+	return strings.Join(texts, "; ")
+}
+
+// describeFailingHolder says why a VIP is on a host whose check fails, or returns "".
+func describeFailingHolder(holder string, reports map[string]leaseless.Report) string {
+	failure := reports[holder].Failure
+	if failure == "" {
+		return ""
+	}
+	for _, host := range slices.Sorted(maps.Keys(reports)) {
+		if reports[host].Failure == "" && !reports[host].Pending {
+			return fmt.Sprintf("on the holder %s, %s. %s passes its checks: if the VIP stays, compare priorities, weights and preempt",
+				holder, failure, host)
+		}
+	}
+	return fmt.Sprintf("no host passes its checks, so %s keeps the VIP. Its %s", holder, failure)
+}

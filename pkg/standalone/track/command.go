@@ -1,0 +1,151 @@
+// Package track runs the checks of a host itself, and the commands that are told of its state: keepalived's
+// track_script and notify.
+//
+// It owns the processes that it starts, and nothing in the election waits for them. Only fairlead-lb uses the package,
+// so no object of Kubernetes can name a command. It does not confine a command beyond its user and its timeout.
+package track
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
+)
+
+// searchPath is the PATH of commands, as systemd sets it. So fairlead-lb check finds the same programs as the unit.
+const searchPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+// outputGrace is how long the output of a command is read after its exit. A child may keep the pipe open.
+const outputGrace = 100 * time.Millisecond
+
+// interpreter matches the programs whose first argument is the real program.
+var interpreter = regexp.MustCompile(`^((ba|da|k|z)?sh|perl|python[\d.]*)$`)
+
+// program is a command that may run on this host.
+type program struct {
+	path       string
+	credential *syscall.Credential // nil: the user of this process
+	env        []string
+}
+
+// prepare finds the user and the program of a command. It refuses a program that others could replace.
+func prepare(command lbyaml.Command) (program, error) {
+	out, err := asUser(command.User)
+	if err != nil {
+		return program{}, err
+	}
+	out.path, err = findProgram(command.Args[0])
+	if err != nil {
+		return program{}, err
+	}
+	uid := uint32(os.Geteuid())
+	if out.credential != nil {
+		uid = out.credential.Uid
+	}
+	if err := checkPermissions(out.path, uid); err != nil {
+		return program{}, err
+	}
+	if interpreter.MatchString(filepath.Base(out.path)) && len(command.Args) > 1 && filepath.IsAbs(command.Args[1]) {
+		return out, checkPermissions(command.Args[1], uid)
+	}
+	return out, nil
+}
+
+func findProgram(name string) (string, error) {
+	if filepath.IsAbs(name) {
+		if _, err := exec.LookPath(name); err != nil {
+			return "", fmt.Errorf("cannot run %s (%w): install it, and make it executable", name, errors.Unwrap(err))
+		}
+		return name, nil
+	}
+	for _, dir := range filepath.SplitList(searchPath) {
+		if path, err := exec.LookPath(filepath.Join(dir, name)); err == nil {
+			return path, nil
+		}
+	}
+	return "", fmt.Errorf("there is no program %s in %s: install it, or write its path", name, searchPath)
+}
+
+// asUser returns the credential and the environment for USER or USER:GROUP, or for the user of this process.
+func asUser(text string) (program, error) {
+	own := strconv.Itoa(os.Geteuid())
+	name, group, hasGroup := strings.Cut(text, ":")
+	if name == "" {
+		name = own
+	}
+	account, err := findUser(name)
+	if err != nil {
+		return program{}, err
+	}
+	out := program{env: []string{"PATH=" + searchPath, "HOME=" + account.HomeDir, "USER=" + account.Username}}
+	if account.Uid == own && !hasGroup {
+		return out, nil
+	}
+	if !hasGroup {
+		group = account.Gid
+	} else if found, err := user.LookupGroup(group); err == nil {
+		group = found.Gid
+	}
+	uid, errUser := strconv.ParseUint(account.Uid, 10, 32)
+	gid, errGroup := strconv.ParseUint(group, 10, 32)
+	if errUser != nil || errGroup != nil {
+		return program{}, fmt.Errorf("/etc/group has no group %s: create it, or write its number", group)
+	}
+	out.credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)} // without supplementary groups
+	return out, nil
+}
+
+// findUser finds a user by name or number. A number needs no entry in /etc/passwd, which the image lacks.
+func findUser(name string) (*user.User, error) {
+	if account, err := user.Lookup(name); err == nil {
+		return account, nil
+	}
+	if _, err := strconv.ParseUint(name, 10, 32); err != nil {
+		return nil, fmt.Errorf("/etc/passwd has no user %s: create it, or write its number", name)
+	}
+	if account, err := user.LookupId(name); err == nil {
+		return account, nil
+	}
+	return &user.User{Uid: name, Gid: name, Username: name, HomeDir: "/"}, nil
+}
+
+// run runs a command until it exits. At its timeout, and when the context ends, it is killed with its children.
+func run(ctx context.Context, command lbyaml.Command, output io.Writer) error {
+	found, err := prepare(command)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, command.Timeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, found.path, command.Args[1:]...)
+	cmd.Dir = "/"
+	cmd.Env = found.env
+	cmd.Stdout = output
+	cmd.Stderr = output
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: found.credential}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd.WaitDelay = outputGrace
+	switch err := cmd.Run(); {
+	case cmd.ProcessState != nil && cmd.ProcessState.Success():
+		return nil
+	case errors.Is(ctx.Err(), context.DeadlineExceeded):
+		return fmt.Errorf("timeout after %v", command.Timeout)
+	case errors.Is(err, syscall.ENOEXEC), errors.Is(err, syscall.ENOENT):
+		return fmt.Errorf("%w: a script needs a first line such as #!/bin/sh, that interpreter, and Unix line ends", err)
+	case errors.Is(err, syscall.EPERM) && found.credential != nil:
+		return fmt.Errorf("%w: another user needs the capabilities SETUID, SETGID and KILL", err)
+	default:
+		return err
+	}
+}

@@ -1,0 +1,103 @@
+package track
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
+)
+
+// CheckCommands returns an error for each command of a file that the host with some addresses must not or cannot run.
+// A file without commands may have any permissions.
+func CheckCommands(path string, file *lbyaml.HostFile, own []netip.Addr) error {
+	var commands []lbyaml.Command
+	failovers := failoversOf(file, own)
+	for _, vip := range slices.Sorted(maps.Keys(failovers)) {
+		for _, check := range failovers[vip].Checks {
+			if check.Probe.Command != nil {
+				commands = append(commands, *check.Probe.Command)
+			}
+		}
+		for _, notification := range failovers[vip].Notify {
+			commands = append(commands, notification.Command)
+		}
+	}
+	if len(commands) == 0 {
+		return nil
+	}
+	var errs []error
+	if err := checkPermissions(path, uint32(os.Geteuid())); err != nil {
+		errs = append(errs, fmt.Errorf("%s: the file has commands, and %w", filepath.Base(path), err))
+	}
+	for _, command := range commands {
+		if _, err := prepare(command); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", command.Place, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// maxSymlinks is the kernel's limit for one path (path_resolution(7)).
+const maxSymlinks = 40
+
+// checkPermissions returns an error if anybody but root and one user could change what a path leads to. It visits each
+// directory and symbolic link that the kernel would.
+func checkPermissions(path string, uid uint32) error {
+	if !filepath.IsAbs(path) {
+		dir, err := os.Getwd()
+		if err != nil {
+			return fmt.Errorf("the directory of %s is unknown: %w", path, err)
+		}
+		path = dir + "/" + path
+	}
+	dir, rest := "/", strings.Split(path, "/")
+	for links := 0; len(rest) > 0; {
+		next := filepath.Join(dir, rest[0])
+		rest = rest[1:]
+		info, err := os.Lstat(next)
+		if err != nil {
+			return fmt.Errorf("the permissions of %s are unknown: %w", path, err)
+		}
+		if err := checkEntry(next, info, uid); err != nil {
+			return err
+		}
+		if info.Mode()&fs.ModeSymlink == 0 {
+			dir = next
+			continue
+		}
+		links++
+		target, err := os.Readlink(next)
+		if err != nil || links > maxSymlinks {
+			return fmt.Errorf("the symbolic link %s leads nowhere: correct it", next)
+		}
+		if filepath.IsAbs(target) {
+			dir = "/"
+		}
+		rest = append(strings.Split(target, "/"), rest...)
+	}
+	return nil
+}
+
+func checkEntry(path string, info fs.FileInfo, uid uint32) error {
+	stat := info.Sys().(*syscall.Stat_t)
+	if stat.Uid != 0 && stat.Uid != uid {
+		return fmt.Errorf("user %d owns %s: run chown -h root %[2]s, or use another path", stat.Uid, path)
+	}
+	writers := info.Mode() & 0o022
+	switch {
+	case info.Mode()&fs.ModeSymlink != 0: // its mode has no meaning
+	case info.IsDir() && info.Mode()&fs.ModeSticky != 0: // only the owner can replace an entry
+	case info.IsDir() && writers == 0o020 && stat.Gid == 0:
+	case writers != 0:
+		return fmt.Errorf("others may write %s: run chmod go-w %[1]s, or use another path", path)
+	}
+	return nil
+}
