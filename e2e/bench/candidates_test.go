@@ -47,7 +47,7 @@ func startElectors(l *apiLoad) {
 	}
 	must(l.B, scenario.Until(withTimeout(context.Background(), l.B), func() error {
 		for _, e := range electors {
-			if known := len(e.Status().Speakers); known < l.speakers {
+			if known := len(e.Status().Peers.Living()); known < l.speakers {
 				return fmt.Errorf("a speaker knows %d of %d speakers", known, l.speakers)
 			}
 		}

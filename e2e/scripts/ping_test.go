@@ -46,7 +46,7 @@ func (s *pingSocket) Replies() (replies []netip.Addr) {
 func (s *pingSocket) Close() {}
 
 // connects is a TCP connection to the port of a node's speaker, which its kernel accepts or refuses.
-func (p *process) connects(ctx context.Context, _ string, to netip.Addr) nodeping.Evidence {
+func (p *process) connects(ctx context.Context, _ nodeping.Path, to netip.Addr) nodeping.Evidence {
 	answer := make(chan nodeping.Evidence, 1)
 	p.locked(func() {
 		p.exchange(to, []string{"tcp"}, func() {

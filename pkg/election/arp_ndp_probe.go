@@ -56,15 +56,10 @@ func (e *Elector) probeWitness(ctx context.Context, link string) bool {
 		return false
 	}
 	var peers []netip.Addr
-	status := e.Status()
-	for node, info := range status.Speakers {
-		if node != e.config.Node {
-			peers = append(peers, info.Addresses...)
-		}
-	}
-	for _, node := range status.Silent { // the kernel of a frozen speaker answers, too
-		if _, lives := status.Speakers[node]; !lives {
-			peers = append(peers, status.Reported[node].Addresses...)
+	for _, peer := range e.Status().Peers {
+		mayAnswer := peer.Alive || peer.Silent // the kernel of a frozen speaker answers, too
+		if mayAnswer && peer.Node != e.config.Node {
+			peers = append(peers, peer.Info().Addresses...)
 		}
 	}
 	answered, err := e.config.Witness(ctx, link, peers)

@@ -153,7 +153,7 @@ func BenchmarkAcquire(b *testing.B) {
 		}
 		until(b, func() bool {
 			for _, e := range electors {
-				if len(e.Status().Speakers) < len(electors) {
+				if len(e.Status().Peers.Living()) < len(electors) {
 					return false
 				}
 			}

@@ -144,9 +144,9 @@ func TestStandbyTakesOverFromADeadHolder(t *testing.T) {
 	client := newAPI()
 	first, second := holder(t, join(t, client, "a"), join(t, client, "b"))
 	eventually(t, "both speakers know each other",
-		func() bool { return len(second.Status().Speakers) == 2 })
+		func() bool { return len(second.Status().Peers.Living()) == 2 })
 	eventually(t, "the standby saw the holder renew",
-		func() bool { return len(second.Status().SilentFor) == 1 })
+		func() bool { return second.Status().Peers.Find(first.config.Node).Heard })
 	first.stop() // without a handover, as if the process was killed
 	died := BootTime()
 	eventually(t, "the standby holds the VIP", second.holds)
@@ -155,8 +155,8 @@ func TestStandbyTakesOverFromADeadHolder(t *testing.T) {
 			first.PermitUntil().Sub(BootTime()))
 	}
 	dead := BootTime().Sub(died)
-	if silent, seen := second.Status().SilentFor[first.config.Node]; !seen || silent < dead {
-		t.Errorf("the holder died %v ago, but counts as silent for %v (seen alive: %v)", dead, silent, seen)
+	if peer := second.Status().Peers.Find(first.config.Node); !peer.Heard || peer.UnheardFor < dead {
+		t.Errorf("the holder died %v ago, but its record is %+v", dead, peer)
 	}
 	lease, err := client.CoordinationV1().Leases(namespace).Get(context.Background(), HeartbeatName(first.config.Node), metav1.GetOptions{})
 	if err != nil || lease.Spec.HolderIdentity != nil {
@@ -164,19 +164,19 @@ func TestStandbyTakesOverFromADeadHolder(t *testing.T) {
 	}
 }
 
-func TestNoSilenceIsReportedForAPeerNeverSeenAlive(t *testing.T) {
+func TestAPeerThatDiedBeforeTheStartWasNeverHeard(t *testing.T) {
 	client := newAPI()
 	a := join(t, client, "a")
 	eventually(t, "speaker a holds the VIP", a.holds)
 	a.stop()
 	b := join(t, client, "b")
 	eventually(t, "speaker b holds the VIP", b.holds)
-	if silent := b.Status().SilentFor; len(silent) != 0 {
-		t.Errorf("silence reported for %v, want no peer", silent)
+	if peer := b.Status().Peers.Find("a"); peer.Heard {
+		t.Errorf("the dead peer counts as heard %v ago", peer.UnheardFor)
 	}
 }
 
-func TestSilenceCountsFromTheLastRenewalOrReply(t *testing.T) {
+func TestAPeerIsUnheardSinceItsLastRenewalOrReply(t *testing.T) {
 	now := Instant(time.Hour)
 	s := newState("a", quick())
 	ago := func(d time.Duration) Instant { return now.Add(-d) }
@@ -186,8 +186,14 @@ func TestSilenceCountsFromTheLastRenewalOrReply(t *testing.T) {
 		"e": {HeardAt: now}, "f": {HeardAt: ago(3 * time.Second)}, "g": {UnansweredAt: ago(time.Second)},
 	})
 	want := map[string]time.Duration{"b": time.Second, "c": 0, "d": time.Second, "e": 0, "f": 3 * time.Second}
-	if got := s.Status(now).SilentFor; !maps.Equal(got, want) {
-		t.Errorf("silent %v, want %v", got, want)
+	got := map[string]time.Duration{}
+	for _, peer := range s.Status(now).Peers {
+		if peer.Heard {
+			got[peer.Node] = peer.UnheardFor
+		}
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("unheard for %v, want %v", got, want)
 	}
 }
 
@@ -195,7 +201,7 @@ func TestStandbyTakesOverAfterTheHolderResigns(t *testing.T) {
 	client := newAPI()
 	first, second := holder(t, join(t, client, "a"), join(t, client, "b"))
 	eventually(t, "both speakers know each other",
-		func() bool { return len(second.Status().Speakers) == 2 })
+		func() bool { return len(second.Status().Peers.Living()) == 2 })
 	first.stop()
 	if err := first.Resign(context.Background()); err != nil {
 		t.Fatal(err)

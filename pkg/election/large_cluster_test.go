@@ -86,7 +86,7 @@ func TestARenewalOfALivingPeerCausesNoDecision(t *testing.T) {
 		t.Error("a peer that counted as dead returns without a decision")
 	}
 	peer.SetInfo(Info{NodeFacts: model.NodeFacts{FailedVIPs: []string{"v"}}})
-	if !renew(time.Second).StatusChanged || len(s.Status(now).Reported["b"].FailedVIPs) != 1 {
+	if !renew(time.Second).StatusChanged || len(s.Status(now).Peers.Find("b").Info().FailedVIPs) != 1 {
 		t.Error("the news of a peer are lost")
 	}
 }

@@ -337,9 +337,9 @@ func (s *State) recordPeerStates(now Instant, states map[string]PeerState) {
 	}
 	slices.Sort(silent)
 	slices.Sort(cannotWrite)
-	if !slices.Equal(s.status.Silent, silent) || !slices.Equal(s.status.CannotWrite, cannotWrite) {
-		s.status.CannotWrite = cannotWrite
-		s.status.Silent = silent
+	if !slices.Equal(s.silentPeers, silent) || !slices.Equal(s.cannotWritePeers, cannotWrite) {
+		s.cannotWritePeers = cannotWrite
+		s.silentPeers = silent
 		s.signals.StatusChanged = true
 	}
 	s.peerStates = states

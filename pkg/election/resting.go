@@ -204,15 +204,16 @@ func (s *State) writeResting(now Instant, last *coordinationv1.Lease, err error)
 // describeMembers fills in what a resting speaker knows about the other speakers.
 func (s *State) describeMembers(now Instant, status *Status) {
 	status.Settled = true
+	status.PeersListed = true
 	if s.roster.current == nil {
 		return
 	}
 	for node, member := range s.roster.current.Members {
 		if member.Lives && node != s.view.Self.Node {
-			info := Info{ProbesTunnels: member.ProbesTunnels, Addresses: member.Addresses}
-			status.Speakers[node] = info
-			status.Reported[node] = info
-			status.SilentFor[node] = now.Sub(s.roster.seenAt)
+			peer := status.Peers.edit(node)
+			peer.Heartbeat = &Info{ProbesTunnels: member.ProbesTunnels, Addresses: member.Addresses}
+			peer.Alive = true
+			peer.hear(now.Sub(s.roster.seenAt))
 		}
 	}
 }

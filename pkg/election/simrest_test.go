@@ -130,8 +130,9 @@ func TestAWakingPeerNeverSeemsToHaveNoSpeaker(t *testing.T) {
 	lives := false
 	s.playFor(t, 10*time.Second, func() error {
 		status := observer.state.Status(s.clock(observer))
-		_, lives = status.Speakers[waking.name]
-		if !lives && !status.Reported[waking.name].Resting {
+		peer := status.Peers.Find(waking.name)
+		lives = peer.Alive
+		if !lives && !peer.Info().Resting {
 			return errors.New("the peer neither rests nor lives")
 		}
 		return nil

@@ -41,8 +41,10 @@ type State struct {
 	nextSelf Identity
 	// successorHeard is when the node first heard the successor announce a VIP, by VIP.
 	successorHeard map[string]Instant
-	reported       map[string]Info    // a copy of View.Infos that nobody changes; nil: outdated
+	reported       PeerStatuses       // a copy of View.Infos that nobody changes; nil: outdated
 	renewalsSeen   map[string]Instant // of peers, by node
+	// silentPeers and cannotWritePeers are those of the last decision, in order: see PeerStatus.
+	silentPeers, cannotWritePeers []string
 
 	leases          map[string]*coordinationv1.Lease // the newest known versions, by name
 	deletedVersions map[string]uint64                // deleted versions, until the watch confirms

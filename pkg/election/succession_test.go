@@ -138,7 +138,7 @@ func joinTwo(t *testing.T, client *fake.Clientset) (a, b *member) {
 	t.Helper()
 	a, b = join(t, client, "a"), join(t, client, "b")
 	eventually(t, "both speakers know each other",
-		func() bool { return len(a.Status().Speakers) == 2 && len(b.Status().Speakers) == 2 })
+		func() bool { return len(a.Status().Peers.Living()) == 2 && len(b.Status().Peers.Living()) == 2 })
 	for _, candidates := range [][]string{{"a"}, {"a", "b"}} {
 		for _, m := range []*member{a, b} {
 			m.SetVIPs(allVIPs(candidates...), Status{Settled: true})

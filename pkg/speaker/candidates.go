@@ -47,7 +47,7 @@ func (s *Speaker) fillCandidates(vips []*v1alpha1.VIP, status election.Status, n
 		case r.candidacy != nil && r.candidacy.Exists(r.vip) && !next.Exists(r.vip):
 			r.awaits = restingWait{until: now.Add(keepCandidatesFor)}
 		}
-		if !now.Before(r.awaits.until) || !r.awaits.isNew && next.Exists(r.vip) || !restsBetter(r.vip, next) {
+		if r.awaits.hasEnded(r.vip, next, now) || !restsBetter(r.vip, next) {
 			r.awaits = restingWait{}
 		}
 		s.replanIn(r.awaits.until.Sub(now))
@@ -63,13 +63,29 @@ type restingWait struct {
 	isNew bool // the VIP has no holder yet
 }
 
+// hasEnded reports whether the time is over, or a VIP that had lost its candidates has some again.
+func (w restingWait) hasEnded(vip *v1alpha1.VIP, next *plan.Candidacy, now time.Time) bool {
+	if !now.Before(w.until) {
+		return true
+	}
+	return !w.isNew && next.Exists(vip)
+}
+
+// concernsElection reports whether the election must learn of the change of a row.
+func concernsElection(was, now *row) bool {
+	if was.vip != now.vip || was.refusal != now.refusal {
+		return true
+	}
+	if was.candidacy != now.candidacy || was.awaits != now.awaits {
+		return true
+	}
+	return was.held != now.held && plan.HasEgress(now.vip)
+}
+
 // sendCandidates passes the VIPs and their candidates to the election.
 func (s *Speaker) sendCandidates(status election.Status) {
-	refuges := s.findRefuges(status)
-	if !s.nodes.changed && maps.Equal(s.refuges, refuges) && !s.table.differs(func(was, now *row) bool {
-		return was.vip != now.vip || was.candidacy != now.candidacy || was.refusal != now.refusal || was.awaits != now.awaits ||
-			was.held != now.held && plan.HasEgress(now.vip)
-	}) {
+	refuges := s.findRefuges()
+	if !s.nodes.changed && maps.Equal(s.refuges, refuges) && !s.table.differs(concernsElection) {
 		return
 	}
 	s.refuges = refuges
@@ -116,13 +132,13 @@ func (s *Speaker) livenessLink() (link string) {
 }
 
 // findRefuges returns deadNodes.refuge by VIP.
-func (s *Speaker) findRefuges(status election.Status) map[string]string {
+func (s *Speaker) findRefuges() map[string]string {
 	if len(s.deadNodes.byHost) == 0 {
 		return nil
 	}
 	refuges := map[string]string{}
 	for _, r := range s.table.published() {
-		if node, stranded := s.deadNodes.refuge(r, status); stranded {
+		if node, stranded := s.deadNodes.refuge(r); stranded {
 			refuges[r.vip.Name] = node
 			s.replanIn(election.DefaultTiming().Silence)
 		}

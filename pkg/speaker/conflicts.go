@@ -17,8 +17,8 @@ const maxEarlyProbes = 16
 // probeNewVIPsEarly starts ARP or NDP probes for the new VIPs that this node is about to acquire, so that the
 // probes do not wait for the holder Lease and for the kernel. It waits until the heartbeat has this node's MAC
 // addresses: before that, other nodes would take the probe for that of a foreign host.
-func (s *Speaker) probeNewVIPsEarly(status election.Status) {
-	if len(status.Speakers[s.config.Node].Interfaces) == 0 ||
+func (s *Speaker) probeNewVIPsEarly() {
+	if len(s.peers.Self().Info().Interfaces) == 0 ||
 		!s.table.differs(func(was, now *row) bool { return was == noRow && now.vip != nil && now.vip.Spec.OnLAN() }) {
 		return
 	}
@@ -40,7 +40,7 @@ func (s *Speaker) probeNewVIPsEarly(status election.Status) {
 
 // fillRouteDenied fills the column routeDenied. starting says that a new speaker does not know yet which VIPs of its
 // predecessor may stay.
-func (s *Speaker) fillRouteDenied(speakers map[string]election.Info) (starting bool) {
+func (s *Speaker) fillRouteDenied() (starting bool) {
 	t := &s.table
 	vips := func(yield func(conflict.VIP) bool) {
 		for _, r := range t.all() {
@@ -49,10 +49,16 @@ func (s *Speaker) fillRouteDenied(speakers map[string]election.Info) (starting b
 			}
 		}
 	}
+	reporters := map[string]election.Info{}
+	for _, speaker := range s.peers.Speakers() {
+		if info := speaker.LiveInfo(); len(info.AddressConflicts) > 0 {
+			reporters[speaker.Node] = *info
+		}
+	}
 	denied, starting := s.bgpConflicts.Update(conflict.BGPInput{
 		Nodes: s.nodes.all, NodesChanged: s.nodes.changed, VIPs: vips,
 		VIPsChanged: t.differs(func(was, now *row) bool { return was.vip != now.vip || was.refusal != now.refusal }),
-		Resting:     s.nodes.inputs.self.Resting, Speakers: speakers, Owners: &s.ownAddresses.nodes,
+		Resting:     s.nodes.self.Resting, Speakers: reporters, Owners: &s.ownAddresses.nodes,
 	}, time.Now())
 	for _, r := range t.all() {
 		r.routeDenied = denied[r.addr]

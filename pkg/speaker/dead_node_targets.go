@@ -5,21 +5,15 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
-	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
 const (
-	// podNetwork follows the name of a node in the name of a second ping target: its next hop in the pod network.
-	podNetwork = "/pods"
-	// tunnelNetwork names a third target: the first addresses of such a node, to which tunnels go.
-	tunnelNetwork = "/tunnels"
 	// A check connects to askedBackends at most, and waits nextBackendAfter before it tries another.
 	askedBackends, nextBackendAfter = 8, 50 * time.Millisecond
 	// A search for new next hops ends after fruitlessLookups nodes without one, because a takeover waits for it. All nodes
@@ -79,26 +73,39 @@ func (x *backendIndex) on(node *plan.NodeInfo, limit int, passes func(plan.HostB
 func (x *backendIndex) isFirstPod(b plan.HostBackend) bool {
 	node := x.nodes[b.Host]
 	isPod := func(b plan.HostBackend) bool { return !slices.Contains(node.Addresses, b.Addr.Addr()) }
-	return node != nil && isPod(b) && x.on(node, 1, isPod) == nil
+	return node != nil && isPod(b) && !x.has(node, isPod)
 }
 
+// has reports whether a backend of a node passes a test.
+func (x *backendIndex) has(node *plan.NodeInfo, passes func(plan.HostBackend) bool) bool {
+	return x.on(node, 1, passes) != nil
+}
+
+// toAsk returns the backends whose answer shows that a path works. Any goroutine may call it.
+func (x *backendIndex) toAsk(path nodeping.Path) []netip.AddrPort {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	node := x.nodes[path.Node]
+	if node == nil || path.To == nodeping.ToTunnels {
+		return nil
+	}
+	backends := x.on(node, askedBackends, admitsNodes)
+	backends = append(backends, x.on(node, 1, func(b plan.HostBackend) bool { return b.TCP && b.SeesClients })...)
+	if path.To == nodeping.ToPods {
+		return slices.DeleteFunc(backends, func(b netip.AddrPort) bool { return slices.Contains(node.Addresses, b.Addr()) })
+	}
+	return backends
+}
+
+// admitsNodes reports whether a backend must accept TCP connections of nodes, because those of clients come with SNAT.
 func admitsNodes(b plan.HostBackend) bool { return b.TCP && !b.SeesClients }
 
 // askBackends is a nodeping.Check. It opens TCP connections to backends of a node until one is accepted.
-func (d *deadNodes) askBackends(ctx context.Context, target string, _ netip.Addr) nodeping.Evidence {
-	name, onlyPods := strings.CutSuffix(target, podNetwork)
-	var backends []netip.AddrPort
-	d.backends.mu.Lock()
-	if node := d.backends.nodes[name]; node != nil {
-		backends = d.backends.on(node, askedBackends, admitsNodes)
-		backends = append(backends, d.backends.on(node, 1, func(b plan.HostBackend) bool { return b.TCP && b.SeesClients })...)
-		backends = slices.DeleteFunc(backends, func(b netip.AddrPort) bool { return onlyPods && slices.Contains(node.Addresses, b.Addr()) })
-	}
-	d.backends.mu.Unlock()
+func (d *deadNodes) askBackends(ctx context.Context, path nodeping.Path, _ netip.Addr) nodeping.Evidence {
 	asking, accepted := context.WithCancel(ctx)
 	defer accepted()
 	var work sync.WaitGroup
-	for i, backend := range backends {
+	for i, backend := range d.backends.toAsk(path) {
 		work.Go(func() {
 			select {
 			case <-asking.Done():
@@ -120,12 +127,11 @@ func (d *deadNodes) accepts(ctx context.Context, backend netip.AddrPort) bool {
 	if d.config.Probe != nil {
 		return d.config.Probe(ctx, model.Target{Addr: backend}) == nil
 	}
-	return nodeping.TCP(backend.Port())(ctx, "", backend.Addr()) == nodeping.Program
+	return nodeping.TCP(backend.Port())(ctx, nodeping.Path{}, backend.Addr()) == nodeping.Program
 }
 
-// chooseTargets returns the other nodes with backends, and the next hops. Pings take the same way as connections.
-// Pings go to a node's next hop in the pod network if the next hop answers, and else to the node's first addresses.
-func (d *deadNodes) chooseTargets(all []plan.NodeInfo, status election.Status) map[string]nodeping.Target {
+// nodesToPing returns the other nodes with backends, and the next hops.
+func (d *deadNodes) nodesToPing(all []plan.NodeInfo) map[string]*plan.NodeInfo {
 	nodes := map[string]*plan.NodeInfo{}
 	for name, node := range d.backends.nodes {
 		if len(d.backends.byHost[name]) > 0 {
@@ -134,36 +140,42 @@ func (d *deadNodes) chooseTargets(all []plan.NodeInfo, status election.Status) m
 	}
 	for i := range all {
 		node := &all[i]
-		hasBackends := d.backends.on(node, 1, func(plan.HostBackend) bool { return true }) != nil
-		if node.Name != d.config.Node && len(node.Addresses) > 0 && (hasBackends || d.nextHops[node.Name]) {
+		getsPackets := d.nextHops[node.Name] || d.backends.has(node, func(plan.HostBackend) bool { return true })
+		if getsPackets && node.Name != d.config.Node && len(node.Addresses) > 0 {
 			nodes[node.Name] = node
 		}
 	}
+	return nodes
+}
+
+// chooseTargets returns the paths to ping, which are those of the connections.
+func (d *deadNodes) chooseTargets(all []plan.NodeInfo) map[nodeping.Path]nodeping.Target {
+	nodes := d.nodesToPing(all)
 	lookups := 0
 	if d.rerouted.Swap(false) {
 		lookups = fruitlessLookups
 	}
-	targets := map[string]nodeping.Target{}
-	reportedDead := deadNodesIn(status.Speakers) // this speaker may have rested, or had no backends there
+	targets := map[nodeping.Path]nodeping.Target{}
+	reportedDead := d.peers.ReportedDead()
 	for name, node := range nodes {
-		_, exists := findNode(all, name)
-		target := nodeping.Target{Speaker: d.speakerState(node, exists, status), WasDead: d.byHost[name] != "" || reportedDead[name]}
-		target.Addresses = d.podNextHop(node, lookups > 0)
-		if target.Addresses == nil {
+		peer := d.peers.Find(name)
+		target := nodeping.Target{
+			Speaker: d.peers.SpeakerState(name, d.backends.has(node, admitsNodes)), WasDead: peer.Dead() || reportedDead[name],
+		}
+		hop := d.podNextHop(node, peer.AtPods, lookups > 0)
+		if hop == nil {
 			lookups--
 		} else {
-			way := target
-			way.Node = name
-			targets[name+podNetwork] = way
-			if d.backends.on(node, 1, func(b plan.HostBackend) bool { return b.SeesClients }) != nil {
-				targets[name+tunnelNetwork] = nodeping.Target{Addresses: firstAddresses(node)}
-			}
+			target.Addresses = hop
+			targets[nodeping.Path{Node: name, To: nodeping.ToPods}] = target
 		}
-		atNode := func(b plan.HostBackend) bool { return slices.Contains(node.Addresses, b.Addr.Addr()) }
-		if target.Addresses == nil || d.nextHops[name] || slices.Contains(d.result.Unknown, name+podNetwork) ||
-			d.backends.on(node, 1, atNode) != nil {
+		if hop != nil && d.backends.has(node, func(b plan.HostBackend) bool { return b.SeesClients }) {
+			targets[nodeping.Path{Node: name, To: nodeping.ToTunnels}] = nodeping.Target{Addresses: firstAddresses(node)}
+		}
+		hopTells := hop != nil && peer.AtPods != nodeping.Unknown // a firewall may drop pings in an overlay
+		if !hopTells || d.sendsToNodeItself(node) {
 			target.Addresses = firstAddresses(node)
-			targets[name] = target
+			targets[nodeping.Path{Node: name, To: nodeping.ToNode}] = target
 		}
 	}
 	d.backends.mu.Lock()
@@ -176,26 +188,18 @@ func firstAddresses(node *plan.NodeInfo) []netip.Addr {
 	return slices.DeleteFunc([]netip.Addr{node.Address(true), node.Address(false)}, func(addr netip.Addr) bool { return !addr.IsValid() })
 }
 
-// speakerState tells the pinger what the election knows. A NetworkPolicy may keep nodes from pods that see their clients,
-// so the silence of these pods proves nothing.
-func (d *deadNodes) speakerState(node *plan.NodeInfo, exists bool, status election.Status) nodeping.SpeakerState {
-	info, known := status.Reported[node.Name]
-	_, lives := status.Speakers[node.Name]
-	gone := !exists || known && status.Settled && !info.Resting && (!lives || slices.Contains(status.Silent, node.Name))
-	switch {
-	case info.ShuttingDown:
-		return nodeping.SpeakerShutsDown
-	case gone && d.backends.on(node, 1, admitsNodes) != nil:
-		return nodeping.SpeakerGone
-	}
-	return nodeping.SpeakerRuns
+// sendsToNodeItself reports whether a node is a next hop, or has a backend at one of its own addresses.
+func (d *deadNodes) sendsToNodeItself(node *plan.NodeInfo) bool {
+	atNode := func(b plan.HostBackend) bool { return slices.Contains(node.Addresses, b.Addr.Addr()) }
+	return d.nextHops[node.Name] || d.backends.has(node, atNode)
 }
 
 // podNextHop returns the address of a node to which its pods are routed, unless that is a first address. It is on
 // a second network, or in an overlay. The route may end with the node, so the address stays until it does not answer.
-func (d *deadNodes) podNextHop(node *plan.NodeInfo, rerouted bool) []netip.Addr {
-	last := d.watched[node.Name+podNetwork].Addresses
-	if d.config.GatewayTo == nil || last != nil && !slices.Contains(d.result.Unknown, node.Name+podNetwork) {
+func (d *deadNodes) podNextHop(node *plan.NodeInfo, verdict nodeping.Verdict, rerouted bool) []netip.Addr {
+	last := d.watched[nodeping.Path{Node: node.Name, To: nodeping.ToPods}].Addresses
+	stays := last != nil && verdict != nodeping.Unknown
+	if stays || d.config.GatewayTo == nil {
 		return last
 	}
 	if last == nil && !rerouted && reflect.DeepEqual(d.backends.nodes[node.Name], node) {

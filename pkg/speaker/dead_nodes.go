@@ -19,38 +19,41 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/peers"
 )
 
 // Reasons of the events about a dead Node.
 const reasonNodeDead, reasonNodeAlive = "NodeDead", "NodeAlive"
 
-// deadNodes pings the nodes with backends, on the holder and on standbys, and reports the dead ones. Only
-// the reconcile goroutine uses deadNodes.
+// deadNodes pings the nodes with backends, on the holder and on standbys, and reports the dead ones: see peers.Peer.Dead.
+// Only the reconcile goroutine uses deadNodes.
 type deadNodes struct {
 	config    Config
 	backends  backendIndex
 	nextHops  map[string]bool // see nextHops.pinged
-	watched   map[string]nodeping.Target
-	outdated  bool             // watched must be chosen again
-	result    *nodeping.Result // by target
-	byNode    nodeping.Result
+	watched   map[nodeping.Path]nodeping.Target
+	outdated  bool              // watched must be chosen again
+	peers     *peers.Table      // of this reconcile
 	byHost    map[string]string // see plan.Snapshot.DeadNodes
 	changedAt time.Time         // of byHost
 	// reported has the dead nodes with backends of VIPs that this node reports, sorted.
 	reported []string
-	first    bool // isFirstLiving at the last report
+	first    bool // peers.Table.ReportsDeadNodes at the last report
 	// rerouted says that the routes to the pods of any node may have changed. Any goroutine may set it.
 	rerouted atomic.Bool
 }
 
 func newDeadNodes(config Config) *deadNodes {
-	return &deadNodes{config: config, backends: backendIndex{byHost: map[string]map[plan.HostBackend]int{}}}
+	return &deadNodes{config: config, peers: &peers.Table{}, backends: backendIndex{byHost: map[string]map[plan.HostBackend]int{}}}
 }
 
-// LivenessCheck returns a check that asks a node at the port of the liveness messages.
-func LivenessCheck(peers *liveness.Monitor) nodeping.Check {
-	return func(ctx context.Context, node string, _ netip.Addr) nodeping.Evidence {
-		switch speaker, kernel := peers.Answers(ctx, node); {
+// LivenessCheck returns a check that asks a node at the port of the peer keepalives.
+func LivenessCheck(monitor *liveness.Monitor) nodeping.Check {
+	return func(ctx context.Context, path nodeping.Path, _ netip.Addr) nodeping.Evidence {
+		if path.To != nodeping.ToNode {
+			return nodeping.Silence
+		}
+		switch speaker, kernel := monitor.Answers(ctx, path.Node); {
 		case speaker:
 			return nodeping.Program
 		case kernel:
@@ -60,76 +63,38 @@ func LivenessCheck(peers *liveness.Monitor) nodeping.Check {
 	}
 }
 
-// readPings takes over the result of the pings. A new speaker begins with the dead nodes in the heartbeats.
-func (d *deadNodes) readPings(ctx context.Context, nodeInfos []plan.NodeInfo, reported map[string]election.Info) {
-	if d.config.Pinger == nil || d.config.Pinger.Result() == d.result {
+// pings returns the latest result of the pings, or nil.
+func (d *deadNodes) pings() *nodeping.Result {
+	if d.config.Pinger == nil {
+		return nil
+	}
+	return d.config.Pinger.Result()
+}
+
+// follow takes the dead nodes from a new table.
+func (d *deadNodes) follow(ctx context.Context, now *peers.Table, nodeInfos []plan.NodeInfo) {
+	before := d.peers
+	d.peers = now
+	if before.Pings() == now.Pings() {
 		return
 	}
-	starts, before := d.result == nil, d.byNode
-	d.result = d.config.Pinger.Result()
 	d.outdated = true
-	dead := map[string]bool{}
-	for _, target := range d.result.Dead {
-		if !strings.HasSuffix(target, tunnelNetwork) {
-			dead[strings.TrimSuffix(target, podNetwork)] = true
-		}
-	}
-	d.byNode.Dead = slices.Sorted(maps.Keys(dead))
-	d.byNode.Unknown = slices.DeleteFunc(slices.Clone(d.result.Unknown), func(target string) bool { return strings.Contains(target, "/") })
-	d.config.Metrics.recordPings(&before, &d.byNode)
-	switch {
-	case starts:
-		maps.Copy(dead, deadNodesIn(reported))
-		delete(dead, d.config.Node)
-	case slices.Equal(before.Dead, d.byNode.Dead):
+	d.config.Metrics.recordPings(before, now)
+	dead := now.Dead()
+	if slices.Equal(before.FoundDead(), now.FoundDead()) && slices.Equal(before.Dead(), dead) {
 		return
-	default:
-		klog.FromContext(ctx).Info("The list of dead nodes has changed", "dead", d.byNode.Dead)
 	}
+	klog.FromContext(ctx).Info("The list of dead nodes has changed", "dead", dead)
 	d.byHost = map[string]string{}
 	d.changedAt = time.Now()
-	for node := range dead {
+	for _, node := range dead {
+		d.byHost[node] = node
 		if i, found := findNode(nodeInfos, node); found {
 			for _, addr := range nodeInfos[i].Addresses {
 				d.byHost[addr.String()] = node
 			}
-		} else if starts {
-			continue // no ping could bring it back
-		}
-		d.byHost[node] = node
-	}
-}
-
-// deadNodesIn returns the nodes that any of some heartbeats calls dead.
-func deadNodesIn(heartbeats map[string]election.Info) map[string]bool {
-	dead := map[string]bool{}
-	for _, info := range heartbeats {
-		for _, node := range info.DeadNodes {
-			dead[node] = true
 		}
 	}
-	return dead
-}
-
-// withoutTunnels returns the nodes that only the pod network reaches, as when their management link fails. A first
-// address that has never answered counts if the heartbeat of its node has ended, too.
-func (d *deadNodes) withoutTunnels(status election.Status) (nodes []string) {
-	if d.config.Pinger == nil {
-		return nil
-	}
-	result := d.config.Pinger.Result()
-	silent := slices.Concat(result.Dead, result.Unknown)
-	for i, target := range silent {
-		node, isTunnel := strings.CutSuffix(target, tunnelNetwork)
-		if !isTunnel || slices.Contains(result.Dead, node+podNetwork) {
-			continue
-		}
-		_, lives := status.Speakers[node]
-		if i < len(result.Dead) || !lives && !status.Reported[node].Resting && !slices.Contains(silent, node+podNetwork) {
-			nodes = append(nodes, node)
-		}
-	}
-	return nodes
 }
 
 func findNode(nodeInfos []plan.NodeInfo, node string) (int, bool) {
@@ -138,7 +103,7 @@ func findNode(nodeInfos []plan.NodeInfo, node string) (int, bool) {
 
 // updatePingTargets chooses the nodes to ping, according to the changed plans and the next hops. No event tells of
 // new routes to pods, so it also chooses at each resync.
-func (d *deadNodes) updatePingTargets(changed changes, all *nodes, nextHops map[string]bool, status election.Status) {
+func (d *deadNodes) updatePingTargets(changed changes, all *nodes, nextHops map[string]bool) {
 	if d.config.Pinger == nil {
 		return
 	}
@@ -158,15 +123,15 @@ func (d *deadNodes) updatePingTargets(changed changes, all *nodes, nextHops map[
 		return
 	}
 	d.outdated = false
-	if wanted := d.chooseTargets(all.all, status); !reflect.DeepEqual(d.watched, wanted) {
+	if wanted := d.chooseTargets(all.all); !reflect.DeepEqual(d.watched, wanted) {
 		d.watched = wanted
 		d.config.Pinger.Watch(wanted)
 	}
 }
 
 // report makes one event of a Node that dies or returns, however many VIPs have backends there.
-func (d *deadNodes) report(changed changes, rows []*row, speakers map[string]election.Info) {
-	first := d.isFirstLiving(speakers)
+func (d *deadNodes) report(changed changes, rows []*row) {
+	first := d.peers.ReportsDeadNodes()
 	if first == d.first && !changed.touch(func(was, now *row) bool { return !slices.Equal(was.deadBackends(first), now.deadBackends(first)) }) {
 		return
 	}
@@ -191,76 +156,51 @@ func (d *deadNodes) report(changed changes, rows []*row, speakers map[string]ele
 	d.reported = slices.Sorted(maps.Keys(dead))
 }
 
-// isFirstLiving reports whether some node is dead, and this speaker is the first living speaker by name. The first speaker
-// reports the BGP VIPs. A dead speaker stays the first for half a minute.
-func (d *deadNodes) isFirstLiving(speakers map[string]election.Info) bool {
-	if len(d.byHost) == 0 {
-		return false
-	}
-	for node := range speakers {
-		if node < d.config.Node && d.byHost[node] == "" {
-			return false
-		}
-	}
-	return true
-}
-
 func (d *deadNodes) answersPings(node string) bool {
-	return d.backends.nodes[node] != nil && d.byHost[node] == "" && !slices.Contains(d.byNode.Unknown, node)
+	peer := d.peers.Find(node)
+	return d.backends.nodes[node] != nil && !peer.Dead() && peer.AtNode != nodeping.Unknown
 }
 
 // refuge returns a candidate that has or reaches a backend of a VIP, if this node holds the VIP and reaches no backend
 // through the pod network. stranded says that the answer may change without an event.
-func (d *deadNodes) refuge(r *row, status election.Status) (node string, stranded bool) {
+func (d *deadNodes) refuge(r *row) (node string, stranded bool) {
 	hosts := r.planned().Hosts
 	if !r.held || r.candidacy == nil || slices.ContainsFunc(hosts, func(b plan.HostBackend) bool { return d.byHost[b.Host] == "" }) {
 		return "", false
 	}
 	for _, b := range hosts {
-		if slices.Contains(status.Silent, b.Host) || !slices.Contains(d.result.Dead, b.Host+podNetwork) {
+		host := d.peers.Find(b.Host)
+		if host.Silent || host.AtPods != nodeping.Dead {
 			continue
 		}
 		if !slices.Contains(r.candidacy.Nodes, b.Host) {
-			if other := d.candidateThatReaches(b.Host, r.candidacy.Nodes, status); other != "" {
+			if other := d.candidateThatReaches(b.Host, r.candidacy.Nodes); other != "" {
 				return other, true
 			}
 			stranded = stranded || time.Since(d.changedAt) < peersAgreeWithin
 			continue
 		}
-		silent, heard := status.SilentFor[b.Host]
-		if heard && silent < election.DefaultTiming().Silence {
+		if host.HeardWithin(election.DefaultTiming().Silence) {
 			return b.Host, true
 		}
-		stranded = stranded || heard
+		stranded = stranded || host.Heard
 	}
 	return "", stranded
-}
-
-// podsUnreached returns election.Info.PodsUnreached.
-func (d *deadNodes) podsUnreached() (nodes []string) {
-	if d.result == nil {
-		return nil
-	}
-	for _, target := range slices.Concat(d.result.Dead, d.result.Unknown) {
-		if node, isPods := strings.CutSuffix(target, podNetwork); isPods && len(nodes) < publishedDeadNodes {
-			nodes = append(nodes, node)
-		}
-	}
-	return nodes
 }
 
 // peersAgreeWithin is the time after which the heartbeats of the peers also name a node that has died.
 const peersAgreeWithin = 1500 * time.Millisecond
 
 // candidateThatReaches returns another candidate that reaches the pods of a node, or "".
-func (d *deadNodes) candidateThatReaches(dead string, candidates []string, status election.Status) string {
+func (d *deadNodes) candidateThatReaches(dead string, candidates []string) string {
 	if time.Since(d.changedAt) < peersAgreeWithin {
 		return ""
 	}
 	for _, node := range candidates {
-		unreached := status.Speakers[node].PodsUnreached
+		peer := d.peers.Find(node)
+		unreached := peer.LiveInfo().PodsUnreached
 		reaches := len(unreached) < publishedDeadNodes && !slices.Contains(unreached, dead)
-		if reaches && node != d.config.Node && !slices.Contains(status.CannotWrite, node) {
+		if reaches && node != d.config.Node && !peer.CannotWrite {
 			return node
 		}
 	}
@@ -269,7 +209,8 @@ func (d *deadNodes) candidateThatReaches(dead string, candidates []string, statu
 
 // deadBackends returns the VIP's backends on dead nodes, if this node reports the VIP.
 func (r *row) deadBackends(firstLiving bool) []model.DeadBackend {
-	if r.reportsBackends || r.reports || firstLiving && r.routed {
+	standsIn := firstLiving && r.routed
+	if r.reportsBackends || r.reports || standsIn {
 		return r.planned().Dead
 	}
 	return nil

@@ -9,10 +9,43 @@ import (
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/peers"
 )
+
+// tableOf returns a table of some speakers, each with its Node.
+func tableOf(speakers ...election.PeerStatus) *peers.Table {
+	in := peers.Input{Status: election.Status{Settled: true, Peers: speakers}}
+	for _, speaker := range speakers {
+		in.Nodes = append(in.Nodes, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: speaker.Node}})
+	}
+	return peers.Build(in, nil)
+}
+
+func TestOnlyBackendsThatAdmitNodesMustAnswerForACrashedSpeaker(t *testing.T) {
+	for name, test := range map[string]struct {
+		backend plan.HostBackend
+		want    nodeping.SpeakerState
+	}{
+		"a pod behind SNAT":                      {plan.HostBackend{Host: "n2", TCP: true}, nodeping.SpeakerGone},
+		"a NetworkPolicy may admit only clients": {plan.HostBackend{Host: "n2", TCP: true, SeesClients: true}, nodeping.SpeakerRuns},
+		"a UDP backend accepts no connections":   {plan.HostBackend{Host: "n2"}, nodeping.SpeakerRuns},
+	} {
+		d := newDeadNodes(Config{Node: "n1"})
+		d.peers = tableOf(election.PeerStatus{Node: "n2", Heartbeat: &election.Info{}, Silent: true})
+		d.backends.count([]plan.HostBackend{test.backend}, 1)
+		targets := d.chooseTargets([]plan.NodeInfo{{Name: "n2", Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}})
+		if got, pinged := targets[nodeping.Path{Node: "n2"}]; !pinged || got.Speaker != test.want {
+			t.Errorf("%s: the targets are %+v, want the speaker in state %d", name, targets, test.want)
+		}
+	}
+}
 
 func TestASpeakerPingsTheNodesOfBackends(t *testing.T) {
 	var nodes []plan.NodeInfo
@@ -30,7 +63,8 @@ func TestASpeakerPingsTheNodesOfBackends(t *testing.T) {
 		for host := range strings.FieldsSeq(hosts) {
 			d.backends.count([]plan.HostBackend{{Host: host}}, 1)
 		}
-		if got := strings.Join(slices.Sorted(maps.Keys(d.chooseTargets(nodes, election.Status{}))), " "); got != want {
+		paths := slices.SortedFunc(maps.Keys(d.chooseTargets(nodes)), nodeping.Path.Compare)
+		if got := strings.Join(model.Map(paths, func(p nodeping.Path) string { return p.Node }), " "); got != want {
 			t.Errorf("with backends on %q the speaker pings %q, want %q", hosts, got, want)
 		}
 	}
@@ -40,7 +74,7 @@ func TestASpeakerPingsTheNodesOfBackends(t *testing.T) {
 func TestAReconcileWithoutChangesChoosesNoNodesToPing(t *testing.T) {
 	d := newDeadNodes(Config{Node: "n1", Pinger: &nodeping.Pinger{}})
 	all := &nodes{all: []plan.NodeInfo{{Name: "n2", Ready: true, Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}}}
-	if allocations := testing.AllocsPerRun(10, func() { d.updatePingTargets(nil, all, nil, election.Status{}) }); allocations > 0 {
+	if allocations := testing.AllocsPerRun(10, func() { d.updatePingTargets(nil, all, nil) }); allocations > 0 {
 		t.Errorf("it takes %v allocations, want none", allocations)
 	}
 }
@@ -58,7 +92,7 @@ func TestRoutesToPodsAreReadForChangedNodesAndAtAResync(t *testing.T) {
 	}
 	check := func(when string, want int) {
 		lookups = 0
-		d.chooseTargets(slices.Clone(all), election.Status{})
+		d.chooseTargets(slices.Clone(all))
 		if lookups != want {
 			t.Errorf("%s: %d lookups, want %d", when, lookups, want)
 		}
@@ -81,10 +115,11 @@ func TestRoutesToPodsAreReadForChangedNodesAndAtAResync(t *testing.T) {
 
 func TestAmongManyNodesATakeoverComesBeforeChangedNodes(t *testing.T) {
 	start := time.Now()
-	n := nodes{all: make([]plan.NodeInfo, 101)}
+	n := nodes{peers: tableOf(), all: make([]plan.NodeInfo, 101)}
 	check := func(after time.Duration, silent string, want time.Duration) {
 		t.Helper()
-		if got := n.waitForTakeover(election.Status{Settled: true, Silent: strings.Fields(silent)}, start.Add(after)); got != want {
+		speakers := model.Map(strings.Fields(silent), func(node string) election.PeerStatus { return election.PeerStatus{Node: node, Silent: true} })
+		if got := n.waitForTakeover(tableOf(speakers...), election.Status{Settled: true}, start.Add(after)); got != want {
 			t.Errorf("%d nodes, %q silent after %v: they wait %v, want %v", len(n.all), silent, after, got, want)
 		}
 	}

@@ -35,7 +35,7 @@ const aloneRepeatEvery, aloneRepeatFor, aloneRepeatVIPs = 10 * time.Second, 2 * 
 func (s *Speaker) reannounceAfterIsolation(bound []model.Binding, now time.Time) {
 	n := &s.nodes
 	due := !n.aloneSince.IsZero()
-	if s.hearsPeer() {
+	if !n.peers.Alone(s.info.Unheard) {
 		n.aloneSince = time.Time{}
 	} else {
 		if n.aloneSince.IsZero() {
@@ -56,14 +56,4 @@ func (s *Speaker) reannounceAfterIsolation(bound []model.Binding, now time.Time)
 			s.config.Kernel.Announcer.Repeat(binding)
 		}
 	}
-}
-
-func (s *Speaker) hearsPeer() bool {
-	in := &s.nodes.inputs
-	for node := range in.speakers {
-		if node != s.config.Node && !slices.Contains(in.silent, node) && !slices.Contains(s.info.Unheard, node) {
-			return true
-		}
-	}
-	return false
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
@@ -33,9 +34,9 @@ func (s *Speaker) startHeartbeat() {
 	}
 	s.heartbeatStarted = true
 	s.elector.SetInfo(election.Info{
-		Addresses: s.own[:min(len(s.own), publishedAddresses)],
+		Addresses: atMost(publishedAddresses, s.own),
 		Unprobed4: true, Unprobed6: true, ProbesTunnels: s.config.TunnelProber != nil && s.config.TunnelProber.IsPartner(),
-		Gateways: s.routing.gateways.published(), ProxyUsesIPVS: s.proxyUsesIPVS, Isolated: s.config.Isolated,
+		Gateways: s.routing.Gateways(), ProxyUsesIPVS: s.proxyUsesIPVS, Isolated: s.config.Isolated,
 		PodChecks: &model.PodChecks{Starting: true},
 	})
 }
@@ -56,8 +57,8 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	info := election.Info{
 		NodeFacts:  model.NodeFacts{FailedVIPs: last.FailedVIPs, FailureCauses: last.FailureCauses},
 		Interfaces: last.Interfaces, BackendsUnreachable: last.BackendsUnreachable,
-		WithheldRoutes: last.WithheldRoutes, Addresses: s.own[:min(len(s.own), publishedAddresses)],
-		Sessions: s.routing.sessions(), AddressConflicts: s.bgpConflicts.Published(), Gateways: s.routing.gateways.published(),
+		WithheldRoutes: last.WithheldRoutes, Addresses: atMost(publishedAddresses, s.own),
+		Sessions: s.routing.Sessions(), AddressConflicts: s.bgpConflicts.Published(), Gateways: s.routing.Gateways(),
 	}
 	if s.nodes.changed || changed.touch(func(was, now *row) bool { return was.vip != now.vip }) {
 		info.Interfaces = interfacesFor(rows, s.interfaces)
@@ -68,7 +69,7 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 		info.FailedVIPs, info.FailureCauses, info.BackendsUnreachable = findingsOf(rows)
 	}
 	if changed.touch(func(was, now *row) bool { return was.route != now.route }) {
-		info.WithheldRoutes = withheldOf(rows)
+		info.WithheldRoutes = s.routing.Withheld()
 	}
 	if outcome.PolicyBypass != nil {
 		info.PolicyBypass = outcome.PolicyBypass.Error()
@@ -82,34 +83,30 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	info.ProxyUsesIPVS = s.proxyUsesIPVS
 	info.Isolated = s.config.Isolated
 	info.BlockedVIPs = s.publishedBlockedVIPs()
-	info.PodsUnreached = s.deadNodes.podsUnreached()
-	info.DeadNodes = s.deadNodes.reported[:min(len(s.deadNodes.reported), publishedDeadNodes)]
-	info.Silent = s.silentSpeakers()
+	info.PodsUnreached = atMost(publishedDeadNodes, s.peers.Unanswered(nodeping.ToPods))
+	info.DeadNodes = atMost(publishedDeadNodes, s.deadNodes.reported)
+	info.Silent = atMost(publishedCauses, s.nodes.peers.SilentToReport())
 	if s.config.Liveness != nil {
 		s.config.Liveness.Describe(&info)
 	}
 	s.describeTunnels(&info, outcome)
 	s.describePods(&info)
-	if info.PolicyBypass != last.PolicyBypass || !slices.Equal(info.FailedVIPs, last.FailedVIPs) || !slices.Equal(info.FailureCauses, last.FailureCauses) ||
-		!slices.Equal(model.Established(info.Sessions), model.Established(last.Sessions)) {
-		s.Notify() // the next plan needs them
+	if changesOwnPlan(&last, &info) {
+		s.Notify()
 	}
 	s.info = info
 	s.sessions.Store(new(info.Sessions))
 	s.elector.SetInfo(info)
 }
 
-// silentSpeakers returns election.Info.Silent. The heartbeat of a speaker without a VIP on the LAN lasts for half a minute.
-func (s *Speaker) silentSpeakers() (silent []string) {
-	for node := range s.nodes.inputs.speakers {
-		if slices.Contains(s.nodes.inputs.silent, node) {
-			silent = append(silent, node)
-		} else if node < s.config.Node {
-			return nil
-		}
-	}
-	slices.Sort(silent)
-	return silent[:min(len(silent), publishedCauses)]
+// atMost returns the start of a list.
+func atMost[T any](limit int, list []T) []T { return list[:min(len(list), limit)] }
+
+// changesOwnPlan reports whether a new heartbeat has news that this node's next plan needs.
+func changesOwnPlan(last, next *election.Info) bool {
+	sameFailures := slices.Equal(next.FailedVIPs, last.FailedVIPs) && slices.Equal(next.FailureCauses, last.FailureCauses)
+	sameSessions := slices.Equal(model.Established(next.Sessions), model.Established(last.Sessions))
+	return next.PolicyBypass != last.PolicyBypass || !sameFailures || !sameSessions
 }
 
 // describePods fills in the verdicts on the node's own pods, and the addresses that pods see.
@@ -127,7 +124,8 @@ func (r *row) backendsUnreachable() bool {
 		return true
 	}
 	checked := r.planned().Checked
-	return r.planned().NoRelay != "" || len(checked) > 0 && !slices.ContainsFunc(checked, func(b plan.CheckedBackend) bool { return !b.Down })
+	allDown := len(checked) > 0 && !slices.ContainsFunc(checked, func(b plan.CheckedBackend) bool { return !b.Down })
+	return r.planned().NoRelay != "" || allDown
 }
 
 // findingsOf lists what only this node knows about its VIPs: see election.Info.

@@ -74,7 +74,7 @@ func (s *Speaker) Route(vip *v1alpha1.VIP) (routers []string, problems string) {
 		sessions = *last
 	}
 	routers, why := plan.RoutersFor(r.addr, vip.Spec.BGPPeers, sessions,
-		[]model.VIPProblem{{VIP: r.addr, Reason: cmp.Or(r.cannotServe.String(), r.route.withheld)}})
+		[]model.VIPProblem{{VIP: r.addr, Reason: cmp.Or(r.cannotServe.String(), r.route.Withheld)}})
 	if r == noRow {
 		routers, why = nil, plan.ReasonPending
 	}
@@ -133,7 +133,7 @@ func (r *row) role(node string) string {
 		return "leaving"
 	case r.held:
 		return "holder"
-	case r.route.wanted:
+	case r.route.Wanted:
 		return "announcer"
 	case r.candidacy != nil && slices.Contains(r.candidacy.Nodes, node):
 		return "standby"
@@ -155,18 +155,6 @@ func (r *row) kernelState() string {
 		return "own pods"
 	}
 	return ""
-}
-
-func (r route) String() string {
-	switch {
-	case !r.wanted:
-		return ""
-	case r.withheld != "":
-		return "withheld"
-	case !r.Single:
-		return fmt.Sprintf("rank %d in %s", r.rank, r.Aggregate)
-	}
-	return fmt.Sprintf("rank %d", r.rank)
 }
 
 // outcome has the verdict, a conflict beside it, and the node's own problem.

@@ -1,8 +1,6 @@
 package speaker
 
 import (
-	"slices"
-
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
@@ -61,11 +59,12 @@ func (s *Speaker) needsNextHop(r *row) bool {
 		return false
 	}
 	// Speakers without BGP, as with an isolated datapath, would send the packets to each other.
-	hasAnnouncers := r.vip.Spec.ByBGP() && s.routing.bgp.Router != nil
+	hasAnnouncers := r.vip.Spec.ByBGP() && s.routing.Enabled()
 	if !hasAnnouncers && !r.isHeldBehindGateway() {
 		return false
 	}
-	if r.planned().State == nil || r.held || r.route.served || r.route.wanted || r.routeDenied {
+	servesItself := r.held || r.route.Served || r.route.Wanted
+	if r.planned().State == nil || servesItself || r.routeDenied {
 		return false
 	}
 	if !r.vip.Spec.OnLAN() {
@@ -98,7 +97,7 @@ func (s *Speaker) candidaciesOf(rows []*row) []*plan.Candidacy {
 // nodesOnRoster returns the other nodes that are on the roster and whose speakers live.
 func (s *Speaker) nodesOnRoster() (nodes []plan.NodeInfo) {
 	for _, node := range s.nodes.all {
-		_, lives := s.nodes.inputs.speakers[node.Name]
+		lives := s.nodes.peers.Find(node.Name).Alive
 		if lives && node.Name != s.config.Node && s.role.roster.Includes(node.Name) {
 			node.Interfaces = []model.Interface{} // nil would mean no speaker
 			nodes = append(nodes, node)
@@ -114,7 +113,7 @@ func (s *Speaker) announcerAsNeighbour(key nextHopKey) plan.Neighbour {
 	if via, known := h.chosen[key]; known || key.candidacy == nil {
 		return via
 	}
-	uplinks := s.uplinks()
+	uplinks := s.routing.Uplinks(s.interfaces)
 	h.chosen[key] = plan.Neighbour{}
 	for _, node := range key.candidacy.PreferredAnnouncers(s.config.Node) {
 		via, found := s.neighbour(uplinks, node, key.ipv4)
@@ -122,21 +121,12 @@ func (s *Speaker) announcerAsNeighbour(key nextHopKey) plan.Neighbour {
 			continue
 		}
 		h.pinged[node] = true
-		if s.deadNodes.byHost[node] == "" {
+		if !s.peers.Find(node).Dead() {
 			h.chosen[key] = via
 			break
 		}
 	}
 	return h.chosen[key]
-}
-
-// uplinks returns the interfaces with a default gateway or a BGP router.
-func (s *Speaker) uplinks() []model.Interface {
-	gateways, _ := s.routing.gateways.list() // a BGPPeer that needs the gateways reports the error
-	return slices.DeleteFunc(slices.Clone(s.interfaces), func(item model.Interface) bool {
-		hasGateway := slices.ContainsFunc(gateways, func(g model.Gateway) bool { return g.Interface == item.Name })
-		return !hasGateway && !slices.Contains(s.routing.links, item.Name)
-	})
 }
 
 // holderAsNeighbour returns the holder of a VIP, if it is on a link of this node.

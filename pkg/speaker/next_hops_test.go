@@ -7,6 +7,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/routing"
 )
 
 func TestOnlyASpeakerWithBGPRoutesToAnnouncers(t *testing.T) {
@@ -14,11 +15,11 @@ func TestOnlyASpeakerWithBGPRoutesToAnnouncers(t *testing.T) {
 		vip:     &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Announce: []v1alpha1.Announcement{v1alpha1.AnnounceBGP}}},
 		vipPlan: &plan.VIPPlan{State: &model.VIP{}},
 	}
-	s := &Speaker{routing: &routing{}}
+	s := &Speaker{routing: routing.New(routing.Config{})}
 	if s.needsNextHop(r) {
 		t.Error("a speaker without BGP wants a route to an announcer")
 	}
-	s.routing.bgp.Router = &bgp.Speaker{}
+	s.routing = routing.New(routing.Config{Router: &bgp.Speaker{}})
 	if !s.needsNextHop(r) {
 		t.Error("a speaker with BGP wants no route to an announcer")
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/peers"
 )
 
 const (
@@ -104,10 +105,9 @@ func (p *podChecks) failed(down map[model.Target]bool) (failed []netip.AddrPort)
 	return []netip.AddrPort{model.AllPods}
 }
 
-// excuse returns the failed targets that pass the check of their own node, and when to ask again. dead has the
-// nodes that answer no pings.
+// excuse returns the failed targets that pass the check of their own node, and when to ask again.
 func (p *podChecks) excuse(
-	down map[model.Target]bool, status election.Status, dead map[string]string, now election.Instant,
+	down map[model.Target]bool, status election.Status, nodes *peers.Table, now election.Instant,
 ) (excused map[model.Target]bool, again time.Duration) {
 	last := p.failures
 	p.failures = map[model.Target]podFailure{}
@@ -118,8 +118,9 @@ func (p *podChecks) excuse(
 			continue
 		}
 		failure := cmp.Or(last[target], podFailure{since: now})
-		lasts := failure.updateExcuse(target.Addr, node, status, now)
-		failure.excused = failure.excused && dead[node] == ""
+		peer := nodes.Find(node)
+		lasts := failure.updateExcuse(target.Addr, peer, status, now)
+		failure.excused = failure.excused && !peer.Dead()
 		p.failures[target] = failure
 		if lasts > 0 && (again == 0 || lasts < again) {
 			again = lasts
@@ -143,8 +144,8 @@ func (p *podChecks) hasUnjudged(down map[model.Target]bool) bool {
 }
 
 // updateExcuse decides whether a failure is excused. The result says when time alone may change that, or is 0.
-func (f *podFailure) updateExcuse(pod netip.AddrPort, node string, status election.Status, now election.Instant) time.Duration {
-	checks, lasts := podChecksOf(node, status)
+func (f *podFailure) updateExcuse(pod netip.AddrPort, node peers.Peer, status election.Status, now election.Instant) time.Duration {
+	checks, lasts := podChecksOf(node)
 	if checks == nil {
 		f.unreportedSince = cmp.Or(f.unreportedSince, now)
 		lasts = f.unreportedSince.Add(excuseOutlasts).Sub(now)
@@ -154,7 +155,7 @@ func (f *podFailure) updateExcuse(pod netip.AddrPort, node string, status electi
 	f.unreportedSince = 0
 	unconfirmed := f.since > status.RenewedAt // the API server may have been away since then
 	switch {
-	case checks.Fails(pod) || unconfirmed && status.LacksAPI:
+	case checks.Fails(pod) || (unconfirmed && status.LacksAPI):
 		f.excused = false
 	case !checks.Starting:
 		f.excused = true
@@ -167,14 +168,13 @@ func (f *podFailure) updateExcuse(pod netip.AddrPort, node string, status electi
 
 // podChecksOf returns the verdicts of a node's speaker, or nil, and for how long they count without a new heartbeat.
 // A resting speaker renews none.
-func podChecksOf(node string, status election.Status) (*model.PodChecks, time.Duration) {
-	info := status.Reported[node]
+func podChecksOf(node peers.Peer) (*model.PodChecks, time.Duration) {
+	info := node.Info()
 	if info.Resting {
 		return info.PodChecks, resyncEvery
 	}
-	silent := status.SilentFor[node]
-	if _, lives := status.Speakers[node]; !lives || silent >= heardWithin {
+	if !node.Alive || node.UnheardFor >= peers.RenewsWithin {
 		return nil, 0
 	}
-	return info.PodChecks, heardWithin - silent
+	return info.PodChecks, peers.RenewsWithin - node.UnheardFor
 }

@@ -2,7 +2,6 @@ package speaker
 
 import (
 	"context"
-	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -15,13 +14,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/peers"
 )
 
-// reconcile fills the table from the current cluster, and applies the plan once. Only datapath.Apply
-// changes the kernel.
+// reconcile watches, plans, applies and reports once. Each step fills some columns of the table.
 func (s *Speaker) reconcile(ctx context.Context) error {
 	started := time.Now()
-	t := &s.table
 	if err := s.readInterfaces(); err != nil {
 		return err
 	}
@@ -29,55 +27,77 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	if !s.watchNodes(ctx, status) || status.Unread {
 		return nil // a plan without the other nodes would take the tunnels from an earlier speaker's VIPs
 	}
-
-	// Find the VIPs that this node may program, and the candidates and the holder of each VIP.
 	s.replanAfter = 0
 	if status.Resting != s.role.resting && s.config.RestChanged != nil {
 		defer s.config.RestChanged(status.Resting)
 	}
-	settled := s.beginTable(status)
-	vips := t.admitted()
-	s.fillCandidates(vips, status, started)
-	s.deadNodes.readPings(ctx, s.nodes.all, status.Reported)
-	s.sendCandidates(status)
-	s.probeNewVIPsEarly(status)
-	s.startHeartbeat()
+
+	vips, settled := s.watch(ctx, status, started)
 	status.Settled = settled
-	if err := s.drains.Load(); err != nil {
+	result, err := s.plan(vips, status, started)
+	if err != nil {
 		return err
 	}
-	s.replanIn(s.routing.planRoutes(&s.nodes, s.interfaces, s.own, started))
+	outcome, err := s.apply(ctx, vips, result, status)
+	s.report(ctx, outcome, status)
 
-	// What should the kernel have?
+	if outcome.Writes > 0 {
+		klog.FromContext(ctx).V(2).Info("Changed kernel state", "writes", outcome.Writes, "held",
+			len(outcome.Bound), "took", time.Since(started))
+	}
+	s.reannounceAfterIsolation(outcome.Bound, started)
+	s.config.Metrics.recordReconcile(time.Since(started), outcome, err)
+	s.ready.Store(status.Settled && !status.Unregistered) // a rollout stops at a speaker that may not write
+	return err
+}
+
+// watch finds the VIPs that this node may program, and passes their candidates to the election. For settled see beginTable.
+func (s *Speaker) watch(ctx context.Context, status election.Status, now time.Time) (vips []*v1alpha1.VIP, settled bool) {
+	if !s.heartbeatStarted {
+		s.routing.Inherit(status.Predecessor.Info().Sessions)
+	}
+	settled = s.beginTable(status)
+	vips = s.table.admitted()
+	s.fillCandidates(vips, status, now)
+	s.deadNodes.follow(ctx, s.peers, s.nodes.all)
+	s.sendCandidates(status)
+	s.probeNewVIPsEarly()
+	s.startHeartbeat()
+	return vips, settled
+}
+
+// plan finds out what the kernel should have.
+func (s *Speaker) plan(vips []*v1alpha1.VIP, status election.Status, now time.Time) (plan.Result, error) {
+	if err := s.drains.Load(); err != nil {
+		return plan.Result{}, err
+	}
+	s.planRoutes(now)
 	result := s.fillPlans(vips, status)
 	admitted, err := s.lanConflicts.Admit(vips, result.State.Bindings)
 	if err != nil {
-		return err
+		return plan.Result{}, err
 	}
 	result.State.Bindings = admitted
 	result.State.NextHops = s.planNextHops()
 	result.State.TunnelMTU = s.tunnelMTU()
 	result.State.KubeProxyIPVSFrontends = s.kubeProxyIPVSFrontends()
-	s.publishHeld(result.State.Bindings, status.Leaving)
-	s.routing.withdrawStaleRoutes(ctx, cutOffPenalty(status))
+	return result, nil
+}
 
-	// Apply the plan, and record what the kernel has now.
+// apply changes the kernel and the routes, and records what the kernel has now. The outcome is also valid after an error.
+func (s *Speaker) apply(
+	ctx context.Context, vips []*v1alpha1.VIP, result plan.Result, status election.Status,
+) (datapath.Outcome, error) {
+	s.publishHeld(result.State.Bindings, status.Leaving)
+	s.withdrawStaleRoutes(ctx)
 	outcome, err := s.datapath.Apply(ctx, result.State, status.Settled)
 	wake(s.flushNow)
 	s.replanIn(outcome.ReapplyAfter)
 	s.fillKernel(outcome)
 	s.noteServing(outcome)
-	s.announceRoutes(ctx, outcome, status)
-	if outcome.Writes > 0 {
-		klog.FromContext(ctx).V(2).Info("Changed kernel state", "writes", outcome.Writes, "held",
-			len(outcome.Bound), "took", time.Since(started))
-	}
+	s.announceRoutes(ctx, outcome, status.Settled)
 	s.drains.Update(vips, outcome.Bound, result)
-	s.publishChanges(ctx, outcome, status)
-	s.reannounceAfterIsolation(outcome.Bound, started)
-	s.config.Metrics.recordReconcile(time.Since(started), outcome, err)
-	s.ready.Store(status.Settled && !status.Unregistered) // a rollout stops at a speaker that may not write
-	return err
+	return outcome, err
 }
 
 // electionRole is the speaker's role in the election.
@@ -88,18 +108,17 @@ type electionRole struct {
 	roster           *election.Roster // only while the speaker rests
 }
 
-func electionRoleOf(status election.Status, node string) electionRole {
-	now := electionRole{settled: status.Settled, resting: status.Resting, stint: status.RestGeneration}
+func electionRoleOf(status election.Status, speakers *peers.Table) electionRole {
+	now := electionRole{settled: status.Settled, resting: status.Resting, stint: status.RestGeneration, first: speakers.WritesStatuses()}
 	if status.Resting {
 		now.roster = status.Roster
-	} else if status.Settled {
-		precedes := func(peer string) bool {
-			return peer < node && (status.LacksAPI || !slices.Contains(status.CannotWrite, peer))
-		}
-		_, lives := status.Speakers[node]
-		now.first = lives && !slices.ContainsFunc(slices.Collect(maps.Keys(status.Speakers)), precedes)
 	}
 	return now
+}
+
+// readPeers returns the current table of nodes.
+func (s *Speaker) readPeers(status election.Status) *peers.Table {
+	return peers.Build(peers.Input{Self: s.config.Node, Nodes: s.cluster.Nodes(), Status: status, Pings: s.deadNodes.pings()}, s.peers)
 }
 
 // beginTable begins the table, and fills the columns that depend on no plan. The result says whether the
@@ -107,18 +126,19 @@ func electionRoleOf(status election.Status, node string) electionRole {
 func (s *Speaker) beginTable(status election.Status) (settled bool) {
 	t := &s.table
 	t.begin(s.cluster.VIPs())
-	now := electionRoleOf(status, s.config.Node)
+	s.peers = s.readPeers(status)
+	now := electionRoleOf(status, s.peers)
 	t.redo = t.redo || s.role != now
 	s.role = now
 	s.readRelay()
 	s.readNodes(status)
 	s.lanConflicts.UpdateNodes(status)
-	s.replanIn(s.ownAddresses.fill(t, s.nodes.all, s.routing.listPeers(), now.roster, time.Now()))
+	s.replanIn(s.ownAddresses.fill(t, s.nodes.all, s.routing.ListPeers(), now.roster, time.Now()))
 	s.holdings.fill(t, status)
-	if !status.Settled || s.routing.bgp.Router == nil {
+	if !status.Settled || !s.routing.Enabled() {
 		return status.Settled
 	}
-	return !s.fillRouteDenied(status.Speakers)
+	return !s.fillRouteDenied()
 }
 
 // fillPlans plans the state of this node, and fills the column of the plans.
@@ -154,17 +174,17 @@ func (s *Speaker) fillKernel(outcome datapath.Outcome) {
 	})
 }
 
-// publishChanges commits the table, and passes the changed rows to the checks, the other speakers, the API server
+// report commits the table, and passes the changed rows to the checks, the other speakers, the API server
 // and the metrics.
-func (s *Speaker) publishChanges(ctx context.Context, outcome datapath.Outcome, status election.Status) {
+func (s *Speaker) report(ctx context.Context, outcome datapath.Outcome, status election.Status) {
 	redo := s.table.redo
-	changed := s.table.commit(s.verdictFiller(status))
+	changed := s.table.commit(s.verdictFiller())
 	s.checks.update(changed)
 	if s.checks.pods.hasUnjudged(s.checks.down) {
 		s.Notify()
 	}
-	s.deadNodes.updatePingTargets(changed, &s.nodes, s.nextHops.pinged, status)
-	s.deadNodes.report(changed, s.table.published(), status.Speakers)
+	s.deadNodes.updatePingTargets(changed, &s.nodes, s.nextHops.pinged)
+	s.deadNodes.report(changed, s.table.published())
 	if changed.touch(func(was, now *row) bool { return was.vipPlan != now.vipPlan }) {
 		s.healthServer.Update(s.table.publishedPlans())
 		wake(s.sourceIPs.wakeUp)
@@ -175,10 +195,10 @@ func (s *Speaker) publishChanges(ctx context.Context, outcome datapath.Outcome, 
 	s.repairs.report(ctx, outcome.Repairs)
 	s.warnOfHostPorts(outcome)
 	s.warnOfCalico(outcome)
-	s.routing.reportSessionChanges()
+	s.routing.ReportSessionChanges()
 	view := &clusterView{
 		self: s.config.Node, elector: s.elector, cluster: s.cluster, table: &s.table,
-		nodes: s.nodes.all, speakers: status.Speakers,
+		nodes: s.nodes.all, peers: s.peers,
 	}
 	s.shareOutcome(outcome, view, status.Settled)
 	s.sendHeartbeat(changed, redo, outcome)

@@ -13,6 +13,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/peers"
 )
 
 const (
@@ -21,9 +22,6 @@ const (
 	rosterEvery, rosterPause = time.Second, 100 * time.Millisecond
 	// The pause grows by rosterPauseFactor times the work for a roster, up to rosterEvery.
 	rosterPauseFactor = 20
-	// heardWithin is longer than the time between two renewals of an idle speaker. A leader must have been
-	// heard within leadsWithin. Without liveness messages several speakers lead at times, and agree.
-	heardWithin, leadsWithin = 12 * time.Second, 3 * time.Second
 	// joinTimeout is how long a node on the roster may send no heartbeat. After that another node replaces it for
 	// joinBackoff.
 	joinTimeout, joinBackoff = 10 * time.Second, 5 * time.Minute
@@ -76,7 +74,8 @@ func newRosterWriter(config Config) *rosterWriter {
 
 // setInputs passes the outcome of a reconcile. A speaker that rests, or is in a small cluster, has nothing to do.
 func (r *rosterWriter) setInputs(nodes []plan.NodeInfo, rows []*row, status election.Status) {
-	if status.Resting || !status.Settled || len(nodes) <= plan.MinRosterSize && status.Roster == nil {
+	small := len(nodes) <= plan.MinRosterSize && status.Roster == nil
+	if status.Resting || !status.Settled || small {
 		r.inputs.Store(nil)
 		return
 	}
@@ -107,7 +106,8 @@ func (r *rosterWriter) run(ctx context.Context) {
 func (r *rosterWriter) updateRoster(ctx context.Context, inputs *rosterInputs, now time.Time) {
 	status := r.config.Elector.Status()
 	absent := r.absentNodes(status, now) // the next leader needs to know
-	if !r.leads(status) {
+	speakers := peers.Build(peers.Input{Self: r.config.Node, Nodes: r.config.Cluster.Nodes(), Status: status}, nil)
+	if !speakers.WritesRoster() {
 		r.last = rosterKey{}
 		r.config.Roster.Set(false, nil, status)
 		return
@@ -119,23 +119,6 @@ func (r *rosterWriter) updateRoster(ctx context.Context, inputs *rosterInputs, n
 		r.last = key
 		r.config.Roster.Set(true, r.buildRoster(inputs, status, absent), status)
 	}
-}
-
-func (r *rosterWriter) heardFrom(status election.Status, node string, within time.Duration) bool {
-	silent, known := status.SilentFor[node]
-	return node == r.config.Node || known && silent < within
-}
-
-// leads reports whether this speaker is the first. Spare speakers come last, because they may rest soon.
-func (r *rosterWriter) leads(status election.Status) bool {
-	self := status.Speakers[r.config.Node]
-	for node, info := range status.Speakers {
-		before := self.Spare && !info.Spare || self.Spare == info.Spare && node < r.config.Node
-		if before && info.FollowsRoster && r.heardFrom(status, node, leadsWithin) {
-			return false
-		}
-	}
-	return status.Settled && !status.Resting
 }
 
 // absentNodes returns the nodes that are on the roster and did not join. That is how the death of a resting node
@@ -153,7 +136,7 @@ func (r *rosterWriter) absentNodes(status election.Status, now time.Time) map[st
 	absent := map[string]bool{}
 	for node, since := range r.unheardSince {
 		switch missed := now.Sub(since); {
-		case r.heardFrom(status, node, heardWithin):
+		case node == r.config.Node || status.Peers.Find(node).HeardWithin(peers.RenewsWithin):
 			delete(r.unheardSince, node)
 		case missed >= joinTimeout+joinBackoff:
 			if status.Roster == nil || !status.Roster.Members[node].Absent || status.Roster.Includes(node) {
@@ -168,6 +151,14 @@ func (r *rosterWriter) absentNodes(status election.Status, now time.Time) map[st
 	return absent
 }
 
+// tookPart reports whether a node has had its place in the election so far.
+func tookPart(node *plan.NodeInfo, roster *election.Roster) bool {
+	if roster == nil {
+		return !node.Resting
+	}
+	return roster.Includes(node.Name)
+}
+
 // buildRoster returns the roster, or nil if all speakers shall take part.
 func (r *rosterWriter) buildRoster(inputs *rosterInputs, status election.Status, absent map[string]bool) *election.Roster {
 	roster := &election.Roster{Members: map[string]election.Member{}}
@@ -178,11 +169,11 @@ func (r *rosterWriter) buildRoster(inputs *rosterInputs, status election.Status,
 	for _, nodeInfo := range inputs.nodes {
 		if nodeInfo.Interfaces != nil && !absent[nodeInfo.Name] {
 			choice.Nodes = append(choice.Nodes, nodeInfo)
-			choice.Before[nodeInfo.Name] = !nodeInfo.Resting && status.Roster == nil || status.Roster != nil && status.Roster.Includes(nodeInfo.Name)
+			choice.Before[nodeInfo.Name] = tookPart(&nodeInfo, status.Roster)
 		}
 	}
 	for _, row := range inputs.rows {
-		if row.refusal.Found() || !row.admitted() && row.conflict.Found() {
+		if row.refusal.Found() || (!row.admitted() && row.conflict.Found()) {
 			roster.Withheld = append(roster.Withheld, row.vip.Name)
 		}
 		if vip := r.config.Cluster.VIP(row.vip.Name); vip != nil && !row.refusal.Found() { // with its latest status
@@ -195,9 +186,10 @@ func (r *rosterWriter) buildRoster(inputs *rosterInputs, status election.Status,
 	}
 	for i := range inputs.nodes {
 		nodeInfo := &inputs.nodes[i]
-		if info, lives := status.Speakers[nodeInfo.Name]; lives || chosen[nodeInfo.Name] || absent[nodeInfo.Name] {
+		if speaker := status.Peers.Find(nodeInfo.Name); speaker.Alive || chosen[nodeInfo.Name] || absent[nodeInfo.Name] {
 			roster.Members[nodeInfo.Name] = election.Member{
-				OnRoster: chosen[nodeInfo.Name], Absent: absent[nodeInfo.Name], Lives: lives, ProbesTunnels: info.ProbesTunnels,
+				OnRoster: chosen[nodeInfo.Name], Absent: absent[nodeInfo.Name],
+				Lives: speaker.Alive, ProbesTunnels: speaker.LiveInfo().ProbesTunnels,
 				Addresses: slices.DeleteFunc([]netip.Addr{nodeInfo.Address(true), nodeInfo.Address(false)},
 					func(addr netip.Addr) bool { return !addr.IsValid() || slices.Contains(nodeInfo.Addresses, addr) }),
 			}

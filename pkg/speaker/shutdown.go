@@ -32,8 +32,7 @@ func (s *Speaker) findStopReason(ctx context.Context) {
 	}
 	if s.stopReason == model.StopShutdown {
 		klog.FromContext(ctx).Info("Handing all VIPs over and withdrawing all BGP routes, because the pod is not replaced: the node shuts down")
-		s.routing.shuttingDown = true
-		s.routing.announce(ctx, 0)
+		s.routing.BeginShutdown(ctx)
 	}
 }
 
@@ -49,18 +48,18 @@ func (s *Speaker) keepsVIPs(ctx context.Context) bool {
 	if !hasJoined(status) {
 		return true
 	}
-	serves := len(status.Hold) > 0 || s.routing.announces()
+	serves := len(status.Hold) > 0 || s.routing.Announces()
 	return s.stopReason != model.StopShutdown && serves && s.config.KeepVIPs(ctx, s.servesAlone(status))
 }
 
 // servesAlone reports whether the node has a VIP that no other living speaker could serve.
 func (s *Speaker) servesAlone(status election.Status) bool {
-	couldServe := func(node string) bool {
-		_, lives := status.Speakers[node]
-		return lives && node != s.config.Node && !slices.Contains(status.Silent, node)
-	}
+	speakers := s.readPeers(status)
+	couldServe := func(node string) bool { return node != s.config.Node && speakers.Find(node).Responds() }
 	return slices.ContainsFunc(s.table.published(), func(r *row) bool {
-		return r.routed && r.route.soleAnnouncer || r.bound != "" && !slices.ContainsFunc(r.candidacy.Nodes, couldServe)
+		announcesAlone := r.routed && r.route.SoleAnnouncer
+		holdsAlone := r.bound != "" && !slices.ContainsFunc(r.candidacy.Nodes, couldServe)
+		return announcesAlone || holdsAlone
 	})
 }
 
@@ -69,7 +68,7 @@ func (s *Speaker) shutDown(ctx context.Context, stays bool) {
 	ctx, cancel := context.WithTimeout(ctx, withdrawTimeout)
 	defer cancel()
 	logger, status := klog.FromContext(ctx), s.elector.Status()
-	if stays && !hasJoined(status) || !status.Settled {
+	if (stays && !hasJoined(status)) || !status.Settled {
 		logger.Info("Stopped before joining the election, leaving the node unchanged")
 		return
 	}
@@ -113,9 +112,9 @@ func (s *Speaker) shutDown(ctx context.Context, stays bool) {
 func (s *Speaker) withdraw(ctx context.Context) {
 	logger := klog.FromContext(ctx)
 	s.announceable.Store(nil)
-	s.routing.withdraw(ctx)
+	s.routing.Withdraw(ctx)
 	s.beginTable(election.Status{Resting: s.role.resting, Roster: s.role.roster})
-	s.routing.served = nil
+	s.routedVIPs = nil
 	result := plan.Node(s.snapshot(s.table.admitted()))
 	if _, err := s.datapath.Apply(ctx, result.State, true); err != nil {
 		logger.Error(err,

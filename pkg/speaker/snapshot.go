@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/datapath"
@@ -15,12 +13,15 @@ import (
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/peers"
 )
 
 // nodes is what the speaker knows about all nodes.
 type nodes struct {
-	inputs nodeInputs
-	all    []plan.NodeInfo // from inputs, sorted by name
+	// peers and self are the sources of all. This node's own heartbeat may be late, and lists only some interfaces.
+	peers *peers.Table
+	self  plan.NodeInfo
+	all   []plan.NodeInfo // sorted by name
 	// awake and resting divide all. Those without a speaker are awake.
 	awake, resting []plan.NodeInfo
 	changed        bool      // in this reconcile
@@ -35,63 +36,52 @@ type nodes struct {
 const manyNodes, takeoverTime = 100, 500 * time.Millisecond
 
 // waitForTakeover returns how much longer the nodes stay as they are. Further deaths do not prolong that time.
-func (n *nodes) waitForTakeover(status election.Status, now time.Time) time.Duration {
-	died := len(status.Speakers) < len(n.inputs.speakers) || len(status.Silent) > len(n.inputs.silent)
-	if n.keptUntil.IsZero() && died && len(n.all) > manyNodes {
+func (n *nodes) waitForTakeover(next *peers.Table, status election.Status, now time.Time) time.Duration {
+	if n.keptUntil.IsZero() && len(n.all) > manyNodes && next.LostSpeakerSince(n.peers) {
 		n.keptUntil = now.Add(takeoverTime)
 	}
-	if now.Before(n.keptUntil) && status.Settled && !status.Resting && !n.inputs.self.Resting {
+	mayTakeOver := status.Settled && !status.Resting && !n.self.Resting
+	if mayTakeOver && now.Before(n.keptUntil) {
 		return n.keptUntil.Sub(now)
 	}
 	n.keptUntil = time.Time{}
 	return 0
 }
 
-// nodeInputs are the inputs of nodes.all. election.Status explains speakers and reported.
-type nodeInputs struct {
-	nodes              []*corev1.Node
-	speakers, reported map[string]election.Info
-	revoked            map[string]bool
-	silent, noTunnel   []string
-	self               plan.NodeInfo // the heartbeat may be late, and lists only some interfaces
+// describeSelf returns what a plan needs to know about this node, apart from its Node object.
+func (s *Speaker) describeSelf(status election.Status) plan.NodeInfo {
+	own, inherited := s.peers.Self().Info(), status.Predecessor.Info()
+	return plan.NodeInfo{
+		Interfaces: s.interfaces, Own: s.own, Gateways: s.routing.Gateways(),
+		NodeFacts: model.NodeFacts{
+			FailedVIPs: s.info.FailedVIPs, FailureCauses: s.info.FailureCauses, NoRelay: s.relay.candidacyProblem,
+			MissingModule: s.lastMissingModule(), UnreachableGateways: s.vipGateways.unreachable(),
+		},
+		TunnelEndpoints: inherited.TunnelEndpoints, TunnelFailures: own.TunnelFailures,
+		Spare: own.Spare, Resting: status.Resting, Sessions: s.routing.Established(s.info.Sessions),
+	}
 }
 
 // readNodes combines the Node objects with the heartbeats of their speakers.
 func (s *Speaker) readNodes(status election.Status) {
 	n := &s.nodes
-	if wait := n.waitForTakeover(status, time.Now()); wait > 0 {
+	if wait := n.waitForTakeover(s.peers, status, time.Now()); wait > 0 {
 		n.changed = s.table.redo
 		s.replanIn(wait)
 		return
 	}
-	noTunnel := s.deadNodes.withoutTunnels(status)
-	now := nodeInputs{s.cluster.Nodes(), status.Speakers, status.Reported, status.Revoked, status.Silent, noTunnel, plan.NodeInfo{
-		Interfaces: s.interfaces, Own: s.own, Gateways: s.routing.gateways.published(),
-		NodeFacts: model.NodeFacts{
-			FailedVIPs: s.info.FailedVIPs, FailureCauses: s.info.FailureCauses, NoRelay: s.relay.candidacyProblem,
-			MissingModule: s.lastMissingModule(), UnreachableGateways: s.vipGateways.unreachable(),
-		},
-		TunnelEndpoints: status.Reported[s.config.Node].TunnelEndpoints, TunnelFailures: status.Speakers[s.config.Node].TunnelFailures,
-		Spare: status.Speakers[s.config.Node].Spare, Resting: status.Resting, Sessions: s.ownSessions(status),
-	}}
-	n.changed = s.table.redo || !reflect.DeepEqual(n.inputs, now)
+	self := s.describeSelf(status)
+	n.changed = s.table.redo || !reflect.DeepEqual(n.self, self) || !n.peers.SameNodes(s.peers)
+	n.peers = s.peers
+	n.self = self
 	if !n.changed {
 		return
 	}
-	n.inputs = now
-	n.all = make([]plan.NodeInfo, 0, len(now.nodes))
-	for _, node := range now.nodes {
-		_, alive := status.Speakers[node.Name]
-		info := status.Reported[node.Name].NodeInfo(alive)
-		info.Revoked = status.Revoked[node.Name]
-		if node.Name == s.config.Node {
-			info = now.self
-		} else if _, silent := slices.BinarySearch(now.silent, node.Name); silent {
-			info.Sessions = nil // another node shall announce in its place
-		}
-		if slices.Contains(now.noTunnel, node.Name) {
-			info.TunnelEndpoints = nil
-			info.TunnelError = "its first address does not answer: check its link"
+	n.all = make([]plan.NodeInfo, 0, len(n.peers.Nodes()))
+	for _, node := range n.peers.Nodes() {
+		info := self
+		if node.Name != s.config.Node {
+			info = n.peers.Find(node.Name).NodeInfo()
 		}
 		n.all = append(n.all, kube.NodeInfo(node, info))
 	}
@@ -158,7 +148,7 @@ func (s *Speaker) readInterfaces() (err error) {
 func (s *Speaker) readChecks(status election.Status) {
 	s.checks.judged = s.checks.checker.Judged() // first, or a target could be judged and not yet down
 	down := s.checks.checker.Down()
-	excused, again := s.checks.pods.excuse(down, status, s.deadNodes.byHost, s.config.Clock())
+	excused, again := s.checks.pods.excuse(down, status, s.peers, s.config.Clock())
 	s.checks.down, s.checks.excused = down, excused
 	s.replanIn(again)
 }
@@ -167,7 +157,7 @@ func (s *Speaker) readChecks(status election.Status) {
 func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 	return plan.Snapshot{
 		VIPs: vips, Slices: s.cluster.EndpointSlices, Node: s.config.Node, Nodes: s.nodes.all,
-		Interfaces: s.interfaces, Routers: s.routers(), Held: s.holdings.held, Leaving: s.holdings.leaves, Routed: s.routing.served,
+		Interfaces: s.interfaces, Routers: s.routing.RouterNetworks(), Held: s.holdings.held, Leaving: s.holdings.leaves, Routed: s.routedVIPs,
 		Down: s.checks.down, Excused: s.checks.excused, Previous: s.drains.Planned(), DrainProgress: s.drains.Progress,
 		DrainRound: s.drains.NextRound(), PolicyBypass: s.info.PolicyBypass, NoRelay: s.relay.problem,
 		Resting: s.role.resting, Reports: s.role.first, StalePods: s.egressPods.stale,
@@ -181,7 +171,7 @@ func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 func (s *Speaker) lastHolders(vip netip.Addr) (addresses []netip.Addr) {
 	for _, node := range s.elector.Holders(viprequest.VIPName(vip)) {
 		if node != s.config.Node {
-			addresses = append(addresses, s.nodes.inputs.reported[node].Addresses...)
+			addresses = append(addresses, s.nodes.peers.LastHeartbeat(node).Addresses...)
 		}
 	}
 	return addresses

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/routing"
 )
 
 // row is all that a node knows about one VIP. A reconcile fills the columns from top to bottom. Rows are
@@ -30,7 +30,7 @@ type row struct {
 	awaits        restingWait
 	held, leaving bool
 
-	route   route
+	route   routing.Route
 	vipPlan *plan.VIPPlan
 
 	// The kernel.
@@ -47,25 +47,13 @@ type row struct {
 	reports, reportsBackends bool
 }
 
-// route has the columns of a VIP by BGP.
-type route struct {
-	wanted        bool // the node should announce the VIP
-	rank          int
-	communities   string
-	soleAnnouncer bool // no other node announces the VIP, and the pool does not withdraw routes without backends
-	plan.RouteShape
-	lacksBackends bool // the VIP gets no route for lack of healthy backends
-	// served says that the kernel must take packets of routers. It stays true for a moment after the route.
-	served      bool
-	servedUntil time.Time
-	// blocked says why the node has no route to send, and withheld why it has sent none.
-	blocked, withheld string
-}
-
 // admitted reports whether the node may program the VIP. No rule may stand between the node and a host
 // that has the address of a VIP by BGP.
 func (r *row) admitted() bool {
-	return r.vip != nil && !r.refusal.Found() && (!r.routeDenied || r.vip.Spec.OnLAN())
+	if r.vip == nil || r.refusal.Found() {
+		return false
+	}
+	return !r.routeDenied || r.vip.Spec.OnLAN()
 }
 
 // noPlan is the plan of a VIP without a plan.
@@ -92,16 +80,22 @@ type table struct {
 func (t *table) begin(vips []*v1alpha1.VIP) {
 	t.redo = t.redo || t.open || t.last.Load() == nil // the last reconcile may have ended halfway
 	t.open = true
-	same := func(r row, vip *v1alpha1.VIP) bool {
-		return r.vip == vip || r.vip.Name == vip.Name && r.vip.Spec.Address == vip.Spec.Address
+	if len(vips) != len(t.rows) {
+		t.rebuild(vips)
+		return
 	}
-	for i := 0; i < len(vips) || i < len(t.rows); i++ {
-		if len(vips) != len(t.rows) || t.rows[i].vip != vips[i] && !same(t.rows[i], vips[i]) {
+	for i := range vips {
+		if !sameVIP(t.rows[i].vip, vips[i]) {
 			t.rebuild(vips)
 			return
 		}
 		t.rows[i].vip = vips[i]
 	}
+}
+
+// sameVIP reports whether two objects belong in the same row.
+func sameVIP(a, b *v1alpha1.VIP) bool {
+	return a == b || (a.Name == b.Name && a.Spec.Address == b.Spec.Address)
 }
 
 func (t *table) rebuild(vips []*v1alpha1.VIP) {

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
@@ -13,17 +12,18 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/peers"
 )
 
 // clusterView describes the other nodes at the time of one reconcile. The packages tunnelprobe and pmtu read the
 // description from their own goroutines, so the lists must not change.
 type clusterView struct {
-	self     string
-	elector  Elector
-	cluster  Cluster
-	table    *table
-	nodes    []plan.NodeInfo // sorted by name
-	speakers map[string]election.Info
+	self    string
+	elector Elector
+	cluster Cluster
+	table   *table
+	nodes   []plan.NodeInfo // sorted by name
+	peers   *peers.Table
 }
 
 // Entries implements tunnelprobe.Cluster.
@@ -45,17 +45,19 @@ func (v *clusterView) announcerNames(vip netip.Addr) []string {
 
 // Partners implements tunnelprobe.Cluster.
 func (v *clusterView) Partners() (nodes []string) {
-	for _, nodeInfo := range v.nodes {
-		if nodeInfo.Name != v.self && v.speakers[nodeInfo.Name].ProbesTunnels {
-			nodes = append(nodes, nodeInfo.Name)
+	for _, speaker := range v.peers.Speakers() {
+		if speaker.Node == v.self || !speaker.LiveInfo().ProbesTunnels {
+			continue
+		}
+		if _, exists := findNode(v.nodes, speaker.Node); exists {
+			nodes = append(nodes, speaker.Node)
 		}
 	}
 	return nodes
 }
 
 func (v *clusterView) nodeInfo(node string) *plan.NodeInfo {
-	i, found := slices.BinarySearchFunc(v.nodes, node,
-		func(m plan.NodeInfo, name string) int { return strings.Compare(m.Name, name) })
+	i, found := findNode(v.nodes, node)
 	if !found {
 		return &plan.NodeInfo{}
 	}
@@ -70,8 +72,7 @@ func (v *clusterView) Addresses(node string) []netip.Addr {
 
 // LivedSince implements tunnelprobe.Cluster.
 func (v *clusterView) LivedSince(node string, within time.Duration) bool {
-	silent, known := v.elector.Status().SilentFor[node]
-	return known && silent < within
+	return v.elector.Status().Peers.Find(node).HeardWithin(within)
 }
 
 // Announcers implements pmtu.Nodes.
@@ -139,21 +140,10 @@ func (s *Speaker) describeTunnels(info *election.Info, outcome datapath.Outcome)
 	info.TunnelEndpoints = slices.DeleteFunc(slices.Clone(info.TunnelEndpoints), func(endpoint netip.Addr) bool { return !result.Open(endpoint) })
 	for _, endpoint := range endpointsToProbe(outcome) {
 		unprobed := !result.Probed(endpoint)
-		info.Unprobed4 = info.Unprobed4 || unprobed && endpoint.Is4()
-		info.Unprobed6 = info.Unprobed6 || unprobed && endpoint.Is6()
+		info.Unprobed4 = info.Unprobed4 || (unprobed && endpoint.Is4())
+		info.Unprobed6 = info.Unprobed6 || (unprobed && endpoint.Is6())
 	}
 }
 
 // InvalidateKernel makes the speaker read and repair the node's devices, addresses and routes.
 func (s *Speaker) InvalidateKernel() { s.interfacesUpdated() }
-
-// routers returns addresses in the networks where the node meets its routers, sorted.
-func (s *Speaker) routers() []netip.Addr {
-	gateways, _ := s.routing.gateways.list() // a BGPPeer that needs the gateways reports the error
-	routers := model.GatewayAddrs(gateways)
-	for _, session := range s.routing.sessions() {
-		routers = append(routers, session.Router, session.Local)
-	}
-	slices.SortFunc(routers, netip.Addr.Compare)
-	return slices.Compact(routers)
-}

@@ -4,13 +4,12 @@ import (
 	"cmp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/peers"
 )
 
 // clusterDuties are what a speaker does for all nodes. Of the live speakers that can write, the first by name reports the
@@ -24,16 +23,17 @@ type clusterDuties struct {
 
 // verdictFiller returns the function that fills the last columns of a row. If the verdicts of all rows may
 // have changed, it tells the table.
-func (s *Speaker) verdictFiller(status election.Status) func(*row) {
+func (s *Speaker) verdictFiller() func(*row) {
 	now := clusterDuties{first: s.role.first}
 	if now.first {
-		now.noRoute = s.reportRouting(status)
-		if left := time.Until(s.routing.inheritsUntil); left > 0 && now.noRoute.Found() && !s.config.Isolated {
+		now.noRoute = s.reportRouting()
+		if left := s.routing.InheritsFor(); left > 0 && now.noRoute.Found() && !s.config.Isolated {
 			now.inherits = true
 			s.replanIn(left)
 		}
 	}
-	s.table.redo = s.table.redo || s.duties != now || now.first && s.nodes.changed
+	judgesChangedNodes := now.first && s.nodes.changed
+	s.table.redo = s.table.redo || s.duties != now || judgesChangedNodes
 	s.duties = now
 	return func(r *row) {
 		r.verdict, r.reports = reason.Finding{}, now.first
@@ -45,7 +45,7 @@ func (s *Speaker) verdictFiller(status election.Status) func(*row) {
 		case r.awaits.isNew && r.bound == "", r.candidacy == noCandidates:
 		case !r.vip.Spec.OnLAN():
 			if now.first && (!now.inherits || r.vip.Status.Node != v1alpha1.BGPNode) {
-				r.verdict = bgpVerdict(r, now.noRoute, status.Speakers)
+				r.verdict = bgpVerdict(r, now.noRoute, s.peers)
 			}
 		case len(r.candidacy.Nodes) == 0: // a holder is about to give the VIP up, and its report might come last
 			r.verdict = noNodeVerdict(reason.NoCandidate, r.candidacy)
@@ -55,7 +55,7 @@ func (s *Speaker) verdictFiller(status election.Status) func(*row) {
 			r.verdict, r.reports = r.conflict, true
 		}
 		r.reports = r.reports && r.verdict.Found()
-		r.reportsBackends = r.bound != "" || now.first && r.routed
+		r.reportsBackends = r.bound != "" || (now.first && r.routed)
 	}
 }
 
@@ -69,7 +69,7 @@ func noNodeVerdict(kind *reason.Reason, candidacy *plan.Candidacy) reason.Findin
 }
 
 // bgpVerdict returns the verdict on a VIP by BGP alone. noRoute concerns all such VIPs.
-func bgpVerdict(r *row, noRoute reason.Finding, speakers map[string]election.Info) reason.Finding {
+func bgpVerdict(r *row, noRoute reason.Finding, speakers *peers.Table) reason.Finding {
 	switch {
 	case len(r.candidacy.Ranks) == 0:
 		return noNodeVerdict(reason.NoAnnouncer, r.candidacy)
@@ -78,7 +78,8 @@ func bgpVerdict(r *row, noRoute reason.Finding, speakers map[string]election.Inf
 	}
 	withheld := plan.Candidacy{Excluded: map[string]reason.Finding{}}
 	for node := range r.candidacy.Ranks {
-		routers, why := plan.RoutersFor(r.addr, r.vip.Spec.BGPPeers, speakers[node].Sessions, speakers[node].WithheldRoutes)
+		info := speakers.Find(node).LiveInfo()
+		routers, why := plan.RoutersFor(r.addr, r.vip.Spec.BGPPeers, info.Sessions, info.WithheldRoutes)
 		if len(routers) > 0 || why == plan.ReasonPending { // the first routes of a session follow within seconds
 			return reason.Routed.For()
 		}
@@ -119,7 +120,7 @@ func (r *row) warning() string {
 	if problem := r.planned().Problem; problem != nil {
 		return problem.Error()
 	}
-	return cmp.Or(r.failure, r.route.withheld, r.cannotServe.String())
+	return cmp.Or(r.failure, r.route.Withheld, r.cannotServe.String())
 }
 
 // services lists the Services of a VIP's frontends without duplicates.

@@ -68,7 +68,7 @@ func TestAnOpenPortPassesTheCheck(t *testing.T) {
 	}
 	defer func() { _ = listener.Close() }()
 	at := netip.MustParseAddrPort(listener.Addr().String())
-	if TCP(at.Port())(t.Context(), "", at.Addr()) != Program {
+	if TCP(at.Port())(t.Context(), Path{}, at.Addr()) != Program {
 		t.Error("the check fails while no program accepts the connection")
 	}
 }
@@ -86,7 +86,7 @@ func passesTCP(from *netnstest.Space, to netip.Addr, within time.Duration) (pass
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
 	from.Do(func() error {
-		passes = TCP(7473)(ctx, "", to) == Kernel
+		passes = TCP(7473)(ctx, Path{}, to) == Kernel
 		return nil
 	})
 	return passes

@@ -11,7 +11,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,7 +30,7 @@ const (
 	// A node that misses a ping gets retries pings at each tick. It is suspect after suspectTicks, and dead
 	// after deadTicks. So 33 pings in a row must get lost.
 	retries, suspectTicks, deadTicks = 4, 3, 9
-	// If most nodes are silent, this one may have lost its link for a moment, and waits cutOffTicks. When a link returns,
+	// If most nodes are suspect, this one may have lost its link for a moment, and waits cutOffTicks. When a link returns,
 	// the kernel sends an ARP or NDP request for each neighbour only once a second (retrans_time_ms).
 	cutOffTicks = 30
 	// A node in doubt gets a Check every checkTicks. After filteredAfter checks that it passes without an answer
@@ -68,7 +67,7 @@ const (
 )
 
 // Check asks a node by something else than a ping, until the context ends.
-type Check func(ctx context.Context, node string, addr netip.Addr) Evidence
+type Check func(ctx context.Context, path Path, addr netip.Addr) Evidence
 
 // Config configures a Pinger.
 type Config struct {
@@ -83,28 +82,19 @@ type Config struct {
 	Open func() (Conn, error)
 }
 
-// Result has the nodes that do not answer, sorted by name. All other nodes answer, or are not pinged.
-type Result struct {
-	// Dead nodes have stopped answering, shut down or boot.
-	Dead []string
-	// Unknown nodes may live: they have never answered, a firewall drops the pings, or the
-	// neighbour table has no room for them.
-	Unknown []string
-}
-
 // Pinger pings some nodes all the time.
 type Pinger struct {
 	config Config
 	wake   chan struct{}
-	wanted atomic.Pointer[map[string]Target]
+	wanted atomic.Pointer[map[Path]Target]
 	result atomic.Pointer[Result]
 
 	// Only Run uses the rest.
-	applied   *map[string]Target
-	limit     int      // the last result of Config.NeighbourLimit
-	nodes     []*node  // sorted by name
-	skipped   []string // the nodes beyond the limit, whose names follow those of nodes
-	byAddress map[netip.Addr]*node
+	applied   *map[Path]Target
+	limit     int                         // the last result of Config.NeighbourLimit
+	paths     []*pathState                // in order
+	skipped   []Path                      // the paths beyond the limit, which come after those of paths
+	byAddress map[netip.Addr][]*pathState // a reply counts for each path that has its address
 	tick      int
 	checks    sync.WaitGroup
 }
@@ -115,14 +105,14 @@ func New(config Config) *Pinger {
 		config.Open = func() (Conn, error) { return Open() }
 	}
 	p := &Pinger{config: config, wake: make(chan struct{}, 1)}
-	p.wanted.Store(new(map[string]Target))
+	p.wanted.Store(new(map[Path]Target))
 	p.result.Store(&Result{})
 	return p
 }
 
-// Watch sets the nodes to ping. A further way to a node has the name "node/way". The caller must not change the map afterwards.
-func (p *Pinger) Watch(nodes map[string]Target) {
-	p.wanted.Store(&nodes)
+// Watch sets the paths to ping. The caller must not change the map afterwards.
+func (p *Pinger) Watch(targets map[Path]Target) {
+	p.wanted.Store(&targets)
 	model.Wake(p.wake)
 }
 
@@ -165,26 +155,26 @@ func await[T any](ctx context.Context, signal <-chan T) {
 func (p *Pinger) runTick(ctx context.Context, conn Conn) bool {
 	p.readNeighbourLimit()
 	p.tick++
-	p.applyWatchedNodes(ctx)
+	p.applyTargets(ctx)
 	for _, addr := range conn.Replies() {
-		if n := p.byAddress[addr]; n != nil {
-			n.recordReply(addr)
+		for _, state := range p.byAddress[addr] {
+			state.recordReply(addr)
 		}
 	}
-	connected, patience := !p.mostAreSilent(), deadTicks
+	connected, patience := !p.mostAreSuspect(), deadTicks
 	if !connected {
 		patience = cutOffTicks
 	}
-	for _, n := range p.nodes {
-		n.readChecks(p.tick)
-		n.judge(p.tick, patience)
+	for _, state := range p.paths {
+		state.readChecks(p.tick)
+		state.judge(p.tick, patience)
 	}
 	p.publishResult()
-	every := max(pingTicks, (len(p.nodes)+pingsPerTick-1)/pingsPerTick)
-	for i, n := range p.nodes {
-		n.ping(conn, (p.tick+i)%every == 0, connected)
-		if n.needsCheck(p.tick) {
-			p.startChecks(ctx, n)
+	every := max(pingTicks, (len(p.paths)+pingsPerTick-1)/pingsPerTick)
+	for i, state := range p.paths {
+		state.ping(conn, (p.tick+i)%every == 0, connected)
+		if state.needsCheck(p.tick) {
+			p.startChecks(ctx, state)
 		}
 	}
 	return len(*p.applied) > 0 && ctx.Err() == nil
@@ -201,67 +191,63 @@ func (p *Pinger) readNeighbourLimit() {
 	}
 }
 
-// fitNeighbourTable returns the nodes that get pings, and records the others.
-func (p *Pinger) fitNeighbourTable(ctx context.Context, names []string) []string {
-	room := len(names)
+// fitNeighbourTable returns the paths that get pings, and records the others.
+func (p *Pinger) fitNeighbourTable(ctx context.Context, paths []Path) []Path {
+	room := len(paths)
 	if p.limit > 0 {
 		room = min(room, p.limit/2)
 	}
-	if room < len(names) && len(p.skipped) == 0 {
+	if room < len(paths) && len(p.skipped) == 0 {
 		klog.FromContext(ctx).Error(nil, "The neighbour table is too small to ping all nodes, so the backends of a dead node may get "+
 			"connections: raise the sysctls net.ipv4.neigh.default.gc_thresh3 and net.ipv6.neigh.default.gc_thresh3",
-			"nodes", len(names), "pinged", room, "gc_thresh3", p.limit, "needed", 2*len(names))
+			"nodes", len(paths), "pinged", room, "gc_thresh3", p.limit, "needed", 2*len(paths))
 	}
-	p.skipped = names[room:]
-	return names[:room]
+	p.skipped = paths[room:]
+	return paths[:room]
 }
 
-// applyWatchedNodes applies the nodes of Watch. A node with new addresses is a new node.
-func (p *Pinger) applyWatchedNodes(ctx context.Context) {
+// applyTargets applies the targets of Watch. A path with new addresses is a new path.
+func (p *Pinger) applyTargets(ctx context.Context) {
 	wanted := p.wanted.Load()
 	if wanted == p.applied {
 		return
 	}
-	before := make(map[string]*node, len(p.nodes))
-	for _, n := range p.nodes {
-		before[n.name] = n
+	before := make(map[Path]*pathState, len(p.paths))
+	for _, state := range p.paths {
+		before[state.path] = state
 	}
 	p.applied = wanted
-	p.nodes = nil
-	p.byAddress = map[netip.Addr]*node{}
-	for _, name := range p.fitNeighbourTable(ctx, slices.Sorted(maps.Keys(*wanted))) {
-		n := before[name]
-		target := (*wanted)[name]
-		if n == nil || !slices.Equal(n.Addresses, target.Addresses) {
-			n = &node{Target: target, name: name, doubtUntil: p.tick + doubtTicks, servedAt: p.tick}
-			n.dead = target.WasDead || target.Speaker == SpeakerShutsDown
+	p.paths = nil
+	p.byAddress = map[netip.Addr][]*pathState{}
+	for _, path := range p.fitNeighbourTable(ctx, slices.SortedFunc(maps.Keys(*wanted), Path.Compare)) {
+		state := before[path]
+		target := (*wanted)[path]
+		if state == nil || !slices.Equal(state.Addresses, target.Addresses) {
+			state = &pathState{Target: target, path: path, doubtUntil: p.tick + doubtTicks, servedAt: p.tick}
+			state.dead = target.WasDead || target.Speaker == SpeakerShutsDown
 		}
-		n.setSpeaker(target.Speaker, p.tick)
-		p.nodes = append(p.nodes, n)
+		state.setSpeaker(target.Speaker, p.tick)
+		p.paths = append(p.paths, state)
 		for _, addr := range target.Addresses {
-			if other := p.byAddress[addr]; other != nil {
-				other.answersPings = false // the replies go to one of the two
-			}
-			p.byAddress[addr] = n
+			p.byAddress[addr] = append(p.byAddress[addr], state)
 		}
 	}
 }
 
-// mostAreSilent reports whether more than half of the living nodes are suspect on all their ways. This node counts as
+// mostAreSuspect reports whether more than half of the living nodes are suspect on all their paths. This node counts as
 // one that answers.
-func (p *Pinger) mostAreSilent() bool {
-	if !slices.ContainsFunc(p.nodes, func(n *node) bool { return n.answersPings && !n.dead && n.missed >= suspectTicks }) {
+func (p *Pinger) mostAreSuspect() bool {
+	if !slices.ContainsFunc(p.paths, (*pathState).isSuspect) {
 		return false
 	}
 	all, answering := map[string]bool{}, map[string]bool{}
-	for _, n := range p.nodes {
-		if !n.answersPings || n.dead {
+	for _, state := range p.paths {
+		if !state.answersPings || state.dead {
 			continue
 		}
-		name, _, _ := strings.Cut(n.name, "/")
-		all[name] = true
-		if n.missed < suspectTicks {
-			answering[name] = true
+		all[state.path.Node] = true
+		if !state.isSuspect() {
+			answering[state.path.Node] = true
 		}
 	}
 	return 2*(len(all)-len(answering)) > len(all)+1
@@ -270,12 +256,12 @@ func (p *Pinger) mostAreSilent() bool {
 // publishResult publishes the result.
 func (p *Pinger) publishResult() {
 	var now Result
-	for _, n := range p.nodes {
+	for _, state := range p.paths {
 		switch {
-		case n.dead:
-			now.Dead = append(now.Dead, n.name)
-		case n.missed >= deadTicks && !n.answersPings:
-			now.Unknown = append(now.Unknown, n.name)
+		case state.dead:
+			now.Dead = append(now.Dead, state.path)
+		case state.missed >= deadTicks && !state.answersPings:
+			now.Unknown = append(now.Unknown, state.path)
 		}
 	}
 	now.Unknown = append(now.Unknown, p.skipped...)
@@ -287,17 +273,14 @@ func (p *Pinger) publishResult() {
 }
 
 // startChecks starts the Checks of a node.
-func (p *Pinger) startChecks(ctx context.Context, n *node) {
-	n.checkAt = p.tick + checkTicks
-	name, addr := n.name, n.Addresses[n.answering]
-	if n.Node != "" && n.answersPings && n.sent <= 1 {
-		name = n.Node
-	}
+func (p *Pinger) startChecks(ctx context.Context, state *pathState) {
+	state.checkAt = p.tick + checkTicks
+	path, addr := state.pathToCheck(), state.Addresses[state.answering]
 	for _, check := range p.config.Checks {
 		p.checks.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 			defer cancel()
-			n.evidence.Or(int32(check(ctx, name, addr)))
+			state.evidence.Or(int32(check(ctx, path, addr)))
 		})
 	}
 }

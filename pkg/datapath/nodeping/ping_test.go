@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // network answers pings and checks for the nodes n0, n1 and so on, on the virtual clock.
@@ -69,25 +71,29 @@ func (n *network) change(f func()) {
 	f()
 }
 
+func nodesOf(paths []Path) []string {
+	return model.Map(paths, func(path Path) string { return path.Node })
+}
+
 func (n *network) noteDead() {
-	for _, node := range n.Result().Dead {
+	for _, node := range nodesOf(n.Result().Dead) {
 		n.change(func() { n.everDead[node] = true })
 	}
 }
 
 func (n *network) watch(nodes map[string][]netip.Addr) {
-	targets := map[string]Target{}
+	targets := map[Path]Target{}
 	for name, addresses := range nodes {
-		targets[name] = Target{Addresses: addresses}
+		targets[Path{Node: name}] = Target{Addresses: addresses}
 	}
 	n.Watch(targets)
 }
 
-func (n *network) check(_ context.Context, node string, addr netip.Addr) Evidence {
+func (n *network) check(_ context.Context, path Path, addr netip.Addr) Evidence {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch {
-	case !n.checked[node] && (n.silent[addr] || n.loss > 0):
+	case !n.checked[path.Node] && (n.silent[addr] || n.loss > 0):
 		return Silence
 	case n.podless:
 		return Kernel
@@ -137,7 +143,7 @@ func (n *network) after(wait time.Duration, dead ...string) {
 	n.t.Helper()
 	time.Sleep(wait)
 	synctest.Wait()
-	if got := n.Result().Dead; !slices.Equal(got, dead) {
+	if got := nodesOf(n.Result().Dead); !slices.Equal(got, dead) {
 		n.t.Errorf("after %v the dead nodes are %v, want %v", wait, got, dead)
 	}
 }
@@ -148,8 +154,8 @@ func (n *network) nobodyDies(wait time.Duration, unknown ...string) {
 	time.Sleep(wait)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if len(n.everDead) > 0 || !slices.Equal(n.Result().Unknown, unknown) {
-		n.t.Errorf("%v counted as dead, and %v are unknown; want none and %v", n.everDead, n.Result().Unknown, unknown)
+	if len(n.everDead) > 0 || !slices.Equal(nodesOf(n.Result().Unknown), unknown) {
+		n.t.Errorf("%v counted as dead, and %v are unknown; want none and %v", n.everDead, nodesOf(n.Result().Unknown), unknown)
 	}
 }
 
@@ -207,7 +213,7 @@ func TestABootingNodeIsDeadForTwoMinutesAtMost(t *testing.T) {
 
 func TestANodeWithoutItsSpeakerLivesWhileABackendAnswers(t *testing.T) {
 	play(t, 2, nil, func(n *network) {
-		n.Watch(map[string]Target{"n0": {Addresses: n.nodes["n0"], Speaker: SpeakerGone}, "n1": {Addresses: n.nodes["n1"]}})
+		n.Watch(map[Path]Target{{Node: "n0"}: {Addresses: n.nodes["n0"], Speaker: SpeakerGone}, {Node: "n1"}: {Addresses: n.nodes["n1"]}})
 		n.nobodyDies(time.Minute)
 		n.change(func() { n.podless = true })
 		n.after(2*time.Second, "n0")
@@ -216,7 +222,7 @@ func TestANodeWithoutItsSpeakerLivesWhileABackendAnswers(t *testing.T) {
 
 func TestAShutdownThatDoesNotHappenEnds(t *testing.T) {
 	play(t, 1, nil, func(n *network) {
-		n.Watch(map[string]Target{"n0": {Addresses: n.nodes["n0"], Speaker: SpeakerShutsDown}})
+		n.Watch(map[Path]Target{{Node: "n0"}: {Addresses: n.nodes["n0"], Speaker: SpeakerShutsDown}})
 		n.after(29*time.Second, "n0")
 		n.after(2 * time.Second)
 	})
@@ -295,6 +301,16 @@ func TestChangesOfTheNodes(t *testing.T) {
 				t.Error("the socket is open without nodes")
 			}
 		})
+	})
+}
+
+func TestAReplyCountsForEachPathToItsAddress(t *testing.T) {
+	play(t, 2, nil, func(n *network) {
+		target := Target{Addresses: n.nodes["n0"]}
+		n.Watch(map[Path]Target{{"n0", ToNode}: target, {"n0", ToTunnels}: target})
+		n.nobodyDies(time.Minute)
+		n.power(false, "n0")
+		n.after(2*time.Second, "n0", "n0")
 	})
 }
 

@@ -10,7 +10,7 @@ import (
 
 // TCP returns a Check that connects to a port of the node.
 func TCP(port uint16) Check {
-	return func(ctx context.Context, _ string, addr netip.Addr) Evidence {
+	return func(ctx context.Context, _ Path, addr netip.Addr) Evidence {
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", netip.AddrPortFrom(addr, port).String())
 		if errors.Is(err, syscall.ECONNREFUSED) {
 			return Kernel

@@ -56,9 +56,7 @@ func (s *state) listHeld() (costs, map[string]handOver) {
 func (s *state) status(now election.Instant) election.Status {
 	out := election.Status{
 		Settled: s.steppedAt > 0, PermitUntil: s.permitUntil(), Probed: true,
-		Speakers:  map[string]election.Info{s.host: s.info},
-		Reported:  map[string]election.Info{s.host: s.info},
-		SilentFor: map[string]time.Duration{},
+		Peers: election.PeerStatuses{{Node: s.host, Heartbeat: new(s.info), Alive: true}}, PeersListed: true,
 	}
 	for _, name := range s.names {
 		if v := s.vips[name]; v.held {
@@ -74,12 +72,11 @@ func (s *state) status(now election.Instant) election.Status {
 		for _, mac := range p.heartbeat.MACs {
 			info.Interfaces = append(info.Interfaces, model.Interface{MAC: mac})
 		}
-		out.Reported[host] = info
-		out.SilentFor[host] = now.Sub(p.at)
-		if now < p.at.Add(presentFor) {
-			out.Speakers[host] = info
-		}
+		out.Peers = append(out.Peers, election.PeerStatus{
+			Node: host, Heartbeat: &info, Alive: now < p.at.Add(presentFor), Heard: true, UnheardFor: now.Sub(p.at),
+		})
 	}
+	out.Peers.Sort()
 	return out
 }
 
@@ -90,7 +87,7 @@ func (s *state) permitUntil() election.Instant {
 	return s.steppedAt.Add(permitLasts + s.extraSilence())
 }
 
-// countPresent counts the peers in Status.Speakers.
+// countPresent counts the peers that are alive in Status.Peers.
 func (s *state) countPresent(now election.Instant) (count int) {
 	for _, p := range s.peers {
 		if now < p.at.Add(presentFor) {

@@ -79,12 +79,12 @@ func (r *Reporter) checkPeers(logger klog.Logger) {
 		if peer.UnansweredAt == 0 || unanswered < heartbeatMargin {
 			continue
 		}
-		if status.Speakers == nil {
+		if status.Peers == nil {
 			status = r.config.Status()
 		}
-		info, alive := status.Speakers[node]
-		silent, known := status.SilentFor[node]
-		if !alive || info.Gossips || !known || silent > unanswered-heartbeatMargin {
+		speaker := status.Peers.Find(node)
+		renewedSince := speaker.Heard && speaker.UnheardFor <= unanswered-heartbeatMargin
+		if !speaker.Alive || speaker.Info().Gossips || !renewedSince {
 			continue
 		}
 		suspects[node] = true

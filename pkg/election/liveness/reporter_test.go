@@ -13,22 +13,19 @@ import (
 func TestOnlyLivingPeersWithoutAnswersAreUnheard(t *testing.T) {
 	now := election.Instant(0).Add(time.Hour)
 	for name, test := range map[string]struct {
-		unanswered, silent time.Duration // since the first open question, and since the last heartbeat
-		gossips, dead      bool
-		want               int
+		unanswered, unheard time.Duration // since the first open question, and since the last heartbeat
+		gossips, dead       bool
+		want                int
 	}{
-		"the port is closed":                   {unanswered: 8 * time.Second, silent: time.Second, want: 1},
+		"the port is closed":                   {unanswered: 8 * time.Second, unheard: time.Second, want: 1},
 		"an answer is late":                    {unanswered: 2 * time.Second},
-		"the peer died, and its Lease is left": {unanswered: 20 * time.Second, silent: 19 * time.Second},
-		"the peer is dead":                     {unanswered: time.Minute, silent: 40 * time.Second, dead: true},
+		"the peer died, and its Lease is left": {unanswered: 20 * time.Second, unheard: 19 * time.Second},
+		"the peer is dead":                     {unanswered: time.Minute, unheard: 40 * time.Second, dead: true},
 		"the peer knows no signs of life":      {unanswered: time.Minute, gossips: true},
 	} {
-		status := election.Status{
-			Speakers: map[string]election.Info{}, SilentFor: map[string]time.Duration{"n2": test.silent},
-		}
-		if !test.dead {
-			status.Speakers["n2"] = election.Info{Gossips: test.gossips}
-		}
+		status := election.Status{Peers: election.PeerStatuses{
+			{Node: "n2", Heartbeat: &election.Info{Gossips: test.gossips}, Alive: !test.dead, Heard: true, UnheardFor: test.unheard},
+		}}
 		peers, notified := map[string]election.PeerLiveness{"n2": {UnansweredAt: now.Add(-test.unanswered)}, "n3": {}}, 0
 		reporter := NewReporter(ReporterConfig{
 			Port: 7475, PeerLiveness: func() map[string]election.PeerLiveness { return peers },

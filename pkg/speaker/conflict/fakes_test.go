@@ -52,8 +52,8 @@ func newLAN(t *testing.T) *lan {
 		Addresses: l.kernel.addresses, Announcer: l.kernel.announcer,
 		Holders: func(string) []string { return nil }, Status: func() election.Status { return election.Status{} },
 	})
-	l.UpdateNodes(election.Status{Speakers: map[string]election.Info{
-		"n2": {Interfaces: []model.Interface{{Name: "eth0", MAC: peerMAC}}},
+	l.UpdateNodes(election.Status{Peers: election.PeerStatuses{
+		{Node: "n2", Alive: true, Heartbeat: &election.Info{Interfaces: []model.Interface{{Name: "eth0", MAC: peerMAC}}}},
 	}})
 	for _, b := range both {
 		l.vips = append(l.vips, &v1alpha1.VIP{

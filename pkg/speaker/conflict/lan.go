@@ -85,20 +85,23 @@ func (c *LANDetector) UpdateNodes(status election.Status) {
 	defer c.mu.Unlock()
 	c.electorProbes = status.Probed
 	c.provisional = model.SetOf(status.Provisional)
-	for node, silent := range status.SilentFor {
-		c.renewed[node] = time.Now().Add(-silent)
+	starts := len(c.nodeMACs) == 0
+	if starts {
+		c.recordMACs(status.Predecessor)
 	}
-	if len(c.nodeMACs) == 0 { // a peer that was revoked before this speaker started may still serve
-		c.recordMACs(status.Reported)
+	for _, peer := range status.Peers {
+		if peer.Heard {
+			c.renewed[peer.Node] = time.Now().Add(-peer.UnheardFor)
+		}
+		if peer.Alive || starts { // a peer that was revoked before this speaker started may still serve
+			c.recordMACs(peer)
+		}
 	}
-	c.recordMACs(status.Speakers)
 }
 
-func (c *LANDetector) recordMACs(infos map[string]election.Info) {
-	for node, info := range infos {
-		if macs := info.MACs(); len(macs) > 0 { // otherwise the speaker has just started
-			c.nodeMACs[node] = macs
-		}
+func (c *LANDetector) recordMACs(peer election.PeerStatus) {
+	if macs := peer.Info().MACs(); len(macs) > 0 { // otherwise the speaker has just started
+		c.nodeMACs[peer.Node] = macs
 	}
 }
 

@@ -65,8 +65,8 @@ func TestANodeThatJoinsDuringTheProbeIsNoConflict(t *testing.T) {
 		probe.Probing = true
 		l.kernel.announcer.Use(probe)
 		l.config.Status = func() election.Status {
-			return election.Status{Speakers: map[string]election.Info{
-				"n3": {Interfaces: []model.Interface{{Name: "eth0", MAC: foreignMAC}}},
+			return election.Status{Peers: election.PeerStatuses{
+				{Node: "n3", Alive: true, Heartbeat: &election.Info{Interfaces: []model.Interface{{Name: "eth0", MAC: foreignMAC}}}},
 			}}
 		}
 		l.admits(vip4, vip6)

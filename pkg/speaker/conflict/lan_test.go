@@ -34,7 +34,7 @@ func TestFailoverSkipsTheProbe(t *testing.T) {
 			t.Fatal(failed)
 		}
 		l.UpdateNodes(
-			election.Status{SilentFor: map[string]time.Duration{"n2": election.DefaultTiming().TTake}},
+			election.Status{Peers: election.PeerStatuses{{Node: "n2", Heard: true, UnheardFor: election.DefaultTiming().TTake}}},
 		)
 		if admitted, err := l.Admit(l.vips, both); err != nil || !slices.Equal(admitted, both) {
 			t.Fatalf("admitted %v, error %v", admitted, err)
@@ -64,12 +64,12 @@ func TestVIPProbedByTheElectorIsNotProbedAgain(t *testing.T) {
 // Another cluster may have taken the addresses meanwhile.
 func TestVIPWithoutARecentHolderIsProbed(t *testing.T) {
 	for name, c := range map[string]struct {
-		holder string
-		silent map[string]time.Duration
+		holder  string
+		unheard time.Duration // of n2
 	}{
-		"VIP released by this node":    {"n1", map[string]time.Duration{"n2": 0}},
-		"holder without any heartbeat": {"n3", map[string]time.Duration{"n2": 0}},
-		"holder that died long ago":    {"n2", map[string]time.Duration{"n2": recentlyHeld}},
+		"VIP released by this node":    {"n1", 0},
+		"holder without any heartbeat": {"n3", 0},
+		"holder that died long ago":    {"n2", recentlyHeld},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -77,7 +77,7 @@ func TestVIPWithoutARecentHolderIsProbed(t *testing.T) {
 				for _, vip := range l.vips {
 					vip.Status.Node = c.holder
 				}
-				l.UpdateNodes(election.Status{SilentFor: c.silent})
+				l.UpdateNodes(election.Status{Peers: election.PeerStatuses{{Node: "n2", Heard: true, UnheardFor: c.unheard}}})
 				l.kernel.announcer.Use(addressClaim(vip4, foreignMAC))
 				l.admits(vip6)
 				if text, refused := l.message(vip4); !refused ||

@@ -1,4 +1,4 @@
-package speaker
+package routing
 
 import (
 	"fmt"
@@ -79,7 +79,7 @@ func (b *addressBook) sourceOf(spec v1alpha1.BGPPeerSpec, router netip.Addr) (ne
 
 // linkOf returns the interface that has an address on its link, or "". A node may have an address
 // without a network, and only its default gateway on the link.
-func (r *routing) linkOf(addr netip.Addr, interfaces []model.Interface) string {
+func (r *Announcer) linkOf(addr netip.Addr, interfaces []model.Interface) string {
 	for _, item := range interfaces {
 		if slices.ContainsFunc(item.Prefixes, func(p netip.Prefix) bool { return p.Contains(addr) }) {
 			return item.Name
@@ -93,14 +93,14 @@ func (r *routing) linkOf(addr netip.Addr, interfaces []model.Interface) string {
 }
 
 // findLinks finds the next hops for each router, and the interfaces on which packets of routers arrive.
-func (r *routing) findLinks(claims []sessionRequest, interfaces []model.Interface) {
+func (r *Announcer) findLinks(claims []sessionRequest, interfaces []model.Interface) {
 	links := map[string]bool{}
 	gateways, _ := r.gateways.list()
 	for _, gateway := range gateways {
 		links[gateway.Interface] = true
 	}
 	locals := map[netip.Addr]netip.Addr{}
-	for _, session := range r.bgp.Router.Sessions() {
+	for _, session := range r.config.Router.Sessions() {
 		locals[session.Router] = session.Local
 	}
 	r.node.Near, r.routerLinks = map[netip.Addr][]netip.Addr{}, map[netip.Addr]string{}

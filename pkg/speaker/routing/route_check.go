@@ -1,4 +1,4 @@
-package speaker
+package routing
 
 import (
 	"context"
@@ -9,10 +9,10 @@ import (
 
 	"k8s.io/klog/v2"
 
-	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/tick"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/peers"
 )
 
 const (
@@ -48,35 +48,37 @@ type routeCheck struct {
 	due          time.Time
 }
 
-// scheduleRouteChecks sets the queries: the VIPs that were sent to the routers whose first node by name this is.
-func (r *routing) scheduleRouteChecks(speakers map[string]election.Info) {
+// ScheduleRouteChecks sets the queries: the VIPs that were sent to the routers whose first node by name this is.
+func (r *Announcer) ScheduleRouteChecks(speakers *peers.Table) {
 	var queries []routeQuery
-	for _, session := range r.sessions() {
+	for _, session := range r.Sessions() {
 		link := r.routerLinks[session.Router]
-		if link == "" || session.Problem != "" || hasEarlierNode(speakers, r.config.Node, session.Router) {
+		if link == "" || session.Problem != "" || !speakers.ChecksRoutesOf(session.Router) {
 			continue
 		}
 		sessions := []model.BGPSession{session}
 		own := r.addresses.of(link)
 		for v := range r.routes() {
-			i := slices.IndexFunc(own, func(c netip.Addr) bool { return c.Is4() == v.addr.Is4() })
-			if i >= 0 && session.Carries(v.addr) && v.route.withheld == "" && v.routed &&
-				len(plan.SessionsOf(v.vip.Spec.BGPPeers, sessions)) > 0 {
-				queries = append(queries, routeQuery{link, session.Router, own[i], v.addr, session.Since})
+			i := slices.IndexFunc(own, func(c netip.Addr) bool { return c.Is4() == v.Addr.Is4() })
+			announced := v.Route.Withheld == "" && v.Routed
+			inSession := session.Carries(v.Addr) && len(plan.SessionsOf(v.VIP.Spec.BGPPeers, sessions)) > 0
+			if i >= 0 && announced && inSession {
+				queries = append(queries, routeQuery{link, session.Router, own[i], v.Addr, session.Since})
 			}
 		}
 	}
 	r.routeChecker.setQueries(queries)
 }
 
-func hasEarlierNode(speakers map[string]election.Info, self string, router netip.Addr) bool {
-	hasRoutes := func(s model.BGPSession) bool { return s.Router == router && s.Sent > 0 }
-	for node, info := range speakers {
-		if node < self && slices.ContainsFunc(info.Sessions, hasRoutes) {
-			return true
-		}
+// isMoreUrgent reports whether a check comes before another, which may be nil.
+func (c *routeCheck) isMoreUrgent(other *routeCheck) bool {
+	if other == nil {
+		return true
 	}
-	return false
+	if c.due.Equal(other.due) {
+		return c.equalAnswers > other.equalAnswers
+	}
+	return c.due.Before(other.due)
 }
 
 func (c *routeChecker) setQueries(queries []routeQuery) {
@@ -121,7 +123,7 @@ func (c *routeChecker) probeNext(ctx context.Context, network Network, now time.
 	var v *routeCheck
 	c.mu.Lock()
 	for other, w := range c.checks {
-		if !w.due.After(now) && (v == nil || w.due.Before(v.due) || w.due.Equal(v.due) && w.equalAnswers > v.equalAnswers) {
+		if !w.due.After(now) && w.isMoreUrgent(v) {
 			q, v = other, w
 		}
 	}

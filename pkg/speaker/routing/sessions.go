@@ -1,4 +1,4 @@
-package speaker
+package routing
 
 import (
 	"cmp"
@@ -14,10 +14,10 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/announce/bgp"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/peers"
 )
 
 // countsPause is the time between two changes of the counts of routes in a heartbeat, for each node of the
@@ -31,8 +31,8 @@ type routeCounts struct {
 }
 
 // sessionsWithCounts returns the sessions. Their counts of routes may be some seconds old if nothing else changed.
-func (r *routing) sessionsWithCounts() []bgp.Session {
-	now := r.bgp.Router.Sessions()
+func (r *Announcer) sessionsWithCounts() []bgp.Session {
+	now := r.config.Router.Sessions()
 	recent := time.Since(r.counts.at) < time.Duration(r.nodeCount)*countsPause
 	if !slices.EqualFunc(r.counts.sessions, now, func(a, b bgp.Session) bool {
 		if recent {
@@ -45,9 +45,9 @@ func (r *routing) sessionsWithCounts() []bgp.Session {
 	return r.counts.sessions
 }
 
-// sessions returns the state of all sessions that BGPPeers ask for, sorted by BGPPeer.
-func (r *routing) sessions() []model.BGPSession {
-	if r.bgp.Router == nil || len(r.peers)+len(r.failedSessions) == 0 {
+// Sessions returns the state of all sessions that BGPPeers ask for, sorted by BGPPeer.
+func (r *Announcer) Sessions() []model.BGPSession {
+	if !r.Enabled() || len(r.peers)+len(r.failedSessions) == 0 {
 		return nil
 	}
 	out := slices.Clone(r.failedSessions)
@@ -67,31 +67,32 @@ func (r *routing) sessions() []model.BGPSession {
 	return out
 }
 
-// reportSessionChanges makes events about sessions that came up or ended.
-func (r *routing) reportSessionChanges() {
-	if r.bgp.Router == nil {
+// ReportSessionChanges makes events about sessions that came up or ended.
+func (r *Announcer) ReportSessionChanges() {
+	if !r.Enabled() {
 		return
 	}
-	peers := r.bgp.Peers.List()
+	bgpPeers := r.config.Peers.List()
 	now := map[netip.Addr]bgp.Session{}
-	for _, session := range r.bgp.Router.Sessions() {
+	for _, session := range r.config.Router.Sessions() {
 		now[session.Router] = session
 		last, known := r.reportedSessions[session.Router]
-		if known && last.Problem == session.Problem || session.Problem == bgp.Connecting {
+		unchanged := known && last.Problem == session.Problem
+		if unchanged || session.Problem == bgp.Connecting {
 			continue
 		}
 		r.inheritsUntil = time.Time{}
-		i := slices.IndexFunc(peers, func(p *v1alpha1.BGPPeer) bool {
+		i := slices.IndexFunc(bgpPeers, func(p *v1alpha1.BGPPeer) bool {
 			return p.Name == r.peerNames[session.Router]
 		})
 		if i < 0 {
 			continue
 		}
 		if session.Problem == "" {
-			r.config.Recorder.Event(peers[i], corev1.EventTypeNormal, v1alpha1.BGPReasonEstablished,
+			r.config.Recorder.Event(bgpPeers[i], corev1.EventTypeNormal, v1alpha1.BGPReasonEstablished,
 				fmt.Sprintf("node %s has a session with %s", r.config.Node, session.Router))
 		} else {
-			r.config.Recorder.Event(peers[i], corev1.EventTypeWarning, v1alpha1.BGPReasonDown,
+			r.config.Recorder.Event(bgpPeers[i], corev1.EventTypeWarning, v1alpha1.BGPReasonDown,
 				fmt.Sprintf("node %s has no session with %s: %s", r.config.Node, session.Router,
 					session.Problem))
 		}
@@ -99,31 +100,36 @@ func (r *routing) reportSessionChanges() {
 	r.reportedSessions = now
 }
 
-// ownSessions returns the node's established sessions, or at first those of its previous speaker. Otherwise a new speaker
-// would give up its place among the announcers, and its first session would withdraw the routes.
-func (s *Speaker) ownSessions(status election.Status) []model.Peering {
-	if !s.heartbeatStarted {
-		s.routing.inherited = model.Established(status.Reported[s.config.Node].Sessions)
-	}
-	established := model.Established(s.info.Sessions)
-	if len(established) == 0 && time.Now().Before(s.routing.inheritsUntil) {
-		return s.routing.inherited
+// Inherit passes the sessions of the node's previous speaker.
+func (r *Announcer) Inherit(sessions []model.BGPSession) { r.inherited = model.Established(sessions) }
+
+// InheritsFor returns how much longer routers keep the routes of the previous speaker. It is 0 from the first session on.
+func (r *Announcer) InheritsFor() time.Duration { return max(0, time.Until(r.inheritsUntil)) }
+
+// Established returns the established ones of the node's sessions, or at first those of its previous speaker. Otherwise a
+// new speaker would give up its place among the announcers, and its first session would withdraw the routes.
+func (r *Announcer) Established(sessions []model.BGPSession) []model.Peering {
+	established := model.Established(sessions)
+	if len(established) == 0 && r.InheritsFor() > 0 {
+		return r.inherited
 	}
 	return established
 }
 
 // sessionsOf returns the sessions of all living speakers, resting or not.
-func (r *routing) sessionsOf(status election.Status) map[string][]model.BGPSession {
-	all := make(map[string][]model.BGPSession, len(status.Speakers))
-	for node, info := range status.Reported {
-		if _, lives := status.Speakers[node]; !lives && !info.Resting {
-			continue
+func (r *Announcer) sessionsOf(speakers *peers.Table) map[string][]model.BGPSession {
+	all := make(map[string][]model.BGPSession, len(speakers.Speakers()))
+	for _, speaker := range speakers.Speakers() {
+		if speaker.Alive || speaker.Info().Resting {
+			all[speaker.Node] = speaker.Info().Sessions
 		}
-		all[node] = info.Sessions
 	}
-	all[r.config.Node] = r.sessions()
+	all[r.config.Node] = r.Sessions()
 	return all
 }
+
+// retryAfter is the pause between two writes of the statuses of BGPPeers.
+const retryAfter = time.Second
 
 // peerReports are the statuses of BGPPeers to write in the background.
 type peerReports struct {
@@ -135,12 +141,12 @@ type peerReports struct {
 func newPeerReports() *peerReports { return &peerReports{wakeUp: make(chan struct{}, 1)} }
 
 // reportPeers queues the statuses of the BGPPeers.
-func (r *routing) reportPeers(nodes []plan.NodeInfo, sessions map[string][]model.BGPSession) {
-	if r.bgp.Router == nil {
+func (r *Announcer) reportPeers(nodes []plan.NodeInfo, sessions map[string][]model.BGPSession) {
+	if !r.Enabled() {
 		return
 	}
 	wanted := map[*v1alpha1.BGPPeer]v1alpha1.BGPPeerStatus{}
-	for _, peer := range r.bgp.Peers.List() {
+	for _, peer := range r.config.Peers.List() {
 		if status := plan.PeerStatus(peer, nodes, sessions); status != peer.Status {
 			wanted[peer] = status
 		}
@@ -149,20 +155,21 @@ func (r *routing) reportPeers(nodes []plan.NodeInfo, sessions map[string][]model
 	r.statusQueue.wanted = wanted
 	r.statusQueue.mu.Unlock()
 	if len(wanted) > 0 {
-		wake(r.statusQueue.wakeUp)
+		model.Wake(r.statusQueue.wakeUp)
 	}
 }
 
-// run watches the BGPPeers, writes their statuses and checks the routes of the routers until the context ends.
-func (r *routing) run(ctx context.Context, notify func()) {
-	if r.bgp.Router == nil {
-		return
-	}
+// Run watches the gateways and the BGPPeers, writes statuses and checks the routes of the routers, until the context ends.
+func (r *Announcer) Run(ctx context.Context, notify func()) {
 	var work sync.WaitGroup
 	defer work.Wait()
-	work.Go(func() { r.routeChecker.run(ctx, r.bgp.Network, notify) })
+	work.Go(func() { r.gateways.run(ctx, notify) })
+	if !r.Enabled() {
+		return
+	}
+	work.Go(func() { r.routeChecker.run(ctx, r.config.Network, notify) })
 	work.Go(func() {
-		if err := r.bgp.Peers.Run(ctx); err != nil && ctx.Err() == nil {
+		if err := r.config.Peers.Run(ctx); err != nil && ctx.Err() == nil {
 			klog.FromContext(ctx).Error(err, "No VIP is announced by BGP")
 		}
 	})
@@ -176,9 +183,9 @@ func (r *routing) run(ctx context.Context, notify func()) {
 		wanted := r.statusQueue.wanted
 		r.statusQueue.mu.Unlock()
 		for peer, status := range wanted {
-			if err := r.bgp.Peers.WriteStatus(ctx, peer, status); err != nil && ctx.Err() == nil {
+			if err := r.config.Peers.WriteStatus(ctx, peer, status); err != nil && ctx.Err() == nil {
 				klog.FromContext(ctx).Error(err, "Will retry")
-				time.AfterFunc(retryAfter, func() { wake(r.statusQueue.wakeUp) })
+				time.AfterFunc(retryAfter, func() { model.Wake(r.statusQueue.wakeUp) })
 			}
 		}
 		select {
@@ -192,18 +199,16 @@ func (r *routing) run(ctx context.Context, notify func()) {
 // restarted speaker needs a moment.
 const noSessionAfter = 10 * time.Second
 
-// reportRouting reports the sessions of all nodes. The result says why no router knows any VIP by BGP.
-func (s *Speaker) reportRouting(status election.Status) reason.Finding {
+// ReportSessions reports the sessions of all nodes. The result says why no router knows any VIP by BGP.
+func (r *Announcer) ReportSessions(nodes []plan.NodeInfo, speakers *peers.Table) reason.Finding {
 	switch {
-	case s.config.Isolated:
-		return reason.Isolated.For()
-	case s.routing.bgp.Router == nil:
+	case !r.Enabled():
 		return reason.Finding{}
-	case len(s.routing.bgp.Peers.List()) == 0:
+	case len(r.config.Peers.List()) == 0:
 		return reason.NoPeer.For()
 	}
-	sessions := s.routing.sessionsOf(status)
-	s.routing.reportPeers(s.nodes.all, sessions)
+	sessions := r.sessionsOf(speakers)
+	r.reportPeers(nodes, sessions)
 	for _, of := range sessions {
 		for _, session := range of {
 			if session.Problem == "" || time.Since(session.Since) < noSessionAfter {

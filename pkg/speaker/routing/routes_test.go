@@ -1,7 +1,6 @@
-package speaker
+package routing
 
 import (
-	"context"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -48,19 +47,29 @@ func TestPoolsChooseRoutersAndAggregates(t *testing.T) {
 	to := func(peer string) func(*v1alpha1.VIPSpec) {
 		return func(spec *v1alpha1.VIPSpec) { spec.Pool, spec.BGPPeers = peer, []string{peer} }
 	}
-	for want, vips := range map[string][]*v1alpha1.VIP{
-		".1/0 rank 0 10.87.254.2; .3/0 rank 0": {edgeVIP(1, to("b")), edgeVIP(2, to("nobody")), edgeVIP(3)},
-		".0/24 rank 0":                         {edgeVIP(1, aggregated), edgeVIP(2, aggregated)},
-		".2/0 rank 0; .0/24 rank 0":            {edgeVIP(1, aggregated), edgeVIP(2, aggregated, withLocalPods)},
-		".1/0 rank 0 10.87.254.1; .2/0 rank 0 10.87.254.2; .0/24 rank 0 10.87.254.1,10.87.254.2": {
-			edgeVIP(1, aggregated, to("a")), edgeVIP(2, aggregated, to("b")),
+	for name, test := range map[string]struct {
+		vips []*v1alpha1.VIP
+		want string // see fakeRouter.String
+	}{
+		"a route goes only to the routers of its pool": {
+			[]*v1alpha1.VIP{edgeVIP(1, to("b")), edgeVIP(2, to("nobody")), edgeVIP(3)}, ".1/0 rank 0 10.87.254.2; .3/0 rank 0",
+		},
+		"an aggregate replaces the host routes": {
+			[]*v1alpha1.VIP{edgeVIP(1, aggregated), edgeVIP(2, aggregated)}, ".0/24 rank 0",
+		},
+		"a VIP with local pods keeps its host route": {
+			[]*v1alpha1.VIP{edgeVIP(1, aggregated), edgeVIP(2, aggregated, withLocalPods)}, ".2/0 rank 0; .0/24 rank 0",
+		},
+		"an aggregate goes to the routers of all its VIPs": {
+			[]*v1alpha1.VIP{edgeVIP(1, aggregated, to("a")), edgeVIP(2, aggregated, to("b"))},
+			".1/0 rank 0 10.87.254.1; .2/0 rank 0 10.87.254.2; .0/24 rank 0 10.87.254.1,10.87.254.2",
 		},
 	} {
 		r, router, _ := testRouting(bgpPeer("a", "10.87.254.1"), bgpPeer("b"))
-		announceAll(t, r, vips...)
-		discarded := r.bgp.Network.(*fakeNetwork).discarded
-		if router.String() != want || strings.Contains(want, "/24") != (discarded == "[198.51.100.0/24] [eth0]") {
-			t.Errorf("routes %q, want %q; discarded: %s", router, want, discarded)
+		announceAll(t, r, test.vips...)
+		discarded := r.config.Network.(*fakeNetwork).discarded
+		if router.String() != test.want || strings.Contains(test.want, "/24") != (discarded == "[198.51.100.0/24] [eth0]") {
+			t.Errorf("%s: routes %q, want %q; discarded: %s", name, router, test.want, discarded)
 		}
 	}
 }
@@ -90,10 +99,10 @@ func TestAStoppingSpeakerPreparesItsRoutes(t *testing.T) {
 			r, router, _ := testRouting(bgpPeer("fabric"))
 			router.sessions = []bgp.Session{{Router: router2, BFDUp: test.bfd}}
 			announceAll(t, r, edgeVIP(1), edgeVIP(2, withLocalPods))
-			s := &Speaker{routing: r, config: Config{WhyStopped: func(context.Context) model.StopReason { return test.cause }}}
-			s.findStopReason(t.Context())
-			if !r.shuttingDown {
-				r.prepareStop(t.Context(), s.stopReason)
+			if test.cause == model.StopShutdown {
+				r.BeginShutdown(t.Context())
+			} else {
+				r.PrepareStop(t.Context(), test.cause)
 			}
 			if router.String() != test.want || router.hurried != test.hurried {
 				t.Errorf("%s: routes %q, hurried: %t", name, router, router.hurried)
@@ -118,9 +127,9 @@ func TestAStoppingSpeakerLeavesRoutersWithoutGracefulRestart(t *testing.T) {
 			router.sessions = []bgp.Session{{Router: router1, NoRestart: true}, {Router: router2}}
 			announceAll(t, r, edgeVIP(1))
 			for v := range r.routes() {
-				v.route.soleAnnouncer = test.alone
+				v.Route.SoleAnnouncer = test.alone
 			}
-			r.prepareStop(t.Context(), model.StopReplaced)
+			r.PrepareStop(t.Context(), model.StopReplaced)
 			if router.String() != test.want {
 				t.Errorf("%s: routes %q, want %q", name, router, test.want)
 			}
@@ -171,22 +180,22 @@ func TestAHashedIdentifierIsAUnicastAddress(t *testing.T) {
 func TestOneNodeFindsTheRoutesThatARouterDoesNotUse(t *testing.T) {
 	r, router, _ := testRouting(bgpPeer("fabric", "10.87.254.1"))
 	router.sessions = []bgp.Session{{Router: router1, Sent: 2}}
-	network, now := r.bgp.Network.(*fakeNetwork), time.Now()
+	network, now := r.config.Network.(*fakeNetwork), time.Now()
 	network.lacking = []netip.Addr{netip.MustParseAddr("198.51.100.2")}
 	announceAll(t, r, edgeVIP(1), edgeVIP(2))
-	expect := func(asked int, speakers map[string]election.Info) {
+	expect := func(asked int, others ...election.PeerStatus) {
 		t.Helper()
-		r.scheduleRouteChecks(speakers)
+		r.ScheduleRouteChecks(beside(others...))
 		for range 10 {
 			r.routeChecker.probeNext(t.Context(), network, now)
 		}
-		if got := r.sessions()[0].Unused; !slices.Equal(got, network.lacking) || network.asked != asked {
+		if got := r.Sessions()[0].Unused; !slices.Equal(got, network.lacking) || network.asked != asked {
 			t.Errorf("unused are %v after %d packets, want %v after %d", got, network.asked, network.lacking, asked)
 		}
 	}
-	expect(2*answersNeeded, nil)
+	expect(2 * answersNeeded)
 	network.lacking, now = nil, now.Add(recheckMissingAfter)
-	expect(3*answersNeeded, nil)
+	expect(3 * answersNeeded)
 	now = now.Add(recheckPresentAfter)
-	expect(3*answersNeeded, map[string]election.Info{"n0": {Sessions: r.sessions()}})
+	expect(3*answersNeeded, election.PeerStatus{Node: "n0", Alive: true, Heartbeat: &election.Info{Sessions: r.Sessions()}})
 }

@@ -1,4 +1,4 @@
-package speaker
+package routing
 
 import (
 	"context"
@@ -19,6 +19,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/peers"
 )
 
 // fakeRouter remembers the last call of Set.
@@ -93,6 +94,7 @@ func bgpPeer(name string, addresses ...v1alpha1.RouterAddress) *v1alpha1.BGPPeer
 }
 
 var (
+	vip4, vip6       = netip.MustParseAddr("10.87.2.10"), netip.MustParseAddr("fd87::2:10")
 	router1, router2 = netip.MustParseAddr("10.87.254.1"), netip.MustParseAddr("10.87.254.2")
 	rack             = []model.Interface{{Name: "eth0", Prefixes: []netip.Prefix{
 		netip.MustParsePrefix("10.87.0.0/16"), netip.MustParsePrefix("fd87::/64"),
@@ -102,17 +104,16 @@ var (
 	}}
 )
 
-func testRouting(peers ...*v1alpha1.BGPPeer) (*routing, *fakeRouter, *eventLog) {
+func testRouting(bgpPeers ...*v1alpha1.BGPPeer) (*Announcer, *fakeRouter, *eventLog) {
 	router, log := &fakeRouter{}, &eventLog{}
-	r := newRouting(Config{
-		Node: "n1", Metrics: newMetrics(), Recorder: log, BGP: &BGP{
-			Peers: &fakePeers{peers}, Router: router,
-			Network: &fakeNetwork{
-				gateways:  []model.Gateway{{Addr: router2, Interface: "eth0"}},
-				addresses: map[string][]netip.Addr{"lo": thisNode.Addresses[:1], "eth0": thisNode.Addresses[1:]},
-			},
+	r := New(Config{
+		Node: "n1", Recorder: log, Peers: &fakePeers{bgpPeers}, Router: router,
+		Rows: slices.Values([]Row{}), Announced: func(int, []model.BGPSession) {},
+		Network: &fakeNetwork{
+			gateways:  []model.Gateway{{Addr: router2, Interface: "eth0"}},
+			addresses: map[string][]netip.Addr{"lo": thisNode.Addresses[:1], "eth0": thisNode.Addresses[1:]},
 		},
-	}, &table{})
+	})
 	r.findPeers([]plan.NodeInfo{thisNode}, rack, thisNode.Addresses)
 	return r, router, log
 }
@@ -128,25 +129,33 @@ func routedVIP(addr netip.Addr) *v1alpha1.VIP {
 }
 
 // planAll lets this node and another one announce VIPs.
-func planAll(r *routing, vips ...*v1alpha1.VIP) {
-	r.table.begin(vips)
-	for _, v := range r.table.all() {
-		v.candidacy = &plan.Candidacy{Ranks: map[string]int{"n1": 0, "n2": 0}}
+func planAll(r *Announcer, vips ...*v1alpha1.VIP) (rows []Row) {
+	for _, vip := range vips {
+		rows = append(rows, Row{
+			VIP: vip, Addr: netip.MustParseAddr(vip.Spec.Address), Plan: &plan.VIPPlan{}, Route: &Route{},
+			Candidacy: &plan.Candidacy{Ranks: map[string]int{"n1": 0, "n2": 0}},
+		})
 	}
-	r.planRoutes(&nodes{all: []plan.NodeInfo{thisNode}}, rack, thisNode.Addresses, time.Now())
+	r.config.Rows = slices.Values(rows)
+	r.Plan(Input{Nodes: []plan.NodeInfo{thisNode}, Interfaces: rack, Own: thisNode.Addresses, Changed: true}, time.Now())
+	return rows
 }
 
 // announceAll also lets the kernel serve the VIPs.
-func announceAll(t *testing.T, r *routing, vips ...*v1alpha1.VIP) {
-	planAll(r, vips...)
-	for v := range r.routes() {
-		v.routed = true
+func announceAll(t *testing.T, r *Announcer, vips ...*v1alpha1.VIP) {
+	rows := planAll(r, vips...)
+	for i := range rows {
+		rows[i].Routed = true
 	}
-	r.announce(t.Context(), 0)
-	r.table.commit(func(*row) {})
+	r.Announce(t.Context(), beside())
 }
 
-func TestARouteComesAfterTheKernelAndLeavesBeforeIt(t *testing.T) {
+// beside returns the table of this node and some other speakers.
+func beside(others ...election.PeerStatus) *peers.Table {
+	return peers.Build(peers.Input{Self: "n1", Status: election.Status{Peers: others, PeersListed: true}}, nil)
+}
+
+func TestARouteComesAfterTheKernel(t *testing.T) {
 	r, router, _ := testRouting(bgpPeer("fabric", "10.87.254.1"))
 	planAll(r, routedVIP(vip4))
 	r.announce(t.Context(), 0)
@@ -156,11 +165,6 @@ func TestARouteComesAfterTheKernelAndLeavesBeforeIt(t *testing.T) {
 	announceAll(t, r, routedVIP(vip4))
 	if len(router.routes) != 1 {
 		t.Errorf("the routes are %v", router.routes)
-	}
-	planAll(r)
-	r.withdrawStaleRoutes(t.Context(), 0)
-	if len(router.routes) != 0 {
-		t.Errorf("the routes %v are left for a deleted VIP", router.routes)
 	}
 }
 
@@ -177,7 +181,7 @@ func TestRoutersComeFromBGPPeersOrGateways(t *testing.T) {
 	if want := netip.MustParseAddr("10.87.0.1"); router.node.IPv4 != want || router.node.ID != want {
 		t.Errorf("the node has the addresses %+v, want those near the router", router.node)
 	}
-	sessions := r.sessions()
+	sessions := r.Sessions()
 	if len(sessions) != 1 || sessions[0].Peer != "c" || !strings.Contains(sessions[0].Problem, "BGPPeer a already asks") {
 		t.Errorf("the second BGPPeer for one router has the sessions %v", sessions)
 	}
@@ -196,24 +200,13 @@ func TestADefaultGatewayIsNear(t *testing.T) {
 }
 
 func TestANodeThatHearsFewOthersIsTheLastChoice(t *testing.T) {
-	for name, test := range map[string]struct {
-		silent map[string]time.Duration
-		want   int
-	}{
-		"alone in the cluster": {nil, 0},
-		"one of two is silent": {map[string]time.Duration{"n2": time.Minute, "n3": 0}, 0},
-		"all are silent":       {map[string]time.Duration{"n2": time.Minute, "n3": time.Minute}, plan.RankCutOff},
-	} {
-		if got := cutOffPenalty(election.Status{SilentFor: test.silent}); got != test.want {
-			t.Errorf("%s: rank %d, want %d", name, got, test.want)
+	r, router, _ := testRouting(bgpPeer("fabric"))
+	announceAll(t, r, routedVIP(vip4))
+	for unheard, want := range map[time.Duration]int{time.Second: 0, time.Minute: plan.RankCutOff} {
+		r.Announce(t.Context(), beside(election.PeerStatus{Node: "n2", Heard: true, UnheardFor: unheard}))
+		if got := router.routes[0].Rank; got != want {
+			t.Errorf("the only peer is unheard for %v: rank %d, want %d", unheard, got, want)
 		}
-	}
-}
-
-func TestANodeKnowsWhenItWillCountAsCutOff(t *testing.T) {
-	silent := map[string]time.Duration{"n2": time.Minute, "n3": 11 * time.Second, "n4": 0}
-	if got := untilCutOff(election.Status{SilentFor: silent}); got != time.Second {
-		t.Errorf("the node counts as cut off in %v, want 1s", got)
 	}
 }
 

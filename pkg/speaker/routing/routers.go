@@ -1,4 +1,4 @@
-package speaker
+package routing
 
 import (
 	"cmp"
@@ -23,10 +23,10 @@ type sessionRequest struct {
 }
 
 // findPeers finds the routers of this node.
-func (r *routing) findPeers(
+func (r *Announcer) findPeers(
 	nodes []plan.NodeInfo, interfaces []model.Interface, own []netip.Addr,
 ) {
-	if r.bgp.Router == nil {
+	if !r.Enabled() {
 		return
 	}
 	i := slices.IndexFunc(nodes, func(m plan.NodeInfo) bool { return m.Name == r.config.Node })
@@ -69,10 +69,10 @@ func (r *routing) findPeers(
 }
 
 // sessionRequests lists the sessions that BGPPeers ask of this node, those of older BGPPeers first.
-func (r *routing) sessionRequests(
+func (r *Announcer) sessionRequests(
 	nodeInfo plan.NodeInfo, interfaces []model.Interface, fail func(peer string, router netip.Addr, problem string),
 ) (requests []sessionRequest) {
-	for _, peer := range slices.SortedStableFunc(slices.Values(r.listPeers()), olderPeer) {
+	for _, peer := range slices.SortedStableFunc(slices.Values(r.ListPeers()), olderPeer) {
 		if applies, err := plan.PeersWith(peer, nodeInfo.Labels); !applies || err != nil {
 			continue // the status of the BGPPeer has the error
 		}
@@ -91,12 +91,12 @@ func (r *routing) sessionRequests(
 	return requests
 }
 
-// listPeers returns the BGPPeers.
-func (r *routing) listPeers() []*v1alpha1.BGPPeer {
-	if r.bgp.Router == nil {
+// ListPeers returns the BGPPeers.
+func (r *Announcer) ListPeers() []*v1alpha1.BGPPeer {
+	if !r.Enabled() {
 		return nil
 	}
-	return r.bgp.Peers.List()
+	return r.config.Peers.List()
 }
 
 func olderPeer(a, b *v1alpha1.BGPPeer) int {
@@ -106,16 +106,17 @@ func olderPeer(a, b *v1alpha1.BGPPeer) int {
 // onePerRouter splits requests into one for each router and the others. The first one wins, unless
 // another is for exactly the established session. So neither a changed BGPPeer nor an entry that was
 // inserted into a file ends a working session.
-func (r *routing) onePerRouter(requests []sessionRequest) (winners, losers []sessionRequest) {
+func (r *Announcer) onePerRouter(requests []sessionRequest) (winners, losers []sessionRequest) {
 	working := map[netip.Addr]bool{}
-	for _, session := range r.bgp.Router.Sessions() {
+	for _, session := range r.config.Router.Sessions() {
 		working[session.Router] = session.Problem == ""
 	}
 	works := func(c sessionRequest) bool { return working[c.Router] && slices.Contains(r.peers, c.Peer) }
 	for _, c := range requests {
 		taken := slices.ContainsFunc(winners, func(w sessionRequest) bool { return w.Router == c.Router })
-		if taken || !works(c) &&
-			slices.ContainsFunc(requests, func(o sessionRequest) bool { return o.Router == c.Router && works(o) }) {
+		established := slices.ContainsFunc(requests, func(o sessionRequest) bool { return o.Router == c.Router && works(o) })
+		endsSession := established && !works(c)
+		if taken || endsSession {
 			losers = append(losers, c)
 		} else {
 			winners = append(winners, c)
@@ -125,7 +126,7 @@ func (r *routing) onePerRouter(requests []sessionRequest) (winners, losers []ses
 }
 
 // routers returns the routers of this node that a BGPPeer names. An error concerns only other entries.
-func (r *routing) routers(peer *v1alpha1.BGPPeer) (routers []netip.Addr, err error) {
+func (r *Announcer) routers(peer *v1alpha1.BGPPeer) (routers []netip.Addr, err error) {
 	if len(peer.Spec.Addresses) == 0 {
 		routers, err = r.gateways.routers()
 		if err == nil && len(routers) == 0 {
@@ -144,17 +145,17 @@ func (r *routing) routers(peer *v1alpha1.BGPPeer) (routers []netip.Addr, err err
 }
 
 // sessionRequestOf returns the settings of a session.
-func (r *routing) sessionRequestOf(
+func (r *Announcer) sessionRequestOf(
 	peer *v1alpha1.BGPPeer, router netip.Addr, interfaces []model.Interface,
 ) (sessionRequest, error) {
 	spec := peer.Spec
 	source, err := r.addresses.sourceOf(spec, router)
 	link := r.linkOf(router, interfaces)
-	near := router.IsLinkLocalUnicast() ||
-		link != "" && (!source.IsValid() || slices.Contains(r.addresses.of(link), source))
+	onLink := link != "" && (!source.IsValid() || slices.Contains(r.addresses.of(link), source))
+	near := router.IsLinkLocalUnicast() || onLink
 	out := sessionRequest{name: peer.Name, sourceInterface: spec.SourceInterface, Peer: bgp.Peer{
 		Router: router, Source: source, LocalASN: uint32(spec.LocalASN), BFD: spec.BFD, Near: near,
-		Password:  r.bgp.Peers.Password(peer.Name),
+		Password:  r.config.Peers.Password(peer.Name),
 		Hold:      time.Duration(cmp.Or(spec.HoldSeconds, v1alpha1.DefaultHoldSeconds)) * time.Second,
 		NoRestart: spec.GracefulRestart != nil && !*spec.GracefulRestart,
 	}}

@@ -1,4 +1,4 @@
-package speaker
+package routing
 
 import (
 	"context"
@@ -16,10 +16,16 @@ import (
 // reconnectTimeout limits the wait for new sessions. A router may refuse the first attempt after a session.
 const reconnectTimeout = 6 * time.Second
 
-// prepareStop prepares the routes for a stop that leaves the VIPs in the kernel. Routers keep the routes of an
+// BeginShutdown withdraws all routes for good, while the speaker still hands over its VIPs on the LAN.
+func (r *Announcer) BeginShutdown(ctx context.Context) {
+	r.shuttingDown = true
+	r.announce(ctx, 0)
+}
+
+// PrepareStop prepares the routes for a stop that leaves the VIPs in the kernel. Routers keep the routes of an
 // ended process whatever BFD says. That is right for a speaker that is replaced, and wrong for a reboot.
-func (r *routing) prepareStop(ctx context.Context, cause model.StopReason) {
-	if !r.announces() || len(r.peers) == 0 {
+func (r *Announcer) PrepareStop(ctx context.Context, cause model.StopReason) {
+	if !r.Announces() || len(r.peers) == 0 {
 		return
 	}
 	switch logger := klog.FromContext(ctx); cause {
@@ -36,14 +42,14 @@ func (r *routing) prepareStop(ctx context.Context, cause model.StopReason) {
 
 // withdrawWithoutGracefulRestart withdraws the routes from the routers that forget them when the session ends. So these
 // routers change to other nodes by an ordinary update. A route that no other node announces stays to the end.
-func (r *routing) withdrawWithoutGracefulRestart(ctx context.Context) {
-	for _, session := range r.bgp.Router.Sessions() {
+func (r *Announcer) withdrawWithoutGracefulRestart(ctx context.Context) {
+	for _, session := range r.config.Router.Sessions() {
 		off := slices.ContainsFunc(r.peers, func(p bgp.Peer) bool { return p.Router == session.Router && p.NoRestart })
 		if session.Problem == "" && (session.NoRestart || off) {
 			r.withdrawnFrom = append(r.withdrawnFrom, session.Router)
 		}
 	}
-	if len(r.withdrawnFrom) == 0 || r.anyRoute(func(v *row) bool { return !v.route.soleAnnouncer }) == nil {
+	if len(r.withdrawnFrom) == 0 || r.anyRoute(func(v Row) bool { return !v.Route.SoleAnnouncer }) == nil {
 		return
 	}
 	klog.FromContext(ctx).Info("Withdrawing BGP routes from routers without graceful restart", "routers", r.withdrawnFrom)
@@ -55,19 +61,21 @@ func (r *routing) withdrawWithoutGracefulRestart(ctx context.Context) {
 // their hold time, so the sessions are opened again with a short graceful restart time. BFD would notice a loss of
 // power sooner than a new speaker starts. So with BFD routers shall prefer other nodes at once, if connections
 // continue there.
-func (r *routing) prepareUnknownStop(ctx context.Context) error {
-	bfd := slices.ContainsFunc(r.bgp.Router.Sessions(), func(s bgp.Session) bool { return s.BFDUp })
-	moves := func(v *row) bool { return bfd && plan.ContinuesElsewhere(v.vip) && len(v.planned().Remarks) == 0 }
+func (r *Announcer) prepareUnknownStop(ctx context.Context) error {
+	bfd := slices.ContainsFunc(r.config.Router.Sessions(), func(s bgp.Session) bool { return s.BFDUp })
+	moves := func(v Row) bool { return bfd && plan.ContinuesElsewhere(v.VIP) && len(v.Plan.Remarks) == 0 }
 	fixed := map[netip.Prefix]bool{} // aggregates that must stay for one of their VIPs
 	for v := range r.routes() {
-		fixed[v.route.Aggregate] = fixed[v.route.Aggregate] || !v.route.Single && !moves(v)
+		if !v.Route.Single && !moves(v) {
+			fixed[v.Route.Aggregate] = true
+		}
 	}
 	stay, move := false, false
 	for v := range r.routes() {
 		switch {
-		case v.route.soleAnnouncer && !v.route.Aggregate.IsValid(): // routers have no other node
-		case moves(v) && !fixed[v.route.Aggregate]:
-			v.route.rank += plan.RankStopping
+		case v.Route.SoleAnnouncer && !v.Route.Aggregate.IsValid(): // routers have no other node
+		case moves(v) && !fixed[v.Route.Aggregate]:
+			v.Route.rank += plan.RankStopping
 			move = true
 		default:
 			stay = true
@@ -77,7 +85,7 @@ func (r *routing) prepareUnknownStop(ctx context.Context) error {
 	if stay {
 		ctx, cancel := context.WithTimeout(ctx, reconnectTimeout)
 		defer cancel()
-		if err := r.bgp.Router.ShortenRestartTime(ctx); err != nil {
+		if err := r.config.Router.ShortenRestartTime(ctx); err != nil {
 			return err
 		}
 	}

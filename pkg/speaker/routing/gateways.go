@@ -1,4 +1,4 @@
-package speaker
+package routing
 
 import (
 	"context"
@@ -73,4 +73,27 @@ func (g *gateways) run(ctx context.Context, notify func()) {
 		}
 		g.mu.Unlock()
 	}
+}
+
+// Gateways returns the node's default gateways for its heartbeat.
+func (r *Announcer) Gateways() []netip.Addr { return r.gateways.published() }
+
+// RouterNetworks returns addresses in the networks where the node meets its routers, sorted.
+func (r *Announcer) RouterNetworks() []netip.Addr {
+	gateways, _ := r.gateways.list() // a BGPPeer that needs the gateways reports the error
+	routers := model.GatewayAddrs(gateways)
+	for _, session := range r.Sessions() {
+		routers = append(routers, session.Router, session.Local)
+	}
+	slices.SortFunc(routers, netip.Addr.Compare)
+	return slices.Compact(routers)
+}
+
+// Uplinks returns the interfaces with a default gateway or a BGP router.
+func (r *Announcer) Uplinks(interfaces []model.Interface) []model.Interface {
+	gateways, _ := r.gateways.list() // a BGPPeer that needs the gateways reports the error
+	return slices.DeleteFunc(slices.Clone(interfaces), func(item model.Interface) bool {
+		hasGateway := slices.ContainsFunc(gateways, func(g model.Gateway) bool { return g.Interface == item.Name })
+		return !hasGateway && !slices.Contains(r.links, item.Name)
+	})
 }

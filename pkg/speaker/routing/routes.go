@@ -1,4 +1,4 @@
-package speaker
+package routing
 
 import (
 	"cmp"
@@ -17,18 +17,18 @@ import (
 )
 
 // buildRoutes returns the routes for the VIPs that the kernel serves.
-func (r *routing) buildRoutes(penalty int) (routes []bgp.Route) {
+func (r *Announcer) buildRoutes(penalty int) (routes []bgp.Route) {
 	aggregates := map[netip.Prefix]bgp.Route{}
 	for v := range r.routes() {
 		only, hasRouter := r.routersOf(v)
-		if !hasRouter || v.route.lacksBackends || !v.routed {
+		if !hasRouter || v.Route.lacksBackends || !v.Routed {
 			continue
 		}
-		single := bgp.Route{VIP: v.addr, Rank: v.route.rank + penalty, Communities: v.route.communities, Only: only}
-		if network := v.route.Aggregate; network.IsValid() {
+		single := bgp.Route{VIP: v.Addr, Rank: v.Route.rank + penalty, Communities: v.Route.communities, Only: only}
+		if network := v.Route.Aggregate; network.IsValid() {
 			aggregates[network] = mergeIntoAggregate(aggregates[network], single)
 		}
-		if v.route.Single {
+		if v.Route.Single {
 			routes = append(routes, single)
 		}
 	}
@@ -64,10 +64,10 @@ func mergeIntoAggregate(aggregate, single bgp.Route) bgp.Route {
 }
 
 // routersOf returns bgp.Route.Only for a VIP, and false if the node has none of its routers.
-func (r *routing) routersOf(v *row) (only string, hasRouter bool) {
-	named := v.vip.Spec.BGPPeers
+func (r *Announcer) routersOf(v Row) (only string, hasRouter bool) {
+	named := v.VIP.Spec.BGPPeers
 	withdrawn := r.withdrawnFrom
-	if v.route.soleAnnouncer {
+	if v.Route.SoleAnnouncer {
 		withdrawn = nil
 	}
 	if len(named)+len(withdrawn) == 0 {
@@ -92,35 +92,38 @@ type discarded struct {
 
 // discardUnusedAddresses keeps packets for unused addresses of aggregates from going back to the routers. It repeats
 // its work, because other programs remove routing rules. An error must not take the route from the VIPs.
-func (r *routing) discardUnusedAddresses(networks []netip.Prefix) {
+func (r *Announcer) discardUnusedAddresses(networks []netip.Prefix) {
 	last := r.discarded
-	current := len(networks) == 0 || slices.Equal(last.links, r.links) && time.Since(last.at) < routingRefreshEvery
+	recent := slices.Equal(last.links, r.links) && time.Since(last.at) < refreshEvery
+	current := len(networks) == 0 || recent
 	if !last.at.IsZero() && slices.Equal(last.networks, networks) && current {
 		return
 	}
-	err := r.bgp.Network.Discard(networks, r.links)
+	err := r.config.Network.Discard(networks, r.links)
 	r.discarded = discarded{networks, r.links, time.Now(), err}
-	if v := r.anyRoute(func(v *row) bool { return v.route.Aggregate.IsValid() }); v != nil && err != nil && last.err == nil {
-		r.warn(v.vip, fmt.Errorf("packets for unused addresses of the aggregate go back to the "+
+	if vip := r.anyRoute(func(v Row) bool { return v.Route.Aggregate.IsValid() }); vip != nil && err != nil && last.err == nil {
+		r.warn(vip, fmt.Errorf("packets for unused addresses of the aggregate go back to the "+
 			"router: %w: remove spec.aggregate from the pool", err))
 	}
 }
 
-// fillRouteShapes fills the aggregates, and makes one event for each that cannot be announced.
-func (r *routing) fillRouteShapes(nodes []plan.NodeInfo) {
-	var rows []*row
+// fillRouteShapes fills the aggregates and communities. It makes one event for each aggregate that cannot be announced.
+func (r *Announcer) fillRouteShapes(nodes []plan.NodeInfo) {
+	var routes []*Route
 	var vips []*v1alpha1.VIP
 	warned := map[string]bool{}
-	for was, v := range r.table.all() {
-		if was.route.Problem != nil {
-			warned[was.route.Problem.Error()] = true
+	for v := range r.config.Rows {
+		if v.Route.Problem != nil {
+			warned[v.Route.Problem.Error()] = true
 		}
-		if v.candidacy != nil && v.candidacy.Ranks != nil {
-			rows, vips = append(rows, v), append(vips, v.vip)
+		if v.Candidacy.Ranks != nil {
+			routes = append(routes, v.Route)
+			vips = append(vips, v.VIP)
 		}
 	}
-	for i, shape := range plan.RouteShapes(vips, nodes, r.listPeers()) {
-		rows[i].route.RouteShape = shape
+	for i, shape := range plan.RouteShapes(vips, nodes, r.ListPeers()) {
+		routes[i].RouteShape = shape
+		routes[i].communities = joinCommunities(vips[i].Spec.Communities)
 		if shape.Problem != nil && !warned[shape.Problem.Error()] {
 			warned[shape.Problem.Error()] = true
 			r.warn(vips[i], shape.Problem)
@@ -128,7 +131,7 @@ func (r *routing) fillRouteShapes(nodes []plan.NodeInfo) {
 	}
 }
 
-func (r *routing) warn(vip *v1alpha1.VIP, problem error) {
+func (r *Announcer) warn(vip *v1alpha1.VIP, problem error) {
 	r.config.Recorder.Event(vip, corev1.EventTypeWarning, v1alpha1.VIPReasonFailed,
 		fmt.Sprintf("node %s: %v", r.config.Node, problem))
 }

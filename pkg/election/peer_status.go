@@ -1,0 +1,156 @@
+package election
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// PeerStatus is what the election knows about the speaker of one node.
+type PeerStatus struct {
+	Node string
+	// Heartbeat is the speaker's last description of its node, or nil. It outlives the speaker: the node keeps its
+	// addresses, and its kernel decapsulates packets. The caller must not change it.
+	Heartbeat *Info
+	// UnheardFor is the time since the peer's last renewal or keepalive, if Heard is set. Heard is false for a peer that
+	// rests, for one that has been dead since before this speaker started, and for this speaker itself.
+	UnheardFor time.Duration
+	Heard      bool
+	// Alive says that the speaker takes part in the election, and that its heartbeat has neither expired nor been revoked.
+	Alive bool
+	// Silent says that the peer's keepalives have stopped. A silent peer without VIPs stays Alive until its heartbeat expires.
+	Silent bool
+	// CannotWrite says that the peer lacks the API server, or has not renewed since it fell silent.
+	CannotWrite bool
+	// LostVIPs says that the peer lost its VIPs by a revocation or to a provisional holder, and has not returned.
+	LostVIPs bool
+}
+
+// noInfo describes a node without a heartbeat.
+var noInfo Info
+
+// Info returns the Heartbeat, or an empty description. The caller must not change it.
+func (p PeerStatus) Info() *Info { return cmp.Or(p.Heartbeat, &noInfo) }
+
+// LiveInfo is like Info, but empty unless the speaker is alive.
+func (p PeerStatus) LiveInfo() *Info {
+	if !p.Alive {
+		return &noInfo
+	}
+	return p.Info()
+}
+
+// Responds reports whether the speaker is alive and not silent.
+func (p PeerStatus) Responds() bool { return p.Alive && !p.Silent }
+
+// HeardWithin reports whether the peer has lately renewed its heartbeat or answered a keepalive.
+func (p PeerStatus) HeardWithin(limit time.Duration) bool { return p.Heard && p.UnheardFor < limit }
+
+// hear records a sign of life, unless a later one is known.
+func (p *PeerStatus) hear(ago time.Duration) {
+	if !p.HeardWithin(ago) {
+		p.Heard = true
+		p.UnheardFor = ago
+	}
+}
+
+// PeerStatuses has one record for each speaker, sorted by node.
+type PeerStatuses []PeerStatus
+
+// Sort puts new records in order.
+func (all PeerStatuses) Sort() {
+	slices.SortFunc(all, func(a, b PeerStatus) int { return strings.Compare(a.Node, b.Node) })
+}
+
+// Find returns the record of a node. That of an unknown node has only the name.
+func (all PeerStatuses) Find(node string) PeerStatus {
+	if i, found := all.search(node); found {
+		return all[i]
+	}
+	return PeerStatus{Node: node}
+}
+
+// Living returns the records of the speakers that are alive.
+func (all PeerStatuses) Living() (living PeerStatuses) {
+	for _, peer := range all {
+		if peer.Alive {
+			living = append(living, peer)
+		}
+	}
+	return living
+}
+
+func (all PeerStatuses) search(node string) (int, bool) {
+	return slices.BinarySearchFunc(all, node, func(p PeerStatus, node string) int { return strings.Compare(p.Node, node) })
+}
+
+// edit returns the record of a node, and adds it if it is missing. The pointer is valid until the next call.
+func (all *PeerStatuses) edit(node string) *PeerStatus {
+	i, found := all.search(node)
+	if !found {
+		*all = slices.Insert(*all, i, PeerStatus{Node: node})
+	}
+	return &(*all)[i]
+}
+
+// peerStatuses returns Status.Peers. Most speakers of a large cluster rest, and their records are only copied.
+func (s *State) peerStatuses(now Instant) PeerStatuses {
+	if s.reported == nil {
+		s.reported = s.copyHeartbeats()
+	}
+	all := slices.Clone(s.reported)
+	for node, alive := range s.aliveNodes {
+		peer := all.edit(node)
+		peer.Alive = alive && peer.Heartbeat != nil
+	}
+	if s.participates {
+		self := all.edit(s.view.Self.Node)
+		self.Heartbeat = new(s.currentInfo())
+		self.Alive = true
+	}
+	for node, at := range s.renewalsSeen {
+		all.edit(node).hear(now.Sub(at))
+	}
+	for node, liveness := range s.view.Liveness {
+		if liveness.HeardAt > 0 {
+			all.edit(node).hear(now.Sub(liveness.HeardAt))
+		}
+	}
+	for _, node := range s.silentPeers {
+		all.edit(node).Silent = true
+	}
+	for _, node := range s.cannotWritePeers {
+		all.edit(node).CannotWrite = true
+	}
+	for _, node := range s.peersThatLostVIPs() {
+		all.edit(node).LostVIPs = true
+	}
+	return all
+}
+
+// copyHeartbeats returns records with only the heartbeats, and an empty one for this speaker.
+func (s *State) copyHeartbeats() PeerStatuses {
+	all := make(PeerStatuses, 0, len(s.view.Infos)+1)
+	for node, info := range s.view.Infos {
+		all = append(all, PeerStatus{Node: node, Heartbeat: &info})
+	}
+	all = append(all, PeerStatus{Node: s.view.Self.Node})
+	all.Sort()
+	return all
+}
+
+func (s *State) peersThatLostVIPs() (nodes []string) {
+	for node, peer := range s.view.Peers {
+		revoked := peer.Epoch == "" && peer.Version != "" && peer.RevokedEpoch != ""
+		if revoked && !s.view.Infos[node].Resting {
+			nodes = append(nodes, node)
+		}
+	}
+	for _, vip := range s.status.Provisional {
+		if node := s.view.Leases[vip].Holder.Node; slices.Contains(s.silentPeers, node) {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
+}

@@ -1,0 +1,134 @@
+package speaker
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/announce/bgp"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/peers"
+	"github.com/fairlead/fairlead/pkg/speaker/routing"
+)
+
+var thisNode = plan.NodeInfo{
+	Name: "n1", Ready: true, Addresses: []netip.Addr{netip.MustParseAddr("10.87.0.1"), netip.MustParseAddr("fd87::1")},
+	Interfaces: []model.Interface{{Name: "eth0", Prefixes: []netip.Prefix{
+		netip.MustParsePrefix("10.87.0.0/16"), netip.MustParsePrefix("fd87::/64"),
+	}}},
+}
+
+func routedVIP(addr netip.Addr) *v1alpha1.VIP {
+	return &v1alpha1.VIP{
+		ObjectMeta: metav1.ObjectMeta{Name: addr.String()},
+		Spec: v1alpha1.VIPSpec{
+			Address: addr.String(), Announce: []v1alpha1.Announcement{v1alpha1.AnnounceBGP},
+		},
+	}
+}
+
+// fabric is a BGPPeer with one router, and the routes that the router has got.
+type fabric struct {
+	routing.BGPPeers
+	routing.Router
+	routing.Network
+	routes []bgp.Route
+}
+
+func (*fabric) List() []*v1alpha1.BGPPeer {
+	return []*v1alpha1.BGPPeer{{
+		ObjectMeta: metav1.ObjectMeta{Name: "fabric"}, Spec: v1alpha1.BGPPeerSpec{Addresses: []v1alpha1.RouterAddress{"10.87.254.1"}},
+	}}
+}
+
+func (*fabric) Password(string) string                    { return "" }
+func (*fabric) Sessions() []bgp.Session                   { return nil }
+func (*fabric) Withheld() map[netip.Addr]error            { return nil }
+func (*fabric) DefaultGateways() ([]model.Gateway, error) { return nil, nil }
+func (*fabric) AddressesOf(string) ([]netip.Addr, error)  { return thisNode.Addresses, nil }
+func (*fabric) Discard([]netip.Prefix, []string) error    { return nil }
+
+func (f *fabric) Set(_ bgp.Node, _ []bgp.Peer, routes []bgp.Route) error {
+	f.routes = routes
+	return nil
+}
+
+func TestARouteLeavesBeforeTheKernelForgetsItsVIP(t *testing.T) {
+	router := &fabric{}
+	s := &Speaker{peers: &peers.Table{}, nodes: nodes{all: []plan.NodeInfo{thisNode}}}
+	s.routing = newRouting(Config{Node: "n1", Metrics: newMetrics(), BGP: &BGP{Peers: router, Router: router, Network: router}}, &s.table)
+	s.table.begin([]*v1alpha1.VIP{routedVIP(vip4)})
+	s.table.rows[0].candidacy = &plan.Candidacy{Ranks: map[string]int{"n1": 0}}
+	s.planRoutes(time.Now())
+	s.table.rows[0].routed = true
+	s.announceRoutes(t.Context(), datapath.Outcome{}, true)
+	s.table.commit(func(*row) {})
+	if len(router.routes) != 1 {
+		t.Fatalf("the routes are %v, want one", router.routes)
+	}
+	s.table.begin(nil)
+	s.planRoutes(time.Now())
+	s.withdrawStaleRoutes(t.Context())
+	if len(router.routes) != 0 {
+		t.Errorf("the routes %v are left for a deleted VIP", router.routes)
+	}
+}
+
+func TestTheVerdictSaysWhyAllNodesWithholdARoute(t *testing.T) {
+	speakers := tableOf(election.PeerStatus{Node: "n1", Alive: true, Heartbeat: &election.Info{
+		Sessions:       []model.BGPSession{{Router: netip.MustParseAddr("10.87.254.1")}},
+		WithheldRoutes: []model.VIPProblem{{VIP: netip.IPv6Unspecified(), Reason: "IPv6 is disabled"}},
+	}})
+	for addr, want := range map[netip.Addr]string{vip4: reason.Routed.For().String(), vip6: "no node announces it: n1: IPv6 is disabled"} {
+		r := &row{vip: routedVIP(addr), addr: addr, candidacy: &plan.Candidacy{Ranks: map[string]int{"n1": 0}}}
+		if got := bgpVerdict(r, reason.Finding{}, speakers).String(); got != want {
+			t.Errorf("%s: the verdict is %q, want %q", addr, got, want)
+		}
+	}
+}
+
+func TestAddressesOfRoutersAndNetworksAreRefused(t *testing.T) {
+	nodeInfo := thisNode
+	nodeInfo.Own, nodeInfo.Gateways = nodeInfo.Addresses, []netip.Addr{netip.MustParseAddr("10.87.254.2")}
+	lan, both := []v1alpha1.Announcement(nil), []v1alpha1.Announcement{v1alpha1.AnnounceLAN, v1alpha1.AnnounceBGP}
+	for _, test := range []struct {
+		address      string
+		ways         []v1alpha1.Announcement
+		port         int32 // 0: all ports are open
+		listed       bool  // as by fairlead-lb
+		owner, about string
+	}{
+		{"10.87.254.1", both, 80, false, "a router of BGPPeer fabric", ""},
+		{"10.87.254.1", lan, 0, true, "a router of BGPPeer fabric", ""},
+		{"10.87.254.2", lan, 80, false, "the default gateway of node n1", ""},
+		{"10.87.254.2", both, 0, true, "the default gateway of node n1", ""},
+		{"10.87.254.2", lan, 0, true, "", "its holder may be the gateway"},
+		{"10.87.255.255", lan, 80, true, "the broadcast address of network 10.87.0.0/16", ""},
+		{"10.87.0.0", both, 80, true, "the network address of network 10.87.0.0/16", ""},
+		{"fd87::", lan, 0, true, "the subnet-router anycast address of network fd87::/64", ""},
+		{"10.87.0.1", lan, 80, true, "", "keepalived will stop"},
+		{"192.0.2.1", both, 80, false, "the address of the API server", ""},
+		{"192.0.2.1", both, 6443, false, "", "the VIP is for the API server"},
+	} {
+		vip := routedVIP(netip.MustParseAddr(test.address))
+		vip.Spec.Announce, vip.Spec.Frontends = test.ways, []v1alpha1.Frontend{{Port: test.port}}
+		vip.Spec.Owners = []v1alpha1.Owner{{OpenPorts: test.port == 0}}
+		o := ownAddresses{config: Config{
+			TakesNodeAddresses: test.listed, BGP: &BGP{APIServer: netip.MustParseAddrPort("192.0.2.1:6443")},
+		}}
+		var rows table
+		rows.begin([]*v1alpha1.VIP{vip})
+		o.fill(&rows, []plan.NodeInfo{nodeInfo}, new(fabric).List(), nil, time.Now())
+		if r := rows.rows[0]; r.admitted() != (test.owner == "") || !strings.Contains(r.refusal.Sentence, test.owner) {
+			t.Errorf("%+v: refused: %v", test, r.refusal)
+		}
+	}
+}

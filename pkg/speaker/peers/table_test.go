@@ -1,0 +1,226 @@
+package peers
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
+	"github.com/fairlead/fairlead/pkg/election"
+)
+
+// running returns the record of a speaker that was just heard.
+func running(node string) election.PeerStatus {
+	return election.PeerStatus{Node: node, Heartbeat: &election.Info{FollowsRoster: true}, Alive: true, Heard: true}
+}
+
+// cluster returns the input of speaker n2, among the running speakers n1 and n3.
+func cluster() Input {
+	in := Input{Self: "n2", Status: election.Status{Settled: true}, Pings: &nodeping.Result{}}
+	for _, node := range []string{"n1", "n2", "n3"} {
+		in.Nodes = append(in.Nodes, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}})
+		in.Status.Peers = append(in.Status.Peers, running(node))
+	}
+	in.Status.Peers[1].Heard = false
+	return in
+}
+
+// An event changes what is known about n1.
+type event func(in *Input, n1 *election.PeerStatus)
+
+func deleted(in *Input, _ *election.PeerStatus)    { in.Nodes = in.Nodes[1:] }
+func listed(in *Input, _ *election.PeerStatus)     { in.Status.PeersListed = true }
+func noAPIHere(in *Input, _ *election.PeerStatus)  { in.Status.LacksAPI = true }
+func silent(_ *Input, p *election.PeerStatus)      { p.Silent = true }
+func expired(_ *Input, p *election.PeerStatus)     { p.Alive = false }
+func neverHeard(_ *Input, p *election.PeerStatus)  { p.Heard = false }
+func cannotWrite(_ *Input, p *election.PeerStatus) { p.CannotWrite = true }
+func lostVIPs(_ *Input, p *election.PeerStatus)    { p.LostVIPs = true }
+func noSpeaker(_ *Input, p *election.PeerStatus)   { *p = election.PeerStatus{Node: p.Node} }
+func spare(_ *Input, p *election.PeerStatus)       { p.Heartbeat.Spare = true }
+func shutsDown(_ *Input, p *election.PeerStatus)   { p.Heartbeat.ShuttingDown = true }
+
+func rests(_ *Input, p *election.PeerStatus) {
+	*p = election.PeerStatus{Node: p.Node, Heartbeat: &election.Info{Resting: true}}
+}
+
+func unheard(since time.Duration) event {
+	return func(_ *Input, p *election.PeerStatus) { p.UnheardFor = since }
+}
+
+func deadAt(to nodeping.Destination) event {
+	return func(in *Input, p *election.PeerStatus) {
+		in.Pings.Dead = append(in.Pings.Dead, nodeping.Path{Node: p.Node, To: to})
+	}
+}
+
+func filteredAt(to nodeping.Destination) event {
+	return func(in *Input, p *election.PeerStatus) {
+		in.Pings.Unknown = append(in.Pings.Unknown, nodeping.Path{Node: p.Node, To: to})
+	}
+}
+
+func after(events ...event) *Table {
+	in := cluster()
+	for _, happen := range events {
+		happen(&in, &in.Status.Peers[0])
+	}
+	return Build(in, nil)
+}
+
+func TestARowEndsWithItsNode(t *testing.T) {
+	for name, test := range map[string]struct {
+		table *Table
+		stays bool
+	}{
+		"the speaker has ended, and the Node exists": {after(expired, silent), true},
+		"the speaker outlives its Node":              {after(deleted, unheard(10*time.Second)), true},
+		"and then misses a renewal":                  {after(deleted, unheard(RenewsWithin)), false},
+		"and then falls silent":                      {after(deleted, silent), false},
+		"a new speaker finds a leftover heartbeat":   {after(deleted, neverHeard), false},
+		"the Node of a resting speaker is deleted":   {after(deleted, rests), false},
+		"a host of lb.yaml has no Node":              {after(deleted, listed, expired), true},
+	} {
+		if row := test.table.Find("n1"); (row.Heartbeat != nil) != test.stays {
+			t.Errorf("%s: the row is %+v, want it to stay: %t", name, row, test.stays)
+		}
+	}
+}
+
+func TestWhenANodeIsDead(t *testing.T) {
+	for name, test := range map[string]struct {
+		table           *Table
+		dead, noTunnels bool
+	}{
+		"only its speaker has ended":           {table: after(expired, silent)},
+		"it has stopped answering":             {table: after(deadAt(nodeping.ToNode)), dead: true},
+		"the pod network has lost it":          {table: after(deadAt(nodeping.ToPods)), dead: true},
+		"both networks have lost it":           {table: after(deadAt(nodeping.ToPods), deadAt(nodeping.ToTunnels)), dead: true},
+		"its Node is deleted before its pods":  {table: after(deadAt(nodeping.ToNode), expired, deleted), dead: true},
+		"its management link has failed":       {table: after(deadAt(nodeping.ToTunnels)), noTunnels: true},
+		"that was before this speaker started": {table: after(filteredAt(nodeping.ToTunnels), expired), noTunnels: true},
+		"a firewall drops pings":               {table: after(filteredAt(nodeping.ToNode), filteredAt(nodeping.ToTunnels))},
+		"it rests behind such a firewall":      {table: after(filteredAt(nodeping.ToTunnels), rests)},
+		"no path has ever answered":            {table: after(filteredAt(nodeping.ToPods), filteredAt(nodeping.ToTunnels), expired)},
+	} {
+		row := test.table.Find("n1")
+		if row.Dead() != test.dead || slices.Contains(test.table.Dead(), "n1") != test.dead {
+			t.Errorf("%s: dead is %t, and the dead nodes are %v", name, row.Dead(), test.table.Dead())
+		}
+		if row.TakesTunnels() == test.noTunnels {
+			t.Errorf("%s: it takes tunnels: %t", name, row.TakesTunnels())
+		}
+	}
+}
+
+func TestWhenAnAnswerOfTheKernelIsNotEnough(t *testing.T) {
+	for name, test := range map[string]struct {
+		table   *Table
+		askable bool
+		want    nodeping.SpeakerState
+	}{
+		"the speaker runs":                   {after(), true, nodeping.SpeakerRuns},
+		"the speaker rests":                  {after(rests), true, nodeping.SpeakerRuns},
+		"the node has never had a speaker":   {after(noSpeaker), true, nodeping.SpeakerRuns},
+		"the speaker is silent":              {after(silent), true, nodeping.SpeakerGone},
+		"its heartbeat has expired":          {after(expired), true, nodeping.SpeakerGone},
+		"the Node is deleted":                {after(deleted), true, nodeping.SpeakerGone},
+		"a NetworkPolicy may guard all pods": {after(silent), false, nodeping.SpeakerRuns},
+		"a deleted node shuts down":          {after(shutsDown, expired, deleted), false, nodeping.SpeakerShutsDown},
+	} {
+		if got := test.table.SpeakerState("n1", test.askable); got != test.want {
+			t.Errorf("%s: state %d, want %d", name, got, test.want)
+		}
+	}
+}
+
+func TestANewSpeakerInheritsDeadNodesUntilItsPingsFindOne(t *testing.T) {
+	in := cluster()
+	in.Status.Predecessor.Heartbeat = &election.Info{DeadNodes: []string{"n3"}}
+	in.Status.Peers[2].Heartbeat.DeadNodes = []string{"deleted", "n1", "n2"}
+	var table *Table
+	expect := func(in Input, want ...string) {
+		t.Helper()
+		table = Build(in, table)
+		if !slices.Equal(table.Dead(), want) || table.Find("n3").Dead() != slices.Contains(want, "n3") {
+			t.Errorf("the dead nodes are %v, want %v; n3 is %+v", table.Dead(), want, table.Find("n3"))
+		}
+	}
+	expect(in, "n1", "n3")
+	expect(cluster(), "n1", "n3")
+	expect(after(deadAt(nodeping.ToNode)).in, "n1")
+	expect(in)
+}
+
+func TestWhenTheSecondSpeakerTakesADuty(t *testing.T) {
+	type duties struct{ statuses, roster, silent, dead bool }
+	for name, test := range map[string]struct {
+		table *Table
+		want  duties
+	}{
+		"the first one runs":       {after(), duties{}},
+		"it lacks the API server":  {after(cannotWrite), duties{statuses: true}},
+		"both lack the API server": {after(cannotWrite, noAPIHere), duties{}},
+		"it is spare":              {after(spare), duties{roster: true}},
+		"it was not heard lately":  {after(unheard(leadsWithin)), duties{roster: true}},
+		"it is silent":             {after(silent), duties{silent: true}},
+		"its node is dead":         {after(deadAt(nodeping.ToNode)), duties{dead: true}},
+		"it rests":                 {after(rests), duties{statuses: true, roster: true}},
+		"it was removed long ago":  {after(deleted, neverHeard), duties{statuses: true, roster: true}},
+	} {
+		table := test.table
+		got := duties{table.WritesStatuses(), table.WritesRoster(), len(table.SilentToReport()) > 0, table.ReportsDeadNodes()}
+		if got != test.want {
+			t.Errorf("%s: duties %+v, want %+v", name, got, test.want)
+		}
+	}
+}
+
+func TestWhenANodeIsCutOff(t *testing.T) {
+	long := unheard(time.Minute)
+	n3For := func(since time.Duration) event {
+		return func(in *Input, _ *election.PeerStatus) { in.Status.Peers[2].UnheardFor = since }
+	}
+	noN3 := func(in *Input, _ *election.PeerStatus) { in.Status.Peers = in.Status.Peers[:2] }
+	for name, test := range map[string]struct {
+		table *Table
+		now   bool
+		in    time.Duration
+	}{
+		"one of two peers is unheard": {after(long), false, RenewsWithin},
+		"the other one is late":       {after(long, n3For(11*time.Second)), false, time.Second},
+		"both are unheard":            {after(long, n3For(RenewsWithin)), true, 0},
+		"the only peer is unheard":    {after(noN3, long, expired), true, 0},
+		"the only peer was removed":   {after(noN3, long, deleted), false, 0},
+		"the only peer has shut down": {after(noN3, long, shutsDown), false, 0},
+	} {
+		if now, in := test.table.CutOff(); now != test.now || in != test.in {
+			t.Errorf("%s: cut off: %t, in %v; want %t, in %v", name, now, in, test.now, test.in)
+		}
+	}
+}
+
+func TestANodeIsAloneWithoutKeepalives(t *testing.T) {
+	if after(silent).Alone(nil) {
+		t.Error("the node is alone although n3 answers")
+	}
+	if !after(silent).Alone([]string{"n3"}) {
+		t.Error("the node is not alone although n3 only renews its heartbeat")
+	}
+}
+
+func TestOnlyNewsAboutANodeNeedsANewPlan(t *testing.T) {
+	if !after().SameNodes(after(unheard(time.Second))) {
+		t.Error("the mere passing of time changes the nodes")
+	}
+	for name, change := range map[string]event{
+		"Node": deleted, "heartbeat": spare, "life": expired, "keepalives": silent, "VIPs": lostVIPs, "tunnels": deadAt(nodeping.ToTunnels),
+	} {
+		if after().SameNodes(after(change)) {
+			t.Errorf("a change of a node's %s goes unnoticed", name)
+		}
+	}
+}
