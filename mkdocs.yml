@@ -82,6 +82,7 @@ nav:
       - reference/metrics.md
       - reference/chart.md
       - reference/lb-yaml.md
+      - reference/keepalived.md
       - reference/combinations.md
       - reference/conditions.md
       - reference/node.md

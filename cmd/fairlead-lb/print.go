@@ -3,15 +3,11 @@ package main
 import (
 	_ "embed" // for the printed files
 	"errors"
-	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 	"github.com/fairlead/fairlead/pkg/version"
 )
 
@@ -72,27 +68,4 @@ func unitCommand() *cobra.Command {
 	command.Flags().BoolVar(&ofRelay, "relay", false, "print the unit of the relay for the PROXY protocol instead: "+
 		"write it to /etc/systemd/system/fairlead-relay.service")
 	return command
-}
-
-func convertCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "convert alive.yaml",
-		Short: "Prints the lb.yaml that means the same as an alive.yaml",
-		Args:  cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			raw, err := os.ReadFile(args[0])
-			if err != nil {
-				return fmt.Errorf("read the file to convert: %w", err)
-			}
-			converted, notes, err := lbyaml.Alive(filepath.Base(args[0]), raw)
-			if err != nil {
-				return err
-			}
-			for _, note := range notes {
-				fmt.Fprintln(cmd.ErrOrStderr(), note)
-			}
-			_, err = cmd.OutOrStdout().Write(converted)
-			return err
-		},
-	}
 }

@@ -116,8 +116,8 @@ var haproxyBind = regexp.MustCompile(`(?m)^\s*bind\s+(?:\*|0\.0\.0\.0|::|\[::\])
 
 // describeNotAlive says what Alive reads, and what to do with the file of another program.
 func describeNotAlive(data []byte) string {
-	text := "the file is no alive.yaml, which is YAML with the field instances, a list of VIPs. For a " +
-		"file of another program, such as keepalived.conf or haproxy.cfg, write an lb.yaml yourself " +
+	text := "the file is no alive.yaml, which is YAML with the field instances, a list of VIPs. " +
+		"fairlead-lb convert also reads a keepalived.conf. For another file, such as haproxy.cfg, write an lb.yaml yourself " +
 		"(see docs/tasks/standalone.md)"
 	if bind := haproxyBind.FindSubmatch(data); bind != nil {
 		text += fmt.Sprintf(". fairlead-lb answers on VIPs only: add \"VIP:%s\" to controlPlane, and write "+

@@ -217,10 +217,10 @@
     vrrp_instance VI_1 {
       interface eth0
     }
-  error: 'alive.yaml: the file is no alive.yaml, which is YAML with the field instances, a list of VIPs. For a file of another program, such as keepalived.conf or haproxy.cfg, write an lb.yaml yourself (see docs/tasks/standalone.md)'
+  error: 'alive.yaml: the file is no alive.yaml, which is YAML with the field instances, a list of VIPs. fairlead-lb convert also reads a keepalived.conf. For another file, such as haproxy.cfg, write an lb.yaml yourself (see docs/tasks/standalone.md)'
 - name: a file of haproxy
   alive: |
     frontend k8s
         bind *:4300
         default_backend masters
-  error: 'alive.yaml: the file is no alive.yaml, which is YAML with the field instances, a list of VIPs. For a file of another program, such as keepalived.conf or haproxy.cfg, write an lb.yaml yourself (see docs/tasks/standalone.md). fairlead-lb answers on VIPs only: add "VIP:4300" to controlPlane, and write VIP:4300 where clients use localhost:4300 or port 4300 of a node'
+  error: 'alive.yaml: the file is no alive.yaml, which is YAML with the field instances, a list of VIPs. fairlead-lb convert also reads a keepalived.conf. For another file, such as haproxy.cfg, write an lb.yaml yourself (see docs/tasks/standalone.md). fairlead-lb answers on VIPs only: add "VIP:4300" to controlPlane, and write VIP:4300 where clients use localhost:4300 or port 4300 of a node'

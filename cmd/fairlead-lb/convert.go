@@ -1,0 +1,146 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fairlead/fairlead/pkg/config/keepalived"
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
+	"github.com/fairlead/fairlead/pkg/config/yamlfile"
+)
+
+func convertCommand() *cobra.Command {
+	var hosts, configIDs []string
+	command := &cobra.Command{
+		Use:   "convert FILE...",
+		Short: "Prints the lb.yaml for the keepalived.conf of one or more hosts, or for an alive.yaml",
+		Long: `Prints the lb.yaml for the keepalived.conf of one or more hosts, or for an alive.yaml.
+
+Name one keepalived.conf for each host. The command runs no script and changes nothing. On standard
+error it names each setting that it leaves out, with file and line. If such a setting needs your
+decision, the command prints the rest, and exits with status 1.`,
+		Example: "  fairlead-lb convert lb1/keepalived.conf lb2/keepalived.conf --hosts 192.0.2.1,192.0.2.2 > lb.yaml",
+		RunE: func(cmd *cobra.Command, paths []string) error {
+			files, err := readFilesToConvert(paths, configIDs)
+			if err != nil {
+				return err
+			}
+			i := slices.IndexFunc(files, isYAML)
+			if i < 0 {
+				return convertKeepalived(cmd, files, hosts)
+			}
+			if len(files) > 1 || len(hosts) > 0 || len(configIDs) > 0 {
+				return fmt.Errorf("%s is not a keepalived.conf: convert an alive.yaml alone, and without flags", files[i].Path)
+			}
+			return convertAlive(cmd, files[0])
+		},
+	}
+	command.Flags().StringSliceVar(&hosts, "hosts", nil,
+		"an address of each host, in the order of the files; needed unless the files have unicast addresses")
+	command.Flags().StringSliceVar(&configIDs, "config-ids", nil,
+		"the host name or keepalived's --config-id for each file; needed for lines that begin with @")
+	return command
+}
+
+func readFilesToConvert(paths, configIDs []string) ([]keepalived.File, error) {
+	if len(paths) == 0 {
+		return nil, errors.New("no file to convert: name the keepalived.conf of each host, or an alive.yaml")
+	}
+	if len(configIDs) > 0 && len(configIDs) != len(paths) {
+		return nil, fmt.Errorf("--config-ids has %d names for %d files: name a file for each host, even if all have the same",
+			len(configIDs), len(paths))
+	}
+	files := make([]keepalived.File, len(paths))
+	for i, path := range paths {
+		text, err := readWithinLimit(path)
+		if err != nil {
+			return nil, fmt.Errorf("read the file to convert: %w", err)
+		}
+		files[i] = keepalived.File{Path: path, Text: text}
+	}
+	for i, id := range configIDs {
+		files[i].ConfigID = id
+	}
+	return files, nil
+}
+
+func readWithinLimit(path string) ([]byte, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = file.Close() }() // nothing was written
+	return lbyaml.FileLimit.Load(file)
+}
+
+// keepalivedPattern matches a line that begins a block of keepalived.conf, or includes one.
+var keepalivedPattern = regexp.MustCompile(`(?m)^\s*(global_defs|vrrp_instance|virtual_server|include[rmwba]?)[\s{]`)
+
+// isYAML decides by the content where it can, because a file may come from a pipe.
+func isYAML(file keepalived.File) bool {
+	if lbyaml.IsAlive(file.Text) {
+		return true
+	}
+	extension := filepath.Ext(file.Path)
+	if extension == ".yaml" || extension == ".yml" {
+		return true
+	}
+	return extension != ".conf" && !keepalivedPattern.Match(yamlfile.ToUTF8(file.Text))
+}
+
+func convertAlive(cmd *cobra.Command, file keepalived.File) error {
+	converted, notes, err := lbyaml.Alive(filepath.Base(file.Path), file.Text)
+	if err != nil {
+		return err
+	}
+	return printConverted(cmd, converted, notes)
+}
+
+func convertKeepalived(cmd *cobra.Command, files []keepalived.File, hosts []string) error {
+	input := keepalived.Input{Files: files, Includes: localFiles{}}
+	for _, host := range hosts {
+		addr, err := netip.ParseAddr(strings.TrimSpace(host))
+		if err != nil {
+			return fmt.Errorf("--hosts: %q is not an IP address: write for example 192.0.2.1,192.0.2.2", host)
+		}
+		if slices.Contains(input.Hosts, addr) {
+			return fmt.Errorf("--hosts: %s is listed twice: remove one", addr)
+		}
+		input.Hosts = append(input.Hosts, addr)
+	}
+	result, err := keepalived.Convert(input)
+	if err != nil {
+		return err
+	}
+	if err := printConverted(cmd, result.YAML, result.Notes); err != nil {
+		return err
+	}
+	if len(result.Problems) > 0 {
+		return fmt.Errorf("these settings are not converted, and need your decision:\n%s", strings.Join(result.Problems, "\n"))
+	}
+	return nil
+}
+
+func printConverted(cmd *cobra.Command, converted []byte, notes []string) error {
+	for _, note := range notes {
+		fmt.Fprintln(cmd.ErrOrStderr(), note)
+	}
+	_, err := cmd.OutOrStdout().Write(converted)
+	return err
+}
+
+// localFiles gives include statements the files of this machine.
+type localFiles struct{}
+
+func (localFiles) Glob(pattern string) ([]string, error) { return filepath.Glob(pattern) }
+func (localFiles) Stat(path string) (fs.FileInfo, error) { return os.Stat(path) }
+func (localFiles) Open(path string) (fs.File, error)     { return os.Open(path) }

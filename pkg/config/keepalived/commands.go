@@ -1,0 +1,192 @@
+package keepalived
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/fairlead/fairlead/pkg/config/yamlfile"
+)
+
+// tracker is a vrrp_script or a vrrp_track_process. keepalived runs only those that an instance tracks, so
+// check reads the block at the first use.
+type tracker struct {
+	from  *statement
+	check func() action
+}
+
+var weightBounds = bounds{-254, 254, 0}
+
+func (f *config) findTrackers(keyword string, read func(*statement) action) map[string]*tracker {
+	trackers := map[string]*tracker{}
+	for _, s := range f.root.byKeyword[keyword] {
+		name := s.takeValue(0)
+		if trackers[name] != nil {
+			f.reject(s, "%s is defined twice: rename or remove one", yamlfile.Shorten(name))
+			continue
+		}
+		trackers[name] = &tracker{from: s, check: sync.OnceValue(func() action { return read(s) })}
+	}
+	return trackers
+}
+
+func (f *config) skipUntracked() {
+	for _, s := range slices.Concat(f.root.byKeyword["vrrp_script"], f.root.byKeyword["vrrp_track_process"]) {
+		if !s.read && !s.reported {
+			f.skip(s, "left out, because no instance tracks it")
+		}
+	}
+}
+
+// readScript leaves missing numbers at 0, because lb.yaml has the same defaults as keepalived.
+func (f *config) readScript(s *statement) action {
+	script := s.take("script")
+	if script == nil {
+		f.reject(s, "the block has no script: add one")
+		return action{}
+	}
+	return action{
+		Command:         f.readCommand(script),
+		User:            f.userOrDefault(script, takeUser(s.take("user"), 0)),
+		IntervalSeconds: f.number(s.take("interval"), bounds{0, 3600, 0}),
+		TimeoutSeconds:  f.number(s.take("timeout"), bounds{0, 3600, 0}),
+		Rise:            f.number(s.take("rise"), bounds{0, 100, 0}),
+		Fall:            f.number(s.take("fall"), bounds{0, 100, 0}),
+		Weight:          f.number(s.take("weight"), weightBounds),
+		from:            script,
+	}
+}
+
+func (f *config) readProcess(s *statement) action {
+	process := s.take("process")
+	if process.takeValue(0) == "" {
+		f.reject(s, "the block has no process: add one")
+		return action{}
+	}
+	pattern := regexp.QuoteMeta(strings.Join(process.takeValues(), " "))
+	command := []string{"pgrep", "-x", pattern}
+	fullCommand := s.take("full_command")
+	if fullCommand != nil || len(process.values) > 1 {
+		command = []string{"pgrep", "-f", "^" + pattern + "( |$)"}
+	}
+	quorum := s.take("quorum")
+	if f.number(quorum, bounds{1, 65535, 1}) > 1 {
+		f.problems.add(quorum, "the check passes with one process: write a command that counts them")
+	}
+	f.notes.add(process, "the hosts need the program pgrep, which looks for the process once a second")
+	return action{Command: command, Weight: f.number(s.take("weight"), weightBounds), from: process}
+}
+
+// readTracked returns the checks of an instance or a sync group.
+func (f *config) readTracked(s *statement) (checks []action) {
+	for _, entry := range s.takeEntries("track_interface") {
+		checks = f.appendCheck(checks, entry, action{Interface: entry.keyword, from: entry}, false)
+	}
+	for _, entry := range s.takeEntries("track_script") {
+		checks = f.appendTracker(checks, entry, f.scripts[entry.keyword])
+	}
+	for _, entry := range s.takeEntries("track_process") {
+		checks = f.appendTracker(checks, entry, f.processes[entry.keyword])
+	}
+	return checks
+}
+
+func (f *config) appendTracker(checks []action, entry *statement, t *tracker) []action {
+	if t == nil {
+		f.reject(entry, "nothing of this name is defined, so keepalived checks nothing: correct the name, or remove it")
+		return checks
+	}
+	t.from.read = true
+	check := t.check()
+	if check.Command == nil {
+		return checks
+	}
+	check.Name = lbName(entry.keyword)
+	reversed := t.from.take("weight").takeValue(1) == "reverse"
+	return f.appendCheck(checks, entry, check, reversed)
+}
+
+// appendCheck applies the options of an entry, "NAME weight 10 reverse", to a check.
+func (f *config) appendCheck(checks []action, entry *statement, check action, reversed bool) []action {
+	if slices.Index(entry.values, "weight") == 0 {
+		check.Weight = f.numberAt(entry, 1, weightBounds)
+		if direction := entry.takeValue(2); direction != "" {
+			reversed = direction == "reverse"
+		}
+	}
+	if reversed {
+		f.problems.add(entry, "a check cannot be reversed: write an entry of hostChecks whose command has the opposite exit status")
+		return checks
+	}
+	return append(checks, check)
+}
+
+// readNotify returns the notifications of an instance or a sync group. keepalived passes the arguments to the
+// command of the keyword notify, which runs last.
+func (f *config) readNotify(block *statement, arguments ...string) (actions []action) {
+	for _, keyword := range []string{"notify_master", "notify_backup", "notify_fault", "notify_stop", "notify"} {
+		for i, s := range block.takeAll(keyword) {
+			if i > 0 {
+				f.skip(s, "left out, because keepalived uses only the first")
+				continue
+			}
+			notify := action{Command: f.readCommand(s), User: f.userOrDefault(s, takeUser(s, 1)), from: s}
+			if notify.Command == nil {
+				continue
+			}
+			if state, single := strings.CutPrefix(keyword, "notify_"); single {
+				notify.States = []string{strings.ToUpper(state)}
+			} else {
+				notify.Command = append(notify.Command, arguments...)
+			}
+			actions = append(actions, notify)
+		}
+	}
+	return actions
+}
+
+// operatorPattern matches a word that was meant for a shell.
+var operatorPattern = regexp.MustCompile(`^(\|\|?|&&?|\S*;|[12&]?>\S*)$`)
+
+// readCommand splits the first value of a statement into a program and its arguments. After a problem it returns nil.
+func (f *config) readCommand(s *statement) []string {
+	text := strings.TrimSpace(s.takeValue(0))
+	if strings.HasPrefix(text, "<") { // keepalived gives "</dev/tcp/127.0.0.1/80" to a shell, and only bash knows that path
+		return []string{"/bin/bash", "-c", text}
+	}
+	words, err := splitWords(text, `"'`)
+	if err != nil {
+		f.reject(s, "%v", err)
+		return nil
+	}
+	if len(words) == 0 {
+		f.reject(s, "the command is empty: name a program")
+		return nil
+	}
+	if i := slices.IndexFunc(words, operatorPattern.MatchString); i >= 0 {
+		f.notes.add(s, `%q is a plain argument, as in keepalived 2. For a shell write command: [/bin/sh, -c, "…"]`, yamlfile.Shorten(words[i]))
+	}
+	for i, word := range words {
+		words[i] = unescape(word)
+	}
+	return words
+}
+
+// takeUser reads a user and an optional group, from the value with the given index on.
+func takeUser(s *statement, index int) string {
+	user := s.takeValue(index)
+	if group := strings.TrimPrefix(s.takeValue(index+1), ":"); group != "" {
+		return user + ":" + group
+	}
+	return user
+}
+
+func (f *config) userOrDefault(command *statement, user string) string {
+	user = cmp.Or(user, f.scriptUser)
+	if user == "" {
+		f.notes.add(command, "runs as root. If the hosts have the user keepalived_script, add user: keepalived_script")
+	}
+	return user
+}

@@ -1,0 +1,97 @@
+package keepalived
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/config/yamlfile"
+)
+
+// place is a line of a file.
+type place struct {
+	file string
+	line int
+}
+
+func (p place) String() string { return fmt.Sprintf("%s, line %d", p.file, p.line) }
+
+// findings collects messages. The files of several hosts are mostly alike, so equal messages share a line.
+type findings struct {
+	texts  []string
+	places map[string][]string // by text
+	seen   map[finding]bool
+}
+
+type finding struct {
+	place
+	text string
+}
+
+func (f *findings) add(s *statement, format string, args ...any) {
+	text := yamlfile.Shorten(s.keyword) + ": " + fmt.Sprintf(format, args...)
+	if f.seen[finding{s.place, text}] {
+		return
+	}
+	if f.seen == nil {
+		f.seen = map[finding]bool{}
+		f.places = map[string][]string{}
+	}
+	if f.places[text] == nil {
+		f.texts = append(f.texts, text)
+	}
+	f.seen[finding{s.place, text}] = true
+	f.places[text] = append(f.places[text], s.String())
+}
+
+func (f *findings) lines() (lines []string) {
+	for _, text := range f.texts {
+		line := strings.Join(f.places[text], "; ") + ": " + text
+		lines = append(lines, strings.Map(yamlfile.Printable, line))
+	}
+	return lines
+}
+
+// asError returns nil if there are no findings.
+func (f *findings) asError() error {
+	if len(f.texts) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(f.lines(), "\n"))
+}
+
+// reject reports a problem that covers a statement with its whole block.
+func (c *converter) reject(s *statement, format string, args ...any) {
+	s.reported = true
+	c.problems.add(s, format, args...)
+}
+
+// skip adds a note that covers a statement with its whole block.
+func (c *converter) skip(s *statement, format string, args ...any) {
+	s.reported = true
+	c.notes.add(s, format, args...)
+}
+
+// reportUnread names all that the conversion has not read in a block. It repeats no values, which may be passwords.
+func (c *converter) reportUnread(parent *statement) {
+	for _, s := range parent.block {
+		switch {
+		case s.reported:
+		case s.overridden:
+			c.notes.add(s, "has no effect, because the same setting follows")
+		case s.read:
+			if s.valuesRead < len(s.values) {
+				c.notes.add(s, "the line is ignored from word %d on, as in keepalived", s.valuesRead+2)
+			}
+			c.reportUnread(s)
+		case unsupported[s.keyword] != "":
+			c.problems.add(s, "%s", unsupported[s.keyword])
+		case unneeded[s.keyword] != "":
+			c.notes.add(s, "left out, because %s", unneeded[s.keyword])
+		case parent.keyword == "global_defs" && len(s.block) == 0:
+			c.notes.add(s, "left out, because %s", aboutKeepalived)
+		default:
+			c.problems.add(s, "the keyword is unknown in this place: check its spelling and the braces before it, or remove it")
+		}
+	}
+}

@@ -1,0 +1,115 @@
+package keepalived
+
+import (
+	"cmp"
+	"math"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// checker is a check of real servers that has an equivalent.
+type checker struct {
+	keyword string
+	kind    v1alpha1.HealthCheckType
+	// retrySeconds is keepalived's default of delay_before_retry.
+	retrySeconds int
+}
+
+// checkers begin with those that prove the most.
+var checkers = []checker{
+	{"SSL_GET", v1alpha1.CheckHTTPS, 3}, {"HTTP_GET", v1alpha1.CheckHTTP, 3},
+	{"TCP_CHECK", v1alpha1.CheckTCP, 1}, {"UDP_CHECK", v1alpha1.CheckUDP, 1},
+}
+
+// readHealthCheck returns the check of the real server that ends a scope, or nil.
+func (f *config) readHealthCheck(blocks scope, server netip.Addr, port int) (check *healthCheck) {
+	for _, kind := range checkers {
+		for _, s := range blocks[len(blocks)-1].takeAll(kind.keyword) {
+			f.output.spend(s.keyword)
+			if check != nil {
+				f.reject(s, "a backend has only one check: remove the others")
+				continue
+			}
+			check = f.readChecker(slices.Concat(blocks, scope{s}), kind)
+			check.Port = cmp.Or(f.number(s.take("connect_port"), portBounds), port)
+			target := s.take("connect_ip")
+			if endpoint, _ := parseEndpoint(target.takeValue(0), ""); target != nil && endpoint.Addr() != server {
+				f.reject(target, "a check connects to the backend itself: let it answer at its own address")
+			}
+		}
+	}
+	return check
+}
+
+// readChecker reads the check that ends a scope. keepalived removes all failed servers, which is the policy Closed.
+func (f *config) readChecker(blocks scope, kind checker) *healthCheck {
+	check := &healthCheck{
+		Type:            string(kind.kind),
+		IntervalSeconds: f.number(blocks.take("delay_loop"), bounds{1, 3600, 60}),
+		TimeoutSeconds:  f.number(blocks.take("connect_timeout"), bounds{1, 60, 5}),
+		RetrySeconds:    f.number(blocks.take("delay_before_retry"), bounds{1, 3600, kind.retrySeconds}),
+		Rise:            1,
+		Fall:            1 + f.number(blocks.take("retry"), bounds{0, 99, 1}),
+		WhenAllFail:     string(v1alpha1.FailClosed),
+	}
+	if blocks.take("inhibit_on_failure").takeSwitch() {
+		check.RemoveAfterSeconds = 86400 // the most that lb.yaml allows
+	}
+	if kind.kind == v1alpha1.CheckHTTP || kind.kind == v1alpha1.CheckHTTPS {
+		f.readURL(blocks, check)
+	}
+	return check
+}
+
+func (f *config) readURL(blocks scope, check *healthCheck) {
+	s := blocks[len(blocks)-1]
+	urls := s.takeAll("url")
+	f.output.values += len(urls)
+	if len(urls) == 0 {
+		f.problems.add(s, "the check has no url: add url { path / }")
+		return
+	}
+	for _, url := range urls[1:] {
+		f.reject(url, "a check requests only one page: remove the others")
+	}
+	url := urls[0]
+	check.Path = url.take("path").takeValue(0)
+	check.Host = slices.Concat(blocks, scope{url}).take("virtualhost").takeValue(0)
+	for _, codes := range url.takeAll("status_code") {
+		check.ExpectedCodes = append(check.ExpectedCodes, codes.takeValues()...)
+	}
+	if check.ExpectedCodes == nil {
+		check.ExpectedCodes = []string{"200-299"}
+	}
+	f.output.spend(check.Path, check.Host)
+	f.output.spend(check.ExpectedCodes...)
+}
+
+// readQuorum reads what happens when too few servers work. keepalived adds their weights, and lb.yaml counts them.
+func (f *config) readQuorum(virtual *statement, out *frontend, weights []int) {
+	s := virtual.take("quorum")
+	quorum := f.number(s, bounds{1, math.MaxInt32, 1})
+	lightest := max(slices.Min(weights), 1)
+	switch {
+	case quorum <= lightest:
+	case !virtual.has("sorry_server"):
+		f.notes.add(s, "left out, because keepalived goes on using the remaining servers if there is no sorry_server")
+	case lightest == slices.Max(weights):
+		out.HealthCheck.Quorum = (quorum + lightest - 1) / lightest
+	default:
+		f.problems.add(s, "the weights differ, and lb.yaml counts backends: set healthCheck.quorum to their number")
+	}
+	sorry := virtual.take("sorry_server")
+	if sorry == nil {
+		return
+	}
+	server, ok := parseEndpoint(sorry.takeValue(0), sorry.takeValue(1))
+	if !ok || server.Addr().IsLoopback() {
+		f.reject(sorry, "a last resort needs an address that all hosts reach: write for example 192.0.2.80 8080")
+		return
+	}
+	server = netip.AddrPortFrom(server.Addr(), cmp.Or(server.Port(), uint16(out.Port)))
+	out.HealthCheck.LastResort = []string{server.String()}
+}

@@ -1,0 +1,143 @@
+package keepalived
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/config/yamlfile"
+)
+
+// maxHosts is the number of priorities that VRRP has.
+const maxHosts = 255
+
+// link says how an instance reaches its peers. The addresses are in their canonical form, and empty with multicast.
+type link struct {
+	from   *statement
+	device string
+	source string
+	peers  []string
+	is6    bool
+}
+
+func (f *config) readLink(instance *statement) *link {
+	device := instance.take("interface")
+	l := &link{from: instance, device: device.takeValue(0)}
+	if device != nil && l.device == "" {
+		f.reject(device, "the name is missing: write for example interface eth0")
+	}
+	if s := instance.take("unicast_src_ip"); s != nil {
+		l.source = f.readHostAddress(s, s.takeValue(0))
+	}
+	for _, entry := range instance.takeEntries("unicast_peer") {
+		l.peers = append(l.peers, f.readPeers(entry)...)
+	}
+	l.is6 = strings.Contains(l.source+strings.Join(l.peers, ""), ":")
+	return l
+}
+
+// readPeers reads a line of unicast_peer. keepalived wants one address in each line, but people also write lists.
+func (f *config) readPeers(entry *statement) (peers []string) {
+	line := strings.Join(entry.takeWords(), " ")
+	for word := range strings.FieldsSeq(strings.ReplaceAll(line, ",", " ")) {
+		if word == "min_ttl" || word == "max_ttl" {
+			f.notes.add(entry, "the limits of the TTL are left out, because fairlead-lb does not use VRRP")
+			break
+		}
+		if peer := f.readHostAddress(entry, word); peer != "" {
+			peers = append(peers, peer)
+		}
+	}
+	return peers
+}
+
+// readHostAddress returns "" for an address that cannot name a host in lb.yaml.
+func (f *config) readHostAddress(s *statement, text string) string {
+	prefix, err := parsePrefix(text)
+	if err != nil {
+		f.problems.add(s, "%q is not an IP address: write the address of the host", yamlfile.Shorten(text))
+		return ""
+	}
+	if !prefix.Addr().IsGlobalUnicast() {
+		f.notes.add(s, "left out, because lb.yaml needs addresses of hosts that are not link-local or loopback")
+		return ""
+	}
+	return prefix.Addr().String()
+}
+
+// findHosts returns an address of each host, and sets the host of each file.
+func (c *converter) findHosts(configs []*config, given []netip.Addr) (hosts []string, err error) {
+	for _, addr := range given {
+		hosts = appendNew(hosts, addr.String())
+	}
+	named := make([][]string, len(configs))
+	for i, f := range configs {
+		named[i] = f.chooseLink(hosts)
+		for _, host := range named[i] {
+			hosts = appendNew(hosts, host)
+			if len(hosts) > maxHosts {
+				return nil, fmt.Errorf("%s: there are more than %d hosts: remove some peers", f.root.file, maxHosts)
+			}
+		}
+	}
+	if len(given) > 0 && len(hosts) > len(given) {
+		return nil, fmt.Errorf("the files name the host %s, which --hosts lacks: list all hosts by their unicast addresses", hosts[len(given)])
+	}
+	fileOf := map[string]string{}
+	for i, f := range configs {
+		// The only host that a file does not list as a peer is its own.
+		unnamed := slices.DeleteFunc(slices.Clone(hosts), func(host string) bool { return slices.Contains(named[i], host) })
+		switch {
+		case f.host != "":
+		case len(unnamed) == 1 && len(named[i]) > 0:
+			f.host = unnamed[0]
+		case i < len(given):
+			f.host = given[i].String()
+		default:
+			return nil, fmt.Errorf("%s does not name the address of its host: %s", f.root.file, addHosts)
+		}
+		if other := fileOf[f.host]; other != "" {
+			return nil, fmt.Errorf("%s and %s both belong to the host %s: name one file for each host", other, f.root.file, f.host)
+		}
+		fileOf[f.host] = f.root.file
+	}
+	if len(hosts) < 2 && len(given) == 0 {
+		return nil, fmt.Errorf("the files name no second host: %s", addHosts)
+	}
+	return hosts, nil
+}
+
+const addHosts = "add --hosts with an address of each host, in the order of the files, such as --hosts 192.0.2.1,192.0.2.2"
+
+// chooseLink selects the network whose addresses name the hosts, and returns these addresses. Instances in other
+// networks name the same hosts by other addresses. A network with a known host is preferred, so that all files agree.
+func (f *config) chooseLink(known []string) (hosts []string) {
+	links := slices.DeleteFunc(slices.Clone(f.links), func(l *link) bool { return l.source == "" && len(l.peers) == 0 })
+	if len(links) == 0 {
+		return nil
+	}
+	isKnown := func(host string) bool { return slices.Contains(known, host) }
+	preferred := slices.IndexFunc(links, func(l *link) bool { return isKnown(l.source) || slices.ContainsFunc(l.peers, isKnown) })
+	chosen := links[max(0, preferred)]
+	f.host = chosen.source
+	if f.host != "" {
+		hosts = append(hosts, f.host)
+	}
+	for _, l := range links {
+		if l.sharesNetwork(chosen) {
+			hosts = append(hosts, l.peers...)
+			continue
+		}
+		f.notes.add(l.from, "its unicast addresses are left out, because lb.yaml names the hosts as another instance does")
+		l.peers = nil
+	}
+	return hosts
+}
+
+func (l *link) sharesNetwork(other *link) bool {
+	if l.source != "" && other.source != "" {
+		return l.source == other.source
+	}
+	return l.device == other.device && l.is6 == other.is6
+}

@@ -1,0 +1,249 @@
+package keepalived
+
+import (
+	"cmp"
+	"net/netip"
+	"regexp"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/config/yamlfile"
+)
+
+// config is the meaning of one host's file.
+type config struct {
+	*converter
+	root *statement
+	// host is the address of the file's host in lb.yaml.
+	host string
+	// scriptUser is the default user of commands.
+	scriptUser string
+	// scripts and processes are what instances can track, by name.
+	scripts, processes map[string]*tracker
+
+	groups []*group
+	links  []*link
+}
+
+// group is a set of addresses that move together: an instance, or all instances of a sync group.
+type group struct {
+	from      *statement
+	addresses []address
+	link      *link
+
+	priority     int
+	master       bool
+	preempt      bool
+	preemptDelay int
+
+	checks, notify []action
+}
+
+// address is an entry of virtual_ipaddress.
+type address struct {
+	netip.Prefix
+	from             *statement
+	instance, device string
+	// closed says that the servers of the host get no packets for the address.
+	closed bool
+}
+
+// ownerPriority is the highest priority. RFC 9568 reserves it for the owner of the address, which always preempts.
+const ownerPriority = 255
+
+func (c *converter) readConfig(root *statement) *config {
+	f := &config{converter: c, root: root}
+	f.scriptUser = takeUser(scope(root.takeAll("global_defs")).take("script_user"), 0)
+	f.scripts = f.findTrackers("vrrp_script", f.readScript)
+	f.processes = f.findTrackers("vrrp_track_process", f.readProcess)
+	byName := map[string]*group{}
+	for _, s := range root.takeAll("vrrp_instance") {
+		name := s.takeValue(0)
+		if byName[name] != nil {
+			c.reject(s, "%s is defined twice: rename or remove one", yamlfile.Shorten(name))
+			continue
+		}
+		byName[name] = f.readInstance(s)
+		f.groups = append(f.groups, byName[name])
+	}
+	for _, s := range root.takeAll("vrrp_sync_group") {
+		f.readSyncGroup(s, byName)
+	}
+	f.groups = slices.DeleteFunc(f.groups, func(g *group) bool { return len(g.addresses) == 0 })
+	for _, g := range f.groups {
+		if g.priority == ownerPriority {
+			g.checks = f.withoutWeighted(g.checks, "with priority 255")
+		}
+		g.trackOwnInterfaces()
+	}
+	f.skipUntracked()
+	return f
+}
+
+func (f *config) readInstance(s *statement) *group {
+	name := s.takeValue(0)
+	g := &group{
+		from:         s,
+		link:         f.readLink(s),
+		priority:     f.number(s.take("priority"), bounds{1, ownerPriority, 100}),
+		master:       s.take("state").takeValue(0) == "MASTER",
+		preempt:      true,
+		preemptDelay: f.number(s.take("preempt_delay"), bounds{0, 1000, 0}),
+		checks:       f.readTracked(s),
+		notify:       f.readNotify(s, "INSTANCE", name, "$(STATE)", "$(PRIORITY)"),
+	}
+	f.links = append(f.links, g.link)
+	if g.master && !s.has("priority") {
+		g.priority = ownerPriority
+	}
+	f.readPreemption(s, g)
+	accept := s.take("accept")
+	closed := accept != nil && accept.keyword == "no_accept" && g.priority != ownerPriority
+	for _, entry := range s.takeEntries("virtual_ipaddress") {
+		prefix, err := parsePrefix(entry.keyword)
+		if err != nil {
+			f.reject(entry, "this is not an IP address: write for example 192.0.2.10/24")
+			continue
+		}
+		device := cmp.Or(f.readAddressOptions(entry), g.link.device)
+		g.addresses = append(g.addresses, address{Prefix: prefix, from: entry, instance: name, device: device, closed: closed})
+	}
+	if len(g.addresses) == 0 {
+		f.problems.add(s, "%s has no address: add virtual_ipaddress, or remove the instance", yamlfile.Shorten(name))
+	}
+	return g
+}
+
+func (f *config) readPreemption(instance *statement, g *group) {
+	const ignored = "left out, because keepalived ignores it with state MASTER or priority 255"
+	alwaysPreempts := g.master || g.priority == ownerPriority
+	if s := instance.take("preempt"); s != nil && s.keyword == "nopreempt" {
+		g.preempt = alwaysPreempts
+		if alwaysPreempts {
+			f.notes.add(s, ignored)
+		}
+	}
+	switch {
+	case g.preemptDelay == 0:
+	case alwaysPreempts:
+		f.notes.add(instance.take("preempt_delay"), ignored)
+		g.preemptDelay = 0
+	case !g.preempt:
+		f.notes.add(instance.take("preempt_delay"), "left out, because keepalived ignores it with nopreempt")
+		g.preemptDelay = 0
+	}
+}
+
+// parsePrefix reads an address with an optional prefix length.
+func parsePrefix(text string) (netip.Prefix, error) {
+	if addr, err := netip.ParseAddr(text); err == nil {
+		return netip.PrefixFrom(addr, addr.BitLen()), nil
+	}
+	return netip.ParsePrefix(text)
+}
+
+// readAddressOptions reads the words after an address, and returns the device.
+func (f *config) readAddressOptions(entry *statement) (device string) {
+	const leftOut = "%s is left out, because fairlead-lb sets the attributes of its addresses"
+	options := entry.takeValues()
+	for i := 0; i < len(options); i++ {
+		switch option := options[i]; option {
+		case "dev":
+			i++
+			device = entry.takeValue(i)
+		case "label", "scope", "brd", "broadcast", "preferred_lft":
+			i++
+			f.notes.add(entry, leftOut, option)
+		case "no_track", "use_vmac", "home", "nodad", "-nodad", "mngtmpaddr", "noprefixroute":
+			f.notes.add(entry, leftOut, option)
+		default:
+			f.problems.add(entry, "the line is not converted from %q on: write one address in each line, with dev as its only option",
+				yamlfile.Shorten(option))
+			return device
+		}
+	}
+	return device
+}
+
+// readSyncGroup moves all that the members have to the first member. It removes the members from free.
+func (f *config) readSyncGroup(s *statement, free map[string]*group) {
+	var members []*group
+	for _, entry := range s.takeEntries("group") {
+		for _, name := range entry.takeWords() {
+			if free[name] == nil {
+				f.notes.add(entry, "%s is no vrrp_instance, or is in a group already, and is ignored", yamlfile.Shorten(name))
+				continue
+			}
+			members = append(members, free[name])
+			delete(free, name)
+		}
+	}
+	if len(members) == 0 {
+		f.skip(s, "left out, because the group has no instance")
+		return
+	}
+	first := members[0]
+	for _, other := range members[1:] {
+		sameElection := other.priority == first.priority && other.preempt == first.preempt && other.preemptDelay == first.preemptDelay
+		if !sameElection {
+			f.notes.add(other.from, "takes its priority and preemption from the first instance of its group")
+		}
+		first.addresses = append(first.addresses, other.addresses...)
+		first.checks = append(first.checks, other.checks...)
+		first.notify = append(first.notify, other.notify...)
+		other.addresses = nil
+	}
+	if cmp.Or(s.take("sync_group_tracking_weight"), s.take("global_tracking")) == nil {
+		f.clearInterfaceWeights(first.checks)
+		first.checks = f.withoutWeighted(first.checks, "in an instance of a sync group")
+	}
+	first.checks = append(first.checks, f.readTracked(s)...)
+	first.notify = append(first.notify, f.readNotify(s, "GROUP", s.takeValue(0), "$(STATE)", "0")...)
+}
+
+func (f *config) clearInterfaceWeights(checks []action) {
+	for i, check := range checks {
+		if check.Interface != "" && check.Weight != 0 {
+			f.notes.add(check.from, "the weight is left out, because keepalived ignores it in an instance of a sync group")
+			checks[i].Weight = 0
+		}
+	}
+}
+
+// withoutWeighted removes the checks that have a weight. where says why keepalived ignores them.
+func (f *config) withoutWeighted(checks []action, where string) (kept []action) {
+	for _, check := range checks {
+		if check.Weight != 0 {
+			f.notes.add(check.from, "left out, because keepalived ignores a check with a weight %s", where)
+			continue
+		}
+		kept = append(kept, check)
+	}
+	return kept
+}
+
+// trackOwnInterfaces lets a group on several interfaces move when any of them fails, as it does in keepalived.
+func (g *group) trackOwnInterfaces() {
+	var devices []string
+	if !g.from.has("dont_track_primary") {
+		devices = append(devices, g.link.device)
+	}
+	for _, a := range g.addresses {
+		if !slices.Contains(a.from.values, "no_track") {
+			devices = append(devices, a.device)
+		}
+	}
+	devices = slices.DeleteFunc(devices, func(device string) bool { return device == "" })
+	slices.Sort(devices)
+	devices = slices.Compact(devices)
+	if len(devices) < 2 {
+		return
+	}
+	for _, device := range devices {
+		g.checks = append(g.checks, action{Interface: device, from: g.from})
+	}
+}
+
+var separatorPattern = regexp.MustCompile(`[\s,/]`)
+
+// lbName returns a name as lb.yaml allows it.
+func lbName(name string) string { return separatorPattern.ReplaceAllString(name, "-") }

@@ -1,0 +1,105 @@
+// Package keepalived converts the keepalived.conf(5) of one or more hosts to one lb.yaml.
+//
+// The conversion marks each statement that it reads, and reports all others with file and line. So a keyword that the
+// package does not know cannot get lost. The package runs nothing, and does not promise that the programs, users and
+// interfaces of the files exist.
+package keepalived
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
+)
+
+// File is the keepalived.conf of one host.
+type File struct {
+	Path string
+	Text []byte
+	// ConfigID selects the lines that begin with @, as keepalived's --config-id does.
+	ConfigID string
+}
+
+// Includes finds and opens the files that include statements name.
+type Includes interface {
+	Glob(pattern string) ([]string, error)
+	Stat(path string) (fs.FileInfo, error)
+	Open(path string) (fs.File, error)
+}
+
+// Input is what Convert reads. All files together, with their includes, must fit lbyaml.FileLimit.
+type Input struct {
+	Files []File
+	// Hosts has an address of each host, in the order of Files. Hosts without a file follow. Hosts may be empty if
+	// the files have unicast addresses.
+	Hosts    []netip.Addr
+	Includes Includes
+}
+
+// Result is a converted configuration. Each note and problem names the file and the line of its cause.
+type Result struct {
+	// YAML is the text of lb.yaml. It is valid if there are no problems, and empty if the files have no usable VIP.
+	YAML []byte
+	// Notes name settings that fairlead-lb does not need, and small differences in behaviour.
+	Notes []string
+	// Problems name what is not converted, and needs a decision.
+	Problems []string
+}
+
+// converter is the state of one conversion.
+type converter struct {
+	notes, problems findings
+	// output limits the result, which repeats a definition wherever it is used.
+	output budget
+}
+
+// Convert converts the files. An error means that they cannot be read, or do not say who the hosts are.
+func Convert(in Input) (*Result, error) {
+	c := &converter{}
+	var input budget
+	var configs []*config
+	for _, file := range in.Files {
+		root, err := c.parse(file, in.Includes, &input)
+		if err != nil {
+			return nil, err
+		}
+		if !root.has("vrrp_instance") {
+			return nil, errors.Join(c.problems.asError(),
+				fmt.Errorf("%s has no vrrp_instance: name a keepalived.conf with a VIP, and copy its included files, too", file.Path))
+		}
+		configs = append(configs, c.readConfig(root))
+	}
+	hosts, err := c.findHosts(configs, in.Hosts)
+	if err != nil {
+		return nil, errors.Join(c.problems.asError(), err)
+	}
+	out := &lbFile{Hosts: hosts, VIPs: c.mergeGroups(configs, hosts)}
+	c.addFrontends(out, configs)
+	if err := c.output.err(); err != nil {
+		return nil, fmt.Errorf("the result is too large: %w", err)
+	}
+	for _, config := range configs {
+		c.reportUnread(config.root)
+	}
+	return c.result(out)
+}
+
+// budget counts text and values against the limit of an lb.yaml.
+type budget struct{ bytes, values int }
+
+func (b *budget) spend(words ...string) {
+	b.values += len(words)
+	for _, word := range words {
+		b.bytes += len(word)
+	}
+}
+
+func (b *budget) err() error {
+	limit := lbyaml.FileLimit
+	if b.bytes > limit.MiB<<20 || b.values > limit.Values {
+		return fmt.Errorf("convert at most %d MiB and %d values at once", limit.MiB, limit.Values)
+	}
+	return nil
+}

@@ -1,0 +1,84 @@
+package keepalived
+
+import "strings"
+
+// synonyms are keywords that mean the same as another keyword.
+var synonyms = map[string]string{
+	"lb_algo": "lvs_sched", "lb_kind": "lvs_method", "nb_get_retry": "retry", "mcast_src_ip": "unicast_src_ip",
+	"virtual_ipaddress_excluded": "virtual_ipaddress", "nopreempt": "preempt", "no_accept": "accept",
+}
+
+// aboutKeepalived is also the reason for all settings of global_defs that no table lists.
+const aboutKeepalived = "it concerns only keepalived itself"
+
+// unneeded has the reason why a keyword can be left out.
+var unneeded = byKeyword([]explanation{
+	{aboutKeepalived, `debug instance use_pid_dir child_wait_time linkbeat_use_polling linkbeat_interfaces
+		namespace_with_ipsets kernel_rx_buf_size global_tracking promote_secondaries thread_timer_expired`},
+	{"fairlead-lb does not use VRRP", `virtual_router_id version native_ipv6 mcast_dst_ip unicast_ttl check_unicast_src
+		old_unicast_checksum v3_checksum_as_v2 skip_check_adv_addr lower_prio_no_advert higher_prio_send_advert
+		owner_ignore_adverts unicast_fault_no_peer track_src_ip timer_expired_backup`},
+	{"hosts take over after half a second of silence. For a longer time set failoverTimeout",
+		"advert_int down_timer_adverts vrrp_down_timer_adverts"},
+	{"peer keepalives have no password. Admit UDP port 7476 only from the hosts", "authentication auth_hmac"},
+	{"fairlead-lb does not use VRRP. In strict mode keepalived may drop packets to the VIP; now they reach the host's servers",
+		"vrrp_strict strict_mode"},
+	{"fairlead-lb has its own schedule for gratuitous ARP", `garp_group garp_master_delay garp_master_refresh
+		garp_master_repeat garp_master_refresh_repeat garp_lower_prio_delay garp_lower_prio_repeat garp_extra_if vmac_garp_intvl`},
+	{"the VIP has the MAC address of its holder, and no interface of its own", "use_vmac use_vmac_addr vmac_xmit_base use_ipvlan"},
+	{"a host without a carrier on the VIP's interface always hands over", "dont_track_primary"},
+	{"fairlead-lb sends no mail. Use its metrics, or notify", `smtp_alert smtp_alert_vrrp smtp_alert_checker
+		notification_email notification_email_from smtp_server smtp_connect_timeout smtp_helo_name`},
+	{"fairlead-lb has metrics instead of SNMP", "snmp_name enable_traps enable_snmp_vrrp enable_snmp_checker enable_snmp_rfc"},
+	{"fairlead-lb always refuses programs that others may write", "enable_script_security"},
+	{"a check counts as failing until it has passed", "init_fail alpha"},
+	{"hosts share no connection table. With the scheduler mh, connections survive a failover", "lvs_sync_daemon lvs_sync_daemon_interface"},
+	{"no converted health check uses it", `delay_loop connect_timeout retry nb_get_retry delay_before_retry virtualhost
+		inhibit_on_failure sorry_server`},
+	{"fairlead-lb has no such setting for health checks", `warmup omega ha_suspend hysteresis log_all_failures fast_recovery
+		http_protocol enable_sni tls_compliant sorry_server_inhibit delay fork_delay terminate_delay`},
+	{"the scheduler always works like this", "mh-port mh-fallback sh-fallback"},
+	{"IPVS does not need it", "nat_mask ip_family hashed"},
+})
+
+// unsupported has the problem and the remedy of keywords that have no equivalent.
+var unsupported = byKeyword([]explanation{
+	{"fairlead-lb moves no routes or rules: set them in a notify command, or give the VIP a gateway", "virtual_routes virtual_rules"},
+	{"fairlead-lb manages only VIPs: move this to the host's network configuration",
+		"static_ipaddress static_routes static_rules track_group"},
+	{"there is no such check: write an entry of hostChecks with a command",
+		"track_file vrrp_track_file track_bfd bfd_instance quorum quorum_max param_match interface_up_down_delays"},
+	{"fairlead-lb has no VRFs: keep keepalived for this instance", "vrf"},
+	{"fairlead-lb stays in its network namespace: set NetworkNamespacePath in its unit", "net_namespace net_namespace_ipvs"},
+	{"there is no such setting: use ExecStartPre or ExecStopPost in the unit",
+		"startup_script shutdown_script vrrp_startup_delay vrrp_delay_after_boot"},
+	{"there is no such setting: run ipvsadm --set at boot", "lvs_timeouts"},
+	{"there is no such notification: use notify, which reports MASTER, BACKUP, FAULT and STOP", `notify_deleted
+		notify_master_rx_lower_pri notify_priority_changes notify_fifo notify_fifo_script vrrp_notify_fifo
+		vrrp_notify_fifo_script lvs_notify_fifo lvs_notify_fifo_script`},
+	{"backends run no commands: if the command moves the VIP, write an entry of hostChecks instead",
+		"notify_up notify_down quorum_up quorum_down"},
+	{"backends have no such check: write a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC",
+		"MISC_CHECK SMTP_CHECK DNS_CHECK BFD_CHECK PING_CHECK FILE_CHECK"},
+	{"a check compares only the status code and a fixed text: set healthCheck.bodyContains",
+		"digest regex regex_no_match regex_options regex_stack regex_min_offset regex_max_offset"},
+	{"the content of a UDP check is not converted: set healthCheck.payload and expectedReply",
+		"payload require_reply min_reply_length max_reply_length"},
+	{"the kernel chooses the source of a check: let the backends admit the hosts' addresses", "bindto bind_if bind_port fwmark"},
+	{"checks have no client certificate, and one name: set healthCheck.host, verifyCertificate and caBundle", "SSL sni_name"},
+	{"fairlead-lb does not set this option of IPVS: remove it if you can do without",
+		"ops sh-port flag-1 flag-2 flag-3 lthreshold persistence_engine persistence_granularity sorry_server_lvs_method"},
+})
+
+// explanation is a text for several keywords, which white space separates.
+type explanation struct{ text, keywords string }
+
+func byKeyword(explanations []explanation) map[string]string {
+	texts := map[string]string{}
+	for _, e := range explanations {
+		for keyword := range strings.FieldsSeq(e.keywords) {
+			texts[keyword] = e.text
+		}
+	}
+	return texts
+}

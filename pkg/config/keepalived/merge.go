@@ -1,0 +1,201 @@
+package keepalived
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strings"
+)
+
+// member is a group on one host.
+type member struct {
+	group
+	host string
+}
+
+// mergeGroups returns the VIPs of all files. Groups of different files belong together if they share an address.
+func (c *converter) mergeGroups(configs []*config, hosts []string) (vips []*lbVIP) {
+	var sets [][]member
+	setOf := map[netip.Addr]int{}
+	withoutFile := slices.Clone(hosts)
+	for _, f := range configs {
+		withoutFile = slices.DeleteFunc(withoutFile, func(host string) bool { return host == f.host })
+		for _, g := range f.groups {
+			n, known := findSet(setOf, g)
+			if !known {
+				n = len(sets)
+				sets = append(sets, nil)
+			}
+			if slices.ContainsFunc(sets[n], func(m member) bool { return m.host == f.host }) {
+				c.problems.add(g.from, "its addresses already move with another instance: give each address one instance, alike in all files")
+				continue
+			}
+			sets[n] = append(sets[n], member{*g, f.host})
+			for _, a := range g.addresses {
+				setOf[a.Addr()] = n
+			}
+		}
+	}
+	for _, members := range sets {
+		if c.output.err() != nil {
+			break
+		}
+		set := c.mergeAddresses(members)
+		c.setElection(set[0], append(members, c.assumeMembers(members, withoutFile)...))
+		vips = append(vips, set...)
+	}
+	return vips
+}
+
+func findSet(setOf map[netip.Addr]int, g *group) (int, bool) {
+	for _, a := range g.addresses {
+		if n, known := setOf[a.Addr()]; known {
+			return n, true
+		}
+	}
+	return 0, false
+}
+
+// mergeAddresses returns a VIP for each address. All move with the first.
+func (c *converter) mergeAddresses(members []member) (vips []*lbVIP) {
+	byAddr := map[netip.Addr]*lbVIP{}
+	files := map[netip.Addr]int{}
+	for _, m := range members {
+		for _, a := range m.addresses {
+			vip := byAddr[a.Addr()]
+			if vip == nil {
+				vip = newVIP(a)
+				byAddr[a.Addr()] = vip
+				vips = append(vips, vip)
+				c.output.spend(vip.Address, vip.Name, a.device)
+			}
+			files[a.Addr()]++
+			if a.Prefix != vip.source.Prefix || a.closed != vip.source.closed {
+				c.problems.add(a.from, "the prefix length or no_accept differs from %s: write the same in all files", vip.source.from.place)
+			}
+			if a.device != "" {
+				vip.Interfaces = appendNew(vip.Interfaces, a.device)
+			}
+		}
+	}
+	for i, vip := range vips {
+		if i > 0 {
+			vip.MovesWith = vips[0].source.Addr().String()
+		}
+		if files[vip.source.Addr()] < len(members) {
+			c.problems.add(vip.source.from, "another host's instance lacks this address: list the same addresses in all files")
+		}
+		if len(vip.Interfaces) > 1 {
+			c.notes.add(vip.source.from, "each host uses the first of %s that it has. If that is wrong for a host, "+
+				"change interfaces in its copy of lb.yaml", strings.Join(vip.Interfaces, ", "))
+		}
+	}
+	return vips
+}
+
+func newVIP(a address) *lbVIP {
+	vip := &lbVIP{Address: a.String(), Name: lbName(a.instance), source: a}
+	if a.IsSingleIP() {
+		vip.Address = a.Addr().String()
+	}
+	if a.closed {
+		vip.Frontends = frontendList{}
+	}
+	return vip
+}
+
+func byPriority(a, b member) int { return cmp.Compare(a.priority, b.priority) }
+
+// assumeMembers gives the hosts without a file the settings of the first file. They rank just below the known hosts if
+// one of these is the master, and just above them otherwise.
+func (c *converter) assumeMembers(known []member, withoutFile []string) (assumed []member) {
+	model := known[0]
+	model.priority = min(slices.MaxFunc(known, byPriority).priority+1, ownerPriority)
+	if slices.ContainsFunc(known, func(m member) bool { return m.master }) {
+		model.priority = max(slices.MinFunc(known, byPriority).priority-1, 1)
+	}
+	var hosts []string
+	for _, host := range withoutFile {
+		reaches := func(m member) bool { return len(m.link.peers) == 0 || slices.Contains(m.link.peers, host) }
+		if slices.ContainsFunc(known, reaches) {
+			assumed = append(assumed, member{model.group, host})
+			hosts = append(hosts, host)
+		}
+	}
+	if len(hosts) > 0 {
+		c.notes.add(model.from, "there is no file for %s, so the same settings and priority %d are assumed. "+
+			"For the real ones, name the files of all hosts", strings.Join(hosts, ", "), model.priority)
+	}
+	return assumed
+}
+
+// setElection fills in who holds a VIP. lb.yaml has one setting for preemption, which the preferred host decides.
+func (c *converter) setElection(vip *lbVIP, members []member) {
+	slices.SortStableFunc(members, func(a, b member) int { return byPriority(b, a) })
+	first := members[0]
+	vip.Preempt = first.preempt
+	vip.PreemptDelaySeconds = first.preemptDelay
+	vip.Priorities = map[string]int{}
+	vip.HostChecks = c.mergeActions(members, func(m member) []action { return m.checks })
+	vip.Notify = c.mergeActions(members, func(m member) []action { return m.notify })
+	weighted := slices.ContainsFunc(vip.HostChecks, func(check action) bool { return check.Weight != 0 })
+	for _, m := range members {
+		vip.Hosts = append(vip.Hosts, m.host)
+		vip.Priorities[m.host] = m.priority
+		c.output.spend(m.host, m.host)
+		switch {
+		case weighted && m.preempt && !first.preempt:
+			c.problems.add(first.from, "only some hosts have nopreempt, and in lb.yaml weights then move no VIP: "+
+				"remove the weights from hostChecks, or set preempt: true")
+		case m.preempt != first.preempt || m.preemptDelay != first.preemptDelay:
+			c.notes.add(m.from, "takes its preemption from the host with the highest priority, %s", first.host)
+		}
+	}
+	if weighted && !weightsCanMove(members) {
+		c.notes.add(first.from, "as in keepalived, failed checks with a weight do not move the VIP, because of nopreempt or "+
+			"the distance of the priorities. To move it, remove the weights")
+	}
+}
+
+// weightsCanMove reports whether the preferred host loses the VIP if all its weighted checks fail.
+func weightsCanMove(members []member) bool {
+	failing := members[0].priority
+	for _, check := range members[0].checks {
+		failing += min(check.Weight, 0)
+	}
+	return slices.ContainsFunc(members[1:], func(m member) bool {
+		passing := m.priority
+		for _, check := range m.checks {
+			passing += max(check.Weight, 0)
+		}
+		return m.preempt && passing > failing
+	})
+}
+
+// mergeActions lists each action once. An action that some hosts lack names its hosts.
+func (c *converter) mergeActions(members []member, actionsOf func(member) []action) (merged []action) {
+	index := map[string]int{}
+	for _, m := range members {
+		for _, a := range actionsOf(m) {
+			c.output.spend(a.Command...)
+			c.output.spend(a.User, m.host)
+			if c.output.err() != nil {
+				return nil
+			}
+			key := a.key()
+			i, known := index[key]
+			if !known {
+				i = len(merged)
+				index[key] = i
+				merged = append(merged, a)
+			}
+			merged[i].Hosts = appendNew(merged[i].Hosts, m.host)
+		}
+	}
+	for i := range merged {
+		if len(merged[i].Hosts) == len(members) {
+			merged[i].Hosts = nil
+		}
+	}
+	return merged
+}

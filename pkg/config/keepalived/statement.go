@@ -1,0 +1,135 @@
+package keepalived
+
+import (
+	"math"
+	"slices"
+	"strconv"
+
+	"github.com/fairlead/fairlead/pkg/config/yamlfile"
+)
+
+// statement is a keyword with its values and its block. In a list, such as virtual_ipaddress, the first word of an
+// entry is the keyword. The methods that begin with "take" mark what they return as read.
+type statement struct {
+	place
+	keyword string
+	values  []string
+	block   []*statement
+	// byKeyword is an index of block.
+	byKeyword map[string][]*statement
+
+	read       bool
+	valuesRead int
+	// overridden says that the same setting follows.
+	overridden bool
+	// reported says that a note or a problem covers the statement.
+	reported bool
+}
+
+func (s *statement) add(child *statement) {
+	if s.byKeyword == nil {
+		s.byKeyword = map[string][]*statement{}
+	}
+	s.block = append(s.block, child)
+	keyword := child.keyword
+	if current, renamed := synonyms[keyword]; renamed {
+		keyword = current
+	}
+	s.byKeyword[keyword] = append(s.byKeyword[keyword], child)
+}
+
+func (s *statement) has(keyword string) bool { return len(s.byKeyword[keyword]) > 0 }
+
+// takeAll returns the statements of the block that have a keyword.
+func (s *statement) takeAll(keyword string) []*statement {
+	for _, child := range s.byKeyword[keyword] {
+		child.read = true
+	}
+	return s.byKeyword[keyword]
+}
+
+// take returns the last statement of the block that has a keyword, or nil.
+func (s *statement) take(keyword string) *statement {
+	all := s.takeAll(keyword)
+	if len(all) == 0 {
+		return nil
+	}
+	last := len(all) - 1
+	for _, earlier := range all[:last] {
+		earlier.overridden = true
+	}
+	s.byKeyword[keyword] = all[last:]
+	return all[last]
+}
+
+// takeEntries returns the entries of all lists that have a keyword.
+func (s *statement) takeEntries(keyword string) (entries []*statement) {
+	for _, list := range s.takeAll(keyword) {
+		entries = append(entries, list.block...)
+	}
+	for _, entry := range entries {
+		entry.read = true
+	}
+	return entries
+}
+
+// takeValue returns a value, or "" if the value or the statement is missing.
+func (s *statement) takeValue(index int) string {
+	if s == nil || index >= len(s.values) {
+		return ""
+	}
+	s.valuesRead = max(s.valuesRead, index+1)
+	return s.values[index]
+}
+
+func (s *statement) takeValues() []string {
+	s.valuesRead = len(s.values)
+	return s.values
+}
+
+// takeWords returns the keyword and the values.
+func (s *statement) takeWords() []string { return append([]string{s.keyword}, s.takeValues()...) }
+
+// takeSwitch reads a keyword whose truth value is optional. A missing statement is off.
+func (s *statement) takeSwitch() bool {
+	return s != nil && !slices.Contains([]string{"no", "off", "false"}, s.takeValue(0))
+}
+
+// scope is a chain of blocks, the outermost first. Inner blocks inherit the settings of outer blocks.
+type scope []*statement
+
+// take returns the innermost statement that has a keyword, or nil.
+func (blocks scope) take(keyword string) (found *statement) {
+	for _, block := range blocks {
+		if s := block.take(keyword); s != nil {
+			s.takeValue(0)
+			found = s
+		}
+	}
+	return found
+}
+
+// bounds are the range of a number in lb.yaml, and keepalived's default.
+type bounds struct{ least, most, fallback int }
+
+// number reads the first value of a statement, which may be missing.
+func (c *converter) number(s *statement, b bounds) int { return c.numberAt(s, 0, b) }
+
+// numberAt reads a value as a number. keepalived allows fractions of seconds, which are rounded up.
+func (c *converter) numberAt(s *statement, index int, b bounds) int {
+	if s == nil {
+		return b.fallback
+	}
+	text := s.takeValue(index)
+	exact, err := strconv.ParseFloat(text, 64)
+	whole := math.Ceil(exact)
+	inRange := whole >= float64(b.least) && whole <= float64(b.most)
+	if err != nil || !inRange {
+		c.problems.add(s, "%q is not possible: write a number from %d to %d", yamlfile.Shorten(text), b.least, b.most)
+		return b.fallback
+	}
+	if whole != exact {
+		c.notes.add(s, "%v is rounded up to %v", exact, whole)
+	}
+	return int(whole)
+}

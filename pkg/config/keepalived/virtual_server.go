@@ -1,0 +1,236 @@
+package keepalived
+
+import (
+	"cmp"
+	"math"
+	"net/netip"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/yamlfile"
+)
+
+var portBounds = bounds{0, math.MaxUint16, 0}
+
+// service identifies a virtual server.
+type service struct {
+	vip      netip.Addr
+	protocol string
+	port     int
+}
+
+// addFrontends gives the VIPs the virtual servers of all files.
+func (c *converter) addFrontends(out *lbFile, configs []*config) {
+	vips := map[netip.Addr]*lbVIP{}
+	for _, vip := range out.VIPs {
+		vips[vip.source.Addr()] = vip
+	}
+	known := map[service]frontend{}
+	for _, f := range configs {
+		for _, next := range f.readVirtualServers(vips) {
+			next.useHostsAsBackends(out.Hosts)
+			key := service{next.vip, next.Protocol, next.Port}
+			first, repeated := known[key]
+			if !repeated {
+				known[key] = next
+				vip := vips[next.vip]
+				vip.Frontends = append(vip.Frontends, next)
+				vip.OpenPorts = !vip.source.closed
+			} else if !first.equal(next) {
+				c.problems.add(next.from, "differs from %s, and all hosts share one lb.yaml: write the same in all files. "+
+					"If each host serves only itself, use hostChecks instead", first.from.place)
+			}
+		}
+	}
+}
+
+func (f *frontend) equal(other frontend) bool {
+	other.from = f.from
+	return reflect.DeepEqual(*f, other)
+}
+
+// useHostsAsBackends selects the kind Nodes if the real servers are the hosts, so that fairlead-lb prepares them for DSR.
+func (f *frontend) useHostsAsBackends(hosts []string) {
+	if slices.Equal(f.Backends.Addresses, slices.Sorted(slices.Values(hosts))) {
+		f.Backends.Kind = string(v1alpha1.BackendNodes)
+		f.Backends.Addresses = nil
+	}
+}
+
+func (f *config) readVirtualServers(vips map[netip.Addr]*lbVIP) (frontends []frontend) {
+	groups := map[string][]*statement{}
+	for _, s := range f.root.takeAll("virtual_server_group") {
+		name := s.takeValue(0)
+		groups[name] = append(groups[name], s.block...)
+	}
+	for _, s := range f.root.takeAll("virtual_server") {
+		for _, target := range f.readTargets(s, groups) {
+			if f.output.err() != nil {
+				return nil
+			}
+			if vips[target.Addr()] == nil {
+				f.reject(s, "no vrrp_instance has the address %s: add it to one, or remove the virtual server", target.Addr())
+				continue
+			}
+			if out := f.readVirtualServer(s, target); len(out.Backends.Addresses) > 0 {
+				frontends = append(frontends, out)
+			}
+		}
+	}
+	for _, s := range f.root.byKeyword["virtual_server_group"] {
+		if len(s.block) > 0 && !s.block[0].read {
+			f.skip(s, "left out, because no virtual server uses it")
+		}
+	}
+	return frontends
+}
+
+// readTargets returns the addresses and ports of a virtual server.
+func (f *config) readTargets(s *statement, groups map[string][]*statement) (targets []netip.AddrPort) {
+	add := func(at *statement, address, port string) {
+		f.output.spend(address)
+		target, ok := parseEndpoint(address, port)
+		if !ok || target.Port() == 0 {
+			f.reject(at, "only one address with one port is converted, and no fwmark or range: write frontends, with endPort for many ports")
+			return
+		}
+		targets = append(targets, target)
+	}
+	if s.takeValue(0) != "group" {
+		add(s, s.takeValue(0), s.takeValue(1))
+		return targets
+	}
+	for _, entry := range groups[s.takeValue(1)] {
+		if f.output.err() != nil {
+			return nil
+		}
+		entry.read = true
+		add(entry, entry.keyword, entry.takeValue(0))
+	}
+	if len(targets) == 0 {
+		f.reject(s, "the group has no address with a port: list them in virtual_server_group")
+	}
+	return targets
+}
+
+// parseEndpoint reads an address and an optional port.
+func parseEndpoint(address, port string) (netip.AddrPort, bool) {
+	if strings.Contains(address, ":") {
+		address = "[" + address + "]"
+	}
+	endpoint, err := netip.ParseAddrPort(address + ":" + cmp.Or(port, "0"))
+	return endpoint, err == nil
+}
+
+// readVirtualServer converts a virtual server. Missing settings get keepalived's defaults.
+func (f *config) readVirtualServer(s *statement, target netip.AddrPort) frontend {
+	out := frontend{
+		Port:      int(target.Port()),
+		Protocol:  strings.ToUpper(cmp.Or(s.take("protocol").takeValue(0), "TCP")),
+		Scheduler: cmp.Or(s.take("lvs_sched").takeValue(0), "wlc"),
+		vip:       target.Addr(),
+		from:      s,
+	}
+	f.output.spend(out.Protocol, out.Scheduler)
+	if persistence := s.take("persistence_timeout"); persistence != nil {
+		out.AffinitySeconds = 360
+		if len(persistence.values) > 0 {
+			out.AffinitySeconds = f.number(persistence, bounds{0, 86400, 0})
+		}
+	}
+	weights := f.readRealServers(s, &out)
+	if len(weights) == 0 {
+		f.reject(s, "there is no usable real_server: add one, or remove the virtual server")
+		return out
+	}
+	if out.Forwarding == string(v1alpha1.ForwardMasquerade) {
+		f.notes.add(s, "NAT becomes Masquerade (SNAT), so the backends no longer see the client's address. "+
+			"If they need it, use forwarding: Direct or proxyProtocol")
+	}
+	if out.HealthCheck != nil {
+		f.readQuorum(s, &out, weights)
+	} else if quorum := s.take("quorum"); quorum != nil {
+		f.skip(quorum, "left out, because no converted health check uses it")
+	}
+	return out
+}
+
+// serverSettings are the settings of a real server that all backends of a frontend share in lb.yaml.
+type serverSettings struct {
+	port, maxConnections int
+	forwarding           v1alpha1.Forwarding
+	check                *healthCheck
+}
+
+// readRealServers fills in the backends of a frontend, and returns their weights.
+func (f *config) readRealServers(virtual *statement, out *frontend) (weights []int) {
+	var first serverSettings
+	out.Backends.Weights = map[string]int{}
+	for _, s := range virtual.takeAll("real_server") {
+		f.output.spend(s.takeValue(0), s.takeValue(1))
+		server, ok := parseEndpoint(s.takeValue(0), s.takeValue(1))
+		if !ok {
+			f.reject(s, "%q is not an address with a port: write for example 192.0.2.20 80", yamlfile.Shorten(strings.Join(s.values, " ")))
+			continue
+		}
+		settings := f.readServerSettings(scope{virtual, s}, server, out.Port)
+		if len(weights) == 0 {
+			first = settings
+		}
+		if !reflect.DeepEqual(settings, first) {
+			f.problems.add(s, "its port, forwarding, limit or check differs from the first real_server, "+
+				"and all backends of a frontend share these: write the same for all")
+		}
+		weight := f.number(scope{virtual, s}.take("weight"), bounds{0, math.MaxUint16, 1})
+		weights = append(weights, weight)
+		out.Backends.Addresses = append(out.Backends.Addresses, server.Addr().String())
+		if weight != 1 {
+			out.Backends.Weights[server.Addr().String()] = weight
+		}
+	}
+	slices.Sort(out.Backends.Addresses)
+	out.Forwarding = string(first.forwarding)
+	out.HealthCheck = first.check
+	out.Backends.MaxConnections = first.maxConnections
+	if first.port != out.Port {
+		out.Backends.Port = first.port
+	}
+	return weights
+}
+
+// readServerSettings reads the last block of a scope, which is a real server.
+func (f *config) readServerSettings(blocks scope, server netip.AddrPort, frontendPort int) serverSettings {
+	s := blocks[len(blocks)-1]
+	settings := serverSettings{
+		port:           cmp.Or(int(server.Port()), frontendPort),
+		maxConnections: f.number(s.take("uthreshold"), bounds{0, math.MaxInt32, 0}),
+		forwarding:     f.readForwarding(blocks.take("lvs_method")),
+	}
+	settings.check = f.readHealthCheck(blocks, server.Addr(), settings.port)
+	if settings.forwarding != v1alpha1.ForwardMasquerade && settings.port != frontendPort {
+		f.notes.add(s, "its port counts only for the check, because DR and TUN change no port")
+		settings.port = frontendPort
+	}
+	return settings
+}
+
+func (f *config) readForwarding(s *statement) v1alpha1.Forwarding {
+	if s == nil {
+		return v1alpha1.ForwardMasquerade
+	}
+	switch s.takeValue(0) {
+	case "NAT":
+		return v1alpha1.ForwardMasquerade
+	case "DR":
+		return v1alpha1.ForwardDirect
+	case "TUN":
+		if kind := s.takeValue(2); kind != "" && kind != "ipip" {
+			f.reject(s, "there are no tunnels of type %s: let the backends accept IPIP", yamlfile.Shorten(kind))
+		}
+		return v1alpha1.ForwardTunnel
+	}
+	f.reject(s, "%q is not possible: write NAT, DR or TUN", yamlfile.Shorten(s.takeValue(0)))
+	return v1alpha1.ForwardMasquerade
+}
