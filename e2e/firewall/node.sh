@@ -8,8 +8,12 @@ set -eu
 firewall=$1 files=$2 state=$3 nodes=$4 pods=$5 services=$6
 [ -n "${FAIRLEAD_LAB_NODE:-}" ] || { echo "node.sh is for nodes of the lab: run lab run --firewall $firewall" >&2; exit 2; }
 
-# Mounts of a node are private.
-for dir in /usr /etc; do mount -t overlay -o "lowerdir=$files$dir:$dir" overlay $dir; done
+# Mounts of a node are private. FAIRLEAD_LAB_SERVERS has the layers of the overlays that the node has already. The new one for /usr
+# hides them. That for /etc must go, because a container's root is an overlay, too, and Linux stacks only two.
+servers=${FAIRLEAD_LAB_SERVERS:-}
+[ -z "$servers" ] || umount --lazy /etc
+mount -t overlay -o "lowerdir=$files/usr:${servers:+$servers:}/usr" overlay /usr
+mount -t overlay -o "lowerdir=$files/etc:/etc" overlay /etc
 mount -t tmpfs tmpfs /var/log
 first=
 [ -d "$state" ] || { first=yes; cp -a "$files/etc/$firewall" "$state"; }

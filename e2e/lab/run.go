@@ -20,6 +20,7 @@ type runFlags struct {
 	nodes, controlPlanes     int
 	families, proxy, product string
 	proxyArgs, firewalls     []string
+	servers                  []string
 	manifests, kernel, kube  string
 	memory, release, plugin  string
 	without                  string
@@ -55,8 +56,11 @@ func (f *runFlags) add(command *cobra.Command) {
 	flags.BoolVar(&f.keepLogs, "keep-logs", false, "keep the logs of a successful run, too")
 	flags.StringVar(&f.kube, "kubernetes", "",
 		"directory of Kubernetes' programs (default that of e2e/kubernetes/get.sh)")
+	flags.StringSliceVar(&f.servers, "servers", []string{driver.AllServers}, serversUsage)
 	addKernelFlags(command, &f.kernel, &f.memory, &f.quiet)
 }
+
+const serversUsage = "Debian packages to unpack for the hosts, such as frr; all for those of the tests, or none"
 
 func addKernelFlags(command *cobra.Command, kernel, memory *string, quiet *bool) {
 	flags := command.Flags()
@@ -134,7 +138,7 @@ func (f *runFlags) run(command, env []string) error {
 		Nodes: f.nodes, ControlPlanes: f.controlPlanes, Families: families, Without: f.without,
 		Proxy: proxy, ProxyArgs: f.proxyArgs, Product: f.product, Manifests: f.manifests,
 		Programs: filepath.Dir(self), Release: f.release, Firewalls: f.firewalls, DataNetwork: f.dataNetwork,
-		KeepLogs: f.keepLogs, Progress: progress(f.quiet), Command: command, Env: env,
+		Servers: f.servers, KeepLogs: f.keepLogs, Progress: progress(f.quiet), Command: command, Env: env,
 	}
 	if f.plugin != driver.None {
 		config.Plugin = f.plugin
@@ -168,6 +172,7 @@ func vmCommand() *cobra.Command {
 		},
 	}
 	addKernelFlags(command, &config.Kernel, &config.Memory, &quiet)
+	command.Flags().StringSliceVar(&config.Servers, "servers", []string{"ipvsadm"}, serversUsage)
 	command.Flags().StringVar(&config.Disk, "disk", "",
 		"absolute path of a file for the disk /dev/ubda of the guest")
 	commandArgs(command, 0)

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the network plugin of the lab, installs the CNI programs, and prints the path of the plugin.
+# Builds the network plugin of the lab, and prints its path.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/../common.sh"

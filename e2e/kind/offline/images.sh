@@ -9,6 +9,8 @@ root=$here/../../..
 cache=${FAIRLEAD_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/fairlead}
 disk=$cache/kind/disk
 run=$(mktemp -d)
+[ -x /usr/sbin/dockerd ] || [ -x /usr/bin/dockerd ] ||
+  { echo "$0: dockerd is missing: install the package docker.io, which starts a service on this machine" >&2; exit 1; }
 "$here/../../packages.sh" kind >&2
 
 # Debian's docker has BuildKit built in. This daemon has no bridge and sets no firewall rule.

@@ -31,7 +31,7 @@ const (
 	ProductNone     = "none"
 )
 
-// None is the entry of Config.Firewalls for a node without a firewall.
+// None is the entry of Config.Firewalls for a node without a firewall, and of Config.Servers for no server.
 const None = "none"
 
 // HostKernel is the value of Config.Kernel that selects the running kernel.
@@ -62,6 +62,8 @@ type Config struct {
 	Plugin string
 	// Firewalls has the firewalls of the first nodes. The last entry is for all other nodes.
 	Firewalls []string
+	// Servers are the Debian packages that the hosts get without an installation, AllServers, or None.
+	Servers []string
 	// Manifests is a kustomization. Programs is the directory with the product's programs.
 	Manifests, Programs string
 	// Release is a directory with manifests and bin to install instead, until the fault upgrade.
@@ -120,6 +122,7 @@ type Driver struct {
 	routing routing
 	// plugin is the path of the network plugin, and firewalls is the directory with the firewalls' files.
 	plugin, firewalls string
+	servers           servers
 	// today is what the fault upgrade installs. It is nil unless the lab runs a release.
 	today *installation
 	// resumeStore ends the slowdown of etcd. It is nil while etcd is not slowed down.

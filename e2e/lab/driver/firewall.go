@@ -49,6 +49,7 @@ func (d *Driver) startFirewall(ctx context.Context, n *node) error {
 	}
 	words := func(networks []netip.Prefix) string { return strings.ReplaceAll(topology.Join(networks), ",", " ") }
 	err := d.do(ctx, n.name, nil, "env", "FAIRLEAD_LAB_NODE="+n.name, "FAIRLEAD_LAB_PLUGIN="+d.config.Plugin,
+		"FAIRLEAD_LAB_SERVERS="+strings.Join(d.remoteServers().layers("/usr"), ":"),
 		d.firewallFile("node.sh"), firewall, d.firewalls,
 		filepath.Join(d.dir.state(), firewall+"-"+n.name),
 		words(f.NodeNet()), words(f.ClusterCIDRs()), words(f.ServiceCIDRs()))

@@ -3,12 +3,12 @@ package driver
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -27,27 +27,28 @@ const nativeUplink = "uplink0"
 // debianPrefix stands before a suite in the name of a kernel, as in debian:trixie.
 const debianPrefix = "debian:"
 
-// tools are the commands that the lab and kube-proxy run on hosts.
-var tools = []string{"modprobe", "ip", "nft", "iptables", "ipset", "conntrack", "setpriv"}
-
-// preflight checks the requirements of the lab, and installs missing packages.
-func preflight(ctx context.Context, root string, progress io.Writer) error {
-	if os.Geteuid() != 0 {
-		return errors.New("the lab makes network namespaces: run it as root")
+// preparePackages installs missing commands, and unpacks the servers.
+func (d *Driver) preparePackages(ctx context.Context) (err error) {
+	// The lab and kube-proxy run these commands on hosts.
+	sets, commands := []string{"lab"}, []string{"modprobe", "ip", "nft", "iptables", "ipset", "conntrack", "setpriv"}
+	if slices.Contains(d.config.Servers, AllServers) {
+		sets = append(sets, "tests")
+		commands = append(commands, "ping", "tcpdump", "openssl")
 	}
-	for _, tool := range tools {
-		if _, err := exec.LookPath(tool); err == nil {
-			continue
-		}
-		script := exec.CommandContext(ctx, filepath.Join(root, "e2e/packages.sh"), "lab")
-		script.Stdout, script.Stderr = progress, progress
+	if slices.ContainsFunc(commands, isMissing) {
+		script := exec.CommandContext(ctx, filepath.Join(d.config.Root, "e2e/packages.sh"), sets...)
+		script.Stdout, script.Stderr = d.config.Progress, d.config.Progress
 		if err := script.Run(); err != nil {
-			return fmt.Errorf("packages: command %s is missing and e2e/packages.sh lab failed: %w",
-				tool, err)
+			return fmt.Errorf("run %s: %w", script, err)
 		}
-		break
 	}
-	return nil
+	d.servers, err = getServers(ctx, d.config.Root, d.dir, d.config.Progress, d.config.serverPackages())
+	return err
+}
+
+func isMissing(command string) bool {
+	_, err := exec.LookPath(command)
+	return err != nil
 }
 
 // loadBridgeFilter loads the module br_netfilter, which flannel needs. The module would send the

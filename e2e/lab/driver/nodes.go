@@ -102,7 +102,7 @@ func (d *Driver) addNode(ctx context.Context, n *node) error {
 
 // addBareHost creates the host of node i for a real plugin.
 func (d *Driver) addBareHost(ctx context.Context, i int) error {
-	if err := d.remote.Add(ctx, d.config.Families.BareNodeHost(i)); err != nil {
+	if err := d.addRemote(ctx, d.config.Families.BareNodeHost(i)); err != nil {
 		return err
 	}
 	return d.useRealFrames(ctx, topology.Node(i))
@@ -116,7 +116,7 @@ func (d *Driver) addRoutingHost(ctx context.Context, i int) error {
 	if d.config.DataNetwork {
 		onLAN = nil
 	}
-	if err := d.remote.Add(ctx, f.NodeHost(i, onLAN)); err != nil {
+	if err := d.addRemote(ctx, f.NodeHost(i, onLAN)); err != nil {
 		return err
 	}
 	var rules strings.Builder

@@ -91,9 +91,9 @@ func (d *Driver) addPod(ctx context.Context, spec cluster.Pod) (cluster.Pod, err
 func (d *Driver) createPodHost(ctx context.Context, p *pod) error {
 	f := d.config.Families
 	if d.config.hasPlugin() {
-		return d.remote.Add(ctx, topology.BarePodHost(p.Name))
+		return d.addRemote(ctx, topology.BarePodHost(p.Name))
 	}
-	if err := d.remote.Add(ctx, f.PodHost(p.Name, p.node.index, p.number)); err != nil {
+	if err := d.addRemote(ctx, f.PodHost(p.Name, p.node.index, p.number)); err != nil {
 		return err
 	}
 	return d.remote.Configure(ctx, p.node.name, f.PodNodeNetwork(p.node.index, p.number))

@@ -32,6 +32,9 @@ type runDir struct {
 // newRunDir removes the remains of dead runs, and creates a directory and an identity for this
 // run.
 func newRunDir(lab string) (*runDir, error) {
+	if os.Geteuid() != 0 {
+		return nil, errors.New("the lab creates network namespaces: run it as root")
+	}
 	if err := os.MkdirAll(registry, 0o755); err != nil {
 		return nil, fmt.Errorf("make the registry of runs: %w", err)
 	}

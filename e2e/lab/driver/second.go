@@ -28,7 +28,7 @@ func (d *Driver) addSecond(ctx context.Context, nodes int) (at cluster.SecondClu
 		return at, err
 	}
 	second := &Driver{
-		config: d.config, began: time.Now(), local: d.local, remote: d.remote, died: d.died,
+		config: d.config, began: time.Now(), local: d.local, remote: d.remote, died: d.died, servers: d.servers,
 		localHosts: map[string]bool{topology.ControlPlane: true}, numbers: map[string]int{},
 		x: counts{nodes: d.config.Nodes, controllers: len(d.controllers)},
 	}

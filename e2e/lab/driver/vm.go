@@ -18,6 +18,8 @@ import (
 // VMConfig configures a command that runs as root on a kernel with IPVS, without a cluster.
 type VMConfig struct {
 	Lab, Root, Kernel, Memory string
+	// Servers is like Config.Servers.
+	Servers []string
 	// Disk is a file that the guest has as /dev/ubda; empty means none.
 	Disk         string
 	Progress     io.Writer
@@ -30,9 +32,6 @@ type VMConfig struct {
 func RunVM(ctx context.Context, config VMConfig) (status int, err error) {
 	if len(config.Command) == 0 {
 		return 0, errors.New("no COMMAND is given")
-	}
-	if os.Geteuid() != 0 {
-		return 0, errors.New("run it as root")
 	}
 	dir, err := newRunDir(config.Lab)
 	if err != nil {
@@ -47,6 +46,10 @@ func RunVM(ctx context.Context, config VMConfig) (status int, err error) {
 	if config.Disk != "" && guest.IsEmulated(kernel) {
 		return 0, fmt.Errorf("--disk needs User-Mode Linux: leave out --kernel %s", config.Kernel)
 	}
+	unpacked, err := getServers(ctx, config.Root, dir, config.Progress, config.Servers)
+	if err != nil {
+		return 0, fmt.Errorf("packages: %w", err)
+	}
 	m := machine.New(dir.prefix())
 	command := machine.Command{
 		Host: topology.ControlPlane, Argv: config.Command, Env: config.Env, Dir: config.Dir,
@@ -54,7 +57,7 @@ func RunVM(ctx context.Context, config VMConfig) (status int, err error) {
 	if kernel == HostKernel {
 		booted = true
 		command.Host = "host"
-		if err := m.Adopt(command.Host); err != nil {
+		if err := m.Adopt(command.Host, unpacked.overlays...); err != nil {
 			return 0, err
 		}
 		return follow(m.StartForeground(command,
@@ -62,7 +65,7 @@ func RunVM(ctx context.Context, config VMConfig) (status int, err error) {
 	}
 	families := topology.Families{V4: true}
 	network := families.ControlPlaneNetwork(machine.Link{Name: guest.Tap, Kind: machine.Tap})
-	if err := m.Add(machine.Host{Name: topology.ControlPlane, Network: network}); err != nil {
+	if err := m.Add(machine.Host{Name: topology.ControlPlane, Network: network, Overlays: unpacked.overlays}); err != nil {
 		return 0, err
 	}
 	vm, err := startGuest(m, dir, guest.Config{

@@ -28,9 +28,9 @@ func New(prefix string) *Machine {
 	return &Machine{prefix: prefix, hosts: map[string]*space{}}
 }
 
-// Adopt makes the namespace of this process a host.
-func (m *Machine) Adopt(name string) error {
-	s, err := newSpace(func() error { return nil })
+// Adopt makes the network namespace of this process a host.
+func (m *Machine) Adopt(name string, overlays ...Overlay) error {
+	s, err := newSpace(func() error { return enterOverlays(overlays) })
 	if err != nil {
 		return fmt.Errorf("host %s: %w", name, err)
 	}
@@ -45,6 +45,9 @@ func (m *Machine) Add(host Host) error {
 	s, err := newSpace(func() error {
 		if _, err := netns.NewNamed(m.prefix + host.Name); err != nil {
 			return fmt.Errorf("make network namespace: %w", err)
+		}
+		if err := enterOverlays(host.Overlays); err != nil {
+			return err
 		}
 		if host.Private {
 			return enterPrivateNamespaces(host.Name)

@@ -8,6 +8,8 @@ type Host struct {
 	// Private gives the host its own host name, /run and /sys, like a real machine.
 	Private bool    `json:"private,omitempty"`
 	Network Network `json:"network"`
+	// Overlays add files that the machine does not have.
+	Overlays []Overlay `json:"overlays,omitempty"`
 }
 
 // Network describes the network of a host. Configure applies the fields in this order.
