@@ -44,9 +44,7 @@ func (b *balancerDemo) showFile(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	for line := range strings.Lines(b.text) {
-		b.story.say("| %s", strings.TrimRight(line, "\n"))
-	}
+	b.story.quote(b.text)
 	return nil
 }
 

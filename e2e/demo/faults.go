@@ -9,6 +9,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/election"
 )
 
 // Each address gets fewestRequests, and more until every backend has answered.
@@ -29,9 +30,9 @@ func (p *clusterDemo) sendRequests(ctx context.Context) error {
 			last = answer
 		}
 		p.story.show("curl "+url, last+"   (backend, and the address it saw)")
-		p.story.say("%d answers: %v", sent, servers)
+		p.story.say("%d answers: %s", sent, tally(servers))
 		if len(servers) != len(p.nodes) {
-			return fmt.Errorf("%s was answered by %v, not by all backends", url, servers)
+			return fmt.Errorf("%s was not answered by all backends: %s", url, tally(servers))
 		}
 	}
 	return nil
@@ -43,30 +44,7 @@ func (p *clusterDemo) showHolders(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, args := range [][]string{
-		{"get", "vips"},
-		{"get", "vippools"},
-		{"-n", scenario.SystemNamespace, "get", "leases"},
-	} {
-		if err := p.story.kubectl(ctx, args...); err != nil {
-			return err
-		}
-	}
-	node, err := p.Holder(ctx, p.vips[0], "")
-	if err != nil {
-		return err
-	}
-	for _, command := range []string{
-		"ip -br addr show eth0", "ipvsadm -Ln",
-		"nft list table inet fairlead | grep -B1 " + p.vips[0].String(),
-	} {
-		output, err := p.Output(ctx, node, "sh", "-c", command)
-		if err != nil {
-			return err
-		}
-		p.story.show("lab exec "+node+" "+command, output)
-	}
-	return nil
+	return p.story.kubectl(ctx, "-n", scenario.SystemNamespace, "get", "leases", "-l", election.LabelLease+"="+election.KindHolder)
 }
 
 // killSpeaker kills the speaker of the first VIP's holder, and restarts it after the takeover.
@@ -100,8 +78,6 @@ func (p *clusterDemo) deleteService(ctx context.Context) error {
 		names = append(names, addr.String())
 	}
 	slices.Sort(names)
-	p.story.say("%s: no VIP object, no holder Lease, and on no node an address, an IPVS service "+
-		"or an nftables element",
-		strings.Join(names, " and "))
-	return p.story.kubectl(ctx, "get", "vippools")
+	p.story.say("nothing is left of %s: no VIP object, no Lease, and no entry in a node's kernel", strings.Join(names, " and "))
+	return nil
 }

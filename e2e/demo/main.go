@@ -1,10 +1,10 @@
 // Command demo shows Fairlead in the lab. Run it with make demo. It creates a pool and a Service,
-// sends requests from a client, shows the holders of the addresses, finds a wrong targetPort, kills a
-// speaker, switches off a node that has an address, a pod and an API server, and cleans up.
+// sends requests from a client, shows the holders of the addresses, maps an address by ConfigMap, finds a wrong
+// targetPort, kills a speaker, switches off a node that has an address and an API server, and cleans up.
 //
-// The last line contains the measured times. With the argument lb, the
-// demo shows fairlead-lb on two hosts without a cluster (make demo-lb), and with bgp one address
-// through all nodes (make demo-bgp). With --picture FILE, the demo also writes the moment without
+// The line "demo: ok" contains the measured times. With the argument kube-proxy, the demo needs no IPVS
+// (make demo-kube-proxy). With lb it shows fairlead-lb on two hosts without a cluster (make demo-lb), and with bgp
+// one address through all nodes (make demo-bgp). With --picture FILE, the demo also writes the moment without
 // power as a picture (make picture).
 package main
 
@@ -35,6 +35,7 @@ func run() int {
 		return 1
 	}
 	fmt.Printf("\ndemo: ok %s\n", strings.Join(story.figures, " "))
+	fmt.Print(story.closing)
 	if *picture == "" {
 		return 0
 	}
@@ -58,10 +59,19 @@ func show(ctx context.Context, story *story) error {
 	switch flag.Arg(0) {
 	case "lb":
 		steps = (&balancerDemo{Scenario: s, story: story}).steps()
+		story.closing = balancerClosing
 	case "bgp":
 		steps = (&routedDemo{Scenario: s, story: story}).steps()
-	default:
+		story.closing = routedClosing
+	case "kube-proxy":
+		steps = (&clusterDemo{Scenario: s, story: story, byKubeProxy: true}).steps()
+		story.print("\n" + withoutIPVS)
+		story.closing = kubeProxyClosing
+	case "":
 		steps = (&clusterDemo{Scenario: s, story: story}).steps()
+		story.closing = ipvsClosing
+	default:
+		return fmt.Errorf("there is no demo %q: choose kube-proxy, lb or bgp", flag.Arg(0))
 	}
 	for _, step := range steps {
 		story.begin(step.title)
@@ -83,15 +93,19 @@ type step struct {
 }
 
 func (p *clusterDemo) steps() []step {
+	death := step{powerLoss, p.powerOffWithPod}
+	if p.byKubeProxy {
+		death = step{"a node loses power, with its address and its API server", p.powerOffWithoutPod}
+	}
 	return []step{
 		{"the cluster", p.showCluster},
-		{"each node runs a web server as a pod", p.addPods},
 		{"a pool of addresses, and a Service of type LoadBalancer", p.createService},
 		{"a client outside the cluster sends requests to both addresses", p.sendRequests},
-		{"the holders of the addresses, and the kernel tables of a holder", p.showHolders},
+		{"a Lease for each address names the node that answers for it", p.showHolders},
+		{"a ConfigMap maps one more address", p.mapAddress},
 		{"a wrong targetPort, and the command that finds it", p.findMistake},
 		{"the speaker of a holder is killed (SIGKILL)", p.killSpeaker},
-		{powerLoss, p.powerOff},
+		death,
 		{"the Service is deleted", p.deleteService},
 	}
 }

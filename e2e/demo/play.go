@@ -24,27 +24,36 @@ type clusterDemo struct {
 	story *story
 	nodes []string
 	vips  []netip.Addr
+	// byKubeProxy selects the forwarding mode ServiceProxy, which needs no IPVS.
+	byKubeProxy bool
 }
 
-const manifest = `apiVersion: fairlead.dev/v1alpha1
+const manifestFormat = `apiVersion: fairlead.dev/v1alpha1
 kind: VIPPool
-metadata:
-  name: demo
+metadata: {name: demo}
 spec:
   addresses: [10.87.2.10-10.87.2.19, "fd87::2:10/124"]
-  forwarding: Transparent  # pods see their clients, and connections outlive the holder
+  forwarding: %s
   reuseDelaySeconds: 0  # an address is free as soon as its Service is gone
 ---
 apiVersion: v1
 kind: Service
-metadata:
-  name: web
+metadata: {name: web}
 spec:
   type: LoadBalancer
   ipFamilyPolicy: PreferDualStack
   selector: {app: web}
   ports: [{name: http, port: 80, targetPort: 8080}]
 `
+
+// manifest returns the pool and the Service, and the ipMode that the Service must get.
+func (p *clusterDemo) manifest() (string, corev1.LoadBalancerIPMode) {
+	if p.byKubeProxy {
+		return fmt.Sprintf(manifestFormat, "ServiceProxy  # kube-proxy balances"), corev1.LoadBalancerIPModeVIP
+	}
+	return fmt.Sprintf(manifestFormat, "Transparent  # pods see their clients, and connections outlive the holder"),
+		corev1.LoadBalancerIPModeProxy
+}
 
 // expected are the first addresses of an empty pool. The client sends requests before the
 // addresses exist, to measure the full time to the first answer.
@@ -63,35 +72,9 @@ func (p *clusterDemo) showCluster(ctx context.Context) (err error) {
 		return fmt.Errorf("the demo needs 3 nodes with an API server, and the lab has %d: use lab run --control-planes 3",
 			len(members))
 	}
-	if err := p.story.kubectl(ctx, "get", "nodes", "-o",
-		"custom-columns=NODE:.metadata.name,ADDRESSES:.status.addresses[*].address,"+
-			"VERSION:.status.nodeInfo.kubeletVersion"); err != nil {
-		return err
-	}
-	for _, member := range members {
-		p.story.say("%s has an API server and an etcd member", member.Node)
-	}
-	processes, err := p.Processes(ctx)
-	if err != nil {
-		return err
-	}
-	for _, process := range processes {
-		if strings.HasPrefix(process.Name, "fairlead-") {
-			p.story.say("%s runs on %s, %d MB resident",
-				process.Name, process.Host, process.RSS>>20)
-		}
-	}
-	return nil
-}
-
-func (p *clusterDemo) addPods(ctx context.Context) error {
-	if err := p.AddWebPods(ctx, "web", p.nodes...); err != nil {
-		return err
-	}
-	for i, node := range p.nodes {
-		p.story.say("web-%d answers on port 8080, behind node %s", i+1, node)
-	}
-	return nil
+	p.story.say("the nodes %s each have an API server, an etcd member, Fairlead's speaker, and a pod with a web server",
+		strings.Join(p.nodes, ", "))
+	return p.AddWebPods(ctx, "web", p.nodes...)
 }
 
 func (p *clusterDemo) createService(ctx context.Context) error {
@@ -102,9 +85,8 @@ func (p *clusterDemo) createService(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for line := range strings.Lines(manifest) {
-		p.story.say("| %s", strings.TrimRight(line, "\n"))
-	}
+	manifest, ipMode := p.manifest()
+	p.story.quote(manifest)
 	poolText, serviceText, _ := strings.Cut(manifest, "---\n")
 	var pool v1alpha1.VIPPool
 	var service corev1.Service
@@ -127,7 +109,7 @@ func (p *clusterDemo) createService(ctx context.Context) error {
 	if err := p.firstAnswers(ctx, probe, started); err != nil {
 		return err
 	}
-	p.vips, err = p.Addresses(ctx, "web", len(expected))
+	p.vips, err = p.AddressesIn(ctx, ipMode, "web", len(expected))
 	if err != nil {
 		return err
 	}

@@ -17,26 +17,82 @@ var holders = []string{
 	"get", "vips", "-o", "custom-columns=ADDRESS:.spec.address,NODE:.status.node",
 }
 
-// powerOff switches off the worst node: it has an address, a pod, the API server that all use, and etcd's leader. A
-// connection that the client opened to another pod must go on.
-func (p *clusterDemo) powerOff(ctx context.Context) error {
+// firstHolder returns the node that holds the first address, and its pod.
+func (p *clusterDemo) firstHolder(ctx context.Context) (node, pod string, err error) {
+	node, err = p.Holder(ctx, p.vips[0], "")
+	return node, fmt.Sprintf("web-%d", slices.Index(p.nodes, node)+1), err
+}
+
+// powerOffWithPod switches off a holder with a pod. A connection that the client opened to another pod must go on.
+func (p *clusterDemo) powerOffWithPod(ctx context.Context) error {
 	held := p.vips[0]
-	node, err := p.Holder(ctx, held, "")
+	node, doomed, err := p.firstHolder(ctx)
 	if err != nil {
 		return err
 	}
-	if err := p.Fault(ctx, cluster.LeadStore, node); err != nil {
+	if err := p.leadControlPlane(ctx, node); err != nil {
 		return err
 	}
-	if err := p.PinAPI(ctx, node); err != nil {
-		return err
-	}
-	doomed := fmt.Sprintf("web-%d", slices.Index(p.nodes, node)+1)
 	open, before, err := p.connectBeside(ctx, held, doomed)
 	if err != nil {
 		return err
 	}
 	p.story.say("%s has %s, pod %s, the API server that all speakers use, and etcd's leader", node, held, doomed)
+	if err := p.powerOff(ctx, node); err != nil {
+		return err
+	}
+	after, err := open.ask()
+	if err != nil || after != before {
+		return fmt.Errorf("a connection to %s was answered by %q, and then by %q: %w", held, before, after, err)
+	}
+	pod, client, _ := strings.Cut(after, " ")
+	p.story.say("the client's connection from before goes on: pod %s still answers, and sees the client, %s", pod, client)
+	return p.Fault(ctx, cluster.PowerOn, node)
+}
+
+// powerOffWithoutPod deletes the pod of a holder, and switches the holder off.
+func (p *clusterDemo) powerOffWithoutPod(ctx context.Context) error {
+	node, pod, err := p.firstHolder(ctx)
+	if err != nil {
+		return err
+	}
+	p.story.say("pod %s is deleted first, because kube-proxy would send requests to it until Kubernetes notices the dead node", pod)
+	if err := p.DeletePod(ctx, pod); err != nil {
+		return err
+	}
+	if err := p.leadControlPlane(ctx, node); err != nil {
+		return err
+	}
+	if err := p.awaitSteadyAnswers(ctx); err != nil {
+		return err
+	}
+	p.story.say("%s has %s, the API server that all speakers use, and etcd's leader", node, p.vips[0])
+	if err := p.powerOff(ctx, node); err != nil {
+		return err
+	}
+	return p.Fault(ctx, cluster.PowerOn, node)
+}
+
+// awaitSteadyAnswers waits until each address answers 20 requests in a row.
+func (p *clusterDemo) awaitSteadyAnswers(ctx context.Context) error {
+	command := []string{"curl", "-sS", "--fail-early", "--max-time", "1", "-H", "Connection: close"}
+	command = append(command, slices.Repeat(scenario.URLs(p.vips), 20)...)
+	return scenario.Until(ctx, func() error {
+		_, err := p.Output(ctx, "client", command...)
+		return err
+	})
+}
+
+// leadControlPlane makes a node the worst to lose: it gets etcd's leader, and the API server that all use.
+func (p *clusterDemo) leadControlPlane(ctx context.Context, node string) error {
+	if err := p.Fault(ctx, cluster.LeadStore, node); err != nil {
+		return err
+	}
+	return p.PinAPI(ctx, node)
+}
+
+// powerOff switches off a node, and shows the holders before and after.
+func (p *clusterDemo) powerOff(ctx context.Context, node string) error {
 	if err := p.story.kubectl(ctx, holders...); err != nil {
 		return err
 	}
@@ -48,16 +104,10 @@ func (p *clusterDemo) powerOff(ctx context.Context) error {
 		return err
 	}
 	p.story.picture = false
-	after, err := open.ask()
-	if err != nil || after != before {
-		return fmt.Errorf("a connection to %s was answered by %q, and then by %q: %w", held, before, after, err)
-	}
-	pod, client, _ := strings.Cut(after, " ")
-	p.story.say("the client's connection from before goes on: pod %s still answers, and sees the client, %s", pod, client)
 	p.story.figure("powered_off_ms", seen.gap)
 	p.story.figure("failed_requests", float64(seen.failed))
 	p.story.figure("failed_for_ms", seen.failedFor)
-	return p.Fault(ctx, cluster.PowerOn, node)
+	return nil
 }
 
 // connectBeside opens a connection to any pod but one, and returns its first answer.
@@ -98,7 +148,7 @@ func (p *clusterDemo) injectFault(ctx context.Context, fault cluster.FaultKind, 
 		return damage{}, err
 	}
 	time.Sleep(time.Second) // a second of answers before, to see the gap from its start
-	p.story.say("$ lab fault %s %s        (it holds %v)", fault, node, hit)
+	p.story.say("$ lab fault %s %s", fault, node)
 	end := time.Now().Add(watched)
 	if err := p.Fault(ctx, fault, node); err != nil {
 		return damage{}, err

@@ -60,9 +60,7 @@ func (r *routedDemo) createObjects(ctx context.Context) (err error) {
 			text = strings.Replace(text, "ROUTER", host.Addresses[0].String(), 1)
 		}
 	}
-	for line := range strings.Lines(text) {
-		r.story.say("| %s", strings.TrimRight(line, "\n"))
-	}
+	r.story.quote(text)
 	_, err = kubectl(ctx, text, "apply", "-f", "-")
 	return err
 }
@@ -136,7 +134,7 @@ func (r *routedDemo) sendRequests(ctx context.Context) error {
 		return err
 	}
 	r.story.show("curl "+url, answer+"   (backend, and the address it saw)")
-	r.story.say("%d connections entered through these nodes: %v", count, entered)
+	r.story.say("%d connections entered the cluster: %s", count, tally(entered))
 	return nil
 }
 

@@ -5,9 +5,11 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 )
@@ -21,6 +23,8 @@ type story struct {
 	steps   int
 	step    string
 	figures []string
+	// closing says what was shown, and what to do next.
+	closing string
 	// pictured are the lines of the step that the picture shows.
 	pictured []string
 	picture  bool
@@ -46,7 +50,23 @@ func (s *story) print(line string) {
 
 func (s *story) say(format string, args ...any) { s.print("   " + fmt.Sprintf(format, args...)) }
 
-// figure stores a number of milliseconds for the last line.
+// quote prints a file.
+func (s *story) quote(text string) {
+	for line := range strings.Lines(text) {
+		s.say("| %s", strings.TrimRight(line, "\n"))
+	}
+}
+
+// tally returns a text such as "5 by web-1, 7 by web-2".
+func tally(counts map[string]int) string {
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(counts)) {
+		parts = append(parts, fmt.Sprintf("%d by %s", counts[name], name))
+	}
+	return strings.Join(parts, ", ")
+}
+
+// figure stores a number of milliseconds for the line "demo: ok".
 func (s *story) figure(name string, milliseconds float64) {
 	s.figures = append(s.figures, fmt.Sprintf("%s=%.0f", name, milliseconds))
 }

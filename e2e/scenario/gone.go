@@ -61,7 +61,8 @@ var kernelStates = []kernelState{
 	{"address", "ip -o addr show; ip -4 route show dev fl-h 2>/dev/null; " +
 		"if nft list set inet fairlead-outside live 2>/dev/null | grep -q expires; then ip -6 " +
 		"neigh show proxy; fi"},
-	{"IPVS service", Everywhere("ipvsadm -Ln")},
+	// A lab that does not use IPVS has no ipvsadm.
+	{"IPVS service", Everywhere(`if grep -qsE "^(TCP|UDP|SCTP|FWM)" /proc/net/ip_vs; then ipvsadm -Ln; fi`)},
 	{"nftables element", Everywhere("nft list table inet fairlead 2>/dev/null || true")},
 }
 
