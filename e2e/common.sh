@@ -29,3 +29,13 @@ use_debian() {
   echo "$0: Debian $1 with a known key is not at ${mirrors// / or }: set DEBIAN_MIRROR, or upgrade debian-archive-keyring" >&2
   return 1
 }
+
+# estimate SECONDS FINISHED TOTAL prints the elapsed time, and what the rest of the work takes at the same pace. The first tenth
+# says too little about the pace.
+estimate() {
+  local seconds=$1 finished=$2 total=$3
+  printf '%d min %02d s so far' $((seconds / 60)) $((seconds % 60))
+  if ((finished * 10 >= total && finished < total)); then
+    printf ', about %d min left' $((seconds * (total - finished) / finished / 60 + 1))
+  fi
+}

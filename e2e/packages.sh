@@ -1,67 +1,46 @@
 #!/usr/bin/env bash
-# Installs the Debian packages that the lab runs on, if any is missing.
-# Usage: packages.sh SET...   sets: lab (commands on a node), kernel (to build the UML kernel),
-# plugin and firewall (for these flags of lab run), bench (what the benchmarks compare with), kind (for make e2e-kind-offline),
-# qemu and arm64 (for kernels of Debian), site (for make site), alerts (for make test-alerts)
+# Installs the commands and libraries that a target needs, if any is missing. It never removes a package.
+# A package with a service does not belong here, because Debian would start it: servers/get.sh unpacks those.
+# Usage: packages.sh SET...
 set -euo pipefail
 . "$(dirname "$0")/common.sh"
-
-lab=(iproute2 iputils-ping iptables nftables ipset ipvsadm conntrack kmod procps curl openssl tcpdump ca-certificates frr bird2 nginx haproxy vsftpd
-  debian-archive-keyring)
-kernel=(flex bison bc libelf-dev libssl-dev gcc make xz-utils python3)
-lab+=(sip-tester python3-aiosmtpd) # for the examples of the manual
-plugin=(containernetworking-plugins ethtool)
-# Only what ufw and firewalld need. firewall/get.sh unpacks the firewalls themselves.
-firewall=(python3 python3-dbus python3-gi python3-nftables gir1.2-glib-2.0 dbus)
-bench=(keepalived)
-kind=(docker.io mmdebstrap)
-qemu=(qemu-system-x86 cpio xz-utils kmod ethtool debian-archive-keyring)
-arm64=(qemu-system-arm cpio kmod debian-archive-keyring)
-site=(mkdocs mkdocs-material)
-alerts=(prometheus)
 
 want=()
 for set in "$@"; do
   case $set in
-    lab) want+=("${lab[@]}") ;;
-    kernel) want+=("${kernel[@]}") ;;
-    plugin) want+=("${plugin[@]}") ;;
-    firewall) want+=("${firewall[@]}") ;;
-    bench) want+=("${bench[@]}") ;;
-    kind) want+=("${kind[@]}") ;;
-    qemu) want+=("${qemu[@]}") ;;
-    arm64) want+=("${arm64[@]}") ;;
-    site) want+=("${site[@]}") ;;
-    alerts) want+=("${alerts[@]}") ;;
-    *) echo "packages.sh: no set of packages is named $set (lab, kernel, plugin, firewall, bench, kind, qemu, arm64, site, alerts)" >&2; exit 2 ;;
+    lab) want+=(iproute2 iptables nftables ipset conntrack kmod procps curl ca-certificates) ;;
+    tests) want+=(iputils-ping openssl tcpdump python3 debian-archive-keyring) ;;
+    kernel) want+=(flex bison bc libelf-dev libssl-dev gcc make xz-utils python3 debian-archive-keyring) ;;
+    plugin) want+=(ethtool) ;;
+    firewall) want+=(python3 python3-dbus python3-gi python3-nftables gir1.2-glib-2.0) ;;
+    kind) want+=(mmdebstrap) ;;
+    qemu) want+=(qemu-system-x86 cpio xz-utils kmod ethtool debian-archive-keyring) ;;
+    arm64) want+=(qemu-system-arm cpio kmod debian-archive-keyring) ;;
+    site) want+=(mkdocs mkdocs-material) ;;
+    *) fail "no set of packages is named $set: choose lab, tests, kernel, plugin, firewall, kind, qemu, arm64 or site" ;;
   esac
 done
 
-command -v apt-get >/dev/null ||
-  fail "this machine has no apt-get, and the lab needs these packages of Debian or Ubuntu: ${want[*]}: use a virtual machine with one of them"
+remedy='use a virtual machine with one of them'
+[ "$*" != site ] || remedy='install them in another way, and run make site MKDOCS=PATH'
+command -v apt-get >/dev/null || fail "this machine has no apt-get for these packages of Debian or Ubuntu: ${want[*]}: $remedy"
 
 missing=()
-for package in "${want[@]}"; do
-  dpkg-query -W -f='${Status}' "$package" 2>/dev/null | grep -q '^install ok installed$' || missing+=("$package")
+for package in $(printf '%s\n' "${want[@]}" | sort -u); do
+  dpkg-query -W -f='${Status}\n' "$package" 2>/dev/null | grep ' ok installed$' >/dev/null || missing+=("$package")
 done
-[ ${#missing[@]} -eq 0 ] && exit 0
+[ ${#missing[@]} -gt 0 ] || exit 0
 
-if [ "$(id -u)" != 0 ]; then
-  echo "packages.sh: missing ${missing[*]}: run as root, or apt-get install them" >&2
-  exit 1
-fi
+install=(apt-get install --no-remove --no-install-recommends "${missing[@]}")
+[ "$(id -u)" = 0 ] || fail "packages are missing: run sudo ${install[*]}"
 echo "installing ${missing[*]}" >&2
-export DEBIAN_FRONTEND=noninteractive
+# After an installation, Ubuntu's needrestart would restart services of the machine.
+export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 log=$(mktemp)
-if ! { apt-get update && apt-get install -y --no-install-recommends "${missing[@]}"; } >"$log" 2>&1; then
+# One source that fails does not matter if the others have the packages.
+apt-get update >"$log" 2>&1 || true
+if ! "${install[@]}" -y -o DPkg::Lock::Timeout=300 >>"$log" 2>&1; then
   tail -20 "$log" >&2
-  echo "packages.sh: apt-get could not install ${missing[*]} (log: $log)" >&2
-  exit 1
+  fail "apt-get could not install ${missing[*]} (log: $log)"
 fi
 rm -f "$log"
-# Debian starts these at once and at every boot. The lab starts them in networks of its own.
-if [ -d /run/systemd/system ]; then
-  for service in frr bird2 keepalived haproxy nginx vsftpd prometheus; do
-    case " ${missing[*]} " in *" $service "*) systemctl disable --now "${service%2}" || true ;; esac
-  done
-fi

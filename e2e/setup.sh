@@ -1,77 +1,100 @@
 #!/usr/bin/env bash
-# Gets everything that a lab runs on: Debian packages, programs of this module, Kubernetes, and a kernel if the running one has no
-# ip_vs. The first run says what it will do and how long that takes, and then how far it is. Later runs compile what has changed.
-# Usage: setup.sh PACKAGE...   the packages of the programs to build into bin
+# Gets what a lab runs on: commands from Debian, programs of this module, and Kubernetes. The first run says what it will do, and then
+# how far it is. Later runs compile what has changed.
+# Usage: setup.sh [--ipvs] [--tests] PACKAGE...   the packages of the programs to build into bin
+#   --ipvs    also a kernel with ip_vs, if the running one has none
+#   --tests   also the commands and servers that the tests use
 # LDFLAGS, TAGS: flags of the linker and build tags for these programs
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . e2e/common.sh
-command -v go >/dev/null || fail "go is not in PATH: install Go from https://go.dev/dl, or keep your PATH by sudo env \"PATH=\$PATH\" make"
 cache=${FAIRLEAD_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/fairlead}
-build=(go build -tags "${TAGS:-}" -ldflags "${LDFLAGS:-}" -o bin/)
+flags=(-tags "${TAGS:-}" -ldflags "${LDFLAGS:-}")
 
-modprobe ip_vs 2>/dev/null || true
+ipvs='' servers='' sets=(lab)
+while [[ $1 == --* ]]; do
+  case $1 in
+    --ipvs) ipvs=ipvs ;;
+    --tests) servers=all sets+=(tests) ;;
+    *) fail "there is no flag $1" ;;
+  esac
+  shift
+done
+e2e/preflight.sh $ipvs || exit
+
 kernel=there kubernetes=there
-[ -e /proc/net/ip_vs ] || e2e/kernel/get.sh cached >/dev/null || kernel=missing
+[ -z "$ipvs" ] || e2e/kernel/ready.sh || kernel=missing sets+=(kernel)
 e2e/kubernetes/get.sh cached >/dev/null || kubernetes=missing
 if [ $kernel$kubernetes = therethere ]; then
-  e2e/packages.sh lab || exit
-  exec "${build[@]}" "$@"
+  e2e/packages.sh "${sets[@]}" || exit
+  [ -z "$servers" ] || e2e/servers/get.sh $servers >/dev/null || exit
+  exec go build "${flags[@]}" -o bin/ "$@"
 fi
 
-# Processor time of each part, in seconds, and the files of the kernel. They only serve the estimates below.
-program_seconds=320 kernel_seconds=0 kernel_files=863
-sets=(lab)
-if [ $kernel = missing ]; then kernel_seconds=755 sets+=(kernel); fi
-minutes() { echo "$((($1 / $(nproc) + 59) / 60)) min"; }
-
-e2e/packages.sh "${sets[@]}" || exit
-echo "The first run sets up the lab. On this machine that takes about $(minutes $((program_seconds + kernel_seconds))):"
+echo "The first run sets up the lab in $cache, which make clean-cache removes. It will:"
+echo "- compile Fairlead"
 [ $kubernetes = there ] || echo "- download Kubernetes"
-echo "- compile Fairlead, $(minutes $program_seconds)"
-[ $kernel = there ] || echo "- get a kernel with ip_vs, which this one lacks: download it, or compile Linux, $(minutes $kernel_seconds)"
+[ -z "$servers" ] || echo "- unpack the servers that the tests use, without installing them"
+[ $kernel = there ] || echo "- compile Linux with ip_vs, which this kernel lacks; that takes longer than all the rest"
 echo "If you stop it, the next run goes on from there. Later runs start in seconds."
 
-# The parts write to files of their own: the progress below reads them.
 parts=$cache/setup
 mkdir -p "$parts"
 rm -f "$parts"/*
-# part NAME COMMAND... runs a command, and records if it fails.
-part() { "${@:2}" >"$parts/$1" 2>&1 || echo "$1" >>"$parts/failed"; }
+
+# start NAME COMMAND... runs a part in the background, and records if it fails. The part has a process group of its own,
+# so that a signal ends its compilers, too.
+start() {
+  set -m
+  { "${@:2}" </dev/null >"$parts/$1" 2>&1 || echo "$1" >>"$parts/failed"; } &
+  set +m
+}
+stop_parts() {
+  for job in $(jobs -rp); do kill -- "-$job" 2>/dev/null || true; done
+}
+trap stop_parts EXIT
+trap 'exit 130' INT TERM
+
 programs() {
-  go list -deps -f '{{if .Stale}}{{.ImportPath}}{{end}}' "$@" >"$parts/stale" 2>"$parts/modules" || cat "$parts/modules"
-  "${build[@]}" -v "$@" && touch "$parts/compiled"
-}
-everything() {
-  part kubernetes e2e/kubernetes/get.sh &
-  if [ $kernel = missing ]; then part linux e2e/kernel/get.sh & fi
-  part programs programs "$@"
-  wait
+  go list "${flags[@]}" -deps -f '{{if .Stale}}{{.ImportPath}}{{end}}' "$@" >"$parts/stale" 2>"$parts/modules" || cat "$parts/modules"
+  go build "${flags[@]}" -o bin/ -v "$@" && touch "$parts/compiled"
 }
 
-objects=$cache/build-lab-$(e2e/kernel/build.sh name)/build.log
-lines() { cat "$@" 2>/dev/null | wc -l; }
+# count PATTERN FILE prints the number of matching lines, also for a missing file.
+count() { cat "$2" 2>/dev/null | grep -c "$1" || true; }
+
+# Work is counted in packages of Go. Linux has kernel_files files, each of which is as much work as file_work packages.
+kernel_files=863 file_work=3 link_work=100
+kernel_log=$cache/build-lab-$(e2e/kernel/build.sh name)/build.log
+files_before=$(count '^  CC' "$kernel_log")
+
 progress() {
-  local step='compiling Fairlead' compiled files=0 spent left
-  [ $kernel = there ] || ! e2e/kernel/get.sh cached >/dev/null || kernel_seconds=0
-  compiled=$((program_seconds * $(lines "$parts/programs") / ($(lines "$parts/stale") + 1)))
+  local step='compiling Fairlead' total finished
+  [ -s "$parts/programs" ] || [ -e "$parts/compiled" ] || step='downloading the modules of Go'
+  total=$(($(count . "$parts/stale") + link_work))
+  finished=$(count . "$parts/programs")
   if [ -e "$parts/compiled" ]; then
-    compiled=$program_seconds step='downloading Kubernetes'
-    [ $kernel_seconds = 0 ] || step='compiling Linux'
+    finished=$total step='finishing the downloads'
+    ! grep -q compiling "$parts/kubernetes" || step='compiling Kubernetes, which could not be downloaded'
   fi
-  [ $kernel_seconds = 0 ] || files=$(grep -c '^  CC' "$objects" 2>/dev/null) || true
-  spent=$((compiled + kernel_seconds * files / kernel_files)) left=$((program_seconds + kernel_seconds - spent))
-  echo "$((100 * spent / (program_seconds + kernel_seconds))) %: $step, about $(minutes $left) left"
+  if [ $kernel = missing ]; then
+    total=$((total + file_work * (kernel_files - files_before)))
+    finished=$((finished + file_work * ($(count '^  CC' "$kernel_log") - files_before)))
+    if [ -e "$parts/compiled" ] && [ -e "$kernel_log" ]; then step='compiling Linux'; fi
+  fi
+  echo "$step: $(estimate $SECONDS "$finished" $total)"
 }
 
-# The job has a process group of its own, so that a signal ends its compilers, too.
-set -m
-everything "$@" &
-job=$!
-set +m
-trap 'kill -- -$job 2>/dev/null; exit 130' INT TERM
-shown=$SECONDS
-while kill -0 $job 2>/dev/null && [ ! -s "$parts/failed" ]; do
+# apt works beside the compiler, unless go needs its certificates. It runs in the foreground, so that no failed part interrupts it.
+[ -e /etc/ssl/certs/ca-certificates.crt ] || e2e/packages.sh "${sets[@]}" || exit
+start programs programs "$@"
+e2e/packages.sh "${sets[@]}" || exit
+start kubernetes e2e/kubernetes/get.sh
+[ -z "$servers" ] || start servers e2e/servers/get.sh $servers
+[ $kernel = there ] || start linux e2e/kernel/get.sh
+
+shown=0
+while [ -n "$(jobs -rp)" ] && [ ! -s "$parts/failed" ]; do
   if [ -t 1 ]; then
     printf '\r\033[K%s' "$(progress)"
   elif ((SECONDS >= shown + 60)); then
@@ -83,8 +106,6 @@ done
 [ ! -t 1 ] || printf '\r\033[K'
 if [ -s "$parts/failed" ]; then
   failed=$parts/$(head -1 "$parts/failed")
-  kill -- -$job 2>/dev/null || true
   tail -n 15 "$failed" >&2
   fail "the set-up failed, and $failed has the whole output. The next run goes on from there."
 fi
-wait $job

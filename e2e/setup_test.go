@@ -35,16 +35,19 @@ func wantParts(t *testing.T, text string, parts ...string) {
 	}
 }
 
-// offlineUbuntu has all packages, no lists of Debian, and no network.
+// offlineUbuntu has root, all packages, no lists of Debian, and no network.
 func offlineUbuntu() map[string]string {
 	return map[string]string{
 		"apt-get":    `[ "$1" = indextargets ]`,
 		"dpkg-query": "echo install ok installed",
-		"uname":      "echo x86_64",
+		"uname":      `[ "$1" = -s ] && echo Linux || echo x86_64`,
 		"curl":       "exit 7",
 		"micromamba": "exit 1",
 		"modprobe":   "exit 1",
-		"go":         "exit 1",
+		"go":         goOfVersion("1.99.0") + "exit 1",
+		"id":         "echo 0",
+		"unshare":    "exit 0",
+		"df":         "echo; echo disk 9 9 99000",
 	}
 }
 
@@ -60,7 +63,7 @@ func TestSetUpSaysWhyItFails(t *testing.T) {
 			command: `ln -s "$(command -v dirname)" ~ && rm ~/apt-get && PATH=~ $BASH e2e/packages.sh lab`, want: "has no apt-get",
 		},
 		"a download fails while the compiler works": {
-			"e2e/setup.sh ./e2e/lab", "go", `[ "$2" = -tags ] && sleep 20 && echo compiled; exit 1`, "has the whole output",
+			"e2e/setup.sh ./e2e/lab", "go", goOfVersion("1.99.0") + `[ "$1 $2" = "build -tags" ] && sleep 20 && echo compiled; exit 1`, "has the whole output",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Runs targets of the Makefile that have Go tests, and goes on after a failure. It prints a line for each target, then the
-# failures, and last the totals. Subtests are not counted. A target that fails without a failed test counts as one failure.
+# Sets up the lab, runs targets of the Makefile that have Go tests, and goes on after a failure. It prints a line for each target,
+# then the failures, and last the totals of totals.sh. A target that fails without a failed test counts as one failure.
 # Usage: test.sh LOG 'FIRST...' 'COMPUTING...' 'WAITING...'
-# The FIRST targets run alone. The WAITING ones leave the processors mostly idle, so the COMPUTING ones run beside them.
+# The FIRST targets run alone. The WAITING ones leave the CPUs mostly idle, so the COMPUTING ones run beside them.
+# Where no lab can run, only the COMPUTING targets do. That is a failure if CI is set.
 # LOW_PRIORITY: the command that gives the COMPUTING targets their priority
 set -uo pipefail
 log=$1 first=$2 computing=$3 waiting=$4
@@ -10,10 +11,11 @@ parts=${log%.log}-logs
 rm -rf "$log" "$parts"
 mkdir -p "$parts" || exit
 
-totals() {
-  awk '/^--- PASS: / { passed++ } /^--- FAIL: / { failed++ } /^--- SKIP: / { skipped++ }
-    END { printf "%d passed, %d failed, %d skipped\n", passed, failed, skipped }' "$1"
-}
+here=$(dirname "$0")
+targets="$first $computing $waiting"
+
+# A later target may run what this one has skipped, so skips count only at the end.
+totals() { "$here/totals.sh" '' "$1" | sed -n '$s/, [0-9]* skipped//p'; }
 
 report() { printf '%3d min  %-22s %s\n' $((SECONDS / 60)) "$1" "$2"; }
 
@@ -43,20 +45,36 @@ run() {
   done
 }
 
+status=0
+obstacle=$("$here/preflight.sh" ipvs 2>&1)
+case $? in
+  0)
+    obstacle=''
+    make --no-print-directory setup || obstacle='The set-up of the lab has failed.' status=1
+    ;;
+  1) [ "${CI:-false}" = false ] || status=1 ;;
+  *) echo "$obstacle" >&2; exit 1 ;;
+esac
+if [ -n "$obstacle" ]; then
+  obstacle="NOT RUN: ${first:+$first }$waiting"$'\n'$(head -2 <<<"$obstacle")
+  printf '%s\nOnly the tests without a lab will run.\n' "$obstacle"
+  first='' waiting='' targets+=' test-e2e'
+fi
+
 echo "The tests write their output to $parts."
 run "$first"
 # Unlike a job in the background, both sides of a pipe end at Ctrl-C.
 # shellcheck disable=SC2086
 { run "$computing" ${LOW_PRIORITY:-nice -n 19} >&3 3>&- | run "$waiting" 3>&-; } 3>&1
 
-status=0
 for target in $first $computing $waiting; do
   cat "$parts/$target.log" >>"$log"
   [ ! -e "$parts/$target.ok" ] || continue
   status=1
   printf '\nmake %s failed:\n' "$target"
-  "$(dirname "$0")/failures.sh" "$parts/$target.log"
+  "$here/failures.sh" "$parts/$target.log"
 done
 printf '\nThe full log is %s.\n' "$log"
-totals "$log"
+[ -z "$obstacle" ] || echo "$obstacle"
+"$here/totals.sh" "$targets" "$log"
 exit $status

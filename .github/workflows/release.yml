@@ -1,5 +1,4 @@
-# A tag vX.Y.Z publishes the image, the chart, install.yaml, the plugin of kubectl and the lab's kernel,
-# after the jobs of soak.yml have passed.
+# A tag vX.Y.Z publishes the image and the files of make dist, after the jobs of soak.yml have passed.
 # A tag with a suffix, such as v0.2.0-rc.1, is a pre-release.
 name: release
 on:
@@ -11,7 +10,7 @@ jobs:
     uses: ./.github/workflows/soak.yml
     with:
       # The limits of soak-lab are for a quiet machine. On a shared runner they would stop a release by chance.
-      lab: test test-more test-neighbours test-rest-isolated
+      lab: test-all test-neighbours test-rest-isolated
     permissions:
       contents: read
   release:
@@ -46,15 +45,10 @@ jobs:
           echo "IMAGE=$REGISTRY:$VERSION@$(jq -r '."containerimage.digest"' image.json)" >> "$GITHUB_ENV"
       - name: Signature
         run: go run github.com/sigstore/cosign/v2/cmd/cosign@v2.6.5 sign --yes "$IMAGE"
-      - name: install.yaml, chart and plugin
-        run: |
-          mkdir -p dist
-          make -s install.yaml && mv install.yaml dist
-          make -s install.yaml MANIFESTS=manifests/relay && mv install.yaml dist/relay.yaml
-          sed -i "s|^image: .*|image: $IMAGE|" charts/fairlead/values.yaml
-          helm package charts/fairlead --version "${VERSION#v}" --app-version "$VERSION" -d dist
-          helm push dist/fairlead-*.tgz "oci://${REGISTRY%/*}/charts"
-          .github/release-plugin.sh "$VERSION" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$VERSION"
+      - name: Files of the release
+        run: make dist DIST_URL="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$VERSION"
+      - name: Chart
+        run: bin/helm push dist/fairlead-*.tgz "oci://${REGISTRY%/*}/charts"
       # New packages are private, and a workflow cannot change that.
       - name: Everybody can pull the image and the chart
         if: ${{ !github.event.repository.private }}
@@ -67,8 +61,6 @@ jobs:
             status=1
           done
           exit "$status"
-      - name: Kernel of the lab, for the first make demo
-        run: docker run --rm -v "$PWD:/src:ro" -v "$PWD/dist:/dist" debian:bookworm /src/e2e/kernel/release.sh /dist
       - name: Release
         env:
           PRERELEASE: ${{ contains(github.ref_name, '-') }}

@@ -25,6 +25,7 @@ jobs:
           - test-chart
           - test-alerts
           - test-oldest
+          - dist
           - test-debian-kernels
     runs-on: ubuntu-24.04
     timeout-minutes: 340 # GitHub ends a job after 360
@@ -43,7 +44,7 @@ jobs:
           path: ~/.cache/fairlead
           key: lab-${{ hashFiles('e2e/kernel/**', 'e2e/kubernetes/**') }}
       # The lab needs root.
-      - run: sudo env "PATH=$PATH" "FAIRLEAD_CACHE=$HOME/.cache/fairlead" make ${{ matrix.target }}
+      - run: sudo env CI=true "PATH=$PATH" "FAIRLEAD_CACHE=$HOME/.cache/fairlead" make ${{ matrix.target }}
       - name: Full log of make test
         if: failure()
-        run: cat bin/test-logs/*.log || true
+        run: cat bin/test*-logs/*.log || true

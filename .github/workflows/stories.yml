@@ -1,4 +1,5 @@
-# New seeds every night, and the tests on arm64. They may find an old fault at any time, so no release waits for them.
+# New seeds every night, scripts under the race detector, and the tests on arm64.
+# They may find an old fault at any time, so no release waits for them.
 name: stories
 on:
   schedule:
@@ -14,6 +15,7 @@ jobs:
         target:
           - test-stories FOR=1h
           - test-stories-lab
+          - test-scripts-race
           - test-arm64
     runs-on: ubuntu-24.04
     timeout-minutes: 340 # GitHub ends a job after 360

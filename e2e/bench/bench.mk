@@ -24,7 +24,7 @@ SCALE ?= 10000
 # All that docs/performance.md tells but for the API server's load, in an hour to an hour and a half: the packages 8 minutes, those that
 # need a kernel 20, the data plane 20 in host placement and 15 in isolated, failover 10, a Service's first answer 5.
 .PHONY: bench
-bench: setup bench-setup
+bench: setup
 	$(GO) test -timeout 30m -run '^$$' -bench '$(BENCH)' -benchmem ./pkg/...
 	FAIRLEAD_KERNEL_TESTS=1 $(GO) test -count=1 -timeout 60m -p 1 -exec "$(CURDIR)/bin/lab vm --" -run '^$$' -bench '^BenchmarkKernel' -benchmem $(KERNEL_PACKAGES)
 	$(call bench_packets,manifests)
@@ -38,7 +38,7 @@ bench: setup bench-setup
 # Of these only the data plane's, side by side; MANIFESTS=manifests/isolated for the other placement, BENCH=duel ROUNDS=100 for
 # masquerading beside keepalived alone, in 300 rounds.
 .PHONY: bench-datapath
-bench-datapath: bench-packets bench-setup
+bench-datapath: bench-packets
 	$(call bench_datapath,$(MANIFESTS))
 
 # Of the data plane only the kernel's time for new and established connections, on the whole way and on the holder alone,
@@ -59,7 +59,7 @@ bench-ablation: setup
 CONTROL_PLANES ?= 0 3 1
 .PHONY: bench-failover bench-failover-0 bench-failover-1 bench-failover-3
 bench-failover: $(addprefix bench-failover-,$(CONTROL_PLANES))
-bench-failover-0: setup bench-setup
+bench-failover-0: setup
 	FAIRLEAD_RUNS=$(RUNS) $(call bench_failover,$(or $(NODES),7),'Failover$$/$(BENCH)')
 bench-failover-1 bench-failover-3: bench-failover-%: setup
 	FAIRLEAD_E2E=1 FAIRLEAD_RUNS=$(RUNS) $(GO) test -count=1 -timeout 240m -run '^$$' -benchtime 1x \
@@ -68,7 +68,7 @@ bench-failover-1 bench-failover-3: bench-failover-%: setup
 
 # Failover of a node with 500 VIPs, beside a keepalived with as many, which make bench leaves out. VIPS=50 is for fewer.
 .PHONY: bench-many
-bench-many: setup bench-setup
+bench-many: setup
 	FAIRLEAD_RUNS=$(RUNS) FAIRLEAD_VIPS=$(VIPS) $(call bench_failover,$(or $(NODES),5),OfMany)
 
 # Failover with one VIP and with 500, beside a release: some two hours. BENCH=frozen selects a fault.
@@ -78,11 +78,14 @@ bench-release: setup
 	  e2e/bench/beside.sh bin/lab $$release $(RUNS) 'Failover$$/$(BENCH)' && \
 	  FAIRLEAD_VIPS=$(VIPS) e2e/bench/beside.sh bin/lab $$release $(RUNS) 'OfMany/$(BENCH)'
 
-# Wake-ups, processor time and memory of idle speakers and of idle hosts of fairlead-lb, beside the last release: 12 minutes.
+# Wake-ups, CPU time and memory of idle speakers and of idle hosts of fairlead-lb, beside the last release. The speakers run on the
+# machine's own kernel, with ServiceProxy if it has no ip_vs. fairlead-lb needs ip_vs, and then runs in a guest, where all is slower.
+# KERNEL=$(e2e/kernel/get.sh) measures both in a guest. The table says what was used.
 .PHONY: bench-rest
 bench-rest: setup
 	release=$$(e2e/release.sh $(lastword $(RELEASE))) && \
-	  e2e/bench/beside.sh bin/lab $$release 1 SpeakersAtRest && e2e/bench/beside.sh bin/lab $$release 1 HostsAtRest
+	  e2e/bench/beside.sh bin/lab $$release 1 SpeakersAtRest $(if $(KERNEL),--kernel=$(KERNEL),--kernel=host --kube-proxy=nftables) && \
+	  e2e/bench/beside.sh bin/lab $$release 1 HostsAtRest --kernel=$(KERNEL)
 
 # An address that nodes announce by BGP: requests through one, two and three nodes, connections that break, a node without power,
 # and the speaker's memory.
@@ -102,11 +105,6 @@ bench-ports: setup
 	FAIRLEAD_E2E=1 $(GO) test -count=1 -timeout 30m -exec "$(CURDIR)/bin/lab run --nodes 5 --families ipv4 --" \
 	  -run '^$$' -bench 'PortRange|Egress' -benchtime 1x ./e2e/bench
 
-# Installs the load balancers that the benchmarks compare with.
-.PHONY: bench-setup
-bench-setup:
-	e2e/packages.sh bench
-
 # The controller with 10,000 Services against the lab's API server.
 .PHONY: bench-scale
 bench-scale: setup
@@ -118,7 +116,7 @@ bench-scale: setup
 # MANIFESTS=e2e/bench/no-node-ping shows what the pings cost.
 .PHONY: bench-nodes
 bench-nodes:
-	$(setup) $(PRODUCT) $(LAB) ./e2e/standin
+	$(setup) --ipvs --tests $(PRODUCT) $(LAB) ./e2e/standin
 	$(GO) test -run '^$$' -bench 'DecideAmongManyHolders|ChangedNode' ./pkg/election ./pkg/plan
 	set -e; for nodes in $(or $(NODES),100 500 1000); do \
 	  FAIRLEAD_E2E=1 FAIRLEAD_STANDIN=$(CURDIR)/bin/standin FAIRLEAD_NODES=$$nodes FAIRLEAD_SERVICES=$(SERVICES) \

@@ -51,7 +51,7 @@ func output(t *testing.T, program string, args ...string) string {
 // releases returns the released commits.
 func releases(t *testing.T) []string {
 	t.Helper()
-	commits := strings.Fields(os.Getenv("FAIRLEAD_RELEASES"))
+	commits := strings.Fields(os.Getenv("FAIRLEAD_COMMITS"))
 	if len(commits) == 0 {
 		t.Skip("needs the released commits: run make test-chart")
 	}

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the lab's kernel for the files of a release, with its digest, configuration and source, so that get.sh can download it.
+# Builds the lab's kernel with its digest, configuration and source, for other machines: see FAIRLEAD_RELEASES in get.sh.
 # Usage: release.sh DIRECTORY   on Debian, as root
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)

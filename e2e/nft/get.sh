@@ -15,7 +15,7 @@ mkdir -p "$(dirname "$out")"
 work=$(mktemp -d "$out.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 cd "$work"
-"$here/../packages.sh" lab
+"$here/../packages.sh" tests
 use_debian $suite || exit
 packages=(nftables libnftables1 libnftnl11 libmnl0 libxtables12 libjansson4 libgmp10 libedit2 libtinfo6 libbsd0 libmd0 libc6)
 apt-get "${apt[@]}" download "${packages[@]}" >&2 || fail "apt-get could not download nftables of Debian $suite"

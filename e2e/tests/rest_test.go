@@ -52,7 +52,7 @@ func TestRestingIsolatedDatapathsWake(t *testing.T) {
 	s, ctx := connect(t)
 	skipUnlessFiveNodes(t, s)
 	if isolated, err := scenario.Isolated(ctx, s, "n1"); !isolated || err != nil {
-		t.Skip("needs the isolated placement: make test-rest MANIFESTS=manifests/isolated", err)
+		t.Skip("needs the isolated placement: make test-rest-isolated", err)
 	}
 	pool := s.TemporaryPool(t, scenario.OnNodes("n1", "n2", "n3"))
 	addresses := webService(t, s, "early", "n4")

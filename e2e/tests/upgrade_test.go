@@ -18,12 +18,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 )
 
-// TestAnUpgradeFromTheLastRelease replaces one speaker of the last release after the other. The two
-// versions do not understand each other's signs of life. Still no VIP may move by itself, and each
+// TestAnUpgradeFromTheLastRelease replaces one speaker of a release after the other. The two
+// versions may not understand each other's peer keepalives. Still no VIP may move by itself, and each
 // version must take over from the other.
 func TestAnUpgradeFromTheLastRelease(t *testing.T) {
 	if os.Getenv("FAIRLEAD_UPGRADE") == "" {
-		t.Skip("needs a lab with the last release: run make test-upgrade")
+		t.Skip("needs a lab with a release: run make test-upgrade")
 	}
 	s, ctx := connect(t)
 	s.TemporaryPool(t)

@@ -1,0 +1,10 @@
+apiVersion: krew.googlecontainertools.github.com/v1alpha2
+kind: Plugin
+metadata:
+  name: fairlead
+spec:
+  version: VERSION
+  homepage: https://github.com/fairlead/fairlead
+  shortDescription: Explain and move the VIPs of Fairlead
+  description: Says where the virtual IPs of Fairlead's Services are and why, moves them, and converts resources of other load balancers.
+  platforms:

@@ -1,0 +1,45 @@
+# What users install. The Makefile includes this file, so run its targets in the root of the repository.
+
+# The image of controllers and speakers, by docker buildx or podman. For other architectures, and to push the image:
+# make image IMAGE=REGISTRY/fairlead:v0.1.0 IMAGE_ARGS="--platform linux/amd64,linux/arm64 --push"
+IMAGE ?= registry.invalid/fairlead:$(VERSION)
+IMAGE_ARGS ?=
+# podman 4.3 does not set BUILDPLATFORM for FROM, and would run the build stages in emulation.
+podman_build = podman build --build-arg VERSION=$(VERSION) --build-arg BUILDPLATFORM=linux/$$(podman info --format '{{.Host.Arch}}') \
+  $(filter-out --push --load,$(IMAGE_ARGS))
+ifeq ($(findstring --platform,$(IMAGE_ARGS)),)
+podman_image = $(podman_build) -t $(IMAGE) .
+podman_push = podman push $(IMAGE)
+else
+# With -t podman keeps only one platform. With --manifest it adds to what has that name, so the name is freed first.
+podman_image = { podman manifest rm $(IMAGE) || podman untag $(IMAGE) $(IMAGE); } >/dev/null 2>&1; $(podman_build) --manifest $(IMAGE) .
+podman_push = podman manifest push --all $(IMAGE) docker://$(IMAGE)
+endif
+# Where docker is another name of podman, docker buildx version prints that of buildah.
+.PHONY: image
+image:
+	@if docker buildx version 2>/dev/null | grep -q buildx; then set -x; \
+	  docker buildx build --build-arg VERSION=$(VERSION) $(IMAGE_ARGS) -t $(IMAGE) .; \
+	elif command -v podman >/dev/null; then set -x; \
+	  $(podman_image) $(if $(filter --push,$(IMAGE_ARGS)),&& $(podman_push)); \
+	else echo "make image needs docker with the plugin buildx, or podman: install one of them" >&2; exit 1; fi
+
+# All of $(MANIFESTS) in one file, with IMAGE.
+KUSTOMIZE ?= $(GO) -C charts tool kustomize
+INSTALL_YAML := install.yaml
+.PHONY: install.yaml
+install.yaml:
+	$(KUSTOMIZE) build $(abspath $(MANIFESTS)) -o $(abspath $(INSTALL_YAML).tmp)
+	sed 's|registry\.invalid/fairlead:[^ ]*|$(IMAGE)|' $(INSTALL_YAML).tmp > $(INSTALL_YAML) && rm $(INSTALL_YAML).tmp
+	@case "$(IMAGE)" in registry.invalid/*) echo "$(notdir $(INSTALL_YAML)) names an image that nobody can pull: pass IMAGE=REGISTRY/fairlead:TAG" >&2;; esac
+
+# All files of a release, in dist. The plugin is for all PLATFORMS, and fairlead-lb for those with Linux. DIST_URL is where krew
+# will find the files, and DIST_FLAGS are for go build. HELM, KUSTOMIZE and NFPM select installed programs.
+PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
+DIST_URL ?= https://github.com/fairlead/fairlead/releases/download/$(VERSION)
+DIST_FLAGS ?= -trimpath
+NFPM ?= $(GO) run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
+.PHONY: dist
+dist: $(if $(HELM),,bin/helm)
+	@$(foreach name,VERSION IMAGE TAGS LDFLAGS PLATFORMS DIST_URL DIST_FLAGS NFPM,$(name)='$($(name))') \
+	  HELM='$(or $(HELM),bin/helm)' packaging/dist.sh
