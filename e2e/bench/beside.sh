@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
 # Measures today's programs beside those of a release, and prints a table. Two labs at once would slow each
 # other down. So labs of the two versions take turns, with five strikes of each fault, and every second round has the reverse order.
-# Usage: beside.sh LAB RELEASE STRIKES BENCHMARK   RELEASE is a directory from e2e/release.sh
+# Usage: beside.sh LAB RELEASE STRIKES BENCHMARK [FLAG...]   RELEASE is a directory from e2e/release.sh; the flags are for lab run
 set -euo pipefail
-lab=$(realpath "$1") release=$2 strikes=$3 benchmark=$4
+lab=$(realpath "$1") release=$2 strikes=$3 benchmark=$4 lab_flags=("${@:5}")
 cd "$(dirname "$0")"
 out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
 go test -c -o "$out/bench" .
 
 play() { # version strikes
-  local flags=(--nodes 3 --kube-proxy none --quiet)
+  local flags=(--nodes 3 --kube-proxy none --quiet "${lab_flags[@]}")
   [ "$1" = today ] || flags+=(--release "$release")
   echo "$1:" >&2
   FAIRLEAD_E2E=1 FAIRLEAD_RUNS=$2 FAIRLEAD_STRIKES=$out/$1 "$lab" run "${flags[@]}" -- \

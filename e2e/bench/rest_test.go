@@ -17,6 +17,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election/leaseless"
 )
 
@@ -30,7 +31,11 @@ const (
 // BenchmarkSpeakersAtRest measures three idle speakers, whose Services have a pod on each node (make bench-rest).
 func BenchmarkSpeakersAtRest(b *testing.B) {
 	s, ctx := connect(b)
-	s.NamedPool(b, "rest", nil, "10.87.100.1-10.87.100.100")
+	forwarding := v1alpha1.ForwardMasquerade
+	if _, err := s.Output(ctx, "n1", "test", "-e", "/proc/net/ip_vs"); err != nil {
+		forwarding = v1alpha1.ForwardServiceProxy
+	}
+	s.NamedPool(b, "rest", func(pool *v1alpha1.VIPPool) { pool.Spec.Forwarding = forwarding }, "10.87.100.1-10.87.100.100")
 	must(b, s.AddWebPods(ctx, "rest", failoverNodes...))
 	empty := emptyGuest(b, s)
 	for _, node := range failoverNodes {
@@ -45,7 +50,8 @@ func BenchmarkSpeakersAtRest(b *testing.B) {
 		})
 		created = services
 		s.WaitForAnswer(b, "client", netip.AddrFrom4([4]byte{10, 87, 100, byte(services)}), 80)
-		b.Run(fmt.Sprintf("services=%d", services), func(b *testing.B) { measureRest(b, s, "fairlead-speake", empty, failoverNodes) })
+		name := fmt.Sprintf("kernel=%s/forwarding=%s/services=%d", kernelKind(), forwarding, services)
+		b.Run(name, func(b *testing.B) { measureRest(b, s, "fairlead-speake", empty, failoverNodes) })
 	}
 }
 
@@ -56,7 +62,7 @@ func BenchmarkHostsAtRest(b *testing.B) {
 	server, hosts := s.HostAddress(b, "n3", true), failoverNodes[:2]
 	empty := emptyGuest(b, s)
 	for _, vips := range []int{2, leaseless.MostVIPs} {
-		b.Run(fmt.Sprintf("vips=%d", vips), func(b *testing.B) {
+		b.Run(fmt.Sprintf("kernel=%s/vips=%d", kernelKind(), vips), func(b *testing.B) {
 			file := fmt.Appendf(nil, "hosts: [%s, %s]\nvips:\n", s.HostAddress(b, "n1", true),
 				s.HostAddress(b, "n2", true))
 			vip := netip.MustParseAddr("10.87.128.0")
@@ -74,6 +80,18 @@ func BenchmarkHostsAtRest(b *testing.B) {
 	}
 }
 
+const hostKernel = "host"
+
+func guestPIDFile() string { return filepath.Join(os.Getenv(cluster.Logs), "../state/guest/pid") }
+
+// kernelKind says whether the nodes run on the machine's own kernel, or in a guest, whose console has a log.
+func kernelKind() string {
+	if _, err := os.Stat(filepath.Join(os.Getenv(cluster.Logs), "guest.log")); err != nil {
+		return hostKernel
+	}
+	return "guest"
+}
+
 // emptyGuest kills the speakers, and returns the guestLoad without them. So it needs a lab of its own, as from beside.sh.
 func emptyGuest(b *testing.B, s *scenario.Scenario) float64 {
 	if os.Getenv("FAIRLEAD_STRIKES") == "" {
@@ -82,19 +100,21 @@ func emptyGuest(b *testing.B, s *scenario.Scenario) float64 {
 	for _, node := range failoverNodes {
 		must(b, s.Fault(b.Context(), cluster.KillSpeaker, node))
 	}
+	if kernelKind() == hostKernel {
+		return 0
+	}
 	time.Sleep(calmTime / 3)
 	return guestLoad(b, calmTime)
 }
 
-// guestLoad returns the microseconds of processor time that the whole guest takes each second, as this machine counts
+// guestLoad returns the microseconds of CPU time that the whole guest takes each second, as this machine counts
 // them. The guest itself only samples by ticks, and misses or multiplies work that comes at regular times.
 func guestLoad(b *testing.B, during time.Duration) float64 {
-	pidFile := filepath.Join(os.Getenv(cluster.Logs), "../state/guest/pid")
 	read := func() (nanoseconds float64) {
 		out, err := exec.CommandContext(b.Context(), "sh", "-ec",
-			`guest=$(cat "$0"); for p in $(pgrep -s $guest); do cut -d ' ' -f 1 /proc/$p/task/*/schedstat; done`, pidFile).CombinedOutput()
+			`guest=$(cat "$0"); for p in $(pgrep -s $guest); do cut -d ' ' -f 1 /proc/$p/task/*/schedstat; done`, guestPIDFile()).CombinedOutput()
 		if err != nil {
-			b.Fatalf("read the processor time of the guest, which must be User-Mode Linux: %v: %s", err, out)
+			b.Fatalf("read the CPU time of the guest, which must be User-Mode Linux: %v: %s", err, out)
 		}
 		return sum(b, string(out))
 	}
@@ -103,17 +123,34 @@ func guestLoad(b *testing.B, during time.Duration) float64 {
 	return (read() - before) / 1e3 / during.Seconds()
 }
 
-// measureRest reports the mean processor time of a program on some nodes, and the most wake-ups and memory. The kernel
+// measureRest reports the mean CPU time of a program on some nodes, and the most wake-ups and memory. The kernel
 // keeps 15 characters of the program's name.
 func measureRest(b *testing.B, s *scenario.Scenario, program string, empty float64, nodes []string) {
-	read := func(field, files string) (values []float64) {
+	read := func(script, files string) (values []float64) {
 		for _, node := range nodes {
 			out, err := s.Output(b.Context(), node, "sh", "-ec", fmt.Sprintf(
-				`pid=$(pgrep --ns $$ --nslist net -x %s); awk '/^%s/ { print $2 }' /proc/$pid/%s`, program, field, files))
+				`pid=$(pgrep --ns $$ --nslist net -x %s); awk '%s' /proc/$pid/%s`, program, script, files))
 			must(b, err)
 			values = append(values, sum(b, out))
 		}
 		return values
+	}
+	nanoseconds := func() (total float64) {
+		for _, value := range read("{ print $1 }", "task/*/schedstat") {
+			total += value
+		}
+		return total
+	}
+	// load returns the microseconds that all the programs take each second.
+	load := func() float64 {
+		if kernelKind() != hostKernel {
+			time.Sleep(time.Second) // the guest forgets the processes of the commands
+			return guestLoad(b, restTime) - empty
+		}
+		before := nanoseconds()
+		started := time.Now()
+		time.Sleep(restTime)
+		return (nanoseconds() - before) / 1e3 / time.Since(started).Seconds()
 	}
 	report := func(value float64, unit string) {
 		b.ReportMetric(value, unit)
@@ -121,16 +158,15 @@ func measureRest(b *testing.B, s *scenario.Scenario, program string, empty float
 	}
 	time.Sleep(calmTime)
 	for b.Loop() {
-		before := read("voluntary_ctxt_switches", "task/*/status")
+		before := read("/^voluntary_ctxt_switches/ { print $2 }", "task/*/status")
 		started := time.Now()
-		time.Sleep(time.Second) // the guest forgets the processes of the commands
-		report((guestLoad(b, restTime)-empty)/float64(len(nodes)), "µs/s")
-		wakeUps := read("voluntary_ctxt_switches", "task/*/status")
+		report(load()/float64(len(nodes)), "µs/s")
+		wakeUps := read("/^voluntary_ctxt_switches/ { print $2 }", "task/*/status")
 		for i := range wakeUps {
 			wakeUps[i] -= before[i]
 		}
 		report(slices.Max(wakeUps)/time.Since(started).Seconds(), "wake-ups/s")
-		report(slices.Max(read("VmRSS", "status"))*1024/1e6, "MB")
+		report(slices.Max(read("/^VmRSS/ { print $2 }", "status"))*1024/1e6, "MB")
 	}
 	b.ReportMetric(0, "ns/op")
 }
