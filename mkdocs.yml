@@ -30,6 +30,7 @@ nav:
       - Ingress and Gateway API: start/ingress.md
       - start/requirements.md
       - start/install.md
+      - start/packages.md
       - start/platforms.md
       - start/networks.md
       - FAQ: start/faq.md
