@@ -58,3 +58,25 @@ func TestKernelVirtualServicesWithMarksGetTheirFrontendsBack(t *testing.T) {
 		t.Errorf("left are %v, error %v, want the servers without marks", have, err)
 	}
 }
+
+func TestKernelPortRangeTakesATunnelOfTheOtherFamily(t *testing.T) {
+	k := real(t)
+	for vip, server := range map[string]string{"10.0.0.100:9000": "[fd00::21]:0", "[fd00::100]:9000": "10.0.0.21:0"} {
+		light := model.Backend{Addr: netip.MustParseAddrPort(server), Weight: 1, Forwarding: model.Tunnel}
+		heavy := light
+		heavy.Weight = 2
+		var have []model.VirtualService
+		for _, backends := range [][]model.Backend{{light}, {heavy}, nil} {
+			want := model.VirtualService{Frontend: tcp(vip).Range(), Scheduler: model.MaglevByPort, Backends: backends}
+			changes := Diff([]model.VirtualService{want}, have, netip.Addr.IsValid)
+			if _, err := k.Apply(changes); err != nil {
+				t.Fatal(err)
+			}
+			got, _, err := k.VirtualService(want.Frontend)
+			if err != nil || !got.Equal(want) {
+				t.Fatalf("got %v and error %v, want %v", got, err, want)
+			}
+			have = []model.VirtualService{got}
+		}
+	}
+}

@@ -111,11 +111,6 @@ func (h *mixedFamilyHandle) write(command uint8, s *ipvs.Service, d *ipvs.Destin
 		}
 		h.family = family.ID
 	}
-	service := nl.NewRtAttr(attrService|unix.NLA_F_NESTED, nil)
-	service.AddRtAttr(attrServiceFamily, nl.Uint16Attr(s.AddressFamily))
-	service.AddRtAttr(attrServiceProtocol, nl.Uint16Attr(s.Protocol))
-	service.AddRtAttr(attrServiceAddress, s.Address)
-	service.AddRtAttr(attrServicePort, bigEndian(s.Port))
 	dest := nl.NewRtAttr(attrDest|unix.NLA_F_NESTED, nil)
 	dest.AddRtAttr(attrDestAddress, d.Address)
 	dest.AddRtAttr(attrDestPort, bigEndian(d.Port))
@@ -128,10 +123,24 @@ func (h *mixedFamilyHandle) write(command uint8, s *ipvs.Service, d *ipvs.Destin
 	request := nl.NewNetlinkRequest(int(h.family), unix.NLM_F_ACK)
 	request.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_GENERIC: h.socket}
 	request.AddData(&nl.Genlmsg{Command: command, Version: 1})
-	request.AddData(service)
+	request.AddData(serviceAttribute(s))
 	request.AddData(dest)
 	_, err := request.Execute(unix.NETLINK_GENERIC, 0)
 	return err
+}
+
+// serviceAttribute names a virtual service: by its firewall mark if it has one, or else by its address.
+func serviceAttribute(s *ipvs.Service) *nl.RtAttr {
+	service := nl.NewRtAttr(attrService|unix.NLA_F_NESTED, nil)
+	service.AddRtAttr(attrServiceFamily, nl.Uint16Attr(s.AddressFamily))
+	if s.FWMark != 0 {
+		service.AddRtAttr(attrServiceMark, nl.Uint32Attr(s.FWMark))
+		return service
+	}
+	service.AddRtAttr(attrServiceProtocol, nl.Uint16Attr(s.Protocol))
+	service.AddRtAttr(attrServiceAddress, s.Address)
+	service.AddRtAttr(attrServicePort, bigEndian(s.Port))
+	return service
 }
 
 func bigEndian(port uint16) []byte { return binary.BigEndian.AppendUint16(nil, port) }
