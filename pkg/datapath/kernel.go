@@ -25,6 +25,7 @@ type Kernel struct {
 type Sysctls interface {
 	Apply() ([]string, error)
 	KeepConnections(keep bool) error
+	ShortTimeouts() []string
 	ConfigureDSR() ([]string, error)
 	ConfigureRelay() ([]string, error)
 	ConfigureGateways(interfaces []string) ([]string, error)

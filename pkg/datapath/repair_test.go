@@ -258,6 +258,7 @@ func (s *tunable) KeepConnections(keep bool) error {
 	return nil
 }
 
+func (s *tunable) ShortTimeouts() []string                      { return nil }
 func (s *tunable) ConfigureDSR() ([]string, error)              { return nil, nil }
 func (s *tunable) ConfigureGateways([]string) ([]string, error) { return nil, nil }
 func (s *tunable) ConfigureRelay() ([]string, error)            { return nil, nil }

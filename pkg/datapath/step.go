@@ -48,6 +48,7 @@ func (s *step) run(ctx context.Context) error {
 	s.readTunnelDeviceOwners()
 	s.addDSRAddresses()
 	s.ensureRelaySysctl()
+	s.readConntrackTimeouts()
 
 	// 2. Take down the VIPs that leave this node.
 	s.removeUnwantedRoutedVIPs()
@@ -80,6 +81,7 @@ func (s *step) run(ctx context.Context) error {
 	}
 	s.queueSwitchedFrontends()
 	s.queueDeadBackends()
+	s.queueDrainingDSR()
 	s.queueEgressChanges()
 	s.queueLoopFlush()
 

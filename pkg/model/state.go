@@ -129,6 +129,8 @@ type Shared struct {
 	OwnTunnelDevices []string
 	// OtherTunnels says that other programs have tunnel devices which may take the packets for VIPs.
 	OtherTunnels bool
+	// ShortTimeouts says that the timeouts of conntrack do not tell closed TCP connections from open ones.
+	ShortTimeouts bool
 }
 
 // Compare orders VIPs by address.
@@ -244,6 +246,7 @@ type StaleFlows struct {
 	Bound    []netip.Addr  // VIPs to which this node and its pods sent packets while another node held them
 	Switched []Frontend    // UDP ports that went to the service proxy or back
 	Dead     []DeadBackend // have unanswered connections
+	Draining []PortRange   // TCP ports with a DSR backend that has begun to drain
 	Pods     []netip.Addr  // whose egress has changed
 	Loop     bool          // the second pass of the policy loop
 }

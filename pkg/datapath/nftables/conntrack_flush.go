@@ -50,10 +50,14 @@ func lackingSNAT(state model.NodeState) func(flow) bool {
 // Flush removes outdated entries from conntrack, in one pass. conntrack keeps the translation of the first packet. After
 // the removal the next packet counts as a first packet. Flush may run at the same time as the other methods.
 func (t *table) Flush(stale model.StaleFlows) error {
-	if len(stale.Bound)+len(stale.Switched)+len(stale.Dead)+len(stale.Pods) == 0 && !stale.Loop {
+	changes := len(stale.Bound) + len(stale.Switched) + len(stale.Dead) + len(stale.Draining) + len(stale.Pods)
+	if changes == 0 && !stale.Loop {
 		return nil
 	}
-	all := []func(flow) bool{unbalanced(stale.Bound), udpFlowsTo(stale.Switched), unanswered(stale.Dead), restartableFlowsOf(stale.Pods)}
+	all := []func(flow) bool{
+		unbalanced(stale.Bound), udpFlowsTo(stale.Switched), unanswered(stale.Dead), restartableFlowsOf(stale.Pods),
+		forwardedByDSR(stale.Draining),
+	}
 	if stale.Loop {
 		all = append(all, flow.isSecondPass)
 	}
@@ -107,6 +111,20 @@ func unanswered(dead []model.DeadBackend) func(flow) bool {
 		if f.proto != unix.IPPROTO_TCP || f.tcpState != nl.TCP_CONNTRACK_SYN_SENT || !frontends[f.dst] {
 			return false
 		}
-		return backends[f.replySrc] || f.replySrc == f.dst && f.replyDst == f.src
+		return backends[f.replySrc] || f.isUntranslated()
 	}
 }
+
+// forwardedByDSR matches the TCP connections that some ports forward by DSR: see unanswered.
+func forwardedByDSR(ports []model.PortRange) func(flow) bool {
+	byVIP := model.IndexBy(ports, func(r model.PortRange) netip.Addr { return r.Addr })
+	return func(f flow) bool {
+		if f.tcpState != nl.TCP_CONNTRACK_SYN_SENT || !f.isUntranslated() {
+			return false
+		}
+		to := model.Frontend{Addr: f.dst.Addr(), Port: f.dst.Port(), Proto: model.TCP}
+		return slices.ContainsFunc(byVIP[to.Addr], func(r model.PortRange) bool { return r.Contains(to) })
+	}
+}
+
+func (f flow) isUntranslated() bool { return f.replySrc == f.dst && f.replyDst == f.src }

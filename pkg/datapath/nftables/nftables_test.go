@@ -125,7 +125,7 @@ func TestSyncWritesTheSets(t *testing.T) {
 		fmt.Sprint("outside6 fd00::100 6 80 : ", web6.Outside().Mark),
 		"pairs4 10.244.1.2 10.244.1.1",
 		"part loop", "part transparent", "part tunnels", "part tunnel-probe", "part other-tunnels",
-		"part fragment", "part relay", "part pmtu",
+		"part fragment", "part relay", "part pmtu", "part port-reuse",
 		"untracked6 fd00::100 6 80", "part dsr-notrack", "part base", "part source-ranges", "part hooks",
 		"onesided4 10.0.0.100 17 53", "onesided4 10.0.0.100 6 80", "onesided6 fd00::100 6 80",
 		"segments 2 0 : size 1420", "segments 10 0 : size 1350", "fitting 4.216.0.0", "fitting 4.224.0.0",

@@ -14,6 +14,7 @@ var optionalParts = []struct {
 	// elements adds the elements that belong to no single VIP. Sets exist, and are filled, also without their rules.
 	elements func([]element, model.Shared) []element
 }{
+	{"port-reuse", func(s model.NodeState) bool { return len(s.VIPs) > 0 && !s.ShortTimeouts }, nil},
 	{"source-ranges", anyVIP(func(vip *model.VIP) bool { return len(vip.SourceRanges) > 0 }), nil},
 	{portRangesPart, func(s model.NodeState) bool { return s.UsesPortRanges }, nil},
 	{"tunnels", hasTunnels, appendTunnelSizes},

@@ -36,6 +36,9 @@ func (f *Fake) ConfigureGateways([]string) ([]string, error) { return nil, nil }
 // ConfigureDecap works like Sysctls.ConfigureDecap.
 func (f *Fake) ConfigureDecap(_, _ bool) ([]string, error) { return f.ConfigureDSR() }
 
+// ShortTimeouts finds none.
+func (f *Fake) ShortTimeouts() []string { return nil }
+
 // KeepConnections does nothing.
 func (f *Fake) KeepConnections(bool) error { return nil }
 

@@ -45,7 +45,8 @@ func idleTimeout(read func() (time.Duration, error)) sysctl.Finding {
 
 func (s survey) sysctls() []sysctl.Finding {
 	if !s.node.Isolated() {
-		return s.sysctlsOf("", "").Survey()
+		host := s.sysctlsOf("", "")
+		return append(host.Survey(), host.SurveyTimeouts()...)
 	}
 	if s.namespace == nil {
 		return nil // nothing to look at; that is a finding of its own

@@ -1,0 +1,46 @@
+package datapath
+
+import (
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// readConntrackTimeouts decides whether the node gets nftables/rules/port-reuse.nft. It reads the sysctls whenever the
+// addresses are read, which includes each resync.
+func (s *step) readConntrackTimeouts() {
+	s.want.ShortTimeouts = s.table.ShortTimeouts
+	if s.cache[LayerAddresses] != cacheValid {
+		s.want.ShortTimeouts = len(s.kernel.Sysctls.ShortTimeouts()) > 0
+	}
+}
+
+// queueDrainingDSR hands FlushLocalConnections the TCP frontends in which a DSR backend has begun to drain. Otherwise
+// IPVS would drop the first SYN of each client that reuses a source port of this backend.
+func (s *step) queueDrainingDSR() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for old, vip := range s.want.VIPs.Since(s.before) {
+		if vip == nil || !s.holding[vip.Addr] {
+			continue
+		}
+		for _, service := range vip.VirtualServices {
+			was, _ := old.VirtualService(service.Frontend)
+			if service.Proto == model.TCP && beginsDSRDrain(was.Backends, service.Backends) {
+				ports, _ := vip.PortRange(service.Frontend)
+				s.stale.Draining = append(s.stale.Draining, ports)
+			}
+		}
+	}
+}
+
+// beginsDSRDrain reports whether a DSR backend has lost its weight.
+func beginsDSRDrain(before, now []model.Backend) bool {
+	return slices.ContainsFunc(now, func(b model.Backend) bool {
+		if b.Weight > 0 || b.Forwarding == model.Masquerade {
+			return false
+		}
+		i, found := slices.BinarySearchFunc(before, b, model.Backend.Compare)
+		return found && before[i].Weight > 0
+	})
+}

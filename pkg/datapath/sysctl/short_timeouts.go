@@ -1,0 +1,39 @@
+package sysctl
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+)
+
+// openStates are the TCP states of conntrack in which a connection is still open. Their timeouts must exceed the
+// seconds by which nftables/rules/port-reuse.nft recognizes a closed connection, as the kernel's defaults do.
+var openStates = []struct {
+	name    string
+	seconds int
+}{{"established", 120}, {"unacknowledged", 120}, {"max_retrans", 120}, {"fin_wait", 30}}
+
+// ShortTimeouts lists the timeouts of conntrack that make an open connection look closed, each with the value it needs.
+func (s *Sysctls) ShortTimeouts() (short []string) {
+	for _, state := range openStates {
+		path := "netfilter/nf_conntrack_tcp_timeout_" + state.name
+		text, _ := s.read(path) // Apply reports a kernel without conntrack
+		if seconds, err := strconv.Atoi(text); err == nil && seconds <= state.seconds {
+			short = append(short, fmt.Sprintf("%s above %d", sysctlName(path), state.seconds))
+		}
+	}
+	return short
+}
+
+// SurveyTimeouts returns a note if there are ShortTimeouts.
+func (s *Sysctls) SurveyTimeouts() []Finding {
+	short := s.ShortTimeouts()
+	if len(short) == 0 {
+		return nil
+	}
+	return []Finding{{
+		What: "conntrack timeouts", State: Note, Why: "to recognize closed connections",
+		Detail: "a client that reuses a source port within two minutes keeps its backend",
+		Remedy: "set " + strings.Join(short, ", and "),
+	}}
+}
