@@ -243,12 +243,19 @@ func (l VIPs) DSRBackends() (receivers []DSRBackend) {
 
 // StaleFlows names the conntrack entries that changes have outdated.
 type StaleFlows struct {
-	Bound    []netip.Addr  // VIPs to which this node and its pods sent packets while another node held them
-	Switched []Frontend    // UDP ports that went to the service proxy or back
-	Dead     []DeadBackend // have unanswered connections
-	Draining []PortRange   // TCP ports with a DSR backend that has begun to drain
-	Pods     []netip.Addr  // whose egress has changed
-	Loop     bool          // the second pass of the policy loop
+	Bound     []netip.Addr   // VIPs to which this node and its pods sent packets while another node held them
+	Switched  []Frontend     // UDP ports that went to the service proxy or back
+	Dead      []DeadBackend  // have unanswered connections
+	Draining  []PortRange    // TCP ports with a DSR backend that has begun to drain
+	Pods      []netip.Addr   // whose egress has changed
+	Endpoints []UDPEndpoints // of UDP ports that are new, or have lost an endpoint
+	Loop      bool           // the second pass of the policy loop
+}
+
+// UDPEndpoints are the endpoints to which the DNAT of another program may still lead the flows of some ports.
+type UDPEndpoints struct {
+	Ports   PortRange
+	Serving map[netip.AddrPort]bool
 }
 
 // AddPod adds a valid address to Pods, once.

@@ -91,6 +91,7 @@ func (s *Speaker) apply(
 	s.publishHeld(result.State.Bindings, status.Leaving)
 	s.withdrawStaleRoutes(ctx)
 	outcome, err := s.datapath.Apply(ctx, result.State, status.Settled)
+	s.datapath.QueueUDPEndpoints(s.udpEndpoints.update(&s.table, s.cluster.EndpointSlices))
 	wake(s.flushNow)
 	s.replanIn(outcome.ReapplyAfter)
 	s.fillKernel(outcome)

@@ -28,7 +28,7 @@ func (s *Speaker) Ports() (ports []traffic.Port) {
 // portsOf joins the frontends of a VIP with their IPVS services.
 func portsOf(vip *v1alpha1.VIP, state *model.VIP, held bool) (ports []traffic.Port) {
 	for _, frontend := range vip.Spec.Frontends {
-		key := model.Frontend{Addr: state.Addr, Port: uint16(frontend.Port), Proto: model.Protocol(frontend.Protocol)}
+		key := frontendAt(state.Addr, &frontend)
 		first, found := slices.BinarySearchFunc(state.VirtualServices, key, model.VirtualService.Compare)
 		if !found {
 			continue

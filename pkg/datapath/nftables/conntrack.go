@@ -24,7 +24,14 @@ type flow struct {
 	replySrc, replyDst netip.AddrPort
 	tcpState           uint8 // only for TCP (linux/netfilter/nf_conntrack_tcp.h)
 	zone               uint16
+	status             uint32
 }
+
+// Bits of a flow's status: IPS_SEEN_REPLY and IPS_DST_NAT in linux/netfilter/nf_conntrack_common.h.
+const (
+	statusReplied = 1 << 1
+	statusDNAT    = 1 << 5
+)
 
 // deleteFlows removes the matching connections from the conntrack table of the calling thread's
 // namespace. A node may have millions of connections. So deleteFlows checks every connection as it
@@ -82,6 +89,8 @@ func parseFlow(attributes []byte) (f flow) {
 			f.proto, f.src, f.dst = parseTuple(value)
 		case nl.CTA_TUPLE_REPLY:
 			_, f.replySrc, f.replyDst = parseTuple(value)
+		case nl.CTA_STATUS:
+			f.status = uint32(nfnetlink.Number(value)) & (statusReplied | statusDNAT)
 		case nl.CTA_ZONE:
 			f.zone = uint16(nfnetlink.Number(value))
 		case nl.CTA_PROTOINFO:

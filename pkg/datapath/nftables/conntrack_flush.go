@@ -50,13 +50,13 @@ func lackingSNAT(state model.NodeState) func(flow) bool {
 // Flush removes outdated entries from conntrack, in one pass. conntrack keeps the translation of the first packet. After
 // the removal the next packet counts as a first packet. Flush may run at the same time as the other methods.
 func (t *table) Flush(stale model.StaleFlows) error {
-	changes := len(stale.Bound) + len(stale.Switched) + len(stale.Dead) + len(stale.Draining) + len(stale.Pods)
+	changes := len(stale.Bound) + len(stale.Switched) + len(stale.Dead) + len(stale.Draining) + len(stale.Pods) + len(stale.Endpoints)
 	if changes == 0 && !stale.Loop {
 		return nil
 	}
 	all := []func(flow) bool{
 		unbalanced(stale.Bound), udpFlowsTo(stale.Switched), unanswered(stale.Dead), restartableFlowsOf(stale.Pods),
-		forwardedByDSR(stale.Draining),
+		forwardedByDSR(stale.Draining), toFormerEndpoints(stale.Endpoints),
 	}
 	if stale.Loop {
 		all = append(all, flow.isSecondPass)
@@ -92,6 +92,21 @@ func udpFlowsTo(frontends []model.Frontend) func(flow) bool {
 		}
 	}
 	return func(f flow) bool { return f.proto == unix.IPPROTO_UDP && ports[f.dst] }
+}
+
+// toFormerEndpoints matches the UDP flows that a DNAT rule has sent to an address that serves no more. IPVS uses no such
+// rule, and ends its own flows.
+func toFormerEndpoints(all []model.UDPEndpoints) func(flow) bool {
+	byVIP := model.IndexBy(all, func(e model.UDPEndpoints) netip.Addr { return e.Ports.Addr })
+	return func(f flow) bool {
+		if f.proto != unix.IPPROTO_UDP || f.status&statusDNAT == 0 {
+			return false
+		}
+		to := model.Frontend{Addr: f.dst.Addr(), Port: f.dst.Port(), Proto: model.UDP}
+		return slices.ContainsFunc(byVIP[to.Addr], func(e model.UDPEndpoints) bool {
+			return e.Ports.Contains(to) && !e.Serving[f.replySrc]
+		})
+	}
 }
 
 // unanswered matches the TCP connections in SYN_SENT that lead to dead backends, and those that their frontends

@@ -232,6 +232,7 @@ func (f *Fake) Flush(stale model.StaleFlows) error {
 	all.Switched = append(all.Switched, stale.Switched...)
 	all.Dead = append(all.Dead, stale.Dead...)
 	all.Draining = append(all.Draining, stale.Draining...)
+	all.Endpoints = append(all.Endpoints, stale.Endpoints...)
 	all.Pods = append(all.Pods, stale.Pods...)
 	all.Loop = all.Loop || stale.Loop
 	return f.err

@@ -1,0 +1,39 @@
+package speaker
+
+import (
+	"slices"
+	"testing"
+
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+func TestUDPFlowsAreFlushedWhenAnEndpointLeavesAlsoWithoutAPlan(t *testing.T) {
+	var rows table
+	rows.begin([]*v1alpha1.VIP{{Spec: v1alpha1.VIPSpec{
+		Address: vip4.String(), Frontends: []v1alpha1.Frontend{{Port: 514, Protocol: "UDP"}, {Port: 514, Protocol: "TCP"}},
+	}}})
+	var endpoints udpEndpoints
+	expect := func(what string, wantServing []int, pods ...discoveryv1.Endpoint) {
+		t.Helper()
+		stale := endpoints.update(&rows, func(types.NamespacedName) []*discoveryv1.EndpointSlice {
+			return []*discoveryv1.EndpointSlice{{Endpoints: pods, Ports: []discoveryv1.EndpointPort{{Port: new(int32(5514))}}}}
+		})
+		serving := model.Map(stale, func(e model.UDPEndpoints) int { return len(e.Serving) })
+		if !slices.Equal(serving, wantServing) {
+			t.Errorf("%s: flushed %v, want ports with %v endpoints", what, stale, wantServing)
+		}
+	}
+	first := discoveryv1.Endpoint{Addresses: []string{"10.244.1.2"}}
+	second := discoveryv1.Endpoint{Addresses: []string{"10.244.2.2"}}
+	expect("a new port", []int{1}, first)
+	expect("a second pod", nil, first, second)
+	first.Conditions.Serving = new(false)
+	expect("a pod that stops serving", []int{1}, first, second)
+	expect("the deletion of that pod", nil, second)
+	rows.begin(nil)
+	expect("a deleted VIP", []int{0})
+}
