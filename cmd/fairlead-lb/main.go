@@ -36,6 +36,7 @@ and INT the VIPs move to other hosts before the program ends.`,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return serve(cmd.Context(), config) },
 	}
 	config.addFlags(root.Flags())
+	config.Node.IdleTimeout.AddFlag(root.Flags())
 	root.PersistentFlags().StringVar(&config.File, "config", "", "file with the VIPs, an lb.yaml or an "+
 		"alive.yaml; if empty, the first that exists of "+fmt.Sprint(standalone.DefaultFiles))
 	root.PersistentFlags().StringVar(&config.Node.StateDir, "state-dir", "/run/fairlead-lb",

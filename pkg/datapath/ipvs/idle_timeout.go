@@ -15,18 +15,26 @@ const (
 	// kernelIdleTimeout is the kernel's default (net/netfilter/ipvs/ip_vs_proto_tcp.c,
 	// tcp_timeouts).
 	kernelIdleTimeout = 15 * time.Minute
+	// chosenSeconds are added to the whole minutes that a user has chosen. Later processes recognise Fairlead's value by them.
+	chosenSeconds = 7 * time.Second
 )
 
 // RaiseIdleTimeout raises the timeout of silent TCP connections to IdleTimeout and returns the
 // current timeout. A timeout from another program stays unchanged.
 func (k *Kernel) RaiseIdleTimeout() (time.Duration, error) {
-	return k.replaceIdleTimeout(kernelIdleTimeout, IdleTimeout)
+	return k.replaceIdleTimeout(IdleTimeout, isReplaceable)
+}
+
+// SetIdleTimeout sets the timeout that a user has chosen, in whole minutes. It also replaces that of another program.
+func (k *Kernel) SetIdleTimeout(minutes time.Duration) error {
+	_, err := k.replaceIdleTimeout(minutes+chosenSeconds, func(time.Duration) bool { return true })
+	return err
 }
 
 // PredictIdleTimeout returns what RaiseIdleTimeout would return, and changes nothing.
 func (k *Kernel) PredictIdleTimeout() (time.Duration, error) {
-	found, err := k.replaceIdleTimeout(-1, 0)
-	if found == kernelIdleTimeout {
+	found, err := k.replaceIdleTimeout(0, func(time.Duration) bool { return false })
+	if isReplaceable(found) {
 		found = IdleTimeout
 	}
 	return found, err
@@ -34,20 +42,25 @@ func (k *Kernel) PredictIdleTimeout() (time.Duration, error) {
 
 // ResetIdleTimeout restores the kernel's default, unless another program set a timeout.
 func (k *Kernel) ResetIdleTimeout() error {
-	_, err := k.replaceIdleTimeout(IdleTimeout, kernelIdleTimeout)
+	_, err := k.replaceIdleTimeout(kernelIdleTimeout, isReplaceable)
 	return err
 }
 
-// replaceIdleTimeout replaces the old timeout and returns the current timeout. If the current
-// timeout is not the old timeout, nothing changes.
-func (k *Kernel) replaceIdleTimeout(old, timeout time.Duration) (found time.Duration, err error) {
+// isReplaceable reports whether a timeout is the kernel's or Fairlead's.
+func isReplaceable(timeout time.Duration) bool {
+	isChosen := timeout > time.Minute && timeout%time.Minute == chosenSeconds
+	return isChosen || timeout == kernelIdleTimeout || timeout == IdleTimeout
+}
+
+// replaceIdleTimeout sets a timeout if it may replace the present one, and returns the timeout in force.
+func (k *Kernel) replaceIdleTimeout(timeout time.Duration, mayReplace func(time.Duration) bool) (found time.Duration, err error) {
 	err = k.call(func(h handle) error {
 		config, err := h.GetConfig()
 		if err != nil {
 			return err
 		}
 		found = config.TimeoutTCP
-		if found != old {
+		if found == timeout || !mayReplace(found) {
 			return nil
 		}
 		found = timeout

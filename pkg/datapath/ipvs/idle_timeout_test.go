@@ -69,3 +69,14 @@ func TestKernelIdleTimeoutIsRaisedAndReset(t *testing.T) {
 		t.Errorf("after a reset the timeouts are %+v (error %v)", config, err)
 	}
 }
+
+func TestAChosenIdleTimeoutReplacesAnyOtherAndEndsWithItsFlag(t *testing.T) {
+	kernel := &timeouts{stub: newStub(), config: ipvs.Config{TimeoutTCP: 48 * time.Hour}}
+	k := kernelOver(time.Minute, kernel)
+	if err := k.SetIdleTimeout(time.Hour); err != nil || kernel.config.TimeoutTCP.Truncate(time.Minute) != time.Hour {
+		t.Errorf("the timeout is %v (error %v), want an hour", kernel.config.TimeoutTCP, err)
+	}
+	if got, err := k.RaiseIdleTimeout(); err != nil || got != IdleTimeout {
+		t.Errorf("without the flag the timeout is %v (error %v), want %v", got, err, IdleTimeout)
+	}
+}

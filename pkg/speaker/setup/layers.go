@@ -98,7 +98,7 @@ func (l *Layers) open() (err error) {
 		return fmt.Errorf("open the node's interfaces: %w", err)
 	}
 	if l.ipvs != nil {
-		if _, err := l.ipvs.RaiseIdleTimeout(); err != nil {
+		if err := l.node.IdleTimeout.applyTo(l.ipvs); err != nil {
 			return err
 		}
 	}

@@ -15,9 +15,10 @@ import (
 
 // Node says where and how a datapath works on this node.
 type Node struct {
-	Placement  string
-	ProcSysNet string
-	StateDir   string
+	Placement   string
+	ProcSysNet  string
+	StateDir    string
+	IdleTimeout IdleTimeout
 	// NoPolicyLoop sends packets to pods of this node directly, without the policy loop: see model.LoopOut.
 	NoPolicyLoop bool
 	// Table is the name of the nftables table. Empty: the name for speakers.
@@ -43,6 +44,7 @@ func (n *Node) AddFlags(flags *pflag.FlagSet) {
 		placementHost,
 		"placement of the datapath: host (the node's network namespace) or isolated (a separate network namespace)",
 	)
+	n.IdleTimeout.AddFlag(flags)
 	flags.BoolVar(&n.NoPolicyLoop, "no-policy-loop", false, "send the first packets of connections directly to pods of "+
 		"this node, not through the forward hook: plugins such as Calico then enforce no NetworkPolicy for them")
 	flags.StringVar(&n.ProcSysNet, "proc-sys-net", "/proc/sys/net",
