@@ -126,6 +126,8 @@ type PortFindings struct {
 	NoRelay model.RelayProblem `json:"noRelay,omitempty"`
 	// Active counts the backends that get connections in the kernel.
 	Active int `json:"active,omitempty"`
+	// Limit is set if all backends may be at maxConnections.
+	Limit ConnectionLimit `json:"limit,omitzero"`
 	// ServiceProxy has the node's own connections to the frontend if the service proxy balances it, and Client
 	// otherwise.
 	ServiceProxy *Call `json:"proxy,omitempty"`

@@ -156,6 +156,8 @@ func (j *judge) tablesStep(node string, port *PortFindings) Step {
 		return newStep("", Broken, "the port is closed").because(reason.Unplanned.For(port.Unplanned))
 	case port.Missing != "":
 		return newStep("", Broken, "%s", port.Missing).because(reason.KernelLacks.For(node))
+	case port.Limit.Max > 0:
+		return j.connectionLimitStep(port.Limit)
 	case port.ServiceProxy != nil:
 		return newStep("", OK, "the port is open for the service proxy")
 	case len(j.unknownBackendsOf(port)) > 0:

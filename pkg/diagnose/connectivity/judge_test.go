@@ -108,6 +108,12 @@ var cases = map[string]judgeCase{
 	"egress that the kernel lacks": {func(s *fixture) {
 		s.frontend.Egress, s.holder.EgressMissing = &v1alpha1.Egress{}, []netip.Addr{s.port.Backends[0].Addr.Addr()}
 	}, "broken egress", "lacks the SNAT for 10.1.0.1"},
+	"backends at maxConnections": {func(s *fixture) {
+		s.silent()
+		s.port.Limit = ConnectionLimit{Count: 80, Max: 100}
+	}, "failed this machine, broken " + stepTables, "maxConnections: 100"},
+	"backends near maxConnections": {func(s *fixture) { s.port.Limit = ConnectionLimit{Count: 80, Max: 100} },
+		"warning " + stepTables, "at least 80 connections"},
 	"a port range": {func(s *fixture) { s.frontend.EndPort = 90 }, "", "80-90/TCP: only the first port"},
 
 	"a port with a header": {func(s *fixture) { s.frontend.ProxyProtocol = v1alpha1.ProxyV1 }, "", "listens on port 7477"},

@@ -53,6 +53,8 @@ type Kernel interface {
 	CheckOpen(model.Frontend) error
 	// VirtualService returns the IPVS service of a frontend. The error names what the kernel lacks for the frontend.
 	VirtualService(model.Frontend) (model.VirtualService, error)
+	// Connections counts the connections that IPVS remembers for each backend, open or closed.
+	Connections(model.Frontend) map[netip.AddrPort]int
 	// HasEgress reports whether nftables gives a pod a VIP as source IP.
 	HasEgress(pod netip.Addr) bool
 	// Trace begins to trace the packets of servers. The function returns them when its context ends.
@@ -319,6 +321,7 @@ func (v *vipProbe) compareWithPlan(key model.Frontend, port *PortFindings) {
 		port.Unplanned = "the speaker has not planned the port yet"
 		return
 	}
+	port.Limit = v.connectionLimit(vipPlan.State, key)
 	service, err := v.kernel.VirtualService(key)
 	if err == nil {
 		err = v.checkPortRange(vipPlan.State, key)

@@ -52,6 +52,7 @@ func sliceOf(network, pods int) *discoveryv1.EndpointSlice {
 // fakeNode is a speaker and a kernel. Service shop/web has its pods in 10.1.0.0/16, and any other in 10.2.0.0/16.
 type fakeNode struct {
 	firewallsRead bool
+	remembered    map[netip.AddrPort]int
 	vip           *v1alpha1.VIP
 	pods          int
 	standby       bool
@@ -137,6 +138,8 @@ func (f *fakeNode) VirtualService(key model.Frontend) (model.VirtualService, err
 	server, _ := f.VIPPlan("").State.VirtualService(key)
 	return server, nil
 }
+
+func (f *fakeNode) Connections(model.Frontend) map[netip.AddrPort]int { return f.remembered }
 
 func (f *fakeNode) node() *Node {
 	n := NewNode("n1", f, f)

@@ -71,6 +71,8 @@ var (
 		Remedy: "look at the source ranges and the forwarding of the Service, and at the speaker's log"}
 	ConntrackFull = &Reason{Sentence: "the conntrack table of node %[1]s is full, or nearly so, and a full table drops new connections",
 		Remedy: "raise net.netfilter.nf_conntrack_max (kube-proxy sets it by --conntrack-max-per-core); conntrack -L on %[1]s shows what fills it"}
+	BackendsFull = &Reason{Sentence: "all backends are at or near maxConnections: %d, which also counts the connections that closed within two minutes",
+		Remedy: "raise backends.maxConnections by 120 for each new connection a second, or remove it"}
 	RelayFull = &Reason{Sentence: "the relay of node %[1]s is at its limit, or the Service at its share of it",
 		Remedy: "raise the relay's memory or --max-connections; fairlead_relay_open_connections shows which Service fills it"}
 	Diverted = &Reason{Sentence: "another program on node %[1]s translates connections to the VIP (DNAT)",

@@ -105,6 +105,11 @@ func (p testKernel) VirtualService(frontend model.Frontend) (model.VirtualServic
 	return service, p.CheckOpen(frontend)
 }
 
+func (p testKernel) Connections(frontend model.Frontend) map[netip.AddrPort]int {
+	counts, _ := p.balancer().Connections(frontend) // VirtualService reports a table that cannot be read
+	return counts
+}
+
 func (p testKernel) CheckOpen(frontend model.Frontend) error {
 	open, err := p.table.IsOpen(frontend)
 	if err != nil {

@@ -227,9 +227,10 @@ spec:
                           type: string
                         maxConnections:
                           description: |-
-                            maxConnections limits the connections of each backend. A backend at the limit gets no new
-                            connections until a quarter of its connections have ended (see the upper threshold in
-                            ipvsadm(8)). If empty, there is no limit.
+                            maxConnections limits the connections that IPVS remembers for each backend: the open ones, TCP
+                            connections that closed within two minutes, and UDP flows of the last five. So allow 120 for each
+                            new TCP connection a second. A backend at the limit gets no new connections until a quarter
+                            have expired. If all backends are at the limit, clients are refused. If empty, there is no limit.
                           format: int32
                           minimum: 1
                           type: integer
