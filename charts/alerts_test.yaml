@@ -40,3 +40,19 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="FairleadNodeIsChanged", alertstate="firing"})
         eval_time: 45m
         exp_samples: [{labels: '{instance="b"}', value: 1}]
+
+  - name: tables warn before they are full, and only on the busy node
+    interval: 1m
+    input_series:
+      - {series: 'fairlead_speaker_conntrack_entries{instance="a"}', values: 70+0x15}
+      - {series: 'fairlead_speaker_conntrack_entries{instance="b"}', values: 85+0x15}
+      - {series: 'fairlead_speaker_conntrack_limit{instance="a"}', values: 100+0x15}
+      - {series: 'fairlead_speaker_conntrack_limit{instance="b"}', values: 100+0x15}
+      - {series: 'fairlead_speaker_ipvs_memory_ratio{instance="a"}', values: 0.01+0x15}
+      - {series: 'fairlead_speaker_ipvs_memory_ratio{instance="b"}', values: 0.06+0x15}
+      - {series: 'fairlead_speaker_conntrack_insert_failures_total{instance="a"}', values: 0+5x15}
+      - {series: 'fairlead_speaker_conntrack_insert_failures_total{instance="b"}', values: 0+500x15}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname=~"Fairlead(Conntrack|IPVS|SNAT).*", alertstate="firing"})
+        eval_time: 12m
+        exp_samples: [{labels: '{instance="b"}', value: 3}]

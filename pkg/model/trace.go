@@ -55,4 +55,6 @@ type ConntrackEntry struct {
 	// Server is the destination after all translations.
 	Server   netip.Addr
 	Progress Progress
+	// Replied says that the server has sent a packet. ICMP errors do not count.
+	Replied bool
 }

@@ -114,3 +114,25 @@ groups:
         annotations:
           summary: "Another program undoes the {{ $labels.layer }} settings of {{ or $labels.node $labels.instance }} again and again"
           description: "The speaker repairs them, and connections may fail meanwhile. The events Repaired of the Node say who may do so."
+      - alert: FairleadConntrackNearlyFull
+        expr: fairlead_speaker_conntrack_entries / fairlead_speaker_conntrack_limit > 0.8
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The conntrack table of {{ or $labels.node $labels.instance }} is {{ $value | humanizePercentage }} full"
+          description: "A full table drops new connections. Raise net.netfilter.nf_conntrack_max (kube-proxy: --conntrack-max-per-core)."
+      - alert: FairleadIPVSTableIsLarge
+        expr: fairlead_speaker_ipvs_memory_ratio > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "IPVS connections take {{ $value | humanizePercentage }} of the memory of {{ or $labels.node $labels.instance }}"
+          description: "The table has no limit. If most connections are active, many may be abandoned: lower --tcp-idle-timeout."
+      - alert: FairleadSNATFails
+        # Two packets that race for one entry count, too, so a few failures are normal.
+        expr: rate(fairlead_speaker_conntrack_insert_failures_total[5m]) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ or $labels.node $labels.instance }} drops new connections, probably because SNAT finds no free source port"
+          description: "Add backends to the busiest Service (kubectl fairlead top), or use forwarding Transparent."

@@ -18,6 +18,13 @@ import (
 // and Out is from backends. Bytes include the IP headers.
 type Counters struct{ Connections, PacketsIn, PacketsOut, BytesIn, BytesOut uint64 }
 
+// BackendCounters adds the connections that IPVS remembers now. Active ones are TCP connections that are established or in
+// their handshake. Closed connections and UDP flows are inactive.
+type BackendCounters struct {
+	Counters
+	Active, Inactive uint64
+}
+
 // CountEvery is how often the kernel's estimator brings the counters up to date (ip_vs_est.c).
 const CountEvery = 2 * time.Second
 
@@ -35,6 +42,8 @@ const (
 
 	attrServiceMark    = 5
 	attrServiceStats64 = 12
+	attrDestActive     = 7
+	attrDestInactive   = 8
 	attrDestStats64    = 12
 
 	attrConnections = 1
@@ -95,7 +104,7 @@ func (c *Counter) Services() (map[model.Frontend]Counters, error) {
 }
 
 // Backends returns the counters of the backends of a service. A missing service has none.
-func (c *Counter) Backends(f model.Frontend) (map[netip.AddrPort]Counters, error) {
+func (c *Counter) Backends(f model.Frontend) (map[netip.AddrPort]BackendCounters, error) {
 	service := nl.NewRtAttr(attrService|unix.NLA_F_NESTED, nil)
 	service.AddRtAttr(attrServiceFamily, nl.Uint16Attr(addressFamily(f.Addr)))
 	if f.Mark != 0 {
@@ -105,10 +114,12 @@ func (c *Counter) Backends(f model.Frontend) (map[netip.AddrPort]Counters, error
 		service.AddRtAttr(attrServiceAddress, f.Addr.AsSlice())
 		service.AddRtAttr(attrServicePort, bigEndian(f.Port))
 	}
-	all := map[netip.AddrPort]Counters{}
+	all := map[netip.AddrPort]BackendCounters{}
 	err := c.dump(cmdGetDest, service, func(a attributes) {
 		is4 := a.number(attrDestFamily) == unix.AF_INET
-		all[a.addrPort(attrDestAddress, attrDestPort, is4)] = countersOf(a[attrDestStats64])
+		all[a.addrPort(attrDestAddress, attrDestPort, is4)] = BackendCounters{
+			Counters: countersOf(a[attrDestStats64]), Active: a.number(attrDestActive), Inactive: a.number(attrDestInactive),
+		}
 	})
 	if err != nil && !errors.Is(err, unix.ESRCH) {
 		return nil, fmt.Errorf("read the counters of the backends of IPVS service %s: %w", frontend(f), err)

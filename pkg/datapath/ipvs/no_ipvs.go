@@ -36,7 +36,7 @@ func (None) MissingModule() model.MissingModule { return model.MissingModule{Mod
 func (None) Services() (map[model.Frontend]Counters, error) { return nil, nil }
 
 // Backends counts none.
-func (None) Backends(model.Frontend) (map[netip.AddrPort]Counters, error) { return nil, nil }
+func (None) Backends(model.Frontend) (map[netip.AddrPort]BackendCounters, error) { return nil, nil }
 
 // Close does nothing.
 func (None) Close() {}

@@ -3,7 +3,6 @@ package nftables
 import (
 	"fmt"
 	"net/netip"
-	"slices"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
@@ -14,12 +13,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// maxListedEntries limits the entries that Tracked reads. A node may have millions.
-const maxListedEntries = 50_000
-
 // ConntrackEntries returns the conntrack entries of connections to some addresses, in the calling thread's network
-// namespace. Of a large table it reads only the beginning, and all is false.
-func ConntrackEntries(to []netip.Addr) (tracked []model.ConntrackEntry, all bool, err error) {
+// namespace. A node may have millions. Of a table above the limit it reads only the beginning, and all is false.
+func ConntrackEntries(to []netip.Addr, limit int) (tracked []model.ConntrackEntry, all bool, err error) {
 	socket, err := nl.GetNetlinkSocketAt(netns.None(), netns.None(), unix.NETLINK_NETFILTER)
 	if err != nil {
 		return nil, false, fmt.Errorf("read conntrack: %w", err)
@@ -30,7 +26,8 @@ func ConntrackEntries(to []netip.Addr) (tracked []model.ConntrackEntry, all bool
 	if err := socket.Send(request); err != nil {
 		return nil, false, fmt.Errorf("read conntrack: %w", err)
 	}
-	for read := 0; read < maxListedEntries; {
+	isWanted := model.SetOf(to)
+	for read := 0; read < limit; {
 		messages, _, err := socket.Receive()
 		if err != nil {
 			return nil, false, fmt.Errorf("read conntrack: %w", err)
@@ -41,7 +38,7 @@ func ConntrackEntries(to []netip.Addr) (tracked []model.ConntrackEntry, all bool
 				return tracked, kind == unix.NLMSG_DONE, nil
 			}
 			f := parseFlow(message.Data[min(len(message.Data), nfnetlink.HeaderLen):])
-			if slices.Contains(to, f.dst.Addr()) {
+			if isWanted[f.dst.Addr()] {
 				tracked = append(tracked, f.toEntry())
 			}
 		}
@@ -52,6 +49,7 @@ func ConntrackEntries(to []netip.Addr) (tracked []model.ConntrackEntry, all bool
 
 func (f flow) toEntry() model.ConntrackEntry {
 	tracked := model.ConntrackEntry{Client: f.src, To: model.Frontend{Addr: f.dst.Addr(), Port: f.dst.Port()}, Server: f.replySrc.Addr()}
+	tracked.Replied = f.status&statusReplied != 0
 	for name, number := range protocols {
 		if number == f.proto {
 			tracked.To.Proto = name
@@ -66,4 +64,27 @@ func (f flow) toEntry() model.ConntrackEntry {
 		tracked.Progress = model.ProgressCompleted
 	}
 	return tracked
+}
+
+// IPCTNL_MSG_CT_GET_STATS_CPU and its attributes in linux/netfilter/nfnetlink_conntrack.h.
+const (
+	getStatistics         = 4
+	statisticInsertFailed = 9
+	statisticDrop         = 10
+)
+
+// ConntrackLosses returns the counters insert_failed and drop of conntrack -S for the calling thread's network namespace.
+func ConntrackLosses() (insertFailed, dropped uint64, err error) {
+	request := nl.NewNetlinkRequest(int(netlink.ConntrackTable)<<8|getStatistics, unix.NLM_F_DUMP)
+	request.AddData(&nl.Nfgenmsg{NfgenFamily: unix.AF_UNSPEC, Version: nl.NFNETLINK_V0})
+	cpus, err := request.Execute(unix.NETLINK_NETFILTER, 0)
+	if err != nil {
+		return 0, 0, fmt.Errorf("read the counters of conntrack: %w", err)
+	}
+	for _, message := range cpus {
+		attributes := message[min(len(message), nfnetlink.HeaderLen):]
+		insertFailed += nfnetlink.Number(nfnetlink.Attribute(attributes, statisticInsertFailed))
+		dropped += nfnetlink.Number(nfnetlink.Attribute(attributes, statisticDrop))
+	}
+	return insertFailed, dropped, nil
 }

@@ -41,7 +41,7 @@ func TestKernelTraceNamesTheRuleThatDrops(t *testing.T) {
 			defer conn.Close()
 		}
 	}
-	tracked, all, err := ConntrackEntries(servers[:1])
+	tracked, all, err := ConntrackEntries(servers[:1], 1000)
 	tracked = slices.DeleteFunc(tracked, func(t model.ConntrackEntry) bool { return t.Progress != model.ProgressCompleted })
 	if !all || err != nil || len(tracked) != 1 || tracked[0].To.Port != 80 {
 		t.Errorf("conntrack has %+v, all %v, error %v", tracked, all, err)

@@ -5,7 +5,9 @@
 // an answer on the node where IPVS gives it the VIP as source. With forwarding Transparent, that is the node of
 // the pod. With DSR (Direct and Tunnel) no node sees the answers.
 //
-// The package only reads, and only when it is asked. It shares neither a lock nor a socket with the datapath.
+// The same counters show connections that get no answer (Watcher), and how full the tables of the kernel are.
+//
+// The package only reads. It shares neither a lock nor a socket with the datapath.
 package traffic
 
 import (
@@ -26,6 +28,8 @@ type Port struct {
 	VirtualServices []model.VirtualService
 	// Held says that this node is the holder of the VIP.
 	Held bool
+	// Routed says that routers send the VIP to this node.
+	Routed bool
 	// DSR says that backends answer the clients directly (DSR).
 	DSR bool
 }
@@ -33,7 +37,7 @@ type Port struct {
 // Counter reads the kernel, as ipvs.Counter does.
 type Counter interface {
 	Services() (map[model.Frontend]ipvs.Counters, error)
-	Backends(model.Frontend) (map[netip.AddrPort]ipvs.Counters, error)
+	Backends(model.Frontend) (map[netip.AddrPort]ipvs.BackendCounters, error)
 	Close()
 }
 
@@ -174,7 +178,7 @@ func (r *reader) readPort(port Port, backends bool) error {
 
 // readBackends adds rows for the backends of a port. It asks the kernel only if the port had traffic recently.
 func (r *reader) readBackends(row Row, port Port, recentTraffic bool) error {
-	counted := make([]map[netip.AddrPort]ipvs.Counters, len(port.VirtualServices))
+	counted := make([]map[netip.AddrPort]ipvs.BackendCounters, len(port.VirtualServices))
 	for i := 0; recentTraffic && i < len(counted); i++ {
 		var err error
 		counted[i], err = r.counter.Backends(port.VirtualServices[i].Frontend)
@@ -190,7 +194,7 @@ func (r *reader) readBackends(row Row, port Port, recentTraffic bool) error {
 				now, found = counted[i][netip.AddrPortFrom(backend.Addr.Addr(), 0)]
 			}
 			if found {
-				t.add(virtualService.Mark, now)
+				t.add(virtualService.Mark, now.Counters)
 			}
 		}
 		row.Backend = backend.Addr

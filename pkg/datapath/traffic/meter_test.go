@@ -51,9 +51,9 @@ func (n *node) Services() (map[model.Frontend]ipvs.Counters, error) {
 	return n.counted, nil
 }
 
-func (n *node) Backends(f model.Frontend) (map[netip.AddrPort]ipvs.Counters, error) {
+func (n *node) Backends(f model.Frontend) (map[netip.AddrPort]ipvs.BackendCounters, error) {
 	n.requests++
-	return map[netip.AddrPort]ipvs.Counters{pod: n.counted[ipvs.Key(f)]}, nil
+	return map[netip.AddrPort]ipvs.BackendCounters{pod: {Counters: n.counted[ipvs.Key(f)]}}, nil
 }
 
 func (*node) Close() {}

@@ -40,8 +40,11 @@ func (p testKernel) Trace(servers, clients []netip.Addr) (func(context.Context) 
 	return trace.Follow, nil
 }
 
+// testedEntries limits the conntrack entries that a test reads.
+const testedEntries = 50_000
+
 func (p testKernel) Conntrack(vips []netip.Addr) ([]model.ConntrackEntry, bool) {
-	tracked, all, _ := nftables.ConntrackEntries(vips) // without entries no step is made of them
+	tracked, all, _ := nftables.ConntrackEntries(vips, testedEntries) // without entries no step is made of them
 	return tracked, all
 }
 

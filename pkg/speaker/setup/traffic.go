@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/pflag"
 	"k8s.io/klog/v2"
 
-	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
 	"github.com/fairlead/fairlead/pkg/datapath/traffic"
 	"github.com/fairlead/fairlead/pkg/speaker"
 )
@@ -50,21 +49,21 @@ func (*TrafficMetrics) Type() string { return "string" }
 func (l *Layers) Meter(
 	agent *speaker.Speaker, metrics TrafficMetrics, registry prometheus.Registerer, logger klog.Logger,
 ) *traffic.Meter {
-	namespace := ""
-	if l.node.Isolated() {
-		namespace = l.node.namespacePath()
-	}
-	meter := traffic.New(traffic.Config{
-		Open: func() (traffic.Counter, error) {
-			if l.noIPVS {
-				return ipvs.None{}, nil
-			}
-			return ipvs.OpenCounter(namespace)
-		},
-		Ports: agent.Ports, Backends: metrics == trafficBackends,
-	})
+	kernel := l.Counters()
+	meter := traffic.New(traffic.Config{Open: kernel.Open, Ports: agent.Ports, Backends: metrics == trafficBackends})
+	registry.MustRegister(traffic.NewTablesCollector(kernel, logger))
 	if metrics != trafficOff {
 		registry.MustRegister(traffic.NewCollector(meter, logger))
 	}
 	return meter
+}
+
+// Counters returns the reader of the datapath's counters.
+func (l *Layers) Counters() traffic.Host {
+	host := traffic.Host{NoIPVS: l.noIPVS}
+	if l.namespace != nil {
+		host.Namespace = l.node.namespacePath()
+		host.Inside = l.namespace.Do
+	}
+	return host
 }

@@ -1,0 +1,91 @@
+package traffic
+
+import (
+	"net/netip"
+	"os"
+
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Kernel reads IPVS and conntrack, as Host does.
+type Kernel interface {
+	Open() (Counter, error)
+	// Totals returns a text that changes when IPVS has had traffic, or "" if the kernel does not tell.
+	Totals() string
+	// Conntrack returns the entries of connections to VIPs. Of a large table it returns a sample, and all is false.
+	Conntrack(vips []netip.Addr) (entries []model.ConntrackEntry, all bool, err error)
+	// ConntrackFill returns the entries of conntrack and their limit.
+	ConntrackFill() (entries, limit int)
+	// ConntrackLosses returns the counters insert_failed and drop of conntrack -S.
+	ConntrackLosses() (insertFailed, dropped uint64, err error)
+}
+
+// Host is the Kernel of this machine.
+type Host struct {
+	// Namespace is the path of an isolated datapath's network namespace, and Inside runs a function there. A host
+	// datapath has neither.
+	Namespace string
+	Inside    func(func() error) error
+	NoIPVS    bool
+}
+
+// sampledEntries bounds the CPU time of one reading of conntrack. The kernel lists entries in the order of their hashes.
+const sampledEntries = 20_000
+
+// Open implements Kernel.
+func (h Host) Open() (Counter, error) {
+	if h.NoIPVS {
+		return ipvs.None{}, nil
+	}
+	return ipvs.OpenCounter(h.Namespace)
+}
+
+func (h Host) inDatapath(read func() error) error {
+	if h.Inside == nil {
+		return read()
+	}
+	return h.Inside(read)
+}
+
+// Totals implements Kernel.
+func (h Host) Totals() string {
+	if h.NoIPVS {
+		return "no IPVS"
+	}
+	var text []byte
+	_ = h.inDatapath(func() (err error) { // without the text the caller reads all counters
+		text, err = os.ReadFile("/proc/thread-self/net/ip_vs_stats")
+		return err
+	})
+	return string(text)
+}
+
+// Conntrack implements Kernel.
+func (h Host) Conntrack(vips []netip.Addr) (entries []model.ConntrackEntry, all bool, err error) {
+	err = h.inDatapath(func() (err error) {
+		entries, all, err = nftables.ConntrackEntries(vips, sampledEntries)
+		return err
+	})
+	return entries, all, err
+}
+
+// ConntrackFill implements Kernel. The host also tracks all connections of an isolated datapath, so it fills first.
+func (Host) ConntrackFill() (entries, limit int) { return sysctl.Conntrack() }
+
+// ConntrackLosses implements Kernel. An isolated datapath has SNAT in both namespaces.
+func (h Host) ConntrackLosses() (insertFailed, dropped uint64, err error) {
+	add := func() error {
+		failures, drops, err := nftables.ConntrackLosses()
+		insertFailed += failures
+		dropped += drops
+		return err
+	}
+	err = add()
+	if err == nil && h.Inside != nil {
+		err = h.Inside(add)
+	}
+	return insertFailed, dropped, err
+}

@@ -1,0 +1,125 @@
+package traffic
+
+import (
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sys/unix"
+	"k8s.io/klog/v2"
+)
+
+// connectionBytes is the size of the kernel's struct ip_vs_conn in /proc/slabinfo, on 64-bit machines.
+const connectionBytes = 320
+
+// tables exports how full the connection tables of the kernel are.
+type tables struct {
+	kernel Kernel
+	logger klog.Logger
+
+	entries, limit, insertFailures, connections, memory *prometheus.Desc
+
+	mu     sync.Mutex
+	last   []prometheus.Metric
+	readAt time.Time
+}
+
+// NewTablesCollector returns the metrics of the conntrack table and the IPVS connection table.
+func NewTablesCollector(kernel Kernel, logger klog.Logger) prometheus.Collector {
+	return &tables{
+		kernel: kernel, logger: logger,
+		entries: prometheus.NewDesc("fairlead_speaker_conntrack_entries", "Entries in this node's conntrack table.", nil, nil),
+		limit: prometheus.NewDesc("fairlead_speaker_conntrack_limit",
+			"Entries at which this node's conntrack table drops new connections (nf_conntrack_max).", nil, nil),
+		insertFailures: prometheus.NewDesc("fairlead_speaker_conntrack_insert_failures_total",
+			"First packets that conntrack dropped on this node, mostly because SNAT found no free source port.", nil, nil),
+		connections: prometheus.NewDesc("fairlead_speaker_ipvs_connections",
+			"Connections that this node's IPVS remembers, by state: active (open) or inactive (closed, or UDP).", []string{"state"}, nil),
+		memory: prometheus.NewDesc("fairlead_speaker_ipvs_memory_ratio",
+			"Estimated share of this node's memory that IPVS connections take. Their table has no other limit.", nil, nil),
+	}
+}
+
+// Describe implements prometheus.Collector.
+func (t *tables) Describe(out chan<- *prometheus.Desc) {
+	for _, desc := range []*prometheus.Desc{t.entries, t.limit, t.insertFailures, t.connections, t.memory} {
+		out <- desc
+	}
+}
+
+// Collect implements prometheus.Collector. Scrapes at the same time share one reading.
+func (t *tables) Collect(out chan<- prometheus.Metric) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if time.Since(t.readAt) >= freshFor {
+		t.last = nil
+		if err := errors.Join(t.readConntrack(), t.readIPVS()); err != nil {
+			t.logger.Error(err, "Cannot read the connection tables, the metrics lack them")
+		}
+		t.readAt = time.Now()
+	}
+	for _, metric := range t.last {
+		out <- metric
+	}
+}
+
+func (t *tables) addGauge(desc *prometheus.Desc, value float64, labels ...string) {
+	t.last = append(t.last, prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labels...))
+}
+
+func (t *tables) readConntrack() error {
+	if entries, limit := t.kernel.ConntrackFill(); limit > 0 {
+		t.addGauge(t.entries, float64(entries))
+		t.addGauge(t.limit, float64(limit))
+	}
+	failures, _, err := t.kernel.ConntrackLosses()
+	if err != nil {
+		return err
+	}
+	t.last = append(t.last, prometheus.MustNewConstMetric(t.insertFailures, prometheus.CounterValue, float64(failures)))
+	return nil
+}
+
+func (t *tables) readIPVS() error {
+	active, inactive, err := countConnections(t.kernel)
+	if err != nil {
+		return err
+	}
+	t.addGauge(t.connections, float64(active), "active")
+	t.addGauge(t.connections, float64(inactive), "inactive")
+	var machine unix.Sysinfo_t
+	if err := unix.Sysinfo(&machine); err != nil {
+		return err
+	}
+	memory := float64(machine.Totalram) * float64(machine.Unit)
+	t.addGauge(t.memory, float64(active+inactive)*connectionBytes/memory)
+	return nil
+}
+
+// countConnections sums over the backends of all virtual services that have had traffic.
+func countConnections(kernel Kernel) (active, inactive uint64, err error) {
+	counter, err := kernel.Open()
+	if err != nil {
+		return 0, 0, err
+	}
+	defer counter.Close()
+	services, err := counter.Services()
+	if err != nil {
+		return 0, 0, err
+	}
+	for frontend, counted := range services {
+		if counted.PacketsIn == 0 {
+			continue
+		}
+		backends, err := counter.Backends(frontend)
+		if err != nil {
+			return 0, 0, err
+		}
+		for _, backend := range backends {
+			active += backend.Active
+			inactive += backend.Inactive
+		}
+	}
+	return active, inactive, nil
+}
