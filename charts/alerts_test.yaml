@@ -56,3 +56,13 @@ tests:
       - expr: count by (instance) (ALERTS{alertname=~"Fairlead(Conntrack|IPVS|SNAT).*", alertstate="firing"})
         eval_time: 12m
         exp_samples: [{labels: '{instance="b"}', value: 3}]
+
+  - name: unanswered connections have one alert for a port at once, however many nodes see them
+    interval: 1m
+    input_series:
+      - {series: 'fairlead_speaker_unanswered{instance="a", vip="192.0.2.1", port="80", protocol="TCP", connections="all"}', values: 1}
+      - {series: 'fairlead_speaker_unanswered{instance="b", vip="192.0.2.1", port="80", protocol="TCP", connections="some"}', values: 1}
+    promql_expr_test:
+      - expr: count by (vip) (ALERTS{alertname="FairleadConnectionsUnanswered", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: [{labels: '{vip="192.0.2.1"}', value: 1}]

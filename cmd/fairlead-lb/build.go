@@ -44,6 +44,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 	b.speaker = speaker.New(speaker.Config{
 		Node: b.name, Cluster: b.cluster, Elector: b.elector, Recorder: recorder{logger}, PMTU: pmtu.New(),
 		Kernel:          b.layers.Kernel(announcer),
+		Counters:        b.layers.Counters(),
 		ProxyRelay:      relays,
 		WatchInterfaces: b.layers.Host.Watch,
 		Gateways:        b.layers.Host,

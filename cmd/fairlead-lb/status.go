@@ -26,7 +26,8 @@ has counted for each port. It also lists the checks of the hosts, and each backe
 its weight and its open connections through this host.
 
 The exit status is 1 while no host has a VIP, or while this host announces a VIP by BGP to no router.
-It is also 1 while the holder of a VIP fails a host check, or all backends of a port fail their checks.`,
+It is also 1 while the holder of a VIP fails a host check, all backends of a port fail their checks,
+or connections arrive at this host and get no answer.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if output != "table" && output != "json" {
@@ -43,7 +44,7 @@ It is also 1 while the holder of a VIP fails a host check, or all backends of a 
 				encoder.SetIndent("", "  ")
 				err = encoder.Encode(status)
 			}
-			return cmp.Or(err, checkAllAnnounced(status), checkAllHealthy(status))
+			return cmp.Or(err, checkAllAnnounced(status), checkAllHealthy(status), checkAllAnswered(status))
 		},
 	}
 	command.Flags().StringVarP(&output, "output", "o", "table", "form of the output: table or json")

@@ -80,6 +80,7 @@ func runSpeaker(ctx context.Context, config Config, installation *kube.Installat
 	agent = speaker.New(withRestarts(config, clients, cluster, elector, speaker.Config{
 		Node: config.Node, Cluster: cluster, Elector: elector, Recorder: recorder, TunnelProber: prober, PMTU: pmtu.New(),
 		Kernel:          layers.Kernel(announcer),
+		Counters:        layers.Counters(),
 		ProxyRelay:      relays,
 		Pinger:          newPinger(config, peers, notify),
 		MissingModule:   layers.MissingModule,

@@ -136,7 +136,7 @@ func noteLosses(condition *metav1.Condition, b binding, vips []*v1alpha1.VIP) {
 // remarksOn returns what the speakers of some VIPs remark about the forwarding of a Service.
 func remarksOn(service types.NamespacedName, vips ...*v1alpha1.VIP) (out []string) {
 	for _, vip := range vips {
-		out = append(out, reason.RemarksOf(vip).Of(service.String()).Messages()...)
+		out = append(out, reason.RemarksOf(vip).Of(service.String()).OnSettings().Messages()...)
 	}
 	return slices.Compact(out) // both families may have the same remark
 }

@@ -40,6 +40,8 @@ type Info struct {
 	BackendsUnreachable []string `json:"-"`
 	// PodChecks is nil if the node checks no pod for other nodes.
 	PodChecks *model.PodChecks `json:"podChecks,omitempty"`
+	// Unanswered has the first ports whose connections get no answer on this node, if another node writes their status.
+	Unanswered []model.Unanswered `json:"unanswered,omitempty"`
 	// SourceIPs are the addresses that pods see if the node masquerades.
 	SourceIPs []netip.Addr `json:"sourceIPs,omitempty"`
 	// Sessions are the node's BGP sessions.

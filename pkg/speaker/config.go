@@ -10,6 +10,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/datapath/firewall"
 	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
+	"github.com/fairlead/fairlead/pkg/datapath/traffic"
 	"github.com/fairlead/fairlead/pkg/datapath/tunnelprobe"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/election/liveness"
@@ -29,6 +30,8 @@ type Config struct {
 	Elector  Elector
 	Recorder Recorder
 	Kernel   datapath.Kernel
+	// Counters show whether connections are answered. Optional.
+	Counters traffic.Kernel
 	// Isolated says that the datapath has its own network namespace.
 	Isolated bool
 	// SkipsNetfilter reports whether the network plugin sends packets of pods past netfilter. Optional.

@@ -113,6 +113,7 @@ func changesOwnPlan(last, next *election.Info) bool {
 func (s *Speaker) describePods(info *election.Info) {
 	checks, again := s.checks.pods.describe(s.checks.checker.Down(), s.config.Clock())
 	info.PodChecks = checks
+	info.Unanswered = s.publishedUnanswered()
 	info.SourceIPs = s.sourceIPs.published(s.own)
 	s.replanIn(again)
 }

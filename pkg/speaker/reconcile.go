@@ -95,6 +95,7 @@ func (s *Speaker) apply(
 	wake(s.flushNow)
 	s.replanIn(outcome.ReapplyAfter)
 	s.fillKernel(outcome)
+	s.collectUnanswered(s.peers.Speakers()).fill(&s.table)
 	s.noteServing(outcome)
 	s.announceRoutes(ctx, outcome, status.Settled)
 	s.drains.Update(vips, outcome.Bound, result)

@@ -40,6 +40,8 @@ type row struct {
 	// cannotServe says why this node cannot serve the VIP. The heartbeat tells the other nodes.
 	cannotServe reason.Finding
 	conflict    reason.Finding // with a host outside the cluster
+	// unanswered says which connections of clients get no answer, on any node.
+	unanswered *reason.Remarks
 
 	// verdict is empty if only another node can tell. reports says that this node writes the status, and
 	// reportsBackends that it makes the events about backends.

@@ -20,7 +20,10 @@ func (s *Speaker) Ports() (ports []traffic.Port) {
 	}
 	states.SeparateMarks(s.drains.Planned())
 	for i, r := range rows {
-		ports = append(ports, portsOf(r.vip, states[i], r.bound != "" && !r.leaving)...)
+		for _, port := range portsOf(r.vip, states[i], r.bound != "" && !r.leaving) {
+			port.Routed = r.routed
+			ports = append(ports, port)
+		}
 	}
 	return ports
 }

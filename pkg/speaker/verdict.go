@@ -104,7 +104,7 @@ func (r *row) status(node string) kube.VIPReport {
 	if r.vipPlan != nil {
 		report.Backends = r.vipPlan.Backends.String()
 		report.Unserved = r.vipPlan.Unserved
-		report.Remarks = plan.RemarksFor(r.vip, r.vipPlan, r.candidacy, node)
+		report.Remarks = slices.Concat(plan.RemarksFor(r.vip, r.vipPlan, r.candidacy, node), r.unansweredRemarks())
 	}
 	switch r.verdict.Reason {
 	case reason.Announced:

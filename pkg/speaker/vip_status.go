@@ -62,6 +62,7 @@ func (r *reporter) report(changed changes) {
 		if text := now.warning(); text != "" && text != was.warning() {
 			r.config.Recorder.Event(now.vip, corev1.EventTypeWarning, v1alpha1.VIPReasonFailed, "node "+node+": "+text)
 		}
+		r.reportUnanswered(c)
 		if !now.reports {
 			continue
 		}

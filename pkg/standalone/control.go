@@ -53,6 +53,8 @@ type VIPStatus struct {
 	NotifyError string `json:"notifyError,omitempty"`
 	// NoRelay says why this host writes no headers of the PROXY protocol, although the VIP needs them.
 	NoRelay string `json:"noRelay,omitempty"`
+	// Unanswered says which connections arrive at this host, and get no answer.
+	Unanswered string `json:"unanswered,omitempty"`
 	// Unrouted says that this host announces a VIP by BGP to no router.
 	Unrouted bool `json:"unrouted,omitempty"`
 	// Traffic lists the ports that this host serves, or that had traffic here.

@@ -25,6 +25,7 @@ type Speaker interface {
 	CheckFailure(model.Target) string
 	Backends(vip string) string
 	Verdict(vip string) (verdict reason.Finding, refused bool)
+	Unanswered(vip string) reason.Finding
 	VIPPlan(vip string) *plan.VIPPlan
 	Route(vip *v1alpha1.VIP) (routers []string, problems string)
 }
@@ -72,6 +73,7 @@ func (h *Host) statusOf(file *Content) Status {
 		if vipPlan := h.Speaker.VIPPlan(vip.Name); vipPlan != nil {
 			item.NoRelay = reason.ForHosts(reason.ForRelayProblem(vipPlan.NoRelay).String())
 		}
+		item.Unanswered = reason.ForHosts(h.Speaker.Unanswered(vip.Name).String())
 		status.VIPs = append(status.VIPs, item)
 	}
 	for _, host := range h.Elector.Peers() {

@@ -16,6 +16,13 @@ groups:
         annotations:
           summary: "No node announces {{ $labels.vip }}"
           description: "Clients get no answer. kubectl fairlead why {{ $labels.vip }} names the reason."
+      - alert: FairleadConnectionsUnanswered
+        # The speaker has already waited, so the alert does not.
+        expr: max by (vip, port, protocol) (fairlead_speaker_unanswered) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Connections to port {{ $labels.port }}/{{ $labels.protocol }} of {{ $labels.vip }} arrive, and get no answer"
+          description: "All connections fail, or those of some backends. kubectl fairlead test {{ $labels.vip }} looks for the cause."
       - alert: FairleadNoLeader
         expr: (max(fairlead_controller_leader) or vector(0)) < 1
         for: 5m

@@ -114,6 +114,8 @@ var cases = map[string]judgeCase{
 	}, "failed this machine, broken " + stepTables, "maxConnections: 100"},
 	"backends near maxConnections": {func(s *fixture) { s.port.Limit = ConnectionLimit{Count: 80, Max: 100} },
 		"warning " + stepTables, "at least 80 connections"},
+	"unanswered connections of other clients": {func(s *fixture) { s.way.Verdict = reason.ClientsUnanswered.As("none is answered") },
+		"warning " + stepStatus, "run the test on such a client"},
 	"a port range": {func(s *fixture) { s.frontend.EndPort = 90 }, "", "80-90/TCP: only the first port"},
 
 	"a port with a header": {func(s *fixture) { s.frontend.ProxyProtocol = v1alpha1.ProxyV1 }, "", "listens on port 7477"},

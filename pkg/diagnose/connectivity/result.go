@@ -194,14 +194,21 @@ func Judge(facts Facts) Result {
 		hasServers := len(way.Frontends) > 0 || way.Verdict.Reason == reason.HostCheckFails
 		if way.Verdict.Found() && hasServers &&
 			!slices.ContainsFunc(paths, func(p Path) bool { return p.firstBroken() != nil }) {
-			paths[0].Steps = append(paths[0].Steps,
-				newStep(stepStatus, Broken, "the status of the VIP has a problem").because(way.verdict()))
+			paths[0].Steps = append(paths[0].Steps, way.statusStep())
 		}
 		result.Paths = append(result.Paths, paths...)
 	}
 	result.summarize()
 	result.Proof = proofOf(result.Paths) + facts.traceProof()
 	return result
+}
+
+// statusStep reports a Verdict that no other step explains. Unanswered connections may be older than a repair.
+func (w *Target) statusStep() Step {
+	if w.Verdict.IsUnanswered() {
+		return newStep(stepStatus, Warning, "the status of the VIP reports unanswered connections").because(reason.OthersUnanswered.For())
+	}
+	return newStep(stepStatus, Broken, "the status of the VIP has a problem").because(w.verdict())
 }
 
 // verdict returns the Verdict with a remedy.

@@ -35,6 +35,8 @@ type Answer struct {
 	// Problems are the conditions that report a problem.
 	Problems []Problem `json:"problems,omitempty"`
 	Ports    []Port    `json:"ports,omitempty"`
+	// Unwatched names the ports for which speakers cannot see whether clients are answered.
+	Unwatched Notes `json:"unwatched,omitempty"`
 	// Policies says where NetworkPolicies do not apply.
 	Policies string `json:"policies,omitempty"`
 	// SourceIPs is set if pods see nodes in the place of their clients.
@@ -166,6 +168,7 @@ func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer 
 		a.subject = a.Services[0]
 	}
 	a.Ports = c.ports(vip, service)
+	a.Unwatched = unwatchedPorts(a.Ports)
 	a.Gateway = vip.Spec.Gateway
 	a.Egress = egressLines(vip)
 	a.NodeNotes = c.nodeNotes(&a)

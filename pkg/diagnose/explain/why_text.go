@@ -20,7 +20,11 @@ import (
 // topics are left out.
 func (a Answer) Write(w io.Writer) error {
 	var b strings.Builder
-	b.WriteString(a.Summary + "\n" + printable.Line(fmt.Sprintf(notTestedHint, cmp.Or(a.subject, a.Address))) + "\n\n")
+	b.WriteString(a.Summary + "\n")
+	if !a.Verdict.IsUnanswered() {
+		b.WriteString(printable.Line(fmt.Sprintf(notTestedHint, cmp.Or(a.subject, a.Address))) + "\n")
+	}
+	b.WriteString("\n")
 	for _, section := range []struct {
 		title string
 		lines []string
@@ -34,6 +38,7 @@ func (a Answer) Write(w io.Writer) error {
 		{"Gateway", singleLine(string(a.Gateway))},
 		{"Egress", a.Egress},
 		{"Backends", singleLine(a.backends())},
+		{"Answers", model.Map(a.Unwatched, Note.String)},
 		{"Source IPs", a.sourceIPLines()},
 		{"Policies", singleLine(a.Policies)},
 		{"Dead", model.Map(a.DeadNodes, func(node string) string { return reason.DeadNode.For(node).String() })},

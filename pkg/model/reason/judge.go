@@ -25,7 +25,7 @@ func Judge(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
 	switch {
 	case held == nil && vip.Status.Node != "", held != nil && held.Status == metav1.ConditionTrue:
-		return judgeAnnounced(vip, service)
+		return cmp.Or(judgeAnnounced(vip, service), unansweredAt(vip, service))
 	case held == nil || held.Reason == v1alpha1.VIPReasonFreed:
 		return NotAnnounced.For()
 	case held.Reason == NoLocalPod.Code:

@@ -28,7 +28,7 @@ func parseReleasedRemarks(message string) (remarks Remarks) {
 
 // parseReleasedEffect returns the code and the port of a text such as "port 80/TCP is masqueraded".
 func parseReleasedEffect(text string) (code, port string) {
-	for _, effect := range []Effect{Masqueraded, PolicyBypass, DummyBackend, PortClosed, MayRefuse, NoAffinity, NoRelayRuns} {
+	for _, effect := range []Effect{Masqueraded, PolicyBypass, DummyBackend, PortClosed, MayRefuse, NoAffinity, NoRelayRuns, NoneAnswered, SomeUnanswered} {
 		before, after, _ := strings.Cut(effect.Format, "%s")
 		rest, begins := strings.CutPrefix(text, before+"port ")
 		port, ends := strings.CutSuffix(rest, after)

@@ -1,0 +1,31 @@
+package explain
+
+import (
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// unwatchedPorts says for which ports speakers cannot see whether clients are answered.
+func unwatchedPorts(ports []Port) (notes Notes) {
+	for _, port := range ports {
+		notes.add(port.name(), port.whyUnwatched())
+	}
+	return notes
+}
+
+func (p Port) whyUnwatched() string {
+	const unseen = "no speaker sees whether clients are answered, because "
+	isDSR := p.Forwarding == v1alpha1.ForwardDirect || p.Forwarding == v1alpha1.ForwardTunnel
+	tunnelsToHosts := p.Forwarding == v1alpha1.ForwardTransparent && p.Backends != v1alpha1.BackendPods
+	switch {
+	case p.Forwarding == v1alpha1.ForwardServiceProxy:
+		return unseen + "the service proxy forwards the connections"
+	case isDSR || tunnelsToHosts:
+		return unseen + "the backends answer them directly"
+	case p.Protocol == string(model.SCTP):
+		return unseen + "only TCP and UDP are watched"
+	case p.Protocol == string(model.UDP):
+		return "speakers report no silent backend, because UDP needs no answer"
+	}
+	return ""
+}
