@@ -20,7 +20,7 @@ func (d *decider) placeVIPs() {
 		node, held := d.holderOf(vip.Name)
 		own := held && node == d.view.Self.Node
 		switch {
-		case own && (d.mustLeave(vip) || d.mustMove(vip) || d.view.Policy != Hold && d.renewalsTimeOut()):
+		case own && d.belongsElsewhere(vip):
 			moving = append(moving, vip)
 		case own && (d.isHandedOver(vip) || d.isGivenUp(vip)):
 			// This VIP was to leave and stays after all. The result of the last write is unknown,
@@ -47,6 +47,12 @@ func (d *decider) placeVIPs() {
 	}
 }
 
+// belongsElsewhere reports whether another node should have a VIP of this node.
+func (d *decider) belongsElsewhere(vip VIP) bool {
+	losesPermit := d.view.Policy != Hold && d.renewalsTimeOut()
+	return d.mustLeave(vip) || d.mustMove(vip) || losesPermit
+}
+
 // acquire takes a free VIP when it is the node's turn in the order of candidates.
 func (d *decider) acquire(vip VIP, order []string) {
 	rank := slices.Index(order, d.view.Self.Node)
@@ -59,6 +65,7 @@ func (d *decider) acquire(vip VIP, order []string) {
 		since = max(since, d.holders[earlier])
 	}
 	at := since.Add(time.Duration(rank) * d.timing.StepDelay)
+	d.wakeAt(at)
 	if d.isPast(at) {
 		move := Move{VIP: vip.Name, To: d.view.Self, Reason: d.freeReason(vip.Name)}
 		d.out.Acquire = append(d.out.Acquire, move)
@@ -92,11 +99,17 @@ func (d *decider) expiresAt(holder Identity) Instant {
 	case known && peer.Version != "" && peer.RevokedEpoch == holder.Epoch:
 		return d.now
 	}
-	seen := max(d.holders[holder.Node], peer.EpochSeen)
+	return d.lastSignOf(holder.Node).Add(d.timing.TTake)
+}
+
+// lastSignOf returns when the Leases last showed that an earlier epoch of a node may be alive.
+func (d *decider) lastSignOf(node string) Instant {
+	peer := d.view.Peers[node]
+	seen := max(d.holders[node], peer.EpochSeen)
 	if peer.Version == "" {
 		seen = max(seen, peer.VersionSeen)
 	}
-	return seen.Add(d.timing.TTake)
+	return seen
 }
 
 const never = Instant(1<<63 - 1)
@@ -159,7 +172,8 @@ func (d *decider) deleteLeasesOfGoneVIPs() {
 			continue
 		}
 		_, held := d.holderOf(name)
-		if d.isHolder(name) || !held && !d.view.Stopping && d.rankAmongWorking(name) == 0 {
+		tidiesUp := !held && !d.view.Stopping && d.rankAmongWorking(name) == 0
+		if d.isHolder(name) || tidiesUp {
 			d.out.Delete = append(d.out.Delete, name)
 		}
 	}

@@ -6,20 +6,23 @@ package election
 // writesFail reports whether a write of a heartbeat has failed since the last renewal.
 func (v *View) writesFail() bool { return v.FailedAt > v.RenewedAt }
 
-// lacksAPI reports whether writes fail, or a renewal is late by ProbeEvery after its actual or planned start. The
-// renewal cannot start in time if the last renewal was answered late.
-func (d *decider) lacksAPI() bool {
+// lacksAPI reports whether writes fail, or a renewal is late.
+func (d *decider) lacksAPI() bool { return d.view.writesFail() || d.isPast(d.renewalLateFrom()) }
+
+// renewalLateFrom returns the time ProbeEvery after the actual or planned start of the next renewal. The renewal cannot
+// start in time if the last renewal was answered late.
+func (d *decider) renewalLateFrom() Instant {
 	due := d.view.RenewedAt.Add(d.renewEvery())
 	if d.view.AttemptedAt > d.view.RenewedAt {
 		due = min(due, d.view.AttemptedAt)
 	}
-	return d.view.writesFail() || d.isPast(due.Add(d.timing.ProbeEvery))
+	return due.Add(d.timing.ProbeEvery)
 }
 
 // hasAPI reports whether a peer has just said that its writes work.
 func (d *decider) hasAPI(node string) bool {
 	liveness := d.view.Liveness[node]
-	return liveness.HasAPI && d.peerAnswers(node) && d.now < liveness.ProbeSentAt.Add(d.timing.TSelf)
+	return liveness.HasAPI && d.peerAnswers(node) && d.now < liveness.ProbeSentAt.Add(apiReportLasts)
 }
 
 // peerHasAPI reports whether any peer has the API server.

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// census is what the liveness messages say about the peers as a whole. It is the only count of "most speakers", and
+// census is what the liveness messages say about the peers as a whole. Its majority
 // decides only how fast a speaker revokes and whom it names. No holder needs a majority.
 type census struct {
 	// answering counts the peers that answer in time. majority says that they and this speaker are more than half of
@@ -17,6 +17,7 @@ type census struct {
 	probedAt, heardAt Instant
 	// aloneSince is when the last unrevoked peer fell silent. It is 0 without such peers, and while a peer or its kernel answers.
 	aloneSince Instant
+	silences   map[string]Instant // see silencesOfAllPeers
 	// unreachable are the nodes that should get no VIP as long as other nodes can hold it.
 	unreachable map[string]bool
 }
@@ -39,8 +40,9 @@ func (d *decider) countPeers() (c census) {
 	if known < 2 { // no second peer could show that this node is on the LAN
 		c.heardAt = never
 	}
-	if silences := d.silencesOfAllPeers(); len(silences) > 0 {
-		c.aloneSince = slices.Max(slices.Collect(maps.Values(silences)))
+	c.silences = d.silencesOfAllPeers()
+	for _, since := range c.silences {
+		c.aloneSince = max(c.aloneSince, since)
 	}
 	c.unreachable = d.findUnreachable(c.majority)
 	return c
@@ -52,7 +54,7 @@ func (d *decider) countPeers() (c census) {
 func (d *decider) findUnreachable(majority bool) map[string]bool {
 	unreachable := map[string]bool{}
 	noWitness := func(fault LinkFault) bool { return fault.NoWitness }
-	if d.view.RevokedAt > 0 && !d.isPast(d.view.RevokedAt.Add(d.timing.TTake)) || slices.ContainsFunc(d.view.LinkFaults, noWitness) {
+	if d.isWithin(suspectSelfFor, d.view.RevokedAt) || slices.ContainsFunc(d.view.LinkFaults, noWitness) {
 		unreachable[d.view.Self.Node] = true
 	}
 	for node, liveness := range d.view.Liveness {
@@ -71,13 +73,27 @@ func (d *decider) findUnreachable(majority bool) map[string]bool {
 // several peers rarely die together: the switch may have isolated the node's port, or the management network has failed.
 // So the node waits for IdleExpiry and for as long as a holder answers on its link. It can serve provisionally meanwhile.
 func (d *decider) hearsNobody() bool {
-	silences := d.silencesOfAllPeers()
-	holding, serving := false, false
-	for node := range silences {
-		holding = holding || d.holders[node] > 0
+	if !d.missesAllHolders() {
+		return false
+	}
+	if d.lacksWitness(Uplink) {
+		return true
+	}
+	serving := false
+	for node := range d.peers.silences {
 		serving = serving || d.view.Searches[node].Answered
 	}
-	return holding && (d.lacksWitness(Uplink) || len(silences) > 1 && (serving || d.fellSilentTogether(silences)))
+	return len(d.peers.silences) > 1 && (serving || d.fellSilentTogether(d.peers.silences))
+}
+
+// missesAllHolders reports whether no peer answers, and one of them holds a VIP.
+func (d *decider) missesAllHolders() bool {
+	for node := range d.peers.silences {
+		if d.holders[node] > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // silencesOfAllPeers returns since when each unrevoked peer is silent, or nil if any of them or its kernel answers.
@@ -99,15 +115,16 @@ func (d *decider) silencesOfAllPeers() map[string]Instant {
 func (d *decider) fellSilentTogether(byNode map[string]Instant) bool {
 	silences := slices.Sorted(maps.Values(byNode))
 	last, before := silences[len(silences)-1], silences[len(silences)-2]
-	return d.view.Policy == Hold && last < before.Add(d.timing.LateAfter) && d.now < last.Add(d.timing.IdleExpiry)
+	return d.view.Policy == Hold && last < before.Add(togetherWithin) && d.now < last.Add(d.timing.IdleExpiry)
 }
 
 // stillRenews reports whether a silent holder lives by its heartbeat, while this node hears too few peers to know better.
 // Beside a single silent peer that takes a renewal well after the silence began, because the watch may be late.
 func (d *decider) stillRenews(node string) bool {
 	peer := d.view.Peers[node]
-	if d.peers.majority || !peer.isUnrevoked() || !peer.Steady || d.isPast(peer.VersionSeen.Add(d.timing.LateAfter)) {
+	renewsInTime := peer.isUnrevoked() && peer.Steady && !d.isPast(d.lateFrom(node))
+	if d.peers.majority || !renewsInTime {
 		return false
 	}
-	return d.peers.heardAt == 0 || peer.VersionSeen > d.view.Liveness[node].unansweredFor(d.timing.HandOverMin)
+	return d.peers.heardAt == 0 || peer.VersionSeen > d.view.Liveness[node].unansweredFor(watchLag)
 }

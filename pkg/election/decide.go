@@ -25,10 +25,12 @@ func Decide(now Instant, timing Timing, view View) Decision {
 	d.advanceVIPs()
 	d.findPermit()
 	d.scheduleRenewal()
+	d.setTimers()
 	return d.out
 }
 
 // decider has the input and the output of a decision, and what its first steps have found for the later ones.
+// A method with a result only reads. Probes, writes and timers are requested by methods without one.
 type decider struct {
 	now    Instant
 	timing Timing
@@ -38,25 +40,11 @@ type decider struct {
 	holders    map[string]Instant // when the newest holder Lease of each holder was seen
 	peers      census
 	working    map[string]bool     // living speakers without those that restart
-	gone       map[string]bool     // the holders that serve nothing any more: see watchPeers
+	gone       map[string]bool     // the holders that serve nothing any more: see servesNothing
 	nearNodes  map[string][]string // by holder: the candidates of its first VIP
 	moving     map[string]bool     // VIPs of the node that another node should have
 	holderDied bool                // a peer that holds VIPs is dead
-	vacancies  *placement          // see successorRank
-}
-
-// isPast reports whether an instant has come. If not, the speaker decides again then.
-func (d *decider) isPast(at Instant) bool {
-	d.wakeAt(at)
-	return d.now >= at
-}
-
-// wakeAt schedules the next decision for an instant at which the result may change, unless an earlier one is
-// scheduled.
-func (d *decider) wakeAt(at Instant) {
-	if at > d.now && at < d.out.Wake {
-		d.out.Wake = at
-	}
+	vacancies  *placement          // see rankSuccessors
 }
 
 // newestLeases returns when the newest holder Lease of each holder was seen, by node.
@@ -82,8 +70,9 @@ func (d *decider) findPermit() {
 	}
 	d.out.PermitUntil = max(d.out.PermitUntil, d.view.PermitUntil)
 	d.out.LacksAPI = d.view.Settled && d.lacksAPI()
+	d.wakeAt(d.renewalLateFrom())
 	if d.out.LacksAPI {
-		d.askPeers(0)
+		d.requestKeepalives(0)
 	}
 	if len(d.out.Hold) > 0 && (d.out.LacksAPI || !d.hasFreshRenewal()) {
 		d.out.PermitUntil = d.now.Add(d.timing.TTake)
@@ -144,6 +133,9 @@ func (d *decider) scheduleRenewal() {
 		spent := d.view.AttemptedAt.Sub(d.view.RenewedAt) - d.timing.RenewEvery
 		abort := d.view.AttemptedAt.Add(max(every, spent, 2*d.view.RenewalTook))
 		d.out.AbortRenewal = d.isPast(abort)
+		d.wakeAt(abort)
 	}
-	d.out.Renew = d.isPast(d.view.AttemptedAt.Add(every)) || len(d.out.HandOverAtOnce) > 0
+	due := d.view.AttemptedAt.Add(every)
+	d.wakeAt(due)
+	d.out.Renew = d.isPast(due) || len(d.out.HandOverAtOnce) > 0
 }

@@ -228,7 +228,7 @@ func (e *Elector) peerLiveness() map[string]PeerLiveness {
 
 // start sends a request and its follow-up requests in a goroutine.
 func (e *Elector) start(ctx context.Context, request *Request) {
-	limited, cancel := context.WithTimeout(ctx, e.config.Timing.TSelf) // a later answer would give no permit
+	limited, cancel := context.WithTimeout(ctx, requestTimeout)
 	if request.key == keyRenew {
 		e.abortRenewal = cancel
 	}
@@ -236,15 +236,15 @@ func (e *Elector) start(ctx context.Context, request *Request) {
 		defer cancel()
 		err := e.sendWithFollowUps(limited, request)
 		e.config.Metrics.countWrite(request.key, err)
-		switch logger := klog.FromContext(ctx); {
-		case err == nil || ctx.Err() != nil:
-		case errors.Is(err, ErrConflict):
-			logger.V(2).Info("Another speaker was first", "lease", request.key)
-		default:
-			e.failures.Do(func() {
-				logger.Error(err, "Cannot write Lease, will retry", "lease", request.key)
-			})
+		if err == nil || ctx.Err() != nil {
+			return
 		}
+		logger := klog.FromContext(ctx)
+		if errors.Is(err, ErrConflict) {
+			logger.V(2).Info("Another speaker was first", "lease", request.key)
+			return
+		}
+		e.failures.Do(func() { logger.Error(err, "Cannot write Lease, will retry", "lease", request.key) })
 	})
 }
 

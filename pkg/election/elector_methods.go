@@ -91,7 +91,7 @@ func (e *Elector) Decide() { e.update(func(Instant) { e.state.signals.Decide = t
 // Timing.RestartGrace. The result is the end of this time by the node's own clock. Call it after
 // Run has returned, instead of Resign. By the policy Hold it fails only if the speaker was revoked.
 func (e *Elector) AnnounceRestart(ctx context.Context) (Instant, error) {
-	ctx, cancel := context.WithTimeout(ctx, e.config.Timing.TSelf)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	started := e.config.Clock()
 	var request *Request
@@ -100,7 +100,7 @@ func (e *Elector) AnnounceRestart(ctx context.Context) (Instant, error) {
 	if err == nil {
 		err = e.sendWithFollowUps(ctx, request)
 	}
-	if errors.Is(err, ErrConflict) || err != nil && e.config.Policy == Release {
+	if errors.Is(err, ErrConflict) || (err != nil && e.config.Policy == Release) {
 		return 0, fmt.Errorf("tell the others that this speaker restarts: %w", err)
 	}
 	return started.Add(e.config.Timing.RestartGrace), nil

@@ -14,8 +14,10 @@ import (
 // VIP.
 func (d *decider) mustMove(vip VIP) bool {
 	to := vip.MoveTo
-	return to != "" && to != d.view.Self.Node && slices.Contains(vip.Candidates, to) &&
-		d.working[to] && !d.peers.unreachable[to] && d.view.Peers[to].Epoch != ""
+	if to == "" || to == d.view.Self.Node || !slices.Contains(vip.Candidates, to) {
+		return false
+	}
+	return d.working[to] && !d.peers.unreachable[to] && d.view.Peers[to].Epoch != ""
 }
 
 // renewalsTimeOut reports whether the node cannot use the API server, and no peer will take its VIPs: its renewals
@@ -56,7 +58,7 @@ func (d *decider) handOver(vip VIP, place *placement) {
 
 // seemsCutOff reports whether a holder neither answers nor renews. It would not learn of a handover.
 func (d *decider) seemsCutOff(node string) bool {
-	return d.holders[node] > 0 && d.isSuspect(node) && d.isPast(d.view.Peers[node].VersionSeen.Add(d.timing.LateAfter))
+	return d.holders[node] > 0 && d.isSuspect(node) && d.isPast(d.lateFrom(node))
 }
 
 // isHandedOver reports whether the node handed a VIP over and still serves the VIP. The successor

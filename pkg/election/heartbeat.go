@@ -79,7 +79,8 @@ func (s *State) writeHeartbeat(
 func (s *State) unboundVIPs(now Instant) (vips []string) {
 	for _, vip := range s.view.VIPs {
 		lease := s.view.Leases[vip.Name]
-		if lease.Holder == s.view.Self && !s.isBound(vip.Name) && now > lease.Seen.Add(s.timing.TSelf) && len(vips) < maxUnbound {
+		isDue := lease.Holder == s.view.Self && now > lease.Seen.Add(unboundAfter)
+		if isDue && !s.isBound(vip.Name) && len(vips) < maxUnbound {
 			vips = append(vips, vip.Name)
 		}
 	}
@@ -100,7 +101,7 @@ func (s *State) currentInfo() Info {
 // the tunnel endpoints and failures of the last heartbeat. last may be nil.
 func (s *State) nextHeartbeatInfo(last *coordinationv1.Lease) Info {
 	info := s.currentInfo()
-	if last == nil || !info.Unprobed4 && !info.Unprobed6 {
+	if last == nil || (!info.Unprobed4 && !info.Unprobed6) {
 		return info
 	}
 	before, _ := decodeInfo(last.Annotations[annotationSpeaker]) // a damaged heartbeat says nothing

@@ -1,9 +1,6 @@
 package election
 
-import (
-	"cmp"
-	"slices"
-)
+import "cmp"
 
 // This file has what a node learns on the link of a VIP: who answers for the VIP, and whether anybody answers at all.
 // Silence proves nothing to a node that is cut off itself. So silence counts only while a peer or a witness answers. A
@@ -33,28 +30,46 @@ func (t *transition) rival() (node string, heard bool) {
 	return node, heard && (node != "" || t.peerHasAPI())
 }
 
-// hasProbed reports whether the VIP's last probe has ended, and began at some time or later. If not, it starts one then.
-func (t *transition) hasProbed(from Instant) bool {
-	if !t.Probe.Running && t.Probe.StartedAt < from && t.isPast(from) {
-		t.Probe = Probe{StartedAt: t.now, Running: true}
-		t.out.Probe = append(t.out.Probe, t.vip.Name)
+// probeResult is what a probe for a VIP has found.
+type probeResult int
+
+const (
+	probePending probeResult = iota
+	probeAnswered
+	probeUnanswered
+)
+
+// probeSince returns the result of the VIP's last probe, if that began at some time or later.
+func (t *transition) probeSince(from Instant) probeResult {
+	switch {
+	case t.Probe.Running || t.Probe.StartedAt < from:
+		return probePending
+	case t.Probe.Answered:
+		return probeAnswered
 	}
-	return !t.Probe.Running && t.Probe.StartedAt >= from
+	return probeUnanswered
 }
 
-// isFree reports whether nobody answered for the VIP a moment ago, although the node was not cut off.
-func (t *transition) isFree(from Instant) bool {
-	if t.isPast(t.Probe.EndedAt.Add(t.timing.Silence)) {
-		from = max(from, t.Probe.EndedAt.Add(t.timing.Silence))
+// probeOfPhase returns the result of the VIP's last probe, if that began in the present phase.
+func (t *transition) probeOfPhase() probeResult { return t.probeSince(t.Since + 1) }
+
+// isFreeSince reports whether nobody answered for the VIP a moment ago, although the node was not cut off.
+func (t *transition) isFreeSince(from Instant) bool {
+	return t.probeSince(t.freshFrom(from)) == probeUnanswered && t.hearsSince(t.Probe.StartedAt)
+}
+
+// freshFrom returns from when a probe counts: from some time on, and not if its result is stale.
+func (t *transition) freshFrom(from Instant) Instant {
+	if stale := t.Probe.EndedAt.Add(probeLasts); t.isPast(stale) {
+		return max(from, stale)
 	}
-	probed := t.hasProbed(from)
-	return t.hearsSince(t.Probe.StartedAt) && probed && !t.Probe.Answered
+	return from
 }
 
 // needsWitness reports whether the peers' answers say nothing about the VIP's link: they take another network, on
-// which the missing node answers, too. A node that has found the link silent needs a witness in any case.
+// which the missing node answers, too. A node that hears no host on the link needs a witness in any case.
 func (t *transition) needsWitness() bool {
-	return t.vip.SeparateLink && (t.peerAnswers(cmp.Or(t.Other, t.lease.Holder.Node)) || t.view.foundSilent(t.vip.Link))
+	return t.vip.SeparateLink && (t.peerAnswers(cmp.Or(t.Other, t.lease.Holder.Node)) || t.view.hearsNoHostOn(t.vip.Link))
 }
 
 // lastHeard returns when the node was last known not to be cut off from the VIP's link.
@@ -65,58 +80,31 @@ func (t *transition) lastHeard() Instant {
 	return max(t.peers.probedAt, t.view.Witnesses[t.vip.Link].HeardAt)
 }
 
-// hearsSince reports whether anybody has answered a probe of some time or later. If not, it asks.
-func (t *transition) hearsSince(from Instant) bool {
-	if t.lastHeard() >= from {
-		return true
-	}
-	if t.needsWitness() || t.peers.answering == 0 {
-		t.askWitness(t.vip.Link, from)
-	}
-	t.askPeers(from)
-	return false
-}
+// hearsSince reports whether a peer or a witness has answered a question of some time or later.
+func (t *transition) hearsSince(from Instant) bool { return t.lastHeard() >= from }
 
-// hearsLately reports whether anybody has answered within TSelf. It asks early enough for some lost probes.
-func (t *transition) hearsLately() bool {
-	return t.hearsSince(t.now.Add(-t.timing.RenewEvery)) || t.lastHeard() >= t.now.Add(-t.timing.TSelf)
-}
+// hearsLately reports whether a peer or a witness has answered within deafAfter.
+func (t *transition) hearsLately() bool { return t.hearsSince(t.now.Add(-deafAfter)) }
 
-// isDeaf reports whether the node has heard no peer and no witness for TSelf. Renewals do not prove a working link, because
+// hasContact reports whether a peer or a witness has answered lately, and in the present phase.
+func (t *transition) hasContact() bool { return t.hearsSince(t.Since) && t.hearsLately() }
+
+// isDeaf reports whether the node has heard no peer and no witness for deafAfter. Renewals do not prove a working link, because
 // the API server may run on this very node. The gratuitous ARP of a deaf node would take the clients from the successor.
 func (t *transition) isDeaf() bool {
-	return t.peers.aloneSince > 0 && t.lacksWitness(Uplink) && !t.hearsLately() && t.isPast(t.peers.aloneSince.Add(t.timing.TSelf))
+	isAlone := t.peers.aloneSince > 0 && t.isPast(t.peers.aloneSince.Add(deafAfter))
+	return isAlone && t.lacksWitness(Uplink) && !t.hearsLately()
 }
 
 // awaitsWitness reports whether a witness has had no time to answer. None is needed until a silent peer returns.
 func (t *transition) awaitsWitness() bool {
 	last := t.view.Witnesses[t.vip.Link]
-	return t.needsWitness() && (last.Running || last.StartedAt < t.now.Add(-t.timing.TSelf))
+	return t.needsWitness() && (last.Running || last.StartedAt < t.now.Add(-deafAfter))
 }
 
-// isDue reports whether to repeat a probe, because it is older than some time or than ProbeEvery.
-func (d *decider) isDue(last, from Instant) bool {
-	d.wakeAt(d.now.Add(d.timing.ProbeEvery))
-	return last < from || d.isPast(last.Add(d.timing.ProbeEvery))
-}
-
-func (d *decider) askPeers(from Instant) {
-	d.out.ProbePeers = d.isDue(d.view.PeersProbedAt, from) || d.out.ProbePeers
-	if d.now < from.Add(d.timing.ProbeEvery) {
-		d.wakeAt(d.now.Add(d.timing.RevokeDelay / 2)) // a timely reply triggers no decision
-	}
-}
-
-func (d *decider) askWitness(link string, from Instant) {
-	if last := d.view.Witnesses[link]; !last.Running && d.isDue(last.StartedAt, from) && !slices.Contains(d.out.Witness, link) {
-		d.out.Witness = append(d.out.Witness, link)
-	}
-}
-
-// lacksWitness keeps asking for a witness, and reports whether none has answered lately.
+// lacksWitness reports whether no witness has answered lately.
 func (d *decider) lacksWitness(link string) bool {
-	d.askWitness(link, 0)
-	return d.view.Witnesses[link].HeardAt < d.now.Add(-d.timing.LateAfter)
+	return d.view.Witnesses[link].HeardAt < d.now.Add(-witnessLasts)
 }
 
 // Witnessed handles the result for a link of Step.Witness.
@@ -156,13 +144,14 @@ func (s *State) Probed(now Instant, vips []string, answers Answers) {
 func (s *State) heardRival(now Instant, vip, node string) {
 	phase := s.view.States[vip].Phase
 	confirmed := phase == Announcing && s.view.Leases[vip].Holder == s.view.Self && now < s.view.RenewedAt.Add(s.timing.TSelf)
-	if phase == Standby || phase == Leaving || confirmed || s.view.hasEnded(now, s.timing, node) {
+	hasNoClaim := phase == Standby || phase == Leaving
+	if hasNoClaim || confirmed || s.view.hasEnded(now, s.timing, node) {
 		return
 	}
 	s.view.Rivals[vip] = node
 	s.signals.Decide = true
 	s.forgetSearch(node)
-	if i, known := slices.BinarySearchFunc(s.view.VIPs, vip, func(v VIP, name string) int { return cmp.Compare(v.Name, name) }); known {
-		s.heardOnLink(now, NodeLink{node, s.view.VIPs[i].Link})
+	if known := s.view.findVIP(vip); known != nil {
+		s.heardOnLink(now, NodeLink{node, known.Link})
 	}
 }

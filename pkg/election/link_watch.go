@@ -39,41 +39,39 @@ type LinkFault struct {
 	NoWitness bool `json:"noWitness,omitempty"`
 }
 
-// isOffLink reports whether a holder is gone from a link. Some switches pass no probes between nodes, so silence
-// counts only on a link on which a peer was heard.
-func (d *decider) isOffLink(at NodeLink) bool {
-	return d.view.Watches[at].Misses >= missesOffLink && d.view.SharedLinks[at.Link]
-}
-
 // withoutOffLink removes the candidates that have just lost their VIPs on the link, or say that they hear nobody there.
 func (d *decider) withoutOffLink(vip VIP) VIP {
 	hearsNobody := func(fault LinkFault) bool { return fault.NoWitness && fault.Holder == d.view.Self.Node }
 	for _, node := range vip.Candidates {
-		at, missed := d.view.OffLinkAt[NodeLink{node, vip.Link}]
-		if missed && !d.isPast(at.Add(d.timing.HoldFor)) || vip.SeparateLink && slices.ContainsFunc(d.view.Infos[node].LinkFaults, hearsNobody) {
+		wasGone := d.isWithin(shunFor, d.view.OffLinkAt[NodeLink{node, vip.Link}])
+		isCutOff := vip.SeparateLink && slices.ContainsFunc(d.view.Infos[node].LinkFaults, hearsNobody)
+		if wasGone || isCutOff {
 			vip = vip.without(node)
 		}
 	}
 	return vip
 }
 
-// foundSilent reports whether no host at all answers the node on a link.
-func (v *View) foundSilent(link string) bool {
+// hearsNoHostOn reports whether no host at all answers the node on a link.
+func (v *View) hearsNoHostOn(link string) bool {
 	return slices.ContainsFunc(v.LinkFaults, func(fault LinkFault) bool { return fault.Interface == link && fault.NoWitness })
 }
 
 // watchLinks starts the probes that are due, and lists the faults that no takeover has ended.
 func (d *decider) watchLinks() {
-	d.out.Watches = d.chooseWatches()
+	d.chooseWatches()
 	for at, watch := range d.out.Watches {
+		d.wakeAt(watch.DueAt)
 		if d.isPast(watch.DueAt) {
 			watch.DueAt = never
 			d.out.Watches[at] = watch
 			d.out.WatchProbes[at] = watch.VIP
 		}
-		if !d.isOffLink(at) || !d.peerAnswers(at.Node) && !d.view.foundSilent(at.Link) {
+		isLinkFault := d.peerAnswers(at.Node) || d.view.hearsNoHostOn(at.Link) // otherwise the whole node is dead
+		if !d.isOffLink(at) || !isLinkFault {
 			continue
 		}
+		d.requestWitness(at.Link, 0)
 		fault := LinkFault{Interface: at.Link, Holder: at.Node, VIP: watch.VIP, NoWitness: d.lacksWitness(at.Link)}
 		if watch.Misses > missesOffLink+1 {
 			d.out.LinkFaults = append(d.out.LinkFaults, fault)
@@ -82,39 +80,56 @@ func (d *decider) watchLinks() {
 	slices.SortFunc(d.out.LinkFaults, func(a, b LinkFault) int { return cmp.Compare(a.VIP, b.VIP) })
 }
 
-// chooseWatches picks a VIP for each holder and link to watch. A new holder first gets the time to bind its VIPs. A
-// former holder watches its successor, and no watch ends while it finds a fault.
-func (d *decider) chooseWatches() map[NodeLink]LinkWatch {
-	watches := map[NodeLink]LinkWatch{}
+// chooseWatches picks a VIP for each holder and link to watch.
+func (d *decider) chooseWatches() {
+	d.out.Watches = map[NodeLink]LinkWatch{}
+	// Until a holder of an earlier release knows this node's MAC address, it takes the probes for an address conflict.
+	knownFrom := d.view.SettledAt.Add(introductionTime)
+	d.wakeAt(knownFrom)
+	if d.view.Liveness == nil || !d.view.Settled || !d.isPast(knownFrom) {
+		return
+	}
 	leftToOthers := map[NodeLink][]string{} // many VIPs share their candidates
-	// Until a holder has read the heartbeat of this speaker, it would take the probes for an address conflict.
-	isKnown := d.view.Settled && d.isPast(d.view.SettledAt.Add(d.timing.RenewEvery))
 	for _, vip := range d.view.VIPs {
-		if !vip.SeparateLink || d.view.Liveness == nil || !isKnown {
-			continue
-		}
-		at := NodeLink{d.view.serverOf(vip.Name), vip.Link}
-		watch := d.view.Watches[at]
-		chosen, isChosen := watches[at]
-		isNew := vip.Name != watch.VIP && !d.isPast(d.view.Leases[vip.Name].Seen.Add(d.timing.HandOverMin))
-		switch {
-		case isNew || !d.view.Peers[at.Node].isUnrevoked():
-		case isChosen && !chosen.prefers(vip.Name):
-		case isChosen, watch.Misses > 0, d.view.States[vip.Name].Phase.serves(),
-			!model.Same(leftToOthers[at], vip.Candidates) && d.watcherRank(vip, at.Node) < watchersPerLink:
-			watch.VIP = vip.Name
-			watches[at] = watch
-		default:
-			leftToOthers[at] = vip.Candidates
+		if vip.SeparateLink {
+			d.considerForWatch(vip, leftToOthers)
 		}
 	}
-	return watches
+}
+
+// considerForWatch makes a VIP the one by which the node watches its holder, if that is this node's job and no VIP suits better.
+func (d *decider) considerForWatch(vip VIP, leftToOthers map[NodeLink][]string) {
+	at := NodeLink{d.view.serverOf(vip.Name), vip.Link}
+	watch := d.view.Watches[at]
+	boundFrom := d.view.Leases[vip.Name].Seen.Add(bindTime)
+	d.wakeAt(boundFrom)
+	isNew := vip.Name != watch.VIP && !d.isPast(boundFrom)
+	if isNew || !d.view.Peers[at.Node].isUnrevoked() {
+		return
+	}
+	chosen, isChosen := d.out.Watches[at]
+	if isChosen && !chosen.prefers(vip.Name) {
+		return
+	}
+	// No watch ends while it finds a fault, and a former holder watches its successor.
+	mustWatch := isChosen || watch.Misses > 0 || d.view.States[vip.Name].Phase.serves()
+	if !mustWatch && (model.Same(leftToOthers[at], vip.Candidates) || d.watcherRank(vip, at.Node) >= watchersPerLink) {
+		leftToOthers[at] = vip.Candidates
+		return
+	}
+	watch.VIP = vip.Name
+	d.out.Watches[at] = watch
 }
 
 // prefers reports whether another VIP suits the watch better. The answer to an IPv6 probe goes to all hosts.
 func (w LinkWatch) prefers(vip string) bool {
-	return w.VIP == w.Foreign || vip != w.Foreign && strings.Contains(vip, ".") && !strings.Contains(w.VIP, ".")
+	if w.VIP == w.Foreign {
+		return true
+	}
+	return vip != w.Foreign && isIPv4(vip) && !isIPv4(w.VIP)
 }
+
+func isIPv4(vip string) bool { return strings.Contains(vip, ".") }
 
 // watcherRank returns the node's place among the watchers of a VIP's holder. If the VIP has no standby, other nodes
 // watch, so that the commands can tell of a fault.
@@ -146,7 +161,7 @@ func (s *State) Watched(now Instant, at NodeLink, vip string, answers Answers) {
 			s.view.OffLinkAt[at] = now
 		}
 	case node == "" && watch.Foreign == vip:
-		watch.DueAt = now.Add(s.timing.HoldFor) // the holder has only this VIP, and a stranger uses the address
+		watch.DueAt = now.Add(maxProbePause) // the holder has only this VIP, and a stranger uses the address
 	case node != at.Node:
 		watch.Foreign = vip
 	}

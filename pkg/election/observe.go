@@ -50,14 +50,16 @@ func (s *State) observe(now Instant, lease *coordinationv1.Lease) {
 		s.signals.Decide = s.signals.Decide || !records
 		return
 	}
-	switch node, ok := strings.CutPrefix(lease.Name, heartbeatPrefix); {
-	case !ok:
-	case node == s.view.Self.Node:
-		s.observeOwn(now, lease)
-	default:
-		s.observePeer(now, node, lease,
-			before != nil && before.Annotations[annotationSpeaker] == lease.Annotations[annotationSpeaker])
+	node, isHeartbeat := strings.CutPrefix(lease.Name, heartbeatPrefix)
+	if !isHeartbeat {
+		return
 	}
+	if node == s.view.Self.Node {
+		s.observeOwn(now, lease)
+		return
+	}
+	sameInfo := before != nil && before.Annotations[annotationSpeaker] == lease.Annotations[annotationSpeaker]
+	s.observePeer(now, node, lease, sameInfo)
 }
 
 // observeOwn handles the speaker's own heartbeat. The heartbeat may show that a peer has revoked the speaker's epoch.
@@ -129,9 +131,11 @@ func (s *State) observePeer(now Instant, node string, heartbeat *coordinationv1.
 		}
 		s.setPeerInfo(node, info)
 	}
-	changed := !known || last.Epoch != peer.Epoch || last.Version == "" || !sameInfo
+	changed := last.Version == "" || last.Epoch != peer.Epoch || !sameInfo
 	s.signals.StatusChanged = s.signals.StatusChanged || changed
-	s.signals.Decide = s.signals.Decide || changed || returned || last.Grace != peer.Grace
+	if changed || returned || last.Grace != peer.Grace {
+		s.signals.Decide = true
+	}
 }
 
 // setPeerInfo records the description of a peer. The silence of a resting peer means nothing.

@@ -2,7 +2,6 @@ package election
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 )
@@ -78,54 +77,14 @@ func (d *decider) peerAnswers(node string) bool {
 	return liveness.HeardAt > 0 && d.now < liveness.silentFrom(d.timing)
 }
 
+// isSilent reports whether the keepalives of a peer have stopped.
+func (d *decider) isSilent(node string) bool {
+	return d.isPast(d.view.Liveness[node].silentFrom(d.timing))
+}
+
 // isSuspect reports whether the answer of a peer is overdue.
 func (d *decider) isSuspect(node string) bool {
 	return d.isPast(d.view.Liveness[node].suspectedFrom(d.timing))
-}
-
-// Search is a series of ARP or NDP probes for the VIPs of a silent holder. While any host answers for one of the VIPs,
-// the kernel of the holder lives and serves.
-type Search struct {
-	// StartedAt is the start of the last probe. Running says that no result has come yet. Answered is the last result.
-	StartedAt         Instant
-	Running, Answered bool
-	// FreeFrom is the start of the first probe without an answer since the last answer, and FreeAt the end of the last
-	// such probe. Both are 0 after an answer.
-	FreeFrom, FreeAt Instant
-}
-
-// goneFrom returns when a silent peer was gone from the LAN: nobody answered for its VIPs for long
-// enough. If the peer answered slowly lately, the network may be slow, and the speaker searches up to
-// three times. One search is enough if the heartbeat is late as well, as that of a frozen speaker.
-func (d *decider) goneFrom(node string) Instant {
-	search, liveness := d.view.Searches[node], d.view.Liveness[node]
-	late := search.FreeAt >= d.view.Peers[node].VersionSeen.Add(d.timing.LateAfter)
-	if search.FreeAt == 0 || search.FreeFrom < max(liveness.UnansweredAt, d.connectedAt()) ||
-		!late && search.FreeAt.Sub(search.FreeFrom) < min(2*liveness.Slowest, 2*d.timing.SearchEvery) {
-		return never
-	}
-	if link := d.doubtfulLink(node); link != "" && d.view.Witnesses[link].HeardAt < search.FreeFrom {
-		d.askWitness(link, search.FreeFrom)
-		return never
-	}
-	return search.FreeAt
-}
-
-// doubtfulLink returns the link on which the node searches for a restarting holder, if only a witness can show that the
-// link works. The holder's kernel lives, and refuses liveness probes on another network.
-func (d *decider) doubtfulLink(node string) (link string) {
-	if d.view.Peers[node].Grace == 0 || !d.view.Liveness[node].Refused {
-		return ""
-	}
-	for _, vip := range d.view.VIPs {
-		if d.view.serverOf(vip.Name) == node && d.isCandidate(vip) {
-			if !vip.SeparateLink {
-				return ""
-			}
-			link = vip.Link
-		}
-	}
-	return link
 }
 
 // connectedAt returns since when most peers answer the speaker. What happened before says nothing about
@@ -142,65 +101,6 @@ func (d *decider) connectedAt() Instant {
 func (d *decider) missedFrom(liveness PeerLiveness) Instant {
 	wait := liveness.replyTimeout(d.timing) / 4
 	return max(liveness.unansweredFor(wait), d.connectedAt().Add(wait))
-}
-
-// maxSearchVIPs is the number of VIPs in a search. One VIP may be unbound although the holder lives.
-const maxSearchVIPs = 4
-
-// searchSilentHolders looks for the VIPs of the watched holders that do not answer. If a host answers for a VIP,
-// the speaker waits: the process of the holder is frozen or lacks processor time. The next search is a
-// second later, or when the heartbeat is late as well, because the kernel soon removes the VIPs of a
-// frozen process. The first answer may also have been the last announcement of a holder that sends
-// and does not receive. During a restart, the kernel keeps the VIPs.
-func (d *decider) searchSilentHolders() {
-	// Around an outage no heartbeat expires, so an answer in an earlier epoch must do.
-	outage := d.view.writesFail() || d.now < d.view.ResumedAt.Add(d.timing.HoldFor)
-	for _, node := range d.out.WatchPeers {
-		peer := d.view.Peers[node]
-		liveness := d.view.Liveness[node]
-		last := d.view.Searches[node]
-		ended := liveness.Refused && peer.Grace == 0
-		at := liveness.suspectedFrom(d.timing)
-		if last.Running || !outage && !d.view.hasAnswered(peer) || d.goneFrom(node) != never || at == never {
-			continue
-		}
-		if ended { // its kernel answers, and a revocation needs no search
-			at = liveness.silentFrom(d.timing).Add(d.timing.Silence)
-		}
-		if last.StartedAt >= liveness.UnansweredAt { // not the first search of this silence
-			rarely := last.StartedAt.Add(d.timing.RenewEvery)
-			at = last.StartedAt.Add(d.timing.SearchEvery)
-			if last.FreeAt == 0 {
-				at = min(max(at, peer.VersionSeen.Add(d.timing.LateAfter)), rarely)
-			}
-			if last.Answered && d.now > liveness.unansweredFor(d.timing.HoldFor) { // only its management network has failed
-				at = last.StartedAt.Add(d.timing.WatchEvery)
-			}
-			if peer.Grace > 0 {
-				at = rarely
-			}
-		}
-		if !d.isPast(at) {
-			continue
-		}
-		if vips := d.vipsToSearch(peer.Identity); len(vips) > 0 {
-			if d.out.Search == nil {
-				d.out.Search = map[string][]string{}
-			}
-			d.out.Search[node] = vips
-		}
-	}
-}
-
-// vipsToSearch returns some VIPs of a holder that are on the LAN of this node.
-func (d *decider) vipsToSearch(holder Identity) (vips []string) {
-	for _, vip := range d.view.VIPs {
-		has := d.view.Leases[vip.Name].Holder == holder || d.view.serverOf(vip.Name) == holder.Node
-		if len(vips) < maxSearchVIPs && has && d.isCandidate(vip) {
-			vips = append(vips, vip.Name)
-		}
-	}
-	return vips
 }
 
 // PeerState is the state of a peer according to its liveness messages.
@@ -220,12 +120,11 @@ const (
 func (d *decider) classifyPeers() {
 	d.out.PeerStates = make(map[string]PeerState, len(d.view.Liveness))
 	for node, liveness := range d.view.Liveness {
-		if d.now >= liveness.unansweredFor(liveness.replyTimeout(d.timing)/8) {
-			d.wakeAt(liveness.silentFrom(d.timing))
+		if liveness.HeardAt == 0 {
+			continue
 		}
 		_, holds := d.holders[node]
 		switch {
-		case liveness.HeardAt == 0:
 		case d.now < liveness.suspectedFrom(d.timing):
 			d.out.PeerStates[node] = Alive
 		case d.now < liveness.silentFrom(d.timing):
@@ -251,59 +150,6 @@ func (s *State) SetLiveness(liveness map[string]PeerLiveness) {
 		}
 	}
 	s.view.Liveness = liveness
-}
-
-// startSearches records the searches that begin now, and forgets the searches for holders that answer again.
-func (s *State) startSearches(now Instant, decision Decision) {
-	maps.DeleteFunc(s.view.Searches, func(node string, last Search) bool {
-		return !last.Running && s.view.Liveness[node].UnansweredAt == 0
-	})
-	for node := range decision.Search {
-		last := s.view.Searches[node]
-		if last.FreeFrom < s.view.Liveness[node].UnansweredAt ||
-			!decision.CutOff && last.FreeFrom < s.view.CutOffAt {
-			last.FreeFrom, last.FreeAt = 0, 0 // of an earlier silence, or of a time without peers
-		}
-		last.StartedAt = now
-		last.Running = true
-		s.view.Searches[node] = last
-	}
-}
-
-// forgetSearch forgets that nobody answered for the VIPs of a node.
-func (s *State) forgetSearch(node string) {
-	if search, known := s.view.Searches[node]; known {
-		search.FreeFrom = 0
-		search.FreeAt = 0
-		s.view.Searches[node] = search
-	}
-}
-
-// answersFor reports whether any answer may come from the kernel of a silent node. An answer of a peer that never
-// had the VIP does not: that peer is a successor.
-func (s *State) answersFor(silent string, answers Answers) bool {
-	for vip, mac := range answers {
-		if node := s.nodeWithMAC[mac]; node == "" || node == silent || slices.Contains(s.leaseHolders(vip), node) {
-			return true
-		}
-	}
-	return false
-}
-
-// Searched handles the result of a search for the VIPs of a silent holder.
-func (s *State) Searched(now Instant, node string, answers Answers) {
-	search := s.view.Searches[node]
-	search.Running = false
-	search.Answered = s.answersFor(node, answers)
-	if search.Answered {
-		search.FreeFrom = 0
-		search.FreeAt = 0
-	} else {
-		search.FreeFrom = cmp.Or(search.FreeFrom, search.StartedAt)
-		search.FreeAt = now
-	}
-	s.view.Searches[node] = search
-	s.signals.Decide = true
 }
 
 // recordPeerStates stores the states of the peers, and logs which peers died and which live again.

@@ -75,7 +75,8 @@ type requests struct {
 // same key is under way or failed a moment ago, or while too many holder Leases are being written.
 // The decision after the next answer then starts the request if still needed.
 func (s *State) startRequest(now Instant, step *Step, key string, prepare func() *Request) {
-	if s.requests.underWay[key] || isHolderLease(key) && s.requests.holderWrites == maxWrites {
+	tooMany := isHolderLease(key) && s.requests.holderWrites == maxWrites
+	if s.requests.underWay[key] || tooMany {
 		return
 	}
 	if failed, ok := s.requests.failedAt[key]; ok && now < failed.Add(retryAfter) {
@@ -113,7 +114,9 @@ func (s *State) Answered(
 // finishRequest records the end of a request from Next.
 func (s *State) finishRequest(now Instant, request *Request, err error) {
 	key := request.key
-	if err != nil && !errors.Is(err, ErrConflict) && (key == keyRenew || strings.HasPrefix(key, heartbeatPrefix)) {
+	failed := err != nil && !errors.Is(err, ErrConflict)
+	writesHeartbeat := key == keyRenew || strings.HasPrefix(key, heartbeatPrefix)
+	if failed && writesHeartbeat {
 		s.view.FailedAt = max(s.view.FailedAt, request.started)
 		if key == keyRenew && s.view.WrittenAt > request.started {
 			s.view.LostAt = now

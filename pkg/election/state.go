@@ -129,7 +129,7 @@ func (s *State) Next(now Instant) Step {
 	s.findSpare(now)
 	s.forgetHandedOver(now)
 	decision := Decide(now, s.timing, s.view)
-	s.setStates(now, decision.States)
+	s.setStates(now, decision)
 	s.setHeld(now, decision)
 	s.recordPeers(now, decision)
 	s.startProbes(now, decision)
@@ -259,8 +259,8 @@ func (s *State) SetVIPs(now Instant, vips []VIP, from Status) {
 // SetInfo sets the description of the node for the peers. The first call makes the speaker take
 // part.
 func (s *State) SetInfo(info Info) {
-	if s.participates && s.info.Unprobed4 == info.Unprobed4 && s.info.Unprobed6 == info.Unprobed6 &&
-		s.info.encode() == info.encode() {
+	sameUnprobed := s.info.Unprobed4 == info.Unprobed4 && s.info.Unprobed6 == info.Unprobed6
+	if s.participates && sameUnprobed && s.info.encode() == info.encode() {
 		return
 	}
 	s.info = info

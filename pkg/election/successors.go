@@ -52,21 +52,24 @@ func (d *decider) placeAmong(nodes, unreachable map[string]bool) *placement {
 	return place
 }
 
-// successorRank returns the node's place among the successors of a VIP that its last node has left vacant. After a
+// rankSuccessors finds the node's place among the successors of a VIP that its last node has left vacant. After a
 // death the order is that of a revocation, so that the VIPs stay where they are when the Leases follow.
-func (d *decider) successorRank(vip VIP, last string) int {
-	self := d.view.Self.Node
-	switch {
-	case last == self:
-		return 0
-	case !d.gone[last]: // the watchers notice it at different times, so their turns are further apart
-		return 3 * d.watcherRank(vip, last)
-	case d.vacancies == nil:
-		living := maps.Clone(d.working)
-		maps.DeleteFunc(living, func(node string, _ bool) bool { return d.now >= d.view.Liveness[node].silentFrom(d.timing) })
-		d.vacancies = d.placeAmong(living, nil)
+func (t *transition) rankSuccessors(last string) {
+	self := t.view.Self.Node
+	if last == self {
+		t.Rank = 0
+		return
 	}
-	return slices.Index(d.vacancies.assign(vip), self)
+	if !t.gone[last] { // the watchers notice it at different times, so their turns are further apart
+		t.Rank = 3 * t.watcherRank(*t.vip, last)
+		return
+	}
+	if t.vacancies == nil {
+		living := maps.Clone(t.working)
+		maps.DeleteFunc(living, func(node string, _ bool) bool { return t.isSilent(node) })
+		t.vacancies = t.placeAmong(living, nil)
+	}
+	t.Rank = slices.Index(t.vacancies.assign(*t.vip), self)
 }
 
 // recordEvery is how often a speaker writes the holder Lease of a VIP that it holds by a
@@ -84,7 +87,8 @@ func (d *decider) pickHolderToRecord() {
 		if lease.Recorded == lease.Holder || !d.isHolder(vip.Name) || d.moving[vip.Name] {
 			continue
 		}
-		at := max(lease.Seen.Add(2*d.timing.TTake), d.view.RecordedAt.Add(recordEvery))
+		at := max(lease.Seen.Add(recordAfter), d.view.RecordedAt.Add(recordEvery))
+		d.wakeAt(at)
 		if d.isPast(at) {
 			d.out.Record = []Move{{VIP: vip.Name, To: d.view.Self}}
 			return
@@ -96,7 +100,7 @@ func (d *decider) pickHolderToRecord() {
 // same reason; the other VIPs follow later. The write ends the node's epoch, so all VIPs of the
 // node need new holder Leases. The write pays off if at least half of the VIPs leave.
 func (d *decider) handOverAtOnce() {
-	full := d.view.FullAt > 0 && d.now < d.view.FullAt.Add(d.timing.HoldFor)
+	full := d.isWithin(fullHeartbeatFor, d.view.FullAt)
 	if full || len(d.out.HandOver) <= d.timing.HandOverSingly {
 		return
 	}
@@ -164,7 +168,11 @@ func (s *State) readSuccessions(now Instant, node string, heartbeat *coordinatio
 		return // The speaker may know more of its own heartbeat than the watch has brought.
 	}
 	s.successionsFrom[node] = heartbeat
-	if last != nil && last.Annotations[annotationSuccessors] == text || last == nil && text == "" {
+	lastText := ""
+	if last != nil {
+		lastText = last.Annotations[annotationSuccessors]
+	}
+	if text == lastText {
 		return
 	}
 	successions, err := decodeSuccessions(node, heartbeat)

@@ -70,6 +70,52 @@ type Timing struct {
 	RosterEvery, RestAfter time.Duration
 }
 
+// These durations are each speaker's own business, so they need not agree with those of its peers.
+const (
+	// requestTimeout limits a request to the API server.
+	requestTimeout = 3 * time.Second
+	// joinUnregisteredAfter is how long a starting speaker tries to write a heartbeat before it goes on without one.
+	joinUnregisteredAfter = 3 * time.Second
+	// apiReportLasts is how long a peer's word counts that its writes work.
+	apiReportLasts = 3 * time.Second
+	// introductionTime is how long the peers need to read the MAC addresses in the heartbeat of a new speaker.
+	introductionTime = time.Second
+	// watchLag is how late the watch may show a renewal.
+	watchLag = 2 * time.Second
+	// bindTime is how long a new holder may need to bind a VIP. After unboundAfter its heartbeat names the missing VIP.
+	bindTime, unboundAfter = 2 * time.Second, 3 * time.Second
+	// recordAfter is when a successor writes the holder Leases of its new VIPs.
+	recordAfter = 9 * time.Second
+	// fullHeartbeatFor is how long a heartbeat without room for a succession is not tried again.
+	fullHeartbeatFor = 10 * time.Second
+
+	// replyTime is when a speaker looks for the replies to its keepalives, because a timely reply triggers no decision.
+	replyTime = 25 * time.Millisecond
+	// overdueAfter is when a reply is so late that the speaker sets the timers for the peer's death.
+	overdueAfter = 50 * time.Millisecond
+	// refusedFor is how long a node must refuse keepalives before its speaker counts as ended.
+	refusedFor = 400 * time.Millisecond
+	// togetherWithin is how close two silences must begin to have one cause.
+	togetherWithin = 1600 * time.Millisecond
+	// suspectSelfFor is how long a revoked speaker takes its own node for cut off.
+	suspectSelfFor = 4500 * time.Millisecond
+
+	// A node that depends on its link asks for contact with any other host every contactEvery, and is deaf after deafAfter.
+	contactEvery, deafAfter = time.Second, 3 * time.Second
+	// witnessLasts is how long the answer of a witness counts.
+	witnessLasts = 1600 * time.Millisecond
+	// probeLasts is how long an unanswered probe shows that a VIP is free.
+	probeLasts = 400 * time.Millisecond
+	// The pauses between probes for a VIP that answers grow from minProbePause to maxProbePause.
+	minProbePause, maxProbePause = time.Second, 10 * time.Second
+	// longSilence is when a silent holder whose VIPs still answer must have lost only its management network.
+	longSilence = 10 * time.Second
+	// shunFor is how long a node that was gone from a link is handed no VIP there.
+	shunFor = 10 * time.Second
+	// defendFor is how long a node waits for a weaker rival to yield.
+	defendFor = 6 * time.Second
+)
+
 // Policy decides about the VIPs of a living holder that gets no answer from the API server.
 type Policy string
 

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// transition takes the state of one VIP from one decision to the next.
+// transition takes the state of one VIP from one decision to the next. This file has the rules of the Lease, and
+// transitions_by_link.go those for a VIP about which the Lease does not decide.
 type transition struct {
 	*decider
 	VIPState
@@ -14,11 +15,14 @@ type transition struct {
 	lease HolderLease
 }
 
-func (t *transition) enter(phase Phase, other string) {
-	if t.Phase != phase || t.Other != other {
-		t.VIPState = VIPState{Phase: phase, Since: t.now, Other: other, Holder: t.lease.Holder, Rank: t.Rank, Probe: t.Probe}
-		t.wakeAt(t.now.Add(time.Millisecond)) // for the rules of the new phase
+// enter changes the phase. other is VIPState.Other, and the log prints the reason.
+func (t *transition) enter(phase Phase, other, reason string) {
+	if t.Phase == phase && t.Other == other {
+		return
 	}
+	t.out.Changes = append(t.out.Changes, PhaseChange{VIP: t.vip.Name, From: t.Phase, To: phase, Other: other, Reason: reason})
+	t.VIPState = VIPState{Phase: phase, Since: t.now, Other: other, Holder: t.lease.Holder, Rank: t.Rank, Probe: t.Probe}
+	t.wakeAt(t.now.Add(time.Millisecond)) // for the rules of the new phase
 }
 
 // advance asks the Lease first. If the Lease does not decide, the link does.
@@ -26,58 +30,59 @@ func (t *transition) advance() {
 	if t.Phase.serves() && t.now >= t.view.PermitUntil {
 		t.expire()
 	}
-	if !t.Phase.serves() && t.Phase != Standby && (t.Holder != t.lease.Holder || t.mustLeave(*t.vip)) {
-		t.enter(Standby, "")
+	if t.Phase == Vacant || t.Phase == Elsewhere {
+		t.endNeedlessWait()
 	}
-	switch {
-	case t.cannotServe():
-		t.enter(Standby, "")
-	case t.isPassedOn():
-		t.enter(Leaving, "")
-	case t.hasLease() && t.hasFreshRenewal() && !t.awaitsProvisionalHolder():
+	if reason := t.whyCannotServe(); reason != "" {
+		t.enter(Standby, "", reason)
+		return
+	}
+	if reason := t.whyPassedOn(); reason != "" {
+		t.enter(Leaving, "", reason)
+		return
+	}
+	if t.hasConfirmedLease() && !t.awaitsProvisionalHolder() {
 		t.followLease()
-	default:
-		t.followLink()
+		return
 	}
-}
-
-func (t *transition) followLease() {
-	if t.isDeaf() {
-		t.enter(Doubting, "")
-	} else {
-		t.enter(Announcing, "")
-	}
+	t.followLink()
 }
 
 // expire handles a VIP that the kernel has removed, because the process stood still. Another node may have it by now.
 func (t *transition) expire() {
+	const reason = "the speaker did not prolong its permit to announce in time"
 	if t.Phase == Leaving || t.Holder != t.lease.Holder {
-		t.enter(Standby, "")
+		t.enter(Standby, "", reason)
 	} else {
-		t.vacate(t.view.Self.Node)
+		t.vacate(t.view.Self.Node, reason)
 	}
 }
 
-func (t *transition) followLink() {
-	switch t.Phase {
-	case Standby:
-		t.fromStandby()
-	case Vacant:
-		t.fromVacant()
-	case Elsewhere:
-		t.fromElsewhere()
-	case Announcing:
-		t.fromAnnouncing()
-	case Defending:
-		t.fromDefending()
-	case Doubting:
-		t.fromDoubting()
-	case Yielding:
-		t.fromYielding()
-	case Leaving:
-		t.fromLeaving()
+// endNeedlessWait stops looking after a VIP that the node does not serve.
+func (t *transition) endNeedlessWait() {
+	if t.Holder != t.lease.Holder {
+		t.enter(Standby, "", "the Lease has a new holder")
+	} else if t.mustLeave(*t.vip) {
+		t.enter(Standby, "", t.leaveReason())
 	}
 }
+
+func (t *transition) followLease() {
+	if t.peers.aloneSince > 0 {
+		t.requestWitness(Uplink, 0)
+		if t.lacksWitness(Uplink) {
+			t.keepContact()
+		}
+	}
+	if t.isDeaf() {
+		t.enter(Doubting, "", reasonDeaf)
+	} else {
+		t.enter(Announcing, "", reasonLease)
+	}
+}
+
+// hasConfirmedLease reports whether the Lease names the speaker, and a recent renewal shows that this is still so.
+func (t *transition) hasConfirmedLease() bool { return t.hasLease() && t.hasFreshRenewal() }
 
 // hasLease reports whether the Lease names the speaker, and no unanswered write may have changed that.
 func (t *transition) hasLease() bool {
@@ -86,28 +91,69 @@ func (t *transition) hasLease() bool {
 
 func (t *transition) isNamed() bool { return t.view.Registered && t.lease.Holder == t.view.Self }
 
-// cannotServe reports whether the node lets go at once, with or without a successor.
-func (t *transition) cannotServe() bool {
+// whyCannotServe returns why the node lets go at once, with or without a successor, or "".
+func (t *transition) whyCannotServe() string {
 	switch {
-	case !t.view.Settled, t.vip.LinkDown, len(t.vip.Candidates) == 0, t.view.Stopping && t.view.writesFail():
-		return true
-	case !t.hasFreshRenewal():
-		return t.view.Policy != Hold && t.Phase.serves()
+	case !t.view.Settled:
+		return "the speaker has not joined the election"
+	case t.vip.LinkDown:
+		return "this node has no interface for it"
+	case len(t.vip.Candidates) == 0:
+		return cmp.Or(t.vip.LeaveReason, "no node may hold it")
+	case t.view.Stopping && t.view.writesFail():
+		return "the speaker stops, and cannot hand over without the API server"
 	}
-	return t.isNamed() && t.mustLeave(*t.vip) && !t.moving[t.vip.Name] && !t.out.HearsNobody
+	if !t.hasFreshRenewal() {
+		if t.view.Policy != Hold && t.Phase.serves() {
+			return "the heartbeat was not renewed, and --on-api-outage is Release"
+		}
+		return ""
+	}
+	// A node that hears nobody cannot know that there is no successor.
+	lacksSuccessor := !t.moving[t.vip.Name] && !t.out.HearsNobody
+	if t.isNamed() && t.mustLeave(*t.vip) && lacksSuccessor {
+		return t.leaveReason()
+	}
+	return ""
 }
 
-// isPassedOn reports whether the Leases give the VIP from this node to another.
-func (t *transition) isPassedOn() bool {
-	holder := t.lease.Holder
-	switch {
-	case t.moving[t.vip.Name]:
-		return t.hasFreshRenewal() || t.Phase.serves() && t.renewalsTimeOut()
-	case !t.Phase.serves() || t.Phase == Leaving || t.isNamed():
-		return false
+// leaveReason says why the node may not keep the VIP.
+func (t *transition) leaveReason() string {
+	if t.view.Stopping {
+		return "the speaker stops"
 	}
-	moved := holder != t.Holder && holder.Node != "" && holder.Node != t.view.Self.Node
-	return moved || t.view.Policy != Hold || t.hasFreshRenewal() && (t.stillRenews(holder.Node) || t.mustLeave(*t.vip))
+	if t.mustMove(*t.vip) {
+		return cmp.Or(t.vip.MoveReason, "a user has asked for the move")
+	}
+	return cmp.Or(t.vip.LeaveReason, "this node cannot hold it")
+}
+
+// whyPassedOn returns why the Leases give the VIP from this node to another, or "".
+func (t *transition) whyPassedOn() string {
+	if t.moving[t.vip.Name] {
+		if t.hasFreshRenewal() || (t.Phase.serves() && t.renewalsTimeOut()) {
+			return t.leaveReason()
+		}
+		return ""
+	}
+	if !t.Phase.serves() || t.Phase == Leaving || t.isNamed() {
+		return ""
+	}
+	holder := t.lease.Holder
+	namesPeer := holder.Node != "" && holder.Node != t.view.Self.Node
+	switch {
+	case namesPeer && holder != t.Holder:
+		return reasonLease
+	case t.view.Policy != Hold:
+		return "the Lease does not name this speaker, and --on-api-outage is Release"
+	case !t.hasFreshRenewal(): // without the API server only the link ends a provisional hold
+		return ""
+	case t.stillRenews(holder.Node):
+		return "the holder in the Lease still renews its heartbeat"
+	case t.mustLeave(*t.vip):
+		return t.leaveReason()
+	}
+	return ""
 }
 
 // awaitsProvisionalHolder gives the node that took over during an outage the time to write the Lease. So the VIP moves
@@ -123,171 +169,6 @@ func (t *transition) awaitsProvisionalHolder() bool {
 	return t.view.writesFail() || !t.isPast(t.view.ResumedAt.Add(t.timing.HoldFor))
 }
 
-// fromStandby notices that the holder in the Lease does not serve the VIP.
-func (t *transition) fromStandby() {
-	node := t.lease.Holder.Node
-	unserved := node == t.view.Self.Node
-	if t.view.writesFail() && t.lease.Seen > 0 { // also a Lease that was deleted, which a full etcd permits
-		_, held := t.holderOf(t.vip.Name)
-		unserved = unserved || !held
-	}
-	if (unserved || t.isGone(node)) && !t.mustLeave(*t.vip) {
-		t.vacate(node)
-	}
-}
-
-// isGone reports whether a node is gone altogether, or from the link of the VIP.
-func (t *transition) isGone(node string) bool {
-	return t.gone[node] || t.vip.SeparateLink && t.isOffLink(NodeLink{node, t.vip.Link})
-}
-
-func (t *transition) vacate(last string) {
-	t.enter(Vacant, last)
-	t.Rank = t.successorRank(*t.vip, last)
-	t.hearsSince(t.now)
-}
-
-// fromVacant takes the VIP if nobody answers for it in this node's turn. Usually a revocation comes first.
-func (t *transition) fromVacant() {
-	if rival, heard := t.rival(); heard {
-		t.enter(Elsewhere, rival)
-		return
-	}
-	if (t.view.ReturnedAt > t.Since && t.peerAnswers(t.Other) || t.stillRenews(t.Other)) && !t.isGone(t.Other) {
-		t.enter(Elsewhere, t.Other)
-		return
-	}
-	if !t.hearsSince(t.Since) || !t.hearsLately() {
-		t.TurnsFrom = 0
-		if t.view.Policy == Hold && t.Other == t.view.Self.Node && t.isPast(t.Since.Add(t.timing.RenewEvery)) {
-			t.enter(Doubting, "") // the link may have no witness
-		}
-		return
-	}
-	t.TurnsFrom = cmp.Or(t.TurnsFrom, t.lastHeard())
-	turn := func(rank int) Instant {
-		return t.TurnsFrom.Add(t.timing.RevokeDelay + time.Duration(rank)*t.timing.RankDelay)
-	}
-	switch {
-	case !t.hasProbed(turn(min(t.Rank, 2))): // later successors also probe early, to learn whom to watch
-	case t.Probe.Answered:
-		t.enter(Elsewhere, t.Probe.By)
-	case !t.isFree(turn(t.Rank)):
-	case t.view.Policy == Hold:
-		t.enter(Announcing, "")
-	case t.isGone(t.Other) && t.mayClaimLease():
-		t.claimLease()
-	}
-}
-
-// fromElsewhere watches the host that serves the VIP. It may stop without falling silent, so the node repeats its
-// probe, with growing pauses.
-func (t *transition) fromElsewhere() {
-	pause := min(max(t.Probe.EndedAt.Sub(t.Since), t.timing.RenewEvery), t.timing.HoldFor) * time.Duration(max(t.Rank, 1))
-	probed := t.Probe.StartedAt > t.Since && !t.Probe.Running
-	switch {
-	case t.Other != "" && t.Other == t.lease.Holder.Node && !t.view.writesFail():
-		t.enter(Standby, "")
-	case t.isGone(t.Other), probed && !t.Probe.Answered && !t.isSuspect(t.Other):
-		t.vacate(t.Other)
-	case probed && t.Probe.Answered && t.Probe.By != t.Other:
-		t.enter(Elsewhere, t.Probe.By)
-	default:
-		t.hasProbed(max(t.Since, t.Probe.EndedAt).Add(pause))
-	}
-}
-
-// fromAnnouncing keeps a VIP that no recent renewal confirms.
-func (t *transition) fromAnnouncing() {
-	switch rival, heard := t.rival(); {
-	case heard && t.isWeakerThan(rival):
-		t.enter(Yielding, rival)
-	case heard:
-		t.enter(Defending, rival)
-	case t.view.RevokedAt > t.Since, !t.hearsLately() && !t.awaitsWitness():
-		t.enter(Doubting, "")
-	case t.mayClaimLease():
-		if t.isFree(max(t.view.ResumedAt, t.view.ReturnedAt)) {
-			t.claimLease()
-		}
-	case t.view.ReturnedAt > max(t.Since, t.view.RenewedAt):
-		t.hasProbed(t.view.ReturnedAt) // the peer may have the VIP, too, and its next announcement is up to 30 s away
-	}
-}
-
-// isWeakerThan says which of two nodes in a split brain yields. It is the first of these:
-//
-//  1. the holder in the Lease, if it has no recent renewal, because the other node has taken over. This does not apply
-//     if the other node is revoked and lacks the API server, because that node is the previous holder;
-//  2. the node that faces a holder with the API server, or that alone lacks the API server;
-//  3. of two provisional holders, the later in the VIP's order of nodes.
-func (t *transition) isWeakerThan(rival string) bool {
-	switch t.lease.Holder.Node {
-	case t.view.Self.Node:
-		peer, known := t.view.Peers[rival]
-		return !known || peer.isUnrevoked() || t.hasAPI(rival)
-	case rival:
-		return t.hasAPI(rival)
-	}
-	return t.hasAPI(rival) && !t.hasFreshRenewal() || t.isOutrankedBy(rival)
-}
-
-func (t *transition) isOutrankedBy(rival string) bool {
-	return rankedNodes(t.vip.Name, []string{t.view.Self.Node, rival})[0] == rival
-}
-
-// fromDefending yields after all if the other node does not. It may know a newer Lease.
-func (t *transition) fromDefending() {
-	probed := t.hasProbed(t.Since.Add(2 * t.timing.TSelf))
-	switch {
-	case t.isWeakerThan(t.Other), probed && t.Probe.Answered:
-		t.enter(Yielding, t.Other)
-	case probed:
-		t.enter(Announcing, "")
-	}
-}
-
-// fromDoubting finds out whether another node has taken over, as soon as the node hears anybody.
-func (t *transition) fromDoubting() {
-	if rival, heard := t.rival(); heard {
-		t.enter(Yielding, rival)
-	} else if t.hearsSince(t.Since) && t.hearsLately() && t.isFree(t.Since) {
-		t.enter(Announcing, "")
-	}
-}
-
-// fromYielding lets go when the neighbours know the other node, and only while that node answers. Both nodes may
-// yield, so one of them waits longer.
-func (t *transition) fromYielding() {
-	ends := t.Since.Add(t.timing.HandOverMin)
-	if !t.hasAPI(t.Other) && !t.isOutrankedBy(t.Other) {
-		ends = ends.Add(t.timing.HandOverMin)
-	}
-	probed := t.Probe.StartedAt > t.Since && !t.Probe.Running
-	switch {
-	case probed && !t.Probe.Answered:
-		t.enter(Doubting, "")
-	case probed && t.Probe.StartedAt >= ends:
-		t.enter(Elsewhere, t.Probe.By)
-	default:
-		t.hasProbed(min(ends, max(t.Since, t.Probe.StartedAt).Add(t.timing.WatchEvery)))
-	}
-}
-
-// fromLeaving ends a handover. If the write got no answer, or the successor is gone, the link decides.
-func (t *transition) fromLeaving() {
-	switch {
-	case t.isNamed():
-		if t.view.writesFail() && t.isPast(max(t.Since, t.view.HandedOver[t.vip.Name]).Add(t.timing.HandOverMax)) {
-			t.enter(Doubting, "")
-		}
-	case !t.isHandedOver(*t.vip):
-		t.enter(Standby, "")
-	case t.view.Policy == Hold && t.isGone(t.lease.Holder.Node) && !t.mustLeave(*t.vip) && t.hearsSince(t.Since):
-		t.enter(Doubting, "")
-	}
-}
-
 // mayClaimLease reports whether the node may take the Lease from a living holder. A dead holder is revoked instead.
 // A holder that was never heard with this Lease may serve the other half of a split link. That holder keeps the
 // Lease, or the halves would take the Lease from each other for ever.
@@ -296,8 +177,8 @@ func (t *transition) mayClaimLease() bool {
 	if !held || !t.hasFreshRenewal() || !t.peerAnswers(node) {
 		return false
 	}
-	return !t.vip.SeparateLink || t.view.Watches[NodeLink{node, t.vip.Link}].HeardAt > t.lease.Seen ||
-		t.view.Infos[node].Lacks(t.vip.Name)
+	wasHeard := t.view.Watches[NodeLink{node, t.vip.Link}].HeardAt > t.lease.Seen
+	return !t.vip.SeparateLink || wasHeard || t.view.Infos[node].Lacks(t.vip.Name)
 }
 
 func (t *transition) claimLease() {

@@ -73,12 +73,13 @@ func (v VIP) without(node string) VIP {
 	return v
 }
 
-// equal compares all fields except Seen.
+// equal compares all that the speaker passes in.
 func (v VIP) equal(o VIP) bool {
-	return v.Name == o.Name && v.MoveTo == o.MoveTo && v.LeaveReason == o.LeaveReason &&
-		v.Link == o.Link && v.LinkDown == o.LinkDown && v.SeparateLink == o.SeparateLink &&
-		(model.Same(v.Candidates, o.Candidates) || slices.Equal(v.Candidates, o.Candidates)) &&
-		maps.Equal(v.Weights, o.Weights)
+	sameOrders := v.Name == o.Name && v.MoveTo == o.MoveTo && v.LeaveReason == o.LeaveReason
+	sameLink := v.Link == o.Link && v.LinkDown == o.LinkDown && v.SeparateLink == o.SeparateLink
+	sameNodes := model.Same(v.Candidates, o.Candidates) || slices.Equal(v.Candidates, o.Candidates)
+	sameCandidates := sameNodes && maps.Equal(v.Weights, o.Weights)
+	return sameOrders && sameLink && sameCandidates
 }
 
 // View contains the knowledge on which a speaker bases its decisions.
@@ -109,7 +110,7 @@ type View struct {
 	// ResumedAt is when the API server answered again after an outage. The speaker may have missed
 	// renewals of its peers until then.
 	ResumedAt Instant
-	// ProbedAt is when the speaker last sent a liveness probe to all peers.
+	// PeersProbedAt is when the speaker last sent a liveness probe to all peers.
 	PeersProbedAt Instant
 	// CutOffAt is until when most peers did not answer the speaker; never: they still do not.
 	CutOffAt Instant
@@ -163,6 +164,8 @@ type Decision struct {
 	States                     map[string]VIPState
 	Hold, Leaving, Provisional []string
 	PermitUntil                Instant
+	// Changes are the transitions that led to States.
+	Changes []PhaseChange
 
 	Probes
 	// Watches are the holders to watch on their links.

@@ -1,7 +1,7 @@
 package election
 
 import (
-	"maps"
+	"cmp"
 	"slices"
 )
 
@@ -105,8 +105,8 @@ func (s *State) Inherit(inherited Inheritance) { s.inherited = inherited }
 // settle ends the start of a speaker with its first heartbeat. If the API server refuses writes, the speaker goes on
 // with the Leases that it has read.
 func (s *State) settle(now Instant) {
-	refused := s.view.Policy == Hold && s.view.FailedAt > s.firstDecision.Add(s.timing.TSelf)
-	if s.view.Settled || !s.view.Registered && !refused {
+	refused := s.view.Policy == Hold && s.view.FailedAt > s.firstDecision.Add(joinUnregisteredAfter)
+	if s.view.Settled || (!s.view.Registered && !refused) {
 		return
 	}
 	s.view.Settled = true
@@ -122,26 +122,33 @@ func (s *State) settle(now Instant) {
 	}
 }
 
-// setStates stores the states of a decision, and logs the changes that no Lease records.
-func (s *State) setStates(now Instant, states map[string]VIPState) {
-	news := map[string][]string{}
-	note := func(message, vip string) { news[message] = append(news[message], vip) }
-	for vip, state := range states {
-		switch before := s.view.States[vip].Phase; {
-		case before == state.Phase:
-		case state.Phase == Leaving && state.Holder != s.view.Self:
-			s.recordHandedOver(now, vip)
-		case state.Phase == Announcing && before == Vacant && state.Holder != s.view.Self:
-			note("Taking VIPs provisionally: nobody answers for them, and no Lease has decided", vip)
-		case state.Phase == Doubting:
-			note("Serving VIPs without gratuitous ARP: neither a Lease nor the link confirms them", vip)
-		case state.Phase == Elsewhere && before.serves():
-			note("Releasing VIPs, another node announces them", vip)
+// setStates stores the states of a decision.
+func (s *State) setStates(now Instant, decision Decision) {
+	for _, change := range decision.Changes {
+		if change.To == Leaving && decision.States[change.VIP].Holder != s.view.Self {
+			s.recordHandedOver(now, change.VIP)
 		}
 	}
-	for _, message := range slices.Sorted(maps.Keys(news)) {
-		s.logger.Info(message, "vips", len(news[message]), "first", slices.Min(news[message]))
-	}
-	s.view.States = states
+	s.logChanges(append(decision.Changes, s.deletions(decision.States)...))
+	s.view.States = decision.States
 	clear(s.view.Rivals)
+}
+
+// deletions returns the last transitions of the VIPs that do not exist any more.
+func (s *State) deletions(next map[string]VIPState) (changes []PhaseChange) {
+	for vip, state := range s.view.States {
+		if _, stays := next[vip]; !stays && s.view.findVIP(vip) == nil {
+			changes = append(changes, PhaseChange{VIP: vip, From: state.Phase, Reason: "it was deleted, or has left Layer 2 mode"})
+		}
+	}
+	return changes
+}
+
+// findVIP returns an existing VIP, or nil.
+func (v *View) findVIP(name string) *VIP {
+	i, exists := slices.BinarySearchFunc(v.VIPs, name, func(vip VIP, name string) int { return cmp.Compare(vip.Name, name) })
+	if !exists {
+		return nil
+	}
+	return &v.VIPs[i]
 }

@@ -73,7 +73,7 @@ func (e *Elector) watchRoster(ctx context.Context) (*leaseWatch, error) {
 	if onRoster {
 		return watch, nil
 	}
-	limited, cancel := context.WithTimeout(ctx, e.config.Timing.TSelf)
+	limited, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if own, err := e.send(limited, getLease(HeartbeatName(e.config.Node), nil)); err == nil { // else it rests later
 		e.update(func(Instant) { e.state.StartAtRest(own) })

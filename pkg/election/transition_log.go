@@ -1,0 +1,93 @@
+package election
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+)
+
+// PhaseChange is a transition of a VIP on this node.
+type PhaseChange struct {
+	VIP      string
+	From, To Phase
+	// Other is VIPState.Other in the new phase.
+	Other, Reason string
+}
+
+// The reasons that several transitions share.
+const (
+	reasonLease       = "the Lease names node" // the log adds the node, and the Lease's own reason
+	reasonGone        = "its node does not answer"
+	reasonFree        = "no other host answers for it"
+	reasonAnswered    = "another host answers for it"
+	reasonBetterClaim = "another node has it, too, with a better claim"
+	reasonDeaf        = "no peer and no other host of the link answers"
+)
+
+// vipsPerLine keeps a line of the log below the 16 KiB at which container runtimes split it.
+const vipsPerLine = 256
+
+// logChanges logs each transition. VIPs with the same transition share a line, because a failover may move thousands.
+func (s *State) logChanges(changes []PhaseChange) {
+	var order []PhaseChange
+	addresses := map[PhaseChange][]string{}
+	for _, change := range changes {
+		address := addressOf(change.VIP)
+		if change.Reason == reasonLease {
+			change.Reason = s.describeLease(change.VIP)
+		}
+		change.VIP = ""
+		if addresses[change] == nil {
+			order = append(order, change)
+		}
+		addresses[change] = append(addresses[change], address)
+	}
+	for _, change := range order {
+		logger := s.logger
+		if change.Other != "" {
+			logger = logger.WithValues("peer", change.Other)
+		}
+		for vips := range slices.Chunk(addresses[change], vipsPerLine) {
+			logger.Info(change.message(), "vips", vips, "reason", change.Reason, "phase", cmp.Or(change.To, "standby"))
+		}
+	}
+}
+
+func (s *State) describeLease(vip string) string {
+	holding := ReadHolder(s.leases[HolderLeaseName(vip)], s.successions)
+	text := reasonLease + " " + holding.Holder.Node
+	if holding.Reason == "" {
+		return text
+	}
+	return text + ", because " + holding.Reason
+}
+
+// addressOf returns the address of a VIP as a person would search for it.
+func addressOf(vip string) string {
+	addr, err := viprequest.ParseVIPName(vip)
+	if err != nil {
+		return vip
+	}
+	return addr.String()
+}
+
+func (c PhaseChange) message() string {
+	switch {
+	case c.From == Vacant && c.To == Announcing && c.Reason == reasonFree:
+		return "Taking VIPs provisionally"
+	case c.To.announces() && !c.From.serves():
+		return "Taking VIPs"
+	case c.To.announces():
+		return "Announcing VIPs"
+	case c.To == Leaving:
+		return "Handing VIPs over"
+	case c.To.serves():
+		return "Serving VIPs without gratuitous ARP"
+	case c.From.serves():
+		return "Releasing VIPs"
+	case c.To == Vacant:
+		return "Preparing to take VIPs"
+	}
+	return "Standing by for VIPs"
+}
