@@ -114,7 +114,8 @@ func (e *Elector) Run(ctx context.Context) error {
 
 // takePart watches the Leases and decides, until the speaker rests or the context ends.
 func (e *Elector) takePart(ctx context.Context) error {
-	watch, err := e.watch(ctx, metav1.ListOptions{LabelSelector: LabelLease}, e.state.LeaseChanged, e.state.LeaseDeleted)
+	watch, err := e.watch(ctx, metav1.ListOptions{LabelSelector: LabelLease},
+		leaseHandlers{changed: e.state.LeaseChanged, restored: e.state.LeaseRestored, deleted: e.state.LeaseDeleted})
 	if err != nil {
 		return err
 	}

@@ -32,6 +32,7 @@ type State struct {
 	inherited     Inheritance          // see Inherit
 	nodeWithMAC   map[string]string    // of all interfaces that peers have ever had
 	firstDecision Instant
+	restoredAt    Instant // see LeaseRestored
 
 	// previousEnded is when the previous process of the node had ended at the latest: see joinsAt.
 	previousEnded Instant

@@ -163,7 +163,8 @@ func (t *transition) awaitsProvisionalHolder() bool {
 	if t.Phase != Elsewhere || !slices.Contains(t.vip.Candidates, t.Other) || t.isSuspect(t.Other) {
 		return false
 	}
-	if t.Other == t.lease.Author.Node && t.Since < t.lease.Seen.Add(t.timing.HandOverMax) {
+	hasHandedOver := t.Other == t.lease.Author.Node && t.Since < t.lease.Seen.Add(t.timing.HandOverMax)
+	if hasHandedOver && !t.lease.Outdated {
 		return false
 	}
 	return t.view.writesFail() || !t.isPast(t.view.ResumedAt.Add(t.timing.HoldFor))
@@ -174,7 +175,13 @@ func (t *transition) awaitsProvisionalHolder() bool {
 // Lease, or the halves would take the Lease from each other for ever.
 func (t *transition) mayClaimLease() bool {
 	node, held := t.holderOf(t.vip.Name)
-	if !held || !t.hasFreshRenewal() || !t.peerAnswers(node) {
+	if !held || !t.hasFreshRenewal() {
+		return false
+	}
+	if t.lease.Outdated {
+		return true
+	}
+	if !t.peerAnswers(node) {
 		return false
 	}
 	wasHeard := t.view.Watches[NodeLink{node, t.vip.Link}].HeardAt > t.lease.Seen
@@ -183,5 +190,8 @@ func (t *transition) mayClaimLease() bool {
 
 func (t *transition) claimLease() {
 	reason := "node " + t.lease.Holder.Node + " did not answer ARP or NDP for it"
+	if t.lease.Outdated {
+		reason = "it had moved since the backup from which etcd was restored"
+	}
 	t.out.Acquire = append(t.out.Acquire, Move{VIP: t.vip.Name, To: t.view.Self, Reason: reason})
 }

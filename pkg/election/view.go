@@ -44,6 +44,8 @@ type HolderLease struct {
 	Version string
 	// Seen is when the speaker first saw this version or holder, or that the Lease is missing.
 	Seen Instant
+	// Outdated says that this version is from a backup, and that the VIP has moved since.
+	Outdated bool
 }
 
 // VIP is an existing VIP, with its candidates.

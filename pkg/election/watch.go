@@ -16,10 +16,13 @@ type leaseWatch struct {
 	stop func()
 }
 
-// watch passes the selected Leases to changed and deleted, under the lock.
-func (e *Elector) watch(
-	ctx context.Context, selectors metav1.ListOptions, changed, deleted func(Instant, *coordinationv1.Lease),
-) (*leaseWatch, error) {
+// leaseHandlers get the events of a watch, under the lock.
+type leaseHandlers struct {
+	changed, restored, deleted func(Instant, *coordinationv1.Lease)
+}
+
+// watch passes the selected Leases to the handlers.
+func (e *Elector) watch(ctx context.Context, selectors metav1.ListOptions, handlers leaseHandlers) (*leaseWatch, error) {
 	factory := informers.NewSharedInformerFactoryWithOptions(e.config.Client, 0,
 		informers.WithNamespace(e.config.Namespace), informers.WithTransform(e.config.Transform),
 		informers.WithTweakListOptions(func(options *metav1.ListOptions) {
@@ -35,9 +38,15 @@ func (e *Elector) watch(
 		}
 	}
 	registration, err := factory.Coordination().V1().Leases().Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc:    func(object any) { pass(object, changed) },
-		UpdateFunc: func(_, object any) { pass(object, changed) },
-		DeleteFunc: func(object any) { pass(object, deleted) },
+		AddFunc: func(object any) { pass(object, handlers.changed) },
+		UpdateFunc: func(before, object any) {
+			if wentBack(before.(*coordinationv1.Lease), object.(*coordinationv1.Lease)) {
+				pass(object, handlers.restored)
+			} else {
+				pass(object, handlers.changed)
+			}
+		},
+		DeleteFunc: func(object any) { pass(object, handlers.deleted) },
 	})
 	if err != nil {
 		return nil, err
@@ -61,8 +70,10 @@ func (w *leaseWatch) await(ctx context.Context) bool {
 
 // watchRoster returns when the roster is known, and the speaker rests if it may.
 func (e *Elector) watchRoster(ctx context.Context) (*leaseWatch, error) {
-	watch, err := e.watch(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + RosterName}, e.state.RosterChanged,
-		func(now Instant, _ *coordinationv1.Lease) { e.state.RosterChanged(now, nil) })
+	watch, err := e.watch(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + RosterName}, leaseHandlers{
+		changed: e.state.RosterChanged, restored: e.state.RosterRestored,
+		deleted: func(now Instant, _ *coordinationv1.Lease) { e.state.RosterChanged(now, nil) },
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,72 @@
+package election
+
+import (
+	"strings"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+)
+
+// A speaker skips old versions of a Lease, because answers overtake the watch. But the watch itself goes back only if
+// etcd was restored from a backup. Then the watch is right, and the speaker's memory is void.
+
+// wentBack reports whether the watch shows an earlier version of a Lease than before.
+func wentBack(before, now *coordinationv1.Lease) bool {
+	return versionNumber(now.ResourceVersion) < versionNumber(before.ResourceVersion)
+}
+
+// LeaseRestored handles a Lease from the watch whose version went back.
+func (s *State) LeaseRestored(now Instant, lease *coordinationv1.Lease) {
+	if s.rest.rests {
+		return
+	}
+	if now > s.restoredAt.Add(s.timing.HoldFor) {
+		s.logger.Info("Leases have earlier versions than before, as after a restore of etcd; VIPs stay on their nodes", "first", lease.Name)
+	}
+	s.restoredAt = now
+	s.view.ResumedAt = now // the peers need time to renew their restored heartbeats
+	delete(s.leases, lease.Name)
+	clear(s.deletedVersions)
+	if node, isHeartbeat := strings.CutPrefix(lease.Name, heartbeatPrefix); isHeartbeat {
+		s.forgetSuccessionsVersion(node)
+	}
+	vip, isHolder := strings.CutPrefix(lease.Name, holderPrefix)
+	server := s.view.serverOf(vip)
+	s.LeaseChanged(now, lease)
+	if isHolder {
+		s.keepServer(now, vip, server)
+	}
+	s.renewAtOnce()
+}
+
+// forgetSuccessionsVersion lets readSuccessions accept any version of a node's heartbeat.
+func (s *State) forgetSuccessionsVersion(node string) {
+	if last := s.successionsFrom[node]; last != nil {
+		last = last.DeepCopy()
+		last.ResourceVersion = ""
+		s.successionsFrom[node] = last
+	}
+}
+
+// keepServer leaves a VIP on the node that has got it since the backup, because a move would break its connections. That
+// node becomes a provisional holder and writes the Lease, while the node in the Lease waits.
+func (s *State) keepServer(now Instant, vip, server string) {
+	lease, state := s.view.Leases[vip], s.view.States[vip]
+	if server == "" || server == lease.Holder.Node || s.view.Policy != Hold {
+		return
+	}
+	lease.Outdated = true
+	s.view.Leases[vip] = lease
+	if server != s.view.Self.Node && !state.Phase.serves() {
+		state = VIPState{Phase: Elsewhere, Since: now, Other: server}
+	}
+	state.Holder = lease.Holder
+	s.view.States[vip] = state
+}
+
+// RosterRestored handles the Lease of the roster if its version went back. A resting speaker watches nothing else, and
+// must check its heartbeat.
+func (s *State) RosterRestored(now Instant, lease *coordinationv1.Lease) {
+	s.roster.lease = nil
+	s.RosterChanged(now, lease)
+	s.rest.writtenAt = now.Add(-restingCheck)
+}
