@@ -11,6 +11,11 @@ classless: true
 # Where the datapath is: host (in the node's network namespace) or isolated (in one of its own).
 placement: host
 
+# How long a holder may be silent before other nodes take its VIPs: 400ms to 10s. Raise it for virtual machines that pause.
+failoverTimeout: 400ms
+# Whether speakers look for other hosts with the address of a VIP. Turn it off behind a router with proxy ARP.
+conflictDetection: true
+
 # VIPPools by name, each with its spec: {lan: {addresses: [192.0.2.10-192.0.2.50]}}.
 pools: {}
 # BGPPeers by name, each with its spec: {fabric: {localASN: 64512}}.

@@ -27,7 +27,7 @@ import (
 
 // build makes the elector and the speaker.
 func (b *balancer) build(config Config, registry *prometheus.Registry, logger klog.Logger) {
-	announcer := setup.NewAnnouncer(logger, &b.speaker)
+	announcer := setup.NewAnnouncer(logger, &b.speaker, config.host().Isolated())
 	b.elector = leaseless.New(leaseless.Config{
 		Host: b.name, Port: config.Port, Clock: election.BootTime,
 		Notify: func() { b.speaker.Notify() },

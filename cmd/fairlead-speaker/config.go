@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -27,6 +28,9 @@ type Config struct {
 	NoTunnelProbes bool
 	NoNodePing     bool
 	Host           setup.Node
+
+	FailoverTimeout     time.Duration
+	NoConflictDetection bool
 }
 
 // Values of --on-stop.
@@ -86,9 +90,19 @@ func (c *Config) AddFlags(flags *pflag.FlagSet) {
 		"take packets in tunnels without trying them: if something drops them, connections hang")
 	flags.BoolVar(&c.NoNodePing, "no-node-ping", false,
 		"do not ping the nodes of backends and BGP announcers: a dead node's backends get connections until Kubernetes or a health check notices")
+	c.addLinkFlags(flags)
 	c.Traffic.AddFlag(flags)
 	kube.AddRetiredFlags(flags)
 	c.Host.AddFlags(flags)
+}
+
+// addLinkFlags adds the flags that suit the speaker to its switches and its hypervisor.
+func (c *Config) addLinkFlags(flags *pflag.FlagSet) {
+	flags.DurationVar(&c.FailoverTimeout, "failover-timeout", election.MinFailoverTimeout,
+		"how long a holder may be silent before other nodes take its VIPs, the same on all nodes; "+
+			"raise it above the longest pause of a virtual machine or a bond")
+	flags.BoolVar(&c.NoConflictDetection, "no-conflict-detection", false,
+		"ignore hosts outside the cluster that answer ARP or NDP for a VIP, such as a router with proxy ARP")
 }
 
 // Validate names the first value that cannot work.
@@ -110,6 +124,10 @@ func (c *Config) Validate() error {
 			"--gossip-port=%d: set it to 1 to 65535, for example 7475, or to 0 for none",
 			c.GossipPort,
 		)
+	}
+	if c.FailoverTimeout < election.MinFailoverTimeout || c.FailoverTimeout > election.MaxFailoverTimeout {
+		return fmt.Errorf("--failover-timeout=%v: set it to between %v and %v, for example 3s",
+			c.FailoverTimeout, election.MinFailoverTimeout, election.MaxFailoverTimeout)
 	}
 	if c.Candidates != 0 && c.Candidates < plan.MinRosterSize {
 		return fmt.Errorf("--candidates=%d: set it to %d or more, for example 16, or to 0 for all nodes", c.Candidates, plan.MinRosterSize)

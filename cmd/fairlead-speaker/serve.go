@@ -71,7 +71,7 @@ func runSpeaker(ctx context.Context, config Config, installation *kube.Installat
 	}
 	var elector *election.Elector
 	var prober *tunnelprobe.Prober
-	announcer := setup.NewAnnouncer(logger, &agent)
+	announcer := setup.NewAnnouncer(logger, &agent, config.Host.Isolated())
 	settings := electionConfig(config, leaseClients, registry, notify)
 	peers := newLivenessMonitor(config, cluster, layers, announcer, &settings, &elector, &prober)
 	elector = election.New(settings)
@@ -94,8 +94,8 @@ func runSpeaker(ctx context.Context, config Config, installation *kube.Installat
 		InputDropChains: layers.InputDropChains(),
 		BGP:             newBGP(config, clients, layers, logger, notify),
 		GatewayTo:       layers.Host.GatewayTo,
-		HeardProbe:      elector.HeardProbe,
-		Metrics:         speaker.NewMetrics(registry), Liveness: newLivenessReporter(config, peers, elector, notify, registry),
+		HeardProbe:      elector.HeardProbe, NoConflictDetection: func() bool { return config.NoConflictDetection },
+		Metrics: speaker.NewMetrics(registry), Liveness: newLivenessReporter(config, peers, elector, notify, registry),
 		RestChanged: speaker.FitHeap, Removed: installation.Removed, Version: version.String(), Roster: speaker.NewRosterConfig(elector, config.Candidates),
 	}))
 	topics := newTopics(config, agent, layers.Meter(agent, config.Traffic, registry, logger),
@@ -123,7 +123,7 @@ func withRestarts(config Config, clients *kube.Clients, cluster *kube.Cluster, e
 func electionConfig(config Config, leaseClients *kube.Clients, registry *prometheus.Registry, notify func()) election.Config {
 	return election.Config{
 		Node: config.Node, Namespace: config.Namespace, Client: leaseClients.Core,
-		Timing: election.DefaultTiming(), Policy: election.Policy(config.OnAPIOutage),
+		Timing: election.DefaultTiming().WithFailoverTimeout(config.FailoverTimeout), Policy: election.Policy(config.OnAPIOutage),
 		Clock: election.BootTime, Notify: notify, MayRest: config.Candidates > 0,
 		Transform: kube.StripManagedFields, Metrics: election.NewMetrics(registry),
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"flag"
 	"net"
 	"net/netip"
 	"slices"
@@ -24,6 +25,19 @@ import (
 )
 
 const speakerPort = 7475
+
+// speakerFlags are the flags of the speakers that start from now on.
+type speakerFlags struct {
+	failoverTimeout     time.Duration
+	noConflictDetection bool
+}
+
+func (f *speakerFlags) parse(args []string) error {
+	set := flag.NewFlagSet("flags", flag.ContinueOnError)
+	set.DurationVar(&f.failoverTimeout, "failover-timeout", 0, "")
+	set.BoolVar(&f.noConflictDetection, "no-conflict-detection", false, "")
+	return set.Parse(args)
+}
 
 // program is a speaker, put together as in cmd/fairlead-speaker.
 type program struct {
@@ -52,10 +66,13 @@ func (n *node) start(policy election.Policy) {
 	p.announcer = layer2.NewOnWire(layer2.Config{
 		Allowed: func(addr netip.Addr) bool { return p.agent.MayAnnounce(addr) },
 		Seen:    func(s model.AddressClaim) { p.agent.HandleAddressClaim(s) },
+		Holder:  func(b model.Binding) (string, bool) { return p.agent.HolderMAC(b) },
+		Ignores: func(mac string) bool { return p.agent.IgnoresHost(mac) },
 	}, must(net.ParseMAC(n.mac)), p.sendFrame)
 	p.connect(notify)
+	flags := n.flags
 	p.elector = election.New(election.Config{
-		Node: n.name, Namespace: namespace, Client: clients.Core, Timing: election.DefaultTiming(), Policy: policy,
+		Node: n.name, Namespace: namespace, Client: clients.Core, Timing: election.DefaultTiming().WithFailoverTimeout(flags.failoverTimeout), Policy: policy,
 		Clock: n.clock, Notify: notify, Liveness: freezable{p.peers, process}, Search: p.search,
 		Witness: p.witness,
 		Metrics: election.NewMetrics(p.registry), MayRest: n.candidates > 0,
@@ -66,7 +83,7 @@ func (n *node) start(policy election.Policy) {
 	}
 	p.agent = speaker.New(speaker.Config{
 		Node: n.name, Cluster: p.cluster, Elector: p.elector, Recorder: p, TunnelProber: p.trials,
-		Roster: speaker.NewRosterConfig(p.elector, n.candidates), ProxyRelay: &n.relay,
+		Roster: speaker.NewRosterConfig(p.elector, n.candidates), ProxyRelay: &n.relay, NoConflictDetection: func() bool { return flags.noConflictDetection },
 		Kernel: datapath.Kernel{
 			Sysctls: sysctl.NewFake(), Table: k.table, IPVS: k.servers, Addresses: timed{k.addresses, k, process},
 			Announcer: p.announcer,
@@ -143,7 +160,7 @@ func (p *program) search(ctx context.Context, vips []string) (election.Answers, 
 		addr := must(viprequest.ParseVIPName(name))
 		bindings = append(bindings, model.Binding{Addr: addr, Interface: p.linkOf(addr)})
 	}
-	sightings, err := p.announcer.Probe(ctx, bindings)
+	sightings, err := p.announcer.Search(ctx, bindings)
 	users := map[string]model.AddressClaim{}
 	for addr, sighting := range sightings {
 		users[viprequest.VIPName(addr)] = sighting

@@ -37,7 +37,8 @@ type world struct {
 	events      []string
 	failures    []error // of processes
 	candidates  int     // the flag of speakers that start
-	twoNetworks bool    // set before the first node
+	flags       speakerFlags
+	twoNetworks bool // set before the first node
 	apiDown     bool
 	servers     []*node   // have the API servers and the members of etcd; none: these run elsewhere
 	silentUntil time.Time // all connections lead to a dead API server

@@ -144,8 +144,9 @@ func (c *cluster) open() {
 		c.t.Cleanup(interfaces.Close)
 		parts.IPVS, parts.Host = services, interfaces
 		announcer := layer2.New(layer2.Config{
-			Allowed: func(netip.Addr) bool { return true },
-			Seen:    func(sighting model.AddressClaim) { c.seen <- sighting },
+			AnswersProbes: true,
+			Allowed:       func(netip.Addr) bool { return true },
+			Seen:          func(sighting model.AddressClaim) { c.seen <- sighting },
 		})
 		c.holder.Go(func() { announcer.Run(c.t.Context()) })
 		c.datapath = datapath.New(parts.Kernel(announcer),

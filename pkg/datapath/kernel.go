@@ -89,6 +89,7 @@ type Addresses interface {
 type Announcer interface {
 	Set([]model.Binding)
 	Probe(context.Context, []model.Binding) (map[netip.Addr]model.AddressClaim, error)
+	Search(context.Context, []model.Binding) (map[netip.Addr]model.AddressClaim, error)
 	Defend(model.Binding)
 	Repeat(model.Binding)
 	Ask([]model.Binding)

@@ -2,6 +2,7 @@ package election
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -104,30 +105,36 @@ func (d *decider) goneFrom(node string) Instant {
 	if !searchedEnough && search.FreeAt < d.lateFrom(node) {
 		return never
 	}
-	if d.unwitnessedLink(node) != "" {
+	if d.refusesOnLink(node) || d.unwitnessedLink(node) != "" {
 		return never
 	}
 	return search.FreeAt
 }
 
-// unwitnessedLink returns the link on which a restarting holder's VIPs do not answer, if no witness has shown that the
-// link works. The holder's kernel lives, and refuses keepalives on another network.
-func (d *decider) unwitnessedLink(node string) (link string) {
+// refusesOnLink reports whether the kernel of a restarting holder shows its life on the link of a VIP. Then it is the
+// switch that has dropped the probes.
+func (d *decider) refusesOnLink(node string) bool {
+	sharesLink := func(vip VIP) bool { return !vip.SeparateLink && d.standsByFor(node, vip) }
+	return d.isBetweenSpeakers(node) && slices.ContainsFunc(d.view.VIPs, sharesLink)
+}
+
+// unwitnessedLink returns a second link on which the VIPs of a restarting holder do not answer, if no witness has shown
+// that this link works.
+func (d *decider) unwitnessedLink(node string) string {
 	if !d.isBetweenSpeakers(node) {
 		return ""
 	}
 	for _, vip := range d.view.VIPs {
-		if d.view.serverOf(vip.Name) == node && d.isCandidate(vip) {
-			if !vip.SeparateLink {
-				return ""
-			}
-			link = vip.Link
+		isUnwitnessed := d.view.Witnesses[vip.Link].HeardAt < d.view.Searches[node].FreeFrom
+		if vip.SeparateLink && isUnwitnessed && d.standsByFor(node, vip) {
+			return vip.Link
 		}
 	}
-	if d.view.Witnesses[link].HeardAt >= d.view.Searches[node].FreeFrom {
-		return ""
-	}
-	return link
+	return ""
+}
+
+func (d *decider) standsByFor(node string, vip VIP) bool {
+	return d.view.serverOf(vip.Name) == node && d.isCandidate(vip)
 }
 
 // isBetweenSpeakers reports whether a node's speaker restarts, and its kernel refuses keepalives meanwhile.
@@ -153,10 +160,10 @@ func (v *View) hasEnded(now Instant, timing Timing, node string) bool {
 	return liveness.RefusedAt >= liveness.unansweredFor(timing.EndedFor) && !isFirewall
 }
 
-// isOffLink reports whether a holder is gone from a link. Some switches pass no probes between nodes, so silence
-// counts only on a link on which a peer was heard.
+// isOffLink reports whether a living holder is gone from a link. Some switches pass nothing between certain ports, so
+// unanswered probes count only if probes have passed between this node and that very holder.
 func (d *decider) isOffLink(at NodeLink) bool {
-	return d.view.Watches[at].Misses >= missesOffLink && d.view.SharedLinks[at.Link]
+	return d.view.Watches[at].Lost && d.view.ProbesPass[at]
 }
 
 // lateFrom returns when the heartbeat of a holder is late.

@@ -27,7 +27,10 @@ type LinkWatch struct {
 	VIP, Foreign string
 	// DueAt is the time of the next probe; never while one runs. HeardAt is the holder's last answer.
 	DueAt, HeardAt Instant
-	Misses         int
+	// Misses counts the unanswered probes in a row, of which the first ended at MissedAt. Lost says that they are enough.
+	Misses   int
+	MissedAt Instant
+	Lost     bool
 }
 
 // LinkFault says in a heartbeat that a living holder does not answer for a VIP on an interface of the node.
@@ -62,7 +65,9 @@ func (d *decider) watchLinks() {
 	d.chooseWatches()
 	for at, watch := range d.out.Watches {
 		d.wakeAt(watch.DueAt)
-		if d.isPast(watch.DueAt) {
+		// A search asks the same, and the packets of both would add up just before a takeover.
+		isSearched := d.isSuspect(at.Node) && !d.view.Searches[at.Node].Answered && !d.view.hearsNoHostOn(at.Link)
+		if d.isPast(watch.DueAt) && !isSearched {
 			watch.DueAt = never
 			d.out.Watches[at] = watch
 			d.out.WatchProbes[at] = watch.VIP
@@ -155,15 +160,22 @@ func (s *State) Watched(now Instant, at NodeLink, vip string, answers Answers) {
 	switch {
 	case !answered:
 		watch.Misses++
-		if watch.Misses < missesOffLink {
+		if watch.Misses == 1 {
+			watch.MissedAt = now
+		}
+		watch.Lost = watch.Misses >= missesOffLink && now >= watch.MissedAt.Add(s.timing.Silence)
+		if s.view.ProbesPass[at] && watch.Misses < missesOffLink {
 			watch.DueAt = now
-		} else if s.view.SharedLinks[at.Link] {
+		}
+		if s.view.ProbesPass[at] && watch.Lost {
 			s.view.OffLinkAt[at] = now
 		}
 	case node == "" && watch.Foreign == vip:
 		watch.DueAt = now.Add(maxProbePause) // the holder has only this VIP, and a stranger uses the address
 	case node != at.Node:
 		watch.Foreign = vip
+	default:
+		s.view.ProbesPass[at] = true
 	}
 	s.view.Watches[at] = watch
 	s.signals.Decide = true
@@ -171,8 +183,16 @@ func (s *State) Watched(now Instant, at NodeLink, vip string, answers Answers) {
 
 // HeardProbe handles an ARP or NDP probe of the host with a MAC address.
 func (s *State) HeardProbe(link, mac string) {
-	delete(s.view.OffLinkAt, NodeLink{s.nodeWithMAC[mac], link})
-	s.view.SharedLinks[link] = s.view.SharedLinks[link] || s.nodeWithMAC[mac] != ""
+	at := NodeLink{s.nodeWithMAC[mac], link}
+	if at.Node == "" {
+		return
+	}
+	delete(s.view.OffLinkAt, at)
+	if watch, watched := s.view.Watches[at]; watched && !s.view.ProbesPass[at] { // the misses until now mean nothing
+		watch.Misses, watch.Lost = 0, false
+		s.view.Watches[at] = watch
+	}
+	s.view.ProbesPass[at] = true
 }
 
 // heardOnLink records that a peer has answered for a VIP.
@@ -182,11 +202,10 @@ func (s *State) heardOnLink(now Instant, at NodeLink) {
 	if !watched {
 		return
 	}
-	if watch.Misses >= missesOffLink {
+	if watch.Lost {
 		s.view.ReturnedAt = now
 	}
 	watch.HeardAt = now
-	watch.Misses = 0
+	watch.Misses, watch.Lost = 0, false
 	s.view.Watches[at] = watch
-	s.view.SharedLinks[at.Link] = true
 }

@@ -93,7 +93,7 @@ func NewState(
 			HandedOver: map[string]Instant{}, SuccessorHeard: map[Identity]Instant{},
 			States: map[string]VIPState{}, Rivals: map[string]string{}, GivenUp: map[string]string{},
 			Searches: map[string]Search{}, Watches: map[NodeLink]LinkWatch{}, Infos: map[string]Info{},
-			Witnesses: map[string]Probe{}, SharedLinks: map[string]bool{},
+			Witnesses: map[string]Probe{}, ProbesPass: map[NodeLink]bool{},
 			OffLinkAt: map[NodeLink]Instant{},
 		},
 		successorHeard: map[string]Instant{},

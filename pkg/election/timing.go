@@ -154,3 +154,17 @@ func DefaultTiming() Timing {
 		RestAfter:      10 * time.Second,
 	}
 }
+
+// The bounds of the failover timeout. The lower one is the default.
+const MinFailoverTimeout, MaxFailoverTimeout = 400 * time.Millisecond, 10 * time.Second
+
+// WithFailoverTimeout returns the timing by which a holder may be silent for a longer time. A paused holder renews nothing
+// either, so its heartbeat and its permit last that much longer.
+func (t Timing) WithFailoverTimeout(timeout time.Duration) Timing {
+	extra := max(timeout-t.Silence, 0)
+	t.Silence += extra
+	t.MaxSilence += extra
+	t.TSelf += extra
+	t.TTake += extra
+	return t
+}

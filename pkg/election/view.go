@@ -131,9 +131,10 @@ type View struct {
 	LinkFaults []LinkFault
 	// Rivals are the other nodes that were heard with VIPs since the last decision; "" for an unknown host.
 	Rivals map[string]string
-	// Witnesses are the probes for witnesses by link. SharedLinks are the links on which a peer was ever heard.
-	Witnesses   map[string]Probe
-	SharedLinks map[string]bool
+	// Witnesses are the probes for witnesses by link.
+	Witnesses map[string]Probe
+	// ProbesPass has the peers that have answered a probe of this node on a link, or whose own probe has arrived there.
+	ProbesPass map[NodeLink]bool
 	// OffLinkAt is when a holder was last found gone from a link, unless it has been heard there since.
 	OffLinkAt map[NodeLink]Instant
 

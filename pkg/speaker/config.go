@@ -74,6 +74,8 @@ type Config struct {
 	// the flag no node programs the VIP, because a pool contains the address by mistake. No controller
 	// has checked listed VIPs, so with the flag the speaker refuses the addresses of networks.
 	TakesNodeAddresses bool
+	// NoConflictDetection reports whether the ARP and NDP packets of hosts outside the cluster count for nothing. Optional.
+	NoConflictDetection func() bool
 	// KeepVIPs reports whether a stopping speaker leaves the VIPs to the node's next speaker.
 	// Otherwise the speaker hands the VIPs over to other nodes. alone says that no other node could serve one of them.
 	KeepVIPs func(ctx context.Context, alone bool) bool

@@ -9,7 +9,6 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
-	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/tick"
 )
@@ -48,35 +47,6 @@ func (s *Speaker) publishHeld(bindings []model.Binding, leaving []string) {
 		}
 	}
 	s.announceable.Store(&vipSet{bindings: bindings, leaving: leaving, addrs: addrs})
-}
-
-// HandleAddressClaim processes an ARP or NDP packet in which another host used or probed an address of this node.
-// It does not block.
-func (s *Speaker) HandleAddressClaim(claim model.AddressClaim) {
-	s.lanConflicts.HandleAddressClaim(claim)
-	if !claim.Probing {
-		s.elector.HeardAnnouncement(viprequest.VIPName(claim.Addr), claim.MAC)
-		return
-	}
-	s.reporter.recheck(viprequest.VIPName(claim.Addr)) // a former holder probes once
-	if s.config.HeardProbe != nil {
-		s.config.HeardProbe(claim.Interface, claim.MAC)
-	}
-}
-
-// Answers turns the result of a probe for some VIPs into what the election needs. A host that only probes is no
-// answer, because the speakers of other nodes probe for the same VIPs.
-func Answers(vips []string, users map[string]model.AddressClaim, err error) election.Answers {
-	answers := election.Answers{}
-	for _, name := range vips {
-		addr, _ := viprequest.ParseVIPName(name) // the name came from an address
-		if user, found := users[name]; found && !user.Probing {
-			answers[name] = user.MAC
-		} else if model.FailureOf(err, addr) != nil {
-			answers[name] = ""
-		}
-	}
-	return answers
 }
 
 // fence prolongs the lifetimes of the bound VIPs while the node may announce the VIPs. It works at

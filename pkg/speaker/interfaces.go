@@ -50,6 +50,8 @@ type Elector interface {
 	PermitUntil() election.Instant
 	// Holders lists the last known holders of a VIP. Names may repeat or be empty.
 	Holders(vip string) []string
+	// Server returns the other node that serves a VIP.
+	Server(vip string) election.Server
 	// HeardAnnouncement passes the MAC address of another host that announced a VIP of the node.
 	HeardAnnouncement(vip, mac string)
 	// Busy reports whether the elector has urgent work. The speaker then delays statuses.

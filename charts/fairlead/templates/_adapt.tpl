@@ -46,6 +46,13 @@
   {{- range $pod.volumes -}}{{- if ne .name "modules" -}}{{- $volumes = append $volumes . -}}{{- end -}}{{- end -}}
   {{- $_ := set $pod "volumes" $volumes -}}
 {{- end -}}
+{{- $timeout := .root.Values.failoverTimeout | default "400ms" -}}
+{{- if ne $timeout "400ms" -}}
+  {{- include "fairlead.flag" (dict "container" (first $pod.containers) "name" "failover-timeout" "value" $timeout) -}}
+{{- end -}}
+{{- if eq (toString .root.Values.conflictDetection) "false" -}}
+  {{- include "fairlead.flag" (dict "container" (first $pod.containers) "name" "no-conflict-detection" "value" true) -}}
+{{- end -}}
 {{- /* YAML reads a bare off as false. The value is missing after helm upgrade --reuse-values. */ -}}
 {{- $traffic := dig "traffic" "services" .root.Values.monitoring | default "off" -}}
 {{- if ne $traffic "services" -}}

@@ -175,6 +175,7 @@ func (a *Announcer) processClaims() {
 		return now.Sub(at) >= claimReportInterval
 	})
 	pending := a.monitor.takePending()
+	maps.DeleteFunc(pending, func(key claimKey, _ time.Time) bool { return a.ignores(key.mac.String()) })
 	a.dispatchClaims(pending)
 	for key, at := range pending {
 		if _, reported := a.reported[key]; !reported {
@@ -196,8 +197,8 @@ func (a *Announcer) catchUp(now time.Time) {
 	}
 }
 
-// dispatchClaims removes this host's own packets from the address claims, hands the rest to the probe sessions, and
-// answers probes for announced addresses.
+// dispatchClaims hands the address claims to the probe sessions, and answers probes for announced addresses. It removes
+// this host's own packets, and the answers that wait for a confirmation.
 func (a *Announcer) dispatchClaims(pending map[claimKey]time.Time) {
 	if len(pending) == 0 {
 		return
@@ -208,16 +209,16 @@ func (a *Announcer) dispatchClaims(pending map[claimKey]time.Time) {
 		return a.link.isOwnMAC(key.mac)
 	})
 	for key, at := range pending {
+		isOurs := a.schedule.entries[key.binding] != nil
 		for _, s := range a.sessions {
+			if !isOurs && s.doubts(key) {
+				delete(pending, key)
+			}
 			s.receive(key, at)
 		}
-		if key.probing && key.binding.Addr.Is4() && a.schedule.entries[key.binding] != nil {
-			// The kernel answers ARP probes for its own addresses, but not for addresses that it
-			// answers by proxy ARP, as an isolated datapath does (net/ipv4/arp.c, arp_process).
-			// For IPv6 the kernel answers both (net/ipv6/ndisc.c). A second answer does no harm.
-			// An answer that cannot be sent is not retried, because the prober sends several
-			// probes.
-			_ = a.link.answerProbe(key.binding, key.mac, a.allowed)
+		isARPProbe := key.probing && key.binding.Addr.Is4()
+		if a.answers && isOurs && isARPProbe {
+			_ = a.link.answerProbe(key.binding, key.mac, a.allowed) // the other host repeats its probe
 		}
 	}
 }

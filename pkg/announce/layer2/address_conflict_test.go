@@ -172,6 +172,8 @@ func TestProbeFindsUsersAndOtherProbers(t *testing.T) {
 			a.receiveFrame(t, frame(arpProbeReply(used.Addr, otherMAC, ownMAC)))
 			a.receiveFrame(t, frame(probeFrame(wanted.Addr, otherMAC)))
 			a.receiveFrame(t, frame(arpProbeReply(own.Addr, ownMAC, ownMAC)))
+			time.Sleep(40 * ms)
+			a.receiveFrame(t, frame(arpProbeReply(used.Addr, otherMAC, ownMAC)))
 		}()
 		found, err := a.Probe(t.Context(), []model.Binding{free, used, wanted, own})
 		if err != nil {
@@ -179,7 +181,7 @@ func TestProbeFindsUsersAndOtherProbers(t *testing.T) {
 		}
 		at := w.start.Add(10 * ms)
 		want := map[netip.Addr]model.AddressClaim{
-			used.Addr: {Addr: used.Addr, Interface: "eth0", MAC: otherMAC.String(), At: at},
+			used.Addr: {Addr: used.Addr, Interface: "eth0", MAC: otherMAC.String(), At: at.Add(40 * ms)},
 			wanted.Addr: {
 				Addr: wanted.Addr, Interface: "eth0", MAC: otherMAC.String(), Probing: true, At: at,
 			},
@@ -193,8 +195,8 @@ func TestProbeFindsUsersAndOtherProbers(t *testing.T) {
 		}
 		for _, b := range []model.Binding{free, used, wanted, own} {
 			times := []time.Duration{0, 40 * ms, 80 * ms}
-			if b == used { // an answer ends the probes
-				times = times[:1]
+			if b == used { // the answer to the unicast ends the probes
+				times = times[:2]
 			}
 			if diff := cmp.Diff(times, w.probeTimes(b)); diff != "" {
 				t.Errorf("probes for %s (-want +got):\n%s", b.Addr, diff)
@@ -210,14 +212,14 @@ func TestProbeFindsUsersAndOtherProbers(t *testing.T) {
 	})
 }
 
-func TestReleasedAddressesAreProbedThreeTimes(t *testing.T) {
+func TestReleasedAddressesAreProbedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, w, stop := startAnnouncer(Config{})
 		defer stop()
 		gone := binding("eth0", "10.0.0.1")
 		a.Ask([]model.Binding{gone})
 		advance(time.Minute)
-		if got := w.probeTimes(gone); !slices.Equal(got, []time.Duration{0, 40 * ms, 80 * ms}) {
+		if got := w.probeTimes(gone); !slices.Equal(got, []time.Duration{0}) {
 			t.Errorf("probed at %v", got)
 		}
 	})
@@ -347,7 +349,7 @@ func TestEveryRefreshProbesForOtherUsers(t *testing.T) {
 func TestAnnouncedAddressesAreDefendedAgainstARPProbes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		allowed := true
-		a, w, stop := startAnnouncer(Config{Allowed: func(netip.Addr) bool { return allowed }})
+		a, w, stop := startAnnouncer(Config{AnswersProbes: true, Allowed: func(netip.Addr) bool { return allowed }})
 		defer stop()
 		frame := mustBuild(t)
 		vip := binding("eth0", "10.0.0.100")

@@ -45,6 +45,14 @@ type Config struct {
 	// Seen is called when another host uses or probes an address of this Announcer. The goroutine
 	// of Run calls Seen at most once a second per host and address. Seen must not block. Optional.
 	Seen func(model.AddressClaim)
+	// Holder returns the MAC address of the other node that should have an address, or "". certain says that Search need
+	// not ask any other host. Optional.
+	Holder func(model.Binding) (mac string, certain bool)
+	// Ignores reports whether the packets of a host count for nothing. It must not block. Optional.
+	Ignores func(mac string) bool
+	// AnswersProbes makes the Announcer answer ARP probes for its addresses. The kernel does so for its own addresses and
+	// for proxy NDP, but not for proxy ARP, which an isolated datapath uses (net/ipv4/arp.c, arp_process).
+	AnswersProbes bool
 
 	link link // nil: the kernel's network interfaces
 }
@@ -55,6 +63,9 @@ type Announcer struct {
 	allowed  func(netip.Addr) bool
 	onError  func(model.Binding, error)
 	seen     func(model.AddressClaim)
+	holder   func(model.Binding) (string, bool)
+	ignores  func(string) bool
+	answers  bool
 	monitor  *monitor
 	reported map[claimKey]time.Time // last call of Seen; used only by the goroutine of Run
 	wake     chan struct{}          // buffered: wakes Run
@@ -70,6 +81,7 @@ type Announcer struct {
 func New(cfg Config) *Announcer {
 	a := &Announcer{
 		allowed: cfg.Allowed, onError: cfg.OnError, seen: cfg.Seen, link: cfg.link,
+		holder: cfg.Holder, ignores: cfg.Ignores, answers: cfg.AnswersProbes,
 		reported: map[claimKey]time.Time{},
 		wake:     make(chan struct{}, 1), schedule: newSchedule(),
 		failing: map[model.Binding]bool{},
@@ -83,6 +95,12 @@ func New(cfg Config) *Announcer {
 	}
 	if a.seen == nil {
 		a.seen = func(model.AddressClaim) {}
+	}
+	if a.holder == nil {
+		a.holder = noHolder
+	}
+	if a.ignores == nil {
+		a.ignores = func(string) bool { return false }
 	}
 	return a
 }
@@ -131,17 +149,16 @@ func (a *Announcer) Repeat(b model.Binding) {
 	}
 }
 
-// Ask probes for addresses that were just released, without waiting for answers. A neighbour whose requests this node
+// Ask probes once for addresses that were just released, without waiting for answers. A neighbour whose requests this node
 // answered until the release may not send a new request for half a minute. The new holder hears the probe, learns
 // about the release, and announces the address again: see Repeat.
 func (a *Announcer) Ask(gone []model.Binding) {
 	if len(gone) == 0 {
 		return
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.sessions = append(a.sessions, newProbeSession(gone))
-	a.wakeUp()
+	once := newProbeSession(gone, noHolder)
+	once.round = probeCount - 1
+	a.start(once)
 }
 
 func (a *Announcer) wakeUp() {
@@ -225,13 +242,13 @@ func (a *Announcer) sendOne(checked map[string]error, until time.Time) (next tim
 	}
 	sent := false
 	if err == nil {
-		sent, err = a.link.send(b, a.allowed)
+		sent, err = a.link.send(b, a.schedule.formOf(b), a.allowed)
 	}
 	if !sent {
 		a.schedule.retryLater(b, now)
 	} else if a.schedule.markSent(b, now) {
 		// A host that uses the address silently answers only a probe.
-		err = errors.Join(err, a.link.probe(b))
+		err = errors.Join(err, a.link.ask(question{Binding: b}))
 	}
 	a.reportError(b, err)
 	return time.Time{}, true

@@ -53,7 +53,7 @@ func (w *fakeLink) ensureSocket(string) (bool, error) {
 	return changed && w.err == nil, w.err
 }
 
-func (w *fakeLink) send(b model.Binding, allowed func(netip.Addr) bool) (bool, error) {
+func (w *fakeLink) send(b model.Binding, _ form, allowed func(netip.Addr) bool) (bool, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !allowed(b.Addr) || w.sendErr != nil {
@@ -63,7 +63,8 @@ func (w *fakeLink) send(b model.Binding, allowed func(netip.Addr) bool) (bool, e
 	return true, nil
 }
 
-func (w *fakeLink) probe(b model.Binding) error {
+func (w *fakeLink) ask(q question) error {
+	b := q.Binding
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.sendErr == nil {

@@ -1,7 +1,6 @@
 package layer2
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,99 +29,62 @@ const (
 // errStopped is what Probe returns when Run has ended.
 var errStopped = errors.New("the announcer ended")
 
-// probeSession is the state of one call of Probe.
-type probeSession struct {
-	bindings  []model.Binding
-	requested map[model.Binding]bool // the set of bindings
-	round     int
-	index     int // of the next binding to probe
-	nextAt    time.Time
-	found     map[netip.Addr]model.AddressClaim
-	failed    map[model.Binding]error
-	err       error
-	done      chan struct{}
-}
-
-// newProbeSession returns a session whose first probe is due at once.
-func newProbeSession(bindings []model.Binding) *probeSession {
-	s := &probeSession{
-		bindings: slices.Clone(bindings), requested: make(map[model.Binding]bool, len(bindings)),
-		nextAt: time.Now(),
-		found:  map[netip.Addr]model.AddressClaim{}, failed: map[model.Binding]error{},
-		done: make(chan struct{}),
-	}
-	for _, b := range bindings {
-		s.requested[b] = true
-	}
-	return s
-}
-
 // Probe sends ARP or NDP probes for the bindings' addresses, and returns the other hosts that use them. It takes about
-// 140 ms. A host that probes for the same address at the same time counts as a user (RFC 5227, section 2.1.1; RFC
-// 4862, section 5.4.3). Probing claims nothing. If some probes cannot be sent, the error has model.Failures, and the
-// other results are valid. Run must be running.
-func (a *Announcer) Probe(
-	ctx context.Context, bindings []model.Binding,
-) (map[netip.Addr]model.AddressClaim, error) {
-	if len(bindings) == 0 {
+// 140 ms. A switch may answer a broadcast from its table, so an answer counts only if the host repeats it for a unicast
+// (RFC 9161, section 3.3). The result also has hosts that only probe. Probing claims nothing. If some probes cannot be
+// sent, the error has model.Failures, and the other results are valid. Run must be running.
+func (a *Announcer) Probe(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
+	return a.await(ctx, newProbeSession(bindings, noHolder))
+}
+
+// Search is like Probe, for VIPs that a known node should have: see Config.Holder. It asks that node by unicast, which
+// passes switches that drop or suppress probes. A node that is gone costs three packets, however many VIPs it had.
+func (a *Announcer) Search(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
+	return a.await(ctx, newProbeSession(bindings, a.holder))
+}
+
+func (a *Announcer) await(ctx context.Context, s *probeSession) (map[netip.Addr]model.AddressClaim, error) {
+	if len(s.bindings) == 0 {
 		return nil, nil
 	}
-	s := newProbeSession(bindings)
-	a.monitor.watch(bindings)
-	defer a.monitor.unwatch(bindings)
-	a.mu.Lock()
-	a.sessions = append(a.sessions, s)
-	a.mu.Unlock()
-	a.wakeUp()
+	a.monitor.watch(s.bindings)
+	defer a.monitor.unwatch(s.bindings)
+	a.start(s)
 	select {
 	case <-s.done:
 		return s.found, s.err
 	case <-ctx.Done():
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		a.sessions = slices.DeleteFunc(a.sessions, func(other *probeSession) bool {
-			return other == s
-		})
-		return nil, fmt.Errorf("probe %d addresses: %w", len(bindings), ctx.Err())
+		a.sessions = slices.DeleteFunc(a.sessions, func(other *probeSession) bool { return other == s })
+		return nil, fmt.Errorf("probe %d addresses: %w", len(s.bindings), ctx.Err())
 	}
+}
+
+func (a *Announcer) start(s *probeSession) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.sessions = append(a.sessions, s)
+	a.wakeUp()
 }
 
 // sendProbe sends the next probe that is due, and returns false if none is. The caller holds mu.
 func (a *Announcer) sendProbe(now time.Time, checked map[string]error) bool {
 	for _, s := range a.sessions {
-		if s.round == probeCount || s.nextAt.After(now) {
+		q, due := s.takeQuestion(now)
+		if !due {
 			continue
 		}
-		b := s.bindings[s.index]
-		if user, found := s.found[b.Addr]; found && !user.Probing { // further probes would only load the LAN
-			s.advance(now)
-			return true
-		}
-		_, err := a.ensureSocket(b.Interface, now, checked)
+		_, err := a.ensureSocket(q.Interface, now, checked)
 		if err == nil {
-			err = a.link.probe(b)
+			err = a.link.ask(q)
 		}
 		if err != nil {
-			s.failed[b] = err
+			s.fail(q, err)
 		}
-		s.advance(now)
 		return true
 	}
 	return false
-}
-
-// advance moves on to the next binding, or to the next round of probes.
-func (s *probeSession) advance(now time.Time) {
-	s.index++
-	if s.index < len(s.bindings) {
-		return
-	}
-	s.index = 0
-	s.nextAt = now.Add(probeInterval)
-	s.round++
-	if s.round == probeCount {
-		s.nextAt = now.Add(probeAnswerWait)
-	}
 }
 
 // finishSessions ends the probe sessions whose time is over. The caller holds mu.
@@ -134,32 +96,4 @@ func (a *Announcer) finishSessions(now time.Time) {
 		}
 		return over
 	})
-}
-
-// isOver reports whether the time for answers is over.
-func (s *probeSession) isOver(now time.Time) bool {
-	return s.round == probeCount && !s.nextAt.After(now)
-}
-
-func (s *probeSession) finish(err error) {
-	failures := model.Failures{}
-	for _, b := range s.bindings {
-		if failure := s.failed[b]; failure != nil {
-			failures[b.Addr] = failure
-		}
-	}
-	err = cmp.Or(err, failures.Err())
-	if err != nil {
-		s.err = fmt.Errorf("probe addresses: %w", err)
-	}
-	close(s.done)
-}
-
-// receive records another host that uses or probes a requested address. A user counts more than a
-// host that only probes.
-func (s *probeSession) receive(key claimKey, at time.Time) {
-	known, found := s.found[key.binding.Addr]
-	if s.requested[key.binding] && (!found || known.Probing || !key.probing) {
-		s.found[key.binding.Addr] = key.claim(at)
-	}
 }

@@ -71,6 +71,11 @@ func (f *Fake) Probe(
 	return found, nil
 }
 
+// Search works like Probe.
+func (f *Fake) Search(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
+	return f.Probe(ctx, bindings)
+}
+
 // Defend works like Announcer.Defend, without the rate limit.
 func (f *Fake) Defend(b model.Binding) {
 	f.mu.Lock()

@@ -55,3 +55,40 @@ func ethernetHeader(to, from net.HardwareAddr, etherType uint16) []byte {
 	h = append(h, from...)
 	return binary.BigEndian.AppendUint16(h, etherType)
 }
+
+// form says of which packets a gratuitous ARP consists.
+type form int
+
+const (
+	requestAndReply form = iota
+	requestOnly
+	replyOnly
+)
+
+// pick returns those of the announcementFrames that have the form. IPv6 has only one frame.
+func (f form) pick(frames [][]byte) [][]byte {
+	switch f {
+	case requestOnly:
+		return frames[:1]
+	case replyOnly:
+		return frames[len(frames)-1:]
+	default:
+		return frames
+	}
+}
+
+// frame returns the frame of a question. sender is this host's own IP address. Without one, the frame is a probe.
+func (q question) frame(mac net.HardwareAddr, sender netip.Addr) (frame []byte, err error) {
+	switch {
+	case !q.ordinary || !sender.IsValid():
+		frame, err = probeFrame(q.Addr, mac)
+	case q.Addr.Is4():
+		frame, err = arpFrame(arp.OperationRequest, sender, mac, q.Addr, zeroMAC, broadcast)
+	default:
+		frame, err = ordinarySolicitation(q.Addr, sender, mac)
+	}
+	if q.to != (macAddr{}) {
+		copy(frame, q.to[:]) // also for an IPv6 packet to a group (RFC 6085)
+	}
+	return frame, err
+}

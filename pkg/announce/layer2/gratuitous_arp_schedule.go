@@ -14,10 +14,11 @@ type entry struct {
 	binding model.Binding
 	nextAt  time.Time
 	sent    int // announcements in this burst
+	total   int // announcements of all bursts
 	index   int // position in the heap
 
-	defended, repeated time.Time // when this last happened
-	defence            bool      // the next announcement defends the address
+	announced, defended time.Time // when this last happened
+	defence             bool      // the next announcement defends the address
 }
 
 // schedule decides which binding is announced next. It is a heap ordered by time, so thousands of
@@ -74,7 +75,7 @@ func (s *schedule) next() time.Time {
 // defend makes a binding due now, unless it was defended less than defendInterval ago.
 func (s *schedule) defend(b model.Binding, now time.Time) bool {
 	e := s.entries[b]
-	if e == nil || !e.defended.IsZero() && now.Sub(e.defended) < defendInterval {
+	if e == nil || now.Sub(e.defended) < defendInterval {
 		return false
 	}
 	e.nextAt = now
@@ -84,24 +85,37 @@ func (s *schedule) defend(b model.Binding, now time.Time) bool {
 	return true
 }
 
-// repeatInterval is the minimum time between two restarts of a burst. Without it, two holders that
-// hear each other would flood the LAN.
-const repeatInterval = 100 * time.Millisecond
+// justAnnounced is how long an announcement also stands for the first one of a new burst. A former holder lets go when it
+// hears an announcement, and two holders that hear each other would otherwise flood the LAN.
+const justAnnounced = 500 * time.Millisecond
 
-// repeat restarts the burst of a binding: at once, or repeatInterval after the last restart.
+// repeat restarts the burst of a binding.
 func (s *schedule) repeat(b model.Binding, now time.Time) bool {
 	e := s.entries[b]
-	if e == nil || e.repeated.After(now) {
+	if e == nil {
 		return false
 	}
-	e.nextAt = now
-	if earliest := e.repeated.Add(repeatInterval); earliest.After(now) {
-		e.nextAt = earliest
+	if now.Sub(e.announced) < justAnnounced {
+		e.nextAt = e.announced.Add(burstInterval)
+		e.sent = 1
+	} else {
+		e.nextAt = now
+		e.sent = 0
 	}
-	e.sent = 0
-	e.repeated = e.nextAt
 	heap.Fix(&s.queue, e.index)
 	return true
+}
+
+// formOf returns the form of a binding's next gratuitous ARP. Some hosts accept only one of the two. A burst alternates,
+// because all VIPs of a failover have their bursts at once, and switches limit the ARP packets of a port.
+func (s *schedule) formOf(b model.Binding) form {
+	switch e := s.entries[b]; {
+	case e.sent >= burstCount:
+		return requestAndReply
+	case e.total%2 == 0:
+		return requestOnly
+	}
+	return replyOnly
 }
 
 // markSent schedules the next announcement of a binding. It reports whether to probe for other
@@ -112,6 +126,8 @@ func (s *schedule) markSent(b model.Binding, now time.Time) (probe bool) {
 	wasDefence := e.defence
 	e.defence = false
 	e.sent++
+	e.total++
+	e.announced = now
 	switch {
 	case e.sent < burstCount:
 		e.nextAt = now.Add(burstInterval)

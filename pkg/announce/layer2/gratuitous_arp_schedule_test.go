@@ -33,7 +33,6 @@ func TestFirstAnnouncementsComeBeforeOverdueRepetitions(t *testing.T) {
 	}
 }
 
-// Another host may speak at any time, also just after an announcement.
 func TestRepeatRestartsTheBurst(t *testing.T) {
 	b := model.Binding{Addr: netip.MustParseAddr("10.0.0.1"), Interface: "eth0"}
 	s, now := newSchedule(), time.Now()
@@ -41,24 +40,24 @@ func TestRepeatRestartsTheBurst(t *testing.T) {
 	for range burstCount - 1 {
 		s.markSent(b, now)
 	}
+	s.repeat(b, now.Add(justAnnounced/2))
+	if pause := s.next().Sub(now); pause != burstInterval {
+		t.Errorf("right after an announcement the next one follows in %v", pause)
+	}
+	now = now.Add(justAnnounced)
 	if !s.repeat(b, now) {
 		t.Fatal("repeat does not restart the burst")
 	}
-	s.markSent(b, now)
-	for range 2 {
-		s.repeat(b, now.Add(repeatInterval/2))
-	}
-	now = now.Add(repeatInterval)
-	if at := s.next(); !at.Equal(now) {
-		t.Errorf("after more calls the next announcement is %v early", now.Sub(at))
-	}
-	for i := range burstCount {
-		if _, due := s.due(now); !due {
-			t.Errorf("announcement %d of the new burst is not due", i+1)
+	for i, form := range []form{requestOnly, replyOnly, requestOnly, replyOnly, requestOnly} {
+		if _, due := s.due(now); !due || s.formOf(b) != form {
+			t.Errorf("announcement %d of the new burst is due: %v, and has the form %v", i+1, due, s.formOf(b))
 		}
 		if ask := s.markSent(b, now); ask != (i == burstCount-1) {
 			t.Errorf("a probe follows announcement %d: %v", i+1, ask)
 		}
 		now = now.Add(burstInterval)
+	}
+	if s.formOf(b) != requestAndReply {
+		t.Error("a refresh lacks the request or the reply")
 	}
 }

@@ -39,6 +39,16 @@ func neighborSolicitation(addr netip.Addr, mac net.HardwareAddr) ([]byte, error)
 		mac, groupMAC(group))
 }
 
+// ordinarySolicitation returns the neighbor solicitation of address resolution (RFC 4861, section 7.2.2).
+func ordinarySolicitation(addr, sender netip.Addr, mac net.HardwareAddr) ([]byte, error) {
+	group, err := ndp.SolicitedNodeMulticast(addr)
+	if err != nil {
+		return nil, fmt.Errorf("build a neighbour solicitation for %s from %s: %w", addr, sender, err)
+	}
+	options := []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Source, Addr: mac}}
+	return ndpFrame(&ndp.NeighborSolicitation{TargetAddress: addr, Options: options}, sender, group, mac, groupMAC(group))
+}
+
 // groupMAC returns the Ethernet address of an IPv6 multicast group (RFC 2464, section 7).
 func groupMAC(group netip.Addr) net.HardwareAddr {
 	bytes := group.As16()

@@ -23,10 +23,10 @@ type link interface {
 	ensureSocket(name string) (changed bool, err error)
 	// send announces a binding. It calls allowed before every packet and returns false if it was
 	// not allowed. Call ensureSocket first.
-	send(b model.Binding, allowed func(netip.Addr) bool) (sent bool, err error)
-	// probe asks for other users of a binding's address, and listens for them from then on. Call
+	send(b model.Binding, form form, allowed func(netip.Addr) bool) (sent bool, err error)
+	// ask asks for other users of an address, and listens for them from then on. Call
 	// ensureSocket first.
-	probe(b model.Binding) error
+	ask(q question) error
 	// answerProbe tells a host that probes for a binding's address that the address is taken, if
 	// allowed.
 	answerProbe(b model.Binding, to macAddr, allowed func(netip.Addr) bool) error
@@ -59,6 +59,9 @@ type socket struct {
 	router bool
 	arp    *listener // nil until needed
 	ndp    *listener // nil until needed
+
+	addresses   []netip.Prefix // see readAddresses
+	addressesAt time.Time
 }
 
 func newPacketLink(
@@ -79,7 +82,8 @@ func (p *packetLink) ensureSocket(name string) (changed bool, err error) {
 		}
 		return false, fmt.Errorf("announce on %s: %w", name, err)
 	}
-	if existed && s.conn != nil && s.index == ifi.Index && bytes.Equal(s.mac, ifi.HardwareAddr) {
+	isOpen := existed && s.conn != nil
+	if isOpen && s.index == ifi.Index && bytes.Equal(s.mac, ifi.HardwareAddr) {
 		s.router = isIPv6Router(name)
 		return false, nil
 	}
@@ -116,7 +120,7 @@ func checkEthernet(ifi *net.Interface) error {
 	}
 }
 
-func (p *packetLink) send(b model.Binding, allowed func(netip.Addr) bool) (sent bool, err error) {
+func (p *packetLink) send(b model.Binding, form form, allowed func(netip.Addr) bool) (sent bool, err error) {
 	s, err := p.socket(b)
 	if err != nil {
 		return false, err
@@ -125,7 +129,7 @@ func (p *packetLink) send(b model.Binding, allowed func(netip.Addr) bool) (sent 
 	if err != nil {
 		return false, err
 	}
-	for _, frame := range all {
+	for _, frame := range form.pick(all) {
 		if !allowed(b.Addr) {
 			return false, nil
 		}
@@ -136,7 +140,8 @@ func (p *packetLink) send(b model.Binding, allowed func(netip.Addr) bool) (sent 
 	return true, p.listenFor(s, b)
 }
 
-func (p *packetLink) probe(b model.Binding) error {
+func (p *packetLink) ask(q question) error {
+	b := q.Binding
 	s, err := p.socket(b)
 	if err != nil {
 		return err
@@ -144,7 +149,10 @@ func (p *packetLink) probe(b model.Binding) error {
 	if err := p.listenFor(s, b); err != nil {
 		return err
 	}
-	frame, err := probeFrame(b.Addr, s.mac)
+	if q.ordinary {
+		s.readAddresses()
+	}
+	frame, err := q.frame(s.mac, senderFor(q.Addr, s.addresses))
 	if err != nil {
 		return err
 	}

@@ -25,21 +25,26 @@ type simulatedLink struct {
 	write func(name string, frame []byte)
 }
 
-func (w simulatedLink) send(b model.Binding, allowed func(netip.Addr) bool) (sent bool, err error) {
+func (w simulatedLink) send(b model.Binding, form form, allowed func(netip.Addr) bool) (sent bool, err error) {
 	frames, err := announcementFrames(b.Addr, w.mac, false)
 	if err != nil || !allowed(b.Addr) {
 		return false, err
 	}
-	for _, frame := range frames {
+	for _, frame := range form.pick(frames) {
 		w.write(b.Interface, frame)
 	}
 	return true, nil
 }
 
-func (w simulatedLink) probe(b model.Binding) error {
-	frame, err := probeFrame(b.Addr, w.mac)
+// ask sends ordinary requests from a link-local address.
+func (w simulatedLink) ask(q question) error {
+	sender := netip.AddrFrom16([16]byte{0xfe, 0x80, 15: w.mac[5]})
+	if q.Addr.Is4() {
+		sender = netip.AddrFrom4([4]byte{169, 254, 1, w.mac[5]})
+	}
+	frame, err := q.frame(w.mac, sender)
 	if err == nil {
-		w.write(b.Interface, frame)
+		w.write(q.Interface, frame)
 	}
 	return err
 }

@@ -28,11 +28,13 @@ func (k *Kernel) NeighbourAnswers(ctx context.Context, name string, peers ...net
 	if err != nil {
 		return false, fmt.Errorf("find interface %s: %w", name, err)
 	}
-	asked, err := k.neighboursToProbe(link, peers)
-	if err != nil || len(asked) == 0 {
+	hosts, err := k.neighboursToProbe(link, peers)
+	if err != nil || len(hosts) == 0 {
 		return false, err
 	}
 	for round := range neighbourProbeRounds {
+		// Usually the first host answers, and switches limit the ARP packets of a port.
+		asked := hosts[:min(len(hosts), 1<<max(round-1, 0))]
 		for _, n := range asked {
 			if err := k.handle.NeighSet(&n); err != nil {
 				return false, fmt.Errorf("ask neighbour %s on %s: %w", n.IP, name, err)

@@ -84,12 +84,12 @@ var (
 var (
 	Taken = &Reason{v1alpha1.VIPReasonConflict, "reaches another host",
 		"another host uses address %s: %s; the VIP is not announced until the address is free",
-		"remove the address from that host, or " + excludeFromPool}
+		"remove the address from that host, or " + excludeFromPool + ifProxyARP}
 	Contested = &Reason{v1alpha1.VIPReasonConflict, "reaches another host for some clients",
 		"another host uses address %s: %s; the VIP is announced and defended, but some clients may reach the other host",
 		Taken.Remedy}
 	Occupied = &Reason{v1alpha1.VIPReasonConflict, Taken.Effect, Taken.Sentence,
-		"remove the address from that host, or use an address outside the networks of the nodes"}
+		"remove the address from that host, or use an address outside the networks of the nodes" + ifProxyARP}
 	Shadowed = &Reason{v1alpha1.VIPReasonConflict, Contested.Effect,
 		"another host uses address %s: %s; the VIP stays announced by BGP, and the nodes do not reach the other host",
 		Occupied.Remedy}
@@ -171,3 +171,7 @@ var (
 	OffLink = &Reason{Sentence: "the address is in no network of %s, so only clients with a route to this link reach it",
 		Remedy: "give the router such a route, or take addresses of the nodes' network"}
 )
+
+// ifProxyARP ends the remedy for an address conflict, because no probe tells such a router from a user of the address.
+const ifProxyARP = "; if that host is a router with proxy ARP, set conflictDetection: false in the chart or in lb.yaml " +
+	"(the speaker's --no-conflict-detection)"

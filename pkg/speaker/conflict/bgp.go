@@ -138,7 +138,8 @@ func (d *BGPDetector) trackVIPs(vips iter.Seq[VIP]) {
 		}
 		iface, first := d.links.Around(addr, vip)
 		state := before[addr]
-		if first == "" && (state == nil || state.conflict == "" || state.served) {
+		isWithheld := state != nil && state.conflict != "" && !state.served
+		if first == "" && !isWithheld {
 			continue
 		}
 		if state == nil {
@@ -195,14 +196,17 @@ func (d *BGPDetector) updateVIPs(
 		if state.conflict != "" && !state.vip.Spec.OnLAN() {
 			d.findings[addr] = state.finding()
 		}
-		starting = starting || !state.served && state.conflict == "" && now.Sub(d.began) < startWait
+		isUndecided := !state.served && state.conflict == ""
+		starting = starting || (isUndecided && now.Sub(d.began) < startWait)
 	}
 	return starting
 }
 
 // describeConflict describes the conflict that this node or another one has found, or returns "".
 func (d *BGPDetector) describeConflict(state *bgpAddress, other nodeReport) string {
-	if other.node != "" && other.node < d.config.Node || state.found.MAC != "" && !d.isForeign(state.found.MAC) {
+	otherReports := other.node != "" && other.node < d.config.Node
+	foundANode := state.found.MAC != "" && !d.isForeign(state.found.MAC)
+	if otherReports || foundANode {
 		state.found = model.AddressConflict{}
 	}
 	switch {

@@ -128,11 +128,9 @@ func (c *LANDetector) IsForeign(mac string) bool {
 // or a provisional holder, which lets go by itself. The caller holds the lock.
 func (c *LANDetector) blocksBinding(state *lanAddress, claim model.AddressClaim) bool {
 	switch {
-	case c.isForeignLocked(claim.MAC):
-		return true
-	case claim.Probing, slices.Contains(c.nodeMACs[c.config.Node], claim.MAC): // peers probe while this speaker is slow
+	case claim.Probing, slices.Contains(c.nodeMACs[c.config.Node], claim.MAC):
 		return false
-	case state.vip == nil:
+	case c.isForeignLocked(claim.MAC), state.vip == nil:
 		return true
 	}
 	isPeer := func(node string) bool { return node != "" && node != c.config.Node }
@@ -212,7 +210,7 @@ func (c *LANDetector) newAddresses(
 	c.mu.Lock()
 	c.dropStaleEarlyProbes(time.Now())
 	for _, b := range bindings {
-		if state := c.addresses[b.Addr]; state == nil || state.isEarlyProbe() && state.binding != b {
+		if state := c.addresses[b.Addr]; state == nil || (state.isEarlyProbe() && state.binding != b) {
 			added[b.Addr] = &lanAddress{binding: b, hosts: map[string]*foreignHost{}}
 		}
 	}
@@ -235,7 +233,8 @@ func (c *LANDetector) newAddresses(
 		addr, err := netip.ParseAddr(vip.Spec.Address)
 		if state := added[addr]; err == nil && state != nil {
 			state.vip = vip
-			state.free = state.free || c.electorProbes || c.provisional[vip.Name] || c.heldRecently(addr, vip.Status.Node)
+			isProbed := c.electorProbes || c.provisional[vip.Name]
+			state.free = state.free || isProbed || c.heldRecently(addr, vip.Status.Node)
 		}
 	}
 	return added, nil
@@ -262,8 +261,12 @@ func (c *LANDetector) dueProbes(now time.Time) (due []model.Binding) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, state := range c.addresses {
-		if !state.free && !state.probing && !state.nextProbe.IsZero() &&
-			!state.nextProbe.After(now) && (!state.isEarlyProbe() || now.Sub(state.earlyProbeAt) < earlyProbeLasts) {
+		if state.free || state.probing {
+			continue
+		}
+		isDue := !state.nextProbe.IsZero() && !state.nextProbe.After(now)
+		isStale := state.isEarlyProbe() && now.Sub(state.earlyProbeAt) >= earlyProbeLasts
+		if isDue && !isStale {
 			state.probing = true
 			due = append(due, state.binding)
 		}
@@ -344,10 +347,10 @@ func (c *LANDetector) HandleAddressClaim(claim model.AddressClaim) {
 		}
 		return
 	}
-	if c.electorProbes && claim.Probing {
-		return // the elector of another host probes before that host takes a VIP
+	if claim.Probing {
+		return // a question is no claim: switches that track devices ask for every address
 	}
-	yields := !claim.Probing && time.Since(state.foundFree) < yieldFor
+	yields := time.Since(state.foundFree) < yieldFor
 	if yields {
 		state.free = false
 		state.probesNeeded = freeProbes
@@ -356,8 +359,7 @@ func (c *LANDetector) HandleAddressClaim(claim model.AddressClaim) {
 	if c.addHost(state, claim) || yields {
 		c.config.Notify()
 	}
-	// The kernel or the announcer answers probes of other hosts.
-	if !claim.Probing && !yields {
+	if !yields {
 		c.config.Announcer.Defend(state.binding)
 	}
 }

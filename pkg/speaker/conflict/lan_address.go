@@ -70,21 +70,16 @@ func (c *LANDetector) repeatUnheard(claim model.AddressClaim) {
 	}
 }
 
-// foreignHost is another host that uses or probes the address of a VIP.
+// foreignHost is another host that uses the address of a VIP.
 type foreignHost struct {
 	iface    string
 	lastSeen time.Time
-	uses     bool // false: the host has only probed the address
 }
 
 func (state *lanAddress) finding(node string) reason.Finding {
 	var hosts []string
 	for _, mac := range slices.Sorted(maps.Keys(state.hosts)) {
-		use := "asks for it"
-		if state.hosts[mac].uses {
-			use = "uses it"
-		}
-		hosts = append(hosts, fmt.Sprintf("host %s %s (heard on %s of node %s)", mac, use, state.hosts[mac].iface, node))
+		hosts = append(hosts, fmt.Sprintf("host %s uses it (heard on %s of node %s)", mac, state.hosts[mac].iface, node))
 	}
 	if more := len(hosts) - maxNamedHosts; more > 0 {
 		hosts = append(hosts[:maxNamedHosts], fmt.Sprintf("%d more", more))
@@ -115,10 +110,8 @@ func (c *LANDetector) Findings() (all map[netip.Addr]reason.Finding) {
 // message about the address changes. The caller holds the lock.
 func (c *LANDetector) addHost(state *lanAddress, claim model.AddressClaim) (changed bool) {
 	if host := state.hosts[claim.MAC]; host != nil {
-		changed = !host.uses && !claim.Probing
 		host.iface, host.lastSeen = claim.Interface, claim.At
-		host.uses = host.uses || !claim.Probing
-		return changed
+		return false
 	}
 	if len(state.hosts) == maxHosts {
 		return false
@@ -126,7 +119,6 @@ func (c *LANDetector) addHost(state *lanAddress, claim model.AddressClaim) (chan
 	state.hosts[claim.MAC] = &foreignHost{
 		iface:    claim.Interface,
 		lastSeen: claim.At,
-		uses:     !claim.Probing,
 	}
 	c.config.Found.Inc()
 	c.recordEvent(state, corev1.EventTypeWarning, v1alpha1.VIPReasonConflict,

@@ -22,7 +22,7 @@ func (l *Layers) Search(
 	if err != nil {
 		return nil, err
 	}
-	claims, err := announcer.Probe(ctx, bindings)
+	claims, err := announcer.Search(ctx, bindings)
 	users := make(map[string]model.AddressClaim, len(claims))
 	for addr, claim := range claims {
 		users[names[addr]] = claim

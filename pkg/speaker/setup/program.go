@@ -59,10 +59,13 @@ func RelaxTimers() {
 
 // NewAnnouncer returns the sender of gratuitous ARP and unsolicited neighbor advertisements. The agent may be made
 // later, but before the first announcement.
-func NewAnnouncer(logger klog.Logger, agent **speaker.Speaker) datapath.Announcer {
+func NewAnnouncer(logger klog.Logger, agent **speaker.Speaker, isolated bool) datapath.Announcer {
 	return layer2.New(layer2.Config{
-		Allowed: func(addr netip.Addr) bool { return (*agent).MayAnnounce(addr) },
-		Seen:    func(claim model.AddressClaim) { (*agent).HandleAddressClaim(claim) },
+		Allowed:       func(addr netip.Addr) bool { return (*agent).MayAnnounce(addr) },
+		Seen:          func(claim model.AddressClaim) { (*agent).HandleAddressClaim(claim) },
+		Holder:        func(b model.Binding) (string, bool) { return (*agent).HolderMAC(b) },
+		Ignores:       func(mac string) bool { return (*agent).IgnoresHost(mac) },
+		AnswersProbes: isolated,
 		OnError: func(binding model.Binding, err error) {
 			if err != nil {
 				logger.Error(err, "Cannot announce the VIP, will retry", "vip", binding.Addr,
