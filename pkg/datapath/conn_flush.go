@@ -15,7 +15,7 @@ import (
 // node. If the backend runs on the old node, the old node would take the backend's answer for a
 // packet of the remembered connection, and the answer would get lost. Three measures prevent the
 // loss:
-//   - Soon after the release, the VIP's virtual services lose the backends that see a node's address, for a
+//   - Once another node serves it, the VIP's virtual services lose the backends that see a node's address, for a
 //     moment. The kernel then ends the connections of these backends
 //     (net.ipv4.vs.expire_nodest_conn: Documentation/networking/ipvs-sysctl.rst). The connections
 //     would break anyway, because the next holder has another address. Backends that see the VIP's
@@ -27,9 +27,6 @@ import (
 const (
 	// flushAfter is how long a node waits for late answers after the release of a VIP.
 	flushAfter = 500 * time.Millisecond
-	// flushAfterLapse replaces flushAfter for a VIP that a speaker lost because it was late. Such a VIP often returns,
-	// and its connections go on. A speaker without processor time needs seconds to take it again.
-	flushAfterLapse = 5 * time.Second
 	// flushFor is how long a VIP's virtual services have no backends. The kernel ends the connections one
 	// timer tick later, in a work queue.
 	flushFor = time.Second
@@ -64,13 +61,13 @@ func (s *step) flushReleasedVIPs(have []model.Binding) {
 		}
 	}
 	if !s.bindingsUnchanged || !slices.Equal(s.want.Routed, s.applied.Routed) {
-		s.trackHeldVIPs(now, have)
+		s.trackHeldVIPs(now)
 	}
 	s.removeBackendsToFlush(now)
 }
 
 // trackHeldVIPs compares the held VIPs with the wanted VIPs.
-func (s *step) trackHeldVIPs(now time.Time, have []model.Binding) {
+func (s *step) trackHeldVIPs(now time.Time) {
 	wanted := make(map[netip.Addr]bool, len(s.want.Bindings))
 	for _, binding := range s.want.Bindings {
 		wanted[binding.Addr] = true
@@ -88,22 +85,13 @@ func (s *step) trackHeldVIPs(now time.Time, have []model.Binding) {
 	for addr := range s.holding {
 		if !wanted[addr] {
 			delete(s.holding, addr)
-			s.released[addr] = flushSchedule{due: now.Add(s.flushDelay(addr, have))}
+			s.released[addr] = flushSchedule{due: now.Add(flushAfter)}
 		}
 	}
 	if !s.recordReleased {
 		s.recordReleased = true
 		s.releaseRecordedVIPs(now)
 	}
-}
-
-// flushDelay returns how long the connections of a VIP stay after its release.
-func (s *step) flushDelay(addr netip.Addr, have []model.Binding) time.Duration {
-	wasHeld := s.applied != nil && model.Binds(s.applied.Bindings, addr)
-	if wasHeld && (!model.Binds(have, addr) || s.permitLeft() <= 0) {
-		return flushAfterLapse
-	}
-	return flushAfter
 }
 
 // releaseRecordedVIPs adds the recorded VIPs that the node may have lost while no speaker ran. The
@@ -128,6 +116,10 @@ func (s *step) removeBackendsToFlush(now time.Time) {
 		case vip != nil && now.Before(flush.until):
 			flushing = append(flushing, withoutBackendsToFlush(vip))
 		case vip != nil && flush.until.IsZero() && s.hasConnectionsToFlush(vip):
+			if !s.ServedElsewhere(addr) {
+				s.released[addr] = flushSchedule{due: now.Add(flushAfter)}
+				continue
+			}
 			flushing = append(flushing, withoutBackendsToFlush(vip))
 			s.flushing = append(s.flushing, addr)
 		default:

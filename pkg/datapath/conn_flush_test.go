@@ -257,24 +257,23 @@ func TestOnlyATakenOverVIPRecordsTheLastHolder(t *testing.T) {
 	}
 }
 
-func TestConnectionsOfALapsedVIPWaitForItsReturn(t *testing.T) {
-	for name, lapse := range map[string]func(*fakes){
-		"the permit has ended":    func(f *fakes) { f.permitLeft = 0 },
-		"the address has expired": func(f *fakes) { f.addresses.Expire(holder().Bindings[0]) },
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			f := newFakes(nftables.NewFake())
-			d := f.datapath()
-			apply(t, d, mixed(holder()))
-			f.connect(mixed(holder()).VIPs.VirtualServices()...)
-			lapse(f)
-			for i, want := range []int{3, 3, 2} {
-				apply(t, d, mixed(standby()))
-				if count := f.count(t, vip4); count != want {
-					t.Errorf("%s: %d backends after Apply %d, want %d", name, count, i, want)
-				}
-				time.Sleep(flushAfterLapse / 2)
+func TestConnectionsStayUntilAnotherNodeServesTheVIP(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		d := f.datapath()
+		d.ServedElsewhere = func(netip.Addr) bool { return false }
+		apply(t, d, mixed(holder()))
+		f.connect(mixed(holder()).VIPs.VirtualServices()...)
+		for range 100 {
+			time.Sleep(apply(t, d, mixed(standby())).ReapplyAfter)
+			if count := f.count(t, vip4); count != 3 {
+				t.Fatalf("%d backends while no node serves the VIP, want 3", count)
 			}
-		})
-	}
+		}
+		d.ServedElsewhere = func(netip.Addr) bool { return true }
+		apply(t, d, mixed(standby()))
+		if count := f.count(t, vip4); count != 2 {
+			t.Errorf("%d backends after the move, want 2", count)
+		}
+	})
 }

@@ -100,7 +100,7 @@ func (d *decider) isGivenUp(vip VIP) bool {
 // mustLeave reports whether the node may not hold a VIP any more: it is no candidate, or its
 // speaker stops.
 func (d *decider) mustLeave(vip VIP) bool {
-	return d.view.Stopping || !d.isCandidate(vip)
+	return d.view.Stopping || (!d.isCandidate(vip) && !d.awaitsCarrier(vip))
 }
 
 // isCandidate reports whether the node may hold a VIP.

@@ -39,6 +39,8 @@ func (d *decider) handOver(vip VIP, place *placement) {
 		cause = cmp.Or(vip.MoveReason, "it was to move to "+vip.MoveTo)
 	case d.view.Stopping:
 		cause = "its speaker ended"
+	case vip.NoCarrier:
+		cause = "its interface " + vip.Link + " had no carrier"
 	case d.isCandidate(vip):
 		cause = "the API server answers its speaker too slowly"
 	}

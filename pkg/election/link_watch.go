@@ -96,7 +96,7 @@ func (d *decider) chooseWatches() {
 	}
 	leftToOthers := map[NodeLink][]string{} // many VIPs share their candidates
 	for _, vip := range d.view.VIPs {
-		if vip.SeparateLink {
+		if vip.SeparateLink && d.isPast(mayProbeFrom(vip)) {
 			d.considerForWatch(vip, leftToOthers)
 		}
 	}

@@ -123,7 +123,8 @@ func (d *decider) nextSearch(node string) Instant {
 func (d *decider) vipsToSearch(holder Identity) (vips []string) {
 	for _, vip := range d.view.VIPs {
 		has := d.view.Leases[vip.Name].Holder == holder || d.view.serverOf(vip.Name) == holder.Node
-		if len(vips) < maxSearchVIPs && has && d.isCandidate(vip) {
+		isInReach := has && d.isCandidate(vip) && d.isPast(mayProbeFrom(vip))
+		if isInReach && len(vips) < maxSearchVIPs {
 			vips = append(vips, vip.Name)
 		}
 	}

@@ -179,7 +179,7 @@ func (s *sim) learnCandidates() {
 	for _, node := range s.nodes {
 		var vips []VIP
 		for _, vip := range s.vips {
-			next := VIP{Name: vip, Candidates: names, MoveTo: s.moveTo, Weights: s.spareWeights(), LinkDown: node.noCarrier}
+			next := VIP{Name: vip, Candidates: names, MoveTo: s.moveTo, Weights: s.spareWeights(), NoCarrier: node.noCarrier}
 			if s.setup.local && vip == s.vips[0] {
 				next.Candidates = all[:1]
 			}

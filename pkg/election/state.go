@@ -239,15 +239,15 @@ func (s *State) SetVIPs(now Instant, vips []VIP, from Status) {
 		s.vipsKnown = true
 		s.signals.Decide = true
 	}
-	seen := make(map[string]Instant, len(s.view.VIPs))
-	for _, vip := range s.view.VIPs {
-		seen[vip.Name] = vip.Seen
+	before := make(map[string]*VIP, len(s.view.VIPs))
+	for i, vip := range s.view.VIPs {
+		before[vip.Name] = &s.view.VIPs[i]
 	}
 	changed := len(vips) != len(s.view.VIPs)
 	for i := range vips {
 		vips[i].Seen = now
-		if at, known := seen[vips[i].Name]; known {
-			vips[i].Seen = at
+		if last := before[vips[i].Name]; last != nil {
+			vips[i].keepTimes(last, now)
 		}
 		changed = changed || !vips[i].equal(s.view.VIPs[i])
 	}

@@ -28,6 +28,9 @@ func (d *decider) setTimers() {
 		d.wakeAt(d.lastSignOf(node).Add(d.timing.TTake)) // holderOf
 		d.wakeAt(d.view.Liveness[node].suspectedFrom(d.timing))
 	}
+	for _, vip := range d.view.VIPs {
+		d.wakeAt(mayProbeFrom(vip))
+	}
 	for vip, asked := range d.view.HandedOver {
 		d.wakeAt(d.view.handOverEnds(d.timing, vip, asked)) // isHandedOver
 	}

@@ -22,6 +22,7 @@ const (
 	reasonFree        = "no other host answers for it"
 	reasonAnswered    = "another host answers for it"
 	reasonBetterClaim = "another node has it, too, with a better claim"
+	reasonNoCarrier   = "its interface has no carrier"
 	reasonDeaf        = "no peer and no other host of the link answers"
 )
 

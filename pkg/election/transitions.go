@@ -41,6 +41,11 @@ func (t *transition) advance() {
 		t.enter(Leaving, "", reason)
 		return
 	}
+	if t.vip.NoCarrier && t.Phase != Leaving {
+		t.enter(Doubting, "", reasonNoCarrier)
+		t.requestCarrierCheck(*t.vip)
+		return
+	}
 	if t.hasConfirmedLease() && !t.awaitsProvisionalHolder() {
 		t.followLease()
 		return
@@ -81,8 +86,11 @@ func (t *transition) followLease() {
 	}
 }
 
-// hasConfirmedLease reports whether the Lease names the speaker, and a recent renewal shows that this is still so.
-func (t *transition) hasConfirmedLease() bool { return t.hasLease() && t.hasFreshRenewal() }
+// hasConfirmedLease reports whether the Lease names the speaker, and a recent renewal shows that this is still so. The
+// peers may have taken over while the carrier was gone.
+func (t *transition) hasConfirmedLease() bool {
+	return t.hasLease() && t.hasFreshRenewal() && t.view.RenewedAt >= t.vip.CarrierAt
+}
 
 // hasLease reports whether the Lease names the speaker, and no unanswered write may have changed that.
 func (t *transition) hasLease() bool {
@@ -98,7 +106,9 @@ func (t *transition) whyCannotServe() string {
 		return "the speaker has not joined the election"
 	case t.vip.LinkDown:
 		return "this node has no interface for it"
-	case len(t.vip.Candidates) == 0:
+	case t.vip.NoCarrier && !t.awaitsCarrier(*t.vip):
+		return reasonNoCarrier
+	case len(t.vip.Candidates) == 0 && !t.vip.NoCarrier:
 		return cmp.Or(t.vip.LeaveReason, "no node may hold it")
 	case t.view.Stopping && t.view.writesFail():
 		return "the speaker stops, and cannot hand over without the API server"

@@ -213,8 +213,9 @@ func (t *transition) fromDoubting() {
 	if !t.hasContact() {
 		return
 	}
-	t.requestFreeCheck(t.Since)
-	if t.isFreeSince(t.Since) {
+	from := max(t.Since, t.vip.CarrierAt)
+	t.requestFreeCheck(from)
+	if t.isFreeSince(from) {
 		t.enter(Announcing, "", reasonFree)
 	}
 }

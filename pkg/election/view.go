@@ -63,10 +63,14 @@ type VIP struct {
 	MoveTo, MoveReason string
 	// LeaveReason is the reason why the node may not hold the VIP, if any.
 	LeaveReason string
-	// Link is this node's interface for the VIP. LinkDown says that it has none with a carrier. SeparateLink says that
+	// Link is this node's interface for the VIP. LinkDown says that it has none. SeparateLink says that
 	// liveness messages take another interface.
 	Link                   string
 	LinkDown, SeparateLink bool
+	// NoCarrier says that Link has lost its carrier, so that the node is no candidate.
+	NoCarrier bool
+	// CarrierAt is when the carrier was lost or came back, or the candidates changed in between. SetVIPs fills it in.
+	CarrierAt Instant
 }
 
 // without returns the VIP without a node among its candidates.
@@ -75,10 +79,19 @@ func (v VIP) without(node string) VIP {
 	return v
 }
 
+// keepTimes fills in the times of a VIP that the speaker has passed before.
+func (v *VIP) keepTimes(last *VIP, now Instant) {
+	v.Seen, v.CarrierAt = last.Seen, last.CarrierAt
+	if (v.NoCarrier || last.NoCarrier) && !v.equal(*last) {
+		v.CarrierAt = now
+	}
+}
+
 // equal compares all that the speaker passes in.
 func (v VIP) equal(o VIP) bool {
 	sameOrders := v.Name == o.Name && v.MoveTo == o.MoveTo && v.LeaveReason == o.LeaveReason
-	sameLink := v.Link == o.Link && v.LinkDown == o.LinkDown && v.SeparateLink == o.SeparateLink
+	sameCarrier := v.LinkDown == o.LinkDown && v.NoCarrier == o.NoCarrier
+	sameLink := v.Link == o.Link && sameCarrier && v.SeparateLink == o.SeparateLink
 	sameNodes := model.Same(v.Candidates, o.Candidates) || slices.Equal(v.Candidates, o.Candidates)
 	sameCandidates := sameNodes && maps.Equal(v.Weights, o.Weights)
 	return sameOrders && sameLink && sameCandidates

@@ -221,4 +221,6 @@ type Interface struct {
 	Prefixes []netip.Prefix
 	// MAC has the form 02:00:00:00:00:01, or is empty if the interface has no MAC address.
 	MAC string
+	// NoCarrier says that the interface has lost its carrier. Only a node's own plan knows such interfaces.
+	NoCarrier bool `json:"-"`
 }

@@ -58,8 +58,15 @@ func shorten(items []string, separator string) string {
 }
 
 // Interface chooses the interface for a VIP: the first name in allowed that exists on the node. If
-// allowed is empty, Interface chooses the interface with the longest prefix around the VIP.
+// allowed is empty, Interface chooses the interface with the longest prefix around the VIP. An interface without
+// a carrier is the last choice.
 func Interface(interfaces []model.Interface, vip netip.Addr, allowed []string) (string, error) {
+	lacksCarrier := func(item model.Interface) bool { return item.NoCarrier }
+	if slices.ContainsFunc(interfaces, lacksCarrier) {
+		if name, err := Interface(slices.DeleteFunc(slices.Clone(interfaces), lacksCarrier), vip, allowed); err == nil {
+			return name, nil
+		}
+	}
 	for _, name := range allowed {
 		if slices.ContainsFunc(interfaces, func(i model.Interface) bool { return i.Name == name }) {
 			return name, nil

@@ -106,7 +106,7 @@ func (s *Speaker) sendCandidates(status election.Status) {
 }
 
 func (s *Speaker) electionVIP(r *row, livenessLink string) election.VIP {
-	link, err := plan.Interface(s.interfaces, r.addr, r.vip.Spec.Interfaces)
+	link, err := plan.Interface(s.links, r.addr, r.vip.Spec.Interfaces)
 	candidacy := r.candidacy
 	if !r.held {
 		candidacy = candidacy.WithStandby(s.config.Node)
@@ -114,7 +114,7 @@ func (s *Speaker) electionVIP(r *row, livenessLink string) election.VIP {
 	vip := election.VIP{
 		Name: r.vip.Name, Candidates: candidacy.Nodes, Weights: candidacy.Weights,
 		LeaveReason: r.candidacy.Excluded[s.config.Node].Sentence, MoveTo: r.vip.Annotations[v1alpha1.AnnotationMoveTo],
-		Link: link, LinkDown: err != nil, SeparateLink: err == nil && link != livenessLink,
+		Link: link, LinkDown: err != nil, NoCarrier: s.lacksCarrier(link), SeparateLink: err == nil && link != livenessLink,
 	}
 	if node := s.refuges[vip.Name]; node != "" && vip.MoveTo == "" {
 		vip.MoveTo = node
@@ -126,7 +126,7 @@ func (s *Speaker) electionVIP(r *row, livenessLink string) election.VIP {
 // livenessLink returns the interface with the network of the node's first address, or "".
 func (s *Speaker) livenessLink() (link string) {
 	if i, found := findNode(s.nodes.all, s.config.Node); found && len(s.nodes.all[i].Addresses) > 0 {
-		link, _ = plan.Interface(s.interfaces, s.nodes.all[i].Addresses[0], nil) // it may have no carrier
+		link, _ = plan.Interface(s.links, s.nodes.all[i].Addresses[0], nil) // the address may be on no network
 	}
 	return link
 }

@@ -1,6 +1,7 @@
 package speaker
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"slices"
@@ -33,8 +34,8 @@ func (s *Speaker) remainingPermit() time.Duration {
 
 // publishHeld allows the announcer to announce the held VIPs, except the leaving VIPs.
 func (s *Speaker) publishHeld(bindings []model.Binding, leaving []string) {
-	if held := s.announceable.Load(); held != nil && slices.Equal(held.bindings, bindings) &&
-		slices.Equal(held.leaving, leaving) {
+	before := cmp.Or(s.announceable.Load(), &vipSet{})
+	if slices.Equal(before.bindings, bindings) && slices.Equal(before.leaving, leaving) {
 		return
 	}
 	addrs := make(map[netip.Addr]bool, len(bindings))
@@ -47,6 +48,11 @@ func (s *Speaker) publishHeld(bindings []model.Binding, leaving []string) {
 		}
 	}
 	s.announceable.Store(&vipSet{bindings: bindings, leaving: leaving, addrs: addrs})
+	for _, binding := range before.bindings {
+		if addrs[binding.Addr] && !before.addrs[binding.Addr] { // it stays after all
+			s.config.Kernel.Announcer.Repeat(binding)
+		}
+	}
 }
 
 // fence prolongs the lifetimes of the bound VIPs while the node may announce the VIPs. It works at

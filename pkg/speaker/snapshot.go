@@ -126,13 +126,8 @@ func (s *Speaker) readInterfaces() (err error) {
 		own = append(own, foreign...)
 		slices.SortFunc(own, netip.Addr.Compare)
 	}
-	interfaces := []model.Interface{}
-	for _, item := range found {
-		if item.Up {
-			interfaces = append(interfaces,
-				model.Interface{Name: item.Name, Prefixes: item.Prefixes, MAC: item.MAC.String()})
-		}
-	}
+	s.links = linksToPlan(found, s.links)
+	interfaces := withCarrier(s.links)
 	s.reannounce(interfaces)
 	s.interfaces = interfaces
 	if !slices.Equal(s.own, own) { // as when the network plugin starts
@@ -157,7 +152,7 @@ func (s *Speaker) readChecks(status election.Status) {
 func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 	return plan.Snapshot{
 		VIPs: vips, Slices: s.cluster.EndpointSlices, Node: s.config.Node, Nodes: s.nodes.all,
-		Interfaces: s.interfaces, Routers: s.routing.RouterNetworks(), Held: s.holdings.held, Leaving: s.holdings.leaves, Routed: s.routedVIPs,
+		Interfaces: s.links, Routers: s.routing.RouterNetworks(), Held: s.holdings.held, Leaving: s.holdings.leaves, Routed: s.routedVIPs,
 		Down: s.checks.down, Excused: s.checks.excused, Previous: s.drains.Planned(), DrainProgress: s.drains.Progress,
 		DrainRound: s.drains.NextRound(), PolicyBypass: s.info.PolicyBypass, NoRelay: s.relay.problem,
 		Resting: s.role.resting, Reports: s.role.first, StalePods: s.egressPods.stale,
@@ -175,4 +170,17 @@ func (s *Speaker) lastHolders(vip netip.Addr) (addresses []netip.Addr) {
 		}
 	}
 	return addresses
+}
+
+// isServedElsewhere reports whether clients of a VIP now come to another node.
+func (s *Speaker) isServedElsewhere(vip netip.Addr) bool {
+	name := viprequest.VIPName(vip)
+	if candidacy := s.table.find(name).candidacy; candidacy != nil {
+		for node := range candidacy.Ranks {
+			if node != s.config.Node {
+				return true
+			}
+		}
+	}
+	return s.elector.Server(name).Node != ""
 }

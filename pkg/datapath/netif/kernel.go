@@ -133,7 +133,7 @@ func (k *Kernel) Interfaces() ([]Interface, error) {
 		on := prefixes[a.Index]
 		slices.SortFunc(on, netip.Prefix.Compare)
 		up := a.RawFlags&unix.IFF_UP != 0 && a.RawFlags&unix.IFF_RUNNING != 0
-		interfaces = append(interfaces, Interface{Name: a.Name, Index: a.Index, Up: up,
+		interfaces = append(interfaces, Interface{Name: a.Name, Index: a.Index, Up: up, Disabled: a.RawFlags&unix.IFF_UP == 0,
 			MAC: a.HardwareAddr, Prefixes: on})
 	}
 	slices.SortFunc(interfaces, func(a, b Interface) int { return strings.Compare(a.Name, b.Name) })

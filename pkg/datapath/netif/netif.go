@@ -25,7 +25,9 @@ type Interface struct {
 	Name  string
 	Index int
 	Up    bool // enabled and with a carrier (IFF_UP and IFF_RUNNING)
-	MAC   net.HardwareAddr
+	// Disabled says that a person or a program has set the interface down.
+	Disabled bool
+	MAC      net.HardwareAddr
 	// Prefixes are the networks on the link of the interface, sorted. They come from the addresses
 	// of the interface. Link-local networks, /32 and /128 are left out, because bound VIPs have a
 	// /32 or /128.
