@@ -220,11 +220,12 @@ func (s *State) setHeld(now Instant, decision Decision) {
 		s.announcingUntil = now.Add(s.timing.HandOverMax)
 	}
 	if !slices.Equal(s.status.Hold, decision.Hold) ||
-		!slices.Equal(s.status.Leaving, decision.Leaving) {
+		!slices.Equal(s.status.Leaving, decision.Leaving) || !slices.Equal(s.status.LongLived, decision.LongLived) {
 		s.signals.StatusChanged = true
 	}
 	s.status.Hold = decision.Hold
 	s.status.Leaving = decision.Leaving
+	s.status.LongLived = decision.LongLived
 	s.status.Provisional = decision.Provisional
 	s.status.PermitUntil = decision.PermitUntil
 	s.view.PermitUntil = decision.PermitUntil

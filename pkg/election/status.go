@@ -9,6 +9,8 @@ type Status struct {
 	PermitUntil Instant
 	// Provisional names the VIPs of Hold that the node took without a Lease, after a probe on the LAN.
 	Provisional []string
+	// LongLived names the VIPs of Hold that no other node could take. The kernel keeps them beyond PermitUntil.
+	LongLived []string
 	// Settled is true after the speaker has joined the election. Before, Hold is empty because the
 	// holders are unknown.
 	Settled bool

@@ -53,15 +53,22 @@ func (t *transition) advance() {
 	t.followLink()
 }
 
-// expire handles a VIP that the kernel has removed, because the process stood still. Another node may have it by now.
+// expire handles a VIP after the process stood still. Another node may have it by now, and the kernel has removed it unless
+// it is long-lived.
 func (t *transition) expire() {
 	const reason = "the speaker did not prolong its permit to announce in time"
-	if t.Phase == Leaving || t.Holder != t.lease.Holder {
+	switch {
+	case t.Phase == Leaving || t.Holder != t.lease.Holder:
 		t.enter(Standby, "", reason)
-	} else {
+	case t.isLongLived():
+		t.enter(Doubting, "", reason)
+	default:
 		t.vacate(t.view.Self.Node, reason)
 	}
 }
+
+// isLongLived reports whether the VIP shall outlast a stall of the speaker. A short lifetime only makes room for a successor.
+func (t *transition) isLongLived() bool { return t.vip.OnlyCandidate && t.view.Policy == Hold }
 
 // endNeedlessWait stops looking after a VIP that the node does not serve.
 func (t *transition) endNeedlessWait() {

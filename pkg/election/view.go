@@ -56,6 +56,8 @@ type VIP struct {
 	// Candidates are the nodes that may hold the VIP, by their Node objects and interfaces.
 	// Candidates include nodes with dead speakers.
 	Candidates []string
+	// OnlyCandidate says that no other node could take the VIP from this one.
+	OnlyCandidate bool
 	// Weights prefers candidates: only living candidates with the highest weight are chosen.
 	// Missing nodes weigh 0.
 	Weights map[string]int
@@ -93,7 +95,7 @@ func (v VIP) equal(o VIP) bool {
 	sameCarrier := v.LinkDown == o.LinkDown && v.NoCarrier == o.NoCarrier
 	sameLink := v.Link == o.Link && sameCarrier && v.SeparateLink == o.SeparateLink
 	sameNodes := model.Same(v.Candidates, o.Candidates) || slices.Equal(v.Candidates, o.Candidates)
-	sameCandidates := sameNodes && maps.Equal(v.Weights, o.Weights)
+	sameCandidates := sameNodes && maps.Equal(v.Weights, o.Weights) && v.OnlyCandidate == o.OnlyCandidate
 	return sameOrders && sameLink && sameCandidates
 }
 
@@ -176,10 +178,10 @@ type View struct {
 
 // Decision lists the next actions of a speaker.
 type Decision struct {
-	// States has the VIPs in any phase but Standby. Hold, Leaving, Provisional and PermitUntil follow: see Status.
-	States                     map[string]VIPState
-	Hold, Leaving, Provisional []string
-	PermitUntil                Instant
+	// States has the VIPs in any phase but Standby. The lists and PermitUntil follow: see Status.
+	States                                map[string]VIPState
+	Hold, Leaving, Provisional, LongLived []string
+	PermitUntil                           Instant
 	// Changes are the transitions that led to States.
 	Changes []PhaseChange
 

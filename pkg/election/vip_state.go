@@ -66,6 +66,9 @@ func (d *decider) advanceVIPs() {
 		if !t.Phase.announces() {
 			d.out.Leaving = append(d.out.Leaving, name)
 		}
+		if t.isLongLived() {
+			d.out.LongLived = append(d.out.LongLived, name)
+		}
 		if t.Phase != Leaving && !t.hasLease() {
 			d.out.Provisional = append(d.out.Provisional, name)
 		}

@@ -112,7 +112,7 @@ func (s *Speaker) electionVIP(r *row, livenessLink string) election.VIP {
 		candidacy = candidacy.WithStandby(s.config.Node)
 	}
 	vip := election.VIP{
-		Name: r.vip.Name, Candidates: candidacy.Nodes, Weights: candidacy.Weights,
+		Name: r.vip.Name, Candidates: candidacy.Nodes, Weights: candidacy.Weights, OnlyCandidate: candidacy.IsOnly(s.config.Node),
 		LeaveReason: r.candidacy.Excluded[s.config.Node].Sentence, MoveTo: r.vip.Annotations[v1alpha1.AnnotationMoveTo],
 		Link: link, LinkDown: err != nil, NoCarrier: s.lacksCarrier(link), SeparateLink: err == nil && link != livenessLink,
 	}

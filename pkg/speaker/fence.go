@@ -55,6 +55,21 @@ func (s *Speaker) publishHeld(bindings []model.Binding, leaving []string) {
 	}
 }
 
+// passLongLived tells the datapath which VIPs shall outlast the permit to announce.
+func (s *Speaker) passLongLived(names []string) {
+	if slices.Equal(s.longLived, names) {
+		return
+	}
+	s.longLived = names
+	addrs := make(map[netip.Addr]bool, len(names))
+	for _, name := range names {
+		addr, _ := viprequest.ParseVIPName(name) // the name came from an address
+		addrs[addr] = true
+	}
+	s.datapath.SetLongLived(addrs)
+	wake(s.fenceNow)
+}
+
 // fence prolongs the lifetimes of the bound VIPs while the node may announce the VIPs. It works at
 // regular intervals, and at once after interfaces changed.
 func (s *Speaker) fence(ctx context.Context) {

@@ -88,6 +88,7 @@ func (s *Speaker) plan(vips []*v1alpha1.VIP, status election.Status, now time.Ti
 func (s *Speaker) apply(
 	ctx context.Context, vips []*v1alpha1.VIP, result plan.Result, status election.Status,
 ) (datapath.Outcome, error) {
+	s.passLongLived(status.LongLived)
 	s.publishHeld(result.State.Bindings, status.Leaving)
 	s.withdrawStaleRoutes(ctx)
 	outcome, err := s.datapath.Apply(ctx, result.State, status.Settled)

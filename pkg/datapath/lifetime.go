@@ -1,0 +1,143 @@
+package datapath
+
+import (
+	"errors"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+const (
+	// Refresh is due when the VIPs have refreshBefore left. With a long permit it is due when they lag behind the permit
+	// by refreshLag, so that they outlast as long a pause.
+	refreshBefore, refreshLag = 2 * time.Second, 1500 * time.Millisecond
+	// LongLifetime is how long the kernel keeps a VIP that no other node could take. It ends, because another node may
+	// become a candidate while this speaker is dead, and because nobody updates the backends.
+	LongLifetime = 2 * time.Minute
+)
+
+// RefreshDue reports whether the lifetimes of the VIPs should be prolonged soon.
+func (d *Datapath) RefreshDue() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return time.Until(d.livesUntil) <= max(refreshBefore, d.permitLeft()-refreshLag)
+}
+
+// SetLongLived sets the VIPs that get LongLifetime from the next Refresh on.
+func (d *Datapath) SetLongLived(vips map[netip.Addr]bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.longLived = vips
+}
+
+// prolong gives bound VIPs a lifetime, or LongLifetime. An isolated datapath has one lifetime for all. The caller holds mu.
+func (d *Datapath) prolong(bindings []model.Binding, lifetime time.Duration) error {
+	var short, long []model.Binding
+	for _, binding := range bindings {
+		if d.longLived[binding.Addr] {
+			long = append(long, binding)
+		} else {
+			short = append(short, binding)
+		}
+	}
+	addresses := d.kernel.Addresses
+	switch {
+	case len(short) == 0:
+		return addresses.Refresh(bindings, LongLifetime)
+	case len(long) == 0 || d.kernel.Isolated:
+		return addresses.Refresh(bindings, lifetime)
+	}
+	return errors.Join(addresses.Refresh(short, lifetime), addresses.Refresh(long, LongLifetime))
+}
+
+// Refresh prolongs the lifetimes of the bound VIPs. The VIPs of a dead speaker disappear, because
+// no process prolongs the lifetimes. Refresh also restores VIPs that another program removed, and
+// returns the repairs. Otherwise the VIPs could wait long for a running Apply. complete is false
+// if a VIP was missing. The next Apply then reads the addresses.
+func (d *Datapath) Refresh() (repairs Repairs, complete bool, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	repairs, err = d.refreshRoutedVIPs()
+	if err != nil {
+		return nil, true, err
+	}
+	if len(d.bound) == 0 {
+		d.livesUntil = time.Time{}
+	}
+	lifetime := d.lifetime()
+	if lifetime <= 0 || len(d.bound) == 0 {
+		return repairs, true, nil
+	}
+	have, err := d.findBound()
+	if err != nil {
+		return nil, true, err
+	}
+	until := time.Now().Add(lifetime)
+	there := intersect(d.bound, have)
+	var removed []model.Binding
+	complete = len(there) == len(d.bound)
+	if !complete {
+		d.Invalidate(LayerAddresses)
+		removed = d.vanishedVIPs(have)
+	}
+	// Bind first: another program may have put its own address in the place of a VIP, and Refresh
+	// would rewrite the address.
+	if len(removed) > 0 {
+		failed := d.kernel.Addresses.Bind(removed, lifetime)
+		if err := errors.Join(slices.Collect(maps.Values(failed))...); err != nil {
+			return nil, complete, errors.Join(err, d.prolong(there, lifetime))
+		}
+	}
+	if err := d.prolong(append(there, removed...), lifetime); err != nil {
+		return nil, complete, err
+	}
+	d.queueReturnedVIPs(there, removed)
+	if len(there)+len(removed) == len(d.bound) {
+		d.livesUntil = until
+	}
+	if repairs == nil {
+		repairs = Repairs{}
+	}
+	for _, binding := range removed {
+		repairs.add(LayerAddresses, describeBinding(binding))
+	}
+	return repairs, complete, nil
+}
+
+// findBound lists the addresses only if a VIP may be gone. The caller holds mu.
+func (d *Datapath) findBound() ([]model.Binding, error) {
+	if time.Now().Before(d.livesUntil) && d.kernel.Addresses.StillBound(d.bound) {
+		return d.bound, nil
+	}
+	return d.kernel.Addresses.Bound()
+}
+
+// ExtendLifetimes gives all held and bound VIPs a last lifetime for the node's next speaker. The lifetime does
+// not depend on the permit to announce.
+func (d *Datapath) ExtendLifetimes(held []model.Binding, lifetime time.Duration) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	have, err := d.kernel.Addresses.Bound()
+	if err != nil {
+		return err
+	}
+	return d.prolong(intersect(held, have), lifetime)
+}
+
+// lifetime returns how long the kernel may keep a VIP: the rest of the permit to announce in whole seconds,
+// because the kernel counts seconds. The value is rounded down, because the kernel may remove an address a
+// second late. Less than two seconds are rounded up: while a renewal is under way, a busy speaker must not have
+// to return within one second. Other nodes wait for the longer TTake.
+func (d *Datapath) lifetime() time.Duration {
+	switch left := d.permitLeft(); {
+	case left <= 0:
+		return 0
+	case left <= time.Second:
+		return time.Second
+	default:
+		return max(left.Truncate(time.Second), 2*time.Second)
+	}
+}

@@ -1,0 +1,25 @@
+package plan
+
+import "github.com/fairlead/fairlead/pkg/model/reason"
+
+// IsOnly reports whether a node is the only candidate, and no other node would become one if it died.
+func (c *Candidacy) IsOnly(node string) bool {
+	if len(c.Nodes) != 1 || c.Nodes[0] != node || len(c.reserves) > 0 {
+		return false
+	}
+	for other, found := range c.Excluded {
+		if other != node && !barsInAnyCase(found) {
+			return false
+		}
+	}
+	return true
+}
+
+// barsInAnyCase reports whether a reason excludes a node even if there is no better one.
+func barsInAnyCase(found reason.Finding) bool {
+	switch found.Reason {
+	case reason.NoSpeaker, reason.NoPodThere, reason.Unselected, reason.Misplaced, reason.Unfit:
+		return true
+	}
+	return found == reason.Excluded.For(labelExclude)
+}
