@@ -40,6 +40,7 @@ func (c *Controller) runWorkers(ctx context.Context) {
 	workers.Go(func() { runWorker(ctx, c, queuePools, c.poolQueue, c.reconcilePool) })
 	workers.Go(func() { runWorker(ctx, c, queueConfigMaps, c.configMapQueue, c.reconcileConfigMap) })
 	workers.Go(func() { wait.UntilWithContext(ctx, c.syncClusterRanges, clusterRangesInterval) })
+	workers.Go(func() { c.sweepHeartbeats(ctx) })
 	<-ctx.Done()
 	c.shutDown()
 	workers.Wait()

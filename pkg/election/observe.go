@@ -119,6 +119,7 @@ func (s *State) observePeer(now Instant, node string, heartbeat *coordinationv1.
 		}
 	}
 	s.view.Peers[node] = peer
+	delete(s.withoutHeartbeat, node)
 	if _, decoded := s.view.Infos[node]; !sameInfo || !decoded {
 		info, err := decodeInfo(heartbeat.Annotations[annotationSpeaker])
 		if err != nil {
@@ -169,6 +170,7 @@ func (s *State) observeDeletion(now Instant, lease *coordinationv1.Lease) {
 	if peer, known := s.view.Peers[node]; ok && known {
 		peer.Version = ""
 		peer.VersionSeen = now
+		s.withoutHeartbeat[node] = now
 		s.view.Peers[node] = peer
 		s.signals.StatusChanged = true
 		if info := s.view.Infos[node]; info.Resting {

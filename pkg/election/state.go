@@ -44,6 +44,8 @@ type State struct {
 	successorHeard map[string]Instant
 	reported       PeerStatuses       // a copy of View.Infos that nobody changes; nil: outdated
 	renewalsSeen   map[string]Instant // of peers, by node
+	// withoutHeartbeat has the time at which the heartbeat of a peer was deleted.
+	withoutHeartbeat map[string]Instant
 	// silentPeers and cannotWritePeers are those of the last decision, in order: see PeerStatus.
 	silentPeers, cannotWritePeers []string
 
@@ -96,8 +98,8 @@ func NewState(
 			Witnesses: map[string]Probe{}, ProbesPass: map[NodeLink]bool{},
 			OffLinkAt: map[NodeLink]Instant{},
 		},
-		successorHeard: map[string]Instant{},
-		nodeWithMAC:    map[string]string{}, renewalsSeen: map[string]Instant{},
+		successorHeard: map[string]Instant{}, withoutHeartbeat: map[string]Instant{},
+		nodeWithMAC: map[string]string{}, renewalsSeen: map[string]Instant{},
 		leases: map[string]*coordinationv1.Lease{}, deletedVersions: map[string]uint64{},
 		successions: Successions{}, successionsFrom: map[string]*coordinationv1.Lease{},
 		requests: requests{underWay: map[string]bool{}, failedAt: map[string]Instant{}},
@@ -129,6 +131,7 @@ func (s *State) Next(now Instant) Step {
 	s.settle(now)
 	s.findSpare(now)
 	s.forgetHandedOver(now)
+	s.forgetRemovedNodes(now)
 	decision := Decide(now, s.timing, s.view)
 	s.setStates(now, decision)
 	s.setHeld(now, decision)

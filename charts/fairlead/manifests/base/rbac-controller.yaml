@@ -130,10 +130,10 @@ rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create]
-  # Speakers list the addresses of their nodes in their heartbeats.
+  # Speakers list the addresses of their nodes in their heartbeats. Those of removed nodes are deleted.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
-    verbs: [list, watch]
+    verbs: [list, watch, delete]
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     resourceNames: [fairlead-controller]

@@ -1,0 +1,78 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/election"
+)
+
+// A speaker cannot delete its heartbeat when its machine is switched off. An owner reference to the Node would delete it too
+// early: for some seconds after a failover, only the dead holder's heartbeat names the successors.
+
+// heartbeatSweepEvery is longer than the pause between two renewals of an idle speaker.
+const heartbeatSweepEvery = 20 * time.Second
+
+// sweepHeartbeats deletes the heartbeats that have had no Node and no renewal for two sweeps in a row.
+func (c *Controller) sweepHeartbeats(ctx context.Context) {
+	var before map[string]string
+	wait.UntilWithContext(ctx, func(ctx context.Context) {
+		versions := map[string]string{}
+		var stale []*coordinationv1.Lease
+		for _, lease := range c.heartbeatsWithoutNode() {
+			versions[lease.Name] = lease.ResourceVersion
+			if version, known := before[lease.Name]; known && version == lease.ResourceVersion {
+				stale = append(stale, lease)
+			}
+		}
+		before = versions
+		if err := c.deleteHeartbeats(ctx, stale); err != nil && ctx.Err() == nil {
+			klog.FromContext(ctx).Error(err, "Cannot delete the heartbeats of removed nodes, will retry")
+		}
+	}, heartbeatSweepEvery)
+}
+
+func (c *Controller) heartbeatsWithoutNode() (orphans []*coordinationv1.Lease) {
+	for _, object := range c.nodes.factory.Coordination().V1().Leases().Informer().GetStore().List() {
+		lease := object.(*coordinationv1.Lease)
+		if _, err := c.nodes.nodes.Get(election.NodeOfHeartbeat(lease)); apierrors.IsNotFound(err) {
+			orphans = append(orphans, lease)
+		}
+	}
+	return orphans
+}
+
+// deleteHeartbeats deletes some heartbeats, unless they have changed or the holder of a VIP depends on them.
+func (c *Controller) deleteHeartbeats(ctx context.Context, stale []*coordinationv1.Lease) error {
+	if len(stale) == 0 {
+		return nil
+	}
+	leases := c.config.Core.CoordinationV1().Leases(c.config.SpeakerNamespace)
+	all, err := leases.List(ctx, metav1.ListOptions{LabelSelector: election.LabelLease})
+	if err != nil {
+		return fmt.Errorf("list the Leases of speakers: %w", err)
+	}
+	needed := election.NodesWithSuccessions(all.Items)
+	var failures []error
+	for _, lease := range stale {
+		node := election.NodeOfHeartbeat(lease)
+		if needed[node] {
+			continue
+		}
+		err := leases.Delete(ctx, lease.Name, *metav1.NewRVDeletionPrecondition(lease.ResourceVersion))
+		if err == nil {
+			klog.FromContext(ctx).Info("Deleted the heartbeat of a removed node", "node", node)
+		} else if !apierrors.IsConflict(err) && !apierrors.IsNotFound(err) {
+			failures = append(failures, fmt.Errorf("delete Lease %s: %w", lease.Name, err))
+		}
+	}
+	return errors.Join(failures...)
+}

@@ -1,0 +1,53 @@
+package election
+
+import (
+	"maps"
+	"strings"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+)
+
+// forgetRemovedNodes forgets the peers that have had no heartbeat for IdleExpiry, and get no keepalives because their Node
+// is gone. Until then their kernels may answer for VIPs.
+func (s *State) forgetRemovedNodes(now Instant) {
+	for node, deletedAt := range s.withoutHeartbeat {
+		if _, hasNode := s.view.Liveness[node]; !hasNode && now >= deletedAt.Add(s.timing.IdleExpiry) {
+			s.forgetNode(node)
+		}
+	}
+}
+
+func (s *State) forgetNode(node string) {
+	delete(s.withoutHeartbeat, node)
+	delete(s.view.Peers, node)
+	delete(s.view.Infos, node)
+	delete(s.renewalsSeen, node)
+	delete(s.requests.failedAt, HeartbeatName(node))
+	maps.DeleteFunc(s.nodeWithMAC, func(_, owner string) bool { return owner == node })
+	maps.DeleteFunc(s.view.ProbesPass, func(at NodeLink, _ bool) bool { return at.Node == node })
+	maps.DeleteFunc(s.view.OffLinkAt, func(at NodeLink, _ Instant) bool { return at.Node == node })
+	s.reported = nil
+	s.signals.StatusChanged = true
+}
+
+// NodeOfHeartbeat returns the node whose speaker writes a heartbeat Lease.
+func NodeOfHeartbeat(lease *coordinationv1.Lease) string {
+	return strings.TrimPrefix(lease.Name, heartbeatPrefix)
+}
+
+// NodesWithSuccessions returns the nodes in whose heartbeats alone the holder of some VIP is written.
+func NodesWithSuccessions(leases []coordinationv1.Lease) map[string]bool {
+	successions := Successions{}
+	for i := range leases {
+		_ = successions.Read(NodeOfHeartbeat(&leases[i]), &leases[i]) // damaged successions name no holder
+	}
+	nodes := map[string]bool{}
+	for i := range leases {
+		if vip, isHolder := strings.CutPrefix(leases[i].Name, holderPrefix); isHolder {
+			for _, revoked := range successions.lineage(vip, readHolderLease(&leases[i])) {
+				nodes[revoked.Node] = true
+			}
+		}
+	}
+	return nodes
+}
