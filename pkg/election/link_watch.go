@@ -66,7 +66,8 @@ func (d *decider) watchLinks() {
 	for at, watch := range d.out.Watches {
 		d.wakeAt(watch.DueAt)
 		// A search asks the same, and the packets of both would add up just before a takeover.
-		isSearched := d.isSuspect(at.Node) && !d.view.Searches[at.Node].Answered && !d.view.hearsNoHostOn(at.Link)
+		isOverdue := d.isPast(d.view.Liveness[at.Node].unansweredFor(overdueAfter))
+		isSearched := isOverdue && !d.view.Searches[at.Node].Answered && !d.view.hearsNoHostOn(at.Link)
 		if d.isPast(watch.DueAt) && !isSearched {
 			watch.DueAt = never
 			d.out.Watches[at] = watch

@@ -48,6 +48,8 @@ type monitor struct {
 	mu      sync.RWMutex
 	watched map[model.Binding]int // how many callers watch the binding
 	pending map[claimKey]time.Time
+	// Until overhearUntil the announcements of unwatched addresses count, too.
+	overhearUntil time.Time
 }
 
 func newMonitor(wakeUp func()) *monitor {
@@ -75,6 +77,25 @@ func (m *monitor) unwatch(bindings []model.Binding) {
 	}
 }
 
+// overhearFor covers the first two announcements of a successor.
+const overhearFor = 2 * time.Second
+
+// overhear collects all announcements for a moment. A standby that hears a successor need not ask for its VIPs.
+func (m *monitor) overhear() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.overhearUntil = time.Now().Add(overhearFor)
+}
+
+// isAnnouncement reports whether a frame with a subjectAddr is a gratuitous ARP, or an advertisement with the flag Override.
+func isAnnouncement(frame []byte) bool {
+	if isARP(frame) {
+		return [4]byte(frame[atARPSender:]) == [4]byte(frame[atARPTarget:])
+	}
+	const atFlags, override = atICMP + 4, 0x20 // RFC 4861, section 4.4
+	return frame[atICMP] == advertisementType && frame[atFlags]&override != 0
+}
+
 // receive handles a frame that arrived on an interface. On a busy LAN most frames concern
 // unwatched addresses and cost only a map lookup.
 func (m *monitor) receive(name string, frame []byte) {
@@ -84,7 +105,7 @@ func (m *monitor) receive(name string, frame []byte) {
 	}
 	b := model.Binding{Addr: addr, Interface: name}
 	m.mu.RLock()
-	watched := m.watched[b] > 0
+	watched := m.watched[b] > 0 || (isAnnouncement(frame) && time.Now().Before(m.overhearUntil))
 	m.mu.RUnlock()
 	if !watched {
 		return
@@ -96,7 +117,7 @@ func (m *monitor) receive(name string, frame []byte) {
 // queueClaim queues a claim of a watched address for the goroutine of Run.
 func (m *monitor) queueClaim(key claimKey) {
 	m.mu.Lock()
-	if m.watched[key.binding] > 0 && len(m.pending) < maxPending {
+	if len(m.pending) < maxPending {
 		m.pending[key] = time.Now()
 	}
 	m.mu.Unlock()

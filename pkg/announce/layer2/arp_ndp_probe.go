@@ -39,8 +39,13 @@ func (a *Announcer) Probe(ctx context.Context, bindings []model.Binding) (map[ne
 
 // Search is like Probe, for VIPs that a known node should have: see Config.Holder. It asks that node by unicast, which
 // passes switches that drop or suppress probes. A node that is gone costs three packets, however many VIPs it had.
+// Config.Seen then gets the announcements of its successors.
 func (a *Announcer) Search(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
-	return a.await(ctx, newProbeSession(bindings, a.holder))
+	found, err := a.await(ctx, newProbeSession(bindings, a.holder))
+	if len(found) < len(bindings) {
+		a.monitor.overhear()
+	}
+	return found, err
 }
 
 func (a *Announcer) await(ctx context.Context, s *probeSession) (map[netip.Addr]model.AddressClaim, error) {

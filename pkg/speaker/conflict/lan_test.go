@@ -278,7 +278,7 @@ func TestHolderAnnouncesAVIPWhenASecondHolderLetsGo(t *testing.T) {
 	}
 }
 
-func TestProbeFromAForeignHostIsReportedButNotDefended(t *testing.T) {
+func TestProbeFromAForeignHostIsNoConflict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
 		l.admits(vip4, vip6)
@@ -287,7 +287,7 @@ func TestProbeFromAForeignHostIsReportedButNotDefended(t *testing.T) {
 		probe := addressClaim(vip6, foreignMAC)
 		probe.Probing = true
 		l.HandleAddressClaim(probe)
-		if text, _ := l.message(vip6); !strings.Contains(text, "asks for it") ||
+		if text, _ := l.message(vip6); text != "" ||
 			len(l.kernel.announcer.Defended()) != 0 {
 			t.Errorf("the message is: %s", text)
 		}
