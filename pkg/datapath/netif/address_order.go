@@ -49,4 +49,8 @@ func (k *Kernel) removeVIPsInFront(vips []indexedBinding) {
 	_ = k.write(slices.DeleteFunc(slices.Clone(vips), func(a indexedBinding) bool { // what stays is refreshed
 		return !slices.Contains(*front, a.Binding)
 	}), removeOp)
+	others := slices.DeleteFunc(*front, func(b model.Binding) bool {
+		return slices.ContainsFunc(vips, func(a indexedBinding) bool { return a.Binding == b })
+	})
+	k.front.CompareAndSwap(nil, &others) // they have another lifetime, and a Refresh of their own
 }
