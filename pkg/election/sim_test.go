@@ -59,6 +59,7 @@ type setup struct {
 	pause       time.Duration // the longest time between two decisions of a speaker; 0: 200 ms, as on a busy machine
 	rosters     bool          // the speakers follow a roster, unless they are old
 	local       bool          // only the first node may hold the first VIP
+	secondLink  bool          // the VIPs are on another link than the keepalives
 	broken      broken
 }
 
@@ -94,6 +95,8 @@ type simNode struct {
 	synced      bool          // the process has read all Leases
 	cut, lanCut bool
 	noCarrier   bool // the node knows of lanCut
+	half        int  // of the second link; nodes of different halves do not hear each other there
+	dataCut     bool // its second link passes nothing
 	cordoned    bool
 	lag         time.Duration // that each request to the API server takes in addition
 	starvedAt   time.Duration
@@ -180,6 +183,9 @@ func (s *sim) learnCandidates() {
 		var vips []VIP
 		for _, vip := range s.vips {
 			next := VIP{Name: vip, Candidates: names, MoveTo: s.moveTo, Weights: s.spareWeights(), NoCarrier: node.noCarrier}
+			if s.setup.secondLink {
+				next.Link, next.SeparateLink = secondLink, true
+			}
 			if s.setup.local && vip == s.vips[0] {
 				next.Candidates = all[:1]
 			}
@@ -299,7 +305,7 @@ func (s *sim) overhear(n *simNode) {
 		return
 	}
 	for _, other := range s.nodes {
-		if other == n || other.down || other.lanCut {
+		if other == n || other.down || !n.sharesLinkWith(other) {
 			continue
 		}
 		for vip, began := range other.since {

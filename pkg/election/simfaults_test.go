@@ -25,6 +25,7 @@ const (
 	isSlow       faultKind = "waits up to 4 s for each answer of the API server"
 	losesLAN     faultKind = "is cut from the other nodes, or no more"
 	losesCarrier faultKind = "loses its carrier, or gets it back"
+	losesData    faultKind = "is cut from the second link, or no more"
 	apiIsFull    faultKind = "the API server refuses writes, or no more"
 	heals        faultKind = "is well"
 	isCordoned   faultKind = "is cordoned, or no more"
@@ -108,6 +109,8 @@ func (s *sim) strike(f fault) {
 		n.lanCut = !n.lanCut || n.noCarrier
 	case losesCarrier:
 		s.setCarrier(n, n.noCarrier)
+	case losesData:
+		n.dataCut = !n.dataCut
 	case apiIsFull:
 		s.apiFull = !s.apiFull
 	case heals:
@@ -168,6 +171,7 @@ func (s *sim) heal(n *simNode) {
 		s.begin(n)
 	}
 	s.setCarrier(n, true)
+	n.dataCut = false
 	n.down, n.off, n.cut, n.lanCut, n.lag = false, false, false, false, 0
 }
 

@@ -44,9 +44,13 @@ func (s *sim) probePeers(n *simNode, step Step) {
 			state.Probed(s.clock(n), step.Probe, answers)
 		})
 	}
+	for at, vip := range step.WatchProbes {
+		s.search(n, []string{vip}, func(answers Answers) { state.Watched(s.clock(n), at, vip, answers) })
+	}
 	for _, link := range step.Witness {
 		s.after(s.livenessDelay(), func() {
-			answered := !n.lanCut && !s.setup.alone || s.setup.broken.witnessAlways
+			isCut := n.lanCut || (n.dataCut && link == secondLink)
+			answered := (!isCut && !s.setup.alone) || s.setup.broken.witnessAlways
 			s.whenUp(n, func() { state.Witnessed(link, answered) })
 		})
 	}
@@ -110,7 +114,7 @@ func (s *sim) search(n *simNode, vips []string, done func(Answers)) {
 		s.after(round*40*time.Millisecond, func() {
 			for _, vip := range vips {
 				for _, other := range s.serving(vip) {
-					if other != n && !other.lanCut && !n.lanCut && !s.setup.broken.lanSilent {
+					if other != n && n.sharesLinkWith(other) && !s.setup.broken.lanSilent {
 						answers[vip] = other.mac()
 						s.repeat(vip, n, other)
 					}

@@ -1,0 +1,44 @@
+package election
+
+import (
+	"testing"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+func TestOnlyARemovedNodeIsForgotten(t *testing.T) {
+	s := NewState("a", DefaultTiming(), Hold, time.Now, klog.Logger{})
+	s.SetInfo(Info{})
+	for _, node := range []string{"removed", "stays"} {
+		lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{ResourceVersion: "1"}}
+		info := Info{Interfaces: []model.Interface{{Name: "eth0", MAC: node}}}
+		fillHeartbeat(lease, Identity{node, "1"}, info, time.Second, metav1.NowMicro())
+		s.LeaseChanged(second, lease)
+		s.HeardProbe("eth0", node)
+		s.LeaseDeleted(2*second, lease)
+	}
+	s.SetLiveness(map[string]PeerLiveness{"stays": {}})
+	s.Next(60 * second)
+	sizes := [...]int{len(s.view.Peers), len(s.view.Infos), len(s.nodeWithMAC), len(s.view.ProbesPass)}
+	if sizes != [...]int{1, 1, 1, 1} || s.Status(60*second).Peers.Find("stays").Heartbeat == nil {
+		t.Errorf("the tables have %v rows, and the peers are %v", sizes, s.view.Peers)
+	}
+}
+
+func TestAHeartbeatIsNeededUntilTheSuccessorHasWrittenItsLease(t *testing.T) {
+	dead, next := Identity{"dead", "1"}, Identity{"next", "1"}
+	leases := make([]coordinationv1.Lease, 2)
+	fillHeartbeat(&leases[0], dead, Info{}, time.Second, metav1.NowMicro())
+	writeSuccessions(&leases[0], Successions{dead: {Successors: map[string]Identity{"vip": next}}})
+	for holder, want := range map[Identity]bool{dead: true, next: false} {
+		fillHolderLease(&leases[1], holder, "", Move{VIP: "vip", To: holder}, metav1.NowMicro())
+		if needed := NodesWithSuccessions(leases)["dead"]; needed != want {
+			t.Errorf("with %s in the Lease the heartbeat is needed: %v", holder.Node, needed)
+		}
+	}
+}

@@ -1,0 +1,77 @@
+package election
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+)
+
+const secondLink = "eth1"
+
+// sharesLinkWith reports whether ARP and NDP for VIPs pass between two nodes.
+func (n *simNode) sharesLinkWith(other *simNode) bool {
+	isOn := func(n *simNode) bool { return !n.lanCut && !n.dataCut }
+	return isOn(n) && isOn(other) && n.half == other.half
+}
+
+func anything() error { return nil }
+
+// leasesUnchanged fails when a holder Lease is written.
+func leasesUnchanged(s *sim) func() error {
+	versions := func() (all []string) {
+		for _, vip := range s.vips {
+			all = append(all, s.store.leases[HolderLeaseName(vip)].ResourceVersion)
+		}
+		return all
+	}
+	before := versions()
+	return func() error {
+		if now := versions(); !slices.Equal(before, now) {
+			return fmt.Errorf("the versions of the holder Leases went from %v to %v", before, now)
+		}
+		return nil
+	}
+}
+
+func TestAHolderLosesItsSecondLink(t *testing.T) {
+	t.Parallel()
+	clusters(t, []int{2, 4}, setup{secondLink: true}, func(t *testing.T, s *sim) {
+		vip := s.vips[0]
+		old := s.holderOf(t, vip)
+		old.dataCut = true
+		s.playFor(t, 3*time.Second, anything)
+		if s.holderOf(t, vip) == old {
+			t.Fatalf("%s still has %s", old.name, vip)
+		}
+		s.playFor(t, 10*time.Second, anything)
+		old.dataCut = false
+		s.playFor(t, 10*time.Second, stayOn(t, s))
+	})
+}
+
+func TestTheHalvesOfASplitLinkDoNotFightForTheLease(t *testing.T) {
+	t.Parallel()
+	clusters(t, []int{2, 4}, setup{secondLink: true}, func(t *testing.T, s *sim) {
+		s.holderOf(t, s.vips[0]).half = 1
+		s.playFor(t, 20*time.Second, anything)
+		s.playFor(t, 20*time.Second, leasesUnchanged(s))
+	})
+}
+
+func TestAHolderThatNeverAnsweredOnALinkKeepsItsVIPs(t *testing.T) {
+	t.Parallel()
+	s := newSim(1, setup{nodes: 3, vips: 3, policy: Hold, liveness: true, secondLink: true})
+	s.nodes[2].half = 1
+	s.playFor(t, begun, oneAnnounces(s))
+	if len(s.nodes[2].hold) == 0 {
+		t.Fatal("the node behind the other switch has no VIP")
+	}
+	s.playFor(t, 30*time.Second, both(oneAnnounces(s), stayOn(t, s)))
+}
+
+func TestAllVIPsHaveOneHolderAfterFaultsOfTheSecondLink(t *testing.T) {
+	t.Parallel()
+	playAll(t, setup{policy: Hold, liveness: true, secondLink: true}, func(*sim) func() error { return anything }, allHeld,
+		losesData, losesData, losesCarrier, losesAPI, freezes, isCordoned, heals, heals)
+}

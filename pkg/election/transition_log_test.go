@@ -1,0 +1,31 @@
+package election
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"k8s.io/klog/v2/textlogger"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+)
+
+func TestTheLogOfAFailoverHasTheAddressAndTheReason(t *testing.T) {
+	s := newSim(1, setup{nodes: 3, policy: Hold, liveness: true, pause: promptly})
+	s.vips = []string{viprequest.VIPName(netip.MustParseAddr("2001:db8::100"))}
+	s.learnCandidates()
+	s.playFor(t, begun, oneAnnounces(s))
+	var log strings.Builder
+	for _, n := range s.nodes {
+		n.state.logger = textlogger.NewLogger(textlogger.NewConfig(textlogger.Output(&log)))
+	}
+	old := s.holderOf(t, s.vips[0])
+	old.down, old.ended = true, true
+	s.playFor(t, 10*time.Second, anything)
+	want := `"Taking VIPs" vips=["2001:db8::100"] reason="the Lease names node ` + s.holderOf(t, s.vips[0]).name +
+		`, because the speaker of node ` + old.name + ` ended"`
+	if !strings.Contains(log.String(), want) {
+		t.Errorf("the log lacks %s:\n%s", want, &log)
+	}
+}
