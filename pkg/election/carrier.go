@@ -1,6 +1,7 @@
 package election
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -11,15 +12,20 @@ import (
 // portsUpWithin is how much later than this node's port the other ports of a switch may come up.
 const portsUpWithin = 2 * time.Second
 
-// awaitsCarrier reports whether the node keeps a VIP on an interface without a carrier.
+// awaitsCarrier reports whether the node keeps a VIP on an interface without a carrier. A peer gets the time to report a
+// loss of its own, and this node the time to notice that its carrier is back.
 func (d *decider) awaitsCarrier(vip VIP) bool {
-	return vip.NoCarrier && d.view.States[vip.Name].Phase.serves() && !d.peerHasCarrier(vip)
+	if !vip.NoCarrier {
+		return false
+	}
+	state := d.view.States[vip.Name]
+	peerIsBetter := state.PeerHasCarrierAt > 0 && d.isPast(state.PeerHasCarrierAt.Add(d.timing.Silence))
+	return state.Phase.serves() && !peerIsBetter
 }
 
-// peerHasCarrier reports whether a peer is still a candidate, although it has had the time and the means to report a
-// loss of its own. That takes a second network.
+// peerHasCarrier reports whether a peer is a candidate, by news from after the loss. That takes a second network.
 func (d *decider) peerHasCarrier(vip VIP) bool {
-	if !d.isPast(vip.CarrierAt.Add(d.timing.Silence)) || d.view.RenewedAt < vip.CarrierAt {
+	if d.view.RenewedAt < vip.CarrierAt {
 		return false
 	}
 	return slices.ContainsFunc(vip.Candidates, func(node string) bool {
@@ -29,10 +35,22 @@ func (d *decider) peerHasCarrier(vip VIP) bool {
 	})
 }
 
-// requestCarrierCheck requests what peerHasCarrier reads.
-func (d *decider) requestCarrierCheck(vip VIP) {
-	d.wakeAt(vip.CarrierAt.Add(d.timing.Silence))
-	d.requestKeepalives(vip.CarrierAt)
+// awaitCarrier keeps the VIP without gratuitous ARP, and looks for a peer with a carrier.
+func (t *transition) awaitCarrier() {
+	t.enter(Doubting, "", reasonNoCarrier)
+	if !t.peerHasCarrier(*t.vip) {
+		t.PeerHasCarrierAt = 0
+		t.requestKeepalives(t.vip.CarrierAt)
+		return
+	}
+	t.PeerHasCarrierAt = cmp.Or(t.PeerHasCarrierAt, t.now)
+	t.wakeAt(t.PeerHasCarrierAt.Add(t.timing.Silence))
+}
+
+// hasNoClients reports whether the node has not announced the VIP since it lost its carrier. If the VIP has a new holder,
+// the neighbours know only that one.
+func (t *transition) hasNoClients() bool {
+	return t.vip.NoCarrier || (t.Phase == Doubting && t.Since < t.vip.CarrierAt)
 }
 
 // mayProbeFrom returns from when a probe without an answer says something about the holder of a VIP.

@@ -30,6 +30,7 @@ func (d *decider) setTimers() {
 	}
 	for _, vip := range d.view.VIPs {
 		d.wakeAt(mayProbeFrom(vip))
+		d.wakeAt(d.ownMoveFrom(vip))
 	}
 	for vip, asked := range d.view.HandedOver {
 		d.wakeAt(d.view.handOverEnds(d.timing, vip, asked)) // isHandedOver

@@ -38,12 +38,11 @@ func (t *transition) advance() {
 		return
 	}
 	if reason := t.whyPassedOn(); reason != "" {
-		t.enter(Leaving, "", reason)
+		t.leave(reason)
 		return
 	}
 	if t.vip.NoCarrier && t.Phase != Leaving {
-		t.enter(Doubting, "", reasonNoCarrier)
-		t.requestCarrierCheck(*t.vip)
+		t.awaitCarrier()
 		return
 	}
 	if t.hasConfirmedLease() && !t.awaitsProvisionalHolder() {
@@ -51,6 +50,14 @@ func (t *transition) advance() {
 		return
 	}
 	t.followLink()
+}
+
+func (t *transition) leave(reason string) {
+	if reason == reasonLease && t.hasNoClients() {
+		t.enter(Standby, "", reason)
+	} else {
+		t.enter(Leaving, "", reason)
+	}
 }
 
 // expire handles a VIP after the process stood still. Another node may have it by now, and the kernel has removed it unless

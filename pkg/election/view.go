@@ -63,6 +63,8 @@ type VIP struct {
 	Weights map[string]int
 	// MoveTo is the node to which a user has asked to move the VIP. With a MoveReason the speaker itself asks.
 	MoveTo, MoveReason string
+	// MoveSeen is when MoveTo last changed. SetVIPs fills it in.
+	MoveSeen Instant
 	// LeaveReason is the reason why the node may not hold the VIP, if any.
 	LeaveReason string
 	// Link is this node's interface for the VIP. LinkDown says that it has none. SeparateLink says that
@@ -83,7 +85,10 @@ func (v VIP) without(node string) VIP {
 
 // keepTimes fills in the times of a VIP that the speaker has passed before.
 func (v *VIP) keepTimes(last *VIP, now Instant) {
-	v.Seen, v.CarrierAt = last.Seen, last.CarrierAt
+	v.Seen, v.CarrierAt, v.MoveSeen = last.Seen, last.CarrierAt, last.MoveSeen
+	if v.MoveTo != last.MoveTo {
+		v.MoveSeen = now
+	}
 	if (v.NoCarrier || last.NoCarrier) && !v.equal(*last) {
 		v.CarrierAt = now
 	}

@@ -44,6 +44,8 @@ type VIPState struct {
 	Rank      int
 	TurnsFrom Instant
 	Probe     Probe
+	// PeerHasCarrierAt is since when a peer has a carrier while this node has none, or 0.
+	PeerHasCarrierAt Instant
 }
 
 // advanceVIPs brings the state of each VIP up to date, and lists the VIPs to hold.
