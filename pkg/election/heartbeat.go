@@ -200,17 +200,24 @@ func (s *State) announceRestart() (*Request, error) {
 	if !s.view.Registered || own == nil {
 		return nil, errors.New("this speaker has no heartbeat")
 	}
+	// The speaker may still find that its node shuts down, and must then know the version to end its epoch.
+	remember := func(_ Instant, written *coordinationv1.Lease, err error) (*Request, error) {
+		if err == nil {
+			s.leases[written.Name] = written
+		}
+		return nil, err
+	}
 	write := func(last *coordinationv1.Lease) *Request {
 		lease := last.DeepCopy()
 		now := metav1.NewMicroTime(s.wallClock())
 		fillHeartbeat(lease, self, s.nextHeartbeatInfo(last), s.timing.RestartGrace, now)
 		markRestarting(lease, s.timing.RestartGrace)
-		return &Request{Verb: Write, Lease: lease, answered: noFollowUp}
+		return &Request{Verb: Write, Lease: lease, answered: remember}
 	}
 	request := write(own)
-	request.answered = func(_ Instant, _ *coordinationv1.Lease, err error) (*Request, error) {
+	request.answered = func(now Instant, written *coordinationv1.Lease, err error) (*Request, error) {
 		if !errors.Is(err, ErrConflict) {
-			return nil, err
+			return remember(now, written, err)
 		}
 		// The last renewal may have been written although the election ended before its answer
 		// came.
