@@ -16,6 +16,8 @@ const (
 	watchersPerLink = 2
 	// missesOffLink probes in a row must stay unanswered. They have twelve packets, and take 0.56 s.
 	missesOffLink = 4
+	// On a slow network up to maxQuickProbes follow each other at once, so that one catches the late answer to another.
+	maxQuickProbes = 7
 )
 
 // NodeLink is a peer on an interface of this node.
@@ -66,7 +68,8 @@ func (d *decider) watchLinks() {
 	for at, watch := range d.out.Watches {
 		d.wakeAt(watch.DueAt)
 		// A search asks the same, and the packets of both would add up just before a takeover.
-		isOverdue := d.isPast(d.view.Liveness[at.Node].unansweredFor(overdueAfter))
+		liveness := d.view.Liveness[at.Node]
+		isOverdue := d.isPast(liveness.unansweredFor(overdueAfter + 2*liveness.Slowest))
 		isSearched := isOverdue && !d.view.Searches[at.Node].Answered && !d.view.hearsNoHostOn(at.Link)
 		if d.isPast(watch.DueAt) && !isSearched {
 			watch.DueAt = never
@@ -164,8 +167,8 @@ func (s *State) Watched(now Instant, at NodeLink, vip string, answers Answers) {
 		if watch.Misses == 1 {
 			watch.MissedAt = now
 		}
-		watch.Lost = watch.Misses >= missesOffLink && now >= watch.MissedAt.Add(s.timing.Silence)
-		if s.view.ProbesPass[at] && watch.Misses < missesOffLink {
+		watch.Lost = watch.Misses >= missesOffLink && now >= watch.MissedAt.Add(s.view.Liveness[at.Node].replyTimeout(s.timing))
+		if s.view.ProbesPass[at] && !watch.Lost && watch.Misses < maxQuickProbes {
 			watch.DueAt = now
 		}
 		if s.view.ProbesPass[at] && watch.Lost {

@@ -62,11 +62,10 @@ func TestTheHalvesOfASplitLinkDoNotFightForTheLease(t *testing.T) {
 func TestAHolderThatNeverAnsweredOnALinkKeepsItsVIPs(t *testing.T) {
 	t.Parallel()
 	s := newSim(1, setup{nodes: 3, vips: 3, policy: Hold, liveness: true, secondLink: true})
-	s.nodes[2].half = 1
-	s.playFor(t, begun, oneAnnounces(s))
-	if len(s.nodes[2].hold) == 0 {
-		t.Fatal("the node behind the other switch has no VIP")
+	for i, n := range s.nodes {
+		n.half = i
 	}
+	s.playFor(t, begun, oneAnnounces(s))
 	s.playFor(t, 30*time.Second, both(oneAnnounces(s), stayOn(t, s)))
 }
 

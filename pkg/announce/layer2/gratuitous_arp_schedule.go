@@ -85,17 +85,14 @@ func (s *schedule) defend(b model.Binding, now time.Time) bool {
 	return true
 }
 
-// justAnnounced is how long an announcement also stands for the first one of a new burst. A former holder lets go when it
-// hears an announcement, and two holders that hear each other would otherwise flood the LAN.
-const justAnnounced = 500 * time.Millisecond
-
-// repeat restarts the burst of a binding.
+// repeat restarts the burst of a binding. An announcement within the last burstInterval stands for the first one: a
+// neighbour that has learnt another address since would ignore a second, and two holders must not flood the LAN.
 func (s *schedule) repeat(b model.Binding, now time.Time) bool {
 	e := s.entries[b]
 	if e == nil {
 		return false
 	}
-	if now.Sub(e.announced) < justAnnounced {
+	if now.Sub(e.announced) < burstInterval {
 		e.nextAt = e.announced.Add(burstInterval)
 		e.sent = 1
 	} else {

@@ -40,11 +40,11 @@ func TestRepeatRestartsTheBurst(t *testing.T) {
 	for range burstCount - 1 {
 		s.markSent(b, now)
 	}
-	s.repeat(b, now.Add(justAnnounced/2))
+	s.repeat(b, now.Add(burstInterval/2))
 	if pause := s.next().Sub(now); pause != burstInterval {
 		t.Errorf("right after an announcement the next one follows in %v", pause)
 	}
-	now = now.Add(justAnnounced)
+	now = now.Add(burstInterval)
 	if !s.repeat(b, now) {
 		t.Fatal("repeat does not restart the burst")
 	}
