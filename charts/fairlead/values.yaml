@@ -33,7 +33,7 @@ speaker:
   nodeSelector: {}
   tolerations: []
   extraArgs: []
-  seLinuxType: ""     # spc_t where SELinux keeps containers from /run/fairlead of the node; set on OpenShift
+  seLinuxType: ""     # empty means spc_t, or with modulesAtBoot (Talos) the type of the runtime
   modulesAtBoot: false # true where nodes load ip_vs and ip_vs_mh at boot: on Talos no container may load them
 
 # Writes the headers of the PROXY protocol, on the nodes of the speakers. Needs placement host.

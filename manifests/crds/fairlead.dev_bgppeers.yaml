@@ -41,20 +41,20 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: |-
+        description: >-
           BGPPeer tells the nodes to which routers they announce VIPs by BGP. The VIPs come from the pools
           with BGP in spec.announce. A password (TCP MD5) is in the Secret fairlead-bgp, in the namespace of
           Fairlead: the key is the name of the BGPPeer.
         properties:
           apiVersion:
-            description: |-
+            description: >-
               APIVersion defines the versioned schema of this representation of an object.
               Servers should convert recognized schemas to the latest internal value, and
               may reject unrecognized values.
               More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
             type: string
           kind:
-            description: |-
+            description: >-
               Kind is a string value representing the REST resource this object represents.
               Servers may infer this from the endpoint the client submits requests to.
               Cannot be updated.
@@ -64,12 +64,12 @@ spec:
           metadata:
             type: object
           spec:
-            description: |-
+            description: >-
               BGPPeerSpec describes the sessions between nodes and routers. Each node opens the sessions. One
               session carries the IPv4 and the IPv6 VIPs.
             properties:
               addresses:
-                description: |-
+                description: >-
                   addresses of the routers. If empty, the default gateways of each node are its routers: those
                   for IPv4, or those for IPv6 if the node has no default gateway for IPv4. A link-local
                   address names the interface of the nodes that leads to the router: fe80::1%eth0.
@@ -101,19 +101,19 @@ spec:
                     to 65534)'
                   rule: self != 23456 && self != 65535
               bfd:
-                description: |-
+                description: >-
                   bfd detects a dead node or router within a second (3 packets, one every 300 ms). The routers
                   need BFD, too.
                 type: boolean
               gracefulRestart:
-                description: |-
+                description: >-
                   gracefulRestart asks the routers to keep the routes of a node for 30 seconds while its speaker
                   restarts (RFC 4724). Switch it off for routers that also keep the routes after BFD has lost
                   the node. If empty, it is on.
                 type: boolean
               holdSeconds:
                 default: 9
-                description: |-
+                description: >-
                   holdSeconds is the time after which a silent node or router counts as dead, without BFD. A
                   router may ask for a shorter time.
                 format: int32
@@ -132,7 +132,7 @@ spec:
                     to 65534)'
                   rule: self != 23456 && self != 65535
               nodeSelector:
-                description: |-
+                description: >-
                   nodeSelector limits the nodes that open sessions, for example to the nodes of a rack. If
                   empty, all nodes do.
                 properties:
@@ -140,7 +140,7 @@ spec:
                     description: matchExpressions is a list of label selector requirements.
                       The requirements are ANDed.
                     items:
-                      description: |-
+                      description: >-
                         A label selector requirement is a selector that contains values, a key, and an operator that
                         relates the key and values.
                       properties:
@@ -149,12 +149,12 @@ spec:
                             to.
                           type: string
                         operator:
-                          description: |-
+                          description: >-
                             operator represents a key's relationship to a set of values.
                             Valid operators are In, NotIn, Exists and DoesNotExist.
                           type: string
                         values:
-                          description: |-
+                          description: >-
                             values is an array of string values. If the operator is In or NotIn,
                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                             the values array must be empty. This array is replaced during a strategic
@@ -172,7 +172,7 @@ spec:
                   matchLabels:
                     additionalProperties:
                       type: string
-                    description: |-
+                    description: >-
                       matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
                       map is equivalent to an element of matchExpressions, whose key field is "key", the
                       operator is "In", and the values array contains only "value". The requirements are ANDed.
@@ -180,7 +180,7 @@ spec:
                 type: object
                 x-kubernetes-map-type: atomic
               sourceAddress:
-                description: |-
+                description: >-
                   sourceAddress is the address from which the sessions come. Only one node has this address, so
                   select this node with nodeSelector. If empty, the node's route to the router decides.
                 maxLength: 45
@@ -191,7 +191,7 @@ spec:
                   rule: self.matches('^((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])$')
                     || self.matches('^[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,8}$')
               sourceInterface:
-                description: |-
+                description: >-
                   sourceInterface is the interface of each node from whose address the sessions come, for
                   example lo with an address that the routers reach by several links.
                 pattern: ^[^\s/]{1,15}$

@@ -49,22 +49,25 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .spec.addresses
+      name: Addresses
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: |-
+        description: >-
           VIPPool is a set of addresses for Services of type LoadBalancer, with the settings of the
           addresses.
         properties:
           apiVersion:
-            description: |-
+            description: >-
               APIVersion defines the versioned schema of this representation of an object.
               Servers should convert recognized schemas to the latest internal value, and
               may reject unrecognized values.
               More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
             type: string
           kind:
-            description: |-
+            description: >-
               Kind is a string value representing the REST resource this object represents.
               Servers may infer this from the endpoint the client submits requests to.
               Cannot be updated.
@@ -74,12 +77,12 @@ spec:
           metadata:
             type: object
           spec:
-            description: |-
+            description: >-
               VIPPoolSpec lists the addresses of the pool, the Services that can get an address, and the nodes
               that can hold a VIP.
             properties:
               addresses:
-                description: |-
+                description: >-
                   addresses of the pool, of one family or both. An entry is a CIDR ("192.0.2.0/28",
                   "2001:db8::/120"), an inclusive range ("192.0.2.10-192.0.2.20"), or a single address
                   ("192.0.2.10"). Services can get every address of a CIDR, including the first and the last,
@@ -102,12 +105,12 @@ spec:
                 type: array
                 x-kubernetes-list-type: set
               aggregate:
-                description: |-
+                description: >-
                   aggregate announces networks instead of single addresses. A VIP keeps a route of its own if
                   its network has addresses outside spec.addresses, or addresses of a network of the nodes.
                 properties:
                   ipv4Length:
-                    description: |-
+                    description: >-
                       ipv4Length is the prefix length of the routes for IPv4, such as 24. If 0, each address has a
                       route of its own.
                     format: int32
@@ -122,19 +125,19 @@ spec:
                     type: integer
                 type: object
               allowEgress:
-                description: |-
+                description: >-
                   allowEgress lets a Service use its VIP as the source IP of its pods' connections to hosts outside the
                   cluster, with the annotation fairlead.dev/egress. Firewalls that admit the VIP then admit these pods.
                 type: boolean
               allowServiceProxy:
-                description: |-
+                description: >-
                   allowServiceProxy lets a Service choose ServiceProxy with the annotation
                   fairlead.dev/forwarding. The service proxy then takes the connections of all pods to the
                   Service's address, even if another host has that address. A pool whose own forwarding is
                   ServiceProxy needs no such permission.
                 type: boolean
               announce:
-                description: |-
+                description: >-
                   announce lists the ways in which clients find the VIPs of this pool. LAN: one node holds a VIP,
                   and answers ARP and neighbour discovery. BGP: all nodes announce a route to the routers of the
                   BGPPeers, and the routers spread the connections over the nodes. With both, a VIP answers in
@@ -150,23 +153,23 @@ spec:
                 x-kubernetes-list-type: set
               autoAssign:
                 default: true
-                description: |-
+                description: >-
                   autoAssign allows the pool to serve Services that request neither a pool nor an address. If
                   false, a Service gets an address of this pool only with the annotation fairlead.dev/pool or
                   fairlead.dev/addresses.
                 type: boolean
               avoidBuggyIPs:
-                description: |-
+                description: >-
                   avoidBuggyIPs removes the IPv4 addresses that end in .0 or .255, because some network
                   equipment mistakes them for network and broadcast addresses.
                 type: boolean
               avoidGatewayIPs:
-                description: |-
+                description: >-
                   avoidGatewayIPs removes the IPv4 addresses that end in .1 or .254, because routers often
                   have such an address.
                 type: boolean
               backends:
-                description: |-
+                description: >-
                   backends that take the connections to VIPs of this pool. If empty, the pods of the Services
                   take the connections.
                 properties:
@@ -183,7 +186,7 @@ spec:
                     x-kubernetes-list-type: set
                   kind:
                     default: Pods
-                    description: |-
+                    description: >-
                       kind of the backends. Pods: the endpoints of the Service. NodePort: the nodes, at the
                       Service's nodePort. Nodes: the nodes, at the given port, where a server outside the Service
                       listens, for example an ingress proxy on the host network. Static: the listed addresses, at
@@ -196,7 +199,7 @@ spec:
                     - Static
                     type: string
                   maxConnections:
-                    description: |-
+                    description: >-
                       maxConnections limits the connections that IPVS remembers for each backend: the open ones, TCP
                       connections that closed within two minutes, and UDP flows of the last five. So allow 120 for each
                       new TCP connection a second. A backend at the limit gets no new connections until a quarter
@@ -205,7 +208,7 @@ spec:
                     minimum: 1
                     type: integer
                   nodeSelector:
-                    description: |-
+                    description: >-
                       nodeSelector limits the nodes of the kinds NodePort and Nodes. If empty, Nodes uses every
                       node, and NodePort uses every node without the label
                       node.kubernetes.io/exclude-from-external-load-balancers.
@@ -214,7 +217,7 @@ spec:
                         description: matchExpressions is a list of label selector
                           requirements. The requirements are ANDed.
                         items:
-                          description: |-
+                          description: >-
                             A label selector requirement is a selector that contains values, a key, and an operator that
                             relates the key and values.
                           properties:
@@ -223,12 +226,12 @@ spec:
                                 applies to.
                               type: string
                             operator:
-                              description: |-
+                              description: >-
                                 operator represents a key's relationship to a set of values.
                                 Valid operators are In, NotIn, Exists and DoesNotExist.
                               type: string
                             values:
-                              description: |-
+                              description: >-
                                 values is an array of string values. If the operator is In or NotIn,
                                 the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                 the values array must be empty. This array is replaced during a strategic
@@ -246,7 +249,7 @@ spec:
                       matchLabels:
                         additionalProperties:
                           type: string
-                        description: |-
+                        description: >-
                           matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
                           map is equivalent to an element of matchExpressions, whose key field is "key", the
                           operator is "In", and the values array contains only "value". The requirements are ANDed.
@@ -254,7 +257,7 @@ spec:
                     type: object
                     x-kubernetes-map-type: atomic
                   port:
-                    description: |-
+                    description: >-
                       port of the backends of the kinds Nodes and Static. If empty, the port of the frontend is
                       used.
                     format: int32
@@ -269,7 +272,7 @@ spec:
                       maximum: 1000
                       minimum: 0
                       type: integer
-                    description: |-
+                    description: >-
                       weights of the backends. The keys are node names for the kinds NodePort and Nodes, and
                       addresses for the kind Static. A backend gets connections in proportion to its weight. A
                       backend with weight 0 keeps its connections but gets no new connections. Unlisted backends
@@ -301,7 +304,7 @@ spec:
                   rule: '!has(self.port) || self.kind == ''Nodes'' || self.kind ==
                     ''Static'''
               bgpPeers:
-                description: |-
+                description: >-
                   bgpPeers are the names of the BGPPeers whose routers learn the VIPs of this pool. If empty, all
                   routers do.
                 items:
@@ -312,7 +315,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: set
               clusterNetworks:
-                description: |-
+                description: >-
                   clusterNetworks are networks of the cluster that no Node lists, such as pod networks that a router carries.
                   Connections to them get no egress, and packets to them take no gateway. A node uses those of all its VIPs.
                 items:
@@ -331,7 +334,7 @@ spec:
               communities:
                 description: communities are attached to the BGP routes of this pool.
                 items:
-                  description: |-
+                  description: >-
                     Community is a BGP community ("64512:100", RFC 1997) or a large community ("64512:1:100", RFC
                     8092).
                   maxLength: 32
@@ -346,7 +349,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: set
               drainSeconds:
-                description: |-
+                description: >-
                   drainSeconds is the time for which a draining backend keeps its established connections. A
                   backend drains if it terminates, is no longer ready, or no longer belongs to the Service or
                   to the list of backends. The speaker removes the backend when the last connection ends, or
@@ -359,7 +362,7 @@ spec:
                 minimum: 0
                 type: integer
               exclude:
-                description: |-
+                description: >-
                   exclude removes addresses from the pool, in the same notation as addresses. Services never
                   get an excluded address, even on request.
                 items:
@@ -378,7 +381,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: set
               forwarding:
-                description: |-
+                description: >-
                   forwarding is the way in which packets travel to the backends. If empty, Masquerade is used,
                   and Transparent for pods of a pool with BGP in announce.
                   With the other ways the backends see the client's address, the client gets the answer
@@ -395,12 +398,12 @@ spec:
                 - ServiceProxy
                 type: string
               gateways:
-                description: |-
+                description: >-
                   gateways has the router of this pool's network, one for each address family. Packets with a VIP as source
                   leave through this router instead of the node's routes, unless their destination is on the router's link
                   or in the cluster. A node without an address in the router's network needs interfaces, too.
                 items:
-                  description: |-
+                  description: >-
                     GatewayAddress is the address of a router on a link of the nodes: "192.0.2.1", "2001:db8::1" or "fe80::1%eth1". With
                     a prefix length ("192.0.2.1/24") it also names the network of the link, for nodes that have no address there.
                   maxLength: 61
@@ -428,21 +431,21 @@ spec:
                   that Kubernetes reports decides.
                 properties:
                   bodyContains:
-                    description: |-
+                    description: >-
                       bodyContains is a text that must appear in the first 64 KiB of the response body. The
                       comparison is case-sensitive. If empty, only the status code decides.
                     maxLength: 1024
                     minLength: 1
                     type: string
                   caBundle:
-                    description: |-
+                    description: >-
                       caBundle contains the PEM certificates of the authorities that verifyCertificate trusts. If
                       empty, the authorities of the speaker's system are used.
                     maxLength: 16384
                     pattern: ^\s*-----BEGIN CERTIFICATE-----
                     type: string
                   expectedCodes:
-                    description: |-
+                    description: >-
                       expectedCodes are the HTTP status codes of a healthy backend. An entry is a code ("204") or
                       an inclusive range ("200-399"). If empty, 200-399 is used. Redirects are not followed.
                     items:
@@ -455,7 +458,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                   expectedReply:
-                    description: |-
+                    description: >-
                       expectedReply must appear somewhere in the reply to a UDP check, in base64. If empty, any
                       reply counts as success, and so does silence unless an ICMP error arrives within half a
                       second. Hosts limit their ICMP errors (Linux sends about one per second to each peer). Set
@@ -466,7 +469,7 @@ spec:
                     type: string
                   fall:
                     default: 3
-                    description: |-
+                    description: >-
                       fall is the number of consecutive failed checks that turn a healthy backend unhealthy. A new
                       backend counts as healthy until its first check, and the result of the first check applies at
                       once.
@@ -475,14 +478,14 @@ spec:
                     minimum: 1
                     type: integer
                   grpcService:
-                    description: |-
+                    description: >-
                       grpcService is the name of the service whose status a GRPC check requests. If empty, the
                       check requests the status of the whole server.
                     maxLength: 253
                     pattern: ^[!-~]*$
                     type: string
                   host:
-                    description: |-
+                    description: >-
                       host is the Host header of the GET request, and for HTTPS also the server name in the TLS
                       handshake. If empty, the header contains the address of the backend, and the handshake names
                       no server.
@@ -491,7 +494,7 @@ spec:
                     type: string
                   intervalSeconds:
                     default: 5
-                    description: |-
+                    description: >-
                       intervalSeconds is the time between the starts of two checks. The speaker varies the interval
                       randomly by up to a tenth, so that the checks of many nodes do not synchronise. A check
                       longer than the interval delays the next check.
@@ -500,7 +503,7 @@ spec:
                     minimum: 1
                     type: integer
                   lastResort:
-                    description: |-
+                    description: >-
                       lastResort lists backends that get the connections while fewer than quorum backends are
                       healthy, for example a server with an error page (sorry_server in keepalived). An entry is
                       address:port, with IPv6 addresses in brackets. A frontend uses the entries of its VIP's
@@ -520,14 +523,14 @@ spec:
                     pattern: ^/[!-~]*$
                     type: string
                   payload:
-                    description: |-
+                    description: >-
                       payload is the content of the datagram of a UDP check, in base64. If empty, the datagram is
                       empty.
                     format: byte
                     maxLength: 2048
                     type: string
                   port:
-                    description: |-
+                    description: >-
                       port of the backend to check. If empty, the check uses the port that takes the connections.
                       Then type UDP checks only UDP frontends, and the other types check only TCP frontends,
                       because a server need not listen on the same port with both protocols.
@@ -537,7 +540,7 @@ spec:
                     type: integer
                   quorum:
                     default: 1
-                    description: |-
+                    description: >-
                       quorum is the number of a frontend's backends that must be healthy. With fewer healthy
                       backends, connections go to lastResort. If lastResort is empty, whenAllFail decides, as if
                       all backends had failed.
@@ -547,7 +550,7 @@ spec:
                     type: integer
                   removeAfterSeconds:
                     default: 60
-                    description: |-
+                    description: >-
                       removeAfterSeconds is the time for which a failed backend keeps its established connections.
                       After that time the speaker removes the backend from IPVS. The connections then break, and
                       the clients connect to another backend. 0 removes a failed backend at once, as keepalived
@@ -559,7 +562,7 @@ spec:
                     minimum: 0
                     type: integer
                   retrySeconds:
-                    description: |-
+                    description: >-
                       retrySeconds is the time until the next check after a result that contradicts the state of
                       the backend. A short time shows sooner whether a healthy backend is really down. If empty,
                       the next check waits for the interval.
@@ -585,7 +588,7 @@ spec:
                     type: integer
                   type:
                     default: TCP
-                    description: |-
+                    description: >-
                       type of the check. TCP succeeds if a connection can be opened. HTTP and HTTPS succeed if a
                       GET request returns an expected status code. UDP succeeds if the backend answers a datagram,
                       or at least does not refuse it. GRPC succeeds if the backend's health service
@@ -598,7 +601,7 @@ spec:
                     - GRPC
                     type: string
                   verifyCertificate:
-                    description: |-
+                    description: >-
                       verifyCertificate makes an HTTPS check fail if the certificate is not valid for the host
                       field (or for the backend's address if host is empty). The certificate must be signed by an
                       authority in caBundle, or by an authority of the speaker's system if caBundle is empty. The
@@ -606,7 +609,7 @@ spec:
                     type: boolean
                   whenAllFail:
                     default: Open
-                    description: |-
+                    description: >-
                       whenAllFail decides what happens to connections if fewer than quorum backends are healthy and
                       lastResort is empty. Open sends connections to all backends as if there were no health check,
                       because an attempt is better than refusing all clients. Closed refuses all clients with an
@@ -650,7 +653,7 @@ spec:
                     grpcService'
                   rule: self.type == 'GRPC' || !has(self.grpcService)
               interfaces:
-                description: |-
+                description: >-
                   interfaces of a node on which VIPs of this pool can be bound. The speaker uses the first
                   interface in the list that the node has. If empty, the speaker uses the interface with an
                   address in the same network as the VIP.
@@ -662,7 +665,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               internalTraffic:
-                description: |-
+                description: >-
                   internalTraffic says who balances the connections from pods and nodes to VIPs of this pool. With
                   ServiceProxy, kube-proxy on the client's node does (ipMode VIP, as with MetalLB), so egress policies
                   see the backend pods. Fairlead still balances the clients outside the cluster. The Service's
@@ -672,7 +675,7 @@ spec:
                 - ServiceProxy
                 type: string
               maxAddressesPerNamespace:
-                description: |-
+                description: >-
                   maxAddressesPerNamespace is the maximum number of addresses of each family that the Services
                   of one namespace can have from this pool. Freed addresses that the controller still keeps for
                   the namespace count too. 0 means no limit.
@@ -680,7 +683,7 @@ spec:
                 minimum: 0
                 type: integer
               maxAnnouncers:
-                description: |-
+                description: >-
                   maxAnnouncers limits the number of nodes that announce a VIP by BGP. They are spread over zones, and
                   another node replaces one that fails, is cordoned or loses its sessions. Without the field all nodes
                   announce. A Service with externalTrafficPolicy Local is announced by all nodes with its pods.
@@ -689,7 +692,7 @@ spec:
                 type: integer
               maxPorts:
                 default: 100
-                description: |-
+                description: >-
                   maxPorts is the maximum number of ports of a Service that gets an address of this pool. With
                   the scheduler mh, every port takes 32 KiB of kernel memory on every node. A Service that
                   later exceeds the limit keeps its earlier ports.
@@ -699,7 +702,7 @@ spec:
                 type: integer
               maxSourceRanges:
                 default: 250
-                description: |-
+                description: >-
                   maxSourceRanges is the maximum number of spec.loadBalancerSourceRanges of a Service that gets
                   an address of this pool. A Service that later exceeds the limit keeps its earlier source
                   ranges.
@@ -708,11 +711,11 @@ spec:
                 minimum: 1
                 type: integer
               namespaceSelectors:
-                description: |-
+                description: >-
                   namespaceSelectors allow namespaces by their labels. A namespace needs to match only one
                   selector. Every namespace has the label kubernetes.io/metadata.name.
                 items:
-                  description: |-
+                  description: >-
                     A label selector is a label query over a set of resources. The result of matchLabels and
                     matchExpressions are ANDed. An empty label selector matches all objects. A null
                     label selector matches no objects.
@@ -721,7 +724,7 @@ spec:
                       description: matchExpressions is a list of label selector requirements.
                         The requirements are ANDed.
                       items:
-                        description: |-
+                        description: >-
                           A label selector requirement is a selector that contains values, a key, and an operator that
                           relates the key and values.
                         properties:
@@ -730,12 +733,12 @@ spec:
                               to.
                             type: string
                           operator:
-                            description: |-
+                            description: >-
                               operator represents a key's relationship to a set of values.
                               Valid operators are In, NotIn, Exists and DoesNotExist.
                             type: string
                           values:
-                            description: |-
+                            description: >-
                               values is an array of string values. If the operator is In or NotIn,
                               the values array must be non-empty. If the operator is Exists or DoesNotExist,
                               the values array must be empty. This array is replaced during a strategic
@@ -753,7 +756,7 @@ spec:
                     matchLabels:
                       additionalProperties:
                         type: string
-                      description: |-
+                      description: >-
                         matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
                         map is equivalent to an element of matchExpressions, whose key field is "key", the
                         operator is "In", and the values array contains only "value". The requirements are ANDed.
@@ -764,7 +767,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               namespaces:
-                description: |-
+                description: >-
                   namespaces whose Services can get addresses of this pool, by name. If namespaceSelectors is
                   also set, a namespace must be listed here or match one of the selectors. If both are empty,
                   all namespaces are allowed.
@@ -783,7 +786,7 @@ spec:
                     description: matchExpressions is a list of label selector requirements.
                       The requirements are ANDed.
                     items:
-                      description: |-
+                      description: >-
                         A label selector requirement is a selector that contains values, a key, and an operator that
                         relates the key and values.
                       properties:
@@ -792,12 +795,12 @@ spec:
                             to.
                           type: string
                         operator:
-                          description: |-
+                          description: >-
                             operator represents a key's relationship to a set of values.
                             Valid operators are In, NotIn, Exists and DoesNotExist.
                           type: string
                         values:
-                          description: |-
+                          description: >-
                             values is an array of string values. If the operator is In or NotIn,
                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                             the values array must be empty. This array is replaced during a strategic
@@ -815,7 +818,7 @@ spec:
                   matchLabels:
                     additionalProperties:
                       type: string
-                    description: |-
+                    description: >-
                       matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
                       map is equivalent to an element of matchExpressions, whose key field is "key", the
                       operator is "In", and the values array contains only "value". The requirements are ANDed.
@@ -823,7 +826,7 @@ spec:
                 type: object
                 x-kubernetes-map-type: atomic
               preferredNodes:
-                description: |-
+                description: >-
                   preferredNodes make some candidates preferred holders of the VIPs of this pool. A VIP goes to
                   a candidate with the highest sum of matching weights. A VIP stays with its present holder
                   while the holder can keep the VIP, unless an administrator rebalances the VIPs.
@@ -837,7 +840,7 @@ spec:
                           description: matchExpressions is a list of label selector
                             requirements. The requirements are ANDed.
                           items:
-                            description: |-
+                            description: >-
                               A label selector requirement is a selector that contains values, a key, and an operator that
                               relates the key and values.
                             properties:
@@ -846,12 +849,12 @@ spec:
                                   applies to.
                                 type: string
                               operator:
-                                description: |-
+                                description: >-
                                   operator represents a key's relationship to a set of values.
                                   Valid operators are In, NotIn, Exists and DoesNotExist.
                                 type: string
                               values:
-                                description: |-
+                                description: >-
                                   values is an array of string values. If the operator is In or NotIn,
                                   the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                   the values array must be empty. This array is replaced during a strategic
@@ -869,7 +872,7 @@ spec:
                         matchLabels:
                           additionalProperties:
                             type: string
-                          description: |-
+                          description: >-
                             matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
                             map is equivalent to an element of matchExpressions, whose key field is "key", the
                             operator is "In", and the values array contains only "value". The requirements are ANDed.
@@ -890,7 +893,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               priority:
-                description: |-
+                description: >-
                   priority orders the pools for Services that do not name a pool: the pool with the highest
                   number is used first. Among pools of equal priority, a pool for some Services comes before a
                   pool for all Services. Next comes a pool with all address families that the Service needs,
@@ -900,7 +903,7 @@ spec:
                 minimum: -1000000
                 type: integer
               proxyProtocol:
-                description: |-
+                description: >-
                   proxyProtocol makes each connection to a TCP port begin with a header of the PROXY protocol, which
                   tells the backend the client's address. The backends must expect the header, and the nodes need
                   the relay (DaemonSet fairlead-relay). Such ports are masqueraded, whatever forwarding says. If
@@ -911,7 +914,7 @@ spec:
                 type: string
               reclaim:
                 default: Retain
-                description: |-
+                description: >-
                   reclaim decides what happens to the address of a Service if no pool covers the address any
                   more. This happens if the address was removed from the pool, if the pool is being deleted, or
                   if the limits of the pool now exclude the Service. Retain: the Service keeps its address and
@@ -922,7 +925,7 @@ spec:
                 type: string
               reuseDelaySeconds:
                 default: 300
-                description: |-
+                description: >-
                   reuseDelaySeconds is the time for which the controller keeps a freed address for the
                   namespace of its last Service, because DNS and firewalls still direct clients to the
                   address. Services of other namespaces wait until the time ends, even if the pool is full. 0
@@ -932,7 +935,7 @@ spec:
                 minimum: 0
                 type: integer
               scheduler:
-                description: |-
+                description: >-
                   scheduler that chooses the backend of a new connection (see ipvsadm(8)). If empty, mh is
                   used. mh hashes the source address and port, so every node chooses the same backend. sh
                   hashes only the source address, so a client keeps its backend. The nodes need the kernel
@@ -953,7 +956,7 @@ spec:
                 - mh
                 type: string
               serviceBackends:
-                description: |-
+                description: >-
                   serviceBackends are the kinds of backends that a Service can choose with the annotation
                   fairlead.dev/backend. If empty, a Service can choose Pods and NodePort. Nodes allows
                   everybody who can create a Service to open any port of the nodes to the network. If the
@@ -972,12 +975,12 @@ spec:
                 type: array
                 x-kubernetes-list-type: set
               serviceSelectors:
-                description: |-
+                description: >-
                   serviceSelectors allow Services by their labels, in addition to the limits of namespaces and
                   namespaceSelectors. A Service needs to match only one selector. If empty, all Services are
                   allowed.
                 items:
-                  description: |-
+                  description: >-
                     A label selector is a label query over a set of resources. The result of matchLabels and
                     matchExpressions are ANDed. An empty label selector matches all objects. A null
                     label selector matches no objects.
@@ -986,7 +989,7 @@ spec:
                       description: matchExpressions is a list of label selector requirements.
                         The requirements are ANDed.
                       items:
-                        description: |-
+                        description: >-
                           A label selector requirement is a selector that contains values, a key, and an operator that
                           relates the key and values.
                         properties:
@@ -995,12 +998,12 @@ spec:
                               to.
                             type: string
                           operator:
-                            description: |-
+                            description: >-
                               operator represents a key's relationship to a set of values.
                               Valid operators are In, NotIn, Exists and DoesNotExist.
                             type: string
                           values:
-                            description: |-
+                            description: >-
                               values is an array of string values. If the operator is In or NotIn,
                               the values array must be non-empty. If the operator is Exists or DoesNotExist,
                               the values array must be empty. This array is replaced during a strategic
@@ -1018,7 +1021,7 @@ spec:
                     matchLabels:
                       additionalProperties:
                         type: string
-                      description: |-
+                      description: >-
                         matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
                         map is equivalent to an element of matchExpressions, whose key field is "key", the
                         operator is "In", and the values array contains only "value". The requirements are ANDed.
@@ -1029,13 +1032,13 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               untrustedTenants:
-                description: |-
+                description: >-
                   untrustedTenants is the switch for a pool whose Services belong to tenants who do not trust
                   each other. The backends of a VIP then come only from EndpointSlices that Kubernetes wrote
                   for the selector of the Service.
                 type: boolean
               withdrawWithoutBackends:
-                description: |-
+                description: >-
                   withdrawWithoutBackends withdraws the BGP route of a VIP while the VIP has no ready backend, so
                   that routers send its clients to another site with the same address.
                 type: boolean
@@ -1047,7 +1050,7 @@ spec:
               in use.
             properties:
               conditions:
-                description: |-
+                description: >-
                   conditions of the pool. Ready: Services can get addresses. Overlap: an older pool contains
                   some of the same addresses. Exhausted: all addresses of a family are in use.
                 items:
@@ -1055,19 +1058,19 @@ spec:
                     state of this API Resource.
                   properties:
                     lastTransitionTime:
-                      description: |-
+                      description: >-
                         lastTransitionTime is the last time the condition transitioned from one status to another.
                         This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
                       format: date-time
                       type: string
                     message:
-                      description: |-
+                      description: >-
                         message is a human readable message indicating details about the transition.
                         This may be an empty string.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: |-
+                      description: >-
                         observedGeneration represents the .metadata.generation that the condition was set based upon.
                         For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
                         with respect to the current state of the instance.
@@ -1075,7 +1078,7 @@ spec:
                       minimum: 0
                       type: integer
                     reason:
-                      description: |-
+                      description: >-
                         reason contains a programmatic identifier indicating the reason for the condition's last transition.
                         Producers of specific condition types may define expected values and meanings for this field,
                         and whether the values are considered a guaranteed API.
@@ -1109,7 +1112,7 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               ipv4:
-                description: |-
+                description: >-
                   FamilyUsage counts the addresses of one family. The counts are decimal strings, because an IPv6
                   pool can contain more than 2^63 addresses.
                 properties:
@@ -1128,7 +1131,7 @@ spec:
                 - capacity
                 type: object
               ipv6:
-                description: |-
+                description: >-
                   FamilyUsage counts the addresses of one family. The counts are decimal strings, because an IPv6
                   pool can contain more than 2^63 addresses.
                 properties:

@@ -48,7 +48,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: |-
+        description: >-
           VIP is one virtual IP address. The controller creates a VIP for each address that a Service or a
           ConfigMap uses, and deletes the VIP when the address is no longer needed. The name of the VIP is
           the address in canonical form, with IPv6 fully expanded and "-" instead of ":". The API server
@@ -61,14 +61,14 @@ spec:
           spec.address. The controller keeps the address for as long as the reservation exists.
         properties:
           apiVersion:
-            description: |-
+            description: >-
               APIVersion defines the versioned schema of this representation of an object.
               Servers should convert recognized schemas to the latest internal value, and
               may reject unrecognized values.
               More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
             type: string
           kind:
-            description: |-
+            description: >-
               Kind is a string value representing the REST resource this object represents.
               Servers may infer this from the endpoint the client submits requests to.
               Cannot be updated.
@@ -82,7 +82,7 @@ spec:
               VIPs, EndpointSlices and Nodes.'
             properties:
               address:
-                description: |-
+                description: >-
                   address of the VIP in canonical form. In a reservation whose name is no address, the address
                   may be empty: the controller then chooses the address.
                 maxLength: 45
@@ -98,7 +98,7 @@ spec:
                   of the single address, as in the pool.
                 properties:
                   ipv4Length:
-                    description: |-
+                    description: >-
                       ipv4Length is the prefix length of the routes for IPv4, such as 24. If 0, each address has a
                       route of its own.
                     format: int32
@@ -153,7 +153,7 @@ spec:
               communities:
                 description: communities of the VIP's BGP route, as in the pool.
                 items:
-                  description: |-
+                  description: >-
                     Community is a BGP community ("64512:100", RFC 1997) or a large community ("64512:1:100", RFC
                     8092).
                   maxLength: 32
@@ -168,7 +168,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: set
               family:
-                description: |-
+                description: >-
                   family of the address that the controller chooses for a reservation without an address. If
                   empty, the family is IPv4, or IPv6 if all available pools have only IPv6 addresses.
                 enum:
@@ -176,7 +176,7 @@ spec:
                 - IPv6
                 type: string
               freedAt:
-                description: |-
+                description: >-
                   freedAt is the time at which the last Service gave the address back. The controller keeps the
                   VIP for the reuseDelaySeconds of its pool, so that Services of the same namespace can get the
                   address again. Then the controller deletes the VIP. No node holds the VIP in the meantime.
@@ -189,14 +189,14 @@ spec:
                     go to the backends of one port of a Service.
                   properties:
                     affinitySeconds:
-                      description: |-
+                      description: >-
                         affinitySeconds is the time for which a client address keeps its backend after its last
                         connection (sessionAffinity ClientIP of the Service). With 0, the scheduler chooses a
                         backend for every connection.
                       format: int32
                       type: integer
                     backends:
-                      description: |-
+                      description: >-
                         backends that take the connections, as in the pool. If empty, the pods of the Service take
                         the connections.
                       properties:
@@ -213,7 +213,7 @@ spec:
                           x-kubernetes-list-type: set
                         kind:
                           default: Pods
-                          description: |-
+                          description: >-
                             kind of the backends. Pods: the endpoints of the Service. NodePort: the nodes, at the
                             Service's nodePort. Nodes: the nodes, at the given port, where a server outside the Service
                             listens, for example an ingress proxy on the host network. Static: the listed addresses, at
@@ -226,7 +226,7 @@ spec:
                           - Static
                           type: string
                         maxConnections:
-                          description: |-
+                          description: >-
                             maxConnections limits the connections that IPVS remembers for each backend: the open ones, TCP
                             connections that closed within two minutes, and UDP flows of the last five. So allow 120 for each
                             new TCP connection a second. A backend at the limit gets no new connections until a quarter
@@ -235,7 +235,7 @@ spec:
                           minimum: 1
                           type: integer
                         nodeSelector:
-                          description: |-
+                          description: >-
                             nodeSelector limits the nodes of the kinds NodePort and Nodes. If empty, Nodes uses every
                             node, and NodePort uses every node without the label
                             node.kubernetes.io/exclude-from-external-load-balancers.
@@ -244,7 +244,7 @@ spec:
                               description: matchExpressions is a list of label selector
                                 requirements. The requirements are ANDed.
                               items:
-                                description: |-
+                                description: >-
                                   A label selector requirement is a selector that contains values, a key, and an operator that
                                   relates the key and values.
                                 properties:
@@ -253,12 +253,12 @@ spec:
                                       applies to.
                                     type: string
                                   operator:
-                                    description: |-
+                                    description: >-
                                       operator represents a key's relationship to a set of values.
                                       Valid operators are In, NotIn, Exists and DoesNotExist.
                                     type: string
                                   values:
-                                    description: |-
+                                    description: >-
                                       values is an array of string values. If the operator is In or NotIn,
                                       the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                       the values array must be empty. This array is replaced during a strategic
@@ -276,7 +276,7 @@ spec:
                             matchLabels:
                               additionalProperties:
                                 type: string
-                              description: |-
+                              description: >-
                                 matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
                                 map is equivalent to an element of matchExpressions, whose key field is "key", the
                                 operator is "In", and the values array contains only "value". The requirements are ANDed.
@@ -284,7 +284,7 @@ spec:
                           type: object
                           x-kubernetes-map-type: atomic
                         port:
-                          description: |-
+                          description: >-
                             port of the backends of the kinds Nodes and Static. If empty, the port of the frontend is
                             used.
                           format: int32
@@ -299,7 +299,7 @@ spec:
                             maximum: 1000
                             minimum: 0
                             type: integer
-                          description: |-
+                          description: >-
                             weights of the backends. The keys are node names for the kinds NodePort and Nodes, and
                             addresses for the kind Static. A backend gets connections in proportion to its weight. A
                             backend with weight 0 keeps its connections but gets no new connections. Unlisted backends
@@ -328,7 +328,7 @@ spec:
                         rule: '!has(self.port) || self.kind == ''Nodes'' || self.kind
                           == ''Static'''
                     configMap:
-                      description: |-
+                      description: >-
                         configMap that maps the Service to the VIP, as "namespace/name". If empty, the Service
                         itself requested the address.
                       type: string
@@ -363,7 +363,7 @@ spec:
                       minimum: 1
                       type: integer
                     externalTrafficPolicy:
-                      description: |-
+                      description: >-
                         externalTrafficPolicy of the Service. With Local, only nodes with a ready pod of the Service
                         can hold the VIP. The holder sends connections only to its own pods, and the pods see the
                         client's address. The policy applies only to backends of kind Pods.
@@ -385,21 +385,21 @@ spec:
                       description: healthCheck of the backends, as in the pool.
                       properties:
                         bodyContains:
-                          description: |-
+                          description: >-
                             bodyContains is a text that must appear in the first 64 KiB of the response body. The
                             comparison is case-sensitive. If empty, only the status code decides.
                           maxLength: 1024
                           minLength: 1
                           type: string
                         caBundle:
-                          description: |-
+                          description: >-
                             caBundle contains the PEM certificates of the authorities that verifyCertificate trusts. If
                             empty, the authorities of the speaker's system are used.
                           maxLength: 16384
                           pattern: ^\s*-----BEGIN CERTIFICATE-----
                           type: string
                         expectedCodes:
-                          description: |-
+                          description: >-
                             expectedCodes are the HTTP status codes of a healthy backend. An entry is a code ("204") or
                             an inclusive range ("200-399"). If empty, 200-399 is used. Redirects are not followed.
                           items:
@@ -412,7 +412,7 @@ spec:
                           type: array
                           x-kubernetes-list-type: set
                         expectedReply:
-                          description: |-
+                          description: >-
                             expectedReply must appear somewhere in the reply to a UDP check, in base64. If empty, any
                             reply counts as success, and so does silence unless an ICMP error arrives within half a
                             second. Hosts limit their ICMP errors (Linux sends about one per second to each peer). Set
@@ -423,7 +423,7 @@ spec:
                           type: string
                         fall:
                           default: 3
-                          description: |-
+                          description: >-
                             fall is the number of consecutive failed checks that turn a healthy backend unhealthy. A new
                             backend counts as healthy until its first check, and the result of the first check applies at
                             once.
@@ -432,14 +432,14 @@ spec:
                           minimum: 1
                           type: integer
                         grpcService:
-                          description: |-
+                          description: >-
                             grpcService is the name of the service whose status a GRPC check requests. If empty, the
                             check requests the status of the whole server.
                           maxLength: 253
                           pattern: ^[!-~]*$
                           type: string
                         host:
-                          description: |-
+                          description: >-
                             host is the Host header of the GET request, and for HTTPS also the server name in the TLS
                             handshake. If empty, the header contains the address of the backend, and the handshake names
                             no server.
@@ -448,7 +448,7 @@ spec:
                           type: string
                         intervalSeconds:
                           default: 5
-                          description: |-
+                          description: >-
                             intervalSeconds is the time between the starts of two checks. The speaker varies the interval
                             randomly by up to a tenth, so that the checks of many nodes do not synchronise. A check
                             longer than the interval delays the next check.
@@ -457,7 +457,7 @@ spec:
                           minimum: 1
                           type: integer
                         lastResort:
-                          description: |-
+                          description: >-
                             lastResort lists backends that get the connections while fewer than quorum backends are
                             healthy, for example a server with an error page (sorry_server in keepalived). An entry is
                             address:port, with IPv6 addresses in brackets. A frontend uses the entries of its VIP's
@@ -477,14 +477,14 @@ spec:
                           pattern: ^/[!-~]*$
                           type: string
                         payload:
-                          description: |-
+                          description: >-
                             payload is the content of the datagram of a UDP check, in base64. If empty, the datagram is
                             empty.
                           format: byte
                           maxLength: 2048
                           type: string
                         port:
-                          description: |-
+                          description: >-
                             port of the backend to check. If empty, the check uses the port that takes the connections.
                             Then type UDP checks only UDP frontends, and the other types check only TCP frontends,
                             because a server need not listen on the same port with both protocols.
@@ -494,7 +494,7 @@ spec:
                           type: integer
                         quorum:
                           default: 1
-                          description: |-
+                          description: >-
                             quorum is the number of a frontend's backends that must be healthy. With fewer healthy
                             backends, connections go to lastResort. If lastResort is empty, whenAllFail decides, as if
                             all backends had failed.
@@ -504,7 +504,7 @@ spec:
                           type: integer
                         removeAfterSeconds:
                           default: 60
-                          description: |-
+                          description: >-
                             removeAfterSeconds is the time for which a failed backend keeps its established connections.
                             After that time the speaker removes the backend from IPVS. The connections then break, and
                             the clients connect to another backend. 0 removes a failed backend at once, as keepalived
@@ -516,7 +516,7 @@ spec:
                           minimum: 0
                           type: integer
                         retrySeconds:
-                          description: |-
+                          description: >-
                             retrySeconds is the time until the next check after a result that contradicts the state of
                             the backend. A short time shows sooner whether a healthy backend is really down. If empty,
                             the next check waits for the interval.
@@ -542,7 +542,7 @@ spec:
                           type: integer
                         type:
                           default: TCP
-                          description: |-
+                          description: >-
                             type of the check. TCP succeeds if a connection can be opened. HTTP and HTTPS succeed if a
                             GET request returns an expected status code. UDP succeeds if the backend answers a datagram,
                             or at least does not refuse it. GRPC succeeds if the backend's health service
@@ -555,7 +555,7 @@ spec:
                           - GRPC
                           type: string
                         verifyCertificate:
-                          description: |-
+                          description: >-
                             verifyCertificate makes an HTTPS check fail if the certificate is not valid for the host
                             field (or for the backend's address if host is empty). The certificate must be signed by an
                             authority in caBundle, or by an authority of the speaker's system if caBundle is empty. The
@@ -563,7 +563,7 @@ spec:
                           type: boolean
                         whenAllFail:
                           default: Open
-                          description: |-
+                          description: >-
                             whenAllFail decides what happens to connections if fewer than quorum backends are healthy and
                             lastResort is empty. Open sends connections to all backends as if there were no health check,
                             because an attempt is better than refusing all clients. Closed refuses all clients with an
@@ -621,7 +621,7 @@ spec:
                       minimum: 1
                       type: integer
                     portName:
-                      description: |-
+                      description: >-
                         portName is the name of the Service's port. EndpointSlices use the same name for the target
                         port. The name is empty if the Service has a single port without a name.
                       type: string
@@ -676,12 +676,12 @@ spec:
                       - namespace
                       type: object
                     share:
-                      description: |-
+                      description: >-
                         share lists the conditions under which the Service shares the VIP with other Services. If
                         empty, the Service does not share the VIP.
                       properties:
                         backends:
-                          description: |-
+                          description: >-
                             backends identifies the pods of a Service with externalTrafficPolicy Local by their selector.
                             For all other Services, backends is empty. The holder of a shared address needs a pod of
                             every Service, and only Services with the same pods always have pods on the same nodes.
@@ -690,7 +690,7 @@ spec:
                           description: key that both Services must have.
                           type: string
                         namespaces:
-                          description: |-
+                          description: >-
                             namespaces with which the Service shares its addresses, besides its own. "*" means all
                             namespaces.
                           items:
@@ -701,7 +701,7 @@ spec:
                       - key
                       type: object
                     sourceRanges:
-                      description: |-
+                      description: >-
                         sourceRanges are the networks whose clients may connect, as CIDRs of the VIP's family. If
                         empty, all clients may connect. With proxyProtocol the controller adds the entry
                         "only-with-proxy-protocol", for which older speakers keep the port closed.
@@ -749,7 +749,7 @@ spec:
                 minimum: 1
                 type: integer
               namespace:
-                description: |-
+                description: >-
                   namespace whose Services may use the address. If empty, all Services that the pool serves may
                   use the address. The address that the controller chooses for a reservation is limited to the
                   same namespace.
@@ -763,7 +763,7 @@ spec:
                     description: matchExpressions is a list of label selector requirements.
                       The requirements are ANDed.
                     items:
-                      description: |-
+                      description: >-
                         A label selector requirement is a selector that contains values, a key, and an operator that
                         relates the key and values.
                       properties:
@@ -772,12 +772,12 @@ spec:
                             to.
                           type: string
                         operator:
-                          description: |-
+                          description: >-
                             operator represents a key's relationship to a set of values.
                             Valid operators are In, NotIn, Exists and DoesNotExist.
                           type: string
                         values:
-                          description: |-
+                          description: >-
                             values is an array of string values. If the operator is In or NotIn,
                             the values array must be non-empty. If the operator is Exists or DoesNotExist,
                             the values array must be empty. This array is replaced during a strategic
@@ -795,7 +795,7 @@ spec:
                   matchLabels:
                     additionalProperties:
                       type: string
-                    description: |-
+                    description: >-
                       matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
                       map is equivalent to an element of matchExpressions, whose key field is "key", the
                       operator is "In", and the values array contains only "value". The requirements are ANDed.
@@ -803,7 +803,7 @@ spec:
                 type: object
                 x-kubernetes-map-type: atomic
               owners:
-                description: |-
+                description: >-
                   owners are the objects that keep the VIP even without frontends: the ConfigMaps that map the
                   address, and the reservations whose name is not the address.
                 items:
@@ -823,12 +823,12 @@ spec:
                       description: namespace of the ConfigMap. Empty for a reservation.
                       type: string
                     openPorts:
-                      description: |-
+                      description: >-
                         openPorts opens every port without a frontend, so that servers and port translations of the
                         holder answer there. Only a ConfigMap that maps the address to no Service opens the ports.
                       type: boolean
                     uid:
-                      description: |-
+                      description: >-
                         uid distinguishes a reservation from a later reservation with the same name. Empty for a
                         ConfigMap, because the name identifies a ConfigMap.
                       type: string
@@ -840,7 +840,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               pool:
-                description: |-
+                description: >-
                   pool that contains the address. For a reservation without an address, the controller chooses
                   an address of the pool. If pool is empty, the controller also chooses the pool.
                 type: string
@@ -857,7 +857,7 @@ spec:
                           description: matchExpressions is a list of label selector
                             requirements. The requirements are ANDed.
                           items:
-                            description: |-
+                            description: >-
                               A label selector requirement is a selector that contains values, a key, and an operator that
                               relates the key and values.
                             properties:
@@ -866,12 +866,12 @@ spec:
                                   applies to.
                                 type: string
                               operator:
-                                description: |-
+                                description: >-
                                   operator represents a key's relationship to a set of values.
                                   Valid operators are In, NotIn, Exists and DoesNotExist.
                                 type: string
                               values:
-                                description: |-
+                                description: >-
                                   values is an array of string values. If the operator is In or NotIn,
                                   the values array must be non-empty. If the operator is Exists or DoesNotExist,
                                   the values array must be empty. This array is replaced during a strategic
@@ -889,7 +889,7 @@ spec:
                         matchLabels:
                           additionalProperties:
                             type: string
-                          description: |-
+                          description: >-
                             matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
                             map is equivalent to an element of matchExpressions, whose key field is "key", the
                             operator is "In", and the values array contains only "value". The requirements are ANDed.
@@ -910,7 +910,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               untrustedTenants:
-                description: |-
+                description: >-
                   untrustedTenants says that the Services of the VIP belong to tenants who do not trust each
                   other, as in the pool.
                 type: boolean
@@ -920,7 +920,7 @@ spec:
                 type: boolean
             type: object
           status:
-            description: |-
+            description: >-
               VIPStatus is written by the speaker that holds the VIP. If no node holds the VIP, another speaker
               writes the reason here.
             properties:
@@ -928,7 +928,7 @@ spec:
                 description: backends counts the backends of all frontends, as "ready/all".
                 type: string
               conditions:
-                description: |-
+                description: >-
                   conditions of the VIP. Held: a node holds and announces the VIP. AddressConflict: a host
                   outside the cluster uses the address (set after the first conflict). Served: every Service
                   has a ready backend (set once a Service had none). Covered: a pool contains the address (set
@@ -940,19 +940,19 @@ spec:
                     state of this API Resource.
                   properties:
                     lastTransitionTime:
-                      description: |-
+                      description: >-
                         lastTransitionTime is the last time the condition transitioned from one status to another.
                         This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
                       format: date-time
                       type: string
                     message:
-                      description: |-
+                      description: >-
                         message is a human readable message indicating details about the transition.
                         This may be an empty string.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: |-
+                      description: >-
                         observedGeneration represents the .metadata.generation that the condition was set based upon.
                         For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
                         with respect to the current state of the instance.
@@ -960,7 +960,7 @@ spec:
                       minimum: 0
                       type: integer
                     reason:
-                      description: |-
+                      description: >-
                         reason contains a programmatic identifier indicating the reason for the condition's last transition.
                         Producers of specific condition types may define expected values and meanings for this field,
                         and whether the values are considered a guaranteed API.
@@ -1038,7 +1038,7 @@ spec:
                 format: date-time
                 type: string
               unserved:
-                description: |-
+                description: >-
                   unserved lists the Services without a ready backend, as "namespace/name", separated by
                   commas. Ports follow the name if other ports of the Service have a ready backend ("shop/web
                   9000/UDP").

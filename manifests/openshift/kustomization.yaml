@@ -14,12 +14,3 @@ patches:
         path: /spec/template/spec/securityContext/runAsUser
       - op: remove
         path: /spec/template/spec/securityContext/runAsGroup
-  - target:
-      kind: DaemonSet
-      name: fairlead-speaker
-    # SELinux keeps containers of other types from /run/fairlead and /proc/sys of the node.
-    patch: |
-      - op: add
-        path: /spec/template/spec/securityContext/seLinuxOptions
-        value:
-          type: spc_t

@@ -16,3 +16,6 @@ patches:
         value: modules
       - op: remove
         path: /spec/template/spec/volumes/1
+      # The SELinux policy of Talos has other types.
+      - op: remove
+        path: /spec/template/spec/securityContext/seLinuxOptions

@@ -11,6 +11,11 @@ gen() { local name=$1; shift; go run "k8s.io/code-generator/cmd/$name@$code_gene
 
 go run $controller_gen object:headerFile=$header paths=./pkg/api/...
 go run $controller_gen crd paths=./pkg/api/... output:crd:dir=manifests/crds
+# kubectl explain wraps the texts itself, so YAML must fold the lines of the comments.
+for crd in manifests/crds/fairlead.dev_*.yaml; do
+  sed 's/ description: |-$/ description: >-/' "$crd" >"$crd.folded"
+  mv "$crd.folded" "$crd"
+done
 charts/copy-manifests.sh
 
 go generate ./pkg/datapath/nftables

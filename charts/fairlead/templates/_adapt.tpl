@@ -58,6 +58,8 @@
 {{- if ne $traffic "services" -}}
   {{- include "fairlead.flag" (dict "container" (first $pod.containers) "name" "traffic-metrics" "value" $traffic) -}}
 {{- end -}}
+{{- /* The SELinux policy of Talos has other types than spc_t. */ -}}
+{{- if .root.Values.speaker.modulesAtBoot -}}{{- $_ := unset $pod.securityContext "seLinuxOptions" -}}{{- end -}}
 {{- with .root.Values.speaker.seLinuxType | default (.root.Capabilities.APIVersions.Has "security.openshift.io/v1" | ternary "spc_t" "") -}}
   {{- $_ := set $pod "securityContext" (merge (dict "seLinuxOptions" (dict "type" .)) ($pod.securityContext | default dict)) -}}
 {{- end -}}

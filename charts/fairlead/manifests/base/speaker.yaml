@@ -29,6 +29,9 @@ spec:
       priorityClassName: system-node-critical
       terminationGracePeriodSeconds: 30
       securityContext:
+        # SELinux keeps containers of other types from modules, and from /run/fairlead and /proc/sys of the node.
+        seLinuxOptions:
+          type: spc_t
         seccompProfile:
           type: RuntimeDefault
       nodeSelector:
