@@ -29,6 +29,7 @@ const cleanupTimeout = 10 * time.Second
 func serve(ctx context.Context, config Config) error {
 	logger := klog.FromContext(ctx).WithValues("node", config.Node)
 	ctx = klog.NewContext(ctx, logger)
+	logger.Info("Starting the speaker", "version", version.String())
 	setup.RelaxTimers()
 	installation := &kube.Installation{}
 	defer config.Host.RecordTunnelFailures(nil)
@@ -85,7 +86,7 @@ func runSpeaker(ctx context.Context, config Config, installation *kube.Installat
 		Pinger:          newPinger(config, peers, notify),
 		MissingModule:   layers.MissingModule,
 		Isolated:        config.Host.Isolated(),
-		SkipsNetfilter:  skipsNetfilter(clients),
+		Cilium:          ciliumReader(clients),
 		WatchInterfaces: layers.Host.Watch,
 		BlockedVIPs:     firewall.BlockedVIPs,
 		SourceIP:        layers.Host.SourceTo,
@@ -129,14 +130,13 @@ func electionConfig(config Config, leaseClients *kube.Clients, registry *prometh
 	}
 }
 
-// skipsNetfilter returns a function that reports whether the node's network plugin sends packets of pods
-// past netfilter.
-func skipsNetfilter(clients *kube.Clients) func(context.Context) (bool, error) {
-	return func(ctx context.Context) (bool, error) {
+// ciliumReader returns a function that reads the settings of Cilium, if the node has it.
+func ciliumReader(clients *kube.Clients) func(context.Context) (model.Cilium, error) {
+	return func(ctx context.Context) (model.Cilium, error) {
 		if !setup.HasCilium() {
-			return false, nil
+			return model.Cilium{}, nil
 		}
-		return kube.CiliumSkipsNetfilter(ctx, clients.Core)
+		return kube.ReadCilium(ctx, clients.Core)
 	}
 }
 
@@ -155,7 +155,6 @@ func runAgent(
 	if err != nil {
 		return err
 	}
-	klog.FromContext(ctx).Info("Starting the speaker")
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return ops.Run(ctx) })
 	watching, stop := context.WithCancel(context.WithoutCancel(ctx)) // until agent.Run returns

@@ -47,6 +47,7 @@ func (s *State) writeHeartbeat(
 		self.Epoch = continuedEpoch(self.Node, last)
 	}
 	info.Unbound = s.unboundVIPs(started)
+	info.Bound = NewBoundVIPs(s.boundVIPs)
 	if s.view.Stopping {
 		info = info.stopping()
 	}

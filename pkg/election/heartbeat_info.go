@@ -36,6 +36,13 @@ type Info struct {
 	// ProxyUsesIPVS says that kube-proxy runs in ipvs mode, and Isolated that the datapath has a namespace of its own.
 	ProxyUsesIPVS bool `json:"proxyUsesIPVS,omitempty"`
 	Isolated      bool `json:"isolated,omitempty"`
+	// Cilium has the settings of that network plugin, if the node has it.
+	Cilium model.Cilium `json:"cilium,omitzero"`
+	// LastingError is the error with which the speaker's reconciles keep failing.
+	LastingError string `json:"lastingError,omitempty"`
+	// Bound has the VIPs that the node has bound, or is nil if the speaker does not tell. The election fills it in at each
+	// renewal, and never reads it.
+	Bound *BoundVIPs `json:"bound,omitempty"`
 	// BackendsUnreachable names the VIPs whose backends all fail their checks from this node, in order.
 	BackendsUnreachable []string `json:"-"`
 	// PodChecks is nil if the node checks no pod for other nodes.

@@ -7,24 +7,29 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // ciliumConfig is the ConfigMap in which Cilium's agents find their settings.
 const ciliumConfig = "cilium-config"
 
-// CiliumSkipsNetfilter reports whether Cilium sends packets of pods past netfilter (eBPF host routing).
-// Cilium's agent does so unless it needs netfilter for masquerading, kube-proxy runs, or a setting
-// forbids it. Without the ConfigMap the result is true.
-func CiliumSkipsNetfilter(ctx context.Context, core kubernetes.Interface) (bool, error) {
+// ReadCilium reads the settings of Cilium. Its agent uses eBPF host routing unless it needs netfilter for masquerading,
+// kube-proxy runs, or a setting forbids it.
+func ReadCilium(ctx context.Context, core kubernetes.Interface) (model.Cilium, error) {
 	found, err := core.CoreV1().ConfigMaps(metav1.NamespaceSystem).Get(ctx, ciliumConfig, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
-		return true, nil
+		return model.Cilium{Unread: true}, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("read the settings of Cilium: %w", err)
+		return model.Cilium{}, fmt.Errorf("read the settings of Cilium: %w", err)
 	}
-	is := func(key, value string) bool { return found.Data[key] == value }
-	masquerades := is("enable-ipv4-masquerade", "true") || is("enable-ipv6-masquerade", "true")
-	return !is("enable-host-legacy-routing", "true") && !is("kube-proxy-replacement", "false") &&
-		(!masquerades || is("enable-bpf-masquerade", "true")), nil
+	on := func(key string) bool { return found.Data[key] == "true" }
+	masquerades := on("enable-ipv4-masquerade") || on("enable-ipv6-masquerade")
+	needsNetfilter := on("enable-host-legacy-routing") || (masquerades && !on("enable-bpf-masquerade"))
+	return model.Cilium{
+		ReplacesKubeProxy: on("kube-proxy-replacement"),
+		HostRouting:       !needsNetfilter && found.Data["kube-proxy-replacement"] != "false",
+		NoConntrack:       on("install-no-conntrack-iptables-rules"),
+	}, nil
 }

@@ -32,8 +32,18 @@ func TestCiliumSkipsNetfilterUnlessItsSettingsNeedIt(t *testing.T) {
 				ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: "cilium-config"}, Data: test.data,
 			})
 		}
-		if got, err := CiliumSkipsNetfilter(t.Context(), client); got != test.want || err != nil {
-			t.Errorf("%s: %t, error %v", name, got, err)
+		if got, err := ReadCilium(t.Context(), client); got.MaySkipNetfilter() != test.want || err != nil {
+			t.Errorf("%s: %+v, error %v", name, got, err)
 		}
+	}
+}
+
+func TestCiliumWithoutConntrack(t *testing.T) {
+	client := fake.NewClientset(&corev1.ConfigMap{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: "cilium-config"},
+		Data:       map[string]string{"kube-proxy-replacement": "true", "install-no-conntrack-iptables-rules": "true"},
+	})
+	if got, err := ReadCilium(t.Context(), client); !got.NoConntrack || !got.ReplacesKubeProxy || err != nil {
+		t.Errorf("%+v, error %v", got, err)
 	}
 }

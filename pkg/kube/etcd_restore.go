@@ -40,8 +40,12 @@ func isBefore(version, other string) bool {
 	return err == nil && order < 0
 }
 
-// restoreTransport ends watches that resume from a version in the future. The check runs beside the watch, so it delays
+// NoticeRestores ends watches that resume from a version in the future. The check runs beside the watch, so it delays
 // no event. It costs one list of one object whenever a watch resumes, which is every 5 to 10 minutes.
+func NoticeRestores(next http.RoundTripper) http.RoundTripper {
+	return restoreTransport{next: next, backoff: watchRetryBackoff}
+}
+
 type restoreTransport struct {
 	next    http.RoundTripper
 	backoff wait.Backoff

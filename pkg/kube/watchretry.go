@@ -28,8 +28,7 @@ var watchRetryBackoff = wait.Backoff{
 func RetryWatches(config *rest.Config) *rest.Config {
 	config = rest.CopyConfig(config)
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper {
-		next = restoreTransport{next: next, backoff: watchRetryBackoff}
-		return &retryTransport{next: next, backoff: watchRetryBackoff}
+		return &retryTransport{next: NoticeRestores(next), backoff: watchRetryBackoff}
 	})
 	return config
 }

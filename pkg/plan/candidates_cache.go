@@ -45,7 +45,7 @@ func (a *candidatesCache) keyOf(vip *v1alpha1.VIP) string {
 func (a *candidatesCache) settingsKey(vip *v1alpha1.VIP, addr netip.Addr) string {
 	spec := &vip.Spec
 	all := []any{spec.Pool, spec.Announce, spec.Interfaces, spec.NodeSelector, spec.PreferredNodes, spec.Gateway, a.networks.smallestContaining(addr)}
-	all = append(all, needsModule(vip, model.ModuleIPVS), needsModule(vip, model.ModuleMaglev))
+	all = append(all, NeedsModule(vip, model.ModuleIPVS), NeedsModule(vip, model.ModuleMaglev))
 	if spec.MaxAnnouncers > 0 {
 		all = append(all, spec.MaxAnnouncers, spec.BGPPeers, addr.Is4())
 	}

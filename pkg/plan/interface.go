@@ -20,7 +20,7 @@ type NoInterfaceError struct {
 func (e *NoInterfaceError) Error() string {
 	if len(e.Allowed) > 0 {
 		return fmt.Sprintf("none of the interfaces %s is up, and the setting interfaces allows no "+
-			"others (there are %s)",
+			"others (the speaker reports %s)",
 			strings.Join(e.Allowed, ", "), listInterfaces(e.Interfaces))
 	}
 	place := "of " + e.VIP.String()

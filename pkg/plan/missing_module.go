@@ -19,14 +19,15 @@ func frontendNeedsModule(frontend *v1alpha1.Frontend, module string) bool {
 	return true
 }
 
-func needsModule(vip *v1alpha1.VIP, module string) bool {
+// NeedsModule reports whether a node needs a kernel module of model.MissingModule to serve a VIP.
+func NeedsModule(vip *v1alpha1.VIP, module string) bool {
 	return module != "" &&
 		slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return frontendNeedsModule(&f, module) })
 }
 
 // missingModuleFor finds what a kernel lacks for a VIP.
 func missingModuleFor(vip *v1alpha1.VIP, missing model.MissingModule) reason.Finding {
-	if !needsModule(vip, missing.Module) {
+	if !NeedsModule(vip, missing.Module) {
 		return reason.Finding{}
 	}
 	return DescribeMissingModule(missing)

@@ -34,8 +34,8 @@ type Config struct {
 	Counters traffic.Kernel
 	// Isolated says that the datapath has its own network namespace.
 	Isolated bool
-	// SkipsNetfilter reports whether the network plugin sends packets of pods past netfilter. Optional.
-	SkipsNetfilter func(context.Context) (bool, error)
+	// Cilium reads the settings of that network plugin. Optional.
+	Cilium func(context.Context) (model.Cilium, error)
 	// MissingModule tells which module the kernel lacks now. Optional.
 	MissingModule func() model.MissingModule
 	// WatchInterfaces calls notify after interfaces or addresses changed, until the context ends.

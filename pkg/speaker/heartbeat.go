@@ -33,12 +33,20 @@ func (s *Speaker) startHeartbeat() {
 		return
 	}
 	s.heartbeatStarted = true
-	s.elector.SetInfo(election.Info{
+	s.offerInfo(election.Info{
 		Addresses: atMost(publishedAddresses, s.own),
 		Unprobed4: true, Unprobed6: true, ProbesTunnels: s.config.TunnelProber != nil && s.config.TunnelProber.IsPartner(),
 		Gateways: s.routing.Gateways(), ProxyUsesIPVS: s.proxyUsesIPVS, Isolated: s.config.Isolated,
 		PodChecks: &model.PodChecks{Starting: true},
 	})
+}
+
+// offerInfo passes a description of the node to the election, with the facts that do not come from a reconcile.
+func (s *Speaker) offerInfo(info election.Info) {
+	info.Cilium = s.cilium()
+	info.LastingError = s.failing.text
+	s.offered = info
+	s.elector.SetInfo(info)
 }
 
 // sendHeartbeat tells the election and the other speakers about the node after an Apply. A list of the
@@ -96,7 +104,7 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	}
 	s.info = info
 	s.sessions.Store(new(info.Sessions))
-	s.elector.SetInfo(info)
+	s.offerInfo(info)
 }
 
 // atMost returns the start of a list.

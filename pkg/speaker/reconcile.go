@@ -150,6 +150,10 @@ func (s *Speaker) fillPlans(vips []*v1alpha1.VIP, status election.Status) plan.R
 	s.egressPods.update(s.config.Kernel, plan.LocalEgressPods(s.cluster.VIPs(), s.config.Node, s.cluster.EndpointSlices))
 	result := s.planner.Node(s.snapshot(vips))
 	fillAdmitted(&s.table, result.VIPPlans, func(r *row, vipPlan *plan.VIPPlan) { r.vipPlan = vipPlan })
+	sources := plan.EgressSources{}
+	for _, r := range s.table.byAddress {
+		r.egressOverlap = sources.Add(r.addr, r.candidacy)
+	}
 	s.replanIn(result.ReplanAfter)
 	return result
 }

@@ -156,7 +156,7 @@ func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 		Down: s.checks.down, Excused: s.checks.excused, Previous: s.drains.Planned(), DrainProgress: s.drains.Progress,
 		DrainRound: s.drains.NextRound(), PolicyBypass: s.info.PolicyBypass, NoRelay: s.relay.problem,
 		Resting: s.role.resting, Reports: s.role.first, StalePods: s.egressPods.stale,
-		Isolated: s.config.Isolated, SkipsNetfilter: s.skipsNetfilter.Load(), FirstGatewaySlot: s.vipGateways.firstSlot(),
+		Isolated: s.config.Isolated, SkipsNetfilter: s.cilium().MaySkipNetfilter(), FirstGatewaySlot: s.vipGateways.firstSlot(),
 		MissingModule: s.lastMissingModule(), ProxyUsesIPVS: s.proxyUsesIPVS, DeadNodes: s.deadNodes.byHost,
 		Judged: s.checks.judged,
 	}

@@ -29,6 +29,7 @@ type row struct {
 	candidacy     *plan.Candidacy
 	awaits        restingWait
 	held, leaving bool
+	egressOverlap plan.EgressOverlap
 
 	route   routing.Route
 	vipPlan *plan.VIPPlan

@@ -124,7 +124,7 @@ func (s *Speaker) describeTunnels(info *election.Info, outcome datapath.Outcome)
 	switch {
 	case outcome.DecapError != nil:
 		info.TunnelError = outcome.DecapError.Error()
-	case s.skipsNetfilter.Load():
+	case s.cilium().MaySkipNetfilter():
 		info.TunnelError = plan.ErrSkipsNetfilter.Error()
 	case info.MissingModule.Module != "":
 		info.TunnelError = "its kernel has no module " + info.MissingModule.Module + ": load the module"

@@ -53,6 +53,8 @@ func (s *Speaker) verdictFiller() func(*row) {
 			r.verdict, r.reports = reason.Announced.For(s.config.Node, r.bound), true
 		case r.conflict.Reason == reason.Taken:
 			r.verdict, r.reports = r.conflict, true
+		case s.failing.keepsUnbound(r):
+			r.verdict, r.reports = reason.NotBound.For(s.config.Node, s.failing.text), true
 		}
 		r.reports = r.reports && r.verdict.Found()
 		r.reportsBackends = r.bound != "" || (now.first && r.routed)
@@ -105,6 +107,7 @@ func (r *row) status(node string) kube.VIPReport {
 		report.Backends = r.vipPlan.Backends.String()
 		report.Unserved = r.vipPlan.Unserved
 		report.Remarks = slices.Concat(plan.RemarksFor(r.vip, r.vipPlan, r.candidacy, node), r.unansweredRemarks())
+		report.Remarks = r.egressOverlap.AddTo(report.Remarks)
 	}
 	switch r.verdict.Reason {
 	case reason.Announced:

@@ -56,6 +56,9 @@ func (s *Sysctls) readRecord() (map[string]sysctlChange, error) {
 // writeRecord replaces the record, or removes an empty record.
 func (s *Sysctls) writeRecord(changes map[string]sysctlChange) error {
 	fail := func(err error) error {
+		if errors.Is(err, fs.ErrPermission) {
+			err = fmt.Errorf("%w: let root write the directory; with SELinux the pod needs seLinuxOptions.type spc_t", err)
+		}
 		return fmt.Errorf("record the original values of sysctls: %w", err)
 	}
 	if len(changes) == 0 {

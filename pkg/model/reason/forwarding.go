@@ -10,7 +10,7 @@ var (
 		Remedy: "use backends of kind Nodes or pods on the host's network, or forwarding Masquerade"}
 	SkipsNetfilter = &Reason{
 		Sentence: "network plugin Cilium sends answers of pods past netfilter (eBPF host routing), so clients would not get them",
-		Remedy:   "set bpf.hostLegacyRouting=true in the values of Cilium, or forwarding Masquerade"}
+		Remedy:   "set bpf.hostLegacyRouting=true in the values of Cilium (not with netkit), or forwarding Masquerade"}
 	NoTunnelEndpoint = &Reason{Sentence: "forwarding Transparent needs an address of node %s in the VIP's family",
 		Remedy: "add one, or use forwarding Masquerade"}
 	WrongEndpointNode = &Reason{Sentence: "backend %s does not see its clients, because EndpointSlice %s puts it on node %s, " +
@@ -62,5 +62,7 @@ var (
 			"run the pods on one node that may hold the VIP (podAffinity)"}
 	EgressStaleAddress = &Reason{Sentence: "address %s on node %s may belong to another pod by now, as after a reboot",
 		Remedy: "wait until the pod becomes ready, or delete it"}
+	EgressOfOtherVIP = &Reason{Sentence: "a pod has one egress, and pod %s has that of the Service at %s",
+		Remedy: "give only one Service of a pod annotation fairlead.dev/egress, with all destinations"}
 	EgressOnHostNetwork = &Reason{Sentence: "pods with hostNetwork have the address of their node (%s)", Remedy: "remove hostNetwork"}
 )

@@ -16,6 +16,7 @@ import (
 // reported has the reason for each code with which speakers report a VIP that no node announces.
 var reported = map[string]*Reason{
 	NoCandidate.Code: NoCandidate, NoRoute.Code: NoRoute, NodeAddress.Code: NodeAddress, Taken.Code: Taken,
+	NotBound.Code: NotBound,
 }
 
 // Judge returns the worst thing that keeps clients from a Service at a VIP, according to the status of

@@ -29,6 +29,8 @@ var (
 	HolderLost = &Reason{codeNotAnnounced, silent, "no node holds it. Last holder %s: %s", ""}
 	NotYet     = &Reason{codeNotAnnounced, silent + " yet",
 		"node %s is the holder but has not announced the address yet", ""}
+	NotBound    = &Reason{v1alpha1.VIPReasonFailed, silent, "holder %s cannot bind it: %s", ""}
+	NotMapped   = &Reason{v1alpha1.VIPReasonNotMapped, silent, "%s", ""}
 	PortMissing = &Reason{codeNotAnnounced, silent + " at every port", "no controller has added port %s of the Service to the VIP",
 		"kubectl fairlead status shows whether a controller works, and whether it refuses the port"}
 	// The detail of NoCandidate and NoAnnouncer lists the nodes, each with its reason and remedy.
@@ -46,8 +48,8 @@ var (
 // What keeps a pool from working, before any Service has one of its addresses.
 var (
 	AllExcluded = &Reason{Sentence: "no node can serve a VIP, because all have the label %[1]s",
-		Remedy: "run kubectl label nodes --all %[1]s- (on Talos, remove it from machine.nodeLabels, or it returns)"}
-	UnusableRange = &Reason{Sentence: "no node can serve %s, so correct spec.addresses or the following: %s"}
+		Remedy: "run kubectl label nodes --all %[1]s- (on Talos, remove it from machine.nodeLabels or KubeNodeConfig, or it returns)"}
+	UnusableRange = &Reason{Sentence: "no node can serve %s: %s"}
 	SharedIPVS    = &Reason{Sentence: "kube-proxy runs in ipvs mode, where it deletes the IPVS services of other programs",
 		Remedy: "set spec.forwarding: ServiceProxy in the pools, unless kube-proxy has all pools in ipvs.excludeCIDRs, " +
 			"and nodePortAddresses: [primary]"}
@@ -162,6 +164,7 @@ var (
 		Remedy: "a rule must accept packets to the VIPs, which kubectl fairlead test finds out"}
 	Blocked = &Reason{Sentence: "its firewall has a rule that drops or rejects packets to %[1]s, in %[2]s",
 		Remedy: "kubectl fairlead test %[1]s finds out whether clients meet it"}
+	KeepsFailing  = &Reason{Sentence: "its speaker keeps failing: %s"}
 	Bypassed      = &Reason{Sentence: "the network plugin may enforce no NetworkPolicy for its pods: %s"}
 	CalicoMayTake = &Reason{Sentence: "node %s has this VIP on a dummy device, and Calico takes it for the node's address " +
 		"at its next start if IP_AUTODETECTION_METHOD is cidr=…",

@@ -221,7 +221,7 @@ func (s survey) tunnels() sysctl.Finding {
 		finding.State = sysctl.Note
 		finding.Detail = "Cilium may send answers of pods past netfilter (eBPF host routing). Connections are then " +
 			"masqueraded in spite of forwarding Transparent"
-		finding.Remedy = "set bpf.hostLegacyRouting=true in the values of Cilium, or use forwarding Masquerade"
+		finding.Remedy = "set bpf.hostLegacyRouting=true in the values of Cilium (not with netkit), or use forwarding Masquerade"
 	}
 	return finding
 }

@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/datapath/proxyproto"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/version"
 )
 
 // RelayCommand returns the command that runs the relay for the PROXY protocol.
@@ -22,6 +24,7 @@ func RelayCommand() *cobra.Command {
 			"balancer as user 7477, on the TCP ports 7477 and 7478",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			klog.FromContext(cmd.Context()).Info("Starting the relay", "version", version.String())
 			if config.MaxConnections < 2 {
 				return fmt.Errorf("--max-connections=%d: set it to 2 or more, for example 65536", config.MaxConnections)
 			}

@@ -1,0 +1,31 @@
+package speaker
+
+import (
+	"errors"
+	"testing"
+	"time"
+)
+
+func TestOnlyALastingErrorIsReported(t *testing.T) {
+	var failing lastingError
+	now := time.Now()
+	for i, step := range []struct {
+		after time.Duration
+		err   error
+		want  string
+	}{
+		{0, errors.New("passing"), ""},
+		{time.Second, nil, ""},
+		{time.Minute, errors.New("denied"), ""},
+		{errorLastsAfter, errors.Join(errors.New("denied"), errors.New("again")), "denied"},
+		{time.Second, errors.New("other words"), "denied"},
+		{errorReportEvery, errors.New("other words"), "other words"},
+		{time.Second, nil, ""},
+	} {
+		now = now.Add(step.after)
+		failing.record(step.err, now)
+		if failing.text != step.want || failing.keepsUnbound(&row{held: true}) != (step.want != "") {
+			t.Errorf("step %d: reports %q, want %q", i, failing.text, step.want)
+		}
+	}
+}
