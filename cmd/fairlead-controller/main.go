@@ -42,6 +42,7 @@ func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	logger := klog.Background().WithName(component)
+	logger.Info("Starting the controller", "version", version.String())
 	if err := serve(klog.NewContext(ctx, logger), options); err != nil {
 		logger.Error(err, "Stopped")
 		return 1

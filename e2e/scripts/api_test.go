@@ -47,7 +47,7 @@ const apiDelay = 2 * time.Millisecond
 func (p *process) clients() *kube.Clients {
 	config := &rest.Config{Host: "http://api.invalid", QPS: -1}
 	config.ContentType = "application/json"
-	client := &http.Client{Transport: p}
+	client := &http.Client{Transport: kube.NoticeRestores(p)}
 	return &kube.Clients{
 		Core:     must(kubernetes.NewForConfigAndClient(config, client)),
 		Fairlead: must(versioned.NewForConfigAndClient(config, client)),

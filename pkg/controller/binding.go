@@ -99,6 +99,7 @@ func (c *Controller) specFor(
 	}
 	others, conflicts = b.mergeFrontends(others, addr, p, previous, old)
 	c.applyInternalTraffic(b, others, previous, p)
+	conflicts = append(conflicts, c.fallBackToCilium(b, others, p)...)
 	if b.keepsOldFrontends {
 		others = slices.Concat(others, slices.DeleteFunc(old, func(f v1alpha1.Frontend) bool {
 			return hasPortConflict(others, f)

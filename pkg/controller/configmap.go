@@ -130,7 +130,7 @@ func (c *Controller) mapAddress(
 	condition := metav1.Condition{Type: v1alpha1.VIPMapped, Status: metav1.ConditionTrue,
 		Reason:  v1alpha1.VIPReasonMapped,
 		Message: "the VIP serves all entries of ConfigMaps for its address"}
-	if text := c.configMaps.recordVIPProblems(vip.Name, r.NamespacedName, problems); text != "" {
+	if text := c.configMaps.recordVIPProblems(vip.Name, r.NamespacedName, slices.Concat(m.BadLines, problems)); text != "" {
 		condition.Status = metav1.ConditionFalse
 		condition.Reason = v1alpha1.VIPReasonNotMapped
 		condition.Message = truncateMessage(text)
@@ -210,7 +210,7 @@ func mappingBinding(r ipam.Requester, m *viprequest.Mapping, frontends []v1alpha
 		frontends: func(corev1.IPFamily) []v1alpha1.Frontend { return frontends },
 		owner: &v1alpha1.Owner{Kind: v1alpha1.OwnerConfigMap, Namespace: r.Namespace, Name: r.Name,
 			OpenPorts: m.OpensPorts()},
-		keepsOldFrontends: m.Incomplete,
+		keepsOldFrontends: len(m.BadLines) > 0,
 		joinRefusal: func(vip *v1alpha1.VIP) string {
 			for _, f := range vip.Spec.Frontends {
 				if ipam.RequesterOfFrontend(f).Kind == ipam.KindService &&

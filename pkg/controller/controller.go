@@ -40,12 +40,13 @@ type Controller struct {
 	writes             *ownWrites
 	statusConflicts    statusConflicts
 	externalIPWarnings sync.Map // the last warning about externalIPs, by Service
+	failingServices    sync.Map // when to report the error of a Service next
 	watchdog           *leaderelection.HealthzAdaptor
 
 	coreInformers informers.SharedInformerFactory
 	ourInformers  externalversions.SharedInformerFactory
 	synced        []cache.InformerSynced
-	ready         atomic.Bool
+	ready, leads  atomic.Bool
 
 	serviceIndex cache.Indexer
 	vipIndex     cache.Indexer

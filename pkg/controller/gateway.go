@@ -3,9 +3,9 @@ package controller
 import (
 	"fmt"
 	"net/netip"
-	"slices"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
 // gatewayFor returns the gateway of a pool in the family of a VIP. While an entry is invalid, the VIP keeps its gateway.
@@ -22,17 +22,23 @@ func gatewayFor(vip *v1alpha1.VIPSpec, gateways []v1alpha1.GatewayAddress) (foun
 	return found
 }
 
-// gatewayProblems names the gateways and cluster networks of a pool that cannot work. networks are those of the nodes.
-func gatewayProblems(spec *v1alpha1.VIPPoolSpec, networks []netip.Prefix) (problems []string) {
+// gatewayProblems names the invalid gateways and cluster networks of a pool, and the ranges that its gateways leave out.
+// Only speakers know whether a gateway answers.
+func gatewayProblems(spec *v1alpha1.VIPPoolSpec) (problems []string) {
+	served := map[iprange.Family]bool{}
 	for _, gateway := range spec.Gateways {
 		router, _, err := gateway.Parse()
-		onLink := slices.ContainsFunc(networks, func(network netip.Prefix) bool { return network.Contains(router) })
-		switch {
-		case err != nil:
+		if err != nil {
 			problems = append(problems, "spec.gateways: "+err.Error())
-		case !onLink && len(networks) > 0 && len(spec.Interfaces) == 0 && !router.IsLinkLocalUnicast():
-			problems = append(problems, fmt.Sprintf("spec.gateways: %s is in no network of a node: correct the address, or name "+
-				"the interface that leads there in spec.interfaces", gateway))
+			continue
+		}
+		served[iprange.FamilyOf(router)] = true
+	}
+	addresses, _ := iprange.Parse(spec.Addresses) // the condition Ready has the error
+	for _, family := range []iprange.Family{iprange.IPv4, iprange.IPv6} {
+		if len(served) > 0 && !served[family] && addresses.Capacity(family).Sign() > 0 {
+			problems = append(problems, fmt.Sprintf("spec.gateways has no %s gateway, so these VIPs answer by the routes of "+
+				"the nodes: add one if remote clients need it", family))
 		}
 	}
 	for _, network := range spec.ClusterNetworks {

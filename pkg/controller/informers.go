@@ -223,6 +223,7 @@ func (c *Controller) namespaceDeleted(ns *corev1.Namespace) { c.allocator.SetNam
 
 func (c *Controller) vipChanged(old, vip *v1alpha1.VIP) {
 	c.allocator.Observe(vip)
+	c.recordHolderEvents(old, vip)
 	c.writes.observeEvent(resourceVIPs, vip.ResourceVersion)
 	if old == nil || !sameFaults(old, vip) || len(old.Spec.Frontends) != len(vip.Spec.Frontends) {
 		c.enqueueServedBy(old)

@@ -18,12 +18,18 @@ type kubeProxyFacts struct {
 	known    bool // some speaker has written a heartbeat
 	ipvsMode bool
 	isolated bool
+	// ciliumRoutes and ciliumUntracks are HostRouting and NoConntrack of a model.Cilium that replaces kube-proxy.
+	ciliumRoutes, ciliumUntracks bool
 }
 
 func (p *kubeProxyFacts) add(info election.Info) {
 	p.known = true
 	p.ipvsMode = p.ipvsMode || info.ProxyUsesIPVS
 	p.isolated = p.isolated || info.Isolated
+	if info.Cilium.ReplacesKubeProxy {
+		p.ciliumRoutes = p.ciliumRoutes || info.Cilium.HostRouting
+		p.ciliumUntracks = p.ciliumUntracks || info.Cilium.NoConntrack
+	}
 }
 
 // refusal says why kube-proxy cannot be limited to internal traffic in this cluster, or returns "".
@@ -68,9 +74,13 @@ func (c *Controller) applyInternalTraffic(b binding, frontends, previous []v1alp
 	if pool != nil {
 		wanted = pool.Spec.InternalTraffic == v1alpha1.InternalServiceProxy
 	}
-	if !wanted || c.internalTrafficRefusal(b, frontends) != "" {
-		return
+	if wanted && c.internalTrafficRefusal(b, frontends) == "" {
+		b.admitServiceProxy(frontends)
 	}
+}
+
+// admitServiceProxy gives the frontends of a Service internalTraffic ServiceProxy.
+func (b binding) admitServiceProxy(frontends []v1alpha1.Frontend) {
 	for i, f := range frontends {
 		if b.isBalancedByFairlead(f) {
 			frontends[i].InternalTraffic = v1alpha1.InternalServiceProxy

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -195,7 +196,7 @@ func (c *Controller) syncNodeAddresses(ctx context.Context) error {
 		return fmt.Errorf("list BGPPeers from the cache: %w", err)
 	}
 	networks := c.nodes.knownNetworks()
-	refusal := c.nodes.kubeProxy.Load().refusal()
+	proxy := *cmp.Or(c.nodes.kubeProxy.Load(), &kubeProxyFacts{})
 	owners, recheck := c.nodes.findOwners(nodes, peers, c.config.Now())
 	if recheck > 0 {
 		c.poolQueue.AddAfter(poolItem{nodes: true}, recheck)
@@ -207,7 +208,7 @@ func (c *Controller) syncNodeAddresses(ctx context.Context) error {
 		}
 	}
 	changed, affectsPools := c.allocator.SetOwners(owners, c.nodes.confirmedAddresses(nodes, owners))
-	proxyChanged := refusal != c.nodes.kubeProxy.Load().refusal()
+	proxyChanged := proxy != *c.nodes.kubeProxy.Load()
 	if c.allocator.SetClusterRanges(ranges) || proxyChanged || !slices.Equal(networks, c.nodes.knownNetworks()) {
 		c.reloadPools(ctx)
 	} else if affectsPools {

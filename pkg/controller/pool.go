@@ -115,7 +115,7 @@ func (c *Controller) setPoolStatus(p ipam.PoolStatus, object *v1alpha1.VIPPool) 
 	if p.Excluded != "" {
 		message += "; " + p.Excluded
 	}
-	for _, problem := range append(c.bgpProblems(object), gatewayProblems(&object.Spec, c.nodes.knownNetworks())...) {
+	for _, problem := range append(c.bgpProblems(object), gatewayProblems(&object.Spec)...) {
 		message += "; " + problem
 	}
 	setCondition(v1alpha1.PoolReady, status, reason, truncateMessage(message))
@@ -154,6 +154,8 @@ func readyCondition(p ipam.PoolStatus) (status metav1.ConditionStatus, reason, m
 	}
 	full, free := fullFamilies(p)
 	switch {
+	case len(p.Usage) == 0:
+		return metav1.ConditionFalse, v1alpha1.PoolReasonExhausted, strings.Join(full, "; ") + "; add a range of unused addresses"
 	case len(free) == 0:
 		return metav1.ConditionFalse, v1alpha1.PoolReasonExhausted, strings.Join(full, "; ") +
 			"; add a range, or delete Services that no longer need their addresses"

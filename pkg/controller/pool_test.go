@@ -88,3 +88,16 @@ func (w *world) wantVIPCondition(name, kind, want string) {
 		return ""
 	})
 }
+
+func TestAFamilyWithoutAGatewayIsNamed(t *testing.T) {
+	spec := &v1alpha1.VIPPoolSpec{
+		Addresses: []v1alpha1.AddressRange{"192.0.2.16/28"}, Gateways: []v1alpha1.GatewayAddress{"2001:db8::1"},
+	}
+	if got := gatewayProblems(spec); len(got) != 1 || !strings.Contains(got[0], "no IPv4 gateway") {
+		t.Errorf("with a gateway of the other family: %q", got)
+	}
+	spec.Gateways[0] = "192.0.2.1"
+	if got := gatewayProblems(spec); len(got) > 0 {
+		t.Errorf("with a gateway: %q", got)
+	}
+}

@@ -26,6 +26,8 @@ const itemTimeout = 10 * time.Second
 func (c *Controller) runWorkers(ctx context.Context) {
 	c.metrics.leader.Set(1)
 	defer c.metrics.leader.Set(0)
+	c.leads.Store(true)
+	defer c.leads.Store(false)
 	c.syncClusterRanges(ctx)
 	if err := c.syncNodeAddresses(ctx); err != nil {
 		klog.FromContext(ctx).Error(err, "Read addresses of nodes failed, will retry")
@@ -34,7 +36,7 @@ func (c *Controller) runWorkers(ctx context.Context) {
 	c.enqueueAll()
 	var workers sync.WaitGroup
 	for range c.config.Workers {
-		workers.Go(func() { runWorker(ctx, c, queueServices, c.serviceQueue, c.reconcileService) })
+		workers.Go(func() { runWorker(ctx, c, queueServices, c.serviceQueue, c.reconcileAndReport) })
 		workers.Go(func() { runWorker(ctx, c, queueVIPs, c.vipQueue, c.reconcileVIP) })
 	}
 	workers.Go(func() { runWorker(ctx, c, queuePools, c.poolQueue, c.reconcilePool) })

@@ -37,6 +37,8 @@ const (
 	// ConditionReachable exists only while something keeps clients from the Service: status False, with
 	// the cause and the remedy.
 	ConditionReachable = v1alpha1.GroupName + "/Reachable"
+	// ConditionReconciled exists only while the controller keeps failing to apply the Service: status False, with the error.
+	ConditionReconciled = v1alpha1.GroupName + "/Reconciled"
 )
 
 // Annotations of other load balancers. They count unless `--foreign-annotations=false`. MetalLB and

@@ -23,8 +23,8 @@ type Mapping struct {
 	Keys []string
 	// Targets are in the order of their lines.
 	Targets []Target
-	// Incomplete means that a line of the address is invalid, so Targets may be incomplete.
-	Incomplete bool
+	// BadLines has the error of each invalid line of the address. With any, Targets may be incomplete.
+	BadLines []string
 	// EmptyValue says that the value is empty: the address is for other programs of the nodes.
 	EmptyValue bool
 }
@@ -32,7 +32,9 @@ type Mapping struct {
 // OpensPorts reports whether every port of the address is open to other programs of the holder. A
 // value with only comments opens no ports, because a person may have put a Service aside in a
 // comment.
-func (m *Mapping) OpensPorts() bool { return m.EmptyValue && len(m.Targets) == 0 && !m.Incomplete }
+func (m *Mapping) OpensPorts() bool {
+	return m.EmptyValue && len(m.Targets) == 0 && len(m.BadLines) == 0
+}
 
 // Target is one Service on an address, with all its ports.
 type Target struct {
@@ -154,7 +156,7 @@ func readLine(
 	}
 	target, err := parseTarget(key, line, rest)
 	if err != nil {
-		m.Incomplete = true
+		m.BadLines = append(m.BadLines, err.Error())
 		return err
 	}
 	if !slices.ContainsFunc(m.Targets, func(t Target) bool { return t.Service == target.Service }) {

@@ -73,7 +73,7 @@ func TestInvalidLineDoesNotAffectOtherLines(t *testing.T) {
 		"web":        "nowhere=a/b",
 		"empty":      "",
 	})
-	if show(got) != "10.4.0.50=a/b+e/f 10.4.0.51=g/h" || !got[0].Incomplete || got[1].Incomplete {
+	if show(got) != "10.4.0.50=a/b+e/f 10.4.0.51=g/h" || len(got[0].BadLines) == 0 || len(got[1].BadLines) > 0 {
 		t.Errorf("%+v", got)
 	}
 	joined, ok := err.(interface{ Unwrap() []error })

@@ -117,3 +117,13 @@ func egressFor(destinations []netip.Prefix, family corev1.IPFamily) *v1alpha1.Eg
 	}
 	return &v1alpha1.Egress{Destinations: texts}
 }
+
+// egressFamilyNotices says that all destinations are of a family that the Service lacks.
+func egressFamilyNotices(destinations []netip.Prefix, families []corev1.IPFamily) []string {
+	applies := func(family corev1.IPFamily) bool { return egressFor(destinations, family) != nil }
+	if len(destinations) == 0 || slices.ContainsFunc(families, applies) {
+		return nil
+	}
+	return []string{fmt.Sprintf("the Service has no egress, because none of its destinations is %s: correct annotation %s, "+
+		"or add the other family to spec.ipFamilies", families[0], AnnotationEgress)}
+}

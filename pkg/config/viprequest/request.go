@@ -99,7 +99,7 @@ func (r Rules) Request(svc *corev1.Service) (Request, error) {
 	request.portRanges, errPortRanges = parsePortRanges(svc)
 	egress, notices, errEgress := r.parseEgress(svc)
 	request.egress = egress
-	request.Notices = append(request.Notices, notices...)
+	request.Notices = slices.Concat(request.Notices, notices, egressFamilyNotices(egress, request.Families))
 	if err := errors.Join(errAddresses, errRanges, errShare, errSettings, errProxyProtocol, errPortRanges, errEgress); err != nil {
 		return Request{}, err
 	}

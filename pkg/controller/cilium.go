@@ -1,0 +1,62 @@
+package controller
+
+import (
+	"cmp"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// Two settings of Cilium keep the answers of pods from IPVS. Both need Cilium's replacement of kube-proxy, which takes all
+// clients of an address with ipMode VIP. So the Service gets that mode, by internalTraffic ServiceProxy. Unlike with
+// forwarding ServiceProxy, IPVS still serves the packets that Cilium leaves alone, so nothing that worked stops.
+
+// ciliumObstacle names the setting of Cilium with which IPVS cannot serve a frontend, or returns "".
+func (p *kubeProxyFacts) ciliumObstacle(f v1alpha1.Frontend) string {
+	toPods := f.Backends == nil || cmp.Or(f.Backends.Kind, v1alpha1.BackendPods) == v1alpha1.BackendPods
+	isDSR := f.Forwarding == v1alpha1.ForwardDirect || f.Forwarding == v1alpha1.ForwardTunnel
+	answersClients := f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal && !f.NeedsHeader()
+	switch {
+	case p == nil, !toPods, isDSR, f.IsDelegated(), usesServiceProxyInternally(f):
+	case p.ciliumUntracks:
+		return "Cilium's installNoConntrackIptablesRules"
+	case p.ciliumRoutes && answersClients:
+		return "Cilium's eBPF host routing and externalTrafficPolicy Local"
+	}
+	return ""
+}
+
+// fallBackToCilium leaves the frontends of a requester to Cilium if IPVS cannot serve them, and changes them in place.
+// The result says so, or why that is impossible. The pool may be nil.
+func (c *Controller) fallBackToCilium(b binding, frontends []v1alpha1.Frontend, pool *v1alpha1.VIPPool) []string {
+	obstacle := ""
+	for _, f := range frontends {
+		if b.owns(f) {
+			obstacle = cmp.Or(obstacle, c.nodes.kubeProxy.Load().ciliumObstacle(f))
+		}
+	}
+	if obstacle == "" {
+		return nil
+	}
+	cause := "with " + obstacle + ", the answers of pods miss Fairlead's NAT"
+	if refusal := c.ciliumRefusal(b, frontends, pool); refusal != "" {
+		return []string{cause + ", and the Service is not left to Cilium (" + refusal + "): " +
+			"change that setting, or set forwarding ServiceProxy in the pool"}
+	}
+	b.admitServiceProxy(frontends)
+	return []string{cause + ", so Cilium balances the Service (ipMode VIP): to confirm that, set forwarding ServiceProxy in the pool"}
+}
+
+// ciliumRefusal says why only a person may leave a requester to Cilium, or returns "".
+func (c *Controller) ciliumRefusal(b binding, frontends []v1alpha1.Frontend, pool *v1alpha1.VIPPool) string {
+	switch {
+	case b.owner != nil:
+		return "it knows no addresses of ConfigMaps"
+	case pool == nil:
+		return "the address is in no pool"
+	case pool.Spec.UntrustedTenants:
+		return "the pool has untrustedTenants"
+	}
+	return c.internalTrafficRefusal(b, frontends)
+}

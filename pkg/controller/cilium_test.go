@@ -1,0 +1,47 @@
+package controller
+
+import (
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+func TestServicesAreLeftToCiliumWhereIPVSGetsNoAnswers(t *testing.T) {
+	routes := model.Cilium{ReplacesKubeProxy: true, HostRouting: true}
+	untracks := model.Cilium{ReplacesKubeProxy: true, NoConntrack: true}
+	local := v1alpha1.Frontend{ExternalTrafficPolicy: corev1.ServiceExternalTrafficPolicyLocal}
+	for name, test := range map[string]struct {
+		cilium          model.Cilium
+		frontend        v1alpha1.Frontend
+		untrusted, left bool
+		text            string
+	}{
+		"host routing and Local":   {cilium: routes, frontend: local, left: true, text: "eBPF host routing"},
+		"host routing and Cluster": {cilium: routes},
+		"unknown settings":         {cilium: model.Cilium{Unread: true}, frontend: local},
+		"no conntrack":             {cilium: untracks, left: true, text: "installNoConntrackIptablesRules"},
+		"confirmed":                {cilium: untracks, frontend: v1alpha1.Frontend{Forwarding: v1alpha1.ForwardServiceProxy}, left: true},
+		"untrusted tenants":        {cilium: untracks, untrusted: true, text: "not left to Cilium"},
+		"a port range":             {cilium: untracks, frontend: v1alpha1.Frontend{Port: 100, EndPort: 200}, text: "no port ranges"},
+	} {
+		var c Controller
+		var facts kubeProxyFacts
+		facts.add(election.Info{Cilium: test.cilium})
+		c.nodes.kubeProxy.Store(&facts)
+		svc := service("web", "IPv4")
+		test.frontend.Service = v1alpha1.ServiceReference{Namespace: svc.Namespace, Name: svc.Name}
+		vip := &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Frontends: []v1alpha1.Frontend{test.frontend}}}
+		pool := &v1alpha1.VIPPool{Spec: v1alpha1.VIPPoolSpec{UntrustedTenants: test.untrusted}}
+		text := strings.Join(c.fallBackToCilium(binding{requester: ipam.Service(keyOf(svc))}, vip.Spec.Frontends, pool), "")
+		left := ipMode(svc, vip) == corev1.LoadBalancerIPModeVIP
+		if left != test.left || (text == "") != (test.text == "") || !strings.Contains(text, test.text) {
+			t.Errorf("%s: left to Cilium: %t, with %q", name, left, text)
+		}
+	}
+}

@@ -1,0 +1,45 @@
+package controller
+
+import (
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// recordHolderEvents tells the Services of a VIP about its holder, for kubectl describe service. All of them hear of a new
+// holder, and a Service that joins hears of the present one. old may be nil.
+func (c *Controller) recordHolderEvents(old, vip *v1alpha1.VIP) {
+	if old == nil || vip.Status.Node == "" || !c.leads.Load() {
+		return
+	}
+	told := map[types.NamespacedName]bool{}
+	if old.Status.Node == vip.Status.Node {
+		for _, f := range old.Spec.Frontends {
+			told[keyOfReference(f.Service)] = true
+		}
+	}
+	for _, f := range vip.Spec.Frontends {
+		key := keyOfReference(f.Service)
+		if told[key] {
+			continue
+		}
+		told[key] = true
+		if svc, exists := c.service(key.String()); exists {
+			c.config.Recorder.Event(svc, corev1.EventTypeNormal, v1alpha1.VIPReasonAnnounced, describeHolder(old.Status.Node, vip))
+		}
+	}
+}
+
+func describeHolder(previous string, vip *v1alpha1.VIP) string {
+	switch node := vip.Status.Node; {
+	case node == v1alpha1.BGPNode:
+		return vip.Spec.Address + " is announced by BGP"
+	case previous == "", previous == node, previous == v1alpha1.BGPNode:
+		return fmt.Sprintf("node %s holds %s", node, vip.Spec.Address)
+	default:
+		return fmt.Sprintf("node %s holds %s, which moved from node %s", node, vip.Spec.Address, previous)
+	}
+}
