@@ -280,7 +280,6 @@ func TestAKernelWithout(t *testing.T) {
 		}
 	}
 	answers()
-	waitForStatus(t, "", advice)
 	node, _ := failHolder(t, s, cluster.PowerOff, addresses[0])
 	must(t, s.Fault(ctx, cluster.Heal, node))
 

@@ -21,6 +21,7 @@ import (
 func (r *Reader) FindVIPs(
 	ctx context.Context, facts explain.Facts, arg string,
 ) (names []string, service types.NamespacedName, err error) {
+	arg = r.withoutResource(ctx, arg)
 	exists := func(name string) ([]string, types.NamespacedName, error) {
 		if !slices.ContainsFunc(facts.VIPs,
 			func(vip *v1alpha1.VIP) bool { return vip.Name == name }) {
@@ -58,13 +59,36 @@ func (r *Reader) FindVIPs(
 	return nil, service, r.explainMissingVIP(ctx, namespace, name)
 }
 
+// serviceResources are kubectl's names for Services.
+var serviceResources = []string{"svc", "service", "services"}
+
+// withoutResource turns kubectl's forms svc/NAME and vip/NAME into those of FindVIPs. A Service in a namespace with the
+// name of the resource comes first.
+func (r *Reader) withoutResource(ctx context.Context, arg string) string {
+	resource, name, qualified := strings.Cut(arg, "/")
+	if !qualified {
+		return arg
+	}
+	plain := name
+	switch kind := strings.TrimSuffix(strings.ToLower(resource), "."+v1alpha1.GroupName); {
+	case slices.Contains(serviceResources, kind):
+		plain = r.DefaultNamespace + "/" + name
+	case kind == "vip", kind == "vips":
+	default:
+		return arg
+	}
+	if _, err := r.Clients.Core.CoreV1().Services(resource).Get(ctx, name, metav1.GetOptions{}); err == nil {
+		return arg
+	}
+	return plain
+}
+
 // explainMissingVIP says why a Service has no VIP. If the Service exists, the error is a PendingError.
 func (r *Reader) explainMissingVIP(ctx context.Context, namespace, name string) error {
 	service, err := r.Clients.Core.CoreV1().Services(namespace).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		return fmt.Errorf("there is no VIP, no reservation and no Service %[2]s/%[1]s with the "+
-			"name %[1]s: give an address, or a Service as namespace/name",
-			name, namespace, name)
+		return fmt.Errorf("there is no VIP, no reservation and no Service %s/%s: "+
+			"give an address, or a Service as namespace/name", namespace, name)
 	}
 	if err != nil {
 		return fmt.Errorf("look why Service %s/%s has no VIP: %w", namespace, name, err)

@@ -41,6 +41,7 @@ func (r *Reader) Status(ctx context.Context, ignoreServices bool) (status explai
 	if s.recordRead("services", err) {
 		s.installation.Services = nonNil(services.Items)
 	}
+	s.readConfigMaps(ctx)
 	needsSlices, err := s.readVIPs(ctx, &s.facts)
 	if s.recordRead("vips", err) || apierrors.IsNotFound(err) {
 		s.facts.VIPs = nonNil(s.facts.VIPs)
@@ -66,6 +67,17 @@ func (r *Reader) Status(ctx context.Context, ignoreServices bool) (status explai
 	s.recordRead("leases", s.readLeases(ctx, &s.facts))
 	s.readLeader(ctx)
 	return explain.NewStatus(s.facts, s.installation), s.refused, nil
+}
+
+// readConfigMaps does without the permission, which roles for earlier releases of status lack.
+func (s *statusReader) readConfigMaps(ctx context.Context) {
+	list, err := s.Clients.Core.CoreV1().ConfigMaps(s.SystemNamespace).List(ctx, metav1.ListOptions{})
+	if apierrors.IsForbidden(err) {
+		return
+	}
+	if s.recordRead("configmaps", err) {
+		s.installation.ConfigMaps = list.Items
+	}
 }
 
 func (s *statusReader) readLeader(ctx context.Context) {

@@ -31,6 +31,23 @@ func (r *Reader) Why(ctx context.Context, arg string) ([]explain.Answer, error) 
 	return answers, nil
 }
 
+// WhyAll explains each VIP that has a Service. It reads no events, which would cost a request for each VIP.
+func (r *Reader) WhyAll(ctx context.Context) ([]explain.Answer, error) {
+	facts, err := r.Facts(ctx)
+	if err != nil {
+		return nil, err
+	}
+	recordUnread(&facts, r.readPools(ctx, &facts), "the conditions of the pool are not shown")
+	cluster := explain.New(facts)
+	answers := []explain.Answer{}
+	for _, vip := range facts.VIPs {
+		if len(vip.Spec.Frontends) > 0 {
+			answers = append(answers, cluster.ExplainFor(vip, nil))
+		}
+	}
+	return answers, nil
+}
+
 // readService returns nil for an empty name. A Service that cannot be read has only its name.
 func (r *Reader) readService(ctx context.Context, facts *explain.Facts, name types.NamespacedName) *corev1.Service {
 	if name.Name == "" {

@@ -58,9 +58,23 @@ func (j *judge) arpStep() Step {
 	case len(heard) > 0:
 		return newStep(name, OK, "node %s holds the address, and %s answers %s", cmp.Or(j.ownerOf(mac), j.Holder), mac, listNames(heard))
 	case len(unheard) > 0:
-		return newStep(name, j.brokenUnlessCallerPasses(), "nobody answers %s", listNames(unheard)).because(reason.Unanswered.For(j.Holder))
+		return j.unansweredARPStep(name, unheard)
 	}
 	return newStep(name, Untried, "node %s holds the address, and no other node of its network has asked", j.Holder)
+}
+
+// unansweredARPStep is for a holder that other nodes do not hear. An address outside their networks may be routed to one
+// of them. That needs no ARP or NDP if the service proxy of each node takes the connections.
+func (j *judge) unansweredARPStep(name string, unheard []string) Step {
+	s := newStep(name, j.brokenUnlessCallerPasses(), "nobody answers %s", listNames(unheard))
+	holder := j.vipByNode[j.Holder]
+	switch {
+	case holder == nil, holder.Network.IsValid(), j.VIP.Spec.Gateway != "":
+		return s.because(reason.Unanswered.For(j.Holder))
+	case j.frontend != nil && j.frontend.IsDelegated() && !j.callerFails():
+		return newStep(name, Untried, "%s, which an address that is routed to a node does not need", s.Seen)
+	}
+	return s.because(reason.NoCommonLink.For(j.Holder))
 }
 
 // knowsHolderMAC is false for an older speaker, whose heartbeat has no MAC addresses.

@@ -191,8 +191,8 @@ func Judge(facts Facts) Result {
 		if len(paths) == 0 {
 			paths = append(paths, newJudge(&facts, way, nil).path())
 		}
-		hasServers := len(way.Frontends) > 0 || way.Verdict.Reason == reason.HostCheckFails
-		if way.Verdict.Found() && hasServers &&
+		meantToAnswer := len(way.Frontends) > 0 || way.Verdict.Reason == reason.HostCheckFails || way.Verdict.Reason == reason.NotMapped
+		if way.Verdict.Found() && meantToAnswer &&
 			!slices.ContainsFunc(paths, func(p Path) bool { return p.firstBroken() != nil }) {
 			paths[0].Steps = append(paths[0].Steps, way.statusStep())
 		}

@@ -12,7 +12,6 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
-	"github.com/fairlead/fairlead/pkg/plan"
 )
 
 // tunnelSteps judges the tunnels to the backends by the tunnel probes that their nodes make all the time. Other reasons for
@@ -61,7 +60,7 @@ func (j *judge) tunnelFailure(info election.Info) string {
 	transparent := f.Forwarding == v1alpha1.ForwardTransparent &&
 		(f.ExternalTrafficPolicy != corev1.ServiceExternalTrafficPolicyLocal || j.backendKind() != v1alpha1.BackendPods)
 	switch {
-	case !transparent && f.Forwarding != v1alpha1.ForwardTunnel, transparent && info.TunnelError == plan.ErrSkipsNetfilter.Error():
+	case !transparent && f.Forwarding != v1alpha1.ForwardTunnel, transparent && strings.HasPrefix(info.TunnelError, reason.SkipsNetfilter.Sentence):
 		return ""
 	case transparent && info.TunnelError != "":
 		return info.TunnelError

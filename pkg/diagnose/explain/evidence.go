@@ -29,7 +29,9 @@ func (c *Cluster) doubtAbout(vip *v1alpha1.VIP, byStatus reason.Finding) reason.
 		return reason.Unconfirmed.As(reason.Unconfirmed.For(node, c.speakerProblem(node)).Sentence + "; " + byStatus.String())
 	case !c.live[node], heartbeat.Restarting && c.facts.Now.Sub(heartbeat.Renewed) > evidenceLasts:
 		return reason.Unconfirmed.For(node, c.speakerProblem(node))
-	case heartbeat.Info.Lacks(vip.Name) && !byStatus.Found():
+	case heartbeat.Info.LastingError != "" && c.holderLacks(vip) && byStatus.Reason != reason.Taken:
+		return reason.NotBound.For(node, heartbeat.Info.LastingError)
+	case c.holderLacks(vip) && !byStatus.Found():
 		return reason.Unbound.For(node)
 	}
 	for _, fault := range c.linkFaults {
@@ -39,6 +41,17 @@ func (c *Cluster) doubtAbout(vip *v1alpha1.VIP, byStatus reason.Finding) reason.
 		}
 	}
 	return reason.Finding{}
+}
+
+// bindingTakes is the time in which a new holder binds a VIP, and its heartbeat shows that.
+const bindingTakes = 4 * time.Second
+
+// holderLacks reports whether the node that the Lease of a VIP names has not bound it, by that node's own heartbeat.
+func (c *Cluster) holderLacks(vip *v1alpha1.VIP) bool {
+	lease := c.facts.HolderLeases[vip.Name]
+	heartbeat := c.facts.Heartbeats[lease.Holder.Node]
+	hadTime := heartbeat.Renewed.Sub(lease.Since) > bindingTakes
+	return heartbeat.Info.Lacks(vip.Name) || (hadTime && heartbeat.Info.Bound.Lacks(vip.Name))
 }
 
 // doubtAboutVacancy doubts that no node may hold a VIP, if a speaker has lately fallen silent. Without the API server that

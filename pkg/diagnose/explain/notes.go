@@ -132,6 +132,9 @@ func (c *Cluster) noteNodeHazards(node string, notes, problems *Notes) {
 	if len(info.Firewalls) > 0 {
 		notes.add(node, reason.Firewall.For(strings.Join(info.Firewalls, "; ")).String())
 	}
+	if info.LastingError != "" {
+		problems.add(node, reason.KeepsFailing.For(info.LastingError).String())
+	}
 	if info.PolicyBypass != "" {
 		notes.add(node, reason.Bypassed.For(info.PolicyBypass).String())
 	}

@@ -1,8 +1,8 @@
 package explain
 
 import (
+	"cmp"
 	"fmt"
-	"strconv"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -24,6 +24,8 @@ func Pending(facts Facts, in Installation, service *corev1.Service) string {
 	case service.DeletionTimestamp != nil:
 		return fmt.Sprintf("it is being deleted, and waits for its metadata.finalizers %q: Fairlead sets none, so remove "+
 			"those of a former load balancer by kubectl edit", service.Finalizers)
+	case reconcileError(service) != "":
+		return reconcileError(service)
 	case allocated != nil && allocated.Status != metav1.ConditionTrue:
 		return allocated.Reason + ": " + in.whyRefused(&facts, allocated)
 	case allocated == nil && !in.serviceRules().Ours(service):
@@ -34,9 +36,8 @@ func Pending(facts Facts, in Installation, service *corev1.Service) string {
 
 // serviceRules returns the rules by which the controllers choose their Services.
 func (in *Installation) serviceRules() viprequest.Rules {
-	classless, err := strconv.ParseBool(in.controllerFlag("--classless", "true"))
 	return viprequest.Rules{
-		Class: in.controllerFlag("--load-balancer-class", viprequest.DefaultClass), Classless: classless || err != nil,
+		Class: in.controllerFlag("--load-balancer-class", viprequest.DefaultClass), Classless: in.controllerSwitch("--classless", true),
 	}
 }
 
@@ -100,4 +101,38 @@ func (in *Installation) whyNoController(facts *Facts) string {
 
 func (in *Installation) controllerLogs() string {
 	return "kubectl -n " + in.Namespace + " logs deployment/fairlead-controller"
+}
+
+// reconcileError returns the error with which the controller keeps failing to apply a Service, or "".
+func reconcileError(service *corev1.Service) string {
+	if failed := meta.FindStatusCondition(service.Status.Conditions, viprequest.ConditionReconciled); failed != nil {
+		return failed.Message
+	}
+	return ""
+}
+
+// settingProblems returns the conditions which say that settings of a Service do not apply. The Service may be nil.
+func settingProblems(service *corev1.Service) (out []Problem) {
+	if service == nil {
+		return nil
+	}
+	for _, condition := range service.Status.Conditions {
+		ours := condition.Type == viprequest.ConditionAllocated || condition.Type == viprequest.ConditionReconciled
+		if ours && (condition.Status != metav1.ConditionTrue || condition.Reason == v1alpha1.VIPReasonNotAsWished) {
+			out = append(out, Problem{condition.Type, condition.Reason, condition.Message, condition.LastTransitionTime})
+		}
+	}
+	return out
+}
+
+// describeUnallocated begins the sentence about a Service whose request the controller has not granted.
+func describeUnallocated(service *corev1.Service, vips []*v1alpha1.VIP) string {
+	ingress := service.Status.LoadBalancer.Ingress
+	switch {
+	case len(vips) > 0:
+		return "it keeps " + vips[0].Spec.Address + ", but its request is refused: "
+	case len(ingress) > 0:
+		return "Fairlead does not serve its address " + cmp.Or(ingress[0].IP, ingress[0].Hostname) + ": "
+	}
+	return noAddress
 }

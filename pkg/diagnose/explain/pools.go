@@ -1,11 +1,14 @@
 package explain
 
 import (
+	"net/netip"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
@@ -18,6 +21,9 @@ func (c *Cluster) Preflight(p *Part, pools []*v1alpha1.VIPPool) {
 	if c.SharesIPVS() && (len(pools) == 0 || slices.ContainsFunc(pools, needsIPVS)) {
 		p.Notes.add("", reason.SharedIPVS.For().String())
 	}
+	for _, pool := range pools {
+		p.Notes.add(pool.Name, c.talosHazard(pool).String())
+	}
 	isIncluded := func(node plan.NodeInfo) bool {
 		_, excluded := node.Labels[corev1.LabelNodeExcludeBalancers]
 		return !excluded
@@ -26,13 +32,7 @@ func (c *Cluster) Preflight(p *Part, pools []*v1alpha1.VIPPool) {
 		p.Problems.add("", reason.AllExcluded.For(corev1.LabelNodeExcludeBalancers).String())
 		return
 	}
-	var nodes []plan.NodeInfo
-	for _, node := range c.nodes {
-		node.Resting = false // it joins the roster when a VIP needs it
-		if len(node.Interfaces) > 0 {
-			nodes = append(nodes, node)
-		}
-	}
+	nodes := c.nodesWithSpeakers()
 	if len(nodes) == 0 {
 		return // only speakers know the networks of the nodes
 	}
@@ -41,28 +41,120 @@ func (c *Cluster) Preflight(p *Part, pools []*v1alpha1.VIPPool) {
 	}
 }
 
+// nodesWithSpeakers returns the nodes whose networks are known.
+func (c *Cluster) nodesWithSpeakers() (nodes []plan.NodeInfo) {
+	for _, node := range c.nodes {
+		node.Resting = false // it joins the roster when a VIP needs it
+		if len(node.Interfaces) > 0 {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
+}
+
+func rangesOf(pool *v1alpha1.VIPPool) []iprange.Range {
+	all, _ := iprange.Parse(pool.Spec.Addresses) // the pool's condition reports invalid entries
+	excluded, _ := iprange.Parse(pool.Spec.Exclude)
+	return all.Without(excluded).Ranges()
+}
+
+// sampleVIP returns the VIP that a Service without settings would get from a pool.
+func sampleVIP(pool *v1alpha1.VIPPool, addr netip.Addr) *v1alpha1.VIP {
+	return &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{
+		Address: addr.String(), Pool: pool.Name, Announce: pool.Spec.Announce,
+		Interfaces: pool.Spec.Interfaces, NodeSelector: pool.Spec.NodeSelector,
+		Frontends: []v1alpha1.Frontend{{Scheduler: pool.Spec.Scheduler, Forwarding: pool.Spec.Forwarding}},
+	}}
+}
+
 // checkRanges looks for candidates for the first address of each range. If some range works, the others are only
 // notes, because a pool may have a family that the cluster does not use.
 func (c *Cluster) checkRanges(p *Part, pool *v1alpha1.VIPPool, nodes []plan.NodeInfo) {
 	var faults []string
 	notes := &p.Problems
-	all, _ := iprange.Parse(pool.Spec.Addresses) // the pool's condition reports invalid entries
-	excluded, _ := iprange.Parse(pool.Spec.Exclude)
-	for _, r := range all.Without(excluded).Ranges() {
-		vip := &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{
-			Address: r.First.String(), Pool: pool.Name, Announce: pool.Spec.Announce,
-			Interfaces: pool.Spec.Interfaces, NodeSelector: pool.Spec.NodeSelector,
-			Frontends: []v1alpha1.Frontend{{Scheduler: pool.Spec.Scheduler, Forwarding: pool.Spec.Forwarding}},
-		}}
-		if candidacy := plan.Candidates(vip, nodes, c.endpoints); candidacy.Exists(vip) {
+	ofNodes := c.nodeAddresses()
+	for _, r := range rangesOf(pool) {
+		vip := sampleVIP(pool, r.First)
+		switch candidacy := plan.Candidates(vip, nodes, c.endpoints); {
+		case len(iprange.NewSet(r).Without(ofNodes).Ranges()) == 0:
+			faults = append(faults, reason.OnlyNodeAddresses.For(r).String())
+		case candidacy.Exists(vip):
 			notes = &p.Notes
-		} else {
+		case c.awaitsInterfaces(vip):
+			p.Notes.add(pool.Name, reason.UnreportedInterfaces.For(strings.Join(pool.Spec.Interfaces, ", ")).String())
+		case len(pool.Spec.Interfaces) == 0 && c.isOffLink(vip, r.First):
+			faults = append(faults, reason.UnusableRange.For(r, candidacy).String(), reason.OutsideNetworks.For(r).String())
+		default:
 			faults = append(faults, reason.UnusableRange.For(r, candidacy).String())
 		}
 	}
 	for _, fault := range faults {
 		notes.add(pool.Name, fault)
 	}
+}
+
+// nodeAddresses returns the addresses of the Node objects, without the VIPs that kubelet has mistaken.
+func (c *Cluster) nodeAddresses() iprange.Set {
+	var ranges []iprange.Range
+	for _, node := range c.nodes {
+		for _, addr := range node.Addresses {
+			if slices.Contains(node.Own, addr) || slices.Contains(node.Named, addr) {
+				ranges = append(ranges, iprange.Range{First: addr, Last: addr})
+			}
+		}
+	}
+	return iprange.NewSet(ranges...)
+}
+
+// anyNodeHasInterface reports whether some speaker reports one of the named interfaces, or without names one in the
+// network of an address.
+func (c *Cluster) anyNodeHasInterface(addr netip.Addr, names []string) bool {
+	return slices.ContainsFunc(c.nodes, func(node plan.NodeInfo) bool {
+		_, err := plan.Interface(node.Interfaces, addr, names)
+		return err == nil
+	})
+}
+
+// isOffLink reports whether a VIP is announced only on the LAN, and is in no network of a node.
+func (c *Cluster) isOffLink(vip *v1alpha1.VIP, addr netip.Addr) bool {
+	return !vip.Spec.ByBGP() && !c.anyNodeHasInterface(addr, nil)
+}
+
+// awaitsInterfaces reports whether the heartbeats cannot tell yet if the interfaces of a future VIP exist. They list an
+// interface without a network only while a VIP names it.
+func (c *Cluster) awaitsInterfaces(vip *v1alpha1.VIP) bool {
+	names := vip.Spec.Interfaces
+	if len(names) == 0 || !vip.Spec.OnLAN() || c.anyNodeHasInterface(netip.Addr{}, names) {
+		return false
+	}
+	return !slices.ContainsFunc(c.facts.VIPs, func(other *v1alpha1.VIP) bool {
+		return other.Spec.FreedAt == nil && slices.Equal(other.Spec.Interfaces, names)
+	})
+}
+
+// talosHazard finds an address of a pool that Talos would prefer to that of a node. No object of Kubernetes tells whether
+// the machine configuration excludes the pool.
+func (c *Cluster) talosHazard(pool *v1alpha1.VIPPool) reason.Finding {
+	ranges := rangesOf(pool)
+	for _, node := range c.facts.Nodes {
+		if !strings.HasPrefix(node.Status.NodeInfo.OSImage, "Talos") || c.facts.Heartbeats[node.Name].Info.Isolated {
+			continue
+		}
+		for _, own := range kube.NodeAddresses(node) {
+			isBelow := func(r iprange.Range) bool { return r.First.Is4() == own.Is4() && r.First.Less(own) }
+			if at := slices.IndexFunc(ranges, isBelow); at >= 0 {
+				return reason.TalosMayTake.For(ranges[at].First, node.Name)
+			}
+		}
+	}
+	return reason.Finding{}
+}
+
+// CiliumReplacesKubeProxy reports whether Cilium takes the clients of addresses with ipMode VIP on some node.
+func (c *Cluster) CiliumReplacesKubeProxy() bool {
+	return slices.ContainsFunc(c.liveNodes(), func(node string) bool {
+		return c.facts.Heartbeats[node].Info.Cilium.ReplacesKubeProxy
+	})
 }
 
 // SharesIPVS reports whether some speaker uses the same IPVS tables as kube-proxy in ipvs mode.

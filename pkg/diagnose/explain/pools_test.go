@@ -48,6 +48,12 @@ func TestStatusWarnsBeforeTheFirstService(t *testing.T) {
 		"an unused family":        {"addresses: [192.0.2.10, '2001:db8::1']", nil, "", "note: lan: no node can serve 2001:db8::1"},
 		"an excluded range":       {"addresses: [192.0.0.0/22], exclude: [192.0.0.0/23]", nil, "", quiet},
 		"a named interface":       {far + ", interfaces: [eth0]", nil, "", quiet},
+		"an unnumbered interface": {far + ", interfaces: [public]", nil, "", "note: lan: no node reports a network on public"},
+		"a floating IP":           {far, nil, "Pools", "set forwarding: ServiceProxy"},
+		"the address of a node":   {near, talosAt("192.0.2.10"), "Pools", "spec.externalIPs"},
+		"a pool below Talos":      {near, talosAt("192.0.2.130"), "", "note: lan: Talos gives kubelet"},
+		"a pool above Talos":      {near, talosAt("192.0.2.2"), "", quiet},
+		"mh is no topic then":     {near + ", scheduler: wrr", noMaglev, "", "4 of 4 work\nVersions"},
 		"BGP":                     {far + ", announce: [BGP]", nil, "", quiet},
 		"BGP from no node":        {far + ", announce: [BGP], nodeSelector: {matchLabels: {a: b}}", nil, "Pools", "spec.nodeSelector"},
 		"resting speakers":        {near, onAllNodes(func(i *election.Info) { i.Resting = true }), "", quiet},
@@ -73,5 +79,12 @@ func TestStatusWarnsBeforeTheFirstService(t *testing.T) {
 		if strings.Join(status.PartsWithProblems(), " ") != test.troubled || !strings.Contains(text, test.text) {
 			t.Errorf("%s: want problems of %q, and %q in\n%s", name, test.troubled, test.text, text)
 		}
+	}
+}
+
+func talosAt(address string) func(*Facts) {
+	return func(f *Facts) {
+		f.Nodes[0].Status.NodeInfo.OSImage = "Talos (v1.13.9)"
+		f.Nodes[0].Status.Addresses = []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: address}}
 	}
 }

@@ -26,6 +26,8 @@ type Installation struct {
 	Leader   *coordinationv1.Lease
 	Peers    []v1alpha1.BGPPeer
 	Services []corev1.Service
+	// ConfigMaps are those of Fairlead's namespace.
+	ConfigMaps []corev1.ConfigMap
 	// Plugin is the version of the asking program.
 	Plugin string
 	// IgnoreServices judges only Fairlead itself, so that no tenant can fail an installation or an upgrade.

@@ -6,12 +6,14 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model/reason"
@@ -29,18 +31,36 @@ func (in *Installation) describeMissing(workload string) string {
 
 // controllerFlag returns the value of a flag in the Deployment of the controllers, or the default.
 func (in *Installation) controllerFlag(name, value string) string {
+	if values := in.controllerFlags(name); len(values) > 0 {
+		return values[len(values)-1]
+	}
+	return value
+}
+
+// controllerSwitch returns the value of a boolean flag in the Deployment of the controllers, or the default.
+func (in *Installation) controllerSwitch(name string, value bool) bool {
+	if set, err := strconv.ParseBool(in.controllerFlag(name, "")); err == nil {
+		return set
+	}
+	return value
+}
+
+// controllerFlags returns all values of a flag in the Deployment of the controllers.
+func (in *Installation) controllerFlags(name string) (values []string) {
 	for _, deployment := range in.Deployments {
 		for _, container := range deployment.Spec.Template.Spec.Containers {
 			for i, arg := range container.Args {
 				if text, found := strings.CutPrefix(arg, name+"="); found {
-					value = text
+					values = append(values, text)
 				} else if arg == name && i+1 < len(container.Args) && !strings.HasPrefix(container.Args[i+1], "-") {
-					value = container.Args[i+1]
+					values = append(values, container.Args[i+1])
+				} else if arg == name {
+					values = append(values, "true")
 				}
 			}
 		}
 	}
-	return value
+	return values
 }
 
 func (c *Cluster) checkControllers(p *Part, in *Installation) {
@@ -135,7 +155,7 @@ func (c *Cluster) checkSpeakers(p *Part, in *Installation) {
 		p.Problems.add("", reason.DeadNode.For(node).String())
 	}
 	for _, node := range c.facts.Nodes {
-		p.Problems.add(node.Name, c.takenByCalico(node))
+		p.Problems.add(node.Name, cmp.Or(c.takenByKubelet(node), c.takenByCalico(node)))
 		if !c.live[node.Name] && pods[node.Name] == nil &&
 			!slices.ContainsFunc(daemons, func(d appsv1.DaemonSet) bool { return surelyRunsOn(&d, node) }) {
 			continue
@@ -155,8 +175,8 @@ func (c *Cluster) checkSpeakers(p *Part, in *Installation) {
 		}
 		c.noteBlockedVIPs(node.Name, "", &p.Notes)
 		c.noteNodeHazards(node.Name, &p.Notes, &p.Problems)
-		p.Notes.add(node.Name, plan.DescribeMissingModule(c.facts.Heartbeats[node.Name].Info.MissingModule).String())
 	}
+	c.noteMissingModules(p)
 	desired := 0
 	for _, d := range daemons {
 		desired += int(d.Status.DesiredNumberScheduled)
@@ -171,6 +191,37 @@ func (c *Cluster) checkSpeakers(p *Part, in *Installation) {
 	case wanted == 0 || wanted < desired:
 		p.Problems.add("", "pods of speakers are missing: see kubectl -n "+in.Namespace+" describe daemonset fairlead-speaker")
 	}
+}
+
+// noteMissingModules names the modules that kernels lack, unless the pools and VIPs do without them.
+func (c *Cluster) noteMissingModules(p *Part) {
+	vips := slices.Clone(c.facts.VIPs)
+	for _, pool := range c.facts.Pools {
+		vips = append(vips, sampleVIP(pool, netip.Addr{}))
+	}
+	for _, node := range c.liveNodes() {
+		missing := c.facts.Heartbeats[node].Info.MissingModule
+		needsIt := func(vip *v1alpha1.VIP) bool { return plan.NeedsModule(vip, missing.Module) }
+		if missing.Module != "" && (len(vips) == 0 || slices.ContainsFunc(vips, needsIt)) {
+			p.Notes.add(node, plan.DescribeMissingModule(missing).String())
+		}
+	}
+}
+
+// takenByKubelet says that a Node has a VIP as its internal address, or returns "". An address that the speaker lists as
+// the node's own is in a pool by mistake, which is another problem.
+func (c *Cluster) takenByKubelet(node *corev1.Node) string {
+	own := c.facts.Heartbeats[node.Name].Info.Addresses
+	for _, named := range node.Status.Addresses {
+		addr, err := netip.ParseAddr(named.Address)
+		if err != nil || named.Type != corev1.NodeInternalIP {
+			continue
+		}
+		if len(own) > 0 && !slices.Contains(own, addr) && c.VIP(viprequest.VIPName(addr)) != nil {
+			return reason.KubeletTook.For(addr).String()
+		}
+	}
+	return ""
 }
 
 // takenByCalico says that Calico has recorded a VIP as the address of a node, or returns "".

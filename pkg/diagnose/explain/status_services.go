@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -40,6 +41,9 @@ func (c *Cluster) checkPools(p *Part, _ *Installation) {
 		switch ready := meta.FindStatusCondition(pool.Status.Conditions, v1alpha1.PoolReady); {
 		case ready == nil || ready.ObservedGeneration < pool.Generation:
 			p.Problems.add(name, notReconciled)
+		case ready.Reason == v1alpha1.PoolReasonExhausted && isForOneService(pool):
+		case ready.Reason == v1alpha1.PoolReasonExhausted && len(usage) == 0:
+			p.Notes.add(name, ready.Message)
 		case ready.Reason == v1alpha1.PoolReasonExhausted: // a problem only of a Service that waits
 			p.Notes.add(name, "the pool is full: "+ready.Message)
 		case ready.Status != metav1.ConditionTrue:
@@ -56,6 +60,12 @@ func (c *Cluster) checkPools(p *Part, _ *Installation) {
 	}
 }
 
+// isForOneService reports whether a pool has a single address in each of its families. It is meant to be full.
+func isForOneService(pool *v1alpha1.VIPPool) bool {
+	single := func(usage *v1alpha1.FamilyUsage) bool { return usage == nil || usage.Capacity == "1" }
+	return cmp.Or(pool.Status.IPv4, pool.Status.IPv6) != nil && single(pool.Status.IPv4) && single(pool.Status.IPv6)
+}
+
 func (c *Cluster) checkServices(p *Part, in *Installation) {
 	vips := map[string][]*v1alpha1.VIP{}
 	routes := c.summarizeRoutes()
@@ -65,6 +75,7 @@ func (c *Cluster) checkServices(p *Part, in *Installation) {
 		}
 		c.addressProblems(p, vip, routes)
 	}
+	c.checkConfigMaps(p, in)
 	rules := in.serviceRules()
 	var all, troubled int
 	for i := range in.Services {
@@ -132,12 +143,14 @@ func (c *Cluster) serviceProblems(
 	in *Installation, service *corev1.Service, vips []*v1alpha1.VIP, routes routeSummary,
 ) (out []string) {
 	switch allocated := meta.FindStatusCondition(service.Status.Conditions, viprequest.ConditionAllocated); {
+	case reconcileError(service) != "":
+		out = append(out, reconcileError(service))
 	case allocated != nil && allocated.Status != metav1.ConditionTrue:
-		out = append(out, noAddress+in.whyRefused(&c.facts, allocated))
+		out = append(out, describeUnallocated(service, vips)+in.whyRefused(&c.facts, allocated))
 	case allocated != nil && allocated.Reason == v1alpha1.VIPReasonNotAsWished:
 		out = append(out, allocated.Message)
 	case len(vips) == 0:
-		out = append(out, noAddress+in.whyUnattended(&c.facts))
+		out = append(out, describeUnallocated(service, vips)+in.whyUnattended(&c.facts))
 	}
 	for _, vip := range vips {
 		if found := c.verdict(vip, service, routes); found.Found() {
@@ -155,7 +168,7 @@ func (c *Cluster) addressProblems(p *Part, vip *v1alpha1.VIP, routes routeSummar
 			p.Problems.add(name, problem.Message)
 		}
 	}
-	if len(vip.Spec.Frontends) == 0 && vip.Spec.InUse() {
+	if len(vip.Spec.Frontends) == 0 && vip.Spec.InUse() && !notMapped(vip).Found() {
 		if found := c.verdict(vip, nil, routes); found.Found() && found.Reason != reason.NoBackend {
 			p.Problems.add(name, found.About("it"))
 		}

@@ -138,7 +138,7 @@ func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer 
 	a := Answer{
 		VIP: vip.Name, Address: vip.Spec.Address, Pool: vip.Spec.Pool,
 		Backends: vip.Status.Backends, DeadNodes: slices.Sorted(maps.Keys(c.deadNodes())),
-		Node: c.holders[vip.Name], Problems: problemsOf(vip), Services: servicesOf(vip),
+		Node: c.holders[vip.Name], Problems: slices.Concat(problemsOf(vip), settingProblems(service)), Services: servicesOf(vip),
 		Events: latestEvents(c.facts.Events[vip.Name]), Unread: c.facts.Unread,
 		now: metav1.NewTime(c.facts.Now),
 	}
@@ -244,6 +244,7 @@ func (c *Cluster) judge(a *Answer, vip *v1alpha1.VIP, service *corev1.Service) r
 	last := vip.Status.Node
 	found := reason.Judge(vip, service)
 	explained := last == "" && found.Reason != reason.NotAnnounced
+	toldByHolder := found.Reason == reason.Taken || found.Reason == reason.NotBound
 	switch doubt := c.doubtAbout(vip, found); {
 	case doubt.Found():
 		return doubt
@@ -260,14 +261,14 @@ func (c *Cluster) judge(a *Answer, vip *v1alpha1.VIP, service *corev1.Service) r
 		return reason.HolderLost.For(last, c.speakerProblem(last))
 	case a.Node == "" && !explained:
 		return reason.NoHolder.For()
-	case a.Node != "" && last == "" && found.Reason != reason.Taken:
+	case a.Node != "" && last == "" && !toldByHolder:
 		return reason.NotYet.For(a.Node)
 	case found.Found() && c.predatesProxyProtocol(a.Node, vip, service):
 		return reason.NoHeader.As(reason.NoRelayAnywhere.For(a.Node, reason.RelayUnknown.For()).String())
 	case found.Reason == reason.NoCandidate && vip.Spec.Pool != "" && meta.IsStatusConditionFalse(vip.Status.Conditions, v1alpha1.VIPCovered):
 		return reason.LeftPool.For(vip.Spec.Pool)
 	}
-	return cmp.Or(found, missingPort(vip, service))
+	return cmp.Or(notMapped(vip), found, missingPort(vip, service))
 }
 
 // healthySummary is the summary of a VIP without a problem. It does not say that the VIP answers, because no packet

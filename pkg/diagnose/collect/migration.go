@@ -1,0 +1,41 @@
+package collect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+)
+
+// ForecastMigration says what becomes of each present Service once some pools are applied. It works before Fairlead is
+// installed.
+func (r *Reader) ForecastMigration(ctx context.Context, pools []*v1alpha1.VIPPool) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	services, err := r.Clients.Core.CoreV1().Services(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("read Services: %w", err)
+	}
+	if len(services.Items) == 0 {
+		return nil, nil
+	}
+	namespaces, err := r.Clients.Core.CoreV1().Namespaces().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("read Namespaces: %w", err)
+	}
+	s := statusReader{Reader: r, installation: explain.Installation{Namespace: r.SystemNamespace, Services: services.Items}}
+	s.readDeployments(ctx)
+	s.recordRead("vippools", s.readPools(ctx, &s.facts))
+	s.recordRead("endpointslices", s.readSlices(ctx, &s.facts))
+	s.recordRead("nodes", s.readNodes(ctx, &s.facts))
+	s.facts.Now = s.Now()
+	s.recordRead("leases", s.readLeases(ctx, &s.facts))
+	if len(s.facts.Unread) > 0 {
+		return nil, errors.New(s.facts.Unread[0])
+	}
+	return explain.New(s.facts).ForecastMigration(s.installation, pools, namespaces.Items), nil
+}

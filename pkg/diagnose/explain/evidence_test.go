@@ -1,0 +1,93 @@
+package explain
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/election"
+)
+
+func holderSays(change func(*election.Info)) func(*Facts, *Installation) {
+	return func(f *Facts, _ *Installation) { f.changeHeartbeats(change, "n2") }
+}
+
+func nothingBound(i *election.Info) { i.Bound = election.NewBoundVIPs(map[string]bool{}) }
+
+func withConfigMap(name, key string) func(*Facts, *Installation) {
+	return func(_ *Facts, in *Installation) {
+		in.Deployments[0].Spec.Template.Spec.Containers[0].Args = []string{"--vip-configmap=$(NAMESPACE)/vips"}
+		in.ConfigMaps = []corev1.ConfigMap{{
+			ObjectMeta: metav1.ObjectMeta{Namespace: in.Namespace, Name: name}, Data: map[string]string{key: "shop/web"},
+		}}
+	}
+}
+
+var evidenceCases = map[string]struct {
+	change         func(*Facts, *Installation)
+	troubled, text string
+}{
+	"the Lease and the status name a node without the address": {holderSays(nothingBound), "Services", "n2 is the holder but lacks"},
+	"a new holder has time to bind": {func(f *Facts, _ *Installation) {
+		f.changeHeartbeats(nothingBound, "n2")
+		f.HolderLeases[f.VIPs[0].Name] = election.Holding{Holder: f.Heartbeats["n2"].Identity, Since: now}
+	}, "", "1 of 1 are announced"},
+	"a speaker keeps failing": {holderSays(func(i *election.Info) { i.LastingError = "denied" }), "Speakers", "keeps failing: denied"},
+	"the holder cannot bind": {holderSays(func(i *election.Info) {
+		nothingBound(i)
+		i.LastingError = "denied"
+	}), "Speakers Services", "holder n2 cannot bind it: denied"},
+	"the controller keeps failing": {func(_ *Facts, in *Installation) {
+		in.Services[0].Status.Conditions = []metav1.Condition{{Type: viprequest.ConditionReconciled, Message: "denied"}}
+	}, "Services", "shop/web: denied"},
+	"a Node has the VIP as its address": {func(f *Facts, _ *Installation) {
+		talosAt(f.VIPs[0].Spec.Address)(f)
+		f.changeHeartbeats(func(i *election.Info) { i.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.130")} }, "n1")
+	}, "Speakers", "n1: the Node has VIP"},
+	"a key is no address":      {withConfigMap("vips", "192.0.2"), "Services", "its key is not an address"},
+	"an address is not mapped": {withConfigMap("vips", "192.0.2.1"), "Services", "192.0.2.1 is not mapped"},
+	"a ConfigMap maps nothing": {withConfigMap("kube-root-ca.crt", "ca.crt"), "", "no problem"},
+	"a refused Service shows its old address": {func(_ *Facts, in *Installation) {
+		old := waitingService(nil, metav1.Condition{Type: viprequest.ConditionAllocated, Message: "no pool"})
+		old.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "192.0.2.1"}}
+		in.Services = append(in.Services, old)
+	}, "Services", "Fairlead does not serve its address 192.0.2.1: no pool"},
+	"a pool of one address is full": {func(f *Facts, _ *Installation) {
+		f.Pools["lan"] = pool(metav1.ConditionFalse, v1alpha1.PoolReasonExhausted, "add a range")
+		f.Pools["lan"].Status.IPv4.Capacity = "1"
+	}, "", "in use)\nBGP"},
+}
+
+func TestStatusFollowsTheEvidence(t *testing.T) {
+	for name, test := range evidenceCases {
+		facts, in := healthyCluster(4)
+		test.change(&facts, &in)
+		status := NewStatus(facts, in)
+		text := statusText(t, status, false)
+		if strings.Join(status.PartsWithProblems(), " ") != test.troubled || !strings.Contains(text, test.text) {
+			t.Errorf("%s: want problems of %q, and %q in\n%s", name, test.troubled, test.text, text)
+		}
+	}
+}
+
+func TestWhyRepeatsBadLinesAndSettings(t *testing.T) {
+	facts, _ := healthyCluster(4)
+	vip := facts.VIPs[0]
+	service := webService()
+	service.Status.Conditions = []metav1.Condition{{
+		Type: viprequest.ConditionAllocated, Status: metav1.ConditionTrue, Reason: v1alpha1.VIPReasonNotAsWished,
+	}}
+	if answer := New(facts).ExplainFor(vip, service); len(answer.Problems) != 1 {
+		t.Errorf("with a setting without effect the problems are %v", answer.Problems)
+	}
+	vip.Spec.Frontends = nil
+	vip.Status.Conditions = []metav1.Condition{{Type: v1alpha1.VIPMapped, Status: metav1.ConditionFalse, Message: "a bad line"}}
+	if answer := New(facts).ExplainFor(vip, nil); !strings.Contains(answer.Summary, "does not answer: a bad line") {
+		t.Errorf("with a bad line the summary is %q", answer.Summary)
+	}
+}

@@ -1,0 +1,152 @@
+package explain
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// migration plays the allocation of a migration with the controller's own allocator.
+type migration struct {
+	*Cluster
+	allocator *ipam.Allocator
+	rules     viprequest.Rules
+	speakers  []plan.NodeInfo
+	ofNodes   iprange.Set
+	owners    plan.OwnAddresses
+}
+
+// ForecastMigration says for each Service with an address whether it keeps the address and its answers once the pools are
+// applied, and what to set. It uses Services and Deployments of the installation.
+func (c *Cluster) ForecastMigration(in Installation, pools []*v1alpha1.VIPPool, namespaces []corev1.Namespace) (lines []string) {
+	m := migration{
+		Cluster: c, rules: in.serviceRules(), speakers: c.nodesWithSpeakers(), ofNodes: c.nodeAddresses(),
+		allocator: ipam.NewAllocator(ipam.Events{Wake: func(ipam.Requester) {}, PoolChanged: func(string) {}}),
+	}
+	m.rules.Foreign = in.controllerSwitch("--foreign-annotations", true)
+	m.rules.ForeignSharing = in.controllerSwitch("--metallb-sharing-across-namespaces", false)
+	m.owners.See(c.nodes, nil, c.facts.Now)
+	all := map[string]*v1alpha1.VIPPool{}
+	maps.Copy(all, c.facts.Pools)
+	for _, pool := range pools {
+		all[pool.Name] = pool
+	}
+	m.allocator.SetPools(slices.Collect(maps.Values(all)))
+	for _, namespace := range namespaces {
+		m.allocator.SetNamespace(namespace.Name, namespace.Labels)
+	}
+	byAge := func(a, b corev1.Service) int { return a.CreationTimestamp.Compare(b.CreationTimestamp.Time) }
+	for _, service := range slices.SortedStableFunc(slices.Values(in.Services), byAge) {
+		for _, text := range m.forecast(&in, &service) {
+			lines = append(lines, fmt.Sprintf("Service %s/%s %s", service.Namespace, service.Name, text))
+		}
+	}
+	return lines
+}
+
+// forecast returns what happens to each address of a Service, and its settings without effect.
+func (m *migration) forecast(in *Installation, service *corev1.Service) (texts []string) {
+	if len(service.Status.LoadBalancer.Ingress) == 0 || service.DeletionTimestamp != nil {
+		return nil
+	}
+	if !m.rules.Ours(service) {
+		return []string{fmt.Sprintf("is not taken over: %s: to move it, create it anew with the class %s",
+			in.whyOtherClass(service), m.rules.Class)}
+	}
+	request, err := m.rules.Request(service)
+	if err != nil {
+		return []string{"loses its address: " + err.Error()}
+	}
+	asked := &ipam.Request{
+		Requester: ipam.Service(types.NamespacedName{Namespace: service.Namespace, Name: service.Name}),
+		Labels:    request.Labels, Frontends: request.Frontends(request.Families[0]), Size: ipam.SizeOf(request.Size()),
+	}
+	for _, entry := range service.Status.LoadBalancer.Ingress {
+		addr, err := netip.ParseAddr(entry.IP)
+		if err != nil {
+			continue // a host name
+		}
+		if why := m.whyLost(request, asked, addr); why != "" {
+			texts = append(texts, fmt.Sprintf("loses %s: %s", addr, why))
+			continue
+		}
+		asked.Addresses = append(asked.Addresses, ipam.AddressRequest{
+			Family: iprange.FamilyOf(addr), Address: addr, AddressField: "loses its address", Pool: request.Pool, PoolField: request.PoolField,
+		})
+	}
+	allocations, failures := m.allocator.Allocate(asked)
+	for _, failure := range failures {
+		texts = append(texts, failure.Message)
+	}
+	for _, allocation := range allocations {
+		texts = append(texts, fmt.Sprintf("keeps %s%s", allocation.Address, m.forecastAnswers(request, allocation)))
+	}
+	for _, notice := range request.Notices {
+		texts = append(texts, "has a setting without effect: "+notice)
+	}
+	return texts
+}
+
+// whyLost says why a Service loses an address whatever the pools are, or returns "".
+func (m *migration) whyLost(request viprequest.Request, asked *ipam.Request, addr netip.Addr) string {
+	family := viprequest.FamilyOf(addr)
+	named := request.Addresses[family]
+	isSecond := slices.ContainsFunc(asked.Addresses, func(a ipam.AddressRequest) bool { return a.Family == iprange.FamilyOf(addr) })
+	switch owner, owned := m.owners.Owner(addr); {
+	case m.ofNodes.Contains(addr):
+		return "it is " + owner.Describe(addr) + ": put it into spec.externalIPs of the Service, which kube-proxy serves"
+	case owned && !owner.IsNode():
+		return "it is " + owner.Describe(addr) + ": give the Service another address"
+	case named.IsValid() && named != addr:
+		return fmt.Sprintf("%s asks for %s: correct that", request.AddressField, named)
+	case isSecond, !slices.Contains(request.Families, family):
+		return "a Service gets one address for each of its spec.ipFamilies: create another Service for it"
+	}
+	return ""
+}
+
+// forecastAnswers ends the sentence about an address that a Service keeps.
+func (m *migration) forecastAnswers(request viprequest.Request, allocation ipam.Allocation) string {
+	const doubtful, silent = ", but may not answer: ", ", but will not answer: "
+	addr := allocation.Address
+	pool := m.allocator.PoolOf(addr, allocation.Pool)
+	vip := sampleVIP(pool, addr)
+	vip.Spec.Frontends = request.Frontends(viprequest.FamilyOf(addr))
+	for i := range vip.Spec.Frontends {
+		f := &vip.Spec.Frontends[i]
+		f.Scheduler = cmp.Or(f.Scheduler, pool.Spec.Scheduler)
+		f.Forwarding = cmp.Or(f.Forwarding, pool.Spec.Forwarding)
+	}
+	delegated := vip.Spec.Frontends[0].IsDelegated()
+	isFloatingIP := delegated && len(pool.Spec.Interfaces) > 0
+	endpoints := m.endpoints(types.NamespacedName{Namespace: request.Service.Namespace, Name: request.Service.Name})
+	owner, owned := m.owners.Owner(addr)
+	switch candidacy := plan.Candidates(vip, m.speakers, m.endpoints); {
+	case len(m.speakers) == 0:
+		return "; without speakers it is unknown whether it will answer"
+	case m.isOffLink(vip, addr) && !isFloatingIP:
+		return doubtful + reason.OutsideNetworks.For("it").String()
+	case m.awaitsInterfaces(vip):
+		return doubtful + reason.UnreportedInterfaces.For(strings.Join(pool.Spec.Interfaces, ", ")).String()
+	case plan.HasOnlyDummy(endpoints) && !delegated:
+		return silent + reason.OnlyDummy.For().String()
+	case !candidacy.Exists(vip):
+		return silent + reason.NoCandidate.For(candidacy).String()
+	case owned:
+		return " only if node " + owner.Node + " gives it up: remove it there, unless the old load balancer does so when it stops"
+	}
+	return ", and a node can serve it"
+}
