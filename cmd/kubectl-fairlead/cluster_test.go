@@ -229,7 +229,7 @@ func TestWhy(t *testing.T) {
 			name: "unknown output format", args: []string{"192.0.2.10", "-o", "wide"},
 			status: statusError, failed: "--output=wide",
 		},
-		{name: "no argument", status: statusError, failed: "accepts 1 arg"},
+		{name: "no argument", status: statusError, failed: "for example: kubectl fairlead why"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			f := newFakeCluster()

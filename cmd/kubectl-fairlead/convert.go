@@ -12,6 +12,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/convert"
+	"github.com/fairlead/fairlead/pkg/diagnose/collect"
 	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/printable"
@@ -38,8 +39,9 @@ addresses with Services become the ConfigMap fairlead-system/fairlead-vips. Conv
 resources of a load balancer together, because an L2Advertisement contains settings of
 pools.
 
-If the kubeconfig names a cluster, the command reads its Nodes and Fairlead's Leases, and
-warns of what would keep the pools from working there. Beside kube-proxy in ipvs mode the
+If the kubeconfig names a cluster, the command warns of what would keep the pools from
+working there. For each present Service it says whether the Service keeps its address and
+its answers, and what to set. Beside kube-proxy in ipvs mode the
 pools get forwarding ServiceProxy. With --kubeconfig=/dev/null it reads no cluster.
 
 Every field that is not converted, and every setting that needs your attention, is
@@ -135,6 +137,10 @@ func fitToCluster(cmd *cobra.Command, conn *connection, converted []v1alpha1.VIP
 			pool.Spec.Forwarding = v1alpha1.ForwardServiceProxy
 			fmt.Fprintf(cmd.ErrOrStderr(), "VIPPool/%s: spec.forwarding is ServiceProxy, because kube-proxy runs in ipvs mode\n", pool.Name)
 		}
+		if pool.Spec.InternalTraffic == v1alpha1.InternalServiceProxy && cluster.CiliumReplacesKubeProxy() {
+			fmt.Fprintf(cmd.ErrOrStderr(), "VIPPool/%s: with spec.internalTraffic ServiceProxy, Cilium goes on balancing outside "+
+				"clients, too: remove the field if you want Fairlead's health checks and schedulers\n", pool.Name)
+		}
 		pools = append(pools, pool)
 	}
 	var found explain.Part
@@ -142,11 +148,26 @@ func fitToCluster(cmd *cobra.Command, conn *connection, converted []v1alpha1.VIP
 	for _, note := range slices.Concat(found.Problems, found.Notes) {
 		fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", printable.Line(note.String()))
 	}
+	printForecast(cmd, reader, pools)
 	if len(cluster.Speakers()) == 0 {
 		return fmt.Errorf("no speaker runs in namespace %s, so the nodes' networks and kube-proxy's mode are unknown: "+
 			"install Fairlead without a pool, and convert again", conn.systemNamespace)
 	}
 	return nil
+}
+
+// printForecast says what becomes of each present Service.
+func printForecast(cmd *cobra.Command, reader *collect.Reader, pools []*v1alpha1.VIPPool) {
+	if len(pools) == 0 {
+		return
+	}
+	lines, err := reader.ForecastMigration(cmd.Context(), pools)
+	if err != nil {
+		lines = []string{"The present Services are not checked: " + err.Error()}
+	}
+	for _, line := range lines {
+		fmt.Fprintln(cmd.ErrOrStderr(), printable.Line(line))
+	}
 }
 
 func readInput(in io.Reader, file string) (convert.Input, error) {

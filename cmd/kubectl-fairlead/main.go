@@ -57,6 +57,7 @@ func statusOf(err error) int {
 func run() int {
 	root := command(&connection{startup: startupTime()})
 	root.SetOut(printable.Writer(os.Stdout))
+	root.SetArgs(argumentsOf(os.Args))
 	err := root.Execute()
 	if err != nil && err.Error() != "" {
 		fmt.Fprintln(printable.Writer(os.Stderr), "kubectl fairlead:", err)
@@ -73,14 +74,13 @@ func command(conn *connection) *cobra.Command {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	// kubectl has its own completion mechanism for plugins.
-	root.CompletionOptions.DisableDefaultCmd = true
 	root.AddCommand(statusCommand(conn), topCommand(conn))
 	root.AddCommand(whyCommand(conn), moveCommand(conn), rebalanceCommand(conn), routerCommand(conn),
 		convertCommand(conn))
-	root.AddCommand(testCommand(conn), reportCommand(conn))
+	root.AddCommand(testCommand(conn), reportCommand(conn), versionCommand(conn))
 	for _, cmd := range root.Commands() {
 		conn.addFlags(cmd.Flags())
+		_ = cmd.RegisterFlagCompletionFunc("namespace", conn.completeNamespace) // the flag exists, and is new
 	}
 	return root
 }

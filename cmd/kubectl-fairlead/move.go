@@ -33,7 +33,9 @@ func moveCommand(conn *connection) *cobra.Command {
 		Short:   "Moves a VIP to a node",
 		Long:    moveLong,
 		Example: "  kubectl fairlead move 192.0.2.10 n3",
-		Args:    cobra.ExactArgs(2),
+		Args:    exactArgs(2),
+
+		ValidArgsFunction: conn.complete((*collect.Reader).Subjects, (*collect.Reader).NodeNames),
 	}
 	runWithMover(cmd, conn, func(ctx context.Context, mover *move.Mover, args []string) error {
 		return mover.MoveAll(ctx, args[0], args[1])

@@ -23,7 +23,7 @@ End an installation or an upgrade with --wait --ignore-services. Problems of Ser
 without pods, are then notes, and only Fairlead's own parts decide the exit status.
 
 The command reads Fairlead's objects, Nodes, Services, Events and EndpointSlices, and the Leases,
-Pods, Deployments and DaemonSets of Fairlead's namespace. The roles fairlead-on-call have the rights.
+ConfigMaps and workloads of Fairlead's namespace. The roles fairlead-on-call have the rights.
 
 The exit status is 0 if all is well, 1 after a problem, also if Fairlead is not installed, and 2 if
 the state is unknown.`
@@ -60,6 +60,7 @@ func statusCommand(conn *connection) *cobra.Command {
 	cmd.Flags().BoolVar(&o.ignoreServices, "ignore-services", false,
 		"judge only Fairlead itself: problems of Services are notes")
 	cmd.Flags().DurationVar(&o.timeout, "timeout", 5*time.Minute, "how long --wait looks again")
+	addAllNamespacesFlag(cmd, new(bool), "judge the Services of all namespaces, as without the flag")
 	return cmd
 }
 

@@ -45,7 +45,9 @@ func testCommand(conn *connection) *cobra.Command {
 		Short:   "Tries the way to a Service step by step, and names the broken step",
 		Long:    testLong,
 		Example: testExample,
-		Args:    cobra.ExactArgs(1),
+		Args:    exactArgs(1),
+
+		ValidArgsFunction: conn.complete((*collect.Reader).Subjects),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var err error
 			if options.Request, err = connectivity.ParseRequest(httpPath); err != nil {

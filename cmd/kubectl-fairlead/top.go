@@ -25,6 +25,7 @@ const topExample = `  kubectl fairlead top
 
 func topCommand(conn *connection) *cobra.Command {
 	var output string
+	var all bool
 	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use:     "top [VIP|NAMESPACE/SERVICE]",
@@ -32,11 +33,17 @@ func topCommand(conn *connection) *cobra.Command {
 		Long:    topLong,
 		Example: topExample,
 		Args:    cobra.MaximumNArgs(1),
+
+		ValidArgsFunction: conn.complete((*collect.Reader).Subjects),
 		RunE: conn.withReader(func(cmd *cobra.Command, reader *collect.Reader, args []string) error {
 			if timeout < 5*time.Second {
 				return fmt.Errorf("--timeout=%s: give at least 5s, because speakers measure for 4 s", timeout)
 			}
-			top, err := reader.Top(cmd.Context(), args, conn.overrides.Context.Namespace, timeout)
+			namespace := conn.overrides.Context.Namespace
+			if all {
+				namespace = ""
+			}
+			top, err := reader.Top(cmd.Context(), args, namespace, timeout)
 			if err != nil {
 				return err
 			}
@@ -49,5 +56,6 @@ func topCommand(conn *connection) *cobra.Command {
 	}
 	addOutputFlag(cmd, &output, "json or yaml; empty for text")
 	cmd.Flags().DurationVar(&timeout, "timeout", 30*time.Second, "how long to wait for the speakers")
+	addAllNamespacesFlag(cmd, &all, "show all Services, even with --namespace")
 	return cmd
 }

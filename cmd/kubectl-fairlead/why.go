@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -32,18 +33,22 @@ unknown.`
 const whyExample = `  kubectl fairlead why 192.0.2.10
   kubectl fairlead why 2001:db8::10
   kubectl fairlead why shop/web
+  kubectl fairlead why -n shop svc/web
   kubectl fairlead why shop/web -o json | jq -r '.vips[].excluded[] | .node + ": " + .reason'`
 
 func whyCommand(conn *connection) *cobra.Command {
 	var output string
+	var all bool
 	cmd := &cobra.Command{
 		Use:     "why VIP|NAMESPACE/SERVICE",
 		Short:   "Explains where a VIP is, why, and where it could be",
 		Long:    whyLong,
 		Example: whyExample,
-		Args:    cobra.ExactArgs(1),
+		Args:    exactArgs(1),
+
+		ValidArgsFunction: conn.complete((*collect.Reader).Subjects),
 		RunE: conn.withReader(func(cmd *cobra.Command, reader *collect.Reader, args []string) error {
-			answers, err := reader.Why(cmd.Context(), args[0])
+			answers, err := explainArgs(cmd.Context(), reader, args)
 			if err != nil {
 				return err
 			}
@@ -56,7 +61,16 @@ func whyCommand(conn *connection) *cobra.Command {
 		}),
 	}
 	addOutputFlag(cmd, &output, "json or yaml; empty for text")
+	addAllNamespacesFlag(cmd, &all, "explain the VIPs of all Services, without their events")
 	return cmd
+}
+
+// explainArgs explains the one argument, or without it all VIPs.
+func explainArgs(ctx context.Context, reader *collect.Reader, args []string) ([]explain.Answer, error) {
+	if len(args) == 0 {
+		return reader.WhyAll(ctx)
+	}
+	return reader.Why(ctx, args[0])
 }
 
 func isUnhealthy(answer explain.Answer) bool { return !answer.Healthy }

@@ -1,0 +1,78 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/fairlead/fairlead/pkg/diagnose/collect"
+)
+
+// completionProgram is the name under which kubectl calls a plugin to complete its arguments.
+const completionProgram = "kubectl_complete-fairlead"
+
+// completionTimeout limits how long a shell waits for names.
+const completionTimeout = 5 * time.Second
+
+// argumentsOf returns the arguments of a command line. Called by a link named completionProgram, the plugin completes them.
+func argumentsOf(commandLine []string) []string {
+	if strings.TrimSuffix(filepath.Base(commandLine[0]), ".exe") == completionProgram {
+		return append([]string{cobra.ShellCompRequestCmd}, commandLine[1:]...)
+	}
+	return commandLine[1:]
+}
+
+// nameLister lists names for the start of an argument. It may list more.
+type nameLister func(reader *collect.Reader, ctx context.Context, start string) []string
+
+// complete completes each argument of a command by one of the listers.
+func (c *connection) complete(listers ...nameLister) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, start string) ([]string, cobra.ShellCompDirective) {
+		reader, err := c.connect()
+		if err != nil || len(args) >= len(listers) {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
+		defer cancel()
+		names := listers[len(args)](reader, ctx, start)
+		names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, start) })
+		slices.Sort(names)
+		return slices.Compact(names), cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+// completeNamespace completes the value of --namespace.
+func (c *connection) completeNamespace(cmd *cobra.Command, _ []string, start string) ([]string, cobra.ShellCompDirective) {
+	return c.complete((*collect.Reader).NamespaceNames)(cmd, nil, start)
+}
+
+// exactArgs is cobra.ExactArgs with an error that shows what to write.
+func exactArgs(count int) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) == count {
+			return nil
+		}
+		example, _, _ := strings.Cut(strings.TrimSpace(cmd.Example), "\n")
+		return fmt.Errorf("write %s, for example: %s", cmd.Use, example)
+	}
+}
+
+// addAllNamespacesFlag adds kubectl's -A to a command. As there, the flag excludes a name.
+func addAllNamespacesFlag(cmd *cobra.Command, all *bool, usage string) {
+	cmd.Flags().BoolVarP(all, "all-namespaces", "A", false, usage)
+	otherwise := cmd.Args
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if !*all {
+			return otherwise(cmd, args)
+		}
+		if len(args) > 0 {
+			return fmt.Errorf("--all-namespaces takes no name: leave out either the flag or %q", args[0])
+		}
+		return nil
+	}
+}
