@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"maps"
 	"net/netip"
 	"reflect"
 	"slices"
@@ -56,69 +55,56 @@ type nodeSettings struct {
 	stalePods      []netip.Addr
 }
 
+func (s *Snapshot) nodeSettings() nodeSettings {
+	return nodeSettings{
+		s.Node, s.Isolated, s.Resting, s.SkipsNetfilter, s.PolicyBypass, s.Interfaces,
+		s.Routers, s.NoRelay, s.MissingModule, s.ProxyUsesIPVS, s.StalePods,
+	}
+}
+
 // Node plans the state of the node that took the snapshot.
 func (p *Planner) Node(snapshot Snapshot) Result {
-	node := nodeSettings{
-		snapshot.Node, snapshot.Isolated, snapshot.Resting, snapshot.SkipsNetfilter, snapshot.PolicyBypass, snapshot.Interfaces,
-		snapshot.Routers, snapshot.NoRelay, snapshot.MissingModule, snapshot.ProxyUsesIPVS, snapshot.StalePods,
-	}
-	nodeChanged := !reflect.DeepEqual(p.node, node)
 	nodesChanged := !reflect.DeepEqual(p.nodes, snapshot.Nodes)
-	var moved nodeChanges
-	if nodesChanged {
-		moved = nodeChangesBetween(p.nodes, snapshot.Nodes, snapshot.Node)
-	}
-	heldChanged := !reflect.DeepEqual(p.held, snapshot.Held) ||
-		!reflect.DeepEqual(p.routed, snapshot.Routed)
-	judgedTargets := changedTargets(p.judged, snapshot.Judged)
-	excusedTargets := changedTargets(p.excused, snapshot.Excused)
-	changedTargets := changedTargets(p.down, snapshot.Down)
-	maps.Copy(changedTargets, excusedTargets)
-	maps.Copy(changedTargets, judgedTargets)
-	changedHosts := changedHosts(p.dead, snapshot.DeadNodes)
-	drained := snapshot.DrainRound == 0 || p.round != snapshot.DrainRound
-	asPlanned := slices.Equal(p.result.State.VIPs, snapshot.Previous)
-	p.node, p.nodes, p.held, p.down = node, snapshot.Nodes, snapshot.Held, snapshot.Down
-	p.round = snapshot.DrainRound
-	p.routed = snapshot.Routed
-	p.dead = snapshot.DeadNodes
-	p.judged = snapshot.Judged
-	p.excused = snapshot.Excused
 	if nodesChanged {
 		p.nodeIndex = indexNodes(snapshot.Nodes)
 	}
-	snapshot.disputed, snapshot.nodeIndex = p.disputed, p.nodeIndex
-	backendOnlyChanged := !reflect.DeepEqual(p.backendOnlyInputs, snapshot.backendOnlyInputs())
-	p.backendOnlyInputs = snapshot.backendOnlyInputs()
+	snapshot.disputed = p.disputed
+	snapshot.nodeIndex = p.nodeIndex
+	changed := p.changesIn(&snapshot, nodesChanged)
+	p.remember(&snapshot)
 
-	previous := func(vip *v1alpha1.VIP, last *VIPPlan) *model.VIP {
-		if last != nil && asPlanned {
-			return last.State // without a search
-		}
-		addr, _ := addressOf(vip) // an invalid address has no state
-		return snapshot.Previous.Find(addr)
-	}
-	plans := p.plans.update(snapshot.VIPs, func(in *inputs, vip *v1alpha1.VIP, last *VIPPlan) bool {
-		return !nodeChanged && !moved.affect(in, last) && (!nodesChanged || !in.choosesNodes) &&
-			(!heldChanged || in.held == snapshot.Held[vip.Name] &&
-				in.routed == snapshot.Routed[vip.Name]) &&
-			in.leaving == snapshot.Leaving[vip.Name] &&
-			(!backendOnlyChanged || in.backendOnly == snapshot.isBackendOnly(vip)) &&
-			!last.isOutdated(changedTargets, drained) && !last.hasBackendOn(changedHosts) && in.hasSpecOf(vip) &&
-			in.hasEndpointsOf(snapshot.Slices) && in.previous == previous(vip, last)
-	}, func(vip *v1alpha1.VIP, last *VIPPlan) (inputs, *VIPPlan) {
-		return planVIP(&snapshot, vip, previous(vip, last), last)
+	isCurrent := func(in *inputs, vip *v1alpha1.VIP, last *VIPPlan) bool { return !changed.outdate(in, vip, last) }
+	plans := p.plans.update(snapshot.VIPs, isCurrent, func(vip *v1alpha1.VIP, last *VIPPlan) (inputs, *VIPPlan) {
+		return planVIP(&snapshot, vip, changed.previousState(vip, last), last)
 	})
 
-	if moved.any() || nodeChanged || !model.Same(p.result.VIPPlans, plans) {
+	sharedChanged := changed.settings || changed.moved.any()
+	if sharedChanged || !model.Same(p.result.VIPPlans, plans) {
 		plans = p.replanDisputedLocations(snapshot, plans)
-		sameVIP := func(a, b *VIPPlan) bool { return a == b || a.VIP == b.VIP && a.address() == b.address() }
-		if !slices.EqualFunc(p.result.VIPPlans, plans, sameVIP) {
+		if !slices.EqualFunc(p.result.VIPPlans, plans, forSameVIP) {
 			p.order = byAddress(plans)
 		}
-		p.result = p.result.withVIPPlans(&snapshot, moved.any() || nodeChanged, plans, p.order)
+		p.result = p.result.withVIPPlans(&snapshot, sharedChanged, plans, p.order)
 	}
 	return p.result
+}
+
+// remember keeps what changesIn compares the next snapshot with.
+func (p *Planner) remember(s *Snapshot) {
+	p.node = s.nodeSettings()
+	p.nodes = s.Nodes
+	p.backendOnlyInputs = s.backendOnlyInputs()
+	p.held = s.Held
+	p.routed = s.Routed
+	p.down = s.Down
+	p.excused = s.Excused
+	p.judged = s.Judged
+	p.dead = s.DeadNodes
+	p.round = s.DrainRound
+}
+
+func forSameVIP(a, b *VIPPlan) bool {
+	return a == b || (a.VIP == b.VIP && a.address() == b.address())
 }
 
 // planVIP plans one VIP. last is its last plan, or nil.
@@ -151,19 +137,6 @@ func (p *Planner) Candidates(
 		}
 		return in, reuseIfEqual(last, new(compute()))
 	})
-}
-
-// changedTargets returns the addresses whose health checks started or ceased to fail.
-func changedTargets(before, now map[model.Target]bool) map[netip.AddrPort]bool {
-	changed := map[netip.AddrPort]bool{}
-	for _, down := range []map[model.Target]bool{before, now} {
-		for target := range down {
-			if before[target] != now[target] {
-				changed[target.Addr] = true
-			}
-		}
-	}
-	return changed
 }
 
 // byAddress returns the index of one plan for each valid address, sorted by address.
