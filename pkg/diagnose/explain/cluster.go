@@ -72,6 +72,7 @@ func New(facts Facts) *Cluster {
 
 // newCluster determines the live speakers and the holders.
 func newCluster(facts Facts) *Cluster {
+	facts.Heartbeats = withoutRemovedNodes(facts)
 	c := &Cluster{
 		facts: facts, live: map[string]bool{}, holders: map[string]string{},
 		candidates: map[string]plan.Candidacy{},

@@ -1,0 +1,36 @@
+package explain
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+func TestARemovedNodeIsNoFailingSpeaker(t *testing.T) {
+	now := time.Now()
+	facts := Facts{
+		Now: now, Heartbeats: map[string]election.Heartbeat{},
+		HolderLeases: map[string]election.Holding{"192.0.2.1": {Holder: election.Identity{Node: "holder", Epoch: "1"}}},
+	}
+	for node, age := range map[string]time.Duration{"exists": time.Hour, "holder": time.Hour, "removed": time.Hour, "runs": time.Second} {
+		facts.Heartbeats[node] = election.Heartbeat{Identity: election.Identity{Node: node, Epoch: "1"}, Renewed: now.Add(-age), Lifetime: time.Minute}
+	}
+	if failing := New(facts).FailingSpeakers(); len(failing) != 3 {
+		t.Errorf("without the Nodes the failing speakers are %v, want three", failing)
+	}
+	facts.Nodes = []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "exists"}}}
+	cluster := New(facts)
+	failing := model.Map(cluster.FailingSpeakers(), func(e Exclusion) string { return e.Node })
+	if want := []string{"exists", "holder"}; !slices.Equal(failing, want) {
+		t.Errorf("the failing speakers are %v, want %v", failing, want)
+	}
+	if _, known := cluster.Speakers()["runs"]; !known {
+		t.Error("a speaker that outlives its Node is missing")
+	}
+}
