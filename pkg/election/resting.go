@@ -26,8 +26,8 @@ type restState struct {
 	stint   int // counts the changes of rests
 	// spareSince is 0 while the speaker is not spare. idleSince is 0 unless it also holds nothing.
 	spareSince, idleSince Instant
-	// The speaker takes part until stayUntil, because nobody renewed the roster. deserted says that it has just found
-	// that out.
+	// The speaker takes part until stayUntil, because nobody renewed the roster. rosterAbandoned says that it has just
+	// found that out.
 	stayUntil       Instant
 	rosterAbandoned bool
 	// askedAt is when the speaker last tried to read the roster.
@@ -53,9 +53,15 @@ func (s *State) IsOnRoster() bool {
 // StartAtRest lets a new speaker rest unless it is on the roster, or its heartbeat shows that the node may have VIPs.
 // own may be nil.
 func (s *State) StartAtRest(own *coordinationv1.Lease) {
-	if !s.IsOnRoster() && (own == nil || own.Spec.HolderIdentity == nil && own.Annotations[annotationSuccessors] == "") {
+	mayHaveVIPs := own != nil && (own.Spec.HolderIdentity != nil || hasSuccessions(own))
+	if !s.IsOnRoster() && !mayHaveVIPs {
 		s.resetElection(true, own)
 	}
+}
+
+// hasSuccessions reports whether the holder of a VIP may follow from a heartbeat.
+func hasSuccessions(heartbeat *coordinationv1.Lease) bool {
+	return heartbeat.Annotations[annotationSuccessors] != ""
 }
 
 // resetElection forgets all state of the election, and keeps what the speaker has passed in: its info, the VIPs and the
@@ -95,7 +101,8 @@ func (s *State) restIfIdle(now Instant, step *Step) {
 		step.Wake = min(step.Wake, s.rest.stayUntil)
 	}
 	own := s.ownHeartbeat()
-	if s.rest.spareSince == 0 || !s.view.Registered || s.view.Stopping || !s.vipsKnown || s.holdsAny() {
+	takesPart := s.view.Registered && s.vipsKnown && !s.view.Stopping
+	if s.rest.spareSince == 0 || !takesPart || s.holdsAny() {
 		s.rest.idleSince = 0
 		return
 	}
@@ -107,8 +114,10 @@ func (s *State) restIfIdle(now Instant, step *Step) {
 		return
 	}
 	// In an outage the holders count on the speaker's answers.
-	if len(s.requests.underWay) == 0 && !s.view.writesFail() && own != nil &&
-		own.Annotations[annotationSuccessors] == "" {
+	if s.view.writesFail() || len(s.requests.underWay) > 0 {
+		return
+	}
+	if own != nil && !hasSuccessions(own) {
 		s.logger.Info("Resting, because enough other nodes can hold the VIPs")
 		s.resetElection(true, own)
 		*step = Step{Wake: now}
@@ -118,7 +127,9 @@ func (s *State) restIfIdle(now Instant, step *Step) {
 // holdsAny reports whether a Lease names the node, or the kernel may have a VIP.
 func (s *State) holdsAny() bool {
 	_, named := newestLeases(s.view.Leases)[s.view.Self.Node]
-	return named || len(s.status.Hold) > 0 || len(s.view.HandedOver) > 0 || s.boundVIPs == nil || len(s.boundVIPs) > 0
+	serves := len(s.status.Hold) > 0 || len(s.view.HandedOver) > 0
+	mayBeBound := s.boundVIPs == nil || len(s.boundVIPs) > 0
+	return named || serves || mayBeBound
 }
 
 // nextAtRest is Next for a resting speaker.

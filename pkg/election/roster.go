@@ -141,7 +141,8 @@ func (s *State) SetRoster(leads bool, wanted *Roster, from Status) {
 // that do not lead renew it later.
 func (s *State) syncRoster(now Instant, step *Step) {
 	r := &s.roster
-	if !s.rest.allowed || !s.view.Registered || s.view.Stopping || s.view.writesFail() {
+	mayWrite := s.view.Registered && !s.view.Stopping && !s.view.writesFail()
+	if !s.rest.allowed || !mayWrite {
 		return
 	}
 	text := r.text()

@@ -47,10 +47,10 @@ type Config struct {
 	// CheckAPI is called when a peer without the API server asks whether writes work here. The next result of Reply
 	// should say so.
 	CheckAPI func()
-	// Notify is called after Reach has changed in a way that may need a decision. It must not
+	// Notify is called after PeerLiveness has changed in a way that may need a decision. It must not
 	// block, and any goroutine may call it.
 	Notify func()
-	// OnNote gets the note that a peer has passed to Tell. It must not block.
+	// OnNote gets the note that a peer has passed to SendNote. It must not block.
 	OnNote func(peer string, note json.RawMessage)
 	// Listen replaces the function Listen. Nil outside tests.
 	Listen func(context.Context, netip.AddrPort, func(Datagram)) (Conn, error)

@@ -64,7 +64,7 @@ type peer struct {
 	dueAt      election.Instant // of the next probe
 	noAPIUntil election.Instant // until when this speaker counts as one without the API server
 	backAt     election.Instant // when the peer last answered after it was away
-	suspected  bool             // the peer was silent at the last check
+	suspected  bool             // an answer was overdue at the last check
 	probes     [probesKept]sentProbe
 	probeCount int // probes so far
 }
@@ -83,7 +83,8 @@ func newPeer(name string, now election.Instant, spread time.Duration) *peer {
 // easy to forge, and so does not prove that the peer lives. But a peer that starts or returns should count at once,
 // because the next failure may come soon.
 func (p *peer) handleProbe() bool {
-	if p.state.UnansweredAt == 0 || p.state.HeardAt > 0 && !p.suspected {
+	answersInTime := p.state.HeardAt > 0 && !p.suspected
+	if p.state.UnansweredAt == 0 || answersInTime {
 		return false
 	}
 	last := p.probes[(p.probeCount-1)%probesKept].at
@@ -105,8 +106,8 @@ func (p *peer) nextProbe(now election.Instant, lacksAPI bool) message {
 	return message{Nonce: q.nonce, LivenessMessage: election.LivenessMessage{LacksAPI: lacksAPI}}
 }
 
-// silentFor returns how long the peer has not answered.
-func (p *peer) silentFor(now election.Instant) time.Duration {
+// unansweredFor returns how long the peer has not answered.
+func (p *peer) unansweredFor(now election.Instant) time.Duration {
 	if p.state.UnansweredAt == 0 {
 		return 0
 	}
@@ -115,25 +116,26 @@ func (p *peer) silentFor(now election.Instant) time.Duration {
 
 // nextInterval returns the time until the next probe if the last probe gets no answer.
 func (p *peer) nextInterval(now election.Instant, watched bool, others time.Duration) time.Duration {
-	silent := p.silentFor(now)
-	overdue := silent - max(probeInterval, p.state.Slowest)
+	unanswered := p.unansweredFor(now)
+	overdue := unanswered - max(probeInterval, p.state.Slowest)
+	justMissed := overdue >= 0 && overdue < retryWindow
 	switch {
-	case watched && !p.state.Refused && overdue >= 0 && overdue < retryWindow:
+	case watched && justMissed && !p.state.Refused:
 		return retryInterval
-	case watched, p.state.HeardAt > 0 && silent < others:
+	case watched, p.state.HeardAt > 0 && unanswered < others:
 		return probeInterval
 	}
 	return others
 }
 
-// checkTimeouts records that the peer became silent, or that its host no longer refuses probes. It reports whether
+// checkTimeouts records that an answer is overdue, or that the peer's host no longer refuses probes. It reports whether
 // either has just happened.
 func (p *peer) checkTimeouts(now election.Instant) (changed bool) {
 	if p.state.Refused && now >= p.state.RefusedAt.Add(refusalLasts) {
 		p.state.Refused = false
 		changed = true
 	}
-	if p.suspected || p.state.HeardAt == 0 || p.silentFor(now) < max(probeInterval, p.state.Slowest) {
+	if p.suspected || p.state.HeardAt == 0 || p.unansweredFor(now) < max(probeInterval, p.state.Slowest) {
 		return changed
 	}
 	p.suspected = true
@@ -148,7 +150,7 @@ func (p *peer) handleReply(now election.Instant, m message) (changed bool) {
 		}
 		r := &p.state
 		changed = p.suspected || r.HeardAt == 0 || r.Refused
-		if p.silentFor(now) > awayAfter {
+		if p.unansweredFor(now) > awayAfter {
 			p.backAt = now
 		}
 		left := math.Exp2(-float64(now.Sub(r.HeardAt)) / float64(slowestHalfLife))
@@ -162,7 +164,10 @@ func (p *peer) handleReply(now election.Instant, m message) (changed bool) {
 		r.Refused = false
 		if q.at > r.ProbeSentAt {
 			// An idle peer has the API server for a moment after each renewal. That matters only in an outage.
-			changed = changed || r.LivenessMessage != m.LivenessMessage && (now < p.noAPIUntil || r.LacksAPI || m.LacksAPI)
+			inOutage := now < p.noAPIUntil || r.LacksAPI || m.LacksAPI
+			if inOutage && r.LivenessMessage != m.LivenessMessage {
+				changed = true
+			}
 			r.LivenessMessage = m.LivenessMessage
 			r.ProbeSentAt = q.at
 		}
@@ -210,7 +215,8 @@ func (n *Monitor) receive(d Datagram) {
 	if changed {
 		n.config.Notify()
 	}
-	if p == nil || socket == nil || d.Refused || m.Answer {
+	wantsAnswer := !d.Refused && !m.Answer
+	if !wantsAnswer || p == nil || socket == nil {
 		return
 	}
 	if m.LacksAPI {
