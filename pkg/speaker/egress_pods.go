@@ -26,10 +26,11 @@ func (e *egressPods) update(kernel datapath.Kernel, pods map[netip.Addr]bool) {
 	*e = egressPods{known: map[netip.Addr]egressPod{}}
 	for addr, ready := range pods {
 		pod, known := before[addr]
+		becameReady := ready && !pod.ready
 		switch {
 		case before == nil && !ready: // the table outlives a speaker, and no reboot
 			pod.believed, _ = kernel.Table.HasEgress(addr)
-		case !known || ready && !pod.ready:
+		case !known || becameReady:
 			pod = egressPod{believed: true}
 		}
 		pod.ready = ready

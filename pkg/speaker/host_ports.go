@@ -19,8 +19,10 @@ const reasonHostPort = "HostPort"
 func (s *Speaker) warnOfHostPorts(outcome datapath.Outcome) {
 	blocked := map[model.Frontend]bool{}
 	for _, d := range outcome.Table.HostPortRedirects {
-		if d.NodePort != 0 || len(d.HostPortPods) == 0 ||
-			!model.Binds(outcome.Bound, d.Addr) && !slices.Contains(outcome.Routed, d.Addr) {
+		if d.NodePort != 0 || len(d.HostPortPods) == 0 {
+			continue
+		}
+		if !model.Binds(outcome.Bound, d.Addr) && !slices.Contains(outcome.Routed, d.Addr) {
 			continue
 		}
 		blocked[d.Frontend] = true

@@ -60,7 +60,8 @@ func (g *gatewayProber) setTargets(rows []*row, interfaces []model.Interface, no
 			continue
 		}
 		target := gatewayTarget{VIPGateway: plan.GatewayOf(r.vip, interfaces)}
-		if !target.Addr.IsValid() || r.vipPlan.IsBackendOnly() && r.vipPlan.IsEmpty() {
+		sendsNothing := r.vipPlan.IsBackendOnly() && r.vipPlan.IsEmpty()
+		if !target.Addr.IsValid() || sendsNothing {
 			continue
 		}
 		target.unnumbered = target.Addr.Is4() && !slices.ContainsFunc(interfaces, func(item model.Interface) bool {

@@ -257,7 +257,8 @@ func (d *Tracker) setCounts(frontend model.Frontend, counts map[netip.AddrPort]i
 	defer d.mu.Unlock()
 	for key, backend := range d.draining {
 		connections, there := counts[key.backend]
-		if key.frontend != frontend || !there || !backend.held || backend.empty {
+		counted := there && key.frontend == frontend
+		if !counted || !backend.held || backend.empty {
 			continue
 		}
 		backend.connections = connections

@@ -64,7 +64,7 @@ func removeIsolated(ctx context.Context, node *Node) (removed []string, err erro
 		return nil, err
 	}
 	present, err := isolated.Present(node.namespacePath())
-	if err != nil || !present && !recorded {
+	if err != nil || (!present && !recorded) {
 		return nil, err
 	}
 	outside, err := newOutside()

@@ -31,7 +31,8 @@ func (l *Layers) MissingModule() model.MissingModule { return l.balancer().Missi
 
 func (l *Layers) openIPVS(namespace string) (err error) {
 	l.ipvs, err = ipvs.New(ipvs.Config{Namespace: namespace, Load: new(schedulerLoader).load})
-	l.noIPVS = (errors.Is(err, ipvs.ErrNoIPVS) || err != nil && sysctl.InUserNamespace()) && !l.node.standalone()
+	unavailable := errors.Is(err, ipvs.ErrNoIPVS) || (err != nil && sysctl.InUserNamespace())
+	l.noIPVS = unavailable && !l.node.standalone()
 	return err
 }
 

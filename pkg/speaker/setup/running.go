@@ -85,7 +85,8 @@ func findProcess(proc string, program *cobra.Command) string {
 		process := filepath.Dir(file)
 		command, _, unknown := program.Find(args[1:])
 		namespace, err := os.Readlink(filepath.Join(process, "ns/net"))
-		if command == program && unknown == nil && err == nil && namespace == own {
+		hasNoSubcommand := command == program && unknown == nil
+		if hasNoSubcommand && err == nil && namespace == own {
 			return "process " + filepath.Base(process)
 		}
 	}
