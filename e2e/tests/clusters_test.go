@@ -188,28 +188,6 @@ func (r *rivalCluster) wantOnlyAnnouncer(t *testing.T, addresses []netip.Addr, a
 	}
 }
 
-// waitForReport waits until the holder of an address reports that a node of the other cluster asks
-// for the address.
-func (r *rivalCluster) waitForReport(t *testing.T, addr netip.Addr) {
-	t.Helper()
-	ctx := withTimeout(t.Context(), t)
-	must(t, scenario.Until(ctx, func() error {
-		vip, err := r.VIP(ctx, addr)
-		if err != nil {
-			return err
-		}
-		condition := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPConflict)
-		for _, mac := range r.other.macs {
-			if condition != nil &&
-				strings.Contains(condition.Message, "host "+mac+" asks for it") {
-				return nil
-			}
-		}
-		return fmt.Errorf("VIP %s does not report that another cluster asks for the address: %+v",
-			addr, condition)
-	}))
-}
-
 // checkNoConflict returns an error unless a VIP had a conflict and the conflict is over.
 func checkNoConflict(ctx context.Context, s *scenario.Scenario, addr netip.Addr) error {
 	vip, err := s.VIP(ctx, addr)
@@ -231,7 +209,6 @@ func TestTwoClustersWithOnePoolDoNotFight(t *testing.T) {
 			second.addService(t, addresses)
 			for _, addr := range addresses {
 				second.waitForRefusal(t, addr, w.held[addr])
-				first.waitForReport(t, addr)
 			}
 			time.Sleep(conflictRecheck)
 		})

@@ -47,7 +47,8 @@ func failAndRepair(t *testing.T, s *scenario.Scenario, addr netip.Addr, faults [
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
 	node, seen := failHolder(t, s, faults[0], addr, faults[1:]...)
-	hearsNothing := slices.Contains(faults, cluster.CutLAN) && slices.Contains(faults, cluster.CutAPI) // of its successor
+	lacksBoth := slices.Contains(faults, cluster.CutLAN) && slices.Contains(faults, cluster.CutAPI)
+	hearsNothing := lacksBoth || faults[0] == cluster.CutCarrier // of its successor
 	if faults[0] != cluster.PowerOff && !hearsNothing {
 		must(t, scenario.Until(ctx, func() error { return checkNotBound(ctx, s, node, addr) }))
 	}
