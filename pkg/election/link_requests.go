@@ -49,10 +49,15 @@ func (d *decider) requestKeepalives(from Instant) {
 	}
 }
 
-// requestWitness probes for any other host on a link from some time on, and again every ProbeEvery.
+// requestWitness probes for any other host on a link from some time on. It repeats that every contactEvery, and after
+// ProbeEvery if nobody has answered.
 func (d *decider) requestWitness(link string, from Instant) {
 	last := d.view.Witnesses[link]
 	if last.Running {
+		return
+	}
+	if last.HeardAt >= from && d.isWithin(contactEvery, last.HeardAt) {
+		d.wakeAt(last.HeardAt.Add(contactEvery))
 		return
 	}
 	d.wakeForRepetition(last.StartedAt)

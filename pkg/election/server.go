@@ -18,6 +18,9 @@ func (s *State) Server(now Instant, vip string) Server {
 	if state.Phase == Standby || state.Phase == Leaving {
 		server = Server{Node: lease.Holder.Node, Certain: now >= lease.Seen.Add(bindTime)}
 	}
+	if state.Phase == Announcing { // a provisional holder still looks for the one in the Lease
+		server = Server{Node: lease.Holder.Node}
+	}
 	if server.Node == "" || server.Node == s.view.Self.Node {
 		return Server{}
 	}

@@ -41,7 +41,9 @@ func (a *Announcer) Probe(ctx context.Context, bindings []model.Binding) (map[ne
 // passes switches that drop or suppress probes. A node that is gone costs three packets, however many VIPs it had.
 // Config.Seen then gets the announcements of its successors.
 func (a *Announcer) Search(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
-	found, err := a.await(ctx, newProbeSession(bindings, a.holder))
+	s := newProbeSession(bindings, a.holder)
+	s.sparing = true
+	found, err := a.await(ctx, s)
 	if len(found) < len(bindings) {
 		a.monitor.overhear()
 	}

@@ -25,13 +25,15 @@ type question struct {
 type probeSession struct {
 	bindings []model.Binding
 	targets  map[model.Binding]*target
-	round    int
-	queue    []question // the rest of this round
-	nextAt   time.Time
-	found    map[netip.Addr]model.AddressClaim
-	failed   model.Failures
-	err      error
-	done     chan struct{}
+	// sparing repeats the question for only one of the addresses without a holder in each round.
+	sparing bool
+	round   int
+	queue   []question // the rest of this round
+	nextAt  time.Time
+	found   map[netip.Addr]model.AddressClaim
+	failed  model.Failures
+	err     error
+	done    chan struct{}
 }
 
 // target is an address of a session.
@@ -108,7 +110,8 @@ func (s *probeSession) questionFor(b model.Binding) (q question, needed bool) {
 	isRegular := s.round < probeCount
 	h := t.holder
 	if h == nil {
-		return question{Binding: b}, isRegular
+		isSpared := s.sparing && t.isAsked() && s.bindings[s.round%len(s.bindings)] != b
+		return question{Binding: b}, isRegular && !isSpared
 	}
 	if h.anyAnswer {
 		return h.question(b, t.isAsked() && s.round == 1), isRegular || !t.isAsked()
