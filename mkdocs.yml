@@ -98,3 +98,4 @@ nav:
       - develop/election.md
       - develop/failure-detection.md
       - develop/benchmarks.md
+      - develop/labels.md

@@ -64,9 +64,15 @@ func TestMessagesNamePagesOfToday(t *testing.T) {
 
 // TestPagesOfReleasedProgramsStay has the pages that messages, units and manifests of the releases name.
 func TestPagesOfReleasedProgramsStay(t *testing.T) {
-	for _, name := range []string{"bgp", "install", "operations", "performance", "proxy-protocol", "security", "standalone"} {
-		if _, err := os.Stat("../docs/" + name + ".md"); err != nil {
-			t.Error(err)
+	for _, name := range []string{
+		"bgp", "install", "operations", "performance", "proxy-protocol", "security", "standalone",
+		"concepts/failover", "operate/large-clusters", "operate/maintenance#clean-a-node", "start/install",
+		"tasks/bgp", "tasks/control-plane", "tasks/proxy-protocol", "tasks/standalone",
+	} {
+		page, anchor, _ := strings.Cut(name, "#")
+		headings := anchors(text(t, "../docs/"+page+".md"))
+		if anchor != "" && !headings[anchor] {
+			t.Errorf("%s.md has no heading %s", page, anchor)
 		}
 	}
 }

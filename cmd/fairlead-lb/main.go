@@ -28,7 +28,7 @@ the host dies, another host has the VIP within a second.
 
 The program reads the file again when the file changes, and after the signal HUP. If the file has
 an error then, the log names it, and the last valid content stays in force. After the signals TERM
-and INT the VIPs move to other hosts before the program ends.`,
+and INT the VIPs move to other hosts before the program exits.`,
 		Version:       version.String(),
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,

@@ -16,8 +16,8 @@ func testCommand(config *Config) *cobra.Command {
 	var noConnect bool
 	command := &cobra.Command{
 		Use:   "test [VIP]",
-		Short: "Tries the way to a VIP, or to all VIPs, step by step; exits with status 1 if a step is broken",
-		Long: `Tries the way to a VIP, or to all VIPs, for each port: 20 connections from this host; who answers ARP
+		Short: "Tests the path to a VIP, or to all VIPs, step by step; exits with status 1 if a step is broken",
+		Long: `Tests the path to a VIP, or to all VIPs, for each port: 20 connections from this host; who answers ARP
 or NDP, or which routers were sent the route; the firewall and the tables of this host, if it has
 the VIP; and each backend. A port for HTTP gets whole requests, and a UDP port datagrams. If anything
 fails, the test tries again while the kernel traces the packets.

@@ -80,7 +80,7 @@ func (c *Config) AddFlags(flags *pflag.FlagSet) {
 		&c.GossipPort,
 		"gossip-port",
 		7475,
-		"UDP port on which speakers ask each other for signs of life and for trials of tunnels, the same on all "+
+		"UDP port on which speakers exchange peer keepalives and tunnel probes, the same on all "+
 			"nodes; 0 turns both off: speakers detect failures only through Leases, and use tunnels untried",
 	)
 	flags.IntVar(&c.Candidates, "candidates", 16,

@@ -14,7 +14,7 @@ import (
 )
 
 const statusLong = `Shows on one screen what Fairlead knows about itself: controllers, speakers, versions, pools,
-BGP sessions, liveness probes, tunnels, and each Service with a problem. Lines with "!" are
+BGP sessions, peer keepalives, tunnels, and each Service with a problem. Lines with "!" are
 problems, and come first. Notes are no problems: for example, a full pool while no Service waits,
 or a firewall that may admit the VIPs. The command sends no packet to a VIP, so it does not know
 whether clients get answers: see kubectl fairlead test.
@@ -23,7 +23,7 @@ End an installation or an upgrade with --wait --ignore-services. Problems of Ser
 without pods, are then notes, and only Fairlead's own parts decide the exit status.
 
 The command reads Fairlead's objects, Nodes, Services, Events and EndpointSlices, and the Leases,
-ConfigMaps and workloads of Fairlead's namespace. The roles fairlead-on-call have the rights.
+ConfigMaps and workloads of Fairlead's namespace. The roles fairlead-on-call have the permissions.
 
 The exit status is 0 if all is well, 1 after a problem, also if Fairlead is not installed, and 2 if
 the state is unknown.`

@@ -9,7 +9,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
 )
 
-const testLong = `Tries the way to a Service now, for each port and address: 20 connections from this
+const testLong = `Tests the path to a Service now, for each port and address: 20 connections from this
 machine, and 20 from a node; who answers ARP or NDP, or which routers were sent the
 route; conntrack, the firewall and the tables of the nodes that serve; the tunnels; and
 each backend from these nodes, from the next holder and from its own node.
@@ -42,7 +42,7 @@ func testCommand(conn *connection) *cobra.Command {
 	var options collect.TestOptions
 	cmd := &cobra.Command{
 		Use:     "test NAMESPACE/SERVICE|VIP",
-		Short:   "Tries the way to a Service step by step, and names the broken step",
+		Short:   "Tests the path to a Service step by step, and names the broken step",
 		Long:    testLong,
 		Example: testExample,
 		Args:    exactArgs(1),

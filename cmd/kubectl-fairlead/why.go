@@ -23,7 +23,7 @@ Give the VIP as an address in any notation, as the name of the VIP or of a reser
 or as a Service with all its VIPs. On a shared address, only the given Service counts. The
 command reads VIPs, VIPPools, Nodes, Events, the Service, the speakers' Leases and, for Services
 with externalTrafficPolicy Local, EndpointSlices. For a Service without an address it reads the
-controllers' Deployment and Lease. It uses your own rights; objects that you may not read are
+controllers' Deployment and Lease. It uses your own permissions; objects that you may not read are
 listed under "Not read".
 
 The exit status is 0 if all VIPs are held and healthy, 1 if a VIP is not (no holder, no

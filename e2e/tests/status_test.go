@@ -49,7 +49,7 @@ func TestTrafficAndStatus(t *testing.T) {
 	const wall = "add table inet wall; add chain inet wall in { type filter hook input priority 0; }; " +
 		"add rule inet wall in udp dport 7475 drop"
 	open := changeHost(t, s, "n2", "nft '"+wall+"'", "nft delete table inet wall")
-	waitForStatus(t, "Signs of life", "n2: its liveness probes get no answer from any other node", "open UDP port 7475")
+	waitForStatus(t, "Signs of life", "n2: its peer keepalives get no answer from any other node", "open UDP port 7475")
 	if count := readMetric(t, s, "n2", "fairlead_speaker_unheard_peers"); count != 2 {
 		t.Errorf("the metric of n2 misses %d peers, want 2", count)
 	}

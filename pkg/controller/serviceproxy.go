@@ -66,7 +66,7 @@ func applyServiceProxy(b binding, frontends []v1alpha1.Frontend, portConflict bo
 				"are masqueraded, because " + problem
 		} else if names := dropIPVSSettings(f); len(names) > 0 {
 			problem = fmt.Sprintf("with forwarding ServiceProxy these settings of the pool or the annotations have no "+
-				"effect: %s; remove them, or choose another forwarding", strings.Join(names, ", "))
+				"effect: %s; remove them, or choose another forwarding mode", strings.Join(names, ", "))
 		}
 		if problem != "" && !slices.Contains(problems, problem) {
 			problems = append(problems, problem)

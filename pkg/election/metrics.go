@@ -33,7 +33,7 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 		peers: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "fairlead_speaker_gossip_peers",
 			Help: "Speakers on other nodes by state: alive, refused (only the speaker has " +
-				"ended) or silent.",
+				"exited) or silent.",
 		}, []string{"state"}),
 		verdicts: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_speaker_gossip_verdicts_total",
@@ -42,7 +42,7 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 		doubts: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "fairlead_speaker_gossip_doubts_total",
 			Help: "False suspicions: a peer answered late. The network loses or delays packets, or " +
-				"a node lacks processor time.",
+				"a node lacks CPU time.",
 		}),
 		resting: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "fairlead_speaker_resting",

@@ -167,7 +167,7 @@ func (s *State) recordPeerStates(now Instant, states map[string]PeerState) {
 			s.logger.Info("Peer answers again", "peer", node)
 		case !last.isDead() && state == Refused:
 			s.logger.Info("Peer is dead", "peer", node, "reason",
-				"the node refuses questions, so the speaker has ended")
+				"the node refuses keepalives, so the speaker has exited")
 		case !last.isDead() && state == Silent:
 			s.logger.Info("Peer is dead", "peer", node, "reason", "the node does not answer")
 		}

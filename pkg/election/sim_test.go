@@ -50,7 +50,7 @@ type sim struct {
 type setup struct {
 	nodes, vips int
 	policy      Policy
-	liveness    bool          // the speakers send each other liveness probes
+	liveness    bool          // the speakers send each other peer keepalives
 	split       bool          // the network of the VIPs is split, so that no node hears another's announcements
 	old         int           // so many speakers have an older release, and answer no probes
 	slow        int           // one of so many messages takes up to 2 s while faults strike; 0: none

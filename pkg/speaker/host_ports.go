@@ -30,7 +30,7 @@ func (s *Speaker) warnOfHostPorts(outcome datapath.Outcome) {
 			s.config.Recorder.Event(vip, corev1.EventTypeWarning, reasonHostPort, fmt.Sprintf(
 				"on node %s a host port sends port %d/%s of all addresses to %s, and the node drops the connections "+
 					"of this VIP that it takes: set spec.allocateLoadBalancerNodePorts of the Service to true, or "+
-					"choose another forwarding and internalTraffic than ServiceProxy", s.config.Node, d.Port, d.Proto, d.HostPortPods[0]))
+					"choose another forwarding mode and internalTraffic than ServiceProxy", s.config.Node, d.Port, d.Proto, d.HostPortPods[0]))
 		}
 	}
 	s.hostPortBlocked = blocked

@@ -104,7 +104,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} speakers get no signs of life from some living speakers"
+          summary: "{{ $value }} speakers get no peer keepalives from some living speakers"
           description: "A failover takes seconds longer. Open UDP port 7475 between the nodes that kubectl fairlead status names."
       - alert: FairleadNodeDoesNotAnswer
         # Kubernetes gives a node without power up within a minute, and then the series ends.

@@ -1,6 +1,7 @@
 package reference
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -33,34 +34,59 @@ var settingNames = map[compat.Settings]string{
 	compat.Isolated:        "the isolated datapath",
 }
 
-func TestReferenceHasAllCombinations(t *testing.T) {
-	names := func(settings compat.Settings, between string) string {
-		var out []string
-		for one := compat.Settings(1); one < compat.All; one <<= 1 {
-			if settingNames[one] == "" {
-				t.Fatalf("add setting %#x to settingNames", one)
-			}
-			if settings&one != 0 {
-				out = append(out, settingNames[one])
-			}
+// withoutValues rewrites the places where a message names a value of the Service.
+var withoutValues = strings.NewReplacer(
+	"backends of kind %s", "such backends", "the backends are of kind %s, and ", "", ", and the scheduler is %s", "",
+	"forwarding %s", "this forwarding mode", "Service %s", "the Service",
+)
+
+func namesOf(settings compat.Settings) (names []string) {
+	for one := compat.Settings(1); one < compat.All; one <<= 1 {
+		if settings&one != 0 {
+			names = append(names, settingNames[one])
 		}
-		return strings.Join(out, between)
+	}
+	return names
+}
+
+func anyOf(settings compat.Settings) string {
+	names := namesOf(settings)
+	if len(names) > 2 {
+		return "any of: " + strings.Join(names, "; ")
+	}
+	return strings.Join(names, ", or ")
+}
+
+func TestReferenceHasAllCombinations(t *testing.T) {
+	all := namesOf(compat.All)
+	if i := slices.Index(all, ""); i >= 0 {
+		t.Fatalf("add setting %#x to settingNames", 1<<i)
 	}
 	page := "# Which settings work together\n\n<!-- make reference generates this page from pkg/model/compat. -->\n\n" +
-		"Any two of these settings work together, unless a table below names them: " + names(compat.All, ", ") + ".\n"
+		"Any two of these settings work together, unless a table below names them: " + strings.Join(all, ", ") + ".\n"
 	for verdict, heading := range []string{
 		compat.Refused: "Refused\n\nThe setting in the first column does not apply. In `lb.yaml` the pair is an error.",
 		compat.Warned: "Works with a warning\n\nThe Service's condition has the reason `NotAsWished`. " +
 			"`kubectl fairlead why` and `test` show the warning, and `lb.yaml` gets a note.",
 		compat.Noted: "Works with a loss\n\nThe message of the Service's condition names the loss.",
 	} {
-		page += "\n## " + heading + "\n" + table("setting", "with", "only with", "except with", "why", "remedy")
+		page += "\n## " + heading + "\n" + table("setting", "with", "why", "remedy")
 		for _, rule := range compat.Table {
-			if int(rule.Verdict) == verdict {
-				page += row(names(rule.Setting, " or "), names(rule.With, " or "), names(rule.If, " and "), names(rule.Unless, " or "),
-					rule.Why.Sentence, rule.Why.Remedy)
+			if int(rule.Verdict) != verdict {
+				continue
 			}
+			with := anyOf(rule.With)
+			if rule.If != 0 {
+				with += ". Only together with " + strings.Join(namesOf(rule.If), " and ")
+			}
+			if rule.Unless != 0 {
+				with += ". Except with " + anyOf(rule.Unless)
+			}
+			page += row(anyOf(rule.Setting), with, withoutValues.Replace(rule.Why.Sentence), withoutValues.Replace(rule.Why.Remedy))
 		}
 	}
-	checkFile(t, top+"/docs/reference/combinations.md", strings.ReplaceAll(page, "%s", "…"))
+	if strings.Contains(page, "%s") {
+		t.Fatalf("a message has a placeholder: add it to withoutValues:\n%s", page)
+	}
+	checkFile(t, top+"/docs/reference/combinations.md", page)
 }

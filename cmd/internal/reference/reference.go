@@ -15,8 +15,8 @@ import (
 )
 
 // CheckProgram checks the section with the commands and flags of a program. The test must run in
-// the directory of the program.
-func CheckProgram(t *testing.T, root *cobra.Command) {
+// the directory of the program. The flags in leftOut are documented elsewhere.
+func CheckProgram(t *testing.T, root *cobra.Command, leftOut ...string) {
 	t.Helper()
 	commands := table("command", "effect")
 	var flags []string              // as rows of a table
@@ -27,6 +27,9 @@ func CheckProgram(t *testing.T, root *cobra.Command) {
 			commands += row("`"+strings.TrimSuffix(c.UseLine(), " [flags]")+"`", c.Short)
 		}
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			if slices.Contains(leftOut, f.Name) {
+				return
+			}
 			line, taker := flagRow(f), "`"+strings.TrimPrefix(c.CommandPath(), root.CommandPath()+" ")+"`"
 			if c == root && c.PersistentFlags().Lookup(f.Name) != nil {
 				taker = "all commands"

@@ -1,6 +1,7 @@
 package reference
 
 import (
+	"cmp"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -62,22 +63,32 @@ func TestReferenceHasAllAnnotations(t *testing.T) {
 		}
 		return false
 	})
-	page := "\nThe tasks say how these work together: [addresses](../tasks/addresses.md), [backends](../tasks/backends.md).\n"
+	checkAnnotationPages(t, blocks, keys)
+}
+
+// checkAnnotationPages checks the page for users, and the page with the keys that only Fairlead's programs write.
+// blocks has the rows of each title, and keys has the value of each constant.
+func checkAnnotationPages(t *testing.T, blocks, keys map[string]string) {
+	t.Helper()
+	public := "\nThe tasks say how these work together: [addresses](../tasks/addresses.md), [backends](../tasks/backends.md).\n"
+	internal := "\nFairlead's programs write these for each other. Users write [other annotations](../reference/annotations.md).\n"
 	for _, title := range slices.Sorted(maps.Keys(blocks)) {
 		heading, more, _ := strings.Cut(strings.TrimSuffix(title, ".\n"), ". ")
-		page += "\n## " + heading + "\n"
+		section := "\n## " + heading + "\n"
 		if more != "" {
-			page += "\n" + more + ".\n"
+			section += "\n" + more + ".\n"
 		}
-		page += table("name", "meaning") + blocks[title]
+		section += table("name", "meaning") + blocks[title]
+		// Comments call a key by the name of its constant.
+		section = word.ReplaceAllStringFunc(section, func(name string) string { return cmp.Or(keys[name], name) })
+		if strings.HasSuffix(heading, "Leases") || strings.HasSuffix(heading, "NodeQuery") {
+			internal += section
+		} else {
+			public += section
+		}
 	}
-	// Comments call a key by the name of its constant.
-	checkPage(t, "annotations.md", "Annotations and labels", word.ReplaceAllStringFunc(page, func(name string) string {
-		if key, ok := keys[name]; ok {
-			return key
-		}
-		return name
-	}))
+	checkPage(t, "annotations.md", "Annotations and labels", public)
+	checkPage(t, "../develop/labels.md", "Internal labels and annotations", internal)
 }
 
 // TestReferenceHasAllMetrics lists the calls of Prometheus' constructors. The texts in the

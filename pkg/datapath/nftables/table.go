@@ -30,7 +30,7 @@ type tableIO interface {
 
 func open(name string, l *layout) (*table, error) {
 	if binary.NativeEndian.Uint16([]byte{1, 0}) != 1 {
-		return nil, errors.New("the rules for nftables are compiled for little-endian processors, such as " +
+		return nil, errors.New("the rules for nftables are compiled for little-endian architectures, such as " +
 			"amd64 and arm64: run Fairlead on such a node")
 	}
 	kernel, err := openKernel(name)

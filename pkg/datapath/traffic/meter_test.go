@@ -131,7 +131,7 @@ func TestOnlyNodesThatServeHaveSeries(t *testing.T) {
 		n.want(t, "a holder", "service_bytes 0 0 service_connections 0 service_packets 0 0")
 		n.port.Held, n.port.DSR = false, true
 		n.count(web, 1, 2, 0)
-		n.want(t, "traffic whose answers take another way", "service_bytes 200 service_connections 1 service_packets 2")
+		n.want(t, "traffic whose answers take another path", "service_bytes 200 service_connections 1 service_packets 2")
 		time.Sleep(activeFor)
 		n.want(t, "a former holder", "")
 		n.port.Held, n.err = true, errors.New("no socket")

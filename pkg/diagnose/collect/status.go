@@ -121,7 +121,7 @@ func (s *statusReader) recordRead(resource string, err error) bool {
 		s.installation.Undefined = append(s.installation.Undefined, resource)
 	case apierrors.IsForbidden(err):
 		s.refused = true
-		recordUnread(&s.facts, err, "the roles fairlead-on-call have the right")
+		recordUnread(&s.facts, err, "the roles fairlead-on-call have the permission")
 	default:
 		recordUnread(&s.facts, fmt.Errorf("read %s: %w", resource, err), "try again")
 	}

@@ -44,7 +44,7 @@ func TestRunSeesABannedClientWhileItsOwnConnectionsPass(t *testing.T) {
 		"a ban":                                {drop(farIP, vipPort, ""), "warning  firewall      n1: table ip filter, chain cali-deny drops packets of 203.0.113.9"},
 		"the source ranges":                    {drop(farIP, vipPort, "source ranges"), green},
 		"a sender that goes straight to a pod": {drop(farIP, web2, ""), green},
-		"no drop":                              {nil, "Only clients that sent packets meanwhile were traced"},
+		"no drop":                              {nil, "The trace saw only clients that were active during the test"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := &fakeNode{vip: vipWith(frontend("web", 80, "TCP")), pods: 2, traced: test.traced}

@@ -72,7 +72,7 @@ func (f Facts) traceProof() string {
 	if !traced || untraced {
 		return " A firewall that drops only other clients is not seen."
 	}
-	return " Only clients that sent packets meanwhile were traced."
+	return " The trace saw only clients that were active during the test."
 }
 
 // proofOf says what was tried, and what was not.

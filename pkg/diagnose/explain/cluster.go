@@ -172,7 +172,7 @@ func (c *Cluster) speakerProblem(node string) string {
 	case heartbeat.Info.Resting:
 		return "its speaker rested, and the node is not Ready or does not exist"
 	case heartbeat.Info.ShuttingDown:
-		return "its speaker ended because the node shut down"
+		return "its speaker exited because the node shut down"
 	case heartbeat.Identity.Epoch == "":
 		return fmt.Sprintf("node %s revoked its speaker, which has not recovered yet: %s",
 			heartbeat.RevokedBy, heartbeat.RevokedReason)

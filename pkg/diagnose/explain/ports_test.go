@@ -84,7 +84,7 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 			unhealthy: true, want: "is in an unknown state: the API server refuses writes (database space exceeded)"},
 		"a closed port": {change: func(f *Facts) {
 			f.changeHeartbeats(func(i *election.Info) { i.LivenessPort, i.UnheardCount, i.Unheard = 7475, 1, []string{"n3"} }, "n2")
-		}, want: "n2: its liveness probes get no answer from n3, so a failover takes seconds longer: open UDP port 7475"},
+		}, want: "n2: its peer keepalives get no answer from n3, so a failover takes seconds longer: open UDP port 7475"},
 		"a hundred ports share a line": {change: func(f *Facts) {
 			for i := range int32(98) {
 				frontend := f.VIPs[0].Spec.Frontends[0]

@@ -78,7 +78,7 @@ func (c *Cluster) checkLiveness(p *Part, _ *Installation) {
 		switch info := c.facts.Heartbeats[node].Info; {
 		case info.Resting:
 		case info.Version == "":
-			p.Notes.add(node, "its speaker does not tell whether its liveness probes are answered")
+			p.Notes.add(node, "its speaker does not tell whether its peer keepalives are answered")
 		case info.LivenessPort == 0:
 			p.Notes.add(node, "its speaker has --gossip-port=0, so a failover takes seconds longer")
 		default:

@@ -64,7 +64,7 @@ Speakers         ok       4 of 4 work
 Versions         ok       4 speakers v2, controllers fairlead:v2, plugin v2
 Pools            ok       lan (1 of 20 IPv4 in use)
 BGP sessions     ok       no BGPPeer
-Liveness probes  ok       all are answered, between 4 speakers on UDP port 7475
+Peer keepalives  ok       all are answered, between 4 speakers on UDP port 7475
 Tunnels          ok       no Service needs any
 Services         ok       1 of 1 are announced
 `
@@ -155,7 +155,7 @@ var statusCases = map[string]struct {
 		"Versions", "n1: speaker of an earlier release, unlike others"},
 	"all speakers are older than the plugin": {func(f *Facts, _ *Installation) {
 		f.changeHeartbeats(func(i *election.Info) { i.Version, i.LivenessPort = "", 0 }, "n1", "n2", "n3", "n4")
-	}, "", "does not tell whether its liveness probes are answered"},
+	}, "", "does not tell whether its peer keepalives are answered"},
 	"a pool is full": {func(f *Facts, _ *Installation) {
 		f.Pools["lan"] = pool(metav1.ConditionFalse, v1alpha1.PoolReasonExhausted, "add a range")
 	}, "", "note: lan: the pool is full: add a range"},
@@ -189,7 +189,7 @@ var statusCases = map[string]struct {
 	"a port is closed": {func(f *Facts, _ *Installation) {
 		f.changeHeartbeats(func(i *election.Info) { i.UnheardCount, i.Unheard = 1, []string{"n4"} }, "n1", "n2", "n3")
 		f.changeHeartbeats(func(i *election.Info) { i.UnheardCount = 3 }, "n4")
-	}, "Signs of life", "7475\n  ! n4: its liveness probes get no answer from any other node"},
+	}, "Signs of life", "7475\n  ! n4: its peer keepalives get no answer from any other node"},
 	"tunnels cannot work, and nobody needs them": {func(f *Facts, _ *Installation) {
 		f.changeHeartbeats(func(i *election.Info) { i.TunnelError = "no ipip" }, "n1")
 	}, "", "no Service needs any"},

@@ -28,7 +28,7 @@ var worstFirst = []State{StateProblem, StateUnknown, StateIgnored, StateOK}
 // titleOf returns what the text calls a part.
 func titleOf(name string) string {
 	if name == partLiveness {
-		return "Liveness probes"
+		return "Peer keepalives"
 	}
 	return name
 }

@@ -34,7 +34,7 @@ func why(sentence, remedy string) *reason.Reason {
 // Table has all pairs that do not simply work. The first refusal of a setting is reported.
 var Table = []Rule{
 	{Setting: PortRange, With: ServiceProxy,
-		Why: why("the service proxy knows no port ranges", "choose another forwarding than ServiceProxy")},
+		Why: why("the service proxy knows no port ranges", "choose another forwarding mode than ServiceProxy")},
 	{Setting: PortRange, With: ProxyProtocol, Why: why("the relay for the PROXY protocol takes no port ranges",
 		"name the ports that need a header in annotation fairlead.dev/proxy-protocol, as in v2:80,443"),
 		InFile: FileError{"proxyProtocol", "remove proxyProtocol or endPort"}},
@@ -64,7 +64,7 @@ var Table = []Rule{
 	{Setting: ServiceProxy, With: ProxyProtocol,
 		Why: why("the service proxy writes no header of the PROXY protocol", "remove proxyProtocol, or choose Masquerade")},
 	{Setting: NodeBackends | StaticBackends | SourceHash | OtherScheduler | LastResort, With: ServiceProxy,
-		Why: why("the service proxy ignores backends, drainSeconds, healthCheck and scheduler", "remove them, or choose another forwarding")},
+		Why: why("the service proxy ignores backends, drainSeconds, healthCheck and scheduler", "remove them, or choose another forwarding mode")},
 
 	{Setting: InternalTraffic, With: PortRange, Why: why("kube-proxy knows no port ranges", "")},
 	{Setting: InternalTraffic, With: ProxyProtocol, Why: why("kube-proxy writes no header of the PROXY protocol", "")},
@@ -82,7 +82,7 @@ var Table = []Rule{
 			"let the routers hash only addresses, or let Fairlead balance to all backends with scheduler mh")},
 	{Setting: Affinity, With: Masquerade, If: ECMP | PortRange, Unless: Local, Verdict: Warned, Effect: reason.SeveralSources,
 		Why: why("routers that hash ports send a client to several nodes, and servers such as for passive FTP refuse a second source IP",
-			"let the routers hash only addresses, or choose a forwarding that keeps the source IP")},
+			"let the routers hash only addresses, or choose a forwarding mode that keeps the source IP")},
 	{Setting: Affinity, With: NodePorts, If: ECMP, Unless: ProxyProtocol, Verdict: Warned, Effect: reason.NoAffinity,
 		Why: why("routers that hash ports send a client to several nodes, and kube-proxy takes each of them for another client",
 			"let the routers hash only addresses, or choose backends of kind Pods")},

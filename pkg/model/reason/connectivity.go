@@ -11,16 +11,16 @@ var (
 		Remedy: "possible are routes and firewalls between %[1]s and the nodes, in both directions%[3]s. " +
 			"Test with --no-connect if this machine is no client"}
 	NeverArrives = &Reason{Sentence: "no packet of %[1]s arrives at %[2]s, so they end before the nodes, unless NAT changes their source",
-		Remedy: "look at the client's route to the VIP, at firewalls on the way, and at the ARP entry of the last router; " +
+		Remedy: "look at the client's route to the VIP, at firewalls on the path, and at the ARP entry of the last router; " +
 			"test with --no-connect if this machine is no client"}
 	LostInNode = &Reason{Sentence: "packets of %[1]s arrive at %[2]s and get no answer, and no rule of nftables drops them%[3]s",
-		Remedy: "possible are iptables-legacy, eBPF programs, rp_filter, and the way from there to the backends%[4]s. " +
+		Remedy: "possible are iptables-legacy, eBPF programs, rp_filter, and the path from there to the backends%[4]s. " +
 			"fairlead-speaker check knows the node's settings"}
 	BreaksOff = &Reason{Sentence: "connections of %[1]s break off after the handshake, and the backends answer the nodes%[2]s",
 		Remedy: "possible are packet loss, a firewall or proxy that sees only one direction, an MTU that is too small for the answers, " +
 			"and a server that treats this client or this path differently"}
 	LargePacketsLost = &Reason{Sentence: "large packets get lost between %[1]s and %[2]s, and small ones pass%[3]s",
-		Remedy: "compare the MTU of all links and tunnels on the way, and let firewalls pass ICMP errors for path MTU discovery"}
+		Remedy: "compare the MTU of all links and tunnels on the path, and let firewalls pass ICMP errors for path MTU discovery"}
 	Unexplained = &Reason{Sentence: "the cause is unknown: %s", Remedy: "see kubectl fairlead status"}
 	Impostor    = &Reason{Sentence: "Fairlead does not announce the address, so another host or a proxy has answered",
 		Remedy: "mend the steps below"}
@@ -37,8 +37,8 @@ var (
 			"stateful firewalls of the network or hypervisor. If answers leave by another node than requests arrive, " +
 			"forwarding Masquerade avoids that"}
 	HalfOpen = &Reason{Sentence: "answers of %[1]s%[3]s do not reach the client %[2]s, or its address is forged",
-		Remedy: "if it is a real client, look at the route back to it, and at stateful firewalls and reverse path filters on the way"}
-	OtherGateway = &Reason{Sentence: "requests come from router %[1]s, and answers to the client %[2]s take another way%[3]s and get lost",
+		Remedy: "if it is a real client, look at the route back to it, and at stateful firewalls and reverse path filters on the path"}
+	OtherGateway = &Reason{Sentence: "requests come from router %[1]s, and answers to the client %[2]s take another path%[3]s and get lost",
 		Remedy: "name the router in spec.gateways of the pool (lb.yaml: gateway), or give that gateway a route to the clients"}
 	AsymmetricRoute = &Reason{Sentence: "node %[1]s has the VIP on %[3]s, and answers %[2]s by another link%[4]s; stateful firewalls and " +
 		"reverse path filters drop such traffic",
@@ -88,7 +88,7 @@ var (
 		Remedy: "read the speaker's log, and look for a program that removes IPVS services or nftables rules " +
 			"(fairlead-speaker check)"}
 	NoServiceProxy = &Reason{Sentence: "the forwarding is ServiceProxy, and no service proxy of node %[1]s takes the connections",
-		Remedy: "look at kube-proxy or its replacement on %[1]s, or choose another forwarding"}
+		Remedy: "look at kube-proxy or its replacement on %[1]s, or choose another forwarding mode"}
 	TunnelClosed = &Reason{Sentence: "tunnels to %s fail, so connections to the backends there are masqueraded: " +
 		"clients get answers, but the backends do not see them", Remedy: "%s"}
 )
@@ -117,7 +117,7 @@ var (
 		Remedy: "possible are a pod that is gone or has lost its network, a server that hangs with a full listen queue, " +
 			"and a firewall in the pod"}
 	CutOff = &Reason{Sentence: "node %[1]s does not reach %[2]s%[3]s",
-		Remedy: "possible are a backend or node that is down, a missing route, and a firewall on the way%[4]s"}
+		Remedy: "possible are a backend or node that is down, a missing route, and a firewall on the path%[4]s"}
 	BetweenNodes = &Reason{Sentence: "%[1]s answers its own node, and not node %[2]s%[3]s",
 		Remedy: "look at the pod network between %[2]s and %[4]s: the network plugin, routes, IP forwarding, and firewalls, " +
 			"also for the port of an overlay such as VXLAN%[5]s"}
@@ -141,7 +141,7 @@ var (
 		Remedy: "possible are servers that hang or are slow, that expect TLS, or that want their name (--http http://NAME/PATH). " +
 			"If the port is not for HTTP, say so in its appProtocol or name (tcp-…)"}
 	FailsCheck = &Reason{Sentence: "%s fails its health check", Remedy: "repair the backend, or correct the check"}
-	OtherWay   = &Reason{Sentence: "the node has tried the own address of %s, and packets of clients take another way",
+	OtherWay   = &Reason{Sentence: "the node has tried the own address of %s, and packets of clients take another path",
 		Remedy: "nothing is wrong if the backend listens only on the VIP, or admits only clients; otherwise repair it"}
 )
 

@@ -25,7 +25,7 @@ var (
 // Why a port does not work as its other settings say.
 var (
 	UntrustedSlice = &Reason{Sentence: "the pool has untrustedTenants, and the service proxy would use EndpointSlice %s, " +
-		"which Kubernetes has not made from spec.selector", Remedy: "delete it, or choose another forwarding"}
+		"which Kubernetes has not made from spec.selector", Remedy: "delete it, or choose another forwarding mode"}
 	BesideKubeProxyIPVS = &Reason{Sentence: "another Service of the address has forwarding ServiceProxy, and kube-proxy in " +
 		"ipvs mode rejects the other ports of its addresses", Remedy: "give both Services the same forwarding, or two addresses"}
 	// The last detail says why the policy loop is missing, with a remedy.

@@ -156,7 +156,7 @@ var (
 
 // What may harm the VIPs of a node, although the node serves them.
 var (
-	Unheard = &Reason{Sentence: "its liveness probes get no answer from %[1]s, so a failover takes seconds longer",
+	Unheard = &Reason{Sentence: "its peer keepalives get no answer from %[1]s, so a failover takes seconds longer",
 		Remedy: "open UDP port %[2]d between the nodes, and give all speakers the same --gossip-port"}
 	DeadNode = &Reason{Sentence: "node %[1]s is dead: it has stopped answering pings, shuts down or boots, so new connections go to other backends if there are any",
 		Remedy: "check the power and the network of %[1]s; if it runs, let its firewall admit ICMP echo from the nodes"}
