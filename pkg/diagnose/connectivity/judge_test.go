@@ -286,6 +286,9 @@ func judgeAll(t *testing.T, cases map[string]judgeCase) {
 			}
 		}
 		text, broken := textOf(t, result), strings.Contains(test.steps, "broken")
+		if strings.Contains(text, stepLiveness) {
+			t.Errorf("%s: the text has JSON's name for peer keepalives:\n%s", name, text)
+		}
 		if got := strings.Join(steps, ", "); got != test.steps || !strings.Contains(text, test.text) ||
 			strings.Contains(text, "%!") || result.Broken != broken ||
 			result.Healthy != (!broken && !strings.HasPrefix(test.text, "Unknown")) {

@@ -239,7 +239,7 @@ func (r *Result) summarize() {
 			unknown = append(unknown, path.name())
 		}
 		for _, s := range path.Steps {
-			others[s.State] = append(others[s.State], s.Name)
+			others[s.State] = append(others[s.State], titleOf(s.Name))
 		}
 	}
 	r.Broken = len(broken) > 0

@@ -54,6 +54,14 @@ func (p *printer) printStep(state State, name, seen string) {
 	fmt.Fprintf(p, "  %-8s %-13s %s\n", state, name, printable.Line(seen))
 }
 
+// titleOf returns what the text calls a step. JSON has the released name.
+func titleOf(name string) string {
+	if name == stepLiveness {
+		return "keepalives"
+	}
+	return name
+}
+
 // printPaths prints the steps of the first of some equal paths.
 func (p *printer) printPaths(paths []Path) {
 	path := paths[0]
@@ -74,7 +82,7 @@ func (p *printer) printPaths(paths []Path) {
 			hidden[s.State] += len(steps)
 			continue
 		}
-		p.printStep(s.State, s.Name, seenOf(steps, len(paths) > 1))
+		p.printStep(s.State, titleOf(s.Name), seenOf(steps, len(paths) > 1))
 		if !p.explained[s.Cause] && (s.State == Broken && first || s.State == Warning && !p.explained[s.Remedy]) {
 			p.explained[s.Cause], p.explained[s.Remedy] = true, true
 			p.printStep("", "  cause:", s.Cause)
