@@ -137,7 +137,7 @@ func (i *interval) byConntrack(before, now sample, whole bool) evidence {
 	if i.repeatsHandshakes() && now.hasStuckClient() {
 		failed += fresh[model.ProgressHalfOpen] // the answers do not reach the client
 	} else if fresh[model.ProgressHalfOpen] > failed {
-		return answered
+		return noEvidence // the SYNs are spoofed, or have only just arrived
 	}
 	mostFailed := failed > 0 && (2*failed >= i.Connections || !whole)
 	switch {

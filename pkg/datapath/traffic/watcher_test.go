@@ -117,3 +117,9 @@ func TestAnIdleNodeListsNoVirtualServices(t *testing.T) {
 		t.Errorf("IPVS was read %d times, want once", k.opened)
 	}
 }
+
+func TestASYNThatWasNotRepeatedYetEndsNoReportOfLostReplies(t *testing.T) {
+	k := newFakeKernel(web)
+	k.play(reportedWithin, []exchange{replyIsLost, replyIsLost})
+	expectReport(t, "a single SYN", k.play(window, []exchange{spoofed}), "[10.0.0.1]")
+}
