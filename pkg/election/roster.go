@@ -107,8 +107,8 @@ func (r *rosterState) text() string {
 // RosterChanged handles the Lease of the roster, or its deletion (nil).
 func (s *State) RosterChanged(now Instant, lease *coordinationv1.Lease) {
 	r := &s.roster
-	if lease != nil && r.lease != nil && lease.UID == r.lease.UID &&
-		versionNumber(lease.ResourceVersion) <= versionNumber(r.lease.ResourceVersion) {
+	sameObject := lease != nil && r.lease != nil && lease.UID == r.lease.UID
+	if sameObject && versionNumber(lease.ResourceVersion) <= versionNumber(r.lease.ResourceVersion) {
 		return
 	}
 	before := r.text()

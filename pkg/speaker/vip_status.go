@@ -95,8 +95,8 @@ func (r *reporter) recheck(name string) {
 // statusMatches reports whether the watched status already has the report's holder, backends, and
 // Services without a backend.
 func statusMatches(vip *v1alpha1.VIP, report kube.VIPReport) bool {
-	return vip.Status.Node == report.Node && vip.Status.Backends == report.Backends &&
-		vip.Status.Unserved == report.Unserved && reason.RemarksOf(vip).String() == report.Remarks.String()
+	sameBackends := vip.Status.Backends == report.Backends && vip.Status.Unserved == report.Unserved
+	return vip.Status.Node == report.Node && sameBackends && reason.RemarksOf(vip).String() == report.Remarks.String()
 }
 
 // run writes statuses until the context ends.
