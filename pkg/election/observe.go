@@ -125,6 +125,7 @@ func (s *State) observePeer(now Instant, node string, heartbeat *coordinationv1.
 		if err != nil {
 			s.setPeerInfo(node, Info{})
 			delete(s.view.Infos, node)
+			s.reported = nil
 			return
 		}
 		if s.view.Infos[node].Resting && epoch != "" && s.aliveNodes != nil {
@@ -143,7 +144,9 @@ func (s *State) observePeer(now Instant, node string, heartbeat *coordinationv1.
 func (s *State) setPeerInfo(node string, info Info) {
 	s.signals.RestingChanged = s.signals.RestingChanged || s.view.Infos[node].Resting != info.Resting
 	s.view.Infos[node] = info
-	s.reported = nil
+	if s.reported != nil {
+		s.reported.edit(node).setHeartbeat(info)
+	}
 	for _, mac := range info.MACs() {
 		s.nodeWithMAC[mac] = node
 	}

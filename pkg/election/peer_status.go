@@ -25,6 +25,8 @@ type PeerStatus struct {
 	CannotWrite bool
 	// LostVIPs says that the peer lost its VIPs by a revocation or to a provisional holder, and has not returned.
 	LostVIPs bool
+
+	rests bool // as in Heartbeat, which a loop over a large cluster then need not read
 }
 
 // noInfo describes a node without a heartbeat.
@@ -46,6 +48,12 @@ func (p PeerStatus) Responds() bool { return p.Alive && !p.Silent }
 
 // HeardWithin reports whether the peer has lately renewed its heartbeat or answered a keepalive.
 func (p PeerStatus) HeardWithin(limit time.Duration) bool { return p.Heard && p.UnheardFor < limit }
+
+// setHeartbeat gives the record a new pointer, because earlier copies of the record share the old one.
+func (p *PeerStatus) setHeartbeat(info Info) {
+	p.Heartbeat = &info
+	p.rests = info.Resting
+}
 
 // hear records a sign of life, unless a later one is known.
 func (p *PeerStatus) hear(ago time.Duration) {
@@ -123,9 +131,7 @@ func (s *State) peerStatuses(now Instant) PeerStatuses {
 	for _, node := range s.cannotWritePeers {
 		all.edit(node).CannotWrite = true
 	}
-	for _, node := range s.peersThatLostVIPs() {
-		all.edit(node).LostVIPs = true
-	}
+	s.markLostVIPs(all)
 	return all
 }
 
@@ -133,24 +139,23 @@ func (s *State) peerStatuses(now Instant) PeerStatuses {
 func (s *State) copyHeartbeats() PeerStatuses {
 	all := make(PeerStatuses, 0, len(s.view.Infos)+1)
 	for node, info := range s.view.Infos {
-		all = append(all, PeerStatus{Node: node, Heartbeat: &info})
+		all = append(all, PeerStatus{Node: node, Heartbeat: &info, rests: info.Resting})
 	}
 	all = append(all, PeerStatus{Node: s.view.Self.Node})
 	all.Sort()
 	return all
 }
 
-func (s *State) peersThatLostVIPs() (nodes []string) {
-	for node, peer := range s.view.Peers {
-		revoked := peer.Epoch == "" && peer.Version != "" && peer.RevokedEpoch != ""
-		if revoked && !s.view.Infos[node].Resting {
-			nodes = append(nodes, node)
+func (s *State) markLostVIPs(all PeerStatuses) {
+	for i := range all {
+		if !all[i].rests {
+			peer := s.view.Peers[all[i].Node]
+			all[i].LostVIPs = peer.Epoch == "" && peer.Version != "" && peer.RevokedEpoch != ""
 		}
 	}
 	for _, vip := range s.status.Provisional {
-		if node := s.view.Leases[vip].Holder.Node; slices.Contains(s.silentPeers, node) {
-			nodes = append(nodes, node)
+		if i, found := all.search(s.view.Leases[vip].Holder.Node); found && all[i].Silent {
+			all[i].LostVIPs = true
 		}
 	}
-	return nodes
 }

@@ -42,7 +42,7 @@ type State struct {
 	nextSelf Identity
 	// successorHeard is when the node first heard the successor announce a VIP, by VIP.
 	successorHeard map[string]Instant
-	reported       PeerStatuses       // a copy of View.Infos that nobody changes; nil: outdated
+	reported       PeerStatuses       // View.Infos as records; nil: outdated
 	renewalsSeen   map[string]Instant // of peers, by node
 	// withoutHeartbeat has the time at which the heartbeat of a peer was deleted.
 	withoutHeartbeat map[string]Instant

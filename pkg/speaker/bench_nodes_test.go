@@ -32,7 +32,8 @@ func (r replayed) Status() election.Status {
 // renew passes a heartbeat of node i. Each release is another description of the node.
 func (r replayed) renew(i, version int, release string, rests bool) {
 	node := fmt.Sprint("n", i)
-	info := fmt.Sprintf(`{"interfaces":{"eth0":["10.87.0.0/16"]},"addresses":["10.87.%d.%d"],"version":%q,"resting":%t,"signsOfLife":true}`,
+	info := fmt.Sprintf(`{"interfaces":{"eth0":["10.87.0.0/16"]},"macs":{"eth0":"02:00:00:00:00:01"},`+
+		`"addresses":["10.87.%d.%d"],"version":%q,"resting":%t,"signsOfLife":true}`,
 		i>>8, i&255, release, rests)
 	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{
 		Name: election.HeartbeatName(node), ResourceVersion: fmt.Sprint(version),

@@ -17,7 +17,8 @@ import (
 //
 // The node is back when its speaker or a backend answers, or two minutes after its kernel began to.
 //
-// The end of a speaker alone never makes a node dead, because its pods still serve. It only moves the node's VIPs.
+// The end of a speaker alone never makes a node dead, because its pods still serve. It only moves the node's VIPs: see
+// failure_detection.go in package election.
 func (p Peer) Dead() bool {
 	return p.AtNode == nodeping.Dead || p.AtPods == nodeping.Dead || p.inheritedDead
 }

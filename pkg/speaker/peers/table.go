@@ -19,6 +19,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
@@ -39,6 +40,8 @@ type Input struct {
 // Table has a row for each node. It never changes, so any goroutine may read it.
 type Table struct {
 	in Input
+	// withoutNode names the other speakers that have no Node object.
+	withoutNode []string
 	// speakers are the election's records without those of removed nodes.
 	speakers election.PeerStatuses
 	// inheritedDead are the nodes that the heartbeats called dead when this speaker started, in order.
@@ -57,7 +60,9 @@ type Peer struct {
 
 // Build returns a table. last is the previous table of the speaker, or nil.
 func Build(in Input, last *Table) *Table {
-	t := &Table{in: in, speakers: withoutRemoved(in)}
+	t := &Table{in: in}
+	t.withoutNode = t.findWithoutNode(last)
+	t.speakers = t.withoutRemoved()
 	t.inheritedDead = t.inheritDead(last)
 	return t
 }
@@ -68,27 +73,34 @@ func isRemoved(speaker election.PeerStatus) bool {
 	return !speaker.Responds() || !speaker.HeardWithin(RenewsWithin)
 }
 
-// withoutRemoved walks once through the speakers and the Nodes. It copies nothing unless a node was removed.
-func withoutRemoved(in Input) election.PeerStatuses {
-	if in.Status.PeersListed {
-		return in.Status.Peers
+// findWithoutNode walks once through the speakers and the Nodes, unless both are those of the last table.
+func (t *Table) findWithoutNode(last *Table) (names []string) {
+	nodes, speakers := t.in.Nodes, t.in.Status.Peers
+	sameName := func(a, b election.PeerStatus) bool { return a.Node == b.Node }
+	if last != nil && model.Same(last.in.Nodes, nodes) && slices.EqualFunc(last.in.Status.Peers, speakers, sameName) {
+		return last.withoutNode
 	}
-	removed := map[string]bool{}
-	nodes := in.Nodes
-	for _, speaker := range in.Status.Peers {
+	for _, speaker := range speakers {
 		for len(nodes) > 0 && nodes[0].Name < speaker.Node {
 			nodes = nodes[1:]
 		}
 		if len(nodes) > 0 && nodes[0].Name == speaker.Node {
 			nodes = nodes[1:]
-		} else if speaker.Node != in.Self && isRemoved(speaker) {
-			removed[speaker.Node] = true
+		} else if speaker.Node != t.in.Self {
+			names = append(names, speaker.Node)
 		}
 	}
-	if len(removed) == 0 {
-		return in.Status.Peers
+	return names
+}
+
+// withoutRemoved copies the election's records only if a speaker lacks its Node.
+func (t *Table) withoutRemoved() election.PeerStatuses {
+	all := t.in.Status.Peers
+	if t.in.Status.PeersListed || len(t.withoutNode) == 0 {
+		return all
 	}
-	return slices.DeleteFunc(slices.Clone(in.Status.Peers), func(p election.PeerStatus) bool { return removed[p.Node] })
+	lacksNode := model.SetOf(t.withoutNode)
+	return slices.DeleteFunc(slices.Clone(all), func(p election.PeerStatus) bool { return lacksNode[p.Node] && isRemoved(p) })
 }
 
 // Find returns the row of a node. That of an unknown node has only the name.

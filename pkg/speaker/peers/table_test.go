@@ -90,6 +90,19 @@ func TestARowEndsWithItsNode(t *testing.T) {
 	}
 }
 
+func TestALaterTableNoticesADeletedNodeAndALeftoverHeartbeat(t *testing.T) {
+	in := after(expired).in
+	withNode := Build(in, nil)
+	in.Nodes = in.Nodes[1:]
+	earlier := in
+	earlier.Status.Peers = in.Status.Peers[1:]
+	for name, last := range map[string]*Table{"the Node goes": withNode, "the heartbeat comes": Build(earlier, nil), "no news": Build(in, nil)} {
+		if row := Build(in, last).Find("n1"); row.Heartbeat != nil {
+			t.Errorf("%s: the removed node has the row %+v", name, row)
+		}
+	}
+}
+
 func TestWhenANodeIsDead(t *testing.T) {
 	for name, test := range map[string]struct {
 		table           *Table
