@@ -243,7 +243,7 @@ func (t timed) Route(vips []netip.Addr, lifetime time.Duration) (int, error) {
 	return t.Fake.Route(vips, lifetime)
 }
 
-// DefaultGateways, AddressesOf, Discard and LacksRoute make a node a speaker.Network.
+// DefaultGateways, AddressesOf, Discard and LacksRoute make a node a routing.Network.
 func (n *node) DefaultGateways() ([]model.Gateway, error) {
 	return []model.Gateway{{Addr: routerAddress, Interface: lanInterface}}, nil
 }

@@ -37,7 +37,7 @@ type peering struct {
 	until   time.Time // when the router forgets the routes unless it hears the node
 }
 
-// session is a speaker.Router with at most one router.
+// session is a routing.Router with at most one router.
 type session struct {
 	*process
 	notify  func()
