@@ -17,14 +17,16 @@ const (
 type lastingError struct {
 	text string    // empty until the error has lasted
 	due  time.Time // when text takes the next error; zero after a success
+	// worked says that a reconcile has succeeded. Until then an error counts at once, or an installation would pass its check.
+	worked bool
 }
 
 // record takes the result of a reconcile.
 func (l *lastingError) record(err error, now time.Time) {
 	switch {
 	case err == nil:
-		*l = lastingError{}
-	case l.due.IsZero():
+		*l = lastingError{worked: true}
+	case l.due.IsZero() && l.worked:
 		l.due = now.Add(errorLastsAfter)
 	case !now.Before(l.due):
 		first, _, _ := strings.Cut(err.Error(), "\n") // of joined errors
@@ -36,13 +38,16 @@ func (l *lastingError) record(err error, now time.Time) {
 // reconcileAndReport reconciles, and passes a lasting error on to the heartbeat and to the next verdicts.
 func (s *Speaker) reconcileAndReport(ctx context.Context) error {
 	err := s.reconcile(ctx)
+	if !s.heartbeatStarted {
+		return err // the pod is not ready
+	}
 	before := s.failing.text
 	unexplained := err
 	if len(s.info.FailedVIPs) > 0 {
 		unexplained = nil // the heartbeat has their causes, which must not be blamed on other VIPs
 	}
 	s.failing.record(unexplained, time.Now())
-	if s.failing.text != before && s.heartbeatStarted {
+	if s.failing.text != before {
 		s.offerInfo(s.offered)
 		s.table.redo = true
 		s.Notify()

@@ -14,6 +14,8 @@ func TestOnlyALastingErrorIsReported(t *testing.T) {
 		err   error
 		want  string
 	}{
+		{0, errors.New("from the start"), "from the start"},
+		{time.Second, nil, ""},
 		{0, errors.New("passing"), ""},
 		{time.Second, nil, ""},
 		{time.Minute, errors.New("denied"), ""},
