@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -20,14 +21,14 @@ type NoInterfaceError struct {
 func (e *NoInterfaceError) Error() string {
 	if len(e.Allowed) > 0 {
 		return fmt.Sprintf("none of the interfaces %s is up, and the setting interfaces allows no "+
-			"others (the speaker reports %s)",
+			"others (interfaces with a network: %s)",
 			strings.Join(e.Allowed, ", "), listInterfaces(e.Interfaces))
 	}
 	place := "of " + e.VIP.String()
 	if e.Network.IsValid() {
 		place = e.Network.String()
 	}
-	return fmt.Sprintf("no interface is in the network %s (there are %s): add an address "+
+	return fmt.Sprintf("no interface is in the network %s (interfaces with a network: %s): add an address "+
 		"there, or name an interface in the setting interfaces",
 		place, listInterfaces(e.Interfaces))
 }
@@ -36,17 +37,15 @@ func (e *NoInterfaceError) Error() string {
 // may have an interface for each pod.
 const maxListed = 5
 
-// listInterfaces names interfaces, first those with a network.
+// listInterfaces names the interfaces with a network. Heartbeats have only some of the others.
 func listInterfaces(interfaces []model.Interface) string {
-	var names, others []string
+	var names []string
 	for _, item := range interfaces {
 		if len(item.Prefixes) > 0 {
 			names = append(names, fmt.Sprintf("%s %v", item.Name, item.Prefixes))
-		} else {
-			others = append(others, item.Name)
 		}
 	}
-	return shorten(append(names, others...), ", ")
+	return cmp.Or(shorten(names, ", "), "none")
 }
 
 // shorten joins a list, and counts the items after the first few.

@@ -167,7 +167,7 @@ func TestInterfaceIsChosenForTheVIP(t *testing.T) {
 		"the interface with the longest matching prefix wins":          {vip: "10.87.2.10", want: "eth1"},
 		"the only interface in the VIP's network wins":                 {vip: "fd87::9", want: "eth0"},
 		"the first existing interface of the pool's list wins":         {vip: "192.0.2.1", allowed: []string{"bond0", "eth0"}, want: "eth0"},
-		"a node without an interface in the VIP's network is an error": {vip: "192.0.2.1", err: "no interface is in the network of 192.0.2.1 (there are eth0"},
+		"a node without an interface in the VIP's network is an error": {vip: "192.0.2.1", err: "no interface is in the network of 192.0.2.1 (interfaces with a network: eth0"},
 		"a node without an interface of the pool's list is an error":   {vip: "10.87.2.10", allowed: []string{"bond0"}, err: "none of the interfaces bond0"},
 	} {
 		t.Run(name, func(t *testing.T) {
