@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -62,7 +63,7 @@ func (c *Controller) reconcileService(ctx context.Context, key types.NamespacedN
 func (c *Controller) serveService(ctx context.Context, svc *corev1.Service, own []*v1alpha1.VIP) error {
 	request, err := c.config.Rules.Request(svc)
 	if err == nil {
-		err = c.checkLimits(request, own)
+		err = cmp.Or(c.checkLimits(request, own), checkEgressChange(request, own))
 	}
 	if err == nil {
 		err = c.allocateForService(ctx, svc, request, own)

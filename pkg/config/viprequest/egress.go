@@ -118,12 +118,12 @@ func egressFor(destinations []netip.Prefix, family corev1.IPFamily) *v1alpha1.Eg
 	return &v1alpha1.Egress{Destinations: texts}
 }
 
-// egressFamilyNotices says that all destinations are of a family that the Service lacks.
-func egressFamilyNotices(destinations []netip.Prefix, families []corev1.IPFamily) []string {
-	applies := func(family corev1.IPFamily) bool { return egressFor(destinations, family) != nil }
-	if len(destinations) == 0 || slices.ContainsFunc(families, applies) {
+// CheckEgressFamily returns an error if all destinations of egress are of a family that the Service lacks.
+func (r *Request) CheckEgressFamily() error {
+	applies := func(family corev1.IPFamily) bool { return egressFor(r.egress, family) != nil }
+	if len(r.egress) == 0 || slices.ContainsFunc(r.Families, applies) {
 		return nil
 	}
-	return []string{fmt.Sprintf("the Service has no egress, because none of its destinations is %s: correct annotation %s, "+
-		"or add the other family to spec.ipFamilies", families[0], AnnotationEgress)}
+	return fmt.Errorf("egress to %s has no effect, because the Service has only %s: correct annotation %s, "+
+		"or add the other family to spec.ipFamilies", r.egress[0], r.Families[0], AnnotationEgress)
 }

@@ -99,7 +99,10 @@ func (r Rules) Request(svc *corev1.Service) (Request, error) {
 	request.portRanges, errPortRanges = parsePortRanges(svc)
 	egress, notices, errEgress := r.parseEgress(svc)
 	request.egress = egress
-	request.Notices = slices.Concat(request.Notices, notices, egressFamilyNotices(egress, request.Families))
+	request.Notices = append(request.Notices, notices...)
+	if err := request.CheckEgressFamily(); err != nil {
+		request.Notices = append(request.Notices, err.Error())
+	}
 	if err := errors.Join(errAddresses, errRanges, errShare, errSettings, errProxyProtocol, errPortRanges, errEgress); err != nil {
 		return Request{}, err
 	}

@@ -24,9 +24,11 @@ func (a *Allocator) findEarlier(r *Request, want *AddressRequest) (Allocation, b
 		return Allocation{}, false
 	}
 	for _, p := range a.pools {
-		allowed := p.usable() && (want.Pool == "" || want.Pool == p.name()) &&
-			p.set.Contains(addr) &&
-			a.serves(p, r) && r.Size.Excess(p.object) == "" && !a.atNamespaceLimit(p, r, want, addr)
+		isAsked := want.Pool == "" || want.Pool == p.name()
+		if !isAsked || !p.usable() || !p.set.Contains(addr) {
+			continue
+		}
+		allowed := a.serves(p, r) && r.Size.Excess(p.object) == "" && !a.atNamespaceLimit(p, r, want, addr)
 		if allowed && (p.free.Free(addr) || a.joinRefusal(addr, r) == "") {
 			return Allocation{
 				Family: want.Family, Address: addr, Pool: p.name(), MayJoin: true,
