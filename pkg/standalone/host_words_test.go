@@ -19,7 +19,7 @@ func TestEachReplacementForHostsMatchesAMessage(t *testing.T) {
 	var replaced []string
 	// One replacement spans an effect and its cause.
 	messages := []string{reason.NoRelayRuns.Format + ": " + reason.NoRelayAnywhere.Sentence}
-	for _, folder := range []string{".", "../model/reason", "../diagnose/connectivity", "../plan", "../speaker"} {
+	for _, folder := range []string{".", "../model/reason", "../diagnose/connectivity", "../plan", "../speaker", "../speaker/routing"} {
 		paths, _ := filepath.Glob(folder + "/*.go")
 		for _, path := range paths {
 			if !strings.HasSuffix(path, "_test.go") {
