@@ -20,7 +20,8 @@ const (
 
 // Sizes in bytes.
 const (
-	bareTCP4, bareTCP6 = 40, 60 // a packet without options and data, such as a reset
+	bareTCP4, bareTCP6    = 40, 60 // a packet without options and data, such as a reset
+	tcpHeader, icmpHeader = 20, 8
 	// The SYN of an operating system has from 8 to 24 bytes of options. Those of scanners and floods have the MSS at most.
 	minSYNOptions, maxSYNOptions = 8, 24
 )
@@ -82,6 +83,15 @@ func (i *interval) repeatsHandshakes() bool {
 	return onlyHandshakes && 2*i.PacketsIn >= 3*i.Connections
 }
 
+// looksRejected reports whether the packets have the sizes of SYNs, and of ICMP errors that quote them. A connection that
+// this node itself rejects leaves no conntrack entry.
+func (i *interval) looksRejected() bool {
+	bareError := 2*i.bareSize() - tcpHeader + icmpHeader
+	onlySYNs := i.BytesIn <= i.PacketsIn*(i.bareSize()+maxSYNOptions)
+	onlyErrors := i.BytesOut >= i.PacketsOut*(bareError+minSYNOptions) && i.BytesOut <= i.PacketsOut*(bareError+maxSYNOptions)
+	return onlySYNs && onlyErrors
+}
+
 // sample has the progress of a backend's connections in conntrack, by client.
 type sample map[netip.AddrPort]model.Progress
 
@@ -141,7 +151,7 @@ func (i *interval) byConntrack(before, now sample, whole bool) evidence {
 	}
 	mostFailed := failed > 0 && (2*failed >= i.Connections || !whole)
 	switch {
-	case i.PacketsOut == 0 || mostFailed:
+	case i.PacketsOut == 0 || i.looksRejected() || mostFailed:
 		return unanswered
 	case fresh[model.ProgressCompleted] > 0:
 		return answered

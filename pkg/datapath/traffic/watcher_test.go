@@ -123,3 +123,14 @@ func TestASYNThatWasNotRepeatedYetEndsNoReportOfLostReplies(t *testing.T) {
 	k.play(reportedWithin, []exchange{replyIsLost, replyIsLost})
 	expectReport(t, "a single SYN", k.play(window, []exchange{spoofed}), "[10.0.0.1]")
 }
+
+func TestConnectionsThatTheNodeItselfRejectsAreReportedWithoutConntrackEntries(t *testing.T) {
+	inBothFamilies(func(k *fakeKernel) {
+		local := exchange{in: []uint64{20}, out: []uint64{48}, active: true}
+		if k.port.frontend().Addr.Is6() {
+			local.out = []uint64{68}
+		}
+		k.play(time.Minute, []exchange{request})
+		expectReport(t, "a policy for a pod of this node", k.play(reportedWithin, []exchange{local}), "[10.0.0.1]")
+	})
+}
