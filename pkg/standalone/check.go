@@ -107,8 +107,9 @@ func (c *Content) CheckCertificates(ctx context.Context) sysctl.Finding {
 	var invalid []string
 	for _, vip := range c.VIPs {
 		for _, frontend := range vip.Spec.Frontends {
-			if frontend.HealthCheck == nil || frontend.HealthCheck.Type != v1alpha1.CheckHTTPS ||
-				frontend.Backends == nil || frontend.Backends.Kind != v1alpha1.BackendNodes {
+			usesTLS := frontend.HealthCheck != nil && frontend.HealthCheck.Type == v1alpha1.CheckHTTPS
+			onHosts := frontend.Backends != nil && frontend.Backends.Kind == v1alpha1.BackendNodes
+			if !usesTLS || !onHosts {
 				continue
 			}
 			for _, item := range c.Hosts {

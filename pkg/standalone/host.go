@@ -64,7 +64,8 @@ func (h *Host) statusOf(file *Content) Status {
 			item.Seconds = election.BootTime().Sub(since).Seconds()
 		}
 		verdict, refused := h.Speaker.Verdict(vip.Name)
-		if refused || item.Holder == "" && verdict.Found() && vip.Spec.OnLAN() {
+		lacksHolder := item.Holder == "" && vip.Spec.OnLAN()
+		if refused || (lacksHolder && verdict.Found()) {
 			item.Holder, item.Why = "", reason.ForHosts(verdict.String())
 		} else if !vip.Spec.OnLAN() {
 			item.Holder = v1alpha1.BGPNode

@@ -54,6 +54,10 @@ const (
 	// other for a user of the VIP.
 	reprobeAfter = 250 * time.Millisecond
 	probeStagger = 70 * time.Millisecond
+	// Such VIPs take turns, reprobeSpacing apart, because ARP inspection shuts a port above 15 packets a second. None waits
+	// longer than reprobeWithin.
+	reprobeSpacing = 400 * time.Millisecond
+	reprobeWithin  = 5 * time.Second
 	// answerLasts is how long the answer to a probe counts.
 	answerLasts = 300 * time.Millisecond
 	// If the answers for a VIP name a holder that was silent for outdatedAfter, the host pings the

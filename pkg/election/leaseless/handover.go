@@ -141,7 +141,7 @@ func (s *state) hasTaken(now election.Instant, name, successor string) bool {
 	}
 	_, holds := p.heartbeat.Holds[name]
 	next := p.heartbeat.Leaving[name].To
-	return holds || next != "" && next != s.host
+	return holds || (next != "" && next != s.host)
 }
 
 // moveTo hands a VIP of the host over to a peer, or to the best successor if no peer is named.

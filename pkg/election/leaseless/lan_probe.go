@@ -72,6 +72,7 @@ func (s *state) recordProbeResult(now election.Instant, name string, used bool, 
 	probe.running = false
 	switch {
 	case !used:
+		s.hurryProbes(now, probe.usedBy)
 		*probe = lanProbe{ping: probe.ping, freeAt: now}
 		return
 	case probe.ping:
@@ -86,7 +87,22 @@ func (s *state) recordProbeResult(now election.Instant, name string, used bool, 
 	}
 	stagger := time.Duration(position(v.order, s.own)) * probeStagger
 	v.freeAt = now
-	probe.nextAt = now.Add(reprobeAfter + stagger)
+	turn := min(s.reprobeAt.Add(reprobeSpacing), now.Add(reprobeWithin))
+	probe.nextAt = max(turn, now.Add(reprobeAfter+stagger))
+	s.reprobeAt = probe.nextAt
+}
+
+// hurryProbes ends the wait for all VIPs of a machine that has stopped answering for one.
+func (s *state) hurryProbes(now election.Instant, mac string) {
+	if mac == "" || s.reprobeAt <= now {
+		return
+	}
+	s.reprobeAt = 0
+	for _, v := range s.vips {
+		if v.probe.usedBy == mac {
+			v.probe.nextAt = now
+		}
+	}
 }
 
 // heardAnnouncement handles a neighbour's announcement of a VIP of the host.

@@ -1,11 +1,14 @@
 package leaseless
 
 import (
+	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // isolate lets no packet pass between a host and the others.
@@ -87,4 +90,42 @@ func TestProxyARPNeedsTheDetectionTurnedOff(t *testing.T) {
 	h.state.setSettings(Settings{NoConflictDetection: true})
 	s.endsOn(3*time.Second, "lb1")
 	s.staysOn(time.Minute, "lb1")
+}
+
+// TestVIPsOfAnotherMachineAreProbedInTurn waits for five VIPs of a keepalived, which then stops.
+func TestVIPsOfAnotherMachineAreProbedInTurn(t *testing.T) {
+	p := newPlace(t)
+	order := map[string][]netip.Addr{}
+	for i := range byte(5) {
+		order[address(10+i).String()] = p.own
+	}
+	p.setHosts(order, "")
+	probeFor := func(d time.Duration, used bool) (probes int) {
+		for end := p.now.Add(d); p.now < end; p.now = p.now.Add(tick) {
+			for _, vip := range p.next(p.now).probe {
+				probes++
+				p.recordProbeResult(p.now, vip, used, peerMAC)
+			}
+		}
+		return probes
+	}
+	probeFor(2*time.Second, true)
+	if probes := probeFor(10*time.Second, true); probes > 25 {
+		t.Errorf("%d probes in 10 s", probes)
+	}
+	probeFor(500*time.Millisecond, false)
+	if held := p.status(p.now).Hold; len(held) != len(order) {
+		t.Errorf("the host has only taken %v", held)
+	}
+}
+
+// A successor would otherwise take the last holder for a foreign machine, and let go.
+func TestPeersLearnTheMACAddressOfEachLinkWithAVIP(t *testing.T) {
+	p := newPlace(t)
+	p.setInfo(election.Info{Addresses: p.own, Interfaces: []model.Interface{{Name: "docker0", MAC: "02:d"}, {Name: "eth1", MAC: "02:1"}}})
+	p.setVIPs([]election.VIP{{Name: testVIP, Link: "eth1"}})
+	p.setInfo(election.Info{Addresses: p.own}) // without carrier
+	if macs := p.nextHeartbeat(p.now).MACs; !slices.Equal(macs, []string{"02:1"}) {
+		t.Errorf("the host sends the MAC addresses %v", macs)
+	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // state contains the knowledge of one host and the rules of the election. state has no socket, no
@@ -30,6 +31,7 @@ type state struct {
 	informed        bool              // info is known
 	own             []netip.Addr      // the listed addresses of this host
 	ownNames        map[string]bool   // all addresses of this host, as names of VIPs
+	links           []model.Interface // of this host: see findLinks
 	macs            []string          // of this host
 	vips            map[string]*vip   // by name
 	names           []string          // of vips, in order
@@ -46,6 +48,7 @@ type state struct {
 	steppedAt   election.Instant
 	drainedAt   election.Instant // when the sockets no longer hold messages from a stall
 	heartbeatAt election.Instant // when the next message is due
+	reprobeAt   election.Instant // the last turn that was given to a VIP for which a machine answers
 	baselineAt  election.Instant // the earliest time of the next probe for a baseline
 	present     int              // peers in Status.Speakers
 	rest        rest
@@ -59,6 +62,7 @@ type state struct {
 type vip struct {
 	order  []netip.Addr // of the hosts that may hold the VIP, the preferred first
 	leader string       // the VIP with which this one moves, or its own name
+	link   string       // the interface for the VIP on this host
 
 	held  bool
 	since election.Instant // when this host took the VIP
@@ -163,11 +167,9 @@ func (s *state) setInfo(info election.Info) {
 	s.findFailedVIPs()
 }
 
-// findOwn finds the host in the file. Hosts answer for VIPs on the network of the listed addresses.
+// findOwn finds the host in the file.
 func (s *state) findOwn() {
 	s.own = nil
-	known := s.macs
-	s.macs = nil
 	s.ownNames = map[string]bool{}
 	for _, addr := range s.info.Addresses {
 		s.ownNames[viprequest.VIPName(addr)] = true
@@ -177,16 +179,33 @@ func (s *state) findOwn() {
 			s.own = append(s.own, addr)
 		}
 	}
-	for _, item := range s.info.Interfaces {
-		near := slices.ContainsFunc(item.Prefixes, func(network netip.Prefix) bool {
-			return slices.ContainsFunc(s.listed, network.Contains)
-		})
-		if near && item.MAC != "" && !slices.Contains(s.macs, item.MAC) {
+	s.findLinks()
+}
+
+// findLinks lists the interfaces from which the host answers for VIPs. One that has lost its carrier stays, so that
+// the peers recognize the host when it returns.
+func (s *state) findLinks() {
+	used := map[string]bool{}
+	for _, v := range s.vips {
+		used[v.link] = true
+	}
+	hasHost := func(network netip.Prefix) bool { return slices.ContainsFunc(s.listed, network.Contains) }
+	latest := map[string]model.Interface{}
+	for _, item := range slices.Concat(s.links, s.info.Interfaces) {
+		latest[item.Name] = item
+	}
+	s.links = nil
+	s.macs = nil
+	for _, name := range slices.Sorted(maps.Keys(latest)) {
+		item := latest[name]
+		isNeeded := used[name] || slices.ContainsFunc(item.Prefixes, hasHost)
+		if !isNeeded || item.MAC == "" {
+			continue
+		}
+		s.links = append(s.links, item)
+		if !slices.Contains(s.macs, item.MAC) {
 			s.macs = append(s.macs, item.MAC)
 		}
-	}
-	if len(s.macs) == 0 { // without carrier: the peers must still recognize this host afterwards
-		s.macs = known
 	}
 }
 
@@ -199,8 +218,10 @@ func (s *state) setVIPs(vips []election.VIP) {
 		}
 		if v := s.vips[item.Name]; v != nil {
 			v.carrier.lost = item.LinkDown
+			v.link = item.Link
 		}
 	}
+	s.findLinks()
 	s.findFailedVIPs()
 }
 
