@@ -62,6 +62,7 @@ nav:
           - tasks/egress.md
       - Without a cluster:
           - tasks/standalone.md
+          - tasks/keepalived.md
           - tasks/control-plane.md
   - Operate:
       - troubleshooting.md
