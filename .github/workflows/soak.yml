@@ -22,6 +22,8 @@ jobs:
           - ${{ inputs.lab || 'soak-lab' }}
           - soak-controller
           - test-upgrade
+          - test-upgrade-lb
+          - test-keepalived
           - test-chart
           - test-alerts
           - test-oldest

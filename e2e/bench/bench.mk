@@ -66,6 +66,12 @@ bench-failover-1 bench-failover-3: bench-failover-%: setup
 	  -exec "$(CURDIR)/bin/lab run --families ipv4 --control-planes $* --manifests $(CURDIR)/$(MANIFESTS) --" \
 	  -bench 'RealNode/$(BENCH)' ./e2e/bench
 
+# The gap after the death of the holder's own server, for fairlead-lb and keepalived with the same check.
+.PHONY: bench-dead-server
+bench-dead-server: setup
+	FAIRLEAD_E2E=1 FAIRLEAD_RUNS=$(RUNS) $(GO) test -count=1 -timeout 30m -run '^$$' -benchtime 1x \
+	  -exec "$(CURDIR)/bin/lab run --nodes 3 --families ipv4 --product none --kube-proxy none --" -bench DeadServer ./e2e/bench
+
 # Failover of a node with 500 VIPs, beside a keepalived with as many, which make bench leaves out. VIPS=50 is for fewer.
 .PHONY: bench-many
 bench-many: setup
