@@ -54,9 +54,10 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 			Peers: &b.peers, Router: bgp.New(logger, func() { b.speaker.Notify() }),
 			Network: b.layers.Host,
 		},
-		TakesNodeAddresses: true,
-		KeepVIPs:           func(context.Context, bool) bool { return b.keepsVIPs() },
-		Metrics:            speaker.NewMetrics(registry),
+		NoConflictDetection: func() bool { return b.file.Load().NoConflictDetection },
+		TakesNodeAddresses:  true,
+		KeepVIPs:            func(context.Context, bool) bool { return b.keepsVIPs() },
+		Metrics:             speaker.NewMetrics(registry),
 	})
 	b.host = &standalone.Host{
 		Name: b.name, Speaker: b.speaker, Elector: b.elector,

@@ -71,6 +71,9 @@ func (h *Host) statusOf(file *Content) Status {
 			item.Holder = v1alpha1.BGPNode
 			item.Why, item.Unrouted = h.describeRoutes(vip)
 		}
+		if item.Holder == h.Name && h.Elector.Role(vip.Name) == leaseless.Unfit { // it has the address, but no carrier
+			item.Holder = ""
+		}
 		if vipPlan := h.Speaker.VIPPlan(vip.Name); vipPlan != nil {
 			item.NoRelay = reason.ForHosts(reason.ForRelayProblem(vipPlan.NoRelay).String())
 		}

@@ -138,6 +138,7 @@ func (s *state) hold(now election.Instant, name string, v *vip, why string) {
 	v.move = move{}
 	v.probe = lanProbe{}
 	v.conflictAt = 0
+	v.lastHost = ""
 	v.outrankedSince = 0
 	s.changed = true
 }

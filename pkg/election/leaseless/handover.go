@@ -17,7 +17,11 @@ func (s *state) beginMove(now election.Instant, name string, v *vip, out *step) 
 		return
 	}
 	v.outrankedSince = cmp.Or(v.outrankedSince, now)
-	if due = max(due, s.leavesAt(v)); now < due {
+	due = max(due, s.leavesAt(v))
+	if v.degradedSince > 0 && !s.stopping { // after a loss of carrier, peers are heard before the kernel reports its return
+		due = max(due, s.peers[to.To].since.Add(steadyAfter))
+	}
+	if now < due {
 		out.wakeAt(due)
 		return
 	}

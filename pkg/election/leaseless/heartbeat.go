@@ -12,6 +12,7 @@ import (
 	"strconv"
 
 	"github.com/fairlead/fairlead/pkg/election/liveness"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 const (
@@ -52,6 +53,8 @@ type heartbeat struct {
 	Addresses []netip.Addr `json:"addresses"`
 	// MACs are the MAC addresses from which the sender answers for VIPs.
 	MACs []string `json:"macs,omitempty"`
+	// Links are the interfaces with these addresses, so that peers can probe by unicast. Released hosts send none.
+	Links []model.Interface `json:"links,omitempty"`
 	// Stopping says that the sender takes no VIPs, because its process ends.
 	Stopping bool `json:"stopping,omitempty"`
 	// FailedVIPs are the VIPs that the sender cannot hold. BackendsUnreachable are the VIPs for which the sender

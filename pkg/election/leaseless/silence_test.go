@@ -23,7 +23,7 @@ func (s site) isolate(h *simHost) {
 func (s site) bounce(blocked time.Duration, hosts ...*simHost) {
 	for _, h := range hosts {
 		s.isolate(h)
-		h.state.setVIPs([]election.VIP{{Name: testVIP, LinkDown: true}})
+		h.state.setVIPs([]election.VIP{{Name: testVIP, NoCarrier: true}})
 		s.after(3*time.Second, func() { h.state.setVIPs([]election.VIP{{Name: testVIP, Candidates: []string{h.name}}}) })
 	}
 	s.after(3*time.Second+blocked, s.connectAll)
@@ -34,6 +34,13 @@ func TestALossOfCarrierLeavesTheVIPWithItsConnections(t *testing.T) {
 		s.bounce(0, s.hosts[0])
 		s.endsOn(10*time.Second, "lb2")
 		s.bounce(300*time.Millisecond, s.hosts...)
+		s.staysOn(10*time.Second, "lb2")
+		s.bounce(0, s.hosts[1]) // the holder learns last that its carrier is back
+		s.hosts[0].frozen = true
+		s.after(2*time.Second, func() {
+			s.connectAll()
+			s.start(s.hosts[0])
+		})
 		s.staysOn(10*time.Second, "lb2")
 		since := s.hosts[1].state.vips[testVIP].since
 		s.bounce(30*time.Second, s.hosts...)
@@ -66,6 +73,23 @@ func TestTheOnlyHostKeepsItsVIPAfterAStall(t *testing.T) {
 	p.now = p.now.Add(time.Minute)
 	p.next(p.now)
 	p.holds(true, "after the stall")
+	if len(p.status(p.now).LongLived) != 1 || len(newPlace(t, testVIP).status(p.now).LongLived) != 0 {
+		t.Error("the long lifetime is not just for the VIP without another host")
+	}
+}
+
+func TestProbesGoToTheLastHolder(t *testing.T) {
+	playSites(t, setup{hosts: 2, settings: Settings{FailoverTimeout: 2 * time.Second}}, func(s site) {
+		s.powerOff(s.hosts[0])
+		_ = s.run(s.now+time.Second, nil) // without watches there is no error
+		if server := s.hosts[1].state.server(testVIP); len(server.Interfaces) != 1 || server.Interfaces[0].MAC != s.hosts[0].mac() {
+			t.Fatalf("the standby would ask %+v", server)
+		}
+		s.endsOn(2*time.Second, "lb2")
+		if server := s.hosts[1].state.server(testVIP); server.Node != "" {
+			t.Fatalf("after the takeover %s still counts as serving", server.Node)
+		}
+	})
 }
 
 func TestDroppedProbesDoNotCountAgainstSignsOfLife(t *testing.T) {

@@ -217,7 +217,7 @@ func (s *state) setVIPs(vips []election.VIP) {
 			s.ineligible[item.Name] = item.LeaveReason
 		}
 		if v := s.vips[item.Name]; v != nil {
-			v.carrier.lost = item.LinkDown
+			v.carrier.lost = item.NoCarrier
 			v.link = item.Link
 		}
 	}

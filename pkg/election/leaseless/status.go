@@ -15,7 +15,7 @@ func (s *state) nextHeartbeat(now election.Instant) heartbeat {
 	s.seq++
 	b := heartbeat{
 		Version: heartbeatVersion, Host: s.host, Epoch: s.epoch, Seq: s.seq, File: s.digest,
-		Addresses: s.own, MACs: s.macs, Stopping: s.stopping,
+		Addresses: s.own, MACs: s.macs, Links: s.links, Stopping: s.stopping,
 		FailedVIPs: s.failedVIPs, BackendsUnreachable: s.unhealthyVIPs, Reports: s.reports,
 		Holds: s.rest.holds, Hears: map[string]costs{},
 	}
@@ -61,6 +61,9 @@ func (s *state) status(now election.Instant) election.Status {
 	for _, name := range s.names {
 		if v := s.vips[name]; v.held {
 			out.Hold = append(out.Hold, name)
+			if s.isOnlyHost(v) {
+				out.LongLived = append(out.LongLived, name)
+			}
 			if v.move.To != "" {
 				out.Leaving = append(out.Leaving, name)
 			}
