@@ -98,7 +98,7 @@ const (
 	conflictWindow = 3 * time.Second
 	// After a takeover the host yields to unknown hosts for newFor. Later the host defends the VIP.
 	newFor = 10 * time.Second
-	// A silent host stays in Status.Speakers for presentFor.
+	// A silent host stays alive in Status.Peers for presentFor.
 	presentFor = 3 * time.Second
 	// VIPs stay bound for the next process of the host for restartGrace.
 	restartGrace = 30 * time.Second

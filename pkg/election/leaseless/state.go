@@ -50,7 +50,7 @@ type state struct {
 	heartbeatAt election.Instant // when the next message is due
 	reprobeAt   election.Instant // the last turn that was given to a VIP for which a machine answers
 	baselineAt  election.Instant // the earliest time of the next probe for a baseline
-	present     int              // peers in Status.Speakers
+	present     int              // peers that are alive in Status.Peers
 	rest        rest
 	skipped     bool // the last step has looked at no VIP
 	rated       bool // rateGroups has seen the last input
