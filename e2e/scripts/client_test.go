@@ -27,6 +27,7 @@ type client struct {
 	// proxied has the time since which kube-proxy knows of a frontend.
 	proxied map[model.Frontend]time.Time
 	open    map[model.Frontend][]*connection
+	holders map[netip.Addr][]string // at the last look
 }
 
 type neighbour struct {
@@ -79,6 +80,7 @@ func (w *world) look() {
 			}
 		}
 	}
+	w.client.holders = holders
 	for addr, overlap := range w.client.overlaps {
 		if len(holders[addr]) > 1 {
 			overlap.note(fmt.Errorf("%v have it", holders[addr]))

@@ -221,7 +221,7 @@ func (j *journey) keepConnection() {
 	if c := j.connections[f]; c != nil {
 		c.follow()
 		if c.broken != nil {
-			j.reply.Broken = c.name
+			j.reply.Broken = stories.Break{Backend: c.name, Why: c.broken.Error()}
 		} else if j.goesOn(c) {
 			return
 		}

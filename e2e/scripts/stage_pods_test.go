@@ -73,7 +73,7 @@ func (s *stage) guardPods() {
 // followKubernetes writes the conditions of Nodes, and the EndpointSlices.
 func (s *stage) followKubernetes() {
 	works := s.APIWorks()
-	for _, n := range s.nodes {
+	for _, n := range s.members {
 		heard := s.faults.HasKubelet(n.name)
 		if heard || !works {
 			s.heardAt[n.name] = time.Now()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 
@@ -23,10 +24,11 @@ import (
 // stage plays a story in the world of the scripts.
 type stage struct {
 	*play
-	site   stories.Site
-	admin  *process
-	reader *collect.Reader
-	faults stories.Faults
+	site    stories.Site
+	admin   *process
+	reader  *collect.Reader
+	faults  stories.Faults
+	members []*node
 	kubernetesRoles
 	connections map[stories.Frontend]*namedConnection
 	converted   map[*object]*corev1.Service
@@ -38,7 +40,11 @@ func newStage(ctx context.Context, site stories.Site) *stage {
 		converted: map[*object]*corev1.Service{}, kubernetesRoles: newKubernetesRoles(),
 	}
 	s.twoNetworks, s.candidates = site.Networks == 2, site.Candidates
+	s.fabric.habits = []string{site.Switch}
+	s.flags.noConflictDetection = site.Switch == "proxy-arp"
+	check(s.setSecondLeaf(site.SecondLeaf()))
 	check(s.addNodes(site.NodeNames()))
+	s.members = slices.Clone(s.nodes)
 	s.startController()
 	s.locked(func() { s.servers = s.nodes[:site.ControlPlanes] })
 	s.admin, _ = s.spawn(administrator, nil)
@@ -87,8 +93,9 @@ func (s *stage) Services() (services []*corev1.Service) {
 
 func (s *stage) SetFaults(before, after stories.Faults) {
 	s.faults = after
+	s.setBackup(before)
 	s.alter(s.setCluster)
-	for _, n := range s.nodes {
+	for _, n := range s.members {
 		s.setNode(n, before)
 	}
 	for f := range after {
@@ -100,6 +107,44 @@ func (s *stage) SetFaults(before, after stories.Faults) {
 		}
 	}
 	synctest.Wait()
+}
+
+// setBackup saves etcd when the fault restore begins, and restores it at the end.
+func (s *stage) setBackup(before stories.Faults) {
+	had, has := before.Any("restore", "restore-unbumped"), s.faults.Any("restore", "restore-unbumped")
+	if has && !had {
+		s.store.backUp()
+	}
+	if had && !has {
+		check(s.store.restore(before.Any("restore")))
+		clear(s.slicesOf)
+	}
+}
+
+func (s *stage) Join(name string) error {
+	check(s.join(name))
+	s.members = append(s.members, must(s.nodeNamed(name)))
+	return nil
+}
+
+func (s *stage) Remove(name string) error {
+	n := must(s.nodeNamed(name))
+	s.members = slices.DeleteFunc(s.members, func(member *node) bool { return member == n })
+	if err := s.removeNode(n, nil); !apierrors.IsNotFound(err) { // the event delete-node may have come first
+		return err
+	}
+	return nil
+}
+
+func (s *stage) Link() (link stories.Link) {
+	s.locked(func() {
+		link.Holders = s.client.holders
+		for _, n := range s.nodes {
+			link.ARPRate = max(link.ARPRate, n.arpSent.peak)
+			n.arpSent.peak = 0
+		}
+	})
+	return link
 }
 
 // setCluster sets the faults that belong to no node. The caller holds mu.
@@ -204,7 +249,7 @@ func (s *stage) setKernel(n *node) {
 const moment = 50 * time.Millisecond
 
 func (s *stage) Ask(frontends []stories.Frontend) (replies []stories.Reply) {
-	for _, n := range s.nodes {
+	for _, n := range s.members {
 		if s.faults.Speaker(n.name) == "" && !n.speaker.runs() {
 			n.start(election.Hold)
 		}
@@ -250,5 +295,10 @@ func (s *stage) Kernel(name string) []string {
 			lines = append(lines, fmt.Sprintf("%v -r %v %v -w %d", server.Frontend, b.Addr, b.Forwarding, b.Weight))
 		}
 	}
+	s.locked(func() {
+		for _, route := range s.router.peers[n.number].routes {
+			lines = append(lines, fmt.Sprint("route to ", prefixOf(route), " with rank ", route.Rank))
+		}
+	})
 	return lines
 }

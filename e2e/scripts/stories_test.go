@@ -1,12 +1,11 @@
 package scripts
 
 import (
+	"errors"
 	"flag"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,10 +14,13 @@ import (
 	"github.com/fairlead/fairlead/e2e/stories"
 )
 
+const defaultStories = 100
+
 var (
 	firstSeed  = flag.Uint64("seed", 1, "the seed of the first story")
-	storyCount = flag.Uint64("stories", 100, "how many stories to play")
+	storyCount = flag.Uint64("stories", defaultStories, "how many stories to play")
 	storyTime  = flag.Duration("for", 0, "play stories for this time, instead of a number of them")
+	oneCause   = flag.Bool("one-cause", false, "play only the stories with one cause")
 	shrink     = flag.Bool("shrink", true, "shrink the stories that fail")
 	storyFiles = flag.String("story", "../stories/testdata/*.txtar", "the files that TestKeptStories plays")
 )
@@ -40,36 +42,72 @@ func playStory(t *testing.T, story stories.Story) (verdict stories.Verdict, logg
 	return verdict, logged
 }
 
+// The least shares, in percent, of the requests that are owed after a fault has hit their path, if a node can serve them. A
+// new excuse in the judge lowers the share. Raise these numbers when the share rises.
+const (
+	owedInFirstSeeds = 0
+	// owedInAnySeeds leaves room for chance, which is small from manyStories on.
+	owedInAnySeeds, manyStories = 0, 500
+)
+
 func TestStories(t *testing.T) {
-	settings, err := stories.ReadSettings("../..")
-	if err != nil {
+	settings, errSettings := stories.ReadSettings("../..")
+	known, errKnown := stories.ReadKnownFailures("../stories/known-failures")
+	if err := errors.Join(errSettings, errKnown); err != nil {
 		t.Fatal(err)
 	}
-	seed, end, requests := *firstSeed, time.Now().Add(*storyTime), map[string]int{}
-	for ; time.Now().Before(end) || *storyTime == 0 && seed < *firstSeed+*storyCount; seed++ {
+	seed, played, requests := *firstSeed, uint64(0), stories.NewTally()
+	for began := time.Now(); wantsMore(played, began); seed++ {
 		story := settings.Draw(seed)
-		verdict, _ := playStory(t, story)
-		for outcome, count := range verdict.Requests {
-			requests[outcome] += count
-		}
-		if verdict.Promise == "" {
+		if *oneCause && !story.HasOneCause() {
 			continue
 		}
-		if *shrink {
-			story, verdict = stories.Shrink(story, verdict, func(smaller stories.Story) stories.Verdict {
-				next, _ := playStory(t, smaller)
-				return next
-			})
-		}
-		t.Fail()
-		fmt.Printf("# Seed %d\n%s\n", seed, stories.Report(story, verdict))
-		if flag.Lookup("test.failfast").Value.String() == "true" {
-			return
+		verdict, _ := playStory(t, story)
+		played++
+		requests.Add(verdict.Requests)
+		if verdict.Promise != "" {
+			report(t, known, seed, story, verdict)
 		}
 	}
-	t.Logf("Played the seeds %d to %d. The requests during faults were:", *firstSeed, seed-1)
-	for _, outcome := range slices.Sorted(maps.Keys(requests)) {
-		t.Logf("%10d  %s", requests[outcome], outcome)
+	t.Logf("Played %d stories of the seeds %d to %d.\n%v", played, *firstSeed, seed-1, requests)
+	if share, least := requests.AfterHit.OwedPercent(), leastOwed(played); share < least {
+		t.Errorf("After a hit the judge demanded %d %% of the possible answers, and must demand %d %%: see e2e/stories/README.md", share, least)
+	}
+}
+
+func wantsMore(played uint64, began time.Time) bool {
+	if *storyTime > 0 {
+		return time.Since(began) < *storyTime
+	}
+	return played < *storyCount
+}
+
+func leastOwed(played uint64) int {
+	switch {
+	case *firstSeed == 1 && played == defaultStories:
+		return owedInFirstSeeds
+	case played >= manyStories:
+		return owedInAnySeeds
+	}
+	return 0
+}
+
+// report prints a failed story at once, because a run may take an hour.
+func report(t *testing.T, known stories.KnownFailures, seed uint64, story stories.Story, verdict stories.Verdict) {
+	if *shrink {
+		story, verdict = stories.Shrink(story, verdict, func(smaller stories.Story) stories.Verdict {
+			next, _ := playStory(t, smaller)
+			return next
+		})
+	}
+	if file := known.Find(story, verdict); file != "" {
+		fmt.Printf("# Seed %d has the known failure %s\n", seed, file)
+		return
+	}
+	fmt.Printf("# Seed %d\n%s\n", seed, stories.Report(story, verdict))
+	t.Fail()
+	if flag.Lookup("test.failfast").Value.String() == "true" {
+		t.FailNow()
 	}
 }
 

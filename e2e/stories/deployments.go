@@ -3,7 +3,6 @@ package stories
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -32,7 +31,7 @@ func (d *deployments) add(service, node string) {
 
 // begin adds the pods that an event asks for, and marks those that they replace.
 func (d *deployments) begin(e Event, w *world) {
-	nodes := w.site.NodeNames()
+	nodes := w.members
 	for _, r := range d.pods {
 		if e.Kind == "roll" && r.Service == e.Target {
 			r.outdated = true
@@ -42,11 +41,20 @@ func (d *deployments) begin(e Event, w *world) {
 			d.add(r.Service, nodes[(slices.Index(nodes, r.Node)+1)%len(nodes)])
 		}
 	}
-	if e.Kind == "roll" || e.Kind == "service" {
-		for _, node := range strings.Fields(e.Detail) {
-			d.add(e.Target, node)
+	for _, node := range e.podNodes() {
+		d.add(e.Target, node)
+	}
+}
+
+// reschedule replaces the pods of removed nodes.
+func (d *deployments) reschedule(members []string) {
+	isLost := func(r *replica) bool { return !slices.Contains(members, r.Node) }
+	for _, r := range d.pods {
+		if isLost(r) && !r.outdated {
+			d.add(r.Service, members[0])
 		}
 	}
+	d.pods = slices.DeleteFunc(d.pods, isLost)
 }
 
 // advance returns the pods that should run now. A pod changes only while its kubelet reaches the API server, and an
@@ -60,6 +68,7 @@ func (d *deployments) advance(events []Event, w *world) (pods []Pod) {
 			d.begin(e, w)
 		}
 	}
+	d.reschedule(w.members)
 	for _, r := range d.pods {
 		replaced[r.Service] = replaced[r.Service] || !r.outdated && !r.fresh
 	}

@@ -14,28 +14,63 @@ type dice struct {
 	*rand.Rand
 	Story
 	settings Settings
+	oneCause bool
 }
 
 func pick[T any](d *dice, among ...T) T { return among[d.IntN(len(among))] }
 
-// Draw returns the story of a seed.
+// Draw returns the story of a seed. That of an even seed has one cause.
 func (settings Settings) Draw(seed uint64) Story {
-	d := &dice{Rand: rand.New(rand.NewPCG(seed, 0)), settings: settings}
+	d := &dice{Rand: rand.New(rand.NewPCG(seed, 0)), settings: settings, oneCause: seed%2 == 0}
 	d.drawSite()
-	d.drawSettings("pool", 6)
-	if d.Site.BGP() {
-		d.drawSettings("peer", 2)
+	services := []string{"a", "b", "c"}[:1+d.IntN(3)]
+	causes, mustServe := 2+d.IntN(3), 1
+	if d.oneCause {
+		causes, mustServe = 1, len(services)
 	}
-	for _, name := range []string{"a", "b", "c"}[:1+d.IntN(3)] {
-		d.Events = append(d.Events, Event{Kind: "service", Target: name, Detail: d.podNodes()})
-		d.drawSettings(name, 4)
+	for len(d.servable()) < mustServe {
+		d.drawObjects(services)
+	}
+	if d.oneCause {
+		d.drawArrival()
+		d.drawSwitch()
 	}
 	var at time.Duration
-	for range 1 + d.IntN(5) {
+	for range causes {
 		at += d.duration(pick(d, second/2, 3*second, 12*second))
 		d.drawEvent(at)
 	}
 	return d.Story
+}
+
+func (d *dice) drawObjects(services []string) {
+	d.Events = nil
+	d.drawSettings("pool", 6)
+	if d.Site.BGP() {
+		d.drawSettings("peer", 2)
+	}
+	for _, name := range services {
+		d.Events = append(d.Events, Event{Kind: "service", Target: name, Detail: d.podNodes()})
+		d.drawSettings(name, 4)
+	}
+}
+
+// drawArrival lets some clusters begin with a migration. Its Services name no pool.
+func (d *dice) drawArrival() {
+	order := append(d.services(), "pool", otherPool)
+	if d.Site.BGP() {
+		order = append(order, "peer")
+	}
+	d.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
+	if d.IntN(5) == 0 {
+		d.Events = append(d.Events, Event{Kind: "arrive", Target: Cluster, Detail: strings.Join(order, " ")})
+	}
+}
+
+func (d *dice) drawSwitch() {
+	if !d.Site.BGP() {
+		d.Site.Switch = pick(d, "", pick(d, habits...))
+	}
 }
 
 func (d *dice) drawSite() {
@@ -82,16 +117,20 @@ func (d *dice) setting(target string) string {
 	return s.path + " " + pick(d, s.values...)
 }
 
+func (d *dice) mayDraw(name string) bool {
+	return kinds[name].fits(d.Site) && (d.oneCause || !kinds[name].alone)
+}
+
 func (d *dice) drawEvent(at time.Duration) {
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {
-		if kinds[name].fits(d.Site) {
+		if d.mayDraw(name) {
 			names = append(names, slices.Repeat([]string{name}, kinds[name].weight)...)
 		}
 	}
 	e := Event{At: at, Kind: pick(d, names...), Target: Cluster}
 	k := kinds[e.Kind]
-	e.For = d.duration(cmp.Or(k.longest, pick(d, 3*second, 20*second, 30*second, 60*second)))
+	e.For = k.least + d.duration(cmp.Or(k.longest, pick(d, 3*second, 20*second, 30*second, 60*second)))
 	switch {
 	case k.everywhere && d.IntN(4) == 0:
 		e.Target = "all"
@@ -107,9 +146,12 @@ func (d *dice) drawEvent(at time.Duration) {
 		e.Detail = d.setting(e.Target)
 	case "roll":
 		e.Detail = d.podNodes()
-	}
-	if e.Kind == "reboot" || e.Kind == "poweroff" || k.ofKernel {
-		e.For += bootTime
+	case "flap":
+		e.Target = pick(d, e.Target, "all", "all")
+	case "remove":
+		e.Target = pick(d, d.Site.spareWorkers()...)
+	case "restore", "restore-unbumped":
+		e.Target = pick(d, d.Site.NodeNames()...)
 	}
 	d.Events = append(d.Events, e)
 }

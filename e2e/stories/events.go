@@ -15,6 +15,7 @@ const (
 	ofNode    scope = iota // a fault of a machine, its programs or its cables
 	ofCluster              // any other fault
 	ofNodeObject
+	ofSite // nodes or objects arrive
 	ofService
 	ofObject // a Service, the pool or the BGPPeer
 )
@@ -26,19 +27,21 @@ type kind struct {
 	weight int
 	// takes is the manual's time for which clients may notice it, if nothing else is wrong.
 	takes time.Duration
-	// longest bounds the drawn duration, if it is set.
-	longest time.Duration
+	// The drawn duration is least, and then at most longest, if that is set.
+	least, longest time.Duration
 	// everywhere says that it also happens to all nodes at once.
 	everywhere bool
-	// dataNetwork says that it needs a second network.
-	dataNetwork bool
+	// needs selects the sites in which it can happen, if these are not all.
+	needs func(Site) bool
+	// alone says that it is drawn only as the one cause of a story.
+	alone bool
 	// ofKernel says that it begins with a boot, and ends with a restart of the speaker.
 	ofKernel bool
 	// concerns selects the Services that it can harm, if these are not all.
 	concerns func(service) bool
 }
 
-func (k kind) fits(site Site) bool { return !k.dataNetwork || site.Networks == 2 }
+func (k kind) fits(site Site) bool { return k.needs == nil || k.needs(site) }
 func (k kind) isFault() bool       { return k.scope == ofNode || k.scope == ofCluster }
 
 const (
@@ -48,8 +51,8 @@ const (
 )
 
 var kinds = map[string]kind{
-	"poweroff": {weight: 10, takes: 2 * second, everywhere: true},
-	"reboot":   {weight: 8},
+	"poweroff": {weight: 10, least: bootTime, takes: 2 * second, everywhere: true},
+	"reboot":   {weight: 8, least: bootTime},
 	"shutdown": {takes: 3 * second},
 	"no-pods":  {takes: 3 * second},
 
@@ -60,10 +63,10 @@ var kinds = map[string]kind{
 
 	"kill-relay": {weight: 2, takes: recoveryTime, everywhere: true},
 
-	"lack-ipvs":       {weight: 1, ofKernel: true},
-	"lack-mh":         {weight: 1, ofKernel: true},
-	"lack-schedulers": {weight: 1, ofKernel: true},
-	"noloop":          {weight: 1, ofKernel: true},
+	"lack-ipvs":       {weight: 1, least: bootTime, ofKernel: true},
+	"lack-mh":         {weight: 1, least: bootTime, ofKernel: true},
+	"lack-schedulers": {weight: 1, least: bootTime, ofKernel: true},
+	"noloop":          {weight: 1, least: bootTime, ofKernel: true},
 
 	"drop-arrived":  {weight: 2, takes: probeTime, concerns: service.usesDSR, everywhere: true},
 	"drop-admitted": {weight: 1, takes: probeTime, concerns: service.usesDSR, everywhere: true},
@@ -72,13 +75,14 @@ var kinds = map[string]kind{
 	"silent":        {weight: 3, takes: recoveryTime},
 	"own":           {weight: 1},
 
+	"flap":             {weight: 6, longest: 4 * second},
 	"cut-lan":          {weight: 5, takes: 2 * second, everywhere: true},
 	"cut-carrier":      {weight: 6, takes: 2 * second, everywhere: true},
 	"cut-in":           {weight: 1, takes: 2 * second},
 	"cut-out":          {weight: 1, takes: 2 * second},
-	"cut-data":         {weight: 8, takes: 2 * second, everywhere: true, dataNetwork: true},
-	"cut-data-carrier": {weight: 5, takes: 2 * second, everywhere: true, dataNetwork: true},
-	"cut-overlay":      {weight: 3, takes: 5 * second, dataNetwork: true},
+	"cut-data":         {weight: 8, takes: 2 * second, everywhere: true, needs: Site.hasDataNetwork},
+	"cut-data-carrier": {weight: 5, takes: 2 * second, everywhere: true, needs: Site.hasDataNetwork},
+	"cut-overlay":      {weight: 3, takes: 5 * second, needs: Site.hasDataNetwork},
 	"cut-api":          {weight: 4},
 	"cut-port":         {weight: 1, everywhere: true},
 	"cut-ping":         {weight: 1, everywhere: true},
@@ -108,10 +112,19 @@ var kinds = map[string]kind{
 	"maintenance": {scope: ofNodeObject, weight: 2},
 	"delete-node": {scope: ofNodeObject, weight: 2, takes: 3 * second, longest: 20 * second},
 
+	"join":      {scope: ofSite, weight: 3, least: 3 * second, longest: 10 * second},
+	"autoscale": {scope: ofSite, weight: 4, least: leaveTime + 3*second, longest: 15 * second, needs: Site.isSmall, alone: true},
+	"remove":    {scope: ofNodeObject, weight: 4, least: leaveTime, longest: second, needs: Site.hasSpareWorker},
+	"arrive":    {scope: ofSite},
+
+	"restore":          {scope: ofCluster, weight: 4, least: 12 * second, longest: 30 * second, alone: true},
+	"restore-unbumped": {scope: ofCluster, weight: 3, least: 12 * second, longest: 30 * second, alone: true},
+
 	"service": {scope: ofService},
 	"roll":    {scope: ofService, weight: 8, longest: 10 * second},
 	"unready": {scope: ofService, weight: 2},
 	"set":     {scope: ofObject, weight: 12},
+	"create":  {scope: ofObject},
 	"delete":  {scope: ofObject, weight: 4},
 }
 
@@ -160,28 +173,3 @@ func (f Faults) OnLAN(node string) bool {
 func (f Faults) HasKubelet(node string) bool {
 	return !f.Has(node, "poweroff", "cut-lan", "cut-carrier", "cut-in", "cut-out", "shutdown", "cut-api")
 }
-
-// steps returns the events of a story with one target each. A reboot has three equal parts: the programs have ended, the
-// machine is off, and only its new kernel runs.
-func (s Story) steps() (steps []Event) {
-	for _, e := range s.Events {
-		switch {
-		case e.Target == "all":
-			for _, e.Target = range s.Site.NodeNames() {
-				steps = append(steps, e)
-			}
-		case e.Kind == "reboot":
-			steps = append(steps, Event{At: e.At, For: e.For, Kind: "shutdown", Target: e.Target},
-				Event{At: e.At, For: e.For, Kind: "no-pods", Target: e.Target},
-				Event{At: e.At + e.For/3, For: e.For / 3, Kind: "poweroff", Target: e.Target})
-		case kinds[e.Kind].ofKernel:
-			steps = append(steps, e, Event{At: e.At, For: bootTime, Kind: "poweroff", Target: e.Target},
-				Event{At: e.At + e.For, For: second, Kind: "restart", Target: e.Target})
-		default:
-			steps = append(steps, e)
-		}
-	}
-	return steps
-}
-
-func (e Event) holdsAt(t time.Duration) bool { return e.For == 0 || e.At <= t && t < e.At+e.For }

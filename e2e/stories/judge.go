@@ -1,6 +1,7 @@
 package stories
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -31,6 +32,8 @@ type judge struct {
 	drainsUntil map[string]time.Duration
 	awaitedAt   time.Duration // when a request last failed that Fairlead could have served
 	askedAt     time.Duration // when the commands last ran
+	// doubleSince is when each VIP with two holders got the second.
+	doubleSince map[netip.Addr]time.Duration
 }
 
 // track is the history of a frontend.
@@ -42,21 +45,19 @@ type track struct {
 	// wrongSince is when requests began to fail without an excuse, and wrongAt when the last one did.
 	wrongSince, wrongAt time.Duration
 	backend             string // of the last answer
+	failure             string // of the last request
+	excusedAt           time.Duration
+	// steadyAt is when the present path last answered steadily, with nothing else going on.
+	steadyAt time.Duration
+	// hit says that one of the present faults has harmed the path. hadToMove says that the story's one cause may break connections.
+	hit, hadToMove bool
 }
 
 func newJudge(story Story, stage Stage) *judge {
-	w := &world{
-		site: story.Site, services: story.services(), faults: Faults{}, objects: map[string]values{},
-		beganAt: map[Fault]time.Duration{}, endedAt: map[Fault]time.Duration{}, editedAt: map[string]time.Duration{},
-		nodes: map[string]*history{},
-	}
-	for _, node := range w.site.NodeNames() {
-		w.objects[node] = values{}
-		w.nodes[node] = &history{knownTo: map[string]bool{}}
-	}
 	return &judge{
-		world: w, stage: stage, slack: stage.Layout().Slack, tracks: map[Frontend]*track{}, changingUntil: map[string]time.Duration{},
-		drainsUntil: map[string]time.Duration{}, accepted: map[string]values{}, verdict: Verdict{Requests: map[string]int{}},
+		world: newWorld(story), stage: stage, slack: stage.Layout().Slack, tracks: map[Frontend]*track{}, changingUntil: map[string]time.Duration{},
+		drainsUntil: map[string]time.Duration{}, accepted: map[string]values{}, verdict: Verdict{Requests: NewTally()},
+		doubleSince: map[netip.Addr]time.Duration{},
 	}
 }
 
@@ -76,6 +77,9 @@ func (j *judge) look() {
 		if t == nil {
 			continue
 		}
+		s := j.service(reply.Service)
+		j.checkConnection(s, t, reply)
+		j.noteChange(t, reply)
 		if reply.Via != nil {
 			t.via = reply.Via
 		}
@@ -85,11 +89,27 @@ func (j *judge) look() {
 		if reply.Failure != "" {
 			t.failedAt = j.now
 		}
-		s := j.service(reply.Service)
 		j.checkServed(s, t, reply)
 		j.checkSettings(s, t, reply)
 	}
+	j.checkLink()
 	j.checkCommands()
+}
+
+// noteChange tells the diary when the requests to a frontend begin or cease to fail, or take another path.
+func (j *judge) noteChange(t *track, reply Reply) {
+	moved := reply.Via != nil && !slices.Equal(reply.Via, t.via)
+	if moved || (reply.Failure == "") != (t.failure == "") {
+		j.note("  %v via %v: %s", reply.Frontend, reply.Via, cmp.Or(reply.Failure, "answers"))
+	}
+	if moved {
+		t.steadyAt = 0
+	}
+	t.failure = reply.Failure
+}
+
+func (j *judge) note(format string, args ...any) {
+	j.verdict.Diary = append(j.verdict.Diary, clock()+" "+fmt.Sprintf(format, args...))
 }
 
 // followServices keeps a track for each frontend. A Service has its addresses, and keeps them unless it is edited.
@@ -178,14 +198,13 @@ func (j *judge) frontendsOf(s service) (frontends []Frontend) {
 func (j *judge) isOpen(f Frontend) bool {
 	port, _ := Ports(f.Service)
 	s := j.service(f.Service)
-	lacksVIP := s.pool["backends.kind"] == "Static" && s.asks("forwarding", "forwarding", "Direct", "Tunnel") // the server does
 	mayBeRefused := f.At.Port() != port || s.usesRelay() && s.asks("backend", "backends.kind", "Nodes", "Static")
 	// A NetworkPolicy for clients drops connections with SNAT, to which Transparent falls back in many faults.
 	keepsSource := s.isLocal() || s.forwarding() == "Transparent" && len(j.faults) == 1
 	if j.faults.Has(Cluster, "policy") && (!keepsSource || s.usesRelay() || s.usesNodes() || j.isExplained(f.Service)) {
 		return false
 	}
-	return !s.isClosed() && !lacksVIP && (!mayBeRefused || !j.isExplained(f.Service))
+	return !s.isClosed() && !s.serverLacksVIP() && (!mayBeRefused || !j.isExplained(f.Service))
 }
 
 // checkCommands holds status and why against what the client has seen for ten seconds.

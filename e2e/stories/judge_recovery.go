@@ -2,10 +2,11 @@ package stories
 
 import (
 	"fmt"
-	"maps"
+	"net/netip"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -16,6 +17,9 @@ import (
 // snapshot is the state of a cluster at rest, as lines.
 type snapshot struct {
 	holders, state, versions []string
+	// named has the node in the status of each VIP, and leases the names of all Leases.
+	named  map[netip.Addr]string
+	leases []string
 }
 
 // checkRecovery wants the cluster to be at rest, as it would be after a fresh start, and empty without its Services.
@@ -26,21 +30,23 @@ func (d *director) checkRecovery(lasting []Event) {
 	if d.verdict.Promise != "" {
 		return
 	}
-	counted := maps.Clone(d.verdict.Requests)
+	counted := d.verdict.Requests
+	d.verdict.Requests, d.oneCause = NewTally(), false
 	defer func() { d.verdict.Requests = counted }() // the restart below is no part of the story
 	recovered := d.snapshot()
+	d.checkHolders(recovered)
 	d.play(lasting, 3*second)
 	if written := missing(d.snapshot().versions, recovered.versions); written != nil {
 		d.broken("recovers", "objects are written at rest: %v", written)
 	}
-	restart := Story{Site: d.site, Events: []Event{
+	restart := Story{Site: Site{Nodes: len(d.nodes)}, Events: []Event{
 		{For: 2 * second, Kind: "restart", Target: "all"},
 		{At: second, For: second / 2, Kind: "damage-ipvs", Target: "all"},
 		{At: second, For: second / 2, Kind: "damage-nft", Target: "all"},
 	}}
 	d.play(append(restart.steps(), lasting...), 2*second)
 	d.settle(lasting)
-	if d.site.Nodes > d.site.Candidates {
+	if d.mayRest() {
 		d.play(lasting, 5*second) // a new speaker rests only after ten seconds
 	}
 	fresh := d.snapshot()
@@ -49,7 +55,31 @@ func (d *director) checkRecovery(lasting []Event) {
 	if slices.Equal(recovered.holders, fresh.holders) && len(extra)+len(lacking) > 0 {
 		d.broken("recovers", "unlike after a fresh start, the cluster had %q, and lacked %q", extra, lacking)
 	}
+	d.checkRemovedNodes(lasting)
 	d.checkRemoval(lasting)
+}
+
+// checkHolders wants each VIP on one node, which its status names.
+func (d *director) checkHolders(atRest snapshot) {
+	for addr, holders := range d.stage.Link().Holders {
+		if named := atRest.named[addr]; !slices.Equal(holders, []string{named}) {
+			d.broken("recovers", "%v is on %v, and its status names %q", addr, holders, named)
+		}
+	}
+}
+
+// checkRemovedNodes wants the Leases of removed nodes to go within a minute.
+func (d *director) checkRemovedNodes(lasting []Event) {
+	end := d.now + time.Minute + d.slack
+	for node := range d.leaving {
+		isLeft := func(lease string) bool { return strings.HasSuffix(lease, "-"+node) }
+		for d.verdict.Promise == "" && slices.ContainsFunc(d.snapshot().leases, isLeft) {
+			d.play(lasting, second)
+			if d.now > end {
+				d.broken("recovers", "the removed node %s has left a Lease", node)
+			}
+		}
+	}
 }
 
 // isRecovering reports whether the manual gives a health check, a router, an address conflict or the next controller
@@ -102,7 +132,8 @@ func (d *director) checkRemoval(lasting []Event) {
 }
 
 func (d *director) snapshot() (s snapshot) {
-	for _, node := range d.site.NodeNames() {
+	s.named = map[netip.Addr]string{}
+	for _, node := range d.members {
 		for _, line := range d.stage.Kernel(node) {
 			if !strings.HasPrefix(line, "untracked") { // the shortcut past conntrack begins later, and changes no result
 				s.state = append(s.state, node+": "+line)
@@ -128,6 +159,9 @@ func (d *director) snapshot() (s snapshot) {
 
 func (s *snapshot) add(o unstructured.Unstructured) {
 	name, lease := o.GetKind()+" "+o.GetName(), o.GetLabels()["fairlead.dev/lease"]
+	if lease != "" {
+		s.leases = append(s.leases, o.GetName())
+	}
 	if lease == "roster" {
 		s.holders = append(s.holders, o.GetAnnotations()["fairlead.dev/roster"])
 	}
@@ -143,6 +177,9 @@ func (s *snapshot) add(o unstructured.Unstructured) {
 	}
 	status, _ := o.Object["status"].(map[string]any)
 	node, _ := status["node"].(string)
+	if address, found, _ := unstructured.NestedString(o.Object, "spec", "address"); found {
+		s.named[netip.MustParseAddr(address)] = node
+	}
 	s.state = append(s.state, fmt.Sprint(name, " ", node, " ", status["backends"], " ", status["sessions"]))
 	conditions, _ := status["conditions"].([]any)
 	for _, entry := range conditions {

@@ -10,6 +10,10 @@ import (
 const (
 	// editTime is how long an edit of a Service or its pool may take, and controllerTime the election of another controller.
 	editTime, controllerTime = 6 * second, 20 * second
+	// steadyTime is how long all requests must succeed to end an allowance.
+	steadyTime = 2 * second
+	// handoverTime is how long an old holder serves on, with a second to read the Leases.
+	handoverTime = 6 * second
 	// drainTime is the default of drainSeconds.
 	drainTime = 30 * second
 	// conflictTime is how long the condition AddressConflict outlasts the other host.
@@ -22,31 +26,24 @@ const (
 
 // checkServed wants every request answered that a node can serve, except for the manual's times and limits.
 func (j *judge) checkServed(s service, t *track, reply Reply) {
-	outcome := "owed"
-	exempt := true
-	limit := slices.IndexFunc(limits, func(l limit) bool { return l.applies(s, t) })
-	switch {
-	case !j.isOpen(reply.Frontend) || !j.anyNode(func(node string) bool { return t.canServe(s, node) && t.canServe(j.asAccepted(s), node) }):
-		outcome = "no node can serve"
-	case j.isStolen(reply.At.Addr()):
-		outcome = "another host has the address"
-	case limit >= 0:
-		outcome = limits[limit].name
-	case j.now < t.excusedUntil || j.isChanging(s.name):
-		outcome, exempt = "within the manual's time", false
-	default:
-		exempt = false
+	if j.hasReturned(t, j.changedAt) {
+		t.steadyAt = j.now
 	}
+	if j.hasReturned(t, t.excusedAt) {
+		t.excusedUntil = min(t.excusedUntil, j.now)
+	}
+	outcome := j.classify(s, t, reply.Frontend)
+	j.count(t, outcome)
+	exempt := outcome != owed && outcome != allowed
 	if exempt && (len(j.faults) > 0 || reply.Failure != "") {
-		j.excuse(t, s.longer(recoveryTime))
+		j.excuse(t, s.timeToReturn())
 	}
-	if !exempt && reply.Failure != "" {
-		j.awaitedAt = j.now
+	if exempt || reply.Failure == "" {
+		return
 	}
-	if len(j.faults) > 0 {
-		j.verdict.Requests[outcome]++
-	}
-	if outcome != "owed" || reply.Failure == "" {
+	j.awaitedAt = j.now
+	if outcome == allowed {
+		j.checkFrozenGap(t, reply)
 		return
 	}
 	if j.now > t.wrongAt+j.slack/2 {
@@ -56,6 +53,51 @@ func (j *judge) checkServed(s service, t *track, reply Reply) {
 	if j.now >= t.wrongSince+j.slack {
 		j.broken("served", "%v: %s", reply.Frontend, reply.Failure)
 	}
+}
+
+// classify returns whether a request is owed an answer, or why not.
+func (j *judge) classify(s service, t *track, f Frontend) string {
+	canServe := func(node string) bool { return t.canServe(s, node) && t.canServe(j.asAccepted(s), node) }
+	if !j.isOpen(f) || !j.anyNode(canServe) {
+		return nobodyCan
+	}
+	if j.isStolen(f.At.Addr()) {
+		return addressLost
+	}
+	if name := findLimit(s, t); name != "" {
+		return name
+	}
+	if j.now < t.excusedUntil || j.isChanging(s.name) {
+		return allowed
+	}
+	return owed
+}
+
+func (j *judge) count(t *track, outcome string) {
+	if len(j.faults) == 0 {
+		t.hit = false
+		return
+	}
+	j.verdict.Requests.InFaults[outcome]++
+	if t.hit {
+		j.verdict.Requests.AfterHit[outcome]++
+	}
+}
+
+// hasReturned reports whether a frontend has answered steadily after some time, so that its allowance ends.
+func (j *judge) hasReturned(t *track, since time.Duration) bool {
+	if j.now < max(t.failedAt, since)+steadyTime+j.slack {
+		return false
+	}
+	return !j.anyNode(func(node string) bool { return t.mayUse(node) && j.servesOnlyForNow(node) })
+}
+
+// servesOnlyForNow reports whether the gap of a fault may still lie ahead. The addresses and routes of a node without a working
+// speaker expire, and a speaker that has just read of its successor lets go after the handover.
+func (j *judge) servesOnlyForNow(node string) bool {
+	informedFor := j.now - j.nodes[node].uninformed
+	catchesUp := informedFor > 0 && informedFor < handoverTime+j.slack
+	return j.faults.Speaker(node) != "" || catchesUp
 }
 
 // asAccepted returns a Service with the settings that it keeps while its last edit is refused.
@@ -75,7 +117,9 @@ func (j *judge) isStolen(addr netip.Addr) bool {
 // canServe also wants a speaker on the node. While that restarts, the kernel serves what it has.
 func (t *track) canServe(s service, node string) bool {
 	speaker := s.faults.Speaker(node)
-	return s.canServe(node) && (speaker == "" || speaker == "restart" && slices.Contains(t.via, node) && !t.isHarmed(s))
+	inherited := speaker == "restart" && slices.Contains(t.via, node) && !t.isHarmed(s)
+	runs := speaker == "" || inherited || s.kernelServesOn(node)
+	return runs && s.canServe(node)
 }
 
 func (t *track) mayUse(node string) bool { return t.via == nil || slices.Contains(t.via, node) }
@@ -105,6 +149,7 @@ func (t *track) isHarmed(s service) bool {
 
 func (j *judge) excuse(t *track, d time.Duration) {
 	if d > 0 {
+		t.excusedAt = j.now
 		t.excusedUntil = max(t.excusedUntil, j.now+d+j.slack)
 	}
 	t.movingUntil = max(t.movingUntil, t.excusedUntil, j.now+recoveryTime+j.slack)
@@ -144,8 +189,8 @@ func (s service) longer(d time.Duration) time.Duration {
 	if d >= recoveryTime && s.isChecked() {
 		d += checkTime
 	}
-	if d > 0 && s.site.BGP() {
-		d += holdTime
+	if d > 0 {
+		d += s.routerTime()
 	}
 	return d
 }
@@ -185,19 +230,32 @@ func (j *judge) faultsChanged(faults Faults) {
 	for frontend, t := range j.tracks {
 		s := j.service(frontend.Service)
 		for _, f := range changed {
-			var takes time.Duration
-			switch {
-			case !faults[f] && s.refusesAfterReturn(f):
-				takes = recoveryTime
-			case !t.harms(s, f) && !t.isHarmed(s) && j.now >= t.excusedUntil:
-			case !j.isAlone(f) || j.now < j.editedAt[s.name]+editTime:
-				takes = recoveryTime
-			case faults[f] || t.isHarmed(s):
-				takes = s.takes(f)
-			}
-			j.excuse(t, s.longer(takes))
+			t.hit = t.hit || t.harms(s, f)
+			j.excuse(t, s.longer(t.allowance(s, f)))
 		}
 	}
+}
+
+// allowance returns for how long the beginning or the end of a fault may cost requests.
+func (t *track) allowance(s service, f Fault) time.Duration {
+	began := s.faults[f]
+	if !began && s.refusesAfterReturn(f) {
+		return recoveryTime
+	}
+	if !t.harms(s, f) && !t.isHarmed(s) && s.now >= t.excusedUntil {
+		return 0
+	}
+	meetsAnother := !s.isAlone(f) || s.now < s.editedAt[s.name]+editTime
+	if meetsAnother && !s.oneCause {
+		return recoveryTime
+	}
+	if !began && !t.isHarmed(s) {
+		return 0
+	}
+	if s.oneCause {
+		return s.takesAlone(f)
+	}
+	return s.takes(f)
 }
 
 // objectChanged excuses the Services that an edit is about, and no bystander.

@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// checkSettings wants source ranges, source IPs, affinity and drains to hold, unless the Service's condition says why not.
+// checkSettings wants source ranges, source IPs and affinity to hold, unless the Service's condition says why not.
 func (j *judge) checkSettings(s service, t *track, reply Reply) {
 	last := t.backend
 	t.backend = ""
-	if j.isChanging(s.name) || j.anyNode(func(node string) bool { return j.nodes[node].informed+editTime < j.changingUntil[s.name]+second }) {
+	if j.isChanging(s.name) || j.anyMissedEdit(s) {
 		return
 	}
 	if s.isClosed() && len(reply.Answers) > 0 && !j.wasDamaged() && !j.isRefused(s.name) {
@@ -19,14 +19,13 @@ func (j *judge) checkSettings(s service, t *track, reply Reply) {
 	if len(j.faults) > 0 || j.now < t.movingUntil {
 		return
 	}
-	j.checkConnection(s, reply)
 	for _, answer := range reply.Answers {
 		owner, _, isPod := strings.Cut(answer.Backend, "-")
 		keepsSource := s.isLocal() && isPod && !s.usesNodes() || slices.Contains([]string{"Transparent", "Direct", "Tunnel"}, s.forwarding())
 		switch {
 		case isPod && owner != s.name:
 			j.broken("bystanders", "pod %s answers at %v", answer.Backend, reply.Frontend)
-		case j.isExplained(s.name) || j.now < j.editedAt[s.name]+editTime:
+		case j.isExplained(s.name) || j.conditionLags(s) || j.now < j.editedAt[s.name]+editTime:
 			return
 		case keepsSource && !s.usesRelay() && !answer.SawClient && s.anyPod(s.isReady):
 			j.broken("settings", "%v: %s does not see the client's source IP", reply.Frontend, answer.Backend)
@@ -45,12 +44,15 @@ func (j *judge) wasDamaged() bool {
 	})
 }
 
-// checkConnection wants a connection to last as long as its pod, while nothing else happens to the Service.
-func (j *judge) checkConnection(s service, reply Reply) {
-	lives := s.anyPod(func(p Pod) bool { return p.Name == reply.Broken && (s.isReady(p) || s.pool["drainSeconds"] == "") })
-	if lives && j.now > j.drainsUntil[s.name] {
-		j.broken("bystanders", "a connection to pod %s through %v broke", reply.Broken, reply.Frontend)
-	}
+// conditionLags reports whether a Service has changed while no controller may have been leading.
+func (j *judge) conditionLags(s service) bool {
+	at, ended := j.endedAt[noAPI]
+	return ended && j.editedAt[s.name] >= at && j.now < at+controllerTime
+}
+
+// anyMissedEdit reports whether a speaker may not have read the last edit of a Service.
+func (j *judge) anyMissedEdit(s service) bool {
+	return j.anyNode(func(node string) bool { return j.nodes[node].informed+editTime < j.changingUntil[s.name]+second })
 }
 
 // checkEgress wants a way out for each pod, and a VIP as source IP only for the pods that asked for it.

@@ -9,16 +9,20 @@ type limit struct {
 	applies func(s service, t *track) bool
 }
 
-var limits = []limit{
+// limitsOfSeveralCauses excuse nothing in a story with one cause.
+var limitsOfSeveralCauses = []limit{
 	{"A speaker knows only what it has read", isUnread},
 	{"A node counts as dead only if it was heard before", isUnheard},
-	{"Some faults cannot be seen from another node", isUnseen},
 	{"Routers wait for a speaker that restarts", func(s service, t *track) bool {
 		return s.site.BGP() && s.anyNode(func(node string) bool {
 			h := s.nodes[node]
 			return t.mayUse(node) && h.informed < h.restarted && h.dead > h.restarted && s.now < h.restarted+30*second
 		})
 	}},
+}
+
+var limitsOfOneCause = []limit{
+	{"Some faults cannot be seen from another node", isUnseen},
 	{"An address conflict ends late", func(s service, t *track) bool {
 		at, ended := s.conflictEnded()
 		mayAcquire := func(node string) bool { return s.canServe(node) && s.nodes[node].informed > at+15*second }
@@ -30,6 +34,22 @@ var limits = []limit{
 			return s.anyNode(func(node string) bool { return s.faults.OnLAN(node) && !s.reaches(node, p.Node) }) || !s.faults.OnLAN(p.Node)
 		})
 	}},
+}
+
+var limits = slices.Concat(limitsOfSeveralCauses, limitsOfOneCause)
+
+// findLimit returns the name of the first limit that applies to a frontend, or "".
+func findLimit(s service, t *track) string {
+	candidates := limits
+	if s.oneCause {
+		candidates = limitsOfOneCause
+	}
+	for _, l := range candidates {
+		if l.applies(s, t) {
+			return l.name
+		}
+	}
+	return ""
 }
 
 // isUnread reports whether a node on the way of the packets has missed a change, or no successor knows the cluster.
@@ -102,13 +122,16 @@ func lacksSuccessor(s service, t *track) bool {
 
 // isUnheard reports whether the node of a backend has died before the serving speaker began to ping it.
 func isUnheard(s service, t *track) bool {
+	if t.steadyAt > s.changedAt { // the speaker has found out
+		return false
+	}
 	return s.anyNode(func(dead string) bool {
 		h := s.nodes[dead]
 		// The fault of a second node calls resting speakers, which have pinged nobody.
 		callsOthers := func(node string) bool {
 			return node != dead && (s.nodes[node].dead > h.alive || (s.nodes[node].fellSilent-h.alive).Abs() < 2*second)
 		}
-		beganLater := s.editedAt[s.name] > h.alive-second || s.site.Nodes > s.site.Candidates && s.anyNode(callsOthers)
+		beganLater := s.editedAt[s.name] > h.alive-second || s.mayRest() && s.anyNode(callsOthers)
 		isStranger := func(node string) bool {
 			unasked := h.unpinged && (s.usesDSR() || s.site.BGP())
 			return t.mayUse(node) && s.onLink(node) && node != dead && (unasked || !h.knownTo[node] || beganLater)
@@ -123,13 +146,13 @@ func isUnheard(s service, t *track) bool {
 
 // isUnseen reports whether a standby has nobody left to hear, or a backend's node still answers pings and tells nothing.
 func isUnseen(s service, t *track) bool {
-	connected := slices.DeleteFunc(s.site.NodeNames(), func(node string) bool { return !s.onLink(node) || !s.faults.OnLAN(node) })
+	connected := slices.DeleteFunc(slices.Clone(s.members), func(node string) bool { return !s.onLink(node) || !s.faults.OnLAN(node) })
 	isIsolated := func(node string) bool { return s.faults.Has(node, "cut-hosts") }
 	servesWithPodNetwork := func(node string) bool { return t.canServe(s, node) && !s.faults.Has(node, "cut-overlay") }
 	lacksWitness := len(connected) < 2 && (s.faults.Has(Cluster, "router-down") || s.anyNode(isIsolated))
 	return lacksWitness && t.isHarmed(s) || s.anyNode(func(node string) bool {
 		losesReplies := s.usesNodes() && s.usesDSR() && !s.onLink(node) && s.faults.OnLAN(node)
-		mayRest := s.site.Nodes > s.site.Candidates
+		mayRest := s.mayRest()
 		endsUntold := s.faults.Speaker(node) == "shutdown" && s.nodes[node].untold && (mayRest || s.usesDSR() || s.site.BGP())
 		servesAlone := s.faults.Has(node, "cut-overlay") && !s.anyNode(servesWithPodNetwork)
 		return losesReplies || mayRest && servesAlone || endsUntold && s.hasBackendOn(node)
@@ -158,7 +181,7 @@ var unreported = limit{"The commands know only what speakers write", func(s serv
 	}
 	bootedCutOff := func(node string) bool { return s.bootedWith(node, "cut-overlay", "cut-data", "cut-hosts") }
 	return !s.anyNode(writes) || s.anyNode(isUnnoticed) || s.anyNode(bootedCutOff) ||
-		s.site.Nodes == 1 && s.faults.Has("n1", "cut-data", "cut-hosts") ||
+		len(s.members) == 1 && s.faults.Has("n1", "cut-data", "cut-hosts") ||
 		s.faults.Has(Cluster, "stale-watches") || s.site.BGP() && s.faults.Has(Cluster, "router-refuses")
 }}
 

@@ -30,20 +30,25 @@ func Ports(service string) (port, lastOfRange uint16) {
 	return 8080 + i, 10009 + 10*i
 }
 
-const maintenanceLabel = "fairlead.dev/maintenance"
+const (
+	maintenanceLabel = "fairlead.dev/maintenance"
+	earlierAddresses = "fairlead.dev/allocated-addresses"
+	// otherPool exists only while the objects arrive. No Service had one of its addresses.
+	otherPool = "other-pool"
+)
 
 // objectsOf returns the objects that some events ask for.
-func objectsOf(site Site, events []Event) map[string]values {
+func objectsOf(site Site, nodes []string, events []Event) map[string]values {
 	all := map[string]values{"pool": {}}
 	if site.BGP() {
 		all["peer"] = values{}
 	}
-	for _, node := range site.NodeNames() {
+	for _, node := range nodes {
 		all[node] = values{}
 	}
 	for _, e := range events {
 		switch object := all[e.Target]; {
-		case e.Kind == "service":
+		case e.Kind == "service", e.Kind == "create":
 			all[e.Target] = values{}
 		case object == nil:
 		case e.Kind == "set":
@@ -99,6 +104,9 @@ func (a *administrator) describe(name string) (dynamic.ResourceInterface, string
 	case name == "pool":
 		return a.resource("fairlead.dev", "v1alpha1", "vippools"),
 			"{apiVersion: fairlead.dev/v1alpha1, kind: VIPPool, spec: {addresses: $POOL, announce: [" + a.site.Announce + "]}}"
+	case name == otherPool:
+		return a.resource("fairlead.dev", "v1alpha1", "vippools"),
+			"{apiVersion: fairlead.dev/v1alpha1, kind: VIPPool, spec: {addresses: " + a.list([2]string{"198.18.0.16/28", "2001:db8:e::10/124"}) + "}}"
 	case name == "peer":
 		return a.resource("fairlead.dev", "v1alpha1", "bgppeers"),
 			`{apiVersion: fairlead.dev/v1alpha1, kind: BGPPeer, spec: {localASN: 64512, addresses: ["` + a.layout.Router + `"]}}`
@@ -118,8 +126,23 @@ func isNode(name string) bool { return name[0] == 'n' }
 
 // list returns the entries of the site's families in YAML.
 func (a *administrator) list(both [2]string) string {
-	entries := map[string][]string{"ipv4": both[:1], "ipv6": both[1:], "dual": both[:]}[a.site.Families]
-	return `["` + strings.Join(entries, `", "`) + `"]`
+	return `["` + strings.Join(a.ofFamilies(both), `", "`) + `"]`
+}
+
+func (a *administrator) ofFamilies(both [2]string) []string {
+	return map[string][]string{"ipv4": both[:1], "ipv6": both[1:], "dual": both[:]}[a.site.Families]
+}
+
+// earlierAddressesOf returns what a Service had before a migration. These are not the first free addresses.
+func (a *administrator) earlierAddressesOf(service string) []string {
+	var both [2]string
+	for i, addr := range a.layout.FirstAddresses() {
+		for range 4 + service[0] - 'a' {
+			addr = addr.Next()
+		}
+		both[i] = addr.String()
+	}
+	return a.ofFamilies(both)
 }
 
 // render returns an object with its settings as JSON.
@@ -130,12 +153,15 @@ func (a *administrator) render(name string, settings values) ([]byte, error) {
 		"$LAST_RESORT", a.list([2]string{net.JoinHostPort(l.Server[0], "8080"), net.JoinHostPort(l.Server[1], "8080")}),
 		"$CLIENTS", a.list([2]string{l.Client[0] + "/32", l.Client[1] + "/128"}),
 		"$STRANGERS", a.list([2]string{"100.64.0.0/24", "2001:db8:5::/64"}),
-		"$INTERFACE", l.Interface, "$PORT", strconv.Itoa(int(port)),
+		"$EARLIER", strings.Join(a.earlierAddressesOf(name), ","), "$INTERFACE", l.Interface, "$PORT", strconv.Itoa(int(port)),
 		"$NODE_PORT", strconv.Itoa(int(port)+22000), "$RANGE", fmt.Sprintf("%d-%d", last-9, last))
 	_, text := a.describe(name)
 	var o unstructured.Unstructured
 	err := yaml.Unmarshal([]byte(words.Replace(text)), &o.Object)
 	o.SetName(name)
+	if settings[earlierAddresses] != "" {
+		o.SetAnnotations(nil) // like most Services, it names no pool
+	}
 	for path, text := range settings {
 		var value any = words.Replace(text)
 		fields := []string{"metadata", "annotations", path}

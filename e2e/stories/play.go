@@ -15,10 +15,10 @@ import (
 type Verdict struct {
 	// Promise names the promise that was broken first, and How says what happened. Both are empty if all were kept.
 	Promise, How string
-	// Diary lists what the stage was told, with times.
+	// Diary lists what the stage was told and what the client saw, with times.
 	Diary []string
 	// Requests counts the client's requests while a fault lasted, by what the judge made of them.
-	Requests map[string]int
+	Requests Tally
 }
 
 // director plays a story.
@@ -27,6 +27,7 @@ type director struct {
 	ctx         context.Context
 	admin       *administrator
 	deployments deployments
+	leaving     map[string]bool // nodes whose removal has begun
 	began       time.Time
 	// paused is the time that the stage took to do what it was told. The story waits meanwhile.
 	paused time.Duration
@@ -36,19 +37,40 @@ type director struct {
 func Play(ctx context.Context, story Story, stage Stage) Verdict {
 	d := &director{
 		judge: newJudge(story, stage), ctx: ctx, began: time.Now(), deployments: deployments{begun: map[Event]bool{}},
-		admin: &administrator{story.Site, stage.Layout(), stage.API(), map[string]*unstructured.Unstructured{}},
+		admin:   &administrator{story.Site, stage.Layout(), stage.API(), map[string]*unstructured.Unstructured{}},
+		leaving: map[string]bool{},
 	}
 	steps := story.steps()
-	lasting := slices.DeleteFunc(slices.Clone(steps), func(e Event) bool { return e.For > 0 })
+	lasting := slices.DeleteFunc(slices.Clone(steps), Event.isCause)
 	var end time.Duration
 	for _, e := range steps {
 		end = max(end, e.At+e.For)
 	}
+	d.arrive(story, lasting)
 	d.settle(lasting)
+	d.checkServable(story.servable())
+	d.oneCause = story.HasOneCause()
 	d.play(steps, end)
 	d.settle(lasting)
 	d.checkRecovery(lasting)
 	return d.verdict
+}
+
+// arrive plays the event of that name. Each Service must get the addresses that it had before.
+func (d *director) arrive(story Story, lasting []Event) {
+	steps, length := story.arrival()
+	if steps == nil {
+		return
+	}
+	d.play(slices.Concat(lasting, steps), length+2*d.slack)
+	for _, name := range story.servable() {
+		had, has := fmt.Sprint(d.admin.earlierAddressesOf(name)), fmt.Sprint(d.addressesOf(name))
+		if had != has {
+			d.broken("bystanders", "Service %s had %s before the migration, and has %s", name, had, has)
+		}
+	}
+	d.play(lasting, second)
+	clear(d.drainsUntil) // the Services now name their pool, which changes no backend
 }
 
 // play lets some steps happen for a time.
@@ -57,10 +79,13 @@ func (d *director) play(steps []Event, length time.Duration) {
 	for t := time.Duration(0); t < length && d.verdict.Promise == ""; t = time.Since(d.began) - d.paused - start {
 		d.now = time.Since(d.began)
 		events := slices.DeleteFunc(slices.Clone(steps), func(e Event) bool { return !e.holdsAt(t) })
+		d.noteLeaving(events)
+		events = d.eventsOfMembers(events)
 		before := d.now
 		d.setFaults(events)
 		if d.apiWorks() && !d.faults.Has(Cluster, "api-down", "api-full") {
-			d.setObjects(objectsOf(d.site, events))
+			d.setMembers(events)
+			d.setObjects(objectsOf(d.site, d.members, events))
 			d.setPods(d.deployments.advance(events, d.world))
 		}
 		d.paused += d.now - before
@@ -93,7 +118,7 @@ func (d *director) settle(steps []Event) {
 func (d *director) record(format string, args ...any) {
 	d.now = time.Since(d.began)
 	d.changedAt = d.now
-	d.verdict.Diary = append(d.verdict.Diary, clock()+" "+fmt.Sprintf(format, args...))
+	d.note(format, args...)
 }
 
 // clock returns the time as the logs of the programs show it.
@@ -121,7 +146,7 @@ func (d *director) setFaults(events []Event) {
 }
 
 func (d *director) setObjects(wanted map[string]values) {
-	for _, name := range slices.Concat([]string{"peer", "pool"}, d.site.NodeNames(), d.services) {
+	for _, name := range slices.Concat([]string{"peer", "pool", otherPool}, d.members, d.services) {
 		before, after := d.objects[name], wanted[name]
 		if maps.Equal(before, after) && (before == nil) == (after == nil) {
 			continue

@@ -39,12 +39,13 @@ func (s Story) smaller() (all []Story) {
 	try(func(o *Story) { o.Events = slices.DeleteFunc(o.Events, func(e Event) bool { return e.Kind == "set" }) })
 	for i, e := range slices.Backward(s.Events) {
 		try(func(o *Story) { o.Events = slices.Delete(o.Events, i, i+1) })
-		if nodes := strings.Fields(e.Detail); e.Kind != "set" && len(nodes) > 1 {
+		if nodes := e.podNodes(); len(nodes) > 1 {
 			try(func(o *Story) { o.Events[i].Detail = strings.Join(nodes[1:], " ") })
 			try(func(o *Story) { o.Events[i].Detail = strings.Join(nodes[:len(nodes)-1], " ") })
 		}
 	}
 	try(func(o *Story) { o.Site.ControlPlanes = 0 })
+	try(func(o *Story) { o.Site.Switch = "" })
 	try(func(o *Story) { o.Site.Networks = 1 })
 	try(func(o *Story) { o.Site.Announce = "LAN" })
 	try(func(o *Story) { o.Site.Families = "ipv4" })
@@ -58,7 +59,7 @@ func (s Story) smaller() (all []Story) {
 // removeNode gives the last node the name of another, unless an event names that one.
 func (s *Story) removeNode(node string) {
 	last := fmt.Sprint("n", s.Site.Nodes)
-	if slices.ContainsFunc(s.Events, func(e Event) bool { return e.Target == node || e.Kind != "set" && strings.Contains(e.Detail, node) }) {
+	if slices.ContainsFunc(s.Events, func(e Event) bool { return e.Target == node || slices.Contains(e.podNodes(), node) }) {
 		return
 	}
 	s.Site.Nodes--

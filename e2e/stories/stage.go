@@ -19,10 +19,16 @@ type Stage interface {
 	Services() []*corev1.Service
 	// SetFaults begins and ends faults.
 	SetFaults(before, after Faults)
+	// Join boots a new node. Remove deletes the Node of one that is off, and no later call is about that node. After an
+	// error they are called again.
+	Join(node string) error
+	Remove(node string) error
 	// SetPods starts, changes and ends pods. After an error it is called again.
 	SetPods([]Pod) error
 	// Ask lets a moment pass, and returns what the client has seen of some frontends since the last call.
 	Ask([]Frontend) []Reply
+	// Link returns the state of the client's link.
+	Link() Link
 	// SourceOf returns the source IP of a pod's new connection to a host outside the cluster.
 	SourceOf(pod Pod, ipv4 bool) (netip.Addr, error)
 	// Status returns the verdict of kubectl fairlead status, and Why the summary of why for an address.
@@ -71,8 +77,23 @@ type Reply struct {
 	Answers []Answer
 	// Via has the nodes to which the client's packets go, if the stage knows them.
 	Via []string
-	// Broken names the backend of the client's long TCP connection, if that has just broken.
-	Broken string
+	// Broken is set if the client's long TCP connection has just broken.
+	Broken Break
+}
+
+// Break is the end of a connection.
+type Break struct {
+	Backend, Why string
+	// Waited is how long the client had been waiting for an answer.
+	Waited time.Duration
+}
+
+// Link is what a switch could find out.
+type Link struct {
+	// Holders has the nodes that answer ARP or NDP for each VIP.
+	Holders map[netip.Addr][]string
+	// ARPRate is the most ARP packets that a node has sent within a second, since the last call. It is 0 if the stage does not count them.
+	ARPRate int
 }
 
 // Answer is the name of a pod, a node or the server, and whether it saw the client's address.

@@ -2,7 +2,9 @@ package stories
 
 import (
 	"go/build"
+	"maps"
 	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -74,9 +76,50 @@ func TestTheManualHasEachException(t *testing.T) {
 
 func TestREADMEListsEachEvent(t *testing.T) {
 	page, err := os.ReadFile("README.md")
-	for name := range kinds {
+	for _, name := range slices.AppendSeq(slices.Clone(habits), maps.Keys(kinds)) {
 		if !strings.Contains(string(page), "`"+name) {
 			t.Errorf("README.md lacks %s: %v", name, err)
 		}
+	}
+}
+
+func TestHalfOfTheStoriesHaveOneCause(t *testing.T) {
+	settings, drawn := readSettings(t), map[string]bool{}
+	for seed := range uint64(2000) {
+		story := settings.Draw(seed)
+		if story.HasOneCause() != (seed%2 == 0) || len(story.servable()) == 0 {
+			t.Fatalf("seed %d has the wrong number of causes, or can serve nothing:\n%v", seed, story)
+		}
+		drawn[story.Site.Switch] = true
+		for _, e := range story.Events {
+			drawn[e.Kind] = true
+		}
+	}
+	for _, name := range append([]string{"join", "remove", "autoscale", "restore", "restore-unbumped", "flap", "arrive"}, habits...) {
+		if !drawn[name] {
+			t.Errorf("no story has %s", name)
+		}
+	}
+}
+
+func TestOnlyAStoryWithThreeCausesCanBeAKnownFailure(t *testing.T) {
+	const two = "at 1s for 2s kill n1\nat 1s for 2s cut-api n2\n"
+	folder, verdict := t.TempDir(), Verdict{Promise: "served"}
+	save := func(events string) (KnownFailures, error) {
+		if err := os.WriteFile(filepath.Join(folder, "rare.txtar"), []byte(Report(storyWith(t, events), verdict)), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		return ReadKnownFailures(folder)
+	}
+	if _, err := save(two); err == nil {
+		t.Error("a story with two causes is accepted")
+	}
+	known, err := save(two + "at 2s for 2s freeze n3")
+	relative := storyWith(t, "at 0s for 9s freeze n1\n"+two)
+	if file := known.Find(relative, verdict); file != "rare.txtar" {
+		t.Errorf("got %q, %v", file, err)
+	}
+	if known.Find(storyWith(t, two), verdict)+known.Find(relative, Verdict{Promise: "truth"}) != "" {
+		t.Error("another failure counts as known")
 	}
 }

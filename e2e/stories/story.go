@@ -24,13 +24,17 @@ type Site struct {
 	Announce, Families string
 	// Candidates is the speakers' flag. Further speakers rest.
 	Candidates int
+	// Switch is a habit of the switches, or empty.
+	Switch string
 }
 
 const siteFormat = "site nodes=%d control-planes=%d networks=%d announce=%s families=%s candidates=%d"
 
 // NodeNames returns n1, n2 and so on.
-func (s Site) NodeNames() (names []string) {
-	for i := range s.Nodes {
+func (s Site) NodeNames() []string { return nodeNames(s.Nodes) }
+
+func nodeNames(count int) (names []string) {
+	for i := range count {
 		names = append(names, "n"+strconv.Itoa(i+1))
 	}
 	return names
@@ -38,6 +42,13 @@ func (s Site) NodeNames() (names []string) {
 
 // BGP reports whether the client is behind a router that learns the VIPs by BGP.
 func (s Site) BGP() bool { return s.Announce == "BGP" }
+
+func (s Site) hasDataNetwork() bool { return s.Networks == 2 }
+func (s Site) isSmall() bool        { return s.Nodes <= 3 }
+func (s Site) hasSpareWorker() bool { return len(s.spareWorkers()) > 0 }
+
+// spareWorkers returns the nodes that can be removed. The first node and the control plane stay.
+func (s Site) spareWorkers() []string { return s.NodeNames()[max(s.ControlPlanes, 1):] }
 
 // Event is a line of a story. Without times it holds from the beginning to the end.
 type Event struct {
@@ -54,6 +65,16 @@ func (e Event) String() string {
 	return fmt.Sprintf("at %v for %v %s", e.At, e.For, text)
 }
 
+func (e Event) isCause() bool { return e.For > 0 }
+
+// podNodes returns the nodes on which the event starts pods.
+func (e Event) podNodes() []string {
+	if kinds[e.Kind].scope != ofService {
+		return nil
+	}
+	return strings.Fields(e.Detail)
+}
+
 // Story is a site, and what happens there.
 type Story struct {
 	Site   Site
@@ -63,7 +84,11 @@ type Story struct {
 // String returns the text that Parse reads.
 func (s Story) String() string {
 	site := s.Site
-	text := fmt.Sprintf(siteFormat+"\n", site.Nodes, site.ControlPlanes, site.Networks, site.Announce, site.Families, site.Candidates)
+	text := fmt.Sprintf(siteFormat, site.Nodes, site.ControlPlanes, site.Networks, site.Announce, site.Families, site.Candidates)
+	if site.Switch != "" {
+		text += " switch=" + site.Switch
+	}
+	text += "\n"
 	for _, e := range s.Events {
 		text += e.String() + "\n"
 	}
@@ -79,6 +104,7 @@ func Parse(text []byte) (s Story, err error) {
 		case site.Nodes == 0:
 			_, err = fmt.Sscanf(line, siteFormat, &site.Nodes, &site.ControlPlanes, &site.Networks, &site.Announce, &site.Families,
 				&site.Candidates)
+			_, site.Switch, _ = strings.Cut(line, " switch=")
 		default:
 			err = s.parseEvent(strings.Fields(line))
 		}
@@ -115,11 +141,24 @@ func (s Story) services() (names []string) {
 	return names
 }
 
+// causes returns the events with times. What follows from one, such as the end of an API server with its node, is no further cause.
+func (s Story) causes() []Event {
+	return slices.DeleteFunc(slices.Clone(s.Events), func(e Event) bool { return !e.isCause() })
+}
+
+// HasOneCause reports whether at most one thing happens, in a site where every Service can be served.
+func (s Story) HasOneCause() bool {
+	return len(s.causes()) <= 1 && slices.Equal(s.servable(), s.services())
+}
+
 // check returns an error if the story names something that its site lacks.
 func (s Story) check() error {
 	nodes := s.Site.NodeNames()
 	if len(s.services()) == 0 || s.Site.ControlPlanes > len(nodes) {
 		return errors.New("a story needs a Service, and a node for each control plane")
+	}
+	if s.Site.Switch != "" && !slices.Contains(habits, s.Site.Switch) {
+		return fmt.Errorf("switch=%s: write one of %v", s.Site.Switch, habits)
 	}
 	targets := slices.Concat(nodes, s.services(), []string{"all", "pool", "peer", Cluster})
 	for _, e := range s.Events {
@@ -127,8 +166,11 @@ func (s Story) check() error {
 		if !known || !k.fits(s.Site) || !slices.Contains(targets, e.Target) {
 			return fmt.Errorf("%q: the site has no such event or target", e)
 		}
-		for _, node := range strings.Fields(e.Detail) {
-			if e.Kind != "set" && !slices.Contains(nodes, node) {
+		if e.Kind == "remove" && !slices.Contains(s.Site.spareWorkers(), e.Target) {
+			return fmt.Errorf("%q: the first node and the control plane must stay", e)
+		}
+		for _, node := range e.podNodes() {
+			if !slices.Contains(nodes, node) {
 				return fmt.Errorf("%q: the site has no node %s", e, node)
 			}
 		}

@@ -22,8 +22,34 @@ type world struct {
 	beganAt, endedAt map[Fault]time.Duration
 	// editedAt is when each Service last changed in the API server, with its pool, its pods or the Nodes.
 	editedAt map[string]time.Duration
-	nodes    map[string]*history
+	// nodes has all nodes that have been members of the cluster.
+	nodes   map[string]*history
+	members []string
+	// oneCause is set while a story with one cause plays.
+	oneCause bool
 }
+
+func newWorld(story Story) *world {
+	w := &world{
+		site: story.Site, services: story.services(), faults: Faults{}, objects: map[string]values{},
+		beganAt: map[Fault]time.Duration{}, endedAt: map[Fault]time.Duration{}, editedAt: map[string]time.Duration{},
+		nodes: map[string]*history{},
+	}
+	for _, node := range w.site.NodeNames() {
+		w.addMember(node)
+	}
+	return w
+}
+
+// addMember adds a node that has just booted.
+func (w *world) addMember(node string) {
+	w.members = append(w.members, node)
+	w.objects[node] = values{}
+	w.nodes[node] = &history{knownTo: map[string]bool{}, off: w.now, dead: w.now, noSpeaker: w.now, uninformed: w.now}
+}
+
+// mayRest reports whether the cluster has had more speakers than candidates.
+func (w *world) mayRest() bool { return len(w.nodes) > w.site.Candidates }
 
 // history has the last times at which something was true of a node.
 type history struct {
@@ -47,13 +73,16 @@ type history struct {
 	spoke, fellSilent time.Duration
 	// unpinged says that a firewall dropped pings when the node was last alive.
 	unpinged bool
+	// wasDown says that its pods have ended at some time, or that Kubernetes may have given them up.
+	wasDown bool
 }
 
 // nodeGrace is the least time after which Kubernetes gives a silent node up.
 const nodeGrace = 30 * second
 
 func (w *world) followNodes() {
-	for node, h := range w.nodes {
+	for _, node := range w.members {
+		h := w.nodes[node]
 		w.followLife(node, h)
 		speaker := w.faults.Speaker(node)
 		if (speaker == "kill" || speaker == "restart") && w.onLink(node) {
@@ -95,6 +124,9 @@ func (w *world) followNodes() {
 }
 
 func (w *world) followLife(node string, h *history) {
+	if w.faults.Has(node, "poweroff", "no-pods") || w.objects[node] == nil || h.givenUp > 0 {
+		h.wasDown = true
+	}
 	if w.onLink(node) && !w.faults.Has(node, "no-pods", "cut-overlay") {
 		h.alive = w.now
 		h.unpinged = w.faults.Has(node, "cut-ping") || w.site.Families == "ipv4" && w.faults.Has(node, "cut-ping4")
@@ -116,7 +148,7 @@ func (w *world) hasAPI(node string) bool { return w.apiWorks() && w.faults.HasKu
 
 // anyNode reports whether a node passes a test.
 func (w *world) anyNode(passes func(node string) bool) bool {
-	return slices.ContainsFunc(w.site.NodeNames(), passes)
+	return slices.ContainsFunc(w.members, passes)
 }
 
 // onLink reports whether a node is on the link of the client or its router, which also carries the pod network.

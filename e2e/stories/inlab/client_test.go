@@ -85,7 +85,7 @@ func (c *client) ask(f stories.Frontend) {
 	c.tell(stories.Reply{Frontend: f, Answers: []stories.Answer{answer}})
 }
 
-// keepConnection uses one connection until it breaks.
+// keepConnection uses one connection until it breaks. It waits longer than a fault and the pauses of TCP last.
 func (c *client) keepConnection(ctx context.Context, f stories.Frontend) {
 	conn, err := net.DialTimeout("tcp", f.At.String(), patience)
 	if err != nil {
@@ -93,9 +93,10 @@ func (c *client) keepConnection(ctx context.Context, f stories.Frontend) {
 	}
 	defer conn.Close()
 	for backend := ""; ctx.Err() == nil; time.Sleep(time.Second) {
-		answer, err := c.exchange(conn, f, 5*time.Second)
+		asked := time.Now()
+		answer, err := c.exchange(conn, f, 3*time.Minute)
 		if err != nil {
-			c.tell(stories.Reply{Frontend: f, Broken: backend})
+			c.tell(stories.Reply{Frontend: f, Broken: stories.Break{Backend: backend, Why: err.Error(), Waited: time.Since(asked)}})
 			return
 		}
 		backend = answer.Backend

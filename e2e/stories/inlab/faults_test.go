@@ -25,7 +25,7 @@ func (s *stage) SetFaults(before, after stories.Faults) {
 		s.setGatewayEntry("permanent")
 	}
 	s.setSwitches(after)
-	for _, node := range s.story.Site.NodeNames() {
+	for _, node := range s.members {
 		s.setNode(node, before, after)
 	}
 	if s.cutsOnlyServer(before) && !s.cutsOnlyServer(after) && !after.Has("n1", "poweroff") {
@@ -91,9 +91,9 @@ chain input { type filter hook input priority 0; %[3]s
 chain output { type filter hook output priority 0; %[4]s
 %[2]s}
 chain forward { type filter hook forward priority 0;
-%[1]s%[2]s}
+%[1]s%[2]s%[5]s}
 }
-`, rules[0], rules[1], own[0], own[1])
+`, rules[0], rules[1], own[0], own[1], s.habitRules())
 	s.shell(topology.Fabric, "nft -f - <<'END'\n"+script+"END")
 }
 

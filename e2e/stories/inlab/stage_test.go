@@ -37,6 +37,8 @@ type stage struct {
 	// servers ends the server of each node, for backends of the kind Nodes.
 	servers  map[string]context.CancelFunc
 	booting  map[string]bool
+	members  []string
+	waiting  map[string]*corev1.Node // of the machines that have not joined yet
 	routed   bool
 	toClient *json.Encoder
 	asked    []stories.Frontend
@@ -46,20 +48,23 @@ type stage struct {
 	writtenAt time.Time
 	full      bool // etcd shall refuse writes
 	services  []*corev1.Service
+	holders   map[netip.Addr][]string
 }
 
 func newStage(t *testing.T, story stories.Story) *stage {
 	s := &stage{
 		t: t, story: story, pods: map[string]stories.Pod{}, servers: map[string]context.CancelFunc{}, replies: make(chan stories.Reply, 1<<16),
-		writtenAt: time.Now(), booting: map[string]bool{},
+		writtenAt: time.Now(), booting: map[string]bool{}, members: story.Site.NodeNames(), waiting: map[string]*corev1.Node{},
 	}
 	s.lab, s.ctx = scenario.Connect(t)
+	s.setSwitches(nil)
+	s.parkLaterNodes()
 	if s.hasRelay() {
 		must(t, exec.Command("kubectl", "apply", "-k", top+"/manifests/relay").Run())
 	}
 	for _, node := range story.Site.NodeNames() {
 		must(t, scenario.Until(scenario.WithTimeout(s.ctx, t), func() error { return s.lab.CheckKubeProxy(s.ctx, node) }))
-		if story.Site.Nodes <= story.Site.Candidates { // a resting speaker has no heartbeat
+		if len(story.Machines()) <= story.Site.Candidates { // a resting speaker has no heartbeat
 			must(t, scenario.Until(scenario.WithTimeout(s.ctx, t), func() error { return s.lab.CheckHeartbeat(s.ctx, node) }))
 		}
 		s.serveOn(node)
@@ -68,6 +73,7 @@ func newStage(t *testing.T, story stories.Story) *stage {
 	s.lab.Serve(t, s.clientHost(), "http:80")
 	s.startClient()
 	go s.watchAPI()
+	go s.watchLink()
 	return s
 }
 

@@ -72,7 +72,7 @@ func startLab(t *testing.T, story stories.Story) {
 	must(t, err)
 	site := story.Site
 	args := []string{
-		"run", "--quiet", "--nodes", strconv.Itoa(site.Nodes), "--control-planes", strconv.Itoa(site.ControlPlanes),
+		"run", "--quiet", "--nodes", strconv.Itoa(len(story.Machines())), "--control-planes", strconv.Itoa(site.ControlPlanes),
 		"--families", site.Families, fmt.Sprint("--data-network=", site.Networks == 2),
 	}
 	if site.Candidates == 3 {

@@ -1,0 +1,88 @@
+package stories
+
+import (
+	"slices"
+	"strings"
+)
+
+// checkConnection wants a connection to last as long as its backend. With one cause only a VIP that had to move may break it.
+// With more causes the promise holds while nothing happens to the Service.
+func (j *judge) checkConnection(s service, t *track, reply Reply) {
+	if j.oneCause {
+		loses := func(node string) bool { return t.mayUse(node) && j.losesConnections(s, node) }
+		isOfNode := j.faults.Any("own") && j.isStolen(reply.At.Addr())
+		t.hadToMove = t.hadToMove || isOfNode || j.anyNode(loses)
+	}
+	broken := reply.Broken
+	if broken.Backend == "" || j.isChanging(s.name) || !s.keepsConnections(broken.Backend) {
+		return
+	}
+	at := j.now - broken.Waited
+	excused := t.hadToMove
+	if !j.oneCause {
+		excused = len(j.faults) > 0 || at < t.movingUntil || j.anyMissedEdit(s)
+	}
+	if !excused && at > j.drainsUntil[s.name] {
+		j.broken("connections", "a connection to %s through %v broke: %s", broken.Backend, reply.Frontend, broken.Why)
+	}
+}
+
+// keepsConnections reports whether a pod, a node or the server has run all the time, and no setting ends its connections.
+func (s service) keepsConnections(backend string) bool {
+	if s.oneCause && s.pool["healthCheck.removeAfterSeconds"] != "" {
+		return false
+	}
+	hasRun := func(node string) bool { return !s.oneCause || !s.nodes[node].wasDown }
+	if isPod := strings.Contains(backend, "-"); !isPod {
+		return s.oneCause && (!isNode(backend) || hasRun(backend))
+	}
+	return s.anyPod(func(p Pod) bool {
+		drains := s.pool["drainSeconds"] == "" && s.now < s.editedAt[s.name]+drainTime
+		stays := s.isReady(p) || drains
+		return p.Name == backend && stays && hasRun(p.Node)
+	})
+}
+
+// losesConnections reports whether a plain announcer on a node would lose its connections now, or the manual lets
+// the VIP move from there.
+func (j *judge) losesConnections(s service, node string) bool {
+	if j.faults.Has(node, "poweroff", "shutdown", "damage-ipvs", "damage-nft") || j.objects[node] == nil {
+		return true
+	}
+	if s.usesRelay() && j.faults.Has(node, "kill-relay") {
+		return true
+	}
+	if len(j.members) == 2 && j.faults.Any("cut-hosts") { // two nodes cannot tell which of them is isolated
+		return true
+	}
+	return s.mustLeave(node) && s.hasSuccessor(node)
+}
+
+func (s service) hasSuccessor(node string) bool {
+	return s.anyNode(func(other string) bool { return other != node && s.mayTakeOver(other) })
+}
+
+// mustLeave reports whether the manual moves a VIP away from a node, if another node can serve.
+func (s service) mustLeave(node string) bool {
+	if isEmptied := len(s.objects[node]) > 0; isEmptied {
+		return true
+	}
+	if s.faults.Has(node, "kill", "freeze", "cut-api") || !s.faults.OnLAN(node) || !s.onLink(node) {
+		return true
+	}
+	return slices.ContainsFunc(s.sharers(), func(o service) bool {
+		followsPods := o.hasEgress() && s.now < s.editedAt[o.name]+editTime
+		othersDoBetter := !o.canServe(node) && o.anyNode(o.canServe)
+		return followsPods || othersDoBetter
+	})
+}
+
+// mayTakeOver reports whether a node is sound, and a candidate for the VIP. When a switch fails, no node is.
+func (s service) mayTakeOver(node string) bool {
+	isSound := s.onLink(node) && s.faults.OnLAN(node) && s.faults.Speaker(node) == ""
+	needsPod := s.isLocal() && !s.asks("backend", "backends.kind", "Nodes", "NodePort", "Static")
+	if needsPod && !s.anyPod(func(p Pod) bool { return p.Node == node && s.isReady(p) }) {
+		return false
+	}
+	return isSound && selects(s.pool["nodeSelector"], node)
+}

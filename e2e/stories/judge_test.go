@@ -1,0 +1,126 @@
+package stories
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+var testVIP = netip.MustParseAddr("192.0.2.112")
+
+func storyWith(t *testing.T, events string) Story {
+	t.Helper()
+	const site = "site nodes=3 control-planes=1 networks=1 announce=LAN families=ipv4 candidates=16 switch=counts-arp\nservice a n3\n"
+	story, err := Parse([]byte(site + events))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return story
+}
+
+// span is a time of a story, in seconds.
+type span struct{ from, to float64 }
+
+func (s span) has(t time.Duration) bool { return s.from <= t.Seconds() && t.Seconds() < s.to }
+
+// flawed stands for a load balancer with given flaws. Its VIP is on n1, and on n2 after the first gap.
+type flawed struct {
+	Stage
+	gap, secondGap, twoHolders, resets, floods span
+
+	now    time.Duration
+	faults Faults
+}
+
+func (f *flawed) Layout() Layout        { return Layout{} }
+func (f *flawed) APIWorks() bool        { return f.faults.OnLAN("n1") }
+func (f *flawed) Status() bool          { return false }
+func (f *flawed) Why(netip.Addr) string { return "" }
+
+func (f *flawed) Services() []*corev1.Service {
+	service := &corev1.Service{}
+	service.Name = "a"
+	service.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: testVIP.String()}}
+	return []*corev1.Service{service}
+}
+
+func (f *flawed) Link() (link Link) {
+	if f.twoHolders.has(f.now) {
+		link.Holders = map[netip.Addr][]string{testVIP: {"n1", "n2"}}
+	}
+	if f.floods.has(f.now) {
+		link.ARPRate = arpLimit + 1
+	}
+	return link
+}
+
+func (f *flawed) Ask(frontends []Frontend) []Reply {
+	reply := Reply{Frontend: frontends[0], Via: []string{"n1"}, Answers: []Answer{{Backend: "a-1"}}}
+	if f.gap.to > 0 && f.now.Seconds() >= f.gap.to {
+		reply.Via = []string{"n2"}
+	}
+	if f.gap.has(f.now) || f.secondGap.has(f.now) {
+		reply.Failure, reply.Answers = "no answer", nil
+	}
+	if f.resets.has(f.now) {
+		reply.Broken = Break{Backend: "a-1"}
+	}
+	return []Reply{reply}
+}
+
+// judged plays the faults of a story for a minute.
+func (f *flawed) judged(story Story) Verdict {
+	j := newJudge(story, f)
+	j.oneCause = story.HasOneCause()
+	j.objects = objectsOf(story.Site, j.members, story.Events)
+	j.pods = []Pod{{Name: "a-1", Service: "a", Node: "n3"}}
+	for f.now = second; f.now < time.Minute; f.now += second / 10 {
+		j.now, f.faults = f.now, Faults{}
+		for _, e := range story.steps() {
+			if e.isCause() && e.holdsAt(f.now) {
+				f.faults[Fault{e.Kind, e.Target}] = true
+			}
+		}
+		if !f.APIWorks() {
+			f.faults[noAPI] = true
+		}
+		j.faultsChanged(f.faults)
+		j.look()
+	}
+	return j.verdict
+}
+
+func TestTheJudgeNoticesFlaws(t *testing.T) {
+	const (
+		death     = "at 20s for 20s poweroff n1\n"
+		twoCauses = death + "at 19s for 21s skew n2"
+	)
+	for _, c := range []struct {
+		name, events string
+		stage        flawed
+		broken       string
+	}{
+		{"a quick failover may break connections", death, flawed{gap: span{20, 20.8}, resets: span{20, 21}}, ""},
+		{"a death with the API server is one cause", death, flawed{gap: span{20, 21.5}}, "served"},
+		{"two causes get more time", twoCauses, flawed{gap: span{20, 29}}, ""},
+		{"that time ends when answers have returned", twoCauses, flawed{gap: span{20, 21}, secondGap: span{25, 26}}, "served"},
+		{"a frozen speaker costs a late gap", "at 20s for 20s freeze n1", flawed{gap: span{24, 24.3}}, ""},
+		{"but no long one", "at 20s for 20s freeze n1", flawed{gap: span{23, 25}}, "served"},
+		{"and none if no other node is a candidate", "set a externalTrafficPolicy Local\nat 20s for 20s freeze n3", flawed{gap: span{24, 24.3}}, "served"},
+		{"a flap of all ports breaks no connection", "at 20s for 3s flap all", flawed{resets: span{21, 22}}, "connections"},
+		{"nor does a new speaker", "at 20s for 3s restart n1", flawed{resets: span{21, 22}}, "connections"},
+		{"nor the death of another node", "at 20s for 9s poweroff n2", flawed{resets: span{21, 22}}, "connections"},
+		{"two nodes may serve for a handover", "at 20s for 20s cut-api n1", flawed{twoHolders: span{25, 30}}, ""},
+		{"but no longer", "at 20s for 20s cut-api n1", flawed{twoHolders: span{25, 35}}, "link"},
+		{"a split brain ends with two causes, too", "at 1s for 2s skew all\nat 1s for 2s kill n2", flawed{twoHolders: span{5, 45}}, "link"},
+		{"the switch counts ARP", death, flawed{gap: span{20, 20.8}, floods: span{21, 22}}, "link"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			if verdict := c.stage.judged(storyWith(t, c.events)); verdict.Promise != c.broken {
+				t.Errorf("got the broken promise %q (%s), want %q", verdict.Promise, verdict.How, c.broken)
+			}
+		})
+	}
+}
