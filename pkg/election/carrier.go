@@ -35,6 +35,19 @@ func (d *decider) peerHasCarrier(vip VIP) bool {
 	})
 }
 
+// withoutLatecomers leaves out the candidates that have joined since the loss of the carrier, if another one works. The loss
+// calls a resting speaker. That one has never pinged this node, so it would go on using the pods here.
+func (d *decider) withoutLatecomers(vip VIP) VIP {
+	lostAt := d.view.States[vip.Name].Since // CarrierAt also follows the candidates
+	standbys := slices.DeleteFunc(slices.Clone(vip.Candidates), func(node string) bool {
+		return !d.working[node] || d.peers.unreachable[node] || d.view.Peers[node].EpochSeen > lostAt
+	})
+	if len(standbys) > 0 {
+		vip.Candidates = standbys
+	}
+	return vip
+}
+
 // awaitCarrier keeps the VIP without gratuitous ARP, and looks for a peer with a carrier.
 func (t *transition) awaitCarrier() {
 	t.enter(Doubting, "", reasonNoCarrier)

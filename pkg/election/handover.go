@@ -49,6 +49,7 @@ func (d *decider) handOver(vip VIP, place *placement) {
 	case d.view.Stopping:
 		cause = "its speaker ended"
 	case vip.NoCarrier:
+		others = d.withoutLatecomers(others)
 		cause = "its interface " + vip.Link + " had no carrier"
 	case d.isCandidate(vip):
 		cause = "the API server answers its speaker too slowly"
