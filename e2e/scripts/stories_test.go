@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -45,12 +46,14 @@ func playStory(t *testing.T, story stories.Story) (verdict stories.Verdict, logg
 // The least shares, in percent, of the requests that are owed after a fault has hit their path, if a node can serve them. A
 // new excuse in the judge lowers the share. Raise these numbers when the share rises.
 const (
-	owedInFirstSeeds = 0
+	owedInFirstSeeds = 66
 	// owedInAnySeeds leaves room for chance, which is small from manyStories on.
-	owedInAnySeeds, manyStories = 0, 500
+	owedInAnySeeds, manyStories = 50, 500
 )
 
 func TestStories(t *testing.T) {
+	threads := runtime.GOMAXPROCS(1) // the programs take turns on the virtual clock, so more threads cost more CPU time
+	defer runtime.GOMAXPROCS(threads)
 	settings, errSettings := stories.ReadSettings("../..")
 	known, errKnown := stories.ReadKnownFailures("../stories/known-failures")
 	if err := errors.Join(errSettings, errKnown); err != nil {

@@ -57,7 +57,7 @@ func (f *flawed) Link() (link Link) {
 }
 
 func (f *flawed) Ask(frontends []Frontend) []Reply {
-	reply := Reply{Frontend: frontends[0], Via: []string{"n1"}, Answers: []Answer{{Backend: "a-1"}}}
+	reply := Reply{Frontend: frontends[0], Via: []string{"n1"}, Answers: []Answer{{Backend: "a-1", SawClient: true}}}
 	if f.gap.to > 0 && f.now.Seconds() >= f.gap.to {
 		reply.Via = []string{"n2"}
 	}
