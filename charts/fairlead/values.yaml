@@ -26,12 +26,18 @@ controller:
   resources: {}       # replaces that of the manifests, if set; likewise tolerations
   nodeSelector: {}
   tolerations: []
+  affinity: {}        # the controllers prefer different nodes, unless podAntiAffinity is set
+  podAnnotations: {}
+  priorityClassName: "" # empty: system-cluster-critical
   extraArgs: []
 
 speaker:
   resources: {}
   nodeSelector: {}
   tolerations: []
+  affinity: {}
+  podAnnotations: {}
+  priorityClassName: "" # empty: system-node-critical
   extraArgs: []
   seLinuxType: ""     # empty means spc_t, or with modulesAtBoot (Talos) the type of the runtime
   modulesAtBoot: false # true where nodes load ip_vs and ip_vs_mh at boot: on Talos no container may load them
@@ -40,6 +46,8 @@ speaker:
 relay:
   enabled: false
   resources: {}
+  podAnnotations: {}
+  priorityClassName: "" # empty: that of the speakers
   extraArgs: []
 
 # Installs and updates the CustomResourceDefinitions. They stay when the release is uninstalled, and VIPs with them.

@@ -10,7 +10,9 @@
 {{- else if eq .object.metadata.name "fairlead-relay" -}}
   {{- /* The relay runs wherever a speaker does. */ -}}
   {{- $values := merge (pick .root.Values.speaker "nodeSelector" "tolerations") .root.Values.relay -}}
-  {{- include "fairlead.pod" (dict "root" .root "pod" .object.spec.template.spec "values" $values) -}}
+  {{- $_ := set $values "affinity" (pick (.root.Values.speaker.affinity | default dict) "nodeAffinity") -}}
+  {{- $_ := set $values "priorityClassName" ($values.priorityClassName | default .root.Values.speaker.priorityClassName) -}}
+  {{- include "fairlead.pod" (dict "root" .root "template" .object.spec.template "values" $values) -}}
 {{- else if eq .object.kind "DaemonSet" -}}
   {{- include "fairlead.speaker" . -}}
 {{- end -}}
@@ -25,7 +27,7 @@
   {{- $context := .object.spec.template.spec.securityContext -}}
   {{- $_ := unset (unset $context "runAsUser") "runAsGroup" -}}
 {{- end -}}
-{{- include "fairlead.pod" (dict "root" .root "pod" .object.spec.template.spec "values" .root.Values.controller) -}}
+{{- include "fairlead.pod" (dict "root" .root "template" .object.spec.template "values" .root.Values.controller) -}}
 {{- end -}}
 
 {{- define "fairlead.speaker" -}}
@@ -63,11 +65,11 @@
 {{- with .root.Values.speaker.seLinuxType | default (.root.Capabilities.APIVersions.Has "security.openshift.io/v1" | ternary "spc_t" "") -}}
   {{- $_ := set $pod "securityContext" (merge (dict "seLinuxOptions" (dict "type" .)) ($pod.securityContext | default dict)) -}}
 {{- end -}}
-{{- include "fairlead.pod" (dict "root" .root "pod" $pod "values" .root.Values.speaker) -}}
+{{- include "fairlead.pod" (dict "root" .root "template" .object.spec.template "values" .root.Values.speaker) -}}
 {{- end -}}
 
 {{- define "fairlead.pod" -}}
-{{- $root := .root -}}{{- $pod := .pod -}}
+{{- $root := .root -}}{{- $pod := .template.spec -}}{{- $metadata := .template.metadata -}}
 {{- $container := first $pod.containers -}}
 {{- range concat ($pod.initContainers | default list) $pod.containers -}}
   {{- $_ := set . "image" $root.Values.image -}}
@@ -77,6 +79,11 @@
 {{- with .values.resources -}}{{- $_ := set $container "resources" . -}}{{- end -}}
 {{- with .values.nodeSelector -}}{{- $_ := set $pod "nodeSelector" (merge (deepCopy .) $pod.nodeSelector) -}}{{- end -}}
 {{- with .values.tolerations -}}{{- $_ := set $pod "tolerations" . -}}{{- end -}}
+{{- range $kind, $rules := .values.affinity -}}{{- $_ := set $pod "affinity" (set ($pod.affinity | default dict) $kind $rules) -}}{{- end -}}
+{{- range $key, $text := .values.podAnnotations -}}
+  {{- $_ := set $metadata "annotations" (set ($metadata.annotations | default dict) $key $text) -}}
+{{- end -}}
+{{- with .values.priorityClassName -}}{{- $_ := set $pod "priorityClassName" . -}}{{- end -}}
 {{- with .values.extraArgs -}}{{- $_ := set $container "args" (concat $container.args .) -}}{{- end -}}
 {{- end -}}
 
