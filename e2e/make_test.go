@@ -85,7 +85,7 @@ func TestOnlyTestsThatShouldHaveRunAreSkipped(t *testing.T) {
 }
 
 func TestPodmanPushesAllPlatforms(t *testing.T) {
-	standIns := map[string]string{"docker": "echo buildah 1.28.2", "podman": "echo amd64"}
+	standIns := map[string]string{"docker": "echo buildah 1.28.2", "podman": "echo amd64", "go": "exit 0"}
 	out, err := shell(t, "make image IMAGE=registry.invalid/f:1 IMAGE_ARGS='--platform linux/amd64,linux/arm64 --push'", standIns)
 	if err != nil {
 		t.Error(err)

@@ -20,7 +20,7 @@ func (p *clusterDemo) sendRequests(ctx context.Context) error {
 		servers := map[string]int{}
 		var last string
 		sent := 0
-		for ; sent < fewestRequests || sent < mostRequests && len(servers) < len(p.nodes); sent++ {
+		for ; sent < fewestRequests || (sent < mostRequests && len(servers) < len(p.nodes)); sent++ {
 			answer, err := p.Output(ctx, "client", "curl", "-s", "--max-time", "2", url)
 			if err != nil {
 				return err
