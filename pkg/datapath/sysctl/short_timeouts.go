@@ -7,17 +7,20 @@ import (
 )
 
 // openStates are the TCP states of conntrack in which a connection is still open. Their timeouts must exceed the
-// seconds by which nftables/rules/port-reuse.nft recognizes a closed connection, as the kernel's defaults do.
+// seconds by which nftables/rules/port-reuse.nft recognizes a closed connection.
 var openStates = []struct {
 	name    string
 	seconds int
-}{{"established", 120}, {"unacknowledged", 120}, {"max_retrans", 120}, {"fin_wait", 30}}
+}{{"established", 120}, {"unacknowledged", 120}, {"max_retrans", 120}, {"close_wait", 120}, {"fin_wait", 30}}
 
 // ShortTimeouts lists the timeouts of conntrack that make an open connection look closed, each with the value it needs.
 func (s *Sysctls) ShortTimeouts() (short []string) {
 	for _, state := range openStates {
 		path := "netfilter/nf_conntrack_tcp_timeout_" + state.name
 		text, _ := s.read(path) // Apply reports a kernel without conntrack
+		if path == halfClosed.path && text == halfClosedDefault {
+			continue // Apply raises it
+		}
 		if seconds, err := strconv.Atoi(text); err == nil && seconds <= state.seconds {
 			short = append(short, fmt.Sprintf("%s above %d", sysctlName(path), state.seconds))
 		}
