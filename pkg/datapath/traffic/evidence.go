@@ -52,6 +52,9 @@ func (i *interval) bareSize() uint64 {
 	return bareTCP6
 }
 
+// errorHeaders returns what an ICMP error adds to the packet that it quotes.
+func (i *interval) errorHeaders() uint64 { return i.bareSize() - tcpHeader + icmpHeader }
+
 // byCounters judges an interval without conntrack.
 func (i *interval) byCounters() evidence {
 	if i.frontend.Proto == model.UDP {
@@ -60,7 +63,8 @@ func (i *interval) byCounters() evidence {
 		}
 		return undecided
 	}
-	isScan := i.BytesIn < i.PacketsIn*(i.bareSize()+minSYNOptions)
+	sendsData := i.BytesOut > i.PacketsOut*(i.errorHeaders()+i.bareSize()+maxSYNOptions) // whose ACKs may be bare
+	isScan := !sendsData && i.BytesIn < i.PacketsIn*(i.bareSize()+minSYNOptions)
 	onlyResets := i.PacketsOut > 0 && i.BytesOut == i.PacketsOut*i.bareSize()
 	switch {
 	case i.tunnelled:
@@ -86,7 +90,7 @@ func (i *interval) repeatsHandshakes() bool {
 // looksRejected reports whether the packets have the sizes of SYNs, and of ICMP errors that quote them. A connection that
 // this node itself rejects leaves no conntrack entry.
 func (i *interval) looksRejected() bool {
-	bareError := 2*i.bareSize() - tcpHeader + icmpHeader
+	bareError := i.errorHeaders() + i.bareSize()
 	onlySYNs := i.BytesIn <= i.PacketsIn*(i.bareSize()+maxSYNOptions)
 	onlyErrors := i.BytesOut >= i.PacketsOut*(bareError+minSYNOptions) && i.BytesOut <= i.PacketsOut*(bareError+maxSYNOptions)
 	return onlySYNs && onlyErrors
@@ -137,7 +141,7 @@ func (s sample) hasStuckClient() bool {
 // ones. whole says that the sample has all connections.
 func (i *interval) byConntrack(before, now sample, whole bool) evidence {
 	if i.frontend.Proto == model.UDP {
-		return judgeUDP(now, whole)
+		return i.judgeUDP(before, now, whole)
 	}
 	fresh := now.since(before)
 	if before != nil && fresh[model.ProgressCompleted] > 0 {
@@ -159,13 +163,34 @@ func (i *interval) byConntrack(before, now sample, whole bool) evidence {
 	return noEvidence
 }
 
-// judgeUDP judges a backend for which IPVS has counted answers. If no flow has a reply, all were ICMP errors.
-func judgeUDP(flows sample, whole bool) evidence {
+// judgeUDP judges a backend for which IPVS has counted answers. If no flow has a reply, all were ICMP errors. An old flow
+// keeps its reply while its client sends, so beside such flows the sizes must show errors, too.
+func (i *interval) judgeUDP(before, now sample, whole bool) evidence {
+	if now.since(nil)[model.ProgressCompleted] == 0 {
+		if whole && len(now) > 0 {
+			return unanswered
+		}
+		return noEvidence
+	}
+	fresh := now.since(before)
+	hasNewReply := before != nil && fresh[model.ProgressCompleted] > 0
 	switch {
-	case flows.since(nil)[model.ProgressCompleted] > 0:
+	case hasNewReply || !i.quotesDatagrams():
 		return answered
-	case whole && len(flows) > 0:
+	case whole && fresh[model.ProgressUnanswered] > 0:
 		return unanswered
 	}
 	return noEvidence
+}
+
+// quotesDatagrams reports whether the mean answer has about the size of an ICMP error for the mean datagram. Hosts limit
+// the rate of their errors, so not each datagram gets one.
+func (i *interval) quotesDatagrams() bool {
+	const tolerance = 8
+	if i.PacketsOut == 0 || i.PacketsIn == 0 {
+		return false
+	}
+	expected := i.BytesIn/i.PacketsIn + i.errorHeaders()
+	mean := i.BytesOut / i.PacketsOut
+	return mean+tolerance >= expected && mean <= expected+tolerance
 }

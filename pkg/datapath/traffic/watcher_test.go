@@ -134,3 +134,15 @@ func TestConnectionsThatTheNodeItselfRejectsAreReportedWithoutConntrackEntries(t
 		expectReport(t, "a policy for a pod of this node", k.play(reportedWithin, []exchange{local}), "[10.0.0.1]")
 	})
 }
+
+func TestAnOldUDPFlowNeitherHidesADeadServerNorRaisesAnAlarm(t *testing.T) {
+	k := newFakeKernel(model.Frontend{Addr: web.Addr, Port: 53, Proto: model.UDP})
+	k.play(window, []exchange{request})
+	expectReport(t, "ignored datagrams beside a living flow", k.play(time.Minute, []exchange{oldStream, dropped}), "")
+	expectReport(t, "a dead server", k.play(reportedWithin, []exchange{rejected}), "[10.0.0.1]")
+}
+
+func TestTheBareACKsOfADownloadAreNoScan(t *testing.T) {
+	download := exchange{in: make([]uint64, 100), out: []uint64{1400}, isOld: true}
+	expectReport(t, "dropped SYNs", newFakeKernel(web).play(reportedWithin, []exchange{download, dropped}), "[10.0.0.1]")
+}
