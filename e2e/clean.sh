@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Removes what the set-up has put into $FAIRLEAD_CACHE (default ~/.cache/fairlead), and the directory if it has nothing else.
+# Removes the lab's cache at its default place. A directory that the user has named may hold other files, and stays.
 set -euo pipefail
-cache=${FAIRLEAD_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/fairlead}
+. "$(dirname "$0")/common.sh"
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/fairlead
+[ "${FAIRLEAD_CACHE:-$cache}" = "$cache" ] ||
+  fail "FAIRLEAD_CACHE is $FAIRLEAD_CACHE, which may also hold files of yours: check it, and remove it yourself"
 [ -d "$cache" ] || { echo "There is no cache at $cache. If you ran the lab with sudo, run this with sudo, too."; exit 0; }
-rm -rf --one-file-system "$cache"/{setup,servers,firewalls,kind} \
-  "$cache"/{kubernetes,kernel,lab-kernel,build-lab-kernel,debian,nft,traefik,release}-*
-rmdir --ignore-fail-on-non-empty "$cache"
-echo "Removed the lab's files from $cache. go clean -cache -modcache empties the caches of Go."
+rm -rf --one-file-system "$cache"
+echo "Removed $cache. go clean -cache -modcache empties the caches of Go."

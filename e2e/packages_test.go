@@ -30,12 +30,22 @@ func TestAServerIsUnpackedAgainOnlyIfALibraryIsGone(t *testing.T) {
 	out, err := shell(t, `set -e; for installed in liba 'liba libb' libb; do
 		echo "with $installed"
 		test -e "$(INSTALLED=$installed e2e/servers/get.sh frr)/usr/sbin/bgpd"
-	done
-	touch ~/.cache/fairlead/mine; e2e/clean.sh >/dev/null; ls ~/.cache/fairlead`, standIns)
-	const want = "with liba\nunpacking frr\nwith liba libb\nwith libb\nunpacking frr\nmine\n"
+	done`, standIns)
+	const want = "with liba\nunpacking frr\nwith liba libb\nwith libb\nunpacking frr\n"
 	if err != nil || out != want {
 		t.Errorf("error %v and\n%s\nwant\n%s", err, out, want)
 	}
+}
+
+func TestOnlyTheDefaultCacheIsRemoved(t *testing.T) {
+	out, err := shell(t, `mkdir -p ~/.cache/fairlead/servers ~/data/servers/frr/mine
+		FAIRLEAD_CACHE=~/data e2e/clean.sh
+		FAIRLEAD_CACHE=~/data e2e/servers/get.sh frr
+		e2e/clean.sh && test -e ~/data/servers/frr/mine && ! test -e ~/.cache/fairlead`, offlineUbuntu())
+	if err != nil {
+		t.Errorf("%v:\n%s", err, out)
+	}
+	wantParts(t, out, "remove it yourself", "the lab has not made")
 }
 
 func TestAKernelIsDownloadedOnlyFromANamedPlace(t *testing.T) {

@@ -31,7 +31,7 @@ if [ $kernel$kubernetes = therethere ]; then
   exec go build "${flags[@]}" -o bin/ "$@"
 fi
 
-echo "The first run sets up the lab in $cache, which make clean-cache removes. It will:"
+echo "The first run sets up the lab in $cache. It will:"
 echo "- compile Fairlead"
 [ $kubernetes = there ] || echo "- download Kubernetes"
 [ -z "$servers" ] || echo "- unpack the servers that the tests use, without installing them"
@@ -40,7 +40,7 @@ echo "If you stop it, the next run goes on from there. Later runs start in secon
 
 parts=$cache/setup
 mkdir -p "$parts"
-rm -f "$parts"/*
+rm -f "$parts"/{programs,stale,modules,compiled,failed}
 
 # start NAME COMMAND... runs a part in the background, and records if it fails. The part has a process group of its own,
 # so that a signal ends its compilers, too.

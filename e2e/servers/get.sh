@@ -28,6 +28,7 @@ download() {
 
 unpack() {
   local root=.new/root deb dir
+  [ ! -e "$1" ] || [ -e "$1/libraries" ] || fail "the lab has not made $PWD/$1: move it, or set FAIRLEAD_CACHE to an empty directory"
   rm -rf .new
   mkdir -p .new/partial $root/{etc,usr/{bin,sbin,lib,share}}
   { download "$1" || { apt-get update; download "$1"; }; } >.new/log 2>&1 ||
