@@ -37,6 +37,8 @@ type Result struct {
 	// Unknown paths may work: they have never answered, a firewall drops the pings, or the
 	// neighbour table has no room for them.
 	Unknown []Path
+	// Revived says that a path has come back at some time, even if the caller has missed the Result in which it was dead.
+	Revived bool
 }
 
 // Verdict is what a Result says about one Path.

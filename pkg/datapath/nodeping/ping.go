@@ -266,6 +266,7 @@ func (p *Pinger) publishResult() {
 	}
 	now.Unknown = append(now.Unknown, p.skipped...)
 	last := p.Result()
+	now.Revived = last.Revived || len(now.Dead) < len(last.Dead)
 	if !slices.Equal(last.Dead, now.Dead) || !slices.Equal(last.Unknown, now.Unknown) {
 		p.result.Store(&now)
 		p.config.Notify()

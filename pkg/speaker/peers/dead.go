@@ -118,9 +118,9 @@ func (t *Table) ReportedDead() map[string]bool {
 	return dead
 }
 
-// inheritDead lets a new speaker begin with the dead nodes in the heartbeats. They count until its own pings name a dead node.
+// inheritDead lets a new speaker begin with the dead nodes in the heartbeats. They count until its own pings have named a dead node.
 func (t *Table) inheritDead(last *Table) []string {
-	if t.in.Pings == nil || len(t.FoundDead()) > 0 {
+	if t.in.Pings == nil || t.in.Pings.Revived || len(t.FoundDead()) > 0 {
 		return nil
 	}
 	if last != nil && last.in.Pings != nil {

@@ -166,6 +166,10 @@ func TestANewSpeakerInheritsDeadNodesUntilItsPingsFindOne(t *testing.T) {
 	expect(cluster(), "n1", "n3")
 	expect(after(deadAt(nodeping.ToNode)).in, "n1")
 	expect(in)
+
+	table = Build(in, nil)
+	in.Pings = &nodeping.Result{Revived: true} // no reconcile saw them dead
+	expect(in)
 }
 
 func TestWhenTheSecondSpeakerTakesADuty(t *testing.T) {
