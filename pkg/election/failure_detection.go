@@ -6,12 +6,13 @@ import (
 	"time"
 )
 
-// This file says when a peer is dead, so that other nodes take its VIPs.
+// This file says when a peer is dead, so that other nodes take its VIPs. Whether its pods still get connections is
+// another question, which Peer.Dead in package speaker/peers answers.
 //
 //	keepalive replies   UDP port   ARP or NDP for its VIPs   the peer is dead
 //	arrive                                                   when its heartbeat expires: livesUntil
-//	none                closed                               at once, because the process has ended: endedFrom
-//	none                drops      no answer                 at once, because the node is gone: vanishedFrom
+//	none                closed                               after refusedFor, because the process has ended: endedFrom
+//	none                drops      no answer                 after Timing.Silence, because the node is gone: vanishedFrom
 //	none                drops      an answer                 when its heartbeat expires
 //	none from any peer                                       when its heartbeat expires, but see hearsNobody
 //
@@ -115,7 +116,8 @@ func (d *decider) goneFrom(node string) Instant {
 // switch that has dropped the probes.
 func (d *decider) refusesOnLink(node string) bool {
 	sharesLink := func(vip VIP) bool { return !vip.SeparateLink && d.standsByFor(node, vip) }
-	return d.isBetweenSpeakers(node) && slices.ContainsFunc(d.view.VIPs, sharesLink)
+	isFresh := d.isWithin(refusalsWithin, d.view.Liveness[node].RefusedAt)
+	return d.isBetweenSpeakers(node) && isFresh && slices.ContainsFunc(d.view.VIPs, sharesLink)
 }
 
 // unwitnessedLink returns a second link on which the VIPs of a restarting holder do not answer, if no witness has shown

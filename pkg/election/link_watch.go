@@ -77,7 +77,8 @@ func (d *decider) watchLinks() {
 			d.out.WatchProbes[at] = watch.VIP
 		}
 		isLinkFault := d.peerAnswers(at.Node) || d.view.hearsNoHostOn(at.Link) // otherwise the whole node is dead
-		if !d.isOffLink(at) || !isLinkFault {
+		isMissing := d.isOffLink(at) || d.isOnlyOneUnheard(at)
+		if !isMissing || !isLinkFault {
 			continue
 		}
 		d.requestWitness(at.Link, 0)
@@ -87,6 +88,20 @@ func (d *decider) watchLinks() {
 		}
 	}
 	slices.SortFunc(d.out.LinkFaults, func(a, b LinkFault) int { return cmp.Compare(a.VIP, b.VIP) })
+}
+
+// isOnlyOneUnheard reports whether a holder has never answered on a link on which probes pass to another peer. Its port may
+// lack the VLAN. That is worth a report, but too little for a takeover.
+func (d *decider) isOnlyOneUnheard(at NodeLink) bool {
+	if !d.view.Watches[at].Lost {
+		return false
+	}
+	for other := range d.view.ProbesPass {
+		if other.Link == at.Link {
+			return true
+		}
+	}
+	return false
 }
 
 // chooseWatches picks a VIP for each holder and link to watch.

@@ -114,7 +114,7 @@ func (m *Metrics) countPeerStates(states map[string]PeerState, changes [][2]Peer
 		switch before, after := change[0], change[1]; {
 		case before == Suspected && after == Alive:
 			m.doubts.Inc()
-		case !before.isDead() && after.isDead():
+		case !before.isSilent() && after.isSilent():
 			m.verdicts.WithLabelValues(string(after)).Inc()
 		}
 	}

@@ -111,7 +111,7 @@ const (
 	Alive PeerState = "alive"
 	// Suspected is a peer that did not answer in time, and may live nevertheless.
 	Suspected PeerState = "doubted"
-	// Refused is a peer whose process has ended on a living node. Silent is any other dead peer.
+	// Refused is a peer whose process has ended on a living node. Silent is any other peer whose keepalives have stopped.
 	Refused PeerState = "refused"
 	Silent  PeerState = "silent"
 )
@@ -152,7 +152,7 @@ func (s *State) SetLiveness(liveness map[string]PeerLiveness) {
 	s.view.Liveness = liveness
 }
 
-// recordPeerStates stores the states of the peers, and logs which peers died and which live again.
+// recordPeerStates stores the states of the peers, and logs which peers fell silent and which answer again.
 func (s *State) recordPeerStates(now Instant, states map[string]PeerState) {
 	for node, state := range states {
 		last := cmp.Or(s.peerStates[node], Alive)
@@ -161,20 +161,20 @@ func (s *State) recordPeerStates(now Instant, states map[string]PeerState) {
 		}
 		s.signals.PeerStateChanges = append(s.signals.PeerStateChanges, [2]PeerState{last, state})
 		switch {
-		case last.isDead() && !state.isDead():
+		case last.isSilent() && !state.isSilent():
 			s.view.ReturnedAt = now
 			s.signals.Decide = true
 			s.logger.Info("Peer answers again", "peer", node)
-		case !last.isDead() && state == Refused:
-			s.logger.Info("Peer is dead", "peer", node, "reason",
+		case !last.isSilent() && state == Refused:
+			s.logger.Info("Peer is silent", "peer", node, "reason",
 				"the node refuses keepalives, so the speaker has exited")
-		case !last.isDead() && state == Silent:
-			s.logger.Info("Peer is dead", "peer", node, "reason", "the node does not answer")
+		case !last.isSilent() && state == Silent:
+			s.logger.Info("Peer is silent", "peer", node, "reason", "the node does not answer")
 		}
 	}
 	var silent, cannotWrite []string
 	for node, state := range states {
-		if state.isDead() {
+		if state.isSilent() {
 			silent = append(silent, node)
 		}
 		if s.cannotWrite(node, state) {
@@ -195,10 +195,10 @@ func (s *State) recordPeerStates(now Instant, states map[string]PeerState) {
 // cannotWrite reports whether a peer says that its writes fail, or has not renewed since it fell silent.
 func (s *State) cannotWrite(node string, state PeerState) bool {
 	liveness := s.view.Liveness[node]
-	if state.isDead() {
+	if state.isSilent() {
 		return s.view.Peers[node].VersionSeen < liveness.silentFrom(s.timing)
 	}
 	return liveness.LacksAPI
 }
 
-func (s PeerState) isDead() bool { return s == Refused || s == Silent }
+func (s PeerState) isSilent() bool { return s == Refused || s == Silent }

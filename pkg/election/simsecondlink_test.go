@@ -74,3 +74,18 @@ func TestAllVIPsHaveOneHolderAfterFaultsOfTheSecondLink(t *testing.T) {
 	playAll(t, setup{policy: Hold, liveness: true, secondLink: true}, func(*sim) func() error { return anything }, allHeld,
 		losesData, losesData, losesCarrier, losesAPI, freezes, isCordoned, heals, heals)
 }
+
+func TestAHolderThatAloneNeverAnsweredIsReported(t *testing.T) {
+	t.Parallel()
+	s := newSim(1, setup{nodes: 3, vips: 1, policy: Hold, liveness: true, secondLink: true})
+	s.playFor(t, begun, oneAnnounces(s))
+	i := slices.Index(s.nodes, s.holderOf(t, s.vips[0]))
+	next, watcher := s.nodes[(i+1)%3], s.nodes[(i+2)%3]
+	s.strike(fault{node: i + 1, kind: isWanted})
+	s.playFor(t, time.Second, anything)
+	next.half = 1
+	s.playFor(t, 20*time.Second, anything)
+	if faults := watcher.state.view.LinkFaults; len(faults) != 1 || faults[0].Holder != next.name {
+		t.Errorf("%s reports %v, want a fault of %s", watcher.name, faults, next.name)
+	}
+}

@@ -252,6 +252,9 @@ func (s *State) SetVIPs(now Instant, vips []VIP, from Status) {
 		vips[i].Seen = now
 		if last := before[vips[i].Name]; last != nil {
 			vips[i].keepTimes(last, now)
+			if last.NoCarrier && !vips[i].NoCarrier { // the switch may have stopped forwarding before it took the carrier
+				s.forgetSearch(s.view.serverOf(last.Name))
+			}
 		}
 		changed = changed || !vips[i].equal(s.view.VIPs[i])
 	}

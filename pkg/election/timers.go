@@ -43,6 +43,7 @@ func (d *decider) setTimers() {
 			d.wakeAt(liveness.suspectedFrom(d.timing))
 			d.wakeAt(liveness.silentFrom(d.timing))
 			d.wakeAt(d.lateFrom(node))
+			d.wakeAt(liveness.RefusedAt.Add(refusalsWithin))
 		}
 	}
 }

@@ -95,6 +95,8 @@ const (
 	overdueAfter = 50 * time.Millisecond
 	// refusedFor is how long a node must refuse keepalives before its speaker counts as ended.
 	refusedFor = 400 * time.Millisecond
+	// refusalsWithin is the longest pause between two refusals of a living kernel, which sends one a second (icmp_ratelimit).
+	refusalsWithin = 1300 * time.Millisecond
 	// togetherWithin is how close two silences must begin to have one cause.
 	togetherWithin = 1600 * time.Millisecond
 	// suspectSelfFor is how long a revoked speaker takes its own node for cut off.

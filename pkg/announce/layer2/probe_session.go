@@ -116,7 +116,7 @@ func (s *probeSession) questionFor(b model.Binding) (q question, needed bool) {
 	if h.anyAnswer {
 		return h.question(b, t.isAsked() && s.round == 1), isRegular || !t.isAsked()
 	}
-	isSample := h.bindings[s.round%len(h.bindings)] == b
+	isSample := h.bindings[min(s.round, len(h.bindings)-1)] == b
 	return h.question(b, s.round == 1), isRegular && isSample && !h.doubted
 }
 

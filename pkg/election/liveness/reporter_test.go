@@ -21,7 +21,7 @@ func TestOnlyLivingPeersWithoutAnswersAreUnheard(t *testing.T) {
 		"an answer is late":                    {unanswered: 2 * time.Second},
 		"the peer died, and its Lease is left": {unanswered: 20 * time.Second, unheard: 19 * time.Second},
 		"the peer is dead":                     {unanswered: time.Minute, unheard: 40 * time.Second, dead: true},
-		"the peer knows no peer keepalives":      {unanswered: time.Minute, gossips: true},
+		"the peer knows no peer keepalives":    {unanswered: time.Minute, gossips: true},
 	} {
 		status := election.Status{Peers: election.PeerStatuses{
 			{Node: "n2", Heartbeat: &election.Info{Gossips: test.gossips}, Alive: !test.dead, Heard: true, UnheardFor: test.unheard},
