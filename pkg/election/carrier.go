@@ -19,7 +19,7 @@ func (d *decider) awaitsCarrier(vip VIP) bool {
 		return false
 	}
 	state := d.view.States[vip.Name]
-	peerIsBetter := state.PeerHasCarrierAt > 0 && d.isPast(state.PeerHasCarrierAt.Add(d.timing.Silence))
+	peerIsBetter := state.HandOverAt > 0 && d.isPast(state.HandOverAt)
 	return state.Phase.serves() && !peerIsBetter
 }
 
@@ -30,7 +30,9 @@ func (d *decider) peerHasCarrier(vip VIP) bool {
 	}
 	return slices.ContainsFunc(vip.Candidates, func(node string) bool {
 		// The renewal may have gone to an API server on this very node.
-		isCutOff := d.view.hasAnswered(d.view.Peers[node]) && d.view.Liveness[node].ProbeSentAt < vip.CarrierAt
+		peer := d.view.Peers[node]
+		hasRenewed := peer.VersionSeen > vip.CarrierAt.Add(watchLag) // keepalives may need the lost link
+		isCutOff := d.view.hasAnswered(peer) && d.view.Liveness[node].ProbeSentAt < vip.CarrierAt && !hasRenewed
 		return d.working[node] && !isCutOff
 	})
 }
@@ -52,12 +54,17 @@ func (d *decider) withoutLatecomers(vip VIP) VIP {
 func (t *transition) awaitCarrier() {
 	t.enter(Doubting, "", reasonNoCarrier)
 	if !t.peerHasCarrier(*t.vip) {
-		t.PeerHasCarrierAt = 0
+		t.HandOverAt = 0
+		t.AllLostCarrier = t.AllLostCarrier || len(t.vip.Candidates) == 0
 		t.requestKeepalives(t.vip.CarrierAt)
 		return
 	}
-	t.PeerHasCarrierAt = cmp.Or(t.PeerHasCarrierAt, t.now)
-	t.wakeAt(t.PeerHasCarrierAt.Add(t.timing.Silence))
+	wait := t.timing.Silence
+	if t.AllLostCarrier { // the switch brings its ports up one after the other
+		wait = max(wait, portsUpWithin)
+	}
+	t.HandOverAt = cmp.Or(t.HandOverAt, t.now.Add(wait))
+	t.wakeAt(t.HandOverAt)
 }
 
 // hasNoClients reports whether the node has not announced the VIP since it lost its carrier. If the VIP has a new holder,

@@ -44,8 +44,10 @@ type VIPState struct {
 	Rank      int
 	TurnsFrom Instant
 	Probe     Probe
-	// PeerHasCarrierAt is since when a peer has a carrier while this node has none, or 0.
-	PeerHasCarrierAt Instant
+	// HandOverAt is when the node gives the VIP to a peer that has a carrier while this node has none, or 0.
+	// AllLostCarrier says that no candidate had one meanwhile.
+	HandOverAt     Instant
+	AllLostCarrier bool
 }
 
 // advanceVIPs brings the state of each VIP up to date, and lists the VIPs to hold.
