@@ -166,3 +166,16 @@ func TestPreferencesComeToRestAfterFaults(t *testing.T) {
 		}
 	}
 }
+
+func TestAHostHasNoRoleBeforeItsFirstCheckAndWhileItStops(t *testing.T) {
+	playSites(t, setup{hosts: 2, settings: preempting(Preemption{})}, func(s site) {
+		s.report(0, Report{Pending: true})
+		s.staysOn(time.Second, "lb1")
+		s.hosts[1].state.stopping = true
+		for i, host := range s.hosts {
+			if role := host.state.role(s.time(host), testVIP); role != NoRole {
+				t.Errorf("host %d has the role %v", i, role)
+			}
+		}
+	})
+}

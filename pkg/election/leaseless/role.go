@@ -25,8 +25,12 @@ func (s *state) role(now election.Instant, name string) Role {
 	switch report := s.reports[v.leader]; {
 	case v.carrier.lostAt > 0 && now >= s.leavesAt(v): // a peer may have taken the VIP
 		return Unfit
+	case v.held && report.Pending: // after a boot a server may still start, and must not be promoted yet
+		return NoRole
 	case v.held:
 		return Holder
+	case s.stopping: // its next state is the stop
+		return NoRole
 	case isIneligible || report.Fault:
 		return Unfit
 	case report.Pending:

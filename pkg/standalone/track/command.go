@@ -29,8 +29,8 @@ const searchPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 // outputGrace is how long the output of a command is read after its exit. A child may keep the pipe open.
 const outputGrace = 100 * time.Millisecond
 
-// interpreter matches the programs whose first argument is the real program.
-var interpreter = regexp.MustCompile(`^((ba|da|k|z)?sh|perl|python[\d.]*)$`)
+// interpreter matches the programs that run one of their arguments.
+var interpreter = regexp.MustCompile(`^((ba|da|k|z)?sh|perl|python[\d.]*|ruby|env|timeout|nice|sudo)$`)
 
 // program is a command that may run on this host.
 type program struct {
@@ -56,10 +56,38 @@ func prepare(command lbyaml.Command) (program, error) {
 	if err := checkPermissions(out.path, uid); err != nil {
 		return program{}, err
 	}
-	if interpreter.MatchString(filepath.Base(out.path)) && len(command.Args) > 1 && filepath.IsAbs(command.Args[1]) {
-		return out, checkPermissions(command.Args[1], uid)
+	for _, script := range scriptsOf(command.Args) {
+		if err := checkPermissions(script, uid); err != nil {
+			return program{}, err
+		}
 	}
 	return out, nil
+}
+
+// scriptsOf returns the files that a command runs through interpreters, as in timeout 2 bash -e /etc/check.sh. The arguments
+// of the first other program are its data.
+func scriptsOf(args []string) (scripts []string) {
+	isInterpreter := func(name string) bool { return interpreter.MatchString(filepath.Base(name)) }
+	if !isInterpreter(args[0]) {
+		return nil
+	}
+	for i, arg := range args[1:] {
+		isShellLine := args[i] == "-c"
+		if isShellLine {
+			arg = arg[:strings.IndexAny(arg+" ", " \t\n;|&<>")]
+		}
+		path, err := findProgram(arg)
+		if filepath.IsAbs(arg) { // a script need not be executable
+			path, err = arg, nil
+		}
+		if err == nil {
+			scripts = append(scripts, path)
+		}
+		if isShellLine || (err == nil && !isInterpreter(path)) {
+			break
+		}
+	}
+	return scripts
 }
 
 func findProgram(name string) (string, error) {
