@@ -24,6 +24,7 @@ func TestServicesAreLeftToCiliumWhereIPVSGetsNoAnswers(t *testing.T) {
 	}{
 		"host routing and Local":   {cilium: routes, frontend: local, left: true, text: "eBPF host routing"},
 		"host routing and Cluster": {cilium: routes},
+		"IPsec":                    {cilium: model.Cilium{ReplacesKubeProxy: true, HostRouting: true, IPsec: true}, frontend: local},
 		"unknown settings":         {cilium: model.Cilium{Unread: true}, frontend: local},
 		"no conntrack":             {cilium: untracks, left: true, text: "installNoConntrackIptablesRules"},
 		"confirmed":                {cilium: untracks, frontend: v1alpha1.Frontend{Forwarding: v1alpha1.ForwardServiceProxy}, left: true},

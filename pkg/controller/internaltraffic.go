@@ -27,7 +27,7 @@ func (p *kubeProxyFacts) add(info election.Info) {
 	p.ipvsMode = p.ipvsMode || info.ProxyUsesIPVS
 	p.isolated = p.isolated || info.Isolated
 	if info.Cilium.ReplacesKubeProxy {
-		p.ciliumRoutes = p.ciliumRoutes || info.Cilium.HostRouting
+		p.ciliumRoutes = p.ciliumRoutes || (info.Cilium.HostRouting && !info.Cilium.IPsec)
 		p.ciliumUntracks = p.ciliumUntracks || info.Cilium.NoConntrack
 	}
 }

@@ -30,6 +30,7 @@ func ReadCilium(ctx context.Context, core kubernetes.Interface) (model.Cilium, e
 	return model.Cilium{
 		ReplacesKubeProxy: on("kube-proxy-replacement"),
 		HostRouting:       !needsNetfilter && found.Data["kube-proxy-replacement"] != "false",
+		IPsec:             on("enable-ipsec"),
 		NoConntrack:       on("install-no-conntrack-iptables-rules"),
 	}, nil
 }

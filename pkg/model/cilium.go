@@ -8,6 +8,8 @@ type Cilium struct {
 	ReplacesKubeProxy bool `json:"replacesKubeProxy,omitempty"`
 	// HostRouting says that packets of pods leave the node past netfilter (eBPF host routing).
 	HostRouting bool `json:"hostRouting,omitempty"`
+	// IPsec says that HostRouting is uncertain, because some versions of Cilium fall back to netfilter with it.
+	IPsec bool `json:"ipsec,omitempty"`
 	// NoConntrack says that conntrack ignores the pod network, so that no SNAT is undone.
 	NoConntrack bool `json:"noConntrack,omitempty"`
 }
