@@ -60,6 +60,7 @@ type setup struct {
 	rosters     bool          // the speakers follow a roster, unless they are old
 	local       bool          // only the first node may hold the first VIP
 	secondLink  bool          // the VIPs are on another link than the keepalives
+	apiNetwork  bool          // a lost carrier does not cut a node from the API server
 	broken      broken
 }
 

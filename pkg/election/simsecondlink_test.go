@@ -93,7 +93,7 @@ func TestAHolderThatAloneNeverAnsweredIsReported(t *testing.T) {
 // Here it is the API server that has a network of its own. The standby has no majority, and cannot revoke the holder.
 func TestOneOfTwoNodesLosesItsCarrierAndKeepsTheAPIServer(t *testing.T) {
 	t.Parallel()
-	clusters(t, []int{2}, setup{}, func(t *testing.T, s *sim) {
+	clusters(t, []int{2}, setup{apiNetwork: true}, func(t *testing.T, s *sim) {
 		old := s.holderOf(t, s.vips[0])
 		s.setCarrier(old, false)
 		s.playFor(t, 20*time.Second, servedWithin(s, 2*takeoverLimit))

@@ -70,7 +70,7 @@ func (s *sim) lacksAPI(n *simNode) bool {
 			off++
 		}
 	}
-	return n.cut || n.noCarrier || s.apiOut || off > 0 && 2*off >= s.setup.servers
+	return n.cut || (n.noCarrier && !s.setup.apiNetwork) || s.apiOut || off > 0 && 2*off >= s.setup.servers
 }
 
 // start sends a request, and gives the request up after TSelf as Elector does.
