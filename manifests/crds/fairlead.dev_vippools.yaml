@@ -613,7 +613,8 @@ spec:
                       whenAllFail decides what happens to connections if fewer than quorum backends are healthy and
                       lastResort is empty. Open sends connections to all backends as if there were no health check,
                       because an attempt is better than refusing all clients. Closed refuses all clients with an
-                      ICMP error (port unreachable).
+                      ICMP error (port unreachable). With Closed, a new backend of kind Static or Nodes gets no
+                      connections until it has passed its first check.
                     enum:
                     - Open
                     - Closed
