@@ -71,9 +71,13 @@ func (s service) mustLeave(node string) bool {
 		return true
 	}
 	return slices.ContainsFunc(s.sharers(), func(o service) bool {
+		if o.isLocal() && !o.anyPod(o.isReady) { // no node is a candidate, and the next holder is elected anew
+			return true
+		}
 		followsPods := o.hasEgress() && s.now < s.editedAt[o.name]+editTime
-		othersDoBetter := !o.canServe(node) && o.anyNode(o.canServe)
-		return followsPods || othersDoBetter
+		// With two networks a holder that reaches no backend hands over to a backend's node, which it still hears.
+		othersMayDoBetter := o.anyNode(o.canServe) || s.site.hasDataNetwork()
+		return followsPods || (othersMayDoBetter && !o.canServe(node))
 	})
 }
 
@@ -81,7 +85,7 @@ func (s service) mustLeave(node string) bool {
 func (s service) mayTakeOver(node string) bool {
 	isSound := s.onLink(node) && s.faults.OnLAN(node) && s.faults.Speaker(node) == ""
 	needsPod := s.isLocal() && !s.asks("backend", "backends.kind", "Nodes", "NodePort", "Static")
-	if needsPod && !s.anyPod(func(p Pod) bool { return p.Node == node && s.isReady(p) }) {
+	if needsPod && !s.hasPodOn(node) {
 		return false
 	}
 	return isSound && selects(s.pool["nodeSelector"], node)
