@@ -165,11 +165,22 @@ func (d *drainer) drains(addr netip.AddrPort) bool {
 	if d.spec.DrainSeconds != nil {
 		limit = time.Duration(*d.spec.DrainSeconds) * time.Second
 	}
-	return d.continues(Drain{
+	drain := Drain{
 		Frontend: d.virtualService.Frontend, Backend: addr, Limit: limit, Pod: d.podPhase(addr.Addr()),
 		WhilePodLives: onPods(d.spec) && d.spec.DrainSeconds == nil,
 		Anywhere:      d.routed || d.snapshot.isTransparent(d.spec) || d.traffic.marked,
-	})
+	}
+	if d.isNodePortOfDeadNode(addr) {
+		drain.Pod, drain.WhilePodLives = PodListed, false
+	}
+	return d.continues(drain)
+}
+
+// isNodePortOfDeadNode reports whether a backend is silent with its node, and no pod that has ended. A frontend goes
+// straight to its pods while all other nodes seem dead, as when the switch fails. Connections to NodePorts wait meanwhile.
+func (d *drainer) isNodePortOfDeadNode(addr netip.AddrPort) bool {
+	isNodePort := d.spec.NodePort != 0 && int32(addr.Port()) == d.spec.NodePort
+	return isNodePort && d.snapshot.DeadNodes[addr.Addr().String()] != ""
 }
 
 // continues reports whether a drain goes on, and lists the drain as draining or overdue.
