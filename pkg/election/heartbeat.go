@@ -202,11 +202,11 @@ func (s *State) announceRestart() (*Request, error) {
 		return nil, errors.New("this speaker has no heartbeat")
 	}
 	// The speaker may still find that its node shuts down, and must then know the version to end its epoch.
-	remember := func(_ Instant, written *coordinationv1.Lease, err error) (*Request, error) {
+	remember := func(now Instant, written *coordinationv1.Lease, err error) (*Request, error) {
 		if err == nil {
 			s.leases[written.Name] = written
 		}
-		return nil, err
+		return noFollowUp(now, written, err)
 	}
 	write := func(last *coordinationv1.Lease) *Request {
 		lease := last.DeepCopy()

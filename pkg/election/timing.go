@@ -158,7 +158,10 @@ func DefaultTiming() Timing {
 }
 
 // The bounds of the failover timeout. The lower one is the default.
-const MinFailoverTimeout, MaxFailoverTimeout = 400 * time.Millisecond, 10 * time.Second
+const (
+	MinFailoverTimeout = 400 * time.Millisecond
+	MaxFailoverTimeout = 10 * time.Second
+)
 
 // WithFailoverTimeout returns the timing by which a holder may be silent for a longer time. A paused holder renews nothing
 // either, so its heartbeat and its permit last that much longer.

@@ -67,9 +67,9 @@ func (c *converter) reject(s *statement, format string, args ...any) {
 }
 
 // skip adds a note that covers a statement with its whole block.
-func (c *converter) skip(s *statement, format string, args ...any) {
+func (c *converter) skip(s *statement, why string) {
 	s.reported = true
-	c.notes.add(s, format, args...)
+	c.notes.add(s, "%s", why)
 }
 
 // reportUnread names all that the conversion has not read in a block. It repeats no values, which may be passwords.

@@ -15,8 +15,8 @@ const (
 	// kernelIdleTimeout is the kernel's default (net/netfilter/ipvs/ip_vs_proto_tcp.c,
 	// tcp_timeouts).
 	kernelIdleTimeout = 15 * time.Minute
-	// chosenSeconds are added to the whole minutes that a user has chosen. Later processes recognise Fairlead's value by them.
-	chosenSeconds = 7 * time.Second
+	// chosenMarker is added to the whole minutes that a user has chosen. Later processes recognise Fairlead's value by it.
+	chosenMarker = 7 * time.Second
 )
 
 // RaiseIdleTimeout raises the timeout of silent TCP connections to IdleTimeout and returns the
@@ -27,7 +27,7 @@ func (k *Kernel) RaiseIdleTimeout() (time.Duration, error) {
 
 // SetIdleTimeout sets the timeout that a user has chosen, in whole minutes. It also replaces that of another program.
 func (k *Kernel) SetIdleTimeout(minutes time.Duration) error {
-	_, err := k.replaceIdleTimeout(minutes+chosenSeconds, func(time.Duration) bool { return true })
+	_, err := k.replaceIdleTimeout(minutes+chosenMarker, func(time.Duration) bool { return true })
 	return err
 }
 
@@ -48,7 +48,7 @@ func (k *Kernel) ResetIdleTimeout() error {
 
 // isReplaceable reports whether a timeout is the kernel's or Fairlead's.
 func isReplaceable(timeout time.Duration) bool {
-	isChosen := timeout > time.Minute && timeout%time.Minute == chosenSeconds
+	isChosen := timeout > time.Minute && timeout%time.Minute == chosenMarker
 	return isChosen || timeout == kernelIdleTimeout || timeout == IdleTimeout
 }
 

@@ -81,7 +81,7 @@ func better(cost int, host string, than int, other string) bool {
 // ownRating rates the host. A check without a result is no reason to let go: the process may have restarted.
 func (s *state) ownRating(v *vip) rating {
 	report := s.reports[v.leader]
-	r := rating{priority: cmp.Or(report.Priority, DefaultPriority), position: position(v.order, s.own)}
+	r := rating{health: healthy, priority: cmp.Or(report.Priority, DefaultPriority), position: position(v.order, s.own)}
 	switch {
 	case report.Fault, report.Pending && !v.held:
 		r.health = faulty
@@ -94,7 +94,7 @@ func (s *state) ownRating(v *vip) rating {
 // ratingOf rates a peer, and reports whether the peer may hold the VIP at all.
 func ratingOf(name string, v *vip, p living) (r rating, fit bool) {
 	report := p.heartbeat.Reports[v.leader]
-	r = rating{priority: cmp.Or(report.Priority, DefaultPriority), position: position(v.order, p.heartbeat.Addresses)}
+	r = rating{health: healthy, priority: cmp.Or(report.Priority, DefaultPriority), position: position(v.order, p.heartbeat.Addresses)}
 	switch {
 	case report.Fault || report.Pending:
 		r.health = faulty
