@@ -71,13 +71,9 @@ func (s service) mustLeave(node string) bool {
 		return true
 	}
 	return slices.ContainsFunc(s.sharers(), func(o service) bool {
-		if o.isLocal() && !o.anyPod(o.isReady) { // no node is a candidate, and the next holder is elected anew
-			return true
-		}
 		followsPods := o.hasEgress() && s.now < s.editedAt[o.name]+editTime
-		// With two networks a holder that reaches no backend hands over to a backend's node, which it still hears.
-		othersMayDoBetter := o.anyNode(o.canServe) || s.site.hasDataNetwork()
-		return followsPods || (othersMayDoBetter && !o.canServe(node))
+		othersDoBetter := !o.canServe(node) && o.anyNode(o.canServe)
+		return followsPods || othersDoBetter
 	})
 }
 

@@ -14,11 +14,14 @@ func (d *decider) placeVIPs() {
 		return
 	}
 	place := newPlacement(d.view.VIPs, d.working, d.peers.unreachable)
-	place.serving = d.announcerOf
+	place.serving = d.nodeWithConnections
 	var free, moving []VIP
 	for _, vip := range d.view.VIPs {
 		node, held := d.holderOf(vip.Name)
 		own := held && node == d.view.Self.Node
+		if own && d.refugeIsUnheard(vip) {
+			d.requestWitness(vip.Link, vip.MoveSeen)
+		}
 		switch {
 		case own && d.belongsElsewhere(vip):
 			moving = append(moving, vip)
@@ -45,6 +48,18 @@ func (d *decider) placeVIPs() {
 	for _, vip := range free {
 		d.acquire(vip, place.assign(vip))
 	}
+}
+
+// nodeWithConnections returns the node that announces a VIP, or gave it up because no node could hold it. That node has kept
+// the VIP's connections.
+func (d *decider) nodeWithConnections(vip string) string {
+	if node := d.announcerOf(vip); node != "" {
+		return node
+	}
+	if lease := d.view.Leases[vip]; lease.Holder.Node == "" && !d.peers.unreachable[lease.Author.Node] {
+		return lease.Author.Node
+	}
+	return ""
 }
 
 // belongsElsewhere reports whether another node should have a VIP of this node.

@@ -64,7 +64,7 @@ func (e *Elector) HeardAnnouncement(vip, mac string) {
 
 // HeardProbe calls State.HeardProbe.
 func (e *Elector) HeardProbe(link, mac string) {
-	e.update(func(Instant) { e.state.HeardProbe(link, mac) })
+	e.update(func(now Instant) { e.state.HeardProbe(now, link, mac) })
 }
 
 // Inherit calls State.Inherit.

@@ -17,16 +17,10 @@ func (d *decider) mustMove(vip VIP) bool {
 	if to == "" || to == d.view.Self.Node || !slices.Contains(vip.Candidates, to) {
 		return false
 	}
-	if vip.MoveReason != "" && !d.isPast(d.ownMoveFrom(vip)) {
+	if vip.MoveReason != "" && !d.refugeMayHelp(vip) {
 		return false
 	}
 	return d.working[to] && !d.peers.unreachable[to] && d.view.Peers[to].Epoch != ""
-}
-
-// ownMoveFrom returns when a move may begin for which the speaker itself has asked. Its backends also seem dead during a
-// pause of the network, and for a moment after a loss of carrier.
-func (d *decider) ownMoveFrom(vip VIP) Instant {
-	return max(mayProbeFrom(vip), vip.MoveSeen.Add(d.timing.Silence-MinFailoverTimeout))
 }
 
 // renewalsTimeOut reports whether the node cannot use the API server, and no peer will take its VIPs: its renewals

@@ -135,8 +135,9 @@ func (d *decider) considerForWatch(vip VIP, leftToOthers map[NodeLink][]string) 
 	if isChosen && !chosen.prefers(vip.Name) {
 		return
 	}
-	// No watch ends while it finds a fault, and a former holder watches its successor.
-	mustWatch := isChosen || watch.Misses > 0 || d.view.States[vip.Name].Phase.serves()
+	// No watch ends while it finds a fault. A former holder watches its successor, and a refuge its holder.
+	isInvolved := d.view.States[vip.Name].Phase.serves() || d.isCalledDeadBy(at.Node)
+	mustWatch := isChosen || watch.Misses > 0 || isInvolved
 	if !mustWatch && (model.Same(leftToOthers[at], vip.Candidates) || d.watcherRank(vip, at.Node) >= watchersPerLink) {
 		leftToOthers[at] = vip.Candidates
 		return
@@ -201,11 +202,15 @@ func (s *State) Watched(now Instant, at NodeLink, vip string, answers Answers) {
 }
 
 // HeardProbe handles an ARP or NDP probe of the host with a MAC address.
-func (s *State) HeardProbe(link, mac string) {
+func (s *State) HeardProbe(now Instant, link, mac string) {
 	at := NodeLink{s.nodeWithMAC[mac], link}
 	if at.Node == "" {
 		return
 	}
+	if slices.Contains(s.info.DeadNodes, at.Node) {
+		s.heardRefuge(now, at)
+	}
+	s.view.ProbeHeardAt[at] = now
 	delete(s.view.OffLinkAt, at)
 	if watch, watched := s.view.Watches[at]; watched && !s.view.ProbesPass[at] { // the misses until now mean nothing
 		watch.Misses, watch.Lost = 0, false

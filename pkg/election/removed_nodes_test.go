@@ -19,7 +19,7 @@ func TestOnlyARemovedNodeIsForgotten(t *testing.T) {
 		info := Info{Interfaces: []model.Interface{{Name: "eth0", MAC: node}}}
 		fillHeartbeat(lease, Identity{node, "1"}, info, time.Second, metav1.NowMicro())
 		s.LeaseChanged(second, lease)
-		s.HeardProbe("eth0", node)
+		s.HeardProbe(second, "eth0", node)
 		s.LeaseDeleted(2*second, lease)
 	}
 	s.SetLiveness(map[string]PeerLiveness{"stays": {}})

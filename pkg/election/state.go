@@ -96,7 +96,7 @@ func NewState(
 			States: map[string]VIPState{}, Rivals: map[string]string{}, GivenUp: map[string]string{},
 			Searches: map[string]Search{}, Watches: map[NodeLink]LinkWatch{}, Infos: map[string]Info{},
 			Witnesses: map[string]Probe{}, ProbesPass: map[NodeLink]bool{},
-			OffLinkAt: map[NodeLink]Instant{},
+			OffLinkAt: map[NodeLink]Instant{}, ProbeHeardAt: map[NodeLink]Instant{},
 		},
 		successorHeard: map[string]Instant{}, withoutHeartbeat: map[string]Instant{},
 		nodeWithMAC: map[string]string{}, renewalsSeen: map[string]Instant{},

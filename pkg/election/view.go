@@ -51,7 +51,7 @@ type HolderLease struct {
 // VIP is an existing VIP, with its candidates.
 type VIP struct {
 	Name string
-	// Seen is when the speaker first saw the VIP.
+	// Seen is when the speaker first saw the VIP, or saw it get candidates after a time without any.
 	Seen Instant
 	// Candidates are the nodes that may hold the VIP, by their Node objects and interfaces.
 	// Candidates include nodes with dead speakers.
@@ -63,6 +63,8 @@ type VIP struct {
 	Weights map[string]int
 	// MoveTo is the node to which a user has asked to move the VIP. With a MoveReason the speaker itself asks.
 	MoveTo, MoveReason string
+	// MoveToUnreached says that pings do not reach the pods of that node.
+	MoveToUnreached bool
 	// MoveSeen is when MoveTo last changed. SetVIPs fills it in.
 	MoveSeen Instant
 	// LeaveReason is the reason why the node may not hold the VIP, if any.
@@ -86,6 +88,9 @@ func (v VIP) without(node string) VIP {
 // keepTimes fills in the times of a VIP that the speaker has passed before.
 func (v *VIP) keepTimes(last *VIP, now Instant) {
 	v.Seen, v.CarrierAt, v.MoveSeen = last.Seen, last.CarrierAt, last.MoveSeen
+	if len(last.Candidates) == 0 && len(v.Candidates) > 0 { // their turns begin now
+		v.Seen = now
+	}
 	if v.MoveTo != last.MoveTo {
 		v.MoveSeen = now
 	}
@@ -155,6 +160,10 @@ type View struct {
 	Witnesses map[string]Probe
 	// ProbesPass has the peers that have answered a probe of this node on a link, or whose own probe has arrived there.
 	ProbesPass map[NodeLink]bool
+	// ProbeHeardAt is when a probe of a peer last arrived on a link.
+	ProbeHeardAt map[NodeLink]Instant
+	// RefugeBackAt is when a node for which a move had to wait was heard on its link again.
+	RefugeBackAt Instant
 	// OffLinkAt is when a holder was last found gone from a link, unless it has been heard there since.
 	OffLinkAt map[NodeLink]Instant
 

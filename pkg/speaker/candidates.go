@@ -118,6 +118,7 @@ func (s *Speaker) electionVIP(r *row, livenessLink string) election.VIP {
 	}
 	if node := s.refuges[vip.Name]; node != "" && vip.MoveTo == "" {
 		vip.MoveTo = node
+		vip.MoveToUnreached = s.peers.Find(node).Dead()
 		vip.MoveReason = "it reached no backend through the pod network"
 	}
 	return vip

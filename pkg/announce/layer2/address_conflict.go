@@ -185,14 +185,17 @@ func senderOf(frame []byte) (mac macAddr, probing bool) {
 }
 
 // claimReportInterval is the minimum time between two calls of Config.Seen for the same host and
-// address.
-const claimReportInterval = time.Second
+// address. That for probes is below the pause between those of a watching standby.
+const claimReportInterval, probeReportInterval = time.Second, 500 * time.Millisecond
 
 // processClaims reports new address claims to Config.Seen, and ends the probe sessions whose time is over.
 func (a *Announcer) processClaims() {
 	now := time.Now()
 	a.catchUp(now)
-	maps.DeleteFunc(a.reported, func(_ claimKey, at time.Time) bool {
+	maps.DeleteFunc(a.reported, func(key claimKey, at time.Time) bool {
+		if key.probing {
+			return now.Sub(at) >= probeReportInterval
+		}
 		return now.Sub(at) >= claimReportInterval
 	})
 	pending := a.monitor.takePending()

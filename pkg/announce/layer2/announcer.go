@@ -43,7 +43,7 @@ type Config struct {
 	// announcing works again. OnError must not call the Announcer. Optional.
 	OnError func(model.Binding, error)
 	// Seen is called when another host uses or probes an address of this Announcer. The goroutine
-	// of Run calls Seen at most once a second per host and address. Seen must not block. Optional.
+	// of Run calls Seen at most twice a second per host and address. Seen must not block. Optional.
 	Seen func(model.AddressClaim)
 	// Holder returns the MAC address of the other node that should have an address, or "". certain says that Search need
 	// not ask any other host. Optional.
