@@ -139,7 +139,7 @@ func (s *Speaker) findRefuges() map[string]string {
 	}
 	refuges := map[string]string{}
 	for _, r := range s.table.published() {
-		if node, stranded := s.deadNodes.refuge(r); stranded {
+		if node, stranded := s.deadNodes.refuge(r, s.refuges[r.vip.Name]); stranded {
 			refuges[r.vip.Name] = node
 			s.replanIn(election.DefaultTiming().Silence)
 		}

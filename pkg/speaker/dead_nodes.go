@@ -163,7 +163,8 @@ func (d *deadNodes) answersPings(node string) bool {
 
 // refuge returns a candidate that has or reaches a backend of a VIP, if this node holds the VIP and reaches no backend
 // through the pod network. stranded says that the answer may change without an event.
-func (d *deadNodes) refuge(r *row) (node string, stranded bool) {
+// last is the previous result. It stays between two keepalives, because the election counts how long a move has waited.
+func (d *deadNodes) refuge(r *row, last string) (node string, stranded bool) {
 	hosts := r.planned().Hosts
 	if !r.held || r.candidacy == nil || slices.ContainsFunc(hosts, func(b plan.HostBackend) bool { return d.byHost[b.Host] == "" }) {
 		return "", false
@@ -180,7 +181,7 @@ func (d *deadNodes) refuge(r *row) (node string, stranded bool) {
 			stranded = stranded || time.Since(d.changedAt) < peersAgreeWithin
 			continue
 		}
-		if host.HeardWithin(election.DefaultTiming().Silence) {
+		if b.Host == last || host.HeardWithin(election.DefaultTiming().Silence) {
 			return b.Host, true
 		}
 		stranded = stranded || host.Heard
