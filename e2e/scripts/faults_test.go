@@ -127,7 +127,7 @@ func (p *play) outsideCommands() map[string]command {
 			p.router.down, p.router.refuses = args[0] == "down", args[0] == "refuses"
 			return oneOf(args[0], "up", "down", "refuses")
 		}),
-		"flags": altering("[FLAG...]", p.flags.parse),
+		"flags": altering("[FLAG...]", func(args []string) error { return p.flags.parse(args) }),
 		"candidates": altering("NUMBER", func(args []string) (err error) {
 			p.candidates, err = strconv.Atoi(args[0])
 			return err

@@ -67,6 +67,7 @@ func TestKernelListsInterfaces(t *testing.T) {
 		have[i].MAC, have[i].Index = nil, 0
 	}
 	want := []Interface{ifi("eth0", true, "10.0.0.0/24", "fd00::/64"), ifi("eth1", false)}
+	want[1].Disabled = true
 	if diff := cmp.Diff(want, have, compareAddrs); diff != "" {
 		t.Errorf("interfaces (-want +got):\n%s", diff)
 	}
