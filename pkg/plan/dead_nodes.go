@@ -37,26 +37,32 @@ func (m member) host() string {
 	return m.addr.Addr().String()
 }
 
+// listHosts records the backends whose nodes the speaker pings.
+func (f *frontendPlan) listHosts(members []member) {
+	for _, m := range members {
+		if m.readiness != ready && m.readiness != terminating {
+			continue // Kubernetes has given it up
+		}
+		tcp := f.virtualService.Proto == model.TCP && m.addr.Port() != 0 && m.readiness == ready
+		f.hosts = append(f.hosts, HostBackend{Host: m.host(), Addr: m.addr, TCP: tcp})
+	}
+}
+
 // avoidDeadNodes keeps new connections from the backends of dead nodes, unless no other backend takes any.
 //
 // Weight 0 keeps established connections, and the backend's slots in the table of mh and sh. So only the
 // dead node's share moves. A UDP flow would stay with the backend while its client sends, so a UDP backend
 // is removed.
 func (f *frontendPlan) avoidDeadNodes(s *Snapshot, members []member, forwarding model.Forwarding) {
+	f.listHosts(members)
 	dead := map[netip.AddrPort]bool{}
-	for _, m := range members {
-		if m.readiness != ready && m.readiness != terminating {
-			continue // Kubernetes has given it up
+	for _, b := range f.hosts {
+		if node := s.nodeIndex.byName[b.Host]; node != nil && node.Revoked && forwarding != model.Masquerade && !f.routed {
+			dead[b.Addr] = true
 		}
-		host := m.host()
-		tcp := f.virtualService.Proto == model.TCP && m.addr.Port() != 0 && m.readiness == ready
-		f.hosts = append(f.hosts, HostBackend{Host: host, Addr: m.addr, TCP: tcp})
-		if node := s.nodeIndex.byName[host]; node != nil && node.Revoked && forwarding != model.Masquerade && !f.routed {
-			dead[m.addr] = true
-		}
-		if node := s.DeadNodes[host]; node != "" {
-			dead[m.addr] = true
-			f.dead = append(f.dead, model.DeadBackend{Frontend: f.virtualService.Frontend, Backend: m.addr, Node: node})
+		if node := s.DeadNodes[b.Host]; node != "" {
+			dead[b.Addr] = true
+			f.dead = append(f.dead, model.DeadBackend{Frontend: f.virtualService.Frontend, Backend: b.Addr, Node: node})
 		}
 	}
 	lives := func(b model.Backend) bool { return b.Weight > 0 && !dead[b.Addr] }

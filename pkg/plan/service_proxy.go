@@ -31,6 +31,9 @@ func (s *Snapshot) planServiceProxy(key model.Frontend, frontend *v1alpha1.Front
 		out.count = Count{Ready: 1, All: 1}
 	}
 	out.planHostPortRedirect(s, frontend, members)
+	if !s.backendOnly {
+		out.listHosts(members) // a holder that reaches none of them hands the VIP over
+	}
 	if s.ProxyUsesIPVS && !s.Isolated && isLocal(frontend) {
 		// To the rules of nftables, kube-proxy's IPVS looks like ours. They would masquerade.
 		out.snats = snatsFor(key, out.virtualService.Backends, model.FromClient)
