@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
+	"github.com/fairlead/fairlead/pkg/kube"
 )
 
 // Dead reports whether the node counts as dead, so that its backends get no new connections. That is so if the path to
@@ -64,6 +65,25 @@ func (t *Table) withoutTunnels() []string {
 	nodes := slices.DeleteFunc(t.Unanswered(nodeping.ToTunnels), func(node string) bool { return t.Find(node).TakesTunnels() })
 	slices.Sort(nodes)
 	return nodes
+}
+
+// findGivenUp returns the nodes that were dead until Kubernetes gave them up, and whose speakers have not returned. Nobody pings
+// them any more. After a boot their pods may be ready before their speakers, so their last heartbeats promise no tunnels.
+func (t *Table) findGivenUp(last *Table) []string {
+	if last == nil {
+		return nil
+	}
+	nodes := slices.Clone(last.givenUp)
+	for _, node := range last.FoundDead() {
+		if i, found := t.searchNodes(node); found && !kube.NodeReady(t.in.Nodes[i]) {
+			nodes = append(nodes, node)
+		}
+	}
+	slices.Sort(nodes)
+	return slices.DeleteFunc(slices.Compact(nodes), func(node string) bool {
+		speaker := t.speakers.Find(node)
+		return speaker.Responds() || speaker.Info().Resting || !t.exists(node)
+	})
 }
 
 // Dead returns the dead nodes, in order.

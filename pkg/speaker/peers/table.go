@@ -46,6 +46,8 @@ type Table struct {
 	speakers election.PeerStatuses
 	// inheritedDead are the nodes that the heartbeats called dead when this speaker started, in order.
 	inheritedDead []string
+	// givenUp has the nodes that may return with an empty kernel, in order: see findGivenUp.
+	givenUp []string
 }
 
 // Peer is one row of a Table.
@@ -55,7 +57,7 @@ type Peer struct {
 	// AtNode, AtPods and AtTunnels are the verdicts of the pings on each path.
 	AtNode, AtPods, AtTunnels nodeping.Verdict
 
-	inheritedDead bool
+	inheritedDead, givenUp bool
 }
 
 // Build returns a table. last is the previous table of the speaker, or nil.
@@ -64,6 +66,7 @@ func Build(in Input, last *Table) *Table {
 	t.withoutNode = t.findWithoutNode(last)
 	t.speakers = t.withoutRemoved()
 	t.inheritedDead = t.inheritDead(last)
+	t.givenUp = t.findGivenUp(last)
 	return t
 }
 
@@ -106,12 +109,14 @@ func (t *Table) withoutRemoved() election.PeerStatuses {
 // Find returns the row of a node. That of an unknown node has only the name.
 func (t *Table) Find(node string) Peer {
 	_, inherited := slices.BinarySearch(t.inheritedDead, node)
+	_, givenUp := slices.BinarySearch(t.givenUp, node)
 	return Peer{
 		PeerStatus:    t.speakers.Find(node),
 		AtNode:        t.in.Pings.Of(nodeping.Path{Node: node, To: nodeping.ToNode}),
 		AtPods:        t.in.Pings.Of(nodeping.Path{Node: node, To: nodeping.ToPods}),
 		AtTunnels:     t.in.Pings.Of(nodeping.Path{Node: node, To: nodeping.ToTunnels}),
 		inheritedDead: inherited,
+		givenUp:       givenUp,
 	}
 }
 
@@ -131,8 +136,12 @@ func (t *Table) Pings() *nodeping.Result { return t.in.Pings }
 // removed, and whose VIPs and pods are about to follow.
 func (t *Table) LastHeartbeat(node string) *election.Info { return t.in.Status.Peers.Find(node).Info() }
 
+func (t *Table) searchNodes(node string) (int, bool) {
+	return slices.BinarySearchFunc(t.in.Nodes, node, func(n *corev1.Node, name string) int { return strings.Compare(n.Name, name) })
+}
+
 func (t *Table) exists(node string) bool {
-	_, found := slices.BinarySearchFunc(t.in.Nodes, node, func(n *corev1.Node, name string) int { return strings.Compare(n.Name, name) })
+	_, found := t.searchNodes(node)
 	return found
 }
 
@@ -143,7 +152,9 @@ func (p Peer) NodeInfo() plan.NodeInfo {
 	if p.Silent {
 		info.Sessions = nil // another node shall announce in its place
 	}
-	if !p.TakesTunnels() {
+	if p.givenUp {
+		info.TunnelEndpoints = nil
+	} else if !p.TakesTunnels() {
 		info.TunnelEndpoints = nil
 		info.TunnelError = "its first address does not answer: check its link"
 	}
@@ -154,6 +165,7 @@ func (p Peer) NodeInfo() plan.NodeInfo {
 func (t *Table) SameNodes(other *Table) bool {
 	return reflect.DeepEqual(t.in.Nodes, other.in.Nodes) &&
 		slices.EqualFunc(t.speakers, other.speakers, sameSpeaker) &&
+		slices.Equal(t.givenUp, other.givenUp) &&
 		slices.Equal(t.withoutTunnels(), other.withoutTunnels())
 }
 
