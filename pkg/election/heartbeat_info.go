@@ -76,6 +76,8 @@ type Info struct {
 	DeadNodes []string `json:"deadNodes,omitempty"`
 	// PodsUnreached names the first nodes whose address in the pod network does not answer this speaker's pings.
 	PodsUnreached []string `json:"podsUnreached,omitempty"`
+	// ReachedGateways has spec.gateway of the VIPs whose gateway answers this speaker's probes, in order.
+	ReachedGateways []string `json:"reachedGateways,omitempty"`
 	// ShuttingDown says that the node shuts down without a drain, so its pods end although Kubernetes calls them ready.
 	ShuttingDown bool `json:"shuttingDown,omitempty"`
 	// Unbound names the first VIPs that the kernel lacks although their Leases have named the speaker for a while. The

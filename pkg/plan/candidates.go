@@ -70,7 +70,7 @@ type Candidacy struct {
 	// use the nodes with the lowest rank alone. If the VIP is announced by BGP alone, the VIP has no
 	// candidates, and Excluded also has the reason for each node with a rank above 0.
 	Ranks map[string]int
-	// NonAnnouncers serve a VIP by BGP without a route: they lack a pod, or enough other nodes announce the VIP.
+	// NonAnnouncers serve a VIP by BGP without a route: they lack a pod or the gateway, or enough other nodes announce the VIP.
 	NonAnnouncers []string
 	// reserves are cordoned or in maintenance, and become candidates when the only candidate dies.
 	reserves []string

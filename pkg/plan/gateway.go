@@ -51,6 +51,7 @@ func reachingGateway(vip *v1alpha1.VIP, nodes []NodeInfo, among func([]NodeInfo)
 	problem := func(node *NodeInfo) reason.Finding { return node.gatewayProblem(vip.Spec.Gateway) }
 	out, narrowed := narrowCandidates(vip, nodes, among, problem)
 	if narrowed {
+		out.keepServing(among(nodes), nodes)
 		return out
 	}
 	for i := range nodes {
@@ -61,6 +62,16 @@ func reachingGateway(vip *v1alpha1.VIP, nodes []NodeInfo, among func([]NodeInfo)
 		}
 	}
 	return out
+}
+
+// keepServing lets the nodes that only lack the gateway serve without a route, so that their connections outlast a short fault.
+func (c *Candidacy) keepServing(otherwise Candidacy, nodes []NodeInfo) {
+	for i := range nodes {
+		name := nodes[i].Name
+		if c.Excluded[name].Reason == reason.GatewayUnreachable && otherwise.Serves(name) {
+			c.NonAnnouncers = append(c.NonAnnouncers, name)
+		}
+	}
 }
 
 // narrowCandidates returns the candidates among the nodes without a problem. If there are none, or no node has the

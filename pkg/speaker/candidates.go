@@ -2,6 +2,7 @@ package speaker
 
 import (
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
@@ -76,7 +77,7 @@ func concernsElection(was, now *row) bool {
 	if was.vip != now.vip || was.refusal != now.refusal {
 		return true
 	}
-	if was.candidacy != now.candidacy || was.awaits != now.awaits {
+	if was.candidacy != now.candidacy || was.awaits != now.awaits || was.gatewayOutage != now.gatewayOutage {
 		return true
 	}
 	return was.held != now.held && plan.HasEgress(now.vip)
@@ -115,6 +116,12 @@ func (s *Speaker) electionVIP(r *row, livenessLink string) election.VIP {
 		Name: r.vip.Name, Candidates: candidacy.Nodes, Weights: candidacy.Weights, OnlyCandidate: candidacy.IsOnly(s.config.Node),
 		LeaveReason: r.candidacy.Excluded[s.config.Node].Sentence, MoveTo: r.vip.Annotations[v1alpha1.AnnotationMoveTo],
 		Link: link, LinkDown: err != nil, NoCarrier: s.lacksCarrier(link), SeparateLink: err == nil && link != livenessLink,
+	}
+	if r.gatewayOutage.keeps && !slices.Contains(vip.Candidates, s.config.Node) {
+		vip.Candidates = append(slices.Clone(vip.Candidates), s.config.Node)
+		slices.Sort(vip.Candidates)
+		vip.Weights = nil
+		vip.LeaveReason = ""
 	}
 	if node := s.refuges[vip.Name]; node != "" && vip.MoveTo == "" {
 		vip.MoveTo = node

@@ -86,6 +86,7 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	info.Version = s.config.Version
 	info.Firewalls = s.firewalls.published()
 	info.NoRelay = s.relay.problem
+	info.ReachedGateways = s.vipGateways.reached()
 	info.UnreachableGateways = s.vipGateways.unreachable()
 	info.MissingModule = s.lastMissingModule()
 	info.ProxyUsesIPVS = s.proxyUsesIPVS

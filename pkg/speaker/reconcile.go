@@ -59,6 +59,7 @@ func (s *Speaker) watch(ctx context.Context, status election.Status, now time.Ti
 	settled = s.beginTable(status)
 	vips = s.table.admitted()
 	s.fillCandidates(vips, status, now)
+	s.fillGatewayOutages(status, now)
 	s.deadNodes.follow(ctx, s.peers, s.nodes.all)
 	s.sendCandidates(status)
 	s.probeNewVIPsEarly()

@@ -28,6 +28,7 @@ type row struct {
 	// The election. candidacy and vipPlan are nil unless the VIP is admitted.
 	candidacy     *plan.Candidacy
 	awaits        restingWait
+	gatewayOutage gatewayOutage
 	held, leaving bool
 	egressOverlap plan.EgressOverlap
 

@@ -21,6 +21,8 @@ const (
 	gatewayProbesPerSecond = 50
 	// A gateway is unreachable after gatewayMisses probes in a row without an answer.
 	gatewayMisses = 4
+	// After gatewayDoubts of them the node no longer says that it reaches the gateway.
+	gatewayDoubts = 2
 )
 
 // GatewayNeighbours probes the gateways of VIPs: see netif.Kernel.
@@ -47,6 +49,8 @@ type gatewayProber struct {
 	targets map[string]gatewayTarget // by spec.gateway
 	every   time.Duration
 	misses  map[gatewayTarget]int
+	// answers has the gateways that have answered one of the last gatewayDoubts probes.
+	answers map[gatewayTarget]bool
 }
 
 func (r *row) hasGateway() bool { return r.vip != nil && r.vip.Spec.Gateway != "" }
@@ -96,6 +100,26 @@ func (g *gatewayProber) unreachable() (names []string) {
 	return names[:min(len(names), model.GatewaySlots)]
 }
 
+// reached returns spec.gateway of the VIPs whose gateway has lately answered. It is sorted.
+func (g *gatewayProber) reached() (names []string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for name, target := range g.targets {
+		if g.answers[target] {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names[:min(len(names), model.GatewaySlots)]
+}
+
+// interval returns the time between two probes.
+func (g *gatewayProber) interval() time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.every
+}
+
 // firstSlot returns the first of this program's gateway slots.
 func (g *gatewayProber) firstSlot() int {
 	if g.neighbours == nil {
@@ -127,6 +151,7 @@ func (g *gatewayProber) run(ctx context.Context) {
 
 func (g *gatewayProber) probeAll(ctx context.Context, targets map[string]gatewayTarget) {
 	misses := map[gatewayTarget]int{}
+	answers := map[gatewayTarget]bool{}
 	for _, target := range targets {
 		if _, done := misses[target]; done || target.Interface == "" {
 			continue
@@ -141,10 +166,15 @@ func (g *gatewayProber) probeAll(ctx context.Context, targets map[string]gateway
 		default:
 			misses[target] = g.misses[target] + 1
 		}
+		answers[target] = answered || g.answers[target] && misses[target] < gatewayDoubts
+	}
+	if !maps.Equal(g.answers, answers) {
+		defer g.notify()
 	}
 	before := g.unreachable()
 	g.mu.Lock()
 	g.misses = misses
+	g.answers = answers
 	g.mu.Unlock()
 	if now := g.unreachable(); !slices.Equal(before, now) {
 		klog.FromContext(ctx).Info("The list of unreachable gateways has changed", "gateways", now)
