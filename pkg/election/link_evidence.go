@@ -14,6 +14,8 @@ type Answers map[string]string
 type Probe struct {
 	StartedAt, EndedAt Instant
 	Running, Answered  bool
+	// To is the node that searchSuccessor asks.
+	To string
 	// By is the node that answered, if it is known.
 	By string
 	// HeardAt is the start of the last probe that a witness answered.
@@ -128,7 +130,7 @@ func (s *State) Probed(now Instant, vips []string, answers Answers) {
 		}
 		mac, answered := answers[vip]
 		node := s.nodeWithMAC[mac]
-		state.Probe = Probe{StartedAt: state.Probe.StartedAt, EndedAt: now, Answered: answered, By: node}
+		state.Probe = Probe{StartedAt: state.Probe.StartedAt, EndedAt: now, Answered: answered, To: state.Probe.To, By: node}
 		if s.view.hasEnded(now, s.timing, node) { // its kernel does not count, but may hide the answer of its successor
 			state.Probe.Answered = state.Phase == Elsewhere || state.Phase == Yielding
 			state.Probe.By = state.Other

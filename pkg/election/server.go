@@ -1,6 +1,14 @@
 package election
 
-import "github.com/fairlead/fairlead/pkg/model"
+import (
+	"slices"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// successorTurn is the time between two questions to possible successors: see searchSuccessor.
+const successorTurn = 500 * time.Millisecond
 
 // Server is the other node that serves a VIP, as far as this node knows. The zero value means none.
 type Server struct {
@@ -21,11 +29,32 @@ func (s *State) Server(now Instant, vip string) Server {
 	if state.Phase == Announcing { // a provisional holder still looks for the one in the Lease
 		server = Server{Node: lease.Holder.Node}
 	}
+	if state.Phase == Announcing && server.Node == s.view.Self.Node {
+		server = Server{Node: state.Probe.To}
+	}
 	if server.Node == "" || server.Node == s.view.Self.Node {
 		return Server{}
 	}
 	server.Interfaces = s.view.Infos[server.Node].Interfaces
 	return server
+}
+
+// searchSuccessor lets a holder that alone lacks the API server ask the other candidates in turn whether they have taken over.
+// Their gratuitous ARP usually comes first, but does not cross EVPN leaves.
+func (t *transition) searchSuccessor() {
+	if t.Phase != Announcing || t.lease.Holder.Node != t.view.Self.Node || !t.view.writesFail() {
+		return
+	}
+	able := slices.DeleteFunc(slices.Clone(t.vip.Candidates), func(node string) bool { return !t.hasAPI(node) })
+	if len(able) == 0 {
+		return
+	}
+	last := t.Probe
+	takenOver := t.view.RenewedAt.Add(t.timing.TTake + successorTurn)
+	t.requestProbe(max(takenOver, last.StartedAt.Add(successorTurn)))
+	if t.Probe != last {
+		t.Probe.To = able[(slices.Index(able, last.To)+1)%len(able)]
+	}
 }
 
 // Server calls State.Server.

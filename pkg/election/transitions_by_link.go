@@ -156,6 +156,7 @@ func (t *transition) fromAnnouncing() {
 	case t.view.ReturnedAt > max(t.Since, t.view.RenewedAt):
 		t.requestProbe(t.view.ReturnedAt) // the peer may have the VIP, too, and its next announcement is up to 30 s away
 	}
+	t.searchSuccessor()
 }
 
 func (t *transition) meetRival(rival string) {
