@@ -221,13 +221,22 @@ func (j *journey) keepConnection() {
 	if c := j.connections[f]; c != nil {
 		c.follow()
 		if c.broken != nil {
-			j.reply.Broken = stories.Break{Backend: c.name, Why: c.broken.Error()}
+			j.reply.Broken = stories.Break{Backend: c.brokenBackend(), Why: c.broken.Error()}
 		} else if j.goesOn(c) {
 			return
 		}
 		c.setCount(0)
 	}
 	j.connections[f] = j.first
+}
+
+// brokenBackend names the pod of a connection, or the node if the backend is a NodePort that has lost its power.
+func (c *namedConnection) brokenBackend() string {
+	host := c.entry.hostOf(c.backend.Addr())
+	if host != nil && host.kernel == nil && slices.Contains(host.own, c.backend.Addr()) {
+		return host.name
+	}
+	return c.name
 }
 
 // goesOn reports whether both ends keep a connection. The client leaves a backend that an edit has replaced.
