@@ -9,6 +9,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
@@ -26,6 +29,7 @@ func TestABusyMachineMovesNothing(t *testing.T) {
 	must(t, err)
 	processors, err := strconv.Atoi(text)
 	must(t, err)
+	began := time.Now()
 	flawless(t, func() error {
 		w, before := startWatch(t, s, addresses), verdictsOnNodes(t, s)
 		busy, stop := context.WithTimeout(ctx, scenario.EnvDuration(t, "FAIRLEAD_BUSY", 4*election.DefaultTiming().TTake))
@@ -46,6 +50,20 @@ func TestABusyMachineMovesNothing(t *testing.T) {
 	})
 	for _, addr := range addresses {
 		s.WaitForAnswer(t, "client", addr, 80)
+	}
+	checkNoAlarmSince(t, s, began)
+}
+
+// checkNoAlarmSince fails if a speaker has reported connections without an answer.
+func checkNoAlarmSince(t *testing.T, s *scenario.Scenario, since time.Time) {
+	t.Helper()
+	events, err := s.Core.CoreV1().Events("").List(t.Context(), metav1.ListOptions{})
+	must(t, err)
+	for _, event := range events.Items {
+		isAlarm := strings.Contains(event.Message, "none is answered") || strings.Contains(event.Message, "get no answer")
+		if isAlarm && event.LastTimestamp.After(since) {
+			t.Errorf("false alarm: %s", event.Message)
+		}
 	}
 }
 
