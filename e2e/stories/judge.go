@@ -201,7 +201,8 @@ func (j *judge) isOpen(f Frontend) bool {
 	mayBeRefused := f.At.Port() != port || s.usesRelay() && s.asks("backend", "backends.kind", "Nodes", "Static")
 	// A NetworkPolicy for clients drops connections with SNAT, to which Transparent falls back in many faults.
 	keepsSource := s.isLocal() || s.forwarding() == "Transparent" && len(j.faults) == 1
-	if j.faults.Has(Cluster, "policy") && (!keepsSource || s.usesRelay() || s.usesNodes() || j.isExplained(f.Service)) {
+	hidesClient := !keepsSource || s.usesRelay() || s.usesNodes()
+	if j.faults.Has(Cluster, "policy") && (hidesClient || j.isExplained(f.Service)) {
 		return false
 	}
 	return !s.isClosed() && !s.serverLacksVIP() && (!mayBeRefused || !j.isExplained(f.Service))

@@ -132,7 +132,9 @@ func (t *track) harms(s service, f Fault) bool {
 	if concerns := kinds[f.Kind].concerns; concerns != nil && !concerns(s) {
 		return false
 	}
-	if s.takes(f) == 0 && f.Kind != "kill" || f.cutsLAN() && s.site.Networks == 2 && !s.usesNodeAddresses() {
+	isHarmless := s.takes(f) == 0 && f.Kind != "kill"
+	cutsUnusedNetwork := f.cutsLAN() && s.site.Networks == 2 && !s.usesNodeAddresses()
+	if isHarmless || cutsUnusedNetwork {
 		return false
 	}
 	return t.mayUse(f.Target) || s.hasBackendOn(f.Target)

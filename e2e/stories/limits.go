@@ -134,7 +134,8 @@ func isUnheard(s service, t *track) bool {
 		beganLater := s.editedAt[s.name] > h.alive-second || s.mayRest() && s.anyNode(callsOthers)
 		isStranger := func(node string) bool {
 			unasked := h.unpinged && (s.usesDSR() || s.site.BGP())
-			return t.mayUse(node) && s.onLink(node) && node != dead && (unasked || !h.knownTo[node] || beganLater)
+			neverHeard := unasked || !h.knownTo[node] || beganLater
+			return t.mayUse(node) && s.onLink(node) && node != dead && neverHeard
 		}
 		// To a holder without the pod network, the nodes of its new backends are the dead ones.
 		isAlone := s.bootedWith(dead, "cut-overlay") || s.faults.Has(dead, "cut-overlay") && beganLater
@@ -180,9 +181,12 @@ var unreported = limit{"The commands know only what speakers write", func(s serv
 		return last < s.now && s.now < last+heartbeatLasts && !s.anyNode(hasHeard)
 	}
 	bootedCutOff := func(node string) bool { return s.bootedWith(node, "cut-overlay", "cut-data", "cut-hosts") }
-	return !s.anyNode(writes) || s.anyNode(isUnnoticed) || s.anyNode(bootedCutOff) ||
-		len(s.members) == 1 && s.faults.Has("n1", "cut-data", "cut-hosts") ||
-		s.faults.Has(Cluster, "stale-watches") || s.site.BGP() && s.faults.Has(Cluster, "router-refuses")
+	if !s.anyNode(writes) || s.anyNode(isUnnoticed) || s.anyNode(bootedCutOff) {
+		return true
+	}
+	onlyNodeCutOff := len(s.members) == 1 && s.faults.Has("n1", "cut-data", "cut-hosts")
+	routesRefused := s.site.BGP() && s.faults.Has(Cluster, "router-refuses")
+	return onlyNodeCutOff || routesRefused || s.faults.Has(Cluster, "stale-watches")
 }}
 
 // isNew reports whether the speaker of a node has not worked with the API server since it started.

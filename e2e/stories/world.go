@@ -250,8 +250,12 @@ func (s service) lacksModule(node string) bool {
 
 // canServe reports whether a node is allowed to have the VIP, is on the client's link, and reaches a living, ready backend.
 func (s service) canServe(node string) bool {
-	if s.objects[node] == nil || !selects(s.pool["nodeSelector"], node) || !s.onLink(node) || s.lacksModule(node) ||
-		s.site.BGP() && s.faults.Has(Cluster, "router-down", "router-refuses") || s.usesRelay() && s.faults.Has(node, "kill-relay") {
+	if s.objects[node] == nil || !selects(s.pool["nodeSelector"], node) || !s.onLink(node) || s.lacksModule(node) {
+		return false
+	}
+	lacksRouter := s.site.BGP() && s.faults.Has(Cluster, "router-down", "router-refuses")
+	lacksRelay := s.usesRelay() && s.faults.Has(node, "kill-relay")
+	if lacksRouter || lacksRelay {
 		return false
 	}
 	isBackend := func(other string) bool {

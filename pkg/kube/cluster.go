@@ -221,11 +221,12 @@ func isRelevant(old, now any) bool {
 	switch now := now.(type) {
 	case *corev1.Node:
 		before, ok := old.(*corev1.Node)
-		return !ok || before.UID != now.UID || NodeReady(before) != NodeReady(now) ||
-			before.Spec.Unschedulable != now.Spec.Unschedulable ||
-			!labels.Equals(before.Labels, now.Labels) ||
-			!slices.Equal(before.Status.Addresses, now.Status.Addresses) ||
-			!slices.Equal(before.Spec.PodCIDRs, now.Spec.PodCIDRs)
+		if !ok || before.UID != now.UID {
+			return true
+		}
+		sameState := NodeReady(before) == NodeReady(now) && before.Spec.Unschedulable == now.Spec.Unschedulable
+		sameAddresses := slices.Equal(before.Status.Addresses, now.Status.Addresses) && slices.Equal(before.Spec.PodCIDRs, now.Spec.PodCIDRs)
+		return !sameState || !sameAddresses || !labels.Equals(before.Labels, now.Labels)
 	case *v1alpha1.VIP:
 		before, ok := old.(*v1alpha1.VIP)
 		return !ok || isRelevantToVIP(before, now)

@@ -125,8 +125,9 @@ func (p *VIPPlan) leaderOf(vip *v1alpha1.VIP, frontend *v1alpha1.Frontend) (lead
 	for i := range vip.Spec.Frontends {
 		other := &vip.Spec.Frontends[i]
 		_, exists := p.State.VirtualService(keyOf(p.State.Addr, other))
-		if exists && other.IsRange() && other.Service == frontend.Service &&
-			(leader == nil || leader.Protocol != "TCP" && other.Protocol == "TCP") {
+		isRangeOfService := exists && other.IsRange() && other.Service == frontend.Service
+		beatsLeader := leader == nil || (leader.Protocol != "TCP" && other.Protocol == "TCP")
+		if isRangeOfService && beatsLeader {
 			leader = other
 		}
 	}

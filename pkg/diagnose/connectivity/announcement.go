@@ -13,8 +13,10 @@ import (
 // offLinkSteps judges a VIP on the LAN that is in no network of its interface, unless the caller has reached it.
 func (j *judge) offLinkSteps() []Step {
 	holder := j.vipByNode[j.Holder]
-	if holder == nil || !holder.Serves || holder.Network.IsValid() || len(j.Announcers) > 0 ||
-		j.call.reached() || j.call.Outcome == Refused {
+	if holder == nil || !holder.Serves || holder.Network.IsValid() {
+		return nil
+	}
+	if len(j.Announcers) > 0 || j.call.reached() || j.call.Outcome == Refused {
 		return nil
 	}
 	s := newStep(stepRouters, Warning, "the address is in no network of node %s", j.Holder)
