@@ -152,7 +152,7 @@ func TestReservationServesOnlyItsNamespace(t *testing.T) {
 	}
 	w.eventually("Services of the namespace", func() string {
 		if got := w.allocated(); !strings.Contains(got, "192.0.2.1=asks-1") || !strings.Contains(got, "192.0.2.2=asks-2") {
-			return got
+			return fmt.Sprintf("%q", got)
 		}
 		return ""
 	})

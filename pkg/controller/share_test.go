@@ -160,7 +160,7 @@ func TestMetalLBAnnotationSharesAnAddress(t *testing.T) {
 				w.create(svc)
 				w.eventually("VIP of "+name, func() string {
 					if got := w.allocated(); !strings.Contains(got, name) {
-						return got
+						return fmt.Sprintf("%q", got)
 					}
 					return ""
 				})

@@ -28,7 +28,7 @@ func TestOneChangeCausesFewWritesForWaitingServices(t *testing.T) {
 	w.edit("holder", annotated(viprequest.AnnotationShareKey, "other")) // now one of them fits
 	w.eventually("users of the address", func() string {
 		if got := w.allocated(); got != "192.0.2.5=waits0+holder" {
-			return got
+			return fmt.Sprintf("%q", got)
 		}
 		return ""
 	})
