@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -25,11 +26,12 @@ type controlPlane struct {
 	deaths              atomic.Int32
 	deadOnArrival       atomic.Int32 // so many of the next connections lead to a dead server
 	dials, lists, watch atomic.Int32
-	delay               time.Duration // of each answer but those of watches
+	beforeAnswer        func()        // runs before each answer but those of watches
+	lostWrite           chan struct{} // tells that a client has written to a dead server
 }
 
-func newControlPlane(t *testing.T, delay time.Duration) *controlPlane {
-	c := &controlPlane{delay: delay}
+func newControlPlane(t *testing.T, beforeAnswer func()) *controlPlane {
+	c := &controlPlane{beforeAnswer: beforeAnswer, lostWrite: make(chan struct{}, 1)}
 	server := httptest.NewUnstartedServer(http.HandlerFunc(c.serve))
 	server.EnableHTTP2 = true
 	server.StartTLS()
@@ -44,7 +46,7 @@ func newControlPlane(t *testing.T, delay time.Duration) *controlPlane {
 			if c.deadOnArrival.Add(-1) >= 0 {
 				born--
 			}
-			return mortalConn{conn, func() bool { return c.deaths.Load() != born }}, err
+			return mortalConn{conn, func() bool { return c.deaths.Load() != born }, c.lostWrite}, err
 		},
 	}
 	return c
@@ -56,7 +58,7 @@ func (c *controlPlane) serve(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	switch {
 	case query.Get("watch") == "":
-		time.Sleep(c.delay)
+		c.beforeAnswer()
 		body, _ := io.ReadAll(r.Body)
 		fmt.Fprintf(w, lease, fmt.Sprintf(`,"name":%q`, body))
 		return
@@ -72,11 +74,16 @@ func (c *controlPlane) serve(w http.ResponseWriter, r *http.Request) {
 // mortalConn drops the bytes of both directions after its server has died.
 type mortalConn struct {
 	net.Conn
-	dead func() bool
+	dead      func() bool
+	lostWrite chan<- struct{}
 }
 
 func (c mortalConn) Write(data []byte) (int, error) {
 	if c.dead() {
+		select {
+		case c.lostWrite <- struct{}{}:
+		default:
+		}
 		return len(data), nil
 	}
 	return c.Conn.Write(data)
@@ -119,7 +126,7 @@ func TestAWatchLeavesASilentServerWithoutAList(t *testing.T) {
 	for name, newClients := range map[string]func(*rest.Config) (*Clients, error){"all": NewClients, "leases": NewLeaseClients} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := newControlPlane(t, 0)
+			c := newControlPlane(t, func() {})
 			c.watchLeases(t, newClients)
 			c.awaitWatches(t, 1)
 			c.deadOnArrival.Store(1)
@@ -134,7 +141,7 @@ func TestAWatchLeavesASilentServerWithoutAList(t *testing.T) {
 
 func TestASlowServerKeepsItsConnection(t *testing.T) {
 	t.Parallel()
-	c := newControlPlane(t, SilenceLimit+2*time.Second)
+	c := newControlPlane(t, func() { time.Sleep(SilenceLimit + 2*time.Second) })
 	clients := c.watchLeases(t, NewClients)
 	dials := c.dials.Load()
 	if _, err := clients.Core.CoordinationV1().Leases("a").Get(t.Context(), "b", metav1.GetOptions{}); err != nil {
@@ -147,7 +154,7 @@ func TestASlowServerKeepsItsConnection(t *testing.T) {
 
 func TestARepeatedWriteReachesAnotherServer(t *testing.T) {
 	t.Parallel()
-	c := newControlPlane(t, 0)
+	c := newControlPlane(t, func() {})
 	clients := c.watchLeases(t, func(config *rest.Config) (*Clients, error) { return NewClients(RepeatRequests(config)) })
 	c.deaths.Add(1)
 	got, err := clients.Core.CoordinationV1().Leases("a").Patch(t.Context(), "b", types.MergePatchType, []byte("{}"), metav1.PatchOptions{})
@@ -159,28 +166,49 @@ func TestARepeatedWriteReachesAnotherServer(t *testing.T) {
 // A takeover of many VIPs leaves up to 25 idle connections, and a holder has only three seconds to renew.
 func TestOneLostRenewalEndsAllIdleConnections(t *testing.T) {
 	t.Parallel()
-	c := newControlPlane(t, 200*time.Millisecond)
+	const idleConnections = 5
+	// The server answers when all requests have arrived, so each has a connection of its own, and no handshake is pending.
+	var arrived atomic.Int32
+	waiting, answerAll := context.WithCancel(t.Context())
+	defer answerAll()
+	c := newControlPlane(t, func() {
+		if arrived.Add(1) == idleConnections {
+			answerAll()
+		}
+		<-waiting.Done()
+	})
 	clients, err := NewLeaseClients(RetryWatches(c.config))
 	if err != nil {
 		t.Fatal(err)
 	}
-	get := func(limit time.Duration) error {
-		ctx, cancel := context.WithTimeout(t.Context(), limit)
+	get := func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, time.Minute)
 		defer cancel()
 		_, err := clients.Core.CoordinationV1().Leases("a").Get(ctx, "b", metav1.GetOptions{})
 		return err
 	}
 	var requests sync.WaitGroup
-	for range 5 {
-		requests.Go(func() { _ = get(time.Minute) })
+	for range idleConnections {
+		requests.Go(func() {
+			for os.IsTimeout(get(t.Context())) && waiting.Err() == nil { // on a busy machine a handshake may time out
+				t.Log("repeating a request")
+			}
+		})
 	}
 	requests.Wait()
 	c.deaths.Add(1)
-	if get(100*time.Millisecond) == nil {
+	renewal, giveUp := context.WithCancel(t.Context())
+	go func() {
+		<-c.lostWrite
+		giveUp()
+	}()
+	if get(renewal) == nil {
 		t.Fatal("a dead server answered")
 	}
-	if err := get(30 * time.Second); err != nil {
-		t.Errorf("the next request failed, too: %v", err)
+	dials := c.dials.Load()
+	err = get(t.Context())
+	if c.dials.Load() == dials {
+		t.Errorf("the next request used an idle connection to the dead server: %v", err)
 	}
 }
 
