@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds every image that ../run.sh needs, on a disk for a guest of the lab, and prints the path of the
-# disk. The script needs root, a Debian mirror and the Go module proxy, but no registry. The disk stays
-# in $FAIRLEAD_CACHE (default ~/.cache/fairlead). Later runs build what has changed.
+# disk. The script needs root, the Docker of run.sh, a Debian mirror and the Go module proxy, but no registry.
+# The disk stays in $FAIRLEAD_CACHE (default ~/.cache/fairlead). Later runs build what has changed.
 # Usage: images.sh IMAGE KIND   the name for Fairlead's image, and the module of kind with its version
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -9,12 +9,10 @@ root=$here/../../..
 cache=${FAIRLEAD_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/fairlead}
 disk=$cache/kind/disk
 run=$(mktemp -d)
-[ -x /usr/sbin/dockerd ] || [ -x /usr/bin/dockerd ] ||
-  { echo "$0: dockerd is missing: install the package docker.io, which starts a service on this machine" >&2; exit 1; }
 "$here/../../packages.sh" kind >&2
 
 # Debian's docker has BuildKit built in. This daemon has no bridge and sets no firewall rule.
-export PATH=/usr/bin:$PATH DOCKER_BUILDKIT=1 DOCKER_HOST=unix://$run/docker.sock
+export DOCKER_BUILDKIT=1 DOCKER_HOST=unix://$run/docker.sock
 context=$run/context
 mkdir -p "$cache/kind" "$run/data" "$run/lists/partial" "$context"
 if ! [ -e "$disk" ]; then

@@ -5,11 +5,13 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../../.." && pwd)
 kernel=$("$here/../../kernel/get.sh" kind)
+# Debian's Docker is only unpacked, because an installation would start it on this machine.
+docker=$("$here/../../servers/get.sh" docker.io)
+export PATH=$root/bin:$docker/usr/sbin:$docker/usr/bin:/usr/bin:$PATH
 disk=$("$here/images.sh" "$1" "$2")
 # The guest writes its changes to another file, so that the disk keeps nothing but images.
 changes=$(mktemp -d)
 trap 'rm -rf "$changes"' EXIT
 export CONFIG=$here/cluster.yaml PREPARE=$here/cni.sh NODE_IMAGE=kindest/node:offline
-export PATH=$root/bin:/usr/bin:$PATH
 "$root/bin/lab" vm --kernel "$kernel" --memory 6144M --disk "$changes/disk,$disk" -- \
   "$here/guest.sh" "${@:3}"
