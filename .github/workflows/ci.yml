@@ -19,7 +19,7 @@ jobs:
       - uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
         with:
           path: ~/.cache/fairlead
-          key: lab-${{ hashFiles('e2e/kernel/**', 'e2e/kubernetes/**') }}
+          key: lab-${{ hashFiles('e2e/kernel/**', 'e2e/kubernetes/**', 'e2e/digests') }}
       # The lab needs root. The actions restore and save their caches as the runner's user.
       - run: |
           sudo env "PATH=$PATH" "FAIRLEAD_CACHE=$HOME/.cache/fairlead" \

@@ -44,9 +44,10 @@ jobs:
       - uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
         with:
           path: ~/.cache/fairlead
-          key: lab-${{ hashFiles('e2e/kernel/**', 'e2e/kubernetes/**') }}
+          key: lab-${{ hashFiles('e2e/kernel/**', 'e2e/kubernetes/**', 'e2e/digests') }}
       # The lab needs root.
       - run: sudo env CI=true "PATH=$PATH" "FAIRLEAD_CACHE=$HOME/.cache/fairlead" make ${{ matrix.target }}
+          FAIRLEAD_TRAEFIK_RELEASES=https://github.com/traefik/traefik/releases/download
       - name: Full log of make test
         if: failure()
         run: cat bin/test*-logs/*.log || true

@@ -31,6 +31,6 @@ jobs:
       - uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
         with:
           path: ~/.cache/fairlead
-          key: lab-${{ hashFiles('e2e/kernel/**', 'e2e/kubernetes/**') }}
+          key: lab-${{ hashFiles('e2e/kernel/**', 'e2e/kubernetes/**', 'e2e/digests') }}
       # The lab needs root.
       - run: sudo env "PATH=$PATH" "FAIRLEAD_CACHE=$HOME/.cache/fairlead" make ${{ matrix.target }}

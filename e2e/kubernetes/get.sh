@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
-# Prints a directory with Kubernetes' programs. They are the official releases, checked against the digests that are published
-# beside them. Where these cannot be had, they come from conda-forge if micromamba is installed, and otherwise from the Go module
-# proxy as source code (6 minutes on 2 cores).
+# Prints a directory with Kubernetes' programs. They are the official releases. Where these cannot be had, they come from
+# conda-forge if micromamba is installed, and otherwise from the Go module proxy as source code (6 minutes on 2 cores). All have
+# their digests in this repository.
 # Usage: get.sh [node|cached]   node: with the programs of a node with pods, for kind; cached: fails if they are not there yet
 # Kept in $FAIRLEAD_CACHE (default ~/.cache/fairlead). A broken download goes on where it was.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cache=${FAIRLEAD_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/fairlead}
 cd "$here"
+. ../download.sh
 kubernetes=v1.36.3 etcd=v3.6.8 conda=1.34.3
 releases=${FAIRLEAD_KUBERNETES_RELEASES:-https://dl.k8s.io/release}
 etcd_releases=${FAIRLEAD_ETCD_RELEASES:-https://github.com/etcd-io/etcd/releases/download}
@@ -25,37 +26,25 @@ for out in "$cache"/kubernetes-{"$kubernetes","conda-$conda","$compiled",earlier
 done
 [ "${1:-}" != cached ] || exit 1
 
-# fetch URL FILE: a file has its name when it is whole.
-fetch() {
-  local ask=(curl --fail --silent --location --connect-timeout 5 -o "$2.part")
-  # Some servers cannot go on where a download broke.
-  { [ -e "$2.part" ] && "${ask[@]}" --continue-at - "$1"; } || "${ask[@]}" "$1" || return 1
-  mv "$2.part" "$2"
+# unpack DIRECTORY SITE NAME MEMBER... puts some members of an archive into the directory.
+unpack() {
+  local archive=$1/${3##*/}
+  download "$2" "$3" "$archive" || return 1
+  mkdir -p "$1/new"
+  tar xzf "$archive" -C "$1/new" --no-same-owner --transform 's|.*/||' "${@:4}" || return 1
+  mv "$1"/new/* "$1"
+  rm -r "$archive" "$1/new"
 }
 
 official() {
-  local out=$1 name archive=etcd-$etcd-linux-$arch
   [ "$arch" != none ] || return 1
-  for name in "${programs[@]}"; do
-    [ ! -x "$out/$name" ] || continue
-    fetch "$releases/$kubernetes/bin/linux/$arch/$name.sha256" "$out/$name.sha256" &&
-      fetch "$releases/$kubernetes/bin/linux/$arch/$name" "$out/$name" || return 1
-    echo "$(cat "$out/$name.sha256")  $out/$name" | sha256sum --check --quiet || { rm "$out/$name"; return 1; }
-    chmod +x "$out/$name"
-  done
-  [ ! -x "$out/etcd" ] || return 0
-  fetch "$etcd_releases/$etcd/SHA256SUMS" "$out/SHA256SUMS" &&
-    fetch "$etcd_releases/$etcd/$archive.tar.gz" "$out/$archive.tar.gz" || return 1
-  (cd "$out" && grep -F " $archive.tar.gz" SHA256SUMS | sha256sum --check --quiet) || { rm "$out/$archive.tar.gz"; return 1; }
-  tar xzf "$out/$archive.tar.gz" -C "$out" --no-same-owner --strip-components=1 "$archive/etcd"
-  rm "$out"/*.sha256 "$out/SHA256SUMS" "$out/$archive.tar.gz"
+  unpack "$1" "$releases" "$kubernetes/kubernetes-server-linux-$arch.tar.gz" "${programs[@]/#/kubernetes/server/bin/}" &&
+    unpack "$1" "$etcd_releases" "$etcd/etcd-$etcd-linux-$arch.tar.gz" "etcd-$etcd-linux-$arch/etcd"
 }
 
 conda_forge() {
-  command -v micromamba >/dev/null || return 1
   local new=$1/new
-  MAMBA_ROOT_PREFIX=$new/root micromamba create -y -q -p "$new/env" -c conda-forge --no-deps \
-    "kubernetes-server=$conda" "kubernetes-node=$conda" "kubernetes-client=$conda" 'etcd=3.4.*' >&2 || return 1
+  download_conda "$new" kubernetes-{server,node,client}="$conda" etcd=3.4.16 || return 1
   (cd "$new/env/bin" && mv etcd kube-apiserver kube-controller-manager kube-proxy kube-scheduler kubeadm kubectl kubelet "$1")
   rm -r "$new"
 }
