@@ -10,6 +10,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/leaderelection"
@@ -39,8 +40,9 @@ type Controller struct {
 	ranges             clusterRanges
 	writes             *ownWrites
 	statusConflicts    statusConflicts
-	externalIPWarnings sync.Map // the last warning about externalIPs, by Service
-	failingServices    sync.Map // when to report the error of a Service next
+	externalIPWarnings sync.Map                               // the last warning about externalIPs, by Service
+	failingServices    sync.Map                               // when to report the error of a Service next
+	unconfirmed        atomic.Pointer[sets.Set[announcement]] // nil unless this replica leads
 	watchdog           *leaderelection.HealthzAdaptor
 
 	coreInformers informers.SharedInformerFactory
@@ -88,7 +90,7 @@ func New(config Config) (*Controller, error) {
 	if err := c.setUpInformers(); err != nil {
 		return nil, fmt.Errorf("set up informers: %w", err)
 	}
-	if err := config.Registry.Register(newOutageCollector(c.vipIndex)); err != nil {
+	if err := config.Registry.Register(newOutageCollector(c.vipIndex, c.isUnconfirmed)); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}
 	return c, nil

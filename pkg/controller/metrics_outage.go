@@ -10,21 +10,27 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// reasonUnreported stands for a VIP whose status no speaker has written.
-const reasonUnreported = "Unreported"
+const (
+	// reasonUnreported stands for a VIP whose status no speaker has written.
+	reasonUnreported = "Unreported"
+	// reasonUnconfirmed stands for a VIP whose status names a holder, although no living speaker has it bound.
+	reasonUnconfirmed = "Unconfirmed"
+)
 
 // outageCollector exports the VIPs in use that no node announces, and the Services that lack backends. The
 // speakers know them too, but each of a thousand speakers would repeat the series.
 type outageCollector struct {
 	vips                 cache.Store
+	isUnconfirmed        func(*v1alpha1.VIP) bool
 	noHolder, noBackends *prometheus.Desc
 }
 
-func newOutageCollector(vips cache.Store) *outageCollector {
+func newOutageCollector(vips cache.Store, isUnconfirmed func(*v1alpha1.VIP) bool) *outageCollector {
 	return &outageCollector{
-		vips: vips,
+		vips: vips, isUnconfirmed: isUnconfirmed,
 		noHolder: prometheus.NewDesc("fairlead_vip_without_holder",
-			"1 for each VIP in use that no node announces, with the reason of its condition Held.",
+			"1 for each VIP in use that no node announces, with the reason of its condition Held. "+
+				"The reason Unconfirmed says that the status names a holder, and no living speaker has the address.",
 			[]string{"vip", "reason"}, nil),
 		noBackends: prometheus.NewDesc("fairlead_vip_without_backends",
 			"1 for each Service of a VIP that has a port without a ready backend.",
@@ -51,13 +57,18 @@ func (c *outageCollector) Collect(ch chan<- prometheus.Metric) {
 				ch <- prometheus.MustNewConstMetric(c.noBackends, prometheus.GaugeValue, 1, vip.Spec.Address, namespace, name)
 			}
 		}
-		if vip.Status.Node != "" {
-			continue
+		if reason, lacks := c.lacksHolder(vip); lacks {
+			ch <- prometheus.MustNewConstMetric(c.noHolder, prometheus.GaugeValue, 1, vip.Spec.Address, reason)
 		}
-		reason := reasonUnreported
-		if held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld); held != nil {
-			reason = held.Reason
-		}
-		ch <- prometheus.MustNewConstMetric(c.noHolder, prometheus.GaugeValue, 1, vip.Spec.Address, reason)
 	}
+}
+
+func (c *outageCollector) lacksHolder(vip *v1alpha1.VIP) (reason string, lacks bool) {
+	if vip.Status.Node != "" {
+		return reasonUnconfirmed, c.isUnconfirmed(vip)
+	}
+	if held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld); held != nil {
+		return held.Reason, true
+	}
+	return reasonUnreported, true
 }

@@ -21,6 +21,7 @@ func TestMetricsNameVIPsWithoutHolderOrBackends(t *testing.T) {
 		"192.0.2.3": {Spec: v1alpha1.VIPSpec{Owners: []v1alpha1.Owner{{OpenPorts: true}}}},
 		"192.0.2.4": {Spec: v1alpha1.VIPSpec{FreedAt: &metav1.Time{}}},
 		"192.0.2.5": {}, // a reservation
+		"192.0.2.6": {Spec: v1alpha1.VIPSpec{Frontends: used}, Status: v1alpha1.VIPStatus{Node: "dead"}},
 	} {
 		vip.Name, vip.Spec.Address = addr, addr
 		if err := store.Add(&vip); err != nil {
@@ -28,7 +29,7 @@ func TestMetricsNameVIPsWithoutHolderOrBackends(t *testing.T) {
 		}
 	}
 	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(newOutageCollector(store))
+	registry.MustRegister(newOutageCollector(store, func(vip *v1alpha1.VIP) bool { return vip.Status.Node == "dead" }))
 	families, err := registry.Gather()
 	if err != nil || len(families) != 2 {
 		t.Fatalf("%v, error %v", families, err)
@@ -39,7 +40,8 @@ func TestMetricsNameVIPsWithoutHolderOrBackends(t *testing.T) {
 			got = append(got, label.GetValue())
 		}
 	}
-	if text, want := strings.Join(got, " "), "dns shop 192.0.2.1 web shop 192.0.2.1 NoCandidate 192.0.2.2 Unreported 192.0.2.3"; text != want {
+	const want = "dns shop 192.0.2.1 web shop 192.0.2.1 NoCandidate 192.0.2.2 Unconfirmed 192.0.2.6 Unreported 192.0.2.3"
+	if text := strings.Join(got, " "); text != want {
 		t.Errorf("%q, want %q", text, want)
 	}
 }

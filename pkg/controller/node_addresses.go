@@ -56,6 +56,13 @@ func (n *nodeAddresses) knownNetworks() []netip.Prefix {
 // often.
 const nodesDelay = 500 * time.Millisecond
 
+const heartbeatSelector = election.LabelLease + "=" + election.KindHeartbeat
+
+func (c *Controller) cachedHeartbeats() []*coordinationv1.Lease {
+	objects := c.nodes.factory.Coordination().V1().Leases().Informer().GetStore().List()
+	return model.Map(objects, func(object any) *coordinationv1.Lease { return object.(*coordinationv1.Lease) })
+}
+
 // watchNodes creates the informers of Nodes and heartbeats. Both queue syncNodeAddresses soon after an
 // address changed.
 func (c *Controller) watchNodes() error {
@@ -65,7 +72,7 @@ func (c *Controller) watchNodes() error {
 	c.nodes.factory = informers.NewSharedInformerFactoryWithOptions(c.config.Core, 0,
 		informers.WithNamespace(c.config.SpeakerNamespace), informers.WithTransform(trimCachedObject),
 		informers.WithTweakListOptions(func(o *metav1.ListOptions) {
-			o.LabelSelector = election.LabelLease + "=" + election.KindHeartbeat
+			o.LabelSelector = heartbeatSelector
 		}))
 	leases := c.nodes.factory.Coordination().V1().Leases().Informer()
 	get := fromIndex[*coordinationv1.Lease](leases.GetIndexer())

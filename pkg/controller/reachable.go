@@ -103,6 +103,9 @@ func (c *Controller) faultOf(vip *v1alpha1.VIP, svc *corev1.Service) (found reas
 			return found, left
 		}
 	}
+	if c.isUnconfirmed(vip) {
+		return reason.BoundNowhere.For(vip.Status.Node), 0
+	}
 	return reason.Judge(vip, svc), 0
 }
 

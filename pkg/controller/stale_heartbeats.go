@@ -41,8 +41,7 @@ func (c *Controller) sweepHeartbeats(ctx context.Context) {
 }
 
 func (c *Controller) heartbeatsWithoutNode() (orphans []*coordinationv1.Lease) {
-	for _, object := range c.nodes.factory.Coordination().V1().Leases().Informer().GetStore().List() {
-		lease := object.(*coordinationv1.Lease)
+	for _, lease := range c.cachedHeartbeats() {
 		if _, err := c.nodes.nodes.Get(election.NodeOfHeartbeat(lease)); apierrors.IsNotFound(err) {
 			orphans = append(orphans, lease)
 		}

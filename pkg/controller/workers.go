@@ -43,6 +43,7 @@ func (c *Controller) runWorkers(ctx context.Context) {
 	workers.Go(func() { runWorker(ctx, c, queueConfigMaps, c.configMapQueue, c.reconcileConfigMap) })
 	workers.Go(func() { wait.UntilWithContext(ctx, c.syncClusterRanges, clusterRangesInterval) })
 	workers.Go(func() { c.sweepHeartbeats(ctx) })
+	workers.Go(func() { c.confirmAnnouncements(ctx) })
 	<-ctx.Done()
 	c.shutDown()
 	workers.Wait()

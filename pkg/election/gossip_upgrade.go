@@ -18,7 +18,7 @@ func (s *State) joinsAt(now Instant) Instant {
 	}
 	if s.previousEnded == 0 {
 		s.previousEnded = now
-		if own := s.ownHeartbeat(); own != nil && restartGrace(own) > 0 && own.Spec.RenewTime != nil {
+		if own := s.ownHeartbeat(); own != nil && RestartGraceOf(own) > 0 && own.Spec.RenewTime != nil {
 			// The clock of this node wrote the time. A slow replacement must not use up the grace.
 			s.previousEnded = now.Add(-max(s.wallClock().Sub(own.Spec.RenewTime.Time), 0))
 		}

@@ -88,9 +88,9 @@ func markRestarting(lease *coordinationv1.Lease, grace time.Duration) {
 	lease.Spec.LeaseDurationSeconds = new(int32(grace / time.Second))
 }
 
-// restartGrace returns how long peers should wait for the speaker of a heartbeat Lease, or 0 if
+// RestartGraceOf returns how long peers should wait for the speaker of a heartbeat Lease, or 0 if
 // the speaker does not restart.
-func restartGrace(lease *coordinationv1.Lease) time.Duration {
+func RestartGraceOf(lease *coordinationv1.Lease) time.Duration {
 	grace, err := time.ParseDuration(lease.Annotations[annotationGrace])
 	if err != nil || lease.Spec.HolderIdentity == nil {
 		return 0

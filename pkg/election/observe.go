@@ -104,7 +104,7 @@ func (s *State) observePeer(now Instant, node string, heartbeat *coordinationv1.
 		Identity:      Identity{Node: node, Epoch: epoch},
 		RevokedEpoch:  heartbeat.Annotations[annotationRevoked],
 		RevokedReason: heartbeat.Annotations[AnnotationReason],
-		Grace:         restartGrace(heartbeat),
+		Grace:         RestartGraceOf(heartbeat),
 		Version:       heartbeat.ResourceVersion, VersionSeen: now, EpochSeen: now,
 	}
 	pause := now.Sub(last.VersionSeen)

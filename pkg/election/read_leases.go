@@ -39,7 +39,7 @@ func ReadHeartbeat(node string, lease *coordinationv1.Lease) (Heartbeat, error) 
 	out := Heartbeat{
 		Identity:   Identity{Node: node, Epoch: parseIdentity(lease.Spec.HolderIdentity).Epoch},
 		Info:       info,
-		Restarting: restartGrace(lease) > 0, Renewed: lastWrite(lease),
+		Restarting: RestartGraceOf(lease) > 0, Renewed: lastWrite(lease),
 		RevokedBy:     lease.Annotations[annotationRevokedBy],
 		RevokedReason: lease.Annotations[AnnotationReason],
 	}

@@ -62,6 +62,8 @@ var (
 	WritesRefused = &Reason{codeNotAnnounced, Unconfirmed.Effect,
 		"the API server refuses writes (%s), so speakers cannot report, and nodes keep their VIPs",
 		"look at etcd and at the admission webhooks"}
+	BoundNowhere = &Reason{codeNotAnnounced, "may not answer", "its last holder is node %s, and no living speaker reports that it has the address",
+		"kubectl fairlead status shows whether the speakers work"}
 	Unbound       = &Reason{codeNotAnnounced, "may not answer", "node %s is the holder but lacks the address", "see the log of its speaker"}
 	HolderUnheard = &Reason{codeNotAnnounced, "may not answer", "node %[1]s gets no ARP or NDP answer from holder %[2]s on %[3]s",
 		"check the cable, the switch port and the VLAN of %[2]s"}

@@ -1,0 +1,28 @@
+package controller
+
+import (
+	"testing"
+
+	"github.com/fairlead/fairlead/pkg/election"
+)
+
+func TestOnlyALivingSpeakerWithTheAddressConfirmsAnAnnouncement(t *testing.T) {
+	const vip = "192.0.2.1"
+	has := election.NewBoundVIPs(map[string]bool{vip: true})
+	lacks := election.NewBoundVIPs(map[string]bool{"192.0.2.2": true})
+	for name, test := range map[string]struct {
+		living livingSpeakers
+		want   bool
+	}{
+		"the holder has it":               {livingSpeakers{"n1": has, "n2": lacks}, true},
+		"a successor has it":              {livingSpeakers{"n2": has}, true},
+		"an older holder lists no VIPs":   {livingSpeakers{"n1": nil}, true},
+		"an older standby lists no VIPs":  {livingSpeakers{"n2": nil}, false},
+		"the holder lives, and lacks it":  {livingSpeakers{"n1": lacks, "n2": lacks}, false},
+		"no speaker renews its heartbeat": {livingSpeakers{}, false},
+	} {
+		if got := test.living.confirm(announcement{vip, "n1"}); got != test.want {
+			t.Errorf("%s: confirmed is %t, want %t", name, got, test.want)
+		}
+	}
+}
