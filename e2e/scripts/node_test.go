@@ -135,6 +135,7 @@ type kernel struct {
 	table     *nftables.Fake
 	servers   *ipvs.Fake
 	addresses *netif.Fake
+	counters  *counters
 
 	mu          sync.Mutex
 	until       map[model.Binding]time.Time
@@ -144,7 +145,7 @@ type kernel struct {
 func newKernel(n *node) *kernel {
 	k := &kernel{
 		table: nftables.NewFake(), servers: ipvs.NewFake(), addresses: netif.NewFake(n.links()...),
-		until: map[model.Binding]time.Time{},
+		counters: newCounters(), until: map[model.Binding]time.Time{},
 	}
 	k.follow(n)
 	return k
@@ -167,6 +168,7 @@ func (k *kernel) follow(n *node) {
 
 func (k *kernel) clone(n *node) *kernel {
 	c := newKernel(n)
+	c.counters = k.counters
 	if len(k.table.List().Parts) > 0 {
 		c.table = nftables.NewFake(k.table.State())
 	}

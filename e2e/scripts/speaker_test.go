@@ -99,7 +99,7 @@ func (n *node) start(policy election.Policy) {
 		Liveness: liveness.NewReporter(liveness.ReporterConfig{
 			Port: speakerPort, PeerLiveness: p.peers.PeerLiveness, Status: p.elector.Status, Clock: n.clock, Notify: notify,
 		}, p.registry),
-		Version: "scripts", Inherit: inherit, HeardProbe: p.elector.HeardProbe, GatewayTo: n.gatewayTo,
+		Version: "scripts", Inherit: inherit, HeardProbe: p.elector.HeardProbe, GatewayTo: n.gatewayTo, Counters: counterReader{k, process},
 		KeepVIPs: func(ctx context.Context, alone bool) bool { return alone || !p.cluster.InMaintenance(ctx, n.name) },
 		Removed:  func() bool { return !p.runs() },
 	})

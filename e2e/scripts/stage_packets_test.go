@@ -121,6 +121,8 @@ func (j *journey) balance(n *node, vip *model.VIP, key model.Frontend) error {
 		} else if j.first == nil && !key.Mark.IsDecap() && len(j.reply.Answers) == before+1 {
 			j.first = &namedConnection{connection{entry: n, vip: vip.Addr, service: key, backend: b.Addr}, j.reply.Answers[before].Backend}
 		}
+		seesAnswer := b.Forwarding == model.Masquerade && len(j.reply.Answers) > before
+		n.kernel.counters.add(j.client, j.frontend, destination{key, b.Addr}, seesAnswer)
 		if (server.Persistence > 0 || hashesAddress) && i != chosen && j.reply.Failure == "" {
 			j.reply.Answers = j.reply.Answers[:before]
 		}

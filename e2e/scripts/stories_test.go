@@ -60,6 +60,7 @@ func TestStories(t *testing.T) {
 		t.Fatal(err)
 	}
 	seed, played, requests := *firstSeed, uint64(0), stories.NewTally()
+	alarms := 0
 	for began := time.Now(); wantsMore(played, began); seed++ {
 		story := settings.Draw(seed)
 		if *oneCause && !story.HasOneCause() {
@@ -67,12 +68,15 @@ func TestStories(t *testing.T) {
 		}
 		verdict, _ := playStory(t, story)
 		played++
+		if verdict.Alarmed {
+			alarms++
+		}
 		requests.Add(verdict.Requests)
 		if verdict.Promise != "" {
 			report(t, known, seed, story, verdict)
 		}
 	}
-	t.Logf("Played %d stories of the seeds %d to %d.\n%v", played, *firstSeed, seed-1, requests)
+	t.Logf("Played %d stories of the seeds %d to %d. In %d, a Service reported unanswered connections.\n%v", played, *firstSeed, seed-1, alarms, requests)
 	if share, least := requests.AfterHit.OwedPercent(), leastOwed(played); share < least {
 		t.Errorf("After a hit the judge demanded %d %% of the possible answers, and must demand %d %%: see e2e/stories/README.md", share, least)
 	}

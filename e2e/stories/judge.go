@@ -34,6 +34,7 @@ type judge struct {
 	askedAt     time.Duration // when the commands last ran
 	// doubleSince is when each VIP with two holders got the second.
 	doubleSince map[netip.Addr]time.Duration
+	failures    map[string]failureSpell // by Service
 }
 
 // track is the history of a frontend.
@@ -57,7 +58,7 @@ func newJudge(story Story, stage Stage) *judge {
 	return &judge{
 		world: newWorld(story), stage: stage, slack: stage.Layout().Slack, tracks: map[Frontend]*track{}, changingUntil: map[string]time.Duration{},
 		drainsUntil: map[string]time.Duration{}, accepted: map[string]values{}, verdict: Verdict{Requests: NewTally()},
-		doubleSince: map[netip.Addr]time.Duration{},
+		doubleSince: map[netip.Addr]time.Duration{}, failures: map[string]failureSpell{},
 	}
 }
 
@@ -88,11 +89,13 @@ func (j *judge) look() {
 		}
 		if reply.Failure != "" {
 			t.failedAt = j.now
+			j.noteFailure(reply.Service)
 		}
 		j.checkServed(s, t, reply)
 		j.checkSettings(s, t, reply)
 	}
 	j.checkLink()
+	j.checkAlarms()
 	j.checkCommands()
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 var testVIP = netip.MustParseAddr("192.0.2.112")
@@ -28,7 +29,7 @@ func (s span) has(t time.Duration) bool { return s.from <= t.Seconds() && t.Seco
 // flawed stands for a load balancer with given flaws. Its VIP is on n1, and on n2 after the first gap.
 type flawed struct {
 	Stage
-	gap, secondGap, twoHolders, resets, floods span
+	gap, secondGap, twoHolders, resets, floods, alarm span
 
 	now    time.Duration
 	faults Faults
@@ -43,6 +44,9 @@ func (f *flawed) Services() []*corev1.Service {
 	service := &corev1.Service{}
 	service.Name = "a"
 	service.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: testVIP.String()}}
+	if f.alarm.has(f.now) {
+		service.Status.Conditions = []metav1.Condition{{Type: "fairlead.dev/Reachable", Reason: "Unanswered"}}
+	}
 	return []*corev1.Service{service}
 }
 
@@ -115,6 +119,10 @@ func TestTheJudgeNoticesFlaws(t *testing.T) {
 		{"two nodes may serve for a handover", "at 20s for 20s cut-api n1", flawed{twoHolders: span{25, 30}}, ""},
 		{"but no longer", "at 20s for 20s cut-api n1", flawed{twoHolders: span{25, 35}}, "link"},
 		{"a split brain ends with two causes, too", "at 1s for 2s skew all\nat 1s for 2s kill n2", flawed{twoHolders: span{5, 45}}, "link"},
+		{"a failover raises no alarm", death, flawed{gap: span{20, 20.8}, alarm: span{30, 35}}, "truth"},
+		{"a hung pod raises one", "at 5s for 40s silent n3", flawed{gap: span{5, 45}, alarm: span{30, 50}}, ""},
+		{"within 30 s", "at 5s for 40s silent n3", flawed{gap: span{5, 45}, alarm: span{40, 50}}, "truth"},
+		{"which ends by itself", "at 2s for 10s silent n3", flawed{gap: span{2, 12}, alarm: span{11, 60}}, "truth"},
 		{"the switch counts ARP", death, flawed{gap: span{20, 20.8}, floods: span{21, 22}}, "link"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

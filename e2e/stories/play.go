@@ -19,6 +19,8 @@ type Verdict struct {
 	Diary []string
 	// Requests counts the client's requests while a fault lasted, by what the judge made of them.
 	Requests Tally
+	// Alarmed says that the condition of a Service has reported connections without an answer.
+	Alarmed bool
 }
 
 // director plays a story.

@@ -18,6 +18,16 @@ import (
 // and Out is from backends. Bytes include the IP headers.
 type Counters struct{ Connections, PacketsIn, PacketsOut, BytesIn, BytesOut uint64 }
 
+// Plus returns the sum of two counts.
+func (c Counters) Plus(more Counters) Counters {
+	c.Connections += more.Connections
+	c.PacketsIn += more.PacketsIn
+	c.PacketsOut += more.PacketsOut
+	c.BytesIn += more.BytesIn
+	c.BytesOut += more.BytesOut
+	return c
+}
+
 // BackendCounters adds the connections that IPVS remembers now. Active ones are TCP connections that are established or in
 // their handshake. Closed connections and UDP flows are inactive.
 type BackendCounters struct {

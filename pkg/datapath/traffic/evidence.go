@@ -37,14 +37,6 @@ type interval struct {
 	tunnelled bool
 }
 
-func (i *interval) add(more ipvs.Counters) {
-	i.Connections += more.Connections
-	i.PacketsIn += more.PacketsIn
-	i.PacketsOut += more.PacketsOut
-	i.BytesIn += more.BytesIn
-	i.BytesOut += more.BytesOut
-}
-
 func (i *interval) bareSize() uint64 {
 	if i.frontend.Addr.Is4() {
 		return bareTCP4

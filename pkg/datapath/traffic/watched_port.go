@@ -111,7 +111,7 @@ func (p *watchedPort) addCounters(service model.VirtualService, before map[desti
 		more := counterDelta(last, now.Counters)
 		sum := &p.backends[planned.Addr.Addr()].interval
 		if planned.Forwarding == model.Masquerade {
-			sum.add(more)
+			sum.Counters = sum.Plus(more)
 			sum.active += now.Active
 		} else if more.Connections > 0 {
 			sum.tunnelled = true
