@@ -58,10 +58,10 @@ func anyOf(settings compat.Settings) string {
 }
 
 func TestReferenceHasAllCombinations(t *testing.T) {
-	all := namesOf(compat.All)
-	if i := slices.Index(all, ""); i >= 0 {
+	if i := slices.Index(namesOf(compat.All), ""); i >= 0 {
 		t.Fatalf("add setting %#x to settingNames", 1<<i)
 	}
+	all := namesOf(compat.All &^ compat.NodePorts) // NodeBackends has them
 	page := "# Which settings work together\n\n<!-- make reference generates this page from pkg/model/compat. -->\n\n" +
 		"Any two of these settings work together, unless a table below names them: " + strings.Join(all, ", ") + ".\n"
 	for verdict, heading := range []string{

@@ -35,7 +35,7 @@ var works = map[Settings]Settings{
 	ECMP:      balancing | PortRange | UDP | Affinity | Local | SourceRanges | ProxyProtocol | LastResort | InternalTraffic | Egress | Gateway,
 	Shared:    balancing | PortRange | UDP | Affinity | Local | SourceRanges | ProxyProtocol | LastResort | InternalTraffic | Gateway | ECMP,
 	ConfigMap: balancing&^ServiceProxy | UDP | Affinity | Local | SourceRanges | ProxyProtocol | LastResort | Gateway | ECMP | Shared,
-	Isolated: balancing&^(Transparent|DSR) | PortRange | UDP | Affinity | Local | SourceRanges | ProxyProtocol | LastResort |
+	Isolated: balancing&^(Transparent|DSR) | PortRange | UDP | Affinity | Local | SourceRanges | LastResort |
 		Gateway | Shared | ConfigMap,
 	NodePorts: All &^ Affinity, // the rules for NodeBackends apply
 }

@@ -44,6 +44,7 @@ var Table = []Rule{
 		Why: why("the annotation has no effect at an address of a ConfigMap", "give the Service type LoadBalancer")},
 	{Setting: Egress, With: Isolated, Why: why("isolated datapaths have no egress", "run the speakers with --placement=host")},
 	{Setting: Egress, With: Shared, Why: why("an address that namespaces share has no egress", "share it only within the namespace")},
+	{Setting: ProxyProtocol, With: Isolated, Why: reason.RelayIsolated},
 	{Setting: ECMP, With: Isolated, Why: why("isolated datapaths announce nothing by BGP", "run the speakers with --placement=host")},
 
 	{Setting: Transparent, With: StaticBackends, Why: why("forwarding Transparent is for pods and nodes",
