@@ -184,6 +184,9 @@ func (s *snapshot) add(o unstructured.Unstructured) {
 	conditions, _ := status["conditions"].([]any)
 	for _, entry := range conditions {
 		c, _ := entry.(map[string]any)
+		if c["type"] == "Served" && c["status"] == "True" {
+			continue // it means the same as no condition
+		}
 		s.state = append(s.state, fmt.Sprint(name, " ", c["type"], "=", c["status"], " ", c["reason"]))
 	}
 }
