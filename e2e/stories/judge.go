@@ -127,7 +127,8 @@ func (j *judge) followServices() {
 			j.changingUntil[name] = j.now + controllerTime + recoveryTime
 		}
 		frontends := j.frontendsOf(j.service(name))
-		if len(frontends) == 0 && j.objects[name] != nil && !j.isChanging(name) && !j.isExplained(name) {
+		lacksAddress := len(frontends) == 0 && j.objects[name] != nil
+		if lacksAddress && !j.isChanging(name) && !j.isExplained(name) {
 			j.broken("served", "Service %s has no address, and no condition says why", name)
 		}
 		for _, f := range frontends {

@@ -77,7 +77,8 @@ func isUnread(s service, t *track) bool {
 	keepsOwnPods := func(node string) bool { // the node shuts down while its speaker restarts
 		h := s.nodes[node]
 		isReserved := s.beganAt[Fault{"restart", node}] >= h.spoke && s.now < h.spoke+33*second
-		return t.mayUse(node) && s.hasBackendOn(node) && s.faults.Speaker(node) == "shutdown" && h.untold && isReserved
+		endsUntold := s.faults.Speaker(node) == "shutdown" && h.untold
+		return t.mayUse(node) && s.hasBackendOn(node) && endsUntold && isReserved
 	}
 	if s.anyNode(isOverdue) || s.anyNode(keepsOwnPods) {
 		return true
@@ -141,7 +142,10 @@ func isUnheard(s service, t *track) bool {
 		isAlone := s.bootedWith(dead, "cut-overlay") || s.faults.Has(dead, "cut-overlay") && beganLater
 		hasHeard := func(node string) bool { return node != dead && h.knownTo[node] }
 		isAlone = isAlone || s.bootedWith(dead, "cut-hosts") && !s.anyNode(hasHeard)
-		return t.mayUse(dead) && isAlone || h.alive < s.now && s.hasBackendOn(dead) && s.anyNode(isStranger)
+		if t.mayUse(dead) && isAlone {
+			return true
+		}
+		return h.alive < s.now && s.hasBackendOn(dead) && s.anyNode(isStranger)
 	})
 }
 
@@ -154,9 +158,11 @@ func isUnseen(s service, t *track) bool {
 	return lacksWitness && t.isHarmed(s) || s.anyNode(func(node string) bool {
 		losesReplies := s.usesNodes() && s.usesDSR() && !s.onLink(node) && s.faults.OnLAN(node)
 		mayRest := s.mayRest()
-		endsUntold := s.faults.Speaker(node) == "shutdown" && s.nodes[node].untold && (mayRest || s.usesDSR() || s.site.BGP())
+		endsUntold := s.faults.Speaker(node) == "shutdown" && s.nodes[node].untold
+		goesUnnoticed := mayRest || s.usesDSR() || s.site.BGP()
+		leavesBackends := endsUntold && goesUnnoticed && s.hasBackendOn(node)
 		servesAlone := s.faults.Has(node, "cut-overlay") && !s.anyNode(servesWithPodNetwork)
-		return losesReplies || mayRest && servesAlone || endsUntold && s.hasBackendOn(node)
+		return losesReplies || (mayRest && servesAlone) || leavesBackends
 	})
 }
 
@@ -202,6 +208,7 @@ func hidesHungPod(s service) bool {
 	return s.anyNode(func(node string) bool {
 		f := Fault{"silent", node}
 		since := max(s.beganAt[f], s.editedAt[s.name])
-		return s.faults[f] && s.hasBackendOn(node) && (!s.isChecked() || s.usesKubeProxy() || s.now < since+checkTime+recoveryTime)
+		isUnnoticed := !s.isChecked() || s.usesKubeProxy() || s.now < since+checkTime+recoveryTime
+		return s.faults[f] && s.hasBackendOn(node) && isUnnoticed
 	})
 }

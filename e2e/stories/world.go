@@ -259,9 +259,11 @@ func (s service) canServe(node string) bool {
 		return false
 	}
 	isBackend := func(other string) bool {
-		return selects(s.pool["backends.nodeSelector"]+s.own["fairlead.dev/backend-nodes"], other) && s.reaches(node, other) &&
-			s.isReady(Pod{Node: other}) &&
-			(!s.isLocal() || s.anyPod(func(p Pod) bool { return p.Node == other && s.isReady(p) }))
+		isSelected := selects(s.pool["backends.nodeSelector"]+s.own["fairlead.dev/backend-nodes"], other)
+		if !isSelected || !s.reaches(node, other) || !s.isReady(Pod{Node: other}) {
+			return false
+		}
+		return !s.isLocal() || s.anyPod(func(p Pod) bool { return p.Node == other && s.isReady(p) })
 	}
 	if s.usesNodes() && !s.anyNode(isBackend) {
 		return false

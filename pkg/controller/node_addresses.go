@@ -184,8 +184,9 @@ func (n *nodeAddresses) confirmedAddresses(
 		}
 	}
 	for addr, owner := range owners {
-		if owner.Peer != "" || owner.Gateway && n.gateways[addr] >= min(2, len(nodes)) ||
-			owner.Network.IsValid() && slices.ContainsFunc(byNode[owner.Node], owner.Network.Contains) {
+		isAgreedGateway := owner.Gateway && n.gateways[addr] >= min(2, len(nodes))
+		isReservedBySubnet := owner.Network.IsValid() && slices.ContainsFunc(byNode[owner.Node], owner.Network.Contains)
+		if owner.Peer != "" || isAgreedGateway || isReservedBySubnet {
 			confirmed[addr] = true
 		}
 	}

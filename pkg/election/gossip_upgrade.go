@@ -9,9 +9,8 @@ const gossipVerdict = 8 * time.Second
 // joinsAt returns when a starting speaker may write its first heartbeat.
 //
 // Speakers of the first release gossip. They declare a node dead when its speaker stops gossiping, and today's speaker
-// never joins their gossip. They do not apply that verdict to an epoch that began, or that the next process continued,
-// after it. So the speaker lets them reach the verdict first. Meanwhile the kernel serves the VIPs that the previous
-// process left.
+// never joins their gossip. The verdict does not apply to an epoch that begins or is continued later. So the new speaker
+// waits until the old speakers have reached the verdict. Meanwhile the kernel serves the VIPs that the previous process left.
 func (s *State) joinsAt(now Instant) Instant {
 	if s.view.Settled {
 		return 0

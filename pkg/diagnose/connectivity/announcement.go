@@ -65,8 +65,8 @@ func (j *judge) arpStep() Step {
 	return newStep(name, Untried, "node %s holds the address, and no other node of its network has asked", j.Holder)
 }
 
-// unansweredARPStep is for a holder that other nodes do not hear. An address outside their networks may be routed to one
-// of them. That needs no ARP or NDP if the service proxy of each node takes the connections.
+// unansweredARPStep is for a holder that other nodes do not hear. A router may send a VIP outside the nodes' networks to any
+// node. Such a VIP needs no ARP or NDP if the service proxy of each node takes the connections.
 func (j *judge) unansweredARPStep(name string, unheard []string) Step {
 	s := newStep(name, j.brokenUnlessCallerPasses(), "nobody answers %s", listNames(unheard))
 	holder := j.vipByNode[j.Holder]
@@ -130,8 +130,8 @@ func (j *judge) routersStep() Step {
 	return sent
 }
 
-// routersWithRoute returns the routers that have got the route, and those that do not use it. What a node has just seen
-// counts more than its heartbeat.
+// routersWithRoute returns the routers that have got the route, and the routers that do not use the route. A node's answer
+// to this test counts more than the node's heartbeat.
 func (j *judge) routersWithRoute() (routers, withoutRoute []string) {
 	lacksRoute := map[string]bool{}
 	for _, node := range j.Announcers {
