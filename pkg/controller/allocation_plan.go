@@ -22,6 +22,8 @@ type allocationPlan struct {
 	request ipam.Request
 	// notes name the problems of addresses that the Service keeps.
 	notes []string
+	// poolsVersion is the version of the pools with which the plan began.
+	poolsVersion int
 }
 
 // publishedAddresses returns the addresses in the status of a Service.
@@ -58,6 +60,7 @@ func (c *Controller) planAllocation(svc *corev1.Service, request viprequest.Requ
 		AllOrNothing: request.RequireAll, Labels: request.Labels,
 		Frontends: request.Frontends(request.Families[0]), Size: ipam.SizeOf(request.Size()),
 	}}
+	p.poolsVersion = c.allocator.PoolsVersion()
 	for _, f := range request.Families {
 		p.request.Families = append(p.request.Families, iprange.Family(f))
 	}

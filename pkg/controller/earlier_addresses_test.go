@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"errors"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -9,6 +10,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
@@ -51,6 +53,29 @@ func TestServicesWaitForThePoolsOfTheirEarlierAddresses(t *testing.T) {
 	w.wantIngress("restored", "198.51.100.3")
 	w.wantCondition("migrated", "has 198.51.100.2")
 	w.wantCondition("both", "has 192.0.2.5", "and 2001:db8::5")
+}
+
+func TestAPoolThatComesDuringAReconcileTakesNoAddressFromTheStatus(t *testing.T) {
+	w := newWorld(t)
+	c := w.newController(func(c *Config) { c.Now = func() time.Time { return time.Now().Add(2 * ipam.PoolWait) } })
+	t.Cleanup(c.shutDown)
+	svc := w.create(service("migrated", "IPv4", showing("192.0.2.5")))
+	request, err := c.config.Rules.Request(svc)
+	if err != nil {
+		t.Fatal(err)
+	}
+	plan := c.planAllocation(svc, request, nil)
+	_, failures := c.allocator.Allocate(&plan.request)
+
+	c.allocator.SetPools([]*v1alpha1.VIPPool{w.pool("office", 0, "192.0.2.0/29")})
+
+	err = c.applyPlan(w.ctx, svc, request, serviceBinding(request, &plan.request), &plan, failures)
+	if !errors.Is(err, errStaleCache) {
+		t.Errorf("the reconcile returns %v, and is not repeated", err)
+	}
+	if got := w.ingress("migrated"); got != "192.0.2.5" {
+		t.Errorf("the Service shows %q", got)
+	}
 }
 
 func TestAReplacedAddressIsAWarning(t *testing.T) {

@@ -139,12 +139,11 @@ func (c *Controller) applyPlan(
 		vips[i] = synced
 		conflicts = slices.Concat(conflicts, notes, portConflicts)
 	}
-	entries := c.ingressEntries(svc, vips)
-	if len(vips) == 0 && len(p.surplus) == 0 && !c.allocator.HasPools() {
-		entries = svc.Status.LoadBalancer.Ingress // a backup or the CRD may bring the pools back
+	entries := c.plannedEntries(svc, vips, p.surplus, failures)
+	if c.allocator.PoolsVersion() != p.poolsVersion {
+		return errStaleCache // the pool of an address that the plan gives up may just have come
 	}
 	if left := poolWait(failures); left > 0 {
-		entries = withAwaitedEntries(entries, withoutAddresses(svc, p.surplus))
 		c.serviceQueue.AddAfter(keyOf(svc), left)
 	}
 	wait, otherWriter := c.backOffFromOverwrite(ctx, svc, entries)

@@ -20,6 +20,21 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
+// plannedEntries returns ingressEntries, and the old entries for whose pools the Service waits.
+func (c *Controller) plannedEntries(
+	svc *corev1.Service, vips, surplus []*v1alpha1.VIP, failures []ipam.Failure,
+) []corev1.LoadBalancerIngress {
+	hasVIPs := len(vips) > 0 || len(surplus) > 0
+	if !hasVIPs && !c.allocator.HasPools() {
+		return svc.Status.LoadBalancer.Ingress // a backup or the CRD may bring the pools back
+	}
+	entries := c.ingressEntries(svc, vips)
+	if poolWait(failures) > 0 {
+		return withAwaitedEntries(entries, withoutAddresses(svc, surplus))
+	}
+	return entries
+}
+
 // ingressEntries returns the entries for the status of a Service. For a Service without an address, it
 // removes only the entries of Fairlead: entries of another load balancer stay, because Fairlead has
 // no address to replace them.

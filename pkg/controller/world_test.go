@@ -35,8 +35,8 @@ func newWorld(t testing.TB) *world {
 	return &world{TB: t, server: newServer(), events: record.NewFakeRecorder(100_000), ctx: klog.NewContext(ctx, klog.Logger{})}
 }
 
-// start runs a controller until the test, or the returned function, ends it.
-func (w *world) start(change ...func(*Config)) (*Controller, func()) {
+// newController returns a controller that does not run.
+func (w *world) newController(change ...func(*Config)) *Controller {
 	w.Helper()
 	config := Config{
 		Core: w.core, Fairlead: w.fairlead, Recorder: w.events, Registry: prometheus.NewRegistry(),
@@ -49,6 +49,13 @@ func (w *world) start(change ...func(*Config)) (*Controller, func()) {
 	if err != nil {
 		w.Fatal(err)
 	}
+	return c
+}
+
+// start runs a controller until the test, or the returned function, ends it.
+func (w *world) start(change ...func(*Config)) (*Controller, func()) {
+	w.Helper()
+	c := w.newController(change...)
 	ctx, cancel := context.WithCancel(w.ctx)
 	done := make(chan error, 1)
 	go func() { done <- c.Run(ctx) }()

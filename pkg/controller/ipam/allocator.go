@@ -38,6 +38,7 @@ type Allocator struct {
 
 	earlier      map[netip.Addr]int // how many Services remember each address
 	poolsChanged time.Time
+	poolsVersion int
 
 	sharing   map[string]map[netip.Addr]int // number of frontends by share key and address
 	waiting   []*Request                    // by age

@@ -87,6 +87,7 @@ func (a *Allocator) notePoolChanges(pools []*vipPool) {
 	}
 	if !slices.EqualFunc(a.pools, pools, same) {
 		a.poolsChanged = a.Now()
+		a.poolsVersion++
 	}
 }
 

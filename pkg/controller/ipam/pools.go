@@ -210,6 +210,13 @@ func (a *Allocator) PoolStatus(name string) (status PoolStatus, exists bool) {
 	return PoolStatus{}, false
 }
 
+// PoolsVersion returns a number that changes when a pool is new, changed or gone.
+func (a *Allocator) PoolsVersion() int {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.poolsVersion
+}
+
 // HasPools reports whether there is any pool that is not being deleted.
 func (a *Allocator) HasPools() bool {
 	a.mu.Lock()
