@@ -84,10 +84,12 @@ func (c *Controller) planAllocation(svc *corev1.Service, request viprequest.Requ
 		})
 		p.surplus = append(p.surplus, crowded...)
 		if len(vips) > 0 {
-			best := c.chooseVIPToKeep(vips, want, published)
+			best := c.chooseVIPToKeep(vips, &p.request, want, published)
 			p.current[family] = vips[best]
 			p.surplus = append(p.surplus, slices.Delete(slices.Clone(vips), best, best+1)...)
-			if c.satisfies(vips[best], want) && !c.mustMove(vips[best], &p) {
+			keeps, notes := c.mayKeep(vips[best], &p.request, want)
+			p.notes = append(p.notes, notes...)
+			if keeps {
 				continue
 			}
 			want.Replaces = true
@@ -124,13 +126,19 @@ func partition[T any](list []T, is func(T) bool) (no, yes []T) {
 	return no, yes
 }
 
-// chooseVIPToKeep chooses one of several VIP objects of a family: a VIP that satisfies the request, else a VIP
-// whose address the status shows, else the first VIP by name. A Service has several VIPs of a
-// family only after two controllers worked at the same time.
-func (c *Controller) chooseVIPToKeep(vips []*v1alpha1.VIP, want ipam.AddressRequest, published []netip.Addr) int {
+// chooseVIPToKeep chooses one of several VIP objects of a family: a VIP that the Service may keep, else one that satisfies
+// the request, else one whose address the status shows, else the first by name. A Service has several VIPs of a family if
+// a reconcile ended between the allocation and the status, or if two controllers worked at the same time.
+func (c *Controller) chooseVIPToKeep(vips []*v1alpha1.VIP, r *ipam.Request, want ipam.AddressRequest, published []netip.Addr) int {
+	if len(vips) == 1 {
+		return 0
+	}
 	best, bestScore := 0, -1
 	for i, vip := range vips {
 		score := 0
+		if keeps, _ := c.mayKeep(vip, r, want); keeps {
+			score += 4
+		}
 		if c.satisfies(vip, want) {
 			score += 2
 		}
@@ -162,24 +170,19 @@ func (c *Controller) poolName(vip *v1alpha1.VIP, addr netip.Addr) string {
 	return vip.Spec.Pool
 }
 
-// mustMove reports whether a Service must move from a VIP to another. The Service moves if no pool
-// covers the address and the policy of the pool is Reassign. The Service also moves if an earlier
-// Service on the VIP does not agree to share. If no pool covers the address, the plan notes the
-// problem.
-func (c *Controller) mustMove(vip *v1alpha1.VIP, p *allocationPlan) bool {
-	addr, ok := ipam.AddressOf(vip)
-	if !ok {
-		return false
+// mayKeep reports whether a Service may stay on a VIP. It must move if it asks for another address or pool, if an earlier
+// Service on the VIP does not agree to share, or if no pool covers the address and the policy of the pool is Reassign.
+// The notes say why no pool covers the address.
+func (c *Controller) mayKeep(vip *v1alpha1.VIP, r *ipam.Request, want ipam.AddressRequest) (keeps bool, notes []string) {
+	if !c.satisfies(vip, want) || len(c.refusingSharers(vip, r)) > 0 {
+		return false, nil
 	}
-	if len(c.refusingSharers(vip, &p.request)) > 0 {
-		return true
-	}
-	cover := c.allocator.CoverageOf(addr, vip.Spec.Pool, &p.request)
+	addr, _ := ipam.AddressOf(vip)
+	cover := c.allocator.CoverageOf(addr, vip.Spec.Pool, r)
 	if !cover.Covered && vip.Spec.Pool != "" {
-		p.notes = append(p.notes, cover.Message)
-		return cover.Reassign
+		return !cover.Reassign, []string{cover.Message}
 	}
-	return false
+	return true, nil
 }
 
 // hasPortConflict reports whether one of the frontends has a port of another frontend. On a shared

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -187,6 +188,29 @@ func TestReassignKeepsTheAddressUntilAReplacementExists(t *testing.T) {
 	w.wantCondition("web", "True NotAsWished", "which is for other Services now (other namespaces)", "keeps 192.0.2.0")
 	w.pool("b", 0, "198.51.100.0/30")
 	w.wantIngress("web", "198.51.100.0")
+}
+
+func TestReassignAllocatesOnceIfTheStatusIsRefused(t *testing.T) {
+	w := newWorld(t)
+	w.poolWith("a", func(s *v1alpha1.VIPPoolSpec) { s.Reclaim = v1alpha1.ReclaimReassign }, "192.0.2.0/30")
+	var refuses atomic.Bool
+	w.before = func(write string) error {
+		switch write {
+		case "create vips 192.0.2.4":
+			refuses.Store(true)
+		case "patch services web":
+			if refuses.Swap(false) {
+				return apierrors.NewTimeoutError("the request was lost", 0)
+			}
+		}
+		return nil
+	}
+	w.start()
+	w.create(service("web", "IPv4"))
+	w.wantIngress("web", "192.0.2.0")
+	w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.Addresses = []v1alpha1.AddressRange{"192.0.2.4/30"} })
+	w.wantIngress("web", "192.0.2.4")
+	w.wantVIPs("192.0.2.4=web")
 }
 
 func (w *world) wantPoolGone(name string) {
