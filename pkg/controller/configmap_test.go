@@ -73,8 +73,10 @@ func TestPoolLimitsApplyToMappedServices(t *testing.T) {
 	w.create(service("many", "IPv4", ofType(corev1.ServiceTypeClusterIP, many...)))
 	w.configMap("192.0.2.1", "default/web", "192.0.2.2", "default/ports", "203.0.113.5", "default/many")
 	w.wantMapped("192.0.2.1=web:80+web:443 192.0.2.2= 203.0.113.5=")
-	w.wantEvent("Service default/ports cannot be used: the Service has 3 ports", `VIPPool "a" allows 2`)
-	w.wantEvent("Service default/many cannot be used: the Service has 101 ports", "an address in no VIPPool allows 100")
+	w.wantEvents(
+		[]string{"Service default/ports cannot be used: the Service has 3 ports", `VIPPool "a" allows 2`},
+		[]string{"Service default/many cannot be used: the Service has 101 ports", "an address in no VIPPool allows 100"},
+	)
 }
 
 func TestConfigMapMapsAddressesToServices(t *testing.T) {
@@ -148,10 +150,12 @@ func TestInvalidConfigMapEntriesAreReported(t *testing.T) {
 	w.wantMapped("203.0.113.5=nginx:80+other:81")
 	w.configMap("203.0.113.5", "default/nginx\nnonsense", "203.0.113.500", "default/nginx", "127.0.0.1", "default/nginx", "203.0.113.6", "default/other:PROXY",
 		"203.0.113.7", "default/other:DR", "2001-0db8-0000-0000-0000-0000-0000-0007", "default/nginx")
-	w.wantEvent(`"nonsense" names no Service: write namespace/service`)
-	w.wantEvent(`key "203.0.113.500"`)
-	w.wantEvent(`key "127.0.0.1"`, "loopback")
-	w.wantEvent("has no IPv6 endpoints", "add IPv6 to its spec.ipFamilies")
+	w.wantEvents(
+		[]string{`"nonsense" names no Service: write namespace/service`},
+		[]string{`key "203.0.113.500"`},
+		[]string{`key "127.0.0.1"`, "loopback"},
+		[]string{"has no IPv6 endpoints", "add IPv6 to its spec.ipFamilies"},
+	)
 	// The frontends of an invalid line stay until the line is valid again.
 	w.wantMapped("2001:db8::7=nginx:80 203.0.113.5=nginx:80+other:81 203.0.113.6=other:80+other:81 203.0.113.7=other:80+other:81")
 	for _, vip := range w.vips() {

@@ -179,8 +179,9 @@ func TestRestartedControllerReleasesAddressesOfDeletedServices(t *testing.T) {
 	w.start()
 	w.eventually("one VIP, of the new Service", func() string {
 		vips := w.vips()
-		if len(vips) != 1 || vips[0].Spec.Frontends[0].Service.UID != string(w.get("again").UID) {
-			return w.allocated()
+		usesOne := len(vips) == 1 && len(vips[0].Spec.Frontends) == 1
+		if !usesOne || vips[0].Spec.Frontends[0].Service.UID != string(w.get("again").UID) {
+			return fmt.Sprintf("%q", w.allocated())
 		}
 		return ""
 	})

@@ -141,7 +141,7 @@ func (s *server) apply(action k8stesting.Action, tracker k8stesting.ObjectTracke
 			object.SetUID(types.UID(fmt.Sprintf("uid-%d", s.version)))
 		}
 		if created := object.GetCreationTimestamp(); created.IsZero() {
-			object.SetCreationTimestamp(metav1.Now())
+			object.SetCreationTimestamp(metav1.Now().Rfc3339Copy()) // whole seconds
 		}
 		object.SetResourceVersion(strconv.Itoa(s.version))
 		return false, nil, nil

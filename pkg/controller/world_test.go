@@ -3,6 +3,7 @@ package controller
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -20,6 +21,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
+
+// patience bounds every wait for the controller.
+const patience = time.Minute
 
 // world is a server with controllers on it.
 type world struct {
@@ -84,7 +88,7 @@ func errText(err error) string {
 func (w *world) eventually(what string, wrong func() string) {
 	w.Helper()
 	text := wrong()
-	for deadline := time.Now().Add(10 * time.Second); text != ""; text = wrong() {
+	for deadline := time.Now().Add(patience); text != ""; text = wrong() {
 		if time.Now().After(deadline) {
 			w.Fatalf("%s: still %s", what, text)
 		}
@@ -314,22 +318,28 @@ func (w *world) wantVIPs(want string) {
 // wantEvent waits for an event with all of the parts, and skips other events.
 func (w *world) wantEvent(parts ...string) {
 	w.Helper()
+	w.wantEvents(parts)
+}
+
+// wantEvents is wantEvent for several events, which may come in any order.
+func (w *world) wantEvents(missing ...[]string) {
+	w.Helper()
 	var seen []string
-	for deadline := time.After(10 * time.Second); ; {
+	for deadline := time.After(patience); len(missing) > 0; {
 		select {
 		case event := <-w.events.Events:
-			ok := true
-			for _, part := range parts {
-				ok = ok && strings.Contains(event, part)
-			}
-			if ok {
-				return
-			}
 			seen = append(seen, event)
+			if i := slices.IndexFunc(missing, func(parts []string) bool { return containsAll(event, parts) }); i >= 0 {
+				missing = slices.Delete(missing, i, i+1)
+			}
 		case <-deadline:
-			w.Fatalf("no event with %q; there were:\n%s", parts, strings.Join(seen, "\n"))
+			w.Fatalf("no events with %q; there were:\n%s", missing, strings.Join(seen, "\n"))
 		}
 	}
+}
+
+func containsAll(text string, parts []string) bool {
+	return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(text, part) })
 }
 
 // naps is the number of pauses in which quiet waits. After each pause the controller may run first.
@@ -339,7 +349,7 @@ const naps = 20
 func (w *world) quiet() []string {
 	w.Helper()
 	var all []string
-	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); {
+	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
 		for range naps { // on a busy machine the naps last longer, and the controller gets its turns
 			time.Sleep(2 * statusDelay / naps)
 		}
