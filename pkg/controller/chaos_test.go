@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -39,7 +40,7 @@ func TestNoAddressIsAllocatedTwiceOrLostWhateverDies(t *testing.T) {
 	for seed := range uint64(runs) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			newChaos(t, seed).play()
+			synctest.Test(t, func(t *testing.T) { newChaos(t, seed).play() })
 		})
 	}
 }

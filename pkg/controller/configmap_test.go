@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -61,250 +62,274 @@ func (w *world) wantMapped(want string) {
 }
 
 func TestPoolLimitsApplyToMappedServices(t *testing.T) {
-	w := newWorld(t)
-	w.poolWith("a", func(s *v1alpha1.VIPPoolSpec) { s.MaxPorts = 2 }, "192.0.2.0/30")
-	w.start(mapped)
-	w.create(service("web", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80, 443)))
-	w.create(service("ports", "IPv4", ofType(corev1.ServiceTypeClusterIP, 1, 2, 3)))
-	many := make([]int32, v1alpha1.DefaultMaxPorts+1)
-	for i := range many {
-		many[i] = int32(i + 1)
-	}
-	w.create(service("many", "IPv4", ofType(corev1.ServiceTypeClusterIP, many...)))
-	w.configMap("192.0.2.1", "default/web", "192.0.2.2", "default/ports", "203.0.113.5", "default/many")
-	w.wantMapped("192.0.2.1=web:80+web:443 192.0.2.2= 203.0.113.5=")
-	w.wantEvents(
-		[]string{"Service default/ports cannot be used: the Service has 3 ports", `VIPPool "a" allows 2`},
-		[]string{"Service default/many cannot be used: the Service has 101 ports", "an address in no VIPPool allows 100"},
-	)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.poolWith("a", func(s *v1alpha1.VIPPoolSpec) { s.MaxPorts = 2 }, "192.0.2.0/30")
+		w.start(mapped)
+		w.create(service("web", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80, 443)))
+		w.create(service("ports", "IPv4", ofType(corev1.ServiceTypeClusterIP, 1, 2, 3)))
+		many := make([]int32, v1alpha1.DefaultMaxPorts+1)
+		for i := range many {
+			many[i] = int32(i + 1)
+		}
+		w.create(service("many", "IPv4", ofType(corev1.ServiceTypeClusterIP, many...)))
+		w.configMap("192.0.2.1", "default/web", "192.0.2.2", "default/ports", "203.0.113.5", "default/many")
+		w.wantMapped("192.0.2.1=web:80+web:443 192.0.2.2= 203.0.113.5=")
+		w.wantEvents(
+			[]string{"Service default/ports cannot be used: the Service has 3 ports", `VIPPool "a" allows 2`},
+			[]string{"Service default/many cannot be used: the Service has 101 ports", "an address in no VIPPool allows 100"},
+		)
+	})
 }
 
 func TestConfigMapMapsAddressesToServices(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.0/30")
-	_, stop := w.start(mapped)
-	w.create(service("nginx", "IPv4 IPv6", ofType(corev1.ServiceTypeClusterIP, 80, 443)))
-	w.create(service("dns", "IPv4", ofType(corev1.ServiceTypeNodePort, 53)))
-	w.configMap("203.0.113.5", "default/nginx", "192.0.2.1", "default/dns:NAT", "2001-0db8-0000-0000-0000-0000-0000-0007", "default/nginx",
-		"203.0.113.6", "")
-	all := "192.0.2.1=dns:53 2001:db8::7=nginx:80+nginx:443 203.0.113.5=nginx:80+nginx:443 203.0.113.6="
-	w.wantMapped(all)
-	w.wantPool("a", "4/1/3", "True")
-	w.wantEvent("Normal Mapped 203.0.113.6 is up for no Service")
-	w.wantVIPCondition("203.0.113.5", v1alpha1.VIPMapped, "True Mapped")
-	w.quiet()
-	stop()
-	w.start(mapped)
-	if writes := w.quiet(); len(writes) > 0 {
-		t.Errorf("a restart wrote %v", writes)
-	}
-	w.edit("dns", func(s *corev1.Service) { s.Spec.Ports[0].Port = 5353 })
-	w.wantMapped(strings.Replace(all, "dns:53", "dns:5353", 1))
-	w.configMap("203.0.113.5", "default/nginx", "192.0.2.2", "default/dns, default/nginx")
-	w.wantMapped("192.0.2.2=nginx:80+nginx:443+dns:5353 203.0.113.5=nginx:80+nginx:443")
-	if err := w.core.CoreV1().ConfigMaps("kube-system").Delete(w.ctx, "vips", metav1.DeleteOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	w.wantMapped("")
-	w.configMap("203.0.113.5", "default/nginx")
-	w.wantMapped("203.0.113.5=nginx:80+nginx:443")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/30")
+		_, stop := w.start(mapped)
+		w.create(service("nginx", "IPv4 IPv6", ofType(corev1.ServiceTypeClusterIP, 80, 443)))
+		w.create(service("dns", "IPv4", ofType(corev1.ServiceTypeNodePort, 53)))
+		w.configMap("203.0.113.5", "default/nginx", "192.0.2.1", "default/dns:NAT", "2001-0db8-0000-0000-0000-0000-0000-0007", "default/nginx",
+			"203.0.113.6", "")
+		all := "192.0.2.1=dns:53 2001:db8::7=nginx:80+nginx:443 203.0.113.5=nginx:80+nginx:443 203.0.113.6="
+		w.wantMapped(all)
+		w.wantPool("a", "4/1/3", "True")
+		w.wantEvent("Normal Mapped 203.0.113.6 is up for no Service")
+		w.wantVIPCondition("203.0.113.5", v1alpha1.VIPMapped, "True Mapped")
+		w.quiet()
+		stop()
+		w.start(mapped)
+		if writes := w.quiet(); len(writes) > 0 {
+			t.Errorf("a restart wrote %v", writes)
+		}
+		w.edit("dns", func(s *corev1.Service) { s.Spec.Ports[0].Port = 5353 })
+		w.wantMapped(strings.Replace(all, "dns:53", "dns:5353", 1))
+		w.configMap("203.0.113.5", "default/nginx", "192.0.2.2", "default/dns, default/nginx")
+		w.wantMapped("192.0.2.2=nginx:80+nginx:443+dns:5353 203.0.113.5=nginx:80+nginx:443")
+		if err := w.core.CoreV1().ConfigMaps("kube-system").Delete(w.ctx, "vips", metav1.DeleteOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		w.wantMapped("")
+		w.configMap("203.0.113.5", "default/nginx")
+		w.wantMapped("203.0.113.5=nginx:80+nginx:443")
+	})
 }
 
 func TestMappedAddressStaysUpWithoutItsService(t *testing.T) {
-	w := newWorld(t)
-	w.start(mapped)
-	w.configMap("203.0.113.5", "default/nginx")
-	w.wantMapped("203.0.113.5=")
-	w.wantEvent("Warning BadEntry", `key "203.0.113.5": Service default/nginx does not exist: create it`, "203.0.113.5 stays up")
-	w.wantVIPCondition("203.0.113.5", v1alpha1.VIPMapped, "False NotAsMapped: ConfigMap kube-system/vips: ")
-	w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
-	w.wantMapped("203.0.113.5=nginx:80")
-	w.wantVIPCondition("203.0.113.5", v1alpha1.VIPMapped, "True")
-	uid := w.vips()[0].UID
-	w.deleteService("nginx")
-	w.wantMapped("203.0.113.5=")
-	if w.vips()[0].UID != uid {
-		t.Error("the VIP was replaced after the deletion of its Service")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.start(mapped)
+		w.configMap("203.0.113.5", "default/nginx")
+		w.wantMapped("203.0.113.5=")
+		w.wantEvent("Warning BadEntry", `key "203.0.113.5": Service default/nginx does not exist: create it`, "203.0.113.5 stays up")
+		w.wantVIPCondition("203.0.113.5", v1alpha1.VIPMapped, "False NotAsMapped: ConfigMap kube-system/vips: ")
+		w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
+		w.wantMapped("203.0.113.5=nginx:80")
+		w.wantVIPCondition("203.0.113.5", v1alpha1.VIPMapped, "True")
+		uid := w.vips()[0].UID
+		w.deleteService("nginx")
+		w.wantMapped("203.0.113.5=")
+		if w.vips()[0].UID != uid {
+			t.Error("the VIP was replaced after the deletion of its Service")
+		}
+	})
 }
 
 func TestMappedServiceWithoutEndpointsIsReported(t *testing.T) {
-	w := newWorld(t)
-	w.poolWith("a", reuseDelay(300), "192.0.2.0/29")
-	w.start(mapped)
-	w.create(service("far", "", ofType(corev1.ServiceTypeExternalName, 80)))
-	w.configMap("192.0.2.1", "default/far")
-	w.wantVIPCondition("192.0.2.1", v1alpha1.VIPMapped, "False NotAsMapped")
-	w.wantEvent("is of type ExternalName")
-	w.configMap()
-	w.wantVIPs("") // the address does not rest, because no namespace had it
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.poolWith("a", reuseDelay(300), "192.0.2.0/29")
+		w.start(mapped)
+		w.create(service("far", "", ofType(corev1.ServiceTypeExternalName, 80)))
+		w.configMap("192.0.2.1", "default/far")
+		w.wantVIPCondition("192.0.2.1", v1alpha1.VIPMapped, "False NotAsMapped")
+		w.wantEvent("is of type ExternalName")
+		w.configMap()
+		w.wantVIPs("") // the address does not rest, because no namespace had it
+	})
 }
 
 func TestInvalidConfigMapEntriesAreReported(t *testing.T) {
-	w := newWorld(t)
-	w.start(mapped)
-	w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
-	w.create(service("other", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80, 81)))
-	w.configMap("203.0.113.5", "default/nginx\ndefault/other")
-	w.wantEvent("Warning BadEntry", "Service default/other has port 80/TCP, and so has Service default/nginx")
-	w.wantMapped("203.0.113.5=nginx:80+other:81")
-	w.configMap("203.0.113.5", "default/nginx\nnonsense", "203.0.113.500", "default/nginx", "127.0.0.1", "default/nginx", "203.0.113.6", "default/other:PROXY",
-		"203.0.113.7", "default/other:DR", "2001-0db8-0000-0000-0000-0000-0000-0007", "default/nginx")
-	w.wantEvents(
-		[]string{`"nonsense" names no Service: write namespace/service`},
-		[]string{`key "203.0.113.500"`},
-		[]string{`key "127.0.0.1"`, "loopback"},
-		[]string{"has no IPv6 endpoints", "add IPv6 to its spec.ipFamilies"},
-	)
-	// The frontends of an invalid line stay until the line is valid again.
-	w.wantMapped("2001:db8::7=nginx:80 203.0.113.5=nginx:80+other:81 203.0.113.6=other:80+other:81 203.0.113.7=other:80+other:81")
-	for _, vip := range w.vips() {
-		// Released speakers know no proxyProtocol, and keep a port closed whose source range is no CIDR.
-		if f := vip.Spec.Frontends; vip.Name == "203.0.113.6" &&
-			(f[0].ProxyProtocol != v1alpha1.ProxyV1 || len(f[0].SourceRanges) != 1 || f[0].SourceRanges[0] != v1alpha1.OnlyWithHeader) {
-			t.Errorf("%s is mapped with PROXY, but has the frontend %+v", vip.Name, f[0])
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.start(mapped)
+		w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
+		w.create(service("other", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80, 81)))
+		w.configMap("203.0.113.5", "default/nginx\ndefault/other")
+		w.wantEvent("Warning BadEntry", "Service default/other has port 80/TCP, and so has Service default/nginx")
+		w.wantMapped("203.0.113.5=nginx:80+other:81")
+		w.configMap("203.0.113.5", "default/nginx\nnonsense", "203.0.113.500", "default/nginx", "127.0.0.1", "default/nginx", "203.0.113.6", "default/other:PROXY",
+			"203.0.113.7", "default/other:DR", "2001-0db8-0000-0000-0000-0000-0000-0007", "default/nginx")
+		w.wantEvents(
+			[]string{`"nonsense" names no Service: write namespace/service`},
+			[]string{`key "203.0.113.500"`},
+			[]string{`key "127.0.0.1"`, "loopback"},
+			[]string{"has no IPv6 endpoints", "add IPv6 to its spec.ipFamilies"},
+		)
+		// The frontends of an invalid line stay until the line is valid again.
+		w.wantMapped("2001:db8::7=nginx:80 203.0.113.5=nginx:80+other:81 203.0.113.6=other:80+other:81 203.0.113.7=other:80+other:81")
+		for _, vip := range w.vips() {
+			// Released speakers know no proxyProtocol, and keep a port closed whose source range is no CIDR.
+			if f := vip.Spec.Frontends; vip.Name == "203.0.113.6" &&
+				(f[0].ProxyProtocol != v1alpha1.ProxyV1 || len(f[0].SourceRanges) != 1 || f[0].SourceRanges[0] != v1alpha1.OnlyWithHeader) {
+				t.Errorf("%s is mapped with PROXY, but has the frontend %+v", vip.Name, f[0])
+			}
+			if f := vip.Spec.Frontends; vip.Name == "203.0.113.7" && f[0].Forwarding != v1alpha1.ForwardDirect {
+				t.Errorf("%s is mapped with DR, but its frontend has forwarding %q", vip.Name, f[0].Forwarding)
+			}
 		}
-		if f := vip.Spec.Frontends; vip.Name == "203.0.113.7" && f[0].Forwarding != v1alpha1.ForwardDirect {
-			t.Errorf("%s is mapped with DR, but its frontend has forwarding %q", vip.Name, f[0].Forwarding)
-		}
-	}
-	w.configMap("203.0.113.5", "default/nginx")
-	w.wantMapped("203.0.113.5=nginx:80")
+		w.configMap("203.0.113.5", "default/nginx")
+		w.wantMapped("203.0.113.5=nginx:80")
+	})
 }
 
 func TestConfigMapCannotTakeTheAddressOfAService(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.0/30")
-	w.start(mapped)
-	w.create(service("web", "IPv4"))
-	w.wantIngress("web", "192.0.2.0")
-	w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 8080)))
-	w.configMap("192.0.2.0", "default/nginx", "192.0.2.1", "default/nginx")
-	w.wantEvent("BadEntry", `key "192.0.2.0": 192.0.2.0 is taken by Service default/web`)
-	w.wantMapped("192.0.2.0=web:80 192.0.2.1=nginx:8080")
-	w.create(service("auto", "IPv4"))
-	w.wantIngress("auto", "192.0.2.2")
-	w.create(service("asks", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.1")))
-	w.wantCondition("asks", "False", "192.0.2.1 is taken by ConfigMap kube-system/vips")
-	w.deleteService("web")
-	w.wantMapped("192.0.2.0=nginx:8080 192.0.2.1=nginx:8080 192.0.2.2=auto:80")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/30")
+		w.start(mapped)
+		w.create(service("web", "IPv4"))
+		w.wantIngress("web", "192.0.2.0")
+		w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 8080)))
+		w.configMap("192.0.2.0", "default/nginx", "192.0.2.1", "default/nginx")
+		w.wantEvent("BadEntry", `key "192.0.2.0": 192.0.2.0 is taken by Service default/web`)
+		w.wantMapped("192.0.2.0=web:80 192.0.2.1=nginx:8080")
+		w.create(service("auto", "IPv4"))
+		w.wantIngress("auto", "192.0.2.2")
+		w.create(service("asks", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.1")))
+		w.wantCondition("asks", "False", "192.0.2.1 is taken by ConfigMap kube-system/vips")
+		w.deleteService("web")
+		w.wantMapped("192.0.2.0=nginx:8080 192.0.2.1=nginx:8080 192.0.2.2=auto:80")
+	})
 }
 
 // TestStaleControllerCannotMapTheAddressOfAService: the ConfigMap owned the address while its Service
 // was missing. Then another Service got the address, and this controller does not know either.
 func TestStaleControllerCannotMapTheAddressOfAService(t *testing.T) {
-	w := newWorld(t)
-	w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 8080)))
-	w.before = func(write string) error {
-		if write != "create vips 192.0.2.0" {
-			return nil
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 8080)))
+		w.before = func(write string) error {
+			if write != "create vips 192.0.2.0" {
+				return nil
+			}
+			w.mu.Lock()
+			w.before = nil
+			w.mu.Unlock()
+			vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.0", UID: "theirs", ResourceVersion: "1"}}
+			vip.Spec.Address = "192.0.2.0"
+			vip.Spec.Owners = []v1alpha1.Owner{{Kind: v1alpha1.OwnerConfigMap, Namespace: "kube-system", Name: "vips"}}
+			vip.Spec.Frontends = []v1alpha1.Frontend{{Port: 80, Protocol: corev1.ProtocolTCP, Service: v1alpha1.ServiceReference{Namespace: "default", Name: "web"}}}
+			return w.fairlead.Tracker().Add(vip) // the clientset is locked by the creation under way
 		}
-		w.mu.Lock()
-		w.before = nil
-		w.mu.Unlock()
-		vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.0", UID: "theirs", ResourceVersion: "1"}}
-		vip.Spec.Address = "192.0.2.0"
-		vip.Spec.Owners = []v1alpha1.Owner{{Kind: v1alpha1.OwnerConfigMap, Namespace: "kube-system", Name: "vips"}}
-		vip.Spec.Frontends = []v1alpha1.Frontend{{Port: 80, Protocol: corev1.ProtocolTCP, Service: v1alpha1.ServiceReference{Namespace: "default", Name: "web"}}}
-		return w.fairlead.Tracker().Add(vip) // the clientset is locked by the creation under way
-	}
-	together := false
-	w.after = func(string) {
-		vip, err := w.fairlead.Tracker().Get(v1alpha1.SchemeGroupVersion.WithResource("vips"), "", "192.0.2.0")
-		together = together || err == nil && len(vip.(*v1alpha1.VIP).Spec.Frontends) > 1
-	}
-	w.start(mapped)
-	w.configMap("192.0.2.0", "default/nginx")
-	w.wantEvent("BadEntry", `key "192.0.2.0": 192.0.2.0 is taken by Service default/web`)
-	w.quiet()
-	if together {
-		t.Error("the ConfigMap and the Service were on the address together")
-	}
+		together := false
+		w.after = func(string) {
+			vip, err := w.fairlead.Tracker().Get(v1alpha1.SchemeGroupVersion.WithResource("vips"), "", "192.0.2.0")
+			together = together || err == nil && len(vip.(*v1alpha1.VIP).Spec.Frontends) > 1
+		}
+		w.start(mapped)
+		w.configMap("192.0.2.0", "default/nginx")
+		w.wantEvent("BadEntry", `key "192.0.2.0": 192.0.2.0 is taken by Service default/web`)
+		w.quiet()
+		if together {
+			t.Error("the ConfigMap and the Service were on the address together")
+		}
+	})
 }
 
 func TestLabelSelectorSelectsConfigMaps(t *testing.T) {
-	w := newWorld(t)
-	w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
-	w.start(func(c *Config) {
-		c.ConfigMaps = []ConfigMapSource{{Namespace: "fairlead-system", Selector: labels.SelectorFromSet(labels.Set{"vips": "yes"})}}
-	})
-	cm := func(name, label, addr string) *corev1.ConfigMap {
-		return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "fairlead-system", Name: name, Labels: map[string]string{"vips": label}},
-			Data: map[string]string{addr: "default/nginx"}}
-	}
-	for _, object := range []*corev1.ConfigMap{cm("a", "yes", "203.0.113.1"), cm("b", "yes", "203.0.113.2"), cm("c", "no", "203.0.113.3")} {
-		if _, err := w.core.CoreV1().ConfigMaps("fairlead-system").Create(w.ctx, object, metav1.CreateOptions{}); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
+		w.start(func(c *Config) {
+			c.ConfigMaps = []ConfigMapSource{{Namespace: "fairlead-system", Selector: labels.SelectorFromSet(labels.Set{"vips": "yes"})}}
+		})
+		cm := func(name, label, addr string) *corev1.ConfigMap {
+			return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "fairlead-system", Name: name, Labels: map[string]string{"vips": label}},
+				Data: map[string]string{addr: "default/nginx"}}
 		}
-	}
-	w.wantMapped("203.0.113.1=nginx:80 203.0.113.2=nginx:80")
+		for _, object := range []*corev1.ConfigMap{cm("a", "yes", "203.0.113.1"), cm("b", "yes", "203.0.113.2"), cm("c", "no", "203.0.113.3")} {
+			if _, err := w.core.CoreV1().ConfigMaps("fairlead-system").Create(w.ctx, object, metav1.CreateOptions{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		w.wantMapped("203.0.113.1=nginx:80 203.0.113.2=nginx:80")
+	})
 }
 
 func TestRemovedConfigMapSourceReleasesItsAddresses(t *testing.T) {
-	w := newWorld(t)
-	_, stop := w.start(mapped)
-	w.configMap("203.0.113.5", "")
-	w.wantMapped("203.0.113.5=")
-	w.quiet()
-	stop()
-	w.start()
-	w.wantMapped("")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		_, stop := w.start(mapped)
+		w.configMap("203.0.113.5", "")
+		w.wantMapped("203.0.113.5=")
+		w.quiet()
+		stop()
+		w.start()
+		w.wantMapped("")
+	})
 }
 
 func TestServicesGetAddressesWhenConfigMapsAreForbidden(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.0/30")
-	_, stop := w.start(mapped)
-	w.configMap("203.0.113.5", "")
-	w.wantMapped("203.0.113.5=")
-	w.quiet()
-	stop()
-	w.forbid("configmaps")
-	w.start(mapped)
-	w.create(service("web", "IPv4"))
-	w.wantIngress("web", "192.0.2.0")
-	w.wantMapped("192.0.2.0=web:80 203.0.113.5=")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/30")
+		_, stop := w.start(mapped)
+		w.configMap("203.0.113.5", "")
+		w.wantMapped("203.0.113.5=")
+		w.quiet()
+		stop()
+		w.forbid("configmaps")
+		w.start(mapped)
+		w.create(service("web", "IPv4"))
+		w.wantIngress("web", "192.0.2.0")
+		w.wantMapped("192.0.2.0=web:80 203.0.113.5=")
+	})
 }
 
 func TestServiceMappedToItsOwnAddressKeepsTheAddress(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.0/30")
-	w.start(mapped)
-	w.create(service("web", "IPv4"))
-	w.wantIngress("web", "192.0.2.0")
-	w.configMap("192.0.2.0", "default/web")
-	w.wantOwners("192.0.2.0:ConfigMap/vips")
-	w.edit("web", port(81))
-	w.wantMapped("192.0.2.0=web:81")
-	w.quiet()
-	if f := w.vips()[0].Spec.Frontends[0]; f.ConfigMap != "" || f.Service.UID == "" || w.ingress("web") != "192.0.2.0" {
-		t.Errorf("frontend %+v, and the Service shows %q", f, w.ingress("web"))
-	}
-	w.edit("web", func(s *corev1.Service) { s.Spec.Type = corev1.ServiceTypeClusterIP })
-	w.wantIngress("web", "")
-	w.wantMapped("192.0.2.0=web:81")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/30")
+		w.start(mapped)
+		w.create(service("web", "IPv4"))
+		w.wantIngress("web", "192.0.2.0")
+		w.configMap("192.0.2.0", "default/web")
+		w.wantOwners("192.0.2.0:ConfigMap/vips")
+		w.edit("web", port(81))
+		w.wantMapped("192.0.2.0=web:81")
+		w.quiet()
+		if f := w.vips()[0].Spec.Frontends[0]; f.ConfigMap != "" || f.Service.UID == "" || w.ingress("web") != "192.0.2.0" {
+			t.Errorf("frontend %+v, and the Service shows %q", f, w.ingress("web"))
+		}
+		w.edit("web", func(s *corev1.Service) { s.Spec.Type = corev1.ServiceTypeClusterIP })
+		w.wantIngress("web", "")
+		w.wantMapped("192.0.2.0=web:81")
+	})
 }
 
 func TestOnlyAnEmptyConfigMapValueOpensPorts(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.0/30")
-	w.start(mapped)
-	w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
-	for _, tc := range []struct {
-		value string
-		open  bool
-	}{
-		{"", true}, {"default/nginx", false}, {" \n", true}, {"# default/nginx", false}, {"default/missing", false}, {"", true},
-	} {
-		w.configMap("192.0.2.0", tc.value)
-		w.eventually(fmt.Sprintf("ports with the value %q", tc.value), func() string {
-			vips := w.vips()
-			if len(vips) != 1 || len(vips[0].Spec.Owners) != 1 || vips[0].Spec.Owners[0].OpenPorts != tc.open {
-				return fmt.Sprintf("%+v, want openPorts %t", vips, tc.open)
-			}
-			return ""
-		})
-	}
-	w.create(service("thief", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.0")))
-	w.wantCondition("thief", "False AllocationFailed", "192.0.2.0")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/30")
+		w.start(mapped)
+		w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
+		for _, tc := range []struct {
+			value string
+			open  bool
+		}{
+			{"", true}, {"default/nginx", false}, {" \n", true}, {"# default/nginx", false}, {"default/missing", false}, {"", true},
+		} {
+			w.configMap("192.0.2.0", tc.value)
+			w.eventually(fmt.Sprintf("ports with the value %q", tc.value), func() string {
+				vips := w.vips()
+				if len(vips) != 1 || len(vips[0].Spec.Owners) != 1 || vips[0].Spec.Owners[0].OpenPorts != tc.open {
+					return fmt.Sprintf("%+v, want openPorts %t", vips, tc.open)
+				}
+				return ""
+			})
+		}
+		w.create(service("thief", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.0")))
+		w.wantCondition("thief", "False AllocationFailed", "192.0.2.0")
+	})
 }

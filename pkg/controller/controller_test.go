@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -33,24 +34,26 @@ func TestServicesGetAddresses(t *testing.T) {
 			[]string{"Warning NotAsWished", `VIPPool "a", which has no IPv6 address`, "keeps 192.0.2.0"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			w := newWorld(t)
-			w.pool("a", 0, "192.0.2.0/30")
-			w.pool("b", 0, "2001:db8::/64")
-			w.pool("manual", 0, "198.51.100.0/30")
-			manual, _ := w.fairlead.FairleadV1alpha1().VIPPools().Get(w.ctx, "manual", metav1.GetOptions{})
-			manual.Spec.AutoAssign = new(false)
-			_, _ = w.fairlead.FairleadV1alpha1().VIPPools().Update(w.ctx, manual, metav1.UpdateOptions{})
-			w.start()
-			w.create(tc.svc)
-			w.wantIngress("web", tc.want)
-			if tc.event != nil {
-				w.wantEvent(tc.event...)
-			}
-			for _, entry := range w.get("web").Status.LoadBalancer.Ingress {
-				if entry.IPMode == nil || *entry.IPMode != corev1.LoadBalancerIPModeProxy {
-					t.Errorf("the ipMode of %s is not Proxy", entry.IP)
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				w.pool("a", 0, "192.0.2.0/30")
+				w.pool("b", 0, "2001:db8::/64")
+				w.pool("manual", 0, "198.51.100.0/30")
+				manual, _ := w.fairlead.FairleadV1alpha1().VIPPools().Get(w.ctx, "manual", metav1.GetOptions{})
+				manual.Spec.AutoAssign = new(false)
+				_, _ = w.fairlead.FairleadV1alpha1().VIPPools().Update(w.ctx, manual, metav1.UpdateOptions{})
+				w.start()
+				w.create(tc.svc)
+				w.wantIngress("web", tc.want)
+				if tc.event != nil {
+					w.wantEvent(tc.event...)
 				}
-			}
+				for _, entry := range w.get("web").Status.LoadBalancer.Ingress {
+					if entry.IPMode == nil || *entry.IPMode != corev1.LoadBalancerIPModeProxy {
+						t.Errorf("the ipMode of %s is not Proxy", entry.IP)
+					}
+				}
+			})
 		})
 	}
 }
@@ -77,56 +80,62 @@ func TestAllocationFailedEventNamesTheReason(t *testing.T) {
 		{"requested address is invalid", service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.x")), []string{`contains "192.0.2.x"`}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			w := newWorld(t)
-			w.pool("full", time.Hour, "192.0.2.0/31")
-			w.pool("younger", time.Minute, "192.0.2.1-192.0.2.4")
-			w.pool("reversed", 0, "203.0.113.5-203.0.113.1")
-			w.pool("six", 0, "2001:db8::/64")
-			w.start()
-			for _, name := range []string{"one", "two"} {
-				w.create(service(name, "IPv4"))
-			}
-			w.wantEvent("Allocated")
-			w.wantEvent("Allocated")
-			before := w.allocated()
-			w.create(tc.svc)
-			w.wantEvent(append(tc.says, "Warning AllocationFailed")...)
-			w.quiet()
-			if got := w.allocated(); got != before || w.ingress("web") != "" {
-				t.Errorf("the VIPs changed to %s, and the Service shows %q", got, w.ingress("web"))
-			}
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				w.pool("full", time.Hour, "192.0.2.0/31")
+				w.pool("younger", time.Minute, "192.0.2.1-192.0.2.4")
+				w.pool("reversed", 0, "203.0.113.5-203.0.113.1")
+				w.pool("six", 0, "2001:db8::/64")
+				w.start()
+				for _, name := range []string{"one", "two"} {
+					w.create(service(name, "IPv4"))
+				}
+				w.wantEvent("Allocated")
+				w.wantEvent("Allocated")
+				before := w.allocated()
+				w.create(tc.svc)
+				w.wantEvent(append(tc.says, "Warning AllocationFailed")...)
+				w.quiet()
+				if got := w.allocated(); got != before || w.ingress("web") != "" {
+					t.Errorf("the VIPs changed to %s, and the Service shows %q", got, w.ingress("web"))
+				}
+			})
 		})
 	}
 }
 
 func TestServiceWaitsForTheFirstPool(t *testing.T) {
-	w := newWorld(t)
-	w.start()
-	w.create(service("web", "IPv4"))
-	w.wantEvent("AllocationFailed", "no VIPPool exists", "create one")
-	w.pool("a", 0, "192.0.2.0/30")
-	w.wantIngress("web", "192.0.2.0")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.start()
+		w.create(service("web", "IPv4"))
+		w.wantEvent("AllocationFailed", "no VIPPool exists", "create one")
+		w.pool("a", 0, "192.0.2.0/30")
+		w.wantIngress("web", "192.0.2.0")
+	})
 }
 
 func TestServicesOfOtherLoadBalancersStayUnchanged(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.0/30")
-	w.start(func(c *Config) { c.Rules.Classless = false })
-	theirs := []corev1.LoadBalancerIngress{{IP: "192.0.2.1"}}
-	for i, change := range []func(*corev1.Service){
-		func(*corev1.Service) {},
-		func(s *corev1.Service) { s.Spec.LoadBalancerClass = new("example.com/lb") },
-		func(s *corev1.Service) { s.Spec.Type = corev1.ServiceTypeNodePort },
-	} {
-		svc := service(fmt.Sprint("svc", i), "IPv4", change)
-		svc.Status.LoadBalancer.Ingress = theirs
-		w.create(svc)
-	}
-	for _, write := range w.quiet() {
-		if !strings.Contains(write, "vippools") && !strings.HasPrefix(write, "create services") {
-			t.Errorf("wrote %s", write)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/30")
+		w.start(func(c *Config) { c.Rules.Classless = false })
+		theirs := []corev1.LoadBalancerIngress{{IP: "192.0.2.1"}}
+		for i, change := range []func(*corev1.Service){
+			func(*corev1.Service) {},
+			func(s *corev1.Service) { s.Spec.LoadBalancerClass = new("example.com/lb") },
+			func(s *corev1.Service) { s.Spec.Type = corev1.ServiceTypeNodePort },
+		} {
+			svc := service(fmt.Sprint("svc", i), "IPv4", change)
+			svc.Status.LoadBalancer.Ingress = theirs
+			w.create(svc)
 		}
-	}
+		for _, write := range w.quiet() {
+			if !strings.Contains(write, "vippools") && !strings.HasPrefix(write, "create services") {
+				t.Errorf("wrote %s", write)
+			}
+		}
+	})
 }
 
 func TestAddressesAreReleased(t *testing.T) {
@@ -138,78 +147,84 @@ func TestAddressesAreReleased(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
-			w.pool("a", 0, "192.0.2.0/30", "2001:db8::/126")
-			c, _ := w.start()
-			w.create(service("web", "IPv4 IPv6"))
-			w.wantIngress("web", "192.0.2.0,2001:db8::")
-			end(w)
-			w.wantVIPs("")
-			if name != "when the Service is deleted" {
-				w.wantIngress("web", "")
-				w.wantEvent("Normal Released", "192.0.2.0, 2001:db8::")
-			}
-			w.eventually("addresses are free in the allocator", func() string {
-				if n := c.allocator.Usage()["a"]["IPv4"].Allocated; n.Sign() != 0 {
-					return n.String() + " used"
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				w.pool("a", 0, "192.0.2.0/30", "2001:db8::/126")
+				c, _ := w.start()
+				w.create(service("web", "IPv4 IPv6"))
+				w.wantIngress("web", "192.0.2.0,2001:db8::")
+				end(w)
+				w.wantVIPs("")
+				if name != "when the Service is deleted" {
+					w.wantIngress("web", "")
+					w.wantEvent("Normal Released", "192.0.2.0, 2001:db8::")
 				}
-				return ""
+				w.eventually("addresses are free in the allocator", func() string {
+					if n := c.allocator.Usage()["a"]["IPv4"].Allocated; n.Sign() != 0 {
+						return n.String() + " used"
+					}
+					return ""
+				})
+				w.create(service("next", "IPv4"))
+				w.wantIngress("next", "192.0.2.0")
 			})
-			w.create(service("next", "IPv4"))
-			w.wantIngress("next", "192.0.2.0")
 		})
 	}
 }
 
 func TestRestartedControllerReleasesAddressesOfDeletedServices(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.0/30")
-	_, stop := w.start()
-	w.create(service("gone", "IPv4"))
-	w.wantIngress("gone", "192.0.2.0")
-	w.create(service("again", "IPv4"))
-	w.wantIngress("again", "192.0.2.1")
-	w.create(service("cluster", "IPv4"))
-	w.wantIngress("cluster", "192.0.2.2")
-	stop()
-	w.deleteService("gone")
-	w.deleteService("again")
-	w.create(service("again", "IPv4")) // the same name, another UID
-	w.edit("cluster", func(s *corev1.Service) { s.Spec.Type = corev1.ServiceTypeClusterIP })
-	w.start()
-	w.eventually("one VIP, of the new Service", func() string {
-		vips := w.vips()
-		usesOne := len(vips) == 1 && len(vips[0].Spec.Frontends) == 1
-		if !usesOne || vips[0].Spec.Frontends[0].Service.UID != string(w.get("again").UID) {
-			return fmt.Sprintf("%q", w.allocated())
-		}
-		return ""
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/30")
+		_, stop := w.start()
+		w.create(service("gone", "IPv4"))
+		w.wantIngress("gone", "192.0.2.0")
+		w.create(service("again", "IPv4"))
+		w.wantIngress("again", "192.0.2.1")
+		w.create(service("cluster", "IPv4"))
+		w.wantIngress("cluster", "192.0.2.2")
+		stop()
+		w.deleteService("gone")
+		w.deleteService("again")
+		w.create(service("again", "IPv4")) // the same name, another UID
+		w.edit("cluster", func(s *corev1.Service) { s.Spec.Type = corev1.ServiceTypeClusterIP })
+		w.start()
+		w.eventually("one VIP, of the new Service", func() string {
+			vips := w.vips()
+			usesOne := len(vips) == 1 && len(vips[0].Spec.Frontends) == 1
+			if !usesOne || vips[0].Spec.Frontends[0].Service.UID != string(w.get("again").UID) {
+				return fmt.Sprintf("%q", w.allocated())
+			}
+			return ""
+		})
+		w.wantIngress("cluster", "")
 	})
-	w.wantIngress("cluster", "")
 }
 
 func TestRestartAndResyncWriteNothing(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", time.Hour, "192.0.2.0/29", "2001:db8::/64")
-	w.pool("overlapping", 0, "192.0.2.1")
-	_, stop := w.start()
-	for i := range 10 { // two of them wait
-		w.create(service(fmt.Sprint("svc", i), "IPv4"))
-	}
-	w.create(service("dual", "IPv6 IPv4"))
-	w.quiet()
-	stop()
-	w.start(func(c *Config) { c.Resync = time.Second })
-	time.Sleep(1500 * time.Millisecond)
-	w.edit("dual", func(s *corev1.Service) { s.Labels = map[string]string{"a": "b"} })
-	w.wantOnlyWrite(t, "update services dual")
-	for len(w.events.Events) > 0 {
-		<-w.events.Events
-	}
-	time.Sleep(1200 * time.Millisecond)
-	if n := len(w.events.Events); n > 0 {
-		t.Errorf("%d events in a resync, the first %s", n, <-w.events.Events)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", time.Hour, "192.0.2.0/29", "2001:db8::/64")
+		w.pool("overlapping", 0, "192.0.2.1")
+		_, stop := w.start()
+		for i := range 10 { // two of them wait
+			w.create(service(fmt.Sprint("svc", i), "IPv4"))
+		}
+		w.create(service("dual", "IPv6 IPv4"))
+		w.quiet()
+		stop()
+		w.start(func(c *Config) { c.Resync = time.Second })
+		time.Sleep(1500 * time.Millisecond)
+		w.edit("dual", func(s *corev1.Service) { s.Labels = map[string]string{"a": "b"} })
+		w.wantOnlyWrite(t, "update services dual")
+		for len(w.events.Events) > 0 {
+			<-w.events.Events
+		}
+		time.Sleep(1200 * time.Millisecond)
+		if n := len(w.events.Events); n > 0 {
+			t.Errorf("%d events in a resync, the first %s", n, <-w.events.Events)
+		}
+	})
 }
 
 // wantOnlyWrite waits until the controller is idle, and allows only one kind of write.
@@ -223,19 +238,21 @@ func (w *world) wantOnlyWrite(t *testing.T, expected string) {
 }
 
 func TestTamperedStatusIsRepaired(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.0/30")
-	w.start()
-	w.create(service("web", "IPv4"))
-	w.wantIngress("web", "192.0.2.0")
-	for _, ingress := range [][]corev1.LoadBalancerIngress{nil, {{IP: "198.51.100.1"}}, {{IP: "192.0.2.0"}}, {{IP: "192.0.2.0"}, {Hostname: "x"}}} {
-		w.edit("web", func(s *corev1.Service) { s.Status.LoadBalancer.Ingress = ingress })
-		w.eventually("status", func() string {
-			got := w.get("web").Status.LoadBalancer.Ingress
-			if len(got) != 1 || got[0].IP != "192.0.2.0" || got[0].IPMode == nil {
-				return fmt.Sprint(got)
-			}
-			return ""
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/30")
+		w.start()
+		w.create(service("web", "IPv4"))
+		w.wantIngress("web", "192.0.2.0")
+		for _, ingress := range [][]corev1.LoadBalancerIngress{nil, {{IP: "198.51.100.1"}}, {{IP: "192.0.2.0"}}, {{IP: "192.0.2.0"}, {Hostname: "x"}}} {
+			w.edit("web", func(s *corev1.Service) { s.Status.LoadBalancer.Ingress = ingress })
+			w.eventually("status", func() string {
+				got := w.get("web").Status.LoadBalancer.Ingress
+				if len(got) != 1 || got[0].IP != "192.0.2.0" || got[0].IPMode == nil {
+					return fmt.Sprint(got)
+				}
+				return ""
+			})
+		}
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -35,82 +36,91 @@ func (w *world) startWithClock() (endWait func(name string)) {
 }
 
 func TestServicesWaitForThePoolsOfTheirEarlierAddresses(t *testing.T) {
-	w := newWorld(t)
-	endWait := w.startWithClock()
-	w.create(service("migrated", "IPv4", showing("198.51.100.2")))
-	w.create(service("restored", "IPv4", annotated(viprequest.AnnotationAllocated, "198.51.100.3")))
-	w.create(service("both", "IPv4 IPv6", required, showing("192.0.2.5", "2001:db8::5")))
-	endWait("migrated") // the Services are old
-	w.pool("dmz", 0, "192.0.2.0/29")
-	for _, name := range []string{"migrated", "restored", "both"} {
-		w.wantCondition(name, "False", "waits for a VIPPool that gives it its earlier address", "dmz")
-	}
-	w.wantIngress("migrated", "198.51.100.2")
-	if got := w.ingress("both"); !strings.Contains(got, "192.0.2.5") {
-		t.Errorf("the waiting Service shows only %q", got)
-	}
-	w.pool("office", 0, "198.51.100.0/29", "2001:db8::/64")
-	w.wantIngress("restored", "198.51.100.3")
-	w.wantCondition("migrated", "has 198.51.100.2")
-	w.wantCondition("both", "has 192.0.2.5", "and 2001:db8::5")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		endWait := w.startWithClock()
+		w.create(service("migrated", "IPv4", showing("198.51.100.2")))
+		w.create(service("restored", "IPv4", annotated(viprequest.AnnotationAllocated, "198.51.100.3")))
+		w.create(service("both", "IPv4 IPv6", required, showing("192.0.2.5", "2001:db8::5")))
+		endWait("migrated") // the Services are old
+		w.pool("dmz", 0, "192.0.2.0/29")
+		for _, name := range []string{"migrated", "restored", "both"} {
+			w.wantCondition(name, "False", "waits for a VIPPool that gives it its earlier address", "dmz")
+		}
+		w.wantIngress("migrated", "198.51.100.2")
+		if got := w.ingress("both"); !strings.Contains(got, "192.0.2.5") {
+			t.Errorf("the waiting Service shows only %q", got)
+		}
+		w.pool("office", 0, "198.51.100.0/29", "2001:db8::/64")
+		w.wantIngress("restored", "198.51.100.3")
+		w.wantCondition("migrated", "has 198.51.100.2")
+		w.wantCondition("both", "has 192.0.2.5", "and 2001:db8::5")
+	})
 }
 
 func TestAPoolThatComesDuringAReconcileTakesNoAddressFromTheStatus(t *testing.T) {
-	w := newWorld(t)
-	c := w.newController(func(c *Config) { c.Now = func() time.Time { return time.Now().Add(2 * ipam.PoolWait) } })
-	t.Cleanup(c.shutDown)
-	svc := w.create(service("migrated", "IPv4", showing("192.0.2.5")))
-	request, err := c.config.Rules.Request(svc)
-	if err != nil {
-		t.Fatal(err)
-	}
-	plan := c.planAllocation(svc, request, nil)
-	_, failures := c.allocator.Allocate(&plan.request)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		c := w.newController(func(c *Config) { c.Now = func() time.Time { return time.Now().Add(2 * ipam.PoolWait) } })
+		svc := w.create(service("migrated", "IPv4", showing("192.0.2.5")))
+		request, err := c.config.Rules.Request(svc)
+		if err != nil {
+			t.Fatal(err)
+		}
+		plan := c.planAllocation(svc, request, nil)
+		_, failures := c.allocator.Allocate(&plan.request)
 
-	c.allocator.SetPools([]*v1alpha1.VIPPool{w.pool("office", 0, "192.0.2.0/29")})
+		c.allocator.SetPools([]*v1alpha1.VIPPool{w.pool("office", 0, "192.0.2.0/29")})
 
-	err = c.applyPlan(w.ctx, svc, request, serviceBinding(request, &plan.request), &plan, failures)
-	if !errors.Is(err, errStaleCache) {
-		t.Errorf("the reconcile returns %v, and is not repeated", err)
-	}
-	if got := w.ingress("migrated"); got != "192.0.2.5" {
-		t.Errorf("the Service shows %q", got)
-	}
+		err = c.applyPlan(w.ctx, svc, request, serviceBinding(request, &plan.request), &plan, failures)
+		if !errors.Is(err, errStaleCache) {
+			t.Errorf("the reconcile returns %v, and is not repeated", err)
+		}
+		if got := w.ingress("migrated"); got != "192.0.2.5" {
+			t.Errorf("the Service shows %q", got)
+		}
+	})
 }
 
 func TestAReplacedAddressIsAWarning(t *testing.T) {
-	w := newWorld(t)
-	w.pool("dmz", time.Hour, "192.0.2.0/29")
-	endWait := w.startWithClock()
-	w.create(service("patient", "IPv4", showing("198.51.100.2")))
-	w.wantCondition("patient", "waits for a VIPPool")
-	w.create(service("decided", "IPv4", showing("198.51.100.3"), annotated(viprequest.AnnotationPool, "dmz")))
-	w.wantEvent("Warning AddressChanged", "192.0.2.0 replaces the earlier address 198.51.100.3")
-	endWait("patient")
-	w.wantEvent("Warning AddressChanged", "192.0.2.1 replaces the earlier address 198.51.100.2")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("dmz", time.Hour, "192.0.2.0/29")
+		endWait := w.startWithClock()
+		w.create(service("patient", "IPv4", showing("198.51.100.2")))
+		w.wantCondition("patient", "waits for a VIPPool")
+		w.create(service("decided", "IPv4", showing("198.51.100.3"), annotated(viprequest.AnnotationPool, "dmz")))
+		w.wantEvent("Warning AddressChanged", "192.0.2.0 replaces the earlier address 198.51.100.3")
+		endWait("patient")
+		w.wantEvent("Warning AddressChanged", "192.0.2.1 replaces the earlier address 198.51.100.2")
+	})
 }
 
 func TestTheSecondFamilyIsRememberedUntilItsPoolComes(t *testing.T) {
-	w := newWorld(t)
-	w.pool("four", 0, "192.0.2.0/29")
-	endWait := w.startWithClock()
-	w.create(service("web", "IPv4 IPv6", showing("192.0.2.5", "2001:db8::5")))
-	w.wantCondition("web", ReasonNotAsWished, "earlier address 2001:db8::5")
-	w.wantIngress("web", "192.0.2.5,2001:db8::5")
-	endWait("web")
-	w.wantIngress("web", "192.0.2.5")
-	w.pool("six", 0, "2001:db8::/64")
-	w.wantIngress("web", "192.0.2.5,2001:db8::5")
-	if got := w.condition("web"); !strings.HasPrefix(got, "True Allocated") {
-		t.Errorf("the condition is %q", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("four", 0, "192.0.2.0/29")
+		endWait := w.startWithClock()
+		w.create(service("web", "IPv4 IPv6", showing("192.0.2.5", "2001:db8::5")))
+		w.wantCondition("web", ReasonNotAsWished, "earlier address 2001:db8::5")
+		w.wantIngress("web", "192.0.2.5,2001:db8::5")
+		endWait("web")
+		w.wantIngress("web", "192.0.2.5")
+		w.pool("six", 0, "2001:db8::/64")
+		w.wantIngress("web", "192.0.2.5,2001:db8::5")
+		if got := w.condition("web"); !strings.HasPrefix(got, "True Allocated") {
+			t.Errorf("the condition is %q", got)
+		}
+	})
 }
 
 func TestNewServicesLeaveEarlierAddressesToRestoredOnes(t *testing.T) {
-	w := newWorld(t)
-	w.create(service("new", "IPv4"))
-	w.create(service("restored", "IPv4", annotated(viprequest.AnnotationAllocated, "192.0.2.0")))
-	w.pool("a", 0, "192.0.2.0/29")
-	w.start()
-	w.wantVIPs("192.0.2.0=restored 192.0.2.1=new")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.create(service("new", "IPv4"))
+		w.create(service("restored", "IPv4", annotated(viprequest.AnnotationAllocated, "192.0.2.0")))
+		w.pool("a", 0, "192.0.2.0/29")
+		w.start()
+		w.wantVIPs("192.0.2.0=restored 192.0.2.1=new")
+	})
 }

@@ -3,6 +3,7 @@ package controller
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -41,22 +42,24 @@ func (w *world) setHeartbeat(node, info string) {
 }
 
 func TestInternalTrafficFollowsWhatSpeakersSayOfTheirNodes(t *testing.T) {
-	w := newWorld(t)
-	w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) { s.InternalTraffic = v1alpha1.InternalServiceProxy }, "192.0.2.8/30")
-	w.start(withSpeakers)
-	w.create(service("web", "IPv4"))
-	w.wantCondition("web", "because no speaker has started yet")
-	w.wantIPMode("web", corev1.LoadBalancerIPModeProxy)
-	w.node("n1", "192.0.2.1")
-	w.node("n2", "192.0.2.2")
-	for info, reason := range map[string]string{
-		`{"proxyUsesIPVS":true}`: "because kube-proxy runs in ipvs mode",
-		`{"isolated":true}`:      "because speakers run with --placement=isolated",
-	} {
-		w.wantIPMode("web", corev1.LoadBalancerIPModeVIP)
-		w.setHeartbeat("n2", info)
-		w.wantCondition("web", reason)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) { s.InternalTraffic = v1alpha1.InternalServiceProxy }, "192.0.2.8/30")
+		w.start(withSpeakers)
+		w.create(service("web", "IPv4"))
+		w.wantCondition("web", "because no speaker has started yet")
 		w.wantIPMode("web", corev1.LoadBalancerIPModeProxy)
-		w.setHeartbeat("n2", "{}")
-	}
+		w.node("n1", "192.0.2.1")
+		w.node("n2", "192.0.2.2")
+		for info, reason := range map[string]string{
+			`{"proxyUsesIPVS":true}`: "because kube-proxy runs in ipvs mode",
+			`{"isolated":true}`:      "because speakers run with --placement=isolated",
+		} {
+			w.wantIPMode("web", corev1.LoadBalancerIPModeVIP)
+			w.setHeartbeat("n2", info)
+			w.wantCondition("web", reason)
+			w.wantIPMode("web", corev1.LoadBalancerIPModeProxy)
+			w.setHeartbeat("n2", "{}")
+		}
+	})
 }

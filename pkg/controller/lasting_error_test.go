@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -16,33 +17,35 @@ import (
 )
 
 func TestALastingErrorIsAConditionUntilItEnds(t *testing.T) {
-	w := newWorld(t)
-	var admitted atomic.Bool
-	var attempts atomic.Int64
-	w.before = func(write string) error {
-		if admitted.Load() || !strings.HasPrefix(write, "create vips ") {
-			return nil
-		}
-		attempts.Add(1)
-		return apierrors.NewForbidden(v1alpha1.Resource("vips"), "", errors.New("the webhook wants a label"))
-	}
-	w.pool("a", 0, "192.0.2.0/29")
-	w.start(func(c *Config) {
-		c.Now = func() time.Time { return time.Now().Add(time.Duration(attempts.Load()) * faultDelay) }
-	})
-	w.create(service("web", "IPv4"))
-	wantFailing := func(want bool) {
-		w.eventually("the condition Reconciled", func() string {
-			conditions := w.get("web").Status.Conditions
-			if meta.IsStatusConditionFalse(conditions, viprequest.ConditionReconciled) != want {
-				return fmt.Sprint(conditions)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		var admitted atomic.Bool
+		var attempts atomic.Int64
+		w.before = func(write string) error {
+			if admitted.Load() || !strings.HasPrefix(write, "create vips ") {
+				return nil
 			}
-			return ""
+			attempts.Add(1)
+			return apierrors.NewForbidden(v1alpha1.Resource("vips"), "", errors.New("the webhook wants a label"))
+		}
+		w.pool("a", 0, "192.0.2.0/29")
+		w.start(func(c *Config) {
+			c.Now = func() time.Time { return time.Now().Add(time.Duration(attempts.Load()) * faultDelay) }
 		})
-	}
-	w.wantEvent("Warning ReconcileFailed", "the webhook wants a label")
-	wantFailing(true)
-	admitted.Store(true)
-	w.edit("web", labelled("a", "b"))
-	wantFailing(false)
+		w.create(service("web", "IPv4"))
+		wantFailing := func(want bool) {
+			w.eventually("the condition Reconciled", func() string {
+				conditions := w.get("web").Status.Conditions
+				if meta.IsStatusConditionFalse(conditions, viprequest.ConditionReconciled) != want {
+					return fmt.Sprint(conditions)
+				}
+				return ""
+			})
+		}
+		w.wantEvent("Warning ReconcileFailed", "the webhook wants a label")
+		wantFailing(true)
+		admitted.Store(true)
+		w.edit("web", labelled("a", "b"))
+		wantFailing(false)
+	})
 }

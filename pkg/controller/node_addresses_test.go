@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -41,113 +42,121 @@ func (w *world) node(name, internal string, more ...string) {
 }
 
 func TestNodeAndNetworkAddressesAreNeverAllocated(t *testing.T) {
-	w := newWorld(t)
-	w.node("n1", "192.0.2.1", "192.0.2.4") // the second is that of the control plane, by keepalived
-	w.node("n2", "192.0.2.2")
-	w.pool("lan", 0, "192.0.2.0/28")
-	w.start(withSpeakers, mapped)
-	w.create(service("web", "IPv4"))
-	w.wantIngress("web", "192.0.2.3")
-	w.create(service("next", "IPv4"))
-	w.wantIngress("next", "192.0.2.5")
-	for addr, what := range map[string]string{
-		"192.0.2.2": "an address of node n2", "192.0.2.4": "an address of node n1",
-		"192.0.2.0": "the network address of network 192.0.2.0/28", "192.0.2.15": "the broadcast address of network 192.0.2.0/28",
-	} {
-		name := "asks-" + strings.ReplaceAll(addr, ".", "-")
-		w.create(service(name, "IPv4", annotated(viprequest.AnnotationAddresses, addr)))
-		w.wantCondition(name, "False AllocationFailed", addr+" is "+what, "ask for another address")
-	}
-	w.vip("mine", v1alpha1.VIPSpec{Address: "192.0.2.1"})
-	w.wantEvent("192.0.2.1 is an address of node n1", "spec.address")
-	w.configMap("192.0.2.1", "default/web")
-	w.wantEvent(ReasonBadEntry, "192.0.2.1 is an address of node n1")
-	w.eventually("status of the pool", func() string {
-		object, err := w.fairlead.FairleadV1alpha1().VIPPools().Get(w.ctx, "lan", metav1.GetOptions{})
-		if err != nil {
-			return err.Error()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.node("n1", "192.0.2.1", "192.0.2.4") // the second is that of the control plane, by keepalived
+		w.node("n2", "192.0.2.2")
+		w.pool("lan", 0, "192.0.2.0/28")
+		w.start(withSpeakers, mapped)
+		w.create(service("web", "IPv4"))
+		w.wantIngress("web", "192.0.2.3")
+		w.create(service("next", "IPv4"))
+		w.wantIngress("next", "192.0.2.5")
+		for addr, what := range map[string]string{
+			"192.0.2.2": "an address of node n2", "192.0.2.4": "an address of node n1",
+			"192.0.2.0": "the network address of network 192.0.2.0/28", "192.0.2.15": "the broadcast address of network 192.0.2.0/28",
+		} {
+			name := "asks-" + strings.ReplaceAll(addr, ".", "-")
+			w.create(service(name, "IPv4", annotated(viprequest.AnnotationAddresses, addr)))
+			w.wantCondition(name, "False AllocationFailed", addr+" is "+what, "ask for another address")
 		}
-		ready := meta.FindStatusCondition(object.Status.Conditions, v1alpha1.PoolReady)
-		if ready == nil || ready.Status != metav1.ConditionTrue || !strings.Contains(ready.Message, "192.0.2.2 (an address of node n2)") {
-			return fmt.Sprintf("condition %v", ready)
-		}
-		if usage := object.Status.IPv4; usage == nil || usage.Capacity != "11" || usage.Available != "9" {
-			return fmt.Sprintf("usage %v", usage)
-		}
-		return ""
+		w.vip("mine", v1alpha1.VIPSpec{Address: "192.0.2.1"})
+		w.wantEvent("192.0.2.1 is an address of node n1", "spec.address")
+		w.configMap("192.0.2.1", "default/web")
+		w.wantEvent(ReasonBadEntry, "192.0.2.1 is an address of node n1")
+		w.eventually("status of the pool", func() string {
+			object, err := w.fairlead.FairleadV1alpha1().VIPPools().Get(w.ctx, "lan", metav1.GetOptions{})
+			if err != nil {
+				return err.Error()
+			}
+			ready := meta.FindStatusCondition(object.Status.Conditions, v1alpha1.PoolReady)
+			if ready == nil || ready.Status != metav1.ConditionTrue || !strings.Contains(ready.Message, "192.0.2.2 (an address of node n2)") {
+				return fmt.Sprintf("condition %v", ready)
+			}
+			if usage := object.Status.IPv4; usage == nil || usage.Capacity != "11" || usage.Available != "9" {
+				return fmt.Sprintf("usage %v", usage)
+			}
+			return ""
+		})
 	})
 }
 
 func TestServiceKeepsAndReportsAnAddressTakenByANode(t *testing.T) {
-	w := newWorld(t)
-	w.pool("lan", 0, "192.0.2.1-192.0.2.3")
-	w.start(withSpeakers)
-	w.create(service("web", "IPv4"))
-	w.wantIngress("web", "192.0.2.1")
-	w.node("n1", "192.0.2.1")
-	w.wantCondition("web", "True NotAsWished", "192.0.2.1 is an address of node n1", "remove the address from the node")
-	w.wantIngress("web", "192.0.2.1")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("lan", 0, "192.0.2.1-192.0.2.3")
+		w.start(withSpeakers)
+		w.create(service("web", "IPv4"))
+		w.wantIngress("web", "192.0.2.1")
+		w.node("n1", "192.0.2.1")
+		w.wantCondition("web", "True NotAsWished", "192.0.2.1 is an address of node n1", "remove the address from the node")
+		w.wantIngress("web", "192.0.2.1")
+	})
 }
 
 func TestReassignMovesAServiceOffANodeAddress(t *testing.T) {
-	w := newWorld(t)
-	w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) { s.Reclaim = v1alpha1.ReclaimReassign }, "192.0.2.1-192.0.2.3")
-	w.start(withSpeakers)
-	w.create(service("web", "IPv4"))
-	w.wantIngress("web", "192.0.2.1")
-	w.create(service("asks", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.2")))
-	w.wantIngress("asks", "192.0.2.2")
-	w.node("n1", "192.0.2.1", "192.0.2.2")
-	w.wantIngress("web", "192.0.2.3")
-	w.wantVIPs("192.0.2.2=asks 192.0.2.3=web") // only a speaker says that the node has 192.0.2.2
-	w.wantCondition("asks", "True Allocated")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) { s.Reclaim = v1alpha1.ReclaimReassign }, "192.0.2.1-192.0.2.3")
+		w.start(withSpeakers)
+		w.create(service("web", "IPv4"))
+		w.wantIngress("web", "192.0.2.1")
+		w.create(service("asks", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.2")))
+		w.wantIngress("asks", "192.0.2.2")
+		w.node("n1", "192.0.2.1", "192.0.2.2")
+		w.wantIngress("web", "192.0.2.3")
+		w.wantVIPs("192.0.2.2=asks 192.0.2.3=web") // only a speaker says that the node has 192.0.2.2
+		w.wantCondition("asks", "True Allocated")
+	})
 }
 
 func TestAddressesOfTheClusterAreNeverAllocated(t *testing.T) {
 	for name, objects := range map[string]bool{"with ServiceCIDR objects": true, "by the ClusterIPs of Services": false} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
-			if objects {
-				cidr := &networkingv1.ServiceCIDR{ObjectMeta: metav1.ObjectMeta{Name: "kubernetes"}, Spec: networkingv1.ServiceCIDRSpec{CIDRs: []string{"10.96.0.0/16", "fd00:96::/112"}}}
-				if _, err := w.core.NetworkingV1().ServiceCIDRs().Create(w.ctx, cidr, metav1.CreateOptions{}); err != nil {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				if objects {
+					cidr := &networkingv1.ServiceCIDR{ObjectMeta: metav1.ObjectMeta{Name: "kubernetes"}, Spec: networkingv1.ServiceCIDRSpec{CIDRs: []string{"10.96.0.0/16", "fd00:96::/112"}}}
+					if _, err := w.core.NetworkingV1().ServiceCIDRs().Create(w.ctx, cidr, metav1.CreateOptions{}); err != nil {
+						t.Fatal(err)
+					}
+				}
+				slice := &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Name: "kubernetes", Namespace: "default"}, Endpoints: []discoveryv1.Endpoint{{Addresses: []string{"10.1.2.3"}}}}
+				if _, err := w.core.DiscoveryV1().EndpointSlices("default").Create(w.ctx, slice, metav1.CreateOptions{}); err != nil {
 					t.Fatal(err)
 				}
-			}
-			slice := &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Name: "kubernetes", Namespace: "default"}, Endpoints: []discoveryv1.Endpoint{{Addresses: []string{"10.1.2.3"}}}}
-			if _, err := w.core.DiscoveryV1().EndpointSlices("default").Create(w.ctx, slice, metav1.CreateOptions{}); err != nil {
-				t.Fatal(err)
-			}
-			node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}, Spec: corev1.NodeSpec{PodCIDRs: []string{"10.244.1.0/24"}}}
-			if _, err := w.core.CoreV1().Nodes().Create(w.ctx, node, metav1.CreateOptions{}); err != nil {
-				t.Fatal(err)
-			}
-			w.pool("wide", 0, "10.0.0.0/8")
-			for name, ip := range map[string]string{"kubernetes": "10.96.0.1", "dns": "10.96.200.10"} {
-				w.create(service(name, "IPv4", func(svc *corev1.Service) {
-					svc.Spec.Type, svc.Spec.ClusterIP, svc.Spec.ClusterIPs = corev1.ServiceTypeClusterIP, ip, []string{ip}
-				}))
-			}
-			w.start(withSpeakers, mapped)
-			for addr, what := range map[string]string{
-				"10.96.0.1": "is for ClusterIPs of Services (10.96.0.0/16); ask for another address", "10.96.77.7": "is for ClusterIPs of Services (10.96.0.0/16)",
-				"10.244.1.9": "is for pods (10.244.1.0/24)", "10.1.2.3": "is for the API server (10.1.2.3/32)",
-			} {
-				name := "asks-" + strings.ReplaceAll(addr, ".", "-")
-				w.create(service(name, "IPv4", wantsAddress(addr)))
-				w.wantCondition(name, "False AllocationFailed", addr+" "+what)
-			}
-			w.configMap("10.96.0.1", "default/web")
-			w.wantEvent(ReasonBadEntry, "10.96.0.1 is for ClusterIPs of Services")
-			w.eventually("status of the pool", func() string {
-				object, err := w.fairlead.FairleadV1alpha1().VIPPools().Get(w.ctx, "wide", metav1.GetOptions{})
-				if err != nil {
-					return err.Error()
+				node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}, Spec: corev1.NodeSpec{PodCIDRs: []string{"10.244.1.0/24"}}}
+				if _, err := w.core.CoreV1().Nodes().Create(w.ctx, node, metav1.CreateOptions{}); err != nil {
+					t.Fatal(err)
 				}
-				ready := meta.FindStatusCondition(object.Status.Conditions, v1alpha1.PoolReady)
-				if ready == nil || !strings.Contains(ready.Message, "no Service gets 10.96.0.0/16 (ClusterIPs of Services), 10.1.2.3/32 (the API server), 10.244.1.0/24 (pods)") {
-					return fmt.Sprintf("condition %v", ready)
+				w.pool("wide", 0, "10.0.0.0/8")
+				for name, ip := range map[string]string{"kubernetes": "10.96.0.1", "dns": "10.96.200.10"} {
+					w.create(service(name, "IPv4", func(svc *corev1.Service) {
+						svc.Spec.Type, svc.Spec.ClusterIP, svc.Spec.ClusterIPs = corev1.ServiceTypeClusterIP, ip, []string{ip}
+					}))
 				}
-				return ""
+				w.start(withSpeakers, mapped)
+				for addr, what := range map[string]string{
+					"10.96.0.1": "is for ClusterIPs of Services (10.96.0.0/16); ask for another address", "10.96.77.7": "is for ClusterIPs of Services (10.96.0.0/16)",
+					"10.244.1.9": "is for pods (10.244.1.0/24)", "10.1.2.3": "is for the API server (10.1.2.3/32)",
+				} {
+					name := "asks-" + strings.ReplaceAll(addr, ".", "-")
+					w.create(service(name, "IPv4", wantsAddress(addr)))
+					w.wantCondition(name, "False AllocationFailed", addr+" "+what)
+				}
+				w.configMap("10.96.0.1", "default/web")
+				w.wantEvent(ReasonBadEntry, "10.96.0.1 is for ClusterIPs of Services")
+				w.eventually("status of the pool", func() string {
+					object, err := w.fairlead.FairleadV1alpha1().VIPPools().Get(w.ctx, "wide", metav1.GetOptions{})
+					if err != nil {
+						return err.Error()
+					}
+					ready := meta.FindStatusCondition(object.Status.Conditions, v1alpha1.PoolReady)
+					if ready == nil || !strings.Contains(ready.Message, "no Service gets 10.96.0.0/16 (ClusterIPs of Services), 10.1.2.3/32 (the API server), 10.244.1.0/24 (pods)") {
+						return fmt.Sprintf("condition %v", ready)
+					}
+					return ""
+				})
 			})
 		})
 	}

@@ -3,6 +3,7 @@ package controller
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -35,81 +36,91 @@ func (w *world) remark(name, text string) {
 }
 
 func TestAServiceKeepsItsAddressIfCiliumsCannotBeHad(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", time.Hour, "192.0.2.0/28")
-	_, stop := w.start() // reads no annotation of Cilium
-	w.create(service("owner", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.9")))
-	w.wantIngress("owner", "192.0.2.9")
-	pinned := []string{"192.0.2.9", "198.51.100.1", "2001:db8::1", "nonsense", "192.0.2.10"}
-	for i, list := range pinned {
-		w.create(service(fmt.Sprint("s", i), "IPv4", annotated("lbipam.cilium.io/ips", list)))
-		w.wantIngress(fmt.Sprint("s", i), fmt.Sprint("192.0.2.", i))
-	}
-	stop()
-	w.start(withForeign)
-	w.wantIngress("s4", "192.0.2.10")
-	for i, list := range pinned[:4] {
-		w.wantCondition(fmt.Sprint("s", i), "True NotAsWished", "lbipam.cilium.io/ips", list,
-			fmt.Sprint("keeps 192.0.2.", i))
-	}
-	w.wantVIPs("192.0.2.0=s0 192.0.2.1=s1 192.0.2.10=s4 192.0.2.2=s2 192.0.2.3=s3 192.0.2.9=owner")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", time.Hour, "192.0.2.0/28")
+		_, stop := w.start() // reads no annotation of Cilium
+		w.create(service("owner", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.9")))
+		w.wantIngress("owner", "192.0.2.9")
+		pinned := []string{"192.0.2.9", "198.51.100.1", "2001:db8::1", "nonsense", "192.0.2.10"}
+		for i, list := range pinned {
+			w.create(service(fmt.Sprint("s", i), "IPv4", annotated("lbipam.cilium.io/ips", list)))
+			w.wantIngress(fmt.Sprint("s", i), fmt.Sprint("192.0.2.", i))
+		}
+		stop()
+		w.start(withForeign)
+		w.wantIngress("s4", "192.0.2.10")
+		for i, list := range pinned[:4] {
+			w.wantCondition(fmt.Sprint("s", i), "True NotAsWished", "lbipam.cilium.io/ips", list,
+				fmt.Sprint("keeps 192.0.2.", i))
+		}
+		w.wantVIPs("192.0.2.0=s0 192.0.2.1=s1 192.0.2.10=s4 192.0.2.2=s2 192.0.2.3=s3 192.0.2.9=owner")
+	})
 }
 
 func TestTheConditionNamesAnnotationsWithoutEffect(t *testing.T) {
-	w := newWorld(t)
-	w.start(withForeign)
-	w.create(service("svc", "IPv4", annotated("fairlead.dev/pol", "a")))
-	w.wantCondition("svc", "False AllocationFailed", "did you mean fairlead.dev/pool?")
-	w.pool("a", time.Hour, "192.0.2.0/30")
-	w.wantCondition("svc", "True NotAsWished", "did you mean fairlead.dev/pool?", "keeps 192.0.2.0")
-	w.edit("svc", annotated(viprequest.AnnotationScheduler, "none"))
-	w.wantCondition("svc", "is not a valid value", "did you mean fairlead.dev/pool?")
-	w.edit("svc", func(svc *corev1.Service) { svc.Annotations = nil })
-	w.wantCondition("svc", "True Allocated")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.start(withForeign)
+		w.create(service("svc", "IPv4", annotated("fairlead.dev/pol", "a")))
+		w.wantCondition("svc", "False AllocationFailed", "did you mean fairlead.dev/pool?")
+		w.pool("a", time.Hour, "192.0.2.0/30")
+		w.wantCondition("svc", "True NotAsWished", "did you mean fairlead.dev/pool?", "keeps 192.0.2.0")
+		w.edit("svc", annotated(viprequest.AnnotationScheduler, "none"))
+		w.wantCondition("svc", "is not a valid value", "did you mean fairlead.dev/pool?")
+		w.edit("svc", func(svc *corev1.Service) { svc.Annotations = nil })
+		w.wantCondition("svc", "True Allocated")
+	})
 }
 
 func TestTheConditionRepeatsTheRemarksOfTheSpeaker(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", time.Hour, "192.0.2.0/30")
-	w.start()
-	w.create(service("svc", "IPv4"))
-	w.wantIngress("svc", "192.0.2.0")
-	w.quiet()
-	w.remark("192.0.2.0", "Service other/svc: a secret; Service default/svc: port 80/TCP is masqueraded")
-	w.wantCondition("svc", "True NotAsWished: port 80/TCP is masqueraded; the Service keeps 192.0.2.0")
-	w.remark("192.0.2.0", "")
-	w.wantCondition("svc", "True Allocated")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", time.Hour, "192.0.2.0/30")
+		w.start()
+		w.create(service("svc", "IPv4"))
+		w.wantIngress("svc", "192.0.2.0")
+		w.quiet()
+		w.remark("192.0.2.0", "Service other/svc: a secret; Service default/svc: port 80/TCP is masqueraded")
+		w.wantCondition("svc", "True NotAsWished: port 80/TCP is masqueraded; the Service keeps 192.0.2.0")
+		w.remark("192.0.2.0", "")
+		w.wantCondition("svc", "True Allocated")
+	})
 }
 
 func TestAConfigMapNamesSettingsOfItsServicesWithoutEffect(t *testing.T) {
-	w := newWorld(t)
-	w.start(mapped)
-	w.create(service("web", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
-	w.configMap("192.0.2.50", "default/web:DR")
-	w.wantMapped("192.0.2.50=web:80")
-	w.quiet()
-	w.remark("192.0.2.50", "Service default/web: port 80/TCP is masqueraded")
-	w.wantEvent(ReasonBadEntry, `key "192.0.2.50": Service default/web: port 80/TCP is masqueraded`)
-	w.quiet()
-	w.edit("web", annotated("fairlead.dev/sheduler", "rr"))
-	w.wantEvent(ReasonBadEntry, "did you mean fairlead.dev/scheduler?")
-	w.wantMapped("192.0.2.50=web:80")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.start(mapped)
+		w.create(service("web", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
+		w.configMap("192.0.2.50", "default/web:DR")
+		w.wantMapped("192.0.2.50=web:80")
+		w.quiet()
+		w.remark("192.0.2.50", "Service default/web: port 80/TCP is masqueraded")
+		w.wantEvent(ReasonBadEntry, `key "192.0.2.50": Service default/web: port 80/TCP is masqueraded`)
+		w.quiet()
+		w.edit("web", annotated("fairlead.dev/sheduler", "rr"))
+		w.wantEvent(ReasonBadEntry, "did you mean fairlead.dev/scheduler?")
+		w.wantMapped("192.0.2.50=web:80")
+	})
 }
 
 func TestServicesKeepTheirAddressesIfTheirExchangeCannotEnd(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", time.Hour, "192.0.2.1-192.0.2.1")
-	w.pool("b", time.Hour, "192.0.2.2-192.0.2.2")
-	_, stop := w.start()
-	w.create(service("bound", "IPv4", annotated(viprequest.AnnotationPool, "a"),
-		annotated("lbipam.cilium.io/ips", "192.0.2.2")))
-	w.wantIngress("bound", "192.0.2.1")
-	w.create(service("free", "IPv4", annotated("lbipam.cilium.io/ips", "192.0.2.1")))
-	w.wantIngress("free", "192.0.2.2")
-	stop()
-	w.start(withForeign)
-	w.wantCondition("bound", "True NotAsWished", "keeps 192.0.2.1")
-	w.wantCondition("free", "True NotAsWished", "keeps 192.0.2.2")
-	w.quiet()
-	w.wantVIPs("192.0.2.1=bound 192.0.2.2=free")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", time.Hour, "192.0.2.1-192.0.2.1")
+		w.pool("b", time.Hour, "192.0.2.2-192.0.2.2")
+		_, stop := w.start()
+		w.create(service("bound", "IPv4", annotated(viprequest.AnnotationPool, "a"),
+			annotated("lbipam.cilium.io/ips", "192.0.2.2")))
+		w.wantIngress("bound", "192.0.2.1")
+		w.create(service("free", "IPv4", annotated("lbipam.cilium.io/ips", "192.0.2.1")))
+		w.wantIngress("free", "192.0.2.2")
+		stop()
+		w.start(withForeign)
+		w.wantCondition("bound", "True NotAsWished", "keeps 192.0.2.1")
+		w.wantCondition("free", "True NotAsWished", "keeps 192.0.2.2")
+		w.quiet()
+		w.wantVIPs("192.0.2.1=bound 192.0.2.2=free")
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -28,27 +29,29 @@ func (w *world) wantRoute(address, want string) {
 }
 
 func TestVIPsGetTheRoutesOfTheirPool(t *testing.T) {
-	w := newWorld(t)
-	w.poolWith("edge", func(spec *v1alpha1.VIPPoolSpec) {
-		spec.BGPPeers, spec.WithdrawWithoutBackends = []string{"core", "isp"}, true
-		spec.Aggregate = &v1alpha1.Aggregate{IPv4Length: 24}
-	}, "192.0.2.0/24")
-	w.start(withSpeakers)
-	w.wantPoolMessage("edge", "does not use spec.aggregate, spec.bgpPeers, spec.withdrawWithoutBackends: add BGP")
-	w.editPool("edge", func(spec *v1alpha1.VIPPoolSpec) { spec.Announce = []v1alpha1.Announcement{"BGP"} })
-	w.wantPoolMessage("edge", "there is no BGPPeer core, isp:")
-	w.bgpPeer("core")
-	w.wantPoolMessage("edge", "there is no BGPPeer isp:")
-	if err := w.fairlead.FairleadV1alpha1().BGPPeers().Delete(w.ctx, "core", metav1.DeleteOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	w.wantPoolMessage("edge", "there is no BGPPeer core, isp:")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.poolWith("edge", func(spec *v1alpha1.VIPPoolSpec) {
+			spec.BGPPeers, spec.WithdrawWithoutBackends = []string{"core", "isp"}, true
+			spec.Aggregate = &v1alpha1.Aggregate{IPv4Length: 24}
+		}, "192.0.2.0/24")
+		w.start(withSpeakers)
+		w.wantPoolMessage("edge", "does not use spec.aggregate, spec.bgpPeers, spec.withdrawWithoutBackends: add BGP")
+		w.editPool("edge", func(spec *v1alpha1.VIPPoolSpec) { spec.Announce = []v1alpha1.Announcement{"BGP"} })
+		w.wantPoolMessage("edge", "there is no BGPPeer core, isp:")
+		w.bgpPeer("core")
+		w.wantPoolMessage("edge", "there is no BGPPeer isp:")
+		if err := w.fairlead.FairleadV1alpha1().BGPPeers().Delete(w.ctx, "core", metav1.DeleteOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		w.wantPoolMessage("edge", "there is no BGPPeer core, isp:")
 
-	w.create(service("web", "IPv4", wantsAddress("192.0.2.100")))
-	w.wantRoute("192.0.2.100", "192.0.2.0/24 [core isp] true")
-	w.node("n1", "192.0.2.9")
-	w.wantRoute("192.0.2.100", "192.0.2.100/32 [core isp] true")
-	w.wantPoolMessage("edge", "192.0.2.0/24 has addresses of the nodes' network 192.0.2.0/28")
+		w.create(service("web", "IPv4", wantsAddress("192.0.2.100")))
+		w.wantRoute("192.0.2.100", "192.0.2.0/24 [core isp] true")
+		w.node("n1", "192.0.2.9")
+		w.wantRoute("192.0.2.100", "192.0.2.100/32 [core isp] true")
+		w.wantPoolMessage("edge", "192.0.2.0/24 has addresses of the nodes' network 192.0.2.0/28")
+	})
 }
 
 func TestAnAggregateHasOnlyAddressesOfItsPool(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -38,36 +39,40 @@ func (w *world) wantPool(name, counts, ready string) {
 }
 
 func TestPoolStatusReportsUsageAndProblems(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", time.Hour, "192.0.2.0/31", "2001:db8::/64")
-	w.pool("b", time.Minute, "198.51.100.0/30", "192.0.2.1-192.0.2.9")
-	w.pool("c", 0, "203.0.113.9-203.0.113.1", "203.0.113.20")
-	w.start()
-	w.wantPool("a", "2/0/2 18446744073709551616/0/18446744073709551616", "True AddressesAvailable: IPv4 and IPv6 addresses are available")
-	w.wantPool("b", "13/0/13", `False Overlap: 192.0.2.1-192.0.2.9 shares 192.0.2.1 with 192.0.2.0/31 of the older VIPPool "a"`)
-	w.wantPool("c", "", `False Invalid: spec.addresses: "203.0.113.9-203.0.113.1" ends before it begins: write 203.0.113.1-203.0.113.9`)
-	w.wantEvent("Warning Overlap", `older VIPPool "a"`)
-	w.create(service("one", "IPv4 IPv6"))
-	w.create(service("two", "IPv4"))
-	w.wantPool("a", "2/2/0 18446744073709551616/1/18446744073709551615", "True AddressesAvailable: IPv6 addresses are available; none of IPv4: 2 of 2")
-	w.wantPool("b", "13/1/12", "False Overlap")
-	w.wantEvent("Normal AddressesAvailable", "none of IPv4: 2 of 2")
-	if err := w.fairlead.FairleadV1alpha1().VIPPools().Delete(w.ctx, "a", metav1.DeleteOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	w.wantPool("b", "13/1/12", "True AddressesAvailable")
-	w.create(service("three", "IPv4"))
-	w.wantIngress("three", "192.0.2.2")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", time.Hour, "192.0.2.0/31", "2001:db8::/64")
+		w.pool("b", time.Minute, "198.51.100.0/30", "192.0.2.1-192.0.2.9")
+		w.pool("c", 0, "203.0.113.9-203.0.113.1", "203.0.113.20")
+		w.start()
+		w.wantPool("a", "2/0/2 18446744073709551616/0/18446744073709551616", "True AddressesAvailable: IPv4 and IPv6 addresses are available")
+		w.wantPool("b", "13/0/13", `False Overlap: 192.0.2.1-192.0.2.9 shares 192.0.2.1 with 192.0.2.0/31 of the older VIPPool "a"`)
+		w.wantPool("c", "", `False Invalid: spec.addresses: "203.0.113.9-203.0.113.1" ends before it begins: write 203.0.113.1-203.0.113.9`)
+		w.wantEvent("Warning Overlap", `older VIPPool "a"`)
+		w.create(service("one", "IPv4 IPv6"))
+		w.create(service("two", "IPv4"))
+		w.wantPool("a", "2/2/0 18446744073709551616/1/18446744073709551615", "True AddressesAvailable: IPv6 addresses are available; none of IPv4: 2 of 2")
+		w.wantPool("b", "13/1/12", "False Overlap")
+		w.wantEvent("Normal AddressesAvailable", "none of IPv4: 2 of 2")
+		if err := w.fairlead.FairleadV1alpha1().VIPPools().Delete(w.ctx, "a", metav1.DeleteOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		w.wantPool("b", "13/1/12", "True AddressesAvailable")
+		w.create(service("three", "IPv4"))
+		w.wantIngress("three", "192.0.2.2")
+	})
 }
 
 func TestFullPoolReportsExhausted(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.1")
-	w.start()
-	w.create(service("one", "IPv4"))
-	w.wantPool("a", "1/1/0", "False Exhausted: IPv4: 1 of 1 addresses allocated; add a range")
-	w.deleteService("one")
-	w.wantPool("a", "1/0/1", "True AddressesAvailable")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.1")
+		w.start()
+		w.create(service("one", "IPv4"))
+		w.wantPool("a", "1/1/0", "False Exhausted: IPv4: 1 of 1 addresses allocated; add a range")
+		w.deleteService("one")
+		w.wantPool("a", "1/0/1", "True AddressesAvailable")
+	})
 }
 
 // wantVIPCondition waits for a condition of a VIP that begins with want, as "status reason: message".

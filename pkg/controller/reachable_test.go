@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -75,45 +76,51 @@ func TestReachableConditionNamesTheFault(t *testing.T) {
 			[]string{"for port 9000/UDP", "targetPort"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			w := newWorld(t)
-			w.pool("a", 0, "192.0.2.0/30")
-			w.start()
-			w.create(tc.svc)
-			w.wantIngress("web", "192.0.2.0")
-			long := time.Now().Add(-time.Minute)
-			w.speakerReports("192.0.2.0", tc.unserved, long, tc.conditions...)
-			w.wantReachable("web", tc.says...)
-			w.wantEvent("Warning", tc.says[0][strings.LastIndex(tc.says[0], " ")+1:])
-			w.speakerReports("192.0.2.0", "", long, held)
-			w.wantReachable("web")
-			w.wantEvent("Normal Reachable")
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				w.pool("a", 0, "192.0.2.0/30")
+				w.start()
+				w.create(tc.svc)
+				w.wantIngress("web", "192.0.2.0")
+				long := time.Now().Add(-time.Minute)
+				w.speakerReports("192.0.2.0", tc.unserved, long, tc.conditions...)
+				w.wantReachable("web", tc.says...)
+				w.wantEvent("Warning", tc.says[0][strings.LastIndex(tc.says[0], " ")+1:])
+				w.speakerReports("192.0.2.0", "", long, held)
+				w.wantReachable("web")
+				w.wantEvent("Normal Reachable")
+			})
 		})
 	}
 }
 
 // A restarted pod leaves a Service without a ready backend for some seconds.
 func TestShortFaultsCauseNoServiceWrite(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.0/30")
-	w.start()
-	w.create(service("web", "IPv4"))
-	w.wantIngress("web", "192.0.2.0")
-	w.quiet()
-	for range 5 {
-		w.speakerReports("192.0.2.0", "default/web", time.Now(), held, unserved)
-		w.speakerReports("192.0.2.0", "", time.Now(), held)
-	}
-	w.wantOnlyWrite(t, "update vips 192.0.2.0")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/30")
+		w.start()
+		w.create(service("web", "IPv4"))
+		w.wantIngress("web", "192.0.2.0")
+		w.quiet()
+		for range 5 {
+			w.speakerReports("192.0.2.0", "default/web", time.Now(), held, unserved)
+			w.speakerReports("192.0.2.0", "", time.Now(), held)
+		}
+		w.wantOnlyWrite(t, "update vips 192.0.2.0")
+	})
 }
 
 func TestMappedServiceReportsMissingBackends(t *testing.T) {
-	w := newWorld(t)
-	w.start(mapped)
-	w.create(service("plain", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
-	w.configMap("198.51.100.1", "default/plain")
-	w.wantMapped("198.51.100.1=plain:80")
-	w.speakerReports("198.51.100.1", "default/plain", time.Now().Add(-time.Minute), held, unserved)
-	w.wantReachable("plain", "NoReadyBackend", "198.51.100.1")
-	w.configMap("198.51.100.1", "")
-	w.wantReachable("plain")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.start(mapped)
+		w.create(service("plain", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
+		w.configMap("198.51.100.1", "default/plain")
+		w.wantMapped("198.51.100.1=plain:80")
+		w.speakerReports("198.51.100.1", "default/plain", time.Now().Add(-time.Minute), held, unserved)
+		w.wantReachable("plain", "NoReadyBackend", "198.51.100.1")
+		w.configMap("198.51.100.1", "")
+		w.wantReachable("plain")
+	})
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -61,95 +63,104 @@ func (w *world) wantAddress(reservation, want string) {
 }
 
 func TestReservationKeepsAnAddressUntilItsDeletion(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.0/30", "2001:db8::/64")
-	w.poolWith("asked", func(s *v1alpha1.VIPPoolSpec) { no := false; s.AutoAssign = &no }, "198.51.100.0/30")
-	_, stop := w.start()
-	w.vip("web", v1alpha1.VIPSpec{})
-	w.wantAddress("web", "192.0.2.0")
-	w.wantVIPCondition("web", v1alpha1.VIPBound, "True AddressReserved: has 192.0.2.0")
-	w.vip("six", v1alpha1.VIPSpec{Family: corev1.IPv6Protocol})
-	w.wantAddress("six", "2001:db8::")
-	w.vip("from-pool", v1alpha1.VIPSpec{Pool: "asked"})
-	w.wantAddress("from-pool", "198.51.100.0")
-	w.vip("named", v1alpha1.VIPSpec{Address: "192.0.2.2"})
-	w.vip("outside", v1alpha1.VIPSpec{Address: "203.0.113.7"})
-	owners := "192.0.2.0:VIP/web 192.0.2.2:VIP/named 198.51.100.0:VIP/from-pool 2001-0db8-0000-0000-0000-0000-0000-0000:VIP/six 203.0.113.7:VIP/outside"
-	w.wantOwners(owners)
-	w.create(service("auto", "IPv4"))
-	w.wantIngress("auto", "192.0.2.1")
-	w.create(service("asks", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.0")))
-	w.wantIngress("asks", "192.0.2.0")
-	w.deleteService("asks")
-	w.quiet()
-	stop()
-	w.start()
-	if writes := w.quiet(); len(writes) > 0 {
-		t.Errorf("a restart wrote %v", writes)
-	}
-	w.wantOwners(owners)
-	w.deleteVIP("web")
-	w.wantOwners(strings.TrimPrefix(owners, "192.0.2.0:VIP/web "))
-	w.quiet() // the address is free when the controller's watch has brought the deletion
-	w.create(service("next", "IPv4"))
-	w.wantIngress("next", "192.0.2.0")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/30", "2001:db8::/64")
+		w.poolWith("asked", func(s *v1alpha1.VIPPoolSpec) { no := false; s.AutoAssign = &no }, "198.51.100.0/30")
+		_, stop := w.start()
+		w.vip("web", v1alpha1.VIPSpec{})
+		w.wantAddress("web", "192.0.2.0")
+		w.wantVIPCondition("web", v1alpha1.VIPBound, "True AddressReserved: has 192.0.2.0")
+		w.vip("six", v1alpha1.VIPSpec{Family: corev1.IPv6Protocol})
+		w.wantAddress("six", "2001:db8::")
+		w.vip("from-pool", v1alpha1.VIPSpec{Pool: "asked"})
+		w.wantAddress("from-pool", "198.51.100.0")
+		w.vip("named", v1alpha1.VIPSpec{Address: "192.0.2.2"})
+		w.vip("outside", v1alpha1.VIPSpec{Address: "203.0.113.7"})
+		owners := "192.0.2.0:VIP/web 192.0.2.2:VIP/named 198.51.100.0:VIP/from-pool 2001-0db8-0000-0000-0000-0000-0000-0000:VIP/six 203.0.113.7:VIP/outside"
+		w.wantOwners(owners)
+		w.create(service("auto", "IPv4"))
+		w.wantIngress("auto", "192.0.2.1")
+		w.create(service("asks", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.0")))
+		w.wantIngress("asks", "192.0.2.0")
+		w.deleteService("asks")
+		w.quiet()
+		stop()
+		w.start()
+		if writes := w.quiet(); len(writes) > 0 {
+			t.Errorf("a restart wrote %v", writes)
+		}
+		w.wantOwners(owners)
+		w.deleteVIP("web")
+		w.wantOwners(strings.TrimPrefix(owners, "192.0.2.0:VIP/web "))
+		w.quiet() // the address is free when the controller's watch has brought the deletion
+		w.create(service("next", "IPv4"))
+		w.wantIngress("next", "192.0.2.0")
+	})
 }
 
 func TestFailedReservationReportsTheReasonAndWaits(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.0/32")
-	w.start()
-	w.vip("first", v1alpha1.VIPSpec{})
-	w.wantAddress("first", "192.0.2.0")
-	w.vip("second", v1alpha1.VIPSpec{})
-	w.wantVIPCondition("second", v1alpha1.VIPBound, "False AllocationFailed: no IPv4 address is free")
-	w.vip("same", v1alpha1.VIPSpec{Address: "192.0.2.0"})
-	w.wantVIPCondition("same", v1alpha1.VIPBound, "False AllocationFailed: spec.address: 192.0.2.0 is taken by reservation first")
-	w.vip("no-pool", v1alpha1.VIPSpec{Pool: "edge"})
-	w.wantVIPCondition("no-pool", v1alpha1.VIPBound, `False AllocationFailed: spec.pool asks for VIPPool "edge", which does not exist`)
-	w.vip("loopback", v1alpha1.VIPSpec{Address: "127.0.0.1"})
-	w.wantVIPCondition("loopback", v1alpha1.VIPBound, `False AllocationFailed: spec.address: "127.0.0.1" holds addresses of 127.0.0.0/8`)
-	w.deleteVIP("first")
-	w.wantAddress("second", "192.0.2.0")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/32")
+		w.start()
+		w.vip("first", v1alpha1.VIPSpec{})
+		w.wantAddress("first", "192.0.2.0")
+		w.vip("second", v1alpha1.VIPSpec{})
+		w.wantVIPCondition("second", v1alpha1.VIPBound, "False AllocationFailed: no IPv4 address is free")
+		time.Sleep(time.Second) // ages count in whole seconds
+		w.vip("same", v1alpha1.VIPSpec{Address: "192.0.2.0"})
+		w.wantVIPCondition("same", v1alpha1.VIPBound, "False AllocationFailed: spec.address: 192.0.2.0 is taken by reservation first")
+		w.vip("no-pool", v1alpha1.VIPSpec{Pool: "edge"})
+		w.wantVIPCondition("no-pool", v1alpha1.VIPBound, `False AllocationFailed: spec.pool asks for VIPPool "edge", which does not exist`)
+		w.vip("loopback", v1alpha1.VIPSpec{Address: "127.0.0.1"})
+		w.wantVIPCondition("loopback", v1alpha1.VIPBound, `False AllocationFailed: spec.address: "127.0.0.1" holds addresses of 127.0.0.0/8`)
+		w.deleteVIP("first")
+		w.wantAddress("second", "192.0.2.0")
+	})
 }
 
 func TestReservationSurvivesTheServiceThatUsedIt(t *testing.T) {
-	w := newWorld(t)
-	w.poolWith("a", func(s *v1alpha1.VIPPoolSpec) { s.Interfaces = []string{"eth1"} }, "192.0.2.0/30")
-	w.start()
-	w.vip("192.0.2.0", v1alpha1.VIPSpec{Address: "192.0.2.0", NodeSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"mine": "yes"}}})
-	w.quiet()
-	w.create(service("auto", "IPv4"))
-	w.wantIngress("auto", "192.0.2.1")
-	w.create(service("asks", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.0")))
-	w.wantIngress("asks", "192.0.2.0")
-	w.deleteService("asks")
-	w.wantVIPs("192.0.2.0= 192.0.2.1=auto")
-	vip, err := w.fairlead.FairleadV1alpha1().VIPs().Get(w.ctx, "192.0.2.0", metav1.GetOptions{})
-	if err != nil || vip.Spec.Pool != "a" || vip.Spec.Interfaces[0] != "eth1" || vip.Spec.NodeSelector.MatchLabels["mine"] != "yes" {
-		t.Errorf("the reservation has spec %+v, error %v", vip.Spec, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.poolWith("a", func(s *v1alpha1.VIPPoolSpec) { s.Interfaces = []string{"eth1"} }, "192.0.2.0/30")
+		w.start()
+		w.vip("192.0.2.0", v1alpha1.VIPSpec{Address: "192.0.2.0", NodeSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"mine": "yes"}}})
+		w.quiet()
+		w.create(service("auto", "IPv4"))
+		w.wantIngress("auto", "192.0.2.1")
+		w.create(service("asks", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.0")))
+		w.wantIngress("asks", "192.0.2.0")
+		w.deleteService("asks")
+		w.wantVIPs("192.0.2.0= 192.0.2.1=auto")
+		vip, err := w.fairlead.FairleadV1alpha1().VIPs().Get(w.ctx, "192.0.2.0", metav1.GetOptions{})
+		if err != nil || vip.Spec.Pool != "a" || vip.Spec.Interfaces[0] != "eth1" || vip.Spec.NodeSelector.MatchLabels["mine"] != "yes" {
+			t.Errorf("the reservation has spec %+v, error %v", vip.Spec, err)
+		}
+	})
 }
 
 func TestReservationDeletedDuringDowntimeIsReleased(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.0/30")
-	_, stop := w.start()
-	w.vip("gone", v1alpha1.VIPSpec{})
-	w.wantAddress("gone", "192.0.2.0")
-	w.vip("again", v1alpha1.VIPSpec{Address: "192.0.2.1"})
-	w.wantOwners("192.0.2.0:VIP/gone 192.0.2.1:VIP/again")
-	w.quiet()
-	stop()
-	w.deleteVIP("gone")
-	w.deleteVIP("again")
-	w.vip("again", v1alpha1.VIPSpec{Address: "192.0.2.2"}) // the same name, another reservation
-	w.start()
-	w.wantOwners("192.0.2.2:VIP/again")
-	w.eventually("deletion of VIP 192.0.2.0", func() string {
-		if _, err := w.fairlead.FairleadV1alpha1().VIPs().Get(w.ctx, "192.0.2.0", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
-			return "it exists"
-		}
-		return ""
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/30")
+		_, stop := w.start()
+		w.vip("gone", v1alpha1.VIPSpec{})
+		w.wantAddress("gone", "192.0.2.0")
+		w.vip("again", v1alpha1.VIPSpec{Address: "192.0.2.1"})
+		w.wantOwners("192.0.2.0:VIP/gone 192.0.2.1:VIP/again")
+		w.quiet()
+		stop()
+		w.deleteVIP("gone")
+		w.deleteVIP("again")
+		w.vip("again", v1alpha1.VIPSpec{Address: "192.0.2.2"}) // the same name, another reservation
+		w.start()
+		w.wantOwners("192.0.2.2:VIP/again")
+		w.eventually("deletion of VIP 192.0.2.0", func() string {
+			if _, err := w.fairlead.FairleadV1alpha1().VIPs().Get(w.ctx, "192.0.2.0", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
+				return "it exists"
+			}
+			return ""
+		})
 	})
 }

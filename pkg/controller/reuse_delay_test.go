@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -35,130 +36,142 @@ func wantsAddress(addr string) func(*corev1.Service) {
 }
 
 func TestFreedAddressIsKeptForItsNamespace(t *testing.T) {
-	w := newWorld(t)
-	w.poolWith("a", reuseDelay(3600), "192.0.2.0/29")
-	_, stop := w.start()
-	w.create(service("pay", "IPv4", inNamespace("bank"), wantsAddress("192.0.2.5")))
-	w.wantVIPs("192.0.2.5=pay")
-	w.create(service("ambush", "IPv4", wantsAddress("192.0.2.5")))
-	w.wantCondition("ambush", "False", "192.0.2.5 is taken by a Service of another namespace")
-	w.deleteIn("bank", "pay")
-	w.wantCondition("ambush", "False", "was given back by a Service of another namespace, and is kept for that namespace until ", " UTC; wait,")
-	w.wantVIPCondition("192.0.2.5", v1alpha1.VIPHeld, "False Freed: no Service uses the address; namespace bank may have it again until ")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.poolWith("a", reuseDelay(3600), "192.0.2.0/29")
+		_, stop := w.start()
+		w.create(service("pay", "IPv4", inNamespace("bank"), wantsAddress("192.0.2.5")))
+		w.wantVIPs("192.0.2.5=pay")
+		w.create(service("ambush", "IPv4", wantsAddress("192.0.2.5")))
+		w.wantCondition("ambush", "False", "192.0.2.5 is taken by a Service of another namespace")
+		w.deleteIn("bank", "pay")
+		w.wantCondition("ambush", "False", "was given back by a Service of another namespace, and is kept for that namespace until ", " UTC; wait,")
+		w.wantVIPCondition("192.0.2.5", v1alpha1.VIPHeld, "False Freed: no Service uses the address; namespace bank may have it again until ")
 
-	stop() // another leader keeps the address too
-	w.start()
-	w.create(service("other", "IPv4"))
-	w.wantIngress("other", "192.0.2.0")
-	w.quiet()
-	w.wantVIPs("192.0.2.0=other 192.0.2.5=")
-	w.create(service("again", "IPv4", inNamespace("bank"))) // requests no address, and gets the freed address of its namespace
-	w.wantVIPs("192.0.2.0=other 192.0.2.5=again")
-	if vip := w.vips()[1]; vip.Spec.FreedAt != nil || vip.Spec.Namespace != "" {
-		t.Errorf("the VIP still counts as freed: %+v", vip.Spec)
-	}
+		stop() // another leader keeps the address too
+		w.start()
+		w.create(service("other", "IPv4"))
+		w.wantIngress("other", "192.0.2.0")
+		w.quiet()
+		w.wantVIPs("192.0.2.0=other 192.0.2.5=")
+		w.create(service("again", "IPv4", inNamespace("bank"))) // requests no address, and gets the freed address of its namespace
+		w.wantVIPs("192.0.2.0=other 192.0.2.5=again")
+		if vip := w.vips()[1]; vip.Spec.FreedAt != nil || vip.Spec.Namespace != "" {
+			t.Errorf("the VIP still counts as freed: %+v", vip.Spec)
+		}
 
-	w.deleteIn("bank", "again")
-	w.wantVIPs("192.0.2.0=other 192.0.2.5=")
-	w.editPool("a", reuseDelay(0))
-	w.wantIngress("ambush", "192.0.2.5")
+		w.deleteIn("bank", "again")
+		w.wantVIPs("192.0.2.0=other 192.0.2.5=")
+		w.editPool("a", reuseDelay(0))
+		w.wantIngress("ambush", "192.0.2.5")
+	})
 }
 
 func TestFreedAddressIsAvailableAfterTheReuseDelay(t *testing.T) {
-	w := newWorld(t)
-	w.poolWith("a", reuseDelay(1), "192.0.2.0/29")
-	w.start()
-	w.create(service("pay", "IPv4", inNamespace("bank")))
-	w.wantVIPs("192.0.2.0=pay")
-	w.deleteIn("bank", "pay")
-	w.create(service("waits", "IPv4", wantsAddress("192.0.2.0")))
-	w.wantIngress("waits", "192.0.2.0")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.poolWith("a", reuseDelay(1), "192.0.2.0/29")
+		w.start()
+		w.create(service("pay", "IPv4", inNamespace("bank")))
+		w.wantVIPs("192.0.2.0=pay")
+		w.deleteIn("bank", "pay")
+		w.create(service("waits", "IPv4", wantsAddress("192.0.2.0")))
+		w.wantIngress("waits", "192.0.2.0")
+	})
 }
 
 func TestFullPoolKeepsFreedAddressesForTheirNamespace(t *testing.T) {
-	w := newWorld(t)
-	w.poolWith("a", reuseDelay(3600), "192.0.2.0/31")
-	w.start()
-	for i, name := range []string{"one", "two"} {
-		w.create(service(name, "IPv4", inNamespace("bank"), wantsAddress(fmt.Sprint("192.0.2.", i))))
-	}
-	w.wantVIPs("192.0.2.0=one 192.0.2.1=two")
-	w.create(service("hungry", "IPv4"))
-	w.wantCondition("hungry", "False", `no IPv4 address is free (VIPPool "a": 2 of 2 allocated)`)
-	w.deleteIn("bank", "one")
-	w.wantVIPs("192.0.2.0= 192.0.2.1=two")
-	w.create(service("late", "IPv4"))
-	w.wantCondition("late", "False", "2 of 2 allocated, 1 of them freed and kept for their namespaces for 3600 s")
-	w.create(service("one", "IPv4", inNamespace("bank"))) // as kubectl replace --force does
-	w.wantVIPs("192.0.2.0=one 192.0.2.1=two")
-	w.deleteIn("bank", "two")
-	w.editPool("a", reuseDelay(0))
-	w.wantIngress("hungry", "192.0.2.1")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.poolWith("a", reuseDelay(3600), "192.0.2.0/31")
+		w.start()
+		for i, name := range []string{"one", "two"} {
+			w.create(service(name, "IPv4", inNamespace("bank"), wantsAddress(fmt.Sprint("192.0.2.", i))))
+		}
+		w.wantVIPs("192.0.2.0=one 192.0.2.1=two")
+		w.create(service("hungry", "IPv4"))
+		w.wantCondition("hungry", "False", `no IPv4 address is free (VIPPool "a": 2 of 2 allocated)`)
+		w.deleteIn("bank", "one")
+		w.wantVIPs("192.0.2.0= 192.0.2.1=two")
+		w.create(service("late", "IPv4"))
+		w.wantCondition("late", "False", "2 of 2 allocated, 1 of them freed and kept for their namespaces for 3600 s")
+		w.create(service("one", "IPv4", inNamespace("bank"))) // as kubectl replace --force does
+		w.wantVIPs("192.0.2.0=one 192.0.2.1=two")
+		w.deleteIn("bank", "two")
+		w.editPool("a", reuseDelay(0))
+		w.wantIngress("hungry", "192.0.2.1")
+	})
 }
 
 func TestPoolLimitsTheAddressesOfANamespace(t *testing.T) {
-	w := newWorld(t)
-	w.poolWith("a", func(s *v1alpha1.VIPPoolSpec) { reuseDelay(3600)(s); s.MaxAddressesPerNamespace = 2 }, "192.0.2.0/29")
-	w.start()
-	for i, name := range []string{"one", "two"} {
-		w.create(service(name, "IPv4"))
-		w.wantIngress(name, fmt.Sprint("192.0.2.", i))
-	}
-	w.create(service("three", "IPv4"))
-	w.wantCondition("three", "False", `namespace default has 2 IPv4 addresses of VIPPool "a"`, "spec.maxAddressesPerNamespace")
-	w.create(service("asks", "IPv4", wantsAddress("192.0.2.5")))
-	w.wantCondition("asks", "False", "annotation fairlead.dev/addresses: 192.0.2.5 cannot be had: namespace default has 2 IPv4 addresses")
-	w.create(service("other", "IPv4", inNamespace("bank")))
-	w.wantVIPs("192.0.2.0=one 192.0.2.1=two 192.0.2.2=other")
-	w.edit("two", func(svc *corev1.Service) { wantsAddress("192.0.2.4")(svc) }) // an exchange is no further address
-	w.wantIngress("two", "192.0.2.4")
-	w.quiet()
-	w.deleteService("one") // its address and that of two still count, and Service three may have one of them
-	w.wantVIPs("192.0.2.0= 192.0.2.1=three 192.0.2.2=other 192.0.2.4=two")
-	w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.MaxAddressesPerNamespace = 4 })
-	w.wantIngress("asks", "192.0.2.5")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.poolWith("a", func(s *v1alpha1.VIPPoolSpec) { reuseDelay(3600)(s); s.MaxAddressesPerNamespace = 2 }, "192.0.2.0/29")
+		w.start()
+		for i, name := range []string{"one", "two"} {
+			w.create(service(name, "IPv4"))
+			w.wantIngress(name, fmt.Sprint("192.0.2.", i))
+		}
+		w.create(service("three", "IPv4"))
+		w.wantCondition("three", "False", `namespace default has 2 IPv4 addresses of VIPPool "a"`, "spec.maxAddressesPerNamespace")
+		w.create(service("asks", "IPv4", wantsAddress("192.0.2.5")))
+		w.wantCondition("asks", "False", "annotation fairlead.dev/addresses: 192.0.2.5 cannot be had: namespace default has 2 IPv4 addresses")
+		w.create(service("other", "IPv4", inNamespace("bank")))
+		w.wantVIPs("192.0.2.0=one 192.0.2.1=two 192.0.2.2=other")
+		w.edit("two", func(svc *corev1.Service) { wantsAddress("192.0.2.4")(svc) }) // an exchange is no further address
+		w.wantIngress("two", "192.0.2.4")
+		w.quiet()
+		w.deleteService("one") // its address and that of two still count, and Service three may have one of them
+		w.wantVIPs("192.0.2.0= 192.0.2.1=three 192.0.2.2=other 192.0.2.4=two")
+		w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.MaxAddressesPerNamespace = 4 })
+		w.wantIngress("asks", "192.0.2.5")
+	})
 }
 
 func TestPoolDeletionReleasesFreedAddresses(t *testing.T) {
-	w := newWorld(t)
-	w.poolWith("a", reuseDelay(3600), "192.0.2.0/31")
-	w.start()
-	w.create(service("web", "IPv4"))
-	w.wantIngress("web", "192.0.2.0")
-	w.deleteService("web")
-	w.wantVIPs("192.0.2.0=")
-	w.deletePool("a")
-	w.wantVIPs("")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.poolWith("a", reuseDelay(3600), "192.0.2.0/31")
+		w.start()
+		w.create(service("web", "IPv4"))
+		w.wantIngress("web", "192.0.2.0")
+		w.deleteService("web")
+		w.wantVIPs("192.0.2.0=")
+		w.deletePool("a")
+		w.wantVIPs("")
+	})
 }
 
 func TestReservationServesOnlyItsNamespace(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", time.Hour, "192.0.2.0/29")
-	w.start()
-	reserve := func(name, address string) {
-		vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.VIPSpec{Address: address, Namespace: "bank"}}
-		if _, err := w.fairlead.FairleadV1alpha1().VIPs().Create(w.ctx, vip, metav1.CreateOptions{}); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", time.Hour, "192.0.2.0/29")
+		w.start()
+		reserve := func(name, address string) {
+			vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.VIPSpec{Address: address, Namespace: "bank"}}
+			if _, err := w.fairlead.FairleadV1alpha1().VIPs().Create(w.ctx, vip, metav1.CreateOptions{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		reserve("192.0.2.1", "192.0.2.1")
+		reserve("reservation", "192.0.2.2")
+		w.wantVIPCondition("reservation", v1alpha1.VIPBound, "True")
+		for _, addr := range []string{"192.0.2.1", "192.0.2.2"} {
+			name := "asks-" + addr[8:]
+			w.create(service(name, "IPv4", wantsAddress(addr)))
+			w.wantCondition(name, "False", addr+" is reserved for another namespace; ask for another address", "spec.namespace of VIP "+addr)
+			w.create(service(name, "IPv4", inNamespace("bank"), wantsAddress(addr)))
+		}
+		w.eventually("Services of the namespace", func() string {
+			if got := w.allocated(); !strings.Contains(got, "192.0.2.1=asks-1") || !strings.Contains(got, "192.0.2.2=asks-2") {
+				return fmt.Sprintf("%q", got)
+			}
+			return ""
+		})
+		if err := w.fairlead.FairleadV1alpha1().VIPs().Delete(w.ctx, "reservation", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
-	}
-	reserve("192.0.2.1", "192.0.2.1")
-	reserve("reservation", "192.0.2.2")
-	w.wantVIPCondition("reservation", v1alpha1.VIPBound, "True")
-	for _, addr := range []string{"192.0.2.1", "192.0.2.2"} {
-		name := "asks-" + addr[8:]
-		w.create(service(name, "IPv4", wantsAddress(addr)))
-		w.wantCondition(name, "False", addr+" is reserved for another namespace; ask for another address", "spec.namespace of VIP "+addr)
-		w.create(service(name, "IPv4", inNamespace("bank"), wantsAddress(addr)))
-	}
-	w.eventually("Services of the namespace", func() string {
-		if got := w.allocated(); !strings.Contains(got, "192.0.2.1=asks-1") || !strings.Contains(got, "192.0.2.2=asks-2") {
-			return fmt.Sprintf("%q", got)
-		}
-		return ""
+		w.deleteIn("bank", "asks-2")
+		w.wantIngress("asks-2", "192.0.2.2") // the reservation is gone, and its namespace with it
 	})
-	if err := w.fairlead.FairleadV1alpha1().VIPs().Delete(w.ctx, "reservation", metav1.DeleteOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	w.deleteIn("bank", "asks-2")
-	w.wantIngress("asks-2", "192.0.2.2") // the reservation is gone, and its namespace with it
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -51,47 +52,53 @@ func (w *world) wantPoolMessage(name, part string) {
 }
 
 func TestAddressesOfRoutersAreNeverAllocated(t *testing.T) {
-	w := newWorld(t)
-	w.node("n1", "192.0.2.9")
-	w.gateway("n1", "192.0.2.1")
-	w.bgpPeer("fabric", "192.0.2.2")
-	w.pool("edge", 0, "192.0.2.1-192.0.2.5")
-	w.create(service("web", "IPv4"))
-	w.create(service("gateway", "IPv4", wantsAddress("192.0.2.1")))
-	w.create(service("router", "IPv4", wantsAddress("192.0.2.2")))
-	w.start(withSpeakers)
-	w.wantIngress("web", "192.0.2.3")
-	w.wantCondition("gateway", "False AllocationFailed", "192.0.2.1 is the default gateway of node n1")
-	w.wantCondition("router", "False AllocationFailed", "192.0.2.2 is a router of BGPPeer fabric")
-	w.wantPoolMessage("edge", "no Service gets 192.0.2.1 (the default gateway of node n1), 192.0.2.2 (a router of BGPPeer fabric)")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.node("n1", "192.0.2.9")
+		w.gateway("n1", "192.0.2.1")
+		w.bgpPeer("fabric", "192.0.2.2")
+		w.pool("edge", 0, "192.0.2.1-192.0.2.5")
+		w.create(service("web", "IPv4"))
+		w.create(service("gateway", "IPv4", wantsAddress("192.0.2.1")))
+		w.create(service("router", "IPv4", wantsAddress("192.0.2.2")))
+		w.start(withSpeakers)
+		w.wantIngress("web", "192.0.2.3")
+		w.wantCondition("gateway", "False AllocationFailed", "192.0.2.1 is the default gateway of node n1")
+		w.wantCondition("router", "False AllocationFailed", "192.0.2.2 is a router of BGPPeer fabric")
+		w.wantPoolMessage("edge", "no Service gets 192.0.2.1 (the default gateway of node n1), 192.0.2.2 (a router of BGPPeer fabric)")
+	})
 }
 
 func TestAServiceLeavesTheAddressOfALaterRouter(t *testing.T) {
-	w := newWorld(t)
-	w.pool("edge", 0, "192.0.2.1-192.0.2.5")
-	w.start(withSpeakers)
-	w.create(service("web", "IPv4"))
-	w.wantIngress("web", "192.0.2.1")
-	w.create(service("asks", "IPv4", wantsAddress("192.0.2.2")))
-	w.wantIngress("asks", "192.0.2.2")
-	w.bgpPeer("fabric", "192.0.2.1", "192.0.2.2")
-	w.wantIngress("web", "192.0.2.3")
-	w.wantCondition("asks", "False AllocationFailed", "192.0.2.2 is a router of BGPPeer fabric")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("edge", 0, "192.0.2.1-192.0.2.5")
+		w.start(withSpeakers)
+		w.create(service("web", "IPv4"))
+		w.wantIngress("web", "192.0.2.1")
+		w.create(service("asks", "IPv4", wantsAddress("192.0.2.2")))
+		w.wantIngress("asks", "192.0.2.2")
+		w.bgpPeer("fabric", "192.0.2.1", "192.0.2.2")
+		w.wantIngress("web", "192.0.2.3")
+		w.wantCondition("asks", "False AllocationFailed", "192.0.2.2 is a router of BGPPeer fabric")
+	})
 }
 
 func TestOneSpeakerAloneMovesNoServiceOffAGateway(t *testing.T) {
-	w := newWorld(t)
-	w.node("n1", "192.0.2.8")
-	w.node("n2", "192.0.2.9")
-	w.pool("edge", 0, "192.0.2.1-192.0.2.5")
-	w.start(withSpeakers)
-	w.create(service("web", "IPv4"))
-	w.wantIngress("web", "192.0.2.1")
-	w.gateway("n1", "192.0.2.1")
-	w.wantPoolMessage("edge", "192.0.2.1 (the default gateway of node n1)")
-	w.create(service("next", "IPv4"))
-	w.wantIngress("next", "192.0.2.2")
-	w.wantIngress("web", "192.0.2.1")
-	w.gateway("n2", "192.0.2.1")
-	w.wantIngress("web", "192.0.2.3")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.node("n1", "192.0.2.8")
+		w.node("n2", "192.0.2.9")
+		w.pool("edge", 0, "192.0.2.1-192.0.2.5")
+		w.start(withSpeakers)
+		w.create(service("web", "IPv4"))
+		w.wantIngress("web", "192.0.2.1")
+		w.gateway("n1", "192.0.2.1")
+		w.wantPoolMessage("edge", "192.0.2.1 (the default gateway of node n1)")
+		w.create(service("next", "IPv4"))
+		w.wantIngress("next", "192.0.2.2")
+		w.wantIngress("web", "192.0.2.1")
+		w.gateway("n2", "192.0.2.1")
+		w.wantIngress("web", "192.0.2.3")
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"strconv"
 	"sync"
+	"testing"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -18,6 +19,11 @@ import (
 
 	fairleadfake "github.com/fairlead/fairlead/pkg/generated/clientset/versioned/fake"
 )
+
+func TestMain(m *testing.M) {
+	watch.DefaultChanSize = 4096 // a fake watch panics when its buffer is full
+	m.Run()
+}
 
 // server is an API server in memory. It adds to the fake clientsets: UIDs, resource versions,
 // conflicts, and preconditions of deletions.
@@ -65,13 +71,24 @@ func (s *server) watch(action k8stesting.Action, tracker k8stesting.ObjectTracke
 	if err != nil {
 		return nil, err
 	}
-	return watch.Filter(inner, func(event watch.Event) (watch.Event, bool) {
+	copies := watch.Filter(inner, func(event watch.Event) (watch.Event, bool) {
 		event.Object = event.Object.DeepCopyObject()
 		if version, ok := s.deleted.Load(meta1(event.Object).GetUID()); ok && event.Type == watch.Deleted {
 			meta1(event.Object).SetResourceVersion(version.(string))
 		}
 		return event, true
-	}), nil
+	})
+	return drainedWatch{copies}, nil
+}
+
+// drainedWatch drops its last events when it stops, because the goroutine of a filter waits until somebody takes them.
+type drainedWatch struct{ watch.Interface }
+
+func (w drainedWatch) Stop() {
+	w.Interface.Stop()
+	for open := true; open; {
+		_, open = <-w.ResultChan()
+	}
 }
 
 // react carries out the writes of all clientsets, one write at a time.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -19,45 +20,47 @@ import (
 )
 
 func TestFrontendsGetTheSettingsOfTheirPool(t *testing.T) {
-	w := newWorld(t)
-	pool := w.pool("a", time.Hour, "192.0.2.0/30")
-	w.start()
-	w.create(service("svc", "IPv4"))
-	w.wantIngress("svc", "192.0.2.0")
-	pools := w.fairlead.FairleadV1alpha1().VIPPools()
-	frontend := func() v1alpha1.Frontend {
-		vip, err := w.fairlead.FairleadV1alpha1().VIPs().Get(w.ctx, "192.0.2.0", metav1.GetOptions{})
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		pool := w.pool("a", time.Hour, "192.0.2.0/30")
+		w.start()
+		w.create(service("svc", "IPv4"))
+		w.wantIngress("svc", "192.0.2.0")
+		pools := w.fairlead.FairleadV1alpha1().VIPPools()
+		frontend := func() v1alpha1.Frontend {
+			vip, err := w.fairlead.FairleadV1alpha1().VIPs().Get(w.ctx, "192.0.2.0", metav1.GetOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return vip.Spec.Frontends[0]
+		}
+
+		pool, err := pools.Get(w.ctx, pool.Name, metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		return vip.Spec.Frontends[0]
-	}
-
-	pool, err := pools.Get(w.ctx, pool.Name, metav1.GetOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	pool.Spec.Scheduler, pool.Spec.DrainSeconds = "rr", new(int32)
-	pool.Spec.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendNodes, Port: 8080}
-	pool.Spec.HealthCheck = &v1alpha1.HealthCheck{Type: v1alpha1.CheckHTTP, Port: 1936}
-	if _, err := pools.Update(w.ctx, pool, metav1.UpdateOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	w.eventually("settings", func() string {
-		f := frontend()
-		if f.Scheduler != "rr" || f.Backends == nil || f.Backends.Port != 8080 || f.HealthCheck == nil || f.HealthCheck.Port != 1936 ||
-			f.DrainSeconds == nil {
-			return "the frontend lacks the settings of its pool"
+		pool.Spec.Scheduler, pool.Spec.DrainSeconds = "rr", new(int32)
+		pool.Spec.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendNodes, Port: 8080}
+		pool.Spec.HealthCheck = &v1alpha1.HealthCheck{Type: v1alpha1.CheckHTTP, Port: 1936}
+		if _, err := pools.Update(w.ctx, pool, metav1.UpdateOptions{}); err != nil {
+			t.Fatal(err)
 		}
-		return ""
-	})
+		w.eventually("settings", func() string {
+			f := frontend()
+			if f.Scheduler != "rr" || f.Backends == nil || f.Backends.Port != 8080 || f.HealthCheck == nil || f.HealthCheck.Port != 1936 ||
+				f.DrainSeconds == nil {
+				return "the frontend lacks the settings of its pool"
+			}
+			return ""
+		})
 
-	had := frontend()
-	bare := v1alpha1.Frontend{Port: had.Port, Protocol: had.Protocol}
-	if kept, _ := withPoolSettings(bare, nil, []v1alpha1.Frontend{had}); kept.Scheduler != "rr" || kept.Backends.Port != 8080 || kept.HealthCheck.Port != 1936 ||
-		kept.DrainSeconds == nil {
-		t.Errorf("without its pool the frontend has only the settings %+v", kept)
-	}
+		had := frontend()
+		bare := v1alpha1.Frontend{Port: had.Port, Protocol: had.Protocol}
+		if kept, _ := withPoolSettings(bare, nil, []v1alpha1.Frontend{had}); kept.Scheduler != "rr" || kept.Backends.Port != 8080 || kept.HealthCheck.Port != 1936 ||
+			kept.DrainSeconds == nil {
+			t.Errorf("without its pool the frontend has only the settings %+v", kept)
+		}
+	})
 }
 
 func TestVIPsFollowTheSwitchForUntrustedTenants(t *testing.T) {
@@ -164,74 +167,78 @@ func TestPoolDecidesWhatHappensWhenAllBackendsFail(t *testing.T) {
 // TestAnnotationRefusedByTheAPIServerIsReported simulates the validation rules of VIP objects,
 // because the fake server has no such rules.
 func TestLimitsOfThePoolApplyToServicesWithMistakes(t *testing.T) {
-	w := newWorld(t)
-	w.poolWith("a", func(s *v1alpha1.VIPPoolSpec) {
-		s.ServiceBackends, s.Reclaim = []v1alpha1.BackendKind{v1alpha1.BackendNodes}, v1alpha1.ReclaimReassign
-	}, "192.0.2.0/30")
-	w.start()
-	w.create(service("svc", "IPv4", annotated(viprequest.AnnotationBackend, "Nodes"), annotated(viprequest.AnnotationBackendPort, "10250")))
-	w.wantIngress("svc", "192.0.2.0")
-	backends := func() (kinds string) {
-		for _, vip := range w.vips() {
-			for _, f := range vip.Spec.Frontends {
-				kinds += fmt.Sprintf("%s: %v", vip.Name, f.Backends)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.poolWith("a", func(s *v1alpha1.VIPPoolSpec) {
+			s.ServiceBackends, s.Reclaim = []v1alpha1.BackendKind{v1alpha1.BackendNodes}, v1alpha1.ReclaimReassign
+		}, "192.0.2.0/30")
+		w.start()
+		w.create(service("svc", "IPv4", annotated(viprequest.AnnotationBackend, "Nodes"), annotated(viprequest.AnnotationBackendPort, "10250")))
+		w.wantIngress("svc", "192.0.2.0")
+		backends := func() (kinds string) {
+			for _, vip := range w.vips() {
+				for _, f := range vip.Spec.Frontends {
+					kinds += fmt.Sprintf("%s: %v", vip.Name, f.Backends)
+				}
 			}
+			return kinds
 		}
-		return kinds
-	}
-	if had := backends(); !strings.Contains(had, "10250") {
-		t.Fatalf("the Service has the backends %s", had)
-	}
-	w.edit("svc", annotated(viprequest.AnnotationScheduler, "mistaken"))
-	w.wantCondition("svc", "False AllocationFailed", `"mistaken" is not a valid value`)
-	w.quiet()
-	if had := backends(); !strings.Contains(had, "10250") {
-		t.Errorf("after the mistake, the Service has the backends %s", had)
-	}
+		if had := backends(); !strings.Contains(had, "10250") {
+			t.Fatalf("the Service has the backends %s", had)
+		}
+		w.edit("svc", annotated(viprequest.AnnotationScheduler, "mistaken"))
+		w.wantCondition("svc", "False AllocationFailed", `"mistaken" is not a valid value`)
+		w.quiet()
+		if had := backends(); !strings.Contains(had, "10250") {
+			t.Errorf("after the mistake, the Service has the backends %s", had)
+		}
 
-	w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.ServiceBackends = nil })
-	w.eventually("backends", func() string {
-		if had := backends(); had != "192.0.2.0: <nil>" {
-			return had
-		}
-		return ""
+		w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.ServiceBackends = nil })
+		w.eventually("backends", func() string {
+			if had := backends(); had != "192.0.2.0: <nil>" {
+				return had
+			}
+			return ""
+		})
+		w.pool("b", 0, "198.51.100.0/30")
+		w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"elsewhere"} })
+		w.wantIngress("svc", "198.51.100.0")
+		w.wantCondition("svc", "False AllocationFailed", `"mistaken" is not a valid value`)
 	})
-	w.pool("b", 0, "198.51.100.0/30")
-	w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"elsewhere"} })
-	w.wantIngress("svc", "198.51.100.0")
-	w.wantCondition("svc", "False AllocationFailed", `"mistaken" is not a valid value`)
 }
 
 func TestAnnotationRefusedByTheAPIServerIsReported(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", time.Hour, "192.0.2.0/30")
-	w.fairlead.PrependReactor("*", "vips", func(action k8stesting.Action) (bool, runtime.Object, error) {
-		write, isWrite := action.(k8stesting.UpdateAction)
-		if !isWrite {
-			return false, nil, nil
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", time.Hour, "192.0.2.0/30")
+		w.fairlead.PrependReactor("*", "vips", func(action k8stesting.Action) (bool, runtime.Object, error) {
+			write, isWrite := action.(k8stesting.UpdateAction)
+			if !isWrite {
+				return false, nil, nil
+			}
+			vip, isVIP := write.GetObject().(*v1alpha1.VIP)
+			if !isVIP || len(vip.Spec.Frontends) == 0 || vip.Spec.Frontends[0].HealthCheck == nil {
+				return false, nil, nil
+			}
+			path := field.NewPath("spec", "frontends").Index(0).Child("healthCheck", "type")
+			return true, nil, apierrors.NewInvalid(v1alpha1.SchemeGroupVersion.WithKind("VIP").GroupKind(), vip.Name,
+				field.ErrorList{field.NotSupported(path, vip.Spec.Frontends[0].HealthCheck.Type, []string{"TCP"})})
+		})
+		w.start(mapped)
+		check := func(svc *corev1.Service) {
+			svc.Annotations = map[string]string{viprequest.AnnotationHealthCheck: "{type: GUESS}"}
 		}
-		vip, isVIP := write.GetObject().(*v1alpha1.VIP)
-		if !isVIP || len(vip.Spec.Frontends) == 0 || vip.Spec.Frontends[0].HealthCheck == nil {
-			return false, nil, nil
-		}
-		path := field.NewPath("spec", "frontends").Index(0).Child("healthCheck", "type")
-		return true, nil, apierrors.NewInvalid(v1alpha1.SchemeGroupVersion.WithKind("VIP").GroupKind(), vip.Name,
-			field.ErrorList{field.NotSupported(path, vip.Spec.Frontends[0].HealthCheck.Type, []string{"TCP"})})
+		w.create(service("svc", "IPv4", check))
+		w.wantCondition("svc", "False", "its VIP cannot be written as its annotations want it", `healthCheck.type: Unsupported value: "GUESS"`)
+		w.edit("svc", func(svc *corev1.Service) { svc.Annotations = nil })
+		w.wantIngress("svc", "192.0.2.0")
+		w.edit("svc", check)
+		w.wantCondition("svc", "False", "correct them")
+		w.wantIngress("svc", "192.0.2.0")
+		w.create(service("mapped", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80), check))
+		w.configMap("203.0.113.5", "default/mapped")
+		w.wantEvent("Warning BadEntry", `key "203.0.113.5"`, `Unsupported value: "GUESS"`)
 	})
-	w.start(mapped)
-	check := func(svc *corev1.Service) {
-		svc.Annotations = map[string]string{viprequest.AnnotationHealthCheck: "{type: GUESS}"}
-	}
-	w.create(service("svc", "IPv4", check))
-	w.wantCondition("svc", "False", "its VIP cannot be written as its annotations want it", `healthCheck.type: Unsupported value: "GUESS"`)
-	w.edit("svc", func(svc *corev1.Service) { svc.Annotations = nil })
-	w.wantIngress("svc", "192.0.2.0")
-	w.edit("svc", check)
-	w.wantCondition("svc", "False", "correct them")
-	w.wantIngress("svc", "192.0.2.0")
-	w.create(service("mapped", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80), check))
-	w.configMap("203.0.113.5", "default/mapped")
-	w.wantEvent("Warning BadEntry", `key "203.0.113.5"`, `Unsupported value: "GUESS"`)
 }
 
 func TestPodsBehindRoutersSeeTheirClients(t *testing.T) {

@@ -3,6 +3,7 @@ package controller
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -44,40 +45,46 @@ func TestFirstServiceKeepsASharedAddress(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, stop := hostAndGuest(t, "192.0.2.0/29")
-			stop() // another leader knows the order, too
-			change(w)
-			w.start()
-			w.wantIngress("guest", "192.0.2.1")
-			w.wantIngress("host", "192.0.2.0")
+			synctest.Test(t, func(t *testing.T) {
+				w, stop := hostAndGuest(t, "192.0.2.0/29")
+				stop() // another leader knows the order, too
+				change(w)
+				w.start()
+				w.wantIngress("guest", "192.0.2.1")
+				w.wantIngress("host", "192.0.2.0")
+			})
 		})
 	}
 }
 
 func TestServiceThatComesBackIsTheLast(t *testing.T) {
-	w, _ := hostAndGuest(t, "192.0.2.0/29")
-	w.edit("host", func(svc *corev1.Service) { svc.Spec.Type = corev1.ServiceTypeClusterIP })
-	w.wantVIPs("192.0.2.0=guest")
-	w.edit("host", func(svc *corev1.Service) { svc.Spec.Type = corev1.ServiceTypeLoadBalancer })
-	w.wantVIPs("192.0.2.0=host+guest")
-	w.edit("host", stopsSharing)
-	w.wantVIPs("192.0.2.0=guest 192.0.2.1=host")
+	synctest.Test(t, func(t *testing.T) {
+		w, _ := hostAndGuest(t, "192.0.2.0/29")
+		w.edit("host", func(svc *corev1.Service) { svc.Spec.Type = corev1.ServiceTypeClusterIP })
+		w.wantVIPs("192.0.2.0=guest")
+		w.edit("host", func(svc *corev1.Service) { svc.Spec.Type = corev1.ServiceTypeLoadBalancer })
+		w.wantVIPs("192.0.2.0=host+guest")
+		w.edit("host", stopsSharing)
+		w.wantVIPs("192.0.2.0=guest 192.0.2.1=host")
+	})
 }
 
 // A guest that asks for the shared address by name cannot move.
 func TestLaterSharerThatCannotMoveHarmsNobody(t *testing.T) {
-	w, _ := hostAndGuest(t, "192.0.2.0/29", wantsAddress("192.0.2.0"))
-	w.create(service("third", "IPv4", shares("k"), port(82)))
-	w.wantIngress("third", "192.0.2.0")
-	w.edit("guest", local("x"))
-	w.wantCondition("guest", "True NotAsWished", "externalTrafficPolicy Local has no effect at 192.0.2.0")
-	w.quiet()
-	w.wantVIPs("192.0.2.0=host+guest+third")
-	for _, f := range w.vips()[0].Spec.Frontends {
-		if f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal {
-			t.Errorf("Service %s lets only its own nodes hold the VIP", f.Service.Name)
+	synctest.Test(t, func(t *testing.T) {
+		w, _ := hostAndGuest(t, "192.0.2.0/29", wantsAddress("192.0.2.0"))
+		w.create(service("third", "IPv4", shares("k"), port(82)))
+		w.wantIngress("third", "192.0.2.0")
+		w.edit("guest", local("x"))
+		w.wantCondition("guest", "True NotAsWished", "externalTrafficPolicy Local has no effect at 192.0.2.0")
+		w.quiet()
+		w.wantVIPs("192.0.2.0=host+guest+third")
+		for _, f := range w.vips()[0].Spec.Frontends {
+			if f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal {
+				t.Errorf("Service %s lets only its own nodes hold the VIP", f.Service.Name)
+			}
 		}
-	}
+	})
 }
 
 func TestWaitingServiceDoesNotGetTheAddressOfALostVIP(t *testing.T) {
@@ -85,17 +92,19 @@ func TestWaitingServiceDoesNotGetTheAddressOfALostVIP(t *testing.T) {
 		wantsAddress("192.0.2.0"), annotated(viprequest.AnnotationAllocated, "192.0.2.0"),
 	} {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
-			w := newWorld(t)
-			w.pool("a", 0, "192.0.2.0")
-			w.start()
-			w.create(service("host", "IPv4"))
-			w.wantIngress("host", "192.0.2.0")
-			w.create(service("waits", "IPv4", shares("k"), wish, older))
-			w.wantCondition("waits", "False")
-			if err := w.fairlead.FairleadV1alpha1().VIPs().Delete(w.ctx, "192.0.2.0", metav1.DeleteOptions{}); err != nil {
-				t.Fatal(err)
-			}
-			w.wantVIPs("192.0.2.0=host")
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				w.pool("a", 0, "192.0.2.0")
+				w.start()
+				w.create(service("host", "IPv4"))
+				w.wantIngress("host", "192.0.2.0")
+				w.create(service("waits", "IPv4", shares("k"), wish, older))
+				w.wantCondition("waits", "False")
+				if err := w.fairlead.FairleadV1alpha1().VIPs().Delete(w.ctx, "192.0.2.0", metav1.DeleteOptions{}); err != nil {
+					t.Fatal(err)
+				}
+				w.wantVIPs("192.0.2.0=host")
+			})
 		})
 	}
 }
@@ -110,16 +119,18 @@ func TestNobodyRefusesToShareWithARequesterWithoutPorts(t *testing.T) {
 }
 
 func TestARefusedSharingIsNamed(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.1/32")
-	w.start()
-	key := annotated(viprequest.AnnotationShareKey, "all")
-	w.create(service("web", "IPv4", key))
-	w.wantIngress("web", "192.0.2.1")
-	w.create(service("mail", "IPv4", key, port(25), func(svc *corev1.Service) {
-		svc.Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
-	}))
-	w.wantCondition("mail", "cannot be shared", "default/web has another policy", "Transparent")
-	w.pool("b", 0, "192.0.2.2/32")
-	w.wantEvent("Warning NotShared", "got 192.0.2.2", "has another policy")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.1/32")
+		w.start()
+		key := annotated(viprequest.AnnotationShareKey, "all")
+		w.create(service("web", "IPv4", key))
+		w.wantIngress("web", "192.0.2.1")
+		w.create(service("mail", "IPv4", key, port(25), func(svc *corev1.Service) {
+			svc.Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
+		}))
+		w.wantCondition("mail", "cannot be shared", "default/web has another policy", "Transparent")
+		w.pool("b", 0, "192.0.2.2/32")
+		w.wantEvent("Warning NotShared", "got 192.0.2.2", "has another policy")
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -76,45 +77,47 @@ var shuffled = []struct {
 // TestAllocationDoesNotDependOnEarlierServices plays the same cases against one controller in
 // random order. The result for a Service must not depend on earlier cases.
 func TestAllocationDoesNotDependOnEarlierServices(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.0/30", "2001:db8::/126")
-	w.poolWith("asked", func(s *v1alpha1.VIPPoolSpec) { s.AutoAssign = new(bool) }, "198.51.100.0/30")
-	w.poolWith("others", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"elsewhere"} }, "203.0.113.128/30")
-	controller, _ := w.start()
-	for round := range 100 {
-		for _, i := range rand.New(rand.NewPCG(uint64(round), 5)).Perm(len(shuffled)) {
-			tc := shuffled[i]
-			name := fmt.Sprintf("svc-%d-%d", round, i)
-			svc := w.create(tc.svc(name))
-			if tc.edit != nil {
-				w.wantProcessed(name)
-				w.edit(name, tc.edit)
-			}
-			w.eventually(fmt.Sprintf("round %d, %s", round, tc.name), func() string {
-				if got := w.ingress(name); got != tc.want {
-					return fmt.Sprintf("EXTERNAL-IP %q, want %q (%s)", got, tc.want, w.condition(name))
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/30", "2001:db8::/126")
+		w.poolWith("asked", func(s *v1alpha1.VIPPoolSpec) { s.AutoAssign = new(bool) }, "198.51.100.0/30")
+		w.poolWith("others", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"elsewhere"} }, "203.0.113.128/30")
+		controller, _ := w.start()
+		for round := range 100 {
+			for _, i := range rand.New(rand.NewPCG(uint64(round), 5)).Perm(len(shuffled)) {
+				tc := shuffled[i]
+				name := fmt.Sprintf("svc-%d-%d", round, i)
+				svc := w.create(tc.svc(name))
+				if tc.edit != nil {
+					w.wantProcessed(name)
+					w.edit(name, tc.edit)
 				}
-				return ""
-			})
-			if tc.says == "" {
-				w.wantNoCondition(name)
-			} else {
-				w.wantCondition(name, tc.says)
-			}
-			w.deleteService(svc.Name)
-			w.wantVIPs("")
-			w.eventually("usage of the pools", func() string { // counted after the answer to the deletion
-				for name, families := range controller.allocator.Usage() {
-					for family, usage := range families {
-						if usage.Allocated.Sign() != 0 {
-							return fmt.Sprintf("pool %s has %s allocated addresses of %s, want none", name, usage.Allocated, family)
+				w.eventually(fmt.Sprintf("round %d, %s", round, tc.name), func() string {
+					if got := w.ingress(name); got != tc.want {
+						return fmt.Sprintf("EXTERNAL-IP %q, want %q (%s)", got, tc.want, w.condition(name))
+					}
+					return ""
+				})
+				if tc.says == "" {
+					w.wantNoCondition(name)
+				} else {
+					w.wantCondition(name, tc.says)
+				}
+				w.deleteService(svc.Name)
+				w.wantVIPs("")
+				w.eventually("usage of the pools", func() string { // counted after the answer to the deletion
+					for name, families := range controller.allocator.Usage() {
+						for family, usage := range families {
+							if usage.Allocated.Sign() != 0 {
+								return fmt.Sprintf("pool %s has %s allocated addresses of %s, want none", name, usage.Allocated, family)
+							}
 						}
 					}
-				}
-				return ""
-			})
+					return ""
+				})
+			}
 		}
-	}
+	})
 }
 
 // wantProcessed waits until the controller reported a result for a Service.

@@ -3,6 +3,7 @@ package controller
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -28,33 +29,37 @@ func ranges(count int) func(*corev1.Service) {
 }
 
 func TestServiceConditionNamesTheExceededPoolLimit(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.0/29")
-	w.start()
-	w.create(service("sip", "IPv4", ports(500)))
-	w.wantCondition("sip", "False", `the Service has 500 ports, and VIPPool "a" allows 100: use fewer, or ask the administrator of the pool to raise spec.maxPorts`)
-	w.create(service("asks", "IPv4", ports(101), wantsAddress("192.0.2.3")))
-	w.wantCondition("asks", "False", "192.0.2.3 cannot be had: the Service has 101 ports")
-	w.create(service("names", "IPv4", ranges(251), annotated(viprequest.AnnotationPool, "a")))
-	w.wantCondition("names", "False", `the Service has 251 source ranges, and VIPPool "a" allows 250`, "raise spec.maxSourceRanges")
-	w.create(service("small", "IPv4"))
-	w.wantIngress("small", "192.0.2.0")
-	w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.MaxPorts = 500 })
-	w.wantIngress("sip", "192.0.2.1")
-	w.wantIngress("asks", "192.0.2.3")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/29")
+		w.start()
+		w.create(service("sip", "IPv4", ports(500)))
+		w.wantCondition("sip", "False", `the Service has 500 ports, and VIPPool "a" allows 100: use fewer, or ask the administrator of the pool to raise spec.maxPorts`)
+		w.create(service("asks", "IPv4", ports(101), wantsAddress("192.0.2.3")))
+		w.wantCondition("asks", "False", "192.0.2.3 cannot be had: the Service has 101 ports")
+		w.create(service("names", "IPv4", ranges(251), annotated(viprequest.AnnotationPool, "a")))
+		w.wantCondition("names", "False", `the Service has 251 source ranges, and VIPPool "a" allows 250`, "raise spec.maxSourceRanges")
+		w.create(service("small", "IPv4"))
+		w.wantIngress("small", "192.0.2.0")
+		w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.MaxPorts = 500 })
+		w.wantIngress("sip", "192.0.2.1")
+		w.wantIngress("asks", "192.0.2.3")
+	})
 }
 
 func TestServiceThatOutgrowsPoolLimitsKeepsItsAddress(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.0/29")
-	w.start()
-	w.create(service("web", "IPv4"))
-	w.wantIngress("web", "192.0.2.0")
-	w.edit("web", ports(101))
-	w.wantCondition("web", "False", "the Service has 101 ports", "until then the Service keeps 192.0.2.0 as it is")
-	w.wantIngress("web", "192.0.2.0")
-	w.wantVIPs("192.0.2.0=web")
-	w.edit("web", ports(2))
-	w.wantCondition("web", "True Allocated")
-	w.wantVIPs("192.0.2.0=web+web")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/29")
+		w.start()
+		w.create(service("web", "IPv4"))
+		w.wantIngress("web", "192.0.2.0")
+		w.edit("web", ports(101))
+		w.wantCondition("web", "False", "the Service has 101 ports", "until then the Service keeps 192.0.2.0 as it is")
+		w.wantIngress("web", "192.0.2.0")
+		w.wantVIPs("192.0.2.0=web")
+		w.edit("web", ports(2))
+		w.wantCondition("web", "True Allocated")
+		w.wantVIPs("192.0.2.0=web+web")
+	})
 }

@@ -2,9 +2,9 @@ package controller
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -13,66 +13,66 @@ import (
 
 // K3s starts a load balancer by default, which writes the status of the same Services.
 func TestServiceConditionNamesACompetingLoadBalancer(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.0/30")
-	w.start()
-	w.create(service("web", "IPv4"))
-	w.wantIngress("web", "192.0.2.0")
-	w.quiet()
-	began, writes := time.Now(), 0
-	for time.Since(began) < 5*time.Second {
-		if w.ingress("web") == "192.0.2.0" {
-			writes++
-			w.edit("web", func(svc *corev1.Service) {
-				svc.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "198.51.100.1"}}
-				svc.ManagedFields = []metav1.ManagedFieldsEntry{
-					{Manager: "fairlead-controller", Subresource: "status", FieldsV1: metav1.NewFieldsV1(`{"f:status":{"f:conditions":{}}}`)},
-					{Manager: "k3s", Subresource: "status", FieldsV1: metav1.NewFieldsV1(`{"f:status":{"f:loadBalancer":{"f:ingress":{}}}}`)},
-				}
-			})
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/30")
+		w.start()
+		w.create(service("web", "IPv4"))
+		w.wantIngress("web", "192.0.2.0")
+		w.quiet()
+		began, writes := time.Now(), 0
+		for time.Since(began) < 5*time.Second {
+			if w.ingress("web") == "192.0.2.0" {
+				writes++
+				w.edit("web", func(svc *corev1.Service) {
+					svc.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "198.51.100.1"}}
+					svc.ManagedFields = []metav1.ManagedFieldsEntry{
+						{Manager: "fairlead-controller", Subresource: "status", FieldsV1: metav1.NewFieldsV1(`{"f:status":{"f:conditions":{}}}`)},
+						{Manager: "k3s", Subresource: "status", FieldsV1: metav1.NewFieldsV1(`{"f:status":{"f:loadBalancer":{"f:ingress":{}}}}`)},
+					}
+				})
+			}
+			time.Sleep(10 * time.Millisecond)
 		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	if most := 2 + int(time.Since(began)/minRestoreBackoff); writes > most {
-		t.Errorf("the controller wrote the status back %d times in 5 s, want at most %d", writes-1, most)
-	}
-	w.wantCondition("web", "True NotAsWished", `field manager "k3s"`, "--disable=servicelb", "spec.loadBalancerClass", "keeps 192.0.2.0")
-	w.wantIngress("web", "192.0.2.0")
-	w.wantVIPs("192.0.2.0=web")
+		if most := 2 + int(time.Since(began)/minRestoreBackoff); writes > most {
+			t.Errorf("the controller wrote the status back %d times in 5 s, want at most %d", writes-1, most)
+		}
+		w.wantCondition("web", "True NotAsWished", `field manager "k3s"`, "--disable=servicelb", "spec.loadBalancerClass", "keeps 192.0.2.0")
+		w.wantIngress("web", "192.0.2.0")
+		w.wantVIPs("192.0.2.0=web")
+	})
 }
 
 func TestStatusRewritesBackOffInAConflict(t *testing.T) {
-	w := newWorld(t)
-	now := time.Now()
-	c, err := New(Config{Core: w.core, Fairlead: w.fairlead, Recorder: w.events, Registry: prometheus.NewRegistry(),
-		Rules: viprequest.Rules{Class: viprequest.DefaultClass}, Now: func() time.Time { return now }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	proxy := corev1.LoadBalancerIPModeProxy
-	ours := []corev1.LoadBalancerIngress{{IP: "192.0.2.0", IPMode: &proxy}}
-	svc := w.create(service("web", "IPv4", annotated(viprequest.AnnotationAllocated, "192.0.2.0")))
-	svc.Status.Conditions = []metav1.Condition{{Type: ServiceAllocated}}
-	writes, most := 0, time.Duration(0)
-	for end := now.Add(24 * time.Hour); now.Before(end); {
-		wait, _ := c.backOffFromOverwrite(w.ctx, svc, ours) // the other program is faster than the next look
-		if wait == 0 {
-			writes++
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		now := time.Now()
+		c := w.newController(func(c *Config) { c.Now = func() time.Time { return now } })
+		proxy := corev1.LoadBalancerIPModeProxy
+		ours := []corev1.LoadBalancerIngress{{IP: "192.0.2.0", IPMode: &proxy}}
+		svc := w.create(service("web", "IPv4", annotated(viprequest.AnnotationAllocated, "192.0.2.0")))
+		svc.Status.Conditions = []metav1.Condition{{Type: ServiceAllocated}}
+		writes, most := 0, time.Duration(0)
+		for end := now.Add(24 * time.Hour); now.Before(end); {
+			wait, _ := c.backOffFromOverwrite(w.ctx, svc, ours) // the other program is faster than the next look
+			if wait == 0 {
+				writes++
+			}
+			now, most = now.Add(max(wait, 10*time.Millisecond)), max(most, wait)
 		}
-		now, most = now.Add(max(wait, 10*time.Millisecond)), max(most, wait)
-	}
-	if writes > 400 || most != maxRestoreBackoff {
-		t.Errorf("%d status writes in a day, and the longest wait was %v", writes, most)
-	}
-	for wait, _ := c.backOffFromOverwrite(w.ctx, svc, ours); wait > 0; wait, _ = c.backOffFromOverwrite(w.ctx, svc, ours) {
-		now = now.Add(wait) // until the controller writes the status back once more
-	}
-	svc.Status.LoadBalancer.Ingress = ours
-	if _, report := c.backOffFromOverwrite(w.ctx, svc, ours); report == "" {
-		t.Error("the dispute is not reported after the last status write")
-	}
-	now = now.Add(statusConflictTimeout)
-	if wait, report := c.backOffFromOverwrite(w.ctx, svc, ours); wait != 0 || report != "" {
-		t.Errorf("after the dispute: wait %v, report %q", wait, report)
-	}
+		if writes > 400 || most != maxRestoreBackoff {
+			t.Errorf("%d status writes in a day, and the longest wait was %v", writes, most)
+		}
+		for wait, _ := c.backOffFromOverwrite(w.ctx, svc, ours); wait > 0; wait, _ = c.backOffFromOverwrite(w.ctx, svc, ours) {
+			now = now.Add(wait) // until the controller writes the status back once more
+		}
+		svc.Status.LoadBalancer.Ingress = ours
+		if _, report := c.backOffFromOverwrite(w.ctx, svc, ours); report == "" {
+			t.Error("the dispute is not reported after the last status write")
+		}
+		now = now.Add(statusConflictTimeout)
+		if wait, report := c.backOffFromOverwrite(w.ctx, svc, ours); wait != 0 || report != "" {
+			t.Errorf("after the dispute: wait %v, report %q", wait, report)
+		}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -23,9 +24,9 @@ import (
 )
 
 // patience bounds every wait for the controller.
-const patience = time.Minute
+const patience = 10 * time.Second
 
-// world is a server with controllers on it.
+// world is a server with controllers on it. Its tests run in virtual time, so a busy machine changes no result.
 type world struct {
 	testing.TB
 	*server
@@ -34,8 +35,7 @@ type world struct {
 }
 
 func newWorld(t testing.TB) *world {
-	logger, ctx := ktesting.NewTestContext(t)
-	_ = logger
+	_, ctx := ktesting.NewTestContext(t)
 	return &world{TB: t, server: newServer(), events: record.NewFakeRecorder(100_000), ctx: klog.NewContext(ctx, klog.Logger{})}
 }
 
@@ -53,6 +53,7 @@ func (w *world) newController(change ...func(*Config)) *Controller {
 	if err != nil {
 		w.Fatal(err)
 	}
+	w.Cleanup(c.shutDown)
 	return c
 }
 
@@ -84,15 +85,17 @@ func errText(err error) string {
 	return ""
 }
 
-// eventually waits until wrong returns "".
+// eventually waits until wrong returns "" while the controllers are idle.
 func (w *world) eventually(what string, wrong func() string) {
 	w.Helper()
+	synctest.Wait()
 	text := wrong()
 	for deadline := time.Now().Add(patience); text != ""; text = wrong() {
 		if time.Now().After(deadline) {
 			w.Fatalf("%s: still %s", what, text)
 		}
 		time.Sleep(2 * time.Millisecond)
+		synctest.Wait()
 	}
 }
 
@@ -342,17 +345,13 @@ func containsAll(text string, parts []string) bool {
 	return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(text, part) })
 }
 
-// naps is the number of pauses in which quiet waits. After each pause the controller may run first.
-const naps = 20
-
 // quiet waits until the controller writes nothing for a while, and returns the earlier writes.
 func (w *world) quiet() []string {
 	w.Helper()
 	var all []string
 	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
-		for range naps { // on a busy machine the naps last longer, and the controller gets its turns
-			time.Sleep(2 * statusDelay / naps)
-		}
+		time.Sleep(2 * statusDelay)
+		synctest.Wait()
 		writes := w.takeWrites()
 		if len(writes) == 0 {
 			return all

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -16,21 +17,23 @@ import (
 )
 
 func TestNoWriteIsRepeatedWhileEventsAreLate(t *testing.T) {
-	w := newWorld(t)
-	w.pool("a", 0, "192.0.2.0/30")
-	_, core, fairlead := w.connect(rand.New(rand.NewPCG(1, 1)), math.MaxInt64, 0, 100*time.Millisecond)
-	w.start(func(c *Config) { c.Core, c.Fairlead = core, fairlead })
-	w.quiet()
-	w.create(service("web", "IPv4"))
-	w.wantIngress("web", "192.0.2.0")
-	w.edit("web", func(svc *corev1.Service) { svc.Spec.Type = corev1.ServiceTypeClusterIP })
-	w.wantVIPs("")
-	writes := slices.DeleteFunc(w.quiet(), func(write string) bool { return strings.Contains(write, "vippools") })
-	want := []string{"create services web", "create vips 192.0.2.0", "patch services web",
-		"update services web", "patch services web", "update vips 192.0.2.0", "delete vips 192.0.2.0"}
-	if !slices.Equal(writes, want) {
-		t.Errorf("writes:\n%s\nwant:\n%s", strings.Join(writes, "\n"), strings.Join(want, "\n"))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/30")
+		_, core, fairlead := w.connect(rand.New(rand.NewPCG(1, 1)), math.MaxInt64, 0, 100*time.Millisecond)
+		w.start(func(c *Config) { c.Core, c.Fairlead = core, fairlead })
+		w.quiet()
+		w.create(service("web", "IPv4"))
+		w.wantIngress("web", "192.0.2.0")
+		w.edit("web", func(svc *corev1.Service) { svc.Spec.Type = corev1.ServiceTypeClusterIP })
+		w.wantVIPs("")
+		writes := slices.DeleteFunc(w.quiet(), func(write string) bool { return strings.Contains(write, "vippools") })
+		want := []string{"create services web", "create vips 192.0.2.0", "patch services web",
+			"update services web", "patch services web", "update vips 192.0.2.0", "delete vips 192.0.2.0"}
+		if !slices.Equal(writes, want) {
+			t.Errorf("writes:\n%s\nwant:\n%s", strings.Join(writes, "\n"), strings.Join(want, "\n"))
+		}
+	})
 }
 
 func TestTheFirstWriteOfAClusterIsWaitedFor(t *testing.T) {
