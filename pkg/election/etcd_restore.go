@@ -1,6 +1,7 @@
 package election
 
 import (
+	"fmt"
 	"strings"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -61,6 +62,20 @@ func (s *State) keepServer(now Instant, vip, server string) {
 	}
 	state.Holder = lease.Holder
 	s.view.States[vip] = state
+}
+
+// unlessRenewed reads a heartbeat, and sends a write only if the heartbeat is still the one that was seen. The version in
+// the write cannot ensure that, because a restored etcd gives its versions out a second time.
+func unlessRenewed(seen *coordinationv1.Lease, write *Request, renewed answerFunc) *Request {
+	return getLease(seen.Name, func(now Instant, found *coordinationv1.Lease, err error) (*Request, error) {
+		if err != nil {
+			return nil, fmt.Errorf("read heartbeat before its revocation: %w", err)
+		}
+		if found == nil || !found.Spec.RenewTime.Equal(seen.Spec.RenewTime) {
+			return renewed(now, found, nil)
+		}
+		return write, nil
+	})
 }
 
 // RosterRestored handles the Lease of the roster if its version went back. A resting speaker watches nothing else, and

@@ -287,7 +287,11 @@ func (s *State) revoke(revocation Revocation) *Request {
 			"vips", len(revocation.Successors))
 		return &Request{Verb: Await, Lease: written, answered: noFollowUp}, nil
 	}
-	return &Request{Verb: Write, Lease: lease, answered: answered}
+	write := &Request{Verb: Write, Lease: lease, answered: answered}
+	if revocation.StillAnswers {
+		return unlessRenewed(seen, write, s.revocationConflicted(revocation.Identity))
+	}
+	return write
 }
 
 // revocationConflicted handles the heartbeat of a peer that the speaker failed to revoke. Either

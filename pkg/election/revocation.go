@@ -40,7 +40,8 @@ func (d *decider) revokeDeadHolders() {
 		}
 		d.wakeAt(at)
 		if d.isPast(at) {
-			d.out.Revoke = append(d.out.Revoke, Revocation{Peer: peer, Reason: d.describe(cause, peer)})
+			stillAnswers := cause == heartbeatExpired && d.peerAnswers(node)
+			d.out.Revoke = append(d.out.Revoke, Revocation{Peer: peer, Reason: d.describe(cause, peer), StillAnswers: stillAnswers})
 		}
 	}
 	if len(d.out.Revoke) == 0 {

@@ -251,6 +251,8 @@ type Probes struct {
 type Revocation struct {
 	Peer
 	Reason string
+	// StillAnswers says that the peer answers keepalives, so that only its heartbeat speaks against it.
+	StillAnswers bool
 	// Successors are the next holders of the VIPs, by VIP. VIPs that no node can hold are missing.
 	Successors map[string]Identity
 }

@@ -1,0 +1,45 @@
+package election
+
+import (
+	"testing"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// The watch of standby b lags after a restore, and a new renewal of holder a may have the version that b saw last.
+func TestAReusedVersionRevokesNoHolderThatRenews(t *testing.T) {
+	const vip = "10.0.0.1"
+	for _, renews := range []bool{true, false} {
+		store := &leaseStore{leases: map[string]*coordinationv1.Lease{}}
+		holder, standby := newState("a", DefaultTiming()), newState("b", DefaultTiming())
+		send := func(s *State, now Instant, request *Request) {
+			t.Helper()
+			lease, err := complete(s, now, request, store)
+			if err != nil {
+				t.Fatal(err)
+			}
+			standby.LeaseChanged(now, lease.DeepCopy())
+		}
+		standby.SetInfo(Info{})
+		standby.SetVIPs(second, []VIP{{Name: vip, Candidates: []string{"a", "b"}}}, Status{Settled: true})
+		send(holder, second, holder.renew(second, nil))
+		send(holder, second, holder.writeHolder(second, Move{VIP: vip, To: holder.view.Self}))
+		if stored := &store.leases[HeartbeatName("a")].Spec; renews {
+			stored.RenewTime = new(metav1.NewMicroTime(stored.RenewTime.Add(time.Second)))
+		}
+
+		const now = 20 * second
+		send(standby, now, standby.renew(now, nil))
+		standby.view.Liveness = map[string]PeerLiveness{"a": {HeardAt: now}}
+		for _, request := range standby.Next(now).Requests {
+			_, _ = complete(standby, now, request, store) // a refused revocation is an error
+		}
+
+		keepsEpoch := parseIdentity(store.leases[HeartbeatName("a")].Spec.HolderIdentity) == holder.view.Self
+		if keepsEpoch != renews {
+			t.Errorf("the holder renews: %t; it keeps its epoch: %t", renews, keepsEpoch)
+		}
+	}
+}
