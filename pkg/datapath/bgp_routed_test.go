@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
@@ -19,39 +20,43 @@ func routedState(vips ...netip.Addr) model.NodeState {
 }
 
 func TestARoutedVIPIsOnTheNodeAndNotAnnounced(t *testing.T) {
-	f := newFakes(nftables.NewFake())
-	d := f.datapath()
-	outcome := apply(t, d, routedState(vip4, vip6))
-	if want := []netip.Addr{vip4, vip6}; !slices.Equal(outcome.Routed, want) || !slices.Equal(f.addresses.Routed(), want) {
-		t.Errorf("routers may send %v, and the node has %v, want %v", outcome.Routed, f.addresses.Routed(), want)
-	}
-	if bound := f.bound(t); len(bound) > 0 {
-		t.Errorf("the VIPs are on the LAN: %v", bound)
-	}
-	if again := apply(t, d, routedState(vip4, vip6)); again.Writes != 0 {
-		t.Errorf("%d writes without a change", again.Writes)
-	}
-	if outcome := apply(t, d, routedState(vip4)); !slices.Equal(outcome.Routed, []netip.Addr{vip4}) {
-		t.Errorf("after a removal routers may send %v", outcome.Routed)
-	}
-	apply(t, d, standby())
-	if left := f.addresses.Routed(); len(left) > 0 {
-		t.Errorf("the node still has %v", left)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		d := f.datapath()
+		outcome := apply(t, d, routedState(vip4, vip6))
+		if want := []netip.Addr{vip4, vip6}; !slices.Equal(outcome.Routed, want) || !slices.Equal(f.addresses.Routed(), want) {
+			t.Errorf("routers may send %v, and the node has %v, want %v", outcome.Routed, f.addresses.Routed(), want)
+		}
+		if bound := f.bound(t); len(bound) > 0 {
+			t.Errorf("the VIPs are on the LAN: %v", bound)
+		}
+		if again := apply(t, d, routedState(vip4, vip6)); again.Writes != 0 {
+			t.Errorf("%d writes without a change", again.Writes)
+		}
+		if outcome := apply(t, d, routedState(vip4)); !slices.Equal(outcome.Routed, []netip.Addr{vip4}) {
+			t.Errorf("after a removal routers may send %v", outcome.Routed)
+		}
+		apply(t, d, standby())
+		if left := f.addresses.Routed(); len(left) > 0 {
+			t.Errorf("the node still has %v", left)
+		}
+	})
 }
 
 func TestAVIPThatTheKernelRefusesGetsNoRoute(t *testing.T) {
-	f := newFakes(nftables.NewFake())
-	f.ipvs.FailOn(func(change ipvs.Change) error {
-		if change.Frontend.Addr == vip4 {
-			return errors.New("no such scheduler")
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		f.ipvs.FailOn(func(change ipvs.Change) error {
+			if change.Frontend.Addr == vip4 {
+				return errors.New("no such scheduler")
+			}
+			return nil
+		})
+		outcome, err := f.datapath().Apply(t.Context(), routedState(vip4, vip6), true)
+		if err == nil || !slices.Equal(outcome.Routed, []netip.Addr{vip6}) {
+			t.Errorf("routers may send %v (%v), want only %v", outcome.Routed, err, vip6)
 		}
-		return nil
 	})
-	outcome, err := f.datapath().Apply(t.Context(), routedState(vip4, vip6), true)
-	if err == nil || !slices.Equal(outcome.Routed, []netip.Addr{vip6}) {
-		t.Errorf("routers may send %v (%v), want only %v", outcome.Routed, err, vip6)
-	}
 }
 
 // withoutIPv6 is a node that refuses IPv6 addresses on its dummy devices while off is true.
@@ -85,55 +90,61 @@ func datapathWithoutIPv6() (*Datapath, *withoutIPv6) {
 }
 
 func TestARoutedAddressThatTheKernelRefusesFailsAlone(t *testing.T) {
-	d, node := datapathWithoutIPv6()
-	expect := func(routed ...netip.Addr) {
-		t.Helper()
-		outcome := apply(t, d, routedState(vip4, vip6))
-		if !slices.Equal(outcome.Routed, routed) || (outcome.RoutedFailures[vip6] == nil) != slices.Contains(routed, vip6) {
-			t.Errorf("routers may send %v, want %v; failures %v", outcome.Routed, routed, outcome.RoutedFailures)
+	synctest.Test(t, func(t *testing.T) {
+		d, node := datapathWithoutIPv6()
+		expect := func(routed ...netip.Addr) {
+			t.Helper()
+			outcome := apply(t, d, routedState(vip4, vip6))
+			if !slices.Equal(outcome.Routed, routed) || (outcome.RoutedFailures[vip6] == nil) != slices.Contains(routed, vip6) {
+				t.Errorf("routers may send %v, want %v; failures %v", outcome.Routed, routed, outcome.RoutedFailures)
+			}
 		}
-	}
-	expect(vip4)
-	expect(vip4)
-	if node.attempts != 1 {
-		t.Errorf("%d attempts without a pause", node.attempts)
-	}
-	node.off, d.retry = false, time.Time{}
-	expect(vip4, vip6)
+		expect(vip4)
+		expect(vip4)
+		if node.attempts != 1 {
+			t.Errorf("%d attempts without a pause", node.attempts)
+		}
+		node.off, d.retry = false, time.Time{}
+		expect(vip4, vip6)
 
-	// An error of Refresh would leave the VIPs on the LAN without a new lifetime.
-	node.off, d.refreshed = true, time.Time{}
-	if _, _, err := d.Refresh(); err != nil {
-		t.Errorf("Refresh fails for one VIP: %v", err)
-	}
-	expect(vip4)
+		// An error of Refresh would leave the VIPs on the LAN without a new lifetime.
+		node.off, d.refreshed = true, time.Time{}
+		if _, _, err := d.Refresh(); err != nil {
+			t.Errorf("Refresh fails for one VIP: %v", err)
+		}
+		expect(vip4)
+	})
 }
 
 func TestADSRBackendThatTheKernelRefusesFailsAlone(t *testing.T) {
-	d, _ := datapathWithoutIPv6()
-	state := model.NodeState{VIPs: model.Closed(vip4, vip6)}
-	for _, vip := range state.VIPs {
-		vip.DSRBackends = []model.DSRBackend{{Frontend: model.Frontend{Addr: vip.Addr, Port: 80, Proto: model.TCP}}}
-	}
-	outcome, err := d.Apply(t.Context(), state, true)
-	if err == nil || len(outcome.Failed) != 1 || outcome.Failed[vip6] == nil {
-		t.Errorf("failures %v (%v), want only %s", outcome.Failed, err, vip6)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		d, _ := datapathWithoutIPv6()
+		state := model.NodeState{VIPs: model.Closed(vip4, vip6)}
+		for _, vip := range state.VIPs {
+			vip.DSRBackends = []model.DSRBackend{{Frontend: model.Frontend{Addr: vip.Addr, Port: 80, Proto: model.TCP}}}
+		}
+		outcome, err := d.Apply(t.Context(), state, true)
+		if err == nil || len(outcome.Failed) != 1 || outcome.Failed[vip6] == nil {
+			t.Errorf("failures %v (%v), want only %s", outcome.Failed, err, vip6)
+		}
+	})
 }
 
 func TestConnectionsToARestoredRoutedVIPAreFlushed(t *testing.T) {
-	f := newFakes(nftables.NewFake())
-	d := f.datapath()
-	apply(t, d, routedState(vip4))
-	errFirst := d.FlushLocalConnections()
-	before := len(f.table.Flushed().Bound)
-	_, errRemove := f.addresses.Route(nil, 0) // by another program
-	d.refreshed = time.Time{}
-	_, _, errRefresh := d.Refresh()
-	if err := errors.Join(errFirst, errRemove, errRefresh, d.FlushLocalConnections()); err != nil {
-		t.Fatal(err)
-	}
-	if flushed := f.table.Flushed().Bound[before:]; !slices.Equal(flushed, []netip.Addr{vip4}) {
-		t.Errorf("the connections to %v are flushed, want those to %v", flushed, vip4)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		d := f.datapath()
+		apply(t, d, routedState(vip4))
+		errFirst := d.FlushLocalConnections()
+		before := len(f.table.Flushed().Bound)
+		_, errRemove := f.addresses.Route(nil, 0) // by another program
+		d.refreshed = time.Time{}
+		_, _, errRefresh := d.Refresh()
+		if err := errors.Join(errFirst, errRemove, errRefresh, d.FlushLocalConnections()); err != nil {
+			t.Fatal(err)
+		}
+		if flushed := f.table.Flushed().Bound[before:]; !slices.Equal(flushed, []netip.Addr{vip4}) {
+			t.Errorf("the connections to %v are flushed, want those to %v", flushed, vip4)
+		}
+	})
 }

@@ -221,19 +221,21 @@ func TestConnectionsOfManyEarlierVIPsAreFlushedInBatches(t *testing.T) {
 // TestLocalConnectionsToNewlyBoundVIPsAreFlushedOnce expects a flush for VIPs bound by the speaker, but not for VIPs
 // already bound at the start.
 func TestLocalConnectionsToNewlyBoundVIPsAreFlushedOnce(t *testing.T) {
-	f := newFakes(nftables.NewFake())
-	d := f.datapath()
-	apply(t, d, holder())
-	restarted := f.datapath()
-	apply(t, restarted, holder())
-	for _, each := range []*Datapath{d, d, restarted} {
-		if err := each.FlushLocalConnections(); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		d := f.datapath()
+		apply(t, d, holder())
+		restarted := f.datapath()
+		apply(t, restarted, holder())
+		for _, each := range []*Datapath{d, d, restarted} {
+			if err := each.FlushLocalConnections(); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	if flushed := f.table.Flushed().Bound; !slices.Equal(flushed, []netip.Addr{vip4, vip6}) {
-		t.Errorf("diverted: %v", flushed)
-	}
+		if flushed := f.table.Flushed().Bound; !slices.Equal(flushed, []netip.Addr{vip4, vip6}) {
+			t.Errorf("diverted: %v", flushed)
+		}
+	})
 }
 
 // TestOnlyATakenOverVIPRecordsTheLastHolder checks that connections to a new VIP survive the next
@@ -246,13 +248,15 @@ func TestOnlyATakenOverVIPRecordsTheLastHolder(t *testing.T) {
 		want int
 	}{"a new VIP": {nil, 0}, "a VIP of another node": {last, 1}} {
 		t.Run(name, func(t *testing.T) {
-			f := newFakes(nftables.NewFake())
-			f.lastHolder = test.last
-			apply(t, f.datapath(), mixed(holder()))
-			taken := f.table.Takeovers()
-			if len(taken) != test.want || !slices.Equal(taken[vip4], test.last) {
-				t.Errorf("VIPs with a last holder: %v, want %d VIP", taken, test.want)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				f := newFakes(nftables.NewFake())
+				f.lastHolder = test.last
+				apply(t, f.datapath(), mixed(holder()))
+				taken := f.table.Takeovers()
+				if len(taken) != test.want || !slices.Equal(taken[vip4], test.last) {
+					t.Errorf("VIPs with a last holder: %v, want %d VIP", taken, test.want)
+				}
+			})
 		})
 	}
 }

@@ -3,6 +3,7 @@ package datapath
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/model"
@@ -22,34 +23,36 @@ func (c *counting) Sync(ctx context.Context, want model.NodeState) (bool, error)
 // TestNftablesTableIsReadOnceAtStart applies a state before and a state after the holders are
 // known. Only a change by another program causes a second read of the table.
 func TestNftablesTableIsReadOnceAtStart(t *testing.T) {
-	for _, distrust := range []bool{false, true} {
-		f := newFakes(nftables.NewFake())
-		apply(t, f.datapath(), mixed(standby()))
-		d := f.datapath()
-		table := &counting{Fake: f.table}
-		d.kernel.Table = table
-		if _, err := d.Apply(context.Background(), standby(), false); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, distrust := range []bool{false, true} {
+			f := newFakes(nftables.NewFake())
+			apply(t, f.datapath(), mixed(standby()))
+			d := f.datapath()
+			table := &counting{Fake: f.table}
+			d.kernel.Table = table
+			if _, err := d.Apply(context.Background(), standby(), false); err != nil {
+				t.Fatal(err)
+			}
+			want := 1
+			if distrust {
+				f.table.Vanish()
+				d.Invalidate(Layers...)
+				want++
+			}
+			apply(t, d, holder())
+			if bound := f.bound(t); table.read != want || len(bound) != 2 {
+				t.Errorf(
+					"distrust %v: the table was read %d times, not %d; bound: %v",
+					distrust,
+					table.read,
+					want,
+					bound,
+				)
+			}
+			if intact, err := d.kernel.Table.Verify(context.Background(), d.table); !intact ||
+				err != nil {
+				t.Errorf("distrust %v: the table is not as wanted: %v", distrust, err)
+			}
 		}
-		want := 1
-		if distrust {
-			f.table.Vanish()
-			d.Invalidate(Layers...)
-			want++
-		}
-		apply(t, d, holder())
-		if bound := f.bound(t); table.read != want || len(bound) != 2 {
-			t.Errorf(
-				"distrust %v: the table was read %d times, not %d; bound: %v",
-				distrust,
-				table.read,
-				want,
-				bound,
-			)
-		}
-		if intact, err := d.kernel.Table.Verify(context.Background(), d.table); !intact ||
-			err != nil {
-			t.Errorf("distrust %v: the table is not as wanted: %v", distrust, err)
-		}
-	}
+	})
 }

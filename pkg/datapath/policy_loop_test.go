@@ -4,44 +4,47 @@ import (
 	"errors"
 	"net/netip"
 	"testing"
+	"testing/synctest"
 
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
 func TestVIPsServeAndReportABypassWithoutThePolicyLoop(t *testing.T) {
-	lacking := errors.New("not supported")
-	for name, lack := range map[string]func(*fakes){
-		"no conntrack zones": func(f *fakes) {
-			f.table.Refuse(func(s model.NodeState) error {
-				if len(s.Pods) > 0 {
-					return lacking
-				}
-				return nil
-			})
-		},
-		"no veth": func(f *fakes) {
-			f.addresses.FailOn(func(b model.Binding) error {
-				if b.Interface == model.LoopOut {
-					return lacking
-				}
-				return nil
-			})
-		},
-	} {
-		f, want := newFakes(nftables.NewFake()), holder()
-		want.Pods = []netip.Addr{netip.MustParseAddr("10.244.1.2")}
-		lack(f)
-		d := f.datapath()
-		if out := apply(t, d, want); !errors.Is(out.PolicyBypass, lacking) || len(out.Bound) != 2 ||
-			len(f.table.State().Pods) > 0 {
-			t.Errorf("%s: bypass %v, bound %v, pods in the table %v", name, out.PolicyBypass, out.Bound, f.table.State().Pods)
+	synctest.Test(t, func(t *testing.T) {
+		lacking := errors.New("not supported")
+		for name, lack := range map[string]func(*fakes){
+			"no conntrack zones": func(f *fakes) {
+				f.table.Refuse(func(s model.NodeState) error {
+					if len(s.Pods) > 0 {
+						return lacking
+					}
+					return nil
+				})
+			},
+			"no veth": func(f *fakes) {
+				f.addresses.FailOn(func(b model.Binding) error {
+					if b.Interface == model.LoopOut {
+						return lacking
+					}
+					return nil
+				})
+			},
+		} {
+			f, want := newFakes(nftables.NewFake()), holder()
+			want.Pods = []netip.Addr{netip.MustParseAddr("10.244.1.2")}
+			lack(f)
+			d := f.datapath()
+			if out := apply(t, d, want); !errors.Is(out.PolicyBypass, lacking) || len(out.Bound) != 2 ||
+				len(f.table.State().Pods) > 0 {
+				t.Errorf("%s: bypass %v, bound %v, pods in the table %v", name, out.PolicyBypass, out.Bound, f.table.State().Pods)
+			}
+			f.table.Refuse(nil)
+			f.addresses.FailOn(nil)
+			d.Invalidate(LayerAddresses)
+			if out := apply(t, d, want); out.PolicyBypass != nil || len(f.table.State().Pods) != 1 {
+				t.Errorf("%s, mended: bypass %v, pods in the table %v", name, out.PolicyBypass, f.table.State().Pods)
+			}
 		}
-		f.table.Refuse(nil)
-		f.addresses.FailOn(nil)
-		d.Invalidate(LayerAddresses)
-		if out := apply(t, d, want); out.PolicyBypass != nil || len(f.table.State().Pods) != 1 {
-			t.Errorf("%s, mended: bypass %v, pods in the table %v", name, out.PolicyBypass, f.table.State().Pods)
-		}
-	}
+	})
 }

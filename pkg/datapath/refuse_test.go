@@ -85,25 +85,27 @@ func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 // TestBoundVIPKeepsItsServicesIfIPVSRefusesAChange also adds a port without a virtual service. The port
 // must stay closed, because the host itself may listen on the port.
 func TestBoundVIPKeepsItsServicesIfIPVSRefusesAChange(t *testing.T) {
-	f := newFakes(nftables.NewFake())
-	f.ipvs.RemoveSchedulers("lc")
-	d := f.datapath()
-	apply(t, d, holder())
-	more := withMissingScheduler()
-	ssh := virtualService(vip4, 22, "10.244.1.2:2222")
-	ssh.Scheduler = model.Scheduler{Name: "lc"}
-	more = with(more, ssh)
-	outcome, err := d.Apply(context.Background(), more, true)
-	if err == nil || len(outcome.Bound) != 2 {
-		t.Errorf("error %v, bound %v", err, outcome.Bound)
-	}
-	want := []model.Frontend{more.VIPs.VirtualServices()[1].Frontend, more.VIPs.VirtualServices()[2].Frontend}
-	if open := f.table.Open(); !slices.Equal(open, want) {
-		t.Errorf("open ports are %v, want the ports with servers: %v", open, want)
-	}
-	if has, _, _ := f.ipvs.VirtualService(more.VIPs.VirtualServices()[1].Frontend); !has.Equal(holder().VIPs.VirtualServices()[0]) {
-		t.Errorf("the VIP has server %v, want its old server", has)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		f.ipvs.RemoveSchedulers("lc")
+		d := f.datapath()
+		apply(t, d, holder())
+		more := withMissingScheduler()
+		ssh := virtualService(vip4, 22, "10.244.1.2:2222")
+		ssh.Scheduler = model.Scheduler{Name: "lc"}
+		more = with(more, ssh)
+		outcome, err := d.Apply(context.Background(), more, true)
+		if err == nil || len(outcome.Bound) != 2 {
+			t.Errorf("error %v, bound %v", err, outcome.Bound)
+		}
+		want := []model.Frontend{more.VIPs.VirtualServices()[1].Frontend, more.VIPs.VirtualServices()[2].Frontend}
+		if open := f.table.Open(); !slices.Equal(open, want) {
+			t.Errorf("open ports are %v, want the ports with servers: %v", open, want)
+		}
+		if has, _, _ := f.ipvs.VirtualService(more.VIPs.VirtualServices()[1].Frontend); !has.Equal(holder().VIPs.VirtualServices()[0]) {
+			t.Errorf("the VIP has server %v, want its old server", has)
+		}
+	})
 }
 
 // TestOnlyTheVIPRefusedByNftablesIsClosed also expects the release of the VIP, so that another
@@ -164,28 +166,30 @@ func TestOnlyTheVIPRefusedByNftablesIsClosed(t *testing.T) {
 // TestFailedBindCausesNoRereadOfOtherLayers checks that the datapath reads only the
 // addresses again.
 func TestFailedBindCausesNoRereadOfOtherLayers(t *testing.T) {
-	f := newFakes(nftables.NewFake())
-	d := f.datapath()
-	services, table := &lists{Fake: f.ipvs}, &counting{Fake: f.table}
-	d.kernel.IPVS, d.kernel.Table = services, table
-	f.addresses.FailOn(func(b model.Binding) error {
-		if b.Addr == vip4 {
-			return errors.New("no memory")
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		d := f.datapath()
+		services, table := &lists{Fake: f.ipvs}, &counting{Fake: f.table}
+		d.kernel.IPVS, d.kernel.Table = services, table
+		f.addresses.FailOn(func(b model.Binding) error {
+			if b.Addr == vip4 {
+				return errors.New("no memory")
+			}
+			return nil
+		})
+		for range 3 {
+			outcome, err := d.Apply(context.Background(), holder(), true)
+			if err == nil || len(outcome.Failed) != 1 {
+				t.Errorf("error %v, failed %v", err, outcome.Failed)
+			}
 		}
-		return nil
+		f.addresses.FailOn(nil)
+		if outcome := apply(t, d, holder()); len(outcome.Bound) != 2 {
+			t.Errorf("after the retry bound VIPs are %v, want both", outcome.Bound)
+		}
+		if services.count != 1 || table.read != 1 {
+			t.Errorf("the IPVS services were read %d times, the table %d times, want once each",
+				services.count, table.read)
+		}
 	})
-	for range 3 {
-		outcome, err := d.Apply(context.Background(), holder(), true)
-		if err == nil || len(outcome.Failed) != 1 {
-			t.Errorf("error %v, failed %v", err, outcome.Failed)
-		}
-	}
-	f.addresses.FailOn(nil)
-	if outcome := apply(t, d, holder()); len(outcome.Bound) != 2 {
-		t.Errorf("after the retry bound VIPs are %v, want both", outcome.Bound)
-	}
-	if services.count != 1 || table.read != 1 {
-		t.Errorf("the IPVS services were read %d times, the table %d times, want once each",
-			services.count, table.read)
-	}
 }

@@ -3,6 +3,7 @@ package datapath
 import (
 	"net/netip"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
@@ -12,19 +13,21 @@ import (
 func TestAnEmptiedFamilyIsNoticedBetweenTwoLists(t *testing.T) {
 	for name, vip := range map[string]netip.Addr{"IPv4": vip4, "IPv6": vip6} {
 		t.Run(name, func(t *testing.T) {
-			f, state := newFakes(nftables.NewFake()), holder()
-			d := f.datapath()
-			apply(t, d, state)
-			d.nextDump = time.Now().Add(time.Hour) // as with a large table
-			if got := d.Check(); got != "" {
-				t.Fatalf("Check says %q before the damage", got)
-			}
-			for _, service := range state.VIPs.Find(vip).VirtualServices {
-				f.change(t, ipvs.Change{Op: ipvs.DeleteService, Frontend: service.Frontend})
-			}
-			if got := d.Check(); got != LayerIPVS {
-				t.Errorf("Check says %q, want %q", got, LayerIPVS)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				f, state := newFakes(nftables.NewFake()), holder()
+				d := f.datapath()
+				apply(t, d, state)
+				d.nextDump = time.Now().Add(time.Hour) // as with a large table
+				if got := d.Check(); got != "" {
+					t.Fatalf("Check says %q before the damage", got)
+				}
+				for _, service := range state.VIPs.Find(vip).VirtualServices {
+					f.change(t, ipvs.Change{Op: ipvs.DeleteService, Frontend: service.Frontend})
+				}
+				if got := d.Check(); got != LayerIPVS {
+					t.Errorf("Check says %q, want %q", got, LayerIPVS)
+				}
+			})
 		})
 	}
 }

@@ -90,47 +90,49 @@ func TestForeignChangesAreRepairedAndReported(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFakes(nftables.NewFake())
-			d := f.datapath()
-			if outcome := apply(t, d, three); len(outcome.Repairs) != 0 || d.Check() != "" {
-				t.Fatalf("after the first Apply repairs are %v", outcome.Repairs)
-			}
-			test.damage(t, f)
-			if got := d.Check(); got != test.check {
-				t.Errorf("Check says %q, want %q", got, test.check)
-			}
-			damaged := d.Compare(t.Context())
-			if want := cmp.Or(test.compare, test.check); damaged != want {
-				t.Errorf("Compare says %q, want %q", damaged, want)
-			}
-			if damaged == LayerIPVS {
-				d.Invalidate(LayerIPVS)
-			} else {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFakes(nftables.NewFake())
+				d := f.datapath()
+				if outcome := apply(t, d, three); len(outcome.Repairs) != 0 || d.Check() != "" {
+					t.Fatalf("after the first Apply repairs are %v", outcome.Repairs)
+				}
+				test.damage(t, f)
+				if got := d.Check(); got != test.check {
+					t.Errorf("Check says %q, want %q", got, test.check)
+				}
+				damaged := d.Compare(t.Context())
+				if want := cmp.Or(test.compare, test.check); damaged != want {
+					t.Errorf("Compare says %q, want %q", damaged, want)
+				}
+				if damaged == LayerIPVS {
+					d.Invalidate(LayerIPVS)
+				} else {
+					d.Invalidate(Layers...)
+				}
+				outcome := apply(t, d, three)
+				if got := layersOf(outcome.Repairs); got != test.want {
+					t.Errorf("repaired: %q, want %q", got, test.want)
+				}
+				services, _ := f.ipvs.VirtualServices()
+				if !slices.EqualFunc(services, three.VIPs.VirtualServices(), model.VirtualService.Equal) ||
+					!slices.Equal(f.table.State().VIPs.Addrs(), three.VIPs.Addrs()) ||
+					d.Check() != "" ||
+					d.Compare(t.Context()) != "" {
+					t.Errorf(
+						"after the repair there are IPVS services %v and VIPs %v",
+						services,
+						f.table.State().VIPs,
+					)
+				}
 				d.Invalidate(Layers...)
-			}
-			outcome := apply(t, d, three)
-			if got := layersOf(outcome.Repairs); got != test.want {
-				t.Errorf("repaired: %q, want %q", got, test.want)
-			}
-			services, _ := f.ipvs.VirtualServices()
-			if !slices.EqualFunc(services, three.VIPs.VirtualServices(), model.VirtualService.Equal) ||
-				!slices.Equal(f.table.State().VIPs.Addrs(), three.VIPs.Addrs()) ||
-				d.Check() != "" ||
-				d.Compare(t.Context()) != "" {
-				t.Errorf(
-					"after the repair there are IPVS services %v and VIPs %v",
-					services,
-					f.table.State().VIPs,
-				)
-			}
-			d.Invalidate(Layers...)
-			if outcome := apply(t, d, three); len(outcome.Repairs) != 0 || outcome.Writes != 0 {
-				t.Errorf(
-					"the next Apply reports repairs %v in %d writes",
-					outcome.Repairs,
-					outcome.Writes,
-				)
-			}
+				if outcome := apply(t, d, three); len(outcome.Repairs) != 0 || outcome.Writes != 0 {
+					t.Errorf(
+						"the next Apply reports repairs %v in %d writes",
+						outcome.Repairs,
+						outcome.Writes,
+					)
+				}
+			})
 		})
 	}
 }
@@ -144,102 +146,108 @@ func layersOf(repairs Repairs) string {
 }
 
 func TestPlannedChangesAreNotReportedAsRepairs(t *testing.T) {
-	f := newFakes(nftables.NewFake())
-	d := f.datapath()
-	apply(t, d, standby())
-	d.Invalidate(Layers...)
-	more := holder()
-	more = with(more, virtualService(vip6, 443, "[fd00:244:1::2]:8443"))
-	if outcome := apply(t, d, more); len(outcome.Repairs) != 0 || outcome.Writes == 0 {
-		t.Errorf("a new plan was reported as repairs %v in %d writes", outcome.Repairs,
-			outcome.Writes)
-	}
-	if outcome := apply(t, f.datapath(), standby()); len(outcome.Repairs) != 0 {
-		t.Errorf("a new speaker reported repairs %v", outcome.Repairs)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		d := f.datapath()
+		apply(t, d, standby())
+		d.Invalidate(Layers...)
+		more := holder()
+		more = with(more, virtualService(vip6, 443, "[fd00:244:1::2]:8443"))
+		if outcome := apply(t, d, more); len(outcome.Repairs) != 0 || outcome.Writes == 0 {
+			t.Errorf("a new plan was reported as repairs %v in %d writes", outcome.Repairs,
+				outcome.Writes)
+		}
+		if outcome := apply(t, f.datapath(), standby()); len(outcome.Repairs) != 0 {
+			t.Errorf("a new speaker reported repairs %v", outcome.Repairs)
+		}
+	})
 }
 
 func TestRemovedVIPIsBoundAgain(t *testing.T) {
-	f := newFakes(nftables.NewFake())
-	d := f.datapath()
-	want := holder()
-	apply(t, d, want)
-	refresh := func(repaired string, complete bool) {
-		t.Helper()
-		repairs, there, err := d.Refresh()
-		if layersOf(repairs) != repaired || there != complete || err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		d := f.datapath()
+		want := holder()
+		apply(t, d, want)
+		refresh := func(repaired string, complete bool) {
+			t.Helper()
+			repairs, there, err := d.Refresh()
+			if layersOf(repairs) != repaired || there != complete || err != nil {
+				t.Errorf(
+					"Refresh repaired %q, all VIPs present: %v, error %v; want %q, %v",
+					layersOf(repairs),
+					there,
+					err,
+					repaired,
+					complete,
+				)
+			}
+			if !slices.Equal(f.bound(t), want.Bindings) {
+				t.Errorf("bound VIPs are %v", f.bound(t))
+			}
+		}
+		remove := func() {
+			t.Helper()
+			if failed := f.addresses.Unbind(want.Bindings[:1]); len(failed) > 0 {
+				t.Fatal(failed)
+			}
+		}
+		refresh("", true)
+		remove()
+		refresh("addresses", false) // even while an Apply runs
+		if got := layersOf(apply(t, d, want).Repairs); got != "" {
+			t.Errorf("repaired a second time: %q", got)
+		}
+		remove()
+		d.Invalidate(LayerAddresses)
+		if got := layersOf(apply(t, d, want).Repairs); got != "addresses" {
+			t.Errorf("repaired: %q", got)
+		}
+		refresh("", true)
+		d.livesUntil = d.livesUntil.AddDate(0, 0, -1)
+		remove()
+		if repairs, _, err := d.Refresh(); len(repairs) != 0 || err != nil ||
+			len(f.bound(t)) == len(want.Bindings) {
 			t.Errorf(
-				"Refresh repaired %q, all VIPs present: %v, error %v; want %q, %v",
-				layersOf(repairs),
-				there,
+				"an expired VIP was bound again without a plan: repairs %v, error %v",
+				repairs,
 				err,
-				repaired,
-				complete,
 			)
 		}
-		if !slices.Equal(f.bound(t), want.Bindings) {
-			t.Errorf("bound VIPs are %v", f.bound(t))
+		if got := layersOf(apply(t, d, want).Repairs); got != "" {
+			t.Errorf("an expired VIP is reported as repaired: %q", got)
 		}
-	}
-	remove := func() {
-		t.Helper()
-		if failed := f.addresses.Unbind(want.Bindings[:1]); len(failed) > 0 {
-			t.Fatal(failed)
-		}
-	}
-	refresh("", true)
-	remove()
-	refresh("addresses", false) // even while an Apply runs
-	if got := layersOf(apply(t, d, want).Repairs); got != "" {
-		t.Errorf("repaired a second time: %q", got)
-	}
-	remove()
-	d.Invalidate(LayerAddresses)
-	if got := layersOf(apply(t, d, want).Repairs); got != "addresses" {
-		t.Errorf("repaired: %q", got)
-	}
-	refresh("", true)
-	d.livesUntil = d.livesUntil.AddDate(0, 0, -1)
-	remove()
-	if repairs, _, err := d.Refresh(); len(repairs) != 0 || err != nil ||
-		len(f.bound(t)) == len(want.Bindings) {
-		t.Errorf(
-			"an expired VIP was bound again without a plan: repairs %v, error %v",
-			repairs,
-			err,
-		)
-	}
-	if got := layersOf(apply(t, d, want).Repairs); got != "" {
-		t.Errorf("an expired VIP is reported as repaired: %q", got)
-	}
+	})
 }
 
 func TestConnectionsToAVIPThatWasGoneAreFlushed(t *testing.T) {
-	f := newFakes(nftables.NewFake())
-	d := f.datapath()
-	want := holder()
-	apply(t, d, want)
-	flushedByRefresh := func() int {
-		t.Helper()
-		before := len(f.table.Flushed().Bound)
-		_, _, err := d.Refresh()
-		if err := errors.Join(err, d.FlushLocalConnections()); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		d := f.datapath()
+		want := holder()
+		apply(t, d, want)
+		flushedByRefresh := func() int {
+			t.Helper()
+			before := len(f.table.Flushed().Bound)
+			_, _, err := d.Refresh()
+			if err := errors.Join(err, d.FlushLocalConnections()); err != nil {
+				t.Fatal(err)
+			}
+			return len(f.table.Flushed().Bound) - before
 		}
-		return len(f.table.Flushed().Bound) - before
-	}
-	flushedByRefresh() // for the takeover
-	if count := flushedByRefresh(); count > 0 {
-		t.Errorf("a timely Refresh flushes %d VIPs", count)
-	}
-	f.addresses.Expire(want.Bindings[0])
-	if count := flushedByRefresh(); count != 1 {
-		t.Errorf("a Refresh that restores one VIP flushes %d", count)
-	}
-	d.livesUntil = time.Now().Add(-time.Millisecond)
-	if count := flushedByRefresh(); count != len(want.Bindings) {
-		t.Errorf("a late Refresh flushes %d of %d VIPs", count, len(want.Bindings))
-	}
+		flushedByRefresh() // for the takeover
+		if count := flushedByRefresh(); count > 0 {
+			t.Errorf("a timely Refresh flushes %d VIPs", count)
+		}
+		f.addresses.Expire(want.Bindings[0])
+		if count := flushedByRefresh(); count != 1 {
+			t.Errorf("a Refresh that restores one VIP flushes %d", count)
+		}
+		d.livesUntil = time.Now().Add(-time.Millisecond)
+		if count := flushedByRefresh(); count != len(want.Bindings) {
+			t.Errorf("a late Refresh flushes %d of %d VIPs", count, len(want.Bindings))
+		}
+	})
 }
 
 // tunable is a set of sysctls that another program may change.
@@ -265,42 +273,46 @@ func (s *tunable) ConfigureRelay() ([]string, error)            { return nil, ni
 func (s *tunable) ConfigureDecap(_, _ bool) ([]string, error)   { return nil, nil }
 
 func TestForeignSysctlChangesAreReverted(t *testing.T) {
-	sysctls := &tunable{wrong: []string{"net.ipv4.ip_forward"}}
-	f := newFakes(nftables.NewFake())
-	d := New(Kernel{
-		Sysctls: sysctls, Table: f.table, IPVS: f.ipvs, Addresses: f.addresses,
-		Announcer: f.announcer,
-	}, f.datapath().permitLeft, f.datapath().lastHolders)
-	if repairs, err := d.RepairSysctls(); len(repairs) != 0 || err != nil ||
-		len(sysctls.wrong) == 0 {
-		t.Errorf("before the first Apply: repairs %v, error %v", repairs, err)
-	}
-	if outcome := apply(t, d, holder()); len(outcome.Repairs) != 0 || len(sysctls.wrong) != 0 {
-		t.Errorf("the first Apply: repairs %v, still wrong %v", outcome.Repairs, sysctls.wrong)
-	}
-	sysctls.wrong = []string{"net.ipv4.conf.veth-fl-in.rp_filter", "net.ipv4.vs.conntrack"}
-	repairs, err := d.RepairSysctls()
-	if want := (Repairs{LayerSysctls: {Count: 1, Example: "net.ipv4.vs.conntrack"}}); !maps.Equal(
-		repairs,
-		want,
-	) ||
-		err != nil {
-		t.Errorf("repairs %v, error %v; want %v", repairs, err, want)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		sysctls := &tunable{wrong: []string{"net.ipv4.ip_forward"}}
+		f := newFakes(nftables.NewFake())
+		d := New(Kernel{
+			Sysctls: sysctls, Table: f.table, IPVS: f.ipvs, Addresses: f.addresses,
+			Announcer: f.announcer,
+		}, f.datapath().permitLeft, f.datapath().lastHolders)
+		if repairs, err := d.RepairSysctls(); len(repairs) != 0 || err != nil ||
+			len(sysctls.wrong) == 0 {
+			t.Errorf("before the first Apply: repairs %v, error %v", repairs, err)
+		}
+		if outcome := apply(t, d, holder()); len(outcome.Repairs) != 0 || len(sysctls.wrong) != 0 {
+			t.Errorf("the first Apply: repairs %v, still wrong %v", outcome.Repairs, sysctls.wrong)
+		}
+		sysctls.wrong = []string{"net.ipv4.conf.veth-fl-in.rp_filter", "net.ipv4.vs.conntrack"}
+		repairs, err := d.RepairSysctls()
+		if want := (Repairs{LayerSysctls: {Count: 1, Example: "net.ipv4.vs.conntrack"}}); !maps.Equal(
+			repairs,
+			want,
+		) ||
+			err != nil {
+			t.Errorf("repairs %v, error %v; want %v", repairs, err, want)
+		}
+	})
 }
 
 // TestUnwantedVIPsAreRemovedEvenIfTheTableWasDeleted deletes the nftables table. The datapath
 // still knows its own VIPs, and removes unwanted VIPs.
 func TestUnwantedVIPsAreRemovedEvenIfTheTableWasDeleted(t *testing.T) {
-	f := newFakes(nftables.NewFake())
-	d := f.datapath()
-	apply(t, d, holder())
-	f.table.Vanish()
-	d.Invalidate(Layers...)
-	apply(t, d, model.NodeState{})
-	if services, _ := f.ipvs.VirtualServices(); len(services) != 0 || len(f.bound(t)) != 0 {
-		t.Errorf("kernel state left: services %v, addresses %v", services, f.bound(t))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		d := f.datapath()
+		apply(t, d, holder())
+		f.table.Vanish()
+		d.Invalidate(Layers...)
+		apply(t, d, model.NodeState{})
+		if services, _ := f.ipvs.VirtualServices(); len(services) != 0 || len(f.bound(t)) != 0 {
+			t.Errorf("kernel state left: services %v, addresses %v", services, f.bound(t))
+		}
+	})
 }
 
 // slowTable is a table whose comparison waits for the test and then reports damage.
@@ -318,21 +330,23 @@ func (s slowTable) Verify(context.Context, model.NodeState) (bool, error) {
 // TestTakeoverDoesNotWaitForTheTableComparison also checks that the result of an older comparison
 // is void after an Apply.
 func TestTakeoverDoesNotWaitForTheTableComparison(t *testing.T) {
-	f := newFakes(nftables.NewFake())
-	d := f.datapath()
-	table := slowTable{f.table, make(chan struct{}), make(chan struct{})}
-	d.kernel.Table = table
-	apply(t, d, standby())
-	damaged := make(chan Layer)
-	go func() { damaged <- d.Compare(t.Context()) }()
-	<-table.reading
-	if outcome := apply(t, d, holder()); len(outcome.Bound) != len(holder().Bindings) {
-		t.Errorf("bound VIPs are %v", outcome.Bound)
-	}
-	close(table.may)
-	if got := <-damaged; got != "" {
-		t.Errorf("Compare reports %q for an outdated state", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		d := f.datapath()
+		table := slowTable{f.table, make(chan struct{}), make(chan struct{})}
+		d.kernel.Table = table
+		apply(t, d, standby())
+		damaged := make(chan Layer)
+		go func() { damaged <- d.Compare(t.Context()) }()
+		<-table.reading
+		if outcome := apply(t, d, holder()); len(outcome.Bound) != len(holder().Bindings) {
+			t.Errorf("bound VIPs are %v", outcome.Bound)
+		}
+		close(table.may)
+		if got := <-damaged; got != "" {
+			t.Errorf("Compare reports %q for an outdated state", got)
+		}
+	})
 }
 
 // slowReader takes a second to read all services.

@@ -90,26 +90,28 @@ func TestTheHostOfAnIsolatedDatapathLearnsOfBothEndsOfAHandover(t *testing.T) {
 }
 
 func TestTheIPVSServiceOfKubeProxyStaysWhileKubeProxyServesItsPort(t *testing.T) {
-	proxied := model.VirtualService{Frontend: serviceProxyPort, Scheduler: model.Scheduler{Name: "rr"}, Backends: []model.Backend{serviceProxyPod}}
-	f := newFakes(nftables.NewFake())
-	f.ipvs = ipvs.NewFake(proxied)
-	d := f.datapath()
-	planned := serviceProxyState()
-	planned.KubeProxyIPVSFrontends = planned.VIPs.ServiceProxyFrontends()
-	for _, state := range []model.NodeState{planned, {Shared: planned.Shared}, planned} { // the node rests in between
-		d.Invalidate(Layers...)
-		apply(t, d, state)
-		if service, _, _ := f.ipvs.VirtualService(serviceProxyPort); !service.Equal(proxied) {
-			t.Errorf("kube-proxy's service is %+v", service)
+	synctest.Test(t, func(t *testing.T) {
+		proxied := model.VirtualService{Frontend: serviceProxyPort, Scheduler: model.Scheduler{Name: "rr"}, Backends: []model.Backend{serviceProxyPod}}
+		f := newFakes(nftables.NewFake())
+		f.ipvs = ipvs.NewFake(proxied)
+		d := f.datapath()
+		planned := serviceProxyState()
+		planned.KubeProxyIPVSFrontends = planned.VIPs.ServiceProxyFrontends()
+		for _, state := range []model.NodeState{planned, {Shared: planned.Shared}, planned} { // the node rests in between
+			d.Invalidate(Layers...)
+			apply(t, d, state)
+			if service, _, _ := f.ipvs.VirtualService(serviceProxyPort); !service.Equal(proxied) {
+				t.Errorf("kube-proxy's service is %+v", service)
+			}
+			if damaged := d.Compare(t.Context()); damaged != "" {
+				t.Errorf("layer %s counts as damaged", damaged)
+			}
 		}
-		if damaged := d.Compare(t.Context()); damaged != "" {
-			t.Errorf("layer %s counts as damaged", damaged)
+		apply(t, d, model.NodeState{})
+		if _, found, _ := f.ipvs.VirtualService(serviceProxyPort); found {
+			t.Error("the service outlives its VIP, and kube-proxy with excludeCIDRs never removes it")
 		}
-	}
-	apply(t, d, model.NodeState{})
-	if _, found, _ := f.ipvs.VirtualService(serviceProxyPort); found {
-		t.Error("the service outlives its VIP, and kube-proxy with excludeCIDRs never removes it")
-	}
+	})
 }
 
 func TestAnIPVSServiceThatKubeProxyMakesLateIsRemoved(t *testing.T) {

@@ -2,6 +2,7 @@ package datapath
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
@@ -19,27 +20,31 @@ func (s *arpSysctls) ConfigureDSR() ([]string, error) {
 }
 
 func TestOnlyNodesWithVIPsOfKubeProxyGetStrictARP(t *testing.T) {
-	d := newFakes(nftables.NewFake()).datapath()
-	sysctls := &arpSysctls{Fake: sysctl.NewFake()}
-	d.kernel.Sysctls = sysctls
-	state := serviceProxyState()
-	apply(t, d, state)
-	if sysctls.calls > 0 {
-		t.Error("a node gets strict ARP, although kube-proxy has bound no VIP")
-	}
-	state.KubeProxyIPVSFrontends = state.VIPs.ServiceProxyFrontends()
-	apply(t, d, state)
-	if sysctls.calls == 0 {
-		t.Error("a node gets no strict ARP, although kube-proxy has bound a VIP")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		d := newFakes(nftables.NewFake()).datapath()
+		sysctls := &arpSysctls{Fake: sysctl.NewFake()}
+		d.kernel.Sysctls = sysctls
+		state := serviceProxyState()
+		apply(t, d, state)
+		if sysctls.calls > 0 {
+			t.Error("a node gets strict ARP, although kube-proxy has bound no VIP")
+		}
+		state.KubeProxyIPVSFrontends = state.VIPs.ServiceProxyFrontends()
+		apply(t, d, state)
+		if sysctls.calls == 0 {
+			t.Error("a node gets no strict ARP, although kube-proxy has bound a VIP")
+		}
+	})
 }
 
 func TestANodeWithARoutedVIPGetsStrictARP(t *testing.T) {
-	d := newFakes(nftables.NewFake()).datapath()
-	sysctls := &arpSysctls{Fake: sysctl.NewFake()}
-	d.kernel.Sysctls = sysctls
-	apply(t, d, routedState(vip4))
-	if sysctls.calls == 0 {
-		t.Error("the node would answer ARP for a VIP by BGP")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		d := newFakes(nftables.NewFake()).datapath()
+		sysctls := &arpSysctls{Fake: sysctl.NewFake()}
+		d.kernel.Sysctls = sysctls
+		apply(t, d, routedState(vip4))
+		if sysctls.calls == 0 {
+			t.Error("the node would answer ARP for a VIP by BGP")
+		}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
@@ -134,67 +135,73 @@ func (n *node) target(addr string) model.Target {
 }
 
 func TestStandbyChecksBackendsAndOnlyTheHolderReports(t *testing.T) {
-	n := ingress(t)
-	n.reconcile(false)
-	n.checker.Fail(n.target("10.87.0.2:1936"), "HTTP GET /: connection refused")
-	if got := n.reconcile(false); !slices.Equal(
-		got,
-		[]string{"10.87.0.1:8080 1", "10.87.0.2:8080 0"},
-	) {
-		t.Errorf("a standby has the backends %v", got)
-	}
-	if len(n.events.events) != 0 {
-		t.Errorf("a standby recorded the events %q", n.events.events)
-	}
-	n.reconcile(true)
-	n.reconcile(true)
-	if len(n.events.events) != 1 || !strings.Contains(n.events.events[0], " BackendDown: ") {
-		t.Errorf("a new holder recorded the events %q, want one event BackendDown",
-			n.events.events)
-	}
-	n.checker.Fail(n.target("10.87.0.2:1936"), "")
-	n.reconcile(true)
-	if len(n.events.events) != 2 {
-		t.Errorf("events %q, want a second one for the recovery", n.events.events)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := ingress(t)
+		n.reconcile(false)
+		n.checker.Fail(n.target("10.87.0.2:1936"), "HTTP GET /: connection refused")
+		if got := n.reconcile(false); !slices.Equal(
+			got,
+			[]string{"10.87.0.1:8080 1", "10.87.0.2:8080 0"},
+		) {
+			t.Errorf("a standby has the backends %v", got)
+		}
+		if len(n.events.events) != 0 {
+			t.Errorf("a standby recorded the events %q", n.events.events)
+		}
+		n.reconcile(true)
+		n.reconcile(true)
+		if len(n.events.events) != 1 || !strings.Contains(n.events.events[0], " BackendDown: ") {
+			t.Errorf("a new holder recorded the events %q, want one event BackendDown",
+				n.events.events)
+		}
+		n.checker.Fail(n.target("10.87.0.2:1936"), "")
+		n.reconcile(true)
+		if len(n.events.events) != 2 {
+			t.Errorf("events %q, want a second one for the recovery", n.events.events)
+		}
+	})
 }
 
 func TestRemovedBackendsAreNotChecked(t *testing.T) {
-	n := ingress(t)
-	n.reconcile(true)
-	n.nodes = n.nodes[:1]
-	n.reconcile(true)
-	if len(n.checker.Targets()) != 1 {
-		t.Errorf("the targets are %v after a node was removed", n.checker.Targets())
-	}
-	n.vip.Spec.Frontends[0].HealthCheck = nil
-	n.reconcile(true)
-	if len(n.checker.Targets()) != 0 {
-		t.Errorf("the targets are %v after the health check was removed", n.checker.Targets())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := ingress(t)
+		n.reconcile(true)
+		n.nodes = n.nodes[:1]
+		n.reconcile(true)
+		if len(n.checker.Targets()) != 1 {
+			t.Errorf("the targets are %v after a node was removed", n.checker.Targets())
+		}
+		n.vip.Spec.Frontends[0].HealthCheck = nil
+		n.reconcile(true)
+		if len(n.checker.Targets()) != 0 {
+			t.Errorf("the targets are %v after the health check was removed", n.checker.Targets())
+		}
+	})
 }
 
 func TestMissingIPVSSchedulerIsReportedWithTheRemedy(t *testing.T) {
-	n := ingress(t)
-	n.kernel.ipvs.RemoveSchedulers("lblc")
-	want := holder()
-	want.VIPs[0].VirtualServices[0].Scheduler = model.Scheduler{Name: "lblc"}
-	outcome, err := n.datapath.Apply(context.Background(), want, true)
-	for _, text := range []string{fmt.Sprint(err), fmt.Sprint(outcome.Failed[vip4])} {
-		for _, part := range []string{vip4.String(), `scheduler "lblc"`, "modprobe ip_vs_lblc"} {
-			if !strings.Contains(text, part) {
-				t.Errorf("%q does not say %q", text, part)
+	synctest.Test(t, func(t *testing.T) {
+		n := ingress(t)
+		n.kernel.ipvs.RemoveSchedulers("lblc")
+		want := holder()
+		want.VIPs[0].VirtualServices[0].Scheduler = model.Scheduler{Name: "lblc"}
+		outcome, err := n.datapath.Apply(context.Background(), want, true)
+		for _, text := range []string{fmt.Sprint(err), fmt.Sprint(outcome.Failed[vip4])} {
+			for _, part := range []string{vip4.String(), `scheduler "lblc"`, "modprobe ip_vs_lblc"} {
+				if !strings.Contains(text, part) {
+					t.Errorf("%q does not say %q", text, part)
+				}
 			}
 		}
-	}
-	if len(outcome.Bound) != 1 || outcome.Bound[0].Addr != vip6 {
-		t.Errorf("bound are %v, want only the IPv6 VIP", outcome.Bound)
-	}
-	// A working VIP keeps its scheduler.
-	apply(t, n.datapath, holder())
-	outcome, err = n.datapath.Apply(context.Background(), want, true)
-	if err == nil ||
-		len(outcome.Bound) != 2 {
-		t.Errorf("bound are %v, error %v", outcome.Bound, err)
-	}
+		if len(outcome.Bound) != 1 || outcome.Bound[0].Addr != vip6 {
+			t.Errorf("bound are %v, want only the IPv6 VIP", outcome.Bound)
+		}
+		// A working VIP keeps its scheduler.
+		apply(t, n.datapath, holder())
+		outcome, err = n.datapath.Apply(context.Background(), want, true)
+		if err == nil ||
+			len(outcome.Bound) != 2 {
+			t.Errorf("bound are %v, error %v", outcome.Bound, err)
+		}
+	})
 }

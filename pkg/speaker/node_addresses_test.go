@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -134,29 +135,31 @@ func (c *cluster) eventually(held []netip.Addr, refused map[netip.Addr]string) {
 }
 
 func TestVIPWithANodeAddressIsRefused(t *testing.T) {
-	n1, n2, controlPlane := netip.MustParseAddr(
-		"10.87.0.1",
-	), netip.MustParseAddr(
-		"10.87.0.2",
-	), netip.MustParseAddr(
-		"10.87.0.100",
-	)
-	left := model.NodeState{VIPs: model.Closed(n1, n2, controlPlane)} // left by an older speaker
-	own := []netip.Addr{n1, controlPlane}
-	c := startSpeaker(t, left, own, n1, n2, controlPlane, vip4)
-	c.eventually([]netip.Addr{vip4}, map[netip.Addr]string{n1: "n1", n2: "n2", controlPlane: "n1"})
-	lease, err := c.leases.CoordinationV1().Leases("fairlead-system").Get(t.Context(),
-		election.HeartbeatName("n1"), metav1.GetOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if heartbeat, err := election.ReadHeartbeat("n1", lease); err != nil ||
-		!slices.Equal(heartbeat.Info.Addresses, own) {
-		t.Errorf("the heartbeat has the addresses %v, want %v; error %v", heartbeat.Info.Addresses,
-			own, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n1, n2, controlPlane := netip.MustParseAddr(
+			"10.87.0.1",
+		), netip.MustParseAddr(
+			"10.87.0.2",
+		), netip.MustParseAddr(
+			"10.87.0.100",
+		)
+		left := model.NodeState{VIPs: model.Closed(n1, n2, controlPlane)} // left by an older speaker
+		own := []netip.Addr{n1, controlPlane}
+		c := startSpeaker(t, left, own, n1, n2, controlPlane, vip4)
+		c.eventually([]netip.Addr{vip4}, map[netip.Addr]string{n1: "n1", n2: "n2", controlPlane: "n1"})
+		lease, err := c.leases.CoordinationV1().Leases("fairlead-system").Get(t.Context(),
+			election.HeartbeatName("n1"), metav1.GetOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if heartbeat, err := election.ReadHeartbeat("n1", lease); err != nil ||
+			!slices.Equal(heartbeat.Info.Addresses, own) {
+			t.Errorf("the heartbeat has the addresses %v, want %v; error %v", heartbeat.Info.Addresses,
+				own, err)
+		}
 
-	// somebody gave the node the address of a held VIP
-	c.kernel.addresses.SetOwn(n1, controlPlane, vip4)
-	c.eventually(nil, map[netip.Addr]string{n1: "n1", n2: "n2", controlPlane: "n1", vip4: "n1"})
+		// somebody gave the node the address of a held VIP
+		c.kernel.addresses.SetOwn(n1, controlPlane, vip4)
+		c.eventually(nil, map[netip.Addr]string{n1: "n1", n2: "n2", controlPlane: "n1", vip4: "n1"})
+	})
 }

@@ -24,39 +24,41 @@ import (
 // TestSpeakerWithoutAPIServerKeepsBoundVIPs stops a speaker before the speaker has learnt the VIPs
 // of its predecessor from the API server.
 func TestSpeakerWithoutAPIServerKeepsBoundVIPs(t *testing.T) {
-	f := newFakes(nftables.NewFake())
-	apply(t, f.datapath(), holder())
-	f.addresses.Writes() // forget the writes of the earlier speaker
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		apply(t, f.datapath(), holder())
+		f.addresses.Writes() // forget the writes of the earlier speaker
 
-	leases := corefake.NewSimpleClientset()
-	var asked atomic.Bool
-	leases.PrependReactor(
-		"*",
-		"leases",
-		func(action clienttesting.Action) (bool, runtime.Object, error) {
-			if action.GetVerb() != "list" && action.GetVerb() != "watch" {
-				asked.Store(true)
-				return true, nil, errors.New("the API server does not answer")
+		leases := corefake.NewSimpleClientset()
+		var asked atomic.Bool
+		leases.PrependReactor(
+			"*",
+			"leases",
+			func(action clienttesting.Action) (bool, runtime.Object, error) {
+				if action.GetVerb() != "list" && action.GetVerb() != "watch" {
+					asked.Store(true)
+					return true, nil, errors.New("the API server does not answer")
+				}
+				return false, nil, nil
+			},
+		)
+		speaker := memberOn(t, f, leases)
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan error, 1)
+		go func() { ended <- speaker.Run(ctx) }()
+		for deadline := time.Now().Add(30 * time.Second); !asked.Load(); time.Sleep(5 * time.Millisecond) {
+			if time.Now().After(deadline) {
+				t.Fatal("the speaker does not try to write its heartbeat")
 			}
-			return false, nil, nil
-		},
-	)
-	speaker := memberOn(t, f, leases)
-	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- speaker.Run(ctx) }()
-	for deadline := time.Now().Add(30 * time.Second); !asked.Load(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the speaker does not try to write its heartbeat")
 		}
-	}
-	cancel()
-	if err := <-ended; err != nil {
-		t.Error(err)
-	}
-	if did := f.addresses.Writes(); len(did) != 0 || !slices.Equal(f.bound(t), holder().Bindings) {
-		t.Errorf("the speaker changed %v; bound are %v", did, f.bound(t))
-	}
+		cancel()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+		if did := f.addresses.Writes(); len(did) != 0 || !slices.Equal(f.bound(t), holder().Bindings) {
+			t.Errorf("the speaker changed %v; bound are %v", did, f.bound(t))
+		}
+	})
 }
 
 // memberOn returns a speaker with a fake kernel in an empty cluster.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -72,27 +73,29 @@ func kernelOver(deadline time.Duration, handles ...handle) *Kernel {
 }
 
 func TestHangingCallTimesOutAndItsSocketIsReplaced(t *testing.T) {
-	hung, fresh := newStub(), newStub()
-	hung.service = func(*ipvs.Service) error {
-		<-hung.closed // like a read from a closed netlink socket
-		return errors.New("use of closed file")
-	}
-	fresh.service = func(*ipvs.Service) error { return nil }
-	k := kernelOver(10*time.Millisecond, hung, fresh)
-	defer k.Close()
-	add := []Change{{Op: AddService, Frontend: tcp("10.0.0.1:80"), Scheduler: rr}}
-	if applied, err := k.Apply(add); applied != 0 || !errors.Is(err, ErrDeadline) {
-		t.Errorf("a call without an answer: %d applied, error %v, want %v", applied, err,
-			ErrDeadline)
-	}
-	select {
-	case <-hung.closed:
-	default:
-		t.Error("the socket of the hanging call was not closed")
-	}
-	if applied, err := k.Apply(add); applied != 1 || err != nil {
-		t.Errorf("the next call: %d applied, error %v", applied, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		hung, fresh := newStub(), newStub()
+		hung.service = func(*ipvs.Service) error {
+			<-hung.closed // like a read from a closed netlink socket
+			return errors.New("use of closed file")
+		}
+		fresh.service = func(*ipvs.Service) error { return nil }
+		k := kernelOver(10*time.Millisecond, hung, fresh)
+		defer k.Close()
+		add := []Change{{Op: AddService, Frontend: tcp("10.0.0.1:80"), Scheduler: rr}}
+		if applied, err := k.Apply(add); applied != 0 || !errors.Is(err, ErrDeadline) {
+			t.Errorf("a call without an answer: %d applied, error %v, want %v", applied, err,
+				ErrDeadline)
+		}
+		select {
+		case <-hung.closed:
+		default:
+			t.Error("the socket of the hanging call was not closed")
+		}
+		if applied, err := k.Apply(add); applied != 1 || err != nil {
+			t.Errorf("the next call: %d applied, error %v", applied, err)
+		}
+	})
 }
 
 func TestApplyExplainsKernelErrors(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
@@ -57,89 +58,101 @@ func (n *node) pass(time time.Duration) {
 }
 
 func TestShorterDrainSecondsApplyToARunningDrain(t *testing.T) {
-	n := drained(t, true, 2)
-	n.count()
-	n.pass(20 * time.Second)
-	limit := int32(10)
-	n.vip.Spec.Frontends[0].DrainSeconds = &limit
-	n.want(true, node2Ended)
-	if len(n.events.events) != 1 ||
-		!strings.HasSuffix(
-			n.events.events[0],
-			"with 2 connections left: drainSeconds (10) were over",
-		) {
-		t.Errorf("events %q", n.events.events)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := drained(t, true, 2)
+		n.count()
+		n.pass(20 * time.Second)
+		limit := int32(10)
+		n.vip.Spec.Frontends[0].DrainSeconds = &limit
+		n.want(true, node2Ended)
+		if len(n.events.events) != 1 ||
+			!strings.HasSuffix(
+				n.events.events[0],
+				"with 2 connections left: drainSeconds (10) were over",
+			) {
+			t.Errorf("events %q", n.events.events)
+		}
+	})
 }
 
 func TestReturningBackendStopsDraining(t *testing.T) {
-	n := drained(t, true, 2)
-	gone := n.nodes
-	n.nodes = ingress(t).nodes
-	n.want(true, bothServe)
-	n.pass(time.Hour)
-	n.nodes = gone
-	n.want(true, node2Ends) // a new drain with its full time
+	synctest.Test(t, func(t *testing.T) {
+		n := drained(t, true, 2)
+		gone := n.nodes
+		n.nodes = ingress(t).nodes
+		n.want(true, bothServe)
+		n.pass(time.Hour)
+		n.nodes = gone
+		n.want(true, node2Ends) // a new drain with its full time
+	})
 }
 
 func TestStandbyDrainsBackendsUntilTheDeadline(t *testing.T) {
-	n := drained(t, false, 0)
-	n.count()
-	n.want(false, node2Ends) // another node has the connections
-	n.pass(300 * time.Second)
-	n.want(false, node2Ended)
-	if len(n.events.events) != 0 {
-		t.Errorf("a standby recorded the events %q", n.events.events)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := drained(t, false, 0)
+		n.count()
+		n.want(false, node2Ends) // another node has the connections
+		n.pass(300 * time.Second)
+		n.want(false, node2Ended)
+		if len(n.events.events) != 0 {
+			t.Errorf("a standby recorded the events %q", n.events.events)
+		}
+	})
 }
 
 func TestRestartedSpeakerContinuesDrains(t *testing.T) {
-	n := ingress(t)
-	n.vip.Spec.Frontends[0].HealthCheck = nil
-	n.want(true, bothServe)
-	n.nodes = n.nodes[:1]
-	n.start()
-	n.want(true, node2Ends)
-	n.start()
-	n.want(true, node2Ends)
-	n.count()
-	n.want(true, node2Ended)
-	n.start()
-	n.want(true, node2Ended)
+	synctest.Test(t, func(t *testing.T) {
+		n := ingress(t)
+		n.vip.Spec.Frontends[0].HealthCheck = nil
+		n.want(true, bothServe)
+		n.nodes = n.nodes[:1]
+		n.start()
+		n.want(true, node2Ends)
+		n.start()
+		n.want(true, node2Ends)
+		n.count()
+		n.want(true, node2Ended)
+		n.start()
+		n.want(true, node2Ended)
+	})
 }
 
 // While all backends are down, all get connections. The drain time of a backend starts when another
 // backend is up again.
 func TestDrainStartsWhenAnotherBackendRecovers(t *testing.T) {
-	n := ingress(t)
-	n.want(true, bothServe)
-	for _, addr := range []string{"10.87.0.1:1936", "10.87.0.2:1936"} {
-		n.checker.Fail(n.target(addr), "HTTP GET /: status 503 Service Unavailable")
-	}
-	n.want(true, bothServe)
-	n.pass(time.Hour)
-	n.checker.Fail(n.target("10.87.0.1:1936"), "")
-	n.want(true, node2Ends)
-	n.count()
-	// a backend that is down may return, so it stays without connections, too
-	n.want(true, node2Ends)
-	if draining := n.draining.value; draining != 0 {
-		t.Errorf("the metric says that %v backends drain", draining)
-	}
-	n.pass(time.Minute)
-	n.want(true, node2Ended)
+	synctest.Test(t, func(t *testing.T) {
+		n := ingress(t)
+		n.want(true, bothServe)
+		for _, addr := range []string{"10.87.0.1:1936", "10.87.0.2:1936"} {
+			n.checker.Fail(n.target(addr), "HTTP GET /: status 503 Service Unavailable")
+		}
+		n.want(true, bothServe)
+		n.pass(time.Hour)
+		n.checker.Fail(n.target("10.87.0.1:1936"), "")
+		n.want(true, node2Ends)
+		n.count()
+		// a backend that is down may return, so it stays without connections, too
+		n.want(true, node2Ends)
+		if draining := n.draining.value; draining != 0 {
+			t.Errorf("the metric says that %v backends drain", draining)
+		}
+		n.pass(time.Minute)
+		n.want(true, node2Ended)
+	})
 }
 
 func TestFailedBackendIsRemovedAndAddedAgain(t *testing.T) {
-	n := ingress(t)
-	at := int32(0)
-	n.vip.Spec.Frontends[0].HealthCheck.RemoveAfterSeconds = &at
-	n.want(true, bothServe)
-	n.checker.Fail(n.target("10.87.0.2:1936"), "HTTP GET /: connection refused")
-	n.want(true, node2Ended)
-	n.want(true, node2Ended)
-	n.checker.Fail(n.target("10.87.0.2:1936"), "")
-	n.want(true, bothServe)
+	synctest.Test(t, func(t *testing.T) {
+		n := ingress(t)
+		at := int32(0)
+		n.vip.Spec.Frontends[0].HealthCheck.RemoveAfterSeconds = &at
+		n.want(true, bothServe)
+		n.checker.Fail(n.target("10.87.0.2:1936"), "HTTP GET /: connection refused")
+		n.want(true, node2Ended)
+		n.want(true, node2Ended)
+		n.checker.Fail(n.target("10.87.0.2:1936"), "")
+		n.want(true, bothServe)
+	})
 }
 
 // failing is an IPVS table that cannot be read.
@@ -158,29 +171,33 @@ func (failing) Connections(model.Frontend) (map[netip.AddrPort]int, error) { ret
 func (failing) Apply([]ipvs.Change) (int, error)                           { return 0, errRead }
 
 func TestUnreadableIPVSTableEndsNoDrain(t *testing.T) {
-	n := drained(t, true, 0)
-	n.drains.ipvs = failing{}
-	if err := n.drains.countConnections(); !errors.Is(err, errRead) {
-		t.Errorf("count: error %v", err)
-	}
-	n.want(true, node2Ends)
-	n.start()
-	n.drains.ipvs = failing{}
-	if err := n.drains.Load(); !errors.Is(err, errRead) {
-		t.Errorf("load: error %v", err)
-	}
-	n.drains.ipvs = n.kernel.ipvs
-	n.want(true, node2Ends)
+	synctest.Test(t, func(t *testing.T) {
+		n := drained(t, true, 0)
+		n.drains.ipvs = failing{}
+		if err := n.drains.countConnections(); !errors.Is(err, errRead) {
+			t.Errorf("count: error %v", err)
+		}
+		n.want(true, node2Ends)
+		n.start()
+		n.drains.ipvs = failing{}
+		if err := n.drains.Load(); !errors.Is(err, errRead) {
+			t.Errorf("load: error %v", err)
+		}
+		n.drains.ipvs = n.kernel.ipvs
+		n.want(true, node2Ends)
+	})
 }
 
 func TestDrainDeadlineEventBelongsToTheDrainedVIP(t *testing.T) {
-	n := drained(t, true, 1)
-	other := n.vip.DeepCopy()
-	other.Name, other.Spec.Address = vip6.String(), vip6.String()
-	n.drains.reportDeadline([]*v1alpha1.VIP{other, n.vip},
-		plan.Drain{Frontend: web80, Backend: node2}, 1)
-	n.drains.reportDeadline([]*v1alpha1.VIP{other}, plan.Drain{Frontend: web80, Backend: node2}, 1)
-	if len(n.events.events) != 1 || !strings.HasPrefix(n.events.events[0], n.vip.Name+" ") {
-		t.Errorf("events %q, want one of %s", n.events.events, n.vip.Name)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := drained(t, true, 1)
+		other := n.vip.DeepCopy()
+		other.Name, other.Spec.Address = vip6.String(), vip6.String()
+		n.drains.reportDeadline([]*v1alpha1.VIP{other, n.vip},
+			plan.Drain{Frontend: web80, Backend: node2}, 1)
+		n.drains.reportDeadline([]*v1alpha1.VIP{other}, plan.Drain{Frontend: web80, Backend: node2}, 1)
+		if len(n.events.events) != 1 || !strings.HasPrefix(n.events.events[0], n.vip.Name+" ") {
+			t.Errorf("events %q, want one of %s", n.events.events, n.vip.Name)
+		}
+	})
 }

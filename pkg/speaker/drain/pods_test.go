@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/model"
@@ -24,42 +25,46 @@ func drainPods(t *testing.T, draining ...plan.Drain) *Tracker {
 }
 
 func TestUnlistedPodIsGoneIfItWasTerminating(t *testing.T) {
-	d := drainPods(t, podDrain("10.244.1.2:8080", plan.PodTerminating),
-		podDrain("10.244.1.3:8080", plan.PodListed))
-	for pod, want := range map[string]bool{"10.244.1.2:8080": true, "10.244.1.3:8080": false, "10.244.1.4:8080": false} {
-		if _, gone := d.Progress(podDrain(pod, plan.PodUnlisted)); gone != want {
-			t.Errorf("unlisted pod %s: gone %v, want %v", pod, gone, want)
+	synctest.Test(t, func(t *testing.T) {
+		d := drainPods(t, podDrain("10.244.1.2:8080", plan.PodTerminating),
+			podDrain("10.244.1.3:8080", plan.PodListed))
+		for pod, want := range map[string]bool{"10.244.1.2:8080": true, "10.244.1.3:8080": false, "10.244.1.4:8080": false} {
+			if _, gone := d.Progress(podDrain(pod, plan.PodUnlisted)); gone != want {
+				t.Errorf("unlisted pod %s: gone %v, want %v", pod, gone, want)
+			}
 		}
-	}
-	if _, gone := d.Progress(podDrain("10.244.1.2:8080", plan.PodTerminating)); gone {
-		t.Error("a pod that still terminates counts as gone")
-	}
+		if _, gone := d.Progress(podDrain("10.244.1.2:8080", plan.PodTerminating)); gone {
+			t.Error("a pod that still terminates counts as gone")
+		}
+	})
 }
 
 func TestUnlistedPodDrainsWhileItAnswers(t *testing.T) {
-	dead, alive := podDrain("10.244.1.2:8080", plan.PodUnlisted), podDrain("10.244.1.3:8080",
-		plan.PodUnlisted)
-	listed := podDrain("10.244.1.4:8080", plan.PodListed)
-	d := drainPods(t, dead, alive, listed)
-	silent := false
-	d.podAnswers = func(_ context.Context, pod model.Target) bool {
-		if pod.Addr == listed.Backend {
-			t.Error("the speaker connects to a pod that Kubernetes lists")
+	synctest.Test(t, func(t *testing.T) {
+		dead, alive := podDrain("10.244.1.2:8080", plan.PodUnlisted), podDrain("10.244.1.3:8080",
+			plan.PodUnlisted)
+		listed := podDrain("10.244.1.4:8080", plan.PodListed)
+		d := drainPods(t, dead, alive, listed)
+		silent := false
+		d.podAnswers = func(_ context.Context, pod model.Target) bool {
+			if pod.Addr == listed.Backend {
+				t.Error("the speaker connects to a pod that Kubernetes lists")
+			}
+			return pod.Addr == alive.Backend || !silent
 		}
-		return pod.Addr == alive.Backend || !silent
-	}
-	for _, silent = range []bool{true, false, true} { // one answer between two silences
+		for _, silent = range []bool{true, false, true} { // one answer between two silences
+			d.probePods(t.Context())
+		}
+		if _, gone := d.Progress(dead); gone {
+			t.Error("a pod that answered after a silence counts as dead after one more")
+		}
 		d.probePods(t.Context())
-	}
-	if _, gone := d.Progress(dead); gone {
-		t.Error("a pod that answered after a silence counts as dead after one more")
-	}
-	d.probePods(t.Context())
-	for _, drain := range []plan.Drain{dead, alive, listed} {
-		if _, gone := d.Progress(drain); gone != (drain == dead) {
-			t.Errorf("pod %s: gone %v", drain.Backend, gone)
+		for _, drain := range []plan.Drain{dead, alive, listed} {
+			if _, gone := d.Progress(drain); gone != (drain == dead) {
+				t.Errorf("pod %s: gone %v", drain.Backend, gone)
+			}
 		}
-	}
+	})
 }
 
 func TestPodThatRefusesConnectionsCountsAsAlive(t *testing.T) {
@@ -78,42 +83,46 @@ func TestPodThatRefusesConnectionsCountsAsAlive(t *testing.T) {
 }
 
 func TestHolderDrainsAPodWhileThePodLives(t *testing.T) {
-	drain := podDrain("10.244.1.2:8080", plan.PodUnlisted)
-	for _, test := range []struct{ held, whilePodLives, ends bool }{
-		{held: true, whilePodLives: true, ends: false},
-		{held: false, whilePodLives: true, ends: true}, // another node has the connections
-		{held: true, whilePodLives: false, ends: true}, // the pool has drainSeconds
-	} {
-		d := drainPods(t, drain)
-		for _, known := range d.draining {
-			known.held, known.since = test.held, known.since.Add(-time.Hour)
+	synctest.Test(t, func(t *testing.T) {
+		drain := podDrain("10.244.1.2:8080", plan.PodUnlisted)
+		for _, test := range []struct{ held, whilePodLives, ends bool }{
+			{held: true, whilePodLives: true, ends: false},
+			{held: false, whilePodLives: true, ends: true}, // another node has the connections
+			{held: true, whilePodLives: false, ends: true}, // the pool has drainSeconds
+		} {
+			d := drainPods(t, drain)
+			for _, known := range d.draining {
+				known.held, known.since = test.held, known.since.Add(-time.Hour)
+			}
+			drain.WhilePodLives = test.whilePodLives
+			if since, _ := d.Progress(drain); since >= time.Hour != test.ends {
+				t.Errorf("%+v: the drain counts as %v old", test, since)
+			}
 		}
-		drain.WhilePodLives = test.whilePodLives
-		if since, _ := d.Progress(drain); since >= time.Hour != test.ends {
-			t.Errorf("%+v: the drain counts as %v old", test, since)
-		}
-	}
+	})
 }
 
 func TestUnlistedPodIsProbedAtOnePort(t *testing.T) {
-	var ports []plan.Drain
-	for _, port := range []string{"80", "81", "82"} {
-		ports = append(ports, podDrain("10.244.1.2:"+port, plan.PodUnlisted))
-	}
-	d := drainPods(t, ports...)
-	asked := 0
-	d.podAnswers = func(context.Context, model.Target) bool { asked++; return false }
-	for range unansweredWhenDead {
-		d.probePods(t.Context())
-	}
-	if asked != unansweredWhenDead {
-		t.Errorf("asked %d times, want %d", asked, unansweredWhenDead)
-	}
-	for _, port := range ports {
-		if _, gone := d.Progress(port); !gone {
-			t.Errorf("%s still drains", port.Backend)
+	synctest.Test(t, func(t *testing.T) {
+		var ports []plan.Drain
+		for _, port := range []string{"80", "81", "82"} {
+			ports = append(ports, podDrain("10.244.1.2:"+port, plan.PodUnlisted))
 		}
-	}
+		d := drainPods(t, ports...)
+		asked := 0
+		d.podAnswers = func(context.Context, model.Target) bool { asked++; return false }
+		for range unansweredWhenDead {
+			d.probePods(t.Context())
+		}
+		if asked != unansweredWhenDead {
+			t.Errorf("asked %d times, want %d", asked, unansweredWhenDead)
+		}
+		for _, port := range ports {
+			if _, gone := d.Progress(port); !gone {
+				t.Errorf("%s still drains", port.Backend)
+			}
+		}
+	})
 }
 
 // BenchmarkProbePods probes a thousand pods with ten ports each. The plan waits while they are recorded.
