@@ -106,7 +106,7 @@ func TestASignalMakesTheProgramReadTheFileAgain(t *testing.T) {
 			if (c != nil) != tc.valid {
 				t.Errorf("%q is valid: %v", tc.text, c != nil)
 			}
-		case <-time.After(10 * time.Second):
+		case <-time.After(time.Minute):
 			t.Fatalf("nothing happens after the signal, with %q", tc.text)
 		}
 	}

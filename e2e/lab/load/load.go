@@ -210,11 +210,12 @@ func runAll(ctx context.Context, workers []*worker, during time.Duration) time.D
 	return time.Since(start)
 }
 
+// run tries at least one operation, even if a busy machine starts the worker too late.
 func (w *worker) run(ctx context.Context, until time.Time) {
 	if w.pause > 0 {
 		time.Sleep(rand.N(w.pause)) // or all would send at once
 	}
-	for begin := time.Now(); begin.Before(until) && ctx.Err() == nil; {
+	for begin := time.Now(); ctx.Err() == nil; {
 		done, err := w.operation()
 		now := time.Now()
 		if err != nil {
@@ -231,6 +232,9 @@ func (w *worker) run(ctx context.Context, until time.Time) {
 		if w.pause > 0 {
 			time.Sleep(w.pause)
 			begin = time.Now()
+		}
+		if !begin.Before(until) {
+			return
 		}
 	}
 }

@@ -93,10 +93,21 @@ func TestRunEndsAtTheFirstAnswer(t *testing.T) {
 	}
 }
 
+// cancelingBuffer ends a run at its first output.
+type cancelingBuffer struct {
+	bytes.Buffer
+	cancel context.CancelFunc
+}
+
+func (b *cancelingBuffer) Write(data []byte) (int, error) {
+	b.cancel()
+	return b.Buffer.Write(data)
+}
+
 func TestCanceledRunPrintsASummary(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	var out bytes.Buffer
+	out := cancelingBuffer{cancel: cancel}
 	// Port 1 has no listener.
 	answered, err := Run(ctx, Options{Every: 10 * time.Millisecond, Timeout: time.Second},
 		[]string{"tcp://127.0.0.1:1"}, &out)

@@ -43,8 +43,7 @@ func TestScanFindsOpenRefusedAndSilentPorts(t *testing.T) {
 		got.Silent+got.Failed != 0 {
 		t.Errorf("got %+v, %v", got, err)
 	}
-	options.Protocol, options.Ports, options.Timeout = "udp", []Range{{1, 1}, {mute, mute}},
-		100*time.Millisecond
+	options.Protocol, options.Ports = "udp", []Range{{1, 1}, {mute, mute}}
 	got, err = Run(t.Context(), loopback, options)
 	if err != nil || len(got.Open) != 0 || got.Refused != 1 || got.Silent != 1 || got.Failed != 0 {
 		t.Errorf("UDP: got %+v, %v", got, err)

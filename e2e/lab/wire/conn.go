@@ -54,7 +54,7 @@ func (c *Conn) Close() {
 }
 
 // finishGrace is how long a client may take to close the connection after the result.
-const finishGrace = 3 * time.Second
+const finishGrace = time.Minute
 
 // finish waits until the client closes the connection. If the server closed it while there was
 // unread input, the kernel would send a reset and discard data that the client has not received

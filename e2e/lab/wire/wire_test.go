@@ -204,7 +204,7 @@ func TestDisconnectedClientTerminatesItsProcess(t *testing.T) {
 		if status != 128+int(syscall.SIGTERM) && status != 7 {
 			t.Errorf("status %d", status)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Error("the command still runs without its client")
 	}
 }

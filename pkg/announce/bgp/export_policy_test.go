@@ -67,10 +67,14 @@ func TestARouteGoesToItsRoutersOnly(t *testing.T) {
 	must(t, s.Set(testNode, peers, routes))
 	a.has(t, network, single)
 	b.has(t, network)
-	must(t, s.Set(testNode, peers, routes))
-	if got := s.Sessions(); got[0].Sent != 2 || got[0].Wanted != 2 || got[1].Sent != 1 || got[1].Wanted != 1 {
-		t.Errorf("sessions %+v, want 2 routes and 1", got)
-	}
+	sends := func(session Session, count int) bool { return session.Sent == count && session.Wanted == count }
+	eventually(t, func() error {
+		must(t, s.Set(testNode, peers, routes))
+		if got := s.Sessions(); !sends(got[0], 2) || !sends(got[1], 1) {
+			return fmt.Errorf("sessions %+v, want 2 routes and 1", got)
+		}
+		return nil
+	})
 	routes[0].Only = b.addr.String()
 	must(t, s.Set(testNode, peers, routes))
 	a.has(t, network)

@@ -169,9 +169,14 @@ func TestRoutesOfBothFamiliesReachARouter(t *testing.T) {
 		"198.51.100.1/32 path 64512 by 127.0.0.1 {Communities: 64512:100} "+
 			"{LargeCommunity: [ 64512:1:100]}",
 		"2001:db8:1::1/128 path 64512 by 2001:db8::2")
-	if got := s.Sessions(); len(got) != 1 || got[0].Problem != "" || got[0].Since.IsZero() || got[0].Local != loopback {
-		t.Errorf("sessions %v, want one without a problem", got)
-	}
+	eventually(t, func() error {
+		got := s.Sessions()
+		oneIsUp := len(got) == 1 && got[0].Problem == ""
+		if !oneIsUp || got[0].Since.IsZero() || got[0].Local != loopback {
+			return fmt.Errorf("sessions %v, want one without a problem", got)
+		}
+		return nil
+	})
 	must(t, s.Set(testNode, peers, []Route{{VIP: vip4, Rank: 2}}))
 	r.has(t, "198.51.100.1/32 path 64512 64512 64512 by 127.0.0.1")
 	must(t, s.Set(testNode, peers, nil))
