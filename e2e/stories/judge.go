@@ -209,12 +209,17 @@ func (j *judge) isOpen(f Frontend) bool {
 	if j.faults.Has(Cluster, "policy") && (hidesClient || j.isExplained(f.Service)) {
 		return false
 	}
-	return !s.isClosed() && !s.serverLacksVIP() && (!mayBeRefused || !j.isExplained(f.Service))
+	if s.isClosed() || s.serverLacksVIP() {
+		return false
+	}
+	return !mayBeRefused || !j.isExplained(f.Service)
 }
 
 // checkCommands holds status and why against what the client has seen for ten seconds.
 func (j *judge) checkCommands() {
-	if j.now < j.askedAt+5*second || j.now < j.endedAt[noAPI]+recoveryTime || !j.apiWorks() && !j.faults.Has(Cluster, "api-full") {
+	isTooEarly := j.now < j.askedAt+5*second || j.now < j.endedAt[noAPI]+recoveryTime
+	canRead := j.apiWorks() || j.faults.Has(Cluster, "api-full")
+	if isTooEarly || !canRead {
 		return
 	}
 	j.askedAt = j.now
@@ -234,7 +239,9 @@ func (j *judge) checkCommands() {
 		if j.isChanging(f.Service) || j.now < j.changedAt+2*second+j.slack {
 			continue
 		}
-		if j.isOpen(f) && !hidesHungPod(j.service(f.Service)) && j.now > t.answeredAt+noticeTime+j.slack && j.stage.Status() {
+		mustAnswer := j.isOpen(f) && !hidesHungPod(j.service(f.Service))
+		isLongSilent := j.now > t.answeredAt+noticeTime+j.slack
+		if mustAnswer && isLongSilent && j.stage.Status() {
 			j.broken("truth", "%v has been silent for %v, and status is green", f, j.now-t.answeredAt)
 		}
 		if j.anyNode(func(node string) bool {

@@ -105,15 +105,12 @@ func (s service) isBehind(node string) bool {
 // lacksSuccessor reports whether a VIP must move, and no node knows enough to take it.
 func lacksSuccessor(s service, t *track) bool {
 	succeeds := func(node string) bool { return t.canServe(s, node) && !s.isBehind(node) && !s.isNew(node) }
-	isStranded := func(node string) bool {
-		return t.mayUse(node) && s.onLink(node) && s.faults.Speaker(node) == "" && !s.canServe(node)
-	}
+	runsOnPath := func(node string) bool { return t.mayUse(node) && s.onLink(node) && s.faults.Speaker(node) == "" }
+	isStranded := func(node string) bool { return runsOnPath(node) && !s.canServe(node) }
 	if !s.site.BGP() && s.anyNode(isStranded) && !s.anyNode(func(node string) bool { return succeeds(node) && s.hasAPI(node) }) {
 		return true
 	}
-	inherits := func(node string) bool {
-		return s.isNew(node) && t.mayUse(node) && s.onLink(node) && s.faults.Speaker(node) == ""
-	}
+	inherits := func(node string) bool { return s.isNew(node) && runsOnPath(node) }
 	routesExpire := func(node string) bool {
 		return s.isNew(node) && (s.nodes[node].stoppedBlind || s.now > s.nodes[node].informed+29*second)
 	}
@@ -136,7 +133,8 @@ func isUnheard(s service, t *track) bool {
 		isStranger := func(node string) bool {
 			unasked := h.unpinged && (s.usesDSR() || s.site.BGP())
 			neverHeard := unasked || !h.knownTo[node] || beganLater
-			return t.mayUse(node) && s.onLink(node) && node != dead && neverHeard
+			isOnPath := t.mayUse(node) && s.onLink(node)
+			return isOnPath && node != dead && neverHeard
 		}
 		// To a holder without the pod network, the nodes of its new backends are the dead ones.
 		isAlone := s.bootedWith(dead, "cut-overlay") || s.faults.Has(dead, "cut-overlay") && beganLater

@@ -156,7 +156,8 @@ func (c *Controller) chooseVIPToKeep(vips []*v1alpha1.VIP, r *ipam.Request, want
 // address and no pool.
 func (c *Controller) satisfies(vip *v1alpha1.VIP, want ipam.AddressRequest) bool {
 	addr, ok := ipam.AddressOf(vip)
-	if !ok || want.Address.IsValid() && addr != want.Address {
+	asksForAnother := want.Address.IsValid() && addr != want.Address
+	if !ok || asksForAnother {
 		return false
 	}
 	return want.Pool == "" || want.Pool == c.poolName(vip, addr)

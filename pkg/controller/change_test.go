@@ -233,7 +233,7 @@ func TestVIPGetsPoolSettingsAndSurvivesPoolDeletion(t *testing.T) {
 		object.Spec.Interfaces = []string{"eth1"}
 		object.Spec.NodeSelector = &metav1.LabelSelector{MatchLabels: map[string]string{"edge": "true"}}
 		if _, err := w.fairlead.FairleadV1alpha1().VIPPools().Update(w.ctx, object, metav1.UpdateOptions{}); err != nil {
-			t.Skip("lost against a status write:", err)
+			t.Fatal(err)
 		}
 		w.eventually("settings", func() string {
 			if spec := w.vips()[0].Spec; len(spec.Interfaces) != 1 || spec.NodeSelector == nil || spec.Pool != "a" {

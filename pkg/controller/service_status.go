@@ -96,7 +96,9 @@ func (c *Controller) publishServiceStatus(
 	} else if text := allocatedText(svc, entries, condition.Status == metav1.ConditionTrue); text != "" {
 		allocated = text
 	}
-	if !moved && unchanged && allocated == recorded && (condition != nil || before == nil) {
+	removesCondition := condition == nil && before != nil
+	sameAddresses := !moved && allocated == recorded
+	if sameAddresses && unchanged && !removesCondition {
 		if condition == nil || len(released) == 0 {
 			return nil
 		}
@@ -160,8 +162,9 @@ func (c *Controller) patchStatus(
 func allocatedText(svc *corev1.Service, entries []corev1.LoadBalancerIngress, all bool) string {
 	var addrs []string
 	for _, entry := range entries {
-		if all || entry.IPMode != nil && *entry.IPMode == corev1.LoadBalancerIPModeProxy ||
-			slices.Contains(strings.Split(svc.Annotations[viprequest.AnnotationAllocated], ","), entry.IP) {
+		isProxy := entry.IPMode != nil && *entry.IPMode == corev1.LoadBalancerIPModeProxy
+		isRecorded := slices.Contains(strings.Split(svc.Annotations[viprequest.AnnotationAllocated], ","), entry.IP)
+		if all || isProxy || isRecorded {
 			addrs = append(addrs, entry.IP)
 		}
 	}

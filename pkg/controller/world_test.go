@@ -26,7 +26,7 @@ import (
 // patience bounds every wait for the controller.
 const patience = 10 * time.Second
 
-// world is a server with controllers on it. Its tests run in virtual time, so a busy machine changes no result.
+// world is a server with controllers on it. Its tests run in virtual time, so a busy machine misses no deadline.
 type world struct {
 	testing.TB
 	*server

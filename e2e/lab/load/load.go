@@ -105,12 +105,18 @@ func (o Options) Validate(targets []netip.AddrPort) error {
 		return fmt.Errorf("%d connections: want 1 to %d", o.Connections, MaxConnections)
 	case o.Size < 0 || o.Size > MaxSize:
 		return fmt.Errorf("a line of %d bytes: want 0 to %d", o.Size, MaxSize)
-	case !o.inBursts() && (o.For <= 0 || o.WarmUp < 0 || o.Rounds < 1 ||
-		(o.WarmUp+o.For)*time.Duration(o.Rounds*len(targets)) > MaxTotal):
+	case !o.inBursts() && !o.hasValidDuration(len(targets)):
 		return fmt.Errorf("%d rounds of %s for %d targets: want more than nothing, and %s at "+
 			"most in all", o.Rounds, o.For, len(targets), MaxTotal)
 	}
 	return inLab(targets)
+}
+
+func (o Options) hasValidDuration(targets int) bool {
+	if o.For <= 0 || o.WarmUp < 0 || o.Rounds < 1 {
+		return false
+	}
+	return (o.WarmUp+o.For)*time.Duration(o.Rounds*targets) <= MaxTotal
 }
 
 func inLab(targets []netip.AddrPort) error {
