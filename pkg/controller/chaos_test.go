@@ -179,6 +179,9 @@ func (c *chaos) act() {
 	default:
 		fresh := c.randomService(name, key)
 		svc.Spec, svc.Annotations = fresh.Spec, fresh.Annotations
+		if svc.Spec.Type != corev1.ServiceTypeLoadBalancer {
+			svc.Status.LoadBalancer.Ingress = nil // as the API server does
+		}
 		if _, err := c.core.CoreV1().Services("default").Update(c.ctx, svc, metav1.UpdateOptions{}); err != nil && !apierrors.IsConflict(err) {
 			c.Error(err)
 		}
