@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
@@ -38,6 +39,8 @@ type Info struct {
 	Isolated      bool `json:"isolated,omitempty"`
 	// Cilium has the settings of that network plugin, if the node has it.
 	Cilium model.Cilium `json:"cilium,omitzero"`
+	// Problems are what the speaker reports to people. A new warning belongs here, and needs no field of its own.
+	Problems []reason.Problem `json:"problems,omitempty"`
 	// LastingError is the error with which the speaker's reconciles keep failing.
 	LastingError string `json:"lastingError,omitempty"`
 	// Bound has the VIPs that the node has bound, or is nil if the speaker does not tell. The election fills it in at each

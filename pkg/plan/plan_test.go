@@ -208,7 +208,7 @@ func TestUnsuitableNodesAreNoCandidates(t *testing.T) {
 		"silent": "no speaker runs there", "excluded": labelExclude, "elsewhere": "spec.nodeSelector of VIPPool lab",
 		"unfit": "could not program", "remote": "no interface is in the network", "unready": "not Ready",
 	} {
-		if !strings.Contains(got.Excluded[name].Sentence, reason) {
+		if !strings.Contains(got.Excluded[name].Sentence(), reason) {
 			t.Errorf("%s is excluded because %q, want %q", name, got.Excluded[name], reason)
 		}
 	}

@@ -127,7 +127,7 @@ func TestAddressesOfRoutersAndNetworksAreRefused(t *testing.T) {
 		var rows table
 		rows.begin([]*v1alpha1.VIP{vip})
 		o.fill(&rows, []plan.NodeInfo{nodeInfo}, new(fabric).List(), nil, time.Now())
-		if r := rows.rows[0]; r.admitted() != (test.owner == "") || !strings.Contains(r.refusal.Sentence, test.owner) {
+		if r := rows.rows[0]; r.admitted() != (test.owner == "") || !strings.Contains(r.refusal.Sentence(), test.owner) {
 			t.Errorf("%+v: refused: %v", test, r.refusal)
 		}
 	}

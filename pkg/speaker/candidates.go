@@ -114,7 +114,7 @@ func (s *Speaker) electionVIP(r *row, livenessLink string) election.VIP {
 	}
 	vip := election.VIP{
 		Name: r.vip.Name, Candidates: candidacy.Nodes, Weights: candidacy.Weights, OnlyCandidate: candidacy.IsOnly(s.config.Node),
-		LeaveReason: r.candidacy.Excluded[s.config.Node].Sentence, MoveTo: r.vip.Annotations[v1alpha1.AnnotationMoveTo],
+		LeaveReason: r.candidacy.Excluded[s.config.Node].Sentence(), MoveTo: r.vip.Annotations[v1alpha1.AnnotationMoveTo],
 		Link: link, LinkDown: err != nil, NoCarrier: s.lacksCarrier(link), SeparateLink: err == nil && link != livenessLink,
 	}
 	if r.gatewayOutage.keeps && !slices.Contains(vip.Candidates, s.config.Node) {

@@ -10,7 +10,7 @@ import (
 func TestStepsSpeakOfHostsAndKeepTheirNames(t *testing.T) {
 	found := reason.KernelLacks.For("node-1")
 	result := forHosts(connectivity.Result{Paths: []connectivity.Path{{Service: "file/web", Steps: []connectivity.Step{
-		{Cause: found.Sentence, Remedy: "kubectl fairlead why has the details"},
+		{Cause: found.Sentence(), Remedy: "kubectl fairlead why has the details"},
 	}}}})
 	want := connectivity.Step{
 		Cause: "the kernel of host node-1 lacks what fairlead-lb has planned", Remedy: "fairlead-lb status has the details",

@@ -267,7 +267,6 @@ func (p *Problems) checkCombinations(path string, frontend v1alpha1.Frontend) {
 	port := compat.Of(&frontend)
 	for _, rule := range port.Rules(compat.Refused) {
 		found := port.Explain(rule)
-		found.Remedy = rule.InFile.Remedy
-		p.Add(path+"."+rule.InFile.Field, "%s", reason.ForHosts(found.String()))
+		p.Add(path+"."+rule.InFile.Field, "%s: %s", found.In(reason.OnHosts).Sentence(), rule.InFile.Remedy)
 	}
 }

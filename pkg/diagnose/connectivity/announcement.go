@@ -101,9 +101,9 @@ func (j *judge) routersStep() Step {
 	if len(j.Announcers) == 0 {
 		found := j.verdict()
 		if problem := j.routeProblem(); problem != "" && !j.Verdict.Found() {
-			found.Sentence = problem
+			found = reason.RouteProblem.For(problem)
 		} else if !j.Verdict.Found() {
-			found.Sentence = reason.NoRoute.Sentence
+			found = reason.NoRoute.Quoting(reason.NoRoute.For().Sentence(), found.Remedy())
 		}
 		return newStep(stepRouters, Broken, "no router was sent the route").because(found)
 	}

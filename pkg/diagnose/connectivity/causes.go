@@ -17,8 +17,7 @@ import (
 func (j *judge) whyExcluded(t *probedBackend) reason.Finding {
 	if t.worst.Outcome != Unhealthy && t.byNode[t.node].Outcome == Answered {
 		found := j.whyFails(t, t.fails[0], t.worst)
-		found.Sentence = "health checks come from the nodes: " + found.Sentence
-		return found
+		return found.Reason.Quoting("health checks come from the nodes: "+found.Sentence(), found.Remedy())
 	}
 	return reason.FailsCheck.For(t.name())
 }
@@ -170,7 +169,7 @@ func (j *judge) nextHolderSteps() []Step {
 		return []Step{newStep(stepNextHolder, Warning, "%s: %s", j.Client, seen).because(found)}
 	}
 	if rules := j.firewallRulesStep(j.Client, port); rules.State == Broken && j.firewallRulesStep(j.Holder, j.ports[j.serving[0]]).State != Broken {
-		return warn(rules.Seen, reason.Finding{Sentence: rules.Cause, Remedy: rules.Remedy})
+		return warn(rules.Seen, rules.found)
 	}
 	if len(j.nodesWithFullConntrack(j.Client)) > 0 {
 		return nil // step conntrack tells it

@@ -44,8 +44,7 @@ func (j *judge) ownGatewayStep(node string, _ *PortFindings) Step {
 	switch {
 	case slices.Contains(j.Speakers[node].UnreachableGateways, string(gateway)):
 		found := reason.GatewayUnreachable.For(gateway)
-		found.Sentence = "node " + node + ": " + found.Sentence
-		return newStep("", Broken, "gateway %s answers neither ARP nor NDP", gateway).because(found)
+		return newStep("", Broken, "gateway %s answers neither ARP nor NDP", gateway).becauseOn(node, found)
 	case j.Speakers[node].Isolated || route == ReturnRoute{}:
 		return newStep("", Untried, "the route of answers is unknown")
 	case route.Gateway != want.WithZone(""):

@@ -178,9 +178,8 @@ func (j *judge) livenessSteps() []Step {
 		info := j.Speakers[node]
 		if info.UnheardCount > 0 && (j.vipByNode[node] != nil || slices.Contains(info.Unheard, j.Holder)) {
 			found := reason.Unheard.For(listNames(info.Unheard), info.LivenessPort)
-			found.Sentence = "node " + node + ": " + found.Sentence
 			return []Step{newStep(stepLiveness, Warning, "%s misses %d of the running speakers on UDP port %d", node,
-				info.UnheardCount, info.LivenessPort).because(found)}
+				info.UnheardCount, info.LivenessPort).becauseOn(node, found)}
 		}
 	}
 	return nil

@@ -20,7 +20,7 @@ func (j *judge) relaySteps() []Step {
 		found := reason.ForRelayProblem(problem)
 		switch {
 		case problem == model.RelayStopping:
-			return newStep("", Warning, "%s", found.Sentence).because(found)
+			return newStep("", Warning, "%s", found.Sentence()).because(found)
 		case problem != "":
 			return newStep("", Broken, "nothing writes the header").because(found)
 		case port.RelayResets > 0:

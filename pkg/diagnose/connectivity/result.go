@@ -115,6 +115,8 @@ type Step struct {
 	// Backend is an address with a port, and Pod its pod.
 	Backend string `json:"backend,omitempty"`
 	Pod     string `json:"pod,omitempty"`
+
+	found reason.Finding // behind Cause and Remedy
 }
 
 func newStep(name string, state State, format string, args ...any) Step {
@@ -122,7 +124,16 @@ func newStep(name string, state State, format string, args ...any) Step {
 }
 
 func (s Step) because(found reason.Finding) Step {
-	s.Cause, s.Remedy = found.Sentence, found.Remedy
+	s.found = found
+	s.Cause = found.Sentence()
+	s.Remedy = found.Remedy()
+	return s
+}
+
+// becauseOn is for a finding that does not name its node.
+func (s Step) becauseOn(node string, found reason.Finding) Step {
+	s = s.because(found)
+	s.Cause = "node " + node + ": " + s.Cause
 	return s
 }
 
@@ -218,12 +229,12 @@ func (w *Target) verdict() reason.Finding {
 		found = reason.NotAnnounced.For()
 	}
 	// The text of a condition ends with its remedy.
-	if at := strings.LastIndex(found.Sentence, ": "); at > 0 && found.Remedy == "" &&
+	if at := strings.LastIndex(found.Sentence(), ": "); at > 0 && found.Remedy() == "" &&
 		(found.Reason.Remedy != "" || found.Reason == reason.NoCandidate) {
-		found.Sentence, found.Remedy = found.Sentence[:at], found.Sentence[at+len(": "):]
+		found = found.Reason.Quoting(found.Sentence()[:at], found.Sentence()[at+len(": "):])
 	}
-	if found.Remedy == "" {
-		found.Remedy = "kubectl fairlead why has the details"
+	if found.Remedy() == "" {
+		found = found.Reason.Quoting(found.Sentence(), "kubectl fairlead why has the details")
 	}
 	return found
 }

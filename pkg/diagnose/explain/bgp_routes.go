@@ -40,7 +40,7 @@ func (c *Cluster) addAnnouncers(a *Answer, vip *v1alpha1.VIP, candidacy plan.Can
 	if a.bgpOnly {
 		for _, node := range slices.Sorted(maps.Keys(candidacy.Excluded)) {
 			if _, announces := candidacy.Ranks[node]; !announces {
-				text := cmp.Or(c.speakerProblem(node), candidacy.Excluded[node].Sentence)
+				text := cmp.Or(c.speakerProblem(node), candidacy.Excluded[node].Sentence())
 				a.Excluded = append(a.Excluded, Exclusion{node, text})
 			}
 		}
@@ -66,7 +66,7 @@ func (c *Cluster) addAnnouncers(a *Answer, vip *v1alpha1.VIP, candidacy plan.Can
 			}
 		}
 		if candidacy.Ranks[node] > 0 {
-			announcer.Reserve = candidacy.Excluded[node].Sentence
+			announcer.Reserve = candidacy.Excluded[node].Sentence()
 		}
 		if len(routers) > 0 {
 			a.Announced = append(a.Announced, announcer)

@@ -211,7 +211,7 @@ func (c *Cluster) exclusionReason(vip *v1alpha1.VIP, node string) string {
 	case found.Reason == reason.Rests:
 		return ""
 	}
-	return found.Sentence
+	return found.Sentence()
 }
 
 // CheckMove returns an error with the reason if a VIP cannot move to a node now.

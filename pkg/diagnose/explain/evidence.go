@@ -26,7 +26,7 @@ func (c *Cluster) doubtAbout(vip *v1alpha1.VIP, byStatus reason.Finding) reason.
 	case !known || !vip.Spec.OnLAN() || heartbeat.Info.ShuttingDown:
 		return reason.Finding{}
 	case !c.live[node] && byStatus.Reason == reason.NoCandidate:
-		return reason.Unconfirmed.As(reason.Unconfirmed.For(node, c.speakerProblem(node)).Sentence + "; " + byStatus.String())
+		return reason.Unconfirmed.As(reason.Unconfirmed.For(node, c.speakerProblem(node)).Sentence() + "; " + byStatus.String())
 	case !c.live[node], heartbeat.Restarting && c.facts.Now.Sub(heartbeat.Renewed) > evidenceLasts:
 		return reason.Unconfirmed.For(node, c.speakerProblem(node))
 	case heartbeat.Info.LastingError != "" && c.holderLacks(vip) && byStatus.Reason != reason.Taken:

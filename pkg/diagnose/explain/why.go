@@ -217,7 +217,7 @@ func (c *Cluster) nodesWithFailedTunnels(vip *v1alpha1.VIP) (out []Exclusion) {
 func (c *Cluster) addCandidates(a *Answer, vip *v1alpha1.VIP) {
 	candidacy := c.candidates[vip.Name]
 	for _, node := range election.TakeoverOrder(c.vips, c.holders, c.live, vip.Name) {
-		drawback := candidacy.Excluded[node].Sentence
+		drawback := candidacy.Excluded[node].Sentence()
 		if drawback == "" && c.facts.Heartbeats[node].Restarting {
 			drawback = c.speakerProblem(node)
 		} else if drawback == "" && c.facts.Heartbeats[node].Info.Spare {

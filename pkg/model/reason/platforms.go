@@ -8,16 +8,19 @@ const (
 
 // What platforms do to pools and VIPs.
 var (
-	TalosMayTake = &Reason{Sentence: "Talos gives kubelet and etcd the lowest address of a node, and %s is below that of node %s",
-		Remedy: "unless you have done so, " + excludeOnTalos}
-	KubeletTook = &Reason{Sentence: "the Node has VIP %s as its address, where the ports of kubelet and etcd are closed",
-		Remedy: "start kubelet with --node-ip, or on Talos " + excludeOnTalos}
-	OnlyNodeAddresses = &Reason{Sentence: "no Service gets %s, which belongs to nodes",
+	TalosMayTake = &Reason{Code: "TalosMayTake",
+		Sentence: "Talos gives kubelet and etcd the lowest address of a node, and %s is below that of node %s",
+		Remedy:   "unless you have done so, " + excludeOnTalos}
+	KubeletTook = &Reason{Code: "KubeletTook",
+		Sentence: "the Node has VIP %s as its address, where the ports of kubelet and etcd are closed",
+		Remedy:   "start kubelet with --node-ip, or on Talos " + excludeOnTalos}
+	OnlyNodeAddresses = &Reason{Code: "OnlyNodeAddresses", Sentence: "no Service gets %s, which belongs to nodes",
 		Remedy: "take unused addresses, or leave it to kube-proxy by spec.externalIPs of the Services"}
-	OutsideNetworks = &Reason{Sentence: "%s is in no network of a node",
+	OutsideNetworks = &Reason{Code: "OutsideNetworks", Sentence: "%s is in no network of a node",
 		Remedy: "check spec.addresses; " + forFloatingIP + ", and name the interface in spec.interfaces"}
-	UnreportedInterfaces = &Reason{Sentence: "no node reports a network on %s",
+	UnreportedInterfaces = &Reason{Code: "UnreportedInterfaces", Sentence: "no node reports a network on %s",
 		Remedy: "check spec.interfaces; speakers report an interface without a network only once a VIP needs it"}
-	NoCommonLink = &Reason{Sentence: "the address is in no network of holder %s, and other nodes do not reach it by ARP or NDP",
-		Remedy: forFloatingIP + "; otherwise check the VLAN and the switch"}
+	NoCommonLink = &Reason{Code: "NoCommonLink",
+		Sentence: "the address is in no network of holder %s, and other nodes do not reach it by ARP or NDP",
+		Remedy:   forFloatingIP + "; otherwise check the VLAN and the switch"}
 )

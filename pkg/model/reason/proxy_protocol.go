@@ -16,30 +16,34 @@ const (
 
 // Why a node writes no headers of the PROXY protocol. It gets a VIP that needs them only if no other node is left.
 var (
-	NoRelay       = &Reason{Sentence: "no relay for the PROXY protocol runs there", Remedy: addRelay}
-	RelayStopping = &Reason{Sentence: "its relay for the PROXY protocol is stopping, and has no successor", Remedy: lookAtRelay}
-	RelaySilent   = &Reason{Sentence: "its relay for the PROXY protocol does not answer", Remedy: lookAtRelay}
-	RelayIsolated = &Reason{Sentence: "isolated datapaths have no relay for the PROXY protocol",
+	NoRelay       = &Reason{Code: "NoRelay", Sentence: "no relay for the PROXY protocol runs there", Remedy: addRelay}
+	RelayStopping = &Reason{Code: "RelayStopping", Sentence: "its relay for the PROXY protocol is stopping, and has no successor",
+		Remedy: lookAtRelay}
+	RelaySilent   = &Reason{Code: "RelaySilent", Sentence: "its relay for the PROXY protocol does not answer", Remedy: lookAtRelay}
+	RelayIsolated = &Reason{Code: "RelayIsolated", Sentence: "isolated datapaths have no relay for the PROXY protocol",
 		Remedy: "run the speakers with --placement=host"}
-	RelayUnknown = &Reason{Sentence: "its speaker is too old for the PROXY protocol", Remedy: "finish the upgrade"}
+	RelayUnknown = &Reason{Code: "RelayUnknown", Sentence: "its speaker is too old for the PROXY protocol",
+		Remedy: "finish the upgrade"}
 )
 
 // Why no node writes the headers for a port.
 var (
 	// The detail of NoHeader is a remark of a speaker, which has its remedy.
-	NoHeader = &Reason{v1alpha1.VIPReasonNoRelay, refusing, "%s", ""}
+	NoHeader = &Reason{Code: v1alpha1.VIPReasonNoRelay, Effect: refusing, Sentence: "%s"}
 	// The detail of NoRelayAnywhere is a node with its reason.
-	NoRelayAnywhere = &Reason{Sentence: "node %s: %s"}
-	RelayPortTaken  = &Reason{Sentence: "the relay for the PROXY protocol needs port %d/TCP of the address, which is a frontend",
-		Remedy: "use another port, or another address"}
-	NoVersion = &Reason{Sentence: "it needs a header of the PROXY protocol, and the VIP names no version",
+	NoRelayAnywhere = &Reason{Code: "NoRelayAnywhere", Sentence: "node %s: %s"}
+	RelayPortTaken  = &Reason{Code: "RelayPortTaken",
+		Sentence: "the relay for the PROXY protocol needs port %d/TCP of the address, which is a frontend",
+		Remedy:   "use another port, or another address"}
+	NoVersion = &Reason{Code: "NoVersion", Sentence: "it needs a header of the PROXY protocol, and the VIP names no version",
 		Remedy: "for backends of the kinds Nodes and Static set spec.proxyProtocol of the VIPPool; otherwise apply manifests/crds"}
 )
 
 // PastPolicies is no fault, but an owner who relies on a default deny must hear of it. Kubernetes always admits a node
 // to its own pods.
-var PastPolicies = &Reason{Sentence: "no NetworkPolicy keeps clients from ports with the PROXY protocol, not even a default " +
-	"deny, because the relay always reaches the pods of its own node",
+var PastPolicies = &Reason{Code: "RelayBypassesPolicies",
+	Sentence: "no NetworkPolicy keeps clients from ports with the PROXY protocol, not even a default " +
+		"deny, because the relay always reaches the pods of its own node",
 	Remedy: "limit them by spec.loadBalancerSourceRanges"}
 
 // OpenRelay finds a port of a VIP at which the relay takes all clients to pods. service is "namespace/name", or "" for any.

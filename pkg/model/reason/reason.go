@@ -1,6 +1,7 @@
 // Package reason lists why an address does not answer, and why a node does not serve it. Each reason is
-// declared once, with its sentence and its remedy. Speakers, the controller, the plugin of kubectl and
-// fairlead-lb take their words from the list, and Judge gives all of them the same verdict.
+// declared once, with its code, its severity, its sentence and its remedy. A Finding is a reason with its arguments, and
+// becomes text only when it is printed. Speakers, the controller, the plugin of kubectl and fairlead-lb take their
+// words from the list, and Judge gives all of them the same verdict.
 package reason
 
 import (
@@ -11,45 +12,89 @@ import (
 
 // Reason is an entry of the list.
 type Reason struct {
-	// Code is the reason of conditions and events. Several entries may have one code.
-	Code string
+	// Code names the reason in JSON, conditions and events. Entries for one reason of a condition share their code.
+	Code     string
+	Severity Severity
 	// Effect follows the address in a verdict, as in "192.0.2.1 does not answer".
 	Effect string
-	// Sentence and Remedy are formats, and share the arguments of For.
+	// Sentence and Remedy are formats for Wording.Sprintf, and share the arguments of For.
 	Sentence, Remedy string
 }
 
-// Finding is a reason with its details. The zero Finding means that nothing was found.
+// Finding is a reason with its arguments. Findings can be compared by ==. The zero Finding means that nothing was found.
 type Finding struct {
-	Reason           *Reason
-	Sentence, Remedy string
+	Reason  *Reason
+	details any // nil, arguments or quotation
+	wording Wording
 }
 
-// For fills in the details.
-func (r *Reason) For(details ...any) Finding {
-	found := Finding{r, r.Sentence, r.Remedy}
-	if len(details) > 0 {
-		const between = "\x00\x00"
-		text := fmt.Sprintf(r.Sentence+between+r.Remedy, details...)
-		at := strings.LastIndex(text, between)
-		found.Sentence, found.Remedy = text[:at], text[at+len(between):]
-	}
-	return found
-}
+// quotation is a text that another program has written.
+type quotation struct{ sentence, remedy string }
+
+// For returns a finding with arguments. An argument may be another Finding.
+func (r *Reason) For(args ...any) Finding { return Finding{Reason: r, details: pack(args)} }
 
 // As returns a finding whose text comes from elsewhere, and has its remedy: from the kernel, a
 // heartbeat or a condition.
-func (r *Reason) As(text string) Finding { return Finding{Reason: r, Sentence: text} }
+func (r *Reason) As(text string) Finding { return r.Quoting(text, "") }
+
+// Quoting is like As, for a text whose remedy is known.
+func (r *Reason) Quoting(sentence, remedy string) Finding {
+	return Finding{Reason: r, details: quotation{sentence, remedy}}
+}
 
 // Found reports whether the finding has a reason.
 func (f Finding) Found() bool { return f.Reason != nil }
 
+// Code returns the code of the reason, or "".
+func (f Finding) Code() string {
+	if !f.Found() {
+		return ""
+	}
+	return f.Reason.Code
+}
+
+// In returns a finding that prints itself in a wording.
+func (f Finding) In(wording Wording) Finding {
+	f.wording = wording
+	return f
+}
+
+// Sentence says what was found.
+func (f Finding) Sentence() string {
+	sentence, _ := f.print()
+	return sentence
+}
+
+// Remedy says what to do. It may be empty.
+func (f Finding) Remedy() string {
+	_, remedy := f.print()
+	return remedy
+}
+
 // String returns the sentence and the remedy.
 func (f Finding) String() string {
-	if f.Remedy == "" {
-		return f.Sentence
+	sentence, remedy := f.print()
+	if remedy == "" {
+		return sentence
 	}
-	return f.Sentence + ": " + f.Remedy
+	return sentence + ": " + remedy
+}
+
+func (f Finding) print() (sentence, remedy string) {
+	if !f.Found() {
+		return "", ""
+	}
+	switch details := f.details.(type) {
+	case nil:
+		return f.wording.Choose(f.Reason.Sentence), f.wording.Choose(f.Reason.Remedy)
+	case quotation:
+		return details.sentence, details.remedy
+	}
+	const between = "\x00\x00" // one format, because the remedy takes the arguments that the sentence leaves
+	text := f.wording.Sprintf(f.Reason.Sentence+between+f.Reason.Remedy, unpack(f.details)...)
+	at := strings.LastIndex(text, between)
+	return text[:at], text[at+len(between):]
 }
 
 // Err returns the finding as an error, or nil if nothing was found.

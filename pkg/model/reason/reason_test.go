@@ -14,8 +14,8 @@ import (
 
 func TestDetailsStayInTheirPart(t *testing.T) {
 	found := NoPod.For(" 100%s\x00\x00", "app=web")
-	if found.Sentence != "no backend is ready 100%s\x00\x00" || !strings.HasPrefix(found.Remedy, `start pods with spec.selector "app=web"`) {
-		t.Errorf("the sentence is %q, and the remedy %q", found.Sentence, found.Remedy)
+	if found.Sentence() != "no backend is ready 100%s\x00\x00" || !strings.HasPrefix(found.Remedy(), `start pods with spec.selector "app=web"`) {
+		t.Errorf("the sentence is %q, and the remedy %q", found.Sentence(), found.Remedy())
 	}
 }
 

@@ -107,7 +107,7 @@ func TestNoNodeTakesTheAddressOfAHostByBGP(t *testing.T) {
 	}
 	for _, o := range r.nodes {
 		if found := o.findings[vip4]; !r.denied[o] ||
-			!strings.Contains(found.Sentence, "host "+hostMAC+" uses it (heard on eth0 of node n1)") {
+			!strings.Contains(found.Sentence(), "host "+hostMAC+" uses it (heard on eth0 of node n1)") {
 			t.Errorf("%s found %q, and programs the VIP: %t", o.config.Node, found, !r.denied[o])
 		}
 	}

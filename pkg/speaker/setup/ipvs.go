@@ -58,7 +58,7 @@ func (l *Layers) runChecks(checks sysctl.Config, m *modules) []sysctl.Finding {
 			finding.State = sysctl.Note
 			finding.Detail += ", so this node serves only VIPs with forwarding ServiceProxy"
 		case finding.What == itemIPVS && l.noIPVS:
-			finding.State, finding.Remedy = sysctl.Note, plan.DescribeMissingModule(l.MissingModule()).Remedy
+			finding.State, finding.Remedy = sysctl.Note, plan.DescribeMissingModule(l.MissingModule()).Remedy()
 			finding.Detail = "the kernel has no IPVS (module ip_vs), so this node serves only VIPs with forwarding ServiceProxy"
 		case finding.What == itemNFTables:
 			blameModules(finding, refusal, m)

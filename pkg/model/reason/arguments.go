@@ -1,0 +1,55 @@
+package reason
+
+import (
+	"fmt"
+	"slices"
+)
+
+// arguments is a linked list of values. Unlike a slice it can be compared by ==, which the speaker does with its rows.
+type arguments struct {
+	first any // a word or a Finding
+	rest  any // nil or arguments
+}
+
+// word is an argument as text. It fits any verb, because a number that comes from a heartbeat is text, too.
+type word string
+
+// Format implements fmt.Formatter.
+func (w word) Format(to fmt.State, verb rune) {
+	if verb == 'q' {
+		fmt.Fprintf(to, "%q", string(w))
+		return
+	}
+	fmt.Fprint(to, string(w))
+}
+
+func pack(args []any) (list any) {
+	for _, arg := range slices.Backward(args) {
+		switch arg := arg.(type) {
+		case Finding:
+			list = arguments{arg, list}
+		case *Error:
+			list = arguments{arg.Finding, list}
+		case string:
+			list = arguments{word(arg), list}
+		default:
+			list = arguments{word(fmt.Sprint(arg)), list}
+		}
+	}
+	return list
+}
+
+func unpack(list any) (args []any) {
+	for item, more := list.(arguments); more; item, more = item.rest.(arguments) {
+		args = append(args, item.first)
+	}
+	return args
+}
+
+// Arguments returns the arguments of For as text.
+func (f Finding) Arguments() (texts []string) {
+	for _, arg := range unpack(f.details) {
+		texts = append(texts, f.wording.Sprintf("%s", arg))
+	}
+	return texts
+}
