@@ -61,7 +61,7 @@ func (c *Content) CheckCommands() error {
 func (h *Host) State(vip string) lbyaml.State {
 	isBound := h.Speaker.BoundOn(vip) != ""
 	switch role := h.Elector.Role(vip); {
-	case role == leaseless.Unfit:
+	case role == leaseless.Unfit, role == leaseless.Failing:
 		return lbyaml.Fault
 	case role == leaseless.Holder && isBound:
 		return lbyaml.Master

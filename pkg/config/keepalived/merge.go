@@ -138,6 +138,7 @@ func (c *converter) setElection(vip *lbVIP, members []member) {
 	vip.Priorities = map[string]int{}
 	vip.HostChecks = c.mergeActions(members, func(m member) []action { return m.checks })
 	vip.Notify = c.mergeActions(members, func(m member) []action { return m.notify })
+	vip.RequireHostChecks = slices.ContainsFunc(vip.HostChecks, func(check action) bool { return check.Weight == 0 })
 	weighted := slices.ContainsFunc(vip.HostChecks, func(check action) bool { return check.Weight != 0 })
 	for _, m := range members {
 		vip.Hosts = append(vip.Hosts, m.host)

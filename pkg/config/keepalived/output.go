@@ -27,6 +27,7 @@ type lbVIP struct {
 	Priorities          map[string]int `yaml:"priorities,flow,omitempty"`
 	Preempt             bool           `yaml:"preempt,omitempty"`
 	PreemptDelaySeconds int            `yaml:"preemptDelaySeconds,omitempty"`
+	RequireHostChecks   bool           `yaml:"requireHostChecks,omitempty"`
 	HostChecks          []action       `yaml:"hostChecks,omitempty"`
 	Notify              []action       `yaml:"notify,omitempty"`
 	OpenPorts           bool           `yaml:"openPorts,omitempty"`

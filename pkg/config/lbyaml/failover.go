@@ -20,6 +20,9 @@ type Failover struct {
 	PreemptDelay time.Duration
 	Checks       []HostCheck
 	Notify       []Notification
+	// RequireChecks lets a host that fails a check without a weight neither take nor keep the VIP. The tag keeps the
+	// digest of a file without the setting as released hosts compute it.
+	RequireChecks bool `json:",omitempty"`
 }
 
 // fileFailover has the fields of a VIP that become its Failover.
@@ -28,6 +31,7 @@ type fileFailover struct {
 	Preempt             bool               `json:"preempt"`
 	PreemptDelaySeconds int32              `json:"preemptDelaySeconds"`
 	HostChecks          []fileHostCheck    `json:"hostChecks"`
+	RequireHostChecks   bool               `json:"requireHostChecks"`
 	Notify              []fileNotification `json:"notify"`
 }
 
@@ -35,7 +39,7 @@ type fileFailover struct {
 func (f fileFailover) usedFields() []string {
 	used := map[string]bool{
 		"priorities": len(f.Priorities) > 0, "preempt": f.Preempt, "preemptDelaySeconds": f.PreemptDelaySeconds > 0,
-		"hostChecks": len(f.HostChecks) > 0, "notify": len(f.Notify) > 0,
+		"hostChecks": len(f.HostChecks) > 0, "requireHostChecks": f.RequireHostChecks, "notify": len(f.Notify) > 0,
 	}
 	maps.DeleteFunc(used, func(_ string, isUsed bool) bool { return !isUsed })
 	return slices.Sorted(maps.Keys(used))
@@ -47,6 +51,7 @@ func addFailoverFields(vip, healthCheck *schema) {
 		"priorities":          {Type: "object", AdditionalProperties: wholeNumber(1, 255)},
 		"preempt":             {Type: "boolean"},
 		"preemptDelaySeconds": wholeNumber(0, 1000),
+		"requireHostChecks":   {Type: "boolean"},
 		"movesWith":           {Type: "string"},
 		"hostChecks":          {Type: "array", Items: hostCheckSchema(healthCheck), MaxItems: new(maxCommands)},
 		"notify":              {Type: "array", Items: notificationSchema(), MaxItems: new(maxCommands)},
@@ -146,6 +151,10 @@ func (f *HostFile) addFollower(p *Problems, vip fileVIP, byAddr map[netip.Addr]*
 func (f *HostFile) parseFailover(p *Problems, vip fileVIP) Failover {
 	out := Failover{
 		Priorities: f.parsePriorities(p, vip), Preempt: vip.Preempt, PreemptDelay: seconds(vip.PreemptDelaySeconds),
+		RequireChecks: vip.RequireHostChecks,
+	}
+	if vip.RequireHostChecks && !slices.ContainsFunc(vip.HostChecks, func(c fileHostCheck) bool { return c.Weight == 0 }) {
+		p.addNote(vip.path+".requireHostChecks", "no check can make a host give up %s: add an entry of hostChecks without a weight", vip.addr)
 	}
 	if vip.PreemptDelaySeconds > 0 && !vip.Preempt {
 		p.addNote(vip.path+".preemptDelaySeconds", "the field has no effect: add preempt: true")

@@ -20,8 +20,8 @@
 //
 // Settings.FailoverTimeout lengthens all times for which a holder may be silent.
 //
-// There is no quorum: with two hosts, the survivor must serve alone. A split brain damages nothing, because a load
-// balancer stores nothing. If the LAN splits, each side has a holder. Two hosts may keep a VIP for good in one case:
+// There is no quorum: with two hosts, the survivor must serve alone. If the LAN splits, each side has a holder, so
+// a server that stores data needs its own fencing. Two hosts may keep a VIP for good in one case:
 // the LAN was split, and a firewall has dropped all messages between the hosts since their processes started.
 //
 // Type state has the rules, without a socket, a lock or a clock. Elector connects a state with the

@@ -30,7 +30,8 @@ func (s *state) beginMove(now election.Instant, name string, v *vip, out *step) 
 
 // releaseIfIneligible lets go of a VIP without a successor, unless the host may soon serve it again.
 func (s *state) releaseIfIneligible(now election.Instant, name string, v *vip) {
-	if why := s.whyIneligible(name, v); why != "" && !s.stopping && !v.carrier.lost {
+	awaitsSuccessor := s.stopping && !s.reports[v.leader].Required
+	if why := s.whyIneligible(name, v); why != "" && !awaitsSuccessor && !v.carrier.lost {
 		s.release(now, name, v, why)
 	}
 }
@@ -188,20 +189,22 @@ func (s *state) whyNoMove(now election.Instant, name string, v *vip, host string
 	theirs, _ := ratingOf(name, v, p)
 	mine, report := s.ownRating(v), p.heartbeat.Reports[v.leader]
 	switch {
-	case !s.canTake(now, name, v, host):
-		return "see the log of " + host
 	case report.Fault && mine.health != faulty:
 		return "its " + report.Failure
+	case !s.canTake(now, name, v, host):
+		return "see the log of " + host
 	case s.preempts(v, mine, theirs, p.heartbeat.File == s.digest):
 		return "with preempt the VIP would return: stop fairlead-lb on this host, or prefer " + host + " in the file"
 	}
 	return ""
 }
 
-// canHandOver reports whether a peer could take a VIP of the host.
+// canHandOver reports whether a peer could take a VIP of the host, now or when its required checks pass. In the
+// second case the VIP must not stay bound for the next process either: the peer would take it, and two hosts would answer.
 func (s *state) canHandOver() bool {
 	return slices.ContainsFunc(s.names, func(name string) bool {
 		v := s.vips[name]
-		return v.held && s.successor(name, v, anyPeer) != ""
+		mayRecover := slices.ContainsFunc(s.living, func(p living) bool { return p.heartbeat.Reports[v.leader].Required })
+		return v.held && (mayRecover || s.successor(name, v, anyPeer) != "")
 	})
 }

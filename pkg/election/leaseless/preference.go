@@ -46,7 +46,16 @@ type Report struct {
 	Fault bool `json:"fault,omitempty"`
 	// Pending says that a check has no result yet.
 	Pending bool `json:"pending,omitempty"`
+	// Required says that the host may have the VIP only while its checks without a weight pass.
+	Required bool `json:"required,omitempty"`
 }
+
+// forbidsTaking reports whether the checks keep a host from becoming the holder.
+func (r Report) forbidsTaking() bool { return r.Required && (r.Fault || r.Pending) }
+
+// forbidsKeeping reports whether a holder must let go, even without a successor. A check without a result is no reason:
+// the file may just have been reloaded.
+func (r Report) forbidsKeeping() bool { return r.Required && r.Fault }
 
 // health says how well a host can serve a VIP. Lower is better.
 type health int
@@ -102,7 +111,8 @@ func ratingOf(name string, v *vip, p living) (r rating, fit bool) {
 		r.health = degraded
 	}
 	isListed := r.position < len(v.order)
-	return r, isListed && !p.heartbeat.Stopping && !slices.Contains(p.heartbeat.FailedVIPs, name)
+	refuses := p.heartbeat.Stopping || report.forbidsTaking() || slices.Contains(p.heartbeat.FailedVIPs, name)
+	return r, isListed && !refuses
 }
 
 // preempts reports whether a host with one rating gets a VIP from a holder with another. Orders of different files

@@ -2,6 +2,7 @@ package leaseless
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -32,12 +33,15 @@ func (s site) report(host int, report Report) {
 	s.deliver(h, func() { h.state.setReports(s.time(h), map[string]Report{s.vips[0]: report}) })
 }
 
+// nobody is the host of a VIP without a holder.
+const nobody = ""
+
 // endsOn checks that only one host has the first VIP after a time.
 func (s site) endsOn(after time.Duration, host string) {
 	s.Helper()
 	_ = s.run(s.now+after, nil) // without watches there is no error
-	if got := s.holders(s.vips[0]); !slices.Equal(got, []string{host}) {
-		s.Fatalf("at %v the VIP is on %v, want %s", s.now, got, host)
+	if got := s.holders(s.vips[0]); strings.Join(got, " ") != host {
+		s.Fatalf("at %v the VIP is on %v, want [%s]", s.now, got, host)
 	}
 }
 

@@ -12,8 +12,10 @@ const (
 	Holder
 	// Standby could take the VIP.
 	Standby
-	// Unfit fails a check, lacks carrier, or cannot hold the VIP for another reason.
+	// Unfit lacks carrier, or cannot hold the VIP for another reason than a check.
 	Unfit
+	// Failing fails a check without a weight. It may still have the VIP, if no host is better.
+	Failing
 )
 
 func (s *state) role(now election.Instant, name string) Role {
@@ -25,13 +27,15 @@ func (s *state) role(now election.Instant, name string) Role {
 	switch report := s.reports[v.leader]; {
 	case v.carrier.lostAt > 0 && now >= s.leavesAt(v): // a peer may have taken the VIP
 		return Unfit
+	case report.Fault: // also as the holder, because MASTER would promote a stale replica
+		return Failing
 	case v.held && report.Pending: // after a boot a server may still start, and must not be promoted yet
 		return NoRole
 	case v.held:
 		return Holder
 	case s.stopping: // its next state is the stop
 		return NoRole
-	case isIneligible || report.Fault:
+	case isIneligible:
 		return Unfit
 	case report.Pending:
 		return NoRole

@@ -85,6 +85,7 @@ func (s *state) maybeOutdated(now election.Instant, name string, v *vip) bool {
 // whyIneligible returns why the host may not hold a VIP, or "".
 func (s *state) whyIneligible(name string, v *vip) string {
 	reason, ineligible := s.ineligible[name]
+	report := s.reports[v.leader]
 	switch {
 	case s.stopping:
 		return "its process ends"
@@ -94,6 +95,10 @@ func (s *state) whyIneligible(name string, v *vip) string {
 		return "the file lists none of its addresses for the VIP"
 	case s.isOwn(name):
 		return "another program of this host has the address"
+	case report.forbidsKeeping():
+		return "its " + report.Failure
+	case report.forbidsTaking() && !v.held:
+		return "its " + cmp.Or(report.Failure, "checks have no result yet")
 	}
 	return ""
 }

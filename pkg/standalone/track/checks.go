@@ -45,6 +45,7 @@ type Checks struct {
 
 type checkedVIP struct {
 	priority int // without weights
+	required bool
 	checks   []usedCheck
 }
 
@@ -75,7 +76,7 @@ func (c *Checks) Set(file *lbyaml.HostFile, own []netip.Addr) {
 	c.runners = map[string]*runner{}
 	c.vips = map[string]checkedVIP{}
 	for name, failover := range failoversOf(file, own) {
-		vip := checkedVIP{priority: priorityOf(failover, own)}
+		vip := checkedVIP{priority: priorityOf(failover, own), required: failover.RequireChecks}
 		for _, check := range failover.Checks {
 			vip.checks = append(vip.checks, usedCheck{check.Name, check.Weight, c.ensureRunner(check, before)})
 		}
@@ -183,7 +184,7 @@ func (c *Checks) publish() {
 
 // report applies the weights as keepalived.conf(5) describes for vrrp_script.
 func (v checkedVIP) report() leaseless.Report {
-	out := leaseless.Report{Priority: v.priority}
+	out := leaseless.Report{Priority: v.priority, Required: v.required}
 	for _, check := range v.checks {
 		switch verdict := check.runner.verdict; {
 		case !verdict.Known:

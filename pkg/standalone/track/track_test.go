@@ -76,18 +76,19 @@ func TestChecksBecomeAReport(t *testing.T) {
 	server, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer server.Close()
-	file := fileWith(t, `priorities: {192.0.2.1: 150}, hostChecks: [{name: web, port: %d, timeoutSeconds: 60},
+	file := fileWith(t, `priorities: {192.0.2.1: 150}, requireHostChecks: true,
+  hostChecks: [{name: web, port: %d, timeoutSeconds: 60},
   {command: ["false"], weight: -20, timeoutSeconds: 60}, {interface: lo, weight: 3}, {interface: none, hosts: [192.0.2.2]}]`,
 		server.Addr().(*net.TCPAddr).Port)
 	var last atomic.Pointer[leaseless.Report]
 	report := func() leaseless.Report { return *last.Load() }
 	checks := NewChecks(func(reports map[string]leaseless.Report) { last.Store(new(reports[testVIP])) })
 	checks.Set(file, own)
-	await(t, leaseless.Report{Priority: 150, Pending: true}, report)
+	await(t, leaseless.Report{Required: true, Priority: 150, Pending: true}, report)
 	stop := start(t, checks.Run)
-	await(t, leaseless.Report{Priority: 133, Failure: "check false fails: exit status 1"}, report)
+	await(t, leaseless.Report{Required: true, Priority: 133, Failure: "check false fails: exit status 1"}, report)
 	server.Close()
-	dead := leaseless.Report{Priority: 133, Fault: true, Failure: "check web fails: TCP connect: connection refused"}
+	dead := leaseless.Report{Required: true, Priority: 133, Fault: true, Failure: "check web fails: TCP connect: connection refused"}
 	await(t, dead, report)
 	stop()
 	checks.Set(file, own)

@@ -1,0 +1,71 @@
+package leaseless
+
+import (
+	"testing"
+	"time"
+)
+
+var (
+	current = Report{Required: true}
+	stale   = Report{Required: true, Fault: true, Failure: "check replica fails"}
+	booting = Report{Required: true, Pending: true}
+)
+
+func (s site) hasRole(host int, want Role) {
+	s.Helper()
+	h := s.hosts[host]
+	if got := h.state.role(s.time(h), testVIP); got != want {
+		s.Fatalf("%s has the role %v, want %v", h.name, got, want)
+	}
+}
+
+func TestAHostTakesNoVIPUntilItsRequiredChecksPass(t *testing.T) {
+	playSites(t, setup{hosts: 2}, func(s site) {
+		s.report(1, booting)
+		s.powerOff(s.hosts[0])
+		s.staysOn(5*time.Second, nobody)
+		s.report(1, stale)
+		s.staysOn(5*time.Second, nobody)
+		s.hasRole(1, Failing)
+		s.report(1, current)
+		s.endsOn(4*time.Second, "lb2")
+	})
+}
+
+func TestAHolderLetsGoOnlyWhenARequiredCheckHasFailed(t *testing.T) {
+	playSites(t, setup{hosts: 2}, func(s site) {
+		s.report(1, stale)
+		s.report(0, booting)
+		s.staysOn(3*time.Second, "lb1")
+		s.report(0, Report{Required: true, Priority: 90, Failure: "a check with a weight fails"})
+		s.staysOn(3*time.Second, "lb1")
+		s.hasRole(0, Holder)
+		s.report(0, stale)
+		s.endsOn(200*time.Millisecond, nobody)
+	})
+}
+
+func TestAStoppingHolderLeavesNoVIPBesideAStaleStandby(t *testing.T) {
+	playSites(t, setup{hosts: 2}, func(s site) {
+		s.report(0, current)
+		s.report(1, stale)
+		s.staysOn(time.Second, "lb1")
+		if !s.hosts[0].state.canHandOver() {
+			t.Fatal("the VIP would stay bound, and lb2 would take it too when it recovers")
+		}
+		s.hosts[0].state.stopping = true
+		s.endsOn(300*time.Millisecond, nobody)
+		s.staysOn(3*time.Second, nobody)
+	})
+}
+
+func TestWithoutRequiredChecksAFailingHostServesButIsNotPromoted(t *testing.T) {
+	playSites(t, setup{hosts: 2}, func(s site) {
+		s.report(1, failing)
+		s.powerOff(s.hosts[0])
+		s.endsOn(time.Second, "lb2")
+		s.hasRole(1, Failing)
+		s.report(1, Report{})
+		s.hasRole(1, Holder)
+	})
+}
