@@ -29,6 +29,9 @@ checks only the file. On a listed host, that includes the programs, users and pe
 			if err != nil {
 				return err
 			}
+			if err := content.CheckCommands(); err != nil {
+				return err
+			}
 			w := cmd.OutOrStdout()
 			for _, note := range content.Notes {
 				fmt.Fprintln(w, note)

@@ -1,16 +1,22 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
-// checkAllHealthy returns an error if the holder of a VIP fails a check, or all backends of a port do.
+// checkAllHealthy returns an error if the holder of a VIP fails a check, or all backends of a port do, or a
+// command cannot run.
 func checkAllHealthy(status standalone.Status) error {
+	if len(status.CommandErrors) > 0 {
+		return errors.New(status.CommandErrors[0])
+	}
 	bad := slices.DeleteFunc(slices.Clone(status.VIPs), func(vip standalone.VIPStatus) bool { return vip.Failing == "" })
 	if len(bad) == 0 {
 		return nil
@@ -40,6 +46,9 @@ func writeHealth(w io.Writer, status standalone.Status) error {
 		if vip.NotifyError != "" {
 			fmt.Fprintf(table, "\nThe last notification for %s: %s\n", vip.Address, vip.NotifyError)
 		}
+	}
+	if len(status.CommandErrors) > 0 {
+		fmt.Fprintf(table, "\nProblems with commands on this host:\n%s\n", strings.Join(status.CommandErrors, "\n"))
 	}
 	return table.Flush()
 }

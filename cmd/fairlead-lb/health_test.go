@@ -32,6 +32,12 @@ func TestStatusShowsChecksAndBackends(t *testing.T) {
 	}
 }
 
+func TestACommandThatCannotRunFailsTheStatus(t *testing.T) {
+	if err := checkAllHealthy(standalone.Status{CommandErrors: []string{"the cause"}}); fmt.Sprint(err) != "the cause" {
+		t.Errorf("got error %v", err)
+	}
+}
+
 func TestSystemdWaitsUntilTheHostIsReady(t *testing.T) {
 	if !strings.Contains(unit, "\nType=notify\n") {
 		t.Error("the unit does not wait")

@@ -64,7 +64,7 @@ func (c *Config) read() (*standalone.Content, error) {
 	if err != nil {
 		return nil, err
 	}
-	return content, content.CheckCommands()
+	return content, content.CheckPermissions()
 }
 
 // balancer is a running fairlead-lb.
@@ -98,6 +98,9 @@ func serve(ctx context.Context, config Config) error {
 	logger.Info("Starting fairlead-lb", "version", version.String(), "host", name, "file", content.Path, "vips", len(content.VIPs))
 	for _, note := range content.Notes {
 		logger.Info(note, "file", content.Path)
+	}
+	if err := content.CheckCommands(); err != nil {
+		logger.Error(err, "Some commands of the file will fail")
 	}
 	setup.Prepare(ctx, config.host())
 	setup.RelaxTimers()

@@ -27,7 +27,7 @@ its weight and its open connections through this host.
 
 The exit status is 1 while no host has a VIP, or while this host announces a VIP by BGP to no router.
 It is also 1 while the holder of a VIP fails a host check, all backends of a port fail their checks,
-or connections arrive at this host and get no answer.`,
+a command of the file cannot run, or connections arrive at this host and get no answer.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if output != "table" && output != "json" {

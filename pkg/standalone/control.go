@@ -28,6 +28,8 @@ type Status struct {
 	Valid bool         `json:"valid"`
 	VIPs  []VIPStatus  `json:"vips"`
 	Hosts []HostStatus `json:"hosts"`
+	// CommandErrors describe the commands of the file that this host must not or cannot run.
+	CommandErrors []string `json:"commandErrors,omitempty"`
 	// TrafficError says why the VIPs lack their traffic.
 	TrafficError string `json:"trafficError,omitempty"`
 }

@@ -148,7 +148,7 @@ func Follow(ctx context.Context, last *Content, reload <-chan os.Signal, use fun
 		if err != nil {
 			raw = []byte(err.Error()) // an editor may be replacing the file
 		}
-		isMended := refused != nil && refused.CheckCommands() == nil
+		isMended := refused != nil && refused.checkCommandsBeyond(last.HostFile) == nil
 		if bytes.Equal(raw, seen) && !isMended {
 			continue
 		}
@@ -159,13 +159,14 @@ func Follow(ctx context.Context, last *Content, reload <-chan os.Signal, use fun
 			content, err = parse(last.Path, raw)
 		}
 		if err == nil {
-			err = content.CheckCommands()
+			err = content.checkCommandsBeyond(last.HostFile)
 		}
 		if err != nil {
 			refused = content
 			content = nil
 			logger.Error(err, "Ignoring the change of the file, the last valid content stays in force")
 		} else {
+			last = content
 			logger.Info("Read the file", "vips", len(content.VIPs))
 			for _, note := range content.Notes {
 				logger.Info(note)

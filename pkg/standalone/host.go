@@ -131,6 +131,9 @@ func (h *Host) StatusWithTraffic() Status {
 
 // addHealth adds the host checks and the backends to the status of a file.
 func (h *Host) addHealth(file *Content, status *Status) {
+	if err := file.CheckCommands(); err != nil {
+		status.CommandErrors = strings.Split(err.Error(), "\n")
+	}
 	for i, vip := range file.VIPs {
 		backends, failing, err := h.backends(vip)
 		if err != nil {

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"net"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -36,24 +34,6 @@ func (c *Content) Settings() leaseless.Settings {
 		}
 	}
 	return settings
-}
-
-// CheckCommands returns an error for each command that this host must not or cannot run. A workstation runs none.
-func (c *Content) CheckCommands() error {
-	if len(c.Failovers) == 0 {
-		return nil
-	}
-	addresses, err := net.InterfaceAddrs()
-	if err != nil {
-		return fmt.Errorf("list the addresses of this host: %w", err)
-	}
-	var own []netip.Addr
-	for _, address := range addresses {
-		if prefix, err := netip.ParsePrefix(address.String()); err == nil {
-			own = append(own, prefix.Addr())
-		}
-	}
-	return track.CheckCommands(c.Path, c.HostFile, own)
 }
 
 // State returns the state of this host for a VIP, or "" while it changes. A command for Master finds the address on

@@ -48,14 +48,17 @@ type Report struct {
 	Pending bool `json:"pending,omitempty"`
 	// Required says that the host may have the VIP only while its checks without a weight pass.
 	Required bool `json:"required,omitempty"`
+	// Untested says that the only cause of Fault is commands that cannot start.
+	Untested bool `json:"-"`
 }
 
 // forbidsTaking reports whether the checks keep a host from becoming the holder.
 func (r Report) forbidsTaking() bool { return r.Required && (r.Fault || r.Pending) }
 
 // forbidsKeeping reports whether a holder must let go, even without a successor. A check without a result is no reason:
-// the file may just have been reloaded.
-func (r Report) forbidsKeeping() bool { return r.Required && r.Fault }
+// the file may just have been reloaded. Nor is a script that cannot start: a deployment breaks it on all hosts at once,
+// while their servers work.
+func (r Report) forbidsKeeping() bool { return r.Required && r.Fault && !r.Untested }
 
 // health says how well a host can serve a VIP. Lower is better.
 type health int

@@ -69,3 +69,18 @@ func TestWithoutRequiredChecksAFailingHostServesButIsNotPromoted(t *testing.T) {
 		s.hasRole(1, Holder)
 	})
 }
+
+func TestACheckThatCannotStartOnAnyHostLeavesTheVIPWhereItIs(t *testing.T) {
+	untested := stale
+	untested.Untested = true
+	playSites(t, setup{hosts: 2}, func(s site) {
+		s.report(1, untested)
+		s.staysOn(time.Second, "lb1")
+		s.report(0, untested)
+		s.staysOn(5*time.Second, "lb1")
+		s.report(1, current)
+		s.endsOn(time.Second, "lb2")
+		s.powerOff(s.hosts[1])
+		s.staysOn(5*time.Second, nobody)
+	})
+}

@@ -55,6 +55,10 @@ type usedCheck struct {
 	runner *runner
 }
 
+func (c usedCheck) hasFoundFault() bool {
+	return c.weight == 0 && c.runner.verdict.fails() && !c.runner.verdict.notStarted
+}
+
 // runner repeats one probe.
 type runner struct {
 	name    string // of the first check with the probe
@@ -199,6 +203,7 @@ func (v checkedVIP) report() leaseless.Report {
 			}
 		}
 	}
+	out.Untested = out.Fault && !slices.ContainsFunc(v.checks, usedCheck.hasFoundFault)
 	out.Priority = min(max(out.Priority, 1), 255)
 	return out
 }

@@ -148,11 +148,14 @@ func findUser(name string) (*user.User, error) {
 	return &user.User{Uid: name, Gid: name, Username: name, HomeDir: "/"}, nil
 }
 
+// startError says that a command has not run, and so has found out nothing.
+type startError struct{ error }
+
 // run runs a command until it exits. At its timeout, and when the context ends, it is killed with its children.
 func run(ctx context.Context, command lbyaml.Command, output io.Writer) error {
 	found, err := prepare(command)
 	if err != nil {
-		return err
+		return startError{err}
 	}
 	ctx, cancel := context.WithTimeout(ctx, command.Timeout)
 	defer cancel()
@@ -164,16 +167,26 @@ func run(ctx context.Context, command lbyaml.Command, output io.Writer) error {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: found.credential}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = outputGrace
-	switch err := cmd.Run(); {
+	if err := cmd.Start(); err != nil {
+		return startError{found.withRemedy(err)}
+	}
+	switch err := cmd.Wait(); {
 	case cmd.ProcessState != nil && cmd.ProcessState.Success():
 		return nil
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return fmt.Errorf("timeout after %v", command.Timeout)
-	case errors.Is(err, syscall.ENOEXEC), errors.Is(err, syscall.ENOENT):
-		return fmt.Errorf("%w: a script needs a first line such as #!/bin/sh, that interpreter, and Unix line ends", err)
-	case errors.Is(err, syscall.EPERM) && found.credential != nil:
-		return fmt.Errorf("%w: another user needs the capabilities SETUID, SETGID and KILL", err)
 	default:
 		return err
 	}
+}
+
+// withRemedy explains why the kernel has not started the program.
+func (p program) withRemedy(err error) error {
+	switch {
+	case errors.Is(err, syscall.ENOEXEC), errors.Is(err, syscall.ENOENT):
+		return fmt.Errorf("%w: a script needs a first line such as #!/bin/sh, that interpreter, and Unix line ends", err)
+	case errors.Is(err, syscall.EPERM) && p.credential != nil:
+		return fmt.Errorf("%w: another user needs the capabilities SETUID, SETGID and KILL", err)
+	}
+	return err
 }

@@ -15,10 +15,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
-// CheckCommands returns an error for each command of a file that the host with some addresses must not or cannot run.
-// A file without commands may have any permissions.
-func CheckCommands(path string, file *lbyaml.HostFile, own []netip.Addr) error {
-	var commands []lbyaml.Command
+// Commands lists the commands of a file for the host with some addresses.
+func Commands(file *lbyaml.HostFile, own []netip.Addr) (commands []lbyaml.Command) {
 	failovers := failoversOf(file, own)
 	for _, vip := range slices.Sorted(maps.Keys(failovers)) {
 		for _, check := range failovers[vip].Checks {
@@ -30,15 +28,25 @@ func CheckCommands(path string, file *lbyaml.HostFile, own []netip.Addr) error {
 			commands = append(commands, notification.Command)
 		}
 	}
+	return commands
+}
+
+// CheckFile returns an error if others could change the commands of a file. A file without commands may have any permissions.
+func CheckFile(path string, commands []lbyaml.Command) error {
 	if len(commands) == 0 {
 		return nil
 	}
-	var errs []error
 	if err := checkPermissions(path, uint32(os.Geteuid())); err != nil {
-		errs = append(errs, fmt.Errorf("%s: the file has commands, and %w", filepath.Base(path), err))
+		return fmt.Errorf("%s: the file has commands, and %w", filepath.Base(path), err)
 	}
+	return nil
+}
+
+// CheckCommands returns an error for each command that this host must not or cannot run.
+func CheckCommands(commands []lbyaml.Command) error {
+	var errs []error
 	for _, command := range commands {
-		if _, err := prepare(command); err != nil {
+		if err := checkCommand(command); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", command.Place, err))
 		}
 	}

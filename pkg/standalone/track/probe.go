@@ -2,6 +2,7 @@ package track
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -54,7 +55,8 @@ type Verdict struct {
 	// Failure says why the check fails, or is empty. Output is what its command printed then, and stays on this host.
 	Failure, Output string
 
-	streak int // runs in a row that contradict the verdict
+	notStarted bool // the failure is that of a command that cannot start
+	streak     int  // runs in a row that contradict the verdict
 }
 
 // after returns the verdict after another run. The first result applies at once.
@@ -62,6 +64,7 @@ func (v Verdict) after(probe lbyaml.Probe, output string, err error) Verdict {
 	next, needed := Verdict{Known: true}, probe.Rise
 	if err != nil {
 		next = Verdict{Known: true, Failure: printable.Line(err.Error()), Output: output}
+		_, next.notStarted = errors.AsType[startError](err)
 		needed = probe.Fall
 	}
 	v.streak++

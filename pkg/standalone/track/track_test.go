@@ -163,9 +163,11 @@ func TestCommandsThatOthersCouldChangeAreRefused(t *testing.T) {
 		"a writable directory":             {safe, "command: [" + inOpenDir + "]", "chmod go-w " + filepath.Dir(inOpenDir)},
 		"a link through such a directory":  {safe, "command: [" + safe + ".link]", "chmod go-w " + filepath.Dir(inOpenDir)},
 		"a missing program":                {safe, "command: [/missing]", "install it"},
+		"a program of another user":        {safe, "command: [" + safe + "], user: '4711'", "user "},
 		"a missing user":                   {safe, "command: [sh], user: no-such-user", "has no user"},
 	} {
-		err := CheckCommands(test.file, fileWith(t, "hostChecks: [{%s}]", test.check), own)
+		commands := Commands(fileWith(t, "hostChecks: [{%s}]", test.check), own)
+		err := errors.Join(CheckFile(test.file, commands), CheckCommands(commands))
 		if (err == nil) != (test.want == "") || !strings.Contains(fmt.Sprint(err), test.want) {
 			t.Errorf("%s: got error %v, want %q", name, err, test.want)
 		}
@@ -190,5 +192,42 @@ func TestCommandsAreToldOfEachChangeInOrder(t *testing.T) {
 	must(t, err)
 	if want := "192.0.2.10 BACKUP 7\n192.0.2.10 MASTER 7\n192.0.2.10 FAULT 7\n192.0.2.10 STOP 7\n"; string(told) != want {
 		t.Errorf("the command was told:\n%s", told)
+	}
+}
+
+func TestOnlyAFaultWithoutARunIsUntested(t *testing.T) {
+	for other, want := range map[string]bool{"true": true, "false": false} {
+		var last atomic.Pointer[leaseless.Report]
+		checks := NewChecks(func(reports map[string]leaseless.Report) { last.Store(new(reports[testVIP])) })
+		checks.Set(fileWith(t, "hostChecks: [{command: [/missing]}, {command: [%q], timeoutSeconds: 60}]", other), own)
+		start(t, checks.Run)
+		await(t, false, func() bool { return last.Load().Pending })
+		if got := last.Load(); !got.Fault || got.Untested != want {
+			t.Errorf("beside %s the report is %+v", other, got)
+		}
+	}
+}
+
+func TestCommandsThatCanNeverPassAreFound(t *testing.T) {
+	expect := func(input string, err error, want string) {
+		if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%q: got error %v, want %q", input, err, want)
+		}
+	}
+	path := script(t, "")
+	for text, want := range map[string]string{
+		"#! /bin/sh -e\n": "", "#!/usr/bin/env sh\n": "", "#!/usr/bin/env -S sh -e\n": "",
+		"exit 0\n": "add a first line", "": "add a first line", "#!/bin/sh\r\n": "Windows line ends",
+		"#!/missing\n": "cannot run /missing", "#!/usr/bin/env missing\n": "no program missing",
+	} {
+		must(t, os.WriteFile(path, []byte(text), 0o700))
+		expect(text, checkCommand(lbyaml.Command{Args: []string{path}}), want)
+	}
+	for line, want := range map[string]string{
+		"pgrep -x kube-controller": "", "pgrep -f kube-controller-manager": "", "pgrep haproxy|nginx|envoy": "",
+		"pidof kube-controller-manager": "", "pkill -0 /sbin/nginx": "write nginx",
+		"pgrep -x kube-controller-manager": "write kube-controller",
+	} {
+		expect(line, checkProcessName(strings.Fields(line)), want)
 	}
 }

@@ -1,0 +1,121 @@
+package track
+
+import (
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
+)
+
+// checkCommand finds, without running a command, what would make each run fail.
+func checkCommand(command lbyaml.Command) error {
+	found, err := prepare(command)
+	if err != nil {
+		return err
+	}
+	for path := found.path; path != "/"; path = filepath.Dir(path) {
+		if deniesExecution(path, found.credential) {
+			return fmt.Errorf("user %s may not use %s: run chmod o+rx %[2]s, or choose another user", command.User, path)
+		}
+	}
+	if err := checkFirstLine(found.path); err != nil {
+		return err
+	}
+	return checkProcessName(command.Args)
+}
+
+// deniesExecution reports whether the mode of a program or directory is certain to keep a user out.
+func deniesExecution(path string, user *syscall.Credential) bool {
+	if user == nil || user.Uid == 0 {
+		return false
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return false
+	}
+	if _, err := syscall.Getxattr(path, "system.posix_acl_access", nil); err == nil {
+		return false // the ACL may admit the user
+	}
+	needed := fs.FileMode(0o001)
+	switch stat := info.Sys().(*syscall.Stat_t); {
+	case stat.Uid == user.Uid:
+		needed = 0o100
+	case stat.Gid == user.Gid:
+		needed = 0o010
+	}
+	return info.Mode()&needed == 0
+}
+
+// maxFirstLine is how much of a program the kernel reads to find its interpreter (execve(2)).
+const maxFirstLine = 256
+
+// firstLine returns the beginning of a file, unless only another user may read it.
+func firstLine(path string) (line string, readable bool) {
+	file, err := os.Open(path)
+	if err != nil {
+		return "", false
+	}
+	defer func() { _ = file.Close() }() // nothing was written
+	text, err := io.ReadAll(io.LimitReader(file, maxFirstLine))
+	line, _, _ = strings.Cut(string(text), "\n")
+	return line, err == nil
+}
+
+// checkFirstLine returns an error if the kernel would find no interpreter for a script.
+func checkFirstLine(path string) error {
+	line, readable := firstLine(path)
+	if !readable || strings.HasPrefix(line, "\x7fELF") {
+		return nil
+	}
+	line, isScript := strings.CutPrefix(line, "#!")
+	words := strings.Fields(line)
+	if !isScript || len(words) == 0 {
+		return fmt.Errorf("%s does not begin with #! and an interpreter: add a first line such as #!/bin/sh", path)
+	}
+	if strings.HasSuffix(line, "\r") {
+		return fmt.Errorf("%s has Windows line ends: run dos2unix %[1]s", path)
+	}
+	name := filepath.Join("/", words[0]) // commands run in that directory
+	searchesPath := filepath.Base(name) == "env" && len(words) == 2
+	if searchesPath && !strings.HasPrefix(words[1], "-") {
+		name = words[1]
+	}
+	if _, err := findProgram(name); err != nil {
+		return fmt.Errorf("the interpreter in the first line of %s is missing: %w", path, err)
+	}
+	return nil
+}
+
+// maxProcessName is the length to which the kernel cuts the name of a process (proc_pid_comm(5)).
+const maxProcessName = 15
+
+var (
+	// literalName matches a pattern of pgrep that stands for one name.
+	literalName = regexp.MustCompile(`^(\w|[-./]|\\\.)+$`)
+	// nameOptions are the options with which pgrep and pkill compare their pattern with the name of a process.
+	nameOptions = []string{"-x", "--exact", "-0", "-c", "-n", "-o"}
+)
+
+// checkProcessName returns an error if pgrep or pkill look for a name that no process can have.
+func checkProcessName(args []string) error {
+	if program := filepath.Base(args[0]); program != "pgrep" && program != "pkill" {
+		return nil
+	}
+	rest := slices.DeleteFunc(slices.Clone(args[1:]), func(arg string) bool { return slices.Contains(nameOptions, arg) })
+	if len(rest) != 1 || !literalName.MatchString(rest[0]) {
+		return nil
+	}
+	name := strings.ReplaceAll(rest[0], `\`, "")
+	if len(name) <= maxProcessName && !filepath.IsAbs(name) {
+		return nil
+	}
+	return fmt.Errorf("%s never finds %s, because the name of a process has no directory and at most %d characters: write %.*s",
+		args[0], name, maxProcessName, maxProcessName, filepath.Base(name))
+}
