@@ -135,6 +135,7 @@ func (b binding) mergeFrontends(
 			f.Egress = nil
 			problem = cmp.Or(problem, refusal)
 		}
+		others = slices.DeleteFunc(others, func(o v1alpha1.Frontend) bool { return replacesMapped(&f, &o) })
 		at := slices.IndexFunc(others, func(o v1alpha1.Frontend) bool { return o.Overlaps(&f) })
 		switch {
 		case portRangeRefusal(f) != "":
@@ -144,6 +145,7 @@ func (b binding) mergeFrontends(
 			problem = relayPortConflict(f, others)
 		case at < 0:
 			others = append(others, f)
+		case replacesMapped(&others[at], &f): // the Service itself serves the port
 		case f.IsRange():
 			problem = fmt.Sprintf("port range %s of %s stays closed, because Service %s has port %s; use other ports, or "+
 				"another address", f.Ports(), addr, keyOfReference(others[at].Service), others[at].Ports())
@@ -156,12 +158,18 @@ func (b binding) mergeFrontends(
 			problem = fmt.Sprintf("port %s of %s is that of Service %s; "+
 				"use another port, or another address",
 				viprequest.PortString(f), addr, keyOfReference(others[at].Service))
-		case ipam.RequesterOfFrontend(f).Kind == ipam.KindService: // mapped to its own address
-			others[at] = f
 		}
 		if problem != "" && !slices.Contains(conflicts, problem) {
 			conflicts = append(conflicts, problem)
 		}
 	}
 	return others, append(conflicts, applyServiceProxy(b, others, portConflict)...)
+}
+
+// replacesMapped reports whether a Service's own frontend takes the place of one that a ConfigMap has for the same Service.
+func replacesMapped(own, mapped *v1alpha1.Frontend) bool {
+	if own.ConfigMap != "" || mapped.ConfigMap == "" {
+		return false
+	}
+	return keyOfReference(own.Service) == keyOfReference(mapped.Service) && own.Overlaps(mapped)
 }

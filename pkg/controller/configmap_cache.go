@@ -20,6 +20,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
 // ConfigMapSource selects ConfigMaps that map addresses to Services: one ConfigMap by its name, or,
@@ -59,8 +60,8 @@ type configMaps struct {
 	synced    []cache.InformerSynced
 
 	mu sync.Mutex
-	// services lists the ConfigMaps that name a Service.
-	services map[types.NamespacedName]map[types.NamespacedName]bool
+	// services lists the lines that name a Service.
+	services map[types.NamespacedName]map[ipam.Mapping]bool
 	// addresses lists the ConfigMaps that map an address.
 	addresses map[netip.Addr]map[types.NamespacedName]bool
 	// reported lists the problems of a ConfigMap that have an event.
@@ -74,7 +75,7 @@ func newConfigMaps(
 	core kubernetes.Interface, sources []ConfigMapSource, handler cache.ResourceEventHandler,
 ) (*configMaps, error) {
 	m := &configMaps{
-		sources: sources, services: map[types.NamespacedName]map[types.NamespacedName]bool{},
+		sources: sources, services: map[types.NamespacedName]map[ipam.Mapping]bool{},
 		addresses: map[netip.Addr]map[types.NamespacedName]bool{},
 		reported:  map[types.NamespacedName][]string{},
 		problems:  map[string]map[types.NamespacedName]string{},
@@ -175,23 +176,21 @@ func (m *configMaps) indexMappings(key types.NamespacedName, mappings []vipreque
 	for _, mapping := range mappings {
 		addTo(m.addresses, mapping.Addr, key)
 		for _, target := range mapping.Targets {
-			addTo(m.services, target.Service, key)
+			addTo(m.services, target.Service, ipam.Mapping{ConfigMap: ipam.ConfigMap(key), Address: mapping.Addr})
 		}
 	}
 }
 
-func addTo[K comparable](
-	index map[K]map[types.NamespacedName]bool, at K, key types.NamespacedName,
-) {
+func addTo[K, V comparable](index map[K]map[V]bool, at K, value V) {
 	if index[at] == nil {
-		index[at] = map[types.NamespacedName]bool{}
+		index[at] = map[V]bool{}
 	}
-	index[at][key] = true
+	index[at][value] = true
 }
 
 func (m *configMaps) removeFromIndexes(key types.NamespacedName) {
 	for at := range m.services {
-		delete(m.services[at], key)
+		maps.DeleteFunc(m.services[at], func(line ipam.Mapping, _ bool) bool { return line.ConfigMap.NamespacedName == key })
 		if len(m.services[at]) == 0 {
 			delete(m.services, at)
 		}
@@ -212,11 +211,11 @@ func (m *configMaps) forget(key types.NamespacedName) {
 	delete(m.reported, key)
 }
 
-// withService returns the ConfigMaps that name a Service.
-func (m *configMaps) withService(service types.NamespacedName) []types.NamespacedName {
+// mappingsOf returns the lines that name a Service, by address.
+func (m *configMaps) mappingsOf(service types.NamespacedName) []ipam.Mapping {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return slices.Collect(maps.Keys(m.services[service]))
+	return slices.SortedFunc(maps.Keys(m.services[service]), func(a, b ipam.Mapping) int { return a.Address.Compare(b.Address) })
 }
 
 // withAddress returns the ConfigMaps that map an address.

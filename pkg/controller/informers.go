@@ -191,8 +191,8 @@ func (c *Controller) serviceDeleted(svc *corev1.Service) {
 }
 
 func (c *Controller) enqueueConfigMapsOf(service types.NamespacedName) {
-	for _, key := range c.configMaps.withService(service) {
-		c.configMapQueue.Add(key)
+	for _, line := range c.configMaps.mappingsOf(service) {
+		c.configMapQueue.Add(line.ConfigMap.NamespacedName)
 	}
 }
 

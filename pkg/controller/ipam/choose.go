@@ -63,7 +63,8 @@ func (a *Allocator) findAddress(r *Request, want *AddressRequest) (Allocation, *
 	return allocation, fail
 }
 
-// findUnused finds a freed address of the Service's namespace, or else the lowest free address of the pools.
+// findUnused finds a freed address of the Service's namespace, else the lowest free address of the pools, else one that
+// a ConfigMap maps to the Service.
 func (a *Allocator) findUnused(r *Request, want *AddressRequest, pools []*vipPool) (Allocation, *Failure) {
 	if allocation, ok := a.findFreed(r, want, pools); ok {
 		return allocation, nil
@@ -77,6 +78,9 @@ func (a *Allocator) findUnused(r *Request, want *AddressRequest, pools []*vipPoo
 		if addr, ok := a.lowestFree(p, want.Family, r.Requester); ok {
 			return Allocation{Family: want.Family, Address: addr, Pool: p.name()}, nil
 		}
+	}
+	if allocation, ok := a.findMapped(r, want, pools); ok {
+		return allocation, nil
 	}
 	if limited != nil {
 		return Allocation{}, &Failure{Family: want.Family, Result: ResultLimited,
@@ -325,7 +329,7 @@ func JoinRefusal(vip *v1alpha1.VIP, r *Request) string {
 	if slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts }) {
 		return "a ConfigMap of the administrators maps the address to other programs of the nodes"
 	}
-	return disagreement(r.Frontends, vip.Spec.Frontends, r.Requester)
+	return disagreement(r.Frontends, competitors(vip, r), r.Requester)
 }
 
 // Disagreement says why frontends of different Services cannot share an address. The result is ""

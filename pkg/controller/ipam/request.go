@@ -28,6 +28,8 @@ type Request struct {
 	Frontends []v1alpha1.Frontend
 	// Size of the Service, which pools limit.
 	Size Size
+	// Mappings are the lines of ConfigMaps that name the Service, by address.
+	Mappings []Mapping
 
 	message string // the reason for waiting that the requester last reported
 	limited bool   // the requester waits because of the limit of a pool for its namespace

@@ -156,7 +156,7 @@ func (a *Allocator) knownFailures(
 
 // needsOwnAttempt reports whether the result of a request depends on more than its requestKey.
 func (a *Allocator) needsOwnAttempt(r *Request) bool {
-	portsDecide := r.shareKey() != "" || a.exceedsAny(r)
+	portsDecide := r.shareKey() != "" || len(r.Mappings) > 0 || a.exceedsAny(r)
 	hadAddress := slices.ContainsFunc(r.Addresses, func(want AddressRequest) bool { return want.Earlier.IsValid() })
 	return portsDecide || hadAddress || len(a.externalIPs.byService[r.Requester]) > 0
 }

@@ -1,0 +1,82 @@
+package controller
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+)
+
+func TestALineNeverCompetesWithItsService(t *testing.T) {
+	orders := []string{
+		"pool line service", "pool service line", "line pool service", "line service pool", "service pool line", "service line pool",
+	}
+	for family, addr := range map[string]string{"IPv4": "192.0.2.2", "IPv6": "2001:db8::2"} {
+		roomy := addr + "-" + netip.MustParseAddr(addr).Next().String()
+		for name, test := range map[string]struct {
+			pool   string
+			change func(*corev1.Service)
+		}{
+			"asks for it":          {roomy, annotated(viprequest.AnnotationAddresses, addr)},
+			"has it in its status": {roomy, showing(addr)},
+			"is restored":          {roomy, annotated(viprequest.AnnotationAllocated, addr)},
+			"can get no other":     {addr, func(*corev1.Service) {}},
+		} {
+			for _, order := range orders {
+				t.Run(family+" "+name+" "+order, func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) {
+						createInOrder(newWorld(t), order, addr, test.pool, service("web", family, test.change))
+					})
+				})
+			}
+		}
+	}
+}
+
+// createInOrder creates a pool, a Service, and a line that maps an address to this Service and to another one.
+func createInOrder(w *world, order, addr, pool string, web *corev1.Service) {
+	name := viprequest.VIPName(netip.MustParseAddr(addr))
+	w.start(mapped)
+	w.create(service("dns", string(web.Spec.IPFamilies[0]), ofType(corev1.ServiceTypeClusterIP, 53)))
+	steps := map[string]func(){
+		"pool":    func() { w.pool("a", 0, pool) },
+		"line":    func() { w.configMap(name, "default/dns, default/web") },
+		"service": func() { w.create(web) },
+	}
+	for step := range strings.FieldsSeq(order) {
+		steps[step]()
+		w.quiet()
+	}
+	w.wantIngress("web", addr)
+	w.wantMapped(addr + "=dns:53+web:80")
+	w.wantVIPCondition(name, v1alpha1.VIPMapped, "True")
+	w.configMap()
+	w.wantMapped(addr + "=web:80")
+	w.wantIngress("web", addr)
+}
+
+func TestAMappedServiceTakesNothingFromOtherServices(t *testing.T) {
+	for name, entries := range map[string][]string{
+		"its line has another address": {"192.0.2.1", "default/other", "192.0.2.2", "default/web"},
+		"another Service has its port": {"192.0.2.1", "default/other, default/web", "192.0.2.2", "default/web"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				w.pool("a", 0, "192.0.2.0/30")
+				w.start(mapped)
+				w.create(service("other", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
+				w.configMap(entries...)
+				w.wantMapped("192.0.2.1=other:80 192.0.2.2=")
+				w.create(service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.1")))
+				w.wantCondition("web", "False", "192.0.2.1 is taken by ConfigMap kube-system/vips")
+				w.wantMapped("192.0.2.1=other:80 192.0.2.2=web:80")
+			})
+		})
+	}
+}

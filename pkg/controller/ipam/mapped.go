@@ -1,0 +1,67 @@
+package ipam
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+)
+
+// Mapping is a line of a ConfigMap that maps an address to a Service. A line never competes with the Service that it
+// names. Otherwise a restore that creates the ConfigMap first would take the Service's own address away.
+type Mapping struct {
+	ConfigMap Requester
+	Address   netip.Addr
+}
+
+// competitors returns the frontends of a VIP that may keep a Service from joining it. A ConfigMap that names the Service
+// lets it share the address with the other Services of the line, so only their ports count.
+func competitors(vip *v1alpha1.VIP, r *Request) []v1alpha1.Frontend {
+	naming := configMapsNaming(vip, r)
+	if len(naming) == 0 {
+		return vip.Spec.Frontends
+	}
+	return slices.DeleteFunc(slices.Clone(vip.Spec.Frontends), func(f v1alpha1.Frontend) bool {
+		overlaps := slices.ContainsFunc(r.Frontends, func(mine v1alpha1.Frontend) bool { return mine.Overlaps(&f) })
+		takesPort := overlaps && !r.isServedBy(f)
+		return slices.Contains(naming, RequesterOfFrontend(f)) && !takesPort
+	})
+}
+
+// configMapsNaming returns the ConfigMaps that map a VIP to a Service. It needs both sources: a new Service has no
+// frontend yet, and a new controller may not have read the ConfigMaps yet.
+func configMapsNaming(vip *v1alpha1.VIP, r *Request) (naming []Requester) {
+	for _, m := range r.Mappings {
+		if addr, _ := AddressOf(vip); addr == m.Address {
+			naming = append(naming, m.ConfigMap)
+		}
+	}
+	for _, f := range vip.Spec.Frontends {
+		if f.ConfigMap != "" && r.isServedBy(f) {
+			naming = append(naming, RequesterOfFrontend(f))
+		}
+	}
+	return slices.Compact(naming)
+}
+
+func (r *Request) isServedBy(f v1alpha1.Frontend) bool {
+	return f.Service.Namespace == r.Requester.Namespace && f.Service.Name == r.Requester.Name
+}
+
+// findMapped finds an address of the pools that a ConfigMap maps to the Service. It is for a Service whose pools have
+// no other address left, and which would have got this one if it had come before the ConfigMap.
+func (a *Allocator) findMapped(r *Request, want *AddressRequest, pools []*vipPool) (Allocation, bool) {
+	for _, m := range r.Mappings {
+		inPools := slices.ContainsFunc(pools, func(p *vipPool) bool { return p.set.Contains(m.Address) })
+		if !inPools || iprange.FamilyOf(m.Address) != want.Family {
+			continue
+		}
+		named := *want
+		named.Address = m.Address
+		if allocation, fail := a.findRequested(r, &named); fail == nil {
+			return allocation, true
+		}
+	}
+	return Allocation{}, false
+}
