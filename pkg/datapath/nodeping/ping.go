@@ -36,7 +36,9 @@ const (
 	// A node in doubt gets a Check every checkTicks. After filteredAfter checks that it passes without an answer
 	// to a ping, a firewall drops the pings.
 	checkTicks, filteredAfter = 5, 3
-	checkTimeout              = time.Second
+	// A Check ends after checkTimeoutTicks. A timeout by the clock would expire while this process stalls, and discard the
+	// answer that waits in the kernel: see TestAStarvedPingerCallsNoLivingNodeDead.
+	checkTimeoutTicks = 10
 	// A node whose speaker is gone is dead if no program answers for unservedTicks, which is three checks.
 	unservedTicks = 18
 	// After doubtTicks a ping is enough again, because Kubernetes knows the state of the pods by then.
@@ -97,6 +99,7 @@ type Pinger struct {
 	byAddress map[netip.Addr][]*pathState // a reply counts for each path that has its address
 	tick      int
 	checks    sync.WaitGroup
+	timeouts  map[int][]context.CancelFunc // of the running Checks, by the tick at which they end
 }
 
 // New returns a Pinger without nodes.
@@ -104,7 +107,7 @@ func New(config Config) *Pinger {
 	if config.Open == nil {
 		config.Open = func() (Conn, error) { return Open() }
 	}
-	p := &Pinger{config: config, wake: make(chan struct{}, 1)}
+	p := &Pinger{config: config, wake: make(chan struct{}, 1), timeouts: map[int][]context.CancelFunc{}}
 	p.wanted.Store(new(map[Path]Target))
 	p.result.Store(&Result{})
 	return p
@@ -141,6 +144,7 @@ func (p *Pinger) Run(ctx context.Context, checks ...Check) {
 			}
 		}
 		conn.Close()
+		p.endChecks(p.tick + checkTimeoutTicks)
 	}
 }
 
@@ -155,6 +159,7 @@ func await[T any](ctx context.Context, signal <-chan T) {
 func (p *Pinger) runTick(ctx context.Context, conn Conn) bool {
 	p.readNeighbourLimit()
 	p.tick++
+	p.endChecks(p.tick)
 	p.applyTargets(ctx)
 	for _, addr := range conn.Replies() {
 		for _, state := range p.byAddress[addr] {
@@ -277,11 +282,23 @@ func (p *Pinger) publishResult() {
 func (p *Pinger) startChecks(ctx context.Context, state *pathState) {
 	state.checkAt = p.tick + checkTicks
 	path, addr := state.pathToCheck(), state.Addresses[state.answering]
+	ctx, cancel := context.WithCancel(ctx)
+	end := p.tick + checkTimeoutTicks
+	p.timeouts[end] = append(p.timeouts[end], cancel)
 	for _, check := range p.config.Checks {
-		p.checks.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, checkTimeout)
-			defer cancel()
-			state.evidence.Or(int32(check(ctx, path, addr)))
-		})
+		p.checks.Go(func() { state.evidence.Or(int32(check(ctx, path, addr))) })
+	}
+}
+
+// endChecks ends the Checks whose time is over at a tick.
+func (p *Pinger) endChecks(tick int) {
+	for end, cancels := range p.timeouts {
+		if end > tick {
+			continue
+		}
+		for _, cancel := range cancels {
+			cancel()
+		}
+		delete(p.timeouts, end)
 	}
 }

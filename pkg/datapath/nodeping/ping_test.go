@@ -30,6 +30,7 @@ type network struct {
 	stall    time.Duration   // of the next call
 	refuses  bool            // this host sends nothing
 	limit    int             // of the neighbour table
+	ask      Check           // replaces the answers to checks
 	random   *rand.Rand
 	replies  []netip.Addr
 	sent     int
@@ -89,7 +90,12 @@ func (n *network) watch(nodes map[string][]netip.Addr) {
 	n.Watch(targets)
 }
 
-func (n *network) check(_ context.Context, path Path, addr netip.Addr) Evidence {
+func (n *network) check(ctx context.Context, path Path, addr netip.Addr) Evidence {
+	var ask Check
+	n.change(func() { ask = n.ask })
+	if ask != nil {
+		return ask(ctx, path, addr)
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch {

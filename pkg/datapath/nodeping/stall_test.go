@@ -1,0 +1,51 @@
+package nodeping
+
+import (
+	"context"
+	"net/netip"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// A starved speaker misses the keepalives of its peers, and so asks their backends. Here it stalls during each question.
+func TestAStarvedPingerCallsNoLivingNodeDead(t *testing.T) {
+	const stall = 1200 * time.Millisecond
+	play(t, 1, nil, func(n *network) {
+		stalled := func(ctx context.Context, _ Path, _ netip.Addr) Evidence {
+			n.change(func() { n.stall = stall })
+			time.Sleep(stall)
+			if ctx.Err() != nil {
+				return Silence
+			}
+			return Program
+		}
+		n.change(func() { n.ask = stalled })
+		n.Watch(map[Path]Target{{Node: "n0"}: {Addresses: n.nodes["n0"], Speaker: SpeakerGone}})
+		n.nobodyDies(time.Minute)
+	})
+}
+
+func TestUnansweredChecksEndAndDelayNoDeath(t *testing.T) {
+	play(t, 1, nil, func(n *network) {
+		var running atomic.Int32
+		unanswered := func(ctx context.Context, _ Path, _ netip.Addr) Evidence {
+			running.Add(1)
+			defer running.Add(-1)
+			<-ctx.Done()
+			return Silence
+		}
+		n.change(func() { n.ask = unanswered })
+		n.Watch(map[Path]Target{{Node: "n0"}: {Addresses: n.nodes["n0"], Speaker: SpeakerGone}})
+		n.after(2*time.Second, "n0")
+		n.after(time.Minute, "n0")
+		if got := running.Load(); got != 2 {
+			t.Errorf("%d checks run, want the two of the last second", got)
+		}
+		n.Watch(nil)
+		n.after(time.Second)
+		if got := running.Load(); got != 0 {
+			t.Errorf("%d checks run without a node", got)
+		}
+	})
+}
