@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Prints a directory with Kubernetes' programs. They are the official releases. Where these cannot be had, they come from
 # conda-forge if micromamba is installed, and otherwise from the Go module proxy as source code (6 minutes on 2 cores). All have
-# their digests in this repository.
+# their digests in this repository, except the etcd beside conda-forge's programs: see etcd.sh.
 # Usage: get.sh [node|cached]   node: with the programs of a node with pods, for kind; cached: fails if they are not there yet
 # Kept in $FAIRLEAD_CACHE (default ~/.cache/fairlead). A broken download goes on where it was.
 set -euo pipefail
@@ -21,7 +21,7 @@ complete() {
   local name
   for name in etcd "${programs[@]}"; do [ -x "$1/$name" ] || return 1; done
 }
-for out in "$cache"/kubernetes-{"$kubernetes","conda-$conda","$compiled",earlier}; do
+for out in "$cache"/kubernetes-{"$kubernetes","conda-$conda-etcd3.5","$compiled",earlier}; do
   if complete "$out"; then echo "$out"; exit 0; fi
 done
 [ "${1:-}" != cached ] || exit 1
@@ -44,8 +44,9 @@ official() {
 
 conda_forge() {
   local new=$1/new
-  download_conda "$new" kubernetes-{server,node,client}="$conda" etcd=3.4.16 || return 1
-  (cd "$new/env/bin" && mv etcd kube-apiserver kube-controller-manager kube-proxy kube-scheduler kubeadm kubectl kubelet "$1")
+  download_conda "$new" kubernetes-{server,node,client}="$conda" || return 1
+  ./etcd.sh "$1" || return 1
+  (cd "$new/env/bin" && mv kube-apiserver kube-controller-manager kube-proxy kube-scheduler kubeadm kubectl kubelet "$1")
   rm -r "$new"
 }
 
@@ -77,5 +78,5 @@ earlier() {
 }
 
 echo "downloading Kubernetes" >&2
-from "kubernetes-$kubernetes" official || from "kubernetes-conda-$conda" conda_forge ||
+from "kubernetes-$kubernetes" official || from "kubernetes-conda-$conda-etcd3.5" conda_forge ||
   from kubernetes-earlier earlier || from "kubernetes-$compiled" compile

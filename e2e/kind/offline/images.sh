@@ -73,7 +73,7 @@ mkdir "$context/control-plane" "$context/node"
 cp "$kubernetes"/{kube-apiserver,kube-controller-manager,kube-proxy,kube-scheduler} "$context/control-plane"
 cp "$kubernetes"/{kubeadm,kubectl,kubelet} "$context/node"
 cp "$here/node.sh" "$context"
-# kubeadm needs a newer etcd than conda-forge has.
+# kubeadm needs a newer etcd than the lab may have.
 export CGO_ENABLED=0
 go -C "$here/../../kubernetes" build -o "$context/control-plane/etcd" go.etcd.io/etcd/server/v3
 go -C "$here/../../kubernetes" build -ldflags -s -o "$context/agnhost" k8s.io/kubernetes/test/images/agnhost

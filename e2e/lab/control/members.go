@@ -20,8 +20,7 @@ func (p *Plane) MemberEtcd(i, members int) []string {
 		all = append(all, topology.Node(k)+"="+peer(k))
 	}
 	name := topology.Node(i)
-	// etcd 3.4 has no pre-vote by default, and a member that returns would depose the leader.
-	return append(p.etcd("etcd-"+name, peer(i), strings.Join(all, ",")), "--name="+name, "--pre-vote")
+	return append(p.etcd("etcd-"+name, peer(i), strings.Join(all, ",")), "--name="+name)
 }
 
 // MemberAPIServer returns the command line of the API server of node i. As with kubeadm, it uses only the etcd member
