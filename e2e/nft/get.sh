@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Prints the path of a newer nft: that of Debian 13. Kept in $FAIRLEAD_CACHE (default ~/.cache/fairlead).
+# Prints the path of the nft of a Debian suite: NFT_SUITE, or else Debian 13. Kept in $FAIRLEAD_CACHE (default ~/.cache/fairlead).
 # The packages are only unpacked, and the machine's apt sources stay as they are.
 # Usage: get.sh [cached]   cached: fail instead of downloading
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/../common.sh"
-suite=trixie
+suite=${NFT_SUITE:-trixie}
 out=${FAIRLEAD_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/fairlead}/nft-$suite
 if [ -x "$out/nft" ]; then echo "$out/nft"; exit 0; fi
 [ "${1:-}" != cached ] || exit 1
@@ -15,7 +15,7 @@ mkdir -p "$(dirname "$out")"
 work=$(mktemp -d "$out.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 cd "$work"
-"$here/../packages.sh" tests
+"$here/../packages.sh" keyring
 use_debian $suite || exit
 packages=(nftables libnftables1 libnftnl11 libmnl0 libxtables12 libjansson4 libgmp10 libedit2 libtinfo6 libbsd0 libmd0 libc6)
 apt-get "${apt[@]}" download "${packages[@]}" >&2 || fail "apt-get could not download nftables of Debian $suite"

@@ -74,14 +74,29 @@ func compile(file string, parts []string) error {
 	return os.WriteFile(file, out, 0o644)
 }
 
+// findNft returns the machine's nft if that has the right version, and else downloads the one of Debian 12.
+func findNft() (string, error) {
+	if found, _ := exec.Command("nft", "--version").Output(); bytes.Contains(found, []byte(version+" ")) {
+		return "nft", nil
+	}
+	get := exec.Command("../../../../e2e/nft/get.sh")
+	get.Env = append(os.Environ(), "NFT_SUITE=bookworm")
+	get.Stderr = os.Stderr
+	path, err := get.Output()
+	if err != nil {
+		return "", fmt.Errorf("get nft %s: %w: put that version into PATH", version, err)
+	}
+	return strings.TrimSpace(string(path)), nil
+}
+
 // captureMessages returns the messages that nft sends for a text. nft only checks them, in an empty network
 // namespace. The verdict of this machine's kernel does not matter: the kernel tests try the rules.
 func captureMessages(source []byte) ([][]byte, error) {
-	if found, _ := exec.Command("nft", "--version").Output(); !bytes.Contains(found, []byte(version+" ")) {
-		return nil, fmt.Errorf("nft %s is needed, and nft --version says %q: run make generate on Debian 12 "+
-			"with the package nftables", version, found)
+	nft, err := findNft()
+	if err != nil {
+		return nil, err
 	}
-	command := exec.Command("unshare", "--map-root-user", "--net", "nft", "--check", "--debug=mnl", "-f", "-")
+	command := exec.Command("unshare", "--map-root-user", "--net", nft, "--check", "--debug=mnl", "-f", "-")
 	var stderr strings.Builder
 	command.Stdin = bytes.NewReader(source)
 	command.Stderr = &stderr
