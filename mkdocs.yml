@@ -65,6 +65,7 @@ nav:
           - tasks/keepalived.md
           - tasks/control-plane.md
   - Operate:
+      - operate/production.md
       - troubleshooting.md
       - operate/bgp-sessions.md
       - operate/tunnels.md
