@@ -11,17 +11,17 @@ trap 'rm -rf "$work"' EXIT
 out=$work/dist
 mkdir "$out"
 
-# Helm, deb and rpm need a semantic version. A commit without a tag comes before every release.
 semver=${VERSION#v}
+# Helm, deb and rpm need a semantic version. Any other VERSION comes before every release.
 [[ $semver =~ ^[0-9]+\.[0-9]+\.[0-9]+([-+].+)?$ ]] || semver=0.0.0-g$VERSION
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
 export SOURCE_DATE_EPOCH GOFLAGS="${GOFLAGS:-} -tags=$TAGS"
 
 compile() { go build $DIST_FLAGS -ldflags "-s -w $LDFLAGS" -o "$2/" "./cmd/$1"; }
 
-# stage PROGRAM OS ARCHITECTURE fills the directory PROGRAM_OS_ARCHITECTURE with the program and its licences.
+# stage PROGRAM OS ARCHITECTURE fills the directory PROGRAM_VERSION_OS_ARCHITECTURE with the program and its licences.
 stage() {
-  local dir=$work/$1_$2_$3
+  local dir=$work/$1_${semver}_$2_$3
   echo "building $1 for $2/$3"
   GOOS=$2 GOARCH=$3 compile "$1" "$dir"
   GOOS=$2 GOARCH=$3 .github/licenses.sh "$dir/licenses" "./cmd/$1"
@@ -40,7 +40,7 @@ cluster_files() {
 
 # plugin OS ARCHITECTURE builds an archive, and adds it to the manifest by which krew installs the plugin.
 plugin() {
-  local name=kubectl-fairlead_$1_$2
+  local name=kubectl-fairlead_${semver}_$1_$2
   stage kubectl-fairlead "$1" "$2"
   archive "$name"
   cat >>"$out/fairlead.yaml" <<END
@@ -64,7 +64,7 @@ package_files() {
 
 # balancer ARCHITECTURE builds the archive, the deb and the rpm of fairlead-lb.
 balancer() {
-  local format name=fairlead-lb_linux_$1
+  local format name=fairlead-lb_${semver}_linux_$1
   stage fairlead-lb linux "$1"
   archive "$name"
   for format in deb rpm; do

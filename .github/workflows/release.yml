@@ -1,4 +1,4 @@
-# A tag vX.Y.Z publishes the image and the files of make dist, after the jobs of soak.yml have passed.
+# A tag vX.Y.Z publishes the image and the files of make dist, after the tests have passed.
 # A tag with a suffix, such as v0.2.0-rc.1, is a pre-release.
 name: release
 on:
@@ -6,15 +6,15 @@ on:
     tags: ["v[0-9]+.[0-9]+.[0-9]+*"]
 permissions: {}
 jobs:
-  soak:
+  test:
     uses: ./.github/workflows/soak.yml
     with:
-      # The limits of soak-lab are for a quiet machine. On a shared runner they would stop a release by chance.
-      lab: test-all test-neighbours test-rest-isolated
+      # The other targets need a quiet machine or qemu. On a shared runner they would stop a release by chance.
+      targets: '["test-all", "test-chart", "dist"]'
     permissions:
       contents: read
   release:
-    needs: soak
+    needs: test
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     permissions:
@@ -33,6 +33,10 @@ jobs:
           # go.mod names the oldest release of Go that works, not the one with all fixes.
           go-version: 1.26.x
           check-latest: true
+      - name: The tag has the version of the chart
+        run: |
+          [ "v$(sed -n 's/^version: //p' charts/fairlead/Chart.yaml)" = "${VERSION%%-*}" ] ||
+            { echo "::error::charts/fairlead/Chart.yaml does not have the version of the tag $VERSION: correct one of them"; exit 1; }
       - name: Log in to the registry
         run: |
           echo "$GH_TOKEN" | docker login ghcr.io -u "$GITHUB_ACTOR" --password-stdin

@@ -1,12 +1,12 @@
-# What is too long for each change, or needs a quiet machine. A release waits for these jobs.
+# What is too long for each change, or needs a quiet machine. A release runs only the targets that release.yml names.
 name: soak
 on:
   schedule:
     - cron: "17 2 * * *"
   workflow_call:
     inputs:
-      lab:
-        description: The targets that run in the place of soak-lab.
+      targets:
+        description: A JSON list of the targets to run, in the place of all.
         type: string
   workflow_dispatch:
 permissions:
@@ -17,18 +17,9 @@ jobs:
       fail-fast: false
       matrix:
         # The first three are make soak. Each has its own machine, so that the lab's stays quiet.
-        target:
-          - soak-simulations
-          - ${{ inputs.lab || 'soak-lab' }}
-          - soak-controller
-          - test-upgrade
-          - test-upgrade-lb
-          - test-keepalived
-          - test-chart
-          - test-alerts
-          - test-oldest
-          - dist
-          - test-debian-kernels
+        target: >-
+          ${{ fromJSON(inputs.targets || '["soak-simulations", "soak-lab", "soak-controller", "test-upgrade", "test-upgrade-lb",
+          "test-lab NAME=keepalived", "test-chart", "test-alerts", "test-oldest", "dist", "test-debian-kernels"]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: 340 # GitHub ends a job after 360
     steps:

@@ -68,7 +68,7 @@ begin "The image and the chart"
 # The nodes of an offline run have the image.
 docker exec "$cluster-worker" ctr -n k8s.io images ls -q | grep "/$image$" >/dev/null ||
   kind load docker-image "$image" --name "$cluster" 2>&1 | sed -u 's/^/   /'
-helm install fairlead ../../charts/fairlead --namespace fairlead-system --create-namespace \
+helm install fairlead "${CHART:-../../charts/fairlead}" --namespace fairlead-system --create-namespace \
   --set "image=$image" --wait --timeout 10m >/dev/null || fail "helm install failed"
 show -n fairlead-system get pods -o wide
 works
