@@ -25,7 +25,7 @@ const failingTest = `=== RUN   TestC
 func runTests(t *testing.T, preflight, variables, targets string) (string, error) {
 	t.Helper()
 	standIns := map[string]string{"preflight.sh": preflight, "make": `case "$*" in
-		*" setup") ;;
+		*" setup"*) ;;
 		*good*) echo '` + passingTests + `'; printf 'ok  \t%s\n' "$4" ;;
 		*bad*) echo '` + failingTest + `'; exit 2 ;;
 		*) echo 'lab: no guest'; exit 2 ;;
@@ -59,6 +59,14 @@ func TestWithoutALabTheRunnerSaysSoAndFailsOnlyInCI(t *testing.T) {
 	}
 }
 
+func TestAQuickRunNeedsNoIPVSAndSaysWhatItLeftOut(t *testing.T) {
+	out, err := runTests(t, `[ "$1" != ipvs ]`, "CI=true IPVS=no LEFT_OUT=labs", "'' good1 good2:name")
+	if err != nil {
+		t.Error(err)
+	}
+	wantParts(t, out, "Not run: labs.\nmake test-all runs them", "2 passed, 0 failed")
+}
+
 func TestOnlyTestsThatShouldHaveRunAreSkipped(t *testing.T) {
 	skip := func(test, reason string) string {
 		return fmt.Sprintf("=== RUN   %s\n    a_test.go:1: %s\n--- SKIP: %[1]s (0.00s)\n", test, reason)
@@ -70,6 +78,10 @@ func TestOnlyTestsThatShouldHaveRunAreSkipped(t *testing.T) {
 		"two parts ran it":      {pass + end + pass + end, "1 passed, 0 failed, 0 skipped"},
 		"it failed in one part": {"--- FAIL: TestA (0.00s)\nFAIL\ta\n" + pass + end, "0 passed, 1 failed, 0 skipped"},
 		"it is for the soak":    {skip("TestA", "run make soak") + end, "0 passed, 0 failed, 0 skipped"},
+		"it is for another lab": {skip("TestA", "run make test-lab NAME=dmz") + end, "0 passed, 0 failed, 0 skipped"},
+		"its lab has skipped it": {
+			skip("TestA", "run make test-lab NAME=rest") + end, "Skipped TestA: run make test-lab NAME=rest\n0 passed, 0 failed, 1 skipped",
+		},
 		"its part ran only a namesake": {
 			pass + "ok  \tb\n" + forKernel + end, "Skipped TestA: run make test-kernel\n1 passed, 0 failed, 1 skipped",
 		},
@@ -77,7 +89,7 @@ func TestOnlyTestsThatShouldHaveRunAreSkipped(t *testing.T) {
 			skip("TestA/new", "no nft") + pass + end, "Skipped TestA/new: no nft\n1 passed, 0 failed, 1 skipped",
 		},
 	} {
-		out, err := shell(t, "e2e/totals.sh 'test-kernel test-unit' ~/log", map[string]string{"log": test.log})
+		out, err := shell(t, "e2e/totals.sh 'test-kernel test-unit test-lab:rest' ~/log", map[string]string{"log": test.log})
 		if err != nil || out != test.want+"\n" {
 			t.Errorf("%s: error %v and\n%swant\n%s", name, err, out, test.want)
 		}

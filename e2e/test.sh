@@ -4,6 +4,9 @@
 # Usage: test.sh LOG 'FIRST...' 'COMPUTING...' 'WAITING...'
 # The FIRST targets run alone. The WAITING ones leave the CPUs mostly idle, so the COMPUTING ones run beside them.
 # Where no lab can run, only the COMPUTING targets do. That is a failure if CI is set.
+# TARGET:NAME stands for make TARGET NAME=NAME.
+# IPVS=no: the labs run on this kernel, although it has no ip_vs
+# LEFT_OUT: what only make test-all runs, for the last lines
 # LOW_PRIORITY: the command that gives the COMPUTING targets their priority
 set -uo pipefail
 log=$1 first=$2 computing=$3 waiting=$4
@@ -17,7 +20,7 @@ targets="$first $computing $waiting"
 # A later target may run what this one has skipped, so skips count only at the end.
 totals() { "$here/totals.sh" '' "$1" | sed -n '$s/, [0-9]* skipped//p'; }
 
-report() { printf '%3d min  %-22s %s\n' $((SECONDS / 60)) "$1" "$2"; }
+report() { printf '%3d min  %-26s %s\n' $((SECONDS / 60)) "$1" "$2"; }
 
 # progress TARGET reads the results of tests, and prints a line every five minutes.
 progress() {
@@ -34,7 +37,8 @@ run() {
   local target part
   for target in $1; do
     part=$parts/$target.log
-    "${@:2}" make -j1 --no-print-directory --old-file=setup "$target" TEST_ARGS=-v </dev/null 2>&1 |
+    # shellcheck disable=SC2086
+    "${@:2}" make -j1 --no-print-directory --old-file=setup ${target/:/ NAME=} TEST_ARGS=-v </dev/null 2>&1 |
       tee "$part" | grep --text --line-buffered '^--- ' | progress "$target"
     if [ "${PIPESTATUS[0]}" = 0 ]; then
       touch "$parts/$target.ok"
@@ -45,12 +49,13 @@ run() {
   done
 }
 
-status=0
-obstacle=$("$here/preflight.sh" ipvs 2>&1)
+status=0 ipvs=ipvs setup=setup
+[ "${IPVS:-}" != no ] || ipvs='' setup=setup-without-ipvs
+obstacle=$("$here/preflight.sh" $ipvs 2>&1)
 case $? in
   0)
     obstacle=''
-    make --no-print-directory setup || obstacle='The set-up of the lab has failed.' status=1
+    make --no-print-directory $setup || obstacle='The set-up of the lab has failed.' status=1
     ;;
   1) [ "${CI:-false}" = false ] || status=1 ;;
   *) echo "$obstacle" >&2; exit 1 ;;
@@ -58,7 +63,7 @@ esac
 if [ -n "$obstacle" ]; then
   obstacle="NOT RUN: ${first:+$first }$waiting"$'\n'$(head -2 <<<"$obstacle")
   printf '%s\nOnly the tests without a lab will run.\n' "$obstacle"
-  first='' waiting='' targets+=' test-e2e'
+  first='' waiting=''
 fi
 
 echo "The tests write their output to $parts."
@@ -71,10 +76,11 @@ for target in $first $computing $waiting; do
   cat "$parts/$target.log" >>"$log"
   [ ! -e "$parts/$target.ok" ] || continue
   status=1
-  printf '\nmake %s failed:\n' "$target"
+  printf '\nmake %s failed:\n' "${target/:/ NAME=}"
   "$here/failures.sh" "$parts/$target.log"
 done
 printf '\nThe full log is %s.\n' "$log"
 [ -z "$obstacle" ] || echo "$obstacle"
+[ -z "${LEFT_OUT:-}" ] || printf 'Not run: %s.\nmake test-all runs them, too.\n' "$LEFT_OUT"
 "$here/totals.sh" "$targets" "$log"
 exit $status

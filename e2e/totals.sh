@@ -15,7 +15,10 @@ function settle(package,    test, key) {
 	split("", pending)
 	split("", message)
 }
-function target_of(text) { return match(text, /make (test|soak|bench)[a-z0-9-]*/) ? substr(text, RSTART + 5, RLENGTH - 5) : "" }
+function target_of(text) {
+	sub(/ NAME=/, ":", text)
+	return match(text, /make (test|soak|bench)[a-z0-9-]*(:[a-z0-9-]+)?/) ? substr(text, RSTART + 5, RLENGTH - 5) : ""
+}
 function note_skip(key,    why, target) {
 	why = reason[key]
 	target = target_of(why)

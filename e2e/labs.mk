@@ -1,0 +1,84 @@
+# The labs in which e2e/tests runs: make test-lab NAME=rest. The Makefile includes this file.
+
+# in_lab FLAGS,PATTERN runs the tests of a pattern in a lab with some flags.
+in_lab = FAIRLEAD_E2E=1 $(GO) test -count=1 -timeout 90m -exec "$(CURDIR)/bin/lab run $(1) $(LAB_ARGS) --" ./e2e/tests -v -run '$(2)' $(E2E_ARGS)
+strictly = FAIRLEAD_STRICT=1 $(in_lab)
+isolated := --manifests $(CURDIR)/manifests/isolated
+
+# All tests that need no special lab.
+lab.e2e = $(call in_lab,--nodes 3,.)
+
+# Speakers rest only in a cluster with more than three nodes.
+lab.rest = $(call in_lab,--nodes 5 --manifests $(CURDIR)/$(MANIFESTS),^TestRest)
+lab.rest-isolated = $(call in_lab,--nodes 5 $(isolated),^TestRest)
+
+# Nodes die with a pod and with their part of the control plane.
+define lab.real-nodes
+$(call in_lab,--families ipv4 --control-planes 3,^TestRealNode)
+$(call in_lab,--families ipv4 --control-planes 1,^TestRealNode)
+endef
+
+# Real network plugins and firewalls.
+define lab.neighbours-short
+$(call in_lab,--plugin k3s,^TestNeighbourFlannel$$)
+$(call in_lab,--nodes 2 --plugin flannel --firewall ufw --firewall firewalld,^TestNeighbourFirewall$$)
+endef
+define lab.neighbours
+$(lab.neighbours-short)
+$(call in_lab,--plugin flannel --kube-proxy iptables,^TestNeighbourFlannel)
+$(call in_lab,--plugin flannel --families ipv6,^TestNeighbourFlannel$$)
+$(call in_lab,--plugin k3s --kube-proxy iptables --families ipv4,^TestNeighbourFlannel)
+$(call in_lab,--plugin flannel $(isolated),^TestNeighbourFlannel$$)
+$(call in_lab,--nodes 2 --firewall ufw --kube-proxy iptables,^TestNeighbourFirewall)
+$(call in_lab,--nodes 2 --firewall firewalld --plugin k3s --kube-proxy iptables,^TestNeighbourFirewall)
+$(call in_lab,--nodes 2 --firewall ufw,^TestNeighbourTunnels)
+$(call in_lab,--nodes 2 --firewall firewalld,^TestNeighbourTunnels)
+endef
+
+# Gateways, port ranges and egress beside flannel with K3s's policies. For the oldest kernel, add
+# LAB_ARGS='--kernel debian:bullseye --kube-proxy iptables'.
+lab.dmz = $(call strictly,--plugin k3s,^Test(Gateway|PortRange|Egress))
+
+# The commands of docs/start/tutorial.md, with the real Traefik. Needs a quiet machine.
+define lab.tutorial
+e2e/traefik/get.sh
+$(call strictly,--plugin k3s --families ipv4,^TestTutorial$$)
+endef
+
+# Speakers on kernels that lack a module.
+LACKING ?= ip_vs
+lab.lacking = set -e; for module in $(LACKING); do \
+  FAIRLEAD_WITHOUT=$$module $(call in_lab,--nodes 2 --without $$module,AKernelWithout); done
+
+# Forwarding ServiceProxy beside the other modes of kube-proxy, in both placements.
+define lab.service-proxy
+$(call strictly,--kube-proxy iptables,^TestServiceProxy)
+$(call strictly,--kube-proxy ipvs --kube-proxy-arg=--nodeport-addresses=primary \
+  --kube-proxy-arg=--ipvs-exclude-cidrs=10.87.0.0/16 --kube-proxy-arg=--ipvs-exclude-cidrs=fd87::/64,^TestServiceProxy)
+$(call strictly,$(isolated),^TestServiceProxy)
+$(call strictly,$(isolated) --kube-proxy ipvs,^TestServiceProxy)
+endef
+
+# fairlead-lb beside the real keepalived: the same events for both, and the move of docs/tasks/keepalived.md.
+lab.keepalived = FAIRLEAD_KEEPALIVED=1 $(call in_lab,--families ipv4 --control-planes 3 --product none --kube-proxy none,^TestKeepalived)
+
+# Thirty or more busy programs, for BUSY. No VIP may move, and no backend may be left out.
+BUSY ?= 5m
+lab.busy = FAIRLEAD_BUSY=$(BUSY) $(call strictly,--nodes 3,ABusyMachine)
+
+labs := $(sort $(patsubst lab.%,%,$(filter lab.%,$(.VARIABLES))))
+.PHONY: test-lab
+test-lab: $(if $(filter $(NAME),$(labs)),setup)
+	$(or $(lab.$(NAME)),$(error NAME="$(NAME)" is no lab: choose one of $(labs)))
+
+# Speakers of each release and of this tree side by side, during an upgrade. Needs a quiet machine.
+.PHONY: test-upgrade
+test-upgrade: setup
+	set -e; for commit in $(RELEASE); do echo "upgrading from $$commit"; release=$$(e2e/release.sh $$commit); \
+	  FAIRLEAD_UPGRADE=1 $(call in_lab,--nodes 3 --release $$release,AnUpgrade); done
+
+# A host with fairlead-lb of each release beside a host with that of this tree.
+.PHONY: test-upgrade-lb
+test-upgrade-lb: setup
+	set -e; for commit in $(RELEASE); do echo "upgrading from $$commit"; release=$$(e2e/release.sh $$commit); \
+	  FAIRLEAD_RELEASED_LB=$$release/bin/fairlead-lb $(call in_lab,--nodes 3 --product none --kube-proxy none,^TestAReleasedHost); done
