@@ -7,7 +7,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/election/liveness"
-	"github.com/fairlead/fairlead/pkg/speaker"
+	"github.com/fairlead/fairlead/pkg/speaker/deadnodes"
 )
 
 // newPinger returns nil with --no-node-ping. A node that misses pings is also asked at both ports of its
@@ -18,7 +18,7 @@ func newPinger(config Config, peers *liveness.Monitor, notify func()) *nodeping.
 	}
 	var checks []nodeping.Check
 	if peers != nil {
-		checks = append(checks, speaker.LivenessCheck(peers))
+		checks = append(checks, deadnodes.LivenessCheck(peers))
 	}
 	_, text, _ := net.SplitHostPort(config.MetricsAddress) // the metrics server reports a bad address
 	port, err := strconv.ParseUint(text, 10, 16)

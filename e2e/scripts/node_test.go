@@ -259,7 +259,7 @@ func (n *node) LacksRoute(_ string, _, _, _ netip.Addr) (lacks bool, err error) 
 	return lacks, nil
 }
 
-// ProbeGateway, AskGateway and FirstGatewaySlot make a node a speaker.GatewayNeighbours.
+// ProbeGateway, AskGateway and FirstGatewaySlot make a node a gateway.Neighbours.
 func (n *node) ProbeGateway(gateway model.VIPGateway) (answered bool, err error) {
 	link := gateway.Interface
 	n.locked(func() { answered = n.sendsOn(link) && n.receivesOn(link) && !n.isCut("gateway") && !n.router.down })

@@ -8,12 +8,12 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/speaker"
+	"github.com/fairlead/fairlead/pkg/speaker/deadnodes"
 )
 
 func (p *program) newPinger(notify func()) *nodeping.Pinger {
 	return nodeping.New(nodeping.Config{
-		Notify: notify, Checks: []nodeping.Check{speaker.LivenessCheck(p.peers), p.connects},
+		Notify: notify, Checks: []nodeping.Check{deadnodes.LivenessCheck(p.peers), p.connects},
 		Open: func() (nodeping.Conn, error) { return &pingSocket{process: p.process}, nil },
 	})
 }

@@ -85,11 +85,14 @@ func concernsElection(was, now *row) bool {
 
 // sendCandidates passes the VIPs and their candidates to the election.
 func (s *Speaker) sendCandidates(status election.Status) {
-	refuges := s.findRefuges()
-	if !s.nodes.changed && maps.Equal(s.refuges, refuges) && !s.table.differs(concernsElection) {
+	moveTargets := findMoveTargets(s.deadNodes, s.table.published(), s.moveTargets)
+	if len(moveTargets) > 0 {
+		s.replanIn(election.DefaultTiming().Silence)
+	}
+	if !s.nodes.changed && maps.Equal(s.moveTargets, moveTargets) && !s.table.differs(concernsElection) {
 		return
 	}
-	s.refuges = refuges
+	s.moveTargets = moveTargets
 	livenessLink := s.livenessLink()
 	out := make([]election.VIP, 0, len(s.table.rows))
 	for _, r := range s.table.all() {
@@ -117,13 +120,13 @@ func (s *Speaker) electionVIP(r *row, livenessLink string) election.VIP {
 		LeaveReason: r.candidacy.Excluded[s.config.Node].Sentence(), MoveTo: r.vip.Annotations[v1alpha1.AnnotationMoveTo],
 		Link: link, LinkDown: err != nil, NoCarrier: s.lacksCarrier(link), SeparateLink: err == nil && link != livenessLink,
 	}
-	if r.gatewayOutage.keeps && !slices.Contains(vip.Candidates, s.config.Node) {
+	if r.gatewayOutage.Keeps && !slices.Contains(vip.Candidates, s.config.Node) {
 		vip.Candidates = append(slices.Clone(vip.Candidates), s.config.Node)
 		slices.Sort(vip.Candidates)
 		vip.Weights = nil
 		vip.LeaveReason = ""
 	}
-	if node := s.refuges[vip.Name]; node != "" && vip.MoveTo == "" {
+	if node := s.moveTargets[vip.Name]; node != "" && vip.MoveTo == "" {
 		vip.MoveTo = node
 		vip.MoveToUnreached = s.peers.Find(node).Dead()
 		vip.MoveReason = "it reached no backend through the pod network"
@@ -133,23 +136,8 @@ func (s *Speaker) electionVIP(r *row, livenessLink string) election.VIP {
 
 // livenessLink returns the interface with the network of the node's first address, or "".
 func (s *Speaker) livenessLink() (link string) {
-	if i, found := findNode(s.nodes.all, s.config.Node); found && len(s.nodes.all[i].Addresses) > 0 {
+	if i, found := plan.FindNode(s.nodes.all, s.config.Node); found && len(s.nodes.all[i].Addresses) > 0 {
 		link, _ = plan.Interface(s.links, s.nodes.all[i].Addresses[0], nil) // the address may be on no network
 	}
 	return link
-}
-
-// findRefuges returns deadNodes.refuge by VIP.
-func (s *Speaker) findRefuges() map[string]string {
-	if len(s.deadNodes.byHost) == 0 {
-		return nil
-	}
-	refuges := map[string]string{}
-	for _, r := range s.table.published() {
-		if node, stranded := s.deadNodes.refuge(r, s.refuges[r.vip.Name]); stranded {
-			refuges[r.vip.Name] = node
-			s.replanIn(election.DefaultTiming().Silence)
-		}
-	}
-	return refuges
 }

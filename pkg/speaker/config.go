@@ -15,6 +15,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/election/liveness"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/speaker/gateway"
 )
 
 // Recorder makes events, as record.EventRecorder of client-go does.
@@ -47,7 +48,7 @@ type Config struct {
 	// GatewayTo returns the next hop of the route to another host, or an invalid address. Optional.
 	GatewayTo func(netip.Addr) netip.Addr
 	// Gateways probes the gateways of VIPs. Nil: all of them answer.
-	Gateways GatewayNeighbours
+	Gateways gateway.Neighbours
 	// BGP announces VIPs to routers. Optional.
 	BGP *BGP
 	// TunnelProber probes the tunnels to this node. Nil: all tunnels count as working.

@@ -2,6 +2,7 @@ package speaker
 
 import (
 	"context"
+	"net/netip"
 	"slices"
 	"sync/atomic"
 
@@ -9,6 +10,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/datapath/firewall"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // reasonInputFirewall is the reason of the event about a firewall that may drop packets for VIPs.
@@ -21,6 +23,9 @@ type firewalls struct {
 	// nil: no chain can drop packets before IPVS
 	dropChains func(context.Context) ([]firewall.DropChain, error)
 	reported   atomic.Pointer[[]string]
+
+	rulesAgainstVIPs func(context.Context) (map[netip.Addr]string, error) // see Config.BlockedVIPs
+	blockedVIPs      atomic.Pointer[[]model.VIPProblem]
 }
 
 // publishedChains limits the chains in a heartbeat. A firewall has one for each address family.

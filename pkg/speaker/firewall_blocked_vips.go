@@ -14,19 +14,19 @@ import (
 const maxBlockedVIPs = 8
 
 // readBlockedVIPs finds the rules of firewalls against single VIPs that this node serves, or may serve next.
-func (s *Speaker) readBlockedVIPs(ctx context.Context) {
+func (f *firewalls) readBlockedVIPs(ctx context.Context, rows []*row) (changed bool) {
 	var vips []netip.Addr
-	for _, r := range s.table.published() {
+	for _, r := range rows {
 		if vipPlan := r.planned(); vipPlan.State != nil && !vipPlan.IsBackendOnly() {
 			vips = append(vips, r.addr)
 		}
 	}
 	var found []model.VIPProblem
-	if s.config.BlockedVIPs != nil && len(vips) > 0 {
-		chains, err := s.config.BlockedVIPs(ctx)
+	if f.rulesAgainstVIPs != nil && len(vips) > 0 {
+		chains, err := f.rulesAgainstVIPs(ctx)
 		if err != nil {
 			klog.FromContext(ctx).Error(err, "Cannot read the firewall rules of this node")
-			return
+			return false
 		}
 		for _, vip := range vips {
 			if chains[vip] != "" && len(found) < maxBlockedVIPs {
@@ -34,14 +34,13 @@ func (s *Speaker) readBlockedVIPs(ctx context.Context) {
 			}
 		}
 	}
-	if !slices.Equal(s.publishedBlockedVIPs(), found) {
-		s.blockedVIPs.Store(&found)
-		s.Notify()
-	}
+	changed = !slices.Equal(f.publishedBlockedVIPs(), found)
+	f.blockedVIPs.Store(&found)
+	return changed
 }
 
-func (s *Speaker) publishedBlockedVIPs() []model.VIPProblem {
-	if found := s.blockedVIPs.Load(); found != nil {
+func (f *firewalls) publishedBlockedVIPs() []model.VIPProblem {
+	if found := f.blockedVIPs.Load(); found != nil {
 		return *found
 	}
 	return nil

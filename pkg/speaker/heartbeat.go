@@ -11,6 +11,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/deadnodes"
 )
 
 // A heartbeat is written every second and goes to every speaker. Network plugins make an interface
@@ -21,7 +22,6 @@ const (
 	publishedInterfaces = 64
 	publishedAddresses  = 256
 	publishedCauses     = 8
-	publishedDeadNodes  = 32
 	causeBytes          = 400
 )
 
@@ -35,7 +35,7 @@ func (s *Speaker) startHeartbeat() {
 	s.heartbeatStarted = true
 	s.offerInfo(election.Info{
 		Addresses: atMost(publishedAddresses, s.own),
-		Unprobed4: true, Unprobed6: true, ProbesTunnels: s.config.TunnelProber != nil && s.config.TunnelProber.IsPartner(),
+		Unprobed4: true, Unprobed6: true, ProbesTunnels: s.tunnels.IsPartner(),
 		Gateways: s.routing.Gateways(), ProxyUsesIPVS: s.proxyUsesIPVS, Isolated: s.config.Isolated,
 		PodChecks: &model.PodChecks{Starting: true},
 	})
@@ -43,7 +43,7 @@ func (s *Speaker) startHeartbeat() {
 
 // offerInfo passes a description of the node to the election, with the facts that do not come from a reconcile.
 func (s *Speaker) offerInfo(info election.Info) {
-	info.Cilium = s.cilium()
+	info.Cilium = s.host.cilium()
 	info.LastingError = s.failing.text
 	s.offered = info
 	s.elector.SetInfo(info)
@@ -60,7 +60,7 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 			names[viprequest.VIPName(binding.Addr)] = true
 		}
 		s.elector.SetBound(names)
-		s.warnOfKubelet(outcome.Bound)
+		s.reporter.warnOfKubelet(outcome.Bound, s.interfaces)
 	}
 	info := election.Info{
 		NodeFacts:  model.NodeFacts{FailedVIPs: last.FailedVIPs, FailureCauses: last.FailureCauses},
@@ -86,19 +86,19 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	info.Version = s.config.Version
 	info.Firewalls = s.firewalls.published()
 	info.NoRelay = s.relay.problem
-	info.ReachedGateways = s.vipGateways.reached()
-	info.UnreachableGateways = s.vipGateways.unreachable()
-	info.MissingModule = s.lastMissingModule()
+	info.ReachedGateways = s.gateways.Reached()
+	info.UnreachableGateways = s.gateways.Unreachable()
+	info.MissingModule = s.host.lastMissingModule()
 	info.ProxyUsesIPVS = s.proxyUsesIPVS
 	info.Isolated = s.config.Isolated
-	info.BlockedVIPs = s.publishedBlockedVIPs()
-	info.PodsUnreached = atMost(publishedDeadNodes, s.peers.Unanswered(nodeping.ToPods))
-	info.DeadNodes = atMost(publishedDeadNodes, s.deadNodes.reported)
+	info.BlockedVIPs = s.firewalls.publishedBlockedVIPs()
+	info.PodsUnreached = atMost(deadnodes.MaxPublished, s.peers.Unanswered(nodeping.ToPods))
+	info.DeadNodes = atMost(deadnodes.MaxPublished, s.deadNodes.Reported())
 	info.Silent = atMost(publishedCauses, s.nodes.peers.SilentToReport())
 	if s.config.Liveness != nil {
 		s.config.Liveness.Describe(&info)
 	}
-	s.describeTunnels(&info, outcome)
+	s.tunnels.Describe(&info, outcome, s.host.cilium())
 	s.describePods(&info)
 	if changesOwnPlan(&last, &info) {
 		s.Notify()

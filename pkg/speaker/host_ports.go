@@ -16,7 +16,7 @@ const reasonHostPort = "HostPort"
 
 // warnOfHostPorts makes an event for each service proxy frontend that this node serves, if a hostPort of a pod
 // takes its packets and there is no node port to redirect them to.
-func (s *Speaker) warnOfHostPorts(outcome datapath.Outcome) {
+func (r *reporter) warnOfHostPorts(outcome datapath.Outcome) {
 	blocked := map[model.Frontend]bool{}
 	for _, d := range outcome.Table.HostPortRedirects {
 		if d.NodePort != 0 || len(d.HostPortPods) == 0 {
@@ -26,12 +26,12 @@ func (s *Speaker) warnOfHostPorts(outcome datapath.Outcome) {
 			continue
 		}
 		blocked[d.Frontend] = true
-		if vip := s.cluster.VIP(viprequest.VIPName(d.Addr)); vip != nil && !s.hostPortBlocked[d.Frontend] {
-			s.config.Recorder.Event(vip, corev1.EventTypeWarning, reasonHostPort, fmt.Sprintf(
+		if vip := r.config.Cluster.VIP(viprequest.VIPName(d.Addr)); vip != nil && !r.hostPortBlocked[d.Frontend] {
+			r.config.Recorder.Event(vip, corev1.EventTypeWarning, reasonHostPort, fmt.Sprintf(
 				"on node %s a host port sends port %d/%s of all addresses to %s, and the node drops the connections "+
 					"of this VIP that it takes: set spec.allocateLoadBalancerNodePorts of the Service to true, or "+
-					"choose another forwarding mode and internalTraffic than ServiceProxy", s.config.Node, d.Port, d.Proto, d.HostPortPods[0]))
+					"choose another forwarding mode and internalTraffic than ServiceProxy", r.config.Node, d.Port, d.Proto, d.HostPortPods[0]))
 		}
 	}
-	s.hostPortBlocked = blocked
+	r.hostPortBlocked = blocked
 }

@@ -26,18 +26,3 @@ func (s *Speaker) kubeProxyIPVSFrontends() (frontends []model.Frontend) {
 	}
 	return model.Sorted(frontends, model.Frontend.Compare)
 }
-
-// readMissingModule finds out which module the kernel lacks. Somebody may have loaded a module since the last call.
-func (s *Speaker) readMissingModule() {
-	if s.config.MissingModule != nil {
-		s.missingModule.Store(new(s.config.MissingModule()))
-	}
-}
-
-// lastMissingModule returns the last result of readMissingModule.
-func (s *Speaker) lastMissingModule() model.MissingModule {
-	if missing := s.missingModule.Load(); missing != nil {
-		return *missing
-	}
-	return model.MissingModule{}
-}

@@ -20,46 +20,46 @@ import (
 // warnOfKubelet makes an event if kubelet or Calico would take a VIP for the node's address. IPv6 VIPs
 // are on lo. Kubelet without --node-ip takes the newest address of lo if the interface with the
 // default route has no address.
-func (s *Speaker) warnOfKubelet(bound []model.Binding) {
-	if s.config.Isolated {
+func (r *reporter) warnOfKubelet(bound []model.Binding, interfaces []model.Interface) {
+	if r.config.Isolated {
 		return // VIPs of an isolated datapath are on no interface
 	}
 	mistaken := mistakenVIP(bound, utilnet.ResolveBindAddress)
 	message := fmt.Sprintf("kubelet and kubeadm on node %s would take this VIP for the node's address: "+
-		"start kubelet with --node-ip, and kubeadm with an advertiseAddress", s.config.Node)
-	if alone := aloneBesideCalico(bound, s.interfaces); !mistaken.IsValid() && alone.Addr.IsValid() {
+		"start kubelet with --node-ip, and kubeadm with an advertiseAddress", r.config.Node)
+	if alone := aloneBesideCalico(bound, interfaces); !mistaken.IsValid() && alone.Addr.IsValid() {
 		mistaken = alone.Addr
 		message = fmt.Sprintf("Calico on node %s may take this VIP for the node's address, "+
 			"because interface %s has no IPv4 network: give the interface an address, or set Calico's "+
-			"IP_AUTODETECTION_METHOD=kubernetes-internal-ip", s.config.Node, alone.Interface)
+			"IP_AUTODETECTION_METHOD=kubernetes-internal-ip", r.config.Node, alone.Interface)
 	}
-	if mistaken == s.mistakenVIP {
+	if mistaken == r.mistakenVIP {
 		return
 	}
-	s.mistakenVIP = mistaken
-	if vip := s.cluster.VIP(viprequest.VIPName(mistaken)); mistaken.IsValid() && vip != nil {
-		s.config.Recorder.Event(vip, corev1.EventTypeWarning, v1alpha1.VIPReasonMistaken, message)
+	r.mistakenVIP = mistaken
+	if vip := r.config.Cluster.VIP(viprequest.VIPName(mistaken)); mistaken.IsValid() && vip != nil {
+		r.config.Recorder.Event(vip, corev1.EventTypeWarning, v1alpha1.VIPReasonMistaken, message)
 	}
 }
 
 // warnOfCalico makes one event if Calico may take a VIP on a dummy device for the node's address. Its method cidr
 // skips no device, and begins with the newest.
-func (s *Speaker) warnOfCalico(outcome datapath.Outcome) {
-	if s.warnedOfCalico || !slices.ContainsFunc(s.interfaces, isOfCalico) {
+func (r *reporter) warnOfCalico(outcome datapath.Outcome, interfaces []model.Interface) {
+	if r.warnedOfCalico || !slices.ContainsFunc(interfaces, isOfCalico) {
 		return
 	}
 	addresses := slices.Clone(outcome.Routed)
 	for _, backend := range outcome.Table.VIPs.DSRBackends() {
 		addresses = append(addresses, backend.Addr)
 	}
-	addr := firstInNetworkOf(s.interfaces, addresses)
+	addr := firstInNetworkOf(interfaces, addresses)
 	if !addr.IsValid() {
 		return
 	}
-	if vip := s.cluster.VIP(viprequest.VIPName(addr)); vip != nil {
-		s.warnedOfCalico = true
-		s.config.Recorder.Event(vip, corev1.EventTypeWarning, v1alpha1.VIPReasonMistaken,
-			reason.CalicoMayTake.For(s.config.Node).String())
+	if vip := r.config.Cluster.VIP(viprequest.VIPName(addr)); vip != nil {
+		r.warnedOfCalico = true
+		r.config.Recorder.Event(vip, corev1.EventTypeWarning, v1alpha1.VIPReasonMistaken,
+			reason.CalicoMayTake.For(r.config.Node).String())
 	}
 }
 

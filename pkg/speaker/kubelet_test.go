@@ -66,9 +66,10 @@ func TestAVIPOnADummyDeviceInTheNodesNetworkWarnsOfCalicoOnce(t *testing.T) {
 		"another plugin":  {"veth1", datapath.Outcome{Table: backend}, 0},
 	} {
 		recorder := &fakeRecorder{}
-		s := &Speaker{config: Config{Recorder: recorder}, cluster: anyVIP{}, interfaces: []model.Interface{lan, {Name: test.pod}}}
-		s.warnOfCalico(test.outcome)
-		s.warnOfCalico(test.outcome)
+		r := &reporter{config: Config{Recorder: recorder, Cluster: anyVIP{}}}
+		interfaces := []model.Interface{lan, {Name: test.pod}}
+		r.warnOfCalico(test.outcome, interfaces)
+		r.warnOfCalico(test.outcome, interfaces)
 		if len(recorder.events) != test.events {
 			t.Errorf("%s: events %q", name, recorder.events)
 		}

@@ -34,10 +34,3 @@ func newMember(
 	speaker = New(config)
 	return speaker
 }
-
-// idle is an elector without work.
-type idle struct{ Elector }
-
-func (idle) Busy() bool { return false }
-
-func (idle) Claims() []string { return nil }

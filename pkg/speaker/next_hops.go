@@ -4,13 +4,19 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/peers"
+	"github.com/fairlead/fairlead/pkg/speaker/routing"
 )
 
 // A node that does not serve a VIP gets a host route to a neighbour that does. The neighbour answers directly. Without
 // the route a stateful gateway would see only the requests, and drop the connection (asymmetric routing).
 
-// nextHops is the state of planNextHops.
+// nextHops plans these routes.
 type nextHops struct {
+	config  Config
+	routing *routing.Announcer
+	nextHopInput
+
 	// roster has the nodes on the roster while this speaker rests, and planner finds the announcers among them.
 	roster  []plan.NodeInfo
 	planner plan.Planner
@@ -20,28 +26,37 @@ type nextHops struct {
 	pinged map[string]bool
 }
 
+// nextHopInput is what a reconcile knows about the nodes.
+type nextHopInput struct {
+	nodes      *nodes
+	peers      *peers.Table
+	role       electionRole
+	interfaces []model.Interface
+}
+
 type nextHopKey struct {
 	candidacy *plan.Candidacy
 	ipv4      bool
 }
 
-// planNextHops returns the routes to VIPs of other nodes, sorted by the names of the VIPs.
-func (s *Speaker) planNextHops() (hops []model.NextHop) {
-	s.nextHops.chosen = map[nextHopKey]plan.Neighbour{}
-	s.nextHops.pinged = map[string]bool{}
+// plan returns the routes to VIPs of other nodes, sorted by the names of the VIPs.
+func (h *nextHops) plan(t *table, in nextHopInput) (hops []model.NextHop) {
+	h.nextHopInput = in
+	h.chosen = map[nextHopKey]plan.Neighbour{}
+	h.pinged = map[string]bool{}
 	var rows []*row
-	for _, r := range s.table.all() {
-		if s.needsNextHop(r) {
+	for _, r := range t.all() {
+		if h.needsNextHop(r) {
 			rows = append(rows, r)
 		}
 	}
-	for i, candidacy := range s.candidaciesOf(rows) {
+	for i, candidacy := range h.candidaciesOf(rows) {
 		r := rows[i]
 		var via plan.Neighbour
 		if r.isHeldBehindGateway() {
-			via = s.holderAsNeighbour(r)
+			via = h.holderAsNeighbour(r)
 		} else {
-			via = s.announcerAsNeighbour(nextHopKey{candidacy, r.addr.Is4()})
+			via = h.announcerAsNeighbour(nextHopKey{candidacy, r.addr.Is4()})
 		}
 		if via.Addr.IsValid() {
 			hops = append(hops, model.NextHop{VIP: r.addr, Via: via.Addr, Interface: via.Interface})
@@ -54,12 +69,12 @@ func (s *Speaker) planNextHops() (hops []model.NextHop) {
 func (r *row) isHeldBehindGateway() bool { return r.hasGateway() && r.vip.Spec.OnLAN() }
 
 // needsNextHop reports whether a VIP has a gateway or BGP, and neither this node nor ARP and NDP lead to it.
-func (s *Speaker) needsNextHop(r *row) bool {
+func (h *nextHops) needsNextHop(r *row) bool {
 	if r.vip == nil {
 		return false
 	}
 	// Speakers without BGP, as with an isolated datapath, would send the packets to each other.
-	hasAnnouncers := r.vip.Spec.ByBGP() && s.routing.Enabled()
+	hasAnnouncers := r.vip.Spec.ByBGP() && h.routing.Enabled()
 	if !hasAnnouncers && !r.isHeldBehindGateway() {
 		return false
 	}
@@ -70,35 +85,34 @@ func (s *Speaker) needsNextHop(r *row) bool {
 	if !r.vip.Spec.OnLAN() {
 		return true
 	}
-	_, notOnLink := plan.Interface(s.interfaces, r.addr, nil)
+	_, notOnLink := plan.Interface(h.interfaces, r.addr, nil)
 	return notOnLink != nil
 }
 
 // candidaciesOf returns the candidacy of each row. A resting speaker knows only the roster, which has all announcers.
-func (s *Speaker) candidaciesOf(rows []*row) []*plan.Candidacy {
+func (h *nextHops) candidaciesOf(rows []*row) []*plan.Candidacy {
 	candidacies := make([]*plan.Candidacy, len(rows))
 	vips := make([]*v1alpha1.VIP, len(rows))
 	for i, r := range rows {
 		candidacies[i], vips[i] = r.candidacy, r.vip
 	}
-	h := &s.nextHops
-	if s.nodes.changed {
+	if h.nodes.changed {
 		h.roster = nil
 	}
-	if !s.role.resting || len(rows) == 0 {
+	if !h.role.resting || len(rows) == 0 {
 		return candidacies
 	}
 	if h.roster == nil {
-		h.roster = s.nodesOnRoster()
+		h.roster = h.nodesOnRoster()
 	}
-	return h.planner.Candidates(vips, h.roster, s.cluster.EndpointSlices)
+	return h.planner.Candidates(vips, h.roster, h.config.Cluster.EndpointSlices)
 }
 
 // nodesOnRoster returns the other nodes that are on the roster and whose speakers live.
-func (s *Speaker) nodesOnRoster() (nodes []plan.NodeInfo) {
-	for _, node := range s.nodes.all {
-		lives := s.nodes.peers.Find(node.Name).Alive
-		if lives && node.Name != s.config.Node && s.role.roster.Includes(node.Name) {
+func (h *nextHops) nodesOnRoster() (nodes []plan.NodeInfo) {
+	for _, node := range h.nodes.all {
+		lives := h.nodes.peers.Find(node.Name).Alive
+		if lives && node.Name != h.config.Node && h.role.roster.Includes(node.Name) {
 			node.Interfaces = []model.Interface{} // nil would mean no speaker
 			nodes = append(nodes, node)
 		}
@@ -108,20 +122,19 @@ func (s *Speaker) nodesOnRoster() (nodes []plan.NodeInfo) {
 
 // announcerAsNeighbour chooses a living announcer on a link to the routers. The node's source IP is then the same as
 // towards its gateway. Announcers on other links answer through the routers, and need no route.
-func (s *Speaker) announcerAsNeighbour(key nextHopKey) plan.Neighbour {
-	h := &s.nextHops
+func (h *nextHops) announcerAsNeighbour(key nextHopKey) plan.Neighbour {
 	if via, known := h.chosen[key]; known || key.candidacy == nil {
 		return via
 	}
-	uplinks := s.routing.Uplinks(s.interfaces)
+	uplinks := h.routing.Uplinks(h.interfaces)
 	h.chosen[key] = plan.Neighbour{}
-	for _, node := range key.candidacy.PreferredAnnouncers(s.config.Node) {
-		via, found := s.neighbour(uplinks, node, key.ipv4)
+	for _, node := range key.candidacy.PreferredAnnouncers(h.config.Node) {
+		via, found := h.neighbour(uplinks, node, key.ipv4)
 		if !found {
 			continue
 		}
 		h.pinged[node] = true
-		if !s.peers.Find(node).Dead() {
+		if !h.peers.Find(node).Dead() {
 			h.chosen[key] = via
 			break
 		}
@@ -130,20 +143,20 @@ func (s *Speaker) announcerAsNeighbour(key nextHopKey) plan.Neighbour {
 }
 
 // holderAsNeighbour returns the holder of a VIP, if it is on a link of this node.
-func (s *Speaker) holderAsNeighbour(r *row) plan.Neighbour {
-	holder := append(s.elector.Holders(r.vip.Name), "")[0]
-	if latest := s.cluster.VIP(r.vip.Name); latest != nil && s.role.resting { // a resting speaker has no Leases
+func (h *nextHops) holderAsNeighbour(r *row) plan.Neighbour {
+	holder := append(h.config.Elector.Holders(r.vip.Name), "")[0]
+	if latest := h.config.Cluster.VIP(r.vip.Name); latest != nil && h.role.resting { // a resting speaker has no Leases
 		holder = latest.Status.Node
 	}
-	via, _ := s.neighbour(s.interfaces, holder, r.addr.Is4())
+	via, _ := h.neighbour(h.interfaces, holder, r.addr.Is4())
 	return via
 }
 
 // neighbour finds another node on some interfaces.
-func (s *Speaker) neighbour(interfaces []model.Interface, node string, ipv4 bool) (plan.Neighbour, bool) {
-	at, known := findNode(s.nodes.all, node)
-	if !known || node == s.config.Node {
+func (h *nextHops) neighbour(interfaces []model.Interface, node string, ipv4 bool) (plan.Neighbour, bool) {
+	at, known := plan.FindNode(h.nodes.all, node)
+	if !known || node == h.config.Node {
 		return plan.Neighbour{}, false
 	}
-	return plan.NeighbourOn(interfaces, &s.nodes.all[at], ipv4)
+	return plan.NeighbourOn(interfaces, &h.nodes.all[at], ipv4)
 }

@@ -15,12 +15,12 @@ func TestOnlyASpeakerWithBGPRoutesToAnnouncers(t *testing.T) {
 		vip:     &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Announce: []v1alpha1.Announcement{v1alpha1.AnnounceBGP}}},
 		vipPlan: &plan.VIPPlan{State: &model.VIP{}},
 	}
-	s := &Speaker{routing: routing.New(routing.Config{})}
-	if s.needsNextHop(r) {
+	hops := &nextHops{routing: routing.New(routing.Config{})}
+	if hops.needsNextHop(r) {
 		t.Error("a speaker without BGP wants a route to an announcer")
 	}
-	s.routing = routing.New(routing.Config{Router: &bgp.Speaker{}})
-	if !s.needsNextHop(r) {
+	hops.routing = routing.New(routing.Config{Router: &bgp.Speaker{}})
+	if !hops.needsNextHop(r) {
 		t.Error("a speaker with BGP wants no route to an announcer")
 	}
 }

@@ -60,7 +60,7 @@ func (s *Speaker) watch(ctx context.Context, status election.Status, now time.Ti
 	vips = s.table.admitted()
 	s.fillCandidates(vips, status, now)
 	s.fillGatewayOutages(status, now)
-	s.deadNodes.follow(ctx, s.peers, s.nodes.all)
+	s.deadNodes.Follow(ctx, s.peers, s.nodes.all)
 	s.sendCandidates(status)
 	s.probeNewVIPsEarly()
 	s.startHeartbeat()
@@ -79,8 +79,8 @@ func (s *Speaker) plan(vips []*v1alpha1.VIP, status election.Status, now time.Ti
 		return plan.Result{}, err
 	}
 	result.State.Bindings = admitted
-	result.State.NextHops = s.planNextHops()
-	result.State.TunnelMTU = s.tunnelMTU()
+	result.State.NextHops = s.nextHops.plan(&s.table, nextHopInput{nodes: &s.nodes, peers: s.peers, role: s.role, interfaces: s.interfaces})
+	result.State.TunnelMTU = s.tunnels.MTU()
 	result.State.KubeProxyIPVSFrontends = s.kubeProxyIPVSFrontends()
 	return result, nil
 }
@@ -89,16 +89,15 @@ func (s *Speaker) plan(vips []*v1alpha1.VIP, status election.Status, now time.Ti
 func (s *Speaker) apply(
 	ctx context.Context, vips []*v1alpha1.VIP, result plan.Result, status election.Status,
 ) (datapath.Outcome, error) {
-	s.passLongLived(status.LongLived)
+	s.keeper.passLongLived(status.LongLived)
 	s.publishHeld(result.State.Bindings, status.Leaving)
 	s.withdrawStaleRoutes(ctx)
 	outcome, err := s.datapath.Apply(ctx, result.State, status.Settled)
 	s.datapath.QueueUDPEndpoints(s.udpEndpoints.update(&s.table, s.cluster.EndpointSlices))
-	wake(s.flushNow)
+	s.keeper.applied(outcome)
 	s.replanIn(outcome.ReapplyAfter)
 	s.fillKernel(outcome)
 	s.collectUnanswered(s.peers.Speakers()).fill(&s.table)
-	s.noteServing(outcome)
 	s.announceRoutes(ctx, outcome, status.Settled)
 	s.drains.Update(vips, outcome.Bound, result)
 	return outcome, err
@@ -107,13 +106,13 @@ func (s *Speaker) apply(
 // electionRole is the speaker's role in the election.
 type electionRole struct {
 	settled, resting bool // see election.Status
-	stint            int
+	restGeneration   int
 	first            bool             // see clusterDuties
 	roster           *election.Roster // only while the speaker rests
 }
 
 func electionRoleOf(status election.Status, speakers *peers.Table) electionRole {
-	now := electionRole{settled: status.Settled, resting: status.Resting, stint: status.RestGeneration, first: speakers.WritesStatuses()}
+	now := electionRole{settled: status.Settled, resting: status.Resting, restGeneration: status.RestGeneration, first: speakers.WritesStatuses()}
 	if status.Resting {
 		now.roster = status.Roster
 	}
@@ -122,7 +121,7 @@ func electionRoleOf(status election.Status, speakers *peers.Table) electionRole 
 
 // readPeers returns the current table of nodes.
 func (s *Speaker) readPeers(status election.Status) *peers.Table {
-	return peers.Build(peers.Input{Self: s.config.Node, Nodes: s.cluster.Nodes(), Status: status, Pings: s.deadNodes.pings()}, s.peers)
+	return peers.Build(peers.Input{Self: s.config.Node, Nodes: s.cluster.Nodes(), Status: status, Pings: s.deadNodes.Pings()}, s.peers)
 }
 
 // beginTable begins the table, and fills the columns that depend on no plan. The result says whether the
@@ -191,24 +190,23 @@ func (s *Speaker) report(ctx context.Context, outcome datapath.Outcome, status e
 	if s.checks.pods.hasUnjudged(s.checks.down) {
 		s.Notify()
 	}
-	s.deadNodes.updatePingTargets(changed, &s.nodes, s.nextHops.pinged)
-	s.deadNodes.report(changed, s.table.published())
+	for _, c := range changed {
+		s.deadNodes.ReplaceBackends(c.was.planned().Hosts, c.now.planned().Hosts)
+	}
+	s.deadNodes.UpdateTargets(s.nodes.all, s.nodes.changed, s.nextHops.pinged)
+	reportDeadNodes(s.deadNodes, changed, s.table.published(), s.peers.ReportsDeadNodes())
 	if changed.touch(func(was, now *row) bool { return was.vipPlan != now.vipPlan }) {
 		s.healthServer.Update(s.table.publishedPlans())
-		wake(s.sourceIPs.wakeUp)
+		s.sourceIPs.refresh()
 	}
 	if s.nodes.changed || changed.touch(func(was, now *row) bool { return was.hasGateway() || now.hasGateway() }) {
-		s.vipGateways.setTargets(s.table.published(), s.interfaces, len(s.nodes.all))
+		s.gateways.SetTargets(vipsNeedingGateway(s.table.published()), s.interfaces, len(s.nodes.all))
 	}
 	s.repairs.report(ctx, outcome.Repairs)
-	s.warnOfHostPorts(outcome)
-	s.warnOfCalico(outcome)
+	s.reporter.warnOfHostPorts(outcome)
+	s.reporter.warnOfCalico(outcome, s.interfaces)
 	s.routing.ReportSessionChanges()
-	view := &clusterView{
-		self: s.config.Node, elector: s.elector, cluster: s.cluster, table: &s.table,
-		nodes: s.nodes.all, peers: s.peers,
-	}
-	s.shareOutcome(outcome, view, status.Settled)
+	s.tunnels.Update(outcome, s.nodes.all, s.peers, status.Settled)
 	s.sendHeartbeat(changed, redo, outcome)
 	if s.nodes.keptUntil.IsZero() {
 		s.roster.setInputs(s.nodes.all, s.table.published(), status)
@@ -241,5 +239,26 @@ func (h *holdings) fill(t *table, status election.Status) {
 		if changed || was == noRow {
 			r.held, r.leaving = h.held[r.vip.Name], h.leaves[r.vip.Name]
 		}
+	}
+}
+
+// resync compares the whole kernel state with the plan. The slow reads happen outside the main
+// loop, so that no takeover has to wait.
+func (s *Speaker) resync(ctx context.Context) {
+	if err := s.datapath.UpdateNotrack(); err != nil {
+		klog.FromContext(ctx).Error(err, "All connections to VIPs pass conntrack")
+	}
+	s.datapath.Invalidate(datapath.LayerAddresses)
+	s.interfacesChanged.Store(true)
+	s.deadNodes.RoutesChanged()
+	s.host.read(ctx)
+	s.sourceIPs.refresh()
+	s.Notify()
+	s.keeper.invalidateLayer(s.datapath.Compare(ctx))
+	if s.firewalls.readBlockedVIPs(ctx, s.table.published()) {
+		s.Notify()
+	}
+	if s.firewalls.report(ctx, s.repairs.node(), s.config.Recorder) {
+		s.Notify()
 	}
 }

@@ -97,14 +97,14 @@ func TestAStrictFilterIsRepairedBeforeTheNextCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakes(nftables.NewFake())
 		sysctls := &countedSysctls{Sysctls: f.sysctls}
-		s := &Speaker{repairNow: make(chan struct{}, 1), repairs: &repairReporter{}}
-		s.datapath = datapath.New(datapath.Kernel{
+		path := datapath.New(datapath.Kernel{
 			Sysctls: sysctls, Table: f.table, IPVS: f.ipvs, Addresses: f.addresses, Announcer: f.announcer,
 		}, func() time.Duration { return f.permit }, func(netip.Addr) []netip.Addr { return nil })
-		apply(t, s.datapath, holder())
+		keeper := newKernelKeeper(path, &repairReporter{}, func() {})
+		apply(t, path, holder())
 		before := sysctls.applied.Load()
-		go s.watchKernel(t.Context())
-		s.rpFilterUpdated()
+		go keeper.watchKernel(t.Context())
+		keeper.rpFilterUpdated()
 		synctest.Wait()
 		if sysctls.applied.Load() == before {
 			t.Error("the sysctls wait for the next check")
@@ -127,13 +127,13 @@ func TestAStandbyChecksItsKernelLessOftenThanAHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakes(nftables.NewFake())
 		table := &countedTable{Fake: nftables.NewFake()}
-		s := &Speaker{repairNow: make(chan struct{}, 1), repairs: &repairReporter{}}
-		s.datapath = datapath.New(datapath.Kernel{
+		path := datapath.New(datapath.Kernel{
 			Sysctls: f.sysctls, Table: table, IPVS: f.ipvs, Addresses: f.addresses, Announcer: f.announcer,
 		}, func() time.Duration { return f.permit }, func(netip.Addr) []netip.Addr { return nil })
-		go s.watchKernel(t.Context())
+		keeper := newKernelKeeper(path, &repairReporter{}, func() {})
+		go keeper.watchKernel(t.Context())
 		checksInASecond := func(state model.NodeState) int32 {
-			s.noteServing(apply(t, s.datapath, state))
+			keeper.noteServing(apply(t, path, state))
 			synctest.Wait()
 			table.checks.Store(0)
 			time.Sleep(time.Second)

@@ -55,7 +55,7 @@ func (s *Speaker) describeSelf(status election.Status) plan.NodeInfo {
 		Interfaces: s.interfaces, Own: s.own, Gateways: s.routing.Gateways(),
 		NodeFacts: model.NodeFacts{
 			FailedVIPs: s.info.FailedVIPs, FailureCauses: s.info.FailureCauses, NoRelay: s.relay.candidacyProblem,
-			MissingModule: s.lastMissingModule(), UnreachableGateways: s.vipGateways.unreachable(),
+			MissingModule: s.host.lastMissingModule(), UnreachableGateways: s.gateways.Unreachable(),
 		},
 		TunnelEndpoints: inherited.TunnelEndpoints, TunnelFailures: own.TunnelFailures,
 		Spare: own.Spare, Resting: status.Resting, Sessions: s.routing.Established(s.info.Sessions),
@@ -131,7 +131,7 @@ func (s *Speaker) readInterfaces() (err error) {
 	s.reannounce(interfaces)
 	s.interfaces = interfaces
 	if !slices.Equal(s.own, own) { // as when the network plugin starts
-		s.deadNodes.rerouted.Store(true)
+		s.deadNodes.RoutesChanged()
 	}
 	s.own = own
 	s.proxyUsesIPVS = hasKubeProxyDevice(found)
@@ -156,8 +156,8 @@ func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 		Down: s.checks.down, Excused: s.checks.excused, Previous: s.drains.Planned(), DrainProgress: s.drains.Progress,
 		DrainRound: s.drains.NextRound(), PolicyBypass: s.info.PolicyBypass, NoRelay: s.relay.problem,
 		Resting: s.role.resting, Reports: s.role.first, StalePods: s.egressPods.stale,
-		Isolated: s.config.Isolated, SkipsNetfilter: s.cilium().MaySkipNetfilter(), FirstGatewaySlot: s.vipGateways.firstSlot(),
-		MissingModule: s.lastMissingModule(), ProxyUsesIPVS: s.proxyUsesIPVS, DeadNodes: s.deadNodes.byHost,
+		Isolated: s.config.Isolated, SkipsNetfilter: s.host.cilium().MaySkipNetfilter(), FirstGatewaySlot: s.gateways.FirstSlot(),
+		MissingModule: s.host.lastMissingModule(), ProxyUsesIPVS: s.proxyUsesIPVS, DeadNodes: s.deadNodes.ByHost(),
 		Judged: s.checks.judged,
 	}
 }
@@ -170,17 +170,4 @@ func (s *Speaker) lastHolders(vip netip.Addr) (addresses []netip.Addr) {
 		}
 	}
 	return addresses
-}
-
-// isServedElsewhere reports whether clients of a VIP now come to another node.
-func (s *Speaker) isServedElsewhere(vip netip.Addr) bool {
-	name := viprequest.VIPName(vip)
-	if candidacy := s.table.find(name).candidacy; candidacy != nil {
-		for node := range candidacy.Ranks {
-			if node != s.config.Node {
-				return true
-			}
-		}
-	}
-	return s.elector.Server(name).Node != ""
 }

@@ -24,9 +24,19 @@ const (
 // plugin's devices, which no Node object lists. An address stays for as long as the node has it, so that pods
 // which come and go cause no heartbeat.
 type sourceIPs struct {
-	wakeUp chan struct{}
-	found  atomic.Pointer[[]netip.Addr] // sorted
+	sourceIP func(netip.Addr) netip.Addr // see Config.SourceIP
+	rows     func() []*row
+	notify   func()
+	wakeUp   chan struct{}
+	found    atomic.Pointer[[]netip.Addr] // sorted
 }
+
+func newSourceIPs(config Config, rows func() []*row, notify func()) *sourceIPs {
+	return &sourceIPs{sourceIP: config.SourceIP, rows: rows, notify: notify, wakeUp: make(chan struct{}, 1)}
+}
+
+// refresh asks for another pass. It does not block.
+func (f *sourceIPs) refresh() { wake(f.wakeUp) }
 
 // published returns the addresses for the heartbeat.
 func (f *sourceIPs) published(own []netip.Addr) (addresses []netip.Addr) {
@@ -36,30 +46,30 @@ func (f *sourceIPs) published(own []netip.Addr) (addresses []netip.Addr) {
 	return addresses[:min(len(addresses), publishedSourceIPs)]
 }
 
-// findSourceIPs asks the kernel for the routes to pods after each change, until the context ends. No takeover waits for that.
-func (s *Speaker) findSourceIPs(ctx context.Context) {
+// run asks the kernel for the routes to pods after each change, until the context ends. No takeover waits for that.
+func (f *sourceIPs) run(ctx context.Context) {
 	var found []netip.Addr
 	var asked map[netip.Prefix]bool
 	var forgetAt time.Time
-	for {
+	for f.sourceIP != nil {
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.sourceIPs.wakeUp:
+		case <-f.wakeUp:
 		}
 		if time.Now().After(forgetAt) {
 			asked = map[netip.Prefix]bool{}
 			forgetAt = time.Now().Add(resyncEvery)
 		}
 		before := len(found)
-		for _, r := range s.table.published() {
-			found = append(found, sourceIPsOf(r, asked, s.config.SourceIP)...)
+		for _, r := range f.rows() {
+			found = append(found, sourceIPsOf(r, asked, f.sourceIP)...)
 		}
 		slices.SortFunc(found, netip.Addr.Compare)
 		found = slices.Compact(found)
 		if len(found) > before {
-			s.sourceIPs.found.Store(new(slices.Clone(found)))
-			s.Notify()
+			f.found.Store(new(slices.Clone(found)))
+			f.notify()
 		}
 		select {
 		case <-ctx.Done():

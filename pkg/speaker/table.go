@@ -11,6 +11,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/gateway"
 	"github.com/fairlead/fairlead/pkg/speaker/routing"
 )
 
@@ -28,7 +29,7 @@ type row struct {
 	// The election. candidacy and vipPlan are nil unless the VIP is admitted.
 	candidacy     *plan.Candidacy
 	awaits        restingWait
-	gatewayOutage gatewayOutage
+	gatewayOutage gateway.Outage
 	held, leaving bool
 	egressOverlap plan.EgressOverlap
 

@@ -4,29 +4,27 @@ import (
 	"slices"
 	"time"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/speaker/gateway"
 )
 
-// gatewayOutage keeps a VIP on a holder that does not reach the gateway, while no other candidate does. Each node
-// notices at another moment that a router has failed or returned, and a move would only break connections.
-type gatewayOutage struct {
-	keeps bool
-	// until is when the holder should have an answer, too. It is zero while no other candidate has one.
-	until time.Time
-}
+// This file passes the table to package gateway.
 
-// next returns the state for a holder without an answer. elsewhere says that another candidate has one.
-func (o gatewayOutage) next(elsewhere bool, now time.Time, interval time.Duration) gatewayOutage {
-	switch {
-	case !elsewhere:
-		return gatewayOutage{keeps: true}
-	case o.keeps && o.until.IsZero():
-		return gatewayOutage{keeps: true, until: now.Add(gatewayDoubts * interval)}
-	case now.Before(o.until):
-		return o
+func (r *row) hasGateway() bool { return r.vip != nil && r.vip.Spec.Gateway != "" }
+
+// vipsNeedingGateway returns the VIPs whose gateways the node probes. A backend-only node needs only those of its own pods.
+func vipsNeedingGateway(rows []*row) (vips []*v1alpha1.VIP) {
+	for _, r := range rows {
+		if !r.hasGateway() || r.planned().State == nil {
+			continue
+		}
+		if sendsNothing := r.vipPlan.IsBackendOnly() && r.vipPlan.IsEmpty(); !sendsNothing {
+			vips = append(vips, r.vip)
+		}
 	}
-	return gatewayOutage{}
+	return vips
 }
 
 // fillGatewayOutages fills the column gatewayOutage.
@@ -36,14 +34,14 @@ func (s *Speaker) fillGatewayOutages(status election.Status, now time.Time) {
 	}
 	for _, r := range s.table.all() {
 		if !r.held || !r.lacksOnlyGateway(s.config.Node) {
-			r.gatewayOutage = gatewayOutage{}
+			r.gatewayOutage = gateway.Outage{}
 			continue
 		}
 		elsewhere := slices.ContainsFunc(r.candidacy.Nodes, func(node string) bool {
 			return node != s.config.Node && slices.Contains(s.peers.Find(node).LiveInfo().ReachedGateways, string(r.vip.Spec.Gateway))
 		})
-		r.gatewayOutage = r.gatewayOutage.next(elsewhere, now, s.vipGateways.interval())
-		s.replanIn(r.gatewayOutage.until.Sub(now))
+		r.gatewayOutage = r.gatewayOutage.Next(elsewhere, now, s.gateways.Interval())
+		s.replanIn(r.gatewayOutage.Until.Sub(now))
 	}
 }
 

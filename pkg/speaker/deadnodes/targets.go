@@ -1,4 +1,4 @@
-package speaker
+package deadnodes
 
 import (
 	"context"
@@ -101,16 +101,16 @@ func (x *backendIndex) toAsk(path nodeping.Path) []netip.AddrPort {
 func admitsNodes(b plan.HostBackend) bool { return b.TCP && !b.SeesClients }
 
 // askBackends is a nodeping.Check. It opens TCP connections to backends of a node until one is accepted.
-func (d *deadNodes) askBackends(ctx context.Context, path nodeping.Path, _ netip.Addr) nodeping.Evidence {
+func (w *Watcher) askBackends(ctx context.Context, path nodeping.Path, _ netip.Addr) nodeping.Evidence {
 	asking, accepted := context.WithCancel(ctx)
 	defer accepted()
 	var work sync.WaitGroup
-	for i, backend := range d.backends.toAsk(path) {
+	for i, backend := range w.backends.toAsk(path) {
 		work.Go(func() {
 			select {
 			case <-asking.Done():
 			case <-time.After(time.Duration(i) * nextBackendAfter):
-				if d.accepts(asking, backend) {
+				if w.accepts(asking, backend) {
 					accepted()
 				}
 			}
@@ -123,25 +123,25 @@ func (d *deadNodes) askBackends(ctx context.Context, path nodeping.Path, _ netip
 	return nodeping.Silence
 }
 
-func (d *deadNodes) accepts(ctx context.Context, backend netip.AddrPort) bool {
-	if d.config.Probe != nil {
-		return d.config.Probe(ctx, model.Target{Addr: backend}) == nil
+func (w *Watcher) accepts(ctx context.Context, backend netip.AddrPort) bool {
+	if w.config.Probe != nil {
+		return w.config.Probe(ctx, model.Target{Addr: backend}) == nil
 	}
 	return nodeping.TCP(backend.Port())(ctx, nodeping.Path{}, backend.Addr()) == nodeping.Program
 }
 
 // nodesToPing returns the other nodes with backends, and the next hops.
-func (d *deadNodes) nodesToPing(all []plan.NodeInfo) map[string]*plan.NodeInfo {
+func (w *Watcher) nodesToPing(all []plan.NodeInfo) map[string]*plan.NodeInfo {
 	nodes := map[string]*plan.NodeInfo{}
-	for name, node := range d.backends.nodes {
-		if len(d.backends.byHost[name]) > 0 {
+	for name, node := range w.backends.nodes {
+		if len(w.backends.byHost[name]) > 0 {
 			nodes[name] = node
 		}
 	}
 	for i := range all {
 		node := &all[i]
-		getsPackets := d.nextHops[node.Name] || d.backends.has(node, func(plan.HostBackend) bool { return true })
-		if getsPackets && node.Name != d.config.Node && len(node.Addresses) > 0 {
+		getsPackets := w.nextHops[node.Name] || w.backends.has(node, func(plan.HostBackend) bool { return true })
+		if getsPackets && node.Name != w.config.Node && len(node.Addresses) > 0 {
 			nodes[node.Name] = node
 		}
 	}
@@ -149,38 +149,38 @@ func (d *deadNodes) nodesToPing(all []plan.NodeInfo) map[string]*plan.NodeInfo {
 }
 
 // chooseTargets returns the paths to ping, which are those of the connections.
-func (d *deadNodes) chooseTargets(all []plan.NodeInfo) map[nodeping.Path]nodeping.Target {
-	nodes := d.nodesToPing(all)
+func (w *Watcher) chooseTargets(all []plan.NodeInfo) map[nodeping.Path]nodeping.Target {
+	nodes := w.nodesToPing(all)
 	lookups := 0
-	if d.rerouted.Swap(false) {
+	if w.rerouted.Swap(false) {
 		lookups = fruitlessLookups
 	}
 	targets := map[nodeping.Path]nodeping.Target{}
-	reportedDead := d.peers.ReportedDead()
+	reportedDead := w.peers.ReportedDead()
 	for name, node := range nodes {
-		peer := d.peers.Find(name)
+		peer := w.peers.Find(name)
 		target := nodeping.Target{
-			Speaker: d.peers.SpeakerState(name, d.backends.has(node, admitsNodes)), WasDead: peer.Dead() || reportedDead[name],
+			Speaker: w.peers.SpeakerState(name, w.backends.has(node, admitsNodes)), WasDead: peer.Dead() || reportedDead[name],
 		}
-		hop := d.podNextHop(node, peer.AtPods, lookups > 0)
+		hop := w.podNextHop(node, peer.AtPods, lookups > 0)
 		if hop == nil {
 			lookups--
 		} else {
 			target.Addresses = hop
 			targets[nodeping.Path{Node: name, To: nodeping.ToPods}] = target
 		}
-		if hop != nil && d.backends.has(node, func(b plan.HostBackend) bool { return b.SeesClients }) {
+		if hop != nil && w.backends.has(node, func(b plan.HostBackend) bool { return b.SeesClients }) {
 			targets[nodeping.Path{Node: name, To: nodeping.ToTunnels}] = nodeping.Target{Addresses: firstAddresses(node)}
 		}
 		hopTells := hop != nil && peer.AtPods != nodeping.Unknown // a firewall may drop pings in an overlay
-		if !hopTells || d.sendsToNodeItself(node) {
+		if !hopTells || w.sendsToNodeItself(node) {
 			target.Addresses = firstAddresses(node)
 			targets[nodeping.Path{Node: name, To: nodeping.ToNode}] = target
 		}
 	}
-	d.backends.mu.Lock()
-	defer d.backends.mu.Unlock()
-	d.backends.nodes = nodes
+	w.backends.mu.Lock()
+	defer w.backends.mu.Unlock()
+	w.backends.nodes = nodes
 	return targets
 }
 
@@ -189,28 +189,28 @@ func firstAddresses(node *plan.NodeInfo) []netip.Addr {
 }
 
 // sendsToNodeItself reports whether a node is a next hop, or has a backend at one of its own addresses.
-func (d *deadNodes) sendsToNodeItself(node *plan.NodeInfo) bool {
+func (w *Watcher) sendsToNodeItself(node *plan.NodeInfo) bool {
 	atNode := func(b plan.HostBackend) bool { return slices.Contains(node.Addresses, b.Addr.Addr()) }
-	return d.nextHops[node.Name] || d.backends.has(node, atNode)
+	return w.nextHops[node.Name] || w.backends.has(node, atNode)
 }
 
 // podNextHop returns the address of a node to which its pods are routed, unless that is a first address. It is on
 // a second network, or in an overlay. The route may end with the node, so the address stays until it does not answer.
-func (d *deadNodes) podNextHop(node *plan.NodeInfo, verdict nodeping.Verdict, rerouted bool) []netip.Addr {
-	last := d.watched[nodeping.Path{Node: node.Name, To: nodeping.ToPods}].Addresses
+func (w *Watcher) podNextHop(node *plan.NodeInfo, verdict nodeping.Verdict, rerouted bool) []netip.Addr {
+	last := w.watched[nodeping.Path{Node: node.Name, To: nodeping.ToPods}].Addresses
 	stays := last != nil && verdict != nodeping.Unknown
-	if stays || d.config.GatewayTo == nil {
+	if stays || w.config.GatewayTo == nil {
 		return last
 	}
-	if last == nil && !rerouted && reflect.DeepEqual(d.backends.nodes[node.Name], node) {
+	if last == nil && !rerouted && reflect.DeepEqual(w.backends.nodes[node.Name], node) {
 		return nil // or each change of one node would look up the routes to all nodes
 	}
 	for _, ipv4 := range []bool{true, false} {
 		isPod := func(b plan.HostBackend) bool {
 			return b.Addr.Addr().Is4() == ipv4 && !slices.Contains(node.Addresses, b.Addr.Addr())
 		}
-		for _, pod := range d.backends.on(node, 1, isPod) {
-			hop := d.config.GatewayTo(pod.Addr())
+		for _, pod := range w.backends.on(node, 1, isPod) {
+			hop := w.config.GatewayTo(pod.Addr())
 			inPods := slices.ContainsFunc(node.PodNetworks, func(network netip.Prefix) bool { return network.Contains(hop) })
 			if hop != node.Address(hop.Is4()) && (inPods || slices.Contains(node.Own, hop)) {
 				return []netip.Addr{hop}

@@ -1,4 +1,4 @@
-package speaker
+package gateway
 
 import (
 	"testing"
@@ -7,7 +7,7 @@ import (
 
 func TestAHolderWithoutTheGatewayWaitsOnlyAfterACommonOutage(t *testing.T) {
 	start := time.Now()
-	var outage gatewayOutage
+	var outage Outage
 	for second, step := range []struct {
 		what             string
 		elsewhere, keeps bool
@@ -19,9 +19,9 @@ func TestAHolderWithoutTheGatewayWaitsOnlyAfterACommonOutage(t *testing.T) {
 		{"the holder still has no answer", true, false},
 		{"the handover goes on", true, false},
 	} {
-		outage = outage.next(step.elsewhere, start.Add(time.Duration(second)*time.Second), time.Second)
-		if outage.keeps != step.keeps {
-			t.Errorf("%s: keeps the VIP = %t, want %t", step.what, outage.keeps, step.keeps)
+		outage = outage.Next(step.elsewhere, start.Add(time.Duration(second)*time.Second), time.Second)
+		if outage.Keeps != step.keeps {
+			t.Errorf("%s: keeps the VIP = %t, want %t", step.what, outage.Keeps, step.keeps)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package speaker
+package tunnels
 
 import (
 	"net/netip"

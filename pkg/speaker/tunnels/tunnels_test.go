@@ -1,4 +1,4 @@
-package speaker
+package tunnels
 
 import (
 	"net/netip"
@@ -16,7 +16,7 @@ func TestAFamilyWithoutItsTunnelDeviceIsClosedAlone(t *testing.T) {
 	outcome := datapath.Outcome{TunnelEndpoints: ends[:1], TunnelFailures: model.TunnelFailures{{IPv6: true, Why: "no ip6tnl0"}}}
 	outcome.Table.TunnelEndpoints = ends
 	var info election.Info
-	(&Speaker{config: Config{TunnelProber: tunnelprobe.New(tunnelprobe.Config{})}}).describeTunnels(&info, outcome)
+	New(Config{Prober: tunnelprobe.New(tunnelprobe.Config{})}).Describe(&info, outcome, model.Cilium{})
 	if info.TunnelError != "" || !info.Unprobed4 || info.Unprobed6 || info.TunnelFailures.Of(model.Frontend{Addr: ends[1]}) == "" {
 		t.Errorf("the heartbeat says %+v", info)
 	}

@@ -1,4 +1,4 @@
-package speaker
+package deadnodes
 
 import (
 	"fmt"
@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -19,15 +18,6 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker/peers"
 )
 
-// tableOf returns a table of some speakers, each with its Node.
-func tableOf(speakers ...election.PeerStatus) *peers.Table {
-	in := peers.Input{Status: election.Status{Settled: true, Peers: speakers}}
-	for _, speaker := range speakers {
-		in.Nodes = append(in.Nodes, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: speaker.Node}})
-	}
-	return peers.Build(in, nil)
-}
-
 func TestOnlyBackendsThatAdmitNodesMustAnswerForACrashedSpeaker(t *testing.T) {
 	for name, test := range map[string]struct {
 		backend plan.HostBackend
@@ -37,10 +27,13 @@ func TestOnlyBackendsThatAdmitNodesMustAnswerForACrashedSpeaker(t *testing.T) {
 		"a NetworkPolicy may admit only clients": {plan.HostBackend{Host: "n2", TCP: true, SeesClients: true}, nodeping.SpeakerRuns},
 		"a UDP backend accepts no connections":   {plan.HostBackend{Host: "n2"}, nodeping.SpeakerRuns},
 	} {
-		d := newDeadNodes(Config{Node: "n1"})
-		d.peers = tableOf(election.PeerStatus{Node: "n2", Heartbeat: &election.Info{}, Silent: true})
-		d.backends.count([]plan.HostBackend{test.backend}, 1)
-		targets := d.chooseTargets([]plan.NodeInfo{{Name: "n2", Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}})
+		w := New(Config{Node: "n1"})
+		w.peers = peers.Build(peers.Input{
+			Nodes:  []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "n2"}}},
+			Status: election.Status{Settled: true, Peers: election.PeerStatuses{{Node: "n2", Heartbeat: &election.Info{}, Silent: true}}},
+		}, nil)
+		w.backends.count([]plan.HostBackend{test.backend}, 1)
+		targets := w.chooseTargets([]plan.NodeInfo{{Name: "n2", Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}})
 		if got, pinged := targets[nodeping.Path{Node: "n2"}]; !pinged || got.Speaker != test.want {
 			t.Errorf("%s: the targets are %+v, want the speaker in state %d", name, targets, test.want)
 		}
@@ -59,11 +52,11 @@ func TestASpeakerPingsTheNodesOfBackends(t *testing.T) {
 		"n995 fd99::1":   "",
 		"n500 fd00::600": "n500 n600",
 	} {
-		d := newDeadNodes(Config{Node: "n995"})
+		w := New(Config{Node: "n995"})
 		for host := range strings.FieldsSeq(hosts) {
-			d.backends.count([]plan.HostBackend{{Host: host}}, 1)
+			w.backends.count([]plan.HostBackend{{Host: host}}, 1)
 		}
-		paths := slices.SortedFunc(maps.Keys(d.chooseTargets(nodes)), nodeping.Path.Compare)
+		paths := slices.SortedFunc(maps.Keys(w.chooseTargets(nodes)), nodeping.Path.Compare)
 		if got := strings.Join(model.Map(paths, func(p nodeping.Path) string { return p.Node }), " "); got != want {
 			t.Errorf("with backends on %q the speaker pings %q, want %q", hosts, got, want)
 		}
@@ -72,27 +65,27 @@ func TestASpeakerPingsTheNodesOfBackends(t *testing.T) {
 
 // Choosing the nodes to ping looks at every node of the cluster.
 func TestAReconcileWithoutChangesChoosesNoNodesToPing(t *testing.T) {
-	d := newDeadNodes(Config{Node: "n1", Pinger: &nodeping.Pinger{}})
-	all := &nodes{all: []plan.NodeInfo{{Name: "n2", Ready: true, Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}}}
-	if allocations := testing.AllocsPerRun(10, func() { d.updatePingTargets(nil, all, nil) }); allocations > 0 {
+	w := New(Config{Node: "n1", Pinger: &nodeping.Pinger{}})
+	all := []plan.NodeInfo{{Name: "n2", Ready: true, Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}}
+	if allocations := testing.AllocsPerRun(10, func() { w.UpdateTargets(all, false, nil) }); allocations > 0 {
 		t.Errorf("it takes %v allocations, want none", allocations)
 	}
 }
 
 func TestRoutesToPodsAreReadForChangedNodesAndAtAResync(t *testing.T) {
 	lookups := 0
-	d := newDeadNodes(Config{GatewayTo: func(netip.Addr) netip.Addr {
+	w := New(Config{GatewayTo: func(netip.Addr) netip.Addr {
 		lookups++
 		return netip.Addr{}
 	}})
 	var all []plan.NodeInfo
 	for i, name := range []string{"n1", "n2", "n3"} {
 		all = append(all, plan.NodeInfo{Name: name, Addresses: []netip.Addr{netip.AddrFrom4([4]byte{192, 0, 2, byte(i)})}})
-		d.backends.count([]plan.HostBackend{{Host: name, Addr: netip.MustParseAddrPort("10.244.0.1:80")}}, 1)
+		w.backends.count([]plan.HostBackend{{Host: name, Addr: netip.MustParseAddrPort("10.244.0.1:80")}}, 1)
 	}
 	check := func(when string, want int) {
 		lookups = 0
-		d.chooseTargets(slices.Clone(all))
+		w.chooseTargets(slices.Clone(all))
 		if lookups != want {
 			t.Errorf("%s: %d lookups, want %d", when, lookups, want)
 		}
@@ -100,33 +93,15 @@ func TestRoutesToPodsAreReadForChangedNodesAndAtAResync(t *testing.T) {
 	check("at first", 3)
 	all[1].Ready = true
 	check("after a change of one node", 1)
-	d.rerouted.Store(true)
+	w.RoutesChanged()
 	check("at a resync", 3)
 	check("without a change", 0)
 	for i := range 100 {
 		name := fmt.Sprintf("w%03d", i)
 		all = append(all, plan.NodeInfo{Name: name, Addresses: []netip.Addr{netip.AddrFrom4([4]byte{198, 51, 100, byte(i)})}})
-		d.backends.count([]plan.HostBackend{{Host: name, Addr: netip.MustParseAddrPort("10.244.0.1:80")}}, 1)
+		w.backends.count([]plan.HostBackend{{Host: name, Addr: netip.MustParseAddrPort("10.244.0.1:80")}}, 1)
 	}
 	check("with new nodes", 100)
-	d.rerouted.Store(true)
+	w.RoutesChanged()
 	check("at a resync of a large cluster", 32)
-}
-
-func TestAmongManyNodesATakeoverComesBeforeChangedNodes(t *testing.T) {
-	start := time.Now()
-	n := nodes{peers: tableOf(), all: make([]plan.NodeInfo, 101)}
-	check := func(after time.Duration, silent string, want time.Duration) {
-		t.Helper()
-		speakers := model.Map(strings.Fields(silent), func(node string) election.PeerStatus { return election.PeerStatus{Node: node, Silent: true} })
-		if got := n.waitForTakeover(tableOf(speakers...), election.Status{Settled: true}, start.Add(after)); got != want {
-			t.Errorf("%d nodes, %q silent after %v: they wait %v, want %v", len(n.all), silent, after, got, want)
-		}
-	}
-	check(0, "", 0)
-	check(0, "n1", 500*time.Millisecond)
-	check(400*time.Millisecond, "n1 n2", 100*time.Millisecond)
-	check(500*time.Millisecond, "n1 n2 n3", 0)
-	n.all = n.all[:100]
-	check(time.Second, "n1", 0)
 }

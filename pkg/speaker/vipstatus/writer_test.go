@@ -1,4 +1,4 @@
-package speaker
+package vipstatus
 
 import (
 	"errors"
@@ -41,14 +41,14 @@ func TestAPIServerOutageLogsOneError(t *testing.T) {
 	if err := cluster.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	r := newReporter(Config{Node: "n1", Cluster: cluster, Elector: idle{}, Recorder: noEvents{}}, func(name string) *row {
-		return &row{vip: cluster.VIP(name), verdict: reason.Announced.For("n1", "eth0"), reports: true}
-	})
+	w := NewWriter(Config{Cluster: cluster, Report: func(string) kube.VIPReport {
+		return kube.VIPReport{Node: "n1", Reason: reason.Announced.Code}
+	}})
 	for _, vip := range cluster.VIPs() {
-		r.pending[vip.Name] = true
+		w.Queue(vip.Name)
 	}
 	for range 5 {
-		if r.writeAll(ctx) {
+		if w.writeAll(ctx) {
 			t.Fatal("statuses count as written although the API server is down")
 		}
 	}

@@ -1,0 +1,243 @@
+// Package deadnodes chooses the nodes that a speaker pings, and acts on those that have died: it names them to the plan,
+// makes events, and finds a better holder for a VIP that reaches no backend. Package nodeping sends the pings, and
+// peers.Peer.Dead decides when a node is dead.
+package deadnodes
+
+import (
+	"context"
+	"iter"
+	"maps"
+	"net/netip"
+	"reflect"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/election/liveness"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/peers"
+)
+
+// Reasons of the events about a dead Node.
+const reasonNodeDead, reasonNodeAlive = "NodeDead", "NodeAlive"
+
+// MaxPublished limits each list of dead nodes in a heartbeat.
+const MaxPublished = 32
+
+// Config configures a Watcher.
+type Config struct {
+	Node string
+	// Pinger is nil for a speaker that pings no nodes.
+	Pinger *nodeping.Pinger
+	// GatewayTo returns the next hop of the route to another host, or an invalid address. Optional.
+	GatewayTo func(netip.Addr) netip.Addr
+	// Probe replaces the connections to backends. Nil outside tests.
+	Probe func(context.Context, model.Target) error
+	// Observe is called for each new result of the pings.
+	Observe  func(before, now *peers.Table)
+	Recorder interface {
+		Event(object runtime.Object, kind, reason, message string)
+	}
+}
+
+// Watcher pings the nodes with backends, on the holder and on standbys. One goroutine must call all its methods, except
+// Run and RoutesChanged.
+type Watcher struct {
+	config    Config
+	backends  backendIndex
+	nextHops  map[string]bool // see UpdateTargets
+	watched   map[nodeping.Path]nodeping.Target
+	outdated  bool        // watched must be chosen again
+	rerouted  atomic.Bool // see RoutesChanged
+	peers     *peers.Table
+	byHost    map[string]string
+	changedAt time.Time // of byHost
+	reported  []string
+	standsIn  bool // peers.Table.ReportsDeadNodes at the last Report
+}
+
+// New returns a Watcher that knows no backends.
+func New(config Config) *Watcher {
+	return &Watcher{config: config, peers: &peers.Table{}, backends: backendIndex{byHost: map[string]map[plan.HostBackend]int{}}}
+}
+
+// Run pings until the context ends.
+func (w *Watcher) Run(ctx context.Context) {
+	if w.config.Pinger != nil {
+		w.config.Pinger.Run(ctx, w.askBackends)
+	}
+}
+
+// LivenessCheck returns a check that asks a node at the port of the peer keepalives.
+func LivenessCheck(monitor *liveness.Monitor) nodeping.Check {
+	return func(ctx context.Context, path nodeping.Path, _ netip.Addr) nodeping.Evidence {
+		if path.To != nodeping.ToNode {
+			return nodeping.Silence
+		}
+		switch speaker, kernel := monitor.Answers(ctx, path.Node); {
+		case speaker:
+			return nodeping.Program
+		case kernel:
+			return nodeping.Kernel
+		}
+		return nodeping.Silence
+	}
+}
+
+// Pings returns the latest result of the pings, or nil.
+func (w *Watcher) Pings() *nodeping.Result {
+	if w.config.Pinger == nil {
+		return nil
+	}
+	return w.config.Pinger.Result()
+}
+
+// Follow takes the dead nodes from a new table.
+func (w *Watcher) Follow(ctx context.Context, now *peers.Table, nodeInfos []plan.NodeInfo) {
+	before := w.peers
+	w.peers = now
+	if before.Pings() == now.Pings() {
+		return
+	}
+	w.outdated = true
+	w.config.Observe(before, now)
+	dead := now.Dead()
+	if slices.Equal(before.FoundDead(), now.FoundDead()) && slices.Equal(before.Dead(), dead) {
+		return
+	}
+	klog.FromContext(ctx).Info("The list of dead nodes has changed", "dead", dead)
+	w.byHost = map[string]string{}
+	w.changedAt = time.Now()
+	for _, node := range dead {
+		w.byHost[node] = node
+		if i, found := plan.FindNode(nodeInfos, node); found {
+			for _, addr := range nodeInfos[i].Addresses {
+				w.byHost[addr.String()] = node
+			}
+		}
+	}
+}
+
+// ByHost returns plan.Snapshot.DeadNodes.
+func (w *Watcher) ByHost() map[string]string { return w.byHost }
+
+// RoutesChanged makes the next UpdateTargets look up the routes to pods again. No event tells of new routes.
+func (w *Watcher) RoutesChanged() { w.rerouted.Store(true) }
+
+// ReplaceBackends passes the backends of one VIP before and after a plan.
+func (w *Watcher) ReplaceBackends(was, now []plan.HostBackend) {
+	if w.config.Pinger == nil || slices.Equal(was, now) {
+		return
+	}
+	if slices.ContainsFunc(now, w.backends.isFirstPod) {
+		w.RoutesChanged()
+	}
+	added := w.backends.count(now, 1)
+	removed := w.backends.count(was, -1)
+	w.outdated = w.outdated || added || removed
+}
+
+// UpdateTargets chooses the nodes to ping: those with backends, and the next hops of this node's routes to VIPs.
+func (w *Watcher) UpdateTargets(nodes []plan.NodeInfo, nodesChanged bool, nextHops map[string]bool) {
+	if w.config.Pinger == nil {
+		return
+	}
+	differs := nodesChanged || !maps.Equal(w.nextHops, nextHops) || w.outdated
+	w.nextHops = nextHops
+	if !differs && !w.rerouted.Load() {
+		return
+	}
+	w.outdated = false
+	if wanted := w.chooseTargets(nodes); !reflect.DeepEqual(w.watched, wanted) {
+		w.watched = wanted
+		w.config.Pinger.Watch(wanted)
+	}
+}
+
+// Reported returns the dead nodes of the last Report, sorted.
+func (w *Watcher) Reported() []string { return w.reported }
+
+// Report makes one event of a Node that dies or returns, however many VIPs have backends there. backends has the dead
+// backends of the VIPs that this node reports, and changed says that those of some VIP have changed.
+func (w *Watcher) Report(backends iter.Seq[model.DeadBackend], changed bool) {
+	standsIn := w.peers.ReportsDeadNodes()
+	if standsIn == w.standsIn && !changed {
+		return
+	}
+	w.standsIn = standsIn
+	dead := map[string]bool{}
+	for backend := range backends {
+		dead[backend.Node] = true
+	}
+	for _, node := range w.peers.Nodes() {
+		_, reported := slices.BinarySearch(w.reported, node.Name)
+		switch {
+		case dead[node.Name] && !reported:
+			w.config.Recorder.Event(node, corev1.EventTypeWarning, reasonNodeDead,
+				"node "+w.config.Node+": "+reason.DeadNode.For(node.Name).String())
+		case reported && !dead[node.Name] && w.answersPings(node.Name):
+			w.config.Recorder.Event(node, corev1.EventTypeNormal, reasonNodeAlive,
+				"node "+w.config.Node+": node "+node.Name+" answers again, and its backends get connections")
+		}
+	}
+	w.reported = slices.Sorted(maps.Keys(dead))
+}
+
+func (w *Watcher) answersPings(node string) bool {
+	peer := w.peers.Find(node)
+	return w.backends.nodes[node] != nil && !peer.Dead() && peer.AtNode != nodeping.Unknown
+}
+
+// MoveTarget returns a candidate that has or reaches a backend of a held VIP, if this node reaches no backend
+// through the pod network. askAgain says that the answer may change without an event.
+// last is the previous result. It stays between two keepalives, because the election counts how long a move has waited.
+func (w *Watcher) MoveTarget(hosts []plan.HostBackend, candidates []string, last string) (node string, askAgain bool) {
+	if slices.ContainsFunc(hosts, func(b plan.HostBackend) bool { return w.byHost[b.Host] == "" }) {
+		return "", false
+	}
+	for _, b := range hosts {
+		host := w.peers.Find(b.Host)
+		if host.Silent || host.AtPods != nodeping.Dead {
+			continue
+		}
+		if !slices.Contains(candidates, b.Host) {
+			if other := w.candidateThatReaches(b.Host, candidates); other != "" {
+				return other, true
+			}
+			askAgain = askAgain || time.Since(w.changedAt) < peersAgreeWithin
+			continue
+		}
+		if b.Host == last || host.HeardWithin(election.DefaultTiming().Silence) {
+			return b.Host, true
+		}
+		askAgain = askAgain || host.Heard
+	}
+	return "", askAgain
+}
+
+// peersAgreeWithin is the time after which the heartbeats of the peers also name a node that has died.
+const peersAgreeWithin = 1500 * time.Millisecond
+
+// candidateThatReaches returns another candidate that reaches the pods of a node, or "".
+func (w *Watcher) candidateThatReaches(dead string, candidates []string) string {
+	if time.Since(w.changedAt) < peersAgreeWithin {
+		return ""
+	}
+	for _, node := range candidates {
+		peer := w.peers.Find(node)
+		unreached := peer.LiveInfo().PodsUnreached
+		reaches := len(unreached) < MaxPublished && !slices.Contains(unreached, dead)
+		if reaches && node != w.config.Node && !peer.CannotWrite {
+			return node
+		}
+	}
+	return ""
+}

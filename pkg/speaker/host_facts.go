@@ -1,0 +1,62 @@
+package speaker
+
+import (
+	"cmp"
+	"context"
+	"sync/atomic"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// pluginTimeout limits how long a speaker waits for the settings of the network plugin.
+const pluginTimeout = 2 * time.Second
+
+// hostFacts has the facts about the node that are slow to read, and that no event tells of. The speaker reads them at its
+// start and at each resync. Any goroutine may ask for the last results.
+type hostFacts struct {
+	config         Config
+	ciliumSettings atomic.Pointer[model.Cilium]
+	missingModule  atomic.Pointer[model.MissingModule]
+}
+
+func (h *hostFacts) read(ctx context.Context) {
+	h.readNetworkPlugin(ctx)
+	h.readMissingModule()
+}
+
+// readNetworkPlugin finds out whether the network plugin sends packets of pods past netfilter. If that is
+// unknown, the last result counts.
+func (h *hostFacts) readNetworkPlugin(ctx context.Context) {
+	if h.config.Cilium == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, pluginTimeout)
+	defer cancel()
+	settings, err := h.config.Cilium(ctx)
+	if err != nil {
+		klog.FromContext(ctx).Error(err, "Cannot find out whether pods can see their clients")
+		return
+	}
+	h.ciliumSettings.Store(&settings)
+}
+
+// cilium returns the last result of readNetworkPlugin.
+func (h *hostFacts) cilium() model.Cilium { return *cmp.Or(h.ciliumSettings.Load(), &model.Cilium{}) }
+
+// readMissingModule finds out which module the kernel lacks. Somebody may have loaded a module since the last call.
+func (h *hostFacts) readMissingModule() {
+	if h.config.MissingModule != nil {
+		h.missingModule.Store(new(h.config.MissingModule()))
+	}
+}
+
+// lastMissingModule returns the last result of readMissingModule.
+func (h *hostFacts) lastMissingModule() model.MissingModule {
+	if missing := h.missingModule.Load(); missing != nil {
+		return *missing
+	}
+	return model.MissingModule{}
+}
