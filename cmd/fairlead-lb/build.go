@@ -43,13 +43,9 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 	relays := speaker.NewProxyRelay("fairlead-lb", func() { b.speaker.Notify() }, registry, config.Traffic.On())
 	b.speaker = speaker.New(speaker.Config{
 		Node: b.name, Cluster: b.cluster, Elector: b.elector, Recorder: recorder{logger}, PMTU: pmtu.New(),
-		Kernel:          b.layers.Kernel(announcer),
-		Counters:        b.layers.Counters(),
-		ProxyRelay:      relays,
-		WatchInterfaces: b.layers.Host.Watch,
-		Gateways:        b.layers.Host,
-		WatchFilters:    b.layers.Host.WatchRPFilters,
-		InputDropChains: b.layers.InputDropChains(),
+		Kernel:     b.layers.Kernel(announcer),
+		Host:       b.layers.SpeakerHost(),
+		ProxyRelay: relays,
 		BGP: &speaker.BGP{
 			Peers: &b.peers, Router: bgp.New(logger, func() { b.speaker.Notify() }),
 			Network: b.layers.Host,

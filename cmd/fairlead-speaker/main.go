@@ -9,6 +9,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/speaker/agent"
 	"github.com/fairlead/fairlead/pkg/speaker/setup"
 	"github.com/fairlead/fairlead/pkg/version"
 )
@@ -16,7 +17,7 @@ import (
 func main() { os.Exit(setup.Run(command())) }
 
 func command() *cobra.Command {
-	var config Config
+	var config agent.Flags
 	root := &cobra.Command{
 		Use:           "fairlead-speaker",
 		Short:         "Holds, announces and balances virtual IPs on this node",

@@ -11,25 +11,26 @@ import (
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/speaker"
+	"github.com/fairlead/fairlead/pkg/speaker/agent"
 	"github.com/fairlead/fairlead/pkg/speaker/setup"
 	"github.com/fairlead/fairlead/pkg/version"
 )
 
 // newTopics returns the answers to the questions of kubectl fairlead.
-func newTopics(config Config, agent *speaker.Speaker, meter *traffic.Meter, prober *connectivity.Node) kube.Topics {
+func newTopics(config agent.Flags, node *speaker.Speaker, meter *traffic.Meter, prober *connectivity.Node) kube.Topics {
 	return kube.Topics{
 		model.TopicTraffic: kube.Topic(func(ctx context.Context, _ struct{}) ([]model.Rate, error) {
 			return meter.Rates(ctx)
 		}),
 		connectivity.Topic: kube.Topic(prober.Answer),
-		bugreport.Topic:    kube.Topic((&reporter{config: config, agent: agent}).report),
+		bugreport.Topic:    kube.Topic((&reporter{config: config, node: node}).report),
 	}
 }
 
 // reporter describes the node for bug reports.
 type reporter struct {
-	config Config
-	agent  *speaker.Speaker
+	config agent.Flags
+	node   *speaker.Speaker
 }
 
 func (r *reporter) report(ctx context.Context, _ struct{}) (bugreport.Node, error) {
@@ -37,7 +38,7 @@ func (r *reporter) report(ctx context.Context, _ struct{}) (bugreport.Node, erro
 		return l.CheckAPIServer(ctx, r.config.Kube)
 	})
 	var table strings.Builder
-	err := r.agent.WriteTable(&table)
+	err := r.node.WriteTable(&table)
 	return bugreport.Node{Files: map[string]string{
 		"version.txt": version.String() + "\n", "check.txt": sysctl.Render(findings), "table.txt": table.String(),
 	}}, err

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
-	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -127,7 +126,10 @@ func (p *play) outsideCommands() map[string]command {
 			p.router.down, p.router.refuses = args[0] == "down", args[0] == "refuses"
 			return oneOf(args[0], "up", "down", "refuses")
 		}),
-		"flags": altering("[FLAG...]", func(args []string) error { return p.flags.parse(args) }),
+		"flags": altering("[FLAG...]", func(args []string) error {
+			p.flags = args
+			return nil
+		}),
 		"candidates": altering("NUMBER", func(args []string) (err error) {
 			p.candidates, err = strconv.Atoi(args[0])
 			return err
@@ -205,7 +207,7 @@ func (p *play) startSpeaker(n *node, args []string) error {
 			n.kernel = newKernel(n)
 		}
 	})
-	n.start(election.Policy(append(args, string(election.Hold))[0]))
+	n.start(model.Map(args, func(policy string) string { return "--on-api-outage=" + policy })...)
 	return nil
 }
 

@@ -21,7 +21,6 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/stories"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/election"
 )
 
 // settleTime lets all speakers join the election, and hear each other.
@@ -152,7 +151,7 @@ func (p *play) join(name string) error {
 		p.nodes = slices.DeleteFunc(slices.Clone(p.nodes), func(old *node) bool { return old.name == name && old.kernel == nil })
 		p.nodes = append(p.nodes, n)
 	})
-	n.start(election.Hold)
+	n.start()
 	return nil
 }
 

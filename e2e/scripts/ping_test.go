@@ -8,14 +8,14 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
 	"github.com/fairlead/fairlead/pkg/model"
-	"github.com/fairlead/fairlead/pkg/speaker/deadnodes"
+	"github.com/fairlead/fairlead/pkg/speaker/agent"
 )
 
-func (p *program) newPinger(notify func()) *nodeping.Pinger {
-	return nodeping.New(nodeping.Config{
-		Notify: notify, Checks: []nodeping.Check{deadnodes.LivenessCheck(p.peers), p.connects},
+func (p *program) fakePings() *agent.Pings {
+	return &agent.Pings{
 		Open: func() (nodeping.Conn, error) { return &pingSocket{process: p.process}, nil },
-	})
+		TCP:  func(uint16) nodeping.Check { return p.connects },
+	}
 }
 
 // pingSocket is a speaker's socket for ICMP. Replies wait in it while the process is frozen.

@@ -17,7 +17,6 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/stories"
 	"github.com/fairlead/fairlead/pkg/diagnose/collect"
-	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -41,7 +40,7 @@ func newStage(ctx context.Context, site stories.Site) *stage {
 	}
 	s.twoNetworks, s.candidates = site.Networks == 2, site.Candidates
 	s.fabric.habits = []string{site.Switch}
-	s.flags.noConflictDetection = site.Switch == "proxy-arp"
+	s.flags = []string{fmt.Sprint("--no-conflict-detection=", site.Switch == "proxy-arp")}
 	check(s.setSecondLeaf(site.SecondLeaf()))
 	check(s.addNodes(site.NodeNames()))
 	s.members = slices.Clone(s.nodes)
@@ -251,7 +250,7 @@ const moment = 50 * time.Millisecond
 func (s *stage) Ask(frontends []stories.Frontend) (replies []stories.Reply) {
 	for _, n := range s.members {
 		if s.faults.Speaker(n.name) == "" && !n.speaker.runs() {
-			n.start(election.Hold)
+			n.start()
 		}
 	}
 	s.followKubernetes()

@@ -35,10 +35,10 @@ type world struct {
 	nodes       []*node
 	controllers []*process
 	events      []string
-	failures    []error // of processes
-	candidates  int     // the flag of speakers that start
-	flags       speakerFlags
-	twoNetworks bool // set before the first node
+	failures    []error  // of processes
+	candidates  int      // the flag of speakers that start
+	flags       []string // their other flags
+	twoNetworks bool     // set before the first node
 	apiDown     bool
 	servers     []*node   // have the API servers and the members of etcd; none: these run elsewhere
 	silentUntil time.Time // all connections lead to a dead API server

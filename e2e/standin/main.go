@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/errgroup"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/rest"
 
@@ -26,17 +25,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/election"
-	"github.com/fairlead/fairlead/pkg/election/liveness"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model/tick"
 	"github.com/fairlead/fairlead/pkg/speaker"
-)
-
-// The defaults of the manifests and of fairlead-speaker.
-const (
-	namespace              = "fairlead-system"
-	metricsPort, signsPort = 7473, 7475
-	candidates             = 16
+	"github.com/fairlead/fairlead/pkg/speaker/agent"
+	"github.com/fairlead/fairlead/pkg/speaker/setup"
 )
 
 var lan = netip.MustParsePrefix("10.87.0.0/16")
@@ -57,62 +50,53 @@ func run(args []string) error {
 	if err != nil {
 		return err
 	}
-	group, ctx := errgroup.WithContext(tick.Share(context.Background()))
-	registry := kube.NewRegistry()
-	clients, leases, err := connect(registry)
+	flags, err := agent.ParseFlags("--node-name="+args[0], "--kubeconfig="+os.Getenv("KUBECONFIG"),
+		"--metrics-address="+netip.AddrPortFrom(address, setup.SpeakerMetricsPort).String())
 	if err != nil {
 		return err
 	}
-	var agent *speaker.Speaker
-	var elector *election.Elector
-	name, notify := args[0], func() { agent.Notify() }
-	cluster, errCluster := kube.NewCluster(clients, notify)
-	recorder, errRecorder := kube.NewEventRecorder(ctx, clients.Core, "fairlead-speaker", name)
-	ops, errOps := kube.ListenOps(kube.OpsConfig{Address: netip.AddrPortFrom(address, metricsPort).String(), Gatherer: registry})
-	if err := errors.Join(errCluster, errRecorder, errOps); err != nil {
+	ctx := tick.Share(context.Background())
+	registry := kube.NewRegistry()
+	clients, leases, err := connect(flags.Kube, registry)
+	if err != nil {
 		return err
 	}
-	peers := liveness.New(liveness.Config{
-		Node: name, Port: signsPort, Clock: election.BootTime,
-		Addresses: cluster.PeerAddresses(name),
-		Reply:     func(peer string) election.LivenessMessage { return elector.LivenessReply(peer) },
-		CheckAPI:  func() { elector.CheckAPI() }, Notify: func() { elector.Decide() },
-	})
-	elector = election.New(election.Config{
-		Node: name, Namespace: namespace, Client: leases.Core, Timing: election.DefaultTiming(),
-		Clock: election.BootTime, Notify: notify, Liveness: peers, MayRest: true,
-		Transform: kube.StripManagedFields, Metrics: election.NewMetrics(registry),
-	})
-	kernel, forget := fakeKernel(address)
-	agent = speaker.New(speaker.Config{
-		Node: name, Cluster: cluster, Elector: elector, Recorder: recorder, Kernel: kernel,
-		Roster: speaker.NewRosterConfig(elector, candidates), Metrics: speaker.NewMetrics(registry),
-		WatchInterfaces: func(context.Context, func()) {}, RestChanged: speaker.FitHeap,
-	})
-	group.Go(func() error { wait.Until(forget, time.Minute, ctx.Done()); return nil })
-	for _, job := range []func(context.Context) error{ops.Run, peers.Run, agent.Run} {
-		group.Go(func() error { return job(ctx) })
+	recorder, err := kube.NewEventRecorder(ctx, clients.Core, "fairlead-speaker", flags.Node)
+	if err != nil {
+		return err
 	}
-	return group.Wait()
+	kernel, forget := fakeKernel(address)
+	node, err := agent.New(flags, agent.Machine{
+		API:     agent.API{Clients: clients, Leases: leases, Recorder: recorder},
+		Network: agent.Network{NewAnnouncer: func(config layer2.Config) datapath.Announcer { return layer2.NewFake(config) }},
+		Kernel:  kernel, Registry: registry, RestChanged: speaker.FitHeap,
+	})
+	if err != nil {
+		return err
+	}
+	return node.Serve(ctx, func(ctx context.Context) error {
+		wait.Until(forget, time.Minute, ctx.Done())
+		return nil
+	})
 }
 
 // fakeKernel also returns a function that drops the fakes' records of writes.
-func fakeKernel(own netip.Addr) (kernel datapath.Kernel, forget func()) {
+func fakeKernel(own netip.Addr) (kernel agent.Kernel, forget func()) {
 	bytes := own.As4()
 	servers, addresses := ipvs.NewFake(), netif.NewFake(netif.Interface{
 		Name: "eth0", Up: true, Prefixes: []netip.Prefix{lan}, MAC: append([]byte{2, 0}, bytes[:]...),
 	})
 	addresses.SetOwn(own)
-	return datapath.Kernel{
-		Sysctls: sysctl.NewFake(), Table: nftables.NewFake(), IPVS: servers, Addresses: addresses,
-		Announcer: layer2.NewFake(layer2.Config{}),
+	return agent.Kernel{
+		Clock: election.BootTime, Host: speaker.Host{WatchInterfaces: func(context.Context, func()) {}},
+		Datapath: func(announcer datapath.Announcer) datapath.Kernel {
+			return datapath.Kernel{Sysctls: sysctl.NewFake(), Table: nftables.NewFake(), IPVS: servers, Addresses: addresses, Announcer: announcer}
+		},
 	}, func() { servers.Writes(); addresses.Writes() }
 }
 
 // connect makes the two sets of clients that a speaker has.
-func connect(registry prometheus.Registerer) (all, leases *kube.Clients, err error) {
-	client := kube.ClientConfig{Kubeconfig: os.Getenv("KUBECONFIG"), UserAgent: "fairlead-speaker"}
-	client.Defaults()
+func connect(client kube.ClientConfig, registry prometheus.Registerer) (all, leases *kube.Clients, err error) {
 	config, err := client.RESTConfig()
 	if err != nil {
 		return nil, nil, err

@@ -23,18 +23,10 @@ type Recorder interface {
 	Event(object runtime.Object, kind, reason, message string)
 }
 
-// Config configures a Speaker.
-type Config struct {
-	Node string
-	// Cluster and Elector must call Notify after relevant changes.
-	Cluster  Cluster
-	Elector  Elector
-	Recorder Recorder
-	Kernel   datapath.Kernel
+// Host has what a Speaker reads from its machine, beside the datapath.
+type Host struct {
 	// Counters show whether connections are answered. Optional.
 	Counters traffic.Kernel
-	// Isolated says that the datapath has its own network namespace.
-	Isolated bool
 	// Cilium reads the settings of that network plugin. Optional.
 	Cilium func(context.Context) (model.Cilium, error)
 	// MissingModule tells which module the kernel lacks now. Optional.
@@ -49,6 +41,24 @@ type Config struct {
 	GatewayTo func(netip.Addr) netip.Addr
 	// Gateways probes the gateways of VIPs. Nil: all of them answer.
 	Gateways gateway.Neighbours
+	// InputDropChains lists the firewall chains that may drop packets of clients for VIPs. Nil:
+	// packets pass no such chains.
+	InputDropChains func(context.Context) ([]firewall.DropChain, error)
+	// BlockedVIPs is firewall.BlockedVIPs. Optional.
+	BlockedVIPs func(context.Context) (map[netip.Addr]string, error)
+}
+
+// Config configures a Speaker.
+type Config struct {
+	Node string
+	// Cluster and Elector must call Notify after relevant changes.
+	Cluster  Cluster
+	Elector  Elector
+	Recorder Recorder
+	Kernel   datapath.Kernel
+	Host
+	// Isolated says that the datapath has its own network namespace.
+	Isolated bool
 	// BGP announces VIPs to routers. Optional.
 	BGP *BGP
 	// TunnelProber probes the tunnels to this node. Nil: all tunnels count as working.
@@ -65,11 +75,6 @@ type Config struct {
 	PMTU *pmtu.Forwarder
 	// ProxyRelay writes the headers of the PROXY protocol. Nil: the node has none.
 	ProxyRelay ProxyRelay
-	// InputDropChains lists the firewall chains that may drop packets of clients for VIPs. Nil:
-	// packets pass no such chains.
-	InputDropChains func(context.Context) ([]firewall.DropChain, error)
-	// BlockedVIPs is firewall.BlockedVIPs. Optional.
-	BlockedVIPs func(context.Context) (map[netip.Addr]string, error)
 	// TakesNodeAddresses lets the node hold a VIP whose address a node already uses for another
 	// program. Set the flag if a person listed the VIPs, and the other program will stop. Without
 	// the flag no node programs the VIP, because a pool contains the address by mistake. No controller

@@ -17,7 +17,7 @@ const pluginTimeout = 2 * time.Second
 // hostFacts has the facts about the node that are slow to read, and that no event tells of. The speaker reads them at its
 // start and at each resync. Any goroutine may ask for the last results.
 type hostFacts struct {
-	config         Config
+	config         Host
 	ciliumSettings atomic.Pointer[model.Cilium]
 	missingModule  atomic.Pointer[model.MissingModule]
 }

@@ -76,7 +76,7 @@ func startSpeaker(t *testing.T, table model.NodeState, own []netip.Addr, vips ..
 				layer2.New(layer2.Config{Allowed: func(netip.Addr) bool { return false }}),
 			},
 		},
-		WatchInterfaces: c.kernel.addresses.Watch,
+		Host: Host{WatchInterfaces: c.kernel.addresses.Watch},
 	}, c.clients, leases, patient())
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)

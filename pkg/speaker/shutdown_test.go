@@ -72,7 +72,7 @@ func memberOn(t *testing.T, f *fakes, leases *corefake.Clientset) *Speaker {
 			Addresses: f.addresses,
 			Announcer: f.announcer,
 		},
-		WatchInterfaces: func(ctx context.Context, _ func()) { <-ctx.Done() },
+		Host: Host{WatchInterfaces: func(ctx context.Context, _ func()) { <-ctx.Done() }},
 	}, &kube.Clients{
 		Core:     corefake.NewSimpleClientset(),
 		Fairlead: fairleadfake.NewSimpleClientset(),

@@ -60,7 +60,12 @@ func RelaxTimers() {
 // NewAnnouncer returns the sender of gratuitous ARP and unsolicited neighbor advertisements. The agent may be made
 // later, but before the first announcement.
 func NewAnnouncer(logger klog.Logger, agent **speaker.Speaker, isolated bool) datapath.Announcer {
-	return layer2.New(layer2.Config{
+	return layer2.New(AnnouncerConfig(logger, agent, isolated))
+}
+
+// AnnouncerConfig returns the settings of NewAnnouncer.
+func AnnouncerConfig(logger klog.Logger, agent **speaker.Speaker, isolated bool) layer2.Config {
+	return layer2.Config{
 		Allowed:       func(addr netip.Addr) bool { return (*agent).MayAnnounce(addr) },
 		Seen:          func(claim model.AddressClaim) { (*agent).HandleAddressClaim(claim) },
 		Holder:        func(b model.Binding) (string, bool) { return (*agent).HolderMAC(b) },
@@ -72,5 +77,13 @@ func NewAnnouncer(logger klog.Logger, agent **speaker.Speaker, isolated bool) da
 					"interface", binding.Interface)
 			}
 		},
-	})
+	}
+}
+
+// SpeakerHost returns what both programs read from the machine.
+func (l *Layers) SpeakerHost() speaker.Host {
+	return speaker.Host{
+		Counters: l.Counters(), Gateways: l.Host, InputDropChains: l.InputDropChains(),
+		WatchInterfaces: l.Host.Watch, WatchFilters: l.Host.WatchRPFilters,
+	}
 }

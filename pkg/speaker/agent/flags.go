@@ -1,4 +1,4 @@
-package main
+package agent
 
 import (
 	"errors"
@@ -13,8 +13,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker/setup"
 )
 
-// Config holds the flags of the speaker.
-type Config struct {
+// Flags is the command line of the speaker.
+type Flags struct {
 	Kube           kube.ClientConfig
 	Node           string
 	Namespace      string
@@ -39,36 +39,47 @@ const (
 	onStopHandOver = "HandOver"
 )
 
+// ParseFlags reads and validates a command line.
+func ParseFlags(args ...string) (Flags, error) {
+	var f Flags
+	set := pflag.NewFlagSet("fairlead-speaker", pflag.ContinueOnError)
+	f.AddFlags(set)
+	if err := set.Parse(args); err != nil {
+		return f, err
+	}
+	return f, f.Validate()
+}
+
 // AddFlags adds the flags with their defaults.
-func (c *Config) AddFlags(flags *pflag.FlagSet) {
-	c.Kube.UserAgent = "fairlead-speaker"
-	c.Kube.AddFlags(flags)
-	flags.StringVar(&c.Node, "node-name", "", "name of the Node object of this node (required)")
-	flags.StringVar(&c.Namespace, "namespace", "fairlead-system",
+func (f *Flags) AddFlags(flags *pflag.FlagSet) {
+	f.Kube.UserAgent = "fairlead-speaker"
+	f.Kube.AddFlags(flags)
+	flags.StringVar(&f.Node, "node-name", "", "name of the Node object of this node (required)")
+	flags.StringVar(&f.Namespace, "namespace", "fairlead-system",
 		"namespace of the speakers' Leases")
 	flags.StringVar(
-		&c.MetricsAddress,
+		&f.MetricsAddress,
 		"metrics-address",
 		fmt.Sprintf(":%d", setup.SpeakerMetricsPort),
 		"host:port of /metrics, /healthz and /readyz; "+
 			"without a host the speaker listens on --node-ips and loopback",
 	)
 	flags.StringSliceVar(
-		&c.NodeIPs,
+		&f.NodeIPs,
 		"node-ips",
 		nil,
 		"comma-separated addresses of this node (in a pod: fieldRef status.hostIPs); "+
 			"if empty, --metrics-address listens on all addresses",
 	)
 	flags.StringVar(
-		&c.OnAPIOutage,
+		&f.OnAPIOutage,
 		"on-api-outage",
 		string(election.Hold),
 		"VIPs of this node during an outage of the API server: "+
 			"Hold (keep them until another node answers for them, and take over from dead nodes) or Release",
 	)
 	flags.StringVar(
-		&c.OnStop,
+		&f.OnStop,
 		"on-stop",
 		onStopAuto,
 		"VIPs of this node when the speaker stops: Auto (keep them half a minute for the "+
@@ -77,63 +88,63 @@ func (c *Config) AddFlags(flags *pflag.FlagSet) {
 			"or HandOver (always hand them over)",
 	)
 	flags.IntVar(
-		&c.GossipPort,
+		&f.GossipPort,
 		"gossip-port",
 		7475,
 		"UDP port on which speakers exchange peer keepalives and tunnel probes, the same on all "+
 			"nodes; 0 turns both off: speakers detect failures only through Leases, and use tunnels untried",
 	)
-	flags.IntVar(&c.Candidates, "candidates", 16,
+	flags.IntVar(&f.Candidates, "candidates", 16,
 		"number of nodes that take part in the election for a pool, the same on all nodes; the other speakers rest. "+
 			"0 lets all speakers take part")
-	flags.BoolVar(&c.NoTunnelProbes, "no-tunnel-trial", false,
+	flags.BoolVar(&f.NoTunnelProbes, "no-tunnel-trial", false,
 		"take packets in tunnels without trying them: if something drops them, connections hang")
-	flags.BoolVar(&c.NoNodePing, "no-node-ping", false,
+	flags.BoolVar(&f.NoNodePing, "no-node-ping", false,
 		"do not ping the nodes of backends and BGP announcers: a dead node's backends get connections until Kubernetes or a health check notices")
-	c.addLinkFlags(flags)
-	c.Traffic.AddFlag(flags)
+	f.addLinkFlags(flags)
+	f.Traffic.AddFlag(flags)
 	kube.AddRetiredFlags(flags)
-	c.Host.AddFlags(flags)
+	f.Host.AddFlags(flags)
 }
 
 // addLinkFlags adds the flags that suit the speaker to its switches and its hypervisor.
-func (c *Config) addLinkFlags(flags *pflag.FlagSet) {
-	flags.DurationVar(&c.FailoverTimeout, "failover-timeout", election.MinFailoverTimeout,
+func (f *Flags) addLinkFlags(flags *pflag.FlagSet) {
+	flags.DurationVar(&f.FailoverTimeout, "failover-timeout", election.MinFailoverTimeout,
 		"how long a holder may be silent before other nodes take its VIPs, the same on all nodes; "+
 			"raise it above the longest pause of a virtual machine or a bond")
-	flags.BoolVar(&c.NoConflictDetection, "no-conflict-detection", false,
+	flags.BoolVar(&f.NoConflictDetection, "no-conflict-detection", false,
 		"ignore hosts outside the cluster that answer ARP or NDP for a VIP, such as a router with proxy ARP")
 }
 
 // Validate names the first value that cannot work.
-func (c *Config) Validate() error {
-	if c.Node == "" {
+func (f *Flags) Validate() error {
+	if f.Node == "" {
 		return errors.New("--node-name is empty: pass the name of this node's Node object " +
 			"(in a pod: fieldRef spec.nodeName)")
 	}
-	if c.OnAPIOutage != string(election.Hold) && c.OnAPIOutage != string(election.Release) {
-		return fmt.Errorf("--on-api-outage is %q: set it to %s or %s", c.OnAPIOutage, election.Hold,
+	if f.OnAPIOutage != string(election.Hold) && f.OnAPIOutage != string(election.Release) {
+		return fmt.Errorf("--on-api-outage is %q: set it to %s or %s", f.OnAPIOutage, election.Hold,
 			election.Release)
 	}
-	if c.OnStop != onStopAuto && c.OnStop != onStopHandOver {
-		return fmt.Errorf("--on-stop is %q: set it to %s or %s", c.OnStop, onStopAuto,
+	if f.OnStop != onStopAuto && f.OnStop != onStopHandOver {
+		return fmt.Errorf("--on-stop is %q: set it to %s or %s", f.OnStop, onStopAuto,
 			onStopHandOver)
 	}
-	if c.GossipPort < 0 || c.GossipPort > 65535 {
+	if f.GossipPort < 0 || f.GossipPort > 65535 {
 		return fmt.Errorf(
 			"--gossip-port=%d: set it to 1 to 65535, for example 7475, or to 0 for none",
-			c.GossipPort,
+			f.GossipPort,
 		)
 	}
-	if c.FailoverTimeout < election.MinFailoverTimeout || c.FailoverTimeout > election.MaxFailoverTimeout {
+	if f.FailoverTimeout < election.MinFailoverTimeout || f.FailoverTimeout > election.MaxFailoverTimeout {
 		return fmt.Errorf("--failover-timeout=%v: set it to between %v and %v, for example 3s",
-			c.FailoverTimeout, election.MinFailoverTimeout, election.MaxFailoverTimeout)
+			f.FailoverTimeout, election.MinFailoverTimeout, election.MaxFailoverTimeout)
 	}
-	if c.Candidates != 0 && c.Candidates < plan.MinRosterSize {
-		return fmt.Errorf("--candidates=%d: set it to %d or more, for example 16, or to 0 for all nodes", c.Candidates, plan.MinRosterSize)
+	if f.Candidates != 0 && f.Candidates < plan.MinRosterSize {
+		return fmt.Errorf("--candidates=%d: set it to %d or more, for example 16, or to 0 for all nodes", f.Candidates, plan.MinRosterSize)
 	}
-	if err := c.Host.Validate(); err != nil {
+	if err := f.Host.Validate(); err != nil {
 		return err
 	}
-	return c.Kube.Validate()
+	return f.Kube.Validate()
 }

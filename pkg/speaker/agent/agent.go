@@ -1,0 +1,153 @@
+// Package agent puts fairlead-speaker together: New leads from the flags and a Machine to a speaker with its elector and
+// its probes. The program, the scripts and the stand-in of the benchmarks all call it, so tests run the program's own wiring.
+// The package opens nothing in the kernel: see package setup.
+package agent
+
+import (
+	"context"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/tunnelprobe"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/election/liveness"
+	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/speaker"
+	"github.com/fairlead/fairlead/pkg/speaker/setup"
+	"github.com/fairlead/fairlead/pkg/version"
+)
+
+// Agent is a speaker of a cluster with all that it needs. Its parts call each other, but none does before Run.
+type Agent struct {
+	Speaker   *speaker.Speaker
+	Announcer datapath.Announcer
+
+	flags        Flags
+	machine      Machine
+	cluster      *kube.Cluster
+	elector      *election.Elector
+	keepalives   *liveness.Monitor   // nil with --gossip-port=0
+	tunnelProber *tunnelprobe.Prober // nil for an isolated datapath
+}
+
+// New returns an Agent for valid flags.
+func New(flags Flags, machine Machine) (*Agent, error) {
+	a := &Agent{flags: flags, machine: machine}
+	cluster, err := kube.NewCluster(machine.API.Clients, a.notify)
+	if err != nil {
+		return nil, err
+	}
+	a.cluster = cluster
+	a.Announcer = machine.Network.NewAnnouncer(setup.AnnouncerConfig(machine.Logger, &a.Speaker, flags.Host.Isolated()))
+	a.keepalives = a.newKeepalives()
+	a.tunnelProber = a.newTunnelProber()
+	a.elector = a.newElector()
+	a.Speaker = a.newSpeaker()
+	return a, nil
+}
+
+func (a *Agent) notify() { a.Speaker.Notify() }
+
+// Run works until the context ends and the speaker has left or handed over its VIPs. The companions run equally long, and
+// the error of one stops the speaker.
+func (a *Agent) Run(ctx context.Context, companions ...func(context.Context) error) error {
+	group, ctx := errgroup.WithContext(ctx)
+	working, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	for _, run := range companions {
+		group.Go(func() error { return run(working) })
+	}
+	if a.keepalives != nil {
+		// If the speaker stopped answering earlier, other nodes would take over its VIPs.
+		group.Go(func() error { return a.keepalives.Run(working) })
+	}
+	group.Go(func() error {
+		defer stop()
+		return a.Speaker.Run(ctx)
+	})
+	return group.Wait()
+}
+
+// Serve is like Run, and also serves metrics and probes until the context ends.
+func (a *Agent) Serve(ctx context.Context, companions ...func(context.Context) error) error {
+	// All speakers of a node listen on the same address. So a second speaker fails here, and
+	// cannot disturb the first speaker.
+	ops, err := kube.ListenOps(kube.OpsConfig{
+		Address: a.flags.MetricsAddress, NodeIPs: a.flags.NodeIPs,
+		Gatherer: a.machine.Registry, Ready: a.Speaker.Ready,
+	})
+	if err != nil {
+		return err
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return ops.Run(ctx) })
+	group.Go(func() error { return a.Run(ctx, companions...) })
+	return group.Wait()
+}
+
+func (a *Agent) newElector() *election.Elector {
+	network := a.machine.Network
+	config := election.Config{
+		Node:      a.flags.Node,
+		Namespace: a.flags.Namespace,
+		Timing:    election.DefaultTiming().WithFailoverTimeout(a.flags.FailoverTimeout),
+		Policy:    election.Policy(a.flags.OnAPIOutage),
+		MayRest:   a.flags.Candidates > 0,
+
+		Client: a.machine.API.Leases.Core, Transform: kube.StripManagedFields, Witness: network.Witness,
+		Clock: a.machine.Kernel.Clock, Notify: a.notify, Metrics: election.NewMetrics(a.machine.Registry),
+	}
+	if network.Search != nil {
+		config.Search = func(ctx context.Context, vips []string) (election.Answers, error) {
+			users, err := network.Search(ctx, a.Announcer, a.cluster.VIP, vips)
+			return speaker.Answers(vips, users, err), err
+		}
+	}
+	if a.keepalives != nil {
+		config.Liveness = a.keepalives
+		if network.WrapKeepalives != nil {
+			config.Liveness = network.WrapKeepalives(a.keepalives)
+		}
+	}
+	return election.New(config)
+}
+
+func (a *Agent) newSpeaker() *speaker.Speaker {
+	api, kernel := a.machine.API, a.machine.Kernel
+	config := speaker.Config{
+		Node:                a.flags.Node,
+		Isolated:            a.flags.Host.Isolated(),
+		Roster:              speaker.NewRosterConfig(a.elector, a.flags.Candidates),
+		NoConflictDetection: func() bool { return a.flags.NoConflictDetection },
+
+		Cluster: a.cluster, Recorder: api.Recorder, Elector: a.elector, HeardProbe: a.elector.HeardProbe,
+		Kernel: kernel.Datapath(a.Announcer), Host: kernel.Host, Clock: kernel.Clock,
+		TunnelProber: a.tunnelProber, Pinger: a.newPinger(), Liveness: a.newKeepaliveReporter(), Probe: a.machine.Network.Probe,
+		KeepVIPs: a.keepsVIPs, WhyStopped: a.whyStopped, Removed: api.Removed,
+		Metrics: speaker.NewMetrics(a.machine.Registry), RestChanged: a.machine.RestChanged, Version: version.String(),
+	}
+	if election.Policy(a.flags.OnAPIOutage) == election.Hold {
+		config.Inherit = a.elector.Inherit
+	}
+	if kernel.NewRelay != nil {
+		config.ProxyRelay = kernel.NewRelay(a.notify, a.flags.Traffic.On())
+	}
+	if routers := a.machine.Network.BGP; routers != nil {
+		config.PMTU = routers.PMTU
+		config.BGP = &speaker.BGP{
+			Peers:  kube.NewBGPPeers(api.Clients, a.flags.Namespace, a.notify),
+			Router: routers.NewRouter(a.notify), Network: routers.Routes, APIServer: api.Address,
+		}
+	}
+	return speaker.New(config)
+}
+
+func (a *Agent) keepsVIPs(ctx context.Context, alone bool) bool {
+	return a.flags.OnStop != onStopHandOver && (alone || !a.cluster.InMaintenance(ctx, a.flags.Node))
+}
+
+func (a *Agent) whyStopped(ctx context.Context) model.StopReason {
+	return kube.WhyStopped(ctx, a.machine.API.Clients.Core, a.flags.Namespace, a.flags.Node)
+}

@@ -1,0 +1,87 @@
+package agent
+
+import (
+	"encoding/json"
+	"net"
+	"net/netip"
+	"strconv"
+
+	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
+	"github.com/fairlead/fairlead/pkg/datapath/tunnelprobe"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/election/liveness"
+	"github.com/fairlead/fairlead/pkg/speaker/deadnodes"
+)
+
+// Each function of this file returns nil for a part that the flags turn off, or that the Machine lacks.
+
+func (a *Agent) newKeepalives() *liveness.Monitor {
+	if a.flags.GossipPort == 0 {
+		return nil
+	}
+	var first netip.Addr
+	if len(a.flags.NodeIPs) > 0 {
+		first, _ = netip.ParseAddr(a.flags.NodeIPs[0]) // the metrics server reports a bad address
+	}
+	return liveness.New(liveness.Config{
+		Node: a.flags.Node, Port: a.flags.GossipPort, Fallback: first,
+		Clock: a.machine.Kernel.Clock, Listen: a.machine.Network.Listen,
+		Addresses: a.cluster.PeerAddresses(a.flags.Node),
+		Reply:     func(peer string) election.LivenessMessage { return a.elector.LivenessReply(peer) },
+		CheckAPI:  func() { a.elector.CheckAPI() },
+		Notify:    func() { a.elector.Decide() },
+		OnNote: func(peer string, note json.RawMessage) {
+			if a.tunnelProber != nil {
+				a.tunnelProber.HandleMessage(peer, note)
+			}
+		},
+	})
+}
+
+func (a *Agent) newKeepaliveReporter() *liveness.Reporter {
+	if a.keepalives == nil {
+		return nil
+	}
+	return liveness.NewReporter(liveness.ReporterConfig{
+		Port: a.flags.GossipPort, PeerLiveness: a.keepalives.PeerLiveness, Status: a.elector.Status,
+		Clock: a.machine.Kernel.Clock, Notify: a.notify,
+	}, a.machine.Registry)
+}
+
+// newPinger returns a pinger that also asks a node at both ports of its speaker, if the node misses pings.
+func (a *Agent) newPinger() *nodeping.Pinger {
+	pings := a.machine.Network.Pings
+	if a.flags.NoNodePing || pings == nil {
+		return nil
+	}
+	var checks []nodeping.Check
+	if a.keepalives != nil {
+		checks = append(checks, deadnodes.LivenessCheck(a.keepalives))
+	}
+	_, text, _ := net.SplitHostPort(a.flags.MetricsAddress) // the metrics server reports a bad address
+	port, err := strconv.ParseUint(text, 10, 16)
+	if err == nil && port != 0 {
+		checks = append(checks, pings.TCP(uint16(port)))
+	}
+	return nodeping.New(nodeping.Config{Notify: a.notify, Checks: checks, Open: pings.Open, NeighbourLimit: pings.NeighbourLimit})
+}
+
+func (a *Agent) newTunnelProber() *tunnelprobe.Prober {
+	tunnels := a.machine.Network.Tunnels
+	if a.flags.Host.Isolated() || tunnels == nil {
+		return nil
+	}
+	config := tunnelprobe.Config{
+		Node: a.flags.Node, Port: a.flags.GossipPort, Disabled: a.flags.NoTunnelProbes,
+		ProbePassed: tunnels.ProbePassed, Route: tunnels.Route, Send: tunnels.Send,
+		Changed: func() {
+			a.notify()
+			tunnels.Record(a.tunnelProber.Result().TunnelFailures)
+		},
+		Failed: func() { a.Speaker.InvalidateKernel() },
+	}
+	if a.keepalives != nil {
+		config.SendMessage = a.keepalives.SendNote
+	}
+	return tunnelprobe.New(config)
+}
