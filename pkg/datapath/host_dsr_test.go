@@ -14,7 +14,7 @@ import (
 // refuse the holder's tunnels.
 func (n *network) forwardTo(vip netip.Addr, forwarding model.Forwarding, addrs []string) (forbid func()) {
 	f := model.Frontend{Addr: vip, Port: 80, Proto: model.TCP}
-	service := model.VirtualService{Frontend: f, Scheduler: model.Scheduler{Name: "rr"}}
+	service := model.VirtualService{Frontend: f, Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: "rr"}}}
 	hostPort(n.t, n.backends[1], vip, 80, 8081)
 	states := map[*node]model.NodeState{}
 	for i, backend := range n.backends {

@@ -94,7 +94,7 @@ func buildHost(t *testing.T) *network {
 	for i, vip := range vips {
 		for _, proto := range []model.Protocol{model.TCP, model.UDP} {
 			f := model.Frontend{Addr: netip.MustParseAddr(vip), Port: 80, Proto: proto}
-			s := model.VirtualService{Frontend: f, Scheduler: model.Scheduler{Name: "rr"}}
+			s := model.VirtualService{Frontend: f, Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: "rr"}}}
 			for _, b := range [][]string{{"10.0.0.21", "10.0.0.22"}, {"fd00::21", "fd00::22"}}[i] {
 				s.Backends = append(s.Backends,
 					model.Backend{Addr: netip.AddrPortFrom(netip.MustParseAddr(b), 8080), Weight: 1})

@@ -27,8 +27,8 @@ func withPod(t testing.TB, source model.SNATSource) (*network, model.NodeState) 
 	for i, vip := range vips {
 		for _, proto := range []model.Protocol{model.TCP, model.UDP} {
 			n.services = append(n.services, model.VirtualService{
-				Frontend:  model.Frontend{Addr: netip.MustParseAddr(vip), Port: 80, Proto: proto},
-				Scheduler: model.Scheduler{Name: "rr"},
+				Frontend:   model.Frontend{Addr: netip.MustParseAddr(vip), Port: 80, Proto: proto},
+				Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: "rr"}},
 				Backends: []model.Backend{
 					{Addr: netip.AddrPortFrom(netip.MustParseAddr(podAddresses[i]), 8080), Weight: 1},
 				},

@@ -39,7 +39,7 @@ func (n *tunnelled) addFamily(i int) {
 	key, backend := model.Frontend{Addr: vip, Port: 80, Proto: model.TCP}, netip.AddrPortFrom(pod, 8080)
 	virtualService := func(f model.Frontend, forwarding model.Forwarding) model.VirtualService {
 		return model.VirtualService{
-			Frontend: f, Scheduler: model.MaglevByPort,
+			Frontend: f, Scheduling: model.Scheduling{Scheduler: model.MaglevByPort},
 			Backends: []model.Backend{{Addr: backend, Weight: 1, Forwarding: forwarding}},
 		}
 	}

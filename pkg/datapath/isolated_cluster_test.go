@@ -80,8 +80,8 @@ func build(t *testing.T) *cluster {
 		c.state.Bindings = append(c.state.Bindings, model.Binding{Addr: addr, Interface: "eth0"})
 		for _, proto := range []model.Protocol{model.TCP, model.UDP} {
 			service := model.VirtualService{
-				Frontend:  model.Frontend{Addr: addr, Port: 80, Proto: proto},
-				Scheduler: model.Scheduler{Name: "rr"},
+				Frontend:   model.Frontend{Addr: addr, Port: 80, Proto: proto},
+				Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: "rr"}},
 			}
 			for _, backend := range []string{remotes[i], pods[i]} {
 				service.Backends = append(

@@ -27,7 +27,7 @@ func TestUDPFlowsAreFlushedWhenIPVSLeavesOrTakesTheirPort(t *testing.T) {
 		f := newFakes(nftables.NewFake())
 		d := f.datapath()
 		balanced := model.NodeState{VIPs: model.Serving(
-			model.VirtualService{Frontend: serviceProxyPort, Scheduler: model.Maglev, Backends: []model.Backend{serviceProxyPod}})}
+			model.VirtualService{Frontend: serviceProxyPort, Scheduling: model.Scheduling{Scheduler: model.Maglev}, Backends: []model.Backend{serviceProxyPod}})}
 		step := func(state model.NodeState, wantServer bool, wantRestarts int) {
 			t.Helper()
 			apply(t, d, state)
@@ -70,7 +70,7 @@ func TestTheHostOfAnIsolatedDatapathLearnsOfBothEndsOfAHandover(t *testing.T) {
 		d.kernel.Table = table
 		d.kernel.Isolated = true
 		balanced := model.NodeState{VIPs: model.Serving(
-			model.VirtualService{Frontend: serviceProxyPort, Scheduler: model.Maglev, Backends: []model.Backend{serviceProxyPod}})}
+			model.VirtualService{Frontend: serviceProxyPort, Scheduling: model.Scheduling{Scheduler: model.Maglev}, Backends: []model.Backend{serviceProxyPod}})}
 		balanced.VIPs[0].SNATs = []model.SNAT{
 			{VIP: serviceProxyPort.Addr, Proto: model.UDP, Backend: serviceProxyPod.Addr, Source: model.FromVIP},
 		}
@@ -91,7 +91,7 @@ func TestTheHostOfAnIsolatedDatapathLearnsOfBothEndsOfAHandover(t *testing.T) {
 
 func TestTheIPVSServiceOfKubeProxyStaysWhileKubeProxyServesItsPort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		proxied := model.VirtualService{Frontend: serviceProxyPort, Scheduler: model.Scheduler{Name: "rr"}, Backends: []model.Backend{serviceProxyPod}}
+		proxied := model.VirtualService{Frontend: serviceProxyPort, Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: "rr"}}, Backends: []model.Backend{serviceProxyPod}}
 		f := newFakes(nftables.NewFake())
 		f.ipvs = ipvs.NewFake(proxied)
 		d := f.datapath()
@@ -116,7 +116,7 @@ func TestTheIPVSServiceOfKubeProxyStaysWhileKubeProxyServesItsPort(t *testing.T)
 
 func TestAnIPVSServiceThatKubeProxyMakesLateIsRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		proxied := model.VirtualService{Frontend: serviceProxyPort, Scheduler: model.Scheduler{Name: "rr"}}
+		proxied := model.VirtualService{Frontend: serviceProxyPort, Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: "rr"}}}
 		f := newFakes(nftables.NewFake())
 		d := f.datapath()
 		planned := serviceProxyState()

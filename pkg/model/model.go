@@ -123,11 +123,16 @@ func (s Scheduler) Slots() int {
 // VirtualService is a frontend with its scheduler and backends: an IPVS service with its destinations.
 type VirtualService struct {
 	Frontend
+	Scheduling
+	Backends []Backend // ordered by Backend.Compare, with unique addresses and ports
+}
+
+// Scheduling has all settings of a virtual service, so that they are copied and compared as one value.
+type Scheduling struct {
 	Scheduler Scheduler
 	// Persistence is how many seconds a client address keeps the same backend after the last
 	// connection. With 0 every connection is scheduled separately.
 	Persistence uint32
-	Backends    []Backend // ordered by Backend.Compare, with unique addresses and ports
 }
 
 // CompareVirtualServices orders virtual services by frontend.
@@ -135,19 +140,15 @@ func CompareVirtualServices(a, b VirtualService) int { return a.Compare(b.Fronte
 
 // Equal reports whether both virtual services have the same settings and the same backends.
 func (s VirtualService) Equal(other VirtualService) bool {
-	return s.SameService(other) && (Same(s.Backends, other.Backends) ||
-		slices.Equal(s.Backends, other.Backends))
+	if s.Frontend != other.Frontend || s.Scheduling != other.Scheduling {
+		return false
+	}
+	return Same(s.Backends, other.Backends) || slices.Equal(s.Backends, other.Backends)
 }
 
 // TakesConnections reports whether any backend gets new connections.
 func (s VirtualService) TakesConnections() bool {
 	return slices.ContainsFunc(s.Backends, func(b Backend) bool { return b.Weight > 0 })
-}
-
-// SameService reports whether both virtual services have the same settings. Backends may differ.
-func (s VirtualService) SameService(other VirtualService) bool {
-	return s.Frontend == other.Frontend && s.Scheduler == other.Scheduler &&
-		s.Persistence == other.Persistence
 }
 
 // Binding is a VIP on an interface of the node.

@@ -162,7 +162,7 @@ func (s *Snapshot) planFrontend(
 	}
 	out := frontendPlan{
 		virtualService: model.VirtualService{
-			Frontend: key, Scheduler: scheduler, Persistence: uint32(frontend.AffinitySeconds),
+			Frontend: key, Scheduling: model.Scheduling{Scheduler: scheduler, Persistence: uint32(frontend.AffinitySeconds)},
 		},
 		traffic: s.trafficOf(frontend), ranges: ranges, deniedLocally: deniedLocally, routed: s.Routed[vip], dummyProblem: s.dummyProblem(frontend),
 	}

@@ -17,8 +17,8 @@ func benchServices(n int) []model.VirtualService {
 	for i := range virtualServices {
 		addr := netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)})
 		virtualServices[i] = model.VirtualService{
-			Frontend:  model.Frontend{Addr: addr, Port: 80, Proto: model.TCP},
-			Scheduler: model.MaglevByPort,
+			Frontend:   model.Frontend{Addr: addr, Port: 80, Proto: model.TCP},
+			Scheduling: model.Scheduling{Scheduler: model.MaglevByPort},
 		}
 		for j := range benchBackends {
 			b := netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(2 + j), byte(i >> 8),

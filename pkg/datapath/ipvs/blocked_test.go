@@ -30,7 +30,7 @@ func TestACallThatIsBlockedInTheKernelHoldsNobody(t *testing.T) {
 		defer k.Close()
 		var changes []Change
 		for _, address := range []string{"10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"} {
-			changes = append(changes, Change{Op: AddService, Frontend: tcp(address), Scheduler: rr})
+			changes = append(changes, Change{Op: AddService, Frontend: tcp(address), Scheduling: model.Scheduling{Scheduler: rr}})
 		}
 		began := time.Now()
 		if applied, err := k.Apply(changes); applied != 0 || !errors.Is(err, ErrDeadline) {
@@ -64,9 +64,9 @@ func TestTheKernelIsNotAskedForASchedulerThatCouldDeadlock(t *testing.T) {
 		return nil
 	}
 	_, err := k.Apply([]Change{
-		{Op: AddService, Frontend: tcp("10.0.0.1:80"), Scheduler: model.Scheduler{Name: "lblcr"}},
-		{Op: AddService, Frontend: tcp("10.0.0.2:80"), Scheduler: model.Scheduler{Name: "lblc"}},
-		{Op: AddService, Frontend: tcp("10.0.0.3:80"), Scheduler: rr},
+		{Op: AddService, Frontend: tcp("10.0.0.1:80"), Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: "lblcr"}}},
+		{Op: AddService, Frontend: tcp("10.0.0.2:80"), Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: "lblc"}}},
+		{Op: AddService, Frontend: tcp("10.0.0.3:80"), Scheduling: model.Scheduling{Scheduler: rr}},
 	})
 	if err == nil || !strings.Contains(err.Error(), "modprobe ip_vs_lblcr") {
 		t.Errorf("error %v, want one with the remedy", err)

@@ -33,15 +33,14 @@ func (o Op) String() string {
 
 // Change is one write to the kernel.
 type Change struct {
-	Op          Op
-	Frontend    model.Frontend
-	Scheduler   model.Scheduler // for AddService and EditService
-	Persistence uint32          // for AddService and EditService
-	Backend     model.Backend   // for AddBackend, EditBackend and DeleteBackend
+	Op               Op
+	Frontend         model.Frontend
+	model.Scheduling               // for AddService and EditService
+	Backend          model.Backend // for AddBackend, EditBackend and DeleteBackend
 }
 
 func (c Change) virtualService() model.VirtualService {
-	return model.VirtualService{Frontend: c.Frontend, Scheduler: c.Scheduler, Persistence: c.Persistence}
+	return model.VirtualService{Frontend: c.Frontend, Scheduling: c.Scheduling}
 }
 
 // String formats the change for logs, for example "add backend 10.0.0.21:8080 weight 1 of

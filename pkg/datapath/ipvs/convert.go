@@ -104,8 +104,8 @@ func fromService(s *ipvs.Service) (model.VirtualService, bool) {
 	}
 	vs := model.VirtualService{
 		Frontend: frontend,
-		Scheduler: model.Scheduler{Name: s.SchedName,
-			Flags: s.Flags &^ (flagHashed | flagPersistent)},
+		Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: s.SchedName,
+			Flags: s.Flags &^ (flagHashed | flagPersistent)}},
 	}
 	if s.Flags&flagPersistent != 0 {
 		vs.Persistence = s.Timeout

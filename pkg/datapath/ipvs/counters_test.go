@@ -41,8 +41,8 @@ func TestKernelCountsServicesAndBackends(t *testing.T) {
 		}
 	}()
 	six := model.VirtualService{
-		Frontend:  model.Frontend{Addr: netip.MustParseAddr("fd00::1"), Port: 80, Proto: model.TCP},
-		Scheduler: model.MaglevByPort, Backends: []model.Backend{{Addr: netip.MustParseAddrPort("[fd00::2]:81")}},
+		Frontend:   model.Frontend{Addr: netip.MustParseAddr("fd00::1"), Port: 80, Proto: model.TCP},
+		Scheduling: model.Scheduling{Scheduler: model.MaglevByPort}, Backends: []model.Backend{{Addr: netip.MustParseAddrPort("[fd00::2]:81")}},
 	}
 	marked := six
 	marked.Frontend = six.Outside()

@@ -39,8 +39,7 @@ func sortedBackends(backends []model.Backend) []model.Backend {
 
 // addVirtualService adds a virtual service and its backends.
 func addVirtualService(changes []Change, s model.VirtualService) []Change {
-	changes = append(changes, Change{Op: AddService, Frontend: s.Frontend, Scheduler: s.Scheduler,
-		Persistence: s.Persistence})
+	changes = append(changes, Change{Op: AddService, Frontend: s.Frontend, Scheduling: s.Scheduling})
 	for _, b := range sortedBackends(s.Backends) {
 		changes = addBackend(changes, s, b)
 	}
@@ -71,11 +70,8 @@ func editVirtualService(changes []Change, want, have model.VirtualService) []Cha
 	if want.Equal(have) {
 		return changes
 	}
-	if !want.SameService(have) {
-		changes = append(changes, Change{
-			Op: EditService, Frontend: want.Frontend, Scheduler: want.Scheduler,
-			Persistence: want.Persistence,
-		})
+	if want.Scheduling != have.Scheduling {
+		changes = append(changes, Change{Op: EditService, Frontend: want.Frontend, Scheduling: want.Scheduling})
 	}
 	var added, edits, deletes []Change
 	for w, h := range model.Pairs(sortedBackends(want.Backends), sortedBackends(have.Backends),

@@ -25,7 +25,7 @@ func backend(addrPort string, weight uint16) model.Backend {
 }
 
 func virtualService(f model.Frontend, s model.Scheduler, backends ...model.Backend) model.VirtualService {
-	return model.VirtualService{Frontend: f, Scheduler: s, Backends: backends}
+	return model.VirtualService{Frontend: f, Scheduling: model.Scheduling{Scheduler: s}, Backends: backends}
 }
 
 func everything(netip.Addr) bool { return true }

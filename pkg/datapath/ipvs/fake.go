@@ -135,8 +135,7 @@ func (f *Fake) writeVirtualService(c Change) error {
 		return unix.ENOENT
 	}
 	s.Frontend = c.Frontend
-	s.Scheduler = c.Scheduler
-	s.Persistence = c.Persistence
+	s.Scheduling = c.Scheduling
 	f.virtualServices[c.Frontend] = s
 	return nil
 }

@@ -11,7 +11,7 @@ func TestFakeRefusesInvalidChanges(t *testing.T) {
 	for name, c := range map[string]Change{
 		"a backend without a server": {Op: AddBackend, Frontend: f,
 			Backend: backend("10.0.1.1:80", 1)},
-		"an edit of a missing server": {Op: EditService, Frontend: f, Scheduler: rr},
+		"an edit of a missing server": {Op: EditService, Frontend: f, Scheduling: model.Scheduling{Scheduler: rr}},
 		"a backend of another family": {Op: AddBackend, Frontend: f,
 			Backend: backend("[fd00::1]:80", 1)},
 		"a protocol without ports": {Op: AddService, Frontend: model.Frontend{Addr: f.Addr,

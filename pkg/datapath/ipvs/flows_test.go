@@ -24,7 +24,7 @@ func flowBackend(i int, weight uint16) model.Backend {
 }
 
 func flowService(scheduler model.Scheduler, weights ...uint16) model.VirtualService {
-	s := model.VirtualService{Frontend: flowVIP, Scheduler: scheduler}
+	s := model.VirtualService{Frontend: flowVIP, Scheduling: model.Scheduling{Scheduler: scheduler}}
 	for i, weight := range weights {
 		s.Backends = append(s.Backends, flowBackend(i+1, weight))
 	}
@@ -164,7 +164,7 @@ func TestKernelFullBackendGetsNoNewConnections(t *testing.T) {
 	netnstest.New(t).Do(func() error {
 		addresses := []string{flowVIP.Addr.String() + "/32"}
 		s := model.VirtualService{Frontend: model.Frontend{Addr: flowVIP.Addr, Port: 80, Proto: model.TCP},
-			Scheduler: model.MaglevByPort}
+			Scheduling: model.Scheduling{Scheduler: model.MaglevByPort}}
 		for i := 1; i <= 2; i++ {
 			b := flowBackend(i, 1)
 			b.MaxConnections = 4

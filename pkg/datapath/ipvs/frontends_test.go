@@ -17,7 +17,7 @@ func TestKernelFrontendsAreListedInOrder(t *testing.T) {
 	}
 	for i := range want { // in reverse order
 		f := want[len(want)-1-i]
-		if _, err := k.Apply([]Change{{Op: AddService, Frontend: f, Scheduler: rr}}); err != nil {
+		if _, err := k.Apply([]Change{{Op: AddService, Frontend: f, Scheduling: model.Scheduling{Scheduler: rr}}}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -67,7 +67,7 @@ func TestKernelPortRangeTakesATunnelOfTheOtherFamily(t *testing.T) {
 		heavy.Weight = 2
 		var have []model.VirtualService
 		for _, backends := range [][]model.Backend{{light}, {heavy}, nil} {
-			want := model.VirtualService{Frontend: tcp(vip).Range(), Scheduler: model.MaglevByPort, Backends: backends}
+			want := model.VirtualService{Frontend: tcp(vip).Range(), Scheduling: model.Scheduling{Scheduler: model.MaglevByPort}, Backends: backends}
 			changes := Diff([]model.VirtualService{want}, have, netip.Addr.IsValid)
 			if _, err := k.Apply(changes); err != nil {
 				t.Fatal(err)

@@ -82,7 +82,7 @@ func TestHangingCallTimesOutAndItsSocketIsReplaced(t *testing.T) {
 		fresh.service = func(*ipvs.Service) error { return nil }
 		k := kernelOver(10*time.Millisecond, hung, fresh)
 		defer k.Close()
-		add := []Change{{Op: AddService, Frontend: tcp("10.0.0.1:80"), Scheduler: rr}}
+		add := []Change{{Op: AddService, Frontend: tcp("10.0.0.1:80"), Scheduling: model.Scheduling{Scheduler: rr}}}
 		if applied, err := k.Apply(add); applied != 0 || !errors.Is(err, ErrDeadline) {
 			t.Errorf("a call without an answer: %d applied, error %v, want %v", applied, err,
 				ErrDeadline)
@@ -117,7 +117,7 @@ func TestApplyExplainsKernelErrors(t *testing.T) {
 		"adding an existing backend updates it": {Change{Op: AddBackend, Frontend: f,
 			Backend: b}, unix.EEXIST, "", []string{"new destination", "set destination"}},
 		"a missing scheduler is named": {Change{Op: AddService, Frontend: f,
-			Scheduler: model.Scheduler{Name: "ovf"}}, unix.ENOENT, "modprobe ip_vs_ovf",
+			Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: "ovf"}}}, unix.ENOENT, "modprobe ip_vs_ovf",
 			slices.Repeat([]string{"new service"}, 1+len(FallbackSchedulers))},
 		"adding a backend without a virtual service fails": {Change{Op: AddBackend, Frontend: f, Backend: b},
 			unix.ESRCH, "no such virtual service", []string{"new destination"}},
@@ -231,7 +231,7 @@ func TestAKernelWithoutMaglevNamesAnotherScheduler(t *testing.T) {
 	if got, want := k.MissingModule(), (model.MissingModule{Module: "ip_vs_mh", Instead: "rr"}); got != want {
 		t.Errorf("the kernel lacks %+v, want %+v", got, want)
 	}
-	_, err := k.Apply([]Change{{Op: AddService, Frontend: tcp("10.0.0.1:80"), Scheduler: model.Maglev}})
+	_, err := k.Apply([]Change{{Op: AddService, Frontend: tcp("10.0.0.1:80"), Scheduling: model.Scheduling{Scheduler: model.Maglev}}})
 	if err == nil || !strings.Contains(err.Error(), "the kernel has scheduler rr") {
 		t.Errorf("error %v, want one that names rr", err)
 	}

@@ -72,7 +72,7 @@ func TestNewFailsWithoutIPVS(t *testing.T) {
 	if _, err := os.Stat("/proc/net/ip_vs"); err == nil {
 		t.Skip("this kernel has loaded IPVS meanwhile")
 	}
-	service, _ := toService(model.VirtualService{Frontend: tcp("10.0.0.1:80"), Scheduler: rr})
+	service, _ := toService(model.VirtualService{Frontend: tcp("10.0.0.1:80"), Scheduling: model.Scheduling{Scheduler: rr}})
 	if err := h.NewService(service); err != nil {
 		t.Errorf("the library has learnt to fail without IPVS (%v): the probe may be simpler", err)
 	}
@@ -104,7 +104,7 @@ func TestKernelVirtualServicesAreReadBackAsApplied(t *testing.T) {
 		virtualService(tcp("10.0.0.100:80"), model.MaglevByPort, backend("10.0.1.1:8080", 0),
 			backend("10.0.1.2:8080", 1)),
 		{
-			Frontend: tcp("10.0.0.100:443"), Scheduler: model.Maglev, Persistence: 10800,
+			Frontend: tcp("10.0.0.100:443"), Scheduling: model.Scheduling{Scheduler: model.Maglev, Persistence: 10800},
 			Backends: []model.Backend{
 				{Addr: netip.MustParseAddrPort("10.0.1.1:443"), Weight: 3,
 					Forwarding: model.Direct},
@@ -244,7 +244,7 @@ func TestKernelChangesTheSchedulerInPlace(t *testing.T) {
 	}
 	// A missing scheduler changes nothing, and the error contains the remedy.
 	none := model.Scheduler{Name: "nonesuch"}
-	_, err := k.Apply([]Change{{Op: EditService, Frontend: f, Scheduler: none}})
+	_, err := k.Apply([]Change{{Op: EditService, Frontend: f, Scheduling: model.Scheduling{Scheduler: none}}})
 	if have, _, _ := k.VirtualService(f); have.Scheduler != model.MaglevByPort {
 		t.Errorf("the scheduler is %v", have.Scheduler)
 	}
@@ -261,8 +261,8 @@ func TestKernelApplyIsIdempotent(t *testing.T) {
 	f, b := tcp("10.0.0.100:80"), backend("10.0.1.1:80", 1)
 	changes := []Change{
 		{Op: DeleteService, Frontend: f}, {Op: DeleteBackend, Frontend: f, Backend: b},
-		{Op: AddService, Frontend: f, Scheduler: rr},
-		{Op: AddService, Frontend: f, Scheduler: model.MaglevByPort},
+		{Op: AddService, Frontend: f, Scheduling: model.Scheduling{Scheduler: rr}},
+		{Op: AddService, Frontend: f, Scheduling: model.Scheduling{Scheduler: model.MaglevByPort}},
 		{Op: DeleteBackend, Frontend: f, Backend: b},
 		{Op: AddBackend, Frontend: f, Backend: b},
 		{Op: AddBackend, Frontend: f, Backend: backend("10.0.1.1:80", 2)},
@@ -276,8 +276,8 @@ func TestKernelApplyIsIdempotent(t *testing.T) {
 	}
 	_, err := k.Apply([]Change{
 		{Op: EditBackend, Frontend: f, Backend: backend("10.0.1.9:80", 1)},
-		{Op: EditService, Frontend: tcp("10.0.0.9:80"), Scheduler: rr},
-		{Op: AddService, Frontend: tcp("10.0.0.9:80"), Scheduler: model.Scheduler{Name: "nonesuch"}},
+		{Op: EditService, Frontend: tcp("10.0.0.9:80"), Scheduling: model.Scheduling{Scheduler: rr}},
+		{Op: AddService, Frontend: tcp("10.0.0.9:80"), Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: "nonesuch"}}},
 	})
 	if !errors.Is(err, unix.ENOENT) || !errors.Is(err, unix.ESRCH) {
 		t.Errorf("error %v, want one that wraps ENOENT and ESRCH", err)
@@ -330,7 +330,7 @@ func TestKernelConcurrentCallsDoNotHang(t *testing.T) {
 			f := tcp(fmt.Sprintf("10.0.0.%d:80", i+1))
 			for range 50 {
 				if _, err := k.Apply([]Change{{Op: AddService, Frontend: f,
-					Scheduler: rr}}); err != nil {
+					Scheduling: model.Scheduling{Scheduler: rr}}}); err != nil {
 					t.Error(err)
 					return
 				}

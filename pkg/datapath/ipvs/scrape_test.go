@@ -34,7 +34,7 @@ func BenchmarkKernelScrape(b *testing.B) {
 	for i := range 10000 {
 		f := model.Frontend{Addr: netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), Port: 80, Proto: model.TCP}
 		ports = append(ports, traffic.Port{VirtualServices: []model.VirtualService{{Frontend: f}}, Held: true})
-		changes = append(changes, ipvs.Change{Op: ipvs.AddService, Frontend: f, Scheduler: model.Scheduler{Name: "rr"}})
+		changes = append(changes, ipvs.Change{Op: ipvs.AddService, Frontend: f, Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: "rr"}}})
 	}
 	if _, err := k.Apply(changes); err != nil {
 		b.Fatal(err)

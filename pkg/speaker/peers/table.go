@@ -169,12 +169,13 @@ func (t *Table) SameNodes(other *Table) bool {
 		slices.Equal(t.withoutTunnels(), other.withoutTunnels())
 }
 
+// sameSpeaker compares all of two records but the fields that change with time alone, and that no plan reads.
 func sameSpeaker(a, b election.PeerStatus) bool {
-	sameState := a.Alive == b.Alive && a.Silent == b.Silent && a.LostVIPs == b.LostVIPs
-	if a.Node != b.Node || !sameState {
-		return false
+	a.UnheardFor, a.Heard, a.CannotWrite = b.UnheardFor, b.Heard, b.CannotWrite
+	if a.Heartbeat != b.Heartbeat && reflect.DeepEqual(a.Heartbeat, b.Heartbeat) {
+		a.Heartbeat = b.Heartbeat
 	}
-	return a.Heartbeat == b.Heartbeat || reflect.DeepEqual(a.Heartbeat, b.Heartbeat)
+	return a == b
 }
 
 // LostSpeakerSince reports whether fewer speakers are alive than in an earlier table, or more are silent.
