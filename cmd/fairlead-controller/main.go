@@ -87,7 +87,7 @@ func serve(ctx context.Context, o *options) error {
 		return err
 	}
 	ops, err := kube.ListenOps(kube.OpsConfig{Address: o.metricsAddress, Gatherer: registry,
-		Live: c.Live, Ready: c.Ready})
+		Live: c.Live, Ready: c.Ready, PprofAddress: o.pprofAddress})
 	if err != nil {
 		return err
 	}

@@ -32,6 +32,7 @@ type options struct {
 	rules             viprequest.Rules
 	workers           int
 	metricsAddress    string
+	pprofAddress      string
 	namespace         string
 	leaderElect       bool
 	identity          string
@@ -68,6 +69,7 @@ func (o *options) flags() *pflag.FlagSet {
 		"number of Services that the controller reconciles at once")
 	flags.StringVar(&o.metricsAddress, "metrics-address", ":7474",
 		"host:port of /metrics, /healthz and /readyz")
+	kube.AddPprofFlag(flags, &o.pprofAddress)
 	flags.StringVar(&o.namespace, "namespace", "fairlead-system",
 		"namespace of this program, of its Lease, and of the objects that "+
 			"--vip-configmap-selector selects")

@@ -29,6 +29,7 @@ import (
 type Config struct {
 	File           string
 	MetricsAddress string
+	PprofAddress   string
 	Traffic        setup.TrafficMetrics
 	Port           int
 	Node           setup.Node
@@ -39,6 +40,7 @@ func (c *Config) addFlags(flags *pflag.FlagSet) {
 		"host:port of /metrics, /healthz and /readyz; without a host fairlead-lb listens on the addresses "+
 			"of this host in the file and on loopback")
 	c.Traffic.AddFlag(flags)
+	kube.AddPprofFlag(flags, &c.PprofAddress)
 	flags.IntVar(&c.Port, "port", 7476, "UDP port on which the hosts find the holder of each VIP, the "+
 		"same on all hosts")
 }
@@ -174,7 +176,7 @@ func (b *balancer) run(
 ) error {
 	ops, err := kube.ListenOps(kube.OpsConfig{
 		Address: config.MetricsAddress, NodeIPs: b.listedAddresses(), Gatherer: registry,
-		Ready: b.speaker.Ready,
+		Ready: b.speaker.Ready, PprofAddress: config.PprofAddress,
 	})
 	if err != nil {
 		return err

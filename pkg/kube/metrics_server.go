@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"golang.org/x/sync/errgroup"
 )
 
 // opsShutdownTimeout bounds requests that are still running when the program ends.
@@ -25,6 +26,8 @@ type OpsConfig struct {
 	// NodeIPs are the node's addresses. If Address has no host, the server listens on NodeIPs and
 	// on loopback, or on all addresses if NodeIPs is empty.
 	NodeIPs []string
+	// PprofAddress is where to serve profiles, or empty.
+	PprofAddress string
 	// Gatherer provides the metrics for /metrics.
 	Gatherer prometheus.Gatherer
 	// Live is called for /healthz. An error means that the process needs a restart. Nil means
@@ -34,10 +37,13 @@ type OpsConfig struct {
 	Ready func() error
 }
 
-// Ops serves /metrics, /healthz and /readyz.
-type Ops struct {
-	listeners []net.Listener
-	server    *http.Server
+// Ops serves /metrics, /healthz and /readyz, and profiles on another address.
+type Ops struct{ endpoints []endpoint }
+
+// endpoint is an address with its server.
+type endpoint struct {
+	listener net.Listener
+	server   *http.Server
 }
 
 // ListenOps binds the addresses, so that an address in use causes an error immediately. Run serves
@@ -47,23 +53,30 @@ func ListenOps(config OpsConfig) (*Ops, error) {
 	if err != nil {
 		return nil, err
 	}
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", promhttp.HandlerFor(config.Gatherer, promhttp.HandlerOpts{CoalesceGather: true}))
+	mux.Handle("GET /healthz", healthHandler(config.Live))
+	mux.Handle("GET /readyz", healthHandler(config.Ready))
 	ops := &Ops{}
 	for _, address := range addresses {
 		listener, err := net.Listen("tcp", address)
-		if errors.Is(err, syscall.EADDRNOTAVAIL) && len(ops.listeners) > 0 {
+		if errors.Is(err, syscall.EADDRNOTAVAIL) && len(ops.endpoints) > 0 {
 			continue // the node lost one of its addresses, or an IPv6 address is tentative
 		}
 		if err != nil {
 			ops.close()
 			return nil, fmt.Errorf("listen for metrics and probes on %q: %w; choose another with --metrics-address", address, err)
 		}
-		ops.listeners = append(ops.listeners, Bounded(listener))
+		ops.endpoints = append(ops.endpoints, endpoint{Bounded(listener), NewServer(mux)})
 	}
-	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", promhttp.HandlerFor(config.Gatherer, promhttp.HandlerOpts{CoalesceGather: true}))
-	mux.Handle("GET /healthz", healthHandler(config.Live))
-	mux.Handle("GET /readyz", healthHandler(config.Ready))
-	ops.server = NewServer(mux)
+	if config.PprofAddress != "" {
+		profiles, err := listenPprof(config.PprofAddress)
+		if err != nil {
+			ops.close()
+			return nil, err
+		}
+		ops.endpoints = append(ops.endpoints, profiles)
+	}
 	return ops, nil
 }
 
@@ -98,33 +111,39 @@ func (c OpsConfig) addresses() ([]string, error) {
 }
 
 func (o *Ops) close() {
-	for _, listener := range o.listeners {
-		_ = listener.Close() // no client was served yet
+	for _, e := range o.endpoints {
+		_ = e.listener.Close() // no client was served yet
 	}
 }
 
 // Addr is the first address that was bound.
-func (o *Ops) Addr() net.Addr { return o.listeners[0].Addr() }
+func (o *Ops) Addr() net.Addr { return o.endpoints[0].listener.Addr() }
 
 // Run serves until ctx ends, then lets running requests finish for 2 s and returns nil. Any other
 // end is an error.
 func (o *Ops) Run(ctx context.Context) error {
-	failed := make(chan error, len(o.listeners))
-	for _, listener := range o.listeners {
-		go func() { failed <- o.server.Serve(listener) }()
+	group, ctx := errgroup.WithContext(ctx)
+	for _, e := range o.endpoints {
+		group.Go(func() error { return e.run(ctx) })
 	}
+	return group.Wait()
+}
+
+func (e endpoint) run(ctx context.Context) error {
+	failed := make(chan error, 1)
+	go func() { failed <- e.server.Serve(e.listener) }()
 	select {
 	case err := <-failed:
-		return fmt.Errorf("serve metrics and probes on %s: %w", o.Addr(), err)
+		return fmt.Errorf("serve HTTP on %s: %w", e.listener.Addr(), err)
 	case <-ctx.Done():
 	}
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), opsShutdownTimeout)
 	defer cancel()
-	if err := o.server.Shutdown(grace); err != nil {
-		_ = o.server.Close() // requests outlived their grace period
+	if err := e.server.Shutdown(grace); err != nil {
+		_ = e.server.Close() // requests outlived their grace period
 	}
 	if err := <-failed; !errors.Is(err, http.ErrServerClosed) {
-		return fmt.Errorf("stop serving metrics and probes on %s: %w", o.Addr(), err)
+		return fmt.Errorf("stop serving HTTP on %s: %w", e.listener.Addr(), err)
 	}
 	return nil
 }

@@ -75,7 +75,7 @@ func (a *Agent) Serve(ctx context.Context, companions ...func(context.Context) e
 	// All speakers of a node listen on the same address. So a second speaker fails here, and
 	// cannot disturb the first speaker.
 	ops, err := kube.ListenOps(kube.OpsConfig{
-		Address: a.flags.MetricsAddress, NodeIPs: a.flags.NodeIPs,
+		Address: a.flags.MetricsAddress, NodeIPs: a.flags.NodeIPs, PprofAddress: a.flags.PprofAddress,
 		Gatherer: a.machine.Registry, Ready: a.Speaker.Ready,
 	})
 	if err != nil {

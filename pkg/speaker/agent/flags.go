@@ -19,6 +19,7 @@ type Flags struct {
 	Node           string
 	Namespace      string
 	MetricsAddress string
+	PprofAddress   string
 	Traffic        setup.TrafficMetrics
 	NodeIPs        []string
 	OnAPIOutage    string
@@ -57,20 +58,7 @@ func (f *Flags) AddFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&f.Node, "node-name", "", "name of the Node object of this node (required)")
 	flags.StringVar(&f.Namespace, "namespace", "fairlead-system",
 		"namespace of the speakers' Leases")
-	flags.StringVar(
-		&f.MetricsAddress,
-		"metrics-address",
-		fmt.Sprintf(":%d", setup.SpeakerMetricsPort),
-		"host:port of /metrics, /healthz and /readyz; "+
-			"without a host the speaker listens on --node-ips and loopback",
-	)
-	flags.StringSliceVar(
-		&f.NodeIPs,
-		"node-ips",
-		nil,
-		"comma-separated addresses of this node (in a pod: fieldRef status.hostIPs); "+
-			"if empty, --metrics-address listens on all addresses",
-	)
+	f.addMetricsFlags(flags)
 	flags.StringVar(
 		&f.OnAPIOutage,
 		"on-api-outage",
@@ -102,9 +90,28 @@ func (f *Flags) AddFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.NoNodePing, "no-node-ping", false,
 		"do not ping the nodes of backends and BGP announcers: a dead node's backends get connections until Kubernetes or a health check notices")
 	f.addLinkFlags(flags)
-	f.Traffic.AddFlag(flags)
 	kube.AddRetiredFlags(flags)
 	f.Host.AddFlags(flags)
+}
+
+// addMetricsFlags adds the flags of the HTTP servers.
+func (f *Flags) addMetricsFlags(flags *pflag.FlagSet) {
+	flags.StringVar(
+		&f.MetricsAddress,
+		"metrics-address",
+		fmt.Sprintf(":%d", setup.SpeakerMetricsPort),
+		"host:port of /metrics, /healthz and /readyz; "+
+			"without a host the speaker listens on --node-ips and loopback",
+	)
+	flags.StringSliceVar(
+		&f.NodeIPs,
+		"node-ips",
+		nil,
+		"comma-separated addresses of this node (in a pod: fieldRef status.hostIPs); "+
+			"if empty, --metrics-address listens on all addresses",
+	)
+	f.Traffic.AddFlag(flags)
+	kube.AddPprofFlag(flags, &f.PprofAddress)
 }
 
 // addLinkFlags adds the flags that suit the speaker to its switches and its hypervisor.
