@@ -45,6 +45,7 @@ func (s *Speaker) startHeartbeat() {
 func (s *Speaker) offerInfo(info election.Info) {
 	info.Cilium = s.host.cilium()
 	info.LastingError = s.failing.text
+	info.Problems = s.problems.Published()
 	s.offered = info
 	s.elector.SetInfo(info)
 }

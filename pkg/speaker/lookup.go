@@ -17,6 +17,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/printable"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/problems"
 )
 
 // This file reads the table of the last reconcile. Any goroutine may call its methods, and no reconcile
@@ -24,6 +25,9 @@ import (
 
 // VIPs returns the VIPs of the cluster, sorted by name.
 func (s *Speaker) VIPs() []*v1alpha1.VIP { return s.cluster.VIPs() }
+
+// Problems returns the list of the node's problems.
+func (s *Speaker) Problems() *problems.List { return s.problems }
 
 // VIPPlan returns the plan of a VIP with the marks that it has in the kernel, or nil.
 func (s *Speaker) VIPPlan(vip string) *plan.VIPPlan {
