@@ -186,7 +186,7 @@ func (b *balancer) run(
 	working, stop := context.WithCancel(context.WithoutCancel(ctx)) // until the VIPs are handed over
 	defer stop()
 	group.Go(func() error { return ops.Run(working) })
-	control := standalone.Control{Status: b.host.StatusWithTraffic, Move: b.host.Move, Test: b.host.Test}
+	control := standalone.Control{Status: b.statusWithConflicts, Move: b.host.Move, Test: b.host.Test}
 	group.Go(func() error { return control.Serve(working, config.Node.StateDir) })
 	var work sync.WaitGroup
 	defer work.Wait()

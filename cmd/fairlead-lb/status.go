@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -44,7 +45,8 @@ a command of the file cannot run, or connections arrive at this host and get no 
 				encoder.SetIndent("", "  ")
 				err = encoder.Encode(status)
 			}
-			return cmp.Or(err, checkAllAnnounced(status), checkAllHealthy(status), checkAllAnswered(status))
+			err = cmp.Or(err, checkAllAnnounced(status), checkAllHealthy(status), checkAllAnswered(status))
+			return errors.Join(err, checkNoConflicts(status))
 		},
 	}
 	command.Flags().StringVarP(&output, "output", "o", "table", "form of the output: table or json")

@@ -29,6 +29,7 @@ import (
 func realKernel(layers *setup.Layers, clients *kube.Clients) agent.Kernel {
 	host := layers.SpeakerHost()
 	host.Cilium = ciliumReader(clients)
+	host.Standalone = &layers.Shared
 	host.MissingModule = layers.MissingModule
 	host.BlockedVIPs = firewall.BlockedVIPs
 	host.SourceIP = layers.Host.SourceTo

@@ -19,6 +19,8 @@ type Info struct {
 	Interfaces []model.Interface `json:"-"`
 	// Addresses are the node's own addresses, in order.
 	Addresses []netip.Addr `json:"addresses,omitempty"`
+	// StandaloneVIPs are the VIPs of a fairlead-lb on the node, held or not, in order.
+	StandaloneVIPs []netip.Addr `json:"standaloneVIPs,omitempty"`
 	// TunnelEndpoints are the addresses at which the node decapsulates packets for its pods.
 	TunnelEndpoints []netip.Addr `json:"ends,omitempty"`
 	// StoppingMACs are the MAC addresses of a speaker that stops, and lists no Interfaces any more.
@@ -111,7 +113,9 @@ func (i Info) MACs() []string {
 }
 
 // stopping returns the info of a node that is no candidate any more. It still serves during its handovers.
-func (i Info) stopping() Info { return Info{ShuttingDown: i.ShuttingDown, StoppingMACs: i.MACs()} }
+func (i Info) stopping() Info {
+	return Info{ShuttingDown: i.ShuttingDown, StoppingMACs: i.MACs(), StandaloneVIPs: i.StandaloneVIPs}
+}
 
 // Lacks reports whether the node is known to lack a VIP whose Lease names it.
 func (i Info) Lacks(vip string) bool { return slices.Contains(i.Unbound, vip) }
@@ -121,6 +125,7 @@ func (i Info) Lacks(vip string) bool { return slices.Contains(i.Unbound, vip) }
 func (i Info) NodeInfo(alive bool) plan.NodeInfo {
 	node := plan.NodeInfo{
 		Own: i.Addresses, Gateways: i.Gateways, TunnelEndpoints: i.TunnelEndpoints, TunnelFailures: i.TunnelFailures,
+		StandaloneVIPs: i.StandaloneVIPs,
 	}
 	if alive || i.Resting {
 		node.Spare = i.Spare

@@ -29,6 +29,8 @@ type NodeInfo struct {
 	// Own lists the addresses that the node's speaker found on the node, without VIPs. Named lists
 	// the addresses that only the Node object lists.
 	Own, Named []netip.Addr
+	// StandaloneVIPs are the VIPs of a fairlead-lb on the node, which another host may hold.
+	StandaloneVIPs []netip.Addr
 	// Gateways are the default gateways that the node's speaker found.
 	Gateways []netip.Addr
 	// TunnelEndpoints are the addresses at which the node decapsulates IPIP packets for its pods, at most one

@@ -25,6 +25,8 @@ type Owner struct {
 	Network netip.Prefix
 	// Gateway says that the address is a default gateway.
 	Gateway bool
+	// Standalone says that the address is a VIP of a fairlead-lb on the node.
+	Standalone bool
 	// Peer is the BGPPeer that names the address as a router.
 	Peer string
 
@@ -55,6 +57,8 @@ func (o Owner) Describe(addr netip.Addr) string {
 		return "a router of BGPPeer " + o.Peer
 	case o.Gateway:
 		return "the default gateway of node " + o.Node
+	case o.Standalone:
+		return "a VIP of fairlead-lb on node " + o.Node
 	case o.IsNode():
 		return "an address of node " + o.Node
 	case addr.Is6():
@@ -140,6 +144,11 @@ func ownersOf(nodes []NodeInfo, peers []*v1alpha1.BGPPeer) map[netip.Addr]Owner 
 	record := func(addr netip.Addr, owner Owner) {
 		if _, known := owners[addr]; !known {
 			owners[addr] = owner
+		}
+	}
+	for _, node := range nodes {
+		for _, addr := range node.StandaloneVIPs {
+			record(addr, Owner{Node: node.Name, Standalone: true})
 		}
 	}
 	for _, node := range nodes {

@@ -27,6 +27,8 @@ type Recorder interface {
 type Host struct {
 	// Counters show whether connections are answered. Optional.
 	Counters traffic.Kernel
+	// Standalone is a fairlead-lb on the same node. Optional.
+	Standalone Standalone
 	// Cilium reads the settings of that network plugin. Optional.
 	Cilium func(context.Context) (model.Cilium, error)
 	// MissingModule tells which module the kernel lacks now. Optional.

@@ -43,6 +43,7 @@ func (s *Speaker) startHeartbeat() {
 
 // offerInfo passes a description of the node to the election, with the facts that do not come from a reconcile.
 func (s *Speaker) offerInfo(info election.Info) {
+	info.StandaloneVIPs = s.standalone.last() // lb.yaml limits their number
 	info.Cilium = s.host.cilium()
 	info.LastingError = s.failing.text
 	info.Problems = s.problems.Published()

@@ -20,6 +20,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/announce/layer2"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/election"
@@ -31,9 +32,10 @@ import (
 // cluster has node n1 with a speaker and node n2 without a speaker.
 type cluster struct {
 	*testing.T
-	kernel  *fakes
-	clients *kube.Clients
-	leases  *corefake.Clientset
+	kernel     *fakes
+	clients    *kube.Clients
+	leases     *corefake.Clientset
+	standalone fakeStandalone
 }
 
 // startSpeaker runs the speaker of n1 until the test ends. The cluster has one VIP for each
@@ -56,10 +58,10 @@ func startSpeaker(t *testing.T, table model.NodeState, own []netip.Addr, vips ..
 	for _, addr := range vips {
 		ours = append(ours, &v1alpha1.VIP{
 			ObjectMeta: metav1.ObjectMeta{
-				Name:       addr.String(),
+				Name:       viprequest.VIPName(addr),
 				UID:        types.UID(addr.String()),
 				Generation: 1,
-			}, Spec: v1alpha1.VIPSpec{Address: addr.String()},
+			}, Spec: v1alpha1.VIPSpec{Address: addr.String(), Owners: []v1alpha1.Owner{{OpenPorts: true}}},
 		})
 	}
 	fairlead, leases := fairleadfake.NewSimpleClientset(ours...), corefake.NewSimpleClientset()
@@ -76,7 +78,7 @@ func startSpeaker(t *testing.T, table model.NodeState, own []netip.Addr, vips ..
 				layer2.New(layer2.Config{Allowed: func(netip.Addr) bool { return false }}),
 			},
 		},
-		Host: Host{WatchInterfaces: c.kernel.addresses.Watch},
+		Host: Host{WatchInterfaces: c.kernel.addresses.Watch, Standalone: &c.standalone},
 	}, c.clients, leases, patient())
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -103,8 +105,8 @@ func (c *cluster) eventually(held []netip.Addr, refused map[netip.Addr]string) {
 		if closed := c.kernel.table.State().VIPs.Addrs(); !slices.Equal(closed, held) {
 			wrong = append(wrong, fmt.Sprintf("ports are closed of %v", closed))
 		}
-		for addr, node := range refused {
-			vip, err := c.clients.Fairlead.FairleadV1alpha1().VIPs().Get(c.Context(), addr.String(),
+		for addr, owner := range refused {
+			vip, err := c.clients.Fairlead.FairleadV1alpha1().VIPs().Get(c.Context(), viprequest.VIPName(addr),
 				metav1.GetOptions{})
 			if err != nil {
 				c.Fatal(err)
@@ -112,14 +114,14 @@ func (c *cluster) eventually(held []netip.Addr, refused map[netip.Addr]string) {
 			condition := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
 			if condition == nil || condition.Status != metav1.ConditionFalse ||
 				condition.Reason != v1alpha1.VIPReasonNodeAddress ||
-				!strings.Contains(condition.Message, "address of node "+node) ||
+				!strings.Contains(condition.Message, owner) ||
 				vip.Status.Node != "" {
 				wrong = append(
 					wrong,
 					fmt.Sprintf(
-						"VIP %s, an address of node %s, is on node %q and has condition %v",
+						"VIP %s, %s, is on node %q and has condition %v",
 						addr,
-						node,
+						owner,
 						vip.Status.Node,
 						condition,
 					),
@@ -146,7 +148,8 @@ func TestVIPWithANodeAddressIsRefused(t *testing.T) {
 		left := model.NodeState{VIPs: model.Closed(n1, n2, controlPlane)} // left by an older speaker
 		own := []netip.Addr{n1, controlPlane}
 		c := startSpeaker(t, left, own, n1, n2, controlPlane, vip4)
-		c.eventually([]netip.Addr{vip4}, map[netip.Addr]string{n1: "n1", n2: "n2", controlPlane: "n1"})
+		const ofN1, ofN2 = "address of node n1", "address of node n2"
+		c.eventually([]netip.Addr{vip4}, map[netip.Addr]string{n1: ofN1, n2: ofN2, controlPlane: ofN1})
 		lease, err := c.leases.CoordinationV1().Leases("fairlead-system").Get(t.Context(),
 			election.HeartbeatName("n1"), metav1.GetOptions{})
 		if err != nil {
@@ -160,6 +163,6 @@ func TestVIPWithANodeAddressIsRefused(t *testing.T) {
 
 		// somebody gave the node the address of a held VIP
 		c.kernel.addresses.SetOwn(n1, controlPlane, vip4)
-		c.eventually(nil, map[netip.Addr]string{n1: "n1", n2: "n2", controlPlane: "n1", vip4: "n1"})
+		c.eventually(nil, map[netip.Addr]string{n1: ofN1, n2: ofN2, controlPlane: ofN1, vip4: ofN1})
 	})
 }

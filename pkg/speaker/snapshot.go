@@ -52,7 +52,7 @@ func (n *nodes) waitForTakeover(next *peers.Table, status election.Status, now t
 func (s *Speaker) describeSelf(status election.Status) plan.NodeInfo {
 	own, inherited := s.peers.Self().Info(), status.Predecessor.Info()
 	return plan.NodeInfo{
-		Interfaces: s.interfaces, Own: s.own, Gateways: s.routing.Gateways(),
+		Interfaces: s.interfaces, Own: s.own, StandaloneVIPs: s.standalone.last(), Gateways: s.routing.Gateways(),
 		NodeFacts: model.NodeFacts{
 			FailedVIPs: s.info.FailedVIPs, FailureCauses: s.info.FailureCauses, NoRelay: s.relay.candidacyProblem,
 			MissingModule: s.host.lastMissingModule(), UnreachableGateways: s.gateways.Unreachable(),

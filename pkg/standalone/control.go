@@ -57,6 +57,8 @@ type VIPStatus struct {
 	NoRelay string `json:"noRelay,omitempty"`
 	// Unanswered says which connections arrive at this host, and get no answer.
 	Unanswered string `json:"unanswered,omitempty"`
+	// Conflict says that the cluster of a speaker on this host has a VIP with the same address.
+	Conflict string `json:"conflict,omitempty"`
 	// Unrouted says that this host announces a VIP by BGP to no router.
 	Unrouted bool `json:"unrouted,omitempty"`
 	// Traffic lists the ports that this host serves, or that had traffic here.

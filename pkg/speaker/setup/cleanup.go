@@ -89,9 +89,9 @@ func removeIsolated(ctx context.Context, node *Node) (removed []string, err erro
 // For fairlead-lb, Cleanup leaves the state of speakers alone.
 func Cleanup(ctx context.Context, node *Node) error {
 	var failures []error
-	removals := []func(context.Context, *Node) ([]string, error){removeIsolated, removeFromHost}
+	removals := []func(context.Context, *Node) ([]string, error){removeYielded, removeIsolated, removeFromHost}
 	if node.standalone() {
-		removals = removals[1:]
+		removals = removals[2:]
 	} else {
 		node.RecordTunnelFailures(nil)
 	}

@@ -24,6 +24,7 @@ type Layers struct {
 	Host   *netif.Kernel   // the node's own interfaces
 	ipvs   *ipvs.Kernel    // in the datapath's namespace; nil if the kernel has no IPVS
 	table  *nftables.Table // in the datapath's namespace
+	Shared SharedHost      // only for a speaker
 	noIPVS bool
 	lock   *os.File // see Node.lock
 	// Only in isolated placement:
@@ -96,6 +97,11 @@ func (l *Layers) open() (err error) {
 	l.Host, err = netif.New(l.answerIPv6)
 	if err != nil {
 		return fmt.Errorf("open the node's interfaces: %w", err)
+	}
+	if !l.node.standalone() {
+		if err := l.Shared.open(); err != nil {
+			return err
+		}
 	}
 	if l.ipvs != nil {
 		if err := l.node.IdleTimeout.applyTo(l.ipvs); err != nil {
@@ -177,6 +183,7 @@ func (l *Layers) LeaveOther(ctx context.Context) error {
 
 // Close closes the sockets.
 func (l *Layers) Close() {
+	l.Shared.close()
 	if l.isolatedLink != nil {
 		l.isolatedLink.Close()
 	}

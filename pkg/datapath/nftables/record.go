@@ -1,0 +1,70 @@
+package nftables
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
+)
+
+// YieldedTable is the name of the table in which a speaker lists the cluster's VIPs that it leaves to fairlead-lb.
+const YieldedTable = "fairlead-yielded"
+
+// Record is the list of VIPs in a table. A speaker and fairlead-lb on one host share no file, and learn of each
+// other's VIPs in this way. Only one goroutine may use a Record at a time.
+type Record struct {
+	table      *table
+	kernel     *kernel
+	vips       []netip.Addr
+	generation uint32 // in which vips were read; the kernel never uses 0
+}
+
+// OpenRecord opens the record of a table in the calling thread's network namespace. The table need not exist.
+func OpenRecord(name string) (*Record, error) {
+	k, err := openKernel(name)
+	if err != nil {
+		return nil, err
+	}
+	l := &layout{comment: "VIPs of the cluster that fairlead-lb has, too", setInfos: mainLayout.setsNamed(vips4, vips6)}
+	for _, set := range mainLayout.sets {
+		if slices.Contains([]string{vips4, vips6, savedSet}, nfnetlink.String(set.attributes, unix.NFTA_SET_NAME)) {
+			l.sets = append(l.sets, set)
+		}
+	}
+	return &Record{table: &table{name: name, layout: l, kernel: k}, kernel: k}, nil
+}
+
+// VIPs returns the sorted VIPs. That costs one message, unless a program has changed nftables since the last call.
+func (r *Record) VIPs(ctx context.Context) ([]netip.Addr, error) {
+	generation, err := r.kernel.generation()
+	if err != nil || generation == r.generation {
+		return r.vips, err
+	}
+	vips, err := r.table.Owned(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r.vips, r.generation = vips, generation
+	return vips, nil
+}
+
+// Set replaces the table by one without chains, unless it has these sorted VIPs already. Without VIPs the table goes.
+func (r *Record) Set(ctx context.Context, vips []netip.Addr) error {
+	if have, err := r.VIPs(ctx); err != nil || slices.Equal(have, vips) {
+		return err
+	}
+	if len(vips) == 0 {
+		return r.table.Delete(ctx)
+	}
+	var want content
+	for _, vip := range vips {
+		want.elements = append(want.elements, addressElement(vip, vips4, vips6))
+	}
+	return r.table.wrapError("build", r.table.build(want, commit))
+}
+
+// Close closes the sockets.
+func (r *Record) Close() { r.kernel.close() }

@@ -1,0 +1,87 @@
+package speaker
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+type fakeStandalone struct {
+	mu            sync.Mutex
+	vips, yielded []netip.Addr
+}
+
+func (f *fakeStandalone) VIPs(context.Context) ([]netip.Addr, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.vips, nil
+}
+
+func (f *fakeStandalone) Yield(_ context.Context, vips []netip.Addr) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.yielded = vips
+	return nil
+}
+
+func (f *fakeStandalone) set(vips ...netip.Addr) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.vips = vips
+}
+
+func (f *fakeStandalone) expectYielded(t *testing.T, want ...netip.Addr) {
+	t.Helper()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !slices.Equal(f.yielded, want) {
+		t.Errorf("fairlead-lb is told of conflicts at %v, want %v", f.yielded, want)
+	}
+}
+
+func TestAStandbyOfFairleadLBTakesItsVIPsFromServices(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startSpeaker(t, model.NodeState{}, nil, vip4, vip6)
+		time.Sleep(time.Minute)
+		if bound := c.kernel.bound(t); !model.Binds(bound, vip4) {
+			t.Fatalf("before fairlead-lb starts, the speaker has bound %v", bound)
+		}
+		c.standalone.set(vip4, vip6)
+		const owner = "a VIP of fairlead-lb on node n1"
+		for range 2 {
+			c.eventually(nil, map[netip.Addr]string{vip4: owner, vip6: owner})
+			time.Sleep(time.Minute)
+		}
+		c.standalone.expectYielded(t, vip4, vip6)
+	})
+}
+
+// Peers use the addresses of a node as senders of tunnels and as witnesses, so a VIP of another host must not be one.
+func TestFairleadLBTakesNothingButItsPresentVIPs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startSpeaker(t, model.NodeState{}, nil, vip4)
+		c.standalone.set(vip4)
+		c.eventually(nil, map[netip.Addr]string{vip4: "fairlead-lb"})
+		others := []netip.Addr{vip4.Next(), vip6}
+		c.standalone.set(others...)
+		c.eventually([]netip.Addr{vip4}, nil)
+		c.standalone.expectYielded(t)
+		lease, err := c.leases.CoordinationV1().Leases("fairlead-system").Get(t.Context(), election.HeartbeatName("n1"), metav1.GetOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		heartbeat, err := election.ReadHeartbeat("n1", lease)
+		if node := heartbeat.Info.NodeInfo(false); err != nil || len(node.Own) > 0 || !slices.Equal(node.StandaloneVIPs, others) {
+			t.Errorf("peers see the addresses %v and the VIPs %v, want only the VIPs %v; error %v", node.Own, node.StandaloneVIPs, others, err)
+		}
+	})
+}
