@@ -104,7 +104,6 @@ func serve(ctx context.Context, config Config) error {
 	if err := content.CheckCommands(); err != nil {
 		logger.Error(err, "Some commands of the file will fail")
 	}
-	setup.Prepare(ctx, config.host())
 	setup.RelaxTimers()
 	layers, err := setup.Open(config.host())
 	if err != nil {
@@ -119,6 +118,9 @@ func serve(ctx context.Context, config Config) error {
 	if !content.ListsHost(b.own) {
 		return fmt.Errorf("%s: hosts: none of the listed addresses is an address of this host (%v): "+
 			"add one of these", content.Path, b.own)
+	}
+	if err := layers.Provide(ctx, content.Needs()); err != nil {
+		return err
 	}
 	registry := kube.NewRegistry()
 	b.build(config, registry, logger)
@@ -139,6 +141,17 @@ func (b *balancer) listedAddresses() (addresses []string) {
 		}
 	}
 	return addresses
+}
+
+// reload applies a changed file, unless the kernel lacks something for it.
+func (b *balancer) reload(ctx context.Context, content *standalone.Content) {
+	if content != nil {
+		if err := b.layers.Provide(ctx, content.Needs()); err != nil {
+			b.logger.Error(err, "Ignoring the change of the file until the next reload, the last valid content stays in force")
+			content = nil
+		}
+	}
+	b.applyFile(content)
 }
 
 // applyFile puts a new content into force. nil means that the file is invalid now.
@@ -190,7 +203,9 @@ func (b *balancer) run(
 	group.Go(func() error { return control.Serve(working, config.Node.StateDir) })
 	var work sync.WaitGroup
 	defer work.Wait()
-	work.Go(func() { standalone.Follow(working, file, reload, b.applyFile) })
+	work.Go(func() {
+		standalone.Follow(working, file, reload, func(content *standalone.Content) { b.reload(working, content) })
+	})
 	work.Go(func() { b.host.Checks.Run(working) })
 	work.Go(func() { b.host.Notifier.Run(working) })
 	work.Go(func() { b.host.RouteNetworks(working, b.layers.Host.SyncVIPNetworks) })

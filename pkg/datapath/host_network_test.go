@@ -41,6 +41,11 @@ type node struct {
 
 func newNode(t testing.TB, space *netnstest.Space) *node {
 	t.Helper()
+	return newNodeOrHost(t, space, false)
+}
+
+func newNodeOrHost(t testing.TB, space *netnstest.Space, standalone bool) *node {
+	t.Helper()
 	n := &node{space: space}
 	n.permitLeft.Store(int64(time.Hour))
 	permitLeft := func() time.Duration { return time.Duration(n.permitLeft.Load()) }
@@ -59,7 +64,7 @@ func newNode(t testing.TB, space *netnstest.Space) *node {
 		t.Cleanup(func() { balancer.Close(); addresses.Close() })
 		n.table = table
 		n.Datapath = datapath.New(datapath.Kernel{
-			Sysctls: sysctls, Table: table, IPVS: balancer, Addresses: addresses, Announcer: announcer,
+			Sysctls: sysctls, Table: table, IPVS: balancer, Addresses: addresses, Announcer: announcer, Standalone: standalone,
 		}, permitLeft, func(netip.Addr) []netip.Addr { return nil })
 		return nil
 	})
@@ -132,8 +137,9 @@ func (n *network) state() model.NodeState {
 func (n *network) apply() { n.node.apply(n.state()) }
 
 // The kernel removes the VIPs of a frozen speaker. The node must then stop answering for the VIPs.
-func TestKernelVIPsStopAnsweringAfterTheirLifetime(t *testing.T) {
-	n := buildHost(t)
+func TestKernelVIPsStopAnsweringAfterTheirLifetime(t *testing.T) { expectExpiry(t, buildHost(t)) }
+
+func expectExpiry(t *testing.T, n *network) {
 	for i, vip := range vips {
 		n.client.Forget()
 		if err := ping(n.client, i == 1, vip); err != nil {

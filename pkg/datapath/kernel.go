@@ -19,10 +19,13 @@ type Kernel struct {
 	Announcer Announcer
 	// Isolated says that IPVS is not in the host's namespace.
 	Isolated bool
+	// Standalone says that the host gets only what its VIPs need: see model.Needs.
+	Standalone bool
 }
 
 // Sysctls sets the node's network sysctls: see package sysctl.
 type Sysctls interface {
+	LimitTo(model.Needs)
 	Apply() ([]string, error)
 	KeepConnections(keep bool) error
 	ShortTimeouts() []string

@@ -256,6 +256,8 @@ type tunable struct {
 	keeps bool
 }
 
+func (*tunable) LimitTo(model.Needs) {}
+
 func (s *tunable) Apply() (changed []string, err error) {
 	changed, s.wrong = s.wrong, nil
 	return changed, nil

@@ -34,6 +34,7 @@ type step struct {
 // without it.
 func (s *step) run(ctx context.Context) error {
 	s.want = s.requested
+	s.limitToNeeds()
 	s.excludeRefusedVIPs()
 	bound, err := s.readKernelState(ctx)
 	if err != nil {

@@ -131,6 +131,8 @@ type Shared struct {
 	OtherTunnels bool
 	// ShortTimeouts says that the timeouts of conntrack do not tell closed TCP connections from open ones.
 	ShortTimeouts bool
+	// Plain says that the VIPs are mere addresses, so that no rule may turn conntrack on: see Needs.
+	Plain bool
 }
 
 // Compare orders VIPs by address.

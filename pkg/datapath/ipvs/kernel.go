@@ -66,6 +66,22 @@ func Unchecked(cfg Config) *Kernel {
 	}
 }
 
+// Loaded reports whether IPVS is built in or loaded.
+func Loaded() bool { return unix.Access("/proc/net/ip_vs", unix.F_OK) == nil }
+
+// WhenLoaded is Unchecked for a kernel that may get IPVS later. Until then it has no services, changes fail with
+// ErrNoIPVS, and no call loads the module.
+func WhenLoaded(cfg Config) *Kernel {
+	k := Unchecked(cfg)
+	k.open = func() (handle, error) {
+		if !Loaded() {
+			return nil, ErrNoIPVS
+		}
+		return openHandle(cfg.Namespace)
+	}
+	return k
+}
+
 // Close closes the socket. Later calls return ErrClosed.
 func (k *Kernel) Close() {
 	k.mu.Lock()
@@ -154,7 +170,7 @@ func (k *Kernel) services() ([]*ipvs.Service, error) {
 		services, err = h.GetServices()
 		return err
 	})
-	if err != nil {
+	if err != nil && !errors.Is(err, ErrNoIPVS) {
 		return nil, fmt.Errorf("list the IPVS services: %w", err)
 	}
 	return services, nil

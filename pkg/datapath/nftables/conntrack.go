@@ -33,10 +33,18 @@ const (
 	statusDNAT    = 1 << 5
 )
 
+// lacksConntrack reports whether the module nf_conntrack is not loaded. A request to conntrack would load it.
+func lacksConntrack() bool {
+	return errors.Is(unix.Access("/proc/sys/net/netfilter/nf_conntrack_count", unix.F_OK), fs.ErrNotExist)
+}
+
 // deleteFlows removes the matching connections from the conntrack table of the calling thread's
 // namespace. A node may have millions of connections. So deleteFlows checks every connection as it
 // arrives from the kernel, and stores only the matches.
 func deleteFlows(match func(flow) bool) error {
+	if lacksConntrack() {
+		return nil
+	}
 	// All requests share one socket, because opening and closing a socket takes milliseconds.
 	socket, err := nl.GetNetlinkSocketAt(netns.None(), netns.None(), unix.NETLINK_NETFILTER)
 	if err != nil {

@@ -16,6 +16,9 @@ import (
 // ConntrackEntries returns the conntrack entries of connections to some addresses, in the calling thread's network
 // namespace. A node may have millions. Of a table above the limit it reads only the beginning, and all is false.
 func ConntrackEntries(to []netip.Addr, limit int) (tracked []model.ConntrackEntry, all bool, err error) {
+	if lacksConntrack() {
+		return nil, true, nil
+	}
 	socket, err := nl.GetNetlinkSocketAt(netns.None(), netns.None(), unix.NETLINK_NETFILTER)
 	if err != nil {
 		return nil, false, fmt.Errorf("read conntrack: %w", err)
@@ -75,6 +78,9 @@ const (
 
 // ConntrackLosses returns the counters insert_failed and drop of conntrack -S for the calling thread's network namespace.
 func ConntrackLosses() (insertFailed, dropped uint64, err error) {
+	if lacksConntrack() {
+		return 0, 0, nil
+	}
 	request := nl.NewNetlinkRequest(int(netlink.ConntrackTable)<<8|getStatistics, unix.NLM_F_DUMP)
 	request.AddData(&nl.Nfgenmsg{NfgenFamily: unix.AF_UNSPEC, Version: nl.NFNETLINK_V0})
 	cpus, err := request.Execute(unix.NETLINK_NETFILTER, 0)

@@ -52,14 +52,22 @@ type Table struct{ *table }
 // New checks that nftables works, and asks the kernel to validate the basic rules without applying
 // them. Programs on the same host need tables with different names. The default is DefaultTable.
 func New(name string) (*Table, error) {
+	return newTable(name, withBaseParts(nil), "NAT, conntrack and fib: modules nft_masq, nft_ct, nft_fib_inet")
+}
+
+// NewPlain is New without the rules for which the kernel would load conntrack and NAT.
+func NewPlain(name string) (*Table, error) {
+	return newTable(name, []string{plainPart}, "fib: module nft_fib_inet")
+}
+
+func newTable(name string, parts []string, features string) (*Table, error) {
 	opened, err := open(cmp.Or(name, DefaultTable), mainLayout)
 	if err != nil {
 		return nil, err
 	}
 	t := &Table{opened}
-	if err := t.validateOrAdapt(withBaseParts(nil)); err != nil {
-		return nil, fmt.Errorf("the kernel refuses a rule that Fairlead needs: %w (needed: CAP_NET_ADMIN, "+
-			"and nf_tables with NAT, conntrack and fib: modules nft_masq, nft_ct, nft_fib_inet)", err)
+	if err := t.validateOrAdapt(parts); err != nil {
+		return nil, fmt.Errorf("the kernel refuses a rule that Fairlead needs: %w (needed: CAP_NET_ADMIN, and nf_tables with %s)", err, features)
 	}
 	return t, nil
 }

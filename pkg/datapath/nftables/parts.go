@@ -53,12 +53,15 @@ func AllParts() (parts []string) {
 	for _, part := range optionalParts {
 		parts = append(parts, part.name)
 	}
-	return withBaseParts(parts)
+	return append(withBaseParts(parts), plainPart)
 }
 
 // partsOf returns the parts of the table that a state needs. A node without VIPs needs none, so its packets
 // meet no hook.
 func partsOf(s model.NodeState) (parts []string) {
+	if s.Plain {
+		return plainParts(s)
+	}
 	for _, part := range optionalParts {
 		if part.needed(s) {
 			parts = append(parts, part.name)
@@ -68,6 +71,19 @@ func partsOf(s model.NodeState) (parts []string) {
 		return nil
 	}
 	return withBaseParts(parts)
+}
+
+const plainPart = "plain"
+
+// plainParts returns the parts for VIPs that are mere addresses. They need neither the base parts nor conntrack.
+func plainParts(s model.NodeState) (parts []string) {
+	if s.Multipath {
+		parts = append(parts, "pmtu")
+	}
+	if s.VIPs.HasIPv6() {
+		parts = append(parts, plainPart)
+	}
+	return parts
 }
 
 // withBaseParts adds the parts that all others need.

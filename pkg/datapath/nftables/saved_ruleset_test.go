@@ -15,7 +15,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// everything returns a state that needs all parts of the table, and fills all its sets.
+// everything returns a state that needs all parts of the table but plainPart, and fills all its sets.
 func everything() model.NodeState { return withGatewaysAndRanges(allForwardings()) }
 
 // allForwardings returns a state whose sets have no intervals of ports.
@@ -63,7 +63,7 @@ func withGatewaysAndRanges(s model.NodeState) model.NodeState {
 
 func TestEverythingHasAllPartsAndElements(t *testing.T) {
 	all, err := contentOf(everything())
-	if err != nil || len(all.parts) != len(mainLayout.parts) {
+	if err != nil || !slices.Equal(append(all.parts, plainPart), AllParts()) {
 		t.Errorf("the parts are %v, error %v", all.parts, err)
 	}
 	for _, o := range mainLayout.setInfos {
@@ -100,6 +100,7 @@ func TestKernelASavedRulesetLoadsAndIsReplaced(t *testing.T) {
 func testSavedRuleset(t *testing.T, program string) {
 	testSavedState(t, program, allForwardings())
 	testSavedState(t, program, everything())
+	testSavedState(t, program, model.NodeState{VIPs: model.Closed(web4.Addr, web6.Addr), Shared: model.Shared{Plain: true, Multipath: true}})
 }
 
 func testSavedState(t *testing.T, program string, state model.NodeState) {

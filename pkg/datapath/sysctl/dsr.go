@@ -60,7 +60,7 @@ func (s *Sysctls) ConfigureDecap(tunnels, sctp bool) (changed []string, err erro
 	if tunnels {
 		settings = append(settings, s.ofExistingDevices(tunnelSettings)...)
 	}
-	return s.setAll(s.withoutUnavailable(settings))
+	return s.setAll(s.onlyNeeded(settings))
 }
 
 // ofExistingDevices returns the settings of the devices that exist.

@@ -1,6 +1,10 @@
 package sysctl
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
 
 // Fake is an in-memory replacement of Sysctls for tests. All values are correct unless the test
 // says otherwise.
@@ -35,6 +39,9 @@ func (f *Fake) ConfigureGateways([]string) ([]string, error) { return nil, nil }
 
 // ConfigureDecap works like Sysctls.ConfigureDecap.
 func (f *Fake) ConfigureDecap(_, _ bool) ([]string, error) { return f.ConfigureDSR() }
+
+// LimitTo does nothing.
+func (f *Fake) LimitTo(model.Needs) {}
 
 // ShortTimeouts finds none.
 func (f *Fake) ShortTimeouts() []string { return nil }

@@ -11,7 +11,7 @@ import (
 // Survey returns a finding for each sysctl that Apply sets, and changes nothing.
 func (s *Sysctls) Survey() []Finding {
 	wanted := s.requiredSettings()
-	if _, err := s.read(forwarding6.path); err == nil {
+	if _, err := s.read(forwarding6.path); err == nil && s.isNeeded(forwarding6) {
 		wanted = append(wanted, forwarding6)
 	}
 	findings := make([]Finding, 0, len(wanted))

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // setting is a sysctl: its path below /proc/sys/net, the required value, the reason, and the cause
@@ -40,8 +42,9 @@ var (
 			"netfilter/nf_conntrack_tcp_be_liberal", "1",
 			"connections from another holder count as valid", noConntrack,
 		},
-		{"ipv4/ip_forward", "1", "packets are forwarded to backends", ""},
+		forwarding4,
 	}
+	forwarding4 = setting{"ipv4/ip_forward", "1", "packets are forwarded to backends", ""}
 	// settings is the complete list for a host datapath.
 	settings = slices.Concat(balancing, forwarding)
 )
@@ -49,7 +52,7 @@ var (
 // forwarding6 is handled separately, because it changes how a host configures its own addresses
 // and routes.
 var forwarding6 = setting{
-	"ipv6/conf/all/forwarding", "1", "packets are forwarded to IPv6 backends", "",
+	"ipv6/conf/all/forwarding", "1", "packets are forwarded to IPv6 backends, once there is an IPv6 VIP", "",
 }
 
 // halfClosed is handled separately, because the speaker only replaces the kernel's default. kube-proxy
@@ -78,6 +81,7 @@ type Sysctls struct {
 	// NoIPVS leaves out the sysctls of IPVS, for a kernel that has none.
 	NoIPVS bool
 
+	needs            *model.Needs // nil: all
 	keepsConnections bool
 }
 
@@ -92,17 +96,17 @@ const (
 
 // requiredSettings returns all settings except those of IPv6 forwarding.
 func (s *Sysctls) requiredSettings() []setting {
-	required := s.withoutUnavailable(s.settingsOfSide())
+	required := s.onlyNeeded(s.settingsOfSide())
 	required = slices.DeleteFunc(required, func(want setting) bool { return s.keepsConnections && want == expireConnections })
 	if found, err := s.read(halfClosed.path); err == nil && found != halfClosedDefault && found != halfClosed.value {
 		return required // an administrator chose another value
 	}
-	return append(required, halfClosed)
+	return s.onlyNeeded(append(required, halfClosed))
 }
 
-// withoutUnavailable removes the settings of IPVS from a list if the kernel has none.
-func (s *Sysctls) withoutUnavailable(settings []setting) []setting {
-	return slices.DeleteFunc(settings, func(setting setting) bool { return s.NoIPVS && setting.ifMissing == noIPVS })
+// onlyNeeded removes from a list what no VIP needs, and the settings of IPVS if the kernel has none.
+func (s *Sysctls) onlyNeeded(settings []setting) []setting {
+	return slices.DeleteFunc(settings, func(setting setting) bool { return !s.isNeeded(setting) })
 }
 
 // settingsOfSide returns the settings of the namespace's role.
@@ -203,6 +207,9 @@ func (s *Sysctls) setAll(all []setting) (changed []string, err error) {
 // (accept_ra=2 changes this, see ip-sysctl.rst). Interfaces with advertised routes are therefore
 // changed first. Otherwise the node would lose its default route.
 func (s *Sysctls) forwardIPv6() (changed []string, err error) {
+	if !s.isNeeded(forwarding6) {
+		return nil, nil
+	}
 	value, err := s.read(forwarding6.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil // the kernel has no IPv6

@@ -37,7 +37,7 @@ const sampledEntries = 20_000
 
 // Open implements Kernel.
 func (h Host) Open() (Counter, error) {
-	if h.NoIPVS {
+	if h.NoIPVS || !ipvs.Loaded() {
 		return ipvs.None{}, nil
 	}
 	return ipvs.OpenCounter(h.Namespace)

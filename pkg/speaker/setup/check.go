@@ -45,7 +45,7 @@ func idleTimeout(read func() (time.Duration, error)) sysctl.Finding {
 
 func (s survey) sysctls() []sysctl.Finding {
 	if !s.node.Isolated() {
-		host := s.sysctlsOf("", "")
+		host := s.neededSysctls()
 		return append(host.Survey(), host.SurveyTimeouts()...)
 	}
 	if s.namespace == nil {

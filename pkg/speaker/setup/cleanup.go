@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
 	"github.com/fairlead/fairlead/pkg/datapath/isolated"
 	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
@@ -31,16 +32,15 @@ func removeFromHost(ctx context.Context, node *Node) (removed []string, err erro
 	if !hasTable { // without the record no other state is known to be Fairlead's
 		return datapath.RemoveDevices(node.addresses(addresses))
 	}
-	table, err := nftables.New(node.Table)
-	if err != nil {
-		return nil, err
-	}
 	l := &Layers{node: node}
 	defer l.Close()
+	if err := l.openTable(); err != nil {
+		return nil, err
+	}
 	if err := l.openIPVS(""); err != nil && !l.noIPVS {
 		return nil, err
 	}
-	removed, err = datapath.Cleanup(ctx, table, l.balancer(), node.addresses(addresses))
+	removed, err = datapath.Cleanup(ctx, l.table, l.balancer(), node.addresses(addresses))
 	if err == nil {
 		removed = append(removed, "nftables table inet "+cmp.Or(node.Table, nftables.DefaultTable))
 	}
@@ -49,7 +49,7 @@ func removeFromHost(ctx context.Context, node *Node) (removed []string, err erro
 		other = nftables.DefaultTable
 	}
 	shared, errShared := nftables.Exists(ctx, other)
-	if errShared == nil && !shared && !l.noIPVS {
+	if errShared == nil && !shared && !l.noIPVS && ipvs.Loaded() {
 		errShared = l.ipvs.ResetIdleTimeout()
 	}
 	return removed, errors.Join(err, errShared)

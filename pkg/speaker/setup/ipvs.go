@@ -2,6 +2,7 @@ package setup
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
@@ -11,7 +12,7 @@ import (
 )
 
 // A speaker starts on a kernel without IPVS, because VIPs with forwarding ServiceProxy need none.
-// fairlead-lb has no service proxy.
+// fairlead-lb has no service proxy, and needs IPVS for any frontend.
 
 // balancer is the IPVS of the datapath, or ipvs.None.
 type balancer interface {
@@ -30,7 +31,18 @@ func (l *Layers) balancer() balancer {
 func (l *Layers) MissingModule() model.MissingModule { return l.balancer().MissingModule() }
 
 func (l *Layers) openIPVS(namespace string) (err error) {
-	l.ipvs, err = ipvs.New(ipvs.Config{Namespace: namespace, Load: new(schedulerLoader).load})
+	config := ipvs.Config{Namespace: namespace, Load: new(schedulerLoader).load}
+	if !l.needs().IPVS { // an earlier file may have left services, and a later one may have frontends
+		l.noIPVS = sysctl.InUserNamespace()
+		if !l.noIPVS {
+			l.ipvs = ipvs.WhenLoaded(config)
+		}
+		return nil
+	}
+	if l.node.standalone() && !ipvs.Loaded() {
+		return ipvs.ErrNoIPVS // after a failure of ipvs.New no later reload would find the module
+	}
+	l.ipvs, err = ipvs.New(config)
 	unavailable := errors.Is(err, ipvs.ErrNoIPVS) || (err != nil && sysctl.InUserNamespace())
 	l.noIPVS = unavailable && !l.node.standalone()
 	return err
@@ -51,7 +63,7 @@ func (l *Layers) runChecks(checks sysctl.Config, m *modules) []sysctl.Finding {
 			return refusal
 		}
 	}
-	findings := sysctl.Check(checks)
+	findings := slices.DeleteFunc(sysctl.Check(checks), func(f sysctl.Finding) bool { return f.What == itemIPVS && !l.needs().IPVS })
 	for i := range findings {
 		switch finding := &findings[i]; {
 		case finding.What == itemIPVS && l.noIPVS && sysctl.InUserNamespace():
@@ -61,7 +73,10 @@ func (l *Layers) runChecks(checks sysctl.Config, m *modules) []sysctl.Finding {
 			finding.State, finding.Remedy = sysctl.Note, plan.DescribeMissingModule(l.MissingModule()).Remedy()
 			finding.Detail = "the kernel has no IPVS (module ip_vs), so this node serves only VIPs with forwarding ServiceProxy"
 		case finding.What == itemNFTables:
-			blameModules(finding, refusal, m)
+			blameModules(finding, refusal, m, l.nftModules())
+			if !l.needs().Conntrack {
+				finding.Why = "to record the VIPs of this host"
+			}
 		}
 	}
 	return findings

@@ -16,17 +16,19 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // Layers holds the opened parts of the kernel, in either placement.
 type Layers struct {
-	node   *Node
-	Host   *netif.Kernel   // the node's own interfaces
-	ipvs   *ipvs.Kernel    // in the datapath's namespace; nil if the kernel has no IPVS
-	table  *nftables.Table // in the datapath's namespace
-	Shared SharedHost      // only for a speaker
-	noIPVS bool
-	lock   *os.File // see Node.lock
+	node     *Node
+	Host     *netif.Kernel   // the node's own interfaces
+	ipvs     *ipvs.Kernel    // in the datapath's namespace; nil if the kernel has no IPVS
+	table    *nftables.Table // in the datapath's namespace
+	Shared   SharedHost      // only for a speaker
+	provided model.Needs     // only for fairlead-lb: see Provide
+	noIPVS   bool
+	lock     *os.File // see Node.lock
 	// Only in isolated placement:
 	namespace    *isolated.Namespace
 	isolatedLink *isolated.Kernel
@@ -34,13 +36,12 @@ type Layers struct {
 }
 
 // Open checks that this node meets the requirements of the datapath and opens the layers. The error
-// lists all missing requirements.
+// lists all missing requirements. For fairlead-lb these are the requirements of mere addresses: see Provide.
 func Open(node *Node) (*Layers, error) {
 	out := &Layers{node: node}
-	findings := out.checkRequirements()
-	if missing := sysctl.Missing(findings); len(missing) > 0 {
+	if err := refuseMissing(out.checkRequirements()); err != nil {
 		out.Close()
-		return nil, errors.New("this host lacks what Fairlead needs:\n" + sysctl.Render(missing))
+		return nil, err
 	}
 	if err := out.open(); err != nil {
 		out.Close()
@@ -48,6 +49,14 @@ func Open(node *Node) (*Layers, error) {
 	}
 	out.lock = node.lock()
 	return out, nil
+}
+
+// refuseMissing returns an error that lists the findings which need a person.
+func refuseMissing(findings []sysctl.Finding) error {
+	if missing := sysctl.Missing(findings); len(missing) > 0 {
+		return errors.New("this host lacks what Fairlead needs:\n" + sysctl.Render(missing))
+	}
+	return nil
 }
 
 // checks returns checks that also open the layers.
@@ -85,7 +94,11 @@ func (l *Layers) checks() sysctl.Config {
 }
 
 func (l *Layers) openTable() (err error) {
-	l.table, err = nftables.New(l.node.Table)
+	open := nftables.New
+	if !l.needs().Conntrack {
+		open = nftables.NewPlain
+	}
+	l.table, err = open(l.node.Table)
 	return err
 }
 
@@ -98,10 +111,11 @@ func (l *Layers) open() (err error) {
 	if err != nil {
 		return fmt.Errorf("open the node's interfaces: %w", err)
 	}
-	if !l.node.standalone() {
-		if err := l.Shared.open(); err != nil {
-			return err
-		}
+	if l.node.standalone() {
+		return nil
+	}
+	if err := l.Shared.open(); err != nil {
+		return err
 	}
 	if l.ipvs != nil {
 		if err := l.node.IdleTimeout.applyTo(l.ipvs); err != nil {
@@ -124,7 +138,7 @@ func (l *Layers) Kernel(announcer datapath.Announcer) datapath.Kernel {
 		return datapath.Kernel{
 			Sysctls: l.sysctlsOf("", ""), Table: l.table, IPVS: l.balancer(),
 			Addresses: l.node.addresses(l.Host),
-			Announcer: announcer,
+			Announcer: announcer, Standalone: l.node.standalone(),
 		}
 	}
 	return datapath.Isolated{

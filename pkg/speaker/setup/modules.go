@@ -14,6 +14,14 @@ var nftModules = []string{
 	"nft_fib_ipv4", "nft_fib_ipv6", "nft_fib_inet",
 }
 
+// nftModules returns the modules that the rules of this host need.
+func (l *Layers) nftModules() []string {
+	if l.needs().Conntrack {
+		return nftModules
+	}
+	return []string{"nf_tables", "nft_fib_ipv4", "nft_fib_ipv6", "nft_fib_inet"}
+}
+
 // moduleState says what is known of a kernel module without asking the kernel for it.
 type moduleState int
 

@@ -1,14 +1,61 @@
 package setup
 
 import (
+	"context"
 	"net/netip"
+
+	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// OpenConnections counts the connections of each backend for fairlead-lb, whose kernel always has IPVS.
+// needs returns the features of the kernel that the layers are checked for.
+func (l *Layers) needs() model.Needs {
+	if l.node.standalone() {
+		return l.provided
+	}
+	return model.AllNeeds()
+}
+
+func (l *Layers) neededSysctls() *sysctl.Sysctls {
+	sysctls := l.sysctlsOf("", "")
+	sysctls.LimitTo(l.needs())
+	return sysctls
+}
+
+// Provide loads the modules that a file of fairlead-lb needs, at the start and before each reload. The error lists
+// what the host lacks for that file. The datapath sets the sysctls.
+func (l *Layers) Provide(ctx context.Context, needs model.Needs) error {
+	trial := &Layers{node: l.node, provided: needs} // the datapath may be using the sockets of l
+	defer trial.Close()
+	if needs != l.provided {
+		if err := trial.load(ctx); err != nil {
+			return err
+		}
+		l.provided = needs
+	}
+	for _, note := range trial.neededSysctls().SurveyRouting() {
+		klog.FromContext(ctx).Info("This host routes between its networks", "reason", note.Detail, "remedy", note.Remedy)
+	}
+	return nil
+}
+
+func (l *Layers) load(ctx context.Context) error {
+	if !l.provided.IPVS {
+		return refuseMissing(l.checkRequirements())
+	}
+	Prepare(ctx, l.node)
+	findings := l.checkRequirements()
+	if err := refuseMissing(append(findings, l.neededSysctls().Survey()...)); err != nil {
+		return err
+	}
+	return l.node.IdleTimeout.applyTo(l.ipvs)
+}
+
+// OpenConnections counts the connections of each backend for fairlead-lb, which has no frontends without IPVS.
 func (l *Layers) OpenConnections(f model.Frontend) (map[netip.AddrPort]int, error) {
 	return l.ipvs.OpenConnections(f)
 }
@@ -17,7 +64,7 @@ func (l *Layers) OpenConnections(f model.Frontend) (map[netip.AddrPort]int, erro
 // It loads no module, and without IPVS only the list of modules can tell.
 func SchedulerWithoutMaglev() v1alpha1.Scheduler {
 	s := survey{modules: hostModules()}
-	if exists("/proc/net/ip_vs") {
+	if ipvs.Loaded() {
 		if kernel, err := ipvs.New(ipvs.Config{}); err == nil {
 			defer kernel.Close()
 			s.ipvs = kernel

@@ -14,6 +14,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
 	"github.com/fairlead/fairlead/pkg/datapath/isolated"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // survey checks a node. It changes nothing, and makes no request for which the kernel could load a
@@ -40,12 +41,16 @@ func Findings(ctx context.Context, node *Node, more ...func(*Layers) sysctl.Find
 	return findings
 }
 
-// Survey returns the findings about a host of fairlead-lb. The schedulers are those of the file.
-func Survey(ctx context.Context, node *Node, schedulers []string) []sysctl.Finding {
-	s := survey{&Layers{node: node}, hostModules()}
+// Survey returns the findings about a host of fairlead-lb. The needs and schedulers are those of the file.
+func Survey(ctx context.Context, node *Node, needs model.Needs, schedulers []string) []sysctl.Finding {
+	s := survey{&Layers{node: node, provided: needs}, hostModules()}
 	defer s.Close()
 	findings := s.requirements()
-	return slices.Concat(findings, s.fileSchedulers(schedulers), s.settings(), s.otherPrograms(ctx))
+	routing := s.neededSysctls().SurveyRouting()
+	if !needs.IPVS {
+		return slices.Concat(findings, routing, []sysctl.Finding{s.inputFirewall(ctx), returnPaths()})
+	}
+	return slices.Concat(findings, s.fileSchedulers(schedulers), s.settings(), routing, s.otherPrograms(ctx))
 }
 
 // Report writes findings. The error says how many need a person.
@@ -61,8 +66,8 @@ func Report(w io.Writer, findings []sysctl.Finding) error {
 func (s survey) requirements() []sysctl.Finding {
 	checks := s.checks()
 	checks.Namespace, checks.IPVS = s.findNamespace, s.findIPVS
-	// A running program has loaded the modules of its rules.
-	tried := !s.modules.mayLoad(nftModules...) || s.node.isLocked()
+	// A running speaker has loaded the modules of its rules. fairlead-lb may run with a file that needs fewer.
+	tried := !s.modules.mayLoad(s.nftModules()...) || (s.node.isLocked() && s.hasLoadedRules())
 	if !tried {
 		checks.NFTables = nil
 	}
@@ -81,6 +86,10 @@ func (s survey) requirements() []sysctl.Finding {
 	return append(findings, kernelVersion(s.modules.release), s.deviceModules())
 }
 
+func (s survey) hasLoadedRules() bool {
+	return !s.node.standalone() || !s.provided.Conntrack || s.modules.state("nf_conntrack") == moduleActive
+}
+
 func (s survey) findNamespace() (made bool, err error) {
 	found, err := isolated.Exists(s.node.namespacePath())
 	if found {
@@ -89,11 +98,8 @@ func (s survey) findNamespace() (made bool, err error) {
 	return false, err
 }
 
-// ipvsServices is a file that the kernel has if IPVS is built in or loaded.
-const ipvsServices = "/proc/net/ip_vs"
-
 func (s survey) findIPVS() error {
-	if !exists(ipvsServices) {
+	if !ipvs.Loaded() {
 		if s.modules.state("ip_vs") == moduleLoadable {
 			return nil
 		}
@@ -116,7 +122,7 @@ func (s survey) findIPVS() error {
 // addNFTModuleState adds what the modules tell to a finding without a problem. tried says that the kernel
 // has accepted the basic rules.
 func (s survey) addNFTModuleState(finding *sysctl.Finding, tried bool) {
-	missing, unknown := s.modules.with(nftModules, moduleMissing), s.modules.with(nftModules, moduleUnknown)
+	missing, unknown := s.modules.with(s.nftModules(), moduleMissing), s.modules.with(s.nftModules(), moduleUnknown)
 	switch {
 	case len(missing) > 0:
 		finding.State = sysctl.NeedsYou
@@ -130,16 +136,16 @@ func (s survey) addNFTModuleState(finding *sysctl.Finding, tried bool) {
 		finding.Detail, finding.Remedy = describeNotLoaded(unknown), modprobeRemedy(unknown)
 	default:
 		finding.State = sysctl.AtStart
-		finding.Detail = "modules are not loaded yet: " + strings.Join(s.modules.with(nftModules, moduleLoadable), ", ")
+		finding.Detail = "modules are not loaded yet: " + strings.Join(s.modules.with(s.nftModules(), moduleLoadable), ", ")
 	}
 }
 
 // blameModules names the modules for whose lack the kernel may have refused the rules.
-func blameModules(finding *sysctl.Finding, refusal error, m *modules) {
+func blameModules(finding *sysctl.Finding, refusal error, m *modules, names []string) {
 	if refusal == nil || errors.Is(refusal, unix.EPERM) {
 		return
 	}
-	missing, unknown := m.with(nftModules, moduleMissing), m.with(nftModules, moduleUnknown)
+	missing, unknown := m.with(names, moduleMissing), m.with(names, moduleUnknown)
 	switch {
 	case len(missing) > 0:
 		finding.Detail, finding.Remedy = describeMissing(missing)+": "+finding.Detail, modprobeRemedy(missing)

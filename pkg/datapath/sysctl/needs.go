@@ -1,0 +1,52 @@
+package sysctl
+
+import (
+	"fmt"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// LimitTo leaves the sysctls of all other features alone from now on. It restores none, because pods, containers or
+// a speaker may have come to depend on them.
+func (s *Sysctls) LimitTo(needs model.Needs) { s.needs = &needs }
+
+func (s *Sysctls) isNeeded(want setting) bool {
+	switch {
+	case s.NoIPVS && want.ifMissing == noIPVS:
+		return false
+	case s.needs == nil:
+		return true
+	case want == forwarding4:
+		return s.needs.Forward4
+	case want == forwarding6:
+		return s.needs.Forward6
+	}
+	return s.needs.IPVS
+}
+
+// SurveyRouting returns a note for each family in which Fairlead makes the host a router, or has done so.
+func (s *Sysctls) SurveyRouting() (findings []Finding) {
+	changes, _ := s.readRecord() // Apply reports a damaged record
+	for _, want := range []setting{forwarding4, forwarding6} {
+		value, err := s.read(want.path)
+		isOn := value == want.value
+		_, wasOff := changes[want.path]
+		name := sysctlName(want.path)
+		finding := Finding{What: "routing", State: Note, Why: "neighbours should not reach other networks through this host"}
+		switch {
+		case err != nil, isOn && !wasOff:
+			continue
+		case s.isNeeded(want):
+			finding.Detail = fmt.Sprintf("masqueraded backends need %s=1, with which this host routes all other packets, too", name)
+			finding.Remedy = "if this host has several networks, let its firewall forward only established connections " +
+				"(docs/tasks/standalone.md#what-changes-on-a-host)"
+		case isOn:
+			finding.Detail = fmt.Sprintf("Fairlead has set %s=1, and no VIP needs that any more", name)
+			finding.Remedy = fmt.Sprintf("run sysctl -w %s=0, unless pods, containers or neighbours need this host as a router", name)
+		default:
+			continue
+		}
+		findings = append(findings, finding)
+	}
+	return findings
+}

@@ -1,0 +1,34 @@
+package sysctl
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+func TestOnlyRoutingThatFairleadCausesGetsANote(t *testing.T) {
+	for want, needs := range map[setting]model.Needs{forwarding4: {Forward4: true}, forwarding6: {Forward6: true}} {
+		s := sysctls(t, fresh())
+		s.Record = filepath.Join(t.TempDir(), "record")
+		expect := func(needs model.Needs, text string) {
+			t.Helper()
+			s.LimitTo(needs)
+			notes := s.SurveyRouting()
+			if len(notes) != min(len(text), 1) || !strings.Contains(Render(notes), text) {
+				t.Errorf("with %+v the notes are %v, want %q", needs, notes, text)
+			}
+			if _, err := s.Apply(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		expect(model.Needs{}, "")
+		for range 2 { // before and after the start
+			expect(needs, sysctlName(want.path)+"=1, with which this host routes all other packets")
+		}
+		expect(model.Needs{}, "run sysctl -w "+sysctlName(want.path)+"=0")
+		s.Record += ".empty" // an administrator has made the host a router
+		expect(needs, "")
+	}
+}

@@ -1,0 +1,35 @@
+package standalone
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// Needs returns the features of the kernel that the VIPs of the file can come to need.
+func (c *Content) Needs() (needs model.Needs) {
+	for _, vip := range c.VIPs {
+		needs.Conntrack = needs.Conntrack || !plan.IsExposed(vip) || vip.Spec.Gateway != ""
+		for _, frontend := range vip.Spec.Frontends {
+			needs.AddFrontend(netip.MustParseAddr(vip.Spec.Address), mayMasquerade(frontend))
+		}
+	}
+	return needs
+}
+
+// mayMasquerade also holds for DSR with a last resort, and with backends at another port.
+func mayMasquerade(f v1alpha1.Frontend) bool {
+	masquerades := f.Forwarding == "" || f.Forwarding == v1alpha1.ForwardMasquerade
+	hasLastResort := f.HealthCheck != nil && len(f.HealthCheck.LastResort) > 0
+	if masquerades || hasLastResort || f.NeedsHeader() || f.Backends == nil {
+		return true
+	}
+	isOtherPort := func(port int32) bool { return port != 0 && port != f.Port }
+	return isOtherPort(f.Backends.Port) || slices.ContainsFunc(f.Backends.Addresses, func(text string) bool {
+		backend, _ := netip.ParseAddrPort(text) // an address alone has port 0
+		return isOtherPort(int32(backend.Port()))
+	})
+}
