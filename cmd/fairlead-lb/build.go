@@ -62,7 +62,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		File:   b.file.Load, FileValid: func() bool { return !b.invalid.Load() }, Addresses: b.listedAddresses,
 		Checks: track.NewChecks(b.elector.SetReports), OpenConnections: b.layers.OpenConnections,
 	}
-	b.host.Notifier = &track.Notifier{State: b.host.State, Priority: b.host.Checks.Priority}
+	b.host.Notifier = &track.Notifier{State: b.host.State, Priority: b.host.Checks.Priority, SetPromoted: b.elector.SetPromoted}
 	b.addMetrics(registry)
 }
 

@@ -33,7 +33,7 @@ checks only the file. On a listed host, that includes the programs, users and pe
 				return err
 			}
 			w := cmd.OutOrStdout()
-			for _, note := range content.Notes {
+			for _, note := range append(content.NoteScripts(), content.Notes...) {
 				fmt.Fprintln(w, note)
 			}
 			fmt.Fprintf(w, "%s is valid: VIPs %d, hosts %d\n", content.Path, len(content.VIPs), len(content.Hosts))

@@ -39,6 +39,12 @@ func (c *Content) checkCommandsBeyond(known *lbyaml.HostFile) error {
 	return errors.Join(track.CheckFile(c.Path, commands), track.CheckCommands(added))
 }
 
+// NoteScripts names the scripts of this host that run, but cannot have their intended effect.
+func (c *Content) NoteScripts() []string {
+	own, _ := localAddresses() // CheckCommands reports the error
+	return track.NoteScripts(track.Commands(c.HostFile, own))
+}
+
 func localAddresses() (own []netip.Addr, err error) {
 	addresses, err := net.InterfaceAddrs()
 	if err != nil {

@@ -47,6 +47,8 @@ func (h *Host) State(vip string) lbyaml.State {
 		return lbyaml.Master
 	case role == leaseless.Standby && !isBound:
 		return lbyaml.Backup
+	case role == leaseless.Stopped && !isBound:
+		return lbyaml.Stop
 	}
 	return ""
 }

@@ -20,7 +20,7 @@ vips:
   hostChecks:
   - {command: [/usr/bin/killall, -0, haproxy], intervalSeconds: 3, weight: -2}
   - {type: HTTP, port: 80}
-  notify: [{command: [logger, $(STATE)]}]
+  notify: [{command: [logger, $(STATE)]}, {command: [promote], background: true}]
 - {address: 192.0.2.11/32, movesWith: 192.0.2.10, openPorts: true, frontends: [{port: 80, backends: {kind: Nodes}}]}
 `))
 	if err != nil {
@@ -36,6 +36,8 @@ vips:
 		"a check is named after its program":      script.Name == "killall",
 		"the timeout of a check is its interval":  script.Probe.Command.Timeout == 3*time.Second,
 		"a check asks the host itself":            server.Probe.Target.Addr.String() == "127.0.0.1:80",
+		"a notification has a minute":             failover.Notify[0].Command.Timeout == time.Minute,
+		"in the background it has no limit":       failover.Notify[1].Command.Timeout == 0,
 		"a notification is for all states":        len(failover.Notify[0].States) == 4,
 		"VIPs that move together have one order":  slices.Equal(file.Order["192.0.2.10"], file.Order["192.0.2.11"]),
 		"the other ports of the VIP are all open": plan.IsExposed(file.VIPs[1]),

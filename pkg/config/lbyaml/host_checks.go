@@ -20,7 +20,8 @@ import (
 type Command struct {
 	Args []string
 	// User is USER or USER:GROUP. Empty means the user of fairlead-lb.
-	User    string
+	User string
+	// Timeout is 0 for no limit.
 	Timeout time.Duration
 	// Place names the file, the line and the field, for errors.
 	Place string `json:"-"`
@@ -61,6 +62,8 @@ type Notification struct {
 	Command Command
 	States  []State
 	Hosts   HostFilter
+	// Background lets the next commands start while this one runs. The tag keeps the digest of released files.
+	Background bool `json:",omitempty"`
 }
 
 // HostFilter has the addresses of some hosts. Empty means all hosts.
@@ -90,13 +93,14 @@ type fileHostCheck struct {
 type fileNotification struct {
 	fileCommand
 	States         []State `json:"states"`
+	Background     bool    `json:"background"`
 	TimeoutSeconds int32   `json:"timeoutSeconds"`
 }
 
 const (
 	// maxCommands limits the checks of a VIP, and its notifications.
 	maxCommands = 64
-	// notifySeconds is the default timeout of a notification, which often starts a server.
+	// notifySeconds is the default timeout of a notification for which later ones wait.
 	notifySeconds = 60
 )
 
@@ -135,6 +139,7 @@ func hostCheckSchema(healthCheck *schema) *schema {
 func notificationSchema() *schema {
 	out := commandSchema()
 	out.Required = []string{"command"}
+	out.Properties["background"] = &schema{Type: "boolean"}
 	states := []string{string(Master), string(Backup), string(Fault), string(Stop)}
 	out.Properties["states"] = &schema{
 		Type: "array", ListType: "set", Items: &schema{Type: "string", Enum: states}, MinItems: new(1), Default: states,
@@ -202,9 +207,12 @@ func (p *Problems) parseTarget(path string, entry fileHostCheck) model.Target {
 }
 
 func (f *HostFile) parseNotification(p *Problems, path string, entry fileNotification) Notification {
+	if !entry.Background {
+		entry.TimeoutSeconds = cmp.Or(entry.TimeoutSeconds, notifySeconds)
+	}
 	return Notification{
-		Command: p.parseCommand(path, entry.fileCommand, cmp.Or(entry.TimeoutSeconds, notifySeconds)),
-		States:  entry.States, Hosts: f.parseHostFilter(p, path, entry.Hosts),
+		Command: p.parseCommand(path, entry.fileCommand, entry.TimeoutSeconds), Background: entry.Background,
+		States: entry.States, Hosts: f.parseHostFilter(p, path, entry.Hosts),
 	}
 }
 

@@ -30,6 +30,10 @@ package leaseless
 
 import "time"
 
+// MasterDownInterval is how long a router of VRRP stays a backup before it takes a free address, with the default interval
+// and priority (RFC 9568, section 6.1). Checks and notify commands that were written for keepalived rely on that pause.
+const MasterDownInterval = 3600 * time.Millisecond
+
 const (
 	// heartbeatInterval is the time between two messages of a host.
 	heartbeatInterval = 100 * time.Millisecond
@@ -93,6 +97,11 @@ const (
 	// second (package layer2). Without announcements the old holder stops after handOverMax.
 	handOverMin = 2 * time.Second
 	handOverMax = 5 * time.Second
+	// The limit for a holder that was told MASTER is demoteWithin, because the server of the successor may not run before
+	// the old holder has let go.
+	demoteWithin = 500 * time.Millisecond
+	// A new holder is told MASTER after promoteWithin, even if the commands of the old holder have not ended.
+	promoteWithin = 2 * time.Second
 	// Two announcements within conflictWindow prove that a VIP has a second holder. A single
 	// announcement may come from a switch that answers for a dead host.
 	conflictWindow = 3 * time.Second

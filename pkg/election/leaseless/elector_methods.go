@@ -25,6 +25,13 @@ func (e *Elector) SetReports(reports map[string]Report) {
 	e.update(func(now election.Instant) { e.state.setReports(now, reports) })
 }
 
+// SetPromoted says that the notify commands of a VIP are about to be told MASTER, or have run for a later state.
+func (e *Elector) SetPromoted(vip string, promoted bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.state.setPromoted(vip, promoted)
+}
+
 // Reports returns what the living hosts of a VIP report about it, by host.
 func (e *Elector) Reports(vip string) map[string]Report {
 	e.mu.Lock()

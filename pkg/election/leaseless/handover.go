@@ -109,7 +109,7 @@ func (s *state) successor(name string, v *vip, qualifies func(living, rating) bo
 // handOver names the successor of the host for a VIP.
 func (s *state) handOver(now election.Instant, name string, v *vip, to handOver) {
 	s.logger.Info("Handing VIP over", "vip", addressOf(name), "successor", to.To, "reason", to.Why)
-	v.move = move{handOver: to, namedAt: now}
+	v.move = move{handOver: to, namedAt: now, demotes: s.promoted[v.leader]}
 	s.changed = true
 }
 
@@ -121,7 +121,11 @@ func (s *state) continueMove(now election.Instant, name string, v *vip, out *ste
 		if m.takenAt == 0 {
 			m.takenAt = now
 		}
-		if end := m.takenAt.Add(handOverMax); now < end {
+		end := m.takenAt.Add(handOverMax)
+		if m.demotes {
+			end = m.takenAt.Add(demoteWithin)
+		}
+		if now < end {
 			out.wakeAt(end)
 		} else {
 			s.release(now, name, v, m.To+" has taken the VIP over")

@@ -68,6 +68,8 @@ type heartbeat struct {
 	Hears map[string]costs `json:"hears,omitempty"`
 	// Reports has the priority of the sender and the results of its checks, by VIP.
 	Reports map[string]Report `json:"reports,omitempty"`
+	// Promoted has the VIPs whose notify commands on the sender were told MASTER, and have not run for another state since.
+	Promoted map[string]bool `json:"promoted,omitempty"`
 }
 
 // handOver names the successor of a holder.

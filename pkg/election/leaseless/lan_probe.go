@@ -114,7 +114,9 @@ func (s *state) heardAnnouncement(now election.Instant, name, mac string) {
 	if v.move.To != "" {
 		v.move.heardAt = cmp.Or(v.move.heardAt, now)
 		// With a dead server, the old holder would only refuse clients, among them its own programs.
-		if s.reports[v.leader].Failure != "" || now >= v.move.heardAt.Add(handOverMin) {
+		// A master must be told BACKUP before its successor can be told MASTER.
+		isUrgent := s.reports[v.leader].Failure != "" || v.move.demotes
+		if isUrgent || now >= v.move.heardAt.Add(handOverMin) {
 			s.release(now, name, v, v.move.To+" has taken the VIP over")
 		}
 		return

@@ -144,6 +144,11 @@ func (s *state) setReports(now election.Instant, reports map[string]Report) {
 	if maps.Equal(s.reports, reports) {
 		return
 	}
+	for _, v := range s.vips {
+		if last := s.reports[v.leader]; last.Required && last.Fault {
+			v.recoveredAt = now // the last of these changes is the recovery
+		}
+	}
 	s.reports = reports
 	s.findFailedVIPs()
 	s.heartbeatAt = now

@@ -1,6 +1,11 @@
 package leaseless
 
-import "github.com/fairlead/fairlead/pkg/election"
+import (
+	"maps"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/election"
+)
 
 // Role is what a host is for a VIP.
 type Role int
@@ -16,6 +21,8 @@ const (
 	Unfit
 	// Failing fails a check without a weight. It may still have the VIP, if no host is better.
 	Failing
+	// Stopped has given the VIP up, because its process ends.
+	Stopped
 )
 
 func (s *state) role(now election.Instant, name string) Role {
@@ -31,8 +38,12 @@ func (s *state) role(now election.Instant, name string) Role {
 		return Failing
 	case v.held && report.Pending: // after a boot a server may still start, and must not be promoted yet
 		return NoRole
+	case v.held && s.awaitsDemotion(now, name, v):
+		return NoRole
 	case v.held:
 		return Holder
+	case s.stopping && s.promoted[name]: // the successor waits for this, and other VIPs may take longer to leave
+		return Stopped
 	case s.stopping: // its next state is the stop
 		return NoRole
 	case isIneligible:
@@ -41,6 +52,23 @@ func (s *state) role(now election.Instant, name string) Role {
 		return NoRole
 	}
 	return Standby
+}
+
+// awaitsDemotion reports whether a new holder waits for the notify commands of the old one, so that two servers are not
+// primaries at once. A dead peer delays nothing, and a hanging command delays only for promoteWithin.
+func (s *state) awaitsDemotion(now election.Instant, name string, v *vip) bool {
+	isPromoted := func(p living) bool { return p.heartbeat.Promoted[name] }
+	return now < v.since.Add(promoteWithin) && slices.ContainsFunc(s.living, isPromoted)
+}
+
+// setPromoted records whether the notify commands of a VIP take the host for the master.
+func (s *state) setPromoted(name string, promoted bool) {
+	next := map[string]bool{name: true} // the last message still has the old map
+	maps.Copy(next, s.promoted)
+	if !promoted {
+		delete(next, name)
+	}
+	s.promoted = next
 }
 
 // reportsAbout returns what the living hosts of a VIP report about it, by host.

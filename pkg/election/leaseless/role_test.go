@@ -84,3 +84,47 @@ func TestACheckThatCannotStartOnAnyHostLeavesTheVIPWhereItIs(t *testing.T) {
 		s.staysOn(5*time.Second, nobody)
 	})
 }
+
+func TestAFlappingHostTakesNoFreeVIP(t *testing.T) {
+	playSites(t, setup{hosts: 2}, func(s site) {
+		s.report(1, stale)
+		s.powerOff(s.hosts[0])
+		for _, report := range []Report{current, stale, current} {
+			s.report(1, report)
+			s.staysOn(3*time.Second, nobody)
+		}
+		s.hasRole(1, Standby)
+		s.endsOn(time.Second, "lb2")
+	})
+}
+
+func TestTheOldHolderIsDemotedBeforeTheNewOneIsPromoted(t *testing.T) {
+	for how, within := range map[broken]time.Duration{{}: 400 * time.Millisecond, {unheard: true}: time.Second} {
+		playSites(t, setup{hosts: 2, broken: how}, func(s site) {
+			old := s.hosts[0].state
+			old.setPromoted(testVIP, true)
+			old.stopping = true
+			s.endsOn(within, "lb2")
+			s.hasRole(0, Stopped)
+			s.hasRole(1, NoRole)
+			old.setPromoted(testVIP, false)
+			s.staysOn(200*time.Millisecond, "lb2")
+			s.hasRole(1, Holder)
+		})
+	}
+}
+
+func TestNeitherAHangingCommandNorADeadMasterPreventsAPromotion(t *testing.T) {
+	playSites(t, setup{hosts: 2}, func(s site) {
+		s.hosts[0].state.setPromoted(testVIP, true)
+		s.report(0, failing)
+		s.endsOn(promoteWithin+200*time.Millisecond, "lb2")
+		s.hasRole(1, Holder)
+		s.hosts[1].state.setPromoted(testVIP, true)
+		s.report(0, Report{})
+		s.staysOn(time.Second, "lb2")
+		s.powerOff(s.hosts[1])
+		s.endsOn(700*time.Millisecond, "lb1")
+		s.hasRole(0, Holder)
+	})
+}

@@ -25,6 +25,7 @@ type state struct {
 
 	settings Settings
 	reports  map[string]Report // of the checks of this host, by VIP
+	promoted map[string]bool   // see heartbeat.Promoted
 
 	listed          []netip.Addr      // the addresses of all hosts, in order
 	info            election.Info     // of this host
@@ -70,6 +71,7 @@ type vip struct {
 
 	degradedSince  election.Instant // 0: this host is not degraded
 	whyDegraded    string
+	recoveredAt    election.Instant // when the required checks last stopped failing; 0: never
 	outrankedSince election.Instant // since when a peer should have the held VIP; 0: none should
 	carrier        carrier
 	move           move
@@ -86,6 +88,7 @@ type move struct {
 	namedAt  election.Instant // when this host named the successor
 	takenAt  election.Instant // when the successor was first heard to hold the VIP; 0: never
 	heardAt  election.Instant // when the successor was first heard to announce the VIP; 0: never
+	demotes  bool             // the notify commands of this host took it for the master when the move began
 	failed   string           // the last successor that did not take the VIP
 }
 

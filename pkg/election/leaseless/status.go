@@ -17,7 +17,7 @@ func (s *state) nextHeartbeat(now election.Instant) heartbeat {
 		Version: heartbeatVersion, Host: s.host, Epoch: s.epoch, Seq: s.seq, File: s.digest,
 		Addresses: s.own, MACs: s.macs, Links: s.links, Stopping: s.stopping,
 		FailedVIPs: s.failedVIPs, BackendsUnreachable: s.unhealthyVIPs, Reports: s.reports,
-		Holds: s.rest.holds, Hears: map[string]costs{},
+		Promoted: s.promoted, Holds: s.rest.holds, Hears: map[string]costs{},
 	}
 	if b.Holds == nil || s.changed {
 		b.Holds, b.Leaving = s.listHeld()

@@ -23,6 +23,9 @@ func (s *state) takeIfFree(now election.Instant, name string, v *vip, out *step)
 		return
 	}
 	due := max(v.freeAt, max(s.began, v.carrier.returnedAt).Add(listenFor))
+	if v.recoveredAt > 0 {
+		due = max(due, v.recoveredAt.Add(MasterDownInterval))
+	}
 	if now < due.Add(-probeTime) {
 		out.wakeAt(due.Add(-probeTime))
 		return

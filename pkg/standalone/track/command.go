@@ -9,7 +9,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"os/user"
@@ -18,16 +17,12 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
 // searchPath is the PATH of commands, as systemd sets it. So fairlead-lb check finds the same programs as the unit.
 const searchPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-
-// outputGrace is how long the output of a command is read after its exit. A child may keep the pipe open.
-const outputGrace = 100 * time.Millisecond
 
 // interpreter matches the programs that run one of their arguments.
 var interpreter = regexp.MustCompile(`^((ba|da|k|z)?sh|perl|python[\d.]*|ruby|env|timeout|nice|sudo)$`)
@@ -152,13 +147,16 @@ func findUser(name string) (*user.User, error) {
 type startError struct{ error }
 
 // run runs a command until it exits. At its timeout, and when the context ends, it is killed with its children.
-func run(ctx context.Context, command lbyaml.Command, output io.Writer) error {
+func run(ctx context.Context, command lbyaml.Command, output *os.File) error {
 	found, err := prepare(command)
 	if err != nil {
 		return startError{err}
 	}
-	ctx, cancel := context.WithTimeout(ctx, command.Timeout)
-	defer cancel()
+	if command.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, command.Timeout)
+		defer cancel()
+	}
 	cmd := exec.CommandContext(ctx, found.path, command.Args[1:]...)
 	cmd.Dir = "/"
 	cmd.Env = found.env
@@ -166,7 +164,6 @@ func run(ctx context.Context, command lbyaml.Command, output io.Writer) error {
 	cmd.Stderr = output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: found.credential}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	cmd.WaitDelay = outputGrace
 	if err := cmd.Start(); err != nil {
 		return startError{found.withRemedy(err)}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/election/leaseless"
 	"github.com/fairlead/fairlead/pkg/model/tick"
 )
 
@@ -23,15 +24,20 @@ const (
 	lookEvery = 100 * time.Millisecond
 	// maxWaiting limits the changes of a VIP that wait for a slow command. The oldest is dropped.
 	maxWaiting = 16
+	// headStart is how long the next state waits for commands in the background. Quick commands so keep their order.
+	headStart = 500 * time.Millisecond
 	// exitGrace is how long an exiting process waits for its commands. With a handover it fits into the 30 s of the unit.
 	exitGrace = 10 * time.Second
 )
 
-// Notifier tells commands of each change of this host's state. The commands of one VIP run one after the other.
+// Notifier tells commands of each change of this host's state. The commands of one VIP run one after the other, except
+// those in the background.
 type Notifier struct {
 	// State returns the state for a VIP, or "" while it is undecided. Priority returns the host's priority.
 	State    func(vip string) lbyaml.State
 	Priority func(vip string) int
+	// SetPromoted is called with true at the state Master, and with false once the commands of a later state have run.
+	SetPromoted func(vip string, promoted bool)
 
 	mu   sync.Mutex
 	vips map[string]*notifiedVIP
@@ -44,6 +50,7 @@ type notifiedVIP struct {
 	removed       bool // from the file, or from this host
 	state         lbyaml.State
 	waiting       []change
+	promoted      bool   // see Notifier.SetPromoted
 	busy          bool   // a goroutine works through waiting
 	failure       string // of the last change that had a command
 }
@@ -51,7 +58,7 @@ type notifiedVIP struct {
 // change is a new state with its commands.
 type change struct {
 	state    lbyaml.State
-	commands []lbyaml.Command
+	commands []lbyaml.Notification
 }
 
 // Set passes the file, and the addresses of this host. The commands of a VIP that has left the file are told Stop.
@@ -115,6 +122,7 @@ func (n *Notifier) look(ctx context.Context, stateOf func(vip string) lbyaml.Sta
 		if state != "" && state != vip.state {
 			vip.enter(klog.FromContext(ctx), state, n.Priority(name))
 		}
+		n.updatePromoted(name, vip)
 		switch {
 		case vip.busy:
 		case len(vip.waiting) > 0:
@@ -123,6 +131,16 @@ func (n *Notifier) look(ctx context.Context, stateOf func(vip string) lbyaml.Sta
 		case vip.removed || len(vip.notifications) == 0:
 			delete(n.vips, name)
 		}
+	}
+}
+
+// updatePromoted passes on whether the servers of this host may still act as the master. The caller holds the lock.
+func (n *Notifier) updatePromoted(name string, vip *notifiedVIP) {
+	isMaster := vip.state == lbyaml.Master && len(vip.notifications) > 0
+	hasWork := vip.busy || len(vip.waiting) > 0
+	if promoted := isMaster || (vip.promoted && hasWork); promoted != vip.promoted {
+		vip.promoted = promoted
+		n.SetPromoted(name, promoted)
 	}
 }
 
@@ -140,7 +158,8 @@ func (v *notifiedVIP) enter(logger klog.Logger, state lbyaml.State, priority int
 		for _, arg := range notification.Command.Args[1:] {
 			command.Args = append(command.Args, values.Replace(arg))
 		}
-		next.commands = append(next.commands, command)
+		notification.Command = command
+		next.commands = append(next.commands, notification)
 	}
 	if len(next.commands) > 0 {
 		v.waiting = append(v.waiting, next)
@@ -158,26 +177,53 @@ func (n *Notifier) runWaiting(ctx context.Context, vip *notifiedVIP) {
 	for len(vip.waiting) > 0 {
 		next := vip.waiting[0]
 		vip.waiting = vip.waiting[1:]
+		vip.failure = ""
 		n.mu.Unlock()
-		failure := next.run(ctx, vip.address)
+		n.runChange(ctx, vip, next)
 		n.mu.Lock()
-		vip.failure = failure
 	}
 	vip.busy = false
 }
 
-// run runs the commands, and describes the last failure. They print into the log, which stays open for a server that
-// they start.
-func (c change) run(ctx context.Context, vip string) (failure string) {
-	for _, command := range c.commands {
-		logger := klog.FromContext(ctx).WithValues("vip", vip, "state", c.state, "program", command.Args[0])
-		logger.Info("Running a notify command")
-		if err := run(ctx, command, os.Stderr); err != nil {
-			logger.Error(err, "A notify command failed")
-			failure = fmt.Sprintf("%s failed for %s: %v", command.Args[0], c.state, err)
+// runChange runs the commands of one change, and gives those in the background a head start before the next change.
+func (n *Notifier) runChange(ctx context.Context, vip *notifiedVIP, c change) {
+	ended := make(chan struct{}, len(c.commands))
+	for _, notification := range c.commands {
+		tell := func() {
+			n.runCommand(ctx, vip, c.state, notification.Command)
+			ended <- struct{}{}
+		}
+		if notification.Background {
+			n.work.Go(tell)
+		} else {
+			tell()
 		}
 	}
-	return failure
+	wait := headStart
+	if c.state == lbyaml.Backup {
+		// After a start, Master follows within a second. A script that stops a server must not overtake the one that starts it.
+		wait = leaseless.MasterDownInterval
+	}
+	late := time.After(wait)
+	for range c.commands {
+		select {
+		case <-ended:
+		case <-late:
+			return
+		}
+	}
+}
+
+// runCommand runs a command, and records its failure. It prints into the log, which stays open for a server that it starts.
+func (n *Notifier) runCommand(ctx context.Context, vip *notifiedVIP, state lbyaml.State, command lbyaml.Command) {
+	logger := klog.FromContext(ctx).WithValues("vip", vip.address, "state", state, "program", command.Args[0])
+	logger.Info("Running a notify command")
+	if err := run(ctx, command, os.Stderr); err != nil {
+		logger.Error(err, "A notify command failed")
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		vip.failure = fmt.Sprintf("%s failed for %s: %v", command.Args[0], state, err)
+	}
 }
 
 // Failure describes a command that failed at the last change of a VIP, or returns "".

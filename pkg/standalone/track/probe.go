@@ -4,8 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
+	"os"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 	"github.com/fairlead/fairlead/pkg/datapath/healthcheck"
@@ -16,9 +20,7 @@ import (
 func probeOnce(ctx context.Context, probe lbyaml.Probe) (output string, err error) {
 	switch {
 	case probe.Command != nil:
-		var printed head
-		err := run(ctx, *probe.Command, &printed)
-		return printable.Line(strings.TrimSpace(string(printed))), err
+		return runForOutput(ctx, *probe.Command)
 	case probe.Interface != "":
 		return "", checkInterface(probe.Interface)
 	}
@@ -40,12 +42,49 @@ func checkInterface(name string) error {
 // maxOutput is how many bytes of a check's output the status shows.
 const maxOutput = 200
 
+// outputGrace is how long the output of a command is awaited after its exit.
+const outputGrace = 100 * time.Millisecond
+
+// runForOutput runs a command, and returns the beginning of its output. A check may start a server, which inherits the pipe,
+// and would die of SIGPIPE if it were closed. So the pipe is read until its last writer exits.
+func runForOutput(ctx context.Context, command lbyaml.Command) (string, error) {
+	reader, writer, err := os.Pipe()
+	if err != nil {
+		return "", startError{err}
+	}
+	var printed head
+	drained := make(chan struct{})
+	go func() {
+		_, _ = io.Copy(&printed, reader) // the output only explains the verdict
+		_ = reader.Close()
+		close(drained)
+	}()
+	err = run(ctx, command, writer)
+	_ = writer.Close() // this process has written nothing
+	select {
+	case <-drained:
+	case <-time.After(outputGrace):
+	}
+	return printed.String(), err
+}
+
 // head keeps the beginning of an output, and discards the rest.
-type head []byte
+type head struct {
+	mu   sync.Mutex
+	text []byte
+}
 
 func (h *head) Write(text []byte) (int, error) {
-	*h = append(*h, text[:min(len(text), maxOutput-len(*h))]...)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.text = append(h.text, text[:min(len(text), maxOutput-len(h.text))]...)
 	return len(text), nil
+}
+
+func (h *head) String() string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return printable.Line(strings.TrimSpace(string(h.text)))
 }
 
 // Verdict is the result of the past runs of a check.

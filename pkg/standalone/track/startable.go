@@ -53,30 +53,48 @@ func deniesExecution(path string, user *syscall.Credential) bool {
 	return info.Mode()&needed == 0
 }
 
-// maxFirstLine is how much of a program the kernel reads to find its interpreter (execve(2)).
-const maxFirstLine = 256
+// maxScript is how much of a program is read.
+const maxScript = 64 << 10
 
-// firstLine returns the beginning of a file, unless only another user may read it.
-func firstLine(path string) (line string, readable bool) {
+// readScript returns the beginning of a program, unless it is compiled, or only another user may read it.
+func readScript(path string) (text string, isScript bool) {
 	file, err := os.Open(path)
 	if err != nil {
 		return "", false
 	}
 	defer func() { _ = file.Close() }() // nothing was written
-	text, err := io.ReadAll(io.LimitReader(file, maxFirstLine))
-	line, _, _ = strings.Cut(string(text), "\n")
-	return line, err == nil
+	data, err := io.ReadAll(io.LimitReader(file, maxScript))
+	text = string(data)
+	return text, err == nil && !strings.HasPrefix(text, "\x7fELF")
+}
+
+// stopsKeepalived matches the usual ways in which a script gives a VIP of keepalived away.
+var stopsKeepalived = regexp.MustCompile(`(?m)^[^#\n]*\b((stop|killall|pkill)( +-\w+)* +keepalived|keepalived +stop)\b`)
+
+// NoteScripts names the scripts that were written to stop keepalived. They still run, and so nothing else would tell.
+func NoteScripts(commands []lbyaml.Command) (notes []string) {
+	for _, command := range commands {
+		program, _ := findProgram(command.Args[0]) // CheckCommands reports the error
+		for _, path := range append(scriptsOf(command.Args), program) {
+			if text, isScript := readScript(path); isScript && stopsKeepalived.MatchString(text) {
+				notes = append(notes, fmt.Sprintf("%s: %s stops keepalived, which moves no VIP of fairlead-lb: "+
+					"let a check without a weight exit with status 1 instead", command.Place, path))
+			}
+		}
+	}
+	return notes
 }
 
 // checkFirstLine returns an error if the kernel would find no interpreter for a script.
 func checkFirstLine(path string) error {
-	line, readable := firstLine(path)
-	if !readable || strings.HasPrefix(line, "\x7fELF") {
+	text, isScript := readScript(path)
+	if !isScript {
 		return nil
 	}
-	line, isScript := strings.CutPrefix(line, "#!")
+	line, _, _ := strings.Cut(text, "\n")
+	line, hasMark := strings.CutPrefix(line, "#!")
 	words := strings.Fields(line)
-	if !isScript || len(words) == 0 {
+	if !hasMark || len(words) == 0 {
 		return fmt.Errorf("%s does not begin with #! and an interpreter: add a first line such as #!/bin/sh", path)
 	}
 	if strings.HasSuffix(line, "\r") {

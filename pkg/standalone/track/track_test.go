@@ -177,16 +177,66 @@ func TestCommandsThatOthersCouldChangeAreRefused(t *testing.T) {
 	}
 }
 
+// failingNotifier returns a Notifier that finds the state Fault when it runs.
+func failingNotifier() (notifier *Notifier, promoted *atomic.Bool) {
+	promoted = &atomic.Bool{}
+	return &Notifier{
+		State: func(string) lbyaml.State { return lbyaml.Fault }, Priority: func(string) int { return 7 },
+		SetPromoted: func(_ string, is bool) { promoted.Store(is) },
+	}, promoted
+}
+
+func awaitFile(t *testing.T, path, want string) {
+	t.Helper()
+	await(t, want, func() string {
+		text, _ := os.ReadFile(path)
+		return string(text)
+	})
+}
+
+func TestACommandInTheBackgroundHoldsNoLaterOneUp(t *testing.T) {
+	path := script(t, `until [ $1 = FAULT -o -s "$0.log" ]; do sleep 0.05; done; echo $1 >> "$0.log"`)
+	notifier, _ := failingNotifier()
+	notifier.Set(fileWith(t, `notify: [{command: [%s, $(STATE)], background: true}]`, path), own)
+	notifier.look(t.Context(), func(string) lbyaml.State { return lbyaml.Master })
+	start(t, notifier.Run)
+	awaitFile(t, path+".log", "FAULT\nMASTER\n")
+}
+
+func TestAServerThatACheckStartsMayGoOnPrinting(t *testing.T) {
+	path := script(t, `(while [ -e "$0" ]; do sleep 0.05; done; printf %0100000d 1 && echo alive > "$0.log") &`)
+	_, err := runCommand(t, "", path)
+	must(t, err)
+	must(t, os.Remove(path))
+	awaitFile(t, path+".log", "alive\n")
+}
+
+func TestAScriptThatStopsKeepalivedGetsANote(t *testing.T) {
+	for text, want := range map[string]int{
+		"pidof nginx || systemctl stop keepalived.service": 1, "  killall -9 keepalived": 1, "/etc/init.d/keepalived stop": 1,
+		"# systemctl stop keepalived": 0, "killall -0 nginx >> /var/log/keepalived.log": 0,
+	} {
+		if notes := NoteScripts([]lbyaml.Command{{Args: []string{"sh", script(t, text)}}}); len(notes) != want {
+			t.Errorf("%s: got the notes %q", text, notes)
+		}
+	}
+}
+
 func TestCommandsAreToldOfEachChangeInOrder(t *testing.T) {
 	path := script(t, `until [ -e "$0.go" ]; do sleep 0.05; done; echo "$@" >> "$0.log"`)
-	notifier := &Notifier{State: func(string) lbyaml.State { return lbyaml.Fault }, Priority: func(string) int { return 7 }}
+	notifier, promoted := failingNotifier()
 	notifier.Set(fileWith(t, `notify: [{command: [%s, $(VIP), $(STATE), $(PRIORITY)]}, {command: ["false"], states: [fault]}]`, path), own)
 	for _, state := range []lbyaml.State{"", lbyaml.Backup, lbyaml.Master, "", lbyaml.Master} {
 		notifier.look(t.Context(), func(string) lbyaml.State { return state })
 	}
+	notifier.look(t.Context(), notifier.State)
+	if !promoted.Load() {
+		t.Error("a peer would be told MASTER before this host has been told FAULT")
+	}
 	stop := start(t, notifier.Run)
 	must(t, os.WriteFile(path+".go", nil, 0o600))
 	await(t, "false failed for FAULT: exit status 1", func() string { return notifier.Failure(testVIP) })
+	await(t, false, promoted.Load)
 	stop()
 	told, err := os.ReadFile(path + ".log")
 	must(t, err)
