@@ -17,6 +17,8 @@ type tracker struct {
 	check func() action
 }
 
+const onlyTheFirst = "left out, because keepalived uses only the first"
+
 var weightBounds = bounds{-254, 254, 0}
 
 func (f *config) findTrackers(keyword string, read func(*statement) action) map[string]*tracker {
@@ -24,7 +26,7 @@ func (f *config) findTrackers(keyword string, read func(*statement) action) map[
 	for _, s := range f.root.byKeyword[keyword] {
 		name := s.takeValue(0)
 		if trackers[name] != nil {
-			f.reject(s, "%s is defined twice: rename or remove one", yamlfile.Shorten(name))
+			f.skip(s, onlyTheFirst)
 			continue
 		}
 		trackers[name] = &tracker{from: s, check: sync.OnceValue(func() action { return read(s) })}
@@ -44,7 +46,7 @@ func (f *config) skipUntracked() {
 func (f *config) readScript(s *statement) action {
 	script := s.take("script")
 	if script == nil {
-		f.reject(s, "the block has no script: add one")
+		f.skip(s, "left out, because keepalived skips a block without a script")
 		return action{}
 	}
 	return action{
@@ -62,13 +64,15 @@ func (f *config) readScript(s *statement) action {
 func (f *config) readProcess(s *statement) action {
 	process := s.take("process")
 	if process.takeValue(0) == "" {
-		f.reject(s, "the block has no process: add one")
+		f.skip(s, "left out, because keepalived skips a block without a process")
 		return action{}
 	}
 	pattern := regexp.QuoteMeta(strings.Join(process.takeValues(), " "))
 	command := []string{"pgrep", "-x", pattern}
 	fullCommand := s.take("full_command")
-	if fullCommand != nil || len(process.values) > 1 {
+	if len(process.values) > 1 {
+		command = []string{"pgrep", "-x", "-f", pattern}
+	} else if fullCommand != nil {
 		command = []string{"pgrep", "-f", "^" + pattern + "( |$)"}
 	}
 	quorum := s.take("quorum")
@@ -81,21 +85,43 @@ func (f *config) readProcess(s *statement) action {
 
 // readTracked returns the checks of an instance or a sync group.
 func (f *config) readTracked(s *statement) (checks []action) {
-	for _, entry := range s.takeEntries("track_interface") {
+	for _, entry := range f.takeTracked(s, "track_interface") {
+		if s.keyword == "vrrp_instance" && entry.keyword == s.take("interface").takeValue(0) {
+			f.skip(entry, "left out, because keepalived skips the instance's own interface in this list")
+			continue
+		}
 		checks = f.appendCheck(checks, entry, action{Interface: entry.keyword, from: entry}, false)
 	}
-	for _, entry := range s.takeEntries("track_script") {
+	for _, entry := range f.takeTracked(s, "track_script") {
 		checks = f.appendTracker(checks, entry, f.scripts[entry.keyword])
 	}
-	for _, entry := range s.takeEntries("track_process") {
+	for _, entry := range f.takeTracked(s, "track_process") {
 		checks = f.appendTracker(checks, entry, f.processes[entry.keyword])
 	}
 	return checks
 }
 
+// takeTracked returns the entries of a list of checks that keepalived accepts.
+func (f *config) takeTracked(s *statement, keyword string) (entries []*statement) {
+	seen := map[string]bool{}
+	for _, entry := range s.takeEntries(keyword) {
+		hasWeight := len(entry.values) > 1 && entry.values[0] == "weight"
+		switch {
+		case seen[entry.keyword]:
+			f.skip(entry, onlyTheFirst)
+		case len(entry.values) > 0 && !hasWeight:
+			f.skip(entry, "left out, because keepalived skips a line that is neither NAME nor NAME weight NUMBER")
+		default:
+			seen[entry.keyword] = true
+			entries = append(entries, entry)
+		}
+	}
+	return entries
+}
+
 func (f *config) appendTracker(checks []action, entry *statement, t *tracker) []action {
-	if t == nil {
-		f.reject(entry, "nothing of this name is defined, so keepalived checks nothing: correct the name, or remove it")
+	if t == nil || t.from.order > entry.order {
+		f.skip(entry, "left out, because keepalived skips a check that is not defined above this line")
 		return checks
 	}
 	t.from.read = true
@@ -129,10 +155,10 @@ func (f *config) readNotify(block *statement, arguments ...string) (actions []ac
 	for _, keyword := range []string{"notify_master", "notify_backup", "notify_fault", "notify_stop", "notify"} {
 		for i, s := range block.takeAll(keyword) {
 			if i > 0 {
-				f.skip(s, "left out, because keepalived uses only the first")
+				f.skip(s, onlyTheFirst)
 				continue
 			}
-			notify := action{Command: f.readCommand(s), User: f.userOrDefault(s, takeUser(s, 1)), from: s}
+			notify := action{Command: f.readCommand(s), User: f.userOrDefault(s, takeUser(s, 1)), Background: true, from: s}
 			if notify.Command == nil {
 				continue
 			}
@@ -149,6 +175,9 @@ func (f *config) readNotify(block *statement, arguments ...string) (actions []ac
 
 // operatorPattern matches a word that was meant for a shell.
 var operatorPattern = regexp.MustCompile(`^(\|\|?|&&?|\S*;|[12&]?>\S*)$`)
+
+// StopPattern matches the usual ways in which a line of a script stops keepalived to give its VIPs away.
+var StopPattern = regexp.MustCompile(`(?m)^[^#\n]*\b((stop|killall|pkill)( +-\w+)* +keepalived|keepalived +stop)\b`)
 
 // readCommand splits the first value of a statement into a program and its arguments. After a problem it returns nil.
 func (f *config) readCommand(s *statement) []string {
@@ -167,6 +196,9 @@ func (f *config) readCommand(s *statement) []string {
 	}
 	if i := slices.IndexFunc(words, operatorPattern.MatchString); i >= 0 {
 		f.notes.add(s, `%q is a plain argument, as in keepalived 2. For a shell write command: [/bin/sh, -c, "…"]`, yamlfile.Shorten(words[i]))
+	}
+	if StopPattern.MatchString(text) {
+		f.problems.add(s, "stopping keepalived moves no VIP of fairlead-lb: let a check without a weight exit with status 1 instead")
 	}
 	for i, word := range words {
 		words[i] = unescape(word)

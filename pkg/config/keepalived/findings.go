@@ -84,6 +84,8 @@ func (c *converter) reportUnread(parent *statement) {
 				c.notes.add(s, "the line is ignored from word %d on, as in keepalived", s.valuesRead+2)
 			}
 			c.reportUnread(s)
+		case s.misplaced:
+			c.reportUnknown(parent, s)
 		case unsupported[s.keyword] != "":
 			c.problems.add(s, "%s", unsupported[s.keyword])
 		case unneeded[s.keyword] != "":
@@ -91,7 +93,19 @@ func (c *converter) reportUnread(parent *statement) {
 		case parent.keyword == "global_defs" && len(s.block) == 0:
 			c.notes.add(s, "left out, because %s", aboutKeepalived)
 		default:
-			c.problems.add(s, "the keyword is unknown in this place: check its spelling and the braces before it, or remove it")
+			c.reportUnknown(parent, s)
 		}
 	}
+}
+
+// reportUnknown names a keyword that keepalived skips. It skips only that line, and not a block that begins there.
+func (c *converter) reportUnknown(parent, s *statement) {
+	isNested := parent.keyword != ""
+	hidesBlocks := s.has("vrrp_instance") || s.has("vrrp_script") || s.has("vrrp_sync_group") || s.has("virtual_server")
+	if (s.hasBraces && isNested) || hidesBlocks {
+		c.problems.add(s, "keepalived does not know this block here, and so misreads the lines after it: "+
+			"check its spelling, the space before { and the braces before it")
+		return
+	}
+	c.notes.add(s, "left out, because keepalived skips a keyword that it does not know in this place")
 }

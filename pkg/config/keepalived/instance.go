@@ -2,9 +2,11 @@ package keepalived
 
 import (
 	"cmp"
+	"math"
 	"net/netip"
 	"regexp"
 	"slices"
+	"strconv"
 
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
 )
@@ -34,6 +36,8 @@ type group struct {
 	master       bool
 	preempt      bool
 	preemptDelay int
+	// masterDown is how long the host waits for a better master before it takes over, in seconds.
+	masterDown int
 
 	checks, notify []action
 }
@@ -50,6 +54,9 @@ type address struct {
 // ownerPriority is the highest priority. RFC 9568 reserves it for the owner of the address, which always preempts.
 const ownerPriority = 255
 
+// maxPreemptDelay is the limit of keepalived and of lb.yaml, in seconds.
+const maxPreemptDelay = 1000
+
 func (c *converter) readConfig(root *statement) *config {
 	f := &config{converter: c, root: root}
 	f.scriptUser = takeUser(scope(root.takeAll("global_defs")).take("script_user"), 0)
@@ -59,7 +66,7 @@ func (c *converter) readConfig(root *statement) *config {
 	for _, s := range root.takeAll("vrrp_instance") {
 		name := s.takeValue(0)
 		if byName[name] != nil {
-			c.reject(s, "%s is defined twice: rename or remove one", yamlfile.Shorten(name))
+			c.skip(s, onlyTheFirst)
 			continue
 		}
 		byName[name] = f.readInstance(s)
@@ -84,10 +91,10 @@ func (f *config) readInstance(s *statement) *group {
 	g := &group{
 		from:         s,
 		link:         f.readLink(s),
-		priority:     f.number(s.take("priority"), bounds{1, ownerPriority, 100}),
+		priority:     f.readPriority(s.take("priority")),
 		master:       s.take("state").takeValue(0) == "MASTER",
 		preempt:      true,
-		preemptDelay: f.number(s.take("preempt_delay"), bounds{0, 1000, 0}),
+		preemptDelay: f.number(s.take("preempt_delay"), bounds{0, maxPreemptDelay, 0}),
 		checks:       f.readTracked(s),
 		notify:       f.readNotify(s, "INSTANCE", name, "$(STATE)", "$(PRIORITY)"),
 	}
@@ -96,12 +103,16 @@ func (f *config) readInstance(s *statement) *group {
 		g.priority = ownerPriority
 	}
 	f.readPreemption(s, g)
+	g.masterDown = f.readMasterDown(s, g.priority)
 	accept := s.take("accept")
 	closed := accept != nil && accept.keyword == "no_accept" && g.priority != ownerPriority
+	f.skipOtherFamily(s)
 	for _, entry := range s.takeEntries("virtual_ipaddress") {
 		prefix, err := parsePrefix(entry.keyword)
 		if err != nil {
 			f.reject(entry, "this is not an IP address: write for example 192.0.2.10/24")
+		}
+		if entry.reported {
 			continue
 		}
 		device := cmp.Or(f.readAddressOptions(entry), g.link.device)
@@ -111,6 +122,47 @@ func (f *config) readInstance(s *statement) *group {
 		f.problems.add(s, "%s has no address: add virtual_ipaddress, or remove the instance", yamlfile.Shorten(name))
 	}
 	return g
+}
+
+// skipOtherFamily skips the addresses that do not fit into the advertisements of an instance.
+func (f *config) skipOtherFamily(instance *statement) {
+	var first netip.Addr
+	for _, list := range instance.takeAll("virtual_ipaddress") {
+		for _, entry := range list.block {
+			prefix, err := parsePrefix(entry.keyword)
+			if err != nil || list.keyword == "virtual_ipaddress_excluded" {
+				continue
+			}
+			first = cmp.Or(first, prefix.Addr())
+			if prefix.Addr().Is4() != first.Is4() {
+				f.skip(entry, "left out, because keepalived skips an address of the other family, except in virtual_ipaddress_excluded")
+			}
+		}
+	}
+}
+
+func (f *config) readPriority(s *statement) int {
+	possible := bounds{1, ownerPriority, 100}
+	priority, err := strconv.Atoi(s.takeValue(0))
+	if err == nil && (priority < possible.least || priority > possible.most) {
+		f.skip(s, "left out, because keepalived uses 100 for a priority that is not from 1 to 255")
+		return possible.fallback
+	}
+	return f.number(s, possible)
+}
+
+// readMasterDown returns the Master_Down_Interval of RFC 9568, section 6.1, rounded up.
+func (f *config) readMasterDown(instance *statement, priority int) int {
+	advert := instance.take("advert_int")
+	interval, err := strconv.ParseFloat(cmp.Or(advert.takeValue(0), "1"), 64)
+	if inRange := interval > 0 && interval <= 255; err != nil || !inRange {
+		f.skip(advert, "left out, because it is no number of seconds up to 255")
+		interval = 1
+	}
+	global := scope(f.root.takeAll("global_defs")).take("vrrp_down_timer_adverts")
+	adverts := f.number(cmp.Or(instance.take("down_timer_adverts"), global), bounds{1, 100, 3})
+	skew := float64(256-priority) / 256
+	return int(math.Ceil((float64(adverts) + skew) * interval))
 }
 
 func (f *config) readPreemption(instance *statement, g *group) {
@@ -155,10 +207,11 @@ func (f *config) readAddressOptions(entry *statement) (device string) {
 			f.notes.add(entry, leftOut, option)
 		case "no_track", "use_vmac", "home", "nodad", "-nodad", "mngtmpaddr", "noprefixroute":
 			f.notes.add(entry, leftOut, option)
-		default:
-			f.problems.add(entry, "the line is not converted from %q on: write one address in each line, with dev as its only option",
-				yamlfile.Shorten(option))
+		case "peer", "autojoin":
+			f.problems.add(entry, "the line is not converted from %q on: write the address with dev as its only option", option)
 			return device
+		default:
+			f.notes.add(entry, "%q is left out, because keepalived skips it. Each address needs a line of its own", yamlfile.Shorten(option))
 		}
 	}
 	return device

@@ -151,6 +151,10 @@ func TestSettingsMeanWhatTheyMeanToKeepalived(t *testing.T) {
 
 func TestUnreadableFilesAreRefused(t *testing.T) {
 	long := strings.Repeat("x", 50_000)
+	var trackers strings.Builder
+	for i := range 100 {
+		fmt.Fprintf(&trackers, "vrrp_instance i%d { track_script { s } virtual_ipaddress { 198.51.100.%[1]d } }\n", i)
+	}
 	for _, c := range []struct{ text, want string }{
 		{"", "a.conf has no vrrp_instance"},
 		{"include conf.d/*", "a.conf, line 1: include: no file matches"},
@@ -167,7 +171,7 @@ func TestUnreadableFilesAreRefused(t *testing.T) {
 		{strings.Repeat("a {", 100), "nested more than"},
 		{strings.Repeat(" ", lbyaml.FileLimit.MiB<<20+1), "the input is too large"},
 		{"$A=" + long + "\n" + strings.Repeat("${A}", 1000), "the input is too large"},
-		{"vrrp_script s { script " + long + " }\n" + instanceWith(strings.Repeat("track_script { s }\n", 100)), "the result is too large"},
+		{"vrrp_script s { script " + long + " }\n" + trackers.String(), "the result is too large"},
 		{instanceWith("unicast_peer { 192.0.2.3 }"), "192.0.2.3, which --hosts lacks"},
 	} {
 		if _, err := Convert(oneFile(c.text)); err == nil || !strings.Contains(err.Error(), c.want) {

@@ -8,6 +8,11 @@ var synonyms = map[string]string{
 	"virtual_ipaddress_excluded": "virtual_ipaddress", "nopreempt": "preempt", "no_accept": "accept",
 }
 
+// onlyIn has the blocks in which keepalived knows a keyword that the conversion would also find in others.
+var onlyIn = map[string][]string{
+	"nb_get_retry": {"HTTP_GET", "SSL_GET"}, "lb_kind": {"virtual_server"}, "inhibit_on_failure": {"virtual_server", "real_server"},
+}
+
 // aboutKeepalived is also the reason for all settings of global_defs that no table lists.
 const aboutKeepalived = "it concerns only keepalived itself"
 
@@ -18,8 +23,6 @@ var unneeded = byKeyword([]explanation{
 	{"fairlead-lb does not use VRRP", `virtual_router_id version native_ipv6 mcast_dst_ip unicast_ttl check_unicast_src
 		old_unicast_checksum v3_checksum_as_v2 skip_check_adv_addr lower_prio_no_advert higher_prio_send_advert
 		owner_ignore_adverts unicast_fault_no_peer track_src_ip timer_expired_backup`},
-	{"hosts take over after half a second of silence. For a longer time set failoverTimeout",
-		"advert_int down_timer_adverts vrrp_down_timer_adverts"},
 	{"peer keepalives have no password. Admit UDP port 7476 only from the hosts", "authentication auth_hmac"},
 	{"fairlead-lb does not use VRRP. In strict mode keepalived may drop packets to the VIP; now they reach the host's servers",
 		"vrrp_strict strict_mode"},
@@ -31,7 +34,8 @@ var unneeded = byKeyword([]explanation{
 		notification_email notification_email_from smtp_server smtp_connect_timeout smtp_helo_name`},
 	{"fairlead-lb has metrics instead of SNMP", "snmp_name enable_traps enable_snmp_vrrp enable_snmp_checker enable_snmp_rfc"},
 	{"fairlead-lb always refuses programs that others may write", "enable_script_security"},
-	{"a check counts as failing until it has passed", "init_fail alpha"},
+	{"a host waits for the first result of a check, which applies whatever rise says", "init_fail"},
+	{"a new backend waits for its first check if whenAllFail is Closed, and not otherwise", "alpha"},
 	{"hosts share no connection table. With the scheduler mh, connections survive a failover", "lvs_sync_daemon lvs_sync_daemon_interface"},
 	{"no converted health check uses it", `delay_loop connect_timeout retry nb_get_retry delay_before_retry virtualhost
 		inhibit_on_failure sorry_server`},
@@ -67,7 +71,7 @@ var unsupported = byKeyword([]explanation{
 	{"the kernel chooses the source of a check: let the backends admit the hosts' addresses", "bindto bind_if bind_port fwmark"},
 	{"checks have no client certificate, and one name: set healthCheck.host, verifyCertificate and caBundle", "SSL sni_name"},
 	{"fairlead-lb does not set this option of IPVS: remove it if you can do without",
-		"ops sh-port flag-1 flag-2 flag-3 lthreshold persistence_engine persistence_granularity sorry_server_lvs_method"},
+		"sh-port flag-1 flag-2 flag-3 lthreshold persistence_engine persistence_granularity sorry_server_lvs_method"},
 })
 
 // explanation is a text for several keywords, which white space separates.

@@ -59,7 +59,6 @@ func findSet(setOf map[netip.Addr]int, g *group) (int, bool) {
 // mergeAddresses returns a VIP for each address. All move with the first.
 func (c *converter) mergeAddresses(members []member) (vips []*lbVIP) {
 	byAddr := map[netip.Addr]*lbVIP{}
-	files := map[netip.Addr]int{}
 	for _, m := range members {
 		for _, a := range m.addresses {
 			vip := byAddr[a.Addr()]
@@ -69,7 +68,7 @@ func (c *converter) mergeAddresses(members []member) (vips []*lbVIP) {
 				vips = append(vips, vip)
 				c.output.spend(vip.Address, vip.Name, a.device)
 			}
-			files[a.Addr()]++
+			vip.files++
 			if a.Prefix != vip.source.Prefix || a.closed != vip.source.closed {
 				c.problems.add(a.from, "the prefix length or no_accept differs from %s: write the same in all files", vip.source.from.place)
 			}
@@ -82,7 +81,7 @@ func (c *converter) mergeAddresses(members []member) (vips []*lbVIP) {
 		if i > 0 {
 			vip.MovesWith = vips[0].source.Addr().String()
 		}
-		if files[vip.source.Addr()] < len(members) {
+		if vip.files < len(members) {
 			c.problems.add(vip.source.from, "another host's instance lacks this address: list the same addresses in all files")
 		}
 		if len(vip.Interfaces) > 1 {
@@ -134,7 +133,9 @@ func (c *converter) setElection(vip *lbVIP, members []member) {
 	slices.SortStableFunc(members, func(a, b member) int { return byPriority(b, a) })
 	first := members[0]
 	vip.Preempt = first.preempt
-	vip.PreemptDelaySeconds = first.preemptDelay
+	if first.preempt { // keepalived's pause before each takeover keeps the VIP from a host whose check flaps
+		vip.PreemptDelaySeconds = min(first.preemptDelay+first.masterDown, maxPreemptDelay)
+	}
 	vip.Priorities = map[string]int{}
 	vip.HostChecks = c.mergeActions(members, func(m member) []action { return m.checks })
 	vip.Notify = c.mergeActions(members, func(m member) []action { return m.notify })
@@ -152,6 +153,7 @@ func (c *converter) setElection(vip *lbVIP, members []member) {
 			c.notes.add(m.from, "takes its preemption from the host with the highest priority, %s", first.host)
 		}
 	}
+	c.noteDifferences(vip, first.from)
 	if weighted && !weightsCanMove(members) {
 		c.notes.add(first.from, "as in keepalived, failed checks with a weight do not move the VIP, because of nopreempt or "+
 			"the distance of the priorities. To move it, remove the weights")

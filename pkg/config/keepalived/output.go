@@ -34,6 +34,7 @@ type lbVIP struct {
 	Frontends           frontendList   `yaml:"frontends,omitempty"`
 
 	source address
+	files  int // that have the address
 }
 
 // action is an entry of hostChecks or of notify.
@@ -42,6 +43,7 @@ type action struct {
 	Interface       string   `yaml:"interface,omitempty"`
 	Command         []string `yaml:"command,flow,omitempty"`
 	States          []string `yaml:"states,flow,omitempty"`
+	Background      bool     `yaml:"background,omitempty"`
 	User            string   `yaml:"user,omitempty"`
 	IntervalSeconds int      `yaml:"intervalSeconds,omitempty"`
 	TimeoutSeconds  int      `yaml:"timeoutSeconds,omitempty"`

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
@@ -117,6 +118,15 @@ func (p *parser) readLine(at place, line string, depth int) error {
 	if match := includePattern.FindStringSubmatch(line); match != nil {
 		return p.include(&statement{place: at, keyword: "include"}, strings.Trim(match[1], `"`))
 	}
+	return p.readPieces(at, gluedBrace.ReplaceAllString(line, `$1"{" {`))
+}
+
+// gluedBrace matches a word with a brace at the end of a line. keepalived takes that brace for a part of the word, so it
+// knows no "TCP_CHECK{", and "vrrp_script web{" defines no script named web.
+var gluedBrace = regexp.MustCompile(`(\w)\{$`)
+
+// readPieces reads the statements and braces of a line.
+func (p *parser) readPieces(at place, line string) error {
 	for _, piece := range piecePattern.FindAllString(line, -1) {
 		if err := p.readPiece(at, strings.TrimSpace(piece)); err != nil {
 			return err
@@ -153,6 +163,7 @@ func (p *parser) readPiece(at place, piece string) error {
 		if len(p.open) > maxDepth {
 			return fmt.Errorf("blocks are nested more than %d deep: close the earlier ones with }", maxDepth)
 		}
+		p.last.hasBraces = true
 		p.open = append(p.open, p.last)
 		p.last = nil
 	case "}":
@@ -167,6 +178,9 @@ func (p *parser) readPiece(at place, piece string) error {
 	}
 	return nil
 }
+
+// listPattern matches the blocks that have entries instead of settings.
+var listPattern = regexp.MustCompile(`^(track_\w+|(static|virtual)_(ipaddress\w*|routes|rules|server_group)|unicast_peer|group|notification_email)$`)
 
 // commandPattern matches the statements that name a program. Only there a single quote is special.
 var commandPattern = regexp.MustCompile(`^(script|notify\w*)\s`)
@@ -184,7 +198,14 @@ func (p *parser) readStatement(at place, text string) error {
 	if err := p.input.err(); err != nil {
 		return fmt.Errorf("the input is too large: %w", err)
 	}
-	p.last = &statement{place: at, keyword: words[0], values: words[1:]}
-	p.open[len(p.open)-1].add(p.last)
+	block := p.open[len(p.open)-1]
+	if block.place == at && !listPattern.MatchString(block.keyword) {
+		p.notes.add(block, "keepalived misreads a setting in the line of this block's brace. It is converted as written: compare with keepalived -t")
+	}
+	p.last = &statement{place: at, order: p.input.values, keyword: words[0], values: words[1:]}
+	if blocks, isLimited := onlyIn[p.last.keyword]; isLimited {
+		p.last.misplaced = !slices.Contains(blocks, block.keyword)
+	}
+	block.add(p.last)
 	return nil
 }

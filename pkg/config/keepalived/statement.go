@@ -12,11 +12,18 @@ import (
 // entry is the keyword. The methods that begin with "take" mark what they return as read.
 type statement struct {
 	place
+	// order grows with each statement of a host, across its files.
+	order   int
 	keyword string
 	values  []string
 	block   []*statement
 	// byKeyword is an index of block.
 	byKeyword map[string][]*statement
+
+	// hasBraces is also true for an empty block.
+	hasBraces bool
+	// misplaced says that keepalived knows the keyword only in other blocks.
+	misplaced bool
 
 	read       bool
 	valuesRead int
@@ -31,6 +38,9 @@ func (s *statement) add(child *statement) {
 		s.byKeyword = map[string][]*statement{}
 	}
 	s.block = append(s.block, child)
+	if child.misplaced {
+		return
+	}
 	keyword := child.keyword
 	if current, renamed := synonyms[keyword]; renamed {
 		keyword = current

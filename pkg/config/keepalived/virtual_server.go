@@ -28,10 +28,12 @@ func (c *converter) addFrontends(out *lbFile, configs []*config) {
 		vips[vip.source.Addr()] = vip
 	}
 	known := map[service]frontend{}
+	files := map[service]int{}
 	for _, f := range configs {
 		for _, next := range f.readVirtualServers(vips) {
 			next.useHostsAsBackends(out.Hosts)
 			key := service{next.vip, next.Protocol, next.Port}
+			files[key]++
 			first, repeated := known[key]
 			if !repeated {
 				known[key] = next
@@ -41,6 +43,13 @@ func (c *converter) addFrontends(out *lbFile, configs []*config) {
 			} else if !first.equal(next) {
 				c.problems.add(next.from, "differs from %s, and all hosts share one lb.yaml: write the same in all files. "+
 					"If each host serves only itself, use hostChecks instead", first.from.place)
+			}
+		}
+	}
+	for _, vip := range out.VIPs {
+		for _, f := range vip.Frontends {
+			if files[service{f.vip, f.Protocol, f.Port}] < vip.files {
+				c.problems.add(f.from, "another host of the VIP lacks it, and all hosts share one lb.yaml: write the same in all files")
 			}
 		}
 	}
@@ -66,6 +75,10 @@ func (f *config) readVirtualServers(vips map[netip.Addr]*lbVIP) (frontends []fro
 		groups[name] = append(groups[name], s.block...)
 	}
 	for _, s := range f.root.takeAll("virtual_server") {
+		if !s.has("real_server") {
+			f.skip(s, "left out, because keepalived skips a virtual server without a real_server")
+			continue
+		}
 		for _, target := range f.readTargets(s, groups) {
 			if f.output.err() != nil {
 				return nil
@@ -75,6 +88,7 @@ func (f *config) readVirtualServers(vips map[netip.Addr]*lbVIP) (frontends []fro
 				continue
 			}
 			if out := f.readVirtualServer(s, target); len(out.Backends.Addresses) > 0 {
+				f.keepMeaning(s, &out)
 				frontends = append(frontends, out)
 			}
 		}
@@ -128,8 +142,8 @@ func parseEndpoint(address, port string) (netip.AddrPort, bool) {
 func (f *config) readVirtualServer(s *statement, target netip.AddrPort) frontend {
 	out := frontend{
 		Port:      int(target.Port()),
-		Protocol:  strings.ToUpper(cmp.Or(s.take("protocol").takeValue(0), "TCP")),
-		Scheduler: cmp.Or(s.take("lvs_sched").takeValue(0), "wlc"),
+		Protocol:  f.readChoice(s.take("protocol"), "TCP", "UDP", "SCTP"),
+		Scheduler: cmp.Or(f.readChoice(s.take("lvs_sched"), schedulers...), "wlc"),
 		vip:       target.Addr(),
 		from:      s,
 	}
@@ -145,16 +159,58 @@ func (f *config) readVirtualServer(s *statement, target netip.AddrPort) frontend
 		f.reject(s, "there is no usable real_server: add one, or remove the virtual server")
 		return out
 	}
-	if out.Forwarding == string(v1alpha1.ForwardMasquerade) {
-		f.notes.add(s, "NAT becomes Masquerade (SNAT), so the backends no longer see the client's address. "+
-			"If they need it, use forwarding: Direct or proxyProtocol")
-	}
 	if out.HealthCheck != nil {
 		f.readQuorum(s, &out, weights)
 	} else if quorum := s.take("quorum"); quorum != nil {
 		f.skip(quorum, "left out, because no converted health check uses it")
 	}
 	return out
+}
+
+// schedulers are those that keepalived knows.
+var schedulers = strings.Fields("rr wrr lc wlc lblc lblcr dh sh mh fo ovf sed nq twos")
+
+// readChoice returns the value of a statement, or "" if the statement is missing or keepalived skips it.
+func (f *config) readChoice(s *statement, choices ...string) string {
+	if s == nil {
+		return ""
+	}
+	value := s.takeValue(0)
+	ignoresCase := s.keyword == "protocol"
+	for _, choice := range choices {
+		if choice == value || (ignoresCase && strings.EqualFold(choice, value)) {
+			return choice
+		}
+	}
+	f.skip(s, "left out, because keepalived skips a value other than "+strings.Join(choices, ", "))
+	return ""
+}
+
+// keepMeaning writes out what keepalived does without being told, or asks for a decision where lb.yaml cannot do that.
+func (f *config) keepMeaning(s *statement, out *frontend) {
+	if out.Protocol == "" {
+		out.Protocol = "UDP"
+		f.notes.add(s, "has no protocol, and so balances UDP, as in keepalived. If you meant TCP, add protocol TCP")
+	}
+	if out.HealthCheck != nil && !s.has("alpha") {
+		f.notes.add(s, "after a start, a backend gets connections only when it has passed its first check, as with alpha")
+	}
+	hashesPort := s.has("mh-port")
+	if out.Scheduler == "mh" && !hashesPort {
+		out.AffinitySeconds = max(out.AffinitySeconds, 1) // any affinity makes mh hash only the client's address
+	}
+	if ops := s.take("ops"); ops != nil && out.Protocol == "UDP" {
+		f.reject(ops, "all packets from one port of a client go to one backend: remove the line if you can do without")
+	} else if ops != nil {
+		f.skip(ops, "left out, because keepalived ignores it except with UDP")
+	}
+	if out.Forwarding == string(v1alpha1.ForwardMasquerade) {
+		f.problems.add(s, "NAT becomes Masquerade (SNAT), so the backends no longer see the client's address: keep that if they do not need it. "+
+			"Otherwise set forwarding: Direct and give them the VIP on lo, or set proxyProtocol")
+	} else if out.HealthCheck != nil && len(out.HealthCheck.LastResort) > 0 {
+		f.problems.add(s.take("sorry_server"), "a last resort gets connections to its own address by Masquerade (SNAT), and no longer sees "+
+			"the client's address: keep lastResort if it can do without, or remove it")
+	}
 }
 
 // serverSettings are the settings of a real server that all backends of a frontend share in lb.yaml.
@@ -167,6 +223,7 @@ type serverSettings struct {
 // readRealServers fills in the backends of a frontend, and returns their weights.
 func (f *config) readRealServers(virtual *statement, out *frontend) (weights []int) {
 	var first serverSettings
+	seen := map[netip.AddrPort]bool{}
 	out.Backends.Weights = map[string]int{}
 	for _, s := range virtual.takeAll("real_server") {
 		f.output.spend(s.takeValue(0), s.takeValue(1))
@@ -175,6 +232,11 @@ func (f *config) readRealServers(virtual *statement, out *frontend) (weights []i
 			f.reject(s, "%q is not an address with a port: write for example 192.0.2.20 80", yamlfile.Shorten(strings.Join(s.values, " ")))
 			continue
 		}
+		if seen[server] {
+			f.skip(s, onlyTheFirst)
+			continue
+		}
+		seen[server] = true
 		settings := f.readServerSettings(scope{virtual, s}, server, out.Port)
 		if len(weights) == 0 {
 			first = settings
@@ -217,12 +279,7 @@ func (f *config) readServerSettings(blocks scope, server netip.AddrPort, fronten
 }
 
 func (f *config) readForwarding(s *statement) v1alpha1.Forwarding {
-	if s == nil {
-		return v1alpha1.ForwardMasquerade
-	}
-	switch s.takeValue(0) {
-	case "NAT":
-		return v1alpha1.ForwardMasquerade
+	switch f.readChoice(s, "NAT", "DR", "TUN") {
 	case "DR":
 		return v1alpha1.ForwardDirect
 	case "TUN":
@@ -231,6 +288,5 @@ func (f *config) readForwarding(s *statement) v1alpha1.Forwarding {
 		}
 		return v1alpha1.ForwardTunnel
 	}
-	f.reject(s, "%q is not possible: write NAT, DR or TUN", yamlfile.Shorten(s.takeValue(0)))
 	return v1alpha1.ForwardMasquerade
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/fairlead/fairlead/pkg/config/keepalived"
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
@@ -68,15 +69,12 @@ func readScript(path string) (text string, isScript bool) {
 	return text, err == nil && !strings.HasPrefix(text, "\x7fELF")
 }
 
-// stopsKeepalived matches the usual ways in which a script gives a VIP of keepalived away.
-var stopsKeepalived = regexp.MustCompile(`(?m)^[^#\n]*\b((stop|killall|pkill)( +-\w+)* +keepalived|keepalived +stop)\b`)
-
 // NoteScripts names the scripts that were written to stop keepalived. They still run, and so nothing else would tell.
 func NoteScripts(commands []lbyaml.Command) (notes []string) {
 	for _, command := range commands {
 		program, _ := findProgram(command.Args[0]) // CheckCommands reports the error
 		for _, path := range append(scriptsOf(command.Args), program) {
-			if text, isScript := readScript(path); isScript && stopsKeepalived.MatchString(text) {
+			if text, isScript := readScript(path); isScript && keepalived.StopPattern.MatchString(text) {
 				notes = append(notes, fmt.Sprintf("%s: %s stops keepalived, which moves no VIP of fairlead-lb: "+
 					"let a check without a weight exit with status 1 instead", command.Place, path))
 			}

@@ -1,0 +1,25 @@
+package keepalived
+
+// noteDifferences names what fairlead-lb does differently although all settings of an instance are converted. Each note has
+// a row in the table "Differences" of docs/reference/keepalived.md.
+func (c *converter) noteDifferences(vip *lbVIP, instance *statement) {
+	c.notes.add(instance, "a host takes a free VIP a second after its start, and replaces a holder after half a second of silence, "+
+		"whatever advert_int says. For a longer silence set failoverTimeout")
+	c.notes.add(instance, "the last host keeps the VIP for 30 s after fairlead-lb has stopped. fairlead-lb cleanup removes it at once")
+	for _, check := range vip.HostChecks {
+		if check.Weight != 0 && vip.Preempt {
+			c.notes.add(check.from, "its weight moves the VIP after preemptDelaySeconds, which is rounded up from keepalived's time")
+		}
+		if check.from.keyword == "script" {
+			c.notes.add(check.from, "the check fails if it cannot start or others may write it, and stopping keepalived moves no VIP. "+
+				"fairlead-lb check finds such scripts")
+			c.notes.add(check.from, aboutProcesses)
+		}
+	}
+	for _, notify := range vip.Notify {
+		c.notes.add(notify.from, "a slow command delays the next state of its host by up to 3.6 s, and MASTER on the next holder by up to 2 s")
+		c.notes.add(notify.from, aboutProcesses)
+	}
+}
+
+const aboutProcesses = "its environment has only PATH, HOME and USER, and what it starts without systemctl ends when the unit stops"

@@ -1,0 +1,88 @@
+package keepalived
+
+import (
+	"strings"
+	"testing"
+)
+
+const definedScript = "vrrp_script web {\nscript /bin/check\n}\n"
+
+// serverWith returns a virtual server for the address of instanceWith.
+func serverWith(settings, check string) string {
+	return "virtual_server 192.0.2.100 80 {\nprotocol TCP\nlb_kind DR\n" + settings + "\nreal_server 192.0.2.20 80 {\nTCP_CHECK {\n" + check + "\n}\n}\n}\n"
+}
+
+func convert(t *testing.T, text string) *Result {
+	t.Helper()
+	result, err := Convert(oneFile(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return result
+}
+
+func TestWhatKeepalivedSkipsIsANoteWithoutEffect(t *testing.T) {
+	instance, server := instanceWith(""), serverWith("", "")
+	plain := convert(t, instance+server)
+	for name, text := range map[string]string{
+		"an unknown keyword":              instanceWith("prority 90") + server,
+		"an unknown block at the top":     "global_def {\nscript_user nobody\n}\n" + instance + server,
+		"an impossible priority":          instanceWith("priority 300") + server,
+		"an undefined script":             instanceWith("track_script { web }") + server,
+		"a script after its use":          instanceWith("track_script { web }") + definedScript + server,
+		"two scripts in a line":           definedScript + instanceWith("track_script { web other }") + server,
+		"a brace in the name of a script": strings.Replace(definedScript, " {", "{", 1) + instanceWith("track_script { web }") + server,
+		"an address of the other family":  instanceWith("virtual_ipaddress { 2001:db8::1 }") + server,
+		"a second instance of a name":     instance + instanceWith("priority 90") + server,
+		"an unknown scheduler":            instance + serverWith("lb_algo fair", ""),
+		"ops with TCP":                    instance + serverWith("ops", ""),
+		"a keyword of another check":      instance + serverWith("", "nb_get_retry 3"),
+		"a repeated real server":          instance + serverWith("real_server 192.0.2.20 80 {\nTCP_CHECK {\n}\n}", "retry 7"),
+		"an empty virtual server":         instance + server + "virtual_server 192.0.2.200 80 {\n}",
+	} {
+		got := convert(t, text)
+		if string(got.YAML) != string(plain.YAML) || !strings.Contains(strings.Join(got.Notes, "\n"), "left out, because keepalived") {
+			t.Errorf("%s: got\n%s%q", name, got.YAML, got.Notes)
+		}
+	}
+}
+
+func TestWhatKeepalivedImpliesIsWrittenOut(t *testing.T) {
+	instance, server := instanceWith(""), serverWith("", "")
+	for _, c := range []struct{ field, with, without string }{
+		{"openPorts: true", instance + server, instanceWith("no_accept") + server},
+		{"frontends: []", instanceWith("no_accept"), instanceWith("no_accept\npriority 255")},
+		{"requireHostChecks: true", definedScript + instanceWith("track_script { web }"), definedScript + instanceWith("track_script { web weight 2 }")},
+		{"preemptDelaySeconds: 4", instance, instanceWith("nopreempt")},
+		{"preemptDelaySeconds: 18", instanceWith("advert_int 2\npreempt_delay 10"), instanceWith("advert_int 2")},
+		{"background: true", instanceWith("notify /bin/tell"), instance},
+		{"affinitySeconds", instance + serverWith("lb_algo mh", ""), instance + serverWith("lb_algo mh\nmh-port", "")},
+		{"protocol: UDP", instance + strings.Replace(server, "protocol TCP", "", 1), instance + serverWith("protocol tcp", "")},
+	} {
+		for text, want := range map[string]bool{c.with: true, c.without: false} {
+			if got := convert(t, text); strings.Contains(string(got.YAML), c.field) != want || len(got.Problems) > 0 {
+				t.Errorf("want %s: %v, but\n%sbecomes\n%s", c.field, want, text, got.YAML)
+			}
+		}
+	}
+}
+
+func TestAnotherMeaningNeedsADecision(t *testing.T) {
+	instance := instanceWith("")
+	for text, want := range map[string]string{
+		instance + serverWith("lb_kind NAT", ""):                 "no longer see the client's address",
+		instance + serverWith("sorry_server 192.0.2.80 80", ""):  "no longer sees the client's address",
+		instance + serverWith("protocol UDP\nops", ""):           "go to one backend",
+		instanceWith("track_script{\nweb\n}"):                    "misreads the lines after it",
+		instanceWith(`notify_fault "systemctl stop keepalived"`): "moves no VIP",
+	} {
+		if got := convert(t, text).Problems; len(got) != 1 || !strings.Contains(got[0], want) {
+			t.Errorf("%shas the problems %q, want %q", text, got, want)
+		}
+	}
+	in := oneFile(instance + serverWith("", ""))
+	in.Files = append(in.Files, File{Path: "b.conf", Text: []byte(instance)})
+	if got := render(in); !strings.Contains(got, "NOT CONVERTED: a.conf, line 5: virtual_server: another host") {
+		t.Errorf("a virtual server of one host becomes\n%s", got)
+	}
+}
